@@ -34,10 +34,10 @@ type sectors uint8
 
 // page is what an epoch writes to a page.
 type page struct {
-	data     [PageSize]byte
-	have     sectors // that the epoch writes
-	unsent   sectors // of these
-	under    int     // commands; the next ones wait for them
+	data     *[PageSize]byte // sectors that the epoch doesn't write hold anything
+	have     sectors         // that the epoch writes
+	unsent   sectors         // of these
+	under    int             // commands; the next ones wait for them
 	replaced []former
 }
 
@@ -75,6 +75,7 @@ type Cache struct {
 	known   uint64   // changes that the volume has, as the live copy says, which may be ahead of this one
 	syncing bool
 	pages   int
+	spare   spare
 }
 
 // Op is what a Command does.
@@ -115,7 +116,8 @@ func (c *Cache) last() *epoch {
 	if n := len(c.epochs); n > 0 && !c.epochs[n-1].closed {
 		return c.epochs[n-1]
 	}
-	e := &epoch{pages: map[Place]*page{}, first: c.taken, last: c.taken}
+	e := c.spare.epoch()
+	e.first, e.last = c.taken, c.taken
 	c.epochs = append(c.epochs, e)
 	return e
 }
@@ -158,6 +160,7 @@ func (c *Cache) drop() {
 
 func (c *Cache) dropFirst() {
 	c.pages -= len(c.epochs[0].pages)
+	c.spare.keep(c.epochs[0])
 	c.epochs[0] = nil
 	c.epochs = c.epochs[1:]
 }
@@ -177,7 +180,7 @@ func (c *Cache) Write(disk int, sector uint64, data []byte) {
 		n := min(pageSectors-first, len(data)/SectorSize)
 		p := e.pages[at]
 		if p == nil {
-			p = &page{}
+			p = c.spare.page()
 			e.pages[at] = p
 			c.pages++
 		}
@@ -243,7 +246,7 @@ func (c *Cache) Next() []Command {
 // writes has what is unsent written, in as few commands as its places allow.
 func (e *epoch) writes() (out []Command) {
 	slices.SortFunc(e.unsent, Place.compare)
-	var later []Place
+	later := e.unsent[:0]
 	for _, at := range slices.Compact(e.unsent) {
 		p := e.pages[at]
 		if p.under > 0 {

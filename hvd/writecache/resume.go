@@ -153,7 +153,7 @@ func (c *Cache) skip(complete int, unread map[Place]sectors) {
 		for at, lost := range unread {
 			if p := e.pages[at]; p != nil && p.have&lost != 0 {
 				if rest[at] == nil {
-					rest[at] = &page{}
+					rest[at] = c.spare.page()
 				}
 				rest[at].lay(p, lost)
 			}
