@@ -21,6 +21,7 @@ func (s *Server) change(f func(*writecache.Outlet)) {
 // goOn has the volume do what it may, and lets out what waited for it. With the lock, so that what leaves keeps its order.
 func (s *Server) goOn() {
 	s.outlet.Leave()
+	s.unsaid.Store(int64(s.outlet.Unsaid()))
 	for _, c := range s.outlet.Next() {
 		s.carryOut(c)
 	}
@@ -30,8 +31,14 @@ func (s *Server) goOn() {
 func (s *Server) carryOut(c writecache.Command) {
 	x := board.Effect{Kind: board.DiskRequest, Disk: c.Disk, Request: requestOf(c)}
 	s.begin(s.life, x, func(event.Entry) {
-		s.change(func(o *writecache.Outlet) { o.Done(c, s.Logins()) })
-		s.Look()
+		var slowed bool
+		s.change(func(o *writecache.Outlet) {
+			o.Done(c, s.Logins())
+			slowed = s.answers != blk.All
+		})
+		if slowed { // else the engine would be woken for nothing, several times a commit
+			s.Look()
+		}
 	}, func() {})
 }
 
@@ -77,6 +84,9 @@ func (s *Server) Left() { s.change((*writecache.Outlet).Left) }
 // Say does something for the guest that others notice: once the volume has what the guest had flushed by now.
 func (s *Server) Say(do func()) { s.change(func(o *writecache.Outlet) { o.Say(do) }) }
 
+// Unsaid is how many calls of Say wait for the volume.
+func (s *Server) Unsaid() int { return int(s.unsaid.Load()) }
+
 // Answers says how the guest's disks should answer, which do as now says.
 func (s *Server) Answers(now blk.Answers) (want blk.Answers) {
 	s.mu.Lock()
@@ -84,6 +94,7 @@ func (s *Server) Answers(now blk.Answers) (want blk.Answers) {
 	if want = s.outlet.Answers(now); want != now || want == blk.Nothing {
 		s.goOn()
 	}
+	s.answers = want
 	return want
 }
 

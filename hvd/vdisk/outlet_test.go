@@ -86,7 +86,7 @@ func TestSaysBehindFlush(t *testing.T) {
 		d.says("before the flush")
 		d.told(blk.OpFlush, 0, 0, true)
 		d.says("saved")
-		time.Sleep(time.Minute)
+		time.Sleep(time.Hour)
 		if want := []string{"before the flush"}; !slices.Equal(d.said, want) {
 			t.Errorf("it says %q, want %q", d.said, want)
 		}

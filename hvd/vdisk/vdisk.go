@@ -84,14 +84,16 @@ type Server struct {
 
 	Reads, Writes atomic.Uint64
 
-	order order
-	waits waits
-	under atomic.Int64 // requests under way that the guest waits for
-	all   sync.WaitGroup
+	order  order
+	waits  waits
+	under  atomic.Int64 // requests under way that the guest waits for
+	unsaid atomic.Int64 // the outlet's; the engine asks at each exit
+	all    sync.WaitGroup
 
-	mu     sync.Mutex
-	outlet writecache.Outlet
-	life   context.Context // of the live copy
+	mu      sync.Mutex
+	outlet  writecache.Outlet
+	answers blk.Answers     // what Answers has said last
+	life    context.Context // of the live copy
 }
 
 // Begin serves a request for which the guest waits. done gets its completion, unless ctx ends first.

@@ -15,6 +15,8 @@ type Disks interface {
 	Made(board.Effect) (unwritten bool)
 	// Answers says how the disks should answer, which do as now says.
 	Answers(now blk.Answers) blk.Answers
+	// Unsaid is how many effects wait for the volume that the gate has let go.
+	Unsaid() int
 	// Began notes that the guest's state is taken, for a secondary.
 	Began()
 	// Written is how many of the changes since then the volume has. A secondary gets it by Trim.

@@ -82,7 +82,7 @@ func (e *Engine) round(ctx context.Context) error {
 	if err := e.flush(now, false); err != nil {
 		return err
 	}
-	full := e.held() > maxHeld
+	full := e.full()
 	if e.wanting.Store(full); full {
 		e.kick.idle()
 		e.bell.wait(fullWait)
@@ -101,6 +101,15 @@ func (e *Engine) round(ctx context.Context) error {
 // maxHeld bounds the effects that wait to leave. A guest that has made so many
 // stands still until some do.
 const maxHeld = 8192
+
+// full says that too many effects wait: for the secondary, or behind a flush for the volume.
+func (e *Engine) full() bool {
+	n := e.held()
+	if d, ok := e.rim.(Disks); ok {
+		n += d.Unsaid()
+	}
+	return n > maxHeld
+}
 
 // fullWait is how often such a guest is looked at.
 const fullWait = 20 * time.Millisecond

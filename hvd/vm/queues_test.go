@@ -11,6 +11,8 @@ import (
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/vdisk"
+	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
 func TestInboxIsBoundedButForDisks(t *testing.T) {
@@ -217,5 +219,28 @@ func TestDelays(t *testing.T) {
 	s.Way.Held.Note(7)
 	if m, p := s.Delays(); m != 7 || p != 7 {
 		t.Errorf("median %d, 99th percentile %d after the gate has changed", m, p)
+	}
+}
+
+// TestFullBehindFlush: a guest that goes on sending while its flush waits for the volume is stopped, and goes on when all has left.
+func TestFullBehindFlush(t *testing.T) {
+	rim := &testRim{Server: &vdisk.Server{}} // which isn't live, so that nothing is written
+	e := &Engine{rim: rim}
+	for _, r := range []blk.Request{{Op: blk.OpDiscard, Len: blk.SectorSize, Told: true}, {Op: blk.OpFlush, Told: true}} {
+		rim.Made(board.Effect{Kind: board.DiskRequest, Request: r})
+	}
+	said := 0
+	for n := range maxHeld + 1 {
+		if e.full() {
+			t.Fatalf("the guest is stopped after %d effects", n)
+		}
+		rim.Say(func() { said++ })
+	}
+	if !e.full() || said > 0 {
+		t.Errorf("the volume is away: stopped is %t, and %d effects have left", e.full(), said)
+	}
+	rim.Trim(1)
+	if e.full() || said != maxHeld+1 {
+		t.Errorf("the volume has the change: stopped is %t, and %d effects have left", e.full(), said)
 	}
 }

@@ -28,9 +28,12 @@ func (o *Outlet) Answers(now blk.Answers) blk.Answers {
 	case o.unsynced && !o.synced():
 		return blk.Nothing
 	}
-	waits := o.Bytes() + o.bytes
+	waits := o.Bytes() + o.notes*noteSize + o.bytes
 	switch epochs := o.Epochs(); {
 	case waits >= MaxBytes, now == blk.Nothing && waits > MaxBytes/2:
+		if epochs == 1 {
+			o.Flush() // only an epoch that has ended makes room, and the guest's own flush isn't taken now
+		}
 		return blk.Nothing
 	case epochs >= MaxEpochs, now == blk.Changes && epochs > 1:
 		return blk.Changes

@@ -60,6 +60,7 @@ type epoch struct {
 	discards []extent
 	undone   []extent // of these, what has yet to be sent
 	written  int      // bytes
+	notes    int      // discards, and sectors that were written again
 	under    int      // commands
 	first    uint64   // changes that came before it
 	last     uint64   // changes up to its end
@@ -75,6 +76,7 @@ type Cache struct {
 	known   uint64   // changes that the volume has, as the live copy says, which may be ahead of this one
 	syncing bool
 	pages   int
+	notes   int // of all epochs
 	spare   spare
 }
 
@@ -130,6 +132,15 @@ func (c *Cache) change(e *epoch) {
 	}
 }
 
+// noteSize is the memory that a discard takes, or a sector that is written again, in bytes, with the room that their lists grow into.
+const noteSize = 64
+
+// note counts what an epoch remembers beside its pages.
+func (c *Cache) note(e *epoch, n int) {
+	e.notes += n
+	c.notes += n
+}
+
 // Flush ends the epoch, and returns what Durable has to reach before anything leaves that the guest says from now on.
 func (c *Cache) Flush() uint64 {
 	if n := len(c.epochs); n > 0 {
@@ -159,10 +170,10 @@ func (c *Cache) drop() {
 }
 
 func (c *Cache) dropFirst() {
-	c.pages -= len(c.epochs[0].pages)
-	c.spare.keep(c.epochs[0])
-	c.epochs[0] = nil
-	c.epochs = c.epochs[1:]
+	e := pop(&c.epochs)
+	c.pages -= len(e.pages)
+	c.notes -= e.notes
+	c.spare.keep(e)
 }
 
 // Write takes what a guest writes, whole sectors.
@@ -187,7 +198,9 @@ func (c *Cache) Write(disk int, sector uint64, data []byte) {
 		if p.unsent == 0 {
 			e.unsent = append(e.unsent, at)
 		}
+		before := len(p.replaced)
 		p.write(first, data[:n*SectorSize])
+		c.note(e, len(p.replaced)-before)
 		data, sector = data[n*SectorSize:], sector+uint64(n)
 	}
 }
@@ -214,6 +227,7 @@ func (c *Cache) Discard(disk int, sector, n uint64) {
 	}
 	e := c.last()
 	c.change(e)
+	c.note(e, 1)
 	x := extent{disk, sector, n}
 	e.discards, e.undone = append(e.discards, x), append(e.undone, x)
 }

@@ -81,8 +81,7 @@ func (o *Outlet) leave(x leaving) {
 		o.says = append(o.says, saying{o.flushed, x.say})
 		return
 	}
-	r := o.held[0]
-	o.held = slices.Delete(o.held, 0, 1)
+	r := pop(&o.held)
 	o.bytes -= len(r.Data)
 	switch r.Op {
 	case Write:
@@ -104,13 +103,19 @@ func (o *Outlet) Leave() {
 	}
 }
 
-func pop(all *[]saying) saying {
-	first := (*all)[0]
-	if *all = slices.Delete(*all, 0, 1); len(*all) == 0 {
-		*all = nil
+// pop takes the first of a queue, in a time that doesn't grow with the queue's length.
+func pop[T any](queue *[]T) T {
+	q := *queue
+	first := q[0]
+	clear(q[:1])
+	if *queue = q[1:]; len(q) == 1 {
+		*queue = q[:0] // the room is used again
 	}
 	return first
 }
+
+// Unsaid is how many things that the gate has let go wait here for the volume. The caller bounds them: it stops a guest that has made too many.
+func (o *Outlet) Unsaid() int { return len(o.says) + len(o.waits) }
 
 // Next returns the commands that the volume may carry out now; see Cache.
 func (o *Outlet) Next() []Command {

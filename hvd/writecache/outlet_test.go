@@ -98,3 +98,34 @@ func TestReadHeld(t *testing.T) {
 		t.Error("Touches doesn't tell what the gate holds")
 	}
 }
+
+// TestBound has a guest change its disk without a flush while the volume is away. The guest is stopped in time, and goes on when the volume is back.
+func TestBound(t *testing.T) {
+	data := make([]byte, PageSize)
+	for name, c := range map[string]struct {
+		change func(n uint64) Command
+		most   uint64
+	}{
+		"whole pages":           {func(n uint64) Command { return Command{Sector: n * pageSectors, Len: pageSectors, Data: data} }, MaxBytes / PageSize},
+		"a sector of each page": {func(n uint64) Command { return Command{Sector: n * pageSectors, Len: 1, Data: data[:SectorSize]} }, MaxBytes / PageSize},
+		"the same page":         {func(uint64) Command { return Command{Len: pageSectors, Data: data} }, MaxBytes / noteSize / pageSectors},
+		"discards":              {func(n uint64) Command { return Command{Op: Discard, Sector: n, Len: 1} }, MaxBytes / noteSize},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var o Outlet
+			o.GoLive(0, false)
+			for n, now := uint64(0), blk.All; now != blk.Nothing; n++ {
+				if n == c.most {
+					t.Fatalf("the guest goes on after %d changes", n)
+				}
+				o.Made(c.change(n))
+				o.Left()
+				now = o.Answers(now)
+			}
+			carryOut(&o.Cache)
+			if now := o.Answers(blk.Nothing); now != blk.All {
+				t.Errorf("the volume has done all that it was asked for, and the disks answer %d", now)
+			}
+		})
+	}
+}

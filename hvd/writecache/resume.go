@@ -163,7 +163,7 @@ func (c *Cache) skip(complete int, unread map[Place]sectors) {
 		complete--
 		c.pages += len(rest) - len(c.epochs[complete].pages)
 		last := c.epochs[complete]
-		c.epochs[complete] = &epoch{pages: rest, closed: true, first: last.first, last: last.last}
+		c.epochs[complete] = &epoch{pages: rest, closed: true, notes: last.notes, first: last.first, last: last.last}
 	}
 	for range complete {
 		c.dropFirst()
