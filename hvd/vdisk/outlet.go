@@ -229,7 +229,7 @@ func (s *Server) flush(ctx context.Context, x board.Effect, done func(event.Entr
 func (s *Server) Idle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.outlet.Flush()
+	s.outlet.Split()
 	s.goOn()
 	return s.under.Load() == 0 && s.outlet.Idle()
 }

@@ -23,7 +23,7 @@ func (o *Outlet) Answers(now blk.Answers) blk.Answers {
 		if now == blk.Done || o.Idle() {
 			return blk.Done
 		}
-		o.Flush() // the guest may never do it
+		o.Split() // the guest may never do it
 		return blk.Nothing
 	case o.unsynced && !o.synced():
 		return blk.Nothing
@@ -32,7 +32,7 @@ func (o *Outlet) Answers(now blk.Answers) blk.Answers {
 	switch epochs := o.Epochs(); {
 	case waits >= MaxBytes, now == blk.Nothing && waits > MaxBytes/2:
 		if epochs == 1 {
-			o.Flush() // only an epoch that has ended makes room, and the guest's own flush isn't taken now
+			o.Split() // only an epoch that has ended makes room, and the guest's own flush isn't taken now
 		}
 		return blk.Nothing
 	case epochs >= MaxEpochs, now == blk.Changes && epochs > 1:

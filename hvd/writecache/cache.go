@@ -59,7 +59,6 @@ type epoch struct {
 	unsent   []Place // that have unsent sectors, and maybe others
 	discards []extent
 	undone   []extent // of these, what has yet to be sent
-	written  int      // bytes
 	notes    int      // discards, and sectors that were written again
 	under    int      // commands
 	first    uint64   // changes that came before it
@@ -74,6 +73,7 @@ type Cache struct {
 	taken   uint64   // changes: writes and discards
 	cut     uint64   // an epoch ends when so many are
 	known   uint64   // changes that the volume has, as the live copy says, which may be ahead of this one
+	written int      // bytes since the last end of an epoch that both copies know
 	syncing bool
 	pages   int
 	notes   int // of all epochs
@@ -128,7 +128,7 @@ func (c *Cache) last() *epoch {
 func (c *Cache) change(e *epoch) {
 	c.taken++
 	if e.last = c.taken; c.taken == c.cut {
-		e.closed = true
+		e.closed, c.written = true, 0
 	}
 }
 
@@ -143,6 +143,13 @@ func (c *Cache) note(e *epoch, n int) {
 
 // Flush ends the epoch, and returns what Durable has to reach before anything leaves that the guest says from now on.
 func (c *Cache) Flush() uint64 {
+	c.written = 0
+	return c.Split()
+}
+
+// Split is a Flush of which the secondary's Cache doesn't hear. The live copy's later epochs still end wherever the secondary's do:
+// Resume relies on that.
+func (c *Cache) Split() uint64 {
 	if n := len(c.epochs); n > 0 {
 		c.epochs[n-1].closed = true
 	}
@@ -153,7 +160,7 @@ func (c *Cache) Flush() uint64 {
 // Force has the volume sync although nothing may be here: it was written to past this Cache.
 func (c *Cache) Force() {
 	c.last()
-	c.Flush()
+	c.Split()
 }
 
 // Trim is for a secondary: its primary's volume has the first n changes.
@@ -178,13 +185,12 @@ func (c *Cache) dropFirst() {
 
 // Write takes what a guest writes, whole sectors.
 func (c *Cache) Write(disk int, sector uint64, data []byte) {
-	e := c.last()
-	if len(e.discards) > 0 || e.written >= MaxEpoch {
+	if c.written >= MaxEpoch || len(c.last().discards) > 0 {
 		c.Flush()
-		e = c.last()
 	}
+	e := c.last()
+	c.written += len(data)
 	c.change(e)
-	e.written += len(data)
 	for len(data) > 0 {
 		at := Place{disk, sector / pageSectors}
 		first := int(sector % pageSectors)
@@ -222,7 +228,7 @@ func (p *page) sector(s int) []byte { return p.data[s*SectorSize : (s+1)*SectorS
 
 // Discard takes what a guest discards: it keeps what it is or becomes zeros.
 func (c *Cache) Discard(disk int, sector, n uint64) {
-	if e := c.last(); len(e.pages) > 0 {
+	if c.written > 0 {
 		c.Flush()
 	}
 	e := c.last()

@@ -11,7 +11,8 @@
 //
 // # Order
 //
-// A flush of the guest ends an epoch, and so do a discard and MaxEpoch bytes of writes. Both copies have the same epochs, with the same numbers.
+// A flush of the guest ends an epoch, and so do a discard and MaxEpoch bytes of writes. Both copies end their epochs there. The live copy
+// ends some earlier, too (Split): at a flush that the guest waits for, and when it needs room.
 //
 //	guest:   write a, write b, flush | write c, write a, flush | write d
 //	epoch:              1            |            2            |    3

@@ -75,7 +75,7 @@ func (o *Outlet) leave(x leaving) {
 		return
 	}
 	if x.flush {
-		o.flushed = o.Flush()
+		o.flushed = o.Split()
 	}
 	if x.say != nil {
 		o.says = append(o.says, saying{o.flushed, x.say})

@@ -1,6 +1,7 @@
 package writecache
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/virtio/blk"
@@ -127,5 +128,30 @@ func TestBound(t *testing.T) {
 				t.Errorf("the volume has done all that it was asked for, and the disks answer %d", now)
 			}
 		})
+	}
+}
+
+// TestEpochsOfBothCopies: wherever an epoch of the secondary ends, one of the live copy does, also behind flushes that only the live copy hears
+// of. Else the volume could hold parts of two of the secondary's epochs, and Resume wouldn't find how far it is.
+func TestEpochsOfBothCopies(t *testing.T) {
+	var live, secondary Outlet
+	live.GoLive(0, false)
+	write := Command{Len: MaxWrite / SectorSize, Data: make([]byte, MaxWrite)}
+	for n := range 3 * MaxEpoch / MaxWrite {
+		secondary.Made(write)
+		live.Made(write)
+		live.Left()
+		if n == 2 || n == 15 {
+			live.Sync(func() {})
+		}
+	}
+	ends := func(o *Outlet) (all []uint64) {
+		for _, e := range o.epochs {
+			all = append(all, e.last)
+		}
+		return all
+	}
+	if l, s := ends(&live), ends(&secondary); !slices.Equal(l, []uint64{3, 8, 16, 24}) || !slices.Equal(s, []uint64{8, 16, 24}) {
+		t.Errorf("the live copy's epochs end behind writes %v, the secondary's behind %v", l, s)
 	}
 }
