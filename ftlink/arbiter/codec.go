@@ -31,6 +31,7 @@
 package arbiter
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -127,10 +128,5 @@ func sound(b pair.Block) bool {
 }
 
 func zero(p []byte) bool {
-	for _, c := range p {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
+	return bytes.Count(p, []byte{0}) == len(p)
 }

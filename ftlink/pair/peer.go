@@ -2,6 +2,7 @@ package pair
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -103,6 +104,7 @@ func (m *Machine) beat() {
 		msg.Received, msg.Verified = m.progress.Received, m.progress.Verified
 		msg.Ready, msg.Successor = m.ready, m.successor
 	}
+	m.out = slices.Grow(m.out, int(paths-Direct))
 	for p := Direct; p < paths; p++ {
 		m.emit(Send{Path: p, Msg: msg})
 	}

@@ -112,11 +112,15 @@ func (d *Driver) Tick() {
 
 // Step gives the protocol an input, and carries out what it asks for. An input that comes meanwhile is taken after that.
 func (d *Driver) Step(in pair.Input) {
-	d.inputs = append(d.inputs, in)
 	if d.busy {
+		d.inputs = append(d.inputs, in)
+		return
+	}
+	if d.over {
 		return
 	}
 	d.busy = true
+	d.step(in)
 	for n := 0; n < len(d.inputs) && !d.over; n++ {
 		d.step(d.inputs[n])
 	}
@@ -137,7 +141,9 @@ func (d *Driver) step(in pair.Input) {
 	for _, o := range out {
 		d.carryOut(o)
 	}
-	d.settle(out)
+	if len(d.decisions) > 0 {
+		d.settle(out)
+	}
 }
 
 // carryOut does what the protocol asks for. It only starts what may take long: the answer comes by the loop.

@@ -66,7 +66,10 @@ func (g *Gate[E]) Ack(received, executed uint64) {
 }
 
 // Release returns the effects that may leave now, in order, and forgets them.
-func (g *Gate[E]) Release() []E {
+func (g *Gate[E]) Release() []E { return g.AppendReleased(nil) }
+
+// AppendReleased is Release for a caller that has room for the effects: it appends them to out.
+func (g *Gate[E]) AppendReleased(out []E) []E {
 	n := 0
 	switch g.Mode() {
 	case Open:
@@ -80,12 +83,9 @@ func (g *Gate[E]) Release() []E {
 			n++
 		}
 	}
-	if n == 0 {
-		return nil
-	}
-	out := make([]E, n)
-	for i := range out {
-		out[i] = g.held[i].effect
+	out = slices.Grow(out, n)
+	for i := range n {
+		out = append(out, g.held[i].effect)
 	}
 	g.held = slices.Delete(g.held, 0, n) // which also lets go of what left
 	return out

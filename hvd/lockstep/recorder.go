@@ -21,8 +21,14 @@ func NewRecorder(base event.Base) *Recorder {
 	return &Recorder{enc: event.NewEncoder(base)}
 }
 
+// batchRoom is what a new batch has room for beside its first entry's data, in bytes: that entry's head, and some small ones behind it.
+const batchRoom = 40
+
 // Input writes an input that is applied at e.Pos.
 func (r *Recorder) Input(e event.Entry) {
+	if r.buf == nil {
+		r.buf = make([]byte, 0, len(e.Data)+batchRoom)
+	}
 	n := len(r.buf)
 	r.buf = r.enc.Append(r.buf, e)
 	n = len(r.buf) - n

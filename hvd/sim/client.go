@@ -16,11 +16,10 @@ type client struct {
 	since     time.Duration
 	count     [keyCount][2]uint64 // operations so far, by key and kind
 	lastReply time.Duration
-	history   []porcupine.Operation
 }
 
 func newClient(w *World, id int) *client {
-	c := &client{w: w, id: id, history: make([]porcupine.Operation, 0, 200)}
+	c := &client{w: w, id: id}
 	w.after(w.between(0, 500*time.Millisecond), c.next)
 	return c
 }
@@ -73,9 +72,7 @@ func (c *client) reply(o op) {
 	}
 	c.w.count.Acknowledged++
 	c.lastReply = c.w.now
-	c.history = append(c.history, porcupine.Operation{
-		ClientId: c.id, Input: o, Call: int64(c.since), Output: o.value, Return: int64(c.w.now),
-	})
+	c.remember(o, c.w.now)
 	c.asked = op{client: c.id}
 	pause := c.w.between(20*time.Millisecond, 120*time.Millisecond)
 	if c.w.now > faultTime { // the repaired world has to serve them, and few requests show that
@@ -84,24 +81,26 @@ func (c *client) reply(o op) {
 	c.w.after(pause, c.next)
 }
 
+// remember adds the present operation to the history of its key.
+func (c *client) remember(o op, answered time.Duration) {
+	if c.w.operations[o.key] == nil {
+		c.w.operations[o.key] = make([]porcupine.Operation, 0, 128)
+	}
+	c.w.operations[o.key] = append(c.w.operations[o.key], porcupine.Operation{
+		ClientId: c.id, Input: o, Call: int64(c.since), Output: o.value, Return: int64(answered),
+	})
+}
+
 // register is what a key is to the clients: a value that writes replace and
 // reads return. The state is the value.
 var register = porcupine.Model{
-	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
-		parts := make([][]porcupine.Operation, keyCount)
-		for _, o := range history {
-			key := o.Input.(op).key
-			parts[key] = append(parts[key], o)
-		}
-		return parts
-	},
 	Init: func() any { return uint64(0) },
 	Step: func(state, input, output any) (bool, any) {
 		o := input.(op)
 		if o.read {
 			return output == state, state
 		}
-		return true, o.value
+		return true, output
 	},
 }
 
@@ -109,16 +108,14 @@ var register = porcupine.Model{
 // and its answer, in which every read returns what was written last. A write
 // that wasn't answered may have taken place at any time since, or never.
 func (w *World) checkClients() {
-	var history []porcupine.Operation
 	for _, c := range w.clients {
-		history = append(history, c.history...)
 		if c.asked.n > 0 && !c.asked.read {
-			history = append(history, porcupine.Operation{
-				ClientId: c.id, Input: c.asked, Call: int64(c.since), Output: c.asked.value, Return: math.MaxInt64,
-			})
+			c.remember(c.asked, math.MaxInt64)
 		}
 	}
-	if !porcupine.CheckOperations(register, history) {
-		w.fail("the clients' history can't be explained by any order of what they did")
+	for _, history := range w.operations {
+		if !porcupine.CheckOperations(register, history) {
+			w.fail("the clients' history can't be explained by any order of what they did")
+		}
 	}
 }

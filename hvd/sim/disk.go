@@ -59,12 +59,15 @@ func (e *engine) submit(r request) {
 			if !r.audit { // a guest that boots relies on what it finds, as a file system does after its recovery
 				err = p.w.volume.flush(p, login, err)
 			}
-			data := b.sectors()
-			writecache.Apply(data, patches)
-			if found := onSectors(data).newest(); err == nil && found.behind(wrote) {
+			if len(patches) > 0 {
+				data := b.sectors()
+				writecache.Apply(data, patches)
+				b = onSectors(data)
+			}
+			if found := b.newest(); err == nil && found.behind(wrote) {
 				p.w.fail("%v reads %v for key %d, after it wrote %v", p, found, r.key, wrote)
 			}
-			done(onSectors(data).encode(), err)
+			done(b.encode(), err)
 		})
 		return
 	}

@@ -260,7 +260,7 @@ func (e *engine) standStill() {
 	e.live.Mark()
 	e.sendLog()
 	e.release()
-	e.outlet.Flush()
+	e.outlet.Split()
 	e.disk()
 	if e.still.cut || e.gate.Held() > 0 || (e.inflight > 0 || !e.outlet.Idle()) && !e.p.w.bugs.pauseWithTasks {
 		return
@@ -363,7 +363,7 @@ func (e *engine) run() {
 		}
 		for _, x := range effects {
 			if w.bugs.readsAtOnce && x.op.read {
-				w.network.toClient(e.p, x)
+				w.network.toClient(e.p, x.op)
 				continue
 			}
 			if x.kind == write && !x.request.flush {
@@ -406,7 +406,7 @@ func (e *engine) sendLog() {
 // release lets effects out that the gate lets go.
 func (e *engine) release() {
 	p := e.p
-	for _, x := range e.gate.Release() {
+	for _, x := range e.gate.AppendReleased(make([]effect, 0, 4)) {
 		p.w.checkVerified(e, x)
 		if p.w.Link > 0 && e.gate.Mode() == lockstep.Acked {
 			p.w.delays = append(p.w.delays, p.w.now-x.made)
@@ -415,7 +415,8 @@ func (e *engine) release() {
 		case x.kind == reply && p.w.bugs.saysEarly:
 			e.say(x)
 		case x.kind == reply:
-			e.outlet.Say(func() { e.say(x) })
+			said := x // only replies go to the heap
+			e.outlet.Say(func() { e.say(said) })
 		case x.request.told:
 			p.w.checkLeaves(e, x)
 			e.outlet.Left()
@@ -438,6 +439,6 @@ func (e *engine) say(x effect) {
 	}
 	e.p.w.checkLeaves(e, x)
 	if e.p.w.err == nil {
-		e.p.w.network.toClient(e.p, x)
+		e.p.w.network.toClient(e.p, x.op)
 	}
 }

@@ -21,6 +21,8 @@ type network struct {
 	newest [1 + pair.Management][2]uint64 // [path][sender]: sequence number of the newest heartbeat that came
 	claims int                            // host that the switch sends the VM's packets to
 	dialed bool                           // a connection is being made
+
+	arrived pool[beat]
 }
 
 func (n *network) delay() time.Duration {
@@ -39,22 +41,37 @@ func (n *network) send(p *process, path pair.Path, m *pair.Message) {
 	if n.cut[path][p.host] || n.w.chance(n.loss[path-pair.Direct]) {
 		return
 	}
-	n.w.after(n.delay(), func() {
-		if to := n.w.hosts[1-p.host]; to != nil && !n.cut[path][p.host] {
-			n.note(p.host, path, m.Seq)
-			to.hear(path, m)
+	b := n.arrived.get(n.initBeat)
+	b.from, b.path, b.message = p.host, path, *m
+	n.w.after(n.delay(), b.arrive)
+}
+
+// beat is a heartbeat on its way.
+type beat struct {
+	from    int
+	path    pair.Path
+	message pair.Message
+	arrive  func()
+}
+
+func (n *network) initBeat(b *beat) {
+	b.arrive = func() {
+		if to := n.w.hosts[1-b.from]; to != nil && !n.cut[b.path][b.from] {
+			n.note(b.from, b.path, b.message.Seq)
+			to.hear(b.path, b.message)
 		}
-	})
+		n.arrived.put(b)
+	}
 }
 
 // hear gives the driver a heartbeat.
-func (p *process) hear(path pair.Path, m *pair.Message) {
+func (p *process) hear(path pair.Path, m pair.Message) {
 	if p.looping || !p.awake() || p.hangs > p.w.now {
-		p.call(func(d *driver.Driver) { d.Hear(path, *m) })
+		p.call(func(d *driver.Driver) { d.Hear(path, m) })
 		return
 	}
 	p.looping = true // as call, and makes no function of most heartbeats
-	p.driver.Hear(path, *m)
+	p.driver.Hear(path, m)
 	p.looping = false
 	p.turn()
 }
@@ -78,9 +95,9 @@ func (n *network) toGuest(o op) {
 }
 
 // toClient carries a guest's packet; the switch learns from it.
-func (n *network) toClient(p *process, e effect) {
+func (n *network) toClient(p *process, o op) {
 	n.claims = p.host
-	n.w.after(n.delay(), func() { n.w.clients[e.op.client].reply(e.op) })
+	n.w.after(n.delay(), func() { n.w.clients[o.client].reply(o) })
 }
 
 // better is the path that a stream should take whose path is now: the direct one, unless that is cut and the other one isn't.

@@ -11,12 +11,16 @@ import (
 // keySectors is how far the keys' blocks lie apart: each is on a page of its own.
 const keySectors = writecache.PageSize / writecache.SectorSize
 
-// command is what the volume is asked for in the end.
-func (r request) command() writecache.Command {
+// commandOf is what the volume is asked for in the end.
+func (w *World) commandOf(r *request) writecache.Command {
 	if r.flush {
 		return writecache.Command{Op: writecache.Sync}
 	}
-	return writecache.Command{Sector: uint64(r.key) * keySectors, Len: blockSectors, Data: block{r.record, r.record}.sectors()}
+	data := &w.encoded[r.key]
+	if *data == nil || decodeRecord(*data) != r.record {
+		*data = block{r.record, r.record}.sectors()
+	}
+	return writecache.Command{Sector: uint64(r.key) * keySectors, Len: blockSectors, Data: *data}
 }
 
 // following is a guest that executes a log: what it was told is written is kept, in case that this copy goes live.
@@ -47,7 +51,7 @@ func (e *engine) made(x *effect) {
 	if x.kind != write || !x.request.told {
 		return
 	}
-	e.outlet.Made(x.request.command())
+	e.outlet.Made(e.p.w.commandOf(&x.request))
 	if !x.request.flush {
 		e.wrote[x.request.key] = x.request.record
 	}

@@ -50,6 +50,9 @@ type task struct {
 	found   []byte // the arbiter block when it arrived
 	do      func(*task) error
 	reply   func(error)
+	err     error // for reply
+
+	effect, answer func() // its two events
 }
 
 // take has do run when a command takes effect, and reply some time later in its process.
@@ -58,7 +61,8 @@ type task struct {
 // was fenced or lost the volume meanwhile, but not if the session was replaced or the command aborted.
 func (v *volume) take(c command, do func(*task) error, reply func(error)) {
 	w, host := v.w, c.p.host
-	t := &task{command: c, do: do, reply: reply, late: v.stallUntil[host] > w.now || v.unreachable[host]}
+	t := v.answered.get(v.initTask)
+	t.command, t.do, t.reply, t.late = c, do, reply, v.stallUntil[host] > w.now || v.unreachable[host]
 	at := v.doneAt(c)
 	if t.late {
 		at = max(at, v.stallUntil[host])
@@ -69,10 +73,18 @@ func (v *volume) take(c command, do func(*task) error, reply func(error)) {
 			v.tasks.swap = max(v.tasks.swap, at)
 		}
 	}
-	w.at(at, func() {
-		err := v.carryOut(t)
-		t.p.after(w.between(100*time.Microsecond, time.Millisecond), func() { t.reply(err) })
-	})
+	w.at(at, t.effect)
+}
+
+func (v *volume) initTask(t *task) {
+	t.effect = func() {
+		t.err = v.carryOut(t)
+		t.p.after(v.w.between(100*time.Microsecond, time.Millisecond), t.answer)
+	}
+	t.answer = func() {
+		t.reply(t.err)
+		v.answered.put(t)
+	}
 }
 
 func (v *volume) arrive(t *task) {

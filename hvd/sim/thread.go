@@ -12,6 +12,8 @@ type thread struct {
 	do     func(*thread)
 	resume func() (struct{}, bool)
 	wait   func(struct{}) bool
+	done   func(error) // ends a wait
+	err    error       // with which it ended
 }
 
 // worldEnds is the panic that ends a thread which still waits when its world is over.
@@ -20,18 +22,16 @@ type worldEnds struct{}
 // start has a thread run until it waits. One that has ended is used again: a new one's
 // stack has to grow first.
 func (p *process) start(do func(*thread)) {
-	w := p.w
-	if len(w.idle) == 0 {
-		w.idle = append(w.idle, w.newThread())
-	}
-	t := w.idle[len(w.idle)-1]
-	w.idle = w.idle[:len(w.idle)-1]
+	t := p.w.idle.get(p.w.initThread)
 	t.p, t.do = p, do
 	t.resume()
 }
 
-func (w *World) newThread() *thread {
-	t := &thread{}
+func (w *World) initThread(t *thread) {
+	t.done = func(err error) {
+		t.err = err
+		t.resume()
+	}
 	next, stop := iter.Pull(func(wait func(struct{}) bool) {
 		defer func() {
 			if why := recover(); why != nil && why != (worldEnds{}) {
@@ -41,24 +41,20 @@ func (w *World) newThread() *thread {
 		t.wait = wait
 		for more := true; more; more = wait(struct{}{}) {
 			t.do(t)
-			w.idle = append(w.idle, t)
+			w.idle.put(t)
 		}
 	})
 	t.resume = next
 	w.threads = append(w.threads, stop)
-	return t
 }
 
 // await begins something that ends with a call of done, and waits for that.
-func (t *thread) await(begin func(done func(error))) (err error) {
-	begin(func(e error) {
-		err = e
-		t.resume()
-	})
+func (t *thread) await(begin func(done func(error))) error {
+	begin(t.done)
 	if !t.wait(struct{}{}) {
 		panic(worldEnds{})
 	}
-	return err
+	return t.err
 }
 
 // sleep lets time pass.

@@ -12,7 +12,7 @@ func playTogether(vms []*World, until time.Duration) {
 	for {
 		var next *World
 		for _, w := range vms {
-			if w.err == nil && len(w.queue) > 0 && w.queue[0].at <= until && (next == nil || w.queue[0].at < next.queue[0].at) {
+			if w.err == nil && len(w.queue) > 0 && w.queue.next().at <= until && (next == nil || w.queue.next().at < next.queue.next().at) {
 				next = w
 			}
 		}
@@ -22,7 +22,7 @@ func playTogether(vms []*World, until time.Duration) {
 			}
 			return
 		}
-		next.play(next.queue[0].at)
+		next.play(next.queue.next().at)
 	}
 }
 

@@ -21,11 +21,12 @@ type volume struct {
 	medium   contents // what is left without power
 	ways
 	reservation
-	login   [portCount]uint64 // the port's newest session; earlier ones are gone. 0: none
-	tasks   tasks
-	shutOut [2]uint64 // the host's copies that were registered no later are fenced, in World.order
-	starts  int       // of the server
-	down    bool      // it is about to start
+	login    [portCount]uint64 // the port's newest session; earlier ones are gone. 0: none
+	tasks    tasks
+	answered pool[task]
+	shutOut  [2]uint64 // the host's copies that were registered no later are fenced, in World.order
+	starts   int       // of the server
+	down     bool      // it is about to start
 	// careless has the server work on several COMPARE AND WRITEs at a time: Linux's target does so from the first one that it refuses
 	// until it restarts.
 	careless bool

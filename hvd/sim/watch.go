@@ -32,7 +32,7 @@ func (w *World) watch() {
 		}
 	}
 	w.checkWaits()
-	w.after(watchEvery, w.watch)
+	w.after(watchEvery, w.watches)
 }
 
 // checkWaits looks whether the secondary follows while nothing is broken.

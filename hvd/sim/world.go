@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/anishathalye/porcupine"
+
 	"github.com/duet-ft/duet/ftlink/arbiter"
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/iscsi"
@@ -143,13 +145,17 @@ type World struct {
 	// stopped are the processes, by incarnation, that a user told to stop the VM while they ran or started it.
 	stopped map[uint64]bool
 
+	operations [keyCount][]porcupine.Operation // of the clients
+	encoded    [keyCount][]byte                // each key's last write, which the other copy makes as well
+	watches    func()                          // watch, made once
+
 	volume  *volume
 	ports   [portCount]iscsi.Port
 	network network
 	clients [clientCount]*client
 	truth   truth
 	states  []*guest // on their way
-	idle    []*thread
+	idle    pool[thread]
 	threads []func() // end all threads
 }
 
@@ -202,7 +208,8 @@ func newWorld(seed uint64, o Options) *World {
 	w.after(100*time.Millisecond, w.userStarts)
 	w.after(within(w.plan.times['f'], 0, time.Second), w.nextFault)
 	w.at(faultTime, w.repair)
-	w.after(watchEvery, w.watch)
+	w.watches = w.watch
+	w.after(watchEvery, w.watches)
 	if w.Deaths {
 		return w
 	}
@@ -295,9 +302,9 @@ func (w *World) lastWish() {
 
 // play lets events happen until a time or until something breaks.
 func (w *World) play(until time.Duration) {
-	for w.err == nil && len(w.queue) > 0 && w.queue[0].at <= until {
-		e := w.queue.pop()
-		w.now = e.at
+	for w.err == nil && len(w.queue) > 0 && w.queue.next().at <= until {
+		e := w.queue.next()
+		w.queue, w.now = w.queue[:len(w.queue)-1], e.at
 		w.count.Events++
 		if e.in != nil {
 			e.in.do(e.do)
@@ -312,7 +319,7 @@ func (w *World) at(t time.Duration, do func()) { w.atIn(t, nil, do) }
 // atIn has something happen in a process, if that is there by then.
 func (w *World) atIn(t time.Duration, in *process, do func()) {
 	w.order++
-	w.queue.push(happening{max(t, w.now), w.order, in, do})
+	w.queue.push(happening{max(t, w.now), in, do})
 }
 
 func (w *World) after(d time.Duration, do func()) { w.at(w.now+d, do) }
@@ -361,60 +368,42 @@ func (w *World) checkBlock(old, new []byte) {
 	}
 }
 
-// happening is something that happens at a time; those of one time happen in
-// the order in which they were arranged.
+// happening is something that happens at a time.
 type happening struct {
-	at    time.Duration
-	order uint64
-	in    *process // nil: in the world
-	do    func()
+	at time.Duration
+	in *process // nil: in the world
+	do func()
 }
 
-// queue is a heap of what is to happen, in which each has four below it.
+// queue is what is to happen, the next thing last. It has a few dozen entries, and most new ones are due soon: a heap takes longer.
 type queue []happening
 
-func (h *happening) before(o *happening) bool {
-	return h.at < o.at || h.at == o.at && h.order < o.order
-}
-
+// push adds h behind all that happens at the same time.
 func (q *queue) push(h happening) {
 	*q = append(*q, h)
 	s, i := *q, len(*q)-1
-	for i > 0 {
-		up := (i - 1) / 4
-		if !h.before(&s[up]) {
-			break
-		}
-		s[i] = s[up]
-		i = up
+	for ; i > 0 && s[i-1].at <= h.at; i-- {
+		s[i] = s[i-1]
 	}
 	s[i] = h
 }
 
-func (q *queue) pop() happening {
-	s := *q
-	last := len(s) - 1
-	top, h := s[0], s[last]
-	s[last] = happening{}
-	s = s[:last]
-	*q = s
-	if last == 0 {
-		return top
+func (q queue) next() happening { return q[len(q)-1] }
+
+// pool keeps objects for their next use: to allocate those of which a history has thousands would take a third of its time.
+type pool[T any] []*T
+
+// get returns an object as it was put, or a new one after init.
+func (p *pool[T]) get(init func(*T)) *T {
+	n := len(*p)
+	if n == 0 {
+		x := new(T)
+		init(x)
+		return x
 	}
-	i := 0
-	for below := 1; below < last; below = 4*i + 1 {
-		c := below
-		for n := below + 1; n < min(below+4, last); n++ {
-			if s[n].before(&s[c]) {
-				c = n
-			}
-		}
-		if !s[c].before(&h) {
-			break
-		}
-		s[i] = s[c]
-		i = c
-	}
-	s[i] = h
-	return top
+	x := (*p)[n-1]
+	*p = (*p)[:n-1]
+	return x
 }
+
+func (p *pool[T]) put(x *T) { *p = append(*p, x) }

@@ -105,7 +105,7 @@ func (e *Engine) Ack(received, executed uint64) error {
 func (e *Engine) release() error {
 	e.gateMu.Lock()
 	defer e.gateMu.Unlock()
-	for _, x := range e.gate.Release() {
+	for _, x := range e.gate.AppendReleased(make([]timed, 0, 4)) {
 		e.Stats.Way.Held.Note(time.Since(x.made))
 		if sent, ok := e.sent.of(x.lsn); ok && x.Kind == board.Frame {
 			e.Stats.Way.Log.Note(sent.Sub(x.made))
