@@ -79,7 +79,7 @@ func (e *Engine) round(ctx context.Context) error {
 	if err := e.deliver(now); err != nil {
 		return err
 	}
-	if err := e.flush(now, false); err != nil {
+	if err := e.flush(now, e.unsent && e.m.Waiting()); err != nil { // a guest may halt for long
 		return err
 	}
 	full := e.full()
@@ -303,6 +303,7 @@ func (e *Engine) effects(effects []board.Effect, lsn uint64) error {
 		if x.Kind != board.DiskRequest || x.Request.Op != blk.OpRead {
 			e.gate.Push(lsn, timed{x, now, lsn})
 			gated = true
+			e.urgent = e.urgent || awaited(x)
 		}
 	}
 	mode := e.gate.Mode()
@@ -315,11 +316,17 @@ func (e *Engine) effects(effects []board.Effect, lsn uint64) error {
 	if !gated {
 		return nil
 	}
-	e.urgent = true
+	e.unsent = true
 	if mode == lockstep.Open {
 		return e.release()
 	}
 	return nil
+}
+
+// awaited says that somebody may wait for an effect, so that its log has to go out at once. Nobody waits for a change that the guest was told is
+// done. Its log goes with that of the flush behind it, which spares both hosts half the messages of a commit.
+func awaited(x board.Effect) bool {
+	return x.Kind != board.DiskRequest || !x.Request.Told || x.Request.Op == blk.OpFlush
 }
 
 // halt waits until an input is due. An acknowledgement lets effects go without

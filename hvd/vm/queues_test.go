@@ -244,3 +244,45 @@ func TestFullBehindFlush(t *testing.T) {
 		t.Errorf("the volume has the change: stopped is %t, and %d effects have left", e.full(), said)
 	}
 }
+
+// counter is a machine of which only the position is asked.
+type counter struct {
+	lockstep.Machine[board.Effect]
+	exits uint64
+}
+
+func (c *counter) Position() uint64    { return c.exits }
+func (c *counter) Fingerprint() uint64 { return c.exits }
+
+// TestBatches looks at which effects have their log sent at once.
+func TestBatches(t *testing.T) {
+	m, now, sent := &counter{}, time.Now(), false
+	e := &Engine{
+		primary: &lockstep.Primary[board.Effect]{Machine: m, Log: lockstep.NewRecorder(event.Base{})},
+		send:    func(uint64, []byte) { sent = true }, flushed: now, marked: now,
+	}
+	e.cfg.defaults()
+	e.gate.Set(lockstep.Acked)
+	disk := func(op blk.Op, told bool) board.Effect {
+		return board.Effect{Kind: board.DiskRequest, Request: blk.Request{Op: op, Told: told}}
+	}
+	for _, c := range []struct {
+		name   string
+		effect board.Effect
+		later  time.Duration
+		sent   bool
+	}{
+		{"a write that the guest was told is done", disk(blk.OpWrite, true), 0, false},
+		{"its flush", disk(blk.OpFlush, true), 0, true},
+		{"a write that the guest waits for", disk(blk.OpWrite, false), 0, true},
+		{"a packet", board.Effect{Kind: board.Frame}, 0, true},
+		{"a write that no flush follows", disk(blk.OpWrite, true), e.cfg.FlushAfter, true},
+	} {
+		m.exits++
+		sent = false
+		err := errors.Join(e.effects([]board.Effect{c.effect}, e.primary.Log.LSN()), e.flush(now.Add(c.later), false))
+		if err != nil || sent != c.sent {
+			t.Errorf("%s: sent is %t, %v", c.name, sent, err)
+		}
+	}
+}

@@ -131,12 +131,12 @@ func (e *Engine) flush(now time.Time, all bool) error {
 	if !e.urgent && !all && e.primary.Log.Pending() < maxBatch && now.Sub(e.flushed) < e.cfg.FlushAfter {
 		return nil
 	}
-	if e.urgent || all || now.Sub(e.marked) >= markAfter {
+	if e.urgent || e.unsent || all || now.Sub(e.marked) >= markAfter {
 		e.primary.Mark()
 		e.marked = now
 	}
 	lsn, batch := e.primary.Log.Take()
-	e.urgent, e.flushed = false, now
+	e.urgent, e.unsent, e.flushed = false, false, now
 	if len(batch) == 0 {
 		return nil
 	}

@@ -27,8 +27,8 @@
 // # The loop of a live machine
 //
 //	deliver   inputs that are due are written into the log and applied
-//	flush     the log goes out when an effect waits for it, when it is big,
-//	          or when it is FlushAfter old; effects that may leave do
+//	flush     the log goes out when somebody waits for one of its effects,
+//	          when it is big, or when it is FlushAfter old; effects that may leave do
 //	run       to the next exit; its effects go to the gate
 //	          a guest that has halted waits for an input instead
 //
@@ -47,7 +47,7 @@
 //
 // # How an effect leaves
 //
-// Nothing on an effect's way waits for a timer, and three threads are woken:
+// Nothing on a packet's way waits for a timer, and three threads are woken:
 //
 //	primary      the guest's thread: exit, mark, TLS, write
 //	secondary    a reading thread wakes the guest's thread, which runs to the mark,
@@ -155,7 +155,8 @@ type Engine struct {
 	send    func(lsn uint64, batch []byte)
 	flushed time.Time
 	marked  time.Time
-	urgent  bool   // an effect waits for the log
+	unsent  bool   // an effect waits for the log
+	urgent  bool   // and somebody waits for the effect
 	tell    bool   // the guest is to be told the time, as it may want to know
 	at      place  // how the present position was found
 	chosen  uint64 // guest time when the traps were last thought about, ns
