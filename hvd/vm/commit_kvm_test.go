@@ -1,11 +1,13 @@
 package vm
 
 import (
-	"context"
+	"bufio"
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,7 +23,7 @@ const (
 	linkTrip    = 100 * time.Microsecond
 	volumeTakes = 200 * time.Microsecond
 	// commitsEach is how many transactions each way of running takes, of all clients together.
-	commitsEach = 64
+	commitsEach = 128
 )
 
 // BenchmarkCommit measures how long databases take for transactions that are on the disk when the client is told, with the guest as it was
@@ -30,9 +32,12 @@ const (
 // The secondary and the volume are computers of their own, so they take time here and no processor: an acknowledgement comes after linkTrip, at
 // level verified also after the time that the guest ran. Clients are connections of this process, whose work counts little.
 func BenchmarkCommit(b *testing.B) {
-	guest := &databases{startWorker(b, "redis-cli config set appendfsync always; /soak/databases")}
+	volume, secondary := newRemote(b), newRemote(b) // before the guest, so that they outlive it
+	guest := &databases{worker: startWorker(b, "redis-cli config set appendfsync always; /soak/databases"), secondary: secondary}
+	needPreciseTimers(b)
+	guest.connect(b)
 	rim := guest.rim
-	rim.takes.Store(int64(volumeTakes))
+	rim.remote.Store(volume)
 	b.Run("before", func(b *testing.B) {
 		rim.Plain(true)
 		guest.answers(b, blk.Done)
@@ -50,7 +55,46 @@ func BenchmarkCommit(b *testing.B) {
 }
 
 // databases is a guest with several of them.
-type databases struct{ *worker }
+type databases struct {
+	*worker
+	secondary *remote
+	log       atomic.Int64             // counts the logs that the secondary has followed
+	clients   map[string][]transaction // by database
+}
+
+// transaction has a client commit its nth change.
+type transaction func(n int) error
+
+// servers are the guest's databases. open makes the nth client of a connection.
+var servers = []struct {
+	name, port string
+	open       func(conn net.Conn, n int) (transaction, error)
+}{{"redis", "6379", openRedis}, {"sqlite", "5433", openSQLite}, {"postgres", "5432", openPostgres}}
+
+// clientCounts are how many clients commit at once.
+var clientCounts = []int{1, 8, 32}
+
+// connect makes all clients. Each commits once, so that its server has read what it needs.
+func (g *databases) connect(b *testing.B) {
+	g.clients = map[string][]transaction{}
+	for _, db := range servers {
+		for n := range slices.Max(clientCounts) {
+			conn, err := new(net.Dialer).DialContext(g.ctx, "tcp", net.JoinHostPort(g.rim.guest, db.port))
+			if err != nil {
+				b.Fatal(err)
+			}
+			b.Cleanup(func() { conn.Close() })
+			commit, err := db.open(conn, n)
+			if err == nil {
+				err = commit(n)
+			}
+			if err != nil {
+				b.Fatalf("client %d of %s: %v", n, db.name, err)
+			}
+			g.clients[db.name] = append(g.clients[db.name], commit)
+		}
+	}
+}
 
 // answers waits until the guest's disks answer in a way.
 func (g *databases) answers(b *testing.B, want blk.Answers) {
@@ -73,6 +117,7 @@ func (g *databases) protect(b *testing.B, m *machine.Machine, level lockstep.Lev
 		return err
 	}
 	e, ran, done := g.e, cpuTime(b, unix.RUSAGE_THREAD), time.Now()
+	log := g.log.Add(1)
 	err := e.Record(func(lsn uint64, batch []byte) {
 		now, used := time.Now(), cpuTime(b, unix.RUSAGE_THREAD)
 		if arrives := now.Add(linkTrip / 2); done.Before(arrives) {
@@ -83,7 +128,11 @@ func (g *databases) protect(b *testing.B, m *machine.Machine, level lockstep.Lev
 		}
 		ran = used
 		end := lsn + uint64(len(batch))
-		time.AfterFunc(done.Add(linkTrip/2).Sub(now), func() { _ = e.Ack(end, end) })
+		g.secondary.answer(done.Add(linkTrip/2), func() {
+			if g.log.Load() == log { // an acknowledgement of the log before would let everything out
+				_ = e.Ack(end, end)
+			}
+		})
 	})
 	if err != nil {
 		return err
@@ -97,73 +146,76 @@ func (g *databases) protect(b *testing.B, m *machine.Machine, level lockstep.Lev
 
 // measure has clients commit, by one connection or several.
 func (g *databases) measure(b *testing.B) {
-	for _, clients := range []int{1, 8, 32} {
-		for _, db := range []struct {
-			name string
-			dial func(context.Context, string) (func(n int) error, func(), error)
-		}{{"redis", dialRedis}, {"postgres", dialPostgres}} {
-			b.Run(fmt.Sprintf("%s-%d", db.name, clients), func(b *testing.B) { g.commit(b, clients, db.dial) })
+	for _, db := range servers {
+		for _, n := range clientCounts {
+			var exits string
+			b.Run(fmt.Sprintf("%s/clients=%d", db.name, n), func(b *testing.B) {
+				clients := g.clients[db.name][:n]
+				const warmUp = commitsEach / 4
+				exits = g.exits(b, warmUp, func() { commitAll(b, clients, warmUp) })
+				g.passes(b, clients)
+			})
+			if exits != "" {
+				fmt.Printf("exits of %s with %d clients: %s\n", db.name, n, exits)
+			}
 		}
-		b.Run(fmt.Sprintf("sqlite-%d", clients), func(b *testing.B) {
-			g.passes(b, func() error { return g.sh(fmt.Sprintf("/soak/commits %d %d", clients, commitsEach/clients)) })
+	}
+}
+
+// commitAll has clients make so many transactions, all of them together.
+func commitAll(b *testing.B, clients []transaction, total int) {
+	var all sync.WaitGroup
+	errs := make([]error, len(clients))
+	for c, commit := range clients {
+		all.Go(func() {
+			for n := c; n < total && errs[c] == nil; n += len(clients) {
+				errs[c] = commit(n)
+			}
 		})
 	}
-}
-
-// commit has so many clients make transactions.
-func (g *databases) commit(b *testing.B, clients int, dial func(context.Context, string) (func(int) error, func(), error)) {
-	var dos []func(int) error
-	for range clients {
-		do, end, err := dial(g.ctx, g.rim.guest)
-		if err != nil {
-			b.Fatal(err)
-		}
-		defer end()
-		dos = append(dos, do)
-	}
-	g.passes(b, func() error {
-		var all sync.WaitGroup
-		errs := make([]error, clients)
-		for c, do := range dos {
-			all.Go(func() {
-				for n := 0; n < commitsEach/clients && errs[c] == nil; n++ {
-					errs[c] = do(c*commitsEach + n)
-				}
-			})
-		}
-		all.Wait()
-		return errors.Join(errs...)
-	})
-}
-
-// passes measures the time that passes for a transaction, of which do makes commitsEach.
-func (g *databases) passes(b *testing.B, do func() error) {
-	if err := do(); err != nil { // once for what is read from the disk
+	all.Wait()
+	if err := errors.Join(errs...); err != nil {
 		b.Fatal(err)
 	}
+}
+
+// passes measures the time that passes for a transaction, and how often the volume and the secondary are asked for it.
+func (g *databases) passes(b *testing.B, clients []transaction) {
+	volume := g.rim.remote.Load()
 	g.tally(b, func() int {
-		n := 0
-		begun := time.Now()
+		n, begun, commands, batches := 0, time.Now(), volume.asked.Load(), g.secondary.asked.Load()
 		for b.Loop() {
-			if err := do(); err != nil {
-				b.Fatal(err)
-			}
+			commitAll(b, clients, commitsEach)
 			n += commitsEach
 		}
 		b.ReportMetric(float64(time.Since(begun).Nanoseconds())/float64(n), "passed-ns/op")
+		b.ReportMetric(float64(volume.asked.Load()-commands)/float64(n), "commands/op")
+		b.ReportMetric(float64(g.secondary.asked.Load()-batches)/float64(n), "batches/op")
 		return n
 	})
 }
 
-// dialRedis makes a client of the guest's Redis, whose every change is synced.
-func dialRedis(ctx context.Context, guest string) (do func(int) error, end func(), err error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", guest+":6379")
-	if err != nil {
-		return nil, nil, err
-	}
+// openRedis makes a client of the guest's Redis, whose every change is synced.
+func openRedis(conn net.Conn, _ int) (transaction, error) {
 	r := newRedis(conn)
-	return func(n int) error {
-		_, err := r.do("SET", fmt.Sprint("commit", n), "some sixteen bytes")
+	return func(int) error {
+		_, err := r.do("SET", "bench", "some sixteen bytes")
 		return err
-	}, func() { conn.Close() }, nil
+	}, nil
+}
+
+// openSQLite makes a client of a shell of SQLite's. Each has a database of its own, since a database takes one writer at a time.
+func openSQLite(conn net.Conn, client int) (transaction, error) {
+	answers := bufio.NewReader(conn)
+	_, err := fmt.Fprintf(conn, ".open /var/tmp/commits%d\nCREATE TABLE t (n, text);\n", client)
+	return func(n int) error {
+		if _, err := fmt.Fprintf(conn, "INSERT INTO t VALUES (%d, 'some sixteen bytes'); SELECT changes();\n", n); err != nil {
+			return err
+		}
+		line, err := answers.ReadString('\n')
+		if err == nil && line != "1\n" {
+			err = fmt.Errorf("SQLite says %q", line)
+		}
+		return err
+	}, err
 }

@@ -2,7 +2,6 @@ package vm
 
 import (
 	"bufio"
-	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -15,24 +14,16 @@ type postgres struct {
 	r *bufio.Reader
 }
 
-// dialPostgres makes a client of the guest's PostgreSQL, which does what pgbench's script simple-update does.
-func dialPostgres(ctx context.Context, guest string) (do func(int) error, end func(), err error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", guest+":5432")
-	if err != nil {
-		return nil, nil, err
-	}
+// openPostgres makes a client of the guest's PostgreSQL, which does what pgbench's script simple-update does.
+func openPostgres(conn net.Conn, _ int) (transaction, error) {
 	p := &postgres{conn, bufio.NewReader(conn)}
 	const version = 3 << 16
 	start := binary.BigEndian.AppendUint32(nil, version)
 	start = append(start, "user\x00postgres\x00database\x00bench\x00\x00"...)
-	if _, err = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(start)+4)), start...)); err == nil {
-		err = p.ready()
+	if _, err := conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(start)+4)), start...)); err != nil {
+		return nil, err
 	}
-	if err != nil {
-		conn.Close()
-		return nil, nil, err
-	}
-	return p.update, func() { conn.Close() }, nil
+	return p.update, p.ready()
 }
 
 // update is a transaction of pgbench --builtin=simple-update.

@@ -19,24 +19,26 @@ func commitOf(name string) (way, row string, ok bool) {
 	return strings.Cut(rest, "/")
 }
 
+// passed is the unit of the time that a transaction takes.
+const passed = "passed-ns/op"
+
+// busy is the part of that time in which the host's processor works. Where it is 1, only fewer instructions make commits faster.
+func busy(f figures) string { return ratio(f["cpu-ns/op"], f[passed]) }
+
 // commits shows how fast databases commit: transactions a second, as a ratio to the first way.
 func commits(list []result) string {
-	passed := map[string]map[string]float64{}
-	protected := map[string]figures{}
+	measured := map[string]map[string]figures{} // by row and way
 	var rows []string
 	for _, r := range list {
 		way, row, ok := commitOf(r.name)
 		if !ok {
 			continue
 		}
-		if passed[row] == nil {
-			passed[row] = map[string]float64{}
+		if measured[row] == nil {
+			measured[row] = map[string]figures{}
 			rows = append(rows, row)
 		}
-		passed[row][way] = r.figures["passed-ns/op"]
-		if way == ways[len(ways)-1] {
-			protected[row] = r.figures
-		}
+		measured[row][way] = r.figures
 	}
 	if len(rows) == 0 {
 		return ""
@@ -44,14 +46,14 @@ func commits(list []result) string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "\ntransactions that are on the disk when the client is told, a second, against an unprotected guest that waits at each request")
-	fmt.Fprintln(w, "database and clients\tus each, unprotected and waiting\tunprotected\treceived\tverified\texits\tlog bytes\t")
+	fmt.Fprintln(w, "database and clients\tus each, unprotected and waiting\tunprotected\treceived\tverified\texits\tlog bytes\tmessages\tbusy before\tbusy\t")
 	for _, row := range rows {
-		was := passed[row][ways[0]]
-		fmt.Fprintf(w, "%s\t%.0f\t", row, was/1000)
+		before, protected := measured[row][ways[0]], measured[row][ways[len(ways)-1]]
+		fmt.Fprintf(w, "%s\t%.0f\t", row, before[passed]/1000)
 		for _, way := range ways[1:] {
-			fmt.Fprintf(w, "%s\t", ratio(was, passed[row][way]))
+			fmt.Fprintf(w, "%s\t", ratio(before[passed], measured[row][way][passed]))
 		}
-		fmt.Fprintf(w, "%.1f\t%.0f\t\n", protected[row]["exits/op"], protected[row]["log-B/op"])
+		fmt.Fprintf(w, "%.1f\t%.0f\t%.1f\t%s\t%s\t\n", protected["exits/op"], protected["log-B/op"], protected["batches/op"], busy(before), busy(protected))
 	}
 	_ = w.Flush() // to memory
 	return b.String()

@@ -44,8 +44,8 @@ type Config struct {
 	// Enough is how much time of its own the host may need for it; 0 means an hour. A busy computer may take any time.
 	Enough time.Duration
 	Log    io.Writer // gets what the host prints, by whole lines
-	// CountInstructions makes the host's time count them; see qemu.Config.
-	CountInstructions bool
+	// CountInstructions makes the host's time count them, and PreciseTimers has its timers expire between ticks; see qemu.Config.
+	CountInstructions, PreciseTimers bool
 }
 
 var exitLine = regexp.MustCompile(`NESTED EXIT (\d+)`)
@@ -70,7 +70,7 @@ func Run(ctx context.Context, dir string, cfg Config) error {
 	m, err := qemu.Start(qemu.Config{
 		Name: "the test's host", Dir: dir, Sockets: sockets, MemoryMiB: cfg.MemoryMiB, Core: cfg.Core,
 		Kernel: cfg.Kernel, Initrd: initrd, Cmdline: Cmdline + " duet.args=" + strings.Join(cfg.Args, ","),
-		Extra: arguments(cfg), Console: printed, CountInstructions: cfg.CountInstructions,
+		Extra: arguments(cfg), Console: printed, CountInstructions: cfg.CountInstructions, PreciseTimers: cfg.PreciseTimers,
 		Report: func(line string) {
 			printed.note(line)
 			select {

@@ -26,13 +26,11 @@ func Script(name string) ([]byte, error) { return scripts.ReadFile("scripts/" + 
 
 // BuildDatabases returns the path of a guest's disk image with PostgreSQL and SQLite beside Redis. say gets a line for each step.
 func BuildDatabases(ctx context.Context, say func(string)) (string, error) {
-	files := map[string][]byte{}
-	for _, name := range []string{"databases", "commits"} {
-		var err error
-		if files["/soak/"+name], err = Script(name); err != nil {
-			return "", err
-		}
+	script, err := Script("databases")
+	if err != nil {
+		return "", err
 	}
+	files := map[string][]byte{"/soak/databases": script}
 	return guest.Variant{Name: "databases", MiB: 1400, Packages: []string{"sqlite3", "postgresql"}, Files: files}.Build(ctx, "", say)
 }
 

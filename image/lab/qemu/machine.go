@@ -93,6 +93,9 @@ type Config struct {
 	// that its kernel measures is then an exact number of instructions, the same on every computer. It runs at about
 	// half the speed, and loops that wait by PAUSE take long.
 	CountInstructions bool
+	// PreciseTimers has the timers of a directly booted kernel expire when they are due, and not at its next tick, up to 4 ms later. It is for
+	// machines that count instructions, whose timers QEMU runs on the processor's own thread; others may lose an interrupt for ever.
+	PreciseTimers bool
 }
 
 // NIC is a network interface: virtio-net on a stream socket (package ether).
@@ -214,7 +217,11 @@ func arguments(cfg Config, qmpPath string) ([]string, error) {
 		args = append(args, "-icount", "shift=0,sleep=off")
 	}
 	if cfg.Kernel != "" {
-		args = append(args, "-kernel", cfg.Kernel, "-append", strings.TrimSpace(cfg.Cmdline+" "+KernelQuirks))
+		cmdline := strings.TrimSpace(cfg.Cmdline + " " + KernelQuirks)
+		if cfg.PreciseTimers {
+			cmdline += " highres=on" // the last one counts
+		}
+		args = append(args, "-kernel", cfg.Kernel, "-append", cmdline)
 		if cfg.Initrd != "" {
 			args = append(args, "-initrd", cfg.Initrd)
 		}
