@@ -75,9 +75,8 @@ func Until(ctx context.Context, every time.Duration, watch Watch, what string, l
 	begin := time.Now()
 	ctx, cancel := Context(ctx, watch)
 	defer cancel()
-	tick := time.NewTicker(every)
-	defer tick.Stop()
 	for limit := tryFirst; ; {
+		asked := time.Now()
 		try, tried := context.WithTimeout(ctx, limit)
 		ok, detail := look(try)
 		if ok {
@@ -89,9 +88,16 @@ func Until(ctx context.Context, every time.Duration, watch Watch, what string, l
 		}
 		tried()
 		select {
-		case <-tick.C:
+		case <-time.After(rest(every, time.Since(asked), time.Since(begin))):
 		case <-ctx.Done():
 			return fmt.Errorf("waited %.1f s for %s: %s (%w)", time.Since(begin).Seconds(), what, detail, context.Cause(ctx))
 		}
 	}
+}
+
+// rest is the pause behind a look that took so long, in a wait that has lasted so long. An emulated host answers with the processor that it needs
+// for what is waited for, so a long wait leaves it nine tenths of its time.
+func rest(every, took, waited time.Duration) time.Duration {
+	const longest = 2 * time.Second
+	return max(every-took, min(9*took, waited/4, longest))
 }

@@ -123,3 +123,19 @@ func TestUntil(t *testing.T) {
 		}
 	})
 }
+
+// TestUntilRests waits for a host that needs a minute for its work, and 100 ms for each look, of the same processor.
+func TestUntilRests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const look, work = 100 * time.Millisecond, time.Minute
+		begin, looked := time.Now(), time.Duration(0)
+		err := Until(t.Context(), look/2, func() Sample { return Sample{} }, "its work", func(context.Context) (bool, string) {
+			<-time.After(look)
+			looked += look
+			return time.Since(begin)-looked >= work, ""
+		})
+		if took := time.Since(begin); err != nil || took > work*6/5 {
+			t.Errorf("after %v: %v", took, err)
+		}
+	})
+}
