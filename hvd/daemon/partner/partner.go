@@ -200,13 +200,22 @@ func (h *Host) hear(b pairing.Beacon, nic string) {
 	}
 }
 
-// beacon is what this host says of itself.
-func (h *Host) beacon(address netip.Addr) []byte {
+// signed is a beacon with its bytes. A host says the same each second for years, so a signature is made, and checked, once.
+type signed struct {
+	beacon pairing.Beacon
+	bytes  []byte
+}
+
+// beacon is what this host says of itself. last is what it said before.
+func (h *Host) beacon(address netip.Addr, last *signed) []byte {
 	h.mu.Lock()
 	_, _, err := h.window.Code(time.Now())
 	h.mu.Unlock()
 	b := pairing.Beacon{Side: h.self(), Address: address, Shows: err == nil, HasPeer: h.cfg.HasPeer()}
-	return b.Sign(h.cfg.Key)
+	if said := last.beacon; last.bytes == nil || said.Address != address || said.Shows != b.Shows || said.HasPeer != b.HasPeer {
+		*last = signed{b, b.Sign(h.cfg.Key)}
+	}
+	return last.bytes
 }
 
 // candidate is the one neighbour that shows a code.

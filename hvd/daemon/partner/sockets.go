@@ -1,6 +1,7 @@
 package partner
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -133,11 +134,12 @@ func (h *Host) beacons(ctx context.Context, nic NIC) {
 // send sends a beacon each second, from each address that the NIC has.
 func (h *Host) send(ctx context.Context, p net.PacketConn, name string) {
 	to := net.UDPAddrFromAddrPort(netip.AddrPortFrom(allNodes.WithZone(name), uint16(h.cfg.Port)))
+	var last [maxAddresses]signed
 	for ctx.Err() == nil {
 		list := nic.LinkLocals(name)
-		for _, a := range list[:min(len(list), maxAddresses)] {
+		for i, a := range list[:min(len(list), maxAddresses)] {
 			// What isn't heard this time is next time.
-			_, _ = p.WriteTo(h.beacon(a), to)
+			_, _ = p.WriteTo(h.beacon(a, &last[i]), to)
 		}
 		pause(ctx, pairing.BeaconEvery)
 	}
@@ -146,6 +148,7 @@ func (h *Host) send(ctx context.Context, p net.PacketConn, name string) {
 // receive notes beacons until the socket is closed.
 func (h *Host) receive(p net.PacketConn, nic string) {
 	b := make([]byte, pairing.MaxBeacon+1)
+	var known checked
 	for {
 		n, from, err := p.ReadFrom(b)
 		if err != nil {
@@ -155,10 +158,27 @@ func (h *Host) receive(p net.PacketConn, nic string) {
 		if !ok {
 			continue
 		}
-		if beacon, ok := pairing.ParseBeacon(b[:n], u.AddrPort().Addr()); ok {
+		if beacon, ok := known.parse(b[:n], u.AddrPort().Addr()); ok {
 			h.hear(beacon, nic)
 		}
 	}
+}
+
+// checked are the last proper beacons of a NIC: this host's own, which come back, and its neighbour's.
+type checked []signed
+
+// parse is pairing.ParseBeacon.
+func (c *checked) parse(p []byte, from netip.Addr) (pairing.Beacon, bool) {
+	for _, s := range *c {
+		if bytes.Equal(s.bytes, p) && s.beacon.Address == from.WithZone("") {
+			return s.beacon, true
+		}
+	}
+	b, ok := pairing.ParseBeacon(p, from)
+	if ok {
+		*c = append((*c)[max(0, len(*c)+1-2*maxAddresses):], signed{b, bytes.Clone(p)})
+	}
+	return b, ok
 }
 
 func pause(ctx context.Context, d time.Duration) {
