@@ -10,11 +10,15 @@ import (
 )
 
 const (
-	// echoEvery is the time between two echoes on a path while a stream is up.
+	// echoEvery is the least time between two echoes on a path while a stream is up.
 	echoEvery = 100 * time.Millisecond
 	// echoes are how many of the last ones count.
 	echoes = 64
 )
+
+// echoPause is the time between two echoes of a link whose path may be silent for so long. More than four of them in that time would
+// only wake both hosts.
+func echoPause(silence time.Duration) time.Duration { return max(echoEvery, silence/4) }
 
 // trips times echoes: how long a small message takes from this program to the
 // peer's and back. That is what the link gives to programs, with both kernels and
@@ -103,7 +107,7 @@ func (l *Link) via() Path {
 // echo sends echoes while a stream is up, until ctx ends: on the stream's path, and on
 // both where this side chooses it.
 func (l *Link) echo(ctx context.Context) {
-	for ; ctx.Err() == nil; pause(ctx, nil, echoEvery) {
+	for ; ctx.Err() == nil; pause(ctx, nil, echoPause(l.cfg.Silence)) {
 		if !l.traffic.up.Load() {
 			continue
 		}

@@ -25,6 +25,7 @@ const (
 // It is pure. The dialler asks it, since only one of the two can decide.
 type route struct {
 	silence time.Duration // that counts
+	echo    time.Duration // between two echoes
 	via     Path
 	asked   time.Time
 	silent  time.Duration // that the present path was, while the other one wasn't
@@ -35,7 +36,7 @@ type route struct {
 }
 
 func newRoute(silence time.Duration, via Path, now time.Time) *route {
-	return &route{silence: silence, via: via, asked: now, counted: now, broken: now, steady: leastSteady}
+	return &route{silence: silence, echo: echoPause(silence), via: via, asked: now, counted: now, broken: now, steady: leastSteady}
 }
 
 // choose says which path to take now. direct and management are when the last answer
@@ -51,8 +52,8 @@ func (r *route) choose(now, direct, management time.Time) Path {
 		r.silent, r.counted = 0, now
 	case now.Sub(other) >= r.silence: // both are
 		r.silent = 0
-	case other.After(r.counted) && now.Sub(r.counted) >= echoEvery*4/5:
-		r.silent, r.counted = r.silent+echoEvery, now
+	case other.After(r.counted) && now.Sub(r.counted) >= r.echo*4/5:
+		r.silent, r.counted = r.silent+r.echo, now
 	}
 	r.asked = now
 	if now.Sub(direct) >= 2*r.silence {
@@ -73,8 +74,8 @@ func (r *route) choose(now, direct, management time.Time) Path {
 // guide keeps the stream on the better path until it ends.
 func (l *Link) guide(ctx context.Context, c *Conn) {
 	r := newRoute(l.cfg.Silence, c.Path(), time.Now())
-	for wait, backoff := echoEvery/2, minBackoff; !c.over(ctx, wait); {
-		wait = echoEvery / 2
+	for wait, backoff := r.echo/2, minBackoff; !c.over(ctx, wait); {
+		wait = r.echo / 2
 		to := r.choose(time.Now(), l.answered(Direct), l.answered(Management))
 		if to == c.Path() || c.stream == 0 {
 			backoff = minBackoff

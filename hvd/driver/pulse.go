@@ -42,9 +42,12 @@ func (p *Pulse) Beat(m pair.Message, now time.Duration, send func(pair.Message) 
 // Turn notes that the loop goes round.
 func (p *Pulse) Turn(now time.Duration) { p.turned.Store(int64(now)) }
 
-// Repeat sends the last message again if it is time to. It is to be called several times a heartbeat.
+// Due is the earliest time at which Repeat has something to do.
+func (p *Pulse) Due() time.Duration { return time.Duration(p.sentAt.Load()) + Overdue }
+
+// Repeat sends the last message again if it is time to. It is to be called at Due, and from then on several times a heartbeat.
 func (p *Pulse) Repeat(now time.Duration, send func(pair.Message) error) error {
-	if p.last.Load() == nil || now-time.Duration(p.sentAt.Load()) < Overdue || now-time.Duration(p.turned.Load()) > Vouch {
+	if p.last.Load() == nil || now < p.Due() || now-time.Duration(p.turned.Load()) > Vouch {
 		return nil
 	}
 	return p.transmit(now, send)

@@ -74,7 +74,8 @@ const minProcs = 4
 const (
 	emulatedSuspect  = 20 // missed heartbeats until a peer is suspected: 1 s
 	emulatedPatience = 2500 * time.Millisecond
-	emulatedSilence  = time.Second // of the direct link alone, until the log changes its path
+	emulatedSilence  = time.Second          // of the direct link alone, until the log changes its path
+	emulatedTick     = driver.Heartbeat / 2 // each wakes threads, which takes such a host up to a millisecond
 )
 
 const (
@@ -285,6 +286,9 @@ const tick = 12 * time.Millisecond
 // loop runs the driver until ctx or this copy's life ends.
 func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 	ticker := time.NewTicker(tick)
+	if vcpu.UnderTCG() {
+		ticker.Reset(emulatedTick)
+	}
 	defer ticker.Stop()
 	p.pulse.turn(time.Now())
 	d.Tick()

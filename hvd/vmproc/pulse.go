@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// pulseEvery is the pulse's own clock.
+	// pulseEvery is the pulse's shortest sleep.
 	pulseEvery = driver.Heartbeat / 4
 	// stoodStill is from what delay of its own clock on the pulse tells of it,
 	// once per quietFor.
@@ -65,13 +65,14 @@ func (p *pulse) run(ctx context.Context) {
 	}, 0)
 	var told time.Time
 	for last := time.Now(); ctx.Err() == nil; {
-		pause := unix.NsecToTimespec(pulseEvery.Nanoseconds())
+		sleep := max(pulseEvery, p.Due()-last.Sub(p.begun))
+		pause := unix.NsecToTimespec(sleep.Nanoseconds())
 		_ = unix.ClockNanosleep(unix.CLOCK_MONOTONIC, 0, &pause, nil) // a signal only makes it shorter
 		now := time.Now()
 		if err := p.repeat(now); err != nil {
 			go p.say("heartbeat: " + err.Error())
 		}
-		if still := now.Sub(last) - pulseEvery; still > stoodStill && now.Sub(told) > quietFor {
+		if still := now.Sub(last) - sleep; still > stoodStill && now.Sub(told) > quietFor {
 			told = now
 			go p.say(fmt.Sprintf("this host stood still for %d ms; its peer may have taken it for dead", still.Milliseconds()))
 		}
