@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
@@ -16,6 +18,19 @@ func (s *Server) change(f func(*writecache.Outlet)) {
 	defer s.mu.Unlock()
 	f(&s.outlet)
 	s.goOn()
+}
+
+// ended is change for the end of a command. It wakes the engine only if its guest is slowed down: else it would do so for nothing, several
+// times a commit.
+func (s *Server) ended(f func(*writecache.Outlet)) {
+	var slowed bool
+	s.change(func(o *writecache.Outlet) {
+		f(o)
+		slowed = s.answers == blk.Changes || s.answers == blk.Nothing
+	})
+	if slowed {
+		s.Look()
+	}
 }
 
 // goOn has the volume do what it may, and lets out what waited for it. With the lock, so that what leaves keeps its order.
@@ -31,14 +46,7 @@ func (s *Server) goOn() {
 func (s *Server) carryOut(c writecache.Command) {
 	x := board.Effect{Kind: board.DiskRequest, Disk: c.Disk, Request: requestOf(c)}
 	s.begin(s.life, x, func(event.Entry) {
-		var slowed bool
-		s.change(func(o *writecache.Outlet) {
-			o.Done(c, s.Logins())
-			slowed = s.answers != blk.All
-		})
-		if slowed { // else the engine would be woken for nothing, several times a commit
-			s.Look()
-		}
+		s.ended(func(o *writecache.Outlet) { o.Done(c, s.Logins()) })
 	}, func() {})
 }
 
@@ -117,7 +125,14 @@ func (s *Server) Written() uint64 {
 // Trim is for a secondary: the volume has the first n changes of its log.
 func (s *Server) Trim(n uint64) { s.change(func(o *writecache.Outlet) { o.Trim(n) }) }
 
-func (s *Server) direct(more int) { s.change(func(o *writecache.Outlet) { o.Direct(more) }) }
+// direct serves a change that the guest waits for, past the cache.
+func (s *Server) direct(ctx context.Context, x board.Effect, done func(event.Entry), end func()) {
+	s.change(func(o *writecache.Outlet) { o.Direct(1) })
+	s.begin(ctx, x, done, func() {
+		s.ended(func(o *writecache.Outlet) { o.Direct(-1) })
+		end()
+	})
+}
 
 // Live begins to write, until ctx ends. A copy that followed first finds out what the volume has of what its guest was told is written; settled
 // says that it has all, since the other host had stopped the guest and waited for that.
@@ -145,36 +160,56 @@ func (s *Server) look(ctx context.Context, places []writecache.Place) map[writec
 	if _, ok := s.serve(ctx, board.Effect{Request: blk.Request{Op: blk.OpFlush, Told: true}}); !ok {
 		return nil
 	}
+	var runs errgroup.Group
+	runs.SetLimit(looksAtOnce)
 	for len(places) > 0 {
 		n := 1
 		for n < len(places) && n < longestLook && places[n].Disk == places[0].Disk && places[n].Page == places[n-1].Page+1 {
 			n++
 		}
-		data, ok := s.lookAt(ctx, places[0].Disk, places[0].Page*pageSectors, n*pageSectors)
+		first, pages := places[0], make([]writecache.Found, n)
 		for i, at := range places[:n] {
-			page := &writecache.Found{}
-			found[at] = page
-			if ok {
-				copy(page.Data[:], data[i*writecache.PageSize:])
-				continue
-			}
-			for sector := range pageSectors { // one of them is bad
-				data, ok := s.lookAt(ctx, at.Disk, at.Page*pageSectors+uint64(sector), 1)
-				copy(page.Data[sector*blk.SectorSize:], data)
-				if !ok {
-					page.Unread |= 1 << sector
-				}
-			}
+			found[at] = &pages[i]
 		}
+		runs.Go(func() error { s.lookAtPages(ctx, first, pages); return nil })
 		places = places[n:]
 	}
+	_ = runs.Wait() // none fails
 	return found
+}
+
+// lookAtPages reads pages that follow each other. If one of their sectors is bad it reads each sector, many at once: a bad one takes seconds.
+func (s *Server) lookAtPages(ctx context.Context, first writecache.Place, pages []writecache.Found) {
+	from, bad := first.Page*pageSectors, make([]bool, len(pages)*pageSectors)
+	data, ok := s.lookAt(ctx, first.Disk, from, len(bad))
+	if !ok {
+		var sectors errgroup.Group
+		sectors.SetLimit(looksAtOnce)
+		for n := range bad {
+			sectors.Go(func() error {
+				sector, ok := s.lookAt(ctx, first.Disk, from+uint64(n), 1)
+				copy(data[n*blk.SectorSize:], sector)
+				bad[n] = !ok
+				return nil
+			})
+		}
+		_ = sectors.Wait() // none fails
+	}
+	for i := range pages {
+		copy(pages[i].Data[:], data[i*writecache.PageSize:])
+		for n := range pageSectors {
+			if bad[i*pageSectors+n] {
+				pages[i].Unread |= 1 << n
+			}
+		}
+	}
 }
 
 const (
 	pageSectors = writecache.PageSize / blk.SectorSize
-	// longestLook is how many pages are read at once.
+	// longestLook is how many pages are read by one command, and looksAtOnce how many commands are under way. Clients wait until all is read.
 	longestLook = 256
+	looksAtOnce = 32
 )
 
 // lookAt reads sectors of a disk, which may end before them. ok is false if they can't be read.
@@ -184,7 +219,7 @@ func (s *Server) lookAt(ctx context.Context, disk int, sector uint64, sectors in
 	if have == 0 {
 		return data, true
 	}
-	e, _ := s.serve(ctx, board.Effect{Disk: disk, Request: blk.Request{Op: blk.OpRead, Sector: sector, Len: int(have) * blk.SectorSize}})
+	e, _ := s.serve(ctx, board.Effect{Disk: disk, Request: blk.Request{ID: ownRequest, Op: blk.OpRead, Sector: sector, Len: int(have) * blk.SectorSize}})
 	copy(data, e.Data)
 	return data, e.Status == blk.StatusOK
 }
@@ -215,13 +250,13 @@ func (s *Server) flush(ctx context.Context, x board.Effect, done func(event.Entr
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.outlet.Past() {
-		s.begin(ctx, x, done, end)
-		return
+		s.outlet.Sync(func() { s.begin(ctx, x, done, end) }) // the cache may still hold what the guest was told before
+	} else {
+		s.outlet.Sync(func() {
+			done(event.Entry{Kind: event.DiskDone, Disk: x.Disk, ID: x.Request.ID})
+			end()
+		})
 	}
-	s.outlet.Sync(func() {
-		done(event.Entry{Kind: event.DiskDone, Disk: x.Disk, ID: x.Request.ID})
-		end()
-	})
 	s.goOn()
 }
 

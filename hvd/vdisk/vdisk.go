@@ -20,6 +20,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,6 +43,8 @@ const (
 	MediumTries = 25
 	// slowRequest is when people are told that the storage is still busy with a request.
 	slowRequest = 10 * time.Second
+	// ownRequest is the ID of a request that the server makes, and not the guest.
+	ownRequest = math.MaxUint64
 )
 
 // Verdict is what becomes of a request that failed.
@@ -106,8 +109,7 @@ func (s *Server) Begin(ctx context.Context, x board.Effect, done func(event.Entr
 	case blk.OpFlush:
 		s.flush(ctx, x, done, end)
 	default:
-		s.direct(1)
-		s.begin(ctx, x, done, func() { s.direct(-1); end() })
+		s.direct(ctx, x, done, end)
 	}
 }
 
@@ -162,7 +164,9 @@ func (s *Server) serve(ctx context.Context, x board.Effect) (done event.Entry, o
 		verdict := Judge(err, unreadable)
 		if verdict == Failed && !x.Request.Told {
 			done.Status = blk.StatusIOError
-			if said {
+			if x.Request.ID == ownRequest {
+				s.Note("") // the sector is written anew
+			} else if said {
 				s.Note(fmt.Sprintf("disk %d: %s has failed, and the guest was told: %v", x.Disk, what, err))
 				w.failed(what)
 			}
@@ -228,11 +232,28 @@ func (s *Server) transfer(ctx context.Context, x board.Effect) ([]byte, error) {
 		return data, d.Read(ctx, x.Request.Sector, data)
 	case blk.OpWrite:
 		s.Writes.Add(1)
-		return nil, d.Write(ctx, x.Request.Sector, x.Request.Data)
+		return nil, s.write(ctx, d, x.Request)
 	case blk.OpFlush:
 		return nil, d.Sync(ctx)
 	case blk.OpDiscard:
 		return nil, d.Discard(ctx, x.Request.Sector, x.Request.Len)
 	}
 	return nil, fmt.Errorf("%w: unknown operation %v", iscsi.ErrRange, x.Request.Op)
+}
+
+// write carries out a write. Neither host keeps one that goes past the cache, and a target that restarts may lose what it hasn't synced. So such
+// a write is done only when it is synced, by the same login.
+func (s *Server) write(ctx context.Context, d *volume.DiskIO, r blk.Request) error {
+	if r.Told || s.Logins == nil {
+		return d.Write(ctx, r.Sector, r.Data)
+	}
+	for {
+		login := s.Logins()
+		if err := d.Write(ctx, r.Sector, r.Data); err != nil {
+			return err
+		}
+		if err := d.Sync(ctx); err != nil || s.Logins() == login {
+			return err
+		}
+	}
 }

@@ -41,7 +41,9 @@ func BenchmarkCommit(b *testing.B) {
 	b.Run("before", func(b *testing.B) {
 		rim.Plain(true)
 		guest.answers(b, blk.Done)
+		rim.uncached.Store(true)
 		guest.measure(b)
+		rim.uncached.Store(false)
 		rim.Plain(false)
 		guest.answers(b, blk.All)
 	})

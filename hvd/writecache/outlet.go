@@ -190,6 +190,7 @@ func (o *Outlet) GoLive(session uint64, settled bool) []Place {
 		*o = Outlet{plain: o.plain, saved: o.saved}
 	}
 	o.live, o.session = true, session
+	o.known = 0 // from here on only its own Sync drops an epoch, since its commands may be under way
 	places := o.Doubts()
 	o.doubtful = len(places) > 0
 	if !o.doubtful {
