@@ -140,7 +140,7 @@ func (a *arrival) Restore(state []byte, f *driver.Follower) (driver.Replica, err
 	g.join()
 	g.accessed, g.booted = boot.Accessed(s.Accessed), s.Booted
 	g.blind.Store(!s.Points) // for when this copy leads
-	g.plain = !s.Answers
+	g.plain.Store(!s.Answers)
 	g.rim.console.Continue(console.History(s.Screen))
 	g.follow(event.Base(s.Base), f)
 	return g, nil

@@ -42,7 +42,7 @@ type guest struct {
 	ended    chan struct{}    // closed when the engine's present loop has returned; nil: none was started
 	running  bool             // that loop is Live
 	led      bool             // a switchover made this copy live
-	plain    bool             // the other host knows only disks that answer when a request is done
+	plain    atomic.Bool      // the other host knows only disks that answer when a request is done
 	replayed error            // why Replay ended; once ended is closed
 	seeding  context.CancelFunc
 	sent     transferred   // of the state transfer under way
@@ -170,7 +170,7 @@ func (g *guest) Reissue() {
 // Lead implements driver.Live.
 func (g *guest) Lead(log func(lsn uint64, batch []byte)) error {
 	g.led = true
-	g.rim.disks.Plain(g.plain)
+	g.rim.disks.Plain(g.plain.Load())
 	return g.Engine.Lead(log, g.blind.Load())
 }
 
@@ -235,7 +235,7 @@ func (g *guest) Yield(f *driver.Follower) driver.Replica {
 	g.stop()
 	next := p.surround(&guest{m: g.m, made: g.made, accessed: g.accessed, booted: g.booted})
 	next.blind.Store(g.blind.Load())
-	next.plain = g.plain
+	next.plain.Store(g.plain.Load())
 	next.rim.console.Continue(g.rim.console.History(nil)) // nothing waits: the guest stood still until all had left
 	next.join()
 	next.follow(g.m.Base(), f)

@@ -100,6 +100,7 @@ func (g *guest) send(ctx context.Context, t *driver.Transfer) (vm.SeedStats, err
 // settleDisks readies the guest's disks for a secondary. plain: it is of the release before, and knows only disks that answer when a request is
 // done. The guest's disks do so once the volume has all that the guest was told of.
 func (g *guest) settleDisks(ctx context.Context, plain bool) error {
+	g.plain.Store(plain) // for when this copy leads again, after two switchovers
 	g.rim.disks.Plain(plain)
 	tick := time.NewTicker(settleTick)
 	defer tick.Stop()
