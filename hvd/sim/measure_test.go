@@ -73,6 +73,10 @@ func TestOneRoundTrip(t *testing.T) {
 			if trips := int(median / (2 * link)); trips != want || len(w.commits) < 10 {
 				t.Errorf("%d writes more, plain %t: %d commits take %v in the median, %d round trips; want %d", journal, plain, len(w.commits), median, trips, want)
 			}
+			// A write and a sync for each flush; a command takes up to soon, and its answer up to a millisecond.
+			if volume := time.Duration(2*(journal+1)) * (soon + time.Millisecond); !plain && median > 2*link+volume {
+				t.Errorf("%d writes more: a commit takes %v, more than a round trip and the volume's %v", journal, median, volume)
+			}
 		}
 	}
 }

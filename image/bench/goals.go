@@ -22,6 +22,8 @@ var goals = []goal{
 	{what: "bytes of log a read by reference", row: "read-4K", of: unit("log-B/ref"), limit: 64},
 	{what: "exits an idle tick", row: "idle-tick", of: unit("exits/op"), limit: 2},
 	{what: "exits a GET of Redis", row: "GET", of: unit("exits/op"), limit: 3},
+	{what: "exits a commit of Redis", row: "SET-synced", of: unit("exits/op"), limit: 9.5},
+	{what: "bytes of log a commit of Redis", row: "SET-synced", of: unit("log-B/op"), limit: 182},
 	{what: "exits a read of 4 KiB", row: "read-4K", of: unit("exits/op"), limit: 2},
 	{what: "alone against recorded: prime numbers in C", row: "cpu", of: speed, limit: 0.98, least: true},
 	{what: "alone against recorded: hashing in Go", row: "go", of: speed, limit: 0.98, least: true},
