@@ -116,25 +116,36 @@ func (f *firmware) load(server, name string) ([]byte, error) {
 	packet := []byte("\x00\x01" + name + "\x00octet\x00blksize\x001468\x00windowsize\x004\x00")
 	var got []byte
 	b := make([]byte, 1500)
+	const patience, askAgain = 5 * time.Minute, 3 * time.Second
+	begun, answered := time.Now(), false
 	for have := 0; ; {
 		if _, err := c.WriteTo(packet, to); err != nil {
 			return nil, err
 		}
 		for {
-			if err := c.SetReadDeadline(time.Now().Add(5 * time.Minute)); err != nil {
+			wait := patience
+			if !answered {
+				wait = askAgain
+			}
+			if err := c.SetReadDeadline(time.Now().Add(wait)); err != nil {
 				return nil, err
 			}
 			size, from, err := c.ReadFrom(b)
+			if !answered && errors.Is(err, os.ErrDeadlineExceeded) && time.Since(begun) < patience {
+				break // a request is lost where the server's socket is full, and only the client can repeat it
+			}
 			switch {
 			case err != nil:
 				return got, err
+			case answered && from.String() != to.String():
+				continue // the answer to a repeated request
 			case b[1] == 5:
 				return got, errors.New(string(b[4 : size-1]))
 			case b[1] == 3 && (int(b[2])<<8|int(b[3])) == (have+1)&0xffff:
 				have++
 				got = append(got, b[4:size]...)
 			}
-			to, packet = from, []byte{0, 4, byte(have >> 8), byte(have)}
+			to, packet, answered = from, []byte{0, 4, byte(have >> 8), byte(have)}, true
 			if b[1] == 3 && size < 4+1468 {
 				_, err := c.WriteTo(packet, to)
 				return got, err
