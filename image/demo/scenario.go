@@ -197,6 +197,7 @@ func (s *scenario) measureVerified(ctx context.Context) error {
 	s.out.say("under load: %.0f requests a second (median %.1f ms, p99 %.1f ms), %.0f bytes of log and %.1f exits a request, %.0f bytes of log a second",
 		w.Rate(), ms(w.Median), ms(w.P99), r.LogBytesPerRequest, r.ExitsPerRequest, r.LogBytesPerSecond)
 	s.sayDelay(vm)
+	s.out.say("a request's way: %s", way(r.Way))
 	// Copies that start from now on follow the other level: after two failovers, the live one is of them.
 	return s.pair.SetOutput(ctx, volume.OutputReceived)
 }
