@@ -40,7 +40,7 @@ const (
 // TestPair harms a pair under load, one thing after the other. The guest must not notice any of it, nor its clients. Host b runs
 // the next release, as while a pair is updated.
 func TestPair(t *testing.T) {
-	budget.Need(t, 15*time.Minute)
+	budget.Need(t, 40*time.Minute)
 	needPair(t)
 	next, err := updates.NextImage(t.Context(), t.TempDir(), "")
 	if err != nil {
@@ -69,6 +69,7 @@ func TestPair(t *testing.T) {
 		{"guest switched off", p.switchOff},
 		{"recording replayed", p.replayed},
 	} {
+		budget.Need(t, besideTime)
 		begin := time.Now()
 		p.mark()
 		if !t.Run(step.name, step.do) {

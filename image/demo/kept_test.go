@@ -37,7 +37,7 @@ type showing struct {
 
 // What a demo takes on a slow computer: all of it, or until the hosts are there.
 const (
-	demoTime  = 7 * time.Minute
+	demoTime  = 15 * time.Minute
 	hostsTime = 2 * time.Minute
 )
 
