@@ -106,7 +106,9 @@ func (e *Engine) release() error {
 	e.gateMu.Lock()
 	defer e.gateMu.Unlock()
 	for _, x := range e.gate.AppendReleased(make([]timed, 0, 4)) {
-		e.Stats.Way.Held.Note(time.Since(x.made))
+		if awaited(x.Effect) { // the others waited for the guest's next flush, not for the secondary
+			e.Stats.Way.Held.Note(time.Since(x.made))
+		}
 		if sent, ok := e.sent.of(x.lsn); ok && x.Kind == board.Frame {
 			e.Stats.Way.Log.Note(sent.Sub(x.made))
 			e.Stats.Way.Away.Note(time.Since(sent))
