@@ -1,6 +1,7 @@
 package matrix
 
 import (
+	"context"
 	"flag"
 	"os"
 	"strings"
@@ -69,5 +70,16 @@ func TestCells(t *testing.T) {
 		if moments[w] == 0 {
 			t.Errorf("no cell while the VM is %v", w)
 		}
+	}
+}
+
+// TestHealOrder: the volume's server is back before a host is waited for.
+func TestHealOrder(t *testing.T) {
+	c, healed := &course{Trial: &Trial{}, cell: double(killed, Primary, targetRestarted, Primary, Waits, 0, "")}, ""
+	for i, h := range c.cell.Harm {
+		c.cell.Harm[i].heal = func(context.Context, *rig, string) error { healed += h.Name + " "; return nil }
+	}
+	if err := c.heal(t.Context()); err != nil || healed != "target-restarted host-killed " {
+		t.Errorf("healed %q, %v", healed, err)
 	}
 }

@@ -191,7 +191,7 @@ func (c *course) run(ctx context.Context) error {
 	}
 	healed := time.Now()
 	c.out.Harmed = healed.Sub(start)
-	if err := c.each(func(h Harm, host string) error { return h.heal(ctx, c.rig, host) }); err != nil {
+	if err := c.heal(ctx); err != nil {
 		return err
 	}
 	if err := c.afterwards(ctx); err != nil {
@@ -237,6 +237,22 @@ func (c *course) each(do func(h Harm, host string) error) error {
 			if err := do(h, host); err != nil {
 				return fmt.Errorf("%s on host %s: %w", h.Name, host, err)
 			}
+		}
+	}
+	return nil
+}
+
+// heal ends the faults. Hosts that start anew come last, since a host counts as back only when it has the volume.
+func (c *course) heal(ctx context.Context) error {
+	for _, reboots := range []bool{false, true} {
+		err := c.each(func(h Harm, host string) error {
+			if h.reboots != reboots {
+				return nil
+			}
+			return h.heal(ctx, c.rig, host)
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
