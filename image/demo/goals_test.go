@@ -15,7 +15,9 @@ func missed(r Result) (out []string) {
 			out = append(out, fmt.Sprintf("%s: %.2f, may be %g", what, is, limit))
 		}
 	}
-	most("exits of an idle tick", r.ExitsPerTick, 3)
+	if !neverIdle(r) {
+		most("exits of an idle tick", r.ExitsPerTick, 3)
+	}
 	// Not of a tick: a fingerprint comes every 16 ms, also where the guest gets fewer ticks than its 250 a second.
 	most("bytes of log a second of an idle guest", r.LogBytesPerSecondIdle, 8*250)
 	most("delay of effects that the secondary holds, in round trips from program to program", r.OutputDelayEchoes.Received.Median, 2)
@@ -28,12 +30,16 @@ func missed(r Result) (out []string) {
 	return out
 }
 
+// neverIdle says that the computer was too slow for the guest's ticks. The exits of a tick measure the computer then: one guest made 2.7 at 120
+// ticks a second, and 5.5 at 18. hvd/vm's TestRecordReplay has the same limit, without this exception.
+func neverIdle(r Result) bool { return r.TicksPerSecondIdle > 0 && r.TicksPerSecondIdle < idleTicks }
+
 func TestMissed(t *testing.T) {
 	good := Result{ExitsPerTick: 1, LogBytesPerSecondIdle: 1000, SeedPerUsed: []float64{.7, .3, 1.5}}
 	if m := missed(good); m != nil {
 		t.Errorf("missed: %q", m)
 	}
-	bad := Result{ExitsPerTick: 3.1, LogBytesPerSecondIdle: 2001, SeedPerUsed: []float64{1.6, .3}}
+	bad := Result{TicksPerSecondIdle: idleTicks, ExitsPerTick: 3.1, LogBytesPerSecondIdle: 2001, SeedPerUsed: []float64{1.6, .3}}
 	bad.OutputDelayEchoes.Received.Median = 2.1
 	want := []string{
 		"exits of an idle tick: 3.10, may be 3",

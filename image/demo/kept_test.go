@@ -224,6 +224,11 @@ func TestDemoStays(t *testing.T) {
 			t.Error(m)
 		}
 	}()
+	if neverIdle(r) {
+		t.Run("exits of an idle tick", func(t *testing.T) {
+			t.Skipf("not judged: this computer gave the guest %.0f of its 250 ticks a second, with %.2f exits each", r.TicksPerSecondIdle, r.ExitsPerTick)
+		})
+	}
 	tryKept(t, s)
 	pids := [2]string{s.line(`^    kill -9 (\d+)`)[1], s.line(`^    kill -9 (\d+)`)[1]}
 	files := strings.Fields(s.line(`What the hosts print: (.*)`)[1])

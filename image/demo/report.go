@@ -69,6 +69,7 @@ type Result struct {
 	LogBytesPerSecondIdle  float64 `json:"log_bytes_per_second_idle"`
 	LogBytesPerSecond      float64 `json:"log_bytes_per_second"` // under load
 	LogBytesPerRequest     float64 `json:"log_bytes_per_request"`
+	TicksPerSecondIdle     float64 `json:"ticks_per_second_idle,omitempty"`
 	ExitsPerTick           float64 `json:"exits_per_tick"`
 	ExitsPerRequest        float64 `json:"exits_per_request"`
 	RequestsPerSecond      float64 `json:"requests_per_second"`

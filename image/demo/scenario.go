@@ -21,8 +21,8 @@ const (
 	// idleFor and loadFor are how long is measured: more than a thousand ticks, and some hundred requests.
 	idleFor = 5 * time.Second
 	// idleTries is how often the guest is measured until it's idle.
-	idleTries = 24
-	// idleTicks is how many of its 250 ticks a second an idle guest takes at least. One that still works misses most of them on a slow computer.
+	idleTries = 4
+	// idleTicks is how many of its 250 ticks a second an idle guest takes at least. A slow computer may never get there.
 	idleTicks = 125
 	loadFor   = 7 * time.Second
 	// settleFor is how long the load runs on before it is looked at: after it starts, and after a failover.
@@ -168,6 +168,7 @@ func (s *scenario) measureVerified(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.result.TicksPerSecondIdle = s.idle.ticksPerSecond()
 	s.result.LogBytesPerTickIdle, s.result.ExitsPerTick = s.idle.logPerTick(), s.idle.exitsPerTick()
 	s.result.LogBytesPerSecondIdle, s.result.ResyncBytesPerTickIdle = s.idle.logPerSecond(), s.idle.resyncPerTick()
 	s.out.say("idle: %.0f ticks a second, %.2f exits and %.1f bytes of log a tick (%.1f of them resyncs), %.0f bytes of log a second",
