@@ -22,8 +22,6 @@ const (
 	idleFor = 5 * time.Second
 	// idleTries is how often the guest is measured until it's idle.
 	idleTries = 4
-	// idleTicks is how many of its 250 ticks a second an idle guest takes at least. A slow computer may never get there.
-	idleTicks = 125
 	loadFor   = 7 * time.Second
 	// settleFor is how long the load runs on before it is looked at: after it starts, and after a failover.
 	settleFor = 2 * time.Second
@@ -160,10 +158,9 @@ func (s *scenario) lockstep(ctx context.Context) (api.VM, error) {
 func (s *scenario) measureVerified(ctx context.Context) error {
 	var err error
 	for range idleTries { // a guest that has just booted does this and that, and its new secondary catches up
-		if s.idle, _, _, err = s.measure(ctx, idleFor); err != nil || s.idle.resync == 0 && s.idle.ticksPerSecond() >= idleTicks {
+		if s.idle, _, _, err = s.measure(ctx, idleFor); err != nil || s.idle.resync == 0 {
 			break
 		}
-		s.out.say("the guest isn't idle yet: %.0f ticks a second, %.2f exits a tick", s.idle.ticksPerSecond(), s.idle.exitsPerTick())
 	}
 	if err != nil {
 		return err
