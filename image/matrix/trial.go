@@ -244,18 +244,20 @@ func (c *course) each(do func(h Harm, host string) error) error {
 
 // heal ends the faults. Hosts that start anew come last, since a host counts as back only when it has the volume.
 func (c *course) heal(ctx context.Context) error {
-	for _, reboots := range []bool{false, true} {
-		err := c.each(func(h Harm, host string) error {
-			if h.reboots != reboots {
-				return nil
-			}
-			return h.heal(ctx, c.rig, host)
-		})
-		if err != nil {
-			return err
-		}
+	if err := c.healThose(ctx, false); err != nil {
+		return err
 	}
-	return nil
+	return c.healThose(ctx, true)
+}
+
+// healThose ends the faults after which a host starts anew, or the other faults.
+func (c *course) healThose(ctx context.Context, reboots bool) error {
+	return c.each(func(h Harm, host string) error {
+		if h.reboots != reboots {
+			return nil
+		}
+		return h.heal(ctx, c.rig, host)
+	})
 }
 
 func (c *course) hosts(s Side) []string {
@@ -405,12 +407,7 @@ func (t *Trial) onCable(ctx context.Context, primary string) error {
 func (c *course) calmDown(ctx context.Context) error {
 	ctx, cancel := c.rig.Step(ctx)
 	defer cancel()
-	return c.each(func(h Harm, host string) error {
-		if h.reboots {
-			return nil
-		}
-		return h.heal(ctx, c.rig, host)
-	})
+	return c.healThose(ctx, false)
 }
 
 // look asks a host for its copy.
