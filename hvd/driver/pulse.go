@@ -26,8 +26,7 @@ const (
 //
 // Times are those of Config.Now. Any goroutine may call its methods.
 type Pulse struct {
-	last   atomic.Pointer[pair.Message] // the loop's newest
-	sent   atomic.Uint64                // the newest message's number
+	last   atomic.Pointer[pair.Message] // the newest that was sent, with its number
 	sentAt atomic.Int64
 	turned atomic.Int64 // when the loop began its present step
 }
@@ -35,8 +34,11 @@ type Pulse struct {
 // Beat sends a message of the loop's by send. The pulse numbers messages anew, because
 // its own are among them.
 func (p *Pulse) Beat(m pair.Message, now time.Duration, send func(pair.Message) error) error {
-	p.last.Store(&m)
-	return p.transmit(now, send)
+	for {
+		if p.number(&m, p.last.Load(), now) {
+			return send(m)
+		}
+	}
 }
 
 // Turn notes that the loop goes round.
@@ -47,18 +49,27 @@ func (p *Pulse) Due() time.Duration { return time.Duration(p.sentAt.Load()) + Ov
 
 // Repeat sends the last message again if it is time to. It is to be called at Due, and from then on several times a heartbeat.
 func (p *Pulse) Repeat(now time.Duration, send func(pair.Message) error) error {
-	if p.last.Load() == nil || now < p.Due() || now-time.Duration(p.turned.Load()) > Vouch {
+	last := p.last.Load()
+	if last == nil || now < p.Due() || now-time.Duration(p.turned.Load()) > Vouch {
 		return nil
 	}
-	return p.transmit(now, send)
+	m := *last
+	if !p.number(&m, last, now) {
+		return nil // the loop has just sent a newer message
+	}
+	return send(m)
 }
 
-// transmit takes the number first: so no message is older than one with a lower
-// number, whichever thread is held up where. The peer drops what comes late.
-func (p *Pulse) transmit(now time.Duration, send func(pair.Message) error) error {
-	seq := p.sent.Add(1)
+// number makes m the message behind last, unless another message has come behind last meanwhile. A message gets its content and its number in
+// one step: so no message is older than one with a lower number, whichever thread is held up where. The peer drops what comes late.
+func (p *Pulse) number(m, last *pair.Message, now time.Duration) bool {
+	m.Seq = 1
+	if last != nil {
+		m.Seq = last.Seq + 1
+	}
+	if !p.last.CompareAndSwap(last, m) {
+		return false
+	}
 	p.sentAt.Store(int64(now))
-	m := *p.last.Load()
-	m.Seq = seq
-	return send(m)
+	return true
 }
