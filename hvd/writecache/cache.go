@@ -167,6 +167,23 @@ func (c *Cache) Force() {
 func (c *Cache) Trim(n uint64) {
 	c.known = max(c.known, n)
 	c.drop()
+	c.dropDiscards()
+}
+
+// dropDiscards forgets the discards that the volume has, although their epoch goes on. Only a write or a flush ends an epoch of discards, and a guest
+// may never make one.
+func (c *Cache) dropDiscards() {
+	if len(c.epochs) == 0 || len(c.epochs[0].discards) == 0 || c.known <= c.epochs[0].first {
+		return
+	}
+	e := c.epochs[0]
+	if c.known >= e.last {
+		c.dropFirst()
+		return
+	}
+	n := int(c.known - e.first)
+	e.first, e.discards, e.undone = c.known, e.discards[n:], e.undone[n:] // a secondary has sent none of them
+	c.note(e, -n)
 }
 
 // drop forgets the epochs that the volume has.

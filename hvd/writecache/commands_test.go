@@ -64,6 +64,32 @@ func TestSecondaryHearsEarly(t *testing.T) {
 	}
 }
 
+// TestSecondaryForgetsDiscards has a guest do nothing but discard. Its secondary keeps only what the volume lacks, and does just that when it takes over.
+func TestSecondaryForgetsDiscards(t *testing.T) {
+	var c Cache
+	const behind, all = 2, 1000
+	for n := range uint64(all) {
+		c.Discard(0, n, 1)
+		c.Trim(max(n+1, behind) - behind)
+		if c.notes > behind {
+			t.Fatalf("after %d discards, %d are here", n+1, c.notes)
+		}
+	}
+	if c.Durable() != all-behind {
+		t.Errorf("%d changes are durable, want %d", c.Durable(), all-behind)
+	}
+	if got, want := carryOut(&c), []string{"1: disk 0, 998+1", "1: disk 0, 999+1"}; !slices.Equal(got, want) {
+		t.Errorf("the volume is asked for %q, want %q", got, want)
+	}
+
+	var early Cache // which hears of discards before it has executed them
+	early.Discard(0, 0, 1)
+	early.Trim(2)
+	if n := early.Flush(); n != 1 || early.Epochs() != 0 || early.notes != 0 {
+		t.Errorf("a flush waits for %d changes, and %d discards in %d epochs are here", n, early.notes, early.Epochs())
+	}
+}
+
 // TestForce has something written past the Cache, so that the volume has to sync although nothing is here.
 func TestForce(t *testing.T) {
 	var c Cache
