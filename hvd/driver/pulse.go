@@ -26,6 +26,8 @@ const (
 //
 // Times are those of Config.Now. Any goroutine may call its methods.
 type Pulse struct {
+	Every time.Duration // between the loop's heartbeats, if that isn't Heartbeat
+
 	last   atomic.Pointer[pair.Message] // the newest that was sent, with its number
 	sentAt atomic.Int64
 	turned atomic.Int64 // when the loop began its present step
@@ -45,7 +47,9 @@ func (p *Pulse) Beat(m pair.Message, now time.Duration, send func(pair.Message) 
 func (p *Pulse) Turn(now time.Duration) { p.turned.Store(int64(now)) }
 
 // Due is the earliest time at which Repeat has something to do.
-func (p *Pulse) Due() time.Duration { return time.Duration(p.sentAt.Load()) + Overdue }
+func (p *Pulse) Due() time.Duration {
+	return time.Duration(p.sentAt.Load()) + max(Overdue, p.Every*3/2)
+}
 
 // Repeat sends the last message again if it is time to. It is to be called at Due, and from then on several times a heartbeat.
 func (p *Pulse) Repeat(now time.Duration, send func(pair.Message) error) error {

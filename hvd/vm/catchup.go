@@ -7,6 +7,9 @@ import "time"
 // real host a fraction of that.
 const spell = 20 * time.Millisecond
 
+// sparseFor is for how long a guest gets sparse ticks, until its host tries all of them again.
+const sparseFor = 10 * time.Second
+
 // catchup shares a guest's time between its late ticks and its work. Late ticks come
 // without a pause: the next one fires where the interrupt of the last one ends. So a
 // guest whose ticks take longer than the time between them would do nothing else,
@@ -18,17 +21,45 @@ const spell = 20 * time.Millisecond
 //	   ^                         |       ^                        |
 //	   +---none is, or it halts--+       +-----after a spell------+
 //
+// A guest that is maxBehind behind jumps. An emulated host that lets it come to that may be too slow for the ticks of an idle guest, even. They would take
+// all the time that it needs to seed a secondary, or to answer. So such a guest gets sparse ticks for a while, one in each gap. Its clock keeps
+// time by jumps.
+//
 // It is pure.
 type catchup struct {
+	gap    time.Duration // between sparse ticks; 0: the guest never gets such
+	sparse time.Time     // it gets them until then; zero: it gets all
+
 	fired time.Time // the last tick
 	since time.Time // the first one of those that came without a pause
 	until time.Time // the guest works until then; zero: it doesn't
+}
+
+// isSparse says that the guest gets only some of its ticks.
+func (c *catchup) isSparse() bool { return !c.sparse.IsZero() }
+
+// jumps says whether the guest's timers jump to the present, when a tick has been due since some time.
+func (c *catchup) jumps(now, due time.Time) bool {
+	switch {
+	case c.isSparse() && !now.Before(c.sparse):
+		c.sparse = time.Time{} // and none of the ticks that were left out is late any more
+	case now.Sub(due) <= maxBehind:
+		return false
+	case c.gap > 0 && !c.isSparse():
+		c.sparse = now.Add(sparseFor)
+	}
+	c.until = time.Time{}
+	return true
 }
 
 // fires says whether a tick that has been due since some time fires now; idle says
 // that the guest has halted.
 func (c *catchup) fires(now, due time.Time, idle bool) bool {
 	switch {
+	case c.isSparse() && now.Before(c.until):
+		return false
+	case c.isSparse():
+		c.until = now.Add(c.gap)
 	case idle || due.After(c.fired):
 		c.since, c.until = now, time.Time{}
 	case c.until.IsZero() && now.Sub(c.since) >= spell:

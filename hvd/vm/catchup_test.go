@@ -9,6 +9,7 @@ import (
 type tickingGuest struct {
 	tick         time.Duration // what one takes of the host's time
 	runs, stands time.Duration // the guest is made to stand still in between
+	gap          time.Duration // Config.TickGap
 }
 
 // run runs the guest for a while, and says which share of the time that it ran went to its own work, and how many ticks were
@@ -17,7 +18,7 @@ func (g tickingGuest) run(span time.Duration, late time.Duration) (share float64
 	const period, step = 4 * time.Millisecond, 100 * time.Microsecond // of its work, a step leads to the next exit
 	begun := time.Now()
 	now, due := begun, begun.Add(-late)
-	var c catchup
+	c := catchup{gap: g.gap}
 	var worked, ran, slice time.Duration
 	spend := func(d time.Duration) {
 		now, ran, slice = now.Add(d), ran+d, slice+d
@@ -29,7 +30,7 @@ func (g tickingGuest) run(span time.Duration, late time.Duration) (share float64
 	for now.Sub(begun) < span {
 		switch {
 		case due.After(now):
-		case now.Sub(due) > maxBehind: // it jumps
+		case c.jumps(now, due):
 			due = now.Add(period)
 			spend(g.tick)
 			continue
@@ -63,6 +64,8 @@ func TestCatchup(t *testing.T) {
 		{"an emulated host whose secondary is slow", tickingGuest{tick: ms / 2, runs: 5 * ms, stands: 50 * ms}, 0, 0.4, false},
 		{"an emulated host that is busy", tickingGuest{tick: 5 * ms}, 0, 0.4, false},
 		{"both", tickingGuest{tick: 5 * ms, runs: 5 * ms, stands: 50 * ms}, 0, 0.4, false},
+		{"an emulated host that may leave ticks out, and needn't", tickingGuest{tick: ms, gap: 32 * ms}, 0, 0.74, true},
+		{"an emulated host that is busy, and leaves ticks out", tickingGuest{tick: 5 * ms, gap: 32 * ms}, 0, 0.75, false},
 	} {
 		share, putOff := c.guest.run(10*time.Second, c.late)
 		t.Logf("%s: %.0f %% of the time for its work, ticks put off at %d exits", c.name, 100*share, putOff)
@@ -82,5 +85,32 @@ func TestCatchupIdle(t *testing.T) {
 			t.Fatal("a tick is put off though the guest has halted")
 		}
 		now = now.Add(time.Millisecond)
+	}
+}
+
+// TestSparseTicks: an idle guest that has fallen too far behind gets one tick in each gap, and after a while all of them again.
+func TestSparseTicks(t *testing.T) {
+	const period, gap = 4 * time.Millisecond, 32 * time.Millisecond
+	c, now := catchup{gap: gap}, time.Now()
+	due := now.Add(-2 * maxBehind)
+	ticks := func(span time.Duration) (n int) {
+		for end := now.Add(span); now.Before(end); now = c.next(due) {
+			switch {
+			case c.jumps(now, due):
+				due = now.Add(period)
+			case c.fires(now, due, true):
+				due = due.Add(period)
+				n++
+			default:
+				t.Fatal("a guest that has halted is woken for nothing")
+			}
+		}
+		return n
+	}
+	if n, want := ticks(sparseFor), int(sparseFor/gap); n < want*9/10 || n > want*11/10 {
+		t.Errorf("%d sparse ticks in %v, want about %d", n, sparseFor, want)
+	}
+	if n, want := ticks(time.Second), int(time.Second/period); n < want-1 || n > want {
+		t.Errorf("%d ticks in the second behind that, want %d", n, want)
 	}
 }

@@ -159,7 +159,7 @@ func (e *Engine) clockInput(host time.Time, now uint64) (event.Entry, bool) {
 	deadline, armed := e.m.Deadline()
 	due := armed && max(now, clock) >= deadline
 	switch {
-	case due && now > deadline && time.Duration(now-deadline) > maxBehind:
+	case due && e.late.jumps(host, e.clock.host(deadline)):
 		return event.Entry{Kind: event.Jump, Now: max(now, clock)}, true
 	case due && !e.m.Board.Requested() && e.late.fires(host, e.clock.host(deadline), e.m.Waiting()):
 		e.Stats.ticked(e.m.Board.Faults)
@@ -177,7 +177,7 @@ func (e *Engine) clockInput(host time.Time, now uint64) (event.Entry, bool) {
 // the next position late.
 func (e *Engine) behind() bool {
 	deadline, armed := e.m.Deadline()
-	return armed && e.m.Board.Pending() && e.m.Board.NamesFlag() && max(e.clock.now(), e.m.Clock()) >= deadline
+	return armed && !e.late.isSparse() && e.m.Board.Pending() && e.m.Board.NamesFlag() && max(e.clock.now(), e.m.Clock()) >= deadline
 }
 
 // input applies an input, through the log if there is one.
@@ -334,7 +334,7 @@ func awaited(x board.Effect) bool {
 func (e *Engine) halt() {
 	until := time.Now().Add(time.Hour)
 	if deadline, armed := e.m.Deadline(); armed {
-		until = e.clock.host(deadline)
+		until = e.late.next(e.clock.host(deadline))
 	}
 	e.kick.idle()
 	e.bell.wait(time.Until(until))

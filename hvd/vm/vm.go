@@ -90,6 +90,8 @@ type Config struct {
 	KickAfter  time.Duration // then for a resync; default 5 ms
 	FlushAfter time.Duration // the log waits no longer; default 2 ms
 	MaxLag     time.Duration // see lockstep.Pace; default 100 ms
+	// TickGap is the time between two ticks of a guest whose host has proved too slow for all of them (see catchup). By default it gets all.
+	TickGap time.Duration
 	// SharedDisks says that whoever reads the log reaches the guest's disks: what
 	// the guest reads goes into the log by reference.
 	SharedDisks bool
@@ -191,7 +193,7 @@ func New(m *machine.Machine, rim Rim, cfg Config) *Engine {
 		cfg.Choose = trapset.New(m.Countable(), cfg.Costs).Next
 	}
 	e := &Engine{m: m, rim: rim, cfg: cfg, do: make(chan func(), 16), over: make(chan struct{}), ended: make(chan error, 1)}
-	e.kick.m = m
+	e.kick.m, e.late.gap = m, cfg.TickGap
 	e.lag.bell = make(chan struct{}, 1)
 	e.lag.pace.MaxLag = e.cfg.MaxLag
 	e.lag.reset()

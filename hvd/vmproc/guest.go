@@ -112,8 +112,8 @@ func room(memory, free uint64) error {
 func (p *Process) engineConfig() vm.Config {
 	c := vm.Config{Level: p.level(), SharedDisks: true, Locator: p.by}
 	if vcpu.UnderTCG() {
-		c.Window, c.StopAfter, c.KickAfter = 2*time.Millisecond, 4*time.Millisecond, 50*time.Millisecond
-		c.MaxLag, c.ReadPatience = time.Second, 2*time.Second
+		c.Window, c.StopAfter, c.KickAfter = 2*time.Millisecond, 24*time.Millisecond, 50*time.Millisecond
+		c.MaxLag, c.ReadPatience, c.TickGap = time.Second, 2*time.Second, 32*time.Millisecond
 		c.Costs = trapset.Costs{Trap: 20 * time.Microsecond, Resync: 5 * time.Millisecond, KB: 50 * time.Microsecond}
 	}
 	return c

@@ -71,11 +71,14 @@ const minProcs = 4
 // four to eleven jobs on two cores, the thread that executes such a host waited for
 // its turn for 0.25 to 0.5 s 34 times in five minutes, for 0.5 to 1 s 12 times, and
 // once for 1.06 s; beside one job, once for more than 0.25 s.
+//
+// Its heartbeats are fewer, too: 20 a second took a quarter of such a host's time on a slow computer.
 const (
-	emulatedSuspect  = 20 // missed heartbeats until a peer is suspected: 1 s
-	emulatedPatience = 2500 * time.Millisecond
-	emulatedSilence  = time.Second          // of the direct link alone, until the log changes its path
-	emulatedTick     = driver.Heartbeat / 2 // each wakes threads, which takes such a host up to a millisecond
+	emulatedHeartbeat = time.Second / emulatedSuspect
+	emulatedSuspect   = 6                                        // missed heartbeats until a peer is suspected
+	emulatedTick      = emulatedHeartbeat/2 + 4*time.Millisecond // two are a heartbeat, also if the kernel's tick makes one early
+	emulatedPatience  = 2500 * time.Millisecond
+	emulatedSilence   = time.Second // of the direct link alone, until the log changes its path
 )
 
 const (
@@ -169,6 +172,9 @@ func newProcess(ctx context.Context, opt Options) *Process {
 	p := &Process{opt: opt, calls: make(chan func(*driver.Driver), 1024), begun: time.Now()}
 	p.life, p.end = context.WithCancel(ctx)
 	p.pulse = &pulse{say: p.say, begun: p.begun, send: func(b []byte) error { return p.peer.Load().link.SendHeartbeat(b) }}
+	if vcpu.UnderTCG() {
+		p.pulse.Every = emulatedHeartbeat
+	}
 	return p
 }
 
@@ -266,7 +272,7 @@ func (p *Process) openPair() (*pair.Machine, error) {
 	}
 	cfg := pair.Config{Self: p.self(), Peer: hostID(with.Key), VM: p.arbiter.VM, Level: p.level(), Heartbeat: driver.Heartbeat}
 	if vcpu.UnderTCG() {
-		cfg.SuspectAfter, cfg.LinkPatience = emulatedSuspect, emulatedPatience
+		cfg.Heartbeat, cfg.SuspectAfter, cfg.LinkPatience = emulatedHeartbeat, emulatedSuspect, emulatedPatience
 	}
 	return pair.New(cfg, p.incarnation)
 }
