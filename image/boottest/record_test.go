@@ -2,6 +2,8 @@ package boottest
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -93,7 +95,10 @@ func (p *trial) recordTo(t *testing.T, host, path string) int64 {
 	if _, err := r.State(func(recording.Ref, recording.Block) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	end := theEnd(t, r)
+	end, err := theEnd(r)
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Logf("ends at position %d: %s", end.Position, end.Why)
 	// A disk is made of whole sectors.
 	if err := f.Truncate((size + 511) &^ 511); err != nil {
@@ -103,13 +108,12 @@ func (p *trial) recordTo(t *testing.T, host, path string) int64 {
 }
 
 // theEnd reads a recording's log to its end, which it must have.
-func theEnd(t *testing.T, r *recording.Reader) *recording.End {
-	t.Helper()
+func theEnd(r *recording.Reader) (*recording.End, error) {
 	for {
 		if _, _, _, err := r.Log(); err == io.EOF {
-			return r.End()
+			return r.End(), nil
 		} else if err != nil {
-			t.Fatal(err)
+			return nil, fmt.Errorf("the recording has no end: %w", err)
 		}
 	}
 }
@@ -117,7 +121,7 @@ func theEnd(t *testing.T, r *recording.Reader) *recording.End {
 // shutDown presses the guest's power button while it is recorded: the recording's end says that it switched itself off.
 func (p *trial) shutDown(t *testing.T) {
 	t.Helper()
-	ctx, cancel := p.pair.Step(p.ctx)
+	ctx, cancel := context.WithCancel(p.ctx) // not a step's: each wait below is one
 	defer cancel()
 	primary := p.protected(t)
 	if err := p.pair.Alone(ctx); err != nil {
@@ -135,10 +139,19 @@ func (p *trial) shutDown(t *testing.T) {
 	if _, err := r.State(func(recording.Ref, recording.Block) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.pair.PressButton(p.ctx); err != nil {
+	// The recording is read meanwhile: a host cuts off a reader that takes nothing for 30 s, and an emulated guest may shut down for minutes.
+	off := make(chan error, 1)
+	go func() {
+		err := p.pair.PressButton(ctx)
+		if off <- err; err != nil {
+			cancel()
+		}
+	}()
+	end, err := theEnd(r)
+	if err := errors.Join(<-off, err); err != nil {
 		t.Fatal(err)
 	}
-	if end := theEnd(t, r); end.Why != "the VM doesn't run here any more" {
+	if end.Why != "the VM doesn't run here any more" {
 		t.Errorf("the recording of a guest that switched itself off ends: %s", end.Why)
 	}
 }
