@@ -1,5 +1,5 @@
 // Command gotest runs go test and prints what a person wants to know: go's closing line of each package, all that a
-// failed test said, and at the end the tests that were skipped, with their reasons.
+// failed test said, and at the end the tests that were skipped and those that failed, a line each.
 //
 //	go run ./image/gotest [ARGUMENTS OF go test]
 //
@@ -87,7 +87,7 @@ func run(args []string) (code int, err error) {
 	underWay := said.underWay() // nothing, unless somebody ended them
 	err = cmd.Wait()
 	close(ended)
-	io.WriteString(os.Stdout, said.skips())
+	io.WriteString(os.Stdout, said.skips()+said.failures())
 	if <-stopped {
 		fmt.Fprint(os.Stderr, "gotest: interrupted\n", underWay)
 		return interrupted, nil

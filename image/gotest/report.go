@@ -26,6 +26,7 @@ type report struct {
 	said    map[test]string // output of tests that haven't ended
 	order   []test          // the same tests, as they started
 	skipped []string        // a line each
+	failed  []string        // likewise
 }
 
 func newReport() *report { return &report{said: map[test]string{}} }
@@ -58,6 +59,7 @@ func (r *report) line(b []byte) string {
 	case e.Action == "fail":
 		text := r.said[t]
 		delete(r.said, t)
+		r.failed = append(r.failed, fmt.Sprintf("%s %s: %s", e.Package, e.Test, lastMessage(text)))
 		return text
 	}
 	return ""
@@ -100,11 +102,16 @@ func (r *report) underWay() string {
 }
 
 // skips lists the skipped tests, a line each; "" if there are none.
-func (r *report) skips() string {
-	if len(r.skipped) == 0 {
+func (r *report) skips() string { return listed("skipped", r.skipped) }
+
+// failures lists the failed tests likewise. The list comes last, since the end of a long run is often all that is kept of it.
+func (r *report) failures() string { return listed("failed", r.failed) }
+
+func listed(title string, lines []string) string {
+	if len(lines) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("skipped (%d):\n  %s\n", len(r.skipped), strings.Join(r.skipped, "\n  "))
+	return fmt.Sprintf("%s (%d):\n  %s\n", title, len(lines), strings.Join(lines, "\n  "))
 }
 
 // source is what testing puts before a line that a test logs: the file and the line in it.
@@ -117,6 +124,17 @@ func reason(said string) string {
 		line = strings.TrimSpace(line)
 		if line != "" && !strings.HasPrefix(line, "=== ") && !strings.HasPrefix(line, "--- ") {
 			last = source.ReplaceAllString(line, "")
+		}
+	}
+	return last
+}
+
+// lastMessage is the first line of the last message that a failed test logged. Lines of hosts' logs may follow that line.
+func lastMessage(said string) string {
+	last := "it logged nothing"
+	for line := range strings.Lines(said) {
+		if line = strings.TrimSpace(line); source.MatchString(line) {
+			last = line
 		}
 	}
 	return last

@@ -115,3 +115,17 @@ func TestReportNamesWhatIsUnderWay(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+func TestReportEndsWithFailures(t *testing.T) {
+	r := newReport()
+	for _, line := range []string{
+		`{"Action":"output","Package":"p","Test":"TestA/b","Output":"    a_test.go:3: all is well so far\n"}`,
+		`{"Action":"output","Package":"p","Test":"TestA/b","Output":"    a_test.go:9: the guest is gone\n        a: its last line\n"}`,
+		`{"Action":"fail","Package":"p","Test":"TestA/b"}`, `{"Action":"fail","Package":"p","Test":"TestA"}`, `{"Action":"pass","Package":"p","Test":"TestC"}`,
+	} {
+		r.line([]byte(line))
+	}
+	if d := cmp.Diff("failed (2):\n  p TestA/b: a_test.go:9: the guest is gone\n  p TestA: it logged nothing\n", r.failures()); d != "" {
+		t.Error(d)
+	}
+}
