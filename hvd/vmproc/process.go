@@ -78,7 +78,8 @@ const (
 	emulatedSuspect   = 6                                        // missed heartbeats until a peer is suspected
 	emulatedTick      = emulatedHeartbeat/2 + 4*time.Millisecond // two are a heartbeat, also if the kernel's tick makes one early
 	emulatedPatience  = 2500 * time.Millisecond
-	emulatedSilence   = time.Second // of the direct link alone, until the log changes its path
+	emulatedPause     = 4 * time.Second // of a switchover: the secondary may lag by a second there, not by 100 ms
+	emulatedSilence   = time.Second     // of the direct link alone, until the log changes its path
 )
 
 const (
@@ -272,7 +273,8 @@ func (p *Process) openPair() (*pair.Machine, error) {
 	}
 	cfg := pair.Config{Self: p.self(), Peer: hostID(with.Key), VM: p.arbiter.VM, Level: p.level(), Heartbeat: driver.Heartbeat}
 	if vcpu.UnderTCG() {
-		cfg.Heartbeat, cfg.SuspectAfter, cfg.LinkPatience = emulatedHeartbeat, emulatedSuspect, emulatedPatience
+		cfg.Heartbeat, cfg.SuspectAfter = emulatedHeartbeat, emulatedSuspect
+		cfg.LinkPatience, cfg.PausePatience = emulatedPatience, emulatedPause
 	}
 	return pair.New(cfg, p.incarnation)
 }
