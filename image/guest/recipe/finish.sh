@@ -42,6 +42,9 @@ ln -s /dev/null "$root/etc/systemd/network/99-default.link"
 
 # root's password is "duet", for the serial console.
 sed -i 's|^root:[^:]*:|root:$6$duetguest$RCTObTL1F/EZ5/VICP5XYEL49vbg2BMjs5gns6LJbigzcmXrVz6QTfF8y3DrFsg6h6e.V7228uLG4FBK1Qztu/:|' "$root/etc/shadow"
+# Under load, an emulated guest may need more than login's 60 s until it asks for that password.
+sed -i 's/^LOGIN_TIMEOUT.*/LOGIN_TIMEOUT 3600/' "$root/etc/login.defs"
+grep -q '^LOGIN_TIMEOUT 3600$' "$root/etc/login.defs"
 
 rm -rf "$root"/var/cache/* "$root"/var/lib/apt/lists/* "$root"/var/log/*.log "$root"/var/log/apt
 : >"$root/etc/machine-id" # made at the first boot
