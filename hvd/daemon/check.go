@@ -19,7 +19,7 @@ import (
 
 const (
 	// screenEvery is how often the consoles' text may change.
-	screenEvery = time.Second
+	screenEvery = 2 * time.Second
 	// screenPatience is for how many polls the first text waits for an address.
 	screenPatience = 5
 	// besideEvery is how often the programs beside the daemon are asked what they found, and besideLimit how long that may take.

@@ -30,7 +30,7 @@ import (
 
 const (
 	// silence is for how long the direct link may be silent until the session leaves it. Nobody waits for it.
-	silence = time.Second
+	silence = 2 * time.Second
 	// tellEvery is how often a host tells its partner how it is.
 	tellEvery = 2 * time.Second
 	// outagesEvery is how often it tells its outages, and maxOutages how many, the last ones.
