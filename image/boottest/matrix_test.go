@@ -110,6 +110,9 @@ func TestMatrix(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	if err := pair.Alone(ctx); err != nil { // that spares minutes; TestSoakPair has a guest switch itself off while it is protected
+		t.Fatal(err)
+	}
 	endTrial(t, ctx, pair, m)
 }
 

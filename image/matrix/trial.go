@@ -371,7 +371,8 @@ func (c *course) afterwards(ctx context.Context) error {
 		<-c.switchover // however it ended: the roles say
 	}
 	if c.cell.Restarts {
-		if err := c.rig.StartGuest(ctx, c.first); err != nil {
+		// A protected boot takes a slow computer 20 minutes, and the guest's network gives up meanwhile. Trial.Reboot has such a boot.
+		if err := c.rig.StartAlone(ctx, c.first); err != nil {
 			return err
 		}
 	}
