@@ -30,9 +30,6 @@ func missed(r Result) (out []string) {
 	return out
 }
 
-// idleTicks is how many of its 250 ticks a second an idle guest takes at least.
-const idleTicks = 125
-
 // neverIdle says that the computer was too slow for the guest's ticks. The exits of a tick measure the computer then: one guest made 2.7 at 120
 // ticks a second, and 5.5 at 18. hvd/vm's TestRecordReplay has the same limit, without this exception.
 func neverIdle(r Result) bool { return r.TicksPerSecondIdle > 0 && r.TicksPerSecondIdle < idleTicks }

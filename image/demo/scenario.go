@@ -22,6 +22,8 @@ const (
 	idleFor = 5 * time.Second
 	// idleTries is how often the guest is measured until it's idle.
 	idleTries = 4
+	// idleTicks is how many of its 250 ticks a second an idle guest takes at least.
+	idleTicks = 125
 	loadFor   = 7 * time.Second
 	// settleFor is how long the load runs on before it is looked at: after it starts, and after a failover.
 	settleFor = 2 * time.Second
@@ -154,14 +156,27 @@ func (s *scenario) lockstep(ctx context.Context) (api.VM, error) {
 	return s.pair.VM(ctx, primary)
 }
 
-// measureVerified measures the idle guest, starts the load, and measures again.
-func (s *scenario) measureVerified(ctx context.Context) error {
-	var err error
-	for range idleTries { // a guest that has just booted does this and that, and its new secondary catches up
-		if s.idle, _, _, err = s.measure(ctx, idleFor); err != nil || s.idle.resync == 0 {
+// measureIdle measures until the guest is idle. One that has just booted does this and that, and it may get sparse ticks for some seconds behind
+// its seeding. A measurement without a resync is never replaced by one that has some.
+func (s *scenario) measureIdle(ctx context.Context) error {
+	for try := range idleTries {
+		r, _, _, err := s.measure(ctx, idleFor)
+		if err != nil {
+			return err
+		}
+		if try == 0 || r.resync == 0 || s.idle.resync > 0 {
+			s.idle = r
+		}
+		if s.idle.resync == 0 && s.idle.ticksPerSecond() >= idleTicks {
 			break
 		}
 	}
+	return nil
+}
+
+// measureVerified measures the idle guest, starts the load, and measures again.
+func (s *scenario) measureVerified(ctx context.Context) error {
+	err := s.measureIdle(ctx)
 	if err != nil {
 		return err
 	}
