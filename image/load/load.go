@@ -179,6 +179,14 @@ func (l *Load) Pause(ctx context.Context) (resume func(), err error) {
 	}), nil
 }
 
+// Cut ends the clients' connections, whose server is gone without a word. Nothing else ends the wait of a client whose request had arrived.
+// Check then reads back over a new connection.
+func (l *Load) Cut() {
+	for _, c := range l.clients {
+		_ = c.conn.Close() // it may be closed already
+	}
+}
+
 // Result is where the clients stand.
 type Result struct {
 	// Connections is how many there are, Resets how many of them broke.

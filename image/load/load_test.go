@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -258,5 +259,42 @@ func TestSharedKeys(t *testing.T) {
 	}
 	if r := check(t, l); r.Unexplained != 1 {
 		t.Errorf("what was found counts on, and nothing is new: %+v", r.Findings)
+	}
+}
+
+// unanswered is a connection whose requests get lost once gone is set. Each lost one is told.
+type unanswered struct {
+	net.Conn
+	gone *atomic.Bool
+	lost chan struct{}
+}
+
+func (u unanswered) Write(b []byte) (int, error) {
+	if !u.gone.Load() {
+		return u.Conn.Write(b)
+	}
+	u.lost <- struct{}{}
+	return len(b), nil
+}
+
+// TestCut has a server start anew while a client waits for its answer, which never comes. All that was acknowledged is read back.
+func TestCut(t *testing.T) {
+	f, lost := newFakeRedis(t), make(chan struct{}, 1)
+	var gone atomic.Bool
+	l, err := Start(t.Context(), Config{Clients: 1, Dial: func(ctx context.Context) (net.Conn, error) {
+		conn, err := f.dial(ctx)
+		return unanswered{conn, &gone, lost}, err
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	serve(t, l)
+	gone.Store(true)
+	<-lost
+	gone.Store(false)
+	l.Cut()
+	if r := check(t, l); !r.OK() || r.Resets != 1 || r.Acknowledged == 0 {
+		t.Errorf("after the cut: %+v", r)
 	}
 }

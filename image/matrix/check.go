@@ -120,6 +120,7 @@ func (t *Trial) restarted(ctx context.Context) error {
 		return fmt.Errorf("the guest goes on, boot_id %s, and should have started from its disk", info.BootID)
 	}
 	t.info = info
+	t.load.Cut()
 	r, err := t.load.Check(ctx)
 	t.load.Close()
 	if err == nil && !r.OK() {
