@@ -15,11 +15,14 @@ func missed(r Result) (out []string) {
 			out = append(out, fmt.Sprintf("%s: %.2f, may be %g", what, is, limit))
 		}
 	}
-	if !neverIdle(r) {
+	idleLog := r.LogBytesPerSecondIdle
+	if neverIdle(r) {
+		idleLog -= r.ResyncBytesPerTickIdle * r.TicksPerSecondIdle
+	} else {
 		most("exits of an idle tick", r.ExitsPerTick, 3)
 	}
 	// Not of a tick: a fingerprint comes every 16 ms, also where the guest gets fewer ticks than its 250 a second.
-	most("bytes of log a second of an idle guest", r.LogBytesPerSecondIdle, 8*250)
+	most("bytes of log a second of an idle guest", idleLog, 8*250)
 	most("delay of effects that the secondary holds, in round trips from program to program", r.OutputDelayEchoes.Received.Median, 2)
 	if len(r.SeedPerUsed) != wantedFailovers+1 {
 		out = append(out, fmt.Sprintf("%d seedings, should be %d", len(r.SeedPerUsed), wantedFailovers+1))
@@ -31,7 +34,8 @@ func missed(r Result) (out []string) {
 }
 
 // neverIdle says that the computer was too slow for the guest's ticks. The exits of a tick measure the computer then: one guest made 2.7 at 120
-// ticks a second, and 5.5 at 18. hvd/vm's TestRecordReplay has the same limit, without this exception.
+// ticks a second, and 5.5 at 18. hvd/vm's TestRecordReplay has the same limit, without this exception. Resyncs measure the computer then, too: a host
+// makes one when its guest has come to no exit for 24 ms of real time.
 func neverIdle(r Result) bool { return r.TicksPerSecondIdle > 0 && r.TicksPerSecondIdle < idleTicks }
 
 func TestMissed(t *testing.T) {
@@ -50,5 +54,22 @@ func TestMissed(t *testing.T) {
 	}
 	if m := missed(bad); !slices.Equal(m, want) {
 		t.Errorf("missed: %q", m)
+	}
+}
+
+func TestIdleResyncs(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		ticks, log, resyncs float64 // a second
+		missed              int
+	}{
+		{"a guest that has its ticks may make none", 250, 48000, 47000, 1},
+		{"a guest that lacks ticks may make some", 20, 48000, 47000, 0},
+		{"the rest of its log is judged all the same", 20, 48000, 45000, 1},
+	} {
+		r := Result{TicksPerSecondIdle: c.ticks, LogBytesPerSecondIdle: c.log, ResyncBytesPerTickIdle: c.resyncs / c.ticks, SeedPerUsed: []float64{1, 1, 1}}
+		if m := missed(r); len(m) != c.missed {
+			t.Errorf("%s: missed: %q", c.name, m)
+		}
 	}
 }

@@ -225,8 +225,9 @@ func TestDemoStays(t *testing.T) {
 		}
 	}()
 	if neverIdle(r) {
-		t.Run("exits of an idle tick", func(t *testing.T) {
-			t.Skipf("not judged: this computer gave the guest %.0f of its 250 ticks a second, with %.2f exits each", r.TicksPerSecondIdle, r.ExitsPerTick)
+		t.Run("exits and resyncs of an idle guest", func(t *testing.T) {
+			t.Skipf("not judged: this computer gave the guest %.0f of its 250 ticks a second, with %.2f exits and %.0f bytes of resyncs each",
+				r.TicksPerSecondIdle, r.ExitsPerTick, r.ResyncBytesPerTickIdle)
 		})
 	}
 	tryKept(t, s)

@@ -20,8 +20,8 @@ const (
 	clients = 8
 	// idleFor and loadFor are how long is measured: more than a thousand ticks, and some hundred requests.
 	idleFor = 5 * time.Second
-	// idleTries is how often the guest is measured until it's idle.
-	idleTries = 4
+	// idleTries is how often the guest is measured until it has its ticks, and resyncTries how often until it made no resync.
+	idleTries, resyncTries = 4, 12
 	// idleTicks is how many of its 250 ticks a second an idle guest takes at least.
 	idleTicks = 125
 	loadFor   = 7 * time.Second
@@ -159,7 +159,7 @@ func (s *scenario) lockstep(ctx context.Context) (api.VM, error) {
 // measureIdle measures until the guest is idle. One that has just booted does this and that, and it may get sparse ticks for some seconds behind
 // its seeding. A measurement without a resync is never replaced by one that has some.
 func (s *scenario) measureIdle(ctx context.Context) error {
-	for try := range idleTries {
+	for try := range resyncTries {
 		r, _, _, err := s.measure(ctx, idleFor)
 		if err != nil {
 			return err
@@ -167,7 +167,7 @@ func (s *scenario) measureIdle(ctx context.Context) error {
 		if try == 0 || r.resync == 0 || s.idle.resync > 0 {
 			s.idle = r
 		}
-		if s.idle.resync == 0 && s.idle.ticksPerSecond() >= idleTicks {
+		if s.idle.resync == 0 && (s.idle.ticksPerSecond() >= idleTicks || try+1 >= idleTries) {
 			break
 		}
 	}
