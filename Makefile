@@ -38,6 +38,7 @@ help:
 	@echo 'make flips [N=n] [SEED=s]    bits flipped in a simulated secondary: each found, or dead, and repaired'
 	@echo 'make matrix [CELLS=regexp]   everything that can break on a pair, one thing after another (an hour)'
 	@echo 'make soak-pair [FAILOVERS=n] one guest that changes hosts again and again, and what the hosts use meanwhile'
+	@echo '                      LIGHT=1: both seed sooner, for a slow computer; make matrix takes FAILOVERS=n, too;'
 	@echo '                      TARGET=lio: the volume of these three is on Linux'"'"'s own target in the place of istgt;'
 	@echo '                      TARGET=lio-listed: which lets in the names of the two hosts and of no VM'
 	@echo 'make soak-netboot     new servers booted by PXE, HTTP and proxy DHCP, and from all kinds of disks'
@@ -101,10 +102,10 @@ soak:
 	go run ./image/soak $(if $(RUNS),-runs $(RUNS)) $(if $(SEED),-seed $(SEED))
 
 matrix: packages
-	go test -count=1 -timeout 24h -v -run 'TestMatrix$$' ./image/boottest -cells '$(or $(CELLS),.)' $(on)
+	go test -count=1 -timeout 24h -v -run 'TestMatrix$$' ./image/boottest -cells '$(or $(CELLS),.)' $(if $(FAILOVERS),-failovers $(FAILOVERS)) $(if $(LIGHT),-light) $(on)
 
 soak-pair: packages
-	go test -count=1 -timeout 24h -v -run 'Test(SoakPair|MixedRoles)$$' ./image/boottest -failovers $(or $(FAILOVERS),100) $(on)
+	go test -count=1 -timeout 24h -v -run 'Test(SoakPair|MixedRoles)$$' ./image/boottest -failovers $(or $(FAILOVERS),100) $(if $(LIGHT),-light) $(on)
 
 soak-netboot: packages
 	go test -count=1 -timeout 1h -v -run 'TestNetboot|TestInstall|TestDisks' ./image/boottest -netboot.long

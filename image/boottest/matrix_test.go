@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"regexp"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,7 +15,8 @@ import (
 
 var (
 	cellsFlag     = flag.String("cells", "", "TestMatrix: run the matrix' cells whose names match")
-	failoversFlag = flag.Int("failovers", 0, "TestSoakPair, and TestMatrix behind its cells: how often the guest changes hosts")
+	failoversFlag = flag.Int("failovers", 0, "TestSoakPair, and TestMatrix before the cells that restart the guest: how often the guest changes hosts")
+	lightFlag     = flag.Bool("light", false, "TestMatrix and TestSoakPair: shorten seedings, by a guest whose free memory is zero and clients that rest meanwhile")
 )
 
 // quickCells runs the most telling cells of the matrix.
@@ -47,11 +49,33 @@ func (p *trial) quickCells(t *testing.T) {
 func startTrial(t *testing.T) (context.Context, *pairlab.Pair, *matrix.Trial) {
 	t.Helper()
 	p := startPair(t, pairlab.Config{Proxied: true})
+	if *lightFlag {
+		p.zeroFreeMemory(t)
+	}
 	m, err := matrix.New(p.ctx, p.pair, nil, func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
 	}
+	if *lightFlag {
+		m.Rest = 5 * time.Second
+	}
 	return p.ctx, p.pair, m
+}
+
+// zeroFreeMemory overwrites what the boot has left in the guest's memory, so that no seeding has to send it.
+func (p *trial) zeroFreeMemory(t *testing.T) {
+	t.Helper()
+	if err := p.pair.Alone(p.ctx); err != nil {
+		t.Fatal(err)
+	}
+	p.logIn(t)
+	conn := p.console(t)
+	defer conn.Close()
+	p.typeAt(t, conn, "sync; echo 3 >/proc/sys/vm/drop_caches; set -- $(grep MemFree /proc/meminfo); "+
+		"dd if=/dev/zero of=/dev/null count=1 bs=$(($2-16000))K; echo z$((3*3))d\r", "z9d")
+	if _, err := p.pair.API(p.primary).Protect(p.ctx, p.pair.GuestName()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // endTrial ends the clients and the guest, and checks its file system.
@@ -77,10 +101,18 @@ func TestMatrix(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, pair, m := startTrial(t)
+	soak := sync.OnceFunc(func() {
+		if err := m.Soak(ctx, *failoversFlag); err != nil {
+			t.Error(err)
+		}
+	})
 	var ran, late int
 	for _, c := range matrix.Cells() {
 		if !want.MatchString(c.Name()) {
 			continue
+		}
+		if c.Restarts { // the soak belongs to the guest's long uptime
+			soak()
 		}
 		ran++
 		begin := time.Now()
@@ -105,11 +137,7 @@ func TestMatrix(t *testing.T) {
 	if ran == 0 {
 		t.Fatalf("no cell's name matches %s", want)
 	}
-	if *failoversFlag > 0 {
-		if err := m.Soak(ctx, *failoversFlag); err != nil {
-			t.Error(err)
-		}
-	}
+	soak()
 	if err := pair.Alone(ctx); err != nil { // that spares minutes; TestSoakPair has a guest switch itself off while it is protected
 		t.Fatal(err)
 	}

@@ -27,6 +27,7 @@ type client struct {
 	pause   time.Duration
 	note    func(connection int, sent, got time.Time)
 	lost    func(err error)
+	rest    func(ctx context.Context, connection int) // waits before a request, if the clients rest
 }
 
 // lose notes that the connection is of no more use.
@@ -57,6 +58,7 @@ func (c *client) run(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
+		c.rest(ctx, c.number)
 		if c.take(ctx) != nil {
 			return
 		}

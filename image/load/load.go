@@ -43,6 +43,8 @@ type Load struct {
 	newest  []time.Time   // for each connection, when its newest answered request was sent
 	broken  error         // how the first connection broke
 	changed chan struct{} // closed and replaced at each answer, and when a connection breaks
+	resting time.Duration // see Rest
+	rested  chan struct{} // closed when the rest ends; nil: there is none
 }
 
 // Start connects all clients and sets them to work. Cancelling ctx ends them, as Close does.
@@ -59,7 +61,7 @@ func Start(ctx context.Context, cfg Config) (*Load, error) {
 		}
 		c := &client{
 			number: i, conn: conn, in: newReplyReader(conn), turn: make(chan struct{}, 1),
-			ledger: newLedger(fmt.Sprint(cfg.First+i), cfg.Slots), timeout: cfg.Timeout, pause: cfg.Pause, note: l.answer, lost: l.lose,
+			ledger: newLedger(fmt.Sprint(cfg.First+i), cfg.Slots), timeout: cfg.Timeout, pause: cfg.Pause, note: l.answer, lost: l.lose, rest: l.rest,
 		}
 		c.give()
 		l.clients = append(l.clients, c)
@@ -177,6 +179,39 @@ func (l *Load) Pause(ctx context.Context) (resume func(), err error) {
 			c.give()
 		}
 	}), nil
+}
+
+// Rest has each client wait for d more before each request, until end is called. That time is no part of a window's Gap.
+func (l *Load) Rest(d time.Duration) (end func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	rested := make(chan struct{})
+	l.resting, l.rested = d, rested
+	return sync.OnceFunc(func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.rested = nil
+		close(rested)
+	})
+}
+
+func (l *Load) rest(ctx context.Context, connection int) {
+	l.mu.Lock()
+	d, rested := l.resting, l.rested
+	if rested == nil {
+		l.mu.Unlock()
+		return
+	}
+	l.rec.idle(connection, time.Now().Add(d))
+	l.mu.Unlock()
+	select {
+	case <-time.After(d):
+	case <-rested:
+	case <-ctx.Done():
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.rec.idle(connection, time.Now())
 }
 
 // Cut ends the clients' connections, whose server is gone without a word. Nothing else ends the wait of a client whose request had arrived.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -296,5 +297,32 @@ func TestCut(t *testing.T) {
 	l.Cut()
 	if r := check(t, l); !r.OK() || r.Resets != 1 || r.Acknowledged == 0 {
 		t.Errorf("after the cut: %+v", r)
+	}
+}
+
+func TestRest(t *testing.T) {
+	l := start(t, newFakeRedis(t))
+	serve(t, l)
+	end := l.Rest(time.Hour)
+	for resting := 0; resting < len(l.clients); runtime.Gosched() {
+		resting = 0
+		l.mu.Lock()
+		for _, until := range l.rec.last {
+			if time.Until(until) > time.Minute {
+				resting++
+			}
+		}
+		l.mu.Unlock()
+	}
+	l.mu.Lock()
+	before, after := l.rec.end(time.Now()), l.rec.end(time.Now().Add(time.Hour/2))
+	l.mu.Unlock()
+	if after.Gap != before.Gap {
+		t.Errorf("half an hour of rest made a gap of %v", after.Gap)
+	}
+	end()
+	serve(t, l)
+	if err := check(t, l).Err(); err != nil {
+		t.Error(err)
 	}
 }

@@ -58,6 +58,9 @@ func (r *recorder) answer(connection int, sent, got time.Time) {
 	r.last[connection] = got
 }
 
+// idle notes that a connection asks for nothing until some time.
+func (r *recorder) idle(connection int, until time.Time) { r.last[connection] = until }
+
 // end closes the window; connections that wait right now have waited until now.
 func (r *recorder) end(now time.Time) Window {
 	w := r.w

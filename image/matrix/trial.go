@@ -34,6 +34,10 @@ const (
 
 // Trial is a protected pair with a guest under load, on which cells are run.
 type Trial struct {
+	// Rest is how long each client waits before a request from the end of a fault until the guest is protected again. It leaves a slow
+	// computer's time to the seeding. 0: the clients work as ever.
+	Rest time.Duration
+
 	rig  *rig
 	log  func(line string)
 	load *load.Load
@@ -191,7 +195,7 @@ func (c *course) run(ctx context.Context) error {
 	}
 	healed := time.Now()
 	c.out.Harmed = healed.Sub(start)
-	if err := c.heal(ctx); err != nil {
+	if err := c.protectAgain(ctx); err != nil {
 		return err
 	}
 	if err := c.afterwards(ctx); err != nil {
@@ -365,8 +369,14 @@ func (c *course) last(ctx context.Context, start time.Time) error {
 	return pairlab.Sleep(ctx, d)
 }
 
-// afterwards waits until the pair is protected again, and the clients served.
-func (c *course) afterwards(ctx context.Context) error {
+// protectAgain ends the faults, and waits until the pair is protected again.
+func (c *course) protectAgain(ctx context.Context) error {
+	if c.Rest > 0 {
+		defer c.load.Rest(c.Rest)()
+	}
+	if err := c.heal(ctx); err != nil {
+		return err
+	}
 	if c.switchover != nil {
 		<-c.switchover // however it ended: the roles say
 	}
@@ -376,6 +386,12 @@ func (c *course) afterwards(ctx context.Context) error {
 			return err
 		}
 	}
+	_, err := c.rig.WaitProtected(ctx)
+	return err
+}
+
+// afterwards checks which host runs the guest, and waits until the clients are served.
+func (c *course) afterwards(ctx context.Context) error {
 	primary, err := c.rig.WaitProtected(ctx)
 	if err != nil {
 		return err
