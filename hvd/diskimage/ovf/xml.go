@@ -1,0 +1,166 @@
+package ovf
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/xml"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf16"
+)
+
+// envelope is the part of a description that is read.
+type envelope struct {
+	XMLName        xml.Name `xml:"Envelope"`
+	Files          []file   `xml:"References>File"`
+	Disks          []disk   `xml:"DiskSection>Disk"`
+	Configurations []struct {
+		ID      string `xml:"id,attr"`
+		Default string `xml:"default,attr"`
+	} `xml:"DeploymentOptionSection>Configuration"`
+	Old *struct{} `xml:"Content"`
+	collection
+}
+
+type file struct {
+	ID          string `xml:"id,attr"`
+	Name        string `xml:"href,attr"`
+	Compression string `xml:"compression,attr"`
+	ChunkSize   string `xml:"chunkSize,attr"`
+}
+
+type disk struct {
+	ID       string `xml:"diskId,attr"`
+	File     string `xml:"fileRef,attr"`
+	Parent   string `xml:"parentRef,attr"`
+	Capacity string `xml:"capacity,attr"`
+	Units    string `xml:"capacityAllocationUnits,attr"`
+}
+
+// collection holds VMs, and further collections.
+type collection struct {
+	Systems     []system     `xml:"VirtualSystem"`
+	Collections []collection `xml:"VirtualSystemCollection"`
+	Properties  []setting    `xml:"ProductSection>Property"`
+}
+
+type setting struct {
+	Key   string `xml:"key,attr"`
+	Value string `xml:"value,attr"`
+}
+
+// system is a VM.
+type system struct {
+	ID         string       `xml:"id,attr"`
+	Name       string       `xml:"Name"`
+	Hardware   []hardware   `xml:"VirtualHardwareSection"` // each is for another kind of host
+	Properties []setting    `xml:"ProductSection>Property"`
+	BootOrder  []bootDevice `xml:"BootOrderSection"`
+	VirtualBox struct {
+		Firmware struct {
+			Type string `xml:"type,attr"`
+		} `xml:"Firmware"`
+		Adapters []struct {
+			Enabled string `xml:"enabled,attr"`
+			MAC     string `xml:"MACAddress,attr"`
+		} `xml:"Network>Adapter"`
+	} `xml:"Machine>Hardware"`
+}
+
+type bootDevice struct {
+	ID   string `xml:"instanceId,attr"`
+	Type string `xml:"type,attr"`
+}
+
+type hardware struct {
+	Items   []item    `xml:"Item"`
+	Storage []item    `xml:"StorageItem"`
+	Ports   []item    `xml:"EthernetPortItem"`
+	VMware  []setting `xml:"Config"`
+}
+
+// item is a part of a VM's hardware.
+type item struct {
+	Configuration string `xml:"configuration,attr"`
+	Bound         string `xml:"bound,attr"`
+
+	InstanceID, ResourceType, Parent, Address, AddressOnParent, HostResource, AllocationUnits, VirtualQuantity string
+}
+
+func decode(b []byte) (e envelope, err error) {
+	d := xml.NewDecoder(bytes.NewReader(toUTF8(b)))
+	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // it is UTF-8 by now, whatever it says
+	return e, d.Decode(&e)
+}
+
+// toUTF8 converts UTF-16, which XML begins with a byte-order mark. Letters of older encodings become "_": they stand in names and licences.
+func toUTF8(b []byte) []byte {
+	var order binary.ByteOrder
+	switch {
+	case bytes.HasPrefix(b, []byte("\xff\xfe")):
+		order = binary.LittleEndian
+	case bytes.HasPrefix(b, []byte("\xfe\xff")):
+		order = binary.BigEndian
+	default:
+		return bytes.ToValidUTF8(bytes.TrimPrefix(b, []byte("\ufeff")), []byte("_"))
+	}
+	units := make([]uint16, len(b)/2-1)
+	for i := range units {
+		units[i] = order.Uint16(b[2+2*i:])
+	}
+	return []byte(string(utf16.Decode(units)))
+}
+
+// all returns a collection's VMs, and notes the values of all properties.
+func (c collection) all(values map[string]string) (list []system) {
+	for todo := []collection{c}; len(todo) > 0; todo = todo[1:] {
+		properties := todo[0].Properties
+		for _, s := range todo[0].Systems {
+			properties = append(properties, s.Properties...)
+		}
+		for _, p := range properties {
+			values[p.Key] = p.Value
+		}
+		list, todo = append(list, todo[0].Systems...), append(todo, todo[0].Collections...)
+	}
+	return list
+}
+
+// configuration is the size in which an appliance is deployed if nobody chooses one.
+func (e envelope) configuration() string {
+	for _, c := range e.Configurations {
+		if c.Default == "true" || c.Default == "1" {
+			return c.ID
+		}
+	}
+	if len(e.Configurations) > 0 {
+		return e.Configurations[0].ID
+	}
+	return ""
+}
+
+// items are the VM's hardware in a configuration, without the items that only tell a lower or upper limit.
+func (s system) items(configuration string) []item {
+	if len(s.Hardware) == 0 {
+		return nil
+	}
+	h := s.Hardware[0]
+	return slices.DeleteFunc(slices.Concat(h.Items, h.Storage, h.Ports), func(i item) bool {
+		return i.Bound == "min" || i.Bound == "max" || i.Configuration != "" && !slices.Contains(strings.Fields(i.Configuration), configuration)
+	})
+}
+
+func (s system) uefi() bool {
+	return strings.HasPrefix(s.VirtualBox.Firmware.Type, "EFI") ||
+		len(s.Hardware) > 0 && slices.Contains(s.Hardware[0].VMware, setting{"firmware", "efi"})
+}
+
+func (s system) virtualBoxMACs() (list []string) {
+	for _, a := range s.VirtualBox.Adapters {
+		if a.Enabled == "true" {
+			list = append(list, mac(a.MAC))
+		}
+	}
+	return list
+}
