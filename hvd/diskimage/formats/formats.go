@@ -1,5 +1,6 @@
 // Package formats opens a disk image of any format that Duet takes, and reads the raw disk in it: raw images, qcow2, VMDK, VHD, VHDX, and
-// the disks in an OVA. [Open] is for files, [Read] for what comes in order, as from standard input.
+// the disks in an OVA. [Open] is for files, [Read] for what comes in order, as from standard input. [OpenMachine] and [ReadMachine] do the same for
+// a whole VM with all its disks.
 //
 // # Place
 //
@@ -8,7 +9,7 @@
 //
 // # Pitfalls
 //
-// A file that somebody gave to the user may try to have other files read. Only a VMDK's description can name any, and they have to be in its
+// A file that somebody gave to the user may try to have other files read. Only the description of a VMDK or of a VM can name any, and they have to be in its
 // own directory, or in the archive.
 package formats
 
@@ -120,7 +121,7 @@ func (im *Image) open(file pieces.File, path, inside string) error {
 		return im.openArchive(file, path, inside)
 	case inside != "":
 		return fmt.Errorf("it is no OVA archive, so that there is no %s in it", inside)
-	case format == diskimage.Other && !vhd.IsFixed(s.End, s.Size):
+	case !isWrapped(s):
 		im.disk, im.Size = file, file.Size()
 		return nil
 	}
@@ -130,6 +131,11 @@ func (im *Image) open(file pieces.File, path, inside string) error {
 	}
 	defer root.Close()
 	return im.convert(file, format, func(name string) (pieces.File, error) { return im.beside(root, name) })
+}
+
+// isWrapped says that a file isn't the raw disk itself.
+func isWrapped(s diskimage.Sample) bool {
+	return s.Format() != diskimage.Other || vhd.IsFixed(s.End, s.Size)
 }
 
 // beside opens a plain file in an image's directory.
@@ -211,5 +217,6 @@ func (im *Image) Close() error {
 	for _, f := range im.files {
 		all = errors.Join(all, f.Close())
 	}
+	im.files = nil
 	return all
 }
