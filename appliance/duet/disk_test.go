@@ -101,6 +101,15 @@ func (h *host) ImportDisk(_ context.Context, vm, disk string, image io.Reader, s
 	return d, nil
 }
 
+// Sums and ImportRest are those of an older host, which has neither. hvd/daemon's TestImportVM runs them on a real one.
+func (h *host) Sums(context.Context, string, string, int64) (api.DiskSums, error) {
+	return api.DiskSums{}, api.Errorf(http.StatusNotFound, "no such resource")
+}
+
+func (h *host) ImportRest(context.Context, string, string, int64, io.Reader) (api.Disk, error) {
+	return api.Disk{}, api.Errorf(http.StatusNotFound, "no such resource")
+}
+
 func (h *host) ExportDisk(_ context.Context, vm, disk string, size func(n int64), w io.Writer) error {
 	h.note("export disk " + disk + " of " + vm)
 	if disk != "root" {

@@ -74,6 +74,28 @@ func (c *Client) Import(ctx context.Context, vm, disk string, image io.Reader, s
 	if asIs {
 		path += "?as-is=true"
 	}
+	return c.send(ctx, path, image, size)
+}
+
+// DiskSums are checksums of pieces of a disk that follow each other. They may end before the disk does; there is at least one.
+type DiskSums struct {
+	PieceBytes int64    `json:"piece_bytes"` // the disk's last piece may be shorter
+	SHA256     []string `json:"sha256"`      // in hex
+}
+
+// Sums returns checksums of a disk of a VM that is stopped, from a byte on, which is a multiple of 512. They tell how far an import came that broke
+// off. An older host answers with status 404.
+func (c *Client) Sums(ctx context.Context, vm, disk string, from int64) (s DiskSums, err error) {
+	return s, c.call(ctx, http.MethodGet, diskPath(vm, disk)+"/sums?from="+strconv.FormatInt(from, 10), nil, &s)
+}
+
+// ImportRest ends an import that broke off. rest is the image from a byte on, which is a multiple of 512; the disk keeps what it has before that byte.
+func (c *Client) ImportRest(ctx context.Context, vm, disk string, from int64, rest io.Reader) (Disk, error) {
+	return c.send(ctx, diskPath(vm, disk)+"/rest?from="+strconv.FormatInt(from, 10), rest, -1)
+}
+
+// send puts an image of size bytes, or of unknown size: -1.
+func (c *Client) send(ctx context.Context, path string, image io.Reader, size int64) (d Disk, err error) {
 	r, err := c.request(ctx, http.MethodPut, path, nil)
 	if err != nil {
 		return d, err

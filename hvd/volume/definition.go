@@ -70,6 +70,8 @@ const (
 	// DiskPartial was to be filled or deleted, which hasn't ended, or was broken
 	// off.
 	DiskPartial = "partial"
+	// DiskToImport is never stored. It has Create make a disk DiskPartial, so that no guest starts before an image is on it.
+	DiskToImport = "to-import"
 )
 
 // Ready fails with ErrNotReady, in one line, if the disk can't be used.

@@ -34,7 +34,7 @@ func CopyImage(ctx context.Context, d *DiskIO, image io.ReaderAt, n int64, fresh
 	if n > 0 {
 		r.r = io.NewSectionReader(image, 0, n)
 	}
-	written, err = copyStream(ctx, d, r, fresh, progress)
+	written, err = copyStream(ctx, d, 0, r, fresh, progress)
 	if err == nil && r.n < n {
 		err = fmt.Errorf("image ends at byte %d of %d", r.n, n)
 	}
@@ -106,7 +106,16 @@ func hasRoom(n, total int64) error {
 
 // CopyStream is CopyImage for an image that comes as a stream, up to its end.
 func CopyStream(ctx context.Context, d *DiskIO, image io.Reader, progress func(done, total int64)) (written int64, err error) {
-	return copyStream(ctx, d, &counted{r: image}, false, progress)
+	return CopyRest(ctx, d, 0, image, progress)
+}
+
+// CopyRest is CopyStream for the rest of an image, whose bytes before from the disk has already. from is a multiple of SectorSize, and not
+// behind the disk's end: else ErrImage.
+func CopyRest(ctx context.Context, d *DiskIO, from int64, rest io.Reader, progress func(done, total int64)) (written int64, err error) {
+	if err := d.hasPlace(from); err != nil {
+		return 0, err
+	}
+	return copyStream(ctx, d, from, &counted{r: rest}, false, progress)
 }
 
 // counted counts the bytes that were read, and tells the end of a stream from
@@ -124,12 +133,12 @@ func (c *counted) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func copyStream(ctx context.Context, d *DiskIO, image *counted, fresh bool, progress func(done, total int64)) (written int64, err error) {
+func copyStream(ctx context.Context, d *DiskIO, from int64, image *counted, fresh bool, progress func(done, total int64)) (written int64, err error) {
 	total := int64(d.Sectors()) * SectorSize
 	buf := make([]byte, copyChunk)
 	ended := false
 	flushed := int64(0) // of written
-	for at := int64(0); at < total && !(ended && fresh); at += copyChunk {
+	for at := from; at < total && !(ended && fresh); at += copyChunk {
 		p := buf[:min(copyChunk, total-at)]
 		n := 0
 		if !ended {

@@ -9,9 +9,16 @@ import (
 )
 
 // Create adds a VM and its disks, and returns the definition with what was
-// chosen for it. The disks are DiskNew: Fill makes them usable. arbiter makes
+// chosen for it. The disks are DiskNew, or DiskPartial if they were DiskToImport: Fill makes them usable. arbiter makes
 // the content of the VM's arbiter block, which is there before the definition is.
 func (v *Volume) Create(ctx context.Context, d Definition, arbiter func(Definition) ([]byte, error)) (Definition, error) {
+	d.Disks = slices.Clone(d.Disks)
+	toImport := make([]bool, len(d.Disks))
+	for i, k := range d.Disks {
+		if toImport[i] = k.State == DiskToImport; toImport[i] {
+			d.Disks[i].State = DiskPartial
+		}
+	}
 	err := v.update(ctx, func(u *update) error {
 		var err error
 		if d, err = d.complete(u.vms); err != nil {
@@ -25,9 +32,10 @@ func (v *Volume) Create(ctx context.Context, d Definition, arbiter func(Definiti
 				return err
 			}
 		}
-		d.Disks = slices.Clone(d.Disks)
 		for i := range d.Disks {
-			d.Disks[i].State = DiskNew
+			if !toImport[i] {
+				d.Disks[i].State = DiskNew
+			}
 			if err := u.addDisk(v.id, d, d.Disks[i]); err != nil {
 				return err
 			}

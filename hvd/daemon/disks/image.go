@@ -46,7 +46,7 @@ func (s *Jobs) CheckImage(ctx context.Context, vm, disk string, sample diskimage
 
 // ImportDisk implements server.Disks. The image is looked at first: one that is too large, or no disk, must not cost the disk's content.
 func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader, size int64) (api.Disk, error) {
-	return s.importDisk(ctx, vm, disk, func(def volume.Definition) (io.Reader, error) {
+	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, error) {
 		if err := def.Takes(disk, size); err != nil {
 			return nil, err
 		}
@@ -60,11 +60,11 @@ func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader,
 
 // ImportAsIs implements server.Disks.
 func (s *Jobs) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64) (api.Disk, error) {
-	return s.importDisk(ctx, vm, disk, func(def volume.Definition) (io.Reader, error) { return file, def.Takes(disk, size) })
+	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, error) { return file, def.Takes(disk, size) })
 }
 
-// importDisk makes what begin returns the content of a disk, unless begin fails.
-func (s *Jobs) importDisk(ctx context.Context, vm, disk string, begin func(def volume.Definition) (io.Reader, error)) (api.Disk, error) {
+// importDisk makes what begin returns the content of a disk from a byte on, unless begin fails.
+func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begin func(def volume.Definition) (io.Reader, error)) (api.Disk, error) {
 	note := ""
 	var findings []api.DiskFinding
 	j, err := s.start(ctx, vm, disk, importing, func(ctx context.Context, h held) error {
@@ -74,7 +74,7 @@ func (s *Jobs) importDisk(ctx context.Context, vm, disk string, begin func(def v
 		}
 		var written int64
 		err = h.vol.Fill(ctx, h.def, disk, volume.DiskPartial, func(ctx context.Context, to *volume.DiskIO) error {
-			if written, err = volume.CopyStream(ctx, to, whole, h.job.progress); err != nil {
+			if written, err = volume.CopyRest(ctx, to, from, whole, h.job.progress); err != nil {
 				return err
 			}
 			return h.hold.Renew(ctx)

@@ -29,6 +29,10 @@ type Disks interface {
 	// ImportDisk makes a raw image, up to its end, a disk's content. size is the image's in bytes, or -1. ctx ends with the
 	// request.
 	ImportDisk(ctx context.Context, vm, disk string, image io.Reader, size int64) (api.Disk, error)
+	// Sums returns checksums of a disk's pieces from a byte on, whatever the disk's state.
+	Sums(ctx context.Context, vm, disk string, from int64) (api.DiskSums, error)
+	// ImportRest ends an import that broke off: rest is the image from a byte on.
+	ImportRest(ctx context.Context, vm, disk string, from int64, rest io.Reader) (api.Disk, error)
 	// ExportDisk writes a disk's content to w. size is called before, with its size in bytes.
 	ExportDisk(ctx context.Context, vm, disk string, size func(n int64), w io.Writer) error
 }
@@ -115,17 +119,49 @@ func (s slowWriter) Write(p []byte) (int, error) {
 // maxRefused is how much is read of an image that is refused, in bytes.
 const maxRefused = 1 << 30
 
-// importDisk takes an image of any size.
+// fromByte is the place in a disk that a request names.
+func fromByte(r *http.Request) (int64, error) {
+	from, err := strconv.ParseUint(r.URL.Query().Get("from"), 10, 62)
+	if err != nil {
+		return 0, api.Errorf(http.StatusBadRequest, "from=%.40q: expected a number of bytes", r.URL.Query().Get("from"))
+	}
+	return int64(from), nil
+}
+
+func (h *handler) sums(ctx context.Context, r *http.Request) (api.DiskSums, error) {
+	from, err := fromByte(r)
+	if err != nil {
+		return api.DiskSums{}, err
+	}
+	return h.b.Sums(ctx, r.PathValue("name"), r.PathValue("disk"), from)
+}
+
+// importRest has a path of its own: an older host would take the rest of an image for the whole, if a parameter alone told them apart.
+func (h *handler) importRest(w http.ResponseWriter, r *http.Request) {
+	receive(w, r, func(ctx context.Context, vm, disk string, rest io.Reader, _ int64) (api.Disk, error) {
+		from, err := fromByte(r)
+		if err != nil {
+			return api.Disk{}, err
+		}
+		return h.b.ImportRest(ctx, vm, disk, from, rest)
+	})
+}
+
 func (h *handler) importDisk(w http.ResponseWriter, r *http.Request) {
+	take := h.b.ImportDisk
+	if asIs, _ := strconv.ParseBool(r.URL.Query().Get("as-is")); asIs {
+		take = h.b.ImportAsIs
+	}
+	receive(w, r, take)
+}
+
+// receive takes an image of any size.
+func receive(w http.ResponseWriter, r *http.Request, take func(ctx context.Context, vm, disk string, image io.Reader, size int64) (api.Disk, error)) {
 	control := http.NewResponseController(w)
 	// Until the end of the image is on the volume, and then for the answer.
 	if err := control.SetWriteDeadline(time.Time{}); err != nil {
 		answer(w, nil, err)
 		return
-	}
-	take := h.b.ImportDisk
-	if asIs, _ := strconv.ParseBool(r.URL.Query().Get("as-is")); asIs {
-		take = h.b.ImportAsIs
 	}
 	d, err := take(r.Context(), r.PathValue("name"), r.PathValue("disk"), slowReader{r.Body, control}, r.ContentLength)
 	if e := control.SetWriteDeadline(time.Now().Add(headerTimeout)); err == nil {

@@ -75,6 +75,15 @@ func (f *fake) ImportDisk(_ context.Context, vm, disk string, image io.Reader, _
 	return d, err
 }
 
+// hvd/daemon's TestResumeRefused asks for these two.
+func (f *fake) Sums(context.Context, string, string, int64) (api.DiskSums, error) {
+	return api.DiskSums{}, errors.ErrUnsupported
+}
+
+func (f *fake) ImportRest(context.Context, string, string, int64, io.Reader) (api.Disk, error) {
+	return api.Disk{}, errors.ErrUnsupported
+}
+
 func (f *fake) ExportDisk(_ context.Context, vm, disk string, size func(n int64), w io.Writer) error {
 	f.note("export %s %s", vm, disk)
 	if _, err := f.disk(vm, disk, ""); err != nil {

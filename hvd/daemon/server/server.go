@@ -210,6 +210,8 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("GET"+disk+"/content", h.exportDisk)
 	mux.HandleFunc("HEAD"+disk+"/content", onlyGet)
 	mux.HandleFunc("PUT"+disk+"/content", h.importDisk)
+	mux.HandleFunc("GET"+disk+"/sums", within(changeLimit, h.sums))
+	mux.HandleFunc("PUT"+disk+"/rest", h.importRest)
 	passOn(mux, cfg.Services, cfg.Log)
 	mux.HandleFunc("/", api.NotFound)
 	want := sha256.Sum256([]byte(cfg.Token))

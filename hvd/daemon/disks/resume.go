@@ -1,0 +1,52 @@
+package disks
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+const (
+	// sumPiece is how many bytes of a disk have one sum. An import that is resumed sends at most so many for a second time.
+	sumPiece = 8 << 20
+	// sumFor and maxSums bound the work for one answer: its reader needs no sum behind the first that differs.
+	sumFor, maxSums = 3 * time.Second, 1024
+)
+
+// Sums implements server.Disks. The host remembers nothing of an import that broke off: what the disk holds is compared with the image.
+func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskSums, error) {
+	sums := api.DiskSums{PieceBytes: sumPiece}
+	j, err := s.start(ctx, vm, disk, exporting, func(ctx context.Context, h held) error {
+		e, err := h.vol.Disk(ctx, vm, disk)
+		if err != nil {
+			return err
+		}
+		d, err := volume.NewDiskIO(h.vol.Blocks(), e)
+		if err != nil {
+			return err
+		}
+		total := int64(d.Sectors()) * volume.SectorSize
+		end := min(total, 2*from, from+maxSums*sumPiece) // so an import that has only begun costs one piece
+		for at, begun := from, time.Now(); at == from || at < end && time.Since(begun) < sumFor; at += sumPiece {
+			sum, err := d.Sum(ctx, at, sumPiece)
+			if err != nil {
+				return err
+			}
+			sums.SHA256 = append(sums.SHA256, sum)
+			h.job.progress(min(at+sumPiece, total), total)
+		}
+		return nil
+	})
+	if err == nil {
+		err = j.finish(ctx)
+	}
+	return sums, err
+}
+
+// ImportRest implements server.Disks.
+func (s *Jobs) ImportRest(ctx context.Context, vm, disk string, from int64, rest io.Reader) (api.Disk, error) {
+	return s.importDisk(ctx, vm, disk, from, func(def volume.Definition) (io.Reader, error) { return rest, def.Resumable(disk) })
+}
