@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
+	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
 
 // asIs is the flag of an import that takes any file.
@@ -30,7 +31,7 @@ func importDisk(ctx context.Context, e env) error {
 	var image *formats.Image
 	var err error
 	if path == "-" {
-		path = "standard input"
+		path = fromInput
 		image, err = formats.Read(e.in, path, spool)
 	} else {
 		image, err = formats.Open(path, spool)
@@ -39,6 +40,11 @@ func importDisk(ctx context.Context, e env) error {
 		return err
 	}
 	defer image.Close()
+	return putImage(ctx, e, vm, disk, path, image)
+}
+
+// putImage makes an image that is open a disk's content. path names the image in errors.
+func putImage(ctx context.Context, e env, vm, disk, path string, image *formats.Image) error {
 	if image.Note != "" {
 		fmt.Fprintln(e.notes, api.OneLine(image.Note))
 	}
@@ -72,6 +78,9 @@ type source struct {
 // Read implements io.Reader.
 func (s *source) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
+	if errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, pieces.ErrDamaged) {
+		err = pieces.Damaged("it ends too early")
+	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		s.err.Store(&err)
 	}
@@ -95,7 +104,7 @@ func importAsIs(ctx context.Context, e env, vm, disk, path string) error {
 func sendImage(ctx context.Context, e env, vm, disk string, image io.Reader, size int64, anyFile bool) error {
 	p := e.watch(fmt.Sprintf("disk %s of VM %s", disk, vm))
 	c := &counter{Reader: image, size: size, progress: p, after: "all is sent, and the host writes the rest"}
-	d, err := e.client.Import(ctx, vm, disk, c, size, anyFile)
+	d, err := sendMissing(ctx, e, vm, disk, c, anyFile)
 	p.end()
 	if err != nil {
 		return err

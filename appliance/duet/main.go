@@ -87,6 +87,7 @@ var commands = map[string]command{
 	"vm":               {1, 1, false, showVM},
 	"vm console":       {2, 2, true, typeConsole},
 	"vm set":           {2, 64, false, set},
+	"vm import":        {2, 64, true, importVM},
 	"vm record":        {3, 7, true, record},
 	"vm switchover":    {2, 2, false, switchOver},
 	"vm unprotect":     {2, 2, false, unprotect},

@@ -41,6 +41,11 @@ var overview = []section{
 	{"Every day", []topic{
 		{"create", "FILE", "define a VM, from a file of JSON" + fromFile, "", "duet create db.json"},
 		{
+			"vm import", "FILE [NAME] [FIELD=VALUE ...]", "make a VM of an export or a disk image, from a file, a URL" + fromFile,
+			"FILE is an OVA, an OVF with its disks beside it, or one disk: raw, qcow2, VMDK, VHD or VHDX. The VM gets the name, memory, MAC address and disks that it had. FIELD=VALUE changes them, as in duet vm set, and size=40G is the size of the first disk. After a break the same command goes on where it was.",
+			"duet vm import server.ova db memory=4G",
+		},
+		{
 			"vm set", "NAME [FIELD=VALUE ...] [--file FILE]", "change a VM's memory, kernel arguments and the like",
 			"Without a FIELD it prints the VM's definition, as duet create takes it back. The fields are those of a definition. FIELD= without a value returns to what Duet chooses. --file takes a file of JSON with the fields to change" + fromFile + ". Memory, MAC address, CID and output change only while the VM is stopped. Kernel arguments may change at any time, and count from the guest's next start on.",
 			`duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
@@ -73,7 +78,7 @@ var overview = []section{
 		{"disk grow", "VM DISK SIZE", "make a disk larger", "SIZE is that of the whole disk.", "duet disk grow db data 40G"},
 		{
 			"disk import", "VM DISK FILE [--as-is] [--yes]", "make an image a disk's content, from a file" + fromFile,
-			"FILE is a raw disk, a qcow2, VMDK, VHD or VHDX, or an OVA, of which the first disk is taken; server.ova/disk2.vmdk names another one. What the disk held before is lost. A file that isn't a disk is refused; --as-is takes any, byte by byte.",
+			"FILE is a raw disk, a qcow2, VMDK, VHD or VHDX, or an OVA, of which the first disk is taken; server.ova/disk2.vmdk names another one. What the disk held before is lost. After a break the same command goes on where it was. A file that isn't a disk is refused; --as-is takes any, byte by byte.",
 			"duet disk import db root debian.qcow2",
 		},
 		{"disk export", "VM DISK FILE", "write a disk's content to a new file, or with \"-\" to standard output", "", "duet disk export db root db.raw"},

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/duet-ft/duet/hvd/diskimage/ovf"
+)
+
+func TestPlan(t *testing.T) {
+	exported := ovf.Machine{
+		Name: "Praxis Müller (2019)", MemoryMiB: 4096, Processors: 2, UEFI: true, MACs: []string{"00:50:56:aa:bb:cc", ""},
+		Disks: []ovf.Disk{{File: "a.vmdk", Size: 1<<30 + 512}, {Size: 512}},
+	}
+	image := func(size int64) ovf.Machine { return ovf.Machine{Disks: []ovf.Disk{{File: "image", Size: size}}} }
+	const (
+		both = `{"disks":[{"name":"root","size_bytes":1073745920,"state":"to-import"},{"name":"disk2","size_bytes":1048576}],`
+		one  = `{"disks":[{"name":"root","size_bytes":1073741824,"state":"to-import"}],`
+	)
+	for _, c := range []struct {
+		m          ovf.Machine
+		path, args string
+		want       string // the definition, or the error
+		notes      int
+	}{
+		{exported, "x.ova", "", both + `"mac":"00:50:56:aa:bb:cc","memory_mib":4096,"name":"praxis-mueller-2019"}`, 4},
+		{exported, "x.ova", "Memory=1G db mac=", both + `"memory_mib":"1G","name":"db"}`, 3},
+		{image(1 << 30), "/tmp/2024 Mail_Server.disk.qcow2", "", one + `"memory_mib":2048,"name":"vm-2024-mail-server"}`, 2},
+		{image(0), fromInput, "name=db size=1GiB memory=512", one + `"memory_mib":"512","name":"db"}`, 1},
+		{image(1 << 30), strings.Repeat("a", 31) + "-b.raw", "", one + `"memory_mib":2048,"name":"` + strings.Repeat("a", 31) + `"}`, 2},
+		{image(0), fromInput, "db", "doesn't tell how large the disk is", 0},
+		{image(1 << 30), fromInput, "", "tells no name", 0},
+		{image(1 << 30), "日本.raw", "", "tells no name", 0},
+		{image(1 << 30), "a.raw", "size=512M", "size=512M is less than the disk in a.raw, which has 1G", 0},
+		{image(1 << 30), "a.raw", "db web", `"web" is a second`, 0},
+		{image(1 << 30), "a.raw", "disks=[]", "the disks are those of the file", 0},
+	} {
+		w, err := parseWishes(strings.Fields(c.args))
+		var p plan
+		if err == nil {
+			p, err = makePlan(c.m, c.path, w)
+		}
+		var got []byte
+		if err == nil {
+			got, _ = json.Marshal(p.definition(true))
+		} else {
+			got = []byte(err.Error())
+		}
+		if !strings.Contains(string(got), c.want) || len(p.notes) != c.notes {
+			t.Errorf("%s %s: %s; notes %q", c.path, c.args, got, p.notes)
+		}
+	}
+}

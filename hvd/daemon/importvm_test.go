@@ -1,0 +1,217 @@
+package daemon
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
+	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// exported describes a VM whose second disk is compressed, and whose third one is empty.
+const exported = `<?xml version="1.0"?>
+<Envelope xmlns:ovf="o" xmlns:rasd="r">
+<References><File ovf:id="a" ovf:href="my%20root.vmdk"/><File ovf:id="b" ovf:href="data.raw.gz" ovf:compression="gzip"/></References>
+<DiskSection>
+<Disk ovf:diskId="a" ovf:fileRef="a" ovf:capacity="2097152"/><Disk ovf:diskId="b" ovf:fileRef="b" ovf:capacity="20971520"/>
+<Disk ovf:diskId="c" ovf:capacity="1048576"/>
+</DiskSection>
+<VirtualSystem ovf:id="Mail Server"><VirtualHardwareSection>
+<Item><rasd:ResourceType>4</rasd:ResourceType><rasd:VirtualQuantity>96</rasd:VirtualQuantity></Item>
+<Item><rasd:ResourceType>10</rasd:ResourceType><rasd:Address>00:50:56:01:02:03</rasd:Address></Item>
+<Item><rasd:ResourceType>17</rasd:ResourceType><rasd:HostResource>ovf:/disk/a</rasd:HostResource></Item>
+<Item><rasd:ResourceType>17</rasd:ResourceType><rasd:HostResource>ovf:/disk/b</rasd:HostResource></Item>
+<Item><rasd:ResourceType>17</rasd:ResourceType><rasd:HostResource>ovf:/disk/c</rasd:HostResource></Item>
+</VirtualHardwareSection></VirtualSystem>
+</Envelope>`
+
+// importing is a host, the real command line, and the files of a VM.
+type importing struct {
+	*host
+	c          *api.Client
+	duet, dir  string
+	env        []string
+	root, data []byte
+}
+
+func newImporting(t *testing.T) *importing {
+	t.Helper()
+	x := &importing{host: newHost(t, goodConfig), root: imagetest.Raw(1, 2<<20), data: imagetest.Raw(2, 20<<20-512)}
+	x.root[0], x.data[0] = 0xeb, 0xeb
+	x.dir = imagetest.Make(t, x.root, "qemu-img convert -O qcow2 -c disk.raw one.qcow2")
+	for name, b := range map[string][]byte{"vm.ovf": []byte(exported), "my root.vmdk": imagetest.StreamVMDK(x.root), "data.raw": x.data} {
+		if err := os.WriteFile(filepath.Join(x.dir, name), b, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	imagetest.Run(t, x.dir, `gzip -1 data.raw; tar cf vm.ova vm.ovf "my root.vmdk" data.raw.gz; tar cf turned.ova vm.ovf data.raw.gz "my root.vmdk"
+		tar cf lacking.ova vm.ovf "my root.vmdk"; head -c $(($(wc -c <vm.ova) - 100000)) vm.ova >cut.ova; gzip -k disk.raw`)
+	x.duet = filepath.Join(t.TempDir(), "duet")
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", x.duet, "../../appliance/duet").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	secrets(t, x.format(t))
+	x.join(t)
+	x.start(t)
+	addr := <-x.addr
+	x.addr <- addr
+	x.c = x.client(t, "s3cret")
+	key, err := hostkey.Load(x.opt.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	x.env = append(os.Environ(), "DUET_HOST="+addr, "DUET_TOKEN=s3cret", "DUET_PEER=", "DUET_FINGERPRINT="+api.Fingerprint(key.Public().(ed25519.PublicKey)))
+	x.eventually(t, "the volume is there", func() bool { s, err := x.c.Host(deadline(t)); return err == nil && s.Volume == "ok" })
+	return x
+}
+
+// run types a line at a shell, and wants an exit status and some words in what it prints.
+func (x *importing) run(t *testing.T, line string, status int, want ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(line, "duet ", x.duet+" "))
+	cmd.Dir, cmd.Env = x.dir, x.env
+	out, _ := cmd.CombinedOutput() // the status is looked at
+	t.Logf("$ %s\n%s", line, out)
+	if got := cmd.ProcessState.ExitCode(); got != status {
+		t.Fatalf("exit status %d, should be %d", got, status)
+	}
+	for _, w := range want {
+		if !strings.Contains(string(out), w) {
+			t.Errorf("it doesn't say %q", w)
+		}
+	}
+}
+
+// holds checks a VM's disks: each has an image, and zeros behind it. Then it deletes the VM.
+func (x *importing) holds(t *testing.T, vm string, images ...[]byte) {
+	t.Helper()
+	names := []string{"root", "disk2", "disk3"}[:len(images)]
+	for _, name := range names {
+		x.ready(t, x.c, vm, name)
+	}
+	for i, name := range names {
+		rest, ok := bytes.CutPrefix(export(t, x.c, vm, name), images[i])
+		if !ok || bytes.Count(rest, []byte{0}) != len(rest) {
+			t.Errorf("disk %s of VM %s doesn't hold its image", name, vm)
+		}
+	}
+	x.run(t, "duet delete "+vm, 0)
+}
+
+// TestImportVM runs duet vm import on a real host.
+func TestImportVM(t *testing.T) {
+	x := newImporting(t)
+	web := httptest.NewServer(http.FileServer(http.Dir(x.dir)))
+	defer web.Close()
+	t.Run("resumed", x.resumed) // first: a deleted VM leaves its images on the volume, and they would count as imported
+	t.Run("exports", func(t *testing.T) {
+		for _, from := range []string{"vm.ova", "vm.ovf", "- <turned.ova", web.URL + "/vm.ova", web.URL + "/vm.ovf"} {
+			x.run(t, "duet vm import "+from, 0, "VM mail-server is imported",
+				"VM mail-server is defined: 96M of memory, MAC address 00:50:56:01:02:03, disks root (2M), disk2 (20M) and disk3 (1M)")
+			x.holds(t, "mail-server", x.root, x.data, nil)
+		}
+	})
+	t.Run("one disk", func(t *testing.T) {
+		for _, from := range []string{"one.qcow2", "- one <one.qcow2", "- one size=3M <disk.raw", web.URL + "/disk.raw one", `"vm.ova/my root.vmdk" one`} {
+			x.run(t, "duet vm import "+from+" memory=64M", 0, "VM one is defined: 64M of memory")
+			x.holds(t, "one", x.root)
+		}
+	})
+	t.Run("refused", func(t *testing.T) { x.refused(t, web.URL) })
+}
+
+// refused imports define no VM.
+func (x *importing) refused(t *testing.T, web string) {
+	for from, want := range map[string]string{
+		"cut.ova":                 "the file is damaged",
+		"lacking.ova":             "data.raw.gz: the file is damaged",
+		"disk.raw.gz":             "unpack it first",
+		"- <vm.ovf":               "only the description of a VM",
+		"- db <disk.raw":          "size=40G",
+		"- db size=1M </dev/null": "it is empty",
+		"one.qcow2":               "give it less, by memory=SIZE",
+		"vm.ova Db":               "expected 1 to 32 of a-z",
+		"vm.ova memry=1G":         "memory_mib",
+		web + "/none.ova":         "404 Not Found",
+	} {
+		x.run(t, "duet vm import "+from, 1, want)
+		if list, err := x.c.Disks(deadline(t)); err != nil || len(list) > 0 {
+			t.Fatalf("%s: disks %+v, %v", from, list, err)
+		}
+	}
+}
+
+// resumed has an import break off in its second disk, and goes on with it.
+func (x *importing) resumed(t *testing.T) {
+	x.run(t, "duet vm import - <cut.ova", 1, "it ends too early", "VM mail-server isn't complete: the same command goes on with it")
+	x.ready(t, x.c, "mail-server", "disk3")
+	x.ready(t, x.c, "mail-server", "disk2")
+	x.run(t, "duet start mail-server", 1, "has only a part of what belongs on it")
+
+	imagetest.Run(t, x.dir, "mkdir other; cp vm.ovf data.raw.gz other")
+	other := bytes.Clone(x.root)
+	other[len(other)-1]++
+	if err := os.WriteFile(filepath.Join(x.dir, "other/my root.vmdk"), other, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	x.run(t, "duet vm import other/vm.ovf", 1, "disk root of VM mail-server isn't known to hold the disk of other/vm.ovf")
+	x.run(t, "duet vm import one.qcow2 mail-server", 1, "there is a VM mail-server already")
+	x.run(t, "duet vm import vm.ova", 0, "disk root of VM mail-server holds the image already", "disk disk2 of VM mail-server has the image's first 16")
+	x.run(t, "duet vm import vm.ova", 1, "there is a VM mail-server already")
+	x.run(t, "duet vm import vm.ova twin", 1, "with mac= behind the file")
+	x.holds(t, "mail-server", x.root, x.data, nil)
+
+	// duet disk import resumes, too, and only as far as the disk holds this very image.
+	x.run(t, "duet vm import - <cut.ova", 1)
+	x.ready(t, x.c, "mail-server", "disk3")
+	x.ready(t, x.c, "mail-server", "disk2")
+	changed := bytes.Clone(x.data[:12<<20])
+	changed[9<<20]++
+	if err := os.WriteFile(filepath.Join(x.dir, "changed.raw"), changed, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	x.run(t, "duet disk import mail-server disk2 changed.raw", 0, "has the image's first 8", fmt.Sprint(len(changed), " bytes"))
+	x.holds(t, "mail-server", x.root, changed, nil)
+}
+
+// TestResumeRefused: the rest of an image goes only onto a disk that has a part of one, and only within that disk.
+func TestResumeRefused(t *testing.T) {
+	h := newHost(t, goodConfig)
+	h.format(t)
+	h.join(t)
+	h.start(t)
+	c, ctx := h.client(t, "s3cret"), deadline(t)
+	h.eventually(t, "the volume is there", func() bool { s, err := c.Host(ctx); return err == nil && s.Volume == "ok" })
+	def := definition("db", 64)
+	def.Disks = []volume.DiskDef{{Name: "root", SizeBytes: 1 << 20}, {Name: "data", SizeBytes: 1 << 20, State: volume.DiskToImport}}
+	if _, err := c.Create(ctx, def); err != nil {
+		t.Fatal(err)
+	}
+	h.ready(t, c, "db", "root")
+	rest := func() io.Reader { return strings.NewReader("x") }
+	if _, err := c.ImportRest(ctx, "db", "root", 512, rest()); err == nil || !strings.Contains(err.Error(), "has to be sent as a whole") {
+		t.Errorf("a disk that is ready: %v", err)
+	}
+	for _, from := range []int64{-512, 1, 1<<20 + 512, 1<<62 - 512, 1<<63 - 512} {
+		if _, err := c.ImportRest(ctx, "db", "data", from, rest()); err == nil || !strings.Contains(err.Error(), "expected a") {
+			t.Errorf("the rest from byte %d: %v", from, err)
+		}
+		if _, err := c.Sums(ctx, "db", "data", from); err == nil || !strings.Contains(err.Error(), "expected a") {
+			t.Errorf("sums from byte %d: %v", from, err)
+		}
+	}
+	if root, data := h.ready(t, c, "db", "root"), h.ready(t, c, "db", "data"); root.State != "ready" || data.State != volume.DiskPartial {
+		t.Errorf("the disks are %+v and %+v", root, data)
+	}
+}
