@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,7 +43,8 @@ func besideAddress(u *url.URL, name string) *url.URL {
 
 // download is a file of a web server's, read in order. When the connection breaks or falls silent, it asks for the rest (RFC 9110, section 14).
 type download struct {
-	size int64 // in bytes, or -1
+	size  int64    // in bytes, or -1
+	found *url.URL // where the file is, behind all redirections
 
 	ctx     context.Context
 	url     *url.URL
@@ -66,12 +66,19 @@ func startDownload(ctx context.Context, u *url.URL, silence time.Duration) (*dow
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", shownAddress(u), err)
 	}
-	d.size, d.version = a.ContentLength, a.Header.Get("Etag")
-	if strings.HasPrefix(d.version, "W/") { // a weak tag doesn't vouch for each byte
-		d.version = ""
+	d.size, d.version, d.found = a.ContentLength, versionOf(a), a.Request.URL
+	if d.found.Scheme == u.Scheme && d.found.Host == u.Host {
+		d.found.User = u.User
 	}
-	d.version = cmp.Or(d.version, a.Header.Get("Last-Modified"))
 	return d, nil
+}
+
+// versionOf tells one content of a file from another, or is "".
+func versionOf(a *http.Response) string {
+	if tag := a.Header.Get("Etag"); tag != "" && !strings.HasPrefix(tag, "W/") { // a weak tag doesn't vouch for each byte
+		return tag
+	}
+	return a.Header.Get("Last-Modified")
 }
 
 // ask sends a request, whose answer's body is read from then on.
@@ -132,11 +139,27 @@ func (d *download) resume(try int) error {
 	case <-d.ctx.Done():
 	}
 	a, err := d.ask(http.Header{"Range": {fmt.Sprintf("bytes=%d-", d.at)}, "If-Range": {d.version}})
-	if err == nil && (a.StatusCode != http.StatusPartialContent || !strings.HasPrefix(a.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", d.at))) {
+	if err != nil {
+		return nil
+	}
+	if a.StatusCode >= http.StatusInternalServerError { // it may be restarting
+		d.body = failed{errors.Join(fmt.Errorf("the server answers %d", a.StatusCode), d.Close())}
+		return nil
+	}
+	// A server that doesn't know If-Range sends the rest of whatever the file is now.
+	sent := a.Header.Get("Content-Range")
+	if a.StatusCode != http.StatusPartialContent || versionOf(a) != d.version || !strings.HasPrefix(sent, fmt.Sprintf("bytes %d-", d.at)) ||
+		d.size >= 0 && !strings.HasSuffix(sent, fmt.Sprintf("/%d", d.size)) {
 		return fmt.Errorf("the download broke off at byte %d, and the server doesn't send the rest: the file has changed, or is sent only as a whole", d.at)
 	}
 	return nil
 }
+
+// failed is the body of an answer that has no part of the file.
+type failed struct{ err error }
+
+func (f failed) Read([]byte) (int, error) { return 0, f.err }
+func (f failed) Close() error             { return nil }
 
 // Close implements io.Closer.
 func (d *download) Close() error {

@@ -36,25 +36,35 @@ func TestDownload(t *testing.T) {
 	file := imagetest.Raw(1, 1<<20)
 	const first = `"first"`
 	for _, c := range []struct {
-		name   string
-		tags   [2]string // of the first answer, and of the later ones
-		silent bool      // the first answer doesn't end
-		err    string
+		name  string
+		tags  [2]string // of the first answer, and of the later ones
+		quirk string
+		err   string
 	}{
-		{"breaks again and again", [2]string{first, first}, false, ""},
-		{"falls silent", [2]string{first, first}, true, ""},
-		{"changes meanwhile", [2]string{first, `"second"`}, false, "the file has changed"},
-		{"tells no version", [2]string{}, false, "the download broke off at byte 100000"},
-		{"tells a weak version", [2]string{"W/" + first, "W/" + first}, false, "the download broke off at byte 100000"},
+		{"breaks again and again", [2]string{first, first}, "", ""},
+		{"falls silent", [2]string{first, first}, "silent", ""},
+		{"changes meanwhile", [2]string{first, `"second"`}, "", "the file has changed"},
+		{"changes meanwhile, and knows no If-Range", [2]string{first, `"second"`}, "simple", "the file has changed"},
+		{"restarts", [2]string{first, first}, "restarts", ""},
+		{"tells no version", [2]string{}, "", "the download broke off at byte 100000"},
+		{"tells a weak version", [2]string{"W/" + first, "W/" + first}, "", "the download broke off at byte 100000"},
 	} {
 		var asked atomic.Int32
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			n := min(asked.Add(1)-1, 1)
+			count := asked.Add(1)
+			if c.quirk == "restarts" && count == 2 {
+				http.Error(w, "later", http.StatusServiceUnavailable)
+				return
+			}
+			if c.quirk == "simple" {
+				r.Header.Del("If-Range")
+			}
+			n := min(count-1, 1)
 			if c.tags[n] != "" {
 				w.Header().Set("Etag", c.tags[n])
 			}
 			end := func() {}
-			if c.silent && n == 0 {
+			if c.quirk == "silent" && n == 0 {
 				end = func() { <-r.Context().Done() }
 			}
 			http.ServeContent(&breaking{w, 100000, end}, r, "", time.Time{}, bytes.NewReader(file))
@@ -64,7 +74,7 @@ func TestDownload(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.silent {
+		if c.quirk == "silent" {
 			d.silence = time.Second // a later answer that takes as long is asked for again, too
 		}
 		got, err := io.ReadAll(d)

@@ -58,7 +58,7 @@ func putImage(ctx context.Context, e env, vm, disk, path string, image *formats.
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	in := &source{Reader: image.Reader()}
+	in := &source{Reader: image.Reader(), ctx: ctx}
 	if err := sendImage(ctx, e, vm, disk, in, image.Size, false); err != nil {
 		if own := in.err.Load(); own != nil {
 			return fmt.Errorf("%s: %w; disk %s has only a part of what belongs on it now", path, *own, disk)
@@ -72,12 +72,16 @@ func putImage(ctx context.Context, e env, vm, disk, path string, image *formats.
 // source is an image that is being sent. It keeps its own error, which the client would blame the host for.
 type source struct {
 	io.Reader
+	ctx context.Context
 	err atomic.Pointer[error]
 }
 
 // Read implements io.Reader.
 func (s *source) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
+	if errors.Is(err, io.EOF) && s.ctx.Err() != nil { // Ctrl-C ends the writer of a pipe, too
+		return n, s.ctx.Err()
+	}
 	if errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, pieces.ErrDamaged) {
 		err = pieces.Damaged("it ends too early")
 	}

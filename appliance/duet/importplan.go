@@ -79,7 +79,7 @@ type plannedDisk struct {
 func makePlan(m ovf.Machine, path string, w wishes) (plan, error) {
 	file := ""
 	if path != fromInput {
-		file, _, _ = strings.Cut(filepath.Base(path), ".")
+		file = strings.TrimSuffix(filepath.Base(path), filepath.Ext(path))
 	}
 	p := plan{name: cmp.Or(w.name, vmName(m.Name), vmName(file)), fields: map[string]any{"memory_mib": cmp.Or(m.MemoryMiB, usualMemory)}}
 	if p.name == "" {

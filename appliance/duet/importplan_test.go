@@ -26,7 +26,7 @@ func TestPlan(t *testing.T) {
 	}{
 		{exported, "x.ova", "", both + `"mac":"00:50:56:aa:bb:cc","memory_mib":4096,"name":"praxis-mueller-2019"}`, 4},
 		{exported, "x.ova", "Memory=1G db mac=", both + `"memory_mib":"1G","name":"db"}`, 3},
-		{image(1 << 30), "/tmp/2024 Mail_Server.disk.qcow2", "", one + `"memory_mib":2048,"name":"vm-2024-mail-server"}`, 2},
+		{image(1 << 30), "/tmp/2024 Mail_Server-22.04.qcow2", "", one + `"memory_mib":2048,"name":"vm-2024-mail-server-22-04"}`, 2},
 		{image(0), fromInput, "name=db size=1GiB memory=512", one + `"memory_mib":"512","name":"db"}`, 1},
 		{image(1 << 30), strings.Repeat("a", 31) + "-b.raw", "", one + `"memory_mib":2048,"name":"` + strings.Repeat("a", 31) + `"}`, 2},
 		{image(0), fromInput, "db", "doesn't tell how large the disk is", 0},

@@ -2,11 +2,12 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
@@ -14,6 +15,26 @@ import (
 
 // importVM makes a VM of an export or a disk image, or goes on with such an import.
 func importVM(ctx context.Context, e env) error {
+	done := make(chan error, 1)
+	go func() { done <- importMachine(ctx, e) }()
+	select {
+	case err := <-done:
+		if err == nil || ctx.Err() == nil {
+			return err
+		}
+	case <-ctx.Done():
+		select {
+		case <-done:
+		case <-time.After(time.Second): // nothing ends a wait for a silent pipe, but the program's end
+		}
+	}
+	return errors.New("interrupted; the same command goes on where this one was")
+}
+
+// errOtherVM says that the VM of that name isn't one that this import has begun.
+var errOtherVM = errors.New("give another NAME behind the file")
+
+func importMachine(ctx context.Context, e env) error {
 	w, err := parseWishes(e.args[2:])
 	if err != nil {
 		return err
@@ -34,13 +55,22 @@ func importVM(ctx context.Context, e env) error {
 	if len(disks) == 0 {
 		err = definePlanned(ctx, e, p)
 	} else if !p.brokeOff(disks) {
-		err = fmt.Errorf("there is a VM %s already: give another NAME behind the file, or remove it by duet delete %[1]s", p.name)
+		err = fmt.Errorf("there is a VM %s already, which this import can't go on with: %w", p.name, errOtherVM)
 	}
 	if err != nil {
 		return err
 	}
-	if err := fillPlanned(ctx, e, p, m, path, disks); err != nil {
-		return fmt.Errorf("%w; VM %s isn't complete: the same command goes on with it, and duet delete %[2]s removes it", err, p.name)
+	switch err := fillPlanned(ctx, e, p, m, path, disks); {
+	case errors.Is(err, errOtherVM):
+		return err
+	case err != nil:
+		return fmt.Errorf("%w; VM %s isn't complete: with the cause mended, the same command goes on; duet delete %[2]s removes it", err, p.name)
+	}
+	if len(disks) > 0 && len(w.fields) > 0 { // they may be others than at the first try
+		patch, _ := json.Marshal(w.fields) // they came from JSON
+		if _, err := e.client.Redefine(ctx, p.name, patch); err != nil {
+			return fmt.Errorf("VM %s is imported, but stays as the first try has defined it: %s", p.name, place.ReplaceAllString(err.Error(), ""))
+		}
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s is imported; duet start %[1]s starts it\n", p.name)
 	return err
@@ -68,7 +98,9 @@ func openMachine(ctx context.Context, e env, what string) (m *formats.Machine, p
 	if err != nil {
 		return nil, "", err
 	}
-	fetch := func(name string) (io.ReadCloser, error) { return startDownload(ctx, besideAddress(u, name), e.timeout) }
+	fetch := func(name string) (io.ReadCloser, error) {
+		return startDownload(ctx, besideAddress(in.found, name), e.timeout)
+	}
 	m, err = formats.ReadMachine(in, shownAddress(u), in.size, fetch, spool)
 	return m, shownAddress(u), err
 }
@@ -104,8 +136,15 @@ func definePlanned(ctx context.Context, e env, p plan) error {
 	return err
 }
 
-// fillPlanned imports the disks. before is how they were when the command began: one that was ready is never written to.
+// fillPlanned imports the disks. before is how they were when the command began. One that was ready is never written to, and nothing is written
+// until each of those is known to hold its image: else two VMs' disks would be mixed. An import that broke off has filled its first disks.
 func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path string, before []api.Disk) error {
+	unchecked := map[int]api.Disk{}
+	for i, d := range before {
+		if d.State == "ready" && !p.disks[i].empty {
+			unchecked[i] = d
+		}
+	}
 	for {
 		i, image, err := m.Next()
 		if errors.Is(err, io.EOF) {
@@ -114,11 +153,14 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		name := p.disks[i].Name
-		if k := slices.IndexFunc(before, func(d api.Disk) bool { return d.Name == name && d.State == "ready" }); k >= 0 {
-			err = holdsImage(ctx, e, before[k], path, image)
-		} else {
-			err = putImage(ctx, e, p.name, name, path, image)
+		switch d, ready := unchecked[i]; {
+		case ready:
+			delete(unchecked, i)
+			err = holdsImage(ctx, e, d, path, image)
+		case len(unchecked) > 0:
+			err = fmt.Errorf("there is a VM %s already, with a disk that this import hasn't filled: %w", p.name, errOtherVM)
+		default:
+			err = putImage(ctx, e, p.name, p.disks[i].Name, path, image)
 		}
 		if err != nil {
 			return err
@@ -126,7 +168,7 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 	}
 }
 
-// holdsImage checks that a disk which an earlier import has filled is one of this VM: else two VMs' disks would be mixed.
+// holdsImage checks that a disk holds an image.
 func holdsImage(ctx context.Context, e env, d api.Disk, path string, image *formats.Image) error {
 	p := e.watch(fmt.Sprintf("disk %s of VM %s", d.Name, d.VM))
 	c, err := compare(ctx, e, d, &counter{Reader: image.Reader(), size: image.Size, progress: p})
@@ -135,7 +177,7 @@ func holdsImage(ctx context.Context, e env, d api.Disk, path string, image *form
 		return err
 	}
 	if !c.whole {
-		return fmt.Errorf("disk %s of VM %s isn't known to hold the disk of %s, and stays as it is", d.Name, d.VM, path)
+		return fmt.Errorf("there is a VM %s already, whose disk %s isn't that of %s: %w", d.VM, d.Name, path, errOtherVM)
 	}
 	_, err = fmt.Fprintf(e.out, "disk %s of VM %s holds the image already\n", d.Name, d.VM)
 	return err

@@ -49,6 +49,8 @@ func newImporting(t *testing.T) *importing {
 	t.Helper()
 	x := &importing{host: newHost(t, goodConfig), root: imagetest.Raw(1, 2<<20), data: imagetest.Raw(2, 20<<20-512)}
 	x.root[0], x.data[0] = 0xeb, 0xeb
+	// One partition, from sector 2048 to the disk's end.
+	copy(x.root[446:], "\x80\x00\x00\x00\x83\x00\x00\x00\x00\x08\x00\x00\x00\x08\x00\x00"+strings.Repeat("\x00", 48)+"\x55\xaa")
 	x.dir = imagetest.Make(t, x.root, "qemu-img convert -O qcow2 -c disk.raw one.qcow2")
 	for name, b := range map[string][]byte{"vm.ovf": []byte(exported), "my root.vmdk": imagetest.StreamVMDK(x.root), "data.raw": x.data} {
 		if err := os.WriteFile(filepath.Join(x.dir, name), b, 0o600); err != nil {
@@ -56,7 +58,10 @@ func newImporting(t *testing.T) *importing {
 		}
 	}
 	imagetest.Run(t, x.dir, `gzip -1 data.raw; tar cf vm.ova vm.ovf "my root.vmdk" data.raw.gz; tar cf turned.ova vm.ovf data.raw.gz "my root.vmdk"
-		tar cf lacking.ova vm.ovf "my root.vmdk"; head -c $(($(wc -c <vm.ova) - 100000)) vm.ova >cut.ova; gzip -k disk.raw`)
+		tar cf lacking.ova vm.ovf "my root.vmdk"; head -c $(($(wc -c <vm.ova) - 100000)) vm.ova >cut.ova; gzip -k disk.raw
+		sed 's/ovf:id="a"/& ovf:size="99999999"/' vm.ovf >short.ovf; head -c 1M disk.raw >half.raw
+		mkdir -p v1/a v1/b; cp "my root.vmdk" v1/a/disk; cp data.raw.gz v1/b/disk; sed 's,my%20root.vmdk,a/disk,; s,data.raw.gz,b/disk,' vm.ovf >v1/vm.ovf
+		tar cf folder.ova v1`)
 	x.duet = filepath.Join(t.TempDir(), "duet")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", x.duet, "../../appliance/duet").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -112,11 +117,14 @@ func (x *importing) holds(t *testing.T, vm string, images ...[]byte) {
 // TestImportVM runs duet vm import on a real host.
 func TestImportVM(t *testing.T) {
 	x := newImporting(t)
-	web := httptest.NewServer(http.FileServer(http.Dir(x.dir)))
+	files := http.NewServeMux()
+	files.Handle("/", http.FileServer(http.Dir(x.dir)))
+	files.Handle("/latest.ovf", http.RedirectHandler("/v1/vm.ovf", http.StatusFound))
+	web := httptest.NewServer(files)
 	defer web.Close()
 	t.Run("resumed", x.resumed) // first: a deleted VM leaves its images on the volume, and they would count as imported
 	t.Run("exports", func(t *testing.T) {
-		for _, from := range []string{"vm.ova", "vm.ovf", "- <turned.ova", web.URL + "/vm.ova", web.URL + "/vm.ovf"} {
+		for _, from := range []string{"vm.ova", "vm.ovf", "folder.ova", "- <turned.ova", web.URL + "/vm.ova", web.URL + "/latest.ovf"} {
 			x.run(t, "duet vm import "+from, 0, "VM mail-server is imported",
 				"VM mail-server is defined: 96M of memory, MAC address 00:50:56:01:02:03, disks root (2M), disk2 (20M) and disk3 (1M)")
 			x.holds(t, "mail-server", x.root, x.data, nil)
@@ -128,6 +136,12 @@ func TestImportVM(t *testing.T) {
 			x.holds(t, "one", x.root)
 		}
 	})
+	t.Run("a pipe whose writer dies", func(t *testing.T) {
+		x.run(t, "duet vm import - one memory=64M size=2M <half.raw", 1, "its partitions take 2097152", "VM one isn't complete")
+		x.ready(t, x.c, "one", "root")
+		x.run(t, "duet vm import - one memory=64M size=2M <disk.raw", 0)
+		x.holds(t, "one", x.root)
+	})
 	t.Run("refused", func(t *testing.T) { x.refused(t, web.URL) })
 }
 
@@ -135,7 +149,9 @@ func TestImportVM(t *testing.T) {
 func (x *importing) refused(t *testing.T, web string) {
 	for from, want := range map[string]string{
 		"cut.ova":                 "the file is damaged",
-		"lacking.ova":             "data.raw.gz: the file is damaged",
+		"lacking.ova":             "data.raw.gz: the archive hasn't got this file",
+		"short.ovf":               "the VM's description says 99999999",
+		"half.raw":                "its partitions take 2097152",
 		"disk.raw.gz":             "unpack it first",
 		"- <vm.ovf":               "only the description of a VM",
 		"- db <disk.raw":          "size=40G",
@@ -154,7 +170,7 @@ func (x *importing) refused(t *testing.T, web string) {
 
 // resumed has an import break off in its second disk, and goes on with it.
 func (x *importing) resumed(t *testing.T) {
-	x.run(t, "duet vm import - <cut.ova", 1, "it ends too early", "VM mail-server isn't complete: the same command goes on with it")
+	x.run(t, "duet vm import - <cut.ova", 1, "it ends too early", "VM mail-server isn't complete")
 	x.ready(t, x.c, "mail-server", "disk3")
 	x.ready(t, x.c, "mail-server", "disk2")
 	x.run(t, "duet start mail-server", 1, "has only a part of what belongs on it")
@@ -165,9 +181,11 @@ func (x *importing) resumed(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(x.dir, "other/my root.vmdk"), other, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	x.run(t, "duet vm import other/vm.ovf", 1, "disk root of VM mail-server isn't known to hold the disk of other/vm.ovf")
+	x.run(t, "duet vm import other/vm.ovf", 1, "whose disk root isn't that of other/vm.ovf")
+	x.run(t, "tar cf - -C other vm.ovf data.raw.gz 'my root.vmdk' | duet vm import -", 1, "with a disk that this import hasn't filled")
 	x.run(t, "duet vm import one.qcow2 mail-server", 1, "there is a VM mail-server already")
-	x.run(t, "duet vm import vm.ova", 0, "disk root of VM mail-server holds the image already", "disk disk2 of VM mail-server has the image's first 16")
+	x.run(t, "duet vm import vm.ova memory=80M", 0, "disk root of VM mail-server holds the image already", "disk disk2 of VM mail-server has the image's first 16")
+	x.run(t, "duet vm set mail-server", 0, `"memory_mib": 80`)
 	x.run(t, "duet vm import vm.ova", 1, "there is a VM mail-server already")
 	x.run(t, "duet vm import vm.ova twin", 1, "with mac= behind the file")
 	x.holds(t, "mail-server", x.root, x.data, nil)

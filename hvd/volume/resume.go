@@ -7,8 +7,8 @@ import (
 	"fmt"
 )
 
-// Resumable fails with ErrImage unless a disk of the VM's holds a part of an image. Only such a disk may keep some of its content in an import:
-// a new one may hold another disk's former data.
+// Resumable fails with ErrImage unless a disk of the VM's holds a part of an image. The importer vouches for the bytes that it
+// doesn't send, by their sums: they may be a deleted disk's.
 func (d Definition) Resumable(disk string) error {
 	if i := d.find(disk); i < 0 || d.Disks[i].State != DiskPartial {
 		return fmt.Errorf("%w has to be sent as a whole: no import onto disk %s of VM %s was broken off", ErrImage, disk, d.Name)

@@ -8,12 +8,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net/url"
 	"os"
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/duet-ft/duet/hvd/diskimage"
@@ -31,6 +29,8 @@ type Machine struct {
 	open  func(i int) (*Image, error) // opens any other disk
 	tar   *tar.Reader                 // in place of open, for an archive that comes in order
 	given []bool                      // by Next
+	last  *Image                      // the disk that Next has returned
+	dir   string                      // of the description, in an archive
 	spool Spool
 	own   Image // holds the files
 }
@@ -93,8 +93,14 @@ func (m *Machine) keep(i int, im *Image) error {
 	if len(s.Head) == 0 {
 		return errors.New("it is empty")
 	}
-	if k := diskimage.Look(s); k.Use == diskimage.None || i == 0 && k.Use != diskimage.Disk {
+	if k := diskimage.Look(s); k.Use != diskimage.Disk && (i == 0 || k.Use != diskimage.DataDisk) {
 		return fmt.Errorf("it is %s, and no disk of a VM: %s", k.What, k.Cure)
+	}
+	needs := s.Needs()
+	if im.Size < 0 { // a pipe whose writer dies ends as any other does
+		im.order = &atLeast{in: im.order, wants: needs, why: "its partitions take"}
+	} else if im.Size < needs {
+		return tooShort(im.Size, "its partitions take", needs)
 	}
 	return nil
 }
@@ -117,7 +123,7 @@ func (m *Machine) openFile(file pieces.File, name string) error {
 		return err
 	}
 	switch {
-	case s.Format() == diskimage.OVA:
+	case isArchive(s):
 		return m.openArchive(file)
 	case !ovf.Is(s.Head):
 		im := &Image{}
@@ -138,33 +144,14 @@ func (m *Machine) openFile(file pieces.File, name string) error {
 	return m.openDisks(func(name string) (pieces.File, error) {
 		f, err := m.own.beside(root, name)
 		if errors.Is(err, fs.ErrNotExist) {
-			return m.own.beside(root, unescaped(name))
+			f, err = m.own.beside(root, unescaped(name))
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			err = errors.New("this file isn't beside the VM's description")
 		}
 		return f, err
 	})
 }
-
-// unescaped is a file's name without the escapes of a URL, which only some exporters write into a description.
-func unescaped(name string) string {
-	if plain, err := url.PathUnescape(name); err == nil {
-		return plain
-	}
-	return name
-}
-
-// named says whether a file of an archive is the one that a description names.
-func named(inArchive, name string) bool {
-	base := path.Base(inArchive)
-	return base == path.Base(name) || base == path.Base(unescaped(name))
-}
-
-func isDescription(name string) bool {
-	// macOS puts a file's attributes into one whose name has "._" in front.
-	return strings.EqualFold(path.Ext(name), ".ovf") && !strings.HasPrefix(path.Base(name), "._")
-}
-
-// oneDisk is the way out for an archive whose description is of no use.
-const oneDisk = "a disk in it can be imported alone, as ARCHIVE/DISK; tar tf ARCHIVE lists its files"
 
 func (m *Machine) openArchive(archive pieces.File) error {
 	files, err := ova.Files(archive)
@@ -178,10 +165,11 @@ func (m *Machine) openArchive(archive pieces.File) error {
 	if err := m.describe(io.NewSectionReader(files[i], 0, files[i].Size())); err != nil {
 		return fmt.Errorf("%w; %s", err, oneDisk)
 	}
+	m.dir = path.Dir(files[i].Name)
 	return m.openDisks(func(name string) (pieces.File, error) {
-		i := slices.IndexFunc(files, func(f ova.File) bool { return named(f.Name, name) })
+		i := slices.IndexFunc(files, func(f ova.File) bool { return m.names(name, f.Name) })
 		if i < 0 {
-			return nil, pieces.Damaged("the archive hasn't got it")
+			return nil, errors.New("the archive hasn't got this file, or has it without its zeros (tar -S): unpack it, and import the description (*.ovf)")
 		}
 		return files[i], nil
 	})
@@ -195,8 +183,12 @@ func (m *Machine) openDisks(find func(name string) (pieces.File, error)) error {
 			continue
 		}
 		var err error
-		if files[i], err = find(d.File); err == nil && !d.Gzip {
-			err = m.openDisk(i, files[i], find)
+		switch files[i], err = find(d.File); {
+		case err != nil:
+		case files[i].Size() < d.FileSize:
+			err = tooShort(files[i].Size(), exported, d.FileSize)
+		case !d.Gzip:
+			err = m.openDisk(i, files[i], func(name string) (pieces.File, error) { return find(path.Join(path.Dir(d.File), name)) })
 		}
 		if err != nil {
 			return m.about(i, err)
@@ -227,6 +219,7 @@ func (m *Machine) about(i int, err error) error {
 
 // stream opens a disk that is read in order.
 func (m *Machine) stream(i int, in io.Reader) (_ *Image, err error) {
+	in = &atLeast{in: in, wants: m.Disks[i].FileSize, why: exported}
 	if m.Disks[i].Gzip {
 		if in, err = gzip.NewReader(in); err != nil {
 			return nil, pieces.Damaged("%v", err)
@@ -247,7 +240,7 @@ func (m *Machine) begin(in io.Reader, name string, size int64, fetch Fetch) erro
 	}
 	m.own.rest = whole
 	switch {
-	case s.Format() == diskimage.OVA:
+	case isArchive(s):
 		return m.beginArchive(whole)
 	case !ovf.Is(s.Head):
 		im := &Image{}
@@ -282,6 +275,7 @@ func (m *Machine) beginArchive(in io.Reader) error {
 		case err != nil:
 			return pieces.Damaged("the archive: %v", err)
 		case ova.Plain(h) && isDescription(h.Name):
+			m.dir = path.Dir(h.Name)
 			return m.describe(m.tar)
 		}
 	}
@@ -290,6 +284,9 @@ func (m *Machine) beginArchive(in io.Reader) error {
 // Next returns a disk that has an image, with its place in Disks, and io.EOF after the last one. The order is the files'. A disk's image is valid
 // until the next call.
 func (m *Machine) Next() (i int, im *Image, err error) {
+	if m.last != nil {
+		_ = m.last.Close() // it was only read; its temporary file's space is free for the next one
+	}
 	wanted := func(i int) bool { return !m.given[i] && m.Disks[i].File != "" }
 	for i < len(m.Disks) && !wanted(i) {
 		i++
@@ -310,7 +307,7 @@ func (m *Machine) Next() (i int, im *Image, err error) {
 	if err != nil {
 		return i, nil, m.about(i, err)
 	}
-	m.given[i] = true
+	m.given[i], m.last = true, im
 	return i, im, nil
 }
 
@@ -319,13 +316,13 @@ func (m *Machine) seek(missing int, wanted func(i int) bool) (int, error) {
 	for {
 		h, err := m.tar.Next()
 		if errors.Is(err, io.EOF) {
-			return missing, pieces.Damaged("the archive hasn't got it behind the VM's description")
+			return missing, errors.New("the archive hasn't got it behind the VM's description: save the archive as a file, and import that")
 		}
 		if err != nil {
 			return missing, pieces.Damaged("the archive: %v", err)
 		}
 		for i, d := range m.Disks {
-			if wanted(i) && ova.Plain(h) && named(h.Name, d.File) {
+			if wanted(i) && ova.Plain(h) && m.names(d.File, h.Name) {
 				return i, nil
 			}
 		}

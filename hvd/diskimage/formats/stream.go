@@ -96,7 +96,7 @@ func (im *Image) beginDisk(in io.Reader, head []byte, format diskimage.Format, s
 		return err
 	}
 	return im.convert(io.NewSectionReader(f, 0, size), format, func(string) (pieces.File, error) {
-		return nil, errors.New("this is only a description of the disk: name the file, in place of standard input")
+		return nil, errors.New("this is only a description of the disk: name the file, in place of standard input or a URL")
 	})
 }
 

@@ -51,6 +51,8 @@ type Disk struct {
 	File string // its image, in the description's directory or below it; "": the disk is empty
 	Gzip bool   // the image is compressed as a whole
 	Size int64  // in bytes; 0: it isn't told
+	// FileSize is the size that File had when it was exported, in bytes; 0: it isn't told.
+	FileSize int64
 }
 
 // Resource types.
@@ -192,6 +194,7 @@ func (e envelope) disk(d disk, values map[string]string) (out Disk, err error) {
 	}
 	f := e.Files[i]
 	out.File, out.Gzip = strings.TrimPrefix(f.Name, "./"), f.Compression == "gzip"
+	out.FileSize, _ = amount(f.Size, "")
 	switch {
 	case !fs.ValidPath(out.File) || strings.Contains(out.File, `\`):
 		return out, fmt.Errorf("its file %.80q isn't beside the VM's description: put it there, and correct its name in the description", f.Name)

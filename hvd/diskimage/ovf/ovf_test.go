@@ -21,7 +21,7 @@ func described(tb testing.TB, name string) string {
 
 var vmware = Machine{
 	Name: "Praxis Müller", MemoryMiB: 4096, Processors: 2, UEFI: true, MACs: []string{"00:50:56:aa:bb:cc", ""},
-	Disks: []Disk{{File: "root.vmdk", Size: 20 << 30}, {File: "data.vmdk.gz", Gzip: true, Size: 1 << 20}, {Size: 8 << 30}},
+	Disks: []Disk{{File: "root.vmdk", Size: 20 << 30, FileSize: 68096}, {File: "data.vmdk.gz", Gzip: true, Size: 1 << 20}, {Size: 8 << 30}},
 }
 
 func TestExporters(t *testing.T) {

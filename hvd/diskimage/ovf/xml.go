@@ -27,6 +27,7 @@ type file struct {
 	ID          string `xml:"id,attr"`
 	Name        string `xml:"href,attr"`
 	Compression string `xml:"compression,attr"`
+	Size        string `xml:"size,attr"`
 	ChunkSize   string `xml:"chunkSize,attr"`
 }
 

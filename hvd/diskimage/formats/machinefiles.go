@@ -1,0 +1,62 @@
+package formats
+
+import (
+	"errors"
+	"io"
+	"net/url"
+	"path"
+	"strings"
+
+	"github.com/duet-ft/duet/hvd/diskimage"
+	"github.com/duet-ft/duet/hvd/diskimage/pieces"
+)
+
+// oneDisk is the way out for an archive whose description is of no use.
+const oneDisk = "a disk in it can be imported alone, as ARCHIVE/DISK; tar tf ARCHIVE lists its files"
+
+// isArchive is true of each tar archive: people pack an export's whole directory, too. POSIX and GNU tar both write "ustar" at byte 257.
+func isArchive(s diskimage.Sample) bool {
+	return len(s.Head) >= 512 && string(s.Head[257:262]) == "ustar"
+}
+
+func isDescription(name string) bool {
+	// macOS puts a file's attributes into one whose name has "._" in front.
+	return strings.EqualFold(path.Ext(name), ".ovf") && !strings.HasPrefix(path.Base(name), "._")
+}
+
+// unescaped is a file's name without the escapes of a URL, which only some exporters write into a description.
+func unescaped(name string) string {
+	if plain, err := url.PathUnescape(name); err == nil {
+		return plain
+	}
+	return name
+}
+
+// names says whether a name in the description is that of a file of the archive.
+func (m *Machine) names(name, inArchive string) bool {
+	inArchive = path.Clean(inArchive)
+	return inArchive == path.Join(m.dir, name) || inArchive == path.Join(m.dir, unescaped(name))
+}
+
+// exported is a reason to expect a size of a file.
+const exported = "the VM's description says"
+
+func tooShort(has int64, why string, wants int64) error {
+	return pieces.Damaged("it ends after %d bytes, and %s %d", has, why, wants)
+}
+
+// atLeast is a stream that is damaged if it ends before some byte.
+type atLeast struct {
+	in       io.Reader
+	n, wants int64
+	why      string
+}
+
+// Read implements io.Reader.
+func (a *atLeast) Read(p []byte) (int, error) {
+	n, err := a.in.Read(p)
+	if a.n += int64(n); errors.Is(err, io.EOF) && a.n < a.wants {
+		err = tooShort(a.n, a.why, a.wants)
+	}
+	return n, err
+}
