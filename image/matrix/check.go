@@ -157,13 +157,14 @@ func (c *course) untilSaid(ctx context.Context) error {
 	var told []string
 	return c.until(ctx, fmt.Sprintf("a host to say %q", c.cell.Says), func(ctx context.Context) (bool, string) {
 		told = told[:0]
+		silent := ""
 		for _, host := range pairlab.Names {
 			if vm, err := c.look(ctx, host); err == nil && vm.Error != "" {
 				told = append(told, vm.Error)
 			}
 			events, err := c.rig.API(host).Events(ctx)
-			if err != nil {
-				return false, err.Error()
+			if err != nil { // one host's word is enough, and the other one may be too slow to answer
+				silent = "; " + err.Error()
 			}
 			for _, e := range events {
 				if e.At.After(c.newest[host]) {
@@ -172,6 +173,6 @@ func (c *course) untilSaid(ctx context.Context) error {
 			}
 		}
 		all := strings.Join(told, "; ")
-		return strings.Contains(all, c.cell.Says), all
+		return strings.Contains(all, c.cell.Says), all + silent
 	})
 }
