@@ -21,7 +21,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -127,7 +126,7 @@ func mac(text string) string {
 	if err != nil || len(b) != 6 || b[0]&1 != 0 || bytes.Equal(b, make([]byte, 6)) {
 		return ""
 	}
-	return net.HardwareAddr(b).String()
+	return strings.ReplaceAll(fmt.Sprintf("% x", b), " ", ":")
 }
 
 // ordered sorts disk drives as the VM saw them: controller by controller, each by its addresses. A disk that VMware's boot order names comes first.
