@@ -102,6 +102,12 @@ func Look(s Sample) Kind {
 	return raw(s, parts)
 }
 
+// Tar says that the image is a tar archive, whatever it holds.
+func (s Sample) Tar() bool {
+	_, ok := tar(s.Head)
+	return ok
+}
+
 // tar returns the name of a tar archive's first file. POSIX and GNU tar both write "ustar" at byte 257.
 func tar(head []byte) ([]byte, bool) {
 	if len(head) < 512 || string(head[257:262]) != "ustar" {

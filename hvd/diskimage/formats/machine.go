@@ -123,7 +123,7 @@ func (m *Machine) openFile(file pieces.File, name string) error {
 		return err
 	}
 	switch {
-	case isArchive(s):
+	case s.Tar(): // not only an OVA: people pack an export's whole directory, too
 		return m.openArchive(file)
 	case !ovf.Is(s.Head):
 		im := &Image{}
@@ -240,7 +240,7 @@ func (m *Machine) begin(in io.Reader, name string, size int64, fetch Fetch) erro
 	}
 	m.own.rest = whole
 	switch {
-	case isArchive(s):
+	case s.Tar():
 		return m.beginArchive(whole)
 	case !ovf.Is(s.Head):
 		im := &Image{}

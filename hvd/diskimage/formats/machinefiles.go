@@ -7,17 +7,11 @@ import (
 	"path"
 	"strings"
 
-	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
 
 // oneDisk is the way out for an archive whose description is of no use.
 const oneDisk = "a disk in it can be imported alone, as ARCHIVE/DISK; tar tf ARCHIVE lists its files"
-
-// isArchive is true of each tar archive: people pack an export's whole directory, too. POSIX and GNU tar both write "ustar" at byte 257.
-func isArchive(s diskimage.Sample) bool {
-	return len(s.Head) >= 512 && string(s.Head[257:262]) == "ustar"
-}
 
 func isDescription(name string) bool {
 	// macOS puts a file's attributes into one whose name has "._" in front.
