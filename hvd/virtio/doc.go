@@ -3,7 +3,7 @@
 //
 // # Place
 //
-// The sub-packages blk, net and vsock are one device each and sit on a
+// The sub-packages blk, input, net and vsock are one device each and sit on a
 // Transport; hvd/board attaches the transports to the PCI bus. Of ours it
 // imports hvd/mem. It is pure: the guest's accesses and the device's
 // inputs are calls, interrupts are callbacks, memory changes only inside calls.
@@ -20,6 +20,12 @@
 //
 // The capabilities in I/O come first, and drivers take the first that they can
 // use: an exit for a port is cheaper than one for memory.
+//
+// # Device configuration
+//
+// It is Spec.Config, and writes are ignored, unless the Handler is also a
+// ConfigReader or a ConfigWriter. A device that changes it by itself calls
+// ConfigChanged.
 //
 // # Notifications
 //

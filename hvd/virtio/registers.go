@@ -3,6 +3,7 @@ package virtio
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 )
 
 // Offsets in the common configuration (VIRTIO 1.2 section 4.1.4.3).
@@ -14,6 +15,7 @@ const (
 	regConfigVector        = 0x10
 	regNumQueues           = 0x12
 	regStatus              = 0x14
+	regGeneration          = 0x15
 	regQueueSelect         = 0x16
 	regQueueSize           = 0x18
 	regQueueVector         = 0x1a
@@ -42,7 +44,7 @@ func (t *Transport) ReadMem(off uint32, size int) uint64 {
 		v = t.PBA >> (8 * (off & 7))
 	case off >= memConfig && off < memConfig+uint32(len(t.spec.Config)):
 		var b [8]byte
-		copy(b[:], t.spec.Config[off-memConfig:])
+		copy(b[:], t.deviceConfig()[off-memConfig:])
 		v = binary.LittleEndian.Uint64(b[:])
 	}
 	if size < 8 {
@@ -61,8 +63,29 @@ func (t *Transport) WriteMem(off uint32, size int, v uint64) {
 		t.writeCommon(off, size, v)
 	case off >= memMSIX && off < memMSIX+16*uint32(len(t.MSIX)):
 		t.writeMSIX(off-memMSIX, size, v)
+	case off >= memConfig && off < memConfig+uint32(len(t.spec.Config)):
+		t.writeDeviceConfig(int(off-memConfig), size, v)
 	case off >= memNotify:
 		t.notify(int(off-memNotify) / notifyMultiplier)
+	}
+}
+
+// deviceConfig is the device configuration as it is now.
+func (t *Transport) deviceConfig() []byte {
+	r, ok := t.handler.(ConfigReader)
+	if !ok {
+		return t.spec.Config
+	}
+	config := slices.Clone(t.spec.Config)
+	r.ReadConfig(config)
+	return config
+}
+
+// writeDeviceConfig hands on the part of a write that lies in the configuration.
+func (t *Transport) writeDeviceConfig(off, size int, v uint64) {
+	if w, ok := t.handler.(ConfigWriter); ok && size > 0 {
+		p := binary.LittleEndian.AppendUint64(nil, v)
+		w.WriteConfig(off, p[:min(size, len(p), len(t.spec.Config)-off)])
 	}
 }
 
@@ -122,6 +145,8 @@ func (t *Transport) readCommon(off uint32) uint64 {
 		return uint64(len(t.Queues))
 	case regStatus:
 		return uint64(t.Status)
+	case regGeneration:
+		return uint64(t.Generation)
 	case regQueueSelect:
 		return uint64(t.QueueSelect)
 	}

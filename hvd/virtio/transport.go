@@ -41,6 +41,20 @@ type Handler interface {
 	Reset()
 }
 
+// ConfigReader is a Handler whose device configuration changes. What it shows
+// must follow from its state alone, and reading it must change nothing.
+type ConfigReader interface {
+	// ReadConfig brings a copy of Spec.Config up to date.
+	ReadConfig(config []byte)
+}
+
+// ConfigWriter is a Handler whose device configuration a driver may write.
+type ConfigWriter interface {
+	// WriteConfig stores 1 to 8 bytes at off. They lie within the length of
+	// Spec.Config, but may cover several fields or part of one.
+	WriteConfig(off int, p []byte)
+}
+
 // Bus is what a transport is wired to.
 type Bus struct {
 	Mem  *mem.Memory
@@ -55,7 +69,7 @@ type Spec struct {
 	Features uint64 // beyond those of the transport
 	Queues   int    // at most 63
 	Quiet    uint64 // bit q: queue q may go without notifications, see Quiet
-	Config   []byte // device configuration, at most 256 bytes
+	Config   []byte // device configuration, at most 256 bytes; see ConfigReader
 	IRQ      uint8  // what the interrupt line register says
 	Mem      uint32 // where the firmware put BAR0
 	IO       uint16 // and BAR1
@@ -78,6 +92,7 @@ type Transport struct {
 	Now                  uint64 // guest time of the last Advance
 	Late                 uint64 // when late interrupts are raised; 0: none wait
 	Fault                string `json:",omitempty"` // why the device needs a reset
+	Generation           uint8  `json:",omitzero"`  // counts calls of ConfigChanged
 
 	spec    Spec
 	bus     Bus
@@ -148,6 +163,17 @@ func (t *Transport) Break(err error) {
 	t.Status |= StatusNeedsReset
 	t.Fault = err.Error()
 	if t.Status&StatusDriverOK != 0 {
+		t.raise(t.ConfigVector, isrConfig)
+	}
+}
+
+// ConfigChanged says that the device changed its configuration by itself. A
+// driver that is in the middle of reading it starts again (section 2.5.1), and
+// one that is ready gets the configuration interrupt.
+func (t *Transport) ConfigChanged() {
+	t.Generation++
+	if t.Status&StatusDriverOK != 0 {
+		t.ISR |= isrConfig // with MSI-X, too (section 4.1.4.5.1)
 		t.raise(t.ConfigVector, isrConfig)
 	}
 }
