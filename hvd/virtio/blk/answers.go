@@ -22,22 +22,21 @@ func (a Answers) atOnce(o Op) bool {
 // Answer has the disk answer in another way from now on. What is in flight stays there.
 func (d *Device) Answer(a Answers) {
 	d.Answers = a
-	if a != Nothing && d.Transport.Available(0) > 0 {
+	if a != Nothing && d.waits() {
 		d.Notify(0)
 	}
 }
 
-// tell answers a request that changes the disk, and hands it out. A driver that knows of no flushes takes each change for durable once it is
-// answered (VIRTIO 1.2, section 5.2.6.2), so a flush follows.
-func (d *Device) tell(f flight) (used bool) {
-	f.Told = true
-	d.out(f.Request)
-	if d.told += f.load(); d.told >= MaxBytes {
+// tell hands out a request that changes the disk as one that gets no completion. A driver that knows of no flushes takes each change for durable
+// once it is answered (VIRTIO 1.2, section 5.2.6.2), so a flush follows.
+func (d *Device) tell(r Request) {
+	r.Told = true
+	d.out(r)
+	if d.told += r.load(); d.told >= MaxBytes {
 		d.Answers = Nothing // until the host has seen what there is, and says how to go on
 	}
-	if f.Op != OpFlush && !d.Transport.Has(featureFlush) {
+	if r.Op != OpFlush && !d.Transport.Has(featureFlush) {
 		d.out(Request{ID: d.NextID, Op: OpFlush, Told: true})
 		d.NextID++
 	}
-	return d.finish(f, StatusOK, nil, nil)
 }
