@@ -278,6 +278,8 @@ type VM struct {
 	CID     uint32 `json:"cid,omitempty"`     // the vsock address
 	Cmdline string `json:"cmdline,omitempty"` // appended to the kernel's command line
 	Kernel  string `json:"kernel,omitempty"`  // "untouched", or empty
+	// Screen says that it has a screen, a keyboard and a pointer, as a VM has that boots by firmware.
+	Screen bool `json:"screen,omitempty"`
 	// Disks are in the order in which the guest sees them. They are behind a pointer so that two VMs can be compared with ==.
 	Disks *[]Disk `json:"disks,omitempty"`
 

@@ -176,7 +176,7 @@ func prepare(dir string) error {
 	if err := service.MakeDir(dir); err != nil {
 		return err
 	}
-	for _, name := range []string{vmsock.APIName, vmsock.VsockName, vmsock.ConsoleName} {
+	for _, name := range []string{vmsock.APIName, vmsock.VsockName, vmsock.ConsoleName, vmsock.ScreenName} {
 		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@
 //	              "CONNECT <port>\n", gets "OK <number>\n", and from then on bytes are the guest's. A connection
 //	              that is closed instead of answered was refused by the guest.
 //	console.sock  the stream of hvd/api/console; there while the guest runs on this host
+//	screen.sock   RFB, as hvd/screen speaks it; there while a guest that has a screen runs on this host
 //
 // Beside that the process tells of its events by lines on its standard error (EventLine): the last one before it dies must
 // not be lost.
@@ -39,6 +40,8 @@ const (
 	VsockName = "vsock.sock"
 	// ConsoleName is the file name of the socket for the console.
 	ConsoleName = "console.sock"
+	// ScreenName is the file name of the socket for the screen.
+	ScreenName = "screen.sock"
 	// maxAnswer is the longest line that answers CONNECT, in bytes.
 	maxAnswer = 64
 )
@@ -167,6 +170,9 @@ func (c *Client) Vsock(ctx context.Context, port uint32) (net.Conn, error) {
 
 // Console connects to the guest's console. It fails by ErrDown where the guest doesn't run.
 func (c *Client) Console(ctx context.Context) (net.Conn, error) { return c.dial(ctx, ConsoleName) }
+
+// Screen connects to the guest's screen. It fails by ErrDown where the guest doesn't run, or has none.
+func (c *Client) Screen(ctx context.Context) (net.Conn, error) { return c.dial(ctx, ScreenName) }
 
 // connect is the client's part of the convention. It reads no byte beyond the answer's line.
 func connect(conn io.ReadWriter, port uint32) error {
