@@ -41,8 +41,8 @@ func (b *Board) PortIn(port uint16, size int) uint32 {
 	if port == chipset.PMTimer && size == 4 {
 		return d.pm.ReadTimer(d.now)
 	}
-	if d.fw != nil && port == chipset.FirmwareData {
-		return uint32(d.fw.Read())
+	if v, ok := d.pcIn(port); ok {
+		return v
 	}
 	var v uint32
 	for i := range size {
@@ -65,8 +65,7 @@ func (b *Board) PortOut(port uint16, size int, v uint32) {
 		d.pci.Write(port, size, v)
 		return
 	}
-	if d.fw != nil && port == chipset.FirmwareSelector {
-		d.fw.Select(uint16(v))
+	if d.pcOut(port, size, v, b.mem) {
 		return
 	}
 	for i := range size {
@@ -125,7 +124,7 @@ func (d *devices) portOut(port uint16, v uint8) {
 
 func (d *devices) writeUART(reg uint16, v uint8) {
 	if d.uart.Strobes(reg) {
-		d.pic.Set(irqUART, false)
+		d.setIRQ(irqUART, false)
 	}
 	if tx, sent := d.uart.Write(reg, v); sent {
 		d.console(tx)
@@ -133,8 +132,8 @@ func (d *devices) writeUART(reg uint16, v uint8) {
 	d.updateUART()
 }
 
-func (d *devices) updateUART() { d.pic.Set(irqUART, d.uart.Interrupt()) }
-func (d *devices) updateSCI()  { d.pic.Set(irqACPI, d.pm.SCI()) }
+func (d *devices) updateUART() { d.setIRQ(irqUART, d.uart.Interrupt()) }
+func (d *devices) updateSCI()  { d.setIRQ(irqACPI, d.pm.SCI()) }
 
 // MMIORead is a read of size 1, 2, 4 or 8 bytes of guest physical memory that
 // isn't memory.
@@ -148,6 +147,9 @@ func (b *Board) MMIORead(addr uint64, size int) uint64 {
 	}
 	if t, off := d.memFunction(addr); t != nil {
 		return t.ReadMem(off, size)
+	}
+	if d.pc != nil && addr-chipset.IOAPICBase < pageSize {
+		return uint64(d.pc.ioapic.Read(uint32(addr-chipset.IOAPICBase))) & ones(size)
 	}
 	return ones(size)
 }
@@ -166,7 +168,9 @@ func (b *Board) MMIOWrite(addr uint64, size int, v uint64) {
 	}
 	if t, off := d.memFunction(addr); t != nil {
 		t.WriteMem(off, size, v)
+		return
 	}
+	d.pcWrite(addr, size, v, b.mem)
 }
 
 // memFunction is the virtio function whose memory BAR holds an address.

@@ -12,14 +12,20 @@
 // # The machine that the guest sees
 //
 //	memory  fe000000h + slot*4000h  BAR0 of a virtio function, by the firmware
-//	        fee00000h               local APIC; no I/O APIC
+//	        fee00000h               local APIC
 //	ports   20h 21h a0h a1h 4d0h 4d1h  PIC    40h-43h 61h  PIT
 //	        70h 71h  RTC            3f8h-3ffh  UART       64h  reset pulse only
 //	        600h-605h 608h  ACPI PM1a and timer    cf8h-cffh  PCI, cf9h  reset
-//	        510h 511h  files for the firmware, if there is one
 //	        c000h + slot*40h        BAR1 of a virtio function, by the firmware
-//	slots   0  host bridge   1  ISA bridge, with firmware   2  net   3  vsock   4..19  disks
+//	slots   0  host bridge   2  net   3  vsock   4..19  disks
 //	IRQs    0  PIT   4  UART   9  ACPI   5 10 11  PCI pins (without MSI-X)
+//
+// A machine with firmware has more (pc.go):
+//
+//	memory  fec00000h  I/O APIC     below 4 GiB  flash chip     the display's picture is wherever the firmware puts it
+//	ports   60h 64h  keyboard and mouse    510h 511h 514h 518h  files for the firmware
+//	slots   1  ISA bridge   20  random numbers   21  tablet
+//	IRQs    1  keyboard   12  mouse; the I/O APIC has the PIT at pin 2, and PCI at 16 to 23
 //
 // Without firmware of its own, the firmware's work is done: BARs are assigned and decoded, pins of PCI are
 // level-triggered, the PIC reaches the CPU through LINT0 (virtual wire mode).
@@ -63,8 +69,6 @@ const (
 // pciIRQs are the interrupts that the pins of the slots share.
 var pciIRQs = [3]int{5, 10, 11}
 
-func slotIRQ(slot int) int { return pciIRQs[slot%len(pciIRQs)] }
-
 // Disk is what the guest sees of a virtual disk.
 type Disk struct {
 	Sectors  uint64 // of 512 bytes
@@ -83,8 +87,11 @@ type Config struct {
 	Wall    time.Time // wall clock at guest time 0, for the RTC
 	NoNet   bool
 	NoVsock bool
-	// Firmware are the files that the machine's firmware asks for; nil: the host loads the guest's kernel. hvd/boot/firmware makes them.
+	// Firmware are the files that the machine's firmware asks for; nil: the host loads the guest's kernel. hvd/boot makes them.
 	Firmware []chipset.FirmwareFile `json:",omitzero"`
+	// The next two are how a machine with firmware begins, and a restored state has its own. Seed is the key of its random numbers.
+	Seed      [32]byte `json:"-"`
+	Untouched bool     `json:"-"` // see Kernel
 }
 
 // Board is a machine's devices. It isn't safe for concurrent use.
@@ -108,13 +115,15 @@ type devices struct {
 	rtc  *chipset.RTC
 	pm   *chipset.PM
 	pci  *chipset.PCI
-	fw   *chipset.FirmwareConfig // nil: none
+	pc   *pc // nil: the machine has no firmware
+
+	picture Picture // as the firmware has set the display up
 
 	disks []*blk.Device
 	net   *net.Device   // nil: none
 	vsock *vsock.Device // nil: none
 
-	functions []*virtio.Transport // all virtio functions, in order of their slots
+	functions []*virtio.Transport // all virtio functions
 }
 
 // New returns a machine as its firmware leaves it, at guest time 0, with m as
@@ -141,8 +150,9 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 		uart: chipset.NewUART(uint64(cfg.Wall.UnixNano())), rtc: chipset.NewRTC(cfg.Wall), pm: chipset.NewPM(), pci: chipset.NewPCI(),
 	}
 	if cfg.Firmware != nil {
-		d.fw = chipset.NewFirmwareConfig(cfg.Firmware)
-		d.pci.AttachPIIX()
+		if err := d.attachPC(cfg, m); err != nil {
+			return nil, err
+		}
 	}
 	if !cfg.NoNet {
 		d.net = net.New(cfg.MAC, spec(slotNet), d.bus(m, slotNet), func(frame []byte) {
@@ -160,9 +170,13 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 		}
 		d.attach(slotVsock, &d.vsock.Transport)
 	}
+	newDisk := blk.New
+	if d.pc != nil {
+		newDisk = blk.NewLong // firmware reads a whole file by one request
+	}
 	for i, c := range cfg.Disks {
 		slot := slotDisk + i
-		disk, err := blk.New(blk.Config(c), spec(slot), d.bus(m, slot), func(r blk.Request) {
+		disk, err := newDisk(blk.Config(c), spec(slot), d.bus(m, slot), func(r blk.Request) {
 			d.effects = append(d.effects, Effect{Kind: DiskRequest, Disk: i, Request: r})
 		})
 		if err != nil {
@@ -177,7 +191,7 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 // spec is a slot's part of a function's description.
 func spec(slot int) virtio.Spec {
 	return virtio.Spec{
-		IRQ: uint8(slotIRQ(slot)),
+		IRQ: uint8(SlotIRQ(slot)),
 		Mem: memBase + uint32(slot)*virtio.MemSize,
 		IO:  ioBase + uint16(slot)*virtio.IOSize,
 	}
@@ -191,12 +205,21 @@ func (d *devices) bus(m *mem.Memory, slot int) virtio.Bus {
 		} else {
 			d.pins &^= 1 << slot
 		}
-		irq, level := slotIRQ(slot), false
-		for s := range chipset.PCISlots {
-			level = level || d.pins>>s&1 == 1 && slotIRQ(s) == irq
+		d.pic.Set(SlotIRQ(slot), d.driven(slot, SlotIRQ))
+		if d.pc != nil {
+			d.pc.ioapic.Set(SlotPin(slot), d.driven(slot, SlotPin))
 		}
-		d.pic.Set(irq, level)
 	}}
+}
+
+// driven says whether a slot drives its pin, or another one that shares a line with it.
+func (d *devices) driven(slot int, line func(slot int) int) bool {
+	for s := range chipset.PCISlots {
+		if d.pins>>s&1 == 1 && line(s) == line(slot) {
+			return true
+		}
+	}
+	return false
 }
 
 func (d *devices) attach(slot int, t *virtio.Transport) {

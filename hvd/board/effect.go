@@ -17,11 +17,13 @@ const (
 	Console                           // Data: bytes, at least one
 	PowerOff                          // the guest turned the machine off
 	Reset                             // the guest reset the machine
+	Programmed                        // the firmware's variables have changed: see Effect.Program
+	Barrier                           // never the guest's: the host waits until all before it has left (hvd/vm)
 )
 
 // String is the kind's name, for people.
 func (k EffectKind) String() string {
-	names := [...]string{"", "disk request", "frame", "vsock packet", "console output", "power off", "reset"}
+	names := [...]string{"", "disk request", "frame", "vsock packet", "console output", "power off", "reset", "firmware variables", "barrier"}
 	if k == 0 || int(k) >= len(names) {
 		return fmt.Sprintf("effect %d", k)
 	}

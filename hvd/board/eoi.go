@@ -23,6 +23,9 @@ func (b *Board) SetEOIFlag(v uint64) bool {
 		return false
 	}
 	b.offer(false)
+	if _, on := a.EOIFlagAt(); on && b.d.pc != nil {
+		b.d.pc.kernel.New = !b.d.pc.kernel.Untouched
+	}
 	return b.d.apic.SetEOIFlag(v)
 }
 
@@ -67,7 +70,7 @@ func (b *Board) TakeEOI() {
 // that in the same handler, can be spared then.
 func (b *Board) OfferEOI(taken, behind bool) (leave bool) {
 	a := b.d.apic
-	if !b.NamesFlag() || !a.OneInService() {
+	if !b.NamesFlag() || !a.OneInService() || a.LevelInService() {
 		b.offer(false)
 		return false
 	}

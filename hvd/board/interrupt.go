@@ -12,6 +12,10 @@ func (b *Board) Advance(now uint64) {
 	fired := false
 	if d.pit.Advance(now) {
 		d.pic.Pulse(irqPIT)
+		if d.pc != nil {
+			d.pc.ioapic.Set(PinPIT, true)
+			d.pc.ioapic.Set(PinPIT, false)
+		}
 		fired = true
 	}
 	fired = d.apic.Advance(now) || fired
@@ -34,7 +38,7 @@ func (b *Board) Deadline() (ns uint64, armed bool) {
 		}
 	}
 	earliest(d.apic.Deadline())
-	if !d.pic.Masked(irqPIT) && d.apic.ExtINT() {
+	if !d.pic.Masked(irqPIT) && d.apic.ExtINT() || d.pc != nil && !d.pc.ioapic.Masked(PinPIT) {
 		earliest(d.pit.Deadline())
 	}
 	for _, t := range d.functions {

@@ -46,8 +46,8 @@ func (d *devices) parts() []part {
 		{name: "pm", dev: d.pm},
 		{name: "pci", dev: d.pci},
 	}
-	if d.fw != nil {
-		p = append(p, part{name: "firmware", dev: d.fw})
+	if d.pc != nil {
+		p = append(p, d.pc.parts()...)
 	}
 	if d.net != nil {
 		p = append(p, part{"net", d.net, &d.net.Transport})
@@ -95,6 +95,9 @@ func (b *Board) Restore(state []byte) error {
 	}
 	if err != nil {
 		return fmt.Errorf("restore the devices' state: %w", err)
+	}
+	if d.pc != nil {
+		d.show(b.mem)
 	}
 	b.d = d
 	return nil

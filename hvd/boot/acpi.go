@@ -3,6 +3,7 @@ package boot
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 )
 
 // Fixed ACPI hardware that the tables promise and hvd/chipset provides
@@ -152,21 +153,32 @@ func madt() []byte {
 //
 //	Scope (\_SB) { Device (PCI0) { _HID PNP0A03, _UID 0, _BBN 0, _CRS } }
 //	Name (\_S5, Package () { 5, 5, 0, 0 })
-func dsdt() []byte {
+func dsdt() []byte { return dsdtWith(nil, nil) }
+
+// dsdtWith has further objects in PCI0, and beside it.
+func dsdtWith(inPCI, beside []byte) []byte {
 	crs := append(wordSpace(2, 0, 0, 0xff), // bus numbers
 		wordSpace(1, 3, 0, 0xcf7)...) // I/O, around the configuration ports
 	crs = append(crs, 0x47, 1, 0xf8, 0xc, 0xf8, 0xc, 1, 8) // IO (Decode16, 0xcf8, 0xcf8, 1, 8)
 	crs = append(crs, wordSpace(1, 3, 0xd00, 0xffff)...)
 	crs = append(crs, dwordSpace(0, 1, MMIOBase, MMIOLimit)...)
-	crs = append(crs, 0x79, 0)                        // end tag
 	pci := name("_HID", 0x0c, 0x41, 0xd0, 0x0a, 0x03) // EisaId ("PNP0A03")
 	pci = append(pci, name("_UID", 0)...)
 	pci = append(pci, name("_BBN", 0)...)
-	pci = append(pci, name("_CRS", block([]byte{0x11}, append([]byte{0x0a, byte(len(crs))}, crs...))...)...)
-	device := block([]byte{0x5b, 0x82}, append([]byte("PCI0"), pci...))
-	sb := block([]byte{0x10}, append([]byte(`\_SB_`), device...))
+	pci = append(pci, name("_CRS", template(crs)...)...)
+	sb := block([]byte{0x10}, slices.Concat([]byte(`\_SB_`), device("PCI0", pci, inPCI), beside))
 	s5 := block([]byte{0x12}, []byte{4, 0x0a, SleepTypeOff, 0x0a, SleepTypeOff, 0, 0})
 	return bytes.Join([][]byte{sb, {0x08}, []byte(`\_S5_`), s5}, nil)
+}
+
+// device is DefDevice.
+func device(id string, objects ...[]byte) []byte {
+	return block([]byte{0x5b, 0x82}, append([]byte(id), slices.Concat(objects...)...))
+}
+
+// template is a buffer with descriptors of resources, less than 254 bytes of them, and their end tag.
+func template(resources []byte) []byte {
+	return block([]byte{0x11}, slices.Concat([]byte{0x0a, byte(len(resources) + 2)}, resources, []byte{0x79, 0}))
 }
 
 // name is DefName: an object called id with the given value.

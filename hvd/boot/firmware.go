@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/mem"
 )
@@ -12,15 +13,13 @@ import (
 // FlashBytes is how large the flash chip of edk2's OVMF is: variables, then code up to 4 GiB (edk2, OvmfPkg/Include/Fdf/OvmfPkgDefines.fdf.inc).
 const FlashBytes = 4 << 20
 
-// LoadFirmware puts edk2's firmware for QEMU's machines into the flash chip of m, which must be fresh, and returns the files that it asks for.
-func LoadFirmware(m *mem.Memory, variables, code []byte) ([]chipset.FirmwareFile, error) {
-	if m.Flash() != FlashBytes || len(variables)+len(code) != FlashBytes {
-		return nil, fmt.Errorf("firmware of %d and %d bytes for a flash chip of %d", len(variables), len(code), m.Flash())
+// LoadFirmware puts edk2's firmware for QEMU's machines into the flash chip of m, which must be fresh. chip is what a new one holds (package
+// ovmf), and variables is what the VM's firmware has made of its first board.VariableBytes, or nil.
+func LoadFirmware(m *mem.Memory, chip, variables []byte) error {
+	if m.Flash() != FlashBytes || len(chip) != FlashBytes || variables != nil && len(variables) != board.VariableBytes {
+		return fmt.Errorf("firmware of %d bytes and variables of %d for a flash chip of %d", len(chip), len(variables), m.Flash())
 	}
-	if err := errors.Join(m.Program(0, variables), m.Program(uint64(len(variables)), code)); err != nil {
-		return nil, err
-	}
-	return FirmwareFiles(m), nil
+	return errors.Join(m.Program(0, chip), m.Program(0, variables))
 }
 
 // Names of files that OVMF asks for (QEMU's docs/specs/fw_cfg.rst, hw/i386/acpi-build.c).
@@ -31,18 +30,29 @@ const (
 	fileScript = "etc/table-loader"
 )
 
-// FirmwareFiles are the files that OVMF asks for: where memory is, and the ACPI tables with a script that says how to put them anywhere.
-func FirmwareFiles(m *mem.Memory) []chipset.FirmwareFile {
-	var memory []byte
-	for _, r := range m.Regions() {
-		if !r.Flash {
-			memory = le.AppendUint64(memory, r.Guest)
-			memory = le.AppendUint64(memory, r.Size)
-			memory = le.AppendUint32(memory, 1) // usable
-		}
+// FirmwareFiles are the files that OVMF asks for in a VM with ram bytes of memory and that UUID: where memory is, the ACPI tables with a script
+// that says how to put them anywhere, and SMBIOS. Both hosts make them, so they are a part of the machine's version.
+func FirmwareFiles(ram uint64, uuid [16]byte) []chipset.FirmwareFile {
+	usable := func(from, size uint64) []byte {
+		return le.AppendUint32(le.AppendUint64(le.AppendUint64(nil, from), size), 1)
+	}
+	memory := usable(0, min(ram, mem.LowMax))
+	if ram > mem.LowMax {
+		memory = append(memory, usable(mem.HighBase, ram-mem.LowMax)...)
 	}
 	tables, root, script := looseTables()
-	return []chipset.FirmwareFile{{Name: fileMemory, Data: memory}, {Name: fileTables, Data: tables}, {Name: fileRoot, Data: root}, {Name: fileScript, Data: script}}
+	anchor, structures := smbios(uuid)
+	return []chipset.FirmwareFile{
+		{Name: fileMemory, Data: memory},
+		{Name: fileTables, Data: tables},
+		{Name: fileRoot, Data: root},
+		{Name: fileScript, Data: script},
+		{Name: "etc/smbios/smbios-anchor", Data: anchor},
+		{Name: "etc/smbios/smbios-tables", Data: structures},
+		// A guest whose disk doesn't boot shouldn't start whatever the network offers.
+		{Name: "opt/org.tianocore/IPv4PXESupport", Data: []byte("n")},
+		{Name: "opt/org.tianocore/IPv6PXESupport", Data: []byte("n")},
+	}
 }
 
 // looseTables are the ACPI tables with offsets in the place of addresses, the root pointer, and the script by which firmware makes addresses of
@@ -57,13 +67,13 @@ func looseTables() (tables, root, script []byte) {
 	var s tableScript
 	s.allocate(fileTables, 64, anywhere)
 	s.allocate(fileRoot, 16, below1M)
-	dsdt, facs := put(table("DSDT", 2, dsdt())), put(facs())
-	fadtTable := table("FACP", 3, fadt(facs, dsdt))
+	dsdt, facs := put(table("DSDT", 2, pcDSDT())), put(facs())
+	fadtTable := table("FACP", 3, pcFADT(facs, dsdt))
 	fadt := put(fadtTable)
 	for _, x := range []struct{ at, size uint64 }{{36, 4}, {40, 4}, {132, 8}, {140, 8}} {
 		s.point(fileTables, fileTables, fadt+x.at, x.size)
 	}
-	madt := put(table("APIC", 3, madt()))
+	madt := put(table("APIC", 3, pcMADT()))
 	list := le.AppendUint64(le.AppendUint64(nil, fadt), madt)
 	xsdtTable := table("XSDT", 1, list)
 	xsdt := put(xsdtTable)

@@ -57,8 +57,8 @@ func (s *vectors) highest() int {
 }
 
 // APIC is the local APIC of the one processor, in xAPIC mode (Intel SDM volume
-// 3, chapter "Advanced Programmable Interrupt Controller"). There is no I/O
-// APIC. Interrupts come as messages (Deliver), from the timer, from the guest
+// 3, chapter "Advanced Programmable Interrupt Controller"). Interrupts
+// come as messages (Deliver), as those of an I/O APIC do, from the timer, from the guest
 // itself (ICR), and through LINT0 from the PIC (see ExtINT). NMI, SMI, INIT and
 // start-up messages go nowhere, and LINT1 isn't connected.
 type APIC struct {
@@ -76,6 +76,8 @@ type APIC struct {
 	Expires       uint64 // when the timer's count reaches zero; 0: it is stopped
 	EOIFlag       uint64 // the MSR that names the flag; see apic_eoi.go
 	Offered       bool   // the flag was set when the guest was entered last
+
+	ended func(vector uint8) // see OnLevelEOI
 }
 
 // NewAPIC returns the APIC as a firmware leaves it: software-disabled, and

@@ -57,6 +57,19 @@ func (a *APIC) OneInService() bool {
 // EOI ends the interrupt in service that has the highest priority.
 func (a *APIC) EOI() {
 	if i := a.ISR.highest(); i >= 0 {
+		level := a.LevelInService()
 		a.ISR.clear(uint8(i))
+		if level {
+			a.ended(uint8(i))
+		}
 	}
+}
+
+// OnLevelEOI has an I/O APIC told of the end of each level-triggered interrupt.
+func (a *APIC) OnLevelEOI(ended func(vector uint8)) { a.ended = ended }
+
+// LevelInService says that an I/O APIC waits for the next EOI, which has to be an exit then.
+func (a *APIC) LevelInService() bool {
+	i := a.ISR.highest()
+	return a.ended != nil && i >= 0 && a.TMR[i>>5]>>(i&31)&1 == 1
 }

@@ -126,8 +126,8 @@ func (a *APIC) Write(off, v uint32, now uint64) {
 //
 // On the hardware LINT0 is masked as well. Linux disables the APIC for a moment
 // while it sets it up, and leaves LINT0 masked if it finds it so: it counts on
-// an I/O APIC for the timer's interrupt then. There is none here, and the PIC
-// must stay connected.
+// an I/O APIC for the timer's interrupt then. A machine without firmware has
+// none, and the PIC must stay connected.
 func (a *APIC) writeLVT(i int, v uint32) {
 	a.LVT[i] = v & lvtBits[i]
 	if !a.enabled() && i != lvtLINT0 {

@@ -29,7 +29,13 @@
 //	RTC    MC146818 with its CMOS RAM    ports 70h-71h
 //	PM     ACPI PM1a and timer, resets   ports 600h-605h 608h cf9h 64h
 //	PCI    configuration mechanism #1    ports cf8h-cffh
-//	QEMU's configuration of firmware     ports 510h 511h
+//
+// Only machines with firmware have these:
+//
+//	FirmwareConfig  QEMU's files for firmware, and the display  ports 510h 511h 514h 518h
+//	Flash           the firmware's variables                    below 4 GiB
+//	IOAPIC          82093AA                                     page fec00000h
+//	I8042           with a PS/2 keyboard and mouse              ports 60h 64h
 package chipset
 
 import "math"

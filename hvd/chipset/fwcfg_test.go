@@ -21,7 +21,7 @@ func TestFirmwareConfig(t *testing.T) {
 		t.Errorf("signature %q", got)
 	}
 	list := c.read(firmwareDirectory, 4+2*64)
-	if n := binary.BigEndian.Uint32(list); n != 2 {
+	if n := binary.BigEndian.Uint32(list); n != 3 { // with the display
 		t.Fatalf("%d files", n)
 	}
 	for i, want := range []struct{ name, data string }{{"etc/a", "first"}, {"etc/b", "second"}} {

@@ -23,6 +23,8 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/survey"
 	"github.com/duet-ft/duet/hvd/daemon/vms"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -85,6 +87,9 @@ func newInstance(o Options, events *journal.Journal) (*instance, error) {
 	d.Definitions, d.Actions = vms.New(vms.Config{
 		Host: d.name, Certificate: &d.cert, Settings: d.config, Drained: d.drained, Status: d.Status,
 		Memory: func() int { hardware, _ := d.kvm.state(); return hardware.MemoryMiB },
+		Partner: func() hostcfg.Abilities {
+			return hostcfg.PartnerAbilities(o.Config, d.config().Peer, hostcfg.Abilities{Machine: machine.Version})
+		},
 		Report: d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.Jobs, Link: d.link,
 	})
 	d.pairer = &pairer{identity: &d.identity, settings: d.settings, report: d.report, fleet: d.fleet, volume: d.volume, link: d.link, nics: o.NICs}

@@ -50,8 +50,12 @@
 //	              RCX; a hash of the registers, u64 little endian (hvd/locate)
 //	19 Answers    mode (hvd/virtio/blk.Answers)
 //	20 Written    requests
+//	21 Key        the key's code, plus 256 if it is pressed (KeyOf)
+//	22 Pointer    x, plus y << 16, plus the buttons << 32 (PointerOf)
+//	23 Patch      length, bytes (JSON of hvd/board.Patch)
 //
 // A secondary of the release before 19 and 20 came gets none of them: it says which it knows (ftlink/wire.Control).
+// Only machines with firmware take 21 to 23, and releases that don't know these run no such machine.
 //
 // The codec is relative to the last entry, so both ends start from the same
 // Base: the position, now and traps of the state transfer that the log
@@ -101,6 +105,9 @@ const (
 	Point                    // the guest was stopped after Count branches, at RIP
 	Answers                  // from here on the disks answer requests as ID says, a blk.Answers
 	Written                  // the volume has the first ID changes that the guest was told of since the log began (hvd/writecache)
+	Key                      // a key was pressed or let go; ID is as KeyOf makes it
+	Pointer                  // the pointer was moved or clicked; ID is as PointerOf makes it
+	Patch                    // the kernel that the guest has just started is changed in memory, as Data says
 	// Kinds is above every kind.
 	Kinds
 )
@@ -112,7 +119,7 @@ var names = [Kinds]string{
 	Time: "time", Deadline: "deadline", Frame: "frame", DiskDone: "disk-done", Vsock: "vsock",
 	VsockReset: "vsock-reset", Console: "console", Power: "power", Stop: "stop", Resync: "resync",
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
-	DiskRef: "disk-ref", Point: "point", Answers: "answers", Written: "written",
+	DiskRef: "disk-ref", Point: "point", Answers: "answers", Written: "written", Key: "key", Pointer: "pointer", Patch: "patch",
 }
 
 // String is the kind's name.
@@ -191,14 +198,14 @@ func (c *Encoder) Append(dst []byte, e Entry) []byte {
 		dst = binary.AppendUvarint(dst, uint64(e.Disk))
 		dst = binary.AppendUvarint(dst, e.ID)
 		dst = appendData(dst, e.Data)
-	case Frame, Vsock, Console, Resync, Digest:
+	case Frame, Vsock, Console, Resync, Digest, Patch:
 		dst = appendData(dst, e.Data)
 	case Stop:
 		dst = binary.AppendUvarint(dst, e.Traps-c.base.Traps)
 		c.base.Traps = e.Traps
 	case Mark:
 		dst = binary.LittleEndian.AppendUint32(dst, e.Hash)
-	case Live, Answers, Written:
+	case Live, Answers, Written, Key, Pointer:
 		dst = binary.AppendUvarint(dst, e.ID)
 	case Traps:
 		dst = binary.AppendUvarint(dst, e.Set)
@@ -249,7 +256,7 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		e.Disk, e.ID, e.Status, e.Data = r.disk(), r.uvarint(), r.byte(), r.data()
 	case DiskRef:
 		e.Disk, e.ID, e.Data = r.disk(), r.uvarint(), r.data()
-	case Frame, Vsock, Console, Resync, Digest:
+	case Frame, Vsock, Console, Resync, Digest, Patch:
 		e.Data = r.data()
 	case Stop:
 		e.Traps = d.base.Traps + r.uvarint()
@@ -258,7 +265,7 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		if v := r.take(4); v != nil {
 			e.Hash = binary.LittleEndian.Uint32(v)
 		}
-	case Live, Answers, Written:
+	case Live, Answers, Written, Key, Pointer:
 		e.ID = r.uvarint()
 	case Traps:
 		e.Set, e.Every = r.uvarint(), r.uvarint()

@@ -69,7 +69,7 @@ func TestRoundTrip(t *testing.T) {
 		cur := base
 		for range rapid.IntRange(1, 20).Draw(t, "n") {
 			cur.Pos += rapid.SampledFrom([]uint64{0, 1, 14, 15, 16, 1000, 1 << 33}).Draw(t, "delta")
-			e := Entry{Pos: cur.Pos, Kind: rapid.SampledFrom([]Kind{Time, Deadline, Frame, DiskDone, Vsock, VsockReset, Console, Power, Stop, Resync, Mark, Live, Jump, Traps, Behind, Digest, DiskRef, Point, Answers, Written}).Draw(t, "kind")}
+			e := Entry{Pos: cur.Pos, Kind: rapid.SampledFrom([]Kind{Time, Deadline, Frame, DiskDone, Vsock, VsockReset, Console, Power, Stop, Resync, Mark, Live, Jump, Traps, Behind, Digest, DiskRef, Point, Answers, Written, Key, Pointer, Patch}).Draw(t, "kind")}
 			data := rapid.SliceOfN(rapid.Byte(), 1, 40).Draw(t, "data")
 			switch e.Kind {
 			case Time, Jump:
@@ -79,14 +79,14 @@ func TestRoundTrip(t *testing.T) {
 				e.Disk, e.ID, e.Status, e.Data = 3, rapid.Uint64().Draw(t, "id"), 1, data
 			case DiskRef:
 				e.Disk, e.ID, e.Data = 255, rapid.Uint64().Draw(t, "id"), data
-			case Frame, Vsock, Console, Resync, Digest:
+			case Frame, Vsock, Console, Resync, Digest, Patch:
 				e.Data = data
 			case Stop:
 				cur.Traps += rapid.Uint64Range(0, 1<<30).Draw(t, "dtraps")
 				e.Traps = cur.Traps
 			case Mark:
 				e.Hash = rapid.Uint32().Draw(t, "hash")
-			case Live, Answers, Written:
+			case Live, Answers, Written, Key, Pointer:
 				e.ID = rapid.Uint64().Draw(t, "epoch")
 			case Traps:
 				e.Set, e.Every = rapid.Uint64().Draw(t, "set"), rapid.Uint64().Draw(t, "every")

@@ -58,8 +58,6 @@ import (
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/transfer"
 	"github.com/duet-ft/duet/hvd/vcpu"
-	"github.com/duet-ft/duet/hvd/virtio"
-	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
 const (
@@ -176,7 +174,7 @@ func New(sys *kvm.System, cfg Config) (_ *Machine, err error) {
 	}
 	m.cpuid = vcpu.Leaves(host)
 	if cfg.FlashBytes > 0 {
-		m.cpuid = vcpu.WithTSCAdjust(m.cpuid)
+		m.cpuid = vcpu.WithClock(vcpu.WithTSCAdjust(m.cpuid))
 	}
 	if m.cpu, err = vcpu.New(m.vm, m.Memory, m.cpuid); err != nil {
 		return nil, err
@@ -396,82 +394,6 @@ func (m *Machine) TakeEffects() []board.Effect {
 	e := m.effects
 	m.effects = nil
 	return e
-}
-
-// Apply applies an input at the current position.
-func (m *Machine) Apply(e event.Entry) error {
-	if e.Kind != event.Digest {
-		m.digest = nil
-	}
-	switch e.Kind {
-	case event.Time:
-		// Timers fire at Deadline entries only, one by one.
-		m.anchor(e.Now)
-		m.follow()
-		m.Board.Look(virtio.AtTime)
-		m.sweep()
-	case event.Jump:
-		m.anchor(e.Now)
-		m.Board.Advance(e.Now)
-		m.Board.Look(virtio.AtTick)
-		m.sweep()
-	case event.Deadline:
-		d, armed := m.Board.Deadline()
-		if !armed {
-			return m.diverged("timer", "a timer is due, but none is set")
-		}
-		m.anchor(d)
-		m.Board.Advance(d)
-		m.Board.Look(virtio.AtTick)
-		m.sweep()
-		if err := m.tick(); err != nil {
-			return err
-		}
-	case event.Frame:
-		m.Board.NetReceive(e.Data)
-	case event.DiskDone:
-		if err := m.Board.DiskDone(e.Disk, e.ID, e.Status, e.Data); err != nil {
-			return m.diverged("disk", err.Error())
-		}
-	case event.Answers:
-		if err := m.Board.AnswerDisks(blk.Answers(min(e.ID, 255))); err != nil {
-			return m.diverged("disk", err.Error())
-		}
-	case event.Written: // for who keeps what isn't
-	case event.Vsock:
-		m.Board.VsockReceive(e.Data)
-	case event.VsockReset:
-		m.Board.VsockReset()
-	case event.Console:
-		m.Board.ConsoleInput(e.Data)
-	case event.Power:
-		m.Board.PowerButton()
-	case event.Resync:
-		return m.resync(e.Data)
-	case event.Point:
-		return m.seek(e)
-	case event.Traps:
-		return m.setTraps(e.Set, e.Every)
-	case event.Digest:
-		return m.compareDigest(e.Data)
-	case event.Behind:
-		m.behind = true
-	default:
-		return fmt.Errorf("%v can't be applied", e.Kind)
-	}
-	effects := m.Board.TakeEffects()
-	m.foldEffects(effects)
-	m.effects = append(m.effects, effects...)
-	return nil
-}
-
-// anchor sets the guest's clock, which never goes back.
-func (m *Machine) anchor(now uint64) {
-	c := m.cpu.Counters()
-	c.Base, c.Reads = max(now, c.Derived()), 0
-	if m.fresh != 0 {
-		c.Fresh = kvm.HostTSC() + m.fresh
-	}
 }
 
 // steppedFlags are RFLAGS' RF and TF.

@@ -254,6 +254,8 @@ func (m *Machine) msr(write bool) {
 		} else {
 			v = m.Board.EOIFlag()
 		}
+	case board.MSRWallClock, board.MSRSystemTime:
+		fault = !write || !m.Board.WriteClock(x.Index, x.Data)
 	case msrDECfg:
 		v = 2 // LFENCE serializes, which Linux sets on AMD
 	default:

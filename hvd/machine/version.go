@@ -14,6 +14,7 @@ import (
 //
 //	1  what the first releases have
 //	2  disks tell how they want to be used, and may take discards (blk.Shape)
+//	3  boots by firmware, and has the rest of a PC: I/O APIC, screen, keyboard, pointer (hvd/board)
 //
 // It grows when an older build could not go on with a guest of this one: a device that
 // a guest sees differently, another field in Snapshot, another thing that makes an
@@ -22,7 +23,7 @@ import (
 // (hvd/hostcfg.Abilities). A release that raises Oldest, or event.Version, asks users
 // to shut their guests down for the update.
 const (
-	Version = 2
+	Version = 3
 	Oldest  = 1
 )
 
@@ -36,8 +37,7 @@ func Runs(version int) bool { return Oldest <= version && version <= Version }
 const (
 	// ShapedDisks is the first version whose disks have a blk.Shape.
 	ShapedDisks = 2
-	// OwnFirmware is the version of machines with firmware. It is above Version: no host starts them yet, and none takes them over, since what
-	// they consist of isn't settled.
+	// OwnFirmware is the first version with firmware. A guest whose kernel the host loads stays with the one before.
 	OwnFirmware = 3
 )
 

@@ -17,7 +17,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/duet-ft/duet/hvd/board"
-	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/mem"
@@ -76,15 +75,6 @@ func TestConfigOfFirstRelease(t *testing.T) {
 	}
 	if is, err := json.Marshal(c); err != nil || string(is) != was {
 		t.Errorf("it became\n%s\n%v", is, err)
-	}
-}
-
-// TestOwnFirmware: no host runs a machine with firmware for another one yet.
-func TestOwnFirmware(t *testing.T) {
-	for _, c := range []Config{{FlashBytes: 4 << 20}, {Board: board.Config{Firmware: []chipset.FirmwareFile{}}}} {
-		if v := c.Version(); v != OwnFirmware || Runs(v) {
-			t.Errorf("version %d of %+v runs: %t", v, c, Runs(v))
-		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package playback
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,6 +18,8 @@ import (
 // Usage is how the commands are called.
 const Usage = `  hvd replay FILE [--to POSITION] [--core FILE] [--console] [--gdb ADDRESS]
                                             execute a recording again and compare all of it
+  hvd replay FILE --screen POSITION [--png FILE]
+                                            write what the guest's screen shows there, by default to screen-POSITION.png
   hvd log FILE [--summary]                  print a recording's log
 `
 
@@ -44,20 +47,66 @@ func parse(f *flag.FlagSet, args []string) (file string, err error) {
 	return file, nil
 }
 
+// wanted is what a command line asks of a replay.
+type wanted struct {
+	file, core, picture, debugger string
+	to                            uint64
+	console                       bool
+}
+
+// toEnd is the position of a replay that isn't to stop before the end.
+const toEnd = ^uint64(0)
+
+func parseReplay(args []string) (w wanted, err error) {
+	f := flag.NewFlagSet("replay", flag.ContinueOnError)
+	f.Uint64Var(&w.to, "to", toEnd, "")
+	f.StringVar(&w.core, "core", "", "")
+	f.BoolVar(&w.console, "console", false, "")
+	f.StringVar(&w.debugger, "gdb", "", "")
+	f.StringVar(&w.picture, "png", "", "")
+	screen := f.Uint64("screen", toEnd, "")
+	if w.file, err = parse(f, args); err != nil {
+		return w, err
+	}
+	if *screen != toEnd {
+		if w.to != toEnd && w.to != *screen {
+			return w, fmt.Errorf("%w: a replay ends where its picture is taken; take one of --to and --screen", ErrUsage)
+		}
+		w.to, w.picture = *screen, cmp.Or(w.picture, fmt.Sprintf("screen-%d.png", *screen))
+	}
+	switch {
+	case w.debugger != "" && w.core != "":
+		err = fmt.Errorf("%w: a core is written at the end of a replay, and a debugger has none; take one of --core and --gdb", ErrUsage)
+	case w.debugger != "" && w.picture != "":
+		err = fmt.Errorf("%w: a picture is taken at the end of a replay, and a debugger has none; take one of --screen and --gdb", ErrUsage)
+	}
+	return w, err
+}
+
+// write writes the files that are wanted of where the replay has ended.
+func (w wanted) write(p *Player, out io.Writer) error {
+	if w.core != "" {
+		if err := p.WriteCore(w.core); err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "%s has the guest at position %d\n", w.core, p.Machine.Position())
+	}
+	if w.picture != "" {
+		if err := p.WriteScreen(w.picture); err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "%s has the screen at position %d\n", w.picture, p.Machine.Position())
+	}
+	return nil
+}
+
 // Replay is the command of that name: args are what comes behind it.
 func Replay(ctx context.Context, args []string, out io.Writer) error {
-	f := flag.NewFlagSet("replay", flag.ContinueOnError)
-	to := f.Uint64("to", ^uint64(0), "")
-	core := f.String("core", "", "")
-	console := f.Bool("console", false, "")
-	address := f.String("gdb", "", "")
-	name, err := parse(f, args)
+	w, err := parseReplay(args)
 	if err != nil {
 		return err
 	}
-	if *address != "" && *core != "" {
-		return fmt.Errorf("%w: a core is written at the end of a replay, and a debugger has none; take one of --core and --gdb", ErrUsage)
-	}
+	name := w.file
 	file, err := os.Open(name)
 	if err != nil {
 		return err
@@ -75,37 +124,34 @@ func Replay(ctx context.Context, args []string, out io.Writer) error {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	defer p.Close()
-	if *console {
+	if w.console {
 		p.Console = func(b []byte) { _, _ = out.Write(printable(b)) }
 	}
 	h := p.Head()
 	fmt.Fprintf(out, "VM %s, recorded on host %s at %s, %d MiB of memory, from position %d on\n",
-		h.VM, h.Host, h.Started.Format(time.RFC3339), h.Memory>>20, p.Start)
-	if *to < p.Start {
-		return fmt.Errorf("%w: the recording starts at position %d, behind %d", ErrUsage, p.Start, *to)
+		h.VM, h.Host, h.Started.Format(time.RFC3339), p.Machine.Memory.RAM()>>20, p.Start)
+	if w.to < p.Start {
+		return fmt.Errorf("%w: the recording starts at position %d, behind %d", ErrUsage, p.Start, w.to)
 	}
 	defer p.Machine.KickWhen(ctx)()
-	if *address != "" {
-		return serveDebugger(ctx, p, *address, *to, out)
+	if w.debugger != "" {
+		return serveDebugger(ctx, p, w.debugger, w.to, out)
 	}
-	err = p.To(ctx, *to)
+	err = p.To(ctx, w.to)
 	p.summary(out)
 	if err != nil && !errors.Is(err, ErrEnd) {
 		return err
 	}
-	if *core != "" {
-		if err := p.WriteCore(*core); err != nil {
-			return err
-		}
-		fmt.Fprintf(out, "%s has the guest at position %d\n", *core, p.Machine.Position())
+	if err := w.write(p, out); err != nil {
+		return err
 	}
 	switch {
 	case err == nil:
 		return nil
 	case p.Damage() != nil:
 		return fmt.Errorf("%s: %w; everything before that is replayed", name, p.Damage())
-	case *to != ^uint64(0) && p.Machine.Position() < *to:
-		return fmt.Errorf("the recording ends at position %d, before %d", p.Machine.Position(), *to)
+	case w.to != toEnd && p.Machine.Position() < w.to:
+		return fmt.Errorf("the recording ends at position %d, before %d", p.Machine.Position(), w.to)
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func Open(sys *kvm.System, f File) (p *Player, err error) {
 	}
 	head := r.Head()
 	var made machine.Config
-	if err := json.Unmarshal(head.Machine, &made); err != nil || made.MemoryBytes != head.Memory {
+	if err := json.Unmarshal(head.Machine, &made); err != nil || made.MemoryBytes+made.FlashBytes != head.Memory {
 		return nil, fmt.Errorf("%w: it describes no machine", recording.ErrDamaged)
 	}
 	made.Memory = nil

@@ -118,7 +118,13 @@ func describe(e event.Entry, size int) string {
 		s += fmt.Sprintf("\tfingerprint %08x", e.Hash)
 	case event.Live:
 		s += fmt.Sprintf("\tepoch %d", e.ID)
-	case event.Frame, event.Vsock, event.Console, event.Resync, event.Digest:
+	case event.Key:
+		code, down := e.Key()
+		s += fmt.Sprintf("\tkey %#x, down: %t", code, down)
+	case event.Pointer:
+		x, y, buttons := e.Pointer()
+		s += fmt.Sprintf("\tat %d, %d, buttons %#x", x, y, buttons)
+	case event.Frame, event.Vsock, event.Console, event.Resync, event.Digest, event.Patch:
 		s += fmt.Sprintf("\tdata %d: %x", len(e.Data), e.Data[:min(len(e.Data), 16)])
 	}
 	return s

@@ -116,6 +116,18 @@ func WithTSCAdjust(leaves []kvm.CPUID) []kvm.CPUID {
 	return leaves
 }
 
+// WithClock adds KVM's clock, from which a kernel learns how fast the time-stamp counter runs, and says that ports need no pauses between
+// accesses. hvd/board answers for the clock.
+func WithClock(leaves []kvm.CPUID) []kvm.CPUID {
+	const noIODelay, clock, stable = 1 << 1, 1 << 3, 1 << 24
+	for i := range leaves {
+		if l := &leaves[i]; l.Function == kvmLeaf+1 {
+			l.EAX |= noIODelay | clock | stable
+		}
+	}
+	return leaves
+}
+
 // AllowedMSRs are those that the guest reads and writes without an exit, in
 // rising order. They hold only what the guest itself put there.
 var AllowedMSRs = []uint32{

@@ -43,8 +43,9 @@ func (e *Engine) tellScreen(s Sink) {
 // watched is a machine that follows, whose console output is kept, and what the volume doesn't have yet.
 type watched struct {
 	*machine.Machine
-	screen Screen // or nil
-	disks  Disks  // or nil
+	screen  Screen // or nil
+	disks   Disks  // or nil
+	display *display
 }
 
 // TakeEffects implements lockstep.Machine.
@@ -66,7 +67,7 @@ func (e *Engine) follower() lockstep.Machine[board.Effect] {
 	if screen == nil && disks == nil {
 		return e.m
 	}
-	return watched{e.m, screen, disks}
+	return watched{e.m, screen, disks, &e.display}
 }
 
 // Type types at the serial console of a machine that is live: as much of p as

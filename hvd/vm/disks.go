@@ -64,5 +64,8 @@ func (w watched) Apply(e event.Entry) error {
 	if w.disks != nil && e.Kind == event.Written {
 		w.disks.Trim(e.ID)
 	}
+	if e.Kind == event.Patch {
+		defer w.display.publish(w.Board)
+	}
 	return w.Machine.Apply(e)
 }

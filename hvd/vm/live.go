@@ -120,6 +120,9 @@ func (e *Engine) deliver(host time.Time) error {
 	if err := e.chooseTraps(now); err != nil {
 		return err
 	}
+	if err := e.patchKernel(); err != nil {
+		return err
+	}
 	if in, ok := e.clockInput(host, now); ok {
 		if err := e.input(in); err != nil {
 			return err

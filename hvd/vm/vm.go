@@ -148,6 +148,7 @@ type Engine struct {
 	late  catchup // the loop's
 	kick  kicker
 
+	display display
 	unheard unheard // queues for the kicker
 	do      chan func()
 	over    chan struct{} // closed when Live has returned: nobody does any more
@@ -200,6 +201,7 @@ func New(m *machine.Machine, rim Rim, cfg Config) *Engine {
 	e.gate.Level = cfg.Level
 	e.inbox.init(&e.bell, m.Board.VsockRoom())
 	e.feed.bell = &e.bell
+	e.display.publish(m.Board)
 	e.clock.start(m.Clock())
 	return e
 }

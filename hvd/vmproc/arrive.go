@@ -45,7 +45,7 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival,
 		shapes = append(shapes, blk.Shape(s))
 	}
 	old := p.spare.take(b.Memory)
-	g, err := p.newGuest(old, shapes)
+	g, err := p.newGuest(old, shapes, p.def)
 	if err == nil {
 		if err = g.m.Track(); err != nil {
 			g.Halt()
@@ -75,11 +75,11 @@ func (p *Process) unfit(s wire.SeedBegin) string {
 	if line := mismatch(p.host.Name, p.own, peer, s.Host); line != "" {
 		return line
 	}
-	if want := uint64(p.def.MemoryMiB) << 20; s.Memory != want {
+	if want := uint64(p.def.MemoryMiB)<<20 + p.flashBytes(); s.Memory != want {
 		return fmt.Sprintf("host %s can't protect the VM: its copy has %d bytes of memory, host %s's has %d; if the VM's definition was changed, stop the VM and start it again",
 			p.host.Name, want, peer, s.Memory)
 	}
-	if own := layout(p.disks); s.Disks != own {
+	if own := p.places(); s.Disks != own {
 		return fmt.Sprintf("host %s can't protect the VM: its disks lie at blocks %s, host %s's at %s; if they were changed, this passes by itself",
 			p.host.Name, plain(own), peer, plain(s.Disks))
 	}

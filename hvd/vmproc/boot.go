@@ -38,42 +38,49 @@ func (p guests) Packet(frame []byte) {
 	}
 }
 
-// load makes a machine that stands at its kernel's first instruction.
+// load makes a machine that stands at the first instruction of its kernel, or of its firmware.
 func (p *Process) load(ctx context.Context) (*guest, error) {
 	def, err := p.unchanged(ctx)
 	if err != nil {
 		return nil, err
 	}
-	image, err := p.findKernel(ctx, def.Cmdline)
-	if err != nil {
-		return nil, err
+	fill := func(g *guest) error { return p.loadFirmware(ctx, g) }
+	if def.Boot != volume.BootFirmware {
+		image, err := p.findKernel(ctx, def.Cmdline)
+		if err != nil {
+			return nil, err
+		}
+		fill = func(g *guest) error { return loadKernel(g, image, def) }
 	}
 	p.spare.take(0) // no state transfer will come to what boots
-	g, err := p.newGuest(nil, p.shapes(ctx))
+	g, err := p.newGuest(nil, p.shapes(ctx), def)
 	if err != nil {
 		return nil, err
 	}
-	var seed [32]byte
-	if _, err := rand.Read(seed[:]); err != nil {
-		return nil, err
-	}
-	entry, err := boot.Load(g.m.Memory, image, boot.Options{
-		Cmdline: def.Cmdline, Seed: seed, Quiet: true, Untouched: def.Kernel == volume.KernelUntouched,
-	})
-	if err != nil {
-		err = unbootable(err)
-	} else {
-		err = g.m.Boot(entry)
-	}
-	if err != nil {
+	if err := fill(g); err != nil {
 		g.cancel()
 		g.m.Close()
 		return nil, err
 	}
 	g.join()
-	g.accessed, g.booted = entry.Accessed, image.Describe()
-	p.say(fmt.Sprintf("boots %s; accessed bits: %s", g.booted, g.accessed))
+	p.say(fmt.Sprintf("boots %s; accessed bits: %s", g.booted, g.accessedNow()))
 	return g, nil
+}
+
+// loadKernel puts a kernel into a new machine.
+func loadKernel(g *guest, image *boot.Image, def volume.Definition) error {
+	var seed [32]byte
+	if _, err := rand.Read(seed[:]); err != nil {
+		return err
+	}
+	entry, err := boot.Load(g.m.Memory, image, boot.Options{
+		Cmdline: def.Cmdline, Seed: seed, Quiet: true, Untouched: def.Kernel == volume.KernelUntouched,
+	})
+	if err != nil {
+		return unbootable(err)
+	}
+	g.accessed, g.booted = entry.Accessed, image.Describe()
+	return g.m.Boot(entry)
 }
 
 // unbootableError is a driver.ErrUnbootable that says what is wrong.

@@ -47,13 +47,25 @@ func (p *Process) unchanged(ctx context.Context) (def volume.Definition, err err
 			return def, unbootable(errChanged)
 		}
 	}
-	if !alike(def, p.def) {
+	extras, err := vol.OpenExtras(ctx, def)
+	if err != nil {
+		return def, err
+	}
+	if !alike(def, p.def) || extras.Extent() != p.extras.Extent() {
 		return def, driver.ErrOutdated
 	}
 	return def, nil
 }
 
-// layout says where the disks lie, for the other host to compare.
+// places says where all lies that the VM has on the volume, for the other host to compare.
+func (p *Process) places() string {
+	if p.extras == nil {
+		return layout(p.disks)
+	}
+	return fmt.Sprintf("%s (%d)", layout(p.disks), p.extras.Extent().FirstLBA)
+}
+
+// layout says where disks lie.
 func layout(disks []*volume.DiskIO) string {
 	var b strings.Builder
 	for _, d := range disks {

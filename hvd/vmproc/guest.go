@@ -4,21 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
-	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/machine"
-	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/trapset"
 	"github.com/duet-ft/duet/hvd/usage"
 	"github.com/duet-ft/duet/hvd/vcpu"
-	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/vm"
 )
 
@@ -54,37 +50,6 @@ var (
 	_ driver.Live    = (*guest)(nil)
 	_ driver.Saver   = (*guest)(nil)
 )
-
-// newGuest makes a machine with that memory, or with empty memory for nil. shapes are those of its disks.
-func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape) (*guest, error) {
-	mac, err := net.ParseMAC(p.def.MAC)
-	if err != nil {
-		return nil, err
-	}
-	cfg := board.Config{CID: uint64(p.def.CID), Wall: time.Now()}
-	copy(cfg.MAC[:], mac)
-	for i, d := range p.disks {
-		disk := board.Disk{Sectors: d.Sectors(), Serial: p.def.Disks[i].Name[:min(20, len(p.def.Disks[i].Name))]}
-		if i < len(shapes) {
-			disk.Shape = shapes[i]
-		}
-		cfg.Disks = append(cfg.Disks, disk)
-	}
-	made := machine.Config{
-		MemoryBytes: uint64(p.def.MemoryMiB) << 20, Memory: memory, Board: cfg, Traps: trapset.Initial,
-	}
-	if memory == nil {
-		free, _ := usage.OfHost()
-		if err := room(made.MemoryBytes, free); err != nil {
-			return nil, err
-		}
-	}
-	m, err := machine.New(p.sys, made)
-	if err != nil {
-		return nil, err
-	}
-	return p.surround(&guest{m: m, made: made}), nil
-}
 
 // surround gives a guest its rim. It lives until it is stopped, also when the process is told to end.
 func (p *Process) surround(g *guest) *guest {
@@ -181,12 +146,19 @@ func (g *guest) Run(ended func(error)) {
 	if g.ended != nil { // a former replica: the host's end of its streams is new
 		g.Input(event.Entry{Kind: event.VsockReset})
 	}
+	if g.m.Board.HasScreen() {
+		g.rim.variables.begin(g.ctx, g.m.Board.Variables(), g.p.extras.SaveVariables, func(err error) {
+			g.p.note("", "the firmware's variables aren't saved yet: "+err.Error())
+		})
+		g.Input(event.KeyOf(0, false)) // a key that was down on the other host would repeat for ever
+	}
 	over := make(chan struct{})
 	g.ended, g.running = over, true
 	go func() {
 		err := g.Live(g.ctx)
 		close(over)
 		g.rim.disks.Drain(g.ctx) // a guest that switches itself off has flushed, and was told that this is done
+		g.rim.variables.drain(g.ctx)
 		if g.ctx.Err() == nil {
 			ended(err)
 		}
@@ -214,7 +186,8 @@ func (g *guest) EndLog() error {
 
 // Pause implements driver.Live.
 func (g *guest) Pause(still func(lsn uint64)) error {
-	return g.inside(func() error { return g.Engine.Pause(g.rim.disks.Idle, still) })
+	idle := func() bool { return g.rim.disks.Idle() && g.rim.variables.idle() }
+	return g.inside(func() error { return g.Engine.Pause(idle, still) })
 }
 
 // Resume implements driver.Live.
@@ -290,4 +263,12 @@ func (g *guest) stop() {
 func (p *Process) guest() *guest {
 	g, _ := p.copy.Get().Guest.(*guest)
 	return g
+}
+
+// accessedNow is what was done about accessed bits in the kernel that runs now.
+func (g *guest) accessedNow() boot.Accessed {
+	if k, own := g.Kernel(); own {
+		return boot.AccessedOf(k)
+	}
+	return g.accessed
 }

@@ -24,7 +24,7 @@ const renewLimit = 10 * time.Second
 // alike says whether copies by these definitions fit each other. What is only
 // looked at as the guest boots is read then, see load.
 func alike(a, b volume.Definition) bool {
-	return a.MemoryMiB == b.MemoryMiB && a.MAC == b.MAC && a.CID == b.CID && a.Output == b.Output
+	return a.Hardware() == b.Hardware()
 }
 
 // serveRenew has the process end if its definition is outdated and it has no

@@ -47,7 +47,7 @@ func liveRim(t *testing.T, blocks volume.Blocks, toGuest func([]byte)) *rim {
 
 const guestCID = 3
 
-// TestAllWaitsBehindFlush: a packet, a byte of vsock and a byte of the console each leave only when the volume has synced what the guest flushed before.
+// TestAllWaitsBehindFlush: a packet, a byte of vsock, a byte of the console and a picture each leave only when the volume has synced what the guest flushed before.
 func TestAllWaitsBehindFlush(t *testing.T) {
 	session := volume.NewMemory(64, volume.SectorSize).Session("a")
 	if err := session.Join(t.Context()); err != nil {
@@ -66,8 +66,12 @@ func TestAllWaitsBehindFlush(t *testing.T) {
 	packet := make([]byte, vsock.HeaderSize) // of no connection, so that the host answers it
 	binary.LittleEndian.PutUint64(packet, guestCID)
 	binary.LittleEndian.PutUint64(packet[8:], mux.HostCID)
+	barrier, passed := r.barriers.add()
 	for n, x := range []board.Effect{
-		{Kind: board.Frame, Data: make([]byte, 60)}, {Kind: board.Vsock, Data: packet}, {Kind: board.Console, Data: []byte("saved")},
+		{Kind: board.Frame, Data: make([]byte, 60)},
+		{Kind: board.Vsock, Data: packet},
+		{Kind: board.Console, Data: []byte("saved")},
+		{Kind: board.Barrier, Data: barrier},
 	} {
 		if r.Effect(x); r.Unsaid() != n+1 {
 			t.Errorf("an effect of kind %v doesn't wait for the volume", x.Kind)
@@ -80,6 +84,7 @@ func TestAllWaitsBehindFlush(t *testing.T) {
 	close(blocks.goOn)
 	r.disks.Drain(t.Context())
 	<-answered
+	<-passed
 	if got := string(r.console.Tail()); got != "saved" || r.Unsaid() != 0 {
 		t.Errorf("the volume has synced: the console shows %q, and %d effects still wait", got, r.Unsaid())
 	}

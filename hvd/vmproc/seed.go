@@ -47,7 +47,7 @@ func (g *guest) Begin() wire.SeedBegin {
 	_, _ = rand.Read(salt[:]) // it never fails
 	b := wire.SeedBegin{
 		Memory: g.m.Memory.Size(), Salt: binary.LittleEndian.Uint64(salt[:]), Host: g.p.own,
-		Disks: layout(g.p.disks),
+		Disks: g.p.places(),
 	}
 	for _, shape := range g.shapes() {
 		b.Shapes = append(b.Shapes, wire.DiskShape(shape))

@@ -154,7 +154,7 @@ func (p *Process) status() api.VM {
 // describe adds how the guest is, and what it does.
 func (g *guest) describe(s *api.VM) {
 	s.Booted = g.booted
-	s.Accessed, s.Locator, s.LocatorWhy = g.accessed.String(), g.locator(), g.p.why
+	s.Accessed, s.Locator, s.LocatorWhy = g.accessedNow().String(), g.locator(), g.p.why
 	x := &g.Stats
 	s.Error = cmp.Or(s.Error, resting(x.Faults()))
 	s.Position, s.ClockNS = x.Position.Load(), x.Clock.Load()

@@ -18,6 +18,7 @@ import (
 type storage struct {
 	session *iscsi.Session
 	disks   []*volume.DiskIO
+	extras  *volume.Extras // nil: the VM has none
 	arbiter *arbiter.Executor
 	// takesBack says whether a guest that starts may give blocks back to the volume; nil: no.
 	takesBack func(context.Context) bool
@@ -55,6 +56,9 @@ func (p *Process) openVolume(ctx context.Context) error {
 			return err
 		}
 		p.disks = append(p.disks, disk)
+	}
+	if p.extras, err = vol.OpenExtras(ctx, p.def); err != nil {
+		return err
 	}
 	_, size := p.session.Capacity()
 	p.arbiter = &arbiter.Executor{Blocks: p.session, LBA: vol.ArbiterLBA(p.def.Slot), Size: size, Settle: p.session.Settle}

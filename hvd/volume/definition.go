@@ -24,6 +24,14 @@ const (
 // looking at accessed bits, where that is known how to (hvd/boot/young).
 const KernelUntouched = "untouched"
 
+// Ways to boot a guest.
+const (
+	// BootDirect has the host load the guest's Linux kernel. It is stored as the empty text, which every release knows.
+	BootDirect = "direct"
+	// BootFirmware starts UEFI firmware, which starts the guest's own boot loader.
+	BootFirmware = "firmware"
+)
+
 // Definition says what a virtual machine is made of. Its JSON form is what
 // users write and what is on the volume.
 type Definition struct {
@@ -48,9 +56,14 @@ type Definition struct {
 	Kernel string `json:"kernel,omitempty" example:"\"untouched\""`
 	// Cmdline is appended to the kernel's command line.
 	Cmdline string `json:"cmdline,omitempty" example:"\"quiet root=/dev/vda2\""`
+	// Boot is BootFirmware, or empty for BootDirect.
+	Boot string `json:"boot,omitempty" example:"\"firmware\""`
 	// Unprotected says that a user wants the VM to run without a secondary.
 	Unprotected bool `json:"unprotected,omitempty"`
 }
+
+// Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
+func (d Definition) Newer() bool { return d.Boot != "" }
 
 // DiskDef is a virtual disk.
 type DiskDef struct {
@@ -116,6 +129,9 @@ func ParseDefinition(text []byte) (Definition, error) {
 	}
 	for _, s := range texts {
 		*s = strings.TrimSpace(*s)
+	}
+	if d.Boot = strings.ToLower(strings.TrimSpace(d.Boot)); d.Boot == BootDirect {
+		d.Boot = ""
 	}
 	return d, nil
 }
@@ -184,6 +200,9 @@ func (d Definition) check() error {
 	}
 	if len(d.Cmdline) > 2048 || strings.ContainsFunc(d.Cmdline, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return bad("cmdline: expected up to 2048 printable characters")
+	}
+	if d.Boot != "" && d.Boot != BootFirmware {
+		return bad("boot %.40q: expected %q or %q", d.Boot, BootDirect, BootFirmware)
 	}
 	if len(d.Disks) < 1 || len(d.Disks) > maxDisks {
 		return bad("%d disks: expected 1 to %d", len(d.Disks), maxDisks)

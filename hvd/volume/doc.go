@@ -18,6 +18,7 @@
 //	others, "duet:<vm>:<disk>" (cut to 36 characters), one per virtual disk,
 //	        type 64A9C1D6-7E0B-4B0F-9C56-4475657402D2; the partition's own GUID
 //	        is derived from volume, VM and disk, and is what counts
+//	"duet:<vm>:+", 3 MiB of the same type, for each VM that boots by firmware
 //
 // Inside of "duet", offsets in bytes (numbers are little-endian, checksums
 // CRC32C over the bytes before them):
@@ -35,11 +36,21 @@
 //	          Their content is the arbiter's; zeros: never used
 //	0x100000  definitions, slot 0, up to 4 MiB
 //	0x800000  definitions, slot 1, up to 4 MiB
-//	          0 "DUETDEFS"  8 version u32 = 1  12 length of the JSON u32
+//	          0 "DUETDEFS"  8 version u32: 1, or 2 if a definition is Newer
+//	          12 length of the JSON u32
 //	          16 generation u64  24 checksum of the JSON u32
 //	          28 number of the slot + 1 u32 (0: not said)  508 checksum u32
 //	          4096 JSON: {"vms": [definition, ...]}, zeros up to 4096 bytes
 //	0xc00000  room for trials of the target, see TakesBack; zeros between them
+//
+// Inside of "duet:<vm>:+":
+//
+//	0x000000  the firmware's variables, slot 0; the good slot with the higher generation holds
+//	0x100000  slot 1
+//	          0 "DUETVARS"  8 version u32 = 1  12 length of the data u32
+//	          16 generation u64  24 checksum of the data u32  508 checksum u32
+//	          4096 data: the beginning of the flash chip, by DEFLATE (RFC 1951)
+//	0x200000  the disk for cloud-init
 //
 // # Updates
 //

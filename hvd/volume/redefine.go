@@ -6,11 +6,16 @@ import (
 	"slices"
 )
 
+// Hardware is the part of a definition that both copies of a VM must have in common, as a text to compare.
+func (d Definition) Hardware() string {
+	return fmt.Sprintln(d.MemoryMiB, d.MAC, d.CID, d.Output, d.Boot)
+}
+
 // Redefine changes a VM's definition, and returns it as it is then. change gets
 // the one that holds. What it leaves empty is chosen as by Create; name, UUID, slot
 // and disks stay. With a UUID, another VM that took the name since is left alone.
 //
-// The copies of a VM read memory, MAC, CID and output rule when their processes
+// The copies of a VM read what Hardware has when their processes
 // start, and have to have the same: the caller keeps hosts from starting the VM
 // while these change.
 func (v *Volume) Redefine(ctx context.Context, name, uuid string, change func(Definition) (Definition, error)) (d Definition, err error) {
@@ -40,7 +45,7 @@ func (v *Volume) Redefine(ctx context.Context, name, uuid string, change func(De
 			}
 		}
 		u.vms[i] = d
-		return nil
+		return u.addExtras(v.id, d, true)
 	})
 	return d, err
 }

@@ -32,6 +32,9 @@ func (v *Volume) Create(ctx context.Context, d Definition, arbiter func(Definiti
 				return err
 			}
 		}
+		if err := u.addExtras(v.id, d, false); err != nil {
+			return err
+		}
 		for i := range d.Disks {
 			if !toImport[i] {
 				d.Disks[i].State = DiskNew
@@ -215,6 +218,7 @@ func (v *Volume) locked(ctx context.Context, b Blocks, change func(*update) erro
 func (t *table) keep(volume GUID, vms []Definition) (dropped bool) {
 	owned := map[GUID]bool{}
 	for _, d := range vms {
+		owned[partitionID(volume, d.UUID, extrasName)] = d.hasExtras()
 		for _, k := range d.Disks {
 			owned[partitionID(volume, d.UUID, k.Name)] = true
 		}

@@ -34,6 +34,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/target/proxy"
@@ -92,6 +93,8 @@ type Config struct {
 	HostImage map[string]*disk.Image
 	// UEFI has the hosts boot by firmware from their disks, so that they take updates.
 	UEFI bool
+	// Define changes the guest's definition before it is stored; nil: nothing does.
+	Define func(*volume.Definition)
 	// Twin makes a second VM, whose disk is a copy of the first one's: see Pair.Twin.
 	Twin bool
 	// Target is the kind of target that the volume is on, one of Targets; empty means the first one.

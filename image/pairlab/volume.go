@@ -40,7 +40,11 @@ func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error 
 		return err
 	}
 	defer f.Close()
-	if err := f.Truncate(int64(len(present)*guest.SizeMiB+metadataMiB) << 20); err != nil {
+	info, err := os.Stat(guestImage)
+	if err != nil {
+		return err
+	}
+	if err := f.Truncate(int64(len(present))*max(info.Size(), guest.SizeMiB<<20) + metadataMiB<<20); err != nil {
 		return err
 	}
 	blocks, err := volume.NewFile(f, blockSize)
@@ -55,7 +59,7 @@ func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error 
 		return err
 	}
 	for _, g := range present {
-		if err := addGuest(ctx, v, g, guestImage, cfg.Output); err != nil {
+		if err := addGuest(ctx, v, g, guestImage, cfg); err != nil {
 			return err
 		}
 	}
@@ -63,7 +67,7 @@ func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error 
 }
 
 // addGuest puts a guest on the volume, with its disk.
-func addGuest(ctx context.Context, v *volume.Volume, g station, guestImage, output string) error {
+func addGuest(ctx context.Context, v *volume.Volume, g station, guestImage string, cfg Config) error {
 	image, err := os.Open(guestImage)
 	if err != nil {
 		return err
@@ -73,11 +77,14 @@ func addGuest(ctx context.Context, v *volume.Volume, g station, guestImage, outp
 	if err != nil {
 		return err
 	}
-	def, err := define.Create(ctx, v, volume.Definition{
-		Name: g.name, Slot: volume.AutoSlot, MemoryMiB: GuestMemoryMiB, MAC: lab.MAC(g.number), Output: output,
+	def := volume.Definition{
+		Name: g.name, Slot: volume.AutoSlot, MemoryMiB: GuestMemoryMiB, MAC: lab.MAC(g.number), Output: cfg.Output,
 		Disks: []volume.DiskDef{{Name: guestDisk, SizeBytes: uint64(info.Size())}},
-	})
-	if err != nil {
+	}
+	if cfg.Define != nil {
+		cfg.Define(&def)
+	}
+	if def, err = define.Create(ctx, v, def); err != nil {
 		return err
 	}
 	return v.Fill(ctx, def, guestDisk, volume.DiskPartial, func(ctx context.Context, d *volume.DiskIO) error {

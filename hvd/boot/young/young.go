@@ -4,7 +4,8 @@
 // # Place
 //
 // hvd/boot asks for a Cure of the kernel that it loads and writes it into guest
-// memory before the first instruction. It is pure; of ours it imports
+// memory before the first instruction, and for one of each kernel that a guest with
+// firmware starts itself. It is pure; of ours it imports
 // hvd/boot/kallsyms.
 //
 // # Why
@@ -36,7 +37,7 @@
 // there, as try_to_unmap does when it swaps a page out. smaps, DAMON and khugepaged
 // read the bit inline.
 //
-// A kernel that the guest starts by kexec isn't changed.
+// A kernel that a guest without firmware starts by kexec isn't changed.
 //
 // Debian's kernels 5.10, 6.1, 6.12 and 7.2 were tried (DUET_TEST_KERNELS=DIR go test);
 // of 4.19 only the layout of its tables, made up by a test.
@@ -171,14 +172,21 @@ type kernel struct {
 
 func (k *kernel) cure(test, unmap, fork []kallsyms.Symbol) (*Cure, error) {
 	c := &Cure{}
+	cured := 0
 	for _, s := range test {
 		code := k.code(s)
 		at := k.prologue(s, code)
 		if at < 0 {
 			return nil, fmt.Errorf("%w: %s begins in an unknown way (% x)", ErrUnknown, s.Name, code[:min(16, len(code))])
 		}
+		if bytes.HasPrefix(code[at:], answerOld) {
+			cured++
+		}
 		c.add(s, code, at, answerOld)
 		c.Functions++
+	}
+	if cured == len(test) { // as a kernel is that wakes up from hibernation
+		return &Cure{}, nil
 	}
 	for _, s := range fork {
 		k.young(c, s)

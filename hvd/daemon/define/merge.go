@@ -25,6 +25,7 @@ var asleep = map[string]string{
 	"memory_mib": "the guest has the memory that it was started with, and its copy on the other host needs as much",
 	"mac":        "the guest has read the address, and its copy on the other host needs the same",
 	"cid":        "the guest has read the address, and its copy on the other host needs the same",
+	"boot":       "a guest with firmware has other hardware, and its copy on the other host needs the same",
 	"output":     "both copies of the guest must go by the same rule",
 }
 

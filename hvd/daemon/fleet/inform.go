@@ -48,7 +48,7 @@ func (v *VM) TellProtection(ctx context.Context) {
 // knows an older one, and has no copy of the guest, ends; another takes its place.
 func (v *VM) TellHardware(ctx context.Context) {
 	def, _ := v.Definition()
-	v.tell(ctx, "/renew", fmt.Sprint(def.MemoryMiB, def.MAC, def.CID, def.Output), &v.hardware)
+	v.tell(ctx, "/renew", def.Hardware(), &v.hardware)
 }
 
 // tell gives a VM's process a command, unless it knows what that is for.

@@ -24,6 +24,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -35,6 +36,8 @@ type Config struct {
 	Settings func() *hostcfg.Config
 	Drained  func() bool
 	Memory   func() int
+	// Partner is what the partner's release can do, as it told last.
+	Partner func() hostcfg.Abilities
 	// Status is how the pair is, in words.
 	Status func(ctx context.Context) api.Status
 
@@ -95,6 +98,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	state := v.State(ctx)
 	state.DiskWork, state.Unprotected = work, def.Unprotected
 	state.MemoryMiB, state.MAC, state.CID, state.Cmdline, state.Kernel = def.MemoryMiB, def.MAC, def.CID, def.Cmdline, def.Kernel
+	state.Boot, state.Screen = def.Boot, def.Boot == volume.BootFirmware
 	if len(def.Disks) > 0 {
 		disks := make([]api.Disk, len(def.Disks))
 		for i, k := range def.Disks {
@@ -114,6 +118,9 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 	if err != nil {
 		return api.VM{}, api.Errorf(http.StatusBadRequest, "%v", err)
 	}
+	if err := s.readable(def); err != nil {
+		return api.VM{}, err
+	}
 	if err := s.fits(def); err != nil {
 		return api.VM{}, err
 	}
@@ -125,6 +132,15 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 		return api.VM{}, err
 	}
 	return s.VM(ctx, def.Name)
+}
+
+// readable fails if the partner couldn't read a definition. It could read none on the volume then.
+func (s *Definitions) readable(def volume.Definition) error {
+	if !def.Newer() || s.cfg.Partner().Machine >= machine.OwnFirmware {
+		return nil
+	}
+	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner,
+		"VM %.40q: the other host's release doesn't know all that this definition has: update that host first", def.Name)
 }
 
 // fits says whether this host has the memory for a VM beside the others. Each host of a pair holds all VMs, running or not.
@@ -192,6 +208,9 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 	changes := define.Changes(was, next)
 	if len(changes) == 0 {
 		return define.Text(was)
+	}
+	if err := s.readable(next); err != nil && !was.Newer() {
+		return nil, err
 	}
 	if next.MemoryMiB > was.MemoryMiB {
 		if err := s.fits(next); err != nil {

@@ -1,0 +1,74 @@
+package vmproc
+
+import (
+	"crypto/rand"
+	"net"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/boot"
+	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/trapset"
+	"github.com/duet-ft/duet/hvd/usage"
+	"github.com/duet-ft/duet/hvd/virtio/blk"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// newGuest makes a machine with that memory, or with empty memory for nil. shapes are those of its disks. def is the newest definition that
+// is known, with the hardware of the process' own.
+func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape, def volume.Definition) (*guest, error) {
+	cfg, err := p.board(shapes, def)
+	if err != nil {
+		return nil, err
+	}
+	made := machine.Config{
+		MemoryBytes: uint64(def.MemoryMiB) << 20, FlashBytes: p.flashBytes(), Memory: memory, Board: cfg, Traps: trapset.Initial,
+	}
+	if memory == nil {
+		free, _ := usage.OfHost()
+		if err := room(made.MemoryBytes+made.FlashBytes, free); err != nil {
+			return nil, err
+		}
+	}
+	m, err := machine.New(p.sys, made)
+	if err != nil {
+		return nil, err
+	}
+	return p.surround(&guest{m: m, made: made}), nil
+}
+
+// flashBytes is the size of the machine's flash chip.
+func (p *Process) flashBytes() uint64 {
+	if p.def.Boot == volume.BootFirmware {
+		return boot.FlashBytes
+	}
+	return 0
+}
+
+// board says which devices the machine has.
+func (p *Process) board(shapes []blk.Shape, def volume.Definition) (board.Config, error) {
+	cfg := board.Config{CID: uint64(def.CID), Wall: time.Now()}
+	mac, err := net.ParseMAC(def.MAC)
+	if err != nil {
+		return cfg, err
+	}
+	copy(cfg.MAC[:], mac)
+	for i, d := range p.disks {
+		disk := board.Disk{Sectors: d.Sectors(), Serial: p.def.Disks[i].Name[:min(20, len(p.def.Disks[i].Name))]}
+		if i < len(shapes) {
+			disk.Shape = shapes[i]
+		}
+		cfg.Disks = append(cfg.Disks, disk)
+	}
+	if def.Boot != volume.BootFirmware {
+		return cfg, nil
+	}
+	id, err := volume.ParseGUID(def.UUID)
+	if err != nil {
+		return cfg, err
+	}
+	cfg.Firmware, cfg.Untouched = boot.FirmwareFiles(uint64(def.MemoryMiB)<<20, id), def.Kernel == volume.KernelUntouched
+	_, err = rand.Read(cfg.Seed[:])
+	return cfg, err
+}

@@ -1,0 +1,48 @@
+package boottest
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"io"
+	"testing"
+
+	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/nested"
+	"github.com/duet-ft/duet/image/uefiguest"
+)
+
+var guestsFlag = flag.Bool("guests", false, "boot guests by their own boot loaders, on a host and on a pair")
+
+// ownImage is the disk of a guest with a boot loader.
+func ownImage(t *testing.T, l uefiguest.Layout) string {
+	t.Helper()
+	if !*guestsFlag {
+		t.Skip("skipped without -guests: make guests")
+	}
+	needTools(t, qemu)
+	path, err := l.Build(t.Context(), "", func(line string) { t.Log(line) })
+	if errors.Is(err, guest.ErrUnavailable) {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// TestGuestsReplayed records boots from the firmware's first instruction on, and replays them.
+func TestGuestsReplayed(t *testing.T) {
+	for _, l := range []uefiguest.Layout{uefiguest.GRUBLVM, uefiguest.UKIBtrfs} {
+		t.Run(l.Name, func(t *testing.T) {
+			var log bytes.Buffer
+			err := nested.Run(t.Context(), t.TempDir(), nested.Config{
+				Kernel: "../kernel/vmlinuz", Package: "../../hvd/vm", Args: []string{"-test.v", "-test.run=^TestOwnLoader$"},
+				Disks: []string{ownImage(t, l)}, MemoryMiB: nestedMemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
+			})
+			if err := errors.Join(err, passed(log.String())); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
