@@ -18,7 +18,7 @@ import (
 
 // bootstrap installs the packages into a tar file.
 func (b *builder) bootstrap(ctx context.Context, sources, base string) error {
-	b.log("guest: installing Debian " + suite + " with its kernel and Redis by mmdebstrap")
+	b.log("guest: installing Debian " + b.release() + " with its kernel and Redis by mmdebstrap")
 	tar, scratch := filepath.Join(b.work, "base.tar"), filepath.Join(b.work, "scratch")
 	if err := errors.Join(os.Mkdir(scratch, 0o755), b.mode.open(scratch)); err != nil {
 		return err
@@ -33,8 +33,8 @@ func (b *builder) bootstrap(ctx context.Context, sources, base string) error {
 		cmd = append(cmd, "--aptopt="+o)
 	}
 	cmd = append(cmd, b.backportHooks()...)
-	cmd = append(cmd, suite, tar)
-	if sources = b.withBackports(sources); sources != "" {
+	cmd = append(cmd, b.release(), tar)
+	if sources = b.withBackports(b.withRelease(sources)); sources != "" {
 		list := filepath.Join(b.work, "sources.list")
 		if err := os.WriteFile(list, []byte(sources), 0o644); err != nil {
 			return err
@@ -72,10 +72,31 @@ func (b *builder) finish(ctx context.Context, base, agent, image string) error {
 	if err := b.run(ctx, tar, io.Discard, cmd...); err != nil {
 		return err
 	}
+	if err := b.pack(ctx, filepath.Join(unpack, "root"), img); err != nil {
+		return err
+	}
 	if err := os.Chmod(img, 0o644); err != nil {
 		return err
 	}
 	return move(image, img)
+}
+
+// pack has the variant's own script make the image, if there is one.
+func (b *builder) pack(ctx context.Context, root, img string) error {
+	if len(b.Pack) == 0 {
+		return nil
+	}
+	dir := filepath.Join(b.work, "pack")
+	if err := b.writePack(dir); err != nil {
+		return err
+	}
+	if err := b.mode.open(dir); err != nil {
+		return err
+	}
+	if err := b.run(ctx, nil, io.Discard, append(b.mode.helper(), "env", "-C", dir, "./pack.sh", root, img)...); err != nil {
+		return fmt.Errorf("pack.sh of %s: %w", b.Name, err)
+	}
+	return nil
 }
 
 // run runs a command and writes what it prints to out. If it fails, its last lines are in the error.

@@ -175,7 +175,7 @@ func (b *builder) build(ctx context.Context) (string, error) {
 	if err := b.finish(ctx, base, agent, image); err != nil {
 		return "", err
 	}
-	return image, errors.Join(cache.Prune(filepath.Join(b.dir, b.Name+"-base-*.tar"), base), cache.Prune(b.images(), image))
+	return image, errors.Join(cache.Prune(filepath.Join(b.dir, b.baseName()+"*.tar"), base), cache.Prune(b.images(), image))
 }
 
 // images is the pattern of the finished images' names.
@@ -201,7 +201,7 @@ func (b *builder) install(ctx context.Context, sources, base string) (err error)
 // paths derives the cached files' names from all that goes into them.
 func (b *builder) paths(sources string, agent []byte) (base, image string, err error) {
 	h := sha256.New()
-	fmt.Fprintf(h, "%s %q %q\n", suite, packages, sources)
+	fmt.Fprintf(h, "%s %q %q\n", b.release(), packages, sources)
 	b.hashPackages(h)
 	hashTree := func(match func(string) bool) error {
 		return fs.WalkDir(recipe, "recipe", func(p string, d fs.DirEntry, err error) error {
@@ -218,7 +218,7 @@ func (b *builder) paths(sources string, agent []byte) (base, image string, err e
 		return "", "", err
 	}
 	name := func() string { return hex.EncodeToString(h.Sum(nil)[:8]) }
-	base = filepath.Join(b.dir, b.Name+"-base-"+name()+".tar")
+	base = filepath.Join(b.dir, b.baseName()+name()+".tar")
 	if err := hashTree(func(p string) bool { return !early(p) }); err != nil {
 		return "", "", err
 	}

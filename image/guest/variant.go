@@ -1,6 +1,8 @@
 package guest
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +20,24 @@ type Variant struct {
 	Packages  []string          // beside the guest's own
 	Backports []string          // installed behind those from the distribution's backports; a kernel that was there stays
 	Files     map[string][]byte // further files by their absolute path, all of them executable
+	Base      string            // in place of Name in the name of the base, for variants with the same packages
+	Suite     string            // the release of Debian, if not the guest's own
+
+	// Pack makes another image than the plain ext4. Its files, by their relative path, are written to a directory in
+	// which "pack.sh ROOT IMAGE" then runs with the rights of the guest's root. ROOT is the guest's finished tree, which
+	// the script may change; it overwrites IMAGE. MiB has to hold that tree all the same.
+	Pack map[string][]byte
+}
+
+// release is the variant's suite.
+func (v Variant) release() string { return cmp.Or(v.Suite, suite) }
+
+// baseName is what the names of the variant's bases begin with.
+func (v Variant) baseName() string { return cmp.Or(v.Base, v.Name) + "-base-" }
+
+// withRelease turns sources, lines of sources.list(5) for the guest's own suite, into those for the variant's.
+func (v Variant) withRelease(sources string) string {
+	return strings.ReplaceAll(sources, " "+suite, " "+v.release())
 }
 
 // mirror serves the distribution's backports where the machine's own apt names no mirror.
@@ -30,15 +50,15 @@ func (v Variant) withBackports(sources string) string {
 	}
 	from := mirror
 	for line := range strings.Lines(sources) {
-		if f := strings.Fields(line); len(f) == 4 && f[2] == suite {
+		if f := strings.Fields(line); len(f) == 4 && f[2] == v.release() {
 			from = f[1]
 			break
 		}
 	}
 	if sources == "" {
-		sources = fmt.Sprintf("deb %s %s main\n", from, suite)
+		sources = fmt.Sprintf("deb %s %s main\n", from, v.release())
 	}
-	return sources + fmt.Sprintf("deb %s %s-backports main\n", from, suite)
+	return sources + fmt.Sprintf("deb %s %s-backports main\n", from, v.release())
 }
 
 // backportHooks are mmdebstrap's arguments that install the backports. The apt inside does it: with the one outside, dpkg
@@ -47,7 +67,7 @@ func (v Variant) backportHooks() []string {
 	if len(v.Backports) == 0 {
 		return nil
 	}
-	return []string{`--customize-hook=chroot "$1" apt-get --yes --no-install-recommends -t ` + suite + "-backports install " + strings.Join(v.Backports, " ")}
+	return []string{`--customize-hook=chroot "$1" apt-get --yes --no-install-recommends -t ` + v.release() + "-backports install " + strings.Join(v.Backports, " ")}
 }
 
 // hashPackages writes what else goes into the base.
@@ -62,6 +82,9 @@ func (v Variant) hashFiles(h io.Writer) {
 	for _, name := range slices.Sorted(maps.Keys(v.Files)) {
 		fmt.Fprintf(h, "%s %d\n%s", name, len(v.Files[name]), v.Files[name])
 	}
+	for _, name := range slices.Sorted(maps.Keys(v.Pack)) {
+		fmt.Fprintf(h, "pack %s %d\n%s", name, len(v.Pack[name]), v.Pack[name])
+	}
 }
 
 // addFiles puts the variant's files beside the recipe's overlay.
@@ -74,4 +97,25 @@ func (b *builder) addFiles() error {
 		}
 	}
 	return nil
+}
+
+// writePack writes the files of Pack into dir, for everybody to read whatever the umask is; scripts become executable.
+func (v Variant) writePack(dir string) error {
+	for name, content := range v.Pack {
+		if !filepath.IsLocal(name) {
+			return fmt.Errorf("%q is no path within the directory of pack.sh", name)
+		}
+		to, perm := filepath.Join(dir, name), os.FileMode(0o644)
+		if bytes.HasPrefix(content, []byte("#!")) {
+			perm = 0o755
+		}
+		err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.WriteFile(to, content, perm), os.Chmod(to, perm))
+		for d := filepath.Dir(name); d != "."; d = filepath.Dir(d) {
+			err = errors.Join(err, os.Chmod(filepath.Join(dir, d), 0o755))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return os.Chmod(dir, 0o755)
 }
