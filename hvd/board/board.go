@@ -17,7 +17,7 @@
 //	        70h 71h  RTC            3f8h-3ffh  UART       64h  reset pulse only
 //	        600h-605h 608h  ACPI PM1a and timer    cf8h-cffh  PCI, cf9h  reset
 //	        c000h + slot*40h        BAR1 of a virtio function, by the firmware
-//	slots   0  host bridge   2  net   3  vsock   4..19  disks
+//	slots   0  host bridge   2  net   3  vsock   4..19  disks   22..28  further network cards
 //	IRQs    0  PIT   4  UART   9  ACPI   5 10 11  PCI pins (without MSI-X)
 //
 // A machine with firmware has more (pc.go):
@@ -46,7 +46,6 @@ import (
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/virtio"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
-	"github.com/duet-ft/duet/hvd/virtio/net"
 	"github.com/duet-ft/duet/hvd/virtio/vsock"
 )
 
@@ -76,6 +75,8 @@ type Disk struct {
 	Serial   string // at most 20 bytes
 	// Shape is how the disk wants to be used: of machines from version 2 on.
 	Shape blk.Shape `json:",omitzero"`
+	// CD has the guest see a CD in a drive on a SCSI controller of its own: of machines with firmware.
+	CD bool `json:",omitempty"`
 }
 
 // Config is what a machine has. It isn't part of the state: a board can only
@@ -87,6 +88,8 @@ type Config struct {
 	Wall    time.Time // wall clock at guest time 0, for the RTC
 	NoNet   bool
 	NoVsock bool
+	// NICs are the network cards of a machine from version 3 on. Without any, there is one of the first versions, with MAC.
+	NICs []NIC `json:",omitzero"`
 	// Firmware are the files that the machine's firmware asks for; nil: the host loads the guest's kernel. hvd/boot makes them.
 	Firmware []chipset.FirmwareFile `json:",omitzero"`
 	// The next two are how a machine with firmware begins, and a restored state has its own. Seed is the key of its random numbers.
@@ -119,9 +122,10 @@ type devices struct {
 
 	picture Picture // as the firmware has set the display up
 
-	disks []*blk.Device
-	net   *net.Device   // nil: none
-	vsock *vsock.Device // nil: none
+	drives []drive       // one for each of Config.Disks
+	disks  []*blk.Device // those of them that are no CD
+	cards  []card
+	vsock  *vsock.Device // nil: none
 
 	functions []*virtio.Transport // all virtio functions
 }
@@ -154,11 +158,8 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 			return nil, err
 		}
 	}
-	if !cfg.NoNet {
-		d.net = net.New(cfg.MAC, spec(slotNet), d.bus(m, slotNet), func(frame []byte) {
-			d.effects = append(d.effects, Effect{Kind: Frame, Data: frame})
-		})
-		d.attach(slotNet, &d.net.Transport)
+	if err := d.attachNICs(cfg, m); err != nil {
+		return nil, err
 	}
 	if !cfg.NoVsock {
 		var err error
@@ -170,22 +171,7 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 		}
 		d.attach(slotVsock, &d.vsock.Transport)
 	}
-	newDisk := blk.New
-	if d.pc != nil {
-		newDisk = blk.NewLong // firmware reads a whole file by one request
-	}
-	for i, c := range cfg.Disks {
-		slot := slotDisk + i
-		disk, err := newDisk(blk.Config(c), spec(slot), d.bus(m, slot), func(r blk.Request) {
-			d.effects = append(d.effects, Effect{Kind: DiskRequest, Disk: i, Request: r})
-		})
-		if err != nil {
-			return nil, fmt.Errorf("disk %d: %w", i, err)
-		}
-		d.disks = append(d.disks, disk)
-		d.attach(slot, &disk.Transport)
-	}
-	return d, nil
+	return d, d.attachDrives(cfg, m)
 }
 
 // spec is a slot's part of a function's description.

@@ -53,7 +53,7 @@ func (b *Board) TakeEffects() []Effect {
 // disk, for a host that takes over and has to issue them again.
 func (b *Board) PendingDisk() []Effect {
 	var out []Effect
-	for i, disk := range b.d.disks {
+	for i, disk := range b.d.drives {
 		for _, r := range disk.Pending() {
 			out = append(out, Effect{Kind: DiskRequest, Disk: i, Request: r})
 		}
@@ -95,20 +95,13 @@ func (b *Board) DisksAnswer() (a blk.Answers) {
 // DiskDone completes a disk's request: status is a blk status byte, data what
 // a successful read read. It is an error if no such request is in flight.
 func (b *Board) DiskDone(disk int, id uint64, status byte, data []byte) error {
-	if disk < 0 || disk >= len(b.d.disks) {
-		return fmt.Errorf("completion for disk %d of %d", disk, len(b.d.disks))
+	if disk < 0 || disk >= len(b.d.drives) {
+		return fmt.Errorf("completion for disk %d of %d", disk, len(b.d.drives))
 	}
-	if err := b.d.disks[disk].Complete(id, status, data); err != nil {
+	if err := b.d.drives[disk].Complete(id, status, data); err != nil {
 		return fmt.Errorf("disk %d: %w", disk, err)
 	}
 	return nil
-}
-
-// NetReceive gives the guest a frame; it is lost if the guest has no buffer.
-func (b *Board) NetReceive(frame []byte) {
-	if b.d.net != nil {
-		b.d.net.Receive(frame)
-	}
 }
 
 // VsockReceive gives the guest a vsock packet; it is lost if too many wait.

@@ -49,14 +49,18 @@ func (d *devices) parts() []part {
 	if d.pc != nil {
 		p = append(p, d.pc.parts()...)
 	}
-	if d.net != nil {
-		p = append(p, part{"net", d.net, &d.net.Transport})
+	for i, c := range d.cards {
+		name := "net"
+		if i > 0 {
+			name = fmt.Sprint(name, i)
+		}
+		p = append(p, part{name, c.Device, &c.Transport})
 	}
 	if d.vsock != nil {
 		p = append(p, part{"vsock", d.vsock, &d.vsock.Transport})
 	}
-	for i, disk := range d.disks {
-		p = append(p, part{fmt.Sprintf("disk%d", i), disk, &disk.Transport})
+	for i, disk := range d.drives {
+		p = append(p, part{fmt.Sprintf("disk%d", i), disk.requester, disk.transport})
 	}
 	return p
 }

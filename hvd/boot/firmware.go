@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/chipset"
@@ -30,9 +31,9 @@ const (
 	fileScript = "etc/table-loader"
 )
 
-// FirmwareFiles are the files that OVMF asks for in a VM with ram bytes of memory and that UUID: where memory is, the ACPI tables with a script
+// FirmwareFiles are the files that OVMF asks for in a VM with ram bytes of memory, that UUID and those disks: where memory is, what to boot, the ACPI tables with a script
 // that says how to put them anywhere, and SMBIOS. Both hosts make them, so they are a part of the machine's version.
-func FirmwareFiles(ram uint64, uuid [16]byte) []chipset.FirmwareFile {
+func FirmwareFiles(ram uint64, uuid [16]byte, disks []board.Disk) []chipset.FirmwareFile {
 	usable := func(from, size uint64) []byte {
 		return le.AppendUint32(le.AppendUint64(le.AppendUint64(nil, from), size), 1)
 	}
@@ -42,7 +43,10 @@ func FirmwareFiles(ram uint64, uuid [16]byte) []chipset.FirmwareFile {
 	}
 	tables, root, script := looseTables()
 	anchor, structures := smbios(uuid)
+	order, wait := bootOrder(disks)
 	return []chipset.FirmwareFile{
+		{Name: "bootorder", Data: order},
+		{Name: "etc/boot-menu-wait", Data: le.AppendUint16(nil, uint16(wait.Milliseconds()))},
 		{Name: fileMemory, Data: memory},
 		{Name: fileTables, Data: tables},
 		{Name: fileRoot, Data: root},
@@ -53,6 +57,23 @@ func FirmwareFiles(ram uint64, uuid [16]byte) []chipset.FirmwareFile {
 		{Name: "opt/org.tianocore/IPv4PXESupport", Data: []byte("n")},
 		{Name: "opt/org.tianocore/IPv6PXESupport", Data: []byte("n")},
 	}
+}
+
+// menuWait is how long the firmware of a VM with a CD waits for the key that opens its menu.
+const menuWait = 3 * time.Second
+
+// bootOrder names the disks and then the CD, as OpenFirmware does (edk2, OvmfPkg/Library/QemuBootOrderLib). So an installer starts while the disks are
+// empty, and its system afterwards. Among the boot loaders of one disk the guest's own order holds.
+func bootOrder(disks []board.Disk) (order []byte, wait time.Duration) {
+	var cd string
+	for i, d := range disks {
+		if d.CD {
+			cd, wait = fmt.Sprintf("/pci@i0cf8/scsi@%x/channel@0/disk@0,0\n", board.DiskSlot(i)), menuWait
+		} else {
+			order = fmt.Appendf(order, "/pci@i0cf8/scsi@%x/disk@0,0\n", board.DiskSlot(i))
+		}
+	}
+	return append(append(order, cd...), 0), wait
 }
 
 // looseTables are the ACPI tables with offsets in the place of addresses, the root pointer, and the script by which firmware makes addresses of

@@ -49,7 +49,7 @@ func runScript(t *testing.T, files map[string][]byte, place map[string]uint64) {
 func firmwareTables(t *testing.T) map[string][]byte {
 	t.Helper()
 	files := map[string][]byte{}
-	for _, f := range FirmwareFiles(64<<20, [16]byte{}) {
+	for _, f := range FirmwareFiles(64<<20, [16]byte{}, nil) {
 		files[f.Name] = f.Data
 	}
 	const base = 0x7000000
@@ -113,13 +113,17 @@ func TestFirmwareTables(t *testing.T) {
 }
 
 func TestFirmwareFiles(t *testing.T) {
+	disks := []board.Disk{{CD: true}, {}}
 	files := map[string][]byte{}
-	for _, f := range FirmwareFiles(5<<30, [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}) {
+	for _, f := range FirmwareFiles(5<<30, [16]byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16}, disks) {
 		files[f.Name] = f.Data
 	}
 	const memory = "0000000000000000" + "000000c000000000" + "01000000" + "0000000001000000" + "0000008000000000" + "01000000"
 	if got := fmt.Sprintf("%x", files[fileMemory]); got != memory {
 		t.Errorf("memory: %s", got)
+	}
+	if got := string(files["bootorder"]); got != "/pci@i0cf8/scsi@5/disk@0,0\n/pci@i0cf8/scsi@4/channel@0/disk@0,0\n\x00" {
+		t.Errorf("order: %q", got)
 	}
 	anchor, tables := files["etc/smbios/smbios-anchor"], files["etc/smbios/smbios-tables"]
 	if len(anchor) != 24 || checksum(anchor) != 0 || int(le.Uint32(anchor[12:])) != len(tables) {

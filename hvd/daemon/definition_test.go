@@ -79,3 +79,24 @@ func TestOlderPartner(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+// TestNewerDefinition: a partner of the release before couldn't read any definition on a volume that has one with firmware.
+func TestNewerDefinition(t *testing.T) {
+	h := newHost(t, goodConfig)
+	h.format(t)
+	d := h.startInstance(t)
+	h.eventually(t, "the volume is there", func() bool { return d.Host(t.Context()).Volume == "ok" })
+	create := func() error {
+		_, err := d.Create(t.Context(), []byte(`{"name": "db", "memory_mib": 64, "boot": "firmware", "disks": [{"name": "root", "size_bytes": "1M"}]}`))
+		return err
+	}
+	h.hear(t, link.Message{State: &api.Partner{Renews: true, Machine: 2}})
+	if err := create(); err == nil || !strings.Contains(err.Error(), "update that host first") {
+		t.Errorf("%v", err)
+	}
+	h.hear(t, link.Message{State: &api.Partner{Renews: true, Machine: 3}})
+	h.eventually(t, "it is taken", func() bool { return create() == nil })
+	if v, err := d.VM(t.Context(), "db"); err != nil || !v.Screen || v.Boot != volume.BootFirmware {
+		t.Errorf("%+v, %v", v, err)
+	}
+}

@@ -53,9 +53,10 @@
 //	21 Key        the key's code, plus 256 if it is pressed (KeyOf)
 //	22 Pointer    x, plus y << 16, plus the buttons << 32 (PointerOf)
 //	23 Patch      length, bytes (JSON of hvd/board.Patch)
+//	24 Announce   (nothing)
 //
 // A secondary of the release before 19 and 20 came gets none of them: it says which it knows (ftlink/wire.Control).
-// Only machines with firmware take 21 to 23, and releases that don't know these run no such machine.
+// Only machines of version 3 take 21 to 24, and releases that don't know these run no such machine.
 //
 // The codec is relative to the last entry, so both ends start from the same
 // Base: the position, now and traps of the state transfer that the log
@@ -100,14 +101,15 @@ const (
 
 // The rare kinds, whose tag is a byte longer.
 const (
-	Digest  Kind = 16 + iota // Data is a digest of the state at Pos, to be compared
-	DiskRef                  // as DiskDone, but Data only says which blocks were read
-	Point                    // the guest was stopped after Count branches, at RIP
-	Answers                  // from here on the disks answer requests as ID says, a blk.Answers
-	Written                  // the volume has the first ID changes that the guest was told of since the log began (hvd/writecache)
-	Key                      // a key was pressed or let go; ID is as KeyOf makes it
-	Pointer                  // the pointer was moved or clicked; ID is as PointerOf makes it
-	Patch                    // the kernel that the guest has just started is changed in memory, as Data says
+	Digest   Kind = 16 + iota // Data is a digest of the state at Pos, to be compared
+	DiskRef                   // as DiskDone, but Data only says which blocks were read
+	Point                     // the guest was stopped after Count branches, at RIP
+	Answers                   // from here on the disks answer requests as ID says, a blk.Answers
+	Written                   // the volume has the first ID changes that the guest was told of since the log began (hvd/writecache)
+	Key                       // a key was pressed or let go; ID is as KeyOf makes it
+	Pointer                   // the pointer was moved or clicked; ID is as PointerOf makes it
+	Patch                     // the kernel that the guest has just started is changed in memory, as Data says
+	Announce                  // the guest is asked to tell the network where it is
 	// Kinds is above every kind.
 	Kinds
 )
@@ -120,6 +122,7 @@ var names = [Kinds]string{
 	VsockReset: "vsock-reset", Console: "console", Power: "power", Stop: "stop", Resync: "resync",
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
 	DiskRef: "disk-ref", Point: "point", Answers: "answers", Written: "written", Key: "key", Pointer: "pointer", Patch: "patch",
+	Announce: "announce",
 }
 
 // String is the kind's name.
@@ -271,7 +274,7 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		e.Set, e.Every = r.uvarint(), r.uvarint()
 	case Point:
 		e.Count, e.RIP, e.RCX, e.Regs = r.uvarint(), r.uint64(), r.uvarint(), r.uint64()
-	case Deadline, VsockReset, Power, Behind:
+	case Deadline, VsockReset, Power, Behind, Announce:
 	default:
 		r.bad = r.bad || !r.short
 	}

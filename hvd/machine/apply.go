@@ -51,6 +51,8 @@ func (m *Machine) Apply(e event.Entry) error {
 		m.Board.ConsoleInput(e.Data)
 	case event.Power:
 		m.Board.PowerButton()
+	case event.Announce:
+		m.Board.Announce()
 	case event.Key:
 		m.Board.Key(e.Key())
 	case event.Pointer:

@@ -14,7 +14,7 @@ import (
 //
 //	1  what the first releases have
 //	2  disks tell how they want to be used, and may take discards (blk.Shape)
-//	3  boots by firmware, and has the rest of a PC: I/O APIC, screen, keyboard, pointer (hvd/board)
+//	3  may have several network cards in VLANs, and firmware with the rest of a PC: I/O APIC, screen, keyboard, pointer, CD (hvd/board)
 //
 // It grows when an older build could not go on with a guest of this one: a device that
 // a guest sees differently, another field in Snapshot, another thing that makes an
@@ -37,13 +37,13 @@ func Runs(version int) bool { return Oldest <= version && version <= Version }
 const (
 	// ShapedDisks is the first version whose disks have a blk.Shape.
 	ShapedDisks = 2
-	// OwnFirmware is the first version with firmware. A guest whose kernel the host loads stays with the one before.
+	// OwnFirmware is the first version with firmware. A guest that needs nothing of it stays with the one before.
 	OwnFirmware = 3
 )
 
 // Version is that of the machine which the configuration describes.
 func (c Config) Version() int {
-	if c.FlashBytes > 0 || c.Board.Firmware != nil {
+	if c.FlashBytes > 0 || c.Board.Firmware != nil || c.Board.NICs != nil {
 		return OwnFirmware
 	}
 	for _, d := range c.Board.Disks {

@@ -22,9 +22,10 @@ var golden3 string
 
 // TestVersionWithFirmware is TestVersion for what a machine with firmware has more: its files, its PCI functions, and how its devices begin.
 func TestVersionWithFirmware(t *testing.T) {
+	disks := []board.Disk{{Sectors: 1000, Serial: "golden"}, {Sectors: 1000, CD: true}}
 	c := Config{MemoryBytes: 64 << 20, FlashBytes: boot.FlashBytes, Board: board.Config{
-		Disks: []board.Disk{{Sectors: 1000, Serial: "golden"}}, MAC: [6]byte{2, 1}, CID: 3, Wall: time.Unix(1e9, 0), Seed: [32]byte{1},
-		Firmware: boot.FirmwareFiles(64<<20, [16]byte{1}),
+		Disks: disks, MAC: [6]byte{2, 1}, CID: 3, Wall: time.Unix(1e9, 0), Seed: [32]byte{1},
+		Firmware: boot.FirmwareFiles(64<<20, [16]byte{1}, disks), NICs: []board.NIC{{MAC: [6]byte{2, 1}}, {MAC: [6]byte{2, 2}, VLAN: 20, MTU: 9000}},
 	}}
 	if v := c.Version(); v != OwnFirmware || !Runs(v) {
 		t.Errorf("it is of version %d", v)

@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"debug/elf"
 	"encoding/binary"
+	"image/color"
+	"image/png"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -35,6 +38,35 @@ func TestReplayFile(t *testing.T) {
 		t.Error("there is no summary")
 	}
 	checkCore(t, core)
+}
+
+// TestScreenOfFile takes the picture at the last key of a recording that was made by the API, while a guest's console was green.
+func TestScreenOfFile(t *testing.T) {
+	kvmtest.Open(t)
+	var log bytes.Buffer
+	if _, err := os.Stat(tapeDisk); err != nil {
+		t.Skip("needs a host with a recording at ", tapeDisk)
+	}
+	t.Log("its end: ", Log([]string{tapeDisk}, &log)) // it was cut
+	keys := regexp.MustCompile(`(?m)^(\d+)\tkey\t`).FindAllStringSubmatch(log.String(), -1)
+	if len(keys) == 0 {
+		t.Fatal("the recording has no keys")
+	}
+	name := t.TempDir() + "/screen.png"
+	if err := Replay(t.Context(), []string{"--screen", keys[len(keys)-1][1], "--png", name, tapeDisk}, t.Output()); err != nil {
+		t.Fatal(err)
+	}
+	b, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	picture, err := png.Decode(bytes.NewReader(b))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := picture.At(picture.Bounds().Dx()/2, picture.Bounds().Dy()/2); got != (color.RGBA{0, 0xaa, 0, 0xff}) {
+		t.Errorf("the middle of the screen is %v", got)
+	}
 }
 
 // checkCore opens a core and looks the kernel up where its registers say.

@@ -15,6 +15,9 @@ const (
 
 // Sender returns the IPv4 address that whoever sent the frame says it has, if the frame is ARP. The zero Addr: it says none.
 func Sender(frame []byte) netip.Addr {
+	if len(frame) >= arpEnd && binary.BigEndian.Uint16(frame[etherType:]) == 0x8100 { // a VLAN's tag moves the rest
+		frame = frame[4:]
+	}
 	if len(frame) < arpEnd || binary.BigEndian.Uint16(frame[etherType:]) != 0x0806 || binary.BigEndian.Uint16(frame[arpProtocol:]) != 0x0800 {
 		return netip.Addr{}
 	}

@@ -16,6 +16,11 @@ type Screen interface {
 	Follow(output []byte)
 }
 
+// Wire is a Rim that is shown the frames that the guest sends while this copy only follows. They don't leave.
+type Wire interface {
+	Sent(frame []byte)
+}
+
 // ScreenSink is a Sink that sends the guest's console along.
 type ScreenSink interface {
 	// Screen is called where the state is taken, before any effect that is made later reaches the rim. waiting is output that hasn't
@@ -45,6 +50,7 @@ type watched struct {
 	*machine.Machine
 	screen  Screen // or nil
 	disks   Disks  // or nil
+	wire    Wire   // or nil
 	display *display
 }
 
@@ -55,6 +61,9 @@ func (w watched) TakeEffects() []board.Effect {
 		if x.Kind == board.Console && w.screen != nil {
 			w.screen.Follow(x.Data)
 		}
+		if x.Kind == board.Frame && w.wire != nil {
+			w.wire.Sent(x.Data)
+		}
 		w.took(x)
 	}
 	return effects
@@ -64,10 +73,11 @@ func (w watched) TakeEffects() []board.Effect {
 func (e *Engine) follower() lockstep.Machine[board.Effect] {
 	screen, _ := e.rim.(Screen)
 	disks, _ := e.rim.(Disks)
-	if screen == nil && disks == nil {
+	wire, _ := e.rim.(Wire)
+	if screen == nil && disks == nil && wire == nil {
 		return e.m
 	}
-	return watched{e.m, screen, disks, &e.display}
+	return watched{e.m, screen, disks, wire, &e.display}
 }
 
 // Type types at the serial console of a machine that is live: as much of p as

@@ -24,7 +24,7 @@ func bootFirmware(t testing.TB, sys *kvm.System) *machine.Machine {
 		t.Fatal(err)
 	}
 	cfg := guestConfig(t)
-	cfg.FlashBytes, cfg.Board.Firmware = boot.FlashBytes, boot.FirmwareFiles(cfg.MemoryBytes, [16]byte{1})
+	cfg.FlashBytes, cfg.Board.Firmware = boot.FlashBytes, boot.FirmwareFiles(cfg.MemoryBytes, [16]byte{1}, cfg.Board.Disks)
 	m, err := machine.New(sys, cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func prints(ctx context.Context, rim *testRim, text string) error {
 func TestFirmware(t *testing.T) {
 	start := func(sys *kvm.System) *machine.Machine { return bootFirmware(t, sys) }
 	recordReplayOf(t, tcgConfig(), start, func(ctx context.Context, rim *testRim, e *Engine) error {
-		if err := prints(ctx, rim, "BdsDxe: failed to load Boot0001"); err != nil { // the guest's disk has no boot loader
+		if err := prints(ctx, rim, "BdsDxe: failed to load Boot"); err != nil { // the guest's disk has no boot loader
 			return err
 		}
 		return e.Do(ctx, func(m *machine.Machine) error {

@@ -44,6 +44,9 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := p.writeSeed(ctx, def); err != nil {
+		return nil, err
+	}
 	fill := func(g *guest) error { return p.loadFirmware(ctx, g) }
 	if def.Boot != volume.BootFirmware {
 		image, err := p.findKernel(ctx, def.Cmdline)

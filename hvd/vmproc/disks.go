@@ -35,7 +35,7 @@ func (p *Process) unchanged(ctx context.Context) (def volume.Definition, err err
 	if err := def.Ready(); err != nil {
 		return def, unbootable(err)
 	}
-	if def.UUID != p.def.UUID || len(def.Disks) != len(p.disks) {
+	if def.UUID != p.def.UUID || len(def.Disks) != len(p.def.Disks) {
 		return def, unbootable(errChanged)
 	}
 	for i, k := range def.Disks {

@@ -49,13 +49,16 @@ func (p *Process) flashBytes() uint64 {
 // board says which devices the machine has.
 func (p *Process) board(shapes []blk.Shape, def volume.Definition) (board.Config, error) {
 	cfg := board.Config{CID: uint64(def.CID), Wall: time.Now()}
-	mac, err := net.ParseMAC(def.MAC)
-	if err != nil {
-		return cfg, err
+	cards := cardsOf(def)
+	if cfg.MAC = cards[0].MAC; def.Newer() {
+		cfg.NICs = cards
 	}
-	copy(cfg.MAC[:], mac)
 	for i, d := range p.disks {
-		disk := board.Disk{Sectors: d.Sectors(), Serial: p.def.Disks[i].Name[:min(20, len(p.def.Disks[i].Name))]}
+		disk := board.Disk{Sectors: d.Sectors(), ReadOnly: true, Serial: seedName}
+		if i < len(def.Disks) {
+			name := def.Disks[i].Name
+			disk.Serial, disk.CD, disk.ReadOnly = name[:min(20, len(name))], name == def.CD, name == def.CD
+		}
 		if i < len(shapes) {
 			disk.Shape = shapes[i]
 		}
@@ -68,7 +71,18 @@ func (p *Process) board(shapes []blk.Shape, def volume.Definition) (board.Config
 	if err != nil {
 		return cfg, err
 	}
-	cfg.Firmware, cfg.Untouched = boot.FirmwareFiles(uint64(def.MemoryMiB)<<20, id), def.Kernel == volume.KernelUntouched
+	cfg.Firmware, cfg.Untouched = boot.FirmwareFiles(uint64(def.MemoryMiB)<<20, id, cfg.Disks), def.Kernel == volume.KernelUntouched
 	_, err = rand.Read(cfg.Seed[:])
 	return cfg, err
+}
+
+// cardsOf are the network cards of a definition, which the volume has checked.
+func cardsOf(def volume.Definition) (cards []board.NIC) {
+	for _, n := range def.NICs() {
+		c := board.NIC{VLAN: uint16(n.VLAN), MTU: uint16(n.MTU)}
+		mac, _ := net.ParseMAC(n.MAC)
+		copy(c.MAC[:], mac)
+		cards = append(cards, c)
+	}
+	return cards
 }

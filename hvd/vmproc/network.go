@@ -2,6 +2,7 @@ package vmproc
 
 import (
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/tap"
+	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // network is the way to the peer and to the VM's clients; driver.Network.
@@ -29,10 +31,10 @@ var announceAt = []time.Duration{0, 50 * time.Millisecond, 200 * time.Millisecon
 func (n network) Announce() {
 	p := n.p
 	g := p.guest()
-	mac, err := net.ParseMAC(p.def.MAC)
-	if g == nil || err != nil {
+	if g == nil {
 		return
 	}
+	frames := p.stations.announcements(g.rim.cards)
 	go func() {
 		begun := time.Now()
 		for _, at := range announceAt {
@@ -41,7 +43,12 @@ func (n network) Announce() {
 				return
 			case <-time.After(at - time.Since(begun)):
 			}
-			g.rim.send(tap.Announcement(mac))
+			for _, f := range frames {
+				g.rim.send(f)
+			}
+			if g.made.Board.NICs != nil { // the log of an older machine must have no such entry
+				g.Input(event.Entry{Kind: event.Announce})
+			}
 		}
 	}()
 }
@@ -66,7 +73,8 @@ func (p *Process) forward(r *rim, to driver.Stream) {
 // sendAfter sends a packet after the VM, but for the VM's own broadcasts, which
 // come from its new host. One that can't be sent is lost, as on a busy wire.
 func (p *Process) sendAfter(to driver.Stream, in event.Entry) {
-	if in.Kind == event.Frame && !sentBy(in.Data, p.def.MAC) {
+	own := func(n volume.NICDef) bool { return sentBy(in.Data, n.MAC) }
+	if in.Kind == event.Frame && !slices.ContainsFunc(p.def.NICs(), own) {
 		_ = to.Send(wire.Frame{Type: wire.TypePacket, Payload: in.Data})
 	}
 }

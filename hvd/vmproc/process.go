@@ -108,13 +108,14 @@ type Process struct {
 	end         context.CancelFunc
 	storage
 
-	calls chan func(*driver.Driver) // for the loop
-	copy  driver.Published          // what the copy is now
-	peer  atomic.Pointer[peerLink]
-	pulse *pulse
-	news  news
-	spare spare
-	trail trail
+	calls    chan func(*driver.Driver) // for the loop
+	copy     driver.Published          // what the copy is now
+	peer     atomic.Pointer[peerLink]
+	pulse    *pulse
+	news     news
+	spare    spare
+	trail    trail
+	stations stations
 	// address is what the guest says that it has, or nil.
 	address atomic.Pointer[netip.Addr]
 }

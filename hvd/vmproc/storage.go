@@ -17,8 +17,8 @@ import (
 // storage is the VM's session with the volume, and what it uses there.
 type storage struct {
 	session *iscsi.Session
-	disks   []*volume.DiskIO
-	extras  *volume.Extras // nil: the VM has none
+	disks   []*volume.DiskIO // those of the definition, then the one for cloud-init if it has that
+	extras  *volume.Extras   // nil: the VM has none
 	arbiter *arbiter.Executor
 	// takesBack says whether a guest that starts may give blocks back to the volume; nil: no.
 	takesBack func(context.Context) bool
@@ -50,14 +50,7 @@ func (p *Process) openVolume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, d := range p.def.Disks {
-		disk, err := vol.OpenDisk(ctx, p.def.Name, d.Name)
-		if err != nil {
-			return err
-		}
-		p.disks = append(p.disks, disk)
-	}
-	if p.extras, err = vol.OpenExtras(ctx, p.def); err != nil {
+	if err := p.openDisks(ctx, vol); err != nil {
 		return err
 	}
 	_, size := p.session.Capacity()
@@ -68,6 +61,24 @@ func (p *Process) openVolume(ctx context.Context) error {
 		yes, err := vol.TakesBack(ctx, p.def.Slot)
 		p.complain(err) // the guest starts all the same, and keeps its space
 		return yes
+	}
+	return nil
+}
+
+// openDisks finds what the VM has on the volume.
+func (p *Process) openDisks(ctx context.Context, vol *volume.Volume) (err error) {
+	for _, d := range p.def.Disks {
+		disk, err := vol.OpenDisk(ctx, p.def.Name, d.Name)
+		if err != nil {
+			return err
+		}
+		p.disks = append(p.disks, disk)
+	}
+	if p.extras, err = vol.OpenExtras(ctx, p.def); err != nil {
+		return err
+	}
+	if p.def.CloudInit != nil {
+		p.disks = append(p.disks, p.extras.Seed)
 	}
 	return nil
 }

@@ -4,10 +4,10 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 
+	"github.com/duet-ft/duet/hvd/nocloud"
 	"github.com/duet-ft/duet/hvd/settings"
 )
 
@@ -43,9 +43,13 @@ type Definition struct {
 	Slot int `json:"slot" example:"0"`
 	// MemoryMiB is the guest's memory, 32 MiB to 1 TiB.
 	MemoryMiB int `json:"memory_mib" settings:"mib" example:"2048"`
-	// MAC is the address of the network interface. Create derives one from the
+	// MAC is the address of the first network card. Create derives one from the
 	// UUID if it is empty.
 	MAC string `json:"mac" example:"\"02:12:34:56:78:9a\""`
+	// VLAN and MTU are the first card's, as in NICDef, and MoreNICs are up to 7 further cards.
+	VLAN     int      `json:"vlan,omitempty" example:"20"`
+	MTU      int      `json:"mtu,omitempty" example:"9000"`
+	MoreNICs []NICDef `json:"more_nics,omitempty" example:"[{\"vlan\": 20}]"`
 	// CID is the vsock address, from 3 on. Create takes 3 + Slot if it is 0.
 	CID uint32 `json:"cid" example:"3"`
 	// Disks, in the order in which the guest sees them; 1 to 16.
@@ -58,12 +62,18 @@ type Definition struct {
 	Cmdline string `json:"cmdline,omitempty" example:"\"quiet root=/dev/vda2\""`
 	// Boot is BootFirmware, or empty for BootDirect.
 	Boot string `json:"boot,omitempty" example:"\"firmware\""`
+	// CD names the one of Disks that the guest sees as a CD, which it can only read; with BootFirmware.
+	CD string `json:"cd,omitempty" example:"\"installer\""`
+	// CloudInit is what cloud-init in the guest is told, by a further disk; nil: nothing.
+	CloudInit *nocloud.Config `json:"cloud_init,omitempty" example:"{\"ssh_keys\": [\"ssh-ed25519 AAAA...\"]}"`
 	// Unprotected says that a user wants the VM to run without a secondary.
 	Unprotected bool `json:"unprotected,omitempty"`
 }
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
-func (d Definition) Newer() bool { return d.Boot != "" }
+func (d Definition) Newer() bool {
+	return d.Boot != "" || d.VLAN != 0 || d.MTU != 0 || len(d.MoreNICs) > 0 || d.CD != "" || d.CloudInit != nil
+}
 
 // DiskDef is a virtual disk.
 type DiskDef struct {
@@ -123,9 +133,15 @@ func ParseDefinition(text []byte) (Definition, error) {
 	if err := settings.Decode(text, &d); err != nil {
 		return Definition{}, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	texts := []*string{&d.Name, &d.UUID, &d.MAC, &d.Output, &d.Kernel}
+	texts := []*string{&d.Name, &d.UUID, &d.MAC, &d.Output, &d.Kernel, &d.CD}
 	for i := range d.Disks {
 		texts = append(texts, &d.Disks[i].Name)
+	}
+	for i := range d.MoreNICs {
+		texts = append(texts, &d.MoreNICs[i].MAC)
+	}
+	if len(d.MoreNICs) == 0 {
+		d.MoreNICs = nil
 	}
 	for _, s := range texts {
 		*s = strings.TrimSpace(*s)
@@ -152,11 +168,7 @@ func (d Definition) complete(others []Definition) (Definition, error) {
 			return d, fmt.Errorf("%w: it has %d VMs, which is the limit", ErrFull, MaxVMs)
 		}
 	}
-	if d.MAC == "" {
-		sum := sha256.Sum256([]byte("duet mac " + d.UUID))
-		sum[0] = sum[0]&^1 | 2 // unicast, locally administered
-		d.MAC = net.HardwareAddr(sum[:6]).String()
-	}
+	d.completeNICs()
 	if d.CID == 0 {
 		taken := func(o Definition) bool { return o.CID == d.CID }
 		for d.CID = 3 + uint32(d.Slot); slices.ContainsFunc(others, taken); d.CID++ {
@@ -185,9 +197,8 @@ func (d Definition) check() error {
 	if d.MemoryMiB < 32 || d.MemoryMiB > 1<<20 {
 		return bad("memory_mib %d: expected 32 to %d", d.MemoryMiB, 1<<20)
 	}
-	mac, err := net.ParseMAC(d.MAC)
-	if err != nil || len(mac) != 6 || mac[0]&1 != 0 || isZero(mac) {
-		return bad("mac %.40q: expected a unicast address such as 02:12:34:56:78:9a", d.MAC)
+	if err := d.checkNICs(); err != nil {
+		return bad("%v", err)
 	}
 	if d.CID < 3 || d.CID == 0xffffffff {
 		return bad("cid %d: expected 3 to 4294967294", d.CID)
@@ -201,8 +212,8 @@ func (d Definition) check() error {
 	if len(d.Cmdline) > 2048 || strings.ContainsFunc(d.Cmdline, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return bad("cmdline: expected up to 2048 printable characters")
 	}
-	if d.Boot != "" && d.Boot != BootFirmware {
-		return bad("boot %.40q: expected %q or %q", d.Boot, BootDirect, BootFirmware)
+	if err := d.checkBoot(); err != nil {
+		return bad("%v", err)
 	}
 	if len(d.Disks) < 1 || len(d.Disks) > maxDisks {
 		return bad("%d disks: expected 1 to %d", len(d.Disks), maxDisks)
@@ -226,6 +237,26 @@ func (d Definition) check() error {
 	return nil
 }
 
+// checkBoot says what is wrong with what the guest boots by and from.
+func (d Definition) checkBoot() error {
+	switch {
+	case d.Boot != "" && d.Boot != BootFirmware:
+		return fmt.Errorf("boot %.40q: expected %q or %q", d.Boot, BootDirect, BootFirmware)
+	case d.CD != "" && d.Boot != BootFirmware:
+		return fmt.Errorf("cd: only a VM with boot=%s has a drive", BootFirmware)
+	case d.CD != "" && d.find(d.CD) < 0:
+		return fmt.Errorf("cd %.40q: expected the name of one of its disks", d.CD)
+	case d.CloudInit == nil:
+		return nil
+	case len(d.Disks) >= maxDisks:
+		return fmt.Errorf("cloud_init takes the place of a disk, and the VM has %d already", maxDisks)
+	}
+	if err := d.CloudInit.Check(); err != nil {
+		return fmt.Errorf("cloud_init: %w", err)
+	}
+	return nil
+}
+
 // conflict tests a definition against another one on the same volume.
 func (d Definition) conflict(o Definition) error {
 	for _, c := range []struct {
@@ -241,6 +272,11 @@ func (d Definition) conflict(o Definition) error {
 	} {
 		if c.same {
 			return fmt.Errorf("VM %q: %s %v %w by VM %q", d.Name, c.what, c.v, ErrExists, o.Name)
+		}
+	}
+	for i, n := range d.NICs() {
+		if i == 0 && (Definition{MoreNICs: o.MoreNICs}).hasMAC(n.MAC) || i > 0 && o.hasMAC(n.MAC) {
+			return fmt.Errorf("VM %q: MAC address %s %w by VM %q", d.Name, n.MAC, ErrExists, o.Name)
 		}
 	}
 	return nil

@@ -44,19 +44,34 @@ func TestParseDefinition(t *testing.T) {
 	}
 }
 
-// TestOldHostsReadDefinitions keeps fields off the volume that the first release doesn't know: its hosts would refuse all VMs.
+// TestOldHostsReadDefinitions keeps fields off the volume that the first release doesn't know, since its hosts would refuse all VMs. Such a field is
+// written only where a user has set it, and makes its definition Newer, which hosts take only if their partner can read it.
 func TestOldHostsReadDefinitions(t *testing.T) {
 	for _, c := range []struct {
 		of    any
 		known string
 	}{
-		{Definition{}, "name uuid slot memory_mib mac cid disks output kernel cmdline unprotected"},
-		{DiskDef{}, "name size_bytes state"},
+		{&Definition{}, "name uuid slot memory_mib mac cid disks output kernel cmdline unprotected"},
+		{&DiskDef{}, "name size_bytes state"},
 	} {
 		var names []string
-		for _, f := range reflect.VisibleFields(reflect.TypeOf(c.of)) {
-			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-			names = append(names, name)
+		value := reflect.ValueOf(c.of).Elem()
+		for _, f := range reflect.VisibleFields(value.Type()) {
+			value.SetZero()
+			switch field := value.FieldByIndex(f.Index); field.Kind() {
+			case reflect.String:
+				field.SetString("x")
+			case reflect.Int:
+				field.SetInt(1)
+			case reflect.Slice:
+				field.Set(reflect.MakeSlice(f.Type, 1, 1))
+			case reflect.Pointer:
+				field.Set(reflect.New(f.Type.Elem()))
+			}
+			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+			if d, ok := c.of.(*Definition); !ok || !d.Newer() || options != "omitempty" {
+				names = append(names, name)
+			}
 		}
 		if got := strings.Join(names, " "); got != c.known {
 			t.Errorf("%T has the fields %s; hosts of the first release know %s", c.of, got, c.known)

@@ -51,6 +51,9 @@ func (v *Volume) RemoveDisk(ctx context.Context, vm Definition, disk string) err
 			return err
 		}
 		d.Disks = slices.Delete(d.Disks, k, k+1)
+		if d.CD == disk {
+			d.CD = ""
+		}
 		return nil
 	})
 }

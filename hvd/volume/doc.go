@@ -18,7 +18,7 @@
 //	others, "duet:<vm>:<disk>" (cut to 36 characters), one per virtual disk,
 //	        type 64A9C1D6-7E0B-4B0F-9C56-4475657402D2; the partition's own GUID
 //	        is derived from volume, VM and disk, and is what counts
-//	"duet:<vm>:+", 3 MiB of the same type, for each VM that boots by firmware
+//	"duet:<vm>:+", 3 MiB of the same type, for each VM with firmware or cloud-init
 //
 // Inside of "duet", offsets in bytes (numbers are little-endian, checksums
 // CRC32C over the bytes before them):

@@ -22,7 +22,7 @@ const (
 )
 
 // hasExtras says that the VM needs such a partition.
-func (d Definition) hasExtras() bool { return d.Boot == BootFirmware }
+func (d Definition) hasExtras() bool { return d.Boot == BootFirmware || d.CloudInit != nil }
 
 // addExtras gives a VM that partition, if it needs one and has none. With atEnd it goes to the end of the free space, where it is
 // least in the way of a disk that grows.
@@ -32,7 +32,7 @@ func (u *update) addExtras(volume GUID, d Definition, atEnd bool) error {
 		return nil
 	}
 	if err := u.table.allocate(partition{typ: TypeDisk, id: id, name: "duet:" + d.Name + ":" + extrasName}, extrasSize); err != nil {
-		return fmt.Errorf("room for the firmware's variables of VM %q: %w", d.Name, err)
+		return fmt.Errorf("room for firmware variables and cloud-init of VM %q: %w", d.Name, err)
 	}
 	p, bs := u.table.find(id), uint64(u.table.blockSize)
 	for _, g := range slices.Backward(u.table.gaps()) {

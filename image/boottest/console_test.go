@@ -89,15 +89,14 @@ func (p *trial) console(t *testing.T) net.Conn {
 	return conn
 }
 
-// typeAt types keys and waits for the guest's answer.
-func (p *trial) typeAt(t *testing.T, conn net.Conn, keys, answer string) {
+// typeAt types keys and waits for the guest's answer. It returns all that the guest wrote meanwhile.
+func (p *trial) typeAt(t *testing.T, conn net.Conn, keys, answer string) (shown string) {
 	t.Helper()
 	begin := time.Now()
 	p.typist.Add([]byte(keys))
 	if _, err := conn.Write(console.Frame{Kind: console.Input, Data: p.typist.Next()}.Append(nil)); err != nil {
 		t.Fatal(err)
 	}
-	shown := ""
 	for p.typist.Waiting() > 0 || !strings.Contains(shown, answer) {
 		f, err := console.Read(conn)
 		if err != nil {
@@ -113,4 +112,5 @@ func (p *trial) typeAt(t *testing.T, conn net.Conn, keys, answer string) {
 		}
 	}
 	t.Logf("typed %q: answered in %.0f ms", keys, float64(time.Since(begin).Microseconds())/1000)
+	return shown
 }

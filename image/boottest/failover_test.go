@@ -94,12 +94,14 @@ type trial struct {
 	pair    *pairlab.Pair
 	load    *load.Load
 	info    wire.Info                  // what the guest said of itself, the last time
+	dead    string                     // a host that was killed and hasn't come back
 	primary string                     // the last one that was protected
 	found   map[string]error           // divergences by host and time
 	marks   map[string]transcript.Mark // of the hosts' logs, when the present step began
 
 	seedings int            // that were refused so far
 	typist   console.Typist // at the guest's console
+	asked    int            // commands that were typed there, by answers
 	tape     string         // path of a recording
 }
 
@@ -112,6 +114,13 @@ func needPair(t *testing.T) {
 
 // startPair makes a pair on which the guest runs.
 func startPair(t *testing.T, cfg pairlab.Config) *trial {
+	t.Helper()
+	ctx, pair := startHosts(t, cfg)
+	return startGuest(ctx, t, pair, pairlab.Names[0])
+}
+
+// startHosts makes a pair whose guest is off, and a context for all that is done with it.
+func startHosts(t *testing.T, cfg pairlab.Config) (context.Context, *pairlab.Pair) {
 	t.Helper()
 	cfg.Target = cmp.Or(*targetFlag, cfg.Target)
 	needPair(t)
@@ -131,7 +140,7 @@ func startPair(t *testing.T, cfg pairlab.Config) *trial {
 	// A request that is never answered ends when nothing gets on any more.
 	ctx, cancel := progress.ContextFor(t.Context(), pair.Watch, 24*time.Hour)
 	t.Cleanup(cancel)
-	return startGuest(ctx, t, pair, pairlab.Names[0])
+	return ctx, pair
 }
 
 // startGuest starts a pair's guest on a host.
@@ -193,6 +202,7 @@ func (p *trial) losePrimary(t *testing.T) (victim string) {
 	if err := p.pair.Kill(victim); err != nil {
 		t.Fatal(err)
 	}
+	p.dead = victim
 	live, err := p.pair.WaitLive(p.ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -221,7 +231,7 @@ func (p *trial) killPrimary(t *testing.T) {
 	if err := p.pair.Restart(p.ctx, victim); err != nil {
 		t.Fatal(err)
 	}
-	p.primary = p.pair.Peer(victim)
+	p.primary, p.dead = p.pair.Peer(victim), ""
 	p.protected(t)
 	p.intact(t)
 }
@@ -230,6 +240,10 @@ func (p *trial) killPrimary(t *testing.T) {
 func (p *trial) lookAtAll(t *testing.T) {
 	p.alive(t)
 	p.intact(t)
+	p.lookAtDivergences(t)
+}
+
+func (p *trial) lookAtDivergences(t *testing.T) {
 	p.noteDivergences()
 	for where, what := range p.found {
 		t.Errorf("a divergence at %s: %v", where, what)
@@ -310,6 +324,9 @@ func (p *trial) alive(t *testing.T) {
 // noteDivergences remembers those that both hosts tell of; a host's events end with it.
 func (p *trial) noteDivergences() {
 	for _, name := range pairlab.Names {
+		if name == p.dead {
+			continue
+		}
 		events, err := p.pair.Divergences(p.ctx, name)
 		if err != nil {
 			p.found["host "+name] = fmt.Errorf("its events can't be read: %w", err)

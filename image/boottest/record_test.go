@@ -157,11 +157,14 @@ func (p *trial) shutDown(t *testing.T) {
 }
 
 // replayed replays the recording in a host of its own, when the pair is gone.
-func (p *trial) replayed(t *testing.T) {
+func (p *trial) replayed(t *testing.T) { p.replayedBy(t, "TestReplayFile") }
+
+// replayedBy does so by a test of hvd/playback.
+func (p *trial) replayedBy(t *testing.T, test string) {
 	t.Helper()
 	var log bytes.Buffer
 	err := nested.Run(t.Context(), t.TempDir(), nested.Config{
-		Kernel: "../kernel/vmlinuz", Package: "../../hvd/playback", Args: []string{"-test.v", "-test.run=^TestReplayFile"},
+		Kernel: "../kernel/vmlinuz", Package: "../../hvd/playback", Args: []string{"-test.v", "-test.run=^" + test},
 		Disks: []string{p.tape}, MemoryMiB: nestedMemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
 	})
 	if err != nil {

@@ -1,7 +1,6 @@
 package define
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -24,6 +23,11 @@ var fixed = map[string]string{
 var asleep = map[string]string{
 	"memory_mib": "the guest has the memory that it was started with, and its copy on the other host needs as much",
 	"mac":        "the guest has read the address, and its copy on the other host needs the same",
+	"vlan":       "the card is a part of the guest's hardware, and its copy on the other host needs the same",
+	"mtu":        "the guest has read the size, and its copy on the other host needs the same",
+	"more_nics":  "the cards are a part of the guest's hardware, and its copy on the other host needs the same",
+	"cd":         "the drive is a part of the guest's hardware, and its copy on the other host needs the same",
+	"cloud_init": "the guest has it on a disk, and reads that when it boots",
 	"cid":        "the guest has read the address, and its copy on the other host needs the same",
 	"boot":       "a guest with firmware has other hardware, and its copy on the other host needs the same",
 	"output":     "both copies of the guest must go by the same rule",
@@ -62,14 +66,7 @@ func Merge(def volume.Definition, patch []byte) (volume.Definition, error) {
 	if err := json.Unmarshal(before, &merged); err != nil {
 		return invalid(err)
 	}
-	for name, value := range fields {
-		// The fields hold no objects, so that the patch's values take the place of theirs.
-		if name = strings.ToLower(name); string(bytes.TrimSpace(value)) == "null" {
-			delete(merged, name)
-		} else {
-			merged[name] = value
-		}
-	}
+	mergeInto(merged, fields)
 	text, err := json.Marshal(merged)
 	if err != nil {
 		return invalid(err)
@@ -84,6 +81,25 @@ func Merge(def volume.Definition, patch []byte) (volume.Definition, error) {
 		}
 	}
 	return next, refuse(def, next)
+}
+
+// mergeInto applies the fields of a patch to those of an object. An object is merged, too, and any other value takes the place of the former one.
+func mergeInto(to, patch map[string]json.RawMessage) {
+	for name, value := range patch {
+		name = strings.ToLower(name)
+		var inner map[string]json.RawMessage
+		switch err := json.Unmarshal(value, &inner); {
+		case err != nil:
+			to[name] = value
+		case inner == nil: // null
+			delete(to, name)
+		default:
+			former := map[string]json.RawMessage{}
+			_ = json.Unmarshal(to[name], &former) // there may be none
+			mergeInto(former, inner)
+			to[name], _ = json.Marshal(former) // it came from JSON
+		}
+	}
 }
 
 // refuse fails if a field differs that no patch changes.

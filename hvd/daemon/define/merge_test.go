@@ -57,6 +57,23 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+// TestMergeObjects: a patch changes the fields of cloud_init that it names.
+func TestMergeObjects(t *testing.T) {
+	var def volume.Definition
+	for _, step := range [][2]string{
+		{`{"cloud_init": {"hostname": "db", "user_data": null}}`, `{"hostname":"db"}`},
+		{`{"cloud_init": {"User_Data": "#cloud-config"}}`, `{"hostname":"db","user_data":"#cloud-config"}`},
+		{`{"cloud_init": {"hostname": null}}`, `{"user_data":"#cloud-config"}`},
+		{`{"cloud_init": null}`, `null`},
+	} {
+		var err error
+		def, err = Merge(def, []byte(step[0]))
+		if got, _ := json.Marshal(def.CloudInit); err != nil || string(got) != step[1] {
+			t.Errorf("%s: %s, %v", step[0], got, err)
+		}
+	}
+}
+
 func FuzzMerge(f *testing.F) {
 	def := volume.Definition{Name: "db", MemoryMiB: 64, Disks: []volume.DiskDef{{Name: "root", SizeBytes: 1 << 20}}}
 	f.Add([]byte(`{"memory_mib": "4G", "mac": null}`))

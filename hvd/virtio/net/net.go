@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// hvd/board makes one per machine. Of ours it imports hvd/mem and hvd/virtio. It
+// hvd/board makes one for each network card. Of ours it imports hvd/mem and hvd/virtio. It
 // is pure: frames that the guest sends come out in order, frames for it go in by
 // Receive and are dropped if the guest has no buffer for them.
 //
@@ -47,7 +47,8 @@ const (
 
 // Device is a network interface. The exported fields are its state.
 type Device struct {
-	Transport virtio.Transport
+	Transport  virtio.Transport
+	Announcing bool `json:",omitempty"` // the guest was asked to announce itself, and hasn't said that it has
 
 	out func(frame []byte)
 }
@@ -56,20 +57,29 @@ type Device struct {
 // frames that the guest sends, and owns them.
 func New(mac [6]byte, spec virtio.Spec, bus virtio.Bus, out func(frame []byte)) *Device {
 	d := &Device{out: out}
+	describe(&spec, mac)
+	d.Transport.Init(spec, bus, d)
+	return d
+}
+
+// describe says what each interface is.
+func describe(spec *virtio.Spec, mac [6]byte) {
 	spec.DeviceID, spec.Class, spec.Queues, spec.Quiet = deviceID, class, 2, 1<<txQueue
 	spec.Features = featureMAC | featureMrgRx | featureStatus
 	spec.Config = make([]byte, 8) // struct virtio_net_config up to status
 	copy(spec.Config, mac[:])
 	spec.Config[6] = linkUp
-	d.Transport.Init(spec, bus, d)
-	return d
 }
 
 // Notify sends what is in the transmit queue.
 func (d *Device) Notify(queue int) {
 	t := &d.Transport
-	if queue == rxQueue {
+	switch queue {
+	case rxQueue:
 		t.AskNotify(rxQueue, false)
+		return
+	case controlQueue:
+		d.control()
 		return
 	}
 	for {
@@ -94,8 +104,8 @@ func (d *Device) Notify(queue int) {
 	t.SignalLate(txQueue)
 }
 
-// Reset has nothing to drop.
-func (d *Device) Reset() {}
+// Reset forgets what the driver was asked.
+func (d *Device) Reset() { d.Announcing = false }
 
 // Receive gives the guest a frame, and says whether it had room.
 func (d *Device) Receive(frame []byte) (delivered bool) {

@@ -1,0 +1,84 @@
+package volume
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"slices"
+)
+
+// maxNICs is how many network cards a VM has at most.
+const maxNICs = 8
+
+// Limits of a card's MTU, in bytes: the least that IPv6 takes, and jumbo frames.
+const minMTU, maxMTU = 1280, 9000
+
+// NICDef is a network card.
+type NICDef struct {
+	// MAC is its address. Create derives one from the VM's UUID if it is empty.
+	MAC string `json:"mac" example:"\"02:12:34:56:78:9b\""`
+	// VLAN is 1 to 4094, and the guest sees no tags. With 0 its frames pass as they are.
+	VLAN int `json:"vlan,omitempty" example:"20"`
+	// MTU is the size of packets that the guest is told, 1280 to 9000 bytes; 0: it is told none, and takes 1500.
+	MTU int `json:"mtu,omitempty" example:"9000"`
+}
+
+// NICs are all network cards of the VM, in the order in which the guest sees them.
+func (d Definition) NICs() []NICDef {
+	return append([]NICDef{{MAC: d.MAC, VLAN: d.VLAN, MTU: d.MTU}}, d.MoreNICs...)
+}
+
+// derivedMAC is a unicast address that is locally administered.
+func derivedMAC(of string) string {
+	sum := sha256.Sum256([]byte("duet mac " + of))
+	sum[0] = sum[0]&^1 | 2
+	return net.HardwareAddr(sum[:6]).String()
+}
+
+// completeNICs gives an address to each card that has none.
+func (d *Definition) completeNICs() {
+	if d.MAC == "" {
+		d.MAC = derivedMAC(d.UUID)
+	}
+	d.MoreNICs = slices.Clone(d.MoreNICs)
+	for i := range d.MoreNICs[:min(len(d.MoreNICs), maxNICs)] {
+		for n := 2; d.MoreNICs[i].MAC == ""; n++ { // a card keeps its address when one before it goes
+			if mac := derivedMAC(fmt.Sprint(d.UUID, " ", n)); !d.hasMAC(mac) {
+				d.MoreNICs[i].MAC = mac
+			}
+		}
+	}
+}
+
+// hasMAC says that one of the VM's cards has that address, however it is written.
+func (d Definition) hasMAC(mac string) bool {
+	want, err := net.ParseMAC(mac)
+	return err == nil && slices.ContainsFunc(d.NICs(), func(n NICDef) bool {
+		has, _ := net.ParseMAC(n.MAC)
+		return slices.Equal(has, want)
+	})
+}
+
+// checkNICs says what is wrong with the cards.
+func (d Definition) checkNICs() error {
+	if len(d.MoreNICs) >= maxNICs {
+		return fmt.Errorf("%d network cards: expected at most %d", 1+len(d.MoreNICs), maxNICs)
+	}
+	for i, n := range d.NICs() {
+		which := ""
+		if i > 0 {
+			which = fmt.Sprintf("network card %d: ", i+1)
+		}
+		switch mac, err := net.ParseMAC(n.MAC); {
+		case err != nil || len(mac) != 6 || mac[0]&1 != 0 || isZero(mac):
+			return fmt.Errorf("%smac %.40q: expected a unicast address such as 02:12:34:56:78:9a", which, n.MAC)
+		case i > 0 && (Definition{MAC: d.MAC, MoreNICs: d.MoreNICs[:i-1]}).hasMAC(n.MAC):
+			return fmt.Errorf("%smac %s: another card of the VM has it", which, n.MAC)
+		case n.VLAN < 0 || n.VLAN > 4094:
+			return fmt.Errorf("%svlan %d: expected 1 to 4094, or none", which, n.VLAN)
+		case n.MTU != 0 && (n.MTU < minMTU || n.MTU > maxMTU):
+			return fmt.Errorf("%smtu %d: expected %d to %d, or none", which, n.MTU, minMTU, maxMTU)
+		}
+	}
+	return nil
+}
