@@ -47,6 +47,9 @@ func (b *Board) Deadline() (ns uint64, armed bool) {
 	return ns, armed
 }
 
+// TimerRunsOnce says that the local APIC's timer is set for one interrupt, as that of a Linux is which nobody has told otherwise.
+func (b *Board) TimerRunsOnce() bool { return b.d.apic.RunsOnce() }
+
 // Pending says whether an interrupt waits that PIC or APIC would deliver now;
 // whether the CPU takes it (IF, shadows) is for the caller to know.
 func (b *Board) Pending() bool {

@@ -203,6 +203,9 @@ func (a *APIC) Deadline() (ns uint64, armed bool) {
 	return a.Expires, a.Expires != 0 && a.LVT[lvtTimer]&lvtMasked == 0
 }
 
+// RunsOnce says that the timer is armed, and not periodic.
+func (a *APIC) RunsOnce() bool { return a.Expires != 0 && a.LVT[lvtTimer]&(lvtMasked|lvtPeriodic) == 0 }
+
 // Advance does what the timer has to do by now, and says whether it
 // interrupted. A masked timer counts silently.
 func (a *APIC) Advance(now uint64) (fired bool) {

@@ -25,6 +25,9 @@ const sparseFor = 10 * time.Second
 // all the time that it needs to seed a secondary, or to answer. So such a guest gets sparse ticks for a while, one in each gap. Its clock keeps
 // time by jumps.
 //
+// A guest that sets its timer anew at each tick skips those that it has missed, so it is never behind, however long its ticks take. On an emulated
+// host it gets one in each gap for as long as it works.
+//
 // It is pure.
 type catchup struct {
 	gap    time.Duration // between sparse ticks; 0: the guest never gets such
@@ -49,6 +52,15 @@ func (c *catchup) jumps(now, due time.Time) bool {
 		c.sparse = now.Add(sparseFor)
 	}
 	c.until = time.Time{}
+	return true
+}
+
+// spares says that a tick which is due has to wait. once says that the guest has set its timer for this tick alone, and is at work.
+func (c *catchup) spares(now time.Time, once bool) bool {
+	if !once || now.Sub(c.fired) >= c.gap || c.gap == 0 {
+		return false
+	}
+	c.until = c.fired.Add(c.gap)
 	return true
 }
 

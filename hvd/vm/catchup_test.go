@@ -114,3 +114,25 @@ func TestSparseTicks(t *testing.T) {
 		t.Errorf("%d ticks in the second behind that, want %d", n, want)
 	}
 }
+
+// TestOneShotTicks has a guest set its timer anew at each tick, which takes it longer than the time until the next one. With a gap it gets to its work.
+func TestOneShotTicks(t *testing.T) {
+	const tick, takes, step = 4 * time.Millisecond, 5 * time.Millisecond, 100 * time.Microsecond
+	for gap, want := range map[time.Duration][2]int{0: {0, 1}, 32 * time.Millisecond: {80, 90}} {
+		c, begun := catchup{gap: gap}, time.Unix(1e9, 0)
+		var worked time.Duration
+		for now, due := begun, begun; now.Sub(begun) < time.Second; {
+			if !now.Before(due) && !c.jumps(now, due) && !c.spares(now, true) && c.fires(now, due, false) {
+				due, now = now.Add(tick), now.Add(takes)
+				continue
+			}
+			now, worked = now.Add(step), worked+step
+		}
+		if share := int(worked / (time.Second / 100)); share < want[0] || share > want[1] {
+			t.Errorf("with a gap of %v it works for %d %% of the time", gap, share)
+		}
+		if c.spares(c.fired, false) {
+			t.Error("a guest that has halted waits for its tick")
+		}
+	}
+}

@@ -164,7 +164,8 @@ func (e *Engine) clockInput(host time.Time, now uint64) (event.Entry, bool) {
 	switch {
 	case due && e.late.jumps(host, e.clock.host(deadline)):
 		return event.Entry{Kind: event.Jump, Now: max(now, clock)}, true
-	case due && !e.m.Board.Requested() && e.late.fires(host, e.clock.host(deadline), e.m.Waiting()):
+	case due && !e.m.Board.Requested() && !e.late.spares(host, e.m.Board.TimerRunsOnce() && !e.m.Waiting()) &&
+		e.late.fires(host, e.clock.host(deadline), e.m.Waiting()):
 		e.Stats.ticked(e.m.Board.Faults)
 		return event.Entry{Kind: event.Deadline}, true
 	case e.tell && due:
