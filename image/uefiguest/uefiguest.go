@@ -64,6 +64,8 @@ type Layout struct {
 var (
 	// GRUBLVM has GRUB, a partition for /boot, and ext4 on the logical volume guest/root.
 	GRUBLVM = Layout{Name: "grub-lvm", dir: "grub-lvm", tools: []string{"sfdisk"}, files: lvmFiles(80)}
+	// GRUBLVM13 is the same with Debian 13, which takes an installation of packages of its own.
+	GRUBLVM13 = Layout{Name: "debian13-grub-lvm", dir: "grub-lvm", suite: "trixie", tools: []string{"sfdisk"}, files: lvmFiles(80)}
 	// UKIBtrfs has systemd-boot, which starts a unified kernel image, and Btrfs.
 	UKIBtrfs = Layout{Name: "uki-btrfs", dir: "uki-btrfs", tools: []string{"sfdisk", "objcopy", "objdump", "mkfs.btrfs"}}
 	// GRUBLUKSXFS has GRUB, a partition for /boot, and XFS inside LUKS1. It has to be the first virtio disk.
@@ -77,7 +79,7 @@ var (
 )
 
 // Layouts are all there are.
-var Layouts = []Layout{GRUBLVM, UKIBtrfs, GRUBLUKSXFS, LiveCD}
+var Layouts = []Layout{GRUBLVM, UKIBtrfs, GRUBLUKSXFS, LiveCD, GRUBLVM13}
 
 // packages are the same for all layouts, so that they are installed once.
 var packages = []string{"lvm2", "cryptsetup-bin", "grub-efi-amd64-bin", "systemd-boot-efi", "efibootmgr", "kexec-tools"}
