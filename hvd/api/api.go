@@ -63,6 +63,8 @@
 //	                                      hvd/api/console, to the host where it runs.
 //	                                      Upgrade: websocket; the same for browsers, in
 //	                                      binary messages
+//	GET    /v1/vms/{name}/screen          Upgrade: rfb, or websocket; then the stream of
+//	                                      hvd/screen, to the host where it runs
 //	GET    /v1/vms/{name}/recording?for=60s
 //	                                      its state and its log from now on, as a
 //	                                      stream (hvd/recording)
@@ -90,15 +92,15 @@
 //	/v1/{service}/...                     what another program of the host answers: hvd/api/service
 //
 // What is asked of a VM that runs on the other host is passed on to that host:
-// console, recording, vsock, and actions but for switchover and test-failover,
-// which have a VM leave the host that is asked.
+// console, screen, recording, vsock, and actions but for switchover and
+// test-failover, which have a VM leave the host that is asked.
 //
 // Disks change only while their VM is stopped, and it can't be started
 // meanwhile. What takes long goes on after the answer: Disk.Doing says so.
 //
 // A VM process serves, on its socket, what is below /v1/vms/{name} as /v1/vm:
 // GET /v1/vm, POST /v1/vm/start, GET /v1/vm/console, GET /v1/vm/events and so
-// on. Its vsock and its console are sockets of their own beside it
+// on. Its vsock, console and screen are sockets of their own beside it
 // (hvd/daemon/vmsock).
 package api
 
@@ -278,6 +280,7 @@ type VM struct {
 	CID     uint32 `json:"cid,omitempty"`     // the vsock address
 	Cmdline string `json:"cmdline,omitempty"` // appended to the kernel's command line
 	Kernel  string `json:"kernel,omitempty"`  // "untouched", or empty
+	Boot    string `json:"boot,omitempty"`    // "firmware", or empty where the host loads the kernel
 	// Screen says that it has a screen, a keyboard and a pointer, as a VM has that boots by firmware.
 	Screen bool `json:"screen,omitempty"`
 	// Disks are in the order in which the guest sees them. They are behind a pointer so that two VMs can be compared with ==.

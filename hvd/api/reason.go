@@ -118,6 +118,7 @@ const (
 	ReasonMayRunElsewhere  Reason = "may-run-elsewhere" // the VM may run on the other host, which doesn't answer
 	ReasonNoProcess        Reason = "no-process"        // the VM's process on this host can't be asked
 	ReasonNotRecordable    Reason = "not-recordable"    // the VM can't be recorded now
+	ReasonNoScreen         Reason = "no-screen"         // the VM has no screen, since it doesn't boot by firmware
 	ReasonNoMemory         Reason = "no-memory"         // the host has too little memory for the VM
 	ReasonChangedMeanwhile Reason = "changed-meanwhile" // somebody else changed it at the same time: look at it, and try again
 	ReasonOlderPartner     Reason = "older-partner"     // the partner's release can't do that

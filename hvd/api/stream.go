@@ -18,6 +18,9 @@ import (
 // Protocol is what a request for a vsock stream upgrades to.
 const Protocol = "vsock"
 
+// ScreenProtocol is what a request for a screen's stream upgrades to.
+const ScreenProtocol = "rfb"
+
 // Vsock connects to a port of a VM's guest. ctx bounds the way there, and not the connection's life. The connection
 // has CloseWrite, which the guest sees as the end of the stream.
 func (c *Client) Vsock(ctx context.Context, name string, port uint32) (net.Conn, error) {
@@ -28,6 +31,12 @@ func (c *Client) Vsock(ctx context.Context, name string, port uint32) (net.Conn,
 // bounds the way there.
 func (c *Client) OpenConsole(ctx context.Context, name string) (net.Conn, error) {
 	return c.stream(ctx, vmPath(name)+"/console", console.Protocol)
+}
+
+// OpenScreen connects to the screen of a VM's guest, on whichever host that runs. The stream is RFB (RFC 6143) from its first
+// byte, without security. ctx bounds the way there. A VM that has none is refused with ReasonNoScreen.
+func (c *Client) OpenScreen(ctx context.Context, name string) (net.Conn, error) {
+	return c.stream(ctx, vmPath(name)+"/screen", ScreenProtocol)
 }
 
 // stream asks for a resource by an upgrade to a protocol.

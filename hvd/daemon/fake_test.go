@@ -91,7 +91,7 @@ func fakeVM(name, dir string) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/vm", func(w http.ResponseWriter, _ *http.Request) {
 		if len(os.Args) > 4 { // it is a copy in that role, which isn't live
-			json.NewEncoder(w).Encode(api.VM{Role: os.Args[4], Owner: api.OwnerOther})
+			json.NewEncoder(w).Encode(api.VM{Role: os.Args[4], Owner: api.OwnerOther, Live: tookOver(dir)})
 			return
 		}
 		json.NewEncoder(w).Encode(api.VM{Name: "lies", Role: "primary", Live: true, Protected: protected(name, dir), Epoch: uint64(os.Getpid())})
@@ -117,6 +117,12 @@ func fakeVM(name, dir string) error {
 		os.Exit(3)
 	})
 	return http.Serve(l, mux)
+}
+
+// tookOver says that a fake copy has gone live, by a file beside its sockets.
+func tookOver(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "live"))
+	return err == nil
 }
 
 // protected says that a fake VM has a copy: by its name, or by a file beside its sockets.

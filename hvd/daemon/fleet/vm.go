@@ -163,7 +163,7 @@ func (v *VM) Unanswered(status int, err error) error {
 	return api.Refusef(status, api.ReasonNoProcess, "VM %s: %v", v.Name, err)
 }
 
-// NoConsole is Unanswered for its console, which a process has only while its guest runs.
+// NoConsole is Unanswered for its console or its screen, which a process has only while its guest runs.
 func (v *VM) NoConsole(err error) error {
 	if running, _ := v.process(); running && errors.Is(err, vmsock.ErrDown) {
 		return api.Refusef(http.StatusConflict, pair.ReasonRunsElsewhere, "VM %s doesn't run on this host", v.Name)

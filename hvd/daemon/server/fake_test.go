@@ -134,6 +134,11 @@ func (f *fake) Console(_ context.Context, name string) (net.Conn, error) {
 	return f.guest()
 }
 
+func (f *fake) Screen(_ context.Context, name string) (net.Conn, error) {
+	f.note("screen %s", name)
+	return f.guest()
+}
+
 func (f *fake) Events(context.Context) []api.Event { return nil }
 
 func (f *fake) Outages(context.Context) []api.Outage { return nil }

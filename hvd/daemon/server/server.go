@@ -89,6 +89,8 @@ type Backend interface {
 	Vsock(ctx context.Context, name string, port uint32) (net.Conn, error)
 	// Console connects to the console of a guest that runs here; the stream is hvd/api/console's.
 	Console(ctx context.Context, name string) (net.Conn, error)
+	// Screen connects to the screen of a guest; the stream is hvd/screen's.
+	Screen(ctx context.Context, name string) (net.Conn, error)
 	Events(ctx context.Context) []api.Event
 	// Outages are the times in which VMs were down or had no protection.
 	Outages(ctx context.Context) []api.Outage
@@ -185,6 +187,7 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("GET /v1/vms/{name}/definition", within(readLimit, h.definition))
 	mux.HandleFunc("PATCH /v1/vms/{name}/definition", within(changeLimit, h.redefine))
 	mux.HandleFunc("GET /v1/vms/{name}/console", h.console)
+	mux.HandleFunc("GET /v1/vms/{name}/screen", h.screen)
 	mux.HandleFunc("GET /v1/vms/{name}/recording", h.recording)
 	mux.HandleFunc("HEAD /v1/vms/{name}/recording", onlyGet)
 	mux.HandleFunc("GET /v1/vms/{name}/vsock/{port}", h.vsock)
@@ -337,7 +340,7 @@ func (h *handler) console(w http.ResponseWriter, r *http.Request) {
 	switch r.Header.Get("Upgrade") {
 	case "":
 	case "websocket":
-		h.socket(w, r)
+		socket(w, r, h.b.Console)
 		return
 	default:
 		stream(w, r, console.Protocol, func(ctx context.Context) (net.Conn, error) {

@@ -2,17 +2,18 @@ package server
 
 import (
 	"context"
+	"net"
 	"net/http"
 
 	"github.com/coder/websocket"
 )
 
-// socket carries the console's stream over a WebSocket (RFC 6455), as browsers have no other: its bytes are those of the
+// socket carries a VM's stream over a WebSocket (RFC 6455), as browsers have no other: its bytes are those of the
 // binary messages, cut anywhere. Pages of other sites are refused by their Origin.
-func (h *handler) socket(w http.ResponseWriter, r *http.Request) {
+func socket(w http.ResponseWriter, r *http.Request, connect func(ctx context.Context, vm string) (net.Conn, error)) {
 	ctx, cancel := context.WithTimeout(r.Context(), streamLimit)
 	defer cancel()
-	guest, err := h.b.Console(ctx, r.PathValue("name"))
+	guest, err := connect(ctx, r.PathValue("name"))
 	if err != nil {
 		answer(w, nil, err)
 		return

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
@@ -172,6 +173,61 @@ func (s *Actions) Console(ctx context.Context, name string) (net.Conn, error) {
 		conn, err := v.Socket.Console(ctx)
 		return conn, v.NoConsole(err)
 	})
+}
+
+// Screen implements server.Backend.
+func (s *Actions) Screen(ctx context.Context, name string) (net.Conn, error) {
+	return open(ctx, s, name, func(other *api.Client) (net.Conn, error) {
+		conn, err := other.OpenScreen(ctx, name)
+		var refused *api.Error
+		switch {
+		case err == nil:
+			return s.untilTakeover(name, conn), nil
+		case errors.As(err, &refused) && refused.Status == http.StatusUnauthorized: // what a host says to all that it doesn't let its partner do
+			return nil, api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %s runs on host %s, whose release shows no screens: update that host", name, s.cfg.Link.Partner())
+		}
+		return nil, err
+	}, func(v *fleet.VM) (net.Conn, error) {
+		conn, err := v.Socket.Screen(ctx)
+		if err != nil && !s.look(ctx, v).Screen {
+			return nil, api.Refusef(http.StatusConflict, api.ReasonNoScreen, "VM %s has no screen: it gets one, while it is stopped, by duet vm set %s boot=firmware", name, name)
+		}
+		return conn, v.NoConsole(err)
+	})
+}
+
+// takeoverEvery is how often a stream to the partner looks whether its VM runs here by now.
+const takeoverEvery = 500 * time.Millisecond
+
+// untilTakeover has a stream to the partner end when its VM runs here. A host that dies closes nothing, and a still picture is
+// silent anyway: the viewer would wait for minutes, instead of connecting again.
+func (s *Actions) untilTakeover(name string, conn net.Conn) net.Conn {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		defer conn.Close()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(takeoverEvery):
+			}
+			if v := s.cfg.Fleet.Find(name); v == nil || v.State(ctx).Live {
+				return
+			}
+		}
+	}()
+	return watched{conn, cancel}
+}
+
+// watched is a stream whose watcher closes it.
+type watched struct {
+	net.Conn
+	end context.CancelFunc
+}
+
+func (w watched) Close() error {
+	w.end()
+	return nil
 }
 
 // relay makes the answer of the other host one of this host's.
