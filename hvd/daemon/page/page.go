@@ -12,6 +12,16 @@
 //	style.css    light and dark, wide and narrow
 //	main.js      asks for the status each second and hands it to the parts
 //	...          a module for each part of the page; each opens with a comment
+//	novnc/       the viewer of a VM's screen, which a browser loads when a screen is opened
+//
+// # noVNC
+//
+// files/novnc is a part of npm's @novnc/novnc 1.7.0, unchanged, under the licences that lie there (MPL 2.0; MIT for pako). It isn't
+// checked with our scripts. To renew it, empty that directory, and put the new sum into TestNoVNCIsUnchanged:
+//
+//	npm pack @novnc/novnc@VERSION
+//	tar xzf novnc-novnc-VERSION.tgz -C files/novnc --strip-components=1 --exclude=README.md \
+//		package/{core,vendor,AUTHORS,LICENSE.txt,docs/LICENSE.MPL-2.0,docs/LICENSE.BSD-3-Clause}
 //
 // # How the scripts are checked
 //
@@ -35,6 +45,7 @@ import (
 	"mime"
 	"net/http"
 	"path"
+	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -96,6 +107,9 @@ func load(from fs.FS) (map[string]file, error) {
 			return err
 		}
 		kind := mime.TypeByExtension(path.Ext(name))
+		if strings.HasPrefix(name, "files/novnc/") && path.Ext(name) != ".js" {
+			kind = "text/plain; charset=utf-8" // its licences
+		}
 		if kind == "" {
 			return fmt.Errorf("%s: what kind of file is that?", name)
 		}
