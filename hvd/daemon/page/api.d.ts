@@ -21,7 +21,7 @@ interface VM {
   name: string; role: string; live: boolean; protected: boolean; error?: string;
   grade: Grade; line: string; since?: string; runs_on?: string; copy_on?: string; copy_lag_ms?: number; can?: string[];
   condition?: string;
-  memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; disks?: Disk[]; clock_ns?: number;
+  memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; screen?: boolean; disks?: Disk[]; clock_ns?: number;
   counters: { delay_median_ms: number };
   failover?: { at: string; live_ms: number };
   disk_work?: { disk?: string; state?: string; doing?: string; percent?: number };

@@ -25,6 +25,7 @@ type clinic struct {
 
 	services string // where other programs of the host listen, or empty
 	console  string // socket of the console of its VMs
+	screen   string // the same for their screen
 	slow     bool   // images don't end before their senders go away
 	refusal  string // of images, before they are read; empty: they are taken
 

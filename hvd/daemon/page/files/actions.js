@@ -5,6 +5,7 @@ import { openConsole } from './console.js';
 import { certain, field, form, tell } from './dialog.js';
 import { openDisks } from './disks.js';
 import { copyImage } from './image.js';
+import { openScreen } from './screen.js';
 
 /**
  * Action is one that the API offers by the same name, or one with a dialog of its own.
@@ -58,6 +59,7 @@ export const actions = {
     request: (vm) => ['DELETE', `/v1/vms/${vm.name}`],
   },
   console: { label: 'Console', open: (vm) => openConsole(vm.name) },
+  screen: { label: 'Screen', open: (vm) => openScreen(vm.name) },
   import: { label: 'Copy an image onto a disk', open: (vm, look) => copyImage(vm.name, look) },
   disks: { label: 'Disks', open: (vm, look) => openDisks(vm.name, look) },
   change: { label: 'Memory and kernel arguments', open: changeVM },

@@ -10,6 +10,7 @@ import { showCheck } from './check.js';
 import { createVM } from './create.js';
 import { showCare } from './care.js';
 import { showUpdate } from './update.js';
+import { hostIsSilent } from './screen.js';
 import { showDisks } from './netboot.js';
 
 const every = 1000; // ms between questions
@@ -92,8 +93,9 @@ function lost() {
   const { host, partner } = last;
   const links = (partner?.addresses ?? []).slice(0, 1).map((address) => el('a', { href: pageOf(address) }, `Look at host ${host.peer}'s page.`));
   stale(true);
-  headline('broken', `Host ${host.name} hasn't answered since ${time(heard)}.`,
-    host.peer ? `What it protected goes on at host ${host.peer}, if that is up. ` : 'Is it switched on, and is the network all right?', ...links);
+  const line = `Host ${host.name} hasn't answered since ${time(heard)}.`;
+  hostIsSilent(line, links);
+  headline('broken', line, host.peer ? `What it protected goes on at host ${host.peer}, if that is up. ` : 'Is it switched on, and is the network all right?', ...links);
 }
 
 /**

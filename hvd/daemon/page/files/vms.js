@@ -57,6 +57,9 @@ function fill(card, vm, status, look) {
   if (can.includes('delete')) { // so it is off
     can.unshift('import', 'disks');
   }
+  if (vm.screen && can.includes('console')) { // it is reached in the same way
+    can.splice(can.indexOf('console'), 0, 'screen');
+  }
   if (vm.memory_mib) {
     can.splice(can.includes('delete') ? 2 : can.length, 0, 'change');
   }
