@@ -32,6 +32,7 @@ type host struct {
 	mu      sync.Mutex
 	asked   []string
 	console func() (net.Conn, error) // nil: the guest runs elsewhere
+	screen  func() (net.Conn, error) // nil: it has none
 	tape    []byte                   // a recording
 	drained bool
 	events  []api.Event // nil: two of its own

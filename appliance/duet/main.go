@@ -86,6 +86,7 @@ var commands = map[string]command{
 	"vms":              {0, 0, false, showVMs},
 	"vm":               {1, 1, false, showVM},
 	"vm console":       {2, 2, true, typeConsole},
+	"vm screen":        {2, 4, true, serveScreen},
 	"vm set":           {2, 64, false, set},
 	"vm import":        {2, 64, true, importVM},
 	"vm record":        {3, 7, true, record},

@@ -69,6 +69,11 @@ var overview = []section{
 			"With --peer it goes on when the other host takes the VM over. On a terminal Ctrl-] ends it. With a pipe it ends when the input has ended and the guest is silent for a second.",
 			"duet --peer 192.0.2.12 vm console db",
 		},
+		{
+			"vm screen", "NAME [--listen ADDRESS]", "open a VM's screen for a VNC viewer",
+			"It prints an address on 127.0.0.1 and a password, which hold until Ctrl-C. With --peer a viewer can connect again when a host has failed.",
+			"duet vm screen db --listen 127.0.0.1:5901",
+		},
 		{"vm switchover", "NAME", "switch a protected VM over to the other host, with nothing lost", "", "duet vm switchover db"},
 		{"agent", "NAME ping|info|shutdown|reboot [--json]", "talk to the agent in a guest", "--json goes with info.", "duet agent db info"},
 		{"vsock", "NAME PORT", "connect standard input and output to a port of a guest", "", "duet vsock db 7"},

@@ -149,7 +149,7 @@ func cured(ctx context.Context, e env, name string, err error) error {
 		return fmt.Errorf("%w; %s", err, stranger)
 	case refused.Status == http.StatusUnauthorized:
 		return fmt.Errorf("%w; give it by --token, or DUET_TOKEN in the environment", err)
-	case refused.Status == http.StatusConflict && (name == "console" || name == "vm console"):
+	case refused.Status == http.StatusConflict && (name == "console" || name == "vm console" || name == "vm screen" && refused.Reason != api.ReasonNoScreen):
 		return fmt.Errorf("%w; duet status says where it runs, if it does", err)
 	case refused.Status == http.StatusNotFound:
 		ctx, cancel := context.WithTimeout(ctx, hostLimit)
