@@ -21,7 +21,7 @@ gotest := go run ./image/gotest -count=1
 # What emulated hosts need is judged by their progress: this limit only ends what hangs.
 hosts := -p 1 -timeout 6h
 
-.PHONY: help test test-rest test-all rest-long rest-hosts check pure quick nested packages demo bench sim flips matrix soak-pair soak-netboot soak-update soak lio host torture kernel image bundle fmt
+.PHONY: help test test-rest test-all rest-long rest-hosts check pure quick nested packages demo bench sim flips matrix soak-pair soak-netboot soak-update soak lio host guests torture kernel firmware image bundle fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
@@ -48,6 +48,7 @@ help:
 	@echo '                      64 VMs fenced at once, a full and a slow disk; then some of it on a newer kernel'
 	@echo 'make host             the way of the manual from two new disks to a protected guest; a host whose daemon hangs,'
 	@echo '                      hosts whose /perm is full or damaged, a pair that doesn'"'"'t fit, a changed definition'
+	@echo 'make guests [ONLY=regexp]    guests with UEFI and boot loaders of their own: replayed, protected, and used at their screens'
 	@echo 'make torture [PART=n/m]       inputs at every exit, trap and instruction of a small guest, replayed: an hour,'
 	@echo '                      or one of m parts, which together are the whole'
 	@echo 'make bench            benchmarks: log, link and iSCSI here, iSCSI against Linux, a guest in an emulated host by instructions;'
@@ -55,6 +56,7 @@ help:
 	@echo 'make image [OUT=FILE] the disk image of all hosts, duet.img, and duet.efi, the same for network boot'
 	@echo 'make bundle [OUT=FILE]        the same as a signed update, duet.gaf; appliance/manual/updates.md tells how to make its keys'
 	@echo 'make kernel           rebuild image/kernel/vmlinuz'
+	@echo 'make firmware         take the guests'"'"' UEFI firmware anew from Debian'"'"'s package ovmf'
 	@echo 'make fmt              format all sources'
 
 test: packages check pure quick
@@ -119,6 +121,9 @@ lio: packages
 host: packages
 	go test -count=1 -timeout 24h -v -run 'TestWatchdog$$|TestUnlikeHosts$$|TestRedefine$$|TestManual$$|Test(Full|Damaged)Perm$$' ./image/boottest -host
 
+guests: packages
+	go test -count=1 -timeout 24h -v -run '$(or $(ONLY),TestGuest)' ./image/boottest -guests
+
 torture:
 	DUET_TEST_ARGS='-torture.full $(if $(PART),-torture.part=$(PART))' go test -count=1 -timeout 24h -v -run TestInHost/hvd/torture ./image/boottest
 
@@ -139,6 +144,9 @@ bundle:
 
 kernel:
 	image/kernel/build.sh
+
+firmware: packages
+	hvd/boot/ovmf/update.sh
 
 fmt:
 	go tool gofumpt -w $(parts)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -28,15 +29,19 @@ func replay(ctx context.Context, args []string) error {
 	core := flags.String("core", "", "write an ELF core to `FILE`")
 	console := flags.Bool("console", false, "print what the guest prints")
 	port := flags.Int("gdb", 0, "wait for gdb on `PORT` of 127.0.0.1")
+	screen := flags.Uint64("screen", 0, "stop behind exit `N`, and write the guest's screen to screen-N.png")
 	kernel := flags.String("kernel", "image/kernel/vmlinuz", "Duet's kernel")
 	if err := parse(flags, args); err != nil {
 		return err
 	}
 	if flags.NArg() != 1 {
-		return fmt.Errorf("usage: go run ./image replay [-to N] [-core FILE] [-console] [-gdb PORT] RECORDING")
+		return fmt.Errorf("usage: go run ./image replay [-to N] [-screen N] [-core FILE] [-console] [-gdb PORT] RECORDING")
 	}
 	if *core != "" && *port > 0 {
 		return errors.New("a core is written at the end of a replay, and a debugger has none; take one of -core and -gdb")
+	}
+	if *screen > 0 && (*core != "" || *port > 0) {
+		return errors.New("-screen goes with neither -core nor -gdb")
 	}
 	dir, err := os.MkdirTemp("", "duet-replay-")
 	if err != nil {
@@ -62,27 +67,44 @@ func replay(ctx context.Context, args []string) error {
 		cfg.Forward = map[int]int{*port: debugPort}
 		fmt.Printf("once it waits, in gdb: target remote 127.0.0.1:%d\n", *port)
 	}
-	if *core != "" {
-		f, err := os.Create(*core)
-		if err != nil {
-			return err
-		}
-		// Room for the core's headers beside all memory.
-		if err := f.Truncate(int64(memory) + 64<<20); err != nil {
-			return err
-		}
-		if err := f.Close(); err != nil {
-			return err
-		}
-		cfg.Args = append(cfg.Args, "--core", "/dev/vdb")
-		cfg.Kept = []string{*core}
+	switch {
+	case *screen > 0:
+		cfg.Args = append(cfg.Args, "--screen", strconv.FormatUint(*screen, 10), "--png", resultDisk)
+		return runForPicture(ctx, dir, cfg, fmt.Sprintf("screen-%d.png", *screen))
+	case *core != "":
+		cfg.Args = append(cfg.Args, "--core", resultDisk)
+		return runFor(ctx, dir, cfg, *core, int64(memory)+64<<20) // with room for the core's headers
 	}
-	err = nested.Run(ctx, dir, cfg)
-	if err != nil && *core != "" {
-		// It is all zeros, or cut off.
-		err = errors.Join(err, os.Remove(*core))
+	return nested.Run(ctx, dir, cfg)
+}
+
+// resultDisk is where hvd writes what is wanted of a replay.
+const resultDisk = "/dev/vdb"
+
+// runFor runs a host whose resultDisk is a new file of that many bytes.
+func runFor(ctx context.Context, dir string, cfg nested.Config, file string, size int64) error {
+	if err := errors.Join(os.WriteFile(file, nil, 0o600), os.Truncate(file, size)); err != nil {
+		return err
 	}
-	return err
+	cfg.Kept = []string{file}
+	if err := nested.Run(ctx, dir, cfg); err != nil {
+		return errors.Join(err, os.Remove(file)) // it is all zeros, or cut off
+	}
+	return nil
+}
+
+// runForPicture is runFor for a PNG file, which is cut to its length.
+func runForPicture(ctx context.Context, dir string, cfg nested.Config, file string) error {
+	const largest = 65 << 20
+	if err := runFor(ctx, dir, cfg, file, largest); err != nil {
+		return err
+	}
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	fmt.Println(file, "has the screen")
+	return os.Truncate(file, int64(len(bytes.TrimRight(b, "\x00")))) // its last byte, of the end's checksum, is never zero
 }
 
 // diskOf makes a disk of a recording, which has whole sectors, and says how much memory its guest has.

@@ -294,14 +294,14 @@ func TestKernel(t *testing.T) {
 	if b.SetEOIFlag(0); b.KernelIsNew() {
 		t.Error("a kernel that leaves is new")
 	}
-	for _, state := range []string{"unknown", "steady"} { // the second one by kexec
+	for i, state := range []string{"unknown", "steady"} { // the second one by kexec
 		b.SetEOIFlag(0x5001)
 		var m *mem.Memory
 		if b, m = moved(t, b); !b.KernelIsNew() {
 			t.Fatal("no patch is due")
 		}
 		patch, _ := json.Marshal(Patch{State: state, Writes: []Write{{Addr: 0x6000, Data: []byte(state)}}})
-		if err := b.PatchKernel(patch); err != nil || b.Kernel() != (Kernel{State: state}) || !bytes.HasPrefix(m.Bytes()[0x6000:], []byte(state)) {
+		if err := b.PatchKernel(patch); err != nil || b.Kernel() != (Kernel{Count: i + 1, State: state}) || !bytes.HasPrefix(m.Bytes()[0x6000:], []byte(state)) {
 			t.Errorf("%+v, %v", b.Kernel(), err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 type Kernel struct {
 	Untouched bool   // no kernel is changed
 	New       bool   // a kernel has started, and no Patch has come since
+	Count     int    // of patches so far
 	State     string // of the last Patch
 	Why       string
 }
@@ -60,7 +61,7 @@ func (b *Board) PatchKernel(text []byte) error {
 			return fmt.Errorf("patch of the kernel: %w", err)
 		}
 	}
-	b.d.pc.kernel = Kernel{State: p.State, Why: p.Why}
+	b.d.pc.kernel = Kernel{Count: b.d.pc.kernel.Count + 1, State: p.State, Why: p.Why}
 	return nil
 }
 

@@ -33,8 +33,9 @@ var (
 )
 
 const (
-	soakMemory = 256 << 20
-	soakBoot   = "boot"
+	soakMemory   = 256 << 20
+	soakBoot     = "boot"
+	soakFirmware = "firmware"
 	// A run is cut off then; what was recorded until then counts.
 	soakLimit, soakBootLimit = time.Minute, 5 * time.Minute
 	// Boots without a recording, and what comes before the first workload: a soak may go on beside other work, and has
@@ -162,15 +163,21 @@ func (s *soak) machine(n int) *machine.Machine {
 	return m
 }
 
-// booted makes a machine at its kernel's first instruction.
-func (s *soak) booted(n int, seed uint64) *machine.Machine {
+// free frees what is left of memory n: a guest boots in fresh memory.
+func (s *soak) free(n int) {
 	s.t.Helper()
-	if m := s.memory[n]; m != nil { // a kernel is loaded into fresh memory
+	if m := s.memory[n]; m != nil {
 		s.memory[n] = nil
 		if err := m.Close(); err != nil {
 			s.t.Fatal(err)
 		}
 	}
+}
+
+// booted makes a machine at its kernel's first instruction.
+func (s *soak) booted(n int, seed uint64) *machine.Machine {
+	s.t.Helper()
+	s.free(n)
 	m := s.machine(n)
 	o := boot.Options{Quiet: !*loud, Cmdline: timerModes[*soakTimers]}
 	o.Seed[0] = byte(seed)

@@ -51,6 +51,11 @@ func (s *soak) run(workload string, seed uint64, fault bool) {
 		todo = func(ctx context.Context) error { return s.rim.expect(ctx, 0, "login: ") }
 		limit = soakBootLimit
 		s.rim.rewrite(nil)
+	case workload == soakFirmware: // its disk is another one, so no other workload follows
+		fresh = func(n int) *machine.Machine { s.free(n); return bootFirmware(s.t, s.sys) }
+		todo = func(ctx context.Context) error { return s.rim.expect(ctx, 0, "login: ") }
+		limit = 2 * soakBootLimit
+		s.rim.rewrite(nil)
 	case s.base == nil:
 		s.unrecorded()
 		fallthrough

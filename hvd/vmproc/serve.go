@@ -154,6 +154,9 @@ func (p *Process) status() api.VM {
 // describe adds how the guest is, and what it does.
 func (g *guest) describe(s *api.VM) {
 	s.Booted = g.booted
+	if k, _ := g.Kernel(); k.Count > 1 {
+		s.Booted += fmt.Sprintf("; the guest has started %d kernels since", k.Count)
+	}
 	s.Accessed, s.Locator, s.LocatorWhy = g.accessedNow().String(), g.locator(), g.p.why
 	x := &g.Stats
 	s.Error = cmp.Or(s.Error, resting(x.Faults()))

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/api/console"
 	"github.com/duet-ft/duet/hvd/board"
 	guestboot "github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/event"
@@ -40,7 +41,7 @@ func ownPair(t *testing.T, l uefiguest.Layout, change func(*volume.Definition)) 
 
 // TestGuests boots each by its own boot loader, has it protected, and kills its primary while clients write.
 func TestGuests(t *testing.T) {
-	for _, l := range []uefiguest.Layout{uefiguest.UKIBtrfs, uefiguest.GRUBLUKSXFS} {
+	for _, l := range []uefiguest.Layout{uefiguest.UKIBtrfs, uefiguest.GRUBLUKSXFS, uefiguest.GRUBLVM13} {
 		t.Run(l.Name, func(t *testing.T) {
 			ctx, pair := ownPair(t, l, func(*volume.Definition) {})
 			if l.Name == uefiguest.GRUBLUKSXFS.Name {
@@ -51,8 +52,37 @@ func TestGuests(t *testing.T) {
 			p.use(t)
 			p.losePrimary(t)
 			p.lookAtAll(t)
+			if l.Name == uefiguest.GRUBLVM13.Name {
+				p.otherKernels(t)
+			}
 		})
 	}
+}
+
+// otherKernels has the guest start a kernel by kexec, and then one that it has put in the place of its own, by a restart.
+func (p *trial) otherKernels(t *testing.T) {
+	p.load.Close()
+	p.logIn(t)
+	p.answers(t, "mount /boot; cd /boot; old=$(echo vmlinuz-*); mv $old vmlinuz-updated; sed -i s/$old/vmlinuz-updated/ grub/grub.cfg; sync; "+
+		"kexec -l vmlinuz-updated --initrd initrd.img-* --reuse-cmdline && echo loaded$((1+1))", "loaded2")
+	conn := p.console(t)
+	defer conn.Close()
+	p.typeAt(t, conn, "kexec -e\r", "login:")
+	if vm, err := p.look(p.pair.Peer(p.dead)); err != nil || !strings.Contains(vm.Booted, "has started 2 kernels") {
+		t.Errorf("after kexec: %q, %v", vm.Booted, err)
+	}
+	p.steady(t)
+	before, err := p.pair.Info(p.ctx)
+	if err == nil {
+		_, err = p.pair.Reboot(p.ctx, before)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.steady(t)
+	p.typist = console.Typist{} // it is another machine
+	p.logIn(t)
+	p.answers(t, "cat /proc/cmdline", "vmlinuz-updated")
 }
 
 // unlock starts the guest alone, and types the passphrase of its disk at its screen.

@@ -41,6 +41,7 @@ import (
 	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/nested"
+	"github.com/duet-ft/duet/image/uefiguest"
 	"github.com/duet-ft/duet/image/workload"
 )
 
@@ -66,7 +67,7 @@ func main() {
 	var o options
 	flag.IntVar(&o.runs, "runs", 20, "how many runs")
 	flag.Uint64Var(&o.seed, "seed", 0, "of the first run; 0: at random")
-	flag.StringVar(&o.fixed.workload, "workload", "", "run these only, joined by commas, by turns: boot, or scripts in image/workload/scripts")
+	flag.StringVar(&o.fixed.workload, "workload", "", "run these only, joined by commas, by turns: boot, firmware, or scripts in image/workload/scripts")
 	flag.StringVar(&o.fixed.kernel, "kernel", "", "run with this one only: 6.1. or 6.12.")
 	flag.StringVar(&o.fixed.timers, "timers", "", "run with these only: periodic, oneshot or tickless")
 	flag.IntVar(&o.core, "core", 0, "the core that the emulated host is pinned to")
@@ -151,6 +152,13 @@ func soak(ctx context.Context, o options, out io.Writer) error {
 // emulate makes a batch's runs in an emulated host. Where that halts by QEMU's fault, which no run is to blame for, another
 // host makes those that are left, unless the first made none.
 func (o options) emulate(ctx context.Context, dir string, host nested.Config, b batch, seen *tally, begun time.Time) error {
+	if b[0].workload == firmware {
+		disk, err := uefiguest.GRUBLVM.Build(ctx, "", func(line string) { fmt.Println(line) })
+		if err != nil {
+			return err
+		}
+		host.Disks = []string{disk}
+	}
 	for {
 		host.Args = append(b.args(), "-test.run=^TestSoak$", "-test.timeout=10h", fmt.Sprintf("-soak.mib=%d", o.mib))
 		if o.loud {

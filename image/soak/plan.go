@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// boot is the workload that has no script: the guest's boot to its login.
-const boot = "boot"
+// The workloads that have no script: the guest's boot to its login, and the same from UEFI firmware and GRUB on.
+const boot, firmware = "boot", "firmware"
 
 // workloads are what guests do, each the name of a script in the directory workloads, and how often one is drawn.
 var workloads = []struct {
@@ -17,6 +17,7 @@ var workloads = []struct {
 	weight int
 }{
 	{boot, 2},
+	{firmware, 2},
 	{"redis", 8},
 	{"sqlite", 8},
 	{"compile", 6},
@@ -66,6 +67,9 @@ func runOf(seed uint64, fixed run) run {
 	if list := strings.Split(fixed.workload, ","); fixed.workload != "" {
 		workload = list[seed%uint64(len(list))]
 	}
+	if workload == firmware { // its boot loader chooses
+		return run{seed: seed, workload: workload, kernel: kernels[0], timers: "tickless"}
+	}
 	return run{
 		seed: seed, workload: workload, kernel: cmp.Or(fixed.kernel, kernel), timers: cmp.Or(fixed.timers, timer),
 	}
@@ -84,7 +88,7 @@ func batches(runs []run) []batch {
 		for _, timer := range timers {
 			var b batch
 			for _, r := range runs {
-				if r.kernel == kernel && r.timers == timer {
+				if r.kernel == kernel && r.timers == timer && r.workload != firmware {
 					b = append(b, r)
 				}
 			}
@@ -94,7 +98,8 @@ func batches(runs []run) []batch {
 			}
 		}
 	}
-	return list
+	own := slices.DeleteFunc(slices.Clone(runs), func(r run) bool { return r.workload != firmware }) // on a disk of their own
+	return slices.AppendSeq(list, slices.Chunk(batch(own), maxBatch))
 }
 
 func rank(r run) int {
@@ -114,5 +119,9 @@ func (b batch) args() []string {
 		}
 		list = append(list, s)
 	}
-	return []string{"-soak.kernel=" + b[0].kernel, "-soak.timers=" + b[0].timers, "-soak.runs=" + strings.Join(list, "+")}
+	kernel := b[0].kernel
+	if b[0].workload == firmware {
+		kernel = ""
+	}
+	return []string{"-soak.kernel=" + kernel, "-soak.timers=" + b[0].timers, "-soak.runs=" + strings.Join(list, "+")}
 }

@@ -23,7 +23,7 @@ func TestRunsAreDrawn(t *testing.T) {
 		runs = append(runs, r)
 		kinds[r.workload+r.kernel+r.timers]++
 	}
-	if len(kinds) != len(workloads)*len(kernels)*len(timers) {
+	if len(kinds) != (len(workloads)-1)*len(kernels)*len(timers)+1 { // firmware is of one kind
 		t.Errorf("%d kinds of runs are drawn", len(kinds))
 	}
 	seen := 0
@@ -33,7 +33,7 @@ func TestRunsAreDrawn(t *testing.T) {
 			t.Errorf("a batch of %d runs", len(b))
 		}
 		for i, r := range b {
-			if r.kernel != b[0].kernel || r.timers != b[0].timers {
+			if r.kernel != b[0].kernel || r.timers != b[0].timers || (r.workload == firmware) != (b[0].workload == firmware) {
 				t.Errorf("%+v and %+v share a host", r, b[0])
 			}
 			if i > 0 && rank(r) < rank(b[i-1]) {
@@ -57,7 +57,7 @@ func TestRunsAreDrawn(t *testing.T) {
 // TestScripts checks that each workload that is drawn is there.
 func TestScripts(t *testing.T) {
 	for _, w := range workloads {
-		if w.name == boot {
+		if w.name == boot || w.name == firmware {
 			continue
 		}
 		b, err := workload.Script(w.name)
