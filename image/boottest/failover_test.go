@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"net"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -185,12 +186,21 @@ func (p *trial) use(t *testing.T) {
 	t.Helper()
 	p.protected(t)
 	var err error
-	p.load, err = load.Start(p.ctx, load.Config{Dial: p.pair.Dial, Clients: loadClients, Slots: loadSlots, Shared: loadShared})
+	p.load, err = load.Start(p.ctx, load.Config{Dial: p.dial, Clients: loadClients, Slots: loadSlots, Shared: loadShared})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.load.Close)
 	p.answered(t)
+}
+
+// dial connects a client, and tries for as long as the pair gets on. On a busy computer a guest answers ARP later than the lab's network waits.
+func (p *trial) dial(ctx context.Context) (conn net.Conn, err error) {
+	err = p.pair.Wait(ctx, lookEvery, "a client to be connected", func(context.Context) (bool, string) {
+		conn, err = p.pair.Dial(ctx)
+		return err == nil, fmt.Sprint(err)
+	})
+	return conn, err
 }
 
 // losePrimary ends the primary's host by SIGKILL while clients write: the other one has to go on.
