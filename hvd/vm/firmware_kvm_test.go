@@ -18,12 +18,15 @@ import (
 
 // bootFirmware makes a machine that stands at its reset vector.
 func bootFirmware(t testing.TB, sys *kvm.System) *machine.Machine {
+	return firmwareMachine(t, sys, guestConfig(t))
+}
+
+func firmwareMachine(t testing.TB, sys *kvm.System, cfg machine.Config) *machine.Machine {
 	t.Helper()
 	chip, err := ovmf.Flash()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := guestConfig(t)
 	cfg.FlashBytes, cfg.Board.Firmware = boot.FlashBytes, boot.FirmwareFiles(cfg.MemoryBytes, [16]byte{1}, cfg.Board.Disks)
 	m, err := machine.New(sys, cfg)
 	if err != nil {
@@ -82,5 +85,19 @@ func TestOwnLoader(t *testing.T) {
 			return fmt.Errorf("accessed bits: %v", boot.AccessedOf(k))
 		}
 		return nil
+	})
+}
+
+// TestLiveCD has the firmware boot a CD, whose system prints a file on it. The guest's disk is image/uefiguest's LiveCD.
+func TestLiveCD(t *testing.T) {
+	start := func(sys *kvm.System) *machine.Machine {
+		made := guestConfig(t)
+		made.Board.Disks[0].CD = true
+		return firmwareMachine(t, sys, made)
+	}
+	cfg := tcgConfig()
+	cfg.TickGap = 32 * time.Millisecond
+	recordReplayOf(t, cfg, start, func(ctx context.Context, rim *testRim, _ *Engine) error {
+		return prints(ctx, rim, "this line was read from the CD")
 	})
 }

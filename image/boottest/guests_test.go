@@ -33,11 +33,15 @@ func ownImage(t *testing.T, l uefiguest.Layout) string {
 
 // TestGuestsReplayed records boots from the firmware's first instruction on, and replays them.
 func TestGuestsReplayed(t *testing.T) {
-	for _, l := range []uefiguest.Layout{uefiguest.GRUBLVM, uefiguest.UKIBtrfs} {
+	for _, l := range []uefiguest.Layout{uefiguest.GRUBLVM, uefiguest.UKIBtrfs, uefiguest.LiveCD} {
+		test := "TestOwnLoader"
+		if l.Name == uefiguest.LiveCD.Name {
+			test = "TestLiveCD"
+		}
 		t.Run(l.Name, func(t *testing.T) {
 			var log bytes.Buffer
 			err := nested.Run(t.Context(), t.TempDir(), nested.Config{
-				Kernel: "../kernel/vmlinuz", Package: "../../hvd/vm", Args: []string{"-test.v", "-test.run=^TestOwnLoader$"},
+				Kernel: "../kernel/vmlinuz", Package: "../../hvd/vm", Args: []string{"-test.v", "-test.run=^" + test},
 				Disks: []string{ownImage(t, l)}, MemoryMiB: nestedMemoryMiB, Core: nestedCore, Log: io.MultiWriter(&log, t.Output()),
 			})
 			if err := errors.Join(err, passed(log.String())); err != nil {
