@@ -90,6 +90,7 @@ func ensureManagement(r plan.Roles) error {
 	if err != nil {
 		return err
 	}
+	ensureSize(r)
 	if err := join(port, br, false); err != nil {
 		return err
 	}

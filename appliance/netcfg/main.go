@@ -65,7 +65,7 @@ func run(ctx context.Context, path string, cfg *hostcfg.Config) {
 	check := &findings{}
 	store := newStorage(path, cfg, check)
 	go store.keep(ctx)
-	go keepLinks(ctx, cfg, ready, store)
+	go keepLinks(ctx, cfg, ready, store, check.further())
 	go service.Serve(ctx, service.Dir, "netcfg", check, func(err error) {
 		log.Printf("duet host check doesn't know whether a DHCP server answers: %v", err)
 	})
@@ -105,7 +105,7 @@ func hostname(cfg *hostcfg.Config) string {
 
 // keepLinks sets the links up and repairs them whenever one changes. It closes ready once the management network's are up: a host whose
 // direct NIC is gone needs its address, too.
-func keepLinks(ctx context.Context, cfg *hostcfg.Config, ready chan struct{}, store *storage) {
+func keepLinks(ctx context.Context, cfg *hostcfg.Config, ready chan struct{}, store *storage, check *findings) {
 	changed := watchLinks(ctx)
 	say := changeLog{}
 	failures := 0
@@ -117,6 +117,7 @@ func keepLinks(ctx context.Context, cfg *hostcfg.Config, ready chan struct{}, st
 		if err == nil {
 			roles, managed, err = arrange(nics, cfg)
 			store.has(ctx, roles.Storage)
+			check.set(sizeFindings(roles)...)
 		}
 		if managed && ready != nil {
 			close(ready)

@@ -19,6 +19,7 @@
 //	  "static": {"address": "192.0.2.10/24", "gateway": "192.0.2.1",
 //	             "address6": "2001:db8::10/64", "gateway6": "fe80::1", "dns": ["192.0.2.1"]},
 //	  "vlan": 42,
+//	  "mtu": 9000,
 //	  "bond": {"nics": ["52:54:00:d1:e7:0b"], "lacp": true},
 //	  "storage": [{"nic": "eth3", "address": "198.51.100.10/24", "mtu": 9000}, {"nic": "eth4"}],
 //	  "ntp": ["192.0.2.1", "time.example.org"],
@@ -80,6 +81,8 @@ type Config struct {
 	Bond *Bond `json:"bond,omitempty"`
 	// VLAN is the management network's and the VMs' on that interface (IEEE 802.1Q); 0 means untagged.
 	VLAN int `json:"vlan,omitempty" example:"42"`
+	// MTU is the size of packets on the management network in bytes, and the most that VMs can have; 0 leaves the NICs their own.
+	MTU int `json:"mtu,omitempty" example:"9000"`
 	// Token authorizes clients of the host's API; empty means that the API is reachable locally only.
 	Token string `json:"token,omitempty" settings:"secret"`
 	// Static replaces DHCP on the management network; nil means DHCP.

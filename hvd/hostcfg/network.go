@@ -90,6 +90,9 @@ func (c *Config) checkNetwork() error {
 	if c.VLAN < 0 || c.VLAN > maxVLAN {
 		return fmt.Errorf("vlan %d is not between 1 and %d", c.VLAN, maxVLAN)
 	}
+	if c.MTU != 0 && (c.MTU < minMTU || c.MTU > maxMTU) {
+		return fmt.Errorf("mtu %d is not between %d and %d", c.MTU, minMTU, maxMTU)
+	}
 	if c.Static != nil {
 		if err := c.Static.check(); err != nil {
 			return err

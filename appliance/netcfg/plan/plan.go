@@ -46,6 +46,8 @@ type Roles struct {
 	LACP bool
 	// VLAN is that of the management network; 0 means untagged.
 	VLAN int
+	// MTU is the size of its packets in bytes; 0 leaves the NICs their own.
+	MTU int
 	// Direct is the NIC that is cabled to the peer; nil if the host has none.
 	Direct *NIC
 	// Storage are the NICs on the target's own networks. Absent are those that host.json names and that aren't there, or have another role.
@@ -67,7 +69,7 @@ func Assign(nics []NIC, cfg *hostcfg.Config) (Roles, error) {
 	slices.SortFunc(rest, func(a, b NIC) int {
 		return cmp.Or(cmp.Compare(len(a.Name), len(b.Name)), cmp.Compare(a.Name, b.Name))
 	})
-	r := Roles{VLAN: cfg.VLAN, Direct: rest.take(cfg.Direct)}
+	r := Roles{VLAN: cfg.VLAN, MTU: cfg.MTU, Direct: rest.take(cfg.Direct)}
 	var carriers []NIC
 	if cfg.Bond != nil {
 		r.LACP = cfg.Bond.LACP
