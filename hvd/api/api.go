@@ -204,6 +204,8 @@ type Disk struct {
 	Doing     string  `json:"doing,omitempty"`   // what a host does to it now: zeroing, importing ...
 	Percent   float64 `json:"percent,omitempty"` // how far that is
 	Error     string  `json:"error,omitempty"`   // why the last thing that this host did to it failed, one line
+	// CD says that the guest sees it as a CD.
+	CD bool `json:"cd,omitempty"`
 	// Note says, in the answer to an import onto the disk that the VM starts from, what it will start, or why it can't: one line.
 	Note string `json:"note,omitempty"`
 	// Findings say, in the same answer, what the system on the disk lacks in this VM, the worst first.
@@ -281,6 +283,11 @@ type VM struct {
 	Cmdline string `json:"cmdline,omitempty"` // appended to the kernel's command line
 	Kernel  string `json:"kernel,omitempty"`  // "untouched", or empty
 	Boot    string `json:"boot,omitempty"`    // "firmware", or empty where the host loads the kernel
+	// NICs are all its network cards, the one with MAC first; behind a pointer as Disks are.
+	NICs *[]NIC `json:"nics,omitempty"`
+	CD   string `json:"cd,omitempty"` // the one of Disks that is in its CD drive
+	// CloudInit says that cloud-init in the guest is told something. What that is, only the definition says: it may have secrets.
+	CloudInit bool `json:"cloud_init,omitempty"`
 	// Screen says that it has a screen, a keyboard and a pointer, as a VM has that boots by firmware.
 	Screen bool `json:"screen,omitempty"`
 	// Disks are in the order in which the guest sees them. They are behind a pointer so that two VMs can be compared with ==.

@@ -6,6 +6,13 @@ import (
 	"net/http"
 )
 
+// NIC is a network card of a VM.
+type NIC struct {
+	MAC  string `json:"mac"`
+	VLAN int    `json:"vlan,omitempty"` // 0: its frames pass as they are
+	MTU  int    `json:"mtu,omitempty"`  // in bytes; 0: the guest is told none
+}
+
 // CreateText makes a VM of its definition as a person wrote it: JSON in UTF-8, whose lines an error names.
 func (c *Client) CreateText(ctx context.Context, definition []byte) (v VM, err error) {
 	return v, c.call(ctx, http.MethodPost, "/v1/vms", definition, &v)
@@ -17,7 +24,7 @@ func (c *Client) Definition(ctx context.Context, name string) (def json.RawMessa
 }
 
 // Redefine changes a VM's definition by a JSON merge patch (RFC 7396), {"memory_mib": 4096} for instance, and returns it as it is
-// then. Memory, MAC address, CID and output rule change only while the VM is stopped; all but unprotected counts from the
+// then. Memory, network cards, boot, CD, cloud-init, CID and output rule change only while the VM is stopped; all but unprotected counts from the
 // guest's next start on.
 func (c *Client) Redefine(ctx context.Context, name string, patch []byte) (def json.RawMessage, err error) {
 	return def, c.call(ctx, http.MethodPatch, vmPath(name)+"/definition", patch, &def)

@@ -15,13 +15,20 @@ import (
 // It reads the kernel and the initrd, and takes that much memory meanwhile.
 func Moving(disk io.ReaderAt, size int64, m moving.Machine) ([]moving.Finding, error) {
 	w := &watched{ReaderAt: disk, size: size}
-	img, err := FindFor(w, size, m.Cmdline)
-	if err != nil {
-		return nil, err
+	vols, _, unread := volumes(w, size)
+	var img *Image
+	if m.Firmware { // the boot loader chooses kernel and arguments, whatever the root file system is
+		m.Cmdline = ""
+		img, _ = configured(vols) // where that can't be read, the host's own choice is the best guess
 	}
-	vols, _, err := volumes(w, size)
-	if err != nil {
-		return nil, err
+	if img == nil {
+		var err error
+		if img, err = FindFor(w, size, m.Cmdline); err != nil {
+			return nil, err
+		}
+	}
+	if unread != nil {
+		return nil, unread
 	}
 	g := moving.Guest{Kernel: img.place(), Version: img.Version, Initrd: img.Initrd, Args: img.Cmdline(Options{Cmdline: m.Cmdline})}
 	if root := rootOf(vols, g.Args); root != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,6 +41,15 @@ func TestMoving(t *testing.T) {
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("%s: %q", c.name, got)
 		}
+	}
+	// With firmware the boot loader's arguments count, also for a root on ext4, and those of the definition don't.
+	named := partitioned(true, disk(t, map[string]string{
+		"vmlinuz-6.1": string(bzImage(1)), "initrd.img-6.1": "damaged",
+		"grub/grub.cfg": "menuentry 'Linux' {\n  linux /vmlinuz-6.1 root=/dev/sda2 ro\n  initrd /initrd.img-6.1\n}\n",
+	}), system)
+	all, err := Moving(bytes.NewReader(named), int64(len(named)), moving.Machine{MAC: m.MAC, Disks: 1, Firmware: true, Cmdline: "root=/dev/vda2"})
+	if err != nil || !slices.ContainsFunc(all, func(f moving.Finding) bool { return f.Reason == moving.RootName }) {
+		t.Errorf("with firmware: %+v, %v", all, err)
 	}
 	if _, err := Moving(bytes.NewReader(system), int64(len(system)), m); !errors.Is(err, ErrNoKernel) {
 		t.Errorf("without a kernel: %v", err)

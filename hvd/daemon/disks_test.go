@@ -218,7 +218,7 @@ func checks(t *testing.T, c *api.Client, try func(line string, asks ...error)) {
 		return []error{check(disk, b, int64(len(b))), check(disk, b, -1), c.ImportDisk(ctx, "db", disk, strings.NewReader(b), int64(len(b))), c.ImportDisk(ctx, "db", disk, strings.NewReader(b), -1)}
 	}
 	cd := strings.Repeat("\x00", 32769) + "CD001" + strings.Repeat("\x00", 4000)
-	try("disk image is an installation CD or another CD (ISO 9660), from which no VM starts: install the system", both("root", cd)...)
+	try("disk image is an installation CD or another CD (ISO 9660), from which no VM starts: put it into the CD drive", both("root", cd)...)
 	try("disk image is a text file, from which no VM starts: give the image of a disk", both("root", "some text")...)
 	try("and not a raw disk: convert it first: qemu-img convert -O raw FILE disk.raw", both("second", "vhdxfile")...)
 	try("the virtual disk only 4194304 bytes: make it larger first: duet disk grow db second 5M", check("second", strings.Repeat("\x00", diskimage.HeadSize), 4<<20+1))

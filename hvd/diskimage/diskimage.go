@@ -78,6 +78,9 @@ var magics = []struct {
 // otherImage is what to do about an image that no VM starts from.
 const otherImage = "install the system on another machine and bring that one's disk, or use a cloud image"
 
+// IntoDrive is what to do about the image of a CD.
+const IntoDrive = "put it into the CD drive of a VM with boot=firmware: duet vm cd NAME FILE"
+
 // Look tells what an image is.
 func Look(s Sample) Kind {
 	head := s.Head
@@ -97,7 +100,7 @@ func Look(s Sample) Kind {
 	}
 	parts := partitions(s)
 	if isISO(s, parts) {
-		return Kind{"an installation CD or another CD (ISO 9660)", DataDisk, otherImage}
+		return Kind{"an installation CD or another CD (ISO 9660)", DataDisk, IntoDrive}
 	}
 	return raw(s, parts)
 }

@@ -60,7 +60,7 @@ func (d Definition) TakesImage(disk string, s diskimage.Sample) (what, note stri
 		return "", "", fmt.Errorf("%w is empty", ErrImage)
 	}
 	k := diskimage.Look(s)
-	if err := refused(k, d.find(disk) == 0); err != nil {
+	if err := refused(k, disk == d.FirstDisk()); err != nil {
 		return k.What, "", err
 	}
 	if err := d.Takes(disk, s.Size); err != nil {
@@ -79,7 +79,20 @@ func (d Definition) TakesImage(disk string, s diskimage.Sample) (what, note stri
 	if k.Use == diskimage.Tape {
 		note = fmt.Sprintf("disk %s holds %s as it is; if that isn't meant: %s", disk, k.What, k.Cure)
 	}
+	if k.Cure == diskimage.IntoDrive && disk != d.CD {
+		note = fmt.Sprintf("the guest sees disk %s as a disk, and not as a CD; if that isn't meant, %s", disk, k.Cure)
+	}
 	return k.What, note, nil
+}
+
+// FirstDisk is the name of the disk that the VM starts from: the first one that isn't its CD. It is empty if there is none.
+func (d Definition) FirstDisk() string {
+	for _, k := range d.Disks {
+		if k.Name != d.CD {
+			return k.Name
+		}
+	}
+	return ""
 }
 
 // refused says why a disk doesn't take an image of a kind: ErrImage, and what to do. VMs start from their first disk.

@@ -17,6 +17,9 @@ func (c change) empty() bool { return c.mac == "" && len(c.args) == 0 }
 // commands ends each cure that changes the definition with the command for it. All of them name all kernel arguments, since the field is replaced
 // as a whole: whoever types one command after the other loses none.
 func commands(all []Finding, m Machine) []Finding {
+	if m.Firmware {
+		return forLoader(all, m)
+	}
 	args := fields(m.Cmdline)
 	for _, f := range all {
 		for _, a := range f.set.args {
@@ -35,6 +38,25 @@ func commands(all []Finding, m Machine) []Finding {
 			command += " cmdline=" + quote(strings.Join(args, " "))
 		}
 		all[i].Cure += ": " + command
+	}
+	return all
+}
+
+// inLoader is where a guest that its own boot loader starts has its kernel's arguments.
+const inLoader = "in the guest's boot loader (for one start, press e in GRUB's menu at the VM's screen; to keep it, change GRUB_CMDLINE_LINUX in /etc/default/grub, " +
+	"and run update-grub or grub2-mkconfig)"
+
+// forLoader is commands for such a guest. Nothing may listen at its serial console, so people are sent to its screen.
+func forLoader(all []Finding, m Machine) []Finding {
+	for i, f := range all {
+		cure := strings.ReplaceAll(f.Cure, "the VM's console", "the VM's screen")
+		if len(f.set.args) > 0 {
+			cure += ", with the kernel argument " + strings.Join(f.set.args, " ") + " " + inLoader
+		}
+		if f.set.mac != "" {
+			cure += ": duet vm set " + cmp.Or(m.Name, "NAME") + " mac=" + f.set.mac
+		}
+		all[i].Cure = cure
 	}
 	return all
 }

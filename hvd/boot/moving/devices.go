@@ -50,6 +50,9 @@ func (s *system) rootArgument(m Machine) []Finding {
 			Text: fmt.Sprintf("The kernel's arguments name the root file system %.100q, and the VM has no such disk: the guest doesn't start", root),
 			Cure: fmt.Sprintf("Name it by its UUID, which blkid shows in the old system: duet vm set %s cmdline=root=UUID=...", cmp.Or(m.Name, "NAME")),
 		}
+		if m.Firmware {
+			f.Cure = "Name it by its UUID, which blkid shows in the old system: root=UUID=... " + inLoader
+		}
 		if now != "" {
 			f.Cure, f.set.args = "Use its new name", []string{"root=" + now}
 		}

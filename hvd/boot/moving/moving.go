@@ -44,6 +44,10 @@ type Machine struct {
 	MAC     string // the network card's address
 	Cmdline string // kernel arguments
 	Disks   int    // how many there are
+	// Firmware says that the guest's own boot loader starts it, so that Cmdline has no effect, and that the VM has a screen.
+	Firmware bool
+	// MoreMACs are the addresses of further network cards.
+	MoreMACs []string
 }
 
 // Effect is what a finding means for the guest.
@@ -82,7 +86,9 @@ func Find(g Guest, m Machine) []Finding {
 	} else {
 		all = append(all, s.fileSystems(m)...)
 		all = append(all, s.network(m)...)
-		all = append(all, s.login()...)
+		if !m.Firmware { // else it has its login on the screen
+			all = append(all, s.login()...)
+		}
 	}
 	order := []Effect{NoStart, NoNetwork, SlowStart, Hint}
 	slices.SortStableFunc(all, func(a, b Finding) int {

@@ -35,7 +35,10 @@ type remedy struct {
 func (s *system) network(m Machine) []Finding {
 	n := s.naming()
 	mac := address(m.MAC)
-	profiles := s.profiles(n)
+	further := func(mac string) bool {
+		return mac != "" && slices.ContainsFunc(m.MoreMACs, func(has string) bool { return address(has) == mac })
+	}
+	profiles := slices.DeleteFunc(s.profiles(n), func(p profile) bool { return further(p.mac) }) // those have their card
 	works := func(r remedy) bool {
 		c := card{r.link, mac}
 		if r.mac != "" {
@@ -50,7 +53,7 @@ func (s *system) network(m Machine) []Finding {
 		return nil
 	}
 	for _, r := range n.remedies(profiles, mac, s.systemd) {
-		if works(r) {
+		if !further(r.mac) && works(r) {
 			return []Finding{s.networkFinding(m, profiles, card{n.call(mac, s.args), mac}, r)}
 		}
 	}

@@ -74,11 +74,19 @@ func (s *Jobs) Disks(ctx context.Context) ([]api.Disk, error) {
 	}
 	var disks []api.Disk
 	for _, def := range list {
-		for _, k := range def.Disks {
-			disks = append(disks, s.Describe(def.Name, k))
-		}
+		disks = append(disks, s.Of(def)...)
 	}
 	return disks, nil
+}
+
+// Of are a VM's disks, with what this host does to them.
+func (s *Jobs) Of(def volume.Definition) []api.Disk {
+	disks := make([]api.Disk, len(def.Disks))
+	for i, k := range def.Disks {
+		disks[i] = s.Describe(def.Name, k)
+		disks[i].CD = k.Name == def.CD
+	}
+	return disks
 }
 
 // Describe is a disk with what this host does to it.
@@ -100,9 +108,9 @@ func (s *Jobs) disk(ctx context.Context, vm, name string) (api.Disk, error) {
 	if err != nil {
 		return api.Disk{}, err
 	}
-	for _, k := range def.Disks {
-		if k.Name == name {
-			return s.Describe(vm, k), nil
+	for _, d := range s.Of(def) {
+		if d.Name == name {
+			return d, nil
 		}
 	}
 	return api.Disk{}, api.Errorf(http.StatusNotFound, "VM %s has no disk %.40q", vm, name)

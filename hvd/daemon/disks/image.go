@@ -83,7 +83,7 @@ func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begi
 			return err
 		}
 		s.cfg.Report.Event(api.EventDisk, api.ReasonDiskImported, vm, fmt.Sprintf("an image was imported to disk %s, %d bytes were written", disk, written))
-		if h.def.Disks[0].Name == disk {
+		if h.def.FirstDisk() == disk {
 			var reason api.Reason
 			reason, note = willStart(ctx, h)
 			s.cfg.Report.Event(api.EventDisk, reason, vm, note)
@@ -106,23 +106,47 @@ func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begi
 
 // willStart says what a VM that is held will start from its first disk, or why it can't.
 func willStart(ctx context.Context, h held) (reason api.Reason, note string) {
-	from, err := h.vol.OpenDisk(ctx, h.def.Name, h.def.Disks[0].Name)
+	from, err := h.vol.OpenDisk(ctx, h.def.Name, h.def.FirstDisk())
 	if err == nil {
-		var kernel string
-		if kernel, err = boot.Look(readerAt{ctx, from}, int64(from.Sectors())*volume.SectorSize, h.def.Cmdline); err == nil {
-			return api.ReasonImageBootable, api.OneLine(fmt.Sprintf("VM %s will start with %s", h.def.Name, kernel)) // which is the image's text
+		var what string
+		if what, err = starts(h.def, readerAt{ctx, from}, int64(from.Sectors())*volume.SectorSize); err == nil {
+			return api.ReasonImageBootable, api.OneLine(fmt.Sprintf("VM %s will start with %s", h.def.Name, what)) // which is the image's text
 		}
 	}
-	return api.ReasonImageUnbootable, api.OneLine(fmt.Sprintf("VM %s can't start from disk %s: %v", h.def.Name, h.def.Disks[0].Name, err))
+	return api.ReasonImageUnbootable, api.OneLine(fmt.Sprintf("VM %s can't start from disk %s: %v", h.def.Name, h.def.FirstDisk(), err))
+}
+
+// starts says what a VM starts from a disk of size bytes. The error has the other way to boot as its cure, where that may help.
+func starts(def volume.Definition, disk io.ReaderAt, size int64) (string, error) {
+	sample, err := diskimage.Read(disk, size)
+	switch {
+	case err != nil:
+		return "", err
+	case def.Boot == volume.BootFirmware && sample.EFI():
+		return "its own boot loader, by UEFI firmware", nil
+	case def.Boot == volume.BootFirmware:
+		return "", fmt.Errorf("it has no EFI system partition, from which the firmware starts; have the host load its kernel: duet vm set %s boot=direct", def.Name)
+	}
+	kernel, err := boot.Look(disk, size, def.Cmdline)
+	if err != nil && sample.EFI() { // the cure comes first, since a long line is cut
+		err = fmt.Errorf("it has an EFI system partition, so let its own boot loader start it: duet vm set %s boot=firmware (%w)", def.Name, err)
+	}
+	return kernel, err
 }
 
 // lacks says what the system on the first disk of a VM that is held lacks there, if it comes from another machine.
 func (s *Jobs) lacks(ctx context.Context, h held) []api.DiskFinding {
-	from, err := h.vol.OpenDisk(ctx, h.def.Name, h.def.Disks[0].Name)
+	m := moving.Machine{Name: h.def.Name, MAC: h.def.MAC, Cmdline: h.def.Cmdline, Disks: len(h.def.Disks), Firmware: h.def.Boot == volume.BootFirmware}
+	if h.def.CD != "" {
+		m.Disks--
+	}
+	for _, n := range h.def.MoreNICs {
+		m.MoreMACs = append(m.MoreMACs, n.MAC)
+	}
+	from, err := h.vol.OpenDisk(ctx, h.def.Name, h.def.FirstDisk())
 	var all []moving.Finding
 	if err == nil {
-		all, err = boot.Moving(readerAt{ctx, from}, int64(from.Sectors())*volume.SectorSize,
-			moving.Machine{Name: h.def.Name, MAC: h.def.MAC, Cmdline: h.def.Cmdline, Disks: len(h.def.Disks)})
+		all, err = boot.Moving(readerAt{ctx, from}, int64(from.Sectors())*volume.SectorSize, m)
 	}
 	if err != nil {
 		s.cfg.Report.Log(fmt.Sprintf("VM %s: nobody knows what its image lacks in it: %v", h.def.Name, err))

@@ -99,12 +99,13 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	state.DiskWork, state.Unprotected = work, def.Unprotected
 	state.MemoryMiB, state.MAC, state.CID, state.Cmdline, state.Kernel = def.MemoryMiB, def.MAC, def.CID, def.Cmdline, def.Kernel
 	state.Boot, state.Screen = def.Boot, def.Boot == volume.BootFirmware
-	if len(def.Disks) > 0 {
-		disks := make([]api.Disk, len(def.Disks))
-		for i, k := range def.Disks {
-			disks[i] = s.cfg.Disks.Describe(def.Name, k)
+	state.CD, state.CloudInit = def.CD, def.CloudInit != nil
+	if len(def.Disks) > 0 { // else there is no definition yet
+		disks, cards := s.cfg.Disks.Of(def), []api.NIC{}
+		for _, n := range def.NICs() {
+			cards = append(cards, api.NIC{MAC: n.MAC, VLAN: n.VLAN, MTU: n.MTU})
 		}
-		state.Disks = &disks
+		state.Disks, state.NICs = &disks, &cards
 	}
 	return state
 }
