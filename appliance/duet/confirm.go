@@ -22,6 +22,7 @@ var losses = map[string]func(ctx context.Context, e env) (string, error){
 	"disk delete":  lossOfDisk(1, "is removed, with all that it holds"),
 	"disk import":  lossOfDisk(1, "is overwritten: what it holds now is lost"),
 	"disk copy":    lossOfDisk(3, "is overwritten: what it holds now is lost"),
+	"vm cd":        lossOfCD,
 	"host unpair":  lossOfPartner,
 	"host restore": lossOfIdentity,
 }

@@ -22,6 +22,7 @@ var destroying = map[string]string{
 	"disk delete db root":                "Disk root of VM db (20G) is removed, with all that it holds.",
 	"disk import db root /empty":         "Disk root of VM db (20G) is overwritten",
 	"disk copy web root db root":         "Disk root of VM db (20G) is overwritten",
+	"vm cd db --eject":                   "Disk data of VM db (3M) is its CD",
 	"host unpair":                        "Host a forgets host b",
 	"host restore /empty":                "Host a restarts, and loses its name",
 }
@@ -50,7 +51,7 @@ func TestQuestions(t *testing.T) {
 				if _, err := io.WriteString(user, c.answer); err != nil {
 					t.Fatal(err)
 				}
-				h := &host{paired: true}
+				h := &host{paired: true, cd: true}
 				args := append(serve(t, h).flags(), words...)
 				if c.yes {
 					args = append(args, "--yes")

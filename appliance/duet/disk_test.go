@@ -32,7 +32,7 @@ func (h *host) Disks(context.Context) ([]api.Disk, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.looks++
-	data := api.Disk{VM: "db", Name: "data", SizeBytes: 3 << 20, State: "new", Doing: "zeroing", Percent: 41.6}
+	data := api.Disk{VM: "db", Name: "data", SizeBytes: 3 << 20, State: "new", Doing: "zeroing", Percent: 41.6, CD: h.cd}
 	if h.looks > 2 || len(h.asked) == 0 && h.looks > 1 {
 		data.State, data.Doing = "ready", ""
 	}

@@ -39,6 +39,7 @@ type host struct {
 	broken  bool        // its check finds so
 	there   bool        // VM solo runs on its partner
 	paired  bool
+	cd      bool // disk data is one
 	looks   int
 	disk    []byte         // content of disk root
 	deaf    bool           // its guest doesn't obey its power button

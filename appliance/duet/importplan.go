@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -19,15 +18,17 @@ const (
 	usualMemory = 2048
 	// maxName is the length of a VM's longest name.
 	maxName = 32
+	// maxCards is how many network cards a VM can have.
+	maxCards = 8
 	// diskUnit and minDisk are what a disk's size is a multiple of, and its least, in bytes.
 	diskUnit, minDisk = 4096, 1 << 20
 )
 
 // wishes are what the command line says of a VM that is imported.
 type wishes struct {
-	name   string
-	size   uint64         // of the first disk, in bytes; 0: as it was
-	fields map[string]any // of the definition; nil: Duet chooses
+	name string
+	size uint64 // of the first disk, in bytes; 0: as it was
+	changes
 }
 
 func parseWishes(args []string) (w wishes, err error) {
@@ -51,18 +52,17 @@ func parseWishes(args []string) (w wishes, err error) {
 			assignments = append(assignments, a)
 		}
 	}
-	patch, err := assign(assignments)
-	if err != nil {
-		return w, err
-	}
 	w.name = strings.TrimSpace(w.name)
-	return w, json.Unmarshal(patch, &w.fields)
+	w.changes, err = parseChanges(assignments)
+	return w, err
 }
 
 // plan is the VM that an import makes.
 type plan struct {
 	name   string
 	fields map[string]any // of its definition, but for name and disks
+	wished object         // the part of that which the command line says, as a patch
+	uefi   bool           // it started so
 	disks  []plannedDisk
 	notes  []string // on what it doesn't get as it was
 }
@@ -85,11 +85,9 @@ func makePlan(m ovf.Machine, path string, w wishes) (plan, error) {
 	if p.name == "" {
 		return p, fmt.Errorf("%w: %s tells no name for the VM: give a NAME behind it", errUsage, path)
 	}
-	if len(m.MACs) > 0 && m.MACs[0] != "" {
-		p.fields["mac"] = m.MACs[0]
+	if err := p.equip(m, w); err != nil {
+		return p, err
 	}
-	maps.Copy(p.fields, w.fields)
-	maps.DeleteFunc(p.fields, func(_ string, v any) bool { return v == nil })
 	for i, d := range m.Disks {
 		k := plannedDisk{Name: fmt.Sprintf("disk%d", i+1), SizeBytes: uint64(d.Size), empty: d.File == ""}
 		if i == 0 {
@@ -104,29 +102,61 @@ func makePlan(m ovf.Machine, path string, w wishes) (plan, error) {
 		case k.SizeBytes == 0:
 			return p, fmt.Errorf("%s doesn't tell how large disk %d is: unpack all files, and import the description (*.ovf)", path, i+1)
 		}
-		k.SizeBytes = max(minDisk, (k.SizeBytes+diskUnit-1)/diskUnit*diskUnit)
+		k.SizeBytes = diskSize(k.SizeBytes)
 		p.disks = append(p.disks, k)
 	}
-	p.notes = differences(m, p.name, w)
+	p.notes = differences(m, p.name, p.wished)
 	return p, nil
 }
 
+// diskSize is that of the smallest disk for an image of n bytes.
+func diskSize(n uint64) uint64 { return max(minDisk, (n+diskUnit-1)/diskUnit*diskUnit) }
+
+// equip gives the VM the network cards that it had, and then what the command line says.
+func (p *plan) equip(m ovf.Machine, w wishes) (err error) {
+	mac, told := w.fields["mac"]
+	renewed := told && mac == nil // whoever wants a twin wants that of all its cards
+	var more []any
+	for i, mac := range m.MACs[:min(len(m.MACs), maxCards)] {
+		card := p.fields
+		if i > 0 {
+			card = object{}
+			more = append(more, card)
+			p.fields["more_nics"] = more
+		}
+		if mac != "" && !renewed {
+			card["mac"] = mac
+		}
+	}
+	if p.wished, err = w.patch(p.fields); err != nil {
+		return err
+	}
+	if p.wished["boot"] == nil { // chooseBoot does, and a second try isn't to undo that
+		delete(p.wished, "boot")
+	}
+	maps.Copy(p.fields, p.wished)
+	if cloud, ok := p.fields["cloud_init"].(object); ok {
+		p.fields["cloud_init"] = withoutNil(cloud)
+	}
+	p.fields, p.uefi = withoutNil(p.fields), m.UEFI
+	return nil
+}
+
 // differences say what a VM doesn't get as it was.
-func differences(m ovf.Machine, name string, w wishes) (notes []string) {
+func differences(m ovf.Machine, name string, wished object) (notes []string) {
 	note := func(applies bool, format string, args ...any) {
 		if applies {
 			notes = append(notes, fmt.Sprintf(format, args...))
 		}
 	}
-	_, newMAC := w.fields["mac"]
-	_, newMemory := w.fields["memory_mib"]
+	_, newMAC := wished["mac"]
+	_, newMemory := wished["memory_mib"]
 	known := len(m.MACs) > 0 && m.MACs[0] != ""
 	note(m.MemoryMiB == 0 && !newMemory, "the file doesn't tell the VM's memory; duet vm set %s memory=SIZE changes it", name)
 	note(m.Processors > 1, "the VM had %d processors, and has one here", m.Processors)
-	note(len(m.MACs) > 1, "the VM had %d network cards, and has the first one here", len(m.MACs))
+	note(len(m.MACs) > maxCards, "the VM had %d network cards, and has the first %d here", len(m.MACs), maxCards)
 	note(known && !newMAC, "the VM keeps its MAC address: don't let the old one run on the same network")
 	note(!known && !newMAC, "the file doesn't tell the VM's MAC address, so it gets a new one; duet vm set %s mac=ADDRESS gives it the old one", name)
-	note(m.UEFI, "the VM started by UEFI; here its kernel is started directly")
 	return notes
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"time"
 
@@ -15,8 +16,13 @@ import (
 
 // importVM makes a VM of an export or a disk image, or goes on with such an import.
 func importVM(ctx context.Context, e env) error {
+	return interruptible(ctx, func() error { return importMachine(ctx, e) })
+}
+
+// interruptible does what reads an image, and returns soon after ctx has ended.
+func interruptible(ctx context.Context, do func() error) error {
 	done := make(chan error, 1)
-	go func() { done <- importMachine(ctx, e) }()
+	go func() { done <- do() }()
 	select {
 	case err := <-done:
 		if err == nil || ctx.Err() == nil {
@@ -66,8 +72,8 @@ func importMachine(ctx context.Context, e env) error {
 	case err != nil:
 		return fmt.Errorf("%w; VM %s isn't complete: with the cause mended, the same command goes on; duet delete %[2]s removes it", err, p.name)
 	}
-	if len(disks) > 0 && len(w.fields) > 0 { // they may be others than at the first try
-		patch, _ := json.Marshal(w.fields) // they came from JSON
+	if len(disks) > 0 && len(p.wished) > 0 { // they may be others than at the first try
+		patch, _ := json.Marshal(p.wished) // they came from JSON
 		if _, err := e.client.Redefine(ctx, p.name, patch); err != nil {
 			return fmt.Errorf("VM %s is imported, but stays as the first try has defined it: %s", p.name, place.ReplaceAllString(err.Error(), ""))
 		}
@@ -110,6 +116,13 @@ func definePlanned(ctx context.Context, e env, p plan) error {
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
 	v, err := e.client.Create(ctx, p.definition(true))
+	var dropped error // why the VM goes without the further cards that it had; those that the user has asked for it never does
+	inherited := p.fields["more_nics"] != nil && p.wished["more_nics"] == nil
+	if inherited && mayBeOld(err) {
+		p.fields, dropped = maps.Clone(p.fields), err
+		delete(p.fields, "more_nics")
+		v, err = e.client.Create(ctx, p.definition(true))
+	}
 	refused := &api.Error{}
 	if errors.As(err, &refused) && refused.Status == http.StatusBadRequest && refused.Reason != api.ReasonNoMemory { // a host of an older release knows no such disks
 		v, err = e.client.Create(ctx, p.definition(false))
@@ -123,6 +136,14 @@ func definePlanned(ctx context.Context, e env, p plan) error {
 	}
 	if err != nil {
 		return err
+	}
+	switch old := tooOld(dropped, v); {
+	case old != "":
+		p.notes = append(p.notes, fmt.Sprintf("the VM has only its first network card, as the release of %s knows no more. After an update: duet vm set %s nic2=mac=ADDRESS", old, p.name))
+	case dropped != nil:
+		p.notes = append(p.notes, "the VM has only its first network card, as the host refuses the others: "+place.ReplaceAllString(dropped.Error(), ""))
+	case inherited:
+		p.notes = append(p.notes, fmt.Sprintf("all its network cards are on the hosts' network; duet vm set %s nic2=vlan=NUMBER puts the second one into a VLAN", p.name))
 	}
 	for _, note := range p.notes {
 		fmt.Fprintln(e.notes, api.OneLine(note))
@@ -145,6 +166,11 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 			unchecked[i] = d
 		}
 	}
+	if len(p.disks) > 0 && p.disks[0].empty && len(before) == 0 {
+		if err := chooseBoot(ctx, e, p, false); err != nil {
+			return err
+		}
+	}
 	for {
 		i, image, err := m.Next()
 		if errors.Is(err, io.EOF) {
@@ -160,7 +186,12 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 		case len(unchecked) > 0:
 			err = fmt.Errorf("there is a VM %s already, with a disk that this import hasn't filled: %w", p.name, errOtherVM)
 		default:
-			err = putImage(ctx, e, p.name, p.disks[i].Name, path, image)
+			if s, unread := image.Sample(); i == 0 && unread == nil { // else putImage tells
+				err = chooseBoot(ctx, e, p, s.EFI())
+			}
+			if err == nil {
+				err = putImage(ctx, e, p.name, p.disks[i].Name, path, image)
+			}
 		}
 		if err != nil {
 			return err

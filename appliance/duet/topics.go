@@ -42,12 +42,12 @@ var overview = []section{
 		{"create", "FILE", "define a VM, from a file of JSON" + fromFile, "", "duet create db.json"},
 		{
 			"vm import", "FILE [NAME] [FIELD=VALUE ...]", "make a VM of an export or a disk image, from a file, a URL" + fromFile,
-			"FILE is an OVA, an OVF with its disks beside it, or one disk: raw, qcow2, VMDK, VHD or VHDX. The VM gets the name, memory, MAC address and disks that it had. FIELD=VALUE changes them, as in duet vm set, and size=40G is the size of the first disk. After a break the same command goes on where it was.",
+			"FILE is an OVA, an OVF with its disks beside it, or one disk: raw, qcow2, VMDK, VHD or VHDX. The VM gets the name, memory, network cards and disks that it had, and UEFI firmware if it had that, or if its first disk has an EFI system partition. FIELD=VALUE changes them, as in duet vm set, and size=40G is the size of the first disk. After a break the same command goes on where it was.",
 			"duet vm import server.ova db memory=4G",
 		},
 		{
-			"vm set", "NAME [FIELD=VALUE ...] [--file FILE]", "change a VM's memory, kernel arguments and the like",
-			"Without a FIELD it prints the VM's definition, as duet create takes it back. The fields are those of a definition. FIELD= without a value returns to what Duet chooses. --file takes a file of JSON with the fields to change" + fromFile + ". Memory, MAC address, CID and output change only while the VM is stopped. Kernel arguments may change at any time, and count from the guest's next start on.",
+			"vm set", "NAME [FIELD=VALUE ...] [--file FILE]", "change a VM's memory, network cards, way to boot and the like",
+			"Without a FIELD it prints the VM's definition, as duet create takes it back. The fields are those of a definition. FIELD= without a value returns to what Duet chooses. --file takes a file of JSON with the fields to change" + fromFile + ". boot=firmware starts the guest's own boot loader, by UEFI. nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE are for cloud-init in the guest, and cloud_init= removes them all. Kernel arguments may change at any time, and count from the guest's next start on; the rest changes only while the VM is stopped.",
 			`duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
 		},
 		{
@@ -86,6 +86,12 @@ var overview = []section{
 			"FILE is a raw disk, a qcow2, VMDK, VHD or VHDX, or an OVA, of which the first disk is taken; server.ova/disk2.vmdk names another one. What the disk held before is lost. After a break the same command goes on where it was. A file that isn't a disk is refused; --as-is takes any, byte by byte.",
 			"duet disk import db root debian.qcow2",
 		},
+		{
+			"vm cd", "NAME FILE [--yes]", "put an ISO into a VM's CD drive, from a file, a URL" + fromFile,
+			"The VM needs boot=firmware, and starts from the CD if none of its disks boots. The image becomes one of its disks, in place of a former CD. With --eject for FILE, that disk is deleted. After a break the same command goes on where it was.",
+			"duet vm cd db debian-netinst.iso",
+		},
+		{"vm cd", "NAME --eject [--yes]", "take the CD out, and delete its disk", "", "duet vm cd db --eject"},
 		{"disk export", "VM DISK FILE", "write a disk's content to a new file, or with \"-\" to standard output", "", "duet disk export db root db.raw"},
 		{
 			"disk copy", "VM DISK TO-VM TO-DISK [--yes]", "copy a disk onto another one",

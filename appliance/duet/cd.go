@@ -1,0 +1,185 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/diskimage"
+	"github.com/duet-ft/duet/hvd/diskimage/formats"
+)
+
+// eject is the flag that takes the place of a file.
+const eject = "--eject"
+
+// changeCD puts an image into a VM's drive, or takes it out.
+func changeCD(ctx context.Context, e env) error {
+	name, what := e.args[1], e.args[2]
+	if name == eject {
+		name, what = what, name
+	}
+	limited, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	v, err := e.client.VM(limited, name)
+	switch {
+	case err != nil:
+		return err
+	case what != eject && v.Boot != firmware:
+		return fmt.Errorf("VM %s has no CD drive, as it doesn't boot by firmware: duet vm set %[1]s boot=firmware", name)
+	case what != eject:
+		return interruptible(ctx, func() error { return insertCD(ctx, e, name, what) })
+	case v.CD == "":
+		_, err = fmt.Fprintf(e.out, "VM %s has no CD in its drive\n", name)
+		return err
+	}
+	if err := e.client.DeleteDisk(limited, name, v.CD); err != nil { // the drive goes with it
+		return err
+	}
+	_, err = fmt.Fprintf(e.out, "the CD of VM %s is ejected, and its disk %s deleted\n", name, api.OneLine(v.CD))
+	return err
+}
+
+// insertCD looks at the image first: a wrong file doesn't cost the CD that is there.
+func insertCD(ctx context.Context, e env, vm, what string) error {
+	image, size, path, err := openCD(ctx, e, what)
+	if err != nil {
+		return err
+	}
+	defer image.Close()
+	s, whole, err := diskimage.Start(image, size)
+	if err == nil {
+		err = s.CheckCD()
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	if size < 0 { // a disk needs its size before its content
+		f, err := spoolCD(ctx, e, whole)
+		if err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		defer f.Close()
+		if s.Size, err = f.Seek(0, io.SeekEnd); err == nil {
+			err = s.CheckCD()
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+		whole = io.NewSectionReader(f, 0, s.Size)
+	}
+	disk, err := makeDrive(ctx, e, vm, diskSize(uint64(s.Size)))
+	if err != nil {
+		return err
+	}
+	in := &source{Reader: whole, ctx: ctx}
+	p := e.watch("the CD of VM " + vm)
+	_, err = sendMissing(ctx, e, vm, disk, &counter{Reader: in, size: s.Size, progress: p, after: "all is sent, and the host writes the rest"}, true)
+	p.end()
+	if own := in.err.Load(); err != nil && own != nil {
+		err = fmt.Errorf("%s: %w", path, *own)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; the CD isn't complete: the same command goes on, and duet vm cd %s %s removes it", err, vm, eject)
+	}
+	_, err = fmt.Fprintf(e.out, "VM %s has the CD in its drive, as disk %s; it starts from it if none of its other disks boots\n", vm, api.OneLine(disk))
+	return err
+}
+
+// openCD opens what the command line names: size bytes, or -1. path is its name for people.
+func openCD(ctx context.Context, e env, what string) (in io.ReadCloser, size int64, path string, err error) {
+	if what == "-" {
+		return io.NopCloser(e.in), -1, fromInput, nil
+	}
+	u, err := webAddress(what)
+	if err != nil {
+		return nil, 0, "", err
+	}
+	if u != nil {
+		d, err := startDownload(ctx, u, e.timeout)
+		if err != nil {
+			return nil, 0, "", err
+		}
+		return d, d.size, shownAddress(u), nil
+	}
+	image, err := formats.OpenAsIs(what)
+	if err != nil {
+		return nil, 0, "", err
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{image.Reader(), image}, image.Size, what, nil
+}
+
+// spoolCD copies an image into a file without a name, which is gone when the program ends, however that ends.
+func spoolCD(ctx context.Context, e env, image io.Reader) (*os.File, error) {
+	f, err := os.CreateTemp("", "duet-cd-")
+	if err != nil {
+		return nil, err
+	}
+	if err = os.Remove(f.Name()); err == nil {
+		err = e.spool(ctx, fmt.Sprintf("the image doesn't tell its size: it goes into a temporary file in %s first (TMPDIR in the environment names another directory)", os.TempDir()), f, image)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// makeDrive gives a VM a CD of size bytes in place of the one it has, and returns the name of its disk. One of that size stays, so that a copy that
+// broke off goes on.
+func makeDrive(ctx context.Context, e env, vm string, size uint64) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	disks, err := disksOf(ctx, e, vm)
+	if err != nil {
+		return "", err
+	}
+	if i := slices.IndexFunc(disks, func(d api.Disk) bool { return d.CD }); i >= 0 {
+		if disks[i].SizeBytes == size {
+			return disks[i].Name, nil
+		}
+		if err := e.client.DeleteDisk(ctx, vm, disks[i].Name); err != nil {
+			return "", err
+		}
+	}
+	name := "cd"
+	for n := 2; slices.ContainsFunc(disks, func(d api.Disk) bool { return d.Name == name && !d.CD }); n++ {
+		name = fmt.Sprint("cd", n)
+	}
+	if _, err := e.client.AddDisk(ctx, vm, name, size); err != nil {
+		return "", err
+	}
+	patch, _ := json.Marshal(object{"cd": name}) // a text has a form in JSON
+	if _, err := e.client.Redefine(ctx, vm, patch); err != nil {
+		if e.client.DeleteDisk(ctx, vm, name) != nil {
+			return "", fmt.Errorf("%w; an empty disk is left: duet disk delete %s %s", err, vm, name)
+		}
+		return "", err
+	}
+	return name, nil
+}
+
+// ownCD are the names that makeDrive gives.
+var ownCD = regexp.MustCompile(`^cd[0-9]*$`)
+
+// lossOfCD has a question only for a disk that somebody made the CD by cd=NAME: there may be no file of it.
+func lossOfCD(ctx context.Context, e env) (string, error) {
+	name := e.args[1]
+	if name == eject {
+		name = e.args[2]
+	}
+	disks, err := disksOf(ctx, e, name)
+	for _, d := range disks {
+		if d.CD && !ownCD.MatchString(d.Name) {
+			return fmt.Sprintf("Disk %s of VM %s (%s) is its CD: what it holds now is lost.", d.Name, d.VM, sizeText(d.SizeBytes)), nil
+		}
+	}
+	return "", err
+}

@@ -1,0 +1,251 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// object is one of JSON: a definition, a part of one, or a merge patch, in which nil returns a field to what Duet chooses. The host may know
+// more fields than this program, so they aren't those of a struct.
+type object = map[string]any
+
+// changes are what FIELD=VALUE on a command line say of a VM.
+type changes struct {
+	fields object         // of the definition
+	cloud  object         // of its cloud_init
+	cards  map[int]object // by their numbers, from 1; nil removes a card, and one without fields is new
+}
+
+var (
+	cardFields  = []string{"mac", "vlan", "mtu"}
+	cloudFields = []string{"hostname", "ssh_keys", "user_data", "network"}
+	cardName    = regexp.MustCompile(`^nic([1-9][0-9]?)?$`)
+)
+
+// parseChanges reads FIELD=VALUE, and the files that they name.
+func parseChanges(assignments []string) (c changes, err error) {
+	c = changes{cloud: object{}, cards: map[int]object{}}
+	var plain []string
+	for _, a := range assignments {
+		field, value, assigned := strings.Cut(a, "=")
+		field = strings.ToLower(strings.TrimSpace(field))
+		twice := false
+		switch card := cardName.FindStringSubmatch(field); {
+		case assigned && card != nil:
+			n, _ := strconv.Atoi(card[1]) // 0 for "nic"
+			_, twice = c.cards[max(n, 1)]
+			c.cards[max(n, 1)], err = parseCard(field, value)
+		case assigned && slices.Contains(cloudFields, field):
+			_, twice = c.cloud[field]
+			c.cloud[field], err = cloudValue(field, value)
+		default:
+			plain = append(plain, a)
+		}
+		if twice {
+			err = fmt.Errorf("%w: %s is given twice", errUsage, field)
+		}
+		if err != nil {
+			return c, err
+		}
+	}
+	patch, err := assign(plain)
+	if err != nil {
+		return c, err
+	}
+	if err := json.Unmarshal(patch, &c.fields); err != nil {
+		return c, err
+	}
+	for field, value := range c.fields {
+		if text, ok := value.(string); ok {
+			c.fields[field] = typedValue(field, text)
+		}
+	}
+	return c, c.contradiction()
+}
+
+// typedValue is a value of a field that isn't a text. What is no such value stays a text, and the host says what it expects.
+func typedValue(field, text string) any {
+	var v any
+	switch n, err := strconv.Atoi(strings.TrimSpace(text)); {
+	case (field == "vlan" || field == "mtu") && err == nil:
+		return n
+	case (field == "more_nics" || field == "cloud_init") && json.Unmarshal([]byte(text), &v) == nil:
+		return v
+	}
+	return text
+}
+
+// contradiction is the error for two ways to say the same thing.
+func (c changes) contradiction() error {
+	first, named := c.cards[1]
+	for _, field := range cardFields {
+		_, plain := c.fields[field]
+		if _, inCard := first[field]; plain && (inCard || named && first == nil) {
+			return fmt.Errorf("%w: %s= and nic= are both about the first network card: give one of them", errUsage, field)
+		}
+	}
+	if _, all := c.fields["more_nics"]; all && len(c.cards) > 0 {
+		return fmt.Errorf("%w: give more_nics= or single cards, not both", errUsage)
+	}
+	if c.fields["cloud_init"] != nil && len(c.cloud) > 0 {
+		return fmt.Errorf("%w: give cloud_init= with a value or its single fields, not both", errUsage)
+	}
+	return nil
+}
+
+// parseCard reads what stands behind nic2=.
+func parseCard(name, text string) (object, error) {
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "":
+		return nil, nil
+	case "new":
+		return object{}, nil
+	}
+	card := object{}
+	for part := range strings.SplitSeq(strings.TrimRight(text, ", "), ",") {
+		field, value, ok := strings.Cut(part, "=")
+		field, value = strings.ToLower(strings.TrimSpace(field)), strings.TrimSpace(value)
+		if _, twice := card[field]; twice {
+			return nil, fmt.Errorf("%w: %s: %s is given twice", errUsage, name, field)
+		}
+		if !ok || !slices.Contains(cardFields, field) {
+			return nil, fmt.Errorf("%w: %s: %.40q: expected new, nothing, or some of mac, vlan and mtu, such as %[2]s=vlan=30,mtu=9000", errUsage, name, part)
+		}
+		if card[field] = nil; value != "" {
+			card[field] = typedValue(field, value)
+		}
+	}
+	return card, nil
+}
+
+// setFields changes a VM's definition by FIELD=VALUE. The other forms of duet vm set are set's.
+func setFields(ctx context.Context, e env) error {
+	_, assignments, err := setArguments(e.args[2:])
+	if err != nil || len(assignments) == 0 {
+		return set(ctx, e)
+	}
+	c, err := parseChanges(assignments)
+	if err != nil {
+		return err
+	}
+	patch, err := c.patchFor(ctx, e, e.args[1])
+	if err != nil {
+		return err
+	}
+	e.args, e.in = []string{e.args[0], e.args[1], "--file", "-"}, bytes.NewReader(patch)
+	err = set(ctx, e)
+	if refused := (*api.Error)(nil); errors.As(err, &refused) { // there is no file with lines
+		return &api.Error{Status: refused.Status, Reason: refused.Reason, Line: place.ReplaceAllString(refused.Line, "")}
+	}
+	return err
+}
+
+// patchFor makes the patch for a VM of the host's.
+func (c changes) patchFor(ctx context.Context, e env, name string) ([]byte, error) {
+	var now object
+	if len(c.cards) > 0 || len(c.cloud) > 0 {
+		text, err := e.client.Definition(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(text, &now); err != nil {
+			return nil, fmt.Errorf("the definition of VM %s: %w", name, err)
+		}
+	}
+	patch, err := c.patch(now)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(patch)
+}
+
+// patch makes the merge patch for a VM whose definition is now. It is pure.
+func (c changes) patch(now object) (object, error) {
+	patch := object{}
+	maps.Copy(patch, c.fields)
+	if _, anew := c.fields["cloud_init"]; len(withoutNil(c.cloud)) > 0 || len(c.cloud) > 0 && now["cloud_init"] != nil && !anew {
+		cloud := maps.Clone(c.cloud) // which isn't made only to take something out of it: it would give the guest a further disk
+		for _, field := range cloudFields {
+			if anew && cloud[field] == nil {
+				cloud[field] = nil
+			}
+		}
+		patch["cloud_init"] = cloud
+	}
+	if len(c.cards) == 0 {
+		return patch, nil
+	}
+	cards, err := c.changeCards(cardsOf(now))
+	if err != nil {
+		return nil, err
+	}
+	first, named := c.cards[1]
+	maps.Copy(patch, first)
+	if named && first == nil { // the next one takes its place
+		for _, field := range cardFields {
+			patch[field] = cards[0][field]
+		}
+	}
+	if len(c.cards) > 1 || first == nil { // else a host of an older release can follow
+		patch["more_nics"] = cards[1:]
+	}
+	return patch, nil
+}
+
+// cardsOf are all network cards of a definition.
+func cardsOf(def object) []object {
+	cards := []object{withoutNil(object{"mac": def["mac"], "vlan": def["vlan"], "mtu": def["mtu"]})}
+	more, _ := def["more_nics"].([]any)
+	for _, card := range more {
+		fields, _ := card.(object)
+		cards = append(cards, withoutNil(fields))
+	}
+	return cards
+}
+
+// changeCards returns the cards as they are to be. Numbers are those from before the command, whatever it removes.
+func (c changes) changeCards(cards []object) ([]object, error) {
+	had := len(cards)
+	for _, n := range slices.Sorted(maps.Keys(c.cards)) {
+		switch change := c.cards[n]; {
+		case change == nil && n > had:
+			return nil, fmt.Errorf("nic%d: there is no such network card to remove: the VM has %d", n, had)
+		case change == nil:
+			cards[n-1] = nil
+		case len(change) == 0 && n <= had:
+			return nil, fmt.Errorf("nic%d: the VM has that network card already; nic%d=new adds one", n, had+1)
+		case n > len(cards)+1:
+			return nil, fmt.Errorf("nic%d: the VM's next network card is nic%d", n, len(cards)+1)
+		case n > had:
+			cards = append(cards, withoutNil(change))
+		default:
+			maps.Copy(cards[n-1], change)
+			cards[n-1] = withoutNil(cards[n-1])
+		}
+	}
+	if cards = slices.DeleteFunc(cards, func(card object) bool { return card == nil }); len(cards) == 0 {
+		return nil, fmt.Errorf("a VM keeps one network card, and this would remove all %d", had)
+	}
+	return cards, nil
+}
+
+// withoutNil is a copy that has only the fields with a value.
+func withoutNil(o object) object {
+	kept := object{}
+	for field, value := range o {
+		if value != nil {
+			kept[field] = value
+		}
+	}
+	return kept
+}
