@@ -41,6 +41,7 @@ type importing struct {
 	*host
 	c          *api.Client
 	duet, dir  string
+	address    string
 	env        []string
 	root, data []byte
 }
@@ -71,6 +72,7 @@ func newImporting(t *testing.T) *importing {
 	x.start(t)
 	addr := <-x.addr
 	x.addr <- addr
+	x.address = addr
 	x.c = x.client(t, "s3cret")
 	key, err := hostkey.Load(x.opt.Key)
 	if err != nil {

@@ -155,8 +155,11 @@ func (h *handler) importDisk(w http.ResponseWriter, r *http.Request) {
 	receive(w, r, take)
 }
 
+// taker makes an image of size bytes, or -1, a disk's content.
+type taker func(ctx context.Context, vm, disk string, image io.Reader, size int64) (api.Disk, error)
+
 // receive takes an image of any size.
-func receive(w http.ResponseWriter, r *http.Request, take func(ctx context.Context, vm, disk string, image io.Reader, size int64) (api.Disk, error)) {
+func receive(w http.ResponseWriter, r *http.Request, take taker) {
 	control := http.NewResponseController(w)
 	// Until the end of the image is on the volume, and then for the answer.
 	if err := control.SetWriteDeadline(time.Time{}); err != nil {

@@ -215,6 +215,7 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("PUT"+disk+"/content", h.importDisk)
 	mux.HandleFunc("GET"+disk+"/sums", within(changeLimit, h.sums))
 	mux.HandleFunc("PUT"+disk+"/rest", h.importRest)
+	mux.HandleFunc("GET /v1/import", imports(h.b))
 	passOn(mux, cfg.Services, cfg.Log)
 	mux.HandleFunc("/", api.NotFound)
 	want := sha256.Sum256([]byte(cfg.Token))

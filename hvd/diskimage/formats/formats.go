@@ -4,7 +4,8 @@
 //
 // # Place
 //
-// The commands that import disks, duet and hvd, call it where the file is: a host gets raw disks alone. It imports hvd/diskimage, which knows
+// The commands that import disks, duet and hvd, call it where the file is, and send raw disks. For its page a host reads files that
+// are elsewhere, by [OpenAmong] and [Far]. It imports hvd/diskimage, which knows
 // a file by its first bytes, and the package of each format.
 //
 // # Pitfalls

@@ -18,6 +18,7 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/ova"
 	"github.com/duet-ft/duet/hvd/diskimage/ovf"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
+	"github.com/duet-ft/duet/hvd/diskimage/vmdk"
 )
 
 // Machine is a whole VM in files: an OVA, a description (OVF) with its disks beside it, or the image of one disk, which tells of nothing else.
@@ -57,6 +58,43 @@ func OpenMachine(name string, spool Spool) (*Machine, error) {
 		return m.or(name, m.begin(f, name, -1, nil))
 	}
 	return m.or(name, m.openFile(io.NewSectionReader(f, 0, size), name))
+}
+
+// Beside opens a file that another one names. The error for one that isn't there is fs.ErrNotExist.
+type Beside func(name string) (pieces.File, error)
+
+// OpenAmong is OpenMachine for files that aren't this computer's. It reads no others, and writes none.
+func OpenAmong(file pieces.File, name string, beside Beside) (*Machine, error) {
+	m := &Machine{}
+	return m.or(name, m.openAmong(file, beside))
+}
+
+func (m *Machine) openAmong(file pieces.File, beside Beside) error {
+	s, err := diskimage.Read(file, file.Size())
+	switch {
+	case err != nil:
+		return err
+	case s.Tar():
+		return m.openArchive(file)
+	case !ovf.Is(s.Head):
+		im := &Image{disk: file, Size: file.Size()}
+		if isWrapped(s) {
+			if err := im.convert(file, s.Format(), vmdk.Beside(beside)); err != nil {
+				return err
+			}
+		}
+		return m.single(im)
+	}
+	if err := m.describe(io.NewSectionReader(file, 0, file.Size())); err != nil {
+		return err
+	}
+	return m.openDisks(func(name string) (pieces.File, error) {
+		f, err := beside(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			return beside(unescaped(name))
+		}
+		return f, err
+	})
 }
 
 // ReadMachine reads the VM that comes in order, in size bytes, or -1. fetch may be nil: then the disks have to be in the stream.

@@ -14,7 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/vmdk"
 )
 
-// Spool puts what can't be read in order into a temporary file. why is a line that says so.
+// Spool puts what can't be read in order into a temporary file. why is a line that says so. With a nil one such an image is refused.
 type Spool func(why string, to io.Writer, from io.Reader) error
 
 // Read reads the image that comes in order, as from standard input: raw disks, and the compressed VMDKs that VMware and VirtualBox export, also
@@ -78,6 +78,9 @@ func (im *Image) beginDisk(in io.Reader, head []byte, format diskimage.Format, s
 		im.Size = d.Size()
 		im.head, im.order, err = diskimage.Start(d, im.Size)
 		return err
+	}
+	if spool == nil {
+		return errors.New("this kind of image can't be read while it is compressed as a whole: unpack it first, or use duet vm import")
 	}
 	f, err := os.CreateTemp("", "duet-image-")
 	if err != nil {

@@ -1,0 +1,64 @@
+package api
+
+// ImportRequest is the first message on the WebSocket /v1/import, by which a host reads images of any format where they are: in a browser's files,
+// or on a web server. The host answers with ImportSteps. All these messages are JSON, as text.
+type ImportRequest struct {
+	// Files are the client's: first the export or image, then those that it names.
+	Files []ImportFile `json:"files,omitempty"`
+	// URL takes their place. The host reads it, in ranges.
+	URL string `json:"url,omitempty"`
+	// CD says that it is the image of a CD.
+	CD bool `json:"cd,omitempty"`
+	// VM, which is stopped, gets the images on these of its Disks, in their order. Without it the host only looks at them.
+	VM    string   `json:"vm,omitempty"`
+	Disks []string `json:"disks,omitempty"`
+}
+
+// ImportFile is a file of the client's.
+type ImportFile struct {
+	Name      string `json:"name"`
+	SizeBytes int64  `json:"size_bytes"`
+}
+
+// ImportStep is a message of the host's. It has one of the fields; Found and Error are the last.
+type ImportStep struct {
+	// Read asks for a part of a file, which the client sends as one binary message.
+	Read     *ImportRange    `json:"read,omitempty"`
+	Progress *ImportProgress `json:"progress,omitempty"`
+	// Filled is a disk that holds its image now.
+	Filled *Disk `json:"filled,omitempty"`
+	// Found is what the files have, and says that all is done.
+	Found *ImportFound `json:"found,omitempty"`
+	Error string       `json:"error,omitempty"`
+}
+
+// ImportRange is a part of one of ImportRequest.Files, which count from 0.
+type ImportRange struct {
+	File  int   `json:"file"`
+	At    int64 `json:"at"`
+	Bytes int   `json:"bytes"`
+}
+
+// ImportProgress is how much of an image has gone to a disk.
+type ImportProgress struct {
+	Disk      string `json:"disk"`
+	DoneBytes int64  `json:"done_bytes"`
+	SizeBytes int64  `json:"size_bytes"`
+}
+
+// ImportFound is the VM that an export describes. Of a single image only its disk is known.
+type ImportFound struct {
+	Name       string `json:"name,omitempty"`
+	MemoryMiB  int    `json:"memory_mib,omitempty"`
+	Processors int    `json:"processors,omitempty"`
+	// UEFI says that it started so, or that its first disk has an EFI system partition.
+	UEFI  bool         `json:"uefi,omitempty"`
+	MACs  []string     `json:"macs,omitempty"` // one for each network card; "" where it wasn't exported
+	Disks []ImportDisk `json:"disks"`
+}
+
+// ImportDisk is a disk of such a VM.
+type ImportDisk struct {
+	SizeBytes int64 `json:"size_bytes"`
+	Empty     bool  `json:"empty,omitempty"` // it has no image
+}
