@@ -22,17 +22,36 @@ interface VM {
   grade: Grade; line: string; since?: string; runs_on?: string; copy_on?: string; copy_lag_ms?: number; can?: string[];
   condition?: string;
   memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; screen?: boolean; disks?: Disk[]; clock_ns?: number;
+  boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
   counters: { delay_median_ms: number };
   failover?: { at: string; live_ms: number };
   disk_work?: { disk?: string; state?: string; doing?: string; percent?: number };
 }
 
 interface Disk {
-  vm: string; name: string; size_bytes: number; state: string; doing?: string; percent?: number; error?: string; note?: string;
+  vm: string; name: string; size_bytes: number; state: string; doing?: string; percent?: number; error?: string; note?: string; cd?: boolean;
   findings?: { reason: string; effect: string; text: string; cure: string }[];
 }
 
 interface ImageCheck { what: string; note?: string }
+
+interface NIC { mac?: string; vlan?: number; mtu?: number }
+
+/** Definition is volume.Definition, as far as the page's forms have it. */
+interface Definition extends NIC {
+  memory_mib?: number; cmdline?: string; boot?: string; cd?: string; more_nics?: NIC[];
+  cloud_init?: { hostname?: string; ssh_keys?: string[]; user_data?: string; network?: string };
+}
+
+/** Found is api.ImportFound. */
+interface Found {
+  name?: string; memory_mib?: number; processors?: number; uefi?: boolean; macs?: string[]; disks: { size_bytes: number; empty?: boolean }[];
+}
+
+interface ImportStep {
+  read?: { file: number; at: number; bytes: number }; progress?: { disk: string; done_bytes: number; size_bytes: number };
+  filled?: Disk; found?: Found; error?: string;
+}
 
 interface HostEvent {
   at: string; host?: string; vm?: string; kind?: string; from?: string; role?: string; what: string;

@@ -1,5 +1,6 @@
 // What can be done to a virtual machine, and what is said before it is done.
 import { ask, reason } from './api.js';
+import { ejectCD, insertCD } from './cd.js';
 import { changeVM } from './change.js';
 import { openConsole } from './console.js';
 import { certain, field, form, tell } from './dialog.js';
@@ -62,7 +63,9 @@ export const actions = {
   screen: { label: 'Screen', open: (vm) => openScreen(vm.name) },
   import: { label: 'Copy an image onto a disk', open: (vm, look) => copyImage(vm.name, look) },
   disks: { label: 'Disks', open: (vm, look) => openDisks(vm.name, look) },
-  change: { label: 'Memory and kernel arguments', open: changeVM },
+  cd: { label: 'Put a CD in', open: insertCD },
+  eject: { label: 'Eject the CD', open: ejectCD },
+  change: { label: 'Settings', open: changeVM },
 };
 
 /**

@@ -8,9 +8,11 @@ export class Failure extends Error {
   /**
    * @param {number} status HTTP's, or 0
    * @param {string} line
+   * @param {string} [code] the answer's reason
    */
-  constructor(status, line) {
+  constructor(status, line, code) {
     super(line);
+    this.code = code;
     this.status = status;
   }
 }
@@ -49,7 +51,7 @@ export async function request(method, path, body, signal = AbortSignal.timeout(p
     throw new Failure(0, "This host doesn't answer.");
   }
   if (!answer.ok) {
-    throw new Failure(answer.status, line(await answer.text().catch(() => ''), answer.status));
+    throw refusal(await answer.text().catch(() => ''), answer.status);
   }
   return answer;
 }
@@ -69,16 +71,16 @@ export async function ask(method, path, body, limit = patience) {
 }
 
 /**
- * line is what an error's body says.
+ * refusal is what an error's body says.
  * @param {string} text
  * @param {number} status
- * @returns {string}
  */
-function line(text, status) {
+function refusal(text, status) {
   try {
-    return JSON.parse(text).error;
+    const body = JSON.parse(text);
+    return new Failure(status, body.error, body.reason);
   } catch {
-    return `The host answers with HTTP status ${status}.`;
+    return new Failure(status, `The host answers with HTTP status ${status}.`);
   }
 }
 
@@ -103,7 +105,7 @@ export function upload(method, path, file, progress, signal) {
       if (r.status >= 200 && r.status < 300) {
         resolve(r.responseText === '' ? {} : JSON.parse(r.responseText));
       } else {
-        reject(new Failure(r.status, line(r.responseText, r.status)));
+        reject(refusal(r.responseText, r.status));
       }
     });
     r.send(file);

@@ -1,30 +1,42 @@
-// A change of what a virtual machine is made of: its memory and its kernel arguments.
+// A change of what a virtual machine is made of, but for its disks.
 import { el } from './dom.js';
-import { ask } from './api.js';
-import { field, form } from './dialog.js';
+import { ask, reason } from './api.js';
+import { field, form, tell } from './dialog.js';
+import { fittings } from './fittings.js';
 
 /**
  * @param {VM} vm
  * @param {Look} look
  */
-export function changeVM(vm, look) {
+export async function changeVM(vm, look) {
+  const title = `Settings of ${vm.name}`;
+  /** @type {Definition} */
+  let definition;
+  try {
+    definition = await ask('GET', `/v1/vms/${vm.name}/definition`);
+  } catch (failure) {
+    tell(title, reason(failure));
+    return;
+  }
   const runs = Boolean(vm.runs_on);
+  const fitted = fittings(definition, runs);
   form({
-    title: `Memory and kernel arguments of ${vm.name}`,
+    title,
     fields: [
-      field('Memory in MiB', 'memory', { type: 'number', min: 32, required: true, value: vm.memory_mib, disabled: runs },
-        runs ? 'It can change while the virtual machine is switched off.' : 'Each host needs that much free: the copy has as much memory.'),
-      el('label', {}, 'Kernel arguments', el('textarea', { name: 'cmdline', rows: 2, spellcheck: 'false', autocapitalize: 'off' }, vm.cmdline),
-        el('span', { class: 'hint' }, `Such as root=/dev/vda2. Most systems need none.${runs ? ' They count from its next start on.' : ''}`)),
+      field('Memory in MiB', 'memory', { type: 'number', min: 32, required: true, value: definition.memory_mib, disabled: runs },
+        runs ? 'It can change while the virtual machine is switched off. So can the way it boots, its network cards and cloud-init.'
+          : 'Each host needs that much free: the copy has as much memory.'),
+      el('label', {}, 'Kernel arguments', el('textarea', { name: 'cmdline', rows: 2, spellcheck: 'false', autocapitalize: 'off' }, definition.cmdline),
+        el('span', { class: 'hint' }, `Such as root=/dev/vda2. Most systems need none, and with firmware they have no effect.${runs ? ' They count from its next start on.' : ''}`)),
+      fitted.element,
     ],
     yes: 'Change',
     act: async ({ memory, cmdline }) => {
-      /** @type {{ memory_mib?: number, cmdline?: string }} */
-      const changes = {};
-      if (!runs && Number(memory) !== vm.memory_mib) {
+      const changes = fitted.changes();
+      if (!runs && Number(memory) !== definition.memory_mib) {
         changes.memory_mib = Number(memory);
       }
-      if (cmdline.trim() !== (vm.cmdline ?? '')) {
+      if (cmdline.trim() !== (definition.cmdline ?? '')) {
         changes.cmdline = cmdline.trim();
       }
       if (Object.keys(changes).length > 0) {

@@ -39,9 +39,9 @@ export async function openDisks(vm, look) {
  * @param {Look} look
  */
 function row(disk, several, look) {
-  return el('li', {}, el('span', {}, el('b', {}, disk.name), `, ${bytes(disk.size_bytes)}`),
+  return el('li', {}, el('span', {}, el('b', {}, disk.name), `${disk.cd ? ' (CD)' : ''}, ${bytes(disk.size_bytes)}`),
     el('span', { class: disk.error ? 'trouble' : 'hint' }, state(disk)),
-    el('button', { class: 'quiet', disabled: Boolean(disk.doing), onclick: () => growDisk(disk, look) }, 'Make larger'),
+    !disk.cd && el('button', { class: 'quiet', disabled: Boolean(disk.doing), onclick: () => growDisk(disk, look) }, 'Make larger'),
     several && el('button', { class: 'quiet danger', disabled: Boolean(disk.doing), onclick: () => deleteDisk(disk, look) }, 'Delete …'));
 }
 

@@ -2,6 +2,7 @@
 import { el } from './dom.js';
 import { ask, Failure, reason, request, upload } from './api.js';
 import { certain, field, form, tell } from './dialog.js';
+import { read } from './source.js';
 import { bytes, capital, lasting, sentence } from './words.js';
 
 const every = 500; // ms between questions for a disk
@@ -18,14 +19,14 @@ export async function copyImage(vm, look) {
   /** @type {Disk[]} */
   let disks;
   try {
-    disks = (await ask('GET', '/v1/disks')).filter((/** @type {Disk} */ disk) => disk.vm === vm);
+    disks = (await ask('GET', '/v1/disks')).filter((/** @type {Disk} */ disk) => disk.vm === vm && !disk.cd);
   } catch (failure) {
     tell(`Disks of ${vm}`, reason(failure));
     return;
   }
   const found = el('p', { role: 'status' });
   const disk = el('select', { name: 'disk' }, ...disks.map((d) => el('option', { value: d.name }, `${d.name}, ${bytes(d.size_bytes)}`)));
-  const file = field('Image', 'image', { type: 'file', required: true }, 'A raw disk image, as dd makes it');
+  const file = field('Image', 'image', { type: 'file', required: true }, 'A disk: raw, qcow2, VMDK, VHD or VHDX; or an OVA');
   const input = /** @type {HTMLInputElement} */ (file.querySelector('input'));
   const inspect = async () => {
     const image = input.files?.[0];
@@ -34,7 +35,7 @@ export async function copyImage(vm, look) {
     }
     found.className = 'hint';
     found.textContent = 'The host looks at it …';
-    const line = await judge(vm, disk.value, image).catch((failure) => failure);
+    const line = await judge(vm, disk.value, image).then((judged) => judged.line, (failure) => failure);
     if (input.files?.[0] === image) { // else another one is being looked at
       found.className = line instanceof Error ? 'error' : 'hint';
       found.textContent = line instanceof Error ? sentence(capital(line.message)) : line;
@@ -50,40 +51,61 @@ export async function copyImage(vm, look) {
     danger: true,
     act: async (fields, say, closed) => {
       found.textContent = '';
-      await judge(vm, fields.disk, fields.image);
+      const { raw } = await judge(vm, fields.disk, fields.image);
       const progress = pace(fields.image.size, say);
       /** @type {Disk} */
       let filled;
       try {
-        filled = await upload('PUT', `/v1/vms/${vm}/disks/${fields.disk}/content`, fields.image, progress, closed);
+        filled = raw ? await upload('PUT', `/v1/vms/${vm}/disks/${fields.disk}/content`, fields.image, progress, closed)
+          : (await read({ files: [fields.image] }, { vm, disks: [fields.disk] }, say, closed)).filled[0];
       } catch (failure) {
         if (failure instanceof Failure && failure.status > 0) {
           throw failure; // the host has said why
         }
         throw new Error(closed.aborted ? `You have broken the copying off. ${await left(vm, fields.disk)}`
-          : `${reason(failure)} ${await left(vm, fields.disk, true)}`, { cause: failure });
+          : `${sentence(reason(failure))} ${await left(vm, fields.disk, raw)}`, { cause: failure });
       }
       await look();
-      return [
-        `Disk ${fields.disk} holds the image.${filled.note ? ` ${sentence(filled.note)}` : ''}`,
-        ...(filled.findings ?? []).map((f) => `${sentence(f.text)} ${f.cure}`),
-      ];
+      return verdict(filled);
     },
   });
 }
 
 /**
- * judge has the host look at an image's beginning, end and size, and returns what it is. It fails if the disk doesn't take it.
+ * verdict is what the host says of a disk that has got an image, in paragraphs.
+ * @param {Disk} filled
+ */
+export function verdict({ name, note, findings = [] }) {
+  return [`Disk ${name} holds the image.${note ? ` ${sentence(note)}` : ''}`, ...findings.map((f) => `${sentence(f.text)} ${f.cure}`)];
+}
+
+/**
+ * judge has the host look at an image's beginning, end and size, and returns what it is, and whether it is sent as it is. It fails if the disk doesn't take it.
  * @param {string} vm
  * @param {string} disk
  * @param {File} image
  */
 async function judge(vm, disk, image) {
   const sample = new Blob([image.slice(0, head), image.size > head ? image.slice(-end) : '']);
-  const answer = await request('POST', `/v1/vms/${vm}/disks/${disk}/check?size=${image.size}`, sample);
-  /** @type {ImageCheck} */
-  const { what, note } = await answer.json();
-  return `It is ${what}.${note ? ` ${note}` : ''}`;
+  try {
+    const answer = await request('POST', `/v1/vms/${vm}/disks/${disk}/check?size=${image.size}`, sample);
+    /** @type {ImageCheck} */
+    const { what, note } = await answer.json();
+    return { line: `It is ${what}.${note ? ` ${note}` : ''}`, raw: true };
+  } catch (failure) {
+    if (!(failure instanceof Failure) || failure.status !== 400) {
+      throw failure;
+    }
+    const { disks } = await read({ files: [image] }, {}, () => {}, new AbortController().signal); // it may have a disk in it
+    if (disks[0].size_bytes === image.size) { // it is one, and the host has said what is wrong with it
+      throw failure;
+    }
+    if (disks[0].empty) {
+      throw new Error('Its first disk is empty.', { cause: failure });
+    }
+    const others = disks.length > 1 ? ` That is the first of ${disks.length}: to get all, import it as a virtual machine.` : '';
+    return { line: `It has a disk of ${bytes(disks[0].size_bytes)} in it.${others}`, raw: false };
+  }
 }
 
 /**

@@ -8,6 +8,7 @@ import { showHosts } from './hosts.js';
 import { showHistory } from './history.js';
 import { showCheck } from './check.js';
 import { createVM } from './create.js';
+import { importVM } from './import.js';
 import { showCare } from './care.js';
 import { showUpdate } from './update.js';
 import { hostIsSilent } from './screen.js';
@@ -150,6 +151,7 @@ $('#logout').addEventListener('click', async () => {
   login();
 });
 $('#create').addEventListener('click', () => createVM(look));
+$('#import').addEventListener('click', () => importVM(look));
 $('#gokrazy').href = `http://${location.hostname}/`;
 document.addEventListener('visibilitychange', () => {
   if (last !== null && Date.now() - heard > 3 * every) { // nobody has listened meanwhile

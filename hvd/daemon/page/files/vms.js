@@ -63,11 +63,14 @@ function fill(card, vm, status, look) {
   if (vm.memory_mib) {
     can.splice(can.includes('delete') ? 2 : can.length, 0, 'change');
   }
+  if (can.includes('delete') && vm.boot === 'firmware') {
+    can.splice(2, 0, ...(vm.cd ? ['cd', 'eject'] : ['cd']));
+  }
   const other = (vm.runs_on === host.peer ? host.name : host.peer) ?? '';
   const button = (/** @type {string} */ name) => el('button', {
     class: actions[name].danger ? 'danger' : '', onclick: (/** @type {Event} */ e) => press(e, name, () => act(name, vm, other, look)),
   }, name === 'switchover' ? `Move to host ${other}` : actions[name].label);
-  const parts = [can, other, vm.live, vm.memory_mib, vm.cmdline];
+  const parts = [can, other, vm.live, vm.memory_mib, vm.cmdline, vm.cd];
   draw($('.first', card), parts, () => can.filter((n) => first.includes(n)).map(button));
   draw($('.buttons', card), parts, () => can.filter((n) => !first.includes(n)).map(button));
   elsewhere($('.elsewhere', card), vm, status);
@@ -123,13 +126,20 @@ function facts(dl, vm) {
     rows.push(['Memory', bytes(vm.memory_mib * 2 ** 20)], ['Processor', '1 core']);
   }
   if (vm.disks) {
-    rows.push([vm.disks.length === 1 ? 'Disk' : 'Disks', vm.disks.map((d) => `${d.name}, ${bytes(d.size_bytes)}`).join('; ')]);
+    rows.push([vm.disks.length === 1 ? 'Disk' : 'Disks', vm.disks.map((d) => `${d.name}${d.cd ? ' (CD)' : ''}, ${bytes(d.size_bytes)}`).join('; ')]);
   }
-  if (vm.mac) {
-    rows.push(['Network address', vm.address ? `${vm.address} (MAC ${vm.mac})` : `MAC ${vm.mac}`]);
+  for (const [i, { mac, vlan, mtu }] of (vm.nics ?? (vm.mac ? [{ mac: vm.mac }] : [])).entries()) {
+    const card = `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}`;
+    rows.push(i > 0 ? [`Network card ${i + 1}`, card] : ['Network address', vm.address ? `${vm.address} (${card})` : card]);
   }
-  if (vm.memory_mib) {
-    rows.push(['Kernel arguments', vm.cmdline || 'none of its own']);
+  if (vm.boot === 'firmware') {
+    rows.push(['Boots by', 'UEFI firmware and its own boot loader']);
+  }
+  if (vm.boot === 'firmware' ? vm.cmdline : vm.memory_mib) {
+    rows.push(['Kernel arguments', `${vm.cmdline || 'none of its own'}${vm.boot === 'firmware' ? ' (no effect with firmware)' : ''}`]);
+  }
+  if (vm.cloud_init) {
+    rows.push(['cloud-init', 'is given settings']);
   }
   if (vm.booted) {
     rows.push(['Started with', vm.booted]);

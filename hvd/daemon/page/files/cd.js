@@ -1,0 +1,84 @@
+// The CD in the drive of a virtual machine that is off. It is one of its disks, which the definition names.
+import { ask, reason } from './api.js';
+import { form } from './dialog.js';
+import { chooser, diskSize, read } from './source.js';
+import { sentence } from './words.js';
+
+/**
+ * @param {VM} vm
+ * @param {Look} look
+ */
+export function insertCD(vm, look) {
+  const from = chooser('Image of a CD or DVD', 'An ISO file', false);
+  form({
+    title: `Put a CD into ${vm.name}`,
+    text: [`${vm.name} starts from it if none of its disks boots. Keep this page open until the end.`,
+      ...(vm.cd ? [`The CD that it has now, disk ${vm.cd}, is deleted.`] : [])],
+    fields: [from.element],
+    yes: 'Put it in',
+    act: async (_, say, closed) => {
+      const source = from.read();
+      const found = await read(source, { cd: true }, say, closed); // a wrong file doesn't cost the CD that is there
+      const disk = await makeDrive(vm.name, diskSize(found.disks[0].size_bytes));
+      try {
+        await read(source, { cd: true, vm: vm.name, disks: [disk] }, say, closed);
+      } catch (failure) {
+        const why = closed.aborted ? 'You have broken the copying off.' : sentence(reason(failure));
+        throw new Error(`${why} The CD isn't complete: put one in again, or eject it, before you start ${vm.name}.`, { cause: failure });
+      }
+      await look();
+      return `${vm.name} has the CD in its drive.`;
+    },
+  });
+}
+
+/**
+ * makeDrive gives a VM an empty CD in place of the one it has, and returns the name of its disk.
+ * @param {string} vm
+ * @param {number} size in bytes
+ */
+async function makeDrive(vm, size) {
+  /** @type {Disk[]} */
+  const disks = (await ask('GET', '/v1/disks')).filter((/** @type {Disk} */ disk) => disk.vm === vm);
+  const former = disks.find((disk) => disk.cd);
+  if (former?.size_bytes === size) {
+    return former.name;
+  }
+  if (former) {
+    await ask('DELETE', `/v1/vms/${vm}/disks/${former.name}`);
+  }
+  const taken = new Set(disks.filter((disk) => !disk.cd).map((disk) => disk.name));
+  let name = 'cd';
+  for (let n = 2; taken.has(name); n++) {
+    name = `cd${n}`;
+  }
+  await ask('POST', `/v1/vms/${vm}/disks/${name}`, { size_bytes: size });
+  try {
+    await ask('PATCH', `/v1/vms/${vm}/definition`, { cd: name });
+  } catch (failure) {
+    await ask('DELETE', `/v1/vms/${vm}/disks/${name}`).catch(() => {}); // else it shows among the disks
+    throw failure;
+  }
+  return name;
+}
+
+/**
+ * @param {VM} vm
+ * @param {Look} look
+ */
+export function ejectCD(vm, look) {
+  form({
+    title: `Eject the CD of ${vm.name}?`,
+    text: [`Its image on the volume, disk ${vm.cd}, is deleted.`],
+    yes: 'Eject',
+    act: async () => {
+      /** @type {Definition} */
+      const now = await ask('GET', `/v1/vms/${vm.name}/definition`);
+      if (now.cd !== vm.cd) {
+        throw new Error('Somebody has changed the CD meanwhile. Nothing is deleted.');
+      }
+      await ask('DELETE', `/v1/vms/${vm.name}/disks/${vm.cd}`);
+      await look();
+    },
+  });
+}

@@ -1,0 +1,123 @@
+// A virtual machine from elsewhere: the host looks at its files, a form shows what it gets, and then its disks are copied.
+import { ask, Failure, reason } from './api.js';
+import { field, form } from './dialog.js';
+import { fittings } from './fittings.js';
+import { verdict } from './image.js';
+import { free, room } from './room.js';
+import { chooser, diskSize, read } from './source.js';
+import { bytes, sentence } from './words.js';
+
+const GiB = 2 ** 30;
+const usualMemory = 2048; // MiB, for a VM whose files don't tell
+const mostCards = 8;
+const every = 500; // ms between tries to delete a VM
+const patience = 10_000; // ms until the host must have heard that an image was broken off
+
+/** @param {Look} look */
+export function importVM(look) {
+  const from = chooser('Its files', 'An OVA; an OVF together with its disks; or one disk: raw, qcow2, VMDK, VHD or VHDX.', true);
+  form({
+    title: 'Import a virtual machine',
+    text: ['Shut it down where it runs now, remove its snapshots, and export it.'],
+    fields: [from.element],
+    yes: 'Look at it',
+    act: async (_, say, closed) => {
+      const source = from.read();
+      say('The host looks at it …');
+      const [found, r] = await Promise.all([read(source, {}, say, closed), room()]);
+      settle(source, found, r, look);
+    },
+  });
+}
+
+/**
+ * vmName makes a VM's name of what people called it elsewhere, as duet vm import does.
+ * @param {string} text
+ */
+function vmName(text) {
+  /** @type {Record<string, string>} */
+  const umlauts = { ä: 'ae', ö: 'oe', ü: 'ue', ß: 'ss' };
+  const name = text.normalize().toLowerCase().replace(/[äöüß]/g, (c) => umlauts[c]).replace(/[^a-z0-9]+/g, '-').replace(/^-/, '');
+  return name.replace(/^(?=[0-9])/, 'vm-').slice(0, 32).replace(/-$/, '');
+}
+
+/**
+ * differences say what a VM gets, and what not as it was.
+ * @param {Found} found
+ */
+function differences({ disks, processors = 0, macs = [], uefi }) {
+  return [
+    `It has ${disks.length === 1 ? 'one disk' : `${disks.length} disks`}: ${disks.map((d) => bytes(d.size_bytes)).join(', ')}.`,
+    uefi ? 'It can start by UEFI, so it gets firmware.' : '',
+    processors > 1 ? `It had ${processors} processors, and has one here.` : '',
+    macs.length > mostCards ? `It had ${macs.length} network cards, and has the first ${mostCards} here.` : '',
+    macs[0] ? "It keeps its MAC address: don't let the old one run on the same network." : "The file doesn't tell its MAC address, so it gets a new one.",
+  ].filter(Boolean).join(' ');
+}
+
+/**
+ * settle shows what the VM gets, and imports it.
+ * @param {import('./source.js').Source} source
+ * @param {Found} found
+ * @param {Room} r
+ * @param {Look} look
+ */
+function settle(source, found, r, look) {
+  const file = (source.files[0]?.name ?? new URL(source.url ?? '').pathname).replace(/^.*\//, '').replace(/\.[^.]*$/, '');
+  const [first = {}, ...more] = (found.macs ?? []).slice(0, mostCards).map((mac) => ({ mac }));
+  const fitted = fittings({ boot: found.uefi ? 'firmware' : '', ...first, more_nics: more });
+  const least = found.disks[0].size_bytes;
+  form({
+    title: 'Import a virtual machine',
+    text: [differences(found), 'Keep this page open until the end.'],
+    fields: [
+      field('Name', 'name', { required: true, pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', value: vmName(found.name ?? '') || vmName(file) }, 'Small letters, digits and hyphens'),
+      field('Memory in MiB', 'memory', { type: 'number', min: 32, required: true, value: found.memory_mib ?? usualMemory }),
+      field('First disk in GiB', 'size', { type: 'number', min: Math.ceil(least / GiB), placeholder: 'as it was' }, free(r)),
+      fitted.element,
+    ],
+    yes: 'Import',
+    act: async ({ name, memory, size }, say, closed) => {
+      const disks = found.disks.map((d, i) => ({
+        name: i === 0 ? 'root' : `disk${i + 1}`,
+        size_bytes: diskSize(Math.max(d.size_bytes, i === 0 ? Number(size) * GiB : 0)),
+        state: d.empty ? undefined : 'to-import', // so that it can't start without its image
+      }));
+      await ask('POST', '/v1/vms', { name, memory_mib: Number(memory), disks, ...fitted.all() }).catch((failure) => {
+        throw failure.code === 'older-partner' ? new Error(`${sentence(reason(failure))} Or let it boot directly, with one plain network card.`) : failure;
+      });
+      try {
+        const { filled } = await read(source, { vm: name, disks: disks.map((d) => d.name) }, say, closed);
+        return [`${name} is imported.`, ...filled.flatMap(verdict)];
+      } catch (failure) {
+        const why = closed.aborted ? 'You have broken the import off.' : sentence(reason(failure));
+        throw new Error(`${why} ${await undo(name)}`, { cause: failure });
+      } finally {
+        await look();
+      }
+    },
+  });
+}
+
+/**
+ * undo removes a VM whose import has failed, so that the next try finds its name and its room free. It says what is left.
+ * @param {string} vm
+ */
+async function undo(vm) {
+  for (const until = Date.now() + patience; Date.now() < until; await new Promise((resolve) => { setTimeout(resolve, every); })) {
+    try {
+      /** @type {Disk[]} */
+      const disks = await ask('GET', '/v1/disks');
+      if (!disks.some((disk) => disk.vm === vm && disk.state === 'partial')) {
+        return `All images had arrived, though: ${vm} is there.`;
+      }
+      await ask('DELETE', `/v1/vms/${vm}`);
+      return `Nothing of ${vm} is left.`;
+    } catch (failure) {
+      if (!(failure instanceof Failure) || failure.status !== 409) { // else the host still copies
+        break;
+      }
+    }
+  }
+  return `${vm} isn't complete: delete it and import it again, or let the command duet vm import go on with it.`;
+}

@@ -1,0 +1,195 @@
+package page_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
+	"github.com/duet-ft/duet/hvd/nocloud"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+func (c *clinic) Definition(_ context.Context, name string) (json.RawMessage, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v := c.facts.VMs[slices.IndexFunc(c.facts.VMs, func(v api.VM) bool { return v.Name == name })]
+	def := volume.Definition{Name: name, MemoryMiB: v.MemoryMiB, MAC: v.MAC, Cmdline: v.Cmdline, Boot: v.Boot, CD: v.CD}
+	if v.NICs != nil {
+		for _, n := range (*v.NICs)[1:] {
+			def.MoreNICs = append(def.MoreNICs, volume.NICDef(n))
+		}
+	}
+	if v.CloudInit {
+		def.CloudInit = &nocloud.Config{UserData: "#cloud-config\r\n# </textarea>\r\n"}
+	}
+	return json.Marshal(def)
+}
+
+func (c *clinic) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64) (api.Disk, error) {
+	return c.ImportDisk(ctx, vm, disk, file, size)
+}
+
+func (c *clinic) DeleteDisk(_ context.Context, vm, disk string) error {
+	c.note("delete disk %s of %s", disk, vm)
+	return nil
+}
+
+func (c *clinic) Delete(_ context.Context, vm string) error {
+	c.mu.Lock()
+	busy := c.data.Doing != ""
+	c.mu.Unlock()
+	if busy {
+		return api.Errorf(http.StatusConflict, "an image is being copied onto its disk")
+	}
+	c.note("delete %s", vm)
+	return nil
+}
+
+// closed waits until no dialog is open.
+func (b *browser) closed() {
+	b.t.Helper()
+	b.run("the dialog is gone", chromedp.WaitNotPresent(chromedp.CSS("dialog")))
+}
+
+// TestFittings makes a VM with firmware, two cards and cloud-init, and changes those of another one.
+func TestFittings(t *testing.T) {
+	c := newClinic()
+	c.change(func(f *status.Facts) {
+		f.VMs[2].Boot, f.VMs[2].CloudInit, f.VMs[2].NICs = "firmware", true, &[]api.NIC{{MAC: f.VMs[2].MAC}, {MAC: "02:00:00:00:00:02", VLAN: 30}}
+	})
+	addr, cert, _ := serve(t, c)
+	b := start(t, c, addr, cert)
+	b.logIn()
+	b.press("#page", "New virtual machine")
+	b.write("dialog [name=name]", "lab")
+	b.run("choose firmware", chromedp.SendKeys(chromedp.CSS("dialog [name=boot]"), "B"))
+	b.press("dialog", "Network card")
+	b.press("dialog", "Add a network card")
+	b.write("dialog .nic:last-child [data-field=mtu]", "9000")
+	b.press("dialog", "cloud-init")
+	b.tick()
+	b.write("dialog [name=ssh_keys]", "# mine\r\r ssh-a A\r")
+	b.picture("fittings")
+	b.press("dialog", "Create")
+	b.press("dialog", "Close")
+	b.tells(`create {"name":"lab","memory_mib":2048,"disks":[{"name":"root","size_bytes":21474836480}],"boot":"firmware","more_nics":[{"mtu":9000}],"cloud_init":{"ssh_keys":["ssh-a A"]}}`)
+
+	b.press(`[data-name="training"]`, "More")
+	b.see(`[data-name="training"] dl`, "MAC 02:00:00:00:00:02, VLAN 30")
+	b.see(`[data-name="training"] dl`, "root=/dev/vda2 (no effect with firmware)")
+	b.press(`[data-name="training"]`, "Settings")
+	b.press("dialog", "Remove card 1")
+	b.press("dialog", "Change")
+	b.closed()
+	b.tells(`change training by {"mac":"02:00:00:00:00:02","vlan":30,"more_nics":null}`) // and not the user data, whose line ends a browser changes
+	b.press(`[data-name="training"]`, "Settings")
+	b.press("dialog", "cloud-init")
+	b.tick()
+	b.press("dialog", "Change")
+	b.closed()
+	b.tells(`change training by {"cloud_init":null}`)
+	b.clean()
+}
+
+// TestCD refuses a file, puts a CD in, and takes one out.
+func TestCD(t *testing.T) {
+	c := newClinic()
+	c.change(func(f *status.Facts) { f.VMs[2].Boot = "firmware" })
+	addr, cert, _ := serve(t, c)
+	b := start(t, c, addr, cert)
+	b.logIn()
+	b.press(`[data-name="training"]`, "More")
+	b.press(`[data-name="training"]`, "Put a CD in")
+	b.choose("dialog [name=files]", 2<<20)
+	b.press("dialog", "Put it in")
+	b.see("dialog .error", "no image of a CD or DVD")
+	b.tells("")
+	iso := make([]byte, 3<<20+2048)
+	copy(iso[16*2048:], "\x01CD001")
+	b.chooseFile("dialog [name=files]", iso)
+	b.press("dialog", "Put it in")
+	b.see("dialog", "training has the CD in its drive.")
+	b.press("dialog", "Close")
+	b.tells(`add disk cd of 3149824 bytes to training, change training by {"cd":"cd"}, image of 3147776 bytes for disk cd of training, <nil>`)
+
+	c.change(func(f *status.Facts) {
+		f.VMs[2].CD, f.VMs[2].Disks = "cd", &[]api.Disk{c.data, {Name: "cd", SizeBytes: 3 << 20, CD: true}}
+	})
+	b.see(`[data-name="training"] dl`, "cd (CD), 3 MiB")
+	b.press(`[data-name="training"]`, "Eject the CD")
+	b.press("dialog", "Eject")
+	b.closed()
+	b.tells("delete disk cd of training")
+	b.clean()
+}
+
+// TestImport brings a VMDK from a file and from a URL, and onto a disk that is there.
+func TestImport(t *testing.T) {
+	raw := imagetest.Raw(1, 4<<20)
+	copy(raw[446:], "\x00\x00\x00\x00\xef\x00\x00\x00\x00\x08\x00\x00\x00\x08\x00\x00"+string(make([]byte, 48))+"\x55\xaa") // an EFI system partition
+	vmdk := imagetest.StreamVMDK(raw)
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(vmdk))
+	}))
+	defer web.Close()
+	c := newClinic()
+	addr, cert, _ := serve(t, c)
+	b := start(t, c, addr, cert)
+	b.logIn()
+	for name, give := range map[string]func(){
+		"file":      func() { b.chooseFile("dialog [name=files]", vmdk) },
+		"vm-2-mail": func() { b.write("dialog [name=url]", web.URL+"/2_Mail.vmdk") },
+	} {
+		b.press("#page", "Import one")
+		give()
+		b.press("dialog", "Look at it")
+		b.see("dialog", "It has one disk: 4 MiB. It can start by UEFI, so it gets firmware.")
+		b.picture("bring")
+		b.press("dialog", "Import")
+		b.see("dialog", name+" is imported.")
+		b.see("dialog", "The guest starts without its network.")
+		b.press("dialog", "Close")
+		b.closed()
+		b.tells(fmt.Sprintf(`create {"name":%q,"memory_mib":2048,"disks":[{"name":"root","size_bytes":4194304,"state":"to-import"}],"boot":"firmware"}, `+
+			`image of 4194304 bytes for disk root of %[1]s, <nil>`, name))
+	}
+	b.press(`[data-name="training"]`, "More")
+	b.press(`[data-name="training"]`, "Copy an image onto a disk")
+	b.chooseFile("dialog [name=image]", vmdk)
+	b.see("dialog", "It has a disk of 4 MiB in it.")
+	b.tick()
+	b.press("dialog", "Copy")
+	b.see("dialog", "Disk data holds the image.")
+	b.tells("image of 4194304 bytes for disk data of training, <nil>")
+	b.clean()
+}
+
+// TestImportBrokenOff: the host stops when the dialog is closed, and the VM that was begun goes.
+func TestImportBrokenOff(t *testing.T) {
+	c := newClinic()
+	c.slow = true
+	addr, cert, _ := serve(t, c)
+	b := start(t, c, addr, cert)
+	b.logIn()
+	b.press("#page", "Import one")
+	b.choose("dialog [name=files]", 2<<20)
+	b.press("dialog", "Look at it")
+	b.write("dialog [name=name]", "training")
+	b.press("dialog", "Import")
+	b.see("dialog .progress", "Disk root: 100 % of 2 MiB")
+	b.press("dialog", "Cancel")
+	b.see("dialog", "You have broken the import off. Nothing of training is left.")
+	b.tells(`create {"name":"training","memory_mib":2048,"disks":[{"name":"root","size_bytes":2097152,"state":"to-import"}]}, the image was broken off, delete training`)
+}
