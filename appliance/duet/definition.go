@@ -173,6 +173,7 @@ func showMachine(w io.Writer, v api.VM) {
 		}
 	}
 	row(w, "MAC address", "%s", v.MAC)
+	row(w, "boots by", "%s", v.Boot)
 	row(w, "kernel arguments", "%s", v.Cmdline)
 	row(w, "kernel", "%s", v.Kernel)
 }
