@@ -63,6 +63,7 @@ func TestGuests(t *testing.T) {
 func (p *trial) otherKernels(t *testing.T) {
 	p.load.Close()
 	p.logIn(t)
+	p.answers(t, "dmesg | grep 'crng init'", "0.000000] random: crng init done") // by the firmware's random numbers
 	p.answers(t, "mount /boot; cd /boot; old=$(echo vmlinuz-*); mv $old vmlinuz-updated; sed -i s/$old/vmlinuz-updated/ grub/grub.cfg; sync; "+
 		"kexec -l vmlinuz-updated --initrd initrd.img-* --reuse-cmdline && echo loaded$((1+1))", "loaded2")
 	conn := p.console(t)
@@ -143,6 +144,9 @@ func TestGuestAtItsScreen(t *testing.T) {
 	})
 	insertCD(ctx, t, pair)
 	p := startGuest(ctx, t, pair, pairlab.Names[0])
+	if err := pair.Alone(ctx); err != nil { // an emulated guest takes minutes to check a password while it is copied
+		t.Fatal(err)
+	}
 	p.steady(t)
 	p.logIn(t)
 	t.Run("devices", p.devices)
@@ -196,7 +200,7 @@ func (p *trial) answers(t *testing.T, command string, wants ...string) {
 func (p *trial) devices(t *testing.T) {
 	p.answers(t, "cd /sys; cat devices/system/clocksource/clocksource0/current_clocksource class/dmi/id/sys_vendor /proc/interrupts", "tsc\r", "Duet", "IO-APIC")
 	p.answers(t, "dmesg | grep -E 'tsc:|crng|random:|ACPI.*(Error|Warn)|BUG|WARNING|Firmware Bug'", "1000.000 MHz", "crng init done")
-	p.answers(t, "modprobe -a virtio_scsi sr_mod isofs 8021q efivarfs; until test -b /dev/sr0; do sleep 1; done; mount -r /dev/sr0 /mnt; cat /mnt/hello.txt; umount /mnt",
+	p.answers(t, "modprobe -a virtio_scsi sr_mod isofs 8021q; until test -b /dev/sr0; do sleep 1; done; mount -r /dev/sr0 /mnt; cat /mnt/hello.txt; umount /mnt",
 		uefiguest.CDLine)
 	p.answers(t, "blkid /dev/vdb; mount -r /dev/vdb /mnt; cat /mnt/meta-data; umount /mnt", `LABEL="CIDATA"`, "seeded-name")
 	p.answers(t, fmt.Sprintf("ip link add link eth0 v type vlan id %d; ip link set v up; ip link set eth1 up; "+
@@ -205,7 +209,7 @@ func (p *trial) devices(t *testing.T) {
 
 // variables has the guest add a boot entry, which has to reach the volume.
 func (p *trial) variables(t *testing.T) {
-	p.answers(t, "mount -t efivarfs none /sys/firmware/efi/efivars; efibootmgr -C -d /dev/vda -L Kept", "Kept")
+	p.answers(t, "efibootmgr -C -d /dev/vda -L Kept", "Kept")
 	p.until(t, "the volume to have the variable", func() (bool, string) {
 		var all []byte
 		err := p.pair.OnVolume(p.ctx, func(v *volume.Volume) error {
@@ -225,7 +229,7 @@ func (p *trial) variables(t *testing.T) {
 
 // atTheScreen uses the page of the secondary's host, which passes the screen on until it has the guest itself.
 func (p *trial) atTheScreen(t *testing.T) {
-	primary := p.protected(t)
+	primary := p.primary
 	v := p.view(t, p.pair.Peer(primary))
 	asks := func(prompt string) { p.answers(t, "until grep -q '"+prompt+"' /dev/vcs1; do sleep 1; done") }
 	asks("login:")
@@ -233,6 +237,10 @@ func (p *trial) atTheScreen(t *testing.T) {
 	asks("Password:")
 	v.keys(t, "duet\r")
 	asks("root@guest")
+	if _, err := p.pair.API(primary).Protect(p.ctx, pairlab.Guest); err != nil {
+		t.Fatal(err)
+	}
+	primary = p.protected(t)
 	v.keys(t, `paint() { printf '\e[%sm\e[2J' $1; }; paint `+green+"\r")
 	v.shows(t, [3]int{0, 0xaa, 0})
 
