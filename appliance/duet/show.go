@@ -149,7 +149,7 @@ func showVM(ctx context.Context, e env) error {
 		row(w, "epoch", "%d", v.Epoch)
 		row(w, "output", "%s", v.Output)
 		showMachine(w, v)
-		showFittings(w, v)
+		showHardware(w, v)
 		row(w, "started with", "%s", v.Booted)
 		row(w, "accessed bits", "%s", v.Accessed)
 		row(w, "error", "%s", v.Error)

@@ -2,7 +2,7 @@
 import { el } from './dom.js';
 import { ask, reason } from './api.js';
 import { field, form, tell } from './dialog.js';
-import { fittings } from './fittings.js';
+import { hardwareFields } from './hardware.js';
 
 /**
  * @param {VM} vm
@@ -19,7 +19,7 @@ export async function changeVM(vm, look) {
     return;
   }
   const runs = Boolean(vm.runs_on);
-  const fitted = fittings(definition, runs);
+  const hardware = hardwareFields(definition, runs);
   form({
     title,
     fields: [
@@ -28,11 +28,11 @@ export async function changeVM(vm, look) {
           : 'Each host needs that much free: the copy has as much memory.'),
       el('label', {}, 'Kernel arguments', el('textarea', { name: 'cmdline', rows: 2, spellcheck: 'false', autocapitalize: 'off' }, definition.cmdline),
         el('span', { class: 'hint' }, `Such as root=/dev/vda2. Most systems need none, and with firmware they have no effect.${runs ? ' They count from its next start on.' : ''}`)),
-      fitted.element,
+      hardware.element,
     ],
     yes: 'Change',
     act: async ({ memory, cmdline }) => {
-      const changes = fitted.changes();
+      const changes = hardware.changes();
       if (!runs && Number(memory) !== definition.memory_mib) {
         changes.memory_mib = Number(memory);
       }

@@ -1,7 +1,7 @@
 // A virtual machine from elsewhere: the host looks at its files, a form shows what it gets, and then its disks are copied.
 import { ask, Failure, reason } from './api.js';
 import { field, form } from './dialog.js';
-import { fittings } from './fittings.js';
+import { hardwareFields } from './hardware.js';
 import { verdict } from './image.js';
 import { free, room } from './room.js';
 import { chooser, diskSize, read } from './source.js';
@@ -65,7 +65,7 @@ function differences({ disks, processors = 0, macs = [], uefi }) {
 function settle(source, found, r, look) {
   const file = (source.files[0]?.name ?? new URL(source.url ?? '').pathname).replace(/^.*\//, '').replace(/\.[^.]*$/, '');
   const [first = {}, ...more] = (found.macs ?? []).slice(0, mostCards).map((mac) => ({ mac }));
-  const fitted = fittings({ boot: found.uefi ? 'firmware' : '', ...first, more_nics: more });
+  const hardware = hardwareFields({ boot: found.uefi ? 'firmware' : '', ...first, more_nics: more });
   const least = found.disks[0].size_bytes;
   form({
     title: 'Import a virtual machine',
@@ -74,7 +74,7 @@ function settle(source, found, r, look) {
       field('Name', 'name', { required: true, pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', value: vmName(found.name ?? '') || vmName(file) }, 'Small letters, digits and hyphens'),
       field('Memory in MiB', 'memory', { type: 'number', min: 32, required: true, value: found.memory_mib ?? usualMemory }),
       field('First disk in GiB', 'size', { type: 'number', min: Math.ceil(least / GiB), placeholder: 'as it was' }, free(r)),
-      fitted.element,
+      hardware.element,
     ],
     yes: 'Import',
     act: async ({ name, memory, size }, say, closed) => {
@@ -83,7 +83,7 @@ function settle(source, found, r, look) {
         size_bytes: diskSize(Math.max(d.size_bytes, i === 0 ? Number(size) * GiB : 0)),
         state: d.empty ? undefined : 'to-import', // so that it can't start without its image
       }));
-      await ask('POST', '/v1/vms', { name, memory_mib: Number(memory), disks, ...fitted.all() }).catch((failure) => {
+      await ask('POST', '/v1/vms', { name, memory_mib: Number(memory), disks, ...hardware.all() }).catch((failure) => {
         throw failure.code === 'older-partner' ? new Error(`${sentence(reason(failure))} Or let it boot directly, with one plain network card.`) : failure;
       });
       try {

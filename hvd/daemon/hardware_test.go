@@ -29,8 +29,8 @@ func iso(sectors int) []byte {
 	return b
 }
 
-// TestFittings has the real command, and the page's WebSocket, give VMs of a real host firmware, network cards, a CD and cloud-init.
-func TestFittings(t *testing.T) {
+// TestHardware has the real command, and the page's WebSocket, give VMs of a real host firmware, network cards, a CD and cloud-init.
+func TestHardware(t *testing.T) {
 	x := newImporting(t)
 	efi := bytes.Clone(x.root)
 	efi[450] = 0xef

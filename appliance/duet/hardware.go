@@ -7,8 +7,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// showFittings prints a VM's network cards and its CD, and whether cloud-init is told anything.
-func showFittings(w io.Writer, v api.VM) {
+// showHardware prints a VM's network cards and its CD, and whether cloud-init is told anything.
+func showHardware(w io.Writer, v api.VM) {
 	if v.Boot == firmware && v.Cmdline != "" {
 		row(w, "note", "kernel arguments have no effect with firmware: the guest's boot loader has its own")
 	}

@@ -63,8 +63,8 @@ func (b *browser) closed() {
 	b.run("the dialog is gone", chromedp.WaitNotPresent(chromedp.CSS("dialog")))
 }
 
-// TestFittings makes a VM with firmware, two cards and cloud-init, and changes those of another one.
-func TestFittings(t *testing.T) {
+// TestHardware makes a VM with firmware, two cards and cloud-init, and changes those of another one.
+func TestHardware(t *testing.T) {
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		f.VMs[2].Boot, f.VMs[2].CloudInit, f.VMs[2].NICs = "firmware", true, &[]api.NIC{{MAC: f.VMs[2].MAC}, {MAC: "02:00:00:00:00:02", VLAN: 30}}
@@ -81,7 +81,7 @@ func TestFittings(t *testing.T) {
 	b.press("dialog", "cloud-init")
 	b.tick()
 	b.write("dialog [name=ssh_keys]", "# mine\r\r ssh-a A\r")
-	b.picture("fittings")
+	b.picture("hardware")
 	b.press("dialog", "Create")
 	b.press("dialog", "Close")
 	b.tells(`create {"name":"lab","memory_mib":2048,"disks":[{"name":"root","size_bytes":21474836480}],"boot":"firmware","more_nics":[{"mtu":9000}],"cloud_init":{"ssh_keys":["ssh-a A"]}}`)

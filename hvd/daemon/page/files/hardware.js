@@ -4,21 +4,21 @@ import { el } from './dom.js';
 const mostCards = 8;
 
 /**
- * Fitting is one such part. read returns its fields of a definition as the form has them now, with null for what Duet is to choose.
- * @typedef {{ element: HTMLElement, read: () => Record<string, any> }} Fitting
+ * Part is one such part. read returns its fields of a definition as the form has them now, with null for what Duet is to choose.
+ * @typedef {{ element: HTMLElement, read: () => Record<string, any> }} Part
  */
 
 /**
- * fittings are all parts, filled in from a definition. With locked they can only be looked at. changes returns a JSON merge patch
+ * hardwareFields are all parts, filled in from a definition. With locked they can only be looked at. changes returns a JSON merge patch
  * of what somebody has changed, and all what a new definition needs.
  * @param {Definition} definition
  * @param {boolean} [locked]
  */
-export function fittings(definition, locked = false) {
+export function hardwareFields(definition, locked = false) {
   const parts = [boot(definition), cards(definition), cloudInit(definition)];
   const read = () => Object.assign({}, ...parts.map((p) => p.read()));
   const before = read();
-  const element = el('fieldset', { class: 'fittings', disabled: locked }, ...parts.map((p) => p.element));
+  const element = el('fieldset', { class: 'hardware', disabled: locked }, ...parts.map((p) => p.element));
   // A browser can't point at a mistake in what is folded away.
   element.addEventListener('invalid', (e) => /** @type {Element} */ (e.target).closest('details')?.setAttribute('open', ''), true);
   return {
@@ -30,7 +30,7 @@ export function fittings(definition, locked = false) {
 
 /**
  * @param {Definition} definition
- * @returns {Fitting}
+ * @returns {Part}
  */
 function boot(definition) {
   const select = el('select', { name: 'boot' },
@@ -45,7 +45,7 @@ function boot(definition) {
 
 /**
  * @param {Definition} definition
- * @returns {Fitting}
+ * @returns {Part}
  */
 function cards({ mac, vlan, mtu, more_nics: more = [] }) {
   /** @type {ReturnType<typeof card>[]} */
@@ -104,7 +104,7 @@ function card(nic, remove) {
 
 /**
  * @param {Definition} definition
- * @returns {Fitting}
+ * @returns {Part}
  */
 function cloudInit({ cloud_init: told }) {
   const text = (/** @type {string} */ name, /** @type {string} */ placeholder, value = '') => {
