@@ -104,7 +104,7 @@ func TestVolumeInTrouble(t *testing.T) {
 		}},
 		{"mapped elsewhere", passing(iscsi.ErrReplaced), blk.OpWrite, 0, blk.StatusOK, []string{"disk root waits: the volume's address leads to another unit", over}},
 		{"long flush", always(false, nil), blk.OpFlush, time.Minute, blk.StatusOK, []string{
-			"disk root waits: the storage has been busy with a flush for 10s", "the disks' requests go on after 50s",
+			"disk root waits: the storage has been busy with a flush for 10s", "the disks' requests go on after 1m0s",
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) { synctest.Test(t, c.test) })

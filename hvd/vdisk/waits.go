@@ -14,7 +14,7 @@ type waits struct {
 	mu      sync.Mutex
 	waiting int             // requests whose cause was told, or is one that was
 	told    map[string]bool // what people were told since none waited
-	since   time.Time       // when the first of those was told
+	since   time.Time       // when the request was made that the first of those is about
 }
 
 // waiter is one request.
@@ -23,13 +23,14 @@ type waiter struct {
 	tell  func(reason, cause api.Reason, what string)
 	disk  string
 	now   func() time.Time
+	made  time.Time
 	waits bool
 	over  bool
 }
 
 // enter begins a request.
 func (w *waits) enter(tell func(reason, cause api.Reason, what string), disk string, now func() time.Time) *waiter {
-	return &waiter{all: w, tell: tell, disk: disk, now: now}
+	return &waiter{all: w, tell: tell, disk: disk, now: now, made: now()}
 }
 
 // because says why the request waits, for programs and for people; "" says nothing.
@@ -51,7 +52,7 @@ func (r *waiter) because(cause api.Reason, why string) {
 		return
 	}
 	if len(w.told) == 0 {
-		w.told, w.since = map[string]bool{}, r.now()
+		w.told, w.since = map[string]bool{}, r.made
 	}
 	w.told[what] = true
 	r.tell(api.ReasonDiskWaits, cause, what)

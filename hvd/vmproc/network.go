@@ -21,7 +21,10 @@ type network struct{ p *Process }
 var _ driver.Network = network{}
 
 // Beat implements driver.Network.
-func (n network) Beat(m pair.Message) { n.p.complain(n.p.pulse.beat(m, time.Now())) }
+func (n network) Beat(m pair.Message) {
+	n.p.volumeLost.Store(m.VolumeLost)
+	n.p.complain(n.p.pulse.beat(m, time.Now()))
+}
 
 // announceAt is when the network is told where the VM is, after it went live:
 // the first frame may come before a bridge forwards.

@@ -116,6 +116,8 @@ type Process struct {
 	spare    spare
 	trail    trail
 	stations stations
+	// volumeLost is what this copy told its peer last: that the volume doesn't answer it.
+	volumeLost atomic.Bool
 	// address is what the guest says that it has, or nil.
 	address atomic.Pointer[netip.Addr]
 }

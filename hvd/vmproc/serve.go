@@ -129,6 +129,9 @@ func (p *Process) status() api.VM {
 	s.Error, s.ErrorReason, s.Seed, s.Failover = p.news.trouble, p.news.reason, p.news.seed, p.news.failover
 	s.Counters.Divergences = p.news.diverged
 	p.news.mu.Unlock()
+	if s.Live && p.volumeLost.Load() {
+		s.Error, s.ErrorReason = "its host can't reach the volume, so its disks wait", pair.ReasonVolumeLost
+	}
 	t := p.peer.Load()
 	if c := t.conn.Load(); c != nil {
 		if via := c.Path(); via != 0 {

@@ -56,3 +56,17 @@ func TestOwner(t *testing.T) {
 		}
 	}
 }
+
+// TestVolumeLost: a live copy says that it can't reach the volume, for as long as it tells its peer so.
+func TestVolumeLost(t *testing.T) {
+	p := newProcess(t.Context(), Options{})
+	p.key, p.pulse.send = hostkey.New(), func([]byte) error { return nil }
+	p.peer.Store(&peerLink{})
+	p.copy.Store(&driver.Status{Role: pair.Primary})
+	for _, lost := range []bool{true, false} {
+		network{p}.Beat(pair.Message{VolumeLost: lost})
+		if got := p.status(); (got.ErrorReason == pair.ReasonVolumeLost) != lost || (got.Error != "") != lost {
+			t.Errorf("lost: %t; it says %q", lost, got.Error)
+		}
+	}
+}

@@ -124,6 +124,9 @@ func (v view) byRole() verdict {
 	if goesOn(c.Role) {
 		return verdict{taken, fmt.Sprintf("host %s goes on for host %s", here, there), nil, here, ""}
 	}
+	if c.Live && c.ErrorReason == pair.ReasonVolumeLost { // which matters more than whether the other host can reach it
+		return verdict{hindered, c.Error, nil, here, ""}
+	}
 	switch c.Role {
 	case "primary", "pausing", "yielding":
 		switch {
