@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ func (h *host) Disks(context.Context) ([]api.Disk, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.looks++
-	data := api.Disk{VM: "db", Name: "data", SizeBytes: 3 << 20, State: "new", Doing: "zeroing", Percent: 41.6, CD: h.cd}
+	data := api.Disk{VM: "db", Name: "data", SizeBytes: 3 << 20, State: "new", Doing: cmp.Or(h.doing, "zeroing"), Percent: 41.6, CD: h.cd}
 	if h.looks > 2 || len(h.asked) == 0 && h.looks > 1 {
 		data.State, data.Doing = "ready", ""
 	}
@@ -200,5 +201,14 @@ func TestImport(t *testing.T) {
 		if asked := strings.Join(h.asked, "; "); asked != c.asked || out.String() != c.out || notes.String() != c.notes {
 			t.Errorf("%s: the host was asked for %q; output %q, notes %q", c.line, asked, out.String(), notes.String())
 		}
+	}
+}
+
+// TestImportVMWaits: the command goes by the disks as they are when the host has ended the import before.
+func TestImportVMWaits(t *testing.T) {
+	h := &host{doing: "importing"}
+	err := run(t.Context(), append(serve(t, h).flags(), "vm", "import", "-", "db", "size=1M"), strings.NewReader("\xeb\x00"), io.Discard, io.Discard)
+	if !errors.Is(err, errOtherVM) || h.looks != 3 {
+		t.Errorf("%v, after %d looks", err, h.looks)
 	}
 }

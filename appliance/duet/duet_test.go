@@ -39,7 +39,8 @@ type host struct {
 	broken  bool        // its check finds so
 	there   bool        // VM solo runs on its partner
 	paired  bool
-	cd      bool // disk data is one
+	cd      bool   // disk data is one
+	doing   string // to disk data, at the first look; empty: it is zeroed
 	looks   int
 	disk    []byte         // content of disk root
 	deaf    bool           // its guest doesn't obey its power button

@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -54,7 +55,7 @@ func importMachine(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
-	disks, err := disksOf(ctx, e, p.name)
+	disks, err := restingDisksOf(ctx, e, p.name)
 	if err != nil {
 		return err
 	}
@@ -80,6 +81,17 @@ func importMachine(ctx context.Context, e env) error {
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s is imported; duet start %[1]s starts it\n", p.name)
 	return err
+}
+
+// restingDisksOf are a VM's disks once no import goes onto them. The host still writes for a moment what it has got of one that broke off.
+func restingDisksOf(ctx context.Context, e env, vm string) ([]api.Disk, error) {
+	disks, err := disksOf(ctx, e, vm)
+	i := slices.IndexFunc(disks, func(d api.Disk) bool { return d.Doing == "importing" })
+	if err != nil || i < 0 {
+		return disks, err
+	}
+	_, _ = settle(ctx, e, disks[i]) // that it broke off is no error here
+	return disksOf(ctx, e, vm)
 }
 
 // fromInput is what errors call standard input.
