@@ -7,7 +7,7 @@
 //	go run ./image perm -portal ADDRESS -target NAME [-lun N] [-user NAME -secret SECRET] DIR
 //	go run ./image guest FILE
 //	go run ./image packages [-tests] [-kernel]
-//	go run ./image replay [-to N] [-core FILE] [-console] [-gdb PORT] RECORDING
+//	go run ./image replay [-to N] [-screen N] [-core FILE] [-console] [-gdb PORT] RECORDING
 //
 // Build packs the host's disk image as config.json says, from the cache if nothing has changed, and prints where it is
 // and its hash; -perm puts the files of a directory on the image's /perm, which is empty else and made by the host's

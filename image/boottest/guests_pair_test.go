@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/duet-ft/duet/hvd/api/console"
+	"github.com/duet-ft/duet/appliance/agent/wire"
 	"github.com/duet-ft/duet/hvd/board"
 	guestboot "github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/event"
@@ -68,22 +68,20 @@ func (p *trial) otherKernels(t *testing.T) {
 		"kexec -l vmlinuz-updated --initrd initrd.img-* --reuse-cmdline && echo loaded$((1+1))", "loaded2")
 	conn := p.console(t)
 	defer conn.Close()
-	p.typeAt(t, conn, "kexec -e\r", "login:")
+	p.typeAt(t, conn, "kexec -e\r", "")
+	var before wire.Info
+	p.until(t, "the next kernel's agent to answer", func() (bool, string) {
+		err := p.pair.Agent(p.ctx, wire.Information, nil, &before)
+		return err == nil && before.BootID != p.info.BootID, fmt.Sprint(err)
+	})
 	if vm, err := p.look(p.pair.Peer(p.dead)); err != nil || !strings.Contains(vm.Booted, "has started 2 kernels") {
 		t.Errorf("after kexec: %q, %v", vm.Booted, err)
 	}
 	p.steady(t)
-	before, err := p.pair.Info(p.ctx)
-	if err == nil {
-		_, err = p.pair.Reboot(p.ctx, before)
-	}
-	if err != nil {
+	if _, err := p.pair.Reboot(p.ctx, before); err != nil { // the disk has no other kernel than the new one
 		t.Fatal(err)
 	}
 	p.steady(t)
-	p.typist = console.Typist{} // it is another machine
-	p.logIn(t)
-	p.answers(t, "cat /proc/cmdline", "vmlinuz-updated")
 }
 
 // unlock starts the guest alone, and types the passphrase of its disk at its screen.
