@@ -1,6 +1,7 @@
 package boot
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/duet-ft/duet/hvd/boot/kallsyms"
@@ -45,6 +46,9 @@ func steady(list []segment, write func(addr uint64, b []byte)) Accessed {
 		mapped[i] = kallsyms.Segment{Addr: s.virt, Data: s.data}
 	}
 	cure, err := young.Find(mapped)
+	if errors.Is(err, young.ErrCured) {
+		return Accessed{State: Steady}
+	}
 	if err != nil {
 		return Accessed{State: Unknown, Why: err.Error()}
 	}

@@ -57,6 +57,9 @@ import (
 // ErrUnknown says that the kernel isn't built as expected. It is left as it is.
 var ErrUnknown = errors.New("accessed bits can't be switched off in this kernel")
 
+// ErrCured comes with ErrUnknown for a kernel that has the cure, as one does that wakes up from hibernation.
+var ErrCured = errors.New("the kernel was changed before")
+
 // Patch replaces bytes of the kernel. Old and New are equally long.
 type Patch struct {
 	Addr     uint64 // virtual
@@ -185,9 +188,6 @@ func (k *kernel) cure(test, unmap, fork []kallsyms.Symbol) (*Cure, error) {
 		c.add(s, code, at, answerOld)
 		c.Functions++
 	}
-	if cured == len(test) { // as a kernel is that wakes up from hibernation
-		return &Cure{}, nil
-	}
 	for _, s := range fork {
 		k.young(c, s)
 	}
@@ -207,6 +207,8 @@ func (k *kernel) cure(test, unmap, fork []kallsyms.Symbol) (*Cure, error) {
 		}
 	}
 	switch {
+	case c.Calls == 0 && cured == len(test):
+		return nil, fmt.Errorf("%w: no call of folio_mark_accessed is left: %w", ErrUnknown, ErrCured)
 	case c.Calls == 0:
 		return nil, fmt.Errorf("%w: no call of folio_mark_accessed or mark_page_accessed in unmap_page_range", ErrUnknown)
 	case c.Forks == 0:
