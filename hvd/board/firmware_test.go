@@ -260,7 +260,7 @@ func TestRandom(t *testing.T) {
 // fromPS2 is all that the 8042 has for the guest.
 func fromPS2(b *Board) (out []byte) {
 	for b.PortIn(chipset.KBDCommand, 1)&1 == 1 {
-		out = append(out, byte(b.PortIn(portKeyboard, 1)))
+		out = append(out, byte(b.PortIn(chipset.I8042Data, 1)))
 	}
 	return out
 }

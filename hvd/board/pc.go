@@ -115,14 +115,11 @@ func (d *devices) pcIn(port uint16) (v uint32, ok bool) {
 	case d.pc == nil:
 	case port == chipset.FirmwareData:
 		return uint32(d.pc.fw.Read()), true
-	case port == portKeyboard, port == chipset.KBDCommand:
+	case port == chipset.I8042Data, port == chipset.I8042Command:
 		return uint32(d.pc.ps2.Read(port)), true
 	}
 	return 0, false
 }
-
-// portKeyboard is the data port of the 8042.
-const portKeyboard = 0x60
 
 // pcOut is an OUT instruction, and says whether one of these devices has the port.
 func (d *devices) pcOut(port uint16, size int, v uint32, m *mem.Memory) bool {
@@ -134,7 +131,7 @@ func (d *devices) pcOut(port uint16, size int, v uint32, m *mem.Memory) bool {
 	case size == 4 && (port == chipset.FirmwareDMAHigh || port == chipset.FirmwareDMALow):
 		d.pc.fw.WriteDMA(port, v, m)
 		d.show(m)
-	case port == portKeyboard, port == chipset.KBDCommand:
+	case port == chipset.I8042Data, port == chipset.I8042Command:
 		if d.pc.ps2.Write(port, uint8(v)) {
 			d.effects = append(d.effects, Effect{Kind: Reset})
 		}
