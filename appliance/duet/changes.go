@@ -1,18 +1,14 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/duet-ft/duet/hvd/api"
 )
 
 // object is one of JSON: a definition, a part of one, or a merge patch, in which nil returns a field to what Duet chooses. The host may know
@@ -126,28 +122,6 @@ func parseCard(name, text string) (object, error) {
 		}
 	}
 	return card, nil
-}
-
-// setFields changes a VM's definition by FIELD=VALUE. The other forms of duet vm set are set's.
-func setFields(ctx context.Context, e env) error {
-	_, assignments, err := setArguments(e.args[2:])
-	if err != nil || len(assignments) == 0 {
-		return set(ctx, e)
-	}
-	c, err := parseChanges(assignments)
-	if err != nil {
-		return err
-	}
-	patch, err := c.patchFor(ctx, e, e.args[1])
-	if err != nil {
-		return err
-	}
-	e.args, e.in = []string{e.args[0], e.args[1], "--file", "-"}, bytes.NewReader(patch)
-	err = set(ctx, e)
-	if refused := (*api.Error)(nil); errors.As(err, &refused) { // there is no file with lines
-		return &api.Error{Status: refused.Status, Reason: refused.Reason, Line: place.ReplaceAllString(refused.Line, "")}
-	}
-	return err
 }
 
 // patchFor makes the patch for a VM of the host's.

@@ -75,7 +75,11 @@ func set(ctx context.Context, e env) error {
 		}
 		return e.print(def)
 	default:
-		if patch, err = assign(assignments); err != nil {
+		c, err := parseChanges(assignments)
+		if err != nil {
+			return err
+		}
+		if patch, err = c.patchFor(ctx, e, name); err != nil {
 			return err
 		}
 	}

@@ -87,7 +87,7 @@ var commands = map[string]command{
 	"vm":               {1, 1, false, showVM},
 	"vm console":       {2, 2, true, typeConsole},
 	"vm screen":        {2, 4, true, serveScreen},
-	"vm set":           {2, 64, false, setFields},
+	"vm set":           {2, 64, false, set},
 	"vm import":        {2, 64, true, importVM},
 	"vm cd":            {3, 3, true, changeCD},
 	"vm record":        {3, 7, true, record},
