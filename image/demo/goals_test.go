@@ -23,7 +23,9 @@ func missed(r Result) (out []string) {
 	}
 	// Not of a tick: a fingerprint comes every 16 ms, also where the guest gets fewer ticks than its 250 a second.
 	most("bytes of log a second of an idle guest", idleLog, 8*250)
-	most("delay of effects that the secondary holds, in round trips from program to program", r.OutputDelayEchoes.Received.Median, 2)
+	if !neverIdle(r) {
+		most("delay of effects that the secondary holds, in round trips from program to program", r.OutputDelayEchoes.Received.Median, 2)
+	}
 	if len(r.SeedPerUsed) != wantedFailovers+1 {
 		out = append(out, fmt.Sprintf("%d seedings, should be %d", len(r.SeedPerUsed), wantedFailovers+1))
 	}
@@ -35,7 +37,9 @@ func missed(r Result) (out []string) {
 
 // neverIdle says that the computer was too slow for the guest's ticks. The exits of a tick measure the computer then: one guest made 2.7 at 120
 // ticks a second, and 5.5 at 18. hvd/vm's TestRecordReplay has the same limit, without this exception. Resyncs measure the computer then, too: a host
-// makes one when its guest has come to no exit for 24 ms of real time.
+// makes one when its guest has come to no exit for 24 ms of real time. So does the delay of effects: neither host's processor is ever free, and a
+// message waits for a turn that an echo may not have to wait for. The same build showed 0.7 round trips on one computer and 5.1 on such a one. hvd/sim's
+// tests count the round trips exactly.
 func neverIdle(r Result) bool { return r.TicksPerSecondIdle > 0 && r.TicksPerSecondIdle < idleTicks }
 
 func TestMissed(t *testing.T) {

@@ -229,6 +229,10 @@ func TestDemoStays(t *testing.T) {
 			t.Skipf("not judged: this computer gave the guest %.0f of its 250 ticks a second, with %.2f exits and %.0f bytes of resyncs each",
 				r.TicksPerSecondIdle, r.ExitsPerTick, r.ResyncBytesPerTickIdle)
 		})
+		t.Run("delay of effects", func(t *testing.T) {
+			t.Skipf("not judged on such a computer: effects waited %.1f ms at level received, which is %.2f round trips from program to program, and %.1f ms at level verified",
+				r.OutputDelayMS.Received.Median, r.OutputDelayEchoes.Received.Median, r.OutputDelayMS.Verified.Median)
+		})
 	}
 	tryKept(t, s)
 	pids := [2]string{s.line(`^    kill -9 (\d+)`)[1], s.line(`^    kill -9 (\d+)`)[1]}
