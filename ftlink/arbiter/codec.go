@@ -1,5 +1,6 @@
 // Package arbiter keeps the block on the volume that decides who may run a VM:
-// its layout, and how the role machine's reads and swaps are carried out.
+// its layout, and how the role machine's reads and swaps are carried out. It keeps
+// the Counter, too, by which a host that runs the VM alone shows that it lives.
 //
 // # Place
 //
@@ -24,7 +25,7 @@
 //	56   u64  seed incarnation only PAIR, else zero
 //	64   u64  seed counter     only PAIR, else zero; zero in a PAIR: nobody has state, the guest starts anew
 //	72   u64  nonce incarnation
-//	80   u64  nonce counter
+//	80   u64  nonce counter    SOLO of a host with the highest bit set: it keeps a lease, and bits 32 to 62 are bits 1 to 31 of its heir
 //	88   420  zero
 //	508  u32  CRC32C of bytes 0 to 507
 //	512       zero to the end of the block

@@ -14,7 +14,7 @@ type HostID = wire.HostID
 type UUID = wire.UUID
 
 // Nonce identifies one write of the arbiter block: the incarnation that made
-// it and a counter within. No two writes share one.
+// it and a counter within. No two writes share one. The counter's upper half may name the block's heir; see Block.HasHeir.
 type Nonce struct {
 	Incarnation uint64
 	N           uint64

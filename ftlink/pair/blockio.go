@@ -9,6 +9,7 @@ import (
 type swap struct {
 	op       uint64
 	old, new Block
+	asked    time.Duration // of the first attempt
 	retryAt  time.Duration // 0: an attempt is under way
 }
 
@@ -20,17 +21,18 @@ var (
 // next returns the block that would follow b.
 func (m *Machine) next(b Block, kind BlockKind, owner HostID) Block {
 	m.nonces++
-	return Block{
-		VM: m.cfg.VM, Kind: kind, Epoch: b.Epoch + 1, Owner: owner,
-		Nonce: Nonce{Incarnation: m.incarnation, N: m.nonces},
+	nonce := Nonce{Incarnation: m.incarnation, N: uint64(m.nonces)}
+	if kind == Solo && m.namesHeir() {
+		nonce.N |= heirBits(m.cfg.Peer)
 	}
+	return Block{VM: m.cfg.VM, Kind: kind, Epoch: b.Epoch + 1, Owner: owner, Nonce: nonce}
 }
 
 // swapTo starts to replace the block that is known. It is tried until its
 // outcome is known, and no other is begun before: the old block still being
 // there proves nothing while an attempt may be on its way.
 func (m *Machine) swapTo(n Block) {
-	m.pending = &swap{old: m.block, new: n}
+	m.pending = &swap{old: m.block, new: n, asked: m.now}
 	m.attempt()
 }
 
@@ -53,7 +55,7 @@ func (m *Machine) retry() {
 	if p := m.pending; p != nil && p.retryAt != 0 && m.now >= p.retryAt {
 		m.attempt()
 	}
-	if m.role == Fencing && !m.fencing && m.now >= m.fenceAt {
+	if m.role == Fencing && !m.fencing && m.now >= m.fenceAt && !m.lease.over {
 		m.fence()
 	}
 }
@@ -104,7 +106,7 @@ func (m *Machine) decide() {
 		m.decideClaim()
 	case m.doubt:
 		m.doubt = false
-		m.emit(Gate{GateOpen})
+		m.open()
 		m.event(AboutArbiter, ReasonOwnershipConfirmed, cause{}, "the block is still ours: %v", m.block)
 	}
 }
@@ -129,6 +131,7 @@ func (m *Machine) learn(b Block) {
 		case p.old:
 		case p.new:
 			m.pending = nil
+			m.beginLease(p.asked)
 			m.won()
 		default:
 			m.pending = nil
@@ -154,13 +157,15 @@ func (m *Machine) won() {
 		}
 		m.enter(Fencing, r, cause{}, "won %v", m.block)
 		m.fence()
+	case Alone, Fencing:
+		m.leased()
 	case Pairing:
 		m.enter(Primary, ReasonProtected, cause{}, "protected: %v", m.block)
 	case Yielding:
 		m.yielded()
 	case Resolving:
 		m.endSeed()
-		m.emit(Gate{GateOpen})
+		m.open()
 		m.enter(Alone, ReasonRunsAlone, cause{}, "unprotected: won %v", m.block)
 		m.holdSeed()
 	case Stopping:

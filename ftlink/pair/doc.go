@@ -39,7 +39,8 @@
 // # Invariants
 //
 //	I1  Who runs alone owns the block: effects leave at once only after this
-//	    copy won SOLO and while nobody can have taken it away.
+//	    copy won SOLO and while nobody can have taken it away: until its lease
+//	    ends (lease.go). Its heir asks for the block only after that (heir.go).
 //	I2  PAIR is written only once the secondary can explain everything that
 //	    has left. Gate{GateAcked} comes first; Gated says how long the log was
 //	    then; the swap waits until the secondary is that far.
@@ -91,6 +92,10 @@
 //	 .  .  .  .  .  .  .  .  .  .  .  .  .  . Yi  .  .  Paused at 100
 //	 .  .  .  .  .  .  .  .  .  .  .  .  .  .  .  .  .  Paused at 200
 //	 . Sb  . Pr Sb Rs  * Sb Sb St Sb Sb Sb Sb Sb Sb Sb  answer: PAIR given to this copy
+//	 .  . Sb Co Cl  .  .  *  * So So  . Rs  . Rs  .  .  9 s without a write of the counter
+//	 .  . Sb Co Cl  .  .  .  . So So  . Rs  . Rs  .  .  20 s with writes of the counter
+//	 .  . Sb Co Cl  .  .  *  * So So  . Rs  . Rs  .  .  20 s in which the peer's counter moves
+//	St  . St Co Cl  .  .  *  * So So  . Rs  . Rs  .  .  20 s in which the peer's counter stands
 //	 .  . Sb Sb Sb Sb Sb Sb Sb Sb Sb Sb Sb Sb Sb Sb Sb  Faulted{the copy crashed}
 //	 .  . Sb Di  . Cl  .  .  .  .  .  .  .  .  .  .  .  Faulted{the secondary's execution diverged}
 //	 .  .  .  .  .  .  .  . Sp Sp Sp  . Sp  . Sp  .  .  Faulted{the guest switched itself off}
@@ -129,6 +134,8 @@
 // block is its own, or says PAIR with it and no copy with state was heard for
 // Config.Grace; then the fence comes first as well. A host that was replaced isn't
 // in that block: it hears neither of the two that are, and would fence one only.
+// It also starts a VM that its peer ran alone, if that block names it as the heir and
+// the peer has shown no life for Config.Still.
 //
 // When a switchover writes its block, both copies are in the same state (I9): the
 // one that the block gives the VM leads a log that begins there, and the other one
@@ -152,7 +159,9 @@
 // Not listed: an input that doesn't fit the role, which changes nothing. The
 // file testdata/matrix has the outputs, for each role and input.
 //
-//	Standby    SeedBegin: Receiving. Block SOLO(self): Starting. Block PAIR:
+//	Standby    SeedBegin: Receiving. Block SOLO(self): Starting. Block SOLO(peer)
+//	           with this host as the heir: Starting, when no copy with state was
+//	           heard and the counter has stood for Still. Block PAIR:
 //	           Starting at once if the peer is heard to hold nothing, after
 //	           Grace of silence if it isn't heard. Block FREE: Starting after
 //	           Start. ForceStart: Starting, from any block, unless the peer is
@@ -184,10 +193,13 @@
 //	           says that it won.
 //	Fencing    FenceDone: boot, or reissue and go live; announce; Alone. Stopping
 //	           instead of a boot, if a user wants the VM off. Error: the fence again.
+//	           The lease ends: the block is swapped anew, and the fence comes again.
 //	Alone      A standby with the volume and a stream: Seeding, unless the VM is
 //	           to run unprotected. Peer says that
 //	           it owns a later epoch, or a write was refused: the gate is
-//	           closed until the block is read; then Halt, or as before.
+//	           closed until the block is read; then Halt, or as before. The lease
+//	           ends, here or in Seeding or Gating: Alone, and the gate is closed
+//	           until the block is swapped anew.
 //	Seeding    Peer holds all: Gating. Peer lost, fault, Unprotect: EndSeed, Alone.
 //	Gating     Peer is as far as the gate: Pairing. Peer lost, Unprotect: as in Seeding,
 //	           and the gate opens: the block never said PAIR.

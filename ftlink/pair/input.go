@@ -13,7 +13,7 @@ type Input interface{ input() }
 // Tick says what time it is. It comes at least twice in each Config.Heartbeat: a machine has no
 // other clock, and notices only then that time has passed. Inputs before the first Tick are ignored.
 type Tick struct {
-	Now time.Duration // since any fixed point, by a clock that never goes back
+	Now time.Duration // since any fixed point, by a clock that never goes back, and read after all earlier inputs were given
 }
 
 // Received is a message of the peer that came in over a path.
@@ -65,7 +65,22 @@ type ArbiterDone struct {
 	Err   error
 }
 
-// FenceDone answers a Fence output.
+// Renewed answers a Renew output, exactly once, and only when that write can't take effect any more: else the counter could get an earlier
+// content back. So a driver gives the write no time limit but those of its session, which end the connection.
+type Renewed struct {
+	Op  uint64 // that of the Renew output
+	Err error  // nil: whoever reads the counter from now on finds this write or a later one, unless the volume restarts
+}
+
+// Counted answers a ReadCounter output, exactly once, with what the volume held after that output. No earlier read may stand in for it.
+type Counted struct {
+	Op    uint64 // that of the ReadCounter output
+	Mark  uint64 // differs whenever the counter's content does
+	Login uint64 // differs whenever the volume may have restarted between two reads
+	Err   error
+}
+
+// FenceDone answers a Fence output. With Config.Counter a Tick comes right before it: the lease must not have ended during the fence.
 type FenceDone struct {
 	Err error // nil: nothing that the fenced host has issued can reach the volume any more
 }
@@ -175,6 +190,8 @@ func (LinkVia) input()     {}
 func (LinkDown) input()    {}
 func (ArbiterDone) input() {}
 func (FenceDone) input()   {}
+func (Renewed) input()     {}
+func (Counted) input()     {}
 func (SeedBegin) input()   {}
 func (Seeded) input()      {}
 func (Gated) input()       {}

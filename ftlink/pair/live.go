@@ -15,11 +15,11 @@ func (m *Machine) advanceLive() bool {
 	}
 	switch m.role {
 	case Alone:
-		return m.beginSeed()
+		return m.leaseAnew() || m.beginSeed()
 	case Seeding:
-		return m.advanceSeeding()
+		return m.leaseAnew() || m.advanceSeeding()
 	case Gating:
-		return m.advanceGating()
+		return m.leaseAnew() || m.advanceGating()
 	case Primary:
 		if k, why := m.secondaryLost(); !why.none() {
 			m.resolve(k, why)
@@ -35,7 +35,7 @@ func (m *Machine) advanceLive() bool {
 // beginSeed seeds the peer when it is there, empty and of use.
 func (m *Machine) beginSeed() bool {
 	msg := m.peer.msg
-	if m.unprotected || m.doubt || !m.link || !m.heard() || m.linkInc != msg.Incarnation || msg.Role != Standby ||
+	if m.unprotected || m.doubt || m.pending != nil || !m.link || !m.heard() || m.linkInc != msg.Incarnation || msg.Role != Standby ||
 		msg.VolumeLost || msg.Drained || m.volumeLost() || m.now < m.seedHold {
 		return false
 	}
@@ -132,9 +132,7 @@ func (m *Machine) lostBy() cause {
 // nobody else can run the VM.
 func (m *Machine) abandonSeed(k Kind, why cause) {
 	m.endSeed()
-	if !m.doubt {
-		m.emit(Gate{GateOpen})
-	}
+	m.open()
 	m.change(k, Alone, ReasonSeedingFailed, why, "%s", why)
 	m.holdSeed()
 }

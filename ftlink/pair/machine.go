@@ -40,6 +40,17 @@ type Config struct {
 	// MoveAgain is how long a VM whose host is drained stays after a switchover
 	// was given up, until the next; 10 s.
 	MoveAgain time.Duration
+
+	// Counter says that the driver carries out Renew, ReadCounter and Lease. Only then does this copy let the peer start a VM that it runs alone,
+	// and start one that the peer ran alone.
+	Counter bool
+	// Nobody is the Peer of a host that has no partner. Such a host needs no lease.
+	Nobody HostID
+	// Still and Lease are part of the protocol: no release may have a Lease that comes near the Still of its neighbour. What lies between the
+	// two is for clocks that run at different speeds, and for a packet that is being sent.
+	Still time.Duration // how long the counter has to stand still until the heir starts the VM; 10 s
+	Lease time.Duration // how long effects may leave after the last sign of life that the heir can see; 8 s
+	Renew time.Duration // between writes of the counter; 2 s
 }
 
 func (c *Config) setDefaults() {
@@ -60,6 +71,9 @@ func (c *Config) setDefaults() {
 		{&c.ReseedMost, time.Minute},
 		{&c.PausePatience, 2 * time.Second},
 		{&c.MoveAgain, 10 * time.Second},
+		{&c.Still, 10 * time.Second},
+		{&c.Lease, 8 * time.Second},
+		{&c.Renew, 2 * time.Second},
 	} {
 		if *d.at == 0 {
 			*d.at = d.def
@@ -92,7 +106,7 @@ type Machine struct {
 	trouble  error         // why the volume couldn't be used, last time
 	pending  *swap
 	ops      uint64
-	nonces   uint64
+	nonces   uint32
 	seeds    uint64
 	sequence uint64
 
@@ -118,6 +132,9 @@ type Machine struct {
 	fencing  bool   // a Fence is under way
 	unfenced string // why the last one failed, as told to people
 	doubt    bool   // Alone: the block may have been given to the other host
+
+	lease lease // of the block that this copy owns
+	vigil vigil // over a block that the peer owns
 
 	// Of a switchover; see switchover.go.
 	pausing     uint64 // Pausing: op of the Pause
@@ -221,6 +238,10 @@ func (m *Machine) input(in Input) {
 		m.arbiterDone(in)
 	case FenceDone:
 		m.fenceDone(in.Err)
+	case Renewed:
+		m.renewed(in)
+	case Counted:
+		m.counted(in)
 	case SeedBegin:
 		m.seedBegin(in.Seed)
 	case Seeded:
@@ -269,6 +290,8 @@ func (m *Machine) tick(now time.Duration) {
 	if m.now >= m.beatAt {
 		m.tell = true
 	}
+	m.keepLease()
+	m.watchOwner()
 	m.retry()
 	if m.now >= m.readAt {
 		m.read()
@@ -282,6 +305,8 @@ func (m *Machine) advance() bool {
 	switch m.role {
 	case Standby:
 		return m.advanceStandby()
+	case Fencing:
+		return m.leaseAnew()
 	case Receiving, Secondary, Diverged, Consuming, Claiming:
 		return m.advanceSecondary()
 	case Alone, Seeding, Gating, Pairing, Primary, Resolving, Pausing, Yielding, Stopping:
@@ -302,6 +327,7 @@ func (m *Machine) halt(k Kind, r Reason, why cause, format string, args ...any) 
 	m.pending, m.reading = nil, 0
 	m.final, m.boot, m.fencing, m.doubt, m.gated = false, false, false, false, false
 	m.unfenced, m.anew = "", false
+	m.lease.until, m.lease.over = 0, false
 	if !m.role.takesOver() { // else the VM may be about to start again by itself
 		m.wantStop = cause{}
 	}

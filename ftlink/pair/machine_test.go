@@ -258,7 +258,7 @@ func TestFailedFenceIsToldOnce(t *testing.T) {
 			if has[Event](s.last) {
 				told++
 			}
-			if s.tick(150 * time.Millisecond); !s.m.fencing {
+			if s.endure(150*time.Millisecond, s.renews); !s.m.fencing {
 				t.Fatal("the fence isn't tried again")
 			}
 		}

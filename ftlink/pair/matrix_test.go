@@ -41,6 +41,59 @@ func (s *subject) tick(d time.Duration) {
 	}
 }
 
+// endure lets time pass, in which each tick comes with what each does. last is all that was put out, but for what repeats itself.
+func (s *subject) endure(d time.Duration, each func(asked []Output)) {
+	var all []Output
+	keep := func() {
+		for _, o := range s.last {
+			switch o := o.(type) {
+			case Send, Renew, ReadCounter, Lease:
+				continue
+			case Arbiter:
+				if o.Kind == Read || slices.ContainsFunc(all, func(a Output) bool { return a.String() == o.String() }) {
+					continue
+				}
+			}
+			all = append(all, o)
+		}
+	}
+	for end := s.now + d; s.now < end; {
+		s.tick(25 * time.Millisecond)
+		keep()
+		asked := s.last
+		s.last = nil
+		each(asked)
+		keep()
+	}
+	s.last = all
+}
+
+// counts is a volume whose counter moves by so much with each read, and whose block gives the VM to the peer with this host as its heir.
+func (s *subject) counts(by uint64) func([]Output) {
+	b := block(Solo, 20, peerHost)
+	b.Nonce.N |= heirBits(selfHost)
+	var mark uint64
+	return func(asked []Output) {
+		for _, o := range asked {
+			if r, ok := o.(ReadCounter); ok {
+				mark += by
+				s.step(Counted{Op: r.Op, Mark: mark})
+			} else if a, ok := o.(Arbiter); ok && a.Kind == Read && s.m.role == Standby {
+				s.step(ArbiterDone{Op: a.Op, Answer: Current, Block: b})
+			}
+		}
+	}
+}
+
+// renews is a volume that answers writes of the counter, and nothing else.
+func (s *subject) renews(asked []Output) {
+	for _, o := range asked {
+		if r, ok := o.(Renew); ok {
+			s.step(Renewed{Op: r.Op})
+		}
+	}
+}
+
 // hear gives it a message of the peer.
 func (s *subject) hear(role Role, seed Seed, epoch uint64) {
 	s.seq++
@@ -70,7 +123,7 @@ var (
 
 // reach returns a machine in a role.
 func reach(t *testing.T, role Role, level Level) *subject {
-	m, err := New(Config{Self: selfHost, Peer: peerHost, VM: UUID{1}, Level: level}, selfInc)
+	m, err := New(Config{Self: selfHost, Peer: peerHost, VM: UUID{1}, Level: level, Counter: true}, selfInc)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,6 +254,12 @@ func moves() []struct {
 			s.answer(Current, b)
 		}},
 	}
+	list = append(list,
+		move{"9 s without a write of the counter", func(s *subject) { s.endure(9*time.Second, func([]Output) {}) }},
+		move{"20 s with writes of the counter", func(s *subject) { s.endure(20*time.Second, s.renews) }},
+		move{"20 s in which the peer's counter moves", func(s *subject) { s.endure(20*time.Second, s.counts(1)) }},
+		move{"20 s in which the peer's counter stands", func(s *subject) { s.endure(20*time.Second, s.counts(0)) }},
+	)
 	for f := Crashed; f <= Reset; f++ {
 		list = append(list, in(Faulted{f}))
 	}

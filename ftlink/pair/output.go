@@ -10,7 +10,7 @@ import (
 // Output is what a machine wants done: one of the types below. Each type says what has to be done before
 // it, and before the input that answers it.
 //
-// The outputs of one Step are carried out in their order. Send, Arbiter, Fence, Register, StartSeed, Pause,
+// The outputs of one Step are carried out in their order. Send, Arbiter, Renew, ReadCounter, Fence, Register, StartSeed, Pause,
 // Consume and Boot are only started. All others are complete before the next output is carried out, and
 // before the next input is given. In hvd/driver, Driver.Step and carryOut see to that.
 type Output interface {
@@ -54,6 +54,19 @@ type Arbiter struct {
 	Kind     ArbiterKind
 	Old, New Block // Swap
 }
+
+// Renew writes the counter, a block of the volume beside the arbiter block. Renewed answers it. One is under way at a time.
+type Renew struct {
+	Op    uint64
+	Count Nonce // what is written; no two writes share one
+}
+
+// ReadCounter reads the counter. Counted answers it. One is under way at a time.
+type ReadCounter struct{ Op uint64 }
+
+// Lease says until when anything of the guest's may leave, whatever the gate says, by the clock of Tick. The driver looks at that clock where an
+// effect leaves: the machine closes the gate only at its next tick, which may come late. A copy has Forever at first, and again after Halt.
+type Lease struct{ Until time.Duration }
 
 // Fence preempts the other host's reservation key and aborts its commands. FenceDone answers it.
 //
@@ -164,25 +177,28 @@ type Event struct {
 	CauseReason Reason // why, for programs; empty: nothing caused it, or only a text tells
 }
 
-func (Send) output()      {}
-func (Arbiter) output()   {}
-func (Fence) output()     {}
-func (StartSeed) output() {}
-func (EndSeed) output()   {}
-func (Gate) output()      {}
-func (Consume) output()   {}
-func (Seal) output()      {}
-func (Register) output()  {}
-func (Pause) output()     {}
-func (Resume) output()    {}
-func (Yield) output()     {}
-func (TakeOver) output()  {}
-func (Reissue) output()   {}
-func (GoLive) output()    {}
-func (Boot) output()      {}
-func (Announce) output()  {}
-func (Halt) output()      {}
-func (Event) output()     {}
+func (Send) output()        {}
+func (Arbiter) output()     {}
+func (Renew) output()       {}
+func (ReadCounter) output() {}
+func (Lease) output()       {}
+func (Fence) output()       {}
+func (StartSeed) output()   {}
+func (EndSeed) output()     {}
+func (Gate) output()        {}
+func (Consume) output()     {}
+func (Seal) output()        {}
+func (Register) output()    {}
+func (Pause) output()       {}
+func (Resume) output()      {}
+func (Yield) output()       {}
+func (TakeOver) output()    {}
+func (Reissue) output()     {}
+func (GoLive) output()      {}
+func (Boot) output()        {}
+func (Announce) output()    {}
+func (Halt) output()        {}
+func (Event) output()       {}
 
 // String names the path, and the role that the message tells.
 func (o Send) String() string { return fmt.Sprintf("send %v %v", o.Path, o.Msg.Role) }
@@ -193,6 +209,20 @@ func (o Arbiter) String() string {
 		return "read block"
 	}
 	return fmt.Sprintf("swap %v -> %v", o.Old, o.New)
+}
+
+// String names the command.
+func (Renew) String() string { return "renew the counter" }
+
+// String names the command.
+func (ReadCounter) String() string { return "read the counter" }
+
+// String says when the lease ends.
+func (o Lease) String() string {
+	if o.Until == Forever {
+		return "needs no lease"
+	}
+	return fmt.Sprintf("lease until %.3f", o.Until.Seconds())
 }
 
 // String names the host that is shut out.

@@ -40,6 +40,10 @@ func (m *Machine) receive(in Received) {
 	}
 	p.hear(path, msg.Seq, m.now)
 	p.known, p.msg, p.heard = true, msg, m.now
+	m.hearEcho(msg)
+	if msg.Role.holds() {
+		m.endVigil()
+	}
 	if msg.Seed == m.seed {
 		m.former = Seed{} // it knows of the switchover that began this seeding
 	}
@@ -104,6 +108,7 @@ func (m *Machine) beat() {
 		msg.Received, msg.Verified = m.progress.Received, m.progress.Verified
 		msg.Ready, msg.Successor = m.ready, m.successor
 	}
+	m.stamp(&msg)
 	m.out = slices.Grow(m.out, int(paths-Direct))
 	for p := Direct; p < paths; p++ {
 		m.emit(Send{Path: p, Msg: msg})

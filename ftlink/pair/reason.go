@@ -63,6 +63,10 @@ const (
 	ReasonOwnershipConfirmed Reason = "ownership-confirmed" // the volume says that this host still runs it
 	ReasonOwnershipLost      Reason = "ownership-lost"      // the other host runs the VM; the copy here has ended
 
+	ReasonLeaseEnded Reason = "lease-ended" // this host runs the VM alone and couldn't show that it lives, so the VM is silent until the volume answers
+	ReasonOwnerLives Reason = "owner-lives" // the other host runs the VM alone and isn't heard, but the volume shows that it lives
+	ReasonOwnerStill Reason = "owner-still" // the other host ran the VM alone and shows no life; the VM starts here if that stays so
+
 	ReasonLeavesHost        Reason = "leaves-host"         // the VM leaves this host, which is drained
 	ReasonMayReturn         Reason = "may-return"          // the VM may run on this host again
 	ReasonSwitchoverBegins  Reason = "switchover-begins"   // the VM moves to the other host
@@ -85,6 +89,7 @@ const (
 	ReasonUserStops  Reason = "user-stops"  // a user stops the VM
 
 	ReasonRanAlone        Reason = "ran-alone"        // the VM was down: this host had run it without protection
+	ReasonOwnerDead       Reason = "owner-dead"       // the VM was down: the other host had run it without protection, and is dead
 	ReasonStateLost       Reason = "state-lost"       // the VM was down: both hosts had lost its memory
 	ReasonGuestReset      Reason = "guest-reset"      // the guest asked for a restart
 	ReasonGuestShutdown   Reason = "guest-shutdown"   // the guest switched itself off
@@ -124,6 +129,7 @@ const (
 	ReasonLogUnfinished      Reason = "log-unfinished"       // the other host did not execute the rest of the log in time
 	ReasonPeerNotReady       Reason = "peer-not-ready"       // the other host couldn't write to the volume in time
 	ReasonWriteRefused       Reason = "write-refused"        // the volume refused a write of this host
+	ReasonCounterUnwritten   Reason = "counter-unwritten"    // this host couldn't write to the volume for 8 s, and the other host didn't hear it
 	ReasonPeerClaims         Reason = "peer-claims"          // the other host says that it runs the VM
 )
 

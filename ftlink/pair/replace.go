@@ -7,7 +7,7 @@ func (b Block) names(h HostID) bool { return b.Owner == h || b.Secondary == h }
 
 // Replace gives a machine another peer: the host was paired anew, or with nobody (then peer is the number of a host that
 // never answers). It is for a copy that is Alone and has nothing under way with the old peer: the block says SOLO with this
-// host, so neither of the others can win. Copies that aren't live begin anew instead, with another Config.Peer. The link to
+// host, and the next Step asks for one whose heir is the new peer. Copies that aren't live begin anew instead, with another Config.Peer. The link to
 // the old peer is closed before.
 func (m *Machine) Replace(peer HostID) error {
 	switch {

@@ -40,6 +40,8 @@ func (l *lone) step(in Input) {
 				answer.Answer, answer.Block = Swapped, o.New
 			}
 			l.step(answer)
+		case ReadCounter:
+			l.step(Counted{Op: o.Op})
 		case Fence:
 			l.step(FenceDone{})
 		}
@@ -120,5 +122,96 @@ func TestReplace(t *testing.T) {
 	}
 	if err := l.m.Replace(old); err == nil {
 		t.Error("a copy that seeds its peer was given another one")
+	}
+}
+
+// TestHeirFollowsPeer: a host names no heir until it has a partner, and names the new one when that is replaced.
+func TestHeirFollowsPeer(t *testing.T) {
+	const self, nobody, first, second = 1, 3, 5, 7
+	m, err := New(Config{Self: self, Peer: nobody, Nobody: nobody, VM: UUID{1}, Counter: true}, 100)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := &lone{m: m, block: Block{VM: UUID{1}, Kind: Free, Epoch: 1}}
+	l.run(time.Second)
+	l.step(Command{Start})
+	l.run(time.Minute)
+	if l.block.Epoch != 2 || l.block.HasHeir() || m.lease.until != 0 {
+		t.Fatalf("without a partner: %+v, lease until %v", l.block, m.lease.until)
+	}
+	for _, peer := range []HostID{first, second, nobody} {
+		if err := m.Replace(peer); err != nil {
+			t.Fatal(err)
+		}
+		l.run(time.Second)
+		for _, h := range []HostID{first, second, nobody} {
+			if l.block.Heir(h) != (h == peer && h != nobody) {
+				t.Errorf("with peer %v, %v is the heir: %v", peer, h, l.block.Heir(h))
+			}
+		}
+		if leased := m.lease.until != 0; leased != (peer != nobody) || m.Role() != Alone {
+			t.Errorf("with peer %v: %v, lease until %v", peer, m.Role(), m.lease.until)
+		}
+	}
+}
+
+// TestOnlyTheHeirInherits: a host that was replaced still takes the owner for its peer. The owner's lease may rest on another host's echoes.
+func TestOnlyTheHeirInherits(t *testing.T) {
+	const owner, heir, replaced = 1, 3, 5
+	for self, starts := range map[HostID]bool{heir: true, replaced: false} {
+		m, err := New(Config{Self: self, Peer: owner, VM: UUID{1}, Counter: true}, 100)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l := &lone{m: m, block: Block{VM: UUID{1}, Kind: Solo, Epoch: 5, Owner: owner, Nonce: Nonce{Incarnation: 9, N: heirBits(heir) | 1}}}
+		l.run(time.Minute)
+		if got := l.block.Owner == self; got != starts {
+			t.Errorf("host %v starts the VM: %v, want %v", self, got, starts)
+		}
+	}
+}
+
+// TestLateAnswerIsNoLease: a process stands still while its write of the counter is under way, and gets the answer before its next tick. The write
+// may have landed after the heir's last read.
+func TestLateAnswerIsNoLease(t *testing.T) {
+	s := reach(t, Alone, LevelVerified)
+	s.tick(2 * time.Second)
+	s.step(Renewed{Op: s.m.lease.renewing, Err: errDown})
+	s.tick(5 * time.Second)
+	s.step(Renewed{Op: s.m.lease.renewing, Err: errDown})
+	s.tick(500 * time.Millisecond)
+	op := s.m.lease.renewing
+	if op == 0 {
+		t.Fatal("no write of the counter is under way")
+	}
+	s.step(Renewed{Op: op})
+	outs := s.last
+	s.step(Tick{s.now + 4*time.Second})
+	closed := false
+	for _, o := range append(outs, s.last...) {
+		closed = closed || o == Gate{GateClosed}
+		if _, ok := o.(Lease); ok {
+			t.Errorf("%v", o)
+		}
+	}
+	if !closed {
+		t.Errorf("the gate stays open: %v", s.last)
+	}
+}
+
+// TestHeardOwnerRestartsTheWait: the counter has stood for long while the owner was heard, and so had a lease by echoes. When it falls silent, all of the
+// wait is still to come.
+func TestHeardOwnerRestartsTheWait(t *testing.T) {
+	s := reach(t, Standby, LevelVerified)
+	still := s.counts(0)
+	for range 5 {
+		s.endure(9*time.Second, still)
+		s.hear(Alone, Seed{}, 20)
+	}
+	if s.endure(10*time.Second, still); s.m.role != Standby {
+		t.Fatalf("%v within 10 s of a heartbeat", s.m.role)
+	}
+	if s.endure(3*time.Second, still); s.m.role != Starting {
+		t.Fatalf("%v after 13 s", s.m.role)
 	}
 }

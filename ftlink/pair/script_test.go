@@ -12,6 +12,7 @@ import (
 //
 //	level received           before anything is started
 //	start H                  a new process on host H (a, b)
+//	old H                    the next processes of H are of a release that knows no counter
 //	kill H                   its process dies without a word
 //	run D                    time passes
 //	quiet D                  the same, without a trace
@@ -19,6 +20,7 @@ import (
 //	heal                     all paths are whole
 //	detour D                 the stream changes to a path that works within D; else it stays on the direct one
 //	volume H down|up
+//	volume-restarts          it loses the counter, and all log in anew
 //	lose-reply H             H's next swap takes place, but nobody tells it
 //	slow H D                 H's arbiter operations take D longer
 //	pause H D                the process of H does nothing for D
@@ -74,6 +76,10 @@ func (w *world) command(args []string) error {
 		var err error
 		w.detour, err = time.ParseDuration(args[1])
 		return err
+	case "volume-restarts":
+		w.counter = 0
+		w.logins++
+		return nil
 	case "state":
 		w.trace.WriteString(w.state())
 		return nil
@@ -124,6 +130,8 @@ func (h *host) command(cmd string, args []string) error {
 	switch cmd {
 	case "start":
 		return h.start()
+	case "old":
+		h.old = true
 	case "kill":
 		h.m = nil
 	case "volume":

@@ -21,7 +21,7 @@ func (m *Machine) advanceStandby() bool {
 		m.wantStart = false // else it would start here when a user stops it there
 		m.refuse(ReasonStartRefused, "refused to start", ReasonHeldByPeer, "the block says %v", b)
 	}
-	if m.heard() && m.peer.msg.Role.holds() || m.heard() && m.peer.msg.Role == Starting {
+	if msg := m.peer.msg; m.heard() && (msg.Role.holds() || msg.Role == Starting && !msg.VolumeLost) {
 		return false
 	}
 	// A peer that is heard holds nothing; one that isn't may need a moment to
@@ -38,6 +38,8 @@ func (m *Machine) advanceStandby() bool {
 		m.startFromDisk(cause{ReasonUserAsks, "starts"})
 	case b.Kind == Solo && b.Owner == m.cfg.Self:
 		m.startFromDisk(cause{ReasonRanAlone, "restarts: this host ran the VM alone"})
+	case m.inherits():
+		m.startFromDisk(cause{ReasonOwnerDead, "restarts: the host that ran the VM alone is dead"})
 	case b.Unheld() && b.names(m.cfg.Self):
 		if !stops && !m.startsAnew(b) {
 			return false
@@ -120,6 +122,9 @@ func (m *Machine) fenceDone(err error) {
 		return
 	}
 	m.unfenced = ""
+	if m.lease.over { // the heir may have won the block, and have fenced before this copy did. Once it is won anew, the fence comes again.
+		return
+	}
 	if m.boot && !m.wantStop.none() {
 		m.boot = false
 		m.stop()

@@ -22,7 +22,10 @@ type world struct {
 	trace  strings.Builder
 	stream int // counts streams, so that late notices of an old one are dropped
 	via    Path
-	detour time.Duration // until the stream changes to a path that works; 0: it never does
+
+	counter uint64 // what it holds
+	logins  uint64
+	detour  time.Duration // until the stream changes to a path that works; 0: it never does
 }
 
 type timed struct {
@@ -46,6 +49,11 @@ type host struct {
 	streamUp    bool // as this host knows
 	gate        GateMode
 	guest       string
+	lease       time.Duration
+	newest      uint64 // the incarnation of its last process
+	wanted      Block  // by its last swap
+	attempts    int    // at that swap
+	old         bool   // its release knows no counter
 }
 
 var errDown = errors.New("no path to the volume")
@@ -103,11 +111,12 @@ func (h *host) log(format string, args ...any) {
 func (h *host) start() error {
 	h.w.incs++
 	inc := h.w.incs
-	m, err := New(Config{Self: HostID(10 + h.index), Peer: HostID(11 - h.index), VM: UUID{1}, Level: h.w.level}, inc)
+	h.newest = inc
+	m, err := New(Config{Self: HostID(10 + h.index), Peer: HostID(11 - h.index), VM: UUID{1}, Level: h.w.level, Counter: !h.old}, inc)
 	if err != nil {
 		return err
 	}
-	h.m, h.guest, h.gate, h.streamUp = m, "none", GateClosed, false
+	h.m, h.guest, h.gate, h.streamUp, h.lease = m, "none", GateClosed, false, Forever
 	h.tick(m)
 	h.w.after(10*time.Millisecond, h.w.connect)
 	return nil
@@ -199,13 +208,17 @@ func (h *host) carryOut(m *Machine, o Output) {
 		h.send(o)
 		return
 	case Arbiter:
-		if o.Kind == Swap {
-			h.log("%v", o)
-		}
+		h.logSwap(o)
 		h.arbiter(m, o)
 		return
 	case Event:
 		h.log("%v: %s (%v)", o.Role, o.What, o.Kind)
+		return
+	case Renew, ReadCounter:
+		h.count(m, o)
+		return
+	case Lease:
+		h.lease = o.Until
 		return
 	}
 	h.log("    %v", o)
@@ -247,7 +260,7 @@ func (h *host) carryOut(m *Machine, o Output) {
 	case GoLive, Boot:
 		h.guest = "live"
 	case Halt:
-		h.guest = "none"
+		h.guest, h.lease = "none", Forever
 	}
 }
 
@@ -309,6 +322,47 @@ func (h *host) arbiter(m *Machine, o Arbiter) {
 	})
 }
 
+// logSwap writes the first attempts at a swap down.
+func (h *host) logSwap(o Arbiter) {
+	if o.Kind != Swap {
+		return
+	}
+	if h.attempts++; o.New != h.wanted {
+		h.wanted, h.attempts = o.New, 1
+	}
+	if h.attempts <= 3 {
+		h.log("%v", o)
+	}
+}
+
+// count writes or reads the counter. A process that stands still gets the answer when it goes on.
+func (h *host) count(m *Machine, o Output) {
+	var in Input
+	var answer func()
+	answer = func() {
+		if h.m == nil && m.incarnation == h.newest {
+			h.w.after(tickEvery, answer)
+			return
+		}
+		h.step(m, in)
+	}
+	h.w.after(volumeDelay/2, func() {
+		var err error
+		if h.volumeDown {
+			err = errDown
+		}
+		switch o := o.(type) {
+		case ReadCounter:
+			in = Counted{Op: o.Op, Mark: h.w.counter, Login: h.w.logins, Err: err}
+		case Renew:
+			if in = (Renewed{o.Op, err}); err == nil {
+				h.w.counter = o.Count.Incarnation<<32 | o.Count.N
+			}
+		}
+		h.w.after(volumeDelay/2, answer)
+	})
+}
+
 func (w *world) state() string {
 	var b strings.Builder
 	live := 0
@@ -318,7 +372,9 @@ func (w *world) state() string {
 			continue
 		}
 		fmt.Fprintf(&b, "%s: %v, guest %s, gate %v, knows %v\n", h.name(), h.m.role, h.guest, h.gate, h.m.block)
-		if h.guest == "live" && h.gate == GateOpen {
+		if w.now >= h.lease {
+			fmt.Fprintf(&b, "%s: its lease has ended, nothing leaves\n", h.name())
+		} else if h.guest == "live" && h.gate == GateOpen {
 			live++
 		}
 	}

@@ -24,7 +24,9 @@ import (
 //	59  u64  seed: counter
 //	67  u64  received
 //	75  u64  verified
-//	83  u64  successor
+//	83  u64  successor. In roles solo and seeding a stamp, and in roles standby and
+//	         receiving the peer's last stamp (ftlink/pair, lease.go); the first
+//	         releases send no stamps, and read this field only of a secondary
 const (
 	// MessageSize is the length of an encoded message, in bytes.
 	MessageSize = 91
@@ -59,7 +61,7 @@ type Message[Role ~uint8] struct {
 	Seed        Seed   // the sender's present or last seeding
 	Received    uint64 // secondary: LSN up to which it holds the log
 	Verified    uint64 // secondary: LSN up to which it has executed and verified it
-	Successor   uint64 // secondary: counter of the seeding of its own that a switchover would begin
+	Successor   uint64 // secondary: counter of the seeding of its own that a switchover would begin; other roles: see the layout
 }
 
 // Encode returns the message in its layout.

@@ -36,6 +36,7 @@ type Config struct {
 
 	Host    Host
 	Volume  Volume
+	Counter Counter // nil for a Machine without pair.Config.Counter
 	Network Network
 	// Event is told what happens, for people and for programs that watch.
 	Event func(pair.Event)

@@ -22,6 +22,7 @@
 //	channel.go     whether a stream carries the log from here or to here; what comes too late
 //	switchover.go  exchanges the roles of the two copies
 //	watch.go       finds a secondary that is stuck
+//	lease.go       until when a guest that runs alone may let anything out
 //	pulse.go       heartbeats while the loop is busy
 //	command.go     tells users how their commands ended
 //	around.go      the interfaces: guests, the volume, the network, streams

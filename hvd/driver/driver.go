@@ -18,18 +18,20 @@ func (l Loop) tell(in pair.Input) { l(func(d *Driver) { d.Step(in) }) }
 // Driver carries out what the protocol of one copy decides. Only functions that its loop runs are given one.
 type Driver struct {
 	cfg    Config
-	inputs []pair.Input // that the protocol is to be given
-	busy   bool         // the outputs of one are being carried out
+	heir   interface{ OwnerLives() bool } // the machine, if it tells that
+	inputs []pair.Input                   // that the protocol is to be given
+	busy   bool                           // the outputs of one are being carried out
 	now    time.Duration
 
 	guest   guest
-	attempt uint64     // counts boots
-	cancel  func()     // gives the present boot up
-	toSeed  *pair.Seed // of a seeding that waits for the guest to boot
-	shut    bool       // nothing of the guest's may leave
-	gates   uint64     // counts changes of what effects wait for
-	wrote   bool       // see Status
-	over    bool       // see Over
+	attempt uint64        // counts boots
+	cancel  func()        // gives the present boot up
+	toSeed  *pair.Seed    // of a seeding that waits for the guest to boot
+	shut    bool          // nothing of the guest's may leave
+	mode    pair.GateMode // that the protocol has asked for last
+	gates   uint64        // counts changes of what effects wait for
+	wrote   bool          // see Status
+	over    bool          // see Over
 
 	channel *channel // of the stream that the protocol knows, or nil
 	carrier *channel // of the present seeding, and of the log behind it
@@ -43,16 +45,20 @@ type Driver struct {
 
 // Status is what a copy is, for other goroutines.
 type Status struct {
-	Role      pair.Role
-	Block     pair.Block // the newest that the protocol knows
-	Protected bool
-	Wrote     bool // the guest's writes may be under way, or wait to be issued again
-	Over      bool // see Driver.Over
-	Guest     any  // as Host made it: a Live or a Replica, whose methods are the loop's; nil: there is none
+	Role       pair.Role
+	Block      pair.Block // the newest that the protocol knows
+	Protected  bool
+	Wrote      bool // the guest's writes may be under way, or wait to be issued again
+	Over       bool // see Driver.Over
+	OwnerLives bool // see pair.Machine.OwnerLives
+	Guest      any  // as Host made it: a Live or a Replica, whose methods are the loop's; nil: there is none
 }
 
 // Published is the newest status.
-type Published struct{ atomic.Pointer[Status] }
+type Published struct {
+	atomic.Pointer[Status]
+	lease atomic.Int64 // see Leased; 0: for ever
+}
 
 // Get returns it.
 func (p *Published) Get() Status {
@@ -65,6 +71,7 @@ func (p *Published) Get() Status {
 // New returns a driver. Nothing happens before the first Tick.
 func New(cfg Config) *Driver {
 	d := &Driver{cfg: cfg}
+	d.heir, _ = cfg.Machine.(interface{ OwnerLives() bool })
 	d.laggard.Limit = cfg.MaxStall
 	d.reports = &reports{loop: cfg.Loop}
 	d.publish()
@@ -81,9 +88,10 @@ func (d *Driver) publish() {
 	case g.replica != nil:
 		guest = g.replica
 	}
+	lives := d.heir != nil && d.heir.OwnerLives()
 	if was == nil || was.Role != m.Role() || was.Protected != m.Protected() || was.Wrote != d.wrote || was.Over != d.over ||
-		was.Guest != guest || was.Block != m.Block() {
-		d.cfg.Status.Store(&Status{Role: m.Role(), Block: m.Block(), Protected: m.Protected(), Wrote: d.wrote, Over: d.over, Guest: guest})
+		was.Guest != guest || was.OwnerLives != lives || was.Block != m.Block() {
+		d.cfg.Status.Store(&Status{Role: m.Role(), Block: m.Block(), Protected: m.Protected(), Wrote: d.wrote, Over: d.over, OwnerLives: lives, Guest: guest})
 	}
 }
 
@@ -157,7 +165,13 @@ func (d *Driver) carryOut(o pair.Output) {
 	case pair.Arbiter:
 		d.arbitrate(o)
 	case pair.Fence:
-		d.cfg.Volume.Fence(func(err error) { loop.tell(pair.FenceDone{Err: err}) })
+		d.fence()
+	case pair.Renew:
+		d.renew(o)
+	case pair.ReadCounter:
+		d.cfg.Counter.ReadCounter(o, func(in pair.Counted) { loop.tell(in) })
+	case pair.Lease:
+		d.lease(o.Until)
 	case pair.Register:
 		d.cfg.Volume.Register(func(err error) { loop.tell(pair.Registered{Op: o.Op, Err: err}) })
 	case pair.StartSeed:

@@ -95,7 +95,7 @@ func (d *Driver) announce() {
 
 // gate says when effects may leave. A guest that is still being loaded gets an open gate, unless the protocol has closed it by then.
 func (d *Driver) gate(mode pair.GateMode) {
-	d.shut = mode == pair.GateClosed
+	d.mode, d.shut = mode, mode == pair.GateClosed
 	l := d.guest.live
 	if l == nil {
 		return
@@ -214,6 +214,7 @@ func (d *Driver) halt() {
 	case g.replica != nil:
 		g.replica.Halt()
 	}
+	d.lease(pair.Forever)
 }
 
 // Lost tells the protocol that the block gives the VM to another host, and that this copy has no session with the volume any

@@ -29,6 +29,8 @@ const (
 // the order in which they were made. The zero value is Open.
 type Gate[E any] struct {
 	Level Level
+	// Leased says whether anything may leave at this moment, in any mode; see pair.Lease. nil: always.
+	Leased func() bool
 
 	mode     GateMode
 	set      bool // mode counts
@@ -82,6 +84,9 @@ func (g *Gate[E]) AppendReleased(out []E) []E {
 		for n < len(g.held) && g.held[n].lsn <= upto {
 			n++
 		}
+	}
+	if n > 0 && g.Leased != nil && !g.Leased() {
+		return out
 	}
 	out = slices.Grow(out, n)
 	for i := range n {

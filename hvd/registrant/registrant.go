@@ -57,6 +57,13 @@ type Copy struct {
 	Settle func(context.Context) error
 }
 
+// bound says that this copy may not register without a look at the block: its guest's writes may be under way, or it has won the block and may begin
+// to write at any moment. The other host may have taken the VM since, and its fence finds nobody on a target that has forgotten this copy.
+func (c *Copy) bound() bool {
+	s := c.State()
+	return s.Wrote || s.Block.Kind == pair.Solo && s.Block.Nonce.Incarnation == c.Incarnation
+}
+
 // executor is the Arbiter with its Settle.
 func (c *Copy) executor() *arbiter.Executor {
 	if c.Arbiter.Settle != nil || c.Settle == nil {
@@ -69,7 +76,7 @@ func (c *Copy) executor() *arbiter.Executor {
 
 // Rejoin lets the copy write again after a new login, if it still may: iscsi.Config.OnReconnect. With ErrFenced, it may not.
 func (c *Copy) Rejoin(ctx context.Context) error {
-	if !c.State().Wrote {
+	if !c.bound() {
 		return retried(c.Session.Join(ctx)) // nothing of it waits to be written
 	}
 	in, err := c.Session.Registered(ctx)
@@ -148,9 +155,9 @@ func (c *Copy) Arbitrate(ctx context.Context, op pair.Arbiter) pair.ArbiterDone 
 func (c *Copy) lasting(ctx context.Context, b pair.Block) (pair.Block, error) {
 	for {
 		err := c.Arbiter.Blocks.Sync(ctx)
-		switch wrote := c.State().Wrote; {
+		switch {
 		case !errors.Is(err, iscsi.ErrReservationConflict):
-		case !wrote:
+		case !c.bound():
 			err = errors.Join(c.Session.Join(ctx), c.Arbiter.Blocks.Sync(ctx))
 		case b.Nonce.Incarnation != c.Incarnation:
 			return b, nil // it was fenced, which comes behind the sync of the block that says why

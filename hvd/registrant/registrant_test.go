@@ -280,3 +280,21 @@ func TestSucceed(t *testing.T) {
 		}
 	}
 }
+
+// TestWinnerLooksBeforeItJoins has a copy win the block and lose the volume before its guest has written. Its heir takes the VM, on a target that has
+// forgotten the copy. Back again, the copy must not register: its guest may begin to write at any moment.
+func TestWinnerLooksBeforeItJoins(t *testing.T) {
+	ctx := t.Context()
+	_, c, state, b := join(t)
+	state.Block = pair.Block{VM: vm, Kind: pair.Solo, Epoch: 2, Owner: hostA, Nonce: pair.Nonce{Incarnation: c.Incarnation, N: 1}}
+	theirs := after(state.Block, pair.Solo, hostB, 0)
+	if err := errors.Join(c.Session.Leave(ctx), b.Write(ctx, 0, arbiter.Encode(theirs, 512))); err != nil {
+		t.Fatal(err)
+	}
+	var lost pair.Block
+	c.Lost = func(b pair.Block) { lost = b }
+	err := c.Rejoin(ctx)
+	if in, _ := c.Session.Registered(ctx); in || !errors.Is(err, iscsi.ErrFenced) || lost != theirs {
+		t.Errorf("registered: %v; %v; lost to %v", in, err, lost)
+	}
+}

@@ -34,6 +34,7 @@
 //	          508 checksum u32, zeros up to the block's end
 //	0x010000  arbiter blocks, one block each, 4096 bytes apart, 64 of them.
 //	          Their content is the arbiter's; zeros: never used
+//	0x080000  counters, 4096 bytes each, 64 of them; they may hold anything (ftlink/arbiter)
 //	0x100000  definitions, slot 0, up to 4 MiB
 //	0x800000  definitions, slot 1, up to 4 MiB
 //	          0 "DUETDEFS"  8 version u32: 1, or 2 if a definition is Newer

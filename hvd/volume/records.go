@@ -22,6 +22,7 @@ const (
 	lockAt        = 4096
 	arbiterAt     = 64 << 10
 	arbiterStride = 4096
+	counterAt     = 512 << 10
 	slotHeader    = 4096
 	slotMax       = 4 << 20 // header and JSON
 )

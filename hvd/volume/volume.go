@@ -105,6 +105,11 @@ func (v *Volume) ArbiterLBA(slot int) uint64 {
 	return v.lba(arbiterAt + uint64(slot)*arbiterStride)
 }
 
+// CounterLBA is the first block of the 4096 bytes in which the host that runs the VM in a slot alone shows that it lives; see arbiter.Counter.
+func (v *Volume) CounterLBA(slot int) uint64 {
+	return v.ArbiterLBA(slot) + v.lba(counterAt) - v.lba(arbiterAt)
+}
+
 // Definitions returns the VMs, sorted by name.
 func (v *Volume) Definitions(ctx context.Context) ([]Definition, error) {
 	d, _, err := v.load(ctx)
