@@ -8,11 +8,13 @@ import (
 const (
 	// minPause is the pause after a look that took no time: 20 looks a second.
 	minPause = 50 * time.Millisecond
-	// restFactor is how much longer than a look the pause after it is, so that all viewers together take a fifth of a processor.
-	restFactor = 4
 	// maxPause keeps a look during which the whole process stood still from freezing the picture.
 	maxPause = 5 * time.Second
 )
+
+// restFactor is how much longer than a look the pause after it is, on a host with that many processors. All viewers of a screen together take a 25th of
+// them, which is what guests lose where none is idle, and no more than a fifth of one.
+func restFactor(processors int) float64 { return max(25/float64(processors), 5) - 1 }
 
 // paint is the painter. It alone reads the guest's pixels and the shadow, and makes what viewers get.
 func (s *Server) paint() {
@@ -20,7 +22,7 @@ func (s *Server) paint() {
 	for {
 		waiting, nobody := s.waiting()
 		if len(waiting) > 0 {
-			if work := s.round(&sh, waiting); !s.pause(min(max(minPause, restFactor*work), maxPause)) {
+			if work := s.round(&sh, waiting); !s.pause(min(max(minPause, time.Duration(s.rest*float64(work))), maxPause)) {
 				return
 			}
 			continue

@@ -81,20 +81,23 @@ func TestCostsNothingUnasked(t *testing.T) {
 }
 
 func TestSlowLooksAreRare(t *testing.T) {
-	bubble(t, flat(10, 10, 1), func(t *testing.T, s *Server, f *fake) {
-		f.onPicture = func() { time.Sleep(200 * time.Millisecond) }
-		for range 3 {
-			c := connect(t, s)
-			c.ask(0)
-			c.update()
-			c.ask(1)
-		}
-		f.counts()
-		time.Sleep(time.Minute)
-		if looks, _ := f.counts(); looks < 59 || looks > 61 {
-			t.Errorf("%d looks of 0.2 s in a minute", looks)
-		}
-	})
+	for processors, want := range map[int]int{1: 12, 2: 24, 5: 60, 64: 60} {
+		bubble(t, flat(10, 10, 1), func(t *testing.T, s *Server, f *fake) {
+			s.rest = restFactor(processors)
+			f.onPicture = func() { time.Sleep(200 * time.Millisecond) }
+			for range 3 {
+				c := connect(t, s)
+				c.ask(0)
+				c.update()
+				c.ask(1)
+			}
+			f.counts()
+			time.Sleep(time.Minute)
+			if looks, _ := f.counts(); looks < want-1 || looks > want+1 {
+				t.Errorf("%d looks of 0.2 s in a minute on %d processors, want %d", looks, processors, want)
+			}
+		})
+	}
 }
 
 func TestFormats(t *testing.T) {

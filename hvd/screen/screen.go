@@ -31,6 +31,7 @@ import (
 	"context"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"time"
 )
@@ -70,6 +71,7 @@ type Guest interface {
 type Server struct {
 	name   string
 	guest  Guest
+	rest   float64 // restFactor
 	ctx    context.Context
 	cancel context.CancelFunc
 	all    sync.WaitGroup
@@ -81,7 +83,7 @@ type Server struct {
 
 // New returns a server that has no socket yet. Viewers show name as their title.
 func New(name string, g Guest) *Server {
-	s := &Server{name: name, guest: g, wake: make(chan struct{}, 1), viewers: map[*viewer]bool{}}
+	s := &Server{name: name, guest: g, rest: restFactor(runtime.NumCPU()), wake: make(chan struct{}, 1), viewers: map[*viewer]bool{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }

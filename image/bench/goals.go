@@ -34,6 +34,9 @@ var goals = []goal{
 // maxReplay is how much of a recorded boot's work its replay may take.
 const maxReplay = 0.8
 
+// What a screen may cost, in percent of its guest's speed. maxUnwatched is nothing, as far as the benchmark can tell.
+const maxUnwatched, maxWatched = 0.1, 5
+
 func unit(name string) func(row) (float64, bool) {
 	return func(r row) (float64, bool) {
 		v, ok := r.recorded[name]
@@ -74,6 +77,11 @@ func judge(rows []row, results []result) string {
 	for _, r := range results {
 		if record := r.figures["record-ns/op"]; r.name == "Replay" && record > 0 {
 			say("replay against recording: a boot", r.figures["replay-ns/op"]/record, maxReplay, false)
+		}
+		if r.name == "Screen" {
+			say("percent of a guest's speed for a screen that nobody looks at", r.figures["unwatched-%"], maxUnwatched, false)
+			say("the same for a still picture", r.figures["still-%"], maxWatched, false)
+			say("the same for a moving picture", r.figures["moving-%"], maxWatched, false)
 		}
 	}
 	_ = w.Flush() // to memory

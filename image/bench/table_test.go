@@ -82,10 +82,11 @@ func TestGoals(t *testing.T) {
 		{"cpu", figures{"cpu-ns/op": 98}, figures{"cpu-ns/op": 100}},
 		{"redis", figures{"cpu-ns/op": 80}, figures{"cpu-ns/op": 100}},
 	}
-	got := judge(rows, []result{{"Replay", figures{"record-ns/op": 100, "replay-ns/op": 81}}})
+	got := judge(rows, []result{{"Replay", figures{"record-ns/op": 100, "replay-ns/op": 81}}, {"Screen", figures{"still-%": 2, "moving-%": 6}}})
 	for what, want := range map[string]string{
 		"bytes of log an idle tick": "2.50 at most 4.00 met", "exits an idle tick": "2.10 at most 2.00 MISSED",
 		"prime numbers in C": "0.98 at least 0.98 met", "Redis under its benchmark": "0.80 at least 0.90 MISSED", "a boot": "0.81 at most 0.80 MISSED",
+		"nobody looks at": "0.00 at most 0.10 met", "a still picture": "2.00 at most 5.00 met", "a moving picture": "6.00 at most 5.00 MISSED",
 	} {
 		_, rest, ok := strings.Cut(got, what)
 		line, _, _ := strings.Cut(rest, "\n")
@@ -93,8 +94,8 @@ func TestGoals(t *testing.T) {
 			t.Errorf("%s: %q, want %q", what, said, want)
 		}
 	}
-	if n := strings.Count(got, "\n"); n != 7 {
-		t.Errorf("%d lines, want 5 goals and a head:\n%s", n, got)
+	if n := strings.Count(got, "\n"); n != 10 {
+		t.Errorf("%d lines, want 8 goals and a head:\n%s", n, got)
 	}
 	if got := judge(nil, nil); got != "" {
 		t.Errorf("nothing was measured, and it says %q", got)
