@@ -75,7 +75,7 @@ func (c *client) reply(o op) {
 	c.remember(o, c.w.now)
 	c.asked = op{client: c.id}
 	pause := c.w.between(20*time.Millisecond, 120*time.Millisecond)
-	if c.w.now > faultTime { // the repaired world has to serve them, and few requests show that
+	if c.w.now > c.w.faultTime { // the repaired world has to serve them, and few requests show that
 		pause *= 4
 	}
 	c.w.after(pause, c.next)

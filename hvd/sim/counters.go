@@ -15,6 +15,9 @@ type Counters struct {
 
 	Boots, GoLives, Seedings, Pairings, Halts int
 
+	Inherited  int // VMs that ran alone, and were taken by the other host
+	LeasesAnew int // blocks that their owner won again, since its lease had ended
+
 	Effects, Acknowledged int
 	LateSwaps             int // COMPARE AND WRITE that took effect after its error
 	LostReplies           int // COMPARE AND WRITE that ended with an error

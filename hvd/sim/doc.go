@@ -22,6 +22,10 @@
 // one or both; executions diverge. A user has the VM change hosts or run unprotected
 // meanwhile. Then all is repaired, and the pair has to be protected again.
 //
+// Outages (outage.go) meet the host that runs the VM, mostly alone: it dies, freezes or hangs, or loses its partner, one way or both, and the
+// volume; or everything loses power, and returns in any order. Each host's clock is right, or 1 % fast or slow. In one of ten worlds one host knows no counter.
+// Most histories last for 16 s, and the protocol waits a fifth as long as the product's. With Options.Long they last for minutes, with the product's times.
+//
 // The volume's server restarts, at any time or right behind a swap of the arbiter block.
 // That ends all sessions with their commands. It may forget who is registered, and lose
 // with its power what wasn't synced: each block for itself. The hosts log in again, and
@@ -63,6 +67,9 @@
 //	                                  (porcupine)
 //	with the volume in reach of a     watch: a current copy goes on within takeoverBound. checkEnd: in the
 //	current copy, the VM runs again   repaired world the VM runs protected and serves all clients
+//	a VM that ran alone comes back,   couldStart: a host with the volume starts it within a bound. checkInherits:
+//	and is never taken from a host    the owner's lease has ended, it couldn't show that it lives, and it
+//	that lives                        knows the counter. engine.say: it answers no client any more
 //	a fenced host's writes never land volume.write: no fence is over by which its registration ended.
 //	                                  checkLanding: it is the live guest's, and takes nothing back
 //	the volume's server lives         volume.abort: Linux's target ends when a command is aborted during a

@@ -57,7 +57,7 @@ type still struct {
 // newEngine makes an engine for a guest, which stands still.
 func (p *process) newEngine(g *guest) *engine {
 	e := &engine{p: p, guest: g}
-	e.gate.Level = p.w.level
+	e.gate.Level, e.gate.Leased = p.w.level, p.leased
 	return e
 }
 
@@ -431,8 +431,14 @@ func (e *engine) release() {
 	e.disk()
 }
 
-// say answers a client.
+// say answers a client, unless the lease has ended while the answer waited for the volume.
 func (e *engine) say(x effect) {
+	if !e.p.leased() {
+		return
+	}
+	if e.p.machine.Block().Epoch == e.p.w.truth.inherited {
+		e.p.w.fail("%v answers a client, and its heir has the VM", e.p)
+	}
 	if w := e.p.w; w.Link > 0 && !x.op.read && e.gate.Mode() == lockstep.Acked && e.began[x.op.key][x.op.client] > 0 {
 		w.commits = append(w.commits, w.now-e.began[x.op.key][x.op.client])
 		e.began[x.op.key][x.op.client] = 0

@@ -11,7 +11,7 @@ import (
 
 // nextFault lets something break and arranges for the next.
 func (w *World) nextFault() {
-	if w.now >= faultTime {
+	if w.now >= w.faultTime {
 		return
 	}
 	times := w.plan.times['f']
@@ -33,7 +33,11 @@ func (w *World) nextFault() {
 	for range 1 + times.IntN(2) {
 		w.inject('f', w.fault)
 	}
-	w.after(within(times, 20*time.Millisecond, 2*time.Second), w.nextFault)
+	most := 2 * time.Second
+	if w.Long { // else no host would wait in peace for as long as the heir has to
+		most = time.Minute
+	}
+	w.after(within(times, 20*time.Millisecond, most), w.nextFault)
 }
 
 // lasts notes that what is broken now stays so for d, and that it takes a
@@ -133,7 +137,7 @@ func (w *World) atTheWorstMoment(role pair.Role) {
 		often = 25
 	}
 	moving := role == pair.Pausing || role == pair.Yielding
-	if w.now >= faultTime || w.OneAtATime && (!moving || w.now <= w.sound) || times.IntN(100) >= often {
+	if w.now >= w.faultTime || w.OneAtATime && (!moving || w.now <= w.sound) || times.IntN(100) >= often {
 		return
 	}
 	w.after(within(times, 0, 6*time.Millisecond), func() {
@@ -202,10 +206,8 @@ func (w *World) volumeFault(host int) {
 		w.after(w.between(0, 300*time.Millisecond), func() { w.disturb(w.rng.IntN(2)) })
 	}
 	d := w.lasts(w.between(50*time.Millisecond, 3*time.Second))
-	until := min(w.now+d, faultTime) // a command that stalls knows nothing of the repair
-	for h := range w.hosts {
-		w.volume.stuckUntil[h] = max(w.volume.stuckUntil[h], w.volume.stallUntil[h], w.volume.slowUntil+backlog)
-	}
+	until := min(w.now+d, w.faultTime) // a command that stalls knows nothing of the repair
+	w.volume.noteStuck()
 	switch w.rng.IntN(4) {
 	case 0:
 		w.did(faultStall, host, "volume    stalls for %c for %v", 'a'+host, d)
@@ -252,7 +254,7 @@ func (w *World) restartVolume() {
 	step := w.plan.now
 	then := func(d time.Duration, do func()) {
 		w.after(d, func() {
-			if w.now < faultTime {
+			if w.now < w.faultTime {
 				w.plan.now = step
 				do()
 				w.plan.now = nil

@@ -19,7 +19,7 @@ func (w *World) nextImport() {
 			p.do(p.importDisk)
 		}
 	})
-	if next := w.now + within(w.plan.times['i'], 100*time.Millisecond, 3*time.Second); next < faultTime+repairTime/2 {
+	if next := w.now + within(w.plan.times['i'], 100*time.Millisecond, 3*time.Second); next < w.faultTime+w.repairTime/2 {
 		w.at(next, w.nextImport)
 	}
 }

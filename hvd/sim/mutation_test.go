@@ -1,18 +1,23 @@
 package sim
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
 
-// mutations are mistakes, each of which breaks a rule.
-var mutations = []struct {
+// mutation is a mistake that breaks a rule.
+type mutation struct {
 	name   string
 	bugs   bugs
 	finds  string // part of what broke
 	single bool   // one fault at a time
 	seed   uint64 // one that finds it, of those of which few do: it is tried first; 0: the first hundred do
-}{
+}
+
+// mutations are mistakes that any two hosts can make. They are looked for in worlds without a counter, so that their seeds stay what they are
+// when the counter's part of the protocol changes.
+var mutations = []mutation{
 	{"ack before receipt", bugs{ackBeforeReceipt: true}, "can't explain effect", false, 0},
 	{"no read-back after a lost arbiter reply", bugs{noReadBack: true}, "", false, 0},
 	{"fence after going live", bugs{fenceAfterLive: true}, "lands", false, 0},
@@ -65,21 +70,32 @@ var mutations = []struct {
 	{"the volume is lost during a switchover, and nobody tells", bugs{hidesLoss: true}, "could go on", true, 2602},
 }
 
+// leaseMutations are mistakes in how a VM that runs alone changes hosts.
+var leaseMutations = []mutation{
+	{"no read-back: a write of the counter counts that may not have arrived", bugs{renewsBlindly: true}, "still lets effects out", false, 636},
+	{"the counter trusted over a stale read", bugs{staleCounter: true}, "is robbed", false, 509},
+	{"the heir's fence after the start", bugs{fenceAfterBoot: true}, "lands", false, 153},
+	{"only the loop looks at the lease", bugs{leaseByLoop: true}, "its heir has the VM", false, 350},
+	{"a lease by a link that works one way", bugs{echoUnheard: true}, "still lets effects out", false, 636},
+}
+
 // TestMutations breaks one rule at a time and wants the checks to find it.
 func TestMutations(t *testing.T) {
-	for _, m := range mutations {
+	for i, m := range slices.Concat(mutations, leaseMutations) {
+		o := Options{OneAtATime: m.single, noCounter: i < len(mutations)}
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
-			if _, err := Run(max(1, m.seed), Options{OneAtATime: m.single}); err != nil {
+			if _, err := Run(max(1, m.seed), o); err != nil {
 				t.Fatalf("without the mistake: %v", err)
 			}
+			o.bugs = m.bugs
 			const most = 10000
 			for next := range uint64(most + 1) {
 				seed := next
 				if next == 0 {
 					seed = max(1, m.seed)
 				}
-				_, err := Run(seed, Options{bugs: m.bugs, OneAtATime: m.single})
+				_, err := Run(seed, o)
 				if err == nil || !strings.Contains(err.Error(), m.finds) {
 					continue // or found by something else first
 				}

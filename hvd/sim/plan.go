@@ -11,7 +11,7 @@ import (
 // The same seed has the same steps whatever happens meanwhile, so one that isn't
 // needed can be left out.
 type Step struct {
-	Class byte // f: a fault, u: a user's move, w: a fault at the worst moment, i: an import, e: what a user wants in the end
+	Class byte // f: a fault, u: a user's move, w: a fault at the worst moment, i: an import, o: an outage, e: what a user wants in the end
 	N     int  // counts within the class
 }
 
@@ -24,12 +24,12 @@ func ParseSteps(list string) ([]Step, error) {
 	for _, word := range strings.Split(list, ",") {
 		s := Step{}
 		var err error
-		if len(word) > 1 && strings.ContainsRune("fuwie", rune(word[0])) {
+		if len(word) > 1 && strings.ContainsRune("fuwioe", rune(word[0])) {
 			s.Class = word[0]
 			s.N, err = strconv.Atoi(word[1:])
 		}
 		if s.Class == 0 || err != nil {
-			return nil, fmt.Errorf("%q isn't a step: want f, u, w, i or e and a number", word)
+			return nil, fmt.Errorf("%q isn't a step: want f, u, w, i, o or e and a number", word)
 		}
 		steps = append(steps, s)
 	}
@@ -50,7 +50,7 @@ type plan struct {
 
 func newPlan(seed uint64, o Options) plan {
 	p := plan{seed: seed, times: map[byte]*rand.Rand{}, next: map[byte]int{}, tell: o.Story}
-	for _, class := range []byte("fuwi") {
+	for _, class := range []byte("fuwio") {
 		p.times[class] = rand.New(rand.NewPCG(seed, uint64(class)))
 	}
 	if o.Keep != nil {

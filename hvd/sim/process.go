@@ -22,9 +22,11 @@ type process struct {
 	link        *driver.Link
 	now         driver.Published // what the copy is
 	alive       bool
-	ticks       func() // tick, clock and turn, made once
+	ticks       func() // tick, clock, turn and time, made once
 	clocks      func()
 	turns       func()
+	times       func() time.Duration
+	begun       time.Duration
 	paused      bool
 	deferred    []func() // while paused
 
@@ -41,6 +43,9 @@ type process struct {
 	farthest pair.Progress // of all seedings, for a mistake
 	epoch    uint64        // the newest that the machine knew
 	load     load
+	counted  pair.Counted // the last read of the counter, for a mistake
+	stamp    uint64       // of its last heartbeat, for another one
+	inherits bool         // it last asked for the block as the heir
 
 	unwanted  bool // it knows that a user wants no secondary
 	parts     int  // that its host's daemon has yet to import of a disk
@@ -62,19 +67,23 @@ func hostID(host int) pair.HostID { return pair.HostID(0xa1 + 0x10*host) }
 // startProcess runs a new process on a host that has none.
 func (w *World) startProcess(h int) {
 	w.order++
-	m, err := pair.New(pair.Config{
-		Self: hostID(h), Peer: hostID(1 - h), VM: vmID, Level: w.level,
-		Grace: time.Second, VolumeCheck: 500 * time.Millisecond, VolumeStale: time.Second, Reseed: 300 * time.Millisecond,
-	}, w.order)
+	cfg := w.timing()
+	cfg.Self, cfg.Peer, cfg.VM, cfg.Level, cfg.Counter = hostID(h), hostID(1-h), vmID, w.level, !w.older[h]
+	m, err := pair.New(cfg, w.order)
 	if err != nil {
 		w.fail("%v", err)
 		return
 	}
-	p := &process{w: w, host: h, incarnation: w.order, machine: m, alive: true}
-	p.ticks, p.clocks, p.turns = p.tick, p.clock, p.turn
+	p := &process{w: w, host: h, incarnation: w.order, machine: m, alive: true, begun: w.now}
+	p.ticks, p.clocks, p.turns, p.times = p.tick, p.clock, p.turn, p.time
+	w.idleSince[h] = w.now
+	var counts driver.Counter
+	if cfg.Counter {
+		counts = p
+	}
 	p.driver = driver.New(driver.Config{
-		Machine: decider{m, p}, Level: w.level, MaxStall: maxStall, Loop: p.call, Status: &p.now, Now: func() time.Duration { return w.now },
-		Host: p, Volume: p, Network: p, Event: p.note, Trouble: p.trouble, Say: func(string) {},
+		Machine: decider{m, p}, Level: w.level, MaxStall: maxStall, Loop: p.call, Status: &p.now, Now: p.times,
+		Host: p, Volume: p, Counter: counts, Network: p, Event: p.note, Trouble: p.trouble, Say: func(string) {},
 	})
 	p.link = p.driver.NewLink()
 	w.hosts[h] = p
@@ -109,10 +118,17 @@ func (d decider) Step(in pair.Input) []pair.Output {
 		}
 		in = p.farthest
 	}
+	if heard, ok := in.(pair.Received); ok && bugs.echoUnheard && heard.Msg.Role == pair.Standby {
+		heard.Msg.Successor = p.stamp
+		in = heard
+	}
 	out := d.Machine.Step(in)
 	for _, o := range out {
 		switch o := o.(type) {
 		case pair.Send:
+			p.stamp = o.Msg.Successor
+			continue
+		case pair.Renew, pair.ReadCounter, pair.Lease:
 			continue
 		case pair.Arbiter:
 			if o.Kind == pair.Read {
@@ -260,6 +276,9 @@ func (p *process) note(e pair.Event) {
 	if e.Role == pair.Standby && e.From == pair.Starting { // else the block may still be swapped late
 		delete(p.w.stopped, p.incarnation)
 	}
+	if e.From == pair.Standby {
+		p.inherits = e.CauseReason == pair.ReasonOwnerDead
+	}
 	p.frees = p.frees || e.Role == pair.Stopping
 	if e.From == pair.Standby && e.Kind != pair.AboutCommand && !p.frees { // it was told to stop a VM that ran elsewhere, or was off
 		delete(p.w.stopped, p.incarnation)
@@ -300,7 +319,7 @@ func (p *process) Boot(epoch uint64, ready func(driver.Live, error)) (cancel fun
 	given := false
 	p.after(p.w.between(0, 200*time.Millisecond), func() {
 		sound := p.w.OneAtATime || p.w.Keep != nil && len(p.w.Keep) == 0 // in a world without steps nothing breaks
-		if !sound && p.w.now < faultTime && p.w.chance(10) {
+		if !sound && p.w.now < p.w.faultTime && p.w.chance(10) {
 			ready(nil, errMemory)
 			return
 		}

@@ -104,6 +104,11 @@ func (p *process) Fence(done func(error)) {
 		p.after(300*time.Millisecond, func() { p.shutOut(func(error) {}) })
 		return
 	}
+	if p.w.bugs.fenceAfterBoot && p.inherits {
+		p.after(0, func() { done(nil) })
+		p.after(2*time.Second, func() { p.shutOut(func(error) {}) })
+		return
+	}
 	p.shutOut(done)
 }
 

@@ -15,6 +15,7 @@ import (
 var (
 	seedFlag   = flag.Uint64("sim.seed", 0, "play this one seed, with a trace")
 	singleFlag = flag.Bool("sim.single", false, "with -sim.seed: one fault at a time")
+	longFlag   = flag.Bool("sim.long", false, "with -sim.seed: the product's times, and outages of minutes")
 	varyFlag   = flag.Uint64("sim.vary", 0, "with -sim.seed: another draw of all that isn't a step")
 	keepFlag   = flag.String("sim.keep", "", "with -sim.seed: the only steps that take place, as in f3,u1,w0")
 	fromFlag   = flag.Uint64("sim.from", 1, "play seeds from this one on")
@@ -27,7 +28,7 @@ func TestSeed(t *testing.T) {
 	if *seedFlag == 0 {
 		t.Skip("no -sim.seed")
 	}
-	o := Options{Trace: os.Stdout, OneAtATime: *singleFlag, Vary: *varyFlag}
+	o := Options{Trace: os.Stdout, OneAtATime: *singleFlag, Long: *longFlag, Vary: *varyFlag}
 	if *keepFlag != "" {
 		var err error
 		if o.Keep, err = ParseSteps(*keepFlag); err != nil {
@@ -79,7 +80,7 @@ func play(t *testing.T, n uint64, o Options) Counters {
 	all.Wait()
 	if failed != 0 {
 		_, err := Run(failed, o)
-		single := map[bool]string{true: " SINGLE=1"}[o.OneAtATime]
+		single := map[bool]string{true: " SINGLE=1"}[o.OneAtATime] + map[bool]string{true: " LONG=1"}[o.Long]
 		t.Fatalf("%v\n%v\nmake sim SEED=%d%s [VARY=... KEEP=...] plays it, with a trace", err, Shrink(failed, o, shrinkRuns), failed, single)
 	}
 	took := time.Since(start)
@@ -95,6 +96,13 @@ func TestSeeds(t *testing.T) {
 	}
 	if missing := play(t, n, Options{}).Missing(); len(missing) > 0 && n >= 5000 {
 		t.Errorf("the histories never met: %v", missing)
+	}
+}
+
+// TestLongOutages: the same with the product's times, where hosts are off or frozen for minutes and the volume stalls for 30 s.
+func TestLongOutages(t *testing.T) {
+	if total := play(t, max(20, *seedsFlag/200), Options{Long: true}); total.Inherited == 0 || total.LeasesAnew == 0 {
+		t.Errorf("%d VMs were inherited, and %d leases won anew", total.Inherited, total.LeasesAnew)
 	}
 }
 
@@ -125,7 +133,7 @@ func TestSameSeedSameHistory(t *testing.T) {
 // TestShrink shortens the schedules of three histories with a planted mistake, to
 // steps that are enough for it and are told.
 func TestShrink(t *testing.T) {
-	o := Options{bugs: bugs{pauseWithTasks: true}}
+	o := Options{bugs: bugs{pauseWithTasks: true}, noCounter: true}
 	var seed uint64
 	var s Shrunk
 	for found, steps, of := 0, 0, 0; found < 3; {

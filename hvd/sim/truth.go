@@ -10,12 +10,13 @@ import (
 // truth is what the world outside has seen of the VM, and which copy speaks
 // for it now.
 type truth struct {
-	owner   *engine
-	guest   *guest // the owner's
-	boot    uint64
-	history []uint64                      // hash of each effect that has left or that the owner's state holds; 0: neither
-	acked   [keyCount][clientCount]uint64 // the number of each client's newest write that it was told is done
-	gone    []gone
+	owner     *engine
+	guest     *guest // the owner's
+	boot      uint64
+	history   []uint64                      // hash of each effect that has left or that the owner's state holds; 0: neither
+	acked     [keyCount][clientCount]uint64 // the number of each client's newest write that it was told is done
+	gone      []gone
+	inherited uint64 // epoch of the last block that its owner has lost to the heir
 }
 
 // gone is the history of a secondary that went live or is no more: what it had
@@ -199,7 +200,7 @@ func (w *World) checkVerified(from *engine, e effect) {
 func (w *World) checkGates() {
 	open := 0
 	for _, p := range w.hosts {
-		if p != nil && p.engine != nil && p.engine.live != nil && p.engine.gate.Mode() == lockstep.Open {
+		if p != nil && p.engine != nil && p.engine.live != nil && p.engine.gate.Mode() == lockstep.Open && p.leased() {
 			open++
 		}
 	}
@@ -239,7 +240,7 @@ func (w *World) checkEnd() {
 		w.fail("not protected at the end: %v, %v, %v", w.hosts[0], w.hosts[1], w.blockNow())
 		return
 	}
-	patience := repairTime/3 + 20*w.Link // where the link is slow, a commit of a guest that waits for its disk takes seconds
+	patience := w.repairTime/3 + 20*w.Link // where the link is slow, a commit of a guest that waits for its disk takes seconds
 	for i, c := range w.clients {
 		if c.lastReply < w.now-patience {
 			w.fail("client %d got no reply since %v", i, c.lastReply)

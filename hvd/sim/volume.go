@@ -42,8 +42,9 @@ type volume struct {
 
 // contents is what is on the volume.
 type contents struct {
-	block []byte
-	data  [keyCount]block
+	block   []byte
+	counter [counterBytes]byte
+	data    [keyCount]block
 }
 
 var (
@@ -72,12 +73,23 @@ func (v *volume) restart(forgets, power bool) {
 				v.data[key] = v.medium.data[key]
 			}
 		}
+		if v.counter != v.medium.counter && v.w.chance(50) {
+			v.counter = v.medium.counter
+		}
 		v.medium = v.contents
 	}
+	v.w.idleSince, v.w.fit = [2]time.Duration{v.w.now, v.w.now}, [2]time.Duration{v.w.now, v.w.now}
 	for _, p := range v.w.hosts {
 		if p != nil {
 			p.do(p.logIn)
 		}
+	}
+}
+
+// noteStuck remembers how long the commands that stall now may take, before another stall takes the place of this one.
+func (v *volume) noteStuck() {
+	for h := range v.stuckUntil {
+		v.stuckUntil[h] = max(v.stuckUntil[h], v.stallUntil[h], v.slowUntil+backlog)
 	}
 }
 

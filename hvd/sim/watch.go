@@ -30,7 +30,13 @@ func (w *World) watch() {
 		if bound > 0 && w.now-w.able[h] > bound {
 			w.fail("%v could go on since %v, reaches the volume, and doesn't", p, w.able[h])
 		}
+		if bound := w.couldStart(p); bound == 0 {
+			w.idleSince[h] = w.now
+		} else if w.now-w.idleSince[h] > bound {
+			w.fail("%v could start the VM since %v, and doesn't", p, w.idleSince[h])
+		}
 	}
+	w.watchOwners()
 	w.checkWaits()
 	w.after(watchEvery, w.watches)
 }
@@ -60,9 +66,11 @@ func (w *World) couldGoOn(p *process) time.Duration {
 		if !o.machine.Role().Live() || !v.unreachable[o.host] {
 			return 0 // it runs, or is heard to have a copy
 		}
-		bound = lostBound
+		if bound = lostBound; w.Long {
+			bound *= 3
+		}
 	}
-	if v.down || v.unreachable[p.host] || v.loseReplies || max(v.stallUntil[p.host], v.slowUntil+backlog, v.stuckUntil[p.host]) > w.now || !w.current(p) {
+	if !w.volumeServes(p.host) || !w.current(p) {
 		return 0
 	}
 	return bound

@@ -16,9 +16,10 @@ import (
 	"github.com/duet-ft/duet/hvd/lockstep"
 )
 
+// For how long faults come, and for how long the repaired world runs then; in most histories, and with Options.Long.
 const (
-	faultTime  = 9 * time.Second
-	repairTime = 7 * time.Second
+	faultTime, longFaultTime   = 9 * time.Second, 5 * time.Minute
+	repairTime, longRepairTime = 7 * time.Second, 30 * time.Second
 )
 
 var vmID = pair.UUID{0xd0, 0xe7}
@@ -30,6 +31,9 @@ type Options struct {
 	// OneAtATime lets the next fault come only when the last is repaired and the
 	// VM is protected. Then the guest has to survive all of them.
 	OneAtATime bool
+
+	// Long has the protocol wait for as long as the product does, and outages last for minutes.
+	Long bool
 
 	// Deaths has only the live copy's host die, and only a protected one, in a world in
 	// which nothing is slow.
@@ -55,7 +59,8 @@ type Options struct {
 	Vary  uint64
 	Story bool
 
-	bugs bugs
+	bugs      bugs
+	noCounter bool // neither host knows the counter, the clocks are right, and there are no outages
 }
 
 // bugs are mistakes in what surrounds the role machine, to prove that the
@@ -111,12 +116,20 @@ type bugs struct {
 	resumesBlindly   bool // a copy that goes live writes all that it has, whatever the volume has
 	trustsServer     bool // what a server had before it restarted counts as written
 	savedEarly       bool // a secondary counts before the volume has what it doesn't know of
+	renewsBlindly    bool // a write of the counter counts, whether it arrived or not
+	staleCounter     bool // an earlier read of the counter stands in for the present one
+	fenceAfterBoot   bool // the heir's fence is said to be done and comes later
+	leaseByLoop      bool // only the loop looks whether the lease has ended
+	echoUnheard      bool // each heartbeat of the heir's counts as an echo
 	sealKeepsStream  bool // a secondary that asks for the block leaves the stream as it is
 }
 
 // World is one history.
 type World struct {
 	Options
+	hostWays
+	faultTime, repairTime time.Duration
+
 	sound time.Duration // when the last fault is over
 	rng   *rand.Rand
 	now   time.Duration
@@ -138,6 +151,10 @@ type World struct {
 
 	able  [2]time.Duration // since when the host could go on with the VM by itself, within
 	bound [2]time.Duration // 0: it can't
+
+	idleSince [2]time.Duration // since when the host could start the VM from its disk
+	fit       [2]time.Duration // since when the host could show that it lives
+	leased    [2]time.Duration // when it last had a lease, or a reason to have none
 
 	unprotected bool    // a user wants the VM to run without a secondary
 	told        [2]bool // and the host knows
@@ -167,7 +184,7 @@ func Run(seed uint64, o Options) (Counters, error) {
 
 func run(seed uint64, o Options) (*World, error) {
 	w := newWorld(seed, o)
-	w.play(faultTime + repairTime)
+	w.play(w.faultTime + w.repairTime)
 	return w, w.outcome(seed)
 }
 
@@ -188,6 +205,10 @@ func (w *World) outcome(seed uint64) error {
 // newWorld arranges the history of a seed.
 func newWorld(seed uint64, o Options) *World {
 	w := &World{Options: o, rng: rand.New(rand.NewPCG(seed, 0xd0e7+o.Vary)), plan: newPlan(seed, o), stopped: map[uint64]bool{}}
+	w.hostWays, w.faultTime, w.repairTime = newHostWays(seed, o), faultTime, repairTime
+	if w.Long {
+		w.faultTime, w.repairTime = longFaultTime, longRepairTime
+	}
 	w.level = lockstep.Level(w.rng.IntN(2))
 	if w.Speed > 0 {
 		w.level = lockstep.Verified
@@ -207,16 +228,19 @@ func newWorld(seed uint64, o Options) *World {
 	}
 	w.after(100*time.Millisecond, w.userStarts)
 	w.after(within(w.plan.times['f'], 0, time.Second), w.nextFault)
-	w.at(faultTime, w.repair)
+	w.at(w.faultTime, w.repair)
 	w.watches = w.watch
 	w.after(watchEvery, w.watches)
 	if w.Deaths {
 		return w
 	}
 	w.beginImporting()
+	if !w.OneAtATime && !w.noCounter {
+		w.nextOutage()
+	}
 	w.after(within(w.plan.times['u'], time.Second, 3*time.Second), w.userMoves)
 	w.after(within(w.plan.times['i'], 0, time.Second), w.nextImport)
-	w.at(faultTime+repairTime/3, func() { w.inject('e', w.lastWish) })
+	w.at(w.faultTime+w.repairTime/3, func() { w.inject('e', w.lastWish) })
 	return w
 }
 
@@ -236,11 +260,11 @@ func (w *World) userMoves() {
 			verb, kind = pair.TestFailover, moveTest
 		}
 		host := w.rng.IntN(2)
-		if !w.OneAtATime && w.now < faultTime && w.chance(8) {
+		if !w.OneAtATime && w.now < w.faultTime && w.chance(8) {
 			w.drain(host, !w.drained[host])
 			return
 		}
-		if !w.OneAtATime && w.now < faultTime && w.chance(8) {
+		if !w.OneAtATime && w.now < w.faultTime && w.chance(8) {
 			w.unprotect(!w.unprotected)
 			return
 		}
@@ -249,7 +273,7 @@ func (w *World) userMoves() {
 			p.command(verb)
 		}
 	})
-	if next := w.now + within(w.plan.times['u'], 100*time.Millisecond, 2*time.Second); next < faultTime+repairTime/2 {
+	if next := w.now + within(w.plan.times['u'], 100*time.Millisecond, 2*time.Second); next < w.faultTime+w.repairTime/2 {
 		w.at(next, w.userMoves)
 	}
 }
@@ -296,7 +320,7 @@ func (w *World) unprotect(on bool) {
 func (w *World) lastWish() {
 	if w.chance(50) {
 		w.unprotect(true)
-		w.after(repairTime/3, w.checkUnprotected)
+		w.after(w.repairTime/3, w.checkUnprotected)
 	}
 }
 
@@ -359,12 +383,17 @@ func (w *World) checkBlock(old, new []byte) {
 		return
 	}
 	w.log("block     %v -> %v", o, n)
+	w.idleSince = [2]time.Duration{w.now, w.now}
 	switch {
 	case n.Epoch == o.Epoch && w.volume.careless: // two hosts have won the same block, and only one may act upon it
 	case n.Epoch != o.Epoch+1:
 		w.fail("epoch %d follows %d", n.Epoch, o.Epoch)
 	case n.Kind == pair.Free && !w.stopped[n.Nonce.Incarnation]:
 		w.fail("the VM is off, and nobody has stopped it: %v -> %v", o, n)
+	case o.Kind == pair.Solo && n.Kind == pair.Solo && o.Owner != n.Owner:
+		w.checkInherits(o, n)
+	case o.Kind == pair.Solo && n.Kind == pair.Solo && o.Nonce.Incarnation == n.Nonce.Incarnation:
+		w.count.LeasesAnew++
 	}
 }
 
