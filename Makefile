@@ -47,7 +47,8 @@ help:
 	@echo 'make lio              the initiator on Linux'"'"'s own target: connections cut everywhere, restarts, late writes,'
 	@echo '                      64 VMs fenced at once, a full and a slow disk; then some of it on a newer kernel'
 	@echo 'make host             the way of the manual from two new disks to a protected guest; a host whose daemon hangs,'
-	@echo '                      hosts whose /perm is full or damaged, a pair that doesn'"'"'t fit, a changed definition'
+	@echo '                      hosts whose /perm is full or damaged, a pair that doesn'"'"'t fit, a changed definition;'
+	@echo '                      guests that fail at boot, hang, and start in their order after a power cut'
 	@echo 'make guests [ONLY=regexp]    guests with UEFI and boot loaders of their own: replayed, protected, and used at their screens'
 	@echo 'make torture [PART=n/m]       inputs at every exit, trap and instruction of a small guest, replayed: an hour,'
 	@echo '                      or one of m parts, which together are the whole'
@@ -119,7 +120,7 @@ lio: packages
 	go test -count=1 -timeout 24h -v -run 'TestLIO$$' ./image/boottest -lio.all
 
 host: packages
-	go test -count=1 -timeout 24h -v -run 'TestWatchdog$$|TestUnlikeHosts$$|TestRedefine$$|TestManual$$|Test(Full|Damaged)Perm$$' ./image/boottest -host
+	go test -count=1 -timeout 24h -v -run 'TestWatchdog$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|Test(Full|Damaged)Perm$$' ./image/boottest -host
 
 guests: packages
 	go test -count=1 -timeout 24h -v -run '$(or $(ONLY),TestGuest)' ./image/boottest -guests

@@ -19,6 +19,7 @@ type object = map[string]any
 type changes struct {
 	fields object         // of the definition
 	cloud  object         // of its cloud_init
+	start  object         // of its start
 	cards  map[int]object // by their numbers, from 1; nil removes a card, and one without fields is new
 }
 
@@ -30,7 +31,7 @@ var (
 
 // parseChanges reads FIELD=VALUE, and the files that they name.
 func parseChanges(assignments []string) (c changes, err error) {
-	c = changes{cloud: object{}, cards: map[int]object{}}
+	c = changes{cloud: object{}, start: object{}, cards: map[int]object{}}
 	var plain []string
 	for _, a := range assignments {
 		field, value, assigned := strings.Cut(a, "=")
@@ -44,6 +45,9 @@ func parseChanges(assignments []string) (c changes, err error) {
 		case assigned && slices.Contains(cloudFields, field):
 			_, twice = c.cloud[field]
 			c.cloud[field], err = cloudValue(field, value)
+		case assigned && startFields[field] != "":
+			_, twice = c.start[startFields[field]]
+			c.start[startFields[field]] = startValue(startFields[field], value)
 		default:
 			plain = append(plain, a)
 		}
@@ -73,9 +77,9 @@ func parseChanges(assignments []string) (c changes, err error) {
 func typedValue(field, text string) any {
 	var v any
 	switch n, err := strconv.Atoi(strings.TrimSpace(text)); {
-	case (field == "vlan" || field == "mtu") && err == nil:
+	case (field == "vlan" || field == "mtu" || field == "up_port") && err == nil:
 		return n
-	case (field == "more_nics" || field == "cloud_init") && json.Unmarshal([]byte(text), &v) == nil:
+	case (field == "more_nics" || field == "cloud_init" || field == "start") && json.Unmarshal([]byte(text), &v) == nil:
 		return v
 	}
 	return text
@@ -92,6 +96,9 @@ func (c changes) contradiction() error {
 	}
 	if _, all := c.fields["more_nics"]; all && len(c.cards) > 0 {
 		return fmt.Errorf("%w: give more_nics= or single cards, not both", errUsage)
+	}
+	if _, all := c.fields["start"]; all && len(c.start) > 0 {
+		return fmt.Errorf("%w: give start= or its single fields, not both", errUsage)
 	}
 	if c.fields["cloud_init"] != nil && len(c.cloud) > 0 {
 		return fmt.Errorf("%w: give cloud_init= with a value or its single fields, not both", errUsage)
@@ -155,6 +162,9 @@ func (c changes) patch(now object) (object, error) {
 			}
 		}
 		patch["cloud_init"] = cloud
+	}
+	if len(c.start) > 0 {
+		patch["start"] = c.start
 	}
 	if len(c.cards) == 0 {
 		return patch, nil

@@ -90,19 +90,22 @@ func set(ctx context.Context, e env) error {
 		return err
 	}
 	when := ": it counts from the VM's next start on"
-	if onlyProtection(patch) {
+	if atOnce(patch) {
 		when = ""
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s is changed%s\n", name, when)
 	return err
 }
 
-// onlyProtection says that a patch changes what running VMs follow at once.
-func onlyProtection(patch []byte) bool {
+// atOnce says that a patch changes only what running VMs follow at once.
+func atOnce(patch []byte) bool {
 	var fields map[string]any
 	_ = json.Unmarshal(patch, &fields) // the host has taken it
-	_, ok := fields["unprotected"]
-	return ok && len(fields) == 1
+	all := len(fields)
+	for _, name := range []string{"unprotected", "start", "up_port", "up_address", "restart_hung"} {
+		delete(fields, name)
+	}
+	return all > 0 && len(fields) == 0
 }
 
 // place is where in a file a mistake is.

@@ -139,10 +139,12 @@ func showVM(ctx context.Context, e env) error {
 	if e.json {
 		return e.print(v)
 	}
+	state := e.held(ctx, v)
 	return table(e.out, func(w io.Writer) {
 		row(w, "name", "%s", v.Name)
 		row(w, "role", "%s", v.Role)
 		row(w, "runs here", "%s", yes(v.Live))
+		row(w, "state", "%s", state)
 		row(w, "protected", "%s", protection(v))
 		row(w, "link", "%s", detour(v.Path))
 		row(w, "unprotected", "%s", map[bool]string{true: "by a user, until duet vm protect " + v.Name}[v.Unprotected])
@@ -150,6 +152,7 @@ func showVM(ctx context.Context, e env) error {
 		row(w, "output", "%s", v.Output)
 		showMachine(w, v)
 		showHardware(w, v)
+		showStart(w, v)
 		row(w, "started with", "%s", v.Booted)
 		row(w, "accessed bits", "%s", v.Accessed)
 		row(w, "error", "%s", v.Error)

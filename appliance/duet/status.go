@@ -59,7 +59,7 @@ func places(v api.VMStatus) string {
 // grade is a VM's grade as people say it: what passes by itself needs nobody.
 func grade(v api.VMStatus) string {
 	switch v.Is {
-	case api.IsTaken, api.IsStopping, api.IsStarting, api.IsCopying:
+	case api.IsTaken, api.IsStopping, api.IsStarting, api.IsCopying, api.IsWaiting:
 		return "busy"
 	}
 	if v.Grade == api.Missing {

@@ -47,11 +47,11 @@ var overview = []section{
 		},
 		{
 			"vm set", "NAME [FIELD=VALUE ...] [--file FILE]", "change a VM's memory, network cards, way to boot and the like",
-			"Without a FIELD it prints the VM's definition, as duet create takes it back. The fields are those of a definition. FIELD= without a value returns to what Duet chooses. --file takes a file of JSON with the fields to change" + fromFile + ". boot=firmware starts the guest's own boot loader, by UEFI. nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE are for cloud-init in the guest, and cloud_init= removes them all. Kernel arguments may change at any time, and count from the guest's next start on; the rest changes only while the VM is stopped.",
+			"Without a FIELD it prints the VM's definition, as duet create takes it back. The fields are those of a definition. FIELD= without a value returns to what Duet chooses. --file takes a file of JSON with the fields to change" + fromFile + ". boot=firmware starts the guest's own boot loader, by UEFI. nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE are for cloud-init in the guest, and cloud_init= removes them all. start_after=db,dns, start_delay=30s and start_timeout=5m say when the VM starts after a power cut, up_port=5432 by which port it counts as up, and restart_hung=2m has it restarted when it hangs; these count at once. Kernel arguments may change at any time, and count from the guest's next start on; the rest changes only while the VM is stopped.",
 			`duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
 		},
 		{
-			"start", "NAME", "start a VM that is stopped", "It answers when the VM runs, and says on which host, or why it doesn't: within a minute.",
+			"start", "NAME", "start a VM that is stopped", "It answers when the VM runs, and says on which host, or why it doesn't: within a minute. The VM waits for no other one, also if it was waiting for its turn.",
 			"duet start db",
 		},
 		{

@@ -277,7 +277,7 @@ type VM struct {
 	// its next start on. A host of an older release tells none of it.
 	MemoryMiB int    `json:"memory_mib,omitempty"`
 	MAC       string `json:"mac,omitempty"`
-	// Address is the IPv4 address that the guest last said it has, in ARP; empty: it hasn't said any since it runs on its present host.
+	// Address is the IPv4 address that the guest last said it has, in ARP or DHCP; empty: it hasn't said any since it runs on its present host.
 	Address string `json:"address,omitempty"`
 	CID     uint32 `json:"cid,omitempty"`     // the vsock address
 	Cmdline string `json:"cmdline,omitempty"` // appended to the kernel's command line
@@ -290,6 +290,11 @@ type VM struct {
 	CloudInit bool `json:"cloud_init,omitempty"`
 	// Screen says that it has a screen, a keyboard and a pointer, as a VM has that boots by firmware.
 	Screen bool `json:"screen,omitempty"`
+	// Start, UpPort, UpAddress and RestartHung say when it starts by itself, counts as up, and is restarted: see volume.Definition.
+	Start       *Start `json:"start,omitempty"`
+	UpPort      int    `json:"up_port,omitempty"`
+	UpAddress   string `json:"up_address,omitempty"`
+	RestartHung string `json:"restart_hung,omitempty"`
 	// Disks are in the order in which the guest sees them. They are behind a pointer so that two VMs can be compared with ==.
 	Disks *[]Disk `json:"disks,omitempty"`
 
@@ -410,6 +415,7 @@ const (
 	EventDisk       = "disk"       // a disk was made, changed or removed, or that failed
 	EventCommand    = "command"    // what a user told the copy or the host, or why that is refused
 	EventProcess    = "process"    // a VM's process, or the host's daemon, starts or ends
+	EventGuest      = "guest"      // a guest waits for its turn, is up, hangs, or fails at boot
 	EventPartner    = "partner"    // another host is paired with, in session, or neither any more
 )
 

@@ -62,6 +62,28 @@ const (
 	ReasonToldTo           Reason = "told-to"            // a user at the other host asked for another action
 )
 
+// What events tell of a guest that is to come back by itself.
+const (
+	ReasonStartWaits    Reason = "start-waits"    // the VM waits for its turn to start
+	ReasonStartsWithout Reason = "starts-without" // the VM starts although one that it is to start after isn't up
+	ReasonTurnCame      Reason = "turn-came"      // the VM waits no longer, and starts
+	ReasonGuestUp       Reason = "guest-up"       // the guest's agent, or the port that its definition names, answers
+	ReasonGuestHung     Reason = "guest-hung"     // the guest has shown no sign of life for a minute
+	ReasonGuestGoesOn   Reason = "guest-goes-on"  // a guest that hung shows signs of life again
+	ReasonBootFailed    Reason = "boot-failed"    // the guest reset itself, crashed or hung soon after its start, and is tried again
+	ReasonBootLoop      Reason = "boot-loop"      // the guest has failed at boot five times in a row, and stays off until a user starts it
+)
+
+// Why a VM waits for its turn, or starts without another one. The other one may also be `start-waits`, `guest-hung` or `not-found`.
+const (
+	ReasonStartDelay     Reason = "start-delay"     // the VM's delay isn't over
+	ReasonNotRunning     Reason = "not-running"     // the other VM is to run, and doesn't yet, as far as this host knows
+	ReasonAgentSilent    Reason = "agent-silent"    // the other VM runs, and no agent has answered in it
+	ReasonPortSilent     Reason = "port-silent"     // the other VM runs, and the port that its definition names hasn't answered
+	ReasonAddressUnknown Reason = "address-unknown" // the other VM runs, and hasn't told the address at which its port could be tried
+	ReasonSwitchedOff    Reason = "switched-off"    // the other VM is off, and nothing starts it by itself
+)
+
 // Why a VM waits for its disk.
 const (
 	ReasonStorageFull      Reason = "storage-full"       // the storage has no room

@@ -87,6 +87,14 @@ type Copy struct {
 	VMState
 }
 
+// Copy is the VM in short.
+func (v VM) Copy() Copy {
+	return Copy{
+		Name: v.Name, Role: v.Role, Owner: v.Owner, Live: v.Live, Protected: v.Protected, LagMS: v.LagMS,
+		Error: v.Error, ErrorReason: v.ErrorReason, Address: v.Address, VMState: v.VMState,
+	}
+}
+
 // Text is the status in a sentence or two, with times in the zone of now.
 func (s Status) Text(now time.Time) string {
 	text := Sentence(s.Sentence, s.Since, now)

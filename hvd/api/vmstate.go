@@ -16,6 +16,17 @@ type VMState struct {
 	PowerButton *time.Time `json:"power_button,omitempty"`
 	// DiskWork is what keeps the VM, which is off, from being started; nil: nothing.
 	DiskWork *DiskWork `json:"disk_work,omitempty"`
+	// Waits is what a VM that is Booting waits for; nil: nothing.
+	Waits *Wait `json:"waits,omitempty"`
+	// Up says of a guest that runs here that its agent, or the port that its definition names, has answered since its boot, and that it doesn't hang.
+	// UpSeconds is since when, and NotUpReason why it isn't.
+	Up          bool   `json:"up,omitempty"`
+	UpSeconds   int    `json:"up_seconds,omitempty"`
+	NotUpReason Reason `json:"not_up_reason,omitempty"`
+	// Hung says that the guest, which runs here, hangs; nil: it doesn't.
+	Hung *Hang `json:"hung,omitempty"`
+	// Record is what this host remembers of the guest; nil: nothing.
+	Record *GuestRecord `json:"record,omitempty"`
 }
 
 // DiskWork is what is being done to a VM's disk, or has still to be done.
@@ -47,6 +58,9 @@ const (
 	IsPreparing  Condition = "preparing"   // it is off, and its disks are being changed
 	IsProtected  Condition = "protected"
 	IsOff        Condition = "off"
+	IsWaiting    Condition = "waiting"   // it comes back by itself, and its turn hasn't come
+	IsHung       Condition = "hung"      // it runs, and its guest shows no sign of life
+	IsBootLoop   Condition = "boot-loop" // it is off, because it failed at boot again and again
 )
 
 // Outcome is what an action on a VM has led to.

@@ -151,7 +151,7 @@ func (d *instance) Self(ctx context.Context) api.Partner {
 	p.Volume = d.volume.State().ID
 	vms, _ := d.VMs(ctx) // not known yet: then Trouble says so
 	for _, v := range vms {
-		p.VMs = append(p.VMs, api.Copy{Name: v.Name, Role: v.Role, Owner: v.Owner, Live: v.Live, Protected: v.Protected, LagMS: v.LagMS, Error: v.Error, ErrorReason: v.ErrorReason, Address: v.Address, VMState: v.VMState})
+		p.VMs = append(p.VMs, v.Copy())
 	}
 	return p
 }

@@ -17,7 +17,7 @@
 //	     |           |               +-> partner: finds the other host and pairs with it --> pair.json, adopted at once
 //	     |           |               +-> link: the hosts' own session to the partner
 //	     |           |               +-> the text on the consoles
-//	     |           |               +-> fleet: collects the VMs' events
+//	     |           |               +-> fleet: collects the VMs' events, and tells each process of the other VMs
 //	     |           +-- the file was bad or missing and has changed: another instance
 //	     +-------------- looked at each 3 s
 //

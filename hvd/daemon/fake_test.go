@@ -48,6 +48,9 @@ func TestMain(m *testing.M) {
 // fakeVM serves the sockets of a VM named name. It says that it started, crashes when it is told to shut down, echoes
 // on vsock port 7 and refuses the others, and on its console answers what is typed in capitals.
 func fakeVM(name, dir string) error {
+	if len(os.Args) > 4 && os.Args[4] == "scripted" {
+		return scriptedVM(dir)
+	}
 	if name == "broken" {
 		return fmt.Errorf("no kernel was found on disk root")
 	}
@@ -109,6 +112,7 @@ func fakeVM(name, dir string) error {
 			fmt.Fprintln(os.Stderr, "told to "+action)
 		})
 	}
+	mux.HandleFunc("POST /v1/vm/brief", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("POST /v1/vm/peer", func(http.ResponseWriter, *http.Request) {
 		fmt.Fprintln(os.Stderr, "told of the peer")
 	})

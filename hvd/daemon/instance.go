@@ -32,6 +32,9 @@ import (
 // collectEvery is how often the VMs' processes are asked for events.
 const collectEvery = 2 * time.Second
 
+// briefEvery is how often they are told what is new to them, unless Options.Poll is shorter.
+const briefEvery = time.Second
+
 // instance is the daemon with one host.json. It implements server.Backend.
 type instance struct {
 	opt Options
@@ -136,6 +139,11 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() {
 		for supervise.Sleep(ctx, d.opt.Poll) {
 			d.fleet.IntroduceLate(ctx)
+		}
+	})
+	all.Go(func() {
+		for supervise.Sleep(ctx, min(briefEvery, d.opt.Poll)) {
+			d.fleet.Brief(ctx, func(vm string) *api.Copy { c, _ := d.link.Copy(vm); return c })
 		}
 	})
 	all.Wait()

@@ -260,6 +260,9 @@ func (e *Engine) final(ctx context.Context, cause error) error {
 	return cause
 }
 
+// HoldsBack says that effects wait to be let out. Any goroutine may ask.
+func (e *Engine) HoldsBack() bool { return e.held() > 0 }
+
 // held is the number of effects that wait to be let out.
 func (e *Engine) held() int {
 	e.gateMu.Lock()

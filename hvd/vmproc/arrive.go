@@ -138,6 +138,7 @@ func (a *arrival) Restore(state []byte, f *driver.Follower) (driver.Replica, err
 		return nil, err
 	}
 	g.join()
+	g.p.runsElsewhere()
 	g.accessed, g.booted = boot.Accessed(s.Accessed), s.Booted
 	g.blind.Store(!s.Points) // for when this copy leads
 	g.plain.Store(!s.Answers)

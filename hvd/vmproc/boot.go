@@ -8,6 +8,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -20,10 +21,17 @@ var _ driver.Host = guests{}
 func (p guests) Boot(_ uint64, ready func(driver.Live, error)) (cancel func()) {
 	ctx, cancel := context.WithCancel(p.life)
 	go func() {
+		if err := p.awaitTurn(ctx); err != nil {
+			ready(nil, err)
+			return
+		}
 		g, err := p.load(ctx)
 		if err != nil {
 			ready(nil, err)
 			return
+		}
+		if ctx.Err() == nil { // else the VM may be the other host's by now, with its record
+			p.remember(upkeep.Booted)
 		}
 		ready(g, nil)
 	}()

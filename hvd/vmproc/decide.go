@@ -41,6 +41,10 @@ func (p *Process) serveCommand(name string) http.HandlerFunc {
 			refuse(w, http.StatusServiceUnavailable, api.ReasonUnavailable, fmt.Sprintf("VM %q's process starts anew; try again in a moment", p.def.Name))
 			return
 		}
+		if (c.verb == pair.Start || c.verb == pair.ForceStart) && p.hurry() {
+			api.WriteJSON(w, p.status())
+			return
+		}
 		ctx, cancel := context.WithTimeout(r.Context(), decisionLimit)
 		defer cancel()
 		decided := make(chan error, 1)

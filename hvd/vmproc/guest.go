@@ -154,13 +154,15 @@ func (g *guest) Run(ended func(error)) {
 	}
 	over := make(chan struct{})
 	g.ended, g.running = over, true
+	unwatch := g.watch()
 	go func() {
 		err := g.Live(g.ctx)
 		close(over)
+		unwatch()
 		g.rim.disks.Drain(g.ctx) // a guest that switches itself off has flushed, and was told that this is done
 		g.rim.variables.drain(g.ctx)
 		if g.ctx.Err() == nil {
-			ended(err)
+			ended(g.judgeEnd(err))
 		}
 	}()
 }

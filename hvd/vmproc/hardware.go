@@ -50,7 +50,7 @@ func (p *Process) flashBytes() uint64 {
 func (p *Process) board(shapes []blk.Shape, def volume.Definition) (board.Config, error) {
 	cfg := board.Config{CID: uint64(def.CID), Wall: time.Now()}
 	cards := cardsOf(def)
-	if cfg.MAC = cards[0].MAC; def.Newer() {
+	if cfg.MAC = cards[0].MAC; def.NewerHardware() {
 		cfg.NICs = cards
 	}
 	for i, d := range p.disks {

@@ -96,6 +96,7 @@ func (n *news) time(e pair.Event, now time.Time) {
 
 // event takes an event of the protocol; driver.Config.Event.
 func (p *Process) event(o pair.Event) {
+	o = p.heed(o)
 	if t := p.peer.Load(); t != nil {
 		o = t.name(o)
 	}

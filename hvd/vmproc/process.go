@@ -113,6 +113,7 @@ type Process struct {
 	peer     atomic.Pointer[peerLink]
 	pulse    *pulse
 	news     news
+	care     care
 	spare    spare
 	trail    trail
 	stations stations
@@ -144,6 +145,7 @@ func Main(ctx context.Context, opt Options) error {
 	if err := p.open(ctx); err != nil {
 		return err
 	}
+	p.recall()
 	machine, err := p.openPair()
 	if err != nil {
 		return err

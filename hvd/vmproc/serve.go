@@ -43,6 +43,7 @@ func (p *Process) serve(ctx context.Context) (*http.Server, error) {
 		mux.HandleFunc("POST /v1/vm/"+name, p.serveCommand(name))
 	}
 	mux.HandleFunc("POST /v1/vm/peer", p.servePeer)
+	mux.HandleFunc("POST /v1/vm/brief", p.serveBrief)
 	mux.HandleFunc("POST /v1/vm/renew", p.serveRenew)
 	mux.HandleFunc("POST /v1/vm/shutdown", p.serveShutdown)
 	s := &http.Server{
@@ -94,6 +95,7 @@ func (p *Process) serveShutdown(w http.ResponseWriter, _ *http.Request) {
 		refuse(w, http.StatusServiceUnavailable, api.ReasonUnavailable, fmt.Sprintf("VM %q takes no input at the moment; try again", p.def.Name))
 		return
 	}
+	p.care.press()
 	api.WriteJSON(w, p.status())
 }
 
@@ -143,6 +145,7 @@ func (p *Process) status() api.VM {
 		s.Address = a.String()
 	}
 	g := p.guest()
+	p.describeCare(&s, g)
 	if g == nil {
 		s.Booting = s.Live || now.Role == pair.Starting || now.Role == pair.Fencing
 		return s

@@ -68,10 +68,23 @@ type Definition struct {
 	CloudInit *nocloud.Config `json:"cloud_init,omitempty" example:"{\"ssh_keys\": [\"ssh-ed25519 AAAA...\"]}"`
 	// Unprotected says that a user wants the VM to run without a secondary.
 	Unprotected bool `json:"unprotected,omitempty"`
+	// Start says when the VM starts where it comes back by itself; nil: at once.
+	Start *Start `json:"start,omitempty" example:"{\"after\": [\"db\"], \"delay\": \"30s\"}"`
+	// UpPort is the TCP port by whose answer the guest counts as up; 0: it does by its agent's. UpAddress is where that is tried; empty: at the
+	// address that the guest tells by ARP or DHCP.
+	UpPort    int    `json:"up_port,omitempty" example:"5432"`
+	UpAddress string `json:"up_address,omitempty" example:"\"192.0.2.20\""`
+	// RestartHung is for how long a guest may hang until it is restarted, from HungAfter on; empty: it never is.
+	RestartHung string `json:"restart_hung,omitempty" example:"\"2m\""`
 }
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
+	return d.NewerHardware() || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != ""
+}
+
+// NewerHardware says that the guest has hardware that these releases don't know. It changes only with Hardware.
+func (d Definition) NewerHardware() bool {
 	return d.Boot != "" || d.VLAN != 0 || d.MTU != 0 || len(d.MoreNICs) > 0 || d.CD != "" || d.CloudInit != nil
 }
 
@@ -149,6 +162,7 @@ func ParseDefinition(text []byte) (Definition, error) {
 	if d.Boot = strings.ToLower(strings.TrimSpace(d.Boot)); d.Boot == BootDirect {
 		d.Boot = ""
 	}
+	d.tidyStart()
 	return d, nil
 }
 
@@ -213,6 +227,9 @@ func (d Definition) check() error {
 		return bad("cmdline: expected up to 2048 printable characters")
 	}
 	if err := d.checkBoot(); err != nil {
+		return bad("%v", err)
+	}
+	if err := d.checkStart(); err != nil {
 		return bad("%v", err)
 	}
 	if len(d.Disks) < 1 || len(d.Disks) > maxDisks {

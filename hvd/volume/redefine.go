@@ -44,6 +44,9 @@ func (v *Volume) Redefine(ctx context.Context, name, uuid string, change func(De
 				return err
 			}
 		}
+		if err := d.checkOrder(others, u.vms[i].After()); err != nil {
+			return err
+		}
 		u.vms[i] = d
 		return u.addExtras(v.id, d, true)
 	})

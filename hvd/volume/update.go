@@ -32,6 +32,9 @@ func (v *Volume) Create(ctx context.Context, d Definition, arbiter func(Definiti
 				return err
 			}
 		}
+		if err := d.checkOrder(u.vms, nil); err != nil {
+			return err
+		}
 		if err := u.addExtras(v.id, d, false); err != nil {
 			return err
 		}

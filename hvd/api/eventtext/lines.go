@@ -46,6 +46,13 @@ var lines = []struct {
 	{what: "{why}", reason: pair.ReasonSeedingFailed, from: "seeding", role: "solo"},
 	{what: "{why}", reason: pair.ReasonSeedingFailed, from: "gating", role: "solo"},
 
+	// Guests that come back by themselves.
+	{what: "waits for its turn: {why}", reason: api.ReasonStartWaits},
+	{what: "starts without {other}: {why}", reason: api.ReasonStartsWithout},
+	{what: "is up, {time} after its start", reason: api.ReasonGuestUp},
+	{what: "boot {n} of {all} has failed: {why}", reason: api.ReasonBootFailed},
+	{what: "stays off after {n} failed boots in a row: {why}", reason: api.ReasonBootLoop},
+
 	// Takeovers and switchovers.
 	{what: "{why}", reason: pair.ReasonPrimarySuspected, role: "consuming"},
 	{what: "the primary is heard again", reason: pair.ReasonPrimaryHeard},

@@ -31,6 +31,7 @@ type history struct {
 	alone   *period   // it runs without protection
 	still   *period   // it stands still, since the volume doesn't answer
 	down    *period   // it was down, and starts again
+	idle    *period   // it waits for its turn to start, or hangs
 	list    *[]api.Outage
 }
 
@@ -67,6 +68,7 @@ func Outages(events []api.Event, partner string) []api.Outage {
 		h.lasts(h.alone, api.ImportantRisk)
 		h.lasts(h.still, api.ImportantOutage)
 		h.lasts(h.down, api.ImportantOutage)
+		h.lasts(h.idle, api.ImportantOutage)
 	}
 	slices.SortStableFunc(list, order)
 	return list
@@ -91,6 +93,7 @@ func begin(o api.Outage) time.Time {
 var unprotected = []string{"solo", "seeding", "gating", "pairing", "resolving"}
 
 func (h *history) take(e api.Event) {
+	h.tend(e)
 	switch e.Reason {
 	case pair.ReasonVolumeLost:
 		if h.role != "primary" && !slices.Contains(unprotected, h.role) {
@@ -181,6 +184,7 @@ func (h *history) restarted(at time.Time) {
 	}
 	h.end(&h.alone, at, api.ImportantRisk)
 	h.end(&h.still, at, api.ImportantOutage)
+	h.end(&h.idle, at, api.ImportantOutage)
 	h.down, h.role, h.ended, h.started = nil, "", time.Time{}, false
 }
 
@@ -236,10 +240,11 @@ func Join(lists ...[]api.Outage) []api.Outage {
 // plural is a predicate of several VMs.
 func plural(predicate string) string {
 	verb, rest, _ := strings.Cut(predicate, " ")
-	if more, ok := map[string]string{"is": "are", "was": "were", "runs": "run", "stands": "stand"}[verb]; ok {
+	if more, ok := map[string]string{"is": "are", "was": "were", "runs": "run", "stands": "stand", "waits": "wait", "hangs": "hang"}[verb]; ok {
 		verb = more
 	}
-	return verb + " " + strings.NewReplacer("and starts again", "and start again", "its memory is", "their memory is", "after its start", "after their start").Replace(rest)
+	their := strings.NewReplacer("and starts again", "and start again", "its memory is", "their memory is", "after its start", "after their start", "its turn", "their turn")
+	return strings.TrimSpace(verb + " " + their.Replace(rest))
 }
 
 func near(a, b *time.Time) bool {

@@ -80,3 +80,27 @@ func FuzzOutages(f *testing.F) {
 		}
 	})
 }
+
+// TestIdleOutages: a VM that waits for its turn, or hangs, doesn't do its work.
+func TestIdleOutages(t *testing.T) {
+	var events []api.Event
+	for i, e := range []api.Event{
+		{Reason: api.ReasonStartWaits}, {Reason: api.ReasonStartWaits}, {Reason: api.ReasonTurnCame},
+		{Reason: api.ReasonGuestHung}, {Reason: api.ReasonGuestGoesOn},
+		{Reason: api.ReasonGuestHung}, {From: "stopping", Role: "standby"},
+		{Reason: api.ReasonGuestHung},
+	} {
+		for _, e.VM = range []string{"db", "web"} {
+			e.At = time.Date(2026, 3, 4, i, 0, 0, 0, time.UTC)
+			events = append(events, e)
+		}
+	}
+	var got []string
+	for _, o := range Join(Outages(events, "b")) {
+		got = append(got, fmt.Sprint(o.From.Hour(), " ", o.To != nil, " ", o.Text))
+	}
+	const want = "0 true db and web waited for their turn to start.|3 true db and web hung.|5 true db and web hung.|7 false db and web hang."
+	if strings.Join(got, "|") != want {
+		t.Errorf("%q", got)
+	}
+}

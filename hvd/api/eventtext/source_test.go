@@ -30,6 +30,7 @@ var emitters = []struct {
 	{"hvd/daemon/*", "Event", 1, 3},
 	{"hvd/daemon/partner", "Log", 0, 1},
 	{"hvd/vdisk", "tell", 0, 2},
+	{"hvd/vmproc", "tell", 0, 2},
 }
 
 // TestEverySource finds each event that the source makes. It expects a reason, and a sentence for that reason whose words the event's line tells.

@@ -52,6 +52,14 @@ func (v *VM) TellHardware(ctx context.Context) {
 
 // tell gives a VM's process a command, unless it knows what that is for.
 func (v *VM) tell(ctx context.Context, action, what string, knows *told) {
+	v.tellBy(ctx, what, knows, func(ctx context.Context) bool {
+		reply, err := v.Socket.Do(ctx, http.MethodPost, action)
+		return err == nil && reply.Status == http.StatusOK
+	})
+}
+
+// tellBy calls say, which reports whether the VM's process has heard it, unless the process knows what that is for.
+func (v *VM) tellBy(ctx context.Context, what string, knows *told, say func(context.Context) bool) {
 	v.mu.Lock()
 	now, running := told{v.state.PID, what}, v.state.Running
 	known := now == *knows
@@ -61,8 +69,8 @@ func (v *VM) tell(ctx context.Context, action, what string, knows *told) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, AskLimit)
 	defer cancel()
-	if reply, err := v.Socket.Do(ctx, http.MethodPost, action); err != nil || reply.Status != http.StatusOK {
-		return // it isn't up, and is told with the next look at its events
+	if !say(ctx) {
+		return // it isn't up, and is told the next time
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()

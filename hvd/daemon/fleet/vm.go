@@ -42,7 +42,8 @@ type VM struct {
 	blocked    *api.Error       // why no process is run, or nil
 	state      supervise.Change // the process' last change
 	protection told             // what the process knows of its protection,
-	hardware   told             // and of its virtual hardware
+	hardware   told             // of its virtual hardware,
+	briefed    told             // and of what Brief tells
 	fault      string           // why it ended last time
 	quiet      bool             // it ends by the same fault again and again
 	late       bool             // it was slow to answer when there was a new partner, and is still to be told
@@ -136,6 +137,7 @@ func (v *VM) State(ctx context.Context) api.VM {
 		got.Name, got.PowerButton = v.Name, v.pressed(got)
 		return got
 	}
+	state.Record = vmsock.LoadRecord(v.dir) // the partner may have to boot the guest before the next process is here
 	running, fault := v.process()
 	switch state.Error = fault; {
 	case !errors.Is(err, vmsock.ErrDown):

@@ -91,6 +91,13 @@ func (l *Link) learn(peer string, p api.Partner) {
 	for i, v := range p.VMs {
 		p.VMs[i].Error, p.VMs[i].Address = short(v.Error), short(v.Address)
 		p.VMs[i].ErrorReason = cmp.Or(api.Reason(short(string(v.ErrorReason))), eventtext.ErrorReason(v.Error))
+		p.VMs[i].NotUpReason = api.Reason(short(string(v.NotUpReason)))
+		if w := v.Waits; w != nil {
+			w.For, w.Reason = short(w.For), api.Reason(short(string(w.Reason)))
+		}
+		if r := v.Record; r != nil {
+			r.UUID, r.LastWords = short(r.UUID), short(r.LastWords)
+		}
 		if w := v.DiskWork; w != nil {
 			w.Disk, w.State, w.Doing = short(w.Disk), short(w.State), short(w.Doing)
 		}

@@ -17,10 +17,10 @@ interface Status {
 }
 
 /** VM is api.VMStatus: the VM with what both hosts know of it, in words. */
-interface VM {
+interface VM extends Upkeep {
   name: string; role: string; live: boolean; protected: boolean; error?: string;
   grade: Grade; line: string; since?: string; runs_on?: string; copy_on?: string; copy_lag_ms?: number; can?: string[];
-  condition?: string;
+  condition?: string; up?: boolean;
   memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; screen?: boolean; disks?: Disk[]; clock_ns?: number;
   boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
   counters: { delay_median_ms: number };
@@ -37,8 +37,11 @@ interface ImageCheck { what: string; note?: string }
 
 interface NIC { mac?: string; vlan?: number; mtu?: number }
 
+/** Upkeep is what a definition says of when a VM starts by itself, counts as up, and is restarted. */
+interface Upkeep { start?: { after?: string[]; delay?: string; timeout?: string }; up_port?: number; up_address?: string; restart_hung?: string }
+
 /** Definition is volume.Definition, as far as the page's forms have it. */
-interface Definition extends NIC {
+interface Definition extends NIC, Upkeep {
   memory_mib?: number; cmdline?: string; boot?: string; cd?: string; more_nics?: NIC[];
   cloud_init?: { hostname?: string; ssh_keys?: string[]; user_data?: string; network?: string };
 }

@@ -38,7 +38,7 @@ func (f Facts) judge(v api.VM) verdict {
 	}
 	own := view{
 		now:         f.Now,
-		copy:        api.Copy{Name: v.Name, Role: v.Role, Owner: v.Owner, Live: v.Live, Protected: v.Protected, Error: v.Error, ErrorReason: v.ErrorReason, VMState: v.VMState},
+		copy:        v.Copy(),
 		unprotected: v.Unprotected,
 		here:        side{h.Name, h.Drained, h.Trouble}, there: side{name: h.Peer},
 	}
@@ -52,7 +52,7 @@ func (f Facts) judge(v api.VM) verdict {
 	other := view{now: f.Now, unprotected: v.Unprotected, here: own.there, there: own.here}
 	for _, c := range f.Partner.VMs {
 		isOff := v.Role == "waiting" && c.Role == "standby" && c.Owner == api.OwnerNobody // whose process here starts anew
-		if c.Name == v.Name && !v.Live && (isOff || c.Live || c.Booting || goesOn(c.Role) || failed(c) != "") {
+		if c.Name == v.Name && !v.Live && (isOff || c.Live || c.Booting || goesOn(c.Role) || failed(c) != "" || looped(c) != "") {
 			if other.copy = c; v.Role == "secondary" && copies(c.Role) { // it has come since the other host told how far it is
 				break
 			}
@@ -103,7 +103,9 @@ const patience = 90 * time.Second
 func (v view) verdict() verdict {
 	d := v.byRole()
 	pressed := v.copy.PowerButton
-	switch {
+	switch hang := v.copy.Hung; {
+	case hang != nil && d.is != hindered:
+		d.is, d.why, d.since = hung, hangs(v.copy.Name, *hang), &hang.Since
 	case pressed == nil || !v.copy.Live || d.is == hindered:
 	case v.now.Sub(*pressed) < patience:
 		d.is, d.why, d.since = stopping, "its system was told to shut down", nil
@@ -118,6 +120,9 @@ func (v view) verdict() verdict {
 func (v view) byRole() verdict {
 	here, there := v.here.name, v.there.name
 	c := v.copy
+	if c.Waits != nil {
+		return verdict{is: waiting, why: waits(c.Name, *c.Waits)}
+	}
 	if c.Booting {
 		return verdict{starting, "", nil, here, ""}
 	}
@@ -187,6 +192,8 @@ func (v view) standby() verdict {
 	switch {
 	case failed(v.copy) != "":
 		return verdict{is: unbootable, why: failed(v.copy)}
+	case looped(v.copy) != "":
+		return verdict{is: looping, why: looped(v.copy)}
 	case v.copy.Owner == api.OwnerNobody:
 		return verdict{is: off}
 	case v.copy.Owner == api.OwnerOther && v.silent != "":
@@ -221,11 +228,13 @@ func (f Facts) there(name string) *api.Copy {
 // actions are what a user may want to do with a VM on this host, as the API names it.
 func (f Facts) actions(v api.VM, d verdict) (can []string) {
 	switch {
-	case d.is == off, d.is == unbootable:
+	case d.is == off, d.is == unbootable, d.is == looping:
 		if !f.Host.Drained || f.serves() && !f.Partner.Drained {
 			can = append(can, "start")
 		}
 		return append(can, "delete")
+	case d.is == waiting:
+		return []string{"start", "stop"}
 	case d.is == unfinished:
 		return []string{"delete"}
 	case d.is == preparing:

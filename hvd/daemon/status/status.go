@@ -36,9 +36,12 @@ type condition int
 const (
 	down condition = iota
 	unbootable
+	looping
 	unseen
 	hindered
+	hung
 	mute
+	waiting
 	alone
 	deaf
 	taken
@@ -62,6 +65,9 @@ var conditions = [...]struct {
 	unbootable: {api.IsUnbootable, api.Broken, "can't start", "can't start"},
 	unseen:     {api.IsUnseen, api.Broken, "may be down", "may be down"},
 	hindered:   {api.IsHindered, api.Broken, "is held up", "are held up"},
+	looping:    {api.IsBootLoop, api.Broken, "stays off", "stay off"},
+	hung:       {api.IsHung, api.Broken, "hangs", "hang"},
+	waiting:    {api.IsWaiting, api.Missing, "waits for its turn to start", "wait for their turn to start"},
 	mute:       {api.IsMute, api.Missing, "may run, and can't be asked", "may run, and can't be asked"},
 	alone:      {api.IsAlone, api.Missing, "runs without protection", "run without protection"},
 	deaf:       {api.IsDeaf, api.Missing, "doesn't shut down", "don't shut down"},
@@ -94,6 +100,7 @@ func Of(f Facts) api.Status {
 		lag := v.LagMS
 		if c := f.there(v.Name); c != nil {
 			lag, v.Address = c.LagMS, c.Address
+			v.Waits, v.Hung, v.Up, v.UpSeconds, v.NotUpReason = c.Waits, c.Hung, c.Up, c.UpSeconds, c.NotUpReason
 		}
 		v.DiskWork = f.work(v)
 		s.VMs = append(s.VMs, api.VMStatus{

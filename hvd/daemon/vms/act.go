@@ -114,8 +114,10 @@ func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome
 				peer := s.cfg.Link.Partner()
 				return result(l.own, runs(peer, !told.IsZero()), peer), nil
 			}
+		case told.IsZero() && l.other.Waits != nil && !l.own.Live: // that host has it, and ends its wait
+			return s.passOn(limit, name, "start")
 		case told.IsZero():
-			if s.cfg.Drained() {
+			if s.cfg.Drained() && l.own.Waits == nil {
 				return s.startThere(limit, name, action)
 			}
 			took, err := s.tellStart(limit, l, action, time.Since(begun))
@@ -212,7 +214,7 @@ func (s *Actions) status(ctx context.Context, name string) (v api.VMStatus, it s
 func (s *Actions) unstartable(ctx context.Context, l looked, err *api.Error) error {
 	v, it := s.status(ctx, l.v.Name)
 	switch v.Is {
-	case "", api.IsOff, api.IsUnbootable:
+	case "", api.IsOff, api.IsUnbootable, api.IsBootLoop:
 		return err
 	case api.IsUnseen:
 		return api.Refusef(http.StatusConflict, api.ReasonMayRunElsewhere,
@@ -292,7 +294,9 @@ func (s *Actions) shutDown(ctx context.Context, name string) (api.Outcome, error
 		switch {
 		case err != nil:
 			return api.Outcome{}, err
-		case l.elsewhere() && !server.ByPartner(ctx):
+		case l.own.Waits != nil: // there is no guest yet that could be told
+			return s.command(ctx, name, "stop")
+		case (l.elsewhere() || l.other.Waits != nil) && !server.ByPartner(ctx):
 			return s.passOn(ctx, name, "shutdown")
 		case l.off() && waited:
 			return result(l.own, "is switched off", ""), nil

@@ -100,6 +100,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	state.MemoryMiB, state.MAC, state.CID, state.Cmdline, state.Kernel = def.MemoryMiB, def.MAC, def.CID, def.Cmdline, def.Kernel
 	state.Boot, state.Screen = def.Boot, def.Boot == volume.BootFirmware
 	state.CD, state.CloudInit = def.CD, def.CloudInit != nil
+	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
 	if len(def.Disks) > 0 { // else there is no definition yet
 		disks, cards := s.cfg.Disks.Of(def), []api.NIC{}
 		for _, n := range def.NICs() {

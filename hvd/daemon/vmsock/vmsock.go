@@ -3,7 +3,7 @@
 // # Place
 //
 // hvd/vmproc listens on the sockets and writes the lines; hvd/daemon asks for the VM's state and events, passes commands on, and connects
-// to ports of the guest. It imports hvd/api.
+// to ports of the guest. It imports hvd/api and hvd/vmproc/upkeep.
 //
 // # Sockets
 //
@@ -15,7 +15,7 @@
 //	screen.sock   RFB, as hvd/screen speaks it; there while a guest that has a screen runs on this host
 //
 // Beside that the process tells of its events by lines on its standard error (EventLine): the last one before it dies must
-// not be lost.
+// not be lost. And it keeps an api.GuestRecord in the file guest.json, which outlives it.
 package vmsock
 
 import (
@@ -83,7 +83,7 @@ type Reply struct {
 
 // Do sends a request for a path below /v1/vm ("" or "/start"), and returns the answer, whatever its status.
 func (c *Client) Do(ctx context.Context, method, path string) (Reply, error) {
-	a, err := c.send(ctx, method, path)
+	a, err := c.send(ctx, method, path, nil)
 	if err != nil {
 		return Reply{}, err
 	}
@@ -101,11 +101,11 @@ func (c *Client) Do(ctx context.Context, method, path string) (Reply, error) {
 // Stream sends a GET for a path below /v1/vm and returns the answer, whose body may come for as long as ctx lasts.
 // The caller closes it.
 func (c *Client) Stream(ctx context.Context, path string) (*http.Response, error) {
-	return c.send(ctx, http.MethodGet, path)
+	return c.send(ctx, http.MethodGet, path, nil)
 }
 
-func (c *Client) send(ctx context.Context, method, path string) (*http.Response, error) {
-	r, err := http.NewRequestWithContext(ctx, method, "http://vm/v1/vm"+path, nil)
+func (c *Client) send(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
+	r, err := http.NewRequestWithContext(ctx, method, "http://vm/v1/vm"+path, body)
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ import { el } from './dom.js';
 import { ask, reason } from './api.js';
 import { field, form, tell } from './dialog.js';
 import { hardwareFields } from './hardware.js';
+import { upkeepFields } from './upkeep.js';
 
 /**
  * @param {VM} vm
@@ -18,8 +19,9 @@ export async function changeVM(vm, look) {
     tell(title, reason(failure));
     return;
   }
-  const runs = Boolean(vm.runs_on);
+  const runs = Boolean(vm.runs_on) || vm.condition === 'waiting';
   const hardware = hardwareFields(definition, runs);
+  const upkeep = upkeepFields(definition);
   form({
     title,
     fields: [
@@ -29,10 +31,11 @@ export async function changeVM(vm, look) {
       el('label', {}, 'Kernel arguments', el('textarea', { name: 'cmdline', rows: 2, spellcheck: 'false', autocapitalize: 'off' }, definition.cmdline),
         el('span', { class: 'hint' }, `Such as root=/dev/vda2. Most systems need none, and with firmware they have no effect.${runs ? ' They count from its next start on.' : ''}`)),
       hardware.element,
+      upkeep.element,
     ],
     yes: 'Change',
     act: async ({ memory, cmdline }) => {
-      const changes = hardware.changes();
+      const changes = { ...hardware.changes(), ...upkeep.changes() };
       if (!runs && Number(memory) !== definition.memory_mib) {
         changes.memory_mib = Number(memory);
       }

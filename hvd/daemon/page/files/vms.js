@@ -1,6 +1,7 @@
 // The virtual machines: a card for each, with how it is, what it is made of, and what can be done to it.
 import { $, draw, el, say } from './dom.js';
 import { act, actions } from './actions.js';
+import { upkeepFacts } from './upkeep.js';
 import { bytes, capital, lasting, pageOf, sentence } from './words.js';
 
 // first is the action that has its button on the card itself.
@@ -70,7 +71,7 @@ function fill(card, vm, status, look) {
   const button = (/** @type {string} */ name) => el('button', {
     class: actions[name].danger ? 'danger' : '', onclick: (/** @type {Event} */ e) => press(e, name, () => act(name, vm, other, look)),
   }, name === 'switchover' ? `Move to host ${other}` : actions[name].label);
-  const parts = [can, other, vm.live, vm.memory_mib, vm.cmdline, vm.cd];
+  const parts = [can, other, vm.live, vm.memory_mib, vm.cmdline, vm.cd, vm.condition];
   draw($('.first', card), parts, () => can.filter((n) => first.includes(n)).map(button));
   draw($('.buttons', card), parts, () => can.filter((n) => !first.includes(n)).map(button));
   elsewhere($('.elsewhere', card), vm, status);
@@ -141,6 +142,7 @@ function facts(dl, vm) {
   if (vm.cloud_init) {
     rows.push(['cloud-init', 'is given settings']);
   }
+  rows.push(...upkeepFacts(vm));
   if (vm.booted) {
     rows.push(['Started with', vm.booted]);
   }

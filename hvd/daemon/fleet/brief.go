@@ -1,0 +1,76 @@
+package fleet
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
+)
+
+// Brief tells the VMs' processes what they can't know: what their definitions say by now, what the partner remembers of their guests, and, to
+// one that waits for its turn, how the VMs are that it waits for. partner returns the partner's copy of a VM, or nil.
+func (f *Fleet) Brief(ctx context.Context, partner func(vm string) *api.Copy) {
+	ordered := f.states(ctx, func(v *VM) bool { def, _ := v.Definition(); return len(def.After()) > 0 })
+	var names []string
+	for _, v := range f.List() {
+		if def, _ := v.Definition(); ordered[v.Name].Waits != nil {
+			names = append(names, def.After()...)
+		}
+	}
+	awaited := f.states(ctx, func(v *VM) bool { return slices.Contains(names, v.Name) })
+	f.Each(func(v *VM) {
+		def, _ := v.Definition()
+		b := upkeep.Brief{Rules: upkeep.RulesOf(def)}
+		if c := partner(v.Name); c != nil {
+			b.Record = c.Record
+		}
+		if ordered[v.Name].Waits == nil {
+			what, _ := json.Marshal(b) // it has nothing that JSON lacks
+			v.tellBy(ctx, string(what), &v.briefed, func(ctx context.Context) bool { return v.Socket.Brief(ctx, b) == nil })
+			return
+		}
+		b.Others = map[string]upkeep.Other{}
+		for _, name := range def.After() {
+			b.Others[name] = f.other(name, awaited[name], partner(name))
+		}
+		ctx, cancel := context.WithTimeout(ctx, AskLimit)
+		defer cancel()
+		_ = v.Socket.Brief(ctx, b) // else the next time
+	})
+}
+
+// states asks some of the VMs how they are.
+func (f *Fleet) states(ctx context.Context, wanted func(*VM) bool) map[string]api.VM {
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	states := map[string]api.VM{}
+	for _, v := range f.List() {
+		if !wanted(v) {
+			continue
+		}
+		all.Go(func() {
+			s := v.State(ctx)
+			mu.Lock()
+			defer mu.Unlock()
+			states[v.Name] = s
+		})
+	}
+	all.Wait()
+	return states
+}
+
+// other says how a VM is, by its copy here and that of the partner, which may be nil.
+func (f *Fleet) other(name string, here api.VM, there *api.Copy) upkeep.Other {
+	v := f.Find(name)
+	if v == nil {
+		return upkeep.Other{NotUp: api.ReasonNotFound}
+	}
+	def, _ := v.Definition()
+	if there == nil {
+		return upkeep.OtherOf(def, here.Copy())
+	}
+	return upkeep.OtherOf(def, here.Copy(), *there)
+}

@@ -1,0 +1,42 @@
+package status
+
+import (
+	"fmt"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// waits says what a VM waits for, and for how long.
+func waits(vm string, w api.Wait) string {
+	switch {
+	case w.Reason == api.ReasonStartDelay:
+		return fmt.Sprintf("%s; it starts within %s", w.Why(), within(w.Seconds))
+	case w.Seconds > 0:
+		return fmt.Sprintf("%s; it goes ahead within %s, or at once by duet start %s", w.Why(), within(w.Seconds), vm)
+	}
+	return fmt.Sprintf("%s; it goes ahead at once by duet start %s", w.Why(), vm)
+}
+
+// hangs says what becomes of a guest that hangs. The time since when belongs behind it.
+func hangs(vm string, h api.Hang) string {
+	if h.RestartSeconds > 0 {
+		return fmt.Sprintf("it is restarted within %s, as it has shown no sign of life", within(h.RestartSeconds))
+	}
+	return fmt.Sprintf("look at its console, then switch it off (duet stop %s) and start it, as it has shown no sign of life", vm)
+}
+
+// looped is why a VM is off that has had its tries; "" if it isn't.
+func looped(c api.Copy) string {
+	if c.ErrorReason != api.ReasonBootLoop || c.Owner != api.OwnerNobody {
+		return ""
+	}
+	return fmt.Sprintf("%s; mend its system or its settings, then try again: duet start %s", c.Error, c.Name)
+}
+
+// within is a time in whole minutes, rounded up: a line that changed each second would be read out each second.
+func within(seconds int) string {
+	if seconds <= 60 {
+		return "1 minute"
+	}
+	return fmt.Sprintf("%d minutes", (seconds+59)/60)
+}

@@ -1,0 +1,101 @@
+package vmsock
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
+)
+
+const (
+	// recordName is the file name of the guest's record.
+	recordName = "guest.json"
+	// maxRecord is how much of it is read, and of the agent's answer, in bytes.
+	maxRecord = 4 << 10
+
+	// agentPort and agentPing are appliance/agent/wire's.
+	agentPort = 1024
+	agentPing = `{"execute":"ping"}` + "\n"
+)
+
+// Brief tells the process its rules, how other VMs are, and what the partner remembers of its guest.
+func (c *Client) Brief(ctx context.Context, b upkeep.Brief) error {
+	body, err := json.Marshal(b)
+	if err != nil {
+		return err
+	}
+	a, err := c.send(ctx, http.MethodPost, "/brief", bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer a.Body.Close()
+	if a.StatusCode != http.StatusOK {
+		return api.ReadError(a)
+	}
+	return nil
+}
+
+// Ping asks the guest's agent whether it is there. ErrDown: the question didn't go out.
+func (c *Client) Ping(ctx context.Context) error {
+	conn, err := c.Vsock(ctx, agentPort)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
+	if _, err := io.WriteString(conn, agentPing); err != nil {
+		return err
+	}
+	line, err := bufio.NewReaderSize(conn, maxRecord).ReadSlice('\n')
+	if err != nil {
+		return err
+	}
+	var reply struct{ Return json.RawMessage }
+	if json.Unmarshal(line, &reply) != nil || reply.Return == nil {
+		return fmt.Errorf("what listens on vsock port %d of the guest isn't the agent", agentPort)
+	}
+	return nil
+}
+
+// SaveRecord keeps the guest's record in a VM's directory, for the daemon and for the next process.
+func SaveRecord(dir string, r api.GuestRecord) error {
+	b, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	path := filepath.Join(dir, recordName)
+	if err := os.WriteFile(path+".new", b, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(path+".new", path)
+}
+
+// LoadRecord returns what was kept; nil if there is nothing that can be read.
+func LoadRecord(dir string) *api.GuestRecord {
+	// The daemon reads what a confined process may write: it follows no link, and waits for no pipe.
+	f, err := os.OpenFile(filepath.Join(dir, recordName), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	var r api.GuestRecord
+	b, err := io.ReadAll(io.LimitReader(f, maxRecord))
+	if errors.Join(err, json.Unmarshal(b, &r)) != nil {
+		return nil
+	}
+	return &r
+}

@@ -1,0 +1,205 @@
+package vmproc
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/vmsock"
+	"github.com/duet-ft/duet/hvd/lockstep"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
+)
+
+// care is what package upkeep decides by, and what it has found. turn.go and watch.go are the rest of its rim.
+type care struct {
+	mu      sync.Mutex
+	rules   upkeep.Rules
+	record  api.GuestRecord
+	turn    *turn     // of the boot that waits, or nil
+	hung    *api.Hang // nil: no guest hangs here
+	pressed time.Time // the power button, the last time
+}
+
+// recall takes the rules from the definition, and the record from the process before this one.
+func (p *Process) recall() {
+	p.care.rules, p.care.record = upkeep.RulesOf(p.def), api.GuestRecord{UUID: p.def.UUID}
+	if r := vmsock.LoadRecord(p.opt.RunDir); r != nil && r.UUID == p.def.UUID {
+		p.care.record = *r
+	}
+}
+
+// remember changes the record, as the host that has the VM, and returns it.
+func (p *Process) remember(change func(*api.GuestRecord)) api.GuestRecord {
+	p.care.mu.Lock()
+	defer p.care.mu.Unlock()
+	r := p.care.record
+	change(&r)
+	p.revise(r)
+	return p.care.record
+}
+
+// revise makes a record the newest of both hosts. With the lock held.
+func (p *Process) revise(r api.GuestRecord) {
+	upkeep.Stamp(&r, p.copy.Get().Block.Epoch)
+	p.keep(r)
+}
+
+// keep makes a record this host's. With the lock held.
+func (p *Process) keep(r api.GuestRecord) {
+	p.care.record = r
+	if err := vmsock.SaveRecord(p.opt.RunDir, r); err != nil {
+		p.say("the count of the guest's failed boots isn't kept: " + err.Error())
+	}
+}
+
+// runsElsewhere notes that the other host runs the guest. One of an older release doesn't tell that a user has started it.
+func (p *Process) runsElsewhere() {
+	p.care.mu.Lock()
+	defer p.care.mu.Unlock()
+	if r := p.care.record; r.GivenUp {
+		upkeep.Runs(&r)
+		p.keep(r)
+	}
+}
+
+// serveBrief takes what the daemon tells.
+func (p *Process) serveBrief(w http.ResponseWriter, r *http.Request) {
+	var b upkeep.Brief
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, api.MaxBody)).Decode(&b); err != nil {
+		refuse(w, http.StatusBadRequest, api.ReasonInvalid, "no brief: "+err.Error())
+		return
+	}
+	c := &p.care
+	c.mu.Lock()
+	c.rules = b.Rules
+	if b.Record != nil && upkeep.Newer(*b.Record, c.record) {
+		p.keep(*b.Record)
+	}
+	if t := c.turn; t != nil {
+		if b.Others != nil {
+			t.Tell(time.Since(p.begun), b.Others)
+		}
+		t.ring()
+	}
+	c.mu.Unlock()
+	api.WriteJSON(w, struct{}{})
+}
+
+// judgeEnd counts a guest's end that would have it started again. It returns err, or one that has the VM switched off.
+func (g *guest) judgeEnd(err error) error {
+	how := upkeep.Crashed
+	switch {
+	case errors.Is(err, lockstep.ErrReset):
+		how = upkeep.Reset
+	case errors.Is(err, lockstep.ErrPowerOff), errors.Is(err, lockstep.ErrStopped):
+		return err
+	case g.p.copy.Get().Protected: // the other host goes on with this very guest
+		return err
+	}
+	if g.p.ended(how, g.rim.console.Tail()) {
+		return fmt.Errorf("%w for good: %v", lockstep.ErrStopped, err)
+	}
+	return err
+}
+
+// ends are the ways in which a boot fails: the code and the words of the cause.
+var ends = map[upkeep.End]struct {
+	reason api.Reason
+	text   string
+}{
+	upkeep.Reset:   {pair.ReasonGuestReset, "it restarted by itself"},
+	upkeep.Crashed: {pair.ReasonCopyCrashed, "it crashed"},
+	upkeep.Hung:    {api.ReasonGuestHung, "it hung"},
+}
+
+// ended notes how the guest has ended and tells people of a failed boot. It says whether the VM is to stay off.
+func (p *Process) ended(how upkeep.End, console []byte) (stayOff bool) {
+	failed := false
+	r := p.remember(func(r *api.GuestRecord) { failed = upkeep.Ended(r, how, console) })
+	cause, why := ends[how].reason, ends[how].text+lastWords(upkeep.LastWords(console))
+	switch {
+	case r.GivenUp:
+		p.tell(api.ReasonBootLoop, cause, fmt.Sprintf("stays off after %d failed boots in a row: %s", r.FailedBoots, why))
+	case failed:
+		p.tell(api.ReasonBootFailed, cause, fmt.Sprintf("boot %d of %d has failed: %s", r.FailedBoots, upkeep.Tries, why))
+	}
+	return r.GivenUp
+}
+
+// lastWords is what a guest printed last, for the end of a sentence.
+func lastWords(words string) string {
+	if words == "" {
+		return ""
+	}
+	return fmt.Sprintf(`; its console said "%s"`, words)
+}
+
+// tell records an event about the guest.
+func (p *Process) tell(reason, cause api.Reason, what string) {
+	p.record(api.Event{VM: p.def.Name, Kind: api.EventGuest, Reason: reason, CauseReason: cause, What: what})
+}
+
+// heed takes a user's start from an event of the protocol, and gives the event its true cause: the protocol takes a restart of a guest that hung
+// for the guest's own reset, and the end of the tries for its shutdown.
+func (p *Process) heed(e pair.Event) pair.Event {
+	if e.Reason == pair.ReasonStarting && (e.CauseReason == pair.ReasonUserAsks || e.CauseReason == pair.ReasonUserForces) {
+		p.remember(upkeep.Asked)
+	}
+	p.care.mu.Lock()
+	r := p.care.record
+	p.care.mu.Unlock()
+	was := e.Cause
+	switch {
+	case e.CauseReason == pair.ReasonGuestShutdown && r.GivenUp:
+		e.CauseReason, e.Cause = api.ReasonBootLoop, "the guest fails at boot again and again"
+	case e.CauseReason == pair.ReasonGuestReset && r.Hung:
+		e.CauseReason, e.Cause = api.ReasonGuestHung, "the guest hung, and is restarted"
+	default:
+		return e
+	}
+	e.What = strings.Replace(e.What, was, e.Cause, 1)
+	return e
+}
+
+// describeCare adds what the VM waits for, whether it is up or hangs, and why it stays off. g is the guest, or nil.
+func (p *Process) describeCare(s *api.VM, g *guest) {
+	c := &p.care
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := c.record
+	if r.Serial > 0 {
+		s.Record = &r
+	}
+	if r.GivenUp && s.Owner == api.OwnerNobody && s.ErrorReason == "" {
+		s.Error = fmt.Sprintf("it failed at boot %d times in a row%s", r.FailedBoots, lastWords(r.LastWords))
+		s.ErrorReason = api.ReasonBootLoop
+	}
+	if !s.Live {
+		return
+	}
+	if g == nil {
+		if c.turn != nil {
+			s.Waits = c.turn.waits
+		}
+		return
+	}
+	_, known := p.portAddress(c.rules)
+	switch upFor, up := upkeep.UpFor(r, time.Duration(g.Stats.Clock.Load())); {
+	case c.hung != nil:
+		s.Hung, s.NotUpReason = c.hung, api.ReasonGuestHung
+	case up:
+		s.Up, s.UpSeconds = true, int(upFor.Seconds())
+	case c.rules.Port == 0:
+		s.NotUpReason = api.ReasonAgentSilent
+	case known:
+		s.NotUpReason = api.ReasonPortSilent
+	default:
+		s.NotUpReason = api.ReasonAddressUnknown
+	}
+}
