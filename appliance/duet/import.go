@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"sync/atomic"
@@ -116,11 +118,37 @@ func sendImage(ctx context.Context, e env, vm, disk string, image io.Reader, siz
 	if d.Note != "" {
 		fmt.Fprintln(e.notes, api.OneLine(d.Note))
 	}
-	for _, f := range d.Findings {
-		fmt.Fprintln(e.notes, api.OneLine(f.Text+". "+f.Cure))
+	if _, err = fmt.Fprintf(e.out, "disk %s of VM %s holds the image, %d bytes\n", disk, vm, c.n); err != nil {
+		return err
 	}
-	_, err = fmt.Fprintf(e.out, "disk %s of VM %s holds the image, %d bytes\n", disk, vm, c.n)
-	return err
+	for _, f := range d.Findings {
+		fmt.Fprintln(e.notes, api.OneLine(f.Text+". "+mended(ctx, e, vm, f)))
+	}
+	return nil
+}
+
+// mendFlag has an import change the VM's definition where that cures a finding.
+const mendFlag = "--mend"
+
+// mended cures a finding if the user has said so, and returns what is to be said of its cure.
+func mended(ctx context.Context, e env, vm string, f api.DiskFinding) string {
+	if len(f.Mend) == 0 || e.mends == nil || !e.mends(f) {
+		return f.Cure
+	}
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	patch, _ := json.Marshal(f.Mend) // texts
+	if _, err := e.client.Redefine(ctx, vm, patch); err != nil {
+		return fmt.Sprintf("It isn't mended: %s. %s", place.ReplaceAllString(err.Error(), ""), f.Cure)
+	}
+	line := "That is mended:"
+	for _, field := range slices.Sorted(maps.Keys(f.Mend)) {
+		line += fmt.Sprintf(" %s=%q", field, f.Mend[field])
+	}
+	if f.Mend["mac"] != "" {
+		line += ". Leave the old server off"
+	}
+	return line
 }
 
 // checkImage asks the host whether a disk takes an image, before that is sent.

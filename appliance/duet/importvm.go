@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -55,6 +56,9 @@ func importMachine(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
+	if _, chosen := p.wished["mac"]; w.mend { // a twin must not get the old address back
+		e.mends = func(f api.DiskFinding) bool { return !chosen || f.Mend["mac"] == "" }
+	}
 	disks, err := restingDisksOf(ctx, e, p.name)
 	if err != nil {
 		return err
@@ -72,12 +76,6 @@ func importMachine(ctx context.Context, e env) error {
 		return err
 	case err != nil:
 		return fmt.Errorf("%w; VM %s isn't complete: with the cause mended, the same command goes on; duet delete %[2]s removes it", err, p.name)
-	}
-	if len(disks) > 0 && len(p.wished) > 0 { // they may be others than at the first try
-		patch, _ := json.Marshal(p.wished) // they came from JSON
-		if _, err := e.client.Redefine(ctx, p.name, patch); err != nil {
-			return fmt.Errorf("VM %s is imported, but stays as the first try has defined it: %s", p.name, place.ReplaceAllString(err.Error(), ""))
-		}
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s is imported; duet start %[1]s starts it\n", p.name)
 	return err
@@ -183,10 +181,11 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 			return err
 		}
 	}
+	redefine := sync.OnceValue(func() error { return wishAgain(ctx, e, p, before) })
 	for {
 		i, image, err := m.Next()
 		if errors.Is(err, io.EOF) {
-			return nil
+			return redefine()
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
@@ -197,6 +196,8 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 			err = holdsImage(ctx, e, d, path, image)
 		case len(unchecked) > 0:
 			err = fmt.Errorf("there is a VM %s already, with a disk that this import hasn't filled: %w", p.name, errOtherVM)
+		case redefine() != nil:
+			err = redefine()
 		default:
 			if s, unread := image.Sample(); i == 0 && unread == nil { // else putImage tells
 				err = chooseBoot(ctx, e, p, s.EFI())
@@ -209,6 +210,25 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 			return err
 		}
 	}
+}
+
+// wishAgain gives a VM whose import goes on the fields of the command line, which may be others than at the first try. before are its disks.
+func wishAgain(ctx context.Context, e env, p plan, before []api.Disk) error {
+	wished := maps.Clone(p.wished)
+	if len(before) > 0 && before[0].State == "ready" && e.mends != nil && wished["cmdline"] != nil {
+		delete(wished, "cmdline")
+		fmt.Fprintf(e.notes, "VM %s keeps the cmdline of the first try, which may have mended it; duet vm set %[1]s shows it\n", p.name)
+	}
+	if len(before) == 0 || len(wished) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	patch, _ := json.Marshal(wished) // they came from JSON
+	if _, err := e.client.Redefine(ctx, p.name, patch); err != nil {
+		return errors.New(place.ReplaceAllString(err.Error(), "")) // the user has written no JSON
+	}
+	return nil
 }
 
 // holdsImage checks that a disk holds an image.

@@ -41,8 +41,8 @@ var overview = []section{
 	{"Every day", []topic{
 		{"create", "FILE", "define a VM, from a file of JSON" + fromFile, "", "duet create db.json"},
 		{
-			"vm import", "FILE [NAME] [FIELD=VALUE ...]", "make a VM of an export or a disk image, from a file, a URL" + fromFile,
-			"FILE is an OVA, an OVF with its disks beside it, or one disk: raw, qcow2, VMDK, VHD or VHDX. The VM gets the name, memory, network cards and disks that it had, and UEFI firmware if it had that, or if its first disk has an EFI system partition. FIELD=VALUE changes them, as in duet vm set, and size=40G is the size of the first disk. After a break the same command goes on where it was.",
+			"vm import", "FILE [NAME] [FIELD=VALUE ...] [--mend]", "make a VM of an export or a disk image, from a file, a URL" + fromFile,
+			"FILE is an OVA, an OVF with its disks beside it, or one disk: raw, qcow2, VMDK, VHD or VHDX. The VM gets the name, memory, network cards and disks that it had, and UEFI firmware if it had that, or if its first disk has an EFI system partition. FIELD=VALUE changes them, as in duet vm set, and size=40G is the size of the first disk. It tells what the system on that disk lacks in the VM; --mend cures what takes only kernel arguments or the old MAC address. After a break the same command goes on where it was.",
 			"duet vm import server.ova db memory=4G",
 		},
 		{

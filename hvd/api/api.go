@@ -218,6 +218,8 @@ type DiskFinding struct {
 	Effect string `json:"effect"` // "no-start", "no-network", "slow-start" or "hint"
 	Text   string `json:"text"`   // what was found, and what comes of it: one line, without a full stop
 	Cure   string `json:"cure"`   // what helps, with a command at its end where there is one: one line
+	// Mend is a patch of the VM's definition that is the whole cure, where there is one. Those of one answer don't contradict each other.
+	Mend map[string]string `json:"mend,omitempty"`
 }
 
 // DiskSize is the size of a disk that is to be.

@@ -144,7 +144,31 @@ func TestImportVM(t *testing.T) {
 		x.run(t, "duet vm import - one memory=64M size=2M <disk.raw", 0)
 		x.holds(t, "one", x.root)
 	})
+	t.Run("mended", x.mended)
 	t.Run("refused", func(t *testing.T) { x.refused(t, web.URL) })
+}
+
+// mended imports a system whose network is bound to its old card, and whose fstab names its old disk.
+func (x *importing) mended(t *testing.T) {
+	if _, err := exec.LookPath("/sbin/mke2fs"); err != nil {
+		t.Skip("e2fsprogs isn't installed")
+	}
+	const old = "00:50:56:0a:0b:0c"
+	imagetest.Run(t, x.dir, `mkdir -p old/boot old/etc/systemd/network old/etc/systemd/system/multi-user.target.wants; cd old
+		printf '\177ELF\2\1\1' >boot/vmlinuz-6; echo '/dev/sda5 /var ext4 defaults 0 2' >etc/fstab
+		printf '[Match]\nMACAddress=`+old+`\n[Network]\nDHCP=yes\n' >etc/systemd/network/10-lan.network
+		echo unit >etc/systemd/system/multi-user.target.wants/systemd-networkd.service; /sbin/mke2fs -q -t ext4 -d . ../old.raw 1m`)
+	for _, c := range []struct{ more, says, mac, cmdline string }{
+		{"", "duet vm set old mac=" + old, "", "resume=/dev/sda3"},
+		{"--mend", `That is mended: mac="` + old, old, "resume=/dev/sda3 noresume"},
+		{"--mend mac=", "duet vm set old mac=" + old, "", "resume=/dev/sda3 noresume"},
+	} {
+		x.run(t, "duet vm import old.raw memory=64M cmdline=resume=/dev/sda3 "+c.more, 0, c.says, "/dev/sda5")
+		if v, err := x.c.VM(deadline(t), "old"); err != nil || (v.MAC == old) != (c.mac == old) || v.Cmdline != c.cmdline {
+			t.Errorf("with %q: MAC address %s, cmdline %q, %v", c.more, v.MAC, v.Cmdline, err)
+		}
+		x.run(t, "duet delete old", 0)
+	}
 }
 
 // refused imports define no VM.
@@ -186,6 +210,8 @@ func (x *importing) resumed(t *testing.T) {
 	x.run(t, "duet vm import other/vm.ovf", 1, "whose disk root isn't that of other/vm.ovf")
 	x.run(t, "tar cf - -C other vm.ovf data.raw.gz 'my root.vmdk' | duet vm import -", 1, "with a disk that this import hasn't filled")
 	x.run(t, "duet vm import one.qcow2 mail-server", 1, "there is a VM mail-server already")
+	x.run(t, "duet vm import vm.ova memry=80M", 1, "memory_mib", "VM mail-server isn't complete")
+	x.run(t, "duet start mail-server", 1, "has only a part of what belongs on it") // it was refused before anything was sent
 	x.run(t, "duet vm import vm.ova memory=80M", 0, "disk root of VM mail-server holds the image already", "disk disk2 of VM mail-server has the image's first 16")
 	x.run(t, "duet vm set mail-server", 0, `"memory_mib": 80`)
 	x.run(t, "duet vm import vm.ova", 1, "there is a VM mail-server already")

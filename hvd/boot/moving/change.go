@@ -31,11 +31,14 @@ func commands(all []Finding, m Machine) []Finding {
 			continue
 		}
 		command := "duet vm set " + cmp.Or(m.Name, "NAME")
+		all[i].Mend = map[string]string{}
 		if f.set.mac != "" {
 			command += " mac=" + f.set.mac
+			all[i].Mend["mac"] = f.set.mac
 		}
 		if len(f.set.args) > 0 {
 			command += " cmdline=" + quote(strings.Join(args, " "))
+			all[i].Mend["cmdline"] = strings.Join(args, " ")
 		}
 		all[i].Cure += ": " + command
 	}
@@ -55,6 +58,9 @@ func forLoader(all []Finding, m Machine) []Finding {
 		}
 		if f.set.mac != "" {
 			cure += ": duet vm set " + cmp.Or(m.Name, "NAME") + " mac=" + f.set.mac
+		}
+		if f.set.mac != "" && len(f.set.args) == 0 {
+			all[i].Mend = map[string]string{"mac": f.set.mac}
 		}
 		all[i].Cure = cure
 	}

@@ -15,6 +15,9 @@ func TestWithFirmware(t *testing.T) {
 		cures := ""
 		for _, f := range Find(Guest{Files: files, Args: args}, Machine{Name: "db", MAC: newMAC, Disks: 1, Firmware: true}) {
 			cures += f.Cure + "\n"
+			if f.Mend != nil {
+				t.Errorf("%s: %s is said to be mended by %v", args, f.Reason, f.Mend)
+			}
 		}
 		if strings.Contains(cures, "cmdline=") || strings.Contains(cures, "console") || strings.Contains(cures, "getty") {
 			t.Errorf("%s:\n%s", args, cures)

@@ -67,6 +67,8 @@ type Finding struct {
 	Effect Effect
 	Text   string // what was found and what comes of it, for people: one line
 	Cure   string // what helps, ending with a command where one does: one line
+	// Mend has the fields of the VM's definition with the values that are the whole cure; nil if it takes more than that.
+	Mend map[string]string
 
 	set change // what duet vm set is to change; it is appended to Cure
 }

@@ -153,7 +153,7 @@ func (s *Jobs) lacks(ctx context.Context, h held) []api.DiskFinding {
 	}
 	var list []api.DiskFinding
 	for _, f := range all { // whose words may be the image's
-		list = append(list, api.DiskFinding{Reason: api.Reason(f.Reason), Effect: string(f.Effect), Text: api.OneLine(f.Text), Cure: api.OneLine(f.Cure)})
+		list = append(list, api.DiskFinding{Reason: api.Reason(f.Reason), Effect: string(f.Effect), Text: api.OneLine(f.Text), Cure: api.OneLine(f.Cure), Mend: f.Mend})
 	}
 	return list
 }

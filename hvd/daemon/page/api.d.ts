@@ -30,7 +30,7 @@ interface VM extends Upkeep {
 
 interface Disk {
   vm: string; name: string; size_bytes: number; state: string; doing?: string; percent?: number; error?: string; note?: string; cd?: boolean;
-  findings?: { reason: string; effect: string; text: string; cure: string }[];
+  findings?: { reason: string; effect: string; text: string; cure: string; mend?: Record<string, string> }[];
 }
 
 interface ImageCheck { what: string; note?: string }

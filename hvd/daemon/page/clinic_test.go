@@ -234,6 +234,9 @@ func (c *clinic) ImportDisk(ctx context.Context, vm, disk string, image io.Reade
 	c.note("image of %d bytes for disk %s of %s, %v", n, disk, vm, err)
 	return api.Disk{
 		VM: vm, Name: disk, Note: fmt.Sprintf("VM %s will start with /boot/vmlinuz", vm),
-		Findings: []api.DiskFinding{{Reason: "network-name", Effect: "no-network", Text: "The guest starts without its network", Cure: "Call its card eth0"}},
+		Findings: []api.DiskFinding{{
+			Reason: "network-name", Effect: "no-network", Text: "The guest starts without its network", Cure: "Call its card eth0",
+			Mend: map[string]string{"cmdline": "net.ifnames=0"},
+		}},
 	}, nil
 }

@@ -157,13 +157,18 @@ func TestImport(t *testing.T) {
 		b.press("dialog", "Look at it")
 		b.see("dialog", "It has one disk: 4 MiB. It can start by UEFI, so it gets firmware.")
 		b.picture("bring")
+		cure, change := "Call its card eth0", ""
+		if name == "file" {
+			b.run("tick Mend", chromedp.Click(chromedp.CSS("dialog [name=mend]")))
+			cure, change = `That is mended: cmdline="net.ifnames=0".`, `, change file by {"cmdline":"net.ifnames=0"}`
+		}
 		b.press("dialog", "Import")
 		b.see("dialog", name+" is imported.")
-		b.see("dialog", "The guest starts without its network.")
+		b.see("dialog", "The guest starts without its network. "+cure)
 		b.press("dialog", "Close")
 		b.closed()
 		b.tells(fmt.Sprintf(`create {"name":%q,"memory_mib":2048,"disks":[{"name":"root","size_bytes":4194304,"state":"to-import"}],"boot":"firmware"}, `+
-			`image of 4194304 bytes for disk root of %[1]s, <nil>`, name))
+			`image of 4194304 bytes for disk root of %[1]s, <nil>%s`, name, change))
 	}
 	b.press(`[data-name="training"]`, "More")
 	b.press(`[data-name="training"]`, "Copy an image onto a disk")

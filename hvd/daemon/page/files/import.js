@@ -1,6 +1,7 @@
 // A virtual machine from elsewhere: the host looks at its files, a form shows what it gets, and then its disks are copied.
 import { ask, Failure, reason } from './api.js';
 import { field, form } from './dialog.js';
+import { el } from './dom.js';
 import { hardwareFields } from './hardware.js';
 import { verdict } from './image.js';
 import { free, room } from './room.js';
@@ -75,9 +76,10 @@ function settle(source, found, r, look) {
       field('Memory in MiB', 'memory', { type: 'number', min: 32, required: true, value: found.memory_mib ?? usualMemory }),
       field('First disk in GiB', 'size', { type: 'number', min: Math.ceil(least / GiB), placeholder: 'as it was' }, free(r)),
       hardware.element,
+      el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'mend' }), 'Mend what its system lacks here, where kernel arguments or its old MAC address do that'),
     ],
     yes: 'Import',
-    act: async ({ name, memory, size }, say, closed) => {
+    act: async ({ name, memory, size, mend }, say, closed) => {
       const disks = found.disks.map((d, i) => ({
         name: i === 0 ? 'root' : `disk${i + 1}`,
         size_bytes: diskSize(Math.max(d.size_bytes, i === 0 ? Number(size) * GiB : 0)),
@@ -88,6 +90,9 @@ function settle(source, found, r, look) {
       });
       try {
         const { filled } = await read(source, { vm: name, disks: disks.map((d) => d.name) }, say, closed);
+        for (const finding of mend ? filled.flatMap((d) => d.findings ?? []) : []) {
+          finding.cure = await mended(name, finding);
+        }
         return [`${name} is imported.`, ...filled.flatMap(verdict)];
       } catch (failure) {
         const why = closed.aborted ? 'You have broken the import off.' : sentence(reason(failure));
@@ -97,6 +102,17 @@ function settle(source, found, r, look) {
       }
     },
   });
+}
+
+/**
+ * mended cures a finding by the VM's definition, if that is all it takes, and returns what is to be said of its cure. It never fails.
+ * @param {string} vm
+ * @param {NonNullable<Disk['findings']>[number]} finding
+ */
+async function mended(vm, { mend, cure }) {
+  return !mend ? cure : ask('PATCH', `/v1/vms/${vm}/definition`, mend).then(
+    () => `That is mended: ${Object.entries(mend).map(([key, value]) => `${key}="${value}"`).join(' ')}.${mend.mac ? ' Leave the old server off.' : ''}`,
+    (failure) => `It isn't mended. ${sentence(reason(failure))} ${cure}`);
 }
 
 /**
