@@ -58,11 +58,11 @@ type env struct {
 	out     io.Writer
 	notes   io.Writer // for what isn't the command's output
 	timeout time.Duration
-	// mends says whether an import is to cure a finding; nil: none.
-	mends func(api.DiskFinding) bool
 	json    bool // print what the API has answered
 	yes     bool // don't ask
 	wait    bool // for what a script isn't kept waiting for else
+
+	mends func(api.DiskFinding) bool // whether an import is to cure a finding; nil: none
 }
 
 type command struct {
