@@ -71,7 +71,13 @@ func (p *trial) console(t *testing.T) net.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := p.pair.API(name).OpenConsole(p.ctx, pairlab.Guest)
+	return p.consoleOf(t, name, pairlab.Guest)
+}
+
+// consoleOf opens a VM's console at the host of that name.
+func (p *trial) consoleOf(t *testing.T, name, vm string) net.Conn {
+	t.Helper()
+	conn, err := p.pair.API(name).OpenConsole(p.ctx, vm)
 	if err != nil {
 		t.Fatal(err)
 	}

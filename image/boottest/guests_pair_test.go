@@ -27,16 +27,21 @@ import (
 // ownPair makes a pair whose guest has its own boot loader, and is off. change may add to its definition.
 func ownPair(t *testing.T, l uefiguest.Layout, change func(*volume.Definition)) (context.Context, *pairlab.Pair) {
 	t.Helper()
-	disk := ownImage(t, l)
+	return startHosts(t, pairlab.Config{Images: imagesWith(t, ownImage(t, l)), Define: func(d *volume.Definition) {
+		d.Boot = volume.BootFirmware
+		change(d)
+	}})
+}
+
+// imagesWith are those of a pair whose guest has that disk.
+func imagesWith(t *testing.T, disk string) *pairlab.Images {
+	t.Helper()
 	images, err := pairlab.Build(t.Context(), "", nil, func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	images.Guest = disk
-	return startHosts(t, pairlab.Config{Images: images, Define: func(d *volume.Definition) {
-		d.Boot = volume.BootFirmware
-		change(d)
-	}})
+	return images
 }
 
 // TestGuests boots each by its own boot loader, has it protected, and kills its primary while clients write.
@@ -84,16 +89,22 @@ func (p *trial) otherKernels(t *testing.T) {
 	p.steady(t)
 }
 
-// unlock starts the guest alone, and types the passphrase of its disk at its screen.
-func (p *trial) unlock(t *testing.T) {
+// startUnprotected starts the guest on a host, without a secondary.
+func (p *trial) startUnprotected(t *testing.T, host string) {
+	t.Helper()
 	if err := p.pair.Alone(p.ctx); err != nil {
 		t.Fatal(err)
 	}
-	host := pairlab.Names[0]
 	p.until(t, "the guest to be started", func() (bool, string) {
 		err := p.pair.API(host).Start(p.ctx, pairlab.Guest)
 		return err == nil, fmt.Sprint(err)
 	})
+}
+
+// unlock starts the guest alone, and types the passphrase of its disk at its screen.
+func (p *trial) unlock(t *testing.T) {
+	host := pairlab.Names[0]
+	p.startUnprotected(t, host)
 	p.prints(t, uefiguest.AskLine)
 	t.Run("passphrase", func(t *testing.T) { // the browser ends with it
 		p.view(t, host).keys(t, uefiguest.Passphrase+"\r")

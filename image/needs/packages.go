@@ -51,6 +51,7 @@ var TestPackages = []Package{
 	{"mtools", "fills EFI system partitions"},
 	{"nodejs", "runs the checkers of the page's JavaScript"},
 	{"npm", "gets them"},
+	{"openssh-client", "logs in to a guest that cloud-init has set up"},
 	{"p7zip-full", "packs disk images"},
 	{"qemu-utils", "makes disk images of all kinds"},
 	{"squashfs-tools", "makes file systems of live CDs"},

@@ -13,11 +13,11 @@
 //
 // A disk is raw, with a GPT whose first partition is the EFI system partition. The boot loader is also at
 // EFI/BOOT/BOOTX64.EFI, where firmware without variables finds it, and waits for nobody. GRUB says [GRUBLine] on the screen
-// and on the serial line.
+// and on the serial line. The two CDs, [Cloud] and [Tiny] differ from all this as their comments say.
 //
 // # How
 //
-// All layouts of one release of Debian share one installation of packages, from which the boot loaders come, too.
+// All layouts of one release of Debian but Cloud share one installation of packages, from which the boot loaders come, too.
 // recipe/common/pack.sh has the steps from there to a disk, and recipe/LAYOUT/layout.sh puts them together; overlay/ of both
 // goes into the guest. Nothing is mounted, so it takes no more rights than package guest does. As there, the initrd is
 // without udev, since each process costs an emulated guest on an emulated host about a second.
@@ -48,7 +48,14 @@ const (
 	OpenLine = "unlock: the disk is open"
 	// CDLine is the content of a file on LiveCD, which its initrd prints.
 	CDLine = "live-cd: this line was read from the CD"
+	// InstalledLine says that the system of InstallCD is on the disk, and FailedLine that it won't be.
+	InstalledLine, FailedLine = "install: done", "install: failed"
+	// TinyLine says that Tiny has booted.
+	TinyLine = "tiny: ready"
 )
+
+// InstallMiB is the size of a disk for the system of InstallCD.
+const InstallMiB = 320
 
 // Layout is one way to put a system on a disk.
 type Layout struct {
@@ -57,6 +64,7 @@ type Layout struct {
 
 	dir   string            // in recipe/
 	suite string            // of Debian, if not that of package guest
+	more  []string          // packages that the other layouts are without
 	tools []string          // programs that its layout.sh runs on this computer
 	files map[string][]byte // for layout.sh, beside those of the recipe
 }
@@ -76,13 +84,24 @@ var (
 	// LiveCD is no disk but an ISO image for a drive on virtio-scsi. GRUB starts a kernel whose initrd prints CDLine and then
 	// offers a shell on the serial console; nothing else of the guest is on it.
 	LiveCD = Layout{Name: "live-cd", dir: "live-cd", tools: []string{"xorriso"}, files: map[string][]byte{"hello.txt": []byte(CDLine + "\n")}}
+	// InstallCD is such an image with a live system, which installs itself on the first virtio disk without asking, says InstalledLine or
+	// FailedLine, and switches off. That disk needs InstallMiB. It then starts only by the UEFI variable that grub-install has made.
+	InstallCD = Layout{Name: "install-cd", dir: "install-cd", tools: []string{"xorriso", "mksquashfs"}}
+	// Cloud has GRUB and ext4, and cloud-init with netplan, as Debian's cloud images do. cloud-init knows no data source but NoCloud.
+	Cloud = Layout{Name: "cloud", dir: "cloud", more: []string{"cloud-init", "netplan.io", "openssh-server", "sudo"}, tools: []string{"sfdisk"}}
+	// Tiny has no boot loader, and of Debian little more than kernel and shell, so that many run on one emulated host. It says TinyLine, and then
+	// answers each word on its serial console: see recipe/tiny/init.
+	Tiny = Layout{Name: "tiny", dir: "tiny", tools: []string{"sfdisk"}}
 )
 
 // Layouts are all there are.
-var Layouts = []Layout{GRUBLVM, UKIBtrfs, GRUBLUKSXFS, LiveCD, GRUBLVM13}
+var Layouts = []Layout{GRUBLVM, UKIBtrfs, GRUBLUKSXFS, LiveCD, GRUBLVM13, InstallCD, Cloud, Tiny}
 
-// packages are the same for all layouts, so that they are installed once.
-var packages = []string{"lvm2", "cryptsetup-bin", "grub-efi-amd64-bin", "systemd-boot-efi", "efibootmgr", "kexec-tools"}
+// packages are those of all layouts, so that they are installed once.
+var packages = []string{
+	"lvm2", "cryptsetup-bin", "grub-efi-amd64-bin", "systemd-boot-efi", "efibootmgr", "kexec-tools",
+	"fdisk", "dosfstools", "grub2-common", // for InstallCD
+}
 
 //go:embed recipe
 var recipe embed.FS
@@ -104,6 +123,9 @@ func (l Layout) Build(ctx context.Context, cacheDir string, log func(line string
 // variant is the layout in the terms of package guest.
 func (l Layout) variant() (guest.Variant, error) {
 	v := guest.Variant{Name: "uefi-" + l.Name, Base: "uefi" + l.suite, Suite: l.suite, MiB: guest.SizeMiB, Packages: packages, Pack: map[string][]byte{}}
+	if len(l.more) > 0 {
+		v.Base, v.Packages = v.Name, slices.Concat(packages, l.more)
+	}
 	for _, dir := range []string{"recipe/common", "recipe/" + l.dir} {
 		err := fs.WalkDir(recipe, dir, func(path string, d fs.DirEntry, err error) error {
 			if err == nil && !d.IsDir() {

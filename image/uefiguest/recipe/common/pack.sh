@@ -27,9 +27,10 @@ configure() {
 
 	mkdir loaders esp
 	mv "$root"/usr/lib/grub/x86_64-efi/monolithic/*.efi "$root"/usr/lib/systemd/boot/efi/* loaders/
+	mv "$root/usr/lib/grub" grub-modules
 	# Tests copy the disk, and none misses these 90 MB: what GRUB's installer would read, the part of Perl that is not
 	# essential, and the list of the world's hardware.
-	(cd "$root/usr" && rm -rf lib/grub share/grub share/perl lib/x86_64-linux-gnu/perl lib/udev/hwdb.d lib/udev/hwdb.bin)
+	(cd "$root/usr" && rm -rf share/grub share/perl lib/x86_64-linux-gnu/perl lib/udev/hwdb.d lib/udev/hwdb.bin)
 }
 
 # make_initrd has Debian's initramfs-tools make it, with the layout's hooks in
@@ -90,6 +91,18 @@ make_disk() {
 	done
 	truncate -s $((at + 1))M "$image" # for the second copy of the table
 	sfdisk --quiet --no-reread --no-tell-kernel "$image" <table
+}
+
+# make_cd ARGUMENTS makes the image a CD of cd/, which has the kernel and the initrd at its top.
+make_cd() {
+	mkdir -p cd/.disk cd/boot/grub esp/EFI/BOOT
+	echo "Duet's live CD" >cd/.disk/info # by which Debian's GRUB for CDs finds its root
+	grub_menu "$1 ${arguments#rw }" >cd/boot/grub/grub.cfg
+	cp loaders/gcdx64.efi esp/EFI/BOOT/BOOTX64.EFI
+	make_esp 5 16
+	mv esp.img cd/boot/grub/efi.img
+	cp -r esp/EFI cd/
+	xorriso -as mkisofs -quiet -r -V DUET_LIVE -e boot/grub/efi.img -no-emul-boot cd >"$image"
 }
 
 configure
