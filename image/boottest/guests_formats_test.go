@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,8 +19,13 @@ import (
 	"github.com/duet-ft/duet/image/uefiguest"
 )
 
-// diskFormats are the files that VMs are made of, and the shell's lines that make each of the raw disk $1. A VM is called as its file is.
-var diskFormats = []struct{ file, line string }{
+// diskFormat is a file that a VM is made of, and the shell's line that makes it of the raw disk $1.
+type diskFormat struct{ file, line string }
+
+// vm is the name of its VM.
+func (f diskFormat) vm() string { return strings.TrimSuffix(f.file, filepath.Ext(f.file)) }
+
+var diskFormats = []diskFormat{
 	{"raw.img", `qemu-img convert -f raw -O raw "$1" raw.img`},
 	{"qcow2.qcow2", `qemu-img convert -f raw -O qcow2 "$1" qcow2.qcow2`},
 	{"compressed.qcow2", `qemu-img convert -f raw -O qcow2 -c "$1" compressed.qcow2`},
@@ -32,10 +36,12 @@ var diskFormats = []struct{ file, line string }{
 	{"vhdx.vhdx", `qemu-img convert -f raw -O vhdx "$1" vhdx.vhdx`},
 }
 
-var formatsFlag = flag.String("formats", "", "import only these of the disk formats, such as raw,ova")
-
-// tinyMiB is the memory of each of these VMs, and formatsHostMiB that of a host that has them all.
-const tinyMiB, formatsHostMiB = 128, 2048
+const (
+	// tinyMiB is the memory of each of these VMs, and formatsHostMiB that of their hosts.
+	tinyMiB, formatsHostMiB = 128, 2048
+	// formatsAtOnce is how many of them a pair has. Each VM's process takes a part of an emulated host's core, even while its guest is off.
+	formatsAtOnce = 2
+)
 
 // tinyOVF describes the VM in the OVA, given the bytes of its disk and its MiB of memory.
 const tinyOVF = `<?xml version="1.0"?>
@@ -50,22 +56,30 @@ const tinyOVF = `<?xml version="1.0"?>
 </Envelope>
 `
 
-// TestGuestOfEachFormat imports a guest from a file of each format, by the command duet. All of them run on one host, which is killed when they are protected.
+// TestGuestOfEachFormat imports a guest from a file of each format, by the command duet, and has it survive its primary.
 func TestGuestOfEachFormat(t *testing.T) {
 	raw := ownImage(t, uefiguest.Tiny)
 	needTools(t, "qemu-img", "tar")
 	dir := convert(t, raw)
+	for some := range slices.Chunk(diskFormats, formatsAtOnce) {
+		var names []string
+		for _, f := range some {
+			names = append(names, f.vm())
+		}
+		t.Run(strings.Join(names, "_"), func(t *testing.T) { importAndKill(t, raw, dir, some) })
+	}
+}
+
+// importAndKill imports files in dir into a new pair, and boots their guests on one host, which is killed when they are protected.
+func importAndKill(t *testing.T, raw, dir string, formats []diskFormat) {
 	ctx, pair := startHosts(t, pairlab.Config{Images: imagesWith(t, raw), MemoryMiB: formatsHostMiB})
 	p := &trial{ctx: ctx, pair: pair, found: map[string]error{}}
 	victim := pairlab.Names[0]
 	duet := p.command(t, pair.Peer(victim)) // so that one guest boots while the next one is imported
 	var all []*tiny
-	for _, f := range diskFormats {
-		g := &tiny{trial: trial{ctx: ctx, pair: pair}, name: strings.TrimSuffix(f.file, filepath.Ext(f.file))}
-		if *formatsFlag != "" && !slices.Contains(strings.Split(*formatsFlag, ","), g.name) {
-			continue
-		}
-		args := []string{"vm", "import", filepath.Join(dir, f.file), "cmdline=highres=on nohz=on"} // an emulated host has no time for the ticks of so many
+	for _, f := range formats {
+		g := &tiny{trial: trial{ctx: ctx, pair: pair}, name: f.vm()}
+		args := []string{"vm", "import", filepath.Join(dir, f.file), "cmdline=highres=on nohz=on"} // an emulated host has little time for ticks
 		if g.name != "ova" {
 			args = append(args, fmt.Sprintf("memory=%dM", tinyMiB))
 		}
@@ -75,9 +89,6 @@ func TestGuestOfEachFormat(t *testing.T) {
 		}
 		g.start(t, victim)
 		all = append(all, g)
-	}
-	if len(all) == 0 {
-		t.Fatalf("-formats %s names none", *formatsFlag)
 	}
 	all[len(all)-1].booted(t, victim)
 	for _, g := range all {
