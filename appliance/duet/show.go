@@ -139,7 +139,7 @@ func showVM(ctx context.Context, e env) error {
 	if e.json {
 		return e.print(v)
 	}
-	state := e.held(ctx, v)
+	state := e.held(ctx, v.Name)
 	return table(e.out, func(w io.Writer) {
 		row(w, "name", "%s", v.Name)
 		row(w, "role", "%s", v.Role)

@@ -47,13 +47,10 @@ func showStart(w io.Writer, v api.VM) {
 }
 
 // held says what a VM waits for, or that it hangs or stays off, on whichever host; empty if it does none of that, or the host can't tell.
-func (e env) held(ctx context.Context, v api.VM) string {
-	if v.Start == nil && v.Record == nil {
-		return ""
-	}
+func (e env) held(ctx context.Context, name string) string {
 	s, _ := e.client.Status(ctx) // without it, the rest is still worth printing
 	for _, now := range s.VMs {
-		if now.Name == v.Name && (now.Is == api.IsWaiting || now.Is == api.IsHung || now.Is == api.IsBootLoop) {
+		if now.Name == name && (now.Is == api.IsWaiting || now.Is == api.IsHung || now.Is == api.IsBootLoop) {
 			return "it " + api.Sentence(now.Line, now.Since, time.Now())
 		}
 	}

@@ -193,7 +193,7 @@ func TestStaysOff(t *testing.T) {
 	if err := vmsock.New(other.opt.RunDir).Brief(t.Context(), upkeep.Brief{Record: p.status().Record}); err != nil || other.status().ErrorReason != api.ReasonBootLoop {
 		t.Errorf("the other host says %q; %v", other.status().Error, err)
 	}
-	other.event(pair.Event{Reason: pair.ReasonStarting, CauseReason: pair.ReasonUserAsks})
+	other.heed(pair.Event{Reason: pair.ReasonStarting, CauseReason: pair.ReasonUserAsks})
 	if s := other.status(); s.Error != "" || s.Record.FailedBoots != 0 || !upkeep.Newer(*s.Record, *p.status().Record) {
 		t.Errorf("after a user's start: %q, %+v", s.Error, s.Record)
 	}
