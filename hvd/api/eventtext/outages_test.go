@@ -85,9 +85,13 @@ func FuzzOutages(f *testing.F) {
 func TestIdleOutages(t *testing.T) {
 	var events []api.Event
 	for i, e := range []api.Event{
-		{Reason: api.ReasonStartWaits}, {Reason: api.ReasonStartWaits}, {Reason: api.ReasonTurnCame},
-		{Reason: api.ReasonGuestHung}, {Reason: api.ReasonGuestGoesOn},
-		{Reason: api.ReasonGuestHung}, {From: "stopping", Role: "standby"},
+		{Reason: api.ReasonStartWaits},
+		{Reason: api.ReasonStartWaits},
+		{Reason: api.ReasonTurnCame},
+		{Reason: api.ReasonGuestHung},
+		{Reason: api.ReasonGuestGoesOn},
+		{Reason: api.ReasonGuestHung},
+		{From: "stopping", Role: "standby"},
 		{Reason: api.ReasonGuestHung},
 	} {
 		for _, e.VM = range []string{"db", "web"} {
