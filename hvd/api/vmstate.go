@@ -14,6 +14,10 @@ type VMState struct {
 	CopyPercent float64 `json:"copy_percent,omitempty"`
 	// PowerButton is when a user pressed the VM's power button, which its guest hasn't obeyed yet.
 	PowerButton *time.Time `json:"power_button,omitempty"`
+	// Heir says that the VM runs on the other host alone, and that this host starts it if the volume shows that host to be dead.
+	Heir bool `json:"heir,omitempty"`
+	// OwnerLives says that the other host isn't heard to run it, but that the volume shows that it does.
+	OwnerLives bool `json:"owner_lives,omitempty"`
 	// DiskWork is what keeps the VM, which is off, from being started; nil: nothing.
 	DiskWork *DiskWork `json:"disk_work,omitempty"`
 	// Waits is what a VM that is Booting waits for; nil: nothing.

@@ -95,6 +95,8 @@ type Config struct {
 	// SharedDisks says that whoever reads the log reaches the guest's disks: what
 	// the guest reads goes into the log by reference.
 	SharedDisks bool
+	// Leased says whether effects may leave at this moment; see lockstep.Gate. nil: always.
+	Leased func() bool
 	// ReadPatience is how long a secondary waits for the volume to have what its
 	// log refers to, until it asks its primary; default 50 ms.
 	ReadPatience time.Duration
@@ -198,7 +200,7 @@ func New(m *machine.Machine, rim Rim, cfg Config) *Engine {
 	e.lag.bell = make(chan struct{}, 1)
 	e.lag.pace.MaxLag = e.cfg.MaxLag
 	e.lag.reset()
-	e.gate.Level = cfg.Level
+	e.gate.Level, e.gate.Leased = cfg.Level, cfg.Leased
 	e.inbox.init(&e.bell, m.Board.VsockRoom())
 	e.feed.bell = &e.bell
 	e.display.publish(m.Board)

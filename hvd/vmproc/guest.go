@@ -75,7 +75,7 @@ func room(memory, free uint64) error {
 // engineConfig slows the clockwork down where the host itself is emulated:
 // every exit costs some twenty times more there.
 func (p *Process) engineConfig() vm.Config {
-	c := vm.Config{Level: p.level(), SharedDisks: true, Locator: p.by}
+	c := vm.Config{Level: p.level(), SharedDisks: true, Leased: p.leased, Locator: p.by}
 	if vcpu.UnderTCG() {
 		c.Window, c.StopAfter, c.KickAfter = 2*time.Millisecond, 24*time.Millisecond, 50*time.Millisecond
 		c.MaxLag, c.ReadPatience, c.TickGap = time.Second, 2*time.Second, 32*time.Millisecond

@@ -35,11 +35,16 @@ type peerLink struct {
 // that nobody has.
 func (p *Process) peerOf(c *hostcfg.Config) (session.Peer, error) {
 	if c.Peer == nil {
-		nobody := sha256.Sum256(append([]byte("no peer of "), p.key.Public().(ed25519.PublicKey)...))
-		return session.Peer{Name: "~none", Key: ed25519.NewKeyFromSeed(nobody[:]).Public().(ed25519.PublicKey)}, nil
+		return p.nobody(), nil
 	}
 	key, err := c.Peer.PublicKey()
 	return session.Peer{Name: c.Peer.Name, Key: key}, err
+}
+
+// nobody is the peer of a host that has none.
+func (p *Process) nobody() session.Peer {
+	seed := sha256.Sum256(append([]byte("no peer of "), p.key.Public().(ed25519.PublicKey)...))
+	return session.Peer{Name: "~none", Key: ed25519.NewKeyFromSeed(seed[:]).Public().(ed25519.PublicKey)}
 }
 
 // newPeerLink makes a link that doesn't run yet, and whose stream goes to end.

@@ -194,8 +194,7 @@ func (p *Process) leave() {
 func (p *Process) around(m driver.Machine) driver.Config {
 	c := driver.Config{
 		Machine: m, Level: p.level(), MaxStall: maxStall, Loop: p.call, Status: &p.copy,
-		Now:  func() time.Duration { return time.Since(p.begun) },
-		Host: guests{p}, Volume: writer{p}, Network: network{p},
+		Now: p.now, Host: guests{p}, Volume: writer{p}, Counter: writer{p}, Network: network{p},
 		Event: p.event, Trouble: p.trouble, Say: p.say,
 	}
 	if vcpu.UnderTCG() {
@@ -203,6 +202,12 @@ func (p *Process) around(m driver.Machine) driver.Config {
 	}
 	return c
 }
+
+// now is the protocol's clock.
+func (p *Process) now() time.Duration { return time.Since(p.begun) }
+
+// leased says that effects of the guest may leave at this moment.
+func (p *Process) leased() bool { return p.copy.Leased(p.now) }
 
 // open reads the configuration and connects to the volume.
 func (p *Process) open(ctx context.Context) error {
@@ -266,7 +271,7 @@ func (p *Process) openPair() (*pair.Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.arbiter.VM = pair.UUID(id)
+	p.arbiter.VM, p.counter.VM = pair.UUID(id), pair.UUID(id)
 	var seed [8]byte
 	if _, err := rand.Read(seed[:]); err != nil {
 		return nil, err
@@ -276,7 +281,9 @@ func (p *Process) openPair() (*pair.Machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg := pair.Config{Self: p.self(), Peer: hostID(with.Key), VM: p.arbiter.VM, Level: p.level(), Heartbeat: driver.Heartbeat}
+	cfg := pair.Config{
+		Self: p.self(), Peer: hostID(with.Key), VM: p.arbiter.VM, Level: p.level(), Heartbeat: driver.Heartbeat, Counter: true, Nobody: hostID(p.nobody().Key),
+	}
 	if vcpu.UnderTCG() {
 		cfg.Heartbeat, cfg.SuspectAfter = emulatedHeartbeat, emulatedSuspect
 		cfg.LinkPatience, cfg.PausePatience = emulatedPatience, emulatedPause

@@ -134,6 +134,11 @@ func (p *Process) status() api.VM {
 	if s.Live && p.volumeLost.Load() {
 		s.Error, s.ErrorReason = "its host can't reach the volume, so its disks wait", pair.ReasonVolumeLost
 	}
+	if s.Live && !p.leased() {
+		s.Error, s.ErrorReason = "its host can't write to the volume and the other host doesn't hear it, so it sends nothing", pair.ReasonLeaseEnded
+	}
+	s.Heir = s.Owner == api.OwnerOther && now.Block.Heir(p.self())
+	s.OwnerLives = s.Heir && now.OwnerLives
 	t := p.peer.Load()
 	if c := t.conn.Load(); c != nil {
 		if via := c.Path(); via != 0 {

@@ -20,6 +20,7 @@ type storage struct {
 	disks   []*volume.DiskIO // those of the definition, then the one for cloud-init if it has that
 	extras  *volume.Extras   // nil: the VM has none
 	arbiter *arbiter.Executor
+	counter arbiter.Counter
 	// takesBack says whether a guest that starts may give blocks back to the volume; nil: no.
 	takesBack func(context.Context) bool
 	regaining sync.Mutex // see regain
@@ -55,6 +56,7 @@ func (p *Process) openVolume(ctx context.Context) error {
 	}
 	_, size := p.session.Capacity()
 	p.arbiter = &arbiter.Executor{Blocks: p.session, LBA: vol.ArbiterLBA(p.def.Slot), Size: size, Settle: p.session.Settle}
+	p.counter = arbiter.Counter{Blocks: p.session, LBA: vol.CounterLBA(p.def.Slot)}
 	p.takesBack = func(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(ctx, arbiterTimeout)
 		defer cancel()

@@ -15,7 +15,10 @@ import (
 // writer is this copy as one that may write to the volume; driver.Volume.
 type writer struct{ p *Process }
 
-var _ driver.Volume = writer{}
+var (
+	_ driver.Volume  = writer{}
+	_ driver.Counter = writer{}
+)
 
 // aside runs f with a time limit, behind which the protocol tries again.
 func (w writer) aside(f func(context.Context, *registrant.Copy)) {
@@ -43,6 +46,16 @@ func (w writer) Fence(done func(error)) {
 // Register implements driver.Volume. This copy has nothing under way there: it has never been live, or its guest stood still when it left.
 func (w writer) Register(done func(error)) {
 	w.aside(func(ctx context.Context, c *registrant.Copy) { done(c.Session.Join(ctx)) })
+}
+
+// Renew implements driver.Counter.
+func (w writer) Renew(o pair.Renew, done func(pair.Renewed)) {
+	go func() { done(w.p.counter.Renew(w.p.life, o)) }()
+}
+
+// ReadCounter implements driver.Counter.
+func (w writer) ReadCounter(o pair.ReadCounter, done func(pair.Counted)) {
+	w.aside(func(ctx context.Context, _ *registrant.Copy) { done(w.p.counter.Read(ctx, o)) })
 }
 
 // Regain implements driver.Volume.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"regexp"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -21,6 +22,7 @@ var (
 
 // quickCells runs the most telling cells of the matrix.
 func (p *trial) quickCells(t *testing.T) {
+	p.protected(t)
 	m, err := matrix.New(p.ctx, p.pair, p.load, func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
@@ -45,12 +47,17 @@ func (p *trial) quickCells(t *testing.T) {
 	p.noteDivergences()
 }
 
-// startTrial makes a protected pair with a trial on it.
-func startTrial(t *testing.T) (context.Context, *pairlab.Pair, *matrix.Trial) {
+// startTrial makes a pair with a trial on it, which is protected unless the guest is to run alone.
+func startTrial(t *testing.T, alone bool) (context.Context, *pairlab.Pair, *matrix.Trial) {
 	t.Helper()
 	p := startPair(t, pairlab.Config{Proxied: true})
-	if *lightFlag {
+	if *lightFlag && !alone {
 		p.zeroFreeMemory(t)
+	}
+	if !alone {
+		p.protected(t)
+	} else if err := p.pair.Alone(p.ctx); err != nil {
+		t.Fatal(err)
 	}
 	m, err := matrix.New(p.ctx, p.pair, nil, func(line string) { t.Log(line) })
 	if err != nil {
@@ -100,21 +107,22 @@ func TestMatrix(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, pair, m := startTrial(t)
+	cells := slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !want.MatchString(c.Name()) })
+	if len(cells) == 0 {
+		t.Fatalf("no cell's name matches %s", want)
+	}
+	alone := cells[0].When == matrix.Alone && *failoversFlag == 0
+	ctx, pair, m := startTrial(t, alone)
 	soak := sync.OnceFunc(func() {
 		if err := m.Soak(ctx, *failoversFlag); err != nil {
 			t.Error(err)
 		}
 	})
-	var ran, late int
-	for _, c := range matrix.Cells() {
-		if !want.MatchString(c.Name()) {
-			continue
-		}
-		if c.Restarts { // the soak belongs to the guest's long uptime
+	var late int
+	for _, c := range cells {
+		if c.Restarts || c.When == matrix.Alone { // the soak belongs to the guest's long uptime, and to a protected pair
 			soak()
 		}
-		ran++
 		begin := time.Now()
 		out, err := m.Run(ctx, c)
 		if errors.Is(err, matrix.ErrHeldUp) {
@@ -123,7 +131,7 @@ func TestMatrix(t *testing.T) {
 		}
 		if err != nil {
 			t.Errorf("FAILED %v\n%s", err, pair.Tails())
-			if _, err := pair.WaitProtected(ctx); err != nil {
+			if err := m.Recovers(ctx, c); err != nil {
 				t.Fatal(err)
 			}
 			continue
@@ -133,10 +141,7 @@ func TestMatrix(t *testing.T) {
 			late++
 		}
 	}
-	t.Logf("%d cells; in %d of them a client waited for longer than the table has it", ran, late)
-	if ran == 0 {
-		t.Fatalf("no cell's name matches %s", want)
-	}
+	t.Logf("%d cells; in %d of them a client waited for longer than the table has it", len(cells), late)
 	soak()
 	if err := pair.Alone(ctx); err != nil { // that spares minutes; TestSoakPair has a guest switch itself off while it is protected
 		t.Fatal(err)
@@ -150,7 +155,7 @@ func TestSoakPair(t *testing.T) {
 	if *failoversFlag == 0 {
 		t.Skip("make soak-pair runs it")
 	}
-	ctx, pair, m := startTrial(t)
+	ctx, pair, m := startTrial(t, false)
 	if err := m.Soak(ctx, *failoversFlag); err != nil {
 		t.Fatal(err)
 	}

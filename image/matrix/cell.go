@@ -14,9 +14,12 @@ const (
 	Protected     When = iota // in lockstep
 	Seeding                   // the secondary's state is on its way
 	SwitchingOver             // the roles are being exchanged
+	Alone                     // a user has the guest run without a secondary; Primary is its host, and Secondary the other one
 )
 
-func (w When) String() string { return [...]string{"protected", "seeding", "switching-over"}[w] }
+func (w When) String() string {
+	return [...]string{"protected", "seeding", "switching-over", "alone"}[w]
+}
 
 // Side says on whom something breaks.
 type Side int
@@ -69,6 +72,8 @@ type Cell struct {
 	Differs bool
 	// Restarts says that the guest starts anew from its disk: all connections are lost, and nothing else.
 	Restarts bool
+	// Silent says that the host's lease ends: nothing of the guest leaves from then on.
+	Silent bool
 	// Says is a piece of what a host tells of it while it lasts, as the VM's error or by an event.
 	Says string
 	// Sees is what the user sees, beside Serves and Wait.
@@ -93,6 +98,8 @@ func (c Cell) Breaks() string {
 		whom := "the " + h.On.String()
 		if h.On == Both {
 			whom = "both"
+		} else if c.When == Alone {
+			whom = [...]string{Primary: "its host", Secondary: "the other host"}[h.On]
 		}
 		harm = append(harm, strings.ReplaceAll(h.Text, "%s", whom))
 	}
@@ -110,8 +117,8 @@ func (c Cell) lasts() (d time.Duration) {
 // Table is the README's text for the cells: what the user sees, for each.
 func Table(cells []Cell) string {
 	var b strings.Builder
-	for _, w := range []When{Protected, Seeding, SwitchingOver} {
-		fmt.Fprintf(&b, "### While the VM is %s\n\n", [...]string{"protected", "being seeded", "switched over"}[w])
+	for _, w := range []When{Protected, Seeding, SwitchingOver, Alone} {
+		fmt.Fprintf(&b, "### While the VM is %s\n\n", [...]string{"protected", "being seeded", "switched over", "on one host alone"}[w])
 		b.WriteString("| what breaks | who runs the guest then | clients wait at most | and |\n| --- | --- | --- | --- |\n")
 		for _, c := range cells {
 			if c.When == w {
@@ -136,8 +143,11 @@ func (c Cell) wait() string {
 // sees is what a user sees, what follows from the other fields included.
 func (c Cell) sees() string {
 	var all []string
-	if c.Calm {
+	if c.Calm && c.When != Alone {
 		all = append(all, "protected all the while")
+	}
+	if c.Silent {
+		all = append(all, "within 8 s its host lets nothing of the guest out any more")
 	}
 	if c.Slows {
 		all = append(all, "the primary slows down, so that the secondary's lag stays under 100 ms (emulated: 1 s)")

@@ -20,7 +20,11 @@ const (
 	detour = "the log goes over the management network"
 	anew   = "seeded over the management network"
 
+	inherited = "the start begins once the other host has watched the volume for 10 s"
+
 	// What hosts say.
+	lives    = "its counter moves"
+	stands   = "its counter stands still"
 	unusable = "the volume can't be used"
 	waiting  = "waits: "
 	often    = "lost again and again"
@@ -56,6 +60,17 @@ func (c Cell) restarts() Cell {
 	return c
 }
 
+func (c Cell) silent() Cell {
+	c.Silent = true
+	return c
+}
+
+// and adds something that breaks.
+func (c Cell) and(f Fault, on Side) Cell {
+	c.Harm = append(c.Harm, Harm{f, on})
+	return c
+}
+
 func (c Cell) slows() Cell {
 	c.Slows = true
 	return c
@@ -79,7 +94,7 @@ func (c Cell) says(text string) Cell {
 // Cells is the matrix.
 func Cells() []Cell {
 	var all []Cell
-	for _, part := range [][]Cell{hosts(), links(), volumes(), pairs(), seedings(), switchovers(), restarts()} {
+	for _, part := range [][]Cell{hosts(), links(), volumes(), pairs(), seedings(), switchovers(), restarts(), alones()} {
 		all = append(all, part...)
 	}
 	return all
@@ -203,6 +218,21 @@ func restarts() []Cell {
 	return []Cell{
 		single(killed, Both, Waits, 0, "").restarts(),
 		double(killed, Both, targetRestarted, Both, Waits, 0, "").restarts(),
-		single(killed, Primary, Waits, 0, "nobody else had its state").while(Seeding).restarts(),
+		single(killed, Primary, Moves, 0, "nobody else had its state; "+inherited).while(Seeding).restarts(),
+	}
+}
+
+// alones are faults while the guest has no secondary.
+func alones() []Cell {
+	apart := func(serves Serves, wait time.Duration, sees string) Cell {
+		return double(linkCut, Both, hostsParted, Both, serves, wait, sees).while(Alone)
+	}
+	return []Cell{
+		apart(Stays, soon, "the other host sees on the volume that the guest's host lives").calm().says(lives),
+		single(volumeStalled, Both, Unseen, lost, "the hosts hear each other, so only what waits for the disk is held up").while(Alone).calm(),
+		apart(Unseen, lost, "the guest goes on with its memory when the volume is back").and(volumeStalled, Both).silent(),
+		apart(Moves, 0, inherited+"; "+noMore).and(volumeStalled, Primary).silent().restarts(),
+		single(killed, Primary, Moves, 0, inherited).while(Alone).restarts().says(stands),
+		double(killed, Both, targetRestarted, Both, Moves, 0, "only the other host returns, and the volume after it; "+inherited).while(Alone).restarts(),
 	}
 }

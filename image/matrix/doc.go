@@ -4,7 +4,7 @@
 //
 // The tests in image/boottest run it on a pair of image/pairlab: a few cells in TestPair, all of them in TestMatrix (make
 // matrix), and many failovers of one guest in TestSoakPair (make soak-pair). It imports image/{load,pairlab},
-// image/target/proxy, image/lab and image/lab/{ether,transcript}, hvd/api and appliance/agent/wire.
+// image/target/proxy, image/lab and image/lab/{ether,transcript}, hvd/api, ftlink/pair and appliance/agent/wire.
 //
 // # What a cell is
 //
@@ -15,6 +15,8 @@
 // # How a cell is run
 //
 //	protected --> (seeding, switching over) --> apply --> outcome --> heal --> protected again --> checks
+//
+// The cells in which the guest runs on one host alone come last, and leave it so (alone.go).
 //
 // One boot of the pair serves all cells, one after another, with one guest: it must have the same boot_id throughout,
 // but for the cells that say otherwise. The clients are the same, too, each with one connection for its life.

@@ -183,6 +183,13 @@ var (
 		},
 		heal: func(_ context.Context, r *rig, host string) error { return r.passOnly(host, nil) },
 	}
+	hostsParted = Fault{
+		Name: "hosts-parted", Text: "the network carries nothing between the hosts",
+		apply: func(_ context.Context, r *rig, host string) error {
+			return r.passOnly(host, func(f []byte) bool { return ether.Concerns(f, targetIP) || ether.Concerns(f, clientsIP) })
+		},
+		heal: func(_ context.Context, r *rig, host string) error { return r.passOnly(host, nil) },
+	}
 	networkCut = Fault{
 		Name: "network-cut", Text: "%s is cut from the network, and so from clients and volume",
 		apply: func(_ context.Context, r *rig, host string) error { return cutNetwork(r, host, true) },
@@ -190,8 +197,8 @@ var (
 	}
 )
 
-// targetIP is where the volume is.
-var targetIP = netip.MustParseAddr(lab.TargetIP).As4()
+// targetIP is where the volume is, and clientsIP where the clients of guest and hosts are.
+var targetIP, clientsIP = netip.MustParseAddr(lab.TargetIP).As4(), netip.MustParseAddr(lab.GatewayIP).As4()
 
 func (r *rig) passOnly(host string, pass func(frame []byte) bool) error {
 	for _, d := range ether.Both {

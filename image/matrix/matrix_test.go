@@ -53,7 +53,7 @@ func TestCells(t *testing.T) {
 			t.Errorf("%s: %q and %q don't fit into a table", name, c.Breaks(), c.Sees)
 		case c.Wait == 0 && !c.Restarts:
 			t.Errorf("%s: nobody says how long clients wait", name)
-		case c.Calm && c.Serves != Stays && c.Serves != Unseen || c.Restarts && c.Serves != Waits:
+		case c.Calm && c.Serves != Stays && c.Serves != Unseen || c.Restarts && c.Serves != Waits && c.Serves != Moves:
 			t.Errorf("%s contradicts itself", name)
 		case c.Restarts && c.Quick:
 			t.Errorf("%s cuts the clients of make test off", name)
@@ -66,7 +66,7 @@ func TestCells(t *testing.T) {
 		names[name] = true
 		moments[c.When]++
 	}
-	for _, w := range []When{Protected, Seeding, SwitchingOver} {
+	for _, w := range []When{Protected, Seeding, SwitchingOver, Alone} {
 		if moments[w] == 0 {
 			t.Errorf("no cell while the VM is %v", w)
 		}

@@ -55,9 +55,6 @@ type Trial struct {
 // work; they end with Close.
 func New(ctx context.Context, pair *pairlab.Pair, clients *load.Load, log func(line string)) (*Trial, error) {
 	t := &Trial{rig: &rig{Pair: pair, throttled: map[string]func(){}}, log: log, load: clients, newest: map[string]time.Time{}}
-	if _, err := pair.WaitProtected(ctx); err != nil {
-		return nil, err
-	}
 	var err error
 	if t.info, err = pair.Info(ctx); err != nil {
 		return nil, err
@@ -99,6 +96,7 @@ type Outcome struct {
 	LiveMS   float64       // a takeover: from the last heartbeat on; else 0
 	Cause    string        // of the takeover
 	Again    time.Duration // from healing to protected
+	Started  time.Duration // of a guest that ran alone: until the other host began to boot it; else 0
 	LagMS    float64       // of a cell that slows the primary: the longest lag, where it settled
 	Refused  uint64        // late writes that the volume refused
 }
@@ -111,11 +109,16 @@ func (o Outcome) String() string {
 	if o.LiveMS > 0 {
 		s += fmt.Sprintf(" live after %.0f ms (%s)", o.LiveMS, o.Cause)
 	}
+	if o.Started > 0 {
+		s += fmt.Sprintf(" started after %.1f s", o.Started.Seconds())
+	}
 	s += fmt.Sprintf("; a client waited %.1f s", o.Gap.Seconds())
 	if o.Late() {
 		s += fmt.Sprintf(" (LATE: the table has %.1f s)", o.Promised.Seconds())
 	}
-	s += fmt.Sprintf("; protected again in %.1f s", o.Again.Seconds())
+	if o.Cell.When != Alone {
+		s += fmt.Sprintf("; protected again in %.1f s", o.Again.Seconds())
+	}
 	if o.LagMS > 0 {
 		s += fmt.Sprintf("; lag %.0f ms", o.LagMS)
 	}
@@ -134,7 +137,9 @@ type course struct {
 	out           Outcome
 	written       uint64 // by the first, when the second had taken over
 	refused       uint64
-	watched       bool // the two were noted
+	watched       bool   // the two were noted
+	frames        uint64 // that the first had sent when its lease had ended
+	powered       bool   // the second and the volume have their power back
 	switchover    chan error
 	marks         map[string]transcript.Mark // of the hosts' logs, when the cell began
 	consoles      map[string]console
@@ -169,6 +174,9 @@ func (t *Trial) Run(ctx context.Context, cell Cell) (Outcome, error) {
 }
 
 func (c *course) run(ctx context.Context) error {
+	if c.cell.When == Alone {
+		return c.runAlone(ctx)
+	}
 	if err := c.begin(ctx); err != nil {
 		return err
 	}
@@ -213,6 +221,11 @@ func (c *course) begin(ctx context.Context) (err error) {
 	if err := c.onCable(ctx, c.first); err != nil {
 		return err
 	}
+	return c.mark(ctx)
+}
+
+// mark notes what the hosts have told so far, once the clients are served.
+func (c *course) mark(ctx context.Context) (err error) {
 	c.second = c.rig.Peer(c.first)
 	c.out.From, c.out.To = c.first, c.first
 	if err := c.answered(ctx); err != nil {
@@ -344,7 +357,9 @@ func (c *course) outcome(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		c.out.To = c.second
+		if c.out.To = c.second; c.cell.Restarts {
+			return nil
+		}
 		n := c.rig.Proxy(c.first).Counts()
 		c.written, c.refused, c.watched = n.Written, n.Refused, true
 	}

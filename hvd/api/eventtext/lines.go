@@ -78,6 +78,10 @@ var lines = []struct {
 
 	// How a VM starts and ends.
 	{what: "starts; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonUserAsks},
+	{what: "restarts: the host that ran the VM alone is dead; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonOwnerDead},
+	{what: "host {id} isn't heard, and its counter moves: it runs the VM", reason: pair.ReasonOwnerLives},
+	{what: "host {id} ran the VM alone, and its counter stands still; after {time} of that the VM starts here", reason: pair.ReasonOwnerStill},
+	{what: "{why}; nothing leaves until the block is won anew", reason: pair.ReasonLeaseEnded},
 	{what: "restarts: this host ran the VM alone; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonRanAlone},
 	{what: "restarts: the guest asked for it; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonGuestReset},
 	{what: "restarts: no copy with state is heard; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonStateLost},
@@ -199,6 +203,7 @@ var causes = []struct {
 	{"the other host did not get ready to write to the volume in time", pair.ReasonPeerNotReady},
 	{"it has just lost its secondary", pair.ReasonProtectionLost},
 	{"its secondary is in doubt", pair.ReasonCopyInDoubt},
+	{"the counter wasn't written in time", pair.ReasonCounterUnwritten},
 	{"a user asks", pair.ReasonUserAsks},
 	{"this host is drained", pair.ReasonHostDrained},
 	{"all of the log that came is executed", pair.ReasonLogExecuted},

@@ -151,7 +151,7 @@ func (h *history) died(at time.Time) {
 // starts notes that the VM starts from its disks, and whether it was down against everybody's will.
 func (h *history) starts(e api.Event) {
 	h.started = true
-	if e.CauseReason != pair.ReasonRanAlone && e.CauseReason != pair.ReasonStateLost {
+	if e.CauseReason != pair.ReasonRanAlone && e.CauseReason != pair.ReasonOwnerDead && e.CauseReason != pair.ReasonStateLost {
 		return
 	}
 	h.down = &period{nil, "is down, and starts again", put("was down, and started again on {here}", h.words)}

@@ -46,6 +46,7 @@ var reasons = []struct {
 
 	{pair.ReasonUserAsks, "a user asked for it", ""},
 	{pair.ReasonWriteRefused, "the volume refused to write for this host", ""},
+	{pair.ReasonCounterUnwritten, "this host couldn't write to the volume", ""},
 	{pair.ReasonPeerClaims, "{there} says that it runs it", ""},
 }
 

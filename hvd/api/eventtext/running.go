@@ -12,6 +12,23 @@ var running = []Sentence{
 		Reason: pair.ReasonStarting, Cause: pair.ReasonRanAlone, Importance: outage, Text: "{vm} was down, and starts again from its disks on {here}.",
 		Meaning: "It ran without protection when its host or its process failed. It starts as after a power cut.", Cure: "See whether its programs are up again.",
 	},
+	{
+		Reason: pair.ReasonStarting, Cause: pair.ReasonOwnerDead, Importance: outage, Text: "{vm} was down, and starts again from its disks on {here}.",
+		Meaning: "It ran without protection on {there}, which has failed or lost the volume. It starts as after a power cut.",
+		Cure:    "See whether its programs are up again, and what has become of {there}.",
+	},
+	{
+		Reason: pair.ReasonOwnerStill, Importance: outage, Text: "{vm} ran on {there} alone, which shows no life; it starts on {here} in a few seconds if that stays so.",
+		Cure: "See what has become of {there}.",
+	},
+	{
+		Reason: pair.ReasonOwnerLives, Importance: risk, Text: "{vm} runs on {there}, which isn't heard; the volume shows that it lives.",
+		Cure: "Look at the cable and the management network between the hosts.",
+	},
+	{
+		Reason: pair.ReasonLeaseEnded, Importance: outage, Text: "{vm} is silent: {here} can't write to the volume, and {there} doesn't hear it.",
+		Meaning: "The other host may start it now, and two must never answer. It goes on here if the volume is back before that.", Cure: storage,
+	},
 	{Reason: pair.ReasonStarting, Cause: pair.ReasonGuestReset, Importance: detail, Text: "{vm} restarts, as its own system asked."},
 	{
 		Reason: pair.ReasonStarting, Cause: pair.ReasonStateLost, Importance: outage, Text: "{vm} was down, and starts again from its disks on {here}.",

@@ -129,7 +129,7 @@ func (v view) byRole() verdict {
 	if goesOn(c.Role) {
 		return verdict{taken, fmt.Sprintf("host %s goes on for host %s", here, there), nil, here, ""}
 	}
-	if c.Live && c.ErrorReason == pair.ReasonVolumeLost { // which matters more than whether the other host can reach it
+	if c.Live && (c.ErrorReason == pair.ReasonVolumeLost || c.ErrorReason == pair.ReasonLeaseEnded) { // which matters more than whether the other host can reach it
 		return verdict{hindered, c.Error, nil, here, ""}
 	}
 	switch c.Role {
@@ -196,6 +196,11 @@ func (v view) standby() verdict {
 		return verdict{is: looping, why: looped(v.copy)}
 	case v.copy.Owner == api.OwnerNobody:
 		return verdict{is: off}
+	case v.copy.OwnerLives && v.silent != "":
+		return verdict{alone, fmt.Sprintf("the volume shows that it runs on host %s, which %s", v.there.name, v.silent), v.since, v.there.name, ""}
+	case v.copy.Heir && v.silent != "" && !v.here.drained:
+		why := fmt.Sprintf("host %s starts it in a few seconds, unless the volume shows a sign of life of host %s, which %s", v.here.name, v.there.name, v.silent)
+		return verdict{unseen, why, v.since, "", ""}
 	case v.copy.Owner == api.OwnerOther && v.silent != "":
 		return verdict{unseen, fmt.Sprintf("it ran on host %s, which %s", v.there.name, v.silent), v.since, "", ""}
 	case v.copy.Owner == api.OwnerOther:
