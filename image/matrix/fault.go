@@ -186,7 +186,10 @@ var (
 	hostsParted = Fault{
 		Name: "hosts-parted", Text: "the network carries nothing between the hosts",
 		apply: func(_ context.Context, r *rig, host string) error {
-			return r.passOnly(host, func(f []byte) bool { return ether.Concerns(f, targetIP) || ether.Concerns(f, clientsIP) })
+			everybody := [4]byte{255, 255, 255, 255} // a guest that boots asks there for its address
+			return r.passOnly(host, func(f []byte) bool {
+				return ether.Concerns(f, targetIP) || ether.Concerns(f, clientsIP) || ether.Concerns(f, everybody)
+			})
 		},
 		heal: func(_ context.Context, r *rig, host string) error { return r.passOnly(host, nil) },
 	}
