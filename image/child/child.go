@@ -7,6 +7,7 @@ package child
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -53,5 +54,37 @@ func Run(ctx context.Context, cmd *exec.Cmd) error {
 // UntilEnded is a context that ends when somebody ends this program: by Ctrl-C, kill, a closed terminal, or by closing the
 // pipe that it prints to. Further signals change nothing: cleaning up goes on.
 func UntilEnded() (ctx context.Context, stop context.CancelFunc) {
-	return signal.NotifyContext(context.Background(), os.Interrupt, unix.SIGTERM, unix.SIGHUP, unix.SIGPIPE)
+	ctx, stopSignals := signal.NotifyContext(context.Background(), os.Interrupt, unix.SIGTERM, unix.SIGHUP)
+	ctx, cancel := context.WithCancelCause(ctx)
+	broken := make(chan os.Signal, 1)
+	signal.Notify(broken, unix.SIGPIPE)
+	go func() {
+		for ctx.Err() == nil {
+			select {
+			case <-ctx.Done():
+			case <-broken:
+				if outputClosed() {
+					cancel(errOutputClosed)
+				}
+			}
+		}
+	}()
+	return ctx, func() {
+		signal.Stop(broken)
+		stopSignals()
+		cancel(nil)
+	}
+}
+
+var errOutputClosed = fmt.Errorf("nobody reads what this program prints: %w", context.Canceled)
+
+// outputClosed says that standard output or standard error has lost its reader. SIGPIPE alone doesn't: it comes for a write to any
+// socket whose other end is gone, such as that of an emulated host that was just killed.
+func outputClosed() bool {
+	out := []unix.PollFd{{Fd: int32(unix.Stdout)}, {Fd: int32(unix.Stderr)}}
+	_, err := unix.Poll(out, 0)
+	for errors.Is(err, unix.EINTR) {
+		_, err = unix.Poll(out, 0)
+	}
+	return (out[0].Revents|out[1].Revents)&(unix.POLLERR|unix.POLLHUP) != 0
 }
