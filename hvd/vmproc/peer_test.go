@@ -125,6 +125,12 @@ func TestMeet(t *testing.T) {
 	// The protocol listens to the new one.
 	d.Step(pair.LinkUp{Incarnation: 9})
 	d.Hear(pair.Direct, pair.Message{VM: p.arbiter.VM, From: hostID(key), Incarnation: 9, Seq: 1, Role: pair.Standby, Epoch: 2})
+	for len(p.calls) > 0 { // the block that names it as the heir comes first
+		(<-p.calls)(d)
+	}
+	if !p.copy.Get().Block.Heir(hostID(key)) {
+		t.Errorf("the new peer isn't the heir of %+v", p.copy.Get().Block)
+	}
 	if d.Role() != pair.Seeding {
 		t.Errorf("the new peer isn't seeded: %v", d.Role())
 	}
