@@ -38,7 +38,7 @@ func missed(r Result) (out []string) {
 // neverIdle says that the computer was too slow for the guest's ticks. The exits of a tick measure the computer then: one guest made 2.7 at 120
 // ticks a second, and 5.5 at 18. hvd/vm's TestRecordReplay has the same limit, without this exception. Resyncs measure the computer then, too: a host
 // makes one when its guest has come to no exit for 24 ms of real time. The delay of effects depends on the computer as well: one build showed
-// 0.7 round trips where the guest had its ticks, and 5.1 where neither host's processor was ever free. hvd/sim's TestOutputDelay counts the round trips
+// 0.7 round trips where the guest got 35 ticks a second, and 5.1 where it got 24. hvd/sim's TestOutputDelay counts the round trips
 // exactly.
 func neverIdle(r Result) bool { return r.TicksPerSecondIdle > 0 && r.TicksPerSecondIdle < idleTicks }
 
