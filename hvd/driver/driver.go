@@ -163,11 +163,11 @@ func (d *Driver) carryOut(o pair.Output) {
 			d.cfg.Network.Beat(o.Msg)
 		}
 	case pair.Arbiter:
-		d.arbitrate(o)
+		d.cfg.Volume.Arbitrate(o, func(in pair.ArbiterDone) { loop.answered(in, in.Err) })
 	case pair.Fence:
 		d.fence()
 	case pair.Renew:
-		d.renew(o)
+		d.cfg.Counter.Renew(o, func(in pair.Renewed) { loop.answered(in, in.Err) })
 	case pair.ReadCounter:
 		d.cfg.Counter.ReadCounter(o, func(in pair.Counted) { loop.tell(in) })
 	case pair.Lease:
@@ -209,16 +209,13 @@ func (d *Driver) carryOut(o pair.Output) {
 	}
 }
 
-// arbitrate carries out an operation on the arbiter block. If the volume refuses it, this copy was shut out, and Regain finds out why. The
-// guest's writes don't always show that: they may be held until this very operation succeeds.
-func (d *Driver) arbitrate(o pair.Arbiter) {
-	loop := d.cfg.Loop
-	d.cfg.Volume.Arbitrate(o, func(done pair.ArbiterDone) {
-		loop(func(d *Driver) {
-			if refused(done.Err) && d.wrote {
-				d.cfg.Volume.Regain()
-			}
-			d.Step(done)
-		})
+// answered gives the protocol the answer to a command that ended with err. If the volume has refused it, this copy was shut out, and Regain finds out
+// why. The guest's writes don't always show that: they may be held until this very command succeeds.
+func (l Loop) answered(in pair.Input, err error) {
+	l(func(d *Driver) {
+		if refused(err) && d.wrote {
+			d.cfg.Volume.Regain()
+		}
+		d.Step(in)
 	})
 }

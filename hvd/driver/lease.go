@@ -31,19 +31,6 @@ func (d *Driver) lease(until time.Duration) {
 	}
 }
 
-// renew writes the counter. A refusal is met as in arbitrate.
-func (d *Driver) renew(o pair.Renew) {
-	loop := d.cfg.Loop
-	d.cfg.Counter.Renew(o, func(done pair.Renewed) {
-		loop(func(d *Driver) {
-			if refused(done.Err) && d.wrote {
-				d.cfg.Volume.Regain()
-			}
-			d.Step(done)
-		})
-	})
-}
-
 // fence shuts the other host out. The protocol has to know how late it is when that is done, as pair.FenceDone says.
 func (d *Driver) fence() {
 	loop := d.cfg.Loop
