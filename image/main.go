@@ -17,7 +17,7 @@
 // need and that are missing; a user who isn't root is told how; -tests and -kernel name others. Replay executes a recording in a host that QEMU emulates.
 //
 // The work is done in image/disk, appliance/flash, image/guest, image/needs, image/nested and image/updates; it also imports appliance/bundle,
-// appliance/release, hvd/hostcfg, hvd/hostkey, hvd/recording and hvd/settings.
+// appliance/release, hvd/boot/ovmf, hvd/hostcfg, hvd/hostkey, hvd/recording and hvd/settings.
 package main
 
 import (
@@ -31,6 +31,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/boot/ovmf"
 	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/sparse"
@@ -149,6 +150,7 @@ func build(ctx context.Context, args []string) error {
 	fmt.Printf("image     %s (%s, %.1f s)\n", img.Path, how, time.Since(start).Seconds())
 	fmt.Printf("kernel    %s\n", img.Kernel)
 	fmt.Printf("cmdline   %s\n", img.Cmdline)
+	fmt.Printf("firmware  edk2 %s, for guests\n", ovmf.Version)
 	fmt.Printf("sha256    %x\n", hash)
 	tellKey(*keys)
 	return nil
