@@ -1,6 +1,7 @@
 package vmproc
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -154,7 +155,7 @@ func (p *Process) heed(e pair.Event) pair.Event {
 	p.care.mu.Lock()
 	r := p.care.record
 	p.care.mu.Unlock()
-	was := e.Cause
+	was := cmp.Or(e.Cause, e.What) // the line of a stop is its cause
 	switch {
 	case e.CauseReason == pair.ReasonGuestShutdown && r.GivenUp:
 		e.CauseReason, e.Cause = api.ReasonBootLoop, "the guest fails at boot again and again"

@@ -176,7 +176,8 @@ func TestStaysOff(t *testing.T) {
 			t.Errorf("try %d: %v, %s", try, err, told(p))
 		}
 	}
-	if e := p.heed(pair.Event{Reason: pair.ReasonStopping, CauseReason: pair.ReasonGuestShutdown}); e.CauseReason != api.ReasonBootLoop {
+	stop := pair.Event{Reason: pair.ReasonStopping, CauseReason: pair.ReasonGuestShutdown, What: "the guest switched itself off"}
+	if e := p.heed(stop); e.CauseReason != api.ReasonBootLoop || e.What != "the guest fails at boot again and again" {
 		t.Errorf("people are told %+v", e)
 	}
 	off := driver.Status{Role: pair.Standby, Block: pair.Block{Epoch: 9, Kind: pair.Free}}
