@@ -1,6 +1,7 @@
 package boottest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -23,7 +25,7 @@ func TestUpkeep(t *testing.T) {
 	if !*hostFlag {
 		t.Skip("skipped without -host: make host")
 	}
-	ctx, pair := startHosts(t, pairlab.Config{Twin: true, Define: func(d *volume.Definition) {
+	ctx, hosts := startHosts(t, pairlab.Config{Twin: true, Define: func(d *volume.Definition) {
 		if d.Name == pairlab.Guest {
 			d.UpPort, d.RestartHung = pairlab.RedisPort, "1m"
 			return
@@ -31,9 +33,12 @@ func TestUpkeep(t *testing.T) {
 		d.Start = &volume.Start{After: []string{pairlab.Guest}, Delay: twinDelay.String(), Timeout: "1h"}
 		d.Cmdline, d.Unprotected = "rdinit=/none panic=-1", true // without its initrd the kernel finds no disk
 	}})
-	twin := &trial{ctx: ctx, pair: pair.Twin()}
+	twin := &trial{ctx: ctx, pair: hosts.Twin()}
 	twin.start(t, "b") // it fails while the guest boots on the other core, and doesn't wait for that
-	p := startGuest(ctx, t, pair, "a")
+	p := startGuest(ctx, t, hosts, "a")
+	if err := hosts.Alone(ctx); err != nil { // an emulated guest takes minutes to check a password while it is protected
+		t.Fatal(err)
+	}
 	_ = t.Run("FailsAtBoot", twin.failsAtBoot) && t.Run("Hangs", p.hangs) && t.Run("StartsInOrder", func(t *testing.T) { p.startsInOrder(t, twin) })
 }
 
@@ -81,15 +86,16 @@ func (p *trial) failsAtBoot(t *testing.T) {
 	}
 	failed, last := p.told(t, api.ReasonBootFailed, "a", "b"), p.told(t, api.ReasonBootLoop, "a", "b")
 	if len(failed) != upkeep.Tries-1 || len(last) != 1 {
-		t.Errorf("want %d tries: %+v %+v", upkeep.Tries, failed, last)
+		t.Fatalf("want %d tries: %+v %+v", upkeep.Tries, failed, last)
 	}
+	t.Logf("it stays off %v after its first failure", last[0].At.Sub(failed[0].At).Round(time.Second))
 	if waits := p.told(t, api.ReasonStartWaits, "a", "b"); len(waits) > 0 {
 		t.Errorf("a user's start or a reset has waited: %+v", waits)
 	}
 }
 
 func (p *trial) hangs(t *testing.T) {
-	from := p.protected(t)
+	from := p.primary
 	p.until(t, "the guest to be up, and its agent to be known", func() (bool, string) {
 		v, err := p.look(from)
 		return err == nil && v.Up && v.Record.Agent, fmt.Sprint(v.NotUpReason, "; ", err)
@@ -98,17 +104,33 @@ func (p *trial) hangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.logIn(t)
+	if _, err := p.pair.API(from).Protect(p.ctx, pairlab.Guest); err != nil {
+		t.Fatal(err)
+	}
+	from = p.protected(t)
 	conn := p.console(t)
 	defer conn.Close()
 	p.typeAt(t, conn, "echo 0 >/proc/sys/kernel/panic; echo c >/proc/sysrq-trigger\r", "Kernel panic")
+	panicked := time.Now()
 	p.is(t, p.pair.Peer(from), api.IsHung)
+	t.Logf("the other host says so %v after the panic", time.Since(panicked).Round(time.Second))
 	if _, err := p.pair.API(from).Redefine(p.ctx, pairlab.Guest, []byte(`{"restart_hung": "1m"}`)); err != nil {
 		t.Fatal(err)
 	}
-	p.until(t, "the guest to boot anew", func() (bool, string) {
-		info, err := p.pair.Info(p.ctx)
-		return err == nil && info.BootID != p.info.BootID, fmt.Sprint(err)
+	p.until(t, "the guest to be restarted", func() (bool, string) {
+		told := p.told(t, pair.ReasonStarting, "a", "b")
+		return slices.ContainsFunc(told, func(e api.Event) bool { return e.CauseReason == api.ReasonGuestHung }), fmt.Sprint(len(told), " starts")
 	})
+	if err := p.pair.Alone(p.ctx); err != nil { // or its boot takes half an hour
+		t.Fatal(err)
+	}
+	p.until(t, "its kernel to run", func() (bool, string) {
+		live, ok, detail := p.alone()
+		p.primary = live
+		vm, err := p.look(cmp.Or(live, from))
+		return ok && err == nil && vm.Role == solo && vm.Hung == nil, detail
+	})
+	t.Logf("it boots anew %v after the panic", time.Since(panicked).Round(time.Second))
 	if len(p.told(t, api.ReasonGuestHung, "a", "b")) == 0 {
 		t.Error("no event tells that it hung")
 	}
@@ -121,14 +143,13 @@ func (p *trial) hangs(t *testing.T) {
 
 // startsInOrder has only the host return on which the guest didn't run.
 func (p *trial) startsInOrder(t *testing.T, twin *trial) {
-	from := p.protected(t)
-	back := p.pair.Peer(from)
+	back := p.pair.Peer(p.primary)
 	// A guest that waits for ever for its disk takes little of its host. A user's start tries it again.
 	if _, err := p.pair.API(back).Redefine(p.ctx, pairlab.TwinGuest, []byte(`{"cmdline": "rdinit=/none rootwait"}`)); err != nil {
 		t.Fatal(err)
 	}
 	twin.start(t, back)
-	p.protected(t)
+	twin.is(t, back, api.IsChosen)
 	if err := errors.Join(p.pair.Target.Kill(), p.pair.Kill("a"), p.pair.Kill("b")); err != nil {
 		t.Fatal(err)
 	}
@@ -141,6 +162,7 @@ func (p *trial) startsInOrder(t *testing.T, twin *trial) {
 	if without := twin.told(t, api.ReasonStartsWithout, back); len(up) == 0 || len(came) != 1 || len(without) > 0 {
 		t.Fatalf("the guest was up: %+v; the twin's turn came: %+v, %+v", up, came, without)
 	}
+	t.Logf("the twin has started %v after the guest was up", came[0].At.Sub(up[len(up)-1].At).Round(100*time.Millisecond))
 	// The delay goes by the guest's clock, which may lag behind its host's and catch up.
 	if after := came[0].At.Sub(up[len(up)-1].At); after < twinDelay-time.Second {
 		t.Errorf("the twin has started %v after the guest was up, want %v", after, twinDelay)
