@@ -434,10 +434,11 @@ in32:	mov	esi, 2
 	push	ss
 	pop	ss
 	add	ebx, 7
+	mov	dword ptr [BASE + resume - start], BASE + 3f - start
 	mov	eax, 6
 	mov	ebp, ebx
-	syscall
-	add	ebx, eax
+	syscall				# an invalid opcode on Intel's processors
+3:	add	ebx, eax
 	mov	edi, TARGET
 	mov	ecx, 60
 	rep stosd

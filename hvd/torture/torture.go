@@ -21,7 +21,7 @@
 //	 6 doubles   double faults, on a stack of their own
 //	 7 floats    x87 and SSE across exits
 //	 8 modified  self-modifying code, code made at run time
-//	 9 user32    32-bit code at privilege 3, int 80h and SYSCALL
+//	 9 user32    32-bit code at privilege 3, int 80h and SYSCALL, which is #UD on Intel
 //	10 user64    64-bit code at privilege 3, SYSCALL, int 80h, faults
 //	11 windows   two sets of page tables by turns
 //	12 clocks    RDTSC, and the time-stamp counter's MSR

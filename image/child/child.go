@@ -1,7 +1,7 @@
 // Package child runs programs that start others, such as go, monogok and mmdebstrap, so that all of them are gone when the
 // caller ends them: by Ctrl-C, by its context, or by its own death.
 //
-// The commands of image use it, and image/{compile,disk,guest}. It imports nothing of ours.
+// The commands of image use it, and image/{compile,disk,guest} and the emulators of image/lab. It imports nothing of ours.
 package child
 
 import (
@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"runtime"
 	"syscall"
 	"time"
@@ -87,4 +88,25 @@ func outputClosed() bool {
 		_, err = unix.Poll(out, 0)
 	}
 	return (out[0].Revents|out[1].Revents)&(unix.POLLERR|unix.POLLHUP) != 0
+}
+
+// Scheduled is for how long the threads of a process, all together, have run so far, and for how long they could have but had no processor.
+func Scheduled(pid int) (ran, waited time.Duration, err error) {
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
+	if err != nil || len(threads) == 0 {
+		return 0, 0, errors.Join(err, fmt.Errorf("process %d has no threads", pid))
+	}
+	for _, path := range threads {
+		b, err := os.ReadFile(path)
+		if err != nil {
+			continue // the thread has ended
+		}
+		var on, off time.Duration // in ns (Linux, scheduler/sched-stats)
+		if _, err := fmt.Sscan(string(b), &on, &off); err != nil {
+			return 0, 0, fmt.Errorf("%s: %w", path, err)
+		}
+		ran += on
+		waited += off
+	}
+	return ran, waited, nil
 }

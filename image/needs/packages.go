@@ -58,7 +58,7 @@ var TestPackages = []Package{
 	{"tgt", "a second iSCSI target; it starts a service"},
 	{"unzip", "unpacks disk images"},
 	{"xfsprogs", "makes XFS file systems"},
-	{"xorriso", "makes images of CDs that start from USB sticks"},
+	{"xorriso", "makes images of CDs that start from USB sticks, and in Bochs"},
 	{"xz-utils", "packs kernels"},
 	{"zip", "packs disk images"},
 	{"zstd", "packs kernels"},

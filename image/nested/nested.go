@@ -6,7 +6,8 @@
 // # Place
 //
 // Tests of image/boottest and image/kernel use it, and image/bench. The machine
-// is one of image/lab/qemu, with its work-arounds and its watchdog.
+// is one of image/lab/qemu, with its work-arounds and its watchdog,
+// or one of image/lab/bochs, which has Intel's VMX.
 package nested
 
 import (
@@ -23,6 +24,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/compile"
+	"github.com/duet-ft/duet/image/lab/bochs"
 	"github.com/duet-ft/duet/image/lab/qemu"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/progress"
@@ -46,6 +48,8 @@ type Config struct {
 	Log    io.Writer // gets what the host prints, by whole lines
 	// CountInstructions makes the host's time count them, and PreciseTimers has its timers expire between ticks; see qemu.Config.
 	CountInstructions, PreciseTimers bool
+	// Bochs names a processor of package bochs, which then runs the host in the place of QEMU. There are neither kept disks nor ports there.
+	Bochs string
 }
 
 var exitLine = regexp.MustCompile(`NESTED EXIT (\d+)`)
@@ -66,21 +70,15 @@ func Run(ctx context.Context, dir string, cfg Config) error {
 		return err
 	}
 	defer os.RemoveAll(sockets)
-	printed, halted := &lineWriter{to: cfg.Log}, make(chan struct{}, 1)
-	m, err := qemu.Start(qemu.Config{
-		Name: "the test's host", Dir: dir, Sockets: sockets, MemoryMiB: cfg.MemoryMiB, Core: cfg.Core,
-		Kernel: cfg.Kernel, Initrd: initrd, Cmdline: Cmdline + " duet.args=" + strings.Join(cfg.Args, ","),
-		Extra: arguments(cfg), Console: printed, CountInstructions: cfg.CountInstructions, PreciseTimers: cfg.PreciseTimers,
-		Report: func(line string) {
-			printed.note(line)
-			select {
-			case halted <- struct{}{}:
-			default: // told already
-			}
-		},
-	})
+	halted := make(chan struct{}, 1)
+	var m host
+	if cfg.Bochs != "" {
+		m, err = startBochs(ctx, dir, initrd, cfg)
+	} else {
+		m, err = startQEMU(dir, sockets, initrd, cfg, halted)
+	}
 	if err != nil {
-		return fmt.Errorf("start QEMU: %w", err)
+		return err
 	}
 	ctx, cancel := progress.ContextFor(ctx, m.Watch, cmp.Or(cfg.Enough, time.Hour))
 	defer cancel()
@@ -94,6 +92,52 @@ func Run(ctx context.Context, dir string, cfg Config) error {
 		}
 	}
 	return verdict(ctx, m.Console(), m.Err())
+}
+
+// host is an emulator's machine.
+type host interface {
+	Watch() progress.Sample
+	Done() <-chan struct{}
+	Kill() error
+	Console() *transcript.Log
+	Err() error
+}
+
+// startQEMU starts the host in QEMU, whose watchdog tells halted when the host stands still for ever.
+func startQEMU(dir, sockets, initrd string, cfg Config, halted chan<- struct{}) (host, error) {
+	printed := &lineWriter{to: cfg.Log}
+	m, err := qemu.Start(qemu.Config{
+		Name: "the test's host", Dir: dir, Sockets: sockets, MemoryMiB: cfg.MemoryMiB, Core: cfg.Core,
+		Kernel: cfg.Kernel, Initrd: initrd, Cmdline: Cmdline + " duet.args=" + strings.Join(cfg.Args, ","),
+		Extra: arguments(cfg), Console: printed, CountInstructions: cfg.CountInstructions, PreciseTimers: cfg.PreciseTimers,
+		Report: func(line string) {
+			printed.note(line)
+			select {
+			case halted <- struct{}{}:
+			default: // told already
+			}
+		},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("start QEMU: %w", err)
+	}
+	return m, nil
+}
+
+// startBochs starts the host in Bochs. As on real hosts, KVM does without Intel's log of written pages, which makes no faults to count.
+func startBochs(ctx context.Context, dir, initrd string, cfg Config) (host, error) {
+	if len(cfg.Kept) > 0 || len(cfg.Forward) > 0 {
+		return nil, errors.New("a host in Bochs has no disks whose writes are kept, and no ports")
+	}
+	printed := &lineWriter{to: cfg.Log}
+	files, err := bochs.Fetch(ctx, printed.note)
+	if err != nil {
+		return nil, err
+	}
+	return bochs.Start(ctx, bochs.Config{
+		Files: files, Dir: dir, Processor: cfg.Bochs, MemoryMiB: cfg.MemoryMiB, Kernel: cfg.Kernel, Initrd: initrd, Disks: cfg.Disks,
+		Cmdline: Cmdline + " console=ttyS0,115200 kvm_intel.pml=0 duet.args=" + strings.Join(cfg.Args, ","), Console: printed,
+	})
 }
 
 // Cmdline is the kernel's of a machine with an initramfs alone, but for what qemu adds.

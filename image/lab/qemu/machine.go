@@ -27,6 +27,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/progress"
 	"golang.org/x/sys/unix"
@@ -326,25 +327,7 @@ func (m *Machine) CPUTime() (time.Duration, error) {
 }
 
 // Scheduled is for how long QEMU's threads, all together, have run so far, and for how long they could have but had no processor.
-func (m *Machine) Scheduled() (ran, waited time.Duration, err error) {
-	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", m.PID()))
-	if err != nil || len(threads) == 0 {
-		return 0, 0, errors.Join(err, fmt.Errorf("QEMU of %s has no threads", m.cfg.Name))
-	}
-	for _, path := range threads {
-		b, err := os.ReadFile(path)
-		if err != nil {
-			continue // the thread has ended
-		}
-		var on, off time.Duration // in ns (Linux, scheduler/sched-stats)
-		if _, err := fmt.Sscan(string(b), &on, &off); err != nil {
-			return 0, 0, fmt.Errorf("%s: %w", path, err)
-		}
-		ran += on
-		waited += off
-	}
-	return ran, waited, nil
-}
+func (m *Machine) Scheduled() (ran, waited time.Duration, err error) { return child.Scheduled(m.PID()) }
 
 // Watch tells what shows that the machine gets on.
 func (m *Machine) Watch() progress.Sample {

@@ -39,6 +39,13 @@ func prepare() error {
 			return fmt.Errorf("mount %s: %w", m.at, err)
 		}
 	}
+	for _, x := range []string{"a", "b", "c"} { // Bochs has IDE disks, and tests know virtio's names
+		if _, err := os.Stat("/dev/sd" + x); err == nil {
+			if err := os.Symlink("sd"+x, "/dev/vd"+x); err != nil {
+				return err
+			}
+		}
+	}
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {
 		return err
