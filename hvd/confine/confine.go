@@ -24,6 +24,7 @@ import (
 
 	seccomp "github.com/elastic/go-seccomp-bpf"
 	"github.com/landlock-lsm/go-landlock/landlock"
+	"golang.org/x/sys/unix"
 	"kernel.org/pub/linux/libs/security/libcap/cap"
 )
 
@@ -60,6 +61,8 @@ var refused = []string{
 
 // Process confines this process, all its threads, for ever. A kernel without Landlock, which isn't ours, leaves it its files.
 func Process(p Paths) error {
+	// Guest memory is locked without CAP_IPC_LOCK. Where the limit can't be raised, the VM's process tells that its memory isn't.
+	_ = unix.Setrlimit(unix.RLIMIT_MEMLOCK, &unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
 	if err := dropCapabilities(); err != nil {
 		return fmt.Errorf("give up capabilities: %w", err)
 	}
@@ -69,8 +72,8 @@ func Process(p Paths) error {
 	}
 	limits := landlock.Config{HandledAccessFS: landlock.V6.HandledAccessFS, Scoped: landlock.V6.Scoped}
 	err = limits.BestEffort().Restrict(
-		landlock.RODirs(filepath.Dir(p.Config), filepath.Dir(p.Key), "/etc", nameServers, "/proc", "/sys").IgnoreIfMissing(),
-		landlock.ROFiles(program, "/dev/cpu/0/msr").IgnoreIfMissing(),
+		landlock.RODirs(filepath.Dir(p.Config), filepath.Dir(p.Key), "/etc", nameServers, "/proc", "/sys", "/dev/cpu").IgnoreIfMissing(),
+		landlock.ROFiles(program).IgnoreIfMissing(),
 		landlock.RWDirs(p.Run),
 		landlock.RWFiles("/dev/kvm", "/dev/net/tun", "/dev/null").WithIoctlDev().IgnoreIfMissing(),
 	)

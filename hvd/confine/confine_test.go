@@ -18,6 +18,9 @@ import (
 
 	landlock "github.com/landlock-lsm/go-landlock/landlock/syscall"
 	"golang.org/x/sys/unix"
+	"kernel.org/pub/linux/libs/security/libcap/cap"
+
+	"github.com/duet-ft/duet/hvd/mem"
 )
 
 // asChild has the test's program be a confined process, which reports what it can do.
@@ -115,7 +118,20 @@ func may(in func(string) string) map[string]error {
 	return map[string]error{
 		"read host.json": config, "write to its own directory": replaced, "remove a socket": os.Remove(in("run/db/old.sock")),
 		"serve its API": listen, "see what it uses": status, "use the network": network, "have its goroutines preempted": preempted(),
+		"lock a guest's memory": locks(),
 	}
+}
+
+// mayRaise says that the process could raise its limits when it began, as on a host. Root in a container can't.
+var mayRaise, _ = cap.GetProc().GetFlag(cap.Effective, cap.SYS_RESOURCE)
+
+// locks makes more memory for a guest than Linux lets a process lock by default.
+func locks() error {
+	m, err := mem.New(64 << 20)
+	if err != nil || !mayRaise {
+		return err
+	}
+	return errors.Join(m.Unlocked(), m.Close())
 }
 
 // preempted has the runtime interrupt a goroutine that computes, which takes a signal from one thread to another. Where that isn't
