@@ -16,7 +16,8 @@
 //
 //	member    traps                 begins
 //	CR3       MOV to CR3            on
-//	PF        page faults           on
+//	PF        page faults           on, for good: only then does the kernel
+//	                                hide those that a stale TLB entry makes
 //	Syscall   SYSCALL and SYSRET    off
 //	Write     a page's first write  on, for good: the dirty log takes that
 //	                                fault anyway
@@ -135,7 +136,6 @@ func New(can uint64, costs Costs) *Chooser {
 	c := &Chooser{costs: costs, can: can}
 	for _, m := range []member{
 		{flag: kvm.FlagCR3, kinds: []int{kvm.KindCR3}},
-		{flag: kvm.FlagPF, kinds: []int{kvm.KindPF}},
 		{flag: kvm.FlagSyscall, kinds: []int{kvm.KindSyscall, kvm.KindSysret}},
 	} {
 		if can&m.flag != 0 {
@@ -168,7 +168,7 @@ func (c *Chooser) Next(l Load) (Choice, bool) {
 	resyncs := l.Resyncs - c.last.Resyncs
 	lost := times(resyncs, c.costs.Resync) + times(bytes/1000, c.costs.KB)
 	writes := times(l.Traps[kvm.KindWrite]-c.last.Traps[kvm.KindWrite], c.costs.Trap)
-	next := Choice{Set: l.Set | c.can&kvm.FlagWrite, Every: l.Every}
+	next := Choice{Set: l.Set | c.can&(kvm.FlagWrite|kvm.FlagPF), Every: l.Every}
 	switch {
 	case resyncs == 0 || writes > max(lost, passed/worth):
 		next.Every = fewer(l.Every)

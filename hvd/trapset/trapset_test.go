@@ -138,15 +138,13 @@ func TestUselessMembersAreTriedEverLess(t *testing.T) {
 	}
 }
 
-func TestPageFaultsGoWhereTheyOnlyCost(t *testing.T) {
+// TestPageFaultsStay: without them, a fault that a stale TLB entry makes would reach one copy of the guest.
+func TestPageFaultsStay(t *testing.T) {
 	c, l := begin()
-	guest{pf: 50_000}.run(c, l, 4)
-	if l.Set&kvm.FlagPF != 0 {
-		t.Errorf("set %#x after 4 windows of page faults that served nothing", l.Set)
-	}
-	guest{pf: 10_000, due: 100, bytes: 1000}.run(c, l, 10)
-	if l.Set&kvm.FlagPF == 0 {
-		t.Errorf("set %#x after 10 windows in which page faults would have saved resyncs", l.Set)
+	for i, set := range first(guest{pf: 50_000}.run(c, l, 100)) {
+		if set&kvm.FlagPF == 0 {
+			t.Fatalf("window %d has set %#x", i, set)
+		}
 	}
 }
 

@@ -44,12 +44,12 @@ func (s *Stats) placed(at place, kind event.Kind) {
 	}
 }
 
-// startTraps has a log begin with the initial set; with none where a kick is as
-// good.
+// startTraps has a log begin with the initial set. Where a kick is as good as a trap, page faults are still counted: the kernel
+// hides a fault that the guest's tables permit only while it intercepts them all.
 func (e *Engine) startTraps() {
 	switch {
 	case e.points():
-		e.m.SetTraps(0)
+		e.m.SetTraps(kvm.FlagPF)
 	case e.m.Traps() == 0:
 		e.m.SetTraps(trapset.Initial)
 	}
