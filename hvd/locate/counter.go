@@ -43,7 +43,7 @@ func (c *Counter) Overflow(n uint64) error {
 		return err
 	}
 	c.until = n
-	return c.events.Arm(n - min(n, count))
+	return c.events.Arm(max(n-min(n, count), leastPeriod))
 }
 
 // Disarm makes the processor interrupt the guest no more.

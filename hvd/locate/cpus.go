@@ -30,13 +30,15 @@ var (
 	intelNew = map[uint32]string{
 		0x6a: "Ice Lake", 0x6c: "Ice Lake", 0x7e: "Ice Lake", 0x8c: "Tiger Lake", 0x8d: "Tiger Lake",
 		0xa7: "Rocket Lake", 0x8f: "Sapphire Rapids", 0xcf: "Emerald Rapids",
+		0xad: "Granite Rapids", 0xae: "Granite Rapids",
 	}
 	amd = map[uint32]string{0x17: "Zen or Zen 2", 0x19: "Zen 3 or Zen 4", 0x1a: "Zen 5"}
 )
 
 // EventOf is the event of a processor, by the vendor string, display family and
 // display model of CPUID. Processors with two kinds of cores aren't in the
-// table: the kernel moves a thread between them.
+// table: the kernel moves a thread between them. Nor is Sierra Forest, the Xeon 6 with
+// E-cores, which rr doesn't know to count exactly.
 //
 // Sources: Intel SDM volume 3, "Performance Monitoring Events"; AMD PPR of the
 // families 17h, 19h and 1Ah, event D1h; the skids are those that rr uses.

@@ -11,6 +11,8 @@ func TestEventOf(t *testing.T) {
 	}{
 		{"GenuineIntel", 6, 0x55, 0x1c4, 125, false},
 		{"GenuineIntel", 6, 0x8f, 0x11c4, 125, false},
+		{"GenuineIntel", 6, 0xad, 0x11c4, 125, false}, // Xeon 6
+		{"AuthenticAMD", 0x1a, 2, 0xd1, 10_000, true}, // EPYC 9005
 		{"AuthenticAMD", 0x17, 0x31, 0xd1, 10_000, true},
 		{"AuthenticAMD", 0x19, 0x11, 0xd1, 10_000, true},
 		{"GenuineIntel", 6, 0x97, 0, 0, false}, // two kinds of cores

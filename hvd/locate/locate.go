@@ -26,8 +26,9 @@
 // A point is never inside a repeated string instruction (its progress at an
 // interrupt is the CPU's own affair), in the shadow of STI, MOV SS or POP SS,
 // nor with interrupts off, where nothing could be injected anyway. Settle
-// steps on until none of these holds. An exit on the way is as good: the input
-// goes there.
+// steps on until none of these holds, and runs to a breakpoint behind a repeated
+// instruction, which may have millions of rounds. An exit on the way is as good:
+// the input goes there.
 //
 // # The secondary: Seek
 //
@@ -35,10 +36,10 @@
 // the counter is made to overflow that much short of k; the rest is gone by a
 // breakpoint at RIP.
 //
-//	        k <= skid
+//	        k < skid + 32
 //	start ------------------------+
 //	  |                           |     at RIP, all is equal
-//	  | k > skid                  |   +----------------------> found
+//	  | else                      |   +----------------------> found
 //	  v                           v   |
 //	 far ----- overflow -------> near-+-- at RIP, count <= k --> stepping
 //	  run to k - skid             ^   |                             |
@@ -83,6 +84,7 @@ type Regs struct {
 	IF       bool   // interrupts are on
 	Shadow   bool   // the next instruction is in the shadow of the last one, or an event comes before it
 	Repeated bool   // RIP is at a repeated string instruction
+	Behind   uint64 // if so, the address of the next one; 0: not known
 }
 
 // Target is a CPU under control.
@@ -135,11 +137,24 @@ func Settle(t Target, limit int) (p Point, ok, exited bool, err error) {
 		if n == limit {
 			return p, false, false, nil
 		}
-		why, err := t.Step()
-		if err != nil || why == Exited {
+		step := t.Step
+		if r.Behind != 0 && !r.Shadow {
+			step = func() (Why, error) { return runBehind(t, r.Behind, uint64(limit)) }
+		}
+		why, err := step()
+		if err != nil || why == Exited || why == Overflowed {
 			return p, false, why == Exited, err
 		}
 	}
+}
+
+// runBehind runs to an address. The instruction before it may fault, and the guest go elsewhere: so many branches end the run, too.
+func runBehind(t Target, rip, branches uint64) (Why, error) {
+	count, err := t.Count()
+	if err != nil {
+		return 0, err
+	}
+	return carryOut(t, &Seeker{Want: Point{RIP: rip}, Overflow: count + branches}, Near)
 }
 
 // Order is what a Seeker wants done next.
@@ -162,9 +177,12 @@ type Seeker struct {
 	Breaks, Steps int // breakpoints met and steps made so far
 }
 
+// leastPeriod is the fewest events that a counter can be armed for: Linux refuses fewer on Haswell (hsw_limit_period).
+const leastPeriod = 32
+
 // Start is the first order; count and r are those of the start.
 func (s *Seeker) Start(count uint64, r Regs) (Order, error) {
-	if s.Want.Count > s.Skid && count < s.Want.Count-s.Skid {
+	if count+leastPeriod+s.Skid <= s.Want.Count {
 		s.Overflow = s.Want.Count - s.Skid
 		return Far, nil
 	}

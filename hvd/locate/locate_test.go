@@ -97,13 +97,15 @@ func (t *simTarget) Regs() (Regs, error) {
 	for _, v := range t.regs {
 		h = h*0x9e3779b97f4a7c15 + v
 	}
-	return Regs{
-		RIP: uint64(t.pc), RCX: t.rcx, Hash: h, IF: t.flag, Shadow: t.shadow,
-		Repeated: t.program[t.pc].op == opRep,
-	}, nil
+	r := Regs{RIP: uint64(t.pc), RCX: t.rcx, Hash: h, IF: t.flag, Shadow: t.shadow}
+	if r.Repeated = t.program[t.pc].op == opRep; r.Repeated {
+		r.Behind = r.RIP + 1
+	}
+	return r, nil
 }
 
-func (t *simTarget) Overflow(n uint64) error { t.overflow = n; return nil }
+// Overflow is as coarse as Haswell's.
+func (t *simTarget) Overflow(n uint64) error { t.overflow = max(n, t.count+32); return nil }
 
 func (t *simTarget) SetBreakpoint(rip uint64, on bool) error {
 	t.bp = -1
@@ -261,5 +263,22 @@ func TestSettleGivesUp(t *testing.T) {
 	target.step()
 	if _, ok, exited, err := Settle(target, 50); ok || !exited || err != nil {
 		t.Errorf("settled %t, exited %t, %v", ok, exited, err)
+	}
+}
+
+// TestSettleBehindLongRepeat: a kick inside a repeated instruction ends at a point behind it, however many rounds it has.
+func TestSettleBehindLongRepeat(t *testing.T) {
+	p := []instr{{op: opLoad, imm: 1 << 20}, {op: opRep}, {op: opJcc, imm: 1}}
+	primary := newTarget(p, 1, 0)
+	for range 100 {
+		primary.step()
+	}
+	point, ok, _, err := Settle(primary, 50)
+	if err != nil || !ok || point.RIP != 2 || point.RCX != 0 {
+		t.Fatalf("%+v, %t, %v", point, ok, err)
+	}
+	secondary := newTarget(p, 2, 0)
+	if err := Seek(secondary, &Seeker{Want: point}); err != nil || secondary.made != primary.made {
+		t.Errorf("at instruction %d, want %d: %v", secondary.made, primary.made, err)
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"runtime"
 
 	"github.com/klauspost/cpuid/v2"
@@ -15,12 +13,20 @@ import (
 	"github.com/duet-ft/duet/hvd/vcpu"
 )
 
+// hostEvent is how this host's processor counts.
+func hostEvent() (Event, error) {
+	return EventOf(cpuid.CPU.VendorString, uint32(cpuid.CPU.Family), uint32(cpuid.CPU.Model))
+}
+
+// longRounds take tens of milliseconds on a processor, so that the host's own interrupts come in between.
+const longRounds = 20_000
+
 // Probe says whether this host's performance counters can locate points: it
 // tries them out on a small guest. The error is one line for people.
 func Probe(sys *kvm.System) (Event, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	e, err := EventOf(cpuid.CPU.VendorString, uint32(cpuid.CPU.Family), uint32(cpuid.CPU.Model))
+	e, err := hostEvent()
 	if err != nil {
 		return e, err
 	}
@@ -30,95 +36,51 @@ func Probe(sys *kvm.System) (Event, error) {
 	}
 	defer events.Close()
 	if e.SpecLockMap {
-		if err := specLockMapOff(); err != nil {
+		if err := specLockMapOff("/"); err != nil {
 			return e, err
 		}
 	}
-	return e, Check(sys, e.Skid, func(cpu *vcpu.CPU, m *mem.Memory) (Target, error) { return NewCounter(cpu, m, events) })
+	return e, check(sys, e.Skid, longRounds, func(cpu *vcpu.CPU, m *mem.Memory) (Target, error) { return NewCounter(cpu, m, events) })
 }
 
-// specLockMapOff looks at the first processor's MSR C0011020h, bit 54.
-func specLockMapOff() error {
-	f, err := os.Open("/dev/cpu/0/msr")
-	if err != nil {
-		return fmt.Errorf("can't see whether SpecLockMap is off, without which this processor counts inexactly: %w", err)
-	}
-	defer f.Close()
-	var b [8]byte
-	if _, err := io.ReadFull(io.NewSectionReader(f, 0xc0011020, 8), b[:]); err != nil {
-		return fmt.Errorf("can't see whether SpecLockMap is off, without which this processor counts inexactly: %w", err)
-	}
-	if binary.LittleEndian.Uint64(b[:])>>54&1 == 0 {
-		return errors.New("this processor counts inexactly: switch SpecLockMap off (MSR C0011020h, bit 54)")
-	}
-	return nil
-}
-
-// The guest of Check, 16-bit code: a loop of two conditional branches, rounds
-// times, then an exit.
-const (
-	checkAt     = 0x1000
-	checkRounds = 6000
-)
-
-var checkCode = []byte{
-	0xb9, checkRounds & 0xff, checkRounds >> 8, // mov cx, rounds
-	0xf6, 0xc1, 0x01, // 1: test cl, 1
-	0x74, 0x01, // jz 2f
-	0x43,       // inc bx
-	0x49,       // 2: dec cx
-	0x75, 0xf7, // jnz 1b
-	0xe6, 0x80, // out 80h, al
-}
-
-// Check compares a kind of Target with single-stepping: it must count the same
-// branches, and find each of some points.
+// Check tries a kind of Target on a guest whose branches are known. The Target must count them exactly, through faults, system calls, locked
+// instructions and interrupts. It must also find some points, of which two are far enough for an overflow.
 func Check(sys *kvm.System, skid uint64, make func(*vcpu.CPU, *mem.Memory) (Target, error)) error {
-	m, err := mem.New(64 << 10)
+	return check(sys, skid, 0, make)
+}
+
+// check is Check that counts for at least so many rounds.
+func check(sys *kvm.System, skid, least uint64, make func(*vcpu.CPU, *mem.Memory) (Target, error)) (err error) {
+	g, err := newTrial(sys)
 	if err != nil {
 		return err
 	}
-	defer m.Close()
-	if err := m.Write(checkAt, checkCode); err != nil {
-		return err
-	}
-	vm, err := sys.NewVM(m, 0, vcpu.AllowedMSRs)
-	if err != nil {
-		return err
-	}
-	defer vm.Close()
-	leaves, err := sys.SupportedCPUID()
-	if err != nil {
-		return err
-	}
-	cpu, err := vcpu.New(vm, m, vcpu.Leaves(leaves))
-	if err != nil {
-		return err
-	}
-	defer cpu.Close()
-	start := func() (Target, error) {
-		if err := restart(cpu); err != nil {
+	defer func() { err = errors.Join(err, g.close()) }()
+	start := func(rounds uint64) (Target, error) {
+		if err := g.restart(rounds); err != nil {
 			return nil, err
 		}
-		return make(cpu, m)
+		return make(g.cpu, g.memory)
 	}
-	if err := checkCount(start); err != nil {
+	rounds := 40 + 3*skid/perRound
+	if err := checkCount(start, max(rounds, least)); err != nil {
 		return err
 	}
-	for _, steps := range []int{0, 1, 5, 100, 1001, 5000} {
-		if err := restart(cpu); err != nil {
+	for _, done := range []uint64{0, 1, rounds / 2, rounds - 1} {
+		t, err := start(rounds)
+		if err != nil {
 			return err
 		}
-		if err := checkPoint(NewStepper(cpu, m), steps, skid, start); err != nil {
-			return err
+		if err := Seek(t, &Seeker{Want: pointAfter(done, rounds), Skid: skid}); err != nil {
+			return fmt.Errorf("the self-test, after %d rounds: %w", done, err)
 		}
 	}
 	return nil
 }
 
 // checkCount runs the guest to its exit.
-func checkCount(start func() (Target, error)) error {
-	t, err := start()
+func checkCount(start func(rounds uint64) (Target, error), rounds uint64) error {
+	t, err := start(rounds)
 	if err != nil {
 		return err
 	}
@@ -127,51 +89,16 @@ func checkCount(start func() (Target, error)) error {
 		return err
 	}
 	n, err := t.Count()
-	if err == nil && (why != Exited || n != 2*checkRounds) {
-		err = fmt.Errorf("the self-test counted %d branches instead of %d", n, 2*checkRounds)
+	if err == nil && (why != Exited || n != perRound*rounds) {
+		err = fmt.Errorf("the self-test counted %d branches instead of %d", n, perRound*rounds)
 	}
 	return err
 }
 
-// checkPoint goes some steps by the oracle, and there again by what start makes.
-func checkPoint(oracle *Stepper, steps int, skid uint64, start func() (Target, error)) error {
-	for range steps {
-		if why, err := oracle.Step(); err != nil {
-			return err
-		} else if why == Exited {
-			return fmt.Errorf("the self-test's guest ended before %d steps", steps)
-		}
-	}
-	point, ok, _, err := Settle(oracle, 1)
-	if err != nil {
-		return err
-	}
-	if !ok {
-		return fmt.Errorf("the self-test's guest can't be stopped after %d steps", steps)
-	}
-	t, err := start()
-	if err != nil {
-		return err
-	}
-	if err := Seek(t, &Seeker{Want: point, Skid: skid}); err != nil {
-		return fmt.Errorf("the self-test, after %d steps: %w", steps, err)
-	}
-	return nil
-}
-
-// restart puts the CPU at the guest's first instruction, in real mode.
-func restart(cpu *vcpu.CPU) error {
-	var s kvm.State
-	if err := cpu.Settle(); err != nil {
-		return err
-	}
-	if err := cpu.State(&s); err != nil {
-		return err
-	}
-	s.Sregs.CS.Base, s.Sregs.CS.Selector = 0, 0
-	s.Regs = kvm.Regs{RIP: checkAt, RFLAGS: 0x202}
-	if err := cpu.SetState(&s); err != nil {
-		return err
-	}
-	return cpu.Settle()
+// pointAfter is where the guest stands when it has done some of its rounds.
+func pointAfter(done, rounds uint64) Point {
+	r := trialRegs(rounds - done)
+	r.RIP, r.RFLAGS = atPoint, r.RFLAGS|flagsEqual
+	b, _ := binary.Append(nil, binary.LittleEndian, r) // it has a fixed size
+	return Point{Count: perRound * done, RIP: r.RIP, Hash: hash(b)}
 }

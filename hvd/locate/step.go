@@ -158,10 +158,12 @@ func registers(cpu *vcpu.CPU, code []byte) (Regs, error) {
 	if err != nil {
 		return Regs{}, err
 	}
-	return Regs{
-		RIP: r.RIP, RCX: r.RCX, Hash: hash(cpu.RegsBytes()), IF: r.RFLAGS&flagIF != 0, Shadow: shadow || pending,
-		Repeated: IsRepeated(code, long),
-	}, nil
+	regs := Regs{RIP: r.RIP, RCX: r.RCX, Hash: hash(cpu.RegsBytes()), IF: r.RFLAGS&flagIF != 0, Shadow: shadow || pending}
+	if regs.Repeated = IsRepeated(code, long); regs.Repeated {
+		op, _ := opcode(code, long)
+		regs.Behind = r.RIP + uint64(len(code)-len(op)) + 1 // its prefixes, and one byte
+	}
+	return regs, nil
 }
 
 const flagIF = 1 << 9
