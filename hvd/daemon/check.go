@@ -38,8 +38,9 @@ func (d *instance) facts() checkup.Facts {
 		Certificate: d.shown, Password: password,
 		CPU: h.CPU, Virtual: h.Virtual, Nested: h.Nested, Microcode: h.Microcode, KVM: kvm, Locator: h.Locator, Why: h.LocatorWhy,
 		MemoryMiB: h.MemoryMiB, Volume: d.volume.State().Line, Perm: d.keyProblem, Now: now, Session: link.Session,
-		Detour: link.Path == session.Management,
-		Code:   p.Code.String(), CodeUntil: p.Until, CodeWhy: p.Why,
+		Undriven: h.Undriven,
+		Detour:   link.Path == session.Management,
+		Code:     p.Code.String(), CodeUntil: p.Until, CodeWhy: p.Why,
 	}
 	if given := d.browsers.Leaf; given != nil { // the host's own has none
 		f.CertificateEnds = given.NotAfter

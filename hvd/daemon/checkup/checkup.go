@@ -42,6 +42,8 @@ type Facts struct {
 	Why       string // the reason for it
 	MemoryMiB int
 
+	Undriven []Device // disk controllers and network cards for which the kernel has no driver
+
 	NICs   []NIC
 	Absent []string // NICs that host.json names for storage, and that aren't there
 	Volume string   // "ok", or what is wrong
@@ -67,6 +69,9 @@ type Facts struct {
 	// Beside is what the host's other programs found. One with the What of a finding here takes its place.
 	Beside []api.Finding
 }
+
+// Device is one on the PCI bus.
+type Device struct{ Address, Kind, Name string }
 
 // NIC is a network interface.
 type NIC struct {
@@ -113,6 +118,9 @@ func Findings(f Facts) []api.Finding {
 		add("memory", api.Fine, "%d MiB", f.MemoryMiB)
 	}
 	f.network(add)
+	for _, d := range f.Undriven { // a host that works without it lacks nothing
+		add("device "+d.Address, api.Fine, "%s %s isn't used: this release has no driver for it", d.Kind, d.Name)
+	}
 	for _, line := range f.Settings {
 		add("host.json", api.Missing, "%s", line)
 	}
@@ -166,7 +174,7 @@ func (f Facts) processor(add adder) {
 	default:
 		add("CPU", api.Fine, "%s with %s and nested page tables", cmp.Or(f.CPU, "unknown"), f.Virtual)
 	}
-	add("microcode", api.Fine, "%s; both hosts of a pair need the same", cmp.Or(f.Microcode, "not known"))
+	add("microcode", api.Fine, "%s; the partner's may differ, as long as guests see the same processor", cmp.Or(f.Microcode, "not known"))
 	if f.KVM == "ok" {
 		add("KVM", api.Fine, "/dev/kvm can be used")
 	} else {

@@ -2,12 +2,15 @@ package platform
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"strings"
 
+	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/locate"
+	"github.com/duet-ft/duet/hvd/vcpu"
 	"golang.org/x/sys/unix"
 )
 
@@ -23,12 +26,17 @@ type Hardware struct {
 	Virtual   string
 	Nested    bool
 	Microcode string // its version
+	// LacksOfV3 says what the processor lacks for guests with x86-64-v3; empty if nothing.
+	LacksOfV3 string
+	// Undriven are disk controllers and network cards without a driver.
+	Undriven []checkup.Device
 }
 
-// Measure opens KVM and measures the memory. The memory is known with an error about KVM, too.
+// Measure opens KVM and measures the memory. It also has the processor count branches exactly. The memory is known with an error about KVM, too.
 func Measure() (Hardware, error) {
 	cpuinfo, _ := os.ReadFile("/proc/cpuinfo") // what it doesn't tell is told as not known
 	h := processor(cpuinfo)
+	h.Undriven = undriven("/sys/bus/pci/devices")
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err != nil {
 		return h, fmt.Errorf("memory: %w", err)
@@ -49,8 +57,16 @@ func Measure() (Hardware, error) {
 		h.LocatorWhy = "this kernel counts no traps: it isn't Duet's"
 		return h, nil
 	}
+	leaves, err := s.SupportedCPUID()
+	if err != nil {
+		return h, err
+	}
+	if _, err := vcpu.Choose(vcpu.V3, leaves); err != nil {
+		h.LacksOfV3 = err.Error()
+	}
+	unprepared := locate.Prepare()
 	if event, err := locate.Probe(s); err != nil {
-		h.LocatorWhy = "no pmu: " + err.Error()
+		h.LocatorWhy = "no pmu: " + cmp.Or(unprepared, err).Error()
 	} else {
 		h.Locator, h.LocatorWhy = "pmu", "the counters of this "+event.Name+" passed the self-test"
 	}

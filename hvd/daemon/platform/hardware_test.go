@@ -1,6 +1,7 @@
 package platform
 
 import (
+	"reflect"
 	"testing"
 )
 
@@ -19,7 +20,7 @@ func TestProcessor(t *testing.T) {
 			Hardware{CPU: "Intel", Virtual: "VMX", Nested: true},
 		},
 	} {
-		if got := processor([]byte(c.text)); got != c.want {
+		if got := processor([]byte(c.text)); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%q: %+v, want %+v", c.text, got, c.want)
 		}
 	}
