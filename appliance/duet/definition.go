@@ -179,6 +179,7 @@ func showMachine(w io.Writer, v api.VM) {
 			row(w, "virtual disk "+api.OneLine(d.Name), "%s, %s", sizeText(d.SizeBytes), diskState(d))
 		}
 	}
+	row(w, "processor", "%s", v.CPU)
 	row(w, "MAC address", "%s", v.MAC)
 	row(w, "boots by", "%s", v.Boot)
 	row(w, "kernel arguments", "%s", v.Cmdline)

@@ -14,6 +14,8 @@ type SeedBegin struct {
 	// Shapes has one entry for each disk. Guests of machine version 1 have none, and hosts that
 	// know only that version skip the field.
 	Shapes []DiskShape `json:"shapes,omitempty"`
+	// Features are what the guest's processor has beyond the basic ones, by Linux's names; from machine version 4 on.
+	Features []string `json:"features,omitempty"`
 }
 
 // Traits are what two hosts must have in common for one to follow the other.
@@ -22,7 +24,7 @@ type Traits struct {
 	Machine   int    `json:"machine"`   // version of the guest's virtual hardware, or the newest that the host runs
 	Counts    string `json:"counts"`    // what the host's kernel can count, a hexadecimal set of flags with 0x before
 	CPU       string `json:"cpu"`       // the processor's name
-	Microcode string `json:"microcode"` // its revision, as Linux shows it
+	Microcode string `json:"microcode"` // its revision, as Linux shows it; only releases before machine version 4 need it equal
 	Leaves    string `json:"leaves"`    // fingerprint of what the processor can do
 }
 

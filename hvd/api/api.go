@@ -284,6 +284,7 @@ type VM struct {
 	CID     uint32 `json:"cid,omitempty"`     // the vsock address
 	Cmdline string `json:"cmdline,omitempty"` // appended to the kernel's command line
 	Kernel  string `json:"kernel,omitempty"`  // "untouched", or empty
+	CPU     string `json:"cpu,omitempty"`     // "x86-64-v2", "x86-64-v3", or empty for the basic processor
 	Boot    string `json:"boot,omitempty"`    // "firmware", or empty where the host loads the kernel
 	// NICs are all its network cards, the one with MAC first; behind a pointer as Disks are.
 	NICs *[]NIC `json:"nics,omitempty"`

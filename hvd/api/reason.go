@@ -74,6 +74,12 @@ const (
 	ReasonBootLoop      Reason = "boot-loop"      // the guest has failed at boot five times in a row, and stays off until a user starts it
 )
 
+// What events tell of a host's processor and memory.
+const (
+	ReasonMicrocodeDiffers Reason = "microcode-differs" // the hosts have different microcode, and show the guest the same processor
+	ReasonMemoryUnlocked   Reason = "memory-unlocked"   // the host's kernel has refused to lock the guest's memory
+)
+
 // Why a VM waits for its turn, or starts without another one. The other one may also be `start-waits`, `guest-hung` or `not-found`.
 const (
 	ReasonStartDelay     Reason = "start-delay"     // the VM's delay isn't over

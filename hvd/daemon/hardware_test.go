@@ -51,9 +51,16 @@ func TestHardware(t *testing.T) {
 	// The partner has never told what it can do, as one of an older release doesn't.
 	x.run(t, "duet vm import two.ovf db", 0, "has only its first network card", "VM db boots directly, though its first disk has an EFI system partition")
 	x.run(t, "duet delete db && duet vm import efi.raw db memory=64M boot=firmware", 1, "update that host first")
-	if err := hostcfg.StorePartner(x.opt.Config, hostcfg.Peer{Key: peerKey}, hostcfg.Abilities{Machine: machine.Version}); err != nil {
-		t.Fatal(err)
+	partner := func(version int) {
+		if err := hostcfg.StorePartner(x.opt.Config, hostcfg.Peer{Key: peerKey}, hostcfg.Abilities{Machine: version}); err != nil {
+			t.Fatal(err)
+		}
 	}
+	partner(machine.OwnFirmware)
+	x.run(t, "duet vm import efi.raw db memory=64M boot=firmware && duet vm set db cpu=x86-64-v3", 1, "update that host first")
+	partner(machine.Version)
+	x.run(t, "duet vm set db cpu=host", 1, `expected "basic", "x86-64-v2" or "x86-64-v3"`)
+	x.run(t, "duet vm set db CPU=x86_64-V3 && duet vm db | grep processor && duet delete db", 0, "x86-64-v3")
 	t.Run("import", x.asTheyWere)
 	t.Run("set", x.set)
 	t.Run("CD", func(t *testing.T) { x.cd(t, web.URL) })

@@ -89,7 +89,8 @@ func newInstance(o Options, events *journal.Journal) (*instance, error) {
 	})
 	d.Definitions, d.Actions = vms.New(vms.Config{
 		Host: d.name, Certificate: &d.cert, Settings: d.config, Drained: d.drained, Status: d.Status,
-		Memory: func() int { hardware, _ := d.kvm.state(); return hardware.MemoryMiB },
+		Memory:    func() int { hardware, _ := d.kvm.state(); return hardware.MemoryMiB },
+		LacksOfV3: func() string { hardware, _ := d.kvm.state(); return hardware.LacksOfV3 },
 		Partner: func() hostcfg.Abilities {
 			return hostcfg.PartnerAbilities(o.Config, d.config().Peer, hostcfg.Abilities{Machine: machine.Version})
 		},

@@ -52,6 +52,9 @@ var StateMSRs = [...]uint32{
 	0xc0000103, // TSC_AUX
 }
 
+// MSRSpecCtrl holds a guest's choice of defences against speculation. It is no part of State, since only some guests have it.
+const MSRSpecCtrl = 0x48
+
 // State is the state of a virtual CPU between two instructions. It has no
 // pending port or memory access: VCPU.Settle has finished it.
 //
@@ -95,14 +98,48 @@ const (
 	validPayload = 0x10 // KVM_VCPUEVENT_VALID_PAYLOAD of flags
 )
 
+// Shadow is not 0 if the next instruction is in the shadow of STI, MOV SS or POP SS (KVM_X86_SHADOW_INT_*).
+func (s *State) Shadow() uint8 { return s.Events[eventShadow] }
+
+// SetShadow sets what Shadow returns.
+func (s *State) SetShadow(shadow uint8) { s.Events[eventShadow] = shadow }
+
 // canonical clears what KVM leaves behind without meaning, so that equal
-// states have equal bytes.
-func (s *State) canonical() {
+// states have equal bytes. intel says whose processor the guest has.
+func (s *State) canonical(intel bool) {
 	if s.Events[eventInjected] == 0 && s.Events[eventPending] == 0 {
 		clear(s.Events[eventErrorCode : eventErrorCode+4])
 	}
-	// KVM on SVM truncates SYSENTER_ESP and _EIP to 32 bits when they are set
-	// and the guest's CPU is an AMD one, which never uses them in long mode.
+	// KVM on SVM truncates them when they are set and the guest's CPU is an AMD
+	// one, which never uses them in long mode. Intel's does.
+	if !intel {
+		s.CutSysenter()
+	}
+}
+
+// CutSysenter cuts SYSENTER_ESP and _EIP to 32 bits.
+func (s *State) CutSysenter() {
 	s.MSRs[1] &= 1<<32 - 1
 	s.MSRs[2] &= 1<<32 - 1
+}
+
+// ClearUnusable clears what a processor may leave as it likes in a segment register that is unusable, such as one with a null selector.
+// The bases of FS and GS stay, and the privilege level of SS.
+//
+// Source: Intel SDM volume 3, "Saving Segment Registers and Descriptor-Table Registers".
+func (s *State) ClearUnusable() {
+	r := &s.Sregs
+	for _, seg := range []*Segment{&r.DS, &r.ES, &r.FS, &r.GS, &r.SS, &r.LDT} {
+		if seg.Unusable == 0 {
+			continue
+		}
+		kept := Segment{Selector: seg.Selector, Unusable: 1}
+		switch seg {
+		case &r.FS, &r.GS:
+			kept.Base = seg.Base
+		case &r.SS:
+			kept.DPL = seg.DPL
+		}
+		*seg = kept
+	}
 }

@@ -1,7 +1,10 @@
 package kvm
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"slices"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -67,7 +70,7 @@ func (c *VCPU) State(s *State) error {
 	if err := ioctlPtr(c.fd, getXCRs, unsafe.Pointer(&x)); err == nil && x.n > 0 {
 		s.XCR0 = x.entries[0].value
 	}
-	s.canonical()
+	s.canonical(c.intel)
 	return nil
 }
 
@@ -88,6 +91,47 @@ func (c *VCPU) SetGeneral(r *Regs) error {
 	*c.regs = *r
 	return nil
 }
+
+// ReadMSR reads one MSR.
+func (c *VCPU) ReadMSR(index uint32) (uint64, error) {
+	l := msrList{n: 1}
+	l.entries[0].index = index
+	if n, err := c.msrs(getMSRs, &l); err != nil || n != 1 {
+		return 0, fmt.Errorf("read the virtual CPU's MSR %#x: %w", index, cmp.Or(err, errRefused))
+	}
+	return l.entries[0].data, nil
+}
+
+// WriteMSR writes one MSR.
+func (c *VCPU) WriteMSR(index uint32, value uint64) error {
+	l := msrList{n: 1}
+	l.entries[0] = msrEntry{index: index, data: value}
+	if n, err := c.msrs(setMSRs, &l); err != nil || n != 1 {
+		return fmt.Errorf("set the virtual CPU's MSR %#x to %#x: %w", index, value, cmp.Or(err, errRefused))
+	}
+	return nil
+}
+
+var errRefused = errors.New("KVM refuses it")
+
+// SetCPUID fixes the leaves that the guest sees.
+func (c *VCPU) SetCPUID(leaves []CPUID) error {
+	if len(leaves) > maxCPUID {
+		return fmt.Errorf("%d CPUID leaves, at most %d", len(leaves), maxCPUID)
+	}
+	set := &cpuid2{n: uint32(len(leaves))}
+	copy(set.entries[:], leaves)
+	if err := ioctlPtr(c.fd, setCPUID2, unsafe.Pointer(set)); err != nil {
+		return fmt.Errorf("set the guest's CPU features: %w", err)
+	}
+	const genu, xsave = 0x756e6547, 1 << 26 // of "GenuineIntel"; of ECX
+	c.intel = slices.ContainsFunc(leaves, func(l CPUID) bool { return l.Function == 0 && l.EBX == genu })
+	c.xsave = slices.ContainsFunc(leaves, func(l CPUID) bool { return l.Function == 1 && l.ECX&xsave != 0 })
+	return nil
+}
+
+// Intel says that the guest's leaves are those of a processor of Intel's.
+func (c *VCPU) Intel() bool { return c.intel }
 
 // msrs says how many of l were read or written. The pointer becomes a number in
 // the call of Syscall itself: passed on as one, it would be stale once Go moves
@@ -126,7 +170,7 @@ func (c *VCPU) SetState(s *State) error {
 			return fmt.Errorf("set the virtual CPU's %s: %w", part.name, err)
 		}
 	}
-	if s.XCR0 != 1 {
+	if s.XCR0 != 1 || c.xsave { // also 1: this CPU may have run ahead, to where the guest has switched AVX on
 		x := xcrList{n: 1}
 		x.entries[0].value = s.XCR0
 		if err := ioctlPtr(c.fd, setXCRs, unsafe.Pointer(&x)); err != nil {

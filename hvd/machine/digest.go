@@ -38,6 +38,7 @@ type Sweep struct {
 	hash     uint64 // of them
 	digested uint64 // guest time of the last digest
 	compared uint64 // pages whose hash was in a digest
+	xsave    bool   // the guest has that instruction
 }
 
 // restart begins a new hash where the window stands.
@@ -71,9 +72,13 @@ func (m *Machine) sweep() {
 func (s *Sweep) move(now uint64, memory *mem.Memory, cycle time.Duration) {
 	all := memory.Pages()
 	var b [16]byte
+	hash := memory.HashPage
+	if s.xsave {
+		hash = memory.HashPageOfXSAVE
+	}
 	for range s.share(now, all, cycle) {
 		binary.LittleEndian.PutUint64(b[:], s.hash)
-		binary.LittleEndian.PutUint64(b[8:], memory.HashPage(s.Next))
+		binary.LittleEndian.PutUint64(b[8:], hash(s.Next))
 		s.hash = xxh3.Hash(b[:])
 		s.pages++
 		if s.Next++; s.Next == all {
@@ -115,18 +120,29 @@ func (m *Machine) Digest() ([]byte, error) {
 	if err := m.cpu.Settle(); err != nil {
 		return nil, err
 	}
-	var s kvm.State
-	if err := m.cpu.State(&s); err != nil {
+	var s cpuState
+	if err := m.readCPU(&s); err != nil {
 		return nil, err
 	}
-	s.XSAVE = withoutPointers(s.XSAVE)
-	s.Regs.RFLAGS &^= steppedFlags
+	clearUndefined(&s.State, m.processor != nil)
 	b, err := m.Board.State()
 	if err != nil {
 		return nil, err
 	}
-	m.digest = digestOf(m.window.hash, xxh3.Hash(s.Append(nil)), xxh3.Hash(b), m.Clock())
+	m.digest = digestOf(m.window.hash, xxh3.Hash(s.append(nil)), xxh3.Hash(b), m.Clock())
 	return m.digest, nil
+}
+
+// clearUndefined clears what may differ between two copies of a guest. Machines before version 4 (whole is false) have the digests of their
+// releases, which other hosts and recordings rely on.
+func clearUndefined(s *kvm.State, whole bool) {
+	s.XSAVE = withoutPointers(s.XSAVE)
+	s.Regs.RFLAGS &^= steppedFlags
+	if whole {
+		s.ClearUnusable()
+	} else {
+		s.CutSysenter()
+	}
 }
 
 // withoutPointers clears what a processor may leave in the FPU's state as it

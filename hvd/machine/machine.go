@@ -76,6 +76,9 @@ type Config struct {
 	Board       board.Config
 	Traps       uint64 // kvm.Counted flags to begin with; those that the host lacks are left out
 
+	// Processor is nil in machines before version 4.
+	Processor *vcpu.Processor `json:",omitempty"`
+
 	// Memory to use instead of new one, which the machine then owns.
 	Memory *mem.Memory
 
@@ -93,6 +96,9 @@ type Machine struct {
 	vm    *kvm.VM
 	cpu   *vcpu.CPU
 	cpuid []kvm.CPUID
+
+	processor *vcpu.Processor // as in Config
+	specCtrl  bool            // its state has that MSR
 
 	pos     uint64
 	hash    uint64
@@ -163,16 +169,20 @@ func New(sys *kvm.System, cfg Config) (_ *Machine, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := cfg.Processor.Fits(host); err != nil {
+		return nil, err
+	}
+	m.processor, m.specCtrl, m.window.xsave = cfg.Processor, cfg.Processor.SpecCtrl(), cfg.Processor.XSAVE()
 	m.can = have & kvm.Counted
 	if have&kvm.FlagSet == 0 { // what is on, is on for good
 		m.can, have = 0, have&^(kvm.Counted&^cfg.Traps)
 	}
 	// What a TLB still holds is no function of the guest's state: a fault that its tables permit is none.
 	flags := have & (kvm.FlagTSC | kvm.FlagSet | kvm.FlagPFWalk | kvm.Counted)
-	if m.vm, err = sys.NewVM(m.Memory, flags, vcpu.AllowedMSRs); err != nil {
+	if m.vm, err = sys.NewVM(m.Memory, flags, cfg.Processor.MSRs()); err != nil {
 		return nil, err
 	}
-	m.cpuid = vcpu.Leaves(host)
+	m.cpuid = cfg.Processor.Leaves(host)
 	if cfg.FlashBytes > 0 {
 		m.cpuid = vcpu.WithClock(vcpu.WithTSCAdjust(m.cpuid))
 	}

@@ -8,14 +8,21 @@ import (
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/kvm/kvmtest"
 	"github.com/duet-ft/duet/hvd/lockstep"
+	"github.com/duet-ft/duet/hvd/vcpu"
 )
 
 // newTiny makes a machine that stands at the first byte of code, in 64-bit
 // mode with 1 GiB mapped one to one. It skips where there is no Duet kernel.
 func newTiny(tb testing.TB, code []byte) *Machine {
 	tb.Helper()
-	sys := kvmtest.Open(tb)
-	m, err := New(sys, Config{
+	return newTinyWith(tb, code, nil)
+}
+
+// newTinyWith is newTiny with a processor of version 4, or without one.
+func newTinyWith(tb testing.TB, code []byte, p *vcpu.Processor) *Machine {
+	tb.Helper()
+	m, err := New(kvmtest.Open(tb), Config{
+		Processor:   p,
 		MemoryBytes: 32 << 20,
 		Board:       board.Config{MAC: [6]byte{2}, CID: 3, Wall: time.Unix(0, 0)},
 		Traps:       kvm.FlagCR3 | kvm.FlagPF,

@@ -22,6 +22,9 @@ type points struct {
 	base   uint64            // ByPMU: what events read at the last exit
 }
 
+// MissedPoint is the kind of divergence of a copy that hasn't found a point. The executions differ, or a processor has counted wrongly.
+const MissedPoint = "point"
+
 // maxSettle is how many instructions a primary goes on for a point: more than
 // Linux makes with interrupts off.
 const maxSettle = 20_000
@@ -135,10 +138,16 @@ func (m *Machine) PointHere(limit int) (lockstep.Exit, error) {
 	if m.points.by.Method == locate.ByStep && !m.stepped {
 		return lockstep.Exit{Kind: lockstep.Async}, nil // not counted
 	}
+	from := m.pos
 	p, ok, exited, err := locate.Settle(t, limit)
+	if c, counts := t.(*locate.Counter); counts {
+		err = errors.Join(err, c.Disarm())
+	}
 	switch {
-	case errors.Is(err, errSelfSteps):
+	case errors.Is(err, errSelfSteps), errors.Is(err, kvm.ErrInterrupted):
 		return lockstep.Exit{Kind: lockstep.Async}, nil
+	case err == nil && exited && m.pos == from: // a step would have answered it
+		return m.exit(m.cpu.ExitReason())
 	case err != nil || exited:
 		return s.exit, err
 	case !ok:
@@ -187,7 +196,7 @@ func (m *Machine) seek(e event.Entry) error {
 		return m.early("point") // a step would have answered it
 	}
 	if errors.Is(err, locate.ErrMissed) || errors.Is(err, errSelfSteps) {
-		return m.diverged("point", err.Error())
+		return m.diverged(MissedPoint, err.Error())
 	}
 	if err != nil {
 		return err

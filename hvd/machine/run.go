@@ -225,6 +225,7 @@ const (
 	msrMiscEn    = 0x1a0
 	msrHWCR      = 0xc0010015
 	msrIntPend   = 0xc0010055 // AMD: interrupt pending; zero says that erratum 400 is not at work
+	msrNBCfg     = 0xc001001f // AMD: the north bridge's configuration, which Linux reads unchecked
 	msrDECfg     = 0xc0011029
 	msrPlatform  = 0x17
 	msrEOIFlag   = 0x4b564d04 // MSR_KVM_PV_EOI_EN
@@ -246,7 +247,13 @@ func (m *Machine) msr(write bool) {
 		fault = m.Memory.Flash() == 0 // a write doesn't move the counter
 	case msrAPICBase:
 		v = apicBaseBits
-	case msrUcode, msrMiscEn, msrHWCR, msrIntPend, msrPlatform:
+	case msrMiscEn:
+		if m.processor != nil && m.cpu.Intel() {
+			v = 1 // fast strings; without this bit Linux doesn't copy by REP MOVSB
+		}
+	case msrNBCfg:
+		fault = m.processor == nil || m.cpu.Intel()
+	case msrUcode, msrHWCR, msrIntPend, msrPlatform:
 		// Read as zero, as on a machine with nothing special; writes are lost.
 	case msrEOIFlag:
 		if write {

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"encoding/binary"
+	"errors"
 	"runtime"
 	"testing"
 
@@ -17,7 +18,8 @@ var ownSteps = []byte{
 
 // TestShadowUnderOwnSteps: a guest that single-steps itself was interrupted
 // behind MOV SS. A window opens behind the next instruction and its trap, though
-// QEMU forgets the shadow, and the guest loses nothing.
+// QEMU forgets the shadow, and the guest loses nothing. Intel's processor isn't given that
+// state, which it would refuse.
 func TestShadowUnderOwnSteps(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -41,6 +43,13 @@ func TestShadowUnderOwnSteps(t *testing.T) {
 	}
 	if err := m.cpu.Settle(); err != nil {
 		t.Fatal(err)
+	}
+	var loaded kvm.State
+	if err := errors.Join(m.cpu.VCPU.State(&loaded), m.cpu.State(&s)); err != nil {
+		t.Fatal(err)
+	}
+	if m.cpu.Intel() && loaded.Shadow() != 0 || s.Shadow() != 1 || m.cpu.Ready() {
+		t.Errorf("the shadow is %d, and %d for KVM; ready for an interrupt: %v", s.Shadow(), loaded.Shadow(), m.cpu.Ready())
 	}
 	m.cpu.SetWindow(true)
 	if err := m.cpu.Enter(); err != nil {

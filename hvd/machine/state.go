@@ -26,7 +26,7 @@ type Snapshot struct {
 	Counters    kvm.Counters    `json:"counters"`
 	Every       uint64          `json:"every"` // ticks between two harvests
 	CPUID       []kvm.CPUID     `json:"cpuid"`
-	CPU         []byte          `json:"cpu"` // kvm.State.Append
+	CPU         []byte          `json:"cpu"` // cpuState.append
 	Board       json.RawMessage `json:"board"`
 	Window      Sweep           `json:"window"`
 	Logged      *Logged         `json:"logged,omitempty"` // of Peek, inside a log
@@ -40,8 +40,8 @@ func (m *Machine) Snapshot() (*Snapshot, error) {
 	if err := m.finish(); err != nil {
 		return nil, err
 	}
-	var s kvm.State
-	if err := m.cpu.State(&s); err != nil {
+	var s cpuState
+	if err := m.readCPU(&s); err != nil {
 		return nil, err
 	}
 	b, err := m.Board.State()
@@ -52,7 +52,7 @@ func (m *Machine) Snapshot() (*Snapshot, error) {
 	c.Stop, c.Fresh = lockstep.Free, 0 // the host's, not the guest's
 	return &Snapshot{
 		Position: m.pos, Fingerprint: m.hash, Halted: m.halted, Behind: m.behind, Ended: uint8(m.off),
-		Counters: c, Every: m.every, CPUID: m.cpuid, CPU: s.Append(nil), Board: b, Window: m.window,
+		Counters: c, Every: m.every, CPUID: m.cpuid, CPU: s.append(nil), Board: b, Window: m.window,
 	}, nil
 }
 
@@ -73,15 +73,15 @@ func (m *Machine) finish() error {
 // Restore makes the machine, whose memory is in place, the one that was
 // captured.
 func (m *Machine) Restore(s *Snapshot) error {
-	var state kvm.State
-	if _, err := state.Decode(s.CPU); err != nil {
+	state, err := m.decodeCPU(s.CPU)
+	if err != nil {
 		return err
 	}
 	if err := m.cpu.SetCPUID(s.CPUID); err != nil {
 		return fmt.Errorf("the other host has another CPU: %w", err)
 	}
 	m.cpuid = s.CPUID
-	if err := m.cpu.SetState(&state); err != nil {
+	if err := m.writeCPU(state); err != nil {
 		return err
 	}
 	if err := m.Board.Restore(s.Board); err != nil {
@@ -91,6 +91,7 @@ func (m *Machine) Restore(s *Snapshot) error {
 	m.every = max(1, s.Every)
 	m.pos, m.hash, m.halted, m.off = s.Position, s.Fingerprint, s.Halted, board.EffectKind(s.Ended)
 	m.entered, m.whole, m.behind, m.window = false, true, s.Behind, s.Window
+	m.window.xsave = m.processor.XSAVE()
 	return m.cpu.Settle()
 }
 
@@ -99,7 +100,7 @@ func (m *Machine) Restore(s *Snapshot) error {
 //
 //	traps, base, reads  u64 each
 //	kinds               kvm.Kinds x u64
-//	CPU state           kvm.StateSize bytes
+//	CPU state           see cpuState
 
 // Capture stops the clockwork where the guest is now, in the middle of its run
 // from one exit to the next: the state there becomes a Resync entry's data,
@@ -109,21 +110,21 @@ func (m *Machine) Capture() ([]byte, error) {
 	if err := m.cpu.Settle(); err != nil {
 		return nil, err
 	}
-	var s kvm.State
-	if err := m.cpu.State(&s); err != nil {
+	var s cpuState
+	if err := m.readCPU(&s); err != nil {
 		return nil, err
 	}
 	if err := m.collect(); err != nil {
 		return nil, err
 	}
 	c := m.cpu.Counters()
-	head := binary.LittleEndian.AppendUint64(make([]byte, 0, resyncHead), c.Traps)
+	head := binary.LittleEndian.AppendUint64(make([]byte, 0, resyncCounters+m.cpuSize()), c.Traps)
 	head = binary.LittleEndian.AppendUint64(head, c.Base)
 	head = binary.LittleEndian.AppendUint64(head, c.Reads)
 	for _, n := range c.Kinds {
 		head = binary.LittleEndian.AppendUint64(head, n)
 	}
-	data := transfer.AppendDelta(m.packed[:0], s.Append(head), mem.PageSet(m.dirty), m.Memory.Page, &m.memo)
+	data := transfer.AppendDelta(m.packed[:0], s.append(head), mem.PageSet(m.dirty), m.Memory.Page, &m.memo)
 	if m.packed = data; cap(data) > maxPacked {
 		m.packed = nil
 	}
@@ -151,11 +152,11 @@ func (m *Machine) between() {
 }
 
 // resynced counts a resync as the exit that it is.
-func (m *Machine) resynced(s *kvm.State) {
+func (m *Machine) resynced(s *cpuState) {
 	m.between()
 	b := binary.LittleEndian.AppendUint64(nil, m.hash)
 	b = binary.LittleEndian.AppendUint64(b, s.Regs.RIP)
-	m.hash = xxh3.Hash(s.Append(b))
+	m.hash = xxh3.Hash(s.append(b))
 	if m.logged {
 		m.trail.drop(Crumb{Position: m.pos, Fingerprint: m.hash, RIP: s.Regs.RIP})
 	}
@@ -164,7 +165,8 @@ func (m *Machine) resynced(s *kvm.State) {
 // maxPacked is the largest buffer that is kept for the next resync, in bytes.
 const maxPacked = 4 << 20
 
-const resyncHead = (3+kvm.Kinds)*8 + kvm.StateSize
+// resyncCounters is where the CPU's state begins in the head of a resync.
+const resyncCounters = (3 + kvm.Kinds) * 8
 
 // resync is Capture's other side. What this copy has written since the last
 // harvest must be among what arrives; else the memories differ somewhere, and
@@ -196,18 +198,18 @@ func (m *Machine) resync(data []byte) error {
 		return m.diverged("pages", fmt.Sprintf("%d pages were written here but not there, the first are pages %#x",
 			len(left), left[:min(8, len(left))]))
 	}
-	head, err := transfer.ApplyDelta(data, resyncHead, m.Memory.Pages(), &m.memo, func(page int, b []byte) {
+	head, err := transfer.ApplyDelta(data, resyncCounters+m.cpuSize(), m.Memory.Pages(), &m.memo, func(page int, b []byte) {
 		copy(m.Memory.Page(page), b)
 		m.wrote(page)
 	})
 	if err != nil {
 		return err
 	}
-	var s kvm.State
-	if _, err := s.Decode(head[(3+kvm.Kinds)*8:]); err != nil {
+	s, err := m.decodeCPU(head[resyncCounters:])
+	if err != nil {
 		return err
 	}
-	if err := m.cpu.SetState(&s); err != nil {
+	if err := m.writeCPU(s); err != nil {
 		return err
 	}
 	c := m.cpu.Counters()
@@ -223,7 +225,7 @@ func (m *Machine) resync(data []byte) error {
 	// anew here.
 	clear(m.dirty)
 	m.harvest = 0
-	m.resynced(&s)
+	m.resynced(s)
 	return nil
 }
 

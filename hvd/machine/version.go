@@ -15,6 +15,7 @@ import (
 //	1  what the first releases have
 //	2  disks tell how they want to be used, and may take discards (blk.Shape)
 //	3  may have several network cards in VLANs, and firmware with the rest of a PC: I/O APIC, screen, keyboard, pointer, CD (hvd/board)
+//	4  has a vcpu.Processor, with fast strings and maybe AVX2; its digests leave out what is undefined in segment registers
 //
 // It grows when an older build could not go on with a guest of this one: a device that
 // a guest sees differently, another field in Snapshot, another thing that makes an
@@ -23,7 +24,7 @@ import (
 // (hvd/hostcfg.Abilities). A release that raises Oldest, or event.Version, asks users
 // to shut their guests down for the update.
 const (
-	Version = 3
+	Version = 4
 	Oldest  = 1
 )
 
@@ -37,12 +38,17 @@ func Runs(version int) bool { return Oldest <= version && version <= Version }
 const (
 	// ShapedDisks is the first version whose disks have a blk.Shape.
 	ShapedDisks = 2
-	// OwnFirmware is the first version with firmware. A guest that needs nothing of it stays with the one before.
+	// OwnFirmware is the first version with firmware.
 	OwnFirmware = 3
+	// WholeProcessor is the first version with a vcpu.Processor.
+	WholeProcessor = 4
 )
 
 // Version is that of the machine which the configuration describes.
 func (c Config) Version() int {
+	if c.Processor != nil {
+		return WholeProcessor
+	}
 	if c.FlashBytes > 0 || c.Board.Firmware != nil || c.Board.NICs != nil {
 		return OwnFirmware
 	}

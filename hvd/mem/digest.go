@@ -36,6 +36,11 @@ func (m *Memory) HashPage(n int) uint64 {
 	case !m.mayBeTable(page):
 		return xxh3.Hash(page)
 	}
+	return m.hashTable(page)
+}
+
+// hashTable hashes a page without its accessed bits. The page may be m.bare.
+func (m *Memory) hashTable(page []byte) uint64 {
 	for i := 0; i < PageSize; i += 8 {
 		w := binary.LittleEndian.Uint64(page[i:])
 		binary.LittleEndian.PutUint64(m.bare[i:], w&^(w&entryPresent*entryAccessed))

@@ -63,6 +63,7 @@ type Memory struct {
 	low   uint64         // of these, below the hole
 	dirty []uint64       // pages written by the VMM since the last TakeDirty
 	bare  [PageSize]byte // scratch of HashPage
+	loose error          // why it isn't locked
 }
 
 // Region is one contiguous piece of guest memory.
@@ -101,14 +102,19 @@ func NewWithFlash(ram, flash uint64) (*Memory, error) {
 		unix.Munmap(b)
 		return nil, fmt.Errorf("advise on %d bytes of guest memory: %w", size, err)
 	}
-	// Who may lock no memory is no host, but a test or a tool.
-	if err := lock(b); err != nil && !errors.Is(err, unix.EPERM) && !errors.Is(err, unix.ENOMEM) {
+	// Tests and tools may lock no memory. A VM's process asks Unlocked.
+	loose := lock(b)
+	if loose != nil && !errors.Is(loose, unix.EPERM) && !errors.Is(loose, unix.ENOMEM) {
 		unix.Munmap(b)
-		return nil, fmt.Errorf("lock %d bytes of guest memory: %w", size, err)
+		return nil, fmt.Errorf("lock %d bytes of guest memory: %w", size, loose)
 	}
 	pages := size / PageSize
-	return &Memory{b: b, ram: ram, low: min(ram, LowMax), dirty: make([]uint64, (pages+63)/64)}, nil
+	return &Memory{b: b, ram: ram, low: min(ram, LowMax), dirty: make([]uint64, (pages+63)/64), loose: loose}, nil
 }
+
+// Unlocked is the kernel's error if it has refused to lock the memory, and nil if it is locked. The kernel may move pages that aren't
+// locked, and two copies of a guest then count different traps.
+func (m *Memory) Unlocked() error { return m.loose }
 
 // Populate allocates all of the memory now. A page that was only read is the
 // kernel's shared zero page, which goes away under KVM at the first write.

@@ -34,7 +34,7 @@ const (
 // execution (DESIGN's list of non-determinism): random numbers, transactional
 // memory, MONITOR, the performance counters, what KVM has for guests, its clock
 // among it, and XSAVE with its modified-optimisations; without XSAVE the FPU's
-// state is what FXSAVE writes, in full, always.
+// state is what FXSAVE writes, in full, always. A Processor adds to these leaves.
 //
 // Of KVM's features the guest sees one, which the board has (EOI without an exit).
 // A Linux that finds KVM without any other feature registers no clock with it and

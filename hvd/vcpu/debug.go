@@ -24,6 +24,9 @@ func (c *CPU) Debug(step bool) (err error) {
 	if c.Regs().RFLAGS&flagTF != 0 {
 		one = c.ownStep
 	}
+	if c.owed != 0 {
+		one = c.leaveOwed
+	}
 	exited, err := one()
 	if err != nil || !exited {
 		return err

@@ -42,6 +42,7 @@ type CPU struct {
 	*kvm.VCPU
 	mem     *mem.Memory
 	tcg     bool
+	owed    uint8        // a shadow that KVM doesn't know of; see owed.go
 	thread  atomic.Int64 // the thread inside Enter, or 0
 	kicked  atomic.Bool
 	Stepped uint64 // instructions stepped because of a lost shadow
@@ -96,6 +97,12 @@ func (c *CPU) Enter() error {
 		// Settle clears an immediate exit, so a kick is looked at first.
 		err := kvm.ErrInterrupted
 		if !c.kicked.Load() {
+			if c.owed != 0 {
+				if exited, err := c.leaveOwed(); exited || err != nil {
+					return err
+				}
+				continue
+			}
 			err = c.Run()
 		}
 		switch {

@@ -23,6 +23,7 @@ import (
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/trapset"
+	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
@@ -43,6 +44,8 @@ func tcgConfig() Config {
 	}
 }
 
+var guestCPU = flag.String("guest.cpu", vcpu.Basic, "the processor of guests that boot from the disk")
+
 // guestConfig is the machine that a guest boots on.
 func guestConfig(t testing.TB) machine.Config {
 	t.Helper()
@@ -55,8 +58,16 @@ func guestConfig(t testing.TB) machine.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
+	host, err := kvmtest.Open(t).SupportedCPUID()
+	if err != nil {
+		t.Fatal(err)
+	}
+	processor, err := vcpu.Choose(*guestCPU, host)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return machine.Config{
-		MemoryBytes: guestMemory,
+		MemoryBytes: guestMemory, Processor: processor,
 		Board: board.Config{
 			Disks: []board.Disk{{Sectors: uint64(size / 512), Serial: "guest", Shape: blk.Shape{Block: 4096, Discard: 4096}}},
 			MAC:   guestMAC, CID: 3, Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),

@@ -40,12 +40,13 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival,
 		}
 		return nil, driver.Unfit(line)
 	}
+	p.tellMicrocode(b.Host)
 	var shapes []blk.Shape
 	for _, s := range b.Shapes {
 		shapes = append(shapes, blk.Shape(s))
 	}
 	old := p.spare.take(b.Memory)
-	g, err := p.newGuest(old, shapes, p.def)
+	g, err := p.newGuest(old, shapes, processorOf(b), p.def)
 	if err == nil {
 		if err = g.m.Track(); err != nil {
 			g.Halt()
@@ -74,6 +75,10 @@ func (p *Process) unfit(s wire.SeedBegin) string {
 	}
 	if line := mismatch(p.host.Name, p.own, peer, s.Host); line != "" {
 		return line
+	}
+	if err := processorOf(s).Fits(p.leaves); err != nil {
+		return fmt.Sprintf("host %s can't protect the VM: %s; give it the firmware and settings of host %s, or restart the guest on it",
+			p.host.Name, plain(err.Error()), peer)
 	}
 	if want := uint64(p.def.MemoryMiB)<<20 + p.flashBytes(); s.Memory != want {
 		return fmt.Sprintf("host %s can't protect the VM: its copy has %d bytes of memory, host %s's has %d; if the VM's definition was changed, stop the VM and start it again",

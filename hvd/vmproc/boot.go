@@ -63,8 +63,12 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 		}
 		fill = func(g *guest) error { return loadKernel(g, image, def) }
 	}
+	processor, err := p.processor(def)
+	if err != nil {
+		return nil, err
+	}
 	p.spare.take(0) // no state transfer will come to what boots
-	g, err := p.newGuest(nil, p.shapes(ctx), def)
+	g, err := p.newGuest(nil, p.shapes(ctx), processor, def)
 	if err != nil {
 		return nil, err
 	}

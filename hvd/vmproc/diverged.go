@@ -36,6 +36,7 @@ func (p guests) Diverged(from driver.Stream, r wire.Divergence) {
 	if g == nil || !g.rim.live.Load() {
 		return
 	}
+	g.heardOf(r)
 	// Not here: the engine may wait for the loop, which may wait for this
 	// stream.
 	go func() {

@@ -35,6 +35,7 @@ type guest struct {
 	base     event.Base       // of the log that it follows
 	follower *driver.Follower // acknowledges that log; nil: the guest was booted here
 	blind    atomic.Bool      // the other host finds no points
+	missed   atomic.Bool      // it has missed one
 	ended    chan struct{}    // closed when the engine's present loop has returned; nil: none was started
 	running  bool             // that loop is Live
 	led      bool             // a switchover made this copy live

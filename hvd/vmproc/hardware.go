@@ -11,19 +11,21 @@ import (
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/trapset"
 	"github.com/duet-ft/duet/hvd/usage"
+	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // newGuest makes a machine with that memory, or with empty memory for nil. shapes are those of its disks. def is the newest definition that
 // is known, with the hardware of the process' own.
-func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape, def volume.Definition) (*guest, error) {
+func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape, processor *vcpu.Processor, def volume.Definition) (*guest, error) {
 	cfg, err := p.board(shapes, def)
 	if err != nil {
 		return nil, err
 	}
 	made := machine.Config{
 		MemoryBytes: uint64(def.MemoryMiB) << 20, FlashBytes: p.flashBytes(), Memory: memory, Board: cfg, Traps: trapset.Initial,
+		Processor: processor,
 	}
 	if memory == nil {
 		free, _ := usage.OfHost()
@@ -35,7 +37,9 @@ func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape, def volume.De
 	if err != nil {
 		return nil, err
 	}
-	return p.surround(&guest{m: m, made: made}), nil
+	g := p.surround(&guest{m: m, made: made})
+	p.tellUnlocked(g)
+	return g, nil
 }
 
 // flashBytes is the size of the machine's flash chip.

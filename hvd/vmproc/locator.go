@@ -7,6 +7,7 @@ import (
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/locate"
+	"github.com/duet-ft/duet/hvd/machine"
 )
 
 // chooseLocator says how this host finds points between two exits, and why so, in
@@ -48,11 +49,24 @@ func (p *Process) tellPoints(to driver.Stream) error {
 	return to.Send(f)
 }
 
+// heardOf takes note of a secondary's divergence.
+func (g *guest) heardOf(d wire.Divergence) {
+	if d.Kind == machine.MissedPoint {
+		g.missed.Store(true)
+	}
+}
+
+// makesPoints says whether the next log has points, given whether its reader says that it finds them. A processor whose overflow came too
+// late once would cost the guest its secondary again and again. Traps and resyncs need no counter.
+func (g *guest) makesPoints(finds bool) bool { return finds && !g.missed.Load() }
+
 // locator is what the guest is stopped by, in a word.
 func (g *guest) locator() string {
 	switch by := g.p.by.Method; {
 	case by == locate.None:
 		return "trap"
+	case g.missed.Load():
+		return "trap, since the other host has missed a point"
 	case g.blind.Load():
 		return "trap, since the other host has no " + by.String()
 	default:

@@ -74,12 +74,15 @@ func programFingerprint() (string, error) {
 }
 
 // mismatch says in one line why host own can't protect the VM that runs on host
-// peer, and what to do; "" if it can. What explains most comes first: another
-// model has other microcode, and other microcode may show other features.
+// peer, and what to do; "" if it can. What explains most comes first. Microcode may
+// differ, as it does while the firmware of one host after the other is updated, unless it shows guests other features.
 func mismatch(ownName string, own wire.Traits, peerName string, peer wire.Traits) string {
 	const update = "update both hosts to one release"
 	if machine.Runs(peer.Machine) {
 		own.Machine = peer.Machine
+	}
+	if own.Leaves == peer.Leaves {
+		own.Microcode = peer.Microcode
 	}
 	if own == peer {
 		return ""

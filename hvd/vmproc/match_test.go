@@ -28,6 +28,7 @@ func TestMismatch(t *testing.T) {
 	}{
 		{"equal", func(*wire.Traits) {}, ""},
 		{"a guest of the first machine", func(p *wire.Traits) { p.Machine = machine.Oldest }, ""},
+		{"other microcode that shows the same features", func(p *wire.Traits) { p.Microcode = "0xa0011ff" }, ""},
 		{
 			"another model", func(p *wire.Traits) { p.CPU, p.Microcode, p.Leaves = "Intel Xeon 8370C", "0xd0003b9", "112233445566" },
 			"host b can't protect the VM: its CPU is AMD EPYC 7313P, host a's is Intel Xeon 8370C; a pair needs two of the same model",
@@ -73,7 +74,7 @@ func TestMismatch(t *testing.T) {
 	}
 }
 
-// Each trait counts, whatever else is the same.
+// Each trait but the microcode counts, whatever else is the same.
 func TestMismatchSeesEachTrait(t *testing.T) {
 	all := reflect.TypeFor[wire.Traits]()
 	for i := range all.NumField() {
@@ -84,7 +85,7 @@ func TestMismatchSeesEachTrait(t *testing.T) {
 			f.SetInt(f.Int() + 1)
 		}
 		line := mismatch("b", good, "a", peer)
-		if line == "" || strings.Contains(line, "\n") || len(line) > wire.TypeBye.Limit() {
+		if (line == "") != (all.Field(i).Name == "Microcode") || strings.Contains(line, "\n") || len(line) > wire.TypeBye.Limit() {
 			t.Errorf("another %s: %q", all.Field(i).Name, line)
 		}
 	}

@@ -25,6 +25,8 @@ type news struct {
 	failing  api.Failover
 	timing   bool // a failover is being timed
 	failover *api.Failover
+
+	microcode string // the other host's, as it was last told to differ
 }
 
 // add keeps an event.
@@ -49,6 +51,14 @@ func (n *news) first(line string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.trouble != line
+}
+
+// firstOfMicrocode says that people weren't told yet that the other host has this microcode.
+func (n *news) firstOfMicrocode(revision string) (first bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	first, n.microcode = n.microcode != revision, revision
+	return first
 }
 
 // transferred notes a state transfer from here.

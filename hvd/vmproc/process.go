@@ -99,6 +99,7 @@ type Process struct {
 	key         ed25519.PrivateKey
 	def         volume.Definition
 	own         wire.Traits
+	leaves      []kvm.CPUID    // that this host supports
 	by          locate.Locator // how this host finds points between two exits
 	why         string         // why so, one line
 	sys         *kvm.System
@@ -225,6 +226,9 @@ func (p *Process) open(ctx context.Context) error {
 		return err
 	}
 	if p.own, err = hostTraits(p.sys); err != nil {
+		return err
+	}
+	if p.leaves, err = p.sys.SupportedCPUID(); err != nil {
 		return err
 	}
 	if p.by, p.why, err = chooseLocator(p.sys, p.opt.Locator); err != nil {

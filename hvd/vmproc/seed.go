@@ -47,7 +47,7 @@ func (g *guest) Begin() wire.SeedBegin {
 	_, _ = rand.Read(salt[:]) // it never fails
 	b := wire.SeedBegin{
 		Memory: g.m.Memory.Size(), Salt: binary.LittleEndian.Uint64(salt[:]), Host: g.p.own,
-		Disks: g.p.places(),
+		Disks: g.p.places(), Features: g.made.Processor.Names(),
 	}
 	for _, shape := range g.shapes() {
 		b.Shapes = append(b.Shapes, wire.DiskShape(shape))
@@ -80,8 +80,8 @@ func (g *guest) Seed(t *driver.Transfer, done func(error)) {
 
 // send sends a guest's state, without the pages that the peer has already.
 func (g *guest) send(ctx context.Context, t *driver.Transfer) (vm.SeedStats, error) {
-	g.blind.Store(!t.Points())
-	if err := g.Blind(ctx, !t.Points()); err != nil {
+	g.blind.Store(!g.makesPoints(t.Points()))
+	if err := g.Blind(ctx, g.blind.Load()); err != nil {
 		return vm.SeedStats{}, err
 	}
 	if err := g.settleDisks(ctx, !t.Answers()); err != nil {

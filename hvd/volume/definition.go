@@ -32,6 +32,16 @@ const (
 	BootFirmware = "firmware"
 )
 
+// Processors that a guest may have (hvd/vcpu).
+const (
+	// CPUBasic has no AVX, no AES and no defences against speculation. It is stored as the empty text, which every release knows.
+	CPUBasic = "basic"
+	// CPUV2 has AES and these defences, as far as the host does.
+	CPUV2 = "x86-64-v2"
+	// CPUV3 also has AVX2, BMI and FMA.
+	CPUV3 = "x86-64-v3"
+)
+
 // Definition says what a virtual machine is made of. Its JSON form is what
 // users write and what is on the volume.
 type Definition struct {
@@ -43,6 +53,8 @@ type Definition struct {
 	Slot int `json:"slot" example:"0"`
 	// MemoryMiB is the guest's memory, 32 MiB to 1 TiB.
 	MemoryMiB int `json:"memory_mib" settings:"mib" example:"2048"`
+	// CPU is CPUV2, CPUV3, or empty for CPUBasic.
+	CPU string `json:"cpu,omitempty" example:"\"x86-64-v3\""`
 	// MAC is the address of the first network card. Create derives one from the
 	// UUID if it is empty.
 	MAC string `json:"mac" example:"\"02:12:34:56:78:9a\""`
@@ -80,10 +92,21 @@ type Definition struct {
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
-	return d.NewerHardware() || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != ""
+	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != ""
 }
 
-// NewerHardware says that the guest has hardware that these releases don't know. It changes only with Hardware.
+// Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, and 3 if it names a processor.
+func (d Definition) Version() uint32 {
+	switch {
+	case d.CPU != "":
+		return newestVersion
+	case d.Newer():
+		return newerVersion
+	}
+	return layoutVersion
+}
+
+// NewerHardware says that the guest has devices that these releases don't know. It changes only with Hardware.
 func (d Definition) NewerHardware() bool {
 	return d.Boot != "" || d.VLAN != 0 || d.MTU != 0 || len(d.MoreNICs) > 0 || d.CD != "" || d.CloudInit != nil
 }
@@ -162,6 +185,9 @@ func ParseDefinition(text []byte) (Definition, error) {
 	if d.Boot = strings.ToLower(strings.TrimSpace(d.Boot)); d.Boot == BootDirect {
 		d.Boot = ""
 	}
+	if d.CPU = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(d.CPU)), "_", "-"); d.CPU == CPUBasic {
+		d.CPU = ""
+	}
 	d.tidyStart()
 	return d, nil
 }
@@ -210,6 +236,9 @@ func (d Definition) check() error {
 	}
 	if d.MemoryMiB < 32 || d.MemoryMiB > 1<<20 {
 		return bad("memory_mib %d: expected 32 to %d", d.MemoryMiB, 1<<20)
+	}
+	if d.CPU != "" && d.CPU != CPUV2 && d.CPU != CPUV3 {
+		return bad("cpu %.40q: expected %q, %q or %q", d.CPU, CPUBasic, CPUV2, CPUV3)
 	}
 	if err := d.checkNICs(); err != nil {
 		return bad("%v", err)

@@ -117,3 +117,26 @@ func TestBootAsPeopleWriteIt(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestProcessorChanges: the definitions are closed to the release before only while one of them names a processor.
+func TestProcessorChanges(t *testing.T) {
+	v := open(t, newMemory(t, 512).Session("a"))
+	was, err := v.create(t.Context(), vm("db", 20))
+	must(t, err)
+	for _, c := range []struct {
+		typed, stored string
+		version       uint32
+	}{{" X86_64-V3", CPUV3, 3}, {"x86-64-v2", CPUV2, 3}, {"Basic", "", 1}} {
+		parsed, err := withFields("db", `"cpu": "`+c.typed+`"`)
+		must(t, err)
+		d, err := v.Redefine(t.Context(), "db", "", func(d Definition) (Definition, error) { d.CPU = parsed.CPU; return d, nil })
+		if must(t, err); d.CPU != c.stored || slotVersion(t, v) != c.version || d.Hardware() == was.Hardware() {
+			t.Errorf("%q is stored as %q, in version %d", c.typed, d.CPU, slotVersion(t, v))
+		}
+		was = d
+	}
+	was.CPU = "host"
+	if err := was.check(); !errors.Is(err, ErrInvalid) {
+		t.Errorf("cpu %q: %v", was.CPU, err)
+	}
+}

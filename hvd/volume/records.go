@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"io"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/iscsi"
@@ -39,6 +38,8 @@ const (
 	layoutVersion   = 1
 	// newerVersion is that of a slot with a definition that is Newer. Older releases tell their users to update then, and repair nothing.
 	newerVersion = 2
+	// newestVersion is that of a slot with a definition that names a processor.
+	newestVersion = 3
 )
 
 // errNewer says that a later software wrote a record.
@@ -137,10 +138,11 @@ func (d definitions) encode(slot int) ([]byte, error) {
 	}
 	b := make([]byte, n)
 	copy(b, slotMagic)
-	binary.LittleEndian.PutUint32(b[8:], layoutVersion)
-	if slices.ContainsFunc(d.vms, Definition.Newer) {
-		binary.LittleEndian.PutUint32(b[8:], newerVersion)
+	version := uint32(layoutVersion)
+	for _, vm := range d.vms {
+		version = max(version, vm.Version())
 	}
+	binary.LittleEndian.PutUint32(b[8:], version)
 	binary.LittleEndian.PutUint32(b[12:], uint32(len(text)))
 	binary.LittleEndian.PutUint64(b[16:], d.generation)
 	binary.LittleEndian.PutUint32(b[24:], crc32.Checksum(text, castagnoli))
@@ -155,8 +157,8 @@ func slotLength(b []byte, slot int) (int, error) {
 	if len(b) < slotHeader || !sealed(b, slotMagic) || !isZero(b[recordLen:slotHeader]) {
 		return 0, fmt.Errorf("header of VM definitions is %w", ErrDamaged)
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v != layoutVersion && v != newerVersion {
-		return 0, fmt.Errorf("VM definitions have version %d, %w %d: update it on both hosts", v, errNewer, newerVersion)
+	if v := binary.LittleEndian.Uint32(b[8:]); v < layoutVersion || v > newestVersion {
+		return 0, fmt.Errorf("VM definitions have version %d, %w %d: update it on both hosts", v, errNewer, newestVersion)
 	}
 	n := binary.LittleEndian.Uint32(b[12:])
 	if n > slotMax-slotHeader {

@@ -5,11 +5,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
 // TestUnlikeHosts makes a pair of two hosts that don't fit each other. The guest must run on alone, the line must say
-// why and come once, and a host that fits must be taken afterwards.
+// why and come once, and a host that fits must be taken afterwards, though its microcode differs.
 func TestUnlikeHosts(t *testing.T) {
 	if !*hostFlag {
 		t.Skip("skipped without -host: make host")
@@ -27,17 +28,11 @@ func TestUnlikeHosts(t *testing.T) {
 	if err := pair.Restart(ctx, b); err != nil {
 		t.Fatal(err)
 	}
-	p.refused(t, "host b can't protect the VM: its CPU's microcode is 0x1000099, host a's is 0x")
-
-	if err := pair.Kill(b); err != nil {
-		t.Fatal(err)
-	}
-	pair.Refit(b, nil)
-	if err := pair.Restart(ctx, b); err != nil {
-		t.Fatal(err)
-	}
 	if now := p.protected(t); now != a {
 		p.misplaced(t, "host %s is primary instead of a", now)
+	}
+	if told := p.told(t, api.ReasonMicrocodeDiffers, b); len(told) != 1 || !strings.Contains(told[0].What, "0x1000099 here") {
+		t.Errorf("of the microcode, host b tells %+v", told)
 	}
 	p.alive(t)
 }

@@ -68,6 +68,16 @@ var protection = []Sentence{
 	{Reason: pair.ReasonCopyDropped, Cause: pair.ReasonCopyDiverged, Importance: detail, Text: "The copy of {vm} on {here} differed, and is made anew."},
 	{Reason: api.ReasonCopyDiffers, Importance: detail, Text: "The copy of {vm} on host {name} differed in its {kind}, and is repaired."},
 	{
+		Reason: api.ReasonMicrocodeDiffers, Importance: change, Text: "{vm} gets its copy on {here}, though the hosts' processors have different microcode.",
+		Meaning: "The processors' models were compared, and all that the guest can ask of them: these are equal.",
+		Cure:    "Nothing. Update the other host's firmware when it suits you.",
+	},
+	{
+		Reason: api.ReasonMemoryUnlocked, Importance: risk, Text: "{vm}'s memory isn't locked on {here}.",
+		Meaning: "The kernel may move it. Its two copies then differ and are repaired, and it is unprotected for that moment.",
+		Cure:    "Boot that host from Duet's own image. If it has that, report it.",
+	},
+	{
 		Reason: pair.ReasonLogOverNetwork, Importance: detail,
 		Text: "{vm}'s copy is kept up to date over the management network: the cable between the hosts doesn't work.",
 	},

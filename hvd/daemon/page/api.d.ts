@@ -22,7 +22,7 @@ interface VM extends Upkeep {
   grade: Grade; line: string; since?: string; runs_on?: string; copy_on?: string; copy_lag_ms?: number; can?: string[];
   condition?: string; up?: boolean;
   memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; screen?: boolean; disks?: Disk[]; clock_ns?: number;
-  boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
+  cpu?: string; boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
   counters: { delay_median_ms: number };
   failover?: { at: string; live_ms: number };
   disk_work?: { disk?: string; state?: string; doing?: string; percent?: number };
@@ -42,7 +42,7 @@ interface Upkeep { start?: { after?: string[]; delay?: string; timeout?: string 
 
 /** Definition is volume.Definition, as far as the page's forms have it. */
 interface Definition extends NIC, Upkeep {
-  memory_mib?: number; cmdline?: string; boot?: string; cd?: string; more_nics?: NIC[];
+  memory_mib?: number; cmdline?: string; cpu?: string; boot?: string; cd?: string; more_nics?: NIC[];
   cloud_init?: { hostname?: string; ssh_keys?: string[]; user_data?: string; network?: string };
 }
 

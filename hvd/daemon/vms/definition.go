@@ -7,6 +7,7 @@
 package vms
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -36,6 +37,8 @@ type Config struct {
 	Settings func() *hostcfg.Config
 	Drained  func() bool
 	Memory   func() int
+	// LacksOfV3 says what the host's processor lacks of x86-64-v3; empty if nothing, or if that isn't known.
+	LacksOfV3 func() string
 	// Partner is what the partner's release can do, as it told last.
 	Partner func() hostcfg.Abilities
 	// Status is how the pair is, in words.
@@ -98,7 +101,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	state := v.State(ctx)
 	state.DiskWork, state.Unprotected = work, def.Unprotected
 	state.MemoryMiB, state.MAC, state.CID, state.Cmdline, state.Kernel = def.MemoryMiB, def.MAC, def.CID, def.Cmdline, def.Kernel
-	state.Boot, state.Screen = def.Boot, def.Boot == volume.BootFirmware
+	state.CPU, state.Boot, state.Screen = def.CPU, def.Boot, def.Boot == volume.BootFirmware
 	state.CD, state.CloudInit = def.CD, def.CloudInit != nil
 	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
 	if len(def.Disks) > 0 { // else there is no definition yet
@@ -123,7 +126,7 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 	if err := s.readable(def); err != nil {
 		return api.VM{}, err
 	}
-	if err := s.fits(def); err != nil {
+	if err := cmp.Or(s.fits(def), s.hasProcessor(def)); err != nil {
 		return api.VM{}, err
 	}
 	if err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) (err error) { def, err = define.Create(ctx, v, def); return err }); err != nil {
@@ -138,11 +141,20 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 
 // readable fails if the partner couldn't read a definition. It could read none on the volume then.
 func (s *Definitions) readable(def volume.Definition) error {
-	if !def.Newer() || s.cfg.Partner().Machine >= machine.OwnFirmware {
+	needs := map[uint32]int{2: machine.OwnFirmware, 3: machine.WholeProcessor}[def.Version()]
+	if s.cfg.Partner().Machine >= needs {
 		return nil
 	}
 	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner,
 		"VM %.40q: the other host's release doesn't know all that this definition has: update that host first", def.Name)
+}
+
+// hasProcessor fails if this host lacks the processor that a definition names. Its partner has the same model.
+func (s *Definitions) hasProcessor(def volume.Definition) error {
+	if lacks := s.cfg.LacksOfV3(); def.CPU == volume.CPUV3 && lacks != "" {
+		return api.Errorf(http.StatusBadRequest, "VM %.40q: cpu %s: %s; choose %s", def.Name, def.CPU, lacks, volume.CPUV2)
+	}
+	return nil
 }
 
 // fits says whether this host has the memory for a VM beside the others. Each host of a pair holds all VMs, running or not.
@@ -211,7 +223,10 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 	if len(changes) == 0 {
 		return define.Text(was)
 	}
-	if err := s.readable(next); err != nil && !was.Newer() {
+	if err := s.readable(next); err != nil && next.Version() > was.Version() {
+		return nil, err
+	}
+	if err := s.hasProcessor(next); err != nil && next.CPU != was.CPU {
 		return nil, err
 	}
 	if next.MemoryMiB > was.MemoryMiB {

@@ -1,4 +1,4 @@
-// The part of a form that says how a virtual machine boots, which network cards it has, and what cloud-init in it is told.
+// The part of a form that says how a virtual machine boots, which processor and network cards it has, and what cloud-init in it is told.
 import { el } from './dom.js';
 
 const mostCards = 8;
@@ -15,7 +15,7 @@ const mostCards = 8;
  * @param {boolean} [locked]
  */
 export function hardwareFields(definition, locked = false) {
-  const parts = [boot(definition), cards(definition), cloudInit(definition)];
+  const parts = [boot(definition), processor(definition), cards(definition), cloudInit(definition)];
   const read = () => Object.assign({}, ...parts.map((p) => p.read()));
   const before = read();
   const element = el('fieldset', { class: 'hardware', disabled: locked }, ...parts.map((p) => p.element));
@@ -40,6 +40,20 @@ function boot(definition) {
     element: el('label', {}, 'How it boots', select,
       el('span', { class: 'hint' }, 'With firmware its own boot loader starts it, and it has a screen and a CD drive. Its disk then needs an EFI system partition.')),
     read: () => ({ boot: select.value || null }),
+  };
+}
+
+/**
+ * @param {Definition} definition
+ * @returns {Part}
+ */
+function processor({ cpu = '' }) {
+  const models = [['', 'Basic'], ['x86-64-v2', 'x86-64-v2: with AES'], ['x86-64-v3', 'x86-64-v3: with AES and AVX2']];
+  const select = el('select', { name: 'cpu' }, ...models.map(([value, text]) => el('option', { value, selected: cpu === value }, text)));
+  return {
+    element: el('label', {}, 'Processor', select,
+      el('span', { class: 'hint' }, 'RHEL 10 and MongoDB need x86-64-v3. With the basic one, the guest has no defences against Spectre.')),
+    read: () => ({ cpu: select.value || null }),
   };
 }
 

@@ -133,6 +133,9 @@ function facts(dl, vm) {
     const card = `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}`;
     rows.push(i > 0 ? [`Network card ${i + 1}`, card] : ['Network address', vm.address ? `${vm.address} (${card})` : card]);
   }
+  if (vm.cpu) {
+    rows.push(['Processor', vm.cpu]);
+  }
   if (vm.boot === 'firmware') {
     rows.push(['Boots by', 'UEFI firmware and its own boot loader']);
   }
