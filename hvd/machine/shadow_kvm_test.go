@@ -67,3 +67,21 @@ func TestShadowUnderOwnSteps(t *testing.T) {
 		t.Errorf("the guest's handler ran %d times, want once", n)
 	}
 }
+
+// TestShadowUnderSteps: a guest that its host steps gets its window where it does at full speed, behind the instruction that follows STI.
+func TestShadowUnderSteps(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	for _, step := range []bool{false, true} {
+		m := newTiny(t, []byte{0x90, 0xfb, 0x49, 0xff, 0xc5, 0x49, 0xff, 0xc6, 0xeb, 0xfe}) // nop; sti; inc r13; inc r14; jmp $
+		m.cpu.SetWindow(true)
+		for range 6 {
+			if must(t, m.cpu.Debug(step)); m.cpu.ExitReason() != kvm.ExitDebug {
+				break
+			}
+		}
+		if r := m.cpu.Regs(); m.cpu.ExitReason() != kvm.ExitIRQWindowOpen || r.R13 != 1 || r.R14 != 0 {
+			t.Errorf("by steps %v: exit %d at %#x with R13 %d, R14 %d", step, m.cpu.ExitReason(), r.RIP, r.R13, r.R14)
+		}
+	}
+}

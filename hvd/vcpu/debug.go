@@ -24,6 +24,9 @@ func (c *CPU) Debug(step bool) (err error) {
 	if c.Regs().RFLAGS&flagTF != 0 {
 		one = c.ownStep
 	}
+	if c.Intel() && c.Window() && c.Regs().RFLAGS&flagTF == 0 {
+		one = c.stepInShadow
+	}
 	if c.owed != 0 {
 		one = c.leaveOwed
 	}
@@ -36,4 +39,16 @@ func (c *CPU) Debug(step bool) (err error) {
 		c.OverrideExitReason(kvm.ExitDebug) // nothing but steps was made
 	}
 	return err
+}
+
+// stepInShadow is Step while a window is asked for. On Intel, KVM clears the shadow of a guest that it steps (vmx_vcpu_run), so the window
+// would open one instruction early. It isn't asked for during that instruction.
+func (c *CPU) stepInShadow() (exited bool, err error) {
+	_, shadow, err := c.Mode()
+	if err != nil {
+		return false, err
+	}
+	defer c.SetWindow(true)
+	c.SetWindow(!shadow)
+	return c.Step()
 }
