@@ -170,7 +170,7 @@ func TestAVXTravels(t *testing.T) {
 		}
 		run(early, 1)
 		must(t, transfer(early, to))
-		if s, err := to.Registers(); err != nil || s.XCR0 != 1 {
+		if s, err := to.Registers(); err != nil || s.XCR0 != 1 && !vcpu.UnderTCG() { // there it is 7 from the start
 			t.Errorf("after a %s to before XSETBV, XCR0 is %d: %v", how, s.XCR0, err)
 		}
 	}

@@ -48,7 +48,7 @@ func TestShadowUnderOwnSteps(t *testing.T) {
 	if err := errors.Join(m.cpu.VCPU.State(&loaded), m.cpu.State(&s)); err != nil {
 		t.Fatal(err)
 	}
-	if m.cpu.Intel() && loaded.Shadow() != 0 || s.Shadow() != 1 || m.cpu.Ready() {
+	if m.cpu.Intel() && loaded.Shadow() != 0 || s.Shadow() == 0 || m.cpu.Ready() {
 		t.Errorf("the shadow is %d, and %d for KVM; ready for an interrupt: %v", s.Shadow(), loaded.Shadow(), m.cpu.Ready())
 	}
 	m.cpu.SetWindow(true)

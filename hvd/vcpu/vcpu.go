@@ -58,7 +58,25 @@ func New(vm *kvm.VM, m *mem.Memory, leaves []kvm.CPUID) (*CPU, error) {
 		c.Close()
 		return nil, err
 	}
-	return &CPU{VCPU: c, mem: m, tcg: UnderTCG()}, nil
+	cpu := &CPU{VCPU: c, mem: m, tcg: UnderTCG()}
+	if l := find(leaves, xsaveLeaf, 0); cpu.tcg && l != nil && l.EAX != 0 {
+		if err := cpu.presetXCR0(uint64(l.EAX)); err != nil {
+			c.Close()
+			return nil, err
+		}
+	}
+	return cpu, nil
+}
+
+// presetXCR0 switches on all that XSAVE has, as the guest's kernel will. QEMU 7.2 doesn't intercept XSETBV, so KVM never learns of the
+// guest's own, and would take AVX from it at the next entry.
+func (c *CPU) presetXCR0(components uint64) error {
+	var s kvm.State
+	if err := c.State(&s); err != nil {
+		return err
+	}
+	s.XCR0 = components
+	return c.SetState(&s)
 }
 
 // Kick makes a running Enter return kvm.ErrInterrupted, wherever the guest is;
