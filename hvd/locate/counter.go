@@ -43,8 +43,14 @@ func (c *Counter) Overflow(n uint64) error {
 		return err
 	}
 	c.until = n
-	return c.events.Arm(max(n-min(n, count), leastPeriod))
+	return c.events.Arm(period(n, count))
 }
+
+// leastPeriod is the fewest events that a counter can be armed for: Linux refuses fewer on Haswell (hsw_limit_period).
+const leastPeriod = 32
+
+// period is after how many more events a counter is to overflow, to reach n from count. Intel's skid has room for what that is too many.
+func period(n, count uint64) uint64 { return max(n-min(n, count), leastPeriod) }
 
 // Disarm makes the processor interrupt the guest no more.
 func (c *Counter) Disarm() error {

@@ -14,7 +14,7 @@ type Event struct {
 }
 
 const (
-	intelSkid = 125
+	intelSkid = 125 + leastPeriod
 	amdSkid   = 10_000
 )
 

@@ -36,10 +36,10 @@
 // the counter is made to overflow that much short of k; the rest is gone by a
 // breakpoint at RIP.
 //
-//	        k < skid + 32
+//	        k <= skid
 //	start ------------------------+
 //	  |                           |     at RIP, all is equal
-//	  | else                      |   +----------------------> found
+//	  | k > skid                  |   +----------------------> found
 //	  v                           v   |
 //	 far ----- overflow -------> near-+-- at RIP, count <= k --> stepping
 //	  run to k - skid             ^   |                             |
@@ -177,12 +177,9 @@ type Seeker struct {
 	Breaks, Steps int // breakpoints met and steps made so far
 }
 
-// leastPeriod is the fewest events that a counter can be armed for: Linux refuses fewer on Haswell (hsw_limit_period).
-const leastPeriod = 32
-
 // Start is the first order; count and r are those of the start.
 func (s *Seeker) Start(count uint64, r Regs) (Order, error) {
-	if count+leastPeriod+s.Skid <= s.Want.Count {
+	if s.Want.Count > s.Skid && count < s.Want.Count-s.Skid {
 		s.Overflow = s.Want.Count - s.Skid
 		return Far, nil
 	}

@@ -104,8 +104,7 @@ func (t *simTarget) Regs() (Regs, error) {
 	return r, nil
 }
 
-// Overflow is as coarse as Haswell's.
-func (t *simTarget) Overflow(n uint64) error { t.overflow = max(n, t.count+32); return nil }
+func (t *simTarget) Overflow(n uint64) error { t.overflow = n; return nil }
 
 func (t *simTarget) SetBreakpoint(rip uint64, on bool) error {
 	t.bp = -1

@@ -180,7 +180,7 @@ func (m *Machine) seek(e event.Entry) error {
 		return err
 	}
 	if exited {
-		return m.early("point")
+		return m.early(MissedPoint, "point")
 	}
 	s := stepping{m: m}
 	t, err := m.target(&s)
@@ -193,7 +193,7 @@ func (m *Machine) seek(e event.Entry) error {
 		err = errors.Join(err, c.Disarm())
 	}
 	if errors.Is(err, locate.ErrExit) && m.pos == from {
-		return m.early("point") // a step would have answered it
+		return m.early(MissedPoint, "point") // a step would have answered it
 	}
 	if errors.Is(err, locate.ErrMissed) || errors.Is(err, errSelfSteps) {
 		return m.diverged(MissedPoint, err.Error())

@@ -184,7 +184,7 @@ func (m *Machine) resync(data []byte) error {
 		return err
 	}
 	if exited {
-		return m.early("resync")
+		return m.early("exit", "resync")
 	}
 	if err := m.collect(); err != nil {
 		return err
@@ -245,11 +245,11 @@ func notAmong(set []uint64, delta []byte, memory *mem.Memory) ([]int, error) {
 // early answers an exit that this copy makes where its primary's guest ran on, and says
 // that it has diverged. It stands behind that exit then, should it have to go on by
 // itself.
-func (m *Machine) early(before string) error {
+func (m *Machine) early(kind, before string) error {
 	if _, err := m.exit(m.cpu.ExitReason()); err != nil {
 		return err
 	}
-	return m.diverged("exit", "it comes before the primary's "+before)
+	return m.diverged(kind, "an exit comes before the primary's "+before)
 }
 
 func word(b []byte, i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }

@@ -151,7 +151,7 @@ func retyped(t *testing.T, sys *kvm.System, cfg Config, traps uint64, log []byte
 
 // TestPoints: a guest that makes no exit when an input comes is stopped at a point,
 // which a secondary finds, however late the overflows of its counter are; inputs
-// are applied there, and both copies end equal. It needs no resync.
+// are applied there, and both copies end equal. It needs no resync. Page faults are intercepted all the same.
 func TestPoints(t *testing.T) {
 	sys := kvmtest.Open(t)
 	cfg := tcgConfig()
@@ -165,28 +165,28 @@ func TestPoints(t *testing.T) {
 	}
 	for _, skid := range []uint64{0, 5, 50, 10_000} {
 		cfg.Locator = byStep(skid)
-		if err := retyped(t, sys, cfg, 0, log, base, want); err != nil {
+		if err := retyped(t, sys, cfg, kvm.FlagPF, log, base, want); err != nil {
 			t.Errorf("skid %d: %v", skid, err)
 		}
 	}
 	// A secondary that can't says so.
 	cfg.Locator = locate.Locator{}
-	if err := retyped(t, sys, cfg, 0, log, base, want); err == nil {
+	if err := retyped(t, sys, cfg, kvm.FlagPF, log, base, want); err == nil {
 		t.Error("a machine that can't count branches followed a log with points")
 	}
 }
 
 // TestPointsMissed: a counter whose overflow comes later than its processor's skid
-// makes a divergence, and never another point.
+// is told as that, and never finds another point.
 func TestPointsMissed(t *testing.T) {
 	sys := kvmtest.Open(t)
 	cfg := tcgConfig()
 	cfg.Locator = byStep(0)
 	log, base, want, _ := typed(t, sys, cfg, 0, 3, false)
-	cfg.Locator.Late = func() uint64 { return 5000 }
-	err := retyped(t, sys, cfg, 0, log, base, want)
-	if !errors.Is(err, lockstep.ErrDiverged) {
-		t.Errorf("%v, want a divergence", err)
+	cfg.Locator.Late = func() uint64 { return 100_000 }
+	err := retyped(t, sys, cfg, kvm.FlagPF, log, base, want)
+	if d := (*lockstep.Divergence)(nil); !errors.As(err, &d) || d.Kind != machine.MissedPoint {
+		t.Errorf("%v, want a missed point", err)
 	}
 	t.Log(err)
 }
