@@ -69,7 +69,7 @@ var protection = []Sentence{
 	{Reason: api.ReasonCopyDiffers, Importance: detail, Text: "The copy of {vm} on host {name} differed in its {kind}, and is repaired."},
 	{
 		Reason: api.ReasonMicrocodeDiffers, Importance: change, Text: "{vm} gets its copy on {here}, though the hosts' processors have different microcode.",
-		Meaning: "The processors' models were compared, and all that the guest can ask of them: these are equal.",
+		Meaning: "The processors' models were compared, and all that a virtual machine can ask of them: these are equal.",
 		Cure:    "Nothing. Update the other host's firmware when it suits you.",
 	},
 	{
