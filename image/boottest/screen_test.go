@@ -87,15 +87,17 @@ func (v viewer) keys(t *testing.T, text string) {
 	v.do(t, chromedp.SendKeys(chromedp.CSS("dialog textarea"), text))
 }
 
-// shows waits until more than half of the picture has a colour of Linux's console: red, green and blue.
+// shows waits until more than half of the picture has a colour of Linux's console: red, green and blue. The page may connect
+// anew meanwhile, as it does when a slow host loses its copy.
 func (v viewer) shows(t *testing.T, colour [3]int) {
 	t.Helper()
-	v.until(t, `(colour) => {
+	v.until(t, `(stage, colour) => {
+		window.seen = document.querySelector(stage + '[data-state=connected] canvas:not(.still)') ?? window.seen;
 		const { data } = window.seen.getContext('2d').getImageData(0, 0, window.seen.width, window.seen.height);
 		let n = 0;
 		for (let i = 0; i < data.length; i += 4) n += colour.every((c, k) => data[i + k] === c);
 		return n > data.length / 8;
-	}`, colour)
+	}`, stage, colour)
 }
 
 // click clicks into the middle of the picture.
