@@ -91,13 +91,33 @@ func (v viewer) keys(t *testing.T, text string) {
 // anew meanwhile, as it does when a slow host loses its copy.
 func (v viewer) shows(t *testing.T, colour [3]int) {
 	t.Helper()
-	v.until(t, `(stage, colour) => {
-		window.seen = document.querySelector(stage + '[data-state=connected] canvas:not(.still)') ?? window.seen;
-		const { data } = window.seen.getContext('2d').getImageData(0, 0, window.seen.width, window.seen.height);
+	look := fmt.Sprintf(`((stage, colour) => {
+		const canvas = document.querySelector(stage + '[data-state=connected] canvas:not(.still)');
+		if (!canvas?.width) return 'the screen is ' + document.querySelector(stage)?.dataset.state;
+		window.seen = canvas;
+		const { data } = canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height);
 		let n = 0;
 		for (let i = 0; i < data.length; i += 4) n += colour.every((c, k) => data[i + k] === c);
-		return n > data.length / 8;
-	}`, stage, colour)
+		return n > data.length / 8 ? '' : Math.round(40 * n / data.length) + ' tenths have that colour';
+	})(%q, [%d, %d, %d])`, stage, colour[0], colour[1], colour[2])
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for last, end := "", time.Now().Add(browserPatience); ; <-tick.C {
+		var now string
+		v.do(t, func(ctx context.Context, target *chromedp.Target) (none chromedp.Void, err error) {
+			now, err = chromedp.Evaluate[string](look)(ctx, target)
+			return none, err
+		})
+		switch {
+		case now == "":
+			return
+		case time.Now().After(end):
+			t.Fatalf("the browser doesn't show %v: %s", colour, now)
+		case now != last:
+			t.Log(now)
+		}
+		last = now
+	}
 }
 
 // click clicks into the middle of the picture.
