@@ -25,6 +25,7 @@ package journal
 
 import (
 	"bytes"
+	"hash/maphash"
 	"slices"
 	"sync"
 	"time"
@@ -44,9 +45,14 @@ const (
 	maxHeld = maxFile / 2
 	// maxText bounds names and roles, in bytes.
 	maxText = 64
+	// maxLate is how much later than another one an event may arrive, and still go before it. More than that means that the clock was set back.
+	maxLate = time.Hour
+	// maxGone is how many dropped events are known again at least: more than the processes of 64 VMs list.
+	maxGone = 20_000
 )
 
-// Journal holds events in the order of their times. Its methods may be called concurrently, and never wait for a disk.
+// Journal holds events in the order of their times; those from after the clock was set back come behind all others.
+// Its methods may be called concurrently, and never wait for a disk.
 type Journal struct {
 	writer *writebehind.Writer // nil: there is no file
 
@@ -54,9 +60,10 @@ type Journal struct {
 	held    []record
 	size    int // of all records that are held, in bytes
 	known   map[identity]bool
-	pending []byte    // records that aren't in the file
-	stale   bool      // the file must be replaced
-	next    time.Time // when to write
+	gone    [2]map[uint64]bool // hashes of the identities of dropped events: the newer ones, and the older ones
+	pending []byte             // records that aren't in the file
+	stale   bool               // the file must be replaced
+	next    time.Time          // when to write
 }
 
 // record is an event with what the file has of it.
@@ -125,11 +132,12 @@ func (j *Journal) insert(e api.Event) []byte {
 	if j.known[id] || line == nil {
 		return nil
 	}
-	full := func() bool { return len(j.held) >= Capacity || j.size+len(line) > maxHeld }
-	if full() && e.At.Before(j.held[0].e.At) {
-		return nil // it has been here and was dropped, or it's too old
+	if h := maphash.Comparable(seed, id); j.gone[0][h] || j.gone[1][h] { // a VM's process lists it again and again
+		j.remember(id)
+		return nil
 	}
-	for full() {
+	for len(j.held) >= Capacity || j.size+len(line) > maxHeld {
+		j.remember(identify(j.held[0].e))
 		delete(j.known, identify(j.held[0].e))
 		j.size -= len(j.held[0].line)
 		j.held = slices.Delete(j.held, 0, 1)
@@ -137,11 +145,26 @@ func (j *Journal) insert(e api.Event) []byte {
 	j.known[id] = true
 	j.size += len(line)
 	at := len(j.held)
-	for at > 0 && j.held[at-1].e.At.After(e.At) {
+	for at > 0 && goesBefore(e, j.held[at-1].e) {
 		at--
 	}
 	j.held = slices.Insert(j.held, at, record{e, line})
 	return line
+}
+
+// goesBefore says that an event that arrives belongs before one that is there.
+func goesBefore(e, there api.Event) bool {
+	return there.At.After(e.At) && there.At.Sub(e.At) <= maxLate
+}
+
+var seed = maphash.MakeSeed()
+
+// remember notes an event that was dropped.
+func (j *Journal) remember(id identity) {
+	if j.gone[0] == nil || len(j.gone[0]) >= maxGone {
+		j.gone = [2]map[uint64]bool{{}, j.gone[0]}
+	}
+	j.gone[0][maphash.Comparable(seed, id)] = true
 }
 
 // Add adds events, but for those that it has already.

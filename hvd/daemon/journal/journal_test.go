@@ -59,6 +59,30 @@ func TestBounded(t *testing.T) {
 	}
 }
 
+// TestClockSetBack: a full journal keeps what happens afterwards, as its newest events.
+func TestClockSetBack(t *testing.T) {
+	const year = 365 * 24 * 3600
+	j := Memory()
+	for i := range Capacity {
+		j.Add(at(i, "x", "before"))
+	}
+	for i := range 50 {
+		j.Add(at(i-year, "x", "after"), at(0, "x", "before"))
+	}
+	if got := whats(j.List()[Capacity-51:]); got != "before"+strings.Repeat(" after", 50) {
+		t.Errorf("the newest events are %s", got)
+	}
+}
+
+// TestNoEventsOfTheFuture: such an event would be the newest for as long as it is kept.
+func TestNoEventsOfTheFuture(t *testing.T) {
+	r := NewReporter("a", Memory(), func(string) {})
+	r.Keep(api.Event{At: time.Now().AddDate(1, 0, 0), What: "forged"}, api.Event{At: time.Now(), What: "true"})
+	if got := whats(r.Events()); got != "true" {
+		t.Errorf("events: %s", got)
+	}
+}
+
 // FuzzRead: whatever a file holds, it is read, and what was read is written so that it is read again.
 func FuzzRead(f *testing.F) {
 	whole := encode(at(1, "db", "a"))
@@ -76,7 +100,7 @@ func FuzzRead(f *testing.F) {
 		}
 		var again bytes.Buffer
 		for i, r := range j.held {
-			if i > 0 && r.e.At.Before(j.held[i-1].e.At) {
+			if i > 0 && goesBefore(r.e, j.held[i-1].e) {
 				t.Fatal("events aren't in the order of their times")
 			}
 			again.Write(r.line)

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -45,8 +46,13 @@ func (r *Reporter) Event(kind string, reason api.Reason, vm, what string) {
 	r.Log(what)
 }
 
-// Keep keeps events of this host.
+// maxAhead is how far in the future an event may seem to be, after a small step of the clock.
+const maxAhead = time.Minute
+
+// Keep keeps events of this host, but for those of the future: a VM's process may make up any time.
 func (r *Reporter) Keep(list ...api.Event) {
+	latest := time.Now().Add(maxAhead)
+	list = slices.DeleteFunc(slices.Clone(list), func(e api.Event) bool { return e.At.After(latest) })
 	for i := range list {
 		list[i].Host = r.host
 	}
