@@ -2,6 +2,8 @@ package vmproc
 
 import (
 	"errors"
+	"fmt"
+	"os"
 	"sync"
 	"time"
 
@@ -128,7 +130,7 @@ func (p *Process) record(e api.Event) {
 		e.Position = g.Stats.Position.Load()
 	}
 	p.news.add(e)
-	p.say(vmsock.EventLine(e))
+	fmt.Fprintln(os.Stderr, vmsock.EventLine(e))
 }
 
 // trouble keeps what is wrong with this copy, and prints it; driver.Config.Trouble. nil: nothing is any more.

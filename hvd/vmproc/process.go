@@ -44,6 +44,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/ftlink/wire"
+	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
@@ -343,7 +344,7 @@ func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 func (p *Process) call(f func(*driver.Driver)) { p.calls <- f }
 
 // say prints a line for the daemon to pass on.
-func (p *Process) say(line string) { fmt.Fprintln(os.Stderr, line) }
+func (p *Process) say(line string) { fmt.Fprintln(os.Stderr, vmsock.TextLine(line)) }
 
 func (p *Process) complain(err error) {
 	if err != nil {

@@ -20,9 +20,17 @@ const (
 func EventLine(e api.Event) string {
 	b, err := json.Marshal(e)
 	if err != nil || len(eventPrefix)+len(b) > maxEventLine {
-		return spoken(e)
+		return TextLine(spoken(e))
 	}
 	return eventPrefix + string(b)
+}
+
+// TextLine is the line for any other text. That may hold what a guest has written, such as a file's name, and is never taken for an event.
+func TextLine(text string) string {
+	if text = api.OneLine(text); strings.HasPrefix(text, eventPrefix) {
+		return " " + text
+	}
+	return text
 }
 
 // ParseLine reads a line that a VM's process wrote. text is what it says for people; e is nil if it is no event.

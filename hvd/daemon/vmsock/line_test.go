@@ -22,7 +22,7 @@ func TestEventLine(t *testing.T) {
 		t.Errorf("without a role: %q", text)
 	}
 	e.What = strings.Repeat("w", maxEventLine)
-	if got, text = ParseLine(EventLine(e)); got != nil || text != "solo: "+e.What {
+	if got, text = ParseLine(EventLine(e)); got != nil || text != api.OneLine("solo: "+e.What) {
 		t.Errorf("a long event is %+v, %.20q", got, text)
 	}
 }
