@@ -77,7 +77,7 @@ func Load(m *mem.Memory, img *Image, o Options) (*Entry, error) {
 	case strings.ContainsFunc(cmdline, func(r rune) bool { return r < ' ' || r == 0x7f }):
 		return nil, errors.New("kernel arguments hold a control character: see the VM's cmdline")
 	}
-	elf, err := bzimage.Unpack(img.Kernel)
+	elf, err := bzimage.UnpackWithin(img.Kernel, m.RAM())
 	if err != nil {
 		return nil, err
 	}

@@ -82,7 +82,10 @@ func check(kernel []byte) error {
 
 // Unpack returns the ELF file inside a kernel image, or kernel itself if it is
 // one.
-func Unpack(kernel []byte) ([]byte, error) {
+func Unpack(kernel []byte) ([]byte, error) { return UnpackWithin(kernel, MaxSize) }
+
+// UnpackWithin is Unpack for a guest with so many bytes of memory. A kernel that is larger is refused before it is unpacked.
+func UnpackWithin(kernel []byte, memory uint64) ([]byte, error) {
 	if IsELF(kernel) {
 		return kernel, nil
 	}
@@ -102,6 +105,9 @@ func Unpack(kernel []byte) ([]byte, error) {
 	size := le.Uint32(payload[length-4:])
 	if size > MaxSize {
 		return nil, fmt.Errorf("%w: %d bytes unpacked, at most %d", ErrDamaged, size, MaxSize)
+	}
+	if uint64(size) > memory {
+		return nil, fmt.Errorf("the kernel has %d MiB unpacked, and the VM has %d MiB of memory: give it more", size>>20, memory>>20)
 	}
 	name, open := method(payload)
 	if open == nil {
@@ -140,8 +146,8 @@ func method(payload []byte) (string, opener) {
 	return "", nil
 }
 
-// read unpacks exactly size bytes. The buffer grows with what arrives, so that
-// a small file can't claim much memory.
+// read unpacks exactly size bytes. The buffer gets that size only when more arrives
+// than kernels have, so that a small file can't merely claim much memory.
 func read(payload []byte, size int, open opener) ([]byte, error) {
 	body := payload[:len(payload)-4]
 	if payload[0] == 0x1f {
@@ -154,18 +160,22 @@ func read(payload []byte, size int, open opener) ([]byte, error) {
 	if c, ok := r.(interface{ Close() }); ok {
 		defer c.Close()
 	}
-	var out bytes.Buffer
-	out.Grow(min(size, 16*len(payload)))
-	if _, err := io.Copy(&out, io.LimitReader(r, int64(size))); err != nil {
-		return nil, err
-	}
-	if out.Len() != size {
-		return nil, fmt.Errorf("%d bytes unpacked instead of %d", out.Len(), size)
+	var out []byte
+	for _, upTo := range []int{min(size, 16*len(payload)), size} {
+		if upTo == len(out) {
+			continue
+		}
+		more := make([]byte, upTo)
+		had := copy(more, out)
+		if n, err := io.ReadFull(r, more[had:]); err != nil {
+			return nil, fmt.Errorf("%d bytes unpacked instead of %d: %w", had+n, size, err)
+		}
+		out = more
 	}
 	if f, ok := r.(interface{ finish([]byte) }); ok {
-		f.finish(out.Bytes())
+		f.finish(out)
 	}
-	return out.Bytes(), nil
+	return out, nil
 }
 
 func newZstd(b []byte) (io.Reader, error) {

@@ -2,12 +2,14 @@ package bzimage
 
 import (
 	"bytes"
+	"compress/gzip"
 	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 )
@@ -141,6 +143,26 @@ func TestUnpackRefuses(t *testing.T) {
 	} {
 		if _, err := Unpack(c.b); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
+		}
+	}
+}
+
+// TestBomb: a small file that unpacks to much costs what it unpacks to, once, and nothing if the guest has less memory than that.
+func TestBomb(t *testing.T) {
+	const size = 32 << 20
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	if _, err := w.Write(append([]byte("\x7fELF"), make([]byte, size-4)...)); errors.Join(err, w.Close()) != nil {
+		t.Fatal(err)
+	}
+	kernel := image(packed.Bytes())
+	for memory, most := range map[uint64]uint64{size: size + size/8, size - 1: 1 << 20} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := UnpackWithin(kernel, memory)
+		runtime.ReadMemStats(&after)
+		if took := after.TotalAlloc - before.TotalAlloc; took > most || (err == nil) != (memory == size) {
+			t.Errorf("for %d bytes of memory it took %d: %v", memory, took, err)
 		}
 	}
 }

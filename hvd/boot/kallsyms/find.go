@@ -101,12 +101,12 @@ func (c *candidate) findNames(work *int) bool {
 	b := c.segment.Data
 	first := c.align(max(0, c.tokenTable-maxDistance), 4)
 	for at := c.align(c.tokenTable, 4) - 8; at >= first; at -= 4 {
+		if *work--; *work <= 0 { // or each of many token tables would cost a scan of all before it
+			return false
+		}
 		n := le.Uint32(b[at:])
 		if n < minSymbols || n > maxSymbols {
 			continue
-		}
-		if *work <= 0 {
-			return false
 		}
 		for _, names := range []int{at + 4, at + 8} {
 			if names == at+8 && le.Uint32(b[at+4:]) != 0 {

@@ -83,7 +83,7 @@ const (
 	maxName = 1024
 	// maxDistance is how far before the token table the names may begin, bytes.
 	maxDistance = 64 << 20
-	// maxWork limits the names that are walked over in vain: an image can be
+	// maxWork limits the names and words that are looked at in vain: an image can be
 	// made that has many beginnings of a table.
 	maxWork = 64 << 20
 )

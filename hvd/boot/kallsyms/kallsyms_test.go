@@ -226,6 +226,15 @@ func TestBounded(t *testing.T) {
 	}
 }
 
+// TestScanIsWork: the way back from a token table counts, also where nothing on it looks like the number of symbols.
+func TestScanIsWork(t *testing.T) {
+	c := &candidate{tokenTable: 1 << 20}
+	c.segment = Segment{Addr: text, Data: make([]byte, 2<<20)}
+	if work := 1000; c.findNames(&work) || work != 0 {
+		t.Errorf("%d of 1000 are left", work)
+	}
+}
+
 // TestDuetKernel reads the hosts' own kernel, which is at hand.
 func TestDuetKernel(t *testing.T) {
 	packed, err := os.ReadFile("../../../image/kernel/vmlinuz")
