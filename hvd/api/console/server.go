@@ -14,6 +14,8 @@ const (
 	maxClients = 8
 	// typeAgain is the pause before input that the guest has no room for is tried again.
 	typeAgain = 20 * time.Millisecond
+	// acceptAgain is the pause after a connection that couldn't be accepted.
+	acceptAgain = 100 * time.Millisecond
 	// writeLimit is how long a client may take no output before its stream is closed; it comes back.
 	writeLimit = time.Minute
 )
@@ -108,8 +110,13 @@ func (s *Server) Tail() []byte {
 func (s *Server) accept(l net.Listener) {
 	for {
 		conn, err := l.Accept()
-		if err != nil {
-			return
+		if err != nil { // such as no descriptor, which passes
+			select {
+			case <-s.ctx.Done():
+				return
+			case <-time.After(acceptAgain):
+				continue
+			}
 		}
 		s.mu.Lock()
 		full := s.clients >= maxClients

@@ -7,6 +7,7 @@ import (
 	"net"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -173,4 +174,30 @@ func TestBadClients(t *testing.T) {
 			return
 		}
 	}
+}
+
+// failsFirst is a listener whose first connection finds no descriptor.
+type failsFirst struct {
+	net.Listener
+	failed bool
+}
+
+func (l *failsFirst) Accept() (net.Conn, error) {
+	if !l.failed {
+		l.failed = true
+		return nil, syscall.EMFILE
+	}
+	return l.Listener.Accept()
+}
+
+func TestAcceptsAgain(t *testing.T) {
+	s, path := New(9, (&uart{}).keyboard), filepath.Join(t.TempDir(), "s")
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.listener = l
+	s.all.Go(func() { s.accept(&failsFirst{Listener: l}) })
+	defer s.Close()
+	expect(t, dial(t, path, 0, 0), Frame{Kind: Hello, A: 9, B: 100})
 }
