@@ -22,13 +22,13 @@ type Limiter struct {
 
 // Try takes one of an address' tries, or says how long it must wait for the next.
 func (l *Limiter) Try(now time.Time, from netip.Addr) (wait time.Duration) {
-	key := network(from)
+	if wait = l.wait(now, from); wait > 0 {
+		return wait
+	}
+	key := Network(from)
 	free := l.free[key]
 	if free.Before(now) {
 		free = now
-	}
-	if wait = free.Sub(now) - (Tries-1)*TryEvery; wait > 0 {
-		return wait
 	}
 	l.makeRoom(now)
 	if l.free == nil {
@@ -38,8 +38,13 @@ func (l *Limiter) Try(now time.Time, from netip.Addr) (wait time.Duration) {
 	return 0
 }
 
+// wait is how long an address must wait for its next try; 0 if it has one.
+func (l *Limiter) wait(now time.Time, from netip.Addr) time.Duration {
+	return max(0, max(0, l.free[Network(from)].Sub(now))-(Tries-1)*TryEvery)
+}
+
 // Forget gives an address all its tries again.
-func (l *Limiter) Forget(from netip.Addr) { delete(l.free, network(from)) }
+func (l *Limiter) Forget(from netip.Addr) { delete(l.free, Network(from)) }
 
 // makeRoom removes the addresses that have all their tries, or else the one that is next to.
 func (l *Limiter) makeRoom(now time.Time) {
@@ -59,8 +64,8 @@ func (l *Limiter) makeRoom(now time.Time) {
 	}
 }
 
-// network is what one machine may choose its address from: of IPv6 the last 64 bits.
-func network(a netip.Addr) netip.Prefix {
+// Network is what one machine may choose its address from: of IPv6 the last 64 bits.
+func Network(a netip.Addr) netip.Prefix {
 	a = a.Unmap().WithZone("")
 	bits := a.BitLen()
 	if a.Is6() {

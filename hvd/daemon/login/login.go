@@ -1,4 +1,4 @@
-// Package login lets people in at the host's page: by the host's password, for which they get a session.
+// Package login lets people in at the host's page: by the host's password, for which they get a session. It also checks programs' tokens.
 //
 // # Place
 //

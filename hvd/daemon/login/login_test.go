@@ -98,7 +98,7 @@ func TestLimiter(t *testing.T) {
 	if l.Try(now, here) != 0 {
 		t.Error("who knows the password must wait")
 	}
-	if a, b := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2"); network(a) != network(b) || network(here) != network(netip.MustParseAddr("::ffff:192.0.2.7")) {
+	if a, b := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2"); Network(a) != Network(b) || Network(here) != Network(netip.MustParseAddr("::ffff:192.0.2.7")) {
 		t.Error("a machine has tries for each of its addresses")
 	}
 

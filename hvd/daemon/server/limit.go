@@ -4,12 +4,14 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+
+	"github.com/duet-ft/duet/hvd/daemon/login"
 )
 
 // connections are those that are open.
 type connections struct {
 	mu     sync.Mutex
-	all    map[net.Conn]netip.Addr // and where they come from
+	all    map[net.Conn]netip.Prefix // and where they come from
 	closed bool
 }
 
@@ -27,7 +29,7 @@ func (c *connections) add(conn net.Conn) bool {
 }
 
 // from counts those of an address; c.mu is held.
-func (c *connections) from(ip netip.Addr) (n int) {
+func (c *connections) from(ip netip.Prefix) (n int) {
 	for _, other := range c.all {
 		if ip.IsValid() && other == ip {
 			n++
@@ -36,10 +38,10 @@ func (c *connections) from(ip netip.Addr) (n int) {
 	return n
 }
 
-// address is where a connection comes from; a local socket's has none.
-func address(conn net.Conn) netip.Addr {
+// address is where a connection comes from: an address, or a /64 of IPv6. A local socket's has none.
+func address(conn net.Conn) netip.Prefix {
 	a, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
-	return a.Addr().Unmap()
+	return login.Network(a.Addr())
 }
 
 func (c *connections) remove(conn net.Conn) {

@@ -18,12 +18,9 @@ package server
 import (
 	"context"
 	"crypto/ed25519"
-	"crypto/sha256"
-	"crypto/subtle"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"io"
 	"log"
 	"net"
 	"net/http"
@@ -32,11 +29,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/console"
+	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/page"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 )
@@ -122,7 +119,7 @@ type Config struct {
 
 // Serve serves on l until ctx ends, then closes l and all connections, streams included.
 func Serve(ctx context.Context, l net.Listener, cfg Config) error {
-	open := &connections{all: map[net.Conn]netip.Addr{}}
+	open := &connections{all: map[net.Conn]netip.Prefix{}}
 	s := &http.Server{
 		Handler:           Handler(cfg),
 		ReadHeaderTimeout: headerTimeout,
@@ -218,8 +215,7 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("GET /v1/import", imports(h.b))
 	passOn(mux, cfg.Services, cfg.Log)
 	mux.HandleFunc("/", api.NotFound)
-	want := sha256.Sum256([]byte(cfg.Token))
-	files, people := page.Handler(), newSessions(cfg)
+	files, people, token := page.Handler(), newSessions(cfg), login.NewToken(cfg.Token)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case !strings.HasPrefix(r.URL.Path, "/v1/"):
@@ -230,9 +226,7 @@ func Handler(cfg Config) http.Handler {
 			return
 		case byPartner(r, cfg.Partner):
 			r = r.WithContext(FromPartner(r.Context()))
-		case cfg.Token != "" && !authorized(r, want) && !people.authorized(r):
-			w.Header().Set("WWW-Authenticate", "Bearer")
-			api.WriteError(w, api.Errorf(http.StatusUnauthorized, "wrong or missing token: it is the one in the host's host.json, or the one on its screen"))
+		case cfg.Token != "" && !people.authorized(r) && !authorized(w, r, token):
 			return
 		}
 		if r.Method != http.MethodPut { // an image may have any size
@@ -242,11 +236,23 @@ func Handler(cfg Config) http.Handler {
 	})
 }
 
-// authorized compares hashes, so that not even the token's length shows in the time it takes.
-func authorized(r *http.Request, want [sha256.Size]byte) bool {
-	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	got := sha256.Sum256([]byte(strings.TrimSpace(token)))
-	return subtle.ConstantTimeCompare(got[:], want[:]) == 1 && strings.EqualFold(scheme, "Bearer")
+// authorized checks a request's token, and answers the request if that fails.
+func authorized(w http.ResponseWriter, r *http.Request, token *login.Token) bool {
+	scheme, given, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		given = ""
+	}
+	from, _ := netip.ParseAddrPort(r.RemoteAddr) // a local socket's has none
+	right, wait := token.Check(time.Now(), from.Addr(), strings.TrimSpace(given))
+	switch seconds := (login.WaitError{For: wait}).Seconds(); {
+	case wait > 0:
+		w.Header().Set("Retry-After", strconv.Itoa(seconds))
+		api.WriteError(w, api.Errorf(http.StatusTooManyRequests, "too many wrong tokens from here: try again in %d s", seconds))
+	case !right:
+		w.Header().Set("WWW-Authenticate", "Bearer")
+		api.WriteError(w, api.Errorf(http.StatusUnauthorized, "wrong or missing token: it is the one in the host's host.json, or the one on its screen"))
+	}
+	return right
 }
 
 type handler struct {
@@ -389,70 +395,4 @@ func asError(err error) *api.Error {
 		return api.Errorf(http.StatusGatewayTimeout, "it takes too long; it may yet happen")
 	}
 	return api.Errorf(http.StatusInternalServerError, "%v", err)
-}
-
-// vsock turns the connection into a stream to a port of the guest.
-func (h *handler) vsock(w http.ResponseWriter, r *http.Request) {
-	port, err := strconv.ParseUint(r.PathValue("port"), 10, 32)
-	if err != nil {
-		api.WriteError(w, api.Errorf(http.StatusBadRequest, "vsock port %.40q: expected 0 to 4294967295", r.PathValue("port")))
-		return
-	}
-	stream(w, r, api.Protocol, func(ctx context.Context) (net.Conn, error) {
-		return h.b.Vsock(ctx, r.PathValue("name"), uint32(port))
-	})
-}
-
-// stream turns the connection into one to the guest.
-func stream(w http.ResponseWriter, r *http.Request, protocol string, connect func(ctx context.Context) (net.Conn, error)) {
-	if !strings.EqualFold(r.Header.Get("Upgrade"), protocol) || !strings.EqualFold(r.Header.Get("Connection"), "upgrade") {
-		w.Header().Set("Upgrade", protocol)
-		api.WriteError(w, api.Errorf(http.StatusUpgradeRequired, "this is a stream: ask with Connection: Upgrade and Upgrade: %s", protocol))
-		return
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), streamLimit)
-	defer cancel()
-	guest, err := connect(ctx)
-	if err != nil {
-		answer(w, nil, err)
-		return
-	}
-	defer guest.Close()
-	conn, buffered, err := http.NewResponseController(w).Hijack()
-	if err != nil {
-		answer(w, nil, err)
-		return
-	}
-	defer conn.Close()
-	head := "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + protocol + "\r\n\r\n"
-	conn.SetWriteDeadline(time.Now().Add(headerTimeout))
-	if _, err := io.WriteString(conn, head); err != nil {
-		return
-	}
-	conn.SetDeadline(time.Time{})
-	var first []byte
-	if n := buffered.Reader.Buffered(); n > 0 {
-		first, _ = buffered.Reader.Peek(n)
-	}
-	splice(conn, guest, first)
-}
-
-// splice copies both ways until both have ended; first goes to the guest before anything else. An end of one way is
-// passed on as such, an error ends both.
-func splice(client, guest net.Conn, first []byte) {
-	var both sync.WaitGroup
-	copyOne := func(to, from net.Conn, first []byte) {
-		_, err := to.Write(first)
-		if err == nil {
-			_, err = io.Copy(to, from)
-		}
-		half, ok := to.(interface{ CloseWrite() error })
-		if err != nil || !ok || half.CloseWrite() != nil {
-			client.Close()
-			guest.Close()
-		}
-	}
-	both.Go(func() { copyOne(guest, client, first) })
-	both.Go(func() { copyOne(client, guest, nil) })
-	both.Wait()
 }

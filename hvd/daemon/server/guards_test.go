@@ -1,0 +1,79 @@
+package server
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/daemon/login"
+)
+
+// remote is a connection that comes from an address.
+type remote struct {
+	net.Conn
+	from string
+}
+
+func (r *remote) RemoteAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(r.from))
+}
+
+// TestAddressesOfOneMachine: a machine may take any address of its /64, and gets no more connections by that.
+func TestAddressesOfOneMachine(t *testing.T) {
+	open := &connections{all: map[net.Conn]netip.Prefix{}}
+	for i := range 2 * MaxConnections {
+		open.add(&remote{from: fmt.Sprintf("[2001:db8::%x]:1", i+1)})
+	}
+	if len(open.all) != MaxConnections/2 || !open.add(&remote{from: "192.0.2.1:1"}) {
+		t.Errorf("it has %d of %d connections", len(open.all), MaxConnections)
+	}
+}
+
+func TestGuessingTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := Handler(Config{Token: token, Backend: &fake{}})
+		ask := func(given string) *httptest.ResponseRecorder {
+			r, w := httptest.NewRequest(http.MethodGet, "/v1/host", nil), httptest.NewRecorder()
+			r.Header.Set("Authorization", "Bearer "+given)
+			h.ServeHTTP(w, r)
+			return w
+		}
+		for i := range login.Tries {
+			if w := ask(fmt.Sprint(i)); w.Code != http.StatusUnauthorized {
+				t.Fatalf("guess %d: status %d", i, w.Code)
+			}
+		}
+		if w := ask(token); w.Code != http.StatusTooManyRequests || w.Header().Get("Retry-After") != "10" {
+			t.Errorf("status %d, %v", w.Code, w.Header())
+		}
+		time.Sleep(login.TryEvery)
+		if w := ask(token); w.Code != http.StatusOK {
+			t.Errorf("later: status %d", w.Code)
+		}
+	})
+}
+
+// TestStreamUnread: a stream whose client takes nothing ends, and one that is silent doesn't.
+func TestStreamUnread(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, near := net.Pipe()
+		guest, far := net.Pipe()
+		defer client.Close()
+		go func() {
+			_, _ = guest.Read(nil) // what comes first, which is nothing
+			_, _ = client.Read(nil)
+			time.Sleep(24 * time.Hour)
+			_, _ = guest.Write([]byte("news"))
+		}()
+		begun := time.Now()
+		splice(near, far, nil)
+		if took := time.Since(begun); took != 24*time.Hour+unreadLimit {
+			t.Errorf("it ended after %v", took)
+		}
+	})
+}
