@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -36,12 +35,8 @@ var diskFormats = []diskFormat{
 	{"vhdx.vhdx", `qemu-img convert -f raw -O vhdx "$1" vhdx.vhdx`},
 }
 
-const (
-	// tinyMiB is the memory of each of these VMs, and formatsHostMiB that of their hosts.
-	tinyMiB, formatsHostMiB = 128, 2048
-	// formatsAtOnce is how many of them a pair has. Each VM's process takes a part of an emulated host's core, even while its guest is off.
-	formatsAtOnce = 2
-)
+// tinyMiB is the memory of each of these VMs.
+const tinyMiB = 128
 
 // tinyOVF describes the VM in the OVA, given the bytes of its disk and its MiB of memory.
 const tinyOVF = `<?xml version="1.0"?>
@@ -61,54 +56,36 @@ func TestGuestOfEachFormat(t *testing.T) {
 	raw := ownImage(t, uefiguest.Tiny)
 	needTools(t, "qemu-img", "tar")
 	dir := convert(t, raw)
-	for some := range slices.Chunk(diskFormats, formatsAtOnce) {
-		var names []string
-		for _, f := range some {
-			names = append(names, f.vm())
-		}
-		t.Run(strings.Join(names, "_"), func(t *testing.T) { importAndKill(t, raw, dir, some) })
+	for _, f := range diskFormats { // on a pair each: two protected guests leave an emulated host no time for either
+		t.Run(f.vm(), func(t *testing.T) { importAndKill(t, raw, dir, f) })
 	}
 }
 
-// importAndKill imports files in dir into a new pair, and boots their guests on one host, which is killed when they are protected.
-func importAndKill(t *testing.T, raw, dir string, formats []diskFormat) {
-	ctx, pair := startHosts(t, pairlab.Config{Images: imagesWith(t, raw), MemoryMiB: formatsHostMiB})
-	p := &trial{ctx: ctx, pair: pair, found: map[string]error{}}
+// importAndKill imports a file in dir into a new pair, and boots its guest on one host, which is killed when the guest is protected.
+func importAndKill(t *testing.T, raw, dir string, f diskFormat) {
+	ctx, pair := startHosts(t, pairlab.Config{Images: imagesWith(t, raw)})
+	g := &tiny{trial: trial{ctx: ctx, pair: pair, found: map[string]error{}}, name: f.vm()}
 	victim := pairlab.Names[0]
-	duet := p.command(t, pair.Peer(victim)) // so that one guest boots while the next one is imported
-	var all []*tiny
-	for _, f := range formats {
-		g := &tiny{trial: trial{ctx: ctx, pair: pair}, name: f.vm()}
-		args := []string{"vm", "import", filepath.Join(dir, f.file), "cmdline=highres=on nohz=on"} // an emulated host has little time for ticks
-		if g.name != "ova" {
-			args = append(args, fmt.Sprintf("memory=%dM", tinyMiB))
-		}
-		duet(args...)
-		if len(all) > 0 {
-			all[len(all)-1].booted(t, victim)
-		}
-		g.start(t, victim)
-		all = append(all, g)
+	duet := g.command(t, pair.Peer(victim))
+	args := []string{"vm", "import", filepath.Join(dir, f.file), "cmdline=highres=on nohz=on"} // an emulated host has little time for ticks
+	if g.name != "ova" {
+		args = append(args, fmt.Sprintf("memory=%dM", tinyMiB))
 	}
-	all[len(all)-1].booted(t, victim)
-	for _, g := range all {
-		duet("vm", "protect", g.name)
-		g.protectedOn(t, victim)
-		g.tell(t, victim, "protected")
-	}
-	for _, g := range all { // still, after the others' copies were made
-		g.protectedOn(t, victim)
-	}
-	p.noteDivergences()
+	duet(args...)
+	g.start(t, victim)
+	g.booted(t, victim)
+	duet("vm", "protect", g.name)
+	g.protectedOn(t, victim)
+	g.tell(t, victim, "protected")
+	g.protectedOn(t, victim)
+	g.noteDivergences()
 	if err := pair.Kill(victim); err != nil {
 		t.Fatal(err)
 	}
-	p.dead = victim
-	for _, g := range all {
-		g.is(t, pair.Peer(victim), "live after a failover", func(vm api.VM) bool { return vm.Live && vm.Failover != nil })
-		g.tell(t, pair.Peer(victim), "survived")
-	}
-	p.lookAtDivergences(t)
+	g.dead = victim
+	g.is(t, pair.Peer(victim), "live after a failover", func(vm api.VM) bool { return vm.Live && vm.Failover != nil })
+	g.tell(t, pair.Peer(victim), "survived")
+	g.lookAtDivergences(t)
 }
 
 // convert makes the files of diskFormats, and returns their directory.
