@@ -24,6 +24,7 @@ func main() {
 		code = runTest()
 	}
 	fmt.Printf("NESTED EXIT %d\n", code)
+	_ = unix.IoctlSetInt(int(os.Stdout.Fd()), unix.TCSBRK, 1) // tcdrain: the serial port of Bochs takes its time, and nobody could be told of an error
 	unix.Sync()
 	_ = unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF)
 }
