@@ -89,3 +89,11 @@ func TestCloudFiles(t *testing.T) {
 		}
 	}
 }
+
+func TestNamesOfMemory(t *testing.T) {
+	for _, typed := range []string{"memory=4G", "RAM=4G", "memory_mib=4G"} {
+		if patch, err := assign([]string{typed}); err != nil || string(patch) != `{"memory_mib":"4G"}` {
+			t.Errorf("%s: %s, %v", typed, patch, err)
+		}
+	}
+}

@@ -134,7 +134,7 @@ func assign(assignments []string) ([]byte, error) {
 	patch := map[string]any{}
 	for _, a := range assignments {
 		field, value, ok := strings.Cut(a, "=")
-		if field = strings.ToLower(strings.TrimSpace(field)); field == "memory" {
+		if field = strings.ToLower(strings.TrimSpace(field)); field == "memory" || field == "ram" {
 			field = "memory_mib"
 		}
 		if !ok || field == "" {

@@ -125,7 +125,7 @@ func TestRefused(t *testing.T) {
 		{"{\"disks\": {}}", "line 1, column 11: disks is an object, and must be a list in brackets, [...]"},
 		{"{\"memory_mib\": 1.5}", "line 1, column 16: memory_mib is 1.5, and must be a whole number, without quotes, for example 2048"},
 		{"{\"memory_mib\": 99999999999999999999}", "line 1, column 16: memory_mib is 99999999999999999999, and must be a whole number, without quotes, for example 2048"},
-		{"{\"memory_mib\": \"4GB\"}", "line 1, column 16: memory_mib: 4GB is 4000000000 bytes to some and 4294967296 to others: write 4G for 4294967296, or the number itself"},
+		{"{\"memory_mib\": \"4GB\"}", "line 1, column 16: memory_mib: 4GB is 4000000000 bytes to some and 4294967296 to others: write 4G for 4294967296"},
 		{"{\"memory_mib\": \"100K\"}", "line 1, column 16: memory_mib: 100K is no whole number of MiB"},
 		{"{\"disks\": [{\"size_bytes\": \"much\"}]}", `line 1, column 27: disks.size_bytes: "much" is no size: write a whole number, or one with K, M, G or T behind it, such as 20G`},
 		{"{\"disks\": [{\"size_bytes\": \"99999999999T\"}]}", "line 1, column 27: disks.size_bytes: 99999999999T is too large"},

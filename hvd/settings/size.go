@@ -45,7 +45,7 @@ func size(s string, unit uint64) (uint64, error) {
 	switch letters[1:] {
 	case "", "i", "ib":
 	case "b":
-		return 0, fmt.Errorf("%s is %d bytes to some and %d to others: write %s%c for %[3]d, or the number itself", short(s), number*decimal, n, digits, letters[0]&^0x20)
+		return 0, fmt.Errorf("%s is %d bytes to some and %d to others: write %s%c for %[3]d", short(s), number*decimal, n, digits, letters[0]&^0x20)
 	default:
 		return 0, notSize(s)
 	}

@@ -264,7 +264,7 @@ func (t *table) allocate(p partition, n uint64) error {
 		}
 	}
 	_, largest := t.free()
-	return fmt.Errorf("%w: %s wanted, the largest free piece has %s", ErrFull, size(n), size(largest))
+	return fmt.Errorf("%w: %s wanted, the largest free piece has %s; delete a disk, or enlarge the volume on its target", ErrFull, size(n), size(largest))
 }
 
 // gaps are the free pieces between partitions, each from an aligned block on.
