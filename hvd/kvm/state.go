@@ -110,8 +110,8 @@ func (s *State) canonical(intel bool) {
 	if s.Events[eventInjected] == 0 && s.Events[eventPending] == 0 {
 		clear(s.Events[eventErrorCode : eventErrorCode+4])
 	}
-	// KVM on SVM truncates them when they are set and the guest's CPU is an AMD
-	// one, which never uses them in long mode. Intel's does.
+	// KVM on SVM truncates SYSENTER_ESP and _EIP when they are set and the guest's
+	// CPU is an AMD one, which never uses them in long mode. Intel's does.
 	if !intel {
 		s.CutSysenter()
 	}

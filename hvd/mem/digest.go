@@ -28,19 +28,16 @@ var (
 // knows: here it is any page all of whose odd words could be entries that name
 // memory or devices below 4 GiB. Text, code and most data fail that within a
 // few words. What the hash can't see is bit 5 of an odd word in the others.
-func (m *Memory) HashPage(n int) uint64 {
-	page := m.Page(n)
+func (m *Memory) HashPage(n int) uint64 { return m.hash(m.Page(n)) }
+
+// hash is HashPage of a page's content, which may be m.bare.
+func (m *Memory) hash(page []byte) uint64 {
 	switch {
 	case bytes.Equal(page, zeros): // a third of what hashing takes
 		return ofZeros
 	case !m.mayBeTable(page):
 		return xxh3.Hash(page)
 	}
-	return m.hashTable(page)
-}
-
-// hashTable hashes a page without its accessed bits. The page may be m.bare.
-func (m *Memory) hashTable(page []byte) uint64 {
 	for i := 0; i < PageSize; i += 8 {
 		w := binary.LittleEndian.Uint64(page[i:])
 		binary.LittleEndian.PutUint64(m.bare[i:], w&^(w&entryPresent*entryAccessed))

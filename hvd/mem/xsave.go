@@ -3,8 +3,6 @@ package mem
 import (
 	"bytes"
 	"encoding/binary"
-
-	"github.com/zeebo/xxh3"
 )
 
 // What XSAVE stores for a guest with x87, SSE and AVX; offsets in bytes (Intel SDM volume 1, 13.4).
@@ -43,13 +41,10 @@ func (m *Memory) HashPageOfXSAVE(n int) uint64 {
 			m.bare[at], changed = page[at]&^free, true
 		}
 	}
-	if !changed {
-		return m.HashPage(n)
+	if changed {
+		page = m.bare[:]
 	}
-	if m.mayBeTable(m.bare[:]) {
-		return m.hashTable(m.bare[:])
-	}
-	return xxh3.Hash(m.bare[:])
+	return m.hash(page)
 }
 
 // harmless are the bits of the byte at an offset that say nothing, if an area's header is there.

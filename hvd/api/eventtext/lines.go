@@ -46,9 +46,11 @@ var lines = []struct {
 	{what: "{why}", reason: pair.ReasonSeedingFailed, from: "seeding", role: "solo"},
 	{what: "{why}", reason: pair.ReasonSeedingFailed, from: "gating", role: "solo"},
 
-	// Guests that come back by themselves.
+	// A host's processor and memory.
 	{what: "the hosts' microcode differs ({rest}", reason: api.ReasonMicrocodeDiffers},
 	{what: "its memory isn't locked: {rest}", reason: api.ReasonMemoryUnlocked},
+
+	// Guests that come back by themselves.
 	{what: "waits for its turn: {why}", reason: api.ReasonStartWaits},
 	{what: "starts without {other}: {why}", reason: api.ReasonStartsWithout},
 	{what: "is up, {time} after its start", reason: api.ReasonGuestUp},
