@@ -181,7 +181,7 @@ func TestRefusedWhileHalted(t *testing.T) {
 	r.live.Store(true)
 	r.Effect(board.Effect{Kind: board.DiskRequest, Request: blk.Request{Op: blk.OpWrite, Data: make([]byte, 512)}})
 	for waits := false; !waits; runtime.Gosched() {
-		waits = !p.news.first("")
+		waits = p.news.first("") // the copy has a line for people: the write waits
 	}
 	g.cancel()
 	r.close()
