@@ -27,6 +27,8 @@ type history struct {
 	role    string
 	why     api.Event // that told the last suspicion
 	ended   time.Time // the copy here came to its end, which nobody wanted; zero: it didn't
+	stood   time.Time // this host noticed that the counter of the other host stands still; zero: it didn't
+	watched bool      // this host knew that the other host lived, and has had the volume since
 	started bool      // it is without protection because it was just started
 	alone   *period   // it runs without protection
 	still   *period   // it stands still, since the volume doesn't answer
@@ -49,9 +51,14 @@ func Outages(events []api.Event, partner string) []api.Outage {
 	for _, e := range events {
 		e = Recognize(e)
 		if e.VM == "" {
-			if e.Reason == api.ReasonHostStarted {
+			switch e.Reason {
+			case api.ReasonHostStarted:
 				for _, h := range vms {
 					h.restarted(e.At)
+				}
+			case api.ReasonPartnerDown:
+				for _, h := range vms {
+					h.watched = true
 				}
 			}
 			continue
@@ -102,6 +109,11 @@ func (h *history) take(e api.Event) {
 		h.still = &period{&e.At, "stands still: the volume doesn't answer", "stood still: the volume didn't answer"}
 	case pair.ReasonVolumeBack:
 		h.end(&h.still, e.At, api.ImportantOutage)
+		h.watched = false
+	case pair.ReasonOwnerLives:
+		h.watched, h.stood = true, time.Time{}
+	case pair.ReasonOwnerStill:
+		h.stood = e.At
 	case api.ReasonProcessEnded, api.ReasonProcessFailed:
 		h.died(e.At)
 	}
@@ -155,8 +167,12 @@ func (h *history) starts(e api.Event) {
 		return
 	}
 	h.down = &period{nil, "is down, and starts again", put("was down, and started again on {here}", h.words)}
-	if !h.ended.IsZero() {
-		h.down.from = &h.ended
+	from := h.ended
+	if e.CauseReason == pair.ReasonOwnerDead && h.watched {
+		from = h.stood
+	}
+	if h.stood = (time.Time{}); !from.IsZero() {
+		h.down.from = &from
 	}
 }
 
@@ -186,6 +202,7 @@ func (h *history) restarted(at time.Time) {
 	h.end(&h.still, at, api.ImportantOutage)
 	h.end(&h.idle, at, api.ImportantOutage)
 	h.down, h.role, h.ended, h.started = nil, "", time.Time{}, false
+	h.watched, h.stood = false, time.Time{}
 }
 
 // end ends a period, if there is one.
