@@ -94,6 +94,10 @@ var protection = []Sentence{
 
 // takeover is how a host goes on with a VM for the other one, after a failure or because it is asked to.
 var takeover = []Sentence{
+	{ // each stop of a protected VM tells this; after a failure, the takeover follows with a sentence of its own
+		Reason: pair.ReasonPrimarySuspected, Cause: pair.ReasonPrimaryHalted, Importance: detail,
+		Text: "{vm} has ended on {there}; {here} finds out whether it was switched off.",
+	},
 	{
 		Reason: pair.ReasonPrimarySuspected, Importance: risk, Text: "{here} gets ready to go on with {vm}: {why}.",
 		Meaning: "The copy takes over with all that the virtual machine had in memory; connections stay open.", Cure: comesBack,
