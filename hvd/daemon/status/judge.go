@@ -50,8 +50,10 @@ func (f Facts) judge(v api.VM) verdict {
 	}
 	own.there = side{f.Partner.Name, f.Partner.Drained, f.Partner.Trouble}
 	other := view{now: f.Now, unprotected: v.Unprotected, here: own.there, there: own.here}
+	// The VM's process starts anew after a stop, and takes a moment to read the volume.
+	unread := v.Role == "waiting" || v.Role == "standby" && v.Owner == "" && v.Error == ""
 	for _, c := range f.Partner.VMs {
-		isOff := v.Role == "waiting" && c.Role == "standby" && c.Owner == api.OwnerNobody // whose process here starts anew
+		isOff := unread && c.Role == "standby" && c.Owner == api.OwnerNobody
 		if c.Name == v.Name && !v.Live && (isOff || c.Live || c.Booting || goesOn(c.Role) || failed(c) != "" || looped(c) != "") {
 			if other.copy = c; v.Role == "secondary" && copies(c.Role) { // it has come since the other host told how far it is
 				break
