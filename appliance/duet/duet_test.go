@@ -369,8 +369,9 @@ func serve(t *testing.T, h *host) served {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	services := serveServices(t, h)
+	users := someUsers(t)
 	go func() {
-		server.Serve(ctx, l, server.Config{Certificate: cert, Token: "tok", Backend: h, Services: services, Log: func(string) {}})
+		server.Serve(ctx, l, server.Config{Certificate: cert, Token: "tok", Users: users, Backend: h, Services: services, Log: func(string) {}})
 		close(done)
 	}()
 	t.Cleanup(func() { cancel(); <-done })

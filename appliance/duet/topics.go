@@ -132,6 +132,14 @@ var overview = []section{
 			"They boot over the direct cable, and with lan over the management network as well. show lists them, and stop ends it.", "duet host invite",
 		},
 	}},
+	{"Users", []topic{
+		{"users", "[--json]", "the host's users and their roles", "", "duet users"},
+		{
+			"user add", "NAME ROLE", "add a user, and print its token",
+			"The token is also its password at the page. ROLE is viewer or operator. A viewer changes nothing, and sees nothing inside a VM. With --peer both hosts get the user.", "duet user add anna operator",
+		},
+		{"user remove", "NAME", "remove a user", "With --peer it is removed from both hosts.", "duet user remove anna"},
+	}},
 	{"When something breaks", []topic{
 		{"host check", "[--json]", "what the host has and lacks", "Its exit status is 1 if something keeps the host from working.", "duet host check"},
 		{"volume check", "[--json]", "what the volume and its target are like", "Its exit status is 1 if no pair can work with them.", "duet volume check"},

@@ -28,7 +28,7 @@ const hint = "duet help shows all commands"
 // find looks up the command of a line with at least one word, and its name.
 func find(line []string) (string, command, error) {
 	name, n := line[0], len(line)-1
-	if name == "vm" && n >= 2 || n >= 1 && (name == "host" || name == "disk" || name == "volume") {
+	if name == "vm" && n >= 2 || n >= 1 && (name == "host" || name == "disk" || name == "volume" || name == "user") {
 		name += " " + line[1]
 	}
 	c, ok := commands[name]
@@ -151,7 +151,7 @@ func cured(ctx context.Context, e env, name string, err error) error {
 		return fmt.Errorf("%w; give it by --token, or DUET_TOKEN in the environment", err)
 	case refused.Status == http.StatusConflict && (name == "console" || name == "vm console" || name == "vm screen" && refused.Reason != api.ReasonNoScreen):
 		return fmt.Errorf("%w; duet status says where it runs, if it does", err)
-	case refused.Status == http.StatusNotFound:
+	case refused.Status == http.StatusNotFound && !strings.HasPrefix(name, "user"):
 		ctx, cancel := context.WithTimeout(ctx, hostLimit)
 		defer cancel()
 		vm := nameOf(name, e.args)

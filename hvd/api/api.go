@@ -419,6 +419,7 @@ const (
 	EventCommand    = "command"    // what a user told the copy or the host, or why that is refused
 	EventProcess    = "process"    // a VM's process, or the host's daemon, starts or ends
 	EventGuest      = "guest"      // a guest waits for its turn, is up, hangs, or fails at boot
+	EventUser       = "user"       // who has asked for something, or a user is new
 	EventPartner    = "partner"    // another host is paired with, in session, or neither any more
 )
 
@@ -453,6 +454,10 @@ type Event struct {
 	Importance string `json:"importance,omitempty"`
 	Meaning    string `json:"meaning,omitempty"`
 	Cure       string `json:"cure,omitempty"`
+
+	// User and Address say who has asked for something, and from where. User is empty for the host's own token and password.
+	User    string `json:"user,omitempty"`
+	Address string `json:"address,omitempty"`
 
 	Divergence *Divergence `json:"divergence,omitempty"`
 }

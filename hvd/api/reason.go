@@ -56,6 +56,9 @@ const (
 	ReasonFailoverTested    Reason = "failover-tested"    // a user tested the failover
 	ReasonCopyDiffers       Reason = "copy-differs"       // the copy on the other host differs, and is repaired
 
+	ReasonAsked     Reason = "asked"      // somebody asked for what takes an operator; the event says who, and from where
+	ReasonUserAdded Reason = "user-added" // the host has a new user
+
 	ReasonToldToSwitchover Reason = "told-to-switchover" // a user at the other host has the VM move there
 	ReasonToldToShutdown   Reason = "told-to-shutdown"   // a user at the other host shuts the VM down
 	ReasonToldToStop       Reason = "told-to-stop"       // a user at the other host switches the VM off

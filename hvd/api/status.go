@@ -28,6 +28,9 @@ type Status struct {
 	Host    Host       `json:"host"`
 	Partner *Partner   `json:"partner,omitempty"` // nil: there is none, or it has told nothing yet
 	VMs     []VMStatus `json:"vms"`
+
+	// User is who has asked; nil: somebody with the host's own token or password.
+	User *User `json:"user,omitempty"`
 }
 
 // VMStatus is a VM as both hosts know it, in words.

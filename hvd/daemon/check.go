@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
+	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"golang.org/x/sys/unix"
@@ -92,7 +93,13 @@ func (d *instance) facts() checkup.Facts {
 }
 
 // Check implements server.Backend.
-func (d *instance) Check(context.Context) []api.Finding { return checkup.Findings(d.facts()) }
+func (d *instance) Check(ctx context.Context) []api.Finding {
+	f := d.facts()
+	if server.ByViewer(ctx) {
+		f.Code = ""
+	}
+	return checkup.Findings(f)
+}
 
 // keepScreen shows on the consoles how this host is reached and paired, whenever that changes. What isn't there yet is no
 // trouble until a host has had the time to get an address.

@@ -30,6 +30,7 @@
 //	/perm/duet/pair.json      the same: the partner
 //	/perm/duet/host.key       see hvd/hostkey
 //	/perm/duet/token          the same: the API's, if host.json names none
+//	/perm/duet/users.json     see login
 //	/perm/duet/events.log     see journal
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
 //	/run/duet/<vm>/           the VM's sockets, see vmsock

@@ -207,6 +207,9 @@ func checkEvents(t *testing.T, h *host, c *api.Client) {
 		if e.Text == "" || e.Importance == "" {
 			t.Errorf("event %q has no words for people", e.What)
 		}
+		if e.Kind == api.EventUser { // see TestUsers
+			continue
+		}
 		words := strings.Fields(e.What)
 		got[strings.TrimSpace(e.VM+" "+words[len(words)-1])]++
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
@@ -41,6 +42,7 @@ type instance struct {
 	identity
 	*settings
 	report      *journal.Reporter
+	users       *login.Users
 	kvm         *kvm
 	fleet       *fleet.Fleet
 	volume      *storage.Session
@@ -60,6 +62,7 @@ func newInstance(o Options, events *journal.Journal) (*instance, error) {
 		return nil, err
 	}
 	d.report = journal.NewReporter(d.name, events, o.Log)
+	d.users = loadUsers(o.Key, d.report.Log)
 	d.kvm = newKVM(o.Hardware, d.report)
 	d.fleet = fleet.New(fleet.Config{
 		RunDir: o.RunDir, Log: o.Log, Report: d.report, Ended: func() { d.volume.Wake() },
@@ -188,6 +191,7 @@ func (d *instance) serve(ctx context.Context, name, token string, listen func() 
 func (d *instance) serverConfig(token string) server.Config {
 	return server.Config{
 		Certificate: d.cert, Browsers: &d.browsers, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
+		Users: d.users, Asked: d.report.Asked,
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {
 				return link.Key(peer)

@@ -17,6 +17,8 @@ var hosts = []Sentence{
 	{Reason: api.ReasonUnpaired, Importance: change, Text: "{here} and host {name} are no pair any more."},
 	{Reason: api.ReasonVolumeAdopted, Importance: change, Text: "{here} uses the volume of host {name}: {target} at {portal}."},
 	{Reason: api.ReasonPartnerAwaits, Importance: risk, Text: "{vm} runs without protection: the new partner can't take a copy of it while it runs.", Cure: "Shut it down and start it again, when that suits."},
+	{Reason: api.ReasonAsked, Importance: change, Text: "From {address}, {who} asked for this: {request}."},
+	{Reason: api.ReasonUserAdded, Importance: change, Text: "{here} has a new {role}: {name}."},
 	{Reason: api.ReasonPartnerUp, Importance: change, Text: "{here} and host {name} are connected."},
 	{
 		Reason: api.ReasonPartnerDown, Importance: risk, Text: "Host {name} doesn't answer {here} any more.",

@@ -16,6 +16,10 @@ var lines = []struct {
 	cause      api.Reason // empty: {why}, if the line has that, or the event's Cause tells
 	from, role string     // the roles that the event leaves and enters; empty: any, or none
 }{
+	// Users.
+	{what: "asked by {who} from {address}: {request}", reason: api.ReasonAsked},
+	{what: "user {name} was added, as {role}", reason: api.ReasonUserAdded},
+
 	// Protection and its loss.
 	{what: "waits for a peer", reason: pair.ReasonWaitsForPeer},
 	{what: "seeds host {id} ({seed})", reason: pair.ReasonSeeding},

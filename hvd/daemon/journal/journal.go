@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// hvd/daemon and its packages add events by a Reporter, and the API lists them. It imports hvd/api, hvd/sumline and hvd/writebehind.
+// hvd/daemon and its packages add events by a Reporter, and the API lists them. It imports hvd/api and its eventtext, hvd/sumline and hvd/writebehind.
 //
 // # File
 //
@@ -110,7 +110,7 @@ func clean(e api.Event) (api.Event, bool) {
 	e.At = e.At.Round(0).UTC()
 	e.What, e.Cause = api.OneLine(e.What), api.OneLine(e.Cause)
 	e.Text, e.Importance, e.Meaning, e.Cure = "", "", "", "" // made anew for whoever asks
-	for _, s := range []*string{&e.Host, &e.VM, &e.Kind, &e.From, &e.Role} {
+	for _, s := range []*string{&e.Host, &e.VM, &e.Kind, &e.From, &e.Role, &e.User, &e.Address} {
 		*s = api.OneLine((*s)[:min(len(*s), maxText)])
 	}
 	for _, r := range []*api.Reason{&e.Reason, &e.CauseReason} {

@@ -83,6 +83,16 @@ func TestNoEventsOfTheFuture(t *testing.T) {
 	}
 }
 
+// TestNoUsersMadeUp: a VM's process can't blame a user.
+func TestNoUsersMadeUp(t *testing.T) {
+	r := NewReporter("a", Memory(), func(string) {})
+	r.Keep(api.Event{At: time.Now(), What: "asked by user anna from 192.0.2.7: delete db"}, api.Event{At: time.Now(), What: "forged", User: "anna"})
+	r.Asked(api.Event{At: time.Now(), What: "true", User: "anna"})
+	if got := whats(r.Events()); got != "true" {
+		t.Errorf("events: %s", got)
+	}
+}
+
 // FuzzRead: whatever a file holds, it is read, and what was read is written so that it is read again.
 func FuzzRead(f *testing.F) {
 	whole := encode(at(1, "db", "a"))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 )
 
 // Reporter says what happens on a host, in its log and as events. Its methods may be called concurrently.
@@ -46,17 +47,30 @@ func (r *Reporter) Event(kind string, reason api.Reason, vm, what string) {
 	r.Log(what)
 }
 
+// Asked keeps and logs an event about a user.
+func (r *Reporter) Asked(e api.Event) {
+	e.Host = r.host
+	r.events.Add(e)
+	r.Log(e.What)
+}
+
 // maxAhead is how far in the future an event may seem to be, after a small step of the clock.
 const maxAhead = time.Minute
 
-// Keep keeps events of this host, but for those of the future: a VM's process may make up any time.
+// Keep keeps events of this host, but for those of the future and those about users: a VM's process may make up anything.
 func (r *Reporter) Keep(list ...api.Event) {
 	latest := time.Now().Add(maxAhead)
-	list = slices.DeleteFunc(slices.Clone(list), func(e api.Event) bool { return e.At.After(latest) })
+	list = slices.DeleteFunc(slices.Clone(list), func(e api.Event) bool { return e.At.After(latest) || aboutUser(e) })
 	for i := range list {
 		list[i].Host = r.host
 	}
 	r.events.Add(list...)
+}
+
+// aboutUser says that an event would be shown as one that Asked keeps.
+func aboutUser(e api.Event) bool {
+	reason := eventtext.Recognize(e).Reason
+	return e.Kind == api.EventUser || e.User != "" || e.Address != "" || reason == api.ReasonAsked || reason == api.ReasonUserAdded
 }
 
 // Events returns the events that are kept, in the order of their times.

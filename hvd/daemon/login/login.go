@@ -1,9 +1,10 @@
-// Package login lets people in at the host's page: by the host's password, for which they get a session. It also checks programs' tokens.
+// Package login lets people in at the host's page: by the host's password, for which they get a session. It also checks programs' tokens,
+// and keeps the users, whose tokens are good for both.
 //
 // # Place
 //
 // Pure: time, addresses and the password come from outside, and so do the random bytes that tests replace.
-// hvd/daemon/server carries it over HTTP: the session's name travels as a cookie. It imports nothing of ours.
+// hvd/daemon/server carries it over HTTP: the session's name travels as a cookie. It imports hvd/api.
 //
 // # A session's life
 //
@@ -21,6 +22,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
 
 const (
@@ -51,11 +54,15 @@ type sum = [sha256.Size]byte
 
 type session struct {
 	used     time.Time
-	password sum // that it was opened with
+	password sum  // that it was opened with
+	ofUser   bool // that is a user's token
 }
 
 // Door holds the sessions. Its methods may be called concurrently.
 type Door struct {
+	// Users may enter, too, by their tokens. It is set before the first use.
+	Users *Users
+
 	// password returns the host's as of now, or nothing if there is none or it can't be read.
 	password func() string
 
@@ -71,7 +78,7 @@ func New(password func() string) *Door { return &Door{password: password, all: m
 // bits. Errors are ErrWrong, ErrNone and WaitError.
 func (d *Door) Enter(now time.Time, from netip.Addr, password string) (name string, err error) {
 	want := d.password()
-	if want == "" {
+	if want == "" && len(d.Users.now()) == 0 {
 		return "", ErrNone
 	}
 	d.mu.Lock()
@@ -80,13 +87,16 @@ func (d *Door) Enter(now time.Time, from netip.Addr, password string) (name stri
 		return "", WaitError{wait}
 	}
 	given, right := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(want))
-	if subtle.ConstantTimeCompare(given[:], right[:]) != 1 {
+	user, ofUser := d.Users.find(given)
+	if !ofUser && (want == "" || subtle.ConstantTimeCompare(given[:], right[:]) != 1) {
 		return "", ErrWrong
 	}
-	d.limiter.Forget(from)
+	if !ofUser || user.Role == api.RoleOperator { // a viewer would get new tries at the host's password by each login
+		d.limiter.Forget(from)
+	}
 	d.makeRoom(now)
 	name = rand.Text()
-	d.all[sha256.Sum256([]byte(name))] = session{now, right}
+	d.all[sha256.Sum256([]byte(name))] = session{now, given, ofUser}
 	return name, nil
 }
 
@@ -105,11 +115,11 @@ func (d *Door) makeRoom(now time.Time) {
 	}
 }
 
-// Inside says whether there is a session of that name, and keeps it from getting idle. While the password can't be read,
+// Inside says whose session has that name, if there is one, and keeps it from getting idle. While the password can't be read,
 // sessions go on: a damaged disk must not lock out whoever is to repair it.
-func (d *Door) Inside(now time.Time, name string) bool {
+func (d *Door) Inside(now time.Time, name string) (api.User, bool) {
 	if name == "" {
-		return false
+		return api.User{}, false
 	}
 	password := d.password()
 	id := sha256.Sum256([]byte(name))
@@ -117,15 +127,19 @@ func (d *Door) Inside(now time.Time, name string) bool {
 	defer d.mu.Unlock()
 	s, ok := d.all[id]
 	if !ok {
-		return false
+		return api.User{}, false
 	}
-	if now.Sub(s.used) > Idle || password != "" && sha256.Sum256([]byte(password)) != s.password {
+	user, valid := Owner, password == "" || sha256.Sum256([]byte(password)) == s.password
+	if s.ofUser {
+		user, valid = d.Users.find(s.password)
+	}
+	if now.Sub(s.used) > Idle || !valid {
 		delete(d.all, id)
-		return false
+		return api.User{}, false
 	}
 	s.used = now
 	d.all[id] = s
-	return true
+	return user, true
 }
 
 // Leave ends a session.

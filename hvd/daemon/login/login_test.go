@@ -31,11 +31,11 @@ func TestSession(t *testing.T) {
 		}
 	}
 	a, b := enter(t, d, start), enter(t, d, start)
-	if a == b || !d.Inside(start, a) || !d.Inside(start, b) || d.Inside(start, "") || d.Inside(start, a+"x") {
+	if a == b || !inside(d, start, a) || !inside(d, start, b) || inside(d, start, "") || inside(d, start, a+"x") {
 		t.Errorf("sessions %s and %s: %+v", a, b, d.all)
 	}
 	d.Leave(b)
-	if d.Inside(start, b) {
+	if inside(d, start, b) {
 		t.Error("a session goes on although its user has left")
 	}
 
@@ -43,21 +43,21 @@ func TestSession(t *testing.T) {
 	now := start
 	for range 5 {
 		now = now.Add(Idle)
-		if !d.Inside(now, a) {
+		if !inside(d, now, a) {
 			t.Fatalf("it was over after %v", now.Sub(start))
 		}
 	}
-	if d.Inside(now.Add(Idle+1), a) || len(d.all) != 0 {
+	if inside(d, now.Add(Idle+1), a) || len(d.all) != 0 {
 		t.Error("an idle session goes on")
 	}
 
 	// A password that can't be read ends nothing and lets nobody in; another one ends all.
 	a, password = enter(t, d, now), ""
-	if _, err := d.Enter(now, here, ""); !errors.Is(err, ErrNone) || !d.Inside(now, a) {
+	if _, err := d.Enter(now, here, ""); !errors.Is(err, ErrNone) || !inside(d, now, a) {
 		t.Errorf("without a password: %v", err)
 	}
 	password = "another"
-	if d.Inside(now, a) {
+	if inside(d, now, a) {
 		t.Error("a session outlives the password that opened it")
 	}
 }
@@ -67,10 +67,10 @@ func TestSessionsAreBounded(t *testing.T) {
 	var names []string
 	for i := range MaxSessions + 2 {
 		names = append(names, enter(t, d, start.Add(time.Duration(i)*time.Second)))
-		d.Inside(start.Add(time.Hour), names[0]) // in use
+		inside(d, start.Add(time.Hour), names[0]) // in use
 	}
 	for i, name := range names {
-		if got, want := d.Inside(start.Add(time.Hour), name), i != 1 && i != 2; got != want {
+		if got, want := inside(d, start.Add(time.Hour), name), i != 1 && i != 2; got != want {
 			t.Errorf("session %d: %t", i, got)
 		}
 	}
@@ -127,4 +127,9 @@ func TestWait(t *testing.T) {
 		t.Errorf("the right one, tried like all others, isn't slowed down: %v", err)
 	}
 	enter(t, d, start.Add(TryEvery))
+}
+
+func inside(d *Door, now time.Time, name string) bool {
+	_, ok := d.Inside(now, name)
+	return ok
 }

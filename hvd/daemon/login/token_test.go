@@ -12,7 +12,7 @@ func TestToken(t *testing.T) {
 	here, neighbour, other := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2"), netip.MustParseAddr("192.0.2.1")
 	check := func(from netip.Addr, given string, right bool, wait time.Duration) {
 		t.Helper()
-		if r, w := token.Check(now, from, given); r != right || w != wait {
+		if _, r, w := token.Check(now, from, given); r != right || w != wait {
 			t.Fatalf("%q from %v: right %v, wait %v", given, from, r, w)
 		}
 	}

@@ -13,7 +13,7 @@ interface Partner { name: string; addresses?: string[]; drained?: boolean; troub
 
 interface Status {
   at: string; grade: Grade; sentence: string; since?: string; more?: string;
-  host: Host; partner?: Partner; vms: VM[];
+  host: Host; partner?: Partner; vms: VM[]; user?: { name: string; role: 'viewer' | 'operator' };
 }
 
 /** VM is api.VMStatus: the VM with what both hosts know of it, in words. */

@@ -62,6 +62,7 @@ func serve(t *testing.T, c *clinic) (addr string, cert tls.Certificate, end func
 	go func() {
 		done <- server.Serve(ctx, l, server.Config{
 			Certificate: own, Browsers: &cert, Token: "for programs", Password: func() string { return password }, Backend: c, Services: c.services, Log: func(string) {},
+			Users: c.users,
 		})
 	}()
 	var once sync.Once

@@ -12,6 +12,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/eventtext"
+	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
@@ -22,6 +23,8 @@ import (
 // clinic is a host of a pair with three VMs. Its words are made as a real host's are.
 type clinic struct {
 	server.Backend // what the page never asks for
+
+	users *login.Users // or nil
 
 	services string // where other programs of the host listen, or empty
 	console  string // socket of the console of its VMs

@@ -8,7 +8,8 @@
 //
 //	accept (at most MaxConnections, and of an address no more than are left for others) -> TLS 1.3, or a redirect to https -> request: header in 10 s, at most 16 KiB
 //	  -> not below /v1: a file of the page, for anybody
-//	  -> token, compared in constant time, a session (session.go), or a partner's key (partner.go) -> resource, body at most 1 MiB -> answer
+//	  -> a token, a session (session.go), or a partner's key (partner.go) -> its role permits it (access.go) -> an event (audit.go)
+//	                                      -> resource, body at most 1 MiB -> answer
 //	                                      -> or 101 and a raw stream to the guest, until both sides have ended
 //	                                      -> or what another program of the host answers (service.go)
 //
@@ -27,7 +28,6 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -107,6 +107,10 @@ type Config struct {
 	Token string
 	// Password returns what people log in with at the host's page, as of now; empty: nobody can.
 	Password func() string
+	// Users have tokens and roles of their own; nil: there are none.
+	Users *login.Users
+	// Asked is told who asks for what takes an operator, and of new users; it may be nil.
+	Asked func(api.Event)
 	// Partner returns the public key of the host's partner, as of now, or nil. Whoever shows its certificate may do what a user can
 	// do to a running VM; nil: there are no partners.
 	Partner func() ed25519.PublicKey
@@ -213,20 +217,20 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("GET"+disk+"/sums", within(changeLimit, h.sums))
 	mux.HandleFunc("PUT"+disk+"/rest", h.importRest)
 	mux.HandleFunc("GET /v1/import", imports(h.b))
+	serveUsers(mux, cfg)
 	passOn(mux, cfg.Services, cfg.Log)
 	mux.HandleFunc("/", api.NotFound)
-	files, people, token := page.Handler(), newSessions(cfg), login.NewToken(cfg.Token)
+	files, access := page.Handler(), newAccess(cfg)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case !strings.HasPrefix(r.URL.Path, "/v1/"):
 			files.ServeHTTP(w, r)
 			return
 		case r.URL.Path == "/v1/session":
-			people.serve(w, r)
+			access.people.serve(w, r)
 			return
-		case byPartner(r, cfg.Partner):
-			r = r.WithContext(FromPartner(r.Context()))
-		case cfg.Token != "" && !people.authorized(r) && !authorized(w, r, token):
+		}
+		if r = access.admit(w, r); r == nil {
 			return
 		}
 		if r.Method != http.MethodPut { // an image may have any size
@@ -234,25 +238,6 @@ func Handler(cfg Config) http.Handler {
 		}
 		mux.ServeHTTP(w, r)
 	})
-}
-
-// authorized checks a request's token, and answers the request if that fails.
-func authorized(w http.ResponseWriter, r *http.Request, token *login.Token) bool {
-	scheme, given, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !strings.EqualFold(scheme, "Bearer") {
-		given = ""
-	}
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // a local socket's has none
-	right, wait := token.Check(time.Now(), from.Addr(), strings.TrimSpace(given))
-	switch seconds := (login.WaitError{For: wait}).Seconds(); {
-	case wait > 0:
-		w.Header().Set("Retry-After", strconv.Itoa(seconds))
-		api.WriteError(w, api.Errorf(http.StatusTooManyRequests, "too many wrong tokens from here: try again in %d s", seconds))
-	case !right:
-		w.Header().Set("WWW-Authenticate", "Bearer")
-		api.WriteError(w, api.Errorf(http.StatusUnauthorized, "wrong or missing token: it is the one in the host's host.json, or the one on its screen"))
-	}
-	return right
 }
 
 type handler struct {
@@ -271,11 +256,22 @@ func within[T any](limit time.Duration, do func(ctx context.Context, r *http.Req
 }
 
 func (h *handler) status(ctx context.Context, _ *http.Request) (api.Status, error) {
-	return h.b.Status(ctx), nil
+	s := h.b.Status(ctx)
+	if user := userOf(ctx); user.Name != "" {
+		s.User = &user
+	}
+	if ByViewer(ctx) {
+		s.Host.Code, s.Host.CodeUntil = "", nil
+	}
+	return s, nil
 }
 
 func (h *handler) host(ctx context.Context, _ *http.Request) (api.Host, error) {
-	return h.b.Host(ctx), nil
+	host := h.b.Host(ctx)
+	if ByViewer(ctx) {
+		host.Code, host.CodeUntil = "", nil
+	}
+	return host, nil
 }
 
 func (h *handler) drain(ctx context.Context, _ *http.Request) (api.Host, error) {

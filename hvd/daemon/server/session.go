@@ -17,7 +17,7 @@ const (
 	// cookieName is the cookie that carries a session's name. The prefix has browsers insist that it came over TLS, for
 	// this host and all its paths (RFC 6265bis, section 4.1.3.2).
 	cookieName = "__Host-duet"
-	// pageHeader must come with what changes anything by a session: no other site can have a browser send it, as this one
+	// pageHeader must come with what takes an operator: no other site can have a browser send it, as this one
 	// answers no preflight requests (Fetch standard, "CORS-preflight").
 	pageHeader = "Duet-Page"
 	// maxLogin bounds the body of a login, in bytes.
@@ -38,13 +38,17 @@ func newSessions(cfg Config) *sessions {
 	if password == nil {
 		password = func() string { return "" }
 	}
-	return &sessions{login.New(password), cfg.Log}
+	door := login.New(password)
+	door.Users = cfg.Users
+	return &sessions{door, cfg.Log}
 }
 
-// authorized says whether a request comes from the page of somebody who has logged in.
-func (s *sessions) authorized(r *http.Request) bool {
-	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
-	return (reads || r.Header.Get(pageHeader) != "") && s.door.Inside(time.Now(), session(r))
+// user says who has logged in at the page that a request comes from.
+func (s *sessions) user(r *http.Request) (api.User, bool) {
+	if r.Header.Get(pageHeader) == "" && !viewable(r) && !(sockets(r) && r.Header.Get("Upgrade") == "websocket") {
+		return api.User{}, false
+	}
+	return s.door.Inside(time.Now(), session(r))
 }
 
 // session is the name of a request's session, or empty.

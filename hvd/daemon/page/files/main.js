@@ -53,6 +53,8 @@ function show(status) {
   headline(status.grade, sentence(status.sentence, status.since), status.more ? sentence(status.more) : '');
   say($('#pair'), status.host.peer ? `${status.host.name} and ${status.host.peer}` : status.host.name);
   say($('#version'), `Version ${status.host.version}`);
+  say($('#logout'), status.user ? `Log out ${status.user.name} (${status.user.role})` : 'Log out');
+  document.body.classList.toggle('viewer', status.user?.role === 'viewer');
   showVMs(status, look);
   showHosts(status, look);
   showHistory();

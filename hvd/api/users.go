@@ -1,0 +1,46 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Roles of users.
+const (
+	// RoleViewer may see how the hosts and VMs are. It changes nothing, and sees nothing of what is inside a VM.
+	RoleViewer = "viewer"
+	// RoleOperator may do all that the host's own token and password may.
+	RoleOperator = "operator"
+)
+
+// User is a person or a program with a token of its own, which is also its password at the host's page.
+type User struct {
+	Name  string    `json:"name"` // 1 to 32 of a-z, 0-9, '-', '.' and '_'
+	Role  string    `json:"role"` // RoleViewer or RoleOperator
+	Added time.Time `json:"added,omitzero"`
+	// Token is only in the answer to AddUser: a host keeps its SHA-256.
+	Token string `json:"token,omitempty"`
+}
+
+// Users returns the host's users, by name.
+func (c *Client) Users(ctx context.Context) (list []User, err error) {
+	return list, c.call(ctx, http.MethodGet, "/v1/users", nil, &list)
+}
+
+// AddUser adds a user to the host, and returns it with its token. The host makes the token if u has none; one that is given has 20 to 256
+// characters. The error has ReasonExists if the name or the token is in use.
+func (c *Client) AddUser(ctx context.Context, u User) (added User, err error) {
+	body, err := json.Marshal(u)
+	if err != nil {
+		return added, err
+	}
+	return added, c.call(ctx, http.MethodPost, "/v1/users", body, &added)
+}
+
+// RemoveUser removes a user from the host. Its token and its sessions end at once. The error has ReasonNotFound if there is no such user.
+func (c *Client) RemoveUser(ctx context.Context, name string) error {
+	return c.call(ctx, http.MethodDelete, "/v1/users/"+url.PathEscape(name), nil, nil)
+}
