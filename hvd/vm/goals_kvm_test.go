@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/kvm"
+	"github.com/duet-ft/duet/hvd/machine"
 )
 
 // What a recorded guest may cost, in counts, which don't depend on how fast the
@@ -33,14 +36,10 @@ func (c counts) since(before counts) counts {
 // guest's ticks and its Redis's requests, and says which of them cost too much.
 func withinGoals(ctx context.Context, rim *testRim, e *Engine) error {
 	resyncs := float64(e.Stats.ResyncBytes.Load()) / 1e6
-	if err := ticks(ctx, e, settle); err != nil {
+	idle, rests, err := idleTicks(ctx, e)
+	if err != nil {
 		return err
 	}
-	before := countsOf(e)
-	if err := ticks(ctx, e, settle); err != nil {
-		return err
-	}
-	idle := countsOf(e).since(before)
 	idleExits, idleBytes := idle.exits/idle.ticks, idle.bytes/idle.ticks
 	var errs []error
 	limit := func(what string, is, most float64) {
@@ -51,7 +50,11 @@ func withinGoals(ctx context.Context, rim *testRim, e *Engine) error {
 	}
 	limit("MB of resyncs of the boot", resyncs, maxBootResyncs)
 	limit("exits of an idle tick", idleExits, maxIdleExits)
-	limit("bytes of log of an idle tick", idleBytes, maxIdleBytes)
+	if rests {
+		limit("bytes of log of an idle tick", idleBytes, maxIdleBytes)
+	} else {
+		fmt.Printf("bytes of log of an idle tick: not measured, since this host is too slow for the guest to be idle; %.2f of a busy one\n", idleBytes)
+	}
 
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", rim.guest+":6379")
@@ -75,6 +78,30 @@ func withinGoals(ctx context.Context, rim *testRim, e *Engine) error {
 		limit("exits of a "+args[0], (busy.exits-busy.ticks*idleExits)/requests, maxRequestExits)
 	}
 	return errors.Join(errs...)
+}
+
+// idleTicks counts what a stretch of ticks costs in which the guest rests: it halts after nine of ten. The guest's boot goes on for a while
+// behind its Redis, and on a very slow host its ticks alone keep it busy. Then rests is false, and the counts are of the last stretch.
+func idleTicks(ctx context.Context, e *Engine) (idle counts, rests bool, err error) {
+	const stretches = 20
+	var halts [stretches + 1]uint64
+	for i := range halts {
+		before := countsOf(e)
+		if err := ticks(ctx, e, settle); err != nil {
+			return idle, false, err
+		}
+		idle = countsOf(e).since(before)
+		if err := e.Do(ctx, func(m *machine.Machine) error { halts[i] = m.Exits[kvm.ExitHLT]; return nil }); err != nil {
+			return idle, false, err
+		}
+		if i > 0 && float64(halts[i]-halts[i-1]) >= 0.9*idle.ticks {
+			return idle, true, nil
+		}
+	}
+	if halts[stretches] == halts[0] {
+		return idle, false, fmt.Errorf("a guest with nothing to do hasn't halted in %d ticks", stretches*settle)
+	}
+	return idle, false, nil
 }
 
 // ticks waits for so many of the guest's.
