@@ -76,7 +76,7 @@ func (w *World) startProcess(h int) {
 	}
 	p := &process{w: w, host: h, incarnation: w.order, machine: m, alive: true, begun: w.now}
 	p.ticks, p.clocks, p.turns, p.times = p.tick, p.clock, p.turn, p.time
-	w.idleSince[h] = w.now
+	w.idleSince = [2]time.Duration{w.now, w.now}
 	var counts driver.Counter
 	if cfg.Counter {
 		counts = p
@@ -258,6 +258,7 @@ func (p *process) thaw() {
 	}
 	p.w.log("%v thaws", p)
 	p.paused = false
+	p.w.idleSince[1-p.host] = p.w.now // the other host may hear this one, even if it is gone again before watch looks
 	deferred := p.deferred
 	p.deferred = nil
 	for _, f := range deferred {

@@ -119,6 +119,13 @@ func TestOneFaultAtATime(t *testing.T) {
 	}
 }
 
+// TestOwnerHeardForAMoment has an owner thaw and die 1.2 ms later. Its heir has heard it, and rightly begins its wait anew.
+func TestOwnerHeardForAMoment(t *testing.T) {
+	if _, err := Run(335389, Options{}); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestSameSeedSameHistory: a seed is a bug report.
 func TestSameSeedSameHistory(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
