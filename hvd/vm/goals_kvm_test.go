@@ -54,6 +54,7 @@ func withinGoals(ctx context.Context, rim *testRim, e *Engine) error {
 		limit("bytes of log of an idle tick", idleBytes, maxIdleBytes)
 	} else {
 		fmt.Printf("bytes of log of an idle tick: not measured, since this host is too slow for the guest to be idle; %.2f of a busy one\n", idleBytes)
+		idleExits = maxIdleExits // a busy tick's vary, and mustn't count as a request's
 	}
 
 	var d net.Dialer
