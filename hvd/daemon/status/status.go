@@ -202,6 +202,8 @@ func (f Facts) worst(verdicts []verdict) (g api.Grade, line string, since *time.
 		troubles -= len(names)
 	}
 	switch rest := troubles; {
+	case first.is == chosen && f.Host.Peer != "" && f.Host.Session != "ok": // no VM's line would tell
+		more = fmt.Sprintf("Host %s doesn't answer", f.Host.Peer)
 	case rest == 1:
 		more = "One more virtual machine needs a look"
 	case rest > 1:
