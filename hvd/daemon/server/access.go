@@ -91,7 +91,7 @@ func (a *access) bearer(w http.ResponseWriter, r *http.Request, from netip.Addr)
 		api.WriteError(w, api.Errorf(http.StatusTooManyRequests, "too many wrong tokens from here: try again in %d s", seconds))
 	case !right:
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		api.WriteError(w, api.Errorf(http.StatusUnauthorized, "wrong or missing token: it is the one in the host's host.json, or the one on its screen"))
+		api.WriteError(w, api.Errorf(http.StatusUnauthorized, "wrong or missing token: it is the one in the host's host.json, or the one on its screen, or a user's"))
 	}
 	return user, right
 }

@@ -114,6 +114,7 @@ func TestWhoAsked(t *testing.T) {
 	v.do("POST", "/v1/session", `{"password": "abcd"}`, pageHeader, "1")
 	v.do("DELETE", "/v1/users/vera", "", pageHeader, "1")
 	v.do("POST", "/v1/users", `{"name": "anna", "role": "viewer"}`, pageHeader, "1")
+	v.do("POST", "/v1/users", `{"name": "bert", "role": "viewer"}`, pageHeader, "1")
 	var got []string
 	for _, e := range *events {
 		got = append(got, strings.Join([]string{e.VM, e.User, e.Address, e.What}, "|"))
@@ -124,6 +125,8 @@ func TestWhoAsked(t *testing.T) {
 		"||192.0.2.1|asked by somebody with the host's password from 192.0.2.1: remove user vera",
 		"||192.0.2.1|asked by somebody with the host's password from 192.0.2.1: add a user",
 		"|||user anna was added, as viewer",
+		"||192.0.2.1|asked by somebody with the host's password from 192.0.2.1: add a user",
+		"|||user bert was added, as viewer",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("events:\n%s", strings.Join(got, "\n"))

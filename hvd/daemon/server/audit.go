@@ -52,7 +52,11 @@ type audit struct {
 func (a *audit) note(now time.Time, who asker, r *http.Request) {
 	vm, deed := describe(r)
 	line := fmt.Sprintf("asked by %s from %s: %s", who, who.from, deed)
-	if a.tell == nil || deed == "" || !a.fresh(now, line, r.Method == http.MethodGet || r.Method == http.MethodHead) {
+	if a.tell == nil || deed == "" {
+		return
+	}
+	// The line doesn't tell two bodies apart.
+	if fresh := a.fresh(now, line, r.Method == http.MethodGet || r.Method == http.MethodHead); !fresh && r.ContentLength == 0 {
 		return
 	}
 	a.tell(api.Event{At: now, VM: vm, Kind: api.EventUser, Reason: api.ReasonAsked, What: line, User: who.Name, Address: who.from.String()})
