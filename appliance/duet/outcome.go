@@ -188,5 +188,5 @@ func unprotect(ctx context.Context, e env) error {
 	if err != nil && !given(err) {
 		return err
 	}
-	return e.tell(name, "runs unprotected from now on: it ends with its host")
+	return e.tell(name, "runs unprotected from now on: it ends with its host, and then starts again from its disks")
 }
