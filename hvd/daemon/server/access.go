@@ -27,13 +27,19 @@ var sockets = routesOf("GET /v1/vms/{name}/console", "GET /v1/vms/{name}/screen"
 
 // routesOf returns a test of whether a request has one of the patterns of http.ServeMux.
 func routesOf(patterns ...string) func(*http.Request) bool {
+	patternOf := matcher(patterns)
+	return func(r *http.Request) bool { return slices.Contains(patterns, patternOf(r)) }
+}
+
+// matcher returns what finds a request's pattern among these, as http.ServeMux.Handler does.
+func matcher(patterns []string) func(*http.Request) string {
 	mux := http.NewServeMux()
 	for _, p := range patterns {
 		mux.Handle(p, http.NotFoundHandler())
 	}
-	return func(r *http.Request) bool {
+	return func(r *http.Request) string {
 		_, pattern := mux.Handler(r)
-		return slices.Contains(patterns, pattern)
+		return pattern
 	}
 }
 
@@ -106,3 +112,11 @@ func userOf(ctx context.Context) api.User {
 
 // ByViewer says that a viewer has asked. A viewer isn't told the pairing code: with that, any computer could become the host's partner.
 func ByViewer(ctx context.Context) bool { return userOf(ctx).Role == api.RoleViewer }
+
+// shown is the host as the one who has asked may see it.
+func shown(ctx context.Context, h api.Host) api.Host {
+	if ByViewer(ctx) {
+		h.Code, h.CodeUntil = "", nil
+	}
+	return h
+}

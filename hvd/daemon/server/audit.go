@@ -2,8 +2,10 @@ package server
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -125,17 +127,11 @@ var deeds = map[string]string{
 	"DELETE /v1/netboot":                      "end the invitation of new servers",
 }
 
-var deedRoutes = func() *http.ServeMux {
-	mux := http.NewServeMux()
-	for pattern := range deeds {
-		mux.Handle(pattern, http.NotFoundHandler())
-	}
-	return mux
-}()
+var deedPattern = matcher(slices.Collect(maps.Keys(deeds)))
 
 // describe says which VM a request is about, and what it asks for. A route that isn't in deeds is told by its method and path.
 func describe(r *http.Request) (vm, deed string) {
-	_, pattern := deedRoutes.Handler(r)
+	pattern := deedPattern(r)
 	deed, known := deeds[pattern]
 	_, path, _ := strings.Cut(pattern, " ")
 	names, values := strings.Split(path, "/"), strings.Split(r.URL.Path, "/")

@@ -260,18 +260,12 @@ func (h *handler) status(ctx context.Context, _ *http.Request) (api.Status, erro
 	if user := userOf(ctx); user.Name != "" {
 		s.User = &user
 	}
-	if ByViewer(ctx) {
-		s.Host.Code, s.Host.CodeUntil = "", nil
-	}
+	s.Host = shown(ctx, s.Host)
 	return s, nil
 }
 
 func (h *handler) host(ctx context.Context, _ *http.Request) (api.Host, error) {
-	host := h.b.Host(ctx)
-	if ByViewer(ctx) {
-		host.Code, host.CodeUntil = "", nil
-	}
-	return host, nil
+	return shown(ctx, h.b.Host(ctx)), nil
 }
 
 func (h *handler) drain(ctx context.Context, _ *http.Request) (api.Host, error) {
