@@ -97,7 +97,7 @@ demo:
 	@.cache/bin/launch ./image/demo $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(PROCESSORS),-processors $(PROCESSORS)) $(on)
 
 sim:
-	go test -count=1 -timeout 24h -v ./hvd/sim $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long),-run 'TestSeeds$$|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
+	go test -count=1 -timeout 24h -v ./hvd/sim $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
 
 flips:
 	go test -count=1 -timeout 24h -v -tags faultinject -run TestToyFlips ./hvd/machine $(if $(N),-toyflips $(N)) $(if $(SEED),-toyseed $(SEED))

@@ -22,6 +22,9 @@
 // one or both; executions diverge. A user has the VM change hosts or run unprotected
 // meanwhile. Then all is repaired, and the pair has to be protected again.
 //
+// With Options.Silicon, guests are also stopped at points between exits. A secondary's counter may be late, and its memory may differ where no
+// comparison looks (silicon.go).
+//
 // Outages (outage.go) meet the host that runs the VM, mostly alone: it dies, freezes or hangs, or loses its partner, one way or both, and the
 // volume; or everything loses power, and returns in any order. Each host's clock is right, or 1 % fast or slow. In one of ten worlds one host knows no counter.
 // Most histories last for 16 s, and the protocol waits a fifth as long as the product's. With Options.Long they last for minutes, with the product's times.

@@ -347,6 +347,7 @@ func (e *engine) run() {
 		if w.chance(10) {
 			stop = e.guest.traps + 1 + w.rng.Uint64N(3)
 		}
+		e.choosePoint()
 		_, effects, lsn, err := e.live.Run(stop)
 		if err != nil {
 			w.fail("%v: %v", e.p, err)

@@ -295,7 +295,7 @@ func (w *World) disturb(host int) {
 	}
 	switch w.rng.IntN(3) {
 	case 0:
-		if e := p.engine; e != nil && e.live == nil && e.replay.begun {
+		if e := p.engine; e != nil && e.live == nil && e.replay.begun && !(w.Silicon && w.misexecute(host, e)) {
 			w.did(faultFlip, host, "%v: a register flips", p)
 			w.lasts(time.Second) // until it is noticed
 			e.guest.flip(w.rng.Uint64() | 1)

@@ -58,6 +58,7 @@ type guest struct {
 	taken   []effect // by the last TakeEffects
 	history []uint64 // hashes of all effects of this boot
 	flipped uint64   // what a fault changed
+	pointAt uint64   // the next run ends after so many micro-operations; 0: at its exit
 	journal int      // see Options.Journal
 	answers blk.Answers
 	waiting []request // that the disk doesn't take now
@@ -109,7 +110,9 @@ func (g *guest) busy() bool { return len(g.queue) > 0 }
 // Run executes micro-operations until the guest exits by itself. Each may
 // count as a trap.
 func (g *guest) Run(stop uint64) (lockstep.Exit, error) {
-	for {
+	pointAt := g.pointAt
+	g.pointAt = 0
+	for made := uint64(1); ; made++ {
 		at := g.acc % uint64(len(g.memory))
 		g.acc = mix(g.acc, g.memory[at]+g.pos)
 		g.memory[at] = g.acc
@@ -121,7 +124,9 @@ func (g *guest) Run(stop uint64) (lockstep.Exit, error) {
 			}
 		}
 		if g.work > 0 {
-			g.work--
+			if g.work--; made == pointAt {
+				return g.point(made), nil
+			}
 			continue
 		}
 		if len(g.queue) > 0 {

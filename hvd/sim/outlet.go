@@ -40,6 +40,9 @@ func (f following) TakeEffects() []effect {
 
 // Apply implements lockstep.Machine.
 func (f following) Apply(in event.Entry) error {
+	if in.Kind == event.Point {
+		return f.seek(in)
+	}
 	if in.Kind == event.Written {
 		f.e.outlet.Trim(in.ID)
 	}

@@ -22,6 +22,7 @@ type replay struct {
 	refs    *diskref.Ahead
 	other   bool   // a reference was read that the volume has other bytes for
 	told    uint64 // the last verified LSN that was acknowledged
+	late    uint64 // by how many micro-operations its counter is late
 	arrange bool   // goOn has arranged for execute
 	begun   bool
 	over    bool  // it has executed all of a log that has ended

@@ -50,6 +50,9 @@ type Options struct {
 	// primary's speed; 0: a guest waits for its clients, and work takes no time.
 	Speed float64
 
+	// Silicon adds what real processors do, and emulated ones don't; see silicon.go.
+	Silicon bool
+
 	// Tell is told of each event of the hosts' role machines; nil: nobody is.
 	Tell func(host int, e pair.Event)
 
@@ -104,6 +107,7 @@ type bugs struct {
 	neverGoesOn      bool // ... doesn't follow any more when its primary was only silent
 	openUnprotected  bool // effects leave at once when a user wants no secondary
 	neverConsumed    bool // a secondary never says that it has executed what it has
+	missedCounts     bool // a secondary that has missed a point says that it has executed what it holds
 	ackUnexecuted    bool // a secondary says that it has executed what it holds
 	errorUnlogged    bool // the log says that a disk request that failed has not
 	forgetsUser      bool // a new process isn't told that a user wants no secondary
@@ -129,6 +133,7 @@ type World struct {
 	Options
 	hostWays
 	faultTime, repairTime time.Duration
+	silicon               silicon
 
 	sound time.Duration // when the last fault is over
 	rng   *rand.Rand
