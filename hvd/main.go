@@ -1,7 +1,7 @@
 // Program hvd is Duet's hypervisor: the daemon of a host, the process of each of its VMs, and the tool for volumes.
 //
-// Without arguments it is the daemon, as gokrazy's init starts it. See hvd/daemon, hvd/vmproc, hvd/playback and
-// hvd/daemon/volumecmd, which do the work.
+// Without arguments it is the daemon, as gokrazy's init starts it. See hvd/daemon, hvd/vmproc, hvd/playback,
+// hvd/selftest and hvd/daemon/volumecmd, which do the work.
 package main
 
 import (
@@ -23,6 +23,7 @@ import (
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/playback"
 	"github.com/duet-ft/duet/hvd/printed"
+	"github.com/duet-ft/duet/hvd/selftest"
 	"github.com/duet-ft/duet/hvd/vmproc"
 )
 
@@ -30,6 +31,8 @@ const usage = `usage:
   hvd                                       the daemon of a host
   hvd vm [--config FILE] [--key FILE] --run DIR NAME
                                             the process of one VM; the daemon starts it
+  hvd test --for TIME --kernel FILE --initrd FILE
+                                            tests this host's processor and memory; duet host test starts it
   hvd version
   hvd help
 ` + playback.Usage + volumecmd.Usage
@@ -66,6 +69,8 @@ func run(ctx context.Context, args []string) error {
 	switch args[0] {
 	case "vm":
 		return runVM(ctx, args[1:])
+	case "test":
+		return runTest(ctx, args[1:])
 	case "version":
 		fmt.Println(version())
 		return nil
@@ -101,4 +106,19 @@ func runVM(ctx context.Context, args []string) error {
 		return fmt.Errorf("can't confine the VM's process: %w", err)
 	}
 	return vmproc.Main(ctx, o)
+}
+
+func runTest(ctx context.Context, args []string) error {
+	f := flag.NewFlagSet("test", flag.ContinueOnError)
+	f.SetOutput(io.Discard) // the error says it
+	length := f.Duration("for", 0, "how long it takes")
+	kernel := f.String("kernel", "", "the guest's kernel")
+	initrd := f.String("initrd", "", "the guest's initramfs")
+	if err := f.Parse(args); err != nil {
+		return fmt.Errorf("%w: %w", volumecmd.ErrUsage, err)
+	}
+	if f.NArg() > 0 || *length <= 0 || *kernel == "" || *initrd == "" {
+		return fmt.Errorf("%w: hvd test takes --for, --kernel and --initrd", volumecmd.ErrUsage)
+	}
+	return selftest.Run(ctx, selftest.Config{For: *length, Kernel: *kernel, Initrd: *initrd, Out: os.Stdout})
 }

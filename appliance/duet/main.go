@@ -78,6 +78,7 @@ var commands = map[string]command{
 	"host undrain":     {1, 1, false, undrain},
 	"host restart":     {1, 2, true, restartHost},
 	"host check":       {1, 1, false, check},
+	"host test":        {1, 6, true, testHost},
 	"host backup":      {2, 2, true, backUp},
 	"host restore":     {2, 2, true, restore},
 	"host clock":       {1, 1, false, showClock},

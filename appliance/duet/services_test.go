@@ -10,12 +10,13 @@ import (
 
 // services are what the programs beside a host's daemon answer, by their names.
 var services = map[string]func(h *host) http.Handler{
-	"backup":  backupService,
-	"clock":   clockService,
-	"install": installService,
-	"logs":    logsService,
-	"netboot": netbootService,
-	"update":  updateService,
+	"backup":   backupService,
+	"clock":    clockService,
+	"hosttest": hostTestService,
+	"install":  installService,
+	"logs":     logsService,
+	"netboot":  netbootService,
+	"update":   updateService,
 }
 
 // serveServices runs them until the test ends, and returns the directory of their sockets.

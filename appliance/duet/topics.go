@@ -142,6 +142,10 @@ var overview = []section{
 	}},
 	{"When something breaks", []topic{
 		{"host check", "[--json]", "what the host has and lacks", "Its exit status is 1 if something keeps the host from working.", "duet host check"},
+		{
+			"host test", "[show|stop] [--for 1h] [--out FILE] [--json]", "test a new kind of server for an hour, without a VM at stake",
+			"It prints a table, and writes a file that you can send us. Its exit status is 1 unless the host passes. Ctrl-C ends the waiting only: show follows the test again, and stop ends it.", "duet host test",
+		},
 		{"volume check", "[--json]", "what the volume and its target are like", "Its exit status is 1 if no pair can work with them.", "duet volume check"},
 		{
 			"logs", "[--since 90m|TIME] [--program hvd] [--lines N] [--json] [--follow]", "what the host's programs and its kernel printed",

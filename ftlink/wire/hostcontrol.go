@@ -25,7 +25,7 @@ type HostControl[State, Outage any] struct {
 type Order struct {
 	N      uint64 `json:"n"`      // number of the order on this stream, from 1 on
 	VM     string `json:"vm"`     // its name
-	Action string `json:"action"` // shutdown, stop, switchover, or "give way": change none of its disks for a while
+	Action string `json:"action"` // shutdown, stop, switchover; "give way": change none of its disks for a while; "echo": only answer
 }
 
 // Outcome answers an Order.

@@ -191,7 +191,7 @@ func (d *instance) serve(ctx context.Context, name, token string, listen func() 
 func (d *instance) serverConfig(token string) server.Config {
 	return server.Config{
 		Certificate: d.cert, Browsers: &d.browsers, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
-		Users: d.users, Asked: d.report.Asked,
+		Users: d.users, Asked: d.report.Asked, Speed: d.speed,
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {
 				return link.Key(peer)

@@ -275,3 +275,32 @@ func TestPage(t *testing.T) {
 		t.Errorf("a host without its partner says %+v", s)
 	}
 }
+
+// TestSpeeds measures the link and the volume of one host, and what the other one lacks. Neither the session nor the volume is harmed.
+func TestSpeeds(t *testing.T) {
+	a, b := pairOf(t)
+	a.format(t)
+	a.join(t)
+	a.start(t)
+	b.start(t)
+	onA, onB, ctx := a.client(t, "s3cret"), b.client(t, "s3cret"), deadline(t)
+	var before api.Host
+	a.eventually(t, "a has session and volume", func() bool {
+		before, _ = onA.Host(ctx)
+		return before.Session == "ok" && before.Volume == "ok"
+	})
+	for _, c := range []struct {
+		on         *api.Client
+		part, want string
+	}{{onA, api.TestLink, "Mbit/s"}, {onA, api.TestVolume, "MB/s"}, {onB, api.TestVolume, "not measured"}} {
+		if f, err := c.on.Speed(ctx, c.part); err != nil || f.What != c.part || !strings.Contains(f.Line, c.want) {
+			t.Errorf("%s: %+v, %v", c.part, f, err)
+		}
+	}
+	if after, err := onA.Host(ctx); err != nil || !after.SessionSince.Equal(*before.SessionSince) {
+		t.Errorf("the session is %q since %v: %v", after.Session, after.SessionSince, err)
+	}
+	if _, err := onA.Speed(ctx, "fan"); err == nil {
+		t.Error("a fan was measured")
+	}
+}

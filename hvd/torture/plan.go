@@ -40,6 +40,10 @@ var (
 	}
 )
 
+func (p Place) String() string { return placeNames[p] }
+
+func (a Action) String() string { return actionNames[a] }
+
 // Plan says where a run of the guest is attacked, and how. The attacks are at
 // First, and with Every more than 0 at First+Every, First+2*Every and so on.
 // Instructions are counted only behind each exit in so many; 0 is each one.
@@ -59,7 +63,7 @@ type Plan struct {
 }
 
 func (p Plan) String() string {
-	return fmt.Sprintf("%s at %s %d+%dn", actionNames[p.Action], placeNames[p.Place], p.First, p.Every)
+	return fmt.Sprintf("%s at %s %d+%dn", p.Action, p.Place, p.First, p.Every)
 }
 
 // Walks says whether instructions are counted behind the guest's exit number n.
@@ -94,6 +98,23 @@ func Sparse(place Place, action Action, n uint64) []Plan {
 // one in so many.
 func Dense(place Place, action Action, every uint64) []Plan {
 	return plans(place, action, every, every)
+}
+
+// walkFrom are the exits behind which Short walks, modulo 40. None is in
+// the section where the guest single-steps itself: a host that stops it there is
+// still seen (hvd/locate, Limits).
+var walkFrom = [...]uint64{Timer: 0, All: 4, Resync: 5}
+
+// Short are a few plans for a place and an action. At exits and traps they are Dense. Between instructions there is one, or none for an
+// action that All includes.
+func Short(place Place, action Action, every uint64) []Plan {
+	switch {
+	case place < Points:
+		return Dense(place, action, every)
+	case action != Timer && action != All && action != Resync:
+		return nil
+	}
+	return []Plan{{Place: place, Action: action, First: walkFrom[action], Every: 11, Exits: 40, Most: 6}}
 }
 
 func plans(place Place, action Action, n, every uint64) []Plan {

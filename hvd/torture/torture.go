@@ -3,9 +3,9 @@
 //
 // # Place
 //
-// Tests use it: this package's own record the guest and replay it, hvd/locate's
-// count its branches. Of ours it imports hvd/boot (Entry), hvd/event and
-// hvd/mem.
+// Package attack records the guest under a plan and replays it. Tests of
+// hvd/machine count its branches. Of ours it imports hvd/boot (Entry), hvd/event
+// and hvd/mem.
 //
 // # The guest
 //

@@ -24,6 +24,8 @@ package vcpu
 
 import (
 	"errors"
+	"os"
+	"sync"
 	"sync/atomic"
 
 	"github.com/klauspost/cpuid/v2"
@@ -35,6 +37,12 @@ import (
 
 // UnderTCG says that this host itself is emulated by QEMU's TCG.
 func UnderTCG() bool { return cpuid.CPU.HypervisorVendorString == "TCGTCGTCGTCG" }
+
+// Emulated says that this host is emulated, by QEMU or by Bochs, and so is far slower than any server.
+var Emulated = sync.OnceValue(func() bool {
+	vendor, _ := os.ReadFile("/sys/class/dmi/id/bios_vendor") // Bochs' processors look real, and it always has this file
+	return UnderTCG() || string(vendor) == "The Bochs Project\n"
+})
 
 // CPU is a virtual CPU. Its methods belong to one thread, but for Kick and
 // RequestStop.

@@ -110,6 +110,13 @@ type Config struct {
 	Choose func(trapset.Load) (trapset.Choice, bool)
 }
 
+// Emulated slows the clockwork down for an emulated host: every exit costs some twenty times more there.
+func (c *Config) Emulated() {
+	c.Window, c.StopAfter, c.KickAfter = 2*time.Millisecond, 24*time.Millisecond, 50*time.Millisecond
+	c.MaxLag, c.ReadPatience, c.TickGap = time.Second, 2*time.Second, 32*time.Millisecond
+	c.Costs = trapset.Costs{Trap: 20 * time.Microsecond, Resync: 5 * time.Millisecond, KB: 50 * time.Microsecond}
+}
+
 func (c *Config) defaults() {
 	def := func(d *time.Duration, v time.Duration) {
 		if *d == 0 {

@@ -12,7 +12,6 @@ import (
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/machine"
-	"github.com/duet-ft/duet/hvd/trapset"
 	"github.com/duet-ft/duet/hvd/usage"
 	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/vm"
@@ -73,14 +72,11 @@ func room(memory, free uint64) error {
 	return nil
 }
 
-// engineConfig slows the clockwork down where the host itself is emulated:
-// every exit costs some twenty times more there.
+// engineConfig are the settings of a guest's engine on this host.
 func (p *Process) engineConfig() vm.Config {
 	c := vm.Config{Level: p.level(), SharedDisks: true, Leased: p.leased, Locator: p.by}
-	if vcpu.UnderTCG() {
-		c.Window, c.StopAfter, c.KickAfter = 2*time.Millisecond, 24*time.Millisecond, 50*time.Millisecond
-		c.MaxLag, c.ReadPatience, c.TickGap = time.Second, 2*time.Second, 32*time.Millisecond
-		c.Costs = trapset.Costs{Trap: 20 * time.Microsecond, Resync: 5 * time.Millisecond, KB: 50 * time.Microsecond}
+	if vcpu.Emulated() {
+		c.Emulated()
 	}
 	return c
 }

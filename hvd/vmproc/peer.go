@@ -60,7 +60,7 @@ func (p *Process) newPeerLink(c *hostcfg.Config, end *driver.Link) (*peerLink, e
 		t.names = strings.NewReplacer(self, c.Name, "host "+other, "the other host")
 	}
 	silence := session.DefaultSilence
-	if vcpu.UnderTCG() {
+	if vcpu.Emulated() {
 		silence = emulatedSilence
 	}
 	t.link, err = session.New(session.Config{

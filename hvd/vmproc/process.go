@@ -180,7 +180,7 @@ func newProcess(ctx context.Context, opt Options) *Process {
 	p := &Process{opt: opt, calls: make(chan func(*driver.Driver), 1024), begun: time.Now()}
 	p.life, p.end = context.WithCancel(ctx)
 	p.pulse = &pulse{say: p.say, begun: p.begun, send: func(b []byte) error { return p.peer.Load().link.SendHeartbeat(b) }}
-	if vcpu.UnderTCG() {
+	if vcpu.Emulated() {
 		p.pulse.Every = emulatedHeartbeat
 	}
 	return p
@@ -199,7 +199,7 @@ func (p *Process) around(m driver.Machine) driver.Config {
 		Now: p.now, Host: guests{p}, Volume: writer{p}, Counter: writer{p}, Network: network{p},
 		Event: p.event, Trouble: p.trouble, Say: p.say,
 	}
-	if vcpu.UnderTCG() {
+	if vcpu.Emulated() {
 		c.MaxStall = maxStallEmulated
 	}
 	return c
@@ -289,7 +289,7 @@ func (p *Process) openPair() (*pair.Machine, error) {
 	cfg := pair.Config{
 		Self: p.self(), Peer: hostID(with.Key), VM: p.arbiter.VM, Level: p.level(), Heartbeat: driver.Heartbeat, Counter: true, Nobody: hostID(p.nobody().Key),
 	}
-	if vcpu.UnderTCG() {
+	if vcpu.Emulated() {
 		cfg.Heartbeat, cfg.SuspectAfter = emulatedHeartbeat, emulatedSuspect
 		cfg.LinkPatience, cfg.PausePatience = emulatedPatience, emulatedPause
 	}
@@ -311,7 +311,7 @@ const tick = 12 * time.Millisecond
 // loop runs the driver until ctx or this copy's life ends.
 func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 	ticker := time.NewTicker(tick)
-	if vcpu.UnderTCG() {
+	if vcpu.Emulated() {
 		ticker.Reset(emulatedTick)
 	}
 	defer ticker.Stop()

@@ -166,6 +166,7 @@ func TestHash(t *testing.T) {
 		{"source", func() { write("p/main.go", "package main\n\nfunc main() { println() }\n") }},
 		{"kernel", func() { write("k/vmlinuz", "k2") }},
 		{"kernel module", func() { write("k/lib/modules/x.ko", "m") }},
+		{"firmware", func() { write("k/firmware.tar", "f") }},
 		{"command line", func() { write("k/cmdline.txt", "ro") }},
 		{"configuration", func() {
 			write("config.json", `{"Hostname": "y", "Packages": ["`+module+`/p"], "KernelPackage": "`+module+`/k", "InternalCompatibilityFlags": {"InitPkg": "`+module+`/p"}}`)

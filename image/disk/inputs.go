@@ -121,6 +121,10 @@ func (b *Builder) kernelFiles(ctx context.Context, cfg *config) ([]string, error
 			return nil, fmt.Errorf("the kernel package %s is not complete: %w (\"make kernel\" builds it)", cfg.KernelPackage, err)
 		}
 	}
+	firmware := filepath.Join(dir, "firmware.tar") // config.json has it unpacked into the image
+	if _, err := os.Stat(firmware); err == nil {
+		files = append(files, firmware)
+	}
 	err = filepath.WalkDir(filepath.Join(dir, "lib", "modules"), func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil

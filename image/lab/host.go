@@ -46,6 +46,9 @@ type HostConfig struct {
 	Core int
 	// UEFI boots it by firmware and boot loader from its disk, as a real server; otherwise QEMU loads the kernel.
 	UEFI bool
+	// Bochs names a processor of package bochs, which then runs the host in the place of QEMU. Such a host has one NIC and no Machine, can
+	// only be booted and killed, and forgets then what it has written to its disk.
+	Bochs string
 	// Direct is its end of a cable; nil means that it has one NIC only.
 	Direct *ether.Port
 	// Storage are where its further NICs are plugged in: eth2, eth3 and so on, if it has a direct cable.
@@ -80,9 +83,18 @@ type Host struct {
 	disk   string
 	syslog *syslog
 
-	mu      sync.Mutex
-	machine *qemu.Machine
-	netboot string
+	mu       sync.Mutex
+	emulator emulator // nil before the first Boot
+	netboot  string
+}
+
+// emulator is what QEMU's and Bochs' machines have in common.
+type emulator interface {
+	Watch() progress.Sample
+	Console() *transcript.Log
+	Done() <-chan struct{}
+	Err() error
+	Kill() error
 }
 
 // Refit replaces HostConfig.Extra from the next Boot on.
@@ -122,8 +134,11 @@ var noPXE = []string{
 func (h *Host) Boot() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.machine.On() {
+	if off(h.emulator) == nil {
 		return fmt.Errorf("host %s is on already", h.cfg.Name)
+	}
+	if h.cfg.Bochs != "" {
+		return h.bootInBochs()
 	}
 	cfg := qemu.Config{
 		Name: "host " + h.cfg.Name, Dir: h.dir, MemoryMiB: h.cfg.MemoryMiB, Processors: h.cfg.Processors, Core: h.lab.Core + h.cfg.Core, Disk: h.disk, Bus: h.cfg.Bus,
@@ -146,7 +161,7 @@ func (h *Host) Boot() error {
 	if err != nil {
 		return fmt.Errorf("host %s: %w", h.cfg.Name, err)
 	}
-	h.machine = m
+	h.emulator = m
 	return nil
 }
 
@@ -174,7 +189,7 @@ func carried(p *ether.Port) uint64 {
 
 // Watch tells what shows that the host gets on.
 func (h *Host) Watch() progress.Sample {
-	m := h.Machine()
+	m := h.lastBooted()
 	if m == nil {
 		return progress.Sample{}
 	}
@@ -189,9 +204,37 @@ func (h *Host) Watch() progress.Sample {
 
 // Machine is the host's QEMU; nil before the first Boot.
 func (h *Host) Machine() *qemu.Machine {
+	m, _ := h.lastBooted().(*qemu.Machine)
+	return m
+}
+
+func (h *Host) lastBooted() emulator {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.machine
+	return h.emulator
+}
+
+// Off says why the host doesn't run, and is nil if it does.
+func (h *Host) Off() error { return off(h.lastBooted()) }
+
+func off(m emulator) error {
+	if m == nil {
+		return errors.New("it was never booted")
+	}
+	select {
+	case <-m.Done():
+		return fmt.Errorf("its emulator has ended: %v", m.Err())
+	default:
+		return nil
+	}
+}
+
+// ConsoleTail is the last that the host has printed since it was booted.
+func (h *Host) ConsoleTail() string {
+	if m := h.lastBooted(); m != nil {
+		return m.Console().Tail()
+	}
+	return ""
 }
 
 // Name is the host's name.
@@ -224,9 +267,9 @@ func (h *Host) WaitLog(ctx context.Context, re *regexp.Regexp, from transcript.M
 	return line, nil
 }
 
-// Kill ends the host by SIGKILL to its QEMU, as a power failure would. A host that is off stays so.
+// Kill ends the host by SIGKILL to its emulator, as a power failure would. A host that is off stays so.
 func (h *Host) Kill() error {
-	if m := h.Machine(); m != nil {
+	if m := h.lastBooted(); m != nil {
 		return m.Kill()
 	}
 	return nil

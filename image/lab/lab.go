@@ -1,7 +1,7 @@
 // Package lab runs hosts in QEMU for nested tests and for the demo: the built image on emulated servers, a management
 // network with DHCP and a gateway to this process, and direct links. Everything is in user space; nothing needs root.
 //
-// Used by tests and the demo. Imports image/disk, image/progress, image/sparse and image/lab/{ether,qemu,transcript}.
+// Used by tests and the demo. Imports image/disk, image/progress, image/sparse and image/lab/{bochs,ether,qemu,transcript}.
 //
 //	this process --- gateway .1 ---+            192.168.127.0/24
 //	127.0.0.1 ------ .254 (NAT) ---+--- hub ---+--- host a, NIC 0 (br0 and the VMs on it)

@@ -10,7 +10,7 @@ import (
 func (h *Host) Reflash(ctx context.Context, perm map[string][]byte) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.machine.On() {
+	if off(h.emulator) == nil {
 		return fmt.Errorf("host %s is on", h.cfg.Name)
 	}
 	h.cfg.Perm = perm

@@ -32,17 +32,18 @@ import (
 
 // Config says what to run.
 type Config struct {
-	Kernel    string            // path of vmlinuz
-	Package   string            // Go package whose tests are run, as go test takes it
-	Tags      string            // build tags of the test
-	Program   bool              // Package is a program to run instead
-	Args      []string          // for the test binary: -test.run=..., without commas in them
-	Disks     []string          // raw images, attached as /dev/vda, vdb ...; written to a snapshot only
-	Kept      []string          // raw images behind them, whose writes are kept
-	Forward   map[int]int       // ports of 127.0.0.1 that lead to ports of the host
-	Extra     map[string]string // files to put beside the test: name in the root, path here
-	MemoryMiB int
-	Core      int // the core that QEMU is pinned to
+	Kernel     string            // path of vmlinuz
+	Package    string            // Go package whose tests are run, as go test takes it
+	Tags       string            // build tags of the test
+	Program    bool              // Package is a program to run instead
+	Args       []string          // for the test binary: -test.run=..., without commas in them
+	Disks      []string          // raw images, attached as /dev/vda, vdb ...; written to a snapshot only
+	Kept       []string          // raw images behind them, whose writes are kept
+	Forward    map[int]int       // ports of 127.0.0.1 that lead to ports of the host
+	Extra      map[string]string // files to put beside the test: name in the root, path here
+	MemoryMiB  int
+	Processors int // 0 means 1
+	Core       int // the core that QEMU is pinned to
 	// Enough is how much time of its own the host may need for it; 0 means an hour. A busy computer may take any time.
 	Enough time.Duration
 	Log    io.Writer // gets what the host prints, by whole lines
@@ -107,8 +108,8 @@ type host interface {
 func startQEMU(dir, sockets, initrd string, cfg Config, halted chan<- struct{}) (host, error) {
 	printed := &lineWriter{to: cfg.Log}
 	m, err := qemu.Start(qemu.Config{
-		Name: "the test's host", Dir: dir, Sockets: sockets, MemoryMiB: cfg.MemoryMiB, Core: cfg.Core,
-		Kernel: cfg.Kernel, Initrd: initrd, Cmdline: Cmdline + " duet.args=" + strings.Join(cfg.Args, ","),
+		Name: "the test's host", Dir: dir, Sockets: sockets, MemoryMiB: cfg.MemoryMiB, Processors: cfg.Processors, Core: cfg.Core,
+		Kernel: cfg.Kernel, Initrd: initrd, Cmdline: Cmdline + pagesStay + " duet.args=" + strings.Join(cfg.Args, ","),
 		Extra: arguments(cfg), Console: printed, CountInstructions: cfg.CountInstructions, PreciseTimers: cfg.PreciseTimers,
 		Report: func(line string) {
 			printed.note(line)
@@ -135,13 +136,16 @@ func startBochs(ctx context.Context, dir, initrd string, cfg Config) (host, erro
 		return nil, err
 	}
 	return bochs.Start(ctx, bochs.Config{
-		Files: files, Dir: dir, Processor: cfg.Bochs, MemoryMiB: cfg.MemoryMiB, Kernel: cfg.Kernel, Initrd: initrd, Disks: cfg.Disks,
-		Cmdline: Cmdline + " console=ttyS0,115200 kvm_intel.pml=0 duet.args=" + strings.Join(cfg.Args, ","), Console: printed,
+		Files: files, Dir: dir, Processor: cfg.Bochs, Processors: cfg.Processors, MemoryMiB: cfg.MemoryMiB, Kernel: cfg.Kernel, Initrd: initrd, Disks: cfg.Disks,
+		Cmdline: Cmdline + pagesStay + " console=ttyS0,115200 kvm_intel.pml=0 duet.args=" + strings.Join(cfg.Args, ","), Console: printed,
 	})
 }
 
 // Cmdline is the kernel's of a machine with an initramfs alone, but for what qemu adds.
 const Cmdline = "console=ttyS0 quiet panic=-1 mitigations=off random.trust_cpu=on"
+
+// pagesStay keeps the kernel from moving locked pages, as on real hosts.
+const pagesStay = " sysctl.vm.compact_unevictable_allowed=0"
 
 // arguments are QEMU's for disks and ports, and to end when the host's kernel
 // does.

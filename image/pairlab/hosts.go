@@ -94,7 +94,7 @@ func (p *Pair) newHost(ctx context.Context, core int, name string) error {
 	direct := map[string]*ether.Port{Names[0]: p.Cable.A, Names[1]: p.Cable.B}[name]
 	p.hosts[name], err = p.Lab.NewHost(ctx, lab.HostConfig{
 		Name: name, Number: numbers[name], MemoryMiB: p.cfg.MemoryMiB, Processors: p.cfg.Processors, Core: core, Direct: direct, Perm: perm,
-		Image: p.cfg.HostImage[name], UEFI: p.cfg.UEFI, Cmdline: p.cfg.Cmdline, Extra: slices.Concat(p.cfg.Extra, p.cfg.HostExtra[name]),
+		Bochs: p.cfg.Bochs, Image: p.cfg.HostImage[name], UEFI: p.cfg.UEFI, Cmdline: p.cfg.Cmdline, Extra: slices.Concat(p.cfg.Extra, p.cfg.HostExtra[name]),
 	})
 	return err
 }
@@ -156,8 +156,8 @@ func (p *Pair) Restart(ctx context.Context, name string) error {
 // WaitHost waits until a host's interface answers, and KVM and the volume are all right.
 func (p *Pair) WaitHost(ctx context.Context, name string) error {
 	return p.wait(ctx, "host "+name+" to be up with KVM and the volume", func(ctx context.Context) (bool, string) {
-		if m := p.hosts[name].Machine(); !m.On() {
-			return false, fmt.Sprintf("its QEMU has ended: %v", m.Err())
+		if err := p.hosts[name].Off(); err != nil {
+			return false, err.Error()
 		}
 		h, err := p.API(name).Host(ctx)
 		if err != nil {

@@ -91,6 +91,8 @@ type Config struct {
 	HostExtra map[string][]string
 	// HostImage is on the disk of one host, by its name, in place of the present sources'.
 	HostImage map[string]*disk.Image
+	// Bochs names a processor of package bochs, which then runs the hosts. They have no cable then, and reach each other over the network.
+	Bochs string
 	// UEFI has the hosts boot by firmware from their disks, so that they take updates.
 	UEFI bool
 	// Define changes the guest's definition before it is stored; nil: nothing does.

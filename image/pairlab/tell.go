@@ -20,7 +20,7 @@ const (
 // Status is the sentence that users see on the hosts' page: the first host that answers tells it.
 func (p *Pair) Status() string {
 	for _, name := range Names {
-		if !p.hosts[name].Machine().On() {
+		if p.hosts[name].Off() != nil {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), statusWait)
@@ -55,8 +55,8 @@ func (p *Pair) Tell(what string) *step.Step {
 	tell.Ask(func() string {
 		var last []string
 		for _, name := range Names {
-			if h := p.hosts[name]; h != nil && h.Machine() != nil {
-				last = append(last, fmt.Sprintf("%s: %s", name, lastLine(h.Log().Tail(), h.Machine().Console().Tail())))
+			if h := p.hosts[name]; h != nil {
+				last = append(last, fmt.Sprintf("%s: %s", name, lastLine(h.Log().Tail(), h.ConsoleTail())))
 			}
 		}
 		return strings.Join(last, "; ")

@@ -112,7 +112,7 @@ func divergences(events []api.Event) []api.Event {
 // on counts the hosts that are on.
 func (p *Pair) on() (n int) {
 	for _, name := range Names {
-		if p.hosts[name].Machine().On() {
+		if p.hosts[name].Off() == nil {
 			n++
 		}
 	}
@@ -123,7 +123,7 @@ func (p *Pair) on() (n int) {
 func (p *Pair) find(ctx context.Context, wanted func(api.VM) bool) (found, detail string) {
 	var details []string
 	for _, name := range Names {
-		if !p.hosts[name].Machine().On() {
+		if p.hosts[name].Off() != nil {
 			continue
 		}
 		vm, err := p.VM(ctx, name)

@@ -32,7 +32,7 @@ const Dir = "/run/duet-services"
 const Host = "hvd"
 
 // Names are the services that a host may have.
-var Names = []string{"backup", "clock", "install", "logs", "netboot", "netcfg", "update"}
+var Names = []string{"backup", "clock", "hosttest", "install", "logs", "netboot", "netcfg", "update"}
 
 // Socket is the path of a service's socket.
 func Socket(dir, name string) string { return filepath.Join(dir, name+".sock") }

@@ -172,6 +172,9 @@ func (l *Link) obey(c *session.Conn, peer string, o wire.Order) {
 }
 
 func (l *Link) carryOut(peer string, o wire.Order) error {
+	if o.Action == echo {
+		return nil
+	}
 	if o.Action == giveWay {
 		l.cfg.Report.Log(fmt.Sprintf("VM %s: host %s changes its disks for a user, so this host doesn't zero them meanwhile", o.VM, peer))
 		return l.cfg.Host.GiveWay(o.VM)

@@ -60,6 +60,9 @@ func short(line string) string {
 
 // hear takes a message from the partner.
 func (l *Link) hear(c *session.Conn, peer string, f wire.Frame) error {
+	if f.Type == wire.TypePages { // of an echo
+		return nil
+	}
 	w, err := wire.ParseHostControl[api.Partner, api.Outage](f)
 	if err != nil {
 		return fmt.Errorf("%w: what host %s tells can't be read", wire.ErrFrame, peer)

@@ -123,6 +123,9 @@ var deeds = map[string]string{
 	"PUT /v1/backup":                          "restore a backup",
 	"POST /v1/backup/restore":                 "restore a backup",
 	"POST /v1/install/{disk}":                 "install the host's system on {disk}",
+	"POST /v1/host/speed/{part}":              "measure the speed of the {part}",
+	"POST /v1/hosttest":                       "test the host",
+	"DELETE /v1/hosttest":                     "stop the test of the host",
 	"POST /v1/netboot":                        "invite new servers",
 	"DELETE /v1/netboot":                      "end the invitation of new servers",
 }

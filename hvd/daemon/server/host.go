@@ -46,3 +46,12 @@ func (h *handler) check(ctx context.Context, _ *http.Request) ([]api.Finding, er
 func (h *handler) order(ctx context.Context, r *http.Request) (struct{}, error) {
 	return struct{}{}, h.b.Order(ctx, r.PathValue("name"), r.PathValue("action"))
 }
+
+func serveSpeed(mux *http.ServeMux, cfg Config) {
+	if cfg.Speed == nil {
+		return
+	}
+	mux.HandleFunc("POST /v1/host/speed/{part}", within(changeLimit, func(ctx context.Context, r *http.Request) (api.Finding, error) {
+		return cfg.Speed(ctx, r.PathValue("part"))
+	}))
+}

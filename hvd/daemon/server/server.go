@@ -115,6 +115,8 @@ type Config struct {
 	// do to a running VM; nil: there are no partners.
 	Partner func() ed25519.PublicKey
 	Backend Backend
+	// Speed measures the link or the volume; nil: the host can't.
+	Speed func(ctx context.Context, part string) (api.Finding, error)
 	// Services is where the programs beside the daemon listen, see hvd/api/service.
 	Services string
 	// Log is told what goes wrong in the server itself, one line each.
@@ -217,6 +219,7 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("GET"+disk+"/sums", within(changeLimit, h.sums))
 	mux.HandleFunc("PUT"+disk+"/rest", h.importRest)
 	mux.HandleFunc("GET /v1/import", imports(h.b))
+	serveSpeed(mux, cfg)
 	serveUsers(mux, cfg)
 	passOn(mux, cfg.Services, cfg.Log)
 	mux.HandleFunc("/", api.NotFound)

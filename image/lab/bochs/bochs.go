@@ -2,14 +2,17 @@
 //
 // # Place
 //
-// image/nested starts its throw-away hosts here when a test asks for Intel's processor. It imports image/{child,guest,progress} and
-// image/lab/transcript.
+// image/nested and image/lab start their hosts here when a test asks for one of Bochs' processors. It imports image/{child,guest,progress}
+// and image/lab/{ether,transcript}.
 //
 // # The machine
 //
-// It has one processor with EPT and unrestricted guests, and no performance counters. It boots a kernel and an initramfs from a CD with
-// ISOLINUX, and may have up to three IDE disks. Its clock counts instructions, 2.4 billion a second by what CPUID tells Linux. So a machine that halts
+// It has processors with EPT and unrestricted guests, and no performance counters. It boots a kernel and an initramfs from a CD with
+// ISOLINUX, and may have up to three IDE disks. Its clock counts instructions, and Linux is told that 300 million make a second, much as in QEMU. So a machine that halts
 // costs little time, and a busy computer changes nothing in it. Bochs opens no window and no port.
+//
+// A machine on a network has to keep time with others. It executes 15 million instructions in a real second at most, and its Linux is told that
+// 100 million make a second. So all such machines are slow alike, whether they work or halt.
 //
 // Source: Bochs' user manual, "The configuration file bochsrc".
 package bochs
@@ -31,23 +34,31 @@ import (
 	"github.com/duet-ft/duet/image/progress"
 )
 
-// Intel is Bochs' name for the processor of the tests. Its Skylake lacks the MSR for defences against speculation.
-const Intel = "tigerlake"
+// Bochs' names for the processors of the tests.
+const (
+	Intel = "tigerlake" // its Skylake lacks the MSR for defences against speculation
+	AMD   = "ryzen"
+)
 
 // Config describes a machine.
 type Config struct {
+	Name                    string // for messages; empty: the host
 	Files                   Files
 	Dir                     string // gets the CD, the configuration and Bochs' own log
 	Processor               string // Intel if empty
+	Processors              int    // 0 means 1
 	MemoryMiB               int
-	Kernel, Initrd, Cmdline string
+	Kernel, Initrd, Cmdline string    // Initrd may be empty
+	NIC                     *NIC      // or nil
 	Disks                   []string  // raw images: /dev/sda, sdb, sdc; what the machine writes is dropped at its end
 	Console                 io.Writer // gets what the serial port prints; may be nil
 }
 
 // Machine is a running Bochs.
 type Machine struct {
+	name    string
 	cmd     *exec.Cmd
+	wire    *wire // or nil
 	kill    context.CancelFunc
 	console *transcript.Log
 	done    chan struct{}
@@ -64,7 +75,12 @@ func Start(ctx context.Context, cfg Config) (*Machine, error) {
 		return nil, err
 	}
 	defer port.Close()
-	m := &Machine{console: transcript.New(), done: make(chan struct{})}
+	m := &Machine{name: cmp.Or(cfg.Name, "the host") + " in Bochs", console: transcript.New(), done: make(chan struct{})}
+	if cfg.NIC != nil {
+		if m.wire, err = plug(cfg.Dir, *cfg.NIC); err != nil {
+			return nil, errors.Join(err, serial.Close())
+		}
+	}
 	ctx, m.kill = context.WithCancel(ctx)
 	m.cmd = cfg.Files.command(ctx, cfg.Dir)
 	m.cmd.ExtraFiles = []*os.File{port}
@@ -72,6 +88,7 @@ func Start(ctx context.Context, cfg Config) (*Machine, error) {
 	go m.own(cfg, serial, started)
 	if err := <-started; err != nil {
 		m.kill()
+		m.wire.close()
 		return nil, fmt.Errorf("start Bochs: %w", err)
 	}
 	return m, nil
@@ -92,6 +109,7 @@ func (m *Machine) own(cfg Config, serial *os.File, started chan<- error) {
 		log, _ := os.ReadFile(filepath.Join(cfg.Dir, logFile)) // without it, the status is all that is known
 		m.exit = whyEnded(err, string(log))
 	}
+	m.wire.close()
 	close(m.done)
 }
 
@@ -129,7 +147,7 @@ func (m *Machine) Kill() error {
 
 // Watch tells what shows that the machine gets on.
 func (m *Machine) Watch() progress.Sample {
-	const name = "the host in Bochs"
+	name := m.name
 	s := progress.Sample{Counts: map[string]progress.Count{"the console of " + name: {N: m.console.Bytes()}}}
 	if ran, waited, err := child.Scheduled(m.cmd.Process.Pid); err == nil { // else it has ended
 		s.Machines = map[string]progress.Use{name: {Ran: ran, Waited: waited}}

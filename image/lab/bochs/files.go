@@ -73,12 +73,20 @@ const (
 	mostHostMiB = 2048
 	// perSecond is how many instructions make a second for the devices. The BIOS waits by them, in a loop.
 	perSecond = 100_000_000
+	// pacedPerSecond is that for a machine on a network, whose devices' seconds are real ones. A slow computer just keeps up with it.
+	pacedPerSecond = 15_000_000
+	// linuxKHz and pacedKHz are how fast Linux is told that the time-stamp counter is, which counts instructions.
+	linuxKHz, pacedKHz = 300_000, 100_000
 )
 
 // configuration is the text of configFile.
 func configuration(cfg Config) string {
+	ips, sync := perSecond, "none"
+	if cfg.NIC != nil {
+		ips, sync = pacedPerSecond, "slowdown"
+	}
 	lines := []string{
-		fmt.Sprintf("cpu: model=%s, count=1, ips=%d, reset_on_triple_fault=0, ignore_bad_msrs=1", cmp.Or(cfg.Processor, Intel), perSecond),
+		fmt.Sprintf("cpu: model=%s, count=%d, ips=%d, reset_on_triple_fault=0, ignore_bad_msrs=1", cmp.Or(cfg.Processor, Intel), max(1, cfg.Processors), ips),
 		fmt.Sprintf("memory: guest=%d, host=%d", cfg.MemoryMiB, min(cfg.MemoryMiB, mostHostMiB)),
 		"romimage: file=$BXSHARE/BIOS-bochs-latest, options=fastboot",
 		"vgaromimage: file=" + cfg.Files.path("usr/share/vgabios/vgabios.bin"),
@@ -86,11 +94,14 @@ func configuration(cfg Config) string {
 		"vga: extension=none, update_freq=1, realtime=0",
 		"sound: driver=dummy", "speaker: enabled=0",
 		"com1: enabled=1, mode=file, dev=/dev/fd/3",
-		"clock: sync=none, time0=utc",
+		"clock: time0=utc, sync=" + sync,
 		"ata1: enabled=1, ioaddr1=0x170, ioaddr2=0x370, irq=15",
 		"ata1-master: type=cdrom, status=inserted, path=" + cdFile,
 		"boot: cdrom",
 		"log: " + logFile, "panic: action=fatal", "error: action=ignore", "info: action=ignore",
+	}
+	if cfg.NIC != nil {
+		lines = append(lines, fmt.Sprintf("e1000: enabled=1, mac=%s, ethmod=vde, ethdev=%s", cfg.NIC.MAC, vdeFile))
 	}
 	for i := range cfg.Disks {
 		lines = append(lines, fmt.Sprintf("%s: type=disk, mode=volatile, path=%s", diskSlots[i], diskFile(i)))
@@ -105,7 +116,16 @@ func makeCD(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	text := "default host\nlabel host\n  kernel /vmlinuz\n  append initrd=/initrd " + cfg.Cmdline + "\n"
+	cmdline, files := cfg.Cmdline, []string{"vmlinuz=" + cfg.Kernel}
+	if cfg.Initrd != "" {
+		cmdline, files = "initrd=/initrd "+cmdline, append(files, "initrd="+cfg.Initrd)
+	}
+	kHz := linuxKHz
+	if cfg.NIC != nil {
+		kHz = pacedKHz
+	}
+	cmdline += fmt.Sprintf(" tsc_early_khz=%d tsc=reliable", kHz) // reliable: not to be compared with the devices' clocks
+	text := "default host\nlabel host\n  kernel /vmlinuz\n  append " + cmdline + "\n"
 	if err := errors.Join(os.WriteFile(menu, []byte(text), 0o644), os.WriteFile(loader, b, 0o644)); err != nil {
 		return err
 	}
@@ -113,7 +133,8 @@ func makeCD(ctx context.Context, cfg Config) error {
 	cmd := child.Command(ctx, "xorriso", "-as", "mkisofs", "-quiet", "-o", filepath.Join(cfg.Dir, cdFile),
 		"-b", "isolinux.bin", "-no-emul-boot", "-boot-load-size", "4", "-boot-info-table", "-graft-points",
 		"isolinux.bin="+loader, "ldlinux.c32="+cfg.Files.path("usr/lib/syslinux/modules/bios/ldlinux.c32"),
-		"isolinux.cfg="+menu, "vmlinuz="+cfg.Kernel, "initrd="+cfg.Initrd)
+		"isolinux.cfg="+menu)
+	cmd.Args = append(cmd.Args, files...)
 	cmd.Stderr = &said
 	if err := child.Run(ctx, cmd); err != nil {
 		return fmt.Errorf("make the CD that Bochs boots: %w: %s", err, strings.TrimSpace(said.String()))

@@ -1,4 +1,4 @@
-package torture
+package attack
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/torture"
 )
 
 const (
@@ -19,18 +20,15 @@ const (
 	rest = 4
 )
 
-// origin is a place in the guest's run alone, from which others begin.
-type origin struct {
-	at     *machine.Snapshot
-	memory []byte
-}
-
 // instructions attacks the guest between all of its instructions. It walks through the guest's run alone once, and from its
 // exits, and places between them that aren't far apart, begins runs with one attack each.
-func (h *host) instructions(t *testing.T, mine *Part) {
+func (h *Host) instructions(t *testing.T, mine *torture.Part) {
 	lock(t)
 	begun := time.Now()
-	m := h.machine(t)
+	m, err := h.machine()
+	if err != nil {
+		t.Fatal(err)
+	}
 	defer m.Close()
 	defer func() { h.from = nil }()
 	visited := map[uint64]int{} // by address
@@ -55,10 +53,11 @@ func (h *host) instructions(t *testing.T, mine *Part) {
 		}
 		for _, plan := range mine.Take(around(fresh)) {
 			runs++
-			if _, equal := h.once(t, plan); equal {
+			_, err := h.once(plan)
+			if err == nil {
 				continue
 			}
-			t.Errorf("it began behind exit %d", at.Position)
+			t.Errorf("from exit %d on: %v", at.Position, err)
 			if bad++; bad == maxBad {
 				return
 			}
@@ -68,9 +67,9 @@ func (h *host) instructions(t *testing.T, mine *Part) {
 }
 
 // around are the plans that act at the instructions of these numbers.
-func around(numbers []uint64) (plans []Plan) {
+func around(numbers []uint64) (plans []torture.Plan) {
 	for _, n := range numbers {
-		for _, p := range []Plan{{Place: Points, Action: Timer}, {Place: Points, Action: All}, {Place: Kicks, Action: Timer}, {Place: Kicks, Action: Resync}} {
+		for _, p := range []torture.Plan{{Place: torture.Points, Action: torture.Timer}, {Place: torture.Points, Action: torture.All}, {Place: torture.Kicks, Action: torture.Timer}, {Place: torture.Kicks, Action: torture.Resync}} {
 			p.First, p.Most, p.Rest = n, 1, rest
 			plans = append(plans, p)
 		}

@@ -1,0 +1,118 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// hostTestPoll is how often the host is asked how far its test is.
+const hostTestPoll = time.Second
+
+// testHost has the host test its hardware, or follows or stops its last test. It prints the results, and writes them to a file.
+func testHost(ctx context.Context, e env) error {
+	f := flag.NewFlagSet("host test", flag.ContinueOnError)
+	path := f.String("out", "", "")
+	length := f.Duration("for", time.Hour, "")
+	how, args := "", e.args[1:]
+	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
+		how, args = args[0], args[1:]
+	}
+	if err := parse(f, args); err != nil {
+		return err
+	}
+	ask := map[string]func(context.Context) (api.HostTest, error){
+		"": func(ctx context.Context) (api.HostTest, error) {
+			return e.client.BeginHostTest(ctx, int(*length/time.Second))
+		},
+		"show": e.client.HostTest, "stop": e.client.EndHostTest,
+	}[how]
+	if ask == nil || f.NArg() > 0 || *length < time.Second || *length > api.MaxHostTest {
+		return fmt.Errorf("%w: it is duet host test [show|stop] [--out FILE], and --for from 1s to %.0fh", errUsage, api.MaxHostTest.Hours())
+	}
+	limited, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	test, err := ask(limited)
+	switch known := (*api.Error)(nil); {
+	case errors.As(err, &known) && known.Status == http.StatusNotFound:
+		return errors.New("the host's release has no such test: update the host first")
+	case err != nil:
+		return err
+	case test.Began == nil:
+		return errors.New("the host has made no test since it started: duet host test begins one")
+	}
+	if test, err = followHostTest(ctx, e, test); err != nil {
+		return err
+	}
+	return reportHostTest(e, test, cmp.Or(*path, "duet-host-test-"+test.Began.UTC().Format("20060102-150405")+".json"))
+}
+
+// followHostTest shows how far a test is until it is over. A host that falls silent or restarts is a result, too: that one has what was
+// known by then.
+func followHostTest(ctx context.Context, e env, test api.HostTest) (api.HostTest, error) {
+	p := e.watch("the host's test")
+	defer p.end()
+	for heard := time.Now(); test.Running(); {
+		p.say(test.Doing)
+		select {
+		case <-ctx.Done():
+			return test, fmt.Errorf("%w; the host goes on: duet host test show follows it, and duet host test stop ends it", ctx.Err())
+		case <-time.After(hostTestPoll):
+		}
+		limited, cancel := context.WithTimeout(ctx, e.timeout)
+		now, err := e.client.HostTest(limited)
+		cancel()
+		switch {
+		case err == nil && now.Began != nil && now.Began.Equal(*test.Began):
+			test, heard = now, time.Now()
+		case err == nil:
+			test.Error = fmt.Sprintf("the host has forgotten it during the part %q. If the host has restarted, duet logs --panics may say why", test.Doing)
+			return test, nil
+		case ctx.Err() == nil && time.Since(heard) >= e.timeout:
+			test.Error = fmt.Sprintf("the host has fallen silent during the part %q: %v", test.Doing, err)
+			return test, nil
+		}
+	}
+	return test, nil
+}
+
+func reportHostTest(e env, test api.HostTest, path string) error {
+	var shown error
+	if e.json {
+		shown = e.print(test)
+	} else {
+		shown = table(e.out, func(w io.Writer) {
+			for _, f := range test.Results {
+				first, _, _ := strings.Cut(f.Line, "\n")
+				fmt.Fprintf(w, "%s\t%s\t%s\n", api.OneLine(f.What), api.OneLine(string(f.Grade)), api.OneLine(first))
+			}
+		})
+	}
+	text, err := json.MarshalIndent(test, "", "  ")
+	if err == nil {
+		err = os.WriteFile(path, append(text, '\n'), 0o644)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; duet host test show --out FILE writes the result elsewhere", err)
+	}
+	fmt.Fprintf(e.notes, "The result is in %s. Please send us that file.\n", path)
+	broken := slices.IndexFunc(test.Results, func(f api.Finding) bool { return f.Grade == api.Broken })
+	switch {
+	case broken >= 0:
+		return fmt.Errorf("the host has failed the part %q: don't trust it with VMs", test.Results[broken].What)
+	case test.Error != "":
+		return errors.New("the test has ended early: " + test.Error)
+	}
+	return shown
+}
