@@ -80,6 +80,7 @@ const (
 // What events tell of a host's processor and memory.
 const (
 	ReasonMicrocodeDiffers Reason = "microcode-differs" // the hosts have different microcode, and show the guest the same processor
+	ReasonPointMissed      Reason = "point-missed"      // the other host's processor has counted wrongly, and its copy gets the pages that differ
 	ReasonMemoryUnlocked   Reason = "memory-unlocked"   // the host's kernel has refused to lock the guest's memory
 )
 

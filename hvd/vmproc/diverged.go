@@ -36,7 +36,9 @@ func (p guests) Diverged(from driver.Stream, r wire.Divergence) {
 	if g == nil || !g.rim.live.Load() {
 		return
 	}
-	g.heardOf(r)
+	if g.miscounted(from.Peer().Host, r) {
+		return
+	}
 	// Not here: the engine may wait for the loop, which may wait for this
 	// stream.
 	go func() {

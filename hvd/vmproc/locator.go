@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/duet-ft/duet/ftlink/wire"
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/locate"
@@ -49,11 +50,15 @@ func (p *Process) tellPoints(to driver.Stream) error {
 	return to.Send(f)
 }
 
-// heardOf takes note of a secondary's divergence.
-func (g *guest) heardOf(d wire.Divergence) {
-	if d.Kind == machine.MissedPoint {
-		g.missed.Store(true)
+// miscounted says whether a secondary has stopped because its counter let it run past a point. That is no divergence: it gets the pages that
+// differ, and no more points. If the executions do differ, a log with traps shows it again.
+func (g *guest) miscounted(host string, d wire.Divergence) bool {
+	if d.Kind != machine.MissedPoint {
+		return false
 	}
+	g.missed.Store(true)
+	g.p.tell(api.ReasonPointMissed, "", fmt.Sprintf("the secondary on host %s has missed a point: %s", plain(host), plain(d.Detail)))
+	return true
 }
 
 // makesPoints says whether the next log has points, given whether its reader says that it finds them. A processor whose overflow came too

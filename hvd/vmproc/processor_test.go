@@ -68,15 +68,19 @@ func TestProcessorArrives(t *testing.T) {
 	}
 }
 
-// TestMissedPoint: a guest whose secondary has missed a point is stopped at traps from then on.
+// TestMissedPoint: a guest whose secondary has missed a point is stopped at traps from then on. An event says so, and no divergence is counted.
 func TestMissedPoint(t *testing.T) {
-	g := &guest{}
+	g := &guest{p: &Process{}}
 	for _, c := range []struct {
 		kind string
 		want bool
 	}{{"memory", true}, {machine.MissedPoint, false}, {"memory", false}} {
-		if g.heardOf(wire.Divergence{Kind: c.kind}); g.makesPoints(true) != c.want || g.makesPoints(false) {
-			t.Errorf("after %q: points %v", c.kind, g.makesPoints(true))
+		miscounted := g.miscounted("b", wire.Divergence{Kind: c.kind})
+		if miscounted != (c.kind == machine.MissedPoint) || g.makesPoints(true) != c.want || g.makesPoints(false) {
+			t.Errorf("after %q: miscounted %v, points %v", c.kind, miscounted, g.makesPoints(true))
 		}
+	}
+	if told := g.p.news.list(); len(told) != 1 || told[0].Reason != api.ReasonPointMissed || g.p.news.diverged != 0 {
+		t.Errorf("%+v", told)
 	}
 }

@@ -73,6 +73,11 @@ var protection = []Sentence{
 		Cure:    "Nothing. Update the other host's firmware when it suits you.",
 	},
 	{
+		Reason: api.ReasonPointMissed, Importance: change, Text: "The processor of host {name} has counted wrongly for {vm}, whose copy there is brought up to date.",
+		Meaning: "The virtual machine is unprotected for that moment. From now on it does without the processor's counter.",
+		Cure:    "Nothing. If you can, send us the result of duet host test.",
+	},
+	{
 		Reason: api.ReasonMemoryUnlocked, Importance: risk, Text: "{vm}'s memory isn't locked on {here}.",
 		Meaning: "The kernel may move it. Its two copies then differ and are repaired, and it is unprotected for that moment.",
 		Cure:    "Boot that host from Duet's own image. If it has that, report it.",
