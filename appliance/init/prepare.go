@@ -27,6 +27,7 @@ func prepare(say, show func(string)) (name string, held io.Closer) {
 			say(fmt.Sprintf("mounting %s: %v", m.dir, err))
 		}
 	}
+	probeCards("/sys/bus/pci")
 	device, err := mountPerm(say)
 	onDisk := err == nil
 	if !onDisk {

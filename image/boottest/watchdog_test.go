@@ -42,10 +42,15 @@ func TestWatchdog(t *testing.T) {
 	if !*hostFlag {
 		t.Skip("skipped without -host: make host")
 	}
+	t.Parallel()
+	t.Run("chipset", func(t *testing.T) { hangs(t, "-global", "ICH9-LPC.noreboot=false") }) // as it is wired on a server
+	t.Run("IPMI", func(t *testing.T) { hangs(t, "-device", "ipmi-bmc-sim,id=bmc", "-device", "isa-ipmi-kcs,bmc=bmc") })
+}
+
+// hangs is TestWatchdog for the hardware that these arguments of QEMU's make.
+func hangs(t *testing.T, hardware ...string) {
 	l := startBeside(t)
-	h := newHostWith(t, l, "./testdata/hang", lab.HostConfig{Name: "hangs", Number: 19, Extra: []string{
-		"-global", "ICH9-LPC.noreboot=false", // as it is wired on a server
-	}})
+	h := newHostWith(t, l, "./testdata/hang", lab.HostConfig{Name: "hangs", Number: 19, Extra: hardware})
 	waitConsole(t, h, `duet: a hardware watchdog restarts this host if it hangs for 1m0s`)
 	waitPage(t, h)
 	console := h.Machine().Console()

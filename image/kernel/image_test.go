@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -54,6 +55,19 @@ func TestCmdlineEndsInRestart(t *testing.T) {
 	for _, name := range []string{"rootwait", "panic"} {
 		if s := seconds[name]; s <= 0 || s > 600 {
 			t.Errorf("%s: a machine that can't start waits for ever, or for %d s", name, s)
+		}
+	}
+}
+
+// TestCmdlineForGuests wants the arguments without which copies of a guest differ, or a guest stops its own VM.
+func TestCmdlineForGuests(t *testing.T) {
+	for arg, otherwise := range map[string]string{
+		"kvm_intel.pml=0":                         "Intel's hosts count no first writes",
+		"split_lock_detect=off":                   "each split lock of a guest stops it for 10 ms",
+		"sysctl.vm.compact_unevictable_allowed=0": "the kernel moves a guest's pages, though they are locked",
+	} {
+		if !slices.Contains(strings.Fields(cmdline), arg) {
+			t.Errorf("without %s, %s", arg, otherwise)
 		}
 	}
 }

@@ -18,6 +18,8 @@
 //	  0001         KVM counts traps and derives time-stamps (record and replay)
 //	  0002         KVM under QEMU's interpreter: two bugs of its SVM worked around
 //	build.sh       rebuilds vmlinuz
+//	firmware.tar   /lib/firmware of the image: what three drivers load into their
+//	               network cards, with its licences; firmware.sh makes it
 //
 // Linux is under the GPL, version 2; its source is the distribution's package
 // with these patches.

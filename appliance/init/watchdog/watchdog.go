@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,7 +28,6 @@ import (
 )
 
 const (
-	devices = "/dev/watchdog[0-9]*"
 	// Timeout is how long the hardware waits for food. Intel's may wait for as long once more, and QEMU's does.
 	Timeout = 30 * time.Second
 	// reserve is what it may be late by, and what logs need to be on the disk without it.
@@ -39,12 +39,21 @@ type Dog struct {
 	all []*os.File // none: there is no hardware
 }
 
+// devices lists the watchdogs in a directory, each once. The one without a number is another name of watchdog0. Where there is no
+// watchdog0, it is that of the management controller (IPMI), whose driver has no other name.
+func devices(dir string) []string {
+	paths, _ := filepath.Glob(filepath.Join(dir, "watchdog*")) // the pattern is right
+	if slices.Contains(paths, filepath.Join(dir, "watchdog0")) {
+		return slices.DeleteFunc(paths, func(path string) bool { return filepath.Base(path) == "watchdog" })
+	}
+	return paths
+}
+
 // Open takes the hardware watchdog, and tells what it is.
 func Open() (d *Dog, what string) {
-	paths, _ := filepath.Glob(devices) // the pattern is right
 	d = &Dog{}
 	var trouble error
-	for _, path := range paths {
+	for _, path := range devices("/dev") {
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		if err != nil {
 			trouble = errors.Join(trouble, err)

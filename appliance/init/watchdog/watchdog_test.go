@@ -1,7 +1,9 @@
 package watchdog
 
 import (
+	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -55,5 +57,21 @@ func TestFiles(t *testing.T) {
 	}
 	if err := alive.End(none, "hvd"); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestDevices(t *testing.T) {
+	for there, want := range map[string]string{
+		"": "", "watchdog": "watchdog", "watchdog watchdog0 watchdog1": "watchdog0 watchdog1", "watchdog watchdog1": "watchdog watchdog1",
+	} {
+		dir := t.TempDir()
+		for _, name := range strings.Fields(there) {
+			if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := strings.ReplaceAll(strings.Join(devices(dir), " "), dir+"/", ""); got != want {
+			t.Errorf("of %q: %q, want %q", there, got, want)
+		}
 	}
 }
