@@ -50,7 +50,7 @@ help:
 	@echo '                      hosts whose /perm is full or damaged, a pair that doesn'"'"'t fit, a changed definition;'
 	@echo '                      guests that fail at boot, hang, and start in their order after a power cut'
 	@echo 'make guests [ONLY=regexp]    guests with UEFI and boot loaders of their own: replayed, protected, and used at their screens'
-	@echo 'make vmx [ONLY=regexp]       the tests that need KVM, on Intel'"'"'s processor in Bochs (hours)'
+	@echo 'make vmx [ONLY=regexp]       the tests that need KVM, and a pair, on Intel'"'"'s processor in Bochs; some on AMD'"'"'s (hours)'
 	@echo 'make torture [PART=n/m]       inputs at every exit, trap and instruction of a small guest, replayed: an hour,'
 	@echo '                      or one of m parts, which together are the whole'
 	@echo 'make bench            benchmarks: log, link and iSCSI here, iSCSI against Linux, a guest in an emulated host by instructions;'
@@ -127,7 +127,7 @@ guests: packages
 	go test -count=1 -timeout 24h -v -run '$(or $(ONLY),TestGuest)' ./image/boottest -guests
 
 vmx: packages
-	go test -count=1 -timeout 24h -v -run 'TestOnIntel$$/$(ONLY)' ./image/boottest -vmx
+	go test -count=1 -timeout 24h -v -run '$(if $(ONLY),TestOnIntel$$/$(ONLY),TestOnIntel$$|TestPairOnIntel$$|TestOnAMD$$)' ./image/boottest -vmx
 
 torture:
 	DUET_TEST_ARGS='-torture.full $(if $(PART),-torture.part=$(PART))' go test -count=1 -timeout 24h -v -run TestInHost/hvd/torture ./image/boottest

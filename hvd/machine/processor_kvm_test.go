@@ -199,3 +199,23 @@ func TestPointBehindRepeat(t *testing.T) {
 		t.Error("the secondary has found another point")
 	}
 }
+
+// TestRandomInstructions has a guest use RDRAND and RDSEED, though CPUID hides them. Intel's processor refuses them. AMD's can't be made to:
+// there two copies must be found to differ at the next exit, before anything leaves.
+func TestRandomInstructions(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	for name, modRM := range map[string]byte{"RDRAND": 0xf0, "RDSEED": 0xf8} {
+		code := []byte{0x48, 0x0f, 0xc7, modRM, 0x73, 0xfa, 0xe6, 0x80} // 1: rdrand rax; jnc 1b; out
+		a, b := newTiny(t, code), newTiny(t, code)
+		_, refused := toOut(a)
+		_, err := toOut(b)
+		if errors.Is(refused, ErrStopped) && errors.Is(err, ErrStopped) {
+			t.Logf("%s is refused", name)
+			continue
+		}
+		if must(t, refused, err); a.cpu.Intel() || a.Fingerprint() == b.Fingerprint() {
+			t.Errorf("%s works; on Intel: %v; the fingerprints are %x and %x", name, a.cpu.Intel(), a.Fingerprint(), b.Fingerprint())
+		}
+	}
+}

@@ -25,6 +25,7 @@ import (
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/recording"
+	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/vm"
 )
 
@@ -35,7 +36,8 @@ var files embed.FS
 
 // goldens are recordings of the tiny guest, named after the versions of format and
 // log, and the digest that each replays to. One that this program doesn't execute
-// any more must be refused, with the reason.
+// any more must be refused, with the reason. They are of QEMU's processor, unless
+// their name has one of Bochs'.
 var goldens = map[string]uint64{
 	"testdata/tiny-1-2.rec":   0xe7f67ceb9526cb6a,
 	"testdata/tiny-1-3.rec":   0x74c99602565edd96,
@@ -45,6 +47,9 @@ var goldens = map[string]uint64{
 	"testdata/tiny-1-5.rec":   0x90172d93e4198466,
 	"testdata/points-1-6.rec": 0x432fd1f50bafed1a, // what changed with 6 isn't in these guests
 	"testdata/tiny-1-6.rec":   0x90172d93e4198466,
+
+	"testdata/tiny-tigerlake-1-6.rec":   0x289ab01d5bd3a9c5,
+	"testdata/points-tigerlake-1-6.rec": 0x48c2ebaceb404e7b,
 }
 
 // tiny reads the time-stamp, stores it, counts down from 200,000 (at tinyRounds),
@@ -221,12 +226,7 @@ func TestGolden(t *testing.T) {
 			fmt.Printf("GOLDEN %#x %v %s\n", d, err, base64.StdEncoding.EncodeToString(b))
 		}
 	}
-	present := fmt.Sprintf("-%d-%d.rec", recording.Version, event.Version)
-	for _, name := range []string{"testdata/tiny" + present, "testdata/points" + present} {
-		if _, ok := goldens[name]; !ok {
-			t.Errorf("there is no golden recording of the present versions: make one with -update, and add %s", name)
-		}
-	}
+	present, replayed := fmt.Sprintf("-%d-%d.rec", recording.Version, event.Version), 0
 	for name, want := range goldens {
 		b, err := files.ReadFile(name)
 		if err != nil {
@@ -234,15 +234,20 @@ func TestGolden(t *testing.T) {
 		}
 		got, err := digestOf(sys, b)
 		switch {
-		case errors.Is(err, ErrOtherCPU):
-			t.Skipf("%s: %v", name, err)
-		case !strings.HasSuffix(name, present) && errors.Is(err, recording.ErrFormat):
+		case errors.Is(err, ErrOtherCPU), !strings.HasSuffix(name, present) && errors.Is(err, recording.ErrFormat):
 			t.Logf("%s is refused: %v", name, err)
 		case err != nil:
 			t.Errorf("%s: %v", name, err)
 		case got != want:
 			t.Errorf("%s replays to %#x, want %#x", name, got, want)
+		case strings.HasSuffix(name, present):
+			replayed++
 		}
+	}
+	if replayed < 2 && !vcpu.Emulated() {
+		t.Skip("there are no golden recordings of this processor")
+	} else if replayed < 2 {
+		t.Errorf("%d golden recordings are of this processor and the present versions: make two with -update, and add them as testdata/*%s", replayed, present)
 	}
 }
 
