@@ -69,3 +69,37 @@ func TestLacks(t *testing.T) {
 		t.Error("there is a model host")
 	}
 }
+
+// TestLevels wants all that the C library of a distribution for x86-64-v3 looks for before it starts a program. Under QEMU no guest has
+// CMPXCHG16B, so no test there shows it.
+//
+// Source: System V ABI for AMD64, 3.1.1; glibc's sysdeps/x86/get-isa-level.h.
+func TestLevels(t *testing.T) {
+	p, err := Choose(V3, everything())
+	if err != nil {
+		t.Fatal(err)
+	}
+	leaves := p.Leaves(everything())
+	for _, f := range []feature{
+		{name: "SSE3", leaf: 1, register: ecx, bit: 0},
+		{name: "SSSE3", leaf: 1, register: ecx, bit: 9},
+		{name: "FMA", leaf: 1, register: ecx, bit: 12},
+		{name: "CMPXCHG16B", leaf: 1, register: ecx, bit: 13},
+		{name: "SSE4.1", leaf: 1, register: ecx, bit: 19},
+		{name: "SSE4.2", leaf: 1, register: ecx, bit: 20},
+		{name: "MOVBE", leaf: 1, register: ecx, bit: 22},
+		{name: "POPCNT", leaf: 1, register: ecx, bit: 23},
+		{name: "XSAVE", leaf: 1, register: ecx, bit: 26},
+		{name: "AVX", leaf: 1, register: ecx, bit: 28},
+		{name: "F16C", leaf: 1, register: ecx, bit: 29},
+		{name: "BMI1", leaf: 7, register: ebx, bit: 3},
+		{name: "AVX2", leaf: 7, register: ebx, bit: 5},
+		{name: "BMI2", leaf: 7, register: ebx, bit: 8},
+		{name: "LAHF", leaf: 0x80000001, register: ecx, bit: 0},
+		{name: "LZCNT", leaf: 0x80000001, register: ecx, bit: 5},
+	} {
+		if !f.in(leaves) && !UnderTCG() {
+			t.Errorf("a guest with %s lacks %s", V3, f.name)
+		}
+	}
+}

@@ -1,8 +1,8 @@
 // Command soak records unmodified guests while they work and replays each recording, until something differs:
 //
-//	go run ./image/soak [-runs n] [-seed s] [-workload w] [-kernel k] [-timers t] [-for d] [-count] [-fault]
+//	go run ./image/soak [-runs n] [-seed s] [-workload w] [-kernel k] [-timers t] [-cpu c] [-for d] [-count] [-fault]
 //
-// A run's seed decides all that is decided about it: workload, kernel, the guest's timers, when its inputs arrive and
+// A run's seed decides all that is decided about it: workload, kernel, the guest's processor and timers, when its inputs arrive and
 // how long they may wait, what is counted as traps, how busy the host is. Not decided is what the host does meanwhile:
 // the same seed makes a run of the same kind, never the same one. Runs have the seeds s, s+1 and so on; each prints a line.
 // Everything is compared: fingerprints, all of memory, CPU, devices. The first difference ends it with status 1, and is
@@ -70,6 +70,7 @@ func main() {
 	flag.StringVar(&o.fixed.workload, "workload", "", "run these only, joined by commas, by turns: boot, firmware, or scripts in image/workload/scripts")
 	flag.StringVar(&o.fixed.kernel, "kernel", "", "run with this one only: 6.1. or 6.12.")
 	flag.StringVar(&o.fixed.timers, "timers", "", "run with these only: periodic, oneshot or tickless")
+	flag.StringVar(&o.fixed.cpu, "cpu", "", "run with this one only, where the workload can: basic or x86-64-v3")
 	flag.IntVar(&o.core, "core", 0, "the core that the emulated host is pinned to")
 	flag.IntVar(&o.mib, "mib", 2, "how many MiB the workload network receives, and sends")
 	flag.DurationVar(&o.limit, "for", 0, "begin no further run after that; 0: make all of them")
@@ -212,6 +213,8 @@ func (o options) check() error {
 		return fmt.Errorf("no workload %q: %v", o.fixed.workload, names)
 	case !known(o.fixed.kernel, kernels):
 		return fmt.Errorf("no kernel %q: %v", o.fixed.kernel, kernels)
+	case !known(o.fixed.cpu, cpus):
+		return fmt.Errorf("no cpu %q: %v", o.fixed.cpu, cpus)
 	case !known(o.fixed.timers, timers):
 		return fmt.Errorf("no timers %q: %v", o.fixed.timers, timers)
 	}

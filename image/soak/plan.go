@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -32,20 +33,28 @@ var workloads = []struct {
 	{"uring", 2},
 	{"huge", 2},
 	{"patched", 2},
+	{"vectors", 4},
+	{"openssl", 4},
+	{"numpy", 2},
 }
+
+// needV3 are the workloads that use AVX2 all the time.
+var needV3 = []string{"vectors", "openssl", "numpy"}
 
 var (
 	// kernels are how the versions of the guest's kernels begin: the distribution's own, and its backport.
 	kernels = []string{"6.1.", "6.12."}
 	// timers are how a guest has its ticks made; hvd/vm's test knows their kernel arguments.
 	timers = []string{"periodic", "oneshot", "tickless"}
+	// cpus are a guest's processors, the greatest last.
+	cpus = []string{"basic", "x86-64-v3"}
 )
 
 // run is what a seed stands for; what else it decides, hvd/vm's test draws from it.
 type run struct {
-	seed                     uint64
-	workload, kernel, timers string
-	fault                    bool // something is changed, and has to be found
+	seed                          uint64
+	workload, kernel, timers, cpu string
+	fault                         bool // something is changed, and has to be found
 }
 
 // runOf draws the run of a seed. fixed has what isn't to be drawn; of several workloads, joined by commas, seeds take one
@@ -67,11 +76,15 @@ func runOf(seed uint64, fixed run) run {
 	if list := strings.Split(fixed.workload, ","); fixed.workload != "" {
 		workload = list[seed%uint64(len(list))]
 	}
+	cpu := cmp.Or(fixed.cpu, cpus[r.IntN(len(cpus))])
+	if slices.Contains(needV3, workload) {
+		cpu = cpus[len(cpus)-1]
+	}
 	if workload == firmware { // its boot loader chooses
-		return run{seed: seed, workload: workload, kernel: kernels[0], timers: "tickless"}
+		return run{seed: seed, workload: workload, kernel: kernels[0], timers: "tickless", cpu: cpu}
 	}
 	return run{
-		seed: seed, workload: workload, kernel: cmp.Or(fixed.kernel, kernel), timers: cmp.Or(fixed.timers, timer),
+		seed: seed, workload: workload, kernel: cmp.Or(fixed.kernel, kernel), timers: cmp.Or(fixed.timers, timer), cpu: cpu,
 	}
 }
 
@@ -83,23 +96,17 @@ type batch []run
 
 // batches sorts runs into batches, boots first: what follows a boot begins where it ended.
 func batches(runs []run) []batch {
-	var list []batch
-	for _, kernel := range kernels {
-		for _, timer := range timers {
-			var b batch
-			for _, r := range runs {
-				if r.kernel == kernel && r.timers == timer && r.workload != firmware {
-					b = append(b, r)
-				}
-			}
-			slices.SortStableFunc(b, func(x, y run) int { return cmp.Compare(rank(x), rank(y)) })
-			for part := range slices.Chunk(b, maxBatch) {
-				list = append(list, part)
-			}
-		}
+	kinds := map[string]batch{}
+	for _, r := range runs {
+		kind := fmt.Sprint(r.workload == firmware, r.kernel, r.timers, r.cpu) // firmware is on a disk of its own
+		kinds[kind] = append(kinds[kind], r)
 	}
-	own := slices.DeleteFunc(slices.Clone(runs), func(r run) bool { return r.workload != firmware }) // on a disk of their own
-	return slices.AppendSeq(list, slices.Chunk(batch(own), maxBatch))
+	var list []batch
+	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
+		slices.SortStableFunc(kinds[kind], func(x, y run) int { return cmp.Compare(rank(x), rank(y)) })
+		list = slices.AppendSeq(list, slices.Chunk(kinds[kind], maxBatch))
+	}
+	return list
 }
 
 func rank(r run) int {
@@ -123,5 +130,5 @@ func (b batch) args() []string {
 	if b[0].workload == firmware {
 		kernel = ""
 	}
-	return []string{"-soak.kernel=" + kernel, "-soak.timers=" + b[0].timers, "-soak.runs=" + strings.Join(list, "+")}
+	return []string{"-soak.kernel=" + kernel, "-soak.timers=" + b[0].timers, "-guest.cpu=" + b[0].cpu, "-soak.runs=" + strings.Join(list, "+")}
 }

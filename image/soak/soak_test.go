@@ -20,6 +20,9 @@ func TestRunsAreDrawn(t *testing.T) {
 		if r != runOf(seed, run{}) {
 			t.Fatalf("seed %d is drawn in two ways", seed)
 		}
+		if slices.Contains(needV3, r.workload) && r.cpu != "x86-64-v3" {
+			t.Errorf("%+v", r)
+		}
 		runs = append(runs, r)
 		kinds[r.workload+r.kernel+r.timers]++
 	}
@@ -33,7 +36,7 @@ func TestRunsAreDrawn(t *testing.T) {
 			t.Errorf("a batch of %d runs", len(b))
 		}
 		for i, r := range b {
-			if r.kernel != b[0].kernel || r.timers != b[0].timers || (r.workload == firmware) != (b[0].workload == firmware) {
+			if r.kernel != b[0].kernel || r.timers != b[0].timers || r.cpu != b[0].cpu || (r.workload == firmware) != (b[0].workload == firmware) {
 				t.Errorf("%+v and %+v share a host", r, b[0])
 			}
 			if i > 0 && rank(r) < rank(b[i-1]) {
@@ -49,7 +52,7 @@ func TestRunsAreDrawn(t *testing.T) {
 			t.Errorf("seed %d of sqlite and prime runs %s", seed, r.workload)
 		}
 	}
-	if r := runOf(1, run{workload: "redis", kernel: "6.1.", timers: "oneshot"}); r != (run{1, "redis", "6.1.", "oneshot", false}) {
+	if r := runOf(1, run{workload: "redis", kernel: "6.1.", timers: "oneshot", cpu: "basic"}); r != (run{1, "redis", "6.1.", "oneshot", "basic", false}) {
 		t.Errorf("fixed, and drawn as %+v", r)
 	}
 }

@@ -51,7 +51,7 @@ func BuildGuest(ctx context.Context, say func(string)) (string, error) {
 		}
 	}
 	return guest.Variant{
-		Name: "soak", MiB: 1400, Packages: []string{"sqlite3", "gcc", "libc6-dev"},
+		Name: "soak", MiB: 1400, Packages: []string{"sqlite3", "gcc", "libc6-dev", "openssl", "python3-numpy"},
 		Backports: []string{"linux-image-cloud-amd64"}, Files: files,
 	}.Build(ctx, "", say)
 }
