@@ -52,6 +52,7 @@ func placeOf(t *testing.T, m *Machine) string {
 		t.Fatal(err)
 	}
 	s.Regs.RFLAGS &^= 0x10100
+	s.ClearUnusable() // such as SS in the handler of a program's fault, on Intel
 	return fmt.Sprintf("exit %d, %x, RIP %#x, traps %d, reads %d, CPU %x, memory %x", m.pos, m.hash, s.Regs.RIP, m.cpu.Counters().Traps,
 		m.cpu.Counters().Reads, xxh3.Hash(s.Append(nil)), xxh3.Hash(m.Memory.Bytes()))
 }

@@ -12,6 +12,9 @@ func (d *Debugger) Registers() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Exits of the host's set RF, so one place would have two values of it.
+	const flagRF = 1 << 16
+	s.Regs.RFLAGS &^= flagRF
 	return registers(s), nil
 }
 

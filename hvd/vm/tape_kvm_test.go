@@ -323,8 +323,8 @@ func backAndForth(t *testing.T, d *playback.Debugger, trail []string, exits []bo
 			t.Fatalf("back: %+v", stop)
 		}
 		if here--; regs() != trail[here] {
-			t.Fatalf("%d instructions back, at %s, the registers differ: RIP is %#x, was %#x",
-				len(trail)-1-here, d.Monitor("position"), rip(regs()), rip(trail[here]))
+			t.Fatalf("%d instructions back, at %s, the registers differ:\n%x, were\n%x",
+				len(trail)-1-here, d.Monitor("position"), regs(), trail[here])
 		}
 	}
 	for range 5 {
