@@ -35,6 +35,7 @@ var answers = map[string]struct {
 	"host install":  {"host install", []api.HostDisk{}, false},
 	"host invite":   {"host invite show", api.Netboot{}, false},
 	"host check":    {"host check", []api.Finding{}, false},
+	"host test":     {"host test --out /dev/null", api.HostTest{}, false},
 	"volume check":  {"volume check", api.Report{}, false},
 	"update":        {"update", api.Update{}, false},
 	"logs":          {"logs", api.LogLine{}, true},
