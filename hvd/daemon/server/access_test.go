@@ -48,7 +48,7 @@ func manualRoutes(t *testing.T) (routes [][2]string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := strings.NewReplacer("{name}", "db", "{disk}", "root", "{port}", "7", "{action}", "stop")
+	names := strings.NewReplacer("{part}", "link", "{name}", "db", "{disk}", "root", "{port}", "7", "{action}", "stop")
 	for _, m := range regexp.MustCompile("`([A-Z]+) (/v1/[^`?]*)`").FindAllStringSubmatch(string(manual), -1) {
 		if m[2] != "/v1/session" {
 			routes = append(routes, [2]string{m[1], names.Replace(m[2])})
