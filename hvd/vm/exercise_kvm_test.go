@@ -13,6 +13,7 @@ import (
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/vcpu"
 )
 
 // The small guest of some tests: our kernel with image/exercise as its initramfs.
@@ -30,8 +31,10 @@ func exerciseMachine(t testing.TB, sys *kvm.System, memory *mem.Memory, disks ..
 	t.Helper()
 	m, err := machine.New(sys, machine.Config{
 		MemoryBytes: exerciseMemory, Memory: memory,
-		Board: board.Config{Disks: disks, MAC: guestMAC, CID: 3, Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)},
-		Traps: kvm.FlagCR3 | kvm.FlagPF, SweepCycle: flipCycle, DigestEvery: flipDigest,
+		// The digest of older machines has what Intel leaves undefined of segments.
+		Processor: &vcpu.Processor{},
+		Board:     board.Config{Disks: disks, MAC: guestMAC, CID: 3, Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)},
+		Traps:     kvm.FlagCR3 | kvm.FlagPF, SweepCycle: flipCycle, DigestEvery: flipDigest,
 	})
 	if err != nil {
 		t.Fatal(err)

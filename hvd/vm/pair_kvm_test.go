@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
@@ -207,7 +209,11 @@ func same(ctx context.Context, t *testing.T, e *Engine, r *replica) error {
 		if err != nil {
 			return err
 		}
-		a, b := fmt.Sprintf("%x %+v %s", want.CPU, want.Counters, want.Board), fmt.Sprintf("%x %+v %s", got.CPU, got.Counters, got.Board)
+		a, errA := stateOf(m, want)
+		b, errB := stateOf(r.m, got)
+		if err := errors.Join(errA, errB); err != nil {
+			return err
+		}
 		if want.Position != got.Position || a != b {
 			return fmt.Errorf("at exit %d and %d the state differs:\n%s\n%s", want.Position, got.Position, a, b)
 		}
@@ -218,4 +224,14 @@ func same(ctx context.Context, t *testing.T, e *Engine, r *replica) error {
 		}
 		return nil
 	})
+}
+
+// stateOf is a machine's snapshot as text, without what Intel leaves undefined of unusable segments.
+func stateOf(m *machine.Machine, s *machine.Snapshot) (string, error) {
+	cpu, err := m.Registers()
+	if err != nil {
+		return "", err
+	}
+	cpu.ClearUnusable()
+	return fmt.Sprintf("%x%x %+v %s", cpu.Append(nil), s.CPU[kvm.StateSize:], s.Counters, s.Board), nil
 }
