@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"slices"
@@ -92,12 +91,11 @@ func reportHostTest(e env, test api.HostTest, path string) error {
 	if e.json {
 		shown = e.print(test)
 	} else {
-		shown = table(e.out, func(w io.Writer) {
-			for _, f := range test.Results {
-				first, _, _ := strings.Cut(f.Line, "\n")
-				fmt.Fprintf(w, "%s\t%s\t%s\n", api.OneLine(f.What), api.OneLine(string(f.Grade)), api.OneLine(first))
-			}
-		})
+		brief := slices.Clone(test.Results) // the file has the other lines
+		for i := range brief {
+			brief[i].Line, _, _ = strings.Cut(brief[i].Line, "\n")
+		}
+		shown = showFindings(e.out, brief)
 	}
 	text, err := json.MarshalIndent(test, "", "  ")
 	if err == nil {

@@ -63,11 +63,7 @@ func check(ctx context.Context, e env) error {
 	if e.json {
 		err = e.print(list)
 	} else {
-		err = table(e.out, func(w io.Writer) {
-			for _, f := range list {
-				fmt.Fprintf(w, "%s\t%s\t%s\n", api.OneLine(f.What), api.OneLine(string(f.Grade)), api.OneLine(f.Line))
-			}
-		})
+		err = showFindings(e.out, list)
 	}
 	if err != nil {
 		return err
@@ -76,4 +72,12 @@ func check(ctx context.Context, e env) error {
 		return errUnfit
 	}
 	return nil
+}
+
+func showFindings(out io.Writer, list []api.Finding) error {
+	return table(out, func(w io.Writer) {
+		for _, f := range list {
+			fmt.Fprintf(w, "%s\t%s\t%s\n", api.OneLine(f.What), api.OneLine(string(f.Grade)), api.OneLine(f.Line))
+		}
+	})
 }
