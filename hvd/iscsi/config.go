@@ -44,6 +44,8 @@ type Config struct {
 
 	// Dial opens the connection. Default: net.Dialer.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// Entrance is the way to the target through a Gate, which has the passwords; nil: Dial is.
+	Entrance Entrance
 
 	// OnReconnect runs after each new login, before commands are issued again:
 	// a registered key may be gone, or another host may have taken over. It

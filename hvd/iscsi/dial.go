@@ -24,6 +24,9 @@ type stream struct {
 // connect opens a connection to a portal and logs in, within cfg.Timeout,
 // following up to three redirections. CHAP is tried again with MD5 alone where another hash function was refused.
 func connect(ctx context.Context, cfg Config, portal string, discovery bool) (*stream, error) {
+	if cfg.Entrance != nil {
+		return enter(ctx, cfg, portal)
+	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
 	for range 5 {

@@ -48,7 +48,16 @@ func Discover(ctx context.Context, cfg Config) ([]Found, error) {
 	return list, nil
 }
 
+// discoverAt is Discover at one of a session's portals.
+func discoverAt(ctx context.Context, cfg Config, portal string) ([]Found, error) {
+	cfg.Portal, cfg.Second = portal, ""
+	return Discover(ctx, cfg)
+}
+
 func discover(ctx context.Context, cfg Config) ([]Found, error) {
+	if cfg.Entrance != nil {
+		return cfg.Entrance.Discover(ctx, cfg.Portal, cfg.Initiator)
+	}
 	st, err := connect(ctx, cfg, cfg.Portal, true)
 	if err != nil {
 		return nil, err

@@ -85,6 +85,11 @@
 // An ORDERED command waits for what the target has taken of the victim, where all sessions
 // share one task set; elsewhere PREEMPT AND ABORT ends it. See Registrant.Fence.
 //
+// # A gate
+//
+// A VM's process isn't trusted with the whole unit. Its session has an Entrance, which leads to a Gate in another process. The gate logs in, and
+// then relays PDUs. It ends the connection at one that its Grant doesn't permit (inspect.go).
+//
 // # Writes
 //
 // A write is split so that each piece fits the immediate data of one command

@@ -45,6 +45,9 @@ func Oust(ctx context.Context, cfg Config) error {
 // replace logs in with a session's name and ISID, which ends that session, and logs out. It returns the portal group. The initiator of the
 // replaced session may log in again at once, which ends this login: then replace tries again.
 func replace(ctx context.Context, cfg Config, portal string) (group int, err error) {
+	if cfg.Entrance != nil {
+		return cfg.Entrance.Replace(ctx, cfg.loginAt(portal))
+	}
 	st, err := connect(ctx, cfg, portal, false)
 	for range 4 {
 		if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
@@ -67,8 +70,7 @@ func replace(ctx context.Context, cfg Config, portal string) (group int, err err
 
 // otherGroup asks a portal whether another one is of another group.
 func otherGroup(ctx context.Context, cfg Config, portal string, group int, other string) bool {
-	cfg.Portal, cfg.Second = portal, ""
-	list, err := Discover(ctx, cfg)
+	list, err := discoverAt(ctx, cfg, portal)
 	if err != nil {
 		return false // LIO and tgt take another user and password for a discovery, and all their portals are of one group
 	}

@@ -43,6 +43,11 @@ func newPath(nc net.Conn) path {
 	switch nc := nc.(type) {
 	case observed:
 		return path{state: func() (pathState, error) { return nc.pathState(), nil }}
+	case *Passage:
+		return path{state: func() (pathState, error) {
+			p, err := nc.Path()
+			return pathState{p.Waits, p.Acked}, err
+		}}
 	case *net.TCPConn:
 		if raw, err := nc.SyscallConn(); err == nil {
 			return path{state: func() (state pathState, err error) {
@@ -88,13 +93,19 @@ func (cfg Config) caller(portal int) func(ctx context.Context) error {
 	if cfg.Second == "" {
 		return nil
 	}
-	return func(ctx context.Context) error {
-		nc, err := cfg.Dial(ctx, "tcp", cfg.portals()[portal])
-		if err == nil {
-			nc.Close()
-		}
-		return err
+	return func(ctx context.Context) error { return cfg.reach(ctx, cfg.portals()[portal]) }
+}
+
+// reach fails unless a portal takes a connection.
+func (cfg Config) reach(ctx context.Context, portal string) error {
+	if cfg.Entrance != nil {
+		return cfg.Entrance.Reach(ctx, portal)
 	}
+	nc, err := cfg.Dial(ctx, "tcp", portal)
+	if err == nil {
+		nc.Close()
+	}
+	return err
 }
 
 // elsewhere says whether the other portal is of another portal group: then it belongs to another controller of an array, which may work while

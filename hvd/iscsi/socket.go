@@ -32,11 +32,14 @@ type source interface {
 }
 
 func newReceiver(r io.Reader) *receiver {
-	in := &receiver{from: plain{r: r}, ahead: make([]byte, aheadSize)}
+	return &receiver{from: sourceOf(r), ahead: make([]byte, aheadSize)}
+}
+
+func sourceOf(r io.Reader) source {
 	if s := newSocket(r); s != nil {
-		in.from = s
+		return s
 	}
-	return in
+	return plain{r: r}
 }
 
 // buffered is how many bytes can be read without waiting.
@@ -83,12 +86,13 @@ type sink interface {
 	write(a, b, c []byte) error
 }
 
-func newSender(w io.Writer) *sender {
-	out := &sender{to: plain{w: w}}
+func newSender(w io.Writer) *sender { return &sender{to: sinkOf(w)} }
+
+func sinkOf(w io.Writer) sink {
 	if s := newSocket(w); s != nil {
-		out.to = s
+		return s
 	}
-	return out
+	return plain{w: w}
 }
 
 // waiting is how many bytes flush would send.
@@ -155,7 +159,7 @@ func (s plain) write(a, b, c []byte) error {
 	return nil
 }
 
-// socket is one direction of a TCP connection. It calls the kernel by hvd/mem, since a read and a write by Go's package net took one and a half
+// socket is one direction of a connection. It calls the kernel by hvd/mem, since a read and a write by Go's package net took one and a half
 // times as much processor time.
 type socket struct {
 	raw     syscall.RawConn
@@ -167,11 +171,12 @@ type socket struct {
 }
 
 func newSocket(stream any) *socket {
-	tcp, ok := stream.(*net.TCPConn)
-	if !ok {
+	switch stream.(type) {
+	case *net.TCPConn, *net.UnixConn, *Passage:
+	default:
 		return nil
 	}
-	raw, err := tcp.SyscallConn()
+	raw, err := stream.(syscall.Conn).SyscallConn()
 	if err != nil {
 		return nil
 	}
