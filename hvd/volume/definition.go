@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
@@ -62,6 +63,10 @@ type Definition struct {
 	VLAN     int      `json:"vlan,omitempty" example:"20"`
 	MTU      int      `json:"mtu,omitempty" example:"9000"`
 	MoreNICs []NICDef `json:"more_nics,omitempty" example:"[{\"vlan\": 20}]"`
+	// Router lets the guest send from other MAC addresses than its cards', as a bridge does, advertise itself as a router of IPv6, and be the hosts' DHCP server.
+	Router bool `json:"router,omitempty"`
+	// Addresses are the IP addresses and networks from which the guest may send; empty: all but the hosts' and the storage's.
+	Addresses []string `json:"addresses,omitempty" example:"[\"192.0.2.20\"]"`
 	// CID is the vsock address, from 3 on. Create takes 3 + Slot if it is 0.
 	CID uint32 `json:"cid" example:"3"`
 	// Disks, in the order in which the guest sees them; 1 to 16.
@@ -92,14 +97,17 @@ type Definition struct {
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
-	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != ""
+	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered()
 }
 
-// Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, and 3 if it names a processor.
+// Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, and 4 if it says which
+// frames the guest may send.
 func (d Definition) Version() uint32 {
 	switch {
-	case d.CPU != "":
+	case d.filtered():
 		return newestVersion
+	case d.CPU != "":
+		return processorVersion
 	case d.Newer():
 		return newerVersion
 	}
@@ -189,6 +197,7 @@ func ParseDefinition(text []byte) (Definition, error) {
 		d.CPU = ""
 	}
 	d.tidyStart()
+	d.tidyAddresses()
 	return d, nil
 }
 
@@ -240,7 +249,7 @@ func (d Definition) check() error {
 	if d.CPU != "" && d.CPU != CPUV2 && d.CPU != CPUV3 {
 		return bad("cpu %.40q: expected %q, %q or %q", d.CPU, CPUBasic, CPUV2, CPUV3)
 	}
-	if err := d.checkNICs(); err != nil {
+	if err := cmp.Or(d.checkNICs(), d.checkAddresses()); err != nil {
 		return bad("%v", err)
 	}
 	if d.CID < 3 || d.CID == 0xffffffff {

@@ -65,15 +65,36 @@ func (v *Volume) OpenExtras(ctx context.Context, d Definition) (*Extras, error) 
 	if err != nil {
 		return nil, err
 	}
-	p, bs := t.find(partitionID(v.id, d.UUID, extrasName)), uint64(t.blockSize)
-	if p == nil || p.blocks() < extrasSize/bs {
-		return nil, fmt.Errorf("partition %q of VM %q %w in the volume's GPT: %w", extrasName, d.Name, ErrNotFound, ErrDamaged)
-	}
-	x := &Extras{}
-	if x.variables, err = NewDiskIO(v.b, Extent{p.first, 2 * variablesSlot / bs}); err != nil {
+	e, err := v.extrasOf(t, d)
+	if err != nil {
 		return nil, err
 	}
-	x.Seed, err = NewDiskIO(v.b, Extent{p.first + 2*variablesSlot/bs, SeedSize / bs})
+	return openExtras(v.b, e)
+}
+
+// extrasOf finds a VM's extras in the GPT; the zero Extent if its definition asks for none.
+func (v *Volume) extrasOf(t *table, d Definition) (Extent, error) {
+	if !d.hasExtras() {
+		return Extent{}, nil
+	}
+	p, n := t.find(partitionID(v.id, d.UUID, extrasName)), extrasSize/uint64(t.blockSize)
+	if p == nil || p.blocks() < n {
+		return Extent{}, fmt.Errorf("partition %q of VM %q %w in the volume's GPT: %w", extrasName, d.Name, ErrNotFound, ErrDamaged)
+	}
+	return Extent{p.first, n}, nil
+}
+
+// openExtras returns those that lie at e; nil for the zero Extent.
+func openExtras(b Blocks, e Extent) (x *Extras, err error) {
+	if e.Blocks == 0 {
+		return nil, nil
+	}
+	_, size := b.Capacity()
+	x, bs := &Extras{}, uint64(size)
+	if x.variables, err = NewDiskIO(b, Extent{e.FirstLBA, 2 * variablesSlot / bs}); err != nil {
+		return nil, err
+	}
+	x.Seed, err = NewDiskIO(b, Extent{e.FirstLBA + 2*variablesSlot/bs, SeedSize / bs})
 	return x, err
 }
 

@@ -4,7 +4,9 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
+	"strings"
 )
 
 // maxNICs is how many network cards a VM has at most.
@@ -78,6 +80,57 @@ func (d Definition) checkNICs() error {
 			return fmt.Errorf("%svlan %d: expected 1 to 4094, or none", which, n.VLAN)
 		case n.MTU != 0 && (n.MTU < minMTU || n.MTU > maxMTU):
 			return fmt.Errorf("%smtu %d: expected %d to %d, or none", which, n.MTU, minMTU, maxMTU)
+		}
+	}
+	return nil
+}
+
+// maxAddresses is how many entries Definition.Addresses has at most.
+const maxAddresses = 64
+
+// filtered says that the definition has a field for the filter of the guest's frames.
+func (d Definition) filtered() bool { return d.Router || len(d.Addresses) > 0 }
+
+// Networks are the definition's Addresses, which were checked. An address is a network of one.
+func (d Definition) Networks() (list []netip.Prefix) {
+	for _, text := range d.Addresses {
+		if p, ok := network(text); ok {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+func network(text string) (netip.Prefix, bool) {
+	if a, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(a.Unmap(), a.Unmap().BitLen()), a.Zone() == ""
+	}
+	p, err := netip.ParsePrefix(text)
+	return p, err == nil
+}
+
+// tidyAddresses brings what a person wrote into the form that is stored.
+func (d *Definition) tidyAddresses() {
+	var list []string
+	for _, text := range d.Addresses {
+		if text = strings.ToLower(strings.TrimSpace(text)); text != "" && len(list) <= maxAddresses && !slices.Contains(list, text) {
+			list = append(list, text)
+		}
+	}
+	d.Addresses = list
+}
+
+// checkAddresses says what is wrong with them.
+func (d Definition) checkAddresses() error {
+	if len(d.Addresses) > maxAddresses {
+		return fmt.Errorf("addresses: expected at most %d; a network, such as 192.0.2.0/28, counts as one", maxAddresses)
+	}
+	for _, text := range d.Addresses {
+		switch p, ok := network(text); {
+		case !ok:
+			return fmt.Errorf("addresses %.60q: expected an IP address or a network, such as 192.0.2.20 or 192.0.2.0/28", text)
+		case p != p.Masked():
+			return fmt.Errorf("addresses %s: write %s for that address alone, or %s for its whole network", p, p.Addr(), p.Masked())
 		}
 	}
 	return nil

@@ -38,8 +38,10 @@ const (
 	layoutVersion   = 1
 	// newerVersion is that of a slot with a definition that is Newer. Older releases tell their users to update then, and repair nothing.
 	newerVersion = 2
-	// newestVersion is that of a slot with a definition that names a processor.
-	newestVersion = 3
+	// processorVersion is that of a slot with a definition that names a processor.
+	processorVersion = 3
+	// newestVersion is that of a slot with a definition that says which frames its guest may send.
+	newestVersion = 4
 )
 
 // errNewer says that a later software wrote a record.

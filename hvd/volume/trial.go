@@ -19,21 +19,33 @@ const (
 // Linux's can be set to promise it for a disk that it serves through its page cache, and then returns old blocks from there. So TakesBack
 // tries it, in a place for the VM in that slot. The session must have joined.
 func (v *Volume) TakesBack(ctx context.Context, slot int) (bool, error) {
+	return takesBack(ctx, v.b, v.trial(slot))
+}
+
+// trial is the place for the VM in a slot; the zero Extent if there is nothing to try.
+func (v *Volume) trial(slot int) Extent {
 	t, ok := v.b.(shaped)
 	if !ok || !t.ThinZeroes() {
-		return false, nil
+		return Extent{}
 	}
 	_, bs := v.b.Capacity()
 	at, n := trialPlace(t.Geometry(), v.first, uint64(bs), uint64(slot))
-	if n == 0 {
+	return Extent{at, n}
+}
+
+func takesBack(ctx context.Context, b Blocks, place Extent) (bool, error) {
+	t, ok := b.(shaped)
+	if !ok || !t.ThinZeroes() || place.Blocks == 0 {
 		return false, nil
 	}
+	_, bs := b.Capacity()
+	at, n := place.FirstLBA, place.Blocks
 	p := bytes.Repeat([]byte{0xd5}, int(n)*bs)
 	for _, step := range []func() error{
-		func() error { return v.b.Write(ctx, at, p) },
-		func() error { return v.b.Sync(ctx) },
+		func() error { return b.Write(ctx, at, p) },
+		func() error { return b.Sync(ctx) },
 		func() error { return t.Unmap(ctx, at, n) },
-		func() error { return v.b.Read(ctx, at, p) },
+		func() error { return b.Read(ctx, at, p) },
 	} {
 		if err := step(); err != nil && !declined(err) {
 			return false, err
@@ -42,7 +54,7 @@ func (v *Volume) TakesBack(ctx context.Context, slot int) (bool, error) {
 	if isZero(p) {
 		return true, nil
 	}
-	return false, v.b.Write(ctx, at, make([]byte, len(p)))
+	return false, b.Write(ctx, at, make([]byte, len(p)))
 }
 
 // trialPlace returns the first block for the trial of a slot's VM, and the number of blocks: as many as the target takes back at once, or more; 0 if

@@ -149,16 +149,24 @@ func (v *Volume) disk(ctx context.Context, vm, disk string) (e Extent, k DiskDef
 	if err != nil {
 		return e, k, err
 	}
-	p := t.find(partitionID(v.id, d.UUID, disk))
-	if p == nil {
-		return e, k, fmt.Errorf("partition of disk %q of VM %q %w in the volume's GPT: %w", disk, vm, ErrNotFound, ErrDamaged)
-	}
-	_, bs := v.b.Capacity()
-	e = Extent{FirstLBA: p.first, Blocks: d.Disks[i].SizeBytes / uint64(bs)}
-	if e.Blocks > p.blocks() {
-		return e, k, fmt.Errorf("partition of disk %q of VM %q is smaller than the disk: %w", disk, vm, ErrDamaged)
+	if e, err = v.extentOf(t, d, d.Disks[i]); err != nil {
+		return e, k, err
 	}
 	return e, d.Disks[i], nil
+}
+
+// extentOf finds a VM's disk in the GPT.
+func (v *Volume) extentOf(t *table, d Definition, k DiskDef) (e Extent, err error) {
+	p := t.find(partitionID(v.id, d.UUID, k.Name))
+	if p == nil {
+		return e, fmt.Errorf("partition of disk %q of VM %q %w in the volume's GPT: %w", k.Name, d.Name, ErrNotFound, ErrDamaged)
+	}
+	_, bs := v.b.Capacity()
+	e = Extent{FirstLBA: p.first, Blocks: k.SizeBytes / uint64(bs)}
+	if e.Blocks > p.blocks() {
+		return e, fmt.Errorf("partition of disk %q of VM %q is smaller than the disk: %w", k.Name, d.Name, ErrDamaged)
+	}
+	return e, nil
 }
 
 // OpenDisk returns a VM's disk for reading and writing. ErrNotReady: what it

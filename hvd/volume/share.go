@@ -1,0 +1,105 @@
+package volume
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/iscsi"
+)
+
+// Share is one VM's part of the volume. The VM's process works with it alone, and never reads the definitions of other VMs.
+type Share struct {
+	Definition Definition
+	Volume     GUID
+	BlockSize  int    // in bytes
+	Superblock uint64 // its block
+	// Arbiter and Counter are as Volume.ArbiterLBA and Volume.CounterLBA.
+	Arbiter, Counter uint64
+	// Disks are those of the definition; nil while one of them isn't ready.
+	Disks []Extent
+	// Extras is the partition for the firmware's variables and cloud-init, and Trial the place for TakesBack. Either may be the zero value.
+	Extras, Trial Extent
+}
+
+// ShareOf finds the share of the VM with that name, or fails with ErrNotFound.
+func (v *Volume) ShareOf(ctx context.Context, name string) (s Share, err error) {
+	if s.Definition, err = v.Definition(ctx, name); err != nil {
+		return s, err
+	}
+	def := s.Definition
+	_, s.BlockSize = v.b.Capacity()
+	s.Volume, s.Superblock, s.Trial = v.id, v.lba(superblockAt), v.trial(def.Slot)
+	s.Arbiter, s.Counter = v.ArbiterLBA(def.Slot), v.CounterLBA(def.Slot)
+	if def.Ready() != nil {
+		return s, nil
+	}
+	t, err := readTable(ctx, v.b)
+	if err != nil {
+		return s, err
+	}
+	for _, k := range def.Disks {
+		e, err := v.extentOf(t, def, k)
+		if err != nil {
+			return s, err
+		}
+		s.Disks = append(s.Disks, e)
+	}
+	s.Extras, err = v.extrasOf(t, def)
+	return s, err
+}
+
+// Blocks returns those that the VM's process reads and writes, and those that it only reads.
+func (s Share) Blocks() (own, public []iscsi.Blocks) {
+	fixed := []Extent{{s.Arbiter, 1}, {s.Counter, arbiterStride / uint64(s.BlockSize)}, s.Extras, s.Trial}
+	for _, e := range slices.Concat(s.Disks, fixed) {
+		if e.Blocks > 0 {
+			own = append(own, iscsi.Blocks{First: e.FirstLBA, Count: e.Blocks})
+		}
+	}
+	return own, []iscsi.Blocks{{First: gptHeaderLBA, Count: 1}, {First: s.Superblock, Count: 1}}
+}
+
+// gptHeaderLBA is the block of the primary GPT's header.
+const gptHeaderLBA = 1
+
+// On fails with ErrNotDuet unless b is the volume that has the share. A target may show another unit to each initiator name. Either the GPT's
+// header or the superblock may be damaged.
+func (s Share) On(ctx context.Context, b Blocks) error {
+	blocks, size := b.Capacity()
+	if size != s.BlockSize || s.Superblock >= blocks {
+		return ErrNotDuet
+	}
+	for _, lba := range []uint64{s.Superblock, gptHeaderLBA} {
+		p := make([]byte, size)
+		if err := b.Read(ctx, lba, p); err != nil {
+			return err
+		}
+		if turned := s.Volume.onDisk(); bytes.Contains(p, s.Volume[:]) || bytes.Contains(p, turned[:]) {
+			return nil
+		}
+	}
+	return ErrNotDuet
+}
+
+// Open returns the VM's disks, and its extras if it has any. ErrNotReady: a disk holds no disk's content.
+func (s Share) Open(b Blocks) (disks []*DiskIO, x *Extras, err error) {
+	if err := s.Definition.Ready(); err != nil {
+		return nil, nil, err
+	}
+	for i, e := range s.Disks {
+		d, err := NewDiskIO(b, e)
+		if err != nil {
+			return nil, nil, fmt.Errorf("disk %s: %w", s.Definition.Disks[i].Name, err)
+		}
+		disks = append(disks, d)
+	}
+	x, err = openExtras(b, s.Extras)
+	return disks, x, err
+}
+
+// TakesBack is Volume.TakesBack.
+func (s Share) TakesBack(ctx context.Context, b Blocks) (bool, error) {
+	return takesBack(ctx, b, s.Trial)
+}
