@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/duet-ft/duet/ftlink/nic"
 	"github.com/duet-ft/duet/ftlink/wire"
 )
 
@@ -88,7 +87,7 @@ func (p *path) receive(ctx context.Context, socket *net.UDPConn) error {
 		if err != nil {
 			return err
 		}
-		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+		from = netip.AddrPortFrom(p.named(from.Addr().Unmap()), from.Port())
 		d, ok := p.accept(buf[:n], from)
 		switch {
 		case !ok:
@@ -100,6 +99,14 @@ func (p *path) receive(ctx context.Context, socket *net.UDPConn) error {
 			p.trips.answered(d.Payload, time.Now())
 		}
 	}
+}
+
+// named gives a link-local address the NIC's name as its zone. A process without a network of its own knows only the NIC's number.
+func (p *path) named(a netip.Addr) netip.Addr {
+	if a.Zone() == "" || p.cfg.Interface == "" {
+		return a
+	}
+	return a.WithZone(p.cfg.Interface)
 }
 
 // accept judges a datagram, and reports whether it counts; a beacon that counts it
@@ -216,12 +223,12 @@ func (p *path) beacon() {
 	if p.cfg.Interface == "" || p.cfg.Peer.IsValid() {
 		return
 	}
-	self := p.link.cfg.Self
-	b := wire.Beacon{Fingerprint: fingerprint(publicHalf(self.Key)), Name: self.Name}
+	cfg := &p.link.cfg
+	b := wire.Beacon{Fingerprint: fingerprint(cfg.public()), Name: cfg.Self.Name}
 	to := p.audience(p.link.traffic.up.Load())
 	// The kernel chooses which of them is the source; the beacon that names it
 	// counts.
-	addresses := nic.LinkLocals(p.cfg.Interface)
+	addresses := cfg.Sockets.LinkLocals(p.cfg.Interface)
 	for _, b.Address = range addresses[:min(len(addresses), maxBeacons)] {
 		p.send(wire.KindBeacon, to, b.Append(nil))
 	}

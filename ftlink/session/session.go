@@ -113,7 +113,7 @@ var (
 // Identity is this host.
 type Identity struct {
 	Name string
-	Key  ed25519.PrivateKey
+	Key  ed25519.PrivateKey // nil where Config.Deputy stands in
 }
 
 // Peer is the host that this one is paired with.
@@ -168,8 +168,14 @@ type Config struct {
 	// Role is asked for this side's role when a stream is made. May be nil.
 	Role func() string
 
+	// Deputy stands in for Self.Key in a process that isn't trusted with that key; nil: none does. HostSigner may be nil, too.
+	Deputy     *Deputy
+	HostSigner HostSigner
+
 	Direct     PathConfig
 	Management PathConfig
+	// Sockets opens those of both paths; OwnSockets by default.
+	Sockets Sockets
 
 	Stall time.Duration // DefaultStall by default
 	// Silence is how long the direct path may be silent, while the other one
@@ -217,11 +223,14 @@ func New(cfg Config) (*Link, error) {
 	if cfg.Incarnation == 0 {
 		cfg.Incarnation = uint64(time.Now().UnixNano())
 	}
-	secure, err := newSecure(cfg.Self, cfg.Peer)
+	if cfg.Sockets == nil {
+		cfg.Sockets = OwnSockets{}
+	}
+	secure, err := newSecure(&cfg)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := newMACKeys(cfg.Self.Key, cfg.Peer.Key, cfg.VM)
+	keys, err := cfg.macKeys()
 	if err != nil {
 		return nil, fmt.Errorf("the key of peer %q is unusable, pair the hosts again: %w", cfg.Peer.Name, err)
 	}
@@ -240,11 +249,11 @@ func New(cfg Config) (*Link, error) {
 
 func (c *Config) check() error {
 	switch {
-	case len(c.Self.Key) != ed25519.PrivateKeySize:
+	case c.Deputy == nil && len(c.Self.Key) != ed25519.PrivateKeySize:
 		return fmt.Errorf("host %q has no usable Ed25519 key", c.Self.Name)
 	case len(c.Peer.Key) != ed25519.PublicKeySize:
 		return fmt.Errorf("peer %q has no usable Ed25519 key: pair the hosts again", c.Peer.Name)
-	case c.Peer.Key.Equal(c.Self.Key.Public()):
+	case c.Peer.Key.Equal(c.public()):
 		return errors.New("peer and host have the same key: each host needs one of its own")
 	case c.Self.Name == "" || c.Peer.Name == "" || c.Self.Name == c.Peer.Name:
 		return fmt.Errorf("hosts %q and %q: a pair needs two different names", c.Self.Name, c.Peer.Name)
@@ -258,6 +267,21 @@ func (c *Config) check() error {
 		return errors.New("a link needs a handler")
 	}
 	return nil
+}
+
+// public is this host's public key.
+func (c *Config) public() ed25519.PublicKey {
+	if c.Deputy != nil {
+		return c.Deputy.Host
+	}
+	return publicHalf(c.Self.Key)
+}
+
+func (c *Config) macKeys() (macKeys, error) {
+	if c.Deputy != nil {
+		return macKeys{out: c.Deputy.Out, in: c.Deputy.In}, nil
+	}
+	return newMACKeys(c.Self.Key, c.Peer.Key, c.VM)
 }
 
 // dials tells whether this side makes the stream.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/duet-ft/duet/ftlink/nic"
 )
 
 // keepAlive finds out that an idle peer is gone.
@@ -53,6 +55,9 @@ func tune(c net.Conn, stall time.Duration) error {
 	tc, ok := c.(*net.TCPConn)
 	if !ok {
 		return nil
+	}
+	if err := tc.SetKeepAliveConfig(keepAlive); err != nil {
+		return err
 	}
 	raw, err := tc.SyscallConn()
 	if err != nil {
@@ -101,26 +106,51 @@ func roundTrip(c net.Conn) time.Duration {
 // noRoundTrip is what Min_rtt holds before the first acknowledgement.
 const noRoundTrip = ^uint32(0)
 
+// Sockets opens the sockets of a path. A process that may not do so itself has another one call OwnSockets.
+type Sockets interface {
+	ListenUDP(ctx context.Context, p PathConfig, port uint16) (*net.UDPConn, error)
+	ListenTCP(ctx context.Context, p PathConfig, port uint16) (net.Listener, error)
+	DialTCP(ctx context.Context, p PathConfig, to netip.AddrPort) (net.Conn, error)
+	// LinkLocals are the link-local IPv6 addresses of a NIC.
+	LinkLocals(nic string) []netip.Addr
+}
+
+// OwnSockets opens them in this process.
+type OwnSockets struct{}
+
+// LinkLocals implements Sockets.
+func (OwnSockets) LinkLocals(name string) []netip.Addr { return nic.LinkLocals(name) }
+
 // any is the address to bind to.
-func (p *path) any() netip.Addr {
-	if p.cfg.Local.IsValid() {
-		return p.cfg.Local
+func (c PathConfig) any() netip.Addr {
+	if c.Local.IsValid() {
+		return c.Local
 	}
 	return netip.IPv6Unspecified()
 }
 
-func (p *path) listenTCP(ctx context.Context) (net.Listener, error) {
-	lc := net.ListenConfig{Control: bindTo(p.cfg.Interface), KeepAliveConfig: keepAlive}
+// ListenTCP implements Sockets.
+func (OwnSockets) ListenTCP(ctx context.Context, p PathConfig, port uint16) (net.Listener, error) {
+	lc := net.ListenConfig{Control: bindTo(p.Interface)}
 	lc.SetMultipathTCP(false)
-	return lc.Listen(ctx, "tcp", netip.AddrPortFrom(p.any(), p.link.cfg.port()).String())
+	return lc.Listen(ctx, "tcp", netip.AddrPortFrom(p.any(), port).String())
+}
+
+// DialTCP implements Sockets.
+func (OwnSockets) DialTCP(ctx context.Context, p PathConfig, to netip.AddrPort) (net.Conn, error) {
+	d := net.Dialer{Timeout: dialTime, Control: bindTo(p.Interface)}
+	if p.Local.IsValid() {
+		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(p.Local, 0))
+	}
+	return d.DialContext(ctx, "tcp", to.String())
+}
+
+func (p *path) listenTCP(ctx context.Context) (net.Listener, error) {
+	return p.link.cfg.Sockets.ListenTCP(ctx, p.cfg, p.link.cfg.port())
 }
 
 func (p *path) dialTCP(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
-	d := net.Dialer{Timeout: dialTime, Control: bindTo(p.cfg.Interface), KeepAliveConfig: keepAlive}
-	if p.cfg.Local.IsValid() {
-		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(p.cfg.Local, 0))
-	}
-	c, err := d.DialContext(ctx, "tcp", to.String())
+	c, err := p.link.cfg.Sockets.DialTCP(ctx, p.cfg, to)
 	if err != nil {
 		return nil, err
 	}
@@ -167,8 +197,17 @@ func (s *sender) send(b []byte, to netip.AddrPort) error {
 }
 
 func (p *path) listenUDP(ctx context.Context) (*net.UDPConn, error) {
-	lc := net.ListenConfig{Control: bindTo(p.cfg.Interface)}
-	pc, err := lc.ListenPacket(ctx, "udp", netip.AddrPortFrom(p.any(), p.link.cfg.port()).String())
+	return p.link.cfg.Sockets.ListenUDP(ctx, p.cfg, p.link.cfg.port())
+}
+
+// ListenUDP implements Sockets.
+func (OwnSockets) ListenUDP(ctx context.Context, p PathConfig, port uint16) (*net.UDPConn, error) {
+	network, beacons := "udp", p.Interface != "" && p.any().Is6()
+	if beacons && !p.Peer.IsValid() {
+		network = "udp6" // beacons find the peer by IPv6 alone
+	}
+	lc := net.ListenConfig{Control: bindTo(p.Interface)}
+	pc, err := lc.ListenPacket(ctx, network, netip.AddrPortFrom(p.any(), port).String())
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +222,7 @@ func (p *path) listenUDP(ctx context.Context) (*net.UDPConn, error) {
 			if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, urgent); err != nil {
 				return err
 			}
-			if p.cfg.Interface == "" || !p.any().Is6() {
+			if !beacons {
 				return nil
 			}
 			// This host doesn't need its own beacons.

@@ -21,19 +21,24 @@ type secure struct {
 	client, server *tls.Config
 }
 
-func newSecure(self Identity, peer Peer) (secure, error) {
-	cert, err := certificate(self.Key)
-	if err != nil {
-		return secure{}, fmt.Errorf("certificate of host %q: %w", self.Name, err)
+func newSecure(cfg *Config) (secure, error) {
+	shown := func() *tls.Certificate { return cfg.Deputy.certificate(cfg.HostSigner) }
+	if cfg.Deputy == nil {
+		cert, err := certificate(cfg.Self.Key)
+		if err != nil {
+			return secure{}, fmt.Errorf("certificate of host %q: %w", cfg.Self.Name, err)
+		}
+		shown = func() *tls.Certificate { return &cert }
 	}
 	client := &tls.Config{
-		Certificates: []tls.Certificate{cert},
-		MinVersion:   tls.VersionTLS13,
-		NextProtos:   []string{protocol},
+		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return shown(), nil },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return shown(), nil },
+		MinVersion:           tls.VersionTLS13,
+		NextProtos:           []string{protocol},
 		// Names and issuers mean nothing here. The handshake proves that the
 		// peer holds the certificate's key, and pinned that it's the right one.
 		InsecureSkipVerify:          true,
-		VerifyConnection:            pinned(peer.Key),
+		VerifyConnection:            pinned(cfg),
 		SessionTicketsDisabled:      true,
 		DynamicRecordSizingDisabled: true, // full records from the first page on
 	}
@@ -42,24 +47,29 @@ func newSecure(self Identity, peer Peer) (secure, error) {
 	return secure{client, server}, nil
 }
 
-// certificate wraps a key. The dates are wide, so that a host whose clock was
+// template is what all certificates have. The dates are wide, so that a host whose clock was
 // lost still meets its peer.
-func certificate(key ed25519.PrivateKey) (tls.Certificate, error) {
-	template := &x509.Certificate{
+func template() *x509.Certificate {
+	return &x509.Certificate{
 		SerialNumber: big.NewInt(1),
 		NotBefore:    time.Date(1970, 1, 1, 0, 0, 0, 0, time.UTC),
 		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+}
+
+// certificate wraps a key.
+func certificate(key ed25519.PrivateKey) (tls.Certificate, error) {
+	der, err := x509.CreateCertificate(rand.Reader, template(), template(), key.Public(), key)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
 
-// pinned accepts exactly one key.
-func pinned(want ed25519.PublicKey) func(tls.ConnectionState) error {
+// pinned accepts the peer's key, and on a VM's link the peer's deputy for that VM.
+func pinned(cfg *Config) func(tls.ConnectionState) error {
+	want := cfg.Peer.Key
 	return func(s tls.ConnectionState) error {
 		if len(s.PeerCertificates) == 0 {
 			return ErrPeerKey
@@ -68,6 +78,7 @@ func pinned(want ed25519.PublicKey) func(tls.ConnectionState) error {
 		switch {
 		case !ok:
 			return ErrPeerKey
+		case cfg.Slot != HostSlot && deputizes(s.PeerCertificates[0], want, cfg.VM):
 		case !want.Equal(key):
 			return fmt.Errorf("%w (%s instead of %s)", ErrPeerKey, Fingerprint(key), Fingerprint(want))
 		}
