@@ -2,11 +2,20 @@ package supervise
 
 import (
 	"bytes"
+	"fmt"
 	"sync"
+	"time"
 )
 
 // maxLine is the longest line of a process that is passed on, in bytes; the rest of a longer one is dropped.
 const maxLine = 4 << 10
+
+// A process may write lineBurst lines at once, as for a crash, and then one each lineEvery. Further ones are dropped and counted: they would push
+// all else out of the host's log.
+const (
+	lineBurst = 1000
+	lineEvery = 100 * time.Millisecond
+)
 
 // lines is a Writer that passes on whole lines.
 type lines struct {
@@ -16,6 +25,9 @@ type lines struct {
 	part []byte // of a line that isn't complete
 	over bool   // the line was too long and has been passed on
 	last string // the last line that isn't empty
+
+	free    time.Time // when the whole burst is there again
+	dropped int
 }
 
 func (l *lines) Write(p []byte) (int, error) {
@@ -35,6 +47,9 @@ func (l *lines) Write(p []byte) (int, error) {
 			l.over = false
 		}
 	}
+	if l.dropped > 0 {
+		time.Sleep(lineEvery) // so that reading the storm takes no time from others
+	}
 	return n, nil
 }
 
@@ -42,10 +57,25 @@ func (l *lines) Write(p []byte) (int, error) {
 func (l *lines) emit() {
 	line := string(bytes.TrimRight(l.part, "\r "))
 	l.part = l.part[:0]
-	if line != "" {
-		l.last = line
-		l.pass(line)
+	if line == "" {
+		return
 	}
+	l.last = line
+	now := time.Now()
+	if l.free.Sub(now) >= lineBurst*lineEvery {
+		l.dropped++
+		return
+	}
+	if l.free.Before(now) {
+		l.free = now
+	}
+	l.free = l.free.Add(lineEvery)
+	if l.dropped > 0 {
+		l.free = l.free.Add(lineEvery)
+		l.pass(fmt.Sprintf("%d lines are dropped, since it writes too many", l.dropped))
+		l.dropped = 0
+	}
+	l.pass(line)
 }
 
 // end passes on what isn't a whole line, and returns the last line that was written.
