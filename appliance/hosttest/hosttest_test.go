@@ -70,6 +70,31 @@ func (r *rig) ask(t *testing.T, method, body string, status int) (answer api.Hos
 	return answer
 }
 
+// muteHost has a volume or none, and doesn't list its VMs.
+type muteHost struct {
+	*fakeHost
+	volume string
+}
+
+func (h muteHost) Host(context.Context) (api.Host, error) { return api.Host{Volume: h.volume}, nil }
+
+func (muteHost) VMs(context.Context) ([]api.VM, error) { return nil, errors.New("no answer") }
+
+// TestUnknownVMs: the test doesn't begin while a VM may be here.
+func TestUnknownVMs(t *testing.T) {
+	r := newRig(t)
+	r.host = muteHost{&r.fake, "ok"}
+	if err := r.begin(t.Context(), 60); err == nil || err.Status != http.StatusServiceUnavailable {
+		t.Fatalf("with a volume: %v", err)
+	}
+	r.host = muteHost{&r.fake, "host.json names none"}
+	if err := r.begin(t.Context(), 60); err != nil {
+		t.Fatalf("without a volume: %v", err)
+	}
+	<-r.begun
+	r.finish <- nil
+}
+
 func TestWholeTest(t *testing.T) {
 	r := newRig(t)
 	if s := r.ask(t, http.MethodDelete, "", http.StatusOK); s.Began != nil || s.Passed() {

@@ -44,13 +44,13 @@ func (t *tester) state() api.HostTest {
 	return s
 }
 
-// vmHere names a VM that this host runs or follows, or is empty. A host without a volume knows of none, and runs none.
-func (t *tester) vmHere(ctx context.Context) string {
-	list, _ := t.host.VMs(ctx)
+// vmHere names a VM that this host runs or follows, or is empty.
+func (t *tester) vmHere(ctx context.Context) (string, error) {
+	list, err := t.host.VMs(ctx)
 	if i := slices.IndexFunc(list, func(v api.VM) bool { return v.Here() != api.HereNothing }); i >= 0 {
-		return list[i].Name
+		return list[i].Name, nil
 	}
-	return ""
+	return "", err
 }
 
 func (t *tester) begin(ctx context.Context, seconds int) *api.Error {
@@ -58,7 +58,11 @@ func (t *tester) begin(ctx context.Context, seconds int) *api.Error {
 	if err != nil {
 		return api.Errorf(http.StatusServiceUnavailable, "the host's daemon doesn't answer: %v", err)
 	}
-	if name := t.vmHere(ctx); name != "" {
+	name, err := t.vmHere(ctx)
+	if err != nil && h.Volume == "ok" { // a host that has never seen its volume knows of no VM, and runs none
+		return api.Errorf(http.StatusServiceUnavailable, "the host's daemon doesn't say which VMs are here: %v", err)
+	}
+	if name != "" {
 		return api.Refusef(http.StatusConflict, api.ReasonHostInUse,
 			"VM %s is on this host, and the test takes all its processors and memory: duet host drain moves all VMs away", name)
 	}
@@ -122,7 +126,7 @@ func (t *tester) yield(ctx context.Context, cancel context.CancelCauseFunc) {
 			return
 		case <-look:
 		}
-		if name := t.vmHere(ctx); name != "" {
+		if name, _ := t.vmHere(ctx); name != "" { // after an error the next look tells
 			cancel(fmt.Errorf("VM %s has come to this host", name))
 		}
 	}
