@@ -21,8 +21,8 @@ const (
 )
 
 // setCertificate gives gokrazy the certificate that somebody put into /perm/ssl, or into the image. One that can't be used is
-// taken away, and said so: gokrazy would end at it, and nobody could reach the host to repair it. Then its page is served
-// without TLS.
+// taken away, and said so: gokrazy would end at it, and nobody could reach the host to repair it. Then the host shows
+// a certificate of its own.
 func setCertificate(say func(string)) {
 	files, change, problems := chooseCertificate(filepath.Join(permDir, "ssl"), sslDir)
 	for _, p := range problems {

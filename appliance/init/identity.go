@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	passwordFile = "gokr-pw.txt" // gokrazy looks for it on /perm first
+	passwordFile = "gokr-pw.txt" // appliance/door and hvd read it
 	machineFile  = "machine-id"  // for gokrazy's heartbeat, which looks here first, too
 	// passwordLetters is how many letters of 5 bits a password has.
 	passwordLetters = 16

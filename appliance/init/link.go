@@ -16,8 +16,8 @@ import (
 // content is where the content of gokrazy's pages begins.
 const content = `<div class="container">`
 
-// linkPage puts a link to the host's own page on gokrazy's first one. gokrazy serves what mux has, to those who know the
-// password, and is asked for its page first; if that looks otherwise one day, it stays as it is.
+// linkPage puts a link to the host's own page on gokrazy's first one. gokrazy serves what mux has (through
+// appliance/door), and is asked for its page first; if that looks otherwise one day, it stays as it is.
 func linkPage(mux *http.ServeMux) {
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
 		other := r.Clone(r.Context())

@@ -85,6 +85,8 @@ type Config struct {
 	MTU int `json:"mtu,omitempty" example:"9000"`
 	// Token authorizes clients of the host's API; empty means that the API is reachable locally only.
 	Token string `json:"token,omitempty" settings:"secret"`
+	// PlainHTTP has port 80 serve gokrazy's page without TLS; otherwise that port only leads to port 443.
+	PlainHTTP bool `json:"plain_http,omitempty"`
 	// Static replaces DHCP on the management network; nil means DHCP.
 	Static *Static `json:"static,omitempty"`
 	// Storage are NICs on the iSCSI target's own networks; none: the target is reached by the management network.

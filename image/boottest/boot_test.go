@@ -121,17 +121,13 @@ func testPage(t *testing.T, l *lab.Lab, cfg lab.HostConfig) *lab.Host {
 	if !bytes.Contains(page, ours) {
 		t.Errorf("the page doesn't link to the host's own: %s", ours)
 	}
-	local, err := l.Net.Forward("127.0.0.1:0", h.IP()+":80")
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := http.Get("http://" + local + "/")
+	resp, err := h.Client().Get("http://" + h.IP() + "/")
 	if err != nil {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
-	if resp.StatusCode != http.StatusUnauthorized {
-		t.Errorf("without a password the page answers %d, want %d", resp.StatusCode, http.StatusUnauthorized)
+	if resp.StatusCode != http.StatusUnauthorized || resp.TLS == nil {
+		t.Errorf("without a password the page answers %d at %s, want %d by TLS", resp.StatusCode, resp.Request.URL, http.StatusUnauthorized)
 	}
 	return h
 }

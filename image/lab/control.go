@@ -72,7 +72,12 @@ func (h *Host) KillProgram(ctx context.Context, path string) error {
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	req.AddCookie(&http.Cookie{Name: xsrfCookie, Value: "1"})
 	client := h.Client()
-	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	client.CheckRedirect = func(next *http.Request, _ []*http.Request) error {
+		if next.Method == http.MethodPost { // to TLS
+			return nil
+		}
+		return http.ErrUseLastResponse
+	}
 	resp, err := client.Do(req)
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -284,8 +285,11 @@ func (h *Host) Dial(ctx context.Context, port int) (net.Conn, error) {
 func (h *Host) Client() *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // a host that boots hasn't got the call
+			defer cancel()
 			return h.lab.Net.Dial(ctx, address)
 		},
+		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, // port 80 leads to TLS, with the host's own certificate
 		DisableKeepAlives: true,
 	}}
 }
@@ -313,7 +317,7 @@ func (h *Host) WaitPage(ctx context.Context) ([]byte, error) {
 		return nil, fmt.Errorf("host %s is off", h.cfg.Name)
 	}
 	for {
-		try, cancel := context.WithTimeout(ctx, 2*time.Second)
+		try, cancel := context.WithTimeout(ctx, 30*time.Second)
 		status, body, err := h.Get(try, "/")
 		cancel()
 		if err == nil && status == http.StatusOK {

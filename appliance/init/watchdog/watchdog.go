@@ -98,8 +98,10 @@ func (d *Dog) Guard(dir string, say func(string)) {
 	}
 	w := words{}
 	starved, told := 0, error(nil)
+	var promises map[string]time.Time
 	for range time.Tick(time.Second) {
-		late := w.look(read(dir))
+		promises = read(dir, promises)
+		late := w.look(promises)
 		if late == "" {
 			starved = 0
 			if err := d.feed(); err != nil && told == nil {
@@ -120,10 +122,14 @@ func (d *Dog) Guard(dir string, say func(string)) {
 	}
 }
 
-// read returns when each promise was given, by a program's name.
-func read(dir string) map[string]time.Time {
+// read returns when each promise was given, by a program's name. Where it can't look, as without descriptors, those of before stand: a host
+// in that state isn't well.
+func read(dir string, before map[string]time.Time) map[string]time.Time {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !os.IsNotExist(err) {
+		return before
+	}
 	all := map[string]time.Time{}
-	entries, _ := os.ReadDir(dir) // /run is in memory: there are none where it fails
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil {
 			all[e.Name()] = info.ModTime()

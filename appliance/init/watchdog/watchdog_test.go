@@ -44,12 +44,12 @@ func TestFiles(t *testing.T) {
 	if err := alive.Beat(dir, "hvd"); err != nil {
 		t.Fatal(err)
 	}
-	first := read(dir)
+	first := read(dir, nil)
 	if len(first) != 1 || first["hvd"].IsZero() {
 		t.Errorf("%v", first)
 	}
-	if err := alive.End(dir, "hvd"); err != nil || len(read(dir)) != 0 {
-		t.Errorf("%v, %v", read(dir), err)
+	if err := alive.End(dir, "hvd"); err != nil || len(read(dir, nil)) != 0 {
+		t.Errorf("%v, %v", read(dir, nil), err)
 	}
 	none := filepath.Join(dir, "none") // not on a host
 	if err := alive.Beat(none, "hvd"); err != nil {
@@ -73,5 +73,13 @@ func TestDevices(t *testing.T) {
 		if got := strings.ReplaceAll(strings.Join(devices(dir), " "), dir+"/", ""); got != want {
 			t.Errorf("of %q: %q, want %q", there, got, want)
 		}
+	}
+}
+
+// TestBlind: a folder that can't be read is no sign that all is well.
+func TestBlind(t *testing.T) {
+	before := map[string]time.Time{"hvd": time.Unix(1, 0)}
+	if got := read("/dev/null", before); !got["hvd"].Equal(before["hvd"]) {
+		t.Errorf("%v", got)
 	}
 }

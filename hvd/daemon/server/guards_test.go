@@ -5,34 +5,12 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/daemon/login"
 )
-
-// remote is a connection that comes from an address.
-type remote struct {
-	net.Conn
-	from string
-}
-
-func (r *remote) RemoteAddr() net.Addr {
-	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(r.from))
-}
-
-// TestAddressesOfOneMachine: a machine may take any address of its /64, and gets no more connections by that.
-func TestAddressesOfOneMachine(t *testing.T) {
-	open := &connections{all: map[net.Conn]netip.Prefix{}}
-	for i := range 2 * MaxConnections {
-		open.add(&remote{from: fmt.Sprintf("[2001:db8::%x]:1", i+1)})
-	}
-	if len(open.all) != MaxConnections/2 || !open.add(&remote{from: "192.0.2.1:1"}) {
-		t.Errorf("it has %d of %d connections", len(open.all), MaxConnections)
-	}
-}
 
 func TestGuessingTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -9,6 +9,18 @@ import (
 	"net/http"
 )
 
+// redirecting is a listener whose connections are polite.
+type redirecting struct{ net.Listener }
+
+// Accept implements net.Listener.
+func (l redirecting) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &polite{Conn: conn}, nil
+}
+
 // polite is a connection on which a browser that speaks plain HTTP is sent to the address with https, as people leave that out.
 // TLS begins with a byte that no request begins with (RFC 8446, section 5.1: 22, a handshake).
 type polite struct {

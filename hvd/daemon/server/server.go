@@ -25,7 +25,6 @@ import (
 	"log"
 	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -33,6 +32,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/console"
+	"github.com/duet-ft/duet/hvd/connlimit"
 	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/page"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
@@ -125,7 +125,7 @@ type Config struct {
 
 // Serve serves on l until ctx ends, then closes l and all connections, streams included.
 func Serve(ctx context.Context, l net.Listener, cfg Config) error {
-	open := &connections{all: map[net.Conn]netip.Prefix{}}
+	open := connlimit.Listen(l, MaxConnections)
 	s := &http.Server{
 		Handler:           Handler(cfg),
 		ReadHeaderTimeout: headerTimeout,
@@ -150,10 +150,10 @@ func Serve(ctx context.Context, l net.Listener, cfg Config) error {
 	askCertificate(tlsConfig)
 	stop := context.AfterFunc(ctx, func() {
 		s.Close()
-		open.closeAll()
+		open.CloseAll()
 	})
 	defer stop()
-	err := s.Serve(tls.NewListener(&limited{l, open}, tlsConfig))
+	err := s.Serve(tls.NewListener(redirecting{open}, tlsConfig))
 	if ctx.Err() != nil || errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
