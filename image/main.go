@@ -29,11 +29,13 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/boot/ovmf"
 	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/sbom"
 	"github.com/duet-ft/duet/image/sparse"
 )
 
@@ -137,6 +139,9 @@ func build(ctx context.Context, args []string) error {
 		if err := copyTo(); err != nil {
 			return err
 		}
+		if err := writeSBOM(*out); err != nil {
+			return err
+		}
 		img.Path = *out
 	}
 	hash, err := hashOf(img.Path)
@@ -154,6 +159,22 @@ func build(ctx context.Context, args []string) error {
 	fmt.Printf("sha256    %x\n", hash)
 	tellKey(*keys)
 	return nil
+}
+
+// writeSBOM puts the list of what is in an image beside it: duet.cdx.json for duet.img. An image that goes to a device gets none.
+func writeSBOM(image string) error {
+	if info, err := os.Stat(image); err != nil || !info.Mode().IsRegular() {
+		return err
+	}
+	b, err := disk.NewBuilder(".")
+	if err != nil {
+		return err
+	}
+	list, err := sbom.Make(b.Root)
+	if err != nil {
+		return fmt.Errorf("the list of what is in the image: %w", err)
+	}
+	return os.WriteFile(strings.TrimSuffix(image, ".img")+".cdx.json", list, 0o644)
 }
 
 func writeBootFile(img *disk.Image, path string) error {

@@ -12,6 +12,7 @@
 //	style.css    light and dark, wide and narrow
 //	main.js      asks for the status each second and hands it to the parts
 //	...          a module for each part of the page; each opens with a comment
+//	sbom.json    what is in the image; image/sbom writes it
 //	novnc/       the viewer of a VM's screen, which a browser loads when a screen is opened
 //
 // # noVNC

@@ -172,6 +172,19 @@ func TestDisks(t *testing.T) {
 	b.clean()
 }
 
+// TestComponents opens the list of what is in the image.
+func TestComponents(t *testing.T) {
+	c := newClinic()
+	addr, cert, _ := serve(t, c)
+	b := start(t, c, addr, cert)
+	b.logIn()
+	b.press("footer", "What is in this image")
+	b.see("dialog", "GPL-2.0-only")
+	b.see("dialog", "golang.org/x/sys")
+	b.press("dialog", "Close")
+	b.clean()
+}
+
 // TestChange changes the memory of a VM that is off, and the kernel arguments of one that runs.
 func TestChange(t *testing.T) {
 	c := newClinic()

@@ -13,6 +13,7 @@ import { showCare } from './care.js';
 import { showUpdate } from './update.js';
 import { hostIsSilent } from './screen.js';
 import { showDisks } from './netboot.js';
+import { showComponents } from './sbom.js';
 
 const every = 1000; // ms between questions
 const patience = 8000; // ms for an answer
@@ -154,6 +155,7 @@ $('#logout').addEventListener('click', async () => {
 });
 $('#create').addEventListener('click', () => createVM(look));
 $('#import').addEventListener('click', () => importVM(look));
+$('#components').addEventListener('click', showComponents);
 $('#gokrazy').href = `http://${location.hostname}/`;
 document.addEventListener('visibilitychange', () => {
   if (last !== null && Date.now() - heard > 3 * every) { // nobody has listened meanwhile
