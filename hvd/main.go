@@ -1,6 +1,6 @@
 // Program hvd is Duet's hypervisor: the daemon of a host, the process of each of its VMs, and the tool for volumes.
 //
-// Without arguments it is the daemon, as gokrazy's init starts it. See hvd/daemon, hvd/vmproc, hvd/playback,
+// Without arguments it is the daemon, as gokrazy's init starts it. See hvd/daemon, hvd/warden, hvd/vmproc, hvd/playback,
 // hvd/selftest and hvd/daemon/volumecmd, which do the work.
 package main
 
@@ -25,6 +25,7 @@ import (
 	"github.com/duet-ft/duet/hvd/printed"
 	"github.com/duet-ft/duet/hvd/selftest"
 	"github.com/duet-ft/duet/hvd/vmproc"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 const usage = `usage:
@@ -44,7 +45,10 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Args[1:])
 	stop()
+	var jailed *warden.ExitError
 	switch {
+	case errors.As(err, &jailed): // its last line says why
+		os.Exit(jailed.Status)
 	case errors.Is(err, volumecmd.ErrUsage), errors.Is(err, playback.ErrUsage):
 		fmt.Fprintf(os.Stderr, "hvd: %s; %s\n", line(err), hint)
 		os.Exit(2)
@@ -64,6 +68,7 @@ func line(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ")
 func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		printed.Keep("hvd")
+		_ = confine.Spare() // it fails where this isn't a host
 		return daemon.Run(ctx, daemon.Options{Version: version(), Guests: machine.Kind()})
 	}
 	switch args[0] {
@@ -88,24 +93,34 @@ func run(ctx context.Context, args []string) error {
 }
 
 func runVM(ctx context.Context, args []string) error {
-	var o vmproc.Options
+	var o warden.Options
 	f := flag.NewFlagSet("vm", flag.ContinueOnError)
 	f.SetOutput(io.Discard) // the error says it
 	f.StringVar(&o.HostConfig, "config", hostcfg.DefaultPath, "host.json")
 	f.StringVar(&o.KeyFile, "key", hostkey.DefaultPath, "the host's key")
-	f.StringVar(&o.Locator, "locator", "auto", "how the guest is stopped between two exits: auto, pmu, step or none")
+	locator := f.String("locator", "auto", "how the guest is stopped between two exits: auto, pmu, step or none")
 	f.StringVar(&o.RunDir, "run", "", "the VM's directory for sockets")
+	jailed := f.Bool("jailed", false, "a warden has started this process")
 	if err := f.Parse(args); err != nil {
 		return fmt.Errorf("%w: %w", volumecmd.ErrUsage, err)
+	}
+	if *jailed {
+		return runJailed(ctx, *locator)
 	}
 	if f.NArg() != 1 || o.RunDir == "" {
 		return fmt.Errorf("%w: a VM's process takes --run and the VM's name", volumecmd.ErrUsage)
 	}
-	o.Name = f.Arg(0)
-	if err := confine.Process(confine.Paths{Config: o.HostConfig, Key: o.KeyFile, Run: o.RunDir}); err != nil {
-		return fmt.Errorf("can't confine the VM's process: %w", err)
+	o.Name, o.Args = f.Arg(0), []string{"vm", "--jailed", "--locator", *locator, f.Arg(0)}
+	return warden.Run(ctx, o)
+}
+
+// runJailed runs the guest.
+func runJailed(ctx context.Context, locator string) error {
+	w, err := warden.Inside()
+	if err != nil {
+		return err
 	}
-	return vmproc.Main(ctx, o)
+	return vmproc.Main(ctx, vmproc.Options{Warden: w, Locator: locator})
 }
 
 func runTest(ctx context.Context, args []string) error {

@@ -9,8 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	landlock "github.com/landlock-lsm/go-landlock/landlock/syscall"
 )
 
 // TestMain lets the test binary be hvd.
@@ -37,19 +35,10 @@ func hvd(t *testing.T, args ...string) (status int, out, errs string) {
 	return cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()
 }
 
-// TestVMIsConfined has a VM's process look for its configuration where it may not.
-func TestVMIsConfined(t *testing.T) {
-	if _, err := landlock.LandlockGetABIVersion(); err != nil {
-		t.Skip("this kernel has no Landlock")
-	}
-	dir := t.TempDir()
-	config, elsewhere := filepath.Join(dir, "host.json"), "/usr/bin/env"
-	if err := os.Symlink(elsewhere, config); err != nil {
-		t.Fatal(err)
-	}
-	_, _, errs := hvd(t, "vm", "--config", config, "--key", filepath.Join(dir, "key"), "--run", dir, "db")
-	if !strings.Contains(errs, "permission denied") {
-		t.Errorf("it reads %s: %s", elsewhere, errs)
+// TestOnlyInJail: a guest runs in no process that a warden hasn't started.
+func TestOnlyInJail(t *testing.T) {
+	if status, _, errs := hvd(t, "vm", "--jailed"); status != 1 || errs != "it has no warden: hvd vm starts it\n" {
+		t.Errorf("status %d: %s", status, errs)
 	}
 }
 
@@ -73,7 +62,7 @@ func TestCommandLines(t *testing.T) {
 		{"vm --run " + dir + " a b", "", "hvd: wrong use: a VM's process takes --run and the VM's name:", 2},
 		{"vm --explode", "", "hvd: wrong use: flag provided but not defined: -explode:", 2},
 		// The daemon shows a VM's errors with the VM's name in front.
-		{"vm --config " + bad + " --key " + key + " --run " + dir + " db", "", bad + `: line 1, column 2: nmae: there is no such field; did you mean name? The others are vlan, mtu, ntp, peer, bond, token, volume, direct, static, storage, syslog, management`, 1},
+		{"vm --config " + bad + " --key " + key + " --run " + dir + " db", "", bad + `: line 1, column 2: nmae: there is no such field; did you mean name? The others are vlan, mtu, ntp, peer, bond, token, volume, direct, static, storage, syslog, management, plain_http`, 1},
 		{"vm --config " + nowhere + " --key " + key + " --run " + dir + " db", "", "this host has no key: open " + key + ": no such file or directory", 1},
 		{"volume", "", "hvd: wrong use: hvd volume does what? It can format, check, list, repair, rollback, release, discover, create:", 2},
 		{"volume list", "", "hvd: wrong use: which volume? Give --portal and --target, or --file:", 2},

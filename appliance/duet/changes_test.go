@@ -45,6 +45,7 @@ func TestChanges(t *testing.T) {
 		{one, "nic=vlan=1 nic1=mtu=1400", "nic1 is given twice"},
 		{one, "vlan=1 nic=vlan=2", "both about the first network card"},
 		{one, "nic2", "expected FIELD=VALUE"},
+		{one, "router=yes addresses=192.0.2.20,2001:db8::/64", `{"addresses":["192.0.2.20","2001:db8::/64"],"router":true}`},
 		{one, "start_after=db,dns, Start.Delay=30s start_timeout= up_port=5432", `{"start":{"after":["db","dns"],"delay":"30s","timeout":null},"up_port":5432}`},
 		{one, `start_after=["db"] restart_hung=2m`, `{"restart_hung":"2m","start":{"after":["db"]}}`},
 		{one, `start={"delay":"1s"}`, `{"start":{"delay":"1s"}}`},

@@ -102,7 +102,7 @@ func atOnce(patch []byte) bool {
 	var fields map[string]any
 	_ = json.Unmarshal(patch, &fields) // the host has taken it
 	all := len(fields)
-	for _, name := range []string{"unprotected", "start", "up_port", "up_address", "restart_hung"} {
+	for _, name := range []string{"unprotected", "start", "up_port", "up_address", "restart_hung", "router", "addresses"} {
 		delete(fields, name)
 	}
 	return all > 0 && len(fields) == 0
@@ -154,7 +154,9 @@ func fieldValue(field, value string) any {
 		return nil
 	}
 	switch field {
-	case "unprotected":
+	case "addresses":
+		return strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(` ,;[]"`, r) })
+	case "unprotected", "router":
 		if yes, ok := map[string]bool{"yes": true, "on": true, "no": false, "off": false}[strings.ToLower(value)]; ok {
 			return yes
 		}
@@ -181,6 +183,12 @@ func showMachine(w io.Writer, v api.VM) {
 	}
 	row(w, "processor", "%s", v.CPU)
 	row(w, "MAC address", "%s", v.MAC)
+	if v.Router {
+		row(w, "router", "yes")
+	}
+	if v.Addresses != nil {
+		row(w, "own IP addresses", "%s", strings.Join(*v.Addresses, ", "))
+	}
 	row(w, "boots by", "%s", v.Boot)
 	row(w, "kernel arguments", "%s", v.Cmdline)
 	row(w, "kernel", "%s", v.Kernel)

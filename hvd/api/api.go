@@ -293,6 +293,9 @@ type VM struct {
 	CloudInit bool `json:"cloud_init,omitempty"`
 	// Screen says that it has a screen, a keyboard and a pointer, as a VM has that boots by firmware.
 	Screen bool `json:"screen,omitempty"`
+	// Router and Addresses say which frames its guest may send: see volume.Definition.
+	Router    bool      `json:"router,omitempty"`
+	Addresses *[]string `json:"addresses,omitempty"`
 	// Start, UpPort, UpAddress and RestartHung say when it starts by itself, counts as up, and is restarted: see volume.Definition.
 	Start       *Start `json:"start,omitempty"`
 	UpPort      int    `json:"up_port,omitempty"`

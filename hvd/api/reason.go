@@ -84,6 +84,12 @@ const (
 	ReasonMemoryUnlocked   Reason = "memory-unlocked"   // the host's kernel has refused to lock the guest's memory
 )
 
+// What events tell of the guards around a VM.
+const (
+	ReasonFrameDropped   Reason = "frame-dropped"   // the guest sent a frame that it may not send; each kind is told once an hour
+	ReasonProcessRefused Reason = "process-refused" // the VM's process asked for something that isn't the VM's; told once an hour
+)
+
 // Why a VM waits for its turn, or starts without another one. The other one may also be `start-waits`, `guest-hung` or `not-found`.
 const (
 	ReasonStartDelay     Reason = "start-delay"     // the VM's delay isn't over

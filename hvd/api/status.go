@@ -68,6 +68,11 @@ type Partner struct {
 	// it runs. The first releases tell neither.
 	Names   bool `json:"names,omitempty"`
 	Machine int  `json:"machine,omitempty"`
+	// Jails says that its VMs' processes are jailed, and that it filters their guests' frames.
+	Jails bool `json:"jails,omitempty"`
+	// MAC and LinkLocal are its other addresses on the management network.
+	MAC       string   `json:"mac,omitempty"`
+	LinkLocal []string `json:"link_local,omitempty"`
 	// Serves says that it takes requests about VMs that this host's users make.
 	Serves bool `json:"serves,omitempty"`
 

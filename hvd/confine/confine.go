@@ -1,20 +1,23 @@
-// Package confine takes from the process of a VM what it has no use for, so that a guest which finds a fault in it gains little.
+// Package confine takes from a VM's two processes what they have no use for, so that a guest which finds a fault in them gains little.
 //
 // # Place
 //
-// hvd's main calls it as the first thing that a VM's process does, before that reads a byte of the guest's, the volume's or the
-// peer's. It imports nothing of ours.
+// The process that runs the guest calls [Jail] before it reads a byte of the guest's, the volume's or the peer's. Its warden (hvd/warden) calls
+// [Join] and [Process]. The package imports nothing of ours.
 //
-// # What is left
+// # What is left in the jail
 //
-//	capabilities   those of keptCapabilities: to make a tap, count branches and run ahead of other programs
-//	files          to read: what Paths names, the program, /etc, /tmp, /proc and /sys; to write: the VM's own directory;
-//	               devices: kvm, tun and the processor's registers (Landlock)
-//	signals        to itself only (Landlock)
+//	user           one for each VM, without capabilities
+//	namespaces     its own for mounts, processes, network, IPC, host name and cgroups
+//	files          none: the root directory is empty. It has descriptors that the warden has handed over, and /dev/kvm
+//	system calls   those of syscalls.go, some of them only with certain arguments
+//	cgroup         limits for memory and threads, and a share of the processors: cgroup.go
+//
+// # What is left to the warden
+//
+//	capabilities   those of keptCapabilities
+//	files          to read: what Paths names, the program, /etc, /tmp, /proc and /sys; to write: the VM's own directory, and /dev/net/tun (Landlock)
 //	system calls   all but those of refused (seccomp): no program is started, no process looked into, nothing mounted or loaded
-//
-// The network stays open: the process talks to the volume and to the peer. It is still user 0, since the host has no other, but
-// without what makes that user mighty.
 package confine
 
 import (
@@ -24,7 +27,6 @@ import (
 
 	seccomp "github.com/elastic/go-seccomp-bpf"
 	"github.com/landlock-lsm/go-landlock/landlock"
-	"golang.org/x/sys/unix"
 	"kernel.org/pub/linux/libs/security/libcap/cap"
 )
 
@@ -42,11 +44,10 @@ var keptCapabilities = []cap.Value{
 	cap.NET_ADMIN, // makes the tap, and puts it into the bridge
 	cap.NET_RAW,   // keeps a path of the link to its NIC
 	cap.PERFMON,   // counts the guest's branches
-	cap.SYS_RAWIO, // reads how the processor counts them
-	cap.SYS_NICE,  // has heartbeats leave in time
+	cap.KILL,      // ends the jailed process, which is another user's
 }
 
-// refused are system calls that a VM's process has no use for and that reach far. It isn't the list of those that it uses,
+// refused are system calls that a warden has no use for and that reach far. It isn't the list of those that it uses,
 // since Go's runtime may use others in its next release.
 var refused = []string{
 	"execve", "execveat", // programs
@@ -59,10 +60,9 @@ var refused = []string{
 	"settimeofday", "clock_settime", "clock_adjtime", "adjtimex", "sethostname", "setdomainname", // what all programs share
 }
 
-// Process confines this process, all its threads, for ever. A kernel without Landlock, which isn't ours, leaves it its files.
+// Process confines a warden, all its threads, for ever. A kernel without Landlock, which isn't ours, leaves it its files.
 func Process(p Paths) error {
-	// Guest memory is locked without CAP_IPC_LOCK. Where the limit can't be raised, the VM's process tells that its memory isn't.
-	_ = unix.Setrlimit(unix.RLIMIT_MEMLOCK, &unix.Rlimit{Cur: unix.RLIM_INFINITY, Max: unix.RLIM_INFINITY})
+	keepProgram()
 	if err := dropCapabilities(); err != nil {
 		return fmt.Errorf("give up capabilities: %w", err)
 	}
@@ -70,24 +70,17 @@ func Process(p Paths) error {
 	if err != nil {
 		return err
 	}
-	limits := landlock.Config{HandledAccessFS: landlock.V6.HandledAccessFS, Scoped: landlock.V6.Scoped}
+	limits := landlock.Config{HandledAccessFS: landlock.V6.HandledAccessFS}
 	err = limits.BestEffort().Restrict(
-		landlock.RODirs(filepath.Dir(p.Config), filepath.Dir(p.Key), "/etc", nameServers, "/proc", "/sys", "/dev/cpu").IgnoreIfMissing(),
+		landlock.RODirs(filepath.Dir(p.Config), filepath.Dir(p.Key), "/etc", nameServers, "/proc", "/sys").IgnoreIfMissing(),
 		landlock.ROFiles(program).IgnoreIfMissing(),
 		landlock.RWDirs(p.Run),
-		landlock.RWFiles("/dev/kvm", "/dev/net/tun", "/dev/null").WithIoctlDev().IgnoreIfMissing(),
+		landlock.RWFiles("/dev/net/tun", "/dev/null").WithIoctlDev().IgnoreIfMissing(),
 	)
 	if err != nil {
 		return fmt.Errorf("give up files: %w", err)
 	}
-	err = seccomp.LoadFilter(seccomp.Filter{
-		NoNewPrivs: true, Flag: seccomp.FilterFlagTSync,
-		Policy: seccomp.Policy{
-			DefaultAction: seccomp.ActionAllow,
-			Syscalls:      []seccomp.SyscallGroup{{Action: seccomp.ActionErrno, Names: refused}},
-		},
-	})
-	if err != nil {
+	if err := load(seccomp.ActionAllow, seccomp.SyscallGroup{Action: seccomp.ActionErrno, Names: refused}); err != nil {
 		return fmt.Errorf("give up system calls: %w", err)
 	}
 	return nil

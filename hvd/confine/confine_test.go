@@ -18,9 +18,6 @@ import (
 
 	landlock "github.com/landlock-lsm/go-landlock/landlock/syscall"
 	"golang.org/x/sys/unix"
-	"kernel.org/pub/linux/libs/security/libcap/cap"
-
-	"github.com/duet-ft/duet/hvd/mem"
 )
 
 // asChild has the test's program be a confined process, which reports what it can do.
@@ -53,7 +50,7 @@ func layout(t *testing.T) (dir string) {
 // TestProcess has a process confine itself, and try what it should and what it shouldn't.
 func TestProcess(t *testing.T) {
 	if os.Getuid() != 0 {
-		t.Skip("a VM's process is user 0, and so has capabilities to lose")
+		t.Skip("a warden is user 0, and so has capabilities to lose")
 	}
 	// /tmp is left to be read, so what isn't must lie elsewhere.
 	t.Setenv("TMPDIR", "/var/tmp")
@@ -118,20 +115,7 @@ func may(in func(string) string) map[string]error {
 	return map[string]error{
 		"read host.json": config, "write to its own directory": replaced, "remove a socket": os.Remove(in("run/db/old.sock")),
 		"serve its API": listen, "see what it uses": status, "use the network": network, "have its goroutines preempted": preempted(),
-		"lock a guest's memory": locks(),
 	}
-}
-
-// mayRaise says that the process could raise its limits when it began, as on a host. Root in a container can't.
-var mayRaise, _ = cap.GetProc().GetFlag(cap.Effective, cap.SYS_RESOURCE)
-
-// locks makes more memory for a guest than Linux lets a process lock by default.
-func locks() error {
-	m, err := mem.New(64 << 20)
-	if err != nil || !mayRaise {
-		return err
-	}
-	return errors.Join(m.Unlocked(), m.Close())
 }
 
 // preempted has the runtime interrupt a goroutine that computes, which takes a signal from one thread to another. Where that isn't
@@ -155,7 +139,6 @@ func mayNot(in func(string) string) map[string]error {
 		"start a program":         syscall.Exec("/proc/self/exe", []string{"x"}, nil),
 		"mount":                   unix.Mount("none", in("run/db"), "tmpfs", 0, ""),
 		"look into its parent":    unix.PtraceAttach(os.Getppid()),
-		"signal its parent":       syscall.Kill(os.Getppid(), 0),
 		"set the clock":           unix.ClockSettime(unix.CLOCK_REALTIME, &unix.Timespec{Sec: 1}),
 		"switch the computer off": unix.Reboot(unix.LINUX_REBOOT_CMD_CAD_OFF),
 		"become another user":     unix.Setresuid(1, 1, 1),

@@ -5,13 +5,16 @@ import (
 	"encoding/hex"
 	"fmt"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/daemon/platform"
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/eventtext"
-	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
@@ -148,7 +151,8 @@ func (d *instance) Unpair(ctx context.Context) (api.Host, error) {
 func (d *instance) Self(ctx context.Context) api.Partner {
 	h := d.Host(ctx)
 	p := api.Partner{Name: h.Name, Version: h.Version, Addresses: d.opt.Addresses(), Serves: d.token != "", Drained: h.Drained, Trouble: h.Trouble, Renews: true, Names: true, Machine: machine.Version}
-	p.Volume = d.volume.State().ID
+	p.Volume, p.Jails = d.volume.State().ID, true
+	p.MAC, p.LinkLocal = platform.Station()
 	vms, _ := d.VMs(ctx) // not known yet: then Trouble says so
 	for _, v := range vms {
 		p.VMs = append(p.VMs, v.Copy())
@@ -169,17 +173,22 @@ func (d *instance) Learned(now api.Partner, before *api.Partner) {
 		}
 	}
 	peer, can := d.config().Peer, abilities(now)
-	if peer == nil || before != nil && abilities(*before) == can {
+	if peer == nil || before != nil && abilities(*before) == can && reflect.DeepEqual(station(*before), station(now)) {
 		return
 	}
-	if err := hostcfg.StorePartner(d.opt.Config, *peer, can); err != nil {
+	if err := hostcfg.StorePartnerAt(d.opt.Config, *peer, can, station(now)); err != nil {
 		d.report.LogChange("partner's abilities", "what the partner's release can do isn't kept: "+api.OneLine(err.Error()))
 	}
 }
 
 // abilities are what the partner's release can do.
 func abilities(p api.Partner) hostcfg.Abilities {
-	return hostcfg.Abilities{Names: p.Names, Machine: p.Machine}
+	return hostcfg.Abilities{Names: p.Names, Machine: p.Machine, Jails: p.Jails}
+}
+
+// station is where the partner is on the management network.
+func station(p api.Partner) hostcfg.Station {
+	return hostcfg.Station{MAC: p.MAC, Addresses: slices.Concat(p.Addresses, p.LinkLocal)}
 }
 
 // Obey implements link.Host.

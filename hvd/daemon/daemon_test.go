@@ -342,7 +342,7 @@ func TestCreateRefused(t *testing.T) {
 		line   string // a part of it
 	}{
 		{definition("big", 2000), 400, api.ReasonNoMemory, `VM "big": memory_mib 2000 is more than this host has (1024 MiB, 300 of them other VMs')`},
-		{definition("big", 725), 400, api.ReasonNoMemory, `VM "big": memory_mib 725 is more than this host has (1024 MiB, 300 of them other VMs')`},
+		{definition("big", 437), 400, api.ReasonNoMemory, `(1024 MiB, 300 of them other VMs'): it needs 288 itself, so 436 are left`},
 		{definition("first", 64), 409, api.ReasonExists, `VM "first": name first is taken by VM "first"`},
 		{definition("First", 64), 400, api.ReasonInvalid, `invalid VM definition`},
 		{definition("neg", -5), 400, api.ReasonInvalid, `memory_mib -5`},

@@ -41,11 +41,11 @@ func TestRedefine(t *testing.T) {
 	}
 	h.eventually(t, "its process is told once", func() bool { return h.count("vm db: told to renew") > 0 })
 	told := h.count("vm db: told to renew")
-	if def, err := change(`{"memory_mib": "1G", "mac": "02:12:34:56:78:9a"}`); err != nil || def.MemoryMiB != 1024 || def.MAC != "02:12:34:56:78:9a" {
+	if def, err := change(`{"memory_mib": "784M", "mac": "02:12:34:56:78:9a"}`); err != nil || def.MemoryMiB != 784 || def.MAC != "02:12:34:56:78:9a" {
 		t.Errorf("%+v, %v", def, err)
 	}
 	h.eventually(t, "its process is told of the change", func() bool { return h.count("vm db: told to renew") > told })
-	refused(`{"memory_mib": 1025}`, "memory_mib 1025 is more than this host has (1024 MiB)")
+	refused(`{"memory_mib": 785}`, "memory_mib 785 is more than this host has (1024 MiB)")
 	refused(`{"memory_mib": 1}`, "memory_mib 1: expected 32 to 1048576")
 	refused(`{"name": "web"}`, "a VM can't be renamed")
 
@@ -53,12 +53,12 @@ func TestRedefine(t *testing.T) {
 	for _, patch := range []string{`{"memory_mib": 256}`, `{"mac": null}`, `{"cid": 77}`, `{"output": "received", "cmdline": "quiet"}`} {
 		refused(patch, "changes only while the VM is stopped")
 	}
-	if def, err := change(`{"cmdline": "quiet", "unprotected": true}`); err != nil || def.Cmdline != "quiet" || !def.Unprotected || def.MemoryMiB != 1024 {
+	if def, err := change(`{"cmdline": "quiet", "unprotected": true}`); err != nil || def.Cmdline != "quiet" || !def.Unprotected || def.MemoryMiB != 784 {
 		t.Errorf("while it runs: %+v, %v", def, err)
 	}
 	h.eventually(t, "its process is told of its protection", func() bool { return h.count("vm db: told to unprotect") == 1 })
 	text, err := c.Definition(ctx, "db")
-	if def, wrong := volume.ParseDefinition(text); err != nil || wrong != nil || def.Cmdline != "quiet" || def.MemoryMiB != 1024 || def.Disks[0].State != "" {
+	if def, wrong := volume.ParseDefinition(text); err != nil || wrong != nil || def.Cmdline != "quiet" || def.MemoryMiB != 784 || def.Disks[0].State != "" {
 		t.Errorf("%s, %v, %v", text, err, wrong)
 	}
 	if _, err := c.Definition(ctx, "web"); err == nil {

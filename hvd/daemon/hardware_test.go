@@ -59,6 +59,12 @@ func TestHardware(t *testing.T) {
 	partner(machine.OwnFirmware)
 	x.run(t, "duet vm import efi.raw db memory=64M boot=firmware && duet vm set db cpu=x86-64-v3", 1, "update that host first")
 	partner(machine.Version)
+	x.run(t, "duet vm set db router=yes", 1, "update that host first")
+	if err := hostcfg.StorePartner(x.opt.Config, hostcfg.Peer{Key: peerKey}, hostcfg.Abilities{Machine: machine.Version, Jails: true}); err != nil {
+		t.Fatal(err)
+	}
+	x.run(t, "duet vm set db addresses=192.0.2.20/24", 1, "write 192.0.2.20 for that address alone")
+	x.run(t, "duet vm set db router=on 'addresses=192.0.2.20, 2001:DB8::20' && duet vm db | grep addresses", 0, "192.0.2.20, 2001:db8::20")
 	x.run(t, "duet vm set db cpu=host", 1, `expected "basic", "x86-64-v2" or "x86-64-v3"`)
 	x.run(t, "duet vm set db CPU=x86_64-V3 && duet vm db | grep processor && duet delete db", 0, "x86-64-v3")
 	t.Run("import", x.asTheyWere)

@@ -95,7 +95,7 @@ func newInstance(o Options, events *journal.Journal) (*instance, error) {
 		Memory:    func() int { hardware, _ := d.kvm.state(); return hardware.MemoryMiB },
 		LacksOfV3: func() string { hardware, _ := d.kvm.state(); return hardware.LacksOfV3 },
 		Partner: func() hostcfg.Abilities {
-			return hostcfg.PartnerAbilities(o.Config, d.config().Peer, hostcfg.Abilities{Machine: machine.Version})
+			return hostcfg.PartnerAbilities(o.Config, d.config().Peer, hostcfg.Abilities{Machine: machine.Version, Jails: true})
 		},
 		Report: d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.Jobs, Link: d.link,
 	})

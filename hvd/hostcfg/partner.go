@@ -17,19 +17,33 @@ type Abilities struct {
 	Names bool `json:"names,omitempty"`
 	// Machine is the newest kind of virtual machine that it runs (machine.Version); 0 means 1.
 	Machine int `json:"machine,omitempty"`
+	// Jails says that its VMs' processes accept deputies on their links (ftlink/session), and that it reads definitions of version 4.
+	Jails bool `json:"jails,omitempty"`
+}
+
+// Station is where a host is on the management network. No guest may speak for it.
+type Station struct {
+	MAC       string   `json:"mac,omitempty"`
+	Addresses []string `json:"addresses,omitempty"`
 }
 
 // partnerFile is the content of the file.
 type partnerFile struct {
 	Key string `json:"key"` // of the partner's host, as in host.json's "peer"
 	Abilities
+	Station
 }
 
 func partnerPath(config string) string { return filepath.Join(filepath.Dir(config), partnerName) }
 
 // StorePartner keeps what the partner of the host of the host.json at config can do.
 func StorePartner(config string, p Peer, can Abilities) error {
-	b, err := json.Marshal(partnerFile{p.Key, can})
+	return StorePartnerAt(config, p, can, Station{})
+}
+
+// StorePartnerAt is StorePartner, and keeps where the partner is.
+func StorePartnerAt(config string, p Peer, can Abilities, at Station) error {
+	b, err := json.Marshal(partnerFile{p.Key, can, at})
 	if err != nil {
 		return err
 	}
@@ -42,12 +56,24 @@ func PartnerAbilities(config string, p *Peer, all Abilities) Abilities {
 	if p == nil {
 		return all
 	}
+	return loadPartner(config, p).Abilities
+}
+
+// PartnerStation is where the partner p was when it last told the host of the host.json at config; the zero value without a partner.
+func PartnerStation(config string, p *Peer) Station {
+	if p == nil {
+		return Station{}
+	}
+	return loadPartner(config, p).Station
+}
+
+func loadPartner(config string, p *Peer) partnerFile {
 	f, err := loadFile(partnerPath(config), func(b []byte) (*partnerFile, error) {
 		var f partnerFile
 		return &f, json.Unmarshal(b, &f)
 	})
 	if err != nil || f == nil || f.Key != p.Key { // a damaged file is written again when the partner tells
-		return Abilities{}
+		return partnerFile{}
 	}
-	return f.Abilities
+	return *f
 }

@@ -28,21 +28,35 @@ type EventCounter struct{ fd int }
 // it counts always or, when something else holds the processor's counters, Read
 // says that it doesn't.
 func OpenCounter(config uint64) (*EventCounter, error) {
+	fd, err := OpenEvent(config, 0)
+	if err != nil {
+		return nil, err
+	}
+	return CounterOf(fd)
+}
+
+// OpenEvent is the half of OpenCounter that takes rights. It returns a descriptor for a thread of any process; 0 is the calling thread.
+func OpenEvent(config uint64, thread int) (fd int, err error) {
 	attr := unix.PerfEventAttr{
 		Type: unix.PERF_TYPE_RAW, Config: config, Sample: perfNever, Bits: perfPinned | perfExcludeHost,
 	}
 	attr.Size = uint32(unsafe.Sizeof(attr))
-	fd, err := unix.PerfEventOpen(&attr, 0, -1, -1, unix.PERF_FLAG_FD_CLOEXEC)
+	fd, err = unix.PerfEventOpen(&attr, thread, -1, -1, unix.PERF_FLAG_FD_CLOEXEC)
 	switch {
 	case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENODEV), errors.Is(err, unix.EOPNOTSUPP):
-		return nil, errors.New("the processor offers this host no performance counters")
+		return -1, errors.New("the processor offers this host no performance counters")
 	case errors.Is(err, unix.ENOSYS):
-		return nil, errors.New("the kernel was built without performance counters")
+		return -1, errors.New("the kernel was built without performance counters")
 	case errors.Is(err, unix.EACCES), errors.Is(err, unix.EPERM):
-		return nil, errors.New("the kernel keeps performance counters from this process (kernel.perf_event_paranoid)")
+		return -1, errors.New("the kernel keeps performance counters from this process (kernel.perf_event_paranoid)")
 	case err != nil:
-		return nil, fmt.Errorf("open a performance counter: %w", err)
+		return -1, fmt.Errorf("open a performance counter: %w", err)
 	}
+	return fd, nil
+}
+
+// CounterOf is the other half. The thread that is counted calls it, and it owns the descriptor from then on.
+func CounterOf(fd int) (_ *EventCounter, err error) {
 	c := &EventCounter{fd}
 	// The overflow's signal goes to this thread alone, where it ends Run.
 	owner := struct{ kind, id int32 }{ownerThread, int32(unix.Gettid())}

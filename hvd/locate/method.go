@@ -1,6 +1,10 @@
 package locate
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/duet-ft/duet/hvd/kvm"
+)
 
 // Method is a way to count branches.
 type Method uint8
@@ -28,4 +32,6 @@ type Locator struct {
 	Method Method
 	Event  Event         // ByPMU: as Probe returns it
 	Late   func() uint64 // ByStep: as Stepper.Late, at most Event.Skid; nil: never
+	// Open opens the counter of ByPMU for the calling thread; nil: kvm.OpenCounter does.
+	Open func(config uint64) (*kvm.EventCounter, error)
 }

@@ -41,7 +41,11 @@ func (m *Machine) Locate(by locate.Locator) error {
 	if by.Method != locate.ByPMU {
 		return nil
 	}
-	events, err := kvm.OpenCounter(by.Event.Config)
+	open := kvm.OpenCounter
+	if by.Open != nil {
+		open = by.Open
+	}
+	events, err := open(by.Event.Config)
 	if err != nil {
 		m.points.by = locate.Locator{}
 		return err

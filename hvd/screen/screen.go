@@ -107,6 +107,18 @@ func (s *Server) Listen(path string) error {
 	return nil
 }
 
+// Serve is Listen for a socket that is there. It doesn't wait.
+func (s *Server) Serve(l net.Listener) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		l.Close()
+		return net.ErrClosed
+	}
+	s.start(l)
+	return nil
+}
+
 // start serves on l until Close.
 func (s *Server) start(l net.Listener) {
 	s.all.Go(s.paint)

@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// hvd/daemon and hvd/vmproc tell it by the host's interface; hvd/playback and hvd/vmproc ask whether a guest has room. It imports
+// hvd/daemon and hvd/warden tell it by the host's interface; hvd/playback and hvd/vmproc ask whether a guest has room. It imports
 // hvd/api, for the types.
 //
 // # Where it looks (proc(5))
@@ -35,6 +35,18 @@ func OfProcess() *api.Usage {
 	}
 	if names, err := os.ReadDir("/proc/self/fd"); err == nil {
 		u.Files = len(names) - 1 // one is the directory's
+	}
+	return u
+}
+
+// WithChild is what this process and another one of the same program use together. The goroutines are this one's.
+func WithChild(pid int) api.Usage {
+	u := *OfProcess()
+	if b, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid)); err == nil && pid != u.PID {
+		u.ResidentBytes += (field(b, 1) - field(b, 2)) * uint64(os.Getpagesize()) // the program's own pages count once
+		if dir, err := os.Stat(fmt.Sprintf("/proc/%d/fd", pid)); err == nil {
+			u.Files += int(dir.Size()) // since Linux 6.2; to list them takes the right to look into the process
+		}
 	}
 	return u
 }

@@ -92,6 +92,18 @@ func (s *Server) Left() { s.change((*writecache.Outlet).Left) }
 // Say does something for the guest that others notice: once the volume has what the guest had flushed by now.
 func (s *Server) Say(do func()) { s.change(func(o *writecache.Outlet) { o.Say(do) }) }
 
+// SayBytes is Say for something that holds so many bytes until it is said.
+func (s *Server) SayBytes(n int, do func()) {
+	s.unsaidBytes.Add(int64(n))
+	s.Say(func() {
+		do()
+		s.unsaidBytes.Add(-int64(n))
+	})
+}
+
+// UnsaidBytes is how many bytes of SayBytes wait for the volume.
+func (s *Server) UnsaidBytes() int64 { return s.unsaidBytes.Load() }
+
 // Unsaid is how many calls of Say wait for the volume.
 func (s *Server) Unsaid() int { return int(s.unsaid.Load()) }
 

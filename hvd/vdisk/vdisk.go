@@ -87,11 +87,12 @@ type Server struct {
 
 	Reads, Writes atomic.Uint64
 
-	order  order
-	waits  waits
-	under  atomic.Int64 // requests under way that the guest waits for
-	unsaid atomic.Int64 // the outlet's; the engine asks at each exit
-	all    sync.WaitGroup
+	order       order
+	waits       waits
+	under       atomic.Int64 // requests under way that the guest waits for
+	unsaid      atomic.Int64 // the outlet's; the engine asks at each exit
+	unsaidBytes atomic.Int64
+	all         sync.WaitGroup
 
 	mu      sync.Mutex
 	outlet  writecache.Outlet

@@ -17,6 +17,8 @@ type Disks interface {
 	Answers(now blk.Answers) blk.Answers
 	// Unsaid is how many effects wait for the volume that the gate has let go.
 	Unsaid() int
+	// UnsaidBytes is how many bytes these have.
+	UnsaidBytes() int64
 	// Began notes that the guest's state is taken, for a secondary.
 	Began()
 	// Written is how many of the changes since then the volume has. A secondary gets it by Trim.

@@ -98,17 +98,17 @@ func (e *Engine) round(ctx context.Context) error {
 	return e.run(ctx, now)
 }
 
-// maxHeld bounds the effects that wait to leave. A guest that has made so many
+// maxHeld bounds the effects that wait to leave, and maxHeldBytes their frames and packets. A guest that has made so many
 // stands still until some do.
-const maxHeld = 8192
+const maxHeld, maxHeldBytes = 8192, 32 << 20
 
 // full says that too many effects wait: for the secondary, or behind a flush for the volume.
 func (e *Engine) full() bool {
-	n := e.held()
+	n, bytes := e.held(), e.heldBytes.Load()
 	if d, ok := e.rim.(Disks); ok {
-		n += d.Unsaid()
+		n, bytes = n+d.Unsaid(), bytes+d.UnsaidBytes()
 	}
-	return n > maxHeld
+	return n > maxHeld || bytes > maxHeldBytes
 }
 
 // fullWait is how often such a guest is looked at.
@@ -309,6 +309,7 @@ func (e *Engine) effects(effects []board.Effect, lsn uint64) error {
 		}
 		if x.Kind != board.DiskRequest || x.Request.Op != blk.OpRead {
 			e.gate.Push(lsn, timed{x, now, lsn})
+			e.heldBytes.Add(int64(len(x.Data)))
 			gated = true
 			e.urgent = e.urgent || awaited(x)
 		}

@@ -245,6 +245,25 @@ func TestFullBehindFlush(t *testing.T) {
 	}
 }
 
+// TestFullOfBytes: a few hundred large frames stop a guest, in the gate as behind a flush.
+func TestFullOfBytes(t *testing.T) {
+	rim := &testRim{Server: &vdisk.Server{}}
+	e := &Engine{rim: rim}
+	for _, r := range []blk.Request{{Op: blk.OpDiscard, Len: blk.SectorSize, Told: true}, {Op: blk.OpFlush, Told: true}} {
+		rim.Made(board.Effect{Kind: board.DiskRequest, Request: r})
+	}
+	e.gate.Set(lockstep.Closed)
+	if err := e.effects([]board.Effect{{Kind: board.Frame, Data: make([]byte, maxHeldBytes/2)}}, 1); err != nil || e.full() {
+		t.Fatalf("stopped by half of the bytes; %v", err)
+	}
+	if rim.SayBytes(maxHeldBytes/2+1, func() {}); !e.full() {
+		t.Error("the guest goes on")
+	}
+	if rim.Trim(1); e.full() {
+		t.Error("the volume has the change, and the guest stands still")
+	}
+}
+
 // counter is a machine of which only the position is asked.
 type counter struct {
 	lockstep.Machine[board.Effect]

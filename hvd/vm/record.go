@@ -106,6 +106,7 @@ func (e *Engine) release() error {
 	e.gateMu.Lock()
 	defer e.gateMu.Unlock()
 	for _, x := range e.gate.AppendReleased(make([]timed, 0, 4)) {
+		e.heldBytes.Add(-int64(len(x.Data)))
 		if awaited(x.Effect) { // the others waited for the guest's next flush, not for the secondary
 			e.Stats.Way.Held.Note(time.Since(x.made))
 		}

@@ -163,29 +163,30 @@ type Engine struct {
 	over    chan struct{} // closed when Live has returned: nobody does any more
 
 	// Of a primary; owned by the loop but for what gateMu guards.
-	primary *lockstep.Primary[board.Effect]
-	send    func(lsn uint64, batch []byte)
-	flushed time.Time
-	marked  time.Time
-	unsent  bool   // an effect waits for the log
-	urgent  bool   // and somebody waits for the effect
-	tell    bool   // the guest is to be told the time, as it may want to know
-	at      place  // how the present position was found
-	chosen  uint64 // guest time when the traps were last thought about, ns
-	gateMu  sync.Mutex
-	gate    lockstep.Gate[timed]
-	sent    passings  // the log; guarded by gateMu
-	asked   time.Time // when a packet came that the guest hasn't answered; the loop's
-	lag     lagMeter
-	wanting atomic.Bool // the loop waits for an acknowledgement
-	tape    *tape       // a recording, or nil
-	reads   reads
-	told    uint64    // changes of which the secondary heard that the volume has them
-	toldAt  time.Time // when it was looked at
-	seeding bool
-	blind   bool       // the log's reader can't find points
-	paused  *paused    // for a switchover, or nil
-	ended   chan error // the guest's own end, once it was let out
+	primary   *lockstep.Primary[board.Effect]
+	send      func(lsn uint64, batch []byte)
+	flushed   time.Time
+	marked    time.Time
+	unsent    bool   // an effect waits for the log
+	urgent    bool   // and somebody waits for the effect
+	tell      bool   // the guest is to be told the time, as it may want to know
+	at        place  // how the present position was found
+	chosen    uint64 // guest time when the traps were last thought about, ns
+	gateMu    sync.Mutex
+	gate      lockstep.Gate[timed]
+	heldBytes atomic.Int64 // of the effects in it
+	sent      passings     // the log; guarded by gateMu
+	asked     time.Time    // when a packet came that the guest hasn't answered; the loop's
+	lag       lagMeter
+	wanting   atomic.Bool // the loop waits for an acknowledgement
+	tape      *tape       // a recording, or nil
+	reads     reads
+	told      uint64    // changes of which the secondary heard that the volume has them
+	toldAt    time.Time // when it was looked at
+	seeding   bool
+	blind     bool       // the log's reader can't find points
+	paused    *paused    // for a switchover, or nil
+	ended     chan error // the guest's own end, once it was let out
 
 	// Of a secondary.
 	feed     feed

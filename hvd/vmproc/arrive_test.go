@@ -12,10 +12,9 @@ import (
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/driver"
-	"github.com/duet-ft/duet/hvd/hostcfg"
-	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // linked returns two processes of a VM with a link between them, over loopback, and what their protocols are told.
@@ -28,8 +27,8 @@ func linked(t *testing.T) (both [2]*Process, inputs [2]chan pair.Input) {
 		addr[i] = netip.AddrFrom4(raw)
 	}
 	for i := range both {
-		both[i] = newProcess(t.Context(), Options{})
-		both[i].incarnation, both[i].key, both[i].host = uint64(i+1), hostkey.New(), &hostcfg.Config{}
+		both[i] = guarded(t, warden.Config{})
+		both[i].incarnation = uint64(i + 1)
 	}
 	names := [2]string{"a", "b"}
 	for i, p := range both {
@@ -41,7 +40,7 @@ func linked(t *testing.T) (both [2]*Process, inputs [2]chan pair.Input) {
 		end := session.PathConfig{Local: addr[i], Peer: netip.AddrPortFrom(addr[1-i], 0)}
 		var err error
 		l.link, err = session.New(session.Config{
-			Self: session.Identity{Name: names[i], Key: p.key}, Peer: session.Peer{Name: names[1-i], Key: public(both[1-i].key)},
+			Self: session.Identity{Name: names[i], Key: keyOf(p)}, Peer: session.Peer{Name: names[1-i], Key: public(keyOf(both[1-i]))},
 			VM: "vm-1", Incarnation: p.incarnation, Direct: end, Handler: &handler{p: p, t: l, end: d.NewLink()},
 		})
 		if err != nil {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
@@ -28,9 +27,9 @@ type care struct {
 }
 
 // recall takes the rules from the definition, and the record from the process before this one.
-func (p *Process) recall() {
+func (p *Process) recall(r *api.GuestRecord) {
 	p.care.rules, p.care.record = upkeep.RulesOf(p.def), api.GuestRecord{UUID: p.def.UUID}
-	if r := vmsock.LoadRecord(p.opt.RunDir); r != nil && r.UUID == p.def.UUID {
+	if r != nil && r.UUID == p.def.UUID {
 		p.care.record = *r
 	}
 }
@@ -54,7 +53,7 @@ func (p *Process) revise(r api.GuestRecord) {
 // keep makes a record this host's. With the lock held.
 func (p *Process) keep(r api.GuestRecord) {
 	p.care.record = r
-	if err := vmsock.SaveRecord(p.opt.RunDir, r); err != nil {
+	if err := p.warden.SaveRecord(r); err != nil {
 		p.say("the count of the guest's failed boots isn't kept: " + err.Error())
 	}
 }

@@ -21,12 +21,12 @@ import (
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/driver"
-	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/vm"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // until waits for a condition.
@@ -58,11 +58,11 @@ func cameBack(t *testing.T) (*Process, *vmsock.Client) {
 	t.Helper()
 	_, host := onTarget(t, map[string][]byte{"web": make([]byte, 2<<20)})
 	p := processOf(t, "web", host)
-	if err := p.openVolume(t.Context()); err != nil {
+	if err := p.connect(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	p.def.Start = &volume.Start{After: []string{"db"}}
-	p.recall()
+	p.recall(nil)
 	d := withDriver(t, p)
 	free, err := p.arbiter.Read(t.Context())
 	if err != nil {
@@ -80,7 +80,7 @@ func cameBack(t *testing.T) (*Process, *vmsock.Client) {
 	go func() { p.loop(t.Context(), d); close(ended) }()
 	t.Cleanup(func() { <-ended; server.Close() })
 	until(t, "it waits", func() bool { return p.status().Waits != nil })
-	return p, vmsock.New(p.opt.RunDir)
+	return p, vmsock.New(wardenOf(p).RunDir)
 }
 
 // TestWaitsForItsTurn ends the wait of a boot in each way that there is.
@@ -149,11 +149,15 @@ func TestWaitsForItsTurn(t *testing.T) {
 
 // next is the next process of a VM in a directory, in a role, with a guest that doesn't run.
 func next(t *testing.T, dir string, s driver.Status) (*Process, *guest) {
-	p := newProcess(t.Context(), Options{RunDir: dir})
-	p.key, p.def = hostkey.New(), volume.Definition{Name: "db", UUID: "u"}
+	p := guarded(t, warden.Config{RunDir: dir})
+	p.def = volume.Definition{Name: "db", UUID: "u"}
 	p.peer.Store(&peerLink{})
 	p.copy.Store(&s)
-	p.recall()
+	hello, err := p.warden.Hello(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.recall(hello.Record)
 	return p, p.surround(&guest{Engine: &vm.Engine{}})
 }
 
@@ -191,7 +195,7 @@ func TestStaysOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close()
-	if err := vmsock.New(other.opt.RunDir).Brief(t.Context(), upkeep.Brief{Record: p.status().Record}); err != nil || other.status().ErrorReason != api.ReasonBootLoop {
+	if err := vmsock.New(wardenOf(other).RunDir).Brief(t.Context(), upkeep.Brief{Record: p.status().Record}); err != nil || other.status().ErrorReason != api.ReasonBootLoop {
 		t.Errorf("the other host says %q; %v", other.status().Error, err)
 	}
 	other.heed(pair.Event{Reason: pair.ReasonStarting, CauseReason: pair.ReasonUserAsks})
@@ -205,7 +209,7 @@ func TestStaysOff(t *testing.T) {
 
 // serveAgent answers on a process' vsock as the agent does, while answers is true.
 func serveAgent(t *testing.T, p *Process, answers *atomic.Bool) {
-	l, err := net.Listen("unix", filepath.Join(p.opt.RunDir, vmsock.VsockName))
+	l, err := net.Listen("unix", filepath.Join(wardenOf(p).RunDir, vmsock.VsockName))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,14 +8,13 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/hostcfg"
-	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // TestServeCommand asks a copy that holds nothing for what it can't do: the answer says why, by a code, too.
 func TestServeCommand(t *testing.T) {
-	p := newProcess(t.Context(), Options{})
+	p := guarded(t, warden.Config{Host: &hostcfg.Config{Name: "a"}})
 	p.def.Name, p.def.UUID = "db", "01000000-0000-0000-0000-000000000000"
-	p.host, p.key = &hostcfg.Config{Name: "a"}, hostkey.New()
 	d := withDriver(t, p)
 	d.Tick()
 	ask := func(name string) (status int, line string, reason pair.Reason) {

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // A VM's disks change only while nobody can start it. This process may have
@@ -21,40 +24,41 @@ var errChanged = errors.New("its disks were changed a moment ago; start it again
 // unchanged looks whether the VM's machine and its disks are what they were when
 // this process opened them, and returns the definition as it is now.
 func (p *Process) unchanged(ctx context.Context) (def volume.Definition, err error) {
-	vol, err := volume.Open(ctx, p.session)
-	if err != nil {
-		return def, err
-	}
-	def, err = vol.Definition(ctx, p.def.Name)
+	now, err := p.look(ctx)
 	if errors.Is(err, volume.ErrNotFound) {
 		return def, unbootable(errors.New("it was deleted"))
 	}
-	if err != nil {
+	if def = now.Definition; err != nil {
 		return def, err
 	}
 	if err := def.Ready(); err != nil {
 		return def, unbootable(err)
 	}
-	if def.UUID != p.def.UUID || len(def.Disks) != len(p.def.Disks) {
+	if def.UUID != p.def.UUID || !slices.Equal(now.Disks, p.share.Disks) {
 		return def, unbootable(errChanged)
 	}
-	for i, k := range def.Disks {
-		e, err := vol.Disk(ctx, def.Name, k.Name)
-		if err != nil {
-			return def, err
-		}
-		if e != p.disks[i].Extent() {
-			return def, unbootable(errChanged)
-		}
-	}
-	extras, err := vol.OpenExtras(ctx, def)
-	if err != nil {
-		return def, err
-	}
-	if !alike(def, p.def) || extras.Extent() != p.extras.Extent() {
+	if !alike(def, p.def) || now.Extras != p.share.Extras {
 		return def, driver.ErrOutdated
 	}
 	return def, nil
+}
+
+// lookFor is how long a look waits for a target that is away: as long as a read does.
+const lookFor = time.Minute
+
+// look returns the VM's share of the volume as it is now.
+func (p *Process) look(ctx context.Context) (volume.Share, error) {
+	for begun := time.Now(); ; {
+		share, err := p.warden.Look(ctx)
+		if !errors.Is(err, warden.ErrNoVolume) || time.Since(begun) > lookFor {
+			return share, err
+		}
+		select {
+		case <-ctx.Done():
+			return share, errors.Join(err, ctx.Err())
+		case <-time.After(time.Second):
+		}
+	}
 }
 
 // places says where all lies that the VM has on the volume, for the other host to compare.

@@ -10,10 +10,10 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/hostcfg"
-	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // processOn is the process of VM db on a host, without its loop.
@@ -24,8 +24,7 @@ func processOn(t *testing.T, host *hostcfg.Config) *Process {
 
 func processOf(t *testing.T, vm string, host *hostcfg.Config) *Process {
 	t.Helper()
-	p := newProcess(t.Context(), Options{Name: vm, RunDir: t.TempDir()})
-	p.host, p.key = host, hostkey.New()
+	p := guarded(t, warden.Config{Name: vm, Host: host})
 	t.Cleanup(p.close)
 	return p
 }
@@ -62,7 +61,7 @@ func TestDisksChanged(t *testing.T) {
 	_, host := onTarget(t, map[string][]byte{"db": make([]byte, 2<<20)})
 	p := processOn(t, host)
 	ctx := t.Context()
-	if err := p.openVolume(ctx); err != nil {
+	if err := p.connect(ctx); err != nil {
 		t.Fatal(err)
 	}
 	s, err := iscsi.Dial(ctx, iscsi.Config{

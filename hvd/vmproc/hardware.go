@@ -10,7 +10,6 @@ import (
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/trapset"
-	"github.com/duet-ft/duet/hvd/usage"
 	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -28,8 +27,8 @@ func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape, processor *vc
 		Processor: processor,
 	}
 	if memory == nil {
-		free, _ := usage.OfHost()
-		if err := room(made.MemoryBytes+made.FlashBytes, free); err != nil {
+		u, _ := p.warden.Usage() // then it isn't known
+		if err := room(made.MemoryBytes+made.FlashBytes, u.FreeBytes); err != nil {
 			return nil, err
 		}
 	}

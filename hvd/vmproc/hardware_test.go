@@ -11,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/nocloud"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // defined is the process of a VM whose definition has those further fields, on a volume in memory.
@@ -26,7 +27,7 @@ func defined(t *testing.T, fields string) *Process {
 	check(volume.Format(ctx, s))
 	v, err := volume.Open(ctx, s)
 	check(err)
-	p := newProcess(ctx, Options{})
+	p := guarded(t, warden.Config{})
 	p.def, err = volume.ParseDefinition([]byte(`{"name": "db", "memory_mib": 64, "mac": "02:00:00:00:00:01",
 		"disks": [{"name": "root", "size_bytes": "1M"}, {"name": "iso", "size_bytes": "1M"}]` + fields + "}"))
 	check(err)
@@ -35,7 +36,9 @@ func defined(t *testing.T, fields string) *Process {
 	for _, k := range p.def.Disks {
 		check(v.Fill(ctx, p.def, k.Name, volume.DiskNew, func(context.Context, *volume.DiskIO) error { return nil }))
 	}
-	check(p.openDisks(ctx, v))
+	p.share, err = v.ShareOf(ctx, "db")
+	check(err)
+	check(p.openDisks(s))
 	return p
 }
 

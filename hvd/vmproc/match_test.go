@@ -3,6 +3,7 @@ package vmproc
 import (
 	"errors"
 	"fmt"
+	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -11,9 +12,9 @@ import (
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/hostcfg"
-	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 var good = wire.Traits{
@@ -107,9 +108,8 @@ func TestMicrocode(t *testing.T) {
 
 // A transfer that doesn't fit harms nothing: no copy is made, and people are told where they look.
 func TestReceiveRefuses(t *testing.T) {
-	p := newProcess(t.Context(), Options{})
-	p.host, p.own = &hostcfg.Config{Name: "b", Peer: &hostcfg.Peer{Name: "a"}}, good
-	p.def, p.key = volume.Definition{Name: "db", MemoryMiB: 64}, hostkey.New()
+	p := guarded(t, warden.Config{Host: &hostcfg.Config{Name: "b", Peer: &hostcfg.Peer{Name: "a"}}})
+	p.def, p.own = volume.Definition{Name: "db", MemoryMiB: 64}, good
 	p.peer.Store(&peerLink{cfg: p.host.Peer})
 	other := good
 	other.CPU, other.Leaves = "Intel Xeon 8370C", "112233445566"
@@ -133,11 +133,16 @@ func TestReceiveRefuses(t *testing.T) {
 }
 
 func TestProgramFingerprint(t *testing.T) {
-	one, err := programFingerprint()
+	program, err := os.Open("/proc/self/exe")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer program.Close()
+	one, err := programFingerprint(program)
 	if err != nil || len(one) != 12 {
 		t.Fatalf("%q, %v", one, err)
 	}
-	if again, err := programFingerprint(); again != one {
+	if again, err := programFingerprint(program); again != one {
 		t.Errorf("%q, then %q (%v)", one, again, err)
 	}
 }

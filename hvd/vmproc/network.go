@@ -11,7 +11,6 @@ import (
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
-	"github.com/duet-ft/duet/hvd/tap"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -91,17 +90,17 @@ func sentBy(frame []byte, mac string) bool {
 // trail is where packets of a VM that left still come in.
 type trail struct {
 	mu  sync.Mutex
-	tap *tap.Tap // or nil
+	tap net.Conn // or nil
 }
 
-func (t *trail) begin(on *tap.Tap) {
+func (t *trail) begin(on net.Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.tap = on
 }
 
 // end closes the tap if packets still come in by it; with nil, whichever it is.
-func (t *trail) end(on *tap.Tap) error {
+func (t *trail) end(on net.Conn) error {
 	t.mu.Lock()
 	now := t.tap
 	if now == nil || on != nil && on != now {

@@ -1,7 +1,6 @@
 package vmproc
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
@@ -18,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/vcpu"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // peerLink is who the peer is, and the link to it. It is replaced as a whole when the host is paired anew.
@@ -33,7 +33,7 @@ type peerLink struct {
 
 // peerOf is the host that this one is paired with. A host without a peer runs its VMs alone: its peer is one that never answers, with a key
 // that nobody has.
-func (p *Process) peerOf(c *hostcfg.Config) (session.Peer, error) {
+func (p *Process) peerOf(c warden.Host) (session.Peer, error) {
 	if c.Peer == nil {
 		return p.nobody(), nil
 	}
@@ -43,12 +43,12 @@ func (p *Process) peerOf(c *hostcfg.Config) (session.Peer, error) {
 
 // nobody is the peer of a host that has none.
 func (p *Process) nobody() session.Peer {
-	seed := sha256.Sum256(append([]byte("no peer of "), p.key.Public().(ed25519.PublicKey)...))
+	seed := sha256.Sum256(append([]byte("no peer of "), p.host.Key...))
 	return session.Peer{Name: "~none", Key: ed25519.NewKeyFromSeed(seed[:]).Public().(ed25519.PublicKey)}
 }
 
 // newPeerLink makes a link that doesn't run yet, and whose stream goes to end.
-func (p *Process) newPeerLink(c *hostcfg.Config, end *driver.Link) (*peerLink, error) {
+func (p *Process) newPeerLink(c warden.Host, end *driver.Link) (*peerLink, error) {
 	t := &peerLink{cfg: c.Peer, done: make(chan struct{})}
 	var err error
 	if t.with, err = p.peerOf(c); err != nil {
@@ -63,10 +63,14 @@ func (p *Process) newPeerLink(c *hostcfg.Config, end *driver.Link) (*peerLink, e
 	if vcpu.Emulated() {
 		silence = emulatedSilence
 	}
+	deputy, err := p.warden.Deputy(t.with.Key)
+	if err != nil {
+		return nil, err
+	}
 	t.link, err = session.New(session.Config{
-		Self: session.Identity{Name: c.Name, Key: p.key}, Peer: t.with,
+		Self: session.Identity{Name: c.Name}, Deputy: deputy, HostSigner: p.warden, Sockets: p.warden, Peer: t.with,
 		Slot: p.def.Slot, VM: p.def.UUID, Incarnation: p.incarnation,
-		Direct:     session.PathConfig{Interface: cmp.Or(c.Direct, hostcfg.UsualDirect)},
+		Direct:     session.PathConfig{Interface: c.Direct},
 		Management: session.PathConfig{Interface: hostcfg.Bridge}, Silence: silence,
 		Handler: &handler{p: p, t: t, end: end},
 	})
@@ -146,7 +150,7 @@ func (h *handler) Trouble(err error) {
 
 // meet gives a guest that runs here alone the peer that the host is paired with now.
 func (p *Process) meet(d *driver.Driver) error {
-	c, err := hostcfg.Load(p.opt.HostConfig)
+	c, err := p.warden.Host()
 	if err != nil {
 		return err
 	}

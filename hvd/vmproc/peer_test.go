@@ -14,17 +14,19 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // lonely is a copy whose guest runs alone, as far as the protocol knows, on a host that is paired with what file says.
 func lonely(t *testing.T, file string) (*Process, *driver.Driver) {
 	t.Helper()
-	p := newProcess(t.Context(), Options{HostConfig: filepath.Join(filepath.Dir(file), "host.json")})
-	p.key, p.def = hostkey.New(), volume.Definition{Name: "db", UUID: "01000000-0000-0000-0000-000000000000"}
-	var err error
-	if p.host, err = hostcfg.Load(p.opt.HostConfig); err != nil {
+	config := filepath.Join(filepath.Dir(file), "host.json")
+	host, err := hostcfg.Load(config)
+	if err != nil {
 		t.Fatal(err)
 	}
+	p := guarded(t, warden.Config{HostConfig: config, Host: host})
+	p.def = volume.Definition{Name: "db", UUID: "01000000-0000-0000-0000-000000000000"}
 	p.arbiter = &arbiter.Executor{}
 	m, err := p.openPair()
 	if err != nil {

@@ -3,10 +3,10 @@
 //
 // # Place
 //
-// hvd/daemon starts one per VM definition (hvd vm NAME). hvd/driver carries out what the
+// hvd/daemon starts a warden for each VM definition (hvd vm NAME, hvd/warden), and that starts this process in a jail. hvd/driver carries out what the
 // protocol decides; this package gives it the real things around it: the engine
 // (hvd/vm) that drives the machine, the link to the peer, the volume and the network.
-// Nobody imports it but hvd's main.
+// The process opens no file and no socket: it asks the warden. Nobody imports it but hvd's main.
 //
 // # Threads
 //
@@ -32,9 +32,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"hash/fnv"
 	"net/netip"
 	"os"
 	"runtime"
@@ -44,24 +42,20 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/ftlink/wire"
+	"github.com/duet-ft/duet/hvd/confine"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/driver"
-	"github.com/duet-ft/duet/hvd/hostcfg"
-	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/locate"
-	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // Options say what to run.
 type Options struct {
-	Name       string // of the VM
-	HostConfig string // path of host.json
-	KeyFile    string // path of host.key
-	RunDir     string // for this VM's sockets
-	Locator    string // how the guest is stopped between two exits: see chooseLocator
+	Warden  *warden.Client
+	Locator string // how the guest is stopped between two exits: see chooseLocator
 }
 
 // minProcs is the least number of Go processors: the guest's thread, the
@@ -95,9 +89,9 @@ const (
 
 // Process is one copy of a VM. The fields above calls are set before the loop runs, and never change after that.
 type Process struct {
-	opt         Options
-	host        *hostcfg.Config
-	key         ed25519.PrivateKey
+	warden      *warden.Client
+	host        warden.Host
+	program     *os.File // this one's
 	def         volume.Definition
 	own         wire.Traits
 	leaves      []kvm.CPUID    // that this host supports
@@ -142,12 +136,11 @@ func Main(ctx context.Context, opt Options) error {
 	runtime.GOMAXPROCS(max(minProcs, runtime.NumCPU()+1))
 	debug.SetGCPercent(gcPercent)
 	debug.SetMemoryLimit(gcLimit)
-	p := newProcess(ctx, opt)
+	p := newProcess(ctx, opt.Warden)
 	defer p.close()
-	if err := p.open(ctx); err != nil {
+	if err := p.open(ctx, opt.Locator); err != nil {
 		return err
 	}
-	p.recall()
 	machine, err := p.openPair()
 	if err != nil {
 		return err
@@ -176,8 +169,8 @@ func Main(ctx context.Context, opt Options) error {
 	return nil
 }
 
-func newProcess(ctx context.Context, opt Options) *Process {
-	p := &Process{opt: opt, calls: make(chan func(*driver.Driver), 1024), begun: time.Now()}
+func newProcess(ctx context.Context, w *warden.Client) *Process {
+	p := &Process{warden: w, calls: make(chan func(*driver.Driver), 1024), begun: time.Now()}
 	p.life, p.end = context.WithCancel(ctx)
 	p.pulse = &pulse{say: p.say, begun: p.begun, send: func(b []byte) error { return p.peer.Load().link.SendHeartbeat(b) }}
 	if vcpu.Emulated() {
@@ -211,17 +204,27 @@ func (p *Process) now() time.Duration { return time.Since(p.begun) }
 // leased says that effects of the guest may leave at this moment.
 func (p *Process) leased() bool { return p.copy.Leased(p.now) }
 
-// open reads the configuration and connects to the volume.
-func (p *Process) open(ctx context.Context) error {
-	var err error
-	if p.host, err = hostcfg.Load(p.opt.HostConfig); err != nil {
+// open enters the jail, and connects to the volume.
+func (p *Process) open(ctx context.Context, locator string) error {
+	hello, err := p.warden.Hello(ctx)
+	if err != nil {
 		return err
 	}
-	if p.key, err = hostkey.Load(p.opt.KeyFile); err != nil {
-		return fmt.Errorf("this host has no key: %w", err)
+	if err := p.lookAround(locator); err != nil {
+		return err
 	}
-	if p.host.Volume == nil {
-		return errors.New("no volume: host.json names none")
+	if err := confine.Jail(hello.User, kvm.Requests()); err != nil {
+		return fmt.Errorf("can't jail the VM's process: %w", err)
+	}
+	p.host, p.def = hello.Host, hello.Share.Definition
+	p.recall(hello.Record)
+	return p.openVolume(ctx, hello)
+}
+
+// lookAround takes from the host what the jail hides: KVM, and what the processor can do.
+func (p *Process) lookAround(locator string) (err error) {
+	if p.program, err = os.Open("/proc/self/exe"); err != nil {
+		return err
 	}
 	if p.sys, err = kvm.Open(); err != nil {
 		return err
@@ -232,10 +235,9 @@ func (p *Process) open(ctx context.Context) error {
 	if p.leaves, err = p.sys.SupportedCPUID(); err != nil {
 		return err
 	}
-	if p.by, p.why, err = chooseLocator(p.sys, p.opt.Locator); err != nil {
-		return err
-	}
-	return p.openVolume(ctx)
+	p.by, p.why, err = chooseLocator(p.sys, locator)
+	p.by.Open = p.warden.OpenCounter
+	return err
 }
 
 func (p *Process) close() {
@@ -252,15 +254,6 @@ func (p *Process) close() {
 	}
 }
 
-// lookISID is for the session that only looks for the VM's definition. It lies
-// outside of the slots, and those of two VMs rarely meet; if they do, one of the
-// processes is thrown out, ends, and is started again.
-func lookISID(name string) [6]byte {
-	h := fnv.New32a()
-	h.Write([]byte(name))
-	return nexus.ISID(256 + int(h.Sum32()%60000))
-}
-
 // hostID derives a host's number in the protocol from its key. It is odd: see pair.HostID.Keeper.
 func hostID(key ed25519.PublicKey) pair.HostID {
 	h := sha256.Sum256(key)
@@ -268,7 +261,7 @@ func hostID(key ed25519.PublicKey) pair.HostID {
 }
 
 // self is this host's number.
-func (p *Process) self() pair.HostID { return hostID(p.key.Public().(ed25519.PublicKey)) }
+func (p *Process) self() pair.HostID { return hostID(p.host.Key) }
 
 // openPair makes the protocol's machine.
 func (p *Process) openPair() (*pair.Machine, error) {
@@ -318,7 +311,7 @@ func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 	p.pulse.turn(time.Now())
 	d.Tick()
 	// Now that the daemon can tell this process, the file says no less than it would.
-	if _, err := os.Stat(hostcfg.DrainedPath(p.opt.HostConfig)); err == nil {
+	if p.outside().Drained {
 		d.Step(pair.Command{Verb: pair.Drain})
 	}
 	if p.def.Unprotected {
@@ -338,6 +331,13 @@ func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 			f(d)
 		}
 	}
+}
+
+// outside is what changes on the host. Without a warden this process ends in a moment, so the zero value will do.
+func (p *Process) outside() warden.Now {
+	now, err := p.warden.Now()
+	p.complain(err)
+	return now
 }
 
 // call hands the loop a function; driver.Loop.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -15,8 +14,7 @@ import (
 // processor is that of a guest that starts now. It is nil, as in the releases before, if the partner would run no other one and the
 // definition names none. A host that lacks what the definition wants can't boot the guest.
 func (p *Process) processor(def volume.Definition) (*vcpu.Processor, error) {
-	partner := hostcfg.PartnerAbilities(p.opt.HostConfig, p.host.Peer, hostcfg.Abilities{Machine: machine.Version})
-	if def.CPU == "" && partner.Machine < machine.WholeProcessor {
+	if def.CPU == "" && p.outside().Partner.Machine < machine.WholeProcessor {
 		return nil, nil
 	}
 	chosen, err := vcpu.Choose(cmp.Or(def.CPU, vcpu.Basic), p.leaves)

@@ -2,7 +2,6 @@ package vmproc
 
 import (
 	"errors"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -14,12 +13,13 @@ import (
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // withAES is a host's process whose processor has AES, and no AVX.
 func withAES(t *testing.T) *Process {
-	p := newProcess(t.Context(), Options{HostConfig: filepath.Join(t.TempDir(), "host.json")})
-	p.host, p.own = &hostcfg.Config{Name: "b", Peer: &hostcfg.Peer{Name: "a", Key: "its key"}}, good
+	p := guarded(t, warden.Config{Host: &hostcfg.Config{Name: "b", Peer: &hostcfg.Peer{Name: "a", Key: "its key"}}})
+	p.own = good
 	p.def, p.leaves = volume.Definition{Name: "db", MemoryMiB: 64}, []kvm.CPUID{{Function: 1, ECX: 1 << 25}}
 	p.peer.Store(&peerLink{cfg: p.host.Peer})
 	return p
@@ -28,7 +28,7 @@ func withAES(t *testing.T) *Process {
 func TestProcessorAtBoot(t *testing.T) {
 	p := withAES(t)
 	for partner, whole := range map[int]bool{machine.OwnFirmware: false, machine.WholeProcessor: true} {
-		if err := hostcfg.StorePartner(p.opt.HostConfig, *p.host.Peer, hostcfg.Abilities{Machine: partner}); err != nil {
+		if err := hostcfg.StorePartner(wardenOf(p).HostConfig, *p.host.Peer, hostcfg.Abilities{Machine: partner}); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := p.processor(p.def); err != nil || got != nil != whole || len(got.Names()) > 0 {

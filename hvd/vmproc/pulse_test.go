@@ -20,6 +20,7 @@ import (
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // ears keep what a pulse sends.
@@ -219,8 +220,7 @@ func TestPulseIsNoRealTimeThread(t *testing.T) {
 // goes on hearing this copy.
 func TestHeartbeatsWhileTheLoopWaits(t *testing.T) {
 	e := newEars()
-	p := newProcess(t.Context(), Options{RunDir: t.TempDir()})
-	p.host, p.key = &hostcfg.Config{Name: "b"}, ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	p := guarded(t, warden.Config{Host: &hostcfg.Config{Name: "b"}, Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))})
 	p.def = volume.Definition{Name: "db"}
 	p.pulse = &pulse{send: e.hear, say: func(string) {}, begun: p.begun}
 	vm := pair.UUID{1}
@@ -260,7 +260,7 @@ func TestHeartbeatsWhileTheLoopWaits(t *testing.T) {
 // While the loop waits, heartbeats from the peer never fill its queue: what it
 // posts itself would wait for itself.
 func TestHeartbeatsLeaveRoom(t *testing.T) {
-	p := newProcess(t.Context(), Options{})
+	p := guarded(t, warden.Config{})
 	for range 2 * cap(p.calls) {
 		(&handler{p: p}).Heartbeat(session.Direct, message.Encode())
 	}

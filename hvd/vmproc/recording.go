@@ -195,7 +195,7 @@ func (p *Process) tape(ctx context.Context, g *guest, body *deadlined, length ti
 	if err != nil {
 		return err
 	}
-	image, err := programFingerprint()
+	image, err := programFingerprint(p.program)
 	if err != nil {
 		return err
 	}

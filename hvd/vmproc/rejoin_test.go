@@ -30,7 +30,7 @@ func TestTargetForgets(t *testing.T) {
 	_, tg := serveDisks(t, map[string][]byte{"db": make([]byte, 2<<20)})
 	at := hostcfg.Volume{Portal: tg.Portal(), Target: tg.IQN()}
 	p := processOf(t, "db", &hostcfg.Config{Name: "a", Volume: &at})
-	if err := p.openVolume(ctx); err != nil {
+	if err := p.connect(ctx); err != nil {
 		t.Fatal(err)
 	}
 	withDriver(t, p)
@@ -60,7 +60,7 @@ func TestTargetForgets(t *testing.T) {
 	}
 	sector := func(fill byte) []byte { return bytes.Repeat([]byte{fill}, volume.SectorSize) }
 
-	give(hostID(public(p.key)))
+	give(hostID(public(keyOf(p))))
 	p.copy.Store(&driver.Status{Wrote: true})
 	if err := p.disks[0].Write(ctx, 0, sector(1)); err != nil {
 		t.Fatal(err)
@@ -131,7 +131,7 @@ func testFenceOfFormerPeer(t *testing.T, shared bool, want error) {
 	defer cancel()
 	_, host := onTarget(t, map[string][]byte{"db": make([]byte, 2<<20)})
 	p := processOf(t, "db", host)
-	if err := p.openVolume(ctx); err != nil {
+	if err := p.connect(ctx); err != nil {
 		t.Fatal(err)
 	}
 	withDriver(t, p)

@@ -41,12 +41,8 @@ func (p *Process) serveRenew(w http.ResponseWriter, r *http.Request) {
 func (p *Process) renew(ctx context.Context, in ...pair.Role) error {
 	ctx, cancel := context.WithTimeout(ctx, renewLimit)
 	defer cancel()
-	vol, err := volume.Open(ctx, p.session)
-	if err != nil {
-		return err
-	}
-	def, err := vol.Definition(ctx, p.def.Name)
-	if err != nil || alike(def, p.def) {
+	now, err := p.look(ctx)
+	if err != nil || alike(now.Definition, p.def) {
 		return err
 	}
 	select {

@@ -22,7 +22,7 @@ func TestRenew(t *testing.T) {
 	_, host := onTarget(t, map[string][]byte{"db": make([]byte, 2<<20)})
 	p := processOn(t, host)
 	ctx := t.Context()
-	if err := p.openVolume(ctx); err != nil {
+	if err := p.connect(ctx); err != nil {
 		t.Fatal(err)
 	}
 	d := withDriver(t, p)

@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/virtio/vsock/mux"
 	"github.com/duet-ft/duet/hvd/vm"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // slowSync is a volume whose syncs wait for the test.
@@ -33,7 +34,7 @@ func liveRim(t *testing.T, blocks volume.Blocks, toGuest func([]byte)) *rim {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := newProcess(t.Context(), Options{})
+	p := guarded(t, warden.Config{})
 	p.disks, p.def.Disks = []*volume.DiskIO{disk}, []volume.DiskDef{{Name: "root"}}
 	g := p.surround(&guest{Engine: &vm.Engine{}})
 	g.rim.disks.Online = func() bool { return true }

@@ -7,30 +7,20 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/event"
-	"github.com/duet-ft/duet/hvd/usage"
 	"github.com/duet-ft/duet/hvd/vm"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // serve answers the daemon on api.sock. Closing the server ends it.
 func (p *Process) serve(ctx context.Context) (*http.Server, error) {
-	if err := os.MkdirAll(p.opt.RunDir, 0o700); err != nil {
-		return nil, err
-	}
-	path := filepath.Join(p.opt.RunDir, vmsock.APIName)
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, err
-	}
-	l, err := net.Listen("unix", path)
+	l, err := p.warden.Listen()
 	if err != nil {
 		return nil, err
 	}
@@ -120,12 +110,22 @@ func owner(b pair.Block, self pair.HostID) string {
 	return api.OwnerOther
 }
 
+// usage is what this process and its warden use; nil if that isn't known.
+func (p *Process) usage() *api.Usage {
+	u, err := p.warden.Usage()
+	if err != nil {
+		return nil
+	}
+	u.Goroutines += runtime.NumGoroutine()
+	return &u.Usage
+}
+
 // status is this copy as of now.
 func (p *Process) status() api.VM {
 	now := p.copy.Get()
 	s := api.VM{
 		Name: p.def.Name, Role: now.Role.String(), Live: now.Role.Live(), Protected: now.Protected, Epoch: now.Block.Epoch,
-		Output: cmp.Or(p.def.Output, volume.OutputVerified), Usage: usage.OfProcess(), Owner: owner(now.Block, p.self()),
+		Output: cmp.Or(p.def.Output, volume.OutputVerified), Usage: p.usage(), Owner: owner(now.Block, p.self()),
 	}
 	p.news.mu.Lock()
 	s.Error, s.ErrorReason, s.Seed, s.Failover = p.news.trouble, p.news.reason, p.news.seed, p.news.failover

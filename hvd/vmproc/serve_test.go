@@ -6,7 +6,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/driver"
-	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 func TestResting(t *testing.T) {
@@ -21,7 +21,7 @@ func TestResting(t *testing.T) {
 
 // TestAddress has a guest ask for its gateway: by that it says which address it has. One that runs elsewhere has none here.
 func TestAddress(t *testing.T) {
-	p := &Process{key: hostkey.New()}
+	p := guarded(t, warden.Config{})
 	p.peer.Store(&peerLink{})
 	p.copy.Store(&driver.Status{Role: pair.Primary})
 	r := newRim(p, nil)
@@ -59,8 +59,8 @@ func TestOwner(t *testing.T) {
 
 // TestVolumeLost: a live copy says that it can't reach the volume, for as long as it tells its peer so.
 func TestVolumeLost(t *testing.T) {
-	p := newProcess(t.Context(), Options{})
-	p.key, p.pulse.send = hostkey.New(), func([]byte) error { return nil }
+	p := guarded(t, warden.Config{})
+	p.pulse.send = func([]byte) error { return nil }
 	p.peer.Store(&peerLink{})
 	p.copy.Store(&driver.Status{Role: pair.Primary})
 	for _, lost := range []bool{true, false} {

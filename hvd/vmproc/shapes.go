@@ -3,7 +3,6 @@ package vmproc
 import (
 	"context"
 
-	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
@@ -13,7 +12,7 @@ import (
 
 // shapes are what a guest is told that starts now: nothing if the partner's release would run no such machine.
 func (p *Process) shapes(ctx context.Context) (out []blk.Shape) {
-	if hostcfg.PartnerAbilities(p.opt.HostConfig, p.host.Peer, hostcfg.Abilities{Machine: machine.Version}).Machine < machine.ShapedDisks {
+	if p.outside().Partner.Machine < machine.ShapedDisks {
 		return nil
 	}
 	takesBack := p.takesBack != nil && p.takesBack(ctx)

@@ -2,7 +2,6 @@ package vmproc
 
 import (
 	"context"
-	"path/filepath"
 	"reflect"
 	"testing"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // TestShapes: a guest gets the newest machine that both hosts run.
@@ -34,12 +34,10 @@ func TestShapes(t *testing.T) {
 		{"one that runs the first machine", &peer, &hostcfg.Abilities{Names: true, Machine: machine.Oldest}, nil},
 		{"one of this release", &peer, &hostcfg.Abilities{Machine: machine.Version}, shaped},
 	} {
-		p := &Process{
-			host: &hostcfg.Config{Name: "a", Peer: c.peer}, opt: Options{HostConfig: filepath.Join(t.TempDir(), "host.json")},
-			storage: storage{disks: []*volume.DiskIO{disk}},
-		}
+		p := guarded(t, warden.Config{Host: &hostcfg.Config{Name: "a", Peer: c.peer}})
+		p.disks = []*volume.DiskIO{disk}
 		if c.can != nil {
-			if err := hostcfg.StorePartner(p.opt.HostConfig, peer, *c.can); err != nil {
+			if err := hostcfg.StorePartner(wardenOf(p).HostConfig, peer, *c.can); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -73,7 +71,8 @@ func TestShapesOfTrial(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Process{host: &hostcfg.Config{}, storage: storage{disks: []*volume.DiskIO{disk}}}
+	p := guarded(t, warden.Config{})
+	p.disks = []*volume.DiskIO{disk}
 	for _, passed := range []bool{true, false} {
 		p.takesBack = func(context.Context) bool { return passed }
 		if s := p.shapes(t.Context()); len(s) != 1 || s[0].Discard > 0 != passed {

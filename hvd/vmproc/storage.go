@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/arbiter"
-	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/hvd/warden"
 )
 
 // storage is the VM's session with the volume, and what it uses there.
 type storage struct {
+	share   volume.Share // as the process began with it
 	session *iscsi.Session
 	disks   []*volume.DiskIO // those of the definition, then the one for cloud-init if it has that
 	extras  *volume.Extras   // nil: the VM has none
@@ -33,12 +34,9 @@ const arbiterTimeout = 5 * time.Second
 // openVolume logs in with a session that only this VM uses, so that fencing it
 // touches no other, and lets it write: this process has sent nothing yet, so
 // nothing old can land. A fenced copy never comes back here; its process ends.
-func (p *Process) openVolume(ctx context.Context) error {
-	shared, err := p.look(ctx)
-	if err != nil {
-		return err
-	}
-	if err := p.logIn(ctx, shared); err != nil {
+func (p *Process) openVolume(ctx context.Context, hello warden.Hello) (err error) {
+	p.share = hello.Share
+	if err := p.logIn(ctx, hello.Shared); err != nil {
 		return err
 	}
 	if err := p.session.Join(ctx); err != nil {
@@ -47,78 +45,36 @@ func (p *Process) openVolume(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, arbiterTimeout)
 	p.complain(p.registrant(p.session).Succeed(limited)) // a portal that is away now is no reason not to start the VM
 	cancel()
-	vol, err := volume.Open(ctx, p.session)
-	if err != nil {
+	if err := p.openDisks(p.session); err != nil {
 		return err
 	}
-	if err := p.openDisks(ctx, vol); err != nil {
-		return err
-	}
-	_, size := p.session.Capacity()
-	p.arbiter = &arbiter.Executor{Blocks: p.session, LBA: vol.ArbiterLBA(p.def.Slot), Size: size, Settle: p.session.Settle}
-	p.counter = arbiter.Counter{Blocks: p.session, LBA: vol.CounterLBA(p.def.Slot)}
+	p.arbiter = &arbiter.Executor{Blocks: p.session, LBA: p.share.Arbiter, Size: p.share.BlockSize, Settle: p.session.Settle}
+	p.counter = arbiter.Counter{Blocks: p.session, LBA: p.share.Counter}
 	p.takesBack = func(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(ctx, arbiterTimeout)
 		defer cancel()
-		yes, err := vol.TakesBack(ctx, p.def.Slot)
+		yes, err := p.share.TakesBack(ctx, p.session)
 		p.complain(err) // the guest starts all the same, and keeps its space
 		return yes
 	}
 	return nil
 }
 
-// openDisks finds what the VM has on the volume.
-func (p *Process) openDisks(ctx context.Context, vol *volume.Volume) (err error) {
-	for _, d := range p.def.Disks {
-		disk, err := vol.OpenDisk(ctx, p.def.Name, d.Name)
-		if err != nil {
-			return err
-		}
-		p.disks = append(p.disks, disk)
-	}
-	if p.extras, err = vol.OpenExtras(ctx, p.def); err != nil {
-		return err
-	}
-	if p.def.CloudInit != nil {
+// openDisks opens what the VM has on the volume.
+func (p *Process) openDisks(b volume.Blocks) (err error) {
+	if p.disks, p.extras, err = p.share.Open(b); err == nil && p.def.CloudInit != nil {
 		p.disks = append(p.disks, p.extras.Seed)
 	}
-	return nil
-}
-
-// look reads the VM's definition, which has the slot that the session's identity needs. shared says that this session has to go by the host's name:
-// the partner's release would not find another one on this target.
-func (p *Process) look(ctx context.Context) (shared bool, err error) {
-	cfg := nexus.Config(*p.host.Volume, nexus.Initiator(p.host.Name), lookISID(p.opt.Name))
-	cfg.Notify = p.say
-	s, err := iscsi.Dial(ctx, cfg)
-	if err != nil {
-		return false, err
-	}
-	defer func() { err = errors.Join(err, s.Close()) }()
-	vol, err := volume.Open(ctx, s)
-	if err != nil {
-		return false, err
-	}
-	if p.def, err = vol.Definition(ctx, p.opt.Name); err != nil {
-		return false, err
-	}
-	if hostcfg.PartnerAbilities(p.opt.HostConfig, p.host.Peer, hostcfg.Abilities{Names: true}).Names {
-		return false, nil
-	}
-	list, _, err := s.Registrations(ctx)
-	for _, r := range list {
-		shared = shared || r.Port == (iscsi.Port{}) || r.Port.Initiator != "" && r.Port.AnyISID // the first: a key alone
-	}
-	return shared, err
+	return err
 }
 
 // logIn opens the VM's session. A target may have a list of the initiators that it lets in, with the host's name alone.
 func (p *Process) logIn(ctx context.Context, shared bool) error {
 	cfg := nexus.VMConfig(*p.host.Volume, p.host.Name, p.def.Slot, shared)
-	cfg.Notify, cfg.OnReconnect = p.say, p.rejoin
+	cfg.Entrance, cfg.Notify, cfg.OnReconnect = p.warden, p.say, p.rejoin
 	s, err := iscsi.Dial(ctx, cfg)
-	if err == nil && !shared {
-		if _, err = volume.Open(ctx, s); err != nil {
+	if err == nil {
+		if err = p.share.On(ctx, s); err != nil {
 			s.Close()
 		}
 	}
@@ -127,7 +83,9 @@ func (p *Process) logIn(ctx context.Context, shared bool) error {
 			nexus.Initiator(p.host.Name), cfg.Initiator))
 		return p.logIn(ctx, true)
 	}
-	p.session = s
+	if err == nil {
+		p.session = s
+	}
 	return err
 }
 
@@ -142,5 +100,6 @@ func barred(err error) bool {
 // oust ends the session of another host's copy of this VM that has its host's initiator name.
 func (p *Process) oust(ctx context.Context, port iscsi.Port) error {
 	cfg := nexus.Config(*p.host.Volume, port.Initiator, port.ISID)
+	cfg.Entrance = p.warden
 	return iscsi.Oust(ctx, cfg)
 }

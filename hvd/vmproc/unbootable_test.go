@@ -131,7 +131,7 @@ func TestUnbootable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			before := extent(t, file, name)
 			p := processOf(t, name, host)
-			if err := p.openVolume(t.Context()); err != nil {
+			if err := p.connect(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			d := withDriver(t, p)

@@ -158,10 +158,10 @@ func (w *watcher) look(ctx context.Context, now time.Duration) (over bool) {
 		p.tell(api.ReasonGuestGoesOn, "", "hangs no more")
 	}
 	if o.AskAgent {
-		w.agent.ask(ctx, agentLimit, vmsock.New(p.opt.RunDir).Ping)
+		w.agent.ask(ctx, agentLimit, p.ping)
 	}
 	if address, known := p.portAddress(rules); o.TryPort && known {
-		w.port.ask(ctx, portLimit, func(ctx context.Context) error { return knock(ctx, address) })
+		w.port.ask(ctx, portLimit, func(ctx context.Context) error { return p.warden.Knock(ctx, address) })
 	}
 	return o.Restart && w.restart(ctx)
 }
@@ -186,13 +186,9 @@ func (p *Process) portAddress(r upkeep.Rules) (_ netip.AddrPort, known bool) {
 	return netip.AddrPortFrom(a, uint16(r.Port)), a.IsValid()
 }
 
-// knock connects to a TCP port, and sends nothing.
-func knock(ctx context.Context, at netip.AddrPort) error {
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", at.String())
-	if err != nil {
-		return err
-	}
-	return conn.Close()
+// ping asks the guest's agent whether it is there, by the way that the daemon takes.
+func (p *Process) ping(ctx context.Context) error {
+	return vmsock.Through(func(ctx context.Context, _ string) (net.Conn, error) { return p.warden.DialVsock(ctx) }).Ping(ctx)
 }
 
 // press notes that a user has pressed the power button.

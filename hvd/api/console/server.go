@@ -57,12 +57,17 @@ func (s *Server) Listen(path string) error {
 	if err != nil {
 		return err
 	}
+	s.Serve(l)
+	return nil
+}
+
+// Serve is Listen for a socket that is there. It doesn't wait.
+func (s *Server) Serve(l net.Listener) {
 	s.mu.Lock()
 	s.listener = l
 	s.backlog.GoLive()
 	s.mu.Unlock()
 	s.all.Go(func() { s.accept(l) })
-	return nil
 }
 
 // Close ends all streams and removes the socket. What the guest wrote is kept.

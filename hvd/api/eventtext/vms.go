@@ -78,6 +78,16 @@ var protection = []Sentence{
 		Cure:    "Nothing. If you can, send us the result of duet host test.",
 	},
 	{
+		Reason: api.ReasonFrameDropped, Importance: risk, Text: "{here} drops frames of {vm}: {rest}.",
+		Meaning: "A VM may speak only for its own addresses. Its other frames pass.",
+		Cure:    "If the VM is meant to send these, change router or addresses in its definition. If not, look at what runs in it.",
+	},
+	{
+		Reason: api.ReasonProcessRefused, Importance: risk, Text: "{vm}'s process on {here} tried something that it may not do.",
+		Meaning: "It was refused. A program in the VM may have taken that process over.",
+		Cure:    "Stop the VM, keep a support bundle, and report it.",
+	},
+	{
 		Reason: api.ReasonMemoryUnlocked, Importance: risk, Text: "{vm}'s memory isn't locked on {here}.",
 		Meaning: "The kernel may move it. Its two copies then differ and are repaired, and it is unprotected for that moment.",
 		Cure:    "Boot that host from Duet's own image. If it has that, report it.",

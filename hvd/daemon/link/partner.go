@@ -86,10 +86,7 @@ func (l *Link) hear(c *session.Conn, peer string, f wire.Frame) error {
 func (l *Link) learn(peer string, p api.Partner) {
 	p.Name, p.At = peer, time.Now().UTC()
 	p.Version, p.Trouble, p.Volume = short(p.Version), short(p.Trouble), short(p.Volume)
-	p.Addresses = slices.DeleteFunc(p.Addresses[:min(len(p.Addresses), maxAddresses)], func(a string) bool {
-		_, err := netip.ParseAddr(a)
-		return err != nil // the page makes a link of it
-	})
+	p.Addresses, p.LinkLocal, p.MAC = addresses(p.Addresses), addresses(p.LinkLocal), short(p.MAC)
 	p.VMs = p.VMs[:min(len(p.VMs), volume.MaxVMs)]
 	for i, v := range p.VMs {
 		p.VMs[i].Error, p.VMs[i].Address = short(v.Error), short(v.Address)
@@ -108,6 +105,14 @@ func (l *Link) learn(peer string, p api.Partner) {
 	before := l.State().Partner
 	l.change(func(s *State) { s.Partner = &p })
 	l.cfg.Host.Learned(p, before)
+}
+
+// addresses are the first ones of a list, without what is no IP address: the page makes links of them.
+func addresses(list []string) []string {
+	return slices.DeleteFunc(list[:min(len(list), maxAddresses)], func(a string) bool {
+		_, err := netip.ParseAddr(a)
+		return err != nil
+	})
 }
 
 // learnOutages keeps what the partner told of its outages. It is bounded, as it is shown to people.

@@ -74,6 +74,17 @@ func UsedNICs(cfg *hostcfg.Config, nics []checkup.NIC) (list []checkup.NIC, abse
 // Addresses are those of the management network at which the API can be reached.
 func Addresses() []string { return reached(hostcfg.Bridge) }
 
+// Station returns this host's hardware address on the management network, and its link-local addresses there.
+func Station() (mac string, linkLocal []string) {
+	if i, err := net.InterfaceByName(hostcfg.Bridge); err == nil {
+		mac = i.HardwareAddr.String()
+	}
+	for _, ip := range nic.LinkLocals(hostcfg.Bridge) {
+		linkLocal = append(linkLocal, ip.String())
+	}
+	return mac, linkLocal
+}
+
 // reached are the addresses of an interface that are valid beyond its own cable.
 func reached(name string) (list []string) {
 	for _, ip := range nic.Addresses(name) {

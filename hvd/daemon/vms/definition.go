@@ -102,6 +102,9 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	state.DiskWork, state.Unprotected = work, def.Unprotected
 	state.MemoryMiB, state.MAC, state.CID, state.Cmdline, state.Kernel = def.MemoryMiB, def.MAC, def.CID, def.Cmdline, def.Kernel
 	state.CPU, state.Boot, state.Screen = def.CPU, def.Boot, def.Boot == volume.BootFirmware
+	if state.Router = def.Router; len(def.Addresses) > 0 {
+		state.Addresses = &def.Addresses
+	}
 	state.CD, state.CloudInit = def.CD, def.CloudInit != nil
 	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
 	if len(def.Disks) > 0 { // else there is no definition yet
@@ -141,8 +144,8 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 
 // readable fails if the partner couldn't read a definition. It could read none on the volume then.
 func (s *Definitions) readable(def volume.Definition) error {
-	needs := map[uint32]int{2: machine.OwnFirmware, 3: machine.WholeProcessor}[def.Version()]
-	if s.cfg.Partner().Machine >= needs {
+	can := s.cfg.Partner()
+	if []bool{1: true, 2: can.Machine >= machine.OwnFirmware, 3: can.Machine >= machine.WholeProcessor, 4: can.Jails}[def.Version()] {
 		return nil
 	}
 	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner,
@@ -157,24 +160,28 @@ func (s *Definitions) hasProcessor(def volume.Definition) error {
 	return nil
 }
 
+// A host keeps hostMiB of its memory for the kernel and its own programs, and copyMiB for each VM's processes.
+const hostMiB, copyMiB = 192, 48
+
 // fits says whether this host has the memory for a VM beside the others. Each host of a pair holds all VMs, running or not.
 func (s *Definitions) fits(def volume.Definition) error {
 	has := s.cfg.Memory()
-	taken := 0
+	taken, kept := 0, hostMiB+copyMiB
 	for _, v := range s.cfg.Fleet.List() {
 		if other, _ := v.Definition(); other.Name != def.Name { // else it is to have another size
-			taken += other.MemoryMiB
+			taken, kept = taken+other.MemoryMiB, kept+copyMiB
 		}
 	}
 	// Compared as a difference: what comes from the caller may be any number.
-	if def.MemoryMiB <= has-taken {
+	left := has - taken - kept
+	if def.MemoryMiB <= left {
 		return nil
 	}
 	line := fmt.Sprintf("VM %.40q: memory_mib %d is more than this host has (%d MiB", def.Name, def.MemoryMiB, has)
 	if taken > 0 {
 		line += fmt.Sprintf(", %d of them other VMs'", taken)
 	}
-	return api.Refusef(http.StatusBadRequest, api.ReasonNoMemory, "%s)", line)
+	return api.Refusef(http.StatusBadRequest, api.ReasonNoMemory, "%s): it needs %d itself, so %d are left", line, kept, max(0, left))
 }
 
 // Delete implements server.Backend.

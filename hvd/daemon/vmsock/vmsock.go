@@ -51,13 +51,20 @@ var ErrDown = errors.New("the VM's process is not up")
 
 // Client talks to the process of one VM.
 type Client struct {
-	dir  string
+	open func(ctx context.Context, name string) (net.Conn, error)
 	http *http.Client
 }
 
 // New makes a client for the process whose sockets are in dir.
 func New(dir string) *Client {
-	c := &Client{dir: dir}
+	return Through(func(ctx context.Context, name string) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(dir, name))
+	})
+}
+
+// Through makes a client for which open connects to the sockets, by their file names.
+func Through(open func(ctx context.Context, name string) (net.Conn, error)) *Client {
+	c := &Client{open: open}
 	c.http = &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return c.dial(ctx, APIName) },
 		// The process may be restarted between any two requests.
@@ -67,7 +74,7 @@ func New(dir string) *Client {
 }
 
 func (c *Client) dial(ctx context.Context, name string) (net.Conn, error) {
-	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(c.dir, name))
+	conn, err := c.open(ctx, name)
 	if err != nil && ctx.Err() == nil {
 		return nil, ErrDown
 	}

@@ -67,6 +67,11 @@ func Listen(path string, cid uint64, toGuest func(pkt []byte)) (*Server, error) 
 		l.Close()
 		return nil, fmt.Errorf("vsock socket: %w", err)
 	}
+	return Serve(l, cid, toGuest), nil
+}
+
+// Serve is Listen for a socket that is there.
+func Serve(l *net.UnixListener, cid uint64, toGuest func(pkt []byte)) *Server {
 	s := &Server{
 		listener: l, toGuest: toGuest, machine: NewMachine(cid),
 		streams: map[ID]*stream{}, clients: map[*net.UnixConn]bool{},
@@ -74,7 +79,7 @@ func Listen(path string, cid uint64, toGuest func(pkt []byte)) (*Server, error) 
 	s.changed.L = &s.mu
 	s.wg.Go(s.accept)
 	s.wg.Go(s.deliver)
-	return s, nil
+	return s
 }
 
 // FromGuest takes a packet that the guest sent. It doesn't wait for anything.
