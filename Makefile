@@ -21,7 +21,7 @@ gotest := go run ./image/gotest -count=1
 # What emulated hosts need is judged by their progress: this limit only ends what hangs.
 hosts := -p 1 -timeout 6h
 
-.PHONY: help test test-rest test-all rest-long rest-hosts check pure quick nested packages demo bench sim flips matrix soak-pair soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle fmt
+.PHONY: help test test-rest test-all rest-long rest-hosts check pure quick nested packages demo bench fuzz sim flips matrix soak-pair soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
@@ -35,6 +35,7 @@ help:
 	@echo 'make demo [SEED=n] [KEEP=1]   a pair in QEMU whose hosts are killed under load; PROCESSORS=n gives each of them n'
 	@echo 'make sim [SEEDS=n]    seeded histories of a simulated pair; SEED=n [VARY=n KEEP=steps] plays one, with a trace;'
 	@echo '                      HOURS=1000 plays heartbeats that come late, and wants no suspicion'
+	@echo 'make fuzz [T=1h] [ONLY=regexp]   all parsers of foreign bytes, which share that time'
 	@echo 'make flips [N=n] [SEED=s]    bits flipped in a simulated secondary: each found, or dead, and repaired'
 	@echo 'make matrix [CELLS=regexp]   everything that can break on a pair, one thing after another (an hour)'
 	@echo 'make soak-pair [FAILOVERS=n] one guest that changes hosts again and again, and what the hosts use meanwhile'
@@ -48,7 +49,8 @@ help:
 	@echo '                      64 VMs fenced at once, a full and a slow disk; then some of it on a newer kernel'
 	@echo 'make host             the way of the manual from two new disks to a protected guest; a host whose daemon hangs,'
 	@echo '                      hosts whose /perm is full or damaged, a pair that doesn'"'"'t fit, a changed definition;'
-	@echo '                      guests that fail at boot, hang, and start in their order after a power cut'
+	@echo '                      guests that fail at boot, hang, and start in their order after a power cut;'
+	@echo '                      an intruder in a jail, a hostile guest, and a host that runs out of everything'
 	@echo 'make guests [ONLY=regexp]    guests with UEFI and boot loaders of their own: replayed, protected, and used at their screens'
 	@echo 'make vmx [ONLY=regexp]       the tests that need KVM, and a pair, on Intel'"'"'s processor in Bochs; some on AMD'"'"'s (hours)'
 	@echo 'make torture [PART=n/m]       inputs at every exit, trap and instruction of a small guest, replayed: an hour,'
@@ -99,6 +101,9 @@ demo:
 sim:
 	go test -count=1 -timeout 24h -v ./hvd/sim $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
 
+fuzz:
+	go run ./image/fuzz -for $(or $(T),1h) -only '$(ONLY)'
+
 flips:
 	go test -count=1 -timeout 24h -v -tags faultinject -run TestToyFlips ./hvd/machine $(if $(N),-toyflips $(N)) $(if $(SEED),-toyseed $(SEED))
 
@@ -121,7 +126,7 @@ lio: packages
 	go test -count=1 -timeout 24h -v -run 'TestLIO$$' ./image/boottest -lio.all
 
 host: packages
-	go test -count=1 -timeout 24h -v -run 'TestWatchdog$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|Test(Full|Damaged)Perm$$' ./image/boottest -host
+	go test -count=1 -timeout 24h -v -run 'TestWatchdog$$|TestGuards$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|Test(Full|Damaged)Perm$$' ./image/boottest -host
 
 guests: packages
 	go test -count=1 -timeout 24h -v -run '$(or $(ONLY),TestGuest)' ./image/boottest -guests

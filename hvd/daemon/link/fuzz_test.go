@@ -1,0 +1,33 @@
+package link
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/duet-ft/duet/ftlink/wire"
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// FuzzHear: whatever the partner tells, what is kept of it is bounded.
+func FuzzHear(f *testing.F) {
+	f.Add([]byte(`{"state":{"name":"b","addresses":["192.0.2.2","x"],"link_local":["fe80::1"],"mac":"m","vms":[{"name":"db","error":"e","waits":{},"record":{},"disk_work":{}}]}}`))
+	f.Add([]byte(`{"outages":[{"vms":["db","web"],"importance":"x"}],"outcome":{"n":1,"status":409}}`))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		frame := wire.Frame{Type: wire.TypeControl, Payload: b}
+		if w, err := wire.ParseHostControl[api.Partner, api.Outage](frame); err == nil && w.Order != nil {
+			return // it takes a session to answer on
+		}
+		l := testLink()
+		if l.hear(nil, "b", frame) != nil {
+			return
+		}
+		s := l.State()
+		if _, err := json.Marshal(s.Partner); err != nil || len(s.Outages) > maxOutages {
+			t.Fatalf("%d outages; %v", len(s.Outages), err)
+		}
+		if p := s.Partner; p != nil && (p.Name != "b" || len(p.VMs) > volume.MaxVMs || len(p.Addresses)+len(p.LinkLocal) > 2*maxAddresses || p.MAC != short(p.MAC)) {
+			t.Fatalf("%+v", p)
+		}
+	})
+}
