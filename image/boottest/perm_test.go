@@ -15,7 +15,7 @@ import (
 	"github.com/duet-ft/duet/image/progress"
 )
 
-var hostFlag = flag.Bool("host", false, "TestWatchdog, TestFullPerm, TestDamagedPerm, TestUnlikeHosts, TestRedefine, TestManual: what befalls a host, which takes some minutes")
+var hostFlag = flag.Bool("host", false, "TestWatchdog, TestFullPerm, TestDamagedPerm, TestUnlikeHosts, TestRedefine, TestManual, all of TestGuards: what befalls a host, which takes some minutes")
 
 // TestFullPerm fills /perm of a host and starts it again: all its programs must work, and say what is wrong.
 func TestFullPerm(t *testing.T) {

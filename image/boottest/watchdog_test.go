@@ -2,9 +2,7 @@ package boottest
 
 import (
 	"context"
-	"os/exec"
 	"regexp"
-	"strconv"
 	"testing"
 	"time"
 
@@ -23,18 +21,7 @@ func newHostWith(t *testing.T, l *lab.Lab, source string, cfg lab.HostConfig) *l
 		t.Fatal(err)
 	}
 	cfg.Perm = map[string][]byte{"sh": b}
-	h, err := l.NewHost(t.Context(), cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	at := strconv.FormatInt(table(t, h).Start, 10)
-	if out, err := exec.Command("debugfs", "-w", "-R", "set_inode_field /sh mode 0100755", h.Disk()+"?offset="+at).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	if err := h.Boot(); err != nil {
-		t.Fatal(err)
-	}
-	return h
+	return boot(t, l, cfg)
 }
 
 // TestWatchdog has the daemon of a host hang. The hardware watchdog must reset the host then, and not while all is well.

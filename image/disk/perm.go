@@ -42,7 +42,11 @@ func (i *Image) Copy(ctx context.Context, path string, perm map[string][]byte) e
 		if err := os.MkdirAll(filepath.Dir(f), 0o755); err != nil {
 			return err
 		}
-		if err := os.WriteFile(f, content, 0o600); err != nil {
+		mode := os.FileMode(0o600)
+		if name == "sh" { // gokrazy starts it when somebody types at the console
+			mode = 0o700
+		}
+		if err := os.WriteFile(f, content, mode); err != nil {
 			return err
 		}
 	}

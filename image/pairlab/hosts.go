@@ -83,7 +83,11 @@ func (p *Pair) perm(name string) (map[string][]byte, error) {
 	if _, err := hostcfg.Parse(b); err != nil { // a host would say so much later
 		return nil, fmt.Errorf("host.json of %s: %w", name, err)
 	}
-	return map[string][]byte{"duet/host.json": b, "duet/host.key": hostkey.Format(p.keys.host[name])}, nil
+	files := map[string][]byte{"duet/host.json": b, "duet/host.key": hostkey.Format(p.keys.host[name])}
+	if p.cfg.Shell != nil {
+		files["sh"] = p.cfg.Shell
+	}
+	return files, nil
 }
 
 func (p *Pair) newHost(ctx context.Context, core int, name string) error {

@@ -97,6 +97,8 @@ type Config struct {
 	UEFI bool
 	// Define changes the guest's definition before it is stored; nil: nothing does.
 	Define func(*volume.Definition)
+	// Shell is a program that a host starts when somebody types at its console; nil: it has none.
+	Shell []byte
 	// Twin makes a second VM, whose disk is a copy of the first one's: see Pair.Twin.
 	Twin bool
 	// Target is the kind of target that the volume is on, one of Targets; empty means the first one.
