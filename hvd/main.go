@@ -120,6 +120,10 @@ func runJailed(ctx context.Context, locator string) error {
 	if err != nil {
 		return err
 	}
+	go func() {
+		<-w.Gone()
+		os.Exit(1) // it has neither disk nor network any more, and must send no heartbeat
+	}()
 	return vmproc.Main(ctx, vmproc.Options{Warden: w, Locator: locator})
 }
 

@@ -50,6 +50,9 @@ const lookFor = time.Minute
 func (p *Process) look(ctx context.Context) (volume.Share, error) {
 	for begun := time.Now(); ; {
 		share, err := p.warden.Look(ctx)
+		if err != nil && ctx.Err() != nil {
+			return share, errors.Join(err, ctx.Err())
+		}
 		if !errors.Is(err, warden.ErrNoVolume) || time.Since(begun) > lookFor {
 			return share, err
 		}

@@ -2,6 +2,7 @@ package vmproc
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -27,12 +28,29 @@ func alike(a, b volume.Definition) bool {
 	return a.Hardware() == b.Hardware()
 }
 
+// renewAnswer is how long the daemon is kept waiting. A look takes a login, which may last longer than the daemon's patience.
+const renewAnswer = time.Second
+
 // serveRenew has the process end if its definition is outdated and it has no
-// copy of the guest.
-func (p *Process) serveRenew(w http.ResponseWriter, r *http.Request) {
-	if err := p.renew(r.Context(), pair.Standby); err != nil {
-		refuse(w, http.StatusServiceUnavailable, api.ReasonUnavailable, err.Error())
-		return
+// copy of the guest. A look that takes long goes on behind the answer, until the volume is back.
+func (p *Process) serveRenew(w http.ResponseWriter, _ *http.Request) {
+	done := make(chan error, 1)
+	go func() {
+		p.renewing.Lock()
+		defer p.renewing.Unlock()
+		err := p.renew(p.life, pair.Standby)
+		for p.life.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
+			err = p.renew(p.life, pair.Standby)
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		if err != nil {
+			refuse(w, http.StatusServiceUnavailable, api.ReasonUnavailable, err.Error())
+			return
+		}
+	case <-time.After(renewAnswer):
 	}
 	api.WriteJSON(w, struct{}{})
 }

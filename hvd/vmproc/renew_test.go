@@ -58,6 +58,8 @@ func TestRenew(t *testing.T) {
 		if w.Code != http.StatusOK {
 			t.Errorf("status %d: %s", w.Code, w.Body)
 		}
+		p.renewing.Lock() // the look may go on behind the answer
+		defer p.renewing.Unlock()
 		for len(p.calls) > 0 {
 			(<-p.calls)(d)
 		}

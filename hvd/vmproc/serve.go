@@ -112,6 +112,8 @@ func owner(b pair.Block, self pair.HostID) string {
 
 // usage is what this process and its warden use; nil if that isn't known.
 func (p *Process) usage() *api.Usage {
+	p.measuring.Lock()
+	defer p.measuring.Unlock()
 	u, err := p.warden.Usage()
 	if err != nil {
 		return nil

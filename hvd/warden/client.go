@@ -26,7 +26,8 @@ var ErrGone = errors.New("the VM's warden has ended")
 // Client is the jailed process' way to its warden. Its methods may be called concurrently.
 type Client struct {
 	line
-	gone chan struct{}
+	gone   chan struct{}
+	places chan struct{} // one for each call that is under way: the warden still reads a cancel then
 
 	mu      sync.Mutex
 	number  uint32
@@ -41,7 +42,7 @@ var (
 
 // NewClient talks to the warden at the other end of conn, until one of them closes it.
 func NewClient(conn *net.UnixConn) *Client {
-	c := &Client{line: line{conn: conn}, gone: make(chan struct{}), waiting: map[uint32]chan message{}}
+	c := &Client{line: line{conn: conn}, gone: make(chan struct{}), places: make(chan struct{}, maxCalls-1), waiting: map[uint32]chan message{}}
 	go c.receive()
 	return c
 }
@@ -72,6 +73,11 @@ func (c *Client) receive() {
 
 // exchange sends a question and returns its answer. When ctx ends, it has the warden give up, and waits for that: a login must not come late.
 func (c *Client) exchange(ctx context.Context, kind byte, body []byte) (message, error) {
+	if len(body) > maxQuestion {
+		return message{}, fmt.Errorf("a question of %d bytes is too long for the warden", len(body))
+	}
+	c.places <- struct{}{}
+	defer func() { <-c.places }()
 	answered := make(chan message, 1)
 	c.mu.Lock()
 	c.number++

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
@@ -66,7 +67,7 @@ func (w *Warden) knock(ctx context.Context, at netip.AddrPort) (none, error) {
 	if r := w.network.rules.Load(); r == nil || !a.IsGlobalUnicast() || slices.Contains(r.Hosts, a) || slices.Contains(r.Storage, a) {
 		return none{}, fmt.Errorf("%v is no guest's address", a)
 	}
-	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", netip.AddrPortFrom(a, at.Port()).String())
+	conn, err := (&net.Dialer{Timeout: time.Minute}).DialContext(ctx, "tcp", netip.AddrPortFrom(a, at.Port()).String())
 	if err != nil {
 		return none{}, err
 	}

@@ -158,7 +158,7 @@ func (w *Warden) now() Now {
 	return Now{Partner: hostcfg.PartnerAbilities(w.cfg.HostConfig, w.host.Load().Peer, all), Drained: err == nil}
 }
 
-// maxCalls is how many calls may be under way. An honest process has about ten at most.
+// maxCalls is how many calls are under way at most. Further ones wait.
 const maxCalls = 64
 
 // Serve answers the process at the other end of conn until that closes it, or sends what is no call. The VM's tap and its connection to the
@@ -171,7 +171,7 @@ func (w *Warden) Serve(conn *net.UnixConn) error {
 	defer conn.Close()
 	defer end()
 	all.Go(func() { w.watchNetwork(ctx) })
-	l, open := &line{conn: conn}, calls{cancels: map[uint32]func(){}}
+	l, open := &line{conn: conn}, calls{places: make(chan struct{}, maxCalls), cancels: map[uint32]func(){}}
 	for {
 		m, err := readMessage(conn, maxQuestion)
 		switch h := w.handlers[m.kind]; {
@@ -186,7 +186,7 @@ func (w *Warden) Serve(conn *net.UnixConn) error {
 		default:
 			ctx, ok := open.begin(ctx, m.number)
 			if !ok {
-				return fmt.Errorf("the VM's process asks for more than %d things at once, or twice by one number", maxCalls)
+				return errors.New("the VM's process asks for two things by one number")
 			}
 			all.Go(func() {
 				defer open.end(m.number)
@@ -217,14 +217,16 @@ func (w *Warden) close() {
 
 // calls are those that are under way.
 type calls struct {
+	places  chan struct{}
 	mu      sync.Mutex
 	cancels map[uint32]func()
 }
 
 func (c *calls) begin(ctx context.Context, number uint32) (_ context.Context, ok bool) {
+	c.places <- struct{}{}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.cancels) >= maxCalls || c.cancels[number] != nil {
+	if c.cancels[number] != nil {
 		return nil, false
 	}
 	ctx, stop := context.WithCancel(ctx)
@@ -245,6 +247,7 @@ func (c *calls) end(number uint32) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.cancels, number)
+	<-c.places
 }
 
 // tellEvery is how often one kind of refusal makes an event at most.

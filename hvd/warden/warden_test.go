@@ -15,6 +15,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -112,18 +114,32 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-func TestTooManyCalls(t *testing.T) {
+// TestManyCalls: calls beyond the limit wait, and can all be given up. Neither they nor a long question cost the process its warden.
+func TestManyCalls(t *testing.T) {
 	w := lonely(t)
-	w.cfg.Knock = func(ctx context.Context, _ netip.AddrPort) error { <-ctx.Done(); return ctx.Err() }
-	c, both, err := w.Beside()
-	if err != nil {
-		t.Fatal(err)
+	ctx, cancel := context.WithCancel(t.Context())
+	var open atomic.Int64
+	w.cfg.Knock = func(ctx context.Context, _ netip.AddrPort) error {
+		defer open.Add(-1)
+		switch n := open.Add(1); {
+		case n == maxCalls-1:
+			cancel()
+		case n > maxCalls:
+			t.Errorf("%d calls are under way", n)
+		}
+		<-ctx.Done()
+		return nil
 	}
-	for range maxCalls + 1 {
-		go c.Knock(t.Context(), netip.AddrPort{})
+	c := clientOf(t, w)
+	var all sync.WaitGroup
+	for range 10 * maxCalls {
+		all.Go(func() { _ = c.Knock(ctx, netip.AddrPort{}) })
 	}
-	<-c.Gone()
-	if err := both.Close(); err == nil || !strings.Contains(err.Error(), "more than 64 things") {
+	all.Wait()
+	if err := c.SaveRecord(api.GuestRecord{UUID: strings.Repeat("u", maxQuestion)}); err == nil {
+		t.Error("a long record is taken")
+	}
+	if _, err := c.Now(); err != nil {
 		t.Error(err)
 	}
 }
