@@ -28,7 +28,12 @@ type arrival struct {
 func (p guests) Receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival, error) {
 	// This process may have read an older definition than that of the other host's guest. If the volume can't be read now, the next state
 	// transfer has it read again.
-	go func() { _ = p.renew(p.life, pair.Standby, pair.Receiving, pair.Secondary) }()
+	if p.arriving.CompareAndSwap(false, true) {
+		go func() {
+			defer p.arriving.Store(false)
+			_ = p.renew(p.life, pair.Standby, pair.Receiving, pair.Secondary)
+		}()
+	}
 	return p.receive(b, from)
 }
 
@@ -149,6 +154,7 @@ func (a *arrival) Restore(state []byte, f *driver.Follower) (driver.Replica, err
 	g.plain.Store(!s.Answers)
 	g.rim.console.Continue(console.History(s.Screen))
 	g.follow(event.Base(s.Base), f)
+	shrink()
 	return g, nil
 }
 

@@ -34,6 +34,7 @@ func (p guests) Boot(_ uint64, ready func(driver.Live, error)) (cancel func()) {
 			p.remember(upkeep.Booted)
 		}
 		ready(g, nil)
+		shrink()
 	}()
 	return cancel
 }

@@ -37,6 +37,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -104,15 +105,18 @@ type Process struct {
 	end         context.CancelFunc
 	storage
 
-	calls    chan func(*driver.Driver) // for the loop
-	copy     driver.Published          // what the copy is now
-	peer     atomic.Pointer[peerLink]
-	pulse    *pulse
-	news     news
-	care     care
-	spare    spare
-	trail    trail
-	stations stations
+	calls     chan func(*driver.Driver) // for the loop
+	copy      driver.Published          // what the copy is now
+	peer      atomic.Pointer[peerLink]
+	pulse     *pulse
+	news      news
+	care      care
+	spare     spare
+	trail     trail
+	stations  stations
+	renewing  sync.Mutex  // held for a look that the daemon has asked for
+	arriving  atomic.Bool // a look is under way because a state transfer has begun
+	measuring sync.Mutex  // so that a flood of questions for the status takes one call of the warden at a time
 	// volumeLost is what this copy told its peer last: that the volume doesn't answer it.
 	volumeLost atomic.Bool
 	// address is what the guest says that it has, or nil.
@@ -127,6 +131,9 @@ const (
 	gcPercent = 400
 	gcLimit   = 512 << 20
 )
+
+// shrink gives the host back what a boot or a state transfer has needed. The heap would keep five times that for minutes.
+func shrink() { go debug.FreeOSMemory() }
 
 // Main runs the process until ctx ends or the copy's life does.
 func Main(ctx context.Context, opt Options) error {

@@ -129,6 +129,7 @@ func (p *Process) seeded(stats vm.SeedStats, bytes uint64) {
 		TotalMS: ms(stats.Total), PauseMS: ms(stats.Pause),
 	}
 	p.news.transferred(done)
+	shrink()
 	p.say(fmt.Sprintf("state transfer: %d pages (%d were there already), %d bytes in %.0f ms, the guest stood still for %.1f ms",
 		done.Pages, done.Known, done.Bytes, done.TotalMS, done.PauseMS))
 }
