@@ -61,6 +61,8 @@ func TestOldHostsReadDefinitions(t *testing.T) {
 			switch field := value.FieldByIndex(f.Index); field.Kind() {
 			case reflect.String:
 				field.SetString("x")
+			case reflect.Bool:
+				field.SetBool(true)
 			case reflect.Int:
 				field.SetInt(1)
 			case reflect.Slice:

@@ -285,8 +285,6 @@ func (h *Host) Dial(ctx context.Context, port int) (net.Conn, error) {
 func (h *Host) Client() *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // a host that boots hasn't got the call
-			defer cancel()
 			return h.lab.Net.Dial(ctx, address)
 		},
 		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, // port 80 leads to TLS, with the host's own certificate
@@ -310,6 +308,20 @@ func (h *Host) Get(ctx context.Context, path string) (status int, body []byte, e
 	return resp.StatusCode, body, err
 }
 
+// tryPage asks for the page once. A host that boots may never answer the first call; one that does may take long for TLS.
+func (h *Host) tryPage(ctx context.Context) (status int, body []byte, err error) {
+	short, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	conn, err := h.Dial(short, 80)
+	if err != nil {
+		return 0, nil, err
+	}
+	conn.Close()
+	long, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	return h.Get(long, "/")
+}
+
 // WaitPage waits until the host's web page answers, and returns it.
 func (h *Host) WaitPage(ctx context.Context) ([]byte, error) {
 	m := h.Machine()
@@ -317,9 +329,7 @@ func (h *Host) WaitPage(ctx context.Context) ([]byte, error) {
 		return nil, fmt.Errorf("host %s is off", h.cfg.Name)
 	}
 	for {
-		try, cancel := context.WithTimeout(ctx, 30*time.Second)
-		status, body, err := h.Get(try, "/")
-		cancel()
+		status, body, err := h.tryPage(ctx)
 		if err == nil && status == http.StatusOK {
 			return body, nil
 		}

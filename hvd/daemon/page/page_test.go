@@ -178,7 +178,7 @@ func TestComponents(t *testing.T) {
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
 	b.logIn()
-	b.press("footer", "What is in this image")
+	b.press("footer", "Show what is in this image")
 	b.see("dialog", "GPL-2.0-only")
 	b.see("dialog", "golang.org/x/sys")
 	b.press("dialog", "Close")

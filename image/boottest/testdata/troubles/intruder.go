@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -52,13 +53,15 @@ func runDir(vm string) string {
 // spinFor is how long the intruder computes with one thread, and then with all that it can get.
 const spinFor = 20 * time.Second
 
-// shares prints which part of the processor's time the VM beside gets while the intruder has one busy thread, and while it has many.
+// shares prints which part the VM beside gets of the processor's time that both have, while the intruder has one busy thread, and while it has many.
 func shares(args []string) error {
 	own, beside := args[0], args[1]
 	measure := func() float64 {
-		begun, used := time.Now(), stat(beside, "cpu.stat", "usage_usec ")
+		used := func(vm string) float64 { return float64(stat(vm, "cpu.stat", "usage_usec ")) }
+		theirs, its := used(beside), used(own)
 		time.Sleep(spinFor / 2)
-		return float64(stat(beside, "cpu.stat", "usage_usec ")-used) / float64(time.Since(begun).Microseconds())
+		theirs, its = used(beside)-theirs, used(own)-its
+		return theirs / (theirs + its)
 	}
 	await := func(name string) {
 		for _, err := os.Stat("/run/duet/" + own + "/" + name); err != nil; _, err = os.Stat("/run/duet/" + own + "/" + name) {
@@ -98,6 +101,10 @@ func jailed(args []string) error {
 	}
 	defer sys.Close()
 	if err := confine.Jail(hello.User, kvm.Requests()); err != nil {
+		return err
+	}
+	// The emulator has no counters, but the warden has to find the thread.
+	if _, err := w.OpenCounter(0xc4); errors.Is(err, warden.ErrRefused) {
 		return err
 	}
 	in := &inside{w: w, hello: hello, other: other, beside: args[1]}
