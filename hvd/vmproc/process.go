@@ -123,25 +123,13 @@ type Process struct {
 	address atomic.Pointer[netip.Addr]
 }
 
-// A collection takes some five million instructions however little there is to
-// collect, and by default comes with each 4 MB: for a busy guest, hundreds of times
-// a minute. So the heap may grow further, unless it is large (log that waits for a
-// secondary's CPU).
-const (
-	gcPercent = 400
-	gcLimit   = 512 << 20
-)
-
-// shrink gives the host back what a boot or a state transfer has needed. The heap would keep five times that for minutes.
-func shrink() { go debug.FreeOSMemory() }
-
 // Main runs the process until ctx ends or the copy's life does.
 func Main(ctx context.Context, opt Options) error {
 	// The thread that runs the guest holds one of Go's processors while it is in
 	// the kernel, until the runtime's monitor takes it away, up to 10 ms later.
 	// On a small host there would be none left to answer the peer with.
 	runtime.GOMAXPROCS(max(minProcs, runtime.NumCPU()+1))
-	debug.SetGCPercent(gcPercent)
+	paceCollector(0)
 	debug.SetMemoryLimit(gcLimit)
 	p := newProcess(ctx, opt.Warden)
 	defer p.close()

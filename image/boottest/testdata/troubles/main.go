@@ -115,10 +115,7 @@ func overhead(args []string) error {
 	}
 	var own int64 // KiB of anonymous memory that isn't locked
 	for pid := range strings.FieldsSeq(string(pids)) {
-		ran, _ := os.ReadFile("/proc/" + pid + "/stat") // for people
-		if f := strings.Fields(string(ran)); len(f) > 14 {
-			fmt.Printf("process %s has run for %s and %s ticks\n", pid, f[13], f[14])
-		}
+		before := own
 		b, err := os.ReadFile("/proc/" + pid + "/smaps")
 		if err != nil {
 			return err
@@ -127,6 +124,10 @@ func overhead(args []string) error {
 			if n, _ := strconv.ParseInt(m[1], 10, 64); m[2] == "0" {
 				own += n
 			}
+		}
+		ran, _ := os.ReadFile("/proc/" + pid + "/stat") // for people
+		if f := strings.Fields(string(ran)); len(f) > 14 {
+			fmt.Printf("process %s has %d KiB, and has run for %s and %s ticks\n", pid, own-before, f[13], f[14])
 		}
 	}
 	kernel := stat(vm, "memory.stat", "kernel ") + stat(vm, "memory.stat", "sock ")

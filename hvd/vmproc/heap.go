@@ -1,0 +1,32 @@
+package vmproc
+
+import (
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+)
+
+// A collection takes some five million instructions however little there is to collect, and by default comes with each 4 MB: for a busy guest,
+// hundreds of times a minute. So a small heap may grow by gcRoom bytes, and a larger one to twice its size, up to gcLimit (log that waits for a
+// secondary's CPU).
+const (
+	gcRoom  = 16 << 20
+	gcLimit = 512 << 20
+)
+
+// gcPercent is by how much a heap may grow that has so many bytes alive. It comes in steps, since each change stops all goroutines for a moment.
+func gcPercent(alive uint64) int { return 100 * int(max(1, gcRoom/max(alive, 4<<20))) }
+
+// paceCollector sets gcPercent now, and after each collection. was is the setting so far.
+func paceCollector(was int) {
+	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(sample)
+	now := gcPercent(sample[0].Value.Uint64())
+	if now != was {
+		debug.SetGCPercent(now)
+	}
+	runtime.AddCleanup(new([32]byte), paceCollector, now)
+}
+
+// shrink gives the host back what a boot or a state transfer has needed. Go's runtime would take minutes for that.
+func shrink() { go debug.FreeOSMemory() }
