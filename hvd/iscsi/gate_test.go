@@ -169,8 +169,13 @@ func TestGateLogins(t *testing.T) {
 	}
 	s := dialTest(t, cfg)
 	f.dropAll()
-	f.ln = f.another()
-	waitFor(t, func() bool { return s.Err() != nil }) // the end of the gate's connection is the end of the session's
+	// The session learns of the end of the gate's connection without sending anything, and logs in again.
+	waitFor(t, func() bool {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return f.logins > 1
+	})
+	mustDo(t, "write", s.Write(t.Context(), ownFirst, make([]byte, 512)))
 }
 
 // pdu is one without digests.
