@@ -72,6 +72,19 @@ func TestCmdlineForGuests(t *testing.T) {
 	}
 }
 
+// TestHardening wants what makes a fault of the kernel harder to use for a VM's process that is taken over.
+func TestHardening(t *testing.T) {
+	settings := strings.Fields(fragment + " " + cmdline)
+	for _, s := range []string{
+		"CONFIG_HARDENED_USERCOPY=y", "CONFIG_SLAB_FREELIST_HARDENED=y", "CONFIG_SLAB_FREELIST_RANDOM=y", "CONFIG_SYN_COOKIES=y",
+		"CONFIG_RANDOMIZE_KSTACK_OFFSET=y", "randomize_kstack_offset=on",
+	} {
+		if !slices.Contains(settings, s) {
+			t.Errorf("neither duet.config nor cmdline.txt has %s", s)
+		}
+	}
+}
+
 // TestRunningConfig compares the fragment with what the running kernel says it
 // was built from, so that a fragment which nobody has built is noticed.
 func TestRunningConfig(t *testing.T) {

@@ -109,7 +109,7 @@ func startQEMU(dir, sockets, initrd string, cfg Config, halted chan<- struct{}) 
 	printed := &lineWriter{to: cfg.Log}
 	m, err := qemu.Start(qemu.Config{
 		Name: "the test's host", Dir: dir, Sockets: sockets, MemoryMiB: cfg.MemoryMiB, Processors: cfg.Processors, Core: cfg.Core,
-		Kernel: cfg.Kernel, Initrd: initrd, Cmdline: Cmdline + pagesStay + " duet.args=" + strings.Join(cfg.Args, ","),
+		Kernel: cfg.Kernel, Initrd: initrd, Cmdline: Cmdline + asOnHosts + " duet.args=" + strings.Join(cfg.Args, ","),
 		Extra: arguments(cfg), Console: printed, CountInstructions: cfg.CountInstructions, PreciseTimers: cfg.PreciseTimers,
 		Report: func(line string) {
 			printed.note(line)
@@ -137,15 +137,15 @@ func startBochs(ctx context.Context, dir, initrd string, cfg Config) (host, erro
 	}
 	return bochs.Start(ctx, bochs.Config{
 		Files: files, Dir: dir, Processor: cfg.Bochs, Processors: cfg.Processors, MemoryMiB: cfg.MemoryMiB, Kernel: cfg.Kernel, Initrd: initrd, Disks: cfg.Disks,
-		Cmdline: Cmdline + pagesStay + " console=ttyS0,115200 kvm_intel.pml=0 duet.args=" + strings.Join(cfg.Args, ","), Console: printed,
+		Cmdline: Cmdline + asOnHosts + " console=ttyS0,115200 kvm_intel.pml=0 duet.args=" + strings.Join(cfg.Args, ","), Console: printed,
 	})
 }
 
 // Cmdline is the kernel's of a machine with an initramfs alone, but for what qemu adds.
 const Cmdline = "console=ttyS0 quiet panic=-1 mitigations=off random.trust_cpu=on"
 
-// pagesStay keeps the kernel from moving locked pages, as on real hosts.
-const pagesStay = " sysctl.vm.compact_unevictable_allowed=0"
+// asOnHosts keeps the kernel from moving locked pages, and makes a system call cost what it does on real hosts.
+const asOnHosts = " sysctl.vm.compact_unevictable_allowed=0 randomize_kstack_offset=on"
 
 // arguments are QEMU's for disks and ports, and to end when the host's kernel
 // does.
