@@ -16,6 +16,10 @@ const (
 	maxLog = 4 * mib
 	// maxChanged is how many pages a log may change: all tables of a disk of 64 TiB have half as many.
 	maxChanged = 1 << 18
+	// maxZeroed is how often a log may make a page zeros: a descriptor of 32 bytes can name all of them, again and again.
+	maxZeroed = 4 * maxChanged
+	// maxOverlap is how many times the log's size its entries may claim. Only one that was torn lies over others.
+	maxOverlap = 4
 )
 
 var errLog = errors.New("it was in use when it was copied, or its host failed, and its log can't be read: have it written back, and import it then: qemu-img check -r all FILE")
@@ -25,6 +29,8 @@ type changed struct {
 	pieces.File
 	size  int64
 	pages map[int64][]byte // by their numbers; nil: zeros
+
+	zeroed uint64 // pages, each as often as it was named
 }
 
 // Size implements pieces.File.
@@ -61,34 +67,53 @@ type entry struct {
 	at, tail int64 // places in the log: its own, and that of the oldest entry which isn't written back for sure
 }
 
-// entryAt returns the entry at a place of the log, if there is a valid one.
-func entryAt(log []byte, at int64, guid string) (e entry, ok bool) {
-	h := log[at:]
-	n := u32(h[8:])
-	if string(h[:4]) != "loge" || string(h[32:48]) != guid || n < page || n%page != 0 || n > int64(len(log)) {
-		return e, false
+// entries returns the valid entries of a log by their places; none if they claim much more room than it has.
+func entries(log []byte, guid string) map[int64]entry {
+	all := map[int64]entry{}
+	room := maxOverlap * int64(len(log))
+	for at := int64(0); at < int64(len(log)); at += page {
+		h := log[at:]
+		n := u32(h[8:])
+		if string(h[:4]) != "loge" || string(h[32:48]) != guid || n < page || n%page != 0 || n > int64(len(log)) {
+			continue
+		}
+		if room -= n; room < 0 {
+			return nil
+		}
+		e := entry{b: make([]byte, n), number: u64(h[16:]), at: at, tail: u32(h[12:])}
+		copy(e.b[copy(e.b, h):], log)
+		sum := u32(e.b[4:])
+		clear(e.b[4:8])
+		if int64(crc32.Checksum(e.b, crc32.MakeTable(crc32.Castagnoli))) == sum {
+			all[at] = e
+		}
 	}
-	e = entry{b: make([]byte, n), number: u64(h[16:]), at: at, tail: u32(h[12:])}
-	copy(e.b[copy(e.b, h):], log)
-	sum := u32(e.b[4:])
-	clear(e.b[4:8])
-	return e, int64(crc32.Checksum(e.b, crc32.MakeTable(crc32.Castagnoli))) == sum
+	return all
 }
 
 // newest returns the run of entries that ends with the newest one, and begins with the one that it calls the oldest.
 func newest(log []byte, guid string) []entry {
+	all := entries(log, guid)
+	behind := func(e entry) (entry, bool) {
+		next, ok := all[(e.at+int64(len(e.b)))%int64(len(log))]
+		return next, ok && next.number == e.number+1
+	}
+	inner := map[int64]bool{} // a run from one of these is a part of a longer one
+	for _, e := range all {
+		if next, ok := behind(e); ok {
+			inner[next.at] = true
+		}
+	}
 	var best []entry
 	for at := int64(0); at < int64(len(log)); at += page {
+		if inner[at] {
+			continue
+		}
 		var run []entry
-		used := int64(0)
-		for next := at; used < int64(len(log)); {
-			e, ok := entryAt(log, next, guid)
-			if !ok || len(run) > 0 && e.number != run[len(run)-1].number+1 {
-				break
-			}
+		used := 0
+		for e, ok := all[at]; ok && used < len(log); e, ok = behind(e) {
 			run = append(run, e)
-			used += int64(len(e.b))
-			next = (next + int64(len(e.b))) % int64(len(log))
+			used += len(e.b)
 		}
 		if len(run) == 0 || len(best) > 0 && run[len(run)-1].number <= best[len(best)-1].number {
 			continue
@@ -150,7 +175,7 @@ func (c *changed) apply(e entry) error {
 		switch string(d[:4]) {
 		case "zero":
 			n := u64(d[8:]) / page
-			if n > maxChanged {
+			if c.zeroed += n; n > maxChanged || c.zeroed > maxZeroed {
 				return errLog
 			}
 			for k := range int64(n) {
