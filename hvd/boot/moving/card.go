@@ -211,7 +211,9 @@ func matches(match []section, c card) bool {
 // glob tells whether one of the patterns fits, or none if the first one begins with an exclamation mark.
 func glob(patterns []string, name string) bool {
 	if len(patterns) > 0 && strings.HasPrefix(patterns[0], "!") {
-		return !glob(append([]string{patterns[0][1:]}, patterns[1:]...), name)
+		first := strings.TrimLeft(patterns[0], "!")
+		negated := (len(patterns[0])-len(first))%2 == 1
+		return glob(append([]string{first}, patterns[1:]...), name) != negated
 	}
 	return slices.ContainsFunc(patterns, func(p string) bool {
 		ok, err := path.Match(p, name)

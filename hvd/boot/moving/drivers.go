@@ -39,10 +39,11 @@ func readRamdisk(b []byte) ramdisk {
 	if len(b) == 0 {
 		return r
 	}
+	var resume, devices, builtin strings.Builder
 	r.err = initrd.Walk(b, func(f initrd.File) error {
-		read := func(to *string) error {
-			content, err := io.ReadAll(io.LimitReader(f.Content, maxText))
-			*to += string(content)
+		read := func(to *strings.Builder) error {
+			content, err := io.ReadAll(io.LimitReader(f.Content, int64(maxText-to.Len())))
+			to.Write(content)
 			return err
 		}
 		if m := module.FindStringSubmatch(f.Name); m != nil {
@@ -64,14 +65,15 @@ func readRamdisk(b []byte) ramdisk {
 		case name == "init_functions":
 			r.maker = mkinitcpio
 		case strings.HasPrefix(name, "conf/conf.d/"):
-			return read(&r.resume)
+			return read(&resume)
 		case name == "etc/lvm/devices/system.devices":
-			return read(&r.devices)
+			return read(&devices)
 		case path.Base(name) == "modules.builtin":
-			return read(&r.builtin)
+			return read(&builtin)
 		}
 		return nil
 	})
+	r.resume, r.devices, r.builtin = resume.String(), devices.String(), builtin.String()
 	return r
 }
 

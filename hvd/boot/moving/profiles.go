@@ -21,9 +21,13 @@ var wired = regexp.MustCompile(`^(?:eth|en|em\d|p\d+p\d|e?\*)`)
 // profiles reads all settings of wired cards. Each program that sets up networks has files of its own, and it doesn't matter here which one runs.
 func (s *system) profiles(n *naming) []profile {
 	all := slices.Concat(s.ifupdown(), s.netplanProfiles(), s.networkd(), s.networkManager(), s.ifcfg())
+	given := map[string]bool{}
+	for _, r := range slices.Concat(n.rules, n.links) {
+		given[r.to] = true
+	}
 	return slices.DeleteFunc(all, func(p profile) bool {
 		return strings.ContainsAny(p.name, ".:@") || // a VLAN, or a further address
-			p.name != "" && !wired.MatchString(p.name) && !slices.ContainsFunc(slices.Concat(n.rules, n.links), func(r rename) bool { return r.to == p.name })
+			p.name != "" && !wired.MatchString(p.name) && !given[p.name]
 	})
 }
 
@@ -40,6 +44,7 @@ func called(file, name, mac string) profile {
 func (s *system) ifupdown() []profile {
 	var all []profile
 	files := []string{"/etc/network/interfaces"}
+	listed, included := map[string]bool{files[0]: true}, map[[2]string]bool{}
 	for i := 0; i < len(files) && i < maxFiles; i++ {
 		for _, line := range lines(strings.ReplaceAll(s.text(files[i]), "\\\n", " ")) {
 			f := strings.Fields(line)
@@ -50,8 +55,13 @@ func (s *system) ifupdown() []profile {
 				if f[0] == "source-directory" {
 					dir, pattern = f[1], "*"
 				}
+				if included[[2]string{dir, pattern}] || len(included) == maxFiles {
+					continue // each costs a directory's listing
+				}
+				included[[2]string{dir, pattern}] = true
 				for _, name := range s.in(path.Join("/etc/network", relative(dir)), "") {
-					if glob([]string{pattern}, path.Base(name)) && !slices.Contains(files, name) {
+					if glob([]string{pattern}, path.Base(name)) && !listed[name] {
+						listed[name] = true
 						files = append(files, name)
 					}
 				}
@@ -95,7 +105,8 @@ func (s *system) netplan() []ethernet {
 				Ethernets map[string]yaml.Node `yaml:"ethernets"`
 			} `yaml:"network"`
 		}
-		if yaml.Unmarshal([]byte(s.text(file)), &c) != nil {
+		var doc yaml.Node
+		if yaml.Unmarshal([]byte(s.text(file)), &doc) != nil || prune(&doc).Decode(&c) != nil {
 			continue
 		}
 		var ids []string
@@ -113,6 +124,32 @@ func (s *system) netplan() []ethernet {
 		}
 	}
 	return all
+}
+
+// prune cuts mappings to maxFiles keys, since package yaml compares each key with each other one, and makes an error for each pair that is equal. Of a
+// mapping with such pairs one is left, for which it is still refused.
+func prune(n *yaml.Node) *yaml.Node {
+	for _, child := range n.Content {
+		prune(child)
+	}
+	if n.Kind != yaml.MappingNode {
+		return n
+	}
+	n.Content = n.Content[:min(len(n.Content), 2*maxFiles)]
+	type key struct {
+		kind  yaml.Kind
+		value string
+	}
+	seen := map[key]bool{}
+	for pair := range slices.Chunk(n.Content, 2) {
+		k := key{pair[0].Kind, pair[0].Value}
+		if seen[k] {
+			n.Content = slices.Concat(pair, pair)
+			break
+		}
+		seen[k] = true
+	}
+	return n
 }
 
 func (s *system) netplanProfiles() []profile {
@@ -170,9 +207,9 @@ func (s *system) networkd() []profile {
 	return all
 }
 
-// connects tells whether NetworkManager asks a DHCP server for any card that has no settings: NetworkManager.conf(5), no-auto-default. Servers of
+// readConnects tells whether NetworkManager asks a DHCP server for any card that has no settings: NetworkManager.conf(5), no-auto-default. Servers of
 // RHEL switch that off.
-func (s *system) connects() bool {
+func (s *system) readConnects() bool {
 	if !s.has("/usr/sbin/NetworkManager") {
 		return false
 	}

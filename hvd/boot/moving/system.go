@@ -6,12 +6,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // Limits on what is read of a guest.
 const (
-	maxText  = 1 << 20 // bytes of one file of settings
-	maxFiles = 256     // of one directory
+	maxText  = 1 << 20 // bytes of one file of settings, and of all of one kind in an initrd
+	maxFiles = 256     // of one directory; also the keys of one mapping of netplan, and the patterns that ifupdown includes
 )
 
 // system is a guest's system, as far as all that look at it need it.
@@ -21,10 +22,13 @@ type system struct {
 	ramdisk ramdisk
 	systemd bool
 	release map[string]string // of /etc/os-release
+
+	connects func() bool // see readConnects, which many files ask for
 }
 
 func newSystem(g Guest) *system {
 	s := &system{Guest: g, args: fields(g.Args), ramdisk: readRamdisk(g.Initrd)}
+	s.connects = sync.OnceValue(s.readConnects)
 	if g.Files != nil {
 		s.systemd = s.has("/usr/lib/systemd/systemd") || s.has("/lib/systemd/systemd")
 		s.release = variables(s.text("/etc/os-release"))
