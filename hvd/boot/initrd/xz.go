@@ -18,6 +18,8 @@ type xzReader struct {
 	check int64     // bytes of the check behind each block
 	block io.Reader // nil between blocks
 	start int64     // where the block's data begins, in bytes from the end of src
+
+	blocks int // that were begun
 }
 
 func openXZ(src *bytes.Reader) (io.Reader, error) {
@@ -77,6 +79,7 @@ func (r *xzReader) next() error {
 	if k.X86 {
 		return ErrUnsupported // nobody packs an initrd like that
 	}
+	r.blocks++
 	r.advance(int64(k.Size))
 	r.start = int64(r.src.Len())
 	r.block, err = lzma.Reader2Config{DictCap: k.Dict}.NewReader2(r.src)
@@ -86,7 +89,8 @@ func (r *xzReader) next() error {
 // index passes over the index and the footer, which end a stream: a zero byte, the number of blocks, two numbers for each, zeros up to a
 // multiple of 4 bytes, 4 bytes of CRC32, and 12 of footer.
 func (r *xzReader) index() error {
-	b := r.rest(r.src.Len())
+	const number, around = 9, 1 + 3 + 4 + 12    // bytes at most of a number, and of all that is none
+	b := r.rest(around + number*(1+2*r.blocks)) // all that follows would be copied once for each stream
 	size := len(b)
 	blocks, b, err := xz.Number(b[1:])
 	if err != nil || blocks > uint64(len(b)) {

@@ -188,10 +188,10 @@ func (k *kernel) cure(test, unmap, fork []kallsyms.Symbol) (*Cure, error) {
 		c.add(s, code, at, answerOld)
 		c.Functions++
 	}
-	for _, s := range fork {
+	for _, s := range distinct(fork) {
 		k.young(c, s)
 	}
-	for _, s := range unmap {
+	for _, s := range distinct(unmap) {
 		code := k.code(s)
 		for at := 0; at+len(nop5) <= len(code); at++ {
 			if op := code[at]; op != 0xe8 && op != 0xe9 || !k.marks[target(s.Addr, code, at)] {
@@ -219,6 +219,12 @@ func (k *kernel) cure(test, unmap, fork []kallsyms.Symbol) (*Cure, error) {
 		return nil, fmt.Errorf("%w: %d calls of folio_mark_accessed where two or three are expected", ErrUnknown, c.Calls)
 	}
 	return c, nil
+}
+
+// distinct keeps one name of each function, of a list in the order of addresses.
+// Code with many names would else be searched once for each.
+func distinct(list []kallsyms.Symbol) []kallsyms.Symbol {
+	return slices.CompactFunc(slices.Clone(list), func(a, b kallsyms.Symbol) bool { return a.Addr == b.Addr })
 }
 
 // maxCalls limits the calls that are taken for those of unmapping, and the places
