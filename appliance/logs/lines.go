@@ -22,7 +22,7 @@ var stamped = regexp.MustCompile(`^\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(\.\d+)? `)
 // deadly begins the first line of what a Go program says when it dies.
 var deadly = regexp.MustCompile(`^(panic: |fatal error: |runtime: |unexpected fault address |SIG[A-Z]+: )`)
 
-// parseLine reads a line of hvd/printed's FIFO.
+// parseLine reads a line of hvd/printed's FIFO, which has bufio.MaxScanTokenSize bytes at most.
 func parseLine(b []byte) (l api.LogLine, ok bool) {
 	part := bytes.SplitN(b, []byte(" "), 3)
 	if len(part) < 3 {
@@ -49,7 +49,7 @@ type kernelLine struct {
 }
 
 // parseKernel reads a record of /dev/kmsg (Linux, ABI/testing/dev-kmsg): "priority,number,microseconds,flags[,...];text", then
-// lines with what the device is, which are left out.
+// lines with what the device is, which are left out. It has maxKernelLine bytes at most.
 func parseKernel(b []byte) (k kernelLine, ok bool) {
 	head, text, ok := bytes.Cut(b, []byte(";"))
 	if !ok {

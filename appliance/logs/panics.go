@@ -69,16 +69,17 @@ func assemble(pieces []piece) (list []api.Panic) {
 		}
 		return cmp.Or(cmp.Compare(a.count, b.count), cmp.Compare(b.number, a.number))
 	})
+	var texts [][]byte // of each in list
 	for _, p := range parts {
 		if n := len(list); n == 0 || p.at.Sub(list[n-1].At).Abs() > time.Minute {
 			list = append(list, api.Panic{At: p.at.UTC().Truncate(time.Second)})
+			texts = append(texts, nil)
 		}
-		last := &list[len(list)-1]
-		last.Text += strings.TrimRight(p.text, "\n") + "\n"
+		last := &texts[len(texts)-1]
+		*last = append(append(*last, strings.TrimRight(p.text, "\n")...), '\n')
 	}
-	for i := range list {
-		t := &list[i].Text
-		*t = (*t)[max(0, len(*t)-maxPanic):]
+	for i, t := range texts {
+		list[i].Text = string(t[max(0, len(t)-maxPanic):])
 	}
 	return list
 }

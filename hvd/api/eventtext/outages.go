@@ -222,19 +222,24 @@ func (h *history) lasts(p *period, importance string) {
 	}
 }
 
-// Join merges the outages of both hosts. Those of several VMs that have one reason become one, with a Text.
+// Join merges the outages of both hosts. Those of several VMs that have one reason become one, with a Text. The lists are
+// those of journals, which keep 1,000 events.
 func Join(lists ...[]api.Outage) []api.Outage {
 	all := slices.Concat(lists...)
 	slices.SortStableFunc(all, order)
 	joined := []api.Outage{}
+	recent := 0 // those before it began too early for all that are still to come
 	for _, o := range all {
-		i := slices.IndexFunc(joined, func(j api.Outage) bool { return j.Predicate == o.Predicate && near(j.From, o.From) && near(j.To, o.To) })
+		for recent < len(joined) && begin(o).Sub(begin(joined[recent])) > together {
+			recent++
+		}
+		i := slices.IndexFunc(joined[recent:], func(j api.Outage) bool { return j.Predicate == o.Predicate && near(j.From, o.From) && near(j.To, o.To) })
 		if i < 0 {
 			o.VMs = slices.Clone(o.VMs)
 			joined = append(joined, o)
 			continue
 		}
-		j := &joined[i]
+		j := &joined[recent+i]
 		for _, vm := range o.VMs {
 			if !slices.Contains(j.VMs, vm) {
 				j.VMs = append(j.VMs, vm)

@@ -33,7 +33,7 @@ func (s file) add(b []byte) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// load reads the events of the file at path; none if it isn't there.
+// load reads the events of the file at path; none if it isn't there. What lies behind twice maxFile is no journal's, and is left out.
 func load(path string) (list []api.Event, err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -140,7 +140,8 @@ func (j *Journal) insert(e api.Event) []byte {
 		j.remember(identify(j.held[0].e))
 		delete(j.known, identify(j.held[0].e))
 		j.size -= len(j.held[0].line)
-		j.held = slices.Delete(j.held, 0, 1)
+		j.held[0] = record{}
+		j.held = j.held[1:] // to move all others up would cost more than the rest of an event
 	}
 	j.known[id] = true
 	j.size += len(line)
