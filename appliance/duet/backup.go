@@ -47,7 +47,7 @@ func restore(ctx context.Context, e env) error {
 		return err
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, seal.Max))
+	b, err := io.ReadAll(io.LimitReader(f, seal.Max+1))
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ func parseKeys(text []byte) (keyList, error) {
 // SendTargets (RFC 7143, appendix C).
 func parsePairs(text []byte) (keyList, error) {
 	if len(text) > maxText {
-		return nil, fmt.Errorf("negotiation text of %d bytes", len(text))
+		return nil, fmt.Errorf("negotiation text of %d bytes, at most %d", len(text), maxText)
 	}
 	var l keyList
 	for len(text) > 0 {

@@ -147,9 +147,17 @@ func add(out *tar.Writer, name string, b []byte, at time.Time) error {
 	return err
 }
 
-// Read checks an archive, and gives each of its files to take.
-func Read(r io.Reader, take func(name string, content []byte) error) (a About, err error) {
-	in := tar.NewReader(io.LimitReader(r, MaxSize))
+// Read checks an archive of at most [MaxSize] bytes, and gives each of its files to take.
+func Read(r io.Reader, take func(name string, content []byte) error) (About, error) {
+	limited := &io.LimitedReader{R: r, N: MaxSize}
+	a, err := readFiles(tar.NewReader(limited), take)
+	if limited.N == 0 && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)) {
+		err = fmt.Errorf("this is no backup of a host: it is larger than %d MiB", MaxSize>>20)
+	}
+	return a, err
+}
+
+func readFiles(in *tar.Reader, take func(name string, content []byte) error) (a About, err error) {
 	files := 0
 	for first := true; ; first = false {
 		h, err := in.Next()

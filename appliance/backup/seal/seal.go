@@ -60,8 +60,11 @@ func Check(passphrase string) error {
 // Sealed says whether a file looks like a sealed one.
 func Sealed(b []byte) bool { return bytes.HasPrefix(b, []byte("age-encryption.org/")) }
 
-// Open returns the archive. It takes no more memory than Seal does.
+// Open returns the archive in a file of at most [Max] bytes. It takes no more memory than Seal does.
 func Open(b []byte, passphrase string) ([]byte, error) {
+	if len(b) > Max {
+		return nil, fmt.Errorf("this is no backup of a host: it is larger than %d MiB", Max>>20)
+	}
 	from, err := age.NewScryptIdentity(passphrase)
 	if err != nil {
 		return nil, err

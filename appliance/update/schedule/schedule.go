@@ -24,6 +24,9 @@ import (
 // later is how much later the second host of a pair begins.
 const later = 2 * time.Hour
 
+// maxSize is the size of the largest file, in bytes. One has a hundred, and hosts take no more than 4 KiB by their API.
+const maxSize = 64 << 10
+
 // Schedule is such a file.
 type Schedule struct {
 	URL string `json:"url"`
@@ -34,6 +37,9 @@ var days = []string{"Sun", "Mon", "Tue", "Wed", "Thu", "Fri", "Sat"}
 
 // Parse reads and checks a schedule. Errors are one line.
 func Parse(b []byte) (s Schedule, err error) {
+	if len(b) > maxSize {
+		return s, fmt.Errorf("the schedule of updates has %d bytes, and may have %d", len(b), maxSize)
+	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&s); err != nil {

@@ -19,6 +19,8 @@ import (
 const (
 	// MaxUsers is how many users a host may have. Their file then has some 40 KiB, and fits into a backup.
 	MaxUsers = 200
+	// maxUsersFile is the size of the largest such file that is read, in bytes.
+	maxUsersFile = 1 << 20
 	// A token's hash is kept without salt, so a token must be too long for a search: those that a host makes have 130 random bits.
 	minToken, maxToken = 20, 256
 	maxName            = 32
@@ -51,6 +53,9 @@ func NewUsers(file []byte, save func(file []byte) error) (*Users, error) {
 	u := &Users{save: save}
 	if len(file) == 0 {
 		return u, nil
+	}
+	if len(file) > maxUsersFile {
+		return u, fmt.Errorf("it has %d bytes, and may have %d", len(file), maxUsersFile)
 	}
 	var f usersFile
 	if err := json.Unmarshal(file, &f); err != nil {

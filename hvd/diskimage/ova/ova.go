@@ -36,8 +36,11 @@ func Files(archive pieces.File) (list []File, err error) {
 		if errors.Is(err, io.EOF) {
 			return list, nil
 		}
-		if err != nil || len(list) == maxFiles {
+		if err != nil {
 			return nil, pieces.Damaged("its file %d: %v", len(list)+1, err)
+		}
+		if len(list) == maxFiles {
+			return nil, pieces.Damaged("it has more than %d files", maxFiles)
 		}
 		at, err := in.Seek(0, io.SeekCurrent)
 		if err != nil {

@@ -12,6 +12,7 @@
 package vmdk
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -40,6 +41,9 @@ func Open(file pieces.File, beside Beside) (*pieces.Disk, error) {
 	text, err := pieces.Head(file, min(file.Size(), maxText))
 	if err != nil {
 		return nil, err
+	}
+	if file.Size() > maxText && bytes.IndexByte(text, 0) < 0 { // its beginning alone would make a disk that lacks its end
+		return nil, pieces.Damaged("its description is larger than %d MiB", maxText>>20)
 	}
 	t, err := parse(text)
 	if err != nil {
