@@ -51,6 +51,8 @@ type pointer struct {
 
 // readMessage returns a viewer's next message: a format, encodings, a request, a key or a pointer; or nil for one that is
 // skipped. After an error the stream is of no use, as messages don't tell their length.
+//
+// The protocol's own limits do, 65,535 encodings and a clipboard of 4 GiB: both are read as they come, and neither is kept.
 func readMessage(r io.Reader) (any, error) {
 	var buffer [20]byte
 	if _, err := io.ReadFull(r, buffer[:1]); err != nil {

@@ -12,6 +12,8 @@
 // refused, by an [Error] with the place, the cause and the cure. Comments and commas in front of a closing bracket are refused,
 // too: an older host couldn't read the file. What is accepted means what encoding/json makes of it.
 //
+// Each caller limits the size of its text. Brackets may be nested 10,000 deep, as in encoding/json.
+//
 // # Tags
 //
 // Fields of structs may have these tags beside json's:

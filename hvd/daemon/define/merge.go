@@ -44,7 +44,7 @@ func Text(def volume.Definition) (json.RawMessage, error) {
 }
 
 // Merge applies a JSON merge patch (RFC 7396) that a person may have written: a field that is null gets what Create chooses.
-// Errors wrap volume.ErrInvalid.
+// It has volume.MaxDefinition bytes at most. Errors wrap volume.ErrInvalid.
 func Merge(def volume.Definition, patch []byte) (volume.Definition, error) {
 	invalid := func(err error) (volume.Definition, error) {
 		return def, fmt.Errorf("%w: %w", volume.ErrInvalid, err)
