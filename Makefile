@@ -21,15 +21,16 @@ gotest := go run ./image/gotest -count=1
 # What emulated hosts need is judged by their progress: this limit only ends what hangs.
 hosts := -p 1 -timeout 6h
 
-.PHONY: help test test-rest test-all rest-long rest-hosts check pure quick nested packages demo bench fuzz sim flips matrix soak-pair soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle fmt
+.PHONY: help test test-rest test-all rest-long rest-hosts check pure quick nested packages demo bench fuzz fuzz-briefly sim flips matrix soak-pair soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
-	@echo 'make test             before a commit: check, pure, and quick'
+	@echo 'make test             before a commit: check, pure, fuzz-briefly, and quick'
 	@echo 'make test-rest        all the tests that make test leaves out: half an hour'
 	@echo 'make test-all         every test, once: make test, and then make test-rest'
 	@echo 'make check            formatting, go vet, staticcheck'
 	@echo 'make pure             the tests that start no emulated hosts'
+	@echo 'make fuzz-briefly     each parser of foreign bytes for two seconds'
 	@echo 'make quick            in emulated hosts: a boot, a record with its replay, and a pair one of whose hosts is killed'
 	@echo 'make nested           all tests of image, and so all in emulated hosts, one after the other'
 	@echo 'make demo [SEED=n] [KEEP=1]   a pair in QEMU whose hosts are killed under load; PROCESSORS=n gives each of them n'
@@ -63,7 +64,7 @@ help:
 	@echo 'make firmware         take the guests'"'"' UEFI firmware anew from Debian'"'"'s package ovmf'
 	@echo 'make fmt              format all sources'
 
-test: packages check pure quick
+test: packages check pure fuzz-briefly quick
 
 test-all: test test-rest
 
@@ -84,6 +85,9 @@ check:
 pure:
 	$(gotest) -timeout 1h -skip '$(long)' ./appliance/... ./ftlink/... ./hvd/... $$(go list ./image/... | grep -v /boottest)
 	$(gotest) -timeout 1h -tags faultinject -run 'TestToyFlips$$' ./hvd/machine
+
+fuzz-briefly:
+	go run ./image/fuzz -each 2s
 
 quick: packages
 	$(gotest) $(hosts) -run '$(quick)' ./image/boottest

@@ -54,7 +54,7 @@ func (s selection) takes(name string) int {
 // selections are those that the Makefile makes for a target.
 func selections(t *testing.T, target string) (all []selection) {
 	t.Helper()
-	cmd := exec.Command("make", "-s", "-o", "check", "-o", "packages", "gotest=echo RUN", target)
+	cmd := exec.Command("make", "-s", "-o", "check", "-o", "packages", "-o", "fuzz-briefly", "gotest=echo RUN", target)
 	cmd.Dir = root
 	cmd.Env = append(cmd.Environ(), "MAKEFLAGS=", "MFLAGS=") // this test may run under make
 	out, err := cmd.CombinedOutput()
