@@ -1,6 +1,7 @@
 package login
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
@@ -45,7 +46,8 @@ type Users struct {
 
 	changing sync.Mutex // held while a file is saved, so that a stuck disk holds up no login
 	mu       sync.Mutex
-	all      []stored // by name
+	all      []stored      // by name
+	changed  chan struct{} // closed at the next change; nil while nobody waits for one
 }
 
 // NewUsers reads the file of users, which may be empty. save keeps a changed file. If the file is damaged, the error says so and the result has no users.
@@ -157,6 +159,26 @@ func (u *Users) Remove(name string) error {
 	})
 }
 
+// AwaitRemoval returns true once that user is no longer there, and false if ctx ends first.
+func (u *Users) AwaitRemoval(ctx context.Context, user api.User) bool {
+	for {
+		u.mu.Lock()
+		if u.changed == nil {
+			u.changed = make(chan struct{})
+		}
+		all, changed := u.all, u.changed
+		u.mu.Unlock()
+		if !slices.ContainsFunc(all, func(s stored) bool { return s.Name == user.Name && s.Added.Equal(user.Added) }) {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
 func tidy(word string) string { return strings.ToLower(strings.TrimSpace(word)) }
 
 // change lets a change count once it is saved.
@@ -180,5 +202,9 @@ func (u *Users) change(do func(all []stored) ([]stored, error)) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.all = all
+	if u.changed != nil {
+		close(u.changed)
+		u.changed = nil
+	}
 	return nil
 }

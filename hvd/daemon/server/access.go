@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"crypto/ed25519"
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -102,7 +103,26 @@ func (a *access) bearer(w http.ResponseWriter, r *http.Request, from netip.Addr)
 	return user, right
 }
 
-type userKey struct{}
+// endAtRemoval closes a request's connection if its user is removed before done is called: a console, or a disk's download, can last for days.
+func (a *access) endAtRemoval(r *http.Request) (done func()) {
+	user := userOf(r.Context())
+	conn, ok := r.Context().Value(connKey{}).(net.Conn)
+	if !ok || user.Name == "" || r.Method == http.MethodDelete { // users who remove themselves get an answer
+		return func() {}
+	}
+	ctx, done := context.WithCancel(context.Background()) // the request's own ends when a client stops sending, and a console goes on then
+	go func() {
+		if a.token.Users.AwaitRemoval(ctx, user) {
+			conn.Close()
+		}
+	}()
+	return done
+}
+
+type (
+	userKey struct{}
+	connKey struct{}
+)
 
 // userOf is who has asked. It has no name if that is the host's owner, its partner, or one of its programs.
 func userOf(ctx context.Context) api.User {

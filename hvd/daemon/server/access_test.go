@@ -2,6 +2,10 @@ package server
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -25,8 +29,8 @@ func (unpaired) Host(context.Context) api.Host { return api.Host{Name: "a", Code
 
 func (u unpaired) Status(ctx context.Context) api.Status { return api.Status{Host: u.Host(ctx)} }
 
-// withUsers is a visitor of a host with the viewer vera and the operator otto, and the events of that host.
-func withUsers(t *testing.T, f *fake) (*visitor, *[]api.Event) {
+// twoUsers are the viewer vera and the operator otto.
+func twoUsers(t *testing.T) *login.Users {
 	t.Helper()
 	users, _ := login.NewUsers(nil, func([]byte) error { return nil })
 	for _, u := range []api.User{{Name: "vera", Role: api.RoleViewer, Token: viewerToken}, {Name: "otto", Role: api.RoleOperator, Token: operatorToken}} {
@@ -34,7 +38,13 @@ func withUsers(t *testing.T, f *fake) (*visitor, *[]api.Event) {
 			t.Fatal(err)
 		}
 	}
-	events := new([]api.Event)
+	return users
+}
+
+// withUsers is a visitor of a host with twoUsers, and the events of that host.
+func withUsers(t *testing.T, f *fake) (*visitor, *[]api.Event) {
+	t.Helper()
+	users, events := twoUsers(t), new([]api.Event)
 	return &visitor{t: t, h: Handler(Config{
 		Backend: unpaired{f}, Token: token, Password: func() string { return "abcd" }, Users: users, Services: t.TempDir(), Log: func(string) {},
 		Asked: func(e api.Event) { *events = append(*events, e) },
@@ -130,6 +140,31 @@ func TestWhoAsked(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("events:\n%s", strings.Join(got, "\n"))
+	}
+}
+
+func TestRemovalEndsConsole(t *testing.T) {
+	here, guest := pipe(t)
+	users := twoUsers(t)
+	addr, _ := serveConfig(t, Config{Token: token, Users: users, Backend: &fake{guest: func() (net.Conn, error) { return here, nil }}})
+	console, err := api.Dial(api.Config{Address: addr, Token: operatorToken}).OpenConsole(deadline(t), "db")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer console.Close()
+	end, _ := deadline(t).Deadline()
+	if err := errors.Join(guest.SetDeadline(end), users.Remove("vera")); err != nil {
+		t.Fatal(err)
+	}
+	fmt.Fprint(console, "ls")
+	if _, err := io.ReadFull(guest, make([]byte, 2)); err != nil {
+		t.Errorf("after the removal of another user: %v", err)
+	}
+	if err := users.Remove("otto"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.ReadAll(guest); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Error("the console of a removed user stays open")
 	}
 }
 

@@ -135,6 +135,7 @@ func Serve(ctx context.Context, l net.Listener, cfg Config) error {
 		MaxHeaderBytes:    maxHeader,
 		ErrorLog:          log.New(lineWriter(cfg.Log), "", 0),
 		Protocols:         new(http.Protocols),
+		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 	}
 	s.Protocols.SetHTTP1(true)
 	tlsConfig := &tls.Config{
@@ -236,6 +237,7 @@ func Handler(cfg Config) http.Handler {
 		if r = access.admit(w, r); r == nil {
 			return
 		}
+		defer access.endAtRemoval(r)()
 		if r.Method != http.MethodPut { // an image may have any size
 			r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 		}

@@ -27,6 +27,11 @@ func serve(t *testing.T, f *fake, token string) (addr string, key ed25519.Privat
 
 func serveBackend(t *testing.T, b Backend, services, token string) (addr string, key ed25519.PrivateKey) {
 	t.Helper()
+	return serveConfig(t, Config{Token: token, Backend: b, Services: services})
+}
+
+func serveConfig(t *testing.T, cfg Config) (addr string, key ed25519.PrivateKey) {
+	t.Helper()
 	key = hostkey.New()
 	cert, err := hostkey.Certificate(key)
 	if err != nil {
@@ -38,9 +43,8 @@ func serveBackend(t *testing.T, b Backend, services, token string) (addr string,
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() {
-		done <- Serve(ctx, l, Config{Certificate: cert, Token: token, Backend: b, Services: services, Log: func(line string) { t.Log(line) }})
-	}()
+	cfg.Certificate, cfg.Log = cert, func(line string) { t.Log(line) }
+	go func() { done <- Serve(ctx, l, cfg) }()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {
