@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"io"
@@ -94,8 +95,25 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			d.Log("user gokrazy at %s asks for %s %.100q", r.RemoteAddr, r.Method, r.URL.Path)
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
+		if stopsDoor(r) {
+			http.Error(w, "this program serves the page, so nobody could start it again: restart it instead", http.StatusConflict)
+			return
+		}
 		d.inside.ServeHTTP(&paced{w, d.Patience}, r)
 	}
+}
+
+// stopsDoor says that a request would stop this program. The request keeps its body.
+func stopsDoor(r *http.Request) bool {
+	if r.URL.Path != "/stop" {
+		return false
+	}
+	var read bytes.Buffer
+	form := r.Clone(r.Context())
+	form.Body = io.NopCloser(io.TeeReader(r.Body, &read))
+	program := form.FormValue("path")
+	r.Body = io.NopCloser(io.MultiReader(&read, r.Body))
+	return program == "/user/door"
 }
 
 // private says that a request has come to an address that the Internet doesn't reach.

@@ -103,6 +103,21 @@ func TestPlainLeadsToTLS(t *testing.T) {
 	}
 }
 
+func TestDoorStays(t *testing.T) {
+	h := newHouse(t, 0, echo)
+	if _, body := ask(t, here, "POST", "https://"+h.secure+"/stop", "gokrazy", "secret"); !strings.HasSuffix(body, "/stop /user/hvd") {
+		t.Errorf("another program is stopped: %q", body)
+	}
+	c := http.Client{Transport: &http.Transport{TLSClientConfig: anyCertificate, DisableKeepAlives: true}}
+	a, err := c.PostForm("https://gokrazy:secret@"+h.secure+"/stop", url.Values{"path": {"/user/door"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if a.Body.Close(); a.StatusCode != http.StatusConflict || h.reached.Load() != 1 {
+		t.Errorf("the door is stopped: %s", a.Status)
+	}
+}
+
 func TestPassword(t *testing.T) {
 	h := newHouse(t, 0, echo)
 	status := func(from, user, password string) int {
