@@ -31,6 +31,7 @@ package archive
 
 import (
 	"archive/tar"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -126,7 +127,8 @@ func Write(w io.Writer, perm string, a About) error {
 	if err != nil {
 		return err
 	}
-	out := tar.NewWriter(w)
+	var whole bytes.Buffer
+	out := tar.NewWriter(&whole)
 	if err := add(out, aboutName, append(first, '\n'), a.At); err != nil {
 		return err
 	}
@@ -135,7 +137,14 @@ func Write(w io.Writer, perm string, a About) error {
 			return err
 		}
 	}
-	return out.Close()
+	if err := out.Close(); err != nil {
+		return err
+	}
+	if whole.Len() > MaxSize { // Read would refuse it
+		return fmt.Errorf("the host's settings take more than the %d MiB of a backup: remove the files that aren't its own from /perm/%s", MaxSize>>20, config)
+	}
+	_, err = whole.WriteTo(w)
+	return err
 }
 
 func add(out *tar.Writer, name string, b []byte, at time.Time) error {

@@ -29,6 +29,17 @@ func TestTenfoldLimit(t *testing.T) {
 	}
 }
 
+func TestWriteMakesNothingTooLarge(t *testing.T) {
+	files := map[string]string{}
+	for i := range MaxSize/maxFile + 1 {
+		files[fmt.Sprint("duet/file-", i)] = strings.Repeat("x", maxFile)
+	}
+	var b bytes.Buffer
+	if err := Write(&b, fill(t, files), About{}); err == nil || b.Len() > 0 {
+		t.Errorf("%d bytes were written: %v", b.Len(), err)
+	}
+}
+
 // ofFiles makes an archive of n files of a size.
 func ofFiles(t *testing.T, n, size int) []byte {
 	var b bytes.Buffer
