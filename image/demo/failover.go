@@ -85,7 +85,10 @@ func (s *scenario) check(ctx context.Context) error {
 	if r.Broken != nil {
 		s.out.say("reset: %v", r.Broken)
 	}
+	// On a slow computer the clients leave a protected guest's agent no time for minutes.
+	wake := s.load.Rest(time.Hour)
 	info, err := s.pair.SameGuest(ctx, s.info)
+	wake()
 	if s.result.SameBoot = err == nil; err != nil {
 		return err
 	}
