@@ -47,7 +47,7 @@ var overview = []section{
 		},
 		{
 			"vm set", "NAME [FIELD=VALUE ...] [--file FILE]", "change a VM's memory, network cards, way to boot and the like",
-			"Without a FIELD it prints the VM's definition, as duet create takes it back. The fields are those of a definition. FIELD= without a value returns to what Duet chooses. --file takes a file of JSON with the fields to change" + fromFile + ". boot=firmware starts the guest's own boot loader, by UEFI. nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE are for cloud-init in the guest, and cloud_init= removes them all. start_after=db,dns, start_delay=30s and start_timeout=5m say when the VM starts after a power cut, up_port=5432 by which port it counts as up, and restart_hung=2m has it restarted when it hangs; these count at once. Kernel arguments may change at any time, and count from the guest's next start on; the rest changes only while the VM is stopped.",
+			"Without a FIELD it prints the VM's definition, as duet create takes it back. The fields are those of a definition. FIELD= without a value returns to what Duet chooses. --file takes a file of JSON with the fields to change" + fromFile + ". boot=firmware starts the guest's own boot loader, by UEFI. nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE are for cloud-init in the guest, and cloud_init= removes them all. start_after=db,dns, start_delay=30s and start_timeout=5m say when the VM starts after a power cut, up_port=5432 by which port it counts as up, and restart_hung=2m has it restarted when it hangs, addresses=192.0.2.20,192.0.2.32/28 lists those that the guest may send from, and router=yes lets it speak for others; these count at once. cpu=x86-64-v3 gives it AVX2. Kernel arguments may change at any time, and count from the guest's next start on; the rest changes only while the VM is stopped.",
 			`duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
 		},
 		{
@@ -144,7 +144,7 @@ var overview = []section{
 		{"host check", "[--json]", "what the host has and lacks", "Its exit status is 1 if something keeps the host from working.", "duet host check"},
 		{
 			"host test", "[show|stop] [--for 1h] [--out FILE] [--json]", "test a new kind of server for an hour, without a VM at stake",
-			"It prints a table, and writes a file that you can send us. Its exit status is 1 unless the host passes. Ctrl-C ends the waiting only: show follows the test again, and stop ends it.", "duet host test",
+			"A host with VMs needs duet host drain before, and duet host undrain afterwards. It prints a table, and writes a file that you can send us. Its exit status is 1 unless the host passes. Ctrl-C ends the waiting only: show follows the test again, and stop ends it.", "duet host test",
 		},
 		{"volume check", "[--json]", "what the volume and its target are like", "Its exit status is 1 if no pair can work with them.", "duet volume check"},
 		{
