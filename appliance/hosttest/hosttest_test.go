@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -19,12 +20,17 @@ import (
 )
 
 // fakeHost has one VM, in a role that a test sets.
-type fakeHost struct{ role atomic.Value }
+type fakeHost struct {
+	role   atomic.Value
+	silent atomic.Int64 // for so many looks, the VM's process doesn't answer
+}
 
-func (h *fakeHost) Host(context.Context) (api.Host, error) { return api.Host{Version: "1.2"}, nil }
+func (h *fakeHost) Host(context.Context) (api.Host, error) {
+	return api.Host{Version: "1.2", Volume: "ok"}, nil
+}
 
 func (h *fakeHost) VMs(context.Context) ([]api.VM, error) {
-	return []api.VM{{Name: "db", Role: h.role.Load().(string)}}, nil
+	return []api.VM{{Name: "db", Role: h.role.Load().(string), Silent: h.silent.Add(-1) >= 0}}, nil
 }
 
 func (h *fakeHost) Speed(_ context.Context, part string) (api.Finding, error) {
@@ -141,6 +147,26 @@ func TestRefusedBesideVM(t *testing.T) {
 	r.fake.role.Store("secondary")
 	if e := r.begin(t.Context(), 1); e == nil || e.Reason != api.ReasonHostInUse || r.state().Began != nil {
 		t.Errorf("%v, %+v", e, r.state())
+	}
+}
+
+// TestSilentProcess: no test begins while a VM may be here, and none ends because its load keeps a waiting process from answering.
+func TestSilentProcess(t *testing.T) {
+	r := newRig(t)
+	r.fake.silent.Store(1)
+	if e := r.begin(t.Context(), 1); e == nil || !strings.Contains(e.Error(), "VM db doesn't answer") {
+		t.Fatalf("before the test: %v", e)
+	}
+	r.ask(t, http.MethodPost, `{"seconds": 5}`, http.StatusOK)
+	<-r.begun
+	for r.fake.silent.Store(3); r.fake.silent.Load() > 0; runtime.Gosched() {
+		if s := r.state(); !s.Running() {
+			t.Fatalf("it has ended: %s", s.Error)
+		}
+	}
+	r.finish <- nil
+	if <-r.over; !r.state().Passed() {
+		t.Errorf("%+v", r.state())
 	}
 }
 

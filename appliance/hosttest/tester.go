@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -44,11 +43,16 @@ func (t *tester) state() api.HostTest {
 	return s
 }
 
-// vmHere names a VM that this host runs or follows, or is empty.
+// vmHere names a VM that this host runs or follows, or is empty. It fails if it finds none, but a VM's process doesn't answer.
 func (t *tester) vmHere(ctx context.Context) (string, error) {
 	list, err := t.host.VMs(ctx)
-	if i := slices.IndexFunc(list, func(v api.VM) bool { return v.Here() != api.HereNothing }); i >= 0 {
-		return list[i].Name, nil
+	for _, v := range list {
+		switch v.Here() {
+		case api.HereCopy, api.HereGuest:
+			return v.Name, nil
+		case api.HereUnknown: // the test's own load can cause that
+			err = fmt.Errorf("the process of VM %s doesn't answer; try again in a moment", v.Name)
+		}
 	}
 	return "", err
 }
@@ -64,7 +68,7 @@ func (t *tester) begin(ctx context.Context, seconds int) *api.Error {
 	}
 	if name != "" {
 		return api.Refusef(http.StatusConflict, api.ReasonHostInUse,
-			"VM %s is on this host, and the test takes all its processors and memory: duet host drain moves all VMs away", name)
+			"VM %s is on this host, and the test takes all its processors and memory: duet host drain moves all VMs away, until duet host undrain", name)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
