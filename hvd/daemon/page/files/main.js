@@ -156,7 +156,7 @@ $('#logout').addEventListener('click', async () => {
 $('#create').addEventListener('click', () => createVM(look));
 $('#import').addEventListener('click', () => importVM(look));
 $('#components').addEventListener('click', showComponents);
-$('#gokrazy').href = `http://${location.hostname}/`;
+$('#gokrazy').href = `https://${location.hostname}/`;
 document.addEventListener('visibilitychange', () => {
   if (last !== null && Date.now() - heard > 3 * every) { // nobody has listened meanwhile
     stale(true);
