@@ -42,6 +42,10 @@ func Oust(ctx context.Context, cfg Config) error {
 	return err
 }
 
+// maxLoginRaces limits how often replace tries again. istgt holds a login for a second or more, and the newest login ends all others of that port.
+// The replaced initiator loses only when it pauses for longer than that, which a Session does after five logins that have failed.
+const maxLoginRaces = 24
+
 // replace logs in with a session's name and ISID, which ends that session, and logs out. It returns the portal group. The initiator of the
 // replaced session may log in again at once, which ends this login: then replace tries again.
 func replace(ctx context.Context, cfg Config, portal string) (group int, err error) {
@@ -49,7 +53,7 @@ func replace(ctx context.Context, cfg Config, portal string) (group int, err err
 		return cfg.Entrance.Replace(ctx, cfg.loginAt(portal))
 	}
 	st, err := connect(ctx, cfg, portal, false)
-	for range 4 {
+	for range maxLoginRaces {
 		if !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
 			break
 		}

@@ -3,6 +3,8 @@ package iscsi
 import (
 	"context"
 	"errors"
+	"io"
+	"net"
 	"strings"
 	"testing"
 )
@@ -33,3 +35,25 @@ func TestOustOtherGroup(t *testing.T) {
 		t.Errorf("the ousted session's write: %v", err)
 	}
 }
+
+// TestOustLosesLogins: the ousted initiator's own logins end those of Oust, until its pauses have grown.
+func TestOustLosesLogins(t *testing.T) {
+	for lost, wins := range map[int]bool{10: true, maxLoginRaces + 1: false} {
+		cfg, dialed := newFake(t).config(), 0
+		cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			nc, err := new(net.Dialer).DialContext(ctx, network, address)
+			if dialed++; err == nil && dialed <= lost {
+				return endedConn{nc}, nil
+			}
+			return nc, err
+		}
+		if err := Oust(t.Context(), cfg); (err == nil) != wins {
+			t.Errorf("after %d lost logins: %v", lost, err)
+		}
+	}
+}
+
+// endedConn is a connection that the target has closed.
+type endedConn struct{ net.Conn }
+
+func (endedConn) Read([]byte) (int, error) { return 0, io.EOF }
