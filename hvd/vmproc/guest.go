@@ -217,6 +217,7 @@ func (g *guest) Yield(f *driver.Follower) driver.Replica {
 // follow has the guest follow the log that begins where it stands.
 func (g *guest) follow(base event.Base, f *driver.Follower) {
 	g.base, g.follower = base, f
+	go g.p.warden.KeepTap(g.ctx)
 	g.Follow(g.ctx, base, source{g, f})
 }
 

@@ -201,6 +201,11 @@ type Live struct {
 	Small string
 }
 
+// KeepTap has the warden keep a tap ready for GoLive. It returns when ctx or the warden has ended.
+func (c *Client) KeepTap(ctx context.Context) {
+	_, _ = ask(ctx, c, callKeepTap, none{}) // without one, GoLive only takes longer
+}
+
 // GoLive opens the network and the sockets of a guest, in one call since a failover waits for it.
 func (c *Client) GoLive() (l Live) {
 	a, files, err := askFiles(atOnce, c, callGoLive, none{})

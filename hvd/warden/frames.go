@@ -22,14 +22,16 @@ import (
 // frameBuffer is how many bytes of frames wait between the process and the warden at most, in each direction.
 const frameBuffer = 1 << 20
 
-// network is the VM's tap, while its guest is live here.
+// network is the VM's tap, while its guest is live here or may go live.
 type network struct {
 	rules    atomic.Pointer[filter.Rules]
 	learning sync.Mutex
 
 	mu     sync.Mutex
-	inside *net.UnixConn // to the process; nil: there never was a tap
+	inside *net.UnixConn // to the process; nil: no tap is on
 	pumps  sync.WaitGroup
+	spare  *tap.Tap // one that is off, or nil
+	guests int      // calls of keepTap that are under way
 }
 
 // close removes the tap, once the frames have left that the process has sent.
@@ -43,7 +45,51 @@ func (n *network) closeLocked() {
 	if n.inside != nil {
 		_ = n.inside.CloseRead() // it fails if the pumps have ended
 		n.pumps.Wait()
+		n.inside = nil
 	}
+}
+
+// keepTap has a tap ready until ctx ends, whenever none is on. Making one would take a failover longer than all that the warden adds to it.
+func (w *Warden) keepTap(ctx context.Context, _ none) (none, error) {
+	w.changeNetwork(func(n *network) { n.guests++ })
+	<-ctx.Done()
+	w.changeNetwork(func(n *network) { n.guests-- })
+	return none{}, nil
+}
+
+// changeNetwork calls change under the lock, and then makes or removes the spare tap.
+func (w *Warden) changeNetwork(change func(*network)) {
+	n := &w.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	change(n)
+	switch wanted := n.guests > 0 && n.inside == nil; {
+	case wanted && n.spare == nil:
+		// openTap tries both again, and says why they fail.
+		if n.spare, _ = tap.Prepare(w.tapName(), hostcfg.Bridge); n.spare != nil {
+			_ = n.spare.Carry(w.largestMTU()) // a bridge takes the MTU of its smallest port
+		}
+	case !wanted && n.spare != nil:
+		n.spare.Close()
+		n.spare = nil
+	}
+}
+
+func (w *Warden) tapName() string { return fmt.Sprintf("duet%d", w.share.Definition.Slot) }
+
+func (w *Warden) largestMTU() int {
+	return slices.MaxFunc(w.share.Definition.NICs(), func(a, b volume.NICDef) int { return cmp.Compare(a.MTU, b.MTU) }).MTU
+}
+
+// takeTap returns a tap that is on: the spare one, if it works. The network's lock is held.
+func (w *Warden) takeTap() (*tap.Tap, error) {
+	if t := w.network.spare; t != nil {
+		if w.network.spare = nil; t.On() == nil {
+			return t, nil
+		}
+		t.Close()
+	}
+	return tap.Open(w.tapName(), hostcfg.Bridge)
 }
 
 // goLive opens all that a live guest has on this host. A guest runs without each of them.
@@ -69,14 +115,14 @@ func (w *Warden) goLive(context.Context, none) (a liveAnswer, files descriptors,
 
 // openTap puts the VM on the host's bridge, and returns the socket for its frames. small says why large packets are lost.
 func (w *Warden) openTap() (_ descriptors, small string, err error) {
-	n, def := &w.network, w.share.Definition
+	n := &w.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.closeLocked() // it is the same device
 	if n.rules.Load() == nil {
 		w.learnNetwork()
 	}
-	t, err := tap.Open(fmt.Sprintf("duet%d", def.Slot), hostcfg.Bridge)
+	t, err := w.takeTap()
 	if err != nil {
 		return nil, "", err
 	}
@@ -85,12 +131,18 @@ func (w *Warden) openTap() (_ descriptors, small string, err error) {
 		t.Close()
 		return nil, "", err
 	}
-	largest := slices.MaxFunc(def.NICs(), func(a, b volume.NICDef) int { return cmp.Compare(a.MTU, b.MTU) })
-	if err := t.Carry(largest.MTU); err != nil {
+	if err := t.Carry(w.largestMTU()); err != nil {
 		small = err.Error()
 	}
 	n.inside = inside
-	n.pumps.Go(func() { w.send(t, inside) })
+	n.pumps.Go(func() {
+		w.send(t, inside)
+		go w.changeNetwork(func(n *network) { // closeLocked may have the lock, and wait for this pump
+			if n.inside == inside {
+				n.closeLocked()
+			}
+		})
+	})
 	n.pumps.Go(func() { receive(inside, t) })
 	return other, small, nil
 }

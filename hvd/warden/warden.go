@@ -119,6 +119,7 @@ func New(cfg Config) *Warden {
 	handle(w, callHost, w.reload)
 	handle(w, callNow, func(context.Context, none) (Now, error) { return w.now(), nil })
 	handleFiles(w, callGoLive, w.goLive)
+	handle(w, callKeepTap, w.keepTap)
 	w.handleProcess()
 	w.handleLink()
 	return w
