@@ -57,7 +57,8 @@ help:
 	@echo 'make torture [PART=n/m]       inputs at every exit, trap and instruction of a small guest, replayed: an hour,'
 	@echo '                      or one of m parts, which together are the whole'
 	@echo 'make bench            benchmarks: log, link and iSCSI here, iSCSI against Linux, a guest in an emulated host by instructions;'
-	@echo '                      PROFILE=file writes where hvd spends them while it records'
+	@echo '                      PROFILE=file writes where hvd spends them while it records;'
+	@echo '                      AGAINST=commit [ROUNDS=n] compares failovers with those of that commit, on one pair'
 	@echo 'make image [OUT=FILE] the disk image of all hosts, duet.img, and duet.efi, the same for network boot'
 	@echo 'make bundle [OUT=FILE]        the same as a signed update, duet.gaf; appliance/manual/updates.md tells how to make its keys'
 	@echo 'make kernel           rebuild image/kernel/vmlinuz'
@@ -144,6 +145,8 @@ torture:
 bench:
 ifdef PROFILE
 	go run ./image/bench -profile $(PROFILE)
+else ifdef AGAINST
+	go test -count=1 -timeout 24h -v -run 'TestFailoverAgainst$$' ./image/boottest -against $(AGAINST) -rounds $(or $(ROUNDS),5)
 else
 	go test -run '^$$' -bench . -benchmem ./hvd/event ./ftlink/session ./ftlink/wire ./hvd/iscsi
 	go run ./image/initiators
