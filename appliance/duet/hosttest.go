@@ -54,7 +54,22 @@ func testHost(ctx context.Context, e env) error {
 	if test, err = followHostTest(ctx, e, test); err != nil {
 		return err
 	}
-	return reportHostTest(e, test, cmp.Or(*path, "duet-host-test-"+test.Began.UTC().Format("20060102-150405")+".json"))
+	err = reportHostTest(e, test, cmp.Or(*path, "duet-host-test-"+test.Began.UTC().Format("20060102-150405")+".json"))
+	if how == "stop" && errors.Is(err, errEndedEarly) { // that is what was asked for
+		fmt.Fprintln(e.notes, err)
+		return nil
+	}
+	return err
+}
+
+var errEndedEarly = errors.New("the test has ended early")
+
+// untried are the parts of a test that have no result.
+func untried(test api.HostTest) []string {
+	all := []string{api.TestLink, api.TestVolume, api.TestCounter, api.TestTorture, api.TestReplay, api.TestMemory, api.TestReplayLoaded}
+	return slices.DeleteFunc(all, func(part string) bool {
+		return slices.ContainsFunc(test.Results, func(f api.Finding) bool { return f.What == part })
+	})
 }
 
 // followHostTest shows how far a test is until it is over. A host that falls silent or restarts is a result, too: that one has what was
@@ -104,13 +119,16 @@ func reportHostTest(e env, test api.HostTest, path string) error {
 	if err != nil {
 		return fmt.Errorf("%w; duet host test show --out FILE writes the result elsewhere", err)
 	}
+	if rest := untried(test); test.Error != "" && len(rest) > 0 {
+		fmt.Fprintf(e.notes, "These parts have no result: %s.\n", strings.Join(rest, ", "))
+	}
 	fmt.Fprintf(e.notes, "The result is in %s. Please send us that file.\n", path)
 	broken := slices.IndexFunc(test.Results, func(f api.Finding) bool { return f.Grade == api.Broken })
 	switch {
 	case broken >= 0:
 		return fmt.Errorf("the host has failed the part %q: don't trust it with VMs", test.Results[broken].What)
 	case test.Error != "":
-		return errors.New("the test has ended early: " + test.Error)
+		return fmt.Errorf("%w: %s", errEndedEarly, test.Error)
 	}
 	return shown
 }

@@ -23,6 +23,8 @@ func hostTestService(h *host) http.Handler {
 			test = api.HostTest{Began: &at, Doing: api.TestLink}
 			json.NewDecoder(r.Body).Decode(&test)
 			h.note(r.Method + " " + r.URL.Path + " " + (time.Duration(test.Seconds) * time.Second).String())
+		case r.Method == http.MethodDelete:
+			test = api.HostTest{Began: &at, Ended: &at, Error: "somebody has stopped it", Results: []api.Finding{{What: api.TestLink, Grade: api.Fine, Line: "fast"}}}
 		case test.Seconds == 3:
 			test = api.HostTest{}
 		case test.Began != nil:
@@ -52,5 +54,19 @@ func TestHostTestFile(t *testing.T) {
 	}
 	if err := reportHostTest(env{out: &out, notes: &notes}, test, filepath.Join(path, "x")); err == nil || !strings.Contains(err.Error(), "show --out") {
 		t.Errorf("a file that can't be written: %v", err)
+	}
+}
+
+// TestHostTestUntried: a test that ends early says what nobody has tried, since its table alone looks like a pass.
+func TestHostTestUntried(t *testing.T) {
+	at := time.Now()
+	test := api.HostTest{Began: &at, Ended: &at, Error: "VM db has come to this host"}
+	for _, part := range []string{api.TestLink, api.TestVolume, api.TestCounter, api.TestTorture} {
+		test.Results = append(test.Results, api.Finding{What: part, Grade: api.Fine})
+	}
+	var out, notes bytes.Buffer
+	err := reportHostTest(env{out: &out, notes: &notes}, test, os.DevNull)
+	if err == nil || !strings.Contains(notes.String(), "no result: replay, memory, replay under load.") {
+		t.Errorf("%v, %q", err, &notes)
 	}
 }

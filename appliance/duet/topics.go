@@ -144,7 +144,7 @@ var overview = []section{
 		{"host check", "[--json]", "what the host has and lacks", "Its exit status is 1 if something keeps the host from working.", "duet host check"},
 		{
 			"host test", "[show|stop] [--for 1h] [--out FILE] [--json]", "test a new kind of server for an hour, without a VM at stake",
-			"A host with VMs needs duet host drain before, and duet host undrain afterwards. It prints a table, and writes a file that you can send us. Its exit status is 1 unless the host passes. Ctrl-C ends the waiting only: show follows the test again, and stop ends it.", "duet host test",
+			"A host with VMs needs duet host drain before, and duet host undrain afterwards. It prints a table, and writes a file that you can send us. Its exit status is 1 unless the host passes. Ctrl-C ends the waiting only: show follows the test again, and stop ends it, with status 0 unless a part has failed.", "duet host test",
 		},
 		{"volume check", "[--json]", "what the volume and its target are like", "Its exit status is 1 if no pair can work with them.", "duet volume check"},
 		{

@@ -78,7 +78,8 @@ func (m Meter) Link(ctx context.Context, p Partner, way string) api.Finding {
 		return Unmeasured(api.TestLink, err)
 	}
 	return api.Finding{What: api.TestLink, Grade: api.Fine, Line: fmt.Sprintf(
-		"over %s: %.1f Mbit/s, a round trip takes %s", way, float64(sent)*8/1e6/sum.Seconds(), delay(trips))}
+		"over %s: %.1f Mbit/s, or %.1f s for each GiB of a guest's memory; a round trip takes %s",
+		way, float64(sent)*8/1e6/sum.Seconds(), sum.Seconds()*(1<<30)/float64(sent), delay(trips))}
 }
 
 // Volume measures reads in a row, reads all over the volume, and small writes that the target has to keep.

@@ -40,7 +40,7 @@ func TestFigures(t *testing.T) {
 			t.Errorf("%+v, want %s: %s", got, grade, line)
 		}
 	}
-	check(m.Link(t.Context(), w, "the cable"), api.Fine, "over the cable: 788.6 Mbit/s, a round trip takes 1.00 ms (at most 1.00)")
+	check(m.Link(t.Context(), w, "the cable"), api.Fine, "over the cable: 788.6 Mbit/s, or 10.9 s for each GiB of a guest's memory; a round trip takes 1.00 ms (at most 1.00)")
 	check(m.Volume(t.Context(), w), api.Fine, "reads 91.3 MB/s; a read of 4 KiB takes 1.04 ms (at most 1.04), a write with its flush 5.00 ms (at most 5.00)")
 	w.down = errors.New("it is silent")
 	check(m.Link(t.Context(), w, "the cable"), api.Missing, "not measured: it is silent")
