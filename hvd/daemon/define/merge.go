@@ -1,6 +1,7 @@
 package define
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -123,6 +124,22 @@ func Changes(a, b volume.Definition) (names []string) {
 		}
 	}
 	return names
+}
+
+// Told lists the fields that differ, for an event. Those that say what a guest may send have their new values; others may hold passwords.
+func Told(was, next volume.Definition) string {
+	names := Changes(was, next)
+	for i, name := range names {
+		switch {
+		case name == "router" && next.Router:
+			names[i] = "router (now yes)"
+		case name == "router":
+			names[i] = "router (now no)"
+		case name == "addresses":
+			names[i] = "addresses (now " + cmp.Or(strings.Join(next.Addresses, " "), "none") + ")"
+		}
+	}
+	return strings.Join(names, ", ")
 }
 
 // Asleep says why one of the fields changes only while the VM is stopped; empty if they may change at any time.

@@ -91,3 +91,15 @@ func FuzzMerge(f *testing.F) {
 		}
 	})
 }
+
+func TestTold(t *testing.T) {
+	plain, free := volume.Definition{}, volume.Definition{Cmdline: "password=x", Router: true, Addresses: []string{"192.0.2.7", "2001:db8::/64"}}
+	for _, c := range [][2]string{
+		{Told(plain, free), "router (now yes), addresses (now 192.0.2.7 2001:db8::/64), cmdline"},
+		{Told(free, plain), "router (now no), addresses (now none), cmdline"},
+	} {
+		if c[0] != c[1] {
+			t.Errorf("%q, want %q", c[0], c[1])
+		}
+	}
+}

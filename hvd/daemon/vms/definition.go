@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"sync"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -263,7 +262,7 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 	if err != nil {
 		return nil, err
 	}
-	s.cfg.Report.Event(api.EventCommand, api.ReasonDefinitionChanged, name, "a user changed its definition: "+strings.Join(define.Changes(was, next), ", "))
+	s.cfg.Report.Event(api.EventCommand, api.ReasonDefinitionChanged, name, "a user changed its definition: "+define.Told(was, next))
 	if err := s.cfg.Volume.Changed(ctx); err != nil {
 		return nil, err
 	}
