@@ -89,23 +89,28 @@ func set(ctx context.Context, e env) error {
 		}
 		return err
 	}
-	when := ": it counts from the VM's next start on"
-	if atOnce(patch) {
-		when = ""
-	}
-	_, err = fmt.Fprintf(e.out, "VM %s is changed%s\n", name, when)
+	_, err = fmt.Fprintf(e.out, "VM %s is changed%s\n", name, countsFrom(patch))
 	return err
 }
 
-// atOnce says that a patch changes only what running VMs follow at once.
-func atOnce(patch []byte) bool {
+// countsFrom says when a patch takes effect, unless running VMs follow all of it at once.
+func countsFrom(patch []byte) string {
 	var fields map[string]any
 	_ = json.Unmarshal(patch, &fields) // the host has taken it
-	all := len(fields)
+	var atOnce []string
 	for _, name := range []string{"unprotected", "start", "up_port", "up_address", "restart_hung", "router", "addresses"} {
-		delete(fields, name)
+		if _, changed := fields[name]; changed {
+			atOnce = append(atOnce, name)
+		}
 	}
-	return all > 0 && len(fields) == 0
+	const later = ": it counts from the VM's next start on"
+	switch len(atOnce) {
+	case 0:
+		return later
+	case len(fields):
+		return ""
+	}
+	return later + ", but at once for " + strings.Join(atOnce, ", ")
 }
 
 // place is where in a file a mistake is.
@@ -144,6 +149,9 @@ func assign(assignments []string) ([]byte, error) {
 			return nil, fmt.Errorf("%w: %s is given twice", errUsage, field)
 		}
 		patch[field] = fieldValue(field, value)
+		if _, text := patch[field].(string); text && (field == "unprotected" || field == "router") {
+			return nil, fmt.Errorf("%s=%.40s: expected yes or no", field, value)
+		}
 	}
 	return json.Marshal(patch)
 }

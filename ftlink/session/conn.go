@@ -407,7 +407,7 @@ func lost(err error, over Path) error {
 	case errors.Is(err, wire.ErrFrame):
 		return err
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return fmt.Errorf("%w: it takes no more data: its VM process hangs, or the cable is out", ErrLost)
+		return fmt.Errorf("%w: it takes no more data: its process hangs, or the cable is out", ErrLost)
 	case errors.Is(err, syscall.ETIMEDOUT), errors.Is(err, syscall.EHOSTUNREACH),
 		errors.Is(err, syscall.ENETUNREACH), errors.Is(err, syscall.ENETDOWN):
 		if over == Management {
@@ -416,7 +416,7 @@ func lost(err error, over Path) error {
 		return fmt.Errorf("%w: no answer on the direct NIC: the cable is out, or its host is down", ErrLost)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF),
 		errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
-		return fmt.Errorf("%w: it ended without a word: its VM process died", ErrLost)
+		return fmt.Errorf("%w: it ended without a word: its process died", ErrLost)
 	}
 	return fmt.Errorf("%w: %w", ErrLost, err)
 }
