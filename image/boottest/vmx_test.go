@@ -3,6 +3,9 @@ package boottest
 import (
 	"errors"
 	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -21,9 +24,29 @@ func TestOnIntel(t *testing.T) {
 	needBochs(t)
 	tests := []hostTest{{pkg: "hvd/machine", run: "Test", args: []string{"-test.skip=TestLocate$|TestToy|TestVersion"}}}
 	if *vmxFlag {
-		tests = hostTests
+		// No program for x86-64-v3 starts in QEMU, where guests lack CMPXCHG16B.
+		tests = append([]hostTest{{pkg: "hvd/vm", run: "TestLevelThree", level3: true}}, hostTests...)
 	}
 	inHosts(t, bochs.Intel, tests)
+}
+
+// level3 is an initramfs whose first program insists on x86-64-v3. DUET_TEST_LEVEL3 names another one, such as one with a distribution's C library.
+func level3(t *testing.T) string {
+	t.Helper()
+	if path := os.Getenv("DUET_TEST_LEVEL3"); path != "" {
+		return path
+	}
+	program := filepath.Join(t.TempDir(), "init")
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./testdata/level3")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOAMD64=v3")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	b, err := os.ReadFile(program)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return initrdOf(t, b)
 }
 
 // needBochs skips the test where Bochs can't be had.
