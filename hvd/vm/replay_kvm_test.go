@@ -112,9 +112,15 @@ func finalOf(t *testing.T, m *machine.Machine) final {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var cpu kvm.State
+	rest, err := cpu.Decode(s.CPU)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cpu.ClearUnusable() // on Intel's processors, a resync sets the accessed bit of these segments on the copy that gets it
 	f := final{
 		position: s.Position, fingerprint: s.Fingerprint, memory: xxh3.Hash(m.Memory.Bytes()),
-		state: fmt.Appendf(nil, "%x %+v %s", s.CPU, s.Counters, s.Board),
+		state: fmt.Appendf(nil, "%x%x %+v %s", cpu.Append(nil), rest, s.Counters, s.Board),
 	}
 	for p := range m.Memory.Pages() {
 		f.pages = append(f.pages, xxh3.Hash(m.Memory.Page(p)))
