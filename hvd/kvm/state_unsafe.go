@@ -156,6 +156,9 @@ func (c *VCPU) SetState(s *State) error {
 	// to go, so CR3 takes another value first.
 	other := s.Sregs
 	other.CR3 ^= 1 << 12
+	if err := c.overwriteMXCSR(s); err != nil {
+		return err
+	}
 	for _, part := range []struct {
 		name string
 		req  uintptr
@@ -187,6 +190,21 @@ func (c *VCPU) SetState(s *State) error {
 		return fmt.Errorf("set the virtual CPU's debug registers: %w", err)
 	}
 	c.SetCR8(s.Sregs.CR8)
+	return nil
+}
+
+// overwriteMXCSR gives KVM the MXCSR of a state whose SSE registers are unused. Linux would keep the former one (copy_uabi_to_xstate), and
+// the standard form of XRSTOR loads it all the same (Intel SDM volume 1, 13.8.1). Hosts without XSAVEC use that form, such as Haswell and Broadwell.
+func (c *VCPU) overwriteMXCSR(s *State) error {
+	const atUsed, sse = 512, 2 // XSTATE_BV
+	if s.XSAVE[atUsed]&sse != 0 {
+		return nil
+	}
+	used := s.XSAVE
+	used[atUsed] |= sse
+	if err := ioctlPtr(c.fd, setXSAVE, unsafe.Pointer(&used)); err != nil {
+		return fmt.Errorf("set the virtual CPU's MXCSR: %w", err)
+	}
 	return nil
 }
 

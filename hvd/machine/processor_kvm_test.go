@@ -137,6 +137,33 @@ func TestMSRsOfVersions(t *testing.T) {
 	}
 }
 
+// inexact stores MXCSR, and sets its flag for a rounded result.
+var inexact = []byte{
+	0x0f, 0x20, 0xe0, 0x0d, 0x00, 0x02, 0x00, 0x00, 0x0f, 0x22, 0xe0, 0xe6, 0x80, // CR4 gets OSFXSR; out
+	0x0f, 0xae, 0x1c, 0x25, 0x00, 0x00, 0x20, 0x00, 0x8b, 0x04, 0x25, 0x00, 0x00, 0x20, 0x00, 0xe6, 0x80, // stmxcsr [200000h]; mov eax, [200000h]; out
+	0x83, 0x0c, 0x25, 0x00, 0x00, 0x20, 0x00, 0x20, 0x0f, 0xae, 0x14, 0x25, 0x00, 0x00, 0x20, 0x00, 0xe6, 0x80, // or dword [200000h], 20h; ldmxcsr; out
+}
+
+// TestFirstMXCSRTravels: a machine that has run ahead loses its MXCSR to a state in which the FPU is unused.
+func TestFirstMXCSRTravels(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	m := newTinyWith(t, inexact, chosen(t, vcpu.Basic))
+	_, err := toOut(m)
+	must(t, err)
+	first, err := m.Registers()
+	must(t, err)
+	first.XSAVE[512] = 0 // XSTATE_BV, as a processor may have it here
+	for round := range 2 {
+		r, err := toOut(m)
+		if must(t, err); r.RAX != 0x1f80 {
+			t.Errorf("in round %d, MXCSR is %#x", round, r.RAX)
+		}
+		_, err = toOut(m)
+		must(t, err, m.cpu.SetState(first), m.cpu.Settle())
+	}
+}
+
 // sums switches AVX on between two exits, and counts down in all of a register.
 var sums = []byte{
 	0x0f, 0x20, 0xe0, 0x0d, 0x00, 0x02, 0x04, 0x00, 0x0f, 0x22, 0xe0, 0xe6, 0x80, // CR4 gets OSFXSR and OSXSAVE; out
