@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/duet-ft/duet/image/child"
@@ -79,6 +80,11 @@ const (
 	linuxKHz, pacedKHz = 300_000, 100_000
 )
 
+// faulty are the features that Bochs 3.0 gets wrong, and that no guest of Duet's has. With CET, it stops when a guest writes to a read-only page while
+// CR0.WP is clear, as the firmware does (cpu/paging.cc). The compacted form of XRSTOR leaves MXCSR as it was where it has to reset it, so the host's
+// reaches the guest (cpu/xsave.cc).
+const faulty = "cet,xsavec,xsaves"
+
 // configuration is the text of configFile.
 func configuration(cfg Config) string {
 	ips, sync := perSecond, "none"
@@ -87,6 +93,7 @@ func configuration(cfg Config) string {
 	}
 	lines := []string{
 		fmt.Sprintf("cpu: model=%s, count=%d, ips=%d, reset_on_triple_fault=0, ignore_bad_msrs=1", cmp.Or(cfg.Processor, Intel), max(1, cfg.Processors), ips),
+		"cpu: exclude_features=" + strconv.Quote(faulty),
 		fmt.Sprintf("memory: guest=%d, host=%d", cfg.MemoryMiB, min(cfg.MemoryMiB, mostHostMiB)),
 		"romimage: file=$BXSHARE/BIOS-bochs-latest, options=fastboot",
 		"vgaromimage: file=" + cfg.Files.path("usr/share/vgabios/vgabios.bin"),
