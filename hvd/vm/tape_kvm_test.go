@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -392,6 +393,7 @@ func TestTapeAlone(t *testing.T) {
 	}
 	replayTape(t, tape)
 	if !t.Failed() {
+		debug.FreeOSMemory() // a player refuses a host that seems full
 		debugTape(t, tape)
 	}
 }
