@@ -55,7 +55,7 @@ func testHost(ctx context.Context, e env) error {
 		return err
 	}
 	err = reportHostTest(e, test, cmp.Or(*path, "duet-host-test-"+test.Began.UTC().Format("20060102-150405")+".json"))
-	if how == "stop" && errors.Is(err, errEndedEarly) { // that is what was asked for
+	if how == "stop" && test.Error == api.HostTestStopped && errors.Is(err, errEndedEarly) { // that is what was asked for
 		fmt.Fprintln(e.notes, err)
 		return nil
 	}

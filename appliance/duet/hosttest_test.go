@@ -24,7 +24,7 @@ func hostTestService(h *host) http.Handler {
 			json.NewDecoder(r.Body).Decode(&test)
 			h.note(r.Method + " " + r.URL.Path + " " + (time.Duration(test.Seconds) * time.Second).String())
 		case r.Method == http.MethodDelete:
-			test = api.HostTest{Began: &at, Ended: &at, Error: "somebody has stopped it", Results: []api.Finding{{What: api.TestLink, Grade: api.Fine, Line: "fast"}}}
+			test = api.HostTest{Began: &at, Ended: &at, Error: api.HostTestStopped, Results: []api.Finding{{What: api.TestLink, Grade: api.Fine, Line: "fast"}}}
 		case test.Seconds == 3:
 			test = api.HostTest{}
 		case test.Began != nil:

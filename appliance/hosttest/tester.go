@@ -33,7 +33,7 @@ type tester struct {
 	over   chan struct{}
 }
 
-var errStopped = errors.New("somebody has stopped it")
+var errStopped = errors.New(api.HostTestStopped)
 
 func (t *tester) state() api.HostTest {
 	t.mu.Lock()

@@ -19,6 +19,9 @@ const (
 	TestReplayLoaded = "replay under load"
 )
 
+// HostTestStopped is HostTest.Error of a test that a user has stopped.
+const HostTestStopped = "somebody has stopped it"
+
 // MaxHostTest is how long a host's test may be asked to take.
 const MaxHostTest = 72 * time.Hour
 
