@@ -103,14 +103,13 @@ func countsFrom(patch []byte) string {
 			atOnce = append(atOnce, name)
 		}
 	}
-	const later = ": it counts from the VM's next start on"
 	switch len(atOnce) {
 	case 0:
-		return later
+		return ": it counts from the VM's next start on"
 	case len(fields):
 		return ""
 	}
-	return later + ", but at once for " + strings.Join(atOnce, ", ")
+	return ": the new value of " + strings.Join(atOnce, " and ") + " counts at once, and the rest from the VM's next start on"
 }
 
 // place is where in a file a mistake is.

@@ -195,6 +195,7 @@ func (c *VCPU) SetState(s *State) error {
 
 // overwriteMXCSR gives KVM the MXCSR of a state whose SSE registers are unused. Linux would keep the former one (copy_uabi_to_xstate), and
 // the standard form of XRSTOR loads it all the same (Intel SDM volume 1, 13.8.1). Hosts without XSAVEC use that form, such as Haswell and Broadwell.
+// On these, KVM also tells the first MXCSR in place of the guest's while the SSE registers are unused; no call reads the true one.
 func (c *VCPU) overwriteMXCSR(s *State) error {
 	const atUsed, sse = 512, 2 // XSTATE_BV
 	if s.XSAVE[atUsed]&sse != 0 {

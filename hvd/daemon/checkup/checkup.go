@@ -190,7 +190,7 @@ func (f Facts) processor(add adder) {
 		add("locator", api.Fine, "pmu%s", why)
 	case "trap":
 		add("intercepts", api.Fine, "this kernel's KVM derives time-stamps and counts traps")
-		add("locator", api.Fine, "trap%s; VMs are protected all the same, and one that only computes sends more over the link", why)
+		add("locator", api.Fine, "trap%s. VMs are still protected; a guest that only computes sends more over the link", why)
 	case "resync":
 		add("intercepts", api.Broken, "this kernel's KVM lacks them: boot Duet's own image")
 		add("locator", api.Missing, "resync%s", why)
