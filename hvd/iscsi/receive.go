@@ -62,6 +62,9 @@ func (c *conn) receive(h *header) error {
 		if c.logoutOut != nil {
 			close(c.logoutOut)
 			c.logoutOut = nil
+			if !c.leaving {
+				return ErrClosed // else the end of the stream, which comes next, could count as a lost connection
+			}
 		}
 		return nil
 	case opAsync:
