@@ -49,7 +49,7 @@ func (n *network) closeLocked() {
 	}
 }
 
-// keepTap has a tap ready until ctx ends, whenever none is on. Making one would take a failover longer than all that the warden adds to it.
+// keepTap has a tap ready until ctx ends, whenever none is on. A failover then needn't wait until one is made.
 func (w *Warden) keepTap(ctx context.Context, _ none) (none, error) {
 	w.changeNetwork(func(n *network) { n.guests++ })
 	<-ctx.Done()
