@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,6 +18,9 @@ var (
 	interruptSeed = flag.Uint64("interrupt.seed", 1, "chooses the moments at which TestFirstBuildInterrupted presses Ctrl-C")
 	interrupts    = flag.Int("interrupt.n", 2, "how many of them there are")
 )
+
+// finished matches the files that a build leaves in the cache on purpose.
+var finished = regexp.MustCompile(`^guest-(base-[0-9a-f]+\.tar|[0-9a-f]+\.img)$`)
 
 // TestFirstBuildInterrupted presses Ctrl-C while the demo builds its first guest, and the hosts' image with an empty
 // build cache: no process may stay, no mount, and no temporary file.
@@ -30,7 +34,7 @@ func TestFirstBuildInterrupted(t *testing.T) {
 	}
 	moments := rand.New(rand.NewPCG(*interruptSeed, 2))
 	for range *interrupts {
-		// By far the most of these moments lie within a first build, on any computer.
+		// Most of these moments lie within a first build. A fast computer has finished it at the later ones.
 		interruptAfter(t, program, time.Duration(moments.Int64N(int64(time.Minute))))
 	}
 }
@@ -70,7 +74,7 @@ func interruptAfter(t *testing.T, program string, after time.Duration) {
 			t.Fatal(err)
 		}
 		for _, f := range left {
-			if f.Name() != "guest.lock" && !strings.HasSuffix(f.Name(), ".tar") { // finished parts may stay
+			if f.Name() != "guest.lock" && (dir != cache || !finished.MatchString(f.Name())) {
 				t.Errorf("%s stays in %s", f.Name(), dir)
 			}
 		}
