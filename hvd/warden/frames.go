@@ -28,10 +28,33 @@ type network struct {
 	learning sync.Mutex
 
 	mu     sync.Mutex
-	inside *net.UnixConn // to the process; nil: no tap is on
-	pumps  sync.WaitGroup
-	spare  *tap.Tap // one that is off, or nil
-	guests int      // calls of keepTap that are under way
+	inside *net.UnixConn // to the process; nil: no guest has the tap
+	sender sync.WaitGroup
+	spare  *port // one without a guest, or nil
+	guests int   // calls of keepTap that are under way
+}
+
+// port is a tap on the bridge. Until it has a guest it sends nothing, and drops what comes.
+type port struct {
+	*tap.Tap
+	inside   atomic.Pointer[net.UnixConn] // to the guest's process, or nil
+	receiver sync.WaitGroup
+}
+
+func (w *Warden) openPort() (*port, error) {
+	t, err := tap.Open(fmt.Sprintf("duet%d", w.share.Definition.Slot), hostcfg.Bridge)
+	if err != nil {
+		return nil, err
+	}
+	p := &port{Tap: t}
+	p.receiver.Go(p.receive)
+	return p, nil
+}
+
+// close removes the tap. The socket to the process has to be closed first, since the receiver may wait for room there.
+func (p *port) close() {
+	p.Close()
+	p.receiver.Wait()
 }
 
 // close removes the tap, once the frames have left that the process has sent.
@@ -43,13 +66,13 @@ func (n *network) close() {
 
 func (n *network) closeLocked() {
 	if n.inside != nil {
-		_ = n.inside.CloseRead() // it fails if the pumps have ended
-		n.pumps.Wait()
+		_ = n.inside.CloseRead() // it fails if the sender has ended
+		n.sender.Wait()
 		n.inside = nil
 	}
 }
 
-// keepTap has a tap ready until ctx ends, whenever none is on. A failover then needn't wait until one is made.
+// keepTap has a tap ready until ctx ends, whenever no guest has one. A failover then needn't wait for the kernel to make a tap and to switch it on.
 func (w *Warden) keepTap(ctx context.Context, _ none) (none, error) {
 	w.changeNetwork(func(n *network) { n.guests++ })
 	<-ctx.Done()
@@ -66,30 +89,28 @@ func (w *Warden) changeNetwork(change func(*network)) {
 	switch wanted := n.guests > 0 && n.inside == nil; {
 	case wanted && n.spare == nil:
 		// openTap tries both again, and says why they fail.
-		if n.spare, _ = tap.Prepare(w.tapName(), hostcfg.Bridge); n.spare != nil {
+		if n.spare, _ = w.openPort(); n.spare != nil {
 			_ = n.spare.Carry(w.largestMTU()) // a bridge takes the MTU of its smallest port
 		}
 	case !wanted && n.spare != nil:
-		n.spare.Close()
+		n.spare.close()
 		n.spare = nil
 	}
 }
-
-func (w *Warden) tapName() string { return fmt.Sprintf("duet%d", w.share.Definition.Slot) }
 
 func (w *Warden) largestMTU() int {
 	return slices.MaxFunc(w.share.Definition.NICs(), func(a, b volume.NICDef) int { return cmp.Compare(a.MTU, b.MTU) }).MTU
 }
 
-// takeTap returns a tap that is on: the spare one, if it works. The network's lock is held.
-func (w *Warden) takeTap() (*tap.Tap, error) {
+// takePort returns the spare port if that works, or else a new one. The network's lock is held.
+func (w *Warden) takePort() (*port, error) {
 	if t := w.network.spare; t != nil {
-		if w.network.spare = nil; t.On() == nil {
+		if w.network.spare = nil; t.Attach() == nil {
 			return t, nil
 		}
-		t.Close()
+		t.close()
 	}
-	return tap.Open(w.tapName(), hostcfg.Bridge)
+	return w.openPort()
 }
 
 // goLive opens all that a live guest has on this host. A guest runs without each of them.
@@ -122,35 +143,35 @@ func (w *Warden) openTap() (_ descriptors, small string, err error) {
 	if n.rules.Load() == nil {
 		w.learnNetwork()
 	}
-	t, err := w.takeTap()
+	t, err := w.takePort()
 	if err != nil {
 		return nil, "", err
 	}
 	inside, other, err := socketPair(unix.SOCK_SEQPACKET, frameBuffer)
 	if err != nil {
-		t.Close()
+		t.close()
 		return nil, "", err
 	}
 	if err := t.Carry(w.largestMTU()); err != nil {
 		small = err.Error()
 	}
 	n.inside = inside
-	n.pumps.Go(func() {
+	t.inside.Store(inside)
+	n.sender.Go(func() {
 		w.send(t, inside)
-		go w.changeNetwork(func(n *network) { // closeLocked may have the lock, and wait for this pump
+		go w.changeNetwork(func(n *network) { // closeLocked may have the lock, and wait for this goroutine
 			if n.inside == inside {
 				n.closeLocked()
 			}
 		})
 	})
-	n.pumps.Go(func() { receive(inside, t) })
 	return other, small, nil
 }
 
 // send puts the frames on the network that the filter lets pass, until the process has closed its socket. Then it closes both ends.
-func (w *Warden) send(t *tap.Tap, inside *net.UnixConn) {
+func (w *Warden) send(t *port, inside *net.UnixConn) {
+	defer t.close()
 	defer inside.Close()
-	defer t.Close()
 	for buf := make([]byte, tap.MaxFrame); ; {
 		n, err := inside.Read(buf)
 		if err != nil {
@@ -167,14 +188,16 @@ func (w *Warden) send(t *tap.Tap, inside *net.UnixConn) {
 }
 
 // receive gives the process what comes from the network. While the process takes nothing, the tap's queue overflows.
-func receive(inside *net.UnixConn, t *tap.Tap) {
+func (p *port) receive() {
 	for buf := make([]byte, tap.MaxFrame); ; {
-		n, err := t.Read(buf)
+		n, err := p.Read(buf)
 		if err != nil {
 			return
 		}
-		if _, err := inside.Write(buf[:n]); err != nil {
-			return
+		if inside := p.inside.Load(); inside != nil {
+			if _, err := inside.Write(buf[:n]); err != nil {
+				return
+			}
 		}
 	}
 }

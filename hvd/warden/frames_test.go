@@ -6,11 +6,13 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
@@ -34,32 +36,88 @@ func ownNetwork(t *testing.T) bool {
 	return false
 }
 
-// waitTap waits until the VM's tap is in a bridge and on, or off, and returns its index. If it never is, the test's time-out shows where it waits.
-func waitTap(on bool) int {
+// waitTap waits until the VM's tap is on, in a bridge, and as wanted. If it never is, the test's time-out shows where it waits.
+func waitTap(wanted func(*netlink.LinkAttrs) bool) *netlink.LinkAttrs {
 	for ; ; time.Sleep(time.Millisecond) {
-		if l, err := netlink.LinkByName("duet0"); err == nil && l.Attrs().MasterIndex != 0 && on == (l.Attrs().Flags&net.FlagUp != 0) {
-			return l.Attrs().Index
+		if l, err := netlink.LinkByName("duet0"); err == nil && l.Attrs().MasterIndex != 0 && l.Attrs().Flags&net.FlagUp != 0 && wanted(l.Attrs()) {
+			return l.Attrs()
 		}
 	}
 }
 
-// TestSpareTap: a copy that follows has a tap that is off, goes live with that very one, and gets another one when the guest has left.
+// experiment is the header of a broadcast with the EtherType for experiments (IEEE 802).
+const experiment = "\xff\xff\xff\xff\xff\xff" + "\x02\x00\x00\x00\x00\x01" + "\x88\xb5"
+
+// broadcast sends a frame with each text on the bridge.
+func broadcast(t *testing.T, texts ...string) {
+	t.Helper()
+	bridge, err := netlink.LinkByName(hostcfg.Bridge)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	for _, text := range texts {
+		if err := unix.Sendto(fd, []byte(experiment+text), 0, &unix.SockaddrLinklayer{Ifindex: bridge.Attrs().Index}); err != nil && !errors.Is(err, unix.ENOBUFS) { // callers repeat it
+			t.Fatal(err)
+		}
+	}
+}
+
+// drop broadcasts a text until the warden has read so many more frames from the tap.
+func drop(t *testing.T, text string, frames uint64) {
+	t.Helper()
+	before := waitTap(func(*netlink.LinkAttrs) bool { return true }).Statistics.TxPackets
+	waitTap(func(a *netlink.LinkAttrs) bool {
+		broadcast(t, slices.Repeat([]string{text}, 100)...)
+		return a.Statistics.TxPackets > before+frames
+	})
+}
+
+// hear broadcasts "late" until the guest gets that, and fails if the guest gets "early".
+func hear(t *testing.T, frames net.Conn) {
+	t.Helper()
+	for buf := make([]byte, 2048); ; {
+		broadcast(t, "late")
+		_ = frames.SetReadDeadline(time.Now().Add(10 * time.Millisecond)) // the read reports a closed socket
+		n, err := frames.Read(buf)
+		switch got := string(buf[:max(n, 0)]); {
+		case err != nil && !errors.Is(err, os.ErrDeadlineExceeded):
+			t.Fatal(err)
+		case got == experiment+"early":
+			t.Fatal("the guest got a frame from before it went live")
+		case got == experiment+"late":
+			return
+		}
+	}
+}
+
+// TestSpareTap: a copy that follows has a tap that drops all frames, goes live with that very one, and gets another one when the guest has left.
 func TestSpareTap(t *testing.T) {
 	if !ownNetwork(t) {
 		return
 	}
-	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: hostcfg.Bridge}}
-	if err := netlink.LinkAdd(bridge); err != nil {
+	addBridge := func() error {
+		return netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: hostcfg.Bridge, Flags: net.FlagUp}})
+	}
+	if err := addBridge(); err != nil {
 		t.Fatal(err)
 	}
 	c := clientOf(t, lonely(t))
 	ctx, cancel := context.WithCancel(t.Context())
 	kept := make(chan struct{})
 	go func() { c.KeepTap(ctx); close(kept) }()
+	used := 0
+	fresh := func(a *netlink.LinkAttrs) bool { return a.Index != used }
 	for _, anew := range []bool{false, true} {
-		spare := waitTap(false)
+		spare := waitTap(fresh)
+		drop(t, "early", 20)
+		drop(t, "filler", 1100) // more than a tap's queue holds, so no early one is left there
 		if anew {
-			if err := errors.Join(netlink.LinkDel(bridge), netlink.LinkAdd(bridge)); err != nil {
+			if err := errors.Join(netlink.LinkDel(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Index: spare.MasterIndex}}), addBridge()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -67,12 +125,13 @@ func TestSpareTap(t *testing.T) {
 		if live.FramesErr != nil {
 			t.Fatal(live.FramesErr)
 		}
-		if got := waitTap(true); got != spare {
-			t.Errorf("the guest has tap %d, and %d was ready", got, spare)
+		if used = waitTap(fresh).Index; used != spare.Index {
+			t.Errorf("the guest has tap %d, and %d was ready", used, spare.Index)
 		}
+		hear(t, live.Frames)
 		live.Frames.Close()
 	}
-	waitTap(false)
+	waitTap(fresh)
 	cancel()
 	<-kept
 	if _, err := netlink.LinkByName("duet0"); err == nil {
