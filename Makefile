@@ -146,7 +146,7 @@ bench:
 ifdef PROFILE
 	go run ./image/bench -profile $(PROFILE)
 else ifdef AGAINST
-	go test -count=1 -timeout 24h -v -run 'TestFailoverAgainst$$' ./image/boottest -against $(AGAINST) -rounds $(or $(ROUNDS),5)
+	go test -count=1 -timeout 24h -v -run 'TestFailoverAgainst$$' ./image/boottest -against $(AGAINST) -rounds $(or $(ROUNDS),6)
 else
 	go test -run '^$$' -bench . -benchmem ./hvd/event ./ftlink/session ./ftlink/wire ./hvd/iscsi
 	go run ./image/initiators

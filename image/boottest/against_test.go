@@ -11,42 +11,72 @@ import (
 )
 
 var (
-	againstFlag = flag.String("against", "", "run TestFailoverAgainst with this commit on host b")
-	roundsFlag  = flag.Int("rounds", 5, "how often each host takes over in TestFailoverAgainst")
+	againstFlag = flag.String("against", "", "run TestFailoverAgainst with this commit on one host")
+	roundsFlag  = flag.Int("rounds", 6, "how often each of the two builds takes over in TestFailoverAgainst")
 )
 
-// TestFailoverAgainst measures what a change costs a failover. Host a runs today's sources and host b an earlier commit. They are killed in turn
-// under load, so a computer that gets slower meanwhile slows both alike. The times are printed and not judged; a lost write or connection fails.
+// takeovers are the times of one build's failovers, in ms.
+type takeovers struct {
+	claim, live []float64 // from the suspicion until the arbiter's block is won, and until the guest is live
+	wait        []float64 // the longest that a client waited for an answer
+}
+
+// TestFailoverAgainst measures what a change costs a failover. One host runs today's sources and the other an earlier commit. They are killed in turn
+// under load, so a computer that gets slower meanwhile slows both alike. After half of the rounds the builds change places, since each host has a
+// core of its own. The times are printed and not judged; a lost write or connection fails.
 func TestFailoverAgainst(t *testing.T) {
 	if *againstFlag == "" {
 		t.Skip("make bench AGAINST=COMMIT runs it")
 	}
 	needPair(t)
-	earlier, err := updates.ReleasedImage(t.Context(), t.TempDir(), *againstFlag)
+	image, err := updates.ReleasedImage(t.Context(), t.TempDir(), *againstFlag)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := startPair(t, pairlab.Config{HostImage: map[string]*disk.Image{pairlab.Names[1]: earlier}})
-	p.use(t)
-	claim, live := map[string][]float64{}, map[string][]float64{}
-	for range 2 * *roundsFlag {
-		victim := p.losePrimary(t)
-		survivor := p.pair.Peer(victim)
-		vm, err := p.look(survivor)
-		if err != nil || vm.Failover == nil {
-			t.Fatalf("host %s doesn't tell how it took over: %v", survivor, err)
+	var today, earlier takeovers
+	for i, host := range pairlab.Names {
+		rounds := (*roundsFlag + i) / 2
+		if rounds == 0 {
+			continue
 		}
-		f := vm.Failover
-		t.Logf("host %s: %.0f ms from the suspicion to the arbiter's block, %.0f to live", survivor, f.ClaimMS-f.DetectionMS, f.LiveMS-f.DetectionMS)
-		claim[survivor] = append(claim[survivor], f.ClaimMS-f.DetectionMS)
-		live[survivor] = append(live[survivor], f.LiveMS-f.DetectionMS)
-		if err := p.pair.Restart(p.ctx, victim); err != nil {
-			t.Fatal(err)
-		}
-		p.primary, p.dead = survivor, ""
+		t.Run(*againstFlag+" on host "+host, func(t *testing.T) {
+			p := startPair(t, pairlab.Config{HostImage: map[string]*disk.Image{host: image}})
+			p.use(t)
+			of := map[string]*takeovers{host: &earlier, p.pair.Peer(host): &today}
+			for range 2 * rounds {
+				p.timeFailover(t, of)
+			}
+		})
 	}
-	for i, sources := range []string{"today's sources", *againstFlag} {
-		host := pairlab.Names[i]
-		t.Logf("%s, from the suspicion in ms: to the arbiter's block %.0f, to live %.0f", sources, slices.Sorted(slices.Values(claim[host])), slices.Sorted(slices.Values(live[host])))
+	today.tell(t, "today's sources")
+	earlier.tell(t, *againstFlag)
+}
+
+// timeFailover kills the primary's host, adds the times to those of the survivor, and starts the killed host again.
+func (p *trial) timeFailover(t *testing.T, of map[string]*takeovers) {
+	victim := p.losePrimary(t)
+	survivor := p.pair.Peer(victim)
+	vm, err := p.look(survivor)
+	if err != nil || vm.Failover == nil {
+		t.Fatalf("host %s doesn't tell how it took over: %v", survivor, err)
+	}
+	f, times := vm.Failover, of[survivor]
+	times.claim = append(times.claim, f.ClaimMS-f.DetectionMS)
+	times.live = append(times.live, f.LiveMS-f.DetectionMS)
+	times.wait = append(times.wait, float64(p.outage.Milliseconds()))
+	if err := p.pair.Restart(p.ctx, victim); err != nil {
+		t.Fatal(err)
+	}
+	p.primary, p.dead = survivor, ""
+}
+
+func (o takeovers) tell(t *testing.T, build string) {
+	for _, row := range []struct {
+		what string
+		ms   []float64
+	}{{"from the suspicion to the arbiter's block", o.claim}, {"from the suspicion to live", o.live}, {"the longest wait of a client", o.wait}} {
+		if ms := slices.Sorted(slices.Values(row.ms)); len(ms) > 0 {
+			t.Logf("%s, %s: %.0f ms in the median of %.0f", build, row.what, (ms[(len(ms)-1)/2]+ms[len(ms)/2])/2, ms)
+		}
 	}
 }

@@ -97,6 +97,7 @@ type trial struct {
 	info    wire.Info                  // what the guest said of itself, the last time
 	dead    string                     // a host that was killed and hasn't come back
 	primary string                     // the last one that was protected
+	outage  time.Duration              // the longest that a client waited at the last failover
 	found   map[string]error           // divergences by host and time
 	marks   map[string]transcript.Mark // of the hosts' logs, when the present step began
 
@@ -209,6 +210,7 @@ func (p *trial) losePrimary(t *testing.T) (victim string) {
 	survivor := p.pair.Peer(victim)
 	p.noteDivergences()
 	p.answered(t)
+	p.load.Window()
 	if err := p.pair.Kill(victim); err != nil {
 		t.Fatal(err)
 	}
@@ -221,6 +223,7 @@ func (p *trial) losePrimary(t *testing.T) (victim string) {
 		t.Fatalf("host %s is live, and it was killed; host %s should be", live, survivor)
 	}
 	p.answered(t)
+	p.outage = p.load.Window().Gap
 	vm, err := p.look(survivor)
 	if err != nil {
 		t.Fatal(err)
