@@ -13,10 +13,10 @@ import (
 
 // configured returns what the guest's own boot loader would start, or nil if no configuration says so.
 func configured(vols []volume) (*Image, error) {
-	for _, v := range vols {
+	for i, v := range vols {
 		for _, dir := range formats[v.kind].dirs {
 			var failed error
-			e, err := loader.Default(configFiles(v.fs, &failed), dir)
+			e, err := loader.Default(configFiles(v.fs, &failed, &vols[i].large), dir)
 			if failed != nil {
 				return nil, fmt.Errorf("%s: %w", v.name, failed)
 			}
@@ -32,9 +32,13 @@ func configured(vols []volume) (*Image, error) {
 }
 
 // configFiles lets package loader read a file system. What can't be read because of the disk is noted in failed: nothing else is to be booted then.
-func configFiles(fs fileSystem, failed *error) loader.Files {
+// A file past its limit is noted in large: the guest may still start without it.
+func configFiles(fs fileSystem, failed, large *error) loader.Files {
 	note := func(err error) {
-		if err != nil && !errors.Is(err, lookup.ErrNotExist) && !errors.Is(err, lookup.ErrTooLarge) && *failed == nil {
+		switch {
+		case errors.Is(err, lookup.ErrTooLarge):
+			*large = err
+		case err != nil && !errors.Is(err, lookup.ErrNotExist) && *failed == nil:
 			*failed = err
 		}
 	}

@@ -83,6 +83,17 @@ func TestConfigured(t *testing.T) {
 	}
 }
 
+func TestLargeConfiguration(t *testing.T) {
+	image := partitioned(true, lvm(), disk(t, map[string]string{
+		"vmlinuz-1": string(bzImage(1)), "initrd.img-1": "one",
+		"grub/grub.cfg": "menuentry x {\nlinux /vmlinuz-1 root=/dev/mapper/vg-root\n}\n" + strings.Repeat("#\n", 1<<19),
+	}))
+	_, err := FindFor(bytes.NewReader(image), int64(len(image)), "")
+	if !errors.Is(err, ErrNoRoot) || !strings.Contains(err.Error(), "/grub/grub.cfg") || !strings.Contains(err.Error(), "at most 1048576") {
+		t.Errorf("the error doesn't name the file and its limit: %v", err)
+	}
+}
+
 // failing can't read one place of a disk.
 type failing struct {
 	*bytes.Reader

@@ -68,7 +68,13 @@ func lookFor(disk io.ReaderAt, size int64, cmdline string, look bool) (img *Imag
 	case errors.Is(err, ErrNoKernel) && len(others) > 0:
 		return nil, nil, fmt.Errorf("%w (%s, which can't be read here)", err, strings.Join(others, ", "))
 	}
-	return img, append(describe(vols), others...), err
+	content = append(describe(vols), others...)
+	for _, v := range vols {
+		if v.large != nil {
+			content = append(content, fmt.Sprintf("a file on %s was passed over (%v)", v.name, v.large))
+		}
+	}
+	return img, content, err
 }
 
 // watched notes why a disk couldn't be read. What a damaged table wants from behind the disk's end doesn't count.

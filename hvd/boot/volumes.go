@@ -20,6 +20,8 @@ type volume struct {
 	dev  string // as the guest will call it: /dev/vda1
 	root bool   // it has a system on it, not just /boot
 	look bool   // kernel and initrd are only looked at: see Look
+	// large is why a file of the boot loader's configuration was passed over, or nil.
+	large error
 }
 
 // volumes opens every file system on the disk that has one of formats, in their order, and says what other partitions hold.
