@@ -42,3 +42,17 @@ func TestTenfold(t *testing.T) {
 		}
 	})
 }
+
+func TestTenfoldJSON(t *testing.T) {
+	tenfold.Check(t, "exits of a divergence", 50, func(n int) tenfold.Parse {
+		exits := tenfold.Lines(n, `,{"position":%d,"reason":2,"addr":128}`)[1:]
+		f := Frame{Type: TypeControl, Payload: []byte(`{"divergence":{"kind":"exit","exits":[` + exits + `]}}`)}
+		return func() (int, error) {
+			c, err := ParseControl(f)
+			if err != nil {
+				return 0, err
+			}
+			return len(c.Divergence.Exits), nil
+		}
+	})
+}

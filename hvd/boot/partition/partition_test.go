@@ -40,21 +40,23 @@ func gptDisk(sector int) []byte {
 	return b
 }
 
+// putEntry writes entry k of the MBR table at a byte of the disk. first and count are in sectors.
+func putEntry(b []byte, at, k int, kind byte, first, count uint32) {
+	e := b[at+446+16*k:]
+	e[4] = kind
+	le.PutUint32(e[8:], first)
+	le.PutUint32(e[12:], count)
+	b[at+510], b[at+511] = 0x55, 0xaa
+}
+
 // mbrDisk makes a disk with a primary partition and two logical ones.
 func mbrDisk() []byte {
 	b := make([]byte, 16*mib)
-	put := func(at, k int, kind byte, first, count uint32) {
-		e := b[at+446+16*k:]
-		e[4] = kind
-		le.PutUint32(e[8:], first)
-		le.PutUint32(e[12:], count)
-		b[at+510], b[at+511] = 0x55, 0xaa
-	}
-	put(0, 0, 0x83, 2048, 4096)
-	put(0, 1, 5, 8192, 20000)
-	put(8192*512, 0, 0x83, 2048, 2048)
-	put(8192*512, 1, 5, 6144, 8000)
-	put((8192+6144)*512, 0, 0x83, 63, 4096)
+	putEntry(b, 0, 0, 0x83, 2048, 4096)
+	putEntry(b, 0, 1, 5, 8192, 20000)
+	putEntry(b, 8192*512, 0, 0x83, 2048, 2048)
+	putEntry(b, 8192*512, 1, 5, 6144, 8000)
+	putEntry(b, (8192+6144)*512, 0, 0x83, 63, 4096)
 	return b
 }
 

@@ -93,6 +93,11 @@ func TestRefused(t *testing.T) {
 	}
 }
 
+func TestTenfold(t *testing.T) {
+	imagetest.Tenfold(t, Open, "-O qcow2 -o cluster_size=512", 512, 1000)
+	imagetest.Tenfold(t, Open, "-O qcow2 -c -o cluster_size=4k", 4<<10, 100)
+}
+
 func FuzzOpen(f *testing.F) {
 	for _, options := range []string{"-o cluster_size=512", "-c -o cluster_size=512", "-c -o cluster_size=1k,compression_type=zstd", "-o cluster_size=16k,extended_l2=on"} {
 		dir := imagetest.Make(f, imagetest.Raw(5, 40<<10), "qemu-img convert -O qcow2 "+options+" disk.raw x")

@@ -64,6 +64,10 @@ func TestParent(t *testing.T) {
 }
 
 // FuzzOpen changes bytes of a file, and corrects the sums.
+func TestTenfold(t *testing.T) {
+	imagetest.Tenfold(t, Open, "-O vpc -o subformat=dynamic,force_size", 2<<20, 2)
+}
+
 func FuzzOpen(f *testing.F) {
 	dir := imagetest.Make(f, imagetest.Raw(5, 40<<10), "qemu-img convert -O vpc disk.raw x; qemu-img convert -O vpc -o subformat=fixed disk.raw y")
 	var files [][]byte
