@@ -85,3 +85,23 @@ func TestShadowUnderSteps(t *testing.T) {
 		}
 	}
 }
+
+// TestNoShadowInPrograms: a program under a debugger stands behind a byte that looks like STI, which it may not execute. Its window opens
+// right there, as released recordings have it.
+func TestNoShadowInPrograms(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	m := newTiny(t, []byte{0x48, 0x89, 0xfb, 0xeb, 0xfe}) // mov rbx,rdi; jmp $
+	var s kvm.State
+	must(t, m.cpu.State(&s))
+	for _, segment := range []*kvm.Segment{&s.Sregs.CS, &s.Sregs.SS} {
+		segment.Selector, segment.DPL = segment.Selector|3, 3
+	}
+	s.Regs.RIP, s.Regs.RFLAGS = s.Regs.RIP+3, 2|1<<9|flagTF
+	must(t, m.cpu.SetState(&s))
+	m.cpu.SetWindow(true)
+	must(t, m.cpu.Enter())
+	if at := m.cpu.Regs().RIP; m.cpu.ExitReason() != kvm.ExitIRQWindowOpen || at != s.Regs.RIP {
+		t.Errorf("exit %d at %#x, want a window at %#x", m.cpu.ExitReason(), at, s.Regs.RIP)
+	}
+}

@@ -86,18 +86,26 @@ func (c *CPU) once() error {
 // (fb), POP SS (17), MOV SS from a register (8e d0 to 8e d7). Other bytes may
 // look the same; then a step is made for nothing, on both sides.
 //
-// A guest that single-steps itself takes its trap right behind STI, and its
-// handler's end leaves no shadow; MOV SS and POP SS put the trap off, too.
+// That holds for a guest that single-steps itself, too. A processor traps right
+// behind STI, which ends the shadow. Debian 12's QEMU puts that trap off, as it does
+// behind MOV SS (QEMU's commit f0f0136abba6, mended in 9.2.4 and 10.0.1).
 func (c *CPU) inShadow() bool {
 	switch last := c.code(-1); {
 	case last == 0xfb:
-		return c.Regs().RFLAGS&flagTF == 0
+		return c.Regs().RFLAGS&flagTF == 0 || c.maySTI()
 	case last == 0x17:
 		return true
 	case last >= 0xd0 && last <= 0xd7:
 		return c.code(-2) == 0x8e
 	}
 	return false
+}
+
+// maySTI says whether the guest has the privilege for STI. Programs under a debugger lack it, and get their windows without a step.
+func (c *CPU) maySTI() bool {
+	const shiftIOPL = 12
+	var s kvm.Sregs
+	return c.System(&s) == nil && uint64(s.SS.DPL) <= c.Regs().RFLAGS>>shiftIOPL&3
 }
 
 // code is the byte of the guest's code at RIP+off, or -1.

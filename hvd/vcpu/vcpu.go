@@ -20,6 +20,11 @@
 // #VMEXIT, so that the interrupt-window exit comes one instruction early now and
 // then. There, at a window exit directly behind one of them, one instruction is
 // single-stepped; see shadow.go. Elsewhere nothing is.
+//
+// The step doesn't replace the shadow if that instruction stores the flags, faults
+// or loads SS from memory, nor if KVM emulates it for a guest that single-steps
+// itself. Two copies in QEMU may then differ. TestHostExitInShadow of hvd/machine
+// lists these cases, and shows that Intel's processor in Bochs has none of them.
 package vcpu
 
 import (
