@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/kvm"
+	"github.com/duet-ft/duet/hvd/kvm/kvmtest"
 )
 
 // ownSteps is MOV SS, INC R13, INC R14 and a loop, and at 10h a handler that
@@ -103,5 +104,17 @@ func TestNoShadowInPrograms(t *testing.T) {
 	must(t, m.cpu.Enter())
 	if at := m.cpu.Regs().RIP; m.cpu.ExitReason() != kvm.ExitIRQWindowOpen || at != s.Regs.RIP {
 		t.Errorf("exit %d at %#x, want a window at %#x", m.cpu.ExitReason(), at, s.Regs.RIP)
+	}
+}
+
+// TestSpinInShadow: a guest that waits for its interrupt by a jump to itself, right behind STI, gets its window.
+func TestSpinInShadow(t *testing.T) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	m := newTiny(t, []byte{0xfb, 0xeb, 0xfe}) // sti; jmp $
+	m.cpu.SetWindow(true)
+	must(t, m.cpu.Enter())
+	if at := m.cpu.Regs().RIP; m.cpu.ExitReason() != kvm.ExitIRQWindowOpen || at != kvmtest.Text+1 {
+		t.Errorf("exit %d at %#x, want a window at the jump", m.cpu.ExitReason(), at)
 	}
 }

@@ -16,7 +16,8 @@ func (c *CPU) skipShadow() (early bool, err error) {
 	for c.tcg && c.ExitReason() == kvm.ExitIRQWindowOpen && c.inShadow() {
 		c.SetWindow(false)
 		c.Stepped++
-		step, own := c.Step, c.Regs().RFLAGS&flagTF != 0
+		before := *c.Regs()
+		step, own := c.Step, before.RFLAGS&flagTF != 0
 		if own {
 			step = c.ownStep
 		}
@@ -36,6 +37,9 @@ func (c *CPU) skipShadow() (early bool, err error) {
 			return true, nil
 		}
 		c.OverrideExitReason(kvm.ExitIRQWindowOpen)
+		if *c.Regs() == before {
+			break // a jump to itself, which only the interrupt ends
+		}
 	}
 	return false, nil
 }
