@@ -55,7 +55,7 @@ help:
 	@echo 'make guests [ONLY=regexp]    guests with UEFI and boot loaders of their own: replayed, protected, and used at their screens'
 	@echo 'make vmx [ONLY=regexp]       the tests that need KVM, and a pair, on Intel'"'"'s processor in Bochs; some on AMD'"'"'s (hours)'
 	@echo 'make torture [PART=n/m]       inputs at every exit, trap and instruction of a small guest, replayed: an hour,'
-	@echo '                      or one of m parts, which together are the whole'
+	@echo '                      or one of m parts, which together are the whole; STORM=20m tries fewer, under many interrupts of the host'
 	@echo 'make bench            benchmarks: log, link and iSCSI here, iSCSI against Linux, a guest in an emulated host by instructions;'
 	@echo '                      PROFILE=file writes where hvd spends them while it records;'
 	@echo '                      AGAINST=commit [ROUNDS=n] compares failovers with those of that commit, on one pair'
@@ -140,7 +140,11 @@ vmx: packages
 	go test -count=1 -timeout 24h -v -run '$(if $(ONLY),TestOnIntel$$/$(ONLY),TestOnIntel$$|TestPairOnIntel$$|TestOnAMD$$)' ./image/boottest -vmx
 
 torture:
+ifdef STORM
+	DUET_TEST_ARGS=-torture.storm=$(STORM) go test -count=1 -timeout 24h -v -run 'TestStorm$$' ./image/boottest -storm
+else
 	DUET_TEST_ARGS='-torture.full $(if $(PART),-torture.part=$(PART))' go test -count=1 -timeout 24h -v -run TestInHost/hvd/torture ./image/boottest
+endif
 
 bench:
 ifdef PROFILE
