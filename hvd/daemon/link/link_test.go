@@ -146,3 +146,23 @@ func TestReason(t *testing.T) {
 		}
 	}
 }
+
+// learningHost calls a function when it is told how the partner is.
+type learningHost struct {
+	Host
+	learned func()
+}
+
+func (h learningHost) Learned(api.Partner, *api.Partner) { h.learned() }
+
+// TestHostLearnsFirst: the host keeps what its partner's release can do before the status shows that partner. Otherwise a script that has
+// waited for the partner may be told to update it.
+func TestHostLearnsFirst(t *testing.T) {
+	l := testLink()
+	var shown []*api.Partner
+	l.cfg.Host = learningHost{learned: func() { shown = append(shown, l.State().Partner) }}
+	l.learn("b", api.Partner{Jails: true})
+	if len(shown) != 1 || shown[0] != nil || l.State().Partner == nil {
+		t.Errorf("the link showed %v while the host learned, and shows %v now", shown, l.State().Partner)
+	}
+}

@@ -102,9 +102,8 @@ func (l *Link) learn(peer string, p api.Partner) {
 			w.Disk, w.State, w.Doing = short(w.Disk), short(w.State), short(w.Doing)
 		}
 	}
-	before := l.State().Partner
+	l.cfg.Host.Learned(p, l.State().Partner) // first, so that commands go by what the status shows
 	l.change(func(s *State) { s.Partner = &p })
-	l.cfg.Host.Learned(p, before)
 }
 
 // addresses are the first ones of a list, without what is no IP address: the page makes links of them.
