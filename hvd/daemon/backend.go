@@ -1,11 +1,12 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -166,18 +167,24 @@ func (d *instance) OwnOutages() []api.Outage {
 }
 
 // Learned implements link.Host. The VMs' processes know what the partner's release can do.
-func (d *instance) Learned(now api.Partner, before *api.Partner) {
+func (d *instance) Learned(now api.Partner) {
 	for _, c := range now.VMs {
 		if own := d.fleet.Find(c.Name); own != nil && c.Live {
 			own.Pressed(c.PowerButton) // for when the VM goes on here
 		}
 	}
-	peer, can := d.config().Peer, abilities(now)
-	if peer == nil || before != nil && abilities(*before) == can && reflect.DeepEqual(station(*before), station(now)) {
+	peer, can, at := d.config().Peer, abilities(now), station(now)
+	if peer == nil {
 		return
 	}
-	if err := hostcfg.StorePartnerAt(d.opt.Config, *peer, can, station(now)); err != nil {
-		d.report.LogChange("partner's abilities", "what the partner's release can do isn't kept: "+api.OneLine(err.Error()))
+	// The file is compared, so that a write that has failed is tried again.
+	kept := hostcfg.PartnerStation(d.opt.Config, peer)
+	if hostcfg.PartnerAbilities(d.opt.Config, peer, can) == can && kept.MAC == at.MAC && slices.Equal(kept.Addresses, at.Addresses) {
+		return
+	}
+	if err := hostcfg.StorePartnerAt(d.opt.Config, *peer, can, at); err != nil {
+		cause := cmp.Or(errors.Unwrap(err), err) // without the temporary file's name, which is new each time
+		d.report.LogChange("partner's abilities", "what the partner's release can do isn't kept: "+api.OneLine(cause.Error()))
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
+	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -198,5 +199,34 @@ func TestOrderNeedsNewPartner(t *testing.T) {
 	}
 	if _, err := d.Redefine(t.Context(), "db", []byte(`{"start": {"after": null, "delay": null}}`)); err != nil {
 		t.Errorf("a start that says nothing: %v", err)
+	}
+}
+
+// TestAbilitiesAreKeptLater: what the partner's release can do couldn't be written when the partner first told. The host writes it at a later
+// time, though the partner tells the same, and then leaves the file alone.
+func TestAbilitiesAreKeptLater(t *testing.T) {
+	h := newHost(t, goodConfig)
+	path := filepath.Join(h.dir, "partner.json")
+	if err := os.Mkdir(path, 0o700); err != nil { // no file can take a directory's place
+		t.Fatal(err)
+	}
+	d := h.startInstance(t)
+	told := link.Message{State: &api.Partner{Machine: 2, Jails: true, Addresses: []string{"192.0.2.2"}}}
+	h.hear(t, told)
+	h.hear(t, told)
+	if n := h.count("can do isn't kept"); n != 1 {
+		t.Errorf("the failure was logged %d times, want once", n)
+	}
+	if err := os.Remove(path); err != nil {
+		t.Fatal(err)
+	}
+	h.hear(t, told)
+	first, err := os.Stat(path)
+	if can := hostcfg.PartnerAbilities(h.opt.Config, d.config().Peer, hostcfg.Abilities{}); err != nil || can != abilities(*told.State) {
+		t.Fatalf("%+v, %v", can, err)
+	}
+	h.hear(t, told)
+	if now, err := os.Stat(path); err != nil || !os.SameFile(first, now) {
+		t.Errorf("the file was written again (%v)", err)
 	}
 }

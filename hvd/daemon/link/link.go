@@ -55,8 +55,8 @@ type Host interface {
 	Self(ctx context.Context) api.Partner
 	// OwnOutages are those that this host's events show.
 	OwnOutages() []api.Outage
-	// Learned is told how the partner is, and how it was when it told before, or nil.
-	Learned(now api.Partner, before *api.Partner)
+	// Learned is told how the partner is, before State shows that.
+	Learned(now api.Partner)
 	// GiveWay ends what this host does by itself to a VM's disks, which a user of the partner changes.
 	GiveWay(vm string) error
 	// Obey has a VM do what a user of the partner wants.

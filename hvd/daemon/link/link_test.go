@@ -17,7 +17,7 @@ import (
 
 type silentHost struct{ Host }
 
-func (silentHost) Learned(api.Partner, *api.Partner) {}
+func (silentHost) Learned(api.Partner) {}
 
 // testLink is a link of host a, whose partner is host b, and which isn't run.
 func testLink() *Link {
@@ -153,7 +153,7 @@ type learningHost struct {
 	learned func()
 }
 
-func (h learningHost) Learned(api.Partner, *api.Partner) { h.learned() }
+func (h learningHost) Learned(api.Partner) { h.learned() }
 
 // TestHostLearnsFirst: the host keeps what its partner's release can do before the status shows that partner. Otherwise a script that has
 // waited for the partner may be told to update it.

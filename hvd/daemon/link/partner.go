@@ -102,7 +102,7 @@ func (l *Link) learn(peer string, p api.Partner) {
 			w.Disk, w.State, w.Doing = short(w.Disk), short(w.State), short(w.Doing)
 		}
 	}
-	l.cfg.Host.Learned(p, l.State().Partner) // first, so that commands go by what the status shows
+	l.cfg.Host.Learned(p) // first, so that commands go by what the status shows
 	l.change(func(s *State) { s.Partner = &p })
 }
 
