@@ -43,8 +43,6 @@ func TestStreamUnread(t *testing.T) {
 		guest, far := net.Pipe()
 		defer client.Close()
 		go func() {
-			_, _ = guest.Read(nil) // what comes first, which is nothing
-			_, _ = client.Read(nil)
 			time.Sleep(24 * time.Hour)
 			_, _ = guest.Write([]byte("news"))
 		}()

@@ -1,11 +1,14 @@
 package server
 
 import (
+	"errors"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -48,4 +51,33 @@ func TestScreenSaysWhyNot(t *testing.T) {
 	if _, err := io.ReadAll(guest); err != nil {
 		t.Errorf("the screen keeps a viewer: %v", err)
 	}
+}
+
+// TestLastWords: a guest has written and hung up before its stream is joined to a client. The client gets those bytes all the same. The two
+// ways of a stream begin in any order, so it takes many rounds.
+func TestLastWords(t *testing.T) {
+	for round := range 100 {
+		here, guest := pipe(t)
+		there, client := pipe(t)
+		_, err := io.WriteString(guest, "RFB")
+		if err := errors.Join(err, guest.Close()); err != nil {
+			t.Fatal(err)
+		}
+		var joined sync.WaitGroup
+		joined.Go(func() { splice(there, lateReader{here}, nil) })
+		b, err := io.ReadAll(client)
+		client.Close()
+		joined.Wait()
+		if err != nil || string(b) != "RFB" {
+			t.Fatalf("round %d: got %q, %v", round, b, err)
+		}
+	}
+}
+
+// lateReader lets other goroutines run before it reads.
+type lateReader struct{ net.Conn }
+
+func (r lateReader) Read(p []byte) (int, error) {
+	runtime.Gosched()
+	return r.Conn.Read(p)
 }

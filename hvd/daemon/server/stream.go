@@ -65,7 +65,10 @@ func stream(w http.ResponseWriter, r *http.Request, protocol string, connect fun
 func splice(client, guest net.Conn, first []byte) {
 	var both sync.WaitGroup
 	copyOne := func(to, from net.Conn, first []byte) {
-		_, err := to.Write(first)
+		var err error
+		if len(first) > 0 { // even an empty write fails once the guest has hung up, and its last bytes would be lost
+			_, err = to.Write(first)
+		}
 		if err == nil {
 			var w io.Writer = to
 			if to == client {
