@@ -144,8 +144,11 @@ func (c missing) test(t *testing.T) {
 	if state.Trouble == "" {
 		t.Error("the host has no trouble")
 	}
-	if c.name != "peer" && h.count(c.line) != 1 {
-		t.Errorf("%d lines with %q in the log: %q", h.count(c.line), c.line, h.lines)
+	if c.name != "peer" {
+		h.eventually(t, "the log says "+c.line, func() bool { return h.count(c.line) > 0 }) // the log follows the state
+		if n := h.count(c.line); n != 1 {
+			t.Errorf("%d lines with %q in the log", n, c.line)
+		}
 	}
 	if !strings.HasPrefix(state.Volume, "ok") {
 		_, err := client.VMs(ctx)
@@ -300,5 +303,36 @@ func TestConfigComesLater(t *testing.T) {
 	h.eventually(t, "the change is told", func() bool { return h.count("host.json has changed") == 1 })
 	if s, err := second.Host(ctx); err != nil || s.Name != "a" {
 		t.Errorf("after the change: %+v, %v", s, err)
+	}
+}
+
+// TestFirstLookIsSlow holds the daemon's reads of the volume, one after the other. Whatever the daemon has read so far, its answers must agree: an "ok"
+// comes with the VMs, and the list never lacks a VM whose process was started.
+func TestFirstLookIsSlow(t *testing.T) {
+	h, ctx := newHost(t, goodConfig), deadline(t)
+	if _, err := define.Create(ctx, h.format(t), definition("db", 64)); err != nil {
+		t.Fatal(err)
+	}
+	held, free := make(chan chan struct{}), make(chan struct{})
+	h.fault = func(volume.Op, uint64, int) volume.Fault {
+		next := make(chan struct{})
+		select {
+		case held <- next:
+			<-next
+		case <-free:
+		}
+		return volume.Fault{}
+	}
+	d := h.startInstance(t)
+	defer close(free)
+	for ok := false; !ok; {
+		next := <-held
+		ok = d.Host(ctx).Volume == "ok"
+		started := d.fleet.Find("db") != nil
+		list, err := d.VMs(ctx)
+		close(next)
+		if (ok || started || err == nil) && len(list) != 1 {
+			t.Fatalf("the volume is ok: %v; the VM is started: %v; but the host lists %d VMs, %v", ok, started, len(list), err)
+		}
 	}
 }

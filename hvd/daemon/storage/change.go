@@ -12,11 +12,14 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// State returns how the volume is, also when the session has just lost its target and nothing has failed yet.
+// State returns how the volume is, also when the session has just lost its target and nothing has failed yet. Once it is "ok", Known succeeds.
 func (s *Session) State() State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.state
+	if now.Line == "ok" && !s.seen {
+		now.Line = unreadLine
+	}
 	if now.Line == "ok" && s.store.Err != nil {
 		if err := s.store.Err(); err != nil {
 			now.Line = "no volume: " + api.OneLine(err.Error())
@@ -34,7 +37,7 @@ func (s *Session) Known() error {
 	}
 	line := s.state.Line
 	if line == "ok" {
-		line = "the VM definitions aren't read yet"
+		line = unreadLine
 	}
 	return api.Refusef(http.StatusServiceUnavailable, pair.ReasonVolumeLost, "%s", line)
 }

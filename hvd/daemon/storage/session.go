@@ -32,6 +32,8 @@ const (
 	readLimit = 15 * time.Second
 	// lookAgain is when a volume that isn't Duet's is read once more to say what is on it.
 	lookAgain = time.Minute
+	// unreadLine is the state of a volume that is open, until the host has the VMs that it defines.
+	unreadLine = "no volume: the VM definitions aren't read yet"
 	// shutOutLine is the event of a host that finds itself shut out.
 	shutOutLine = "another host took this one for dead and shut it out of the volume; what it was changing there was given up, and it takes part again"
 )
@@ -65,7 +67,7 @@ type Session struct {
 	blocks volume.Blocks // of the present one, also where the volume isn't Duet's
 	volume *volume.Volume
 	state  State
-	seen   bool // the definitions have been read
+	seen   bool // the definitions have been read, and Defined was told of them
 }
 
 // State says how the volume is.
@@ -232,10 +234,10 @@ func (s *Session) read(ctx context.Context, v *volume.Volume) error {
 	if err != nil {
 		return err
 	}
+	s.cfg.Defined(ctx, v, list)
 	s.mu.Lock()
 	s.seen = true
 	s.mu.Unlock()
-	s.cfg.Defined(ctx, v, list)
 	return nil
 }
 

@@ -135,3 +135,38 @@ func TestUnnamedOffer(t *testing.T) {
 		t.Errorf("a host without a name in its files says %q", why)
 	}
 }
+
+// TestOKMeansKnown looks at a session in the middle of its first look at the definitions. Programs wait for "ok" and then ask for the VMs: they must get
+// neither a refusal nor a list that is still empty.
+func TestOKMeansKnown(t *testing.T) {
+	ctx, blocks := deadline(t), volume.NewMemory(1<<17, 512).Session("a")
+	if err := volume.Format(ctx, blocks); err != nil {
+		t.Fatal(err)
+	}
+	var s *Session
+	var first sync.Once
+	s = New(Config{
+		Settings: func() *hostcfg.Config { return &hostcfg.Config{Name: "a", Volume: &hostcfg.Volume{}} },
+		Open: func(context.Context, Login) (Store, error) {
+			none := func() error { return nil }
+			return Store{Blocks: blocks, Join: func(ctx context.Context) (string, error) { return "", blocks.Join(ctx) }, Err: none, Close: none}, nil
+		},
+		Report: journal.NewReporter("a", journal.Memory(), func(string) {}), Poll: time.Hour, Retry: time.Hour, GiveUp: func(bool) {},
+		Defined: func(context.Context, *volume.Volume, []volume.Definition) {
+			first.Do(func() {
+				if line, err := s.State().Line, s.Known(); line != unreadLine || err == nil || err.Error() != line {
+					t.Errorf("before the host has its VMs, the volume is %q and the definitions say %v; want %q from both", line, err, unreadLine)
+				}
+			})
+		},
+	})
+	life, end := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { s.Run(life) })
+	defer running.Wait()
+	defer end()
+	eventually(ctx, t, "the volume is there", func() bool { return s.State().Line == "ok" })
+	if err := s.Known(); err != nil {
+		t.Errorf("the volume is ok, but: %v", err)
+	}
+}

@@ -61,10 +61,11 @@ func New(cfg Config) (*Definitions, *Actions) {
 
 // VMs implements server.Backend.
 func (s *Definitions) VMs(ctx context.Context) ([]api.VM, error) {
-	if err := s.cfg.Volume.Known(); err != nil {
-		return nil, err
-	}
+	unknown := s.cfg.Volume.Known() // asked first: the fleet gets all its VMs at once, before they count as known
 	vms := s.cfg.Fleet.List()
+	if unknown != nil && len(vms) == 0 {
+		return nil, unknown
+	}
 	list := make([]api.VM, len(vms))
 	var all sync.WaitGroup
 	for i, v := range vms {
@@ -84,11 +85,12 @@ func (s *Definitions) VM(ctx context.Context, name string) (api.VM, error) {
 }
 
 func (s *Definitions) find(name string) (*fleet.VM, error) {
+	unknown := s.cfg.Volume.Known() // asked first, as in VMs
 	if v := s.cfg.Fleet.Find(name); v != nil {
 		return v, nil
 	}
-	if err := s.cfg.Volume.Known(); err != nil {
-		return nil, err
+	if unknown != nil {
+		return nil, unknown
 	}
 	return nil, api.Errorf(http.StatusNotFound, "there is no VM %.40q", name)
 }
