@@ -102,6 +102,8 @@ func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def vo
 		if err := s.cfg.Volume.ShutOut(ctx, b.Owner); err != nil {
 			return err
 		}
+	} else if left, err := s.leftBehind(ctx, v, def, b); !left {
+		return err
 	}
 	h, err := define.TakeOver(ctx, v, s.cfg.Keeper, def, b)
 	if err == nil {
@@ -113,4 +115,14 @@ func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def vo
 		s.cfg.Report.Event(api.EventDisk, api.ReasonDiskWorkLost, def.Name, "its disks were being changed when the host that did so died; they aren't any more")
 	}
 	return err
+}
+
+// leftBehind says whether this host's hold b, which was just read, belongs to no job. A user's job may have begun or ended since Tend looked. A job is
+// in the table for longer than it holds its VM, so a hold that outlasts a moment without a job has none.
+func (s *Jobs) leftBehind(ctx context.Context, v *volume.Volume, def volume.Definition, b pair.Block) (bool, error) {
+	if s.jobOf(def.Name) != nil {
+		return false, nil
+	}
+	now, err := define.Block(ctx, v, def)
+	return err == nil && now == b, err
 }
