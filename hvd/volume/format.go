@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/duet-ft/duet/hvd/iscsi"
 )
 
 const (
@@ -47,6 +49,12 @@ func Format(ctx context.Context, b Blocks) error {
 	}
 	if err == nil {
 		err = lay(limited, b, s)
+	}
+	if errors.Is(err, iscsi.ErrReservationConflict) {
+		// A host that waits for the volume reserves it as soon as one copy of the GPT is there, and writes the other copy itself.
+		if v, unopened := Open(ctx, b); unopened == nil && v.ID() == s.id {
+			return nil
+		}
 	}
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return fmt.Errorf("formatting the volume took %v and was given up; it is too slow right now: try again later (%w)", lockLease, err)
