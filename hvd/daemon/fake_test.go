@@ -257,9 +257,11 @@ func (h *host) err() error {
 	return nil
 }
 
+// write replaces host.json in one step: a daemon that saw the file empty would count two changes.
 func (h *host) write(t *testing.T, config string) {
 	t.Helper()
-	if err := os.WriteFile(filepath.Join(h.dir, "host.json"), []byte(config), 0o600); err != nil {
+	next := filepath.Join(h.dir, "host.json.next")
+	if err := errors.Join(os.WriteFile(next, []byte(config), 0o600), os.Rename(next, filepath.Join(h.dir, "host.json"))); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -29,6 +29,7 @@ func TestDamageIsRepaired(t *testing.T) {
 	c := h.client(t, "s3cret")
 	const line = "volume's VM definitions, copy 1 was repaired from an undamaged copy; it was: checksum of VM definitions: damaged"
 	h.eventually(t, "the repair is told", func() bool { return h.count(line) > 0 })
+	h.eventually(t, "the volume is there", func() bool { s, err := c.Host(ctx); return err == nil && s.Volume == "ok" })
 	if list, err := c.VMs(ctx); err != nil || len(list) != 1 {
 		t.Errorf("VMs %+v, %v", list, err)
 	}

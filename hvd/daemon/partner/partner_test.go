@@ -138,9 +138,8 @@ func TestPair(t *testing.T) {
 		return name == "b" && settings == "of b"
 	})
 	for _, h := range []*testHost{a, b} {
-		if s := h.State(); s.Code != "" || s.Why != "" {
-			t.Errorf("host %s still shows %s %s", h.cfg.Name, s.Code, s.Why)
-		}
+		// The host that showed the code keeps its partner first, and then withdraws the code.
+		eventually(t, "host "+h.cfg.Name+" shows nothing any more", func() bool { s := h.State(); return s.Code == "" && s.Why == "" })
 	}
 	b.meet(a)
 	if _, err := b.Join(ctx, code); err == nil || !strings.Contains(err.Error(), "host a on  shows no pairing code") {
