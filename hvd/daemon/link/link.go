@@ -88,6 +88,17 @@ type State struct {
 // Up says that there is a session.
 func (s State) Up() bool { return s.Session == "ok" }
 
+// set changes Session and Reason, and Since if the session has come or gone.
+func (s *State) set(state string, why api.Reason) {
+	if s.Since == nil || s.Up() != (state == "ok") {
+		now := time.Now().UTC()
+		s.Since = &now
+	}
+	if s.Session, s.Reason = state, why; state == "" {
+		s.Since = nil
+	}
+}
+
 // New makes a link without a session: Run makes it.
 func New(cfg Config) *Link { return &Link{cfg: cfg, relink: make(chan struct{}, 1)} }
 
@@ -187,21 +198,13 @@ func reasonOf(err error) api.Reason {
 
 // set notes how the session is: State.Session and Reason.
 func (l *Link) set(state string, why api.Reason) {
-	l.change(func(s *State) {
-		if s.Since == nil || s.Up() != (state == "ok") {
-			now := time.Now().UTC()
-			s.Since = &now
-		}
-		if s.Session, s.Reason = state, why; state == "" {
-			s.Since = nil
-		}
-	})
+	l.change(func(s *State) { s.set(state, why) })
 	if state != "" && state != "ok" {
 		l.cfg.Report.LogChange("session", "session: "+state)
 	}
 }
 
-// handler is a session with one partner. Its methods are called one after the other.
+// handler is a session with one partner. Trouble may be called at any time; Up, Via, Frame and Down come one after the other.
 type handler struct {
 	*Link
 	peer string
@@ -261,10 +264,11 @@ func (h *handler) Heartbeat(session.Path, []byte) {}
 
 // Trouble implements session.Handler. With one path in trouble the session may go on over the other.
 func (h *handler) Trouble(err error) {
-	line := api.OneLine(err.Error())
-	if h.State().Up() {
-		h.cfg.Report.LogChange("session", "session: "+line)
-		return
-	}
-	h.set(line, reasonOf(err))
+	line, why := api.OneLine(err.Error()), reasonOf(err)
+	h.change(func(s *State) { // in one step, as the session may come up just now
+		if !s.Up() {
+			s.set(line, why)
+		}
+	})
+	h.cfg.Report.LogChange("session", "session: "+line)
 }

@@ -166,3 +166,24 @@ func TestHostLearnsFirst(t *testing.T) {
 		t.Errorf("the link showed %v while the host learned, and shows %v now", shown, l.State().Partner)
 	}
 }
+
+// meanwhile is an error that calls a function whenever it is compared, which is in the middle of Trouble.
+type meanwhile func()
+
+func (meanwhile) Error() string   { return "management path: no such device" }
+func (m meanwhile) Is(error) bool { m(); return false }
+
+// TestTroubleMeetsUp has the session come up on one path while the trouble of the other path is being told. Nothing would correct a wrong state
+// for as long as that session lasts.
+func TestTroubleMeetsUp(t *testing.T) {
+	l := testLink()
+	h := &handler{Link: l, peer: "b"}
+	h.Trouble(errors.New("no cable"))
+	if s := l.State(); s.Session != "no cable" {
+		t.Errorf("without a session, the state is %q", s.Session)
+	}
+	h.Trouble(meanwhile(func() { l.set("ok", "") }))
+	if s := l.State(); !s.Up() {
+		t.Errorf("in session, the state is %q", s.Session)
+	}
+}
