@@ -153,6 +153,11 @@ type pipe struct {
 
 func (s *pipe) Peer() wire.Hello { return wire.Hello{Incarnation: uint64(2 - s.host)} }
 func (s *pipe) Send(f wire.Frame) error {
+	select { // as on a real stream, no frame follows one that was lost
+	case <-s.broken:
+		return session.ErrLost
+	default:
+	}
 	select {
 	case s.out <- f:
 		return nil
