@@ -17,6 +17,17 @@ import (
 // TestThreads has two drivers run a pair with goroutines as real processes have them, while their stream breaks again and again and
 // the copies exchange their roles. hvd/sim does much more, but on one goroutine. It is worth most with -race.
 func TestThreads(t *testing.T) {
+	for done, pairs := 0, 1; done < switchovers; pairs++ {
+		if pairs > switchovers/10 {
+			t.Fatalf("%d pairs have ended within %d switchovers", pairs-1, done)
+		}
+		done += switchOver(t, switchovers-done)
+	}
+}
+
+// switchOver starts a pair, and returns how many of n switchovers it has made. It makes fewer if a copy loses the VM in the middle of one, which is rare:
+// that copy's process would end, and another one start.
+func switchOver(t *testing.T, n int) (done int) {
 	p := &duo{t: t, block: pair.Block{VM: pair.UUID{1}, Epoch: 1, Kind: pair.Free}}
 	for i := range p.hosts {
 		p.hosts[i] = p.newProc(i)
@@ -29,8 +40,7 @@ func TestThreads(t *testing.T) {
 	if err := p.hosts[0].command(pair.Start); err != nil {
 		t.Fatal(err)
 	}
-	for done := 0; done < switchovers; {
-		live := p.protected()
+	for live := p.protected(); live != nil && done < n; live = p.protected() {
 		if rand.IntN(2) == 0 {
 			time.AfterFunc(rand.N(10*time.Millisecond), p.abort)
 		}
@@ -38,7 +48,7 @@ func TestThreads(t *testing.T) {
 			done++
 		}
 	}
-	p.protected()
+	return done
 }
 
 const switchovers = 100
@@ -68,10 +78,11 @@ type proc struct {
 	ended  chan struct{}
 }
 
+func hostID(host int) pair.HostID { return pair.HostID(2*host + 1) }
+
 func (p *duo) newProc(host int) *proc {
-	id := func(h int) pair.HostID { return pair.HostID(2*h + 1) }
 	m, err := pair.New(pair.Config{
-		Self: id(host), Peer: id(1 - host), VM: p.block.VM, Reseed: time.Millisecond, ReseedMost: time.Millisecond,
+		Self: hostID(host), Peer: hostID(1 - host), VM: p.block.VM, Reseed: time.Millisecond, ReseedMost: time.Millisecond,
 		SuspectAfter: 1000, LinkPatience: 10 * time.Second, PausePatience: time.Minute, // a busy machine is no dead host
 	}, uint64(host+1))
 	if err != nil {
@@ -123,13 +134,16 @@ func (p *duo) stop() {
 	}
 }
 
-// protected waits until the VM is, and returns the copy that is live.
+// protected waits until the VM is, and returns the copy that is live; nil if a copy has ended because the other one runs the VM alone.
 func (p *duo) protected() *proc {
 	p.t.Helper()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline) && !p.t.Failed(); time.Sleep(time.Millisecond) {
 		for _, c := range p.hosts {
-			if s := c.status.Get(); s.Role == pair.Primary && s.Protected {
+			switch s := c.status.Get(); {
+			case s.Role == pair.Primary && s.Protected:
 				return c
+			case s.Over && s.Block.Kind == pair.Solo && s.Block.Owner != hostID(c.host):
+				return nil
 			}
 		}
 	}
@@ -370,10 +384,8 @@ func (w *worker) Run(func(error)) {
 }
 
 func (w *worker) Seed(t *Transfer, done func(error)) {
-	go func() {
-		w.record(t.Log)
-		done(t.State([]byte("state")))
-	}()
+	w.record(t.Log) // at once, so that EndLog ends it
+	go func() { done(t.State([]byte("state"))) }()
 }
 
 func (w *worker) Pause(still func(uint64)) error { w.locked(func() { w.still = still }); return nil }
