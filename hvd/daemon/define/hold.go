@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -58,7 +59,9 @@ type Hold struct {
 
 	mu    sync.Mutex // held while the block is swapped
 	block pair.Block
-	at    atomic.Pointer[time.Time] // when the last swap that succeeded was begun
+	// unsure are the renewals of block that have failed, and may have been written all the same.
+	unsure []pair.Block
+	at     atomic.Pointer[time.Time] // when the last swap that succeeded was begun
 }
 
 // Take holds a VM that is stopped. ErrNotStopped: a host may be running it; ErrHeld: another keeper has it. A keeper takes
@@ -100,13 +103,25 @@ func take(ctx context.Context, v *volume.Volume, keeper Keeper, def volume.Defin
 	return h, nil
 }
 
-// swap writes the next block. An unknown outcome is read back, a few times.
+// swap writes the next block. If it finds a renewal of this hold that seemed to have failed, it goes on from that block.
 func (h *Hold) swap(ctx context.Context, kind pair.BlockKind) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	found, err := h.attempt(ctx, kind)
+	if errors.Is(err, ErrLost) && slices.Contains(h.unsure, found) {
+		h.block, h.unsure = found, nil
+		_, err = h.attempt(ctx, kind)
+	}
+	return err
+}
+
+// attempt writes the block that follows h.block, with the lock held. An unknown outcome is read back, a few times. With ErrLost, found is the block that
+// the volume has.
+func (h *Hold) attempt(ctx context.Context, kind pair.BlockKind) (found pair.Block, err error) {
 	next := pair.Block{VM: h.x.VM, Kind: kind, Epoch: h.block.Epoch + 1, Nonce: freshNonce()}
 	if kind == pair.Solo {
 		next.Owner = h.keeper
+		h.unsure = append(h.unsure, next)
 	}
 	var done pair.ArbiterDone
 	for range 3 {
@@ -114,16 +129,16 @@ func (h *Hold) swap(ctx context.Context, kind pair.BlockKind) error {
 		done = h.x.Do(ctx, pair.Arbiter{Kind: pair.Swap, Old: h.block, New: next})
 		switch {
 		case done.Answer == pair.Swapped:
-			h.block = next
+			h.block, h.unsure = next, nil
 			h.at.Store(&begun)
-			return nil
+			return found, nil
 		case done.Answer == pair.Current:
-			return fmt.Errorf("VM %s: %w", h.def.Name, ErrLost)
+			return done.Block, fmt.Errorf("VM %s: %w", h.def.Name, ErrLost)
 		case !errors.Is(done.Err, iscsi.ErrUnknownOutcome):
-			return done.Err
+			return found, done.Err
 		}
 	}
-	return done.Err
+	return found, done.Err
 }
 
 // Renew shows that the keeper lives.

@@ -300,3 +300,37 @@ func TestKeeperIsNoHost(t *testing.T) {
 		t.Error("keepers' numbers don't tell names apart")
 	}
 }
+
+// TestRenewalBrokenOff cancels a renewal before each of its accesses, as happens to a job that gives way. The hold is still the keeper's, whether the
+// renewal has reached the volume or not, and its release frees the VM.
+func TestRenewalBrokenOff(t *testing.T) {
+	ctx, written := t.Context(), 0
+	for n := 1; ; n++ {
+		_, v, s := formatted(t)
+		def, err := Create(ctx, v, definition("db"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		h, err := Take(ctx, v, me, def)
+		if err != nil {
+			t.Fatal(err)
+		}
+		taken := h.block
+		renewal, cancel := context.WithCancel(ctx)
+		reached := between(s, n, cancel)
+		err = h.Renew(renewal)
+		cancel()
+		if !reached() {
+			break
+		}
+		if b, _ := Block(ctx, v, def); err != nil && b != taken {
+			written++
+		}
+		if err := h.Release(ctx); err != nil || !start(t, v, def, 1) {
+			t.Errorf("a renewal was cancelled at access %d, and the VM isn't free: %v", n, err)
+		}
+	}
+	if written == 0 {
+		t.Error("no renewal has failed after its write")
+	}
+}
