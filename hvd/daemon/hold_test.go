@@ -11,6 +11,12 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
+// idle says that VM db has its process, and that nothing is done to its disks.
+func idle(ctx context.Context, d *instance) bool {
+	vm, err := d.VM(ctx, "db")
+	return err == nil && vm.Live && vm.DiskWork == nil
+}
+
 // TestKeepsOwnHold has a user's change of a VM begin just as the daemon looks for holds that a crash has left. The daemon must not free the VM under
 // that change: a host could start the VM while its disks are written.
 func TestKeepsOwnHold(t *testing.T) {
@@ -32,10 +38,7 @@ func TestKeepsOwnHold(t *testing.T) {
 	d := h.startInstance(t)
 	goOn := sync.OnceFunc(func() { close(begun) })
 	defer goOn()
-	h.eventually(t, "the VM's disk is ready", func() bool {
-		vm, err := d.VM(ctx, "db")
-		return err == nil && vm.Live && vm.DiskWork == nil
-	})
+	h.eventually(t, "the VM's disk is ready", func() bool { return idle(ctx, d) })
 	armed.Store(true)
 	<-looks
 	err = d.WhileStopped(ctx, "db", func(ctx context.Context, _ *volume.Volume) error {
@@ -49,5 +52,34 @@ func TestKeepsOwnHold(t *testing.T) {
 	})
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+// writerFunc is a function as an io.Writer.
+type writerFunc func(p []byte)
+
+func (f writerFunc) Write(p []byte) (int, error) { f(p); return len(p), nil }
+
+// TestExportEndsFree expects that a VM is free by the time a client has the last byte of its disk: a script's next command may start or delete the VM.
+func TestExportEndsFree(t *testing.T) {
+	h, ctx := newHost(t, goodConfig), deadline(t)
+	v, def := h.format(t), definition("db", 64)
+	def.Disks[0].SizeBytes = 3 << 20
+	def, err := define.Create(ctx, v, def)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := h.startInstance(t)
+	h.eventually(t, "the VM's disk is ready", func() bool { return idle(ctx, d) })
+	left := def.Disks[0].SizeBytes
+	err = d.ExportDisk(ctx, "db", "root", func(int64) {}, writerFunc(func(p []byte) {
+		left -= uint64(len(p))
+		b, err := define.Block(ctx, v, def)
+		if err != nil || define.Held(b) != (left > 0) || idle(ctx, d) != (left == 0) {
+			t.Errorf("with %d bytes to come, the VM is %s (%v)", left, define.Describe(b), err)
+		}
+	}))
+	if err != nil || left != 0 {
+		t.Errorf("%d bytes are missing: %v", left, err)
 	}
 }

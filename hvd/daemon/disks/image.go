@@ -161,8 +161,9 @@ func (s *Jobs) lacks(ctx context.Context, h held) []api.DiskFinding {
 // exportPiece is how much of a disk is read at a time.
 const exportPiece = 1 << 20
 
-// ExportDisk implements server.Disks.
+// ExportDisk implements server.Disks. The last piece is written once the VM is free again: a client that has all bytes goes on with its next command.
 func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int64), w io.Writer) error {
+	var last []byte
 	j, err := s.start(ctx, vm, disk, exporting, func(ctx context.Context, h held) error {
 		from, err := h.vol.OpenDisk(ctx, vm, disk)
 		if err != nil {
@@ -177,9 +178,8 @@ func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int6
 				return err
 			}
 			if at+exportPiece >= total { // what is exported is one state of the disk, or cut
-				if err := h.hold.Renew(ctx); err != nil {
-					return err
-				}
+				last = p
+				return h.hold.Renew(ctx)
 			}
 			if _, err := w.Write(p); err != nil {
 				return err
@@ -188,10 +188,13 @@ func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int6
 		}
 		return nil
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		err = j.finish(ctx)
 	}
-	return j.finish(ctx)
+	if err == nil {
+		_, err = w.Write(last)
+	}
+	return err
 }
 
 // CopyDisk implements server.Disks. The copy's VM is held as the original's is.
