@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -138,7 +139,8 @@ func (s *table) jobOf(vm string) *job {
 	return s.all[vm]
 }
 
-// enter makes j the VM's job. Zeroing is ended first, if something else is to be done; another job is an error.
+// enter makes j the VM's job. Zeroing is ended first, if something else is to be done; another job is an error. Zeroing of a VM that is
+// left to the partner fails with define.ErrHeld.
 func (s *table) enter(vm string, j *job) error {
 	for {
 		s.mu.Lock()
@@ -147,6 +149,9 @@ func (s *table) enter(vm string, j *job) error {
 		case s.closed:
 			s.mu.Unlock()
 			return api.Errorf(http.StatusServiceUnavailable, "this host is ending")
+		case j.what == zeroing && time.Now().Before(s.ways[vm]):
+			s.mu.Unlock()
+			return define.ErrHeld
 		case old == nil:
 			s.all[vm] = j
 			delete(s.failed, vm+" "+j.disk)
@@ -239,15 +244,4 @@ func (s *table) GiveWay(vm string) error {
 		<-j.done
 	}
 	return nil
-}
-
-// makesWay says that a VM is the partner's for the moment.
-func (s *table) makesWay(vm string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if time.Now().Before(s.ways[vm]) {
-		return true
-	}
-	delete(s.ways, vm)
-	return false
 }

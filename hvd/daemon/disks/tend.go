@@ -41,7 +41,7 @@ func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, list []vol
 			s.cfg.Report.LogChange("hold "+def.Name, api.OneLine(err.Error()))
 		}
 		for _, k := range def.Disks {
-			if k.State != volume.DiskNew || s.makesWay(def.Name) {
+			if k.State != volume.DiskNew {
 				continue
 			}
 			_, err := s.begin(ctx, v, def.Name, k.Name, zeroing, s.zeroNew(k.Name))
