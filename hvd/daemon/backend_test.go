@@ -90,13 +90,16 @@ func TestStartWaits(t *testing.T) {
 func TestNextProcess(t *testing.T) {
 	h := newHost(t, goodConfig)
 	h.opt.Command = func(c Child) (string, []string) { return os.Args[0], []string{"fake-vm", c.Name, c.RunDir, "standby"} }
-	if _, err := define.Create(deadline(t), h.format(t), definition("db", 64)); err != nil {
+	v := h.format(t)
+	def, err := define.Create(deadline(t), v, definition("db", 64))
+	if err != nil {
 		t.Fatal(err)
 	}
-	var slow atomic.Bool
+	var slow, stuck atomic.Bool
 	thaw := make(chan struct{})
-	h.fault = func(op volume.Op, _ uint64, _ int) volume.Fault {
-		if op == volume.OpRead && slow.Load() {
+	h.fault = func(op volume.Op, lba uint64, _ int) volume.Fault {
+		if op == volume.OpRead && lba == v.ArbiterLBA(def.Slot) && slow.Load() { // the last read of a look at the definitions
+			stuck.Store(true)
 			<-thaw
 		}
 		return volume.Fault{}
@@ -108,6 +111,7 @@ func TestNextProcess(t *testing.T) {
 	h.eventually(t, "VM db's process is up", up)
 	old := d.fleet.Find("db")
 	slow.Store(true)
+	h.eventually(t, "the daemon waits for the volume", stuck.Load)
 	d.fleet.Introduce(t.Context()) // there is a new partner
 	h.eventually(t, "the process has ended", func() bool {
 		v := d.fleet.Find("db")

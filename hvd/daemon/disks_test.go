@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/iotest"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/arbiter"
@@ -318,8 +317,16 @@ func TestImportBrokenOff(t *testing.T) {
 	running := func() bool { vm, err := c.VM(ctx, "db"); return err == nil && vm.Role == "primary" }
 	h.eventually(t, "the VM's process runs", running)
 	image := bytes.Repeat([]byte("x\x00"), 300<<10)
-	err := c.ImportDisk(ctx, "db", "root", io.MultiReader(bytes.NewReader(image), iotest.ErrReader(errors.New("file is gone"))), -1)
-	if err == nil {
+	rest, file := io.Pipe()
+	defer file.Close()
+	done := make(chan error, 1)
+	go func() { done <- c.ImportDisk(ctx, "db", "root", io.MultiReader(bytes.NewReader(image), rest), -1) }()
+	h.eventually(t, "the host has begun to fill the disk", func() bool {
+		def, err := v.Definition(ctx, "db")
+		return err == nil && def.Disks[0].State == volume.DiskPartial
+	})
+	file.CloseWithError(errors.New("file is gone"))
+	if err := <-done; err == nil {
 		t.Error("an image that broke off: no error")
 	}
 	if d := h.ready(t, c, "db", "root"); d.State != volume.DiskPartial || d.Error == "" {

@@ -46,8 +46,11 @@ func busy(t *testing.T) (a, b *host, c *api.Client, def volume.Definition, relea
 	c = a.client(t, "s3cret")
 	ctx := deadline(t)
 	a.eventually(t, "a sees what b does", func() bool {
+		// Host a tries to zero the disk, too, so the list alone doesn't show that it is in session with b.
+		s, unknown := c.Status(ctx)
+		told := unknown == nil && s.Partner != nil && len(s.Partner.VMs) == 1 && s.Partner.VMs[0].DiskWork != nil
 		list, err := c.Disks(ctx)
-		return err == nil && len(list) == 1 && list[0].Doing == status.Zeroing
+		return told && err == nil && len(list) == 1 && list[0].Doing == status.Zeroing
 	})
 	return a, b, c, def, release
 }

@@ -56,8 +56,13 @@ func (e *ears) all() []pair.Message {
 // wait returns what was heard once there are n more messages than now.
 func (e *ears) wait(t *testing.T, n int) []pair.Message {
 	t.Helper()
-	limit := time.After(5 * time.Minute)
-	for want := len(e.all()) + n; ; {
+	return e.until(t, len(e.all())+n)
+}
+
+// until returns what was heard once there are so many messages.
+func (e *ears) until(t *testing.T, want int) []pair.Message {
+	t.Helper()
+	for limit := time.After(5 * time.Minute); ; {
 		if msgs := e.all(); len(msgs) >= want {
 			return msgs
 		}
@@ -134,7 +139,7 @@ func TestPulseWaitsForNobody(t *testing.T) {
 		p.turn(start)
 		_ = p.repeat(start.Add(driver.Overdue))
 	})
-	if msgs := e.wait(t, 1); msgs[0].Seq != 2 {
+	if msgs := e.until(t, 1); msgs[0].Seq != 2 {
 		t.Errorf("heard %+v", msgs)
 	}
 }
@@ -248,6 +253,7 @@ func TestHeartbeatsWhileTheLoopWaits(t *testing.T) {
 	begin := <-waits
 	const more = 5
 	msgs := e.wait(t, more)
+	slices.SortFunc(msgs, func(a, b pair.Message) int { return cmp.Compare(a.Seq, b.Seq) }) // the loop and the pulse may overtake each other
 	for i := 1; i < len(msgs); i++ {
 		same := msgs[i]
 		same.Seq = msgs[i-1].Seq

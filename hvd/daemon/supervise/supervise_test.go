@@ -182,7 +182,7 @@ func TestDiesWithParent(t *testing.T) {
 	var parent int
 	var line string
 	w.until(t, "the grandchild's PID", func() bool {
-		if len(w.lines) == 0 {
+		if len(w.lines) == 0 || len(w.changes) == 0 {
 			return false
 		}
 		parent, line = w.changes[0].PID, w.lines[0]
