@@ -25,6 +25,8 @@ const (
 	RenewEvery = 10 * time.Second
 	// lease is how long a keeper goes on writing without having renewed its hold.
 	lease = 20 * time.Second
+	// undoLimit bounds the release of a hold whose taking was cancelled.
+	undoLimit = 5 * time.Second
 )
 
 // ErrHeld says that somebody else changes the VM's disks, or deletes it.
@@ -59,7 +61,7 @@ type Hold struct {
 
 	mu    sync.Mutex // held while the block is swapped
 	block pair.Block
-	// unsure are the renewals of block that have failed, and may have been written all the same.
+	// unsure are the holds whose swap returned an error, but may have reached the volume.
 	unsure []pair.Block
 	at     atomic.Pointer[time.Time] // when the last swap that succeeded was begun
 }
@@ -97,6 +99,10 @@ func take(ctx context.Context, v *volume.Volume, keeper Keeper, def volume.Defin
 	if err := h.swap(ctx, pair.Solo); err != nil {
 		if errors.Is(err, ErrLost) {
 			err = fmt.Errorf("VM %s has just been started, or is being changed by another host", def.Name)
+		} else if errors.Is(ctx.Err(), context.Canceled) { // the block may have been written
+			limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoLimit)
+			defer cancel()
+			_ = h.Release(limited) // a hold that stays is freed by a daemon's next look
 		}
 		return nil, err
 	}

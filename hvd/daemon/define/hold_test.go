@@ -334,3 +334,28 @@ func TestRenewalBrokenOff(t *testing.T) {
 		t.Error("no renewal has failed after its write")
 	}
 }
+
+// TestTakeBrokenOff cancels Take before each of its accesses, as a user's Ctrl-C does. A Take that fails leaves the VM free.
+func TestTakeBrokenOff(t *testing.T) {
+	ctx, failed := t.Context(), 0
+	for n, more := 1, true; more; n++ {
+		_, v, s := formatted(t)
+		def, err := Create(ctx, v, definition("db"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		request, cancel := context.WithCancel(ctx)
+		reached := between(s, n, cancel)
+		_, err = Take(request, v, me, def)
+		cancel()
+		if more = reached(); err == nil {
+			continue
+		}
+		if failed++; !start(t, v, def, 1) {
+			t.Errorf("Take was cancelled at access %d and failed, but the VM isn't free: %v", n, err)
+		}
+	}
+	if failed < 2 {
+		t.Errorf("only %d calls have failed", failed)
+	}
+}

@@ -53,22 +53,27 @@ func (s *Jobs) begin(ctx context.Context, v *volume.Volume, vm, disk, what strin
 	}()
 	if err != nil {
 		if h.hold != nil {
-			err = errors.Join(err, h.hold.Release(life))
+			err = errors.Join(err, release(life, h.hold))
 		}
 		s.leave(vm, j, err)
 		return nil, err
 	}
 	go func() {
 		err := h.hold.Keep(life, func(ctx context.Context) error { return do(ctx, h) })
-		release, stop := context.WithTimeout(context.WithoutCancel(life), releaseLimit)
-		if e := h.hold.Release(release); e != nil && err == nil && !errors.Is(e, define.ErrLost) {
+		if e := release(life, h.hold); e != nil && err == nil && !errors.Is(e, define.ErrLost) {
 			s.cfg.Report.Log(fmt.Sprintf("VM %s: its hold couldn't be given back: %v", vm, e))
 		}
-		stop()
 		s.leave(vm, j, err)
 		s.cfg.Volume.Wake()
 	}()
 	return j, nil
+}
+
+// release gives a VM back, also if its job was cancelled.
+func release(ctx context.Context, hold *define.Hold) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseLimit)
+	defer cancel()
+	return hold.Release(ctx)
 }
 
 // settle makes sure that no old write of a guest lands on the disks of a VM that is stopped. A host that froze or lost the volume when the

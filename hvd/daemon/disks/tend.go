@@ -118,7 +118,7 @@ func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def vo
 }
 
 // leftBehind says whether this host's hold b, which was just read, belongs to no job. A user's job may have begun or ended since Tend looked. A job is
-// in the table for longer than it holds its VM, so a hold that outlasts a moment without a job has none.
+// in the table for longer than it holds its VM, so if there is no job and the block is still the same afterwards, no job owns the hold.
 func (s *Jobs) leftBehind(ctx context.Context, v *volume.Volume, def volume.Definition, b pair.Block) (bool, error) {
 	if s.jobOf(def.Name) != nil {
 		return false, nil
