@@ -215,12 +215,14 @@ type handler struct {
 // Up implements session.Handler.
 func (h *handler) Up(c *session.Conn) {
 	h.change(func(s *State) { s.Protocol = c.Peer().Version })
+	if c.Peer().Role == wire.HostRole {
+		h.orders.begin(c) // first, so that a host which shows the session can give orders
+	}
 	h.set("ok", "")
 	h.cfg.Report.Event(api.EventPartner, api.ReasonPartnerUp, "", fmt.Sprintf("in session with host %s, key fingerprint %s", h.peer, h.key))
 	if c.Peer().Role == wire.HostRole {
 		var ctx context.Context
 		ctx, h.end = context.WithCancel(context.Background())
-		h.orders.begin(c)
 		go h.tell(ctx, c)
 		go h.tellOutages(ctx, c)
 	}

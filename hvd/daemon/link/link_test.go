@@ -173,7 +173,7 @@ type meanwhile func()
 func (meanwhile) Error() string   { return "management path: no such device" }
 func (m meanwhile) Is(error) bool { m(); return false }
 
-// TestTroubleMeetsUp has the session come up on one path while the trouble of the other path is being told. Nothing would correct a wrong state
+// TestTroubleMeetsUp has the session come up on one path while Trouble reports an error of the other path. Nothing would correct a wrong state
 // for as long as that session lasts.
 func TestTroubleMeetsUp(t *testing.T) {
 	l := testLink()
