@@ -107,7 +107,10 @@ func TestNextProcess(t *testing.T) {
 	release := sync.OnceFunc(func() { close(thaw) })
 	d := h.startInstance(t)
 	t.Cleanup(release) // or it couldn't end
-	up := func() bool { v, err := d.VM(t.Context(), "db"); return err == nil && v.Role == "standby" }
+	up := func() bool {
+		v, err := d.VM(t.Context(), "db")
+		return err == nil && v.Role == "standby" && v.DiskWork == nil
+	}
 	h.eventually(t, "VM db's process is up", up)
 	old := d.fleet.Find("db")
 	slow.Store(true)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -76,6 +77,8 @@ type proc struct {
 	link   *Link
 	end    chan struct{} // closed when the loop is to end
 	ended  chan struct{}
+
+	lostYielding atomic.Bool // the other copy won the VM for itself before this one had seen the end of a switchover
 }
 
 func hostID(host int) pair.HostID { return pair.HostID(2*host + 1) }
@@ -92,7 +95,7 @@ func (p *duo) newProc(host int) *proc {
 	begun := time.Now()
 	c.driver = New(Config{
 		Machine: m, MaxStall: time.Hour, Loop: func(f func(*Driver)) { c.calls <- f }, Now: func() time.Duration { return time.Since(begun) },
-		Status: &c.status, Host: c, Volume: c, Network: c, Event: func(pair.Event) {}, Say: func(string) {},
+		Status: &c.status, Host: c, Volume: c, Network: c, Event: c.event, Say: func(string) {},
 		Trouble: func(err error) {
 			if err != nil {
 				p.t.Error(err)
@@ -101,6 +104,12 @@ func (p *duo) newProc(host int) *proc {
 	})
 	c.link = c.driver.NewLink()
 	return c
+}
+
+func (c *proc) event(e pair.Event) {
+	if e.From == pair.Yielding && e.Role == pair.Standby {
+		c.lostYielding.Store(true)
+	}
 }
 
 // loop runs the driver until the test ends.
@@ -142,7 +151,8 @@ func (p *duo) protected() *proc {
 			switch s := c.status.Get(); {
 			case s.Role == pair.Primary && s.Protected:
 				return c
-			case s.Over && s.Block.Kind == pair.Solo && s.Block.Owner != hostID(c.host):
+			case s.Over && s.Block.Kind == pair.Solo && s.Block.Owner != hostID(c.host) && c.lostYielding.Load() && p.hosts[1-c.host].status.Get().Role.Live():
+				p.t.Logf("host %d has lost the VM: %v", c.host, s.Block)
 				return nil
 			}
 		}

@@ -59,7 +59,7 @@ func (e *ears) wait(t *testing.T, n int) []pair.Message {
 	return e.until(t, len(e.all())+n)
 }
 
-// until returns what was heard once there are so many messages.
+// until returns what was heard once there are at least want messages.
 func (e *ears) until(t *testing.T, want int) []pair.Message {
 	t.Helper()
 	for limit := time.After(5 * time.Minute); ; {

@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -92,11 +93,19 @@ func TestSockets(t *testing.T) {
 	}
 	conn.Close()
 	l.Close()
-	if err := c.SaveRecord(api.GuestRecord{UUID: "u"}); err != nil || vmsock.LoadRecord(w.cfg.RunDir).UUID != "u" { // the warden has closed its copy by now
+	if err := c.SaveRecord(api.GuestRecord{UUID: "u"}); err != nil || vmsock.LoadRecord(w.cfg.RunDir).UUID != "u" {
 		t.Error(err)
 	}
-	if _, err := net.Dial("unix", path); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("a socket that the process has closed: %v", err)
+	// The warden closes its own copy of the socket once it has sent it, which may be after it has answered the next call.
+	for limit, tick := time.After(5*time.Minute), time.Tick(10*time.Millisecond); !errors.Is(err, syscall.ECONNREFUSED); {
+		select {
+		case <-tick:
+		case <-limit:
+			t.Fatalf("a socket that the process has closed: %v", err)
+		}
+		if conn, err = net.Dial("unix", path); err == nil {
+			conn.Close()
+		}
 	}
 }
 

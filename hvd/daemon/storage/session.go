@@ -67,7 +67,7 @@ type Session struct {
 	blocks volume.Blocks // of the present one, also where the volume isn't Duet's
 	volume *volume.Volume
 	state  State
-	seen   bool // the definitions have been read, and Defined was told of them
+	seen   bool // the definitions have been read, and passed to Config.Defined
 }
 
 // State says how the volume is.
