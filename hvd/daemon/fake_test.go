@@ -28,6 +28,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
+	"github.com/duet-ft/duet/hvd/durable"
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -260,8 +261,7 @@ func (h *host) err() error {
 // write replaces host.json in one step: a daemon that saw the file empty would count two changes.
 func (h *host) write(t *testing.T, config string) {
 	t.Helper()
-	next := filepath.Join(h.dir, "host.json.next")
-	if err := errors.Join(os.WriteFile(next, []byte(config), 0o600), os.Rename(next, filepath.Join(h.dir, "host.json"))); err != nil {
+	if err := durable.WriteFile(filepath.Join(h.dir, "host.json"), []byte(config)); err != nil {
 		t.Fatal(err)
 	}
 }
