@@ -65,6 +65,9 @@ type Definition struct {
 	MoreNICs []NICDef `json:"more_nics,omitempty" example:"[{\"vlan\": 20}]"`
 	// Router lets the guest send from other MAC addresses than its cards', as a bridge does, advertise itself as a router of IPv6, and be the hosts' DHCP server.
 	Router bool `json:"router,omitempty"`
+	// RouterUndecided says that the VM may be older than the filter of frames, and that nobody has
+	// set Router since. Frames that need Router are then reported, and pass.
+	RouterUndecided bool `json:"-"`
 	// Addresses are the IP addresses and networks from which the guest may send; empty: all but the hosts' and the storage's.
 	Addresses []string `json:"addresses,omitempty" example:"[\"192.0.2.20\"]"`
 	// CID is the vsock address, from 3 on. Create takes 3 + Slot if it is 0.

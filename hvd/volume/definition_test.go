@@ -71,7 +71,7 @@ func TestOldHostsReadDefinitions(t *testing.T) {
 				field.Set(reflect.New(f.Type.Elem()))
 			}
 			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if d, ok := c.of.(*Definition); !ok || !d.Newer() || options != "omitempty" {
+			if d, ok := c.of.(*Definition); name != "-" && (!ok || !d.Newer() || options != "omitempty") {
 				names = append(names, name)
 			}
 		}
