@@ -142,6 +142,9 @@ type Host struct {
 	Trouble string `json:"trouble,omitempty"` // what keeps VMs from being protected, one line
 	// TroubleReason is Trouble for programs.
 	TroubleReason Reason `json:"trouble_reason,omitempty"`
+	// Unfit says why VMs shouldn't run on the host, one line; UnfitReason says it for programs.
+	Unfit       string `json:"unfit,omitempty"`
+	UnfitReason Reason `json:"unfit_reason,omitempty"`
 	// InMemory says that all that the host keeps is gone with its next start, such as its name and its partner.
 	InMemory bool `json:"in_memory,omitempty"`
 
@@ -422,6 +425,7 @@ const (
 	EventCommand    = "command"    // what a user told the copy or the host, or why that is refused
 	EventProcess    = "process"    // a VM's process, or the host's daemon, starts or ends
 	EventGuest      = "guest"      // a guest waits for its turn, is up, hangs, or fails at boot
+	EventHardware   = "hardware"   // a host is unfit or fit again, or its hardware reports errors
 	EventUser       = "user"       // who has asked for something, or a user is new
 	EventPartner    = "partner"    // another host is paired with, in session, or neither any more
 )

@@ -84,6 +84,23 @@ const (
 	ReasonMemoryUnlocked   Reason = "memory-unlocked"   // the host's kernel has refused to lock the guest's memory
 )
 
+// What events tell of a host's fitness to run VMs.
+const (
+	ReasonHostUnfit      Reason = "host-unfit"      // the host's network or hardware fails, and its VMs move to a fit partner
+	ReasonHostFit        Reason = "host-fit"        // the host is fit again
+	ReasonHandedOver     Reason = "handed-over"     // the VM was switched over because its host is unfit
+	ReasonHardwareErrors Reason = "hardware-errors" // a count of memory or PCIe errors has risen; told once an hour for each
+)
+
+// Why a host is unfit.
+const (
+	ReasonNoCarrier       Reason = "no-carrier"       // its port to the VMs' network has no link
+	ReasonNoGateway       Reason = "no-gateway"       // the gateway answers only its partner
+	ReasonMemoryErrors    Reason = "memory-errors"    // its memory reports errors
+	ReasonPCIeErrors      Reason = "pcie-errors"      // one of its PCIe devices reports errors
+	ReasonNetworkUnsteady Reason = "network-unsteady" // its network has been back for less than 30 seconds
+)
+
 // What events tell of the guards around a VM.
 const (
 	ReasonFrameDropped   Reason = "frame-dropped"   // the guest sent a frame that it may not send; each kind is told once an hour
@@ -160,6 +177,7 @@ const (
 	ReasonNoMemory         Reason = "no-memory"         // the host has too little memory for the VM
 	ReasonChangedMeanwhile Reason = "changed-meanwhile" // somebody else changed it at the same time: look at it, and try again
 	ReasonOlderPartner     Reason = "older-partner"     // the partner's release can't do that
+	ReasonPartnerUnfit     Reason = "partner-unfit"     // VMs would move to a host that is unfit
 	ReasonPartnerKept      Reason = "partner-kept"      // the host has a partner that it must not leave now
 	ReasonNoPartner        Reason = "no-partner"        // the host has no partner
 )

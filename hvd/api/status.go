@@ -75,6 +75,9 @@ type Partner struct {
 	LinkLocal []string `json:"link_local,omitempty"`
 	// Serves says that it takes requests about VMs that this host's users make.
 	Serves bool `json:"serves,omitempty"`
+	// Unfit and UnfitReason are as in Host.
+	Unfit       string `json:"unfit,omitempty"`
+	UnfitReason Reason `json:"unfit_reason,omitempty"`
 
 	// At is when this host heard that, by its own clock.
 	At time.Time `json:"at,omitzero"`

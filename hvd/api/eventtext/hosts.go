@@ -13,6 +13,18 @@ var hosts = []Sentence{
 	{Reason: pair.ReasonLeavesHost, Importance: detail, Text: "{vm} leaves {here}, which is drained for maintenance."},
 	{Reason: pair.ReasonMayReturn, Importance: detail, Text: "{vm} may run on {here} again."},
 
+	{
+		Reason: api.ReasonHostUnfit, Importance: risk, Text: "{here} is unfit: {fault}.",
+		Meaning: "Protected virtual machines move to {there} if that one is fit, and keep their connections.",
+		Cure:    "Check the cable and the switch, or replace the part that reports errors.",
+	},
+	{Reason: api.ReasonHostFit, Importance: change, Text: "{here} is fit again.", Meaning: "Virtual machines don't move back by themselves."},
+	{Reason: api.ReasonHandedOver, Importance: change, Text: "{vm} was handed to {there}, because {here} is unfit: {fault}."},
+	{
+		Reason: api.ReasonHardwareErrors, Importance: risk, Text: "The hardware of {here} reports {count}.",
+		Meaning: "A few corrected errors do no harm.", Cure: "If the count keeps rising, replace that part.",
+	},
+
 	{Reason: api.ReasonPaired, Importance: change, Text: "{here} and host {name} are a pair now."},
 	{Reason: api.ReasonUnpaired, Importance: change, Text: "{here} and host {name} are no pair any more."},
 	{Reason: api.ReasonVolumeAdopted, Importance: change, Text: "{here} uses the volume of host {name}: {target} at {portal}."},

@@ -164,6 +164,12 @@ var lines = []struct {
 	{what: "the DHCP server names a volume, and nobody else does: {target} at {portal}", reason: api.ReasonVolumeNamed},
 	{what: "volume's {piece} was repaired from an undamaged copy; it was: {reason}", reason: api.ReasonVolumeRepaired},
 
+	// Fitness.
+	{what: "this host is unfit: {fault}", reason: api.ReasonHostUnfit},
+	{what: "this host is fit again", reason: api.ReasonHostFit},
+	{what: "handed over, as this host is unfit: {fault}", reason: api.ReasonHandedOver},
+	{what: "the hardware reports {count}", reason: api.ReasonHardwareErrors},
+
 	// Disks.
 	{what: "disk {disk} waits: the storage is full", reason: api.ReasonDiskWaits, cause: api.ReasonStorageFull},
 	{what: "disk {disk} waits: the storage can't write: it is full, or one of its disks fails", reason: api.ReasonDiskWaits, cause: api.ReasonStorageNoWrites},
