@@ -119,6 +119,8 @@ type Host struct {
 	KVM     string `json:"kvm"`            // "ok", or what is wrong in one line
 	Volume  string `json:"volume"`         // the same
 	Peer    string `json:"peer,omitempty"` // the peer's name
+	// Build tells two builds of one Version apart.
+	Build string `json:"build,omitempty"`
 	// Session is the hosts' own session to the peer: "ok", or what is wrong in one line; empty without a peer.
 	Session string `json:"session,omitempty"`
 	// SessionReason is "partner-down" if nothing comes from the peer; empty: only Session tells.
@@ -299,6 +301,8 @@ type VM struct {
 	// Router and Addresses say which frames its guest may send: see volume.Definition.
 	Router    bool      `json:"router,omitempty"`
 	Addresses *[]string `json:"addresses,omitempty"`
+	// RouterUndecided says that frames that need Router pass until somebody sets it.
+	RouterUndecided bool `json:"router_undecided,omitempty"`
 	// Start, UpPort, UpAddress and RestartHung say when it starts by itself, counts as up, and is restarted: see volume.Definition.
 	Start       *Start `json:"start,omitempty"`
 	UpPort      int    `json:"up_port,omitempty"`

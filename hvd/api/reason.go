@@ -103,6 +103,7 @@ const (
 
 // What events tell of the guards around a VM.
 const (
+	ReasonFrameTolerated Reason = "frame-tolerated" // the guest sent a frame that needs router, which nobody has set to yes or no; it passed
 	ReasonFrameDropped   Reason = "frame-dropped"   // the guest sent a frame that it may not send; each kind is told once an hour
 	ReasonProcessRefused Reason = "process-refused" // the VM's process asked for something that isn't the VM's; told once an hour
 )

@@ -40,7 +40,8 @@
 //	          0 "DUETDEFS"  8 version u32: 1 to 4, see Definition.Version
 //	          12 length of the JSON u32
 //	          16 generation u64  24 checksum of the JSON u32
-//	          28 number of the slot + 1 u32 (0: not said)  508 checksum u32
+//	          28 number of the slot + 1 u32 (0: not said)
+//	          32 RouterUndecided u64, a bit for each VM  40 1 if that is valid u8  508 checksum u32
 //	          4096 JSON: {"vms": [definition, ...]}, zeros up to 4096 bytes
 //	0xc00000  room for trials of the target, see TakesBack; zeros between them
 //

@@ -149,6 +149,7 @@ func (d definitions) encode(slot int) ([]byte, error) {
 	binary.LittleEndian.PutUint64(b[16:], d.generation)
 	binary.LittleEndian.PutUint32(b[24:], crc32.Checksum(text, castagnoli))
 	binary.LittleEndian.PutUint32(b[28:], uint32(slot+1))
+	encodeUndecided(b, d.vms)
 	seal(b)
 	copy(b[slotHeader:], text)
 	return b, nil
@@ -201,6 +202,7 @@ func decodeSlot(b []byte, slot int) (d definitions, err error) {
 			return d, err
 		}
 	}
+	decodeUndecided(b, j.VMs)
 	return definitions{binary.LittleEndian.Uint64(b[16:]), j.VMs}, nil
 }
 

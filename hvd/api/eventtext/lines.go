@@ -53,6 +53,7 @@ var lines = []struct {
 	// A host's processor and memory.
 	{what: "the hosts' microcode differs ({rest}", reason: api.ReasonMicrocodeDiffers},
 	{what: "the secondary on host {name} has missed a point: {rest}", reason: api.ReasonPointMissed},
+	{what: "sent a frame that was tolerated: {rest}", reason: api.ReasonFrameTolerated},
 	{what: "sent a frame that was dropped: {rest}", reason: api.ReasonFrameDropped},
 	{what: "its process was refused {rest}", reason: api.ReasonProcessRefused},
 	{what: "its memory isn't locked: {rest}", reason: api.ReasonMemoryUnlocked},

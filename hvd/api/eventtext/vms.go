@@ -78,6 +78,11 @@ var protection = []Sentence{
 		Cure:    "Nothing. If you can, send us the result of duet host test.",
 	},
 	{
+		Reason: api.ReasonFrameTolerated, Importance: risk, Text: "{here} passes frames of {vm} until you decide: {rest}.",
+		Meaning: "The VM was defined by an older release, so it may still speak for other computers.",
+		Cure:    "If it is a bridge or a router, set router=yes in its definition. If not, set router=no, and such frames are dropped.",
+	},
+	{
 		Reason: api.ReasonFrameDropped, Importance: risk, Text: "{here} drops frames of {vm}: {rest}.",
 		Meaning: "A VM may speak only for its own addresses. Its other frames pass.",
 		Cure:    "If the VM is meant to send these, change router or addresses in its definition. If not, look at what runs in it.",

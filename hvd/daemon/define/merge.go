@@ -82,6 +82,12 @@ func Merge(def volume.Definition, patch []byte) (volume.Definition, error) {
 			next.Disks[i].State = def.Disks[i].State
 		}
 	}
+	next.RouterUndecided = def.RouterUndecided
+	for name := range fields {
+		if strings.EqualFold(name, "router") {
+			next.RouterUndecided = false
+		}
+	}
 	return next, refuse(def, next)
 }
 
@@ -116,6 +122,9 @@ func refuse(def, next volume.Definition) error {
 
 // Changes are the fields that differ, by their names in JSON.
 func Changes(a, b volume.Definition) (names []string) {
+	if a.RouterUndecided != b.RouterUndecided { // deciding for "no" changes router, too
+		a.Router, a.RouterUndecided = !b.Router, b.RouterUndecided
+	}
 	x, y := reflect.ValueOf(a), reflect.ValueOf(b)
 	for i := range x.NumField() {
 		if !reflect.DeepEqual(x.Field(i).Interface(), y.Field(i).Interface()) {

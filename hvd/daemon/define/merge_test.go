@@ -103,3 +103,16 @@ func TestTold(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRouterDecidesAnOldDefinition(t *testing.T) {
+	old := volume.Definition{Name: "db", RouterUndecided: true}
+	for patch, told := range map[string]string{
+		`{"up_port": 22}`: "up_port", `{"Router": false}`: "router (now no)",
+		`{"router": null}`: "router (now no)", `{"router": true}`: "router (now yes)",
+	} {
+		next, err := Merge(old, []byte(patch))
+		if err != nil || Told(old, next) != told || next.RouterUndecided != (told == "up_port") {
+			t.Errorf("%s: %q, %+v, %v", patch, Told(old, next), next, err)
+		}
+	}
+}
