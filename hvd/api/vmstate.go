@@ -29,6 +29,8 @@ type VMState struct {
 	NotUpReason Reason `json:"not_up_reason,omitempty"`
 	// Hung says that the guest, which runs here, hangs; nil: it doesn't.
 	Hung *Hang `json:"hung,omitempty"`
+	// ClockBehindSeconds is how far the guest's clock is behind that of the host that runs it; 0: a second at most.
+	ClockBehindSeconds int `json:"clock_behind_seconds,omitempty"`
 	// Record is what this host remembers of the guest; nil: nothing.
 	Record *GuestRecord `json:"record,omitempty"`
 }
