@@ -36,7 +36,7 @@ func (m *Machine) advanceLive() bool {
 func (m *Machine) beginSeed() bool {
 	msg := m.peer.msg
 	if m.unprotected || m.doubt || m.pending != nil || !m.link || !m.heard() || m.linkInc != msg.Incarnation || msg.Role != Standby ||
-		msg.VolumeLost || msg.Drained || m.volumeLost() || m.now < m.seedHold {
+		msg.VolumeLost || msg.Drained || m.volumeLost() || m.now < m.seedHold || m.backsOff() {
 		return false
 	}
 	m.seeds++
@@ -56,6 +56,7 @@ func (m *Machine) advanceSeeding() bool {
 	if msg := m.peer.msg; msg.Role != Secondary || msg.Seed != m.seed {
 		return false
 	}
+	m.busy = backoff{}
 	m.enter(Gating, ReasonSeeded, cause{}, "host %v holds the full state; effects wait for it", m.cfg.Peer)
 	m.emit(Gate{GateAcked})
 	return true
@@ -205,6 +206,8 @@ func (m *Machine) fault(f Fault) {
 				m.halt(AboutSeed, ReasonReceivingFailed, f.cause(), "%v", f)
 			}
 		}
+	case TooBusy:
+		m.tooBusy()
 	case Refused:
 		if m.role.Live() {
 			m.suspectBlock(f.cause())

@@ -122,7 +122,8 @@ type Machine struct {
 	seedPeer uint64        // live: incarnation of the seeded copy
 	seedHold time.Duration // no seeding before
 	seedWait time.Duration // that the last loss of a secondary led to
-	gatedAt  uint64        // Gating: LSN that the secondary has to reach
+	busy     backoff
+	gatedAt  uint64 // Gating: LSN that the secondary has to reach
 	gated    bool
 	progress Progress // secondary: own; live: the secondary's
 

@@ -13,7 +13,7 @@ func (m *Machine) unprotect(on bool) {
 		m.event(AboutCommand, ReasonRunsUnprotected, cause{}, "a user has the VM run unprotected: no copy protects it from the death of its host")
 		return
 	}
-	m.seedHold, m.seedWait = 0, 0
+	m.seedHold, m.seedWait, m.busy = 0, 0, backoff{}
 	m.event(AboutCommand, ReasonProtectionWanted, cause{}, "a user has the VM protected again")
 }
 

@@ -102,6 +102,7 @@ const (
 	ReasonSecondarySlow       Reason = "secondary-slow"       // the other host is too slow to keep up
 	ReasonSecondaryGone       Reason = "secondary-gone"       // the other host has given its copy up
 	ReasonTransferFailed      Reason = "transfer-failed"      // the VM's memory couldn't be sent
+	ReasonGuestTooBusy        Reason = "guest-too-busy"       // the guest writes to its memory faster than it can be sent
 	ReasonStreamDown          Reason = "stream-down"          // the connection between the hosts broke off
 	ReasonDirectLinkSilent    Reason = "direct-link-silent"   // nothing comes over the cable
 	ReasonManagementSilent    Reason = "management-silent"    // nothing comes over the management network, which has the cable's place
@@ -161,6 +162,7 @@ func because(err error) cause { return cause{text: err.Error()} }
 var faultReasons = [...]Reason{
 	Crashed: ReasonCopyCrashed, Diverge: ReasonCopyDiverged, Shutdown: ReasonGuestShutdown, SeedFailed: ReasonTransferFailed,
 	Lagging: ReasonSecondarySlow, Refused: ReasonWriteRefused, Unbootable: ReasonGuestUnbootable, Reset: ReasonGuestReset,
+	TooBusy: ReasonGuestTooBusy,
 }
 
 // cause is the fault as a cause.

@@ -141,7 +141,7 @@ func (m *Machine) fenceDone(err error) {
 	}
 	m.emit(Announce{})
 	m.reannounce = true
-	m.seedHold, m.seedWait = 0, 0
+	m.seedHold, m.seedWait, m.busy = 0, 0, backoff{}
 	m.enter(Alone, ReasonRunsHere, cause{}, "host %v is fenced; live", m.cfg.Peer)
 }
 

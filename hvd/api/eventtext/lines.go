@@ -27,6 +27,10 @@ var lines = []struct {
 	{what: "the secondary is at LSN {n} of {all}", reason: pair.ReasonCaughtUp},
 	{what: "protected: {block}", reason: pair.ReasonProtected},
 	{what: "the secondary is lost again and again; the next state transfer begins in {wait} at the earliest", reason: pair.ReasonSeedingPostponed},
+	{
+		what:   "the guest writes to its memory faster than it can be sent; the next state transfer begins in {wait}",
+		reason: pair.ReasonSeedingFailed, cause: pair.ReasonGuestTooBusy,
+	},
 	{what: "{why}; effects wait until the block is won", reason: pair.ReasonProtectionLost},
 	{what: "unprotected: won {block}", reason: pair.ReasonRunsAlone},
 	{what: "is being seeded ({seed})", reason: pair.ReasonReceiving},

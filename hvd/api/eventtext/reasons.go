@@ -20,6 +20,7 @@ var reasons = []struct {
 	{pair.ReasonCopyDiverged, "the copy on {there} differed, and is repaired", "the copy on {there} differed, and was repaired"},
 	{pair.ReasonSwitchoverUnnoticed, "{there} didn't learn that it has the copy now", ""},
 	{pair.ReasonTransferFailed, "its memory couldn't be copied", ""},
+	{pair.ReasonGuestTooBusy, "it changes its memory faster than that can be copied", "it changed its memory faster than that could be copied"},
 	{pair.ReasonPeerDrained, "{there} is drained for maintenance", "{there} was drained for maintenance"},
 	{pair.ReasonRunsUnprotected, "a user switched protection off", "a user had switched protection off"},
 

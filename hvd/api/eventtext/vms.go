@@ -109,6 +109,12 @@ var protection = []Sentence{
 		Text: "A user switched off the protection of {vm}.", Meaning: goesOnAlone, Cure: "To have it survive the failure of a host again, choose Switch protection on, or say duet vm protect {vm}.",
 	},
 	{Reason: api.ReasonProtectionOn, Importance: change, Text: "A user switched on the protection of {vm}."},
+	{
+		Reason: pair.ReasonSeedingFailed, Cause: pair.ReasonGuestTooBusy, Importance: risk,
+		Text:    "{vm} isn't protected: even slowed down, it changes its memory faster than that can be copied to {there}. The next try is in {wait}.",
+		Meaning: goesOnAlone,
+		Cure:    "Check the cable between the hosts and its speed, or give the virtual machine less work. To try again now, switch its protection off and on.",
+	},
 	{Reason: pair.ReasonSeedingFailed, Importance: risk, Text: "{vm} isn't protected yet: {why}.", Meaning: "The next try follows by itself.", Cure: comesBack},
 }
 
