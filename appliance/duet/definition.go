@@ -192,6 +192,8 @@ func showMachine(w io.Writer, v api.VM) {
 	row(w, "MAC address", "%s", v.MAC)
 	if v.Router {
 		row(w, "router", "yes")
+	} else if v.RouterUndecided {
+		row(w, "router", "undecided, which counts as yes: duet vm set %s router=yes, or router=no", v.Name)
 	}
 	if v.Addresses != nil {
 		row(w, "own IP addresses", "%s", strings.Join(*v.Addresses, ", "))

@@ -24,7 +24,7 @@ const frameBuffer = 1 << 20
 
 // network is the VM's tap, while its guest is live here or may go live.
 type network struct {
-	rules    atomic.Pointer[filter.Rules]
+	rules    atomic.Pointer[frameRules]
 	learning sync.Mutex
 
 	mu     sync.Mutex
@@ -32,6 +32,13 @@ type network struct {
 	sender sync.WaitGroup
 	spare  *port // one without a guest, or nil
 	guests int   // calls of keepTap that are under way
+}
+
+// frameRules decide which of the guest's frames leave.
+type frameRules struct {
+	*filter.Rules
+	// strict would apply with router=no. It is nil unless the owner has yet to decide, and can.
+	strict *filter.Rules
 }
 
 // port is a tap on the bridge. Until it has a guest it sends nothing, and drops what comes.
@@ -177,14 +184,33 @@ func (w *Warden) send(t *port, inside *net.UnixConn) {
 		if err != nil {
 			return
 		}
-		if v := w.network.rules.Load().Judge(buf[:n]); v.Kind != filter.Passes {
-			if w.told.due(int(v.Kind)) {
-				w.tell(api.EventGuest, api.ReasonFrameDropped, "sent a frame that was dropped: "+v.String())
-			}
-		} else if err := t.Write(buf[:n]); err != nil && w.told.due(int(filter.Passes)) {
+		if !w.passes(buf[:n]) {
+			continue
+		}
+		if err := t.Write(buf[:n]); err != nil && w.told.due(int(filter.Passes)) {
 			w.say(err.Error())
 		}
 	}
+}
+
+// toleratedKinds keeps reports of passed frames from silencing those of dropped ones.
+const toleratedKinds = 1 << 8
+
+// passes judges a frame, and reports it if it is dropped or only tolerated.
+func (w *Warden) passes(frame []byte) bool {
+	r := w.network.rules.Load()
+	if v := r.Judge(frame); v.Kind != filter.Passes {
+		if w.told.due(int(v.Kind)) {
+			w.tell(api.EventGuest, api.ReasonFrameDropped, "sent a frame that was dropped: "+v.String())
+		}
+		return false
+	}
+	if r.strict != nil {
+		if v := r.strict.Judge(frame); v.Kind != filter.Passes && w.told.due(toleratedKinds+int(v.Kind)) {
+			w.tell(api.EventGuest, api.ReasonFrameTolerated, "sent a frame that was tolerated: "+v.String())
+		}
+	}
+	return true
 }
 
 // receive gives the process what comes from the network. While the process takes nothing, the tap's queue overflows.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/tap/filter"
+	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // learnEvery is how often the warden looks whose the addresses on the network are. DHCP may change them.
@@ -34,7 +35,16 @@ func (w *Warden) learnNetwork() {
 	defer w.network.learning.Unlock()
 	def := w.def.Load()
 	// Beside an older partner no definition can say that its guest is a router.
-	r := &filter.Rules{Router: def.Router || !w.now().Partner.Jails, Own: def.Networks(), Storage: w.portals()}
+	router := def.Router || !w.now().Partner.Jails
+	var strict *filter.Rules
+	if def.RouterUndecided && !router {
+		strict = w.filterRules(def, false)
+	}
+	w.network.rules.Store(&frameRules{w.filterRules(def, router || def.RouterUndecided), strict})
+}
+
+func (w *Warden) filterRules(def *volume.Definition, router bool) *filter.Rules {
+	r := &filter.Rules{Router: router, Own: def.Networks(), Storage: w.portals()}
 	for _, n := range w.share.Definition.NICs() {
 		r.Cards = append(r.Cards, filter.Card{MAC: parseMAC(n.MAC), VLAN: uint16(n.VLAN)})
 	}
@@ -57,7 +67,7 @@ func (w *Warden) learnNetwork() {
 		neighbours, _ := netlink.NeighList(bridge.Attrs().Index, netlink.FAMILY_ALL)
 		addNeighbours(r, routes, neighbours)
 	}
-	w.network.rules.Store(r)
+	return r
 }
 
 // addNeighbours adds the hosts' routers and the storage, as far as the host has heard them answer from another MAC address than the guest's.
