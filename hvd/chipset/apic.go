@@ -77,7 +77,7 @@ type APIC struct {
 	EOIFlag       uint64 // the MSR that names the flag; see apic_eoi.go
 	Offered       bool   // the flag was set when the guest was entered last
 
-	ended func(vector uint8) // see OnLevelEOI
+	ended *func(vector uint8) // see OnLevelEOI; a pointer keeps APIC comparable
 }
 
 // NewAPIC returns the APIC as a firmware leaves it: software-disabled, and

@@ -60,13 +60,17 @@ func (a *APIC) EOI() {
 		level := a.LevelInService()
 		a.ISR.clear(uint8(i))
 		if level {
-			a.ended(uint8(i))
+			(*a.ended)(uint8(i))
 		}
 	}
 }
 
 // OnLevelEOI has an I/O APIC told of the end of each level-triggered interrupt.
-func (a *APIC) OnLevelEOI(ended func(vector uint8)) { a.ended = ended }
+func (a *APIC) OnLevelEOI(ended func(vector uint8)) {
+	if a.ended = nil; ended != nil {
+		a.ended = &ended
+	}
+}
 
 // LevelInService says that an I/O APIC waits for the next EOI, which has to be an exit then.
 func (a *APIC) LevelInService() bool {

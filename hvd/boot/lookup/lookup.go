@@ -76,16 +76,16 @@ type Inode interface {
 
 // Files finds files by their paths. It keeps no state between calls.
 type Files struct {
-	root func() (Inode, error)
+	root *func() (Inode, error) // a pointer keeps the types that embed Files comparable
 }
 
 // New returns the files below the directory that root opens.
-func New(root func() (Inode, error)) Files { return Files{root} }
+func New(root func() (Inode, error)) Files { return Files{&root} }
 
 // walk resolves a path from the root. Symbolic links are followed, the last
 // one only if follow says so.
 func (f Files) walk(path string, follow bool) (Inode, error) {
-	root, err := f.root()
+	root, err := (*f.root)()
 	if err != nil {
 		return nil, err
 	}
