@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/confine"
 	"github.com/duet-ft/duet/hvd/daemon"
 	"github.com/duet-ft/duet/hvd/daemon/volumecmd"
@@ -69,7 +70,7 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		printed.Keep("hvd")
 		_ = confine.Spare() // it fails where this isn't a host
-		return daemon.Run(ctx, daemon.Options{Version: version(), Guests: machine.Kind()})
+		return daemon.Run(ctx, daemon.Options{Version: api.Release, Guests: machine.Kind()})
 	}
 	switch args[0] {
 	case "vm":
@@ -77,7 +78,7 @@ func run(ctx context.Context, args []string) error {
 	case "test":
 		return runTest(ctx, args[1:])
 	case "version":
-		fmt.Println(version())
+		fmt.Println(api.Release, build())
 		return nil
 	case "help", "-h", "--help":
 		fmt.Print(usage)

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
 
 // TestMain lets the test binary be hvd.
@@ -84,14 +86,14 @@ func TestCommandLines(t *testing.T) {
 	}
 }
 
-// TestVersion names a program by its contents, and by its revision where that is known.
+// TestVersion names a program by its release and its contents, and by its revision where that is known.
 func TestVersion(t *testing.T) {
 	status, out, errs := hvd(t, "version")
-	if status != 0 || errs != "" || !regexp.MustCompile(`^([0-9a-f]{12}(\+changes)? )?[0-9a-f]{12}\n$`).MatchString(out) {
+	if status != 0 || errs != "" || !regexp.MustCompile(`^[0-9.]+ ([0-9a-f]{12}(\+changes)? )?[0-9a-f]{12}\n$`).MatchString(out) {
 		t.Errorf("status %d, %q, %q", status, out, errs)
 	}
-	if out != version()+"\n" {
-		t.Errorf("the same program calls itself %q and %q", out, version())
+	if out != api.Release+" "+build()+"\n" {
+		t.Errorf("the same program calls itself %q and %q", out, build())
 	}
 	b, err := os.ReadFile(os.Args[0])
 	if err != nil {

@@ -8,9 +8,9 @@ import (
 	"runtime/debug"
 )
 
-// version names this very program: the revision that it was built from, where the build recorded one, and the first
+// build names this very program: the revision that it was built from, where the build recorded one, and the first
 // digits of its SHA-256, which differ whenever anything does.
-func version() string {
+func build() string {
 	revision := ""
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {

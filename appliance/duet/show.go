@@ -39,6 +39,7 @@ func showHost(ctx context.Context, e env) error {
 	return table(e.out, func(w io.Writer) {
 		row(w, "name", "%s", h.Name)
 		row(w, "version", "%s", h.Version)
+		row(w, "build", "%s", h.Build)
 		row(w, "KVM", "%s", h.KVM)
 		row(w, "volume", "%s", h.Volume)
 		row(w, "peer", "%s", h.Peer)

@@ -1,16 +1,18 @@
 // Package release tells which release of Duet this is. A host that runs it accepts updates by these numbers.
 //
-// Used by appliance/init, appliance/update and image. Imports nothing of ours.
+// Used by appliance/init, appliance/update and image. Imports hvd/api.
 package release
 
 import (
 	"crypto/ed25519"
 	"encoding/hex"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
 
 const (
 	// Number orders releases. Each one that is published has a greater one than those before.
-	Number = 1
+	Number = 2
 	// Floor is the lowest number that a host with this release still accepts: raise it when an older release must not
 	// come back, as after a fix of a hole.
 	Floor = 1
@@ -22,7 +24,7 @@ const (
 )
 
 // Version is the release's name, for people.
-const Version = "0.1.0"
+const Version = api.Release
 
 // rootKey is the public half of the key that signs release keys, 64 hexadecimal digits. The build sets it (image/disk), from
 // root.pub of its maker; it is empty in a release that takes no updates.

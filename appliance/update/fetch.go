@@ -73,6 +73,13 @@ func (p *program) scheduled() bool {
 	return p.schedule != nil
 }
 
+// fetchScheduled is fetch, and logs why a bundle isn't tried.
+func (p *program) fetchScheduled(ctx context.Context, from string) {
+	if err := p.fetch(ctx, from); err != nil {
+		p.say(fmt.Sprintf("the update of the schedule: %v", err))
+	}
+}
+
 // fetch looks for a newer release, and tries it if there is one.
 func (p *program) fetch(ctx context.Context, from string) error {
 	if err := p.takes(ctx); err != nil {
@@ -93,8 +100,11 @@ func (p *program) fetch(ctx context.Context, from string) error {
 		return fmt.Errorf("%s: %s", from, a.Status)
 	}
 	b, err := p.accept(a.Body, func(next trial.Bundle) error {
-		if next.Number <= release.Number || p.m.SetAside(next.ID) != "" {
-			return errNothingNew
+		if next.Number <= release.Number {
+			return fmt.Errorf("%w: %s is release %d, and this host runs release %d", errNothingNew, next, next.Number, release.Number)
+		}
+		if why := p.m.SetAside(next.ID); why != "" {
+			return fmt.Errorf("%w: %s", errNothingNew, why)
 		}
 		return nil
 	})

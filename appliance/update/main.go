@@ -40,7 +40,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log"
 	"net/http"
 	"os"
@@ -139,11 +138,7 @@ func (p *program) work(ctx context.Context) {
 		}
 		now := time.Now()
 		if from := p.due(looked, now); from != "" {
-			go func() {
-				if err := p.fetch(ctx, from); err != nil && !errors.Is(err, errNothingNew) {
-					p.say(fmt.Sprintf("the update of the schedule: %v", err))
-				}
-			}()
+			go p.fetchScheduled(ctx, from)
 		}
 		looked = now
 	}

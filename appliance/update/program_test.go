@@ -458,8 +458,11 @@ func TestSchedule(t *testing.T) {
 	if from := p.due(at.AddDate(-20, 0, 0), at.Add(time.Second)); from != "" {
 		t.Errorf("when the clock was set: %q", from)
 	}
-	if err := p.fetch(t.Context(), s.URL); !errors.Is(err, errNothingNew) {
-		t.Errorf("the release that runs: %v", err)
+	var logged string
+	p.say = func(line string) { logged = line }
+	p.fetchScheduled(t.Context(), s.URL)
+	if !strings.Contains(logged, "nothing new: ") || !strings.Contains(logged, "this host runs release") || p.m.Phase != trial.Idle {
+		t.Errorf("the release that runs: logged %q, phase %s", logged, p.m.Phase)
 	}
 	served = makeBundle(t, bundle.Manifest{Number: release.Number + 1}, "new")
 	if err := p.fetch(t.Context(), s.URL); err != nil {

@@ -18,7 +18,7 @@ func others(root string) (list []Component, err error) {
 	}
 	in := func(path string) string { return filepath.Join(root, path) }
 	for _, p := range []struct{ kind, name, licence, file, version string }{
-		{"application", "Duet", "BSD-3-Clause", in("appliance/release/release.go"), `const Version = "(\S+)"`},
+		{"application", "Duet", "BSD-3-Clause", in("hvd/api/release.go"), `const Release = "(\S+)"`},
 		{"operating-system", "Linux, from Debian's source with Duet's patches", "GPL-2.0-only WITH Linux-syscall-note", in("image/kernel/vmlinuz"), `(\d+\.\d+\.\d+)\S* \(duet@duet\)`},
 		{"platform", "Go", "BSD-3-Clause", in("go.mod"), `\ngo (\S+)`},
 		{"application", "systemd-boot", "LGPL-2.1-or-later", filepath.Join(packer[0], "internal/systemdboot/systemd-bootx64.efi"), `LoaderInfo: systemd-boot (\S+)`},

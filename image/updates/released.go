@@ -2,13 +2,9 @@ package updates
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/released"
 )
 
 // FirstRelease is the commit of the first release.
@@ -20,17 +16,9 @@ func ReleasedImage(ctx context.Context, dir, commit string) (*disk.Image, error)
 	if err != nil {
 		return nil, err
 	}
-	root, archive := filepath.Join(dir, "released"), filepath.Join(dir, "released.tar")
-	if err := os.MkdirAll(root, 0o755); err != nil {
+	root, err := released.Extract(ctx, b.Root, commit, dir)
+	if err != nil {
 		return nil, err
-	}
-	for _, args := range [][]string{
-		{"git", "-C", b.Root, "archive", "-o", archive, commit},
-		{"tar", "-x", "-f", archive, "-C", root},
-	} {
-		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
-			return nil, fmt.Errorf("the sources of release %s: %w: %s", commit, err, strings.TrimSpace(string(out)))
-		}
 	}
 	b.Root, b.Cache = root, ""
 	return b.Build(ctx)

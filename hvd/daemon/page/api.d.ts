@@ -3,7 +3,7 @@
 type Grade = 'ok' | 'missing' | 'broken';
 
 interface Host {
-  name: string; version: string; volume: string; kvm: string;
+  name: string; version: string; build?: string; volume: string; kvm: string;
   peer?: string; session?: string; session_reason?: string; session_since?: string; path?: string;
   drained?: boolean; trouble?: string;
   code?: string; code_until?: string; heard?: { name: string; nic: string; shows?: boolean }[];

@@ -38,7 +38,7 @@ async function look() {
   timer = setTimeout(look, every);
   if (status instanceof Error) {
     lost();
-  } else if (last !== null && last.host.version !== status.host.version) {
+  } else if (last !== null && (last.host.version !== status.host.version || last.host.build !== status.host.build)) {
     location.reload(); // the host was updated, and has a new page
   } else {
     show(status);
