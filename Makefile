@@ -28,7 +28,7 @@ help:
 	@echo 'make test             before a commit: check, pure, fuzz-briefly, and quick'
 	@echo 'make test-rest        all the tests that make test leaves out: half an hour'
 	@echo 'make test-all         every test, once: make test, and then make test-rest'
-	@echo 'make check            formatting, go vet, staticcheck'
+	@echo 'make check            formatting, go vet, staticcheck, apidiff against the last release'
 	@echo 'make pure             the tests that start no emulated hosts'
 	@echo 'make fuzz-briefly     each parser of foreign bytes for two seconds'
 	@echo 'make quick            in emulated hosts: a boot, a record with its replay, and a pair one of whose hosts is killed'
@@ -82,6 +82,7 @@ check:
 	@files=$$(go tool gofumpt -l $(parts)) && test -z "$$files" || { echo "not formatted (make fmt does it):" $$files; exit 1; }
 	go vet ./...
 	go tool staticcheck ./...
+	go run ./image/internal/apicheck
 
 pure:
 	$(gotest) -timeout 1h -skip '$(long)' ./appliance/... ./ftlink/... ./hvd/... $$(go list ./image/... | grep -v /boottest)
