@@ -61,10 +61,18 @@ func (w watched) took(x board.Effect) {
 	}
 }
 
+// Listener is a Wire that is also shown the frames that the guest receives.
+type Listener interface {
+	Received(frame []byte)
+}
+
 // Apply implements lockstep.Machine.
 func (w watched) Apply(e event.Entry) error {
 	if w.disks != nil && e.Kind == event.Written {
 		w.disks.Trim(e.ID)
+	}
+	if l, ok := w.wire.(Listener); ok && e.Kind == event.Frame {
+		l.Received(e.Data)
 	}
 	if e.Kind == event.Patch {
 		defer w.display.publish(w.Board)
