@@ -19,6 +19,20 @@ type HostControl[State, Outage any] struct {
 	Order   *Order   `json:"order,omitempty"`   // have something done to a VM that runs at the receiver's
 	Outcome *Outcome `json:"outcome,omitempty"` // how an order went
 	Outages []Outage `json:"outages,omitempty"` // of VMs on the sender, as its events show them; the last 50
+	Fitness *Fitness `json:"fitness,omitempty"` // of the sender; older releases send none
+}
+
+// Fitness says whether a host is fit to run VMs. One that doesn't know yet is not Fit, and has no
+// Reason.
+type Fitness struct {
+	Fit    bool   `json:"fit,omitempty"`
+	Reason string `json:"reason,omitempty"` // why it is unfit: hvd/api.Reason
+	Why    string `json:"why,omitempty"`    // the same for people
+	// Gateway is the address that the host probes, if any. Answered and Missed count the latest
+	// probes with the same result, up to five; one of them is 0.
+	Gateway  string `json:"gateway,omitempty"`
+	Answered int    `json:"answered,omitempty"`
+	Missed   int    `json:"missed,omitempty"`
 }
 
 // Order is what a user wants of a VM that runs on the other host.

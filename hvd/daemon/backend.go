@@ -37,6 +37,8 @@ func (d *instance) Host(context.Context) api.Host {
 	h.Usage = usage.OfProcess()
 	h.AvailableBytes, h.OpenFiles = usage.OfHost()
 	h.Drained, h.InMemory = d.drained(), platform.InMemory(filepath.Dir(d.opt.Config))
+	fit, _ := d.health.state()
+	h.Unfit, h.UnfitReason = fit.Why, api.Reason(fit.Reason)
 	drained := ""
 	if h.Drained {
 		drained = "this host is drained; duet host undrain lets VMs come back"
@@ -115,7 +117,11 @@ func (d *instance) Status(ctx context.Context) api.Status {
 	if err != nil {
 		f.Unknown = api.OneLine(err.Error())
 	}
-	f.Partner = d.link.State().Partner
+	if link := d.link.State(); link.Partner != nil {
+		p := *link.Partner
+		p.Unfit, p.UnfitReason = link.Fitness.Why, api.Reason(link.Fitness.Reason)
+		f.Partner = &p
+	}
 	return status.Of(f)
 }
 

@@ -52,6 +52,8 @@ func (d *instance) facts() checkup.Facts {
 	if cfg.Token == "" {
 		f.Token = d.token
 	}
+	fit, counters := d.health.state()
+	f.Unfit, f.Errors = fit.Why, counters
 	f.Settings = cfg.Warnings
 	f.Addresses = d.opt.Addresses()
 	if cfg.Peer != nil {

@@ -17,6 +17,7 @@
 //	     |           |               +-> partner: finds the other host and pairs with it --> pair.json, adopted at once
 //	     |           |               +-> link: the hosts' own session to the partner
 //	     |           |               +-> the text on the consoles
+//	     |           |               +-> fitness: asks for switchovers while this host is unfit and its partner is fit
 //	     |           |               +-> fleet: collects the VMs' events, and tells each process of the other VMs
 //	     |           +-- the file was bad or missing and has changed: another instance
 //	     +-------------- looked at each 3 s
@@ -55,6 +56,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/sensors"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
@@ -94,6 +96,8 @@ type Options struct {
 	Hardware func() (platform.Hardware, error)
 	// NICs are the host's network interfaces, looked at each second; physical ones.
 	NICs func() []checkup.NIC
+	// Sensors measure how fit the host is; those of this machine.
+	Sensors Sensors
 	// Addresses are those at which the host's API can be reached; the management network's.
 	Addresses func() []string
 	// Link runs the hosts' own session until ctx ends; by ftlink/session.
@@ -141,6 +145,9 @@ func (o *Options) defaults() {
 	}
 	if o.NICs == nil {
 		o.NICs = platform.NICs
+	}
+	if o.Sensors == nil {
+		o.Sensors = sensors.Host{Root: os.DirFS("/"), Bridge: hostcfg.Bridge}
 	}
 	if o.Addresses == nil {
 		o.Addresses = platform.Addresses

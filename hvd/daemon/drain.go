@@ -23,6 +23,9 @@ func (d *instance) Drain(ctx context.Context, on bool) (api.Host, error) {
 	var err error
 	stuck := ""
 	if on {
+		if err := d.mayDrain(ctx); err != nil {
+			return api.Host{}, err
+		}
 		stuck = d.stuck(ctx)
 		err = renameio.WriteFile(path, nil, 0o600)
 	} else {

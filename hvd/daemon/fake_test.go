@@ -153,6 +153,8 @@ type host struct {
 	addr chan string // of each listener that is opened
 	mem  *volume.Memory
 
+	sensors fakeSensors
+
 	// fault is that of the daemon's session.
 	fault func(op volume.Op, lba uint64, blocks int) volume.Fault
 
@@ -189,7 +191,7 @@ func newHost(t *testing.T, config string) *host {
 	h.opt = Options{
 		Config: file("host.json"), Key: file("host.key"), Events: file("events.log"), RunDir: file("run"), Version: "1", Token: file("none/token"),
 		Password: file("gokr-pw.txt"), Certificates: file("ssl"), Services: file("services"), Alive: file("alive"),
-		Log: h.log,
+		Log: h.log, Sensors: &h.sensors,
 		Command: func(c Child) (string, []string) {
 			if c.Config != file("host.json") || filepath.Dir(c.RunDir) != file("run") || filepath.Base(c.RunDir) != c.Name {
 				t.Errorf("a VM gets %+v", c)

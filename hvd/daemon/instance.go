@@ -52,6 +52,7 @@ type instance struct {
 	*vms.Definitions
 	*vms.Actions
 	*pairer
+	health health
 	beside atomic.Pointer[[]api.Finding] // by the programs beside the daemon
 }
 
@@ -132,6 +133,7 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.pairer.host.Run(ctx) })
 	all.Go(func() { d.link.Run(ctx) })
 	all.Go(func() { d.keepAlive(ctx) })
+	all.Go(func() { d.keepFit(ctx) })
 	all.Go(func() { d.keepBeside(ctx) })
 	all.Go(func() { d.keepScreen(ctx) })
 	all.Go(func() { d.volume.Run(ctx) })

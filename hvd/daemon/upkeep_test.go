@@ -42,7 +42,10 @@ func scriptedVM(dir string) error {
 		w.Write(b)
 	}
 	mux.HandleFunc("GET /v1/vm", state)
-	for action, then := range map[string]string{"start": `{"role": "solo", "live": true, "owner": "this"}`, "stop": `{"role": "standby", "owner": "nobody"}`} {
+	for action, then := range map[string]string{
+		"hand-over": `{"role": "secondary"}`,
+		"start":     `{"role": "solo", "live": true, "owner": "this"}`, "stop": `{"role": "standby", "owner": "nobody"}`,
+	} {
 		mux.HandleFunc("POST /v1/vm/"+action, func(w http.ResponseWriter, r *http.Request) {
 			renameio.WriteFile(dir+".state", []byte(then), 0o600)
 			state(w, r)

@@ -16,6 +16,9 @@ import (
 // volume doesn't answer for the arbiter block.
 const decisionLimit = 8 * time.Second
 
+// handOver is the switchover that the daemon of an unfit host asks for.
+const handOver = "hand-over"
+
 // commands are what a user can tell a copy, by their names in the API's routes. The texts follow the VM's name in an answer: what the
 // command does, that it can't begin, and that it was given up.
 var commands = map[string]struct {
@@ -26,6 +29,7 @@ var commands = map[string]struct {
 	"force-start":   {pair.ForceStart, "starts", "doesn't start", ""},
 	"stop":          {pair.Stop, "is switched off", "", "is not switched off"},
 	"switchover":    {pair.Switchover, "changes hosts", "can't change hosts", "has not changed hosts"},
+	handOver:        {pair.Switchover, "changes hosts", "can't change hosts", "has not changed hosts"},
 	"test-failover": {pair.TestFailover, "changes hosts", "can't change hosts", "has not changed hosts"},
 	"drain":         {verb: pair.Drain},
 	"undrain":       {verb: pair.Undrain},
@@ -49,7 +53,11 @@ func (p *Process) serveCommand(name string) http.HandlerFunc {
 		defer cancel()
 		decided := make(chan error, 1)
 		select {
-		case p.calls <- func(d *driver.Driver) { d.Command(c.verb, func(err error) { decided <- err }) }:
+		case p.calls <- func(d *driver.Driver) {
+			p.news.handingOver = name == handOver
+			d.Command(c.verb, func(err error) { decided <- err })
+			p.news.handingOver = false
+		}:
 		case <-ctx.Done():
 			refuse(w, http.StatusServiceUnavailable, api.ReasonUnavailable, fmt.Sprintf("VM %q's process is busy; try again", p.def.Name))
 			return

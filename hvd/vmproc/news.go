@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +18,8 @@ const maxEvents = 256
 
 // news is what people are told of the copy, beside its state.
 type news struct {
+	handingOver bool // the loop is carrying out that command; only the loop uses it
+
 	mu       sync.Mutex
 	events   []api.Event
 	trouble  string
@@ -109,6 +112,10 @@ func (n *news) time(e pair.Event, now time.Time) {
 // event takes an event of the protocol; driver.Config.Event.
 func (p *Process) event(o pair.Event) {
 	o = p.heed(o)
+	if p.news.handingOver && o.CauseReason == pair.ReasonUserAsks { // to the protocol, each command is a user's
+		const unfit = "this host is unfit"
+		o.What, o.Cause, o.CauseReason = strings.Replace(o.What, o.Cause, unfit, 1), unfit, api.ReasonHostUnfit
+	}
 	if t := p.peer.Load(); t != nil {
 		o = t.name(o)
 	}

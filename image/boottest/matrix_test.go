@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/matrix"
 	"github.com/duet-ft/duet/image/pairlab"
 )
@@ -50,7 +51,7 @@ func (p *trial) quickCells(t *testing.T) {
 // startTrial makes a pair with a trial on it, which is protected unless the guest is to run alone.
 func startTrial(t *testing.T, alone bool) (context.Context, *pairlab.Pair, *matrix.Trial) {
 	t.Helper()
-	p := startPair(t, pairlab.Config{Proxied: true})
+	p := startPair(t, pairlab.Config{Proxied: true, StorageNetwork: true, Extra: lab.PCIePort})
 	if *lightFlag && !alone {
 		p.zeroFreeMemory(t)
 	}

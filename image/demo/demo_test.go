@@ -37,7 +37,7 @@ func TestKillTimesFollowTheSeed(t *testing.T) {
 // good is a result without a fault.
 func good() Result {
 	r := Result{
-		Seed: 7, Failovers: 2, Connections: 8, Acknowledged: 5000, SameBoot: true, Fsck: clean,
+		Seed: 7, Failovers: 2, Handovers: 1, Connections: 8, Acknowledged: 5000, SameBoot: true, Fsck: clean,
 		OutageMS: []float64{300, 410.4}, SeedMS: []float64{5000, 6000, 7000},
 	}
 	r.OutputDelayMS.Verified = Delay{Median: 1.5, P99: 9}
@@ -53,6 +53,7 @@ func TestVerdict(t *testing.T) {
 		"a lost write":        func(r *Result) { r.Lost = 1 },
 		"a divergence":        func(r *Result) { r.Divergences = 1 },
 		"one failover only":   func(r *Result) { r.Failovers = 1 },
+		"no handover":         func(r *Result) { r.Handovers = 0 },
 		"a third failover":    func(r *Result) { r.Failovers = 3 },
 		"a counter back":      func(r *Result) { r.Backwards = 1 },
 		"an INCR twice":       func(r *Result) { r.Doubled = 1 },

@@ -1,5 +1,6 @@
 // Command demo shows a fault-tolerant pair at work: two hosts that booted the built image in QEMU, an iSCSI target, and
 // a Debian guest with Redis that eight clients write to while first one host is killed and then the other.
+// At last the primary's network cable is pulled.
 //
 //	go run ./image/demo [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N]
 //

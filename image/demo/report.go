@@ -48,6 +48,11 @@ type Result struct {
 	ClaimMS     []float64 `json:"claim_ms"`     // to the arbiter's block
 	LiveMS      []float64 `json:"live_ms"`      // to the guest running with its network open
 
+	// The primary's network cable is pulled once. That is no failover: the guest stays protected.
+	Handovers        int     `json:"handovers"`
+	HandoverMS       float64 `json:"handover_ms"`        // until the other host was seen to run the guest
+	HandoverOutageMS float64 `json:"handover_outage_ms"` // as OutageMS
+
 	OutputDelayMS Delays `json:"output_delay_ms"`
 
 	// The direct link's round trip without the programs at its ends, and the same delays as multiples of it.
@@ -94,7 +99,7 @@ func newResult(seed uint64) Result {
 
 // ok is the verdict. kept says that the pair was left running, so that nothing could check the volume.
 func (r Result) ok(kept bool) bool {
-	return r.Error == "" && r.Failovers == wantedFailovers && r.Connections > 0 && r.Acknowledged > 0 &&
+	return r.Error == "" && r.Failovers == wantedFailovers && r.Handovers == 1 && r.Connections > 0 && r.Acknowledged > 0 &&
 		r.Resets == 0 && r.Lost == 0 && r.Backwards == 0 && r.Doubled == 0 && r.Unread == 0 && r.Divergences == 0 &&
 		r.SameBoot && (r.Fsck == clean || kept && r.Fsck == notChecked)
 }
@@ -127,6 +132,9 @@ func (r Result) table() string {
 	row("  until suspicion", "%s", milliseconds(r.DetectionMS))
 	row("  until the arbiter's word", "%s", milliseconds(r.ClaimMS))
 	row("  until live", "%s", milliseconds(r.LiveMS))
+	if r.Handovers > 0 {
+		row("network cable pulled", "moved after %.0f ms, a client waited %.0f ms", r.HandoverMS, r.HandoverOutageMS)
+	}
 	row("seeding", "%s, the guest stood still for %s", milliseconds(r.SeedMS), milliseconds(r.PauseMS))
 	row("  bytes per used memory", "%s", list(r.SeedPerUsed, "%.2f"))
 	row("round trip of the link", "%.2f ms; %.2f ms from program to program", r.LinkMS, r.EchoMS)

@@ -65,6 +65,7 @@ func (s *scenario) run(ctx context.Context) error {
 		{"failover 2", s.status, func(ctx context.Context) error { return s.failover(ctx, 1) }},
 		{"back again", s.status, s.comeBack},
 		{"measuring", s.status, s.measureReceived},
+		{"cable", s.status, s.pullCable},
 		{"the end", s.status, s.finish},
 	} {
 		s.out.stage(x.stage)
@@ -96,6 +97,7 @@ func (s *scenario) guestBoots() string {
 func (s *scenario) startHosts(ctx context.Context) (err error) {
 	s.pair, err = pairlab.Start(ctx, pairlab.Config{
 		Dir: s.dir, Images: s.images, Target: s.opt.target, Processors: s.opt.processors, Log: func(line string) { s.out.say("%s", line) },
+		StorageNetwork: true,
 	})
 	if err != nil {
 		return err

@@ -74,6 +74,9 @@ func NewNetwork(dir string) (*Network, error) {
 func newNetwork(dir string, cfg *types.Configuration, loopback ...string) (*Network, error) {
 	quietOnce.Do(func() { logrus.SetOutput(io.Discard) })
 	cfg.MTU, cfg.GatewayMacAddress, cfg.GatewayVirtualIPs, cfg.NAT = mtu, gatewayMAC.String(), loopback, map[string]string{}
+	// A host whose storage port is down tries its gateway, which would dial that address on this
+	// computer's own network. TCP to the broadcast address fails without sending anything.
+	cfg.NAT[StorageIP1], cfg.NAT[StorageIP2] = net.IPv4bcast.String(), net.IPv4bcast.String()
 	for _, ip := range loopback {
 		cfg.NAT[ip] = "127.0.0.1"
 	}

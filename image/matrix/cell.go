@@ -64,6 +64,10 @@ type Cell struct {
 	Wait time.Duration
 	// Calm says that no role changes, not even for a moment.
 	Calm bool
+	// HandsOver says that the guest moves by exactly one switchover.
+	HandsOver bool
+	// Shows is a piece of the status while the fault lasts.
+	Shows string
 	// Slows says that the primary slows down so that the secondary's lag stays within its limit.
 	Slows bool
 	// Drops says that the secondary hasn't the time for its heartbeats: it is dropped, and so is each state transfer to it.
@@ -78,7 +82,7 @@ type Cell struct {
 	Says string
 	// Sees is what the user sees, beside Serves and Wait.
 	Sees string
-	// Quick cells are part of make test.
+	// Quick cells are part of make test-rest.
 	Quick bool
 }
 
@@ -146,6 +150,9 @@ func (c Cell) sees() string {
 	if c.Calm && c.When != Alone {
 		all = append(all, "protected all the while")
 	}
+	if c.HandsOver {
+		all = append(all, "one switchover, and the VM stays protected")
+	}
 	if c.Silent {
 		all = append(all, "within 8 s its host lets nothing of the guest out any more")
 	}
@@ -163,6 +170,9 @@ func (c Cell) sees() string {
 	}
 	if c.Sees != "" {
 		all = append(all, c.Sees)
+	}
+	if c.Shows != "" {
+		all = append(all, fmt.Sprintf("the status says: %q", c.Shows))
 	}
 	if c.Says != "" {
 		all = append(all, fmt.Sprintf("`duet` says: \"%s\"", c.Says))

@@ -94,7 +94,7 @@ func (c Cell) says(text string) Cell {
 // Cells is the matrix.
 func Cells() []Cell {
 	var all []Cell
-	for _, part := range [][]Cell{hosts(), links(), volumes(), pairs(), seedings(), switchovers(), restarts(), alones()} {
+	for _, part := range [][]Cell{hosts(), links(), unfits(), volumes(), pairs(), seedings(), switchovers(), restarts(), alones()} {
 		all = append(all, part...)
 	}
 	return all
@@ -138,8 +138,6 @@ func links() []Cell {
 		single(linkCutFrom, Secondary, Stays, soon, "").calm().says(detour),
 		single(linkSlow, Both, Stays, soon, "each effect waits that much longer").calm(),
 		single(linkLossy, Both, Stays, soon, ""),
-		single(clientsCut, Primary, Unseen, soon, "").calm(),
-		single(clientsCut, Secondary, Stays, soon, "").calm(),
 		single(networkCut, Primary, Moves, lost, unsafe+"; "+noMore),
 		single(networkCut, Secondary, Stays, lost, unsafe),
 		double(networkCut, Primary, linkCut, Primary, Moves, soon, unsafe+"; "+noMore),

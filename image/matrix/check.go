@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
@@ -19,7 +20,7 @@ func (c *course) check(ctx context.Context) error {
 	if c.cell.Serves == Waits || c.cell.Serves == Unseen {
 		c.out.Promised += c.out.Harmed
 	}
-	errs := []error{c.safe(ctx)}
+	errs := []error{c.safe(ctx), c.blamesNoUser(ctx)}
 	vm, err := c.look(ctx, c.out.To)
 	errs = append(errs, err)
 	if c.cell.Calm && err == nil && vm.Epoch != c.before.Epoch {
@@ -175,4 +176,45 @@ func (c *course) untilSaid(ctx context.Context) error {
 		all := strings.Join(told, "; ")
 		return strings.Contains(all, c.cell.Says), all + silent
 	})
+}
+
+// shows waits until the status of the guest's host says what the cell wants.
+func (c *course) shows(ctx context.Context) error {
+	if c.cell.Shows == "" {
+		return nil
+	}
+	return c.until(ctx, fmt.Sprintf("the status to say %q", c.cell.Shows), func(ctx context.Context) (bool, string) {
+		s, err := c.rig.API(c.out.To).Status(ctx)
+		if err != nil {
+			return false, err.Error()
+		}
+		text := s.Text(s.At)
+		return strings.Contains(text, c.cell.Shows), text
+	})
+}
+
+// blamesNoUser checks the cause that the events give for a handover.
+func (c *course) blamesNoUser(ctx context.Context) error {
+	if !c.cell.HandsOver {
+		return nil
+	}
+	events, err := c.rig.API(c.first).Events(ctx)
+	for _, e := range events {
+		if e.At.After(c.newest[c.first]) && e.Role == "pausing" && e.From == "primary" && e.CauseReason != api.ReasonHostUnfit {
+			return fmt.Errorf("host %s gives a wrong cause: %s", c.first, e.What)
+		}
+	}
+	return err
+}
+
+// handedOver checks that one switchover has moved the guest: each change of roles takes an epoch.
+func (c *course) handedOver(ctx context.Context) error {
+	if !c.cell.HandsOver {
+		return nil
+	}
+	vm, err := c.look(ctx, c.second)
+	if err == nil && (vm.Role != "primary" || vm.Epoch != c.before.Epoch+1) {
+		err = fmt.Errorf("host %s is %s; one switchover would have made it primary in epoch %d", c.second, pairlab.Describe(vm, nil), c.before.Epoch+1)
+	}
+	return err
 }

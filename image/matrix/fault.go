@@ -176,13 +176,6 @@ var (
 	linkLossy = lasting(5*time.Second, link("link-lossy", fmt.Sprintf("the direct link loses %d %% of the packets", linkLoss/10), func(p *ether.Port, on bool) {
 		p.SetLoss(ether.FromMachine, linkLoss*one(on))
 	}))
-	clientsCut = Fault{
-		Name: "clients-cut", Text: "%s is cut from the network, but not from the volume",
-		apply: func(_ context.Context, r *rig, host string) error {
-			return r.passOnly(host, func(f []byte) bool { return ether.Concerns(f, targetIP) })
-		},
-		heal: func(_ context.Context, r *rig, host string) error { return r.passOnly(host, nil) },
-	}
 	hostsParted = Fault{
 		Name: "hosts-parted", Text: "the network carries nothing between the hosts",
 		apply: func(_ context.Context, r *rig, host string) error {
@@ -213,6 +206,9 @@ func (r *rig) passOnly(host string, pass func(frame []byte) bool) error {
 func cutNetwork(r *rig, host string, cut bool) error {
 	for _, d := range ether.Both {
 		r.Host(host).Port.Cut(d, cut)
+		for _, p := range r.StoragePorts(host) {
+			p.Cut(d, cut)
+		}
 	}
 	return nil
 }

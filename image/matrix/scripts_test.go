@@ -17,6 +17,8 @@ var kinds = []struct {
 	{regexp.MustCompile(`host-(frozen|suspended)-(3s|40s|2m0s)`), "frozen"},
 	{regexp.MustCompile(`(host-frozen-100ms|host-slowed-0.5|link-slow|link-lossy)`), "late"},
 	{regexp.MustCompile(`(volume-(stalled|cut|busy|broken|full)|target-restarted)`), "volume-lost"},
+	{regexp.MustCompile(`(cable-(pulled|flaps)|gateway-down)`), "clients-cut"},
+	{regexp.MustCompile(`cables-pulled`), "network-cut"},
 }
 
 // scripts are the golden scripts of ftlink/pair that show what the hosts say to each other in a cell. Host a is primary.
@@ -35,7 +37,9 @@ var scripts = map[string]string{
 	"protected:link-cut-both":                                   "link_detour",
 	"protected:link-cut-one-way-primary":                        "link_detour",
 	"protected:link-cut-one-way-secondary":                      "link_detour",
-	"protected:clients-cut-primary":                             "management_cut",
+	"protected:clients-cut-primary":                             "switchover",
+	"protected:pcie-errors-primary":                             "switchover",
+	"protected:clients-cut-both":                                "management_cut",
 	"protected:clients-cut-secondary":                           "management_cut",
 	"protected:network-cut-primary":                             "network_cut_from_primary",
 	"protected:network-cut-secondary":                           "network_cut_from_secondary",

@@ -96,6 +96,7 @@ type Outcome struct {
 	LiveMS   float64       // a takeover: from the last heartbeat on; else 0
 	Cause    string        // of the takeover
 	Again    time.Duration // from healing to protected
+	Moved    time.Duration // from an unfit host: until the other one was seen to run the guest; else 0
 	Started  time.Duration // of a guest that ran alone: until the other host began to boot it; else 0
 	LagMS    float64       // of a cell that slows the primary: the longest lag, where it settled
 	Refused  uint64        // late writes that the volume refused
@@ -108,6 +109,9 @@ func (o Outcome) String() string {
 	s := fmt.Sprintf("%-60s %s -> %s", o.Cell.Name(), o.From, o.To)
 	if o.LiveMS > 0 {
 		s += fmt.Sprintf(" live after %.0f ms (%s)", o.LiveMS, o.Cause)
+	}
+	if o.Moved > 0 {
+		s += fmt.Sprintf(" moved after %.1f s", o.Moved.Seconds())
 	}
 	if o.Started > 0 {
 		s += fmt.Sprintf(" started after %.1f s", o.Started.Seconds())
@@ -191,14 +195,14 @@ func (c *course) run(ctx context.Context) error {
 	// What nobody notices is over before anything can be seen of it.
 	brief := c.cell.lasts() > 0 && c.cell.lasts() < suspicion
 	if !brief {
-		if err := c.outcome(ctx); err != nil {
+		if err := c.outcome(ctx, start); err != nil {
 			return err
 		}
 	}
 	if err := c.last(ctx, start); err != nil {
 		return err
 	}
-	if err := c.says(ctx); err != nil {
+	if err := errors.Join(c.says(ctx), c.shows(ctx), c.handedOver(ctx)); err != nil {
 		return err
 	}
 	healed := time.Now()
@@ -215,6 +219,9 @@ func (c *course) run(ctx context.Context) error {
 
 // begin notes where the pair stands.
 func (c *course) begin(ctx context.Context) (err error) {
+	if err := c.rig.WaitFit(ctx); err != nil {
+		return err
+	}
 	if c.first, err = c.rig.WaitProtected(ctx); err != nil {
 		return err
 	}
@@ -335,7 +342,7 @@ func (c *course) reachSeeding(ctx context.Context) error {
 }
 
 // outcome waits for what the cell says of the guest while the fault lasts.
-func (c *course) outcome(ctx context.Context) error {
+func (c *course) outcome(ctx context.Context, start time.Time) error {
 	switch c.cell.Serves {
 	case Waits, Unseen:
 		return nil // nobody can be asked
@@ -346,7 +353,7 @@ func (c *course) outcome(ctx context.Context) error {
 	case Moves:
 		err := c.until(ctx, "host "+c.second+" to take over", func(ctx context.Context) (bool, string) {
 			vm, err := c.look(ctx, c.second)
-			return err == nil && vm.Live && vm.Role != "primary" || err == nil && vm.Live && vm.Epoch > c.before.Epoch+1, pairlab.Describe(vm, err)
+			return err == nil && vm.Live && (c.cell.HandsOver || vm.Role != "primary" || vm.Epoch > c.before.Epoch+1), pairlab.Describe(vm, err)
 		})
 		if err != nil && c.cell.When == SwitchingOver { // it may be a primary that knows of no fault
 			vm, lookErr := c.look(ctx, c.second)
@@ -356,6 +363,9 @@ func (c *course) outcome(ctx context.Context) error {
 		}
 		if err != nil {
 			return err
+		}
+		if c.cell.Shows != "" {
+			c.out.Moved = time.Since(start)
 		}
 		if c.out.To = c.second; c.cell.Restarts {
 			return nil

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -76,6 +77,12 @@ func (p *Pair) perm(name string) (map[string][]byte, error) {
 		},
 		Token: p.keys.token,
 	}
+	if p.cfg.StorageNetwork {
+		cfg.Volume.Portal = net.JoinHostPort(lab.StorageIP1, port)
+		ip := netip.MustParseAddr(lab.StorageIP1).As4()
+		ip[3] = byte(numbers[name])
+		cfg.Storage = []hostcfg.Storage{{NIC: fmt.Sprint("eth", StorageNIC), Address: netip.PrefixFrom(netip.AddrFrom4(ip), 24)}}
+	}
 	b, err := json.MarshalIndent(cfg, "", "  ")
 	if err != nil {
 		return nil, err
@@ -98,7 +105,8 @@ func (p *Pair) newHost(ctx context.Context, core int, name string) error {
 	direct := map[string]*ether.Port{Names[0]: p.Cable.A, Names[1]: p.Cable.B}[name]
 	p.hosts[name], err = p.Lab.NewHost(ctx, lab.HostConfig{
 		Name: name, Number: numbers[name], MemoryMiB: p.cfg.MemoryMiB, Processors: p.cfg.Processors, Core: core, Direct: direct, Perm: perm,
-		Bochs: p.cfg.Bochs, Image: p.cfg.HostImage[name], UEFI: p.cfg.UEFI, Cmdline: p.cfg.Cmdline, Extra: slices.Concat(p.cfg.Extra, p.cfg.HostExtra[name]),
+		Storage: p.storagePorts[name],
+		Bochs:   p.cfg.Bochs, Image: p.cfg.HostImage[name], UEFI: p.cfg.UEFI, Cmdline: p.cfg.Cmdline, Extra: slices.Concat(p.cfg.Extra, p.cfg.HostExtra[name]),
 	})
 	return err
 }

@@ -37,6 +37,7 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/target/proxy"
 )
 
@@ -103,6 +104,8 @@ type Config struct {
 	Twin bool
 	// Target is the kind of target that the volume is on, one of Targets; empty means the first one.
 	Target string
+	// StorageNetwork has the hosts reach the volume by a third NIC, not by the clients' network.
+	StorageNetwork bool
 	// Proxied puts a proxy between each host and the volume, which can lose it to one host: see Proxy.
 	Proxied bool
 	// Log gets a line for each step that takes long; nil means none.
@@ -126,6 +129,8 @@ type Pair struct {
 	proxies map[string]*proxy.Proxy
 	clients *clients
 	closed  func() error // closes it, once
+
+	storagePorts map[string][]*ether.Port // by host
 }
 
 // clients are connections to the hosts' interfaces, by host.
@@ -213,6 +218,9 @@ func (p *Pair) start(ctx context.Context) error {
 	}
 	p.Lab.Report = p.cfg.Log
 	if p.Cable, err = p.Lab.NewCable("direct"); err != nil {
+		return err
+	}
+	if err := p.cableStorage(); err != nil {
 		return err
 	}
 	for i, name := range Names {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 )
 
 // Facts are what is known of a host. Lines that say what is wrong are empty when nothing is.
@@ -41,6 +42,9 @@ type Facts struct {
 	Locator   string // "pmu", "trap", "resync" or "none"
 	Why       string // the reason for it
 	MemoryMiB int
+
+	Unfit  string            // why the host is
+	Errors []fitness.Counter // of memory and PCIe
 
 	Undriven []Device // disk controllers and network cards for which the kernel has no driver
 
@@ -118,6 +122,7 @@ func Findings(f Facts) []api.Finding {
 		add("memory", api.Fine, "%d MiB", f.MemoryMiB)
 	}
 	f.network(add)
+	f.fitness(add)
 	for _, d := range f.Undriven { // a host that works without it lacks nothing
 		add("device "+d.Address, api.Fine, "%s %s isn't used: this release has no driver for it", d.Kind, d.Name)
 	}

@@ -7,7 +7,7 @@
 //
 // # Threads
 //
-//	Run: for each partner a session --> Up --> tell: how this host is, each 2 s; its outages, each 20 s
+//	Run: for each partner a session --> Up --> tell: how this host is, each 2 s; its outages, each 20 s; its fitness
 //	                                --> Frame: state and outages are kept; an outcome is handed over; an order is obeyed aside
 //	                                --> Down
 package link
@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
@@ -69,6 +70,9 @@ type Link struct {
 	orders orders
 	relink chan struct{} // the partner is another
 
+	fitness        atomic.Pointer[wire.Fitness] // this host's
+	fitnessChanged chan struct{}
+
 	mu    sync.Mutex
 	state State
 }
@@ -83,6 +87,9 @@ type State struct {
 	// Partner is what the partner told last, and Outages those of the VMs that it ran. Nil: it hasn't told yet. Nobody changes them.
 	Partner *api.Partner
 	Outages []api.Outage
+	// Fitness is the partner's last report in this session, which came at FitnessAt; else zero.
+	Fitness   wire.Fitness
+	FitnessAt time.Time
 }
 
 // Up says that there is a session.
@@ -100,7 +107,9 @@ func (s *State) set(state string, why api.Reason) {
 }
 
 // New makes a link without a session: Run makes it.
-func New(cfg Config) *Link { return &Link{cfg: cfg, relink: make(chan struct{}, 1)} }
+func New(cfg Config) *Link {
+	return &Link{cfg: cfg, relink: make(chan struct{}, 1), fitnessChanged: make(chan struct{}, 1)}
+}
 
 // State returns what is known now.
 func (l *Link) State() State {
@@ -225,6 +234,7 @@ func (h *handler) Up(c *session.Conn) {
 		ctx, h.end = context.WithCancel(context.Background())
 		go h.tell(ctx, c)
 		go h.tellOutages(ctx, c)
+		go h.tellFitness(ctx, c)
 	}
 }
 
@@ -249,6 +259,7 @@ func (h *handler) Frame(c *session.Conn, f wire.Frame) {
 
 // Down implements session.Handler.
 func (h *handler) Down(_ *session.Conn, err error) {
+	h.change(func(s *State) { s.Fitness, s.FitnessAt = wire.Fitness{}, time.Time{} })
 	if h.end != nil {
 		h.end()
 		h.end = nil

@@ -51,6 +51,11 @@ func TestHostsUnderstandEachOther(t *testing.T) {
 				`"booting":true,"copy_percent":7,"power_button":"2026-12-01T08:00:00Z","disk_work":{"disk":"root","state":"zeroing","doing":"zeroing","percent":9}}],` +
 				`"renews":true,"names":true,"machine":2,"serves":true}}`,
 		},
+		{
+			"fitness",
+			Message{Fitness: &wire.Fitness{Fit: true, Reason: "r", Why: "w", Gateway: "192.0.2.1", Answered: 1, Missed: 2}},
+			`{"fitness":{"fit":true,"reason":"r","why":"w","gateway":"192.0.2.1","answered":1,"missed":2}}`,
+		},
 		{"order", Message{Order: &wire.Order{N: 1, VM: "db", Action: "switchover"}}, `{"order":{"n":1,"vm":"db","action":"switchover"}}`},
 		{"outcome", Message{Outcome: &wire.Outcome{N: 1, Status: 409, Error: "no"}}, `{"outcome":{"n":1,"status":409,"error":"no"}}`},
 		{

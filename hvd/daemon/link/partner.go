@@ -70,6 +70,9 @@ func (l *Link) hear(c *session.Conn, peer string, f wire.Frame) error {
 	if w.State != nil {
 		l.learn(peer, *w.State)
 	}
+	if w.Fitness != nil {
+		l.learnFitness(*w.Fitness)
+	}
 	if w.Order != nil {
 		go l.obey(c, peer, *w.Order)
 	}

@@ -115,6 +115,7 @@ func Of(f Facts) api.Status {
 	if s.Grade == api.Fine && f.Host.Path == api.PathManagement {
 		s.Grade, s.More = api.Missing, "The direct cable is down, and the management network takes its place: see whether the cable is in at both ends"
 	}
+	f.unfit(&s)
 	return s
 }
 

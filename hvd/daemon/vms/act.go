@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
@@ -271,6 +272,10 @@ func (s *Actions) command(ctx context.Context, name, action string) (api.Outcome
 				return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonRunsElsewhere, "VM %s runs on host %s: ask that host%s", name, s.cfg.Link.Partner(), at(p))
 			}
 			return s.passOn(ctx, name, action)
+		}
+		if other := s.cfg.Link.State().Fitness; leaves[action] && l.own.Live && fitness.Worse(s.cfg.Link.OwnFitness(), other) {
+			return api.Outcome{}, api.Refusef(http.StatusConflict, api.ReasonPartnerUnfit,
+				"VM %s stays on host %s, as host %s is unfit: %s", name, s.cfg.Host, s.cfg.Link.Partner(), other.Why)
 		}
 		reply, err := s.tell(ctx, l.v, action, time.Since(begun))
 		switch {

@@ -1,0 +1,147 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/wire"
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
+	"github.com/duet-ft/duet/hvd/daemon/supervise"
+)
+
+const (
+	// How often the sensors are read, unless Options.Poll is shorter.
+	carrierEvery = 250 * time.Millisecond
+	probeEvery   = time.Second
+	countEvery   = 3 * time.Second
+	// handOverLimit bounds the request; the VM's process answers sooner than that.
+	handOverLimit = 20 * time.Second
+)
+
+// Sensors measure what a host's fitness depends on, as sensors.Host does.
+type Sensors interface {
+	Uplink() fitness.Uplink
+	Probe(ctx context.Context) (gateway string, answered bool)
+	Counters() []fitness.Counter
+}
+
+// health is what is known of this host's fitness.
+type health struct {
+	mu       sync.Mutex
+	policy   fitness.Policy
+	report   wire.Fitness
+	counters []fitness.Counter // replaced, never changed
+}
+
+func (h *health) state() (wire.Fitness, []fitness.Counter) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.report, h.counters
+}
+
+// keepFit watches this host until ctx ends, and hands its VMs over when the policy says so.
+func (d *instance) keepFit(ctx context.Context) {
+	h, start := &d.health, time.Now()
+	var all sync.WaitGroup
+	every := func(period time.Duration, do func()) {
+		all.Go(func() {
+			for tick := time.Tick(min(period, d.opt.Poll)); ctx.Err() == nil; {
+				do()
+				select {
+				case <-ctx.Done():
+				case <-tick:
+				}
+			}
+		})
+	}
+	every(probeEvery, func() {
+		gateway, answered := d.opt.Sensors.Probe(ctx)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.policy.Probed(gateway, answered)
+	})
+	every(countEvery, func() {
+		counters := d.opt.Sensors.Counters()
+		h.mu.Lock()
+		h.counters = counters
+		risen := h.policy.Counted(time.Since(start), counters)
+		h.mu.Unlock()
+		for _, c := range risen {
+			d.report.Event(api.EventHardware, api.ReasonHardwareErrors, "", "the hardware reports "+c.String())
+		}
+	})
+	var moving sync.Map // a VM that is slow to move doesn't hold up the others
+	told := false       // that the host is unfit: a flapping cable makes one event
+	every(carrierEvery, func() {
+		report, leave := d.judgeFitness(start)
+		switch {
+		case report.Fit && told:
+			told = false
+			d.report.Event(api.EventHardware, api.ReasonHostFit, "", "this host is fit again")
+		case fitness.Present(api.Reason(report.Reason)) && !told:
+			told = true
+			d.report.Event(api.EventHardware, api.ReasonHostUnfit, "", "this host is unfit: "+report.Why)
+		}
+		if !leave {
+			return
+		}
+		for _, v := range d.fleet.List() {
+			if _, busy := moving.LoadOrStore(v, true); !busy {
+				all.Go(func() {
+					defer moving.Delete(v)
+					supervise.Sleep(ctx, d.handOver(ctx, v, report.Why))
+				})
+			}
+		}
+	})
+	all.Wait()
+}
+
+// judgeFitness runs one step of the policy, whose clock began at start, and tells the partner.
+func (d *instance) judgeFitness(start time.Time) (report wire.Fitness, leave bool) {
+	h, up, link := &d.health, d.opt.Sensors.Uplink(), d.link.State()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.policy.Heard(cmp.Or(link.FitnessAt, start).Sub(start), link.Fitness)
+	h.report, leave = h.policy.Step(time.Since(start), up)
+	d.link.SetFitness(h.report)
+	return h.report, leave && link.Partner != nil && !link.Partner.Drained
+}
+
+// handOver switches a VM over if it runs here with a replica, and returns when to look at it again.
+func (d *instance) handOver(ctx context.Context, v *fleet.VM, why string) (pause time.Duration) {
+	if s := v.State(ctx); !s.Live || !s.Protected {
+		return min(time.Second, d.opt.Poll)
+	}
+	ctx, cancel := context.WithTimeout(ctx, handOverLimit)
+	defer cancel()
+	begun := time.Now()
+	if reply, err := v.Socket.Do(ctx, http.MethodPost, "/hand-over"); err != nil || reply.Status != http.StatusOK {
+		// The VM's events say why. An attempt stops the guest, so a long one is repeated later.
+		return 5 * time.Since(begun)
+	}
+	d.report.Event(api.EventHardware, api.ReasonHandedOver, v.Name, "handed over, as this host is unfit: "+why)
+	return 0
+}
+
+// mayDrain refuses a drain that would cut VMs off. Updates drain with nobody watching; they retry.
+func (d *instance) mayDrain(ctx context.Context) error {
+	other := d.link.State().Fitness
+	if !fitness.LosesClients(d.link.OwnFitness(), other) || d.drained() {
+		return nil
+	}
+	vms, _ := d.VMs(ctx) // if they aren't known, none runs
+	for _, v := range vms {
+		if v.Live {
+			return api.Refusef(http.StatusConflict, api.ReasonPartnerUnfit,
+				"host %s isn't drained, as clients wouldn't reach VM %s on host %s: %s; fix that, or shut the VM down",
+				d.name, v.Name, d.link.Partner(), other.Why)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,54 @@
+package status
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
+)
+
+// unfit adds to a status which hosts are unfit, why, and which VMs are still on them.
+func (f Facts) unfit(s *api.Status) {
+	hosts := []api.Partner{{Name: f.Host.Name, Unfit: f.Host.Unfit, UnfitReason: f.Host.UnfitReason}}
+	if f.Partner != nil {
+		hosts = append(hosts, *f.Partner)
+	}
+	var lines []string
+	grade := api.Missing
+	for _, h := range hosts {
+		if h.Unfit == "" {
+			continue
+		}
+		var names []string
+		for i, v := range s.VMs {
+			if v.RunsOn != h.Name || !fitness.Present(h.UnfitReason) {
+				continue
+			}
+			names = append(names, v.Name)
+			if fitness.CutOff(h.UnfitReason) {
+				grade, s.VMs[i].Grade, s.VMs[i].Line = api.Broken, api.Broken, fmt.Sprintf("is cut off from the network, and %s", v.Line)
+			}
+		}
+		line := fmt.Sprintf("Host %s is unfit", h.Name)
+		if len(names) > 0 {
+			line = fmt.Sprintf("Host %s is unfit and still runs %s", h.Name, list(names))
+		}
+		lines = append(lines, because(line, h.Unfit))
+	}
+	if len(lines) == 0 {
+		return
+	}
+	if len(lines) > 1 {
+		lines = append(lines, "Nothing moves while both are unfit")
+	}
+	if s.More != "" {
+		lines = append(lines, s.More)
+	}
+	if s.Grade == api.Fine {
+		s.Sentence, lines = lines[0], lines[1:]
+	}
+	if s.More = strings.Join(lines, ". "); s.Grade != api.Broken {
+		s.Grade = grade
+	}
+}
