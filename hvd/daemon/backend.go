@@ -34,7 +34,7 @@ func (d *instance) Host(context.Context) api.Host {
 		LocatorWhy: hardware.LocatorWhy,
 		Key:        hex.EncodeToString(d.publicKey()),
 	}
-	h.Usage = usage.OfProcess()
+	h.Build, h.Usage = d.opt.Build, usage.OfProcess()
 	h.AvailableBytes, h.OpenFiles = usage.OfHost()
 	h.Drained, h.InMemory = d.drained(), platform.InMemory(filepath.Dir(d.opt.Config))
 	fit, _ := d.health.state()

@@ -48,7 +48,7 @@ func (v *VM) TellProtection(ctx context.Context) {
 // knows older hardware, and has no copy of the guest, ends; another takes its place.
 func (v *VM) TellHardware(ctx context.Context) {
 	def, _ := v.Definition()
-	v.tell(ctx, "/renew", fmt.Sprint(def.Hardware(), def.Router, def.Addresses), &v.hardware)
+	v.tell(ctx, "/renew", fmt.Sprint(def.Hardware(), def.Router, def.RouterUndecided, def.Addresses), &v.hardware)
 }
 
 // tell gives a VM's process a command, unless it knows what that is for.
