@@ -99,12 +99,12 @@ func Of(f Facts) api.Status {
 		verdicts[i] = d
 		lag := v.LagMS
 		if c := f.there(v.Name); c != nil {
-			lag, v.Address = c.LagMS, c.Address
+			lag, v.Address, v.ClockBehindSeconds = c.LagMS, c.Address, c.ClockBehindSeconds
 			v.Waits, v.Hung, v.Up, v.UpSeconds, v.NotUpReason = c.Waits, c.Hung, c.Up, c.UpSeconds, c.NotUpReason
 		}
 		v.DiskWork = f.work(v)
 		s.VMs = append(s.VMs, api.VMStatus{
-			VM: v, Grade: conditions[d.is].grade, Is: conditions[d.is].word, Line: because(conditions[d.is].one, d.why), Since: d.since,
+			VM: v, Grade: conditions[d.is].grade, Is: conditions[d.is].word, Line: because(conditions[d.is].one+clockLag(v), d.why), Since: d.since,
 			RunsOn: d.on, CopyOn: d.by, Can: f.actions(v, d), CopyLagMS: lag,
 		})
 	}
