@@ -180,6 +180,7 @@ const (
 	Undrain                      // the end of that
 	Unprotect                    // the VM is to run without a secondary
 	Protect                      // the end of that
+	VolumeCut                    // the host knows that its way to the volume is cut: a primary needn't wait to find out
 )
 
 // Command is a user's.

@@ -153,6 +153,10 @@ func (m *Machine) command(v Verb) {
 		m.forceStart()
 	case Switchover:
 		m.switchover(cause{ReasonUserAsks, "a user asks"})
+	case VolumeCut:
+		if stale := m.now - m.cfg.VolumeStale - 1; m.role == Primary { // the next answer undoes it
+			m.blockAt, m.busyAt, m.readAt = min(m.blockAt, stale), min(m.busyAt, stale), m.now
+		}
 	case TestFailover:
 		m.testFailover()
 	case Drain, Undrain:
