@@ -44,6 +44,8 @@ type ImportProgress struct {
 	Disk      string `json:"disk"`
 	DoneBytes int64  `json:"done_bytes"`
 	SizeBytes int64  `json:"size_bytes"`
+	// Verifying says that the bytes are those of the disk's files, which are compared with a manifest.
+	Verifying bool `json:"verifying,omitempty"`
 }
 
 // ImportFound is the VM that an export describes. Of a single image only its disk is known.
