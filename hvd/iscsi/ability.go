@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -42,6 +43,16 @@ func (i Inquiry) Locking() string {
 
 // feigns says that the target's COMPARE AND WRITE, if it has one, isn't atomic.
 func (i Inquiry) feigns() bool { return strings.EqualFold(i.Vendor, vendorTgt) }
+
+// LIO reports whether the target is Linux's, or a storage box that is built on it.
+func (i Inquiry) LIO() bool {
+	return slices.Contains([]string{"lio-org", "synology", "qnap"}, strings.ToLower(i.Vendor))
+}
+
+// SplitsSwaps reports whether two sessions may both succeed with a COMPARE AND WRITE of the same
+// old block (see Registrant.WorthSwapping), and Settle doesn't wait for the write half of one.
+// Ending the other session does: see Oust.
+func (s *Session) SplitsSwaps() bool { return s.unit.inquiry.LIO() }
 
 // lacksCompareAndWrite names the target that lacks it, and says what to do. answer is what the target said to the command, if it was asked.
 func (s *Session) lacksCompareAndWrite(answer error) error {

@@ -134,16 +134,6 @@ func (s *Session) pieces(lba uint64, p []byte, size int, f func(lba uint64, p []
 	return first
 }
 
-// Sync returns when everything written before it lasts (SYNCHRONIZE CACHE of
-// the whole unit).
-func (s *Session) Sync(ctx context.Context) error {
-	_, err := s.exec(ctx, command{op: "SYNCHRONIZE CACHE", cdb: cdbBlocks(scsiSyncCache16, 0, 0)})
-	if errors.Is(err, ErrUnsupported) {
-		_, err = s.exec(ctx, command{op: "SYNCHRONIZE CACHE", cdb: cdb{scsiSyncCache10}})
-	}
-	return err
-}
-
 // CompareAndWrite replaces old by new, whole blocks of equal number (at most
 // 255), in one atomic step, if the blocks from lba on still hold old. swapped
 // is false when they didn't. With ErrUnknownOutcome, the caller has to read

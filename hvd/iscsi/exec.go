@@ -57,6 +57,9 @@ func (s *Session) run(ctx context.Context, cmd command) (*task, error) {
 			s.wrote.Store(true)
 		}
 		t, err := c.do(ctx, cmd)
+		if err == nil {
+			s.count(t)
+		}
 		switch {
 		case err == nil && t.status == statusGood:
 			return t, nil

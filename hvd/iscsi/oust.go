@@ -42,6 +42,17 @@ func Oust(ctx context.Context, cfg Config) error {
 	return err
 }
 
+// OustAll calls oust for each port. It skips those that the target refuses to let in, as with a
+// list of initiators that lacks the VMs' names: those have no session either.
+func OustAll(ctx context.Context, ports []Port, oust func(context.Context, Port) error) error {
+	for _, p := range ports {
+		if err := oust(ctx, p); err != nil && !Barred(err) {
+			return fmt.Errorf("can't end the session of %s: %w", p.Initiator, err)
+		}
+	}
+	return nil
+}
+
 // maxLoginRaces limits how often replace tries again. istgt holds a login for a second or more, and the newest login ends all others of that port.
 // The replaced initiator loses only when it pauses for longer than that, which a Session does after five logins that have failed.
 const maxLoginRaces = 24

@@ -32,7 +32,9 @@ func (s *Session) worthSwapping(ctx context.Context, lba uint64, old []byte) (bo
 // sends no COMPARE AND WRITE that the target would refuse. One that it had sent before is over, as the target executed the other host's after it.
 //
 // If this host froze while it read the block, the other one may have fenced it since, so it reads the block again. One case is left: the network
-// holds a COMPARE AND WRITE up until the other host has fenced this one. So who has won a block looks at it again behind a Settle, as arbiter.Executor and volume.Swap do.
+// holds a COMPARE AND WRITE up until the other host has fenced this one.
+// So the winner of a block ends its rivals' sessions and reads the block again, as
+// arbiter.Executor and volume.Swap do.
 func (r Registrant) WorthSwapping(ctx context.Context, old []byte, read func([]byte) error, clock func() time.Time) (bool, error) {
 	if err := r.permitted(ctx); err != nil {
 		return false, err

@@ -27,6 +27,9 @@ type Session struct {
 
 	noWriteSame atomic.Bool // the target has no WRITE SAME(16)
 
+	flushes               flushes
+	failedFlushes, served atomic.Uint64
+
 	mu      sync.Mutex
 	cur     *conn         // nil while offline
 	change  chan struct{} // closed when cur or final changes

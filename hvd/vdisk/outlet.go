@@ -45,9 +45,7 @@ func (s *Server) goOn() {
 // carryOut has the volume carry out a command. With the lock.
 func (s *Server) carryOut(c writecache.Command) {
 	x := board.Effect{Kind: board.DiskRequest, Disk: c.Disk, Request: requestOf(c)}
-	s.begin(s.life, x, func(event.Entry) {
-		s.ended(func(o *writecache.Outlet) { o.Done(c, s.Logins()) })
-	}, func() {})
+	s.begin(s.life, x, func(event.Entry) { s.done(c) }, func() {})
 }
 
 func requestOf(c writecache.Command) blk.Request {
@@ -152,7 +150,7 @@ func (s *Server) Live(ctx context.Context, settled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.life = ctx
-	places := s.outlet.GoLive(s.Logins(), settled)
+	places := s.outlet.GoLive(s.losses(), settled)
 	if len(places) == 0 {
 		s.goOn()
 		return
@@ -166,12 +164,9 @@ func (s *Server) Live(ctx context.Context, settled bool) {
 	})
 }
 
-// look reads what the volume has at some places. It syncs first: what is found must not be lost any more.
+// look reads what the volume has at some places.
 func (s *Server) look(ctx context.Context, places []writecache.Place) map[writecache.Place]*writecache.Found {
 	found := map[writecache.Place]*writecache.Found{}
-	if _, ok := s.serve(ctx, board.Effect{Request: blk.Request{Op: blk.OpFlush, Told: true}}); !ok {
-		return nil
-	}
 	var runs errgroup.Group
 	runs.SetLimit(looksAtOnce)
 	for len(places) > 0 {

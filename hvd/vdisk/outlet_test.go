@@ -141,8 +141,8 @@ func TestTakesOver(t *testing.T) {
 			t.Errorf("the guest reads %d, and has written 2", got)
 		}
 		d.Drain(t.Context())
-		if got, writes := d.reads(t, 8), d.Writes.Load(); got != 2 || writes != 1 || len(d.said) != 1 {
-			t.Errorf("the volume has %d after %d writes, want 1, and the guest says %q", got, writes, d.said)
+		if got, writes := d.reads(t, 8), d.Writes.Load(); got != 2 || writes != 2 || len(d.said) != 1 {
+			t.Errorf("the volume has %d after %d writes, want one of what was found and one more, and the guest says %q", got, writes, d.said)
 		}
 	})
 }

@@ -25,6 +25,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/persist"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
@@ -80,12 +81,14 @@ type Server struct {
 	Tell func(reason, cause api.Reason, what string)
 	// Note keeps a line about what is wrong at this moment; an empty one: nothing is.
 	Note func(line string)
-	// Logins counts the session's logins with the volume. A target that was away may have lost what it hadn't synced.
+	// Logins changes whenever the target may have lost unflushed writes: iscsi.Session.Losses.
 	Logins func() uint64
 	// Look has the guest's engine look how the disks should answer.
 	Look func()
 
 	Reads, Writes atomic.Uint64
+
+	failedFlushes atomic.Uint64
 
 	order       order
 	waits       waits
@@ -98,6 +101,7 @@ type Server struct {
 	outlet  writecache.Outlet
 	answers blk.Answers     // what Answers has said last
 	life    context.Context // of the live copy
+	rewrite *waiter         // from a failed flush until its data is durable; else nil
 }
 
 // Begin serves a request for which the guest waits. done gets its completion, unless ctx ends first.
@@ -178,6 +182,9 @@ func (s *Server) serve(ctx context.Context, x board.Effect) (done event.Entry, o
 		}
 		said = true
 		w.because(causeOf(x.Request.Op, err))
+		if x.Request.Op == blk.OpFlush && x.Request.Told {
+			s.awaitRewrite(err)
+		}
 		if verdict == Refused {
 			s.Refused(ctx)
 		}
@@ -235,26 +242,19 @@ func (s *Server) transfer(ctx context.Context, x board.Effect) ([]byte, error) {
 		s.Writes.Add(1)
 		return nil, s.write(ctx, d, x.Request)
 	case blk.OpFlush:
-		return nil, d.Sync(ctx)
+		return nil, flusher{s, d}.Sync(ctx)
 	case blk.OpDiscard:
 		return nil, d.Discard(ctx, x.Request.Sector, x.Request.Len)
 	}
 	return nil, fmt.Errorf("%w: unknown operation %v", iscsi.ErrRange, x.Request.Op)
 }
 
-// write carries out a write. Neither host keeps one that goes past the cache, and a target that restarts may lose what it hasn't synced. So such
-// a write is done only when it is synced, by the same login.
+// write carries out a write. Neither host keeps one that bypasses the cache, so that kind is done
+// only when it is durable.
 func (s *Server) write(ctx context.Context, d *volume.DiskIO, r blk.Request) error {
+	write := func() error { return d.Write(ctx, r.Sector, r.Data) }
 	if r.Told || s.Logins == nil {
-		return d.Write(ctx, r.Sector, r.Data)
+		return write()
 	}
-	for {
-		login := s.Logins()
-		if err := d.Write(ctx, r.Sector, r.Data); err != nil {
-			return err
-		}
-		if err := d.Sync(ctx); err != nil || s.Logins() == login {
-			return err
-		}
-	}
+	return persist.Write(ctx, flusher{s, d}, write)
 }

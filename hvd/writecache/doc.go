@@ -26,7 +26,8 @@
 // The secondary hears now and then which epochs are durable, and drops them. More may be by the time that it takes over. If it wrote an old
 // epoch again, the volume would go back behind what clients were told, for a moment in which all power may fail. So it looks at the
 // blocks that its Cache holds. A sector is written whole or not at all, as by any disk. Resume finds the last epoch up to which the volume has all, and goes on behind it. If several fit, the
-// contents are the same for each, so that the last one is right, too.
+// contents are the same for each, so that the last one is right, too. What it found may be in the
+// target's cache only, so it writes that back first.
 //
 // # How much may wait
 //

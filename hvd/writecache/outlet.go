@@ -125,8 +125,8 @@ func (o *Outlet) Next() []Command {
 	return o.Cache.Next()
 }
 
-// Done says that the volume has carried out a command. session names the present login: a target that was away may have lost what it
-// hadn't synced.
+// Done says that the volume has carried out a command. session changes whenever the target may
+// have lost unflushed writes (see ftlink/persist); the epoch is then written again.
 func (o *Outlet) Done(x Command, session uint64) {
 	if session != o.session {
 		o.session = session

@@ -13,7 +13,7 @@ func sumOf(sector []byte) sum { return xxh3.Hash128(sector) }
 
 var zeros [SectorSize]byte
 
-// Doubts are the pages that Resume wants to know, in their order. The caller syncs the volume before it reads them.
+// Doubts are the pages that Resume wants to know, in their order.
 func (c *Cache) Doubts() []Place {
 	if len(c.epochs) < 2 {
 		return nil // to write one epoch again brings nothing back
@@ -61,12 +61,8 @@ func (c *Cache) ResumeFrom(found func(Place) *Found) {
 	}
 	versions := c.versions(places)
 	fits, all := make([]int, len(c.epochs)+2), 0 // summed up to k: for how many sectors the volume may have k complete epochs
-	unread := map[Place]sectors{}
 	for i, at := range places {
 		now := found(at)
-		if now.Unread != 0 {
-			unread[at] = sectors(now.Unread)
-		}
 		for s := range pageSectors {
 			if now.Unread&(1<<s) == 0 {
 				all++
@@ -80,7 +76,7 @@ func (c *Cache) ResumeFrom(found func(Place) *Found) {
 			complete = k
 		}
 	}
-	c.skip(complete, unread)
+	c.merge(complete, found)
 	c.Again()
 }
 
@@ -145,29 +141,28 @@ func (p *page) held(s int, now []byte) bool {
 	return bytes.Equal(p.sector(s), now) || len(p.replaced) > 0 && slices.Contains(p.replaced, former{s, sumOf(now)})
 }
 
-// skip drops epochs that the volume has, but for sectors that can't be read: the last of these epochs writes what they should hold.
-func (c *Cache) skip(complete int, unread map[Place]sectors) {
-	rest := map[Place]*page{}
-	for _, e := range c.epochs[:complete] {
-		e.closed = true
-		for at, lost := range unread {
-			if p := e.pages[at]; p != nil && p.have&lost != 0 {
-				if rest[at] == nil {
-					rest[at] = c.spare.page()
-				}
-				rest[at].lay(p, lost)
-			}
-		}
+// merge replaces the epochs that were found on the volume by one that writes back what was found:
+// after a failed flush of the other host, it is only in the target's cache. That changes no
+// readable sector, so the volume never goes back. Unreadable ones get what they should hold.
+func (c *Cache) merge(complete int, found func(Place) *Found) {
+	if complete == 0 {
+		return
 	}
-	if len(rest) > 0 {
-		complete--
-		c.pages += len(rest) - len(c.epochs[complete].pages)
-		last := c.epochs[complete]
-		c.epochs[complete] = &epoch{pages: rest, closed: true, notes: last.notes, first: last.first, last: last.last}
-	}
+	merged := &epoch{pages: map[Place]*page{}, closed: true, first: c.epochs[0].first, last: c.epochs[complete-1].last}
 	for range complete {
+		for at, p := range c.epochs[0].pages {
+			now, into := found(at), merged.pages[at]
+			if into == nil {
+				into = c.spare.page()
+				*into.data, merged.pages[at] = now.Data, into
+			}
+			into.lay(p, sectors(now.Unread))
+			into.have |= p.have
+		}
 		c.dropFirst()
 	}
+	c.pages += len(merged.pages)
+	c.epochs = slices.Insert(c.epochs, 0, merged)
 }
 
 // lay writes some sectors of a newer page over this one.

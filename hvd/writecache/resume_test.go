@@ -33,6 +33,14 @@ func TestResume(t *testing.T) {
 			}
 			return append(filled(value), make([]byte, PageSize-SectorSize)...)
 		})
+		for c.durable > 0 && s.Durable() == 0 { // what was found is written back unchanged
+			for _, x := range s.Next() {
+				if found := map[uint64]byte{0: c.zero, 8: c.eight}[x.Sector]; x.Op == Write && x.Data[0] != found {
+					t.Errorf("sector %d is taken from %d to %d", x.Sector, found, x.Data[0])
+				}
+				s.Done(x, true)
+			}
+		}
 		var sends byte
 		for _, x := range s.Next() {
 			if x.Op == Write && x.Sector == 0 {

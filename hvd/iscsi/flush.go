@@ -1,0 +1,88 @@
+package iscsi
+
+import (
+	"context"
+	"errors"
+	"sync"
+)
+
+// flushes runs a session's flushes one at a time. Linux reports a writeback error to only one of
+// two concurrent flushes, and the other one's success must not be seen before that error.
+type flushes struct {
+	mu      sync.Mutex
+	running bool
+	next    *flush // shared by all callers that arrive before it starts
+}
+
+type flush struct {
+	done chan struct{}
+	err  error
+}
+
+// Sync flushes the target's write cache (SYNCHRONIZE CACHE of the whole unit). Earlier writes are
+// then durable, unless Losses has changed since they were made: see ftlink/persist. If ctx ends,
+// the flush goes on, so that its failure is still counted.
+func (s *Session) Sync(ctx context.Context) error {
+	if _, pinned := ctx.Value(connKey{}).(*conn); pinned || ctx.Err() != nil {
+		return s.syncCache(ctx) // other flushes wait for OnReconnect, so it can't wait for them
+	}
+	q := &s.flushes
+	q.mu.Lock()
+	if q.next == nil {
+		q.next = &flush{done: make(chan struct{})}
+	}
+	f := q.next
+	if !q.running {
+		q.running = true
+		go s.runFlushes()
+	}
+	q.mu.Unlock()
+	select {
+	case <-f.done:
+		return f.err
+	case <-ctx.Done():
+		return s.named(ctx.Err())
+	}
+}
+
+// runFlushes flushes until nobody waits. Close fails the command, which ends it.
+func (s *Session) runFlushes() {
+	for q := &s.flushes; ; {
+		q.mu.Lock()
+		f := q.next
+		q.next, q.running = nil, f != nil
+		q.mu.Unlock()
+		if f == nil {
+			return
+		}
+		f.err = s.syncCache(context.Background())
+		close(f.done)
+	}
+}
+
+func (s *Session) syncCache(ctx context.Context) error {
+	_, err := s.exec(ctx, command{op: "SYNCHRONIZE CACHE", cdb: cdbBlocks(scsiSyncCache16, 0, 0)})
+	if errors.Is(err, ErrUnsupported) {
+		_, err = s.exec(ctx, command{op: "SYNCHRONIZE CACHE", cdb: cdb{scsiSyncCache10}})
+	}
+	return err
+}
+
+// Losses counts the occasions on which the target may have lost unflushed writes: logins and
+// failed flushes, including those that the session repeats by itself.
+func (s *Session) Losses() uint64 { return s.Logins() + s.failedFlushes.Load() }
+
+// Served counts the successful commands that needed the target's disk. While it grows, a volume
+// on which other commands wait is slow and not lost.
+func (s *Session) Served() uint64 { return s.served.Load() }
+
+// count records the target's answer to a command.
+func (s *Session) count(t *task) {
+	flush := t.cdb[0] == scsiSyncCache10 || t.cdb[0] == scsiSyncCache16
+	switch {
+	case t.status == statusGood && t.lengthy():
+		s.served.Add(1)
+	case flush && !errors.Is(t.failure(), ErrUnsupported):
+		s.failedFlushes.Add(1)
+	}
+}
