@@ -92,10 +92,11 @@ var errLost = errors.New("the connection broke")
 
 // volume is a block with faults: the next operations fail as listed.
 type volume struct {
-	block  []byte
-	stuck  error // what Sync says
-	writes int
-	faults []fault
+	block   []byte
+	stuck   error // what Sync says
+	writes  int
+	changes int // writes of other content
+	faults  []fault
 }
 
 type fault uint8
@@ -137,7 +138,9 @@ func (v *volume) CompareAndWrite(_ context.Context, lba uint64, old, new []byte)
 		return false, nil
 	}
 	v.block = bytes.Clone(new)
-	v.writes++
+	if v.writes++; !bytes.Equal(old, new) {
+		v.changes++
+	}
 	if f == power {
 		v.block = bytes.Clone(old)
 	}
@@ -217,9 +220,9 @@ func TestRetriedSwapWinsOnce(t *testing.T) {
 			result[i] = x.Do(context.Background(), pair.Arbiter{Kind: pair.Swap, Old: old, New: n})
 			known[i] = result[i].Answer != pair.Unknown
 		}
-		if v.writes != 1 || (result[0].Answer == pair.Swapped) == (result[1].Answer == pair.Swapped) ||
+		if v.changes != 1 || (result[0].Answer == pair.Swapped) == (result[1].Answer == pair.Swapped) ||
 			result[0].Block != result[1].Block {
-			t.Fatalf("%d writes, %+v, %+v", v.writes, result[0], result[1])
+			t.Fatalf("%d changes, %+v, %+v", v.changes, result[0], result[1])
 		}
 	})
 }

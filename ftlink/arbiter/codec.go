@@ -7,7 +7,7 @@
 // hvd/driver has each pair.Arbiter output of a role machine carried out by
 // Executor.Do, beside its loop since a volume may take seconds, and gives the
 // machine the answer as an input. Blocks is what a volume has to offer; hvd/iscsi
-// and hvd/sim do. It imports ftlink/pair.
+// and hvd/sim do. It imports ftlink/pair and persist.
 //
 // # Layout, version 1
 //

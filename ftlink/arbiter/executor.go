@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/ftlink/persist"
 )
 
 // Blocks is a volume, as far as the arbiter needs it. len(p), len(old) and
@@ -32,6 +33,9 @@ type Executor struct {
 	// Settle returns when all commands are over that the volume had taken, of any host; iscsi.Session.Settle. nil: the volume works on one
 	// COMPARE AND WRITE at a time.
 	Settle func(context.Context) error
+	// Drain returns when no COMPARE AND WRITE of the block that a rival has begun can write any
+	// more, on a target where Settle doesn't ensure that. nil: it isn't needed.
+	Drain func(context.Context) error
 }
 
 // Read returns the block.
@@ -66,49 +70,64 @@ func (x *Executor) Do(ctx context.Context, op pair.Arbiter) pair.ArbiterDone {
 	return done
 }
 
-// swap tries once, and reads the block back whatever the volume said: the nonce tells
-// whether this or an earlier attempt took place. The old block being still there
-// tells nothing, since the attempt may be on its way.
-//
-// Nobody may act on a swap that a loss of the volume's power undoes. So it counts
-// once it was found behind a Sync: one that was lost before that isn't found.
-//
-// Linux's target may have worked on another host's COMPARE AND WRITE at the same time, after a fault of its own
-// (iscsi.Registrant.WorthSwapping). Then both have won, and the block that was written last counts. So the block is read behind a Settle:
-// what the target had not taken by then finds that block, and fails.
+// swap replaces old by new. It counts only once new is durable and no rival can overwrite it.
+// Finding old tells nothing, since an attempt may still be on its way.
 func (x *Executor) swap(ctx context.Context, old, new pair.Block) (pair.Answer, pair.Block, error) {
-	ok, err := x.Blocks.CompareAndWrite(ctx, x.LBA, Encode(old, x.Size), Encode(new, x.Size))
-	b, unsynced, rerr := x.found(ctx, ok || err != nil)
-	if err != nil && rerr == nil && b == new { // it may have taken effect behind the Settle and the Sync
-		b, unsynced, rerr = x.found(ctx, true)
+	var found pair.Block
+	err := persist.Write(ctx, x.Blocks, func() (err error) {
+		found, err = x.write(ctx, old, new)
+		return err
+	})
+	if err == nil {
+		if found, err = x.readBack(ctx, new); err != nil {
+			return pair.Unknown, pair.Block{}, err
+		}
 	}
 	switch {
-	case rerr != nil && err == nil:
-		return pair.Unknown, pair.Block{}, rerr
-	case rerr != nil:
-		return pair.Unknown, pair.Block{}, errors.Join(err, rerr)
-	case b == new && unsynced == nil:
+	case found == new && err == nil:
 		return pair.Swapped, new, nil
-	case b == new:
-		err = unsynced
-	case b != old:
-		return pair.Current, b, nil
-	case err == nil && ok:
-		err = errors.New("the volume has lost the write")
+	case found != new && found != old && found.Epoch != 0:
+		return pair.Current, found, nil
 	case err == nil:
-		err = errors.New("the volume says that the arbiter block differs, but it doesn't")
+		err = errors.New("the volume has lost the write")
 	}
 	return pair.Unknown, pair.Block{}, fmt.Errorf("arbiter block: outcome unknown: %w", err)
 }
 
-// found reads the block behind a Sync, and if it may have changed, behind a Settle, too.
-func (x *Executor) found(ctx context.Context, changed bool) (b pair.Block, unsynced, err error) {
-	if changed && x.Settle != nil {
+// write puts new in the place of old. If an earlier attempt has done so, it writes new over
+// itself, because the flush of that attempt may have failed. found is what it has read, if anything.
+func (x *Executor) write(ctx context.Context, old, new pair.Block) (found pair.Block, err error) {
+	content := Encode(new, x.Size)
+	ok, err := x.Blocks.CompareAndWrite(ctx, x.LBA, Encode(old, x.Size), content)
+	if !ok {
+		var rerr error
+		if found, rerr = x.Read(ctx); found == new {
+			ok, err = x.Blocks.CompareAndWrite(ctx, x.LBA, content, content)
+		}
+		err = errors.Join(err, rerr)
+	}
+	if !ok && err == nil {
+		err = errors.New("the volume says that the arbiter block differs, but it doesn't")
+	}
+	return found, err
+}
+
+// readBack reads the block after the swaps that compared it before new was written. On Linux's
+// target these may succeed as well (iscsi.Registrant.WorthSwapping), and the last write counts.
+//
+// Drain disturbs the rivals, so it is used only for a SOLO block that is still there. No other
+// kind of block lets anybody act alone.
+func (x *Executor) readBack(ctx context.Context, new pair.Block) (pair.Block, error) {
+	if x.Settle != nil {
 		if err := x.Settle(ctx); err != nil {
-			return pair.Block{}, nil, err
+			return pair.Block{}, err
 		}
 	}
-	unsynced = x.Blocks.Sync(ctx)
-	b, err = x.Read(ctx)
-	return b, unsynced, err
+	if b, err := x.Read(ctx); b != new || x.Drain == nil || new.Kind != pair.Solo {
+		return b, err
+	}
+	if err := x.Drain(ctx); err != nil {
+		return pair.Block{}, err
+	}
+	return x.Read(ctx)
 }

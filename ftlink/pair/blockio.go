@@ -10,6 +10,7 @@ type swap struct {
 	op       uint64
 	old, new Block
 	asked    time.Duration // of the first attempt
+	until    time.Duration // when the lease of the new block would end
 	retryAt  time.Duration // 0: an attempt is under way
 }
 
@@ -32,13 +33,21 @@ func (m *Machine) next(b Block, kind BlockKind, owner HostID) Block {
 // outcome is known, and no other is begun before: the old block still being
 // there proves nothing while an attempt may be on its way.
 func (m *Machine) swapTo(n Block) {
-	m.pending = &swap{old: m.block, new: n, asked: m.now}
+	m.pending = &swap{old: m.block, new: n, asked: m.now, until: m.now + m.cfg.Lease}
+	if !m.lease.runs() {
+		m.lease.renewAt = m.now + m.cfg.Renew
+	}
 	m.attempt()
 }
 
 func (m *Machine) attempt() {
+	if m.swapping != 0 {
+		m.pending.retryAt = m.now + m.cfg.Retry
+		return
+	}
 	m.ops++
 	m.pending.op, m.pending.retryAt = m.ops, 0
+	m.swapping, m.askedAt = m.ops, m.now
 	m.emit(Arbiter{Op: m.ops, Kind: Swap, Old: m.pending.old, New: m.pending.new})
 }
 
@@ -46,8 +55,22 @@ func (m *Machine) attempt() {
 func (m *Machine) read() uint64 {
 	m.ops++
 	m.readAt = m.now + m.cfg.VolumeCheck
-	m.emit(Arbiter{Op: m.ops, Kind: Read})
+	m.polling, m.askedAt = m.ops, m.now
+	m.emit(Arbiter{Op: m.ops, Kind: Read, Flush: m.ops == m.probe.op})
 	return m.ops
+}
+
+// awaitsVolume reports whether an arbiter operation is under way.
+func (m *Machine) awaitsVolume() bool { return m.polling != 0 || m.swapping != 0 }
+
+// poll reads the block when that is due. On a slow volume, reads don't pile up.
+func (m *Machine) poll() {
+	if !m.primaryLacksVolume() {
+		m.probe = probe{}
+	}
+	if !m.awaitsVolume() && (m.startProbe() || m.now >= m.readAt) {
+		m.read()
+	}
 }
 
 // retry begins anew what failed and is due.
@@ -61,8 +84,15 @@ func (m *Machine) retry() {
 }
 
 func (m *Machine) arbiterDone(in ArbiterDone) {
+	switch in.Op {
+	case m.polling:
+		m.polling = 0
+	case m.swapping:
+		m.swapping = 0
+	}
+	m.probed(in)
 	p := m.pending
-	ours := p != nil && in.Op == p.op
+	ours := p != nil && in.Op != 0 && in.Op == p.op
 	decision := m.reading != 0 && in.Op >= m.reading // asked since the question came up
 	if in.Answer == Unknown {
 		m.trouble = in.Err
@@ -89,7 +119,12 @@ func (m *Machine) arbiterDone(in ArbiterDone) {
 		}
 		return
 	}
-	m.learn(b)
+	if p != nil && !ours && (b == p.new || in.Op != 0 && m.swapping != 0) {
+		// A read can't decide a swap: the block may be unflushed, or be overwritten by the swap.
+		m.blockAt = m.now
+		return
+	}
+	m.learn(b, ours || in.Op > m.learned)
 	if ours && m.pending == p { // the block still holds what the swap expected
 		m.trouble, p.retryAt = errStrange, m.now+m.cfg.Retry
 	}
@@ -111,10 +146,13 @@ func (m *Machine) decide() {
 	}
 }
 
-// learn takes in a block that was read. An older one than is known is a
-// reply that was overtaken.
-func (m *Machine) learn(b Block) {
-	if b.Epoch < m.block.Epoch {
+// learn takes in a block that was read; fresh says that it wasn't overtaken by the known one.
+// Another copy's block can be undone, if its flush failed. One that this copy has won can't.
+func (m *Machine) learn(b Block, fresh bool) {
+	if !fresh && b.Epoch == m.block.Epoch {
+		b = m.block // of two blocks that were both written, the later one counts
+	}
+	if b.Epoch < m.durable || b.Epoch < m.block.Epoch && !fresh {
 		m.trouble = errOlder // told if it stays so
 		return
 	}
@@ -123,15 +161,15 @@ func (m *Machine) learn(b Block) {
 	}
 	before := m.block
 	if before != b {
-		m.newAt = m.now
+		m.newAt, m.learned = m.now, m.ops
 	}
 	m.block, m.blockAt = b, m.now
 	if p := m.pending; p != nil {
 		switch b {
 		case p.old:
 		case p.new:
-			m.pending = nil
-			m.beginLease(p.asked)
+			m.pending, m.durable = nil, b.Epoch
+			m.beginLease(p)
 			m.won()
 		default:
 			m.pending = nil
@@ -220,7 +258,7 @@ func (m *Machine) suspectBlock(why cause) {
 
 // volumeLost says that the volume hasn't answered for long.
 func (m *Machine) volumeLost() bool {
-	return m.block.Epoch == 0 || m.now-m.blockAt > m.cfg.VolumeStale
+	return m.block.Epoch == 0 || m.now-max(m.blockAt, m.busyAt) > m.cfg.VolumeStale
 }
 
 func (m *Machine) checkVolume() {

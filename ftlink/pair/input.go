@@ -38,6 +38,13 @@ type LinkVia struct{ Path Path }
 // from here on nothing of that is sent, taken in or acknowledged, on any stream.
 type LinkDown struct{}
 
+// CarrierLost says that the direct cable has no carrier. It holds until a message comes over it.
+type CarrierLost struct{}
+
+// VolumeBusy says that the volume has completed some command of this copy. An arbiter operation
+// that waits meanwhile is then queued behind others, and the volume doesn't count as lost.
+type VolumeBusy struct{}
+
 // Answer is how an arbiter operation ended.
 type Answer uint8
 
@@ -50,8 +57,8 @@ const (
 	Current               // the block holds ArbiterDone.Block; as the answer to a swap: not swapped
 )
 
-// ArbiterDone answers an Arbiter output. Each is answered exactly once, in bounded time: after a
-// time limit, with Unknown.
+// ArbiterDone answers an Arbiter output. Each is answered exactly once, with no time limit but
+// those of the session with the volume: a flush may take minutes, and a retry would start it over.
 type ArbiterDone struct {
 	// Op is that of the Arbiter output. A block that the driver has read for a reason of its own
 	// comes with Op 0, as from Driver.Lost in hvd/driver.
@@ -204,3 +211,5 @@ func (Registered) input()  {}
 func (Paused) input()      {}
 func (Faulted) input()     {}
 func (Command) input()     {}
+func (CarrierLost) input() {}
+func (VolumeBusy) input()  {}

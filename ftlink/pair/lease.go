@@ -14,6 +14,18 @@ import (
 //
 // Both count only if they are known before the lease ends. A lease that has ended stays so, whatever comes later: the heir may have asked for the
 // block by then, and its command may be on its way for any time. Only a swap of the block makes a new lease, and then the heir's swap fails.
+//
+// The counter is also written during the swap, whose flush may take longer than a lease. Where
+// those writes wait behind the flush, as on Linux's target, no lease survives its swap. The copy
+// then writes a block without an heir, which needs no lease, and names the heir again later.
+
+const (
+	// maxWasted is how many leases in a row may end unused before a copy does without an heir.
+	maxWasted = 2
+	// heirBackoff is how many times as long as its swap took a block without an heir stays. The
+	// next attempt may silence the VM for two such swaps.
+	heirBackoff = 10
+)
 
 // Forever is the end of the lease of a copy that needs none.
 const Forever time.Duration = math.MaxInt64
@@ -24,11 +36,15 @@ type lease struct {
 	shown  time.Duration // the heir begins its wait no earlier
 	over   bool          // a tick came at until or later
 	unused bool          // it was over when it began, since the swap took so long
+	wasted int           // leases in a row under which nothing could leave
+	heirAt time.Duration // no heir is named before
 
 	renewing uint64 // op of the Renew under way, 0: none
 	asked    time.Duration
 	renewAt  time.Duration
 }
+
+func (l *lease) runs() bool { return l.until != 0 && !l.over }
 
 // heirFlag marks a nonce whose upper half names an heir. No earlier release counts that far.
 const heirFlag = 1 << 63
@@ -44,21 +60,29 @@ func (b Block) HasHeir() bool { return b.Kind == Solo && b.Nonce.N&heirFlag != 0
 func (b Block) Heir(h HostID) bool { return b.HasHeir() && b.Nonce.N>>32 == heirBits(h)>>32 }
 
 // namesHeir says that this copy's SOLO blocks have the peer as their heir.
-func (m *Machine) namesHeir() bool { return m.cfg.Counter && m.cfg.Peer != m.cfg.Nobody }
+func (m *Machine) namesHeir() bool {
+	return m.cfg.Counter && m.cfg.Peer != m.cfg.Nobody && m.now >= m.lease.heirAt
+}
 
-// beginLease follows a swap that was first asked for at a time, and has taken place.
-func (m *Machine) beginLease(asked time.Duration) {
+// beginLease follows a swap that has taken place.
+func (m *Machine) beginLease(s *swap) {
 	l := &m.lease
 	had := l.until != 0
-	l.until, l.shown, l.over, l.renewAt = 0, asked, false, asked+m.cfg.Renew
+	l.until, l.shown, l.over = 0, max(l.shown, s.asked), false
 	switch {
 	case m.block.HasHeir():
-		m.leaseUntil(asked + m.cfg.Lease)
+		m.leaseUntil(s.until)
 		l.over = m.now >= l.until
 	case had && m.role != Stopping:
 		m.emit(Lease{Forever})
 	}
 	l.unused = l.over
+	switch {
+	case m.block.Kind != Solo:
+		l.wasted, l.heirAt = 0, 0
+	case l.heirAt == Forever:
+		l.heirAt = m.now + heirBackoff*min(m.now-m.askedAt, heirBackoff*m.cfg.Still)
+	}
 }
 
 func (m *Machine) leaseUntil(t time.Duration) {
@@ -69,14 +93,15 @@ func (m *Machine) leaseUntil(t time.Duration) {
 // keepLease comes at each tick. Only a tick extends the lease: at other inputs the machine doesn't know how late it is.
 func (m *Machine) keepLease() {
 	l := &m.lease
-	if l.until == 0 || l.over {
-		return
-	}
-	if l.over = m.now >= l.until; l.over {
-		return
-	}
-	if until := l.shown + m.cfg.Lease; until >= l.until+m.cfg.Renew/2 { // not at each heartbeat
+	l.over = l.until != 0 && m.now >= l.until
+	until := l.shown + m.cfg.Lease
+	if l.runs() && until >= l.until+m.cfg.Renew/2 { // not at each heartbeat
 		m.leaseUntil(until)
+	}
+	if s := m.pending; s != nil && s.new.HasHeir() && m.now < s.until {
+		s.until = max(s.until, until)
+	} else if !l.runs() {
+		return
 	}
 	if l.renewing == 0 && m.now >= l.renewAt {
 		m.ops++
@@ -148,8 +173,24 @@ func (m *Machine) leaseAnew() bool {
 		m.lease.shown = m.now
 		m.leaseUntil(m.now + m.cfg.Lease)
 	}
+	m.countWasted()
 	m.swapTo(m.next(m.block, Solo, m.cfg.Self))
 	return true
+}
+
+// countWasted gives up the heir when leases keep ending before anything could leave.
+func (m *Machine) countWasted() {
+	l := &m.lease
+	switch {
+	case !l.over:
+	case !l.unused && m.role != Fencing:
+		l.wasted = 0
+	case l.wasted+1 < maxWasted:
+		l.wasted++
+	default:
+		l.heirAt = Forever // until the swap is over
+		m.event(AboutArbiter, ReasonLeaseWaived, cause{}, "the volume is too slow for a lease; for a while host %v doesn't start the VM if this host dies", m.cfg.Peer)
+	}
 }
 
 // leased follows the swap that leaseAnew began.

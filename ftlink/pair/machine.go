@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -24,7 +25,7 @@ type Config struct {
 	Level      Level
 
 	Heartbeat    time.Duration // between heartbeats; 50 ms
-	SuspectAfter int           // heartbeats missed until the peer is suspected; 3
+	SuspectAfter int           // heartbeats missed until the peer is suspected, but see Stall; 3
 	Grace        time.Duration // how long a copy without state waits for one with state; 3 s
 	LinkPatience time.Duration // how long a secondary without a log stream leaves the claim to a primary that is heard; 600 ms
 	Retry        time.Duration // until an arbiter operation or a fence is tried again; 100 ms
@@ -32,6 +33,10 @@ type Config struct {
 	VolumeStale  time.Duration // without an answer, until the volume counts as lost; 3 s
 	Reseed       time.Duration // after a secondary was lost, until the next seeding; 1 s
 	ReseedMost   time.Duration // the same, when one after the other is lost at once; 1 min
+
+	// Stall is how long the peer may stand still without being suspected, unless its death is
+	// plain (see silenceLimit). The default is DefaultStall, or none if SuspectAfter is set.
+	Stall time.Duration
 
 	// PausePatience is how long a guest stands still for a switchover until that
 	// is given up; 2 s.
@@ -53,9 +58,12 @@ type Config struct {
 	Renew time.Duration // between writes of the counter; 2 s
 }
 
+// DefaultStall is the default of Config.Stall.
+const DefaultStall = 400 * time.Millisecond
+
 func (c *Config) setDefaults() {
 	if c.SuspectAfter == 0 {
-		c.SuspectAfter = 3
+		c.SuspectAfter, c.Stall = 3, cmp.Or(c.Stall, DefaultStall)
 	}
 	for _, d := range []struct {
 		at  *time.Duration
@@ -78,6 +86,9 @@ func (c *Config) setDefaults() {
 		if *d.at == 0 {
 			*d.at = d.def
 		}
+	}
+	if c.Stall > 0 { // a stall silences the stream's path, too
+		c.LinkPatience = max(c.LinkPatience, c.Stall+4*c.Heartbeat)
 	}
 }
 
@@ -109,6 +120,14 @@ type Machine struct {
 	nonces   uint32
 	seeds    uint64
 	sequence uint64
+
+	polling  uint64        // op of the newest read, until it is answered
+	swapping uint64        // op of the swap under way, also of one from before a halt
+	learned  uint64        // the last op that was issued before block was learned
+	durable  uint64        // epoch of the last block that this copy has won
+	askedAt  time.Duration // when the last operation was issued
+	busyAt   time.Duration // when the volume last showed that it is only slow
+	probe    probe
 
 	peer    peerView
 	link    bool
@@ -235,6 +254,12 @@ func (m *Machine) input(in Input) {
 		m.linkVia(in.Path)
 	case LinkDown:
 		m.dropLink()
+	case CarrierLost:
+		m.peer.unplugged = true
+	case VolumeBusy:
+		if m.awaitsVolume() && m.now-m.askedAt >= m.cfg.VolumeCheck/2 {
+			m.busyAt = m.now
+		}
 	case ArbiterDone:
 		m.arbiterDone(in)
 	case FenceDone:
@@ -294,9 +319,7 @@ func (m *Machine) tick(now time.Duration) {
 	m.keepLease()
 	m.watchOwner()
 	m.retry()
-	if m.now >= m.readAt {
-		m.read()
-	}
+	m.poll()
 	m.checkVolume()
 }
 
@@ -328,7 +351,7 @@ func (m *Machine) halt(k Kind, r Reason, why cause, format string, args ...any) 
 	m.pending, m.reading = nil, 0
 	m.final, m.boot, m.fencing, m.doubt, m.gated = false, false, false, false, false
 	m.unfenced, m.anew = "", false
-	m.lease.until, m.lease.over = 0, false
+	m.lease.until, m.lease.over, m.lease.wasted, m.lease.heirAt = 0, false, 0, 0
 	if !m.role.takesOver() { // else the VM may be about to start again by itself
 		m.wantStop = cause{}
 	}

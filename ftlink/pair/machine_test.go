@@ -101,8 +101,12 @@ func TestUnknownSwapIsRepeated(t *testing.T) {
 	if s.m.role != Resolving || s.m.pending == nil {
 		t.Fatalf("gave up the swap on an old block: %v", s.m.role)
 	}
-	// A read that shows the new block settles it, before the swap's own answer.
-	s.step(ArbiterDone{Op: 1, Answer: Current, Block: first})
+	// Nor does a read that shows the new block: it may not be durable.
+	if s.step(ArbiterDone{Op: 1, Answer: Current, Block: first}); s.m.role != Resolving {
+		t.Fatalf("role %v after a mere read", s.m.role)
+	}
+	s.tick(s.m.cfg.Retry)
+	s.answer(Swapped, first)
 	if s.m.role != Stopping { // the stop that was asked for comes next
 		t.Fatalf("role %v after the block shows our nonce", s.m.role)
 	}

@@ -123,7 +123,7 @@ var (
 
 // reach returns a machine in a role.
 func reach(t *testing.T, role Role, level Level) *subject {
-	m, err := New(Config{Self: selfHost, Peer: peerHost, VM: UUID{1}, Level: level, Counter: true}, selfInc)
+	m, err := New(Config{Self: selfHost, Peer: peerHost, VM: UUID{1}, Level: level, Counter: true, SuspectAfter: 3}, selfInc)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,6 +53,7 @@ type Arbiter struct {
 	Op       uint64
 	Kind     ArbiterKind
 	Old, New Block // Swap
+	Flush    bool  // Read: flush the volume before answering, to find out how long that takes
 }
 
 // Renew writes the counter, a block of the volume beside the arbiter block. Renewed answers it. One is under way at a time.

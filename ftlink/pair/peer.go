@@ -12,6 +12,8 @@ type peerView struct {
 	msg   Message       // the newest
 	heard time.Duration // when it came
 
+	unplugged bool // the direct cable has lost its carrier
+
 	pathSeq   [paths]uint64        // newest message that came over each path
 	pathHeard [paths]time.Duration // when it came
 }
@@ -60,6 +62,7 @@ func (m *Machine) receive(in Received) {
 func (p *peerView) hear(path Path, seq uint64, now time.Duration) {
 	if seq > p.pathSeq[path] {
 		p.pathSeq[path], p.pathHeard[path] = seq, now
+		p.unplugged = p.unplugged && path != Direct
 	}
 }
 
@@ -93,7 +96,17 @@ func (m *Machine) linkSilent(d time.Duration) cause {
 
 // heard says that the peer isn't suspected.
 func (m *Machine) heard() bool {
-	return m.peer.known && m.now-m.peer.heard <= time.Duration(m.cfg.SuspectAfter)*m.cfg.Heartbeat
+	return m.peer.known && m.now-m.peer.heard <= m.silenceLimit()
+}
+
+// silenceLimit is how long the peer may be silent. A stall neither closes the stream nor takes the
+// carrier from the cable that the stream uses, so with either sign the short limit applies.
+func (m *Machine) silenceLimit() time.Duration {
+	short := time.Duration(m.cfg.SuspectAfter) * m.cfg.Heartbeat
+	if m.cfg.Stall == 0 || !m.link || m.peer.unplugged && m.via == Direct {
+		return short
+	}
+	return max(short, m.cfg.Stall+2*m.cfg.Heartbeat) // a stall may begin when a heartbeat is due
 }
 
 // beat sends a heartbeat on both paths.

@@ -63,9 +63,10 @@ const (
 	ReasonOwnershipConfirmed Reason = "ownership-confirmed" // the volume says that this host still runs it
 	ReasonOwnershipLost      Reason = "ownership-lost"      // the other host runs the VM; the copy here has ended
 
-	ReasonLeaseEnded Reason = "lease-ended" // this host runs the VM alone and couldn't show that it lives, so the VM is silent until the volume answers
-	ReasonOwnerLives Reason = "owner-lives" // the other host runs the VM alone and isn't heard, but the volume shows that it lives
-	ReasonOwnerStill Reason = "owner-still" // the other host ran the VM alone and shows no life; the VM starts here if that stays so
+	ReasonLeaseEnded  Reason = "lease-ended"  // this host runs the VM alone and couldn't show that it lives, so the VM is silent until the volume answers
+	ReasonLeaseWaived Reason = "lease-waived" // the volume is too slow for the disk heartbeat, so for a while the other host doesn't start the VM if this one dies
+	ReasonOwnerLives  Reason = "owner-lives"  // the other host runs the VM alone and isn't heard, but the volume shows that it lives
+	ReasonOwnerStill  Reason = "owner-still"  // the other host ran the VM alone and shows no life; the VM starts here if that stays so
 
 	ReasonLeavesHost        Reason = "leaves-host"         // the VM leaves this host, which is drained
 	ReasonMayReturn         Reason = "may-return"          // the VM may run on this host again

@@ -100,7 +100,7 @@ func (m *Machine) primaryGone() (why cause, final bool) {
 		return cause{ReasonStreamDown, "the log stream is down"}, true
 	case !silent.none():
 		return silent, true
-	case msg.VolumeLost && m.needsVolume(msg.Role) && m.onlyWeReach():
+	case m.primaryLacksVolume() && m.onlyWeReach():
 		return cause{ReasonPrimaryNoVolume, "the primary has lost the volume"}, true
 	}
 	return cause{}, false
@@ -110,23 +110,6 @@ func (m *Machine) primaryGone() (why cause, final bool) {
 // before it while that copy was the secondary.
 func (m *Machine) heldBy(msg Message) bool {
 	return msg.Seed == m.seed || m.former != Seed{} && msg.Seed == m.former
-}
-
-// needsVolume says that a primary in this role can't go on without the volume, and its secondary may.
-func (m *Machine) needsVolume(r Role) bool {
-	switch r {
-	case Primary, Yielding, Resolving:
-		return true
-	case Pairing: // the swap took place, and the answer was lost
-		return m.block.Kind == Pair && m.block.Seed == m.seed
-	}
-	return false
-}
-
-// onlyWeReach says that the volume answers here, and has for so long that the
-// primary would know if it answered there.
-func (m *Machine) onlyWeReach() bool {
-	return m.now-m.blockAt < 2*m.cfg.VolumeCheck && m.now-m.backAt > 2*m.cfg.VolumeCheck
 }
 
 // dropped says why the primary goes on without this copy, none if it doesn't.

@@ -210,7 +210,7 @@ func (m *Machine) attend() {
 		m.emit(Register{m.ops})
 	}
 	called := msg.Seed == Seed{Incarnation: m.incarnation, N: m.successor}
-	if called && !m.called || (called || ours && msg.Role == Yielding) && m.now >= m.lookAt {
+	if called && !m.called || (called || ours && msg.Role == Yielding) && m.now >= m.lookAt && m.polling == 0 {
 		m.called, m.lookAt = called, m.now+m.cfg.Retry
 		m.read()
 	}

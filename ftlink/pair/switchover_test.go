@@ -65,7 +65,7 @@ func TestGivenForAnEarlierSeeding(t *testing.T) {
 	if s.m.role != Secondary || has[TakeOver](s.last) {
 		t.Fatalf("role %v, %v", s.m.role, s.last)
 	}
-	given.Seed.N = s.m.successor
+	given.Seed.N, given.Epoch = s.m.successor, 12
 	s.step(ArbiterDone{Op: 1, Answer: Current, Block: given})
 	if s.m.role != Primary || !has[TakeOver](s.last) {
 		t.Fatalf("role %v, %v", s.m.role, s.last)

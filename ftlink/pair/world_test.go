@@ -12,6 +12,7 @@ import (
 // takes a fixed time, and what happens is written down.
 type world struct {
 	level  Level
+	stall  time.Duration // Config.Stall
 	now    time.Duration
 	hosts  [2]*host
 	block  Block
@@ -35,14 +36,16 @@ type timed struct {
 }
 
 type host struct {
-	w          *world
-	index      int
-	m          *Machine
-	volumeDown bool
-	loseReply  bool // the next swap takes place, its reply is lost and reading back fails
-	slow       time.Duration
-	seedFor    time.Duration
-	consumeFor time.Duration
+	w           *world
+	index       int
+	m           *Machine
+	volumeDown  bool
+	loseReply   bool // the next swap takes place, its reply is lost and reading back fails
+	slow        time.Duration
+	slowCounter time.Duration // added to writes and reads of the counter
+	flushedAt   time.Duration // a flush of the guest blocks the connection until then
+	seedFor     time.Duration
+	consumeFor  time.Duration
 
 	pauseFor    time.Duration
 	registerFor time.Duration
@@ -112,7 +115,7 @@ func (h *host) start() error {
 	h.w.incs++
 	inc := h.w.incs
 	h.newest = inc
-	m, err := New(Config{Self: HostID(10 + h.index), Peer: HostID(11 - h.index), VM: UUID{1}, Level: h.w.level, Counter: !h.old}, inc)
+	m, err := New(Config{Self: HostID(10 + h.index), Peer: HostID(11 - h.index), VM: UUID{1}, Level: h.w.level, Counter: !h.old, SuspectAfter: 3, Stall: h.w.stall}, inc)
 	if err != nil {
 		return err
 	}
@@ -298,7 +301,10 @@ func (h *host) seed(s Seed) {
 
 // arbiter carries an operation out: it takes effect after half of the time.
 func (h *host) arbiter(m *Machine, o Arbiter) {
-	delay := volumeDelay + h.slow
+	delay := volumeDelay + h.slow + max(0, h.flushedAt-h.w.now)
+	if o.Flush {
+		delay = max(delay, h.peer().flushedAt-h.w.now)
+	}
 	lose := o.Kind == Swap && h.loseReply
 	if lose {
 		h.loseReply = false
@@ -318,7 +324,7 @@ func (h *host) arbiter(m *Machine, o Arbiter) {
 		if lose {
 			done = ArbiterDone{Op: o.Op, Err: errors.New("reply lost")}
 		}
-		h.w.after(delay/2, func() { h.step(m, done) })
+		h.w.after(delay/2, func() { h.answer(m, done) })
 	})
 }
 
@@ -335,18 +341,19 @@ func (h *host) logSwap(o Arbiter) {
 	}
 }
 
-// count writes or reads the counter. A process that stands still gets the answer when it goes on.
+// answer delivers an answer of the volume. A process that stands still gets it when it goes on.
+func (h *host) answer(m *Machine, in Input) {
+	if h.m == nil && m.incarnation == h.newest {
+		h.w.after(tickEvery, func() { h.answer(m, in) })
+		return
+	}
+	h.step(m, in)
+}
+
+// count writes or reads the counter.
 func (h *host) count(m *Machine, o Output) {
 	var in Input
-	var answer func()
-	answer = func() {
-		if h.m == nil && m.incarnation == h.newest {
-			h.w.after(tickEvery, answer)
-			return
-		}
-		h.step(m, in)
-	}
-	h.w.after(volumeDelay/2, func() {
+	h.w.after(volumeDelay/2+h.slowCounter, func() {
 		var err error
 		if h.volumeDown {
 			err = errDown
@@ -359,7 +366,7 @@ func (h *host) count(m *Machine, o Output) {
 				h.w.counter = o.Count.Incarnation<<32 | o.Count.N
 			}
 		}
-		h.w.after(volumeDelay/2, answer)
+		h.w.after(volumeDelay/2, func() { h.answer(m, in) })
 	})
 }
 

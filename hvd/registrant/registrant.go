@@ -51,10 +51,15 @@ type Copy struct {
 	Complain    func(error)      // nil does nothing
 	// Forgotten is told when the target had forgotten this copy, which may write again now; nil does nothing.
 	Forgotten func()
-	// Oust ends the session of a copy that has its host's initiator name; iscsi.Oust. nil: those are preempted.
+	// Oust ends the session of another copy: iscsi.Oust. If it is nil, copies that share their
+	// host's initiator name are preempted instead, and swaps rely on Settle alone.
 	Oust func(context.Context, iscsi.Port) error
 	// Settle is Arbiter.Settle where that is nil.
 	Settle func(context.Context) error
+	// Peer is the other host's initiator name; empty if there is none.
+	Peer string
+	// Atomic says that swaps need no Oust on this target; see iscsi.Session.SplitsSwaps.
+	Atomic bool
 }
 
 // bound says that this copy may not register without a look at the block: its guest's writes may be under way, or it has won the block and may begin
@@ -64,14 +69,25 @@ func (c *Copy) bound() bool {
 	return s.Wrote || s.Block.Kind == pair.Solo && s.Block.Nonce.Incarnation == c.Incarnation
 }
 
-// executor is the Arbiter with its Settle.
+// executor is the Arbiter with its Settle and Drain.
 func (c *Copy) executor() *arbiter.Executor {
-	if c.Arbiter.Settle != nil || c.Settle == nil {
-		return c.Arbiter
-	}
 	x := *c.Arbiter
-	x.Settle = c.Settle
+	if x.Settle == nil {
+		x.Settle = c.Settle
+	}
+	if c.Oust != nil && !c.Atomic {
+		x.Drain = c.drain
+	}
 	return &x
+}
+
+// drain ends the sessions of the VM's other copies, which waits for their swaps. They log in again.
+func (c *Copy) drain(ctx context.Context) error {
+	rivals, err := c.rivals(ctx, c.Peer)
+	if err != nil {
+		return err
+	}
+	return iscsi.OustAll(ctx, rivals, c.Oust)
 }
 
 // Rejoin lets the copy write again after a new login, if it still may: iscsi.Config.OnReconnect. With ErrFenced, it may not.
@@ -138,7 +154,7 @@ func (c *Copy) Arbitrate(ctx context.Context, op pair.Arbiter) pair.ArbiterDone 
 		c.Complain(c.Session.Join(ctx))
 	}
 	done := c.executor().Do(ctx, op)
-	if done.Answer != pair.Current || done.Block == c.State().Block {
+	if done.Answer != pair.Current || done.Block == c.State().Block && !op.Flush {
 		return done
 	}
 	b, err := c.lasting(ctx, done.Block)
@@ -191,23 +207,32 @@ func (c *Copy) Fence(ctx context.Context, peer string) error {
 }
 
 func (c *Copy) shutOut(ctx context.Context, peer string) error {
-	list, _, err := c.Session.Registrations(ctx)
+	rivals, err := c.rivals(ctx, peer)
 	if err != nil {
 		return err
 	}
-	port := c.Session.Port()
-	slot, ok := nexus.Slot(port.ISID)
-	if !ok {
-		return fmt.Errorf("the session of %s isn't a VM's", port.Initiator)
-	}
-	own, _, _ := nexus.Holder(port.Initiator)
-	other, _, _ := nexus.Holder(peer)
-	for _, p := range nexus.Copies(list, own, other, slot) {
+	for _, p := range rivals {
 		if err := c.exclude(ctx, p); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// rivals returns the ports of the VM's copies on other hosts.
+func (c *Copy) rivals(ctx context.Context, peer string) ([]iscsi.Port, error) {
+	list, _, err := c.Session.Registrations(ctx)
+	if err != nil {
+		return nil, err
+	}
+	port := c.Session.Port()
+	slot, ok := nexus.Slot(port.ISID)
+	if !ok {
+		return nil, fmt.Errorf("the session of %s isn't a VM's", port.Initiator)
+	}
+	own, _, _ := nexus.Holder(port.Initiator)
+	other, _, _ := nexus.Holder(peer)
+	return nexus.Copies(list, own, other, slot), nil
 }
 
 // Succeed makes an end to what an earlier process of this host may have under way for the VM, if it had the other one of the two names by which a host

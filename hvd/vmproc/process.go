@@ -110,6 +110,7 @@ type Process struct {
 	peer      atomic.Pointer[peerLink]
 	pulse     *pulse
 	news      news
+	signs     signs
 	care      care
 	spare     spare
 	trail     trail
@@ -318,6 +319,7 @@ func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
+			p.tellSigns(d)
 			d.Tick()
 			if p.spare.outdated(time.Now(), p.copy.Get().Block) {
 				go p.spare.take(0) // which takes a moment, of gigabytes

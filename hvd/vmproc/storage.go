@@ -23,12 +23,12 @@ type storage struct {
 	arbiter *arbiter.Executor
 	counter arbiter.Counter
 	// takesBack says whether a guest that starts may give blocks back to the volume; nil: no.
-	takesBack func(context.Context) bool
-	regaining sync.Mutex // see regain
+	takesBack   func(context.Context) bool
+	regaining   sync.Mutex // see regain
+	splitsSwaps bool       // see iscsi.Session.SplitsSwaps
 }
 
-// arbiterTimeout bounds an arbiter operation or a fence; the protocol then
-// tries again.
+// arbiterTimeout bounds the requests to the volume that a VM can start without.
 const arbiterTimeout = 5 * time.Second
 
 // openVolume logs in with a session that only this VM uses, so that fencing it
@@ -84,7 +84,7 @@ func (p *Process) logIn(ctx context.Context, shared bool) error {
 		return p.logIn(ctx, true)
 	}
 	if err == nil {
-		p.session = s
+		p.session, p.splitsSwaps, p.signs.served = s, s.SplitsSwaps(), s.Served
 	}
 	return err
 }
@@ -97,7 +97,7 @@ func barred(err error) bool {
 	return errors.As(err, &refused) && refused.Forbidden() || errors.As(err, &failed) && failed.Sense.Code == 0x25 || errors.Is(err, volume.ErrNotDuet)
 }
 
-// oust ends the session of another host's copy of this VM that has its host's initiator name.
+// oust ends the session of another host's copy of this VM.
 func (p *Process) oust(ctx context.Context, port iscsi.Port) error {
 	cfg := nexus.Config(*p.host.Volume, port.Initiator, port.ISID)
 	cfg.Entrance = p.warden

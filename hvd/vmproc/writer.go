@@ -20,13 +20,10 @@ var (
 	_ driver.Counter = writer{}
 )
 
-// aside runs f with a time limit, behind which the protocol tries again.
+// aside runs f beside the loop. It has no time limit but the session's: a flush may take minutes,
+// and a retry would only start it over.
 func (w writer) aside(f func(context.Context, *registrant.Copy)) {
-	go func() {
-		ctx, cancel := context.WithTimeout(w.p.life, arbiterTimeout)
-		defer cancel()
-		f(ctx, w.p.registrant(w.p.session))
-	}()
+	go func() { f(w.p.life, w.p.registrant(w.p.session)) }()
 }
 
 // Arbitrate implements driver.Volume.
@@ -36,11 +33,7 @@ func (w writer) Arbitrate(o pair.Arbiter, done func(pair.ArbiterDone)) {
 
 // Fence implements driver.Volume.
 func (w writer) Fence(done func(error)) {
-	other := ""
-	if peer := w.p.peer.Load().cfg; peer != nil {
-		other = nexus.Initiator(peer.Name)
-	}
-	w.aside(func(ctx context.Context, c *registrant.Copy) { done(c.Fence(ctx, other)) })
+	w.aside(func(ctx context.Context, c *registrant.Copy) { done(c.Fence(ctx, c.Peer)) })
 }
 
 // Register implements driver.Volume. This copy has nothing under way there: it has never been live, or its guest stood still when it left.
@@ -63,7 +56,12 @@ func (w writer) Regain() { go w.p.regain(w.p.life) }
 
 // registrant is this copy, by its session with the volume.
 func (p *Process) registrant(s *iscsi.Session) *registrant.Copy {
+	other := ""
+	if link := p.peer.Load(); link != nil && link.cfg != nil {
+		other = nexus.Initiator(link.cfg.Name)
+	}
 	return &registrant.Copy{
+		Peer: other, Atomic: !p.splitsSwaps,
 		Session: s, Arbiter: p.arbiter, Self: p.self(), Incarnation: p.incarnation,
 		State: func() registrant.State {
 			s := p.copy.Get()
@@ -97,12 +95,12 @@ func (p *Process) regain(ctx context.Context) {
 	}
 }
 
-// logins counts the session's.
+// logins is vdisk.Server.Logins: it counts the session's logins and failed flushes.
 func (p *Process) logins() uint64 {
 	if p.session == nil {
 		return 0
 	}
-	return p.session.Logins()
+	return p.session.Losses()
 }
 
 // refused tells the protocol that the volume has refused a write, and has this copy write again if it still may.

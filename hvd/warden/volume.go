@@ -78,7 +78,7 @@ func (w *Warden) grant() iscsi.Grant {
 		},
 		Ousts: func(p iscsi.Port) bool {
 			host, of, _ := nexus.Holder(p.Initiator)
-			return host != "" && of == nexus.Daemon && p.ISID == nexus.ISID(slot)
+			return host != "" && (of == nexus.Daemon || of == slot) && p.ISID == nexus.ISID(slot)
 		},
 	}
 }

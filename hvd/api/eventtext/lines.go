@@ -98,6 +98,7 @@ var lines = []struct {
 	{what: "host {id} isn't heard, and its counter moves: it runs the VM", reason: pair.ReasonOwnerLives},
 	{what: "host {id} ran the VM alone, and its counter stands still; after {time} of that the VM starts here", reason: pair.ReasonOwnerStill},
 	{what: "{why}; nothing leaves until the block is won anew", reason: pair.ReasonLeaseEnded},
+	{what: "the volume is too slow for a lease; for a while host {id} doesn't start the VM if this host dies", reason: pair.ReasonLeaseWaived},
 	{what: "restarts: this host ran the VM alone; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonRanAlone},
 	{what: "restarts: the guest asked for it; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonGuestReset},
 	{what: "restarts: no copy with state is heard; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonStateLost},

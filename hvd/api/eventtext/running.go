@@ -29,6 +29,10 @@ var running = []Sentence{
 		Reason: pair.ReasonLeaseEnded, Importance: outage, Text: "{vm} is silent: {here} can't write to the volume, and {there} doesn't hear it.",
 		Meaning: "The other host may start it now, and two must never answer. It goes on here if the volume is back before that.", Cure: storage,
 	},
+	{
+		Reason: pair.ReasonLeaseWaived, Importance: risk, Text: "{vm} goes on without its disk heartbeat, because the storage is too slow for that.",
+		Meaning: "For up to 17 minutes at a time, or until it is protected again, the other host doesn't start it by itself if this one dies.", Cure: storage,
+	},
 	{Reason: pair.ReasonStarting, Cause: pair.ReasonGuestReset, Importance: detail, Text: "{vm} restarts, as its own system asked."},
 	{
 		Reason: pair.ReasonStarting, Cause: pair.ReasonStateLost, Importance: outage, Text: "{vm} was down, and starts again from its disks on {here}.",
