@@ -18,6 +18,12 @@ type Counters struct {
 	Inherited  int // VMs that ran alone, and were taken by the other host
 	LeasesAnew int // blocks that their owner won again, since its lease had ended
 
+	LeasesWaived int // blocks without an heir, since the volume was too slow for a lease
+
+	DroppedPages int // that a failed flush marked clean
+	EvictedPages int // of those, before they were written again
+	DoubleSwaps  int // that overwrote a block which they had not compared
+
 	Effects, Acknowledged int
 	LateSwaps             int // COMPARE AND WRITE that took effect after its error
 	LostReplies           int // COMPARE AND WRITE that ended with an error

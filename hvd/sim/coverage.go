@@ -22,6 +22,8 @@ const (
 	faultForgets
 	faultReplies
 	faultMedium
+	faultFull
+	faultSlowFlush
 	faultFlip
 	faultCrash
 	faultLag
@@ -39,7 +41,7 @@ const (
 
 var faultNames = [faultKinds]string{
 	"process or host killed", "frozen", "loop hangs", "path cut", "network slow and lossy", "volume stalls", "volume out of reach", "volume restarts", "... and forgets hosts",
-	"arbiter replies lost", "disk errors", "execution differs", "copy crashes", "secondary too slow", "power cut of both", "guest resets", "stopped by a user",
+	"arbiter replies lost", "disk errors", "flushes fail", "flushes are slow", "execution differs", "copy crashes", "secondary too slow", "power cut of both", "guest resets", "stopped by a user",
 	"switchover", "failover tested", "host drained", "unprotected", "protected again", "disk imported",
 }
 

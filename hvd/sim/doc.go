@@ -48,7 +48,12 @@
 //
 // Linux's target works on several COMPARE AND WRITEs at a time once it has refused one, until it restarts. So sessions ask
 // before each whether it can succeed, by the real code. A swap that the network holds up until its host is fenced is refused
-// all the same. That happens in few histories. Then both hosts may win the same block, and by hvd/registrant only the last one acts upon it.
+// all the same. That happens in few histories. A third of such targets start in that state. Then both
+// hosts' swaps may succeed, and an ORDERED command waits only for the read half of each. A login
+// waits for the write half, so by hvd/registrant only the last writer acts upon its block.
+//
+// Flushes fail and drop their data, or take longer than a lease lasts (flush.go). In half of all
+// worlds the hosts outlast stalls; in the others they suspect each other after three heartbeats.
 //
 // A disk error is an input, with a position in the log, so both copies see it there:
 // the guest makes the request again. A write that was torn changes one of the two

@@ -49,7 +49,7 @@ func (w *World) lasts(d time.Duration) time.Duration {
 
 func (w *World) fault() {
 	host := w.rng.IntN(2)
-	switch w.rng.IntN(14) {
+	switch w.rng.IntN(16) {
 	case 0, 1, 2:
 		w.kill(host)
 	case 3:
@@ -70,6 +70,9 @@ func (w *World) fault() {
 				e.freezes = d // right behind the next log that lets an effect go, once that is acknowledged
 			default:
 				p.pause(d)
+				if !w.impatient && d <= pair.DefaultStall-tickEvery { // ticks are coarser here than the product's
+					w.stalled = w.now + d
+				}
 			}
 			w.did(faultFreeze, host, "%v freezes for %v", p, d)
 		}
@@ -98,6 +101,10 @@ func (w *World) fault() {
 		w.after(w.lasts(w.between(100*time.Millisecond, 2*time.Second)), func() { w.volume.failing = 0 })
 	case 13:
 		w.restartVolume()
+	case 14:
+		w.fillPool()
+	case 15:
+		w.slowFlushes()
 	}
 }
 

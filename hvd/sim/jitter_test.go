@@ -172,7 +172,25 @@ func TestNoFalseFailovers(t *testing.T) {
 	if alarms != 0 {
 		t.Errorf("%d suspicions in %v hours, and nobody failed", alarms, *hoursFlag)
 	}
-	if falseAlarms(t, 0.05, 2.5) == 0 { // else the test can't fail
-		t.Error("no suspicion although heartbeats come as late as 2.5 of their intervals")
+	if falseAlarms(t, 0.05, 25) == 0 { // else the test can't fail
+		t.Error("no suspicion although heartbeats come as late as 25 of their intervals")
+	}
+}
+
+// TestStallIsOutlasted has one host stall at each moment between two heartbeats, with the timings
+// of real hosts.
+func TestStallIsOutlasted(t *testing.T) {
+	for host, role := range []string{"primary", "secondary"} {
+		for stall := 400 * time.Millisecond; stall > 0; stall -= 10 * time.Millisecond {
+			for phase := range 10 {
+				j := newJitters(t, 1, 0)
+				j.hosts[host].due += tickOften / 2 // two hosts don't tick together
+				j.play(2*time.Second + time.Duration(phase)*tickOften)
+				j.hosts[host].tickAt += stall
+				if j.play(3 * time.Second); j.alarms > 0 {
+					t.Fatalf("a %s that stalls for %v is taken for dead", role, stall)
+				}
+			}
+		}
 	}
 }

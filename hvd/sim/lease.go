@@ -15,17 +15,18 @@ const counterBytes = 40
 
 // hostWays are what the two hosts do differently.
 type hostWays struct {
-	older [2]bool          // its release knows no counter
-	drift [2]time.Duration // by which its clock is fast in a second, or slow
+	older     [2]bool          // its release knows no counter
+	impatient bool             // both suspect after three heartbeats, as earlier releases do
+	drift     [2]time.Duration // by which its clock is fast in a second, or slow
 }
 
 func newHostWays(seed uint64, o Options) hostWays {
 	if o.noCounter {
-		return hostWays{older: [2]bool{true, true}}
+		return hostWays{older: [2]bool{true, true}, impatient: true}
 	}
 	r := rand.New(rand.NewPCG(seed, 'h'))
 	n := r.IntN(20)
-	h := hostWays{older: [2]bool{n == 0, n == 1}}
+	h := hostWays{older: [2]bool{n == 0, n == 1}, impatient: r.IntN(2) == 0}
 	for i := range h.drift {
 		h.drift[i] = time.Duration(r.IntN(3)-1) * time.Second / 100
 	}
@@ -95,6 +96,9 @@ func (p *process) Renew(o pair.Renew, done func(pair.Renewed)) {
 		if p.w.bugs.renewsBlindly {
 			answer.Err = nil
 		}
+		if p.w.bugs.counterRests && !p.machine.Role().Live() {
+			answer.Err = errUnreachable
+		}
 		done(answer)
 	})
 }
@@ -116,7 +120,7 @@ var _ driver.Counter = (*process)(nil)
 // volumeServes says that a host's commands are answered soon, and truly.
 func (w *World) volumeServes(host int) bool {
 	v := w.volume
-	return !v.down && !v.unreachable[host] && !v.loseReplies && max(v.stallUntil[host], v.slowUntil+backlog, v.stuckUntil[host]) <= w.now
+	return !v.down && !v.unreachable[host] && !v.loseReplies && max(v.stallUntil[host], v.slowUntil+backlog, v.stuckUntil[host], v.fullUntil, v.slowFlush) <= w.now
 }
 
 // watchOwners notes since when each host is able to show that it lives, and wants it to have a lease by then.
@@ -171,7 +175,7 @@ func (w *World) couldStart(p *process) time.Duration {
 		return 0
 	case b.Kind == pair.Pair || b.Owner == hostID(p.host):
 		return 3*t.Grace + t.VolumeCheck + takeoverBound
-	case w.older != [2]bool{} || max(v.stallUntil[other], v.stuckUntil[other]) > w.now: // a write of the counter may yet land
+	case w.older != [2]bool{} || !b.HasHeir() && w.count.LeasesWaived > 0 || max(v.stallUntil[other], v.stuckUntil[other]) > w.now: // a write of the counter may yet land
 		return 0
 	}
 	return t.Still + 3*t.VolumeCheck + takeoverBound/2

@@ -44,7 +44,7 @@ var mutations = []mutation{
 	{"a sync that does nothing", bugs{neverSyncs: true}, "clients were told", false, 0},
 	{"reads answered past the gate", bugs{readsAtOnce: true}, "can't be explained by any order", false, 245},
 	{"swap without compare", bugs{blindSwap: true}, "", false, 0},
-	{"a block that both hosts win counts for both", bugs{swapsUnasked: true, firstWins: true}, "", false, 4009},
+	{"a block that both hosts win counts for both", bugs{firstWins: true}, "", false, 4009},
 	{"a reference although a write to it was released", bugs{refRaced: true}, "isn't what its primary read", false, 0},
 	{"a reference while effects leave at once", bugs{refUngated: true}, "its primary", false, 0},
 	{"effects leave at once when a user wants no secondary", bugs{openUnprotected: true}, "effect", false, 181},
@@ -79,9 +79,18 @@ var leaseMutations = []mutation{
 	{"a lease by a link that works one way", bugs{echoUnheard: true}, "still lets effects out", false, 636},
 }
 
+// badDayMutations are mistakes that only a full pool, a slow volume or a stall shows.
+var badDayMutations = []mutation{
+	{"a failed flush is repeated without its writes", bugs{trustsFlush: true}, "clients were told", false, 0},
+	{"a takeover trusts what it finds in the target's cache", bugs{trustsFound: true}, "clients were told", false, 0},
+	{"a repeated swap trusts the block that it finds", bugs{trustsOwnBlock: true}, "", false, 0},
+	{"a secondary takes over without trying a flush", bugs{neverProbes: true}, "only slow", true, 0},
+	{"a stall is taken for death", bugs{impatient: true}, "only stalled", true, 0},
+}
+
 // TestMutations breaks one rule at a time and wants the checks to find it.
 func TestMutations(t *testing.T) {
-	for i, m := range slices.Concat(mutations, leaseMutations) {
+	for i, m := range slices.Concat(mutations, leaseMutations, badDayMutations) {
 		o := Options{OneAtATime: m.single, noCounter: i < len(mutations)}
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()

@@ -66,8 +66,8 @@ func (e *engine) write() {
 		return
 	}
 	e.writes = true
-	if places := e.outlet.GoLive(e.p.online, e.led); len(places) > 0 {
-		e.sync(func() { e.look(places, map[writecache.Place]*writecache.Found{}) })
+	if places := e.outlet.GoLive(e.p.losses(), e.led); len(places) > 0 {
+		e.look(places, map[writecache.Place]*writecache.Found{})
 	}
 	e.disk()
 }
@@ -111,9 +111,9 @@ func (e *engine) look(places []writecache.Place, found map[writecache.Place]*wri
 // carryOut has the volume carry out a command, however often that takes.
 func (e *engine) carryOut(c writecache.Command) {
 	done := func() {
-		session := e.p.online
+		session := e.p.losses()
 		if e.p.w.bugs.trustsServer {
-			session = 0
+			session = e.p.failedFlushes
 		}
 		e.outlet.Done(c, session)
 		e.disk()
@@ -127,7 +127,12 @@ func (e *engine) carryOut(c writecache.Command) {
 		e.p.after(0, done)
 		done = func() {}
 	}
-	e.store(int(c.Sector/keySectors), decodeRecord(c.Data), done)
+	key, content := int(c.Sector/keySectors), onSectors(c.Data)
+	if e.p.w.bugs.trustsFound && e.p.failedFlushes == 0 && e.p.w.volume.data[key] == content {
+		e.p.after(0, done)
+		return
+	}
+	e.store(key, content.newest(), done)
 }
 
 func (e *engine) store(key int, r record, done func()) {
@@ -137,7 +142,7 @@ func (e *engine) store(key int, r record, done func()) {
 func (e *engine) sync(done func()) {
 	v := e.p.w.volume
 	login := e.p.online
-	c := command{p: e.p, port: e.p.host, login: login, kind: reads, most: soon}
+	c := command{p: e.p, port: e.p.host, login: login, kind: flushes, most: soon}
 	v.take(c, func(*task) error { return nil }, func(err error) {
 		e.again(v.flush(e.p, login, err), func() { e.sync(done) }, done)
 	})

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
@@ -13,22 +14,23 @@ import (
 
 // process is what runs on a host for the VM: the driver that ships, and around it what is simulated.
 type process struct {
-	w           *World
-	host        int
-	incarnation uint64
-	login       uint64 // the newest session with the volume
-	online      uint64 // the same, once it may be used; 0: not yet
-	machine     *pair.Machine
-	link        *driver.Link
-	now         driver.Published // what the copy is
-	alive       bool
-	ticks       func() // tick, clock, turn and time, made once
-	clocks      func()
-	turns       func()
-	times       func() time.Duration
-	begun       time.Duration
-	paused      bool
-	deferred    []func() // while paused
+	w             *World
+	host          int
+	incarnation   uint64
+	login         uint64 // the newest session with the volume
+	online        uint64 // the same, once it may be used; 0: not yet
+	failedFlushes uint64
+	machine       *pair.Machine
+	link          *driver.Link
+	now           driver.Published // what the copy is
+	alive         bool
+	ticks         func() // tick, clock, turn and time, made once
+	clocks        func()
+	turns         func()
+	times         func() time.Duration
+	begun         time.Duration
+	paused        bool
+	deferred      []func() // while paused
 
 	driver  *driver.Driver
 	pulse   driver.Pulse
@@ -69,6 +71,9 @@ func (w *World) startProcess(h int) {
 	w.order++
 	cfg := w.timing()
 	cfg.Self, cfg.Peer, cfg.VM, cfg.Level, cfg.Counter = hostID(h), hostID(1-h), vmID, w.level, !w.older[h]
+	if w.impatient || w.bugs.impatient {
+		cfg.SuspectAfter = 3
+	}
 	m, err := pair.New(cfg, w.order)
 	if err != nil {
 		w.fail("%v", err)
@@ -123,6 +128,9 @@ func (d decider) Step(in pair.Input) []pair.Output {
 		in = heard
 	}
 	out := d.Machine.Step(in)
+	if bugs.keepsLease && d.Block().Kind == pair.Solo {
+		out = slices.DeleteFunc(out, func(o pair.Output) bool { return o == pair.Lease{Until: pair.Forever} })
+	}
 	for _, o := range out {
 		switch o := o.(type) {
 		case pair.Send:
@@ -245,6 +253,9 @@ func (p *process) kill(hostToo bool) {
 	if s := p.stream; s != nil && !hostToo {
 		s.reset(p.host)
 	}
+	if o := p.w.hosts[1-p.host]; o != nil && hostToo && (p.w.Deaths || p.w.chance(50)) { // after a panic the carrier stays
+		o.after(2*driver.Heartbeat, func() { o.step(pair.CarrierLost{}) })
+	}
 }
 
 func (p *process) pause(d time.Duration) {
@@ -271,6 +282,7 @@ func (p *process) note(e pair.Event) {
 	if p.w.Tell != nil {
 		p.w.Tell(p.host, e)
 	}
+	p.checkEvent(e)
 	if e.From == e.Role {
 		return
 	}

@@ -27,11 +27,16 @@ type ways struct {
 	shared bool
 	// plain has the guest's secondary know only disks that answer when a request is done, as the release before does.
 	plain bool
+	// abused says that the target has refused a COMPARE AND WRITE before the history began.
+	abused bool
 }
+
+// lio says that the target is Linux's.
+func (w ways) lio() bool { return w.byName && !w.separate }
 
 func newWays(seed uint64) ways {
 	r := rand.New(rand.NewPCG(seed, 'v'))
-	return ways{byName: r.IntN(4) > 0, separate: r.IntN(4) == 0, grumbles: r.IntN(4) == 0, importer: r.IntN(4), firstRelease: r.IntN(2) == 0, shared: r.IntN(5) == 0, plain: r.IntN(5) == 0}
+	return ways{byName: r.IntN(4) > 0, separate: r.IntN(4) == 0, grumbles: r.IntN(4) == 0, importer: r.IntN(4), firstRelease: r.IntN(2) == 0, shared: r.IntN(5) == 0, plain: r.IntN(5) == 0, abused: r.IntN(3) == 0}
 }
 
 // The initiator ports: first each host's for the VM, then from daemon on each host's own.
@@ -140,6 +145,9 @@ func (s *session) Fence(ctx context.Context, victim iscsi.Port) error {
 // oust is iscsi.Oust for the other host's copy, which notices and logs in again.
 func (s *session) oust(context.Context, iscsi.Port) error {
 	w, host := s.t.p.w, 1-s.t.p.host
+	if wait := max(w.volume.tasks.split[host], w.volume.blocked[host]) - w.now; wait > 0 {
+		s.t.sleep(wait) // as for any login
+	}
 	return s.run(looks, func() error {
 		if w.bugs.oustsNobody {
 			return nil
@@ -255,7 +263,7 @@ func (s *session) Settle(ctx context.Context) error {
 		until = v.tasks.until[s.port()]
 		for port := range v.tasks.until {
 			if !v.separate {
-				until = max(until, v.tasks.until[port])
+				until = max(until, v.tasks.until[port], v.blocked[port])
 			}
 		}
 		return nil

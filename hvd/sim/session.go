@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -69,10 +70,7 @@ func (p *process) registrant(s *session) *registrant.Copy {
 				}
 			})
 		},
-		Complain: func(error) {}, Oust: s.oust,
-	}
-	if p.w.bugs.firstWins {
-		c.Arbiter.Settle = nil
+		Complain: func(error) {}, Oust: s.oust, Peer: p.w.ports[1-p.host].Initiator, Atomic: !p.w.volume.lio() || p.w.bugs.firstWins,
 	}
 	if p.w.bugs.oneName {
 		c.Oust = nil
@@ -89,7 +87,12 @@ func (p *process) Arbitrate(o pair.Arbiter, done func(pair.ArbiterDone)) {
 		if p.w.bugs.actsEarly && o.Kind == pair.Read {
 			arbitrate = self.Arbiter.Do
 		}
+		o.Flush = o.Flush && !p.w.bugs.neverProbes
+		begun := p.w.now
 		answer := arbitrate(ctx, o)
+		if p.w.bugs.swapTimesOut && p.w.now-begun > 5*time.Second {
+			answer = pair.ArbiterDone{Op: o.Op, Err: context.DeadlineExceeded}
+		}
 		if p.w.bugs.noReadBack && s.doubt {
 			answer = pair.ArbiterDone{Op: o.Op, Answer: pair.Swapped}
 		}
@@ -179,14 +182,11 @@ func (s *session) Read(_ context.Context, _ uint64, p []byte) error {
 // Sync has all that was written before survive a loss of the volume's power.
 func (s *session) Sync(context.Context) error {
 	v := s.t.p.w.volume
-	return s.run(reads, func() error { return v.sync(s.port()) })
+	return s.run(flushes, func() error { return v.sync(s.t.p, s.port()) })
 }
 
 // worthSwapping is what the real session finds out before a COMPARE AND WRITE.
 func (s *session) worthSwapping(old []byte, read func([]byte) error) (bool, error) {
-	if s.t.p.w.bugs.swapsUnasked {
-		return true, nil
-	}
 	return iscsi.Registrant{Reservations: s}.WorthSwapping(ctx, old, read, s.t.p.w.wall)
 }
 
@@ -194,13 +194,16 @@ func (s *session) worthSwapping(old []byte, read func([]byte) error) (bool, erro
 // effect long after the initiator gave up.
 func (s *session) CompareAndWrite(_ context.Context, _ uint64, old, new []byte) (swapped bool, err error) {
 	v := s.t.p.w.volume
-	w := v.w
+	w, p := v.w, s.t.p
+	if w.bugs.trustsOwnBlock && bytes.Equal(old, new) {
+		return true, nil
+	}
 	if worth, err := s.worthSwapping(old, func(now []byte) error { return s.Read(ctx, 0, now) }); !worth || err != nil {
 		return false, err
 	}
 	err = s.runTask(swaps, func(t *task) error {
 		if !v.loseReplies || w.chance(30) {
-			if swapped = v.compareAndWrite(t.found, old, new); swapped && v.swapped != nil {
+			if swapped = v.compareAndWrite(p, t.found, old, new); swapped && v.swapped != nil {
 				v.swapped(s.t.p.host)
 				v.swapped = nil
 			}
@@ -208,13 +211,13 @@ func (s *session) CompareAndWrite(_ context.Context, _ uint64, old, new []byte) 
 		}
 		switch {
 		case w.chance(40):
-			v.compareAndWrite(t.found, old, new)
+			v.compareAndWrite(p, t.found, old, new)
 		case w.chance(50):
 			w.count.LateSwaps++
 			starts := v.starts
 			w.after(w.between(time.Millisecond, 2*time.Second), func() {
 				if v.starts == starts { // else it ended with its connection
-					v.compareAndWrite(v.block, old, new)
+					v.compareAndWrite(p, v.block, old, new)
 				}
 			})
 		}

@@ -12,7 +12,8 @@ type kind uint8
 const (
 	looks     kind = iota // at registrations and the reservation
 	registers             // changes them
-	reads                 // the disk, or syncs it
+	reads                 // the disk
+	flushes
 	writes
 	swaps // COMPARE AND WRITE
 )
@@ -37,6 +38,7 @@ const (
 type tasks struct {
 	until  [portCount]time.Duration // of each port
 	swap   time.Duration            // of any COMPARE AND WRITE
+	split  [portCount]time.Duration // of the write half of each port's COMPARE AND WRITE, on Linux's target
 	aborts [portCount]uint64        // times that the port's were aborted
 }
 
@@ -64,11 +66,16 @@ func (v *volume) take(c command, do func(*task) error, reply func(error)) {
 	t := v.answered.get(v.initTask)
 	t.command, t.do, t.reply, t.late = c, do, reply, v.stallUntil[host] > w.now || v.unreachable[host]
 	at := v.doneAt(c)
-	if t.late {
+	t.late = t.late || v.blocked[c.port] > w.now
+	if at = v.delayed(c, at); t.late {
 		at = max(at, v.stallUntil[host])
 	} else {
 		v.arrive(t)
-		v.tasks.until[c.port] = max(v.tasks.until[c.port], at)
+		until := &v.tasks.until[c.port]
+		if c.kind == swaps && v.lio() { // target_complete_ok_work lets ORDERED commands go after the read half
+			until = &v.tasks.split[c.port]
+		}
+		*until = max(*until, at)
 		if c.kind == swaps {
 			v.tasks.swap = max(v.tasks.swap, at)
 		}
@@ -82,6 +89,7 @@ func (v *volume) initTask(t *task) {
 		t.p.after(v.w.between(100*time.Microsecond, time.Millisecond), t.answer)
 	}
 	t.answer = func() {
+		v.served(t)
 		t.reply(t.err)
 		v.answered.put(t)
 	}
@@ -103,7 +111,7 @@ func (v *volume) carryOut(t *task) error {
 	case (t.login == 0 || t.login != v.login[t.port]) && !(v.w.bugs.keepSession && t.kind == writes) || t.aborts != v.tasks.aborts[t.port], lost && (t.late || v.w.chance(50)):
 		err = errUnreachable // it is issued again
 	case !t.allowed:
-		v.careless = v.careless || t.kind == swaps && v.byName && !v.separate
+		v.careless = v.careless || t.kind == swaps && v.lio()
 		err = iscsi.ErrReservationConflict
 	default:
 		err = t.do(t)
@@ -136,10 +144,10 @@ func (v *volume) doneAt(c command) time.Duration {
 	return at
 }
 
-// logIn begins a session of a port.
+// logIn begins a session of a port. Linux's target first finishes what it executes for the old one.
 func (v *volume) logIn(p *process, port int, login uint64, reply func(error)) {
 	at := v.w.now + v.w.between(200*time.Microsecond, soon)
-	v.w.at(max(at, v.stallUntil[p.host]), func() {
+	v.w.at(max(at, v.stallUntil[p.host], v.tasks.split[port], v.blocked[port]), func() {
 		var err error
 		if v.unreachable[p.host] || v.down || login < v.login[port] {
 			err = errUnreachable

@@ -149,6 +149,9 @@ func (w *World) checkBoot(e *engine) {
 		return // it was stopped while it was loaded, and may run at the other host by now: checkLeaves sees to it that nothing leaves
 	}
 	w.count.Boots++
+	for key := range keyCount { // else the guest would rely on a write that no client was told of
+		w.volume.evict(key)
+	}
 	if w.OneAtATime && w.count.Boots > 1 {
 		w.fail("%v boots the VM anew: one fault at a time lost its state", p)
 	}
@@ -177,7 +180,7 @@ func (w *World) checkLanding(e *engine, key int, r record) {
 // checkMachine follows what a role machine knows.
 func (p *process) checkMachine() {
 	epoch := p.machine.Block().Epoch
-	if epoch < p.epoch {
+	if epoch < p.epoch && !p.w.volume.blockUndone {
 		p.w.fail("%v goes back from epoch %d to %d", p, p.epoch, epoch)
 	}
 	p.epoch = epoch

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/ftlink/persist"
 	"github.com/duet-ft/duet/hvd/iscsi"
 )
 
@@ -21,6 +22,7 @@ type volume struct {
 	medium   contents // what is left without power
 	ways
 	reservation
+	pageCache
 	login    [portCount]uint64 // the port's newest session; earlier ones are gone. 0: none
 	tasks    tasks
 	answered pool[task]
@@ -29,8 +31,9 @@ type volume struct {
 	down     bool      // it is about to start
 	// careless has the server work on several COMPARE AND WRITEs at a time: Linux's target does so from the first one that it refuses
 	// until it restarts.
-	careless bool
-	swapped  func(int) // what the next swap of the arbiter block, by that host, brings about; or nil
+	careless    bool
+	blockUndone bool      // a failed flush or a late swap may have undone an arbiter block that a host has read
+	swapped     func(int) // what the next swap of the arbiter block, by that host, brings about; or nil
 
 	unreachable [2]bool
 	stallUntil  [2]time.Duration // the host's commands reach the volume no earlier
@@ -62,7 +65,12 @@ func (v *volume) restart(forgets, power bool) {
 	if forgets {
 		v.reservation = reservation{}
 	}
+	v.blocked = [portCount]time.Duration{}
 	if power {
+		for n := range v.pages {
+			v.evict(n)
+			v.pages[n].writer = nil
+		}
 		if !bytes.Equal(v.block, v.medium.block) && v.w.chance(50) {
 			v.w.count.LostSwaps++
 			v.block = v.medium.block
@@ -93,21 +101,15 @@ func (v *volume) noteStuck() {
 	}
 }
 
-// sync is SYNCHRONIZE CACHE.
-func (v *volume) sync(port int) error {
-	if !v.mayWrite(port) {
-		return iscsi.ErrReservationConflict
-	}
-	if !v.w.bugs.neverSyncs {
-		v.medium = v.contents
-	}
-	return nil
-}
-
 // write changes a block and syncs it.
 func (v *volume) write(e *engine, key int, r record, reply func(error)) {
-	login := e.p.online
-	v.store(e, key, r, func(err error) { reply(v.flush(e.p, login, err)) })
+	login, losses := e.p.online, e.p.losses()
+	v.store(e, key, r, func(err error) {
+		if err = v.flush(e.p, login, err); err == nil && e.p.losses() != losses {
+			err = persist.ErrLost
+		}
+		reply(err)
+	})
 }
 
 // store changes a block, if the reservation lets its host. One that fails, or whose host died before
@@ -128,7 +130,7 @@ func (v *volume) store(e *engine, key int, r record, reply func(error)) {
 		if t.since <= v.shutOut[p.host] {
 			v.w.fail("a write of %v lands, and its host was fenced since it was issued", p)
 		}
-		v.data[key] = v.landed(v.data[key], r, torn)
+		v.data[key], v.pages[key] = v.landed(v.data[key], r, torn), cachedPage{writer: p}
 		if failed {
 			return errMedium
 		}
@@ -144,7 +146,7 @@ func (v *volume) flush(p *process, login uint64, err error) error {
 	case v.unreachable[p.host] || login != v.login[p.host]:
 		return errUnreachable
 	}
-	return v.sync(p.host)
+	return v.sync(p, p.host)
 }
 
 // fails says that the medium fails a command.
@@ -179,15 +181,21 @@ func (v *volume) read(p *process, key int, reply func(block, error)) {
 }
 
 // compareAndWrite changes the arbiter block if it holds old. found is what it held when the command arrived.
-func (v *volume) compareAndWrite(found, old, new []byte) bool {
+func (v *volume) compareAndWrite(p *process, found, old, new []byte) bool {
 	if !v.careless {
 		found = v.block
 	}
 	if !bytes.Equal(found, old) && !v.w.bugs.blindSwap {
 		return false
 	}
-	v.w.checkBlock(v.block, new)
-	v.block = bytes.Clone(new)
+	if bytes.Equal(found, v.block) {
+		v.w.checkBlock(v.block, new)
+	} else { // two swaps have succeeded, and only the later one may be acted upon
+		v.w.log("block     %v is overwritten by %v", v.w.blockNow(), p)
+		v.w.count.DoubleSwaps++
+		v.blockUndone, v.w.idleSince = true, [2]time.Duration{v.w.now, v.w.now}
+	}
+	v.block, v.pages[arbiterPage] = bytes.Clone(new), cachedPage{writer: p}
 	if v.w.blockNow().Kind == pair.Solo {
 		v.beforeFence()
 	}

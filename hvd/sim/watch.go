@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/driver"
 )
 
 const (
@@ -62,6 +63,9 @@ func (w *World) couldGoOn(p *process) time.Duration {
 		return 0
 	}
 	v, bound := w.volume, takeoverBound
+	if !w.impatient {
+		bound += pair.DefaultStall - driver.Heartbeat // by which suspicion comes later
+	}
 	if o := w.hosts[1-p.host]; !o.gone() && o.machine.Role() != pair.Standby {
 		if !o.machine.Role().Live() || !v.unreachable[o.host] {
 			return 0 // it runs, or is heard to have a copy
@@ -86,4 +90,17 @@ func (w *World) current(p *process) bool {
 		return b.Kind == pair.Solo && b.Owner == self
 	}
 	return false
+}
+
+// checkEvent fails if a slow volume or a short stall alone is taken for a failure.
+func (p *process) checkEvent(e pair.Event) {
+	switch w := p.w; {
+	case e.Reason == pair.ReasonLeaseWaived:
+		w.count.LeasesWaived++
+	case !w.OneAtATime:
+	case e.CauseReason == pair.ReasonPrimaryNoVolume && w.now < w.volume.slowFlush:
+		w.fail("%v takes over, and the volume is only slow", p)
+	case (e.CauseReason == pair.ReasonPrimarySilent || e.CauseReason == pair.ReasonSecondarySilent) && w.now < w.stalled:
+		w.fail("%v suspects a host that has only stalled", p)
+	}
 }

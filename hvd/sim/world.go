@@ -86,7 +86,6 @@ type bugs struct {
 	oustsNobody      bool // ... doesn't end it where they have to have one name
 	keepSession      bool // a halted guest's disk requests may still take effect
 	blindSwap        bool // COMPARE AND WRITE doesn't compare
-	swapsUnasked     bool // ... is sent without a look whether the target would refuse it
 	refRaced         bool // a read is a reference although a write to it was pending
 	refUngated       bool // ... although effects leave at once
 	ackUnheld        bool // the log counts as received without what it refers to
@@ -112,7 +111,7 @@ type bugs struct {
 	errorUnlogged    bool // the log says that a disk request that failed has not
 	forgetsUser      bool // a new process isn't told that a user wants no secondary
 	hidesLoss        bool // a primary that gives the VM away doesn't tell that it lost the volume
-	firstWins        bool // a host that wins the block doesn't look whether the other one has won it, too
+	firstWins        bool // a host that wins the block trusts an ORDERED command to wait for the other one's swap
 	progressOfBefore bool // how far a secondary was in the log before counts for the present one
 	saysEarly        bool // an answer doesn't wait for the flush before it
 	flushOvertakes   bool // the volume syncs before it has what was written before
@@ -125,6 +124,14 @@ type bugs struct {
 	fenceAfterBoot   bool // the heir's fence is said to be done and comes later
 	leaseByLoop      bool // only the loop looks whether the lease has ended
 	echoUnheard      bool // each heartbeat of the heir's counts as an echo
+	trustsFlush      bool // a failed flush is repeated without the writes before it
+	trustsFound      bool // a takeover doesn't write back what it finds on the volume
+	trustsOwnBlock   bool // a repeated swap doesn't write the block that it finds again
+	neverProbes      bool // a secondary doesn't try a flush before it takes over for a lost volume
+	swapTimesOut     bool // an arbiter operation is given up after 5 s
+	counterRests     bool // the counter isn't written while a copy asks for the block
+	keepsLease       bool // a block without an heir doesn't lift the lease
+	impatient        bool // a stall isn't outlasted
 	sealKeepsStream  bool // a secondary that asks for the block leaves the stream as it is
 }
 
@@ -135,14 +142,15 @@ type World struct {
 	faultTime, repairTime time.Duration
 	silicon               silicon
 
-	sound time.Duration // when the last fault is over
-	rng   *rand.Rand
-	now   time.Duration
-	queue queue
-	order uint64
-	err   error
-	count Counters
-	plan  plan
+	sound   time.Duration // when the last fault is over
+	stalled time.Duration // until then, nothing is wrong but a stall that the hosts must outlast
+	rng     *rand.Rand
+	now     time.Duration
+	queue   queue
+	order   uint64
+	err     error
+	count   Counters
+	plan    plan
 
 	level   lockstep.Level
 	hosts   [2]*process // the process of each host; nil: none
@@ -198,13 +206,18 @@ func (w *World) outcome(seed uint64) error {
 	if w.err == nil {
 		w.checkEnd()
 	}
-	for _, end := range w.threads {
-		end()
-	}
+	w.close()
 	if w.err != nil {
 		return fmt.Errorf("seed %d, after %v: %w", seed, w.now, w.err)
 	}
 	return nil
+}
+
+// close ends the world's threads.
+func (w *World) close() {
+	for _, end := range w.threads {
+		end()
+	}
 }
 
 // newWorld arranges the history of a seed.
@@ -221,6 +234,7 @@ func newWorld(seed uint64, o Options) *World {
 	free := pair.Block{VM: vmID, Kind: pair.Free, Epoch: 1}
 	blank := contents{block: arbiter.Encode(free, arbiter.MinSize)}
 	w.volume = &volume{w: w, contents: blank, medium: blank, ways: newWays(seed)}
+	w.volume.careless = w.volume.lio() && w.volume.abused && !w.Deaths
 	for n := range w.ports {
 		w.ports[n] = w.port(n)
 	}
@@ -390,7 +404,6 @@ func (w *World) checkBlock(old, new []byte) {
 	w.log("block     %v -> %v", o, n)
 	w.idleSince = [2]time.Duration{w.now, w.now}
 	switch {
-	case n.Epoch == o.Epoch && w.volume.careless: // two hosts have won the same block, and only one may act upon it
 	case n.Epoch != o.Epoch+1:
 		w.fail("epoch %d follows %d", n.Epoch, o.Epoch)
 	case n.Kind == pair.Free && !w.stopped[n.Nonce.Incarnation]:
