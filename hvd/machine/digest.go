@@ -111,7 +111,7 @@ const digestSize, noClock = 4 * len(digestParts), 4 * (len(digestParts) - 1)
 
 // Digest is the state's digest at this position: the data of a Digest entry.
 // Applying that entry compares it and begins the next one; a primary, which does
-// so at once, computes it once.
+// so at once, computes it once. It fails inside an instruction with further exits: see Finish.
 func (m *Machine) Digest() ([]byte, error) {
 	if m.digest != nil {
 		return m.digest, nil
@@ -156,6 +156,11 @@ func withoutPointers(x [4096]byte) [4096]byte {
 
 // compareDigest is what applying a Digest entry does.
 func (m *Machine) compareDigest(want []byte) error {
+	if exited, err := m.Finish(); err != nil {
+		return err
+	} else if exited {
+		return m.diverged("exit", "an exit comes before the primary's digest")
+	}
 	got, err := m.Digest()
 	if err != nil {
 		return err

@@ -193,6 +193,21 @@ func (m *Machine) follow() {
 	m.Board.Advance(now)
 }
 
+// ReadClock says that the guest's last exit read a clock: a device's, or the time-stamp's MSR.
+func (m *Machine) ReadClock() bool {
+	switch m.cpu.ExitReason() {
+	case kvm.ExitIO:
+		x, err := m.cpu.IO()
+		return err == nil && x.In && board.IsClockPort(x.Port)
+	case kvm.ExitMMIO:
+		x := m.cpu.MMIO()
+		return !x.Write && board.IsClockAddress(x.Addr)
+	case kvm.ExitReadMSR:
+		return m.cpu.MSR().Index == msrTSC
+	}
+	return false
+}
+
 // port answers a port access; string instructions make one exit for several
 // items.
 func (m *Machine) port() error {

@@ -60,14 +60,30 @@ func (m *Machine) Snapshot() (*Snapshot, error) {
 // several exits makes them here.
 func (m *Machine) finish() error {
 	for {
-		exited, err := m.cpu.Finish()
-		if err != nil || !exited {
-			return err
-		}
-		if _, err := m.exit(m.cpu.ExitReason()); err != nil {
+		if exited, err := m.Finish(); err != nil || !exited {
 			return err
 		}
 	}
+}
+
+// Finish completes the access of the last exit without entering the guest. If the instruction
+// makes a further exit, that one is counted and answered, and a replica reaches it by Run.
+// Otherwise the machine is between two instructions; in a log a Digest entry must come next,
+// at which the replica completes the access, too.
+//
+// KVM breaks a string instruction off after 1,024 items, which bounds the further exits.
+func (m *Machine) Finish() (exited bool, err error) {
+	if exited, err = m.cpu.Finish(); err != nil || !exited {
+		return false, err
+	}
+	// What inject does on the replica's way to this exit.
+	m.cpu.SetCR8(m.Board.CR8())
+	if !m.Board.Pending() {
+		m.Board.OfferEOI(false, m.behind)
+	}
+	m.digest = nil
+	_, err = m.exit(m.cpu.ExitReason())
+	return true, err
 }
 
 // Restore makes the machine, whose memory is in place, the one that was

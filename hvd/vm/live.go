@@ -45,7 +45,9 @@ func (e *Engine) Live(ctx context.Context) error {
 	}
 	e.feed.Take() // what a copy that diverged has left of its log
 	e.reads.inFlight(e.m.Board.PendingDisk())
-	e.clock.start(e.m.Clock())
+	if err := e.startClock(); err != nil {
+		return err
+	}
 	if err := e.bell.open(); err != nil {
 		return err
 	}
@@ -78,6 +80,11 @@ func (e *Engine) round(ctx context.Context) error {
 	now := time.Now() // once a round: to look at the clock is a good part of what an exit costs
 	if err := e.deliver(now); err != nil {
 		return err
+	}
+	if e.primary != nil && e.m.DigestDue() {
+		if logged, err := e.digest(); err != nil || !logged {
+			return err
+		}
 	}
 	if err := e.flush(now, e.unsent && e.m.Waiting()); err != nil { // a guest may halt for long
 		return err
@@ -117,6 +124,7 @@ const fullWait = 20 * time.Millisecond
 // deliver applies the inputs that are due at this position.
 func (e *Engine) deliver(host time.Time) error {
 	now := e.clock.at(host)
+	e.Stats.ClockBehind.Store(host.UnixNano() - e.m.Board.Wall().UnixNano() - int64(now))
 	if err := e.chooseTraps(now); err != nil {
 		return err
 	}
@@ -128,7 +136,7 @@ func (e *Engine) deliver(host time.Time) error {
 			return err
 		}
 	}
-	e.tell = false
+	e.tell, e.polled = false, false
 	for _, in := range e.inbox.take(e.m.Board.VsockRoom()) {
 		if err := e.input(in); err != nil {
 			return err
@@ -138,18 +146,30 @@ func (e *Engine) deliver(host time.Time) error {
 		return err
 	}
 	if e.behind() {
-		if err := e.input(event.Entry{Kind: event.Behind}); err != nil {
-			return err
-		}
+		return e.input(event.Entry{Kind: event.Behind})
 	}
-	if e.primary == nil || !e.m.DigestDue() {
-		return nil
+	return nil
+}
+
+// digest logs a digest, unless the guest is inside an instruction that makes a further exit.
+// The guest then moves to that exit, and the caller tries again in its next round.
+func (e *Engine) digest() (logged bool, err error) {
+	exited, err := e.m.Finish()
+	if err != nil {
+		return false, err
+	}
+	if exited {
+		e.arrived(lockstep.Sync)
+		if effects := e.m.TakeEffects(); len(effects) > 0 {
+			return false, e.effects(effects, e.primary.Mark())
+		}
+		return false, nil
 	}
 	digest, err := e.m.Digest()
 	if err != nil {
-		return err
+		return false, err
 	}
-	return e.input(event.Entry{Kind: event.Digest, Data: digest})
+	return true, e.input(event.Entry{Kind: event.Digest, Data: digest})
 }
 
 // clockInput says what the guest's clock and timers get at this position, when
@@ -157,12 +177,19 @@ func (e *Engine) deliver(host time.Time) error {
 // Ticks come one at a time: while an interrupt waits to be taken, the next
 // tick would be lost, so the guest's clock stands still at its deadline, but
 // for what each read adds. It catches up later (see catchup), or jumps.
+// A guest that keeps polling a clock meanwhile waits for the time, not for the
+// interrupt: its clock goes on and its ticks merge, as on a real PC.
 func (e *Engine) clockInput(host time.Time, now uint64) (event.Entry, bool) {
 	clock := e.m.Clock()
 	deadline, armed := e.m.Deadline()
 	due := armed && max(now, clock) >= deadline
+	if !e.m.Board.Requested() {
+		e.polls = 0
+	} else if e.polled {
+		e.polls++
+	}
 	switch {
-	case due && e.late.jumps(host, e.clock.host(deadline)):
+	case due && e.polled && e.polls > maxPolls, due && e.late.jumps(host, e.clock.host(deadline)):
 		return event.Entry{Kind: event.Jump, Now: max(now, clock)}, true
 	case due && !e.m.Board.Requested() && !e.late.spares(host, e.m.Board.TimerRunsOnce() && !e.m.Waiting()) &&
 		e.late.fires(host, e.clock.host(deadline), e.m.Waiting()):
@@ -170,7 +197,7 @@ func (e *Engine) clockInput(host time.Time, now uint64) (event.Entry, bool) {
 		return event.Entry{Kind: event.Deadline}, true
 	case e.tell && due:
 		return event.Entry{Kind: event.Time, Now: clock}, true
-	case e.tell:
+	case e.tell, e.polled && !due && now > clock+uint64(e.cfg.Window):
 		return event.Entry{Kind: event.Time, Now: max(now, clock)}, true
 	}
 	return event.Entry{}, false
@@ -225,10 +252,7 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return e.final(ctx, err)
 	}
-	e.Stats.ran(e.m)
-	// A device that is told the time also looks for requests of which the guest hasn't notified it.
-	e.tell = exit.Kind == lockstep.Trapped || exit.Kind != lockstep.Sync && e.unheard.waiting(e.m.Memory) != 0
-	e.at = placeOf(e.m, exit.Kind)
+	e.arrived(exit.Kind)
 	switch exit.Kind {
 	case lockstep.Pointed:
 		e.Stats.Points.Add(1)
@@ -238,6 +262,15 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 		}
 	}
 	return e.effects(effects, lsn)
+}
+
+// arrived notes how the guest has come to its position.
+func (e *Engine) arrived(kind lockstep.ExitKind) {
+	e.Stats.ran(e.m)
+	// A device that is told the time also looks for requests of which the guest hasn't notified it.
+	e.tell = kind == lockstep.Trapped || kind != lockstep.Sync && e.unheard.waiting(e.m.Memory) != 0
+	e.polled = kind == lockstep.Sync && e.m.ReadClock()
+	e.at = placeOf(e.m, kind)
 }
 
 // final lets out what the guest did before it ended, which may take a

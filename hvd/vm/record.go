@@ -31,6 +31,10 @@ func (e *Engine) Record(send func(lsn uint64, batch []byte)) error {
 	if err := e.endTape("another log began"); err != nil {
 		return err
 	}
+	// A snapshot may have finished an instruction. Its effects precede this log: no replica makes them.
+	if err := e.effects(e.m.TakeEffects(), 0); err != nil {
+		return err
+	}
 	if err := e.m.SetLogged(true); err != nil {
 		return err
 	}

@@ -146,6 +146,7 @@ func (e *Engine) Replay(ctx context.Context, base event.Base, ack func(received,
 		s.Log.Resolve = p.resolve
 		defer p.end()
 	}
+	e.clock.follow(time.Now(), e.m.Clock())
 	return e.execute(ctx, s, ack)
 }
 
@@ -175,7 +176,7 @@ func (e *Engine) execute(ctx context.Context, s *lockstep.Secondary[board.Effect
 			if time.Since(acked) >= ackEvery {
 				ack(e.Held(s.Log.Received()), s.Verified())
 				acked, told = time.Now(), s.Verified()
-				e.executed(told)
+				e.clock.follow(e.executed(told), e.m.Clock())
 			}
 		case lockstep.Wait:
 			if told != s.Verified() {
@@ -197,13 +198,16 @@ func (e *Engine) execute(ctx context.Context, s *lockstep.Secondary[board.Effect
 	return ctx.Err()
 }
 
-// executed notes how long the log took here up to an LSN.
-func (e *Engine) executed(lsn uint64) {
+// executed notes how long the log took here up to an LSN, and returns by when it had arrived.
+func (e *Engine) executed(lsn uint64) time.Time {
 	e.feed.mu.Lock()
 	defer e.feed.mu.Unlock()
-	if came, ok := e.feed.came.of(lsn); ok {
-		e.Stats.Way.Executed.Note(time.Since(came))
+	came, ok := e.feed.came.of(lsn)
+	if !ok {
+		return time.Now()
 	}
+	e.Stats.Way.Executed.Note(time.Since(came))
+	return came
 }
 
 // replayEnds says with which error a replay ends, after one of its machine's or its

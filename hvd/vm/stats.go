@@ -25,6 +25,10 @@ type Stats struct {
 	Position, Clock                            atomic.Uint64 // counted exits; guest time, ns
 	LSN, Verified                              atomic.Uint64 // primary: written; secondary: received, and verified
 
+	// ClockBehind is how far a live guest's RTC is behind this host's date, ns. Linux starts from
+	// the RTC and counts the same time, and sets it when a time service has corrected the date.
+	ClockBehind atomic.Int64
+
 	faults atomic.Pointer[[]string]
 
 	Way Way // what a request of a client waits for

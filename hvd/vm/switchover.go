@@ -32,8 +32,8 @@ type paused struct {
 // pausedWait is how often a paused guest is looked at, beside what rings.
 const pausedWait = time.Millisecond
 
-// Pause stops a primary's guest where it is. Inputs are still taken, at that
-// position, until idle says that no disk request is under way and every effect
+// Pause stops a primary's guest at the end of its instruction. Inputs are still
+// taken there, until idle says that no disk request is under way and every effect
 // has left. Then the log ends, and done is told its length; later inputs wait.
 // Both functions are called by the loop and must not block. Inside Do.
 func (e *Engine) Pause(idle func() bool, done func(lsn uint64)) error {
@@ -83,12 +83,8 @@ func (e *Engine) standStill() error {
 // cutLog ends a paused guest's log. The digest has the secondary compare the CPU
 // and the devices once more before the guest is its own.
 func (e *Engine) cutLog() error {
-	digest, err := e.m.Digest()
-	if err != nil {
-		return err
-	}
-	if err := e.input(event.Entry{Kind: event.Digest, Data: digest}); err != nil {
-		return err
+	if logged, err := e.digest(); err != nil || !logged {
+		return err // the further exit may have effects, which the next round waits for
 	}
 	lsn := e.primary.Mark()
 	if err := e.flush(time.Now(), true); err != nil {

@@ -170,6 +170,8 @@ type Engine struct {
 	unsent    bool   // an effect waits for the log
 	urgent    bool   // and somebody waits for the effect
 	tell      bool   // the guest is to be told the time, as it may want to know
+	polled    bool   // its last exit read a clock
+	polls     int    // such exits while an interrupt has been waiting
 	at        place  // how the present position was found
 	chosen    uint64 // guest time when the traps were last thought about, ns
 	gateMu    sync.Mutex

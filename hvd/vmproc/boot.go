@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
@@ -78,6 +79,7 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 		g.m.Close()
 		return nil, err
 	}
+	g.m.Board.SetWall(time.Now()) // guest time starts now, however long memory and kernel took
 	g.join()
 	p.say(fmt.Sprintf("boots %s; accessed bits: %s", g.booted, g.accessedNow()))
 	return g, nil

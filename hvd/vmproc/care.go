@@ -189,6 +189,9 @@ func (p *Process) describeCare(s *api.VM, g *guest) {
 		}
 		return
 	}
+	if behind := time.Duration(g.Stats.ClockBehind.Load()); behind > time.Second {
+		s.ClockBehindSeconds = int(behind.Round(time.Second).Seconds())
+	}
 	_, known := p.portAddress(c.rules)
 	switch upFor, up := upkeep.UpFor(r, time.Duration(g.Stats.Clock.Load())); {
 	case c.hung != nil:

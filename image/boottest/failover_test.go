@@ -86,7 +86,7 @@ func TestPair(t *testing.T) {
 func TestFailover(t *testing.T) {
 	p := startPair(t, pairlab.Config{Target: pairlab.LIO})
 	p.use(t)
-	p.losePrimary(t)
+	p.keepsTime(t, func() { p.losePrimary(t) })
 }
 
 // trial is a pair with a guest under load.
