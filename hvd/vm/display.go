@@ -58,7 +58,11 @@ func (e *Engine) barrier(data []byte) error {
 	if e.primary != nil {
 		lsn = e.primary.Mark()
 	}
-	return e.effects([]board.Effect{{Kind: board.Barrier, Data: data}}, lsn)
+	err := e.effects([]board.Effect{{Kind: board.Barrier, Data: data}}, lsn)
+	if err == nil && e.paused != nil && !e.paused.cut {
+		return e.release() // the last acknowledgement may have come already
+	}
+	return err
 }
 
 const (
