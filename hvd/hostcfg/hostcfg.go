@@ -95,6 +95,8 @@ type Config struct {
 	NTP []string `json:"ntp,omitempty" example:"[\"192.0.2.1\"]"`
 	// Syslog is where copies of the host's logs go; nil means nowhere.
 	Syslog *Syslog `json:"syslog,omitempty"`
+	// StallLimitMS is how long the partner may stand still before it is taken for dead; 0 means 400.
+	StallLimitMS int `json:"stall_limit_ms,omitempty" example:"400"`
 
 	// Warnings are what people should change in the file, which an earlier release took, one line each.
 	Warnings []string `json:"-"`
@@ -190,6 +192,9 @@ func (c *Config) check() error {
 		return err
 	}
 	if err := checkText("token", c.Token); err != nil {
+		return err
+	}
+	if err := c.checkStall(); err != nil {
 		return err
 	}
 	if err := c.checkPeer(); err != nil {

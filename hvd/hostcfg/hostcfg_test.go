@@ -110,6 +110,8 @@ func TestParseRefuses(t *testing.T) {
 		{"storage networks overlap", `{"storage": [{"nic": "eth2", "address": "10.0.0.1/16"}, {"nic": "eth3", "address": "10.0.1.1/24"}]}`, "storage.address 10.0.1.1/24 of eth3 and of storage.address of eth2 10.0.0.1/16 overlap"},
 		{"storage and management overlap", `{"static": {"address": "10.0.0.1/24"}, "storage": [{"nic": "eth3", "address": "10.0.0.2/25"}]}`, "and of static.address 10.0.0.1/24 overlap"},
 		{"storage has the host's address", `{"static": {"address": "10.0.0.1/24"}, "storage": [{"nic": "eth3", "address": "10.0.0.1/24"}]}`, "is the same as static.address"},
+		{"stall limit in seconds", `{"stall_limit_ms": 2}`, "stall_limit_ms 2 is not between 50 and 2000"},
+		{"long stall limit", `{"stall_limit_ms": 2001}`, "stall_limit_ms 2001 is not between 50 and 2000"},
 		{"storage's MTU", `{"storage": [{"nic": "eth2", "mtu": 900}]}`, "storage.mtu 900 of eth2 is not between 1280 and 9216"},
 		{"time server", `{"ntp": ["http://time"]}`, "ntp: \"http://time\" is neither a name"},
 		{"time servers", `{"ntp": ["a","a","a","a","a","a","a","a","a"]}`, "at most 8"},
