@@ -147,6 +147,8 @@ type Host struct {
 	// Unfit says why VMs shouldn't run on the host, one line; UnfitReason says it for programs.
 	Unfit       string `json:"unfit,omitempty"`
 	UnfitReason Reason `json:"unfit_reason,omitempty"`
+	// VolumeRisk names a setting of the target that can lose acknowledged writes, one line.
+	VolumeRisk string `json:"volume_risk,omitempty"`
 	// InMemory says that all that the host keeps is gone with its next start, such as its name and its partner.
 	InMemory bool `json:"in_memory,omitempty"`
 

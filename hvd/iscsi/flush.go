@@ -86,3 +86,21 @@ func (s *Session) count(t *task) {
 		s.failedFlushes.Add(1)
 	}
 }
+
+// WriteBackRisk says to users what SharesWriteErrors means.
+const WriteBackRisk = "the target is Linux's (LIO) with a write cache, and can lose acknowledged writes when a disk or " +
+	"thin pool below it refuses one: create its fileio backstore with write_back=false"
+
+// SharesWriteErrors reports whether the target may tell one session of another one's lost write.
+// Linux's does so for a file in write-back mode: all sessions share the open file and its error.
+func (f Features) SharesWriteErrors() bool { return f.LIO() && f.WriteCache == Yes }
+
+// SharesWriteErrors is Features.SharesWriteErrors, without the flush that Features costs.
+func (s *Session) SharesWriteErrors(ctx context.Context) (bool, error) {
+	f := Features{Inquiry: s.Inquiry()}
+	if !f.LIO() {
+		return false, nil
+	}
+	err := s.lookModes(ctx, &f)
+	return f.SharesWriteErrors(), err
+}

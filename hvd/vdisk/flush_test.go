@@ -93,3 +93,27 @@ func TestTakeoverWritesBackWhatItFinds(t *testing.T) {
 		c.saved(t, d)
 	})
 }
+
+// TestFullPoolIsReportedOnce: people hear when the wait begins and ends, and not of each rewrite.
+func TestFullPoolIsReportedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, c := onPageCache(t)
+		c.refusals = 50
+		d.Live(t.Context(), false)
+		d.told(blk.OpWrite, 8, 7, true)
+		d.told(blk.OpFlush, 0, 0, true)
+		c.saved(t, d)
+		if d.Wait(); len(d.events) != 2 {
+			t.Errorf("events: %q", d.events)
+		}
+	})
+}
+
+// TestDirectWriteIsRepeatedAfterFailedFlush is for a write that bypasses the cache.
+func TestDirectWriteIsRepeatedAfterFailedFlush(t *testing.T) {
+	d, c := onPageCache(t)
+	err := d.write(t.Context(), d.Disks[0], blk.Request{Sector: 8, Data: bytes.Repeat([]byte{7}, volume.SectorSize)})
+	if err != nil || c.medium[8] != 7 {
+		t.Errorf("the target's disk has %d: %v", c.medium[8], err)
+	}
+}

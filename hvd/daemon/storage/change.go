@@ -25,6 +25,9 @@ func (s *Session) State() State {
 			now.Line = "no volume: " + api.OneLine(err.Error())
 		}
 	}
+	if s.store.WriteBack != nil && s.store.WriteBack() {
+		now.Risk = iscsi.WriteBackRisk
+	}
 	return now
 }
 

@@ -41,6 +41,8 @@ type Store struct {
 	// Err tells why the volume can't be reached right now, or nil. It wraps iscsi.ErrClosed once the session is closed
 	// for good and another login is needed.
 	Err func() error
+	// WriteBack reports whether iscsi.WriteBackRisk applies; nil: it doesn't.
+	WriteBack func() bool
 	// Close logs out.
 	Close func() error
 }
@@ -68,6 +70,7 @@ func Open(ctx context.Context, l Login) (Store, error) {
 		ShutOut:   func(ctx context.Context, keeper pair.HostID) error { return shutOut(ctx, s, l.Peer, keeper) },
 		ShutOutVM: func(ctx context.Context, slot int) error { return shutOutVM(ctx, s, l, slot) },
 		Err:       s.Err,
+		WriteBack: m.writeBack.Load,
 		Close:     s.Close,
 	}, nil
 }

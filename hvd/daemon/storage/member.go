@@ -14,6 +14,7 @@ type member struct {
 	joined atomic.Bool // set before the session is used by more than one goroutine, and read when it has to log in again
 	// generation is the target's count of changes to its registrations, when this session looked last. A target that has started again begins at 0.
 	generation atomic.Uint32
+	writeBack  atomic.Bool // iscsi.Session.SharesWriteErrors, at the last login
 }
 
 // join gets the session the right to write. warning says what the target lacks, or is empty.
@@ -21,6 +22,11 @@ func (m *member) join(ctx context.Context, s *iscsi.Session) (warning string, er
 	if err := s.RequireCompareAndWrite(ctx); err != nil {
 		return "", err
 	}
+	writeBack, err := s.SharesWriteErrors(ctx)
+	if err != nil {
+		return "", err
+	}
+	m.writeBack.Store(writeBack)
 	err = s.Join(ctx)
 	if errors.Is(err, iscsi.ErrUnsupported) {
 		return "the volume's target has no persistent reservations, so no VM can be protected", nil

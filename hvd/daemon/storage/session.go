@@ -74,6 +74,7 @@ type Session struct {
 type State struct {
 	Line    string // "ok", or what is wrong
 	Warning string // what the volume lacks, or empty
+	Risk    string // a setting of the target that can lose data, or empty
 	ID      string // empty: it isn't there
 }
 

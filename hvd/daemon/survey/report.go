@@ -143,7 +143,11 @@ func (f Findings) abilities(t *table) {
 		cache = "there is a write cache, or may be one, and no SYNCHRONIZE CACHE: a target that loses power loses acknowledged writes"
 	}
 	t.must("SYNCHRONIZE CACHE", x.SyncCache.String(), cache)
-	t.row("write cache", x.WriteCache.String())
+	risk := ""
+	if x.SharesWriteErrors() {
+		risk = iscsi.WriteBackRisk
+	}
+	t.should("write cache", x.WriteCache.String(), risk)
 	t.row("FUA", x.ForceAccess.String())
 	t.should("WRITE SAME", x.WriteSame.String(), unless(x.WriteSame, "new disks are zeroed by sending zeros, since there is no WRITE SAME"))
 	unmap := x.Unmap.String()

@@ -219,3 +219,13 @@ func look(t *testing.T, b volume.Blocks, s *iscsi.Session) Findings {
 	}
 	return f
 }
+
+func TestWriteBackOfLIOIsNamed(t *testing.T) {
+	for cache, named := range map[iscsi.Answer]bool{iscsi.Yes: true, iscsi.No: false} {
+		f := good()
+		f.Features.Vendor, f.Features.WriteCache = "LIO-ORG", cache
+		if r := f.Report(); !r.OK || strings.Contains(r.Verdict, "write_back=false") != named {
+			t.Errorf("write cache %v: %s", cache, r.Verdict)
+		}
+	}
+}
