@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
+	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 )
 
@@ -94,7 +97,7 @@ func (d *instance) keepFit(ctx context.Context) {
 			if _, busy := moving.LoadOrStore(v, true); !busy {
 				all.Go(func() {
 					defer moving.Delete(v)
-					supervise.Sleep(ctx, d.handOver(ctx, v, report.Why))
+					supervise.Sleep(ctx, d.handOver(ctx, v, report))
 				})
 			}
 		}
@@ -114,19 +117,30 @@ func (d *instance) judgeFitness(start time.Time) (report wire.Fitness, leave boo
 }
 
 // handOver switches a VM over if it runs here with a replica, and returns when to look at it again.
-func (d *instance) handOver(ctx context.Context, v *fleet.VM, why string) (pause time.Duration) {
+func (d *instance) handOver(ctx context.Context, v *fleet.VM, report wire.Fitness) (pause time.Duration) {
 	if s := v.State(ctx); !s.Live || !s.Protected {
 		return min(time.Second, d.opt.Poll)
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverLimit)
 	defer cancel()
+	if api.Reason(report.Reason) == api.ReasonNoCarrier && !d.hasStoragePort() {
+		// A switchover needs the volume. The partner takes over once it hears that this host has none.
+		_, _ = v.Socket.Do(ctx, http.MethodPost, "/volume-cut") // else the process finds out by itself
+		return time.Second
+	}
 	begun := time.Now()
 	if reply, err := v.Socket.Do(ctx, http.MethodPost, "/hand-over"); err != nil || reply.Status != http.StatusOK {
 		// The VM's events say why. An attempt stops the guest, so a long one is repeated later.
 		return 5 * time.Since(begun)
 	}
-	d.report.Event(api.EventHardware, api.ReasonHandedOver, v.Name, "handed over, as this host is unfit: "+why)
+	d.report.Event(api.EventHardware, api.ReasonHandedOver, v.Name, "handed over, as this host is unfit: "+report.Why)
 	return 0
+}
+
+// hasStoragePort reports whether there is a way to the volume beside the VMs' network.
+func (d *instance) hasStoragePort() bool {
+	nics, _ := platform.UsedNICs(d.config(), d.opt.NICs())
+	return slices.ContainsFunc(nics, func(n checkup.NIC) bool { return n.Use == platform.Storage && n.Carrier })
 }
 
 // mayDrain refuses a drain that would cut VMs off. Updates drain with nobody watching; they retry.

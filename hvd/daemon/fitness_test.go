@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/durable"
 )
@@ -52,6 +53,21 @@ func (h *host) statusSays(t *testing.T, c *api.Client, text string) {
 	})
 }
 
+func withStoragePort(t *testing.T, h *host) {
+	h.write(t, strings.Replace(string(h.config(t)), "{", `{"storage": [{"nic": "eth2"}], `, 1))
+	h.nics = []checkup.NIC{{Name: "eth2", Carrier: true}}
+}
+
+func TestUnfitHostWithOnePortGivesUpTheVolume(t *testing.T) {
+	a, _, ca, _ := scripted(t)
+	runOn(t, a)
+	a.sensors.pulled.Store(true)
+	a.eventually(t, "db's process is told", func() bool {
+		vm, err := ca.VM(t.Context(), "db")
+		return err == nil && vm.Epoch == 9
+	})
+}
+
 func TestUnfitHostHandsOver(t *testing.T) {
 	for name, c := range map[string]struct {
 		harm        func(*fakeSensors)
@@ -62,7 +78,7 @@ func TestUnfitHostHandsOver(t *testing.T) {
 		"memory":  {func(s *fakeSensors) { s.errors.Store(12) }, "a rising count of corrected memory errors at mc0", "at mc0: 12"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, _, ca, _ := scripted(t)
+			a, _, ca, _ := scripted(t, withStoragePort)
 			runOn(t, a)
 			c.harm(&a.sensors)
 			a.eventually(t, "db is handed over", func() bool { return a.count("VM db: handed over, as this host is unfit: "+c.why) == 1 })

@@ -43,8 +43,9 @@ func scriptedVM(dir string) error {
 	}
 	mux.HandleFunc("GET /v1/vm", state)
 	for action, then := range map[string]string{
-		"hand-over": `{"role": "secondary"}`,
-		"start":     `{"role": "solo", "live": true, "owner": "this"}`, "stop": `{"role": "standby", "owner": "nobody"}`,
+		"volume-cut": `{"role": "standby", "epoch": 9}`,
+		"hand-over":  `{"role": "secondary"}`,
+		"start":      `{"role": "solo", "live": true, "owner": "this"}`, "stop": `{"role": "standby", "owner": "nobody"}`,
 	} {
 		mux.HandleFunc("POST /v1/vm/"+action, func(w http.ResponseWriter, r *http.Request) {
 			renameio.WriteFile(dir+".state", []byte(then), 0o600)
@@ -59,7 +60,7 @@ func scriptedVM(dir string) error {
 }
 
 // scripted are two hosts in session, with the scripted VMs db and web.
-func scripted(t *testing.T) (a, b *host, ca, cb *api.Client) {
+func scripted(t *testing.T, prepare ...func(*testing.T, *host)) (a, b *host, ca, cb *api.Client) {
 	t.Helper()
 	a, b = pairOf(t)
 	b.mem = a.mem
@@ -72,6 +73,9 @@ func scripted(t *testing.T) (a, b *host, ca, cb *api.Client) {
 	}
 	for _, h := range []*host{a, b} {
 		h.opt.Command = func(c Child) (string, []string) { return os.Args[0], []string{"fake-vm", c.Name, c.RunDir, "scripted"} }
+		for _, do := range prepare {
+			do(t, h)
+		}
 		h.start(t)
 	}
 	ca, cb = a.client(t, "s3cret"), b.client(t, "s3cret")

@@ -31,6 +31,7 @@ var commands = map[string]struct {
 	"switchover":    {pair.Switchover, "changes hosts", "can't change hosts", "has not changed hosts"},
 	handOver:        {pair.Switchover, "changes hosts", "can't change hosts", "has not changed hosts"},
 	"test-failover": {pair.TestFailover, "changes hosts", "can't change hosts", "has not changed hosts"},
+	"volume-cut":    {verb: pair.VolumeCut},
 	"drain":         {verb: pair.Drain},
 	"undrain":       {verb: pair.Undrain},
 	"unprotect":     {verb: pair.Unprotect},
