@@ -2,10 +2,10 @@ package vm
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/bits"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/event"
@@ -30,19 +30,15 @@ type SeedStats struct {
 	Total  time.Duration
 }
 
-const (
-	// A live transfer ends when so few pages are left, or after so many rounds.
-	fewPages  = 512
-	maxRounds = 8
-	// pageBatch is how many pages go into one call of Sink.Pages.
-	pageBatch = 256
-)
+// pageBatch is how many pages go into one call of Sink.Pages.
+const pageBatch = 256
 
 // Seed sends the running machine's state to sink: its memory while it runs,
 // round by round, then, with the guest stopped, what changed last and the rest
 // of the state. The machine is a primary from that position on; its log goes
 // to send, which must not reach the other side before the snapshot has. On an
-// error before that position it runs on alone.
+// error before that position it runs on alone. An *OutrunError says that the
+// guest writes faster than sink takes pages, even when it is braked.
 //
 // known, if not nil, says that the other side has a page with this content
 // already; the first round leaves it out. What the guest writes to it meanwhile
@@ -68,17 +64,8 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 		}
 	}()
 	set := firstRound(e.m.Memory, known, &stats)
-	take := func(m *machine.Machine) error { return m.TakeDirty(set) }
-	if err := e.sendRounds(ctx, sink, set, &stats, take); err != nil {
-		return stats, err
-	}
-	if err := e.sendBraked(ctx, sink, set, &stats, take); err != nil {
-		return stats, err
-	}
 	var l last
-	err = e.Do(ctx, func(m *machine.Machine) error {
-		stopped := time.Now()
-		defer func() { stats.Pause = time.Since(stopped) }()
+	err = e.converge(ctx, sink, set, &stats, e.m.TakeDirty, func(m *machine.Machine) error {
 		var err error
 		if l.snapshot, err = m.Snapshot(); err != nil {
 			return err
@@ -87,7 +74,9 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 		if err := m.TakeDirty(set); err != nil {
 			return err
 		}
-		l.copyPages(m.Memory, set)
+		if err := l.copyPages(m.Memory, set); err != nil {
+			return err
+		}
 		l.base = m.Base()
 		e.tellScreen(sink)
 		e.seeding = false
@@ -101,65 +90,81 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 	return stats, err
 }
 
-// sendRounds sends the pages of a set while the guest runs, then those that take
-// finds written meanwhile, and so on until few are left in the set.
-func (e *Engine) sendRounds(ctx context.Context, sink Sink, set []uint64, stats *SeedStats, take func(*machine.Machine) error) error {
-	for stats.Rounds < maxRounds && count(set) > fewPages {
-		if err := e.sendRound(ctx, sink, set, stats, take); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (e *Engine) sendRound(ctx context.Context, sink Sink, set []uint64, stats *SeedStats, take func(*machine.Machine) error) error {
-	if err := sendPages(ctx, sink, mem.PageSet(set), e.m.Memory.Page, stats); err != nil {
-		return err
-	}
-	stats.Rounds++
-	clear(set)
-	return e.Do(ctx, take)
-}
-
-// brakes are how long a guest runs between two stops, round by round, if it writes faster than its memory can be sent; brakeStop is how long
-// each of them is. What is left for the last round would hold the guest up for longer: its effects wait until that has arrived.
-var brakes = []time.Duration{40 * time.Millisecond, 20 * time.Millisecond, 10 * time.Millisecond, 5 * time.Millisecond, 5 * time.Millisecond}
-
-const brakeStop = 40 * time.Millisecond
-
-// sendBraked sends more rounds, while the guest is slowed down more and more, until the last one is short.
-func (e *Engine) sendBraked(ctx context.Context, sink Sink, set []uint64, stats *SeedStats, take func(*machine.Machine) error) error {
-	for _, run := range brakes {
-		if count(set) <= maxLastPages {
-			return nil
-		}
-		release := e.brake(ctx, run)
-		err := e.sendRound(ctx, sink, set, stats, take)
-		release()
+// converge sends the pages of set, and those that take finds written meanwhile, as a plan says.
+// When few enough are left it calls finish, before the guest can write more. If that returns
+// ErrTooBusy, the rounds go on.
+func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *SeedStats,
+	take func(written []uint64) error, finish func(*machine.Machine) error,
+) error {
+	b := e.newBrake(ctx)
+	defer b.release()
+	p, todo, written := plan{share: 1, pages: 64 * len(set)}, backlog{set: set}, make([]uint64, len(set))
+	for done := false; !done; stats.Rounds++ {
+		begun := time.Now()
+		sent, err := todo.send(ctx, sink, e.m.Memory, p.pages, stats)
 		if err != nil {
 			return err
 		}
+		var pause time.Duration
+		err = e.Do(ctx, func(m *machine.Machine) (err error) {
+			stopped := time.Now()
+			if err := take(written); err != nil {
+				return err
+			}
+			r := round{sent: sent, took: stopped.Sub(begun)}
+			r.written, r.left = todo.add(written)
+			if done, err = p.next(r); !done {
+				return err
+			}
+			if err = finish(m); errors.Is(err, ErrTooBusy) {
+				done, err = false, nil
+			}
+			pause = time.Since(stopped)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		stats.Pause = pause
+		b.set(p.share)
 	}
 	return nil
 }
 
-// brake has the guest stand still again and again, and run that long in between.
-func (e *Engine) brake(ctx context.Context, run time.Duration) (release func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var braking sync.WaitGroup
-	braking.Go(func() {
-		pause := func(d time.Duration) {
-			select {
-			case <-time.After(d):
-			case <-ctx.Done():
+// backlog is the set of pages that are still to be sent. It goes round the memory, so that pages
+// which change all the time aren't sent more often than the others.
+type backlog struct {
+	set []uint64
+	at  int // the word that is next
+}
+
+// add moves the pages of written into the backlog, and counts both.
+func (b *backlog) add(written []uint64) (moved, left int) {
+	for i, w := range written {
+		b.set[i], written[i] = b.set[i]|w, 0
+		moved, left = moved+bits.OnesCount64(w), left+bits.OnesCount64(b.set[i])
+	}
+	return moved, left
+}
+
+// send sends and removes about most pages, or all if there are fewer. It lists a batch at a time:
+// a list of all pages of 256 GiB takes 512 MiB.
+func (b *backlog) send(ctx context.Context, sink Sink, m *mem.Memory, most int, stats *SeedStats) (sent int, err error) {
+	batch := make([]int, 0, pageBatch)
+	for i := 0; i < len(b.set) && sent < most; i++ {
+		for w := b.set[b.at]; w != 0; w &= w - 1 {
+			batch = append(batch, b.at*64+bits.TrailingZeros64(w))
+			sent++
+		}
+		b.set[b.at] = 0
+		if b.at++; b.at == len(b.set) || len(batch)+64 > pageBatch { // a batch's pages must rise
+			if err := sendPages(ctx, sink, batch, m.Page, stats); err != nil {
+				return sent, err
 			}
+			batch, b.at = batch[:0], b.at%len(b.set)
 		}
-		for ctx.Err() == nil {
-			_ = e.Do(ctx, func(*machine.Machine) error { pause(brakeStop); return nil }) // the transfer finds out when the loop has ended
-			pause(run)
-		}
-	})
-	return func() { cancel(); braking.Wait() }
+	}
+	return sent, sendPages(ctx, sink, batch, m.Page, stats)
 }
 
 // last is the end of a state transfer, taken while the guest stood still.
@@ -170,12 +175,17 @@ type last struct {
 	content  []byte
 }
 
-func (l *last) copyPages(memory *mem.Memory, set []uint64) {
+// copyPages returns ErrTooBusy for more than maxLastPages.
+func (l *last) copyPages(memory *mem.Memory, set []uint64) error {
+	if count(set) > maxLastPages {
+		return ErrTooBusy
+	}
 	l.pages = mem.PageSet(set)
 	l.content = make([]byte, 0, len(l.pages)*mem.PageSize)
 	for _, p := range l.pages {
 		l.content = append(l.content, memory.Page(p)...)
 	}
+	return nil
 }
 
 func (l *last) page(p int) []byte {

@@ -50,13 +50,8 @@ var (
 	ErrTooBusy    = errors.New("the guest writes to its memory faster than the recording can be sent; try again when it is less busy")
 )
 
-const (
-	// maxLastPages bounds what the guest stands still for at the end of a tape's
-	// state transfer, and is what a secondary's aims at: 32 MiB.
-	maxLastPages = 8 << 10
-	// looksPerKick is how many positions are looked at before the guest is kicked.
-	looksPerKick = 64
-)
+// looksPerKick is how many positions are looked at before the guest is kicked.
+const looksPerKick = 64
 
 // Tape sends the running machine's state to out, as Seed does, and its log from
 // that position on. It returns when the state is sent. The guest goes on as if
@@ -77,17 +72,19 @@ func (e *Engine) Tape(ctx context.Context, out TapeSink) (stats SeedStats, err e
 	for p := range pages {
 		set[p/64] |= 1 << (p % 64)
 	}
-	err = e.sendRounds(ctx, out, set, &stats, func(*machine.Machine) error {
+	take := func(*machine.Machine) error {
 		if e.tape != t {
 			return errors.New(t.why)
 		}
 		return e.takeWatched(set)
-	})
-	if err != nil {
-		return stats, err
 	}
-	if count(set) > maxLastPages {
-		return stats, ErrTooBusy
+	for todo := (backlog{set: set}); stats.Rounds < maxRounds && count(set) > fewPages; stats.Rounds++ {
+		if _, err := todo.send(ctx, out, e.m.Memory, pages, &stats); err != nil {
+			return stats, err
+		}
+		if err := e.Do(ctx, take); err != nil {
+			return stats, err
+		}
 	}
 	l, err := e.tapeSnapshot(ctx, t, set, &stats)
 	if err != nil {
@@ -180,7 +177,9 @@ func (e *Engine) lastOf(t *tape, set []uint64, l *last) (err error) {
 	if l.snapshot, err = e.m.Peek(); err != nil { // which has the harvest
 		return err
 	}
-	l.copyPages(e.m.Memory, set)
+	if err := l.copyPages(e.m.Memory, set); err != nil {
+		return err
+	}
 	l.base, err = e.rollTape(t)
 	return err
 }
