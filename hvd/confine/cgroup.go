@@ -96,6 +96,6 @@ func (c *Cgroup) Limit(guest uint64) error {
 	if c.memory == nil {
 		return nil
 	}
-	_, err := fmt.Fprint(c.memory, guest+guest/64+Headroom)
+	_, err := fmt.Fprint(c.memory, guest+Budget(guest))
 	return errors.Join(err, c.memory.Close())
 }

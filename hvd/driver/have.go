@@ -33,6 +33,9 @@ func (h *have) take(payload []byte) (whole bool, err error) {
 	case first*wire.SumSize != len(h.sums) || len(h.sums)+len(sums) > h.limit*wire.SumSize:
 		return false, errHave
 	default:
+		if h.sums == nil { // to grow it would take twice the room, and it has 1 GiB for a guest of 256
+			h.sums = make([]byte, 0, h.limit*wire.SumSize)
+		}
 		h.sums = append(h.sums, sums...)
 	}
 	return h.whole, nil

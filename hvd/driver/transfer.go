@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -34,7 +35,14 @@ type Transfer struct {
 	mu      sync.Mutex
 	through bool // the state is sent
 	waiting []lockstep.Piece
+	bytes   int // of all log before that
 }
+
+// MaxWaiting bounds the log that waits for the end of the state, in bytes. The peer takes no more.
+const MaxWaiting = lockstep.MaxIntake
+
+// ErrTooBusy is what Live.Seed reports, perhaps wrapped, for a transfer that doesn't converge.
+var ErrTooBusy = errors.New("the state transfer was given up")
 
 // Stream is where pages of memory go.
 func (t *Transfer) Stream() Stream { return t.stream }
@@ -50,6 +58,7 @@ func (t *Transfer) Known(page int, content []byte) bool { return t.have.known(pa
 
 // State sends the machine's rest, and lets the log go.
 func (t *Transfer) State(state []byte) error {
+	t.have.sums = nil // else they would stay for as long as the log lasts
 	for len(state) > 0 {
 		n := min(len(state), wire.StatePiece)
 		if err := t.stream.Send(wire.Frame{Type: wire.TypeState, Payload: state[:n]}); err != nil {
@@ -62,6 +71,9 @@ func (t *Transfer) State(state []byte) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.bytes > MaxWaiting {
+		return lockstep.ErrBehind
+	}
 	t.through = true
 	for _, p := range t.waiting {
 		if err := t.stream.SendLog(p.LSN, p.Bytes); err != nil {
@@ -76,11 +88,16 @@ func (t *Transfer) State(state []byte) error {
 func (t *Transfer) Log(lsn uint64, batch []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.through {
-		t.waiting = append(t.waiting, lockstep.Piece{LSN: lsn, Bytes: batch})
+	if t.through {
+		_ = t.stream.SendLog(lsn, batch)
 		return
 	}
-	_ = t.stream.SendLog(lsn, batch)
+	if t.bytes += len(batch); t.bytes > MaxWaiting {
+		t.waiting = nil
+		t.stream.Abort(lockstep.ErrBehind)
+		return
+	}
+	t.waiting = append(t.waiting, lockstep.Piece{LSN: lsn, Bytes: batch})
 }
 
 // acknowledged lets go of what the secondary has.
@@ -132,9 +149,13 @@ func (d *Driver) sendState(t *Transfer) {
 		if err == nil {
 			return
 		}
+		fault := pair.SeedFailed
+		if errors.Is(err, ErrTooBusy) {
+			fault = pair.TooBusy
+		}
 		loop(func(d *Driver) {
 			if d.carrier != nil && d.carrier.sends() == t {
-				d.Step(pair.Faulted{Fault: pair.SeedFailed})
+				d.Step(pair.Faulted{Fault: fault})
 			}
 		})
 	})

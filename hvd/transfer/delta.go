@@ -67,8 +67,14 @@ const (
 
 // AppendDelta encodes head and pages, which are in rising order, behind dst.
 // page returns the content of one. memo remembers them.
+//
+// Of more than MaxDelta pages it encodes only the number. ApplyDelta refuses such a delta either
+// way, and to copy gigabytes for that would get the sender killed.
 func AppendDelta(dst, head []byte, pages []int, page func(int) []byte, memo *Memo) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(pages)))
+	if len(pages) > MaxDelta {
+		return dst
+	}
 	last := -1
 	buf := scratch.Get().(*[]byte)
 	defer scratch.Put(buf)

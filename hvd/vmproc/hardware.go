@@ -32,6 +32,7 @@ func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape, processor *vc
 			return nil, err
 		}
 	}
+	limitHeap(made.MemoryBytes)
 	m, err := machine.New(p.sys, made)
 	if err != nil {
 		return nil, err

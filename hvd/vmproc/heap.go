@@ -4,15 +4,20 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+
+	"github.com/duet-ft/duet/hvd/confine"
 )
 
 // A collection takes some five million instructions however little there is to collect, and by default comes with each 4 MB: for a busy guest,
-// hundreds of times a minute. So a small heap may grow by gcRoom bytes, and a larger one to twice its size, up to gcLimit (log that waits for a
-// secondary's CPU).
+// hundreds of times a minute. So a small heap may grow by gcRoom bytes, and a larger one to twice its size, up to a limit. That is
+// gcLimit until the guest's size is known.
 const (
 	gcRoom  = 16 << 20
 	gcLimit = 512 << 20
 )
+
+// limitHeap keeps garbage within the budget of a guest of so many bytes.
+func limitHeap(guest uint64) { debug.SetMemoryLimit(int64(confine.HeapLimit(guest))) }
 
 // gcPercent is by how much a heap may grow that has so many bytes alive. It comes in steps, since each change stops all goroutines for a moment.
 func gcPercent(alive uint64) int { return 100 * int(max(1, gcRoom/max(alive, 4<<20))) }

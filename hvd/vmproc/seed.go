@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
@@ -70,12 +71,21 @@ func (g *guest) Seed(t *driver.Transfer, done func(error)) {
 			g.p.seeded(stats, link.Stats().BytesOut-before)
 			done(nil)
 		case ctx.Err() == nil && !errors.Is(err, vm.ErrEnded): // else the guest's end is told
-			if !errors.Is(err, session.ErrBye) { // else the link tells it
-				g.p.say("state transfer: " + err.Error())
-			}
-			done(err)
+			done(g.p.seedFailed(err))
 		}
 	}()
+}
+
+// seedFailed says why a state transfer has failed, and returns the error for the driver.
+func (p *Process) seedFailed(err error) error {
+	switch {
+	case errors.As(err, new(*vm.OutrunError)):
+		err = fmt.Errorf("%w: %w", driver.ErrTooBusy, err)
+		p.note(pair.ReasonGuestTooBusy, err.Error())
+	case !errors.Is(err, session.ErrBye): // else the link tells it
+		p.say("state transfer: " + err.Error())
+	}
+	return err
 }
 
 // send sends a guest's state, without the pages that the peer has already.

@@ -14,9 +14,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sort"
 	"sync"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/confine"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/disks"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
@@ -161,20 +163,30 @@ func (s *Definitions) hasProcessor(def volume.Definition) error {
 	return nil
 }
 
-// A host keeps hostMiB of its memory for the kernel and its own programs, and copyMiB for each VM's processes.
-const hostMiB, copyMiB = 192, 48
-
 // fits says whether this host has the memory for a VM beside the others. Each host of a pair holds all VMs, running or not.
 func (s *Definitions) fits(def volume.Definition) error {
-	has := s.cfg.Memory()
-	taken, kept := 0, hostMiB+copyMiB
+	var others []int
 	for _, v := range s.cfg.Fleet.List() {
 		if other, _ := v.Definition(); other.Name != def.Name { // else it is to have another size
-			taken, kept = taken+other.MemoryMiB, kept+copyMiB
+			others = append(others, other.MemoryMiB)
 		}
 	}
-	// Compared as a difference: what comes from the caller may be any number.
-	left := has - taken - kept
+	return admit(def, others, s.cfg.Memory())
+}
+
+// hostMiB is the memory that a host keeps for the kernel and its own programs.
+const hostMiB = 192
+
+func reserveMiB(guestMiB int) int { return int(confine.Reserve(uint64(guestMiB)<<20) >> 20) }
+
+// admit refuses a VM unless the host has room for all guests and their buffers. Sizes are in MiB.
+func admit(def volume.Definition, others []int, has int) error {
+	taken, kept := 0, hostMiB
+	for _, other := range others {
+		taken, kept = taken+other, kept+reserveMiB(other)
+	}
+	// The largest guest that fits. What comes from the caller may be any number, so nothing is added to it.
+	left := sort.Search(has, func(n int) bool { return n+1+reserveMiB(n+1) > has-taken-kept })
 	if def.MemoryMiB <= left {
 		return nil
 	}
@@ -182,7 +194,7 @@ func (s *Definitions) fits(def volume.Definition) error {
 	if taken > 0 {
 		line += fmt.Sprintf(", %d of them other VMs'", taken)
 	}
-	return api.Refusef(http.StatusBadRequest, api.ReasonNoMemory, "%s): it needs %d itself, so %d are left", line, kept, max(0, left))
+	return api.Refusef(http.StatusBadRequest, api.ReasonNoMemory, "%s): it needs %d itself, so %d are left", line, kept+reserveMiB(left), left)
 }
 
 // Delete implements server.Backend.
