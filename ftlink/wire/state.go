@@ -29,6 +29,15 @@ type State[Snapshot any] struct {
 	Screen Screen `json:"screen"`
 	// Booted says for people what the guest was started from. The same hosts send none, and skip it.
 	Booted string `json:"booted"`
+	// Stations are what the guest has sent from beside its cards' own addresses, the newest last.
+	// Hosts of the first two releases send none, and skip it.
+	Stations []Station `json:"stations,omitempty"`
+}
+
+// Station is a source address that switches have learned from a guest.
+type Station struct {
+	MAC  [6]byte `json:"mac"`
+	VLAN uint16  `json:"vlan,omitempty"` // 0: untagged
 }
 
 // Base is what the first entry of a log is relative to.

@@ -149,13 +149,19 @@ func (a *arrival) Restore(state []byte, f *driver.Follower) (driver.Replica, err
 	}
 	g.join()
 	g.p.runsElsewhere()
+	g.inherit(s)
+	g.follow(event.Base(s.Base), f)
+	shrink()
+	return g, nil
+}
+
+// inherit takes over what the sender knows of the guest beside its machine.
+func (g *guest) inherit(s wire.State[*machine.Snapshot]) {
 	g.accessed, g.booted = boot.Accessed(s.Accessed), s.Booted
 	g.blind.Store(!s.Points) // for when this copy leads
 	g.plain.Store(!s.Answers)
 	g.rim.console.Continue(console.History(s.Screen))
-	g.follow(event.Base(s.Base), f)
-	shrink()
-	return g, nil
+	g.p.stations.add(s.Stations...)
 }
 
 // Drop implements driver.Arrival: the memory is kept for the next state transfer.

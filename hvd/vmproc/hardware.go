@@ -37,6 +37,7 @@ func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape, processor *vc
 	if err != nil {
 		return nil, err
 	}
+	p.stations.reset()
 	g := p.surround(&guest{m: m, made: made})
 	p.tellUnlocked(g)
 	return g, nil

@@ -25,38 +25,15 @@ func (n network) Beat(m pair.Message) {
 	n.p.complain(n.p.pulse.beat(m, time.Now()))
 }
 
-// announceAt is when the network is told where the VM is, after it went live:
-// the first frame may come before a bridge forwards.
-var announceAt = []time.Duration{0, 50 * time.Millisecond, 200 * time.Millisecond, time.Second}
-
 // Announce implements driver.Network.
 func (n network) Announce() {
-	p := n.p
-	g := p.guest()
-	if g == nil {
-		return
+	if g := n.p.guest(); g != nil {
+		g.rim.announcer.begin(g.ctx, trustedFor)
 	}
-	frames := p.stations.announcements(g.rim.cards)
-	go func() {
-		begun := time.Now()
-		for _, at := range announceAt {
-			select {
-			case <-p.life.Done():
-				return
-			case <-time.After(at - time.Since(begun)):
-			}
-			for _, f := range frames {
-				g.rim.send(f)
-			}
-			if g.made.Board.NICs != nil { // the log of an older machine must have no such entry
-				g.Input(event.Entry{Kind: event.Announce})
-			}
-		}
-	}()
 }
 
 // forwardFor is how long packets are sent after a VM that has left; its new host announces
-// it at once and again, for one second (announceAt).
+// it four times meanwhile.
 const forwardFor = 1500 * time.Millisecond
 
 // forward sends the packets that come in for a VM that has left after it, for a
@@ -76,7 +53,7 @@ func (p *Process) forward(r *rim, to driver.Stream) {
 // come from its new host. One that can't be sent is lost, as on a busy wire.
 func (p *Process) sendAfter(to driver.Stream, in event.Entry) {
 	own := func(n volume.NICDef) bool { return sentBy(in.Data, n.MAC) }
-	if in.Kind == event.Frame && !slices.ContainsFunc(p.def.NICs(), own) {
+	if in.Kind == event.Frame && !slices.ContainsFunc(p.def.NICs(), own) && !p.stations.sent(in.Data) {
 		_ = to.Send(wire.Frame{Type: wire.TypePacket, Payload: in.Data})
 	}
 }

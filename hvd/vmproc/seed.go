@@ -180,12 +180,16 @@ func (s *sender) Screen(waiting []byte) { s.screen = s.g.rim.console.History(wai
 
 // Snapshot implements vm.Sink.
 func (s *sender) Snapshot(m *machine.Snapshot, base event.Base) error {
-	b, err := wire.State[*machine.Snapshot]{
-		Base: wire.Base(base), Snapshot: m, Accessed: wire.Accessed(s.g.accessed), Points: s.g.p.by.Method != locate.None, Answers: true,
-		Screen: wire.Screen(s.screen), Booted: s.g.booted,
-	}.Encode()
+	b, err := s.state(m, base).Encode()
 	if err != nil {
 		return err
 	}
 	return s.to.State(b)
+}
+
+func (s *sender) state(m *machine.Snapshot, base event.Base) wire.State[*machine.Snapshot] {
+	return wire.State[*machine.Snapshot]{
+		Base: wire.Base(base), Snapshot: m, Accessed: wire.Accessed(s.g.accessed), Points: s.g.p.by.Method != locate.None, Answers: true,
+		Screen: wire.Screen(s.screen), Booted: s.g.booted, Stations: s.g.p.stations.all(),
+	}
 }

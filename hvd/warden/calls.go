@@ -28,6 +28,7 @@ const (
 	callListen  call[none, none]           = cancel + 1 + iota // a descriptor: api.sock
 	callGoLive  call[none, liveAnswer]     = cancel + 1 + iota // a descriptor for each part
 	callKeepTap call[none, none]           = cancel + 1 + iota // it is answered when it is cancelled
+	callUplink  call[string, string]       = cancel + 1 + iota // it is answered when the uplink has changed
 	callVsock   call[none, none]           = cancel + 1 + iota // a descriptor: a connection to vsock.sock
 	callKnock   call[netip.AddrPort, none] = cancel + 1 + iota
 	callCounter call[counter, none]        = cancel + 1 + iota // a descriptor

@@ -120,6 +120,7 @@ func New(cfg Config) *Warden {
 	handle(w, callNow, func(context.Context, none) (Now, error) { return w.now(), nil })
 	handleFiles(w, callGoLive, w.goLive)
 	handle(w, callKeepTap, w.keepTap)
+	handle(w, callUplink, awaitUplink)
 	w.handleProcess()
 	w.handleLink()
 	return w

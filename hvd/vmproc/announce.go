@@ -1,0 +1,103 @@
+package vmproc
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/event"
+)
+
+const (
+	// Announcements are repeated at growing gaps for a minute: a switch port with classic spanning
+	// tree drops them for up to 50 s after it has come up.
+	announceFor      = time.Minute
+	firstAnnounceGap = 50 * time.Millisecond
+	maxAnnounceGap   = 4 * time.Second
+	// trustedFor is how long a copy that has just won the VM announces without asking the gate.
+	trustedFor = 1500 * time.Millisecond
+	// announceBurst is how many frames leave each millisecond, so that no queue overflows.
+	announceBurst = 32
+)
+
+// announcer tells switches where a guest's addresses are.
+type announcer struct {
+	frames func() [][]byte
+	send   func(frame []byte)
+	ask    func() // has the guest announce itself, too
+	// gate returns when a frame of the guest's could leave. A primary that was cut off may have
+	// lost the VM without knowing it, and must not draw its traffic back.
+	gate func(context.Context) error
+
+	mu   sync.Mutex
+	stop context.CancelFunc // of the series under way
+}
+
+func newAnnouncer(r *rim) *announcer {
+	return &announcer{
+		frames: func() [][]byte { return r.p.stations.announcements(r.cards) },
+		send:   r.send,
+		gate:   viewed{r.g}.Barrier,
+		ask: func() {
+			if r.g.made.Board.NICs != nil { // the log of an older machine must have no such entry
+				r.g.Input(event.Entry{Kind: event.Announce})
+			}
+		},
+	}
+}
+
+// begin starts a series of announcements in place of the last one. Those in the time that is
+// trusted don't wait for the gate.
+func (a *announcer) begin(ctx context.Context, trusted time.Duration) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.stop != nil {
+		a.stop()
+	}
+	ctx, a.stop = context.WithCancel(ctx)
+	go a.repeat(ctx, time.Now(), trusted)
+}
+
+func (a *announcer) repeat(ctx context.Context, begun time.Time, trusted time.Duration) {
+	wait := func(d time.Duration) bool {
+		select {
+		case <-ctx.Done():
+		case <-time.After(d):
+		}
+		return ctx.Err() == nil
+	}
+	for gap := firstAnnounceGap; ; gap = min(4*gap, maxAnnounceGap) {
+		if time.Since(begun) >= trusted && a.gate(ctx) != nil {
+			return
+		}
+		for burst := range slices.Chunk(a.frames(), announceBurst) {
+			for _, f := range burst {
+				a.send(f)
+			}
+			if !wait(time.Millisecond) {
+				return
+			}
+		}
+		a.ask()
+		if time.Since(begun) >= announceFor || !wait(gap) {
+			return
+		}
+	}
+}
+
+// followUplink announces the guest whenever the host's way to the switches changes, until the
+// guest or the warden ends. Linux announces only a bond's own addresses.
+func (r *rim) followUplink() {
+	ctx := r.g.ctx
+	for seen := ""; ; {
+		now, err := r.p.warden.Uplink(ctx, seen)
+		if err != nil {
+			return
+		}
+		if seen != "" {
+			r.announcer.begin(ctx, 0)
+		}
+		seen = now
+	}
+}
