@@ -105,7 +105,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	state.DiskWork, state.Unprotected = work, def.Unprotected
 	state.MemoryMiB, state.MAC, state.CID, state.Cmdline, state.Kernel = def.MemoryMiB, def.MAC, def.CID, def.Cmdline, def.Kernel
 	state.CPU, state.Boot, state.Screen = def.CPU, def.Boot, def.Boot == volume.BootFirmware
-	if state.Router = def.Router; len(def.Addresses) > 0 {
+	if state.Router, state.RouterUndecided = def.Router, def.RouterUndecided; len(def.Addresses) > 0 {
 		state.Addresses = &def.Addresses
 	}
 	state.CD, state.CloudInit = def.CD, def.CloudInit != nil
