@@ -79,7 +79,9 @@ func (a *announcer) repeat(ctx context.Context, begun time.Time, trusted time.Du
 				return
 			}
 		}
-		a.ask()
+		if gap < maxAnnounceGap { // later answers would pass for signs of life of a guest that hangs
+			a.ask()
+		}
 		if time.Since(begun) >= announceFor || !wait(gap) {
 			return
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/tap"
 	"github.com/duet-ft/duet/hvd/warden"
 )
@@ -89,7 +90,11 @@ func TestBondChangeIsAnnounced(t *testing.T) {
 	bond, cables := bonded(t)
 	// Beside a partner of the first release, a guest may bridge without router in its definition.
 	r := bridging(guarded(t, warden.Config{Host: &hostcfg.Config{Peer: &hostcfg.Peer{Name: "b"}}}), taggedCard, container)
-	r.g.m = &machine.Machine{Board: &board.Board{}}
+	memory, err := mem.New(32 << 20)
+	noError(t, err)
+	devices, err := board.New(board.Config{CID: guestCID}, memory)
+	noError(t, err)
+	r.g.m = &machine.Machine{Board: devices}
 	r.announcer.gate = context.Context.Err
 	r.after.Store(new(func(event.Entry) {})) // there is no engine to take frames
 	r.p.openNetwork(r.g)
