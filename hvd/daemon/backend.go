@@ -37,6 +37,7 @@ func (d *instance) Host(context.Context) api.Host {
 	h.Build, h.Usage = d.opt.Build, usage.OfProcess()
 	h.AvailableBytes, h.OpenFiles = usage.OfHost()
 	h.Drained, h.InMemory = d.drained(), platform.InMemory(filepath.Dir(d.opt.Config))
+	h.VolumeRisk = volume.Risk
 	fit, _ := d.health.state()
 	h.Unfit, h.UnfitReason = fit.Why, api.Reason(fit.Reason)
 	drained := ""

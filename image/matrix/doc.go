@@ -34,5 +34,5 @@
 // no divergence, and no late write.
 //
 // Times are figures: how long the takeover took, and the longest that a client waited, marked if the table has less. They are those of
-// emulated hosts, which wait a second until they suspect each other; real ones wait 150 ms.
+// emulated hosts, which wait a second until they suspect each other; real ones wait 500 ms at most.
 package matrix

@@ -116,6 +116,9 @@ func Of(f Facts) api.Status {
 		s.Grade, s.More = api.Missing, "The direct cable is down, and the management network takes its place: see whether the cable is in at both ends"
 	}
 	f.unfit(&s)
+	if risk := f.Host.VolumeRisk; risk != "" { // the grade stays: scripts rely on it
+		s.More = strings.TrimPrefix(s.More+". "+because("The storage isn't safe", risk), ". ")
+	}
 	return s
 }
 
