@@ -3,6 +3,7 @@ package warden
 import (
 	"crypto/ed25519"
 	"net/netip"
+	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
@@ -46,6 +47,7 @@ const (
 	callListenUDP  call[endpoint, none]                     = cancel + 1 + iota // a descriptor
 	callListenTCP  call[endpoint, none]                     = cancel + 1 + iota // a descriptor
 	callDialTCP    call[endpoint, none]                     = cancel + 1 + iota // a descriptor
+	callUnplugged  call[none, bool]                         = cancel + 1 + iota
 	callLinkLocals call[string, []netip.Addr]               = cancel + 1 + iota
 )
 
@@ -66,6 +68,7 @@ type Host struct {
 	Peer   *hostcfg.Peer   // nil: the host has none
 	Direct string          // the NIC of the cable
 	Volume *hostcfg.Volume // without users and passwords
+	Stall  time.Duration   // pair.Config.Stall; 0: the default
 }
 
 // Now is what changes while the process runs.

@@ -121,6 +121,7 @@ func New(cfg Config) *Warden {
 	handleFiles(w, callGoLive, w.goLive)
 	handle(w, callKeepTap, w.keepTap)
 	handle(w, callUplink, awaitUplink)
+	handle(w, callUnplugged, w.unplugged)
 	w.handleProcess()
 	w.handleLink()
 	return w
@@ -145,7 +146,7 @@ func (w *Warden) reload(context.Context, none) (Host, error) {
 
 // public is what the process may know of the host.
 func (w *Warden) public(c *hostcfg.Config) Host {
-	h := Host{Name: c.Name, Key: w.cfg.Key.Public().(ed25519.PublicKey), Peer: c.Peer, Direct: direct(c)}
+	h := Host{Name: c.Name, Key: w.cfg.Key.Public().(ed25519.PublicKey), Peer: c.Peer, Direct: direct(c), Stall: c.Stall()}
 	if v := c.Volume; v != nil {
 		h.Volume = &hostcfg.Volume{Portal: v.Portal, Portal2: v.Portal2, Target: v.Target, LUN: v.LUN}
 	}
