@@ -97,7 +97,10 @@ func (s *session) Losses() uint64 { return s.t.p.losses() }
 
 // delayed returns when a command that would take effect at a time does so behind slow flushes.
 func (v *volume) delayed(c command, at time.Duration) time.Duration {
-	at += max(0, v.blocked[c.port]-v.w.now)
+	if wait := v.blocked[c.port] - v.w.now; wait > 0 {
+		at += wait // on top of a stall, this may outlast both faults
+		v.stuckUntil[c.p.host] = max(v.stuckUntil[c.p.host], at)
+	}
 	if c.kind == flushes && at < v.slowFlush {
 		if at = min(at+v.flushTakes, v.slowFlush); v.lio() {
 			v.blocked[c.port] = at
