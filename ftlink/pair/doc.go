@@ -57,6 +57,7 @@
 //	    is known, and no other is begun. That the old block is still there
 //	    proves nothing: the command may be on its way. Once any swap took
 //	    place, every older command miscompares, because no block comes back.
+//	    Nor does a read that finds the new block: only the swap makes it durable.
 //	I8  Suspicion changes no role by itself: a primary goes on (its effects
 //	    wait), a secondary executes what it has; the block decides.
 //	I9  A switchover writes PAIR with the roles exchanged only when the guest
@@ -177,7 +178,7 @@
 //	Secondary  Primary silent: Consuming. Primary restarted or halted its copy,
 //	           stream broken or its path silent for long although the
 //	           primary is heard (its turn comes first), primary without the
-//	           volume while it answers here: Consuming, for good. So does one
+//	           volume after a flush here (probe.go): Consuming, for good. So does one
 //	           that was given the VM and doesn't take it. Primary went on alone:
 //	           Halt, Standby. Diverged: Diverged. Block PAIR with this copy as
 //	           owner and the seeding that it named as its successor: TakeOver,

@@ -1,6 +1,7 @@
 package iscsi
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"os"
@@ -54,6 +55,15 @@ func partsOfHosts(t *testing.T, tg *lio.Target) {
 // WaitFor is waitFor.
 var WaitFor = waitFor
 
+// StartLIO is startLIO.
+var StartLIO = startLIO
+
+// SwapUnasked sends a COMPARE AND WRITE without looking whether the target would refuse it.
+func (s *Session) SwapUnasked(ctx context.Context) error {
+	_, err := s.exec(ctx, command{op: "COMPARE AND WRITE", cdb: cdbCompareAndWrite(0, 1), out: make([]byte, 1024), once: true})
+	return err
+}
+
 func lioConfig(tg *lio.Target, name string) Config {
 	return Config{
 		Portal: tg.Portals()[0], Target: lio.IQN, Initiator: "iqn.2024-01.org.duet-ft:" + name,
@@ -61,7 +71,7 @@ func lioConfig(tg *lio.Target, name string) Config {
 	}
 }
 
-// TestLIOCached has hosts fence each other on a volume as the manual makes it: the target keeps writes in its memory until a flush.
+// TestLIOCached has hosts fence each other on a volume as targetcli makes it by default: the target keeps writes in its memory until a flush.
 func TestLIOCached(t *testing.T) { partsOfHosts(t, startLIO(t, lio.Config{WriteBack: true})) }
 
 // TestLIO puts Linux's own target through what TestIstgt and TestTgtLikeIstgt do with the others. One machine serves all

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 )
@@ -44,7 +45,19 @@ type Config struct {
 	// Room is how many bytes a thin volume has for all that is written to it. It lives in the machine's memory then: a restart empties it.
 	// 0: Size.
 	Room int64
+	// Store is what runs full beyond Room.
+	Store Store
 }
+
+// Store is what a thin volume lies on. They differ in when Linux notices that there is no room.
+type Store int
+
+// The stores.
+const (
+	Tmpfs Store = iota // a file in memory: the write fails
+	Ext4               // a sparse file on the machine's disk, which survives DropCache: the write fails
+	Pool               // a thin block device: the write goes into the page cache, and its writeback fails
+)
 
 // withVolume makes the volume's file and fills in what the configuration leaves to it.
 func (c Config) withVolume() (Config, error) {
@@ -68,6 +81,9 @@ func (c Config) withVolume() (Config, error) {
 	}
 	if info.Size() < c.Size {
 		err = f.Truncate(c.Size)
+	}
+	if err == nil && c.Store == Ext4 {
+		err = exec.Command("/sbin/mke2fs", "-qF", "-t", "ext4", "-b", "4096", "-m", "0", c.File).Run()
 	}
 	return c, err
 }

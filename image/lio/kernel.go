@@ -22,7 +22,7 @@ const (
 )
 
 // needed are the modules that the target's machine can't do without; each brings along what it depends on.
-var needed = []string{"virtio_pci", "virtio_blk", "virtio_net", "target_core_file", "target_core_iblock", "iscsi_target_mod"}
+var needed = []string{"virtio_pci", "virtio_blk", "virtio_net", "loop", "target_core_file", "target_core_iblock", "iscsi_target_mod"}
 
 // kernel is a distribution's kernel with the modules that are needed.
 type kernel struct {

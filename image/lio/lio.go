@@ -22,6 +22,9 @@
 //   - Any error of the disk below, be it a bad block or a full thin volume, is "logical unit communication failure" (sense 2/08/00), at once.
 //   - So is a REGISTER without a folder for registrations (Config.NoSaved), which has registered all the same.
 //   - A COMPARE AND WRITE that it refuses for a reservation has it work on several at a time from then on: see hvd/iscsi/permit.go.
+//   - An ORDERED command waits only for the read half of a COMPARE AND WRITE; a login that replaces
+//     its session waits for the write half, too (TestLIOOneWinner, TestLIOLoginWaitsForSwap; 6.1).
+//   - A failed writeback drops the data, and fails one flush of any session (TestLIOKeepsAcknowledgedWrites; 6.1).
 //   - A flush takes as long as the disk does. The connection answers nothing meanwhile.
 //
 // # The machine
@@ -184,7 +187,12 @@ func (t *Target) Map(ctx context.Context, other bool) error {
 
 // Widen gives a thin volume other room than Config.Room, in bytes.
 func (t *Target) Widen(ctx context.Context, room int64) error {
-	return t.do(ctx, []string{fmt.Sprintf("remount %s size=%d", roomDir, room)})
+	return t.do(ctx, []string{t.cfg.widen(room)})
+}
+
+// DropCache evicts the clean pages of the machine's page cache, so that reads show what its disk has.
+func (t *Target) DropCache(ctx context.Context) error {
+	return t.do(ctx, []string{"write /proc/sys/vm/drop_caches 3"})
 }
 
 // do has the machine's init take some more steps.

@@ -65,9 +65,7 @@ func (c Config) steps(modules []string) string {
 	}
 	disk, options := "/dev/vda", ""
 	if c.Room > 0 {
-		step("mkdir %s", roomDir)
-		step("mount tmpfs %s size=%d", roomDir, c.Room)
-		disk = roomDir + "/volume"
+		disk = c.thin(step)
 	}
 	if c.WriteBack {
 		options = ",fd_buffered_io=1"
@@ -132,4 +130,29 @@ func (c Config) authenticating() []string {
 		objects = append(objects, listed(name))
 	}
 	return objects
+}
+
+// thin adds the steps that make a thin volume, and returns its path.
+func (c Config) thin(step func(format string, args ...any)) string {
+	const file, device = roomDir + "/volume", "/dev/loop0"
+	step("mkdir %s", roomDir)
+	if c.Store == Ext4 {
+		step("ext4 /dev/vda %s", roomDir)
+	} else {
+		step("mount tmpfs %s size=%d", roomDir, c.Room)
+	}
+	step("%s", c.widen(c.Room))
+	if c.Store != Pool {
+		return file
+	}
+	step("loop %s %s %d", device, file, c.Size)
+	return device
+}
+
+// widen is the step that gives a thin volume room, in bytes. On Ext4 that is room for new data.
+func (c Config) widen(room int64) string {
+	if c.Store == Ext4 {
+		return fmt.Sprintf("ballast %s/ballast %d", roomDir, room)
+	}
+	return fmt.Sprintf("remount %s size=%d", roomDir, room)
 }

@@ -7,6 +7,9 @@
 //	link OLD NEW           make a symbolic link, in configfs a unit's export
 //	mount TYPE PATH [OPT]  mount a file system of the kernel's
 //	remount PATH OPT       change its options
+//	ext4 DEV PATH          mount a disk
+//	ballast FILE BYTES     size a file so that it leaves BYTES of its file system free
+//	loop DEV FILE BYTES    put a loop device on a new sparse file
 //	write PATH TEXT        write a setting
 //	remove PATH            remove one of these
 package main
@@ -76,6 +79,12 @@ func step(line string) error {
 		return unix.Mount(first, path, first, 0, options)
 	case "remount":
 		return unix.Mount("", first, "", unix.MS_REMOUNT, second)
+	case "ext4":
+		return unix.Mount(first, second, "ext4", 0, "")
+	case "ballast":
+		return withFile(rest, ballast)
+	case "loop":
+		return withFile(second, func(f *os.File, size int64) error { return loop(first, f, size) })
 	case "link":
 		return os.Symlink(first, second)
 	case "remove":
@@ -108,4 +117,40 @@ func address(dev, text string) error {
 		return err
 	}
 	return netlink.LinkSetUp(link)
+}
+
+// withFile parses "FILE BYTES", and calls do with that file, emptied.
+func withFile(args string, do func(f *os.File, bytes int64) error) error {
+	var path string
+	var bytes int64
+	if _, err := fmt.Sscan(args, &path, &bytes); err != nil {
+		return err
+	}
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return do(f, bytes)
+}
+
+func ballast(f *os.File, free int64) error {
+	var fs unix.Statfs_t
+	err := unix.Fstatfs(int(f.Fd()), &fs)
+	if size := int64(fs.Bavail)*fs.Bsize - free; err == nil && size > 0 {
+		err = unix.Fallocate(int(f.Fd()), 0, 0, size)
+	}
+	return err
+}
+
+func loop(device string, f *os.File, size int64) error {
+	if err := f.Truncate(size); err != nil {
+		return err
+	}
+	dev, err := os.OpenFile(device, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	defer dev.Close()
+	return unix.IoctlSetInt(int(dev.Fd()), unix.LOOP_SET_FD, int(f.Fd()))
 }
