@@ -85,6 +85,22 @@ func TestHardening(t *testing.T) {
 	}
 }
 
+// TestHardwareErrorsAreCounted wants a kernel that hears of failing memory and cards.
+func TestHardwareErrorsAreCounted(t *testing.T) {
+	for _, name := range []string{
+		"EDAC", "EDAC_GHES", "EDAC_AMD64", "EDAC_SBRIDGE", "EDAC_SKX", "EDAC_I10NM", "EDAC_IE31200",
+		"ACPI_APEI", "ACPI_APEI_GHES", "ACPI_APEI_MEMORY_FAILURE", "ACPI_APEI_PCIEAER", "PCIEAER",
+	} {
+		if !slices.Contains(strings.Fields(fragment), "CONFIG_"+name+"=y") {
+			t.Errorf("duet.config lacks CONFIG_%s", name)
+		}
+	}
+	// pstore takes the first backend that registers, and APEI's comes before EFI's.
+	if !slices.Contains(strings.Fields(cmdline), "pstore.backend=efi_pstore") {
+		t.Error("panics would go to APEI's store, where the release before doesn't find them")
+	}
+}
+
 // TestRunningConfig compares the fragment with what the running kernel says it
 // was built from, so that a fragment which nobody has built is noticed.
 func TestRunningConfig(t *testing.T) {

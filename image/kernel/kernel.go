@@ -30,6 +30,9 @@
 // the patches, merges the fragment, fails by name if a line of it did not hold,
 // and says how long it took. It names the packages that it misses.
 //
+// With a new release of Linux, read again what KVM answers without an exit: none of it is in a
+// log. hvd/machine/answers_kvm_test.go names those functions and tests each.
+//
 // # What KVM's user sees
 //
 // Patch 0001 adds arch/x86/kvm/duet.h: capability 0x5252, the exits 0x52 (a
