@@ -1,27 +1,88 @@
 package boottest
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/appliance/release"
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/released"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/updates"
 )
 
-// TestReleasedPartner pairs a host of today's sources with one of the first release. Each of them is frozen while it is the primary,
-// and goes on when the other one has taken the guest over: it has to find out that the volume isn't its any more.
-// The other one then runs the guest alone, and is frozen in turn: a host takes nothing over from a partner that keeps no counter.
+// TestReleasedPartner runs today's sources beside each release, under load.
 func TestReleasedPartner(t *testing.T) {
 	if *updateFlag == 0 {
 		t.Skip("make soak-update runs it")
 	}
 	needPair(t)
-	first, err := updates.ReleasedImage(t.Context(), t.TempDir(), updates.FirstRelease)
+	for _, r := range slices.Backward(released.All) {
+		t.Run(r.Commit, func(t *testing.T) {
+			old, err := updates.ReleasedImage(t.Context(), t.TempDir(), r.Commit)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Run("update", func(t *testing.T) { updateFrom(t, old) })
+			t.Run("freeze", func(t *testing.T) { freezeBeside(t, old, r.Commit != updates.FirstRelease) })
+		})
+	}
+}
+
+// updateFrom updates a pair from a release to today's sources, kernel included, and then kills the
+// primary. No connection may break, no write be lost, and the replicas must never differ.
+func updateFrom(t *testing.T, old *disk.Image) {
+	b, err := disk.NewLabBuilder(".")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := startPair(t, pairlab.Config{HostImage: map[string]*disk.Image{pairlab.Names[1]: first}})
+	today, err := b.Build(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	content, err := updates.Bundle(today, updates.Options{Version: release.Version, Number: release.Number})
+	if err != nil {
+		t.Fatal(err)
+	}
+	update := buildUpdater(t, content)
+	p := startPair(t, pairlab.Config{UEFI: true, HostImage: map[string]*disk.Image{pairlab.Names[0]: old, pairlab.Names[1]: old}})
+	p.use(t)
+	for _, name := range pairlab.Names {
+		if u, err := p.pair.API(name).Update(p.ctx); err != nil || u.Number >= release.Number {
+			t.Fatalf("host %s before the update: %+v, %v", name, u, err)
+		}
+	}
+	// Today's code defined the guest. This has the old release write the definition.
+	if _, err := p.pair.API(p.primary).Protect(p.ctx, pairlab.Guest); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := update(t.Context(), p.pair); err != nil {
+		t.Fatalf("the pair's update: %v", err)
+	}
+	p.protected(t)
+	for _, name := range pairlab.Names {
+		if u, err := p.pair.API(name).Update(p.ctx); err != nil || u.Version != release.Version || u.Number != release.Number || u.Failed {
+			t.Errorf("host %s: %+v, %v", name, u, err)
+		}
+		if h, err := p.pair.API(name).Host(p.ctx); err != nil || h.Version != release.Version {
+			t.Errorf("host %s shows version %q: %v", name, h.Version, err)
+		}
+		if vm, err := p.look(name); err != nil || !vm.RouterUndecided {
+			t.Errorf("host %s would drop the old guest's bridged frames (%v)", name, err)
+		}
+	}
+	p.losePrimary(t)
+	p.alive(t)
+	p.intact(t)
+	p.lookAtDivergences(t)
+}
+
+// freezeBeside pairs a host of today's sources with one of a release. Each is frozen as the primary,
+// and resumes after the failover: it has to find that it is fenced. If the release writes no disk
+// heartbeat, the survivor is then frozen while it runs the guest alone, and must keep the guest.
+func freezeBeside(t *testing.T, old *disk.Image, diskHeartbeat bool) {
+	p := startPair(t, pairlab.Config{HostImage: map[string]*disk.Image{pairlab.Names[1]: old}})
 	p.use(t)
 	for _, victim := range pairlab.Names {
 		if now := p.protected(t); now != victim {
@@ -41,7 +102,9 @@ func TestReleasedPartner(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.primary = survivor
-		p.freezeAlone(t, survivor)
+		if !diskHeartbeat {
+			p.freezeAlone(t, survivor)
+		}
 		if now := p.protected(t); now != survivor {
 			t.Fatalf("host %s was frozen, and is the primary again", now)
 		}

@@ -34,33 +34,11 @@ func TestUpdatePair(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
-	file, duet := filepath.Join(dir, "duet.gaf"), filepath.Join(dir, "duet")
-	if err := os.WriteFile(file, content, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := exec.CommandContext(ctx, "go", "build", "-o", duet, "../../appliance/duet").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	updater := buildUpdater(t, content)
 	p := startPair(t, pairlab.Config{UEFI: true})
 	p.use(t)
 	pair := p.pair
-	var address []string
-	for _, name := range pairlab.Names {
-		local, err := pair.Lab.Net.Forward("127.0.0.1:0", pair.Host(name).IP()+":7443")
-		if err != nil {
-			t.Fatal(err)
-		}
-		address = append(address, local)
-	}
-	run := func(ctx context.Context) (string, error) {
-		cmd := exec.CommandContext(ctx, duet, "--host", address[0], "--peer", address[1], "update", "--pair", file)
-		cmd.Env = append(os.Environ(), "DUET_TOKEN="+pair.Token())
-		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-		out, err := cmd.CombinedOutput()
-		t.Logf("duet update --pair:\n%s", out)
-		return string(out), err
-	}
+	run := func(ctx context.Context) (string, error) { return updater(ctx, pair) }
 	// Ctrl-C, while the first host is on its way. That it runs another release than the other one shows in its version.
 	first, stop := context.WithCancel(ctx)
 	go func() {
@@ -93,4 +71,33 @@ func TestUpdatePair(t *testing.T) {
 	p.protected(t)
 	p.alive(t)
 	p.intact(t)
+}
+
+// buildUpdater returns what runs duet update --pair with a bundle. It compiles, so call it before hosts run.
+func buildUpdater(t *testing.T, content []byte) func(context.Context, *pairlab.Pair) (string, error) {
+	t.Helper()
+	dir := t.TempDir()
+	file, duet := filepath.Join(dir, "duet.gaf"), filepath.Join(dir, "duet")
+	if err := os.WriteFile(file, content, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", duet, "../../appliance/duet").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return func(ctx context.Context, pair *pairlab.Pair) (string, error) {
+		var address []string
+		for _, name := range pairlab.Names {
+			local, err := pair.Lab.Net.Forward("127.0.0.1:0", pair.Host(name).IP()+":7443")
+			if err != nil {
+				t.Fatal(err)
+			}
+			address = append(address, local)
+		}
+		cmd := exec.CommandContext(ctx, duet, "--host", address[0], "--peer", address[1], "update", "--pair", file)
+		cmd.Env = append(os.Environ(), "DUET_TOKEN="+pair.Token())
+		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+		out, err := cmd.CombinedOutput()
+		t.Logf("duet update --pair:\n%s", out)
+		return string(out), err
+	}
 }
