@@ -55,13 +55,15 @@ func putImage(ctx context.Context, e env, vm, disk, path string, image *formats.
 		if err := checkImage(ctx, e, vm, disk, s); err != nil {
 			return err
 		}
-		err = image.Check()
+		err = verifyImage(ctx, e, image)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	in := &source{Reader: image.Reader(), ctx: ctx}
-	if err := sendImage(ctx, e, vm, disk, in, image.Size, false); err != nil {
+	// The host gets raw bytes, and can't tell that these came out of a disk's file.
+	vouched := image.Decoded() && !diskimage.HasHeader(s.Head)
+	if err := sendImage(ctx, e, vm, disk, in, image.Size, vouched); err != nil {
 		if own := in.err.Load(); own != nil {
 			return fmt.Errorf("%s: %w; disk %s has only a part of what belongs on it now", path, *own, disk)
 		}
@@ -69,6 +71,19 @@ func putImage(ctx context.Context, e env, vm, disk, path string, image *formats.
 	}
 	image.Finish()
 	return nil
+}
+
+// verifyImage checks an image before it is sent. With a manifest that reads all of its files.
+func verifyImage(ctx context.Context, e env, image *formats.Image) error {
+	p := e.watch("the image's checksum")
+	defer p.end()
+	if err := image.Verify(func(done, total int64) error {
+		p.count(done, total)
+		return ctx.Err()
+	}); err != nil {
+		return err
+	}
+	return image.Check()
 }
 
 // source is an image that is being sent. It keeps its own error, which the client would blame the host for.

@@ -3,7 +3,7 @@
 //
 // # Place
 //
-// Pure. hvd/volume refuses images by it before a disk is touched. It imports hvd/boot/partition.
+// Pure. hvd/volume refuses images by it before a disk is touched. It imports hvd/boot/partition and diskimage/pieces.
 package diskimage
 
 import (
@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
 
 // How much of an image is looked at, in bytes. ISO 9660 begins with 32 KiB for others, and a fixed VHD differs from a raw
@@ -46,6 +48,15 @@ type Kind struct {
 // convert is the command that makes a raw image of a disk in another format.
 const convert = "convert it first: qemu-img convert -O raw FILE disk.raw"
 
+// What to do where qemu-img doesn't help. Given a differencing VHD, or one file of a VMDK that has
+// several, it converts that part alone and reports success.
+const (
+	byCommand      = "it may be only a part of a disk; duet disk import reads it, or says what is missing"
+	mergeSnapshots = "remove the VM's snapshots in VMware, which joins them, and import its disk then"
+	fromEWF        = "convert it first, with all its segments beside it: ewfexport -f raw FILE"
+	fromApple      = "attach it on a Mac, and import a copy of the attached device"
+)
+
 // unpack says how to unpack a file.
 func unpack(command string) string { return "unpack it first: " + command }
 
@@ -58,17 +69,25 @@ var magics = []struct {
 	{0, "QFI\xfb", Kind{"a qcow2 file", None, convert}},
 	{0, "QED\x00", Kind{"a QED file", None, convert}},
 	{0, "KDMV", Kind{"a VMDK file", None, convert}},
-	{0, "COWD", Kind{"a VMDK file", None, convert}},
+	{0, "COWD", Kind{"a VMDK file of a snapshot", None, mergeSnapshots}},
+	{0, "\xbe\xba\xfe\xca\x00\x00\x00\x00", Kind{"a snapshot of ESXi's (SEsparse)", None, mergeSnapshots}},
+	{0, "VMA\x00\x00\x00\x00", Kind{"a Proxmox backup (VMA)", None, unpack("vma extract FILE DIRECTORY")}},
+	{0, "EVF\t\r\n\xff\x00", Kind{"a forensic image (E01)", None, fromEWF}},
+	{0, "EVF2\r\n\x81\x00", Kind{"a forensic image (Ex01)", None, fromEWF}},
+	{0, "shdw\x00\x00\x00", Kind{"an Apple disk image (ASIF)", None, fromApple}},
+	{0, "sprs\x00\x00\x00", Kind{"an Apple disk image (sparseimage)", None, fromApple}},
+	{0, "encrcdsa", Kind{"an encrypted Apple disk image (DMG)", None, fromApple}},
 	{0, "conectix", Kind{"a VHD file", None, convert}},
 	{0, "vhdxfile", Kind{"a VHDX file", None, convert}},
 	{0x40, "\x7f\x10\xda\xbe", Kind{"a VDI file", None, convert}},
-	{0, "WithoutFreeSpace", Kind{"a Parallels disk", None, convert}},
-	{0, "WithouFreSpacExt", Kind{"a Parallels disk", None, convert}},
+	{0, "WithoutFreeSpace", Kind{"a Parallels disk", None, "remove its snapshots, and " + convert}},
+	{0, "WithouFreSpacExt", Kind{"a Parallels disk", None, "remove its snapshots, and " + convert}},
 	{0, "\x1f\x8b\x08", Kind{"a file compressed by gzip", None, unpack("gzip -dc FILE > disk.raw (if it is a .tar.gz: tar xzf FILE)")}},
 	{0, "\xfd7zXZ\x00", Kind{"a file compressed by xz", None, unpack("xz -dc FILE > disk.raw (if it is a .tar.xz: tar xJf FILE)")}},
 	{0, "\x28\xb5\x2f\xfd", Kind{"a file compressed by Zstandard", None, unpack("zstd -dc FILE > disk.raw")}},
 	{4, "1AY&SY", Kind{"a file compressed by bzip2", Tape, unpack("bzip2 -dc FILE > disk.raw")}},
 	{0, "\x04\x22\x4d\x18", Kind{"a file compressed by LZ4", Tape, unpack("lz4 -dc FILE > disk.raw")}},
+	{0, "\x89LZO\x00\r\n", Kind{"a file compressed by lzop", Tape, unpack("lzop -d FILE")}},
 	{0, "PK\x03\x04", Kind{"a ZIP archive", Tape, unpack("unzip FILE")}},
 	{0, "7z\xbc\xaf\x27\x1c", Kind{"a 7z archive", Tape, unpack("7z x FILE")}},
 	{0, "Rar!\x1a\x07", Kind{"a RAR archive", Tape, unpack("unrar x FILE")}},
@@ -84,8 +103,14 @@ const IntoDrive = "put it into the CD drive of a VM with boot=firmware: duet vm 
 // Look tells what an image is.
 func Look(s Sample) Kind {
 	head := s.Head
+	if s.DMG() {
+		return Kind{"an Apple disk image (DMG)", None, fromApple}
+	}
 	for _, m := range magics {
 		if len(head) >= m.at && bytes.HasPrefix(head[m.at:], []byte(m.magic)) {
+			if convertsInPart(head) {
+				m.kind.Cure = byCommand
+			}
 			return m.kind
 		}
 	}
@@ -102,7 +127,16 @@ func Look(s Sample) Kind {
 	if isISO(s, parts) {
 		return Kind{"an installation CD or another CD (ISO 9660)", DataDisk, IntoDrive}
 	}
+	if is4Kn(head) {
+		return Kind{"a 4Kn image, with sectors of 4096 bytes", None, "guests get sectors of 512; " + pieces.OtherSectors}
+	}
 	return raw(s, parts)
+}
+
+// convertsInPart recognizes a differencing VHD, and a sparse VMDK that doesn't say it is a whole disk.
+func convertsInPart(head endless) bool {
+	return head.has(0, "conectix") && head.has(60, "\x00\x00\x00\x04") ||
+		head.has(0, "KDMV") && !bytes.Contains(head, []byte("parentCID=ffffffff"))
 }
 
 // Tar says that the image is a tar archive, whatever it holds.
@@ -167,6 +201,9 @@ func text(head []byte) (Kind, bool) {
 	}
 	if bytes.HasPrefix(start, []byte("<!doctype html")) || bytes.HasPrefix(start, []byte("<html")) {
 		return Kind{"a web page", None, "it may have been saved in place of the image that it links to"}, true
+	}
+	if bytes.HasPrefix(start, []byte("<")) && bytes.Contains(b, []byte("Envelope")) && bytes.Contains(b, []byte("ovf")) {
+		return Kind{"the description of a VM (OVF)", None, "import the whole VM by duet vm import, or one of the disks beside it"}, true
 	}
 	return Kind{"a text file", Tape, "give the image of a disk"}, true
 }

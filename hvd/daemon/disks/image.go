@@ -54,7 +54,14 @@ func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader,
 		if err == nil {
 			_, _, err = def.TakesImage(disk, s)
 		}
-		return whole, err
+		if err != nil {
+			return nil, err
+		}
+		v, err := s.cfg.Volume.Volume()
+		if err != nil {
+			return nil, err
+		}
+		return v.MayReplace(ctx, vm, disk, whole)
 	})
 }
 

@@ -52,7 +52,7 @@ interface Found {
 }
 
 interface ImportStep {
-  read?: { file: number; at: number; bytes: number }; progress?: { disk: string; done_bytes: number; size_bytes: number };
+  read?: { file: number; at: number; bytes: number }; progress?: { disk: string; verifying?: boolean; done_bytes: number; size_bytes: number };
   filled?: Disk; found?: Found; error?: string;
 }
 

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/coder/websocket"
@@ -124,7 +125,11 @@ func (im *importer) run() (*api.ImportFound, error) {
 	if im.CD {
 		return im.cd(name, file)
 	}
-	m, err := formats.OpenAmong(file, name, beside)
+	var names []string
+	for _, f := range im.Files {
+		names = append(names, f.Name)
+	}
+	m, err := formats.OpenListed(file, name, names, beside)
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +177,7 @@ func (im *importer) cd(name string, file pieces.File) (*api.ImportFound, error) 
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	if im.VM != "" && len(im.Disks) > 0 {
-		err = im.fill(im.disks.ImportAsIs, im.Disks[0], io.NewSectionReader(file, 0, s.Size), s.Size, s.Size)
+		err = im.fill(im.disks.ImportAsIs, im.Disks[0], io.NewSectionReader(file, 0, s.Size), s.Size, s.Size, "")
 	}
 	return &api.ImportFound{Disks: []api.ImportDisk{{SizeBytes: s.Size}}}, err
 }
@@ -192,7 +197,7 @@ func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, 
 			found.UEFI = found.UEFI || s.EFI()
 		}
 		if im.VM != "" && i < len(im.Disks) {
-			if err := im.fill(im.disks.ImportDisk, im.Disks[i], image.Reader(), image.Size, m.Disks[i].Size); err != nil {
+			if err := im.put(im.Disks[i], image, m.Disks[i].Size); err != nil {
 				return nil, err
 			}
 		}
@@ -209,12 +214,41 @@ func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, 
 	return found, nil
 }
 
+// put verifies an image of about so many bytes, and puts it onto a disk.
+func (im *importer) put(disk string, image *formats.Image, about int64) error {
+	var told time.Time
+	if err := image.Verify(func(done, total int64) error {
+		if time.Since(told) < progressEvery {
+			return nil
+		}
+		told = time.Now()
+		return im.say(api.ImportStep{Progress: &api.ImportProgress{Disk: disk, DoneBytes: done, SizeBytes: total, Verifying: true}})
+	}); err != nil {
+		return err
+	}
+	s, err := image.Sample()
+	if err != nil {
+		return err
+	}
+	take := im.disks.ImportDisk
+	if image.Decoded() && !diskimage.HasHeader(s.Head) { // ImportDisk can't tell that it is a disk
+		if _, err := im.disks.CheckImage(im.ctx, im.VM, disk, s); err != nil {
+			return err
+		}
+		take = im.disks.ImportAsIs
+	}
+	return im.fill(take, disk, image.Reader(), image.Size, about, image.Note)
+}
+
 // fill has take put an image of size bytes, or -1, onto a disk. It has about so many.
-func (im *importer) fill(take taker, disk string, image io.Reader, size, about int64) error {
+func (im *importer) fill(take taker, disk string, image io.Reader, size, about int64, note string) error {
 	r := &reported{Reader: image, im: im, progress: api.ImportProgress{Disk: disk, SizeBytes: about}}
 	d, err := take(im.ctx, im.VM, disk, r, size)
 	if err != nil {
 		return err
+	}
+	if note != "" {
+		d.Note = strings.TrimSuffix(api.OneLine(note)+". "+d.Note, ". ")
 	}
 	return im.say(api.ImportStep{Filled: &d})
 }

@@ -31,7 +31,7 @@ func importDisk(ctx context.Context, s *store, args []string, out, progress io.W
 	if _, err := v.Disk(ctx, vm, disk); err != nil {
 		return err
 	}
-	if err := takes(def, disk, image, s.asIs, progress); err != nil {
+	if err := takes(ctx, def, disk, image, s.asIs, progress); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	if err := s.join(ctx); err != nil {
@@ -43,6 +43,11 @@ func importDisk(ctx context.Context, s *store, args []string, out, progress io.W
 	}
 	var written int64
 	err = h.Keep(ctx, func(ctx context.Context) error {
+		if !s.asIs && !image.Decoded() {
+			if _, err := v.MayReplace(ctx, vm, disk, image.Reader()); err != nil {
+				return fmt.Errorf("%s: %w", path, err)
+			}
+		}
 		g, err := h.Guard(ctx, v)
 		if err != nil {
 			return err
@@ -87,7 +92,7 @@ func openImage(path string, asIs bool, progress io.Writer) (*formats.Image, erro
 }
 
 // takes says whether a disk of a VM's takes an image, before anything is written.
-func takes(def volume.Definition, disk string, image *formats.Image, asIs bool, progress io.Writer) error {
+func takes(ctx context.Context, def volume.Definition, disk string, image *formats.Image, asIs bool, progress io.Writer) error {
 	if asIs {
 		return def.Takes(disk, image.Size)
 	}
@@ -103,6 +108,14 @@ func takes(def volume.Definition, disk string, image *formats.Image, asIs bool, 
 		if text != "" {
 			fmt.Fprintln(progress, text)
 		}
+	}
+	if err := image.Verify(func(done, _ int64) error {
+		if done == 0 {
+			fmt.Fprintln(progress, "comparing the image with its manifest")
+		}
+		return ctx.Err()
+	}); err != nil {
+		return err
 	}
 	return image.Check()
 }

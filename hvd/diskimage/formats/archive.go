@@ -24,14 +24,18 @@ func (im *Image) openArchive(archive pieces.File, name, inside string) error {
 	}
 	// A disk that is described by a text has its content in other files of the archive, which are no disks by their first bytes.
 	var disks []ova.File
-	var formats []diskimage.Format
 	for _, f := range files {
+		if isDescription(f.Name) {
+			if err := barsItsDisks(inOrder(f)); err != nil {
+				return err
+			}
+		}
 		head, err := pieces.Head(f, min(f.Size(), diskimage.HeadSize))
 		if err != nil {
 			return err
 		}
 		if format := (diskimage.Sample{Head: head}).Format(); format != diskimage.Other && format != diskimage.OVA {
-			disks, formats = append(disks, f), append(formats, format)
+			disks = append(disks, f)
 		}
 	}
 	if len(disks) == 0 {
@@ -47,7 +51,11 @@ func (im *Image) openArchive(archive pieces.File, name, inside string) error {
 	if inside == "" && len(disks) > 1 {
 		im.Note = fmt.Sprintf("%s has %d disks, %s: the first one is taken. Another one is named so: %s/%s", name, len(disks), names(disks), name, shown(disks[1]))
 	}
-	err = im.convert(disks[i], formats[i], func(name string) (pieces.File, error) {
+	in, err := archived(files)
+	if err != nil {
+		return err
+	}
+	err = in.openDisk(im, disks[i], func(name string) (pieces.File, error) {
 		j := slices.IndexFunc(files, func(f ova.File) bool { return path.Base(f.Name) == name })
 		if j < 0 {
 			return nil, errors.New("the archive hasn't got it")

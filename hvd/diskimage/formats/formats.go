@@ -11,7 +11,7 @@
 // # Pitfalls
 //
 // A file that somebody gave to the user may try to have other files read. Only the description of a VMDK or of a VM can name any, and they have to be in its
-// own directory, or in the archive.
+// own directory, or in the archive. The other files there are only looked at for manifests and snapshots.
 package formats
 
 import (
@@ -23,6 +23,7 @@ import (
 	"syscall"
 
 	"github.com/duet-ft/duet/hvd/diskimage"
+	"github.com/duet-ft/duet/hvd/diskimage/ova"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 	"github.com/duet-ft/duet/hvd/diskimage/qcow2"
 	"github.com/duet-ft/duet/hvd/diskimage/vhd"
@@ -42,6 +43,20 @@ type Image struct {
 	head  diskimage.Sample // of what can only be read in order
 	rest  io.Reader        // what follows the disk there
 	files []io.Closer
+
+	decoded bool
+	checks  []func(Progress) error // that Verify has yet to run
+	failed  error                  // what they found
+}
+
+// Decoded says that the disk comes out of a known format, so that it is a disk whatever it holds.
+func (im *Image) Decoded() bool { return im.decoded }
+
+func (im *Image) addNote(note string) {
+	if im.Note != "" && note != "" {
+		im.Note += "; "
+	}
+	im.Note += note
 }
 
 // Open opens the image in a file or device. A disk in an OVA is named as if that were a directory: server.ova/disk2.vmdk. spool is for what
@@ -116,22 +131,13 @@ func (im *Image) open(file pieces.File, path, inside string) error {
 	if err != nil {
 		return err
 	}
-	format := s.Format()
 	switch {
-	case format == diskimage.OVA:
+	case s.Format() == diskimage.OVA:
 		return im.openArchive(file, path, inside)
 	case inside != "":
 		return fmt.Errorf("it is no OVA archive, so that there is no %s in it", inside)
-	case !isWrapped(s):
-		im.disk, im.Size = file, file.Size()
-		return nil
 	}
-	root, err := os.OpenRoot(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	return im.convert(file, format, func(name string) (pieces.File, error) { return im.beside(root, name) })
+	return directory(path).openAlone(im, ova.File{File: file, Name: filepath.Base(path)})
 }
 
 // isWrapped says that a file isn't the raw disk itself.
@@ -170,10 +176,14 @@ func (im *Image) convert(file pieces.File, format diskimage.Format, beside vmdk.
 	default:
 		d, err = vhd.Open(file)
 	}
-	if err == nil {
-		im.disk, im.Size = d, d.Size()
+	if err != nil {
+		return err
 	}
-	return err
+	if d.SectorSize > 512 {
+		return pieces.ErrSectorSize
+	}
+	im.disk, im.Size, im.decoded = d, d.Size(), true
+	return nil
 }
 
 // Disk returns the disk, to be read at any place; nil if it can only be read in order.
@@ -182,9 +192,9 @@ func (im *Image) Disk() io.ReaderAt { return im.disk }
 // Reader returns the whole disk in order. There is one reader of an image.
 func (im *Image) Reader() io.Reader {
 	if im.disk == nil {
-		return im.order
+		return verified{im, im.order}
 	}
-	return io.NewSectionReader(im.disk, 0, im.Size)
+	return verified{im, io.NewSectionReader(im.disk, 0, im.Size)}
 }
 
 // Sample returns what a host looks at, to say whether it takes the disk.
@@ -195,8 +205,15 @@ func (im *Image) Sample() (diskimage.Sample, error) {
 	return diskimage.Read(im.disk, im.Size)
 }
 
-// Check looks whether the whole disk is there, as far as that can be seen without reading it: [pieces.ErrDamaged].
+// Check looks whether the whole disk is there, by its tables and by [Image.Verify]: [pieces.ErrDamaged].
 func (im *Image) Check() error {
+	if err := im.checkTables(); err != nil {
+		return err
+	}
+	return im.Verify(nil)
+}
+
+func (im *Image) checkTables() error {
 	if d, ok := im.disk.(*pieces.Disk); ok {
 		_, err := d.Check()
 		return err

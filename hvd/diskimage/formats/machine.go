@@ -2,13 +2,13 @@ package formats
 
 import (
 	"archive/tar"
+	"bytes"
 	"cmp"
 	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -18,7 +18,6 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/ova"
 	"github.com/duet-ft/duet/hvd/diskimage/ovf"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
-	"github.com/duet-ft/duet/hvd/diskimage/vmdk"
 )
 
 // Machine is a whole VM in files: an OVA, a description (OVF) with its disks beside it, or the image of one disk, which tells of nothing else.
@@ -28,7 +27,7 @@ type Machine struct {
 
 	ready []*Image                    // for each disk that was opened at once; else nil
 	open  func(i int) (*Image, error) // opens any other disk
-	tar   *tar.Reader                 // in place of open, for an archive that comes in order
+	tar   *tarStream                  // in place of open, for an archive that comes in order
 	given []bool                      // by Next
 	last  *Image                      // the disk that Next has returned
 	dir   string                      // of the description, in an archive
@@ -39,7 +38,7 @@ type Machine struct {
 // Fetch opens a file that a description names, where that comes in order.
 type Fetch func(name string) (io.ReadCloser, error)
 
-// OpenMachine opens the VM in a file. All its disks are looked at, as far as [Image.Check] does. Errors begin with the path.
+// OpenMachine opens the VM in a file. All its disks are looked at, as far as that goes without reading them. Errors begin with the path.
 func OpenMachine(name string, spool Spool) (*Machine, error) {
 	m := &Machine{spool: spool}
 	f, size, err := file(name)
@@ -57,7 +56,7 @@ func OpenMachine(name string, spool Spool) (*Machine, error) {
 	if size < 0 {
 		return m.or(name, m.begin(f, name, -1, nil))
 	}
-	return m.or(name, m.openFile(io.NewSectionReader(f, 0, size), name))
+	return m.or(name, m.openIn(directory(name), ova.File{File: io.NewSectionReader(f, 0, size), Name: filepath.Base(name)}))
 }
 
 // Beside opens a file that another one names. The error for one that isn't there is fs.ErrNotExist.
@@ -65,33 +64,43 @@ type Beside func(name string) (pieces.File, error)
 
 // OpenAmong is OpenMachine for files that aren't this computer's. It reads no others, and writes none.
 func OpenAmong(file pieces.File, name string, beside Beside) (*Machine, error) {
-	m := &Machine{}
-	return m.or(name, m.openAmong(file, beside))
+	return OpenListed(file, name, nil, beside)
 }
 
-func (m *Machine) openAmong(file pieces.File, beside Beside) error {
+// OpenListed is OpenAmong where the names of the other files are known.
+func OpenListed(file pieces.File, name string, others []string, beside Beside) (*Machine, error) {
+	in := &folder{names: others, open: func(name string, _ *Image) (pieces.File, error) { return beside(name) }}
+	m := &Machine{}
+	return m.or(name, m.openIn(in, ova.File{File: file, Name: unescaped(path.Base(name))}))
+}
+
+func (m *Machine) openIn(in *folder, file ova.File) error {
 	s, err := diskimage.Read(file, file.Size())
 	switch {
 	case err != nil:
 		return err
-	case s.Tar():
+	case s.Tar(): // not only an OVA: people pack an export's whole directory, too
 		return m.openArchive(file)
 	case !ovf.Is(s.Head):
-		im := &Image{disk: file, Size: file.Size()}
-		if isWrapped(s) {
-			if err := im.convert(file, s.Format(), vmdk.Beside(beside)); err != nil {
-				return err
-			}
+		im := &Image{}
+		if err := in.openAlone(im, file); err != nil {
+			return errors.Join(err, im.Close())
 		}
 		return m.single(im)
 	}
-	if err := m.describe(io.NewSectionReader(file, 0, file.Size())); err != nil {
+	if err := m.describe(inOrder(file)); err != nil {
 		return err
 	}
-	return m.openDisks(func(name string) (pieces.File, error) {
-		f, err := beside(name)
+	if err := in.readManifest(file.Name); err != nil {
+		return err
+	}
+	return m.openDisks(in, file, func(name string) (pieces.File, error) {
+		f, err := in.open(name, &m.own)
 		if errors.Is(err, fs.ErrNotExist) {
-			return beside(unescaped(name))
+			f, err = in.open(unescaped(name), &m.own)
+		}
+		if errors.Is(err, syscall.ENOENT) {
+			err = errors.New("this file isn't beside the VM's description")
 		}
 		return f, err
 	})
@@ -121,7 +130,7 @@ func (m *Machine) single(im *Image) error {
 func (m *Machine) keep(i int, im *Image) error {
 	m.own.files, m.ready[i] = append(m.own.files, im), im
 	m.Disks[i].Size = max(m.Disks[i].Size, im.Size)
-	if err := im.Check(); err != nil {
+	if err := im.checkTables(); err != nil {
 		return err
 	}
 	s, err := im.Sample()
@@ -155,42 +164,6 @@ func (m *Machine) describe(in io.Reader) error {
 	return nil
 }
 
-func (m *Machine) openFile(file pieces.File, name string) error {
-	s, err := diskimage.Read(file, file.Size())
-	if err != nil {
-		return err
-	}
-	switch {
-	case s.Tar(): // not only an OVA: people pack an export's whole directory, too
-		return m.openArchive(file)
-	case !ovf.Is(s.Head):
-		im := &Image{}
-		m.own.files = append(m.own.files, im)
-		if err := im.open(file, name, ""); err != nil {
-			return err
-		}
-		return m.single(im)
-	}
-	if err := m.describe(io.NewSectionReader(file, 0, file.Size())); err != nil {
-		return err
-	}
-	root, err := os.OpenRoot(filepath.Dir(name))
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-	return m.openDisks(func(name string) (pieces.File, error) {
-		f, err := m.own.beside(root, name)
-		if errors.Is(err, fs.ErrNotExist) {
-			f, err = m.own.beside(root, unescaped(name))
-		}
-		if errors.Is(err, fs.ErrNotExist) {
-			err = errors.New("this file isn't beside the VM's description")
-		}
-		return f, err
-	})
-}
-
 func (m *Machine) openArchive(archive pieces.File) error {
 	files, err := ova.Files(archive)
 	if err != nil {
@@ -200,11 +173,17 @@ func (m *Machine) openArchive(archive pieces.File) error {
 	if i < 0 {
 		return errors.New("this archive has no description of a VM (*.ovf); " + oneDisk)
 	}
-	if err := m.describe(io.NewSectionReader(files[i], 0, files[i].Size())); err != nil {
+	if err := m.describe(inOrder(files[i])); barsDisks(err) {
+		return err
+	} else if err != nil {
 		return fmt.Errorf("%w; %s", err, oneDisk)
 	}
 	m.dir = path.Dir(files[i].Name)
-	return m.openDisks(func(name string) (pieces.File, error) {
+	in, err := archived(files)
+	if err != nil {
+		return err
+	}
+	return m.openDisks(in, files[i], func(name string) (pieces.File, error) {
 		i := slices.IndexFunc(files, func(f ova.File) bool { return m.names(name, f.Name) })
 		if i < 0 {
 			return nil, errors.New("the archive hasn't got this file, or has it without its zeros (tar -S): unpack it, and import the description (*.ovf)")
@@ -214,40 +193,40 @@ func (m *Machine) openArchive(archive pieces.File) error {
 }
 
 // openDisks opens the disks of a description whose files can be read at any place.
-func (m *Machine) openDisks(find func(name string) (pieces.File, error)) error {
-	files := make([]pieces.File, len(m.Disks))
+func (m *Machine) openDisks(in *folder, description ova.File, find Beside) error {
+	if err := in.manifest.verify([]ova.File{description}, nil); err != nil {
+		return err
+	}
+	files := make([]ova.File, len(m.Disks))
 	for i, d := range m.Disks {
 		if d.File == "" {
 			continue
 		}
 		var err error
-		switch files[i], err = find(d.File); {
+		files[i].Name = path.Join(m.dir, d.File)
+		switch files[i].File, err = find(d.File); {
 		case err != nil:
 		case files[i].Size() < d.FileSize:
 			err = tooShort(files[i].Size(), exported, d.FileSize)
 		case !d.Gzip:
-			err = m.openDisk(i, files[i], func(name string) (pieces.File, error) { return find(path.Join(path.Dir(d.File), name)) })
+			im := &Image{}
+			err = in.openDisk(im, files[i], func(name string) (pieces.File, error) { return find(path.Join(path.Dir(d.File), name)) })
+			if err == nil {
+				err = m.keep(i, im)
+			}
 		}
 		if err != nil {
 			return m.about(i, err)
 		}
 	}
-	m.open = func(i int) (*Image, error) { return m.stream(i, io.NewSectionReader(files[i], 0, files[i].Size())) }
-	return nil
-}
-
-func (m *Machine) openDisk(i int, file pieces.File, find func(name string) (pieces.File, error)) error {
-	s, err := diskimage.Read(file, file.Size())
-	if err != nil {
-		return err
-	}
-	im := &Image{disk: file, Size: file.Size()}
-	if isWrapped(s) {
-		if err := im.convert(file, s.Format(), find); err != nil {
-			return err
+	m.open = func(i int) (*Image, error) {
+		im, err := m.stream(i, inOrder(files[i]))
+		if err == nil {
+			in.guard(im, files[i])
 		}
+		return im, err
 	}
-	return m.keep(i, im)
+	return nil
 }
 
 // about names the disk that an error is about.
@@ -291,30 +270,61 @@ func (m *Machine) begin(in io.Reader, name string, size int64, fetch Fetch) erro
 	case fetch == nil:
 		return errors.New("this is only the description of a VM: name its file, so that its disks are found beside it")
 	}
+	return m.beginFetched(whole, unescaped(path.Base(name)), fetch)
+}
+
+// beginFetched reads a description whose manifest and disks are fetched one by one.
+func (m *Machine) beginFetched(description io.Reader, name string, fetch Fetch) error {
+	var text bytes.Buffer
+	if err := m.describe(io.TeeReader(description, &text)); err != nil {
+		return err
+	}
+	var sums manifest
+	note := ""
+	if in, err := fetch(manifestOf(name)); err != nil {
+		note = unverified(err)
+	} else if err := errors.Join(sums.read(manifestOf(name), in), in.Close()); err != nil {
+		return err
+	}
 	m.open = func(i int) (*Image, error) {
 		in, err := fetch(unescaped(m.Disks[i].File))
 		if err != nil {
 			return nil, err
 		}
 		m.own.files = append(m.own.files, in)
-		return m.stream(i, in)
+		d := sums.digest(m.Disks[i].File)
+		im, err := m.stream(i, io.TeeReader(in, d))
+		if err != nil {
+			return nil, err
+		}
+		im.addNote(note)
+		im.checkAtEnd(func() error {
+			if _, err := io.Copy(d, in); err != nil {
+				return err
+			}
+			return sums.compare(d)
+		})
+		return im, nil
 	}
-	return m.describe(whole)
+	return sums.verify([]ova.File{{File: bytes.NewReader(text.Bytes()), Name: name}}, nil)
 }
 
 // beginArchive reads an archive up to the end of its description, which the format wants in front of the disks.
 func (m *Machine) beginArchive(in io.Reader) error {
-	m.tar = tar.NewReader(in)
+	m.tar = &tarStream{tar: tar.NewReader(in)}
 	for {
-		h, err := m.tar.Next()
+		h, err := m.tar.next()
 		switch {
 		case errors.Is(err, io.EOF) || err == nil && h.Size > ovf.MaxSize && !isDescription(h.Name):
 			return errors.New("this archive doesn't begin with the description of a VM (*.ovf): save it as a file, and import that")
 		case err != nil:
-			return pieces.Damaged("the archive: %v", err)
-		case ova.Plain(h) && isDescription(h.Name):
+			return err
+		case isDescription(h.Name):
 			m.dir = path.Dir(h.Name)
-			return m.describe(m.tar)
+			if err := m.describe(m.tar); err != nil {
+				return err
+			}
+			return m.tar.used(false)
 		}
 	}
 }
@@ -341,6 +351,13 @@ func (m *Machine) Next() (i int, im *Image, err error) {
 		if i, err = m.seek(i, wanted); err == nil {
 			im, err = m.stream(i, m.tar)
 		}
+		if err == nil {
+			last := true
+			for j := range m.Disks {
+				last = last && (j == i || !wanted(j))
+			}
+			im.checkAtEnd(func() error { return m.tar.used(last) })
+		}
 	}
 	if err != nil {
 		return i, nil, m.about(i, err)
@@ -352,15 +369,15 @@ func (m *Machine) Next() (i int, im *Image, err error) {
 // seek reads an archive on to the next disk that is wanted. missing is one of them, which it returns with an error.
 func (m *Machine) seek(missing int, wanted func(i int) bool) (int, error) {
 	for {
-		h, err := m.tar.Next()
+		h, err := m.tar.next()
 		if errors.Is(err, io.EOF) {
 			return missing, errors.New("the archive hasn't got it behind the VM's description: save the archive as a file, and import that")
 		}
 		if err != nil {
-			return missing, pieces.Damaged("the archive: %v", err)
+			return missing, err
 		}
 		for i, d := range m.Disks {
-			if wanted(i) && ova.Plain(h) && m.names(d.File, h.Name) {
+			if wanted(i) && m.names(d.File, h.Name) {
 				return i, nil
 			}
 		}

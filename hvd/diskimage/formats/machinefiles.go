@@ -13,6 +13,19 @@ import (
 // oneDisk is the way out for an archive whose description is of no use.
 const oneDisk = "a disk in it can be imported alone, as ARCHIVE/DISK; tar tf ARCHIVE lists its files"
 
+// barsDisks says that a description's error holds for its disks when they are imported alone, too.
+func barsDisks(err error) bool {
+	return errors.Is(err, pieces.ErrSectorSize) || errors.As(err, new(*pieces.DeltaError))
+}
+
+// barsItsDisks reads a description, and returns only such an error.
+func barsItsDisks(description io.Reader) error {
+	if err := new(Machine).describe(description); barsDisks(err) {
+		return err
+	}
+	return nil
+}
+
 func isDescription(name string) bool {
 	// macOS puts a file's attributes into one whose name has "._" in front.
 	return strings.EqualFold(path.Ext(name), ".ovf") && !strings.HasPrefix(path.Base(name), "._")

@@ -43,15 +43,18 @@ func (im *Image) begin(in io.Reader, name string, spool Spool) error {
 
 // beginArchive finds the first disk in an OVA.
 func (im *Image) beginArchive(in io.Reader, name string, spool Spool) error {
-	for r := tar.NewReader(in); ; {
-		h, err := r.Next()
+	for r := (&tarStream{tar: tar.NewReader(in)}); ; {
+		h, err := r.next()
 		if errors.Is(err, io.EOF) {
 			return errNoDisk
 		}
 		if err != nil {
-			return pieces.Damaged("the archive: %v", err)
+			return err
 		}
-		if !ova.Plain(h) {
+		if isDescription(h.Name) {
+			if err := barsItsDisks(r); err != nil {
+				return err
+			}
 			continue
 		}
 		s, whole, err := diskimage.Start(r, h.Size)
@@ -63,6 +66,7 @@ func (im *Image) beginArchive(in io.Reader, name string, spool Spool) error {
 			if err := im.beginDisk(whole, s.Head, format, spool); err != nil {
 				return fmt.Errorf("%s: %w", shown(ova.File{Name: h.Name}), err)
 			}
+			im.checkAtEnd(func() error { return r.used(true) })
 			return nil
 		}
 	}
@@ -75,7 +79,7 @@ func (im *Image) beginDisk(in io.Reader, head []byte, format diskimage.Format, s
 		if err != nil {
 			return err
 		}
-		im.Size = d.Size()
+		im.Size, im.decoded = d.Size(), true
 		im.head, im.order, err = diskimage.Start(d, im.Size)
 		return err
 	}
@@ -104,6 +108,7 @@ func (im *Image) beginDisk(in io.Reader, head []byte, format diskimage.Format, s
 }
 
 // withoutFooter leaves out the end of a VHD of fixed size, which is a raw disk but for that.
+// It fails at the end of a DMG, which nothing before that gives away.
 type withoutFooter struct {
 	in         io.Reader
 	n          int64 // bytes that were read
@@ -121,6 +126,13 @@ func (w *withoutFooter) Read(p []byte) (int, error) {
 		n, w.err = w.in.Read(w.buf[w.end:])
 		w.n += int64(n)
 		w.end += n
+		if !errors.Is(w.err, io.EOF) {
+			continue
+		}
+		if s := (diskimage.Sample{End: w.buf[max(0, w.end-diskimage.EndSize):w.end]}); s.DMG() {
+			k := diskimage.Look(s)
+			w.end, w.err = 0, fmt.Errorf("it is %s, and not a raw disk: %s", k.What, k.Cure)
+		}
 	}
 	ready := w.end - w.start
 	if w.err == nil {

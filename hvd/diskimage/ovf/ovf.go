@@ -165,6 +165,9 @@ func (e envelope) disks(drives []item, values map[string]string) (list []Disk, e
 			return nil, pieces.Damaged("the VM's description names a disk %.40q that it doesn't describe", id)
 		}
 		d, err := e.disk(e.Disks[i], values)
+		if slices.Contains(drive.VMware, setting{"virtualDiskFormat", "native_4k"}) {
+			err = pieces.ErrSectorSize
+		}
 		if err != nil {
 			return nil, fmt.Errorf("disk %.40q: %w", id, err)
 		}
@@ -178,7 +181,7 @@ func (e envelope) disks(drives []item, values map[string]string) (list []Disk, e
 
 func (e envelope) disk(d disk, values map[string]string) (out Disk, err error) {
 	if d.Parent != "" {
-		return out, errors.New("it holds only what differs from another disk: remove the VM's snapshots, and export it again")
+		return out, &pieces.DeltaError{Text: "it holds only what differs from another disk: remove the VM's snapshots, and export it again"}
 	}
 	capacity := strings.TrimSpace(d.Capacity)
 	if key, ok := strings.CutPrefix(capacity, "${"); ok {

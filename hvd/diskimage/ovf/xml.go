@@ -83,8 +83,9 @@ type hardware struct {
 
 // item is a part of a VM's hardware.
 type item struct {
-	Configuration string `xml:"configuration,attr"`
-	Bound         string `xml:"bound,attr"`
+	Configuration string    `xml:"configuration,attr"`
+	Bound         string    `xml:"bound,attr"`
+	VMware        []setting `xml:"Config"`
 
 	InstanceID, ResourceType, Parent, Address, AddressOnParent, HostResource, AllocationUnits, VirtualQuantity string
 }

@@ -34,6 +34,20 @@ func Damaged(format string, args ...any) error {
 	return fmt.Errorf("%w (%s)", ErrDamaged, fmt.Sprintf(format, args...))
 }
 
+// ErrSectorSize refuses a disk whose partitions a guest would look for in the wrong places.
+var ErrSectorSize = errors.New("it has sectors of 4096 bytes (4Kn), and guests get sectors of 512: " + OtherSectors)
+
+// OtherSectors is what to do about ErrSectorSize. Converting the file doesn't help.
+const OtherSectors = "on the old system, copy its partitions or files to a disk with 512-byte sectors, and import that"
+
+// DeltaError refuses a file that holds only the changes to another disk.
+type DeltaError struct {
+	Parent string // the path of that disk as the file has it; "" if it isn't known
+	Text   string
+}
+
+func (e *DeltaError) Error() string { return e.Text }
+
 // File is a file, a part of one, or a disk.
 type File interface {
 	io.ReaderAt
@@ -57,6 +71,9 @@ type Piece struct {
 
 // Disk is a disk in pieces. Its methods may be called concurrently.
 type Disk struct {
+	// SectorSize is the logical sector size in bytes; 0 if the format has none.
+	SectorSize int64
+
 	size int64
 	find func(off int64) (Piece, error)
 

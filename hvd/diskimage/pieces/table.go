@@ -1,8 +1,10 @@
 package pieces
 
 import (
+	"encoding/binary"
 	"errors"
 	"io"
+	"unicode/utf16"
 )
 
 // Table reads the entries of tables in files, a window at a time. The zero value is ready.
@@ -40,4 +42,13 @@ func Head(f File, n int64) ([]byte, error) {
 		return nil, err
 	}
 	return b, nil
+}
+
+// UTF16 decodes a name that may be padded with zeros.
+func UTF16(b []byte, order binary.ByteOrder) string {
+	var units []uint16
+	for ; len(b) >= 2 && order.Uint16(b) != 0; b = b[2:] {
+		units = append(units, order.Uint16(b))
+	}
+	return string(utf16.Decode(units))
 }

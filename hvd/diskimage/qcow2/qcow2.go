@@ -97,7 +97,8 @@ func whole(file pieces.File, h []byte) error {
 		if _, err := file.ReadAt(name, at); err != nil {
 			return pieces.Damaged("the name of its backing file: %v", err)
 		}
-		return fmt.Errorf("it holds only what differs from its backing file %.100q: make one disk of both, where both files are: qemu-img convert -O raw FILE disk.raw", name)
+		text := fmt.Sprintf("it holds only what differs from its backing file %.100q: make one disk of both, where both files are: qemu-img convert -O raw FILE disk.raw", name)
+		return &pieces.DeltaError{Parent: string(name), Text: text}
 	}
 	if binary.BigEndian.Uint32(h[32:]) != 0 {
 		return fmt.Errorf("it is encrypted: make a copy that isn't, where its key is: qemu-img convert does it, with --object secret and --image-opts")
@@ -111,7 +112,7 @@ func (i *image) use(features uint64, method byte) error {
 	case features&^known != 0:
 		return fmt.Errorf("it has features of a newer QEMU (bit %d): convert it there: qemu-img convert -O raw FILE disk.raw", bits.TrailingZeros64(features&^known))
 	case features&corrupt != 0:
-		return fmt.Errorf("QEMU has marked it as damaged: repair it, and import it then: qemu-img check -r all FILE")
+		return fmt.Errorf("QEMU has marked it as damaged: keep a copy, since a repair may drop data; repair it, and import it then: qemu-img check -r all FILE")
 	case features&externalData != 0:
 		return fmt.Errorf("it only describes a disk whose content is in another file: make one file of both: qemu-img convert -O raw FILE disk.raw")
 	case method > 1:

@@ -17,7 +17,6 @@ package vhd
 
 import (
 	"encoding/binary"
-	"errors"
 
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
@@ -76,7 +75,14 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	switch kind := u32(b[60:]); kind {
 	case dynamic:
 	case differencing:
-		return nil, errors.New("it holds only what differs from another disk, its parent: merge them in Hyper-V (Edit Disk), or make one disk of both, where both files are: qemu-img convert -f vpc -O raw FILE disk.raw")
+		// qemu-img is no way out: it ignores the parent, and reports success.
+		name := make([]byte, 512)
+		_, _ = file.ReadAt(name, int64(u64(b[16:]))+64) // it is refused without the name, too
+		return nil, &pieces.DeltaError{
+			Parent: pieces.UTF16(name, binary.BigEndian),
+			Text: "it holds only what differs from another disk, its parent: make one new disk of both in Hyper-V " +
+				"(Edit Disk, Merge), or by an export of the VM, and import that",
+		}
 	default:
 		return nil, pieces.Damaged("a disk of kind %d", kind)
 	}

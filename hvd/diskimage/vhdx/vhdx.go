@@ -13,8 +13,8 @@ package vhdx
 
 import (
 	"encoding/binary"
-	"errors"
 	"hash/crc32"
+	"strings"
 
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
@@ -31,6 +31,7 @@ const (
 	itemParameters = "\x37\x67\xa1\xca\x36\xfa\x43\x4d\xb3\xb6\x33\xf0\xaa\x44\xe7\x6b" // caa16737-fa36-4d43-b3b6-33f0aa44e76b
 	itemSize       = "\x24\x42\xa5\x2f\x1b\xcd\x76\x48\xb2\x11\x5d\xbe\xd8\x3b\xf4\xb8" // 2fa54224-cd1b-4876-b211-5dbed83bf4b8
 	itemSector     = "\x1d\xbf\x41\x81\x6f\xa9\x09\x47\xba\x47\xf2\x33\xa8\xfa\xab\x5f" // 8141bf1d-a96f-4709-ba47-f233a8faab5f
+	itemParent     = "\x2d\x5f\xd3\xa8\x0b\xb3\x4d\x45\xab\xf7\xd3\xd8\x48\x34\xab\x0c" // a8d35f2d-b30b-454d-abf7-d3d84834ab0c
 	noLog          = "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 )
 
@@ -63,6 +64,8 @@ type disk struct {
 	block  int64
 	parent bool
 	sector int64
+
+	parentPath string
 }
 
 // Open returns the disk of a VHDX. Errors are [pieces.ErrDamaged], or say what to do.
@@ -100,9 +103,16 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 		return nil, err
 	}
 	if d.parent {
-		return nil, errors.New("it holds only what differs from another disk, its parent: merge them in Hyper-V (Edit Disk, or remove the VM's checkpoints), and import that")
+		return nil, &pieces.DeltaError{
+			Parent: d.parentPath,
+			Text:   "it holds only what differs from another disk, its parent: merge them in Hyper-V (Edit Disk, or remove the VM's checkpoints), and import that",
+		}
 	}
-	return pieces.New(int64(d.size), d.find(file, blocks))
+	opened, err := pieces.New(int64(d.size), d.find(file, blocks))
+	if err == nil {
+		opened.SectorSize = d.sector
+	}
+	return opened, err
 }
 
 // region returns where a region begins.
@@ -122,6 +132,7 @@ func describe(file pieces.File, at int64) (d disk, err error) {
 	if _, err := file.ReadAt(t, at); err != nil || string(t[:8]) != "metadata" {
 		return d, pieces.Damaged("its metadata (%v)", err)
 	}
+	locator := int64(0)
 	for i := range min(int64(binary.LittleEndian.Uint16(t[10:])), 2047) {
 		e := t[32+32*i:]
 		var item [8]byte
@@ -134,6 +145,8 @@ func describe(file pieces.File, at int64) (d disk, err error) {
 			d.block, d.parent = u32(item[:]), item[4]&2 != 0
 		case itemSize:
 			d.size = u64(item[:])
+		case itemParent:
+			locator = at + u32(e[16:])
 		case itemSector:
 			d.sector = u32(item[:])
 		}
@@ -141,7 +154,25 @@ func describe(file pieces.File, at int64) (d disk, err error) {
 	if d.size > pieces.MaxSize || d.block < mib || d.block > 256*mib || d.block&(d.block-1) != 0 || d.sector != 512 && d.sector != 4096 {
 		return d, pieces.Damaged("%d bytes in blocks of %d and sectors of %d", d.size, d.block, d.sector)
 	}
+	if locator != 0 {
+		d.parentPath = parentPath(file, locator)
+	}
 	return d, nil
+}
+
+// parentPath reads a parent locator: 20 bytes of header, then 12 for each key and its value.
+func parentPath(file pieces.File, at int64) string {
+	le, b := binary.LittleEndian, make([]byte, 64*kib)
+	_, _ = file.ReadAt(b, at) // what is missing reads as empty
+	text := func(at int64, n uint16) string {
+		return pieces.UTF16(b[min(at, 64*kib):min(at+int64(n), 64*kib)], le)
+	}
+	for i := range min(le.Uint16(b[18:]), 16) {
+		if e := b[20+12*i:]; strings.HasSuffix(text(u32(e), le.Uint16(e[8:])), "_path") {
+			return text(u32(e[4:]), le.Uint16(e[10:]))
+		}
+	}
+	return ""
 }
 
 // find returns a function that finds the block which has a byte of the disk.

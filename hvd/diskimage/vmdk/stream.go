@@ -3,6 +3,7 @@ package vmdk
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"io"
 
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
@@ -26,6 +27,7 @@ type Stream struct {
 	at       int64  // where on the disk the grain is that was read last, or the disk's end if there are no more
 	grain    []byte // that grain
 	inflater pieces.Inflater
+	err      error // of the last read
 }
 
 // NewStream begins to read a file. Errors are [pieces.ErrDamaged], or say what to do.
@@ -62,7 +64,14 @@ func NewStream(in io.Reader) (*Stream, error) {
 func (s *Stream) Size() int64 { return s.h.sectors * sector }
 
 // Read implements io.Reader.
-func (s *Stream) Read(p []byte) (int, error) {
+func (s *Stream) Read(p []byte) (n int, _ error) {
+	if s.err == nil {
+		n, s.err = s.readDisk(p)
+	}
+	return n, s.err
+}
+
+func (s *Stream) readDisk(p []byte) (int, error) {
 	if s.done >= s.Size() {
 		return 0, io.EOF
 	}
@@ -79,6 +88,11 @@ func (s *Stream) Read(p []byte) (int, error) {
 		p = p[:copy(p, s.grain[s.done-s.at:])]
 	}
 	s.done += int64(len(p))
+	if s.done == s.Size() && s.at < s.Size() { // the last bytes wait for the footer
+		if err := s.next(); err != nil {
+			return 0, err
+		}
+	}
 	return len(p), nil
 }
 
@@ -105,8 +119,9 @@ func (s *Stream) skip(n int64) error {
 
 // Types of what stands between grains.
 const (
-	endOfStream = 0
-	grainTable  = 1
+	grainTable     = 1
+	grainDirectory = 2
+	footer         = 3
 )
 
 // next reads up to the next grain. Each grain, table and header begins on a sector, with a marker.
@@ -118,25 +133,40 @@ func (s *Stream) next() error {
 		}
 		value, n := u64(m[:]), u32(m[8:])
 		if n > 0 {
-			if value > uint64(s.h.sectors) || int64(value)*sector < s.done {
+			if value >= uint64(s.h.sectors) || int64(value)*sector < s.done {
 				return pieces.Damaged("the grain of sector %d comes after byte %d of the disk", value, s.done)
 			}
 			return s.unpack(int64(value)*sector, n, m[markerSize:])
 		}
-		if value == 0 && u32(m[markerSize:]) == grainTable {
-			value = uint64(s.h.entries*4+sector-1) / sector
+		switch u32(m[markerSize:]) {
+		case grainTable:
+			value = cmp.Or(value, uint64(s.h.entries*4+sector-1)/sector)
+		case grainDirectory:
+			span := s.h.grain * s.h.entries
+			value = cmp.Or(value, uint64((s.Size()+span-1)/span*4+sector-1)/sector)
+		case footer:
+			return s.end(sector - len(m))
+		default: // the end-of-stream marker, too: it is all zeros, like a hole in a download
+			return pieces.Damaged("its grains end at byte %d, without a footer", s.read-int64(len(m)))
 		}
 		if value > pieces.MaxSize/sector {
 			return pieces.Damaged("%d sectors between grains", value)
-		}
-		if u32(m[markerSize:]) == endOfStream {
-			s.at = s.Size()
-			return nil
 		}
 		if err := s.skip(sector - int64(len(m)) + int64(value)*sector); err != nil {
 			return err
 		}
 	}
+}
+
+// end reads the footer, which repeats the header, behind the rest of its marker.
+func (s *Stream) end(rest int) error {
+	b := make([]byte, rest+sector)
+	if err := s.fill(b); err != nil {
+		return err
+	}
+	s.at = s.Size()
+	_, err := parseHeader(b[rest:])
+	return err
 }
 
 // unpack reads the grain of n compressed bytes for a place of the disk. Its first bytes were read with the marker.

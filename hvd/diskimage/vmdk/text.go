@@ -18,7 +18,9 @@ const maxFiles = 1 << 16
 
 // text is the description of a disk, in a file of its own or at the beginning of a sparse one.
 type text struct {
-	parent    string // the disk that this one is based on; "" if there is none
+	delta     bool   // it is based on another disk
+	parent    string // that disk's path; "" if it isn't told
+	native4K  bool
 	encrypted bool
 	extents   []line
 }
@@ -35,7 +37,7 @@ type line struct {
 func parse(b []byte) (text, error) {
 	b, _, _ = bytes.Cut(b, []byte{0})
 	var t text
-	base, hint := "ffffffff", ""
+	base := "ffffffff"
 	for row := range strings.Lines(string(b)) {
 		row = strings.TrimSpace(row)
 		if row == "" || row[0] == '#' {
@@ -55,16 +57,14 @@ func parse(b []byte) (text, error) {
 		case key == "parentcid":
 			base = strings.ToLower(value)
 		case key == "parentfilenamehint":
-			hint = value
+			t.parent = value
+		case key == "ddb.logicalsectorsize":
+			t.native4K = value == "4096"
 		case strings.HasPrefix(key, "encryption."), key == "ddb.iofilters" && strings.Contains(value, "crypt"):
 			t.encrypted = true
 		}
 	}
-	if hint != "" {
-		t.parent = fmt.Sprintf("the disk %.100q", hint)
-	} else if base != "ffffffff" && strings.Trim(base, "0") != "" {
-		t.parent = "another disk"
-	}
+	t.delta = t.parent != "" || base != "ffffffff" && strings.Trim(base, "0") != ""
 	return t, nil
 }
 
@@ -93,7 +93,14 @@ func parseLine(row string) (l line, err error) {
 // whole refuses what isn't a disk of its own.
 func (t text) whole() error {
 	if t.parent != "" {
-		return fmt.Errorf("it is a snapshot, which holds only what differs from %s: remove the VM's snapshots in VMware, which joins them, or make one disk of all, where all files are: qemu-img convert -O raw FILE disk.raw", t.parent)
+		text := fmt.Sprintf("it is a snapshot, which holds only what differs from the disk %.100q: remove the VM's snapshots in VMware, which joins them, or make one disk of all, where all files are: qemu-img convert -O raw FILE disk.raw", t.parent)
+		return &pieces.DeltaError{Parent: t.parent, Text: text}
+	}
+	if t.delta { // without the parent's name, qemu-img would convert the changes alone
+		return errSnapshot
+	}
+	if t.native4K {
+		return pieces.ErrSectorSize
 	}
 	if t.encrypted {
 		return errors.New("it is encrypted: remove the encryption in VMware, and import it then")

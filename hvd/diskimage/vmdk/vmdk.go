@@ -34,6 +34,9 @@ func Open(file pieces.File, beside Beside) (*pieces.Disk, error) {
 	}
 	switch string(head[:4]) {
 	case "KDMV":
+		if isPiece(file, head) {
+			return nil, ErrPiece
+		}
 		return openSparse(file, &tools{})
 	case "COWD":
 		return nil, errSnapshot
@@ -56,6 +59,24 @@ func Open(file pieces.File, beside Beside) (*pieces.Disk, error) {
 }
 
 var errSnapshot = errors.New("it is a snapshot, which holds only what differs from another disk: remove the VM's snapshots in VMware, which joins them, or copy the disk by vmkfstools -i, and import that")
+
+// ErrPiece refuses one file of a disk that has several.
+var ErrPiece = errors.New("it is only a piece of a split disk: import the disk's description, with all pieces beside it; " +
+	"that is the small .vmdk without -s001 or -f001 in its name")
+
+// isPiece recognizes a sparse file of a split disk: it has no description, or empty room for one.
+// Compressed disks are never split.
+func isPiece(file pieces.File, head []byte) bool {
+	if u32(head[8:])&compressed != 0 || file.Size() < sector {
+		return false
+	}
+	at, first := u64(head[28:]), []byte{0}
+	if at == 0 || u64(head[36:]) == 0 {
+		return true
+	}
+	_, err := file.ReadAt(first, int64(at)*sector)
+	return err == nil && first[0] == 0
+}
 
 // extent is one of the files of a disk.
 type extent struct {

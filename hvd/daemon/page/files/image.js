@@ -86,6 +86,9 @@ export function verdict({ name, note, findings = [] }) {
  * @param {File} image
  */
 async function judge(vm, disk, image) {
+  if (/-f\d{3}\.vmdk$/i.test(image.name)) { // a raw piece of a split disk shows only by its name, which a sample lacks
+    await read({ files: [image] }, {}, () => {}, new AbortController().signal);
+  }
   const sample = new Blob([image.slice(0, head), image.size > head ? image.slice(-end) : '']);
   try {
     const answer = await request('POST', `/v1/vms/${vm}/disks/${disk}/check?size=${image.size}`, sample);

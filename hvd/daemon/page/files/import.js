@@ -16,7 +16,7 @@ const patience = 10_000; // ms until the host must have heard that an image was 
 
 /** @param {Look} look */
 export function importVM(look) {
-  const from = chooser('Its files', 'An OVA; an OVF together with its disks; or one disk: raw, qcow2, VMDK, VHD or VHDX.', true);
+  const from = chooser('Its files', 'An OVA; an OVF together with its disks and its manifest (.mf); or one disk: raw, qcow2, VMDK, VHD or VHDX.', true);
   form({
     title: 'Import a virtual machine',
     text: ['Shut it down where it runs now, remove its snapshots, and export it.'],

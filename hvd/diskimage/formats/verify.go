@@ -1,0 +1,165 @@
+package formats
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/diskimage/ova"
+	"github.com/duet-ft/duet/hvd/diskimage/pieces"
+)
+
+// Progress is told how many bytes are done. An error ends the work.
+type Progress func(done, total int64) error
+
+// Verify compares the image's files with their export's manifest, once: [pieces.ErrDamaged]. Check
+// and Reader do that, too, but show no progress. A disk from a pipe can't be compared in advance:
+// its Reader fails before the last byte.
+func (im *Image) Verify(progress Progress) error {
+	for ; len(im.checks) > 0 && im.failed == nil; im.checks = im.checks[1:] {
+		im.failed = im.checks[0](progress)
+	}
+	return im.failed
+}
+
+// verified reads an image only if that passes Verify.
+type verified struct {
+	im *Image
+	in io.Reader
+}
+
+// Read implements io.Reader.
+func (v verified) Read(p []byte) (int, error) {
+	if err := v.im.Verify(nil); err != nil {
+		return 0, err
+	}
+	return v.in.Read(p)
+}
+
+// checkAtEnd adds a check that needs the image's stream to have been read.
+func (im *Image) checkAtEnd(check func() error) {
+	if im.disk != nil { // it is in a temporary file by now
+		im.checks = append(im.checks, func(Progress) error { return check() })
+	} else {
+		im.order = &heldBack{in: im.order, check: check}
+	}
+}
+
+// The manifest may be behind other large files, and a host ends an upload that falls silent. So
+// the bytes held back trickle out during the check, for up to three hours.
+const (
+	holdSize     = 8 << 20
+	trickleSize  = 8 << 10
+	trickleEvery = 10 * time.Second
+)
+
+// heldBack withholds the end of a stream until a check has passed. A host that has all bytes of an
+// image makes the disk ready, whatever error follows them.
+type heldBack struct {
+	in     io.Reader
+	check  func() error
+	held   bytes.Buffer
+	result chan error // of the check, once it has begun
+	passed bool
+	err    error
+}
+
+// Read implements io.Reader.
+func (h *heldBack) Read(p []byte) (int, error) {
+	for h.err == nil && h.result == nil && h.held.Len() <= holdSize && len(p) > 0 {
+		n, err := h.in.Read(p)
+		if h.held.Write(p[:n]); errors.Is(err, io.EOF) {
+			h.result, err = make(chan error, 1), nil
+			go func() { h.result <- h.check() }()
+		}
+		h.err = err
+	}
+	switch {
+	case h.err != nil:
+		return 0, h.err
+	case h.passed || len(p) == 0:
+		return h.held.Read(p)
+	case h.result == nil:
+		return h.held.Read(p[:min(len(p), h.held.Len()-holdSize)])
+	}
+	var trickle <-chan time.Time
+	if h.held.Len() > trickleSize {
+		trickle = time.After(trickleEvery)
+	}
+	select {
+	case <-trickle:
+		return h.held.Read(p[:min(len(p), trickleSize)])
+	case h.err = <-h.result:
+		h.passed = h.err == nil
+		return h.Read(p)
+	}
+}
+
+// tarStream reads an archive in order, and compares the files that are used with its manifest,
+// which may come before or behind them.
+type tarStream struct {
+	tar      *tar.Reader
+	manifest manifest
+	current  digest
+	waiting  []digest // of used files that no manifest has listed yet
+}
+
+// next goes to the next plain file that isn't a manifest, or returns io.EOF.
+func (t *tarStream) next() (*tar.Header, error) {
+	for {
+		h, err := t.tar.Next()
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil, io.EOF
+		case err != nil:
+			return nil, pieces.Damaged("the archive: %v", err)
+		case !ova.Plain(h):
+			continue
+		case !isManifest(h.Name):
+			t.current = t.manifest.digest(h.Name, crypto.SHA1, crypto.SHA256, crypto.SHA512)
+			return h, nil
+		}
+		if err := t.manifest.read(h.Name, t.tar); err != nil {
+			return nil, err
+		}
+		if err := t.compare(); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// Read reads the current file.
+func (t *tarStream) Read(p []byte) (int, error) { return io.TeeReader(t.tar, t.current).Read(p) }
+
+func (t *tarStream) compare() error {
+	for _, d := range t.waiting {
+		if err := t.manifest.compare(d); err != nil {
+			return err
+		}
+	}
+	t.waiting = slices.DeleteFunc(t.waiting, func(d digest) bool { return len(t.manifest.of(d.name)) > 0 })
+	return nil
+}
+
+// used has the current file compared. After the last one it reads on to the manifest.
+func (t *tarStream) used(last bool) error {
+	if _, err := io.Copy(io.Discard, t); err != nil {
+		return pieces.Damaged("the archive: %v", err)
+	}
+	t.waiting = append(t.waiting, t.current)
+	err := t.compare()
+	for err == nil && last && len(t.waiting) > 0 {
+		var h *tar.Header
+		if h, err = t.next(); err == nil && isDescription(h.Name) {
+			err = barsItsDisks(t)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
