@@ -437,7 +437,7 @@ func (e *engine) say(x effect) {
 	if !e.p.leased() {
 		return
 	}
-	if e.p.machine.Block().Epoch == e.p.w.truth.inherited {
+	if e.p.machine.Block() == e.p.w.truth.inherited {
 		e.p.w.fail("%v answers a client, and its heir has the VM", e.p)
 	}
 	if w := e.p.w; w.Link > 0 && !x.op.read && e.gate.Mode() == lockstep.Acked && e.began[x.op.key][x.op.client] > 0 {

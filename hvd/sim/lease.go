@@ -149,7 +149,7 @@ func (w *World) owns(p *process) bool {
 // checkInherits follows a swap by which one host takes a VM that the other ran alone.
 func (w *World) checkInherits(old, new pair.Block) {
 	w.count.Inherited++
-	w.truth.inherited = old.Epoch
+	w.truth.inherited = old
 	host := int(old.Owner-hostID(0)) / int(hostID(1)-hostID(0))
 	switch p := w.hosts[host]; {
 	case w.older[host]:

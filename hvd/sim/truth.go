@@ -16,7 +16,7 @@ type truth struct {
 	history   []uint64                      // hash of each effect that has left or that the owner's state holds; 0: neither
 	acked     [keyCount][clientCount]uint64 // the number of each client's newest write that it was told is done
 	gone      []gone
-	inherited uint64 // epoch of the last block that its owner has lost to the heir
+	inherited pair.Block // the last block that its owner has lost to the heir
 }
 
 // gone is the history of a secondary that went live or is no more: what it had
