@@ -27,6 +27,7 @@
 package vmproc
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -278,9 +279,13 @@ func (p *Process) openPair() (*pair.Machine, error) {
 	cfg := pair.Config{
 		Self: p.self(), Peer: hostID(with.Key), VM: p.arbiter.VM, Level: p.level(), Heartbeat: driver.Heartbeat, Counter: true, Nobody: hostID(p.nobody().Key),
 	}
+	cfg.Stall = cmp.Or(p.host.Stall, pair.DefaultStall)
 	if vcpu.Emulated() {
 		cfg.Heartbeat, cfg.SuspectAfter = emulatedHeartbeat, emulatedSuspect
 		cfg.LinkPatience, cfg.PausePatience = emulatedPatience, emulatedPause
+	}
+	if cfg.Stall+2*cfg.Heartbeat > time.Duration(cfg.SuspectAfter)*cfg.Heartbeat { // else the carrier changes nothing
+		p.signs.unplugged, p.signs.stall = p.warden.Unplugged, cfg.Stall
 	}
 	return pair.New(cfg, p.incarnation)
 }
