@@ -1,6 +1,7 @@
 package nexus
 
 import (
+	"encoding/hex"
 	"fmt"
 	"slices"
 	"strconv"
@@ -103,4 +104,26 @@ func Shared(list []iscsi.Registration, host string) bool {
 		}
 	}
 	return nameless && !own
+}
+
+// Keepers returns the registered ports of daemons and of the volume commands, with their ISIDs.
+// Where the target tells no ISID, it follows from the name; a port for which it doesn't is left out.
+func Keepers(list []iscsi.Registration) (ports []iscsi.Port) {
+	for _, r := range list {
+		p := r.Port
+		_, slot, ofHost := Holder(p.Initiator)
+		run, ofTool := strings.CutPrefix(p.Initiator, Initiator(Tool))
+		_, number, _ := strings.Cut(run, ":")
+		isid, _ := hex.DecodeString("80" + number)
+		switch {
+		case ofHost && slot == Daemon && !Shares(p):
+			ports = append(ports, iscsi.Port{Initiator: p.Initiator, ISID: ISID(Daemon)})
+		case ofHost || !ofTool:
+		case !p.AnyISID:
+			ports = append(ports, p)
+		case len(isid) == len(p.ISID):
+			ports = append(ports, iscsi.Port{Initiator: p.Initiator, ISID: [6]byte(isid)})
+		}
+	}
+	return ports
 }

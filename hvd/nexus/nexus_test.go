@@ -81,3 +81,18 @@ func TestCopies(t *testing.T) {
 		}
 	}
 }
+
+func TestKeepers(t *testing.T) {
+	isid := [6]byte{0x80, 1, 2, 3, 4, 5}
+	daemon, tool := iscsi.Port{Initiator: Initiator("a"), ISID: ISID(Daemon)}, iscsi.Port{Initiator: OfRun(Initiator(Tool+"pc"), isid), ISID: isid}
+	for listed, want := range map[iscsi.Port][]iscsi.Port{
+		daemon: {daemon}, {Initiator: daemon.Initiator, AnyISID: true}: {daemon},
+		tool: {tool}, {Initiator: tool.Initiator, AnyISID: true}: {tool},
+		Victim("a", 0): nil, {Initiator: daemon.Initiator, ISID: ISID(0)}: nil,
+		{Initiator: "iqn.1998-01.com.vmware:esx", ISID: isid}: nil, {}: nil,
+	} {
+		if got := Keepers([]iscsi.Registration{{Port: listed}}); !slices.Equal(got, want) {
+			t.Errorf("%v: %v, want %v", listed, got, want)
+		}
+	}
+}

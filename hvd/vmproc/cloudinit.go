@@ -22,10 +22,7 @@ func (p *Process) writeSeed(ctx context.Context, def volume.Definition) error {
 	if err != nil {
 		return unbootable(fmt.Errorf("cloud_init: %w", err))
 	}
-	if err := p.extras.Seed.Write(ctx, 0, append(image, make([]byte, max(0, volume.SeedSize-len(image)))...)); err != nil {
-		return err
-	}
-	return p.extras.Seed.Sync(ctx)
+	return p.extras.Seed.Persist(ctx, 0, append(image, make([]byte, max(0, volume.SeedSize-len(image)))...))
 }
 
 // instanceID changes with what cloud-init is told, since it does most of its work only once for each.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/duet-ft/duet/ftlink/persist"
 	"github.com/duet-ft/duet/hvd/iscsi"
 )
 
@@ -72,6 +73,11 @@ func readBytes(ctx context.Context, b Blocks, at, n uint64) ([]byte, error) {
 	_, bs := b.Capacity()
 	p := make([]byte, n)
 	return p, b.Read(ctx, at/uint64(bs), p)
+}
+
+// writeDurably writes blocks, and returns once they are durable.
+func writeDurably(ctx context.Context, b Blocks, lba uint64, p []byte) error {
+	return persist.Write(ctx, b, func() error { return b.Write(ctx, lba, p) })
 }
 
 // roundUp rounds n up to a multiple of unit.

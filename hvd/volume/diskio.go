@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
+
+	"github.com/duet-ft/duet/ftlink/persist"
 )
 
 // SectorSize is the unit of a virtual disk, in bytes, whatever the volume's
@@ -29,6 +32,7 @@ type DiskIO struct {
 	blockSize int
 	mu        sync.RWMutex // writers: shared when aligned, exclusive when not
 	trims     chan struct{}
+	unsynced  atomic.Bool // Write was called since the last Sync
 }
 
 // NewDiskIO gives access to an extent of the volume.
@@ -93,12 +97,13 @@ func (d *DiskIO) Read(ctx context.Context, sector uint64, p []byte) error {
 	return nil
 }
 
-// Write stores p, whole sectors of it, from sector on. Sync makes it last.
+// Write stores p, whole sectors of it, from sector on.
 func (d *DiskIO) Write(ctx context.Context, sector uint64, p []byte) error {
 	s, err := d.span(sector, len(p))
 	if err != nil {
 		return err
 	}
+	d.unsynced.Store(true)
 	if s.aligned {
 		d.mu.RLock()
 		defer d.mu.RUnlock()
@@ -127,19 +132,38 @@ type zeroer interface {
 }
 
 // zero is Write of zeros, which needn't go over the network where the volume can make them.
-func (d *DiskIO) zero(ctx context.Context, sector uint64, zeros []byte) error {
-	s, err := d.span(sector, len(zeros))
+func (d *DiskIO) zero(ctx context.Context, sector uint64, n int) error {
+	s, err := d.span(sector, n)
 	if err != nil {
 		return err
 	}
 	z, ok := d.b.(zeroer)
 	if !ok || !s.aligned {
-		return d.Write(ctx, sector, zeros)
+		return d.Write(ctx, sector, make([]byte, n))
 	}
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	return z.Zero(ctx, s.lba, s.blocks)
 }
 
-// Sync makes all writes before it last.
-func (d *DiskIO) Sync(ctx context.Context) error { return d.b.Sync(ctx) }
+// Persist is Write, and returns once p is durable.
+func (d *DiskIO) Persist(ctx context.Context, sector uint64, p []byte) error {
+	return persist.Write(ctx, d, func() error { return d.Write(ctx, sector, p) })
+}
+
+// Losses is persist.Losses of the volume.
+func (d *DiskIO) Losses() uint64 { return persist.Losses(d.b) }
+
+// Sync flushes the volume. That alone doesn't make earlier writes durable: see ftlink/persist.
+func (d *DiskIO) Sync(ctx context.Context) error {
+	d.unsynced.Store(false)
+	return d.b.Sync(ctx)
+}
+
+// syncRest flushes if a callback of Fill or GrowDisk has written without doing so.
+func (d *DiskIO) syncRest(ctx context.Context) error {
+	if !d.unsynced.Load() {
+		return nil
+	}
+	return d.Sync(ctx)
+}

@@ -75,7 +75,7 @@ func (v *Volume) GrowDisk(ctx context.Context, vm Definition, disk string, n uin
 		err = zero(ctx, d)
 	}
 	if err == nil {
-		err = d.Sync(ctx)
+		err = d.syncRest(ctx)
 	}
 	if err != nil {
 		return err
@@ -120,6 +120,7 @@ func (u *update) grow(volume GUID, vm Definition, disk string, n uint64) (added 
 	if room := u.table.room(*p); need > room {
 		return added, fmt.Errorf("%w behind disk %q of VM %q: it can grow to %s there; a larger new disk that it is copied to may fit elsewhere", ErrFull, disk, d.Name, size(room*bs))
 	}
+	u.rewrite = true // a growth that failed may have left the table in the target's cache only
 	p.last = max(p.last, p.first+need-1)
 	return Extent{p.first + old/bs, (n - old) / bs}, nil
 }
@@ -150,6 +151,7 @@ func (u *update) disk(vm Definition, disk string) (i, k int, err error) {
 // Fill has a disk filled and makes it ready. While fill runs, and for good if it
 // fails or the host dies, the disk's state is DiskNew or DiskPartial: with
 // DiskNew, somebody has to fill it with zeros; with DiskPartial, a person decides.
+// fill has to make its writes durable, as Zero, CopyImage and DiskIO.Persist do.
 func (v *Volume) Fill(ctx context.Context, vm Definition, disk, state string, fill func(ctx context.Context, d *DiskIO) error) error {
 	if err := v.setState(ctx, vm, disk, state); err != nil {
 		return err
@@ -163,7 +165,7 @@ func (v *Volume) Fill(ctx context.Context, vm Definition, disk, state string, fi
 		err = fill(ctx, d)
 	}
 	if err == nil {
-		err = d.Sync(ctx)
+		err = d.syncRest(ctx)
 	}
 	if err != nil {
 		return err
@@ -171,15 +173,8 @@ func (v *Volume) Fill(ctx context.Context, vm Definition, disk, state string, fi
 	return v.setState(ctx, vm, disk, "")
 }
 
-// setState changes a disk's state, if it isn't the one already.
+// setState sets a disk's state, even if it reads so already: that may not be durable.
 func (v *Volume) setState(ctx context.Context, vm Definition, disk, state string) error {
-	now, err := v.Definition(ctx, vm.Name)
-	if err != nil {
-		return err
-	}
-	if k := now.find(disk); k >= 0 && now.UUID == vm.UUID && now.Disks[k].State == state {
-		return nil
-	}
 	return v.changeDisk(ctx, vm, disk, func(k *DiskDef) { k.State = state })
 }
 
@@ -191,18 +186,14 @@ const zeroPart = flushPart
 // to, else by writing where it doesn't hold zeros. progress, if not nil, is told
 // the bytes that are done.
 func Zero(ctx context.Context, d *DiskIO, progress func(done, total int64)) error {
-	z, ok := d.b.(zeroer)
-	if !ok {
+	if _, ok := d.b.(zeroer); !ok {
 		_, err := CopyImage(ctx, d, nil, 0, false, progress)
 		return err
 	}
 	bs := uint64(d.blockSize)
 	for at := uint64(0); at < d.e.Blocks; {
 		n := min(d.e.Blocks-at, zeroPart/bs)
-		err := z.Zero(ctx, d.e.FirstLBA+at, n)
-		if err == nil {
-			err = d.Sync(ctx)
-		}
+		err := d.durably(ctx, func(w *window) error { return w.write(ctx, at*bs/SectorSize, int(n*bs), nil) })
 		if err != nil {
 			return err
 		}

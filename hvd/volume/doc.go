@@ -5,7 +5,7 @@
 //
 // hvd opens the volume over an iscsi.Session and takes a VM's disk from here as
 // a DiskIO; the arbiter learns from ArbiterLBA which block is a VM's. Of ours,
-// it imports hvd/iscsi, hvd/nexus, for the names of hosts, and hvd/settings.
+// it imports ftlink/persist, hvd/iscsi, hvd/nexus, for the names of hosts, and hvd/settings.
 // Memory and File stand in for the volume in tests and when a volume is built
 // offline.
 //

@@ -186,8 +186,5 @@ func (x *Extras) SaveVariables(ctx context.Context, variables []byte) error {
 	le.PutUint64(b[16:], both[slot].generation+1)
 	le.PutUint32(b[24:], crc32.Checksum(b[slotHeader:n], castagnoli))
 	seal(b)
-	if err := x.variables.Write(ctx, uint64(1-slot)*variablesSlot/SectorSize, b); err != nil {
-		return err
-	}
-	return x.variables.Sync(ctx)
+	return x.variables.Persist(ctx, uint64(1-slot)*variablesSlot/SectorSize, b)
 }

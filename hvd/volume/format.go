@@ -108,14 +108,14 @@ func claim(ctx context.Context, b Blocks, s superblock) error {
 	_, bs := b.Capacity()
 	block := make([]byte, bs)
 	copy(block, s.encode())
-	swapped, err := Swap(ctx, b, s.first, make([]byte, bs), block)
+	swapped, err := SwapDurably(ctx, b, s.first, make([]byte, bs), block)
 	switch {
 	case err != nil:
 		return err
 	case !swapped:
 		return errors.New("another host is formatting the volume; try again")
 	}
-	return b.Sync(ctx)
+	return nil
 }
 
 // lay writes all but the superblock. The GPT comes last: with it, the volume is
@@ -128,14 +128,11 @@ func lay(ctx context.Context, b Blocks, s superblock) error {
 		if err != nil {
 			return err
 		}
-		if err := b.Write(ctx, v.lba(at), p); err != nil {
+		if err := writeDurably(ctx, b, v.lba(at), p); err != nil {
 			return err
 		}
 	}
-	if err := b.Write(ctx, v.lba(lockAt), lockRecord{generation: 1}.encode(bs)); err != nil {
-		return err
-	}
-	if err := b.Sync(ctx); err != nil {
+	if err := writeDurably(ctx, b, v.lba(lockAt), lockRecord{generation: 1}.encode(bs)); err != nil {
 		return err
 	}
 	t := &table{disk: s.id, blocks: blocks, blockSize: bs}

@@ -10,16 +10,6 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage"
 )
 
-// copyChunk is the unit in which an image is copied, zeroPiece that in which
-// zeros are looked for.
-const (
-	copyChunk = 1 << 20
-	zeroPiece = 64 << 10
-)
-
-// flushPart is how many bytes are written before a Sync. A target that has to write a whole image at once answers nobody for minutes.
-const flushPart = 32 << 20
-
 // CopyImage copies a raw disk image of n bytes onto the disk, which may be
 // larger; the rest of it becomes zeros, too. Zeros of the image aren't written
 // where the disk holds zeros already: with fresh, the caller vouches that it
@@ -144,82 +134,6 @@ func (c *counted) Read(p []byte) (int, error) {
 	c.n += int64(n)
 	c.end = c.end || errors.Is(err, io.EOF)
 	return n, err
-}
-
-func copyStream(ctx context.Context, d *DiskIO, from int64, image *counted, fresh bool, progress func(done, total int64)) (written int64, err error) {
-	total := int64(d.Sectors()) * SectorSize
-	buf := make([]byte, copyChunk)
-	ended := false
-	flushed := int64(0) // of written
-	for at := from; at < total && !(ended && fresh); at += copyChunk {
-		p := buf[:min(copyChunk, total-at)]
-		n := 0
-		if !ended {
-			n, err = io.ReadFull(image, p)
-			ended = image.end && n < len(p)
-			if err != nil && !ended {
-				return written, fmt.Errorf("image: %w", err)
-			}
-		}
-		clear(p[n:])
-		k, err := d.copyPieces(ctx, at, p, fresh)
-		written += k
-		if err == nil && written-flushed >= flushPart {
-			flushed, err = written, d.Sync(ctx)
-		}
-		if err != nil {
-			return written, err
-		}
-		if progress != nil {
-			progress(at+int64(len(p)), total)
-		}
-	}
-	if !ended {
-		var more [1]byte
-		if _, err := io.ReadFull(image, more[:]); err == nil {
-			return written, fmt.Errorf("%w is larger than the virtual disk, which has %s: make it larger, and import the image again", ErrImage, size(uint64(total)))
-		} else if !image.end {
-			return written, fmt.Errorf("image: %w", err)
-		}
-	}
-	return written, d.Sync(ctx)
-}
-
-// copyPieces writes a chunk, without the pieces that may be left out.
-func (d *DiskIO) copyPieces(ctx context.Context, at int64, p []byte, fresh bool) (written int64, err error) {
-	var old []byte
-	for i := 0; i < len(p); {
-		// a run of pieces that are all zeros, or all not
-		zero := isZero(p[i:min(i+zeroPiece, len(p))])
-		end := min(i+zeroPiece, len(p))
-		for end < len(p) && isZero(p[end:min(end+zeroPiece, len(p))]) == zero {
-			end = min(end+zeroPiece, len(p))
-		}
-		sector := uint64(at+int64(i)) / SectorSize
-		run := p[i:end]
-		i = end
-		if zero && fresh {
-			continue
-		}
-		if zero {
-			old = append(old[:0], run...)
-			if err := d.Read(ctx, sector, old); err != nil {
-				return written, err
-			}
-			if isZero(old) {
-				continue
-			}
-		}
-		write := d.Write
-		if zero {
-			write = d.zero
-		}
-		if err := write(ctx, sector, run); err != nil {
-			return written, err
-		}
-		written += int64(len(run))
-	}
-	return written, nil
 }
 
 // ImageHead is how many bytes of an image CheckRaw looks at.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/persist"
 	"github.com/duet-ft/duet/hvd/iscsi"
 )
 
@@ -57,6 +58,9 @@ func (l leased) Write(ctx context.Context, lba uint64, p []byte) error {
 	}
 	return err
 }
+
+// Losses implements persist.Losses.
+func (l leased) Losses() uint64 { return persist.Losses(l.Blocks) }
 
 // whileHeld runs what writes under the lock, gives it a context that ends with the lease, and says so if it did.
 func (v *Volume) whileHeld(ctx context.Context, h *holding, do func(ctx context.Context, b Blocks) error) error {
@@ -110,7 +114,10 @@ func (v *Volume) takeLock(ctx context.Context, anyway bool) (*holding, error) {
 			seen, since = raw, now
 		}
 		if l.nonce == nonce { // a COMPARE AND WRITE whose answer was lost
-			return &holding{record: l, since: tried}, nil
+			if ours, err := stands(ctx, v.b, v.lba(lockAt), raw); ours || err != nil {
+				return &holding{record: l, since: tried}, err
+			}
+			continue
 		}
 		if l.nonce == (GUID{}) || now.Sub(since) > v.steal {
 			next := v.taken(l, nonce)
@@ -191,7 +198,7 @@ func (v *Volume) giveLock(ctx context.Context, h *holding, generation uint64) {
 	for range 5 {
 		// After an unknown outcome the lock is free, ours, or somebody else's:
 		// another try harms nobody.
-		if _, err := v.swapLock(ctx, h.record.encode(bs), lockRecord{generation: generation}); !errors.Is(err, iscsi.ErrUnknownOutcome) {
+		if _, err := v.b.CompareAndWrite(ctx, v.lba(lockAt), h.record.encode(bs), lockRecord{generation: generation}.encode(bs)); !errors.Is(err, iscsi.ErrUnknownOutcome) {
 			return
 		}
 	}

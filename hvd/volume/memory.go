@@ -27,6 +27,7 @@ type Memory struct {
 	holder     string // port that holds the reservation, if reserved
 	reserved   bool
 	generation uint32
+	losses     uint64
 }
 
 // registered is a registration of a port.
@@ -105,6 +106,7 @@ func (m *Memory) Crash(keep func(lba uint64) bool) {
 		}
 	}
 	clear(m.unsynced)
+	m.losses++
 	clear(m.keys)
 	m.holder, m.reserved = "", false
 }
@@ -170,6 +172,13 @@ func (s *MemorySession) Sync(ctx context.Context) error {
 		clear(s.m.unsynced)
 		return nil
 	})
+}
+
+// Losses is iscsi.Session.Losses: it counts the calls of Crash.
+func (s *MemorySession) Losses() uint64 {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	return s.m.losses
 }
 
 // CompareAndWrite implements Blocks.

@@ -119,10 +119,7 @@ func (v *Volume) commit(ctx context.Context, b Blocks, d *definitions, slot int)
 			return err
 		}
 		_, fault := v.readSlot(ctx, at)
-		err = b.Write(ctx, v.lba(slotAt[at]), content)
-		if err == nil {
-			err = b.Sync(ctx)
-		}
+		err = writeDurably(ctx, b, v.lba(slotAt[at]), content)
 		if err == nil && errors.Is(fault, ErrDamaged) {
 			v.repaired(slotName(at), fault)
 		}

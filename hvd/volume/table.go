@@ -115,16 +115,10 @@ func readTableAt(ctx context.Context, b Blocks, at uint64) (*table, error) {
 // writeTable writes the backup first: at each moment, one of the two is whole.
 func writeTable(ctx context.Context, b Blocks, t *table) error {
 	primary, backup := t.encode()
-	if err := b.Write(ctx, t.blocks-uint64(len(backup)/t.blockSize), backup); err != nil {
+	if err := writeDurably(ctx, b, t.blocks-uint64(len(backup)/t.blockSize), backup); err != nil {
 		return err
 	}
-	if err := b.Sync(ctx); err != nil {
-		return err
-	}
-	if err := b.Write(ctx, 0, primary); err != nil {
-		return err
-	}
-	return b.Sync(ctx)
+	return writeDurably(ctx, b, 0, primary)
 }
 
 // superblockOf reads the superblock beside a GPT, or tells from the GPT what it

@@ -186,17 +186,17 @@ func (v *Volume) locked(ctx context.Context, b Blocks, change func(*update) erro
 	// Remnants of updates that died are dropped, and what is to go stays until
 	// the definitions don't mention it any more.
 	before := *t
-	t.keep(v.id, d.vms)
+	remnants := t.keep(v.id, d.vms) // their table may not be durable, and this update may make the same
 	u := &update{vms: d.vms, table: t}
 	if err := change(u); err != nil {
 		return d, err
 	}
 	for _, one := range u.blocks {
-		if err := b.Write(ctx, one.lba, one.content); err != nil {
+		if err := writeDurably(ctx, b, one.lba, one.content); err != nil {
 			return d, err
 		}
 	}
-	if stale || u.rewrite || *t != before {
+	if stale || remnants || u.rewrite || *t != before {
 		if err := writeTable(ctx, b, t); err != nil {
 			return d, err
 		}

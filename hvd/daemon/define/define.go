@@ -124,14 +124,14 @@ func Reset(ctx context.Context, v *volume.Volume, def volume.Definition) error {
 	// Epochs only grow. What the block's was nobody knows, so the new one is far above what a VM reaches in its life.
 	epoch := 1<<40 | uint64(binary.LittleEndian.Uint32(high[:]))<<8
 	next := pair.Block{VM: x.VM, Kind: pair.Free, Epoch: epoch, Nonce: freshNonce()}
-	ok, err := volume.Swap(ctx, v.Blocks(), x.LBA, now, arbiter.Encode(next, x.Size))
+	ok, err := volume.SwapDurably(ctx, v.Blocks(), x.LBA, now, arbiter.Encode(next, x.Size))
 	switch {
 	case err != nil:
 		return err
 	case !ok:
 		return fmt.Errorf("VM %s: its arbiter block has just changed; look again", def.Name)
 	}
-	return x.Blocks.Sync(ctx)
+	return nil
 }
 
 func executor(v *volume.Volume, def volume.Definition) (*arbiter.Executor, error) {

@@ -3,6 +3,7 @@ package define
 import (
 	"context"
 
+	"github.com/duet-ft/duet/ftlink/persist"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -36,6 +37,9 @@ func (h *Hold) Guard(ctx context.Context, v *volume.Volume) (*volume.Volume, err
 
 // Unwrap returns the volume itself.
 func (g guarded) Unwrap() volume.Blocks { return g.Blocks }
+
+// Losses implements persist.Losses.
+func (g guarded) Losses() uint64 { return persist.Losses(g.Blocks) }
 
 // Write implements volume.Blocks.
 func (g guarded) Write(ctx context.Context, lba uint64, p []byte) error {

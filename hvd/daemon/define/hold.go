@@ -96,7 +96,10 @@ func take(ctx context.Context, v *volume.Volume, keeper Keeper, def volume.Defin
 		return nil, err
 	}
 	h := &Hold{def: def, x: x, keeper: keeper.ID(), block: b}
-	if err := h.swap(ctx, pair.Solo); err != nil {
+	x.Drain = func(ctx context.Context) error { return volume.Drain(ctx, v.Blocks(), def.Slot) }
+	err = h.swap(ctx, pair.Solo)
+	x.Drain = nil // renewals have no rivals: a keeper is fenced before its hold is taken over
+	if err != nil {
 		if errors.Is(err, ErrLost) {
 			err = fmt.Errorf("VM %s has just been started, or is being changed by another host", def.Name)
 		} else if errors.Is(ctx.Err(), context.Canceled) { // the block may have been written
