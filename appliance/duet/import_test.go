@@ -25,7 +25,7 @@ func TestImportFormats(t *testing.T) {
 	imagetest.Run(t, dir, "tar cf a.ova a.vmdk a.qcow2")
 	h := &host{}
 	s := serve(t, h)
-	sent, done := fmt.Sprintf("import disk data of db, 4096 bytes: %q", raw), "disk data of VM db holds the image, 4096 bytes\n"
+	sent, done := fmt.Sprintf("as it is; import disk data of db, 4096 bytes: %q", raw), "disk data of VM db holds the image, 4096 bytes\n"
 	const cut, file = "the image may be cut\n", "this kind of image can't be read in order: it goes into a temporary file in "
 	for _, c := range []struct{ name, in, notes, err string }{
 		{"a.qcow2", "", cut, ""},

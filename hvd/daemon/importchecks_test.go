@@ -55,9 +55,9 @@ func (x *importing) wrongImages(t *testing.T) {
 		qemu-img convert -O qcow2 noise noise.qcow2
 		sed 's,/disk/a</rasd:HostResource>,&<Config key="virtualDiskFormat" value="native_4k"/>,' vm.ovf >4k.ovf
 		tar cf 4k.ova 4k.ovf "my root.vmdk" data.raw.gz
-		mkdir good; cp vm.ovf "my root.vmdk" good; gzip <noise >good/data.raw.gz; (cd good; sha256sum --tag * >vm.mf)
+		mkdir good; cp vm.ovf "my root.vmdk" good; gzip <root.img >good/data.raw.gz; (cd good; sha256sum --tag * >vm.mf)
 		for d in bad spooled second edited; do cp -r good $d; done
-		cp other.vmdk "bad/my root.vmdk"; cp one.qcow2 "spooled/my root.vmdk"; gzip <root.img >second/data.raw.gz; echo >>edited/vm.ovf
+		cp other.vmdk "bad/my root.vmdk"; cp one.qcow2 "spooled/my root.vmdk"; gzip -1 <root.img >second/data.raw.gz; echo >>edited/vm.ovf
 		for d in good bad spooled second edited; do
 			tar cf $d-early.ova -C $d vm.ovf vm.mf "my root.vmdk" data.raw.gz; tar cf $d-late.ova -C $d vm.ovf "my root.vmdk" data.raw.gz vm.mf
 		done

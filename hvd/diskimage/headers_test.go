@@ -10,8 +10,8 @@ import (
 
 func TestHasHeader(t *testing.T) {
 	for line, want := range map[string]bool{
-		"mkfs.ext4 -q x": true, "mkfs.vfat x": true, "mkswap x": true, "mkfs.btrfs -qM x": true,
-		"true": false, "cp disk.raw x": false, "mkfs.vfat x; tar cf y x; mv y x": false,
+		"mkfs.ext4 -q x": true, "mkswap x": true, "truncate -s 65600 x; echo _BHRfS_M >>x": true,
+		"true": false, "cp disk.raw x": false, "echo EFI PART >x; tar cf y x; mv y x": false,
 	} {
 		dir := imagetest.Make(t, imagetest.Raw(1, HeaderSpan), "PATH=$PATH:/usr/sbin; truncate -s 32M x; "+line)
 		head, err := pieces.Head(imagetest.Open(t, dir, "x"), HeaderSpan)

@@ -50,9 +50,9 @@ func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader,
 		if err := def.Takes(disk, size); err != nil {
 			return nil, err
 		}
-		s, whole, err := diskimage.Start(image, size)
+		sample, whole, err := diskimage.Start(image, size)
 		if err == nil {
-			_, _, err = def.TakesImage(disk, s)
+			_, _, err = def.TakesImage(disk, sample)
 		}
 		if err != nil {
 			return nil, err

@@ -144,7 +144,7 @@ func TestGoodTarget(t *testing.T) {
 	// Twice, so that zeros overwrite what was there.
 	b.write("ones", bytes.Repeat([]byte{1}, 1<<20))
 	b.ok("disk import"+flags+" db root /ones", "")
-	b.ok("disk import"+flags+" db root /zeros", "")
+	b.ok("disk import"+flags+" --as-is db root /zeros", "")
 	if now, err := os.ReadFile(b.path("volume")); err != nil || bytes.Count(now, []byte{1, 1, 1, 1, 1, 1, 1, 1}) > 0 {
 		t.Errorf("the image's zeros aren't on the disk (%v)", err)
 	}

@@ -229,6 +229,11 @@ func TestImportRefused(t *testing.T) {
 	b.fails("disk import --file /volume db root /text", "is a text file")
 	b.fails("disk import --file /volume --as-is db root /large", "the virtual disk only")
 	b.ok("disk import --file /volume --as-is db root /text", "is on disk root of VM db")
+	b.fails("disk import --file /volume db root /image", "doesn't replace the data on disk root")
+	b.write("image", []byte("XFSB\x00"))
+	b.write("export.mf", []byte("SHA1(image)= "+strings.Repeat("0", 40)))
+	b.fails("disk import --file /volume db root /image", "image doesn't match its SHA-1")
+	b.write("export.mf", nil)
 	b.fails("disk import --file /volume nope root /image", "not found")
 	b.fails("disk import --file /volume db nope /image", "not found")
 

@@ -111,7 +111,7 @@ func (d digest) Write(p []byte) (int, error) {
 
 // compare fails if a file that was hashed to its end isn't the one that was exported.
 func (m *manifest) compare(d digest) error {
-	name := shown(ova.File{Name: d.name})
+	name := shown(ova.File{Name: unescaped(d.name)})
 	for _, s := range m.of(d.name) {
 		h := d.hashes[s.Hash]
 		if h == nil {

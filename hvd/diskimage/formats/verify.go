@@ -79,6 +79,8 @@ func (h *heldBack) Read(p []byte) (int, error) {
 		h.err = err
 	}
 	switch {
+	case h.err != nil && h.result == nil && h.held.Len() > 1: // it broke off; the next try resumes behind these
+		return h.held.Read(p[:min(len(p), h.held.Len()-1)])
 	case h.err != nil:
 		return 0, h.err
 	case h.passed || len(p) == 0:
