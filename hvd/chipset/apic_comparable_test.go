@@ -1,12 +1,4 @@
 package chipset
 
-import (
-	"reflect"
-	"testing"
-)
-
-func TestAPICIsComparable(t *testing.T) {
-	if !reflect.TypeFor[APIC]().Comparable() {
-		t.Error("programs written against the first release may compare it")
-	}
-}
+// This compiles only while APIC is comparable, as it was in the first release.
+var _ map[APIC]bool

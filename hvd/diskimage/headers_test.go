@@ -13,7 +13,7 @@ func TestHasHeader(t *testing.T) {
 		"mkfs.ext4 -q x": true, "mkswap x": true, "truncate -s 65600 x; echo _BHRfS_M >>x": true,
 		"true": false, "cp disk.raw x": false, "echo EFI PART >x; tar cf y x; mv y x": false,
 	} {
-		dir := imagetest.Make(t, imagetest.Raw(1, HeaderSpan), "PATH=$PATH:/usr/sbin; truncate -s 32M x; "+line)
+		dir := imagetest.Make(t, imagetest.Raw(1, HeaderSpan), "truncate -s 32M x; PATH=$PATH:/usr/sbin; "+line)
 		head, err := pieces.Head(imagetest.Open(t, dir, "x"), HeaderSpan)
 		if err != nil || HasHeader(head) != want || HasHeader(head[:3]) {
 			t.Errorf("%s: has a header: %v, %v", line, HasHeader(head), err)

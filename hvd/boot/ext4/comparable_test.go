@@ -1,12 +1,4 @@
 package ext4
 
-import (
-	"reflect"
-	"testing"
-)
-
-func TestFSIsComparable(t *testing.T) {
-	if !reflect.TypeFor[FS]().Comparable() {
-		t.Error("programs written against the first release may compare it")
-	}
-}
+// This compiles only while FS is comparable, as it was in the first release.
+var _ map[FS]bool
