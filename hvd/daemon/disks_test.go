@@ -229,9 +229,14 @@ func checks(t *testing.T, c *api.Client, try func(line string, asks ...error)) {
 		_, err := c.CheckImage(ctx, "nope", "root", diskimage.Sample{Head: mbr, Size: 512})
 		return err
 	}())
-	for _, err := range append(both("second", cd), both("second", "some text")...) {
+	put := func(image string, asIs bool) error {
+		_, err := c.Import(ctx, "db", "second", strings.NewReader(image), -1, asIs)
+		return err
+	}
+	try("doesn't replace the data on disk second", put("some text", false))
+	for _, err := range append(both("second", cd), put("\x00", true), check("second", "some text", 9), put("some text", false)) {
 		if err != nil {
-			t.Errorf("a further disk doesn't take a CD or a text: %v", err)
+			t.Errorf("a further disk doesn't take a CD, or an empty one a text: %v", err)
 		}
 	}
 	if _, err := c.Import(ctx, "db", "second", strings.NewReader("some text"), 9, true); err != nil {
@@ -285,7 +290,7 @@ func TestImportSaysWhatStarts(t *testing.T) {
 		image      []byte
 	}{
 		{"root", "VM db will start with /boot/vmlinuz-6 of the whole disk", linux},
-		{"root", "VM db can't start from disk root: no ext4, XFS or Btrfs file system found on the disk: ", make([]byte, 4096)},
+		{"root", "VM db can't start from disk root: no ext4, XFS or Btrfs file system found on the disk: ", append(make([]byte, 4086), "SWAPSPACE2"...)},
 		{"data", "", linux},
 	} {
 		d, err := c.Import(ctx, "db", i.disk, bytes.NewReader(i.image), -1, false)
