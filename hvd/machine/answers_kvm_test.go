@@ -89,8 +89,14 @@ func TestKVMAnswersOnlyAllowedMSRs(t *testing.T) {
 	p := newProber(t)
 	allowed := p.processor.MSRs()
 	for _, block := range [][2]uint64{
-		{0, 0x900}, {0xd90, 0x20}, {0x40000000, 0x120}, {0x4b564d00, 0x10},
-		{0xc0000080, 0x90}, {0xc0000300, 4}, {0xc0010000, 0x210}, {0xc0011020, 0x10},
+		{0, 0x900},
+		{0xd90, 0x20},
+		{0x40000000, 0x120},
+		{0x4b564d00, 0x10},
+		{0xc0000080, 0x90},
+		{0xc0000300, 4},
+		{0xc0010000, 0x210},
+		{0xc0011020, 0x10},
 	} {
 		for _, code := range [][]byte{rdmsr, wrmsr} {
 			for msr := block[0]; msr < block[0]+block[1]; msr++ {
