@@ -26,7 +26,7 @@ func (c *course) check(ctx context.Context) error {
 	if c.cell.Calm && err == nil && vm.Epoch != c.before.Epoch {
 		errs = append(errs, fmt.Errorf("the block went from epoch %d to %d: somebody changed roles", c.before.Epoch, vm.Epoch))
 	}
-	if f := vm.Failover; f != nil && c.out.To != c.first && (c.before.Failover == nil || f.At != c.before.Failover.At) {
+	if f := vm.Failover; f != nil && !c.cell.HandsOver && c.out.To != c.first && (c.before.Failover == nil || f.At != c.before.Failover.At) {
 		c.out.LiveMS, c.out.Cause = f.LiveMS, f.Cause
 	}
 	return errors.Join(errs...)
