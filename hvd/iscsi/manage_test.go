@@ -226,10 +226,10 @@ func closedWindow(t *testing.T, f *fakeTarget) {
 	// Two that the old window may still have let through, and many that it doesn't.
 	events := make(chan error, 40)
 	for range 40 {
-		go func() { events <- s.Sync(t.Context()) }()
+		go func() { events <- s.Read(t.Context(), 0, make([]byte, 512)) }() // flushes would be merged
 	}
 	for range 40 {
-		mustDo(t, "sync", <-events)
+		mustDo(t, "read", <-events)
 	}
 	if s.Logins() != 2 {
 		t.Errorf("%d logins", s.Logins())

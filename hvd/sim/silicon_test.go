@@ -11,7 +11,7 @@ func TestSeedsOnSilicon(t *testing.T) {
 	o := Options{Silicon: true}
 	play(t, *seedsFlag/5, o)
 	var met silicon
-	for seed := uint64(1); seed <= 300 && (met.points == 0 || met.missed == 0 || met.unseen == 0); seed++ {
+	for seed := uint64(1); seed <= 2000 && (met.points == 0 || met.missed == 0 || met.unseen == 0); seed++ {
 		w, err := run(seed, o)
 		if err != nil {
 			t.Fatal(err)
