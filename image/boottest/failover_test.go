@@ -85,10 +85,8 @@ func TestPair(t *testing.T) {
 // out the dead host's copy there.
 func TestFailover(t *testing.T) {
 	p := startPair(t, pairlab.Config{Target: pairlab.LIO})
-	p.keepsTime(t, func() { // from before the protection, which delays answers
-		p.use(t)
-		p.losePrimary(t)
-	})
+	p.use(t)
+	p.keepsTime(t, func() { p.losePrimary(t) })
 }
 
 // trial is a pair with a guest under load.

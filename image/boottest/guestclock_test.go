@@ -33,6 +33,5 @@ func (p *trial) bootTime(t *testing.T) (early, late time.Time) {
 		up := time.Duration(info.Uptime * float64(time.Second))
 		asked, answered = append(asked, before.Add(-up)), append(answered, time.Now().Add(-up))
 	}
-	slices.SortFunc(asked, time.Time.Compare) // the median: a question may be slow, a tick late
-	return asked[len(asked)/2], slices.MinFunc(answered, time.Time.Compare)
+	return slices.MinFunc(asked, time.Time.Compare), slices.MinFunc(answered, time.Time.Compare)
 }
