@@ -20,6 +20,8 @@ type Counters struct {
 
 	LeasesWaived int // blocks without an heir, since the volume was too slow for a lease
 
+	Outrun int // state transfers that were given up for a busy guest
+
 	DroppedPages int // that a failed flush marked clean
 	EvictedPages int // of those, before they were written again
 	DoubleSwaps  int // that overwrote a block which they had not compared

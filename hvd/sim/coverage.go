@@ -24,6 +24,8 @@ const (
 	faultMedium
 	faultFull
 	faultSlowFlush
+	faultCable
+	faultBusy
 	faultFlip
 	faultCrash
 	faultLag
@@ -41,7 +43,8 @@ const (
 
 var faultNames = [faultKinds]string{
 	"process or host killed", "frozen", "loop hangs", "path cut", "network slow and lossy", "volume stalls", "volume out of reach", "volume restarts", "... and forgets hosts",
-	"arbiter replies lost", "disk errors", "flushes fail", "flushes are slow", "execution differs", "copy crashes", "secondary too slow", "power cut of both", "guest resets", "stopped by a user",
+	"arbiter replies lost", "disk errors", "flushes fail", "flushes are slow",
+	"cable pulled", "guest outruns transfers", "execution differs", "copy crashes", "secondary too slow", "power cut of both", "guest resets", "stopped by a user",
 	"switchover", "failover tested", "host drained", "unprotected", "protected again", "disk imported",
 }
 

@@ -54,6 +54,7 @@
 //
 // Flushes fail and drop their data, or take longer than a lease lasts (flush.go). In half of all
 // worlds the hosts outlast stalls; in the others they suspect each other after three heartbeats.
+// Guests outrun state transfers (busy.go), and hosts lose their network's carrier (cable.go).
 //
 // A disk error is an input, with a position in the log, so both copies see it there:
 // the guest makes the request again. A write that was torn changes one of the two

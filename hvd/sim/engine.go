@@ -171,6 +171,12 @@ func (e *engine) Seed(t *driver.Transfer, done func(error)) {
 			p.after(10*time.Millisecond, next)
 			return
 		}
+		if p.w.now < p.w.busyUntil {
+			p.w.count.Outrun++
+			p.outrun = true
+			done(driver.ErrTooBusy)
+			return
+		}
 		if pieces--; pieces > 0 {
 			payload, err := wire.AppendPages(nil, []int{0}, func(int) []byte { return zeroPage })
 			if err == nil {

@@ -92,9 +92,7 @@ func (w *World) fault() {
 			w.network.loss, w.network.lag = [2]int{}, 0
 		})
 	case 11:
-		if !w.OneAtATime {
-			w.rare(host)
-		}
+		w.rare(host)
 	case 12:
 		w.volume.failing = 10 + w.rng.IntN(60)
 		w.did(faultMedium, both, "volume    fails %d percent of reads and writes", w.volume.failing)
@@ -108,10 +106,15 @@ func (w *World) fault() {
 	}
 }
 
-// rare is what would end most histories too early: both lose power, a user
-// stops the VM, or the guest asks for a reset.
+// rare is what would end most histories too early: both lose power, a user stops the VM, the guest
+// asks for a reset or outruns state transfers, or a cable is pulled. The guest survives only the
+// last two with its memory.
 func (w *World) rare(host int) {
-	switch w.rng.IntN(4) {
+	kind := w.rng.IntN(4)
+	if w.OneAtATime {
+		kind = 3
+	}
+	switch kind {
 	case 0:
 		w.did(faultPower, both, "both lose power")
 		w.kill(0)
@@ -133,6 +136,16 @@ func (w *World) rare(host int) {
 			w.did(faultReset, host, "%v: the guest asks for a reset", p)
 			p.engine.ended(lockstep.ErrReset)
 		}
+	case 3:
+		if w.noCounter { // these worlds keep their histories, for the seeds of mutations
+			return
+		}
+		if w.chance(50) {
+			w.outrun()
+			return
+		}
+		d := w.lasts(w.between(100*time.Millisecond, 4*time.Second))
+		w.pullCable(host, min(d, w.faultTime-w.now), w.chance(70))
 	}
 }
 

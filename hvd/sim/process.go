@@ -50,6 +50,7 @@ type process struct {
 	inherits bool         // it last asked for the block as the heir
 
 	unwanted  bool // it knows that a user wants no secondary
+	outrun    bool // it has given up a state transfer, and no user has asked for one since
 	parts     int  // that its host's daemon has yet to import of a disk
 	importing bool // it does so, or is about to leave
 	updating  bool // it changes the volume's table now
@@ -126,6 +127,9 @@ func (d decider) Step(in pair.Input) []pair.Output {
 	if heard, ok := in.(pair.Received); ok && bugs.echoUnheard && heard.Msg.Role == pair.Standby {
 		heard.Msg.Successor = p.stamp
 		in = heard
+	}
+	if in == (pair.Faulted{Fault: pair.TooBusy}) && bugs.retriesOutrun {
+		in = pair.Faulted{Fault: pair.SeedFailed}
 	}
 	out := d.Machine.Step(in)
 	if bugs.keepsLease && d.Block().Kind == pair.Solo {
@@ -283,6 +287,7 @@ func (p *process) note(e pair.Event) {
 		p.w.Tell(p.host, e)
 	}
 	p.checkEvent(e)
+	p.checkBackoff(e)
 	if e.From == e.Role {
 		return
 	}

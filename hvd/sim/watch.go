@@ -92,7 +92,7 @@ func (w *World) current(p *process) bool {
 	return false
 }
 
-// checkEvent fails if a slow volume or a short stall alone is taken for a failure.
+// checkEvent fails if a slow volume, a false alarm or a short stall alone is taken for a failure.
 func (p *process) checkEvent(e pair.Event) {
 	switch w := p.w; {
 	case e.Reason == pair.ReasonLeaseWaived:
@@ -100,6 +100,8 @@ func (p *process) checkEvent(e pair.Event) {
 	case !w.OneAtATime:
 	case e.CauseReason == pair.ReasonPrimaryNoVolume && w.now < w.volume.slowFlush:
 		w.fail("%v takes over, and the volume is only slow", p)
+	case e.CauseReason == pair.ReasonPrimaryNoVolume && w.now < w.falseCut:
+		w.fail("%v takes over, and its primary has the volume", p)
 	case (e.CauseReason == pair.ReasonPrimarySilent || e.CauseReason == pair.ReasonSecondarySilent) && w.now < w.stalled:
 		w.fail("%v suspects a host that has only stalled", p)
 	}

@@ -132,6 +132,8 @@ type bugs struct {
 	counterRests     bool // the counter isn't written while a copy asks for the block
 	keepsLease       bool // a block without an heir doesn't lift the lease
 	impatient        bool // a stall isn't outlasted
+	retriesOutrun    bool // a transfer that the guest has outrun counts as any that failed
+	ignoresCut       bool // the process isn't told that the cable to the volume has no carrier
 	sealKeepsStream  bool // a secondary that asks for the block leaves the stream as it is
 }
 
@@ -144,13 +146,17 @@ type World struct {
 
 	sound   time.Duration // when the last fault is over
 	stalled time.Duration // until then, nothing is wrong but a stall that the hosts must outlast
-	rng     *rand.Rand
-	now     time.Duration
-	queue   queue
-	order   uint64
-	err     error
-	count   Counters
-	plan    plan
+
+	busyUntil time.Duration // until then, the guest outruns state transfers
+	falseCut  time.Duration // until then, a host is wrongly told that its volume is cut off
+
+	rng   *rand.Rand
+	now   time.Duration
+	queue queue
+	order uint64
+	err   error
+	count Counters
+	plan  plan
 
 	level   lockstep.Level
 	hosts   [2]*process // the process of each host; nil: none
