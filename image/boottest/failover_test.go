@@ -85,8 +85,11 @@ func TestPair(t *testing.T) {
 // out the dead host's copy there.
 func TestFailover(t *testing.T) {
 	p := startPair(t, pairlab.Config{Target: pairlab.LIO})
+	clock := p.setClock(t)
 	p.use(t)
-	p.keepsTime(t, func() { p.losePrimary(t) })
+	victim := p.losePrimary(t)
+	p.load.Close() // its requests would delay the answers about the clock
+	p.keepsTime(t, p.pair.Peer(victim), clock)
 }
 
 // trial is a pair with a guest under load.
