@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -115,19 +116,19 @@ func (c *Conn) Send(f wire.Frame) error {
 	return c.enqueue(limit, false, func(dst []byte) []byte { return wire.Append(dst, f) })
 }
 
-// SendLog queues the bytes of the log that start at lsn.
+// SendLog queues the bytes of the log that start at lsn. It does so frame by frame, so that a large
+// batch waits for room in the queue instead of being copied whole.
 func (c *Conn) SendLog(lsn uint64, log []byte) error {
-	if len(log) == 0 {
-		return nil
-	}
 	b := scratch.Get().(*[]byte)
 	defer scratch.Put(b)
-	*b = wire.AppendLog((*b)[:0], lsn, log)
-	err := c.enqueue(maxQueue, true, func(dst []byte) []byte { return append(dst, *b...) })
-	if cap(*b) > keepQueue {
-		*b = nil
+	for piece := range slices.Chunk(log, wire.MaxLog) {
+		*b = wire.AppendLog((*b)[:0], lsn, piece)
+		if err := c.enqueue(maxQueue, true, func(dst []byte) []byte { return append(dst, *b...) }); err != nil {
+			return err
+		}
+		lsn += uint64(len(piece))
 	}
-	return err
+	return nil
 }
 
 // SendAck queues an acknowledgement: the LSNs that are received and verified.

@@ -114,6 +114,35 @@ func TestSmallLog(t *testing.T) {
 	}
 }
 
+// A large batch, such as a resync, passes through the queue instead of lying in it whole.
+func TestLargeLogKeepsToTheQueue(t *testing.T) {
+	a, b, ha, hb := configs()
+	log := make([]byte, 4*maxQueue)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(log)
+	var sender atomic.Pointer[Conn]
+	var got []byte
+	most, whole := 0, make(chan struct{})
+	hb.frame = func(_ *Conn, f wire.Frame) {
+		most = max(most, int(sender.Load().Pending()))
+		lsn, piece, err := wire.ParseLog(f, nil)
+		if err != nil || lsn != uint64(len(got)) {
+			t.Errorf("a piece at LSN %d behind %d bytes: %v", lsn, len(got), err)
+		}
+		if got = append(got, piece...); len(got) == len(log) {
+			close(whole)
+		}
+	}
+	start(t, a)
+	start(t, b)
+	sender.Store(ha.want(t, "up").conn)
+	if err := sender.Load().SendLog(0, log); err != nil {
+		t.Fatal(err)
+	}
+	if <-whole; !bytes.Equal(got, log) || most > maxQueue+2*wire.MaxLog {
+		t.Errorf("the log has arrived intact: %v; %d bytes waited", bytes.Equal(got, log), most)
+	}
+}
+
 // TestBackPressure: a reader that stops makes the sender stop, not grow.
 func TestBackPressure(t *testing.T) {
 	a, b, ha, hb := configs()

@@ -12,6 +12,8 @@ type Ahead struct {
 	dec  *event.Decoder
 	tail []byte // of the log, an entry that isn't whole
 	at   uint64 // LSN behind the last entry that was looked at
+	rest int    // bytes of a resync that are still to come; it has no references, and isn't kept
+	next uint64 // LSN of the next batch
 	lost bool   // the log can't be read; the replay says why
 }
 
@@ -26,9 +28,17 @@ func (a *Ahead) Stuck() bool { return a.lost || a.Holder.Stuck() }
 
 // Scan looks for references in a batch of the log, which it may keep a part of. The error is an ErrTooMany.
 func (a *Ahead) Scan(lsn uint64, batch []byte) error {
-	if a.lost || lsn != a.at+uint64(len(a.tail)) {
+	if a.lost || lsn != a.next {
 		a.lost = true
 		return nil
+	}
+	a.next += uint64(len(batch))
+	if a.rest > len(batch) {
+		a.rest -= len(batch)
+		return nil
+	}
+	if a.rest > 0 {
+		a.at, batch, a.rest = lsn+uint64(a.rest), batch[a.rest:], 0
 	}
 	keep := len(a.tail) == 0 // whether what is left has to go into a.tail
 	if !keep {
@@ -38,6 +48,9 @@ func (a *Ahead) Scan(lsn uint64, batch []byte) error {
 	for len(batch) > 0 {
 		e, n, err := a.dec.Next(batch)
 		if errors.Is(err, event.ErrPartial) {
+			if size := a.dec.PartialResync(); size > 0 {
+				a.rest, batch = size-len(batch), nil
+			}
 			break
 		}
 		if err == nil && e.Kind == event.DiskRef {

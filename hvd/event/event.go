@@ -222,15 +222,28 @@ func (c *Encoder) Append(dst []byte, e Entry) []byte {
 	return dst
 }
 
+// AppendResyncHeader encodes a Resync entry at pos up to its data, of size bytes.
+func (c *Encoder) AppendResyncHeader(dst []byte, pos uint64, size int) []byte {
+	dst = c.Append(dst, Entry{Pos: pos, Kind: Resync})
+	return binary.AppendUvarint(dst[:len(dst)-1], uint64(size)) // in the place of length 0
+}
+
 func appendData(dst, data []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(data))), data...)
 }
 
 // Decoder reads entries that an Encoder with the same Base wrote.
-type Decoder struct{ base Base }
+type Decoder struct {
+	base   Base
+	resync int // see PartialResync
+}
 
 // NewDecoder returns a decoder for a log that starts at b.
-func NewDecoder(b Base) *Decoder { return &Decoder{b} }
+func NewDecoder(b Base) *Decoder { return &Decoder{base: b} }
+
+// PartialResync is the size of the entry for which Next has just returned ErrPartial, if that is a
+// Resync whose header is whole. Otherwise it is 0.
+func (d *Decoder) PartialResync() int { return d.resync }
 
 // Next decodes the entry at the start of b and returns how many bytes it
 // took. Data points into b. After ErrPartial the same entry may be decoded again,
@@ -278,7 +291,11 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 	default:
 		r.bad = r.bad || !r.short
 	}
+	d.resync = 0
 	if !r.bad && r.short {
+		if e.Kind == Resync {
+			d.resync = r.end
+		}
 		return Entry{}, 0, ErrPartial
 	}
 	if r.bad {
@@ -299,6 +316,7 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 type reader struct {
 	b     []byte
 	at    int
+	end   int // of the data, once its length is read
 	bad   bool
 	short bool
 }
@@ -351,6 +369,9 @@ func (r *reader) data() []byte {
 	if n > MaxData {
 		r.bad = true
 		return nil
+	}
+	if !r.short {
+		r.end = r.at + int(n)
 	}
 	return r.take(int(n))
 }

@@ -3,6 +3,7 @@ package lockstep
 import (
 	"errors"
 	"math"
+	"slices"
 )
 
 // MaxIntake bounds the log that waits to be executed, in bytes.
@@ -82,14 +83,26 @@ func (in *Intake) due() int {
 	return n
 }
 
-// Take returns the pieces that are to be executed now, and whether no more will come.
+// maxTake bounds the bytes of one Take, so that log isn't held both here and in the replay.
+const maxTake = 4 << 20
+
+// Take returns the next pieces that are to be executed now, and whether no more will follow them.
 func (in *Intake) Take() (pieces []Piece, closed bool) {
-	n := in.due()
-	pieces, in.pieces = in.pieces[:n:n], in.pieces[n:]
-	for _, p := range pieces {
-		in.bytes -= len(p.Bytes)
+	due, n, bytes := in.due(), 0, 0
+	for n < due && (n == 0 || bytes+len(in.pieces[n].Bytes) <= maxTake) {
+		bytes += len(in.pieces[n].Bytes)
+		n++
 	}
-	return pieces, in.closed
+	pieces = in.pieces[:n:n]
+	if n < len(in.pieces) { // the array lives on, and would keep what is taken
+		pieces = slices.Clone(pieces)
+		clear(in.pieces[:n])
+		in.pieces = in.pieces[n:]
+	} else {
+		in.pieces = nil
+	}
+	in.bytes -= bytes
+	return pieces, in.closed && n == due
 }
 
 // Consumed returns what AskConsumed has left, once, if the replay has taken all that had come by then. It is for a replay that

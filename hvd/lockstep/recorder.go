@@ -1,6 +1,10 @@
 package lockstep
 
-import "github.com/duet-ft/duet/hvd/event"
+import (
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/event"
+)
 
 // Recorder writes the log of a primary. The zero value isn't usable; see
 // NewRecorder.
@@ -31,10 +35,27 @@ func (r *Recorder) Input(e event.Entry) {
 	}
 	n := len(r.buf)
 	r.buf = r.enc.Append(r.buf, e)
-	n = len(r.buf) - n
-	r.lsn += uint64(n)
-	r.Entries[e.Kind]++
-	r.Bytes[e.Kind] += uint64(n)
+	r.count(e.Kind, len(r.buf)-n)
+}
+
+// Resync writes a Resync entry at pos whose data capture appends, and returns the data's size.
+// That may be hundreds of megabytes, which Input would copy. After an error nothing is written.
+func (r *Recorder) Resync(pos uint64, capture func([]byte) ([]byte, error)) (int, error) {
+	start := len(r.buf)
+	buf, err := capture(r.buf)
+	if err != nil {
+		return 0, err
+	}
+	size := len(buf) - start
+	r.buf = slices.Insert(buf, start, r.enc.AppendResyncHeader(nil, pos, size)...)
+	r.count(event.Resync, len(r.buf)-start)
+	return size, nil
+}
+
+func (r *Recorder) count(k event.Kind, bytes int) {
+	r.lsn += uint64(bytes)
+	r.Entries[k]++
+	r.Bytes[k] += uint64(bytes)
 }
 
 // Mark writes the machine's fingerprint at pos, unless the log ends with that

@@ -111,7 +111,6 @@ type Machine struct {
 	fresh   uint64           // host time-stamp ticks that an anchor stays fresh; 0: for ever
 	effects []board.Effect
 	scratch []byte
-	packed  []byte        // Capture's last result
 	step    Step          // the last exit
 	memo    transfer.Memo // what the log's last resyncs brought
 	dirty   []uint64      // pages written since the last harvest

@@ -120,9 +120,11 @@ func (m *Machine) Restore(s *Snapshot) error {
 
 // Capture stops the clockwork where the guest is now, in the middle of its run
 // from one exit to the next: the state there becomes a Resync entry's data,
-// and counts as an exit. Only a primary calls it, after Async. The data is valid
-// until the next call.
-func (m *Machine) Capture() ([]byte, error) {
+// and counts as an exit. Only a primary calls it, after Async.
+func (m *Machine) Capture() ([]byte, error) { return m.AppendCapture(nil) }
+
+// AppendCapture is Capture into a buffer of the caller's, such as the log's.
+func (m *Machine) AppendCapture(dst []byte) ([]byte, error) {
 	if err := m.cpu.Settle(); err != nil {
 		return nil, err
 	}
@@ -140,10 +142,7 @@ func (m *Machine) Capture() ([]byte, error) {
 	for _, n := range c.Kinds {
 		head = binary.LittleEndian.AppendUint64(head, n)
 	}
-	data := transfer.AppendDelta(m.packed[:0], s.append(head), mem.PageSet(m.dirty), m.Memory.Page, &m.memo)
-	if m.packed = data; cap(data) > maxPacked {
-		m.packed = nil
-	}
+	data := transfer.AppendDelta(dst, s.append(head), mem.PageSet(m.dirty), m.Memory.Page, &m.memo)
 	clear(m.dirty)
 	m.harvest = 0
 	m.resynced(&s)
@@ -177,9 +176,6 @@ func (m *Machine) resynced(s *cpuState) {
 		m.trail.drop(Crumb{Position: m.pos, Fingerprint: m.hash, RIP: s.Regs.RIP})
 	}
 }
-
-// maxPacked is the largest buffer that is kept for the next resync, in bytes.
-const maxPacked = 4 << 20
 
 // resyncCounters is where the CPU's state begins in the head of a resync.
 const resyncCounters = (3 + kvm.Kinds) * 8

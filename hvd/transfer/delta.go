@@ -75,11 +75,18 @@ func AppendDelta(dst, head []byte, pages []int, page func(int) []byte, memo *Mem
 	if len(pages) > MaxDelta {
 		return dst
 	}
-	last := -1
+	if len(pages) > piecePages { // else growing would copy it again and again
+		dst = slices.Grow(dst, len(head)+len(pages)*(PageSize+pageOverhead))
+	}
 	buf := scratch.Get().(*[]byte)
 	defer scratch.Put(buf)
-	raw := append(slices.Grow((*buf)[:0], len(head)+len(pages)*PageSize), head...)
-	for _, p := range pages {
+	raw := append(slices.Grow((*buf)[:0], len(head)+min(len(pages), piecePages)*PageSize), head...)
+	var front []byte
+	start, last, size := len(dst), -1, 0
+	for i, p := range pages {
+		if i > 0 && i%piecePages == 0 {
+			dst, size, raw = appendPacked(dst, raw), size+len(raw), raw[:0]
+		}
 		content := page(p)
 		form, known := plain, false
 		if [PageSize]byte(content) == zeroPage {
@@ -89,17 +96,32 @@ func AppendDelta(dst, head []byte, pages []int, page func(int) []byte, memo *Mem
 		} else {
 			raw = append(raw, content...)
 		}
-		dst = binary.AppendUvarint(dst, uint64(p-last)<<2|uint64(form))
+		front = binary.AppendUvarint(front, uint64(p-last)<<2|uint64(form))
 		last = p
 	}
 	memo.keep(pages, func(i int) []byte { return page(pages[i]) })
-	*buf = raw
-	packed := scratch.Get().(*[]byte)
-	defer scratch.Put(packed)
-	*packed = slices.Grow((*packed)[:0], s2.MaxEncodedLen(len(raw)))
-	z := s2.Encode((*packed)[:cap(*packed)], raw)
-	dst = binary.AppendUvarint(dst, uint64(len(z)))
-	return append(dst, z...)
+	dst, *buf = appendPacked(dst, raw), raw
+	blockHeader := binary.AppendUvarint(nil, uint64(size+len(raw)))
+	front = binary.AppendUvarint(front, uint64(len(blockHeader)+len(dst)-start))
+	return slices.Insert(dst, start, append(front, blockHeader...)...)
+}
+
+const (
+	// piecePages is how many pages are packed at a time, so that a large delta exists only once.
+	piecePages = 1024
+	// pageOverhead covers a page's number, what S2 adds, and the entry around the delta.
+	pageOverhead = 16
+)
+
+// appendPacked appends an S2 block without its header. Such pieces make one block under a header
+// with their total size, as in s2.ConcatBlocks.
+func appendPacked(dst, raw []byte) []byte {
+	buf := scratch.Get().(*[]byte)
+	defer scratch.Put(buf)
+	*buf = slices.Grow((*buf)[:0], s2.MaxEncodedLen(len(raw)))
+	block := s2.Encode((*buf)[:cap(*buf)], raw)
+	_, header := binary.Uvarint(block)
+	return append(dst, block[header:]...)
 }
 
 // ApplyDelta decodes what AppendDelta wrote: it calls set for each page and
@@ -130,7 +152,9 @@ func ApplyDelta(b []byte, headLen, limit int, memo *Memo, set func(page int, con
 	if err != nil {
 		return nil, err
 	}
-	*buf = raw
+	if full <= piecePages { // a larger buffer would stay beside the next one
+		*buf = raw
+	}
 	left := raw[headLen:]
 	contents := make([][]byte, len(pages))
 	for i, p := range pages {

@@ -4,11 +4,12 @@ import (
 	"github.com/duet-ft/duet/hvd/diskref"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/transfer"
 )
 
 // What an engine's buffers hold at most, in bytes; they are part of confine.Budget.
 const (
 	LiveBuffers = maxQueuedBytes + maxHeldBytes + diskref.MaxKept + maxLastPages*mem.PageSize
-	// A replica's intake can fill up again while it executes what it has taken.
-	ReplicaBuffers = 2*lockstep.MaxIntake + diskref.MaxHeld
+	// A replica unpacks a resync whole, to check it before it changes anything.
+	ReplicaBuffers = lockstep.MaxIntake + transfer.MaxDelta*mem.PageSize + diskref.MaxHeld
 )

@@ -43,7 +43,7 @@ func (e *Engine) Live(ctx context.Context) error {
 		}
 		e.stopTraps()
 	}
-	e.feed.Take() // what a copy that diverged has left of its log
+	e.feed.discard()
 	e.reads.inFlight(e.m.Board.PendingDisk())
 	if err := e.startClock(); err != nil {
 		return err
@@ -310,16 +310,17 @@ func (e *Engine) interrupted() error {
 		return e.m.Break()
 	}
 	begun := time.Now()
-	pos := e.m.Position()
-	data, err := e.m.Capture()
+	size, err := e.primary.Log.Resync(e.m.Position(), e.m.AppendCapture)
 	if err != nil {
 		return err
 	}
 	e.Stats.Resyncs.Add(1)
-	e.Stats.ResyncBytes.Add(uint64(len(data)))
-	e.primary.Log.Input(event.Entry{Pos: pos, Kind: event.Resync, Data: data})
+	e.Stats.ResyncBytes.Add(uint64(size))
 	e.kick.cost(time.Since(begun))
-	return nil
+	if size < maxBatch {
+		return nil
+	}
+	return e.flush(time.Now(), false) // before more input makes the recorder copy it
 }
 
 // effects sends what the guest did to the gate. Reads change nothing and leave at

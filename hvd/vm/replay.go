@@ -111,6 +111,12 @@ func (f *feed) Take() (pieces []lockstep.Piece, closed bool) {
 	return f.in.Take()
 }
 
+// discard drops what a copy that diverged has left of its log.
+func (f *feed) discard() {
+	for pieces, _ := f.Take(); len(pieces) > 0; pieces, _ = f.Take() {
+	}
+}
+
 // ackEvery is how often a secondary that has more to do acknowledges what it
 // has verified; one that waits does so at once.
 const ackEvery = time.Millisecond
