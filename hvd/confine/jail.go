@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+	"kernel.org/pub/linux/libs/security/libcap/cap"
 	"kernel.org/pub/linux/libs/security/libcap/psx"
 )
 
@@ -19,6 +20,10 @@ const firstUser = 7100
 
 // UserOf is the user and the group of the VM in a slot of the volume.
 func UserOf(slot int) int { return firstUser + slot }
+
+// SameUser has [Jail] keep the process' user, and take only its capabilities. It is for tests in a
+// user namespace that maps no second user.
+const SameUser = -1
 
 // MaxFiles is how many descriptors a jailed process may have.
 const MaxFiles = 1024
@@ -36,7 +41,7 @@ func Jail(user int, ioctls []uint64) error {
 	if err := limit(); err != nil {
 		return fmt.Errorf("set its limits: %w", err)
 	}
-	if err := errors.Join(syscall.Setgroups(nil), syscall.Setresgid(user, user, user), syscall.Setresuid(user, user, user)); err != nil {
+	if err := become(user); err != nil {
 		return fmt.Errorf("become user %d: %w", user, err)
 	}
 	// A change of user clears this setting. Each thread has its own, and only the first thread is sure to stay.
@@ -47,6 +52,13 @@ func Jail(user int, ioctls []uint64) error {
 		return fmt.Errorf("give up system calls: %w", err)
 	}
 	return nil
+}
+
+func become(user int) error {
+	if user == SameUser {
+		return cap.NewSet().SetProc()
+	}
+	return errors.Join(syscall.Setgroups(nil), syscall.Setresgid(user, user, user), syscall.Setresuid(user, user, user))
 }
 
 // emptyRoot makes an empty file system that can't be written the only one of the mount namespace (pivot_root(2), NOTES).

@@ -82,7 +82,7 @@ func (m *Machine) Apply(e event.Entry) error {
 
 // anchor sets the guest's clock, which never goes back.
 func (m *Machine) anchor(now uint64) {
-	c := m.cpu.Counters()
+	c := m.page.Counters()
 	c.Base, c.Reads = max(now, c.Derived()), 0
 	if m.fresh != 0 {
 		c.Fresh = kvm.HostTSC() + m.fresh

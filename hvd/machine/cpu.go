@@ -25,7 +25,12 @@ func HostCPU(sys *kvm.System) (CPU, error) {
 	if err != nil {
 		return CPU{}, err
 	}
-	return CPU{Name: cpuid.CPU.BrandName, Fingerprint: fingerprint(vcpu.Leaves(host))}, nil
+	return CPUOf(host), nil
+}
+
+// CPUOf describes this host's processor, of which guests can get these leaves.
+func CPUOf(supported []kvm.CPUID) CPU {
+	return CPU{Name: cpuid.CPU.BrandName, Fingerprint: fingerprint(vcpu.Fingerprinted(supported))}
 }
 
 // fingerprint tells sets of leaves apart.

@@ -34,7 +34,7 @@ func (m *Machine) decodeCPU(b []byte) (*cpuState, error) {
 
 // readCPU reads the state of the CPU, which is settled.
 func (m *Machine) readCPU(s *cpuState) error {
-	if err := m.cpu.State(&s.State); err != nil || !m.specCtrl {
+	if err := m.core.State(&s.State); err != nil || !m.specCtrl {
 		return err
 	}
 	v, err := m.cpu.ReadMSR(kvm.MSRSpecCtrl)
@@ -43,7 +43,7 @@ func (m *Machine) readCPU(s *cpuState) error {
 }
 
 func (m *Machine) writeCPU(s *cpuState) error {
-	if err := m.cpu.SetState(&s.State); err != nil || !m.specCtrl {
+	if err := m.core.SetState(&s.State); err != nil || !m.specCtrl {
 		return err
 	}
 	return m.cpu.WriteMSR(kvm.MSRSpecCtrl, binary.LittleEndian.Uint64(s.specCtrl))

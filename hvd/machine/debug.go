@@ -203,7 +203,7 @@ func (m *Machine) Registers() (*kvm.State, error) {
 }
 
 // RIP is the address of the next instruction: one of what Registers has, and at hand.
-func (m *Machine) RIP() uint64 { return m.cpu.Regs().RIP }
+func (m *Machine) RIP() uint64 { return m.page.Regs().RIP }
 
 // PageTable is the guest's CR3: where its page tables begin. To look at it leaves
 // no trace in the execution.

@@ -117,7 +117,7 @@ func (m *Machine) Digest() ([]byte, error) {
 		return m.digest, nil
 	}
 	// An access that is still to be finished would change registers later.
-	if err := m.cpu.Settle(); err != nil {
+	if err := m.settle(); err != nil {
 		return nil, err
 	}
 	var s cpuState

@@ -26,7 +26,7 @@ var shadowed = []string{
 	"sti, load ss", "sti, pushf", "pushf, sti, popf, sti", "sti, ud2", "sti, syscall",
 }
 
-// lostInQEMU are the cases in which hvd/vcpu can't replace the shadow that QEMU loses. SYSCALL is an invalid opcode here.
+// lostInQEMU are the cases in which hvd/vcpu can't replace the shadow that QEMU 7.2 loses. SYSCALL is an invalid opcode here.
 var lostInQEMU = []string{
 	"sti, pushf", "sti, load ss", "sti, ud2", "sti, syscall",
 	"stepping: sti, load ss", "stepping: sti, ud2", "stepping: sti, syscall", "stepping: sti, rdtsc", "stepping: sti, mov cr3",
@@ -45,7 +45,7 @@ var skipFault = []byte{0x48, 0x83, 0x04, 0x24, 0x02, 0x48, 0xcf}
 func TestHostExitInShadow(t *testing.T) {
 	for _, program := range shadowed {
 		for name, flags := range map[string]uint64{program: 2, "stepping: " + program: 2 | flagTF} {
-			if vcpu.UnderTCG() && slices.Contains(lostInQEMU, name) {
+			if vcpu.UnderOldTCG() && slices.Contains(lostInQEMU, name) {
 				continue
 			}
 			t.Run(name, func(t *testing.T) {

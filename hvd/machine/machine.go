@@ -93,8 +93,9 @@ type Machine struct {
 	Memory *mem.Memory
 	Board  *board.Board
 
-	vm    *kvm.VM
-	cpu   *vcpu.CPU
+	core  Core
+	page  *kvm.RunPage // the core's
+	cpu   *vcpu.CPU    // the core if it is KVM's, else nil: for points and for debuggers
 	cpuid []kvm.CPUID
 
 	processor *vcpu.Processor // as in Config
@@ -142,8 +143,11 @@ type Machine struct {
 	Exits [kvm.ExitTrap + 1]uint64
 }
 
-// New makes a machine with empty memory; Boot or Restore fills it.
-func New(sys *kvm.System, cfg Config) (_ *Machine, err error) {
+// New makes a machine on KVM with empty memory; Boot or Restore fills it.
+func New(sys *kvm.System, cfg Config) (*Machine, error) { return NewOn(KVM{sys}, cfg) }
+
+// NewOn is New for any host.
+func NewOn(sys Host, cfg Config) (_ *Machine, err error) {
 	have := sys.Supported()
 	if have&kvm.FlagTSC == 0 {
 		return nil, errors.New("this host's kernel can't derive time-stamps: it isn't Duet's image")
@@ -178,17 +182,18 @@ func New(sys *kvm.System, cfg Config) (_ *Machine, err error) {
 	}
 	// What a TLB still holds is no function of the guest's state: a fault that its tables permit is none.
 	flags := have & (kvm.FlagTSC | kvm.FlagSet | kvm.FlagPFWalk | kvm.Counted)
-	if m.vm, err = sys.NewVM(m.Memory, flags, cfg.Processor.MSRs()); err != nil {
-		return nil, err
-	}
 	m.cpuid = cfg.Processor.Leaves(host)
 	if cfg.FlashBytes > 0 {
 		m.cpuid = vcpu.WithClock(vcpu.WithTSCAdjust(m.cpuid))
 	}
-	if m.cpu, err = vcpu.New(m.vm, m.Memory, m.cpuid); err != nil {
+	if m.core, err = sys.NewCore(m.Memory, flags, cfg.Processor.MSRs(), m.cpuid); err != nil {
 		return nil, err
 	}
-	c := m.cpu.Counters()
+	m.page = m.core.Page()
+	if c, ok := m.core.(*kvmCore); ok {
+		m.cpu = c.CPU
+	}
+	c := m.page.Counters()
 	c.Step, c.Cap = stepPerRead, maxAhead
 	c.Set, m.every = cfg.Traps&have, TicksPerHarvest
 	m.dirty = make([]uint64, (m.Memory.Pages()+63)/64)
@@ -201,11 +206,8 @@ func (m *Machine) Close() error {
 	if m.points.events != nil {
 		errs = append(errs, m.points.events.Close())
 	}
-	if m.cpu != nil {
-		errs = append(errs, m.cpu.Close())
-	}
-	if m.vm != nil {
-		errs = append(errs, m.vm.Close())
+	if m.core != nil {
+		errs = append(errs, m.core.Close())
 	}
 	if m.Memory != nil {
 		errs = append(errs, m.Memory.Close())
@@ -223,7 +225,7 @@ func (m *Machine) CloseButMemory() (*mem.Memory, error) {
 // Boot puts the CPU at a loaded kernel's entry.
 func (m *Machine) Boot(e *boot.Entry) error {
 	var s kvm.State
-	if err := m.cpu.State(&s); err != nil {
+	if err := m.core.State(&s); err != nil {
 		return err
 	}
 	code := kvm.Segment{Limit: 0xffffffff, Selector: 0x10, Type: 11, Present: 1, S: 1, L: 1, G: 1}
@@ -241,19 +243,19 @@ func (m *Machine) Boot(e *boot.Entry) error {
 	binary.LittleEndian.PutUint16(s.XSAVE[0:], 0x37f)   // FCW
 	binary.LittleEndian.PutUint32(s.XSAVE[24:], 0x1f80) // MXCSR
 	s.XSAVE[512] = 3                                    // XSTATE_BV: x87 and SSE
-	if err := m.cpu.SetState(&s); err != nil {
+	if err := m.core.SetState(&s); err != nil {
 		return err
 	}
-	return m.cpu.Settle()
+	return m.settle()
 }
 
 // BootFirmware puts the CPU at the reset vector, as a processor is after power-on.
-func (m *Machine) BootFirmware() error { return m.cpu.Settle() }
+func (m *Machine) BootFirmware() error { return m.settle() }
 
 // LogDirty switches the tracking of written pages on or off. It must be on
 // before a log or a live state transfer begins.
 func (m *Machine) LogDirty(on bool) error {
-	if err := m.vm.LogDirty(on); err != nil {
+	if err := m.core.LogDirty(on); err != nil {
 		return err
 	}
 	m.logging = on
@@ -267,7 +269,7 @@ func (m *Machine) Track() error {
 	if err := m.Memory.Populate(); err != nil {
 		return err
 	}
-	if err := m.LogDirty(true); err != nil {
+	if err := m.LogDirty(true); err != nil || m.cpu == nil {
 		return err
 	}
 	for _, r := range m.Memory.Regions() {
@@ -296,7 +298,7 @@ func (m *Machine) collect() error {
 	if !m.logging {
 		return nil
 	}
-	return m.vm.TakeDirty(set)
+	return m.core.TakeDirty(set)
 }
 
 // SetLogged says whether this execution is recorded or replayed. From where it
@@ -335,8 +337,8 @@ func (m *Machine) TakeDirty(set []uint64) error {
 // older than d; 0 for never, as on a secondary.
 func (m *Machine) SetFresh(d time.Duration) error {
 	m.fresh = 0
-	m.cpu.Counters().Fresh = 0
-	if d == 0 {
+	m.page.Counters().Fresh = 0
+	if d == 0 || m.cpu == nil { // the host's time-stamp counter is KVM's matter
 		return nil
 	}
 	khz, err := m.cpu.TSCKHz()
@@ -344,7 +346,7 @@ func (m *Machine) SetFresh(d time.Duration) error {
 		return err
 	}
 	m.fresh = max(1, uint64(d.Microseconds())*khz/1000)
-	m.cpu.Counters().Fresh = kvm.HostTSC() + m.fresh
+	m.page.Counters().Fresh = kvm.HostTSC() + m.fresh
 	return nil
 }
 
@@ -356,11 +358,11 @@ func (m *Machine) Fingerprint() uint64 { return m.hash }
 
 // Base is where a log that starts now starts from.
 func (m *Machine) Base() event.Base {
-	return event.Base{Pos: m.pos, Now: m.cpu.Counters().Base, Traps: m.cpu.Counters().Traps}
+	return event.Base{Pos: m.pos, Now: m.page.Counters().Base, Traps: m.page.Counters().Traps}
 }
 
 // Clock is the guest's clock: the last value that it can have read, ns.
-func (m *Machine) Clock() uint64 { return m.cpu.Counters().Derived() }
+func (m *Machine) Clock() uint64 { return m.page.Counters().Derived() }
 
 // Deadline is when the next timer is due, ns of guest time.
 func (m *Machine) Deadline() (uint64, bool) { return m.Board.Deadline() }
@@ -375,7 +377,7 @@ func (m *Machine) Ended() board.EffectKind { return m.off }
 
 // Kick stops a running guest wherever it is; Run returns Async. Any thread may
 // call it.
-func (m *Machine) Kick() { m.cpu.Kick() }
+func (m *Machine) Kick() { m.core.Kick() }
 
 // KickWhen kicks the guest when ctx ends. Behind stop no kick comes any more, so that
 // the machine can be closed.
@@ -396,7 +398,7 @@ func when(ctx context.Context, kick func()) (stop func()) {
 
 // RequestStop stops a running guest at its next counted trap. Any thread may
 // call it.
-func (m *Machine) RequestStop() { m.cpu.RequestStop() }
+func (m *Machine) RequestStop() { m.page.RequestStop() }
 
 // TakeEffects returns what the guest did to the world since the last call.
 func (m *Machine) TakeEffects() []board.Effect {
@@ -410,21 +412,21 @@ const steppedFlags = 0x10100
 
 // fold mixes an exit into the fingerprint.
 func (m *Machine) fold(reason uint32, addr uint64, data []byte) {
-	c := m.cpu.Counters()
+	c := m.page.Counters()
 	b := binary.LittleEndian.AppendUint64(m.scratch[:0], m.hash)
 	b = binary.LittleEndian.AppendUint32(b, reason)
 	b = binary.LittleEndian.AppendUint64(b, addr)
 	b = binary.LittleEndian.AppendUint64(b, c.Traps)
 	b = binary.LittleEndian.AppendUint64(b, c.Reads)
 	b = append(b, data...)
-	b = append(b, m.cpu.RegsBytes()...)
+	b = append(b, m.page.RegsBytes()...)
 	// RFLAGS is the last register. Its RF and TF bits depend on whether the
 	// host stepped over an instruction.
 	flags := b[len(b)-8:]
 	binary.LittleEndian.PutUint64(flags, binary.LittleEndian.Uint64(flags)&^steppedFlags)
 	m.hash = xxh3.Hash(b)
 	m.scratch = b
-	m.step = Step{Reason: reason, Addr: addr, Data: value(data), Traps: c.Traps, Reads: c.Reads, Regs: *m.cpu.Regs()}
+	m.step = Step{Reason: reason, Addr: addr, Data: value(data), Traps: c.Traps, Reads: c.Reads, Regs: *m.page.Regs()}
 }
 
 // foldEffects mixes what an exit or an input made leave into the fingerprint.

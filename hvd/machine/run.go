@@ -31,7 +31,7 @@ func (m *Machine) run(stop uint64) (lockstep.Exit, error) {
 	if !exited {
 		return lockstep.Exit{Kind: lockstep.Async}, nil
 	}
-	return m.exit(m.cpu.ExitReason())
+	return m.exit(m.page.ExitReason())
 }
 
 // prepare makes the CPU ready to run; exited says that it has come to a further
@@ -42,7 +42,7 @@ func (m *Machine) prepare(stop uint64) (exited bool, err error) {
 	}
 	m.halted, m.digest = false, nil
 	if exited, err = m.inject(); err == nil && !exited {
-		m.cpu.SetStop(stop)
+		m.page.SetStop(stop)
 	}
 	return exited, err
 }
@@ -51,10 +51,10 @@ func (m *Machine) prepare(stop uint64) (exited bool, err error) {
 // exited is false then, and the guest is between two instructions.
 func (m *Machine) enter() (exited bool, err error) {
 	m.stepped = false
-	err = m.cpu.Enter()
+	err = m.core.Enter()
 	if errors.Is(err, kvm.ErrInterrupted) {
 		// A kick may come first of all, with an access still to be finished.
-		return m.cpu.Finish()
+		return m.core.Finish()
 	}
 	return err == nil, err
 }
@@ -68,7 +68,7 @@ func (m *Machine) exit(reason uint32) (lockstep.Exit, error) {
 		m.Exits[reason]++
 	}
 	if err := m.answer(reason); err != nil {
-		return lockstep.Exit{}, fmt.Errorf("exit %d at %#x: %w", m.pos, m.cpu.Regs().RIP, err)
+		return lockstep.Exit{}, fmt.Errorf("exit %d at %#x: %w", m.pos, m.page.Regs().RIP, err)
 	}
 	m.Board.Look(pause(reason))
 	effects := m.Board.TakeEffects()
@@ -87,7 +87,7 @@ func (m *Machine) exit(reason uint32) (lockstep.Exit, error) {
 		m.trail.drop(m.step.crumb())
 	}
 	if reason == kvm.ExitTrap || reason == kvm.ExitTSC {
-		return lockstep.Exit{Kind: lockstep.Trapped, Traps: m.cpu.Counters().Traps}, nil
+		return lockstep.Exit{Kind: lockstep.Trapped, Traps: m.page.Counters().Traps}, nil
 	}
 	return lockstep.Exit{Kind: lockstep.Sync}, nil
 }
@@ -113,22 +113,22 @@ func (m *Machine) inject() (exited bool, err error) {
 	if m.entered {
 		return false, nil
 	}
-	m.cpu.SetCR8(m.Board.CR8())
-	m.cpu.SetWindow(false)
+	m.page.SetCR8(m.Board.CR8())
+	m.page.SetWindow(false)
 	taken := false
 	if m.Board.Pending() {
-		if exited, err := m.cpu.Finish(); exited || err != nil {
+		if exited, err := m.core.Finish(); exited || err != nil {
 			return exited, err
 		}
-		if taken = m.cpu.Ready(); taken {
-			if err := m.cpu.Interrupt(m.Board.Ack()); err != nil {
+		if taken = m.core.Ready(); taken {
+			if err := m.core.Interrupt(m.Board.Ack()); err != nil {
 				return false, err
 			}
 		}
 	}
 	leave := m.Board.OfferEOI(taken, m.behind)
 	m.leaves = leave || m.Board.Pending()
-	m.cpu.SetWindow(m.leaves)
+	m.page.SetWindow(m.leaves)
 	m.entered, m.behind = true, false
 	return false, nil
 }
@@ -142,7 +142,7 @@ func (m *Machine) answer(reason uint32) error {
 	case kvm.ExitIO:
 		return m.port()
 	case kvm.ExitMMIO:
-		x := m.cpu.MMIO()
+		x := m.page.MMIO()
 		if x.Write {
 			m.fold(reason, x.Addr, x.Data)
 			m.Board.MMIOWrite(x.Addr, len(x.Data), value(x.Data))
@@ -153,7 +153,7 @@ func (m *Machine) answer(reason uint32) error {
 	case kvm.ExitHLT:
 		m.halted = true
 		m.fold(reason, 0, nil)
-		if !m.cpu.IF() {
+		if !m.page.IF() {
 			return fmt.Errorf("%w: HLT with interrupts off", ErrStopped)
 		}
 	case kvm.ExitIRQWindowOpen, kvm.ExitSetTPR, kvm.ExitTrap, kvm.ExitTSC:
@@ -163,22 +163,22 @@ func (m *Machine) answer(reason uint32) error {
 		// interrupt is: KVM keeps one event for the entry, and the fault would
 		// take the place of an interrupt that was injected first.
 		m.msr(reason == kvm.ExitWriteMSR)
-		if err := m.cpu.Settle(); err != nil {
+		if err := m.settle(); err != nil {
 			return err
 		}
 	case kvm.ExitShutdown:
 		m.fold(reason, 0, nil)
 		return fmt.Errorf("%w: triple fault", ErrStopped)
 	case kvm.ExitFailEntry, kvm.ExitInternalError, kvm.ExitUnknown:
-		return fmt.Errorf("KVM can't run the guest: exit %d, hardware reason %#x", reason, m.cpu.HardwareReason())
+		return fmt.Errorf("KVM can't run the guest: exit %d, hardware reason %#x", reason, m.page.HardwareReason())
 	default:
-		return fmt.Errorf("unknown exit %d, hardware reason %#x", reason, m.cpu.HardwareReason())
+		return fmt.Errorf("unknown exit %d, hardware reason %#x", reason, m.page.HardwareReason())
 	}
 	if reason == kvm.ExitMMIO || reason == kvm.ExitIO {
 		return nil
 	}
 	// A write to CR8 shows at the next exit of whatever kind.
-	m.Board.SetCR8(m.cpu.CR8())
+	m.Board.SetCR8(m.page.CR8())
 	return nil
 }
 
@@ -195,15 +195,15 @@ func (m *Machine) follow() {
 
 // ReadClock says that the guest's last exit read a clock: a device's, or the time-stamp's MSR.
 func (m *Machine) ReadClock() bool {
-	switch m.cpu.ExitReason() {
+	switch m.page.ExitReason() {
 	case kvm.ExitIO:
-		x, err := m.cpu.IO()
+		x, err := m.page.IO()
 		return err == nil && x.In && board.IsClockPort(x.Port)
 	case kvm.ExitMMIO:
-		x := m.cpu.MMIO()
+		x := m.page.MMIO()
 		return !x.Write && board.IsClockAddress(x.Addr)
 	case kvm.ExitReadMSR:
-		return m.cpu.MSR().Index == msrTSC
+		return m.page.MSR().Index == msrTSC
 	}
 	return false
 }
@@ -211,7 +211,7 @@ func (m *Machine) ReadClock() bool {
 // port answers a port access; string instructions make one exit for several
 // items.
 func (m *Machine) port() error {
-	x, err := m.cpu.IO()
+	x, err := m.page.IO()
 	if err != nil {
 		return err
 	}
@@ -249,14 +249,14 @@ const (
 
 // msr answers an access to an MSR that the guest can't reach by itself.
 func (m *Machine) msr(write bool) {
-	x := m.cpu.MSR()
+	x := m.page.MSR()
 	var v uint64
 	fault := false
 	switch x.Index {
 	case msrTSC:
 		// The same clock as RDTSC; a write doesn't move it.
 		if !write {
-			v = m.cpu.Counters().Next()
+			v = m.page.Counters().Next()
 		}
 	case msrTSCAdjust:
 		fault = m.Memory.Flash() == 0 // a write doesn't move the counter
@@ -283,7 +283,7 @@ func (m *Machine) msr(write bool) {
 	default:
 		fault = true
 	}
-	m.cpu.AnswerMSR(v, fault)
+	m.page.AnswerMSR(v, fault)
 	data := binary.LittleEndian.AppendUint64(nil, v)
 	if write {
 		data = binary.LittleEndian.AppendUint64(nil, x.Data)

@@ -48,7 +48,7 @@ func (m *Machine) Snapshot() (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := *m.cpu.Counters()
+	c := *m.page.Counters()
 	c.Stop, c.Fresh = lockstep.Free, 0 // the host's, not the guest's
 	return &Snapshot{
 		Position: m.pos, Fingerprint: m.hash, Halted: m.halted, Behind: m.behind, Ended: uint8(m.off),
@@ -73,16 +73,16 @@ func (m *Machine) finish() error {
 //
 // KVM breaks a string instruction off after 1,024 items, which bounds the further exits.
 func (m *Machine) Finish() (exited bool, err error) {
-	if exited, err = m.cpu.Finish(); err != nil || !exited {
+	if exited, err = m.core.Finish(); err != nil || !exited {
 		return false, err
 	}
 	// What inject does on the replica's way to this exit.
-	m.cpu.SetCR8(m.Board.CR8())
+	m.page.SetCR8(m.Board.CR8())
 	if !m.Board.Pending() {
 		m.Board.OfferEOI(false, m.behind)
 	}
 	m.digest = nil
-	_, err = m.exit(m.cpu.ExitReason())
+	_, err = m.exit(m.page.ExitReason())
 	return true, err
 }
 
@@ -93,7 +93,7 @@ func (m *Machine) Restore(s *Snapshot) error {
 	if err != nil {
 		return err
 	}
-	if err := m.cpu.SetCPUID(s.CPUID); err != nil {
+	if err := m.core.SetCPUID(s.CPUID); err != nil {
 		return fmt.Errorf("the other host has another CPU: %w", err)
 	}
 	m.cpuid = s.CPUID
@@ -103,12 +103,12 @@ func (m *Machine) Restore(s *Snapshot) error {
 	if err := m.Board.Restore(s.Board); err != nil {
 		return err
 	}
-	*m.cpu.Counters() = s.Counters
+	*m.page.Counters() = s.Counters
 	m.every = max(1, s.Every)
 	m.pos, m.hash, m.halted, m.off = s.Position, s.Fingerprint, s.Halted, board.EffectKind(s.Ended)
 	m.entered, m.whole, m.behind, m.window = false, true, s.Behind, s.Window
 	m.window.xsave = m.processor.XSAVE()
-	return m.cpu.Settle()
+	return m.settle()
 }
 
 // A resync's data: the layout of event.Resync's bytes, as one block of
@@ -125,7 +125,7 @@ func (m *Machine) Capture() ([]byte, error) { return m.AppendCapture(nil) }
 
 // AppendCapture is Capture into a buffer of the caller's, such as the log's.
 func (m *Machine) AppendCapture(dst []byte) ([]byte, error) {
-	if err := m.cpu.Settle(); err != nil {
+	if err := m.settle(); err != nil {
 		return nil, err
 	}
 	var s cpuState
@@ -135,7 +135,7 @@ func (m *Machine) AppendCapture(dst []byte) ([]byte, error) {
 	if err := m.collect(); err != nil {
 		return nil, err
 	}
-	c := m.cpu.Counters()
+	c := m.page.Counters()
 	head := binary.LittleEndian.AppendUint64(make([]byte, 0, resyncCounters+m.cpuSize()), c.Traps)
 	head = binary.LittleEndian.AppendUint64(head, c.Base)
 	head = binary.LittleEndian.AppendUint64(head, c.Reads)
@@ -152,7 +152,7 @@ func (m *Machine) AppendCapture(dst []byte) ([]byte, error) {
 // Break counts where the guest was interrupted as an exit, without a log: what
 // Capture does for a machine that runs alone.
 func (m *Machine) Break() error {
-	if err := m.cpu.Settle(); err != nil {
+	if err := m.settle(); err != nil {
 		return err
 	}
 	m.between()
@@ -190,7 +190,7 @@ func (m *Machine) resync(data []byte) error {
 	// an access that is still to be finished would write to the new state.
 	exited, err := m.inject()
 	if err == nil && !exited {
-		exited, err = m.cpu.Finish()
+		exited, err = m.core.Finish()
 	}
 	if err != nil {
 		return err
@@ -224,12 +224,12 @@ func (m *Machine) resync(data []byte) error {
 	if err := m.writeCPU(s); err != nil {
 		return err
 	}
-	c := m.cpu.Counters()
+	c := m.page.Counters()
 	c.Traps, c.Base, c.Reads = word(head, 0), word(head, 1), word(head, 2)
 	for i := range c.Kinds {
 		c.Kinds[i] = word(head, 3+i)
 	}
-	if err := m.cpu.Settle(); err != nil {
+	if err := m.settle(); err != nil {
 		return err
 	}
 	// The pages just written are in KVM's log only if the guest wrote them;
@@ -258,7 +258,7 @@ func notAmong(set []uint64, delta []byte, memory *mem.Memory) ([]int, error) {
 // that it has diverged. It stands behind that exit then, should it have to go on by
 // itself.
 func (m *Machine) early(kind, before string) error {
-	if _, err := m.exit(m.cpu.ExitReason()); err != nil {
+	if _, err := m.exit(m.page.ExitReason()); err != nil {
 		return err
 	}
 	return m.diverged(kind, "an exit comes before the primary's "+before)

@@ -18,7 +18,7 @@ const TicksPerHarvest = 64
 func (m *Machine) Countable() uint64 { return m.can }
 
 // Traps is the set of traps in force, kvm.Counted flags.
-func (m *Machine) Traps() uint64 { return m.cpu.Counters().Set }
+func (m *Machine) Traps() uint64 { return m.page.Counters().Set }
 
 // HarvestEvery is the number of ticks between two harvests of the dirty log.
 func (m *Machine) HarvestEvery() uint64 { return m.every }
@@ -27,14 +27,14 @@ func (m *Machine) HarvestEvery() uint64 { return m.every }
 func (m *Machine) Harvests() uint64 { return m.reaped }
 
 // Counted is how many traps of each kind there were, by kvm's Kind*.
-func (m *Machine) Counted() [kvm.Kinds]uint64 { return m.cpu.Counters().Kinds }
+func (m *Machine) Counted() [kvm.Kinds]uint64 { return m.page.Counters().Kinds }
 
 // StoppedAt is the kind of the trap at which the last run ended, if it did.
 func (m *Machine) StoppedAt() int {
-	if m.cpu.ExitReason() == kvm.ExitTSC {
+	if m.page.ExitReason() == kvm.ExitTSC {
 		return kvm.KindTSC
 	}
-	return int(min(m.cpu.HardwareReason(), kvm.Kinds-1))
+	return int(min(m.page.HardwareReason(), kvm.Kinds-1))
 }
 
 // setTraps changes what is counted and how often the dirty log is harvested,
@@ -45,7 +45,7 @@ func (m *Machine) setTraps(set, every uint64) error {
 	if set&^m.can != 0 && set != m.Traps() || every == 0 {
 		return m.diverged("traps", fmt.Sprintf("the log has traps %#x each %d ticks counted, this host can count %#x", set, every, m.can))
 	}
-	m.cpu.Counters().Set, m.every = set, every
+	m.page.Counters().Set, m.every = set, every
 	m.memo.Forget()
 	return m.reap()
 }
@@ -57,7 +57,7 @@ func (m *Machine) Remembers() bool { return !m.memo.Empty() }
 // SetTraps is setTraps for a machine that runs alone, without a log.
 func (m *Machine) SetTraps(set uint64) {
 	if m.can != 0 {
-		m.cpu.Counters().Set = set & m.can
+		m.page.Counters().Set = set & m.can
 	}
 }
 

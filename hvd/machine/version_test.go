@@ -109,7 +109,7 @@ func seenLeaves() []byte {
 			host = append(host, kvm.CPUID{Function: from + f, EAX: ^uint32(0), EBX: ^uint32(0), ECX: ^uint32(0) &^ (1 << 13), EDX: ^uint32(0)})
 		}
 	}
-	return fmt.Append(nil, vcpu.Leaves(host))
+	return fmt.Append(nil, vcpu.Fingerprinted(host))
 }
 
 // offered is what the first disk offers: its features and its configuration.

@@ -63,20 +63,20 @@ var ErrNotHere = errors.New("the machine is inside an instruction")
 // instruction (a port or memory access, a time-stamp read, which Snapshot would
 // finish before this position's inputs come) it fails with ErrNotHere.
 func (m *Machine) Peek() (*Snapshot, error) {
-	switch m.cpu.ExitReason() {
+	switch m.page.ExitReason() {
 	case kvm.ExitIO, kvm.ExitMMIO, kvm.ExitTSC, kvm.ExitReadMSR, kvm.ExitWriteMSR:
 		if !m.whole {
 			return nil, ErrNotHere
 		}
 	}
-	ready := m.cpu.Ready()
+	ready := m.core.Ready()
 	s, err := m.Snapshot()
 	if err != nil {
 		return nil, err
 	}
-	if m.cpu.Ready() != ready {
+	if m.core.Ready() != ready {
 		// An interrupt must go in where it does on the other copy.
-		m.cpu.SetReady(ready)
+		m.page.SetReady(ready)
 		return nil, ErrNotHere
 	}
 	if m.logged {
@@ -133,9 +133,9 @@ func (m *Machine) Leave() error {
 	m.logged = false
 	// An access that is still to be finished would write to the state and the memory
 	// that are put in place next; a string instruction's goes on item by item.
-	err := m.cpu.Settle()
+	err := m.settle()
 	for n := 0; err != nil && n < mem.PageSize; n++ {
-		err = m.cpu.Settle()
+		err = m.settle()
 	}
 	return err
 }

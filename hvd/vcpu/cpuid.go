@@ -41,14 +41,18 @@ const (
 // makes no hypercall. It knows that it is a guest, so it loads no microcode and
 // looks for no hard lockups.
 //
-// Under QEMU's TCG CMPXCHG16B is hidden, too: QEMU 7.2 works out its flags from a
+// Before QEMU 10, CMPXCHG16B is hidden under TCG, too: QEMU 7.2 works out its flags from a
 // state that isn't up to date, and of a guest in SVM the next exit then saves parts
 // of a pointer as RFLAGS, VM and TF among them. What it saves depends on which exits
 // came before, so it isn't reproducible either.
 //
 // Source: AMD64 APM volume 3, appendix E; Intel SDM volume 2, CPUID; Linux's
 // Documentation/virt/kvm/x86/cpuid.rst.
-func Leaves(host []kvm.CPUID) []kvm.CPUID { return leaves(host, UnderTCG()) }
+func Leaves(host []kvm.CPUID) []kvm.CPUID { return leaves(host, UnderOldTCG()) }
+
+// Fingerprinted are the Leaves by which two hosts compare their processors. They are the same in
+// each QEMU, as in earlier releases, so that hosts of those stay partners there.
+func Fingerprinted(host []kvm.CPUID) []kvm.CPUID { return leaves(host, UnderTCG()) }
 
 func leaves(host []kvm.CPUID, tcg bool) []kvm.CPUID {
 	seen := []kvm.CPUID{

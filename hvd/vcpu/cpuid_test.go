@@ -45,3 +45,11 @@ func TestWithTSCAdjust(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestQEMURelease(t *testing.T) {
+	for machineType, want := range map[string]int{"pc-q35-7.2\n": 7, "pc-q35-10.0\n": 10, "pc-i440fx-11.1": 11, "": 0, "pc-q35-noble": 0} {
+		if got := qemuRelease(machineType); got != want {
+			t.Errorf("%q is of release %d, want %d", machineType, got, want)
+		}
+	}
+}

@@ -13,7 +13,7 @@ const flagTF = 0x100
 // instruction in it. early says that the window isn't open behind that one
 // either (it was CLI, or opens a shadow itself): the guest has to run on.
 func (c *CPU) skipShadow() (early bool, err error) {
-	for c.tcg && c.ExitReason() == kvm.ExitIRQWindowOpen && c.inShadow() {
+	for c.losesShadows && c.ExitReason() == kvm.ExitIRQWindowOpen && c.inShadow() {
 		c.SetWindow(false)
 		c.Stepped++
 		before := *c.Regs()

@@ -16,20 +16,22 @@
 //
 // # Interrupt shadows under TCG
 //
-// QEMU's TCG loses the shadow of STI, MOV SS and POP SS over an asynchronous
+// Before QEMU 10, TCG loses the shadow of STI, MOV SS and POP SS over an asynchronous
 // #VMEXIT, so that the interrupt-window exit comes one instruction early now and
 // then. There, at a window exit directly behind one of them, one instruction is
 // single-stepped; see shadow.go. Elsewhere nothing is.
 //
 // The step doesn't replace the shadow if that instruction stores the flags, faults
 // or loads SS from memory, nor if KVM emulates it for a guest that single-steps
-// itself. Two copies in QEMU may then differ. TestHostExitInShadow of hvd/machine
+// itself. Two copies in such a QEMU may then differ. TestHostExitInShadow of hvd/machine
 // lists these cases, and shows that Intel's processor in Bochs has none of them.
 package vcpu
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -43,6 +45,19 @@ import (
 // UnderTCG says that this host itself is emulated by QEMU's TCG.
 func UnderTCG() bool { return cpuid.CPU.HypervisorVendorString == "TCGTCGTCGTCG" }
 
+// UnderOldTCG says that it is emulated by a QEMU before 10, which loses interrupt shadows and gets
+// the flags of CMPXCHG16B wrong. The first call must come before the jail hides sysfs.
+var UnderOldTCG = sync.OnceValue(func() bool {
+	machineType, _ := os.ReadFile("/sys/class/dmi/id/product_version") // without it, the work-arounds stay on
+	return UnderTCG() && qemuRelease(string(machineType)) < 10
+})
+
+// qemuRelease is the major version in one of QEMU's machine types, such as "pc-q35-10.0", or 0.
+func qemuRelease(machineType string) (major int) {
+	_, _ = fmt.Sscanf(machineType[strings.LastIndex(machineType, "-")+1:], "%d.", &major)
+	return major
+}
+
 // Emulated says that this host is emulated, by QEMU or by Bochs, and so is far slower than any server.
 var Emulated = sync.OnceValue(func() bool {
 	vendor, _ := os.ReadFile("/sys/class/dmi/id/bios_vendor") // Bochs' processors look real, and it always has this file
@@ -53,12 +68,13 @@ var Emulated = sync.OnceValue(func() bool {
 // RequestStop.
 type CPU struct {
 	*kvm.VCPU
-	mem     *mem.Memory
-	tcg     bool
-	owed    uint8        // a shadow that KVM doesn't know of; see owed.go
-	thread  atomic.Int64 // the thread inside Enter, or 0
-	kicked  atomic.Bool
-	Stepped uint64 // instructions stepped because of a lost shadow
+	mem          *mem.Memory
+	tcg          bool
+	losesShadows bool
+	owed         uint8        // a shadow that KVM doesn't know of; see owed.go
+	thread       atomic.Int64 // the thread inside Enter, or 0
+	kicked       atomic.Bool
+	Stepped      uint64 // instructions stepped because of a lost shadow
 }
 
 // New makes the virtual CPU of vm with the given CPUID leaves.
@@ -71,7 +87,7 @@ func New(vm *kvm.VM, m *mem.Memory, leaves []kvm.CPUID) (*CPU, error) {
 		c.Close()
 		return nil, err
 	}
-	cpu := &CPU{VCPU: c, mem: m, tcg: UnderTCG()}
+	cpu := &CPU{VCPU: c, mem: m, tcg: UnderTCG(), losesShadows: UnderOldTCG()}
 	if l := find(leaves, xsaveLeaf, 0); cpu.tcg && l != nil && l.EAX != 0 {
 		if err := cpu.presetXCR0(uint64(l.EAX)); err != nil {
 			c.Close()

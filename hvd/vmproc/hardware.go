@@ -33,7 +33,7 @@ func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape, processor *vc
 		}
 	}
 	limitHeap(made.MemoryBytes)
-	m, err := machine.New(p.sys, made)
+	m, err := machine.NewOn(p.cpu, made)
 	if err != nil {
 		return nil, err
 	}

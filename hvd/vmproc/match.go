@@ -21,14 +21,11 @@ import (
 // What they must do alike has version numbers. Should two kernels do it differently
 // all the same, the fingerprints find that, as any divergence.
 
-// hostTraits are this host's.
-func hostTraits(sys *kvm.System) (wire.Traits, error) {
-	cpu, err := machine.HostCPU(sys)
-	if err != nil {
-		return wire.Traits{}, err
-	}
+// hostTraits are this host's, whose KVM supports these flags and leaves.
+func hostTraits(flags uint64, leaves []kvm.CPUID) (wire.Traits, error) {
+	cpu := machine.CPUOf(leaves)
 	t := wire.Traits{
-		Log: event.Version, Machine: machine.Version, Counts: fmt.Sprintf("%#x", sys.Supported()),
+		Log: event.Version, Machine: machine.Version, Counts: fmt.Sprintf("%#x", flags),
 		CPU: cpu.Name, Leaves: cpu.Fingerprint,
 	}
 	info, err := os.ReadFile("/proc/cpuinfo")

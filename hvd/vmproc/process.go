@@ -49,6 +49,7 @@ import (
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/locate"
+	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/hvd/warden"
@@ -58,6 +59,10 @@ import (
 type Options struct {
 	Warden  *warden.Client
 	Locator string // how the guest is stopped between two exits: see chooseLocator
+
+	// Tests that run without KVM set these two.
+	CPU  machine.Host         // nil: KVM
+	Jail func(user int) error // nil: confine.Jail
 }
 
 // minProcs is the least number of Go processors: the guest's thread, the
@@ -99,7 +104,8 @@ type Process struct {
 	leaves      []kvm.CPUID    // that this host supports
 	by          locate.Locator // how this host finds points between two exits
 	why         string         // why so, one line
-	sys         *kvm.System
+	sys         *kvm.System    // nil with Options.CPU
+	cpu         machine.Host
 	incarnation uint64 // this process' number in the protocol
 	begun       time.Time
 	life        context.Context // of the process, until leave
@@ -135,14 +141,14 @@ func Main(ctx context.Context, opt Options) error {
 	debug.SetMemoryLimit(gcLimit)
 	p := newProcess(ctx, opt.Warden)
 	defer p.close()
-	if err := p.open(ctx, opt.Locator); err != nil {
+	if err := p.open(ctx, opt); err != nil {
 		return err
 	}
-	machine, err := p.openPair()
+	roles, err := p.openPair()
 	if err != nil {
 		return err
 	}
-	d := driver.New(p.around(machine))
+	d := driver.New(p.around(roles))
 	first, err := p.newPeerLink(p.host, d.NewLink())
 	if err != nil {
 		return err
@@ -202,15 +208,18 @@ func (p *Process) now() time.Duration { return time.Since(p.begun) }
 func (p *Process) leased() bool { return p.copy.Leased(p.now) }
 
 // open enters the jail, and connects to the volume.
-func (p *Process) open(ctx context.Context, locator string) error {
+func (p *Process) open(ctx context.Context, opt Options) error {
 	hello, err := p.warden.Hello(ctx)
 	if err != nil {
 		return err
 	}
-	if err := p.lookAround(locator); err != nil {
+	if err := p.lookAround(opt); err != nil {
 		return err
 	}
-	if err := confine.Jail(hello.User, kvm.Requests()); err != nil {
+	if opt.Jail == nil {
+		opt.Jail = func(user int) error { return confine.Jail(user, kvm.Requests()) }
+	}
+	if err := opt.Jail(hello.User); err != nil {
 		return fmt.Errorf("can't jail the VM's process: %w", err)
 	}
 	p.host, p.def = hello.Host, hello.Share.Definition
@@ -219,20 +228,24 @@ func (p *Process) open(ctx context.Context, locator string) error {
 }
 
 // lookAround takes from the host what the jail hides: KVM, and what the processor can do.
-func (p *Process) lookAround(locator string) (err error) {
+func (p *Process) lookAround(opt Options) (err error) {
 	if p.program, err = os.Open("/proc/self/exe"); err != nil {
 		return err
 	}
-	if p.sys, err = kvm.Open(); err != nil {
+	vcpu.UnderOldTCG() // it reads sysfs, once
+	if p.cpu = opt.CPU; p.cpu == nil {
+		if p.sys, err = kvm.Open(); err != nil {
+			return err
+		}
+		p.cpu = machine.KVM{System: p.sys}
+	}
+	if p.leaves, err = p.cpu.SupportedCPUID(); err != nil {
 		return err
 	}
-	if p.own, err = hostTraits(p.sys); err != nil {
+	if p.own, err = hostTraits(p.cpu.Supported(), p.leaves); err != nil {
 		return err
 	}
-	if p.leaves, err = p.sys.SupportedCPUID(); err != nil {
-		return err
-	}
-	p.by, p.why, err = chooseLocator(p.sys, locator)
+	p.by, p.why, err = chooseLocator(p.sys, opt.Locator)
 	p.by.Open = p.warden.OpenCounter
 	return err
 }
