@@ -1,0 +1,154 @@
+package modelguest
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"sync"
+	"time"
+)
+
+// Station is a place on the network.
+type Station struct {
+	MAC [6]byte
+	IP  [4]byte
+}
+
+// Clients is a station that connects to model guests.
+type Clients struct {
+	self     Station
+	send     func(frame []byte)
+	sessions sync.Map // by their IDs: chan datagram
+}
+
+// NewClients makes a station that sends frames by send. Receive takes those that it gets.
+func NewClients(self Station, send func(frame []byte)) *Clients {
+	return &Clients{self: self, send: send}
+}
+
+// Receive takes a frame from the network, and may keep it.
+func (c *Clients) Receive(frame []byte) {
+	d, ok := parse(frame)
+	if replies, known := c.sessions.Load(d.session); ok && known {
+		select {
+		case replies.(chan datagram) <- d:
+		default: // the request is repeated
+		}
+	}
+}
+
+// Repeat is after how long a request is sent again at first, and so the resolution of an outage.
+const Repeat = 25 * time.Millisecond
+
+var errReset = errors.New("the guest doesn't know the session")
+
+// session is the client's end of one.
+type session struct {
+	*Clients
+	request datagram
+	replies chan datagram
+}
+
+// exchange sends the next request until it is answered.
+func (s *session) exchange(ctx context.Context, text []byte) ([]byte, error) {
+	s.request.text = text
+	frame, begun := s.request.frame(), time.Now()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		case <-timer.C:
+			s.send(frame)
+			timer.Reset(min(max(Repeat, time.Since(begun)/40), time.Second))
+		case d := <-s.replies:
+			switch {
+			case d.number != s.request.number:
+			case d.last:
+				return nil, errReset
+			default:
+				s.request.number++
+				return d.text, nil
+			}
+		}
+	}
+}
+
+func (s *session) close() {
+	s.sessions.Delete(s.request.session)
+	s.request.last, s.request.text = true, nil
+	s.send(s.request.frame())
+}
+
+// Dial opens a session with a guest, and returns it as a connection to Redis would look.
+func (c *Clients) Dial(ctx context.Context, guest Station) (net.Conn, error) {
+	s := &session{Clients: c, replies: make(chan datagram, 16), request: datagram{
+		toMAC: guest.MAC, fromMAC: c.self.MAC, toIP: guest.IP, fromIP: c.self.IP, session: rand.Uint64() | 1,
+	}}
+	c.sessions.Store(s.request.session, s.replies)
+	if _, err := s.exchange(ctx, nil); err != nil {
+		s.close()
+		return nil, fmt.Errorf("the model guest doesn't answer: %w", err)
+	}
+	ours, theirs := net.Pipe()
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	go func() {
+		defer s.close()
+		defer ours.Close()
+		in := bufio.NewReaderSize(ours, 64<<10) // takes a pipeline whole, whose writer reads only then
+		for {
+			text, err := readCommands(in)
+			if err == nil {
+				text, err = s.exchange(ctx, text)
+			}
+			if err == nil {
+				_, err = ours.Write(text)
+			}
+			if err != nil {
+				return
+			}
+		}
+	}()
+	return conn{theirs, cancel}, nil
+}
+
+type conn struct {
+	net.Conn
+	cancel func()
+}
+
+func (c conn) Close() error {
+	c.cancel()
+	return c.Conn.Close()
+}
+
+// readCommands returns the commands that are there as lines. They come as such, or as RESP arrays
+// of words without blanks.
+func readCommands(in *bufio.Reader) (text []byte, err error) {
+	for n := 0; n == 0 || n < maxCommands && in.Buffered() > 0; n++ {
+		line, err := in.ReadString('\n')
+		if err != nil {
+			return nil, err
+		}
+		var count int
+		if _, err := fmt.Sscanf(line, "*%d", &count); err == nil {
+			line = ""
+		}
+		for i := range 2 * count {
+			word, err := in.ReadString('\n')
+			if err != nil {
+				return nil, err
+			}
+			if i%2 == 1 { // the other lines have the lengths
+				line += strings.TrimSpace(word) + " "
+			}
+		}
+		text = append(text, strings.TrimSpace(line)+"\n"...)
+	}
+	return text, nil
+}

@@ -1,0 +1,164 @@
+// Package modelguest is a guest that needs no KVM: Go code behind machine.Core, with all its state
+// in guest memory. Everything around it is the product's: it is loaded from its disk as a kernel is,
+// drives the virtio disk and network card, and is recorded, replayed and transferred as Linux is.
+//
+// It serves a key-value store with Redis' replies, so that the clients of image/load judge it.
+// A request is answered after its write and a flush.
+//
+// # Place
+//
+// Native hosts run it (image/internal/native). No image can contain it, as hvd imports nothing of
+// image's.
+//
+//	core.go      the CPU: exits, interrupts, kicks and counted traps
+//	guest.go     what runs on it: memory layout, boot, main loop
+//	queue.go     the driver's side of a virtqueue
+//	server.go    sessions and commands
+//	load.go      memory and disk blocks that it writes by itself, and checks
+//	datagram.go  requests and replies on the network; client.go is the other end
+//	disk.go      its disk
+package modelguest
+
+import (
+	"encoding/binary"
+	"sync/atomic"
+
+	"github.com/duet-ft/duet/hvd/kvm"
+	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/mem"
+)
+
+var le = binary.LittleEndian
+
+// Host is a machine.Host whose cores run the model guest, whatever kernel was loaded.
+type Host struct{}
+
+// Supported implements machine.Host.
+func (Host) Supported() uint64 { return kvm.FlagTSC | kvm.FlagSet | kvm.Counted }
+
+// SupportedCPUID implements machine.Host.
+func (Host) SupportedCPUID() ([]kvm.CPUID, error) { return nil, nil }
+
+// NewCore implements machine.Host.
+func (Host) NewCore(m *mem.Memory, _ uint64, _ []uint32, _ []kvm.CPUID) (machine.Core, error) {
+	c := &core{raw: make([]byte, mem.PageSize)}
+	c.page = kvm.NewRunPage(c.raw)
+	c.guest = guest{m: m, cpu: c}
+	c.raw[pageReady], c.raw[pageIF] = 1, 1 // the guest never masks interrupts
+	return c, nil
+}
+
+// Offsets in the run page; see package kvm.
+const (
+	pageReason = 8
+	pageReady  = 12
+	pageIF     = 13
+	pageExit   = 32
+	pageIOData = 2048
+)
+
+// exit is how a step of the guest ends. The guest only writes to devices, so no exit needs an
+// answer. The zero value goes on without one.
+type exit struct {
+	reason uint32
+	addr   uint64 // or port
+	size   uint8
+	value  uint32
+}
+
+func out(port uint16, size uint8, v uint32) exit { return exit{kvm.ExitIO, uint64(port), size, v} }
+
+func mmio(addr uint64, size uint8, v uint32) exit { return exit{kvm.ExitMMIO, addr, size, v} }
+
+var (
+	halt = exit{reason: kvm.ExitHLT}
+	// syscall is a counted trap: an exit only where the host has asked for one.
+	syscall = exit{reason: kvm.ExitTrap}
+)
+
+type core struct {
+	guest  guest
+	raw    []byte
+	page   kvm.RunPage
+	state  kvm.State // as the loader has set it; the guest never changes it
+	kicked atomic.Bool
+}
+
+func (c *core) Enter() error {
+	for !c.kicked.Swap(false) {
+		x := exit{reason: kvm.ExitIRQWindowOpen}
+		if !c.page.Window() {
+			x = c.guest.step()
+		}
+		if x != (exit{}) && (x != syscall || c.stopsAtTrap()) {
+			c.report(x)
+			return nil
+		}
+	}
+	return kvm.ErrInterrupted
+}
+
+// stopsAtTrap counts a trap as image/kernel's patch does.
+func (c *core) stopsAtTrap() bool {
+	n := c.page.Counters()
+	if n.Set == 0 {
+		return false
+	}
+	n.Traps++
+	n.Kinds[kvm.KindSyscall]++
+	return n.Traps >= atomic.LoadUint64(&n.Stop)
+}
+
+// report writes an exit into the run page, as struct kvm_run has it.
+func (c *core) report(x exit) {
+	le.PutUint32(c.raw[pageReason:], x.reason)
+	data := c.raw[pageExit:]
+	switch x.reason {
+	case kvm.ExitIO:
+		data[0], data[1] = 1, x.size
+		le.PutUint16(data[2:], uint16(x.addr))
+		le.PutUint32(data[4:], 1)
+		le.PutUint64(data[8:], pageIOData)
+		le.PutUint32(c.raw[pageIOData:], x.value)
+	case kvm.ExitMMIO:
+		le.PutUint64(data, x.addr)
+		le.PutUint64(data[8:], uint64(x.value))
+		le.PutUint32(data[16:], uint32(x.size))
+		data[20] = 1
+	case kvm.ExitTrap:
+		le.PutUint64(data, kvm.KindSyscall)
+	}
+}
+
+func (c *core) Page() *kvm.RunPage { return &c.page }
+
+func (c *core) Finish() (bool, error) { return false, nil }
+
+func (c *core) Kick() { c.kicked.Store(true) }
+
+func (c *core) Ready() bool { return true }
+
+func (c *core) Interrupt(vector uint8) error {
+	c.guest.interrupt(vector)
+	return nil
+}
+
+func (c *core) State(s *kvm.State) error {
+	*s = c.state
+	return nil
+}
+
+func (c *core) SetState(s *kvm.State) error {
+	c.state, *c.page.Regs() = *s, s.Regs
+	return nil
+}
+
+func (c *core) SetCPUID([]kvm.CPUID) error { return nil }
+
+// The guest writes by mem.Memory, which tracks dirty pages itself.
+
+func (c *core) LogDirty(bool) error { return nil }
+
+func (c *core) TakeDirty([]uint64) error { return nil }
+
+func (c *core) Close() error { return nil }

@@ -1,0 +1,213 @@
+package modelguest
+
+import (
+	"bytes"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/chipset"
+	"github.com/duet-ft/duet/hvd/mem"
+)
+
+// MemoryMiB is the least memory that the guest runs in.
+const MemoryMiB = 32
+
+// Tick is the period of the guest's timer. It is long, so that many pairs can wait side by side.
+const Tick = 100 * time.Millisecond
+
+// Where things lie in guest memory, above the kernel that the host has loaded.
+const (
+	variablesAt = 0x200000
+	ringsAt     = 0x210000
+	receivedAt  = 0x220000 // netBuffers of netBuffer bytes
+	sentAt      = 0x240000 // the same
+	requestsAt  = 0x260000 // header and status of each disk request
+	sessionsAt  = 0x280000
+	blocksAt    = 0x300000 // what Load.Blocks are written from, and read into
+	tableAt     = 0x400000 // the store, as it is on the disk
+	heapAt      = 0x800000 // what Load.Pages writes, up to the end of low memory
+)
+
+// variable is the address of a word in guest memory.
+type variable uint64
+
+const (
+	setupStep variable = variablesAt + 8*iota
+	bootID
+	ownIP
+	phase
+	eoisOwed
+	ticks
+	ticksWorked
+	diskRequests // under way, or being queued
+	nextFrame    // in the used ring
+	requestsSeen // orders the sessions by their last use
+	damaged      // not 0: memory or disk has returned other data than was written
+	ending       // port of the write that ends the guest, or 0
+	pagesPerTick
+	blocksPerTick
+	spinning
+	pagesWritten
+	blocksWritten
+	blocksChecked
+	spun
+)
+
+// The phases of the main loop. Each begins when the disk has completed the one before.
+const (
+	booting = iota
+	serving
+	written
+	flushed
+	replied
+	readBack
+	ended
+)
+
+// guest has no state of its own, so a copy of memory is a copy of it.
+type guest struct {
+	m   *mem.Memory
+	cpu *core
+}
+
+// must is for accesses to memory, which fail only if it is smaller than MemoryMiB.
+func must(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+func (g guest) view(addr, n uint64) []byte {
+	b, err := g.m.View(addr, n)
+	must(err)
+	return b
+}
+
+func (g guest) write(addr uint64, b []byte) { must(g.m.Write(addr, b)) }
+
+func (g guest) get(v variable) uint64 { return le.Uint64(g.view(uint64(v), 8)) }
+
+func (g guest) set(v variable, x uint64) { must(g.m.PutUint64(uint64(v), x)) }
+
+// next counts a variable up, and returns what it was.
+func (g guest) next(v variable) uint64 {
+	x := g.get(v)
+	g.set(v, x+1)
+	return x
+}
+
+// The local APIC. All vectors have one priority, so interrupts don't nest.
+const (
+	timerVector, deviceVector = 0x30, 0x31
+
+	apicEOI, apicSpurious              = chipset.APICBase + 0xb0, chipset.APICBase + 0xf0
+	apicTimer, apicCount, apicDivide   = chipset.APICBase + 0x320, chipset.APICBase + 0x380, chipset.APICBase + 0x3e0
+	apicEnabled, periodic, divideByOne = 0x1ff, 1 << 17, 0xb
+)
+
+// setup are the accesses that bring up the devices and the timer.
+var setup = slices.Concat(
+	[]exit{mmio(apicSpurious, 4, apicEnabled)},
+	startDevice(netSlot, 0, receiveQueue, sendQueue),
+	startDevice(diskSlot, featureFlush, diskQueue),
+	[]exit{mmio(apicDivide, 4, divideByOne), mmio(apicTimer, 4, periodic|timerVector), mmio(apicCount, 4, uint32(Tick))},
+)
+
+func (g guest) interrupt(vector uint8) {
+	g.next(eoisOwed)
+	if vector == timerVector {
+		g.next(ticks)
+	}
+}
+
+// step runs the guest for some microseconds.
+func (g guest) step() exit {
+	switch {
+	case g.get(setupStep) < uint64(len(setup)):
+		return setup[g.next(setupStep)]
+	case g.get(eoisOwed) > 0:
+		g.set(eoisOwed, g.get(eoisOwed)-1)
+		return mmio(apicEOI, 4, 0)
+	case !g.diskDone():
+		return g.idle()
+	}
+	switch g.get(phase) {
+	case booting:
+		return g.boot()
+	case serving:
+		return g.serve()
+	case written:
+		g.request(opFlush, 0, 0, 0)
+		return g.submit(flushed)
+	case flushed:
+		g.set(phase, replied)
+		return sendQueue.publish(g)
+	case replied:
+		if port := g.get(ending); port != 0 {
+			g.set(phase, ended)
+			return endings[uint16(port)]
+		}
+		g.readBlock()
+		return g.submit(readBack)
+	case readBack:
+		g.checkBlock()
+		g.set(phase, serving)
+		return exit{}
+	}
+	return halt
+}
+
+// endings switch the machine off, or reset it.
+var endings = map[uint16]exit{
+	chipset.PM1Control: out(chipset.PM1Control, 2, 1<<13),
+	chipset.ResetPort:  out(chipset.ResetPort, 1, 6),
+}
+
+// ipArgument is the kernel argument that has the guest's address.
+const ipArgument = "model.ip="
+
+// boot reads what the loader has left (Linux's struct boot_params), and the store from the disk.
+func (g guest) boot() exit {
+	const cmdlinePointer, setupDataPointer, setupDataHeader = 0x228, 0x250, 16
+	params := g.view(g.cpu.state.Regs.RSI, mem.PageSize)
+	g.set(bootID, le.Uint64(g.view(le.Uint64(params[setupDataPointer:])+setupDataHeader, 8))) // random
+	cmdline, _, _ := bytes.Cut(g.view(uint64(le.Uint32(params[cmdlinePointer:])), 2048), []byte{0})
+	_, text, _ := bytes.Cut(cmdline, []byte(ipArgument))
+	text, _, _ = bytes.Cut(text, []byte(" "))
+	if ip, err := netip.ParseAddr(string(text)); err == nil { // else it answers nobody
+		g.write(uint64(ownIP), ip.AsSlice())
+	}
+	for n := range uint16(netBuffers) {
+		receiveQueue.describe(g, n, receivedAt+uint64(n)*netBuffer, netBuffer, deviceWrites)
+		receiveQueue.add(g, n)
+	}
+	receiveQueue.publish(g) // the device looks when a frame comes
+	for at := uint64(0); at < tableBytes; at += maxRequest {
+		g.request(opRead, tableOnDisk+at, tableAt+at, maxRequest)
+	}
+	return g.submit(flushed)
+}
+
+// serve executes the requests that have come and the work of a tick, as one commit.
+func (g guest) serve() exit {
+	if sendQueue.outstanding(g) > 0 {
+		return sendQueue.notification()
+	}
+	g.receive()
+	if g.get(ticksWorked) != g.get(ticks) {
+		g.set(ticksWorked, g.get(ticks))
+		g.writePages()
+		g.writeBlocks()
+	}
+	switch {
+	case g.get(diskRequests) > 0:
+		return g.submit(written)
+	case sendQueue.outstanding(g) > 0:
+		g.set(phase, flushed)
+		return exit{}
+	case g.get(nextFrame) != uint64(receiveQueue.used(g)):
+		return exit{}
+	}
+	return g.idle()
+}

@@ -1,0 +1,127 @@
+package modelguest
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+
+	"github.com/duet-ft/duet/hvd/mem"
+)
+
+// Load is what the guest does beside serving requests. It checks what it has written, and answers
+// all requests with an error once something is wrong.
+type Load struct {
+	Pages  int // of memory that it fills with noise at each Tick
+	Blocks int // of 4 KiB that it writes and flushes at each Tick, at most MaxBlocks; it reads one back
+	Spin   Spin
+}
+
+// MaxBlocks is the most that Load.Blocks can be.
+const MaxBlocks = 16
+
+// Spin says what the guest does when it has nothing to do.
+type Spin int
+
+// The ways.
+const (
+	Halts    Spin = iota
+	Traps         // it computes, and makes system calls at which it can be stopped
+	Computes      // it only computes, so that each input takes a resync
+)
+
+// Command tells the guest to work so from now on.
+func (l Load) Command() string { return fmt.Sprintf("LOAD %d %d %d", l.Pages, l.Blocks, l.Spin) }
+
+func (g guest) setLoad(words []string) string {
+	for i, v := range []variable{pagesPerTick, blocksPerTick, spinning} {
+		n, err := strconv.ParseUint(words[i], 10, 16)
+		if err != nil || v == blocksPerTick && n > MaxBlocks {
+			return "-ERR no such load"
+		}
+		g.set(v, n)
+	}
+	return "+OK"
+}
+
+func (g guest) idle() exit {
+	spin := Spin(g.get(spinning))
+	if spin == Halts {
+		return halt
+	}
+	x := g.get(spun)
+	for range 10_000 {
+		x = x*6364136223846793005 + 1442695040888963407
+	}
+	if g.set(spun, x); spin == Traps {
+		return syscall
+	}
+	return exit{}
+}
+
+// noise is the content of the nth page or block of this boot.
+func (g guest) noise(n uint64) []byte {
+	r, b := rand.NewPCG(g.get(bootID), n), make([]byte, 0, mem.PageSize)
+	for len(b) < cap(b) {
+		b = le.AppendUint64(b, r.Uint64())
+	}
+	return b
+}
+
+func (g guest) check(addr, n uint64) {
+	if !bytes.Equal(g.view(addr, mem.PageSize), g.noise(n)) {
+		g.next(damaged)
+	}
+}
+
+// writePages goes round the heap. A page must still have what the last round wrote.
+func (g guest) writePages() {
+	pages := (min(g.m.RAM(), mem.LowMax) - heapAt) / mem.PageSize
+	for range g.get(pagesPerTick) {
+		n := g.next(pagesWritten)
+		at := heapAt + n%pages*mem.PageSize
+		if n >= pages {
+			g.check(at, n-pages)
+		}
+		g.write(at, g.noise(n))
+	}
+}
+
+const (
+	// ringBlocks is how many blocks of the disk are written in turn.
+	ringBlocks = 512
+	readInto   = blocksAt + MaxBlocks*mem.PageSize
+)
+
+func blockOnDisk(n uint64) uint64 { return ringOnDisk + n%ringBlocks*mem.PageSize }
+
+func (g guest) writeBlocks() {
+	for i := range g.get(blocksPerTick) {
+		n, at := g.next(blocksWritten), blocksAt+i*mem.PageSize
+		g.write(at, g.noise(n))
+		g.request(opWrite, blockOnDisk(n), at, mem.PageSize)
+	}
+}
+
+// blockToCheck is the newest block or an older one in turn: the first is still in the host's write
+// cache, the others come from the volume. It reports false if nothing was written since the last.
+func (g guest) blockToCheck() (n uint64, due bool) {
+	all := g.get(blocksWritten)
+	if all == g.get(blocksChecked) {
+		return 0, false
+	}
+	return all - 1 - all%3*min(all-1, ringBlocks-1)/2, true
+}
+
+func (g guest) readBlock() {
+	if n, due := g.blockToCheck(); due {
+		g.request(opRead, blockOnDisk(n), readInto, mem.PageSize)
+	}
+}
+
+func (g guest) checkBlock() {
+	if n, due := g.blockToCheck(); due {
+		g.check(readInto, n)
+		g.set(blocksChecked, g.get(blocksWritten))
+	}
+}

@@ -1,0 +1,192 @@
+package modelguest
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/duet-ft/duet/hvd/chipset"
+	"github.com/duet-ft/duet/hvd/virtio/blk"
+)
+
+// netHeader is struct virtio_net_hdr, before each frame.
+const netHeader = 12
+
+// maxBatch bounds the frames of one commit, so that its writes fit the disk's queue.
+const maxBatch = 32
+
+// receive executes requests that have come. Their replies wait in the queue until they are published.
+func (g guest) receive() {
+	if g.get(nextFrame) == uint64(receiveQueue.used(g)) {
+		return
+	}
+	for range maxBatch {
+		n := uint16(g.get(nextFrame))
+		if n == receiveQueue.used(g) || g.get(diskRequests) >= maxBatch {
+			break
+		}
+		g.set(nextFrame, uint64(n+1))
+		head, size := receiveQueue.usedChain(g, n)
+		d, ok := parse(g.view(receivedAt+uint64(head)*netBuffer, uint64(size))[netHeader:])
+		if ok && d.toIP == [4]byte(g.view(uint64(ownIP), 4)) {
+			g.answer(d)
+		}
+		receiveQueue.add(g, head)
+	}
+	receiveQueue.publish(g)
+}
+
+func (g guest) send(d datagram) {
+	n := uint16(g.get(sendQueue.added()) % netBuffers)
+	at, frame := sentAt+uint64(n)*netBuffer, d.frame()
+	g.write(at+netHeader, frame)
+	sendQueue.describe(g, n, at, uint32(netHeader+len(frame)), 0)
+	sendQueue.add(g, n)
+}
+
+// A session in memory: these words, then its last reply.
+const (
+	sessionID variable = 8 * iota
+	sessionUsed
+	sessionNext // number of the request that is expected
+	replyLength
+	replyText
+
+	maxSessions, sessionSize = 128, 2048
+)
+
+// session finds one by its ID, or else the one that was used least recently.
+func (g guest) session(id uint64) (s variable, known bool) {
+	s = sessionsAt
+	for at := variable(sessionsAt); at < sessionsAt+maxSessions*sessionSize; at += sessionSize {
+		if g.get(at+sessionID) == id {
+			return at, true
+		}
+		if g.get(at+sessionUsed) < g.get(s+sessionUsed) {
+			s = at
+		}
+	}
+	return s, false
+}
+
+func (g guest) answer(d datagram) {
+	s, known := g.session(d.session)
+	if !known && d.number == 0 && !d.last {
+		g.set(s+sessionID, d.session)
+		g.set(s+sessionNext, 0)
+		known = true
+	}
+	switch next := uint32(g.get(s + sessionNext)); {
+	case d.last && known:
+		g.set(s+sessionID, 0)
+		g.set(s+sessionUsed, 0)
+		return
+	case d.last, known && d.number+1 < next: // the client doesn't wait for it
+		return
+	case !known, d.number > next:
+		reset := d.reply(nil)
+		reset.last = true
+		g.send(reset)
+		return
+	case d.number == next:
+		var replies []byte
+		lines := strings.SplitAfterN(string(d.text), "\n", maxCommands+1)
+		for _, line := range lines[:len(lines)-1] {
+			replies = append(replies, g.execute(strings.Fields(line))+"\r\n"...)
+		}
+		g.next(s + sessionNext)
+		g.set(s+replyLength, uint64(len(replies)))
+		g.write(uint64(s+replyText), replies)
+	}
+	g.set(s+sessionUsed, g.next(requestsSeen)+1)
+	g.send(d.reply(g.view(uint64(s+replyText), g.get(s+replyLength))))
+}
+
+// execute carries out a command, and returns the reply. Beside Redis' PING, GET, SET and INCR there are
+//
+//	INFO                      the boot's ID and the uptime in ns
+//	LOAD pages blocks spin    see Load
+//	POWEROFF, REBOOT
+func (g guest) execute(words []string) string {
+	switch {
+	case g.get(damaged) > 0:
+		return "-ERR memory or disk has lost what the guest had written"
+	case len(words) == 0:
+		return "-ERR no command"
+	}
+	switch fmt.Sprint(words[0], "/", len(words)-1) {
+	case "PING/0":
+		return "+PONG"
+	case "GET/1":
+		if value := g.lookUp(words[1]); value != "" {
+			return fmt.Sprintf("$%d\r\n%s", len(value), value)
+		}
+		return "$-1"
+	case "SET/2":
+		return g.store(words[1], words[2], "+OK")
+	case "INCR/1":
+		n, _ := strconv.ParseInt(g.lookUp(words[1]), 10, 64) // a new key counts from 0
+		value := strconv.FormatInt(n+1, 10)
+		return g.store(words[1], value, ":"+value)
+	case "INFO/0":
+		return fmt.Sprintf("+%016x %d", g.get(bootID), g.cpu.page.Counters().Next())
+	case "LOAD/3":
+		return g.setLoad(words[1:])
+	case "POWEROFF/0":
+		g.set(ending, chipset.PM1Control)
+		return "+OK"
+	case "REBOOT/0":
+		g.set(ending, chipset.ResetPort)
+		return "+OK"
+	}
+	return "-ERR unknown command"
+}
+
+// The store is a hash table of records: a key and a value, each padded with zeros. No record crosses
+// a sector, so none is ever torn.
+const (
+	maxText, recordSize = 64, 2 * maxText
+	tableBytes          = 2 << 20
+)
+
+func (g guest) text(addr uint64) string {
+	return string(bytes.TrimRight(g.view(addr, maxText), "\x00"))
+}
+
+// record finds a key's offset in the table, or that of a free record for it.
+func (g guest) record(key string) (offset uint64, ok bool) {
+	const records = tableBytes / recordSize
+	first := xxh3.HashString(key) % records
+	for n := range uint64(records) {
+		offset = (first + n) % records * recordSize
+		if has := g.text(tableAt + offset); has == key || has == "" {
+			return offset, true
+		}
+	}
+	return 0, false
+}
+
+func (g guest) lookUp(key string) string {
+	if offset, ok := g.record(key); ok {
+		return g.text(tableAt + offset + maxText)
+	}
+	return ""
+}
+
+// store changes the table, and queues the write of the record's sector. It returns done, or an error.
+func (g guest) store(key, value, done string) string {
+	offset, ok := g.record(key)
+	if !ok || len(key) > maxText || len(value) > maxText {
+		return "-ERR no room"
+	}
+	var record [recordSize]byte
+	copy(record[:], key)
+	copy(record[maxText:], value)
+	g.write(tableAt+offset, record[:])
+	sector := offset / blk.SectorSize * blk.SectorSize
+	g.request(opWrite, tableOnDisk+sector, tableAt+sector, blk.SectorSize)
+	return done
+}
