@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/duet-ft/duet/image/internal/native"
 	"github.com/duet-ft/duet/image/lab/qemu"
 )
 
@@ -23,18 +24,24 @@ func (h *Host) Reset(ctx context.Context) error { return h.withMachine(ctx, (*qe
 func (h *Host) withMachine(ctx context.Context, do func(*qemu.Machine, context.Context) error) error {
 	m := h.Machine()
 	if m == nil {
-		return fmt.Errorf("host %s is off", h.cfg.Name)
+		return fmt.Errorf("host %s is off, or not in QEMU", h.cfg.Name)
 	}
 	return do(m, ctx)
 }
 
-// Freeze stops the host's QEMU itself; its clock goes on. Thaw lets it go on.
+// Freeze stops the host's QEMU itself, or a native host's programs; its clock goes on. Thaw lets it go on.
 func (h *Host) Freeze(ctx context.Context) error {
+	if m := h.native(); m != nil {
+		return m.Freeze()
+	}
 	return h.withMachine(ctx, func(m *qemu.Machine, _ context.Context) error { return m.Freeze() })
 }
 
 // Thaw undoes Freeze.
 func (h *Host) Thaw(ctx context.Context) error {
+	if m := h.native(); m != nil {
+		return m.Thaw()
+	}
 	return h.withMachine(ctx, func(m *qemu.Machine, _ context.Context) error { return m.Thaw() })
 }
 
@@ -51,7 +58,13 @@ func (h *Host) FlipBits(text []byte) (n int, err error) {
 func (h *Host) Panic(ctx context.Context) error { return h.sysRq(ctx, 'c') }
 
 // KillLargest has the host's kernel kill the process with the most memory, as if it had run out of it.
-func (h *Host) KillLargest(ctx context.Context) error { return h.sysRq(ctx, 'f') }
+// On a native host that is the process of a VM.
+func (h *Host) KillLargest(ctx context.Context) error {
+	if m := h.native(); m != nil {
+		return m.Do(native.KillVM)
+	}
+	return h.sysRq(ctx, 'f')
+}
 
 func (h *Host) sysRq(ctx context.Context, key byte) error {
 	return h.withMachine(ctx, func(m *qemu.Machine, ctx context.Context) error { return m.SysRq(ctx, key) })
@@ -62,6 +75,9 @@ const xsrfCookie = "gokrazy_xsrf"
 
 // KillProgram kills one of the host's programs, such as /user/hvd, by SIGKILL; gokrazy starts it again.
 func (h *Host) KillProgram(ctx context.Context, path string) error {
+	if m := h.native(); m != nil && path == "/user/hvd" {
+		return m.Do(native.KillDaemon)
+	}
 	// Any number will do as long as both are the same.
 	form := url.Values{"path": {path}, "signal": {"kill"}, "xsrftoken": {"1"}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+h.IP()+"/restart", strings.NewReader(form.Encode()))

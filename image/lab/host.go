@@ -50,6 +50,10 @@ type HostConfig struct {
 	// Bochs names a processor of package bochs, which then runs the host in the place of QEMU. Such a host has one NIC and no Machine, can
 	// only be booted and killed, and forgets then what it has written to its disk.
 	Bochs string
+	// Native is the program of image/internal/native, which then is the host, without an emulator or
+	// a disk. Of the other fields, only Name, Number, Direct, Storage and Perm count; with
+	// Processors 1 it is pinned to Core, and else it may use all.
+	Native string
 	// Direct is its end of a cable; nil means that it has one NIC only.
 	Direct *ether.Port
 	// Storage are where its further NICs are plugged in: eth2, eth3 and so on, if it has a direct cable.
@@ -89,7 +93,7 @@ type Host struct {
 	netboot  string
 }
 
-// emulator is what QEMU's and Bochs' machines have in common.
+// emulator is what QEMU's, Bochs' and native machines have in common.
 type emulator interface {
 	Watch() progress.Sample
 	Console() *transcript.Log
@@ -141,6 +145,9 @@ func (h *Host) Boot() error {
 	if h.cfg.Bochs != "" {
 		return h.bootInBochs()
 	}
+	if h.cfg.Native != "" {
+		return h.bootNative()
+	}
 	cfg := qemu.Config{
 		Name: "host " + h.cfg.Name, Dir: h.dir, MemoryMiB: h.cfg.MemoryMiB, Processors: h.cfg.Processors, Core: h.lab.Core + h.cfg.Core, Disk: h.disk, Bus: h.cfg.Bus,
 		NICs:  []qemu.NIC{{MAC: MAC(h.cfg.Number), Socket: h.Port.Path(), Boot: h.netboot == PXELAN}},
@@ -153,7 +160,7 @@ func (h *Host) Boot() error {
 		cfg.NICs = append(cfg.NICs, qemu.NIC{MAC: directMAC(h.cfg.Number), Socket: h.cfg.Direct.Path(), Boot: h.netboot == PXE || h.netboot == HTTP})
 	}
 	for i, p := range h.cfg.Storage {
-		cfg.NICs = append(cfg.NICs, qemu.NIC{MAC: fmt.Sprintf("52:54:00:d3:%02x:%02x", i, h.cfg.Number), Socket: p.Path()})
+		cfg.NICs = append(cfg.NICs, qemu.NIC{MAC: storageMAC(i, h.cfg.Number), Socket: p.Path()})
 	}
 	if h.netboot == HTTP {
 		cfg.Extra = slices.Concat(cfg.Extra, noPXE)
@@ -167,6 +174,8 @@ func (h *Host) Boot() error {
 }
 
 func directMAC(n int) string { return fmt.Sprintf("52:54:00:d1:e7:%02x", n) }
+
+func storageMAC(nic, n int) string { return fmt.Sprintf("52:54:00:d3:%02x:%02x", nic, n) }
 
 func (h *Host) progress() uint64 {
 	ports := []*ether.Port{h.Port}
@@ -229,6 +238,9 @@ func off(m emulator) error {
 		return nil
 	}
 }
+
+// Console is what the host has printed on its console since it was booted, which it must have been.
+func (h *Host) Console() *transcript.Log { return h.lastBooted().Console() }
 
 // ConsoleTail is the last that the host has printed since it was booted.
 func (h *Host) ConsoleTail() string {

@@ -1,7 +1,7 @@
 // Package lab runs hosts in QEMU for nested tests and for the demo: the built image on emulated servers, a management
 // network with DHCP and a gateway to this process, and direct links. Everything is in user space; nothing needs root.
 //
-// Used by tests and the demo. Imports image/disk, image/progress, image/sparse and image/lab/{bochs,ether,qemu,transcript}.
+// Used by tests and the demo. A host may also be a native one, without an emulator (native.go).
 //
 //	this process --- gateway .1 ---+            192.168.127.0/24
 //	127.0.0.1 ------ .254 (NAT) ---+--- hub ---+--- host a, NIC 0 (br0 and the VMs on it)
@@ -59,7 +59,7 @@ type Lab struct {
 	stores []*Network
 }
 
-// New makes a lab that keeps disks and consoles in dir and boots img.
+// New makes a lab that keeps disks and consoles in dir and boots img, which native hosts don't need.
 func New(dir string, img *disk.Image) (*Lab, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -78,7 +78,9 @@ func New(dir string, img *disk.Image) (*Lab, error) {
 	}
 	// A kernel of our own: the cache may drop the image while hosts are still to be booted again.
 	kernel := filepath.Join(dir, "vmlinuz")
-	err = copyFile(kernel, img.Kernel)
+	if img != nil {
+		err = copyFile(kernel, img.Kernel)
+	}
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(sockets))
 	}
@@ -201,6 +203,9 @@ func (l *Lab) NewHost(ctx context.Context, cfg HostConfig) (*Host, error) {
 
 // makeDisk copies the image for a host: with its files on /perm, as it is flashed, or as somebody made it. Or it makes an empty disk.
 func (l *Lab) makeDisk(ctx context.Context, h *Host) error {
+	if h.cfg.Native != "" {
+		return h.makePerm()
+	}
 	if h.cfg.Empty != 0 {
 		if err := os.WriteFile(h.disk, nil, 0o600); err != nil {
 			return err

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/containers/gvisor-tap-vsock/pkg/types"
 	"github.com/containers/gvisor-tap-vsock/pkg/virtualnetwork"
+	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/sirupsen/logrus"
 )
@@ -43,15 +45,21 @@ func MAC(n int) string { return fmt.Sprintf("52:54:00:d0:e7:%02x", n) }
 // IP is the address of station number n.
 func IP(n int) string { return fmt.Sprintf("192.168.127.%d", n) }
 
+// StorageAddress is the address of station number n on a network for storage.
+func StorageAddress(n int) netip.Prefix {
+	return netip.MustParsePrefix(fmt.Sprintf("192.168.126.%d/24", n))
+}
+
 // Network is the management network, or one for storage: a learning switch with a gateway in this process.
 type Network struct {
 	// Hub is the switch, to ask where an address is.
 	Hub *ether.Hub
 
-	dir    string
-	stack  *virtualnetwork.VirtualNetwork
-	cancel context.CancelFunc
-	served chan struct{}
+	dir     string
+	stack   *virtualnetwork.VirtualNetwork
+	cancel  context.CancelFunc
+	served  chan struct{}
+	clients func() *modelguest.Clients
 
 	mu        sync.Mutex
 	ports     []*ether.Port
@@ -86,6 +94,7 @@ func newNetwork(dir string, cfg *types.Configuration, loopback ...string) (*Netw
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &Network{Hub: ether.NewHub(), dir: dir, stack: stack, cancel: cancel, served: make(chan struct{})}
+	n.clients = sync.OnceValue(n.modelClients)
 	port, conn := ether.NewPipe("gateway")
 	n.Hub.AttachFixed(port, gatewayMAC)
 	n.ports = append(n.ports, port)

@@ -33,6 +33,7 @@ func (c *course) runAlone(ctx context.Context) error {
 	c.load.Window()
 	start := time.Now()
 	err := c.each(func(h Harm, host string) error { return h.apply(ctx, c.rig, host) })
+	defer c.spare()()
 	if err == nil {
 		err = c.outcomeAlone(ctx, start)
 	}
@@ -163,7 +164,7 @@ func (c *course) inherits(ctx context.Context, start time.Time) error {
 
 // powerReturns has the host that held nothing return, and the volume's server only when that host is up.
 func (c *course) powerReturns(ctx context.Context) error {
-	if err := c.rig.Host(c.second).Boot(); err != nil {
+	if err := c.rig.Boot(c.second); err != nil {
 		return err
 	}
 	err := c.until(ctx, "host "+c.second+" to be up without the volume", func(ctx context.Context) (bool, string) {

@@ -2,6 +2,7 @@ package matrix
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -82,8 +83,6 @@ type Cell struct {
 	Says string
 	// Sees is what the user sees, beside Serves and Wait.
 	Sees string
-	// Quick cells are part of make test-rest.
-	Quick bool
 }
 
 // Name is unique, and has no blanks: when:what-whom[+what-whom].
@@ -93,6 +92,11 @@ func (c Cell) Name() string {
 		harm = append(harm, h.Name+"-"+h.On.String())
 	}
 	return c.When.String() + ":" + strings.Join(harm, "+")
+}
+
+// Native reports whether a native pair can run the cell.
+func (c Cell) Native() bool {
+	return !slices.ContainsFunc(c.Harm, func(h Harm) bool { return h.emulated })
 }
 
 // Breaks says what breaks, in words.

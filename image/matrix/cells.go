@@ -50,11 +50,6 @@ func (c Cell) calm() Cell {
 	return c
 }
 
-func (c Cell) quick() Cell {
-	c.Quick = true
-	return c
-}
-
 func (c Cell) restarts() Cell {
 	c.Restarts = true
 	return c
@@ -121,19 +116,19 @@ func hosts() []Cell {
 		single(frozen(40*time.Second), Secondary, Stays, soon, again),
 		single(frozen(120*time.Second), Primary, Moves, soon, noMore+"; "+again),
 		single(frozen(120*time.Second), Secondary, Stays, soon, again),
-		single(suspended(3*time.Second), Primary, Moves, soon, noMore+"; "+again).quick(),
+		single(suspended(3*time.Second), Primary, Moves, soon, noMore+"; "+again),
 		single(suspended(3*time.Second), Secondary, Stays, soon, again),
 		single(suspended(40*time.Second), Primary, Moves, soon, noMore+"; "+again),
 		single(bitFlipped, Secondary, Stays, soon, "").differs().says("diverged"),
 		single(slowed(0.5, 8*time.Second), Secondary, Stays, soon, "").calm().slows(),
-		single(slowed(0.05, 2*time.Minute), Secondary, Stays, soon, again).drops().says(often),
+		single(inEmulator(slowed(0.05, 2*time.Minute)), Secondary, Stays, soon, again).drops().says(often),
 	}
 }
 
 // links are faults of the networks.
 func links() []Cell {
 	return []Cell{
-		single(linkCut, Both, Stays, soon, "").calm().says(detour).quick(),
+		single(linkCut, Both, Stays, soon, "").calm().says(detour),
 		single(linkCutFrom, Primary, Stays, soon, "").calm().says(detour),
 		single(linkCutFrom, Secondary, Stays, soon, "").calm().says(detour),
 		single(linkSlow, Both, Stays, soon, "each effect waits that much longer").calm(),
@@ -148,7 +143,7 @@ func links() []Cell {
 // volumes are faults of the way to the volume.
 func volumes() []Cell {
 	return []Cell{
-		single(volumeStalled, Primary, Moves, lost, unsafe+"; "+noMore).quick(),
+		single(volumeStalled, Primary, Moves, lost, unsafe+"; "+noMore),
 		single(volumeStalled, Secondary, Stays, soon, unsafe).says(unusable),
 		single(volumeStalled, Both, Waits, lost, "requests of its disk wait").says(unusable),
 		single(volumeCut, Primary, Moves, lost, unsafe),

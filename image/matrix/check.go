@@ -160,6 +160,9 @@ func (c *course) untilSaid(ctx context.Context) error {
 		told = told[:0]
 		silent := ""
 		for _, host := range pairlab.Names {
+			if c.rig.Host(host).Off() != nil {
+				continue
+			}
 			if vm, err := c.look(ctx, host); err == nil && vm.Error != "" {
 				told = append(told, vm.Error)
 			}

@@ -23,6 +23,8 @@ type Fault struct {
 	lasts time.Duration
 	// reboots says that the host boots anew, freezes that it does nothing at all meanwhile.
 	reboots, freezes bool
+	// emulated says that it needs a host with a kernel, a clock or memory chips of its own.
+	emulated bool
 
 	apply func(ctx context.Context, r *rig, host string) error
 	heal  func(ctx context.Context, r *rig, host string) error
@@ -64,11 +66,11 @@ var (
 		heal:  func(ctx context.Context, r *rig, host string) error { return r.Restart(ctx, host) },
 	}
 	panicked = Fault{
-		Name: "host-panics", Text: "the kernel of %s panics, and boots again", reboots: true,
+		Name: "host-panics", Text: "the kernel of %s panics, and boots again", reboots: true, emulated: true,
 		apply: func(ctx context.Context, r *rig, host string) error { return r.Host(host).Panic(ctx) }, heal: back,
 	}
 	reset = Fault{
-		Name: "host-reset", Text: "the reset button of %s is pressed", reboots: true,
+		Name: "host-reset", Text: "the reset button of %s is pressed", reboots: true, emulated: true,
 		apply: func(ctx context.Context, r *rig, host string) error { return r.Host(host).Reset(ctx) }, heal: back,
 	}
 	daemonKilled = Fault{
@@ -86,7 +88,7 @@ var (
 
 // bitFlipped has a bit of the guest's memory change on one host, in an emulated memory chip.
 var bitFlipped = Fault{
-	Name: "bit-flipped", Text: "a bit of the guest's memory changes on %s",
+	Name: "bit-flipped", Text: "a bit of the guest's memory changes on %s", emulated: true,
 	apply: func(ctx context.Context, r *rig, host string) error {
 		text := rand.Text() + rand.Text()
 		if err := r.Keep(ctx, text); err != nil {
@@ -113,7 +115,7 @@ func frozen(d time.Duration) Fault {
 // suspended stops a host and its clock for a while: it doesn't know when it wakes up.
 func suspended(d time.Duration) Fault {
 	return Fault{
-		Name: "host-suspended-" + d.String(), Text: "%s stands still for " + span(d) + " and doesn't notice", lasts: d, freezes: true,
+		Name: "host-suspended-" + d.String(), Text: "%s stands still for " + span(d) + " and doesn't notice", lasts: d, freezes: true, emulated: true,
 		apply: func(ctx context.Context, r *rig, host string) error { return r.Host(host).Stop(ctx) },
 		heal:  func(ctx context.Context, r *rig, host string) error { return r.Host(host).Cont(ctx) },
 	}
@@ -125,7 +127,7 @@ func slowed(share float64, d time.Duration) Fault {
 		Name: fmt.Sprintf("host-slowed-%g", share), Text: fmt.Sprintf("%%s has %.0f %% of its speed for %s", share*100, span(d)), lasts: d,
 		apply: func(_ context.Context, r *rig, host string) error {
 			ctx, cancel := context.WithCancel(context.Background())
-			m, done := r.Host(host).Machine(), make(chan struct{})
+			m, done := r.Host(host), make(chan struct{})
 			go func() {
 				defer close(done)
 				_ = m.Throttle(ctx, share) // ends with the machine at the latest
@@ -181,7 +183,8 @@ var (
 		apply: func(_ context.Context, r *rig, host string) error {
 			everybody := [4]byte{255, 255, 255, 255} // a guest that boots asks there for its address
 			return r.passOnly(host, func(f []byte) bool {
-				return ether.Concerns(f, targetIP) || ether.Concerns(f, clientsIP) || ether.Concerns(f, everybody)
+				announces := len(f) >= 14 && f[12] == 0x80 && f[13] == 0x35 // RARP, for the switch
+				return announces || ether.Concerns(f, targetIP) || ether.Concerns(f, clientsIP) || ether.Concerns(f, everybody)
 			})
 		},
 		heal: func(_ context.Context, r *rig, host string) error { return r.passOnly(host, nil) },
@@ -218,6 +221,12 @@ func one(on bool) int {
 		return 1
 	}
 	return 0
+}
+
+// inEmulator is for a slowness that only there leaves no time for heartbeats.
+func inEmulator(f Fault) Fault {
+	f.emulated = true
+	return f
 }
 
 func lasting(d time.Duration, f Fault) Fault {

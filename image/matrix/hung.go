@@ -14,7 +14,7 @@ type console struct {
 	from transcript.Mark
 }
 
-func (r *rig) console(host string) *transcript.Log { return r.Host(host).Machine().Console() }
+func (r *rig) console(host string) *transcript.Log { return r.Host(host).Console() }
 
 // hangs is what a host's watchdog says before it restarts the host (appliance/init/watchdog).
 var hangs = regexp.MustCompile(`\w+ hangs: it has said nothing for .*`)

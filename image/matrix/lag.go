@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
@@ -55,6 +56,11 @@ func (t *Trial) burn(ctx context.Context) (done chan struct{}, err error) {
 
 // keepBusy has the guest compute until idle is called.
 func (t *Trial) keepBusy(ctx context.Context) (idle func(), err error) {
+	if t.rig.Native() {
+		busy := modelLoad
+		busy.Spin = modelguest.Traps
+		return func() { _ = t.rig.SetLoad(ctx, modelLoad) }, t.rig.SetLoad(ctx, busy) // the clients notice a failure
+	}
 	busy, cancel := context.WithCancel(ctx)
 	burnt, err := t.burn(busy)
 	if err != nil {

@@ -55,8 +55,6 @@ func TestCells(t *testing.T) {
 			t.Errorf("%s: nobody says how long clients wait", name)
 		case c.Calm && c.Serves != Stays && c.Serves != Unseen || c.Restarts && c.Serves != Waits && c.Serves != Moves:
 			t.Errorf("%s contradicts itself", name)
-		case c.Restarts && c.Quick:
-			t.Errorf("%s cuts the clients of make test off", name)
 		}
 		for _, h := range c.Harm {
 			if h.apply == nil || h.heal == nil {

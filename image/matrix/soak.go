@@ -54,6 +54,9 @@ func (t *Trial) use(ctx context.Context, host string) (u use, err error) {
 	if h.Usage == nil || vm.Usage == nil {
 		return u, fmt.Errorf("host %s doesn't tell what it uses", host)
 	}
+	if t.rig.Native() { // these are the whole computer's
+		h.AvailableBytes, h.OpenFiles = 0, 0
+	}
 	return use{
 		resident: h.Usage.ResidentBytes, available: h.AvailableBytes, daemonFiles: h.Usage.Files, openFiles: h.OpenFiles,
 		goroutines: h.Usage.Goroutines, vmResident: vm.Usage.ResidentBytes, vmFiles: vm.Usage.Files, vmGoroutine: vm.Usage.Goroutines,
@@ -73,15 +76,51 @@ func (u use) grew(before use) error {
 	over("the daemon's files", uint64(before.daemonFiles), uint64(u.daemonFiles), maxFiles)
 	over("the VM process' files", uint64(before.vmFiles), uint64(u.vmFiles), maxFiles)
 	over("the daemon's goroutines", uint64(before.goroutines), uint64(u.goroutines), maxFiles)
+	over("the VM process' goroutines", uint64(before.vmGoroutine), uint64(u.vmGoroutine), maxFiles)
 	over("the host's open files", before.openFiles, u.openFiles, maxFiles)
 	over("memory that the host lacks", u.available, before.available, maxGrowth)
 	return errors.Join(errs...)
 }
 
+// growth is what the hosts have used behind the warm-up, and last, by host and role.
+type growth struct{ first, last map[string]use }
+
+// note looks at what the hosts use now, and returns a line for each.
+func (g *growth) note(ctx context.Context, t *Trial, primary string, warm bool) (lines string, err error) {
+	if g.last = map[string]use{}; g.first == nil {
+		g.first = map[string]use{}
+	}
+	for _, host := range pairlab.Names {
+		u, err := t.use(ctx, host)
+		if err != nil {
+			return "", err
+		}
+		role := host + " as secondary"
+		if host == primary {
+			role = host + " as primary"
+		}
+		g.last[role] = u
+		lines += fmt.Sprintf("\n    %s: %v", role, u)
+		if _, ok := g.first[role]; !ok && warm {
+			g.first[role] = u
+		}
+	}
+	return lines, nil
+}
+
+func (g *growth) err() error {
+	var errs []error
+	for role, u := range g.last {
+		if err := u.grew(g.first[role]); err != nil {
+			errs = append(errs, fmt.Errorf("host %s at the end: %w", role, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // Soak has the guest change hosts that often, in one uptime, and fails if a host's programs use more and more.
 func (t *Trial) Soak(ctx context.Context, failovers int) error {
-	first := map[string]use{} // by host and role
-	var last map[string]use
+	var used growth
 	for n := range failovers {
 		out, err := t.Run(ctx, alternate[n%len(alternate)])
 		if errors.Is(err, ErrHeldUp) {
@@ -91,33 +130,13 @@ func (t *Trial) Soak(ctx context.Context, failovers int) error {
 		if err != nil {
 			return fmt.Errorf("failover %d: %w", n+1, err)
 		}
-		line := fmt.Sprintf("failover %d: %v", n+1, out)
-		now := map[string]use{}
-		for _, host := range pairlab.Names {
-			u, err := t.use(ctx, host)
-			if err != nil {
-				return err
-			}
-			role := host + " as secondary"
-			if host == out.To {
-				role = host + " as primary"
-			}
-			now[role] = u
-			line += fmt.Sprintf("\n    %s: %v", role, u)
-			if _, ok := first[role]; !ok && n >= min(warmUp, failovers/2) {
-				first[role] = u
-			}
+		lines, err := used.note(ctx, t, out.To, n >= min(warmUp, failovers/2))
+		if err != nil {
+			return err
 		}
-		t.log(line)
-		last = now
+		t.log(fmt.Sprintf("failover %d: %v%s", n+1, out, lines))
 	}
-	var errs []error
-	for role, u := range last {
-		if err := u.grew(first[role]); err != nil {
-			errs = append(errs, fmt.Errorf("host %s after %d failovers: %w", role, failovers, err))
-		}
-	}
-	return errors.Join(errs...)
+	return used.err()
 }
 
 // Reboot has the guest start anew by itself while it is protected, which cuts its clients off. It gets its protection back as it boots: the

@@ -14,6 +14,7 @@ func TestGrew(t *testing.T) {
 		"the host's open files":        func(u *use) { u.openFiles += maxFiles + 1 },
 		"memory that the host lacks":   func(u *use) { u.available -= maxGrowth + 1 },
 		"the daemon's goroutines":      func(u *use) { u.goroutines += maxFiles + 1 },
+		"the VM process' goroutines":   func(u *use) { u.vmGoroutine += maxFiles + 1 },
 		"the VM process' memory":       func(u *use) { u.vmResident += maxGrowth + 1 },
 		"the daemon's files: 200, and": func(u *use) { u.daemonFiles = 200 },
 	} {

@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/duet-ft/duet/appliance/agent/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/internal/modelguest"
+	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -28,6 +31,8 @@ const (
 	tries = 5
 	// suspicion is how long an emulated host is silent until it is suspected.
 	suspicion = time.Second
+	// switchoverTakes is twice as long as one usually does.
+	switchoverTakes = 40 * time.Millisecond
 	// held is how long a fault stays after its outcome was seen, if it has no time of its own.
 	held = time.Second
 )
@@ -55,6 +60,7 @@ type Trial struct {
 // work; they end with Close.
 func New(ctx context.Context, pair *pairlab.Pair, clients *load.Load, log func(line string)) (*Trial, error) {
 	t := &Trial{rig: &rig{Pair: pair, throttled: map[string]func(){}}, log: log, load: clients, newest: map[string]time.Time{}}
+	t.stagger = rand.N(switchoverTakes)
 	var err error
 	if t.info, err = pair.Info(ctx); err != nil {
 		return nil, err
@@ -65,7 +71,15 @@ func New(ctx context.Context, pair *pairlab.Pair, clients *load.Load, log func(l
 	return t, t.startLoad(ctx)
 }
 
+// modelLoad is what a model guest does beside serving the clients.
+var modelLoad = modelguest.Load{Pages: 20, Blocks: 1}
+
 func (t *Trial) startLoad(ctx context.Context) (err error) {
+	if t.rig.Native() {
+		if err := t.rig.SetLoad(ctx, modelLoad); err != nil {
+			return err
+		}
+	}
 	t.load, err = load.Start(context.WithoutCancel(ctx), load.Config{
 		Dial: t.rig.Dial, Clients: loadClients, First: t.clients, Slots: loadSlots, Shared: loadShared,
 	})
@@ -184,12 +198,8 @@ func (c *course) run(ctx context.Context) error {
 	if err := c.begin(ctx); err != nil {
 		return err
 	}
-	if err := c.reach(ctx); err != nil {
-		return err
-	}
-	c.load.Window()
-	start := time.Now()
-	if err := c.each(func(h Harm, host string) error { return h.apply(ctx, c.rig, host) }); err != nil {
+	start, err := c.harm(ctx)
+	if err != nil {
 		return err
 	}
 	// What nobody notices is over before anything can be seen of it.
@@ -198,6 +208,7 @@ func (c *course) run(ctx context.Context) error {
 		if err := c.outcome(ctx, start); err != nil {
 			return err
 		}
+		defer c.spare()()
 	}
 	if err := c.last(ctx, start); err != nil {
 		return err
@@ -215,6 +226,29 @@ func (c *course) run(ctx context.Context) error {
 	}
 	c.out.Again = time.Since(healed)
 	return c.check(ctx)
+}
+
+// spare slows the clients of a native pair down until end is called: at full speed they take a core
+// from the pairs beside it.
+func (c *course) spare() (end func()) {
+	if !c.rig.Native() {
+		return func() {}
+	}
+	return c.load.Rest(time.Second)
+}
+
+// harm brings the pair to the cell's moment and applies the faults. start is when it did that.
+func (c *course) harm(ctx context.Context) (start time.Time, err error) {
+	if c.cell.When == Seeding && c.rig.Native() { // else the transfer would be over before it is seen
+		const delay = 100 * time.Millisecond
+		c.rig.port(c.second).SetDelay(ether.FromMachine, delay)
+		defer c.rig.port(c.second).SetDelay(ether.FromMachine, 0)
+	}
+	if err := c.reach(ctx); err != nil {
+		return start, err
+	}
+	c.load.Window()
+	return time.Now(), c.each(func(h Harm, host string) error { return h.apply(ctx, c.rig, host) })
 }
 
 // begin notes where the pair stands.
@@ -307,7 +341,7 @@ func (c *course) reach(ctx context.Context) error {
 			c.switchover <- c.rig.API(c.first).Switchover(ctx, pairlab.Guest)
 		}()
 		// It takes some 20 ms, and what breaks comes in the middle, or just before it or behind: each time at another moment.
-		c.stagger = (c.stagger + 7*time.Millisecond) % (40 * time.Millisecond)
+		c.stagger = (c.stagger + 7*time.Millisecond) % switchoverTakes
 		return pairlab.Sleep(ctx, c.stagger)
 	}
 	return nil
@@ -351,16 +385,12 @@ func (c *course) outcome(ctx context.Context, start time.Time) error {
 			return nil // it goes on when it wakes up
 		}
 	case Moves:
+		var switched bool // a switchover under way has moved the guest: nobody is fenced for that
 		err := c.until(ctx, "host "+c.second+" to take over", func(ctx context.Context) (bool, string) {
 			vm, err := c.look(ctx, c.second)
-			return err == nil && vm.Live && (c.cell.HandsOver || vm.Role != "primary" || vm.Epoch > c.before.Epoch+1), pairlab.Describe(vm, err)
+			switched = !c.cell.HandsOver && vm.Role == "primary" && vm.Epoch <= c.before.Epoch+1
+			return err == nil && vm.Live && (!switched || c.cell.When == SwitchingOver), pairlab.Describe(vm, err)
 		})
-		if err != nil && c.cell.When == SwitchingOver { // it may be a primary that knows of no fault
-			vm, lookErr := c.look(ctx, c.second)
-			if lookErr == nil && vm.Live {
-				err = nil
-			}
-		}
 		if err != nil {
 			return err
 		}
@@ -371,7 +401,7 @@ func (c *course) outcome(ctx context.Context, start time.Time) error {
 			return nil
 		}
 		n := c.rig.Proxy(c.first).Counts()
-		c.written, c.refused, c.watched = n.Written, n.Refused, true
+		c.written, c.refused, c.watched = n.Written, n.Refused, !switched
 	}
 	return c.answered(ctx)
 }

@@ -10,6 +10,7 @@ import (
 // A host's NICs, for lab.Host.Plug. It has the one for storage by Config.StorageNetwork.
 const (
 	ManagementNIC = 0
+	DirectNIC     = 1
 	StorageNIC    = 2
 )
 

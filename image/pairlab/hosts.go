@@ -6,9 +6,9 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"slices"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -79,9 +79,10 @@ func (p *Pair) perm(name string) (map[string][]byte, error) {
 	}
 	if p.cfg.StorageNetwork {
 		cfg.Volume.Portal = net.JoinHostPort(lab.StorageIP1, port)
-		ip := netip.MustParseAddr(lab.StorageIP1).As4()
-		ip[3] = byte(numbers[name])
-		cfg.Storage = []hostcfg.Storage{{NIC: fmt.Sprint("eth", StorageNIC), Address: netip.PrefixFrom(netip.AddrFrom4(ip), 24)}}
+		cfg.Storage = []hostcfg.Storage{{NIC: fmt.Sprint("eth", StorageNIC), Address: lab.StorageAddress(numbers[name])}}
+	}
+	if p.cfg.HostConfig != nil {
+		p.cfg.HostConfig(&cfg)
 	}
 	b, err := json.MarshalIndent(cfg, "", "  ")
 	if err != nil {
@@ -105,8 +106,8 @@ func (p *Pair) newHost(ctx context.Context, core int, name string) error {
 	direct := map[string]*ether.Port{Names[0]: p.Cable.A, Names[1]: p.Cable.B}[name]
 	p.hosts[name], err = p.Lab.NewHost(ctx, lab.HostConfig{
 		Name: name, Number: numbers[name], MemoryMiB: p.cfg.MemoryMiB, Processors: p.cfg.Processors, Core: core, Direct: direct, Perm: perm,
-		Storage: p.storagePorts[name],
-		Bochs:   p.cfg.Bochs, Image: p.cfg.HostImage[name], UEFI: p.cfg.UEFI, Cmdline: p.cfg.Cmdline, Extra: slices.Concat(p.cfg.Extra, p.cfg.HostExtra[name]),
+		Storage: p.storagePorts[name], Native: p.cfg.Native,
+		Bochs: p.cfg.Bochs, Image: p.cfg.HostImage[name], UEFI: p.cfg.UEFI, Cmdline: p.cfg.Cmdline, Extra: slices.Concat(p.cfg.Extra, p.cfg.HostExtra[name]),
 	})
 	return err
 }
@@ -135,9 +136,9 @@ func (p *Pair) API(name string) *api.Client {
 	return p.clients.byHost[name]
 }
 
-// Kill ends a host by SIGKILL to its QEMU.
+// Kill ends a host by SIGKILL to its QEMU, or to a native host's init.
 func (p *Pair) Kill(name string) error {
-	err := p.hosts[name].Kill()
+	err := errors.Join(p.powerCable(name, false), p.hosts[name].Kill())
 	p.forget(name)
 	return err
 }
@@ -157,9 +158,17 @@ func (p *Pair) Refit(name string, extra []string) {
 	p.hosts[name].Refit(slices.Concat(p.cfg.Extra, extra))
 }
 
+// Boot switches a host on that was killed.
+func (p *Pair) Boot(name string) error {
+	if err := p.hosts[name].Boot(); err != nil {
+		return err
+	}
+	return p.powerCable(name, true)
+}
+
 // Restart boots a host that was killed, and waits until it is up and sees the volume.
 func (p *Pair) Restart(ctx context.Context, name string) error {
-	if err := p.hosts[name].Boot(); err != nil {
+	if err := p.Boot(name); err != nil {
 		return err
 	}
 	return p.WaitHost(ctx, name)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/internal/modelguest"
 )
 
 // Images are what a pair is made of.
@@ -74,6 +75,10 @@ func Build(ctx context.Context, cache string, ready func(context.Context) error,
 func (p *Pair) images(ctx context.Context) (*Images, error) {
 	if p.cfg.Images != nil {
 		return p.cfg.Images, nil
+	}
+	if p.Native() {
+		path, err := modelguest.MakeDisk(ctx, p.cfg.Dir)
+		return &Images{Guest: path}, err
 	}
 	return Build(ctx, p.cfg.Cache, nil, p.cfg.Log)
 }

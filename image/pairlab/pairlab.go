@@ -3,7 +3,8 @@
 //
 // # Place
 //
-// The demo, the matrix and the nested tests of the pair use it.
+// The demo, the matrix and the nested tests of the pair use it. With Config.Native the hosts are
+// processes of this computer and the guest is a model, behind the same methods (native.go).
 //
 //	a  station 11, core 0     --+                                  +-- TargetIP: a target on 127.0.0.1, with CHAP (see Targets)
 //	b  station 12, core 1     --+-- management network (image/lab) +   or a proxy before it, one for each host
@@ -34,6 +35,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/lab"
@@ -68,8 +70,13 @@ type station struct {
 	number int
 }
 
-// guests are those that a pair may have.
-var guests = []station{{Guest, GuestNumber}, {TwinGuest, TwinNumber}}
+// guestAt is a pair's nth guest.
+func guestAt(n int) station {
+	if n < 2 {
+		return station{[]string{Guest, TwinGuest}[n], GuestNumber + n}
+	}
+	return station{fmt.Sprint(Guest, n+1), GuestNumber + n}
+}
 
 // Config says how to make a pair.
 type Config struct {
@@ -102,6 +109,12 @@ type Config struct {
 	Shell []byte
 	// Twin makes a second VM, whose disk is a copy of the first one's: see Pair.Twin.
 	Twin bool
+	// Guests is how many such VMs there are, if that is more: see Pair.Guests.
+	Guests int
+	// Native is the program of native hosts, from native.Build. They run the model guest.
+	Native string
+	// HostConfig changes a host's host.json before it is stored; nil: nothing does.
+	HostConfig func(*hostcfg.Config)
 	// Target is the kind of target that the volume is on, one of Targets; empty means the first one.
 	Target string
 	// StorageNetwork has the hosts reach the volume by a third NIC, not by the clients' network.
@@ -110,6 +123,13 @@ type Config struct {
 	Proxied bool
 	// Log gets a line for each step that takes long; nil means none.
 	Log func(line string)
+}
+
+func (c Config) guests() int {
+	if c.Twin {
+		return max(2, c.Guests)
+	}
+	return max(1, c.Guests)
 }
 
 // Pair is a pair of hosts.
@@ -142,7 +162,7 @@ type clients struct {
 // newPair is a pair of which there is nothing yet.
 func newPair(cfg Config) *Pair {
 	p := &Pair{
-		cfg: cfg, guest: guests[0], hosts: map[string]*lab.Host{}, proxies: map[string]*proxy.Proxy{},
+		cfg: cfg, guest: guestAt(0), hosts: map[string]*lab.Host{}, proxies: map[string]*proxy.Proxy{},
 		clients: &clients{byHost: map[string]*api.Client{}},
 	}
 	p.closed = sync.OnceValue(p.close)
@@ -151,10 +171,16 @@ func newPair(cfg Config) *Pair {
 
 // Twin is the same pair as its second guest sees it: what Pair's methods say of the guest, is said of that one. There must be one,
 // by Config.Twin.
-func (p *Pair) Twin() *Pair {
-	twin := *p
-	twin.guest = guests[1]
-	return &twin
+func (p *Pair) Twin() *Pair { return p.Guests()[1] }
+
+// Guests are the same pair as each of its guests sees it; see Twin.
+func (p *Pair) Guests() (all []*Pair) {
+	for n := range p.cfg.guests() {
+		view := *p
+		view.guest = guestAt(n)
+		all = append(all, &view)
+	}
+	return all
 }
 
 // GuestName is the name of the guest's VM.

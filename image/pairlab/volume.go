@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/sparse"
 )
@@ -31,10 +32,6 @@ const (
 // makeVolume makes the volume's file: formatted, with the guests' definitions and disks. Only what isn't zero is
 // written, so a copy in a cache wouldn't be faster.
 func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error {
-	present := guests[:1]
-	if cfg.Twin {
-		present = guests
-	}
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -44,7 +41,7 @@ func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error 
 	if err != nil {
 		return err
 	}
-	if err := f.Truncate(int64(len(present))*max(info.Size(), guest.SizeMiB<<20) + metadataMiB<<20); err != nil {
+	if err := f.Truncate(int64(cfg.guests())*max(info.Size(), guest.SizeMiB<<20) + metadataMiB<<20); err != nil {
 		return err
 	}
 	blocks, err := volume.NewFile(f, blockSize)
@@ -58,8 +55,8 @@ func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error 
 	if err != nil {
 		return err
 	}
-	for _, g := range present {
-		if err := addGuest(ctx, v, g, guestImage, cfg); err != nil {
+	for n := range cfg.guests() {
+		if err := addGuest(ctx, v, guestAt(n), guestImage, cfg); err != nil {
 			return err
 		}
 	}
@@ -80,6 +77,9 @@ func addGuest(ctx context.Context, v *volume.Volume, g station, guestImage strin
 	def := volume.Definition{
 		Name: g.name, Slot: volume.AutoSlot, MemoryMiB: GuestMemoryMiB, MAC: lab.MAC(g.number), Output: cfg.Output,
 		Disks: []volume.DiskDef{{Name: guestDisk, SizeBytes: uint64(info.Size())}},
+	}
+	if cfg.Native != "" {
+		def.MemoryMiB, def.Cmdline = modelguest.MemoryMiB, modelguest.Cmdline(lab.IP(g.number))
 	}
 	if cfg.Define != nil {
 		cfg.Define(&def)

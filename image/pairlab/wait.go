@@ -1,6 +1,7 @@
 package pairlab
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 
 const (
 	// pollEvery is the pause between two looks at a condition.
-	pollEvery = 300 * time.Millisecond
+	pollEvery, nativePollEvery = 300 * time.Millisecond, 100 * time.Millisecond
 	// tailLines is how much of the hosts' logs an error shows.
 	tailLines = 15
 )
@@ -48,6 +49,9 @@ func (p *Pair) Wait(ctx context.Context, every time.Duration, what string, look 
 }
 
 func (p *Pair) wait(ctx context.Context, what string, look func(ctx context.Context) (ok bool, detail string)) error {
+	if p.Native() {
+		return p.Wait(ctx, nativePollEvery, what, look)
+	}
 	return p.Wait(ctx, pollEvery, what, look)
 }
 
@@ -219,6 +223,9 @@ func (p *Pair) StartGuest(ctx context.Context, name string) error {
 
 // Dial connects to the guest's Redis over the management network.
 func (p *Pair) Dial(ctx context.Context) (net.Conn, error) {
+	if p.Native() {
+		return p.Lab.Net.DialModel(ctx, p.guest.number)
+	}
 	return p.Lab.Net.Dial(ctx, net.JoinHostPort(p.GuestIP(), fmt.Sprint(RedisPort)))
 }
 
@@ -229,27 +236,33 @@ func (p *Pair) Keep(ctx context.Context, text string) error {
 
 // ask sends Redis a command and wants that answer.
 func (p *Pair) ask(ctx context.Context, command, want string) error {
+	answer, err := p.command(ctx, command)
+	if err == nil && answer != want {
+		err = fmt.Errorf("the server answered %q with %q", command, answer)
+	}
+	return err
+}
+
+// command sends Redis a command whose answer is one line.
+func (p *Pair) command(ctx context.Context, command string) (answer string, err error) {
 	conn, err := p.Dial(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if _, err := io.WriteString(conn, command+"\r\n"); err != nil {
-		return err
+		return "", err
 	}
-	answer := make([]byte, len(want)+2)
-	if _, err := io.ReadFull(conn, answer); err != nil {
-		return err
-	}
-	if string(answer) != want+"\r\n" {
-		return fmt.Errorf("the server answered %q with %q", command, answer)
-	}
-	return nil
+	answer, err = bufio.NewReader(conn).ReadString('\n')
+	return strings.TrimSpace(answer), err
 }
 
 // Agent sends a command to the guest's agent through the host that the guest is live on; args and out may be nil.
 func (p *Pair) Agent(ctx context.Context, command string, args, out any) error {
+	if p.Native() {
+		return p.modelAgent(ctx, command, args, out)
+	}
 	name, detail := p.find(ctx, func(vm api.VM) bool { return vm.Live })
 	if name == "" {
 		return fmt.Errorf("the guest is live on no host (%s)", detail)

@@ -14,7 +14,7 @@
 //     RELEASE, CLEAR, PREEMPT, PREEMPT AND ABORT. Registrations belong to the
 //     initiator port (name and ISID) and outlive a session, but not istgt
 //     itself. See hvd/iscsi's Session.Fence for its mistake with keys.
-//   - A login takes a second, one login at a time: it sleeps.
+//   - A login takes a second, one login at a time: it sleeps. See Config.QuickLogins.
 //   - It keeps nothing in memory that a kill would lose: writes are in the
 //     file, so a killed istgt loses none. (A power cut of the machine is
 //     another matter: SYNCHRONIZE CACHE is fsync.)
@@ -81,6 +81,8 @@ type Config struct {
 	BlockSize int
 	// QueueDepth limits commands in flight of a session (1 to 255). Default: 64.
 	QueueDepth int
+	// QuickLogins has a login at istgt take some 20 ms, as at an array, and not a second.
+	QuickLogins bool
 
 	secondPort int // a restarted target keeps it
 }
@@ -189,6 +191,9 @@ func launch(ctx context.Context, p program, cfg Config) (*Target, error) {
 	t.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	if err := t.run(); err != nil {
 		return nil, fmt.Errorf("%s: %w", p.name, err)
+	}
+	if cfg.QuickLogins {
+		go t.hurryLogins()
 	}
 	err = t.ready(ctx)
 	if err == nil && p.set != nil {

@@ -163,7 +163,7 @@ func (m *Machine) own(out io.Reader, started chan<- error) {
 	runtime.LockOSThread() // never unlocked: the thread ends with this function, and its affinity with it
 	var stderr strings.Builder
 	m.cmd.Stderr = &stderr
-	if err := pin(m.cfg.Core); err != nil {
+	if err := child.Pin(m.cfg.Core); err != nil {
 		started <- err
 		return
 	}
@@ -184,25 +184,6 @@ func (m *Machine) own(out io.Reader, started chan<- error) {
 	}
 	m.log.Close()
 	close(m.done)
-}
-
-// pin restricts the calling thread to one of the processors that it may use.
-func pin(core int) error {
-	var may, one unix.CPUSet
-	if err := unix.SchedGetaffinity(0, &may); err != nil {
-		return fmt.Errorf("reading the processors to use: %w", err)
-	}
-	left := core % may.Count()
-	for cpu := 0; ; cpu++ {
-		if !may.IsSet(cpu) {
-			continue
-		}
-		if left == 0 {
-			one.Set(cpu)
-			return unix.SchedSetaffinity(0, &one)
-		}
-		left--
-	}
 }
 
 // arguments makes QEMU's command line.

@@ -1,0 +1,212 @@
+// Package native runs a host without an emulator: hvd's daemon, wardens and jailed VM processes in
+// namespaces of their own, with the timings of a real server. Its VMs run the model guest.
+//
+// # Place
+//
+// image/lab starts such hosts in the place of QEMU's. Package host is the program inside.
+//
+//	this process --- control socket ---> init (PID 1) --> daemon --> warden --> jailed VM process
+//	ether.Port <---- QEMU's framing ---> init <-> tap "eth0", "eth1", ...
+//
+// It needs user namespaces and /dev/net/tun, and no root. A native host has no kernel, watchdog,
+// cgroups or clock of its own, and none of the programs of appliance.
+package native
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/duet-ft/duet/image/child"
+	"github.com/duet-ft/duet/image/lab/transcript"
+	"github.com/duet-ft/duet/image/progress"
+)
+
+// Build compiles the hosts' program to path, with the race detector if asked.
+func Build(ctx context.Context, path string, race bool) error {
+	cmd := child.Command(ctx, "go", "build", "-buildvcs=false", fmt.Sprint("-race=", race), "-o", path,
+		"github.com/duet-ft/duet/image/internal/native/host")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED="+map[bool]string{false: "0", true: "1"}[race])
+	var said strings.Builder
+	cmd.Stdout, cmd.Stderr = &said, &said
+	if err := child.Run(ctx, cmd); err != nil {
+		return fmt.Errorf("build a native host: %w\n%s", err, &said)
+	}
+	return nil
+}
+
+// Config describes a host. Its init gets it as JSON.
+type Config struct {
+	Program string // from Build
+	Perm    string // the directory that is its /perm
+	NICs    []NIC  // the first one is in the bridge
+	Gateway netip.Addr
+	// Core is the one processor that its programs get, counted among this process'; nil: all.
+	Core *int
+	// Output gets what the host's programs print.
+	Output io.Writer `json:"-"`
+}
+
+// NIC is a network interface.
+type NIC struct {
+	MAC     string
+	Socket  string       // of its ether.Port
+	Address netip.Prefix `json:",omitzero"` // beside the link-local one
+}
+
+// What init does on request: a line each, with an argument after a blank. It answers with a line,
+// which is empty or the error.
+const (
+	Freeze     = "freeze"
+	Thaw       = "thaw"
+	KillDaemon = "kill-daemon"
+	KillVM     = "kill-vm"    // its name, or none for any
+	Plug       = "plug"       // a NIC's number
+	Unplug     = "unplug"     // the same
+	PCIeError  = "pcie-error" // a device reports an uncorrected one
+)
+
+// ControlFile is init's descriptor of the control socket. Those of the NICs' sockets follow.
+const ControlFile = 3
+
+// Machine is a running host.
+type Machine struct {
+	cmd     *exec.Cmd
+	console *transcript.Log
+	done    chan struct{}
+	exit    error
+
+	mu      sync.Mutex
+	control *os.File
+	answers *bufio.Reader
+}
+
+// Start switches a host on, and returns when its network is up. It dies with this process.
+func Start(cfg Config) (*Machine, error) {
+	text, err := json.Marshal(cfg)
+	if err != nil {
+		return nil, err
+	}
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	m := &Machine{
+		cmd: exec.Command(cfg.Program, "init", string(text)), console: transcript.New(), done: make(chan struct{}),
+		control: os.NewFile(uintptr(pair[0]), "control"),
+	}
+	m.answers = bufio.NewReader(m.control)
+	m.cmd.Stdout, m.cmd.Stderr, m.cmd.SysProcAttr = cfg.Output, m.console, namespaces()
+	if err := m.run(os.NewFile(uintptr(pair[1]), "control"), cfg.NICs); err != nil {
+		m.control.Close()
+		return nil, fmt.Errorf("a native host needs user namespaces: %w", err)
+	}
+	if err := m.answer(); err != nil {
+		return nil, errors.Join(err, m.Kill())
+	}
+	return m, nil
+}
+
+// namespaces are a host's. Root maps users for the VMs' jails; anybody else can map only one.
+func namespaces() *syscall.SysProcAttr {
+	root, users := os.Getuid() == 0, 1
+	if root {
+		users = 1 << 16
+	}
+	return &syscall.SysProcAttr{
+		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWIPC,
+		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: users}},
+		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: users}}, GidMappingsEnableSetgroups: root,
+		Setpgid: true,
+	}
+}
+
+// run starts init. That ends when its control socket is closed, and takes its namespace along.
+func (m *Machine) run(control *os.File, nics []NIC) error {
+	defer control.Close()
+	m.cmd.ExtraFiles = []*os.File{control}
+	for _, nic := range nics {
+		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: nic.Socket})
+		if err != nil {
+			return err
+		}
+		f, err := conn.File()
+		if conn.Close(); err != nil {
+			return err
+		}
+		defer f.Close()
+		m.cmd.ExtraFiles = append(m.cmd.ExtraFiles, f)
+	}
+	if err := m.cmd.Start(); err != nil {
+		return err
+	}
+	go func() {
+		m.exit = m.cmd.Wait()
+		m.control.Close()
+		m.console.End()
+		close(m.done)
+	}()
+	return nil
+}
+
+// Do has the host's init carry out a request.
+func (m *Machine) Do(request ...any) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, err := fmt.Fprintln(m.control, request...); err != nil {
+		return fmt.Errorf("the host is off: %w", err)
+	}
+	return m.answer()
+}
+
+func (m *Machine) answer() error {
+	switch line, err := m.answers.ReadString('\n'); {
+	case err != nil:
+		<-m.done
+		return fmt.Errorf("the host has ended (%v): %s", m.exit, m.console.Tail())
+	case line != "\n":
+		return errors.New(strings.TrimSpace(line))
+	}
+	return nil
+}
+
+// Freeze stops the host's programs and its NICs. Its clock goes on.
+func (m *Machine) Freeze() error { return m.Do(Freeze) }
+
+// Thaw undoes Freeze.
+func (m *Machine) Thaw() error { return m.Do(Thaw) }
+
+// Kill ends the host as a power failure does: its NICs go first, so no connection is closed.
+func (m *Machine) Kill() error {
+	if err := m.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		return err
+	}
+	<-m.done
+	return nil
+}
+
+// Console has what init has printed.
+func (m *Machine) Console() *transcript.Log { return m.console }
+
+// Done is closed when the host is off.
+func (m *Machine) Done() <-chan struct{} { return m.done }
+
+// Err is how init has ended, once Done is closed.
+func (m *Machine) Err() error { return m.exit }
+
+// Watch tells nothing: what a native host prints and sends shows its progress.
+func (m *Machine) Watch() progress.Sample {
+	return progress.Sample{Counts: map[string]progress.Count{}}
+}

@@ -1,0 +1,88 @@
+package nativetest
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/image/internal/modelguest"
+	"github.com/duet-ft/duet/image/pairlab"
+)
+
+func check(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// until waits until the guest on a host is as wanted.
+func until(ctx context.Context, t *testing.T, pair *pairlab.Pair, host, what string, wanted func(api.VM) bool) (vm api.VM) {
+	t.Helper()
+	check(t, pair.Wait(ctx, 50*time.Millisecond, what, func(ctx context.Context) (bool, string) {
+		var err error
+		vm, err = pair.VM(ctx, host)
+		return err == nil && wanted(vm), pairlab.Describe(vm, err)
+	}))
+	return vm
+}
+
+// TestStallLimit follows host.json's setting, and the cable's carrier, to the protocol.
+func TestStallLimit(t *testing.T) {
+	t.Parallel()
+	const limitMS = 2000
+	ctx, pair := startPair(t, pairlab.Config{HostConfig: func(c *hostcfg.Config) { c.StallLimitMS = limitMS }})
+	detection := func(survivor string) float64 {
+		return until(ctx, t, pair, survivor, "a failover", func(vm api.VM) bool { return vm.Live && vm.Failover != nil }).Failover.DetectionMS
+	}
+	check(t, pair.Host("a").Freeze(ctx))
+	if ms := detection("b"); ms < limitMS {
+		t.Errorf("a host that stalls is suspected after %.0f ms", ms)
+	}
+	check(t, pair.Host("a").Thaw(ctx))
+	_, err := pair.WaitProtected(ctx)
+	check(t, err, pair.Kill("b"))
+	if ms := detection("a"); ms >= limitMS {
+		t.Errorf("a host whose cable has lost its carrier is suspected only after %.0f ms", ms)
+	}
+}
+
+// TestBusyGuest fails over a guest that never halts, so that inputs need a trap or a resync.
+func TestBusyGuest(t *testing.T) {
+	ctx, pair := startPair(t, pairlab.Config{})
+	before, err := pair.Info(ctx)
+	check(t, err)
+	for _, spin := range []modelguest.Spin{modelguest.Traps, modelguest.Computes} {
+		primary, err := pair.WaitProtected(ctx)
+		check(t, err, pair.SetLoad(ctx, modelguest.Load{Pages: 1000, Blocks: 2, Spin: spin}))
+		until(ctx, t, pair, primary, "the guest to be stopped for its inputs", func(vm api.VM) bool {
+			stops := map[modelguest.Spin]uint64{modelguest.Traps: vm.Counters.AtTrap, modelguest.Computes: vm.Counters.AtResync}
+			return stops[spin] >= 20
+		})
+		_, err = pair.WaitProtected(ctx)
+		check(t, err, pair.Host(primary).KillLargest(ctx))
+		until(ctx, t, pair, pair.Peer(primary), "a failover", func(vm api.VM) bool { return vm.Live })
+		before, err = pair.SameGuest(ctx, before)
+		check(t, err)
+	}
+	for _, host := range pairlab.Names {
+		if events, err := pair.Divergences(ctx, host); err != nil || len(events) > 0 {
+			t.Errorf("divergences on host %s: %v, %v", host, events, err)
+		}
+	}
+}
+
+// TestRebootAndPowerOff has a protected guest restart by itself, and then switch itself off.
+func TestRebootAndPowerOff(t *testing.T) {
+	t.Parallel()
+	ctx, pair := startPair(t, pairlab.Config{})
+	before, err := pair.Info(ctx)
+	check(t, err)
+	_, err = pair.Reboot(ctx, before)
+	check(t, err)
+	_, err = pair.WaitProtected(ctx)
+	check(t, err, pair.Shutdown(ctx), pair.Fsck(ctx))
+}

@@ -1,0 +1,28 @@
+package nativetest
+
+import (
+	"flag"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/duet-ft/duet/image/matrix"
+	"github.com/duet-ft/duet/image/pairlab"
+)
+
+var (
+	failoversFlag = flag.Int("failovers", 40, "TestSoak: how many failovers")
+	seedFlag      = flag.Uint64("seed", 1, "TestSoak: chooses the faults; 0 draws a seed")
+)
+
+// TestSoak has 8 VMs fail over again and again, under random faults on top of each other.
+func TestSoak(t *testing.T) {
+	seed := *seedFlag
+	if seed == 0 {
+		seed = rand.Uint64N(1e9)
+	}
+	_, pair := startPair(t, pairlab.Config{Guests: 8, Processors: 1})
+	report, err := matrix.SoakRandomly(t.Context(), pair, seed, *failoversFlag, func(line string) { t.Log(line) })
+	if t.Logf("seed %d: %s", seed, report); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,115 @@
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/duet-ft/duet/image/internal/modelguest"
+	"github.com/duet-ft/duet/image/internal/native"
+	"github.com/duet-ft/duet/image/lab/ether"
+)
+
+// permDir is a native host's /perm.
+func (h *Host) permDir() string { return filepath.Join(h.dir, "perm") }
+
+func (h *Host) makePerm() error {
+	var errs []error
+	for name, content := range h.cfg.Perm {
+		path := filepath.Join(h.permDir(), name)
+		errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600))
+	}
+	return errors.Join(append(errs, os.MkdirAll(h.permDir(), 0o700))...)
+}
+
+// bootNative is Boot for a host with HostConfig.Native. h.mu is held.
+func (h *Host) bootNative() error {
+	cfg := native.Config{
+		Program: h.cfg.Native, Perm: h.permDir(), Gateway: netip.MustParseAddr(GatewayIP),
+		Output: io.MultiWriter(h.syslog.log, h.syslog.file),
+		NICs:   []native.NIC{{MAC: MAC(h.cfg.Number), Socket: h.Port.Path(), Address: netip.MustParsePrefix(h.IP() + "/24")}},
+	}
+	if h.cfg.Processors == 1 {
+		cfg.Core = new(h.lab.Core + h.cfg.Core)
+	}
+	if h.cfg.Direct != nil {
+		cfg.NICs = append(cfg.NICs, native.NIC{MAC: directMAC(h.cfg.Number), Socket: h.cfg.Direct.Path()})
+	}
+	for i, p := range h.cfg.Storage {
+		cfg.NICs = append(cfg.NICs, native.NIC{MAC: storageMAC(i, h.cfg.Number), Socket: p.Path(), Address: StorageAddress(h.cfg.Number)})
+	}
+	m, err := native.Start(cfg)
+	if err != nil {
+		return fmt.Errorf("host %s: %w", h.cfg.Name, err)
+	}
+	h.emulator = m
+	return nil
+}
+
+// native is the host's machine if it is a native one.
+func (h *Host) native() *native.Machine {
+	m, _ := h.lastBooted().(*native.Machine)
+	return m
+}
+
+// KillVM kills the process of a VM on a native host.
+func (h *Host) KillVM(name string) error { return h.native().Do(native.KillVM, name) }
+
+// Throttle lets the host run for a share of the time, between 0 and 1, until ctx or the host ends.
+func (h *Host) Throttle(ctx context.Context, share float64) error {
+	m := h.native()
+	if m == nil {
+		return h.Machine().Throttle(ctx, share)
+	}
+	const period = 20 * time.Millisecond
+	running := time.Duration(float64(period) * share)
+	for ctx.Err() == nil {
+		time.Sleep(running)
+		if err := m.Freeze(); err != nil {
+			return err
+		}
+		time.Sleep(period - running)
+		if err := m.Thaw(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// clientsMAC is the hardware address of the model guests' clients.
+var clientsMAC = ether.MAC{0x5a, 0x94, 0xef, 0xe4, 0x0c, 0xde}
+
+// modelClients puts the model guests' clients on the network. They have the gateway's IP address,
+// as TCP clients do; its network stack makes no UDP sockets.
+func (n *Network) modelClients() *modelguest.Clients {
+	port, conn := ether.NewPipe("model clients")
+	n.Hub.AttachFixed(port, clientsMAC)
+	n.mu.Lock()
+	n.ports = append(n.ports, port)
+	n.mu.Unlock()
+	self := modelguest.Station{MAC: clientsMAC, IP: netip.MustParseAddr(GatewayIP).As4()}
+	c := modelguest.NewClients(self, func(frame []byte) {
+		_, _ = conn.Write(ether.AppendFrame(nil, frame)) // it fails when the network is closed
+	})
+	go func() {
+		for frame, err := ether.ReadFrame(conn); err == nil; frame, err = ether.ReadFrame(conn) {
+			c.Receive(frame)
+		}
+	}()
+	return c
+}
+
+// DialModel connects to the model guest that is station number station.
+func (n *Network) DialModel(ctx context.Context, station int) (net.Conn, error) {
+	mac, err := net.ParseMAC(MAC(station))
+	if err != nil {
+		return nil, err
+	}
+	return n.clients().Dial(ctx, modelguest.Station{MAC: [6]byte(mac), IP: netip.MustParseAddr(IP(station)).As4()})
+}
