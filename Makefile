@@ -1,14 +1,26 @@
 # Targets for people. `make test` and `make demo` need Go and Debian packages, which they install when they run as root;
-# otherwise they name them in one line.
+# otherwise they name them in one line. .github/CONTRIBUTING.md explains the three tiers of tests.
 
 SHELL := /bin/bash
 parts := appliance ftlink hvd image
 
-# `make test` is what a contributor waits for, `make test-rest` is all the rest: together they run each test once, and a test of
-# image/rules checks that. quick are the tests of image/boottest that make test runs: a boot, a record with its replay, and a pair
-# that survives a death. long are the tests of other packages that it leaves out: they pack images, or start emulated hosts, too.
-quick := TestDirectBoot$$|TestInHost/hvd/vm_TestEarlyReplay.$$|TestFailover$$
+# Tests of image/boottest, by the targets that run them. A test of image/rules checks that each test is in a tier.
+quick := TestFailover$$
+fast := TestNative|TestPassed$$|TestEachKVMTestRuns$$
+ci-in-host := TestInHost/hvd/(vm_TestEarlyReplay.$$|machine_)
+ci-hosts := TestDirectBoot$$|TestUEFIBoot$$|TestUpdate$$|TestCertificate$$
+netboot := TestNetboot|TestInstall$$|TestDisks$$
+updates := TestUpdate(Pair|Cuts|Aside|Hangs|Sick)$$|TestReleasedPartner$$
+hosts := TestWatchdog$$|TestGuards$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|Test(Full|Damaged)Perm$$
+by-flag := $(netboot)|$(updates)|$(hosts)|TestGuest|TestMatrix$$|TestSoakPair$$|TestStorm$$|TestLIO$$|Test(On|PairOn)(Intel|AMD)$$|TestFailoverAgainst$$
+# Tests of other packages that pack images or start emulated hosts, and so aren't in make test.
 long := TestDemoStays$$|TestDemoInterrupted$$|TestInQEMU$$|TestReproducible$$|TestBuild$$|TestGuestObeysButton$$|TestFirstBuildInterrupted$$
+pure = $(filter-out %/boottest %/nativetest,$(shell go list ./...))
+# Packages that start goroutines, in their tests or not.
+starts := ^\s*go [a-z].*[({]|\.Go\(func|AfterFunc\(
+concurrent = $(sort $(dir $(shell grep -rlE '$(starts)' --include='*.go' --exclude-dir=testdata $(parts:%=./%))))
+native := ./image/internal/nativetest
+
 # What demo, matrix and soak-pair can have the volume on: pairlab.Targets. The first one is the usual.
 targets := istgt lio lio-listed
 ifneq ($(filter demo matrix soak-pair,$(MAKECMDGOALS)),)
@@ -18,37 +30,56 @@ endif
 endif
 on := $(if $(TARGET),-target $(TARGET))
 gotest := go run ./image/gotest -count=1
-# What emulated hosts need is judged by their progress: this limit only ends what hangs.
-hosts := -p 1 -timeout 6h
+# What emulated hosts need is judged by their progress: these limits only end what hangs.
+emulated := -p 1 -timeout 6h
+verbose := -v -timeout 24h
 
-.PHONY: help test test-rest test-all rest-long rest-hosts check pure quick nested packages demo bench fuzz fuzz-briefly sim flips matrix soak-pair soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle fmt
+.PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays native-matrix ci-hosts \
+	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo bench fuzz fuzz-briefly sim flips matrix \
+	soak-pair soak-native soak-emulated soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
-	@echo 'make test             before a commit: check, pure, fuzz-briefly, and quick'
-	@echo 'make test-rest        all the tests that make test leaves out: half an hour'
-	@echo 'make test-all         every test, once: make test, and then make test-rest'
+	@echo 'make demo [KEEP=1]    a pair in QEMU whose hosts are killed under load; KEEP=1 leaves it running'
+	@echo 'make test             before a commit: checks, pure tests, a native and an emulated failover'
+	@echo 'make test-ci          what CI adds to that: the race detector, the native matrix, some emulated hosts'
+	@echo 'make release-check    before a release: all other tests, for many hours; it goes on where it stopped'
 	@echo 'make check            formatting, go vet, staticcheck, apidiff against the last release'
-	@echo 'make pure             the tests that start no emulated hosts'
+	@echo 'make fmt              format all sources'
+	@echo 'make sim [SEEDS=n]    seeded histories of a simulated pair; SEED=n plays one, with a trace'
+	@echo 'make image [OUT=FILE] the disk image of all hosts, duet.img, and duet.efi, the same for network boot'
+	@echo 'make bundle           the same as a signed update, duet.gaf; appliance/manual/updates.md tells how to make its keys'
+	@echo 'make help-all         all other targets'
+
+help-all: help
+	@echo
+	@echo 'make packages         install what the tests need'
+	@echo 'make pure             the tests that start no hosts'
+	@echo 'make native           a native pair: a failover, and what users do day to day'
+	@echo 'make quick            an emulated pair, one of whose hosts is killed'
+	@echo 'make race             the race detector on all packages with goroutines, and on a native pair'
+	@echo 'make delays           the daemon'"'"'s tests with random delays at its mutexes'
+	@echo 'make native-matrix [CELLS=regexp]   the matrix on native pairs, side by side'
+	@echo 'make ci-hosts         in emulated hosts: replay, boot of the image, an update, the web UI in a browser'
 	@echo 'make fuzz-briefly     each parser of foreign bytes for two seconds'
-	@echo 'make quick            in emulated hosts: a boot, a record with its replay, and a pair one of whose hosts is killed'
-	@echo 'make nested           all tests of image, and so all in emulated hosts, one after the other'
-	@echo 'make demo [SEED=n] [KEEP=1]   a pair in QEMU whose hosts are killed under load; PROCESSORS=n gives each of them n'
-	@echo 'make sim [SEEDS=n]    seeded histories of a simulated pair; SEED=n [VARY=n KEEP=steps] plays one, with a trace;'
-	@echo '                      HOURS=1000 plays heartbeats that come late, and wants no suspicion'
+	@echo 'make test-rest        test-ci, and the emulated tests that have no target below'
+	@echo 'make test-all         make test, and then make test-rest'
+	@echo 'make nested           the tests of these two that start emulated hosts'
+	@echo 'make demo [SEED=n] [PROCESSORS=n] [TARGET=lio]   with other draws, processors for each host, Linux'"'"'s own target'
+	@echo 'make sim SEED=n [VARY=n KEEP=steps]   a history, cut down; HOURS=1000 plays heartbeats that come late, and wants no suspicion'
 	@echo 'make fuzz [T=1h] [ONLY=regexp]   all parsers of foreign bytes, which share that time'
 	@echo 'make flips [N=n] [SEED=s]    bits flipped in a simulated secondary: each found, or dead, and repaired'
-	@echo 'make matrix [CELLS=regexp]   everything that can break on a pair, one thing after another (an hour)'
-	@echo 'make soak-pair [FAILOVERS=n] one guest that changes hosts again and again, and what the hosts use meanwhile'
+	@echo 'make matrix [CELLS=regexp]   everything that can break on an emulated pair (hours); REST=1: what no native pair can run'
+	@echo 'make soak-pair [FAILOVERS=n] 1,000 native failovers of 8 VMs (soak-native NATIVE=n SEED=s), then 25 emulated ones (soak-emulated)'
 	@echo '                      LIGHT=1: both seed sooner, for a slow computer; make matrix takes FAILOVERS=n, too;'
 	@echo '                      TARGET=lio: the volume of these three is on Linux'"'"'s own target in the place of istgt;'
 	@echo '                      TARGET=lio-listed: which lets in the names of the two hosts and of no VM'
 	@echo 'make soak-netboot     new servers booted by PXE, HTTP and proxy DHCP, and from all kinds of disks'
-	@echo 'make soak-update [CUTS=n]    updates of an emulated host whose power fails, and one of a pair whose guest is in use'
+	@echo 'make soak-update [CUTS=n] [ONLY=regexp]   updates of an emulated host whose power fails, and one of a pair whose guest is in use'
 	@echo 'make soak [RUNS=n] [SEED=s]   record and replay unmodified guests at work until something differs'
 	@echo 'make lio              the initiator on Linux'"'"'s own target: connections cut everywhere, restarts, late writes,'
 	@echo '                      64 VMs fenced at once, a full and a slow disk; then some of it on a newer kernel'
-	@echo 'make host             the way of the manual from two new disks to a protected guest; a host whose daemon hangs,'
+	@echo 'make host [ONLY=regexp]      the way of the manual from two new disks to a protected guest; a host whose daemon hangs,'
 	@echo '                      hosts whose /perm is full or damaged, a pair that doesn'"'"'t fit, a changed definition;'
 	@echo '                      guests that fail at boot, hang, and start in their order after a power cut;'
 	@echo '                      an intruder in a jail, a hostile guest, and a host that runs out of everything'
@@ -59,24 +90,23 @@ help:
 	@echo 'make bench            benchmarks: log, link and iSCSI here, iSCSI against Linux, a guest in an emulated host by instructions;'
 	@echo '                      PROFILE=file writes where hvd spends them while it records;'
 	@echo '                      AGAINST=commit [ROUNDS=n] compares failovers with those of that commit, on one pair'
-	@echo 'make image [OUT=FILE] the disk image of all hosts, duet.img, and duet.efi, the same for network boot'
-	@echo 'make bundle [OUT=FILE]        the same as a signed update, duet.gaf; appliance/manual/updates.md tells how to make its keys'
 	@echo 'make kernel           rebuild image/kernel/vmlinuz'
 	@echo 'make firmware         take the guests'"'"' UEFI firmware anew from Debian'"'"'s package ovmf'
-	@echo 'make fmt              format all sources'
 
-test: packages check pure fuzz-briefly quick
+test: packages check pure native quick
+
+test-ci: packages race delays native-matrix ci-hosts
+
+release-check: packages
+	@go run ./image/internal/releasecheck .ci/release-steps
 
 test-all: test test-rest
 
-# Two targets, so that make --keep-going runs the second one also when the first one fails.
-test-rest: packages rest-long rest-hosts
+test-rest: test-ci fuzz-briefly rest-long rest-hosts
 
-rest-long:
-	DUET_TEST_GUEST_BUILD=1 $(gotest) $(hosts) -run '$(long)' ./image/...
+nested: quick ci-hosts rest-long rest-hosts
 
-rest-hosts:
-	$(gotest) $(hosts) -skip '$(quick)' ./image/boottest
+rest-hosts: rest-pair rest-in-host rest-others
 
 check:
 	@files=$$(go tool gofumpt -l $(parts)) && test -z "$$files" || { echo "not formatted (make fmt does it):" $$files; exit 1; }
@@ -84,74 +114,106 @@ check:
 	go tool staticcheck ./...
 	go run ./image/internal/apicheck
 
-pure:
-	$(gotest) -timeout 1h -skip '$(long)' ./appliance/... ./ftlink/... ./hvd/... $$(go list ./image/... | grep -v /boottest)
+pure: packages
+	@$(gotest) -timeout 1h -skip '$(long)' $(pure)
 	$(gotest) -timeout 1h -tags faultinject -run 'TestToyFlips$$' ./hvd/machine
+
+native: packages
+	$(gotest) -timeout 1h -skip 'TestMatrix$$|TestSoak$$' $(native)
+	$(gotest) -timeout 1h -run '$(fast)' ./image/boottest
+
+quick: packages
+	$(gotest) $(emulated) -run '$(quick)' ./image/boottest
+
+race: packages
+	@CGO_ENABLED=1 $(gotest) -timeout 1h -race -short -skip '$(long)' $(filter-out %/boottest/ %/nativetest/,$(concurrent))
+	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestMatrix$$/^(seeding|switching-over):(process|link)' $(native)
+
+delays: packages
+	go run ./image/internal/delays .cache/delays hvd/daemon
+	$(gotest) -timeout 1h -short -overlay .cache/delays/overlay.json ./hvd/daemon/...
+
+native-matrix: packages
+	$(gotest) -v -timeout 1h -run 'TestMatrix$$$(if $(CELLS),/($(CELLS)),|TestSoak$$)' $(native)
+
+ci-hosts: packages
+	$(gotest) $(emulated) -run '$(ci-hosts)|$(ci-in-host)' ./image/boottest
+
+rest-long: packages
+	DUET_TEST_GUEST_BUILD=1 $(gotest) $(emulated) -run '$(long)' ./image/...
+
+rest-pair: packages
+	$(gotest) $(emulated) -run 'TestPair$$' ./image/boottest
+
+rest-in-host: packages
+	$(gotest) $(emulated) -run 'TestInHost' -skip '$(ci-in-host)' ./image/boottest
+
+rest-others: packages
+	$(gotest) $(emulated) -skip '$(quick)|$(fast)|$(ci-hosts)|$(by-flag)|TestPair$$|TestInHost' ./image/boottest
 
 fuzz-briefly:
 	go run ./image/fuzz -each 2s
 
-quick: packages
-	$(gotest) $(hosts) -run '$(quick)' ./image/boottest
-
-nested: packages
-	DUET_TEST_GUEST_BUILD=1 $(gotest) $(hosts) ./image/...
-
 packages:
-	@go run ./image packages
+	@go run ./image packages -tests
 
 demo:
 	@CGO_ENABLED=0 go build -trimpath -buildvcs=false -o .cache/bin/launch ./image/launch
 	@.cache/bin/launch ./image/demo $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(PROCESSORS),-processors $(PROCESSORS)) $(on)
 
 sim:
-	go test -count=1 -timeout 24h -v ./hvd/sim $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
+	$(gotest) $(verbose) ./hvd/sim $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
 
 fuzz:
 	go run ./image/fuzz -for $(or $(T),1h) -only '$(ONLY)'
 
 flips:
-	go test -count=1 -timeout 24h -v -tags faultinject -run TestToyFlips ./hvd/machine $(if $(N),-toyflips $(N)) $(if $(SEED),-toyseed $(SEED))
+	$(gotest) $(verbose) -tags faultinject -run TestToyFlips ./hvd/machine $(if $(N),-toyflips $(N)) $(if $(SEED),-toyseed $(SEED))
 
-soak:
+soak: packages
 	go run ./image/soak $(if $(RUNS),-runs $(RUNS)) $(if $(SEED),-seed $(SEED))
 
 matrix: packages
-	go test -count=1 -timeout 24h -v -run 'TestMatrix$$' ./image/boottest -cells '$(or $(CELLS),.)' $(if $(FAILOVERS),-failovers $(FAILOVERS)) $(if $(LIGHT),-light) $(on)
+	$(gotest) $(verbose) -run 'TestMatrix$$' ./image/boottest -cells '$(or $(CELLS),.)' $(if $(REST),-cells.rest) $(if $(FAILOVERS),-failovers $(FAILOVERS)) $(if $(LIGHT),-light) $(on)
 
-soak-pair: packages
-	go test -count=1 -timeout 24h -v -run 'Test(SoakPair|MixedRoles)$$' ./image/boottest -failovers $(or $(FAILOVERS),100) $(if $(LIGHT),-light) $(on)
+soak-pair: soak-native soak-emulated
+
+soak-native: packages
+	$(gotest) $(verbose) -run 'TestSoak$$' $(native) -failovers $(or $(NATIVE),1000) -seed $(or $(SEED),0)
+
+soak-emulated: packages
+	$(gotest) $(verbose) -run 'TestSoakPair$$' ./image/boottest -failovers $(or $(FAILOVERS),25) $(if $(LIGHT),-light) $(on)
 
 soak-netboot: packages
-	go test -count=1 -timeout 1h -v -run 'TestNetboot|TestInstall|TestDisks' ./image/boottest -netboot.long
+	$(gotest) $(verbose) -run '$(netboot)' ./image/boottest -netboot.long
 
 soak-update: packages
-	go test -count=1 -timeout 24h -v -run 'Test(Update(Pair|Cuts|Aside|Hangs|Sick)|ReleasedPartner)$$' ./image/boottest -updates $(or $(CUTS),100)
+	$(gotest) $(verbose) -run '$(or $(ONLY),$(updates))' ./image/boottest -updates $(or $(CUTS),100)
 
 lio: packages
-	go test -count=1 -timeout 24h -v -run 'TestLIO$$' ./image/boottest -lio.all
+	$(gotest) $(verbose) -run 'TestLIO$$' ./image/boottest -lio.all
 
 host: packages
-	go test -count=1 -timeout 24h -v -run 'TestWatchdog$$|TestGuards$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|Test(Full|Damaged)Perm$$' ./image/boottest -host
+	$(gotest) $(verbose) -run '$(or $(ONLY),$(hosts))' ./image/boottest -host
 
 guests: packages
-	go test -count=1 -timeout 24h -v -run '$(or $(ONLY),TestGuest)' ./image/boottest -guests
+	$(gotest) $(verbose) -run '$(or $(ONLY),TestGuest)' ./image/boottest -guests
 
 vmx: packages
-	go test -count=1 -timeout 24h -v -run '$(if $(ONLY),TestOnIntel$$/$(ONLY),TestOnIntel$$|TestPairOnIntel$$|TestOnAMD$$)' ./image/boottest -vmx
+	$(gotest) $(verbose) -run '$(if $(ONLY),TestOnIntel$$/$(ONLY),$(or $(TESTS),TestOnIntel$$|TestPairOnIntel$$|TestOnAMD$$))' ./image/boottest -vmx
 
-torture:
+torture: packages
 ifdef STORM
-	DUET_TEST_ARGS=-torture.storm=$(STORM) go test -count=1 -timeout 24h -v -run 'TestStorm$$' ./image/boottest -storm
+	DUET_TEST_ARGS=-torture.storm=$(STORM) $(gotest) $(verbose) -run 'TestStorm$$' ./image/boottest -storm
 else
-	DUET_TEST_ARGS='-torture.full $(if $(PART),-torture.part=$(PART))' go test -count=1 -timeout 24h -v -run TestInHost/hvd/torture ./image/boottest
+	DUET_TEST_ARGS='-torture.full $(if $(PART),-torture.part=$(PART))' $(gotest) $(verbose) -run TestInHost/hvd/torture ./image/boottest
 endif
 
-bench:
+bench: packages
 ifdef PROFILE
 	go run ./image/bench -profile $(PROFILE)
 else ifdef AGAINST
-	go test -count=1 -timeout 24h -v -run 'TestFailoverAgainst$$' ./image/boottest -against $(AGAINST) -rounds $(or $(ROUNDS),6)
+	$(gotest) $(verbose) -run 'TestFailoverAgainst$$' ./image/boottest -against $(AGAINST) -rounds $(or $(ROUNDS),6)
 else
 	go test -run '^$$' -bench . -benchmem ./hvd/event ./ftlink/session ./ftlink/wire ./hvd/iscsi
 	go run ./image/initiators

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"slices"
 
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/needs"
@@ -24,8 +25,10 @@ func packages(ctx context.Context, args []string) error {
 	case *kernel:
 		return needs.Install(ctx, needs.KernelPackages, say)
 	}
-	if err := guest.Ready(ctx, say); err != nil || !*tests {
-		return err
+	if *tests { // in one line with the others, for who has to type it
+		if err := needs.Install(ctx, slices.Concat(needs.Packages, needs.TestPackages), say); err != nil {
+			return err
+		}
 	}
-	return needs.Install(ctx, needs.TestPackages, say)
+	return guest.Ready(ctx, say)
 }

@@ -189,7 +189,7 @@ func TestRecordReplay(t *testing.T) {
 		if err := serve(ctx, rim.guest); err != nil {
 			return err
 		}
-		return withinGoals(ctx, rim, e)
+		return withinGoals(ctx, e)
 	})
 }
 

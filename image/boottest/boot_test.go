@@ -9,17 +9,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/duet-ft/duet/image/budget"
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/lab"
-	"github.com/duet-ft/duet/image/needs"
 	"github.com/duet-ft/duet/image/progress"
 )
 
 // qemu is the program that runs the hosts.
 const qemu = "qemu-system-x86_64"
 
-// needTools skips a test of emulated machines with -short, or where a program is missing.
+// needTools skips a test of emulated machines with -short, and fails it where a program is missing.
 func needTools(t *testing.T, tools ...string) {
 	t.Helper()
 	if testing.Short() {
@@ -27,7 +25,7 @@ func needTools(t *testing.T, tools ...string) {
 	}
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("%s is missing: install the packages %v", tool, needs.Missing())
+			t.Fatalf("%s is missing: make packages installs it", tool)
 		}
 	}
 }
@@ -36,7 +34,6 @@ func needTools(t *testing.T, tools ...string) {
 func start(t *testing.T) *lab.Lab {
 	t.Helper()
 	needTools(t, qemu, "mke2fs")
-	budget.Need(t, besideTime)
 	b, err := disk.NewLabBuilder(".")
 	if err != nil {
 		t.Fatal(err)

@@ -15,8 +15,8 @@ import (
 	"github.com/duet-ft/duet/appliance/agent/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/console"
-	"github.com/duet-ft/duet/image/budget"
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/native"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -41,36 +41,58 @@ const (
 // TestPair harms a pair under load, one thing after the other. The guest must not notice any of it, nor its clients. Host b runs
 // the next release, as while a pair is updated.
 func TestPair(t *testing.T) {
-	budget.Need(t, 40*time.Minute)
 	needPair(t)
 	next, err := updates.NextImage(t.Context(), t.TempDir(), "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := startPair(t, pairlab.Config{Proxied: true, HostImage: map[string]*disk.Image{pairlab.Names[1]: next}})
+	p := startPair(t, pairlab.Config{HostImage: map[string]*disk.Image{pairlab.Names[1]: next}})
 	p.use(t)
-	for _, step := range []struct {
-		name string
-		do   func(*testing.T)
-	}{
+	p.steps(t, []step{
 		{"recorded", p.record},
 		{"switched over", p.switchOver},
-		{"host drained", p.drain},
-		{"unprotected", p.unprotect},
-		{"failover tested", p.testFailover},
-		{"cable pulled in lockstep", p.pullInLockstep},
-		{"cable pulled while seeding", p.pullWhileSeeding},
 		{"console", p.logIn},
 		{"reads", p.readFiles},
-		{"cells of the matrix", p.quickCells},
 		{"primary killed", p.killPrimary},
 		{"console after the takeover", p.stillLoggedIn},
 		{"host replaced", p.replaceHost},
 		{"everything looked at", p.lookAtAll},
 		{"guest switched off", p.switchOff},
 		{"recording replayed", p.replayed},
-	} {
-		budget.Need(t, besideTime)
+	})
+}
+
+// TestNativeOperations does to a native pair under load what users do day to day.
+func TestNativeOperations(t *testing.T) {
+	p := startPair(t, pairlab.Config{Native: nativeHost(t)})
+	p.use(t)
+	p.steps(t, []step{
+		{"switched over", p.switchOver},
+		{"host drained", p.drain},
+		{"unprotected", p.unprotect},
+		{"failover tested", p.testFailover},
+		{"cable pulled in lockstep", p.pullInLockstep},
+		{"everything looked at", p.lookAtAll},
+	})
+}
+
+func nativeHost(t *testing.T) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "host")
+	if err := native.Build(t.Context(), path, false); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+type step struct {
+	name string
+	do   func(*testing.T)
+}
+
+// steps runs one after the other, up to the first that fails.
+func (p *trial) steps(t *testing.T, all []step) {
+	for _, step := range all {
 		begin := time.Now()
 		p.mark()
 		if !t.Run(step.name, step.do) {
@@ -128,7 +150,9 @@ func startPair(t *testing.T, cfg pairlab.Config) *trial {
 func startHosts(t *testing.T, cfg pairlab.Config) (context.Context, *pairlab.Pair) {
 	t.Helper()
 	cfg.Target = cmp.Or(*targetFlag, cfg.Target)
-	needPair(t)
+	if cfg.Native == "" {
+		needPair(t)
+	}
 	cfg.Dir, cfg.Log = t.TempDir(), func(line string) { t.Log(line) }
 	pair, err := pairlab.Start(t.Context(), cfg)
 	if err != nil {

@@ -20,7 +20,6 @@ import (
 	"github.com/duet-ft/duet/hvd/confine"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/volume"
-	"github.com/duet-ft/duet/image/budget"
 	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/hostile"
@@ -33,7 +32,6 @@ import (
 // TestGuards has a small guest serve its clients on a pair, while VMs beside it misbehave and its primary's host runs out of one thing after
 // another. After each step the guest is protected, and no client has lost a connection or a write. Without -host, only the intruder comes.
 func TestGuards(t *testing.T) {
-	budget.Need(t, 12*time.Minute)
 	g := startGuarded(t)
 	steps := []struct {
 		name string

@@ -9,13 +9,11 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/image/budget"
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
 // TestHostTest has a host of a pair make the shortest "duet host test".
 func TestHostTest(t *testing.T) {
-	budget.Need(t, besideTime)
 	ctx, pair := startHosts(t, pairlab.Config{})
 	waitSession(ctx, t, pair)
 	testsItself(ctx, t, pair, pairlab.Names[0], api.TestCounter)

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"testing"
 
-	"github.com/duet-ft/duet/image/budget"
 	"github.com/duet-ft/duet/image/workload"
 )
 
@@ -17,7 +16,6 @@ var lioFlag = flag.Bool("lio.all", false, "TestLIO: run all parts; make lio")
 // Those that cut connections take minutes, and make test leaves them to make lio, which also tries a newer kernel.
 func TestLIO(t *testing.T) {
 	needTools(t, qemu)
-	budget.Need(t, besideTime)
 	if !*lioFlag {
 		runLIO(t, "iscsi", "TestLIO$/^(races|fence|names|storm|impatience|unmapped)$|TestLIOLogin$", "-lio.guest", guestImage(t))
 		return

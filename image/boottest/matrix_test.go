@@ -17,36 +17,10 @@ import (
 
 var (
 	cellsFlag     = flag.String("cells", "", "TestMatrix: run the matrix' cells whose names match")
+	restFlag      = flag.Bool("cells.rest", false, "TestMatrix: of those, only the cells that no native pair can run")
 	failoversFlag = flag.Int("failovers", 0, "TestSoakPair, and TestMatrix before the cells that restart the guest: how often the guest changes hosts")
 	lightFlag     = flag.Bool("light", false, "TestMatrix and TestSoakPair: shorten seedings, by a guest whose free memory is zero and clients that rest meanwhile")
 )
-
-// quickCells runs the most telling cells of the matrix.
-func (p *trial) quickCells(t *testing.T) {
-	p.protected(t)
-	m, err := matrix.New(p.ctx, p.pair, p.load, func(line string) { t.Log(line) })
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range matrix.Cells() {
-		if !c.Quick {
-			continue
-		}
-		begin := time.Now()
-		out, err := m.Run(p.ctx, c)
-		if errors.Is(err, matrix.ErrHeldUp) {
-			t.Log(err)
-			continue
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("%v (%.1f s)", out, time.Since(begin).Seconds())
-	}
-	p.primary = p.protected(t)
-	p.alive(t)
-	p.noteDivergences()
-}
 
 // startTrial makes a pair with a trial on it, which is protected unless the guest is to run alone.
 func startTrial(t *testing.T, alone bool) (context.Context, *pairlab.Pair, *matrix.Trial) {
@@ -102,13 +76,13 @@ func endTrial(t *testing.T, ctx context.Context, pair *pairlab.Pair, m *matrix.T
 // is protected again.
 func TestMatrix(t *testing.T) {
 	if *cellsFlag == "" {
-		t.Skip("make matrix runs it; TestPair runs the most telling cells")
+		t.Skip("make matrix runs it")
 	}
 	want, err := regexp.Compile(*cellsFlag)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cells := slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !want.MatchString(c.Name()) })
+	cells := slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !want.MatchString(c.Name()) || *restFlag && c.Native() })
 	if len(cells) == 0 {
 		t.Fatalf("no cell's name matches %s", want)
 	}

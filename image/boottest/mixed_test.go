@@ -1,31 +1,18 @@
 package boottest
 
 import (
-	"context"
 	"testing"
 
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
-// twinsMemoryMiB is a host's memory where two guests run.
-const twinsMemoryMiB = 2048
-
-// TestMixedRoles has two guests on one pair, each with its primary on another host, and kills one host after the other. The guest
+// TestNativeMixedRoles has two guests on one pair, each with its primary on another host, and kills one host after the other. The guest
 // whose primary dies goes on on the other host, the one whose secondary dies stays there, and no client of either loses anything. At last
 // one of them is rebooted.
-func TestMixedRoles(t *testing.T) {
-	if *failoversFlag == 0 {
-		t.Skip("make soak-pair runs it")
-	}
-	first := startPair(t, pairlab.Config{Twin: true, MemoryMiB: twinsMemoryMiB})
+func TestNativeMixedRoles(t *testing.T) {
+	first := startPair(t, pairlab.Config{Twin: true, Native: nativeHost(t)})
 	twin, hosts := first.pair.Twin(), pairlab.Names
-	apart(first.ctx, t, first.pair, twin)
 	both := []*trial{first, startGuest(first.ctx, t, twin, hosts[1])}
-	for _, p := range both {
-		if _, err := p.pair.API(hosts[0]).Protect(first.ctx, p.pair.GuestName()); err != nil {
-			t.Fatal(err)
-		}
-	}
 	for _, p := range both {
 		p.use(t)
 	}
@@ -61,7 +48,6 @@ func TestMixedRoles(t *testing.T) {
 			}
 		}
 	}
-	apart(first.ctx, t, first.pair, twin)
 	first.reboot(t)
 	for _, p := range both {
 		p.load.Close()
@@ -72,17 +58,6 @@ func TestMixedRoles(t *testing.T) {
 	for _, p := range both {
 		if err := p.pair.Fsck(p.ctx); err != nil {
 			t.Errorf("%s: %v", p.pair.GuestName(), err)
-		}
-	}
-}
-
-// apart has guests run without a secondary, each on a host of its own. One that boots or shuts down in lockstep leaves an emulated
-// host no time for another one.
-func apart(ctx context.Context, t *testing.T, guests ...*pairlab.Pair) {
-	t.Helper()
-	for _, p := range guests {
-		if err := p.Alone(ctx); err != nil {
-			t.Fatal(err)
 		}
 	}
 }

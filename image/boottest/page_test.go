@@ -17,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/progress"
 )
 
 // logIn logs in at a host's page as its screen says, and returns the sentence on it.
@@ -55,7 +56,8 @@ func logIn(t *testing.T, l *lab.Lab, h *lab.Host, password string) string {
 	return s.Sentence
 }
 
-// TestCertificate gives a host a certificate for its pages: gokrazy's is served with it then, and ours.
+// TestCertificate gives a host a certificate for its pages: gokrazy's is served with it then, and ours. Chromium
+// logs in there, and must show the status.
 func TestCertificate(t *testing.T) {
 	l := startBeside(t)
 	given, err := hostkey.BrowserCertificate(hostkey.New())
@@ -119,4 +121,8 @@ func TestCertificate(t *testing.T) {
 			t.Errorf("%s: status %d, %s", want.url, status, text)
 		}
 	}
+	ctx, cancel := progress.Context(t.Context(), l.Watch)
+	defer cancel()
+	// The host has no partner and no volume, so its sentence stays what it is.
+	browse(ctx, t, l, h).until(t, `(sentence) => document.body.innerText.includes(sentence)`, logIn(t, l, h, l.Password))
 }

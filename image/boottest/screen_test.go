@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/lab"
 )
 
 // viewer is Chromium at a host's page, with the guest's screen open.
@@ -22,28 +22,32 @@ const (
 	browserPatience = time.Hour
 )
 
-// view opens the screen by the page of a host.
-func (p *trial) view(t *testing.T, host string) viewer {
+// browse logs in to a host's web UI.
+func browse(ctx context.Context, t *testing.T, l *lab.Lab, h *lab.Host) viewer {
 	t.Helper()
-	path, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Skip("Chromium is missing: install the package chromium")
-	}
-	address, err := p.pair.Lab.Net.Forward("127.0.0.1:0", fmt.Sprintf("%s:%d", p.pair.Host(host).IP(), api.Port))
+	needTools(t, "chromium")
+	address, err := l.Net.Forward("127.0.0.1:0", fmt.Sprintf("%s:%d", h.IP(), api.Port))
 	if err != nil {
 		t.Fatal(err)
 	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.UserDataDir(t.TempDir()),
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.UserDataDir(t.TempDir()),
 		chromedp.IgnoreCertErrors, chromedp.WindowSize(1100, 900), chromedp.WSURLReadTimeout(browserPatience)) // a person compares the fingerprint
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // Chromium's needs a user of its own
 	}
-	ctx, cancel := chromedp.NewExecAllocator(p.ctx, options...)
+	ctx, cancel := chromedp.NewExecAllocator(ctx, options...)
 	t.Cleanup(cancel)
 	ctx, cancel = chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
 	v := viewer{ctx}
-	v.do(t, chromedp.Navigate("https://"+address+"/"), chromedp.SendKeys(chromedp.CSS("#password"), p.pair.Lab.Password+"\r"))
+	v.do(t, chromedp.Navigate("https://"+address+"/"), chromedp.SendKeys(chromedp.CSS("#password"), l.Password+"\r"))
+	return v
+}
+
+// view opens the screen by the page of a host.
+func (p *trial) view(t *testing.T, host string) viewer {
+	t.Helper()
+	v := browse(p.ctx, t, p.pair.Lab, p.pair.Host(host))
 	v.until(t, `() => {
 		const button = [...document.querySelectorAll('button')].find((e) => e.textContent.trim() === 'Screen');
 		button?.click();

@@ -20,7 +20,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/duet-ft/duet/image/budget"
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/needs"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -35,19 +34,12 @@ type showing struct {
 	scratch string // its temporary files
 }
 
-// What a demo takes on a slow computer: all of it, or until the hosts are there.
-const (
-	demoTime  = 15 * time.Minute
-	hostsTime = 2 * time.Minute
-)
-
-// show starts a demo that the test looks at for up to need.
-func show(t *testing.T, need time.Duration, args ...string) *showing {
+// show starts a demo.
+func show(t *testing.T, args ...string) *showing {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("skipped with -short: boots two hosts in QEMU")
 	}
-	budget.Need(t, need)
 	if missing := needs.Missing(); len(missing) > 0 {
 		t.Skipf("install the packages %v", missing)
 	}
@@ -211,7 +203,7 @@ func tryKept(t *testing.T, s *showing) {
 // TestDemoStays runs the demo as make demo KEEP=1 does: all of it must come out well, the pair must be reachable as it
 // says, and nothing may stay behind after Ctrl-C.
 func TestDemoStays(t *testing.T) {
-	s := show(t, demoTime, "-keep")
+	s := show(t, "-keep")
 	var r Result
 	if err := json.Unmarshal([]byte(s.line(`^RESULT (.*)`)[1]), &r); err != nil {
 		t.Fatal(err)
@@ -224,16 +216,6 @@ func TestDemoStays(t *testing.T) {
 			t.Error(m)
 		}
 	}()
-	if neverIdle(r) {
-		t.Run("exits and resyncs of an idle guest", func(t *testing.T) {
-			t.Skipf("not judged: this computer gave the guest %.0f of its 250 ticks a second, with %.2f exits and %.0f bytes of resyncs each",
-				r.TicksPerSecondIdle, r.ExitsPerTick, r.ResyncBytesPerTickIdle)
-		})
-		t.Run("delay of effects", func(t *testing.T) {
-			t.Skipf("not judged on such a computer: effects waited %.1f ms at level received, which is %.2f round trips from program to program, and %.1f ms at level verified",
-				r.OutputDelayMS.Received.Median, r.OutputDelayEchoes.Received.Median, r.OutputDelayMS.Verified.Median)
-		})
-	}
 	tryKept(t, s)
 	pids := [2]string{s.line(`^    kill -9 (\d+)`)[1], s.line(`^    kill -9 (\d+)`)[1]}
 	files := strings.Fields(s.line(`What the hosts print: (.*)`)[1])
@@ -254,7 +236,7 @@ func TestDemoStays(t *testing.T) {
 
 // TestDemoInterrupted presses Ctrl-C while the hosts work.
 func TestDemoInterrupted(t *testing.T) {
-	s := show(t, hostsTime)
+	s := show(t)
 	s.line(`hosts a and b booted`)
 	s.interrupt(interrupted)
 	if said := strings.Join(s.said, "\n"); strings.Contains(said, "RESULT") {

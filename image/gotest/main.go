@@ -3,7 +3,8 @@
 //
 //	go run ./image/gotest [ARGUMENTS OF go test]
 //
-// The Makefile uses it. The exit code is go test's. All that the tests leave behind goes when they end, also by Ctrl-C: processes,
+// The Makefile uses it. The exit code is go test's, or 1 for a skip that skips.txt doesn't permit.
+// With -v it shows all that tests say. All that the tests leave behind goes when they end, also by Ctrl-C: processes,
 // mounts and temporary files (room.go). report.go is pure: events in, text out. It imports image/cache and image/guest, for where they
 // build.
 package main
@@ -16,6 +17,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -74,7 +76,8 @@ func run(args []string) (code int, err error) {
 			stopped <- false
 		}
 	}()
-	said := newReport()
+	said := newReport(permittedSkips)
+	said.verbose = slices.Contains(args, "-v")
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, maxLine)
 	for lines.Scan() {
@@ -92,7 +95,7 @@ func run(args []string) (code int, err error) {
 		fmt.Fprint(os.Stderr, "gotest: interrupted\n", underWay)
 		return interrupted, nil
 	}
-	if err != nil || lines.Err() != nil {
+	if err != nil || lines.Err() != nil || len(said.failed) > 0 {
 		return max(1, cmd.ProcessState.ExitCode()), nil
 	}
 	return 0, nil

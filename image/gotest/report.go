@@ -1,9 +1,11 @@
 package main
 
 import (
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -19,17 +21,38 @@ type event struct {
 // slow is from how many seconds on a test that passed is shown, so that one sees where the time goes.
 const slow = 10
 
+// keptVerbose is how much is kept of what a test has said and has been shown, in bytes.
+const keptVerbose = 16 << 10
+
 type test struct{ pkg, name string }
 
 // report turns go test's events into what is shown.
 type report struct {
-	said    map[test]string // output of tests that haven't ended
-	order   []test          // the same tests, as they started
-	skipped []string        // a line each
-	failed  []string        // likewise
+	said      map[test]string  // output of tests that haven't ended
+	order     []test           // the same tests, as they started
+	skipped   []string         // a line each
+	failed    []string         // likewise
+	permitted []*regexp.Regexp // skips
+	verbose   bool             // all that tests say is shown as it comes
 }
 
-func newReport() *report { return &report{said: map[test]string{}} }
+//go:embed skips.txt
+var permittedSkips string
+
+// newReport takes the skips that are no failure, in the format of skips.txt.
+func newReport(skips string) *report {
+	r := &report{said: map[test]string{}}
+	for line := range strings.Lines(skips) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			r.permitted = append(r.permitted, regexp.MustCompile(line))
+		}
+	}
+	return r
+}
+
+func (r *report) permits(skip string) bool {
+	return slices.ContainsFunc(r.permitted, func(re *regexp.Regexp) bool { return re.MatchString(skip) })
+}
 
 // line takes a line that go test -json printed and returns what is to be shown now, "" for nothing. A line that is no
 // event is shown as it is.
@@ -46,6 +69,9 @@ func (r *report) line(b []byte) string {
 		return r.ofPackage(e)
 	case e.Action == "run":
 		r.order = append(r.order, t)
+	case e.Action == "output" && r.verbose:
+		r.said[t] = r.said[t][max(0, len(r.said[t])-keptVerbose):] + e.Output
+		return e.Output
 	case e.Action == "output":
 		r.said[t] += e.Output
 	case e.Action == "pass":
@@ -54,13 +80,20 @@ func (r *report) line(b []byte) string {
 			return fmt.Sprintf("pass\t%s %s\t%.0fs\n", e.Package, e.Test, e.Elapsed)
 		}
 	case e.Action == "skip":
-		r.skipped = append(r.skipped, fmt.Sprintf("%s %s: %s", e.Package, e.Test, reason(r.said[t])))
+		line := fmt.Sprintf("%s %s: %s", e.Package, e.Test, reason(r.said[t]))
+		if r.permits(line) {
+			r.skipped = append(r.skipped, line)
+		} else {
+			r.failed = append(r.failed, line+" (a skip that image/gotest/skips.txt doesn't permit)")
+		}
 		delete(r.said, t)
 	case e.Action == "fail":
 		text := r.said[t]
 		delete(r.said, t)
 		r.failed = append(r.failed, fmt.Sprintf("%s %s: %s", e.Package, e.Test, lastMessage(text)))
-		return text
+		if !r.verbose {
+			return text
+		}
 	}
 	return ""
 }
@@ -77,7 +110,7 @@ func (r *report) ofPackage(e event) string {
 	case "fail":
 		text := ""
 		for _, t := range r.order {
-			if t.pkg == e.Package {
+			if t.pkg == e.Package && !r.verbose {
 				text += r.said[t]
 				delete(r.said, t)
 			}

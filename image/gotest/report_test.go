@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -10,7 +11,7 @@ import (
 // show feeds events and returns all that is shown, with the list of skipped tests at the end.
 func show(t *testing.T, events ...event) string {
 	t.Helper()
-	r := newReport()
+	r := newReport("^p ")
 	text := ""
 	for _, e := range events {
 		b, err := json.Marshal(e)
@@ -96,13 +97,13 @@ func TestReport(t *testing.T) {
 }
 
 func TestReportShowsWhatIsNoEvent(t *testing.T) {
-	if got := newReport().line([]byte("go: no such tool")); got != "go: no such tool\n" {
+	if got := newReport("^p ").line([]byte("go: no such tool")); got != "go: no such tool\n" {
 		t.Errorf("%q", got)
 	}
 }
 
 func TestReportNamesWhatIsUnderWay(t *testing.T) {
-	r := newReport()
+	r := newReport("^p ")
 	for _, line := range []string{
 		`{"Action":"run","Package":"p","Test":"TestDone"}`, `{"Action":"run","Package":"p","Test":"TestSlow"}`,
 		`{"Action":"output","Package":"p","Test":"TestDone","Output":"=== RUN   TestDone\n"}`,
@@ -117,7 +118,7 @@ func TestReportNamesWhatIsUnderWay(t *testing.T) {
 }
 
 func TestReportEndsWithFailures(t *testing.T) {
-	r := newReport()
+	r := newReport("^p ")
 	for _, line := range []string{
 		`{"Action":"output","Package":"p","Test":"TestA/b","Output":"    a_test.go:3: all is well so far\n"}`,
 		`{"Action":"output","Package":"p","Test":"TestA/b","Output":"    a_test.go:9: the guest is gone\n        a: its last line\n"}`,
@@ -127,5 +128,33 @@ func TestReportEndsWithFailures(t *testing.T) {
 	}
 	if d := cmp.Diff("failed (2):\n  p TestA/b: a_test.go:9: the guest is gone\n  p TestA: it logged nothing\n", r.failures()); d != "" {
 		t.Error(d)
+	}
+}
+
+func TestUnlistedSkipFails(t *testing.T) {
+	r := newReport(permittedSkips)
+	for _, line := range []string{
+		`{"Action":"output","Package":"p","Test":"TestA","Output":"    a_test.go:3: needs a host with Duet's kernel\n"}`,
+		`{"Action":"output","Package":"p","Test":"TestB","Output":"    a_test.go:9: xorriso is missing\n"}`,
+		`{"Action":"skip","Package":"p","Test":"TestA"}`, `{"Action":"skip","Package":"p","Test":"TestB"}`,
+	} {
+		r.line([]byte(line))
+	}
+	if len(r.skipped) != 1 || len(r.failed) != 1 || !strings.HasPrefix(r.failed[0], "p TestB: xorriso is missing") {
+		t.Errorf("skipped: %q; failed: %q", r.skipped, r.failed)
+	}
+}
+
+func TestVerboseReportShowsEachLineOnce(t *testing.T) {
+	r, shown := newReport(""), ""
+	r.verbose = true
+	for _, line := range []string{
+		`{"Action":"run","Package":"p","Test":"TestA"}`, `{"Action":"output","Package":"p","Test":"TestA","Output":"    a_test.go:3: one\n"}`,
+		`{"Action":"fail","Package":"p","Test":"TestA"}`, `{"Action":"fail","Package":"p"}`,
+	} {
+		shown += r.line([]byte(line))
+	}
+	if shown != "    a_test.go:3: one\n" || len(r.failed) != 1 {
+		t.Errorf("shown: %q; failed: %q", shown, r.failed)
 	}
 }

@@ -47,7 +47,11 @@ func Check(f Facts) error {
 	switch {
 	case len(f.Missing) == 0:
 	case !f.Apt:
-		add("this needs Debian 12, or a system with these programs: %s", strings.Join(f.Missing, " "))
+		var lacks []string
+		for _, pkg := range f.Missing {
+			lacks = append(lacks, programOf(pkg))
+		}
+		add("this needs Debian 12 or 13, or a system with these programs: %s", strings.Join(lacks, " "))
 	case !f.Root:
 		add("missing Debian packages; as root: %s%s", installCommand, strings.Join(f.Missing, " "))
 	}

@@ -6,7 +6,10 @@
 package needs
 
 import (
+	"cmp"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 )
 
@@ -32,7 +35,7 @@ var UserPackages = []Package{
 	{"uidmap", "gives the guest's files their owners"},
 }
 
-// TestPackages lists what single tests compare Duet with or run it in. Without them these are skipped.
+// TestPackages lists what single tests compare Duet with or run it in.
 var TestPackages = []Package{
 	{"make", "runs the targets of the Makefile"},
 	{"acpica-tools", "reads the guest's ACPI tables"},
@@ -43,10 +46,13 @@ var TestPackages = []Package{
 	{"curl", "asks the hosts' interface as the manual does"},
 	{"dosfstools", "makes EFI system partitions"},
 	{"fdisk", "makes partition tables"},
+	{"gcc", "links the race detector"},
+	{"libc6-dev", "the same"},
 	{"gdb", "debugs recordings"},
 	{"gdisk", "reads partition tables"},
 	{"genisoimage", "makes images of CDs"},
 	{"grub-common", "reads configurations of GRUB"},
+	{"gvncviewer", "a VNC viewer for guests' screens"},
 	{"lz4", "packs kernels"},
 	{"mtools", "fills EFI system partitions"},
 	{"nodejs", "runs the checkers of the page's JavaScript"},
@@ -54,6 +60,7 @@ var TestPackages = []Package{
 	{"openssh-client", "logs in to a guest that cloud-init has set up"},
 	{"p7zip-full", "packs disk images"},
 	{"qemu-utils", "makes disk images of all kinds"},
+	{"sg3-utils", "decodes what the CD drive says"},
 	{"squashfs-tools", "makes file systems of live CDs"},
 	{"tgt", "a second iSCSI target; it starts a service"},
 	{"unzip", "unpacks disk images"},
@@ -64,8 +71,28 @@ var TestPackages = []Package{
 	{"zstd", "packs kernels"},
 }
 
-// elsewhere are programs that people install in other ways, too, by their packages. Where one is on the PATH, its package isn't missing.
-var elsewhere = map[string]string{"nodejs": "node", "npm": "npm"}
+// programs has what each package is needed for, where that isn't a program of its own name. With
+// that program on the PATH, or that file in its place, the package isn't missing.
+var programs = map[string]string{
+	"qemu-system-x86": "qemu-system-x86_64", "ovmf": "/usr/share/OVMF/OVMF_CODE_4M.fd", "e2fsprogs": "mke2fs",
+	"uidmap": "newuidmap", "acpica-tools": "iasl", "binutils": "objdump", "btrfs-progs": "mkfs.btrfs",
+	"dosfstools": "mkfs.fat", "fdisk": "sfdisk", "gdisk": "sgdisk", "grub-common": "grub-script-check",
+	"gvncviewer": "gvnccapture", "libc6-dev": "/usr/include/stdio.h", "mtools": "mcopy", "nodejs": "node",
+	"openssh-client": "ssh", "p7zip-full": "7z", "qemu-utils": "qemu-img", "sg3-utils": "sg_inq",
+	"squashfs-tools": "mksquashfs", "tgt": "tgtd", "xfsprogs": "mkfs.xfs", "xz-utils": "xz",
+}
+
+func programOf(pkg string) string { return cmp.Or(programs[pkg], pkg) }
+
+// present reports whether there is such a program, or such a file for an absolute path.
+func present(program string) bool {
+	if filepath.IsAbs(program) {
+		_, err := os.Stat(program)
+		return err == nil
+	}
+	_, err := exec.LookPath(program)
+	return err == nil
+}
 
 // KernelPackages lists what "make kernel" needs.
 var KernelPackages = []Package{
@@ -82,13 +109,13 @@ var KernelPackages = []Package{
 	{"linux-source-6.12", "its source, from the distribution's backports"},
 }
 
-// Missing names the packages of Packages that are not installed; all of them where there is no dpkg.
+// Missing names the packages of Packages that are not installed, by dpkg or in another way.
 func Missing() []string { return missing(Packages) }
 
 func missing(packages []Package) []string {
 	var names []string
 	for _, p := range packages {
-		if _, err := exec.LookPath(elsewhere[p.Name]); err == nil {
+		if present(programOf(p.Name)) {
 			continue
 		}
 		out, err := exec.Command("dpkg-query", "-W", "-f", "${db:Status-Status}", p.Name).Output()

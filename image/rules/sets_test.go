@@ -6,6 +6,8 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -20,65 +22,63 @@ type selection struct {
 	packages  []string
 }
 
-// how much of a test a selection takes.
-const (
-	nothing = iota
-	part    // some of its subtests
-	whole
-)
-
-// takes says how much of a test the selection takes. Where a pattern names subtests, another selection has the rest.
-func (s selection) takes(name string) int {
-	matches := func(pattern string) (top, sub bool) {
-		for p := range strings.SplitSeq(pattern, "|") {
-			first, _, subtests := strings.Cut(p, "/")
-			if pattern != "" && regexp.MustCompile(first).MatchString(name) {
-				return true, subtests
-			}
+// alternatives splits a pattern as go test does: at each | outside of parentheses. Of each part it
+// returns what matches a test, and whether that is followed by a pattern for subtests.
+func alternatives(pattern string) (tests []string, partial []bool) {
+	depth, from, slash := 0, 0, -1
+	for i, c := range pattern + "|" {
+		switch {
+		case c == '(':
+			depth++
+		case c == ')':
+			depth--
+		case c == '/' && depth == 0 && slash < 0:
+			slash = i
+		case c == '|' && depth == 0 && pattern != "":
+			tests, partial = append(tests, pattern[from:map[bool]int{true: i, false: slash}[slash < 0]]), append(partial, slash >= 0)
+			from, slash = i+1, -1
 		}
-		return false, false
 	}
-	if top, sub := matches(s.skip); top {
-		return map[bool]int{true: part, false: nothing}[sub]
-	}
-	top, sub := matches(s.run)
-	switch {
-	case s.run != "" && !top:
-		return nothing
-	case sub:
-		return part
-	}
-	return whole
+	return tests, partial
 }
 
-// selections are those that the Makefile makes for a target.
-func selections(t *testing.T, target string) (all []selection) {
+// takes reports whether the selection runs a test, or some of its subtests.
+func (s selection) takes(name string) bool {
+	matches := func(p string) bool { return regexp.MustCompile(p).MatchString(name) }
+	skipped, partial := alternatives(s.skip)
+	for i, p := range skipped {
+		if matches(p) && !partial[i] {
+			return false
+		}
+	}
+	run, _ := alternatives(s.run)
+	return s.run == "" || slices.ContainsFunc(run, matches)
+}
+
+// selections are those that the Makefile makes for these arguments.
+func selections(t *testing.T, args string) (all []selection) {
 	t.Helper()
-	cmd := exec.Command("make", "-s", "-o", "check", "-o", "packages", "-o", "fuzz-briefly", "gotest=echo RUN", target)
+	cmd := exec.Command("make", append([]string{"--dry-run", "gotest=RUN"}, strings.Fields(args)...)...)
 	cmd.Dir = root
 	cmd.Env = append(cmd.Environ(), "MAKEFLAGS=", "MFLAGS=") // this test may run under make
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("make %s: %v\n%s", target, err, out)
+		t.Fatalf("make %s: %v\n%s", args, err, out)
 	}
 	for line := range strings.Lines(string(out)) {
-		f := strings.Fields(line)
-		if len(f) == 0 || f[0] != "RUN" || strings.Contains(line, " -tags ") { // what a tag adds isn't among the tests of go list
+		_, command, found := strings.Cut(line, "RUN ")
+		if !found || strings.Contains(line, " -tags ") || strings.Contains(line, " -short ") { // these repeat tests, or have others
 			continue
 		}
 		var s selection
-		for i := 1; i < len(f); i++ {
+		for f := strings.Fields(strings.ReplaceAll(command, "'", "")); len(f) > 0; f = f[1:] {
 			switch {
-			case f[i] == "-run":
-				i++
-				s.run = f[i]
-			case f[i] == "-skip":
-				i++
-				s.skip = f[i]
-			case strings.HasPrefix(f[i], "-"): // others with a value
-				i++
-			default:
-				s.packages = append(s.packages, f[i])
+			case f[0] == "-run":
+				s.run = f[1]
+			case f[0] == "-skip":
+				s.skip = f[1]
+			case strings.HasPrefix(f[0], "./") || strings.HasPrefix(f[0], module):
+				s.packages = append(s.packages, f[0])
 			}
 		}
 		all = append(all, s)
@@ -126,43 +126,37 @@ func eachTest(t *testing.T, f func(pkg, test string)) {
 	}
 }
 
-// TestEachTestRunsOnce: make test and make test-rest together run each test, and none twice.
-func TestEachTestRunsOnce(t *testing.T) {
-	all := append(selections(t, "test"), selections(t, "test-rest")...)
-	unknown := map[string]bool{} // patterns that match nothing so far
+// TestEachTestIsInATier: make test, make test-ci or a step of make release-check runs it.
+func TestEachTestIsInATier(t *testing.T) {
+	steps, err := os.ReadFile(root + "/.ci/release-steps")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := append(selections(t, "test"), selections(t, "test-ci")...)
+	for step := range strings.Lines(string(steps)) {
+		if step[0] != '#' && step[0] != '\n' {
+			all = append(all, selections(t, step)...)
+		}
+	}
+	unused := map[string]bool{} // patterns that match nothing so far
 	for _, s := range all {
-		for p := range strings.SplitSeq(s.run, "|") {
-			unknown[p] = p != ""
+		patterns, _ := alternatives(s.run)
+		for _, p := range patterns {
+			unused[p] = true
 		}
 	}
 	n := 0
 	eachTest(t, func(pkg, name string) {
 		n++
-		times, parts := 0, 0
-		for _, s := range all {
-			if !s.has(pkg) {
-				continue
-			}
-			for p := range strings.SplitSeq(s.run, "|") {
-				unknown[p] = unknown[p] && (selection{run: p}).takes(name) == nothing
-			}
-			switch s.takes(name) {
-			case whole:
-				times++
-			case part:
-				parts++
-			}
+		if !slices.ContainsFunc(all, func(s selection) bool { return s.has(pkg) && s.takes(name) }) {
+			t.Errorf("%s of %s is in no tier: see the Makefile and .ci/release-steps", name, pkg)
 		}
-		if times+parts/2 != 1 || parts%2 != 0 {
-			t.Errorf("make test and make test-rest run %s of %s %d times, and parts of it %d times: see quick and long in the Makefile", name, pkg, times, parts)
-		}
+		maps.DeleteFunc(unused, func(p string, _ bool) bool { return regexp.MustCompile(p).MatchString(name) })
 	})
 	if n == 0 {
 		t.Error("no test was found")
 	}
-	for p, is := range unknown {
-		if is {
-			t.Errorf("the Makefile names %s, and no test is called so", p)
-		}
+	for p := range unused {
+		t.Errorf("a tier names %s, and no test is called so", p)
 	}
 }
