@@ -2,8 +2,10 @@
 //
 // # Place
 //
-// The tests in image/boottest run it on a pair of image/pairlab: a few cells in TestPair, all of them in TestMatrix (make
-// matrix), and many failovers of one guest in TestSoakPair (make soak-pair). It imports image/{load,pairlab},
+// It runs on both kinds of pair of image/pairlab: native ones in image/internal/nativetest, and
+// emulated ones in image/boottest. Cell.Native says which cells need no emulator. random.go draws
+// faults for a native pair with many VMs.
+// It imports image/{load,pairlab},
 // image/target/proxy, image/lab and image/lab/{ether,transcript}, hvd/api, ftlink/pair and appliance/agent/wire.
 //
 // # What a cell is
@@ -18,7 +20,8 @@
 //
 // The cells in which the guest runs on one host alone come last, and leave it so (alone.go).
 //
-// One boot of the pair serves all cells, one after another, with one guest: it must have the same boot_id throughout,
+// Each cell gets a native pair of its own. One boot of an emulated pair serves all cells, one after
+// another. The guest must have the same boot_id throughout,
 // but for the cells that say otherwise. The clients are the same, too, each with one connection for its life.
 //
 // # What is checked
@@ -33,6 +36,6 @@
 // A cell is run again if a host says that it stood still by itself: the computer may be busy. That excuses no lost write, no restart,
 // no divergence, and no late write.
 //
-// Times are figures: how long the takeover took, and the longest that a client waited, marked if the table has less. They are those of
-// emulated hosts, which wait a second until they suspect each other; real ones wait 500 ms at most.
+// Times are figures: how long the takeover took, and the longest that a client waited, marked if the table has less. Emulated
+// hosts wait a second until they suspect each other; native and real ones wait 500 ms at most.
 package matrix
