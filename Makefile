@@ -141,6 +141,9 @@ ci-hosts: packages
 
 rest-long: packages
 	DUET_TEST_GUEST_BUILD=1 $(gotest) $(emulated) -run '$(long)' ./image/...
+	rm -f .cache/guest.img && go run ./image guest .cache/guest.img
+	DUET_TEST_GUEST='$(CURDIR)/.cache/guest.img' DUET_TEST_KERNEL='$(CURDIR)/image/kernel/vmlinuz' \
+		$(gotest) -run 'ARealGuest$$|TestUnpackInstalledKernels$$' ./hvd/boot ./hvd/boot/bzimage
 
 rest-pair: packages
 	$(gotest) $(emulated) -run 'TestPair$$' ./image/boottest

@@ -28,7 +28,8 @@ var (
 )
 
 // delayFile is added to each package. Most calls don't wait; of the others, as many wait for
-// microseconds as for milliseconds.
+// microseconds as for milliseconds. None waits in a bubble of synctest, known by its year: a sleep
+// under another mutex would never end there if a second goroutine waits for that mutex.
 const delayFile = `
 
 import (
@@ -37,7 +38,7 @@ import (
 )
 
 func randomDelay() {
-	if rand.IntN(8) == 0 {
+	if rand.IntN(8) == 0 && time.Now().UTC().Year() != 2000 {
 		time.Sleep(time.Microsecond << rand.IntN(16))
 	}
 }
