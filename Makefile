@@ -126,8 +126,9 @@ quick: packages
 	$(gotest) $(emulated) -run '$(quick)' ./image/boottest
 
 race: packages
-	@CGO_ENABLED=1 $(gotest) -timeout 1h -race -short -skip '$(long)' $(filter-out %/boottest/ %/nativetest/,$(concurrent))
-	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestMatrix$$/^(seeding|switching-over):(process|link)' $(native)
+	@CGO_ENABLED=1 $(gotest) -timeout 1h -race -short -skip '$(long)' $(filter-out %/boottest/ %/nativetest/ %/sim/,$(concurrent))
+	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestSeeds$$' ./hvd/sim -sim.seeds 50 # a history has one thread
+	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestMatrix$$/^(seeding|switching-over):(process|link)' $(native) -pairs 2
 
 delays: packages
 	go run ./image/internal/delays .cache/delays hvd/daemon

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +17,8 @@ import (
 
 // router gives one address for an hour, while it works.
 type router struct {
+	sync.Mutex // the test holds it, but while time passes
+
 	dead, refuses bool
 	taken         bool // somebody else has the address
 	last, has     bool // the host knows its last address, and has it
@@ -25,6 +28,8 @@ type router struct {
 func (r *router) where() string { return plan.Bridge }
 
 func (r *router) address() string {
+	r.Lock()
+	defer r.Unlock()
 	if r.last {
 		return "192.0.2.10/24"
 	}
@@ -32,6 +37,8 @@ func (r *router) address() string {
 }
 
 func (r *router) ask(_ context.Context, q lease.Question) (lease.Answer, error) {
+	r.Lock()
+	defer r.Unlock()
 	r.asked++
 	switch {
 	case q == lease.Probe && r.taken:
@@ -48,6 +55,8 @@ func (r *router) ask(_ context.Context, q lease.Question) (lease.Answer, error) 
 }
 
 func (r *router) do(d lease.Do) error {
+	r.Lock()
+	defer r.Unlock()
 	switch d {
 	case lease.Use:
 		r.has = true
@@ -75,8 +84,11 @@ func TestRouterDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		r, check := &router{}, &findings{}
+		r.Lock()
 		go keepLease(ctx, r, check)
 		later := func(d time.Duration) {
+			r.Unlock()
+			defer r.Lock()
 			time.Sleep(d)
 			synctest.Wait()
 		}
@@ -108,6 +120,7 @@ func TestRouterDies(t *testing.T) {
 		if later(time.Hour); r.has {
 			t.Error("the host keeps an address that the server refuses")
 		}
+		r.Unlock()
 		cancel()
 		synctest.Wait()
 	})

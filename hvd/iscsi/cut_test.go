@@ -126,6 +126,7 @@ func cutAt(t *testing.T, cfg Config, look *Session, w cutWork, n int) int {
 	r.meddle = func(k int, _, _ bool, pdu []byte) ([]byte, bool) {
 		return pdu, k == n && done.CompareAndSwap(false, true)
 	}
+	r.start()
 	direct := cfg
 	cfg.Portal = r.ln.Addr().String()
 	ctx := t.Context()
@@ -257,6 +258,7 @@ func damageOnTheWay(t *testing.T, f *fakeTarget, seed uint64) {
 		}
 		return pdu, false
 	}
+	r.start()
 	cfg.Portal = r.ln.Addr().String()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()

@@ -278,6 +278,7 @@ func fenceLateWrites(t *testing.T, configOf func(string) Config) {
 			}
 			return pdu, false
 		}
+		r.start()
 		cfg.Portal = r.ln.Addr().String()
 		a, b := dialTest(t, cfg), dialTest(t, configOf("b"))
 		mustDo(t, "join a", a.Join(t.Context()))
@@ -319,6 +320,7 @@ func loginWays(t *testing.T, cfg Config, second string, full bool) {
 	r.digests = full
 	var dead atomic.Bool
 	r.meddle = func(_ int, _, _ bool, pdu []byte) ([]byte, bool) { return pdu, dead.Load() }
+	r.start()
 	cfg.Portal, cfg.Second = r.ln.Addr().String(), second
 	if full { // tgt's registrations end with a connection
 		cfg.OnReconnect = func(ctx context.Context, s *Session) error { return s.Join(ctx) }

@@ -38,18 +38,21 @@ func newRelay(t *testing.T, to string) *relay {
 }
 
 func newRelayOn(t *testing.T, ln net.Listener, dial func() (net.Conn, error)) *relay {
-	r := &relay{ln: ln, dial: dial}
+	t.Cleanup(func() { ln.Close() })
+	return &relay{ln: ln, dial: dial}
+}
+
+// start has the relay accept connections. Its fields don't change afterwards.
+func (r *relay) start() {
 	r.conns.Go(func() {
 		for {
-			from, err := ln.Accept()
+			from, err := r.ln.Accept()
 			if err != nil {
 				return
 			}
 			r.conns.Go(func() { r.serve(from) })
 		}
 	})
-	t.Cleanup(func() { ln.Close() })
-	return r
 }
 
 func (r *relay) serve(from net.Conn) {

@@ -48,8 +48,12 @@ func (m *Machine) Snapshot() (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := *m.page.Counters()
-	c.Stop, c.Fresh = lockstep.Free, 0 // the host's, not the guest's
+	// Stop and Fresh are the host's, not the guest's, and another thread may be writing Stop.
+	p := m.page.Counters()
+	c := kvm.Counters{
+		Traps: p.Traps, Stop: lockstep.Free, Base: p.Base, Step: p.Step, Reads: p.Reads, Cap: p.Cap,
+		Kinds: p.Kinds, Set: p.Set,
+	}
 	return &Snapshot{
 		Position: m.pos, Fingerprint: m.hash, Halted: m.halted, Behind: m.behind, Ended: uint8(m.off),
 		Counters: c, Every: m.every, CPUID: m.cpuid, CPU: s.append(nil), Board: b, Window: m.window,

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +20,7 @@ import (
 type desk struct {
 	*Server
 	memory *volume.Memory
-	fail   error // of writes
+	fail   atomic.Pointer[error] // of writes
 	logins uint64
 	said   []string
 	events []string
@@ -33,8 +34,8 @@ func newDesk(t *testing.T, memory *volume.Memory) *desk {
 	}
 	d := &desk{memory: memory}
 	disk, err := volume.NewDiskIO(&sick{s, func(write bool, _ uint64) error {
-		if write {
-			return d.fail
+		if err := d.fail.Load(); write && err != nil {
+			return *err
 		}
 		return nil
 	}, 0}, volume.Extent{Blocks: 1 << 10})
@@ -81,7 +82,7 @@ func TestSaysBehindFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDesk(t, volume.NewMemory(1<<10, volume.SectorSize))
 		d.Live(t.Context(), false)
-		d.fail = says(3, 0x0c, 0) // a write error, which a guest that waited would be told after MediumTries
+		d.fail.Store(new(says(3, 0x0c, 0))) // a write error, which a guest that waited would be told after MediumTries
 		d.told(blk.OpWrite, 8, 1, true)
 		d.says("before the flush")
 		d.told(blk.OpFlush, 0, 0, true)
@@ -96,7 +97,7 @@ func TestSaysBehindFlush(t *testing.T) {
 		if got := d.reads(t, 8); got != 1 {
 			t.Errorf("the guest reads %d, and has written 1", got)
 		}
-		d.fail = nil
+		d.fail.Store(nil)
 		d.Drain(t.Context())
 		if want := []string{"before the flush", "saved"}; !slices.Equal(d.said, want) {
 			t.Errorf("it says %q, want %q", d.said, want)

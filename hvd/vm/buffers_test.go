@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"testing"
 
@@ -90,6 +91,9 @@ func TestLargeResyncIsNotCopied(t *testing.T) {
 	if end := uint64(len(log)); equal != len(pages) || replayer.Executed() != end || ahead.Held() != end {
 		t.Errorf("%d of %d pages arrived; of %d bytes, %d are executed and %d held",
 			equal, len(pages), end, replayer.Executed(), ahead.Held())
+	}
+	if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		return // there slices.Grow allocates its room twice
 	}
 	if t.Logf("copies: %.2f on the primary, %.2f on the replica", sent/size, received/size); sent > 1.25*size || received > 2.5*size {
 		t.Error("that is more than the budget counts")

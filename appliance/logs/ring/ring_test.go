@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,8 +25,8 @@ type memory struct {
 	room   int // how many segments there may be
 	all    [Segments]*segment
 	broken bool
-	syncs  int
-	bytes  int // written
+	syncs  atomic.Int64
+	bytes  atomic.Int64 // written
 }
 
 type segment struct {
@@ -77,14 +78,12 @@ func (s *segment) WriteAt(b []byte, at int64) (int, error) {
 	}
 	s.last = [2]int{int(at), int(at) + len(b)}
 	s.old = append([]byte{}, s.b[at:int(at)+len(b)]...)
-	s.d.bytes += len(b)
+	s.d.bytes.Add(int64(len(b)))
 	return copy(s.b[at:], b), nil
 }
 
 func (s *segment) Sync() error {
-	s.d.mu.Lock()
-	defer s.d.mu.Unlock()
-	s.d.syncs++
+	s.d.syncs.Add(1)
 	return nil
 }
 
@@ -304,21 +303,21 @@ func TestWear(t *testing.T) {
 			say(r, strings.Repeat("z", 80))
 			time.Sleep(time.Minute)
 		}
-		if d.syncs > 24*60+1 { // the head
-			t.Errorf("%d writes a day for a line a minute", d.syncs)
+		if d.syncs.Load() > 24*60+1 { // the head
+			t.Errorf("%d writes a day for a line a minute", d.syncs.Load())
 		}
-		before := d.syncs
+		before := d.syncs.Load()
 		for range 24 * 60 * 60 { // a line a second
 			say(r, strings.Repeat("z", 80))
 			time.Sleep(time.Second)
 		}
-		if n := d.syncs - before; n > 24*60*60/int(FlushEvery/time.Second)+1 {
+		if n := d.syncs.Load() - before; n > 24*60*60/int64(FlushEvery/time.Second)+1 {
 			t.Errorf("%d writes a day for a line a second", n)
 		}
-		before = d.syncs
+		before = d.syncs.Load()
 		start := time.Now()
 		r.Add(api.LogLine{At: start, Level: 3, Text: "trouble"})
-		for d.syncs == before {
+		for d.syncs.Load() == before {
 			time.Sleep(time.Millisecond)
 			synctest.Wait()
 		}
@@ -342,14 +341,14 @@ func TestFlood(t *testing.T) {
 			say(r, fmt.Sprint(i))
 			time.Sleep(time.Second)
 		}
-		if most := hours * (hourly + 8*memorySize); d.bytes > most || d.bytes < hours*hourly {
-			t.Errorf("%d MiB in %d hours, at most %d", d.bytes>>20, hours, most>>20)
+		if most := int64(hours * (hourly + 8*memorySize)); d.bytes.Load() > most || d.bytes.Load() < hours*hourly {
+			t.Errorf("%d MiB in %d hours, at most %d", d.bytes.Load()>>20, hours, most>>20)
 		}
 		time.Sleep(2 * time.Hour)
-		before := d.bytes
+		before := d.bytes.Load()
 		r.Add(api.LogLine{Text: "panic", Level: urgent})
 		time.Sleep(2 * urgentAfter)
-		if d.bytes == before {
+		if d.bytes.Load() == before {
 			t.Error("trouble hours after the flood waits as if it were part of it")
 		}
 		r.Close()
