@@ -60,7 +60,7 @@ func TestCompare(t *testing.T) {
 }
 
 func TestChosen(t *testing.T) {
-	for only, want := range map[string]string{"Replay": "1x", "Work/./compile": "3x", "Guest/alone/GET": "100x", "": "", "Traps/boot": "1x", "Wor": "none"} {
+	for only, want := range map[string]string{"Replay": "1x", "Work/./compile": "3x", "Guest/alone/GET": "100x", "": "", "Traps/boot": "1x", "Exit": "10000x", "Wor": "none"} {
 		list, err := chosen(only)
 		switch {
 		case want == "none":
