@@ -26,7 +26,8 @@ var shadowed = []string{
 	"sti, load ss", "sti, pushf", "pushf, sti, popf, sti", "sti, ud2", "sti, syscall",
 }
 
-// lostInQEMU are the cases in which hvd/vcpu can't replace the shadow that QEMU 7.2 loses. SYSCALL is an invalid opcode here.
+// lostInQEMU are the cases in which hvd/vcpu can't replace the shadow that QEMU 7.2 loses. SYSCALL
+// is an invalid opcode here.
 var lostInQEMU = []string{
 	"sti, pushf", "sti, load ss", "sti, ud2", "sti, syscall",
 	"stepping: sti, load ss", "stepping: sti, ud2", "stepping: sti, syscall", "stepping: sti, rdtsc", "stepping: sti, mov cr3",

@@ -7,7 +7,8 @@ import (
 )
 
 // What a recorded guest may cost at any speed of its host. The log of a tick and the exits of a
-// request depend on that speed: image/bench has their goals, on a host whose clock counts instructions.
+// request depend on that speed: image/bench has their goals, on a host whose clock counts
+// instructions.
 const (
 	maxIdleExits   = 3.0  // a tick of Debian's 250 Hz
 	maxBootResyncs = 30.0 // MB that the resyncs of a boot to Redis ship

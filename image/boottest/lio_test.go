@@ -13,7 +13,8 @@ import (
 var lioFlag = flag.Bool("lio.all", false, "TestLIO: run all parts; make lio")
 
 // TestLIO runs the initiator's and the volume's tests against Linux's own target, which lives in a kernel: in that of an emulated machine.
-// Those that cut connections take minutes and need -lio.all (make lio), which also tries a newer kernel.
+// Those that cut connections take minutes and need -lio.all (make lio), which also tries a newer
+// kernel.
 func TestLIO(t *testing.T) {
 	needTools(t, qemu)
 	if !*lioFlag {

@@ -6,9 +6,10 @@ import (
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
-// TestNativeMixedRoles has two guests on one pair, each with its primary on another host, and kills one host after the other. The guest
-// whose primary dies goes on on the other host, the one whose secondary dies stays there, and no client of either loses anything. At last
-// one of them is rebooted.
+// TestNativeMixedRoles has two guests on one pair, each with its primary on another host, and kills
+// one host after the other. The guest whose primary dies goes on on the other host, the one whose
+// secondary dies stays there, and no client of either loses anything. At last one of them is
+// rebooted.
 func TestNativeMixedRoles(t *testing.T) {
 	first := startPair(t, pairlab.Config{Twin: true, Native: nativeHost(t)})
 	twin, hosts := first.pair.Twin(), pairlab.Names

@@ -56,8 +56,8 @@ func logIn(t *testing.T, l *lab.Lab, h *lab.Host, password string) string {
 	return s.Sentence
 }
 
-// TestCertificate gives a host a certificate for its pages: gokrazy's is served with it then, and ours. Chromium
-// logs in there, and must show the status.
+// TestCertificate gives a host a certificate for its pages: gokrazy's is served with it then, and
+// ours. Chromium logs in there, and must show the status.
 func TestCertificate(t *testing.T) {
 	l := startBeside(t)
 	given, err := hostkey.BrowserCertificate(hostkey.New())

@@ -6,9 +6,10 @@ import (
 	"testing"
 )
 
-// missed lists the goals that a demo's figures miss, beside its verdict. They are counts that a slow
-// computer can't raise. Exits, resyncs and delays depend on its speed: image/bench has the goals for
-// exits, by counted instructions, and hvd/sim's TestOutputDelay counts an effect's round trips.
+// missed lists the goals that a demo's figures miss, beside its verdict. They are counts that a
+// slow computer can't raise. Exits, resyncs and delays depend on its speed: image/bench has the
+// goals for exits, by counted instructions, and hvd/sim's TestOutputDelay counts an effect's round
+// trips.
 func missed(r Result) (out []string) {
 	most := func(what string, is, limit float64) {
 		if !(is <= limit) { // not a number is a miss, too

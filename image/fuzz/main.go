@@ -2,8 +2,9 @@
 //
 //	go run ./image/fuzz [-for 1h | -each 2s] [-only REGEXP]
 //
-// "make fuzz" uses it. Compiling comes on top of the time. Go keeps an input that fails in the package's testdata/fuzz, where
-// go test runs it from then on. That input is printed, too, because CI keeps no files. The exit code is 1 if a target has failed. It imports nothing of ours.
+// "make fuzz" uses it. Compiling comes on top of the time. Go keeps an input that fails in the
+// package's testdata/fuzz, where go test runs it from then on. That input is printed, too, because
+// CI keeps no files. The exit code is 1 if a target has failed. It imports nothing of ours.
 package main
 
 import (

@@ -4,9 +4,9 @@
 //	go run ./image/gotest [ARGUMENTS OF go test]
 //
 // The Makefile uses it. The exit code is go test's, or 1 for a skip that skips.txt doesn't permit.
-// With -v it shows all that tests say. All that the tests leave behind goes when they end, also by Ctrl-C: processes,
-// mounts and temporary files (room.go). report.go is pure: events in, text out. It imports image/cache and image/guest, for where they
-// build.
+// With -v it shows all that tests say. All that the tests leave behind goes when they end, also by
+// Ctrl-C: processes, mounts and temporary files (room.go). report.go is pure: events in, text out.
+// It imports image/cache and image/guest, for where they build.
 package main
 
 import (

@@ -29,7 +29,8 @@ func (h *Host) withMachine(ctx context.Context, do func(*qemu.Machine, context.C
 	return do(m, ctx)
 }
 
-// Freeze stops the host's QEMU itself, or a native host's programs; its clock goes on. Thaw lets it go on.
+// Freeze stops the host's QEMU itself, or a native host's programs; its clock goes on. Thaw lets it
+// go on.
 func (h *Host) Freeze(ctx context.Context) error {
 	if m := h.native(); m != nil {
 		return m.Freeze()

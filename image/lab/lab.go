@@ -59,7 +59,8 @@ type Lab struct {
 	stores []*Network
 }
 
-// New makes a lab that keeps disks and consoles in dir and boots img, which native hosts don't need.
+// New makes a lab that keeps disks and consoles in dir and boots img, which native hosts don't
+// need.
 func New(dir string, img *disk.Image) (*Lab, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

@@ -36,6 +36,7 @@
 // A cell is run again if a host says that it stood still by itself: the computer may be busy. That excuses no lost write, no restart,
 // no divergence, and no late write.
 //
-// Times are figures: how long the takeover took, and the longest that a client waited, marked if the table has less. Emulated
-// hosts wait a second until they suspect each other; native and real ones wait 500 ms at most.
+// Times are figures: how long the takeover took, and the longest that a client waited, marked if
+// the table has less. Emulated hosts wait a second until they suspect each other; native and real
+// ones wait 500 ms at most.
 package matrix

@@ -28,7 +28,8 @@ var (
 			return err
 		},
 	}
-	// fatal are faults that cost a host its VMs. The daemon survives the first three, and so do its leaks.
+	// fatal are faults that cost a host its VMs. The daemon survives the first three, and so do its
+	// leaks.
 	fatal = []Fault{processesKilled, named("host-frozen", frozen(0)), networkCut, daemonKilled, killed}
 	// besides are faults that come on top. Those that may end the protection come only after the fatal
 	// one: no VM survives the death of its only copy.
@@ -75,7 +76,8 @@ type outage struct{ client, detection, live time.Duration }
 func SoakRandomly(ctx context.Context, pair *pairlab.Pair, seed uint64, failovers int, log func(string)) (report string, err error) {
 	s := &randomSoak{rng: rand.New(rand.NewPCG(seed, 0)), outages: map[string][]outage{}}
 	for n, guest := range pair.Guests() {
-		// One client for each, so that two cores have time left, and outages aren't those of a full computer.
+		// One client for each, so that two cores have time left, and outages aren't those of a full
+		// computer.
 		clients, err := load.Start(ctx, load.Config{Dial: guest.Dial, Clients: 1, Slots: loadSlots, Shared: 1})
 		if err != nil {
 			return "", err
@@ -106,8 +108,8 @@ func SoakRandomly(ctx context.Context, pair *pairlab.Pair, seed uint64, failover
 	return s.report(), used.err()
 }
 
-// round has the host with the most VMs lose them, and waits until all are protected again. primary is
-// the first guest's then.
+// round has the host with the most VMs lose them, and waits until all are protected again. primary
+// is the first guest's then.
 func (s *randomSoak) round(ctx context.Context, f Fault) (story, primary string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, roundHangs)
 	defer cancel()
@@ -201,7 +203,8 @@ func (s *randomSoak) failOver(ctx context.Context, f Fault, victim string, guest
 	return outages, nil
 }
 
-// check waits for the protection, and checks what must hold for each guest. It returns the first one's primary.
+// check waits for the protection, and checks what must hold for each guest. It returns the first
+// one's primary.
 func (s *randomSoak) check(ctx context.Context) (primary string, err error) {
 	for _, t := range slices.Backward(s.guests) {
 		if primary, err = t.rig.WaitProtected(ctx); err == nil {

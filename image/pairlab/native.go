@@ -40,7 +40,8 @@ func (p *Pair) modelAgent(ctx context.Context, command string, args, out any) er
 	return fmt.Errorf("the model guest doesn't know %s", command)
 }
 
-// powerCable shows a native host's partner by the carrier of the direct cable whether the host has power.
+// powerCable shows a native host's partner by the carrier of the direct cable whether the host has
+// power.
 func (p *Pair) powerCable(name string, on bool) error {
 	if peer := p.hosts[peerOf(name)]; p.Native() && peer.Off() == nil {
 		return peer.Plug(context.Background(), DirectNIC, on)

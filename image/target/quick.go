@@ -15,8 +15,8 @@ const wakeUp = unix.Signal(35)
 
 // hurryLogins cuts short the second that istgt sleeps in each login, with a lock that other logins
 // wait for (istgt_iscsi_drop_old_conns). That is the first sleep of a connection's thread, and
-// istgt's own wake-up signal ends it. Later sleeps protect memory that is about to be freed, and are
-// left alone.
+// istgt's own wake-up signal ends it. Later sleeps protect memory that is about to be freed, and
+// are left alone.
 func (t *Target) hurryLogins() {
 	const every, lookFor = 20 * time.Millisecond, 5 * time.Second
 	pid, sleeping := t.cmd.Process.Pid, fmt.Append(nil, unix.SYS_CLOCK_NANOSLEEP, " ")

@@ -4,8 +4,8 @@
 //
 //	go run ./image/internal/delays OUT DIRECTORY...
 //
-// OUT is a directory; it gets overlay.json. The packages are those in and below each DIRECTORY. Their
-// tests stay as they are, and so do all line numbers.
+// OUT is a directory; it gets overlay.json. The packages are those in and below each DIRECTORY.
+// Their tests stay as they are, and so do all line numbers.
 package main
 
 import (

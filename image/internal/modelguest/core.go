@@ -1,6 +1,7 @@
 // Package modelguest is a guest that needs no KVM: Go code behind machine.Core, with all its state
-// in guest memory. Everything around it is the product's: it is loaded from its disk as a kernel is,
-// drives the virtio disk and network card, and is recorded, replayed and transferred as Linux is.
+// in guest memory. Everything around it is the product's: it is loaded from its disk as a kernel
+// is, drives the virtio disk and network card, and is recorded, replayed and transferred as Linux
+// is.
 //
 // It serves a key-value store with Redis' replies, so that the clients of image/load judge it.
 // A request is answered after its write and a flush.

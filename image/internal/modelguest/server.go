@@ -18,7 +18,8 @@ const netHeader = 12
 // maxBatch bounds the frames of one commit, so that its writes fit the disk's queue.
 const maxBatch = 32
 
-// receive executes requests that have come. Their replies wait in the queue until they are published.
+// receive executes requests that have come. Their replies wait in the queue until they are
+// published.
 func (g guest) receive() {
 	if g.get(nextFrame) == uint64(receiveQueue.used(g)) {
 		return
@@ -105,7 +106,8 @@ func (g guest) answer(d datagram) {
 	g.send(d.reply(g.view(uint64(s+replyText), g.get(s+replyLength))))
 }
 
-// execute carries out a command, and returns the reply. Beside Redis' PING, GET, SET and INCR there are
+// execute carries out a command, and returns the reply. Beside Redis' PING, GET, SET and INCR there
+// are
 //
 //	INFO                      the boot's ID and the uptime in ns
 //	LOAD pages blocks spin    see Load
@@ -145,8 +147,8 @@ func (g guest) execute(words []string) string {
 	return "-ERR unknown command"
 }
 
-// The store is a hash table of records: a key and a value, each padded with zeros. No record crosses
-// a sector, so none is ever torn.
+// The store is a hash table of records: a key and a value, each padded with zeros. No record
+// crosses a sector, so none is ever torn.
 const (
 	maxText, recordSize = 64, 2 * maxText
 	tableBytes          = 2 << 20
@@ -176,7 +178,8 @@ func (g guest) lookUp(key string) string {
 	return ""
 }
 
-// store changes the table, and queues the write of the record's sector. It returns done, or an error.
+// store changes the table, and queues the write of the record's sector. It returns done, or an
+// error.
 func (g guest) store(key, value, done string) string {
 	offset, ok := g.record(key)
 	if !ok || len(key) > maxText || len(value) > maxText {

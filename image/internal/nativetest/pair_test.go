@@ -1,5 +1,5 @@
-// Package nativetest has the tests of a native pair: the product's processes with the timings of real
-// servers, and the model guest. With -race, the hosts are built with the detector, too.
+// Package nativetest has the tests of a native pair: the product's processes with the timings of
+// real servers, and the model guest. With -race, the hosts are built with the detector, too.
 package nativetest
 
 import (

@@ -2,8 +2,8 @@
 //
 //	go run ./image/internal/releasecheck .ci/release-steps
 //
-// It remembers the steps that have passed on the present sources, and leaves them out the next time.
-// So a check that was interrupted goes on where it stopped. A step that fails doesn't end it.
+// It remembers the steps that have passed on the present sources, and leaves them out the next
+// time. So a check that was interrupted goes on where it stopped. A step that fails doesn't end it.
 package main
 
 import (

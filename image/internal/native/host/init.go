@@ -29,7 +29,8 @@ type host struct {
 	daemon  atomic.Pointer[os.Process]
 }
 
-// runInit sets the host up, keeps its daemon running and carries out requests until the lab is gone.
+// runInit sets the host up, keeps its daemon running and carries out requests until the lab is
+// gone.
 func runInit(config string) error {
 	if os.Getpid() != 1 { // else it would take this computer's mounts and processes for its own
 		return errors.New("init has no namespaces of its own")

@@ -1,5 +1,6 @@
 // Command host is all programs of a native host (see package native): its init, and hvd's daemon,
-// warden and jailed process, as hvd's main starts them but with the model guest in the place of KVM.
+// warden and jailed process, as hvd's main starts them but with the model guest in the place of
+// KVM.
 package main
 
 import (
