@@ -4,9 +4,9 @@
 //
 // It runs on both kinds of pair of image/pairlab: native ones in image/internal/nativetest, and
 // emulated ones in image/boottest. Cell.Native says which cells need no emulator. random.go draws
-// faults for a native pair with many VMs.
-// It imports image/{load,pairlab},
-// image/target/proxy, image/lab and image/lab/{ether,transcript}, hvd/api, ftlink/pair and appliance/agent/wire.
+// faults for a native pair with many VMs. It imports image/{load,pairlab}, image/target/proxy,
+// image/lab and image/lab/{ether,transcript}, image/internal/modelguest, hvd/api, ftlink/pair and
+// appliance/agent/wire.
 //
 // # What a cell is
 //
@@ -21,8 +21,8 @@
 // The cells in which the guest runs on one host alone come last, and leave it so (alone.go).
 //
 // Each cell gets a native pair of its own. One boot of an emulated pair serves all cells, one after
-// another. The guest must have the same boot_id throughout,
-// but for the cells that say otherwise. The clients are the same, too, each with one connection for its life.
+// another. The guest must have the same boot_id throughout, but for the cells that say otherwise.
+// The clients are the same, too, each with one connection for its life.
 //
 // # What is checked
 //
