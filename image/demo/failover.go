@@ -121,7 +121,7 @@ func (s *scenario) finish(ctx context.Context) error {
 	}
 	s.tally.look(ctx, s.pair, true)
 	if s.opt.keep {
-		return nil
+		return s.pair.WaitFit(ctx) // until then, duet status reports the cable
 	}
 	s.stopLoad()
 	begin := time.Now()
