@@ -91,13 +91,20 @@ func (g *growth) note(ctx context.Context, t *Trial, primary string, warm bool) 
 		g.first = map[string]use{}
 	}
 	for _, host := range pairlab.Names {
-		u, err := t.use(ctx, host)
-		if err != nil {
-			return "", err
-		}
 		role := host + " as secondary"
 		if host == primary {
 			role = host + " as primary"
+		}
+		u, err := t.use(ctx, host)
+		// A daemon that is asking its VMs has a connection to each. That passes, and a leak doesn't.
+		first, known := g.first[role]
+		for try := 0; err == nil && known && try < samples && u.grew(first) != nil; try++ {
+			if err = pairlab.Sleep(ctx, sampleEvery); err == nil {
+				u, err = t.use(ctx, host)
+			}
+		}
+		if err != nil {
+			return "", err
 		}
 		g.last[role] = u
 		lines += fmt.Sprintf("\n    %s: %v", role, u)
@@ -107,6 +114,9 @@ func (g *growth) note(ctx context.Context, t *Trial, primary string, warm bool) 
 	}
 	return lines, nil
 }
+
+// How often, and how long apart, a use that has grown is measured again.
+const samples, sampleEvery = 10, 150 * time.Millisecond
 
 func (g *growth) err() error {
 	var errs []error
