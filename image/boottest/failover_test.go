@@ -79,7 +79,7 @@ func TestNativeOperations(t *testing.T) {
 func nativeHost(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "host")
-	if err := native.Build(t.Context(), path, false); err != nil {
+	if err := native.Build(t.Context(), path); err != nil {
 		t.Fatal(err)
 	}
 	return path

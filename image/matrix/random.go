@@ -143,8 +143,9 @@ func (s *randomSoak) round(ctx context.Context, f Fault) (story, primary string,
 	if err = errors.Join(err, failed); err == nil {
 		err = f.heal(ctx, s.rig, victim)
 	}
-	if others.Wait(); errors.Join(err, errors.Join(errs...)) != nil {
-		return story, "", errors.Join(err, errors.Join(errs...))
+	others.Wait()
+	if err := errors.Join(err, errors.Join(errs...)); err != nil {
+		return story, "", err
 	}
 	primary, err = s.check(ctx)
 	return story, primary, err

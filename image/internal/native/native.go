@@ -23,6 +23,8 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -34,8 +36,15 @@ import (
 	"github.com/duet-ft/duet/image/progress"
 )
 
-// Build compiles the hosts' program to path, with the race detector if asked.
-func Build(ctx context.Context, path string, race bool) error {
+// Race reports whether this program was built with the race detector.
+func Race() bool {
+	info, _ := debug.ReadBuildInfo()
+	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
+// Build compiles the hosts' program to path, with the race detector if this program has it.
+func Build(ctx context.Context, path string) error {
+	race := Race()
 	cmd := child.Command(ctx, "go", "build", "-buildvcs=false", fmt.Sprint("-race=", race), "-o", path,
 		"github.com/duet-ft/duet/image/internal/native/host")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED="+map[bool]string{false: "0", true: "1"}[race])

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -32,9 +31,8 @@ func TestMain(m *testing.M) {
 }
 
 var program = sync.OnceValues(func() (string, error) {
-	info, _ := debug.ReadBuildInfo()
 	path := filepath.Join(buildDir, "host")
-	return path, native.Build(context.Background(), path, slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}))
+	return path, native.Build(context.Background(), path)
 })
 
 // hangs is after how long a test of one pair counts as hung. The longest fault lasts two minutes.

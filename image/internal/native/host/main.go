@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime/debug"
-	"slices"
 	"syscall"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -23,6 +21,7 @@ import (
 	"github.com/duet-ft/duet/hvd/vmproc"
 	"github.com/duet-ft/duet/hvd/warden"
 	"github.com/duet-ft/duet/image/internal/modelguest"
+	"github.com/duet-ft/duet/image/internal/native"
 )
 
 // program is where a host has this program.
@@ -81,8 +80,7 @@ func runJailed(ctx context.Context) error {
 
 // jail is the product's, as far as the build and the user namespace allow.
 func jail(user int) error {
-	info, _ := debug.ReadBuildInfo()
-	if slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+	if native.Race() {
 		return nil // the detector's C library needs system calls that the jail refuses
 	}
 	if rule, _ := os.ReadFile("/proc/self/setgroups"); string(rule) == "deny\n" { // started without root
