@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
-	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -63,21 +63,19 @@ func TestSilentProcess(t *testing.T) {
 		t.Fatal("a guest that may run alone was ended, as there is a new partner")
 	}
 
-	told := make(chan string, 10)
+	// The two requests that timed out are still queued, and are served at any time from now on.
+	var introduced atomic.Int32
 	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		told <- r.Method + " " + r.URL.Path
+		if r.Method == http.MethodPost && r.URL.Path == "/v1/vm/peer" {
+			introduced.Add(1)
+		}
 		fmt.Fprint(w, `{"live": true}`)
 	}))
 	for range 2 { // the second time there is nobody to be told
 		f.IntroduceLate(t.Context())
 	}
-	close(told)
-	var all []string
-	for line := range told {
-		all = append(all, line)
-	}
-	if got := strings.Join(all, ", "); !strings.HasSuffix(got, "GET /v1/vm, POST /v1/vm/peer") || strings.Count(got, "POST") != 1 || ended {
-		t.Errorf("the process was asked %s; ended: %v", got, ended)
+	if n := introduced.Load(); n != 1 || ended {
+		t.Errorf("the process was told of the partner %d times; ended: %v", n, ended)
 	}
 }
 
