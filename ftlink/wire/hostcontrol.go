@@ -37,9 +37,11 @@ type Fitness struct {
 
 // Order is what a user wants of a VM that runs on the other host.
 type Order struct {
-	N      uint64 `json:"n"`      // number of the order on this stream, from 1 on
-	VM     string `json:"vm"`     // its name
-	Action string `json:"action"` // shutdown, stop, switchover; "give way": change none of its disks for a while; "echo": only answer
+	N  uint64 `json:"n"`  // number of the order on this stream, from 1 on
+	VM string `json:"vm"` // its name
+	// Action is shutdown, stop or switchover; "give way": change none of its disks for a while;
+	// "reread": its definition has changed; "echo": only answer.
+	Action string `json:"action"`
 }
 
 // Outcome answers an Order.

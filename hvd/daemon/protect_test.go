@@ -1,10 +1,12 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -59,5 +61,31 @@ func TestProtection(t *testing.T) {
 	var e *api.Error
 	if _, err := c.Unprotect(ctx, "web"); !errors.As(err, &e) || e.Status != 404 {
 		t.Errorf("a VM that isn't there: %v", err)
+	}
+}
+
+// TestProtectionReachesPartner checks that the partner knows of a change when the command returns,
+// and not only after it has polled the volume: the user's next command may move the VM there.
+func TestProtectionReachesPartner(t *testing.T) {
+	a, b := both(t)
+	if _, err := define.Create(deadline(t), a.format(t), definition("db", 64)); err != nil {
+		t.Fatal(err)
+	}
+	a.start(t)
+	b.start(t)
+	onA, onB, ctx := a.client(t, "s3cret"), b.client(t, "s3cret"), deadline(t)
+	a.eventually(t, "a knows that b has VM db", func() bool {
+		s, err := onA.Status(ctx)
+		return err == nil && len(s.VMs) == 1 && s.Partner != nil && len(s.Partner.VMs) == 1 && s.Host.Session == "ok"
+	})
+	for i := range 6 {
+		change := []func(context.Context, string) (api.VM, error){onA.Unprotect, onA.Protect}[i%2]
+		here, err := change(ctx, "db")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if there, err := onB.VM(ctx, "db"); err != nil || there.Unprotected != here.Unprotected {
+			t.Fatalf("change %d: unprotected is %v on a, and %v on b (%v)", i, here.Unprotected, there.Unprotected, err)
+		}
 	}
 }

@@ -193,11 +193,6 @@ func (p *Pair) StartAlone(ctx context.Context, name string) error {
 		return err
 	}
 	_, err := p.API(name).Protect(ctx, p.guest.name)
-	if err == nil && p.Native() {
-		// The model guest is seeded before the other host has read the definition again. Given the
-		// VM that early, it would drop its secondary.
-		_, err = p.API(p.Peer(name)).Protect(ctx, p.guest.name)
-	}
 	return err
 }
 

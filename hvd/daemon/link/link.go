@@ -60,6 +60,8 @@ type Host interface {
 	Learned(now api.Partner)
 	// GiveWay ends what this host does by itself to a VM's disks, which a user of the partner changes.
 	GiveWay(vm string) error
+	// Reread reads a VM's definition, which a user of the partner has changed, and acts on it.
+	Reread(ctx context.Context, vm string) error
 	// Obey has a VM do what a user of the partner wants.
 	Obey(ctx context.Context, vm, action string) error
 }

@@ -17,6 +17,10 @@ import (
 const (
 	// giveWay is the order to stop zeroing a VM's new disks, which a host gives its partner when a user wants them changed.
 	giveWay = "give way"
+	// reread is the order to read the definitions now, and rereadLimit how long a user waits for that.
+	// A partner that misses it, or is too old to know it, reads them within seconds by itself.
+	reread      = "reread"
+	rereadLimit = 2 * time.Second
 	// maxOrders is how many of its partner's orders a host carries out at once.
 	maxOrders = 8
 	// orderLimit bounds what an order may take: a switchover waits for its VM.
@@ -158,6 +162,13 @@ func (l *Link) GiveWay(ctx context.Context, vm string) bool {
 	return l.orders.to() != nil && l.order(ctx, vm, giveWay) == nil
 }
 
+// Reread has the partner act on a VM's changed definition, if it can be reached.
+func (l *Link) Reread(ctx context.Context, vm string) {
+	ctx, cancel := context.WithTimeout(ctx, rereadLimit)
+	defer cancel()
+	_ = l.order(ctx, vm, reread)
+}
+
 // obey carries out a partner's order, and says how it went.
 func (l *Link) obey(c *session.Conn, peer string, o wire.Order) {
 	r := wire.Outcome{N: o.N, Status: http.StatusOK}
@@ -179,7 +190,7 @@ func (l *Link) carryOut(peer string, o wire.Order) error {
 		l.cfg.Report.Log(fmt.Sprintf("VM %s: host %s changes its disks for a user, so this host doesn't zero them meanwhile", o.VM, peer))
 		return l.cfg.Host.GiveWay(o.VM)
 	}
-	if obeyed[o.Action] == "" {
+	if obeyed[o.Action] == "" && o.Action != reread {
 		return api.Errorf(http.StatusNotFound, "a partner can't have a VM %.40s", o.Action)
 	}
 	if !l.orders.take() {
@@ -188,6 +199,9 @@ func (l *Link) carryOut(peer string, o wire.Order) error {
 	defer l.orders.finish()
 	ctx, cancel := context.WithTimeout(context.Background(), orderLimit)
 	defer cancel()
+	if o.Action == reread {
+		return l.cfg.Host.Reread(ctx, o.VM)
+	}
 	if err := l.cfg.Host.Obey(ctx, o.VM, o.Action); err != nil {
 		return err
 	}

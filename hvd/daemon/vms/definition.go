@@ -277,14 +277,32 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 		return nil, err
 	}
 	s.cfg.Report.Event(api.EventCommand, api.ReasonDefinitionChanged, name, "a user changed its definition: "+define.Told(was, next))
-	if err := s.cfg.Volume.Changed(ctx); err != nil {
+	if err := s.publish(ctx, name); err != nil {
 		return nil, err
+	}
+	return define.Text(next)
+}
+
+// Reread implements link.Host: it reads the definitions, and tells a VM's process what has changed.
+func (s *Definitions) Reread(ctx context.Context, name string) error {
+	if err := s.cfg.Volume.Changed(ctx); err != nil {
+		return err
 	}
 	if v := s.cfg.Fleet.Find(name); v != nil {
 		v.TellHardware(ctx)
 		v.TellProtection(ctx)
 	}
-	return define.Text(next)
+	return nil
+}
+
+// publish has both hosts act on a changed definition. Otherwise a user could move the VM to a host
+// that still goes by the old one, and drops the secondary, for example.
+func (s *Definitions) publish(ctx context.Context, name string) error {
+	if err := s.Reread(ctx, name); err != nil {
+		return err
+	}
+	s.cfg.Link.Reread(ctx, name)
+	return nil
 }
 
 // whileStopped holds a VM, so that no host starts it, and changes it. why says what it has to be stopped for.
@@ -313,13 +331,8 @@ func (s *Definitions) Protect(ctx context.Context, name string, on bool) (api.VM
 		reason, what = api.ReasonProtectionOn, "a user has it protected again: the other host gets a copy"
 	}
 	s.cfg.Report.Event(api.EventCommand, reason, name, what)
-	if err := s.cfg.Volume.Changed(ctx); err != nil {
+	if err := s.publish(ctx, name); err != nil {
 		return api.VM{}, err
 	}
-	v, err := s.find(name)
-	if err != nil {
-		return api.VM{}, err
-	}
-	v.TellProtection(ctx)
-	return s.look(ctx, v), nil
+	return s.VM(ctx, name)
 }
