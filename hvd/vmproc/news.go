@@ -92,10 +92,12 @@ func (n *news) reissued(requests int) {
 func (n *news) time(e pair.Event, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	since := float64(now.Sub(n.heard).Microseconds()) / 1000
+	ms := func(from time.Time) float64 { return float64(now.Sub(from).Microseconds()) / 1000 }
+	// A primary that has lost the volume is still heard, so n.heard moves during a failover.
+	since := n.failing.DetectionMS + ms(n.failing.At)
 	switch {
 	case e.Role == pair.Consuming:
-		n.failing = api.Failover{At: now, Cause: e.What, CauseReason: e.CauseReason, DetectionMS: since}
+		n.failing = api.Failover{At: now, Cause: e.What, CauseReason: e.CauseReason, DetectionMS: ms(n.heard)}
 		n.timing = true
 	case !n.timing:
 	case e.Role == pair.Fencing:

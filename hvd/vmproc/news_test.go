@@ -25,6 +25,7 @@ func TestFailoverTimes(t *testing.T) {
 			n.time(e, begin.Add(time.Duration(i+1)*100*time.Millisecond))
 			if r == pair.Fencing {
 				n.reissued(7)
+				n.heard = begin.Add(time.Duration(i+1) * 100 * time.Millisecond) // changes nothing
 			}
 		}
 		f := n.failover

@@ -213,7 +213,7 @@ func TestWindow(t *testing.T) {
 	w := r.end(at(800))
 	want := Window{
 		From: at(0), To: at(800), Requests: 5, Median: 15 * time.Millisecond, P99: 670 * time.Millisecond,
-		Longest: 670 * time.Millisecond, Gap: 680 * time.Millisecond,
+		Longest: 670 * time.Millisecond, Gap: 680 * time.Millisecond, GapEnd: at(700),
 	}
 	if w != want {
 		t.Errorf("got  %+v\nwant %+v", w, want)

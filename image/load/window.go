@@ -16,8 +16,9 @@ type Window struct {
 	// Median, P99 and Longest are latencies, of those answered in the window. The longest of all times is kept, the
 	// others are of the last 65,536 requests.
 	Median, P99, Longest time.Duration
-	// Gap is the longest that any one connection went without an answer.
-	Gap time.Duration
+	// Gap is the longest that any one connection went without an answer, which lasted until GapEnd.
+	Gap    time.Duration
+	GapEnd time.Time
 }
 
 // Rate is in requests a second.
@@ -27,6 +28,12 @@ func (w Window) Rate() float64 {
 		return 0
 	}
 	return float64(w.Requests) / d
+}
+
+func (w *Window) waited(from, until time.Time) {
+	if gap := until.Sub(from); gap > w.Gap {
+		w.Gap, w.GapEnd = gap, until
+	}
 }
 
 // recorder collects one window. It is pure; times are given.
@@ -54,7 +61,7 @@ func (r *recorder) answer(connection int, sent, got time.Time) {
 	}
 	r.w.Requests++
 	r.w.Longest = max(r.w.Longest, latency)
-	r.w.Gap = max(r.w.Gap, got.Sub(r.last[connection]))
+	r.w.waited(r.last[connection], got)
 	r.last[connection] = got
 }
 
@@ -66,7 +73,7 @@ func (r *recorder) end(now time.Time) Window {
 	w := r.w
 	w.To = now
 	for _, t := range r.last {
-		w.Gap = max(w.Gap, now.Sub(t))
+		w.waited(t, now)
 	}
 	if len(r.latencies) > 0 {
 		sorted := slices.Clone(r.latencies)

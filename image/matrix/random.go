@@ -67,8 +67,9 @@ type randomSoak struct {
 	outages map[string][]outage // of those that met no other fault, by their cause
 }
 
-// outage is one VM's at one failover.
-type outage struct{ client, detection, live time.Duration }
+// outage is one VM's at one failover: how long its client waited, and how long after the detection
+// of the fault the guest ran and the client was answered.
+type outage struct{ client, live, answered time.Duration }
 
 // SoakRandomly has the guests of a native pair fail over that often, under random faults on top of
 // each other. It fails if anything is lost, or if the hosts' programs use more and more. The report
@@ -197,8 +198,8 @@ func (s *randomSoak) failOver(ctx context.Context, f Fault, victim string, guest
 			return nil, err
 		}
 		if f := vm.Failover; f != nil && f.At.After(begun) { // else it was a switchover
-			ms := func(n float64) time.Duration { return time.Duration(n * float64(time.Millisecond)) }
-			outages = append(outages, outage{t.load.Window().Gap, ms(f.DetectionMS), ms(f.LiveMS)})
+			w, live := t.load.Window(), (f.LiveMS-f.DetectionMS)*float64(time.Millisecond)
+			outages = append(outages, outage{w.Gap, time.Duration(live), w.GapEnd.Sub(f.At)})
 		}
 	}
 	return outages, nil
@@ -233,9 +234,9 @@ func (s *randomSoak) report() string {
 		fmt.Fprintf(&b, "\n%-18s %5d", name, len(list))
 		for _, of := range []func(outage) time.Duration{
 			func(o outage) time.Duration { return o.client },
-			func(o outage) time.Duration { return o.detection },
-			func(o outage) time.Duration { return o.live - o.detection },
-			func(o outage) time.Duration { return o.client - o.detection },
+			func(o outage) time.Duration { return o.client - o.answered },
+			func(o outage) time.Duration { return o.live },
+			func(o outage) time.Duration { return o.answered },
 		} {
 			slices.SortFunc(list, func(x, y outage) int { return int(of(x) - of(y)) })
 			if n := len(list); n > 0 {
