@@ -2,12 +2,12 @@
 //
 //	go run ./image/internal/releasecheck .ci/release-steps
 //
-// It remembers the steps that have passed on the present sources, and leaves them out the next
-// time. So a check that was interrupted goes on where it stopped. A step that fails doesn't end it.
+// It remembers on which sources each step has passed, so a check that was interrupted goes on where
+// it stopped. After a fix, the steps that have never passed come first, and then those that passed
+// before the fix. A step that fails doesn't end the check.
 package main
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -17,6 +17,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"text/tabwriter"
@@ -47,7 +48,7 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	c := check{dir: filepath.Join(".cache", "release-check", id), out: os.Stdout, do: runMake}
+	c := check{dir: filepath.Join(".cache", "release-check"), sources: id, out: os.Stdout, do: runMake}
 	return c.run(ctx, steps(string(text)))
 }
 
@@ -78,11 +79,20 @@ func runMake(ctx context.Context, step string, log io.Writer) error {
 	return cmd.Run()
 }
 
-// check keeps a log for each step in dir, and beside it the time of one that has passed.
+// check keeps a log for each step in dir, and beside it the sources and the time of its last pass.
 type check struct {
-	dir string
-	out io.Writer
-	do  func(ctx context.Context, step string, log io.Writer) error
+	dir     string
+	sources string
+	out     io.Writer
+	do      func(ctx context.Context, step string, log io.Writer) error
+}
+
+// result is a row of the table.
+type result struct {
+	step, base string // base is the path of its files, without their suffixes
+	passedOn   string // the sources; empty if it never has, or has failed since
+	took       time.Duration
+	failed     bool
 }
 
 var unfitForNames = regexp.MustCompile(`[^\w=.-]+`)
@@ -91,46 +101,70 @@ func (c check) run(ctx context.Context, steps []string) error {
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
 		return err
 	}
-	var table bytes.Buffer
-	rows, open := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0), 0
-	fmt.Fprintln(rows, "step\tresult\ttook\t")
-	for i, step := range steps {
-		base := filepath.Join(c.dir, unfitForNames.ReplaceAllString(step, "_"))
-		result, note := "passed", ""
-		kept, err := os.ReadFile(base + ".passed")
-		took, _ := time.ParseDuration(string(kept)) // none for a step that is still to do
-		if err != nil && ctx.Err() == nil {
-			fmt.Fprintf(c.out, "step %d of %d: make %s; its output is in %s.log\n", i+1, len(steps), step, base)
-			if took, err = c.step(ctx, step, base); err != nil {
-				result, note = "FAILED", base+".log"
-			}
+	var all, never, earlier []*result
+	for _, step := range steps {
+		r := &result{step: step, base: filepath.Join(c.dir, unfitForNames.ReplaceAllString(step, "_"))}
+		kept, _ := os.ReadFile(r.base + ".passed") // none for a step that is still to do
+		_, _ = fmt.Sscan(string(kept), &r.passedOn, &r.took)
+		switch all = append(all, r); {
+		case r.passedOn == "":
+			never = append(never, r)
+		case r.passedOn != c.sources:
+			earlier = append(earlier, r)
 		}
-		if err != nil {
-			if open++; ctx.Err() != nil {
-				result = "to do"
-			}
-		} else if took > limit {
-			note = "over an hour: split it"
-		}
-		fmt.Fprintf(rows, "make %s\t%s\t%v\t%s\n", step, result, took, note)
 	}
-	rows.Flush()
-	if fmt.Fprint(c.out, "\n", &table); open > 0 {
-		return fmt.Errorf("%d of %d steps haven't passed; make release-check goes on with them", open, len(steps))
+	open := append(never, earlier...)
+	for i, r := range open {
+		if ctx.Err() != nil {
+			break
+		}
+		fmt.Fprintf(c.out, "step %d of %d: make %s; its output is in %s.log\n", i+1, len(open), r.step, r.base)
+		if err := c.step(ctx, r); err != nil {
+			return err
+		}
+	}
+	c.table(all)
+	if open = slices.DeleteFunc(open, func(r *result) bool { return r.passedOn == c.sources }); len(open) > 0 {
+		return fmt.Errorf("%d of %d steps haven't passed on these sources; make release-check goes on with them", len(open), len(all))
 	}
 	return nil
 }
 
-func (c check) step(ctx context.Context, step, base string) (took time.Duration, err error) {
-	log, err := os.Create(base + ".log")
+// step runs one step and records how it ended, unless it was interrupted.
+func (c check) step(ctx context.Context, r *result) error {
+	log, err := os.Create(r.base + ".log")
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer log.Close()
 	begun := time.Now()
-	err = c.do(ctx, step, log)
-	if took = time.Since(begun).Round(time.Second); err != nil {
-		return took, err
+	if err = c.do(ctx, r.step, log); err != nil && ctx.Err() != nil {
+		return nil
 	}
-	return took, os.WriteFile(base+".passed", []byte(took.String()), 0o644)
+	if r.took, r.failed = time.Since(begun).Round(time.Second), err != nil; r.failed {
+		r.passedOn = ""
+		return os.RemoveAll(r.base + ".passed")
+	}
+	r.passedOn = c.sources
+	return os.WriteFile(r.base+".passed", fmt.Appendf(nil, "%s %d\n", r.passedOn, r.took), 0o644)
+}
+
+func (c check) table(all []*result) {
+	rows := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
+	defer rows.Flush()
+	fmt.Fprintln(rows, "\nstep\tresult\ttook\t")
+	for _, r := range all {
+		word, note := "passed", ""
+		switch {
+		case r.failed:
+			word, note = "FAILED", r.base+".log"
+		case r.passedOn == "":
+			word = "to do"
+		case r.passedOn != c.sources:
+			word, note = "to do", "passed on other sources"
+		case r.took > limit:
+			note = "over an hour: split it"
+		}
+		fmt.Fprintf(rows, "make %s\t%s\t%v\t%s\n", r.step, word, r.took, note)
+	}
 }

@@ -16,7 +16,7 @@ func TestGoesOnWhereItStopped(t *testing.T) {
 	var ran []string
 	var out strings.Builder
 	broken := true
-	c := check{dir: t.TempDir(), out: &out, do: func(ctx context.Context, step string, _ io.Writer) error {
+	c := check{dir: t.TempDir(), sources: "first", out: &out, do: func(ctx context.Context, step string, _ io.Writer) error {
 		switch ran = append(ran, step); {
 		case broken && step == all[1]:
 			return errors.New("exit status 2")
@@ -33,5 +33,10 @@ func TestGoesOnWhereItStopped(t *testing.T) {
 	ran, broken = nil, false
 	if err := c.run(t.Context(), all); err != nil || !slices.Equal(ran, all[1:]) {
 		t.Errorf("the second run: %v, ran %q", err, ran)
+	}
+	// After a change all steps run again, beginning with one that has never passed.
+	ran, c.sources = nil, "second"
+	if err := c.run(t.Context(), append(all, "five")); err != nil || !slices.Equal(ran, append([]string{"five"}, all...)) {
+		t.Errorf("on other sources: %v, ran %q", err, ran)
 	}
 }
