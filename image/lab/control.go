@@ -29,21 +29,30 @@ func (h *Host) withMachine(ctx context.Context, do func(*qemu.Machine, context.C
 	return do(m, ctx)
 }
 
-// Freeze stops the host's QEMU itself, or a native host's programs; its clock goes on. Thaw lets it
-// go on.
-func (h *Host) Freeze(ctx context.Context) error {
-	if m := h.native(); m != nil {
-		return m.Freeze()
-	}
-	return h.withMachine(ctx, func(m *qemu.Machine, _ context.Context) error { return m.Freeze() })
+// freezer is a machine that can be stopped from outside while its clock goes on.
+type freezer interface {
+	Freeze() error
+	Thaw() error
+	Throttle(ctx context.Context, share float64) error
 }
 
-// Thaw undoes Freeze.
-func (h *Host) Thaw(ctx context.Context) error {
-	if m := h.native(); m != nil {
-		return m.Thaw()
+func (h *Host) withFreezer(do func(freezer) error) error {
+	m, ok := h.lastBooted().(freezer)
+	if !ok {
+		return fmt.Errorf("host %s is off, or in Bochs", h.cfg.Name)
 	}
-	return h.withMachine(ctx, func(m *qemu.Machine, _ context.Context) error { return m.Thaw() })
+	return do(m)
+}
+
+// Freeze stops the host's QEMU itself, or a native host's programs; its clock goes on.
+func (h *Host) Freeze(context.Context) error { return h.withFreezer(freezer.Freeze) }
+
+// Thaw undoes Freeze.
+func (h *Host) Thaw(context.Context) error { return h.withFreezer(freezer.Thaw) }
+
+// Throttle lets the host run for a share of the time, between 0 and 1, until ctx ends.
+func (h *Host) Throttle(ctx context.Context, share float64) error {
+	return h.withFreezer(func(m freezer) error { return m.Throttle(ctx, share) })
 }
 
 // FlipBits changes a bit wherever the host's memory has text, and returns in how many places.

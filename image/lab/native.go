@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/internal/native"
@@ -60,27 +59,6 @@ func (h *Host) native() *native.Machine {
 
 // KillVM kills the process of a VM on a native host.
 func (h *Host) KillVM(name string) error { return h.native().Do(native.KillVM, name) }
-
-// Throttle lets the host run for a share of the time, between 0 and 1, until ctx or the host ends.
-func (h *Host) Throttle(ctx context.Context, share float64) error {
-	m := h.native()
-	if m == nil {
-		return h.Machine().Throttle(ctx, share)
-	}
-	const period = 20 * time.Millisecond
-	running := time.Duration(float64(period) * share)
-	for ctx.Err() == nil {
-		time.Sleep(running)
-		if err := m.Freeze(); err != nil {
-			return err
-		}
-		time.Sleep(period - running)
-		if err := m.Thaw(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // clientsMAC is the hardware address of the model guests' clients.
 var clientsMAC = ether.MAC{0x5a, 0x94, 0xef, 0xe4, 0x0c, 0xde}

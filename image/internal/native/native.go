@@ -197,6 +197,11 @@ func (m *Machine) Freeze() error { return m.Do(Freeze) }
 // Thaw undoes Freeze.
 func (m *Machine) Thaw() error { return m.Do(Thaw) }
 
+// Throttle lets the host run for a share of the time, between 0 and 1, until ctx ends.
+func (m *Machine) Throttle(ctx context.Context, share float64) error {
+	return child.Throttle(ctx, share, m.Freeze, m.Thaw)
+}
+
 // Kill ends the host as a power failure does: its NICs go first, so no connection is closed.
 func (m *Machine) Kill() error {
 	if err := m.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {

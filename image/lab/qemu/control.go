@@ -6,7 +6,8 @@ import (
 	"fmt"
 	"os"
 	"syscall"
-	"time"
+
+	"github.com/duet-ft/duet/image/child"
 )
 
 // Stop freezes the machine's CPU, as a host that hangs; Cont lets it go on.
@@ -36,29 +37,10 @@ func (m *Machine) Thaw() error {
 	return err
 }
 
-// throttlePeriod is what Throttle divides; a scheduler's time slice is no longer.
-const throttlePeriod = 20 * time.Millisecond
-
-// Throttle lets the machine run for a share of the time, between 0 and 1, in slices, until ctx ends or the machine does.
+// Throttle lets the machine run for a share of the time, between 0 and 1, until ctx ends.
 func (m *Machine) Throttle(ctx context.Context, share float64) error {
-	running := time.Duration(float64(throttlePeriod) * share)
-	defer func() { _ = m.signal(syscall.SIGCONT) }() // it fails only if the machine is gone
-	for on := false; ; on = !on {
-		pause, signal := running, syscall.SIGCONT
-		if on {
-			pause, signal = throttlePeriod-running, syscall.SIGSTOP
-		}
-		if err := m.signal(signal); err != nil {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-m.done:
-			return nil
-		case <-time.After(pause):
-		}
-	}
+	return child.Throttle(ctx, share,
+		func() error { return m.signal(syscall.SIGSTOP) }, func() error { return m.signal(syscall.SIGCONT) })
 }
 
 func (m *Machine) signal(s syscall.Signal) error {
