@@ -160,6 +160,9 @@ func (d *Driver) carryOut(o pair.Output) {
 	switch o := o.(type) {
 	case pair.Send:
 		if o.Path == pair.Direct { // the protocol asks for both paths, and a message goes out on both at once
+			// A process that ends gives up its session. Saying so keeps the peer from beginning a
+			// state transfer to it, whose failure would postpone the one to the next process.
+			o.Msg.VolumeLost = o.Msg.VolumeLost || d.over
 			d.cfg.Network.Beat(o.Msg)
 		}
 	case pair.Arbiter:

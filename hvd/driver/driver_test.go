@@ -81,10 +81,13 @@ func TestTakeOver(t *testing.T) {
 	if want := []string{"close", "finish", "reissue", "gate open", "run", "announce"}; !slices.Equal(w.calls, want) {
 		t.Errorf("%q, want %q", w.calls, want)
 	}
-	s.then(pair.Standby, pair.Halt{})
+	s.then(pair.Standby, pair.Halt{}, pair.Send{Path: pair.Direct, Msg: pair.Message{Role: pair.Standby}})
 	d.Step(pair.Tick{})
 	if !d.Over() {
 		t.Error("the process of a copy that has written goes on")
+	}
+	if !w.beat.VolumeLost {
+		t.Errorf("its last heartbeat invites a state transfer: %+v", w.beat)
 	}
 }
 

@@ -51,6 +51,7 @@ func (s *script) then(role pair.Role, out ...pair.Output) *script {
 
 // world is what a driver has around it here: it notes what it is asked for.
 type world struct {
+	beat pair.Message // the last one
 	Live
 	Replica
 	Arrival
@@ -72,7 +73,7 @@ func (w *world) Boot(_ uint64, ready func(Live, error)) func() {
 func (w *world) Receive(wire.SeedBegin, Stream) (Arrival, error) { return arrives{w}, nil }
 func (w *world) Packet([]byte)                                   {}
 func (w *world) Diverged(Stream, wire.Divergence)                {}
-func (w *world) Beat(pair.Message)                               {}
+func (w *world) Beat(m pair.Message)                             { w.beat = m }
 func (w *world) Announce()                                       { w.did("announce") }
 
 // arrives is a machine whose state arrives.
