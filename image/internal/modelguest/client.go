@@ -65,7 +65,7 @@ func (s *session) exchange(ctx context.Context, text []byte) ([]byte, error) {
 			return nil, context.Cause(ctx)
 		case <-timer.C:
 			s.send(frame)
-			timer.Reset(min(max(Repeat, time.Since(begun)/40), time.Second))
+			timer.Reset(min(max(Repeat, time.Since(begun)/200), time.Second))
 		case d := <-s.replies:
 			switch {
 			case d.number != s.request.number:
