@@ -115,7 +115,7 @@ check:
 	go run ./image/internal/apicheck
 
 pure: packages
-	@$(gotest) -timeout 1h -skip '$(long)' $(pure)
+	@$(gotest) -p 6 -timeout 1h -skip '$(long)' $(pure)
 	$(gotest) -timeout 1h -tags faultinject -run 'TestToyFlips$$' ./hvd/machine
 
 native: packages
