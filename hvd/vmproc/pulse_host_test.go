@@ -3,6 +3,7 @@ package vmproc
 import (
 	"context"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +19,9 @@ const (
 	// spun is more processor time than the pulse's thread needs from one heartbeat to the next, in an emulated host
 	// too, and less than Linux lets a real-time thread have at a stretch.
 	spun = 300 * time.Millisecond
+	// spunCollections is the same in units of a typical collection. It counts on a host so slow that
+	// looking at the stack, which the pulse has to wait for, takes about as long as spun.
+	spunCollections = 3
 )
 
 // TestPulseBesideTheCollector keeps Go's garbage collector busy on a host with one processor, where the thread that
@@ -30,10 +34,12 @@ func TestPulseBesideTheCollector(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), collectorWork)
 	defer cancel()
 	var collector sync.WaitGroup
-	defer collector.Wait()
+	var collections []time.Duration
 	collector.Go(func() {
 		for ctx.Err() == nil {
+			from := time.Now()
 			runtime.GC()
+			collections = append(collections, time.Since(from))
 		}
 	})
 	begun := time.Now()
@@ -59,11 +65,15 @@ func TestPulseBesideTheCollector(t *testing.T) {
 		t.Fatal(err)
 	}
 	below(deepStack, func() { p.run(ctx) })
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	t.Logf("%d heartbeats beside %d collections; the longest silence was %v, the most processor time between two %v",
-		beats, m.NumGC, worst, worstCPU)
-	if beats < 10 || worstCPU > spun {
+	if attr, err := unix.SchedGetAttr(0, 0); err != nil || attr.Policy != unix.SCHED_NORMAL {
+		t.Errorf("the pulse's thread doesn't yield to ordinary ones: %+v, %v", attr, err)
+	}
+	collector.Wait()
+	slices.Sort(collections)
+	typical := collections[len(collections)/2]
+	t.Logf("%d heartbeats beside %d collections of %v; the longest silence was %v, the most processor time between two %v",
+		beats, len(collections), typical, worst, worstCPU)
+	if beats < 10 || worstCPU > max(spun, spunCollections*typical) {
 		t.Errorf("the pulse's thread kept the processor for %v", worstCPU)
 	}
 }
