@@ -66,6 +66,7 @@ var TestPackages = []Package{
 	{"unzip", "unpacks disk images"},
 	{"xfsprogs", "makes XFS file systems"},
 	{"xorriso", "makes images of CDs that start from USB sticks, and in Bochs"},
+	{"xxd", "decodes a fingerprint as the manual does"},
 	{"xz-utils", "packs kernels"},
 	{"zip", "packs disk images"},
 	{"zstd", "packs kernels"},

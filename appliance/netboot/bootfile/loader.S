@@ -131,7 +131,7 @@ refuse:
 	bts rax, 63
 	ret
 
-	.balign 4
+	.balign 4, 0	# releases of binutils would fill it with different NOPs
 device_path_guid:
 	.long 0x09576e91
 	.word 0x6d3f, 0x11d2
@@ -163,7 +163,7 @@ kernel_path:
 	.word 4
 
 # Filled in for each boot file: how far from here, and how many bytes.
-	.balign 8
+	.balign 8, 0
 places:
 options_at:
 	.quad 0

@@ -109,10 +109,8 @@ func TestReadsWhatMkfsWrote(t *testing.T) {
 		"-m crc=0", "-m crc=0 -n ftype=0", "-m crc=0 -b size=512", "-m crc=0 -l version=1",
 	} {
 		t.Run(args, func(t *testing.T) {
-			mib := int64(32)
-			if strings.Contains(args, "65536") {
-				mib = 160 // the log has 512 blocks at least
-			}
+			// The log needs some 2,000 blocks with reverse mapping, the default since xfsprogs 6.5.
+			mib := max(32, map[string]int64{"-b size=16384": 256, "-b size=65536": 512, "-d su=64k,sw=2 -l su=64k": 128}[args])
 			f := opened(t, mkfs(t, files, mib, strings.Fields(args)...))
 			if got := f.UUID(); strings.Contains(args, uuid) && got != uuid {
 				t.Errorf("UUID %s", got)
