@@ -1,6 +1,7 @@
 # The torture guest: attacks the places where record and replay may differ.
 # See the package comment. Assembled without a linker: every address is a
-# difference of two labels, so that no relocation is left.
+# difference of two labels, so that no relocation is left. Alignments name their
+# filling, which would differ between releases of binutils.
 #
 #	as --64 -o guest.o guest.S && objcopy -O binary -j .text guest.o guest.bin
 #
@@ -628,11 +629,11 @@ endings:
 
 # One entry for each vector: an error code, the vector, then the common part.
 # Vectors 8, 10 to 14 and 17 bring an error code of their own.
-	.balign	16
+	.balign	16, 0x90
 stubs:
 	.set	v, 0
 	.rept	256
-	.balign	16
+	.balign	16, 0x90
 	.if	(v == 8) || ((v >= 10) && (v <= 14)) || (v == 17)
 	.else
 	push	0
@@ -642,7 +643,7 @@ stubs:
 	.set	v, v + 1
 	.endr
 
-	.balign	16
+	.balign	16, 0x90
 common:
 	push	rax
 	push	rbx
@@ -984,7 +985,7 @@ setup:
 	mov	byte ptr [rdi + 0x14], 15
 	ret
 
-	.balign	16
+	.balign	16, 0x90
 ones:	.double	1.0, 1.0
 thirds:	.double	0.75, 1.25
 gdt:	.quad	0, 0
@@ -999,9 +1000,9 @@ gdtr:	.word	. - gdt - 1
 	.quad	BASE + gdt - start
 idtr:	.word	4095
 	.quad	BASE + idt - start
-	.balign	16
+	.balign	16, 0x90
 tss:	.fill	104, 1, 0
-	.balign	16
+	.balign	16, 0x90
 idt:	.fill	4096, 1, 0
 digest:	.quad	0
 seen:	.quad	0
@@ -1014,4 +1015,4 @@ flagged: .quad	0
 depth:	.long	0
 used:	.word	0
 round:	.byte	0
-	.balign	16
+	.balign	16, 0x90

@@ -56,10 +56,12 @@ func TestRealGDB(t *testing.T) {
 	}
 	l.Close()
 	<-served
-	rest := string(out)
+	// GDB 13 and GDB 16 have different words for either end of the recording.
+	const end = "No more reverse-execution history"
+	rest := strings.ReplaceAll(string(out), "Reached end of recorded history", end)
 	for _, want := range []string{
 		"$1 = 0x1004\n", "$2 = 0x1004\n", "$3 = 0x1008\n", "$4 = 0x1004\n", "0x2000:\t0x00\t0x01\t0x02\t0x03\n",
-		"No more reverse-execution history", "$5 = 0x100c\n", "No more reverse-execution history", "$6 = 0x1000\n", "where at 0\n",
+		end, "$5 = 0x100c\n", end, "$6 = 0x1000\n", "where at 0\n",
 	} {
 		_, after, ok := strings.Cut(rest, want)
 		if !ok {
