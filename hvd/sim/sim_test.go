@@ -127,6 +127,14 @@ func TestOwnerHeardForAMoment(t *testing.T) {
 	}
 }
 
+// TestSwitchoverByUndoneBlock has a secondary take over by a block whose flush has failed, and
+// which the target forgets at that moment.
+func TestSwitchoverByUndoneBlock(t *testing.T) {
+	if _, err := Run(28422, Options{OneAtATime: true}); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestSameSeedSameHistory: a seed is a bug report.
 func TestSameSeedSameHistory(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {

@@ -136,9 +136,13 @@ func (w *World) checkGoLive(e *engine) {
 	t.owner, t.guest, t.history = e, g, slices.Clone(g.history)
 }
 
-// givenTo says that the block gives the VM to a host, by a switchover.
+// givenTo says that the block gives the VM to a host, by a switchover. So does one that the host
+// has read, and that a failed flush has undone since: the yielding copy will write it again.
 func (w *World) givenTo(e *engine) bool {
 	b := w.blockNow()
+	if o := w.copyIn(pair.Yielding); o != nil && w.volume.blockUndone && b == o.machine.Block() {
+		return true
+	}
 	return b.Kind == pair.Pair && b.Owner == hostID(e.p.host) && b.Seed == e.p.machine.CurrentSeed()
 }
 
