@@ -629,11 +629,11 @@ endings:
 
 # One entry for each vector: an error code, the vector, then the common part.
 # Vectors 8, 10 to 14 and 17 bring an error code of their own.
-	.balign	16, 0x90
+	.balign	16, 0xcc
 stubs:
 	.set	v, 0
 	.rept	256
-	.balign	16, 0x90
+	.balign	16, 0xcc
 	.if	(v == 8) || ((v >= 10) && (v <= 14)) || (v == 17)
 	.else
 	push	0
@@ -643,7 +643,7 @@ stubs:
 	.set	v, v + 1
 	.endr
 
-	.balign	16, 0x90
+	.balign	16, 0xcc
 common:
 	push	rax
 	push	rbx
@@ -985,7 +985,7 @@ setup:
 	mov	byte ptr [rdi + 0x14], 15
 	ret
 
-	.balign	16, 0x90
+	.balign	16, 0xcc
 ones:	.double	1.0, 1.0
 thirds:	.double	0.75, 1.25
 gdt:	.quad	0, 0
@@ -1000,9 +1000,9 @@ gdtr:	.word	. - gdt - 1
 	.quad	BASE + gdt - start
 idtr:	.word	4095
 	.quad	BASE + idt - start
-	.balign	16, 0x90
+	.balign	16, 0xcc
 tss:	.fill	104, 1, 0
-	.balign	16, 0x90
+	.balign	16, 0xcc
 idt:	.fill	4096, 1, 0
 digest:	.quad	0
 seen:	.quad	0
@@ -1015,4 +1015,4 @@ flagged: .quad	0
 depth:	.long	0
 used:	.word	0
 round:	.byte	0
-	.balign	16, 0x90
+	.balign	16, 0xcc
