@@ -128,14 +128,14 @@ quick: packages
 race: packages
 	@CGO_ENABLED=1 $(gotest) -timeout 1h -race -short -skip '$(long)' $(filter-out %/boottest/ %/nativetest/ %/sim/,$(concurrent))
 	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestSeeds$$' ./hvd/sim -sim.seeds 50 # a history has one thread
-	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestMatrix$$/^(seeding|switching-over):(process|link)' $(native) -pairs 2
+	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestMatrix$$' $(native) -pairs 2 -cells '^(seeding|switching-over):(process|link)'
 
 delays: packages
 	go run ./image/internal/delays .cache/delays hvd/daemon
 	$(gotest) -timeout 1h -short -overlay .cache/delays/overlay.json ./hvd/daemon/...
 
 native-matrix: packages
-	$(gotest) -v -timeout 1h -run 'TestMatrix$$$(if $(CELLS),/($(CELLS)),|TestSoak$$)' $(native)
+	$(gotest) -v -timeout 1h -run 'TestMatrix$$$(if $(CELLS),,|TestSoak$$)' $(native) -cells '$(or $(CELLS),.)'
 
 ci-hosts: packages
 	$(gotest) $(emulated) -run '$(ci-hosts)|$(ci-in-host)' ./image/boottest
@@ -166,6 +166,7 @@ demo:
 	@.cache/bin/launch ./image/demo $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(PROCESSORS),-processors $(PROCESSORS)) $(on)
 
 sim:
+	$(if $(if $(SEED),$(shell echo '$(SEED)' | grep -vx '[1-9][0-9]*'),$(KEEP)$(VARY)),$(error to play one history, give SEED=n with a number from 1 on))
 	$(gotest) $(verbose) ./hvd/sim $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
 
 fuzz:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"regexp"
 	"slices"
 	"sync"
 	"testing"
@@ -78,13 +77,9 @@ func TestMatrix(t *testing.T) {
 	if *cellsFlag == "" {
 		t.Skip("make matrix runs it")
 	}
-	want, err := regexp.Compile(*cellsFlag)
+	cells, err := matrix.Select(slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return *restFlag && c.Native() }), *cellsFlag)
 	if err != nil {
 		t.Fatal(err)
-	}
-	cells := slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !want.MatchString(c.Name()) || *restFlag && c.Native() })
-	if len(cells) == 0 {
-		t.Fatalf("no cell's name matches %s", want)
 	}
 	alone := cells[0].When == matrix.Alone && *failoversFlag == 0
 	ctx, pair, m := startTrial(t, alone)

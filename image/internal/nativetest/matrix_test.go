@@ -12,7 +12,10 @@ import (
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
-var pairsFlag = flag.Int("pairs", 3*runtime.NumCPU(), "TestMatrix: how many pairs run side by side; most of the time they wait")
+var (
+	pairsFlag = flag.Int("pairs", 3*runtime.NumCPU(), "TestMatrix: how many pairs run side by side; most of the time they wait")
+	cellsFlag = flag.String("cells", ".", "TestMatrix: run the cells whose names match")
+)
 
 // runCell runs a cell on a pair of its own.
 func runCell(t *testing.T, cell matrix.Cell) {
@@ -35,11 +38,15 @@ func TestFailover(t *testing.T) {
 	runCell(t, cells[slices.IndexFunc(cells, func(c matrix.Cell) bool { return c.Name() == "protected:host-killed-primary" })])
 }
 
-// TestMatrix runs all cells that need no emulated host; -run 'TestMatrix/link-cut' takes some.
+// TestMatrix runs all cells that need no emulated host, or those of them that -cells names.
 func TestMatrix(t *testing.T) {
 	cells := slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !c.Native() })
 	if len(cells) < 75 {
 		t.Errorf("only %d cells run on a native pair", len(cells))
+	}
+	cells, err := matrix.Select(cells, *cellsFlag)
+	if err != nil {
+		t.Fatal(err)
 	}
 	begun, places := time.Now(), make(chan struct{}, *pairsFlag)
 	var all sync.WaitGroup
@@ -51,5 +58,5 @@ func TestMatrix(t *testing.T) {
 		})
 	}
 	all.Wait()
-	t.Logf("%d cells are native; %v", len(cells), time.Since(begun).Round(time.Second))
+	t.Logf("%d cells in %v", len(cells), time.Since(begun).Round(time.Second))
 }
