@@ -143,6 +143,39 @@ func forgottenCommand(t *testing.T, f *fakeTarget) {
 	}
 }
 
+// TestLostRead has a target drop a read without telling anybody. A second case only takes long for
+// all reads, which costs no login.
+func TestLostRead(t *testing.T) {
+	for _, lost := range []bool{true, false} {
+		untimed(t, func(t *testing.T, f *fakeTarget) {
+			cfg := f.config()
+			cfg.Timeout = 4 * time.Second
+			wired(f, &cfg)
+			s := dialTest(t, cfg)
+			var reads atomic.Int32
+			start, data := time.Now(), bytes.Repeat([]byte{7}, 512)
+			f.mu.Lock()
+			copy(f.disk, data)
+			f.intercept = func(c *fakeConn, h *header, _ []byte) bool {
+				if h.op() != opSCSICommand || h[32] != scsiRead16 {
+					return false
+				}
+				if held := *h; !lost {
+					time.AfterFunc(time.Until(start.Add(5*cfg.Timeout)), func() { c.reply(&held, data) })
+				}
+				return reads.Add(1) == 1 || !lost
+			}
+			f.mu.Unlock()
+			got := make([]byte, 512)
+			mustDo(t, "read", s.Read(t.Context(), 0, got))
+			took, logins := time.Since(start), int(s.Logins())
+			if !bytes.Equal(got, data) || lost && (took > 3*cfg.Timeout || logins != 2) || !lost && (logins != 1 || reads.Load() != 2) {
+				t.Errorf("lost %v: %v, %d logins, %d READs", lost, took, logins, reads.Load())
+			}
+		})
+	}
+}
+
 // TestSlowCommand: one that only takes long is waited for, also behind a reset that it has nothing to do with.
 func TestSlowCommand(t *testing.T) { untimed(t, slowCommand) }
 

@@ -58,7 +58,8 @@
 // controllers, one that is silent is left all the same.
 //
 // A command that takes long is followed by a TEST UNIT READY. A target that was reset for another host may have forgotten
-// the command, and tells only the next one of the reset.
+// the command, and tells only the next one of the reset. A read that takes longer than
+// Config.Timeout is sent once more; if only that one is answered, the session logs in again.
 //
 // # Another unit
 //

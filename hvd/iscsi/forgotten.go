@@ -8,10 +8,17 @@ import "time"
 // it end without a word, unless the target has the TAS bit set in its control mode page (SAM-5, section 5.3.1): Linux's
 // target has, many a storage system hasn't. Only the next command is told, by a unit attention, and a guest that waits for a
 // write may have no next one. So a command that takes long is followed by a question.
+//
+// istgt forgets commands with no unit attention: when it cleans up after a dead host's connection,
+// it also drops what the new session of the same port has queued (istgt_lu_disk_queue_clear_IT). So
+// a read that takes very long is sent a second time. If that one is answered, the first is lost.
 type lapse struct {
 	question *task  // the newest, perhaps answered
 	wiped    bool   // the unit was reset
 	cleared  uint32 // CmdSN of the command that was told so: older ones are over
+
+	slowRead, repeat *task     // the last read that was sent a second time, and that second one
+	overtaken        time.Time // when repeat was found answered; zero before
 }
 
 // told notes that the answer to a task tells of a reset.
@@ -39,11 +46,45 @@ func (c *conn) forgotten() *task {
 	return nil
 }
 
+// lostRead returns a read that is still open long after its repetition was answered, or nil; c.mu
+// is held.
+func (c *conn) lostRead() *task {
+	if c.slowRead == nil || c.tasks[c.slowRead.itt] != c.slowRead {
+		c.slowRead, c.overtaken = nil, time.Time{}
+		return nil
+	}
+	select {
+	case <-c.repeat.done:
+	default:
+		return nil
+	}
+	if c.overtaken.IsZero() {
+		c.overtaken = time.Now()
+	}
+	if c.repeat.status != statusGood || time.Since(c.overtaken) <= c.timeout/2 {
+		return nil
+	}
+	return c.slowRead
+}
+
+// repeatRead sends the oldest command once more if it is a read that takes very long; c.mu is held.
+func (c *conn) repeatRead() {
+	t := c.busy()
+	if c.slowRead != nil || t == nil || t == c.repeat || t.cdb[0] != scsiRead16 || time.Since(t.since) < c.timeout {
+		return
+	}
+	c.slowRead = t
+	c.repeat = &task{command: command{op: t.op, cdb: t.cdb, in: make([]byte, len(t.in))}, done: make(chan struct{})}
+	c.queue = append(c.queue, c.repeat)
+	c.wake.Signal()
+}
+
 // ask sends a TEST UNIT READY behind a command that takes long, if nothing else is about to go out; c.mu is held.
 func (c *conn) ask() {
 	if c.err != nil || c.held > 0 || c.looking || len(c.queue) > 0 {
 		return
 	}
+	c.repeatRead()
 	if c.question != nil {
 		select {
 		case <-c.question.done:

@@ -103,6 +103,9 @@ func (c *conn) slow(busy *task) error {
 	if t := c.forgotten(); t != nil {
 		return fmt.Errorf("target was reset, and forgot a %s", t.op)
 	}
+	if t := c.lostRead(); t != nil {
+		return fmt.Errorf("target forgot a %s: it answered the same one when that was sent again", t.op)
+	}
 	for _, f := range c.functions {
 		if l := limit(f.since); time.Since(f.since) > l {
 			return fmt.Errorf("target didn't answer %s in %v", f.name(), l)
