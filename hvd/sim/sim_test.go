@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -36,10 +37,15 @@ func TestSeed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	count, err := Run(*seedFlag, o)
-	t.Log(count)
+	w, err := run(*seedFlag, o)
+	t.Log(w.count)
 	if err != nil {
 		t.Fatal(err)
+	}
+	for _, step := range o.Keep { // else a typing mistake would look like a cure
+		if !slices.Contains(w.plan.done, step) {
+			t.Errorf("this history has no step %v", step)
+		}
 	}
 }
 
