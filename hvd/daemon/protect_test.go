@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -67,12 +66,7 @@ func TestProtection(t *testing.T) {
 // TestProtectionReachesPartner checks that the partner knows of a change when the command returns,
 // and not only after it has polled the volume: the user's next command may move the VM there.
 func TestProtectionReachesPartner(t *testing.T) {
-	a, b := both(t)
-	if _, err := define.Create(deadline(t), a.format(t), definition("db", 64)); err != nil {
-		t.Fatal(err)
-	}
-	a.start(t)
-	b.start(t)
+	a, b := bothWithVM(t)
 	onA, onB, ctx := a.client(t, "s3cret"), b.client(t, "s3cret"), deadline(t)
 	a.eventually(t, "a knows that b has VM db", func() bool {
 		s, err := onA.Status(ctx)

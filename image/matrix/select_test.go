@@ -12,8 +12,14 @@ func TestSelect(t *testing.T) {
 			t.Errorf("%s: %d cells, %v", c.Name(), len(got), err)
 		}
 	}
-	if got, err := Select(cells, "^protected:host-killed-[a-z]+$"); err != nil || len(got) < 2 || len(got) > 3 {
-		t.Errorf("a pattern: %d cells, %v", len(got), err)
+	got, err := Select(cells, "^protected:host-killed-[a-z]+$")
+	var names []string
+	for _, c := range got {
+		names = append(names, c.Name())
+	}
+	const want = "protected:host-killed-primary protected:host-killed-secondary protected:host-killed-both"
+	if err != nil || strings.Join(names, " ") != want {
+		t.Errorf("a pattern: %q, %v; want %s", names, err, want)
 	}
 	if _, err := Select(cells, "list"); err == nil || !strings.Contains(err.Error(), cells[0].Name()) {
 		t.Errorf("a pattern that matches nothing: %v", err)
