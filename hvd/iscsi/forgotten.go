@@ -12,6 +12,7 @@ import "time"
 // istgt forgets commands with no unit attention: when it cleans up after a dead host's connection,
 // it also drops what the new session of the same port has queued (istgt_lu_disk_queue_clear_IT). So
 // a read that takes very long is sent a second time. If that one is answered, the first is lost.
+// Writes aren't repeated: a full array holds them for minutes, and a copy could land late.
 type lapse struct {
 	question *task  // the newest, perhaps answered
 	wiped    bool   // the unit was reset
