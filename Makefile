@@ -142,9 +142,11 @@ ci-hosts: packages
 
 rest-long: packages
 	DUET_TEST_GUEST_BUILD=1 $(gotest) $(emulated) -run '$(long)' ./image/...
-	rm -f .cache/guest.img && go run ./image guest .cache/guest.img
+	rm -rf .cache/guest.img .cache/boot && go run ./image guest .cache/guest.img
+	PATH="$$PATH:/usr/sbin" debugfs -R 'rdump /boot .cache' .cache/guest.img
 	DUET_TEST_GUEST='$(CURDIR)/.cache/guest.img' DUET_TEST_KERNEL='$(CURDIR)/image/kernel/vmlinuz' \
-		$(gotest) -run 'ARealGuest$$|TestUnpackInstalledKernels$$' ./hvd/boot ./hvd/boot/bzimage
+		DUET_TEST_KERNELS='$(CURDIR)/.cache/boot' DUET_TEST_INITRD="$$(echo '$(CURDIR)'/.cache/boot/initrd.img-*)" \
+		$(gotest) -run 'AReal(Guest|Initrd)$$|Test(UnpackInstalled)?Kernels$$' ./hvd/boot/...
 
 rest-pair: packages
 	$(gotest) $(emulated) -run 'TestPair$$' ./image/boottest

@@ -28,7 +28,6 @@ import (
 var (
 	noiseEvery  = flag.Int("noise", 40, "exits between two disturbances of TestAccessedBits; 0: none")
 	accessedFor = flag.Duration("accessed.for", 0, "let TestAccessedBits measure for so long")
-	otherToo    = flag.Bool("accessed.other", false, "TestAccessedBits with the other kernel, too")
 )
 
 // otherKernel is where image/boottest puts a kernel of another version, with
@@ -321,9 +320,6 @@ func TestAccessedBits(t *testing.T) {
 		{"other kernel", true, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if c.other && !*otherToo {
-				t.Skip("one kernel is enough for each day: -accessed.other tries this one, too")
-			}
 			sys := kvmtest.Open(t)
 			runtime.GOMAXPROCS(4)
 			ctx := t.Context()

@@ -160,15 +160,16 @@ func TestWalkARealInitrd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	files := 0
+	files, hasInit := 0, false
 	if err := Walk(b, func(f File) error {
 		files++
+		hasInit = hasInit || f.Name == "init"
 		if strings.Contains(f.Name, "virtio") || strings.Contains(f.Name, "modules.") || strings.HasPrefix(f.Name, "conf/") {
 			t.Log(f.Name, f.Size)
 		}
 		return nil
-	}); err != nil {
-		t.Error(err)
+	}); err != nil || !hasInit {
+		t.Errorf("found init: %v; error: %v", hasInit, err)
 	}
 	t.Logf("%d files", files)
 }
