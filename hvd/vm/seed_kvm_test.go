@@ -16,7 +16,10 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// slowCopy is a Sink behind a link of 16 MB/s.
+// pageTime is how long a page takes on a link of 16 MB/s.
+const pageTime = 250 * time.Microsecond
+
+// slowCopy is a Sink behind such a link.
 type slowCopy struct {
 	from      *mem.Memory
 	got, want map[int]uint64 // hashes of pages
@@ -28,7 +31,7 @@ func (s *slowCopy) Pages(pages []int, page func(int) []byte) error {
 		s.got[p] = xxh3.Hash(page(p))
 	}
 	s.last += len(pages)
-	time.Sleep(time.Duration(len(pages)) * 250 * time.Microsecond)
+	time.Sleep(time.Duration(len(pages)) * pageTime)
 	return nil
 }
 
@@ -42,7 +45,8 @@ func (s *slowCopy) Screen([]byte) {
 
 func (*slowCopy) Snapshot(*machine.Snapshot, event.Base) error { return nil }
 
-// TestBusyGuestIsCopiedWhole sends a guest that does nothing but write to 60 MiB.
+// TestBusyGuestIsCopiedWhole sends a guest that does nothing but write to 60 MiB, at up to ten
+// times the link's rate. A guest that is faster than the hardest brake allows is rightly refused.
 func TestBusyGuestIsCopiedWhole(t *testing.T) {
 	m, err := machine.New(kvmtest.Open(t), machine.Config{
 		MemoryBytes: 64 << 20, Processor: &vcpu.Processor{}, Board: board.Config{Wall: time.Unix(0, 0), NoNet: true, NoVsock: true},
@@ -64,6 +68,12 @@ func TestBusyGuestIsCopiedWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	e, ended := New(m, discard{}, tcgConfig()), make(chan error)
+	var last time.Time
+	m.Trace = func(machine.Step) { // it exits after each 16 pages
+		for time.Since(last) < 16*pageTime/10 { // a sleep would last until the host's next tick
+		}
+		last = time.Now()
+	}
 	ctx, stop := context.WithCancel(t.Context())
 	go func() { ended <- e.Live(ctx) }()
 	defer func() { stop(); <-ended }()
