@@ -27,7 +27,7 @@ func TestLIO(t *testing.T) {
 	}
 	for kernel, parts := range map[string]string{
 		"6.1.":  "TestLIO",                                             // Debian's
-		"6.12.": "TestLIO$/^(fence|names|storm|races)$|TestLIOCached$", // that of its backports; see image/lio on its crashes
+		"6.12.": "TestLIO$/^(fence|names|storm|races)$|TestLIOCached$", // that of its backports
 	} {
 		t.Run(kernel, func(t *testing.T) {
 			runLIO(t, "iscsi", parts, "-lio.guest", guest, "-lio.kernel", kernel, "-lio.storms", "20")
