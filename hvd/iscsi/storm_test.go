@@ -78,7 +78,7 @@ func storm(t *testing.T, tg *lio.Target) {
 
 func stormRound(t *testing.T, vms []*stormVM) {
 	ctx, stop, failed := t.Context(), make(chan struct{}), make(chan struct{})
-	var ofA, ofB work
+	ofA, ofB := work{yields: true}, work{}
 	for _, v := range vms {
 		must(t, "join", errors.Join(v.a.Join(ctx), v.b.Join(ctx)))
 	}
@@ -153,6 +153,10 @@ func takeOver(ctx context.Context, s *iscsi.Session, lba uint64) error {
 
 // work is what sessions do until they are refused, or told to stop.
 type work struct {
+	// yields lengthens the gap after each swap. LIO does one swap at a time for all sessions, and
+	// with a fixed gap the owner's next swap can be ahead of a rival's in that queue for minutes.
+	yields bool
+
 	begun sync.WaitGroup // each has done something
 	all   sync.WaitGroup
 	mu    sync.Mutex
@@ -171,13 +175,16 @@ func (w *work) start(ctx context.Context, s *iscsi.Session, lba uint64, stop <-c
 			return s.Write(ctx, lba+run*stormRun, p)
 		})
 	}
-	old, next := make([]byte, 512), make([]byte, 512)
+	old, next, gap := make([]byte, 512), make([]byte, 512), uint64(8)
 	w.repeat(n, stop, func(i uint64) error {
 		if i == 1 {
 			return s.Write(ctx, lba+stormSwapped, old)
 		}
-		if i%8 != 0 { // or nobody else would ever get the block
+		if i%gap != 0 {
 			return s.Write(ctx, lba+stormSwapped+1, next)
+		}
+		if w.yields {
+			gap *= 8
 		}
 		clear(next)
 		number(next, i)
