@@ -67,18 +67,6 @@ func both(t *testing.T) (a, b *host) {
 	return a, b
 }
 
-// bothWithVM starts both hosts on a volume that has the VM db.
-func bothWithVM(t *testing.T) (a, b *host) {
-	t.Helper()
-	a, b = both(t)
-	if _, err := define.Create(deadline(t), a.format(t), definition("db", 64)); err != nil {
-		t.Fatal(err)
-	}
-	a.start(t)
-	b.start(t)
-	return a, b
-}
-
 // TestPartnerThatTakesNothing passes things on to a host whose API takes nothing from its partner, as of the first release: it obeys orders, and for
 // the rest people are told where to go.
 func TestPartnerThatTakesNothing(t *testing.T) {
@@ -109,8 +97,9 @@ func TestPartnerThatTakesNothing(t *testing.T) {
 
 // TestPassedOn asks host b for what host a's VM does: b passes it on, known by its key.
 func TestPassedOn(t *testing.T) {
-	a, b := bothWithVM(t)
-	onA, onB, ctx := a.client(t, "s3cret"), b.client(t, "s3cret"), deadline(t)
+	a, b := both(t)
+	onB := follower(t, a, b)
+	onA, ctx := a.client(t, "s3cret"), deadline(t)
 	b.eventually(t, "b knows that VM db runs on a", func() bool {
 		s, err := onB.Status(ctx)
 		return err == nil && len(s.VMs) == 1 && s.VMs[0].Role == "secondary" && s.VMs[0].RunsOn == "a" && slices.Contains(s.VMs[0].Can, "console")

@@ -66,8 +66,9 @@ func TestProtection(t *testing.T) {
 // TestProtectionReachesPartner checks that the partner knows of a change when the command returns,
 // and not only after it has polled the volume: the user's next command may move the VM there.
 func TestProtectionReachesPartner(t *testing.T) {
-	a, b := bothWithVM(t)
-	onA, onB, ctx := a.client(t, "s3cret"), b.client(t, "s3cret"), deadline(t)
+	a, b := both(t)
+	onB := follower(t, a, b)
+	onA, ctx := a.client(t, "s3cret"), deadline(t)
 	a.eventually(t, "a knows that b has VM db", func() bool {
 		s, err := onA.Status(ctx)
 		return err == nil && len(s.VMs) == 1 && s.Partner != nil && len(s.Partner.VMs) == 1 && s.Host.Session == "ok"
