@@ -136,10 +136,11 @@ func (p *trial) freezeAlone(t *testing.T, owner string) {
 	frozen := time.Now()
 	p.until(t, "host "+other+" to have had time for a start", func() (bool, string) {
 		vm, err := p.look(other)
-		if err == nil && vm.Role != standby {
+		// The process of a fenced copy exits, and the VM is "waiting" until the next one starts.
+		if err == nil && vm.Role != standby && vm.Role != "waiting" {
 			t.Fatalf("host %s may live, and host %s doesn't wait for it: %s", owner, other, pairlab.Describe(vm, err))
 		}
-		return err == nil && time.Since(frozen) > beyondTakeOver, pairlab.Describe(vm, err)
+		return err == nil && vm.Role == standby && time.Since(frozen) > beyondTakeOver, pairlab.Describe(vm, err)
 	})
 	if err := p.pair.Host(owner).Cont(p.ctx); err != nil {
 		t.Fatal(err)
