@@ -69,10 +69,18 @@ func update(ctx context.Context, e env) error {
 	return nil
 }
 
-// inOrder puts the host first on which no guest runs, or fewer do: each that has to move costs it a moment.
-func inOrder(ctx context.Context, hosts ...updated) ([]updated, error) {
+// inOrder returns the two hosts in the order of their updates. One that an interrupted command has
+// left in the middle of its update comes first; it may not be able to list its VMs yet. Otherwise
+// the one with fewer guests does, since each move pauses a guest.
+func inOrder(ctx context.Context, a, b updated) ([]updated, error) {
+	orders := [2][]updated{{a, b}, {b, a}}
+	for _, order := range orders {
+		if updating(ctx, order[0]) {
+			return order, nil
+		}
+	}
 	var lives [2]int
-	for i, h := range hosts {
+	for i, h := range orders[0] {
 		list, err := h.VMs(ctx)
 		if err != nil {
 			return nil, err
@@ -84,9 +92,18 @@ func inOrder(ctx context.Context, hosts ...updated) ([]updated, error) {
 		}
 	}
 	if lives[1] < lives[0] {
-		hosts[0], hosts[1] = hosts[1], hosts[0]
+		return orders[1], nil
 	}
-	return hosts, nil
+	return orders[0], nil
+}
+
+// updating reports whether a host has begun to try a release, and hasn't kept or rejected it yet.
+func updating(ctx context.Context, h updated) bool {
+	ctx, cancel := context.WithTimeout(ctx, hostLimit)
+	defer cancel()
+	u, err := h.Update(ctx)
+	return err == nil && (u.Phase == api.UpdateStaged && u.Again ||
+		u.Phase == api.UpdateLeaving || u.Phase == api.UpdateRestarting || u.Phase == api.UpdateTrial)
 }
 
 func showUpdate(ctx context.Context, e env) error {
@@ -238,7 +255,13 @@ func (r *rollout) next(u api.Update, asked bool) (step, error) {
 
 // run brings the bundle onto a host, from wherever it is with that, and returns when the host keeps it.
 func (r *rollout) run(ctx context.Context, c updated) error {
+	look := time.NewTicker(r.every)
+	defer look.Stop()
 	h, err := c.Host(ctx)
+	for err != nil && updating(ctx, c) { // after the restart, the update service is up before hvd
+		<-look.C
+		h, err = c.Host(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -246,8 +269,6 @@ func (r *rollout) run(ctx context.Context, c updated) error {
 	r.progress = env{notes: r.notes}.watch("host " + h.Name)
 	defer r.progress.end()
 	asked, heard := false, time.Now()
-	look := time.NewTicker(r.every)
-	defer look.Stop()
 	for {
 		ask, cancel := context.WithTimeout(ctx, hostLimit)
 		u, err := c.Update(ask)

@@ -135,9 +135,65 @@ func TestRollout(t *testing.T) {
 func TestInOrder(t *testing.T) {
 	a, b := &course{name: "a", guests: 2}, &course{name: "b", guests: 1}
 	for _, hosts := range [][]updated{{a, b}, {b, a}} {
-		got, err := inOrder(t.Context(), hosts...)
+		got, err := inOrder(t.Context(), hosts[0], hosts[1])
 		if err != nil || got[0] != updated(b) || got[1] != updated(a) {
 			t.Errorf("%+v, %v", got, err)
 		}
+	}
+}
+
+// booting is a host that has just restarted into a trial: it has no volume yet, and hvd fails the
+// first requests.
+type booting struct {
+	course
+	failures int
+}
+
+func (s *booting) Host(ctx context.Context) (api.Host, error) {
+	if s.failures > 0 {
+		s.failures--
+		return api.Host{}, errors.New("hvd isn't up")
+	}
+	return s.course.Host(ctx)
+}
+
+func (s *booting) VMs(context.Context) ([]api.VM, error) {
+	return nil, errors.New("no volume: not logged in yet")
+}
+
+func TestInterruptedHostIsFirst(t *testing.T) {
+	for _, u := range []api.Update{
+		{Phase: api.UpdateLeaving}, {Phase: api.UpdateRestarting}, {Phase: api.UpdateTrial}, {Phase: api.UpdateStaged, Again: true},
+	} {
+		other := &course{now: api.Update{Phase: api.UpdateIdle}}
+		for _, begun := range []updated{&course{guests: 1, now: u}, &booting{course: course{now: u}}} {
+			for _, hosts := range [][]updated{{other, begun}, {begun, other}} {
+				got, err := inOrder(t.Context(), hosts[0], hosts[1])
+				if err != nil || got[0] != begun || got[1] != updated(other) {
+					t.Errorf("%s: %+v, %v", u.Phase, got, err)
+				}
+			}
+		}
+	}
+}
+
+func TestResumeWaitsForDaemon(t *testing.T) {
+	path, id := bundleFile(t)
+	var out bytes.Buffer
+	r, err := newRollout(path, false, &out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.file.Close()
+	r.every = time.Millisecond
+	trial, good := api.Update{Phase: api.UpdateTrial, NextID: id}, api.Update{Phase: api.UpdateIdle, Runs: id}
+	host := &booting{course{name: "a", states: []api.Update{trial, trial, trial, good}}, 2}
+	if err := r.run(t.Context(), host); err != nil || !strings.Contains(out.String(), "host a: runs Duet 2.0") {
+		t.Errorf("%v\n%s", err, &out)
+	}
+	// Outside an update, a daemon that is down is an error at once.
+	host.failures = 1
+	if err := r.run(t.Context(), host); err == nil {
+		t.Error("no error from an idle host without its daemon")
 	}
 }
