@@ -3,6 +3,9 @@ package pair
 // notWanted is why a copy that could protect the VM is dropped, or not made.
 var notWanted = cause{ReasonRunsUnprotected, "a user has the VM run unprotected"}
 
+// Unprotected reports whether a user wants the VM to run without a secondary.
+func (m *Machine) Unprotected() bool { return m.unprotected }
+
 // unprotect has the VM run without a secondary, or lets it have one again.
 func (m *Machine) unprotect(on bool) {
 	if m.unprotected == on {

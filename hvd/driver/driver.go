@@ -108,6 +108,12 @@ func (d *Driver) End() {
 // Role is the copy's.
 func (d *Driver) Role() pair.Role { return d.cfg.Machine.Role() }
 
+// Unprotected reports whether a user wants the VM to run without a secondary.
+func (d *Driver) Unprotected() bool {
+	m, ok := d.cfg.Machine.(interface{ Unprotected() bool }) // Machine is released, and can't grow
+	return ok && m.Unprotected()
+}
+
 // Tick has the protocol look at the clock. It comes at least twice a heartbeat.
 func (d *Driver) Tick() {
 	d.now = d.cfg.Now()

@@ -203,11 +203,12 @@ func (s *spare) take(size uint64) *mem.Memory {
 	return nil
 }
 
-// outdated says that the memory is of no use any more: the VM is off by block b, or no state transfer comes.
-func (s *spare) outdated(now time.Time, b pair.Block) bool {
+// outdated reports whether no state transfer will use the memory: the VM is off by block b, a user
+// has it run unprotected, or none has come for keepFor.
+func (s *spare) outdated(now time.Time, b pair.Block, unprotected bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.memory != nil && (b.Kind == pair.Free && b.Epoch > 0 || now.Sub(s.since) > keepFor)
+	return s.memory != nil && (b.Kind == pair.Free && b.Epoch > 0 || unprotected || now.Sub(s.since) > keepFor)
 }
 
 // keepFor is how long memory is kept for a state transfer: longer than a host takes to restart, or a cable to be plugged in again.

@@ -177,8 +177,11 @@ func TestOutdated(t *testing.T) {
 		if c.kept {
 			s.memory = &mem.Memory{}
 		}
-		if got := s.outdated(now.Add(c.after), c.block); got != c.want {
+		if got := s.outdated(now.Add(c.after), c.block, false); got != c.want {
 			t.Errorf("%+v: %v", c, got)
+		}
+		if got := s.outdated(now.Add(c.after), c.block, true); got != c.kept {
+			t.Errorf("%+v, unprotected: %v", c, got)
 		}
 	}
 }

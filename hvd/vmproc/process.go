@@ -339,7 +339,7 @@ func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 		case <-ticker.C:
 			p.tellSigns(d)
 			d.Tick()
-			if p.spare.outdated(time.Now(), p.copy.Get().Block) {
+			if p.spare.outdated(time.Now(), p.copy.Get().Block, d.Unprotected()) {
 				go p.spare.take(0) // which takes a moment, of gigabytes
 			}
 		case f := <-p.calls:

@@ -86,3 +86,16 @@ func TestRebootAndPowerOff(t *testing.T) {
 	_, err = pair.WaitProtected(ctx)
 	check(t, err, pair.Shutdown(ctx), pair.Fsck(ctx))
 }
+
+// TestUnprotectFreesMemory checks that the memory of the dropped copy is free for other VMs.
+func TestUnprotectFreesMemory(t *testing.T) {
+	t.Parallel()
+	ctx, pair := startPair(t, pairlab.Config{})
+	secondary := until(ctx, t, pair, "b", "the secondary's usage", func(vm api.VM) bool { return vm.Usage != nil })
+	check(t, pair.Alone(ctx))
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute) // unused memory expires after 10 anyway
+	defer cancel()
+	until(ctx, t, pair, "b", "the copy's memory to be freed", func(vm api.VM) bool {
+		return vm.Usage != nil && vm.Usage.ResidentBytes+modelguest.MemoryMiB<<20/2 < secondary.Usage.ResidentBytes
+	})
+}
