@@ -78,6 +78,18 @@ func bundleFile(t *testing.T) (path, id string) {
 	return path, m.ID()
 }
 
+// quickRollout returns a rollout that polls its hosts every millisecond.
+func quickRollout(t *testing.T, path string, out io.Writer) *rollout {
+	t.Helper()
+	r, err := newRollout(path, false, out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { r.file.Close() })
+	r.every = time.Millisecond
+	return r
+}
+
 func TestRollout(t *testing.T) {
 	path, id := bundleFile(t)
 	at := func(phase string) api.Update {
@@ -112,14 +124,8 @@ func TestRollout(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var out bytes.Buffer
-			r, err := newRollout(path, false, &out)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer r.file.Close()
-			r.every = time.Millisecond
 			var did []string
-			err = r.run(t.Context(), &course{name: "a", states: c.states, log: &did})
+			err := quickRollout(t, path, &out).run(t.Context(), &course{name: "a", states: c.states, log: &did})
 			lines := strings.Split(strings.TrimSpace(out.String()), "\n")
 			last := lines[len(lines)-1]
 			if err != nil {
@@ -180,12 +186,7 @@ func TestInterruptedHostIsFirst(t *testing.T) {
 func TestResumeWaitsForDaemon(t *testing.T) {
 	path, id := bundleFile(t)
 	var out bytes.Buffer
-	r, err := newRollout(path, false, &out)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer r.file.Close()
-	r.every = time.Millisecond
+	r := quickRollout(t, path, &out)
 	trial, good := api.Update{Phase: api.UpdateTrial, NextID: id}, api.Update{Phase: api.UpdateIdle, Runs: id}
 	host := &booting{course{name: "a", states: []api.Update{trial, trial, trial, good}}, 2}
 	if err := r.run(t.Context(), host); err != nil || !strings.Contains(out.String(), "host a: runs Duet 2.0") {
