@@ -73,7 +73,8 @@ func (p *trial) otherKernels(t *testing.T) {
 		"kexec -l vmlinuz-updated --initrd initrd.img-* --reuse-cmdline && echo loaded$((1+1))", "loaded2")
 	conn := p.console(t)
 	defer conn.Close()
-	// A vsock connection that the old kernel accepts just before the kexec is never answered or closed.
+	p.typeAt(t, conn, "echo now$((1+1))\r", "now2") // skips the scrollback, with its login prompt
+	// A vsock connection that the old kernel accepts just before the kexec is never closed.
 	p.typeAt(t, conn, "kexec -e\r", "login:")
 	var before wire.Info
 	p.until(t, "the next kernel's agent to answer", func() (bool, string) {
