@@ -196,20 +196,19 @@ func (s *Server) serve(ctx context.Context, x board.Effect) (done event.Entry, o
 	}
 }
 
-// unreadable says that blocks themselves are why a request failed. Some targets tell no causes. Then that is assumed of a read when other
-// blocks of the disk can be read; each try looks at other ones. A write may fail since the storage is full, so it waits.
+// unreadable reports whether a request failed because of its own blocks, and not because the whole
+// array is failing: other blocks of the disk can be read. Each try probes other ones. Without a
+// medium error only a read counts, since a write may fail because the storage is full.
 func (s *Server) unreadable(ctx context.Context, x board.Effect, err error, try int) bool {
-	if errors.Is(err, iscsi.ErrMedium) {
-		return true
-	}
-	if x.Request.Op != blk.OpRead || !errors.Is(err, iscsi.ErrStorage) {
+	medium := errors.Is(err, iscsi.ErrMedium)
+	if !medium && (x.Request.Op != blk.OpRead || !errors.Is(err, iscsi.ErrStorage)) {
 		return false
 	}
 	const probe = 4096 / volume.SectorSize
 	d := s.Disks[x.Disk]
 	places := d.Sectors() / probe
-	if places < 2 {
-		return false
+	if places < 2 || medium && x.Request.ID == ownRequest { // a takeover rewrites what it can't read
+		return medium
 	}
 	here := x.Request.Sector / probe
 	elsewhere := (here + 1 + uint64(try)*(places-1)/MediumTries%(places-1)) % places

@@ -64,7 +64,6 @@ type trouble struct {
 // TestVolumeInTrouble has one request meet what storage does now and then: the guest waits or gets the error that a disk would
 // give, and people are told which, once.
 func TestVolumeInTrouble(t *testing.T) {
-	const passes = 3 * time.Second
 	// always is a fault that stays, and passing one that is over after some seconds.
 	always := func(only bool, err error) func(time.Duration, bool, uint64) error {
 		return func(_ time.Duration, _ bool, lba uint64) error {
@@ -74,7 +73,7 @@ func TestVolumeInTrouble(t *testing.T) {
 			return err
 		}
 	}
-	passing := func(err error) func(time.Duration, bool, uint64) error {
+	lasting := func(passes time.Duration, err error) func(time.Duration, bool, uint64) error {
 		return func(since time.Duration, _ bool, _ uint64) error {
 			if since < passes {
 				return err
@@ -82,6 +81,8 @@ func TestVolumeInTrouble(t *testing.T) {
 			return nil
 		}
 	}
+	passing := func(err error) func(time.Duration, bool, uint64) error { return lasting(3*time.Second, err) }
+	noReads := []string{"disk root waits: the storage can't read", "the disks' requests go on after 1m0s"}
 	linux := says(2, 8, 0) // Linux's target, whatever has happened
 	const over = "the disks' requests go on after 3s"
 	for _, c := range []trouble{
@@ -94,13 +95,10 @@ func TestVolumeInTrouble(t *testing.T) {
 		{"bad block on Linux", always(true, linux), blk.OpRead, 0, blk.StatusIOError, []string{
 			"disk root waits: the storage can't read", "disk root has blocks that the storage can't use: a read at sector 16 failed, and the guest was told", "the disks' requests go on after 5s",
 		}},
-		{"no block on Linux for a while", func(since time.Duration, _ bool, _ uint64) error {
-			if since < time.Minute {
-				return linux
-			}
-			return nil
-		}, blk.OpRead, 0, blk.StatusOK, []string{
-			"disk root waits: the storage can't read", "the disks' requests go on after 1m0s",
+		{"no block on Linux for a while", lasting(time.Minute, linux), blk.OpRead, 0, blk.StatusOK, noReads},
+		{"no block for a while", lasting(time.Minute, says(3, 0x11, 0)), blk.OpRead, 0, blk.StatusOK, noReads},
+		{"no block for a while, to a write", lasting(time.Minute, says(3, 0x0c, 0)), blk.OpWrite, 0, blk.StatusOK, []string{
+			"disk root waits: the storage can't write: it is full, or one of its disks fails", noReads[1],
 		}},
 		{"mapped elsewhere", passing(iscsi.ErrReplaced), blk.OpWrite, 0, blk.StatusOK, []string{"disk root waits: the volume's address leads to another unit", over}},
 		{"long flush", always(false, nil), blk.OpFlush, time.Minute, blk.StatusOK, []string{
