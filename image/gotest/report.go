@@ -162,11 +162,13 @@ func reason(said string) string {
 	return last
 }
 
-// lastMessage is the first line of the last message that a failed test logged. Lines of hosts' logs may follow that line.
+// lastMessage is the first line of the last message that a failed test logged. The heading of a
+// host's log, which ends in a colon, doesn't replace the message that names the cause.
 func lastMessage(said string) string {
-	last := "it logged nothing"
+	const nothing = "it logged nothing"
+	last := nothing
 	for line := range strings.Lines(said) {
-		if line = strings.TrimSpace(line); source.MatchString(line) {
+		if line = strings.TrimSpace(line); source.MatchString(line) && (last == nothing || !strings.HasSuffix(line, ":")) {
 			last = line
 		}
 	}

@@ -122,6 +122,7 @@ func TestReportEndsWithFailures(t *testing.T) {
 	for _, line := range []string{
 		`{"Action":"output","Package":"p","Test":"TestA/b","Output":"    a_test.go:3: all is well so far\n"}`,
 		`{"Action":"output","Package":"p","Test":"TestA/b","Output":"    a_test.go:9: the guest is gone\n        a: its last line\n"}`,
+		`{"Action":"output","Package":"p","Test":"TestA/b","Output":"    a_test.go:5: host b:\n        its last line\n"}`,
 		`{"Action":"fail","Package":"p","Test":"TestA/b"}`, `{"Action":"fail","Package":"p","Test":"TestA"}`, `{"Action":"pass","Package":"p","Test":"TestC"}`,
 	} {
 		r.line([]byte(line))

@@ -83,7 +83,7 @@ func checkOutput(t testing.TB, host, path string) {
 	const shown = 60
 	switch {
 	case crash >= 0:
-		t.Errorf("host %s:\n%s", host, strings.Join(lines[crash:min(len(lines), crash+shown)], "\n"))
+		t.Errorf("host %s: %s", host, strings.Join(lines[crash:min(len(lines), crash+shown)], "\n"))
 	case t.Failed():
 		t.Logf("host %s:\n%s", host, strings.Join(lines[max(0, len(lines)-shown):], "\n"))
 	}
