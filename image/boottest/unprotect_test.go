@@ -36,10 +36,6 @@ func (p *trial) unprotect(t *testing.T) {
 	if now := p.protected(t); now != from {
 		p.misplaced(t, "host %s is primary, want %s", now, from)
 	}
-	if vm, err = p.look(from); err != nil || vm.Seed == nil || vm.Seed.Known < vm.Seed.Pages {
-		// A copy that was never live leaves its memory behind.
-		t.Errorf("the copy that was dropped was sent more than it had: %+v, %v", vm.Seed, err)
-	}
 	list, err := p.pair.API(from).Events(p.ctx)
 	if err != nil {
 		t.Fatal(err)

@@ -87,6 +87,21 @@ func TestRebootAndPowerOff(t *testing.T) {
 	check(t, err, pair.Shutdown(ctx), pair.Fsck(ctx))
 }
 
+// TestDroppedCopyKeepsMemory checks that a secondary that was dropped after a stall is sent only the
+// pages that differ.
+func TestDroppedCopyKeepsMemory(t *testing.T) {
+	t.Parallel()
+	ctx, pair := startPair(t, pairlab.Config{})
+	check(t, pair.Host("b").Freeze(ctx))
+	until(ctx, t, pair, "a", "the primary to go on alone", func(vm api.VM) bool { return vm.Role == "solo" })
+	check(t, pair.Host("b").Thaw(ctx))
+	_, err := pair.WaitProtected(ctx)
+	check(t, err)
+	if vm, err := pair.VM(ctx, "a"); err != nil || vm.Seed == nil || vm.Seed.Known < vm.Seed.Pages {
+		t.Errorf("the dropped copy was sent more than it had: %+v, %v", vm.Seed, err)
+	}
+}
+
 // TestUnprotectFreesMemory checks that the memory of the dropped copy is free for other VMs.
 func TestUnprotectFreesMemory(t *testing.T) {
 	t.Parallel()
