@@ -3,7 +3,6 @@ package vmproc
 import (
 	"context"
 	"runtime"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -16,12 +15,9 @@ const (
 	collectorWork = 20 * time.Second
 	// deepStack is how many calls lie below the pulse's, so that the collector takes long to look at its stack.
 	deepStack = 5000
-	// spun is more processor time than the pulse's thread needs from one heartbeat to the next, in an emulated host
-	// too, and less than Linux lets a real-time thread have at a stretch.
-	spun = 300 * time.Millisecond
-	// spunCollections is the same in units of a typical collection. It counts on a host so slow that
-	// looking at the stack, which the pulse has to wait for, takes about as long as spun.
-	spunCollections = 3
+	// maxShare bounds the pulse's share of the processor. It is a share of the whole run, since an
+	// emulated host charges the time for which it is descheduled to whichever thread was running.
+	maxShare = 0.25
 )
 
 // TestPulseBesideTheCollector keeps Go's garbage collector busy on a host with one processor, where the thread that
@@ -33,33 +29,25 @@ func TestPulseBesideTheCollector(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(minProcs))
 	ctx, cancel := context.WithTimeout(t.Context(), collectorWork)
 	defer cancel()
+	begun := time.Now()
+	var beats, collections int
+	p := &pulse{say: func(string) {}, begun: begun, send: func([]byte) error { beats++; return nil }}
 	var collector sync.WaitGroup
-	var collections []time.Duration
 	collector.Go(func() {
-		for ctx.Err() == nil {
-			from := time.Now()
+		for ; ctx.Err() == nil; collections++ {
 			runtime.GC()
-			collections = append(collections, time.Since(from))
+			p.turn(time.Now())
 		}
 	})
-	begun := time.Now()
-	var beats int
-	var cpu, worstCPU, worst time.Duration
-	last := begun
-	p := &pulse{say: func(string) {}, begun: begun}
-	p.send = func([]byte) error {
+	used := func(who int) float64 {
 		var u unix.Rusage
-		if err := unix.Getrusage(unix.RUSAGE_THREAD, &u); err != nil {
-			return err
+		if err := unix.Getrusage(who, &u); err != nil {
+			t.Fatal(err)
 		}
-		now, used := time.Now(), time.Duration(u.Utime.Nano()+u.Stime.Nano())
-		if beats++; beats > 2 { // the first is the loop's, and the second begins the count
-			worst, worstCPU = max(worst, now.Sub(last)), max(worstCPU, used-cpu)
-		}
-		last, cpu = now, used
-		p.turn(now)
-		return nil
+		return float64(u.Utime.Nano() + u.Stime.Nano())
 	}
+	runtime.LockOSThread()
+	thread, process := used(unix.RUSAGE_THREAD), used(unix.RUSAGE_SELF)
 	p.turn(begun)
 	if err := p.beat(message, begun); err != nil {
 		t.Fatal(err)
@@ -69,12 +57,10 @@ func TestPulseBesideTheCollector(t *testing.T) {
 		t.Errorf("the pulse's thread doesn't yield to ordinary ones: %+v, %v", attr, err)
 	}
 	collector.Wait()
-	slices.Sort(collections)
-	typical := collections[len(collections)/2]
-	t.Logf("%d heartbeats beside %d collections of %v; the longest silence was %v, the most processor time between two %v",
-		beats, len(collections), typical, worst, worstCPU)
-	if beats < 10 || worstCPU > max(spun, spunCollections*typical) {
-		t.Errorf("the pulse's thread kept the processor for %v", worstCPU)
+	share := (used(unix.RUSAGE_THREAD) - thread) / (used(unix.RUSAGE_SELF) - process)
+	t.Logf("%d heartbeats beside %d collections, with %.2f of the processor", beats, collections, share)
+	if beats < 10 || share > maxShare {
+		t.Error("the pulse's thread doesn't beat, or keeps the processor")
 	}
 }
 
