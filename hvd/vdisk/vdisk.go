@@ -207,7 +207,8 @@ func (s *Server) unreadable(ctx context.Context, x board.Effect, err error, try 
 	const probe = 4096 / volume.SectorSize
 	d := s.Disks[x.Disk]
 	places := d.Sectors() / probe
-	if places < 2 || medium && x.Request.ID == ownRequest { // a takeover rewrites what it can't read
+	// A takeover needn't wait for the array: it rewrites what it can't read.
+	if places < 2 || medium && x.Request.ID == ownRequest {
 		return medium
 	}
 	here := x.Request.Sector / probe

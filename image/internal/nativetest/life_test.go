@@ -87,8 +87,8 @@ func TestRebootAndPowerOff(t *testing.T) {
 	check(t, err, pair.Shutdown(ctx), pair.Fsck(ctx))
 }
 
-// TestDroppedCopyKeepsMemory checks that a secondary that was dropped after a stall is sent only the
-// pages that differ.
+// TestDroppedCopyKeepsMemory checks that a secondary that was dropped after a stall is sent only
+// the pages that differ.
 func TestDroppedCopyKeepsMemory(t *testing.T) {
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
