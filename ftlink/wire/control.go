@@ -9,8 +9,17 @@ type Control struct {
 	// Answers comes with Points: whether the log may say when the guest's disks answer, and what the volume has (hvd/event's Answers and
 	// Written). A host of the first releases of version 3 sends none, and knows neither.
 	Answers *bool `json:"answers,omitempty"`
+	// Recalled answers a Recall in the log, which only guests of machine version 5 have.
+	Recalled *Recalled `json:"recalled,omitempty"`
 	// Divergence is the last word of a copy.
 	Divergence *Divergence `json:"divergence,omitempty"`
+}
+
+// Recalled says how far a secondary has come in a run that its primary had promised (hvd/lockstep).
+type Recalled struct {
+	Position uint64 `json:"position"`         // at which the run began
+	Passed   bool   `json:"passed,omitempty"` // it has reached the run's exit
+	Pages    []int  `json:"pages,omitempty"`  // else those that the resync has to bring
 }
 
 // Divergence is what a secondary found to differ from its primary's log.

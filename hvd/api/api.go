@@ -322,6 +322,11 @@ type VM struct {
 	// or unknown) and what follows from it, one line.
 	Accessed string `json:"accessed,omitempty"`
 
+	// Offloads says that the guest's network cards have checksum and segmentation offload.
+	Offloads bool `json:"offloads,omitempty"`
+	// MemoryCycleSeconds is how long it takes until all memory of both copies has been compared.
+	MemoryCycleSeconds int `json:"memory_cycle_seconds,omitempty"`
+
 	Position uint64  `json:"position"`       // counted exits
 	ClockNS  uint64  `json:"clock_ns"`       // guest time
 	LagMS    float64 `json:"lag_ms"`         // of the secondary's execution
@@ -363,6 +368,11 @@ type Counters struct {
 	AtResync uint64 `json:"at_resync"`
 	Traps    string `json:"traps"` // what is counted now, with commas between
 
+	// Promises are the runs that the secondary could make beside the primary, Recalls those of them
+	// that took too long.
+	Promises uint64 `json:"promises"`
+	Recalls  uint64 `json:"recalls"`
+
 	Throttled   uint64 `json:"throttled"`
 	Divergences uint64 `json:"divergences"`
 	DiskReads   uint64 `json:"disk_reads"`
@@ -377,6 +387,15 @@ type Counters struct {
 	RefsAsked    uint64 `json:"refs_asked"`
 	FramesIn     uint64 `json:"frames_in"`
 	FramesOut    uint64 `json:"frames_out"`
+	// Of these, the frames that stood for several on the wire (segmentation offload).
+	LargeFramesIn  uint64 `json:"large_frames_in"`
+	LargeFramesOut uint64 `json:"large_frames_out"`
+	// FramesLost came when the guest had no room for them. FramesDropped are the guest's own that
+	// the frame filter has refused, or whose offload header was wrong, since its process started.
+	FramesLost    uint64 `json:"frames_lost"`
+	FramesDropped uint64 `json:"frames_dropped"`
+	// GuestThreadMS is the processor time of the thread that runs the guest.
+	GuestThreadMS float64 `json:"guest_thread_ms"`
 
 	// How long effects waited for the output rule, of the last 1,024.
 	DelayMedianMS float64 `json:"delay_median_ms"`

@@ -90,6 +90,8 @@ type Config struct {
 	NoVsock bool
 	// NICs are the network cards of a machine from version 3 on. Without any, there is one of the first versions, with MAC.
 	NICs []NIC `json:",omitzero"`
+	// Offloads has the cards offer checksum and segmentation offload: from version 5 on.
+	Offloads bool `json:",omitempty"`
 	// Firmware are the files that the machine's firmware asks for; nil: the host loads the guest's kernel. hvd/boot makes them.
 	Firmware []chipset.FirmwareFile `json:",omitzero"`
 	// The next two are how a machine with firmware begins, and a restored state has its own. Seed is the key of its random numbers.

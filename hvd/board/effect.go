@@ -3,6 +3,7 @@ package board
 import (
 	"fmt"
 
+	"github.com/duet-ft/duet/hvd/internal/offload"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
@@ -38,6 +39,7 @@ type Effect struct {
 	Disk    int
 	Request blk.Request
 	Data    []byte
+	Offload offload.Header // what a Frame still needs, as the guest says
 }
 
 // TakeEffects returns what the guest did since the last call, in order.

@@ -3,9 +3,12 @@ package board
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"slices"
 
+	"github.com/duet-ft/duet/hvd/internal/offload"
 	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/virtio"
 	"github.com/duet-ft/duet/hvd/virtio/net"
 )
 
@@ -40,6 +43,13 @@ const (
 
 // attachNICs adds the network cards.
 func (d *devices) attachNICs(cfg Config, m *mem.Memory) error {
+	spec := func(slot int) virtio.Spec {
+		s := spec(slot)
+		if cfg.Offloads {
+			s.Features = net.Offloads
+		}
+		return s
+	}
 	switch {
 	case cfg.NoNet:
 		return nil
@@ -58,6 +68,12 @@ func (d *devices) attachNICs(cfg Config, m *mem.Memory) error {
 		c := card{n, net.NewAnnouncing(n.MAC, n.MTU, spec(slot), d.bus(m, slot), d.sender(n.VLAN))}
 		d.cards = append(d.cards, c)
 		d.attach(slot, &c.Transport)
+	}
+	for _, c := range d.cards {
+		c.OnOffloaded(func(h offload.Header, frame []byte) {
+			tagged := Tagged(frame, c.VLAN)
+			d.effects = append(d.effects, Effect{Kind: Frame, Data: tagged, Offload: h.Moved(len(tagged) - len(frame))})
+		})
 	}
 	return nil
 }
@@ -83,21 +99,57 @@ func VLANOf(frame []byte) uint16 {
 	return binary.BigEndian.Uint16(frame[tagAt+2:]) & 0xfff
 }
 
-// NetReceive gives a frame from the wire to the cards in its VLAN, or to the one of them that it is addressed to. It is lost where the guest has no buffer.
-func (b *Board) NetReceive(frame []byte) {
-	if len(frame) < net.MinFrame {
-		return
+// receivers are the cards that get a frame from the wire, with their numbers: those in its VLAN,
+// or the one of them that it is addressed to.
+func (b *Board) receivers(frame []byte) iter.Seq2[int, card] {
+	return func(yield func(int, card) bool) {
+		if len(frame) < net.MinFrame {
+			return
+		}
+		vlan := VLANOf(frame)
+		hears := func(c card) bool { return c.VLAN == 0 || c.VLAN == vlan }
+		addressed := slices.IndexFunc(b.d.cards, func(c card) bool { return hears(c) && c.MAC == [6]byte(frame) })
+		for i, c := range b.d.cards {
+			if hears(c) && (addressed < 0 || addressed == i) && !yield(i, c) {
+				return
+			}
+		}
 	}
-	vlan := VLANOf(frame)
-	hears := func(c card) bool { return c.VLAN == 0 || c.VLAN == vlan }
-	addressed := slices.IndexFunc(b.d.cards, func(c card) bool { return hears(c) && c.MAC == [6]byte(frame) })
-	for i, c := range b.d.cards {
-		switch {
-		case !hears(c) || addressed >= 0 && addressed != i:
-		case c.VLAN == 0:
-			c.Receive(frame)
-		default:
-			c.Receive(slices.Concat(frame[:tagAt], frame[tagAt+tagSize:]))
+}
+
+// Cards is the number of network cards.
+func (b *Board) Cards() int { return len(b.d.cards) }
+
+// CardOf is the number of the first card that gets a frame from the wire, or -1.
+func (b *Board) CardOf(frame []byte) int {
+	for i := range b.receivers(frame) {
+		return i
+	}
+	return -1
+}
+
+// NetFits says whether the guest can take a frame from the wire. It changes nothing.
+func (b *Board) NetFits(h offload.Header, frame []byte) (fit net.Fit) {
+	for _, c := range b.receivers(frame) {
+		size := len(frame)
+		if c.VLAN != 0 {
+			size -= tagSize
+		}
+		fit = max(fit, c.Fits(h, size))
+	}
+	return fit
+}
+
+// NetReceive gives the guest a frame from the wire. It is lost where a card has no buffer.
+func (b *Board) NetReceive(frame []byte) { b.NetReceiveOffloaded(offload.Header{}, frame) }
+
+// NetReceiveOffloaded is NetReceive for a frame that may be unfinished.
+func (b *Board) NetReceiveOffloaded(h offload.Header, frame []byte) {
+	for _, c := range b.receivers(frame) {
+		if c.VLAN == 0 {
+			c.ReceiveOffloaded(h, frame)
+		} else {
+			c.ReceiveOffloaded(h.Moved(-tagSize), slices.Concat(frame[:tagAt], frame[tagAt+tagSize:]))
 		}
 	}
 }

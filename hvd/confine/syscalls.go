@@ -46,7 +46,7 @@ func guarded(ioctls []uint64) map[string][]conditions {
 		"ioctl":   {noneOf(1, ioctls...)},
 		"clone":   {noneOf(0, thread, thread|unix.CLONE_SETTLS)},
 		"mmap":    {anyBit(2, unix.PROT_EXEC), anyBit(3, unix.MAP_HUGETLB)},
-		"madvise": {noneOf(2, unix.MADV_DONTNEED, unix.MADV_FREE, unix.MADV_NOHUGEPAGE, unix.MADV_POPULATE_WRITE)},
+		"madvise": {noneOf(2, unix.MADV_DONTNEED, unix.MADV_FREE, unix.MADV_HUGEPAGE, unix.MADV_NOHUGEPAGE, unix.MADV_POPULATE_WRITE)},
 		"fcntl":   {noneOf(1, unix.F_GETFL, unix.F_SETFL, unix.F_SETFD, unix.F_DUPFD_CLOEXEC, unix.F_SETOWN_EX, unix.F_SETSIG)},
 		"sendto":  {noneOf(3, unix.MSG_DONTWAIT)}, // MSG_FASTOPEN would connect a TCP socket to any address
 		"setsockopt": {

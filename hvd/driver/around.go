@@ -141,6 +141,12 @@ type Leader interface {
 	Referred(disk int, id uint64) ([]byte, bool)
 }
 
+// Promiser is a Leader whose log has promises. The link's goroutine calls it.
+type Promiser interface {
+	// Recalled takes the secondary's answer to the recall of one.
+	Recalled(wire.Recalled)
+}
+
 // Live is a guest that executes by itself, or is about to. Before Run it stands still.
 type Live interface {
 	Leader

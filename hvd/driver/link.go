@@ -144,6 +144,11 @@ func (l *Link) toPrimary(t *Transfer, f wire.Frame) error {
 		if c.Answers != nil && t != nil {
 			t.answers.Store(*c.Answers)
 		}
+		if c.Recalled != nil && t != nil {
+			if p, ok := t.leader.(Promiser); ok {
+				p.Recalled(*c.Recalled)
+			}
+		}
 		if c.Divergence != nil {
 			l.inbound.Diverged(l.now.stream, *c.Divergence)
 		}

@@ -54,9 +54,13 @@
 //	22 Pointer    x, plus y << 16, plus the buttons << 32 (PointerOf)
 //	23 Patch      length, bytes (JSON of hvd/board.Patch)
 //	24 Announce   (nothing)
+//	25 Offloaded  header (hvd/internal/offload's Word), length, bytes
+//	26 Promise    (nothing)
+//	27 Recall     (nothing)
 //
 // A secondary of the release before 19 and 20 came gets none of them: it says which it knows (ftlink/wire.Control).
 // Only machines of version 3 take 21 to 24, and releases that don't know these run no such machine.
+// The same holds for version 5 and 25 to 27.
 //
 // The codec is relative to the last entry, so both ends start from the same
 // Base: the position, now and traps of the state transfer that the log
@@ -101,15 +105,18 @@ const (
 
 // The rare kinds, whose tag is a byte longer.
 const (
-	Digest   Kind = 16 + iota // Data is a digest of the state at Pos, to be compared
-	DiskRef                   // as DiskDone, but Data only says which blocks were read
-	Point                     // the guest was stopped after Count branches, at RIP
-	Answers                   // from here on the disks answer requests as ID says, a blk.Answers
-	Written                   // the volume has the first ID changes that the guest was told of since the log began (hvd/writecache)
-	Key                       // a key was pressed or let go; ID is as KeyOf makes it
-	Pointer                   // the pointer was moved or clicked; ID is as PointerOf makes it
-	Patch                     // the kernel that the guest has just started is changed in memory, as Data says
-	Announce                  // the guest is asked to tell the network where it is
+	Digest    Kind = 16 + iota // Data is a digest of the state at Pos, to be compared
+	DiskRef                    // as DiskDone, but Data only says which blocks were read
+	Point                      // the guest was stopped after Count branches, at RIP
+	Answers                    // from here on the disks answer requests as ID says, a blk.Answers
+	Written                    // the volume has the first ID changes that the guest was told of since the log began (hvd/writecache)
+	Key                        // a key was pressed or let go; ID is as KeyOf makes it
+	Pointer                    // the pointer was moved or clicked; ID is as PointerOf makes it
+	Patch                      // the kernel that the guest has just started is changed in memory, as Data says
+	Announce                   // the guest is asked to tell the network where it is
+	Offloaded                  // a Frame that still needs a checksum or segmentation; ID says what
+	Promise                    // the guest runs from Pos to its next own exit, unless a Recall comes; see hvd/lockstep
+	Recall                     // the primary wants to stop the guest in that run after all
 	// Kinds is above every kind.
 	Kinds
 )
@@ -122,7 +129,7 @@ var names = [Kinds]string{
 	VsockReset: "vsock-reset", Console: "console", Power: "power", Stop: "stop", Resync: "resync",
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
 	DiskRef: "disk-ref", Point: "point", Answers: "answers", Written: "written", Key: "key", Pointer: "pointer", Patch: "patch",
-	Announce: "announce",
+	Announce: "announce", Offloaded: "offloaded-frame", Promise: "promise", Recall: "recall",
 }
 
 // String is the kind's name.
@@ -133,13 +140,19 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind(%d)", uint8(k))
 }
 
+// IsFrame reports whether entries of the kind bring an Ethernet frame.
+func (k Kind) IsFrame() bool { return k == Frame || k == Offloaded }
+
+// BeginsWithRecall reports whether the first entry of a log is a Recall that follows its Promise.
+func BeginsWithRecall(log []byte) bool { return len(log) >= 2 && log[0] == 0 && Kind(log[1]) == Recall }
+
 // Entry is one entry of the log. Which fields count depends on Kind.
 type Entry struct {
 	Pos    uint64 // counted exits
 	Kind   Kind
 	Now    uint64 // Time, Jump: guest time, ns
 	Disk   int    // DiskDone, DiskRef: index of the disk
-	ID     uint64 // DiskDone, DiskRef: the request; Live: the epoch; Answers: the mode; Written: how many
+	ID     uint64 // DiskDone, DiskRef: the request; Live: the epoch; Answers: the mode; Written: how many; Offloaded: the header
 	Status byte   // DiskDone: as virtio-blk's status byte
 	Traps  uint64 // Stop: traps counted since the VM was made
 	Hash   uint32 // Mark: low half of the fingerprint
@@ -203,6 +216,8 @@ func (c *Encoder) Append(dst []byte, e Entry) []byte {
 		dst = appendData(dst, e.Data)
 	case Frame, Vsock, Console, Resync, Digest, Patch:
 		dst = appendData(dst, e.Data)
+	case Offloaded:
+		dst = appendData(binary.AppendUvarint(dst, e.ID), e.Data)
 	case Stop:
 		dst = binary.AppendUvarint(dst, e.Traps-c.base.Traps)
 		c.base.Traps = e.Traps
@@ -274,6 +289,8 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		e.Disk, e.ID, e.Data = r.disk(), r.uvarint(), r.data()
 	case Frame, Vsock, Console, Resync, Digest, Patch:
 		e.Data = r.data()
+	case Offloaded:
+		e.ID, e.Data = r.uvarint(), r.data()
 	case Stop:
 		e.Traps = d.base.Traps + r.uvarint()
 		r.bad = r.bad || e.Traps < d.base.Traps
@@ -287,7 +304,7 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		e.Set, e.Every = r.uvarint(), r.uvarint()
 	case Point:
 		e.Count, e.RIP, e.RCX, e.Regs = r.uvarint(), r.uint64(), r.uvarint(), r.uint64()
-	case Deadline, VsockReset, Power, Behind, Announce:
+	case Deadline, VsockReset, Power, Behind, Announce, Promise, Recall:
 	default:
 		r.bad = r.bad || !r.short
 	}

@@ -34,7 +34,7 @@
 // The replayer lets its machine run from position n only when the log holds
 // something at a later position, or a stop after n: what comes next at n is
 // then known to be complete. A Mark is what the primary writes to say so when
-// it has nothing else to say.
+// it has nothing else to say. A Promise lets the secondary begin that run at once (promise.go).
 //
 // A DiskRef stands for a DiskDone whose data the log hasn't. Replayer.Resolve
 // makes one of the other, or has the replay wait.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/offload"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/virtio"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
@@ -34,6 +35,8 @@ func (m *Machine) Apply(e event.Entry) error {
 		}
 	case event.Frame:
 		m.Board.NetReceive(e.Data)
+	case event.Offloaded:
+		m.Board.NetReceiveOffloaded(offload.OfWord(e.ID), e.Data)
 	case event.DiskDone:
 		if err := m.Board.DiskDone(e.Disk, e.ID, e.Status, e.Data); err != nil {
 			return m.diverged("disk", err.Error())
@@ -69,6 +72,8 @@ func (m *Machine) Apply(e event.Entry) error {
 		return m.setTraps(e.Set, e.Every)
 	case event.Digest:
 		return m.compareDigest(e.Data)
+	case event.Promise:
+		m.promised = true
 	case event.Behind:
 		m.behind = true
 	default:

@@ -18,14 +18,26 @@ import (
 // with the guest's clock, and now and then the CPU and the devices.
 const (
 	// sweepCycle is how long the window takes for all of memory, in guest time.
-	// A minute is promised.
 	sweepCycle = 50 * time.Second
+	// sweepRate bounds the pages hashed in a second, from version 5 on. At up to 0.6 us each they
+	// take 2 % of the guest's thread. The cycle of a guest of over 6.25 GiB is longer for that.
+	sweepRate = 32768
 	// sweepMost bounds the pages hashed at one input. A guest that sleeps for
 	// long between two owes the rest to the next ones.
 	sweepMost = 2048
 	// digestEvery is how often the hashes are compared, in guest time.
 	digestEvery = time.Second
 )
+
+func (c Config) sweepCycle() time.Duration {
+	if c.Version() < WireSpeed {
+		return sweepCycle
+	}
+	return max(sweepCycle, time.Duration(c.MemoryBytes/mem.PageSize)*time.Second/sweepRate)
+}
+
+// SweepCycle is how long it takes until all of memory has been compared, in guest time.
+func (m *Machine) SweepCycle() time.Duration { return m.cycle }
 
 // Sweep is where the memory window stands. It moves at inputs that move the
 // guest's clock, so it is at the same place in both copies.

@@ -35,8 +35,8 @@
 // the time-stamp reads, and the content of every effect.
 //
 // Exits say nothing about memory that the guest doesn't use, so a window moves
-// over all of it once in 50 s of guest time. Each second its hash is compared,
-// with those of the CPU's and the devices' state, by a Digest entry.
+// over all of it once in 50 s of guest time, or in longer for a large guest (sweepRate). Each
+// second its hash is compared, with those of the CPU's and the devices' state, by a Digest entry.
 package machine
 
 import (
@@ -101,35 +101,38 @@ type Machine struct {
 	processor *vcpu.Processor // as in Config
 	specCtrl  bool            // its state has that MSR
 
-	pos     uint64
-	hash    uint64
-	entered bool // the interrupt of this position is injected
-	whole   bool // this position isn't an exit of the guest's, so it lies between two instructions
-	behind  bool // more timers are due than can fire at this position
-	leaves  bool // the guest is entered with an interrupt window asked for
-	halted  bool
-	off     board.EffectKind // PowerOff or Reset, once the guest did that
-	fresh   uint64           // host time-stamp ticks that an anchor stays fresh; 0: for ever
-	effects []board.Effect
-	scratch []byte
-	step    Step          // the last exit
-	memo    transfer.Memo // what the log's last resyncs brought
-	dirty   []uint64      // pages written since the last harvest
-	can     uint64        // kvm.Counted flags that this host can count
-	every   uint64        // deadlines from one harvest of the dirty log to the next
-	cleanAt uint64        // the position of the last one
-	harvest uint64        // deadlines since the last harvest
-	reaped  uint64        // harvests so far
-	logging bool          // KVM logs dirty pages
-	logged  bool          // the execution is recorded or replayed: harvests count
-	window  Sweep
-	digest  []byte // of this very state; nil: not known
-	trail   trail
-	cycle   time.Duration        // sweepCycle
-	compare time.Duration        // digestEvery
-	idt     *handlers            // for Step
-	table   [256 * idtEntry]byte // of the IDT, for the same
-	points  points
+	pos      uint64
+	hash     uint64
+	entered  bool // the interrupt of this position is injected
+	whole    bool // this position isn't an exit of the guest's, so it lies between two instructions
+	behind   bool // more timers are due than can fire at this position
+	leaves   bool // the guest is entered with an interrupt window asked for
+	promised bool // the run from this position makes no exit that the log would have to name
+	halted   bool
+	off      board.EffectKind // PowerOff or Reset, once the guest did that
+	fresh    uint64           // host time-stamp ticks that an anchor stays fresh; 0: for ever
+	effects  []board.Effect
+	scratch  []byte
+	hasher   xxh3.Hasher
+	step     Step          // the last exit
+	memo     transfer.Memo // what the log's last resyncs brought
+	dirty    []uint64      // pages written since the last harvest
+	can      uint64        // kvm.Counted flags that this host can count
+	every    uint64        // deadlines from one harvest of the dirty log to the next
+	cleanAt  uint64        // the position of the last one
+	harvest  uint64        // deadlines since the last harvest
+	reaped   uint64        // harvests so far
+	logging  bool          // KVM logs dirty pages
+	logged   bool          // the execution is recorded or replayed: harvests count
+	window   Sweep
+	written  written
+	digest   []byte // of this very state; nil: not known
+	trail    trail
+	cycle    time.Duration        // sweepCycle
+	compare  time.Duration        // digestEvery
+	idt      *handlers            // for Step
+	table    [256 * idtEntry]byte // of the IDT, for the same
+	points   points
 	// Of the run from the last exit to here: the conditional branches, if all of it
 	// was made by Step (stepped).
 	branches uint64
@@ -152,7 +155,7 @@ func NewOn(sys Host, cfg Config) (_ *Machine, err error) {
 	if have&kvm.FlagTSC == 0 {
 		return nil, errors.New("this host's kernel can't derive time-stamps: it isn't Duet's image")
 	}
-	m := &Machine{cycle: cmp.Or(cfg.SweepCycle, sweepCycle), compare: cmp.Or(cfg.DigestEvery, digestEvery)}
+	m := &Machine{scratch: make([]byte, 0, 2048), cycle: cmp.Or(cfg.SweepCycle, cfg.sweepCycle()), compare: cmp.Or(cfg.DigestEvery, digestEvery)}
 	defer func() {
 		if err != nil {
 			m.Close()
@@ -307,7 +310,7 @@ func (m *Machine) collect() error {
 func (m *Machine) SetLogged(on bool) error {
 	m.logged = on
 	m.memo.Forget()
-	m.harvest = m.every // the first tick harvests: what came before it may be much
+	m.harvest, m.promised = 0, false
 	m.window.restart(m.Clock())
 	m.window.At = m.Clock()
 	if on {
@@ -316,7 +319,9 @@ func (m *Machine) SetLogged(on bool) error {
 		}
 		m.trail.n = 0
 	}
-	return m.clean()
+	err := m.clean()
+	m.harvest = m.every // the first tick harvests: what came before it may be much
+	return err
 }
 
 // TakeDirty merges the pages written since the last call into set and forgets
@@ -379,6 +384,13 @@ func (m *Machine) Ended() board.EffectKind { return m.off }
 // call it.
 func (m *Machine) Kick() { m.core.Kick() }
 
+// DropKick forgets a Kick that no run has answered.
+func (m *Machine) DropKick() {
+	if m.cpu != nil {
+		m.cpu.TakeKick()
+	}
+}
+
 // KickWhen kicks the guest when ctx ends. Behind stop no kick comes any more, so that
 // the machine can be closed.
 func (m *Machine) KickWhen(ctx context.Context) (stop func()) { return when(ctx, m.Kick) }
@@ -438,9 +450,23 @@ func (m *Machine) foldEffects(effects []board.Effect) {
 		b = binary.LittleEndian.AppendUint64(b, e.Request.ID)
 		b = binary.LittleEndian.AppendUint64(b, e.Request.Sector)
 		b = binary.LittleEndian.AppendUint64(b, uint64(e.Request.Len))
-		b = append(b, e.Request.Data...)
-		b = append(b, e.Data...)
-		m.hash = xxh3.Hash(b)
+		if w := e.Offload.Word(); w != 0 {
+			b = binary.LittleEndian.AppendUint64(b, w)
+		}
+		m.hash = m.hashOf(b, e.Request.Data, e.Data)
 		m.scratch = b
 	}
+}
+
+// hashOf hashes the concatenation of its arguments. Long payloads aren't copied for that.
+func (m *Machine) hashOf(head, request, data []byte) uint64 {
+	const short = 1024
+	if len(request)+len(data) <= short {
+		return xxh3.Hash(append(append(head, request...), data...))
+	}
+	m.hasher.Reset()
+	for _, b := range [...][]byte{head, request, data} {
+		_, _ = m.hasher.Write(b) // it never fails
+	}
+	return m.hasher.Sum64()
 }

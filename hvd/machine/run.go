@@ -14,6 +14,11 @@ import (
 // Run executes to the next exit; see lockstep.Machine. An error that is
 // ErrStopped is the guest's own end, which the other copy comes to as well.
 func (m *Machine) Run(stop uint64) (lockstep.Exit, error) {
+	if c := m.page.Counters(); m.promised {
+		defer func(fresh uint64) { c.Fresh = fresh }(c.Fresh)
+		c.Fresh = 0
+		return m.run(stop)
+	}
 	if m.points.making {
 		return m.runToPoint(stop)
 	}
@@ -62,7 +67,7 @@ func (m *Machine) enter() (exited bool, err error) {
 // exit counts and answers an exit.
 func (m *Machine) exit(reason uint32) (lockstep.Exit, error) {
 	m.pos++
-	m.entered, m.whole, m.behind = false, false, false
+	m.entered, m.whole, m.behind, m.promised = false, false, false, false
 	m.Board.TakeEOI()
 	if int(reason) < len(m.Exits) {
 		m.Exits[reason]++

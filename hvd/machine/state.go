@@ -147,8 +147,7 @@ func (m *Machine) AppendCapture(dst []byte) ([]byte, error) {
 		head = binary.LittleEndian.AppendUint64(head, n)
 	}
 	data := transfer.AppendDelta(dst, s.append(head), mem.PageSet(m.dirty), m.Memory.Page, &m.memo)
-	clear(m.dirty)
-	m.harvest = 0
+	m.forgetWritten()
 	m.resynced(&s)
 	return data, nil
 }
@@ -163,10 +162,14 @@ func (m *Machine) Break() error {
 	return nil
 }
 
+// Inside reports whether the guest was interrupted on its way to an exit.
+func (m *Machine) Inside() bool { return m.entered }
+
 // between makes a position of where the guest stands, between two instructions.
 func (m *Machine) between() {
 	m.pos++
 	m.entered, m.halted, m.whole, m.behind, m.digest = false, false, true, false, nil
+	m.promised = false
 	m.Board.TakeEOI()
 }
 
@@ -239,8 +242,7 @@ func (m *Machine) resync(data []byte) error {
 	// The pages just written are in KVM's log only if the guest wrote them;
 	// ours are marked nowhere. Forget what was collected: both copies begin
 	// anew here.
-	clear(m.dirty)
-	m.harvest = 0
+	m.forgetWritten()
 	m.resynced(s)
 	return nil
 }

@@ -72,8 +72,8 @@ func (m *Machine) tick() error {
 // reap harvests the dirty log: what was written up to here is equal in both
 // copies.
 func (m *Machine) reap() error {
-	m.harvest = 0
 	if !m.logged {
+		m.harvest = 0
 		return nil
 	}
 	m.reaped++
@@ -85,7 +85,7 @@ func (m *Machine) clean() error {
 	if err := m.collect(); err != nil {
 		return err
 	}
-	clear(m.dirty)
+	m.forgetWritten()
 	m.cleanAt = m.pos
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 //	2  disks tell how they want to be used, and may take discards (blk.Shape)
 //	3  may have several network cards in VLANs, and firmware with the rest of a PC: I/O APIC, screen, keyboard, pointer, CD (hvd/board)
 //	4  has a vcpu.Processor, with fast strings and maybe AVX2; its digests leave out what is undefined in segment registers
+//	5  network cards have offloads; sweepRate; promises in the log (hvd/lockstep); long epochs (hvd/writecache)
 //
 // It grows when an older build could not go on with a guest of this one: a device that
 // a guest sees differently, another field in Snapshot, another thing that makes an
@@ -24,7 +25,7 @@ import (
 // (hvd/hostcfg.Abilities). A release that raises Oldest, or event.Version, asks users
 // to shut their guests down for the update.
 const (
-	Version = 4
+	Version = 5
 	Oldest  = 1
 )
 
@@ -42,10 +43,15 @@ const (
 	OwnFirmware = 3
 	// WholeProcessor is the first version with a vcpu.Processor.
 	WholeProcessor = 4
+	// WireSpeed is the first version with board.Config.Offloads, which stands for all that it adds.
+	WireSpeed = 5
 )
 
 // Version is that of the machine which the configuration describes.
 func (c Config) Version() int {
+	if c.Board.Offloads {
+		return WireSpeed
+	}
 	if c.Processor != nil {
 		return WholeProcessor
 	}

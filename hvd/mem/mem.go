@@ -58,12 +58,13 @@ var ErrRange = errors.New("guest address out of range")
 // Memory is a guest's physical memory. It isn't safe for concurrent use: the
 // loop that drives the VM owns it while the virtual CPU is stopped.
 type Memory struct {
-	b     []byte
-	ram   uint64         // bytes that the guest can write
-	low   uint64         // of these, below the hole
-	dirty []uint64       // pages written by the VMM since the last TakeDirty
-	bare  [PageSize]byte // scratch of HashPage
-	loose error          // why it isn't locked
+	b      []byte
+	ram    uint64         // bytes that the guest can write
+	low    uint64         // of these, below the hole
+	dirty  []uint64       // pages written by the VMM since the last TakeDirty
+	marked uint64         // how many those are
+	bare   [PageSize]byte // scratch of HashPage
+	loose  error          // why it isn't locked
 }
 
 // Region is one contiguous piece of guest memory.
@@ -119,8 +120,12 @@ func (m *Memory) Unlocked() error { return m.loose }
 // Populate allocates all of the memory now. A page that was only read is the
 // kernel's shared zero page, which goes away under KVM at the first write.
 //
-// It goes piece by piece, so that a small host does its other work meanwhile.
-func (m *Memory) Populate() error {
+// It asks for huge pages, which are quicker to allocate and to free, but only meanwhile: see New.
+// It goes piece by piece, so that a small host does its other work, too.
+func (m *Memory) Populate() (err error) {
+	if unix.Madvise(m.b, unix.MADV_HUGEPAGE) == nil { // a kernel may have none
+		defer func() { err = errors.Join(err, unix.Madvise(m.b, unix.MADV_NOHUGEPAGE)) }()
+	}
 	for at := 0; at < len(m.b); at += populatePiece {
 		piece := m.b[at:min(at+populatePiece, len(m.b))]
 		if err := unix.Madvise(piece, unix.MADV_POPULATE_WRITE); err != nil {
@@ -226,9 +231,14 @@ func (m *Memory) Write(addr uint64, p []byte) error {
 func (m *Memory) store(o uint64, p []byte) {
 	copy(m.b[o:], p)
 	for page := o / PageSize; len(p) > 0 && page <= (o+uint64(len(p))-1)/PageSize; page++ {
-		m.dirty[page/64] |= 1 << (page % 64)
+		w := &m.dirty[page/64]
+		m.marked += ^*w >> (page % 64) & 1
+		*w |= 1 << (page % 64)
 	}
 }
+
+// Marked is how many pages the VMM has written since the last TakeDirty.
+func (m *Memory) Marked() uint64 { return m.marked }
 
 // Program stores p in the flash chip, at bytes from its start, and marks the pages that it touches.
 func (m *Memory) Program(at uint64, p []byte) error {
@@ -286,9 +296,12 @@ func (m *Memory) PutUint64(addr, v uint64) error {
 // (Pages()+63)/64 words.
 func (m *Memory) TakeDirty(set []uint64) {
 	for i, w := range m.dirty {
-		set[i] |= w
-		m.dirty[i] = 0
+		if w != 0 {
+			set[i] |= w
+			m.dirty[i] = 0
+		}
 	}
+	m.marked = 0
 }
 
 // PageSet lists the pages in a bitmap in rising order.

@@ -83,13 +83,14 @@ func (t *tally) print(out io.Writer) {
 	}
 	fmt.Fprintf(out, "%-12s %10d %12d %10.1f\n", "all", entries, bytes, ratio(bytes, entries))
 	fmt.Fprintf(out, "positions %d to %d, %.2f bytes an exit\n", t.first, t.last, ratio(bytes, t.last-t.first))
+	frames := func(by *[event.Kinds]uint64) uint64 { return by[event.Frame] + by[event.Offloaded] }
 	if ticks := t.entries[event.Deadline]; ticks > 0 {
 		fmt.Fprintf(out, "%d timer ticks: %.1f bytes of log each, %.1f without packets, disk data and resyncs\n", ticks,
-			ratio(bytes, ticks), ratio(bytes-t.bytes[event.Frame]-t.bytes[event.DiskDone]-t.bytes[event.Resync], ticks))
+			ratio(bytes, ticks), ratio(bytes-frames(&t.bytes)-t.bytes[event.DiskDone]-t.bytes[event.Resync], ticks))
 	}
-	if n := t.entries[event.Frame]; n > 0 {
+	if n := frames(&t.entries); n > 0 {
 		fmt.Fprintf(out, "%d packets: %.1f bytes of log each, %.3f bytes a byte received\n", n,
-			ratio(t.bytes[event.Frame], n), ratio(t.bytes[event.Frame], t.data[event.Frame]))
+			ratio(frames(&t.bytes), n), ratio(frames(&t.bytes), frames(&t.data)))
 	}
 	if t.end != nil {
 		fmt.Fprintf(out, "ends at position %d: %s\n", t.end.Position, printable([]byte(t.end.Why)))
@@ -124,7 +125,7 @@ func describe(e event.Entry, size int) string {
 	case event.Pointer:
 		x, y, buttons := e.Pointer()
 		s += fmt.Sprintf("\tat %d, %d, buttons %#x", x, y, buttons)
-	case event.Frame, event.Vsock, event.Console, event.Resync, event.Digest, event.Patch:
+	case event.Frame, event.Offloaded, event.Vsock, event.Console, event.Resync, event.Digest, event.Patch:
 		s += fmt.Sprintf("\tdata %d: %x", len(e.Data), e.Data[:min(len(e.Data), 16)])
 	}
 	return s

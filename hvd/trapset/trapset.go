@@ -44,9 +44,10 @@
 // more than the resyncs do. A guest that has no ticks, as while it boots, gets a
 // harvest a window all the same.
 //
-// One that has written to maxWritten pages since the last harvest gets the next at
-// once, whatever it costs: a resync ships them all, while the guest stands still, and
-// takes hvd/transfer's MaxDelta at most.
+// One that has written to ManyPages since the last harvest gets the next at once, whatever it
+// costs: a resync ships them all, while the guest stands still, and takes hvd/transfer's MaxDelta
+// at most. While there are resyncs the bound is FewPages, unless that doubles the first writes, as
+// it does for a guest that goes over the same memory again and again.
 package trapset
 
 import (
@@ -72,6 +73,8 @@ type Load struct {
 	Placed      [kvm.Kinds]uint64 // inputs that were placed at one, by its kind
 	Resyncs     uint64
 	ResyncBytes uint64
+	// Written are the pages since the last harvest or resync, the host's own writes included.
+	Written uint64
 }
 
 // Choice is what is to be in force.
@@ -99,10 +102,14 @@ const (
 	// More harvests are so many times as many; then first writes cost up to as many
 	// times what they did.
 	harvestStep = 4
-	// 128 MiB. Asked each 20 ms, as hvd/vm does, a guest can write to some 16,000 pages
-	// more on either side, at a microsecond and more for each. With a lower bound, a
-	// guest that goes over as much memory again and again would pay for each page.
-	maxWritten = 32768
+	// strictFor is how long FewPages is the bound after a resync.
+	strictFor = time.Minute
+)
+
+// The bounds of the pages written between two harvests.
+const (
+	FewPages  = 2048  // 8 MiB, which a resync packs in some 15 ms
+	ManyPages = 32768 // 128 MiB
 )
 
 // Initial is the set that a log begins with.
@@ -128,6 +135,39 @@ type Chooser struct {
 	last    Load
 	begun   bool
 	clean   Load // when a harvest or resync was seen first
+	bound   bound
+}
+
+// bound chooses between FewPages and ManyPages.
+type bound struct {
+	strict  time.Duration // FewPages holds until then
+	relaxed time.Duration // but doesn't begin to before then
+	holdoff time.Duration
+	usual   time.Duration // what first writes cost in the last window under ManyPages
+}
+
+func (b *bound) pages(now time.Duration, resynced bool) uint64 {
+	if resynced && now >= b.relaxed {
+		b.strict = now + strictFor
+	}
+	if now < b.strict {
+		return FewPages
+	}
+	return ManyPages
+}
+
+// weigh takes what first writes and resyncs have cost in a window that ends now.
+func (b *bound) weigh(now, passed, writes, resyncs time.Duration) {
+	switch {
+	case now >= b.strict:
+		b.usual = writes
+	case writes > 2*b.usual+max(resyncs, passed/worth):
+		if now-b.relaxed > maxHoldoff { // it has paid for long
+			b.holdoff = 0
+		}
+		b.holdoff = min(max(minHoldoff, 2*b.holdoff), maxHoldoff)
+		b.strict, b.relaxed = 0, now+b.holdoff
+	}
 }
 
 // New returns a chooser for a host that can count the given flags of
@@ -156,10 +196,11 @@ func (c *Chooser) Next(l Load) (Choice, bool) {
 		c.last, c.clean, c.begun = l, l, true
 		return Choice{l.Set, minEvery}, l.Every > minEvery
 	}
+	most := c.bound.pages(l.Now, l.Resyncs != c.clean.Resyncs)
 	if l.Harvests != c.clean.Harvests || l.Resyncs != c.clean.Resyncs {
 		c.clean = l
 	}
-	full := l.Traps[kvm.KindWrite]-c.clean.Traps[kvm.KindWrite] >= maxWritten
+	full := max(l.Written, l.Traps[kvm.KindWrite]-c.clean.Traps[kvm.KindWrite]) >= most
 	passed := l.Now - c.last.Now
 	if passed < Window {
 		return Choice{l.Set, l.Every}, full
@@ -168,6 +209,7 @@ func (c *Chooser) Next(l Load) (Choice, bool) {
 	resyncs := l.Resyncs - c.last.Resyncs
 	lost := times(resyncs, c.costs.Resync) + times(bytes/1000, c.costs.KB)
 	writes := times(l.Traps[kvm.KindWrite]-c.last.Traps[kvm.KindWrite], c.costs.Trap)
+	c.bound.weigh(l.Now, passed, writes, lost)
 	next := Choice{Set: l.Set | c.can&(kvm.FlagWrite|kvm.FlagPF), Every: l.Every}
 	switch {
 	case resyncs == 0 || writes > max(lost, passed/worth):

@@ -210,7 +210,7 @@ func TestMuchIsHarvestedAtOnce(t *testing.T) {
 	harvests := 0
 	for range 20 {
 		l.Now += Window / 50
-		l.Traps[kvm.KindWrite] += maxWritten / 4
+		l.Traps[kvm.KindWrite] += ManyPages / 4
 		if choice, ok := c.Next(*l); ok {
 			if choice != (Choice{l.Set, l.Every}) {
 				t.Fatalf("chose %+v, want a harvest and no more", choice)
@@ -220,7 +220,7 @@ func TestMuchIsHarvestedAtOnce(t *testing.T) {
 		}
 	}
 	if harvests != 4 { // what came before a harvest was seen counts for the last one
-		t.Errorf("%d harvests for %d pages, want 4", harvests, 20*maxWritten/4)
+		t.Errorf("%d harvests for %d pages, want 4", harvests, 20*ManyPages/4)
 	}
 	l.Now += Window / 50
 	l.Resyncs++

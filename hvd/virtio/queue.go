@@ -105,20 +105,28 @@ func (q *Queue) available(m *mem.Memory) (int, error) {
 // next takes the next available chain; ok is false when there is none. A chain
 // of more than limit bytes, or one that breaks a rule, is an error.
 func (q *Queue) next(m *mem.Memory, limit uint64) (c Chain, ok bool, err error) {
+	if ok, err = q.take(m, limit, &c); !ok {
+		return Chain{}, false, err
+	}
+	return c, true, nil
+}
+
+// take is next into a chain whose room is used again.
+func (q *Queue) take(m *mem.Memory, limit uint64, c *Chain) (ok bool, err error) {
 	n, err := q.available(m)
 	if n == 0 || err != nil {
-		return Chain{}, false, err
+		return false, err
 	}
 	head, err := m.Uint16(q.Driver + ringHeader + 2*uint64(q.NextAvail&(q.Size-1)))
 	if err != nil {
-		return Chain{}, false, err
+		return false, err
 	}
-	c = Chain{Head: head}
-	if err := q.walk(m, &c, limit); err != nil {
-		return Chain{}, false, err
+	*c = Chain{head, c.Readable[:0], c.Writable[:0]}
+	if err := q.walk(m, c, limit); err != nil {
+		return false, err
 	}
 	q.NextAvail++
-	return c, true, nil
+	return true, nil
 }
 
 // walk follows a chain from its head.

@@ -203,6 +203,21 @@ func (t *Transport) Available(q int) int {
 	return n
 }
 
+// Room looks at up to most chains of queue q, which must be ready, without taking them or changing
+// anything. It returns how many it found, and whether they have need writable bytes. A broken ring
+// counts as enough, so that Next comes to report it.
+func (t *Transport) Room(q, most, need int, limit uint64) (found int, enough bool) {
+	peek := t.Queues[q]
+	var c Chain
+	for ; need > 0 && found < most; found++ {
+		if ok, err := peek.take(t.bus.Mem, limit, &c); !ok {
+			return found, err != nil
+		}
+		need -= Bytes(c.Writable)
+	}
+	return found, need <= 0
+}
+
 // Undo gives the last n chains that Next took back to queue q.
 func (t *Transport) Undo(q, n int) { t.Queues[q].NextAvail -= uint16(n) }
 

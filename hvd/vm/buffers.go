@@ -9,7 +9,7 @@ import (
 
 // What an engine's buffers hold at most, in bytes; they are part of confine.Budget.
 const (
-	LiveBuffers = maxQueuedBytes + maxHeldBytes + diskref.MaxKept + maxLastPages*mem.PageSize
+	LiveBuffers = maxQueuedBytes + maxFrameBytes + maxHeldBytes + diskref.MaxKept + maxLastPages*mem.PageSize
 	// A replica unpacks a resync whole, to check it before it changes anything.
 	ReplicaBuffers = lockstep.MaxIntake + transfer.MaxDelta*mem.PageSize + diskref.MaxHeld
 )

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
@@ -30,7 +31,7 @@ const (
 // before its disk answered at once, alone, and protected at both levels. It needs the guest of image/workload's BuildDatabases.
 //
 // The secondary and the volume are computers of their own, so they take time here and no processor: an acknowledgement comes after linkTrip, at
-// level verified also after the time that the guest ran. Clients are connections of this process, whose work counts little.
+// level verified also after the time that the guest ran. A promised run begins there when its promise has arrived. Clients are connections of this process, whose work counts little.
 func BenchmarkCommit(b *testing.B) {
 	volume, secondary := newRemote(b), newRemote(b) // before the guest, so that they outlive it
 	guest := &databases{worker: startWorker(b, "redis-cli config set appendfsync always; /soak/databases"), secondary: secondary}
@@ -60,6 +61,7 @@ func BenchmarkCommit(b *testing.B) {
 type databases struct {
 	*worker
 	secondary *remote
+	exited    func()                   // tells the secondary's model of an exit; nil: there is none
 	log       atomic.Int64             // counts the logs that the secondary has followed
 	clients   map[string][]transaction // by database
 }
@@ -119,19 +121,34 @@ func (g *databases) protect(b *testing.B, m *machine.Machine, level lockstep.Lev
 		return err
 	}
 	e, ran, done := g.e, cpuTime(b, unix.RUSAGE_THREAD), time.Now()
-	log := g.log.Add(1)
-	err := e.Record(func(lsn uint64, batch []byte) {
-		now, used := time.Now(), cpuTime(b, unix.RUSAGE_THREAD)
-		if arrives := now.Add(linkTrip / 2); done.Before(arrives) {
-			done = arrives
-		}
+	log, promised := g.log.Add(1), false
+	execute := func() { // what this thread has since the last time, as fast
+		used := cpuTime(b, unix.RUSAGE_THREAD)
 		if level == lockstep.Verified {
-			done = done.Add(used - ran) // it executes as fast as this one
+			done = done.Add(used - ran)
 		}
 		ran = used
-		end := lsn + uint64(len(batch))
+	}
+	g.exited = func() {
+		if promised {
+			execute()
+			promised = false
+		}
+	}
+	e.cfg.Promises = level == lockstep.Verified
+	err := e.Record(func(lsn uint64, batch []byte) {
+		g.exited() // or it is recalled
+		if arrives := time.Now().Add(linkTrip / 2); done.Before(arrives) {
+			done = arrives
+		}
+		execute()
+		promised = e.promises.made
+		end, recalled, pos := lsn+uint64(len(batch)), event.BeginsWithRecall(batch), m.Position()
 		g.secondary.answer(done.Add(linkTrip/2), func() {
-			if g.log.Load() == log { // an acknowledgement of the log before would let everything out
+			switch {
+			case recalled:
+				e.Recalled(Recalled{Position: pos})
+			case g.log.Load() == log: // an acknowledgement of the log before would let everything out
 				_ = e.Ack(end, end)
 			}
 		})
@@ -183,7 +200,16 @@ func commitAll(b *testing.B, clients []transaction, total int) {
 
 // passes measures the time that passes for a transaction, and how often the volume and the secondary are asked for it.
 func (g *databases) passes(b *testing.B, clients []transaction) {
-	volume := g.rim.remote.Load()
+	volume, recalls := g.rim.remote.Load(), g.e.Stats.Recalls.Load()
+	err := g.e.Do(g.ctx, func(m *machine.Machine) error {
+		if g.exited != nil {
+			m.Trace = func(machine.Step) { g.exited() }
+		}
+		return nil
+	})
+	if err != nil {
+		b.Fatal(err)
+	}
 	g.tally(b, func() int {
 		n, begun, commands, batches := 0, time.Now(), volume.asked.Load(), g.secondary.asked.Load()
 		for b.Loop() {
@@ -193,6 +219,7 @@ func (g *databases) passes(b *testing.B, clients []transaction) {
 		b.ReportMetric(float64(time.Since(begun).Nanoseconds())/float64(n), "passed-ns/op")
 		b.ReportMetric(float64(volume.asked.Load()-commands)/float64(n), "commands/op")
 		b.ReportMetric(float64(g.secondary.asked.Load()-batches)/float64(n), "batches/op")
+		b.ReportMetric(float64(g.e.Stats.Recalls.Load()-recalls)/float64(n), "recalls/op")
 		return n
 	})
 }

@@ -71,7 +71,7 @@ func (w watched) Apply(e event.Entry) error {
 	if w.disks != nil && e.Kind == event.Written {
 		w.disks.Trim(e.ID)
 	}
-	if l, ok := w.wire.(Listener); ok && e.Kind == event.Frame {
+	if l, ok := w.wire.(Listener); ok && e.Kind.IsFrame() {
 		l.Received(e.Data)
 	}
 	if e.Kind == event.Patch {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,10 @@ import (
 type kicker struct {
 	m     *machine.Machine
 	every time.Duration
+
+	// mu keeps a stop that was meant for one run from hitting the next, which may be promised.
+	mu       sync.Mutex
+	promised bool
 
 	running atomic.Bool
 	due     atomic.Int64 // host time (UnixNano) since when an input is due; 0: none known
@@ -61,8 +66,11 @@ func (k *kicker) ask() { k.asked.CompareAndSwap(0, time.Now().UnixNano()) }
 
 // enter is called before the guest runs; due is when the next timer is due. A
 // guest that makes exits gets what is overdue there, so only the time since the
-// last exit counts.
-func (k *kicker) enter(now, due time.Time) {
+// last exit counts. A promised run is only kicked, after PromiseFor.
+func (k *kicker) enter(now, due time.Time, promised bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.promised = promised
 	if due.Before(now) {
 		due = now
 	}
@@ -109,6 +117,7 @@ func (k *kicker) watch(e *Engine) {
 		if t, ok := e.unheard.look(k.m.Memory, now); ok {
 			came = min(came, t.UnixNano())
 		}
+		k.mu.Lock()
 		stop, kick := k.look(now.UnixNano(), came, &e.cfg)
 		if stop {
 			k.m.RequestStop()
@@ -116,6 +125,7 @@ func (k *kicker) watch(e *Engine) {
 		if kick && !k.kicked.Swap(true) {
 			k.m.Kick()
 		}
+		k.mu.Unlock()
 	}
 }
 
@@ -123,6 +133,9 @@ func (k *kicker) watch(e *Engine) {
 // waited since came (UnixNano).
 func (k *kicker) look(now, came int64, cfg *Config) (stop, kick bool) {
 	entered, due := k.entered.Load(), k.due.Load()
+	if k.promised {
+		return false, time.Duration(now-entered) >= cfg.PromiseFor
+	}
 	late := func(since int64) time.Duration { return time.Duration(now - max(since, entered)) }
 	stop = late(min(came, due)) >= cfg.StopAfter
 	if k.soon.Load() {

@@ -21,6 +21,7 @@ func (e *Engine) Live(ctx context.Context) error {
 		return err
 	}
 	defer release()
+	defer e.Stats.onThread()()
 	switch e.m.Ended() { // as a secondary, before its primary could say so
 	case board.PowerOff:
 		return ErrPowerOff
@@ -86,6 +87,12 @@ func (e *Engine) round(ctx context.Context) error {
 			return err
 		}
 	}
+	if e.mayPromise(now) {
+		if err := e.promise(now); err != nil {
+			return err
+		}
+		return e.run(ctx, now)
+	}
 	if err := e.flush(now, e.unsent && e.m.Waiting()); err != nil { // a guest may halt for long
 		return err
 	}
@@ -138,9 +145,14 @@ func (e *Engine) deliver(host time.Time) error {
 	}
 	e.tell, e.polled = false, false
 	for _, in := range e.inbox.take(e.m.Board.VsockRoom()) {
-		if err := e.input(in); err != nil {
+		if in.Kind.IsFrame() {
+			e.queueFrame(in, host)
+		} else if err := e.input(in); err != nil {
 			return err
 		}
+	}
+	if err := e.deliverFrames(host); err != nil {
+		return err
 	}
 	if err := e.answer(host); err != nil {
 		return err
@@ -214,8 +226,9 @@ func (e *Engine) behind() bool {
 // input applies an input, through the log if there is one.
 func (e *Engine) input(in event.Entry) error {
 	in.Pos = e.m.Position()
-	if in.Kind == event.Frame {
+	if in.Kind.IsFrame() {
 		e.asked = time.Now()
+		e.received = e.asked
 	}
 	read, steady := e.reads.completed(in)
 	if e.primary != nil {
@@ -239,7 +252,9 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 		due = e.late.next(e.clock.host(deadline))
 	}
 	e.unheard.note(e.m.Board)
-	e.kick.enter(now, due)
+	promised := e.promises.made
+	e.promises.made = false
+	e.kick.enter(now, due, promised)
 	var exit lockstep.Exit
 	var effects []board.Effect
 	var lsn uint64
@@ -248,6 +263,10 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 		exit, effects, lsn, err = e.primary.Run(lockstep.Free)
 	} else if exit, err = e.m.Run(lockstep.Free); err == nil {
 		effects = e.m.TakeEffects()
+	}
+	if promised && err == nil && exit.Kind == lockstep.Async {
+		defer e.promises.spare(time.Now())
+		exit, effects, lsn, err = e.recall(ctx)
 	}
 	if err != nil {
 		return e.final(ctx, err)

@@ -138,10 +138,20 @@ func (e *Engine) flush(now time.Time, all bool) error {
 	if !e.urgent && !all && e.primary.Log.Pending() < maxBatch && now.Sub(e.flushed) < e.cfg.FlushAfter {
 		return nil
 	}
-	if e.urgent || e.unsent || all || now.Sub(e.marked) >= markAfter {
+	e.markIfDue(now, all)
+	return e.sendLog(now)
+}
+
+// markIfDue writes the fingerprint if an effect waits for one, or the last one is old.
+func (e *Engine) markIfDue(now time.Time, always bool) {
+	if e.urgent || e.unsent || always || now.Sub(e.marked) >= markAfter {
 		e.primary.Mark()
 		e.marked = now
 	}
+}
+
+// sendLog hands on the log as it is.
+func (e *Engine) sendLog(now time.Time) error {
 	lsn, batch := e.primary.Log.Take()
 	e.urgent, e.unsent, e.flushed = false, false, now
 	if len(batch) == 0 {

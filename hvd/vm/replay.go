@@ -18,6 +18,22 @@ type feed struct {
 	in   lockstep.Intake
 	came passings
 	bell *doorbell
+	news uint64 // counts the calls of tell
+	kick func() // stops a guest that runs ahead; nil: none does
+}
+
+// tell wakes the replay, with the lock held. Urgent news end a promised run, too.
+func (f *feed) tell(urgent bool) {
+	if f.news++; urgent && f.kick != nil {
+		f.kick()
+	}
+	f.bell.ring()
+}
+
+func (f *feed) told() uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.news
 }
 
 // Feed adds a batch of the log; the engine keeps it.
@@ -36,7 +52,7 @@ func (e *Engine) Feed(lsn uint64, batch []byte) error {
 		}
 		p.begin()
 	}
-	f.bell.ring()
+	f.tell(event.BeginsWithRecall(batch))
 	return nil
 }
 
@@ -46,8 +62,8 @@ func (e *Engine) Feed(lsn uint64, batch []byte) error {
 func (e *Engine) Consume() {
 	e.feed.mu.Lock()
 	e.feed.in.Close()
+	e.feed.tell(true)
 	e.feed.mu.Unlock()
-	e.bell.ring()
 }
 
 // AskConsumed has f called once, with the LSN, when all of the log that has
@@ -56,20 +72,19 @@ func (e *Engine) Consume() {
 func (e *Engine) AskConsumed(f func(lsn uint64)) {
 	e.feed.mu.Lock()
 	lsn, over := e.feed.in.AskConsumed(f)
+	e.feed.tell(true)
 	e.feed.mu.Unlock()
 	if over {
 		f(lsn)
-		return
 	}
-	e.bell.ring()
 }
 
 // GoOn has the replay follow its primary again, which was only silent when AskConsumed was called.
 func (e *Engine) GoOn() {
 	e.feed.mu.Lock()
 	e.feed.in.GoOn()
+	e.feed.tell(true)
 	e.feed.mu.Unlock()
-	e.bell.ring()
 }
 
 // Limit is the LSN up to which log may be acknowledged that has come.
@@ -132,6 +147,7 @@ func (e *Engine) Replay(ctx context.Context, base event.Base, ack func(received,
 		return err
 	}
 	defer release()
+	defer e.Stats.onThread()()
 	if err := e.bell.open(); err != nil {
 		return err
 	}
@@ -150,6 +166,9 @@ func (e *Engine) Replay(ctx context.Context, base event.Base, ack func(received,
 	s := &lockstep.Secondary[board.Effect]{Machine: e.follower(), Log: lockstep.NewReplayer(base)}
 	if p := e.prefetch; p != nil {
 		s.Log.Resolve = p.resolve
+		if to, ok := p.src.(Answerer); ok {
+			s.Recalled = func(pos uint64) error { return e.answerRecall(to, pos) }
+		}
 		defer p.end()
 	}
 	e.clock.follow(time.Now(), e.m.Clock())
@@ -190,13 +209,20 @@ func (e *Engine) execute(ctx context.Context, s *lockstep.Secondary[board.Effect
 				acked, told = time.Now(), s.Verified()
 				e.executed(told)
 			}
+			seen := e.feed.told()
 			more, over, err := s.Refill(&e.feed, e.prefetch.stuck)
-			if over || err != nil {
+			switch {
+			case over && err == nil && e.m.Inside(): // it had run ahead
+				return e.m.Break()
+			case over || err != nil:
 				return err
-			}
-			if !more {
+			case more:
+			case s.Recalled != nil && s.Promised():
+				if err := e.runAhead(s, seen); err != nil {
+					return e.replayEnds(s, err, ack)
+				}
+			default:
 				e.bell.wait(time.Hour) // the end of ctx rings, too
-				continue
 			}
 			e.Stats.LSN.Store(s.Log.Received())
 		}

@@ -70,7 +70,7 @@ func guestConfig(t testing.TB) machine.Config {
 		MemoryBytes: guestMemory, Processor: processor,
 		Board: board.Config{
 			Disks: []board.Disk{{Sectors: uint64(size / 512), Serial: "guest", Shape: blk.Shape{Block: 4096, Discard: 4096}}},
-			MAC:   guestMAC, CID: 3, Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
+			MAC:   guestMAC, Offloads: true, CID: 3, Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
 		},
 		Traps: trapset.Initial,
 	}

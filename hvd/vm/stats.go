@@ -25,6 +25,12 @@ type Stats struct {
 	Position, Clock                            atomic.Uint64 // counted exits; guest time, ns
 	LSN, Verified                              atomic.Uint64 // primary: written; secondary: received, and verified
 
+	Promises, Recalls atomic.Uint64 // of a primary
+	// Frames that were given to the guest unsegmented, and those that it had no room for.
+	LargeFrames, FramesLost atomic.Uint64
+
+	thread atomic.Int32 // ID of the one that runs the guest; 0: none does
+
 	// ClockBehind is how far a live guest's RTC is behind this host's date, ns. Linux starts from
 	// the RTC and counts the same time, and sets it when a time service has corrected the date.
 	ClockBehind atomic.Int64

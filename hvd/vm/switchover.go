@@ -96,8 +96,15 @@ func (e *Engine) cutLog() error {
 }
 
 // Left gives away the inputs that a paused guest didn't take, in their order:
-// once its log has ended.
-func (e *Engine) Left() []event.Entry { return e.inbox.take(0) }
+// once its loop has ended.
+func (e *Engine) Left() (left []event.Entry) {
+	for i := range e.frames {
+		for q := &e.frames[i]; len(q.waiting) > 0; {
+			left = append(left, q.pop().Entry)
+		}
+	}
+	return append(left, e.inbox.take(0)...)
+}
 
 // Lead makes a machine that has replayed all of a log the primary of a log that
 // begins here, as Record does, whose effects wait for acknowledgements; blind is

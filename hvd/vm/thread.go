@@ -50,3 +50,19 @@ func holdFor(slice time.Duration) (release func(), err error) {
 		runtime.UnlockOSThread()
 	}, nil
 }
+
+// onThread notes that the calling thread runs the guest, until done is called.
+func (s *Stats) onThread() (done func()) {
+	s.thread.Store(int32(unix.Gettid()))
+	return func() { s.thread.Store(0) }
+}
+
+// ThreadTime is the processor time of the thread that runs the guest, 0 if none does.
+func (s *Stats) ThreadTime() time.Duration {
+	const perThread, scheduled = 4, 2 // Linux's MAKE_THREAD_CPUCLOCK
+	var t unix.Timespec
+	if id := s.thread.Load(); id == 0 || unix.ClockGettime(^id<<3|perThread|scheduled, &t) != nil {
+		return 0
+	}
+	return time.Duration(t.Nano())
+}

@@ -28,7 +28,7 @@ func placeOf(m *machine.Machine, kind lockstep.ExitKind) place {
 // clock or what is counted, or compares the copies, waits for nothing and isn't
 // one.
 func (s *Stats) placed(at place, kind event.Kind) {
-	if kind == event.Time || kind == event.Traps || kind == event.Digest || kind == event.Behind {
+	if kind == event.Time || kind == event.Traps || kind == event.Digest || kind == event.Behind || kind == event.Promise {
 		return
 	}
 	switch at.kind {
@@ -66,13 +66,22 @@ func (e *Engine) stopTraps() {
 // chooseTraps lets the primary's set of traps follow the load; now is the guest's
 // time, ns.
 func (e *Engine) chooseTraps(now uint64) error {
-	if e.primary == nil || e.points() || now-e.chosen < uint64(chooseEvery) {
+	if e.primary == nil {
 		return nil
 	}
-	e.chosen = now
+	written, passed := e.m.Written(), time.Duration(now-e.chosen)
+	if passed < chooseEvery && (written < trapset.FewPages || passed < time.Millisecond) {
+		return nil
+	}
+	if e.chosen = now; e.points() { // no traps to choose, but a kick may still end in a resync
+		if written < trapset.ManyPages {
+			return nil
+		}
+		return e.input(event.Entry{Kind: event.Traps, Set: e.m.Traps(), Every: e.m.HarvestEvery()})
+	}
 	choice, ok := e.cfg.Choose(trapset.Load{
 		Now: time.Duration(now), Set: e.m.Traps(), Every: e.m.HarvestEvery(), Harvests: e.m.Harvests(),
-		Traps: e.m.Counted(), Placed: e.Stats.byTrap,
+		Traps: e.m.Counted(), Placed: e.Stats.byTrap, Written: written,
 		Resyncs: e.Stats.Resyncs.Load(), ResyncBytes: e.Stats.ResyncBytes.Load(),
 	})
 	if !ok {
@@ -82,7 +91,8 @@ func (e *Engine) chooseTraps(now uint64) error {
 	return e.input(event.Entry{Kind: event.Traps, Set: choice.Set, Every: choice.Every})
 }
 
-// chooseEvery is how often the choice is thought about: well within a window.
+// chooseEvery is how often the choice is thought about: well within a window. A guest that
+// writes much has it thought about sooner.
 const chooseEvery = 20 * time.Millisecond
 
 // TrapNames are the members of a set of kvm.Counted flags, in words for people.

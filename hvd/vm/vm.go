@@ -54,6 +54,9 @@
 //	             compares the fingerprints and writes the acknowledgement
 //	primary      a reading thread: gate, tap
 //
+// While a client waits, the primary promises each run before it makes it (promise.go), so the
+// secondary reaches the mark at about the same time.
+//
 // At the level "received" the secondary's reading thread acknowledges, so two
 // threads are woken.
 //
@@ -90,6 +93,10 @@ type Config struct {
 	KickAfter  time.Duration // then for a resync; default 5 ms
 	FlushAfter time.Duration // the log waits no longer; default 2 ms
 	MaxLag     time.Duration // see lockstep.Pace; default 100 ms
+	// Promises lets a primary promise runs to its secondary, which must know them. PromiseFor is
+	// after how long it recalls one; default twice StopAfter.
+	Promises   bool
+	PromiseFor time.Duration
 	// TickGap is the time between two ticks of a guest whose host has proved too slow for all of them (see catchup). By default it gets all.
 	TickGap time.Duration
 	// SharedDisks says that whoever reads the log reaches the guest's disks: what
@@ -126,6 +133,7 @@ func (c *Config) defaults() {
 	def(&c.Window, 200*time.Microsecond)
 	def(&c.StopAfter, time.Millisecond)
 	def(&c.KickAfter, 5*time.Millisecond)
+	def(&c.PromiseFor, 2*c.StopAfter)
 	def(&c.FlushAfter, 2*time.Millisecond)
 	def(&c.MaxLag, 100*time.Millisecond)
 	def(&c.ReadPatience, 50*time.Millisecond)
@@ -151,11 +159,12 @@ type Engine struct {
 	rim Rim
 	cfg Config
 
-	bell  doorbell // of the loop: inputs, functions, log
-	inbox inbox
-	clock clock
-	late  catchup // the loop's
-	kick  kicker
+	bell   doorbell // of the loop: inputs, functions, log
+	inbox  inbox
+	frames []frameQueue // one for each card
+	clock  clock
+	late   catchup // the loop's
+	kick   kicker
 
 	display display
 	unheard unheard // queues for the kicker
@@ -179,6 +188,8 @@ type Engine struct {
 	heldBytes atomic.Int64 // of the effects in it
 	sent      passings     // the log; guarded by gateMu
 	asked     time.Time    // when a packet came that the guest hasn't answered; the loop's
+	received  time.Time    // when the last packet came; the loop's
+	promises  promises
 	lag       lagMeter
 	wanting   atomic.Bool // the loop waits for an acknowledgement
 	tape      *tape       // a recording, or nil
@@ -207,11 +218,13 @@ func New(m *machine.Machine, rim Rim, cfg Config) *Engine {
 	}
 	e := &Engine{m: m, rim: rim, cfg: cfg, do: make(chan func(), 16), over: make(chan struct{}), ended: make(chan error, 1)}
 	e.kick.m, e.late.gap = m, cfg.TickGap
+	e.promises.answers = make(chan Recalled, 4)
 	e.lag.bell = make(chan struct{}, 1)
 	e.lag.pace.MaxLag = e.cfg.MaxLag
 	e.lag.reset()
 	e.gate.Level, e.gate.Leased = cfg.Level, cfg.Leased
 	e.inbox.init(&e.bell, m.Board.VsockRoom())
+	e.frames = make([]frameQueue, m.Board.Cards())
 	e.feed.bell = &e.bell
 	e.display.publish(m.Board)
 	e.clock.start(m.Clock())
@@ -221,7 +234,13 @@ func New(m *machine.Machine, rim Rim, cfg Config) *Engine {
 // Input hands in an input of any kind but Time, Deadline, Stop, Mark, Live and
 // Resync. It reports false when too many wait already; the input is lost then,
 // as a frame on a busy wire is. Disk completions are never refused.
-func (e *Engine) Input(in event.Entry) bool { return e.inbox.put(in) }
+func (e *Engine) Input(in event.Entry) bool {
+	taken := e.inbox.put(in)
+	if !taken && in.Kind.IsFrame() {
+		e.Stats.FramesLost.Add(1)
+	}
+	return taken
+}
 
 // Vsock hands in a vsock packet, which it owns. It waits while the guest's device
 // has no room: a stream must not get a hole. It reports false when ctx ends

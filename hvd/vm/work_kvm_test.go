@@ -38,6 +38,7 @@ var counted = flag.Bool("counted", false, "time is instructions, one a nanosecon
 func benchConfig() Config {
 	c := tcgConfig()
 	if *counted {
+		c.PromiseFor = 2 * time.Millisecond // a server's
 		c.Costs = trapset.Costs{Trap: 3 * time.Microsecond, Resync: 300 * time.Microsecond, KB: 20 * time.Microsecond}
 	}
 	return c

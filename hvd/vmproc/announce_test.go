@@ -51,7 +51,7 @@ func TestBridgedAddressesAreAnnounced(t *testing.T) {
 	r := bridging(&Process{life: t.Context()}, ownCard, taggedCard, container, container, taggedContainer, group, wire.Station{})
 	wantAnnounced(t, r, ownCard, taggedCard, container, taggedContainer)
 
-	r.p.sendAfter(nil, frameOf(frameFrom(container))) // after a switchover its own frames need no stream
+	r.p.sendAfter(nil, event.Entry{Kind: event.Frame, Data: frameFrom(container)}) // after a switchover its own frames need no stream
 	for _, f := range [][]byte{frameFrom(container), frameFrom(taggedCard), {1}} {
 		r.Received(f)
 	}

@@ -51,7 +51,7 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival,
 		shapes = append(shapes, blk.Shape(s))
 	}
 	old := p.spare.take(b.Memory)
-	g, err := p.newGuest(old, shapes, processorOf(b), p.def)
+	g, err := p.newGuest(old, hardware{shapes, processorOf(b), b.Host.Machine >= machine.WireSpeed}, p.def)
 	if err == nil {
 		if err = g.m.Track(); err != nil {
 			g.Halt()

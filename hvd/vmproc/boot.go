@@ -5,10 +5,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -44,7 +47,7 @@ func (p guests) Boot(_ uint64, ready func(driver.Live, error)) (cancel func()) {
 func (p guests) Packet(frame []byte) {
 	if g := p.guest(); g != nil {
 		g.rim.framesIn.Add(1)
-		g.Input(frameOf(frame))
+		g.Input(event.Entry{Kind: event.Frame, Data: slices.Clone(frame)})
 	}
 }
 
@@ -70,7 +73,8 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 		return nil, err
 	}
 	p.spare.take(0) // no state transfer will come to what boots
-	g, err := p.newGuest(nil, p.shapes(ctx), processor, def)
+	hw := hardware{p.shapes(ctx), processor, processor != nil && p.outside().Partner.Machine >= machine.WireSpeed}
+	g, err := p.newGuest(nil, hw, def)
 	if err != nil {
 		return nil, err
 	}

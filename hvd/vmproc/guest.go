@@ -61,7 +61,9 @@ func (p *Process) surround(g *guest) *guest {
 
 // join gives it an engine, once its machine stands where it is to go on.
 func (g *guest) join() {
-	g.Engine = vm.New(g.m, g.rim, g.p.engineConfig())
+	cfg := g.p.engineConfig()
+	cfg.Promises = cfg.Level == pair.LevelVerified && g.made.Version() >= machine.WireSpeed
+	g.Engine = vm.New(g.m, g.rim, cfg)
 }
 
 // room says whether the host has room for a VM; see usage.Room.
@@ -201,10 +203,10 @@ func (g *guest) Resume() error {
 func (g *guest) Yield(f *driver.Follower) driver.Replica {
 	p := g.p
 	p.forward(g.rim, f.Stream())
+	g.stop()
 	for _, in := range g.Left() {
 		p.sendAfter(f.Stream(), in)
 	}
-	g.stop()
 	next := p.surround(&guest{m: g.m, made: g.made, accessed: g.accessed, booted: g.booted})
 	next.blind.Store(g.blind.Load())
 	next.plain.Store(g.plain.Load())

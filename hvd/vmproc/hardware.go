@@ -15,16 +15,24 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// newGuest makes a machine with that memory, or with empty memory for nil. shapes are those of its disks. def is the newest definition that
-// is known, with the hardware of the process' own.
-func (p *Process) newGuest(memory *mem.Memory, shapes []blk.Shape, processor *vcpu.Processor, def volume.Definition) (*guest, error) {
-	cfg, err := p.board(shapes, def)
+// hardware is what a guest keeps from its boot on, whatever the hosts could give it by now.
+type hardware struct {
+	shapes    []blk.Shape // of its disks
+	processor *vcpu.Processor
+	offloads  bool // and all else of machine.WireSpeed
+}
+
+// newGuest makes a machine with that memory, or with empty memory for nil. def is the newest
+// definition that is known, with the hardware of the process' own.
+func (p *Process) newGuest(memory *mem.Memory, hw hardware, def volume.Definition) (*guest, error) {
+	cfg, err := p.board(hw.shapes, def)
 	if err != nil {
 		return nil, err
 	}
+	cfg.Offloads = hw.offloads
 	made := machine.Config{
 		MemoryBytes: uint64(def.MemoryMiB) << 20, FlashBytes: p.flashBytes(), Memory: memory, Board: cfg, Traps: trapset.Initial,
-		Processor: processor,
+		Processor: hw.processor,
 	}
 	if memory == nil {
 		u, _ := p.warden.Usage() // then it isn't known

@@ -11,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/offload"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -53,8 +54,11 @@ func (p *Process) forward(r *rim, to driver.Stream) {
 // come from its new host. One that can't be sent is lost, as on a busy wire.
 func (p *Process) sendAfter(to driver.Stream, in event.Entry) {
 	own := func(n volume.NICDef) bool { return sentBy(in.Data, n.MAC) }
-	if in.Kind == event.Frame && !slices.ContainsFunc(p.def.NICs(), own) && !p.stations.sent(in.Data) {
-		_ = to.Send(wire.Frame{Type: wire.TypePacket, Payload: in.Data})
+	if !in.Kind.IsFrame() || slices.ContainsFunc(p.def.NICs(), own) || p.stations.sent(in.Data) {
+		return
+	}
+	for _, frame := range offload.Split(offload.OfWord(in.ID), in.Data) {
+		_ = to.Send(wire.Frame{Type: wire.TypePacket, Payload: frame})
 	}
 }
 

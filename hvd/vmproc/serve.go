@@ -110,16 +110,14 @@ func owner(b pair.Block, self pair.HostID) string {
 	return api.OwnerOther
 }
 
-// usage is what this process and its warden use; nil if that isn't known.
-func (p *Process) usage() *api.Usage {
+// describeUsage adds what this process and its warden use, and what the warden counts.
+func (p *Process) describeUsage(s *api.VM) {
 	p.measuring.Lock()
 	defer p.measuring.Unlock()
-	u, err := p.warden.Usage()
-	if err != nil {
-		return nil
+	if u, err := p.warden.Usage(); err == nil {
+		u.Goroutines += runtime.NumGoroutine()
+		s.Usage, s.Counters.FramesDropped = &u.Usage, u.FramesDropped
 	}
-	u.Goroutines += runtime.NumGoroutine()
-	return &u.Usage
 }
 
 // status is this copy as of now.
@@ -127,8 +125,9 @@ func (p *Process) status() api.VM {
 	now := p.copy.Get()
 	s := api.VM{
 		Name: p.def.Name, Role: now.Role.String(), Live: now.Role.Live(), Protected: now.Protected, Epoch: now.Block.Epoch,
-		Output: cmp.Or(p.def.Output, volume.OutputVerified), Usage: p.usage(), Owner: owner(now.Block, p.self()),
+		Output: cmp.Or(p.def.Output, volume.OutputVerified), Owner: owner(now.Block, p.self()),
 	}
+	p.describeUsage(&s)
 	p.news.mu.Lock()
 	s.Error, s.ErrorReason, s.Seed, s.Failover = p.news.trouble, p.news.reason, p.news.seed, p.news.failover
 	s.Counters.Divergences = p.news.diverged
@@ -171,6 +170,7 @@ func (g *guest) describe(s *api.VM) {
 		s.Booted += fmt.Sprintf("; the guest has started %d kernels since", k.Count)
 	}
 	s.Accessed, s.Locator, s.LocatorWhy = g.accessedNow().String(), g.locator(), g.p.why
+	s.Offloads, s.MemoryCycleSeconds = g.made.Board.Offloads, int(g.m.SweepCycle().Seconds())
 	x := &g.Stats
 	s.Error = cmp.Or(s.Error, resting(x.Faults()))
 	s.Position, s.ClockNS = x.Position.Load(), x.Clock.Load()
@@ -186,6 +186,9 @@ func (g *guest) describe(s *api.VM) {
 		LoggedReads: x.Reads.Load(), ReadLogBytes: x.ReadLogBytes.Load(),
 		ReadRefs: x.ReadRefs.Load(), RefLogBytes: x.RefLogBytes.Load(), RefsAsked: g.given.Load(),
 		FramesIn: g.rim.framesIn.Load(), FramesOut: g.rim.framesOut.Load(),
+		Promises: x.Promises.Load(), Recalls: x.Recalls.Load(),
+		LargeFramesIn: x.LargeFrames.Load(), LargeFramesOut: g.rim.largeOut.Load(),
+		FramesLost: x.FramesLost.Load(), FramesDropped: s.Counters.FramesDropped, GuestThreadMS: ms(x.ThreadTime()),
 		DelayMedianMS: ms(median), DelayP99MS: ms(p99),
 		Way: api.Way{
 			GuestMS: ms(x.Way.Guest.Median()), LogMS: ms(x.Way.Log.Median()), AwayMS: ms(x.Way.Away.Median()),

@@ -17,7 +17,11 @@ type source struct {
 	*driver.Follower // Holds tells the primary, if that is what it waits for
 }
 
-var _ vm.Source = source{}
+var (
+	_ vm.Source       = source{}
+	_ vm.Answerer     = source{}
+	_ driver.Promiser = (*guest)(nil)
+)
 
 // ReadDisk reads from the volume; vm.Source. A secondary may: the reservation
 // keeps it from writing only.
@@ -43,3 +47,13 @@ func (g *guest) Referred(disk int, id uint64) ([]byte, bool) {
 	g.given.Add(1)
 	return g.Engine.Referred(disk, id)
 }
+
+// Recalled implements vm.Answerer. Without an answer the primary goes on after a while.
+func (s source) Recalled(r vm.Recalled) {
+	if f, err := (wire.Control{Recalled: new(wire.Recalled(r))}).Frame(); err == nil {
+		_ = s.Stream().Send(f) // a stream that broke shows elsewhere
+	}
+}
+
+// Recalled implements driver.Promiser.
+func (g *guest) Recalled(r wire.Recalled) { g.Engine.Recalled(vm.Recalled(r)) }

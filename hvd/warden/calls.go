@@ -27,7 +27,7 @@ const (
 	callRecord call[api.GuestRecord, none] = cancel + 1 + iota
 
 	callListen  call[none, none]           = cancel + 1 + iota // a descriptor: api.sock
-	callGoLive  call[none, liveAnswer]     = cancel + 1 + iota // a descriptor for each part
+	callGoLive  call[bool, liveAnswer]     = cancel + 1 + iota // with offloads? A descriptor for each part
 	callKeepTap call[none, none]           = cancel + 1 + iota // it is answered when it is cancelled
 	callUplink  call[string, string]       = cancel + 1 + iota // it is answered when the uplink has changed
 	callVsock   call[none, none]           = cancel + 1 + iota // a descriptor: a connection to vsock.sock
@@ -81,6 +81,8 @@ type Now struct {
 type Usage struct {
 	api.Usage
 	FreeBytes uint64 // 0: that isn't known
+	// FramesDropped counts the guest's frames that the filter or the check of offloads has refused.
+	FramesDropped uint64
 }
 
 // passage is the answer to callEnter.

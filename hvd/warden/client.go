@@ -207,8 +207,11 @@ func (c *Client) KeepTap(ctx context.Context) {
 }
 
 // GoLive opens the network and the sockets of a guest, in one call since a failover waits for it.
-func (c *Client) GoLive() (l Live) {
-	a, files, err := askFiles(atOnce, c, callGoLive, none{})
+func (c *Client) GoLive() Live { return c.GoLiveWith(false) }
+
+// GoLiveWith is GoLive. With offloads, each of Live.Frames follows its offload.Header.
+func (c *Client) GoLiveWith(offloads bool) (l Live) {
+	a, files, err := askFiles(atOnce, c, callGoLive, offloads)
 	next := func(part int) (int, error) {
 		switch {
 		case err != nil:

@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/internal/offload"
 	"github.com/duet-ft/duet/hvd/tap"
 	"github.com/duet-ft/duet/hvd/tap/filter"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -26,6 +27,7 @@ const frameBuffer = 1 << 20
 type network struct {
 	rules    atomic.Pointer[frameRules]
 	learning sync.Mutex
+	dropped  atomic.Uint64 // frames of the guest
 
 	mu     sync.Mutex
 	inside *net.UnixConn // to the process; nil: no guest has the tap
@@ -45,11 +47,12 @@ type frameRules struct {
 type port struct {
 	*tap.Tap
 	inside   atomic.Pointer[net.UnixConn] // to the guest's process, or nil
+	offloads bool                         // its frames come with their headers; set before inside
 	receiver sync.WaitGroup
 }
 
 func (w *Warden) openPort() (*port, error) {
-	t, err := tap.Open(fmt.Sprintf("duet%d", w.share.Definition.Slot), hostcfg.Bridge)
+	t, err := tap.OpenOffloading(fmt.Sprintf("duet%d", w.share.Definition.Slot), hostcfg.Bridge)
 	if err != nil {
 		return nil, err
 	}
@@ -121,9 +124,9 @@ func (w *Warden) takePort() (*port, error) {
 }
 
 // goLive opens all that a live guest has on this host. A guest runs without each of them.
-func (w *Warden) goLive(context.Context, none) (a liveAnswer, files descriptors, _ error) {
+func (w *Warden) goLive(_ context.Context, offloads bool) (a liveAnswer, files descriptors, _ error) {
 	for part, open := range [parts]func() (descriptors, error){
-		partFrames:  func() (d descriptors, err error) { d, a.Small, err = w.openTap(); return d, err },
+		partFrames:  func() (d descriptors, err error) { d, a.Small, err = w.openTap(offloads); return d, err },
 		partVsock:   func() (descriptors, error) { return w.listen(vmsock.VsockName) },
 		partConsole: func() (descriptors, error) { return w.listen(vmsock.ConsoleName) },
 		partScreen: func() (descriptors, error) {
@@ -142,7 +145,7 @@ func (w *Warden) goLive(context.Context, none) (a liveAnswer, files descriptors,
 }
 
 // openTap puts the VM on the host's bridge, and returns the socket for its frames. small says why large packets are lost.
-func (w *Warden) openTap() (_ descriptors, small string, err error) {
+func (w *Warden) openTap(offloads bool) (_ descriptors, small string, err error) {
 	n := &w.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -162,6 +165,11 @@ func (w *Warden) openTap() (_ descriptors, small string, err error) {
 	if err := t.Carry(w.largestMTU()); err != nil {
 		small = err.Error()
 	}
+	if t.offloads = offloads; offloads {
+		if err := t.Offload(); err != nil { // the kernel finishes the frames then
+			w.say("the VM's tap has no offloads: " + err.Error())
+		}
+	}
 	n.inside = inside
 	t.inside.Store(inside)
 	n.sender.Go(func() {
@@ -179,19 +187,46 @@ func (w *Warden) openTap() (_ descriptors, small string, err error) {
 func (w *Warden) send(t *port, inside *net.UnixConn) {
 	defer t.close()
 	defer inside.Close()
-	for buf := make([]byte, tap.MaxFrame); ; {
-		n, err := inside.Read(buf)
+	mtu := max(1500, w.largestMTU())
+	for buf, skip := make([]byte, offload.Size+offload.MaxFrame), t.headerless(); ; {
+		n, err := inside.Read(buf[skip:])
 		if err != nil {
 			return
 		}
-		if !w.passes(buf[:n]) {
+		frame := buf[offload.Size:max(offload.Size, skip+n)]
+		h, err := offload.Check(offload.Parse(buf), frame, mtu)
+		if err != nil {
+			w.drop(wrongHeader, err)
 			continue
 		}
-		if err := t.Write(buf[:n]); err != nil && w.told.due(int(filter.Passes)) {
+		if !w.passes(frame) {
+			continue
+		}
+		h.Put(buf, frame)
+		if err := t.Write(buf[:skip+n]); err != nil && w.told.due(int(filter.Passes)) {
 			w.say(err.Error())
 		}
 	}
 }
+
+// headerless is how many bytes of what the tap reads and writes don't pass the process' socket.
+func (p *port) headerless() int {
+	if p.offloads {
+		return 0
+	}
+	return offload.Size
+}
+
+// drop counts a frame that may not leave, and reports it unless one of its kind just was.
+func (w *Warden) drop(kind int, why any) {
+	w.network.dropped.Add(1)
+	if w.told.due(kind) {
+		w.tell(api.EventGuest, api.ReasonFrameDropped, fmt.Sprint("sent a frame that was dropped: ", why))
+	}
+}
+
+// wrongHeader is the kind of reports about offload headers, above the filter's kinds.
+const wrongHeader = toleratedKinds - 1
 
 // toleratedKinds keeps reports of passed frames from silencing those of dropped ones.
 const toleratedKinds = 1 << 8
@@ -200,9 +235,7 @@ const toleratedKinds = 1 << 8
 func (w *Warden) passes(frame []byte) bool {
 	r := w.network.rules.Load()
 	if v := r.Judge(frame); v.Kind != filter.Passes {
-		if w.told.due(int(v.Kind)) {
-			w.tell(api.EventGuest, api.ReasonFrameDropped, "sent a frame that was dropped: "+v.String())
-		}
+		w.drop(int(v.Kind), v)
 		return false
 	}
 	if r.strict != nil {
@@ -215,13 +248,13 @@ func (w *Warden) passes(frame []byte) bool {
 
 // receive gives the process what comes from the network. While the process takes nothing, the tap's queue overflows.
 func (p *port) receive() {
-	for buf := make([]byte, tap.MaxFrame); ; {
+	for buf := make([]byte, offload.Size+offload.MaxFrame); ; {
 		n, err := p.Read(buf)
 		if err != nil {
 			return
 		}
 		if inside := p.inside.Load(); inside != nil {
-			if _, err := inside.Write(buf[:n]); err != nil {
+			if _, err := inside.Write(buf[p.headerless():n]); err != nil {
 				return
 			}
 		}

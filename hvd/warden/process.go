@@ -55,6 +55,7 @@ func (w *Warden) listen(name string) (descriptors, error) {
 func (w *Warden) usage(context.Context, none) (u Usage, _ error) {
 	u.Usage = usage.WithChild(w.cfg.Inmate.PID)
 	u.FreeBytes, _ = usage.OfHost()
+	u.FramesDropped = w.network.dropped.Load()
 	return u, nil
 }
 

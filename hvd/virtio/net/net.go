@@ -2,9 +2,9 @@
 //
 // # Place
 //
-// hvd/board makes one for each network card. Of ours it imports hvd/mem and hvd/virtio. It
-// is pure: frames that the guest sends come out in order, frames for it go in by
-// Receive and are dropped if the guest has no buffer for them.
+// hvd/board makes one for each network card. Of ours it imports hvd/mem, hvd/virtio and
+// hvd/internal/offload. It is pure: frames that the guest sends come out in order, frames for it
+// go in by Receive and are dropped if the guest has no buffer for them.
 //
 // # Exits
 //
@@ -12,14 +12,15 @@
 // late that frames were sent (virtio.Transport.SignalLate): it mostly finds that
 // out when the next frame arrives.
 //
-// Every frame starts with the 12 bytes of struct virtio_net_hdr, all zero but
-// the number of buffers at 10: no offload is offered.
+// Every frame starts with the 12 bytes of struct virtio_net_hdr. Without Offloads they are all
+// zero but the number of buffers at 10.
 package net
 
 import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/duet-ft/duet/hvd/internal/offload"
 	"github.com/duet-ft/duet/hvd/virtio"
 )
 
@@ -50,7 +51,8 @@ type Device struct {
 	Transport  virtio.Transport
 	Announcing bool `json:",omitempty"` // the guest was asked to announce itself, and hasn't said that it has
 
-	out func(frame []byte)
+	out       func(frame []byte)
+	offloaded func(offload.Header, []byte)
 }
 
 // New returns an interface. spec names its place on the bus; out takes the
@@ -65,7 +67,7 @@ func New(mac [6]byte, spec virtio.Spec, bus virtio.Bus, out func(frame []byte)) 
 // describe says what each interface is.
 func describe(spec *virtio.Spec, mac [6]byte) {
 	spec.DeviceID, spec.Class, spec.Queues, spec.Quiet = deviceID, class, 2, 1<<txQueue
-	spec.Features = featureMAC | featureMrgRx | featureStatus
+	spec.Features = spec.Features&Offloads | featureMAC | featureMrgRx | featureStatus
 	spec.Config = make([]byte, 8) // struct virtio_net_config up to status
 	copy(spec.Config, mac[:])
 	spec.Config[6] = linkUp
@@ -82,6 +84,7 @@ func (d *Device) Notify(queue int) {
 		d.control()
 		return
 	}
+	large := false
 	for {
 		c, ok := t.Next(txQueue, headerSize+MaxFrame)
 		if !ok {
@@ -97,11 +100,15 @@ func (d *Device) Notify(queue int) {
 		}
 		t.Use(txQueue, virtio.Elem{Head: c.Head})
 		if len(p) >= headerSize+MinFrame {
-			d.out(p[headerSize:])
+			large = d.send(p) || large
 		}
 	}
 	t.Looked(txQueue)
-	t.SignalLate(txQueue)
+	if large { // a dozen of them fill the ring, and the driver would stop until the next tick
+		t.Signal(txQueue)
+	} else {
+		t.SignalLate(txQueue)
+	}
 }
 
 // Reset forgets what the driver was asked.
@@ -109,8 +116,13 @@ func (d *Device) Reset() { d.Announcing = false }
 
 // Receive gives the guest a frame, and says whether it had room.
 func (d *Device) Receive(frame []byte) (delivered bool) {
+	return d.ReceiveOffloaded(offload.Header{}, frame)
+}
+
+// ReceiveOffloaded is Receive for a frame that may be unfinished. See Fits for when it is dropped.
+func (d *Device) ReceiveOffloaded(h offload.Header, frame []byte) (delivered bool) {
 	t := &d.Transport
-	if len(frame) < MinFrame || len(frame) > MaxFrame {
+	if len(frame) < MinFrame || len(frame) > MaxFrame || !d.takes(h) {
 		return false
 	}
 	need := headerSize + len(frame)
@@ -130,18 +142,25 @@ func (d *Device) Receive(frame []byte) (delivered bool) {
 		chains = append(chains, c)
 		room += virtio.Bytes(c.Writable)
 	}
-	p := make([]byte, headerSize, need)
-	binary.LittleEndian.PutUint16(p[10:], uint16(len(chains)))
-	p = append(p, frame...)
-	used := make([]virtio.Elem, len(chains))
+	var header [headerSize]byte
+	h.Put(header[:], frame)
+	binary.LittleEndian.PutUint16(header[offload.Size:], uint16(len(chains)))
+	parts, used := [][]byte{header[:], frame}, make([]virtio.Elem, len(chains))
 	for i, c := range chains {
-		n, err := virtio.Scatter(t.Mem(), c.Writable, p)
-		if err != nil {
-			t.Break(err)
-			return false
+		used[i].Head = c.Head
+		for _, s := range c.Writable {
+			for s.Len > 0 && len(parts) > 0 {
+				n := min(s.Len, uint32(len(parts[0])))
+				if err := t.Mem().Write(s.Addr, parts[0][:n]); err != nil {
+					t.Break(err)
+					return false
+				}
+				s.Addr, s.Len, used[i].Len = s.Addr+uint64(n), s.Len-n, used[i].Len+n
+				if parts[0] = parts[0][n:]; len(parts[0]) == 0 {
+					parts = parts[1:]
+				}
+			}
 		}
-		p = p[n:]
-		used[i] = virtio.Elem{Head: c.Head, Len: uint32(n)}
 	}
 	t.Use(rxQueue, used...)
 	t.AskNotify(rxQueue, false)
