@@ -11,7 +11,7 @@ import (
 // maxQueued bounds the inputs that wait, in entries and in bytes.
 const (
 	maxQueued      = 4096
-	maxQueuedBytes = 16 << 20
+	maxQueuedBytes = 8 << 20
 )
 
 // inbox queues inputs for the loop.

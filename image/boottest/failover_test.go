@@ -109,8 +109,11 @@ func TestFailover(t *testing.T) {
 	p := startPair(t, pairlab.Config{Target: pairlab.LIO})
 	clock := p.setClock(t)
 	p.use(t)
+	large := p.largeValues(t)
+	large.echo(t, p.protected(t))
 	victim := p.losePrimary(t)
 	p.load.Close() // its requests would delay the answers about the clock
+	large.echo(t, p.pair.Peer(victim))
 	p.keepsTime(t, p.pair.Peer(victim), clock)
 }
 

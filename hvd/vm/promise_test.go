@@ -1,0 +1,181 @@
+package vm
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/lockstep"
+	"github.com/duet-ft/duet/hvd/machine"
+)
+
+// promisedPair is a primary in a promised run, and its secondary. Both cores wait for steps: a step
+// of the secondary's before the primary has ended the run shows that it runs ahead.
+type promisedPair struct {
+	Source             // unused
+	primary, secondary *Engine
+	first, second      *pacedCore
+	mute               bool // the secondary doesn't answer
+	replayed, ended    chan error
+	stop               context.CancelFunc
+}
+
+func (p *promisedPair) Recalled(r Recalled) {
+	if !p.mute {
+		p.primary.Recalled(r)
+	}
+}
+
+func startPromised(t *testing.T, change func(*promisedPair, *Config)) *promisedPair {
+	p := &promisedPair{replayed: make(chan error, 1), ended: make(chan error, 1)}
+	cfg := Config{Promises: true, PromiseFor: time.Hour, KickAfter: time.Hour, MaxLag: time.Hour, FlushAfter: time.Nanosecond}
+	var a, b *machine.Machine
+	a, p.first = pacedMachine(t, board.Config{NoNet: true})
+	b, p.second = pacedMachine(t, board.Config{NoNet: true})
+	if change != nil {
+		change(p, &cfg)
+	}
+	p.primary, p.secondary = New(a, discard{}, cfg), New(b, discard{}, cfg)
+	p.primary.received = time.Now().Add(time.Hour) // a client waits
+	ctx, stop := context.WithCancel(t.Context())
+	p.stop = stop
+	base := b.Base()
+	p.secondary.Follow(ctx, base, p)
+	if err := p.primary.Lead(func(lsn uint64, batch []byte) { _ = p.secondary.Feed(lsn, batch) }, true); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		p.replayed <- p.secondary.Replay(ctx, base, func(received, verified uint64) { _ = p.primary.Ack(received, verified) })
+		close(p.replayed)
+	}()
+	go func() {
+		defer a.KickWhen(ctx)()
+		p.ended <- p.primary.Live(ctx)
+		close(p.ended)
+	}()
+	t.Cleanup(func() {
+		stop()
+		<-p.replayed
+		<-p.ended
+	})
+	return p
+}
+
+// equal lets both guests run to their halt, and compares them.
+func (p *promisedPair) equal(t *testing.T, recalls, resyncs uint64) {
+	t.Helper()
+	for _, c := range []*pacedCore{p.first, p.second} {
+		go func() {
+			for {
+				select {
+				case c.steps <- struct{}{}:
+				case <-t.Context().Done():
+					return
+				}
+			}
+		}()
+	}
+	err := p.primary.Do(t.Context(), func(*machine.Machine) error { return nil })
+	for halted := false; !halted && err == nil; {
+		err = p.primary.Do(t.Context(), func(m *machine.Machine) error {
+			halted = m.Waiting()
+			return p.primary.flush(time.Now(), true)
+		})
+	}
+	p.secondary.Consume()
+	if err := errors.Join(err, <-p.replayed); err != nil {
+		t.Fatal(err)
+	}
+	p.stop()
+	<-p.ended
+	a, b, s := p.primary.m, p.secondary.m, &p.primary.Stats
+	if a.Position() != b.Position() || a.Fingerprint() != b.Fingerprint() || !bytes.Equal(a.Memory.Bytes(), b.Memory.Bytes()) {
+		t.Errorf("the copies differ, at exits %d and %d", a.Position(), b.Position())
+	}
+	if s.Recalls.Load() != recalls || s.Resyncs.Load() != resyncs {
+		t.Errorf("%d recalls and %d resyncs, want %d and %d", s.Recalls.Load(), s.Resyncs.Load(), recalls, resyncs)
+	}
+}
+
+// recall stops the primary's guest as the kicker does.
+func (p *promisedPair) recall() {
+	p.first.Kick()
+	<-p.first.stopped
+}
+
+func TestSecondaryRunsBesidePrimary(t *testing.T) {
+	p := startPromised(t, nil)
+	p.second.step(runPages)
+	p.equal(t, 0, 0)
+}
+
+func TestRecallUndoesTheSecondarysLead(t *testing.T) {
+	p := startPromised(t, nil)
+	p.second.step(runPages - 1)
+	p.first.step(2)
+	p.recall()
+	<-p.second.stopped
+	p.equal(t, 1, 1)
+}
+
+func TestRecallAfterTheExitNeedsNoResync(t *testing.T) {
+	p := startPromised(t, nil)
+	p.second.step(runPages)
+	p.recall()
+	p.equal(t, 1, 0)
+}
+
+func TestLongRunIsRecalled(t *testing.T) {
+	p := startPromised(t, func(_ *promisedPair, c *Config) { c.PromiseFor = time.Millisecond })
+	<-p.first.stopped
+	if err := p.primary.Do(t.Context(), func(*machine.Machine) error { p.primary.received = time.Time{}; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	p.equal(t, 1, 1)
+}
+
+// Without an answer the primary goes on, and a secondary that was ahead finds that it differs.
+func TestRecallWithoutAnswer(t *testing.T) {
+	p := startPromised(t, func(p *promisedPair, c *Config) { p.mute, c.MaxLag = true, 10*time.Millisecond })
+	p.second.step(3)
+	p.recall()
+	p.first.step(runPages)
+	if err := <-p.replayed; !errors.Is(err, lockstep.ErrDiverged) {
+		t.Errorf("the replay ended with %v", err)
+	}
+}
+
+func TestTakeoverInsideAPromisedRun(t *testing.T) {
+	p := startPromised(t, nil)
+	p.second.step(3)
+	consumed := make(chan uint64)
+	p.secondary.AskConsumed(func(lsn uint64) { consumed <- lsn })
+	<-consumed
+	p.secondary.Consume()
+	if err := <-p.replayed; err != nil || p.secondary.m.Inside() {
+		t.Fatalf("%v; the machine can't take inputs: %t", err, p.secondary.m.Inside())
+	}
+	if p.second.state.Regs.RAX != 3 {
+		t.Errorf("it goes on at step %d", p.second.state.Regs.RAX)
+	}
+}
+
+// A guest's end that the secondary comes to first is no divergence.
+func TestEndInAPromisedRun(t *testing.T) {
+	for _, primaryDies := range []bool{false, true} {
+		p := startPromised(t, func(p *promisedPair, _ *Config) { p.first.raw[interruptFlagAt], p.second.raw[interruptFlagAt] = 0, 0 })
+		p.second.step(runPages)
+		if primaryDies {
+			p.secondary.Consume()
+		} else {
+			p.recall()
+			p.first.step(runPages)
+		}
+		if err := <-p.replayed; !errors.Is(err, machine.ErrStopped) || errors.Is(err, lockstep.ErrDiverged) {
+			t.Errorf("the primary dies: %t; the replay ended with %v", primaryDies, err)
+		}
+	}
+}
