@@ -16,6 +16,7 @@
 //	  seedbegin.go    a state transfer begins                                     3   JSON
 //	  have.go         hashes of pages that its receiver has already               3
 //	  pages.go        the guest's memory                                          3
+//	  pack.go         compresses frames of log and pages that were made plain
 //	  state.go        the rest of the machine                                     3   JSON
 //	  control.go      what a secondary's host says beside the log                 3   JSON
 //	  blocks.go       what the primary read from the volume and the other can't   3

@@ -49,7 +49,7 @@ func appendLog(dst []byte, lsn uint64, log []byte) []byte {
 		dst = appendHeader(dst, TypeLog, FlagZstd, 0)
 		dst = binary.LittleEndian.AppendUint64(dst, lsn)
 		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(log)))
-		dst = logEncoder().EncodeAll(log, dst)
+		dst = encoder().EncodeAll(log, dst)
 		length := len(dst) - start - HeaderSize
 		if length < lsnSize+len(log) {
 			binary.LittleEndian.PutUint32(dst[start+4:], uint32(length))
@@ -57,9 +57,15 @@ func appendLog(dst []byte, lsn uint64, log []byte) []byte {
 		}
 		dst = dst[:start]
 	}
-	dst = appendHeader(dst, TypeLog, 0, lsnSize+len(log))
-	dst = binary.LittleEndian.AppendUint64(dst, lsn)
-	return append(dst, log...)
+	return append(AppendLogHeader(dst, lsn, len(log)), log...)
+}
+
+// LogHeaderSize is the size of a plain Log frame without its log, in bytes.
+const LogHeaderSize = HeaderSize + lsnSize
+
+// AppendLogHeader appends the start of a plain Log frame. n bytes of log, 1 to MaxLog, must follow.
+func AppendLogHeader(dst []byte, lsn uint64, n int) []byte {
+	return binary.LittleEndian.AppendUint64(appendHeader(dst, TypeLog, 0, lsnSize+n), lsn)
 }
 
 // ParseLog returns the LSN of the first byte in a Log frame, and the bytes:

@@ -36,9 +36,9 @@ const (
 
 var zeroPage [PageSize]byte
 
-// scratch holds buffers of MaxPages pages.
+// scratch holds buffers for a plain payload of MaxPages pages.
 var scratch = sync.Pool{New: func() any {
-	b := make([]byte, 0, MaxPages*PageSize)
+	b := make([]byte, 0, (MaxPages+1)*PageSize)
 	return &b
 }}
 
@@ -49,45 +49,60 @@ func IsZero(page []byte) bool {
 
 // AppendPages appends the payload of a Pages frame: the pages with the given
 // numbers, which rise and are at most MaxPages. page returns the PageSize
-// bytes of one; it is called once for each.
+// bytes of one; it is called once for each. They are compressed if that makes them smaller.
 func AppendPages(dst []byte, pages []int, page func(int) []byte) ([]byte, error) {
+	buf := scratch.Get().(*[]byte)
+	defer scratch.Put(buf)
+	plain, err := AppendPlainPages((*buf)[:0], pages, page)
+	if err != nil {
+		return nil, err
+	}
+	return packPages(dst, plain), nil
+}
+
+// AppendPlainPages is AppendPages without compression, which Pack can add later.
+func AppendPlainPages(dst []byte, pages []int, page func(int) []byte) ([]byte, error) {
 	if len(pages) == 0 || len(pages) > MaxPages {
 		return nil, fmt.Errorf("%d pages in a frame, want 1 to %d", len(pages), MaxPages)
 	}
-	buf := scratch.Get().(*[]byte)
-	defer scratch.Put(buf)
-	contents := (*buf)[:0]
-
-	coding := len(dst)
 	dst = append(dst, codingPlain)
 	dst = binary.AppendUvarint(dst, uint64(len(pages)))
-	next := 0
+	// An entry's length doesn't depend on bit 0, so the list can be written before any page is read.
+	at, next := len(dst), 0
 	for _, n := range pages {
 		if n < next || n > MaxPage {
 			return nil, fmt.Errorf("page %d in a frame where %d to %d can stand", n, next, MaxPage)
 		}
+		dst = binary.AppendUvarint(dst, uint64(n-next)<<1)
+		next = n + 1
+	}
+	for _, n := range pages {
 		data := page(n)
 		if len(data) != PageSize {
 			return nil, fmt.Errorf("page %d has %d bytes", n, len(data))
 		}
-		entry := uint64(n-next) << 1
 		if !IsZero(data) {
-			entry |= 1
-			contents = append(contents, data...)
+			dst[at] |= 1
+			dst = append(dst, data...)
 		}
-		dst = binary.AppendUvarint(dst, entry)
-		next = n + 1
+		_, size := binary.Uvarint(dst[at:])
+		at += size
 	}
-	if len(contents) == 0 {
-		return dst, nil
-	}
-	head := len(dst)
-	dst = pagesEncoder().EncodeAll(contents, dst)
-	if len(dst)-head >= len(contents) {
-		return append(dst[:head], contents...), nil
-	}
-	dst[coding] = codingZstd
 	return dst, nil
+}
+
+// packPages appends a Pages payload, compressed if it is plain and that makes it smaller.
+func packPages(dst, payload []byte) []byte {
+	list, contents, coding, err := parsePages(payload)
+	if err == nil && coding == codingPlain && list.data > 0 && len(contents) == list.data*PageSize {
+		start := len(dst)
+		dst = append(append(dst, codingZstd), payload[1:len(payload)-len(contents)]...)
+		if dst = encoder().EncodeAll(contents, dst); len(dst)-start < len(payload) {
+			return dst
+		}
+		dst = dst[:start]
+	}
+	return append(dst, payload...)
 }
 
 // DecodePages calls fn for each page in the payload of a Pages frame, in

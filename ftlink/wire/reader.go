@@ -16,8 +16,9 @@ type Reader struct {
 	buf    []byte
 }
 
-// keepBuffer is the payload buffer that a Reader keeps between frames.
-const keepBuffer = 1 << 20
+// keepBuffer is the payload buffer that a Reader keeps between frames: enough for the largest
+// plain frame of log or pages.
+const keepBuffer = maxRaw + PageSize
 
 // NewReader returns a reader of the frames in r.
 func NewReader(r io.Reader) *Reader {

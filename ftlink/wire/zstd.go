@@ -10,20 +10,20 @@ import (
 // maxRaw bounds what a compressed payload decodes to, in bytes.
 const maxRaw = 1 << 20
 
-// The log has coders of its own, so that a small batch of it never waits for
-// a large one of pages.
+// MaxPackers is how many goroutines can compress at a time; more wait for their turn.
+const MaxPackers = 4
+
+// The log has a decoder of its own, so that a small batch never waits for a large one of pages.
 var (
-	logEncoder   = sync.OnceValue(newEncoder)
+	encoder      = sync.OnceValue(newEncoder)
 	logDecoder   = sync.OnceValue(newDecoder)
-	pagesEncoder = sync.OnceValue(newEncoder)
 	pagesDecoder = sync.OnceValue(newDecoder)
 )
 
-// newEncoder returns an encoder for EncodeAll, which may be called
-// concurrently and then works on one input at a time. TLS guards the bytes,
-// so there is no checksum. The options are constants: an error is a bug.
+// newEncoder returns an encoder for EncodeAll. TLS guards the bytes, so there is no checksum. The
+// options are constants: an error is a bug.
 func newEncoder() *zstd.Encoder {
-	e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+	e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(MaxPackers),
 		zstd.WithWindowSize(maxRaw), zstd.WithEncoderCRC(false), zstd.WithSingleSegment(true))
 	if err != nil {
 		panic(err)
