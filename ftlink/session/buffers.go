@@ -1,4 +1,5 @@
 package session
 
-// Buffers is how many bytes a Conn holds at most: queued, being written, and kept to be sent again.
+// Buffers is how many bytes a Conn holds at most: queued or being packed, in buffers that are about
+// half full at worst, and kept to be sent again.
 func Buffers() uint64 { return 2*maxQueue + maxSent }

@@ -22,11 +22,12 @@ const (
 	maxQueue = 16 << 20
 	// inlineMost is the most that a sender writes by itself, in bytes.
 	inlineMost = 16 << 10
-	// maxSent is how many bytes may be on their way before the peer says that it has
-	// taken them: more than queues and kernels hold.
+	// maxSent is how much memory frames may occupy that are on their way, before the peer says
+	// that it has taken them: more than twice what kernels hold.
 	maxSent = 128 << 20
-	// keepQueue is the size of a queue's buffer that is used again.
-	keepQueue = 2 << 20
+	// maxGiven is the largest buffer that GiveLog refers to. All of it stays alive until the peer
+	// reports its last byte, which on an idle stream takes long.
+	maxGiven = 4 << 20
 	// byeGrace is how long a stream that was closed may take to deliver what
 	// is queued.
 	byeGrace = 500 * time.Millisecond
@@ -45,6 +46,7 @@ type Conn struct {
 	t      *traffic
 	legs   atomic.Uint64 // the dialler's: numbers of legs given away
 	pace   pace
+	pack   func(*chunk) *chunk // chunk.packed; tests watch it
 
 	mu      sync.Mutex
 	changed *sync.Cond // written, leg or err
@@ -54,12 +56,14 @@ type Conn struct {
 	number  uint64     // of the newest leg
 	busy    bool       // somebody writes
 	left    bool       // leg holds what the network didn't take
-	out     []byte     // frames that wait to be written
-	spare   []byte
+	out     queue      // frames that wait to be written
+	parts   [][]byte   // what is being written
 	sent    tail
-	queued  uint64 // bytes of frames sent so far
+	queued  uint64 // bytes of frames sent so far, before packing
 	gone    uint64 // those of them that have left out
 	written uint64 // those of them that were handed to the network
+	packing bool   // the leg's governor says so
+	packers int    // goroutines that pack
 	closing bool
 	err     error // why the stream ended
 
@@ -70,7 +74,7 @@ type Conn struct {
 }
 
 func newConn(l *leg, t *traffic, peer wire.Hello) *Conn {
-	c := &Conn{leg: l, peer: peer, stream: peer.Leg.Stream, t: t, done: make(chan struct{})}
+	c := &Conn{leg: l, peer: peer, stream: peer.Leg.Stream, t: t, pack: (*chunk).packed, done: make(chan struct{})}
 	c.changed, c.work = sync.NewCond(&c.mu), sync.NewCond(&c.mu)
 	return c
 }
@@ -102,45 +106,69 @@ func (c *Conn) present() *leg {
 }
 
 // Send queues a frame. It blocks while much is queued already: 1 MiB for pages
-// and state, 16 MiB for the rest. The error says why the stream ended, or what
-// is wrong with the frame.
+// (2 MiB while they are packed) and state, 16 MiB for the rest. The error says why
+// the stream ended, or what is wrong with the frame.
 func (c *Conn) Send(f wire.Frame) error {
 	if err := f.Check(); err != nil {
 		return err
 	}
-	limit := uint64(maxQueue)
-	if f.Type == wire.TypePages || f.Type == wire.TypeState {
-		limit = bulkQueue
-		c.spread(f.Size())
+	var t traits
+	switch f.Type {
+	case wire.TypePages:
+		t = bulk | packable
+	case wire.TypeState:
+		t = bulk
 	}
-	return c.enqueue(limit, false, func(dst []byte) []byte { return wire.Append(dst, f) })
+	if t&bulk != 0 {
+		c.spread()
+	}
+	return c.enqueue(t, func() { c.push(t, int(f.Size()), func(dst []byte) []byte { return wire.Append(dst, f) }) })
 }
 
-// SendLog queues the bytes of the log that start at lsn. It does so frame by frame, so that a large
-// batch waits for room in the queue instead of being copied whole.
-func (c *Conn) SendLog(lsn uint64, log []byte) error {
-	b := scratch.Get().(*[]byte)
-	defer scratch.Put(b)
-	for piece := range slices.Chunk(log, wire.MaxLog) {
-		*b = wire.AppendLog((*b)[:0], lsn, piece)
-		if err := c.enqueue(maxQueue, true, func(dst []byte) []byte { return append(dst, *b...) }); err != nil {
+// SendLog queues a copy of the bytes of the log that start at lsn. It does so frame by frame, so
+// that a large batch waits for room in the queue instead of being copied whole.
+func (c *Conn) SendLog(lsn uint64, log []byte) error { return c.sendLog(lsn, log, false) }
+
+// GiveLog is SendLog for a caller that never writes to log again. That saves the copy of a batch
+// above 16 KiB, if it fills at least half of a buffer of at most 4 MiB.
+func (c *Conn) GiveLog(lsn uint64, log []byte) error {
+	return c.sendLog(lsn, log, len(log) > inlineMost && cap(log) <= min(2*len(log), maxGiven))
+}
+
+func (c *Conn) sendLog(lsn uint64, log []byte, refer bool) error {
+	const t = inline | packable
+	for len(log) > 0 {
+		n := min(len(log), wire.MaxLog)
+		piece := log[:n]
+		if n < len(log) {
+			piece = slices.Clip(piece) // only the last piece accounts for the buffer's spare room
+		}
+		if err := c.enqueue(t, func() {
+			if refer {
+				c.count(c.out.push(logChunk(lsn, piece)), t, wire.LogHeaderSize+n)
+				return
+			}
+			c.push(t, wire.LogHeaderSize+n, func(dst []byte) []byte { return append(wire.AppendLogHeader(dst, lsn, n), piece...) })
+		}); err != nil {
 			return err
 		}
-		lsn += uint64(len(piece))
+		lsn, log = lsn+uint64(n), log[n:]
 	}
 	return nil
 }
 
 // SendAck queues an acknowledgement: the LSNs that are received and verified.
 func (c *Conn) SendAck(received, verified uint64) error {
-	return c.enqueue(maxQueue, true, func(dst []byte) []byte { return wire.AppendAck(dst, received, verified) })
+	return c.enqueue(inline, func() {
+		c.push(inline, headerRoom, func(dst []byte) []byte { return wire.AppendAck(dst, received, verified) })
+	})
 }
 
 // SendPages queues a Pages frame; see wire.AppendPages.
 func (c *Conn) SendPages(pages []int, page func(int) []byte) error {
 	b := scratch.Get().(*[]byte)
 	defer scratch.Put(b)
-	payload, err := wire.AppendPages((*b)[:0], pages, page)
+	payload, err := wire.AppendPlainPages((*b)[:0], pages, page)
 	if err != nil {
 		return err
 	}
@@ -151,12 +179,11 @@ func (c *Conn) SendPages(pages []int, page func(int) []byte) error {
 // scratch holds buffers in which frames are made, outside of a Conn's lock.
 var scratch = sync.Pool{New: func() any { return new([]byte) }}
 
-// enqueue lets encode append a frame to the queue once less than limit bytes
-// wait in it. One that is urgent is written here and now, if it can be.
-func (c *Conn) enqueue(limit uint64, urgent bool, encode func([]byte) []byte) error {
+// enqueue lets add queue a frame once there is room for one with these traits.
+func (c *Conn) enqueue(t traits, add func()) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.err == nil && !c.closing && c.queued-c.written >= limit {
+	for c.err == nil && !c.closing && c.queued-c.written >= c.limit(t) {
 		c.changed.Wait()
 	}
 	switch {
@@ -165,20 +192,40 @@ func (c *Conn) enqueue(limit uint64, urgent bool, encode func([]byte) []byte) er
 	case c.closing:
 		return ErrClosed
 	}
-	c.push(encode)
-	if urgent && c.leg != nil && !c.busy && !c.left && len(c.out) <= inlineMost {
-		c.hand((*leg).offer)
+	add()
+	if t&inline != 0 && c.leg != nil && !c.busy && !c.left && c.queued-c.gone <= inlineMost {
+		c.hand((*leg).offer, 0)
 	}
 	if len(c.out) > 0 || c.left {
+		c.startPackers()
 		c.work.Signal()
 	}
 	return nil
 }
 
-func (c *Conn) push(encode func([]byte) []byte) {
-	n := len(c.out)
-	c.out = encode(c.out)
-	c.queued += uint64(len(c.out) - n)
+// limit is how many bytes may wait before a frame with these traits does.
+func (c *Conn) limit(t traits) uint64 {
+	switch {
+	case t&bulk == 0:
+		return maxQueue
+	case c.packing && t&packable != 0:
+		return 2 * bulkQueue // a frame for each packer, beside those that are being written
+	}
+	return bulkQueue
+}
+
+// push lets encode append a frame of at most n bytes to the queue.
+func (c *Conn) push(t traits, n int, encode func([]byte) []byte) {
+	k := c.out.room(n)
+	before := len(k.b)
+	k.b = encode(k.b)
+	c.count(k, t, len(k.b)-before)
+}
+
+// count notes that k has got a frame of n bytes.
+func (c *Conn) count(k *chunk, t traits, n int) {
+	c.queued += uint64(n)
+	k.end, k.traits = c.queued, k.traits|t
 	c.t.framesOut.Add(1)
 }
 
@@ -208,7 +255,8 @@ func (c *Conn) Close(reason string) {
 		return
 	}
 	c.closing = true
-	c.push(func(dst []byte) []byte { return wire.Append(dst, byeFrame(reason)) })
+	bye := byeFrame(reason)
+	c.push(0, int(bye.Size()), func(dst []byte) []byte { return wire.Append(dst, bye) })
 	c.work.Signal()
 	time.AfterFunc(byeGrace, func() { c.Abort(ErrClosed) })
 }
@@ -225,7 +273,7 @@ func (c *Conn) Abort(err error) {
 		err = ErrClosed
 	}
 	c.err = err
-	c.out, c.spare, c.sent = nil, nil, tail{}
+	c.out, c.sent = nil, tail{}
 	c.changed.Broadcast()
 	c.work.Signal()
 	// Not tls.Conn.Close: it would write an alert, and wait for it. What the
@@ -256,70 +304,94 @@ func (c *Conn) broken(l *leg, err error) {
 func (c *Conn) write() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for {
-		for c.err == nil && (c.leg == nil || c.busy || len(c.out) == 0 && !c.left) {
+	for c.err == nil {
+		c.startPackers()
+		var hold traits
+		if c.packs() {
+			hold = packable
+		}
+		if c.leg != nil && !c.busy && (c.left || c.ready(hold)) {
+			c.hand((*leg).write, hold)
+		} else {
 			c.work.Wait()
 		}
-		if c.err != nil {
-			return
-		}
-		c.hand((*leg).write)
 	}
 }
 
-// hand takes the queue and has to write it, without the lock. Some may be left
-// for the writer.
-func (c *Conn) hand(to func(*leg, []byte) (left bool, err error)) {
-	b, l := c.out, c.leg
-	c.out, c.busy = c.spare[:0], true
-	c.gone += uint64(len(b))
-	if c.stream != 0 {
-		c.sent.add(b)
+// ready says whether the queue's first chunk can be written, unless it has a trait in hold.
+func (c *Conn) ready(hold traits) bool {
+	return len(c.out) > 0 && !c.out[0].claimed && c.out[0].traits&hold == 0
+}
+
+// hand takes what is ready of the queue, about a system call's worth, and has to write it, without
+// the lock. Some may be left for the writer.
+func (c *Conn) hand(to func(*leg, [][]byte) (left bool, err error), hold traits) {
+	l, gone, start := c.leg, c.gone, c.sent.end
+	for c.ready(hold) && c.sent.end-start < batchSize {
+		k := c.out.pop()
+		if k.traits&bulk != 0 && l.path == Management {
+			c.pace.take(time.Now(), uint64(k.size()))
+		}
+		c.gone = k.end
+		c.parts = c.sent.add(c.parts, k)
 	}
-	untold := c.sent.end()-c.sent.from > maxSent
+	c.startPackers()
+	plain, sent, untold := c.gone-gone, c.sent.end-start, c.sent.memory > maxSent
+	c.busy = true
 	c.mu.Unlock()
-	left, err := to(l, b)
+	left, err := to(l, c.parts)
 	if untold && err == nil {
 		err = fmt.Errorf("%w: the peer doesn't say what it takes", wire.ErrFrame)
 	}
 	if err != nil {
 		c.broken(l, err)
 	}
+	pack, decided := l.meter.wrote(l.net, plain, sent)
 	c.mu.Lock()
-	c.busy = false
+	clear(c.parts)
+	c.parts, c.busy = c.parts[:0], false
+	if c.stream == 0 {
+		_ = c.sent.taken(c.sent.end) // nothing is sent again to such a peer; the end is in range
+	}
 	if c.leg == l {
 		if c.left = left; !left {
 			c.written = c.gone
 		}
+		if decided {
+			c.packing = pack
+		}
 	} else {
-		c.work.Signal() // what b had is in the queue again
-	}
-	c.spare = nil
-	if cap(b) <= keepQueue {
-		c.spare = b
+		c.work.Signal() // the parts are in the queue again
 	}
 	c.changed.Broadcast()
 }
 
-// write writes b and what offer has left.
-func (l *leg) write(b []byte) (left bool, err error) {
-	l.net.cork()
-	if len(b) > 0 {
-		if _, err := l.tls.Write(b); err != nil {
-			return false, err
-		}
+// write writes parts and what offer has left.
+func (l *leg) write(parts [][]byte) (left bool, err error) {
+	if err := l.seal(parts); err != nil {
+		return false, err
 	}
 	return false, l.net.uncork()
 }
 
-// offer writes what the network takes of b at once. b is little, so TLS makes
-// records of it without a write.
-func (l *leg) offer(b []byte) (left bool, err error) {
-	l.net.cork()
-	if _, err := l.tls.Write(b); err != nil {
+// offer writes what the network takes of parts at once. They are small, so TLS makes records of
+// them without a write.
+func (l *leg) offer(parts [][]byte) (left bool, err error) {
+	if err := l.seal(parts); err != nil {
 		return false, err
 	}
 	return l.net.offer()
+}
+
+// seal makes TLS records of parts, which the connection gathers.
+func (l *leg) seal(parts [][]byte) error {
+	l.net.cork()
+	for _, b := range parts {
+		if _, err := l.tls.Write(b); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // read hands frames to h until the stream ends.
@@ -382,7 +454,7 @@ func (c *Conn) take(l *leg, f wire.Frame) bool {
 	c.t.framesIn.Add(1)
 	if c.received += f.Size(); c.stream != 0 && c.received-c.told >= takenEvery {
 		c.told = c.received
-		c.push(func(dst []byte) []byte { return wire.AppendTaken(dst, c.received) })
+		c.push(0, headerRoom, func(dst []byte) []byte { return wire.AppendTaken(dst, c.received) })
 		c.work.Signal()
 	}
 	return true

@@ -14,7 +14,8 @@ import (
 	"github.com/duet-ft/duet/ftlink/wire"
 )
 
-// TestPages moves 64 MiB of pages and finds each as it was.
+// TestPages moves 64 MiB of pages over the management network, which packs them, and finds each as
+// it was.
 func TestPages(t *testing.T) {
 	const total, batch = 64 << 20 / wire.PageSize, 64
 	memory := make([]byte, total*wire.PageSize)
@@ -47,9 +48,7 @@ func TestPages(t *testing.T) {
 			ended <- err
 		}
 	}
-	la, _ := start(t, a)
-	start(t, b)
-	c := ha.want(t, "up").conn
+	la, c := onPath(t, a, b, ha, Management)
 	begin := time.Now()
 	for p := 0; p < total; p += batch {
 		numbers := make([]int, batch)

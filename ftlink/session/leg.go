@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/wire"
@@ -19,58 +18,7 @@ type leg struct {
 	tls    *tls.Conn
 	reader *wire.Reader
 	path   Path
-}
-
-// tail is the end of what a side has sent: the bytes that its peer hasn't said to
-// have taken. The zero value begins at the stream's first byte.
-type tail struct {
-	from uint64 // of b[head], counted from the stream's beginning
-	head int
-	b    []byte
-}
-
-// add notes bytes that go out.
-func (t *tail) add(b []byte) {
-	if len(t.b)+len(b) > cap(t.b) && t.head > 0 {
-		t.b = append(t.b[:0], t.b[t.head:]...)
-		t.head = 0
-	}
-	t.b = append(t.b, b...)
-}
-
-// end is how many bytes went out.
-func (t *tail) end() uint64 { return t.from + uint64(len(t.b)-t.head) }
-
-// taken forgets what the peer has taken.
-func (t *tail) taken(upto uint64) error {
-	if upto > t.end() {
-		return fmt.Errorf("%w: it has taken %d bytes of %d", wire.ErrFrame, upto, t.end())
-	}
-	if upto <= t.from {
-		return nil
-	}
-	t.head += int(upto - t.from)
-	t.from = upto
-	if t.head == len(t.b) {
-		t.head, t.b = 0, t.b[:0]
-		if cap(t.b) > keepQueue {
-			t.b = nil
-		}
-	}
-	return nil
-}
-
-// back takes back what went out behind the byte upto, which is to be sent again.
-func (t *tail) back(upto uint64) ([]byte, error) {
-	if upto < t.from {
-		return nil, fmt.Errorf("%w: it has taken %d bytes, and said %d before", wire.ErrFrame, upto, t.from)
-	}
-	if err := t.taken(upto); err != nil {
-		return nil, err
-	}
-	b := slices.Clone(t.b[t.head:])
-	t.b = t.b[:t.head]
-	return b, nil
+	meter  meter // only for who writes
 }
 
 var errOver = errors.New("that stream has ended here")
@@ -130,8 +78,8 @@ func (c *Conn) goOn(l *leg, number, taken uint64) error {
 		return err
 	}
 	c.out = append(again, c.out...)
-	c.gone, c.written = taken, taken
-	c.leg = l
+	c.gone, c.written = c.sent.dropped, c.sent.dropped
+	c.leg, c.packing = l, false
 	c.closeOld()
 	c.changed.Broadcast()
 	c.work.Signal()

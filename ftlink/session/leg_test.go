@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -25,11 +26,19 @@ func TestTail(t *testing.T) {
 		for range 100 {
 			switch r.IntN(4) {
 			case 0, 1:
-				b := make([]byte, r.IntN(3000))
+				b := make([]byte, 1+r.IntN(6000))
 				for i := range b {
 					b[i] = byte(r.Uint32())
 				}
-				x.add(b)
+				k := logChunk(0, b)
+				if r.IntN(4) > 0 {
+					k = newChunk(len(b))
+					k.b = append(k.b, b...)
+				}
+				b = slices.Concat(k.b, k.log)
+				if !bytes.Equal(slices.Concat(x.add(nil, k)...), b) {
+					t.Fatalf("seed %d: other bytes go out", seed)
+				}
 				all = append(all, b...)
 			case 2:
 				taken += r.IntN(len(all) - taken + 1)
@@ -38,20 +47,27 @@ func TestTail(t *testing.T) {
 				}
 			case 3:
 				taken += r.IntN(len(all) - taken + 1)
-				back, err := x.back(uint64(taken))
+				again, err := x.back(uint64(taken))
+				var back []byte
+				for _, k := range again {
+					back = append(back, k.b...)
+				}
 				if err != nil || !bytes.Equal(back, all[taken:]) {
 					t.Fatalf("seed %d: %d bytes back of %d, %v", seed, len(back), len(all)-taken, err)
 				}
 				all = all[:taken]
 			}
-			if x.end() != uint64(len(all)) {
-				t.Fatalf("seed %d: %d bytes sent, want %d", seed, x.end(), len(all))
+			if most := 3*(len(all)-taken) + 4*classSize(1); x.memory > most || len(all) == taken && x.memory != 0 {
+				t.Fatalf("seed %d: %d bytes occupy %d", seed, len(all)-taken, x.memory)
+			}
+			if x.end != uint64(len(all)) {
+				t.Fatalf("seed %d: %d bytes sent, want %d", seed, x.end, len(all))
 			}
 		}
-		if err := x.taken(x.end() + 1); !errors.Is(err, wire.ErrFrame) {
+		if err := x.taken(x.end + 1); !errors.Is(err, wire.ErrFrame) {
 			t.Errorf("more taken than sent: %v", err)
 		}
-		if _, err := x.back(x.end() + 1); !errors.Is(err, wire.ErrFrame) {
+		if _, err := x.back(x.end + 1); !errors.Is(err, wire.ErrFrame) {
 			t.Errorf("more taken than sent: %v", err)
 		}
 		if x.from > 0 {

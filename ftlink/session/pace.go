@@ -33,9 +33,10 @@ func (p *pace) take(now time.Time, n uint64) time.Duration {
 	return max(0, p.next.Sub(now)-burst)
 }
 
-// spread lets a sender of pages or state wait for its turn on the management network.
-func (c *Conn) spread(n uint64) {
+// spread lets a sender of pages or state wait for its turn on the management network. The writer
+// charges the pace, since only it knows their packed size.
+func (c *Conn) spread() {
 	if c.Path() == Management {
-		time.Sleep(c.pace.take(time.Now(), n))
+		time.Sleep(c.pace.take(time.Now(), 0))
 	}
 }

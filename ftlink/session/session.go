@@ -41,6 +41,12 @@
 // too: it is one Ethernet segment, or a VM couldn't change hosts with its address.
 // What isn't urgent (pages of a state transfer) takes a quarter of it at most (pace).
 //
+// # Compression
+//
+// Senders queue plain frames, so the guest's thread never compresses. Packers compress the log and
+// pages at the head of the queue, on up to four cores: always on the management network, and on
+// the direct path while the link is the limit and packing gets more through (governor).
+//
 // # Datagrams
 //
 // UDP, port BasePort+slot, on both paths; ftlink/wire has the layout. The tag of a

@@ -81,26 +81,26 @@ const urgent = 6
 // without the programs and without acknowledgements that wait for company. 0
 // means that it isn't known.
 func roundTrip(c net.Conn) time.Duration {
+	if least := tcpInfo(c).Min_rtt; least != noRoundTrip {
+		return time.Duration(least) * time.Microsecond
+	}
+	return 0
+}
+
+// tcpInfo is all zero for a connection that is closed, or isn't TCP.
+func tcpInfo(c net.Conn) (info unix.TCPInfo) {
 	tc, ok := c.(*net.TCPConn)
 	if !ok {
-		return 0
+		return info
 	}
-	raw, err := tc.SyscallConn()
-	if err != nil {
-		return 0
+	if raw, err := tc.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			if got, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+				info = *got
+			}
+		})
 	}
-	var least uint32
-	err = control(raw, func(fd int) error {
-		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err == nil {
-			least = info.Min_rtt
-		}
-		return err
-	})
-	if err != nil || least == noRoundTrip {
-		return 0
-	}
-	return time.Duration(least) * time.Microsecond
+	return info
 }
 
 // noRoundTrip is what Min_rtt holds before the first acknowledgement.
