@@ -53,12 +53,19 @@ func (t *Transfer) Points() bool { return t.points.Load() }
 // Answers says that the peer can follow a guest whose disks answer changes when they are made. It is known before the state is sent.
 func (t *Transfer) Answers() bool { return t.answers.Load() }
 
-// Known says that the peer has a page of memory with this content already.
-func (t *Transfer) Known(page int, content []byte) bool { return t.have.known(page, content) }
+// Known says that the peer has a page of memory with this content already. The first round asks
+// for the pages in rising order. After the last one the hashes are dropped, and no page is known.
+func (t *Transfer) Known(page int, content []byte) bool {
+	known := t.have.known(page, content)
+	if page == t.have.limit-1 {
+		t.have.sums = nil
+	}
+	return known
+}
 
 // State sends the machine's rest, and lets the log go.
 func (t *Transfer) State(state []byte) error {
-	t.have.sums = nil // else they would stay for as long as the log lasts
+	t.have.sums = nil // in case Known was never asked for the last page
 	for len(state) > 0 {
 		n := min(len(state), wire.StatePiece)
 		if err := t.stream.Send(wire.Frame{Type: wire.TypeState, Payload: state[:n]}); err != nil {
@@ -76,7 +83,7 @@ func (t *Transfer) State(state []byte) error {
 	}
 	t.through = true
 	for _, p := range t.waiting {
-		if err := t.stream.SendLog(p.LSN, p.Bytes); err != nil {
+		if err := t.sendLog(p.LSN, p.Bytes); err != nil {
 			return err
 		}
 	}
@@ -89,7 +96,7 @@ func (t *Transfer) Log(lsn uint64, batch []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.through {
-		_ = t.stream.SendLog(lsn, batch)
+		_ = t.sendLog(lsn, batch)
 		return
 	}
 	if t.bytes += len(batch); t.bytes > MaxWaiting {
@@ -98,6 +105,20 @@ func (t *Transfer) Log(lsn uint64, batch []byte) {
 		return
 	}
 	t.waiting = append(t.waiting, lockstep.Piece{LSN: lsn, Bytes: batch})
+}
+
+// logKeeper is a Stream that can send a batch without copying it, if nobody writes to it again.
+type logKeeper interface {
+	GiveLog(lsn uint64, log []byte) error
+}
+
+var _ logKeeper = (*session.Conn)(nil)
+
+func (t *Transfer) sendLog(lsn uint64, batch []byte) error {
+	if s, ok := t.stream.(logKeeper); ok {
+		return s.GiveLog(lsn, batch)
+	}
+	return t.stream.SendLog(lsn, batch)
 }
 
 // acknowledged lets go of what the secondary has.

@@ -3,11 +3,13 @@ package driver
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/lockstep"
+	"github.com/duet-ft/duet/hvd/transfer"
 )
 
 func TestLogBehindLastRoundIsBounded(t *testing.T) {
@@ -28,6 +30,38 @@ func TestPageHashesEndWithTheState(t *testing.T) {
 	tr := &Transfer{stream: &wired{}, have: &have{sums: make([]byte, wire.SumSize)}}
 	if err := tr.State(nil); err != nil || tr.have.sums != nil {
 		t.Errorf("%d bytes are kept (%v)", cap(tr.have.sums), err)
+	}
+}
+
+func TestPageHashesEndWithTheFirstRound(t *testing.T) {
+	content := make([]byte, wire.PageSize)
+	sum := transfer.SumOf(content, 0)
+	tr := &Transfer{have: &have{sums: slices.Repeat(sum[:], 3), limit: 3}}
+	for page := range 3 {
+		if !tr.Known(page, content) {
+			t.Errorf("page %d isn't known", page)
+		}
+	}
+	if tr.have.sums != nil {
+		t.Errorf("%d bytes are kept", cap(tr.have.sums))
+	}
+}
+
+// keeper is a stream that can keep batches.
+type keeper struct {
+	wired
+	given []uint64
+}
+
+func (k *keeper) GiveLog(lsn uint64, _ []byte) error { k.given = append(k.given, lsn); return nil }
+
+func TestLogIsGivenAway(t *testing.T) {
+	stream := &keeper{}
+	tr := &Transfer{stream: stream, have: newHave(1, 1)}
+	tr.Log(0, []byte("early"))
+	err := tr.State(nil)
+	if tr.Log(5, []byte("late")); err != nil || !slices.Equal(stream.given, []uint64{0, 5}) {
+		t.Errorf("given: %v (%v)", stream.given, err)
 	}
 }
 
