@@ -77,7 +77,7 @@ func upTo(n int) []int {
 	return numbers
 }
 
-// A link that isn't the limit carries plain frames: it is idle between them, or its receiver is slow.
+// A link that isn't the limit carries plain frames: its sender or its receiver is slow.
 func TestNothingIsPackedOnAFastLink(t *testing.T) {
 	const frames = 200
 	payload := rowsOfPages(t)
@@ -227,7 +227,8 @@ func TestPaceCountsPackedBytes(t *testing.T) {
 	a, b, ha, _ := configs()
 	_, c := onPath(t, a, b, ha, Management)
 	later := time.Now().Add(time.Hour)
-	beforePacking(c, func() { c.pace.take(later, 0) }) // after the sender's wait; stops the pace's clock
+	// This stops the pace's clock, after the sender has had its turn.
+	beforePacking(c, func() { c.pace.take(later, 0) })
 	f := wire.Frame{Type: wire.TypePages, Payload: rowsOfPages(t)}
 	must(t, c.Send(f))
 	must(t, c.Flush())

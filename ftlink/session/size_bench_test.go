@@ -78,10 +78,16 @@ func BenchmarkAtSizeTransfer(b *testing.B) {
 	}
 }
 
-// BenchmarkAtSizeGigabit is the rate of a state transfer over 1 Gbit/s, against plain frames.
-func BenchmarkAtSizeGigabit(b *testing.B) {
-	s, _, _ := newSeeding(b, 256<<20)
-	limitRate(b, s.conn, 125e6)
+// BenchmarkAtSizeSlowLink is the rate of a state transfer over a limited link, against plain
+// frames. To fill 1 Gbit/s with packed frames takes about three free cores.
+func BenchmarkAtSizeSlowLink(b *testing.B) {
+	b.Run("1Gbit", func(b *testing.B) { overSlowLink(b, 125e6, 256<<20) })
+	b.Run("100Mbit", func(b *testing.B) { overSlowLink(b, 12.5e6, 32<<20) })
+}
+
+func overSlowLink(b *testing.B, rate, size int) {
+	s, _, _ := newSeeding(b, size)
+	limitRate(b, s.conn, rate)
 	seconds := func(f func()) float64 {
 		begun := time.Now()
 		f()
