@@ -150,8 +150,8 @@ func TestSlowLinkIsPackedInParallel(t *testing.T) {
 	}
 }
 
-// While every packer is stuck, senders go on and Flush waits. A change of leg then loses nothing.
-func TestFlushWaitsForPackers(t *testing.T) {
+// While a packer is stuck, senders go on and nothing overtakes it, even across a change of leg.
+func TestFramesWaitBehindAPacker(t *testing.T) {
 	a, b, ha, hb := configs()
 	la, c := onPath(t, a, b, ha, Management)
 	began, release := make(chan struct{}, 1), make(chan struct{})
@@ -159,19 +159,19 @@ func TestFlushWaitsForPackers(t *testing.T) {
 		began <- struct{}{}
 		<-release
 	})
-	log := rowsOfPages(t)
-	must(t, c.GiveLog(0, log))
+	page := tenfold.Fill(t, make([]byte, wire.PageSize), "rows")
+	must(t, c.SendPages([]int{0}, func(int) []byte { return page }))
 	<-began
-	must(t, c.SendAck(1, 1))
+	must(t, c.SendAck(1, 1)) // so little waits that the sender tries to write it all
 	move(t, la, c, Direct)
-	if n := c.Pending(); n < len(log) {
-		t.Errorf("%d bytes are pending while %d are being packed", n, len(log))
+	if n := c.Pending(); n < len(page) {
+		t.Errorf("%d bytes are pending while %d are being packed", n, len(page))
 	}
 	close(release)
 	if err := c.Flush(); err != nil || c.Pending() != 0 {
 		t.Errorf("flush: %v, %d bytes pending", err, c.Pending())
 	}
-	for _, want := range []wire.Type{wire.TypeLog, wire.TypeAck} {
+	for _, want := range []wire.Type{wire.TypePages, wire.TypeAck} {
 		if e := hb.want(t, "frame"); e.typ != want {
 			t.Errorf("%v comes in place of %v", e.typ, want)
 		}
