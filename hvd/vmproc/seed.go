@@ -163,7 +163,7 @@ var (
 func (s *sender) Pages(pages []int, page func(int) []byte) (err error) {
 	for len(pages) > 0 {
 		n := min(len(pages), seedPages)
-		if s.payload, err = wire.AppendPages(s.payload[:0], pages[:n], page); err != nil {
+		if s.payload, err = wire.AppendPlainPages(s.payload[:0], pages[:n], page); err != nil {
 			return err
 		}
 		if err := s.to.Stream().Send(wire.Frame{Type: wire.TypePages, Payload: s.payload}); err != nil {
