@@ -196,7 +196,7 @@
 //	           instead of a boot, if a user wants the VM off. Error: the fence again.
 //	           The lease ends: the block is swapped anew, and the fence comes again.
 //	Alone      A standby with the volume and a stream: Seeding, unless the VM is
-//	           to run unprotected. Peer says that
+//	           to run unprotected; with Config.Queued, only on Admit. Peer says that
 //	           it owns a later epoch, or a write was refused: the gate is
 //	           closed until the block is read; then Halt, or as before. The lease
 //	           ends, here or in Seeding or Gating: Alone, and the gate is closed

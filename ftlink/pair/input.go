@@ -92,6 +92,10 @@ type FenceDone struct {
 	Err error // nil: nothing that the fenced host has issued can reach the volume any more
 }
 
+// Admit begins the seeding of a machine that AwaitsTurn. Any other machine ignores it, and doesn't
+// keep it for later.
+type Admit struct{}
+
 // SeedBegin says that the peer's state begins to arrive. A machine that doesn't want it answers by
 // EndSeed.
 type SeedBegin struct{ Seed Seed }
@@ -202,6 +206,7 @@ func (ArbiterDone) input() {}
 func (FenceDone) input()   {}
 func (Renewed) input()     {}
 func (Counted) input()     {}
+func (Admit) input()       {}
 func (SeedBegin) input()   {}
 func (Seeded) input()      {}
 func (Gated) input()       {}

@@ -32,20 +32,30 @@ func (m *Machine) advanceLive() bool {
 	return false
 }
 
-// beginSeed seeds the peer when it is there, empty and of use.
+// beginSeed seeds the peer as soon as that is possible, unless Admit has to come first.
 func (m *Machine) beginSeed() bool {
-	msg := m.peer.msg
-	if m.unprotected || m.doubt || m.pending != nil || !m.link || !m.heard() || m.linkInc != msg.Incarnation || msg.Role != Standby ||
-		msg.VolumeLost || msg.Drained || m.volumeLost() || m.now < m.seedHold || m.backsOff() {
+	if m.cfg.Queued || !m.canSeed() {
 		return false
 	}
+	m.startSeed()
+	return true
+}
+
+// canSeed says that this copy wants a secondary, and that the peer is there, empty and of use.
+func (m *Machine) canSeed() bool {
+	msg := m.peer.msg
+	return m.WantsSecondary() && !m.doubt && m.pending == nil && !m.volumeLost() &&
+		m.now >= m.seedHold && m.link && m.heard() && m.linkInc == msg.Incarnation &&
+		msg.Role == Standby && !msg.VolumeLost && !msg.Drained
+}
+
+func (m *Machine) startSeed() {
 	m.seeds++
 	m.seed = Seed{Incarnation: m.incarnation, N: m.seeds}
 	m.former = Seed{}
-	m.seedPeer, m.progress, m.gated, m.torn = msg.Incarnation, Progress{}, false, false
+	m.seedPeer, m.progress, m.gated, m.torn = m.peer.msg.Incarnation, Progress{}, false, false
 	m.enter(Seeding, ReasonSeeding, cause{}, "seeds host %v (%v)", m.cfg.Peer, m.seed)
 	m.emit(StartSeed{m.seed})
-	return true
 }
 
 func (m *Machine) advanceSeeding() bool {

@@ -46,6 +46,9 @@ type Config struct {
 	// was given up, until the next; 10 s.
 	MoveAgain time.Duration
 
+	// Queued has each seeding wait for the input Admit, so that a host can order those of its VMs.
+	Queued bool
+
 	// Counter says that the driver carries out Renew, ReadCounter and Lease. Only then does this copy let the peer start a VM that it runs alone,
 	// and start one that the peer ran alone.
 	Counter bool
@@ -268,6 +271,10 @@ func (m *Machine) input(in Input) {
 		m.renewed(in)
 	case Counted:
 		m.counted(in)
+	case Admit:
+		if m.AwaitsTurn() {
+			m.startSeed()
+		}
 	case SeedBegin:
 		m.seedBegin(in.Seed)
 	case Seeded:

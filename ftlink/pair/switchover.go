@@ -40,7 +40,7 @@ func (m *Machine) hindrance() cause {
 		switch {
 		case m.unprotected:
 			return cause{ReasonRunsUnprotected, "it runs unprotected, as a user wants: have it protected first"}
-		case m.role != Alone:
+		case m.role != Alone, m.AwaitsTurn():
 			return cause{ReasonNotProtectedYet, "it isn't protected yet: wait until it is"}
 		}
 		return cause{ReasonNoCopy, "it isn't protected: no other host has a copy that could go on"}

@@ -114,6 +114,16 @@ func (d *Driver) Unprotected() bool {
 	return ok && m.Unprotected()
 }
 
+// Need says whether the VM runs alone and is to get a secondary, and whether only pair.Admit is
+// missing for that.
+func (d *Driver) Need() (wantsSecondary, awaitsTurn bool) {
+	m, ok := d.cfg.Machine.(interface {
+		WantsSecondary() bool
+		AwaitsTurn() bool
+	})
+	return ok && m.WantsSecondary(), ok && m.AwaitsTurn()
+}
+
 // Tick has the protocol look at the clock. It comes at least twice a heartbeat.
 func (d *Driver) Tick() {
 	d.now = d.cfg.Now()
