@@ -10,8 +10,12 @@ import (
 type VMState struct {
 	// Booting says that the VM is being started here, and that there is no guest yet: its kernel is still being read from its disk.
 	Booting bool `json:"booting,omitempty"`
-	// CopyPercent is how much of the VM's memory the other host has got, while that is being sent.
+	// CopyPercent is how far the state transfer to the other host is, while there is one.
 	CopyPercent float64 `json:"copy_percent,omitempty"`
+	// CopySecondsLeft is an estimate of how long that transfer still takes; 0: there is none yet.
+	CopySecondsLeft int `json:"copy_seconds_left,omitempty"`
+	// CopyQueued says that the other host is ready for the transfer, which waits for its turn.
+	CopyQueued bool `json:"copy_queued,omitempty"`
 	// PowerButton is when a user pressed the VM's power button, which its guest hasn't obeyed yet.
 	PowerButton *time.Time `json:"power_button,omitempty"`
 	// Heir says that the VM runs on the other host alone, and that this host starts it if the volume shows that host to be dead.

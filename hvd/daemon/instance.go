@@ -137,6 +137,7 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.keepBeside(ctx) })
 	all.Go(func() { d.keepScreen(ctx) })
 	all.Go(func() { d.volume.Run(ctx) })
+	all.Go(func() { d.fleet.AdmitTransfers(ctx) })
 	all.Go(func() {
 		for supervise.Sleep(ctx, collectEvery) {
 			d.fleet.Collect(ctx)

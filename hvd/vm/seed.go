@@ -99,9 +99,10 @@ func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *S
 	b := e.newBrake(ctx)
 	defer b.release()
 	p, todo, written := plan{share: 1, pages: 64 * len(set)}, backlog{set: set}, make([]uint64, len(set))
+	metered := newMetered(sink, count(set))
 	for done := false; !done; stats.Rounds++ {
 		begun := time.Now()
-		sent, err := todo.send(ctx, sink, e.m.Memory, p.pages, stats)
+		sent, err := todo.send(ctx, metered, e.m.Memory, p.pages, stats)
 		if err != nil {
 			return err
 		}
@@ -127,6 +128,7 @@ func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *S
 		}
 		stats.Pause = pause
 		b.set(p.share)
+		metered.expect(p.ahead)
 	}
 	return nil
 }

@@ -38,6 +38,7 @@ type seedRun struct {
 	took, lastStood time.Duration
 	left            int
 	stats           SeedStats
+	told            []toldProgress
 	err             error
 }
 

@@ -49,6 +49,7 @@ func (e *OutrunError) Error() string {
 type plan struct {
 	share float64 // of the time that the guest may run in the next round
 	pages int     // to send in it at most
+	ahead int     // pages to send until the end, by estimate
 
 	rounds, small int // all, and those that left maxLastPages or fewer
 	left, peak    int // the backlog, and the largest so far
@@ -62,6 +63,8 @@ type plan struct {
 func (p *plan) next(r round) (last bool, err error) {
 	added := r.left - (p.left - r.sent)
 	p.left, p.peak = r.left, max(p.peak, r.left)
+	again := min(0.5, float64(r.written)/float64(max(1, r.sent))) // the brake allows no more
+	p.ahead = int(float64(r.left) / (1 - again))
 	if p.rounds++; p.rounds == 1 { // its zero pages say nothing about the link
 		p.pages = maxLastPages
 		p.patience = max(outrunTime, r.took/32) // a short burst shouldn't waste a long transfer

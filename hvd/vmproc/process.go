@@ -119,6 +119,7 @@ type Process struct {
 	news      news
 	signs     signs
 	care      care
+	queue     queue
 	spare     spare
 	trail     trail
 	stations  stations
@@ -163,6 +164,7 @@ func Main(ctx context.Context, opt Options) error {
 	}
 	defer api.Close()
 	p.loop(p.life, d)
+	close(p.queue.over)
 	if d.Over() {
 		p.session.Close() // and with it what the halted guest asked for
 		ctx, cancel := context.WithTimeout(p.life, tapeEnd)
@@ -174,6 +176,7 @@ func Main(ctx context.Context, opt Options) error {
 
 func newProcess(ctx context.Context, w *warden.Client) *Process {
 	p := &Process{warden: w, calls: make(chan func(*driver.Driver), 1024), begun: time.Now()}
+	p.queue.bell, p.queue.over = make(chan struct{}, 1), make(chan struct{})
 	p.life, p.end = context.WithCancel(ctx)
 	p.pulse = &pulse{say: p.say, begun: p.begun, send: func(b []byte) error { return p.peer.Load().link.SendHeartbeat(b) }}
 	if vcpu.Emulated() {
@@ -292,6 +295,7 @@ func (p *Process) openPair() (*pair.Machine, error) {
 	cfg := pair.Config{
 		Self: p.self(), Peer: hostID(with.Key), VM: p.arbiter.VM, Level: p.level(), Heartbeat: driver.Heartbeat, Counter: true, Nobody: hostID(p.nobody().Key),
 	}
+	cfg.Queued = true
 	cfg.Stall = cmp.Or(p.host.Stall, pair.DefaultStall)
 	if vcpu.Emulated() {
 		cfg.Heartbeat, cfg.SuspectAfter = emulatedHeartbeat, emulatedSuspect
@@ -345,6 +349,7 @@ func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 		case f := <-p.calls:
 			f(d)
 		}
+		p.keepPlace(d)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -25,25 +26,20 @@ import (
 // seedPages bounds the pages of a frame. The log of other VMs waits while a frame is on the cable.
 const seedPages = 64
 
-// transferred says how far a state transfer from here is, in pages of its first round. Those that the guest writes meanwhile come again.
-type transferred struct{ sent, known, all atomic.Int64 }
-
-// percent is 0 before there is anything to tell, and 100 only when the transfer is over.
-func (t *transferred) percent() float64 {
-	const most = 99
-	return min(most, 100*float64(t.sent.Load())/float64(max(1, t.all.Load()-t.known.Load())))
+// transferred says how far a state transfer from here is.
+type transferred struct {
+	atomic.Pointer[vm.SeedProgress] // nil: no page was sent yet
 }
 
-// begin counts anew, for memory of that many pages.
-func (t *transferred) begin(pages int) {
-	t.sent.Store(0)
-	t.known.Store(0)
-	t.all.Store(int64(pages))
+func (t *transferred) describe(s *api.VM) {
+	if p := t.Load(); p != nil {
+		s.CopyPercent, s.CopySecondsLeft = p.Percent, int(math.Ceil(p.Left.Seconds()))
+	}
 }
 
 // Begin implements driver.Live.
 func (g *guest) Begin() wire.SeedBegin {
-	g.sent.begin(g.m.Memory.Pages())
+	g.sent.Store(nil)
 	var salt [8]byte
 	_, _ = rand.Read(salt[:]) // it never fails
 	b := wire.SeedBegin{
@@ -97,14 +93,7 @@ func (g *guest) send(ctx context.Context, t *driver.Transfer) (vm.SeedStats, err
 	if err := g.settleDisks(ctx, !t.Answers()); err != nil {
 		return vm.SeedStats{}, err
 	}
-	known := func(page int, content []byte) bool {
-		has := t.Known(page, content)
-		if has {
-			g.sent.known.Add(1)
-		}
-		return has
-	}
-	return g.Engine.Seed(ctx, &sender{g: g, to: t}, known, t.Log)
+	return g.Engine.Seed(ctx, &sender{g: g, to: t}, t.Known, t.Log)
 }
 
 // settleDisks readies the guest's disks for a secondary. plain: it is of the release before, and knows only disks that answer when a request is
@@ -155,8 +144,9 @@ type sender struct {
 }
 
 var (
-	_ vm.Sink       = (*sender)(nil)
-	_ vm.ScreenSink = (*sender)(nil)
+	_ vm.Sink         = (*sender)(nil)
+	_ vm.ScreenSink   = (*sender)(nil)
+	_ vm.ProgressSink = (*sender)(nil)
 )
 
 // Pages implements vm.Sink.
@@ -169,11 +159,13 @@ func (s *sender) Pages(pages []int, page func(int) []byte) (err error) {
 		if err := s.to.Stream().Send(wire.Frame{Type: wire.TypePages, Payload: s.payload}); err != nil {
 			return err
 		}
-		s.g.sent.sent.Add(int64(n))
 		pages = pages[n:]
 	}
 	return nil
 }
+
+// Progress implements vm.ProgressSink.
+func (s *sender) Progress(p vm.SeedProgress) { s.g.sent.Store(&p) }
 
 // Screen implements vm.ScreenSink: the console's last output goes along.
 func (s *sender) Screen(waiting []byte) { s.screen = s.g.rim.console.History(waiting) }

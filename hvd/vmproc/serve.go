@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/vm"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -34,6 +35,8 @@ func (p *Process) serve(ctx context.Context) (*http.Server, error) {
 	}
 	mux.HandleFunc("POST /v1/vm/peer", p.servePeer)
 	mux.HandleFunc("POST /v1/vm/brief", p.serveBrief)
+	mux.HandleFunc("GET /v1/vm/queue", p.serveQueue)
+	mux.HandleFunc("POST /v1/vm/admit/{ticket}", p.serveAdmit)
 	mux.HandleFunc("POST /v1/vm/renew", p.serveRenew)
 	mux.HandleFunc("POST /v1/vm/shutdown", p.serveShutdown)
 	s := &http.Server{
@@ -150,6 +153,7 @@ func (p *Process) status() api.VM {
 	if a := p.address.Load(); a != nil && s.Live {
 		s.Address = a.String()
 	}
+	s.CopyQueued = now.Role == pair.Alone && p.queue.get().Phase == upkeep.Waits
 	g := p.guest()
 	p.describeCare(&s, g)
 	if g == nil {
@@ -157,7 +161,7 @@ func (p *Process) status() api.VM {
 		return s
 	}
 	if now.Role == pair.Seeding {
-		s.CopyPercent = g.sent.percent()
+		g.sent.describe(&s)
 	}
 	g.describe(&s)
 	return s

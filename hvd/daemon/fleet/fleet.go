@@ -40,7 +40,8 @@ type Config struct {
 
 // Fleet is the VMs that are defined, each with its process. Its methods may be called concurrently.
 type Fleet struct {
-	cfg Config
+	cfg   Config
+	queue *queue
 
 	mu     sync.Mutex
 	vms    map[string]*member // by name; one whose definition is gone stays until its process is
@@ -57,7 +58,9 @@ type member struct {
 }
 
 // New makes a fleet without VMs.
-func New(cfg Config) *Fleet { return &Fleet{cfg: cfg, vms: map[string]*member{}} }
+func New(cfg Config) *Fleet {
+	return &Fleet{cfg: cfg, queue: newQueue(), vms: map[string]*member{}}
+}
 
 // Follow starts and stops processes so that there is one for each definition that this host can run: kvm is "ok" or why it can run none,
 // and memory what it has, in MiB.
@@ -156,6 +159,7 @@ func (f *Fleet) start(m *member) {
 		},
 		Changed: m.changed,
 	}
+	f.all.Go(func() { f.queue.follow(ctx, m.VM) })
 	f.all.Go(func() {
 		defer cancel()
 		supervise.Run(ctx, spec)

@@ -20,7 +20,7 @@ interface Status {
 interface VM extends Upkeep {
   name: string; role: string; live: boolean; protected: boolean; error?: string;
   grade: Grade; line: string; since?: string; runs_on?: string; copy_on?: string; copy_lag_ms?: number; can?: string[];
-  condition?: string; up?: boolean;
+  condition?: string; up?: boolean; copy_percent?: number;
   memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; screen?: boolean; disks?: Disk[]; clock_ns?: number;
   cpu?: string; boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
   counters: { delay_median_ms: number };

@@ -169,6 +169,12 @@ func TestDisks(t *testing.T) {
 	b.poll("a bar", `() => document.querySelector('[data-name="training"] progress').value === 23`)
 	b.see(`#now[data-grade="ok"]`, "an image is being copied onto its disk data, 23 %") // and no trouble
 	b.picture("import")
+
+	c.change(func(f *status.Facts) {
+		f.VMs[2].Role, f.VMs[2].Live, f.VMs[2].VMState = "seeding", true, api.VMState{CopyPercent: 43, CopySecondsLeft: 130}
+	})
+	b.see(`[data-name="training"]`, "43 %, about 3 minutes left")
+	b.poll("the transfer's bar", `() => document.querySelector('[data-name="training"] progress:not([hidden])')?.value === 43`)
 	b.clean()
 }
 

@@ -148,7 +148,7 @@ func (v view) byRole() verdict {
 	case "solo", "resolving":
 		return v.solo()
 	case "seeding", "gating", "pairing":
-		return verdict{copying, fmt.Sprintf("its memory is being copied to host %s%s", there, percent(c.CopyPercent)), nil, here, ""}
+		return verdict{copying, fmt.Sprintf("its memory is being copied to host %s%s", there, progress(c)), nil, here, ""}
 	case "receiving":
 		return verdict{copying, fmt.Sprintf("its memory is being copied from host %s", there), nil, there, ""}
 	case "diverged":
@@ -163,12 +163,25 @@ func (v view) byRole() verdict {
 	return verdict{down, c.Error, nil, "", ""}
 }
 
+// progress is how far a state transfer is. The time is in minutes, for the reason given at within.
+func progress(c api.Copy) string {
+	switch {
+	case c.CopySecondsLeft <= 0:
+		return percent(c.CopyPercent)
+	case c.CopySecondsLeft < 60:
+		return percent(c.CopyPercent) + ", less than a minute left"
+	}
+	return fmt.Sprintf("%s, about %s left", percent(c.CopyPercent), within(c.CopySecondsLeft))
+}
+
 // solo finds the reason why a VM that runs has no secondary, the most certain first.
 func (v view) solo() verdict {
 	is := verdict{is: alone, on: v.here.name}
 	switch {
 	case v.unprotected:
 		is.is, is.why = chosen, "a user switched protection off"
+	case v.copy.CopyQueued:
+		is.is, is.why = copying, "waiting for a turn to be copied to host "+v.there.name
 	case v.there.name == "":
 		is.why = fmt.Sprintf("host %s has no partner", v.here.name)
 	case v.silent != "":

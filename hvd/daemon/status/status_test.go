@@ -48,6 +48,12 @@ func TestThere(t *testing.T) {
 	if v := Of(f).VMs[0]; v.Address != "192.0.2.20" || v.CopyLagMS != 2 || v.RunsOn != "b" {
 		t.Errorf("%+v", v)
 	}
+	for _, told := range []api.VMState{{CopyQueued: true}, {CopyPercent: 43, CopySecondsLeft: 130}} {
+		f.VMs[0].Role, f.Partner.VMs[0] = "standby", api.Copy{Name: "db", Role: "solo", Live: true, VMState: told}
+		if v := Of(f).VMs[0]; v.VMState != told || v.Is != api.IsCopying {
+			t.Errorf("a state transfer from the other host: %+v", v)
+		}
+	}
 	f.VMs[0] = api.VM{Name: "db", Role: "standby", Owner: api.OwnerNobody}
 	f.Partner.VMs[0] = api.Copy{Name: "db", Role: "standby", Owner: api.OwnerNobody, VMState: api.VMState{DiskWork: &api.DiskWork{Disk: "root", Doing: Importing, Percent: 23}}}
 	if v := Of(f).VMs[0]; v.DiskWork == nil || v.DiskWork.Percent != 23 {

@@ -1,5 +1,5 @@
 // Package upkeep decides what is done so that a guest comes back by itself: when its turn to start has come, whether it is up, whether it
-// hangs, and when it has failed at boot often enough.
+// hangs, and when it has failed at boot often enough. Queue decides whose state transfer is next.
 //
 // # Place
 //

@@ -33,7 +33,7 @@ function make(vm) {
   return el('li', { class: 'card vm', 'data-name': vm.name },
     el('span', { class: 'sign', 'aria-hidden': 'true' }),
     el('div', { class: 'what' }, el('h3', {}, vm.name), el('p', {}, el('span', { class: 'line' }), ' ', el('span', { class: 'where' })),
-      el('progress', { max: 100, hidden: true, 'aria-label': `Work on a disk of ${vm.name}` })),
+      el('progress', { max: 100, hidden: true })),
     el('div', { class: 'first' }),
     el('details', {}, el('summary', {}, 'More'), el('p', { class: 'elsewhere' }), el('div', { class: 'buttons' }), el('dl', {})));
 }
@@ -52,8 +52,10 @@ function fill(card, vm, status, look) {
   say($('.where', card), where(vm));
   const work = vm.disk_work;
   const bar = $('progress', card);
-  bar.hidden = !work?.doing || work.percent === undefined;
-  bar.value = work?.percent ?? 0;
+  const percent = work?.doing ? work.percent : vm.copy_percent;
+  bar.hidden = percent === undefined;
+  bar.value = percent ?? 0;
+  bar.ariaLabel = work?.doing ? `Work on a disk of ${vm.name}` : `Copying the memory of ${vm.name}`;
   const can = (vm.can ?? []).filter((name) => name in actions);
   if (can.includes('delete')) { // so it is off
     can.unshift('import', 'disks');
