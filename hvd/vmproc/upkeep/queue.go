@@ -11,9 +11,10 @@ const (
 	// maxTransfers is how many state transfers a host sends at once. More would only share the
 	// link, so that each VM is protected later and its guest braked for longer.
 	maxTransfers = 2
-	// YieldFor is how long a VM lets earlier ones go first that can't begin yet: the processes of
-	// a host that returns don't come up in order.
-	YieldFor = 2 * time.Second
+	// The processes of a host that returns don't come up in order. So a VM yields to earlier ones
+	// that can't begin yet, until no VM has begun to wait for YieldFor, or for yieldMost in all.
+	YieldFor  = 2 * time.Second
+	yieldMost = 10 * time.Second
 	// RepeatEvery is how often a process tells its Place again while it Waits or Sends.
 	RepeatEvery = time.Second
 	// placeLasts is when a process that doesn't repeat it counts as hung, and loses its slot.
@@ -45,7 +46,10 @@ type Grant struct {
 
 // Queue decides which state transfers of a host begin. Whatever a process tells, it gets one slot
 // at most. The zero value is ready.
-type Queue struct{ vms map[string]*entry }
+type Queue struct {
+	vms    map[string]*entry
+	joined time.Duration // when the newest wait began
+}
 
 type entry struct {
 	Place
@@ -66,6 +70,9 @@ func (q *Queue) Tell(now time.Duration, vm string, p Place) {
 			q.vms = map[string]*entry{}
 		}
 		q.vms[vm] = &entry{Place: p, since: now, heard: now}
+		if p.Phase == Waits {
+			q.joined = now
+		}
 	}
 }
 
@@ -78,14 +85,15 @@ func (q *Queue) Next(now time.Duration, order []string) (grants []Grant) {
 			free--
 		}
 	}
-	yield := false
+	early := false // an earlier VM is Expected
 	for _, vm := range order {
 		e := q.vms[vm]
 		if e == nil || e.Phase != Waits || now-e.heard >= placeLasts {
-			yield = yield || e != nil && e.Phase == Expected
+			early = early || e != nil && e.Phase == Expected
 			continue
 		}
-		if !e.granted && free > 0 && (!yield || now-e.since >= YieldFor) {
+		yields := early && now-q.joined < YieldFor && now-e.since < yieldMost
+		if !e.granted && free > 0 && !yields {
 			e.granted = true
 			free--
 		}

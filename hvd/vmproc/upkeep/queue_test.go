@@ -45,6 +45,13 @@ func TestQueue(t *testing.T) {
 			5 b waits 1
 			6 b waits 1
 			7 b waits 1 > b1`,
+		"longer while VMs keep coming, and not for ever": `
+			0 a expected 0
+			0 b waits 1
+			1 c waits 1
+			2 b waits 1
+			9 d waits 1
+			10 d waits 2 > b1`,
 		"a lost grant is repeated, and keeps its slot": `
 			0 a waits 1 > a1
 			0 b waits 1 > b1
