@@ -34,7 +34,7 @@ func (q *queue) get() upkeep.Place {
 	return q.place
 }
 
-// enter has a phase told if it is new, or due again. The loop does that, so one that hangs is silent.
+// enter has a phase told if it is new or due again. Only the loop calls it: a hung one is silent.
 func (q *queue) enter(phase upkeep.Phase) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -107,7 +107,7 @@ func (p *Process) serveAdmit(w http.ResponseWriter, r *http.Request) {
 		defer close(done)
 		if p.queue.get() == (upkeep.Place{Phase: upkeep.Waits, Ticket: ticket}) {
 			d.Step(pair.Admit{})
-			p.queue.enter(upkeep.Sends) // keepPlace corrects that, if the transfer has failed at once
+			p.queue.enter(upkeep.Sends) // keepPlace corrects that if the transfer failed at once
 		}
 	}
 	select {

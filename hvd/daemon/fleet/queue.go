@@ -27,7 +27,7 @@ type queue struct {
 
 func newQueue() *queue { return &queue{begun: time.Now(), bell: make(chan struct{}, 1)} }
 
-// follow keeps a VM's place until ctx ends. A process that dies ends its stream, and frees its slot.
+// follow keeps a VM's place until ctx ends. The end of its process frees its slot.
 func (q *queue) follow(ctx context.Context, v *VM) {
 	for supervise.Sleep(ctx, followAgain) {
 		v.Socket.Places(ctx, func(p upkeep.Place) {

@@ -15,8 +15,8 @@
 //	screen.sock   RFB, as hvd/screen speaks it; there while a guest that has a screen runs on this host
 //
 // Beside that the process tells of its events by lines on its standard error (EventLine): the last one before it dies must
-// not be lost. And it keeps an api.GuestRecord in the file guest.json, which outlives it. GET /v1/vm/queue is a
-// stream of its places in the queue of state transfers (Places).
+// not be lost. And it keeps an api.GuestRecord in the file guest.json, which outlives it.
+// GET /v1/vm/queue is a stream of its places in the queue of state transfers (Places).
 package vmsock
 
 import (

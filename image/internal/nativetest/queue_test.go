@@ -56,6 +56,9 @@ func TestTransfersTakeTurns(t *testing.T) {
 			there, err := pair.API("b").EventsSince(ctx, since, got[i])
 			check(t, err)
 			up := slices.IndexFunc(there, func(e api.Event) bool { return e.Reason == protocol.ReasonWaitsForPeer })
+			if up < 0 {
+				t.Fatalf("host b doesn't tell when the process of %s came up", got[i])
+			}
 			if waited := begun[i].At.Sub(there[up].At); waited < upkeep.YieldFor {
 				t.Fatalf("%s went before %s after only %v", got[i], vm, waited)
 			}
