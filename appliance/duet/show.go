@@ -158,6 +158,9 @@ func showVM(ctx context.Context, e env) error {
 		showStart(w, v)
 		row(w, "started with", "%s", v.Booted)
 		row(w, "accessed bits", "%s", v.Accessed)
+		if v.MemoryCycleSeconds > 0 {
+			row(w, "memory compared", "each page every %v", time.Duration(v.MemoryCycleSeconds)*time.Second)
+		}
 		row(w, "error", "%s", v.Error)
 		row(w, "position", "%d exits", v.Position)
 		row(w, "guest time", "%s", time.Duration(v.ClockNS).Round(time.Millisecond))
@@ -178,6 +181,12 @@ func showVM(ctx context.Context, e env) error {
 				n, c.ReadLogBytes/n, c.ReadRefs, c.RefLogBytes/max(1, c.ReadRefs), c.RefsAsked)
 		}
 		row(w, "network", "%d frames in, %d out", c.FramesIn, c.FramesOut)
+		if v.Offloads {
+			row(w, "offloads", "%d large frames in, %d out", c.LargeFramesIn, c.LargeFramesOut)
+		}
+		if c.FramesLost+c.FramesDropped > 0 {
+			row(w, "frames dropped", "%d that the guest had no room for, %d that it may not send", c.FramesLost, c.FramesDropped)
+		}
 		row(w, "output delay", "%.2f ms, 99 %% below %.2f ms", c.DelayMedianMS, c.DelayP99MS)
 		if y := c.Way; y.ExecutedMS > 0 {
 			row(w, "a request's way", "%.2f ms until this copy has executed its log", y.ExecutedMS)

@@ -322,11 +322,6 @@ type VM struct {
 	// or unknown) and what follows from it, one line.
 	Accessed string `json:"accessed,omitempty"`
 
-	// Offloads says that the guest's network cards have checksum and segmentation offload.
-	Offloads bool `json:"offloads,omitempty"`
-	// MemoryCycleSeconds is how long it takes until all memory of both copies has been compared.
-	MemoryCycleSeconds int `json:"memory_cycle_seconds,omitempty"`
-
 	Position uint64  `json:"position"`       // counted exits
 	ClockNS  uint64  `json:"clock_ns"`       // guest time
 	LagMS    float64 `json:"lag_ms"`         // of the secondary's execution

@@ -35,6 +35,10 @@ type VMState struct {
 	Hung *Hang `json:"hung,omitempty"`
 	// ClockBehindSeconds is how far the guest's clock is behind that of the host that runs it; 0: a second at most.
 	ClockBehindSeconds int `json:"clock_behind_seconds,omitempty"`
+	// Offloads says that the guest's network cards have checksum and segmentation offload.
+	Offloads bool `json:"offloads,omitempty"`
+	// MemoryCycleSeconds is how long it takes until all memory of both copies has been compared.
+	MemoryCycleSeconds int `json:"memory_cycle_seconds,omitempty"`
 	// Record is what this host remembers of the guest; nil: nothing.
 	Record *GuestRecord `json:"record,omitempty"`
 }

@@ -133,6 +133,7 @@ func TestMeet(t *testing.T) {
 	if !p.copy.Get().Block.Heir(hostID(key)) {
 		t.Errorf("the new peer isn't the heir of %+v", p.copy.Get().Block)
 	}
+	p.keepPlace(d) // as the loop does
 	if d.Role() != pair.Seeding {
 		t.Errorf("the new peer isn't seeded: %v", d.Role())
 	}
