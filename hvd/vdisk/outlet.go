@@ -20,15 +20,17 @@ func (s *Server) change(f func(*writecache.Outlet)) {
 	s.goOn()
 }
 
-// ended is change for the end of a command. It wakes the engine only if its guest is slowed down: else it would do so for nothing, several
-// times a commit.
+// ended is change for the end of a command. It wakes the engine only if its guest is slowed down
+// and may go on: else it would do so for nothing, at each command.
 func (s *Server) ended(f func(*writecache.Outlet)) {
-	var slowed bool
-	s.change(func(o *writecache.Outlet) {
-		f(o)
-		slowed = s.answers == blk.Changes || s.answers == blk.Nothing
-	})
-	if slowed {
+	s.mu.Lock()
+	s.outlet.Clock(time.Since(s.began))
+	f(&s.outlet)
+	s.goOn()
+	was := s.answers
+	wake := (was == blk.Changes || was == blk.Nothing) && s.answer(was) != was
+	s.mu.Unlock()
+	if wake {
 		s.Look()
 	}
 }
@@ -79,6 +81,9 @@ func (s *Server) Made(x board.Effect) (unwritten bool) {
 	case r.Op == blk.OpRead:
 		return s.outlet.Touches(x.Disk, r.Sector, uint64(r.Len/blk.SectorSize))
 	case r.Told:
+		if s.LongEpochs {
+			s.outlet.Limits.LongWrite = longWrite
+		}
 		s.outlet.Made(commandOf(x))
 	}
 	return false
@@ -109,10 +114,17 @@ func (s *Server) Unsaid() int { return int(s.unsaid.Load()) }
 func (s *Server) Answers(now blk.Answers) (want blk.Answers) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if want = s.outlet.Answers(now); want != now || want == blk.Nothing {
+	s.outlet.Clock(time.Since(s.began))
+	s.answers = s.answer(now)
+	return s.answers
+}
+
+// answer asks the outlet, and carries out a sync that this may have made due. With the lock.
+func (s *Server) answer(now blk.Answers) blk.Answers {
+	want := s.outlet.Answers(now)
+	if want != now || want == blk.Nothing {
 		s.goOn()
 	}
-	s.answers = want
 	return want
 }
 
@@ -149,7 +161,7 @@ func (s *Server) direct(ctx context.Context, x board.Effect, done func(event.Ent
 func (s *Server) Live(ctx context.Context, settled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.life = ctx
+	s.life, s.began = ctx, time.Now()
 	places := s.outlet.GoLive(s.losses(), settled)
 	if len(places) == 0 {
 		s.goOn()

@@ -175,3 +175,36 @@ func TestWaitsForEach(t *testing.T) {
 		}
 	})
 }
+
+// TestTakeOverInLongEpoch has a secondary take over in the second epoch of a stream of long writes.
+func TestTakeOverInLongEpoch(t *testing.T) {
+	const writes, sectors = 600, longWrite / volume.SectorSize
+	synctest.Test(t, func(t *testing.T) {
+		memory := volume.NewMemory(1<<10, volume.SectorSize)
+		primary, secondary := newDesk(t, memory), newDesk(t, memory)
+		primary.LongEpochs, secondary.LongEpochs = true, true
+		primary.Live(t.Context(), true)
+		for n := range writes {
+			x := board.Effect{Kind: board.DiskRequest, Request: blk.Request{
+				Op: blk.OpWrite, Sector: uint64(n % 4 * sectors), Len: longWrite,
+				Data: bytes.Repeat([]byte{byte(n / 4)}, longWrite), Told: true,
+			}}
+			secondary.Made(x)
+			if n < writes-10 {
+				primary.Made(x)
+				primary.Left()
+			}
+		}
+		if synctest.Wait(); primary.Written() != 64<<20/longWrite {
+			t.Errorf("%d writes are durable, want those of 64 MiB", primary.Written())
+		}
+		secondary.Live(t.Context(), false)
+		secondary.Drain(t.Context())
+		memory.Crash(func(uint64) bool { return false })
+		got := make([]byte, 4*longWrite)
+		err := secondary.Disks[0].Read(t.Context(), 0, got)
+		if err != nil || bytes.Count(got, []byte{(writes - 1) / 4}) != len(got) {
+			t.Errorf("the volume lacks some of the last writes; %v", err)
+		}
+	})
+}

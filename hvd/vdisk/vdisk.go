@@ -44,6 +44,9 @@ const (
 	MediumTries = 25
 	// slowRequest is when people are told that the storage is still busy with a request.
 	slowRequest = 10 * time.Second
+	// longWrite is the size from which writes make long epochs. Such an epoch has fewer commands
+	// for a takeover to repeat than one of scattered pages.
+	longWrite = 128 << 10
 	// ownRequest is the ID of a request that the server makes, and not the guest.
 	ownRequest = math.MaxUint64
 )
@@ -85,6 +88,9 @@ type Server struct {
 	Logins func() uint64
 	// Look has the guest's engine look how the disks should answer.
 	Look func()
+	// LongEpochs lets a stream of long writes go 64 MiB between two syncs, and keeps their data
+	// without a copy. It is set before the first request, and alike on both hosts.
+	LongEpochs bool
 
 	Reads, Writes atomic.Uint64
 
@@ -101,6 +107,7 @@ type Server struct {
 	outlet  writecache.Outlet
 	answers blk.Answers     // what Answers has said last
 	life    context.Context // of the live copy
+	began   time.Time       // of the outlet's clock
 	rewrite *waiter         // from a failed flush until its data is durable; else nil
 }
 

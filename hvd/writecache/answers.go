@@ -28,17 +28,38 @@ func (o *Outlet) Answers(now blk.Answers) blk.Answers {
 	case o.unsynced && !o.synced():
 		return blk.Nothing
 	}
-	waits := o.Bytes() + o.notes*noteSize + o.bytes
+	o.full, o.crowded = o.lacksMemory(), o.outrunsVolume()
 	switch epochs := o.Epochs(); {
-	case waits >= MaxBytes, now == blk.Nothing && waits > MaxBytes/2:
+	case o.full:
 		if epochs == 1 {
 			o.Split() // only an epoch that has ended makes room, and the guest's own flush isn't taken now
 		}
+		return blk.Nothing
+	case o.crowded:
 		return blk.Nothing
 	case epochs >= MaxEpochs, now == blk.Changes && epochs > 1:
 		return blk.Changes
 	}
 	return blk.All
+}
+
+// lacksMemory says that the memory for writes is used up, or hasn't been half free since.
+func (o *Outlet) lacksMemory() bool {
+	used := o.memory.copied + o.memory.shared/(MaxLongBytes/MaxBytes) + o.notes*noteSize + o.gated.bytes
+	return used >= MaxBytes || o.full && used > MaxBytes/2
+}
+
+// outrunsVolume says that more waits to be sent than the volume has lately written. It holds until
+// half of that is left, since each change of the answer is an entry in the log.
+func (o *Outlet) outrunsVolume() bool {
+	waits, most := o.gated, o.backlogLimit()
+	for _, e := range o.epochs {
+		waits = waits.plus(load{len(e.starts) + len(e.undone), e.unsent * SectorSize})
+	}
+	if o.crowded {
+		waits = waits.plus(waits)
+	}
+	return !waits.below(most)
 }
 
 // synced has the volume sync once no change is under way past the Cache, and says whether it has.

@@ -2,7 +2,6 @@ package writecache
 
 import (
 	"cmp"
-	"math/bits"
 	"slices"
 )
 
@@ -17,7 +16,23 @@ const (
 	MaxWrite = 1 << 20
 
 	pageSectors = PageSize / SectorSize
+	// longEpoch is how many times as many bytes an epoch takes of long writes. Nothing is written
+	// during a sync, so a stream needs few of them.
+	longEpoch = 8
 )
+
+// Limits are set before a Cache's first write. Both copies must have the same Epoch and LongWrite,
+// since these decide where epochs end.
+type Limits struct {
+	// Epoch replaces MaxEpoch, unless it is 0.
+	Epoch int
+	// LongWrite is the size in bytes from which a write is long; 0: none is. A long write counts
+	// an eighth towards its epoch. It isn't copied, so its data must never change.
+	LongWrite int
+	// Depth is how many commands may be under way, and how many may wait, however slow the volume
+	// is; 0: 32.
+	Depth int
+}
 
 // Place is a page of a disk.
 type Place struct {
@@ -32,12 +47,16 @@ func (p Place) compare(q Place) int {
 // sectors is a set of a page's sectors: bit 0 is the first one.
 type sectors uint8
 
+// span is the set of n sectors from the first one on.
+func span(first, n int) sectors { return sectors(1<<n-1) << first }
+
 // page is what an epoch writes to a page.
 type page struct {
-	data     *[PageSize]byte // sectors that the epoch doesn't write hold anything
-	have     sectors         // that the epoch writes
-	unsent   sectors         // of these
-	under    int             // commands; the next ones wait for them
+	data     []byte  // PageSize bytes; sectors that the epoch doesn't write hold anything
+	shared   bool    // data is part of a long write, and its capacity reaches to that one's end
+	have     sectors // that the epoch writes
+	unsent   sectors // of these
+	under    sectors // in commands under way; the next ones wait for them
 	replaced []former
 }
 
@@ -53,31 +72,45 @@ type extent struct {
 	sector, len uint64 // of SectorSize
 }
 
+// start is the sector at which a command may begin.
+type start struct {
+	disk   int
+	sector uint64
+}
+
+// memory is what writes take, in bytes.
+type memory struct{ copied, shared int }
+
 // epoch is what may go to the volume side by side.
 type epoch struct {
 	pages    map[Place]*page
-	unsent   []Place // that have unsent sectors, and maybe others
+	starts   []start // of runs of unsent sectors, the oldest first; some may have been sent since
+	unsent   int     // sectors
 	discards []extent
 	undone   []extent // of these, what has yet to be sent
 	notes    int      // discards, and sectors that were written again
-	under    int      // commands
-	first    uint64   // changes that came before it
-	last     uint64   // changes up to its end
+	memory   memory
+	under    load
+	first    uint64 // changes that came before it
+	last     uint64 // changes up to its end
 	closed   bool
 	anew     bool // all of it has to be sent once more
 }
 
 // Cache holds one VM's writes. The zero value is empty.
 type Cache struct {
+	Limits Limits
+
 	epochs  []*epoch // the oldest first; all but the last one are closed
 	taken   uint64   // changes: writes and discards
 	cut     uint64   // an epoch ends when so many are
 	known   uint64   // changes that the volume has, as the live copy says, which may be ahead of this one
 	written int      // bytes since the last end of an epoch that both copies know
 	syncing bool
-	pages   int
-	notes   int // of all epochs
+	memory  memory // of all epochs
+	notes   int    // of all epochs
 	spare   spare
+	pace    pace
 }
 
 // Op is what a Command does.
@@ -108,7 +141,7 @@ func (c *Cache) Durable() uint64 {
 }
 
 // Bytes is the memory that the pages take.
-func (c *Cache) Bytes() int { return c.pages * PageSize }
+func (c *Cache) Bytes() int { return c.memory.copied + c.memory.shared }
 
 // Epochs is how many the volume doesn't have yet.
 func (c *Cache) Epochs() int { return len(c.epochs) }
@@ -139,6 +172,12 @@ const noteSize = 64
 func (c *Cache) note(e *epoch, n int) {
 	e.notes += n
 	c.notes += n
+}
+
+// retain counts memory that is free again when the epoch is dropped.
+func (c *Cache) retain(e *epoch, m memory) {
+	e.memory = memory{e.memory.copied + m.copied, e.memory.shared + m.shared}
+	c.memory = memory{c.memory.copied + m.copied, c.memory.shared + m.shared}
 }
 
 // Flush ends the epoch, and returns what Durable has to reach before anything leaves that the guest says from now on.
@@ -195,50 +234,70 @@ func (c *Cache) drop() {
 
 func (c *Cache) dropFirst() {
 	e := pop(&c.epochs)
-	c.pages -= len(e.pages)
+	c.memory = memory{c.memory.copied - e.memory.copied, c.memory.shared - e.memory.shared}
 	c.notes -= e.notes
 	c.spare.keep(e)
 }
 
 // Write takes what a guest writes, whole sectors.
 func (c *Cache) Write(disk int, sector uint64, data []byte) {
-	if c.written >= MaxEpoch || len(c.last().discards) > 0 {
+	if c.written >= cmp.Or(c.Limits.Epoch, MaxEpoch) || len(c.last().discards) > 0 {
 		c.Flush()
 	}
 	e := c.last()
-	c.written += len(data)
+	var shared []page
+	if long := c.Limits.LongWrite; long > 0 && len(data) >= long {
+		c.written += len(data) / longEpoch
+		c.retain(e, memory{shared: len(data)})
+		shared = make([]page, len(data)/PageSize)
+	} else {
+		c.written += len(data)
+	}
 	c.change(e)
+	e.queue(start{disk, sector})
 	for len(data) > 0 {
 		at := Place{disk, sector / pageSectors}
 		first := int(sector % pageSectors)
 		n := min(pageSectors-first, len(data)/SectorSize)
 		p := e.pages[at]
-		if p == nil {
-			p = c.spare.page()
-			e.pages[at] = p
-			c.pages++
+		if p == nil && n == pageSectors && len(shared) > 0 {
+			p, shared = &shared[0], shared[1:]
+			p.data, p.shared, e.pages[at] = data[:PageSize:len(data)], true, p
+		} else {
+			p = c.own(e, at, p)
+			c.note(e, p.write(first, data[:n*SectorSize]))
 		}
-		if p.unsent == 0 {
-			e.unsent = append(e.unsent, at)
-		}
-		before := len(p.replaced)
-		p.write(first, data[:n*SectorSize])
-		c.note(e, len(p.replaced)-before)
+		p.have |= span(first, n)
+		e.mark(p, span(first, n))
 		data, sector = data[n*SectorSize:], sector+uint64(n)
 	}
 }
 
-func (p *page) write(first int, data []byte) {
-	n := len(data) / SectorSize
-	for s := first; s < first+n; s++ {
+// own returns a page for a place that may be written to. p is what the epoch has there, or nil.
+func (c *Cache) own(e *epoch, at Place, p *page) *page {
+	switch {
+	case p == nil:
+		p = c.spare.page()
+		e.pages[at] = p
+	case p.shared:
+		p.data, p.shared = slices.Clone(p.data), false
+	default:
+		return p
+	}
+	c.retain(e, memory{copied: PageSize})
+	return p
+}
+
+// write copies sectors into a page, and returns how many of them the epoch had written before.
+func (p *page) write(first int, data []byte) (replaced int) {
+	for s := first; s < first+len(data)/SectorSize; s++ {
 		if p.have&(1<<s) != 0 {
 			p.replaced = append(p.replaced, former{s, sumOf(p.sector(s))})
+			replaced++
 		}
 	}
 	copy(p.data[first*SectorSize:], data)
-	run := sectors(1<<n-1) << first
-	p.have |= run
-	p.unsent |= run
+	return replaced
 }
 
 func (p *page) sector(s int) []byte { return p.data[s*SectorSize : (s+1)*SectorSize] }
@@ -253,100 +312,4 @@ func (c *Cache) Discard(disk int, sector, n uint64) {
 	c.note(e, 1)
 	x := extent{disk, sector, n}
 	e.discards, e.undone = append(e.discards, x), append(e.undone, x)
-}
-
-// Next returns the commands that the volume may carry out now, side by side with those under way.
-func (c *Cache) Next() []Command {
-	if len(c.epochs) == 0 || c.syncing {
-		return nil
-	}
-	e := c.epochs[0]
-	if e.anew {
-		if e.under > 0 {
-			return nil
-		}
-		e.again()
-	}
-	out := e.writes()
-	for _, d := range e.undone {
-		out = append(out, Command{Op: Discard, Disk: d.disk, Sector: d.sector, Len: d.len})
-	}
-	e.undone = nil
-	e.under += len(out)
-	if e.under == 0 && e.closed {
-		c.syncing = true
-		return []Command{{Op: Sync}}
-	}
-	return out
-}
-
-// writes has what is unsent written, in as few commands as its places allow.
-func (e *epoch) writes() (out []Command) {
-	slices.SortFunc(e.unsent, Place.compare)
-	later := e.unsent[:0]
-	for _, at := range slices.Compact(e.unsent) {
-		p := e.pages[at]
-		if p.under > 0 {
-			later = append(later, at)
-			continue
-		}
-		for p.unsent != 0 {
-			p.under++
-			first := bits.TrailingZeros8(uint8(p.unsent))
-			n := bits.TrailingZeros8(^uint8(p.unsent >> first))
-			p.unsent &^= sectors(1<<n-1) << first
-			data, sector := p.data[first*SectorSize:(first+n)*SectorSize], at.Page*pageSectors+uint64(first)
-			if l := len(out) - 1; l >= 0 && out[l].Disk == at.Disk && out[l].Sector+out[l].Len == sector && len(out[l].Data)+len(data) <= MaxWrite {
-				out[l].Data, out[l].Len = append(out[l].Data, data...), out[l].Len+uint64(n)
-				continue
-			}
-			out = append(out, Command{Op: Write, Disk: at.Disk, Sector: sector, Len: uint64(n), Data: slices.Clone(data)})
-		}
-	}
-	e.unsent = later
-	return out
-}
-
-// Done says how a command went. One that failed is given again.
-func (c *Cache) Done(x Command, ok bool) {
-	if x.Op == Sync {
-		if c.syncing = false; ok && !c.epochs[0].anew {
-			c.dropFirst()
-		}
-		return
-	}
-	e := c.epochs[0]
-	e.under--
-	if x.Op == Discard {
-		if !ok {
-			e.undone = append(e.undone, extent{x.Disk, x.Sector, x.Len})
-		}
-		return
-	}
-	for sector, end := x.Sector, x.Sector+x.Len; sector < end; {
-		at, first := Place{x.Disk, sector / pageSectors}, sector%pageSectors
-		n := min(pageSectors-first, end-sector)
-		p := e.pages[at]
-		if p.under--; !ok {
-			p.unsent |= sectors(1<<n-1) << first
-			e.unsent = append(e.unsent, at)
-		}
-		sector += n
-	}
-}
-
-// Again has everything written once more that isn't durable: the volume's server may have lost it. What is under way comes to its end first.
-func (c *Cache) Again() {
-	if len(c.epochs) > 0 {
-		c.epochs[0].anew = true
-	}
-}
-
-func (e *epoch) again() {
-	e.anew, e.unsent = false, e.unsent[:0]
-	for at, p := range e.pages {
-		p.unsent = p.have
-		e.unsent = append(e.unsent, at)
-	}
-	e.undone = slices.Clone(e.discards)
 }

@@ -6,16 +6,22 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
-// places are the sectors that the test's guest uses: of two pages and two disks.
-var places = []struct {
+// place is a sector that the test's guest uses.
+type place struct {
 	disk   int
 	sector uint64
-}{{0, 0}, {0, 1}, {0, 2}, {0, 7}, {0, 8}, {0, 9}, {1, 0}, {1, 1}}
+}
 
-// disk is what each of places holds: the byte that fills it.
-type disk [8]byte
+// few are sectors of two pages and two disks.
+var few = []place{{0, 0}, {0, 1}, {0, 2}, {0, 7}, {0, 8}, {0, 9}, {1, 0}, {1, 1}}
+
+// disk is what each place holds: the byte that fills it.
+type disk [3 * pageSectors]byte
 
 // bad is a sector that the volume can't read until it is written again.
 const bad = 0xff
@@ -23,12 +29,14 @@ const bad = 0xff
 // segment is what a guest did between two flushes: what each place held at its end, and at any moment of it.
 type segment struct {
 	end  disk
-	held [8][]byte
+	held [len(disk{})][]byte
 }
 
 // world is a guest, the outlets of its two copies, and a volume that loses what isn't synced.
 type world struct {
 	*rand.Rand
+	places    []place
+	longer    int // a write goes on to the next place in all but one of so many cases
 	history   []segment
 	live      *Outlet
 	gate      []func() // holds back what the live copy does until the secondary has executed it
@@ -41,8 +49,15 @@ type world struct {
 	logins    uint64
 }
 
-func newWorld(seed uint64) *world {
+func newWorld(seed uint64, limits Limits) *world {
 	w := &world{Rand: rand.New(rand.NewPCG(seed, 7)), live: &Outlet{}, standby: &Outlet{}, saved: true, history: []segment{{}}}
+	w.places, w.longer, w.live.Limits, w.standby.Limits = few, 2, limits, limits
+	if limits.LongWrite > 0 { // whole pages, so that writes can be long
+		w.places, w.longer = nil, 16
+		for sector := range uint64(len(disk{})) {
+			w.places = append(w.places, place{0, sector})
+		}
+	}
 	w.live.GoLive(0, false)
 	return w
 }
@@ -57,12 +72,13 @@ func (w *world) both(x Command) {
 }
 
 func (w *world) write() {
-	s, from := &w.history[len(w.history)-1], w.IntN(len(places))
+	s, from := &w.history[len(w.history)-1], w.IntN(len(w.places))
 	to, value := from+1, byte(w.IntN(3))
-	for to < len(places) && places[to].disk == places[from].disk && places[to].sector == places[to-1].sector+1 && w.IntN(2) == 0 {
+	for to < len(w.places) && w.places[to].disk == w.places[from].disk && w.places[to].sector == w.places[to-1].sector+1 && w.IntN(w.longer) > 0 {
 		to++
 	}
-	w.both(Command{Write, places[from].disk, places[from].sector, uint64(to - from), bytes.Repeat([]byte{value}, (to-from)*SectorSize)})
+	data := bytes.Repeat([]byte{value}, (to-from)*SectorSize)
+	w.both(Command{Write, w.places[from].disk, w.places[from].sector, uint64(to - from), data})
 	for i := from; i < to; i++ {
 		s.end[i] = value
 		s.held[i] = append(s.held[i], value)
@@ -80,6 +96,7 @@ func (w *world) flush() {
 // seed makes a copy of the guest on the other host.
 func (w *world) seed() {
 	w.standby, w.saved = &Outlet{}, false
+	w.standby.Limits = w.live.Limits
 	w.live.Began()
 	standby := w.standby
 	w.live.Saved(func() { w.saved = w.standby == standby })
@@ -93,7 +110,7 @@ func (w *world) land(x Command, fails bool) {
 		}
 		return
 	}
-	for i, p := range places {
+	for i, p := range w.places {
 		if p.disk == x.Disk && p.sector >= x.Sector && p.sector < x.Sector+x.Len && (!fails || w.IntN(2) == 0) {
 			w.now[i] = x.Data[(p.sector-x.Sector)*SectorSize]
 		}
@@ -118,7 +135,7 @@ func (w *world) takeOver() {
 	w.restart(w.IntN(2) == 0)
 	w.under, w.gate, w.live, w.standby = nil, nil, w.standby, nil
 	if w.IntN(10) == 0 { // the first page of each disk
-		for i, p := range places {
+		for i, p := range w.places {
 			if p.sector < pageSectors {
 				w.now[i] = bad
 			}
@@ -133,7 +150,7 @@ func (w *world) takeOver() {
 func (w *world) resume() {
 	w.live.Resume(func(at Place) *Found {
 		var page Found
-		for i, p := range places {
+		for i, p := range w.places {
 			if p.disk == at.Disk && p.sector/pageSectors == at.Page {
 				if w.found[i] == bad {
 					page.Unread |= 1 << (p.sector % pageSectors)
@@ -181,16 +198,20 @@ func (w *world) step(t *testing.T) {
 		w.takeOver()
 	}
 	w.live.Leave()
+	if w.live.Limits.Depth > 0 {
+		w.live.Clock(time.Duration(len(w.history)) * tick)
+		w.live.Answers(blk.All)
+	}
 	w.checkRead(t)
 }
 
 // checkRead compares what a guest reads with what it wrote.
 func (w *world) checkRead(t *testing.T) {
-	i := w.IntN(len(places))
+	i := w.IntN(len(w.places))
 	data := bytes.Repeat([]byte{w.now[i]}, SectorSize)
-	Apply(data, w.live.Read(places[i].disk, places[i].sector, 1))
+	Apply(data, w.live.Read(w.places[i].disk, w.places[i].sector, 1))
 	if want := w.history[len(w.history)-1].end[i]; data[0] != want && data[0] != bad {
-		t.Fatalf("sector %v reads %d, want %d", places[i], data[0], want)
+		t.Fatalf("sector %v reads %d, want %d", w.places[i], data[0], want)
 	}
 }
 
@@ -209,8 +230,8 @@ func (w *world) fits(n int) bool {
 }
 
 // play has a guest write until all power fails, and looks at what is left.
-func play(t *testing.T, seed uint64) {
-	w := newWorld(seed)
+func play(t *testing.T, seed uint64, limits Limits) {
+	w := newWorld(seed, limits)
 	for range 5 + w.IntN(150) {
 		w.step(t)
 	}
@@ -227,6 +248,14 @@ func play(t *testing.T, seed uint64) {
 // than the last flush that clients know of.
 func TestPowerCuts(t *testing.T) {
 	for seed := range uint64(20000) {
-		play(t, seed)
+		play(t, seed, Limits{})
+	}
+}
+
+// TestPowerCutsAtLimits is the same with long writes, epochs that end by their size, and a window
+// of a few commands.
+func TestPowerCutsAtLimits(t *testing.T) {
+	for seed := range uint64(10000) {
+		play(t, seed, Limits{Epoch: PageSize, LongWrite: PageSize, Depth: 1 + int(seed%3)})
 	}
 }

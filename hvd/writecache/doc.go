@@ -11,7 +11,8 @@
 //
 // # Order
 //
-// A flush of the guest ends an epoch, and so do a discard and MaxEpoch bytes of writes. Both copies end their epochs there. The live copy
+// A flush of the guest ends an epoch, and so do a discard and MaxEpoch bytes of writes, or eight
+// times as many of long ones (Limits). Both copies end their epochs there. The live copy
 // ends some earlier, too (Split): at a flush that the guest waits for, and when it needs room.
 //
 //	guest:   write a, write b, flush | write c, write a, flush | write d
@@ -32,7 +33,10 @@
 // # How much may wait
 //
 // A guest whose flushes take no time never writes for several of its clients at once, and the volume syncs for each. So its flushes wait as soon as
-// MaxEpochs do, and it waits altogether when MaxBytes do. Both begin and end by an input of the log (event.Answers).
+// MaxEpochs do. It waits altogether when more is unsent than the volume has written in the last
+// 50 ms, in commands or in bytes, because all that it says behind its next flush waits for that
+// backlog; and when MaxBytes of memory are used. Each begins and ends by an input of the log
+// (event.Answers).
 //
 // # A secondary's copy
 //

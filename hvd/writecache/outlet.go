@@ -5,6 +5,8 @@ import "slices"
 const (
 	// MaxBytes is how much of what a guest was told is written may wait for the volume, in bytes. Then the guest does.
 	MaxBytes = 32 << 20
+	// MaxLongBytes is MaxBytes for long writes (see Limits): an epoch of them, and half of the next.
+	MaxLongBytes = 3 * MaxBytes
 	// MaxEpochs is how many epochs may wait before the guest's flushes do. A guest whose flushes take no time never writes for several of its
 	// clients at once, and the volume syncs for each.
 	MaxEpochs = 4
@@ -23,7 +25,7 @@ type Outlet struct {
 	live    bool
 	session uint64    // by which all was written that the Cache takes for written
 	held    []Command // that the gate holds
-	bytes   int       // of these
+	gated   load      // the changes among these
 	base    uint64    // changes before the present log
 
 	flushed uint64 // what the volume has to have before the guest says more
@@ -32,6 +34,9 @@ type Outlet struct {
 
 	doubtful bool // until Resume, nobody knows what the volume has
 	waits    []leaving
+
+	full    bool // the guest waits for memory
+	crowded bool // the guest waits for the volume to catch up
 
 	plain    bool // the log's reader knows only disks that answer when a request is done
 	direct   int  // changes under way past the Cache
@@ -54,7 +59,7 @@ type leaving struct {
 // Made takes a change or a flush (Sync) of which the guest was told that it is done, as it is made.
 func (o *Outlet) Made(x Command) {
 	o.held = append(o.held, x)
-	o.bytes += len(x.Data)
+	o.gated = o.gated.plus(x.load())
 	if !o.live {
 		o.Left()
 	}
@@ -82,7 +87,7 @@ func (o *Outlet) leave(x leaving) {
 		return
 	}
 	r := pop(&o.held)
-	o.bytes -= len(r.Data)
+	o.gated = o.gated.minus(r.load())
 	switch r.Op {
 	case Write:
 		o.Cache.Write(r.Disk, r.Sector, r.Data)
@@ -187,7 +192,7 @@ func (o *Outlet) Written() uint64 { return max(o.Durable(), o.base) - o.base }
 // says that the other host's guest stood still until the volume had all.
 func (o *Outlet) GoLive(session uint64, settled bool) []Place {
 	if settled {
-		*o = Outlet{plain: o.plain, saved: o.saved}
+		*o = Outlet{Cache: Cache{Limits: o.Limits}, plain: o.plain, saved: o.saved}
 	}
 	o.live, o.session = true, session
 	o.known = 0 // from here on only its own Sync drops an epoch, since its commands may be under way

@@ -115,6 +115,7 @@ func TestBound(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var o Outlet
 			o.GoLive(0, false)
+			o.pace.add(load{1 << 30, 1 << 40}) // the volume was fast, so that only memory stops the guest
 			for n, now := uint64(0), blk.All; now != blk.Nothing; n++ {
 				if n == c.most {
 					t.Fatalf("the guest goes on after %d changes", n)

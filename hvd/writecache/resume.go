@@ -153,15 +153,14 @@ func (c *Cache) merge(complete int, found func(Place) *Found) {
 		for at, p := range c.epochs[0].pages {
 			now, into := found(at), merged.pages[at]
 			if into == nil {
-				into = c.spare.page()
-				*into.data, merged.pages[at] = now.Data, into
+				into = c.own(merged, at, nil)
+				copy(into.data, now.Data[:])
 			}
 			into.lay(p, sectors(now.Unread))
 			into.have |= p.have
 		}
 		c.dropFirst()
 	}
-	c.pages += len(merged.pages)
 	c.epochs = slices.Insert(c.epochs, 0, merged)
 }
 

@@ -9,9 +9,10 @@ type spare struct {
 	pages  []*page
 }
 
-// keep takes an epoch that nothing refers to any more, if there is room.
+// keep takes an epoch that nothing refers to any more, if there is room, and if none of its
+// pages may be part of a long write.
 func (s *spare) keep(e *epoch) {
-	if len(s.epochs) == maxSpare || len(s.pages)+len(e.pages) > maxSpare {
+	if len(s.epochs) == maxSpare || e.memory.shared > 0 || len(s.pages)+len(e.pages) > maxSpare {
 		return
 	}
 	for _, p := range e.pages {
@@ -19,7 +20,7 @@ func (s *spare) keep(e *epoch) {
 		s.pages = append(s.pages, p)
 	}
 	clear(e.pages)
-	*e = epoch{pages: e.pages, unsent: e.unsent[:0]}
+	*e = epoch{pages: e.pages, starts: e.starts[:0]}
 	s.epochs = append(s.epochs, e)
 }
 
@@ -34,7 +35,7 @@ func (s *spare) epoch() *epoch {
 // page returns a page of which no sector is written.
 func (s *spare) page() *page {
 	if len(s.pages) == 0 {
-		return &page{data: new([PageSize]byte)}
+		return &page{data: make([]byte, PageSize)}
 	}
 	return takeLast(&s.pages)
 }
