@@ -144,11 +144,7 @@ func (c *conn) do(ctx context.Context, cmd command) (*task, error) {
 		c.mu.Unlock()
 		return t, c.err
 	}
-	if cmd.ahead && c.looking {
-		c.queue = slices.Insert(c.queue, 0, t)
-	} else {
-		c.queue = append(c.queue, t)
-	}
+	c.queue = slices.Insert(c.queue, c.placeFor(t), t)
 	if c.alone(t) {
 		c.sendAlone(t) // unlocks
 	} else {

@@ -19,13 +19,13 @@ const (
 // goes past unit attentions, and issues the command again after a lost
 // connection if that is harmless. The task returned has status GOOD; other ends are errors.
 func (s *Session) exec(ctx context.Context, cmd command) (*task, error) {
-	if _, pinned := ctx.Value(connKey{}).(*conn); !pinned { // OnReconnect goes before those who wait
+	for _, slots := range s.slotsFor(ctx, cmd) {
 		select {
-		case s.slots <- struct{}{}:
+		case slots <- struct{}{}:
 		case <-ctx.Done():
 			return nil, s.named(ctx.Err())
 		}
-		defer func() { <-s.slots }()
+		defer func() { <-slots }()
 	}
 	t, err := s.run(ctx, cmd)
 	if err != nil {
@@ -52,7 +52,7 @@ func (s *Session) run(ctx context.Context, cmd command) (*task, error) {
 		if err != nil {
 			return nil, err
 		}
-		cmd.ahead = pinned
+		cmd.ahead, cmd.urgent = pinned, isUrgent(ctx)
 		if len(cmd.out) > 0 {
 			s.wrote.Store(true)
 		}
@@ -165,8 +165,10 @@ func (s *Session) look(ctx context.Context, c *conn) (u unit, err error) {
 	}{
 		{pageSerial, func(body []byte) { u.inquiry.Serial = ascii(body) }},
 		{0xb0, func(body []byte) { u.limits = parseBlockLimits(body) }},
-		{0xb2, func(body []byte) { // LBPU and LBPRZ (SBC-3 section 6.5.4)
-			u.unmap, u.zeroes = len(body) >= 2 && body[1]&0x80 != 0, len(body) >= 2 && body[1]&0x04 != 0
+		{0xb2, func(body []byte) { // LBPU, LBPWS and LBPRZ (SBC-3 section 6.5.4)
+			if len(body) >= 2 {
+				u.unmap, u.unmapSame, u.zeroes = body[1]&0x80 != 0, body[1]&0x40 != 0, body[1]&0x04 != 0
+			}
 		}},
 	} {
 		body, err := s.vital(ctx, v.page)

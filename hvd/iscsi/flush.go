@@ -55,7 +55,7 @@ func (s *Session) runFlushes() {
 		if f == nil {
 			return
 		}
-		f.err = s.syncCache(context.Background())
+		f.err = s.syncCache(Urgent(context.Background())) // the arbiter may be among those who wait
 		close(f.done)
 	}
 }

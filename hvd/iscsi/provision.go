@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // blockLimits are the fields of page B0h that matter here (SBC-3 section
@@ -58,11 +60,7 @@ func (s *Session) Zero(ctx context.Context, lba, n uint64) error {
 		return err
 	}
 	bs := uint64(s.unit.blockSize)
-	most := maxZero / bs
-	if l := s.unit.limits.writeSame; l > 0 {
-		most = min(most, l)
-	}
-	block := make([]byte, bs)
+	most, block := s.sameBlocks(maxZero), make([]byte, bs)
 	for n > 0 {
 		k := min(n, most)
 		var err error = ErrUnsupported
@@ -80,6 +78,48 @@ func (s *Session) Zero(ctx context.Context, lba, n uint64) error {
 		lba, n = lba+k, n-k
 	}
 	return nil
+}
+
+// CanZeroThin says that the target claims to do ZeroThin (LBPWS and LBPRZ).
+func (s *Session) CanZeroThin() bool {
+	return s.unit.unmapSame && (s.unit.zeroes || s.unit.capacity.zeroes)
+}
+
+// ZeroThin is Zero by WRITE SAME(16) with the UNMAP bit: the target gives the blocks back to its
+// pool, and has to write zeros to those that it keeps. After Unmap, those may keep their data.
+// Linux's target treats both commands alike, so a caller should try it first. It fails with
+// ErrUnsupported unless CanZeroThin.
+func (s *Session) ZeroThin(ctx context.Context, lba, n uint64) error {
+	const op, unmapBit = "WRITE SAME", 0x08
+	if err := s.checkRange(op, lba, n); err != nil {
+		return err
+	}
+	if !s.CanZeroThin() {
+		return s.named(fmt.Errorf("%s with UNMAP: %w", op, ErrUnsupported))
+	}
+	most, block := s.sameBlocks(maxUnmap), make([]byte, s.unit.blockSize)
+	// Linux's target takes 2 MiB of a file at a time. After a failure, the commands under way go
+	// on to their end: one that is given up may land late.
+	all, failed := errgroup.WithContext(context.Background())
+	all.SetLimit(piecesAtOnce)
+	for at := uint64(0); at < n && failed.Err() == nil; at += most {
+		c := cdbBlocks(scsiWriteSame16, lba+at, uint32(min(n-at, most)))
+		c[1] = unmapBit
+		all.Go(func() error {
+			_, err := s.exec(ctx, command{op: op, cdb: c, out: block})
+			return err
+		})
+	}
+	return all.Wait()
+}
+
+// sameBlocks is how many blocks one WRITE SAME covers, of at most so many bytes.
+func (s *Session) sameBlocks(bytes uint64) uint64 {
+	most := bytes / uint64(s.unit.blockSize)
+	if l := s.unit.limits.writeSame; l > 0 {
+		return min(most, l)
+	}
+	return most
 }
 
 // Geometry is how a logical unit wants to be used, in its blocks. A target that says nothing has groups of one block.

@@ -10,15 +10,12 @@ import (
 	"time"
 )
 
-// maxInFlight limits commands of one session, waiting ones included; more
-// callers wait.
-const maxInFlight = 256
-
 // Session is a logged-in session with one logical unit. All methods may be
 // called concurrently.
 type Session struct {
-	cfg   Config
-	slots chan struct{} // one per command
+	cfg        Config
+	slots      chan struct{} // one per command
+	writeSlots chan struct{} // and one of these if it sends data
 
 	noPersist atomic.Bool   // the target can't keep registrations without power
 	blocks    atomic.Uint64 // of the unit; it may grow
@@ -51,10 +48,11 @@ type Session struct {
 // last login.
 type unit struct {
 	capacity
-	inquiry Inquiry
-	limits  blockLimits
-	unmap   bool // it gives blocks back to the target's pool
-	zeroes  bool // as capacity's
+	inquiry   Inquiry
+	limits    blockLimits
+	unmap     bool // it gives blocks back to the target's pool
+	zeroes    bool // as capacity's
+	unmapSame bool // WRITE SAME(16) gives blocks back, too
 }
 
 // Dial logs in and looks at the logical unit. It tries each portal once. Errors
@@ -64,7 +62,8 @@ func Dial(ctx context.Context, cfg Config) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Session{cfg: cfg, slots: make(chan struct{}, maxInFlight), change: make(chan struct{})}
+	s := &Session{cfg: cfg, change: make(chan struct{})}
+	s.slots, s.writeSlots = make(chan struct{}, maxInFlight), make(chan struct{}, maxWrites)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	c, u, err := s.login(ctx, 0)
 	if err != nil && cfg.Second != "" {

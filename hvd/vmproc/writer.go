@@ -21,9 +21,9 @@ var (
 )
 
 // aside runs f beside the loop. It has no time limit but the session's: a flush may take minutes,
-// and a retry would only start it over.
+// and a retry would only start it over. Its commands go before the guest's.
 func (w writer) aside(f func(context.Context, *registrant.Copy)) {
-	go func() { f(w.p.life, w.p.registrant(w.p.session)) }()
+	go func() { f(iscsi.Urgent(w.p.life), w.p.registrant(w.p.session)) }()
 }
 
 // Arbitrate implements driver.Volume.
@@ -43,7 +43,7 @@ func (w writer) Register(done func(error)) {
 
 // Renew implements driver.Counter.
 func (w writer) Renew(o pair.Renew, done func(pair.Renewed)) {
-	go func() { done(w.p.counter.Renew(w.p.life, o)) }()
+	go func() { done(w.p.counter.Renew(iscsi.Urgent(w.p.life), o)) }()
 }
 
 // ReadCounter implements driver.Counter.
@@ -90,7 +90,7 @@ var errUnregistered = errors.New("the target has this session's registration no 
 func (p *Process) regain(ctx context.Context) {
 	p.regaining.Lock() // a second caller waits for the first one's login, and finds the session registered
 	defer p.regaining.Unlock()
-	if in, err := p.session.Registered(ctx); err == nil && !in {
+	if in, err := p.session.Registered(iscsi.Urgent(ctx)); err == nil && !in {
 		p.session.Relogin(errUnregistered)
 	}
 }
