@@ -177,30 +177,3 @@ func (v *Volume) Fill(ctx context.Context, vm Definition, disk, state string, fi
 func (v *Volume) setState(ctx context.Context, vm Definition, disk, state string) error {
 	return v.changeDisk(ctx, vm, disk, func(k *DiskDef) { k.State = state })
 }
-
-// zeroPart is how many bytes a target is told to zero at a time, so that there
-// is progress to tell, and a hold to look at.
-const zeroPart = flushPart
-
-// Zero fills a disk with zeros: by the target itself where the volume can tell it
-// to, else by writing where it doesn't hold zeros. progress, if not nil, is told
-// the bytes that are done.
-func Zero(ctx context.Context, d *DiskIO, progress func(done, total int64)) error {
-	if _, ok := d.b.(zeroer); !ok {
-		_, err := CopyImage(ctx, d, nil, 0, false, progress)
-		return err
-	}
-	bs := uint64(d.blockSize)
-	for at := uint64(0); at < d.e.Blocks; {
-		n := min(d.e.Blocks-at, zeroPart/bs)
-		err := d.durably(ctx, func(w *window) error { return w.write(ctx, at*bs/SectorSize, int(n*bs), nil) })
-		if err != nil {
-			return err
-		}
-		at += n
-		if progress != nil {
-			progress(int64(at*bs), int64(d.e.Blocks*bs))
-		}
-	}
-	return nil
-}

@@ -83,6 +83,8 @@ type Config struct {
 	QueueDepth int
 	// QuickLogins has a login at istgt take some 20 ms, as at an array, and not a second.
 	QuickLogins bool
+	// Thin has tgt give the space of unmapped blocks back to the file system. istgt can't.
+	Thin bool
 
 	secondPort int // a restarted target keeps it
 }

@@ -78,6 +78,9 @@ func tgtSet(ctx context.Context, c Config) error {
 		"--op new --mode logicalunit --tid 1 --lun 1 -b " + c.File,
 		"--op bind --mode target --tid 1 -I ALL",
 	}
+	if c.Thin {
+		steps = append(steps, "--op update --mode logicalunit --tid 1 --lun 1 --params thin_provisioning=1")
+	}
 	account := func(user, secret, how string) {
 		steps = append(steps, "--op new --mode account --user "+user+" --password "+secret,
 			"--op bind --mode account --tid 1 --user "+user+how)
