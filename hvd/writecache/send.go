@@ -2,6 +2,7 @@ package writecache
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"math/bits"
 	"slices"
@@ -54,7 +55,7 @@ func (c *Cache) Next() []Command {
 	return out
 }
 
-// writes sends the oldest runs, until the window is full.
+// writes sends the oldest runs, until the window is full. They go in the order of their places.
 func (e *epoch) writes(window load) (out []Command) {
 	var blocked []start
 	for len(e.starts) > 0 && e.under.below(window) {
@@ -71,6 +72,9 @@ func (e *epoch) writes(window load) (out []Command) {
 		}
 	}
 	e.starts = append(e.starts, blocked...)
+	slices.SortFunc(out, func(a, b Command) int {
+		return cmp.Or(cmp.Compare(a.Disk, b.Disk), cmp.Compare(a.Sector, b.Sector))
+	})
 	return out
 }
 
