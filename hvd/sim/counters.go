@@ -22,6 +22,8 @@ type Counters struct {
 
 	Outrun int // state transfers that were given up for a busy guest
 
+	Backlogs int // times that a guest's disk took no requests until the volume had caught up
+
 	DroppedPages int // that a failed flush marked clean
 	EvictedPages int // of those, before they were written again
 	DoubleSwaps  int // that overwrote a block which they had not compared

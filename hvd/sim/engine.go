@@ -57,6 +57,7 @@ type still struct {
 // newEngine makes an engine for a guest, which stands still.
 func (p *process) newEngine(g *guest) *engine {
 	e := &engine{p: p, guest: g}
+	e.outlet.Limits = p.w.volume.limits
 	e.gate.Level, e.gate.Leased = p.w.level, p.leased
 	return e
 }
@@ -343,6 +344,7 @@ func (e *engine) input(in event.Entry) {
 func (e *engine) run() {
 	w := e.p.w
 	if e.still.done != nil {
+		e.take(e.guest.TakeEffects(), e.live.Log.LSN()) // an input may have let the disk take requests
 		e.standStill()
 		if !w.bugs.runOn {
 			return
@@ -359,33 +361,39 @@ func (e *engine) run() {
 			w.fail("%v: %v", e.p, err)
 			return
 		}
-		for i := range effects {
-			e.made(&effects[i])
-		}
-		for _, r := range e.guest.takeIssued() {
-			read := r.tracked()
-			read.Unwritten = e.outlet.Touches(0, read.Sector, blockSectors)
-			e.tracker.Issued(read)
-			e.submit(r)
-		}
-		for _, x := range effects {
-			if w.bugs.readsAtOnce && x.op.read {
-				w.network.toClient(e.p, x.op)
-				continue
-			}
-			if x.kind == write && !x.request.flush {
-				e.tracker.Issued(x.request.tracked())
-			}
-			x.made = w.now
-			if x.kind == write && !x.request.flush && !x.request.beside && x.request.more == w.Journal {
-				e.began[x.request.key][x.request.client] = w.now
-			}
-			e.gate.Push(lsn, x)
-		}
+		e.take(effects, lsn)
 	}
 	e.live.Mark()
 	e.sendLog()
 	e.release()
+}
+
+// take passes on what the guest has done up to a place in the log.
+func (e *engine) take(effects []effect, lsn uint64) {
+	w := e.p.w
+	for i := range effects {
+		e.made(&effects[i])
+	}
+	for _, r := range e.guest.takeIssued() {
+		read := r.tracked()
+		read.Unwritten = e.outlet.Touches(0, read.Sector, blockSectors)
+		e.tracker.Issued(read)
+		e.submit(r)
+	}
+	for _, x := range effects {
+		if w.bugs.readsAtOnce && x.op.read {
+			w.network.toClient(e.p, x.op)
+			continue
+		}
+		if x.kind == write && !x.request.flush {
+			e.tracker.Issued(x.request.tracked())
+		}
+		x.made = w.now
+		if x.kind == write && !x.request.flush && !x.request.beside && x.request.more == w.Journal {
+			e.began[x.request.key][x.request.client] = w.now
+		}
+		e.gate.Push(lsn, x)
+	}
 }
 
 // sendLog sends what the recorder wrote, or drops it when nobody follows.

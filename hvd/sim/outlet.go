@@ -115,6 +115,7 @@ func (e *engine) carryOut(c writecache.Command) {
 		if e.p.w.bugs.trustsServer {
 			session = e.p.failedFlushes
 		}
+		e.outlet.Clock(e.p.w.now)
 		e.outlet.Done(c, session)
 		e.disk()
 		e.answer()
@@ -174,7 +175,11 @@ func (e *engine) answer() {
 	if !e.takesInput() {
 		return
 	}
+	e.outlet.Clock(e.p.w.now)
 	if want := e.outlet.Answers(e.guest.answers); want != e.guest.answers {
+		if want == blk.Nothing && !e.outlet.Past() {
+			e.p.w.count.Backlogs++
+		}
 		e.input(event.Entry{Kind: event.Answers, ID: uint64(want)})
 	} else if e.still.done != nil {
 		e.standStill()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
+	"github.com/duet-ft/duet/hvd/writecache"
 )
 
 // ways are what targets do differently. Each world has a target of one kind.
@@ -29,6 +30,8 @@ type ways struct {
 	plain bool
 	// abused says that the target has refused a COMPARE AND WRITE before the history began.
 	abused bool
+	// limits are so small in some histories that a guest with two keys reaches them.
+	limits writecache.Limits
 }
 
 // lio says that the target is Linux's.
@@ -36,7 +39,12 @@ func (w ways) lio() bool { return w.byName && !w.separate }
 
 func newWays(seed uint64) ways {
 	r := rand.New(rand.NewPCG(seed, 'v'))
-	return ways{byName: r.IntN(4) > 0, separate: r.IntN(4) == 0, grumbles: r.IntN(4) == 0, importer: r.IntN(4), firstRelease: r.IntN(2) == 0, shared: r.IntN(5) == 0, plain: r.IntN(5) == 0, abused: r.IntN(3) == 0}
+	w := ways{byName: r.IntN(4) > 0, separate: r.IntN(4) == 0, grumbles: r.IntN(4) == 0, importer: r.IntN(4), firstRelease: r.IntN(2) == 0, shared: r.IntN(5) == 0, plain: r.IntN(5) == 0, abused: r.IntN(3) == 0}
+	if seed%16 == 3 {
+		const write = blockSectors * writecache.SectorSize
+		w.limits = writecache.Limits{Depth: 1 + r.IntN(2), Epoch: write / 4, LongWrite: r.IntN(2) * write}
+	}
+	return w
 }
 
 // The initiator ports: first each host's for the VM, then from daemon on each host's own.
