@@ -42,6 +42,9 @@ const (
 	// can't read or write. Then the guest is told, as by a disk of its own: it would
 	// wait for them for ever, and couldn't change hosts.
 	MediumTries = 25
+	// LongEpochDisks is how many disks a guest with LongEpochs may have. A VM's memory budget has
+	// room for the requests of 16 disks, and long epochs take that of two.
+	LongEpochDisks = 16 - (writecache.MaxLongBytes-writecache.MaxBytes)/blk.MaxBytes
 	// slowRequest is when people are told that the storage is still busy with a request.
 	slowRequest = 10 * time.Second
 	// longWrite is the size from which writes make long epochs. Such an epoch has fewer commands
@@ -89,7 +92,7 @@ type Server struct {
 	// Look has the guest's engine look how the disks should answer.
 	Look func()
 	// LongEpochs lets a stream of long writes go 64 MiB between two syncs, and keeps their data
-	// without a copy. It is set before the first request, and alike on both hosts.
+	// without a copy. It is set before the first request, and alike on both hosts; see LongEpochDisks.
 	LongEpochs bool
 
 	Reads, Writes atomic.Uint64
