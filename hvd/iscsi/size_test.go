@@ -254,8 +254,8 @@ func TestTgtZeroThin(t *testing.T) {
 	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
 	took := seconds(func() {
-		noError(t, volume.Zero(limited, diskOn(t, s, size), func(int64, int64) {
-			if s.Served()-served > 2*size>>30 { // else it would fill the file system
+		noError(t, volume.Zero(limited, diskOn(t, s, size), func(done, _ int64) {
+			if done < 1<<30 { // it writes the zeros, and would fill the file system
 				cancel()
 			}
 		}))

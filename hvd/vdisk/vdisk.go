@@ -92,7 +92,8 @@ type Server struct {
 	// Look has the guest's engine look how the disks should answer.
 	Look func()
 	// LongEpochs lets a stream of long writes go 64 MiB between two syncs, and keeps their data
-	// without a copy. It is set before the first request, and alike on both hosts; see LongEpochDisks.
+	// without a copy. It is set before the first request, and alike on both hosts.
+	// See LongEpochDisks.
 	LongEpochs bool
 
 	Reads, Writes atomic.Uint64
