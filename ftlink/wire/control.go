@@ -19,7 +19,8 @@ type Control struct {
 type Recalled struct {
 	Position uint64 `json:"position"`         // at which the run began
 	Passed   bool   `json:"passed,omitempty"` // it has reached the run's exit
-	Pages    []int  `json:"pages,omitempty"`  // else those that the resync has to bring
+	Traps    uint64 `json:"traps"`            // else how many it has counted
+	Pages    []int  `json:"pages,omitempty"`  // to a second Recall: those that the resync has to bring
 }
 
 // Divergence is what a secondary found to differ from its primary's log.

@@ -15,8 +15,11 @@ import (
 // with the guest standing still, to hear where the secondary is:
 //
 //	at exit n+1     the primary runs on, since it will get there, too
-//	inside the run  it may be ahead of the primary. It says which pages it has written, and the
-//	                primary's Resync has these as well, which undoes the run
+//	inside the run  it waits there, perhaps ahead of the primary, and tells its count of traps.
+//	                The primary runs on to an exit, or stops at a trap beyond that count
+//
+// If neither comes, a second Recall has the secondary list the pages that it has written. The
+// primary's Resync has these as well, which undoes the run.
 //
 // A primary that hears nothing resyncs all the same. That is as safe as any divergence: effects
 // leave by fingerprints, never by promises, and a copy that ran ahead is in a state that the guest

@@ -26,6 +26,9 @@ func (m *Machine) HarvestEvery() uint64 { return m.every }
 // Harvests is how often this copy has harvested.
 func (m *Machine) Harvests() uint64 { return m.reaped }
 
+// TrapCount is how many traps were counted: what a stop refers to.
+func (m *Machine) TrapCount() uint64 { return m.page.Counters().Traps }
+
 // Counted is how many traps of each kind there were, by kvm's Kind*.
 func (m *Machine) Counted() [kvm.Kinds]uint64 { return m.page.Counters().Kinds }
 

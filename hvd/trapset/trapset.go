@@ -46,8 +46,8 @@
 //
 // One that has written to ManyPages since the last harvest gets the next at once, whatever it
 // costs: a resync ships them all, while the guest stands still, and takes hvd/transfer's MaxDelta
-// at most. While there are resyncs the bound is FewPages, unless that doubles the first writes, as
-// it does for a guest that goes over the same memory again and again.
+// at most. While there are resyncs the bound is FewPages, unless that adds a quarter to the first
+// writes, as it does for a guest that goes over the same memory again and again.
 package trapset
 
 import (
@@ -161,7 +161,7 @@ func (b *bound) weigh(now, passed, writes, resyncs time.Duration) {
 	switch {
 	case now >= b.strict:
 		b.usual = writes
-	case writes > 2*b.usual+max(resyncs, passed/worth):
+	case writes > b.usual*5/4+max(resyncs, passed/worth):
 		if now-b.relaxed > maxHoldoff { // it has paid for long
 			b.holdoff = 0
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
-	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
 const (
@@ -24,11 +23,12 @@ const (
 	linkTrip    = 100 * time.Microsecond
 	volumeTakes = 200 * time.Microsecond
 	// commitsEach is how many transactions each way of running takes, of all clients together.
-	commitsEach = 128
+	// Many clients make at least roundsEach each, since they commit in groups.
+	commitsEach, roundsEach = 128, 12
 )
 
-// BenchmarkCommit measures how long databases take for transactions that are on the disk when the client is told, with the guest as it was
-// before its disk answered at once, alone, and protected at both levels. It needs the guest of image/workload's BuildDatabases.
+// BenchmarkCommit measures how long databases take for transactions that are on the disk when the client is told, with the guest
+// alone, and protected at both levels. It needs the guest of image/workload's BuildDatabases.
 //
 // The secondary and the volume are computers of their own, so they take time here and no processor: an acknowledgement comes after linkTrip, at
 // level verified also after the time that the guest ran. A promised run begins there when its promise has arrived. Clients are connections of this process, whose work counts little.
@@ -37,17 +37,7 @@ func BenchmarkCommit(b *testing.B) {
 	guest := &databases{worker: startWorker(b, "redis-cli config set appendfsync always; /soak/databases"), secondary: secondary}
 	needPreciseTimers(b)
 	guest.connect(b)
-	rim := guest.rim
-	rim.remote.Store(volume)
-	b.Run("before", func(b *testing.B) {
-		rim.Plain(true)
-		guest.answers(b, blk.Done)
-		rim.uncached.Store(true)
-		guest.measure(b)
-		rim.uncached.Store(false)
-		rim.Plain(false)
-		guest.answers(b, blk.All)
-	})
+	guest.rim.remote.Store(volume)
 	b.Run("alone", guest.measure)
 	for _, level := range []lockstep.Level{lockstep.Received, lockstep.Verified} {
 		if err := guest.e.Do(guest.ctx, func(m *machine.Machine) error { return guest.protect(b, m, level) }); err != nil {
@@ -100,18 +90,6 @@ func (g *databases) connect(b *testing.B) {
 	}
 }
 
-// answers waits until the guest's disks answer in a way.
-func (g *databases) answers(b *testing.B, want blk.Answers) {
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for now := want + 1; now != want; {
-		if err := g.e.Do(g.ctx, func(m *machine.Machine) error { now = m.Board.DisksAnswer(); return nil }); err != nil {
-			b.Fatal(err)
-		}
-		<-tick.C
-	}
-}
-
 // protect has a secondary on another computer follow the guest.
 func (g *databases) protect(b *testing.B, m *machine.Machine, level lockstep.Level) error {
 	for p := range m.Memory.Pages() {
@@ -143,11 +121,12 @@ func (g *databases) protect(b *testing.B, m *machine.Machine, level lockstep.Lev
 		}
 		execute()
 		promised = e.promises.made
-		end, recalled, pos := lsn+uint64(len(batch)), event.BeginsWithRecall(batch), m.Position()
+		end, recalled := lsn+uint64(len(batch)), event.BeginsWithRecall(batch)
+		answer := Recalled{Position: m.Position(), Traps: m.TrapCount()}
 		g.secondary.answer(done.Add(linkTrip/2), func() {
 			switch {
 			case recalled:
-				e.Recalled(Recalled{Position: pos})
+				e.Recalled(answer)
 			case g.log.Load() == log: // an acknowledgement of the log before would let everything out
 				_ = e.Ack(end, end)
 			}
@@ -213,8 +192,9 @@ func (g *databases) passes(b *testing.B, clients []transaction) {
 	g.tally(b, func() int {
 		n, begun, commands, batches := 0, time.Now(), volume.asked.Load(), g.secondary.asked.Load()
 		for b.Loop() {
-			commitAll(b, clients, commitsEach)
-			n += commitsEach
+			total := max(commitsEach, roundsEach*len(clients))
+			commitAll(b, clients, total)
+			n += total
 		}
 		b.ReportMetric(float64(time.Since(begun).Nanoseconds())/float64(n), "passed-ns/op")
 		b.ReportMetric(float64(volume.asked.Load()-commands)/float64(n), "commands/op")

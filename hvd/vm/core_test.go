@@ -11,12 +11,13 @@ import (
 )
 
 // pacedCore is a processor whose speed the test decides. Its guest writes to runPages pages, one at
-// each step, and halts. It is its own machine.Host.
+// each step, and halts. With traps, each step is a counted one. It is its own machine.Host.
 type pacedCore struct {
 	m       *mem.Memory
 	raw     []byte
 	page    kvm.RunPage
 	state   kvm.State // RAX counts the steps
+	traps   bool
 	steps   chan struct{}
 	kicked  chan struct{}
 	stopped chan struct{} // rings when it has answered a kick
@@ -62,9 +63,18 @@ func (c *pacedCore) Enter() error {
 		if err := c.m.PutUint64(*n*mem.PageSize, *n); err != nil {
 			return err
 		}
+		if counters := c.page.Counters(); c.traps {
+			if counters.Traps++; counters.Traps >= counters.Stop {
+				return c.exit(kvm.ExitTrap)
+			}
+		}
 	}
+	return c.exit(kvm.ExitHLT)
+}
+
+func (c *pacedCore) exit(reason uint32) error {
 	*c.page.Regs() = c.state.Regs
-	binary.LittleEndian.PutUint32(c.raw[exitReasonAt:], kvm.ExitHLT)
+	binary.LittleEndian.PutUint32(c.raw[exitReasonAt:], reason)
 	return nil
 }
 

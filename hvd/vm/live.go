@@ -228,7 +228,9 @@ func (e *Engine) input(in event.Entry) error {
 	in.Pos = e.m.Position()
 	if in.Kind.IsFrame() {
 		e.asked = time.Now()
-		e.received = e.asked
+		if len(in.Data) > 0 && in.Data[0]&1 == 0 { // nobody waits for the answer to a broadcast
+			e.received = e.asked
+		}
 	}
 	read, steady := e.reads.completed(in)
 	if e.primary != nil {
@@ -265,7 +267,6 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 		effects = e.m.TakeEffects()
 	}
 	if promised && err == nil && exit.Kind == lockstep.Async {
-		defer e.promises.spare(time.Now())
 		exit, effects, lsn, err = e.recall(ctx)
 	}
 	if err != nil {
@@ -336,6 +337,7 @@ func (e *Engine) interrupted() error {
 	e.Stats.Resyncs.Add(1)
 	e.Stats.ResyncBytes.Add(uint64(size))
 	e.kick.cost(time.Since(begun))
+	e.promises.putOff(time.Since(begun))
 	if size < maxBatch {
 		return nil
 	}

@@ -17,7 +17,8 @@ import (
 type Recalled struct {
 	Position uint64 // of the promise
 	Passed   bool   // it has reached the exit that ends the run
-	Pages    []int  // else those that it has written since the last harvest
+	Traps    uint64 // else how many it has counted
+	Pages    []int  // to a second Recall: those that it has written since the last harvest
 }
 
 // Answerer is a Source that carries that answer to the primary's Engine.Recalled. A secondary runs
@@ -28,25 +29,35 @@ type Answerer interface {
 
 const (
 	// maxPromisedPages is how much a guest may have written since the last harvest for a promise,
-	// whose recall would put all of that into a resync.
+	// whose recall may put all of that into a resync.
 	maxPromisedPages = 2 * trapset.FewPages
 	// maxRecalledPages keeps an answer within a frame. Beyond it the secondary is repaired.
 	maxRecalledPages = 6000
+	// After a frame for the guest, runs are promised for so many times PromiseFor, and for the
+	// longer time while the guest hasn't answered.
+	afterFrame, untilAnswer = 2, 10
 	// recallPatience is how many times MaxLag the primary waits for the answer.
 	recallPatience = 5
 )
 
-// promises is the primary's side.
+// promises is what an engine remembers of them.
 type promises struct {
-	answers chan Recalled
-	after   time.Time // none is made before
-	made    bool      // for the run that is next
+	answers  chan Recalled
+	after    time.Time // none is made before
+	made     bool      // for the run that is next
+	recalled uint64    // of a secondary: the position of the last Recall, plus 1
 }
 
 // mayPromise reports whether the next run is worth a message: a client probably waits for it.
 func (e *Engine) mayPromise(now time.Time) bool {
-	if !e.cfg.Promises || e.send == nil || e.tape != nil || e.m.Waiting() || now.Before(e.promises.after) ||
-		now.Sub(e.received) > 2*e.cfg.PromiseFor || e.m.Written() > maxPromisedPages {
+	if !e.cfg.Promises || e.send == nil || e.tape != nil || e.m.Waiting() || now.Before(e.promises.after) {
+		return false
+	}
+	window := afterFrame * e.cfg.PromiseFor
+	if !e.asked.IsZero() {
+		window = untilAnswer * e.cfg.PromiseFor
+	}
+	if now.Sub(e.received) > window || e.m.Written() > maxPromisedPages {
 		return false
 	}
 	e.gateMu.Lock()
@@ -78,41 +89,55 @@ func (e *Engine) promise(now time.Time) error {
 // recall ends a promised run that the host has interrupted, and returns as lockstep.Primary.Run.
 // After Async, the machine counts the secondary's pages as written.
 func (e *Engine) recall(ctx context.Context) (exit lockstep.Exit, effects []board.Effect, lsn uint64, err error) {
-	begun, pos := time.Now(), e.m.Position()
 	e.Stats.Recalls.Add(1)
-	e.primary.Log.Input(event.Entry{Pos: pos, Kind: event.Recall})
-	if err := e.sendLog(begun); err != nil {
-		return exit, nil, 0, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, recallPatience*e.cfg.MaxLag)
 	defer cancel()
-	e.kick.idle()
-	var answer Recalled
-	for answered := false; !answered && ctx.Err() == nil; {
-		select {
-		case r := <-e.promises.answers:
-			if answered = r.Position == pos; answered {
-				answer = r
-			}
-		case <-ctx.Done():
-		}
+	answer, err := e.askSecondary(ctx)
+	stop := uint64(lockstep.Free)
+	if !answer.Passed {
+		stop = max(answer.Traps, e.m.TrapCount()) + 1
 	}
-	e.late.stood(time.Since(begun))
-	e.m.CountAsWritten(answer.Pages)
-	exit.Kind = lockstep.Async
-	for answer.Passed && exit.Kind == lockstep.Async && err == nil && ctx.Err() == nil {
+	for exit.Kind = lockstep.Async; exit.Kind == lockstep.Async && err == nil && ctx.Err() == nil; {
 		now := time.Now()
 		e.kick.enter(now, now, true)
-		exit, effects, lsn, err = e.primary.Run(lockstep.Free)
+		exit, effects, lsn, err = e.primary.Run(stop)
+		if exit.Kind == lockstep.Async && err == nil && !answer.Passed {
+			answer, err = e.askSecondary(ctx)
+			e.m.CountAsWritten(answer.Pages)
+			break
+		}
 	}
 	return exit, effects, lsn, err
 }
 
-// spare puts the next promise off, so that recalls with their resyncs take little of the time.
-func (p *promises) spare(recalled time.Time) {
+// askSecondary sends a Recall, and waits for the answer until ctx ends.
+func (e *Engine) askSecondary(ctx context.Context) (Recalled, error) {
+	begun, pos := time.Now(), e.m.Position()
+	e.primary.Log.Input(event.Entry{Pos: pos, Kind: event.Recall})
+	if err := e.sendLog(begun); err != nil {
+		return Recalled{}, err
+	}
+	e.kick.idle()
+	defer func() {
+		e.late.stood(time.Since(begun))
+		e.promises.putOff(time.Since(begun))
+	}()
+	for {
+		select {
+		case r := <-e.promises.answers:
+			if r.Position == pos {
+				return r, nil
+			}
+		case <-ctx.Done():
+			return Recalled{}, nil
+		}
+	}
+}
+
+// putOff keeps recalls and their resyncs, one of which has taken so long, to little of the time.
+func (p *promises) putOff(took time.Duration) {
 	const most = 5 * time.Second
-	now := time.Now()
-	p.after = now.Add(min(most, kickShare*now.Sub(recalled)))
+	p.after = time.Now().Add(min(most, max(0, time.Until(p.after))+kickShare*took))
 }
 
 // Recalled takes the secondary's answer. Any goroutine may call it.
@@ -125,8 +150,9 @@ func (e *Engine) Recalled(r Recalled) {
 
 // answerRecall is the secondary's side of the Recall at a position.
 func (e *Engine) answerRecall(to Answerer, pos uint64) (err error) {
-	r := Recalled{Position: pos, Passed: e.m.Position() > pos}
-	if !r.Passed {
+	r := Recalled{Position: pos, Passed: e.m.Position() > pos, Traps: e.m.TrapCount()}
+	second := e.promises.recalled == pos+1
+	if e.promises.recalled = pos + 1; second {
 		if r.Pages, err = e.m.WrittenPages(); err != nil {
 			return err
 		}

@@ -118,7 +118,21 @@ func TestRecallUndoesTheSecondarysLead(t *testing.T) {
 	p.first.step(2)
 	p.recall()
 	<-p.second.stopped
+	p.first.step(1)
+	p.recall()
 	p.equal(t, 1, 1)
+}
+
+func TestRecallStopsBeyondTheSecondary(t *testing.T) {
+	p := startPromised(t, func(p *promisedPair, _ *Config) { p.first.traps, p.second.traps = true, true })
+	p.second.step(5)
+	p.first.step(2)
+	p.recall()
+	<-p.second.stopped
+	p.equal(t, 1, 0)
+	if exits := p.primary.m.Position(); exits != 2 {
+		t.Errorf("%d exits, want the stop and the halt", exits)
+	}
 }
 
 func TestRecallAfterTheExitNeedsNoResync(t *testing.T) {

@@ -188,7 +188,7 @@ type Engine struct {
 	heldBytes atomic.Int64 // of the effects in it
 	sent      passings     // the log; guarded by gateMu
 	asked     time.Time    // when a packet came that the guest hasn't answered; the loop's
-	received  time.Time    // when the last packet came; the loop's
+	received  time.Time    // when the last unicast frame came; the loop's
 	promises  promises
 	lag       lagMeter
 	wanting   atomic.Bool // the loop waits for an acknowledgement

@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/transfer"
+	"github.com/duet-ft/duet/hvd/vdisk"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/vm"
 	"github.com/duet-ft/duet/hvd/writecache"
@@ -24,7 +25,8 @@ func TestBuffersFitBudget(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	const (
 		disks   = 16
-		both    = writecache.MaxBytes + transfer.MaxMemo*mem.PageSize + event.MaxData + disks*blk.MaxBytes
+		writes  = max(writecache.MaxBytes+disks*blk.MaxBytes, writecache.MaxLongBytes+vdisk.LongEpochDisks*blk.MaxBytes)
+		both    = writes + transfer.MaxMemo*mem.PageSize + event.MaxData
 		bitmaps = 8
 	)
 	for guest := uint64(16 << 30); guest <= 1<<40; guest *= 2 {

@@ -6,9 +6,8 @@ import (
 	"text/tabwriter"
 )
 
-// ways are how hvd/vm's BenchmarkCommit has databases commit. The first is what the others are compared with: an unprotected guest that waits for
-// the volume at each request.
-var ways = []string{"before", "alone", "received", "verified"}
+// minVerified is the goal for the rate at the level verified, as a share of that at received.
+const minVerified = 0.9
 
 // commitOf takes the name of a row of BenchmarkCommit apart.
 func commitOf(name string) (way, row string, ok bool) {
@@ -25,7 +24,7 @@ const passed = "passed-ns/op"
 // busy is the part of that time in which the host's processor works. Where it is 1, only fewer instructions make commits faster.
 func busy(f figures) string { return ratio(f["cpu-ns/op"], f[passed]) }
 
-// commits shows how fast databases commit: transactions a second, as a ratio to the first way.
+// commits shows how fast databases commit: transactions a second, as a ratio to the unprotected guest.
 func commits(list []result) string {
 	measured := map[string]map[string]figures{} // by row and way
 	var rows []string
@@ -45,15 +44,16 @@ func commits(list []result) string {
 	}
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "\ntransactions that are on the disk when the client is told, a second, against an unprotected guest that waits at each request")
-	fmt.Fprintln(w, "database and clients\tus each, unprotected and waiting\tunprotected\treceived\tverified\texits\tlog bytes\tmessages\tbusy before\tbusy\t")
+	fmt.Fprintln(w, "\ntransactions that are on the disk when the client is told, a second, against the unprotected guest")
+	fmt.Fprintln(w, "database and clients\tus each, unprotected\treceived\tverified\tverified/received\tgoal\texits\tlog bytes\tmessages\tbusy\t")
 	for _, row := range rows {
-		before, protected := measured[row][ways[0]], measured[row][ways[len(ways)-1]]
-		fmt.Fprintf(w, "%s\t%.0f\t", row, before[passed]/1000)
-		for _, way := range ways[1:] {
-			fmt.Fprintf(w, "%s\t", ratio(before[passed], measured[row][way][passed]))
+		alone, received, verified := measured[row]["alone"][passed], measured[row]["received"][passed], measured[row]["verified"]
+		goal := "met"
+		if received < minVerified*verified[passed] {
+			goal = "MISSED"
 		}
-		fmt.Fprintf(w, "%.1f\t%.0f\t%.1f\t%s\t%s\t\n", protected["exits/op"], protected["log-B/op"], protected["batches/op"], busy(before), busy(protected))
+		fmt.Fprintf(w, "%s\t%.0f\t%s\t%s\t%s\t%s\t", row, alone/1000, ratio(alone, received), ratio(alone, verified[passed]), ratio(received, verified[passed]), goal)
+		fmt.Fprintf(w, "%.1f\t%.0f\t%.1f\t%s\t\n", verified["exits/op"], verified["log-B/op"], verified["batches/op"], busy(verified))
 	}
 	_ = w.Flush() // to memory
 	return b.String()

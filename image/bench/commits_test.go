@@ -9,7 +9,6 @@ import (
 
 func TestCommits(t *testing.T) {
 	list := parse(strings.NewReader(`
-BenchmarkCommit/before/redis/clients=8-4    1   2000 passed-ns/op   20 exits/op   1000 cpu-ns/op
 BenchmarkCommit/alone/redis/clients=8-4     1   1000 passed-ns/op   10 exits/op
 BenchmarkCommit/received/redis/clients=8-4  1   1600 passed-ns/op   10 exits/op
 BenchmarkCommit/verified/redis/clients=8-4  1   2500 passed-ns/op   11 exits/op   90 log-B/op   3 batches/op   2000 cpu-ns/op
@@ -19,10 +18,10 @@ BenchmarkGuest/alone/GET            1   1000 passed-ns/op
 	if len(lines) != 3 {
 		t.Fatalf("it shows %q", lines)
 	}
-	if d := cmp.Diff([]string{"redis/clients=8", "2", "2.00", "1.25", "0.80", "11.0", "90", "3.0", "0.50", "0.80"}, strings.Fields(lines[2])); d != "" {
+	if d := cmp.Diff([]string{"redis/clients=8", "1", "0.62", "0.40", "0.64", "MISSED", "11.0", "90", "3.0", "0.80"}, strings.Fields(lines[2])); d != "" {
 		t.Error(d)
 	}
-	if got := commits(list[4:]); got != "" {
+	if got := commits(list[3:]); got != "" {
 		t.Errorf("without such results it says %q", got)
 	}
 }

@@ -16,6 +16,8 @@ type guarded struct {
 // target is a volume that does by itself what else takes writes.
 type target interface {
 	Zero(ctx context.Context, lba, n uint64) error
+	CanZeroThin() bool
+	ZeroThin(ctx context.Context, lba, n uint64) error
 	Thin() bool
 	Unmap(ctx context.Context, lba, n uint64) error
 }
@@ -63,6 +65,17 @@ func (a able) Zero(ctx context.Context, lba, n uint64) error {
 		return err
 	}
 	return a.t.Zero(ctx, lba, n)
+}
+
+// CanZeroThin says that the target claims to do ZeroThin.
+func (a able) CanZeroThin() bool { return a.t.CanZeroThin() }
+
+// ZeroThin fills blocks with zeros by unmapping them.
+func (a able) ZeroThin(ctx context.Context, lba, n uint64) error {
+	if err := a.h.Valid(); err != nil {
+		return err
+	}
+	return a.t.ZeroThin(ctx, lba, n)
 }
 
 // Thin says that blocks can be given back.
