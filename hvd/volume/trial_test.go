@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"bytes"
 	"context"
 	"testing"
 
@@ -74,7 +75,7 @@ func TestTrialPlace(t *testing.T) {
 }
 
 // TestLIOTakesBack: of blocks that Linux's target has taken back, one reads zeros if they are in a file, and may read old data from its cache if they are on a
-// disk.
+// disk. A new disk reads as zeros on both.
 func TestLIOTakesBack(t *testing.T) {
 	if *lioGuest == "" {
 		t.Skip("make lio runs it: it takes an emulated machine")
@@ -95,6 +96,17 @@ func TestLIOTakesBack(t *testing.T) {
 			must(t, s.Join(ctx))
 			if got, err := open(t, s).TakesBack(ctx, 3); err != nil || got != c.want {
 				t.Errorf("%v, %v", got, err)
+			}
+			data := bytes.Repeat([]byte("old data"), 2<<20)
+			d, err := NewDiskIO(s, Extent{FirstLBA: 1<<18 + 1, Blocks: uint64(len(data) / SectorSize)})
+			must(t, err)
+			if thin, err := d.zeroesThin(ctx); err != nil || thin != c.want {
+				t.Errorf("it zeroes by unmapping: %v, %v", thin, err)
+			}
+			must(t, d.Persist(ctx, 0, data))
+			must(t, Zero(ctx, d, nil))
+			if must(t, d.Read(ctx, 0, data)); !isZero(data) {
+				t.Error("a new disk has old data")
 			}
 		})
 	}

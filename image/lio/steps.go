@@ -84,6 +84,7 @@ func (c Config) steps(modules []string) string {
 		set(store, "attrib/emulate_tpu", "1") // UNMAP; off by default
 		if c.Zeroes {
 			set(store, "attrib/unmap_zeroes_data", "1")
+			set(store, "attrib/emulate_tpws", "1") // WRITE SAME with the UNMAP bit
 		}
 	}
 
