@@ -16,6 +16,7 @@
 //	queue.go     the driver's side of a virtqueue
 //	server.go    sessions and commands
 //	load.go      memory and disk blocks that it writes by itself, and checks
+//	bulk.go      series of disk requests, for benchmarks
 //	datagram.go  requests and replies on the network; client.go is the other end
 //	disk.go      its disk
 package modelguest

@@ -24,9 +24,10 @@ const (
 	sentAt      = 0x240000 // the same
 	requestsAt  = 0x260000 // header and status of each disk request
 	sessionsAt  = 0x280000
-	blocksAt    = 0x300000 // what Load.Blocks are written from, and read into
-	tableAt     = 0x400000 // the store, as it is on the disk
-	heapAt      = 0x800000 // what Load.Pages writes, up to the end of low memory
+	blocksAt    = 0x300000  // what Load.Blocks are written from, and read into
+	tableAt     = 0x400000  // the store, as it is on the disk
+	bulkAt      = 0xc00000  // what a Bulk is written from, and read into
+	heapAt      = 0x1000000 // what Load.Pages writes: all the rest
 )
 
 // variable is the address of a word in guest memory.
@@ -41,6 +42,7 @@ const (
 	ticks
 	ticksWorked
 	diskRequests // under way, or being queued
+	descriptors  // that they take
 	nextFrame    // in the used ring
 	requestsSeen // orders the sessions by their last use
 	damaged      // not 0: memory or disk has returned other data than was written
@@ -48,10 +50,18 @@ const (
 	pagesPerTick
 	blocksPerTick
 	spinning
+	pagesOwed // of this tick
 	pagesWritten
 	blocksWritten
 	blocksChecked
 	spun
+	bulkOp
+	bulkCount
+	bulkSize
+	bulkStride
+	bulkSeed
+	bulkQueued
+	bulkDone
 )
 
 // The phases of the main loop. Each begins when the disk has completed the one before.
@@ -138,6 +148,9 @@ func (g guest) step() exit {
 	case serving:
 		return g.serve()
 	case written:
+		if g.continueBulk() {
+			return g.submit(written)
+		}
 		g.request(opFlush, 0, 0, 0)
 		return g.submit(flushed)
 	case flushed:
@@ -183,8 +196,8 @@ func (g guest) boot() exit {
 		receiveQueue.add(g, n)
 	}
 	receiveQueue.publish(g) // the device looks when a frame comes
-	for at := uint64(0); at < tableBytes; at += maxRequest {
-		g.request(opRead, tableOnDisk+at, tableAt+at, maxRequest)
+	for at := uint64(0); at < tableBytes; at += maxSegment {
+		g.request(opRead, tableOnDisk+at, tableAt+at, maxSegment)
 	}
 	return g.submit(flushed)
 }
@@ -197,11 +210,11 @@ func (g guest) serve() exit {
 	g.receive()
 	if g.get(ticksWorked) != g.get(ticks) {
 		g.set(ticksWorked, g.get(ticks))
-		g.writePages()
+		g.set(pagesOwed, g.get(pagesPerTick))
 		g.writeBlocks()
 	}
 	switch {
-	case g.get(diskRequests) > 0:
+	case g.get(diskRequests) > 0, g.get(bulkQueued) < g.get(bulkCount):
 		return g.submit(written)
 	case sendQueue.outstanding(g) > 0:
 		g.set(phase, flushed)

@@ -36,7 +36,7 @@ func (r *rig) check(err error) {
 
 func (r *rig) newMachine() *machine.Machine {
 	m, err := machine.NewOn(Host{}, machine.Config{
-		MemoryBytes: MemoryMiB << 20, Board: board.Config{CID: 3, Disks: []board.Disk{{Sectors: diskBytes / blk.SectorSize}}},
+		MemoryBytes: MemoryMiB << 20, Board: board.Config{CID: 3, Disks: []board.Disk{{Sectors: uint64(len(r.disk)) / blk.SectorSize}}},
 	})
 	r.check(err)
 	r.Cleanup(func() { m.Close() })
@@ -165,6 +165,21 @@ func TestNoticesLostData(t *testing.T) {
 		lose(r)
 		r.tick(6)
 		r.ask("PING", map[bool]string{true: "+PONG", false: "-ERR memory or disk"}[name == ""])
+	}
+}
+
+func TestBulk(t *testing.T) {
+	for _, b := range []Bulk{{Count: 5, Size: 1 << 20, Stride: 1 << 20}, {Count: 70, Size: 4096, Stride: 3 * 4096}} {
+		r := newRig(t, make([]byte, b.DiskBytes()))
+		r.ask(b.Write(), "+OK")
+		if want := append(slices.Repeat([]string{"write"}, int(b.Count)), "flush", "reply"); !slices.Equal(r.did, want) {
+			t.Errorf("%+v did %q", b, r.did)
+		}
+		r.ask(b.Check(), "+OK")
+		r.ask("PING", "+PONG")
+		r.disk[b.DiskBytes()-b.Stride+b.Size-1] ^= 1
+		r.ask(b.Check(), "+OK")
+		r.ask("PING", "-ERR memory or disk")
 	}
 }
 

@@ -45,6 +45,10 @@ func (g guest) setLoad(words []string) string {
 }
 
 func (g guest) idle() exit {
+	if g.get(pagesOwed) > 0 {
+		g.writePages()
+		return syscall
+	}
 	spin := Spin(g.get(spinning))
 	if spin == Halts {
 		return halt
@@ -74,12 +78,20 @@ func (g guest) check(addr, n uint64) {
 	}
 }
 
-// writePages goes round the heap. A page must still have what the last round wrote.
+// HeapPages is how many pages Load.Pages writes in turn in a guest with that much memory.
+func HeapPages(memoryBytes uint64) uint64 { return (memoryBytes - heapAt) / mem.PageSize }
+
+// writePages goes round the heap, a few pages at a time so that the guest can be stopped and serves
+// in between. A page must still have what the last round wrote.
 func (g guest) writePages() {
-	pages := (min(g.m.RAM(), mem.LowMax) - heapAt) / mem.PageSize
-	for range g.get(pagesPerTick) {
+	pages, now := HeapPages(g.m.RAM()), min(g.get(pagesOwed), 32)
+	g.set(pagesOwed, g.get(pagesOwed)-now)
+	for range now {
 		n := g.next(pagesWritten)
 		at := heapAt + n%pages*mem.PageSize
+		if at >= mem.LowMax {
+			at += mem.HighBase - mem.LowMax
+		}
 		if n >= pages {
 			g.check(at, n-pages)
 		}

@@ -98,22 +98,27 @@ func (q queue) usedChain(g guest, n uint16) (head uint16, size uint32) {
 const (
 	opRead, opWrite, opFlush = blk.OpRead, blk.OpWrite, blk.OpFlush
 
-	maxRequest  = 64 << 10 // bytes
+	maxSegment  = 64 << 10 // bytes, the device's size_max
 	requestSize = 32       // its header, and the status at 16
 )
 
 // request queues a disk request for size bytes at an offset of the disk and an address in memory.
 func (g guest) request(op blk.Op, offset, addr uint64, size uint32) {
 	n := g.next(diskRequests)
-	header, d := requestsAt+n*requestSize, uint16(3*n)
+	header, d := requestsAt+n*requestSize, uint16(g.get(descriptors))
 	g.write(header, append(le.AppendUint64(le.AppendUint64(nil, uint64(op)), offset/blk.SectorSize), 0xff))
 	diskQueue.add(g, d)
 	diskQueue.describe(g, d, header, 16, chained)
-	if op != opFlush {
+	flags := uint16(chained)
+	if op == opRead {
+		flags |= deviceWrites
+	}
+	for at := uint32(0); at < size; at += maxSegment {
 		d++
-		diskQueue.describe(g, d, addr, size, map[blk.Op]uint16{opRead: chained | deviceWrites, opWrite: chained}[op])
+		diskQueue.describe(g, d, addr+uint64(at), min(size-at, maxSegment), flags)
 	}
 	diskQueue.describe(g, d+1, header+16, 1, deviceWrites)
+	g.set(descriptors, uint64(d+2))
 }
 
 // submit hands the queued requests to the disk. The phase begins when they are done.
@@ -134,6 +139,7 @@ func (g guest) diskDone() bool {
 			}
 		}
 		g.set(diskRequests, 0)
+		g.set(descriptors, 0)
 	}
 	return true
 }

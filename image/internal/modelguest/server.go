@@ -111,6 +111,8 @@ func (g guest) answer(d datagram) {
 //
 //	INFO                      the boot's ID and the uptime in ns
 //	LOAD pages blocks spin    see Load
+//	PAGES                     how many pages the load has written
+//	BULK op count size ...    see Bulk
 //	POWEROFF, REBOOT
 func (g guest) execute(words []string) string {
 	switch {
@@ -137,6 +139,10 @@ func (g guest) execute(words []string) string {
 		return fmt.Sprintf("+%016x %d", g.get(bootID), g.cpu.page.Counters().Next())
 	case "LOAD/3":
 		return g.setLoad(words[1:])
+	case "PAGES/0":
+		return fmt.Sprint(":", g.get(pagesWritten))
+	case "BULK/5":
+		return g.startBulk(words[1:])
 	case "POWEROFF/0":
 		g.set(ending, chipset.PM1Control)
 		return "+OK"
