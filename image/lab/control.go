@@ -70,7 +70,7 @@ func (h *Host) Panic(ctx context.Context) error { return h.sysRq(ctx, 'c') }
 // KillLargest has the host's kernel kill the process with the most memory, as if it had run out of it.
 // On a native host that is the process of a VM.
 func (h *Host) KillLargest(ctx context.Context) error {
-	if m := h.native(); m != nil {
+	if m := h.Native(); m != nil {
 		return m.Do(native.KillVM)
 	}
 	return h.sysRq(ctx, 'f')
@@ -85,7 +85,7 @@ const xsrfCookie = "gokrazy_xsrf"
 
 // KillProgram kills one of the host's programs, such as /user/hvd, by SIGKILL; gokrazy starts it again.
 func (h *Host) KillProgram(ctx context.Context, path string) error {
-	if m := h.native(); m != nil && path == "/user/hvd" {
+	if m := h.Native(); m != nil && path == "/user/hvd" {
 		return m.Do(native.KillDaemon)
 	}
 	// Any number will do as long as both are the same.

@@ -12,7 +12,7 @@ import (
 // Plug plugs in or pulls the cable of the host's NIC number nic; 0 is the management network's.
 // Unlike with a port that is cut, the host sees the carrier go.
 func (h *Host) Plug(ctx context.Context, nic int, in bool) error {
-	if m := h.native(); m != nil {
+	if m := h.Native(); m != nil {
 		return m.Do(map[bool]string{true: native.Plug, false: native.Unplug}[in], nic)
 	}
 	return h.withMachine(ctx, func(m *qemu.Machine, ctx context.Context) error {
@@ -25,7 +25,7 @@ var PCIePort = []string{"-device", "pcie-root-port,id=failing,chassis=1"}
 
 // PCIeError has that device report an uncorrected error that isn't fatal.
 func (h *Host) PCIeError(ctx context.Context) error {
-	if m := h.native(); m != nil {
+	if m := h.Native(); m != nil {
 		return m.Do(native.PCIeError)
 	}
 	return h.withMachine(ctx, func(m *qemu.Machine, ctx context.Context) error {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/native"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/lab/qemu"
 	"github.com/duet-ft/duet/image/lab/transcript"
@@ -51,9 +52,11 @@ type HostConfig struct {
 	// only be booted and killed, and forgets then what it has written to its disk.
 	Bochs string
 	// Native is the program of image/internal/native, which then is the host, without an emulator or
-	// a disk. Of the other fields, only Name, Number, Direct, Storage and Perm count; with
+	// a disk. Of the other fields, only Name, Number, Direct, Storage, Perm and Fast count; with
 	// Processors 1 it is pinned to Core, and else it may use all.
 	Native string
+	// Fast has a native host bypass the switches.
+	Fast *native.Fast
 	// Direct is its end of a cable; nil means that it has one NIC only.
 	Direct *ether.Port
 	// Storage are where its further NICs are plugged in: eth2, eth3 and so on, if it has a direct cable.

@@ -30,7 +30,7 @@ func (h *Host) makePerm() error {
 // bootNative is Boot for a host with HostConfig.Native. h.mu is held.
 func (h *Host) bootNative() error {
 	cfg := native.Config{
-		Program: h.cfg.Native, Perm: h.permDir(), Gateway: netip.MustParseAddr(GatewayIP),
+		Program: h.cfg.Native, Perm: h.permDir(), Gateway: netip.MustParseAddr(GatewayIP), Fast: h.cfg.Fast,
 		Output: io.MultiWriter(h.syslog.log, h.syslog.file),
 		NICs:   []native.NIC{{MAC: MAC(h.cfg.Number), Socket: h.Port.Path(), Address: netip.MustParsePrefix(h.IP() + "/24")}},
 	}
@@ -51,14 +51,14 @@ func (h *Host) bootNative() error {
 	return nil
 }
 
-// native is the host's machine if it is a native one.
-func (h *Host) native() *native.Machine {
+// Native is the host's machine if it is a native one.
+func (h *Host) Native() *native.Machine {
 	m, _ := h.lastBooted().(*native.Machine)
 	return m
 }
 
 // KillVM kills the process of a VM on a native host.
-func (h *Host) KillVM(name string) error { return h.native().Do(native.KillVM, name) }
+func (h *Host) KillVM(name string) error { return h.Native().Do(native.KillVM, name) }
 
 // clientsMAC is the hardware address of the model guests' clients.
 var clientsMAC = ether.MAC{0x5a, 0x94, 0xef, 0xe4, 0x0c, 0xde}

@@ -113,6 +113,9 @@ type Config struct {
 	Guests int
 	// Native is the program of native hosts, from native.Build. They run the model guest.
 	Native string
+	// Fast has the cable and the volume of native hosts bypass the lab's switches: see native.Fast.
+	// It excludes StorageNetwork and Proxied, and a host that was killed stays off.
+	Fast bool
 	// HostConfig changes a host's host.json before it is stored; nil: nothing does.
 	HostConfig func(*hostcfg.Config)
 	// Target is the kind of target that the volume is on, one of Targets; empty means the first one.
@@ -260,6 +263,9 @@ func (p *Pair) start(ctx context.Context) error {
 		if err := p.hosts[name].Boot(); err != nil {
 			return err
 		}
+	}
+	if p.cfg.Fast {
+		p.connectFast()
 	}
 	for _, name := range Names {
 		if err := p.WaitHost(ctx, name); err != nil {

@@ -41,7 +41,11 @@ func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error 
 	if err != nil {
 		return err
 	}
-	if err := f.Truncate(int64(cfg.guests())*max(info.Size(), guest.SizeMiB<<20) + metadataMiB<<20); err != nil {
+	size := int64(metadataMiB << 20)
+	for n := range cfg.guests() {
+		size += int64(max(defineGuest(guestAt(n), info.Size(), cfg).Disks[0].SizeBytes, guest.SizeMiB<<20))
+	}
+	if err := f.Truncate(size); err != nil {
 		return err
 	}
 	blocks, err := volume.NewFile(f, blockSize)
@@ -63,6 +67,20 @@ func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error 
 	return f.Close()
 }
 
+func defineGuest(g station, diskBytes int64, cfg Config) volume.Definition {
+	def := volume.Definition{
+		Name: g.name, Slot: volume.AutoSlot, MemoryMiB: GuestMemoryMiB, MAC: lab.MAC(g.number), Output: cfg.Output,
+		Disks: []volume.DiskDef{{Name: guestDisk, SizeBytes: uint64(diskBytes)}},
+	}
+	if cfg.Native != "" {
+		def.MemoryMiB, def.Cmdline = modelguest.MemoryMiB, modelguest.Cmdline(lab.IP(g.number))
+	}
+	if cfg.Define != nil {
+		cfg.Define(&def)
+	}
+	return def
+}
+
 // addGuest puts a guest on the volume, with its disk.
 func addGuest(ctx context.Context, v *volume.Volume, g station, guestImage string, cfg Config) error {
 	image, err := os.Open(guestImage)
@@ -74,17 +92,8 @@ func addGuest(ctx context.Context, v *volume.Volume, g station, guestImage strin
 	if err != nil {
 		return err
 	}
-	def := volume.Definition{
-		Name: g.name, Slot: volume.AutoSlot, MemoryMiB: GuestMemoryMiB, MAC: lab.MAC(g.number), Output: cfg.Output,
-		Disks: []volume.DiskDef{{Name: guestDisk, SizeBytes: uint64(info.Size())}},
-	}
-	if cfg.Native != "" {
-		def.MemoryMiB, def.Cmdline = modelguest.MemoryMiB, modelguest.Cmdline(lab.IP(g.number))
-	}
-	if cfg.Define != nil {
-		cfg.Define(&def)
-	}
-	if def, err = define.Create(ctx, v, def); err != nil {
+	def, err := define.Create(ctx, v, defineGuest(g, info.Size(), cfg))
+	if err != nil {
 		return err
 	}
 	return v.Fill(ctx, def, guestDisk, volume.DiskPartial, func(ctx context.Context, d *volume.DiskIO) error {

@@ -64,6 +64,7 @@ type Config struct {
 	Gateway netip.Addr
 	// Core is the one processor that its programs get, counted among this process'; nil: all.
 	Core *int
+	Fast *Fast
 	// Output gets what the host's programs print.
 	Output io.Writer `json:"-"`
 }
@@ -92,6 +93,8 @@ const ControlFile = 3
 
 // Machine is a running host.
 type Machine struct {
+	Ends *Ends // nil without Config.Fast
+
 	cmd     *exec.Cmd
 	console *transcript.Log
 	done    chan struct{}
@@ -122,7 +125,10 @@ func Start(cfg Config) (*Machine, error) {
 		m.control.Close()
 		return nil, fmt.Errorf("a native host needs user namespaces: %w", err)
 	}
-	if err := m.answer(); err != nil {
+	if cfg.Fast != nil {
+		m.Ends, err = receiveEnds(m.control)
+	}
+	if err := errors.Join(err, m.answer()); err != nil {
 		return nil, errors.Join(err, m.Kill())
 	}
 	return m, nil
@@ -204,6 +210,7 @@ func (m *Machine) Throttle(ctx context.Context, share float64) error {
 
 // Kill ends the host as a power failure does: its NICs go first, so no connection is closed.
 func (m *Machine) Kill() error {
+	m.Ends.close()
 	if err := m.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}

@@ -49,7 +49,7 @@ func startHosts(t testing.TB, cfg pairlab.Config) (context.Context, *pairlab.Pai
 	if cfg.Dir, err = os.MkdirTemp(buildDir, ""); err != nil {
 		t.Fatal(err)
 	}
-	cfg.Proxied, cfg.StorageNetwork = true, true
+	cfg.Proxied, cfg.StorageNetwork = !cfg.Fast, !cfg.Fast
 	ctx, cancel := context.WithTimeout(t.Context(), hangs)
 	t.Cleanup(cancel)
 	pair, err := pairlab.Start(ctx, cfg)

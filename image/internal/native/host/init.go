@@ -46,6 +46,9 @@ func runInit(config string) error {
 		return fmt.Errorf("make the root file system: %w", err)
 	}
 	n, err := newNetwork(cfg)
+	if err == nil && cfg.Fast != nil {
+		err = n.sendEnds(*cfg.Fast)
+	}
 	if err != nil {
 		return fmt.Errorf("set up the network: %w", err)
 	}

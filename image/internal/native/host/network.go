@@ -31,6 +31,8 @@ type nic struct {
 	unplugged atomic.Bool
 }
 
+var loopback = &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: 1}}
+
 func newNetwork(cfg native.Config) (*network, error) {
 	// Nobody else has these addresses, and detecting that would take a second of each start.
 	if err := os.WriteFile("/proc/sys/net/ipv6/conf/default/accept_dad", []byte("0"), 0); err != nil {
@@ -39,7 +41,12 @@ func newNetwork(cfg native.Config) (*network, error) {
 	n := &network{}
 	for i, c := range cfg.NICs {
 		name := fmt.Sprint("eth", i)
-		card, err := n.open(name, native.ControlFile+1+i)
+		card, err := &nic{}, error(nil)
+		if cfg.Fast != nil && i == directNIC {
+			card.fd, err = openOffloading(name)
+		} else {
+			card, err = n.open(name, native.ControlFile+1+i)
+		}
 		if err == nil {
 			err = configure(name, c, i == 0)
 		}
@@ -48,9 +55,8 @@ func newNetwork(cfg native.Config) (*network, error) {
 		}
 		n.nics = append(n.nics, card)
 	}
-	const loopback = 1
 	return n, errors.Join(
-		netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopback}}),
+		netlink.LinkSetUp(loopback),
 		netlink.RouteAdd(&netlink.Route{Gw: cfg.Gateway.AsSlice()}),
 	)
 }
@@ -79,18 +85,23 @@ func configure(name string, c native.NIC, bridged bool) error {
 	return errors.Join(append(errs, netlink.LinkSetUp(link), passForNIC(name))...)
 }
 
-// open makes a tap, and carries its frames from and to a socket.
-func (n *network) open(name string, socket int) (*nic, error) {
+func openTap(name string, flags uint16) (int, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return nil, fmt.Errorf("open /dev/net/tun: %w", err)
+		return 0, fmt.Errorf("open /dev/net/tun: %w", err)
 	}
 	request, err := unix.NewIfreq(name)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI)
-	if err := errors.Join(unix.IoctlIfreq(fd, unix.TUNSETIFF, request), unix.SetNonblock(socket, true)); err != nil {
+	request.SetUint16(unix.IFF_TAP | unix.IFF_NO_PI | flags)
+	return fd, unix.IoctlIfreq(fd, unix.TUNSETIFF, request)
+}
+
+// open makes a tap, and carries its frames from and to a socket.
+func (n *network) open(name string, socket int) (*nic, error) {
+	fd, err := openTap(name, 0)
+	if err := errors.Join(err, unix.SetNonblock(socket, true)); err != nil {
 		return nil, err
 	}
 	c, tap, port := &nic{fd: fd}, os.NewFile(uintptr(fd), name), os.NewFile(uintptr(socket), "port")

@@ -1,0 +1,58 @@
+package main
+
+import (
+	"errors"
+	"net"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/image/internal/native"
+)
+
+// directNIC is the one whose tap a fast host hands to the lab.
+const directNIC = 1
+
+// openOffloading makes a tap as native.Ends describes it.
+func openOffloading(name string) (int, error) {
+	const headerSize = 12
+	fd, err := openTap(name, unix.IFF_VNET_HDR)
+	if err != nil {
+		return 0, err
+	}
+	return fd, errors.Join(
+		unix.IoctlSetPointerInt(fd, unix.TUNSETVNETHDRSZ, headerSize),
+		unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, unix.TUN_F_CSUM|unix.TUN_F_TSO4|unix.TUN_F_TSO6),
+	)
+}
+
+// sendEnds makes the rest of native.Ends, and sends them to the lab.
+func (n *network) sendEnds(cfg native.Fast) error {
+	const name = "clients"
+	clients, err := openOffloading(name)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(clients)
+	port, portErr := netlink.LinkByName(name)
+	bridge, err := netlink.LinkByName(hostcfg.Bridge)
+	if err := errors.Join(portErr, err); err != nil {
+		return err
+	}
+	portal := &netlink.Addr{IPNet: netlink.NewIPNet(cfg.Portal.Addr().AsSlice())}
+	if err := errors.Join(netlink.LinkSetMaster(port, bridge), netlink.LinkSetUp(port), netlink.AddrAdd(loopback, portal)); err != nil {
+		return err
+	}
+	listener, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(cfg.Portal))
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	volume, err := listener.File()
+	if err != nil {
+		return err
+	}
+	defer volume.Close()
+	return unix.Sendmsg(native.ControlFile, []byte{0}, unix.UnixRights(n.nics[directNIC].fd, clients, int(volume.Fd())), nil, 0)
+}

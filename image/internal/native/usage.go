@@ -1,0 +1,45 @@
+package native
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+)
+
+// ProcessorTime is what the host's programs have used so far, and what its init has, which is the
+// lab's.
+func (m *Machine) ProcessorTime() (programs, init time.Duration, err error) {
+	proc := fmt.Sprintf("/proc/%d/root/proc/", m.cmd.Process.Pid)
+	if init, programs, err = processorTime(proc + "1/stat"); err != nil {
+		return 0, 0, err
+	}
+	all, _ := filepath.Glob(proc + "[0-9]*/stat") // the pattern is well formed
+	for _, path := range all {
+		if path != proc+"1/stat" {
+			own, children, _ := processorTime(path) // one that has ended counts for its parent
+			programs += own + children
+		}
+	}
+	return programs, init, nil
+}
+
+// processorTime reads utime, stime, cutime and cstime of proc_pid_stat(5).
+func processorTime(path string) (own, children time.Duration, err error) {
+	const afterName, tick = 11, 10 * time.Millisecond
+	stat, err := os.ReadFile(path)
+	if err != nil {
+		return 0, 0, err
+	}
+	var t [4]time.Duration
+	for i, field := range bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])[afterName:][:len(t)] {
+		n, err := strconv.Atoi(string(field))
+		if err != nil {
+			return 0, 0, err
+		}
+		t[i] = time.Duration(n) * tick
+	}
+	return t[0] + t[1], t[2] + t[3], nil
+}
