@@ -12,7 +12,7 @@ import (
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
-func check(t *testing.T, errs ...error) {
+func check(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
@@ -20,7 +20,7 @@ func check(t *testing.T, errs ...error) {
 }
 
 // until waits until the guest on a host is as wanted.
-func until(ctx context.Context, t *testing.T, pair *pairlab.Pair, host, what string, wanted func(api.VM) bool) (vm api.VM) {
+func until(ctx context.Context, t testing.TB, pair *pairlab.Pair, host, what string, wanted func(api.VM) bool) (vm api.VM) {
 	t.Helper()
 	check(t, pair.Wait(ctx, 50*time.Millisecond, what, func(ctx context.Context) (bool, string) {
 		var err error
