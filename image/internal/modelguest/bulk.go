@@ -65,25 +65,32 @@ func (g guest) startBulk(words []string) string {
 	return "+OK"
 }
 
-// continueBulk checks what the last batch has read, and reports whether it has queued another.
-func (g guest) continueBulk() bool {
-	op, size, first := blk.Op(g.get(bulkOp)), g.get(bulkSize), g.get(bulkQueued)
-	data := func(n uint64) []byte { return content(g.get(bulkSeed)+n*size, size) }
-	for n, at := g.get(bulkDone), uint64(bulkAt); op == opRead && n < first; n, at = n+1, at+size {
-		if !bytes.Equal(g.view(at, size), data(n)) {
+// bulkData is the address and the content of the nth request, which must be of the present batch.
+func (g guest) bulkData(n uint64) (at uint64, data []byte) {
+	size := g.get(bulkSize)
+	return bulkAt + (n-g.get(bulkDone))*size, content(g.get(bulkSeed)+n*size, size)
+}
+
+// queueBulk queues one request, as a system call would, and submits the batch when it is full.
+func (g guest) queueBulk() exit {
+	op, size, n := blk.Op(g.get(bulkOp)), g.get(bulkSize), g.next(bulkQueued)
+	at, data := g.bulkData(n)
+	if op == opWrite {
+		g.write(at, data)
+	}
+	g.request(op, diskBytes+n*g.get(bulkStride), at, uint32(size))
+	if n+1 < min(g.get(bulkCount), g.get(bulkDone)+min(bulkDepth, bulkBytes/size)) {
+		return syscall
+	}
+	return g.submit(written)
+}
+
+// checkBulk ends a batch, and compares what it has read.
+func (g guest) checkBulk() {
+	for n := g.get(bulkDone); n < g.get(bulkQueued) && blk.Op(g.get(bulkOp)) == opRead; n++ {
+		if at, data := g.bulkData(n); !bytes.Equal(g.view(at, uint64(len(data))), data) {
 			g.next(damaged)
 		}
 	}
-	if g.set(bulkDone, first); first == g.get(bulkCount) {
-		return false
-	}
-	end := min(g.get(bulkCount), first+min(bulkDepth, bulkBytes/size))
-	for n, at := first, uint64(bulkAt); n < end; n, at = n+1, at+size {
-		if op == opWrite {
-			g.write(at, data(n))
-		}
-		g.request(op, diskBytes+n*g.get(bulkStride), at, uint32(size))
-	}
-	g.set(bulkQueued, end)
-	return true
+	g.set(bulkDone, g.get(bulkQueued))
 }

@@ -14,10 +14,12 @@
 //	core.go      the CPU: exits, interrupts, kicks and counted traps
 //	guest.go     what runs on it: memory layout, boot, main loop
 //	queue.go     the driver's side of a virtqueue
+//	nic.go       frames in and out
 //	server.go    sessions and commands
 //	load.go      memory and disk blocks that it writes by itself, and checks
 //	bulk.go      series of disk requests, for benchmarks
 //	datagram.go  requests and replies on the network; client.go is the other end
+//	stream.go    byte streams in large frames (segment.go); card.go is the other end
 //	disk.go      its disk
 package modelguest
 
@@ -59,18 +61,23 @@ const (
 	pageIOData = 2048
 )
 
-// exit is how a step of the guest ends. The guest only writes to devices, so no exit needs an
-// answer. The zero value goes on without one.
+// exit is how a step of the guest ends. The zero value goes on without one.
 type exit struct {
 	reason uint32
 	addr   uint64 // or port
 	size   uint8
 	value  uint32
+	reads  bool // MMIO into lastRead
+	masked bool // MMIO of those bits of value that lastRead has
 }
 
-func out(port uint16, size uint8, v uint32) exit { return exit{kvm.ExitIO, uint64(port), size, v} }
+func out(port uint16, size uint8, v uint32) exit {
+	return exit{reason: kvm.ExitIO, addr: uint64(port), size: size, value: v}
+}
 
-func mmio(addr uint64, size uint8, v uint32) exit { return exit{kvm.ExitMMIO, addr, size, v} }
+func mmio(addr uint64, size uint8, v uint32) exit {
+	return exit{reason: kvm.ExitMMIO, addr: addr, size: size, value: v}
+}
 
 var (
 	halt = exit{reason: kvm.ExitHLT}
@@ -79,14 +86,16 @@ var (
 )
 
 type core struct {
-	guest  guest
-	raw    []byte
-	page   kvm.RunPage
-	state  kvm.State // as the loader has set it; the guest never changes it
-	kicked atomic.Bool
+	guest   guest
+	raw     []byte
+	page    kvm.RunPage
+	state   kvm.State // as the loader has set it; the guest never changes it
+	kicked  atomic.Bool
+	reading bool // the last exit has an answer, which the guest hasn't taken
 }
 
 func (c *core) Enter() error {
+	c.finishRead()
 	for !c.kicked.Swap(false) {
 		x := exit{reason: kvm.ExitIRQWindowOpen}
 		if !c.page.Window() {
@@ -123,10 +132,15 @@ func (c *core) report(x exit) {
 		le.PutUint64(data[8:], pageIOData)
 		le.PutUint32(c.raw[pageIOData:], x.value)
 	case kvm.ExitMMIO:
+		if x.masked {
+			x.value &= uint32(c.guest.get(lastRead))
+		}
 		le.PutUint64(data, x.addr)
 		le.PutUint64(data[8:], uint64(x.value))
 		le.PutUint32(data[16:], uint32(x.size))
-		data[20] = 1
+		if data[20], c.reading = 1, x.reads; x.reads {
+			data[20] = 0
+		}
 	case kvm.ExitTrap:
 		le.PutUint64(data, kvm.KindSyscall)
 	}
@@ -134,7 +148,17 @@ func (c *core) report(x exit) {
 
 func (c *core) Page() *kvm.RunPage { return &c.page }
 
-func (c *core) Finish() (bool, error) { return false, nil }
+func (c *core) Finish() (bool, error) {
+	c.finishRead()
+	return false, nil
+}
+
+func (c *core) finishRead() {
+	if c.reading {
+		c.guest.set(lastRead, uint64(le.Uint32(c.page.MMIO().Data)))
+		c.reading = false
+	}
+}
 
 func (c *core) Kick() { c.kicked.Store(true) }
 

@@ -34,20 +34,31 @@ const (
 
 var be = binary.BigEndian
 
-func (d datagram) frame() []byte {
-	f := append(make([]byte, textAt, textAt+len(d.text)), d.text...)
-	copy(f, slices.Concat(d.toMAC[:], d.fromMAC[:]))
+// putIPv4 writes the Ethernet and IP headers for a payload of size bytes.
+func putIPv4(f []byte, to, from Station, protocol uint8, size int) {
+	copy(f, to.MAC[:])
+	copy(f[6:], from.MAC[:])
 	be.PutUint16(f[12:], typeIPv4)
 	ip := f[ipAt:udpAt]
-	ip[0], ip[8], ip[9] = 0x45, 64, protocolUDP
-	be.PutUint16(ip[2:], uint16(len(f)-ipAt))
-	copy(ip[12:], slices.Concat(d.fromIP[:], d.toIP[:]))
-	sum := uint32(0)
-	for word := range slices.Chunk(ip, 2) {
-		sum += uint32(be.Uint16(word))
+	ip[0], ip[8], ip[9] = 0x45, 64, protocol
+	be.PutUint16(ip[2:], uint16(len(ip)+size))
+	copy(ip[12:], from.IP[:])
+	copy(ip[16:], to.IP[:])
+	be.PutUint16(ip[10:], ^sum(ip, 0))
+}
+
+// sum is the ones' complement sum of n and the words of b (RFC 1071).
+func sum(b []byte, n uint32) uint16 {
+	for word := range slices.Chunk(b, 2) {
+		n += uint32(be.Uint16(word))
 	}
-	sum = sum>>16 + sum&0xffff
-	be.PutUint16(ip[10:], ^uint16(sum+sum>>16))
+	n = n>>16 + n&0xffff
+	return uint16(n + n>>16)
+}
+
+func (d datagram) frame() []byte {
+	f := append(make([]byte, textAt, textAt+len(d.text)), d.text...)
+	putIPv4(f, Station{d.toMAC, d.toIP}, Station{d.fromMAC, d.fromIP}, protocolUDP, len(f)-udpAt)
 	be.PutUint32(f[udpAt:], port<<16|port)
 	be.PutUint16(f[udpAt+4:], uint16(len(f)-udpAt))
 	be.PutUint64(f[payloadAt:], d.session)

@@ -20,12 +20,14 @@ const Tick = 100 * time.Millisecond
 const (
 	variablesAt = 0x200000
 	ringsAt     = 0x210000
-	receivedAt  = 0x220000 // netBuffers of netBuffer bytes
-	sentAt      = 0x240000 // the same
 	requestsAt  = 0x260000 // header and status of each disk request
 	sessionsAt  = 0x280000
 	blocksAt    = 0x300000  // what Load.Blocks are written from, and read into
 	tableAt     = 0x400000  // the store, as it is on the disk
+	receivedAt  = 0x600000  // netBuffers of receiveBuffer bytes
+	sentAt      = 0x700000  // netBuffers of replyBuffer bytes
+	socketAt    = 0x780000  // where a stream's payload is copied to
+	streamAt    = 0x800000  // what a stream is sent from
 	bulkAt      = 0xc00000  // what a Bulk is written from, and read into
 	heapAt      = 0x1000000 // what Load.Pages writes: all the rest
 )
@@ -35,6 +37,7 @@ type variable uint64
 
 const (
 	setupStep variable = variablesAt + 8*iota
+	lastRead           // from a device
 	bootID
 	ownIP
 	phase
@@ -62,12 +65,17 @@ const (
 	bulkSeed
 	bulkQueued
 	bulkDone
+	streamReceived
+	streamSent
+	streamLimit   // of the client's window
+	streamHeaders // of its last segment; the last variable, as it has dataAt bytes
 )
 
 // The phases of the main loop. Each begins when the disk has completed the one before.
 const (
 	booting = iota
 	serving
+	queuing // this one doesn't wait
 	written
 	flushed
 	replied
@@ -119,8 +127,8 @@ const (
 // setup are the accesses that bring up the devices and the timer.
 var setup = slices.Concat(
 	[]exit{mmio(apicSpurious, 4, apicEnabled)},
-	startDevice(netSlot, 0, receiveQueue, sendQueue),
 	startDevice(diskSlot, featureFlush, diskQueue),
+	startDevice(netSlot, featureMergeable|offloads, receiveQueue, sendQueue),
 	[]exit{mmio(apicDivide, 4, divideByOne), mmio(apicTimer, 4, periodic|timerVector), mmio(apicCount, 4, uint32(Tick))},
 )
 
@@ -139,6 +147,8 @@ func (g guest) step() exit {
 	case g.get(eoisOwed) > 0:
 		g.set(eoisOwed, g.get(eoisOwed)-1)
 		return mmio(apicEOI, 4, 0)
+	case g.get(phase) == queuing:
+		return g.queueBulk()
 	case !g.diskDone():
 		return g.idle()
 	}
@@ -148,8 +158,9 @@ func (g guest) step() exit {
 	case serving:
 		return g.serve()
 	case written:
-		if g.continueBulk() {
-			return g.submit(written)
+		if g.checkBulk(); g.get(bulkQueued) < g.get(bulkCount) {
+			g.set(phase, queuing)
+			return exit{}
 		}
 		g.request(opFlush, 0, 0, 0)
 		return g.submit(flushed)
@@ -192,7 +203,7 @@ func (g guest) boot() exit {
 		g.write(uint64(ownIP), ip.AsSlice())
 	}
 	for n := range uint16(netBuffers) {
-		receiveQueue.describe(g, n, receivedAt+uint64(n)*netBuffer, netBuffer, deviceWrites)
+		receiveQueue.describe(g, n, receivedAt+uint64(n)*receiveBuffer, receiveBuffer, deviceWrites)
 		receiveQueue.add(g, n)
 	}
 	receiveQueue.publish(g) // the device looks when a frame comes
@@ -208,6 +219,7 @@ func (g guest) serve() exit {
 		return sendQueue.notification()
 	}
 	g.receive()
+	g.sendStream()
 	if g.get(ticksWorked) != g.get(ticks) {
 		g.set(ticksWorked, g.get(ticks))
 		g.set(pagesOwed, g.get(pagesPerTick))

@@ -36,7 +36,7 @@ func (r *rig) check(err error) {
 
 func (r *rig) newMachine() *machine.Machine {
 	m, err := machine.NewOn(Host{}, machine.Config{
-		MemoryBytes: MemoryMiB << 20, Board: board.Config{CID: 3, Disks: []board.Disk{{Sectors: uint64(len(r.disk)) / blk.SectorSize}}},
+		MemoryBytes: MemoryMiB << 20, Board: board.Config{CID: 3, Offloads: true, Disks: []board.Disk{{Sectors: uint64(len(r.disk)) / blk.SectorSize}}},
 	})
 	r.check(err)
 	r.Cleanup(func() { m.Close() })
@@ -180,6 +180,18 @@ func TestBulk(t *testing.T) {
 		r.disk[b.DiskBytes()-b.Stride+b.Size-1] ^= 1
 		r.ask(b.Check(), "+OK")
 		r.ask("PING", "-ERR memory or disk")
+	}
+}
+
+func TestNoticesWrongStream(t *testing.T) {
+	r := newRig(t, make([]byte, diskBytes))
+	for n, want := range []string{"+PONG", "-ERR"} {
+		headers := segment{to: Station{IP: r.request.toIP}, seq: uint32(n * LargeFrame), size: LargeFrame}.headers()
+		frame := slices.Concat(headers[netHeader:], content(uint64(n*LargeFrame), LargeFrame))
+		frame[len(frame)-1] ^= byte(n)
+		r.check(r.m.Apply(event.Entry{Kind: event.Frame, Data: frame}))
+		r.run()
+		r.ask("PING", want)
 	}
 }
 

@@ -2,6 +2,7 @@ package modelguest
 
 import (
 	"github.com/duet-ft/duet/hvd/chipset"
+	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/virtio"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
@@ -13,8 +14,12 @@ const (
 )
 
 const (
-	netBuffers, netBuffer = 64, 2048
-	featureFlush          = 1 << 9
+	netBuffers                 = 256
+	receiveBuffer, replyBuffer = 4096, 2048
+
+	featureMergeable = 1 << 15
+	offloads         = 1<<0 | 1<<1 | 1<<7 | 1<<11 // CSUM, GUEST_CSUM, GUEST_TSO4, HOST_TSO4
+	featureFlush     = 1 << 9
 )
 
 // queue is a split virtqueue (VIRTIO 1.2, section 2.7) with a page for each of its three parts.
@@ -36,8 +41,9 @@ func (q queue) usedAt() uint64 { return q.at + 0x2000 }
 // added counts the chains, those that the device hasn't been shown yet included.
 func (q queue) added() variable { return variable(q.usedAt() - 8) }
 
-// startDevice is the initialization of sections 3.1.1 and 4.1.5, with MSI-X. It reads nothing back.
-func startDevice(slot uint32, features uint32, queues ...queue) []exit {
+// startDevice is the initialization of sections 3.1.1 and 4.1.5, with MSI-X. It accepts those of the
+// wanted features that are offered, and reads nothing else.
+func startDevice(slot uint32, wanted uint32, queues ...queue) []exit {
 	const configAddress, configData, command, msix = 0xcf8, 0xcfc, 0x04, 0x40
 	bar := barMemory + uint64(slot)*virtio.MemSize
 	all := []exit{
@@ -45,7 +51,9 @@ func startDevice(slot uint32, features uint32, queues ...queue) []exit {
 		out(configAddress, 4, 1<<31|slot<<11|msix), out(configData+2, 2, 1<<15),
 		mmio(bar+0x1800, 4, chipset.APICBase), mmio(bar+0x1808, 4, deviceVector), mmio(bar+0x180c, 4, 0),
 		mmio(bar+0x14, 1, 0x3), // ACKNOWLEDGE, DRIVER
-		mmio(bar+0x0c, 4, features), mmio(bar+0x08, 4, 1), mmio(bar+0x0c, 4, virtio.FeatureVersion1>>32),
+		{reason: kvm.ExitMMIO, addr: bar + 0x04, size: 4, reads: true},
+		{reason: kvm.ExitMMIO, addr: bar + 0x0c, size: 4, value: wanted, masked: true},
+		mmio(bar+0x08, 4, 1), mmio(bar+0x0c, 4, virtio.FeatureVersion1>>32),
 		mmio(bar+0x14, 1, 0xb), // FEATURES_OK
 	}
 	for _, q := range queues {

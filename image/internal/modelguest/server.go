@@ -12,42 +12,6 @@ import (
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
-// netHeader is struct virtio_net_hdr, before each frame.
-const netHeader = 12
-
-// maxBatch bounds the frames of one commit, so that its writes fit the disk's queue.
-const maxBatch = 32
-
-// receive executes requests that have come. Their replies wait in the queue until they are
-// published.
-func (g guest) receive() {
-	if g.get(nextFrame) == uint64(receiveQueue.used(g)) {
-		return
-	}
-	for range maxBatch {
-		n := uint16(g.get(nextFrame))
-		if n == receiveQueue.used(g) || g.get(diskRequests) >= maxBatch {
-			break
-		}
-		g.set(nextFrame, uint64(n+1))
-		head, size := receiveQueue.usedChain(g, n)
-		d, ok := parse(g.view(receivedAt+uint64(head)*netBuffer, uint64(size))[netHeader:])
-		if ok && d.toIP == [4]byte(g.view(uint64(ownIP), 4)) {
-			g.answer(d)
-		}
-		receiveQueue.add(g, head)
-	}
-	receiveQueue.publish(g)
-}
-
-func (g guest) send(d datagram) {
-	n := uint16(g.get(sendQueue.added()) % netBuffers)
-	at, frame := sentAt+uint64(n)*netBuffer, d.frame()
-	g.write(at+netHeader, frame)
-	sendQueue.describe(g, n, at, uint32(netHeader+len(frame)), 0)
-	sendQueue.add(g, n)
-}
-
 // A session in memory: these words, then its last reply.
 const (
 	sessionID variable = 8 * iota
@@ -96,7 +60,7 @@ func (g guest) answer(d datagram) {
 		var replies []byte
 		lines := strings.SplitAfterN(string(d.text), "\n", maxCommands+1)
 		for _, line := range lines[:len(lines)-1] {
-			replies = append(replies, g.execute(strings.Fields(line))+"\r\n"...)
+			replies = append(replies, g.execute(d, strings.Fields(line))+"\r\n"...)
 		}
 		g.next(s + sessionNext)
 		g.set(s+replyLength, uint64(len(replies)))
@@ -113,8 +77,9 @@ func (g guest) answer(d datagram) {
 //	LOAD pages blocks spin    see Load
 //	PAGES                     how many pages the load has written
 //	BULK op count size ...    see Bulk
+//	MALFORMED                 an error with a wrong offload header, which the host must drop; then OK
 //	POWEROFF, REBOOT
-func (g guest) execute(words []string) string {
+func (g guest) execute(request datagram, words []string) string {
 	switch {
 	case g.get(damaged) > 0:
 		return "-ERR memory or disk has lost what the guest had written"
@@ -143,6 +108,9 @@ func (g guest) execute(words []string) string {
 		return fmt.Sprint(":", g.get(pagesWritten))
 	case "BULK/5":
 		return g.startBulk(words[1:])
+	case "MALFORMED/0":
+		g.sendMalformed(request.reply([]byte("-ERR a malformed frame has passed\r\n")))
+		return "+OK"
 	case "POWEROFF/0":
 		g.set(ending, chipset.PM1Control)
 		return "+OK"
