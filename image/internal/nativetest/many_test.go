@@ -22,8 +22,13 @@ func BenchmarkAtSizeManyGuests(b *testing.B) {
 	ctx, pair := startHosts(b, pairlab.Config{Fast: true, Guests: *manyFlag})
 	guests := pair.Guests()
 	sessions := make([]session, len(guests))
+	var starts errgroup.Group
+	starts.SetLimit(4) // a start mostly waits
+	for _, guest := range guests {
+		starts.Go(func() error { return guest.StartGuest(ctx, "a") })
+	}
+	check(b, starts.Wait())
 	for i, guest := range guests {
-		check(b, guest.StartGuest(ctx, "a"))
 		sessions[i] = dial(ctx, b, guest.Dial)
 		check(b, sessions[i].expect("INCR n", ":1"))
 	}

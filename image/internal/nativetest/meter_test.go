@@ -48,7 +48,7 @@ func station(n int) modelguest.Station {
 // newCard plugs a client into the bridge of host a of a fast pair.
 func newCard(pair *pairlab.Pair) *modelguest.Card {
 	const number = 20
-	return modelguest.NewCard(station(number), pair.Host("a").Native().Ends.Clients)
+	return modelguest.NewCard(station(number), station(pairlab.GuestNumber), pair.Host("a").Native().Ends.Clients)
 }
 
 // session is a connection to a model guest, for commands whose replies are one line.

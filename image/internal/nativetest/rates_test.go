@@ -61,8 +61,8 @@ type work struct {
 	verify func() error                      // what the rounds haven't; nil: nothing
 }
 
-// measure reports a rate, and processor time in µs per unit.
-func (r rig) measure(mode string, w work) (rate float64) {
+// measure reports a rate, and processor time per unit: of the hosts, and of the guest's thread.
+func (r rig) measure(mode string, w work) (rate, thread float64) {
 	_, err := w.round() // the first one allocates memory and blocks
 	check(r, err)
 	before, err := r.pair.VM(r.ctx, "a")
@@ -83,17 +83,46 @@ func (r rig) measure(mode string, w work) (rate float64) {
 	}
 	r.ReportMetric(rate, mode+"-"+w.unit+"/s")
 	used.report(r.B, units*float64(time.Microsecond), mode+"-%s-µs/"+w.unit)
-	return rate
+	thread = (after.Counters.GuestThreadMS - before.Counters.GuestThreadMS) * 1000 / units
+	r.ReportMetric(thread, mode+"-thread-µs/"+w.unit)
+	if after.Protected { // they come of a busy machine, and cost the thread much
+		r.ReportMetric(float64(after.Counters.Resyncs-before.Counters.Resyncs), "resyncs")
+	}
+	return rate, thread
 }
 
 // compare measures the guest unprotected, and then protected.
 func (r rig) compare(w work) {
-	alone := r.measure("unprotected", w)
+	alone, threadAlone := r.measure("unprotected", w)
 	r.protect()
-	protected := r.measure("protected", w)
+	protected, threadProtected := r.measure("protected", w)
 	checkNoDivergence(r.ctx, r, r.pair)
 	r.ReportMetric(protected/alone, "rate-ratio")
+	r.ReportMetric(threadAlone/threadProtected, "thread-ratio")
 	r.ReportMetric(0, "ns/op")
+}
+
+// BenchmarkAtSizeStreams has the guest receive a stream in large frames, and send one. The goals for
+// thread-ratio are VMware's figures, 0.64 received and 0.91 sent. The model guest has no TCP stack
+// to pay for, so protection weighs more in it than in Linux.
+func BenchmarkAtSizeStreams(b *testing.B) {
+	const frames = 1000
+	for _, row := range []struct {
+		name string
+		move func(*modelguest.Card, context.Context, uint64) error
+	}{{"received", (*modelguest.Card).Send}, {"sent", (*modelguest.Card).Fetch}} {
+		b.Run(row.name, func(b *testing.B) {
+			r := newRig(b, func(*volume.Definition) {})
+			checkOffloads(r.ctx, b, r.pair)
+			r.compare(work{
+				unit: "MB",
+				round: func() (float64, error) {
+					return frames * modelguest.LargeFrame / 1e6, row.move(r.card, r.ctx, frames)
+				},
+				verify: func() error { return r.dial().expect("PING", "+PONG") },
+			})
+		})
+	}
 }
 
 // BenchmarkAtSizeWrites has the guest write a series of requests and flush, again and again.
