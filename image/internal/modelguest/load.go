@@ -2,8 +2,8 @@ package modelguest
 
 import (
 	"bytes"
+	"crypto/subtle"
 	"fmt"
-	"math/rand/v2"
 	"strconv"
 
 	"github.com/duet-ft/duet/hvd/mem"
@@ -63,17 +63,21 @@ func (g guest) idle() exit {
 	return exit{}
 }
 
-// noise is the content of the nth page or block of this boot.
-func (g guest) noise(n uint64) []byte {
-	r, b := rand.NewPCG(g.get(bootID), n), make([]byte, 0, mem.PageSize)
-	for len(b) < cap(b) {
-		b = le.AppendUint64(b, r.Uint64())
-	}
+// noise is the content of the nth page or block of this boot. It combines two parts of content at
+// a distance that depends on n, which is much cheaper than a generator and as incompressible.
+func (g guest) noise(n uint64) (b [mem.PageSize]byte) {
+	boot := g.get(bootID)
+	subtle.XORBytes(b[:], content(boot+n*mem.PageSize, mem.PageSize), content(boot>>32+n*8209, mem.PageSize))
 	return b
 }
 
+func (g guest) fill(addr, n uint64) {
+	b := g.noise(n)
+	g.write(addr, b[:])
+}
+
 func (g guest) check(addr, n uint64) {
-	if !bytes.Equal(g.view(addr, mem.PageSize), g.noise(n)) {
+	if b := g.noise(n); !bytes.Equal(g.view(addr, mem.PageSize), b[:]) {
 		g.next(damaged)
 	}
 }
@@ -95,7 +99,7 @@ func (g guest) writePages() {
 		if n >= pages {
 			g.check(at, n-pages)
 		}
-		g.write(at, g.noise(n))
+		g.fill(at, n)
 	}
 }
 
@@ -110,7 +114,7 @@ func blockOnDisk(n uint64) uint64 { return ringOnDisk + n%ringBlocks*mem.PageSiz
 func (g guest) writeBlocks() {
 	for i := range g.get(blocksPerTick) {
 		n, at := g.next(blocksWritten), blocksAt+i*mem.PageSize
-		g.write(at, g.noise(n))
+		g.fill(at, n)
 		g.request(opWrite, blockOnDisk(n), at, mem.PageSize)
 	}
 }

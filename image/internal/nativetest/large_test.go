@@ -20,6 +20,9 @@ var largeFlag = flag.Int("large", 8<<10, "BenchmarkAtSizeLargeGuest: its MiB; th
 func BenchmarkAtSizeLargeGuest(b *testing.B) {
 	const pagesPerSecond = 50_000
 	r := newRig(b, func(d *volume.Definition) { d.MemoryMiB = *largeFlag })
+	var cancel func()
+	r.ctx, cancel = context.WithTimeout(b.Context(), 5*hangs) // in a VM, new memory alone takes minutes
+	defer cancel()
 	s := dial(r.ctx, b, r.pair.Dial)
 	written := func() (pages uint64) {
 		reply, err := s.do("PAGES") // an error once a page was wrong
