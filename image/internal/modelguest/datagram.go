@@ -1,9 +1,6 @@
 package modelguest
 
-import (
-	"encoding/binary"
-	"slices"
-)
+import "encoding/binary"
 
 // A request or a reply is one UDP datagram, to and from port 6379:
 //
@@ -49,8 +46,8 @@ func putIPv4(f []byte, to, from Station, protocol uint8, size int) {
 
 // sum is the ones' complement sum of n and the words of b (RFC 1071).
 func sum(b []byte, n uint32) uint16 {
-	for word := range slices.Chunk(b, 2) {
-		n += uint32(be.Uint16(word))
+	for ; len(b) > 0; b = b[2:] {
+		n += uint32(be.Uint16(b))
 	}
 	n = n>>16 + n&0xffff
 	return uint16(n + n>>16)

@@ -41,8 +41,8 @@ func (q queue) usedAt() uint64 { return q.at + 0x2000 }
 // added counts the chains, those that the device hasn't been shown yet included.
 func (q queue) added() variable { return variable(q.usedAt() - 8) }
 
-// startDevice is the initialization of sections 3.1.1 and 4.1.5, with MSI-X. It accepts those of the
-// wanted features that are offered, and reads nothing else.
+// startDevice is the initialization of sections 3.1.1 and 4.1.5, with MSI-X. It accepts those of
+// the wanted features that are offered, and reads nothing else.
 func startDevice(slot uint32, wanted uint32, queues ...queue) []exit {
 	const configAddress, configData, command, msix = 0xcf8, 0xcfc, 0x04, 0x40
 	bar := barMemory + uint64(slot)*virtio.MemSize
