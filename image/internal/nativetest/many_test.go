@@ -17,7 +17,8 @@ var manyFlag = flag.Int("many", 64, "BenchmarkAtSizeManyGuests: how many")
 // BenchmarkAtSizeManyGuests cuts the power of a host that has all primaries. serving-ms is from the
 // first suspicion of any copy until the last guest has committed a write in a session from before;
 // the goal is 2 s. Clients repeat requests every modelguest.Repeat, through the lab's switch.
-// idle is the share of one core that the protected guests take before that.
+// idle is the share of one core that the protected guests take before that. If that is more
+// than this computer has, they never all start: try fewer first.
 func BenchmarkAtSizeManyGuests(b *testing.B) {
 	ctx, pair := startHosts(b, pairlab.Config{Fast: true, Guests: *manyFlag})
 	guests := pair.Guests()

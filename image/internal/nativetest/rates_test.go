@@ -102,9 +102,9 @@ func (r rig) compare(w work) {
 	r.ReportMetric(0, "ns/op")
 }
 
-// BenchmarkAtSizeStreams has the guest receive a stream in large frames, and send one. The goals for
-// thread-ratio are VMware's figures, 0.64 received and 0.91 sent. The model guest has no TCP stack
-// to pay for, so protection weighs more in it than in Linux.
+// BenchmarkAtSizeStreams has the guest receive a stream in large frames, and send one. The goals
+// for thread-ratio are VMware's figures, 0.64 received and 0.91 sent. The model guest has no TCP
+// stack to pay for, so protection weighs more in it than in Linux.
 func BenchmarkAtSizeStreams(b *testing.B) {
 	const frames = 1000
 	for _, row := range []struct {
