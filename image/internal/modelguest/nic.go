@@ -11,9 +11,10 @@ func (g guest) receive() {
 	if g.get(nextFrame) == uint64(receiveQueue.used(g)) {
 		return
 	}
+	enough := g.get(streamReceived) + streamBatch
 	for range maxBatch {
 		n := uint16(g.get(nextFrame))
-		if n == receiveQueue.used(g) || g.get(diskRequests) >= maxBatch {
+		if n == receiveQueue.used(g) || g.get(diskRequests) >= maxBatch || g.get(streamReceived) >= enough {
 			break
 		}
 		first, own := g.receivedBuffer(n), [4]byte(g.view(uint64(ownIP), 4))

@@ -4,7 +4,9 @@ import "bytes"
 
 const (
 	sendBuffers, sendBuffer = 64, 64 << 10 // at streamAt
-	sendBatch               = 16           // frames for one notification
+	// streamBatch is how many bytes the guest moves between two exits: Linux would have a system call
+	// for each buffer of an application's. Inputs that wait longer for an exit take a resync.
+	streamBatch = 2 * LargeFrame
 )
 
 // takeSegment does what a guest must do at least: it copies the payload out of the count receive
@@ -39,8 +41,8 @@ func (g guest) takeSegment(s segment, n, count uint16) {
 
 // sendStream sends what the client's window has room for, or a batch of that.
 func (g guest) sendStream() {
-	for n := 0; n < sendBatch && g.get(streamSent) < g.get(streamLimit); n++ {
-		g.sendSegment(min(LargeFrame, g.get(streamLimit)-g.get(streamSent)))
+	for end := min(g.get(streamLimit), g.get(streamSent)+streamBatch); g.get(streamSent) < end; {
+		g.sendSegment(min(LargeFrame, end-g.get(streamSent)))
 	}
 }
 
