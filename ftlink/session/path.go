@@ -30,6 +30,7 @@ type path struct {
 	cfg   PathConfig
 	made  time.Time
 	trips trips
+	own   []netip.Addr // the NIC's link-local addresses; only beacon uses them
 
 	// What sending takes is under no lock: a heartbeat must not wait until
 	// another thread, which holds it, has its turn on the processor.
@@ -228,8 +229,12 @@ func (p *path) beacon() {
 	to := p.audience(p.link.traffic.up.Load())
 	// The kernel chooses which of them is the source; the beacon that names it
 	// counts.
-	addresses := cfg.Sockets.LinkLocals(p.cfg.Interface)
-	for _, b.Address = range addresses[:min(len(addresses), maxBeacons)] {
+	// Asking lists all of the host's NICs, a tap for each VM among them. While the peer's
+	// datagrams arrive, the address hasn't changed.
+	if to.Addr().IsMulticast() || len(p.own) == 0 {
+		p.own = cfg.Sockets.LinkLocals(p.cfg.Interface)
+	}
+	for _, b.Address = range p.own[:min(len(p.own), maxBeacons)] {
 		p.send(wire.KindBeacon, to, b.Append(nil))
 	}
 }

@@ -163,6 +163,8 @@ type Entry struct {
 	RCX    uint64 // Point
 	Regs   uint64 // Point: a hash of the registers
 	Data   []byte
+	// Buffer, if set, ends with Data. Whoever writes the log may build it there, around Data.
+	Buffer []byte
 }
 
 // Base is what the first entry of a log is relative to.
@@ -239,7 +241,13 @@ func (c *Encoder) Append(dst []byte, e Entry) []byte {
 
 // AppendResyncHeader encodes a Resync entry at pos up to its data, of size bytes.
 func (c *Encoder) AppendResyncHeader(dst []byte, pos uint64, size int) []byte {
-	dst = c.Append(dst, Entry{Pos: pos, Kind: Resync})
+	return c.AppendHeader(dst, Entry{Pos: pos, Kind: Resync}, size)
+}
+
+// AppendHeader encodes an entry of a kind that has data, up to size bytes of them.
+func (c *Encoder) AppendHeader(dst []byte, e Entry, size int) []byte {
+	e.Data = nil
+	dst = c.Append(dst, e)
 	return binary.AppendUvarint(dst[:len(dst)-1], uint64(size)) // in the place of length 0
 }
 

@@ -28,8 +28,21 @@ func NewRecorder(base event.Base) *Recorder {
 // batchRoom is what a new batch has room for beside its first entry's data, in bytes: that entry's head, and some small ones behind it.
 const batchRoom = 40
 
-// Input writes an input that is applied at e.Pos.
+// Input writes an input that is applied at e.Pos. If e.Buffer has room for the batch so far, the
+// batch moves there, and the data isn't copied.
 func (r *Recorder) Input(e event.Entry) {
+	if room := len(e.Buffer) - len(e.Data); room > 0 {
+		n := len(r.buf)
+		head := r.enc.AppendHeader(r.buf, e, len(e.Data))
+		if len(head) <= room {
+			r.buf = e.Buffer[room-len(head):]
+			copy(r.buf, head)
+		} else {
+			r.buf = append(head, e.Data...)
+		}
+		r.count(e.Kind, len(r.buf)-n)
+		return
+	}
 	if r.buf == nil {
 		r.buf = make([]byte, 0, len(e.Data)+batchRoom)
 	}

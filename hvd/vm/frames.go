@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/internal/offload"
 	"github.com/duet-ft/duet/hvd/virtio/net"
@@ -16,14 +15,23 @@ const (
 	maxFrameBytes = 8 << 20
 	// maxFrameWait keeps an interface that comes up from getting stale frames.
 	maxFrameWait = 2 * time.Second
+	// A frame of longFrame bytes is a batch of its own, with batchRoom for entries on either side.
+	longFrame, batchRoom = 24 << 10, 128
 )
 
-// FrameInput is the input of an Ethernet frame, which it keeps.
+// FrameInput is the input of a copy of an Ethernet frame. A long one gets a buffer that becomes its
+// batch of the log, so that the guest's thread copies it only into the guest.
 func FrameInput(h offload.Header, frame []byte) event.Entry {
-	if h == (offload.Header{}) {
-		return event.Entry{Kind: event.Frame, Data: frame}
+	in, room := event.Entry{Kind: event.Offloaded, ID: h.Word()}, 0
+	if in.ID == 0 {
+		in.Kind = event.Frame
 	}
-	return event.Entry{Kind: event.Offloaded, ID: h.Word(), Data: frame}
+	if len(frame) >= longFrame {
+		room = batchRoom
+	}
+	in.Buffer = append(make([]byte, room, room+len(frame)+room), frame...)
+	in.Data = slices.Clip(in.Buffer[room:])
+	return in
 }
 
 // frameQueue holds the frames for one card until the guest has buffers for them, so that the log
@@ -79,32 +87,38 @@ func (e *Engine) queueFrame(in event.Entry, now time.Time) {
 // deliverFrames gives the guest the frames that it has buffers for.
 func (e *Engine) deliverFrames(now time.Time) error {
 	for i := range e.frames {
-		if err := e.frames[i].deliver(e.m.Board, now, &e.Stats, e.input); err != nil {
+		if err := e.deliverQueue(&e.frames[i], now); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (q *frameQueue) deliver(b *board.Board, now time.Time, stats *Stats, input func(event.Entry) error) error {
+func (e *Engine) deliverQueue(q *frameQueue, now time.Time) error {
 	for len(q.waiting) > 0 {
 		f := &q.waiting[0]
 		h := offload.OfWord(f.ID)
-		switch fit := b.NetFits(h, f.Data); {
+		switch fit := e.m.Board.NetFits(h, f.Data); {
 		case fit == net.Never:
 			q.pop()
 		case now.Sub(f.came) > maxFrameWait:
 			q.pop()
-			stats.FramesLost.Add(1)
+			e.Stats.FramesLost.Add(1)
 		case fit == net.Later:
 			return nil
 		case fit == net.Finished:
 			q.split()
 		default:
 			if h.Large() {
-				stats.LargeFrames.Add(1)
+				e.Stats.LargeFrames.Add(1)
 			}
-			if err := input(q.pop().Entry); err != nil {
+			if e.primary != nil && e.primary.Log.Pending() >= longFrame {
+				e.markIfDue(now, false)
+				if err := e.sendLog(now); err != nil { // else the batch would be copied as it grows
+					return err
+				}
+			}
+			if err := e.input(q.pop().Entry); err != nil {
 				return err
 			}
 		}

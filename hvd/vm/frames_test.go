@@ -3,7 +3,6 @@ package vm
 import (
 	"bytes"
 	"net/netip"
-	"slices"
 	"testing"
 	"time"
 
@@ -164,6 +163,34 @@ func TestLargeFrameReachesEitherDriver(t *testing.T) {
 	}
 }
 
+// Each long frame is sent from the buffer that it came in, and the log is the same for that.
+func TestLongFramesAreLoggedInPlace(t *testing.T) {
+	var batches [][]byte
+	e, cards := twoCards(t, mergeable|net.Offloads, func(_ uint64, b []byte) { batches = append(batches, b) })
+	var inputs []event.Entry
+	for _, size := range []int{60_000, 30_000, 100, 50_000} {
+		inputs = append(inputs, FrameInput(offloadtest.TCP(remoteStation, cards[0].station, bytes.Repeat([]byte{byte(size)}, size))))
+		e.Input(inputs[len(inputs)-1])
+	}
+	deliverAt(t, e, time.Now())
+	if err := e.flush(time.Now(), true); err != nil || len(batches) != 3 {
+		t.Fatalf("%d batches, %v", len(batches), err)
+	}
+	for i, in := range inputs[:2] {
+		if &batches[i][bytes.Index(batches[i], in.Data)] != &in.Data[0] {
+			t.Errorf("frame %d was copied", i)
+		}
+	}
+	log, decoder := bytes.Join(batches, nil), event.NewDecoder(event.Base{})
+	for _, want := range inputs {
+		got, n, err := decoder.Next(log)
+		if err != nil || got.ID != want.ID || !bytes.Equal(got.Data, want.Data) {
+			t.Fatalf("the log has %v with %d bytes, want %d; %v", got.Kind, len(got.Data), len(want.Data), err)
+		}
+		log = log[n:]
+	}
+}
+
 // BenchmarkAtSizeReceive takes a TCP stream of text over a socket like the warden's to the guest's
 // ring and the log. The baseline does that for large frames and nothing else.
 func BenchmarkAtSizeReceive(b *testing.B) {
@@ -193,11 +220,11 @@ func BenchmarkAtSizeReceive(b *testing.B) {
 	}
 	for b.Loop() {
 		bare := measure(func() {
-			_ = e.primary.Input(FrameInput(h, buf))
+			_ = e.primary.Input(event.Entry{Kind: event.Offloaded, ID: h.Word(), Data: buf})
 			e.primary.Log.Take()
 		})
 		whole := measure(func() {
-			e.Input(FrameInput(h, slices.Clone(buf)))
+			e.Input(FrameInput(h, buf))
 			deliverAt(b, e, time.Now())
 			_ = e.flush(time.Now(), true)
 		})

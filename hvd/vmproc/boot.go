@@ -5,13 +5,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
-	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/offload"
 	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/vm"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -47,7 +47,7 @@ func (p guests) Boot(_ uint64, ready func(driver.Live, error)) (cancel func()) {
 func (p guests) Packet(frame []byte) {
 	if g := p.guest(); g != nil {
 		g.rim.framesIn.Add(1)
-		g.Input(event.Entry{Kind: event.Frame, Data: slices.Clone(frame)})
+		g.Input(vm.FrameInput(offload.Header{}, frame))
 	}
 }
 

@@ -2,6 +2,7 @@ package nativetest
 
 import (
 	"flag"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -12,13 +13,13 @@ import (
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
-var manyFlag = flag.Int("many", 64, "BenchmarkAtSizeManyGuests: how many")
+var manyFlag = flag.Int("many", min(64, 8*runtime.NumCPU()), "BenchmarkAtSizeManyGuests: how many")
 
 // BenchmarkAtSizeManyGuests cuts the power of a host that has all primaries. serving-ms is from the
 // first suspicion of any copy until the last guest has committed a write in a session from before;
 // the goal is 2 s. Clients repeat requests every modelguest.Repeat, through the lab's switch.
-// idle is the share of one core that the protected guests take before that. If that is more
-// than this computer has, they never all start: try fewer first.
+// idle is the share of one core that the protected guests take before that. With more than
+// this computer has they never all start, so 64 is the default only from 8 cores on.
 func BenchmarkAtSizeManyGuests(b *testing.B) {
 	ctx, pair := startHosts(b, pairlab.Config{Fast: true, Guests: *manyFlag})
 	guests := pair.Guests()
