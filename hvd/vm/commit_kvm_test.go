@@ -154,7 +154,9 @@ func (g *databases) measure(b *testing.B) {
 				g.passes(b, clients)
 			})
 			if exits != "" {
-				fmt.Printf("exits of %s with %d clients: %s\n", db.name, n, exits)
+				s := &g.e.Stats
+				fmt.Printf("exits of %s with %d clients: %s; so far %d promises, %d recalls, %d resyncs of %d bytes\n",
+					db.name, n, exits, s.Promises.Load(), s.Recalls.Load(), s.Resyncs.Load(), s.ResyncBytes.Load())
 			}
 		}
 	}

@@ -30,7 +30,7 @@ type kicker struct {
 
 	// mu keeps a stop that was meant for one run from hitting the next, which may be promised.
 	mu       sync.Mutex
-	promised bool
+	promised time.Duration // after how long a promised run is kicked; 0: this one isn't promised
 
 	running atomic.Bool
 	due     atomic.Int64 // host time (UnixNano) since when an input is due; 0: none known
@@ -66,8 +66,8 @@ func (k *kicker) ask() { k.asked.CompareAndSwap(0, time.Now().UnixNano()) }
 
 // enter is called before the guest runs; due is when the next timer is due. A
 // guest that makes exits gets what is overdue there, so only the time since the
-// last exit counts. A promised run is only kicked, after PromiseFor.
-func (k *kicker) enter(now, due time.Time, promised bool) {
+// last exit counts. A promised run is never asked to stop, only kicked.
+func (k *kicker) enter(now, due time.Time, promised time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.promised = promised
@@ -133,8 +133,8 @@ func (k *kicker) watch(e *Engine) {
 // waited since came (UnixNano).
 func (k *kicker) look(now, came int64, cfg *Config) (stop, kick bool) {
 	entered, due := k.entered.Load(), k.due.Load()
-	if k.promised {
-		return false, time.Duration(now-entered) >= cfg.PromiseFor
+	if k.promised > 0 {
+		return false, time.Duration(now-entered) >= k.promised
 	}
 	late := func(since int64) time.Duration { return time.Duration(now - max(since, entered)) }
 	stop = late(min(came, due)) >= cfg.StopAfter

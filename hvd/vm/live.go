@@ -254,8 +254,10 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 		due = e.late.next(e.clock.host(deadline))
 	}
 	e.unheard.note(e.m.Board)
-	promised := e.promises.made
-	e.promises.made = false
+	var promised time.Duration
+	if e.promises.made {
+		promised, e.promises.made = e.cfg.PromiseFor, false
+	}
 	e.kick.enter(now, due, promised)
 	var exit lockstep.Exit
 	var effects []board.Effect
@@ -266,7 +268,7 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 	} else if exit, err = e.m.Run(lockstep.Free); err == nil {
 		effects = e.m.TakeEffects()
 	}
-	if promised && err == nil && exit.Kind == lockstep.Async {
+	if promised > 0 && err == nil && exit.Kind == lockstep.Async {
 		exit, effects, lsn, err = e.recall(ctx)
 	}
 	if err != nil {

@@ -99,7 +99,7 @@ func (e *Engine) recall(ctx context.Context) (exit lockstep.Exit, effects []boar
 	}
 	for exit.Kind = lockstep.Async; exit.Kind == lockstep.Async && err == nil && ctx.Err() == nil; {
 		now := time.Now()
-		e.kick.enter(now, now, true)
+		e.kick.enter(now, now, e.cfg.KickAfter)
 		exit, effects, lsn, err = e.primary.Run(stop)
 		if exit.Kind == lockstep.Async && err == nil && !answer.Passed {
 			answer, err = e.askSecondary(ctx)

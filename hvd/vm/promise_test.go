@@ -145,10 +145,7 @@ func TestRecallAfterTheExitNeedsNoResync(t *testing.T) {
 func TestLongRunIsRecalled(t *testing.T) {
 	p := startPromised(t, func(_ *promisedPair, c *Config) { c.PromiseFor = time.Millisecond })
 	<-p.first.stopped
-	if err := p.primary.Do(t.Context(), func(*machine.Machine) error { p.primary.received = time.Time{}; return nil }); err != nil {
-		t.Fatal(err)
-	}
-	p.equal(t, 1, 1)
+	p.equal(t, 1, 0)
 }
 
 // Without an answer the primary goes on, and a secondary that was ahead finds that it differs.
