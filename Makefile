@@ -35,7 +35,7 @@ emulated := -p 1 -timeout 6h
 verbose := -v -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays native-matrix ci-hosts \
-	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo bench fuzz fuzz-briefly sim flips matrix \
+	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo bench bench-sizes fuzz fuzz-briefly sim flips matrix \
 	soak-pair soak-native soak-emulated soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
@@ -90,6 +90,7 @@ help-all: help
 	@echo 'make bench            benchmarks: log, link and iSCSI here, iSCSI against Linux, a guest in an emulated host by instructions;'
 	@echo '                      PROFILE=file writes where hvd spends them while it records;'
 	@echo '                      AGAINST=commit [ROUNDS=n] compares failovers with those of that commit, on one pair'
+	@echo 'make bench-sizes      the part of it about large guests, fast links and slow arrays, with a native pair'
 	@echo 'make kernel           rebuild image/kernel/vmlinuz'
 	@echo 'make firmware         take the guests'"'"' UEFI firmware anew from Debian'"'"'s package ovmf'
 
@@ -222,10 +223,17 @@ ifdef PROFILE
 else ifdef AGAINST
 	$(gotest) $(verbose) -run 'TestFailoverAgainst$$' ./image/boottest -against $(AGAINST) -rounds $(or $(ROUNDS),6)
 else
-	go test -run '^$$' -bench . -benchmem ./hvd/event ./ftlink/session ./ftlink/wire ./hvd/iscsi
+	go test -run '^$$' -bench . -skip AtSize -benchmem ./hvd/event ./ftlink/session ./ftlink/wire ./hvd/iscsi
+	$(MAKE) bench-sizes
 	go run ./image/initiators
 	go run ./image/bench
 endif
+
+# The pair's volume is in memory: else this computer's fsync is all that is measured.
+bench-sizes: packages
+	go test -p 1 -v -run 'TestScatteredWrites|TestStreamOfWrites|ZeroThin|TestResyncsAreSmall|TestSeedAtWireSpeed' ./hvd/{iscsi,trapset,vm}
+	go test -p 1 -run '^$$' -bench AtSize -benchtime 1x ./ftlink/session ./hvd/{driver,iscsi,machine,mem,vm}
+	TMPDIR=/dev/shm go test -run '^$$' -bench AtSize -benchtime 1x -timeout 1h $(native)
 
 image:
 	go run ./image build -o $(or $(OUT),duet.img) -netboot $(basename $(or $(OUT),duet.img)).efi

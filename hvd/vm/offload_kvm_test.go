@@ -6,11 +6,14 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestOffloads has Debian's driver send and receive large frames, and replays that.
 func TestOffloads(t *testing.T) {
-	recordReplay(t, tcgConfig(), func(ctx context.Context, rim *testRim, e *Engine) error {
+	cfg := tcgConfig()
+	cfg.TickGap = 32 * time.Millisecond // else a slow computer's guest only handles ticks
+	recordReplay(t, cfg, func(ctx context.Context, rim *testRim, e *Engine) error {
 		if err := serve(ctx, rim.guest); err != nil {
 			return err
 		}

@@ -153,6 +153,20 @@ func TestSeedBoundsLastRound(t *testing.T) {
 	}
 }
 
+// TestSeedAtWireSpeed has the figures of the manual's planning page.
+func TestSeedAtWireSpeed(t *testing.T) {
+	for _, link := range []float64{1100, 115} {
+		for _, gib := range []float64{16, 64, 256} {
+			c := seedModel{gib: gib, busy: gib / 2, writes: 50e3, link: link}
+			t.Run(c.name(), func(t *testing.T) {
+				if r := c.run(t); r.err != nil || r.left > maxLastPages || link > 1000 && r.stood > 0 {
+					t.Error("want a last round within its bound, and no brake at 10 Gbit/s")
+				}
+			})
+		}
+	}
+}
+
 func TestSeedBrakesOnlyAsNeeded(t *testing.T) {
 	for _, c := range []seedModel{{gib: 16, busy: 8, writes: 20e3, link: 200}, {gib: 16, busy: 0.02, writes: 1e6, link: 200}} {
 		if r := c.run(t); r.err != nil || r.stood > 0 {

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 )
@@ -19,6 +21,11 @@ var largeFlag = flag.Int("large", 8<<10, "BenchmarkAtSizeLargeGuest: its MiB; th
 // Afterwards the copy takes over and checks every page.
 func BenchmarkAtSizeLargeGuest(b *testing.B) {
 	const pagesPerSecond = 50_000
+	var host unix.Sysinfo_t
+	check(b, unix.Sysinfo(&host))
+	if need := uint64(*largeFlag) << 20 * 5 / 2; host.Totalram*uint64(host.Unit) < need {
+		b.Skipf("it takes %d GiB of memory: give -large fewer MiB", need>>30)
+	}
 	r := newRig(b, func(d *volume.Definition) { d.MemoryMiB = *largeFlag })
 	var cancel func()
 	r.ctx, cancel = context.WithTimeout(b.Context(), 5*hangs) // in a VM, new memory alone takes minutes
