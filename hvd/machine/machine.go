@@ -386,8 +386,8 @@ func (m *Machine) Kick() { m.core.Kick() }
 
 // DropKick forgets a Kick that no run has answered.
 func (m *Machine) DropKick() {
-	if m.cpu != nil {
-		m.cpu.TakeKick()
+	if c, ok := m.core.(interface{ TakeKick() bool }); ok {
+		c.TakeKick()
 	}
 }
 

@@ -78,6 +78,15 @@ func (c *pacedCore) exit(reason uint32) error {
 	return nil
 }
 
+func (c *pacedCore) TakeKick() bool {
+	select {
+	case <-c.kicked:
+		return true
+	default:
+		return false
+	}
+}
+
 func ring(bell chan struct{}) {
 	select {
 	case bell <- struct{}{}:

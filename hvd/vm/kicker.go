@@ -82,6 +82,16 @@ func (k *kicker) enter(now, due time.Time, promised time.Duration) {
 	}
 }
 
+// leave is called when a promised run has returned. A kick that came too late for it would end
+// the next run, with a resync.
+func (k *kicker) leave() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.promised = 0; k.kicked.Swap(true) { // and none comes until enter
+		k.m.DropKick()
+	}
+}
+
 // idle is called when the guest has halted: nothing to watch until enter.
 func (k *kicker) idle() {
 	if k.running.Swap(false) {

@@ -268,8 +268,10 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 	} else if exit, err = e.m.Run(lockstep.Free); err == nil {
 		effects = e.m.TakeEffects()
 	}
-	if promised > 0 && err == nil && exit.Kind == lockstep.Async {
-		exit, effects, lsn, err = e.recall(ctx)
+	if promised > 0 {
+		if e.kick.leave(); err == nil && exit.Kind == lockstep.Async {
+			exit, effects, lsn, err = e.recall(ctx)
+		}
 	}
 	if err != nil {
 		return e.final(ctx, err)

@@ -101,6 +101,7 @@ func (e *Engine) recall(ctx context.Context) (exit lockstep.Exit, effects []boar
 		now := time.Now()
 		e.kick.enter(now, now, e.cfg.KickAfter)
 		exit, effects, lsn, err = e.primary.Run(stop)
+		e.kick.leave()
 		if exit.Kind == lockstep.Async && err == nil && !answer.Passed {
 			answer, err = e.askSecondary(ctx)
 			e.m.CountAsWritten(answer.Pages)

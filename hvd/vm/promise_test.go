@@ -190,3 +190,14 @@ func TestEndInAPromisedRun(t *testing.T) {
 		}
 	}
 }
+
+func TestLateKickEndsNoOtherRun(t *testing.T) {
+	m, core := pacedMachine(t, board.Config{NoNet: true})
+	k, cfg := kicker{m: m, promised: time.Millisecond}, Config{StopAfter: time.Hour, KickAfter: time.Hour}
+	k.kicked.Store(true)
+	m.Kick()
+	k.leave()
+	if _, kick := k.look(int64(time.Second), 0, &cfg); kick || core.TakeKick() {
+		t.Error("the next run would end in a resync")
+	}
+}

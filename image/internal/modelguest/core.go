@@ -162,6 +162,8 @@ func (c *core) finishRead() {
 
 func (c *core) Kick() { c.kicked.Store(true) }
 
+func (c *core) TakeKick() bool { return c.kicked.Swap(false) }
+
 func (c *core) Ready() bool { return true }
 
 func (c *core) Interrupt(vector uint8) error {
