@@ -184,7 +184,7 @@ func (h *host) VM(_ context.Context, name string) (api.VM, error) {
 	return api.VM{
 		Name: "db", Role: "alone", Unprotected: true, Path: api.PathManagement, ClockNS: 1500e6, LinkMS: 0.4, EchoMS: 1.5,
 		Counters: api.Counters{Exits: 12, Ticks: 5, AtExit: 6, AtPoint: 2, LargeFramesIn: 3, LargeFramesOut: 4, FramesLost: 5, FramesDropped: 6},
-		VMState:  api.VMState{Offloads: true, MemoryCycleSeconds: 128},
+		VMState:  api.VMState{Offloads: true, MemoryCycleSeconds: 128, CopyPercent: 43, CopySecondsLeft: 70},
 		Locator:  "pmu", LocatorWhy: "the counters of this Zen passed the self-test",
 		MemoryMiB: 2048, MAC: "02:12:34:56:78:9a", Cmdline: "quiet",
 		Disks:    &[]api.Disk{{VM: "db", Name: "root", SizeBytes: 20 << 30, State: "partial", Doing: "importing", Percent: 23}},

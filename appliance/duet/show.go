@@ -149,6 +149,7 @@ func showVM(ctx context.Context, e env) error {
 		row(w, "runs here", "%s", yes(v.Live))
 		row(w, "state", "%s", state)
 		row(w, "protected", "%s", protection(v))
+		row(w, "transfer", "%s", transfer(v))
 		row(w, "link", "%s", detour(v.Path))
 		row(w, "unprotected", "%s", map[bool]string{true: "by a user, until duet vm protect " + v.Name}[v.Unprotected])
 		row(w, "epoch", "%d", v.Epoch)
@@ -204,6 +205,19 @@ func showVM(ctx context.Context, e env) error {
 				stamp(f.At), f.Cause, f.DetectionMS, f.ClaimMS, f.LiveMS, f.Reissued)
 		}
 	})
+}
+
+// transfer says how far a state transfer from this host is; "" if there is none.
+func transfer(v api.VM) string {
+	switch {
+	case v.CopyQueued:
+		return "waits for its turn"
+	case v.CopySecondsLeft > 0:
+		return fmt.Sprintf("%.0f %%, about %v left", v.CopyPercent, time.Duration(v.CopySecondsLeft)*time.Second)
+	case v.CopyPercent > 0:
+		return fmt.Sprintf("%.0f %%", v.CopyPercent)
+	}
+	return ""
 }
 
 func stamp(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05.000") }

@@ -21,9 +21,14 @@ import (
 // If neither comes, a second Recall has the secondary list the pages that it has written. The
 // primary's Resync has these as well, which undoes the run.
 //
-// A primary that hears nothing resyncs all the same. That is as safe as any divergence: effects
+// A primary that has to go on without an answer resyncs. That is as safe as any divergence: effects
 // leave by fingerprints, never by promises, and a copy that ran ahead is in a state that the guest
 // could have reached.
+
+// Recaller answers the Recall of the promise at a position.
+type Recaller interface {
+	Recall(pos uint64) error
+}
 
 // Promised reports whether the machine stands in a promised run, and the log ends there.
 func (s *Secondary[E]) Promised() bool {

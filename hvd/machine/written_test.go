@@ -36,7 +36,7 @@ func TestWrittenCountsOrEstimates(t *testing.T) {
 	want(30, m.tick(), m.tick(), m.tick())
 }
 
-// BenchmarkAtSizeResync packs the largest resync of hvd/trapset's TestResyncsAreSmallWhileTheyOccur:
+// BenchmarkAtSizeResync packs the largest resync that hvd/trapset allows while there are resyncs:
 // its bound, and a tick of 250,000 pages a second.
 func BenchmarkAtSizeResync(b *testing.B) {
 	const largest = trapset.FewPages + 1000

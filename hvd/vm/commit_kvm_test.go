@@ -27,11 +27,14 @@ const (
 	commitsEach, roundsEach = 128, 12
 )
 
-// BenchmarkCommit measures how long databases take for transactions that are on the disk when the client is told, with the guest
-// alone, and protected at both levels. It needs the guest of image/workload's BuildDatabases.
+// BenchmarkCommit measures how long databases take for transactions that are on the disk when the
+// client is told, with the guest alone and protected at both levels. It needs the guest of
+// image/workload's BuildDatabases.
 //
-// The secondary and the volume are computers of their own, so they take time here and no processor: an acknowledgement comes after linkTrip, at
-// level verified also after the time that the guest ran. A promised run begins there when its promise has arrived. Clients are connections of this process, whose work counts little.
+// The secondary and the volume are computers of their own, so they take time here and no processor:
+// an acknowledgement comes after linkTrip, at level verified also after the time that the guest
+// ran. A promised run begins there when its promise has arrived. Clients are connections of this
+// process, whose work counts little.
 func BenchmarkCommit(b *testing.B) {
 	volume, secondary := newRemote(b), newRemote(b) // before the guest, so that they outlive it
 	guest := &databases{worker: startWorker(b, "redis-cli config set appendfsync always; /soak/databases"), secondary: secondary}

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// maxFrameBytes bounds the frames that wait for buffers, of all cards together. Linux lets a TCP
-	// connection have 6 MiB under way.
+	// maxFrameBytes bounds the frames that wait for buffers, of all cards together. Linux lets a
+	// TCP connection have 6 MiB under way.
 	maxFrameBytes = 8 << 20
 	// maxFrameWait keeps an interface that comes up from getting stale frames.
 	maxFrameWait = 2 * time.Second

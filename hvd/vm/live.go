@@ -268,6 +268,9 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 	} else if exit, err = e.m.Run(lockstep.Free); err == nil {
 		effects = e.m.TakeEffects()
 	}
+	if e.cfg.Promises && e.points() {
+		e.promises.running(time.Since(now), e.m.Harvests())
+	}
 	if promised > 0 {
 		if e.kick.leave(); err == nil && exit.Kind == lockstep.Async {
 			exit, effects, lsn, err = e.recall(ctx)

@@ -36,16 +36,19 @@ const (
 	// After a frame for the guest, runs are promised for so many times PromiseFor, and for the
 	// longer time while the guest hasn't answered.
 	afterFrame, untilAnswer = 2, 10
-	// recallPatience is how many times MaxLag the primary waits for the answer.
-	recallPatience = 5
 )
 
 // promises is what an engine remembers of them.
 type promises struct {
-	answers  chan Recalled
-	after    time.Time // none is made before
-	made     bool      // for the run that is next
-	recalled uint64    // of a secondary: the position of the last Recall, plus 1
+	answers chan Recalled
+	after   time.Time // none is made before
+	made    bool      // for the run that is next
+	// Of a primary: for how long the guest has run since the last harvest, and before that one.
+	ran, ranBefore time.Duration
+	harvests       uint64
+
+	waitsAt  uint64 // of a secondary: the position at which it has run ahead for long enough, plus 1
+	recalled uint64 // of a secondary: the position of the last Recall, plus 1
 }
 
 // mayPromise reports whether the next run is worth a message: a client probably waits for it.
@@ -58,6 +61,10 @@ func (e *Engine) mayPromise(now time.Time) bool {
 		window = untilAnswer * e.cfg.PromiseFor
 	}
 	if now.Sub(e.received) > window || e.m.Written() > maxPromisedPages {
+		return false
+	}
+	// A host that finds points counts no writes, and its estimate doesn't know of a new burst.
+	if p := &e.promises; e.points() && p.ran > 2*p.ranBefore+window {
 		return false
 	}
 	e.gateMu.Lock()
@@ -90,20 +97,19 @@ func (e *Engine) promise(now time.Time) error {
 // After Async, the machine counts the secondary's pages as written.
 func (e *Engine) recall(ctx context.Context) (exit lockstep.Exit, effects []board.Effect, lsn uint64, err error) {
 	e.Stats.Recalls.Add(1)
-	ctx, cancel := context.WithTimeout(ctx, recallPatience*e.cfg.MaxLag)
-	defer cancel()
-	answer, err := e.askSecondary(ctx)
+	patient := e.patience(ctx)
+	answer, err := e.askSecondary(ctx, patient)
 	stop := uint64(lockstep.Free)
 	if !answer.Passed {
 		stop = max(answer.Traps, e.m.TrapCount()) + 1
 	}
-	for exit.Kind = lockstep.Async; exit.Kind == lockstep.Async && err == nil && ctx.Err() == nil; {
+	for exit.Kind = lockstep.Async; exit.Kind == lockstep.Async && err == nil && patient(); {
 		now := time.Now()
 		e.kick.enter(now, now, e.cfg.KickAfter)
 		exit, effects, lsn, err = e.primary.Run(stop)
 		e.kick.leave()
 		if exit.Kind == lockstep.Async && err == nil && !answer.Passed {
-			answer, err = e.askSecondary(ctx)
+			answer, err = e.askSecondary(ctx, patient)
 			e.m.CountAsWritten(answer.Pages)
 			break
 		}
@@ -111,8 +117,20 @@ func (e *Engine) recall(ctx context.Context) (exit lockstep.Exit, effects []boar
 	return exit, effects, lsn, err
 }
 
-// askSecondary sends a Recall, and waits for the answer until ctx ends.
-func (e *Engine) askSecondary(ctx context.Context) (Recalled, error) {
+// patience returns a function that reports whether a recall may go on. To give it up may cost the
+// VM its secondary, so only the protocol sets a limit: it ends the log of a dead one by Do.
+func (e *Engine) patience(ctx context.Context) func() bool {
+	var wanted time.Time // since when a Do waits
+	return func() bool {
+		if wanted.IsZero() && len(e.do) > 0 {
+			wanted = time.Now()
+		}
+		return ctx.Err() == nil && (wanted.IsZero() || time.Since(wanted) < e.cfg.MaxLag)
+	}
+}
+
+// askSecondary sends a Recall, and waits for the answer while it is patient.
+func (e *Engine) askSecondary(ctx context.Context, patient func() bool) (Recalled, error) {
 	begun, pos := time.Now(), e.m.Position()
 	e.primary.Log.Input(event.Entry{Pos: pos, Kind: event.Recall})
 	if err := e.sendLog(begun); err != nil {
@@ -123,16 +141,27 @@ func (e *Engine) askSecondary(ctx context.Context) (Recalled, error) {
 		e.late.stood(time.Since(begun))
 		e.promises.putOff(time.Since(begun))
 	}()
-	for {
+	look := time.NewTicker(fullWait)
+	defer look.Stop()
+	for patient() {
 		select {
 		case r := <-e.promises.answers:
 			if r.Position == pos {
 				return r, nil
 			}
+		case <-look.C:
 		case <-ctx.Done():
-			return Recalled{}, nil
 		}
 	}
+	return Recalled{}, nil
+}
+
+// running counts the time of a run, after so many harvests.
+func (p *promises) running(took time.Duration, harvests uint64) {
+	if harvests != p.harvests {
+		p.harvests, p.ranBefore, p.ran = harvests, p.ran, 0
+	}
+	p.ran += took
 }
 
 // putOff keeps recalls and their resyncs, one of which has taken so long, to little of the time.
@@ -149,8 +178,15 @@ func (e *Engine) Recalled(r Recalled) {
 	}
 }
 
-// answerRecall is the secondary's side of the Recall at a position.
-func (e *Engine) answerRecall(to Answerer, pos uint64) (err error) {
+// recaller is the secondary's side of a recall.
+type recaller struct {
+	e  *Engine
+	to Answerer
+}
+
+// Recall implements lockstep.Recaller.
+func (c recaller) Recall(pos uint64) (err error) {
+	e := c.e
 	r := Recalled{Position: pos, Passed: e.m.Position() > pos, Traps: e.m.TrapCount()}
 	second := e.promises.recalled == pos+1
 	if e.promises.recalled = pos + 1; second {
@@ -159,11 +195,12 @@ func (e *Engine) answerRecall(to Answerer, pos uint64) (err error) {
 		}
 		r.Pages = r.Pages[:min(len(r.Pages), maxRecalledPages)]
 	}
-	to.Recalled(r)
+	c.to.Recalled(r)
 	return nil
 }
 
-// runAhead makes a promised run, unless the feed has news. News that can't wait kick the guest.
+// runAhead makes a promised run, unless the feed has news. News that can't wait kick the guest, and
+// so does a timer: if the Recall is late, the lead mustn't grow beyond what an answer can list.
 func (e *Engine) runAhead(s *lockstep.Secondary[board.Effect], seen uint64) error {
 	f := &e.feed
 	f.mu.Lock()
@@ -175,7 +212,11 @@ func (e *Engine) runAhead(s *lockstep.Secondary[board.Effect], seen uint64) erro
 	if !quiet {
 		return nil
 	}
+	pos, limit := e.m.Position(), time.AfterFunc(2*e.cfg.PromiseFor, f.interrupt)
 	err := s.RunAhead()
+	if !limit.Stop() {
+		e.promises.waitsAt = pos + 1
+	}
 	f.mu.Lock()
 	f.kick = nil
 	f.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/locate"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
 )
@@ -19,6 +20,7 @@ type promisedPair struct {
 	primary, secondary *Engine
 	first, second      *pacedCore
 	mute               bool // the secondary doesn't answer
+	impatient          bool // it runs ahead only for a moment
 	replayed, ended    chan error
 	stop               context.CancelFunc
 }
@@ -38,7 +40,11 @@ func startPromised(t *testing.T, change func(*promisedPair, *Config)) *promisedP
 	if change != nil {
 		change(p, &cfg)
 	}
-	p.primary, p.secondary = New(a, discard{}, cfg), New(b, discard{}, cfg)
+	p.primary = New(a, discard{}, cfg)
+	if p.impatient {
+		cfg.PromiseFor = time.Millisecond
+	}
+	p.secondary = New(b, discard{}, cfg)
 	p.primary.received = time.Now().Add(time.Hour) // a client waits
 	ctx, stop := context.WithCancel(t.Context())
 	p.stop = stop
@@ -142,18 +148,57 @@ func TestRecallAfterTheExitNeedsNoResync(t *testing.T) {
 	p.equal(t, 1, 0)
 }
 
+// The primary may need longer for the run than any limit of its own.
+func TestRecallAfterTheExitIsPatient(t *testing.T) {
+	p := startPromised(t, func(_ *promisedPair, c *Config) { c.MaxLag = time.Nanosecond })
+	p.second.step(runPages)
+	p.recall()
+	for range runPages - 1 {
+		p.first.step(1)
+		p.recall()
+	}
+	p.first.step(1)
+	p.equal(t, 1, 0)
+}
+
+func TestSecondaryWaitsForALateRecall(t *testing.T) {
+	p := startPromised(t, func(p *promisedPair, _ *Config) { p.impatient = true })
+	<-p.second.stopped
+	p.equal(t, 0, 0)
+}
+
+func TestBurstIsNotPromisedWithPoints(t *testing.T) {
+	m, _ := pacedMachine(t, board.Config{NoNet: true})
+	e := New(m, discard{}, Config{Promises: true, Locator: locate.Locator{Method: locate.ByStep}})
+	if err := e.Lead(func(uint64, []byte) {}, false); err != nil {
+		t.Fatal(err)
+	}
+	e.received = time.Now()
+	for harvests, c := range []struct {
+		ran  time.Duration
+		want bool
+	}{{time.Millisecond, true}, {100 * time.Millisecond, false}, {150 * time.Millisecond, true}} {
+		if e.promises.running(c.ran, uint64(harvests)); e.mayPromise(e.received) != c.want {
+			t.Errorf("after %v of work: promised %t", c.ran, !c.want)
+		}
+	}
+}
+
 func TestLongRunIsRecalled(t *testing.T) {
 	p := startPromised(t, func(_ *promisedPair, c *Config) { c.PromiseFor = time.Millisecond })
 	<-p.first.stopped
 	p.equal(t, 1, 0)
 }
 
-// Without an answer the primary goes on, and a secondary that was ahead finds that it differs.
+// Without an answer the primary goes on only when it is needed, and
+// a secondary that was ahead finds that it differs.
 func TestRecallWithoutAnswer(t *testing.T) {
 	p := startPromised(t, func(p *promisedPair, c *Config) { p.mute, c.MaxLag = true, 10*time.Millisecond })
 	p.second.step(3)
 	p.recall()
-	p.first.step(runPages)
+	if err := p.primary.Do(t.Context(), func(*machine.Machine) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
 	if err := <-p.replayed; !errors.Is(err, lockstep.ErrDiverged) {
 		t.Errorf("the replay ended with %v", err)
 	}

@@ -30,6 +30,12 @@ func (f *feed) tell(urgent bool) {
 	f.bell.ring()
 }
 
+func (f *feed) interrupt() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.tell(true)
+}
+
 func (f *feed) told() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -167,7 +173,7 @@ func (e *Engine) Replay(ctx context.Context, base event.Base, ack func(received,
 	if p := e.prefetch; p != nil {
 		s.Log.Resolve = p.resolve
 		if to, ok := p.src.(Answerer); ok {
-			s.Recalled = func(pos uint64) error { return e.answerRecall(to, pos) }
+			s.Recaller = recaller{e, to}
 		}
 		defer p.end()
 	}
@@ -217,7 +223,7 @@ func (e *Engine) execute(ctx context.Context, s *lockstep.Secondary[board.Effect
 			case over || err != nil:
 				return err
 			case more:
-			case s.Recalled != nil && s.Promised():
+			case s.Recaller != nil && s.Promised() && e.promises.waitsAt != e.m.Position()+1:
 				if err := e.runAhead(s, seen); err != nil {
 					return e.replayEnds(s, err, ack)
 				}

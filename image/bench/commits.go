@@ -24,7 +24,7 @@ const passed = "passed-ns/op"
 // busy is the part of that time in which the host's processor works. Where it is 1, only fewer instructions make commits faster.
 func busy(f figures) string { return ratio(f["cpu-ns/op"], f[passed]) }
 
-// commits shows how fast databases commit: transactions a second, as a ratio to the unprotected guest.
+// commits shows transactions a second, as a ratio to those of the unprotected guest.
 func commits(list []result) string {
 	measured := map[string]map[string]figures{} // by row and way
 	var rows []string

@@ -101,6 +101,7 @@ func Of(f Facts) api.Status {
 		if c := f.there(v.Name); c != nil {
 			lag, v.Address, v.ClockBehindSeconds = c.LagMS, c.Address, c.ClockBehindSeconds
 			v.Waits, v.Hung, v.Up, v.UpSeconds, v.NotUpReason = c.Waits, c.Hung, c.Up, c.UpSeconds, c.NotUpReason
+			v.Offloads, v.MemoryCycleSeconds = c.Offloads, c.MemoryCycleSeconds
 			if d.is != protected { // else the partner's word is out of date
 				v.CopyPercent, v.CopySecondsLeft, v.CopyQueued = c.CopyPercent, c.CopySecondsLeft, c.CopyQueued
 			}

@@ -94,7 +94,7 @@ func TestCheckFinishesAllButTCP(t *testing.T) {
 	}
 }
 
-// FuzzCheck: whatever passes leaves the kernel nothing to write but TCP's checksum, and can be split.
+// FuzzCheck: what passes leaves the kernel nothing to write but TCP's checksum, and can be split.
 func FuzzCheck(f *testing.F) {
 	for _, address := range []string{"192.0.2.1", "2001:db8::1"} {
 		h, frame := tcp(address, 1500)

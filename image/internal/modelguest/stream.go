@@ -4,8 +4,8 @@ import "bytes"
 
 const (
 	sendBuffers, sendBuffer = 64, 64 << 10 // at streamAt
-	// streamBatch is how many bytes the guest moves between two exits: Linux would have a system call
-	// for each buffer of an application's. Inputs that wait longer for an exit take a resync.
+	// streamBatch is how many bytes the guest moves between two exits: Linux would have a system
+	// call for each buffer. Inputs that wait longer for an exit take a resync.
 	streamBatch = 2 * LargeFrame
 )
 

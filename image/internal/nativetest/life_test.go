@@ -75,6 +75,22 @@ func TestBusyGuest(t *testing.T) {
 	}
 }
 
+// TestRecall asks a guest that never halts, so that its promised runs are recalled. A recall
+// without an answer would end with the secondary being dropped.
+func TestRecall(t *testing.T) {
+	ctx, pair := startPair(t, pairlab.Config{})
+	before, err := pair.VM(ctx, "a")
+	check(t, err)
+	after := until(ctx, t, pair, "a", "two recalls", func(vm api.VM) bool {
+		check(t, pair.SetLoad(ctx, modelguest.Load{Spin: modelguest.Traps}))
+		return vm.Counters.Recalls >= 2
+	})
+	if after.Epoch != before.Epoch {
+		t.Errorf("%s has become %s", pairlab.Describe(before, nil), pairlab.Describe(after, nil))
+	}
+	checkNoDivergence(ctx, t, pair)
+}
+
 // TestRebootAndPowerOff has a protected guest restart by itself, and then switch itself off.
 func TestRebootAndPowerOff(t *testing.T) {
 	t.Parallel()
