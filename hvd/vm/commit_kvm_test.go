@@ -65,8 +65,9 @@ type transaction func(n int) error
 // servers are the guest's databases. open makes the nth client of a connection.
 var servers = []struct {
 	name, port string
+	times      int // the usual number of transactions: Redis' groups vary much, and are cheap
 	open       func(conn net.Conn, n int) (transaction, error)
-}{{"redis", "6379", openRedis}, {"sqlite", "5433", openSQLite}, {"postgres", "5432", openPostgres}}
+}{{"redis", "6379", 6, openRedis}, {"sqlite", "5433", 1, openSQLite}, {"postgres", "5432", 1, openPostgres}}
 
 // clientCounts are how many clients commit at once.
 var clientCounts = []int{1, 8, 32}
@@ -154,7 +155,7 @@ func (g *databases) measure(b *testing.B) {
 				clients := g.clients[db.name][:n]
 				const warmUp = commitsEach / 4
 				exits = g.exits(b, warmUp, func() { commitAll(b, clients, warmUp) })
-				g.passes(b, clients)
+				g.passes(b, clients, db.times*max(commitsEach, roundsEach*n))
 			})
 			if exits != "" {
 				s := &g.e.Stats
@@ -183,7 +184,7 @@ func commitAll(b *testing.B, clients []transaction, total int) {
 }
 
 // passes measures the time that passes for a transaction, and how often the volume and the secondary are asked for it.
-func (g *databases) passes(b *testing.B, clients []transaction) {
+func (g *databases) passes(b *testing.B, clients []transaction, total int) {
 	volume, recalls := g.rim.remote.Load(), g.e.Stats.Recalls.Load()
 	err := g.e.Do(g.ctx, func(m *machine.Machine) error {
 		if g.exited != nil {
@@ -197,7 +198,6 @@ func (g *databases) passes(b *testing.B, clients []transaction) {
 	g.tally(b, func() int {
 		n, begun, commands, batches := 0, time.Now(), volume.asked.Load(), g.secondary.asked.Load()
 		for b.Loop() {
-			total := max(commitsEach, roundsEach*len(clients))
 			commitAll(b, clients, total)
 			n += total
 		}

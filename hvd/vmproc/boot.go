@@ -10,7 +10,6 @@ import (
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/internal/offload"
-	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/vm"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -68,12 +67,11 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 		}
 		fill = func(g *guest) error { return loadKernel(g, image, def) }
 	}
-	processor, err := p.processor(def)
+	hw, err := p.hardware(ctx, def)
 	if err != nil {
 		return nil, err
 	}
 	p.spare.take(0) // no state transfer will come to what boots
-	hw := hardware{p.shapes(ctx), processor, processor != nil && p.outside().Partner.Machine >= machine.WireSpeed}
 	g, err := p.newGuest(nil, hw, def)
 	if err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/usage"
 	"github.com/duet-ft/duet/hvd/vcpu"
+	"github.com/duet-ft/duet/hvd/vdisk"
 	"github.com/duet-ft/duet/hvd/vm"
 )
 
@@ -56,6 +57,7 @@ func (p *Process) surround(g *guest) *guest {
 	g.p = p
 	g.ctx, g.cancel = context.WithCancel(context.WithoutCancel(p.life))
 	g.rim = newRim(p, g)
+	g.rim.disks.LongEpochs = g.made.Version() >= machine.WireSpeed && len(g.made.Board.Disks) <= vdisk.LongEpochDisks
 	return g
 }
 

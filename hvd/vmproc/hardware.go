@@ -1,6 +1,7 @@
 package vmproc
 
 import (
+	"context"
 	"crypto/rand"
 	"net"
 	"time"
@@ -20,6 +21,16 @@ type hardware struct {
 	shapes    []blk.Shape // of its disks
 	processor *vcpu.Processor
 	offloads  bool // and all else of machine.WireSpeed
+}
+
+// hardware is that of a guest that starts now: the newest that the partner can run, too.
+func (p *Process) hardware(ctx context.Context, def volume.Definition) (hardware, error) {
+	processor, err := p.processor(def)
+	if err != nil {
+		return hardware{}, err
+	}
+	offloads := processor != nil && p.outside().Partner.Machine >= machine.WireSpeed
+	return hardware{p.shapes(ctx), processor, offloads}, nil
 }
 
 // newGuest makes a machine with that memory, or with empty memory for nil. def is the newest

@@ -8,6 +8,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/kvm"
@@ -82,5 +83,31 @@ func TestMissedPoint(t *testing.T) {
 	}
 	if told := g.p.news.list(); len(told) != 1 || told[0].Reason != api.ReasonPointMissed || g.p.news.diverged != 0 {
 		t.Errorf("%+v", told)
+	}
+}
+
+// Both copies must end their epochs alike, and a host of an earlier release knows only short ones.
+func TestLongEpochsComeWithVersion5(t *testing.T) {
+	for _, c := range []struct {
+		offloads bool
+		disks    int
+		want     bool
+	}{{true, 1, true}, {false, 1, false}, {true, board.MaxDisks, false}} {
+		made := machine.Config{Board: board.Config{Offloads: c.offloads, Disks: make([]board.Disk, c.disks)}}
+		if g := (&Process{life: t.Context()}).surround(&guest{made: made}); g.rim.disks.LongEpochs != c.want {
+			t.Errorf("%+v", c)
+		}
+	}
+}
+
+func TestOffloadsNeedThePartner(t *testing.T) {
+	p := withAES(t)
+	for partner, want := range map[int]bool{machine.WholeProcessor: false, machine.WireSpeed: true} {
+		if err := hostcfg.StorePartner(wardenOf(p).HostConfig, *p.host.Peer, hostcfg.Abilities{Machine: partner}); err != nil {
+			t.Fatal(err)
+		}
+		if hw, err := p.hardware(t.Context(), p.def); err != nil || hw.offloads != want {
+			t.Errorf("beside a partner of version %d: %+v, %v", partner, hw, err)
+		}
 	}
 }
