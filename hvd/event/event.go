@@ -105,26 +105,33 @@ const (
 
 // The rare kinds, whose tag is a byte longer.
 const (
-	Digest    Kind = 16 + iota // Data is a digest of the state at Pos, to be compared
-	DiskRef                    // as DiskDone, but Data only says which blocks were read
-	Point                      // the guest was stopped after Count branches, at RIP
-	Answers                    // from here on the disks answer requests as ID says, a blk.Answers
-	Written                    // the volume has the first ID changes that the guest was told of since the log began (hvd/writecache)
-	Key                        // a key was pressed or let go; ID is as KeyOf makes it
-	Pointer                    // the pointer was moved or clicked; ID is as PointerOf makes it
-	Patch                      // the kernel that the guest has just started is changed in memory, as Data says
-	Announce                   // the guest is asked to tell the network where it is
-	Offloaded                  // a Frame that still needs a checksum or segmentation; ID says what
-	Promise                    // the guest runs from Pos to its next own exit, unless a Recall comes; see hvd/lockstep
-	Recall                     // the primary wants to stop the guest in that run after all
-	// Kinds is above every kind.
+	Digest   Kind = 16 + iota // Data is a digest of the state at Pos, to be compared
+	DiskRef                   // as DiskDone, but Data only says which blocks were read
+	Point                     // the guest was stopped after Count branches, at RIP
+	Answers                   // from here on the disks answer requests as ID says, a blk.Answers
+	Written                   // the volume has the first ID changes that the guest was told of since the log began (hvd/writecache)
+	Key                       // a key was pressed or let go; ID is as KeyOf makes it
+	Pointer                   // the pointer was moved or clicked; ID is as PointerOf makes it
+	Patch                     // the kernel that the guest has just started is changed in memory, as Data says
+	Announce                  // the guest is asked to tell the network where it is
+	// Kinds is above every kind that machines up to version 4 take. It keeps its value because it
+	// is the length of exported arrays. Use AllKinds for a table that any entry may index.
 	Kinds
+)
+
+// The kinds of machine version 5.
+const (
+	Offloaded = Kinds + iota // a Frame that still needs a checksum or segmentation; ID says what
+	Promise                  // the guest runs from Pos to its next own exit; see hvd/lockstep
+	Recall                   // the primary wants to stop the guest in that run after all
+	// AllKinds is above every kind.
+	AllKinds
 )
 
 // extended is the first of the rare kinds.
 const extended = 16
 
-var names = [Kinds]string{
+var names = [AllKinds]string{
 	Time: "time", Deadline: "deadline", Frame: "frame", DiskDone: "disk-done", Vsock: "vsock",
 	VsockReset: "vsock-reset", Console: "console", Power: "power", Stop: "stop", Resync: "resync",
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
@@ -134,7 +141,7 @@ var names = [Kinds]string{
 
 // String is the kind's name.
 func (k Kind) String() string {
-	if k < Kinds && names[k] != "" {
+	if k < AllKinds && names[k] != "" {
 		return names[k]
 	}
 	return fmt.Sprintf("kind(%d)", uint8(k))

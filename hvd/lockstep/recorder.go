@@ -15,7 +15,8 @@ type Recorder struct {
 	marked   uint64 // LSN behind the last Mark; 0: none yet
 	markedAt uint64 // its position
 
-	// Counts by kind of entry, and their bytes, since NewRecorder.
+	// Counts by kind of entry, and their bytes, since NewRecorder. An Offloaded entry counts as a
+	// Frame, and a Promise or Recall as a Mark.
 	Entries [event.Kinds]uint64
 	Bytes   [event.Kinds]uint64
 }
@@ -66,6 +67,12 @@ func (r *Recorder) Resync(pos uint64, capture func([]byte) ([]byte, error)) (int
 }
 
 func (r *Recorder) count(k event.Kind, bytes int) {
+	switch k {
+	case event.Offloaded:
+		k = event.Frame
+	case event.Promise, event.Recall:
+		k = event.Mark
+	}
 	r.lsn += uint64(bytes)
 	r.Entries[k]++
 	r.Bytes[k] += uint64(bytes)

@@ -117,7 +117,7 @@ func TestWaitingFramesAreBounded(t *testing.T) {
 		e.Input(FrameInput(offloadtest.TCP(remoteStation, cards[0].station, make([]byte, 60_000))))
 		deliverAt(t, e, now)
 	}
-	logged, waiting := e.primary.Log.Entries[event.Offloaded], uint64(len(e.frames[0].waiting))
+	logged, waiting := e.primary.Log.Entries[event.Frame], uint64(len(e.frames[0].waiting))
 	if e.frames[0].bytes > maxFrameBytes/2 || waiting == 0 || logged+waiting+e.Stats.FramesLost.Load() != sent {
 		t.Errorf("%d frames are logged, %d wait, %d are lost", logged, waiting, e.Stats.FramesLost.Load())
 	}

@@ -25,8 +25,6 @@ var exempt = regexp.MustCompile(`^(image|hvd/(vmproc|vm|sim|daemon|playback))(/|
 var counters = []string{
 	"appliance/release.Number", "appliance/release.Version", "appliance/release.Floor", "appliance/release.KeyFloor",
 	"ftlink/wire.Version", "hvd/api.Release", "hvd/boot/ovmf.Version", "hvd/event.Kinds", "hvd/machine.Version",
-	// Arrays of length event.Kinds: a program that indexes them by kind needs them to grow with it.
-	"hvd/lockstep.Recorder.Bytes", "hvd/lockstep.Recorder.Entries",
 }
 
 func main() {
