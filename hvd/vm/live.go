@@ -284,8 +284,12 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 	case lockstep.Pointed:
 		e.Stats.Points.Add(1)
 	case lockstep.Async:
+		begun := time.Now()
 		if err := e.interrupted(); err != nil {
 			return err
+		}
+		if promised > 0 && e.points() { // without the promise it would have been a point
+			e.promises.putOff(time.Since(begun))
 		}
 	}
 	return e.effects(effects, lsn)
@@ -344,7 +348,6 @@ func (e *Engine) interrupted() error {
 	e.Stats.Resyncs.Add(1)
 	e.Stats.ResyncBytes.Add(uint64(size))
 	e.kick.cost(time.Since(begun))
-	e.promises.putOff(time.Since(begun))
 	if size < maxBatch {
 		return nil
 	}

@@ -164,7 +164,7 @@ func (p *promises) running(took time.Duration, harvests uint64) {
 	p.ran += took
 }
 
-// putOff keeps recalls and their resyncs, one of which has taken so long, to little of the time.
+// putOff delays the next promise in proportion to the time that the last one has cost.
 func (p *promises) putOff(took time.Duration) {
 	const most = 5 * time.Second
 	p.after = time.Now().Add(min(most, max(0, time.Until(p.after))+kickShare*took))

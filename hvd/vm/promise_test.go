@@ -184,6 +184,25 @@ func TestBurstIsNotPromisedWithPoints(t *testing.T) {
 	}
 }
 
+func TestOrdinaryResyncDelaysNoPromise(t *testing.T) {
+	m, core := pacedMachine(t, board.Config{NoNet: true})
+	e := New(m, discard{}, Config{Promises: true})
+	if err := e.Lead(func(uint64, []byte) {}, false); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		core.step(1)
+		core.Kick()
+		<-core.stopped
+	}()
+	if err := e.run(t.Context(), time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	if resyncs := e.Stats.Resyncs.Load(); resyncs != 1 || !e.promises.after.IsZero() {
+		t.Errorf("after %d resyncs, promises wait until %v", resyncs, e.promises.after)
+	}
+}
+
 func TestLongRunIsRecalled(t *testing.T) {
 	p := startPromised(t, func(_ *promisedPair, c *Config) { c.PromiseFor = time.Millisecond })
 	<-p.first.stopped
