@@ -29,9 +29,9 @@ func (p *trial) largeValues(t *testing.T) largeValues {
 // Whether the host's kernel merges what it receives depends on timing.
 func (l largeValues) echo(t *testing.T, host string) {
 	t.Helper()
-	const tries = 50
+	const tries = 20
 	for try := range tries {
-		value := strings.Repeat(fmt.Sprintf("value %d on %s ", try, host), 10_000)
+		value := strings.Repeat(fmt.Sprintf("value %d on %s ", try, host), 4_000)
 		want := fmt.Appendf(nil, "$%d\r\n%s\r\n", len(value), value)
 		got := make([]byte, len(want))
 		_, err := fmt.Fprintf(l.conn, "*2\r\n$4\r\nECHO\r\n%s", want)

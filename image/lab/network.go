@@ -100,7 +100,7 @@ func newNetwork(dir string, cfg *types.Configuration, loopback ...string) (*Netw
 	n.ports = append(n.ports, port)
 	go func() {
 		defer close(n.served)
-		_ = stack.AcceptQemu(ctx, conn) // ends when the port is closed
+		_ = stack.AcceptQemu(ctx, countingIDs{conn, map[uint16]uint16{}}) // ends when the port is closed
 	}()
 	return n, nil
 }
