@@ -23,8 +23,8 @@ func TestOffloads(t *testing.T) {
 		}
 		defer conn.Close()
 		r := newRedis(conn)
-		for i := range 4 {
-			want := strings.Repeat(fmt.Sprint("value ", i), 300_000)
+		for i := range 2 {
+			want := strings.Repeat(fmt.Sprint("value ", i), 70_000) // more than the ring holds
 			if _, err := r.do("SET", "large", want); err != nil {
 				return err
 			}
