@@ -48,7 +48,7 @@ func (g *guest) Referred(disk int, id uint64) ([]byte, bool) {
 	return g.Engine.Referred(disk, id)
 }
 
-// Recalled implements vm.Answerer. Without an answer the primary goes on after a while.
+// Recalled implements vm.Answerer. Without an answer the primary waits until its log is ended.
 func (s source) Recalled(r vm.Recalled) {
 	if f, err := (wire.Control{Recalled: new(wire.Recalled(r))}).Frame(); err == nil {
 		_ = s.Stream().Send(f) // a stream that broke shows elsewhere
