@@ -21,7 +21,10 @@ func startTarget(t *testing.T, cfg target.Config) *target.Target {
 	return startBy(t, target.Start, cfg)
 }
 
-func startBy(t *testing.T, start func(context.Context, target.Config) (*target.Target, error), cfg target.Config) *target.Target {
+// StartBy is startBy for the tests in package iscsi_test.
+var StartBy = startBy
+
+func startBy(t testing.TB, start func(context.Context, target.Config) (*target.Target, error), cfg target.Config) *target.Target {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("-short: no real target")

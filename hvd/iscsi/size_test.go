@@ -3,7 +3,6 @@ package iscsi_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -213,17 +212,7 @@ func TestZeroThinInPieces(t *testing.T) {
 // realSession starts a real target, and logs in.
 func realSession(t testing.TB, start func(context.Context, target.Config) (*target.Target, error), cfg target.Config) *iscsi.Session {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("-short: no real target")
-	}
-	cfg.Dir = t.TempDir()
-	tg, err := start(t.Context(), cfg)
-	if errors.Is(err, target.ErrMissing) || errors.Is(err, target.ErrTgtMissing) || errors.Is(err, target.ErrNotRoot) {
-		t.Skip(err)
-	} else if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { tg.Stop() })
+	tg := iscsi.StartBy(t, start, cfg)
 	s, err := iscsi.Dial(t.Context(), iscsi.Config{
 		Portal: tg.Portal(), Target: tg.IQN(), LUN: uint64(tg.LUN()), Initiator: "iqn.2024-01.org.duet-ft:size",
 	})

@@ -11,7 +11,7 @@ import (
 
 // tend ends a target with its test. Until then, it starts the target again if that ends by itself, as a computer's service manager does. Debian's
 // tgtd ends now and then when connections are cut; with other targets, that fails the test.
-func tend(t *testing.T, tg *target.Target) {
+func tend(t testing.TB, tg *target.Target) {
 	ctx, cancel := context.WithCancel(context.Background())
 	stopped := make(chan struct{})
 	go func() {
