@@ -40,8 +40,10 @@ type Order struct {
 	N  uint64 `json:"n"`  // number of the order on this stream, from 1 on
 	VM string `json:"vm"` // its name
 	// Action is shutdown, stop or switchover; "give way": change none of its disks for a while;
-	// "reread": its definition has changed; "echo": only answer.
+	// "reread": its definition has changed; "echo": only answer. Any other is the name of a call
+	// between the daemons, with its argument as JSON in Body.
 	Action string `json:"action"`
+	Body   string `json:"body,omitempty"`
 }
 
 // Outcome answers an Order.
@@ -51,6 +53,8 @@ type Outcome struct {
 	Error  string `json:"error,omitempty"`
 	// Reason is why, for programs: hvd/api.Reason. Hosts of the first release tell none.
 	Reason string `json:"reason,omitempty"`
+	// Body is the result of a call, as JSON.
+	Body string `json:"body,omitempty"`
 }
 
 // Frame encodes c. The error says that it is longer than a frame of its type may be.

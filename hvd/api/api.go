@@ -119,6 +119,8 @@ type Host struct {
 	KVM     string `json:"kvm"`            // "ok", or what is wrong in one line
 	Volume  string `json:"volume"`         // the same
 	Peer    string `json:"peer,omitempty"` // the peer's name
+	// PeerFingerprint is that of the peer's key, which clients pin: see Fingerprint.
+	PeerFingerprint string `json:"peer_fingerprint,omitempty"`
 	// Build tells two builds of one Version apart.
 	Build string `json:"build,omitempty"`
 	// Session is the hosts' own session to the peer: "ok", or what is wrong in one line; empty without a peer.

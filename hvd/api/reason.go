@@ -18,6 +18,9 @@ const (
 	ReasonProcessEnded   Reason = "process-ended"   // that process has ended, as it was told to
 	ReasonProcessFailed  Reason = "process-failed"  // that process has ended by itself, and starts again
 
+	ReasonSettingsChanged Reason = "settings-changed" // settings of the host were changed
+	ReasonSettingsUndone  Reason = "settings-undone"  // a change of network or storage was undone, as nobody confirmed it
+
 	ReasonPaired            Reason = "paired"             // this host and another one are a pair
 	ReasonUnpaired          Reason = "unpaired"           // this host has forgotten its partner
 	ReasonPairingRefused    Reason = "pairing-refused"    // somebody typed a wrong pairing code
@@ -49,6 +52,7 @@ const (
 
 	ReasonCreated           Reason = "created"            // a VM was made
 	ReasonDeleted           Reason = "deleted"            // a VM was deleted, with its disks
+	ReasonRenamed           Reason = "renamed"            // a VM has a new name
 	ReasonDefinitionChanged Reason = "definition-changed" // a user changed what a VM is made of
 	ReasonProtectionOff     Reason = "protection-off"     // a user switched a VM's protection off
 	ReasonProtectionOn      Reason = "protection-on"      // a user switched a VM's protection on

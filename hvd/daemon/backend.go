@@ -47,6 +47,9 @@ func (d *instance) Host(context.Context) api.Host {
 	peer := ""
 	if known != nil {
 		h.Peer, h.Session, h.SessionReason, h.SessionSince, h.PeerProtocol = known.Name, link.Session, link.Reason, link.Since, link.Protocol
+		if key, err := known.PublicKey(); err == nil {
+			h.PeerFingerprint = api.Fingerprint(key)
+		}
 		if link.Up() && link.Path != 0 {
 			h.Path = link.Path.String()
 		}

@@ -53,6 +53,7 @@ type instance struct {
 	*vms.Actions
 	*pairer
 	health health
+	power  *power
 	beside atomic.Pointer[[]api.Finding] // by the programs beside the daemon
 }
 
@@ -101,6 +102,8 @@ func newInstance(o Options, events *journal.Journal) (*instance, error) {
 		Report: d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.Jobs, Link: d.link,
 	})
 	d.pairer = &pairer{identity: &d.identity, settings: d.settings, report: d.report, fleet: d.fleet, volume: d.volume, link: d.link, nics: o.NICs}
+	d.power = newPower(d)
+	d.serveUserCalls()
 	return d, d.search()
 }
 
@@ -134,6 +137,8 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.link.Run(ctx) })
 	all.Go(func() { d.keepAlive(ctx) })
 	all.Go(func() { d.keepFit(ctx) })
+	all.Go(func() { d.power.run(ctx) })
+	all.Go(func() { d.syncUsers(ctx) })
 	all.Go(func() { d.keepBeside(ctx) })
 	all.Go(func() { d.keepScreen(ctx) })
 	all.Go(func() { d.volume.Run(ctx) })
@@ -194,7 +199,7 @@ func (d *instance) serve(ctx context.Context, name, token string, listen func() 
 func (d *instance) serverConfig(token string) server.Config {
 	return server.Config{
 		Certificate: d.cert, Browsers: &d.browsers, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
-		Users: d.users, Asked: d.report.Asked, Speed: d.speed,
+		Users: d.users, Asked: d.report.Asked, Speed: d.speed, Power: d.power,
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {
 				return link.Key(peer)

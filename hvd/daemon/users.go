@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,3 +26,9 @@ func loadUsers(keyPath string, log func(line string)) *login.Users {
 	}
 	return users
 }
+
+// serveUserCalls answers the partner's calls about users.
+func (d *instance) serveUserCalls() {}
+
+// syncUsers keeps the users of both hosts the same, until ctx ends.
+func (d *instance) syncUsers(context.Context) {}

@@ -95,6 +95,8 @@ type Config struct {
 	NTP []string `json:"ntp,omitempty" example:"[\"192.0.2.1\"]"`
 	// Syslog is where copies of the host's logs go; nil means nowhere.
 	Syslog *Syslog `json:"syslog,omitempty"`
+	// UPS is the NUT server that watches the host's power; nil means none.
+	UPS *UPS `json:"ups,omitempty"`
 	// StallLimitMS is how long the partner may stand still before it is taken for dead; 0 means 400.
 	StallLimitMS int `json:"stall_limit_ms,omitempty" example:"400"`
 
@@ -204,6 +206,9 @@ func (c *Config) check() error {
 		if err := c.Volume.check(); err != nil {
 			return err
 		}
+	}
+	if err := c.UPS.check(); err != nil {
+		return err
 	}
 	return c.checkServices()
 }

@@ -9,6 +9,8 @@ import (
 var hosts = []Sentence{
 	{Reason: api.ReasonHostStarted, Importance: change, Text: "{here} has started, with version {version}."},
 	{Reason: pair.ReasonHostDrained, Importance: change, Text: "{here} is drained for maintenance: its virtual machines move to {there}.", Cure: bringBack},
+	{Reason: api.ReasonSettingsChanged, Importance: change, Text: "Settings of {here} were changed: {fields}."},
+	{Reason: api.ReasonSettingsUndone, Importance: change, Text: "{here} has undone a change that wasn't confirmed: {fields}."},
 	{Reason: api.ReasonHostUndrained, Importance: change, Text: "The maintenance of {here} has ended."},
 	{Reason: pair.ReasonLeavesHost, Importance: detail, Text: "{vm} leaves {here}, which is drained for maintenance."},
 	{Reason: pair.ReasonMayReturn, Importance: detail, Text: "{vm} may run on {here} again."},

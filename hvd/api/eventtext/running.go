@@ -59,6 +59,7 @@ var running = []Sentence{
 	{Reason: api.ReasonRecorded, Importance: change, Text: "A user records {vm}, for {time}.", Meaning: "A recording has all that the virtual machine has in memory, passwords too. Keep it safe."},
 	{Reason: api.ReasonCreated, Importance: change, Text: "{vm} was made, with {size} MiB of memory."},
 	{Reason: api.ReasonDefinitionChanged, Importance: change, Text: "A user changed what {vm} is made of: {changes}."},
+	{Reason: api.ReasonRenamed, Importance: change, Text: "{vm} is the new name of {name}."},
 	{Reason: api.ReasonDeleted, Importance: change, Text: "{vm} was deleted, with its disks."},
 	{Reason: api.ReasonToldToSwitchover, Importance: detail, Text: "A user at host {name} has {vm} move there."},
 	{Reason: api.ReasonToldToShutdown, Importance: change, Text: "A user at host {name} asked {vm} to shut down."},

@@ -70,7 +70,8 @@ type Host interface {
 type Link struct {
 	cfg    Config
 	orders orders
-	relink chan struct{} // the partner is another
+	calls  map[string]served // by name; fixed before Run
+	relink chan struct{}     // the partner is another
 
 	fitness        atomic.Pointer[wire.Fitness] // this host's
 	fitnessChanged chan struct{}
@@ -110,7 +111,7 @@ func (s *State) set(state string, why api.Reason) {
 
 // New makes a link without a session: Run makes it.
 func New(cfg Config) *Link {
-	return &Link{cfg: cfg, relink: make(chan struct{}, 1), fitnessChanged: make(chan struct{}, 1)}
+	return &Link{cfg: cfg, calls: map[string]served{}, relink: make(chan struct{}, 1), fitnessChanged: make(chan struct{}, 1)}
 }
 
 // State returns what is known now.

@@ -67,7 +67,7 @@ func (o *orders) begin(c *session.Conn) {
 }
 
 // give sends an order. done is to be called when nobody waits for the outcome any more.
-func (o *orders) give(vm, action string) (wait <-chan wire.Outcome, done func(), err error) {
+func (o *orders) give(order wire.Order) (wait <-chan wire.Outcome, done func(), err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.conn == nil {
@@ -81,7 +81,12 @@ func (o *orders) give(vm, action string) (wait <-chan wire.Outcome, done func(),
 		defer o.mu.Unlock()
 		delete(o.waiting, n)
 	}
-	return w, done, say(o.conn, Message{Order: &wire.Order{N: n, VM: vm, Action: action}})
+	order.N = n
+	if err := say(o.conn, Message{Order: &order}); err != nil {
+		delete(o.waiting, n)
+		return nil, nil, err
+	}
+	return w, done, nil
 }
 
 // ended hands an outcome to whoever waits for it.
@@ -132,28 +137,34 @@ func (l *Link) Order(ctx context.Context, vm, action string) (done string, err e
 }
 
 func (l *Link) order(ctx context.Context, vm, action string) error {
+	_, err := l.exchange(ctx, wire.Order{VM: vm, Action: action})
+	return err
+}
+
+// exchange sends an order and waits for its outcome, whose body it returns.
+func (l *Link) exchange(ctx context.Context, o wire.Order) (string, error) {
 	peer := l.cfg.Settings().Peer
 	if peer == nil {
-		return api.Refusef(http.StatusConflict, api.ReasonNoPartner, "host %s has no partner", l.cfg.Self.Name)
+		return "", api.Refusef(http.StatusConflict, api.ReasonNoPartner, "host %s has no partner", l.cfg.Self.Name)
 	}
-	wait, done, err := l.orders.give(vm, action)
+	wait, done, err := l.orders.give(o)
 	if err != nil {
-		return api.Refusef(http.StatusServiceUnavailable, api.ReasonPartnerDown, "host %s can't be told: %v", peer.Name, err)
+		return "", api.Refusef(http.StatusServiceUnavailable, api.ReasonPartnerDown, "host %s can't be told: %v", peer.Name, err)
 	}
 	defer done()
 	select {
 	case r, ok := <-wait:
 		switch {
 		case !ok:
-			return api.Refusef(http.StatusServiceUnavailable, api.ReasonUndecided, "host %s fell silent; it may have done it", peer.Name)
+			return "", api.Refusef(http.StatusServiceUnavailable, api.ReasonUndecided, "host %s fell silent; it may have done it", peer.Name)
 		case r.Status/100 != 2:
 			e := api.Errorf(min(max(r.Status, 400), 599), "host %s: %s", peer.Name, r.Error)
 			e.Reason = cmp.Or(api.Reason(short(r.Reason)), e.Reason)
-			return e
+			return "", e
 		}
-		return nil
+		return r.Body, nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return "", ctx.Err()
 	}
 }
 
@@ -172,7 +183,13 @@ func (l *Link) Reread(ctx context.Context, vm string) {
 // obey carries out a partner's order, and says how it went.
 func (l *Link) obey(c *session.Conn, peer string, o wire.Order) {
 	r := wire.Outcome{N: o.N, Status: http.StatusOK}
-	if err := l.carryOut(peer, o); err != nil {
+	var err error
+	if serve := l.calls[o.Action]; serve != nil {
+		r.Body, err = l.answer(serve, o.Body)
+	} else {
+		err = l.carryOut(peer, o)
+	}
+	if err != nil {
 		r.Status, r.Error = http.StatusInternalServerError, short(err.Error())
 		var known *api.Error
 		if errors.As(err, &known) {

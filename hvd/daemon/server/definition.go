@@ -37,3 +37,5 @@ func (h *handler) redefine(ctx context.Context, r *http.Request) (json.RawMessag
 	}
 	return h.b.Redefine(ctx, r.PathValue("name"), body)
 }
+
+func serveRename(*http.ServeMux, Config) {}

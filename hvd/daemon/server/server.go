@@ -117,6 +117,8 @@ type Config struct {
 	Backend Backend
 	// Speed measures the link or the volume; nil: the host can't.
 	Speed func(ctx context.Context, part string) (api.Finding, error)
+	// Power switches hosts off; nil: the host can't.
+	Power Power
 	// Services is where the programs beside the daemon listen, see hvd/api/service.
 	Services string
 	// Log is told what goes wrong in the server itself, one line each.
@@ -222,6 +224,9 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("GET /v1/import", imports(h.b))
 	serveSpeed(mux, cfg)
 	serveUsers(mux, cfg)
+	servePower(mux, cfg)
+	serveRename(mux, cfg)
+	serveOpenAPI(mux)
 	passOn(mux, cfg.Services, cfg.Log)
 	mux.HandleFunc("/", api.NotFound)
 	files, access := page.Handler(), newAccess(cfg)
