@@ -29,3 +29,18 @@ func (c *Client) Definition(ctx context.Context, name string) (def json.RawMessa
 func (c *Client) Redefine(ctx context.Context, name string, patch []byte) (def json.RawMessage, err error) {
 	return def, c.call(ctx, http.MethodPatch, vmPath(name)+"/definition", patch, &def)
 }
+
+// Rename is the body of a request to rename a VM.
+type Rename struct {
+	Name string `json:"name"` // the new name
+}
+
+// Rename gives a stopped VM a new name, and returns the VM. Its disks, MAC addresses and UUID stay,
+// and VMs that start after it follow. The error has ReasonExists if the name is in use.
+func (c *Client) Rename(ctx context.Context, old, name string) (v VM, err error) {
+	body, err := json.Marshal(Rename{Name: name})
+	if err != nil {
+		return v, err
+	}
+	return v, c.call(ctx, http.MethodPost, vmPath(old)+"/rename", body, &v)
+}
