@@ -25,6 +25,8 @@
 //	POST   /v1/host/pair                  {"code": "..."} -> pair with the host that shows
 //	                                      that code; {} -> show a new code here; Host
 //	POST   /v1/host/unpair                forget the partner; Host
+//	POST   /v1/host/shutdown?host=NAME    ShutdownRequest: its VMs leave, and it powers off; Shutdown
+//	POST   /v1/pair/shutdown              the same: all guests shut down, and both hosts power off
 //	GET    /v1/host/check                 []Finding
 //	POST   /v1/partner/vms/{name}/{action}   have the partner shutdown, stop or switchover
 //	                                      a VM that runs there
@@ -149,6 +151,12 @@ type Host struct {
 	// Unfit says why VMs shouldn't run on the host, one line; UnfitReason says it for programs.
 	Unfit       string `json:"unfit,omitempty"`
 	UnfitReason Reason `json:"unfit_reason,omitempty"`
+	// ShuttingDown says what the host waits for before it powers off, one line; empty: it stays on.
+	ShuttingDown string `json:"shutting_down,omitempty"`
+	// UPS says how the host's UPS is, one line; empty: it has none. UPSReason is set if that needs
+	// attention.
+	UPS       string `json:"ups,omitempty"`
+	UPSReason Reason `json:"ups_reason,omitempty"`
 	// VolumeRisk names a setting of the target that can lose acknowledged writes, one line.
 	VolumeRisk string `json:"volume_risk,omitempty"`
 	// InMemory says that all that the host keeps is gone with its next start, such as its name and its partner.
