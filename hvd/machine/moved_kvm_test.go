@@ -17,6 +17,9 @@ import (
 func TestMovedPages(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+	// Compaction leaves huge pages alone. A host whose memory is fragmented has none to give.
+	must(t, unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0))
+	defer func() { must(t, unix.Prctl(unix.PR_SET_THP_DISABLE, 0, 0, 0, 0)) }()
 	firstWrites := func(locked bool, holes int) uint64 {
 		m := newTiny(t, touch)
 		must(t, m.Memory.Unlocked(), m.Track(), m.SetLogged(true), m.setTraps(kvm.FlagWrite, TicksPerHarvest))
