@@ -36,7 +36,7 @@ verbose := -v -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays native-matrix ci-hosts \
 	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo bench bench-sizes fuzz fuzz-briefly sim flips matrix \
-	soak-pair soak-native soak-emulated soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle fmt
+	soak-pair soak-native soak-emulated soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
@@ -47,6 +47,7 @@ help:
 	@echo 'make check            formatting, go vet, staticcheck, apidiff against the last release'
 	@echo 'make fmt              format all sources'
 	@echo 'make sim [SEEDS=n]    seeded histories of a simulated pair; SEED=n plays one, with a trace'
+	@echo 'make release [OUT=DIR] what people download, in dist: image, network boot file, update, duet, checksums'
 	@echo 'make image [OUT=FILE] the disk image of all hosts, duet.img, and duet.efi, the same for network boot'
 	@echo 'make bundle           the same as a signed update, duet.gaf; appliance/manual/updates.md tells how to make its keys'
 	@echo 'make help-all         all other targets'
@@ -240,6 +241,9 @@ image:
 
 bundle:
 	go run ./image bundle $(if $(OUT),-o $(OUT))
+
+release:
+	go run ./image release $(if $(OUT),-o '$(OUT)')
 
 kernel:
 	image/kernel/build.sh

@@ -14,6 +14,7 @@ import (
 
 	"github.com/duet-ft/duet/appliance/bundle"
 	"github.com/duet-ft/duet/appliance/release"
+	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/updates"
 )
 
@@ -29,14 +30,14 @@ func makeBundle(ctx context.Context, args []string) error {
 	if flags.NArg() > 0 {
 		return fmt.Errorf("bundle: %.40q is no flag; bundle -h shows them", flags.Arg(0))
 	}
-	root, err := readRootKey(*keys)
-	if err != nil {
-		return err
-	}
 	if *check != "" {
+		root, err := readRootKey(*keys)
+		if err != nil {
+			return err
+		}
 		return checkBundle(*check, root)
 	}
-	key, certificate, err := readReleaseKey(*keys)
+	signer, err := readSigner(*keys)
 	if err != nil {
 		return err
 	}
@@ -44,22 +45,45 @@ func makeBundle(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	parts, err := img.Parts()
+	content, err := signer.bundle(img)
 	if err != nil {
 		return err
-	}
-	content, err := updates.Sign(updates.Manifest(), parts, key, certificate)
-	if err != nil {
-		return err
-	}
-	// What a host would refuse isn't written.
-	if _, err := readBundle(bytes.NewReader(content), root); err != nil {
-		return fmt.Errorf("the bundle made of these keys and sources would be refused: %w", err)
 	}
 	if err := renameio.WriteFile(*out, content, 0o644); err != nil {
 		return err
 	}
-	return checkBundle(*out, root)
+	return checkBundle(*out, signer.root)
+}
+
+// signer has the keys that a bundle needs.
+type signer struct {
+	root        ed25519.PublicKey
+	key         ed25519.PrivateKey
+	certificate bundle.Certificate
+}
+
+// readSigner reads the keys in dir. If only the release key fails, it returns the root key, too.
+func readSigner(dir string) (s signer, err error) {
+	if s.root, err = readRootKey(dir); err == nil {
+		s.key, s.certificate, err = readReleaseKey(dir)
+	}
+	return s, err
+}
+
+// bundle makes a signed update of an image, unless hosts would refuse it.
+func (s signer) bundle(img *disk.Image) ([]byte, error) {
+	parts, err := img.Parts()
+	if err != nil {
+		return nil, err
+	}
+	content, err := updates.Sign(updates.Manifest(), parts, s.key, s.certificate)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := readBundle(bytes.NewReader(content), s.root); err != nil {
+		return nil, fmt.Errorf("the bundle made of these keys and sources would be refused: %w", err)
+	}
+	return content, nil
 }
 
 // readBundle reads a bundle to its end, as a host without a peer would whose release is this one.

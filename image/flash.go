@@ -8,22 +8,25 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/appliance/flash"
+	"github.com/duet-ft/duet/image/cache"
+	"github.com/duet-ft/duet/image/internal/dist"
 )
 
 // flashDevice writes the image to a stick or disk, after a question.
 func flashDevice(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("flash", flag.ContinueOnError)
-	file := flags.String("image", "", "write `FILE` and not the image of the present sources")
+	file := flags.String("image", "", "write `FILE`, which may be a release's duet.img.gz, and not the image of the present sources")
 	yes := flags.Bool("yes", false, "don't ask")
 	if err := parse(flags, args); err != nil {
 		return err
 	}
 	if flags.NArg() != 1 {
-		return errors.New("usage: go run ./image flash [-image FILE] [-yes] DEVICE")
+		return errors.New("usage: " + self + " flash [-image FILE] [-yes] DEVICE")
 	}
 	system, err := flash.ThisSystem()
 	if err != nil {
@@ -41,7 +44,7 @@ func flashDevice(ctx context.Context, args []string) error {
 		*file = img.Path
 		tellKey(defaultKeys())
 	}
-	image, err := os.Open(*file)
+	image, err := openImage(*file)
 	if err != nil {
 		return err
 	}
@@ -68,6 +71,22 @@ func flashDevice(ctx context.Context, args []string) error {
 	fmt.Printf("%s is written and reads back right (%.0f s). The host that boots from it shows its name and password on its screen.\n",
 		target.Path, time.Since(start).Seconds())
 	return nil
+}
+
+// openImage opens an image, or the unpacked copy of a compressed one.
+func openImage(path string) (*os.File, error) {
+	dir, done, err := cache.Scratch(os.TempDir(), "duet-flash-", os.RemoveAll)
+	if err != nil {
+		return nil, err
+	}
+	defer done() // an open file outlives its name
+	unpacked := filepath.Join(dir, "duet.img")
+	if err := dist.Decompress(unpacked, path); err == nil {
+		path = unpacked
+	} else if !errors.Is(err, dist.ErrNotCompressed) {
+		return nil, err
+	}
+	return os.Open(path)
 }
 
 // confirm has the user type the target's name.

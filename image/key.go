@@ -56,7 +56,7 @@ func key(args []string) error {
 	case flags.NArg() == 1 && flags.Arg(0) == "release" && *serial <= 1<<32-1:
 		return makeReleaseKey(*dir, uint32(*serial), os.Stdin, os.Stdout)
 	}
-	return errors.New("usage: go run ./image key [-keys DIR] [-serial N] root|release")
+	return errors.New("usage: " + self + " key [-keys DIR] [-serial N] root|release")
 }
 
 func makeRootKey(dir string, out io.Writer) error {
@@ -70,8 +70,10 @@ func makeRootKey(dir string, out io.Writer) error {
 }
 
 func writeRootKey(dir string, public ed25519.PublicKey) error {
-	return writeNew(filepath.Join(dir, rootFile), hex.EncodeToString(public)+"\n", 0o644)
+	return writeNew(filepath.Join(dir, rootFile), string(rootKeyText(public)), 0o644)
 }
+
+func rootKeyText(public ed25519.PublicKey) []byte { return fmt.Appendf(nil, "%x\n", []byte(public)) }
 
 func makeReleaseKey(dir string, serial uint32, in io.Reader, out io.Writer) error {
 	// The paper is for the day on which the directory is lost. A new root key in its place would be one that no host knows.
@@ -81,8 +83,8 @@ func makeReleaseKey(dir string, serial uint32, in io.Reader, out io.Writer) erro
 		return err
 	}
 	if lost {
-		fmt.Fprintf(out, "%s isn't there, and is made again of the root key that you wrote down. \"go run ./image key root\" makes a first one.\n",
-			filepath.Join(dir, rootFile))
+		fmt.Fprintf(out, "%s isn't there, and is made again of the root key that you wrote down. \"%s key root\" makes a first one.\n",
+			filepath.Join(dir, rootFile), self)
 	}
 	fmt.Fprint(out, "Root key: ")
 	line, err := bufio.NewReader(io.LimitReader(in, 1<<10)).ReadString('\n')
@@ -128,15 +130,17 @@ func writeNew(path, content string, mode os.FileMode) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// errNoRootKey says that there is none: hosts with such an image take no updates.
-var errNoRootKey = errors.New("no root key")
+var (
+	errNoRootKey    = errors.New("no root key")
+	errNoReleaseKey = errors.New("no release key")
+)
 
 func readRootKey(dir string) (ed25519.PublicKey, error) {
 	path := filepath.Join(dir, rootFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w in %s: \"go run ./image key root\" makes one, and \"go run ./image key release\" takes one that is on paper",
-			errNoRootKey, dir)
+		return nil, fmt.Errorf("%w in %s: \"%s key root\" makes one, and \"%[3]s key release\" takes one that is on paper",
+			errNoRootKey, dir, self)
 	}
 	if err != nil {
 		return nil, err
@@ -152,7 +156,7 @@ func readReleaseKey(dir string) (ed25519.PrivateKey, bundle.Certificate, error) 
 	path := filepath.Join(dir, releaseFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, fmt.Errorf("no release key in %s: \"go run ./image key release\" makes one", dir)
+		return nil, nil, fmt.Errorf("%w in %s: \"%s key release\" makes one", errNoReleaseKey, dir, self)
 	}
 	if err != nil {
 		return nil, nil, err

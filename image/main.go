@@ -1,6 +1,7 @@
 // Command image builds what is flashed.
 //
 //	go run ./image build [-o FILE [-perm DIR]] [-netboot FILE] [-keys DIR] [-v]
+//	go run ./image release [-keys DIR] [-o DIR]
 //	go run ./image flash [-image FILE] [-yes] DEVICE
 //	go run ./image key [-keys DIR] [-serial N] root|release
 //	go run ./image bundle [-keys DIR] [-o FILE | -check FILE]
@@ -9,6 +10,9 @@
 //	go run ./image packages [-tests] [-kernel]
 //	go run ./image replay [-to N] [-screen N] [-core FILE] [-console] [-gdb PORT] RECORDING
 //
+// It also runs outside a checkout, after "go install github.com/duet-ft/duet/image@VERSION".
+//
+// Release writes the files that people download.
 // Build packs the host's disk image as config.json says, from the cache if nothing has changed, and prints where it is
 // and its hash; -perm puts the files of a directory on the image's /perm, which is empty else and made by the host's
 // first boot. Flash writes it to a USB stick or disk and reads it back. Bundle makes a signed update of it, with the keys
@@ -16,7 +20,7 @@
 // the disk of the demo's guest, for a first virtual machine. Packages installs the Debian packages that tests and demo
 // need and that are missing; a user who isn't root is told how; -tests and -kernel name others. Replay executes a recording in a host that QEMU emulates.
 //
-// The work is done in image/disk, appliance/flash, image/guest, image/needs, image/nested and image/updates; it also imports appliance/bundle,
+// The work is done in image/disk, appliance/flash, image/guest, image/internal/dist, image/needs, image/nested and image/updates; it also imports appliance/bundle,
 // appliance/release, hvd/boot/ovmf, hvd/hostcfg, hvd/hostkey, hvd/recording and hvd/settings.
 package main
 
@@ -35,11 +39,15 @@ import (
 	"github.com/duet-ft/duet/hvd/boot/ovmf"
 	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/source"
 	"github.com/duet-ft/duet/image/sbom"
 	"github.com/duet-ft/duet/image/sparse"
 )
 
-const usage = "usage: go run ./image build|flash|key|bundle|perm|guest|packages|replay; COMMAND -h tells more"
+// self is how the user runs this program.
+var self = source.Run("image")
+
+var usage = "usage: " + self + " build|release|flash|key|bundle|perm|guest|packages|replay; COMMAND -h tells more"
 
 func main() {
 	ctx, stop := child.UntilEnded()
@@ -54,6 +62,8 @@ func main() {
 		fmt.Println(usage)
 	case command == "build":
 		err = build(ctx, os.Args[2:])
+	case command == "release":
+		err = makeRelease(ctx, os.Args[2:])
 	case command == "perm":
 		err = perm(os.Args[2:])
 	case command == "flash":
@@ -185,10 +195,10 @@ func writeBootFile(img *disk.Image, path string) error {
 	return errors.Join(img.WriteBootFile(f), f.Close())
 }
 
-// tellKey says whether hosts with an image that is built now will take updates: without a root key they never do.
+// tellKey says if hosts with an image that is built now will lack the key for updates.
 func tellKey(keys string) {
 	if _, err := readRootKey(keys); err != nil {
-		fmt.Printf("updates   hosts with this image take none: %v\n", err)
+		fmt.Printf("updates   hosts with this image take none until they get a key (duet host set update_key=@root.pub): %v\n", err)
 	}
 }
 

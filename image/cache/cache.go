@@ -25,6 +25,18 @@ const (
 	attempts = 100
 )
 
+// Dir is the cache that belongs to no checkout: $DUET_CACHE, or duet in the user's cache directory.
+func Dir() (string, error) {
+	if dir := os.Getenv("DUET_CACHE"); dir != "" {
+		return dir, nil
+	}
+	dir, err := os.UserCacheDir()
+	if err != nil {
+		return "", errors.New("neither DUET_CACHE nor HOME is set: no place for images")
+	}
+	return filepath.Join(dir, "duet"), nil
+}
+
 // Lock takes the lock that is the file at path. It waits for whoever holds that, and calls busy before.
 func Lock(ctx context.Context, path string, busy func()) (unlock func(), err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/internal/source"
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
@@ -22,6 +23,7 @@ type kept struct {
 // text is what the user gets to read. Lines with two more blanks are commands, to be pasted as they are.
 func (k kept) text() string {
 	host, port, _ := strings.Cut(k.redis, ":")
+	duet := source.Run("appliance/duet")
 	return fmt.Sprintf(`
 The pair and the load go on until Ctrl-C. Commands for another terminal, in the directory of this project:
 
@@ -30,10 +32,10 @@ The pair and the load go on until Ctrl-C. Commands for another terminal, in the 
 
   The command line:
     export DUET_HOST=%s DUET_TOKEN=%s DUET_PEER=%s
-    go run ./appliance/duet status
+    %s status
 
   The guest's console, where root's password is duet (Ctrl-] ends it):
-    go run ./appliance/duet vm console %s
+    %s vm console %s
 
   The guest's Redis:
     redis-cli -h %s -p %s
@@ -43,7 +45,7 @@ The pair and the load go on until Ctrl-C. Commands for another terminal, in the 
     kill -9 %d
 
   What the hosts print: %s
-`, k.a, k.b, k.password, k.a, k.token, k.b, k.guest, host, port, k.pidA, k.pidB, strings.Join(k.logs, " "))
+`, k.a, k.b, k.password, k.a, k.token, k.b, duet, duet, k.guest, host, port, k.pidA, k.pidB, strings.Join(k.logs, " "))
 }
 
 // keep leaves the pair running until ctx ends, and says how to reach it.

@@ -3,7 +3,7 @@
 // makes copies whose /perm holds given files.
 //
 // Used by image (main), image/lab and image/boottest. Imports appliance/esp, appliance/system,
-// hvd/settings and image/{cache,child,needs,sparse,step}.
+// hvd/settings and image/{cache,child,internal/source,needs,sparse,step}.
 //
 // Layout of the image (gokrazy's, GPT with a hybrid MBR, 512-byte sectors):
 //
@@ -15,7 +15,8 @@
 //
 // Equal sources make equal images, wherever they lie: the paths of files are left out, and times are fixed after the
 // packer. What the building machine gives is its CA certificates and its time zone (/etc/ssl/certs, /etc/localtime), and its
-// user the root key of updates. The image has no identity and no secret.
+// user the root key of updates. [Builder.Portable] leaves out the first two. The image has no identity
+// and no secret.
 //
 // The cache directory:
 //
@@ -35,6 +36,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/settings"
 	"github.com/duet-ft/duet/image/cache"
+	"github.com/duet-ft/duet/image/internal/source"
 	"github.com/duet-ft/duet/image/needs"
 )
 
@@ -54,6 +56,9 @@ type Builder struct {
 	Say func(line string)
 	// RootKey is the public key whose releases the image's hosts take as updates; nil: they take none.
 	RootKey ed25519.PublicKey
+	// Portable takes nothing from this machine, as a release needs it: the hosts keep time in UTC
+	// and trust Mozilla's CA certificates, and Go has the settings of [PortableEnv].
+	Portable bool
 }
 
 // Image is a built disk image. Its files belong to the cache: boot copies of it, made by [Image.Copy].
@@ -83,22 +88,23 @@ type config struct {
 	InternalCompatibilityFlags struct{ InitPkg string }
 }
 
-// NewBuilder finds the module that the directory dir lies in.
+// NewBuilder finds the module that the directory dir lies in. Outside of it, a program that
+// "go install" has built uses its own version's sources, and keeps images in [cache.Dir].
 func NewBuilder(dir string) (*Builder, error) {
-	dir, err := filepath.Abs(dir)
+	tree, err := source.Find(dir)
 	if err != nil {
 		return nil, err
 	}
-	for d := dir; ; d = filepath.Dir(d) {
-		if _, err := os.Stat(filepath.Join(d, "config.json")); err == nil {
-			if _, err := os.Stat(filepath.Join(d, "go.mod")); err == nil {
-				return &Builder{Root: d}, nil
-			}
+	b := &Builder{Root: tree.Dir}
+	if tree.Installed != "" {
+		if dir, err = cache.Dir(); err != nil {
+			return nil, err
 		}
-		if d == filepath.Dir(d) {
-			return nil, fmt.Errorf("no config.json with a go.mod beside it in %s or above: run this inside the project", dir)
+		if b.Cache, err = filepath.Abs(filepath.Join(dir, "image")); err != nil {
+			return nil, err
 		}
 	}
+	return b, nil
 }
 
 // LabKey is the root key of the lab's hosts. Everybody knows it: images with it are for tests.
@@ -187,7 +193,7 @@ func (b *Builder) readConfig() (*config, error) {
 
 // pack builds the image into dir, which appears only when it is complete.
 func (b *Builder) pack(ctx context.Context, cfg *config, dir string) error {
-	if err := needs.Check(needs.Look(needs.Want{Rooms: needs.Image(b.Root)})); err != nil {
+	if err := needs.Check(needs.Look(needs.Want{Rooms: needs.Image(b.cache())})); err != nil {
 		return err
 	}
 	tmp, done, err := cache.Scratch(filepath.Dir(dir), "building-", os.RemoveAll)

@@ -46,7 +46,7 @@ func (b *Builder) hash(ctx context.Context, cfg *config) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	fmt.Fprintf(h, "%s\n%s%d\n%x\n", recipe, version, int64(DefaultSize), []byte(b.RootKey))
+	fmt.Fprintf(h, "%s\n%s%d\n%x\n%t\n", recipe, version, int64(DefaultSize), []byte(b.RootKey), b.Portable)
 	files := []string{"config.json", "go.mod", "go.sum"}
 	for i := range files {
 		files[i] = filepath.Join(b.Root, files[i])
@@ -62,7 +62,7 @@ func (b *Builder) hash(ctx context.Context, cfg *config) (string, error) {
 	}
 	files = append(files, kernel...)
 	for _, f := range machineFiles {
-		if _, err := os.Stat(f); err == nil {
+		if _, err := os.Stat(f); err == nil && !b.Portable {
 			files = append(files, f)
 		}
 	}

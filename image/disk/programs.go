@@ -21,7 +21,7 @@ const (
 	// rootKeyVariable is where the hosts' programs have the root key.
 	rootKeyVariable = "github.com/duet-ft/duet/appliance/release.rootKey"
 	// packer is monogok's program; go.mod has it as a tool.
-	packer = "github.com/bradfitz/monogok/cmd/monogok"
+	packer = packerModule + "/cmd/monogok"
 	// logTail is how much of the packer's output an error shows, in lines.
 	logTail = 15
 )
@@ -90,9 +90,8 @@ func (b *Builder) runMonogok(ctx context.Context, path, scratch string, programs
 		linked, _ := filepath.Glob(filepath.Join(scratch, "monogok-bins*", "*")) // the pattern is a good one
 		return fmt.Sprintf("%d of %d programs linked", len(linked), programs)
 	})
-	// "go tool monogok" would compile all that it is made of once more: it shares nothing with "go build" (Go 1.26).
-	monogok := filepath.Join(scratch, "monogok")
-	if _, err := b.packerGo(ctx, env, io.Discard, "build", "-o", monogok, packer); err != nil {
+	monogok, err := b.buildPacker(ctx, scratch, env)
+	if err != nil {
 		return err
 	}
 	file, err := os.Create(path)
@@ -128,11 +127,19 @@ func (b *Builder) packerEnv(ctx context.Context, scratch string) ([]string, erro
 	if err := json.Unmarshal(out, &goenv); err != nil {
 		return nil, fmt.Errorf("go env: %w", err)
 	}
-	flags := goenv.GOFLAGS + " -trimpath -buildvcs=false"
+	env, flags := os.Environ(), goenv.GOFLAGS
+	if b.Portable {
+		fixed, err := PortableEnv(b.Root)
+		if err != nil {
+			return nil, err
+		}
+		env, flags = append(env, fixed...), ""
+	}
+	flags += " -trimpath -buildvcs=false"
 	if len(b.RootKey) > 0 {
 		flags += fmt.Sprintf(" -ldflags=-X=%s=%x", rootKeyVariable, []byte(b.RootKey))
 	}
-	return append(os.Environ(), "XDG_CONFIG_HOME="+scratch, "TMPDIR="+scratch, "GOTMPDIR="+scratch,
+	return append(env, "XDG_CONFIG_HOME="+scratch, "TMPDIR="+scratch, "GOTMPDIR="+scratch,
 		"GOENV="+goenv.GOENV, "GOFLAGS="+strings.TrimSpace(flags), "CGO_ENABLED=0"), nil
 }
 

@@ -71,16 +71,7 @@ var recipe embed.FS
 
 // CacheDir is where images are kept: $DUET_CACHE, or duet in the user's cache
 // directory.
-func CacheDir() (string, error) {
-	if dir := os.Getenv("DUET_CACHE"); dir != "" {
-		return dir, nil
-	}
-	dir, err := os.UserCacheDir()
-	if err != nil {
-		return "", errors.New("neither DUET_CACHE nor HOME is set: no place for the guest's image")
-	}
-	return filepath.Join(dir, "duet"), nil
-}
+func CacheDir() (string, error) { return cache.Dir() }
 
 // Build returns the path of the guest's disk image in cacheDir, building it
 // first if it isn't there; an empty cacheDir means CacheDir's. Callers work on a
