@@ -14,7 +14,7 @@ import (
 
 // fixed are the fields that no patch changes, and what does.
 var fixed = map[string]string{
-	"name":  "a VM can't be renamed: create one with the new name, and copy the disks to it by duet disk copy",
+	"name":  "a VM can't be renamed by a patch: use duet vm rename",
 	"uuid":  "it tells hosts and volume which VM this is, and never changes",
 	"slot":  "it is the VM's place on the volume, and never changes",
 	"disks": "they are changed by duet disk create, grow and delete",

@@ -35,7 +35,7 @@ func TestMerge(t *testing.T) {
 	}
 	for patch, want := range map[string]string{
 		`{"memory": 5}`:                   "line 1, column 2: memory: there is no such field; did you mean memory_mib?",
-		`{"name": "web"}`:                 "VM db: name: a VM can't be renamed: create one with the new name",
+		`{"name": "web"}`:                 "VM db: name: a VM can't be renamed by a patch: use duet vm rename",
 		`{"uuid": null}`:                  "VM db: uuid: it tells hosts and volume which VM this is",
 		`{"slot": 4}`:                     "VM db: slot: it is the VM's place on the volume",
 		`{"disks": []}`:                   "VM db: disks: they are changed by duet disk create, grow and delete",

@@ -137,3 +137,20 @@ func (s *Jobs) DeleteVM(ctx context.Context, vm string) error {
 	s.leave(vm, j, err)
 	return err
 }
+
+// RenameVM gives a VM that is stopped a new name.
+func (s *Jobs) RenameVM(ctx context.Context, vm, name string) error {
+	// Without a job under the new name, a Tender would take the hold for one that a crash has left.
+	alias := &job{what: changing, cancel: func() {}, done: make(chan struct{})}
+	if err := s.enter(name, alias); err != nil {
+		return err
+	}
+	defer s.leave(name, alias, nil)
+	j, err := s.start(ctx, vm, "", changing, func(ctx context.Context, h held) error {
+		return h.vol.Rename(ctx, vm, h.def.UUID, name)
+	})
+	if err != nil {
+		return err
+	}
+	return j.finish(ctx)
+}

@@ -38,4 +38,21 @@ func (h *handler) redefine(ctx context.Context, r *http.Request) (json.RawMessag
 	return h.b.Redefine(ctx, r.PathValue("name"), body)
 }
 
-func serveRename(*http.ServeMux, Config) {}
+// Renamer is a Backend that can rename VMs.
+type Renamer interface {
+	Rename(ctx context.Context, old, name string) (api.VM, error)
+}
+
+func serveRename(mux *http.ServeMux, cfg Config) {
+	mux.HandleFunc("POST /v1/vms/{name}/rename", within(changeLimit, func(ctx context.Context, r *http.Request) (api.VM, error) {
+		b, ok := cfg.Backend.(Renamer)
+		if !ok {
+			return api.VM{}, api.Errorf(http.StatusNotImplemented, "this host can't rename VMs")
+		}
+		var to api.Rename
+		if err := json.NewDecoder(r.Body).Decode(&to); err != nil {
+			return api.VM{}, api.Errorf(http.StatusBadRequest, `the body must be such as {"name": "web"}: %v`, err)
+		}
+		return b.Rename(ctx, r.PathValue("name"), to.Name)
+	}))
+}

@@ -1,0 +1,31 @@
+package vms
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// Rename implements server.Renamer. To both hosts' fleets one VM goes and another comes, so a partner
+// follows when it next reads the volume, whatever its release.
+func (s *Definitions) Rename(ctx context.Context, old, name string) (api.VM, error) {
+	if _, err := s.cfg.Volume.Definition(ctx, old); err != nil {
+		return api.VM{}, err
+	}
+	if name = strings.TrimSpace(name); name == old {
+		return s.VM(ctx, name)
+	}
+	if s.cfg.Fleet.Find(name) != nil { // the volume checks it, too; this leaves that VM's jobs alone
+		return api.VM{}, api.Refusef(http.StatusConflict, api.ReasonExists, "there is a VM %s already", name)
+	}
+	if err := s.cfg.Disks.RenameVM(ctx, old, name); err != nil {
+		return api.VM{}, err
+	}
+	s.cfg.Report.Event(api.EventCommand, api.ReasonRenamed, name, "renamed from "+old)
+	if err := s.publish(ctx, name); err != nil {
+		return api.VM{}, err
+	}
+	return s.VM(ctx, name)
+}
