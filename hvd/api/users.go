@@ -23,14 +23,23 @@ type User struct {
 	Added time.Time `json:"added,omitzero"`
 	// Token is only in the answer to AddUser: a host keeps its SHA-256.
 	Token string `json:"token,omitempty"`
+	// Pending is only in that answer, too: why the partner doesn't have the user yet. It gets it
+	// when it can.
+	Pending string `json:"pending,omitempty"`
 }
 
-// Users returns the host's users, by name.
+// UserRemoved is the answer to the removal of a user.
+type UserRemoved struct {
+	// Pending says why the partner may still have the user. It removes it when it can.
+	Pending string `json:"pending,omitempty"`
+}
+
+// Users returns the pair's users, by name.
 func (c *Client) Users(ctx context.Context) (list []User, err error) {
 	return list, c.call(ctx, http.MethodGet, "/v1/users", nil, &list)
 }
 
-// AddUser adds a user to the host, and returns it with its token. The host makes the token if u has none; one that is given has 20 to 256
+// AddUser adds a user to the pair, and returns it with its token. The host makes the token if u has none; one that is given has 20 to 256
 // characters. The error has ReasonExists if the name or the token is in use.
 func (c *Client) AddUser(ctx context.Context, u User) (added User, err error) {
 	body, err := json.Marshal(u)
@@ -40,7 +49,13 @@ func (c *Client) AddUser(ctx context.Context, u User) (added User, err error) {
 	return added, c.call(ctx, http.MethodPost, "/v1/users", body, &added)
 }
 
-// RemoveUser removes a user from the host. Its token and its sessions end at once. The error has ReasonNotFound if there is no such user.
+// RemoveUser removes a user from the pair. Its token and its sessions end at once. The error has ReasonNotFound if there is no such user.
 func (c *Client) RemoveUser(ctx context.Context, name string) error {
-	return c.call(ctx, http.MethodDelete, "/v1/users/"+url.PathEscape(name), nil, nil)
+	_, err := c.DeleteUser(ctx, name)
+	return err
+}
+
+// DeleteUser is RemoveUser, and also tells whether the partner has done so.
+func (c *Client) DeleteUser(ctx context.Context, name string) (r UserRemoved, err error) {
+	return r, c.call(ctx, http.MethodDelete, "/v1/users/"+url.PathEscape(name), nil, &r)
 }

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,13 +21,7 @@ func loadUsers(keyPath string, log func(line string)) *login.Users {
 	}
 	users, damage := login.NewUsers(file, func(file []byte) error { return durable.WriteFile(path, file) })
 	if err = errors.Join(err, damage); err != nil {
-		log(fmt.Sprintf("no user can log in, because %s can't be read: %v; add them again: duet user add", path, err))
+		log(fmt.Sprintf("no user can log in, because %s can't be read: %v; they come back from the partner, or add them again: duet user add", path, err))
 	}
 	return users
 }
-
-// serveUserCalls answers the partner's calls about users.
-func (d *instance) serveUserCalls() {}
-
-// syncUsers keeps the users of both hosts the same, until ctx ends.
-func (d *instance) syncUsers(context.Context) {}

@@ -6,6 +6,11 @@
 // Pure: time, addresses and the password come from outside, and so do the random bytes that tests replace.
 // hvd/daemon/server carries it over HTTP: the session's name travels as a cookie. It imports hvd/api.
 //
+// # Users of a pair
+//
+// Each host has a replica, and hvd/daemon exchanges them. A removal leaves a tombstone. For each
+// name the higher generation wins, and equal generations keep the tokens of both (roster.go).
+//
 // # A session's life
 //
 //	password --(Limiter lets the address try)--> right? --> session --> each request within Idle keeps it
@@ -78,16 +83,16 @@ func New(password func() string) *Door { return &Door{password: password, all: m
 // bits. Errors are ErrWrong, ErrNone and WaitError.
 func (d *Door) Enter(now time.Time, from netip.Addr, password string) (name string, err error) {
 	want := d.password()
-	if want == "" && len(d.Users.now()) == 0 {
+	if want == "" && len(d.Users.List()) == 0 {
 		return "", ErrNone
 	}
+	given, right := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(want))
+	user, ofUser := d.Users.authenticate(given) // may wait, so not under the lock
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if wait := d.limiter.Try(now, from); wait > 0 {
 		return "", WaitError{wait}
 	}
-	given, right := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(want))
-	user, ofUser := d.Users.find(given)
 	if !ofUser && (want == "" || subtle.ConstantTimeCompare(given[:], right[:]) != 1) {
 		return "", ErrWrong
 	}

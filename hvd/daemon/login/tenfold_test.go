@@ -19,7 +19,7 @@ func TestTenfold(t *testing.T) {
 }
 
 func TestTenfoldLimit(t *testing.T) {
-	if _, err := NewUsers([]byte("{}"+strings.Repeat(" ", maxUsersFile)), nil); err == nil || !strings.Contains(err.Error(), "may have") {
+	if _, err := NewUsers([]byte("{}"+strings.Repeat(" ", MaxUsersFile)), nil); err == nil || !strings.Contains(err.Error(), "may have") {
 		t.Errorf("a file that is too large: %v", err)
 	}
 }

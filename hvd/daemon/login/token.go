@@ -33,7 +33,7 @@ func NewToken(token string) *Token { return &Token{want: sha256.Sum256([]byte(to
 // forgotten script with an old token locks out nobody at its address. Hashes are compared, so that not even the length shows in the time.
 func (t *Token) Check(now time.Time, from netip.Addr, token string) (user api.User, right bool, wait time.Duration) {
 	given := sha256.Sum256([]byte(token))
-	if user, right = t.Users.find(given); !right && subtle.ConstantTimeCompare(given[:], t.want[:]) == 1 {
+	if user, right = t.Users.authenticate(given); !right && subtle.ConstantTimeCompare(given[:], t.want[:]) == 1 {
 		user, right = Owner, true
 	}
 	t.mu.Lock()

@@ -1,11 +1,12 @@
 package login
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -18,10 +19,10 @@ import (
 )
 
 const (
-	// MaxUsers is how many users a host may have. Their file then has some 40 KiB, and fits into a backup.
+	// MaxUsers is the number of users from which on no more can be added.
 	MaxUsers = 200
-	// maxUsersFile is the size of the largest such file that is read, in bytes.
-	maxUsersFile = 1 << 20
+	// MaxUsersFile is the size of the largest file of users that is read, in bytes.
+	MaxUsersFile = 1 << 20
 	// A token's hash is kept without salt, so a token must be too long for a search: those that a host makes have 130 random bits.
 	minToken, maxToken = 20, 256
 	maxName            = 32
@@ -30,95 +31,104 @@ const (
 // Owner is whoever has the host's own token or password. It has no name.
 var Owner = api.User{Role: api.RoleOperator}
 
-// stored is a user in the file, which is {"users": [...]}.
-type stored struct {
-	api.User
-	SHA256 string `json:"token_sha256"`
+// Partner is the other host, which has the same users.
+type Partner interface {
+	// Sync merges the users of both hosts, on both. An error says why that has to wait.
+	Sync(ctx context.Context) error
+	// Await returns when this host's users are recent enough to authenticate somebody.
+	Await()
 }
 
-type usersFile struct {
-	Users []stored `json:"users"`
-}
-
-// Users are those of a host. Its methods may be called concurrently. A nil *Users finds nobody.
+// Users are this host's replica of the pair's users. Its methods may be called concurrently. A nil
+// *Users finds nobody.
 type Users struct {
+	// Partner is set before the first use; nil: there is none.
+	Partner Partner
+
 	save func(file []byte) error
 
 	changing sync.Mutex // held while a file is saved, so that a stuck disk holds up no login
-	mu       sync.Mutex
-	all      []stored      // by name
-	changed  chan struct{} // closed at the next change; nil while nobody waits for one
+	unsaved  bool       // a merge is only in memory
+
+	mu      sync.Mutex
+	roster  roster
+	file    []byte        // the roster, encoded
+	changed chan struct{} // closed at the next change; nil while nobody waits for one
 }
 
 // NewUsers reads the file of users, which may be empty. save keeps a changed file. If the file is damaged, the error says so and the result has no users.
 func NewUsers(file []byte, save func(file []byte) error) (*Users, error) {
 	u := &Users{save: save}
-	if len(file) == 0 {
-		return u, nil
+	r, err := parseRoster(file)
+	if file, bad := r.encode(); bad == nil {
+		u.set(r, file)
+	} else {
+		err = bad
 	}
-	if len(file) > maxUsersFile {
-		return u, fmt.Errorf("it has %d bytes, and may have %d", len(file), maxUsersFile)
-	}
-	var f usersFile
-	if err := json.Unmarshal(file, &f); err != nil {
-		return u, err
-	}
-	if len(f.Users) > MaxUsers {
-		return u, fmt.Errorf("it has %d users, and may have %d", len(f.Users), MaxUsers)
-	}
-	for _, s := range f.Users {
-		if err := check(s.User); err != nil {
-			return u, err
-		}
-	}
-	u.all = f.Users
-	return u, nil
+	return u, err
 }
 
-func check(u api.User) error {
-	if len(u.Name) > maxName || strings.Trim(u.Name, "-._") == "" || strings.Trim(u.Name, "abcdefghijklmnopqrstuvwxyz0123456789-._") != "" {
-		return api.Errorf(http.StatusBadRequest, "name %.40q: expected 1 to %d of a-z, 0-9, '-', '.' and '_', such as anna", u.Name, maxName)
-	}
-	if u.Role != api.RoleViewer && u.Role != api.RoleOperator {
-		return api.Errorf(http.StatusBadRequest, "role %.40q: expected %s or %s", u.Role, api.RoleViewer, api.RoleOperator)
+func checkName(name string) error {
+	if len(name) > maxName || strings.Trim(name, "-._") == "" || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-._") != "" {
+		return api.Errorf(http.StatusBadRequest, "name %.40q: expected 1 to %d of a-z, 0-9, '-', '.' and '_', such as anna", name, maxName)
 	}
 	return nil
 }
 
-func (u *Users) now() []stored {
+func checkRole(role string) error {
+	if role != api.RoleViewer && role != api.RoleOperator {
+		return api.Errorf(http.StatusBadRequest, "role %.40q: expected %s or %s", role, api.RoleViewer, api.RoleOperator)
+	}
+	return nil
+}
+
+func (u *Users) now() roster {
 	if u == nil {
-		return nil
+		return roster{}
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.all
+	return u.roster
 }
 
-// find returns the user whose token has that hash. The time that it takes tells at most something of a hash.
-func (u *Users) find(token sum) (api.User, bool) {
+// authenticate is find on a host that may have missed a removal.
+func (u *Users) authenticate(token sum) (api.User, bool) {
+	user, found := u.find(token)
+	if !found || u.Partner == nil {
+		return user, found
+	}
+	u.Partner.Await()
+	return u.find(token)
+}
+
+// find returns the user whose token has that hash; the one with fewer rights, if each host gave it
+// to another. The time that it takes tells at most something of a hash.
+func (u *Users) find(token sum) (user api.User, found bool) {
 	want := hex.EncodeToString(token[:])
-	for _, s := range u.now() {
-		if s.SHA256 == want {
-			return s.User, true
+	for _, e := range u.now().entries {
+		if e.SHA256 == want && user.Role != api.RoleViewer {
+			user, found = e.user(), true
 		}
 	}
-	return api.User{}, false
+	return user, found
 }
 
-// List returns the users by name, without tokens.
+// List returns the users by name, without tokens. A name is listed once for each of its tokens.
 func (u *Users) List() []api.User {
 	list := []api.User{}
-	for _, s := range u.now() {
-		list = append(list, s.User)
+	for _, e := range u.now().tokens() {
+		list = append(list, e.user())
 	}
 	return list
 }
 
-// Add adds a user, and returns it with its token: the one that it has, or a new one. Errors for people are *api.Error.
+// Add adds a user, and returns it with its token: the one that it has, or a new one. Adding the same
+// name, role and token again succeeds, because older clients ask both hosts in turn. Errors for
+// people are *api.Error.
 func (u *Users) Add(now time.Time, user api.User) (api.User, error) {
 	token := strings.TrimSpace(user.Token)
-	user = api.User{Name: tidy(user.Name), Role: tidy(user.Role), Added: now.UTC().Truncate(time.Second)}
-	if err := check(user); err != nil {
+	added := entry{Name: tidy(user.Name), Role: tidy(user.Role), Added: now}
+	if err := cmp.Or(checkName(added.Name), checkRole(added.Role)); err != nil {
 		return api.User{}, err
 	}
 	if token == "" {
@@ -128,18 +138,23 @@ func (u *Users) Add(now time.Time, user api.User) (api.User, error) {
 		return api.User{}, api.Errorf(http.StatusBadRequest, "token: expected %d to %d characters of ASCII without spaces; leave it out, and the host makes one", minToken, maxToken)
 	}
 	hash := sha256.Sum256([]byte(token))
-	err := u.change(func(all []stored) ([]stored, error) {
-		at, found := slices.BinarySearchFunc(all, user.Name, func(s stored, name string) int { return strings.Compare(s.Name, name) })
-		_, taken := u.find(hash)
+	added.SHA256 = hex.EncodeToString(hash[:])
+	err := u.change(func(r roster) (roster, error) {
+		holder, taken := u.find(hash)
 		switch {
-		case found:
-			return nil, api.Refusef(http.StatusConflict, api.ReasonExists, "there is a user %s already; for a new token or role, remove it first: duet user remove %[1]s", user.Name)
+		case holder.Name == added.Name && holder.Role == added.Role:
+		case r.knows(added.Name):
+			return r, api.Refusef(http.StatusConflict, api.ReasonExists, "there is a user %s already; for a new token or role, remove it first: duet user remove %[1]s", added.Name)
 		case taken:
-			return nil, api.Refusef(http.StatusConflict, api.ReasonExists, "another user has that token")
-		case len(all) >= MaxUsers:
-			return nil, api.Errorf(http.StatusBadRequest, "this host has %d users, which is the limit", MaxUsers)
+			return r, api.Refusef(http.StatusConflict, api.ReasonExists, "another user has that token")
+		case len(r.tokens()) >= MaxUsers:
+			return r, api.Errorf(http.StatusBadRequest, "there are %d users, and the limit is %d", len(r.tokens()), MaxUsers)
+		default:
+			r = r.with(added)
 		}
-		return slices.Insert(all, at, stored{user, hex.EncodeToString(hash[:])}), nil
+		at, _ := slices.BinarySearchFunc(r.entries, added, byNameAndToken)
+		user = r.entries[at].user()
+		return r, nil
 	})
 	if err != nil {
 		return api.User{}, err
@@ -148,27 +163,29 @@ func (u *Users) Add(now time.Time, user api.User) (api.User, error) {
 	return user, nil
 }
 
-// Remove removes a user. Errors for people are *api.Error.
-func (u *Users) Remove(name string) error {
-	return u.change(func(all []stored) ([]stored, error) {
-		at := slices.IndexFunc(all, func(s stored) bool { return s.Name == tidy(name) })
-		if at < 0 {
-			return nil, api.Errorf(http.StatusNotFound, "there is no user %.40q; duet users lists them", name)
+// Remove removes a user with all its tokens. Errors for people are *api.Error.
+func (u *Users) Remove(name string) error { return u.removeAt(time.Now(), name) }
+
+func (u *Users) removeAt(now time.Time, name string) error {
+	return u.change(func(r roster) (roster, error) {
+		if !r.knows(tidy(name)) {
+			return r, api.Errorf(http.StatusNotFound, "there is no user %.40q; duet users lists them", name)
 		}
-		return slices.Delete(all, at, at+1), nil
+		return r.with(entry{Name: tidy(name), Added: now}), nil
 	})
 }
 
-// AwaitRemoval returns true once that user is no longer there, and false if ctx ends first.
+// AwaitRemoval returns true once that user is no longer there, or has another role, and false if
+// ctx ends first.
 func (u *Users) AwaitRemoval(ctx context.Context, user api.User) bool {
 	for {
 		u.mu.Lock()
 		if u.changed == nil {
 			u.changed = make(chan struct{})
 		}
-		all, changed := u.all, u.changed
+		all, changed := u.roster.entries, u.changed
 		u.mu.Unlock()
-		if !slices.ContainsFunc(all, func(s stored) bool { return s.Name == user.Name && s.Added.Equal(user.Added) }) {
+		if !slices.ContainsFunc(all, func(e entry) bool { return e.Name == user.Name && e.Role == user.Role && e.Added.Equal(user.Added) }) {
 			return true
 		}
 		select {
@@ -182,29 +199,81 @@ func (u *Users) AwaitRemoval(ctx context.Context, user api.User) bool {
 func tidy(word string) string { return strings.ToLower(strings.TrimSpace(word)) }
 
 // change lets a change count once it is saved.
-func (u *Users) change(do func(all []stored) ([]stored, error)) error {
+func (u *Users) change(do func(roster) (roster, error)) error {
 	if u == nil {
 		return errors.New("this host keeps no users")
 	}
 	u.changing.Lock()
 	defer u.changing.Unlock()
-	all, err := do(slices.Clone(u.now()))
+	r, err := do(u.now())
 	if err != nil {
 		return err
 	}
-	file, err := json.MarshalIndent(usersFile{all}, "", "  ")
+	file, err := r.encode()
 	if err == nil {
 		err = u.save(file)
 	}
 	if err != nil {
 		return fmt.Errorf("nothing is changed, because the users can't be saved: %w", err)
 	}
+	u.unsaved = false
+	u.set(r, file)
+	return nil
+}
+
+func (u *Users) set(r roster, file []byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.all = all
+	u.roster, u.file = r, file
 	if u.changed != nil {
 		close(u.changed)
 		u.changed = nil
 	}
+}
+
+// Sync calls that of the Partner, if there is one.
+func (u *Users) Sync(ctx context.Context) error {
+	if u == nil || u.Partner == nil {
+		return nil
+	}
+	return u.Partner.Sync(ctx)
+}
+
+// File returns the users for the partner's Merge. Hosts that agree have the same bytes, which
+// nobody may change.
+func (u *Users) File() []byte {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.file
+}
+
+// Merge takes in the partner's File. The result counts even if it can't be saved, so that a full
+// disk keeps no removed user; each further Merge tries to save it again.
+func (u *Users) Merge(theirs []byte) error {
+	u.changing.Lock()
+	defer u.changing.Unlock()
+	if !bytes.Equal(theirs, u.File()) {
+		other, err := parseRoster(theirs)
+		if err != nil {
+			return fmt.Errorf("the partner's users can't be read: %v", err)
+		}
+		r := merge(u.now(), other)
+		if n := len(r.tokens()); n > maxTokens {
+			return fmt.Errorf("the hosts have %d users together, and may have %d: remove some", n, maxTokens)
+		}
+		file, err := r.encode()
+		if err != nil {
+			return err
+		}
+		u.unsaved = u.unsaved || !bytes.Equal(file, u.File())
+		u.set(r, file)
+	}
+	if !u.unsaved {
+		return nil
+	}
+	if err := u.save(u.File()); err != nil {
+		return fmt.Errorf("the users are up to date only until a restart, because they can't be saved: %w", err)
+	}
+	u.unsaved = false
 	return nil
 }

@@ -128,6 +128,7 @@ func FuzzUsers(f *testing.F) {
 	add(f, k.open(f), "anna", api.RoleViewer)
 	f.Add(k.file)
 	f.Add([]byte(`{"users": [{"name": "", "role": "operator"}]}`))
+	f.Add([]byte(`{"more_users": [{"name": "a", "role": "viewer"}], "removed": [{"name": "a", "generation": 1}], "forgotten": "2026-01-02T15:04:05Z"}`))
 	f.Fuzz(func(t *testing.T, file []byte) {
 		users, err := NewUsers(file, nil)
 		if err != nil && !reflect.DeepEqual(users.List(), []api.User{}) {
@@ -137,6 +138,9 @@ func FuzzUsers(f *testing.F) {
 			if u.Name == "" || u.Role != api.RoleViewer && u.Role != api.RoleOperator {
 				t.Errorf("%+v", u)
 			}
+		}
+		if again, err := NewUsers(users.File(), nil); err != nil || !reflect.DeepEqual(again.List(), users.List()) {
+			t.Errorf("%s opens as %+v, %v", users.File(), again.List(), err)
 		}
 	})
 }
