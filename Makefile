@@ -11,10 +11,10 @@ ci-in-host := TestInHost/hvd/(vm_TestEarlyReplay.$$|machine_)
 ci-hosts := TestDirectBoot$$|TestUEFIBoot$$|TestUpdate$$|TestCertificate$$
 netboot := TestNetboot|TestInstall$$|TestDisks$$
 updates := TestUpdate(Pair|Cuts|Aside|Hangs|Sick)$$|TestReleasedPartner$$
-hosts := TestWatchdog$$|TestGuards$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|Test(Full|Damaged)Perm$$
+hosts := TestWatchdog$$|TestGuards$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|TestFirstStart$$|TestTypedAddress$$|Test(Full|Damaged)Perm$$
 by-flag := $(netboot)|$(updates)|$(hosts)|TestGuest|TestMatrix$$|TestSoakPair$$|TestStorm$$|TestLIO$$|Test(On|PairOn)(Intel|AMD)$$|TestFailoverAgainst$$
 # Tests of other packages that pack images or start emulated hosts, and so aren't in make test.
-long := TestDemoStays$$|TestDemoInterrupted$$|TestInQEMU$$|TestReproducible$$|TestBuild$$|TestGuestObeysButton$$|TestFirstBuildInterrupted$$
+long := TestDemoStays$$|TestDemoInterrupted$$|TestInQEMU$$|TestReproducible$$|TestRelease$$|TestInstalledBuild$$|TestBuild$$|TestGuestObeysButton$$|TestFirstBuildInterrupted$$
 pure = $(filter-out %/boottest %/nativetest,$(shell go list ./...))
 # Packages that start goroutines, in their tests or not.
 starts := ^\s*go [a-z].*[({]|\.Go\(func|AfterFunc\(

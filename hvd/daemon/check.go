@@ -3,7 +3,10 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"path/filepath"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
@@ -11,6 +14,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/hostconsole"
+	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
@@ -23,6 +28,8 @@ const (
 	screenEvery = 2 * time.Second
 	// screenPatience is for how many polls the first text waits for an address.
 	screenPatience = 5
+	// reopenEvery is the pause after a console has failed.
+	reopenEvery = 10 * time.Second
 	// besideEvery is how often the programs beside the daemon are asked what they found, and besideLimit how long that may take.
 	besideEvery = 5 * time.Second
 	besideLimit = 3 * time.Second
@@ -106,15 +113,51 @@ func (d *instance) Check(ctx context.Context) []api.Finding {
 // keepScreen shows on the consoles how this host is reached and paired, whenever that changes. What isn't there yet is no
 // trouble until a host has had the time to get an address.
 func (d *instance) keepScreen(ctx context.Context) {
+	var dialogs sync.WaitGroup
+	defer dialogs.Wait()
+	host := d.consoleHost()
+	for _, path := range platform.Keyboards() {
+		dialogs.Go(func() { keepDialog(ctx, host, path) })
+	}
 	last, patience := "", time.Now().Add(screenPatience*d.opt.Poll)
 	for {
 		f := d.facts()
 		settled := len(f.Addresses) > 0 || last != "" || time.Now().After(patience)
-		if text := checkup.Screen(f); settled && text != last {
+		if text := checkup.Screen(f) + hostconsole.Hint; settled && text != last {
 			last = text
 			d.opt.Screen(text)
 		}
 		if !supervise.Sleep(ctx, screenEvery) {
+			return
+		}
+	}
+}
+
+// consoleHost is this host for the dialog that sets its address.
+func (d *instance) consoleHost() hostconsole.Host {
+	door := login.New(d.password) // without users: only the host's own password counts
+	return hostconsole.Host{
+		Settings: service.Dial(d.opt.Services),
+		Screen: func() (string, bool) {
+			f := d.facts()
+			text := checkup.Screen(f)
+			return text + hostconsole.Hint, f.Password != "" && strings.Contains(text, "\n  password     "+f.Password+"\n")
+		},
+		Authenticate: func(password string) error {
+			session, err := door.Enter(time.Now(), netip.IPv6Loopback(), password)
+			door.Leave(session)
+			return err
+		},
+	}
+}
+
+// keepDialog serves one console. Many servers lack a serial port, so a failure isn't reported.
+func keepDialog(ctx context.Context, host hostconsole.Host, path string) {
+	for {
+		if line, err := platform.OpenKeyboard(path); err == nil {
+			_ = host.Serve(ctx, line) // a line that was hung up is opened again
+		}
+		if !supervise.Sleep(ctx, reopenEvery) {
 			return
 		}
 	}
