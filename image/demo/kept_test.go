@@ -12,7 +12,6 @@ import (
 	"net/http/cookiejar"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/internal/source/sourcetest"
 	"github.com/duet-ft/duet/image/needs"
 	"github.com/duet-ft/duet/image/pairlab"
 )
@@ -34,7 +34,7 @@ type showing struct {
 	scratch string // its temporary files
 }
 
-// show starts a demo.
+// show starts a demo that "go install" has built, outside of any checkout.
 func show(t *testing.T, args ...string) *showing {
 	t.Helper()
 	if testing.Short() {
@@ -48,13 +48,10 @@ func show(t *testing.T, args ...string) *showing {
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	bin := filepath.Join(t.TempDir(), "demo")
-	if msg, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, ".").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, msg)
-	}
+	user := sourcetest.Install(t, "image/demo")
 	s := &showing{t: t, scratch: t.TempDir()}
-	s.cmd = exec.Command(bin, args...)
-	s.cmd.Env = append(os.Environ(), "TMPDIR="+s.scratch)
+	s.cmd = exec.Command(user.Program, args...)
+	s.cmd.Dir, s.cmd.Env = user.Dir, append(user.Env, "TMPDIR="+s.scratch)
 	s.cmd.Stderr = os.Stderr
 	out, err := s.cmd.StdoutPipe()
 	if err != nil {

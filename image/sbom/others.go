@@ -27,7 +27,7 @@ func others(root string) (list []Component, err error) {
 		{"library", "noVNC", "MPL-2.0", in("hvd/daemon/page/page.go"), `@novnc/novnc (\d[\d.]*\d)`},
 		{"library", "pako, as noVNC has it", "MIT", "", ""},
 		{"data", "pci.ids", "BSD-3-Clause", in("hvd/daemon/platform/pciids/pci.ids.gz"), `Version: (\S+)`},
-		{"data", "certificate authorities of the computer that built the image", "MPL-2.0", "", ""},
+		{"data", "certificate authorities: Mozilla's in a release, else those of the computer that built the image", "MPL-2.0", "", ""},
 	} {
 		c := Component{Type: p.kind, Name: p.name, Licences: []Licence{{p.licence}}}
 		if p.file != "" {
