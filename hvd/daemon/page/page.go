@@ -23,6 +23,7 @@
 //	npm pack @novnc/novnc@VERSION
 //	tar xzf novnc-novnc-VERSION.tgz -C files/novnc --strip-components=1 --exclude=README.md \
 //		package/{core,vendor,AUTHORS,LICENSE.txt,docs/LICENSE.MPL-2.0,docs/LICENSE.BSD-3-Clause}
+//	mv files/novnc/vendor files/novnc/third_party
 //
 // # How the scripts are checked
 //
@@ -114,7 +115,9 @@ func load(from fs.FS) (map[string]file, error) {
 		if kind == "" {
 			return fmt.Errorf("%s: what kind of file is that?", name)
 		}
-		files[name[len("files"):]] = file{b, kind, fmt.Sprintf("%q", fmt.Sprintf("%x", sha256.Sum256(b)))}
+		// A Go module's zip leaves out directories named vendor, so noVNC's is stored by another name.
+		url := strings.Replace(name[len("files"):], "/novnc/third_party/", "/novnc/vendor/", 1)
+		files[url] = file{b, kind, fmt.Sprintf("%q", fmt.Sprintf("%x", sha256.Sum256(b)))}
 		return nil
 	})
 }

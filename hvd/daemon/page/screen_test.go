@@ -32,7 +32,7 @@ func TestNoVNCIsUnchanged(t *testing.T) {
 			return err
 		}
 		b, err := os.ReadFile(path)
-		fmt.Fprintf(sum, "%s %d\n%s", path, len(b), b)
+		fmt.Fprintf(sum, "%s %d\n%s", strings.Replace(path, "third_party", "vendor", 1), len(b), b)
 		return err
 	})
 	if got := fmt.Sprintf("%x", sum.Sum(nil)); err != nil || got != "ddd6427ddabf6d541eb68ea8c65ab066797f8303aefe4e1106f9c3a3d39fe8d4" {
