@@ -5,7 +5,7 @@ type Grade = 'ok' | 'missing' | 'broken';
 interface Host {
   name: string; version: string; build?: string; volume: string; kvm: string;
   peer?: string; session?: string; session_reason?: string; session_since?: string; path?: string;
-  drained?: boolean; trouble?: string;
+  key: string; drained?: boolean; trouble?: string; ups?: string;
   code?: string; code_until?: string; heard?: { name: string; nic: string; shows?: boolean }[];
 }
 
@@ -64,6 +64,22 @@ interface HostEvent {
 interface Outage { vms: string[]; from?: string; to?: string; importance: string; text: string }
 
 interface Room { size_bytes?: number; free_bytes?: number; largest_bytes?: number }
+
+/** Fields is host.json, an object within it, or a merge patch for it. */
+type Fields = Record<string, any>;
+
+interface Settings {
+  host: string; fields: Fields; secrets: string[] | null; shared: string[] | null; ports: NetworkPort[] | null; addresses: string[] | null;
+  changed?: string[]; restart?: string[]; unconfirmed?: { fields: string[]; seconds_left?: number }; undone?: string; note?: string;
+}
+
+interface NetworkPort { name: string; mac: string; carrier: boolean; use?: string }
+
+interface Unit { target: string; lun: number; size_bytes?: number; error?: string }
+
+interface ReportRow { name: string; value: string; trouble?: string }
+
+interface UnitCheck { rows: ReportRow[] | null; verdict: string; ok: boolean; content: 'empty' | 'duet' | 'foreign' }
 
 /** Look asks the host for its state and shows that. */
 type Look = () => Promise<void>;

@@ -59,12 +59,7 @@ func serve(t *testing.T, c *clinic) (addr string, cert tls.Certificate, end func
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() {
-		done <- server.Serve(ctx, l, server.Config{
-			Certificate: own, Browsers: &cert, Token: "for programs", Password: func() string { return password }, Backend: c, Services: c.services, Log: func(string) {},
-			Users: c.users,
-		})
-	}()
+	go func() { done <- server.Serve(ctx, l, c.config(own, cert)) }()
 	var once sync.Once
 	end = func() {
 		once.Do(func() {
@@ -76,6 +71,13 @@ func serve(t *testing.T, c *clinic) (addr string, cert tls.Certificate, end func
 	}
 	t.Cleanup(end)
 	return l.Addr().String(), cert, end
+}
+
+func (c *clinic) config(own, browsers tls.Certificate) server.Config {
+	return server.Config{
+		Certificate: own, Browsers: &browsers, Token: "for programs", Password: func() string { return password },
+		Backend: c, Services: c.services, Log: func(string) {}, Users: c.users,
+	}
 }
 
 // start opens the page in Chromium, which trusts the host's certificate for browsers and no other. Without Chromium the

@@ -50,27 +50,30 @@ const unreadable = `(() => {
 	return bad;
 })()`
 
+// readable fails the test for what is unreadable, in light and dark, wide and narrow.
+func (b *browser) readable(state string) {
+	b.t.Helper()
+	for _, scheme := range []string{"dark", "light"} {
+		for _, width := range []int64{320, 1100} {
+			b.run("look at "+state, chromedp.EmulateViewport(width, 800), prefer(scheme))
+			bad, err := chromedp.Run(b.ctx, chromedp.Evaluate[[]string](unreadable))
+			if err != nil {
+				b.t.Fatal(err)
+			}
+			for _, line := range bad {
+				b.t.Errorf("%s, %s, %d wide: %s", state, scheme, width, line)
+			}
+		}
+	}
+}
+
 func TestReadable(t *testing.T) {
 	c := newClinic()
 	p := programs{clinic: c, update: api.Update{Version: "1.4", Phase: api.UpdateIdle}}
 	p.serve(t)
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
-	check := func(state string) {
-		t.Helper()
-		for _, scheme := range []string{"light", "dark"} {
-			for _, width := range []int64{1100, 320} {
-				b.run("look at "+state, chromedp.EmulateViewport(width, 800), prefer(scheme))
-				bad, err := chromedp.Run(b.ctx, chromedp.Evaluate[[]string](unreadable))
-				if err != nil {
-					t.Fatal(err)
-				}
-				for _, line := range bad {
-					t.Errorf("%s, %s, %d wide: %s", state, scheme, width, line)
-				}
-			}
-		}
-	}
+	check := b.readable
 	check("login")
 	b.logIn()
 	b.see("#check", "never set")

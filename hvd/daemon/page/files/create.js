@@ -7,8 +7,11 @@ import { free, room } from './room.js';
 
 const GiB = 2 ** 30;
 
-/** @param {Look} look */
-export async function createVM(look) {
+/**
+ * @param {Look} look
+ * @param {string} [where] the buttons for the next steps are
+ */
+export async function createVM(look, where = ': under More') {
   const r = await room();
   const json = el('textarea', { name: 'json', rows: 8, spellcheck: 'false', placeholder: '{"name": "db", "memory_mib": 2048, "disks": [{"name": "root", "size_bytes": 8589934592}]}' });
   const hardware = hardwareFields({});
@@ -28,7 +31,7 @@ export async function createVM(look) {
       };
       const vm = await ask('POST', '/v1/vms', definition);
       await look();
-      return `${vm.name} is there, and its disk is empty. Copy an image onto it${vm.boot ? ', or put a CD in,' : ''} before you start it: under More.`;
+      return `${vm.name} is there, and its disk is empty. Copy an image onto it${vm.boot ? ', or put a CD in,' : ''} before you start it${where}.`;
     },
   });
 }

@@ -98,6 +98,38 @@ export function form({ title, text = [], fields = [], yes, danger = false, act }
 }
 
 /**
+ * question resolves to whether the user has agreed.
+ * @param {Omit<Form, 'act'>} q
+ * @returns {Promise<boolean>}
+ */
+export function question(q) {
+  return new Promise((resolve) => {
+    form({ ...q, act: async () => resolve(true) }).addEventListener('close', () => resolve(false));
+  });
+}
+
+/**
+ * inlineForm is a form within the page. It stays, and shows an error of act.
+ * @param {{ fields: Child[], yes: string, act: (fields: any) => Promise<void> }} form
+ */
+export function inlineForm({ fields, yes, act }) {
+  const error = el('p', { class: 'error', role: 'alert' });
+  const progress = el('span', { class: 'progress hint', role: 'status' });
+  const button = el('button', { class: 'main' }, yes);
+  const f = el('form', { class: 'stack' }, ...fields, error, el('div', { class: 'buttons' }, button, progress));
+  f.addEventListener('submit', async (e) => {
+    e.preventDefault();
+    error.textContent = '';
+    progress.textContent = 'One moment …';
+    button.disabled = true;
+    error.textContent = await act(Object.fromEntries(new FormData(f))).then(() => '', reason);
+    progress.textContent = '';
+    button.disabled = false;
+  });
+  return f;
+}
+
+/**
  * field is a labelled input of a form.
  * @param {string} label
  * @param {string} name

@@ -6,6 +6,7 @@ import { bytes, list, pageOf, time } from './words.js';
 import { lately } from './room.js';
 import { newServer } from './netboot.js';
 import { pair } from './pairing.js';
+import { shutDownHost, shutDownPair } from './power.js';
 import { restartHost } from './restart.js';
 
 /**
@@ -16,6 +17,8 @@ import { restartHost } from './restart.js';
  * @property {boolean} [drained]
  * @property {string} [trouble]
  * @property {string} [address] of its page, for the other host
+ * @property {boolean} up it answers
+ * @property {string} [ups] the state of its UPS
  * @property {string[]} runs the VMs that it runs
  * @property {string[]} copies those that it can take over
  */
@@ -29,14 +32,14 @@ export function showHosts(status, look) {
   const on = (/** @type {string} */ name, /** @type {'runs_on' | 'copy_on'} */ key) => vms.filter((vm) => vm[key] === name).map((vm) => vm.name);
   /** @type {Side[]} */
   const sides = [{
-    name: host.name, note: 'this host', drained: host.drained, trouble: host.drained ? '' : host.trouble,
+    name: host.name, note: 'this host', up: true, ups: host.ups, drained: host.drained, trouble: host.drained ? '' : host.trouble,
     runs: on(host.name, 'runs_on'), copies: on(host.name, 'copy_on'),
   }];
   if (host.peer) {
     const up = host.session === 'ok';
     const silent = host.session_since ? `Hasn't answered since ${time(host.session_since)}.` : "Doesn't answer.";
     sides.push({
-      name: host.peer, drained: up && partner?.drained, address: partner?.addresses?.[0],
+      name: host.peer, up, drained: up && partner?.drained, address: partner?.addresses?.[0],
       trouble: up ? (partner?.drained ? '' : partner?.trouble) : silent,
       runs: on(host.peer, 'runs_on'), copies: on(host.peer, 'copy_on'),
     });
@@ -46,11 +49,12 @@ export function showHosts(status, look) {
   const facts = { sides, heard, link: cable(host), shared };
   const restart = () => restartHost(host);
   draw($('#hosts'), facts, () => [
-    el('ul', { class: 'pair' }, ...sides.map((s, i) => side(s, i === 0 && restart, host.peer, look)), sides.length < 2 && nobody(heard, look)),
+    el('ul', { class: 'pair' }, ...sides.map((s, i) => side(s, i === 0 && restart, host, look)), sides.length < 2 && nobody(heard, look)),
     el('dl', { class: 'shared' },
       fact('Cable between them', cable(host), cable(host) === 'connected'),
       fact('Shared volume', shared, host.volume === 'ok')),
-    el('p', { class: 'buttons' }, el('button', { class: 'quiet', onclick: newServer }, 'New server'), sides.length > 1 && el('button', { class: 'quiet', onclick: () => pair(look) }, 'Replace or part hosts')),
+    el('p', { class: 'buttons' }, el('button', { class: 'quiet', onclick: newServer }, 'New server'), sides.length > 1 && el('button', { class: 'quiet', onclick: () => pair(look) }, 'Replace or part hosts'),
+      sides.length > 1 && el('button', { class: 'quiet', onclick: shutDownPair }, 'Shut down both hosts')),
   ]);
 }
 
@@ -87,24 +91,26 @@ function fact(name, value, good) {
 }
 
 /**
- * side is a host's card. restart is there for this host only, whose partner is other.
+ * side is a host's card. restart is there for this host only.
  * @param {Side} s
  * @param {false | (() => void)} restart
- * @param {string | undefined} other
+ * @param {Host} host
  * @param {Look} look
  */
-function side(s, restart, other, look) {
+function side(s, restart, host, look) {
   const does = [s.runs.length > 0 && `Runs ${list(s.runs)}.`, s.copies.length > 0 && `Can take over ${list(s.copies)} at once.`].filter(Boolean);
   return el('li', { class: 'card', 'data-grade': s.trouble || s.drained ? 'missing' : 'ok' },
     el('h3', {}, el('span', { class: 'sign', 'aria-hidden': 'true' }), `Host ${s.name} `, s.note && el('small', {}, s.note)),
     s.drained && el('p', {}, 'Taken out for maintenance.'),
     s.trouble && el('p', { class: 'trouble' }, s.trouble),
     el('p', {}, does.join(' ') || 'Runs nothing at the moment.'),
+    s.ups && el('p', { class: 'hint' }, `UPS: ${s.ups}`),
     el('p', { class: 'buttons' },
       restart && (s.drained
         ? el('button', { onclick: () => bringBack(look) }, 'Bring back')
-        : el('button', { class: 'quiet', onclick: () => takeOut(s.name, other, look) }, 'Take out for maintenance')),
+        : el('button', { class: 'quiet', onclick: () => takeOut(s.name, host.peer, look) }, 'Take out for maintenance')),
       restart && el('button', { class: 'quiet', onclick: restart }, 'Restart'),
+      s.up && el('button', { class: 'quiet', onclick: () => shutDownHost(s.name, host) }, 'Shut down'),
       s.address && el('a', { href: pageOf(s.address) }, `Page of host ${s.name}`)));
 }
 

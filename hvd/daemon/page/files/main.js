@@ -14,6 +14,10 @@ import { showUpdate } from './update.js';
 import { hostIsSilent } from './screen.js';
 import { showDisks } from './netboot.js';
 import { showComponents } from './sbom.js';
+import { poll } from './hoststore.js';
+import { showSettings } from './hostsettings.js';
+import { showPending } from './pending.js';
+import { openSetup, showSetup } from './setup.js';
 
 const every = 1000; // ms between questions
 const patience = 8000; // ms for an answer
@@ -63,6 +67,25 @@ function show(status) {
   showCare(status.host);
   showUpdate(status.host);
   showDisks();
+  showHostSettings();
+}
+
+// showHostSettings draws the parts that are made of the hosts' settings.
+function showHostSettings() {
+  if (last === null) {
+    return;
+  }
+  const entries = poll(last, showHostSettings);
+  $('#open-setup').hidden = !entries[0]?.settings;
+  showPending($('#pending'), entries);
+  showSetup($('#setup'), last, entries, redraw);
+  showSettings($('#settings'), entries, redraw);
+}
+
+// redraw shows a change of settings at once: after it the host may not answer any more.
+function redraw() {
+  showHostSettings();
+  return look();
 }
 
 /**
@@ -155,6 +178,10 @@ $('#logout').addEventListener('click', async () => {
 });
 $('#create').addEventListener('click', () => createVM(look));
 $('#import').addEventListener('click', () => importVM(look));
+$('#open-setup').addEventListener('click', () => {
+  openSetup();
+  redraw();
+});
 $('#components').addEventListener('click', showComponents);
 $('#gokrazy').href = `https://${location.hostname}/`;
 document.addEventListener('visibilitychange', () => {

@@ -1,0 +1,141 @@
+// The fields of a host's settings in groups, with their labels. A path is that of host.json.
+
+/**
+ * @typedef {object} Field
+ * @property {string} path
+ * @property {string} label
+ * @property {Kind} [kind] text, if left out
+ * @property {string} [empty] what applies while it is empty
+ * @property {string} [hint]
+ * @property {boolean} [rare] it is folded away while it is empty
+ * @property {boolean} [secret] the host never tells its value
+ * @property {Field[]} [columns] of each row
+ */
+
+/** @typedef {'number' | 'flag' | 'list' | 'port' | 'rows' | 'password' | 'file'} Kind */
+/** @typedef {{ title: string, empty: string, fields: Field[] }} Group */
+
+/** @satisfies {Record<string, Group>} */
+export const groups = {
+  network: {
+    title: 'Networks',
+    empty: 'DHCP on the first port',
+    fields: [
+      { path: 'static.address', label: 'IPv4 address', empty: 'by DHCP', hint: 'With its prefix length, such as 192.0.2.10/24.' },
+      { path: 'static.gateway', label: 'Gateway' },
+      { path: 'static.dns', label: 'DNS servers', kind: 'list', hint: 'Up to 3, with commas between.' },
+      {
+        path: 'storage',
+        label: 'Storage port',
+        kind: 'rows',
+        hint: 'Without one, the iSCSI target is reached over your network.',
+        columns: [
+          { path: 'nic', label: 'Port', kind: 'port', empty: 'choose one' },
+          { path: 'address', label: 'Address', empty: 'by DHCP' },
+          { path: 'mtu', label: 'MTU', kind: 'number', empty: '1500' },
+        ],
+      },
+      { path: 'management', label: 'Port to your network', kind: 'port', empty: 'the first one', rare: true },
+      { path: 'direct', label: 'Port to the other host', kind: 'port', empty: 'where it is found', rare: true },
+      { path: 'static.address6', label: 'IPv6 address', empty: 'from the router', hint: 'Such as 2001:db8::10/64.', rare: true },
+      { path: 'static.gateway6', label: 'IPv6 gateway', rare: true },
+      { path: 'vlan', label: 'VLAN', kind: 'number', empty: 'untagged', hint: 'Of the host and its virtual machines.', rare: true },
+      { path: 'mtu', label: 'MTU', kind: 'number', empty: '1500', hint: '9000 for jumbo frames.', rare: true },
+      { path: 'bond.nics', label: 'Bonded ports', kind: 'list', hint: 'More cables to your network, such as eth2.', rare: true },
+      { path: 'bond.lacp', label: 'The bond uses LACP', kind: 'flag', rare: true },
+    ],
+  },
+  volume: {
+    title: 'iSCSI volume',
+    empty: 'None yet: Setup finds and formats one',
+    fields: [
+      { path: 'volume.portal', label: 'Target address', hint: "An IP address, with a port if it isn't 3260." },
+      { path: 'volume.target', label: 'Target name', hint: 'Such as iqn.2026-01.example:duet.' },
+      { path: 'volume.lun', label: 'LUN', kind: 'number', empty: '0' },
+      { path: 'volume.user', label: 'CHAP user', rare: true },
+      { path: 'volume.secret', label: 'CHAP secret', secret: true, rare: true },
+      { path: 'volume.target_user', label: 'Mutual CHAP user', rare: true },
+      { path: 'volume.target_secret', label: 'Mutual CHAP secret', secret: true, rare: true },
+      { path: 'volume.portal2', label: 'Second target address', hint: 'Another path to the same target.', rare: true },
+      { path: 'volume.digests', label: 'Require iSCSI digests', kind: 'flag', rare: true },
+    ],
+  },
+  ups: {
+    title: 'UPS',
+    empty: 'None',
+    fields: [
+      { path: 'ups.server', label: 'NUT server', hint: "The server of Network UPS Tools, with a port if it isn't 3493." },
+      { path: 'ups.name', label: 'UPS name', hint: 'As that server calls it.' },
+      { path: 'ups.user', label: 'NUT user', hint: 'With a login, the server waits for this host before it cuts the power.' },
+      { path: 'ups.password', label: 'NUT password', secret: true },
+    ],
+  },
+  time: {
+    title: 'Time',
+    empty: 'The time servers of DHCP, the router and pool.ntp.org',
+    fields: [{ path: 'ntp', label: 'Time servers', kind: 'list', hint: 'Up to 8 names or addresses, with commas between.' }],
+  },
+  syslog: {
+    title: 'Syslog',
+    empty: 'None',
+    fields: [
+      { path: 'syslog.server', label: 'Syslog server', hint: "It gets the logs by TLS. With a port if it isn't 6514." },
+      { path: 'syslog.fingerprint', label: 'Certificate fingerprint', hint: 'SHA-256. Not needed if a public authority has signed the certificate.' },
+    ],
+  },
+  password: {
+    title: 'Password',
+    empty: 'The one from the installation',
+    fields: [{ path: 'password', label: 'New password', kind: 'password', secret: true }],
+  },
+  token: {
+    title: 'API token',
+    empty: 'The one that the host made',
+    fields: [{ path: 'token', label: 'New token', secret: true, hint: 'For scripts: 16 characters or more. The old one stops working.' }],
+  },
+  certificate: {
+    title: 'Certificate',
+    empty: 'Self-signed',
+    fields: [{ path: 'certificate', label: 'Certificate and private key', kind: 'file', secret: true, hint: 'In PEM format, in one file or several.' }],
+  },
+  updateKey: {
+    title: 'Update key',
+    empty: 'None: no update is accepted',
+    fields: [{ path: 'update_key', label: 'Public key', kind: 'file', hint: 'The content of root.pub.' }],
+  },
+  advanced: {
+    title: 'Name and advanced',
+    empty: 'Defaults',
+    fields: [
+      { path: 'name', label: 'Host name', hint: 'Small letters, digits and hyphens.' },
+      { path: 'stall_limit_ms', label: 'Stall limit in ms', kind: 'number', empty: '400', hint: 'How long the other host may stand still without a failover: 50 to 2000.' },
+      { path: 'plain_http', label: "Serve gokrazy's page on port 80 without TLS", kind: 'flag' },
+      { path: 'peer.name', label: "Partner's name", hint: 'Pairing fills this in.', rare: true },
+      { path: 'peer.key', label: "Partner's public key", rare: true },
+    ],
+  },
+};
+
+/**
+ * covers says whether one of the names is that path, a part of it, or the object around it.
+ * @param {string[] | null | undefined} names
+ * @param {string} path
+ */
+export const covers = (names, path) => (names ?? []).some((name) => `${path}.`.startsWith(`${name}.`) || name.startsWith(`${path}.`));
+
+/**
+ * valueAt is the value of a field, if it has one.
+ * @param {Fields} fields
+ * @param {string} path
+ * @returns {any}
+ */
+export const valueAt = (fields, path) => path.split('.').reduce((within, name) => within?.[name], fields);
+
+/**
+ * titlesOf names the groups that these fields are in.
+ * @param {string[]} names
+ */
+export function titlesOf(names) {
+  const titleOf = (/** @type {string} */ name) => Object.values(groups).find((g) => g.fields.some((f) => covers([name], f.path)))?.title ?? name;
+  return [...new Set(names.map(titleOf))];
+}

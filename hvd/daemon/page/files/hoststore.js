@@ -1,0 +1,129 @@
+// The settings of both hosts as they were last read, and the requests that change them.
+import { ask, Failure, reason } from './api.js';
+import { question } from './dialog.js';
+import { covers, titlesOf } from './hostfields.js';
+import { list } from './words.js';
+
+const every = 3000; // ms between polls
+const patience = 8000; // ms for a poll's answer
+const applyPatience = 30_000; // ms for the answer to a change that may cut the connection
+
+/**
+ * Entry is one host's settings. They stay when a poll fails: a countdown has to go on then.
+ * @typedef {object} Entry
+ * @property {string} name
+ * @property {boolean} own it is the host that serves this page
+ * @property {Settings} [settings]
+ * @property {string} [error] why the last poll failed
+ * @property {number} at when the settings were read, by Date.now
+ * @property {number} asked when the last poll ended; Infinity while one is under way
+ */
+
+/** @type {Entry[]} */
+let entries = [];
+
+/**
+ * poll returns this host's entry and its partner's, and refreshes them if that is due. A viewer
+ * gets none. changed is called when an answer has come.
+ * @param {Status} status
+ * @param {() => void} changed
+ */
+export function poll({ host, user }, changed) {
+  const names = user?.role === 'viewer' ? [] : [host.name, host.peer ?? ''].filter(Boolean);
+  entries = names.map((name, i) => entries.find((e) => e.name === name) ?? { name, own: i === 0, at: 0, asked: 0 });
+  for (const entry of entries) {
+    if (!entry.own && host.session !== 'ok') {
+      entry.error = `Host ${entry.name} doesn't answer.`;
+    } else if (Date.now() - entry.asked >= every) {
+      refresh(entry).then(changed);
+    }
+  }
+  return entries;
+}
+
+/** @param {Entry} entry */
+async function refresh(entry) {
+  const { at } = entry;
+  entry.asked = Infinity;
+  try {
+    const settings = await ask('GET', pathOf(entry), undefined, patience);
+    if (entry.at === at) { // else the answer to a change is newer
+      keep(entry, settings);
+    }
+  } catch (failure) {
+    entry.error = reason(failure);
+  }
+  entry.asked = Date.now();
+}
+
+/**
+ * @param {Entry} entry
+ * @param {Settings} settings
+ */
+function keep(entry, settings) {
+  Object.assign(entry, { settings, at: Date.now(), error: undefined });
+  return settings;
+}
+
+/**
+ * @param {Entry} entry
+ * @param {string} [rest]
+ * @param {Record<string, string>} [query]
+ */
+function pathOf(entry, rest = '', query = {}) {
+  return `/v1/host/settings${rest}?${new URLSearchParams(entry.own ? query : { ...query, host: entry.name })}`;
+}
+
+/**
+ * order confirms or undoes a host's unconfirmed change, or restarts the host.
+ * @param {Entry} entry
+ * @param {'confirm' | 'undo' | 'restart'} what
+ */
+export async function order(entry, what) {
+  return keep(entry, await ask('POST', pathOf(entry, `/${what}`)));
+}
+
+/**
+ * save applies a patch, and returns the host's note on it. If a dry run shows that it needs a
+ * restart or a confirmation, the user is asked first.
+ * @param {Entry} entry
+ * @param {Fields} patch
+ */
+export async function save(entry, patch) {
+  if (Object.keys(patch).length === 0) {
+    return undefined;
+  }
+  /** @type {Settings} */
+  const plan = await ask('PATCH', pathOf(entry, '', { dry_run: 'true' }), patch);
+  const text = consequences(entry.name, plan);
+  if (text.length > 0 && !await question({ title: `Apply this to host ${entry.name}?`, text, yes: 'Apply' })) {
+    throw new Error('Nothing was changed.');
+  }
+  const cuts = entry.own && plan.unconfirmed?.seconds_left !== undefined;
+  try {
+    return keep(entry, await ask('PATCH', pathOf(entry), patch, cuts ? applyPatience : undefined)).note;
+  } catch (failure) {
+    if (!cuts || !(failure instanceof Failure) || failure.status !== 0) {
+      throw failure;
+    }
+    keep(entry, plan); // the change itself may have cut the answer off: show the way to confirm it
+    return `Host ${entry.name} didn't answer. It may have its new address already.`;
+  }
+}
+
+/**
+ * @param {string} host
+ * @param {Settings} plan
+ */
+function consequences(host, { changed, restart, unconfirmed }) {
+  const later = (restart ?? []).filter((name) => covers(changed, name));
+  const text = [];
+  if (later.length > 0) {
+    text.push(`This needs a restart of host ${host}: ${list(titlesOf(later))}. You choose when, and its virtual machines move to the other host first.`);
+  }
+  if (unconfirmed?.fields.some((name) => covers(changed, name))) {
+    const from = unconfirmed.seconds_left === undefined ? ' of the restart' : '';
+    text.push(`A mistake here can cut the host off. So the change is undone by itself unless you confirm it within two minutes${from}.`);
+  }
+  return text;
+}

@@ -1,0 +1,40 @@
+// Shutting down a host, or the pair.
+import { el } from './dom.js';
+import { ask } from './api.js';
+import { form } from './dialog.js';
+import { capital, sentence } from './words.js';
+
+/**
+ * @param {string} name
+ * @param {Host} host the one that serves this page
+ */
+export function shutDownHost(name, host) {
+  const other = name === host.name ? host.peer : host.name;
+  shutDown(`Shut down host ${name}?`, name === host.name ? '/v1/host/shutdown' : `/v1/host/shutdown?host=${encodeURIComponent(name)}`,
+    other ? `Its virtual machines move to host ${other} first, and run there without protection until host ${name} is back.`
+      : 'There is no other host that its virtual machines could move to.',
+    "Shut down virtual machines that can't move");
+}
+
+export function shutDownPair() {
+  shutDown('Shut down both hosts?', '/v1/pair/shutdown',
+    'All virtual machines shut down, in reverse start order, and then both hosts. Those that run now start again with the hosts.',
+    "Shut down this host even if the other one can't take part");
+}
+
+/**
+ * @param {string} title
+ * @param {string} path
+ * @param {string} text
+ * @param {string} forced what force does
+ */
+function shutDown(title, path, text, forced) {
+  form({
+    title,
+    text: [text, "This page can't switch a host on again."],
+    fields: [el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'force' }), forced)],
+    yes: 'Shut down',
+    danger: true,
+    act: async ({ force }) => sentence(capital((await ask('POST', path, { force: Boolean(force) })).line)),
+  });
+}

@@ -1,0 +1,157 @@
+// The steps of the first start. Whether one is done follows from the hosts' state.
+import { el } from './dom.js';
+import { act, actions } from './actions.js';
+import { ask } from './api.js';
+import { createVM } from './create.js';
+import { field, inlineForm } from './dialog.js';
+import { covers, groups } from './hostfields.js';
+import { hostForm } from './hostform.js';
+import { changeGroup, summary } from './hostsettings.js';
+import { save } from './hoststore.js';
+import { importVM } from './import.js';
+import { chooseVolume } from './target.js';
+import { list, sentence } from './words.js';
+
+/** @typedef {import('./hoststore.js').Entry} Entry */
+/** @typedef {import('./dom.js').Child} Child */
+
+/**
+ * @typedef {object} State
+ * @property {Status} status
+ * @property {Entry[]} entries this host's first
+ * @property {Settings} settings of this host
+ * @property {Look} look
+ * @property {() => void} next leaves the step
+ */
+
+/**
+ * @typedef {object} Step
+ * @property {string} id
+ * @property {string} title
+ * @property {(s: State) => unknown} done
+ * @property {(s: State) => string} text
+ * @property {(s: State) => Child[]} body
+ * @property {(s: State) => unknown} [facts] the body is drawn anew when they change
+ * @property {boolean} [optional] going on without a change completes it
+ */
+
+/** @type {Step[]} */
+export const steps = [
+  {
+    id: 'password',
+    title: 'Password',
+    done: (s) => covers(s.settings.secrets, 'password'),
+    text: () => "Choose the password for the web UI of both hosts. It replaces the one on the host's screen.",
+    body: (s) => [groupForm(s, groups.password, 'Set password')],
+  },
+  {
+    id: 'pairing',
+    title: 'Pairing',
+    done: (s) => s.status.host.peer,
+    text: ({ status: { host } }) => {
+      const heard = (host.heard ?? []).map((h) => h.name);
+      if (host.peer) {
+        return `Host ${host.name} and host ${host.peer} are a pair.`;
+      }
+      return heard.length > 0 ? `Host ${list(heard)} is at the other end of the cable. Type the pairing code that its screen shows.`
+        : 'Start the second server, and join the two with a cable. Its screen then shows a pairing code.';
+    },
+    facts: (s) => s.status.host.peer,
+    body: (s) => [!s.status.host.peer && inlineForm({
+      fields: [field('Pairing code', 'code', { required: true, pattern: '.*\\S.*', inputmode: 'numeric', placeholder: '1234-5678', autocomplete: 'off' })],
+      yes: 'Pair',
+      act: async ({ code }) => {
+        await ask('POST', '/v1/host/pair', { code: code.trim() });
+        await s.look();
+      },
+    })],
+  },
+  {
+    id: 'networks',
+    title: 'Networks',
+    optional: true,
+    done: (s) => s.settings.fields.volume,
+    text: () => 'Give each host a fixed address, here or at your DHCP server. If the iSCSI target has a network of its own, add a storage port to each.',
+    facts: (s) => s.entries.map((e) => [e.name, e.error, e.settings?.ports, e.settings?.addresses, e.settings?.fields]),
+    body: (s) => [el('ul', { class: 'columns' }, ...s.entries.map((e) => networksOf(e, s.look)))],
+  },
+  {
+    id: 'storage',
+    title: 'Storage',
+    done: (s) => s.settings.fields.volume,
+    text: ({ settings: { fields: { volume } } }) => (volume
+      ? `The volume is LUN ${volume.lun ?? 0} of ${volume.target} at ${volume.portal}. Virtual machines don't move to another one.`
+      : 'The disks of all virtual machines are on one unit (LUN) of an iSCSI target, which both hosts have to reach.'),
+    body: (s) => [chooseVolume(s.entries[0], s.settings, s.next)],
+  },
+  {
+    id: 'key',
+    title: 'Update key',
+    done: (s) => s.settings.fields.update_key,
+    text: (s) => (s.settings.fields.update_key ? 'The hosts accept updates that are signed under this key.'
+      : 'This image has no key for updates, so the hosts accept none. Paste or choose root.pub from whoever signs your updates, now or later under Settings.'),
+    body: (s) => [groupForm(s, groups.updateKey, 'Save key')],
+  },
+  {
+    id: 'vm',
+    title: 'First VM',
+    done: (s) => s.status.vms.some((vm) => vm.runs_on),
+    text: ({ status: { vms: [vm], host }, settings }) => {
+      if (vm) {
+        return `${vm.name} ${sentence(vm.line, vm.since)}${vm.runs_on ? '' : ' Put a system on its disk, then start it.'}`;
+      }
+      if (!settings.fields.volume) {
+        return 'A virtual machine needs the volume: go back to Storage.';
+      }
+      return host.volume === 'ok' ? 'Create a virtual machine, or import one from VMware, Proxmox or Hyper-V.' : `Waiting for the volume: ${sentence(host.volume)}`;
+    },
+    facts: ({ status: { vms: [vm], host } }) => [host.volume === 'ok', vm?.name, vm?.can, vm?.boot, vm?.cd],
+    body: (s) => [el('p', { class: 'buttons' }, ...vmButtons(s))],
+  },
+];
+
+/**
+ * @param {State} s
+ * @param {import('./hostfields.js').Group} group
+ * @param {string} yes
+ */
+function groupForm(s, group, yes) {
+  const inputs = hostForm(group.fields, { ...s.settings, shared: [] });
+  return inlineForm({
+    fields: [inputs.element],
+    yes,
+    act: async () => {
+      await save(s.entries[0], inputs.patch());
+      s.next();
+    },
+  });
+}
+
+/**
+ * @param {Entry} entry
+ * @param {Look} look
+ */
+function networksOf(entry, look) {
+  const { name, settings, error } = entry;
+  /** @type {Record<string, string>} */
+  const uses = { management: 'your network', direct: 'the other host', storage: 'storage' };
+  const port = (/** @type {NetworkPort} */ p) => el('li', {}, `${p.name}: ${uses[p.use ?? ''] ?? 'unused'}`, !p.carrier && ', no cable');
+  return el('li', { class: 'stack', 'data-host': name }, el('h4', {}, `Host ${name}`), ...(error || !settings ? [el('p', { class: 'trouble' }, error)] : [
+    el('div', {}, el('p', {}, el('b', {}, (settings.addresses ?? []).join(', '))), el('p', {}, summary(groups.network, settings)),
+      el('ul', { class: 'hint' }, ...(settings.ports ?? []).map(port))),
+    el('button', { 'aria-label': `Change the networks of host ${name}`, onclick: () => changeGroup(entry, groups.network, look) }, 'Change'),
+  ]));
+}
+
+/** @param {State} s */
+function vmButtons({ status: { vms: [vm], host }, look }) {
+  if (!vm) {
+    return host.volume !== 'ok' ? [] : [
+      el('button', { class: 'main', onclick: () => createVM(look, '') }, 'Create a VM'),
+      el('button', { onclick: () => importVM(look) }, 'Import a VM'),
+    ];
+  }
+  const off = vm.can?.includes('delete');
+  const names = [off && 'import', off && vm.boot === 'firmware' && 'cd', vm.can?.includes('start') && 'start'];
+  return names.map((name) => name && el('button', { onclick: () => act(name, vm, host.peer ?? '', look) }, actions[name].label));
+}

@@ -1,0 +1,169 @@
+package page_test
+
+import (
+	"testing"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/status"
+)
+
+const withVolume = `"volume": {"portal": "192.0.2.5", "target": "iqn.2026-01.example:duet", "lun": 0, "user": "duet", "secret": "the-old-secret"}`
+
+// at waits until the setup shows a step.
+func (b *browser) at(step string) {
+	b.t.Helper()
+	b.see("#setup h3", step)
+}
+
+// forget makes it another browser, but for the login.
+func (b *browser) forget() {
+	b.t.Helper()
+	b.run("forget", chromedp.Evaluate[chromedp.Void](`localStorage.clear()`))
+	b.reload()
+}
+
+func (b *browser) findUnits(portal string) {
+	b.t.Helper()
+	b.write(`#setup [name="volume.portal"]`, portal)
+	b.press("#setup", "Find units")
+}
+
+func TestFirstStart(t *testing.T) {
+	c := newClinic()
+	c.change(func(f *status.Facts) {
+		f.Host.Peer, f.Host.Session, f.Host.Volume, f.Partner, f.VMs = "", "", "no volume: host.json names none", nil, nil
+		f.Host.Heard = []api.Heard{{Name: "bert", NIC: "eth1", Shows: true}}
+	})
+	_, b := withHosts(t, c, `{}`)
+	b.logIn()
+	look := func(name string) {
+		t.Helper()
+		b.readable(name)
+		b.picture("setup-" + name)
+	}
+
+	b.at("Password")
+	b.write("#setup [name=password]", "correct horse ")
+	b.write("#setup [name=again]", "correct house\r")
+	b.see("#setup .error", "The two passwords differ.")
+	look("password")
+	b.write("#setup [name=again]", "correct horse\r")
+	b.at("Pairing")
+	b.tells(`anna {"password":"correct horse"}`)
+
+	b.forget()
+	b.see("#setup", "Host bert is at the other end of the cable")
+	b.write("#setup [name=code]", "0000-0000\r")
+	b.see("#setup .error", "no host shows the code 0000-0000")
+	b.write("#setup [name=code]", " 4711-0815\r")
+	b.at("Networks")
+	b.tells(`pair "0000-0000", pair "4711-0815"`)
+
+	b.press(`#setup [data-host="bert"]`, "Change")
+	b.press("dialog", "More options")
+	b.write("dialog [name=mtu]", "9000\r")
+	b.see(`#setup [data-host="bert"]`, "MTU: 9000")
+	b.tells(`bert {"mtu":9000}`)
+	look("networks")
+	b.press("#setup", "Continue")
+
+	b.at("Storage")
+	b.findUnits("192.0.2.6")
+	b.see("#setup .error", "192.0.2.6 doesn't answer")
+	b.findUnits(" 192.0.2.5")
+	b.see(".units", "iqn.2026-01.example:<b>locked authentication failed")
+	b.press(".units li:nth-child(3)", "Check")
+	b.see("#setup", "This unit holds other data")
+	b.poll("no way to use it", `() => !/Format|Use /.test(document.querySelector('#setup').innerText)`)
+	b.press(".units li:nth-child(2)", "Check")
+	b.see("#setup", "a power cut at the target may lose writes")
+	look("storage")
+	b.press("#setup", "Format …")
+	b.press("dialog", "Format") // without the tick
+	b.press("dialog", "Cancel")
+	b.closed()
+	b.tells("")
+	b.press("#setup", "Format …")
+	b.tick()
+	b.press("dialog", "Format")
+	b.at("Update key")
+	const unit = `{"lun":0,"portal":"192.0.2.5","target":"iqn.2026-01.example:duet"}`
+	b.tells(`format ` + unit + `, anna {"volume":` + unit + `}`)
+
+	b.forget()
+	b.at("Update key")
+	b.press("#setup", "Skip this step")
+	b.at("First VM")
+	b.reload()
+	b.at("First VM")
+	b.see(`[data-step="key"]`, "skipped")
+	b.press("#setup", "Create a VM")
+	b.write("dialog [name=name]", "training\r")
+	b.press("dialog", "Close")
+	b.host.told()
+	vms := newClinic().facts.VMs
+	c.change(func(f *status.Facts) { f.VMs = vms[2:] })
+	b.see("#setup", "Copy an image onto a disk")
+	look("vm")
+	b.press("#setup", "Start")
+	b.press("dialog", "Close")
+	b.tells("POST training/start")
+	c.change(func(f *status.Facts) { f.VMs = vms[:1] })
+	b.at("Setup is done, but for the skipped steps")
+
+	b.run("reopen", chromedp.Click(chromedp.CSS(`[data-step="key"] button`)))
+	b.at("Update key")
+	b.choose("#setup [type=file]", 1<<20)
+	b.see("#setup .error", "is too large for a key")
+	b.chooseFile("#setup [type=file]", []byte("\xff\xfea\x00b\x00\r\x00\n\x00")) // as PowerShell writes it
+	b.poll("the file is read", `() => document.querySelector('#setup textarea').value !== ''`)
+	b.press("#setup", "Save key")
+	b.at("Setup is complete")
+	b.tells(`anna {"update_key":"ab"}`)
+	b.press("#setup", "Finish")
+	b.see("#vms", "patients")
+	b.reload()
+	b.see("#settings", "Networks")
+	b.clean()
+}
+
+// TestExistingVolume takes a Duet volume as it is, in place of one with a secret.
+func TestExistingVolume(t *testing.T) {
+	_, b := withHosts(t, newClinic(), `{`+withVolume+`}`)
+	b.logIn()
+	b.press("#top", "Setup")
+	b.run("reopen", chromedp.Click(chromedp.CSS(`[data-step="storage"] button`)))
+	b.findUnits("192.0.2.5")
+	b.press(".units li:nth-child(4)", "Check")
+	b.press("#setup", "Use this volume")
+	b.at("Password")
+	b.tells(`anna {"volume":{"digests":null,"lun":2,"portal":"192.0.2.5","portal2":null,"secret":null,` +
+		`"target":"iqn.2026-01.example:duet","target_secret":null,"target_user":null,"user":null}}`)
+	b.clean()
+}
+
+// TestSetupStaysAway from pairs that were installed otherwise.
+func TestSetupStaysAway(t *testing.T) {
+	c := newClinic()
+	h, b := withHosts(t, c, `{`+withVolume+`}`)
+	b.logIn()
+	for _, state := range []struct {
+		name   string
+		change func(*status.Facts)
+		token  any
+	}{
+		{"with VMs", func(*status.Facts) {}, nil},
+		{"the target is away", func(f *status.Facts) { f.VMs, f.Host.Volume = nil, "192.0.2.5 doesn't answer" }, nil},
+		{"images with settings", func(f *status.Facts) { f.Host.Volume = "ok" }, "the-token-of-the-pair"},
+	} {
+		t.Log(state.name)
+		b.run("leave", chromedp.Navigate("about:blank"))
+		h.change(func() { h.stored["anna"]["token"] = state.token })
+		c.change(state.change)
+		b.run("come back", chromedp.Navigate("https://localhost:"+h.server.URL[len("https://127.0.0.1:"):]))
+		b.see("#settings", "Networks") // which an open setup hides
+	}
+	b.clean()
+}
