@@ -47,6 +47,7 @@ type host struct {
 	older   bool           // it is one of an older release
 	becomes []api.VMStatus // what VM db is at each look, the last one from then on; nil: it is protected
 	cut     bool           // exports break off
+	extra   string         // the name of one more VM
 }
 
 func (h *host) note(what string) {
@@ -163,6 +164,9 @@ func (h *host) VMs(context.Context) ([]api.VM, error) {
 		}
 		return []api.VM{{Name: "db", Role: role}, {Name: "web", Role: "failed"}}, nil
 	}
+	if h.extra != "" {
+		return []api.VM{{Name: "db"}, {Name: h.extra}}, nil
+	}
 	return []api.VM{
 		{Name: "db", Role: "primary", Live: true, Protected: true, Path: api.PathManagement, Epoch: 3, LagMS: 1.25, Output: "verified", Accessed: "steady: so it is", Booted: "/vmlinuz-6 of partition 1"},
 		{Name: "web", Role: "failed", Unprotected: true, Output: "received", Error: "no kernel\x1b[2J was found"},
@@ -178,6 +182,9 @@ func missing(name string) error {
 }
 
 func (h *host) VM(_ context.Context, name string) (api.VM, error) {
+	if name == h.extra {
+		return api.VM{Name: name, Role: "standby"}, nil
+	}
 	if err := missing(name); err != nil {
 		return api.VM{}, err
 	}
@@ -385,10 +392,34 @@ func (s served) flags() []string {
 	return []string{"--host", s.address, "--token", "tok", "--fingerprint", s.fingerprint[:2] + ":" + s.fingerprint[2:], "--timeout", "20s"}
 }
 
-// TestMain lets all tests run in one time zone.
+// refusing returns an address of the test's own at which connections are refused.
+func refusing(t *testing.T) string {
+	t.Helper()
+	fd := must(unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0))
+	t.Cleanup(func() { unix.Close(fd) })
+	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprint("127.0.0.1:", must(unix.Getsockname(fd)).(*unix.SockaddrInet4).Port)
+}
+
+// asProgram, in the environment, makes the test binary act as duet.
+const asProgram = "DUET_TEST_MAIN"
+
+// TestMain runs all tests in one time zone, and away from the user's own hosts and logins.
 func TestMain(m *testing.M) {
 	time.Local = time.UTC
-	os.Exit(m.Run())
+	if os.Getenv(asProgram) != "" {
+		main()
+		return
+	}
+	for _, name := range []string{"HOST", "TOKEN", "FINGERPRINT", "PEER", "PEER_TOKEN", "PEER_FINGERPRINT", "LOGIN"} {
+		os.Unsetenv("DUET_" + name)
+	}
+	dir := must(os.MkdirTemp("", "duet-config-"))
+	defer os.RemoveAll(dir)
+	os.Setenv("XDG_CONFIG_HOME", dir)
+	m.Run()
 }
 
 // took is how long something took, which is never the same.
@@ -493,9 +524,10 @@ func TestNoHost(t *testing.T) {
 	if err := run(context.Background(), []string{"host"}, nil, io.Discard, io.Discard); !errors.Is(err, errUsage) {
 		t.Errorf("without a host: %v", err)
 	}
-	t.Setenv("DUET_HOST", "127.0.0.1:1")
+	dead := refusing(t)
+	t.Setenv("DUET_HOST", dead)
 	err := run(context.Background(), []string{"host"}, nil, io.Discard, io.Discard)
-	if err == nil || !strings.Contains(err.Error(), "host 127.0.0.1:1: ") || strings.Contains(err.Error(), "\n") {
+	if err == nil || !strings.Contains(err.Error(), "host "+dead+": ") || strings.Contains(err.Error(), "\n") {
 		t.Errorf("a host that isn't there: %v", err)
 	}
 }

@@ -31,7 +31,8 @@ func lastWords(text string) string {
 func TestEventsOfBothHosts(t *testing.T) {
 	a := serve(t, &host{events: []api.Event{happened("a", 1, "one"), happened("a", 4, "four")}})
 	b := serve(t, &host{events: []api.Event{happened("b", 2, "two"), happened("b", 3, "three"), happened("b", 5, "five")}})
-	dead := []string{"--host", "127.0.0.1:1", "--token", "tok"}
+	off := refusing(t)
+	dead := []string{"--host", off, "--token", "tok"}
 	for _, c := range []struct {
 		flags []string
 		want  string
@@ -39,17 +40,17 @@ func TestEventsOfBothHosts(t *testing.T) {
 	}{
 		{append(a.flags(), "--peer", b.address, "--peer-fingerprint", b.fingerprint), "one two three four five", false},
 		{append(dead, "--peer", b.address, "--peer-fingerprint", b.fingerprint), "two three five", true},
-		{append(a.flags(), "--peer", "127.0.0.1:1", "--peer-fingerprint", b.fingerprint), "one four", true},
+		{append(a.flags(), "--peer", off, "--peer-fingerprint", b.fingerprint), "one four", true},
 	} {
 		var out, notes bytes.Buffer
 		if err := run(context.Background(), append(c.flags, "events"), nil, &out, &notes); err != nil {
 			t.Errorf("%v: %v", c.flags, err)
 		}
-		if got := lastWords(out.String()); got != c.want || strings.Contains(notes.String(), "missing: host 127.0.0.1:1") != c.note {
+		if got := lastWords(out.String()); got != c.want || strings.Contains(notes.String(), "missing: host "+off) != c.note {
 			t.Errorf("%v: %q, want %q; notes %q", c.flags, got, c.want, notes.String())
 		}
 	}
-	if err := run(context.Background(), append(dead, "--peer", "127.0.0.1:2", "events"), nil, io.Discard, io.Discard); err == nil {
+	if err := run(context.Background(), append(dead, "--peer", refusing(t), "events"), nil, io.Discard, io.Discard); err == nil {
 		t.Error("no error although both hosts are dead")
 	}
 	anybody := append(a.flags(), "--peer", b.address, "events")
