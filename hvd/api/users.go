@@ -23,7 +23,7 @@ type User struct {
 	Added time.Time `json:"added,omitzero"`
 	// Token is only in the answer to AddUser: a host keeps its SHA-256.
 	Token string `json:"token,omitempty"`
-	// Pending is only in that answer, too: why the partner doesn't have the user yet. It gets it
+	// Pending is only in the answer to AddUser: why the partner doesn't have the user yet. It gets it
 	// when it can.
 	Pending string `json:"pending,omitempty"`
 }

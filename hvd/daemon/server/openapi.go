@@ -1,5 +1,27 @@
 package server
 
-import "net/http"
+import (
+	"bytes"
+	"compress/gzip"
+	_ "embed"
+	"io"
+	"net/http"
+)
 
-func serveOpenAPI(*http.ServeMux) {}
+// openAPI is appliance/manual/openapi.json. TestOpenAPI writes both with -update.
+//
+//go:embed openapi.json.gz
+var openAPI []byte
+
+func serveOpenAPI(mux *http.ServeMux) {
+	mux.HandleFunc("GET /v1/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
+		document, err := gzip.NewReader(bytes.NewReader(openAPI))
+		if err != nil {
+			answer(w, nil, err)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		_, _ = io.Copy(w, document) // a client that is gone misses nothing
+	})
+}
