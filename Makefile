@@ -44,7 +44,7 @@ help:
 	@echo 'make test             before a commit: checks, pure tests, a native and an emulated failover'
 	@echo 'make test-ci          what CI adds to that: the race detector, the native matrix, some emulated hosts'
 	@echo 'make release-check    before a release: all other tests, for many hours; it goes on where it stopped'
-	@echo 'make check            formatting, go vet, staticcheck, apidiff against the last release'
+	@echo 'make check            formatting, go vet, staticcheck, apidiff against the last release, duet for other systems'
 	@echo 'make fmt              format all sources'
 	@echo 'make sim [SEEDS=n]    seeded histories of a simulated pair; SEED=n plays one, with a trace'
 	@echo 'make release [OUT=DIR] what people download, in dist: image, network boot file, update, duet, checksums'
@@ -115,6 +115,8 @@ check:
 	go vet ./...
 	go tool staticcheck ./...
 	go run ./image/internal/apicheck
+	for os in linux darwin windows; do for arch in amd64 arm64; do \
+		CGO_ENABLED=0 GOOS=$$os GOARCH=$$arch go build -trimpath -o /dev/null ./appliance/duet || exit; done; done
 
 pure: packages
 	@$(gotest) -p 6 -timeout 1h -skip '$(long)' $(pure)
