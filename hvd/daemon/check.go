@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
@@ -113,11 +112,9 @@ func (d *instance) Check(ctx context.Context) []api.Finding {
 // keepScreen shows on the consoles how this host is reached and paired, whenever that changes. What isn't there yet is no
 // trouble until a host has had the time to get an address.
 func (d *instance) keepScreen(ctx context.Context) {
-	var dialogs sync.WaitGroup
-	defer dialogs.Wait()
 	host := d.consoleHost()
 	for _, path := range platform.Keyboards() {
-		dialogs.Go(func() { keepDialog(ctx, host, path) })
+		go keepDialog(ctx, host, path) // not waited for: it confirms its change to the next instance
 	}
 	last, patience := "", time.Now().Add(screenPatience*d.opt.Poll)
 	for {

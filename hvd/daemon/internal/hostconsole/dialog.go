@@ -32,6 +32,8 @@ const (
 	tries = 5
 	// idleLimit ends a dialog that was left open, and with it what its password permitted.
 	idleLimit = 2 * time.Minute
+	// restartTime is how long a confirmation may fail unmentioned: the API restarts after a change.
+	restartTime = 10 * time.Second
 	// writeLimit bounds a write: a serial line may be held up.
 	writeLimit = 10 * time.Second
 	// pause lies between two dialogs, so that a serial line that echoes can't keep the host busy,
@@ -62,21 +64,32 @@ type Host struct {
 }
 
 // Serve holds a dialog each time Enter is pressed, until ctx ends or the line fails. It closes line.
+//
+// A new address restarts the daemon's API, and so ends ctx. Serve therefore outlives ctx, for
+// [api.ConfirmWithin] at most, to confirm a change that it has begun.
 func (h Host) Serve(ctx context.Context, line Line) error {
 	defer line.Close()
-	defer context.AfterFunc(ctx, func() { line.Close() })()
 	k := &keys{line: line}
 	for {
+		t := term.NewTerminal(k, "")
+		keepOpen := context.AfterFunc(ctx, func() { line.Close() })
 		if err := k.awaitEnter(); err != nil {
+			keepOpen()
 			return err
 		}
-		t := term.NewTerminal(k, "")
-		outcome, err := h.dialog(ctx, t)
-		if err != nil {
-			outcome = "The address stays as it was."
+		a, gaveUp := h.dialog(t)
+		if !keepOpen() {
+			return ctx.Err()
 		}
-		screen, _ := h.Screen() // the dialog may have scrolled it away
-		fmt.Fprintf(t, "%s\n%s\n", screen, api.OneLine(outcome))
+		outcome := "The address stays as it was."
+		if gaveUp == nil {
+			outcome = h.apply(context.WithoutCancel(ctx), t, a)
+		}
+		if ctx.Err() == nil {
+			screen, _ := h.Screen() // the dialog may have scrolled it away
+			fmt.Fprint(t, screen)
+		}
+		fmt.Fprintf(t, "\n%s\n", api.OneLine(outcome))
 		if !supervise.Sleep(ctx, pause) {
 			return ctx.Err()
 		}
@@ -85,12 +98,12 @@ func (h Host) Serve(ctx context.Context, line Line) error {
 
 var errCancelled = errors.New("cancelled")
 
-// dialog asks for an address and applies it. An error means that the user gave up.
-func (h Host) dialog(ctx context.Context, t *term.Terminal) (outcome string, err error) {
+// dialog asks for an address. An error means that the user gave up.
+func (h Host) dialog(t *term.Terminal) (a answers, err error) {
 	fmt.Fprint(t, "\nSet this host's address. Ctrl-C cancels. The keyboard has the US layout.\n")
 	if _, shown := h.Screen(); !shown {
 		if err := ask(t, "Password: ", t.ReadPassword, required(h.Authenticate)); err != nil {
-			return "", err
+			return a, err
 		}
 	}
 	read := func(prompt string) (string, error) {
@@ -99,17 +112,13 @@ func (h Host) dialog(ctx context.Context, t *term.Terminal) (outcome string, err
 		line, err := t.ReadLine()
 		return strings.TrimSpace(line), err
 	}
-	var a answers
 	err = ask(t, "Address, such as 192.0.2.10/24, or dhcp: ", read, required(a.setAddress))
 	if err == nil && a.address.IsValid() {
 		if err = ask(t, "Gateway (Enter for none): ", read, a.setGateway); err == nil {
 			err = ask(t, "DNS servers (Enter for none): ", read, a.setDNS)
 		}
 	}
-	if err != nil {
-		return "", err
-	}
-	return h.apply(ctx, t, a), nil
+	return a, err
 }
 
 // required makes an empty answer end the dialog.
@@ -154,11 +163,11 @@ func (h Host) apply(ctx context.Context, t io.Writer, a answers) string {
 		return "This host takes " + what + " at its next restart. Confirm that within two minutes " +
 			"of it, in the web UI or by duet host confirm."
 	}
-	for refusal := ""; s.Unconfirmed != nil; {
+	for refusal, quiet := "", time.Now().Add(restartTime); s.Unconfirmed != nil; {
 		if _, err = h.Settings.ConfirmSettings(ctx, ""); err == nil {
 			break
 		}
-		if ctx.Err() == nil && err.Error() != refusal {
+		if ctx.Err() == nil && err.Error() != refusal && time.Now().After(quiet) {
 			refusal = err.Error()
 			fmt.Fprintf(t, "  waiting: %s\n", api.OneLine(refusal))
 		}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,17 +23,25 @@ type fake struct {
 	hidden    bool
 	answer    *api.Settings
 	refusal   error
-	noVolume  int // how many confirmations are refused
+	noVolume  int  // how many confirmations are refused
+	restarts  bool // a change ends the context of Serve
+	stop      func()
 	patches   []string
 	confirmed int
 }
 
 func (f *fake) ChangeSettings(_ context.Context, patch json.RawMessage, _ api.SettingsChange) (api.Settings, error) {
 	f.patches = append(f.patches, string(patch))
+	if f.restarts {
+		f.stop()
+	}
 	return *cmp.Or(f.answer, &api.Settings{Unconfirmed: &api.Unconfirmed{SecondsLeft: new(120)}}), f.refusal
 }
 
-func (f *fake) ConfirmSettings(context.Context, string) (api.Settings, error) {
+func (f *fake) ConfirmSettings(ctx context.Context, _ string) (api.Settings, error) {
+	if ctx.Err() != nil {
+		return api.Settings{}, ctx.Err()
+	}
 	if f.noVolume--; f.noVolume >= 0 {
 		return api.Settings{}, errors.New("the volume can't be reached")
 	}
@@ -55,8 +64,11 @@ func (f *fake) press(t *testing.T, texts ...string) (shown string) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		user, line := net.Pipe()
+		f.stop = cancel
 		go host.Serve(ctx, line)
-		go func() {
+		var typist sync.WaitGroup
+		defer typist.Wait()
+		typist.Go(func() {
 			defer cancel()
 			for _, text := range texts {
 				if _, err := io.WriteString(user, text); err != nil {
@@ -64,7 +76,7 @@ func (f *fake) press(t *testing.T, texts ...string) (shown string) {
 				}
 				time.Sleep(api.ConfirmWithin + idleLimit)
 			}
-		}()
+		})
 		all, _ := io.ReadAll(user)
 		shown = strings.ReplaceAll(string(all), "\r\n", "\n")
 	})
@@ -155,7 +167,8 @@ func TestOutcomes(t *testing.T) {
 	}{
 		{fake{refusal: errors.New("a change\nis on trial")}, 0, "The address stays as it was: a change is on trial\n"},
 		{fake{answer: &api.Settings{}}, 0, "This host now takes the address 192.0.2.10/24.\n"},
-		{fake{noVolume: 3}, 1, "  waiting: the volume can't be reached\nTHE SCREEN\n\nThis host now takes"},
+		{fake{noVolume: 3, restarts: true}, 1, "(Enter for none): \n\nThis host now takes"},
+		{fake{noVolume: 30}, 1, "  waiting: the volume can't be reached\nTHE SCREEN\n\nThis host now takes"},
 		{fake{noVolume: 1000}, 0, "can't be confirmed, and is undone: the volume can't be reached\n"},
 		{fake{answer: &api.Settings{Restart: []string{"static"}}}, 0, "at its next restart.\n"},
 		{fake{answer: &api.Settings{Unconfirmed: &api.Unconfirmed{}}}, 0, "at its next restart. Confirm"},
