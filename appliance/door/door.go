@@ -71,13 +71,13 @@ func newDoor(c config) *door {
 }
 
 // serve answers on l until that fails; with TLS unless cert is nil.
-func (d *door) serve(l net.Listener, cert *tls.Certificate) error {
+func (d *door) serve(l net.Listener, cert certificate) error {
 	s := &http.Server{
 		Handler: d, ReadTimeout: d.Patience, WriteTimeout: d.Patience, IdleTimeout: d.Patience, MaxHeaderBytes: maxHeader, ErrorLog: quiet,
 	}
 	l = connlimit.Listen(l, maxConnections)
 	if cert != nil {
-		l = tls.NewListener(l, &tls.Config{Certificates: []tls.Certificate{*cert}, MinVersion: tls.VersionTLS12})
+		l = tls.NewListener(l, &tls.Config{GetCertificate: cert, MinVersion: tls.VersionTLS12})
 	}
 	return s.Serve(l)
 }
@@ -193,3 +193,6 @@ func (p *paced) Write(b []byte) (int, error) {
 
 // Unwrap lets the proxy flush.
 func (p *paced) Unwrap() http.ResponseWriter { return p.ResponseWriter }
+
+// certificate chooses the certificate for a connection.
+type certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)

@@ -51,7 +51,7 @@ func newHouse(t *testing.T, patience time.Duration, inside http.HandlerFunc) *ho
 		Dial: func(context.Context) (net.Conn, error) { return net.Dial("tcp", gokrazy.Listener.Addr().String()) },
 	})
 	go d.serve(both[0], nil)
-	go d.serve(both[1], &cert)
+	go d.serve(both[1], givenOr(&cert, t.TempDir()))
 	return h
 }
 

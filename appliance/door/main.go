@@ -14,7 +14,7 @@
 //
 //	/perm/gokr-pw.txt                          the password; it is read for each request
 //	/perm/http-port.txt, /perm/https-port.txt  other ports, as in gokrazy
-//	/etc/ssl/gokrazy-web.pem and .key.pem      a certificate that somebody gave the host; else it shows the one of port 7443
+//	/perm/ssl/gokrazy-web.pem and .key.pem     the owner's certificate, or the same in /etc/ssl; else it shows the one of port 7443
 package main
 
 import (
@@ -43,7 +43,7 @@ func main() {
 }
 
 func run() error {
-	cert, err := certificate()
+	own, err := ownCertificate()
 	if err != nil {
 		return fmt.Errorf("no certificate: %w", err)
 	}
@@ -60,7 +60,7 @@ func run() error {
 		},
 	})
 	failed := make(chan error)
-	for port, cert := range map[string]*tls.Certificate{plainPort: nil, securePort: &cert} {
+	for port, cert := range map[string]certificate{plainPort: nil, securePort: givenOr(&own, "/perm/ssl", "/etc/ssl")} {
 		l, err := net.Listen("tcp", ":"+port)
 		if err != nil {
 			return err
@@ -70,11 +70,18 @@ func run() error {
 	return <-failed
 }
 
-// certificate is the one that the host's own page shows, too.
-func certificate() (tls.Certificate, error) {
-	if given, err := tls.LoadX509KeyPair("/etc/ssl/gokrazy-web.pem", "/etc/ssl/gokrazy-web.key.pem"); err == nil {
-		return given, nil
+// givenOr returns the owner's certificate, which may change at any time, or else own.
+func givenOr(own *tls.Certificate, dirs ...string) certificate {
+	return func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+		if given, err := hostkey.GivenCertificate(dirs...); err == nil {
+			return &given, nil
+		}
+		return own, nil
 	}
+}
+
+// ownCertificate is the one that the host's web UI shows, too, unless the owner gave it one.
+func ownCertificate() (tls.Certificate, error) {
 	key, err := hostkey.Load(hostkey.DefaultPath)
 	if err != nil { // a host without a key has to be reached, to be repaired
 		key = hostkey.New()

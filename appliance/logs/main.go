@@ -67,7 +67,7 @@ func main() {
 	all.Go(func() {
 		service.Serve(ctx, service.Dir, "logs", s.handler(), func(err error) { log.Printf("duet logs doesn't work: %v", err) })
 	})
-	all.Go(func() { s.forward(ctx, filepath.Join(dir, "logs-sent")) })
+	all.Go(func() { s.forward(ctx, hostcfg.DefaultPath, filepath.Join(dir, "logs-sent")) })
 	go readPrinted(s.ring) // both end with the program
 	go readKernel(s.ring)
 	all.Wait()
@@ -148,12 +148,40 @@ func uptime() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// forward sends what is kept to the syslog server of host.json until ctx ends.
-func (s *server) forward(ctx context.Context, sentPath string) {
-	cfg, err := hostcfg.Load(hostcfg.DefaultPath)
-	if err != nil || cfg.Syslog == nil {
-		return // hvd and netcfg say what is wrong with the file
+// settingsEvery is how often host.json is read for another syslog server.
+const settingsEvery = 3 * time.Second
+
+// forward sends what is kept to the syslog server that the host.json at config names, until ctx ends.
+func (s *server) forward(ctx context.Context, config, sentPath string) {
+	named := func() hostcfg.Syslog {
+		if cfg, err := hostcfg.Load(config); err == nil && cfg.Syslog != nil { // hvd says what is wrong with the file
+			return *cfg.Syslog
+		}
+		return hostcfg.Syslog{}
 	}
+	for tick := time.Tick(settingsEvery); ctx.Err() == nil; {
+		to := named()
+		life, end := context.WithCancel(ctx)
+		var sender sync.WaitGroup
+		if to.Server != "" {
+			sender.Go(func() { s.send(life, to, sentPath) })
+		}
+		for ctx.Err() == nil && named() == to {
+			select {
+			case <-ctx.Done():
+			case <-tick:
+			}
+		}
+		end()
+		sender.Wait()
+		s.mu.Lock()
+		s.unsent = "" // which was about the last server
+		s.mu.Unlock()
+	}
+}
+
+// send sends what is kept to one server until ctx ends.
+func (s *server) send(ctx context.Context, server hostcfg.Syslog, sentPath string) {
 	name, _ := os.Hostname() // init has set it
 	text, _ := os.ReadFile(sentPath)
 	sent, _ := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64) // nothing: all is sent
@@ -165,7 +193,7 @@ func (s *server) forward(ctx context.Context, sentPath string) {
 		}
 	}
 	to := syslog.Sender{
-		Server: cfg.Syslog.Server, Fingerprint: cfg.Syslog.Fingerprint, Host: name, Lines: s.ring, Sent: sent, Report: s.sending,
+		Server: server.Server, Fingerprint: server.Fingerprint, Host: name, Lines: s.ring, Sent: sent, Report: s.sending,
 		Settled: func(n uint64) {
 			if last = n; time.Since(saved) > sentEvery {
 				save()

@@ -5,7 +5,7 @@
 // Supervised by gokrazy's init in place of gokrazy's own dhcp. What to do is decided in packages plan and lease (pure); this
 // package finds interfaces, talks netlink, DHCP and ARP, and logs one line for each change. It tries for ever. hvd adds
 // the VMs' taps to br0 by itself; IPv6 addresses on br0 come from the kernel (SLAAC), unless host.json
-// has one.
+// has one. When host.json says something else about the networks, the program resets the links and starts again.
 //
 //	/perm/duet/lease    what a DHCP server answered last (appliance/netcfg/lease), for the boot after a power failure
 //	/perm/duet/lease-eth2   the same for a NIC on the target's network
@@ -50,13 +50,25 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, unix.SIGTERM)
 	defer stop()
 
+	applied, _ := hostcfg.NetworkID(*path)
 	cfg, err := hostcfg.Load(*path)
 	if err != nil {
 		// A host that can't be reached can't be repaired either, so go on with what works nearly everywhere.
 		log.Printf("%v; going on with the defaults (DHCP on the first interface)", err)
 		cfg = &hostcfg.Config{}
 	}
-	run(ctx, *path, cfg)
+	if err := announce(applied); err != nil {
+		log.Printf("hvd doesn't learn when new network settings apply: %v", err)
+	}
+	life, end := context.WithCancel(ctx)
+	go func() { awaitChange(life, *path, applied); end() }()
+	run(life, *path, cfg)
+	if ctx.Err() == nil {
+		if err := reset(); err != nil {
+			log.Print(err)
+		}
+		log.Fatal("the network settings have changed: starting again") // init restarts what has failed
+	}
 }
 
 // run sets the links up, then configures the address, until ctx ends.

@@ -35,6 +35,7 @@
 //
 //	/perm/duet/update.json     trial.State
 //	/perm/duet/schedule.json   schedule.Schedule
+//	/perm/duet/root.pub        the root key: the image's, or the one that the owner gave a host whose image has none
 package main
 
 import (
@@ -52,6 +53,7 @@ import (
 	"github.com/duet-ft/duet/appliance/system"
 	"github.com/duet-ft/duet/appliance/update/trial"
 	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/printed"
 )
 
@@ -72,15 +74,24 @@ func main() {
 
 func run(ctx context.Context) error {
 	p := &program{dir: dir, daemon: service.Dial(service.Dir), restart: restart, uptime: uptime, say: func(line string) { log.Print(line) }}
+	keyPath := hostcfg.UpdateKeyPath(hostcfg.DefaultPath)
+	image, _ := release.RootKey()
+	key, err := chooseKey(image, keyPath)
+	if err != nil {
+		p.say(err.Error())
+	}
 	if err := p.find(); err != nil {
 		p.trouble = err.Error()
 		p.without()
 		p.say("this host takes no updates: " + p.trouble)
-	} else if key, ok := release.RootKey(); ok {
-		p.root = key
-	} else {
-		p.trouble = "its release was built without a root key, so it knows nobody's signature"
+	} else if p.root = key; key == nil {
+		p.trouble = "it has no root key, so it knows nobody's signature: duet host set update_key=@root.pub"
 		p.say("this host takes no updates: " + p.trouble)
+		go func() {
+			if awaitKey(ctx, keyPath) {
+				log.Fatal("the host has a root key now: starting again") // init restarts what has failed
+			}
+		}()
 	}
 	// Not service.Serve, which tries again: a release with which this host can't be asked for the next one must fail its trial.
 	l, err := service.Listen(service.Dir, name)

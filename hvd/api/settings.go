@@ -57,15 +57,19 @@ type NetworkPort struct {
 type SettingsChange struct {
 	Host   string // the host's name; empty: the one that is asked
 	DryRun bool   // check it, and say what would happen
+	Alone  bool   // the partner keeps its own values of the fields that belong to the pair
 }
 
-func settingsPath(rest, host string, dryRun bool) string {
+func settingsPath(rest string, how SettingsChange) string {
 	q := url.Values{}
-	if host != "" {
-		q.Set("host", host)
+	if how.Host != "" {
+		q.Set("host", how.Host)
 	}
-	if dryRun {
+	if how.DryRun {
 		q.Set("dry_run", "true")
+	}
+	if how.Alone {
+		q.Set("alone", "true")
 	}
 	return "/v1/host/settings" + rest + "?" + q.Encode()
 }
@@ -73,26 +77,26 @@ func settingsPath(rest, host string, dryRun bool) string {
 // Settings returns those of the host with that name, which may be the partner; with "", those of
 // the host that is asked.
 func (c *Client) Settings(ctx context.Context, host string) (s Settings, err error) {
-	return s, c.call(ctx, http.MethodGet, settingsPath("", host, false), nil, &s)
+	return s, c.call(ctx, http.MethodGet, settingsPath("", SettingsChange{Host: host}), nil, &s)
 }
 
 // ChangeSettings applies a JSON merge patch (RFC 7396) to host.json. Three more fields may be in
 // it: "password", "update_key" (the text of root.pub), and "certificate" (PEM: chain and key).
 func (c *Client) ChangeSettings(ctx context.Context, patch json.RawMessage, how SettingsChange) (s Settings, err error) {
-	return s, c.call(ctx, http.MethodPatch, settingsPath("", how.Host, how.DryRun), patch, &s)
+	return s, c.call(ctx, http.MethodPatch, settingsPath("", how), patch, &s)
 }
 
 // ConfirmSettings keeps the unconfirmed change. It is refused while the host lacks its volume.
 func (c *Client) ConfirmSettings(ctx context.Context, host string) (s Settings, err error) {
-	return s, c.call(ctx, http.MethodPost, settingsPath("/confirm", host, false), nil, &s)
+	return s, c.call(ctx, http.MethodPost, settingsPath("/confirm", SettingsChange{Host: host}), nil, &s)
 }
 
 // UndoSettings undoes the unconfirmed change now.
 func (c *Client) UndoSettings(ctx context.Context, host string) (s Settings, err error) {
-	return s, c.call(ctx, http.MethodPost, settingsPath("/undo", host, false), nil, &s)
+	return s, c.call(ctx, http.MethodPost, settingsPath("/undo", SettingsChange{Host: host}), nil, &s)
 }
 
 // RestartHost restarts the host with that name, which may be the partner, after its VMs have left.
 func (c *Client) RestartHost(ctx context.Context, host string) (s Settings, err error) {
-	return s, c.call(ctx, http.MethodPost, settingsPath("/restart", host, false), nil, &s)
+	return s, c.call(ctx, http.MethodPost, settingsPath("/restart", SettingsChange{Host: host}), nil, &s)
 }

@@ -56,6 +56,7 @@ func (d *instance) Host(context.Context) api.Host {
 	} else {
 		peer = "no peer: host.json names none, and the host isn't paired; see duet host pair"
 	}
+	d.power.describe(&h)
 	d.pairer.describe(&h)
 	state := func(s string) string { return strings.TrimSuffix(s, "ok") }
 	for _, t := range []struct {
@@ -124,6 +125,7 @@ func (d *instance) Status(ctx context.Context) api.Status {
 	if link := d.link.State(); link.Partner != nil {
 		p := *link.Partner
 		p.Unfit, p.UnfitReason = link.Fitness.Why, api.Reason(link.Fitness.Reason)
+		d.power.describePartner(&p)
 		f.Partner = &p
 	}
 	return status.Of(f)

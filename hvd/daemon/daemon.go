@@ -19,7 +19,7 @@
 //	     |           |               +-> the text on the consoles
 //	     |           |               +-> fitness: asks for switchovers while this host is unfit and its partner is fit
 //	     |           |               +-> fleet: collects the VMs' events, and tells each process of the other VMs
-//	     |           +-- the file was bad or missing and has changed: another instance
+//	     |           +-- the file was bad or missing and has changed, or staged settings apply: another instance
 //	     +-------------- looked at each 3 s
 //
 // Nothing that is missing ends it: no /perm (a key in memory, an API on localhost), no or a bad host.json (a name from the
@@ -29,6 +29,7 @@
 //
 //	/perm/duet/host.json      see hvd/hostcfg
 //	/perm/duet/pair.json      the same: the partner
+//	/perm/duet/settings.json  see internal/hostset
 //	/perm/duet/host.key       see hvd/hostkey
 //	/perm/duet/token          the same: the API's, if host.json names none
 //	/perm/duet/users.json     see login
@@ -107,7 +108,13 @@ type Options struct {
 	Screen func(text string)
 	// Open logs in to the volume; by iSCSI.
 	Open func(ctx context.Context, l storage.Login) (storage.Store, error)
+	// PowerOff switches the host off; by ACPI on a Duet host, and not at all on another computer.
+	PowerOff func() error
 
+	// ShutdownLimit is how long a guest may take to shut down before its host does; 3 minutes.
+	ShutdownLimit time.Duration
+	// ConfirmWithin is how long a change of network or storage is on trial; api.ConfirmWithin.
+	ConfirmWithin time.Duration
 	// StaleAfter is how long a VM that is held must not have changed to be a dead host's; define.StaleAfter.
 	StaleAfter time.Duration
 	// Poll is how often definitions and host.json are looked at; 3 s. Retry is the pause after a failure; 5 s.
@@ -162,6 +169,7 @@ func (o *Options) defaults() {
 	if o.Open == nil {
 		o.Open = storage.Open
 	}
+	o.ConfirmWithin = cmp.Or(o.ConfirmWithin, api.ConfirmWithin)
 	o.StaleAfter = cmp.Or(o.StaleAfter, define.StaleAfter)
 	o.Poll, o.Retry = cmp.Or(o.Poll, 3*time.Second), cmp.Or(o.Retry, 5*time.Second)
 }
@@ -200,14 +208,15 @@ func Run(ctx context.Context, o Options) error {
 		o.Log(fmt.Sprintf("events are kept in memory only, until %s can be written: %s", o.Events, api.OneLine(err.Error())))
 	})
 	defer events.Close()
-	for ctx.Err() == nil {
-		d, err := newInstance(o, events)
+	for kept := new(lasting); ctx.Err() == nil; {
+		d, err := newInstance(o, events, kept)
 		if err != nil {
 			return err
 		}
 		life, end := context.WithCancel(ctx)
 		var both sync.WaitGroup
 		both.Go(func() { d.watchConfig(life, end) })
+		both.Go(func() { d.keepSettings(life, end) })
 		d.run(life)
 		end()
 		both.Wait()

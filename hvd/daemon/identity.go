@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"crypto/tls"
@@ -11,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
@@ -26,39 +28,76 @@ const (
 	maxPassword = 1 << 10
 )
 
-// identity is who this host is, to other hosts and to people. It doesn't change while the daemon runs.
+// identity is who this host is, to other hosts and to people.
 type identity struct {
 	name         string
 	key          ed25519.PrivateKey
 	keyPath      string
 	keyProblem   string          // one line, or empty
 	cert         tls.Certificate // of the key
-	browsers     tls.Certificate // the one for browsers
-	shown        string          // its SHA-256, as they show it
-	token        string          // empty: the API is a local one
 	passwordPath string
+	// changeable are the credentials as of the last change of the settings.
+	changeable   atomic.Pointer[credentials]
+	browsers     tls.Certificate
+	shown, token string
 }
 
-// identify finds or makes what a host is known by. log is told what people may want to know of that.
-func identify(o Options, cfg *hostcfg.Config, log func(line string)) (id identity, err error) {
-	id.passwordPath = o.Password
-	id.loadKey(o, log)
-	if id.name = cfg.Name; id.name == "" {
-		id.name = hostkey.Name(id.publicKey())
+// credentials are the part of a host's identity that users can change.
+type credentials struct {
+	browsers tls.Certificate // the certificate for browsers
+	shown    string          // its SHA-256, as they show it
+	token    string          // empty: the API is a local one
+}
+
+func (id *identity) credentials() *credentials { return id.changeable.Load() }
+
+// identify finds or makes what a host with a key is known by. log is told what people may want to
+// know of that.
+func (id *identity) identify(o Options, cfg *hostcfg.Config, log func(line string)) (err error) {
+	id.passwordPath, id.name = o.Password, cmp.Or(cfg.Name, hostkey.Name(id.publicKey()))
+	if id.cert, err = hostkey.Certificate(id.key); err != nil {
+		return err
 	}
-	if id.token = cfg.Token; id.token == "" && id.keyProblem == "" {
-		id.token, err = hostkey.LoadOrMakeToken(o.Token)
-		if err != nil {
-			log("no token of its own: " + err.Error())
+	if err = id.loadCredentials(o, cfg, log); err == nil {
+		c := id.credentials()
+		id.browsers, id.shown, id.token = c.browsers, c.shown, c.token
+	}
+	return err
+}
+
+// loadCredentials takes the token and the certificate that the owner gave the host, or else its own.
+func (id *identity) loadCredentials(o Options, cfg *hostcfg.Config, log func(line string)) (err error) {
+	c := credentials{token: cfg.Token}
+	if c.token == "" && id.keyProblem == "" {
+		c.token = ownToken(o, log)
+	}
+	if c.browsers, err = hostkey.GivenCertificate(o.files().Certificates, o.Certificates); err != nil {
+		if !errors.Is(err, fs.ErrNotExist) {
+			log("the certificate for the page can't be used, so browsers get the host's own: " + err.Error())
 		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // a full disk: one that is on the screen until the next boot
-			id.token, err = hostkey.LoadOrMakeToken(filepath.Join(o.RunDir, "token"))
-		}
-		if err != nil {
-			id.token = ""
+		if c.browsers, err = hostkey.BrowserCertificate(id.key); err != nil {
+			return err
 		}
 	}
-	return id, id.certify(o.Certificates, log)
+	sum := sha256.Sum256(c.browsers.Certificate[0])
+	c.shown = hex.EncodeToString(sum[:])
+	id.changeable.Store(&c)
+	return nil
+}
+
+// ownToken finds or makes the token of a host whose host.json has none; "" if it can't.
+func ownToken(o Options, log func(line string)) string {
+	token, err := hostkey.LoadOrMakeToken(o.Token)
+	if err != nil {
+		log("no token of its own: " + err.Error())
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a full disk: one that is on the screen until the next boot
+		token, err = hostkey.LoadOrMakeToken(filepath.Join(o.RunDir, "token"))
+	}
+	if err != nil {
+		return ""
+	}
+	return token
 }
 
 // loadKey finds or makes the host's key.
@@ -84,8 +123,10 @@ func (id *identity) publicKey() ed25519.PublicKey { return id.key.Public().(ed25
 
 // password is what people log in with at the page; empty if there is none or it can't be read. The file is read each time:
 // a password that was changed counts at once.
-func (id *identity) password() string {
-	f, err := os.Open(id.passwordPath)
+func (id *identity) password() string { return readPassword(id.passwordPath) }
+
+func readPassword(path string) string {
+	f, err := os.Open(path)
 	if err != nil {
 		return ""
 	}
@@ -95,25 +136,4 @@ func (id *identity) password() string {
 		return ""
 	}
 	return strings.TrimSpace(string(b))
-}
-
-// certify finds the host's certificates: that of its key, which programs pin, and one for browsers. If somebody gave the host
-// one for its pages it is that, else one of its own.
-func (id *identity) certify(certificates string, log func(line string)) (err error) {
-	if id.cert, err = hostkey.Certificate(id.key); err != nil {
-		return err
-	}
-	given := func(name string) string { return filepath.Join(certificates, name) }
-	id.browsers, err = tls.LoadX509KeyPair(given("gokrazy-web.pem"), given("gokrazy-web.key.pem"))
-	if err != nil {
-		if !errors.Is(err, fs.ErrNotExist) {
-			log("the certificate for the page can't be used, so browsers get the host's own: " + err.Error())
-		}
-		if id.browsers, err = hostkey.BrowserCertificate(id.key); err != nil {
-			return err
-		}
-	}
-	sum := sha256.Sum256(id.browsers.Certificate[0])
-	id.shown = hex.EncodeToString(sum[:])
-	return nil
 }

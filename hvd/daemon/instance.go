@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/tls"
 	"encoding/hex"
 	"fmt"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/disks"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/login"
@@ -41,8 +43,8 @@ type instance struct {
 	opt Options
 	identity
 	*settings
-	report      *journal.Reporter
-	users       *login.Users
+	report *journal.Reporter
+	*lasting
 	kvm         *kvm
 	fleet       *fleet.Fleet
 	volume      *storage.Session
@@ -52,19 +54,42 @@ type instance struct {
 	*vms.Definitions
 	*vms.Actions
 	*pairer
-	health health
-	power  *power
-	beside atomic.Pointer[[]api.Finding] // by the programs beside the daemon
+	health      health
+	power       *power
+	restart     chan struct{} // closed when another instance is to apply the staged settings
+	restartOnce sync.Once
+	visiting    sync.Mutex                    // see visit
+	beside      atomic.Pointer[[]api.Finding] // by the programs beside the daemon
 }
 
-func newInstance(o Options, events *journal.Journal) (*instance, error) {
-	d := &instance{opt: o, settings: readSettings(o.Config)}
-	var err error
-	if d.identity, err = identify(o, d.config(), func(line string) { o.Log(api.OneLine(line)) }); err != nil {
+// lasting is what outlives an instance, so that a change of the settings logs nobody out.
+type lasting struct {
+	users    *login.Users
+	sessions *login.Door
+
+	storeMu sync.Mutex // guards store
+	store   *hostset.Store
+	// These are copies of the store's state: see publish.
+	trial, passwordChosen atomic.Bool
+	unfinished            atomic.Pointer[[]string]
+}
+
+func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, error) {
+	d := &instance{opt: o, lasting: kept, restart: make(chan struct{})}
+	log := func(line string) { o.Log(api.OneLine(line)) }
+	d.loadKey(o, log)
+	undone := d.applyStaged(log)
+	d.settings = readSettings(o.Config)
+	if err := d.identify(o, d.config(), log); err != nil {
 		return nil, err
 	}
 	d.report = journal.NewReporter(d.name, events, o.Log)
-	d.users = loadUsers(o.Key, d.report.Log)
+	d.reportUndone(undone)
+	if kept.users == nil {
+		kept.users = loadUsers(o.Key, d.report.Log)
+		kept.sessions = login.New(func() string { return readPassword(o.Password) })
+		kept.sessions.Users = kept.users
+	}
 	d.kvm = newKVM(o.Hardware, d.report)
 	d.fleet = fleet.New(fleet.Config{
 		RunDir: o.RunDir, Log: o.Log, Report: d.report, Ended: func() { d.volume.Wake() },
@@ -81,6 +106,9 @@ func newInstance(o Options, events *journal.Journal) (*instance, error) {
 		Unnamed: func() { d.takeOffer() }, GiveUp: func(final bool) { d.Cancel(final) },
 		Defined: func(ctx context.Context, v *volume.Volume, list []volume.Definition) {
 			hardware, kvm := d.kvm.state()
+			if d.onTrial() || d.restarting() { // so that the change can be undone at any time
+				kvm = "a change of this host's network or storage waits for its confirmation"
+			}
 			d.fleet.Follow(list, kvm, hardware.MemoryMiB)
 			tender.Tend(ctx, d.Jobs, v, list)
 		},
@@ -104,6 +132,7 @@ func newInstance(o Options, events *journal.Journal) (*instance, error) {
 	d.pairer = &pairer{identity: &d.identity, settings: d.settings, report: d.report, fleet: d.fleet, volume: d.volume, link: d.link, nics: o.NICs}
 	d.power = newPower(d)
 	d.serveUserCalls()
+	d.serveSettingsCalls()
 	return d, d.search()
 }
 
@@ -139,6 +168,7 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.keepFit(ctx) })
 	all.Go(func() { d.power.run(ctx) })
 	all.Go(func() { d.syncUsers(ctx) })
+	all.Go(func() { d.keepShared(ctx) })
 	all.Go(func() { d.keepBeside(ctx) })
 	all.Go(func() { d.keepScreen(ctx) })
 	all.Go(func() { d.volume.Run(ctx) })
@@ -198,7 +228,9 @@ func (d *instance) serve(ctx context.Context, name, token string, listen func() 
 
 func (d *instance) serverConfig(token string) server.Config {
 	return server.Config{
-		Certificate: d.cert, Browsers: &d.browsers, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
+		Current:  func() (string, *tls.Certificate) { c := d.credentials(); return c.token, &c.browsers },
+		Sessions: d.sessions, Settings: d,
+		Certificate: d.cert, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
 		Users: d.users, Asked: d.report.Asked, Speed: d.speed, Power: d.power,
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {

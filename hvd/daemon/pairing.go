@@ -149,6 +149,25 @@ func (p *pairer) pin(peer pairing.Side, nic string, raw []byte) error {
 	return nil
 }
 
+// renamePeer keeps the new name of the partner, which is about to restart with it.
+func (p *pairer) renamePeer(name string) error {
+	p.keeping.Lock()
+	defer p.keeping.Unlock()
+	path, peer := hostcfg.PairingPath(p.path), p.config().Peer
+	if peer == nil {
+		return api.Refusef(http.StatusConflict, api.ReasonNoPartner, "host %s has no partner", p.name)
+	}
+	if err := p.guarded(); err != nil {
+		return api.Refusef(http.StatusConflict, api.ReasonPartnerKept, "%v", err)
+	}
+	keep, _ := hostcfg.LoadPairing(path) // a host with a damaged file has no partner
+	if keep == nil {
+		keep = &hostcfg.Pairing{}
+	}
+	keep.Name, keep.Peer = p.name, &hostcfg.Peer{Name: name, Key: peer.Key}
+	return keep.Store(path)
+}
+
 // adopt makes the configuration on disk count. A new partner is met at once: by the hosts' own session, and by the VMs'
 // processes. Those of VMs that don't run here begin anew.
 func (p *pairer) adopt(parted bool) {

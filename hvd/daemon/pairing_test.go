@@ -31,7 +31,7 @@ func (h *host) startInstance(t *testing.T) *instance {
 		t.Fatal(err)
 	}
 	events := journal.Open(h.opt.Events, func(err error) { t.Error(err) })
-	d, err := newInstance(h.opt, events)
+	d, err := newInstance(h.opt, events, new(lasting))
 	if err != nil {
 		t.Fatal(err)
 	}

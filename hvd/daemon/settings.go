@@ -20,9 +20,9 @@ const noConfig = "no host.json: "
 // settings are host.json with what pairing added.
 type settings struct {
 	path string
-	text []byte // of host.json, as it was read first
 
 	mu      sync.Mutex
+	text    []byte          // of host.json, as it was read last
 	cfg     *hostcfg.Config // replaced, never changed
 	problem string          // of host.json, or empty
 	missing bool            // it is that there is no host.json: pairing is a cure
@@ -65,7 +65,7 @@ func (s *settings) problems() (host, pairing string) {
 	return s.problem, s.pairing
 }
 
-// reload makes the files count as they are now: pairing has changed them.
+// reload makes the files count as they are now: pairing or a user has changed them.
 func (s *settings) reload() error {
 	cfg, err := hostcfg.Load(s.path)
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *settings) reload() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cfg, s.pairing = cfg, ""
+	s.cfg, s.pairing, s.text = cfg, "", content(s.path)
 	if s.missing {
 		s.problem, s.missing = "", false
 	}
@@ -88,19 +88,26 @@ func (s *settings) drained() bool {
 
 // watchConfig ends the instance when a host.json that was bad or missing has changed, unless there are VMs.
 func (d *instance) watchConfig(ctx context.Context, end func()) {
-	for last := d.settings.text; ; {
-		if !supervise.Sleep(ctx, d.opt.Poll) {
-			return
-		}
-		now := content(d.settings.path)
-		if bytes.Equal(now, last) {
+	for supervise.Sleep(ctx, d.opt.Poll) {
+		if !d.edited() {
 			continue
 		}
-		last = now
 		if problem, _ := d.problems(); problem != "" && len(d.fleet.List()) == 0 { // a host that was paired may run VMs without a host.json
 			end()
 			return
 		}
 		d.report.Log("host.json has changed: it counts from the next start of this host on")
 	}
+}
+
+// edited reports, once for each change, that something other than the API has changed host.json.
+func (d *instance) edited() bool {
+	d.storeMu.Lock() // the API writes and reloads the file under it
+	defer d.storeMu.Unlock()
+	s := d.settings
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last := s.text
+	s.text = content(s.path)
+	return !bytes.Equal(s.text, last) && !d.restarting()
 }

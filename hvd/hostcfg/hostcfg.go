@@ -285,3 +285,6 @@ func withPort(field, s string) (string, error) {
 
 // DrainedPath is the file that says, by being there, that the host of a host.json is drained: no VM is to be on it.
 func DrainedPath(config string) string { return filepath.Join(filepath.Dir(config), "drained") }
+
+// UpdateKeyPath is the file beside a host.json that has the root key for updates, as 64 hex digits.
+func UpdateKeyPath(config string) string { return filepath.Join(filepath.Dir(config), "root.pub") }

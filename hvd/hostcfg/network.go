@@ -1,6 +1,7 @@
 package hostcfg
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -142,4 +143,19 @@ func (c *Config) resolved(nics []net.Interface) {
 	if i := slices.IndexFunc(nics, func(i net.Interface) bool { return c.Direct != "" && i.HardwareAddr.String() == c.Direct }); i >= 0 {
 		c.Direct = nics[i].Name
 	}
+}
+
+// NetworkFile is where appliance/netcfg leaves the NetworkID that it has applied, among the sockets
+// of the host's programs.
+const NetworkFile = "network"
+
+// NetworkID is a text that changes whenever the host.json at path says something else about the
+// host's networks. Without a file that can be parsed, it is that of the defaults, and read is false.
+func NetworkID(path string) (id string, read bool) {
+	c, _ := loadFile(path, Parse)
+	if read = c != nil; !read {
+		c = &Config{}
+	}
+	b, _ := json.Marshal([]any{c.Management, c.Direct, c.Bond, c.VLAN, c.MTU, c.Static, c.Storage}) // plain values
+	return string(b), read
 }

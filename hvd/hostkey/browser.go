@@ -9,12 +9,33 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"fmt"
+	"io/fs"
 	"math/big"
+	"path/filepath"
 )
 
 // browserInfo separates the browsers' key from whatever else is ever derived from a host's key.
 const browserInfo = "duet certificate for browsers 1"
+
+// The files of a certificate that the owner gave the host, by gokrazy's names.
+const (
+	CertificateFile    = "gokrazy-web.pem"
+	CertificateKeyFile = "gokrazy-web.key.pem"
+)
+
+// GivenCertificate loads the owner's certificate from the first directory that has one. The error
+// is fs.ErrNotExist if none has.
+func GivenCertificate(dirs ...string) (cert tls.Certificate, err error) {
+	for _, dir := range dirs {
+		cert, err = tls.LoadX509KeyPair(filepath.Join(dir, CertificateFile), filepath.Join(dir, CertificateKeyFile))
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return cert, err
+}
 
 // BrowserCertificate makes the self-signed certificate that a host shows to browsers: they speak no Ed25519. Its P-256 key
 // is derived from the host's (HKDF-SHA-256, RFC 5869) and signs deterministically (RFC 6979), so the certificate is the

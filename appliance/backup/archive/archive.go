@@ -64,7 +64,8 @@ const (
 )
 
 // left are files of /perm/duet that belong to a computer and its disk, and not to who it is: another one has other NICs.
-var left = []string{"events.log", "logs-sent", "clock.json", "lease", "nics.json", "update.json"}
+// A backup must not replace the key for updates, either: it is set once.
+var left = []string{"root.pub", "events.log", "logs-sent", "clock.json", "lease", "nics.json", "update.json"}
 
 // beside are files that gokrazy's users know.
 var beside = []string{

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -49,14 +50,28 @@ type access struct {
 	open    bool // no token is asked for
 	partner func() ed25519.PublicKey
 	people  *sessions
-	token   *login.Token
 	audit   *audit
+	cfg     Config
+
+	mu    sync.Mutex
+	token string
+	check *login.Token // of token
 }
 
 func newAccess(cfg Config) *access {
-	token := login.NewToken(cfg.Token)
-	token.Users = cfg.Users
-	return &access{open: cfg.Token == "", partner: cfg.Partner, people: newSessions(cfg), token: token, audit: &audit{tell: cfg.Asked}}
+	return &access{open: cfg.Token == "", partner: cfg.Partner, people: newSessions(cfg), audit: &audit{tell: cfg.Asked}, cfg: cfg}
+}
+
+// tokens returns the check of the host's present token, and of its users'.
+func (a *access) tokens() *login.Token {
+	token, _ := a.cfg.current()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.check == nil || token != a.token {
+		a.token, a.check = token, login.NewToken(token)
+		a.check.Users = a.cfg.Users
+	}
+	return a.check
 }
 
 // admit returns the request with who makes it. If that is nobody, or one who may not, it answers the request and returns nil.
@@ -91,7 +106,7 @@ func (a *access) bearer(w http.ResponseWriter, r *http.Request, from netip.Addr)
 	if !strings.EqualFold(scheme, "Bearer") {
 		given = ""
 	}
-	user, right, wait := a.token.Check(time.Now(), from, strings.TrimSpace(given))
+	user, right, wait := a.tokens().Check(time.Now(), from, strings.TrimSpace(given))
 	switch seconds := (login.WaitError{For: wait}).Seconds(); {
 	case wait > 0:
 		w.Header().Set("Retry-After", strconv.Itoa(seconds))
@@ -112,7 +127,7 @@ func (a *access) endAtRemoval(r *http.Request) (done func()) {
 	}
 	ctx, done := context.WithCancel(context.Background()) // the request's own ends when a client stops sending, and a console goes on then
 	go func() {
-		if a.token.Users.AwaitRemoval(ctx, user) {
+		if a.cfg.Users.AwaitRemoval(ctx, user) {
 			conn.Close()
 		}
 	}()

@@ -54,7 +54,7 @@ type audit struct {
 func (a *audit) note(now time.Time, who asker, r *http.Request) {
 	vm, deed := describe(r)
 	line := fmt.Sprintf("asked by %s from %s: %s", who, who.from, deed)
-	if a.tell == nil || deed == "" {
+	if a.tell == nil || deed == "" || dryRun(r) {
 		return
 	}
 	// The line doesn't tell two bodies apart.
@@ -91,6 +91,14 @@ var deeds = map[string]string{
 	"POST /v1/host/undrain":                   "undrain the host",
 	"POST /v1/host/pair":                      "pair the host",
 	"POST /v1/host/unpair":                    "unpair the host",
+	"GET /v1/host/settings":                   "",
+	"PATCH /v1/host/settings":                 "change settings",
+	"POST /v1/host/settings/confirm":          "confirm a change of settings",
+	"POST /v1/host/settings/undo":             "undo a change of settings",
+	"POST /v1/host/settings/restart":          "restart a host with new settings",
+	"POST /v1/volume/discover":                "",
+	"POST /v1/volume/check":                   "",
+	"POST /v1/volume/format":                  "format a volume",
 	"POST /v1/host/shutdown":                  "shut the host down",
 	"POST /v1/pair/shutdown":                  "shut both hosts down",
 	"POST /v1/vms/{name}/rename":              "rename {name}",

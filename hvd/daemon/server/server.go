@@ -105,6 +105,12 @@ type Config struct {
 	Browsers    *tls.Certificate
 	// Token is what clients must present; empty: none is asked for, so the listener must be a local one.
 	Token string
+	// Current returns Token and Browsers as of now, where they can change; it may be nil.
+	Current func() (token string, browsers *tls.Certificate)
+	// Sessions are those of the web UI, if they outlive the server; nil: it keeps its own.
+	Sessions *login.Door
+	// Settings changes the host's settings; nil: the host can't.
+	Settings Settings
 	// Password returns what people log in with at the host's page, as of now; empty: nobody can.
 	Password func() string
 	// Users have tokens and roles of their own; nil: there are none.
@@ -123,6 +129,13 @@ type Config struct {
 	Services string
 	// Log is told what goes wrong in the server itself, one line each.
 	Log func(line string)
+}
+
+func (c Config) current() (token string, browsers *tls.Certificate) {
+	if c.Current != nil {
+		return c.Current()
+	}
+	return c.Token, c.Browsers
 }
 
 // Serve serves on l until ctx ends, then closes l and all connections, streams included.
@@ -144,8 +157,8 @@ func Serve(ctx context.Context, l net.Listener, cfg Config) error {
 		MinVersion: tls.VersionTLS13,
 		NextProtos: []string{"http/1.1"},
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			if cfg.Browsers != nil && hello.ServerName != api.ServerName {
-				return cfg.Browsers, nil
+			if _, browsers := cfg.current(); browsers != nil && hello.ServerName != api.ServerName {
+				return browsers, nil
 			}
 			return &cfg.Certificate, nil
 		},
@@ -230,6 +243,7 @@ func Handler(cfg Config) http.Handler {
 	passOn(mux, cfg.Services, cfg.Log)
 	mux.HandleFunc("/", api.NotFound)
 	files, access := page.Handler(), newAccess(cfg)
+	serveSettings(mux, cfg.Settings, access.people)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case !strings.HasPrefix(r.URL.Path, "/v1/"):

@@ -34,6 +34,9 @@ type sessions struct {
 }
 
 func newSessions(cfg Config) *sessions {
+	if cfg.Sessions != nil {
+		return &sessions{cfg.Sessions, cfg.Log}
+	}
 	password := cfg.Password
 	if password == nil {
 		password = func() string { return "" }
@@ -60,8 +63,24 @@ func session(r *http.Request) string {
 	return c.Value
 }
 
+func newCookie() http.Cookie {
+	return http.Cookie{Name: cookieName, Path: "/", Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode}
+}
+
+// renew gives the browser that has changed the password a new session: the change ends the others.
+func (s *sessions) renew(w http.ResponseWriter, r *http.Request, password string) {
+	if _, valid := s.door.Inside(time.Now(), session(r)); valid || session(r) == "" {
+		return
+	}
+	from, _ := netip.ParseAddrPort(r.RemoteAddr) // of a TCP connection it always is one
+	cookie := newCookie()
+	if cookie.Value, _ = s.door.Enter(time.Now(), from.Addr(), password); cookie.Value != "" {
+		http.SetCookie(w, &cookie)
+	}
+}
+
 func (s *sessions) serve(w http.ResponseWriter, r *http.Request) {
-	cookie := http.Cookie{Name: cookieName, Path: "/", Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode}
+	cookie := newCookie()
 	switch {
 	case r.Header.Get(pageHeader) == "":
 		api.WriteError(w, api.Errorf(http.StatusForbidden, "sessions are for the host's page; programs use the token"))

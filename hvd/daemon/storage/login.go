@@ -22,7 +22,22 @@ type Login struct {
 	Peer   string // the other host's, or empty
 	// Notify is told when the connection is lost and when it is back.
 	Notify func(line string)
+	// Aside logs in beside the daemon's own session, which would end if the same port logged in.
+	Aside bool
 }
+
+// config is how to log in.
+func (l Login) config() iscsi.Config {
+	cfg := nexus.Config(l.Volume, nexus.Initiator(l.Host), nexus.ISID(nexus.Daemon))
+	cfg.HeaderDigest, cfg.DataDigest, cfg.MaxOffline, cfg.Notify = true, true, maxOffline, l.Notify
+	if l.Aside {
+		cfg.ISID[3] = asideISID
+	}
+	return cfg
+}
+
+// asideISID is in the byte that the ports of daemons and VMs have zero, and iscsi's Admits inverts.
+const asideISID = 0x5a
 
 // Store is a volume that is logged in to.
 type Store struct {
@@ -53,8 +68,7 @@ const maxOffline = 10 * time.Second
 // Open logs in to the volume by iSCSI. MaxOffline of its session is short: the API should answer while the target is lost.
 func Open(ctx context.Context, l Login) (Store, error) {
 	var m member
-	cfg := nexus.Config(l.Volume, nexus.Initiator(l.Host), nexus.ISID(nexus.Daemon))
-	cfg.HeaderDigest, cfg.DataDigest, cfg.MaxOffline, cfg.Notify = true, true, maxOffline, l.Notify
+	cfg := l.config()
 	cfg.OnReconnect = m.rejoin
 	s, err := iscsi.Dial(ctx, cfg)
 	if err != nil {

@@ -1,0 +1,289 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
+	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// The calls between the hosts about settings.
+const (
+	callSettings = "settings"
+	callShared   = "shared settings"
+	callRename   = "rename partner"
+)
+
+// probeLimit bounds a look at whether the volume or the partner can be reached.
+const probeLimit = 20 * time.Second
+
+func invalid(err error) error { return api.Errorf(http.StatusBadRequest, "%v", err) }
+
+func (d *instance) serveSettingsCalls() {
+	link.Serve(d.link, callSettings, d.configureHere)
+	link.Serve(d.link, callShared, func(ctx context.Context, theirs map[string]hostset.Entry) (sharedReply, error) {
+		reply := sharedReply{Note: d.adoptShared(ctx, theirs)}
+		reply.Entries = d.sharedEntries()
+		return reply, nil
+	})
+	link.Serve(d.link, callRename, func(_ context.Context, name string) (struct{}, error) {
+		err := d.renamePeer(name)
+		if err == nil { // adopting it ends the session that carries the answer
+			time.AfterFunc(answerGrace, func() { d.adopt(true) })
+		}
+		return struct{}{}, err
+	})
+}
+
+// Configure implements server.Settings.
+func (d *instance) Configure(ctx context.Context, r server.SettingsRequest) (api.Settings, error) {
+	switch host := strings.ToLower(strings.TrimSpace(r.Host)); {
+	case host == "" || host == d.name:
+		return d.configureHere(ctx, r)
+	case host != d.link.Partner():
+		return api.Settings{}, api.Errorf(http.StatusNotFound, "the pair has no host %.63q", host)
+	case r.Action == "confirm":
+		if err := d.reachPartner(ctx); err != nil {
+			return api.Settings{}, err
+		}
+	}
+	return link.Call[api.Settings](ctx, d.link, callSettings, r)
+}
+
+// reachPartner tries the partner's API over the management network. The direct cable carries a
+// confirmation also to a host that is cut off.
+func (d *instance) reachPartner(ctx context.Context) error {
+	theirs, err := link.Call[api.Settings](ctx, d.link, callSettings, server.SettingsRequest{Action: "get"})
+	if err != nil {
+		return err
+	}
+	fingerprint := d.Host(ctx).PeerFingerprint
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
+	for _, address := range theirs.Addresses {
+		c := api.Dial(api.Config{Address: address, Fingerprint: fingerprint})
+		_, err := c.Host(ctx)
+		c.Close()
+		if refused := (*api.Error)(nil); err == nil || errors.As(err, &refused) {
+			return nil
+		}
+	}
+	return api.Refusef(http.StatusConflict, api.ReasonBusy, "host %s doesn't reach host %s over the network (at %s): confirm the change at that host, if you reach it",
+		d.name, theirs.Host, cmp.Or(strings.Join(theirs.Addresses, ", "), "no address"))
+}
+
+func (d *instance) configureHere(ctx context.Context, r server.SettingsRequest) (api.Settings, error) {
+	var err error
+	switch r.Action {
+	case "get":
+	case "patch":
+		return d.patchSettings(ctx, r)
+	case "confirm":
+		if err = d.confirm(); err == nil {
+			return d.described(nil, d.shareNow(ctx)), nil
+		}
+	case "undo":
+		err = d.undo()
+	case "restart":
+		err = d.restartWithStaged(ctx)
+	default:
+		err = api.Errorf(http.StatusNotImplemented, "settings: no action %.40q", r.Action)
+	}
+	if err != nil {
+		return api.Settings{}, err
+	}
+	return d.described(nil, ""), nil
+}
+
+// withStore runs do with the store locked.
+func withStore[T any](d *instance, do func(s *hostset.Store) T) T {
+	d.storeMu.Lock()
+	defer d.storeMu.Unlock()
+	defer d.publish()
+	return do(d.store)
+}
+
+// described tells the settings; with a plan, as they are after it.
+func (d *instance) described(p *hostset.Plan, note string) api.Settings {
+	out := withStore(d, func(s *hostset.Store) api.Settings { return s.Describe(p, time.Now()) })
+	out.Host, out.Ports, out.Addresses, out.Note = d.name, d.ports(), append([]string{}, d.opt.Addresses()...), note
+	if d.restarting() {
+		appliesNow(&out)
+	}
+	return out
+}
+
+// appliesNow corrects a description for a host that applies its staged settings without a restart.
+func appliesNow(s *api.Settings) {
+	if s.Restart = nil; s.Unconfirmed != nil {
+		s.Unconfirmed.SecondsLeft = new(int(api.ConfirmWithin.Seconds()))
+	}
+}
+
+func (d *instance) ports() []api.NetworkPort {
+	ports := []api.NetworkPort{}
+	for _, n := range d.facts().NICs {
+		ports = append(ports, api.NetworkPort{Name: n.Name, MAC: n.MAC, Carrier: n.Carrier, Use: n.Use})
+	}
+	return ports
+}
+
+func (d *instance) checkFacts() hostset.Facts {
+	f := hostset.Facts{Now: time.Now(), Ports: d.ports()}
+	if link := d.link.State(); link.Up() && link.Partner != nil {
+		f.Taken = link.Partner.Addresses
+	}
+	return f
+}
+
+// vacant reports whether no VM runs on this host, or has a replica here.
+func (d *instance) vacant(ctx context.Context) bool {
+	for _, v := range d.fleet.List() {
+		if v.State(ctx).Here() != api.HereNothing {
+			return false
+		}
+	}
+	return true
+}
+
+func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) (api.Settings, error) {
+	facts, vacant := d.checkFacts(), d.vacant(ctx)
+	var p hostset.Plan
+	plan := func(s *hostset.Store) error {
+		if d.restarting() {
+			return errApplying
+		}
+		next, err := s.Wanted().Patched(r.Patch)
+		if err == nil {
+			p, err = s.Plan(next, facts)
+		}
+		if errors.Is(err, hostset.ErrOnTrial) {
+			return api.Refusef(http.StatusConflict, api.ReasonBusy, "%v", err)
+		}
+		if err != nil {
+			return invalid(err)
+		}
+		return nil
+	}
+	if err := withStore(d, plan); err != nil {
+		return api.Settings{}, err
+	}
+	if err := d.probe(ctx, p, vacant); err != nil {
+		return api.Settings{}, err
+	}
+	if r.DryRun {
+		out := d.described(&p, "")
+		if vacant && p.Stages() {
+			appliesNow(&out)
+		}
+		return out, nil
+	}
+	if p.Changed.Has("name") && d.link.Partner() != "" {
+		if _, err := link.Call[struct{}](ctx, d.link, callRename, p.Next.Text("name")); err != nil {
+			return api.Settings{}, err
+		}
+	}
+	terms := hostset.Terms{Alone: r.Alone, NeedsVolume: p.Next.Has("volume") && (p.Staged.Has("volume") || d.volume.State().Line == "ok")}
+	if err := withStore(d, func(s *hostset.Store) error {
+		if err := plan(s); err != nil { // again: the probe ran without the lock
+			return err
+		}
+		err := errors.Join(s.Meet(d.peerKey()), s.Commit(p, terms, facts.Now))
+		if err == nil {
+			d.changed(p.Changed)
+		}
+		return err
+	}); err != nil {
+		return api.Settings{}, err
+	}
+	note := ""
+	if p.Changed.Has(hostset.Shared...) && !r.Alone && !p.Changed.Has("name") {
+		note = d.shareNow(ctx)
+	}
+	if problem, _ := d.problems(); vacant && (p.Stages() || problem != "") {
+		d.restartSoon()
+	}
+	out := d.described(nil, note)
+	out.Changed = p.Changed.Paths()
+	return out, nil
+}
+
+// probe refuses a change that is well formed, and can be seen not to work.
+func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant bool) error {
+	cfg, err := p.Next.Config()
+	if err != nil {
+		return err
+	}
+	renamed := p.Changed.Has("name")
+	switch {
+	case renamed && !vacant:
+		return api.Refusef(http.StatusConflict, api.ReasonBusy, "VMs know their hosts by name, so they must leave before it changes: duet host drain %s", d.name)
+	case cfg.Volume == nil || !p.Changed.Has("volume") && !(renamed && d.volume.State().Line == "ok"):
+		return nil
+	case p.Staged.HasNetwork(): // the way to the volume may not be there yet: the trial will tell
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
+	err = d.visit(ctx, cfg.Volume, cfg.Name, func(b volume.Blocks) error {
+		_, err := volume.Open(ctx, b)
+		if errors.Is(err, volume.ErrNotDuet) {
+			return fmt.Errorf("%w: duet volume format does that, if it's empty", err)
+		}
+		return err
+	})
+	if err != nil {
+		return api.Errorf(http.StatusConflict, "nothing is changed, as the host couldn't use the volume: %v", err)
+	}
+	return nil
+}
+
+// changed makes the live settings count. The store is locked.
+func (d *instance) changed(diff hostset.Values) {
+	if len(diff) == 0 {
+		return
+	}
+	d.report.Event(api.EventCommand, api.ReasonSettingsChanged, "", "settings changed: "+strings.Join(diff.Paths(), ", "))
+	if err := errors.Join(d.reload(), d.loadCredentials(d.opt, d.config(), d.report.Log)); err != nil {
+		d.report.Log(err.Error())
+	}
+	d.volume.Wake()
+}
+
+// restartWithStaged applies the staged settings: at once if no VM is here, else by the restart that
+// has the VMs leave first.
+func (d *instance) restartWithStaged(ctx context.Context) error {
+	if withStore(d, func(s *hostset.Store) bool { return len(s.Staged) > 0 }) && d.vacant(ctx) {
+		d.restartSoon()
+		return nil
+	}
+	if d.onTrial() {
+		return api.Refusef(http.StatusConflict, api.ReasonBusy, "%v", hostset.ErrOnTrial)
+	}
+	host := service.Dial(d.opt.Services)
+	defer host.Close()
+	_, err := host.Restart(ctx, false)
+	return err
+}
+
+// shownPassword is the password for the console: only one that the host has made itself.
+func (d *instance) shownPassword() string {
+	if d.passwordChosen.Load() {
+		return ""
+	}
+	return d.password()
+}
+
+// settingsWarnings tell of changes that aren't complete.
+func (d *instance) settingsWarnings() []string { return slices.Clone(*d.unfinished.Load()) }

@@ -1,0 +1,137 @@
+package hostset
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/duet-ft/duet/hvd/durable"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/hostkey"
+)
+
+// Files say where a host keeps its settings.
+type Files struct {
+	Config   string // host.json
+	Password string
+	// Certificates is the directory of the owner's certificate, and Booted the one that has a copy of
+	// it since the boot.
+	Certificates, Booted string
+	// Write replaces a file durably; nil means durable.WriteFile.
+	Write func(path string, b []byte) error
+}
+
+func (f Files) statePath() string { return filepath.Join(filepath.Dir(f.Config), "settings.json") }
+
+func (f Files) write(path string, b []byte) error {
+	if f.Write != nil {
+		return f.Write(path, b)
+	}
+	return durable.WriteFile(path, b)
+}
+
+func readText(path string) string {
+	b, _ := os.ReadFile(path) // what can't be read isn't set
+	return string(b)
+}
+
+// written returns what host.json itself has. The error says that it can't be parsed.
+func (f Files) written() (Values, error) {
+	b, err := os.ReadFile(f.Config)
+	if errors.Is(err, fs.ErrNotExist) {
+		return Values{}, nil
+	}
+	cfg, parseErr := hostcfg.Parse(b)
+	if err = errors.Join(err, parseErr); err != nil {
+		return Values{}, err
+	}
+	return valuesOf(cfg), nil
+}
+
+// read returns the settings in effect, with what pairing added.
+func (f Files) read() Values {
+	v := Values{}
+	if cfg, err := hostcfg.Load(f.Config); err == nil {
+		written, _ := f.written()
+		v = valuesOf(cfg).with(written.only("direct")) // Load turns a hardware address into a name
+	}
+	v.setText(Password, strings.TrimSpace(readText(f.Password)))
+	v.setText(UpdateKey, strings.TrimSpace(readText(hostcfg.UpdateKeyPath(f.Config))))
+	v.setText(Certificate, readText(filepath.Join(f.Certificates, hostkey.CertificateFile))+
+		readText(filepath.Join(f.Certificates, hostkey.CertificateKeyFile)))
+	return v
+}
+
+// store writes the fields of next that diff names.
+func (f Files) store(next, diff Values) error {
+	for name, path := range map[string]string{Password: f.Password, UpdateKey: hostcfg.UpdateKeyPath(f.Config)} {
+		if diff.Has(name) {
+			if err := f.write(path, []byte(next.Text(name)+"\n")); err != nil {
+				return err
+			}
+		}
+	}
+	if diff.Has(Certificate) {
+		if err := f.storeCertificate(next.Text(Certificate)); err != nil {
+			return err
+		}
+	}
+	if diff = diff.without(ownFiles...); len(diff) == 0 {
+		return nil
+	}
+	fields := []string{"name"} // a host without one doesn't log in to the volume
+	for path := range diff {
+		fields = append(fields, field(path))
+	}
+	written, err := f.written()
+	if err != nil {
+		if err := f.write(f.Config+".damaged", []byte(readText(f.Config))); err != nil {
+			return err
+		}
+	}
+	if err := f.write(f.Config, append(written.without(fields...).with(next.only(fields...)).object(), '\n')); err != nil {
+		return err
+	}
+	return f.storePairing(next, diff)
+}
+
+// storePairing keeps pair.json from overriding a change: its peer counts before host.json's, and
+// its volume and port where host.json has none.
+func (f Files) storePairing(next, diff Values) error {
+	path := hostcfg.PairingPath(f.Config)
+	p, _ := hostcfg.LoadPairing(path) // a damaged one overrides only the peer, and pairing replaces it
+	cfg, err := next.Config()
+	if p == nil || err != nil || !diff.Has("name", "peer", "volume", "direct") {
+		return err
+	}
+	p.Name, p.Peer = cfg.Name, cfg.Peer
+	if diff.Has("volume") {
+		p.Volume = nil
+	}
+	if diff.Has("direct") {
+		p.Direct, p.DirectMAC = "", ""
+	}
+	return p.Store(path)
+}
+
+func (f Files) storeCertificate(text string) error {
+	chain, key := splitPEM(text)
+	if err := os.MkdirAll(f.Certificates, 0o700); err != nil {
+		return err
+	}
+	var errs error
+	for name, content := range map[string]string{hostkey.CertificateFile: chain, hostkey.CertificateKeyFile: key} {
+		path := filepath.Join(f.Certificates, name)
+		if text != "" {
+			errs = errors.Join(errs, f.write(path, []byte(content)))
+			continue
+		}
+		_ = os.Remove(filepath.Join(f.Booted, name)) // one that is part of the image stays
+		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+			errs = errors.Join(errs, err)
+		}
+	}
+	return errors.Join(errs, durable.SyncDir(f.Certificates), hostcfg.SyncDir(f.Certificates))
+}

@@ -1,0 +1,100 @@
+package hostset
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// Version orders the changes of one path.
+type Version struct {
+	At int64  `json:"at"` // in ms of Unix time, and later than all that the host knew
+	By string `json:"by"` // breaks a tie
+}
+
+func (v Version) after(o Version) bool {
+	return cmp.Or(cmp.Compare(v.At, o.At), cmp.Compare(v.By, o.By)) > 0
+}
+
+// Entry is a shared path as a host tells it to its partner.
+type Entry struct {
+	Version
+	Value string `json:"value,omitempty"` // empty: the path was removed
+}
+
+// Meet notes the partner's key. A new partner doesn't get this host's changes of the volume:
+// pairing gives it the volume if it has none, and must not take away one that it has.
+func (s *Store) Meet(key string) error {
+	if key == s.Partner {
+		return nil
+	}
+	next := s.state
+	next.Partner, next.Versions = key, maps.Clone(s.Versions)
+	maps.DeleteFunc(next.Versions, func(path string, _ Version) bool { return field(path) == "volume" })
+	if len(s.Versions) == 0 { // nothing to forget: spare the disk of a host that never changes
+		s.state = next
+		return nil
+	}
+	return s.save(next)
+}
+
+// Entries returns what the partner is told.
+func (s *Store) Entries() map[string]Entry {
+	values := s.Wanted()
+	if !s.Adopted { // a volume counts for the pair once it is confirmed
+		values = values.without("volume").with(s.Active().with(s.Old).only("volume"))
+	}
+	entries := map[string]Entry{UpdateKey: {Value: values[UpdateKey]}}
+	for path, v := range s.Versions {
+		entries[path] = Entry{v, values[path]}
+	}
+	return entries
+}
+
+// Adopt takes over what is newer at the partner, and returns the paths that changed. A field that
+// this host can't take now doesn't hold up the others, and is tried again the next time.
+func (s *Store) Adopt(theirs map[string]Entry, f Facts) (changed Values, errs error) {
+	changed = Values{}
+	for _, name := range Shared {
+		diff, versions := Values{}, map[string]Version{}
+		maps.Copy(versions, s.Versions)
+		for path, e := range theirs {
+			if field(path) == name && e.after(s.Versions[path]) {
+				diff[path], versions[path] = e.Value, e.Version
+			}
+		}
+		if name == UpdateKey { // it is set once, so any key is newer than none
+			if diff = (Values{}); s.Active()[name] == "" && theirs[name].Value != "" {
+				diff[name] = theirs[name].Value
+			}
+		}
+		if len(diff) == 0 {
+			continue
+		}
+		paths, err := s.adopt(diff, versions, f)
+		if err != nil {
+			errs = errors.Join(errs, fmt.Errorf("%s: %w", name, err))
+		}
+		maps.Copy(changed, paths)
+	}
+	return changed, errs
+}
+
+func (s *Store) adopt(diff Values, versions map[string]Version, f Facts) (Values, error) {
+	p, err := s.Plan(s.Wanted().with(diff), f)
+	if err != nil {
+		return nil, err
+	}
+	stages := !slices.Contains(live, field(diff.Paths()[0]))
+	if stages && len(s.Staged) > 0 && !s.Adopted && risky(s.Staged) {
+		return nil, errors.New("a change of network or storage waits for the host's restart")
+	}
+	if err := s.Commit(p, Terms{NeedsVolume: true, Adopted: true}, f.Now); err != nil {
+		return nil, err
+	}
+	next := s.state
+	next.Versions = versions // after the values: a power cut in between has them adopted again
+	return p.Changed, s.save(next)
+}

@@ -1,0 +1,250 @@
+package hostset
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// state is the content of settings.json.
+type state struct {
+	// Staged is the difference that Apply writes.
+	Staged Values `json:"staged,omitempty"`
+	// Old is the difference that undoes the change on trial.
+	Old Values `json:"old,omitempty"`
+	Terms
+	// Undone are the paths of the last trial, if it was undone.
+	Undone []string `json:"undone,omitempty"`
+
+	Versions map[string]Version `json:"versions,omitempty"`
+	// Partner is the key of the host for which the volume's versions hold.
+	Partner string `json:"partner,omitempty"`
+}
+
+// Terms are those of the change that is staged or on trial.
+type Terms struct {
+	// NeedsVolume says that a host without its volume counts as cut off.
+	NeedsVolume bool `json:"needs_volume,omitempty"`
+	// Alone keeps the change from the partner.
+	Alone bool `json:"alone,omitempty"`
+	// Adopted says that it is the partner's change, which a user has confirmed there.
+	Adopted bool `json:"adopted,omitempty"`
+}
+
+// Store has a host's settings. It isn't safe for concurrent use.
+type Store struct {
+	files Files
+	name  string // the host's default name
+	state
+	deadline time.Time // of the trial; zero until Begin
+}
+
+// Open reads the state. A trial that the last process left is undone, and its paths returned: a
+// host that lost power before the confirmation must come back as it was. The error says that this
+// failed; the store can be used all the same.
+func Open(files Files, defaultName string) (s *Store, undone []string, err error) {
+	s = &Store{files: files, name: defaultName}
+	if json.Unmarshal([]byte(readText(files.statePath())), &s.state) != nil {
+		s.state = state{} // there is none, or it is damaged: host.json counts as it is
+	}
+	if len(s.Old) > 0 {
+		undone, err = s.Undo()
+	}
+	return s, undone, err
+}
+
+// save makes next the state, once it is on the disk.
+func (s *Store) save(next state) error {
+	b, _ := json.Marshal(next) // it has only strings and numbers
+	if err := s.files.write(s.files.statePath(), b); err != nil {
+		return err
+	}
+	s.state = next
+	return nil
+}
+
+// Active returns the settings in effect.
+func (s *Store) Active() Values {
+	v := s.files.read()
+	if v["name"] == "" {
+		v.setText("name", s.name)
+	}
+	return v
+}
+
+// Wanted returns the settings as they will be once the staged ones apply.
+func (s *Store) Wanted() Values { return s.Active().with(s.Staged) }
+
+// Plan is what a change comes to.
+type Plan struct {
+	Next Values // all settings afterwards
+	// Changed is the difference to Wanted. Live is the part of it that applies at once, and Staged
+	// all that waits for Apply afterwards.
+	Changed, Live, Staged Values
+}
+
+// Stages reports whether the change leaves something for Apply that wasn't staged before.
+func (p Plan) Stages() bool { return len(p.Staged) > 0 && len(p.Changed.without(live...)) > 0 }
+
+// ErrOnTrial refuses a change that would have to be staged.
+var ErrOnTrial = errors.New("the last change of network or storage waits for its confirmation: confirm or undo it first")
+
+// Plan checks the settings that a host is to have, and changes nothing.
+func (s *Store) Plan(next Values, f Facts) (Plan, error) {
+	active := s.Active()
+	wanted := active.with(s.Staged)
+	f.DefaultName = s.name
+	next, err := Check(wanted, next, f)
+	if err != nil {
+		return Plan{}, err
+	}
+	diff := active.to(next)
+	p := Plan{Next: next, Changed: wanted.to(next), Live: diff.only(live...), Staged: diff.without(live...)}
+	if !active.Has("volume") && len(p.Staged.without("volume")) == 0 { // no VM depends on a first volume
+		p.Live, p.Staged = diff, nil
+	}
+	if s.OnTrial() && len(p.Staged) > 0 {
+		return Plan{}, ErrOnTrial
+	}
+	return p, nil
+}
+
+// Commit writes what is live, and stages the rest.
+func (s *Store) Commit(p Plan, t Terms, now time.Time) error {
+	next := s.state
+	if len(p.Changed.without(live...)) > 0 && !s.OnTrial() {
+		next.Staged, next.Terms, next.Undone = p.Staged, t, nil
+	}
+	if !t.Alone && !t.Adopted { // the partner gets a change on trial when it is confirmed
+		next.Versions = s.bumped(p.Changed.filter(func(path string) bool { return !risky(p.Staged.only(field(path))) }), now)
+	}
+	// The state goes first: a full disk then refuses the change before any of it applies.
+	before := s.state
+	if err := s.save(next); err != nil {
+		return err
+	}
+	if err := s.files.store(s.Active().with(p.Live), p.Live); err != nil {
+		return errors.Join(err, s.save(before))
+	}
+	return nil
+}
+
+// riskyPart is the part of a difference that can cut the host off.
+func riskyPart(diff Values) Values { return diff.only(slices.Concat(network, []string{"volume"})...) }
+
+func risky(diff Values) bool { return len(riskyPart(diff)) > 0 }
+
+// Apply writes the staged values, and puts them on trial if they are risky. No VM may be on the host.
+func (s *Store) Apply() error {
+	staged, active := s.Staged, s.Active()
+	if len(staged) == 0 {
+		return nil
+	}
+	next := s.state
+	if risky(staged) {
+		next.Old = riskyPart(active.with(staged).to(active))
+		if err := s.save(next); err != nil {
+			return err
+		}
+	}
+	if err := s.files.store(active.with(staged), staged); err != nil {
+		return err
+	}
+	next.Staged = nil
+	return s.save(next)
+}
+
+// OnTrial reports whether a change waits for its confirmation.
+func (s *Store) OnTrial() bool { return len(s.Old) > 0 }
+
+// Begin starts the time of a trial, unless it runs already.
+func (s *Store) Begin(deadline time.Time) {
+	if s.OnTrial() && s.deadline.IsZero() {
+		s.deadline = deadline
+	}
+}
+
+// Running reports whether the time of a trial has begun.
+func (s *Store) Running() bool { return !s.deadline.IsZero() }
+
+// Expired reports whether that time is over.
+func (s *Store) Expired(now time.Time) bool { return s.Running() && now.After(s.deadline) }
+
+// Confirm keeps the change on trial.
+func (s *Store) Confirm(now time.Time) error {
+	next := s.state
+	if !s.Alone && !s.Adopted {
+		next.Versions = s.bumped(s.Old, now)
+	}
+	next.Old, next.Terms = nil, Terms{}
+	if err := s.save(next); err != nil {
+		return err
+	}
+	s.deadline = time.Time{}
+	return nil
+}
+
+// Undo restores the values from before the trial, and drops the staged ones that would go on trial.
+func (s *Store) Undo() (paths []string, err error) {
+	paths = s.Old.Paths()
+	if err := s.files.store(s.Active().with(s.Old), s.Old); err != nil {
+		return nil, fmt.Errorf("undo the change of %s: %w", strings.Join(paths, ", "), err)
+	}
+	s.Staged = s.Staged.without(network...).without("volume")
+	s.Old, s.Terms, s.Undone, s.deadline = nil, Terms{}, paths, time.Time{}
+	return paths, s.save(s.state) // if this fails, the next start undoes it once more
+}
+
+// PasswordChosen reports whether a user has set the password, which the console then doesn't show.
+func (s *Store) PasswordChosen() bool { return s.Versions[Password] != Version{} }
+
+// Describe returns the settings without their secrets. With a plan, it tells them as if the plan
+// were committed.
+func (s *Store) Describe(p *Plan, now time.Time) api.Settings {
+	values, staged := s.Wanted(), s.Staged
+	out := api.Settings{Shared: Shared, Secrets: []string{}}
+	if p != nil {
+		values, staged, out.Changed = p.Next, p.Staged, p.Changed.Paths()
+	}
+	out.Fields = values.filter(func(path string) bool { return !slices.Contains(secrets, path) }).object()
+	for _, path := range values.Paths() {
+		if slices.Contains(secrets, path) && (path != Password || s.PasswordChosen() || slices.Contains(out.Changed, path)) {
+			out.Secrets = append(out.Secrets, path)
+		}
+	}
+	out.Restart = staged.Paths()
+	switch {
+	case s.OnTrial():
+		left := api.ConfirmWithin
+		if s.Running() {
+			left = max(0, s.deadline.Sub(now))
+		}
+		out.Unconfirmed = &api.Unconfirmed{Fields: s.Old.Paths(), SecondsLeft: new(int(math.Ceil(left.Seconds())))}
+	case risky(staged):
+		out.Unconfirmed = &api.Unconfirmed{Fields: riskyPart(staged).Paths()}
+	case len(s.Undone) > 0:
+		out.Undone = "the change of " + strings.Join(s.Undone, ", ") + " wasn't confirmed, and was undone"
+	}
+	return out
+}
+
+// bumped returns the versions with a new one for each shared path of diff.
+func (s *Store) bumped(diff Values, now time.Time) map[string]Version {
+	versions := map[string]Version{}
+	maps.Copy(versions, s.Versions)
+	v := Version{At: now.UnixMilli(), By: s.name}
+	for _, old := range versions { // a clock that is behind must not lose the change
+		v.At = max(v.At, old.At+1)
+	}
+	for path := range diff.only(Shared...) {
+		versions[path] = v
+	}
+	return versions
+}

@@ -1,0 +1,229 @@
+// Package hostset changes the settings of a running host: host.json, the password, the certificate
+// and the key for updates.
+//
+// # Place
+//
+// hvd/daemon keeps one Store for as long as its process lives, and decides when staged changes
+// apply. values.go and check.go are pure; files.go has the I/O.
+//
+// # The life of a change
+//
+//	patch --> checked --+--> live fields: written at once
+//	                    +--> the others: staged --> Apply, when no VM is on the host --+
+//	                                                                                   |
+//	          kept <-- Confirm -- on trial, if network or storage changed <------------+
+//	                                  +-- Undo, or the process starts anew --> the old values
+//
+// Staged values stay out of host.json, because the VMs' processes read that file when they start.
+//
+// # Fields of the pair
+//
+// Each of their paths has a version. The hosts exchange versions and values, and the later version
+// wins, so a host that was off catches up. A path that was never changed through the API has no
+// version, and each host keeps its own value.
+//
+// # Files
+//
+//	/perm/duet/settings.json    staged values, the old values of a trial, and the versions
+package hostset
+
+import (
+	"encoding/json"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/settings"
+)
+
+// The settings that have files of their own.
+const (
+	Password    = "password"
+	Certificate = "certificate"
+	UpdateKey   = "update_key"
+)
+
+var (
+	ownFiles = []string{Password, Certificate, UpdateKey}
+	// Shared are the fields that belong to the pair.
+	Shared = []string{"ntp", Password, "plain_http", "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
+	// live are the fields that apply at once. A new field of host.json needs a restart until it is here.
+	live = []string{Certificate, "ntp", Password, "plain_http", "syslog", "token", UpdateKey, "ups"}
+	// network are the fields that appliance/netcfg applies.
+	network = []string{"bond", "direct", "management", "mtu", "static", "storage", "vlan"}
+)
+
+// Values are settings as JSON texts by their paths, such as "vlan" or "static.address". In a
+// difference of two, "" stands for a path that is removed.
+type Values map[string]string
+
+func field(path string) string {
+	name, _, _ := strings.Cut(path, ".")
+	return name
+}
+
+// Paths are the sorted keys.
+func (v Values) Paths() []string { return slices.Sorted(maps.Keys(v)) }
+
+// Has reports whether a path belongs to one of the fields.
+func (v Values) Has(fields ...string) bool { return len(v.only(fields...)) > 0 }
+
+// HasNetwork reports whether a path is about the host's networks.
+func (v Values) HasNetwork() bool { return v.Has(network...) }
+
+// Text is the value of a path that holds a string, or "".
+func (v Values) Text(path string) (s string) {
+	_ = json.Unmarshal([]byte(v[path]), &s) // a missing path has none
+	return s
+}
+
+func (v Values) setText(path, s string) {
+	if delete(v, path); s != "" {
+		b, _ := json.Marshal(s) // a string always encodes
+		v[path] = string(b)
+	}
+}
+
+func (v Values) filter(keep func(path string) bool) Values {
+	kept := Values{}
+	for path, value := range v {
+		if keep(path) {
+			kept[path] = value
+		}
+	}
+	return kept
+}
+
+func (v Values) only(fields ...string) Values {
+	return v.filter(func(path string) bool { return slices.Contains(fields, field(path)) })
+}
+
+func (v Values) without(fields ...string) Values {
+	return v.filter(func(path string) bool { return !slices.Contains(fields, field(path)) })
+}
+
+// with applies a difference.
+func (v Values) with(diff Values) Values {
+	next := Values{}
+	maps.Copy(next, v)
+	maps.Copy(next, diff)
+	return next.filter(func(path string) bool { return next[path] != "" })
+}
+
+// to is the difference that makes next of v.
+func (v Values) to(next Values) Values {
+	diff := next.filter(func(path string) bool { return v[path] != next[path] })
+	for path := range v {
+		if next[path] == "" {
+			diff[path] = ""
+		}
+	}
+	return diff
+}
+
+// object nests the paths again.
+func (v Values) object() json.RawMessage {
+	top := map[string]any{}
+	for path, value := range v {
+		name, inner, nested := strings.Cut(path, ".")
+		if !nested {
+			top[name] = json.RawMessage(value)
+			continue
+		}
+		fields, _ := top[name].(map[string]json.RawMessage)
+		if fields == nil {
+			fields = map[string]json.RawMessage{}
+			top[name] = fields
+		}
+		fields[inner] = json.RawMessage(value)
+	}
+	b, _ := json.MarshalIndent(top, "", "  ") // a value that is no JSON gives nil, which no parser takes
+	return b
+}
+
+// merged applies the fields of a merge patch (RFC 7396). host.json nests one level deep.
+func (v Values) merged(patch map[string]json.RawMessage) Values {
+	next := v.with(nil)
+	for name, value := range patch {
+		name = strings.ToLower(name)
+		var inner map[string]json.RawMessage
+		switch err := json.Unmarshal(value, &inner); {
+		case err != nil:
+			next[name] = string(value)
+		case inner == nil:
+			next = next.without(name)
+		}
+		for key, value := range inner {
+			path := name + "." + strings.ToLower(key)
+			if next[path] = string(value); string(value) == "null" {
+				delete(next, path)
+			}
+		}
+	}
+	return next
+}
+
+func valuesOf(cfg *hostcfg.Config) Values {
+	b, _ := json.Marshal(cfg) // it has only strings, numbers and addresses
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(b, &fields)
+	return Values{}.merged(fields)
+}
+
+// Config parses the values that belong in host.json.
+func (v Values) Config() (*hostcfg.Config, error) {
+	cfg, err := hostcfg.Parse(v.without(ownFiles...).object())
+	return cfg, withoutPlace(err)
+}
+
+// withoutPlace drops line and column, which are of a text that the user never saw.
+func withoutPlace(err error) error {
+	if e := (*settings.Error)(nil); errors.As(err, &e) {
+		return errors.New(e.Cause)
+	}
+	return err
+}
+
+// Patched applies a merge patch that a person may have written. Check judges the result.
+func (v Values) Patched(patch []byte) (Values, error) {
+	var fields map[string]json.RawMessage
+	text, err := settings.Clean(patch)
+	if err != nil {
+		return nil, err
+	}
+	if json.Unmarshal(text, &fields) != nil {
+		return nil, errors.New(`a change must be a JSON object, such as {"vlan": 42}`)
+	}
+	rest := map[string]json.RawMessage{}
+	for name, value := range fields {
+		if !slices.Contains(ownFiles, strings.ToLower(name)) {
+			rest[name] = value
+		} else if json.Unmarshal(value, new(string)) != nil {
+			return nil, errors.New(strings.ToLower(name) + " must be a text in quotes")
+		}
+	}
+	text, _ = json.Marshal(rest) // it came from JSON
+	if err := settings.Decode(text, new(hostcfg.Config)); err != nil {
+		return nil, withoutPlace(err)
+	}
+	return v.merged(fields), nil
+}
+
+// secrets are the paths whose values are never shown.
+var secrets = append(secretsOf("", reflect.TypeFor[hostcfg.Config]()), Password, Certificate)
+
+func secretsOf(prefix string, t reflect.Type) (paths []string) {
+	for f := range t.Fields() {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		switch {
+		case f.Tag.Get("settings") == "secret":
+			paths = append(paths, prefix+name)
+		case f.Type.Kind() == reflect.Pointer:
+			paths = append(paths, secretsOf(name+".", f.Type.Elem())...)
+		}
+	}
+	return paths
+}

@@ -1,0 +1,159 @@
+package daemon
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
+	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/hostkey"
+)
+
+const (
+	// answerGrace lets the answer to a change leave before the change ends its connection.
+	answerGrace = 500 * time.Millisecond
+	// networkLimit is how long an instance waits for netcfg to take up new settings.
+	networkLimit = 20 * time.Second
+)
+
+var errApplying = api.Refusef(http.StatusConflict, api.ReasonBusy, "the host is applying new settings: try again in a moment")
+
+func (o Options) files() hostset.Files {
+	return hostset.Files{Config: o.Config, Password: o.Password, Certificates: filepath.Join(filepath.Dir(o.Password), "ssl"), Booted: o.Certificates}
+}
+
+// applyStaged runs before an instance reads host.json, when no VM has a process. It returns the
+// paths of a trial that the last process left, and that are undone now.
+func (d *instance) applyStaged(log func(line string)) (undone []string) {
+	d.storeMu.Lock()
+	defer d.storeMu.Unlock()
+	var err error
+	if d.store == nil {
+		d.store, undone, err = hostset.Open(d.opt.files(), hostkey.Name(d.publicKey()))
+	}
+	if err == nil {
+		err = d.store.Apply()
+	}
+	if err != nil {
+		log("settings: " + err.Error())
+	}
+	// Until netcfg has let go of the old address, a confirmation would prove nothing.
+	began := time.Now()
+	for !d.networkApplied() && time.Since(began) < networkLimit {
+		time.Sleep(answerGrace / 5)
+	}
+	if d.networkApplied() {
+		began = time.Now().Add(d.opt.ConfirmWithin)
+	}
+	d.store.Begin(began)
+	d.publish()
+	return undone
+}
+
+// networkApplied reports whether netcfg runs with what host.json says now, or hasn't started.
+func (d *instance) networkApplied() bool {
+	applied, err := os.ReadFile(filepath.Join(d.opt.Services, hostcfg.NetworkFile))
+	wanted, read := hostcfg.NetworkID(d.opt.Config)
+	return err != nil || !read || string(applied) == wanted
+}
+
+// publish copies what others read without the store's lock, which is held while the disk is written.
+func (d *instance) publish() {
+	var lines []string
+	if staged := d.store.Staged; len(staged) > 0 {
+		lines = append(lines, "changes of "+strings.Join(staged.Paths(), ", ")+" apply from the next restart on: duet host restart")
+	}
+	if d.store.OnTrial() {
+		lines = append(lines, "changes of "+strings.Join(d.store.Old.Paths(), ", ")+" are undone unless they are confirmed: duet host confirm")
+	}
+	d.unfinished.Store(&lines)
+	d.trial.Store(d.store.OnTrial())
+	d.passwordChosen.Store(d.store.PasswordChosen())
+}
+
+func (d *instance) onTrial() bool { return d.trial.Load() }
+
+// restartSoon has another instance take this one's place.
+func (d *instance) restartSoon() { d.restartOnce.Do(func() { close(d.restart) }) }
+
+func (d *instance) restarting() bool {
+	select {
+	case <-d.restart:
+		return true
+	default:
+		return false
+	}
+}
+
+// keepSettings ends a trial whose time is over, and ends the instance when it is to restart.
+func (d *instance) keepSettings(ctx context.Context, end func()) {
+	tick := time.NewTicker(min(time.Second, d.opt.Poll))
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-d.restart:
+			supervise.Sleep(ctx, answerGrace)
+			end()
+			return
+		case <-tick.C:
+		}
+		switch {
+		case !d.onTrial():
+		case withStore(d, func(s *hostset.Store) bool { return s.Expired(time.Now()) }):
+			if err := d.undo(); err != nil {
+				d.report.LogChange("settings", api.OneLine(err.Error()))
+			}
+		case withStore(d, func(s *hostset.Store) bool { return s.Adopted }):
+			_ = d.confirm() // refused until the host has the volume, which is all that the partner's change needs
+		}
+	}
+}
+
+// confirm keeps the change on trial, if the host has what it needs.
+func (d *instance) confirm() error {
+	return withStore(d, func(s *hostset.Store) error {
+		switch line := d.volume.State().Line; {
+		case d.restarting() || s.Expired(time.Now()):
+			return errApplying
+		case !s.OnTrial() && len(s.Staged) > 0:
+			return api.Refusef(http.StatusConflict, api.ReasonRestartFirst, "the change applies from the host's next restart on: confirm it then")
+		case !s.OnTrial() && len(s.Undone) > 0:
+			return api.Errorf(http.StatusConflict, "%s", s.Describe(nil, time.Now()).Undone)
+		case !s.OnTrial(): // a confirmation may be repeated
+			return nil
+		case s.NeedsVolume && line != "ok":
+			return api.Refusef(http.StatusConflict, api.ReasonBusy, "with the new settings the host has %s", line)
+		}
+		defer d.volume.Wake() // the VMs get their processes
+		return s.Confirm(time.Now())
+	})
+}
+
+// undo goes back to the settings before the trial, or drops those that would go on trial.
+func (d *instance) undo() error {
+	return withStore(d, func(s *hostset.Store) error {
+		if d.restarting() {
+			return errApplying
+		}
+		paths, err := s.Undo()
+		if len(paths) > 0 {
+			d.reportUndone(paths)
+			d.restartSoon()
+		}
+		return err
+	})
+}
+
+func (d *instance) reportUndone(paths []string) {
+	if len(paths) > 0 {
+		d.report.Event(api.EventCommand, api.ReasonSettingsUndone, "", "unconfirmed settings undone: "+strings.Join(paths, ", "))
+	}
+}

@@ -1,0 +1,101 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
+	"github.com/duet-ft/duet/hvd/daemon/storage"
+	"github.com/duet-ft/duet/hvd/daemon/survey"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// discoverLimit ends a discovery in time to answer with what it has found.
+const discoverLimit = time.Minute
+
+// parseVolume reads the object "volume" of host.json on top of defaults.
+func parseVolume(defaults hostset.Values, text []byte) (*hostcfg.Volume, error) {
+	v, err := defaults.Patched(fmt.Appendf(nil, `{"volume": %s}`, text))
+	if err != nil {
+		return nil, invalid(err)
+	}
+	cfg, err := v.Config()
+	if err == nil && cfg.Volume == nil {
+		err = errors.New(`the body must be such as {"portal": "192.0.2.5", "target": "iqn.2026-01.example:duet"}`)
+	}
+	if err != nil {
+		return nil, invalid(err)
+	}
+	return cfg.Volume, nil
+}
+
+// DiscoverUnits implements server.Settings.
+func (d *instance) DiscoverUnits(ctx context.Context, text []byte) ([]api.Unit, error) {
+	v, err := parseVolume(hostset.Values{"volume.target": `"iqn.any"`}, text)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, discoverLimit)
+	defer cancel()
+	d.visiting.Lock()
+	defer d.visiting.Unlock()
+	units, err := storage.Discover(ctx, storage.Login{Volume: *v, Host: d.name, Aside: true})
+	return units, storage.Refusal(err)
+}
+
+// visit logs in to a unit as the host of that name, beside the daemon's own session.
+func (d *instance) visit(ctx context.Context, v *hostcfg.Volume, host string, do func(volume.Blocks) error) error {
+	d.visiting.Lock() // all visits use one port
+	defer d.visiting.Unlock()
+	store, err := d.opt.Open(ctx, storage.Login{Volume: *v, Host: host, Aside: true})
+	if err != nil {
+		return storage.Refusal(err)
+	}
+	defer store.Close()
+	return storage.Refusal(do(store.Blocks))
+}
+
+// CheckUnit implements server.Settings.
+func (d *instance) CheckUnit(ctx context.Context, text []byte) (api.UnitCheck, error) {
+	return d.checkUnit(ctx, text, false)
+}
+
+// FormatUnit implements server.Settings.
+func (d *instance) FormatUnit(ctx context.Context, text []byte) (api.UnitCheck, error) {
+	return d.checkUnit(ctx, text, true)
+}
+
+func (d *instance) checkUnit(ctx context.Context, text []byte, format bool) (check api.UnitCheck, err error) {
+	v, err := parseVolume(nil, text)
+	if err != nil {
+		return check, err
+	}
+	hosts := []string{d.name}
+	if peer := d.link.Partner(); peer != "" {
+		hosts = append(hosts, peer)
+	}
+	err = d.visit(ctx, v, d.name, func(b volume.Blocks) (err error) {
+		if format {
+			if err := volume.Format(ctx, b); err != nil {
+				return api.Errorf(http.StatusConflict, "%v", err)
+			}
+		}
+		if check.Report, err = new(survey.Surveyor).Report(ctx, b, hosts); err != nil {
+			return err
+		}
+		check.Content = api.ContentDuet
+		if _, err := volume.Open(ctx, b); errors.Is(err, volume.ErrNotDuet) {
+			check.Content = api.ContentEmpty
+			if err := volume.Vacant(ctx, b); err != nil {
+				check.Content, check.Verdict = api.ContentForeign, api.OneLine(err.Error())
+			}
+		}
+		return nil
+	})
+	return check, err
+}
