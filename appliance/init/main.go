@@ -75,6 +75,7 @@ func main() {
 	guardPower(http.DefaultServeMux)
 	linkPage(http.DefaultServeMux)
 	go guardTrial(say)
+	leaveConsole()
 	services, err := programs("/gokrazy", "/user")
 	if err != nil {
 		log.Fatal(err)
@@ -184,4 +185,20 @@ func programs(dirs ...string) ([]*gokrazy.Service, error) {
 		}
 	}
 	return services, nil
+}
+
+// leaveConsole leaves input on the serial line to the daemon. gokrazy reads standard input to start
+// /perm/sh, which only tests have; without one it gets a pipe that stays silent.
+func leaveConsole() {
+	if _, err := os.Stat(permDir + "/sh"); err == nil {
+		return
+	}
+	var pipe [2]int
+	err := unix.Pipe2(pipe[:], unix.O_CLOEXEC)
+	if err == nil {
+		err = unix.Dup2(pipe[0], 0)
+	}
+	if err != nil {
+		say(fmt.Sprintf("no address can be typed on the serial line: %v", err))
+	}
 }

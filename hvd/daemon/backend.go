@@ -163,7 +163,7 @@ func (d *instance) Unpair(ctx context.Context) (api.Host, error) {
 // Self implements link.Host.
 func (d *instance) Self(ctx context.Context) api.Partner {
 	h := d.Host(ctx)
-	p := api.Partner{Name: h.Name, Version: h.Version, Addresses: d.opt.Addresses(), Serves: d.token != "", Drained: h.Drained, Trouble: h.Trouble, Renews: true, Names: true, Machine: machine.Version}
+	p := api.Partner{Name: h.Name, Version: h.Version, Addresses: d.opt.Addresses(), Serves: d.credentials().token != "", Drained: h.Drained, Trouble: h.Trouble, Renews: true, Names: true, Machine: machine.Version}
 	p.Volume, p.Jails = d.volume.State().ID, true
 	p.MAC, p.LinkLocal = platform.Station()
 	vms, _ := d.VMs(ctx) // not known yet: then Trouble says so

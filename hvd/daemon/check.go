@@ -38,29 +38,30 @@ const (
 func (d *instance) facts() checkup.Facts {
 	now := time.Now()
 	p := d.pairer.host.State()
-	password, link, cfg := d.password(), d.link.State(), d.config()
+	link, cfg, credentials := d.link.State(), d.config(), d.credentials()
 	h, kvm := d.kvm.state()
 	f := checkup.Facts{
-		Name: d.name, Version: d.opt.Version, Port: api.Port, Local: d.token == "", Fingerprint: api.Fingerprint(d.publicKey()),
-		Certificate: d.shown, Password: password,
+		Name: d.name, Version: d.opt.Version, Port: api.Port, Local: credentials.token == "", Fingerprint: api.Fingerprint(d.publicKey()),
+		Certificate: credentials.shown, Password: d.shownPassword(),
 		CPU: h.CPU, Virtual: h.Virtual, Nested: h.Nested, Microcode: h.Microcode, KVM: kvm, Locator: h.Locator, Why: h.LocatorWhy,
 		MemoryMiB: h.MemoryMiB, Volume: d.volume.State().Line, Perm: d.keyProblem, Now: now, Session: link.Session,
 		Undriven: h.Undriven,
 		Detour:   link.Path == session.Management,
 		Code:     p.Code.String(), CodeUntil: p.Until, CodeWhy: p.Why,
 	}
-	if given := d.browsers.Leaf; given != nil { // the host's own has none
+	if given := credentials.browsers.Leaf; given != nil { // the host's own has none
 		f.CertificateEnds = given.NotAfter
 	}
 	if beside := d.beside.Load(); beside != nil {
 		f.Beside = *beside
 	}
+	f.Beside = append(d.power.findings(), f.Beside...)
 	if cfg.Token == "" {
-		f.Token = d.token
+		f.Token = credentials.token
 	}
 	fit, counters := d.health.state()
 	f.Unfit, f.Errors = fit.Why, counters
-	f.Settings = cfg.Warnings
+	f.Settings = append(d.settingsWarnings(), cfg.Warnings...)
 	f.Addresses = d.opt.Addresses()
 	if cfg.Peer != nil {
 		f.Peer = cfg.Peer.Name

@@ -244,7 +244,7 @@ func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant bool) error
 		return err
 	})
 	if err != nil {
-		return api.Errorf(http.StatusConflict, "nothing is changed, as the host couldn't use the volume: %v", err)
+		return api.Refusef(http.StatusConflict, api.ReasonInvalid, "nothing is changed, as the host couldn't use the volume: %v", err)
 	}
 	return nil
 }

@@ -111,8 +111,6 @@ type Options struct {
 	// PowerOff switches the host off; by ACPI on a Duet host, and not at all on another computer.
 	PowerOff func() error
 
-	// ShutdownLimit is how long a guest may take to shut down before its host does; 3 minutes.
-	ShutdownLimit time.Duration
 	// ConfirmWithin is how long a change of network or storage is on trial; api.ConfirmWithin.
 	ConfirmWithin time.Duration
 	// StaleAfter is how long a VM that is held must not have changed to be a dead host's; define.StaleAfter.

@@ -38,8 +38,6 @@ type identity struct {
 	passwordPath string
 	// changeable are the credentials as of the last change of the settings.
 	changeable   atomic.Pointer[credentials]
-	browsers     tls.Certificate
-	shown, token string
 }
 
 // credentials are the part of a host's identity that users can change.
@@ -58,11 +56,7 @@ func (id *identity) identify(o Options, cfg *hostcfg.Config, log func(line strin
 	if id.cert, err = hostkey.Certificate(id.key); err != nil {
 		return err
 	}
-	if err = id.loadCredentials(o, cfg, log); err == nil {
-		c := id.credentials()
-		id.browsers, id.shown, id.token = c.browsers, c.shown, c.token
-	}
-	return err
+	return id.loadCredentials(o, cfg, log)
 }
 
 // loadCredentials takes the token and the certificate that the owner gave the host, or else its own.

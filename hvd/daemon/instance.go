@@ -195,8 +195,9 @@ func (d *instance) run(ctx context.Context) {
 
 // serveUsers serves the API on the network, or only to this host if it has no token.
 func (d *instance) serveUsers(ctx context.Context) {
-	local := d.token == ""
-	d.serve(ctx, "API", d.token, func() (net.Listener, error) {
+	token := d.credentials().token
+	local := token == ""
+	d.serve(ctx, "API", token, func() (net.Listener, error) {
 		l, err := d.opt.Listen(local)
 		if err == nil {
 			line := "API on " + l.Addr().String()

@@ -257,14 +257,14 @@ func TestPage(t *testing.T) {
 	if got := d.password(); got != "abcd" {
 		t.Errorf("the password is %q", got)
 	}
-	sum, err := hex.DecodeString(d.shown)
-	if err != nil || len(sum) != 32 || bytes.Equal(d.cert.Certificate[0], d.browsers.Certificate[0]) {
-		t.Errorf("the certificate's fingerprint is %q", d.shown)
+	sum, err := hex.DecodeString(d.credentials().shown)
+	if err != nil || len(sum) != 32 || bytes.Equal(d.cert.Certificate[0], d.credentials().browsers.Certificate[0]) {
+		t.Errorf("the certificate's fingerprint is %q", d.credentials().shown)
 	}
 	h.eventually(t, "the screen shows the certificate", func() bool {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		return strings.Contains(h.screen, "certificate  "+d.shown)
+		return strings.Contains(h.screen, "certificate  "+d.credentials().shown)
 	})
 	if s := d.Status(deadline(t)); s.Grade == api.Fine || s.Sentence == "" {
 		t.Errorf("a host without its partner says %+v", s)

@@ -126,7 +126,7 @@ func (d *instance) confirm() error {
 		case !s.OnTrial() && len(s.Staged) > 0:
 			return api.Refusef(http.StatusConflict, api.ReasonRestartFirst, "the change applies from the host's next restart on: confirm it then")
 		case !s.OnTrial() && len(s.Undone) > 0:
-			return api.Errorf(http.StatusConflict, "%s", s.Describe(nil, time.Now()).Undone)
+			return api.Refusef(http.StatusConflict, api.ReasonSettingsUndone, "%s", s.Describe(nil, time.Now()).Undone)
 		case !s.OnTrial(): // a confirmation may be repeated
 			return nil
 		case s.NeedsVolume && line != "ok":

@@ -82,7 +82,7 @@ func (d *instance) checkUnit(ctx context.Context, text []byte, format bool) (che
 	err = d.visit(ctx, v, d.name, func(b volume.Blocks) (err error) {
 		if format {
 			if err := volume.Format(ctx, b); err != nil {
-				return api.Errorf(http.StatusConflict, "%v", err)
+				return api.Refusef(http.StatusConflict, api.ReasonInvalid, "%v", err)
 			}
 		}
 		if check.Report, err = new(survey.Surveyor).Report(ctx, b, hosts); err != nil {

@@ -72,7 +72,7 @@ func manualRoutes(t *testing.T) (routes [][2]string) {
 
 // TestViewer asks for every route as a viewer, by its token and at the page.
 func TestViewer(t *testing.T) {
-	inside := regexp.MustCompile(`/(console|screen|recording|vsock|content|sums|definition|backup|import|users)\b`)
+	inside := regexp.MustCompile(`/(console|screen|recording|vsock|content|sums|definition|backup|import|users|settings)\b`)
 	for _, how := range [][]string{{"Authorization", "Bearer " + viewerToken}, {pageHeader, "1"}} {
 		f := &fake{}
 		v, events := withUsers(t, f)

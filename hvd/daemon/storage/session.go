@@ -198,7 +198,7 @@ func (l *vacancy) explain(ctx context.Context, b volume.Blocks, why error) error
 	if l.err != nil {
 		return l.err
 	}
-	return fmt.Errorf("%w; if it's meant for Duet, make it so: hvd volume format", why)
+	return fmt.Errorf("%w; if it's meant for Duet, make it so: duet volume format", why)
 }
 
 // watch carries out what the definitions say, until ctx ends or the session is closed.

@@ -200,7 +200,7 @@ func (f Findings) metadata(t *table) {
 		}
 		value := "unknown"
 		if errors.Is(f.HealthErr, volume.ErrNotDuet) {
-			value, line = "not Duet's", "the volume isn't formatted for Duet: hvd volume format does that, if it's empty"
+			value, line = "not Duet's", "the volume isn't formatted for Duet: duet volume format or hvd volume format does that, if it's empty"
 		}
 		t.must("volume", value, line)
 		return
