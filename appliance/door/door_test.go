@@ -4,12 +4,17 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -236,4 +241,23 @@ func FuzzRedirect(f *testing.F) {
 			t.Fatalf("host %q is led to %q", r.Host, to)
 		}
 	})
+}
+
+func TestCertificateChangesAtOnce(t *testing.T) {
+	dir, own := t.TempDir(), new(tls.Certificate)
+	choose := givenOr(own, dir)
+	if got, _ := choose(nil); got != own {
+		t.Error("without a file it isn't the host's own")
+	}
+	given, err := hostkey.BrowserCertificate(hostkey.New())
+	key, keyErr := x509.MarshalPKCS8PrivateKey(given.PrivateKey)
+	if err := errors.Join(err, keyErr,
+		os.WriteFile(filepath.Join(dir, hostkey.CertificateFile), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: given.Certificate[0]}), 0o600),
+		os.WriteFile(filepath.Join(dir, hostkey.CertificateKeyFile), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}), 0o600),
+	); err != nil {
+		t.Fatal(err)
+	}
+	if got, _ := choose(nil); got == own {
+		t.Error("the owner's isn't used")
+	}
 }
