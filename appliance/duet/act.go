@@ -26,7 +26,7 @@ func remove(ctx context.Context, e env) error {
 // showConsole prints what the guest wrote, without what could harm the terminal that shows it.
 func showConsole(ctx context.Context, e env) error {
 	text, err := e.client.Console(ctx, e.args[0])
-	if elsewhere := (*api.Error)(nil); e.peer != nil && errors.As(err, &elsewhere) && elsewhere.Status == http.StatusConflict {
+	if elsewhere := (*api.Error)(nil); e.peer != nil && !e.target.fellOver && errors.As(err, &elsewhere) && elsewhere.Status == http.StatusConflict {
 		text, err = e.peer.Console(ctx, e.args[0])
 	}
 	if err != nil {
@@ -66,20 +66,14 @@ func agent(ctx context.Context, e env) error {
 		return fmt.Errorf("%w: the agent can be told to ping, info, shutdown and reboot", errUsage)
 	}
 	if e.json && out == nil {
-		return fmt.Errorf("%w: --json goes with duet agent NAME info", errUsage)
+		return fmt.Errorf("%w: --json goes with duet vm agent VM info", errUsage)
 	}
 	conn, err := e.client.Vsock(ctx, e.args[0], wire.Port)
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
-	defer stop()
 	start := time.Now()
-	if err := wire.Call(conn, name, args, out); err != nil {
-		if ctx.Err() != nil {
-			return errors.New("the guest agent doesn't answer in time")
-		}
+	if err := callAgent(ctx, conn, name, args, out); err != nil {
 		return err
 	}
 	if e.json {
@@ -98,6 +92,18 @@ func agent(ctx context.Context, e env) error {
 			row(w, "address", "%s %s", a.Interface, a.Address)
 		}
 	})
+}
+
+// callAgent makes one call on a connection to a guest's agent, and closes it.
+func callAgent(ctx context.Context, conn net.Conn, name string, args, out any) error {
+	defer conn.Close()
+	stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
+	defer stop()
+	err := wire.Call(conn, name, args, out)
+	if err != nil && ctx.Err() != nil {
+		return errors.New("the guest agent doesn't answer in time")
+	}
+	return err
 }
 
 // vsock copies both ways until the guest has ended its stream.

@@ -20,7 +20,7 @@ func backUp(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
-	path := e.args[1]
+	path := e.args[0]
 	// The file is made first: nobody types a passphrase in vain.
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -42,7 +42,7 @@ func backUp(ctx context.Context, e env) error {
 
 // restore makes the host the one that a backup is of.
 func restore(ctx context.Context, e env) error {
-	f, err := os.Open(e.args[1])
+	f, err := os.Open(e.args[0])
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func restore(ctx context.Context, e env) error {
 		return err
 	}
 	if !seal.Sealed(b) {
-		return fmt.Errorf("%s is no backup of a host", e.args[1])
+		return fmt.Errorf("%s is no backup of a host", e.args[0])
 	}
 	passphrase, err := e.passphrase(ctx, false)
 	if err != nil {
@@ -75,20 +75,8 @@ func restore(ctx context.Context, e env) error {
 
 // passphrase asks for one, twice if it is a new one. On a terminal it isn't shown; otherwise it is the input's first line.
 func (e env) passphrase(ctx context.Context, fresh bool) (string, error) {
-	show, err := setTerminal(e.in, hush)
-	if err != nil {
-		return "", err
-	}
-	terminal := show != nil
-	if terminal {
-		defer show()
-	}
 	ask := func(what string) (string, error) {
-		if terminal {
-			fmt.Fprint(e.notes, what)
-			defer fmt.Fprintln(e.notes)
-		}
-		line, err := readLine(ctx, e.in)
+		line, err := e.readSecret(ctx, what)
 		if err == nil && line == "" {
 			err = errors.New("no passphrase was given")
 		}
@@ -101,7 +89,7 @@ func (e env) passphrase(ctx context.Context, fresh bool) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case !fresh || !terminal:
+	case !fresh || !terminal(e.in):
 		return p, nil
 	}
 	again, err := ask("the same again: ")

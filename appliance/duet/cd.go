@@ -15,14 +15,11 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
 )
 
-// eject is the flag that takes the place of a file.
-const eject = "--eject"
-
 // changeCD puts an image into a VM's drive, or takes it out.
 func changeCD(ctx context.Context, e env) error {
-	name, what := e.args[1], e.args[2]
-	if name == eject {
-		name, what = what, name
+	name, what := e.args[0], e.arg(1)
+	if e.on("eject") == (what != "") {
+		return e.misuse("give a FILE or --eject")
 	}
 	limited, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
@@ -30,10 +27,10 @@ func changeCD(ctx context.Context, e env) error {
 	switch {
 	case err != nil:
 		return err
-	case what != eject && v.Boot != firmware:
+	case what != "" && v.Boot != firmware:
 		return fmt.Errorf("VM %s has no CD drive, as it doesn't boot by firmware: duet vm set %[1]s boot=firmware", name)
-	case what != eject:
-		return interruptible(ctx, func() error { return insertCD(ctx, e, name, what) })
+	case what != "":
+		return interruptible(ctx, func() error { return insertCD(ctx, e, name, what, func() error { return nil }) })
 	case v.CD == "":
 		_, err = fmt.Fprintf(e.out, "VM %s has no CD in its drive\n", name)
 		return err
@@ -45,8 +42,8 @@ func changeCD(ctx context.Context, e env) error {
 	return err
 }
 
-// insertCD looks at the image first: a wrong file doesn't cost the CD that is there.
-func insertCD(ctx context.Context, e env, vm, what string) error {
+// insertCD looks at the image first: a wrong file doesn't cost the CD that is there. checked is called in between.
+func insertCD(ctx context.Context, e env, vm, what string, checked func() error) error {
 	image, size, path, err := openCD(ctx, e, what)
 	if err != nil {
 		return err
@@ -73,6 +70,9 @@ func insertCD(ctx context.Context, e env, vm, what string) error {
 		}
 		whole = io.NewSectionReader(f, 0, s.Size)
 	}
+	if err := checked(); err != nil {
+		return err
+	}
 	disk, err := makeDrive(ctx, e, vm, diskSize(uint64(s.Size)))
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func insertCD(ctx context.Context, e env, vm, what string) error {
 		err = fmt.Errorf("%s: %w", path, *own)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; the CD isn't complete: the same command goes on, and duet vm cd %s %s removes it", err, vm, eject)
+		return fmt.Errorf("%w; the CD isn't complete: duet vm cd with the same file goes on, and duet vm cd %s --eject removes it", err, vm)
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s has the CD in its drive, as disk %s; it starts from it if none of its other disks boots\n", vm, api.OneLine(disk))
 	return err
@@ -171,11 +171,7 @@ var ownCD = regexp.MustCompile(`^cd[0-9]*$`)
 
 // lossOfCD has a question only for a disk that somebody made the CD by cd=NAME: there may be no file of it.
 func lossOfCD(ctx context.Context, e env) (string, error) {
-	name := e.args[1]
-	if name == eject {
-		name = e.args[2]
-	}
-	disks, err := disksOf(ctx, e, name)
+	disks, err := disksOf(ctx, e, e.args[0])
 	for _, d := range disks {
 		if d.CD && !ownCD.MatchString(d.Name) {
 			return fmt.Sprintf("Disk %s of VM %s (%s) is its CD: what it holds now is lost.", d.Name, d.VM, sizeText(d.SizeBytes)), nil

@@ -4,48 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"golang.org/x/sys/unix"
 )
-
-// losses say, for each command that destroys something which no other command brings back, what that is: sentences, or nothing if there
-// is nothing to lose. host install asks by itself, for the disk's name.
-var losses = map[string]func(ctx context.Context, e env) (string, error){
-	"delete":       lossOfVM,
-	"stop":         lossByPowerCut,
-	"force-start":  lossByTwoCopies,
-	"disk delete":  lossOfDisk(1, "is removed, with all that it holds"),
-	"disk import":  lossOfDisk(1, "is overwritten: what it holds now is lost"),
-	"disk copy":    lossOfDisk(3, "is overwritten: what it holds now is lost"),
-	"vm cd":        lossOfCD,
-	"host unpair":  lossOfPartner,
-	"host restore": lossOfIdentity,
-}
-
-// scripted is standard input of a command that a script runs, which may be a terminal all the same.
-type scripted struct{ *os.File }
-
-// typed says whether somebody typed this command at a shell: the shell puts each such command into a process group of its own, and a
-// script leaves its commands in the script's (POSIX.1-2017, 2.9.3.1 and "set -m"). "go run" is what is typed where it runs the program.
-func typed() bool {
-	group := unix.Getpgrp()
-	if group == os.Getpid() {
-		return true
-	}
-	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", group))
-	return err == nil && group == os.Getppid() && strings.TrimSpace(string(name)) == "go"
-}
 
 // confirm asks whether a command may destroy what it does. Only people are asked: a script that was written before there were questions
 // goes on without an answer.
-func confirm(ctx context.Context, e env, name string) error {
-	loss := losses[name]
-	if _, script := e.in.(scripted); script || loss == nil || e.yes || !terminal(e.in) {
+func confirm(ctx context.Context, e env, loss func(context.Context, env) (string, error)) error {
+	if loss == nil || !e.interactive() {
 		return nil
 	}
 	limited, cancel := context.WithTimeout(ctx, e.timeout)
@@ -54,7 +22,18 @@ func confirm(ctx context.Context, e env, name string) error {
 	if err != nil || text == "" {
 		return err
 	}
-	fmt.Fprintf(e.notes, "%s Go on? [y/N] ", api.OneLine(text))
+	return e.ask(ctx, text+" Go on?")
+}
+
+// interactive reports whether there is a person to ask, who hasn't said --yes.
+func (e env) interactive() bool {
+	_, script := e.in.(scripted)
+	return !script && !e.yes && terminal(e.in)
+}
+
+// ask asks a question, and fails unless the answer is yes.
+func (e env) ask(ctx context.Context, question string) error {
+	fmt.Fprintf(e.notes, "%s [y/N] ", api.OneLine(question))
 	answer, err := readLine(ctx, e.in)
 	if err != nil { // interrupted
 		fmt.Fprintln(e.notes)
@@ -64,39 +43,6 @@ func confirm(ctx context.Context, e env, name string) error {
 		return errors.New("nothing is changed: the answer wasn't y")
 	}
 	return nil
-}
-
-func terminal(in any) bool {
-	f, ok := in.(interface{ Fd() uintptr })
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
-}
-
-// readLine reads a line, and not a byte beyond it. The last line may have no end. When ctx ends, the read goes on: the program is
-// about to end then, too.
-func readLine(ctx context.Context, in io.Reader) (string, error) {
-	typed := make(chan string, 1)
-	go func() {
-		var line []byte
-		for b := make([]byte, 1); len(line) < api.MaxBody; {
-			n, err := in.Read(b)
-			if n > 0 && b[0] != '\n' {
-				line = append(line, b[0])
-			} else if n > 0 || err != nil {
-				break
-			}
-		}
-		typed <- string(line)
-	}()
-	select {
-	case <-ctx.Done():
-		return "", ctx.Err()
-	case line := <-typed:
-		return strings.TrimSuffix(line, "\r"), nil
-	}
 }
 
 func lossOfVM(ctx context.Context, e env) (string, error) {
@@ -129,7 +75,7 @@ func lossByPowerCut(ctx context.Context, e env) (string, error) {
 	if err != nil || i < 0 {
 		return "", err
 	}
-	return fmt.Sprintf("VM %s runs on host %s. This is a power cut for it, and what it hasn't saved is lost; duet shutdown %s lets it end in order.",
+	return fmt.Sprintf("VM %s runs on host %s. This is a power cut for it, and what it hasn't saved is lost; duet vm shutdown %s lets it end in order.",
 		e.args[0], s.VMs[i].RunsOn, e.args[0]), nil
 }
 
@@ -140,13 +86,9 @@ func lossByTwoCopies(_ context.Context, e env) (string, error) {
 // lossOfDisk is for a command whose arguments name a VM and its disk from there on.
 func lossOfDisk(at int, what string) func(ctx context.Context, e env) (string, error) {
 	return func(ctx context.Context, e env) (string, error) {
-		names := slices.DeleteFunc(slices.Clone(e.args), func(word string) bool { return strings.HasPrefix(word, "--") })
-		if len(names) < at+2 {
-			return "", nil // the command says what is missing
-		}
 		list, err := e.client.Disks(ctx)
 		for _, d := range list {
-			if d.VM == names[at] && d.Name == names[at+1] && d.State == "ready" {
+			if d.VM == e.args[at] && d.Name == e.args[at+1] && d.State == "ready" {
 				return fmt.Sprintf("Disk %s of VM %s (%s) %s.", d.Name, d.VM, sizeText(d.SizeBytes), what), nil
 			}
 		}

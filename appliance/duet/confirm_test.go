@@ -23,6 +23,8 @@ var destroying = map[string]string{
 	"disk import db root /empty":         "Disk root of VM db (20G) is overwritten",
 	"disk copy web root db root":         "Disk root of VM db (20G) is overwritten",
 	"vm cd db --eject":                   "Disk data of VM db (3M) is its CD",
+	"host shutdown":                      "Host a powers off",
+	"pair shutdown":                      "both hosts power off",
 	"host unpair":                        "Host a forgets host b",
 	"host restore /empty":                "Host a restarts, and loses its name",
 }
@@ -32,14 +34,10 @@ func TestQuestions(t *testing.T) {
 	asked := map[string]bool{}
 	for line, want := range destroying {
 		words := strings.Fields(line)
-		name, _, err := find(words)
-		if err != nil {
-			t.Fatal(err)
-		}
+		tree := newTree(env{})
+		cmd, _, _ := tree.root.Find(tree.normalize(words))
+		name := tree.declared[cmd].name
 		asked[name] = true
-		if !takes(name, "--yes") {
-			t.Errorf("duet help says nothing of %s --yes", name)
-		}
 		t.Run(name, func(t *testing.T) {
 			for _, c := range []struct {
 				answer string
@@ -72,9 +70,9 @@ func TestQuestions(t *testing.T) {
 			}
 		})
 	}
-	for name := range losses {
-		if !asked[name] {
-			t.Errorf("%s isn't tested", name)
+	for _, c := range slices.Concat(topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands()) {
+		if c.loss != nil && !asked[c.name] {
+			t.Errorf("%s isn't tested", c.name)
 		}
 	}
 }

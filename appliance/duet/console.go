@@ -3,12 +3,14 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/console"
+	"golang.org/x/term"
 )
 
 const (
@@ -61,16 +63,16 @@ type session struct {
 
 // typeConsole connects standard input and output to a guest's console until the escape key, or the end of a pipe.
 func typeConsole(ctx context.Context, e env) error {
-	s := &session{env: e, name: e.args[1], hosts: []*api.Client{e.client}, input: make(chan typing)}
+	s := &session{env: e, name: e.args[0], hosts: []*api.Client{e.client}, input: make(chan typing)}
 	if e.peer != nil {
 		s.hosts = append(s.hosts, e.peer)
 	}
-	restore, err := setTerminal(e.in, raw)
-	switch {
-	case err != nil:
-		return err
-	case restore != nil:
-		defer restore()
+	if fd, ok := terminalFd(e.in); ok {
+		state, err := term.MakeRaw(fd)
+		if err != nil {
+			return fmt.Errorf("the terminal's mode can't be changed: %w", err)
+		}
+		defer term.Restore(fd, state)
 		s.terminal = true
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -81,7 +83,15 @@ func typeConsole(ctx context.Context, e env) error {
 		if err != nil {
 			return err
 		}
-		done, err := s.serve(ctx, conn)
+		alive, stop := ctx, func() {}
+		if len(s.hosts) > 1 {
+			alive, stop = whileAlive(ctx, s.hosts[s.at], s.hosts[1-s.at])
+		}
+		done, err := s.serve(alive, conn)
+		if errors.Is(context.Cause(alive), errSilent) {
+			s.at, err = 1-s.at, errSilent
+		}
+		stop()
 		conn.Close()
 		switch {
 		case ctx.Err() != nil:

@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -17,19 +15,6 @@ import (
 
 // maxDefinition is the size of the largest definition, in bytes; the host takes no larger one.
 const maxDefinition = 1 << 20
-
-func create(ctx context.Context, e env) error {
-	text, err := readDefinition(e, e.args[0])
-	if err != nil {
-		return err
-	}
-	v, err := e.client.CreateText(ctx, text)
-	if err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(e.out, "VM %s is defined\n", v.Name)
-	return err
-}
 
 // readDefinition reads a file that somebody wrote, or standard input ("-"), and says where it isn't JSON. Its fields are for the
 // host, which may know more of them.
@@ -59,11 +44,12 @@ func readDefinition(e env, path string) ([]byte, error) {
 
 // set changes a VM's definition, or prints it.
 func set(ctx context.Context, e env) error {
-	name, patch := e.args[1], []byte(nil)
-	file, assignments, err := setArguments(e.args[2:])
+	name, patch := e.args[0], []byte(nil)
+	file, assignments := e.text("file"), e.args[1:]
+	var err error
 	switch {
-	case err != nil:
-		return err
+	case file != "" && len(assignments) > 0:
+		return fmt.Errorf("%w: give --file or FIELD=VALUE, not both", errUsage)
 	case file != "":
 		if patch, err = readDefinition(e, file); err != nil {
 			return err
@@ -84,8 +70,8 @@ func set(ctx context.Context, e env) error {
 		}
 	}
 	if _, err := e.client.Redefine(ctx, name, patch); err != nil {
-		if refused := (*api.Error)(nil); file == "" && errors.As(err, &refused) {
-			return &api.Error{Status: refused.Status, Reason: refused.Reason, Line: place.ReplaceAllString(refused.Line, "")} // there is no file with lines
+		if file == "" {
+			return withoutPlace(err)
 		}
 		return err
 	}
@@ -114,24 +100,6 @@ func countsFrom(patch []byte) string {
 
 // place is where in a file a mistake is.
 var place = regexp.MustCompile(`invalid VM definition: (line \d+, column \d+: )?`)
-
-// setArguments are a file, or what stands as FIELD=VALUE.
-func setArguments(args []string) (file string, assignments []string, err error) {
-	f := flag.NewFlagSet("vm set", flag.ContinueOnError)
-	f.StringVar(&file, "file", "", "")
-	for len(args) > 0 { // the flag may stand behind
-		if err := parse(f, args); err != nil {
-			return "", nil, err
-		}
-		if args = f.Args(); len(args) > 0 {
-			assignments, args = append(assignments, args[0]), args[1:]
-		}
-	}
-	if file != "" && len(assignments) > 0 {
-		return "", nil, fmt.Errorf("%w: give --file or FIELD=VALUE, not both", errUsage)
-	}
-	return file, assignments, nil
-}
 
 // assign makes a JSON merge patch of FIELD=VALUE.
 func assign(assignments []string) ([]byte, error) {

@@ -94,11 +94,11 @@ func parseSize(s string) (uint64, error) {
 // resize makes the command that gives a disk a size.
 func resize(do func(c *api.Client, ctx context.Context, vm, disk string, n uint64) (api.Disk, error), done string) func(context.Context, env) error {
 	return func(ctx context.Context, e env) error {
-		n, err := parseSize(e.args[3])
+		n, err := parseSize(e.args[2])
 		if err != nil {
 			return err
 		}
-		d, err := do(e.client, ctx, e.args[1], e.args[2], n)
+		d, err := do(e.client, ctx, e.args[0], e.args[1], n)
 		if err != nil {
 			return err
 		}
@@ -114,15 +114,15 @@ func resize(do func(c *api.Client, ctx context.Context, vm, disk string, n uint6
 }
 
 func copyDisk(ctx context.Context, e env) error {
-	to := api.DiskName{VM: e.args[3], Disk: e.args[4]}
-	d, err := e.client.CopyDisk(ctx, e.args[1], e.args[2], to)
+	to := api.DiskName{VM: e.args[2], Disk: e.args[3]}
+	d, err := e.client.CopyDisk(ctx, e.args[0], e.args[1], to)
 	if err != nil {
 		return err
 	}
 	if _, err := settle(ctx, e, d); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(e.out, "disk %s of VM %s is a copy of disk %s of VM %s\n", to.Disk, to.VM, e.args[2], e.args[1])
+	_, err = fmt.Fprintf(e.out, "disk %s of VM %s is a copy of disk %s of VM %s\n", to.Disk, to.VM, e.args[1], e.args[0])
 	return err
 }
 
@@ -144,7 +144,7 @@ func settle(ctx context.Context, e env, d api.Disk) (api.Disk, error) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return d, errors.New("the host goes on with it; duet disks shows how far it is")
+			return d, errors.New("the host goes on with it; duet disk list shows how far it is")
 		}
 		list, err := e.client.Disks(ctx)
 		if err != nil {
@@ -167,23 +167,23 @@ func settle(ctx context.Context, e env, d api.Disk) (api.Disk, error) {
 }
 
 func deleteDisk(ctx context.Context, e env) error {
-	if err := e.client.DeleteDisk(ctx, e.args[1], e.args[2]); err != nil {
+	if err := e.client.DeleteDisk(ctx, e.args[0], e.args[1]); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(e.out, "disk %s of VM %s is deleted\n", e.args[2], e.args[1])
+	_, err := fmt.Fprintf(e.out, "disk %s of VM %s is deleted\n", e.args[1], e.args[0])
 	return err
 }
 
 func exportDisk(ctx context.Context, e env) error {
-	image, size, err := e.client.ExportDisk(ctx, e.args[1], e.args[2])
+	image, size, err := e.client.ExportDisk(ctx, e.args[0], e.args[1])
 	if err != nil {
 		return err
 	}
 	defer image.Close()
-	p := e.watch(fmt.Sprintf("disk %s of VM %s", e.args[2], e.args[1]))
+	p := e.watch(fmt.Sprintf("disk %s of VM %s", e.args[1], e.args[0]))
 	defer p.end()
 	c := &counter{Reader: image, size: size, progress: p}
-	path := e.args[3]
+	path := e.args[2]
 	if path == "-" {
 		_, err := io.Copy(e.out, c)
 		return broken(err, c.n, size)
@@ -198,7 +198,7 @@ func exportDisk(ctx context.Context, e env) error {
 		_ = os.Remove(path) // half a disk is of no use
 		return err
 	}
-	_, err = fmt.Fprintf(e.out, "%s is disk %s of VM %s, %d bytes\n", path, e.args[2], e.args[1], c.n)
+	_, err = fmt.Fprintf(e.out, "%s is disk %s of VM %s, %d bytes\n", path, e.args[1], e.args[0], c.n)
 	return err
 }
 

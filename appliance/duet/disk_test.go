@@ -190,7 +190,7 @@ func TestImport(t *testing.T) {
 		{"db root - --as-is", `as it is; import disk root of db, -1 bytes: "piped"`, "disk root of VM db holds the image, 5 bytes\n", "VM db will start\n/etc/fstab names /dev/sda2. Name it by its UUID\n", ""},
 		{"db full " + path, "", "", "", "disk image is too large"},
 		{"--as-is db full " + path, `as it is; import disk full of db, 7 bytes: "content"`, "disk full of VM db holds the image, 7 bytes\n", "", ""},
-		{"db root - more", "", "", "", "it is duet disk import VM DISK FILE [--as-is]"},
+		{"db root - more", "", "", "", "too many arguments"},
 	} {
 		h.asked = nil
 		var out, notes bytes.Buffer

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/spf13/pflag"
 )
 
 // root is the project's directory.
@@ -132,24 +134,7 @@ func programs(t *testing.T) synopses {
 		t.Fatalf("only %d commands were found in the sources: %v", len(s), s)
 	}
 	s["hvd vm"] = append(s["hvd vm"], strings.Fields("hvd vm [--locator KIND] [NAME]")) // for tests
-	for _, part := range overview {
-		for _, c := range part.topics {
-			name := "duet " + commandName(strings.Fields(c.name))
-			s[name] = append(s[name], strings.Fields("duet "+c.name+" "+c.args))
-		}
-	}
-	s["duet update"] = append(s["duet update"], strings.Fields("duet update schedule off"))
 	return s
-}
-
-// commandName is that of the command in a line of duet's: one word or two.
-func commandName(line []string) string {
-	if len(line) > 1 {
-		if _, ok := commands[line[0]+" "+line[1]]; ok {
-			return line[0] + " " + line[1]
-		}
-	}
-	return line[0]
 }
 
 // volumeFlags are what VOLUME stands for in hvd's usage.
@@ -208,17 +193,14 @@ func fits(line, synopsis []string, n int) error {
 
 // check says why a command line of duet, hvd or image is none that they take; nil if it is one.
 func (s synopses) check(line []string) error {
-	for len(line) > 2 && line[0] == "duet" && strings.HasPrefix(line[1], "--") { // a flag in front of the command, and its value
-		line = append([]string{"duet"}, line[3:]...)
+	if line[0] == "duet" {
+		return checkDuet(line[1:])
 	}
 	if line[1] == "help" {
 		return nil
 	}
 	name := strings.Join(line[:min(2, len(line))], " ")
-	switch {
-	case line[0] == "duet":
-		name = "duet " + commandName(line[1:])
-	case len(line) > 2 && (line[1] == "volume" || line[1] == "disk"):
+	if len(line) > 2 && (line[1] == "volume" || line[1] == "disk") {
 		name = strings.Join(line[:3], " ")
 	}
 	n := len(strings.Fields(name))
@@ -236,6 +218,23 @@ func (s synopses) check(line []string) error {
 		}
 	}
 	return err
+}
+
+// checkDuet has duet's own parser read a command line, which may be a synopsis or a name alone.
+func checkDuet(line []string) error {
+	tree := newTree(env{})
+	words := strings.Fields(strings.NewReplacer("[", "", "]", "").Replace(strings.Join(line, " ")))
+	cmd, rest, _ := tree.root.Find(tree.normalize(words))
+	cmd.InitDefaultHelpFlag()                                                         // which also adds the global flags
+	err := cmd.Flags().ParseAll(rest, func(*pflag.Flag, string) error { return nil }) // values may be placeholders
+	if err == nil {
+		err = tree.unknown(cmd, cmd.Flags().Args())
+	}
+	c, declared := tree.declared[cmd]
+	if err != nil || !declared || cmd.Flags().NArg() == 0 {
+		return err
+	}
+	return c.check(env{args: cmd.Flags().Args()})
 }
 
 // checkMake looks targets up in the Makefile, and what is set behind them.

@@ -496,29 +496,6 @@ func TestSwitchoverFromOtherHost(t *testing.T) {
 	}
 }
 
-// TestUsage expects each command in the usage, and in testdata/commands.
-func TestUsage(t *testing.T) {
-	t.Setenv("DUET_HOST", "") // nobody needs a host to ask for help
-	for _, line := range []string{"--help", "help"} {
-		var out bytes.Buffer
-		if err := run(context.Background(), []string{line}, nil, &out, io.Discard); err != nil || out.String() != usage() {
-			t.Errorf("%s: %v, %q", line, err, out.String())
-		}
-	}
-	golden, err := os.ReadFile("testdata/commands")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name := range commands {
-		if _, ok := lookUp(name); !ok {
-			t.Errorf("duet help has no %s", name)
-		}
-		if !strings.Contains(string(golden), "\n"+name+" ") && !strings.Contains(string(golden), "\n"+name+"\n") {
-			t.Errorf("testdata/commands has no %s", name)
-		}
-	}
-}
-
 func TestNoHost(t *testing.T) {
 	t.Setenv("DUET_HOST", "")
 	if err := run(context.Background(), []string{"host"}, nil, io.Discard, io.Discard); !errors.Is(err, errUsage) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"slices"
@@ -36,29 +35,16 @@ type asked struct {
 	details bool
 }
 
-// parseEvents reads the arguments of the command; now is for a time that is given as an age.
-func parseEvents(args []string, now time.Time) (a asked, err error) {
-	f := flag.NewFlagSet("events", flag.ContinueOnError)
-	f.StringVar(&a.vm, "vm", "", "")
-	f.BoolVar(&a.json, "json", false, "")
-	f.BoolVar(&a.follow, "follow", false, "")
-	f.BoolVar(&a.details, "details", false, "")
-	f.Func("since", "", func(text string) (err error) {
-		a.since, err = parseSince(text, now)
-		return err
-	})
-	for name := ""; ; name = "" { // a VM's name may stand before the flags, and behind
-		if err := parse(f, args); err != nil {
-			return a, err
-		}
-		if f.NArg() == 0 {
-			return a, nil
-		}
-		if name, args = f.Arg(0), f.Args()[1:]; a.vm != "" {
-			return a, fmt.Errorf("%w: events of one VM only: %.40q or %.40q", errUsage, a.vm, name)
-		}
-		a.vm = name
+// since is the time that --since gives, or zero.
+func (e env) since() (time.Time, error) {
+	if !e.flags.Changed("since") {
+		return time.Time{}, nil
 	}
+	since, err := parseSince(e.text("since"), time.Now())
+	if err != nil {
+		return since, fmt.Errorf("%w: --since %w", errUsage, err)
+	}
+	return since, nil
 }
 
 // parseSince reads a time: an age such as 90m, or a date, with the time of day if that is wanted.
@@ -76,12 +62,17 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 
 // showEvents shows what happened on both hosts, or on the one that is known.
 func showEvents(ctx context.Context, e env) error {
-	a, err := parseEvents(e.args, time.Now())
+	since, err := e.since()
 	if err != nil {
 		return err
 	}
-	// Scripts read the table.
-	a.json, a.details = a.json || e.json, a.details || !terminal(e.out)
+	if len(e.args) > 0 && e.text("vm") != "" {
+		return fmt.Errorf("%w: events of one VM only: %.40q or %.40q", errUsage, e.text("vm"), e.args[0])
+	}
+	a := asked{
+		vm: cmp.Or(e.text("vm"), e.arg(0)), since: since, json: e.json, follow: e.on("follow"),
+		details: e.on("details") || !terminal(e.out), // scripts read the table
+	}
 	shown := map[api.Event]bool{} // of the last moments
 	silent := ""                  // what was said about hosts that don't answer
 	tick := time.NewTicker(followEvery)
@@ -150,10 +141,10 @@ func gather(ctx context.Context, e env, a asked) (list []api.Event, missing stri
 	}
 	var theirs []api.Event
 	var perr error
-	var both sync.WaitGroup
 	limit := min(e.timeout, hostLimit) // one of them may be dead, which is when people look
+	var both sync.WaitGroup
 	both.Go(func() { list, err = ask(ctx, e.client, limit, a) })
-	both.Go(func() { theirs, perr = ask(ctx, e.peer, limit, a) })
+	both.Go(func() { theirs, perr = ask(ctx, e.peer, e.peerLimit(), a) })
 	both.Wait()
 	if err != nil && perr != nil {
 		return nil, "", errors.Join(err, perr)

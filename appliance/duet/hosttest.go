@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -21,23 +20,14 @@ const hostTestPoll = time.Second
 
 // testHost has the host test its hardware, or follows or stops its last test. It prints the results, and writes them to a file.
 func testHost(ctx context.Context, e env) error {
-	f := flag.NewFlagSet("host test", flag.ContinueOnError)
-	path := f.String("out", "", "")
-	length := f.Duration("for", time.Hour, "")
-	how, args := "", e.args[1:]
-	if len(args) > 0 && !strings.HasPrefix(args[0], "-") {
-		how, args = args[0], args[1:]
-	}
-	if err := parse(f, args); err != nil {
-		return err
-	}
+	how, path, length := e.arg(0), e.text("out"), e.duration("for")
 	ask := map[string]func(context.Context) (api.HostTest, error){
 		"": func(ctx context.Context) (api.HostTest, error) {
-			return e.client.BeginHostTest(ctx, int(*length/time.Second))
+			return e.client.BeginHostTest(ctx, int(length/time.Second))
 		},
 		"show": e.client.HostTest, "stop": e.client.EndHostTest,
 	}[how]
-	if ask == nil || f.NArg() > 0 || *length < time.Second || *length > api.MaxHostTest {
+	if ask == nil || length < time.Second || length > api.MaxHostTest {
 		return fmt.Errorf("%w: it is duet host test [show|stop] [--out FILE], and --for from 1s to %.0fh", errUsage, api.MaxHostTest.Hours())
 	}
 	limited, cancel := context.WithTimeout(ctx, e.timeout)
@@ -54,7 +44,7 @@ func testHost(ctx context.Context, e env) error {
 	if test, err = followHostTest(ctx, e, test); err != nil {
 		return err
 	}
-	err = reportHostTest(e, test, cmp.Or(*path, "duet-host-test-"+test.Began.UTC().Format("20060102-150405")+".json"))
+	err = reportHostTest(e, test, cmp.Or(path, "duet-host-test-"+test.Began.UTC().Format("20060102-150405")+".json"))
 	if how == "stop" && test.Error == api.HostTestStopped && errors.Is(err, errEndedEarly) { // that is what was asked for
 		fmt.Fprintln(e.notes, err)
 		return nil

@@ -17,16 +17,9 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
 
-// asIs is the flag of an import that takes any file.
-const asIs = "--as-is"
-
 func importDisk(ctx context.Context, e env) error {
-	args := slices.DeleteFunc(slices.Clone(e.args[1:]), func(a string) bool { return a == asIs })
-	if len(args) != 3 {
-		return fmt.Errorf("%w: it is duet %s", errUsage, synopsis("disk import"))
-	}
-	vm, disk, path := args[0], args[1], args[2]
-	if len(args) < len(e.args)-1 {
+	vm, disk, path := e.args[0], e.args[1], e.args[2]
+	if e.on("as-is") {
 		return importAsIs(ctx, e, vm, disk, path)
 	}
 	spool := func(why string, to io.Writer, from io.Reader) error { return e.spool(ctx, why, to, from) }
@@ -141,9 +134,6 @@ func sendImage(ctx context.Context, e env, vm, disk string, image io.Reader, siz
 	}
 	return nil
 }
-
-// mendFlag has an import change the VM's definition where that cures a finding.
-const mendFlag = "--mend"
 
 // mended cures a finding if the user has said so, and returns what is to be said of its cure.
 func mended(ctx context.Context, e env, vm string, f api.DiskFinding) string {

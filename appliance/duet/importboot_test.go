@@ -30,7 +30,7 @@ func TestImportOnOlderHosts(t *testing.T) {
 		defer host.Close()
 		var said strings.Builder
 		e := env{client: api.Dial(api.Config{Address: host.Listener.Addr().String()}), out: &said, notes: &said, timeout: time.Minute}
-		defer e.close()
+		defer e.client.Close()
 		define := func(args ...string) (plan, error) {
 			w, _ := parseWishes(args)
 			p, _ := makePlan(ovf.Machine{UEFI: true, MACs: []string{"", ""}, Disks: []ovf.Disk{{File: "a", Size: 1}}}, "db.ova", w)

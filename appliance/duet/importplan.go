@@ -28,7 +28,6 @@ const (
 type wishes struct {
 	name string
 	size uint64 // of the first disk, in bytes; 0: as it was
-	mend bool   // see mendFlag
 	changes
 }
 
@@ -37,10 +36,8 @@ func parseWishes(args []string) (w wishes, err error) {
 	for _, a := range args {
 		field, value, assigned := strings.Cut(a, "=")
 		switch field = strings.ToLower(strings.TrimSpace(field)); {
-		case a == mendFlag:
-			w.mend = true
 		case !assigned && w.name != "" || field == "name" && assigned && w.name != "":
-			return w, fmt.Errorf("%w: a VM has one name, and %.40q is a second: it is duet %s", errUsage, a, synopsis("vm import"))
+			return w, fmt.Errorf("%w: a VM has one name, and %.40q is a second", errUsage, a)
 		case !assigned:
 			w.name = a
 		case field == "name":

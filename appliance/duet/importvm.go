@@ -43,11 +43,11 @@ func interruptible(ctx context.Context, do func() error) error {
 var errOtherVM = errors.New("give another NAME behind the file")
 
 func importMachine(ctx context.Context, e env) error {
-	w, err := parseWishes(e.args[2:])
+	w, err := parseWishes(e.args[1:])
 	if err != nil {
 		return err
 	}
-	m, path, err := openMachine(ctx, e, e.args[1])
+	m, path, err := openMachine(ctx, e, e.args[0])
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func importMachine(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
-	if _, chosen := p.wished["mac"]; w.mend { // a twin must not get the old address back
+	if _, chosen := p.wished["mac"]; e.on("mend") { // a twin must not get the old address back
 		e.mends = func(f api.DiskFinding) bool { return !chosen || f.Mend["mac"] == "" }
 	}
 	disks, err := restingDisksOf(ctx, e, p.name)
@@ -75,9 +75,9 @@ func importMachine(ctx context.Context, e env) error {
 	case errors.Is(err, errOtherVM):
 		return err
 	case err != nil:
-		return fmt.Errorf("%w; VM %s isn't complete: with the cause mended, the same command goes on; duet delete %[2]s removes it", err, p.name)
+		return fmt.Errorf("%w; VM %s isn't complete: with the cause mended, the same command goes on; duet vm delete %[2]s removes it", err, p.name)
 	}
-	_, err = fmt.Fprintf(e.out, "VM %s is imported; duet start %[1]s starts it\n", p.name)
+	_, err = fmt.Fprintf(e.out, "VM %s is imported; duet vm start %[1]s starts it\n", p.name)
 	return err
 }
 

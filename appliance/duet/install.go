@@ -21,13 +21,13 @@ func install(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
-	if len(e.args) == 1 {
+	if len(e.args) == 0 {
 		return showHostDisks(e, list)
 	}
 	if e.json {
 		return fmt.Errorf("%w: --json shows the disks: duet host install --json", errUsage)
 	}
-	name := e.args[1]
+	name := e.args[0]
 	i := slices.IndexFunc(list, func(d api.HostDisk) bool { return d.Name == name })
 	switch {
 	case i < 0:

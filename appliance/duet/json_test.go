@@ -2,11 +2,13 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -42,13 +44,17 @@ var answers = map[string]struct {
 	"logs --panics": {"logs --panics", []api.Panic{}, false},
 }
 
+// testedElsewhere reports whether a command's --json needs more than this test's host has.
+func testedElsewhere(name string) bool {
+	return slices.Contains([]string{"pair list", "pair shutdown", "host shutdown"}, name) ||
+		slices.ContainsFunc(settingsCommands(), func(c command) bool { return c.name == name })
+}
+
 // TestJSON has every command that shows something print what the API answered, with --json before the command and behind it.
 func TestJSON(t *testing.T) {
-	for _, s := range overview {
-		for _, topic := range s.topics {
-			if a, ok := answers[topic.name]; ok != strings.Contains(topic.args, "[--json]") {
-				t.Errorf("%s: duet help says that it takes %s, and this test knows of %q", topic.name, topic.args, a.line)
-			}
+	for _, c := range commands() {
+		if _, ok := answers[cmp.Or(c.old, c.name)]; !ok && c.json && !testedElsewhere(c.name) {
+			t.Errorf("duet %s has --json, and no test of it", c.name)
 		}
 	}
 	s := serve(t, &host{broken: true})

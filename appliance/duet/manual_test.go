@@ -20,6 +20,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/spf13/pflag"
 )
 
 var writePages = flag.Bool("update", false, "write anew what the manual has from the programs")
@@ -35,13 +36,49 @@ func write(t *testing.T, name, text string) {
 func commandTables() string {
 	var b strings.Builder
 	cell := strings.NewReplacer("|", `\|`).Replace
-	for _, s := range overview {
-		fmt.Fprintf(&b, "\n### %s\n\n| command | |\n| --- | --- |\n", s.title)
-		for _, c := range s.topics {
-			fmt.Fprintf(&b, "| `duet %s` | %s |\n", cell(strings.TrimSpace(c.name+" "+c.args)), cell(strings.TrimSpace(upper(c.does)+". "+c.more)))
+	tree := newTree(env{})
+	b.WriteString("\n| flag of every command | |\n| --- | --- |\n")
+	tree.root.PersistentFlags().VisitAll(func(f *pflag.Flag) {
+		name, usage := flagText(f)
+		fmt.Fprintf(&b, "| `%s` | %s |\n", name, usage)
+	})
+	all := commands()
+	for _, noun := range slices.Concat([]struct{ name, short string }{{"", "General"}}, nouns) {
+		fmt.Fprintf(&b, "\n### %s\n\n| command | |\n| --- | --- |\n", noun.short)
+		for _, c := range all {
+			first, _, _ := strings.Cut(c.name, " ")
+			if grouped := slices.ContainsFunc(nouns, func(n struct{ name, short string }) bool { return n.name == first }); first != noun.name && (grouped || noun.name != "") {
+				continue
+			}
+			called, text := strings.TrimSpace(c.name+" "+c.args), strings.Join(strings.Fields(c.description()), " ")
+			tree.node(c.name).LocalFlags().VisitAll(func(f *pflag.Flag) {
+				name, usage := flagText(f)
+				if !f.Hidden {
+					called += " [" + name + "]"
+				}
+				if f.Name != "json" && f.Name != "yes" {
+					text += fmt.Sprintf("<br>`--%s`: %s", f.Name, usage)
+				}
+			})
+			fmt.Fprintf(&b, "| `duet %s` | %s |\n", cell(called), cell(text))
+		}
+	}
+	b.WriteString("\n### Older spellings\n\nThese keep working.\n\n| older | today |\n| --- | --- |\n")
+	for _, c := range all {
+		if c.old != "" {
+			fmt.Fprintf(&b, "| `duet %s` | `duet %s` |\n", cell(strings.TrimSpace(c.old+" "+strings.Join(c.needed(), " "))), c.name)
 		}
 	}
 	return b.String() + "\n"
+}
+
+// flagText is a flag with its placeholder, and what it does.
+func flagText(f *pflag.Flag) (name, usage string) {
+	value, usage := pflag.UnquoteUsage(f)
+	if !slices.Contains([]string{"", "false", "0", "[]"}, f.DefValue) {
+		usage += "; " + f.DefValue + " by default"
+	}
+	return strings.TrimSpace("--" + f.Name + " " + strings.ToUpper(value)), usage
 }
 
 // TestManualHasCommands compares the manual's page with the commands of duet and of the other programs.

@@ -11,10 +11,7 @@ import (
 
 // invite lets new servers boot from the host, shows which do, or ends it.
 func invite(ctx context.Context, e env) error {
-	how := ""
-	if len(e.args) == 2 {
-		how = e.args[1]
-	}
+	how := e.arg(0)
 	var n api.Netboot
 	var err error
 	switch how {

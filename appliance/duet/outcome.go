@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +19,7 @@ const followLimit = 15 * time.Second
 // older one's.
 func act(action, done string) func(context.Context, env) error {
 	return func(ctx context.Context, e env) error {
-		name := e.args[len(e.args)-1] // behind the command's second word, if it has one
+		name := e.args[0]
 		o, err := e.have(ctx, name, action)
 		if err != nil {
 			return err
@@ -29,23 +28,38 @@ func act(action, done string) func(context.Context, env) error {
 	}
 }
 
-// switchOver has a VM switched over to the other host. The host that is asked leaves a VM alone that runs on the other one, for scripts say this to the host
-// that isn't to run the VM. A person at a terminal wants the switchover, whichever host was asked.
+// switchOver has a VM switched over to the other host, from wherever it runs.
 func switchOver(ctx context.Context, e env) error {
-	name := e.args[1]
-	err := act("switchover", "runs on the other host now, and is protected by this one")(ctx, e)
-	var refused *api.Error
-	if !errors.As(err, &refused) || refused.Status != http.StatusConflict || !terminal(e.out) {
-		return err
-	}
-	s, unknown := e.client.Status(ctx)
-	if unknown != nil || !slices.ContainsFunc(s.VMs, func(v api.VMStatus) bool { return v.Name == name && v.RunsOn != "" && v.RunsOn == s.Host.Peer }) {
-		return err
+	name := e.args[0]
+	s, there := e.runsOnPeer(ctx, name)
+	if !there {
+		return act("switchover", "runs on the other host now, and is protected by this one")(ctx, e)
 	}
 	if err := e.client.PartnerAct(ctx, name, "switchover"); err != nil {
 		return err
 	}
 	return e.tell(name, fmt.Sprintf("runs on host %s now, and host %s has its copy", s.Host.Name, s.Host.Peer))
+}
+
+// testFailover drops the copy of a VM that runs. Hosts don't pass that on.
+func testFailover(ctx context.Context, e env) error {
+	if s, there := e.runsOnPeer(ctx, e.args[0]); there && e.peer != nil {
+		c, err := e.target.named(ctx, s.Host.Peer)
+		if err != nil {
+			return err
+		}
+		e.client = c.client
+	}
+	return act("test-failover", "was dropped here; the other host takes over")(ctx, e)
+}
+
+// runsOnPeer reports whether a command has to follow a VM to the other host.
+func (e env) runsOnPeer(ctx context.Context, name string) (api.Status, bool) {
+	if e.literal() {
+		return api.Status{}, false
+	}
+	s, _ := e.client.Status(ctx) // without it, the host that is asked says what is wrong
+	return s, slices.ContainsFunc(s.VMs, func(v api.VMStatus) bool { return v.Name == name && v.RunsOn != "" && v.RunsOn == s.Host.Peer })
 }
 
 func (e env) tell(name, line string) error {
@@ -118,7 +132,7 @@ func shutDown(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
-	if o.Line == "" || o.RunsOn == "" || !e.wait && !terminal(e.out) { // an older host's answer, or there is nothing to wait for
+	if o.Line == "" || o.RunsOn == "" || !e.on("wait") && !terminal(e.out) { // an older host's answer, or there is nothing to wait for
 		return e.tell(name, cmp.Or(o.Line, "was told to shut down"))
 	}
 	begun, obeys := time.Now(), false
@@ -147,7 +161,7 @@ func shutDown(ctx context.Context, e env) error {
 
 // protect has a VM protected again, and waits until it is.
 func protect(ctx context.Context, e env) error {
-	name := e.args[1]
+	name := e.args[0]
 	if _, err := e.client.Protect(ctx, name); err != nil {
 		return err
 	}
@@ -161,7 +175,7 @@ func protect(ctx context.Context, e env) error {
 		}
 		return true
 	})
-	const asked = "gets a copy on the other host again; duet vms shows when it is protected"
+	const asked = "gets a copy on the other host again; duet vm list shows when it is protected"
 	switch {
 	case given(err), err == nil && now.Is == "":
 		return e.tell(name, asked)
@@ -177,7 +191,7 @@ func protect(ctx context.Context, e env) error {
 
 // unprotect has a VM run without a copy, and waits until both hosts have followed.
 func unprotect(ctx context.Context, e env) error {
-	name := e.args[1]
+	name := e.args[0]
 	if _, err := e.client.Unprotect(ctx, name); err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 
 // pair has the host show a pairing code, or pairs it with the host that shows the one that is given.
 func pair(ctx context.Context, e env) error {
-	if len(e.args) == 1 {
+	if len(e.args) == 0 {
 		h, err := e.client.ShowCode(ctx)
 		if err != nil {
 			return err
@@ -23,10 +23,11 @@ func pair(ctx context.Context, e env) error {
 		_, err = fmt.Fprintf(e.out, "host %s shows the pairing code %s; on the other host: duet host pair %s\n", h.Name, shownCode(h), h.Code)
 		return err
 	}
-	h, err := e.client.Pair(ctx, e.args[1])
+	h, err := e.client.Pair(ctx, e.args[0])
 	if err != nil {
 		return err
 	}
+	e.target.awaitPartner(ctx, e.client)
 	if e.json {
 		return e.print(h)
 	}
@@ -47,6 +48,7 @@ func unpair(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
+	e.target.learn(e.target.chosen, api.Status{Host: h})
 	_, err = fmt.Fprintf(e.out, "host %s has no partner any more; the other host doesn't know of that\n", h.Name)
 	return err
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 )
 
 // progress shows on standard error how far something is that takes long, from watch to end: on a terminal in one line that is drawn
@@ -59,13 +59,13 @@ func (p *progress) draw(now time.Time) {
 
 // fit cuts a line to the width of a terminal: one that is broken can't be drawn over.
 func fit(line string, terminal any) string {
-	f, ok := terminal.(interface{ Fd() uintptr })
+	fd, ok := terminalFd(terminal)
 	if !ok {
 		return line
 	}
-	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
-	if letters := []rune(line); err == nil && size.Col > 1 && len(letters) >= int(size.Col) {
-		return string(letters[:size.Col-1])
+	width, _, err := term.GetSize(fd)
+	if letters := []rune(line); err == nil && width > 1 && len(letters) >= width {
+		return string(letters[:width-1])
 	}
 	return line
 }

@@ -12,15 +12,11 @@ import (
 
 // restartHost has the host restart, and waits until it does.
 func restartHost(ctx context.Context, e env) error {
-	force := len(e.args) == 2
-	if force && e.args[1] != "--force" {
-		return fmt.Errorf("%w: it is duet %s", errUsage, synopsis("host restart"))
-	}
 	h, err := e.client.Host(ctx)
 	if err != nil {
 		return err
 	}
-	u, err := e.client.Restart(ctx, force)
+	u, err := e.client.Restart(ctx, e.on("force"))
 	if err != nil {
 		return err
 	}

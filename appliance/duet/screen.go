@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -44,15 +43,11 @@ var errGuessed = fmt.Errorf("%d wrong passwords were tried, so the screen is clo
 
 // serveScreen serves viewers until it is interrupted.
 func serveScreen(ctx context.Context, e env) error {
-	f := flag.NewFlagSet("vm screen", flag.ContinueOnError)
-	address := f.String("listen", "", "")
-	if err := parse(f, e.args[2:]); err != nil {
-		return err
+	address := e.text("listen")
+	if _, _, err := net.SplitHostPort(address); address != "" && err != nil {
+		return fmt.Errorf("%w: --listen takes an address such as 127.0.0.1:5901", errUsage)
 	}
-	if _, _, err := net.SplitHostPort(*address); f.NArg() > 0 || *address != "" && err != nil {
-		return fmt.Errorf("%w: vm screen NAME, and --listen with an address such as 127.0.0.1:5901", errUsage)
-	}
-	g := &gateway{env: e, name: e.args[1], password: newPassword(), hosts: []*api.Client{e.client}}
+	g := &gateway{env: e, name: e.args[0], password: newPassword(), hosts: []*api.Client{e.client}}
 	if e.peer != nil {
 		g.hosts = append(g.hosts, e.peer)
 	}
@@ -61,7 +56,7 @@ func serveScreen(ctx context.Context, e env) error {
 		return err
 	}
 	conn.Close()
-	l, err := listenVNC(*address)
+	l, err := listenVNC(address)
 	if err != nil {
 		return err
 	}

@@ -192,7 +192,7 @@ func TestScreenSilentHost(t *testing.T) {
 
 func TestScreenWrongUse(t *testing.T) {
 	flags := serve(t, &host{}).flags()
-	for line, want := range map[string]string{"db --listen 5901": "such as 127.0.0.1:5901", "db more": "such as 127.0.0.1:5901"} {
+	for line, want := range map[string]string{"db --listen 5901": "such as 127.0.0.1:5901", "db more": "too many arguments: duet vm screen VM"} {
 		err := run(t.Context(), append(flags, strings.Fields("vm screen "+line)...), nil, io.Discard, io.Discard)
 		if err == nil || !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", line, err, want)

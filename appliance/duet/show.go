@@ -84,7 +84,7 @@ func showVMs(ctx context.Context, e env) error {
 		both[v.Name] = v
 	}
 	more, hosts := "", func(api.VMStatus) string { return "" }
-	if terminal(e.out) { // scripts take all that is behind ACCESSED BITS for an error
+	if !e.literal() { // released scripts take all that is behind ACCESSED BITS for an error
 		more, hosts = "\tRUNS ON\tCOPY ON", func(v api.VMStatus) string { return "\t" + api.OneLine(v.RunsOn) + "\t" + api.OneLine(v.CopyOn) }
 	}
 	return table(e.out, func(w io.Writer) {
@@ -139,12 +139,24 @@ func showVM(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
+	host := ""
+	if e.target.saved != nil { // the host that runs the VM knows most of it
+		s, there := e.runsOnPeer(ctx, v.Name)
+		if host = s.Host.Name; there && e.peer != nil {
+			ctx, cancel := context.WithTimeout(ctx, e.peerLimit())
+			defer cancel()
+			if live, err := e.peer.VM(ctx, v.Name); err == nil {
+				v, host = live, s.Host.Peer
+			}
+		}
+	}
 	if e.json {
 		return e.print(v)
 	}
 	state := e.held(ctx, v.Name)
 	return table(e.out, func(w io.Writer) {
 		row(w, "name", "%s", v.Name)
+		row(w, "as seen by", "%s", host)
 		row(w, "role", "%s", v.Role)
 		row(w, "runs here", "%s", yes(v.Live))
 		row(w, "state", "%s", state)

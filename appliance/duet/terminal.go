@@ -1,39 +1,76 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"os"
+	"strings"
 
-	"golang.org/x/sys/unix"
+	"github.com/duet-ft/duet/hvd/api"
+	"golang.org/x/term"
 )
 
-// setTerminal changes how a terminal behaves, and returns how to undo that: nil where in is no terminal.
-func setTerminal(in io.Reader, change func(*unix.Termios)) (restore func(), err error) {
-	f, ok := in.(interface{ Fd() uintptr })
+// scripted is standard input of a command that a script runs, which may be a terminal all the same.
+type scripted struct{ *os.File }
+
+// terminalFd returns the descriptor of a stream that is a terminal.
+func terminalFd(stream any) (fd int, ok bool) {
+	f, ok := stream.(interface{ Fd() uintptr })
 	if !ok {
-		return nil, nil
+		return 0, false
 	}
-	fd := int(f.Fd())
-	old, err := unix.IoctlGetTermios(fd, unix.TCGETS)
+	return int(f.Fd()), term.IsTerminal(int(f.Fd()))
+}
+
+func terminal(stream any) bool {
+	_, ok := terminalFd(stream)
+	return ok
+}
+
+// readSecret prompts for a secret without echo. Without a terminal it reads the input's next line.
+func (e env) readSecret(ctx context.Context, prompt string) (string, error) {
+	fd, ok := terminalFd(e.in)
+	if !ok {
+		return readLine(ctx, e.in)
+	}
+	state, err := term.GetState(fd)
 	if err != nil {
-		return nil, nil
+		return "", err
 	}
-	mode := *old
-	change(&mode)
-	if err := unix.IoctlSetTermios(fd, unix.TCSETS, &mode); err != nil {
-		return nil, fmt.Errorf("the terminal's mode can't be changed: %w", err)
-	}
-	return func() { _ = unix.IoctlSetTermios(fd, unix.TCSETS, old) }, nil // it is gone, then
+	defer term.Restore(fd, state) // after Ctrl-C, too, when ReadPassword hasn't returned
+	fmt.Fprint(e.notes, prompt)
+	defer fmt.Fprintln(e.notes)
+	return awaitInput(ctx, func() []byte {
+		secret, _ := term.ReadPassword(fd) // the end of the input is an empty answer
+		return secret
+	})
 }
 
-// raw has a terminal pass on every key (termios(3), "cfmakeraw").
-func raw(t *unix.Termios) {
-	t.Iflag &^= unix.IGNBRK | unix.BRKINT | unix.PARMRK | unix.ISTRIP | unix.INLCR | unix.IGNCR | unix.ICRNL | unix.IXON
-	t.Oflag &^= unix.OPOST
-	t.Lflag &^= unix.ECHO | unix.ECHONL | unix.ICANON | unix.ISIG | unix.IEXTEN
-	t.Cflag = t.Cflag&^(unix.CSIZE|unix.PARENB) | unix.CS8
-	t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
+// readLine reads a line, and not a byte beyond it. The last line may have no end.
+func readLine(ctx context.Context, in io.Reader) (string, error) {
+	return awaitInput(ctx, func() (line []byte) {
+		for b := make([]byte, 1); len(line) < api.MaxBody; {
+			n, err := in.Read(b)
+			if n > 0 && b[0] != '\n' {
+				line = append(line, b[0])
+			} else if n > 0 || err != nil {
+				break
+			}
+		}
+		return line
+	})
 }
 
-// hush has a terminal not show what is typed.
-func hush(t *unix.Termios) { t.Lflag &^= unix.ECHO }
+// awaitInput returns the line that read returns. When ctx ends, the read goes on: the program is
+// about to end then, too.
+func awaitInput(ctx context.Context, read func() []byte) (string, error) {
+	typed := make(chan []byte, 1)
+	go func() { typed <- read() }()
+	select {
+	case <-ctx.Done():
+		return "", ctx.Err()
+	case line := <-typed:
+		return strings.TrimSuffix(string(line), "\r"), nil
+	}
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -28,32 +27,27 @@ type updated interface {
 func update(ctx context.Context, e env) error {
 	short, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
-	if len(e.args) > 0 && e.args[0] == "schedule" {
-		return scheduleUpdates(short, e)
-	}
-	f := flag.NewFlagSet("update", flag.ContinueOnError)
-	both, again := f.Bool("pair", false, ""), f.Bool("again", false, "")
-	if err := parse(f, e.args); err != nil {
-		return err
-	}
+	both, again := e.on("pair"), e.on("again")
 	switch {
-	case f.NArg() == 0 && !*both && !*again:
+	case len(e.args) == 0 && !both && !again:
 		return showUpdate(short, e)
 	case e.json:
 		return fmt.Errorf("%w: --json shows where the host is: duet update --json", errUsage)
-	case f.NArg() != 1:
-		return fmt.Errorf("%w: it is duet %s", errUsage, synopsis("update"))
-	case *both && e.peer == nil:
-		return fmt.Errorf("%w: which is the other host? Give --peer, or DUET_PEER in the environment", errUsage)
+	case len(e.args) == 0:
+		return e.misuse("FILE is missing")
+	case both && e.peer == nil:
+		return fmt.Errorf("%w: which is the other host? Log in to the pair, or give --peer or DUET_PEER", errUsage)
+	case !both && e.guessed():
+		return e.misuse("give --pair, or one of the hosts %s", listed(e.target.names(ctx)))
 	}
-	r, err := newRollout(f.Arg(0), *again, e.out)
+	r, err := newRollout(e.args[0], again, e.out)
 	if err != nil {
 		return err
 	}
 	defer r.file.Close()
 	r.notes = e.notes
 	hosts := []updated{e.client}
-	if *both {
+	if both {
 		if hosts, err = inOrder(short, e.client, e.peer); err != nil {
 			return err
 		}
@@ -153,10 +147,10 @@ func describe(u api.Update) string {
 func scheduleUpdates(ctx context.Context, e env) error {
 	var body []byte
 	switch {
-	case len(e.args) == 2 && e.args[1] == "off":
-	case len(e.args) == 3:
+	case len(e.args) == 1 && e.args[0] == "off":
+	case len(e.args) == 2:
 		var err error
-		if body, err = json.Marshal(map[string]string{"url": e.args[1], "at": e.args[2]}); err != nil {
+		if body, err = json.Marshal(map[string]string{"url": e.args[0], "at": e.args[1]}); err != nil {
 			return err
 		}
 	default:

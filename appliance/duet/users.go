@@ -9,7 +9,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// showUsers lists the host's users.
+// showUsers lists the users.
 func showUsers(ctx context.Context, e env) error {
 	list, err := e.client.Users(ctx)
 	switch {
@@ -18,7 +18,7 @@ func showUsers(ctx context.Context, e env) error {
 	case e.json:
 		return e.print(list)
 	case len(list) == 0:
-		_, err := fmt.Fprintln(e.out, "this host has no users, only its own token and password; add one: duet user add NAME viewer")
+		_, err := fmt.Fprintln(e.out, "there are no users, only the hosts' own tokens and passwords; add one: duet user add NAME viewer")
 		return err
 	}
 	return table(e.out, func(w io.Writer) {
@@ -29,45 +29,87 @@ func showUsers(ctx context.Context, e env) error {
 	})
 }
 
-// addUser adds a user to the host, and with the same token to the peer. Only the token goes to standard output, for scripts.
+// addUser adds a user to the pair. Only the token goes to standard output, for scripts.
 func addUser(ctx context.Context, e env) error {
-	user, err := e.client.AddUser(ctx, api.User{Name: e.args[1], Role: e.args[2]})
+	h, err := e.client.Host(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := fmt.Fprintln(e.out, api.OneLine(user.Token)); err != nil {
+	user, err := e.client.AddUser(ctx, api.User{Name: e.args[0], Role: e.args[1]})
+	if err != nil {
 		return err
 	}
-	name, where := api.OneLine(user.Name), "this host only; --peer would add it to both"
-	if e.peer != nil {
-		if _, err := e.peer.AddUser(ctx, user); err != nil {
-			return fmt.Errorf("user %s is on this host only, so remove it and add it again later. The other host: %w", name, err)
-		}
-		where = "both hosts"
+	if err := e.say("%s", user.Token); err != nil {
+		return err
 	}
-	fmt.Fprintf(e.notes, "user %s is on %s. Its token, which is also its password at the page, isn't shown again\n", name, where)
+	where, err := e.onPeerToo(ctx, sharesUsers(h), user.Pending, func(ctx context.Context) error {
+		_, err := e.peer.AddUser(ctx, api.User{Name: user.Name, Role: user.Role, Token: user.Token})
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("user %s is on this host only, so remove it and add it again later. The other host: %w", user.Name, err)
+	}
+	e.note("user %s is on %s. Its token, which is also its password in the web UI, isn't shown again", user.Name, where)
 	return nil
 }
 
-// removeUser removes a user from the host and the peer. It is enough if one of them has the user.
 func removeUser(ctx context.Context, e env) error {
-	name := api.OneLine(e.args[1])
-	here := e.client.RemoveUser(ctx, e.args[1])
-	where := "this host; the other host keeps its own users"
-	if e.peer != nil {
-		there := e.peer.RemoveUser(ctx, e.args[1])
-		if there != nil && !isAbsent(there) {
-			return errors.Join(here, fmt.Errorf("the other host may still have user %s: %w", name, there))
-		}
-		if where = "both hosts"; there == nil && isAbsent(here) {
+	where, err := deleteUser(ctx, e, e.args[0])
+	if err != nil {
+		return err
+	}
+	return e.say("user %s is removed from %s", e.args[0], where)
+}
+
+// deleteUser removes a user from the pair. It is enough if one of the hosts has the user.
+func deleteUser(ctx context.Context, e env, name string) (where string, err error) {
+	h, err := e.client.Host(ctx)
+	if err != nil {
+		return "", err
+	}
+	removed, here := e.client.DeleteUser(ctx, name)
+	if here != nil && !isAbsent(here) {
+		return "", here
+	}
+	where, err = e.onPeerToo(ctx, sharesUsers(h) && here == nil, removed.Pending, func(ctx context.Context) error {
+		there := e.peer.RemoveUser(ctx, name)
+		if there == nil {
 			here = nil
+		} else if isAbsent(there) {
+			return nil
+		}
+		return there
+	})
+	if err != nil {
+		return "", errors.Join(here, fmt.Errorf("the other host may still have user %s: %w", name, err))
+	}
+	return where, here
+}
+
+// sharesUsers reports whether a host passes changes of users on to its partner. That came with the
+// release that tells the partner's fingerprint.
+func sharesUsers(h api.Host) bool { return h.PeerFingerprint != "" }
+
+// onPeerToo repeats a change of users on the other host, unless the hosts have seen to that. It
+// returns, in words, which hosts have the change.
+func (e env) onPeerToo(ctx context.Context, shares bool, pending string, change func(context.Context) error) (string, error) {
+	const both = "both hosts"
+	switch {
+	case shares && pending == "":
+		return both, nil
+	case e.peer == nil && !shares:
+		return "this host; the other host keeps its own users", nil
+	case e.peer != nil:
+		if e.target.alone {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, silentAfter)
+			defer cancel()
+		}
+		if err := change(ctx); err == nil || !shares || errors.As(err, new(*api.Error)) {
+			return both, err
 		}
 	}
-	if here != nil {
-		return here
-	}
-	_, err := fmt.Fprintf(e.out, "user %s is removed from %s\n", name, where)
-	return err
+	return "this host for now: " + pending, nil
 }
 
 func isAbsent(err error) bool {

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 
@@ -23,8 +21,11 @@ func TestMisuse(t *testing.T) {
 	t.Setenv("DUET_HOST", "") // a wrong line needs no host
 	datadriven.RunTest(t, "testdata/wrong", func(t *testing.T, d *datadriven.TestData) string {
 		var b strings.Builder
-		for _, name := range slices.Sorted(maps.Keys(commands)) {
-			line := append(strings.Fields(name), strings.Fields(d.Input)...)
+		for _, c := range commands() {
+			if c.scope == local && c.takes(len(strings.Fields(d.Input))) && c.least() <= len(strings.Fields(d.Input)) {
+				continue // it would be carried out
+			}
+			line := append(strings.Fields(c.name), strings.Fields(d.Input)...)
 			err := run(context.Background(), line, strings.NewReader(""), io.Discard, io.Discard)
 			switch {
 			case !errors.Is(err, errUsage):
@@ -43,8 +44,8 @@ func TestUnknownVM(t *testing.T) {
 	s := serve(t, &host{})
 	for line, want := range map[string]string{
 		"vm wob":                `there is no VM "wob"; there is web and db`,
-		"vm console":            "wrong use: NAME is missing: duet vm console NAME",
-		"vm record":             "wrong use: NAME and --out FILE are missing: duet vm record NAME --out FILE [--for 60s]",
+		"vm console":            "wrong use: VM is missing: duet vm console VM",
+		"vm record":             "wrong use: VM is missing: duet vm record VM",
 		"start dbb":             `there is no VM "dbb"; there is db and web`,
 		"disk delete dbb data":  `there is no VM "dbb"; there is db and web`,
 		"disk delete db dat":    "VM db has no disk dat",
@@ -85,10 +86,8 @@ func TestWrongAddress(t *testing.T) {
 	}
 	other := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>", http.StatusUnauthorized) }))
 	defer other.Close()
-	closed := httptest.NewServer(nil)
-	closed.Close()
 	for name, c := range map[string]struct{ address, want, cure string }{
-		"nobody listens": {closed.Listener.Addr().String(), "connection refused", "is that the address on the host's screen? Its port is 7443"},
+		"nobody listens": {refusing(t), "connection refused", "is that the address on the host's screen? Its port is 7443"},
 		"SSH":            {listen(func(c net.Conn) { io.WriteString(c, "SSH-2.0-OpenSSH_9.9\r\n") }), "", "what answers there is no Duet host, whose port is 7443"},
 		"hangs up":       {listen(func(c net.Conn) { c.Close() }), "", "is that the address on the host's screen? Its port is 7443"},
 		"another page":   {other.Listener.Addr().String(), "unexpected answer: HTTP status 401", "what answers there is no Duet host, whose port is 7443"},

@@ -52,7 +52,12 @@ type Client struct {
 	cfg  Config
 	tls  *tls.Config
 	http *http.Client
+
+	session *http.Cookie // see OpenSession
 }
+
+// ErrOtherHost says that the host's key isn't the one of Config.Fingerprint.
+var ErrOtherHost = errors.New("this is another host")
 
 // Fingerprint is what a client pins of a host's key: SHA-256 over the certificate's SubjectPublicKeyInfo (RFC 5280,
 // section 4.1.2.7; RFC 8410), in hex.
@@ -115,11 +120,92 @@ func (c *Client) verify(s tls.ConnectionState) error {
 	if c.cfg.Fingerprint == "" {
 		return nil
 	}
-	sum := sha256.Sum256(s.PeerCertificates[0].RawSubjectPublicKeyInfo)
-	if got := hex.EncodeToString(sum[:]); !strings.EqualFold(got, c.cfg.Fingerprint) {
-		return fmt.Errorf("this is another host: its key's fingerprint is %s (that of its certificate is for browsers)", got)
+	if got := fingerprintOf(s); !strings.EqualFold(got, c.cfg.Fingerprint) {
+		return fmt.Errorf("%w: its key's fingerprint is %s (that of its certificate is for browsers)", ErrOtherHost, got)
 	}
 	return nil
+}
+
+func fingerprintOf(s tls.ConnectionState) string {
+	sum := sha256.Sum256(s.PeerCertificates[0].RawSubjectPublicKeyInfo)
+	return hex.EncodeToString(sum[:])
+}
+
+// HostFingerprint connects to the host and returns the fingerprint of its key. It sends no request.
+func (c *Client) HostFingerprint(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout+handshakeTimeout)
+	defer cancel()
+	raw, err := c.cfg.DialContext(ctx, "tcp", c.cfg.Address)
+	if err != nil {
+		return "", c.failure(err)
+	}
+	conn := tls.Client(raw, c.tls)
+	defer conn.Close()
+	if err := conn.HandshakeContext(ctx); err != nil {
+		return "", c.failure(err)
+	}
+	return fingerprintOf(conn.ConnectionState()), nil
+}
+
+// Through returns a client whose requests go through rt, which can pass each one to the RoundTrip
+// of any Client. Streams still go to c's host.
+func (c *Client) Through(rt http.RoundTripper) *Client {
+	routed := *c
+	routed.http = &http.Client{Transport: rt, CheckRedirect: c.http.CheckRedirect}
+	return &routed
+}
+
+// RoundTrip implements http.RoundTripper: it sends another Client's request to c's host, with c's
+// token.
+func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.URL.Host, r.Host = c.cfg.Address, ""
+	c.authorize(r)
+	return c.http.Transport.RoundTrip(r)
+}
+
+// OpenSession logs in with the host's password, as the web UI does, and returns a client that uses
+// the session. A wrong password is refused with status 403.
+func (c *Client) OpenSession(ctx context.Context, password string) (*Client, error) {
+	body, err := json.Marshal(map[string]string{"password": password})
+	if err != nil {
+		return nil, err
+	}
+	r, err := c.request(ctx, http.MethodPost, "/v1/session", body)
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set(pageHeader, "1")
+	a, err := c.http.Do(r)
+	if err != nil {
+		return nil, c.failure(err)
+	}
+	defer a.Body.Close()
+	if a.StatusCode != http.StatusOK || len(a.Cookies()) == 0 {
+		return nil, ReadError(a)
+	}
+	inside := *c
+	inside.session = a.Cookies()[0]
+	return &inside, nil
+}
+
+// CloseSession ends the session of a client from OpenSession.
+func (c *Client) CloseSession(ctx context.Context) error {
+	return c.call(ctx, http.MethodDelete, "/v1/session", nil, nil)
+}
+
+// pageHeader must come with a session's requests.
+const pageHeader = "Duet-Page"
+
+func (c *Client) authorize(r *http.Request) {
+	r.Header.Del("Authorization")
+	if c.cfg.Token != "" {
+		r.Header.Set("Authorization", "Bearer "+c.cfg.Token)
+	}
+	if c.session != nil {
+		r.Header.Set(pageHeader, "1")
+		r.AddCookie(c.session)
+	}
 }
 
 // Host returns the host's own state.
@@ -257,9 +343,7 @@ func (c *Client) request(ctx context.Context, method, path string, body []byte) 
 	if err != nil {
 		return nil, fmt.Errorf("host %s: not an address", c.cfg.Address)
 	}
-	if c.cfg.Token != "" {
-		r.Header.Set("Authorization", "Bearer "+c.cfg.Token)
-	}
+	c.authorize(r)
 	if len(body) > 0 {
 		r.Header.Set("Content-Type", "application/json")
 	}

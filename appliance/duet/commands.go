@@ -1,0 +1,258 @@
+package main
+
+import (
+	"slices"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/spf13/pflag"
+)
+
+const overview = `duet runs a pair of Duet hosts and their VMs. Begin with: duet login ADDRESS
+
+A command goes to whichever host of the pair answers. One that is about a single host takes that
+host's name. Flags may stand anywhere.
+
+Exit status: 0; 1 if the command failed, or found something that needs a look; 2 if the command line
+isn't understood.`
+
+// nouns group the commands.
+var nouns = []struct{ name, short string }{
+	{"vm", "Virtual machines"},
+	{"disk", "Disks of VMs; they change only while their VM is stopped"},
+	{"host", "One host: state, settings and maintenance"},
+	{"pair", "Both hosts at once, and the saved logins"},
+	{"volume", "The iSCSI volume that holds the disks"},
+	{"user", "Users and their roles"},
+}
+
+func commands() []command {
+	return slices.Concat(topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), settingsCommands())
+}
+
+const (
+	orInput = `"-" is standard input.`
+	resumes = "After an interruption the same command resumes."
+)
+
+func forceFlag(usage string) func(*pflag.FlagSet) {
+	return func(f *pflag.FlagSet) { f.Bool("force", false, usage) }
+}
+
+func sinceFlag(f *pflag.FlagSet) {
+	f.String("since", "", "begin at this `TIME`: an age such as 90m, or 2026-01-02 15:04:05")
+	f.Bool("follow", false, "go on until Ctrl-C")
+}
+
+func topCommands() []command {
+	return []command{
+		{
+			name: "login", args: "ADDRESS", short: "Log in to a pair, by the address of one of its hosts",
+			long: "It shows the host's fingerprint, asks for the host's password or a token, and learns the partner. " +
+				"With the host's own password or token it adds a user for this computer. " +
+				"A script gives --fingerprint, and the secret on standard input or by --token.",
+			example: "duet login 192.0.2.10 --name clinic",
+			flags:   func(f *pflag.FlagSet) { f.String("name", "", "save the login under this `NAME`, and not the address") },
+			asks:    true, scope: local, run: logIn,
+		},
+		{
+			name: "logout", args: "[LOGIN]", short: "Forget a login",
+			long: "The user that duet login has added for this computer is removed from the pair.", example: "duet logout",
+			scope: local, run: logOut,
+		},
+		{name: "pair list", short: "List the saved logins", example: "duet pair list", json: true, scope: local, run: listLogins},
+		{
+			name: "pair use", args: "LOGIN", short: "Choose the pair that commands go to",
+			long: "--login or DUET_LOGIN chooses one for a single command.", example: "duet pair use clinic",
+			scope: local, run: useLogin,
+		},
+		{
+			name: "pair shutdown", short: "Shut all guests down in reverse start order, then power both hosts off",
+			long: "The VMs that ran start again with the hosts.", example: "duet pair shutdown",
+			flags: forceFlag("go ahead if the other host can't take part"), json: true, loss: lossByPairShutdown, run: shutDownPair,
+		},
+		{
+			name: "status", short: "Show how the pair and its VMs are",
+			long: "Its exit status is 1 if something needs a look.", example: "duet status", json: true, run: showStatus,
+		},
+		{
+			name: "events", args: "[VM]", short: "Show what happened on both hosts, or to one VM",
+			long:    "A terminal gets sentences, and a pipe or a file the table of all steps. --json prints a line for each event.",
+			example: "duet events db --since 90m",
+			flags: func(f *pflag.FlagSet) {
+				sinceFlag(f)
+				f.String("vm", "", "only the events of this `VM`")
+				f.Bool("details", false, "the table of all steps, also at a terminal")
+			},
+			json: true, scope: bothHosts, endless: true, run: showEvents,
+		},
+		{
+			name: "outages", short: "Show when VMs were down or without protection",
+			long: "It goes back as far as the events of both hosts.", example: "duet outages", json: true, run: showOutages,
+		},
+		{
+			name: "logs", args: "[HOST]", short: "Show what a host's programs and its kernel printed",
+			long:    "It goes back over reboots. --json prints a line for each.",
+			example: "duet logs a --program hvd --since 10m",
+			flags: func(f *pflag.FlagSet) {
+				sinceFlag(f)
+				f.String("program", "", "only the lines of the program with this `NAME`")
+				f.Int("lines", 0, "only the last `N` lines; without --since, 1000")
+				f.Bool("panics", false, "what the kernel said when it died, as far as the firmware kept that")
+			},
+			json: true, scope: firstHost, endless: true, run: showLogs,
+		},
+		{
+			name: "update", args: "[HOST] [FILE]", short: "Update a host, or the pair, to the next release",
+			long: "The host's guests leave, it restarts, and it keeps the release if it is as well as before. " + resumes +
+				" Without FILE it shows which release runs, and how far an update is.",
+			example: "duet update --pair duet-1.5.gaf",
+			flags: func(f *pflag.FlagSet) {
+				f.Bool("pair", false, "update both hosts, one after the other")
+				f.Bool("again", false, "take a bundle that was set aside")
+			},
+			json: true, scope: firstHost, endless: true, run: update,
+		},
+		{
+			name: "update schedule", args: "[HOST] URL|off [TIME]", short: "Have a host look for updates by itself",
+			example: `duet update schedule a https://example.org/duet "Sun 03:00"`, scope: oneHost, run: scheduleUpdates,
+		},
+		{
+			name: "version", short: "Print the version of this program",
+			long: "duet host show has a host's.", example: "duet version", scope: local, run: showVersion,
+		},
+	}
+}
+
+func diskCommands() []command {
+	const overwritten = "is overwritten: what it holds now is lost"
+	return []command{
+		{
+			name: "disk list", old: "disks", args: "[VM]", short: "List all disks, or one VM's",
+			example: "duet disk list db", json: true, run: showDisks,
+		},
+		{
+			name: "disk create", args: "VM DISK SIZE", short: "Add a disk of zeros to a VM",
+			long: "SIZE is a number with K, M, G or T behind it.", example: "duet disk create db data 20G",
+			endless: true, run: resize((*api.Client).AddDisk, "is there"),
+		},
+		{
+			name: "disk grow", args: "VM DISK SIZE", short: "Make a disk larger",
+			long: "SIZE is that of the whole disk.", example: "duet disk grow db data 40G",
+			endless: true, run: resize((*api.Client).GrowDisk, "has grown"),
+		},
+		{
+			name: "disk import", args: "VM DISK FILE", short: "Overwrite a disk with an image",
+			long: "FILE is a raw disk, a qcow2, VMDK, VHD or VHDX, or an OVA, of which the first disk is taken; " +
+				"server.ova/disk2.vmdk names another one. " + orInput + " " + resumes,
+			example: "duet disk import db root debian.qcow2",
+			flags:   func(f *pflag.FlagSet) { f.Bool("as-is", false, "take any file byte by byte, also one that is no disk") },
+			loss:    lossOfDisk(0, overwritten), endless: true, run: importDisk,
+		},
+		{
+			name: "disk export", args: "VM DISK FILE", short: "Write a disk's content to a new file",
+			long: `"-" is standard output.`, example: "duet disk export db root db.raw", endless: true, run: exportDisk,
+		},
+		{
+			name: "disk copy", args: "VM DISK TO-VM TO-DISK", short: "Copy a disk onto another one",
+			long: "The other disk is made if it isn't there; what it held before is lost.", example: "duet disk copy db root test root",
+			loss: lossOfDisk(2, overwritten), endless: true, run: copyDisk,
+		},
+		{
+			name: "disk delete", args: "VM DISK", short: "Remove a disk", example: "duet disk delete db data",
+			loss: lossOfDisk(0, "is removed, with all that it holds"), run: deleteDisk,
+		},
+	}
+}
+
+func hostCommands() []command {
+	return []command{
+		{
+			name: "host show", old: "host", args: "[HOST]", short: "Show a host's own state",
+			example: "duet host show b", json: true, scope: firstHost, run: showHost,
+		},
+		{
+			name: "host check", args: "[HOST]", short: "Show what a host has and lacks",
+			long: "Its exit status is 1 if something keeps the host from working.", example: "duet host check b",
+			json: true, scope: firstHost, run: check,
+		},
+		{
+			name: "host clock", args: "[HOST]", short: "Show how a host's clock is kept, and what each time server says",
+			example: "duet host clock b", json: true, scope: firstHost, run: showClock,
+		},
+		{
+			name: "host pair", args: "[HOST] [CODE]", short: "Pair a host with the one that shows CODE",
+			long: "Without CODE the host shows one itself.", example: "duet host pair 4711-0815",
+			json: true, scope: oneHost, run: pair,
+		},
+		{
+			name: "host unpair", args: "[HOST]", short: "Have a host forget its partner",
+			long: "VMs run without protection from then on.", example: "duet host unpair a",
+			loss: lossOfPartner, scope: oneHost, run: unpair,
+		},
+		{
+			name: "host drain", args: "[HOST]", short: "Move all VMs off a host, and keep them off, over reboots, too",
+			example: "duet host drain b", scope: oneHost, run: drain,
+		},
+		{
+			name: "host undrain", args: "[HOST]", short: "Let VMs come to a host again",
+			example: "duet host undrain b", scope: oneHost, run: undrain,
+		},
+		{
+			name: "host restart", args: "[HOST]", short: "Move all VMs off a host, and restart it",
+			long: "It is refused while it would end a VM.", example: "duet host restart b",
+			flags: forceFlag("wait for nothing: a VM that isn't protected ends as by a power cut"),
+			scope: oneHost, endless: true, run: restartHost,
+		},
+		{
+			name: "host shutdown", args: "[HOST]", short: "Move all VMs off a host, and power it off",
+			long: "It is refused if a VM can't leave.", example: "duet host shutdown b",
+			flags: forceFlag("shut down the VMs that can't leave"),
+			json:  true, loss: lossByHostShutdown, scope: relayed, run: shutDownHost,
+		},
+		{
+			name: "host backup", args: "[HOST] FILE", short: "Write a host's identity to a new file",
+			long:    "That is its name, keys, partner, volume and passwords, encrypted with a passphrase that is asked for.",
+			example: "duet host backup a a.backup", scope: oneHost, endless: true, run: backUp,
+		},
+		{
+			name: "host restore", args: "[HOST] FILE", short: "Turn a new host into the one that a backup was made of",
+			long: "It restarts for that.", example: "duet host restore a.backup",
+			loss: lossOfIdentity, scope: oneHost, endless: true, run: restore,
+		},
+		{
+			name: "host install", args: "[HOST] [DISK]", short: "Put a host's system on another disk of its computer",
+			long:    "All that the host keeps comes along, and what was on that disk is gone. Without DISK it lists the disks.",
+			example: "duet host install b nvme0n1", json: true, asks: true, scope: oneHost, endless: true, run: install,
+		},
+		{
+			name: "host invite", args: "[HOST] [lan|show|stop]", short: "Let new servers boot from a host for 15 minutes",
+			long:    "They boot over the direct cable, and with lan over the management network as well. show lists them, and stop ends it.",
+			example: "duet host invite", json: true, scope: oneHost, run: invite,
+		},
+		{
+			name: "host test", args: "[HOST] [show|stop]", short: "Test a new kind of server, without a VM at stake",
+			long: "A host with VMs needs duet host drain before, and duet host undrain afterwards. " +
+				"It prints a table, and writes a file that you can send us. Its exit status is 1 unless the host passes. " +
+				"Ctrl-C ends the waiting only: show follows the test again, and stop ends it, with status 0 unless a part has failed.",
+			example: "duet host test b",
+			flags: func(f *pflag.FlagSet) {
+				f.Duration("for", time.Hour, "how long the test takes")
+				f.String("out", "", "write the result to this `FILE`")
+			},
+			json: true, scope: oneHost, endless: true, run: testHost,
+		},
+	}
+}
+
+func userCommands() []command {
+	return []command{
+		{name: "user list", old: "users", short: "List the users and their roles", example: "duet user list", json: true, run: showUsers},
+		{
+			name: "user add", args: "NAME viewer|operator", short: "Add a user, and print its token",
+			long:    "The token is also its password in the web UI. A viewer changes nothing, and sees nothing inside a VM.",
+			example: "duet user add anna operator", run: addUser,
+		},
+		{name: "user remove", args: "NAME", short: "Remove a user", example: "duet user remove anna", run: removeUser},
+	}
+}
