@@ -64,7 +64,7 @@ type userSync struct {
 func (d *instance) serveUserCalls() {
 	s := &userSync{users: d.users, link: d.link, log: d.report.Log}
 	s.recent, s.heard = context.WithTimeout(context.Background(), startLimit)
-	d.users.Partner = s
+	d.users.SetPartner(s)
 	link.Serve(d.link, readUsers, s.read)
 	link.Serve(d.link, pullUsers, func(ctx context.Context, _ struct{}) (struct{}, error) {
 		_, err := s.pull(ctx)
@@ -74,7 +74,7 @@ func (d *instance) serveUserCalls() {
 
 // syncUsers keeps the users of both hosts the same, until ctx ends.
 func (d *instance) syncUsers(ctx context.Context) {
-	s := d.users.Partner.(*userSync)
+	s := d.users.Partner().(*userSync)
 	defer s.heard()
 	for pause := time.Duration(0); supervise.Sleep(ctx, pause); {
 		if d.link.Partner() == "" {

@@ -42,15 +42,13 @@ type Partner interface {
 // Users are this host's replica of the pair's users. Its methods may be called concurrently. A nil
 // *Users finds nobody.
 type Users struct {
-	// Partner is set before the first use; nil: there is none.
-	Partner Partner
-
 	save func(file []byte) error
 
 	changing sync.Mutex // held while a file is saved, so that a stuck disk holds up no login
 	unsaved  bool       // a merge is only in memory
 
 	mu      sync.Mutex
+	partner Partner // or nil
 	roster  roster
 	file    []byte        // the roster, encoded
 	changed chan struct{} // closed at the next change; nil while nobody waits for one
@@ -94,10 +92,10 @@ func (u *Users) now() roster {
 // authenticate is find on a host that may have missed a removal.
 func (u *Users) authenticate(token sum) (api.User, bool) {
 	user, found := u.find(token)
-	if !found || u.Partner == nil {
+	if !found || u.Partner() == nil {
 		return user, found
 	}
-	u.Partner.Await()
+	u.Partner().Await()
 	return u.find(token)
 }
 
@@ -231,12 +229,26 @@ func (u *Users) set(r roster, file []byte) {
 	}
 }
 
+// SetPartner says how the other host is reached from now on.
+func (u *Users) SetPartner(p Partner) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.partner = p
+}
+
+// Partner returns what SetPartner got, or nil.
+func (u *Users) Partner() Partner {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.partner
+}
+
 // Sync calls that of the Partner, if there is one.
 func (u *Users) Sync(ctx context.Context) error {
-	if u == nil || u.Partner == nil {
+	if u == nil || u.Partner() == nil {
 		return nil
 	}
-	return u.Partner.Sync(ctx)
+	return u.Partner().Sync(ctx)
 }
 
 // File returns the users for the partner's Merge. Hosts that agree have the same bytes, which

@@ -46,7 +46,7 @@ var operations = map[string]operation{
 	"GET /v1/outages":            {id: "listOutages", out: []api.Outage{}},
 
 	"GET /v1/host/settings":          {id: "getSettings", out: api.Settings{}, query: "host"},
-	"PATCH /v1/host/settings":        {id: "changeSettings", in: mergePatch{hostSettings{}}, out: api.Settings{}, query: "host dry_run"},
+	"PATCH /v1/host/settings":        {id: "changeSettings", in: mergePatch{hostSettings{}}, out: api.Settings{}, query: "host dry_run alone"},
 	"POST /v1/host/settings/confirm": {id: "confirmSettings", out: api.Settings{}, query: "host"},
 	"POST /v1/host/settings/undo":    {id: "undoSettings", out: api.Settings{}, query: "host"},
 	"POST /v1/host/settings/restart": {id: "restartForSettings", out: api.Settings{}, query: "host"},
@@ -126,6 +126,7 @@ var queryParameters = map[string]struct {
 }{
 	"host":    {"", "The name of the host that is meant, which may be the partner. Default: the host that is asked.", false},
 	"dry_run": {false, "Only check the change, and say what it would do.", false},
+	"alone":   {false, "The partner keeps its own values of the fields that belong to the pair.", false},
 	"since":   {"", "Only from this time on, in RFC 3339.", false},
 	"vm":      {"", "Only of this VM.", false},
 	"for":     {"", "For how long, such as 60s.", true},

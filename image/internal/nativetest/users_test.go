@@ -114,17 +114,16 @@ func TestUsersOfPair(t *testing.T) {
 		t.Errorf("without the partner: %+v, %v", removed, err)
 	}
 	carl := add("a", "carl")
-	check(t, pair.Restart(ctx, "b"))
+	check(t, pair.Restart(ctx, "b"), awaitSession(ctx, pair))
 	want("b", bert, false)
-	check(t, awaitSession(ctx, pair))
 	again := add("b", "bert")
 	want("b", carl, true)
 
 	// Host b gets its backup, which has bert's old token, and then starts without its partner.
-	check(t, pair.Kill("b"), os.WriteFile(file, backup, 0o600), pair.Restart(ctx, "b"))
+	check(t, pair.Kill("b"), os.WriteFile(file, backup, 0o600), pair.Restart(ctx, "b"), awaitSession(ctx, pair))
 	want("b", bert, false)
 	want("a", bert, false)
-	check(t, awaitSession(ctx, pair), pair.API("b").RemoveUser(ctx, "carl"))
+	check(t, pair.API("b").RemoveUser(ctx, "carl"))
 	check(t, pair.Kill("a"), pair.Kill("b"), pair.Restart(ctx, "b"))
 	want("b", again, true)
 	want("b", carl, false)
