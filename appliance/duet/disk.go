@@ -14,31 +14,6 @@ import (
 	"github.com/duet-ft/duet/hvd/settings"
 )
 
-// checkVolume prints what the volume and its target are like. What keeps a pair from working is the error.
-func checkVolume(ctx context.Context, e env) error {
-	r, err := e.client.Volume(ctx)
-	if err != nil {
-		return err
-	}
-	if e.json {
-		err = e.print(r)
-	} else {
-		err = table(e.out, func(w io.Writer) {
-			for _, x := range r.Rows {
-				fmt.Fprintf(w, "%s\t%s%s\n", api.OneLine(x.Name), api.OneLine(x.Value), r.Mark(x))
-			}
-		})
-	}
-	if err == nil && !r.OK {
-		err = errors.New(r.Verdict)
-	}
-	if err != nil || e.json {
-		return err
-	}
-	_, err = fmt.Fprintln(e.out, api.OneLine(r.Verdict))
-	return err
-}
-
 func showDisks(ctx context.Context, e env) error {
 	list, err := e.client.Disks(ctx)
 	if err != nil {

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The fields of host.json that aren't texts. A test holds them against hostcfg, which doesn't build
+// on every system that duet runs on.
+var (
+	numberSettings = []string{"mtu", "stall_limit_ms", "vlan", "volume.lun"}
+	switchSettings = []string{"bond.lacp", "plain_http", "volume.digests"}
+	listSettings   = []string{"bond.nics", "ntp", "static.dns"}
+	objectSettings = []string{"bond", "peer", "static", "storage", "syslog", "ups", "volume"}
+	secretSetting  = regexp.MustCompile(`(password|secret|token)$`)
+)
+
+// parseSettings makes a JSON merge patch of FIELD=VALUE.
+func (e env) parseSettings(ctx context.Context, words []string) ([]byte, error) {
+	patch := map[string]any{}
+	for _, word := range words {
+		path, text, given := strings.Cut(word, "=")
+		path = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(path)), "-", "_")
+		var err error
+		switch {
+		case !given && secretSetting.MatchString(path):
+			text, err = e.askSecret(ctx, path)
+		case !given || path == "":
+			err = e.misuse("%.60q is neither a host nor FIELD=VALUE, such as vlan=42", word)
+		case strings.HasPrefix(text, "@"):
+			text, err = readText(text[1:])
+			text = strings.TrimSpace(text)
+		}
+		if err != nil {
+			return nil, err
+		}
+		value, err := settingValue(path, text)
+		if err != nil {
+			return nil, err
+		}
+		to, name := patch, path
+		if outer, inner, nested := strings.Cut(path, "."); nested {
+			if _, there := patch[outer]; !there {
+				patch[outer] = map[string]any{}
+			}
+			to, _ = patch[outer].(map[string]any)
+			name = inner
+		}
+		if _, twice := to[name]; twice || to == nil {
+			return nil, e.misuse("%.60s is given twice", path)
+		}
+		to[name] = value
+	}
+	return json.Marshal(patch)
+}
+
+// askSecret reads a new secret. A person types it twice.
+func (e env) askSecret(ctx context.Context, name string) (string, error) {
+	secret, err := e.readSecret(ctx, "New "+name+": ")
+	again := secret
+	if err == nil && terminal(e.in) {
+		again, err = e.readSecret(ctx, "Once more: ")
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case secret == "":
+		return "", fmt.Errorf("nothing is changed: no %s was given", name)
+	case secret != again:
+		return "", fmt.Errorf("nothing is changed: the two entries of the %s differ", name)
+	}
+	return secret, nil
+}
+
+// settingValue gives a text the type of its field. The host judges the value.
+func settingValue(path, text string) (any, error) {
+	word := strings.ToLower(strings.TrimSpace(text))
+	items := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" \t\r\n,;[]\"", r) })
+	switch {
+	case word == "":
+		return nil, nil
+	case slices.Contains(numberSettings, path):
+		n, err := strconv.Atoi(word)
+		if err != nil {
+			return nil, fmt.Errorf("%s=%.40s: expected a number", path, text)
+		}
+		return n, nil
+	case slices.Contains(switchSettings, path):
+		on, ok := map[string]bool{"yes": true, "on": true, "true": true, "no": false, "off": false, "false": false}[word]
+		if !ok {
+			return nil, fmt.Errorf("%s=%.40s: expected yes or no", path, text)
+		}
+		return on, nil
+	case slices.Contains(listSettings, path):
+		return items, nil
+	case !slices.Contains(objectSettings, path):
+		return text, nil
+	case word[0] == '{' || word[0] == '[':
+		if !json.Valid([]byte(text)) {
+			return nil, fmt.Errorf("the value of %s isn't JSON: put it in single quotes, so that the shell leaves it alone", path)
+		}
+		return json.RawMessage(text), nil
+	case path == "storage": // PORT=ADDRESS or PORT, for each
+		var ports []map[string]string
+		for _, item := range items {
+			nic, address, _ := strings.Cut(item, "=")
+			if ports = append(ports, map[string]string{"nic": nic}); address != "" {
+				ports[len(ports)-1]["address"] = address
+			}
+		}
+		return ports, nil
+	}
+	return nil, fmt.Errorf("%s has several fields: set them as %[1]s.FIELD=VALUE; duet host set shows those that are set", path)
+}

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/hostkey"
+)
+
+func TestSettingsHaveTheirTypes(t *testing.T) {
+	var visit func(prefix string, of reflect.Type)
+	visit = func(prefix string, of reflect.Type) {
+		for f := range of.Fields() {
+			name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+			path, kind := prefix+name, f.Type.Kind()
+			if name == "-" {
+				continue
+			}
+			list := kind == reflect.Slice && path != "storage"
+			got := [...]bool{
+				slices.Contains(numberSettings, path), slices.Contains(switchSettings, path), slices.Contains(listSettings, path),
+				slices.Contains(objectSettings, path), secretSetting.MatchString(path),
+			}
+			if want := [...]bool{
+				kind == reflect.Int, kind == reflect.Bool, list, kind == reflect.Pointer || path == "storage", f.Tag.Get("settings") == "secret",
+			}; got != want {
+				t.Errorf("%s is number, switch, list, object, secret: %v, want %v", path, got, want)
+			}
+			if kind == reflect.Pointer {
+				visit(name+".", f.Type.Elem())
+			}
+		}
+	}
+	visit("", reflect.TypeFor[hostcfg.Config]())
+}
+
+// configured is a host's settings, with one unit at its portal. It notes what it is asked.
+type configured struct {
+	mu      sync.Mutex
+	asked   []string
+	answer  api.Settings
+	refusal []error // of the next confirmations
+}
+
+func (c *configured) note(what string, body []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.asked = append(c.asked, strings.TrimSpace(what+" "+string(body)))
+}
+
+func (c *configured) Configure(_ context.Context, r server.SettingsRequest) (s api.Settings, err error) {
+	if r.Action != "get" {
+		c.note(r.Action, r.Patch)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r.Action == "patch" {
+		s = c.answer
+	} else if r.Action == "confirm" && len(c.refusal) > 0 {
+		err, c.refusal = c.refusal[0], c.refusal[1:]
+	}
+	s.Host, s.Fields = "a", json.RawMessage(`{"name": "a"}`)
+	return s, err
+}
+
+func (c *configured) DiscoverUnits(context.Context, []byte) ([]api.Unit, error) {
+	return []api.Unit{{Target: "iqn.t", LUN: 1, SizeBytes: 1 << 30}}, nil
+}
+
+func (c *configured) CheckUnit(_ context.Context, unit []byte) (api.UnitCheck, error) {
+	c.note("check", unit)
+	return api.UnitCheck{Report: api.Report{Verdict: "it isn't formatted"}}, nil
+}
+
+func (c *configured) FormatUnit(_ context.Context, unit []byte) (api.UnitCheck, error) {
+	c.note("format", unit)
+	return api.UnitCheck{Report: api.Report{OK: true, Verdict: "fine"}}, nil
+}
+
+func TestHostSetAndVolume(t *testing.T) {
+	key := filepath.Join(t.TempDir(), "root.pub")
+	if err := os.WriteFile(key, []byte("\xff\xfea\x00b\x00\r\x00\n\x00"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const unit = `{"portal":"192.0.2.5","portal2":"","target":"iqn.t","lun":1,"user":"u","secret":"typed","target_user":"","target_secret":""}`
+	vlan := []string{"vlan"}
+	onTrial := api.Settings{Changed: vlan, Unconfirmed: &api.Unconfirmed{Fields: vlan, SecondsLeft: new(120)}}
+	busy := api.Refusef(http.StatusConflict, api.ReasonBusy, "not yet")
+	for _, c := range []struct {
+		line    string
+		answer  api.Settings
+		refusal []error
+		asked   string
+		says    string
+	}{
+		{line: "host set", says: `"name": "a"`},
+		{
+			line:  "host set VLAN=7 static.dns=192.0.2.1,192.0.2.2 static.gateway= bond.lacp=On name=12 storage=eth2=192.0.2.9/24,eth3 update-key=@" + key + " password",
+			asked: `patch {"bond":{"lacp":true},"name":"12","password":"typed","static":{"dns":["192.0.2.1","192.0.2.2"],"gateway":null},"storage":[{"address":"192.0.2.9/24","nic":"eth2"},{"nic":"eth3"}],"update_key":"ab","vlan":7}`,
+			says:  "already",
+		},
+		{line: "host set vlan=seven", says: "expected a number"},
+		{line: "host set static= static.dns=192.0.2.1", says: "given twice"},
+		{line: "host set static=192.0.2.1", says: "static.FIELD=VALUE"},
+		{line: "host set vlan", says: "neither a host nor FIELD=VALUE"},
+		{line: "host set vlan=7", answer: onTrial, refusal: []error{busy}, asked: `patch {"vlan":7}; confirm; confirm`, says: "changed on host a: vlan\n"},
+		{line: "host set vlan=7 --no-confirm", answer: onTrial, asked: `patch {"vlan":7}`, says: "undone in 120 s without duet host confirm a"},
+		{line: "host set vlan=7 --dry-run", answer: onTrial, asked: `patch {"vlan":7}`, says: "would be changed"},
+		{
+			line: "host set vlan=7", answer: onTrial, refusal: []error{api.Refusef(http.StatusConflict, api.ReasonSettingsUndone, "it was undone")},
+			asked: `patch {"vlan":7}; confirm`, says: "it was undone",
+		},
+		{line: "host set vlan=7", answer: api.Settings{Changed: vlan, Restart: vlan}, asked: `patch {"vlan":7}`, says: "vlan must wait for duet host restart a"},
+		{line: "host undo", asked: "undo", says: "confirmed settings"},
+		{line: "volume discover 192.0.2.5", says: "iqn.t   1    1G"},
+		{line: "volume check 192.0.2.5 --user u", asked: "check " + unit, says: "it isn't formatted"},
+		{line: "volume format 192.0.2.5 --user u", asked: "format " + unit + `; patch {"volume": ` + unit + "}", says: "the pair's volume now"},
+		{line: "volume use 192.0.2.5 iqn.t --user u", asked: `patch {"volume": ` + unit + "}", says: "already"},
+	} {
+		host := &configured{answer: c.answer, refusal: c.refusal}
+		var out bytes.Buffer
+		err := run(t.Context(), append(strings.Fields(c.line), serveSettings(t, host)...), strings.NewReader("typed\n"), &out, &bytes.Buffer{})
+		if asked, says := strings.Join(host.asked, "; "), fmt.Sprint(&out, err); asked != c.asked || !strings.Contains(says, c.says) {
+			t.Errorf("duet %s\nasks %s\nwant %s\nsays %s\nwant %s", c.line, asked, c.asked, says, c.says)
+		}
+	}
+}
+
+// serveSettings serves a host with these settings, and returns the flags that reach it.
+func serveSettings(t *testing.T, s server.Settings) []string {
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	go server.Serve(t.Context(), l, server.Config{
+		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Backend: &host{}, Settings: s, Log: func(string) {},
+	})
+	return []string{"--host", l.Addr().String(), "--token", "tok"}
+}
