@@ -11,6 +11,10 @@ import (
 )
 
 func vmCommands() []command {
+	return slices.Concat(definitionCommands(), guestCommands(), protectionCommands())
+}
+
+func definitionCommands() []command {
 	return []command{
 		{name: "vm list", old: "vms", short: "List all VMs", example: "duet vm list", json: true, run: showVMs},
 		showCommand,
@@ -54,6 +58,16 @@ func vmCommands() []command {
 			flags:   func(f *pflag.FlagSet) { f.String("file", "", "take the fields from this `FILE` of JSON; "+orInput) },
 			run:     set,
 		},
+		{name: "vm rename", args: "VM NEW-NAME", short: "Rename a VM that is stopped", example: "duet vm rename db orders", run: rename},
+		{
+			name: "vm delete", old: "delete", args: "VM", short: "Remove a VM that is stopped, and its disks",
+			example: "duet vm delete db", loss: lossOfVM, run: remove,
+		},
+	}
+}
+
+func guestCommands() []command {
+	return []command{
 		{
 			name: "vm start", old: "start", args: "VM", short: "Start a VM that is stopped",
 			long: "It answers when the VM runs, and says on which host, or why it doesn't: within a minute. " +
@@ -77,11 +91,6 @@ func vmCommands() []command {
 			name: "vm reboot", args: "VM", short: "Reboot a VM's guest in order",
 			long:    "The guest's agent does that. Without an agent, the command presses the power button, waits until the VM is off, and starts it.",
 			example: "duet vm reboot db", endless: true, run: reboot,
-		},
-		{name: "vm rename", args: "VM NEW-NAME", short: "Rename a VM that is stopped", example: "duet vm rename db orders", run: rename},
-		{
-			name: "vm delete", old: "delete", args: "VM", short: "Remove a VM that is stopped, and its disks",
-			example: "duet vm delete db", loss: lossOfVM, run: remove,
 		},
 		{
 			name: "vm cd", args: "VM [FILE]", short: "Put an ISO into a VM's CD drive, or eject it",
@@ -116,6 +125,11 @@ func vmCommands() []command {
 			name: "vm vsock", old: "vsock", args: "VM PORT", short: "Connect standard input and output to a port of a guest",
 			example: "duet vm vsock db 7", endless: true, run: vsock,
 		},
+	}
+}
+
+func protectionCommands() []command {
+	return []command{
 		{
 			name: "vm switchover", args: "VM", short: "Move a protected VM to the other host, with nothing lost",
 			example: "duet vm switchover db", scope: vmHost, run: switchOver,

@@ -42,7 +42,10 @@ func create(ctx context.Context, e env) error {
 			return err
 		})
 	})
-	if err != nil && ctx.Err() == nil && defined {
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("interrupted; if VM %s is defined by now, duet vm cd puts its CD in", name)
+	case err != nil && defined:
 		return fmt.Errorf("VM %s is defined, but duet vm cd must still put its CD in: %w", name, err)
 	}
 	return err

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"encoding/json"
@@ -21,6 +22,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/duet-ft/duet/appliance/agent/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/hostkey"
@@ -48,6 +50,12 @@ type host struct {
 	becomes []api.VMStatus // what VM db is at each look, the last one from then on; nil: it is protected
 	cut     bool           // exports break off
 	extra   string         // the name of one more VM
+	noAgent bool
+
+	token, password string            // empty: "tok", and none
+	users           *login.Users      // nil: someUsers
+	describe        func(*api.Status) // gives it a name and a partner; called with mu held
+	acting          func()            // is called when it has got an action for a VM
 }
 
 func (h *host) note(what string) {
@@ -80,6 +88,9 @@ func (h *host) Status(context.Context) api.Status {
 			s.VMs[i].Is = ""
 		}
 	}
+	if h.describe != nil {
+		h.describe(&s)
+	}
 	if h.there {
 		s.Host = api.Host{Name: "a", Peer: "b"}
 		s.VMs = append(s.VMs, api.VMStatus{VM: api.VM{Name: "solo"}, Is: api.IsProtected, RunsOn: "b", CopyOn: "a"})
@@ -98,7 +109,10 @@ func (h *host) Order(_ context.Context, name, action string) error {
 	return nil
 }
 
-func (h *host) Host(context.Context) api.Host {
+func (h *host) Host(ctx context.Context) api.Host {
+	if h.describe != nil {
+		return h.Status(ctx).Host
+	}
 	until := time.Date(2026, 1, 2, 3, 19, 0, 0, time.UTC)
 	state := api.Host{
 		Name: "a", KVM: "ok", Volume: "ok", Trouble: "no peer: host.json names none", Key: strings.Repeat("00", 32),
@@ -220,6 +234,11 @@ func (h *host) Redefine(_ context.Context, name string, patch []byte) (json.RawM
 	return json.RawMessage(`{"name":"db"}`), nil
 }
 
+func (h *host) Rename(_ context.Context, name, to string) (api.VM, error) {
+	h.note("rename " + name + " " + to)
+	return api.VM{Name: to}, missing(name)
+}
+
 func (h *host) Delete(_ context.Context, name string) error {
 	h.note("delete " + name)
 	return nil
@@ -230,6 +249,9 @@ func (h *host) Forward(_ context.Context, name, method, path string) (vmsock.Rep
 		return vmsock.Reply{}, err
 	}
 	h.note(method + " " + name + path)
+	if h.acting != nil {
+		h.acting()
+	}
 	if path == "/force-start" {
 		return vmsock.Reply{}, api.Errorf(409, "the peer is alive")
 	}
@@ -298,10 +320,10 @@ func (h *host) Vsock(_ context.Context, _ string, port uint32) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
-	switch port {
-	case wire.Port:
+	switch {
+	case port == wire.Port && !h.noAgent:
 		go h.agent(guest)
-	case 7:
+	case port == 7:
 		go func() {
 			io.Copy(guest, io.LimitReader(guest, 5))
 			guest.Close()
@@ -378,9 +400,9 @@ func serve(t *testing.T, h *host) served {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	services := serveServices(t, h)
-	users := someUsers(t)
+	users, token := cmp.Or(h.users, someUsers(t)), cmp.Or(h.token, "tok")
 	go func() {
-		server.Serve(ctx, l, server.Config{Certificate: cert, Token: "tok", Users: users, Backend: h, Services: services, Log: func(string) {}})
+		server.Serve(ctx, l, server.Config{Certificate: cert, Token: token, Password: func() string { return h.password }, Users: users, Backend: h, Services: services, Log: func(string) {}})
 		close(done)
 	}()
 	t.Cleanup(func() { cancel(); <-done })
@@ -432,7 +454,7 @@ func TestCommands(t *testing.T) {
 		if d.Cmd != "duet" {
 			d.Fatalf(t, "there is no directive %s", d.Cmd)
 		}
-		h := &host{broken: d.HasArg("broken"), paired: d.HasArg("paired"), older: d.HasArg("older"), deaf: d.HasArg("deaf")}
+		h := &host{broken: d.HasArg("broken"), paired: d.HasArg("paired"), older: d.HasArg("older"), deaf: d.HasArg("deaf"), noAgent: d.HasArg("no-agent")}
 		s := serve(t, h)
 		var out bytes.Buffer
 		err := run(context.Background(), append(s.flags(), strings.Fields(line)...), strings.NewReader(in), &out, io.Discard)

@@ -134,22 +134,29 @@ func protection(v api.VM) string {
 	return yes(v.Protected)
 }
 
+// liveView returns a VM as the host that runs it sees it, and that host's name. If the user has
+// chosen a host, its view stays.
+func (e env) liveView(ctx context.Context, v api.VM) (api.VM, string) {
+	if e.target.pinned {
+		return v, ""
+	}
+	s, there := e.runsOnPeer(ctx, v.Name)
+	if there && e.peer != nil {
+		ctx, cancel := context.WithTimeout(ctx, e.peerLimit())
+		defer cancel()
+		if live, err := e.peer.VM(ctx, v.Name); err == nil {
+			return live, s.Host.Peer
+		}
+	}
+	return v, s.Host.Name
+}
+
 func showVM(ctx context.Context, e env) error {
 	v, err := e.client.VM(ctx, e.args[0])
 	if err != nil {
 		return err
 	}
-	host := ""
-	if e.target.saved != nil { // the host that runs the VM knows most of it
-		s, there := e.runsOnPeer(ctx, v.Name)
-		if host = s.Host.Name; there && e.peer != nil {
-			ctx, cancel := context.WithTimeout(ctx, e.peerLimit())
-			defer cancel()
-			if live, err := e.peer.VM(ctx, v.Name); err == nil {
-				v, host = live, s.Host.Peer
-			}
-		}
-	}
+	v, host := e.liveView(ctx, v)
 	if e.json {
 		return e.print(v)
 	}

@@ -43,6 +43,9 @@ func run(ctx context.Context, args []string, in io.Reader, out, notes io.Writer)
 		if unknown := t.unknown(cmd, cmd.Flags().Args()); unknown != nil {
 			return unknown
 		}
+		if _, runs := t.declared[cmd]; !runs && cmd.HasSubCommands() {
+			return missingVerb(cmd)
+		}
 		return fmt.Errorf("%w: %w: %s", errUsage, err, synopsis(cmd))
 	}
 	return t.err
@@ -65,7 +68,7 @@ func newTree(base env) *tree {
 	t.root.SetVersionTemplate("duet {{.Version}}\n")
 	t.root.SetUsageTemplate(strings.NewReplacer(
 		"FlagUsages", fmt.Sprint("FlagUsagesWrapped ", helpWidth),
-		"if .Runnable", "if and .Runnable (not .DisableFlagsInUseLine)", // a noun alone isn't a use
+		"if .Runnable", "if and .Runnable (not (and .HasSubCommands .DisableFlagsInUseLine))", // not a noun alone
 	).Replace(t.root.UsageTemplate()))
 	targetFlags(t.root.PersistentFlags())
 	t.root.PersistentFlags().Duration("timeout", 2*time.Minute, "how long a host may take")
