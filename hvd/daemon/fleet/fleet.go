@@ -101,10 +101,21 @@ func (f *Fleet) Follow(list []volume.Definition, kvm string, memory int) {
 			block(api.ReasonNoMemory, "memory_mib %d is more than this host has (%d MiB)", def.MemoryMiB, memory)
 		}
 		m.define(def, blocked)
-		if m.cancel == nil && blocked == nil {
+		if m.cancel == nil && blocked == nil && !f.vacating(def.Slot) {
 			f.start(m)
 		}
 	}
+}
+
+// vacating reports whether a process that is ending still uses a slot, as after a rename. Its end
+// has Follow called again. With the lock held.
+func (f *Fleet) vacating(slot int) bool {
+	for _, m := range f.vms {
+		if def, _ := m.Definition(); m.leaving && def.Slot == slot {
+			return true
+		}
+	}
+	return false
 }
 
 // sameDisks says whether a definition is that of the same VM, with the same disks.
