@@ -62,7 +62,7 @@ type Block struct {
 }
 
 // Unheld says that the VM is to run and that neither host has any state of it: its guest asked
-// for a reset. The owner starts it from its disk, or the other one if that is gone.
+// for a reset, or is Parked. The owner starts it from its disk, or the other one if that is gone.
 func (b Block) Unheld() bool { return b.Kind == Pair && b.Seed.N == 0 }
 
 // Off says that the VM is to run on no host: nobody owns the block, or somebody does who changes the VM's disks, for instance. Hosts

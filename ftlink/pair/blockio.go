@@ -211,6 +211,8 @@ func (m *Machine) won() {
 		case m.anew && !m.wantStop.none(): // a user wants it off, and asked meanwhile
 			m.anew = false
 			m.stop()
+		case m.block.Parked():
+			m.halt(AboutArbiter, ReasonParked, cause{}, "the VM is off until a host can run it again: %v", m.block)
 		case m.anew:
 			m.halt(AboutArbiter, ReasonRestarting, cause{}, "the guest starts anew, and no host has its state: %v", m.block)
 		default:

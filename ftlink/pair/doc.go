@@ -222,6 +222,9 @@
 // copies are seeded to the other host, and leave by a switchover; its secondaries ask, by
 // their messages, to be dropped, which costs nothing that the primary has.
 //
+// A copy whose host shuts down is parked: it starts nothing, and a guest that powers off is to
+// run again, as after a reset (park.go).
+//
 // A VM that is to run unprotected is known as such to both hosts. Its live copy drops
 // the secondary as if that were lost, and its effects wait until the block says SOLO:
 // until then the secondary may win. Other roles only remember it, also over a

@@ -27,7 +27,7 @@ type vigil struct {
 
 // keepsVigil says that this copy is the heir of a VM whose owner isn't heard to have it.
 func (m *Machine) keepsVigil() bool {
-	return m.cfg.Counter && m.role == Standby && !m.drained && m.block.Owner == m.cfg.Peer && m.block.Heir(m.cfg.Self) &&
+	return m.cfg.Counter && m.role == Standby && !m.drained && !m.parked && m.block.Owner == m.cfg.Peer && m.block.Heir(m.cfg.Self) &&
 		(!m.heard() || !m.peer.msg.Role.holds())
 }
 

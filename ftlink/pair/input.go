@@ -192,6 +192,9 @@ const (
 	Unprotect                    // the VM is to run without a secondary
 	Protect                      // the end of that
 	VolumeCut                    // the host knows that its way to the volume is cut: a primary needn't wait to find out
+	Park                         // the host shuts down: nothing starts, and a guest that powers off is to run again
+	Unpark                       // the end of that
+	ParkNow                      // switch the guest of a parked copy off, now; it is to run again
 )
 
 // Command is a user's.

@@ -100,7 +100,7 @@ func (m *Machine) secondaryLost() (Kind, cause) {
 	switch why.code {
 	case ReasonCopyDiverged:
 		return AboutDivergence, why
-	case ReasonPeerDrained, ReasonRunsUnprotected:
+	case ReasonPeerDrained, ReasonRunsUnprotected, ReasonShuttingDown:
 		return AboutCommand, why
 	}
 	return AboutSuspicion, why
@@ -125,6 +125,8 @@ func (m *Machine) lostBy() cause {
 		return cause{ReasonPeerDrained, "the other host is drained"}
 	case m.unwanted():
 		return notWanted
+	case m.parked && (m.role == Seeding || m.role == Gating):
+		return shuttingDown
 	case m.role == Seeding:
 		return cause{}
 	case m.former != Seed{} && msg.Seed == m.former && (msg.Role == Primary || msg.Role == Pausing || msg.Role == Yielding):
@@ -187,6 +189,9 @@ func (m *Machine) stop() {
 	}
 	n := m.next(m.block, Pair, m.cfg.Self)
 	n.Secondary, n.Seed = m.cfg.Peer, Seed{Incarnation: m.incarnation}
+	if m.parked {
+		n.Seed = parkedSeed
+	}
 	m.swapTo(n)
 }
 
@@ -202,8 +207,8 @@ func (m *Machine) fault(f Fault) {
 	case Diverge:
 		m.diverged()
 	case Shutdown, Unbootable, Reset:
-		if m.role.Live() && m.role != Stopping && m.role != Yielding && m.wantStop.none() { // else that comes first
-			m.wantStop, m.anew = f.cause(), f == Reset
+		if m.mayEnd() {
+			m.wantStop, m.anew = f.cause(), f == Reset || f == Shutdown && m.parked
 		}
 	case SeedFailed, Lagging:
 		switch m.role {

@@ -176,12 +176,13 @@ type Machine struct {
 	idle         bool          // drained: people were told that the VM isn't started here
 
 	unprotected bool // the VM is to run without a secondary
+	parked      bool // the host shuts down; see park.go
 
 	reannounce bool // live: the former primary may have sent since Announce
 
 	wantStart bool
 	wantStop  cause         // why the VM is to stop; none: it isn't
-	anew      bool          // Stopping, or about to be: the guest asked for a reset, so the VM starts again
+	anew      bool          // Stopping, or about to be: the VM starts again, after a reset or when parked
 	hold      time.Duration // Standby: no cold start before
 }
 

@@ -22,6 +22,7 @@ const (
 	ReasonOffAlready          Reason = "off-already"           // a user stops a VM that is off
 	ReasonRunsNowhere         Reason = "runs-nowhere"          // a user stops a VM that runs on neither host
 	ReasonRestarting          Reason = "restarting"            // the guest asked for a restart, and is about to start again
+	ReasonParked              Reason = "parked"                // the VM was shut down with its host, and starts again when a host can run it
 	ReasonStartRefused        Reason = "start-refused"         // a user's start is refused
 	ReasonForcedStartRefused  Reason = "forced-start-refused"  // a user's forced start is refused
 	ReasonStopRefused         Reason = "stop-refused"          // a user's stop is refused
@@ -97,6 +98,7 @@ const (
 	ReasonGuestUnbootable Reason = "guest-unbootable" // the guest can't be booted from its disk
 
 	ReasonHostDrained         Reason = "host-drained"         // this host is drained
+	ReasonShuttingDown        Reason = "shutting-down"        // this host is shutting down
 	ReasonPeerDrained         Reason = "peer-drained"         // the other host is drained
 	ReasonSecondaryRestarted  Reason = "secondary-restarted"  // the copy on the other host was restarted
 	ReasonSecondarySilent     Reason = "secondary-silent"     // the other host, which has the copy, doesn't answer

@@ -29,6 +29,9 @@ func (m *Machine) advanceStandby() bool {
 	// before it counts as nothing.
 	quiet := m.now - max(m.since, m.peer.heard)
 	alone := m.heard() && m.peer.msg.Role != Diverged || quiet >= m.cfg.Grace
+	if m.parked && !stops {
+		return false
+	}
 	if m.drained && !stops {
 		m.stayIdle(b)
 		return false
@@ -44,7 +47,7 @@ func (m *Machine) advanceStandby() bool {
 		if !stops && !m.startsAnew(b) {
 			return false
 		}
-		m.startFromDisk(cause{ReasonGuestReset, "restarts: the guest asked for it"})
+		m.startFromDisk(restartCause(b))
 	case b.Kind == Pair && alone && b.names(m.cfg.Self):
 		m.startFromDisk(cause{ReasonStateLost, "restarts: no copy with state is heard"})
 	default:
@@ -163,6 +166,10 @@ func (m *Machine) command(v Verb) {
 		m.drain(v == Drain)
 	case Unprotect, Protect:
 		m.unprotect(v == Unprotect)
+	case Park, Unpark:
+		m.park(v == Park)
+	case ParkNow:
+		m.parkNow()
 	case Stop:
 		m.commandStop()
 	}
@@ -190,6 +197,8 @@ func (m *Machine) commandStop() {
 
 func (m *Machine) commandStart() {
 	switch {
+	case m.parked:
+		m.refuse(ReasonStartRefused, "refused to start", ReasonShuttingDown, "this host is shutting down")
 	case m.drained:
 		m.refuse(ReasonStartRefused, "refused to start", ReasonHostDrained, "this host is drained; undrain it, or start the VM on host %v", m.cfg.Peer)
 	case m.role != Standby:
@@ -206,6 +215,8 @@ func (m *Machine) commandStart() {
 
 func (m *Machine) forceStart() {
 	switch {
+	case m.parked:
+		m.refuse(ReasonForcedStartRefused, "refused a forced start", ReasonShuttingDown, "this host is shutting down")
 	case m.drained:
 		m.refuse(ReasonForcedStartRefused, "refused a forced start", ReasonHostDrained, "this host is drained; undrain it first")
 	case m.role != Standby:

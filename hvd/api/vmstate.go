@@ -18,6 +18,8 @@ type VMState struct {
 	CopyQueued bool `json:"copy_queued,omitempty"`
 	// PowerButton is when a user pressed the VM's power button, which its guest hasn't obeyed yet.
 	PowerButton *time.Time `json:"power_button,omitempty"`
+	// Parked says that the VM was shut down with its host, and starts again when a host can run it.
+	Parked bool `json:"parked,omitempty"`
 	// Heir says that the VM runs on the other host alone, and that this host starts it if the volume shows that host to be dead.
 	Heir bool `json:"heir,omitempty"`
 	// OwnerLives says that the other host isn't heard to run it, but that the volume shows that it does.

@@ -25,6 +25,8 @@
 // With Options.Silicon, guests are also stopped at points between exits. A secondary's counter may be late, and its memory may differ where no
 // comparison looks (silicon.go).
 //
+// With Options.Shutdowns, one host or both are shut down with their guest meanwhile (shutdown.go).
+//
 // Outages (outage.go) meet the host that runs the VM, mostly alone: it dies, freezes or hangs, or loses its partner, one way or both, and the
 // volume; or everything loses power, and returns in any order. Each host's clock is right, or 1 % fast or slow. In one of ten worlds one host knows no counter.
 // Most histories last for 16 s, and the protocol waits a fifth as long as the product's. With Options.Long they last for minutes, with the product's times.

@@ -165,7 +165,7 @@ func (w *World) checkInherits(old, new pair.Block) {
 // couldStart says within what time a host has to start the VM from its disk: it holds nothing and reaches the volume, and the other host is gone.
 // 0: it needn't.
 func (w *World) couldStart(p *process) time.Duration {
-	if p == nil || p.machine.Role() != pair.Standby || p.paused || p.hangs > w.now || w.drained[p.host] || !w.hosts[1-p.host].gone() ||
+	if p == nil || p.machine.Role() != pair.Standby || p.paused || p.hangs > w.now || w.drained[p.host] || p.parked || !w.hosts[1-p.host].gone() ||
 		!w.volumeServes(p.host) || w.volume.failing > 0 || p.online == 0 {
 		return 0
 	}

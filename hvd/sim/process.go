@@ -14,6 +14,8 @@ import (
 
 // process is what runs on a host for the VM: the driver that ships, and around it what is simulated.
 type process struct {
+	parked bool // its machine was told so
+
 	w             *World
 	host          int
 	incarnation   uint64
@@ -98,6 +100,9 @@ func (w *World) startProcess(h int) {
 	p.tick()
 	if w.drained[h] {
 		p.command(pair.Drain)
+	}
+	if w.parked[h] {
+		p.park(true)
 	}
 	if p.unwanted = w.told[h]; p.unwanted && !w.bugs.forgetsUser {
 		p.learnUnprotected(true)
@@ -318,6 +323,9 @@ func (p *process) note(e pair.Event) {
 
 // trouble takes what the driver finds wrong. Guests end only by the faults of this world.
 func (p *process) trouble(err error) {
+	if p.w.Shutdowns && errors.Is(err, lockstep.ErrPowerOff) {
+		return
+	}
 	if err != nil && !errors.Is(err, errMemory) && !errors.Is(err, lockstep.ErrDiverged) && !errors.Is(err, lockstep.ErrReset) {
 		p.w.fail("%v: %v", p, err)
 	}

@@ -18,6 +18,7 @@ var (
 	singleFlag  = flag.Bool("sim.single", false, "with -sim.seed: one fault at a time")
 	longFlag    = flag.Bool("sim.long", false, "with -sim.seed: the product's times, and outages of minutes")
 	siliconFlag = flag.Bool("sim.silicon", false, "with -sim.seed: what real processors do, too")
+	offFlag     = flag.Bool("sim.shutdowns", false, "with -sim.seed: hosts shut down, too")
 	varyFlag    = flag.Uint64("sim.vary", 0, "with -sim.seed: another draw of all that isn't a step")
 	keepFlag    = flag.String("sim.keep", "", "with -sim.seed: the only steps that take place, as in f3,u1,w0")
 	fromFlag    = flag.Uint64("sim.from", 1, "play seeds from this one on")
@@ -30,7 +31,7 @@ func TestSeed(t *testing.T) {
 	if *seedFlag == 0 {
 		t.Skip("no -sim.seed")
 	}
-	o := Options{Trace: os.Stdout, OneAtATime: *singleFlag, Long: *longFlag, Silicon: *siliconFlag, Vary: *varyFlag}
+	o := Options{Trace: os.Stdout, OneAtATime: *singleFlag, Long: *longFlag, Silicon: *siliconFlag, Shutdowns: *offFlag, Vary: *varyFlag}
 	if *keepFlag != "" {
 		var err error
 		if o.Keep, err = ParseSteps(*keepFlag); err != nil {
@@ -88,6 +89,9 @@ func play(t *testing.T, n uint64, o Options) Counters {
 	if failed != 0 {
 		_, err := Run(failed, o)
 		single := map[bool]string{true: " SINGLE=1"}[o.OneAtATime] + map[bool]string{true: " LONG=1"}[o.Long] + map[bool]string{true: " SILICON=1"}[o.Silicon]
+		if o.Shutdowns {
+			single += " (as go test, with -sim.shutdowns)"
+		}
 		t.Fatalf("%v\n%v\nmake sim SEED=%d%s [VARY=... KEEP=...] plays it, with a trace", err, Shrink(failed, o, shrinkRuns), failed, single)
 	}
 	took := time.Since(start)

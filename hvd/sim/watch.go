@@ -94,6 +94,7 @@ func (w *World) current(p *process) bool {
 
 // checkEvent fails if a slow volume, a false alarm or a short stall alone is taken for a failure.
 func (p *process) checkEvent(e pair.Event) {
+	p.checkParked(e)
 	switch w := p.w; {
 	case e.Reason == pair.ReasonLeaseWaived:
 		w.count.LeasesWaived++

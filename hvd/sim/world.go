@@ -53,6 +53,9 @@ type Options struct {
 	// Silicon adds what real processors do, and emulated ones don't; see silicon.go.
 	Silicon bool
 
+	// Shutdowns has hosts shut down, too; see shutdown.go.
+	Shutdowns bool
+
 	// Tell is told of each event of the hosts' role machines; nil: nobody is.
 	Tell func(host int, e pair.Event)
 
@@ -161,6 +164,7 @@ type World struct {
 	level   lockstep.Level
 	hosts   [2]*process // the process of each host; nil: none
 	drained [2]bool
+	parked  [2]bool
 
 	// Of a history that measures.
 	died      time.Duration   // when the live copy's host died; 0: it didn't, or the other one is live
@@ -260,6 +264,9 @@ func newWorld(seed uint64, o Options) *World {
 		return w
 	}
 	w.beginImporting()
+	if w.Shutdowns {
+		w.after(time.Second, w.nextShutdown)
+	}
 	if !w.OneAtATime && !w.noCounter {
 		w.nextOutage()
 	}

@@ -34,6 +34,9 @@ var commands = map[string]struct {
 	"volume-cut":    {verb: pair.VolumeCut},
 	"drain":         {verb: pair.Drain},
 	"undrain":       {verb: pair.Undrain},
+	"park":          {verb: pair.Park},
+	"unpark":        {verb: pair.Unpark},
+	"park-now":      {verb: pair.ParkNow},
 	"unprotect":     {verb: pair.Unprotect},
 	"protect":       {verb: pair.Protect},
 }

@@ -328,9 +328,13 @@ func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 	defer ticker.Stop()
 	p.pulse.turn(time.Now())
 	d.Tick()
-	// Now that the daemon can tell this process, the file says no less than it would.
-	if p.outside().Drained {
+	// Now that the daemon can tell this process, the files say no less than it would.
+	host := p.outside()
+	if host.Drained {
 		d.Step(pair.Command{Verb: pair.Drain})
+	}
+	if host.Parked {
+		d.Step(pair.Command{Verb: pair.Park})
 	}
 	if p.def.Unprotected {
 		d.Step(pair.Command{Verb: pair.Unprotect})

@@ -141,6 +141,7 @@ func (p *Process) status() api.VM {
 	if s.Live && !p.leased() {
 		s.Error, s.ErrorReason = "its host can't write to the volume and the other host doesn't hear it, so it sends nothing", pair.ReasonLeaseEnded
 	}
+	s.Parked = now.Role == pair.Standby && now.Block.Parked()
 	s.Heir = s.Owner == api.OwnerOther && now.Block.Heir(p.self())
 	s.OwnerLives = s.Heir && now.OwnerLives
 	t := p.peer.Load()

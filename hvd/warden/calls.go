@@ -75,6 +75,7 @@ type Host struct {
 type Now struct {
 	Partner hostcfg.Abilities
 	Drained bool
+	Parked  bool // the host shuts down: see pair.Park
 }
 
 // Usage is what the VM's two processes use, and what the host has left.

@@ -25,6 +25,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -158,7 +159,11 @@ func direct(c *hostcfg.Config) string { return cmp.Or(c.Direct, hostcfg.UsualDir
 func (w *Warden) now() Now {
 	_, err := os.Stat(hostcfg.DrainedPath(w.cfg.HostConfig))
 	all := hostcfg.Abilities{Names: true, Machine: machine.Version, Jails: true}
-	return Now{Partner: hostcfg.PartnerAbilities(w.cfg.HostConfig, w.host.Load().Peer, all), Drained: err == nil}
+	hold := vmsock.LoadHold(filepath.Dir(w.cfg.RunDir))
+	return Now{
+		Partner: hostcfg.PartnerAbilities(w.cfg.HostConfig, w.host.Load().Peer, all),
+		Drained: err == nil || hold.Drained, Parked: hold.Parked,
+	}
 }
 
 // maxCalls is how many calls are under way at most. Further ones wait.
