@@ -151,7 +151,7 @@ type Host struct {
 	// Unfit says why VMs shouldn't run on the host, one line; UnfitReason says it for programs.
 	Unfit       string `json:"unfit,omitempty"`
 	UnfitReason Reason `json:"unfit_reason,omitempty"`
-	// ShuttingDown says what the host waits for before it powers off, one line; empty: it stays on.
+	// ShuttingDown says why the host shuts down and what it waits for, one line; empty: it stays on.
 	ShuttingDown string `json:"shutting_down,omitempty"`
 	// UPS says how the host's UPS is, one line; empty: it has none. UPSReason is set if that needs
 	// attention.

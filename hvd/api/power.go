@@ -34,8 +34,8 @@ func (c *Client) ShutdownHost(ctx context.Context, host string, force bool) (Shu
 }
 
 // ShutdownPair shuts all guests down in reverse start order, and then powers both hosts off. The
-// VMs that ran start again with the hosts. It is refused if the partner can't take part; with force
-// only the host that is asked powers off then.
+// VMs that ran start again with the hosts. It is refused if the partner is on and can't take
+// part; with force only the host that is asked powers off then.
 func (c *Client) ShutdownPair(ctx context.Context, force bool) (Shutdown, error) {
 	return c.shutDown(ctx, "/v1/pair/shutdown", force)
 }

@@ -96,6 +96,25 @@ const (
 	ReasonHardwareErrors Reason = "hardware-errors" // a count of memory or PCIe errors has risen; told once an hour for each
 )
 
+// What events tell of shutdowns, and of a host's UPS.
+const (
+	ReasonShutdownBegins    Reason = "shutdown-begins"     // the host shuts down, for a user or for a low battery
+	ReasonShutdownCalledOff Reason = "shutdown-called-off" // the host stays on: the power is back, or a VM can't leave
+	ReasonButtonPressed     Reason = "button-pressed"      // the guest is told to shut down, because its host does
+	ReasonPoweredOff        Reason = "powered-off"         // the host powers off
+	ReasonPartnerOff        Reason = "partner-off"         // the other host powers off
+	ReasonUPSAlarm          Reason = "ups-alarm"           // the UPS is on battery or can't be read, or its server refuses the login
+	ReasonUPSFine           Reason = "ups-fine"            // the UPS is on mains again, and can be read
+)
+
+// Why a UPS needs attention.
+const (
+	ReasonOnBattery     Reason = "on-battery"     // the UPS has no mains; a host is unfit while only its own has none
+	ReasonBatteryLow    Reason = "battery-low"    // the UPS is about to cut the power
+	ReasonUPSUnreadable Reason = "ups-unreadable" // the UPS's server can't be reached, or has no fresh data
+	ReasonUPSLogin      Reason = "ups-login"      // the UPS's server refuses the host's login
+)
+
 // Why a host is unfit.
 const (
 	ReasonNoCarrier       Reason = "no-carrier"       // its port to the VMs' network has no link
@@ -148,6 +167,7 @@ const (
 	ReasonNoUpdates      Reason = "no-updates"      // the host takes no updates
 	ReasonOtherGuests    Reason = "other-guests"    // running VMs can't move to that update, which has another kind of virtual machine
 	ReasonEndsVMs        Reason = "ends-vms"        // it would end VMs that run
+	ReasonNoPowerOff     Reason = "no-power-off"    // hvd runs on a computer that isn't a Duet host
 	ReasonHostInUse      Reason = "host-in-use"     // the host has a partner or VMs
 	ReasonHostInMemory   Reason = "host-in-memory"  // the host keeps nothing on a disk: install its system first
 	ReasonRestartFirst   Reason = "restart-first"   // the host's system is on another disk now: restart the host first

@@ -78,6 +78,12 @@ type Partner struct {
 	// Unfit and UnfitReason are as in Host.
 	Unfit       string `json:"unfit,omitempty"`
 	UnfitReason Reason `json:"unfit_reason,omitempty"`
+	// ShuttingDown, UPS and UPSReason are as in Host.
+	ShuttingDown string `json:"shutting_down,omitempty"`
+	UPS          string `json:"ups,omitempty"`
+	UPSReason    Reason `json:"ups_reason,omitempty"`
+	// PoweredOff says why it was shut down, until it is back.
+	PoweredOff string `json:"powered_off,omitempty"`
 
 	// At is when this host heard that, by its own clock.
 	At time.Time `json:"at,omitzero"`

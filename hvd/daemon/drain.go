@@ -18,6 +18,9 @@ import (
 // Drain implements server.Backend. What is asked for is kept in a file beside host.json, which the VMs' processes read
 // when they start; those that run are told.
 func (d *instance) Drain(ctx context.Context, on bool) (api.Host, error) {
+	if err := d.power.mayChangeDrain(); err != nil {
+		return api.Host{}, err
+	}
 	path := hostcfg.DrainedPath(d.opt.Config)
 	action, reason, what := "/drain", pair.ReasonHostDrained, "the host is drained: its VMs leave, and no copy is started or received here"
 	var err error
@@ -48,6 +51,9 @@ func (d *instance) Drain(ctx context.Context, on bool) (api.Host, error) {
 	h.Stuck = stuck
 	return h, nil
 }
+
+// drained reports whether the host is: for a user, or until it has powered off.
+func (d *instance) drained() bool { return d.settings.drained() || d.power.state().Drained }
 
 // stuck says which VMs can't leave this host, as things are; empty if all can. The host is drained all the same: what can leave does,
 // and what stays is to be shut down.

@@ -108,8 +108,10 @@ func (d *instance) keepFit(ctx context.Context) {
 // judgeFitness runs one step of the policy, whose clock began at start, and tells the partner.
 func (d *instance) judgeFitness(start time.Time) (report wire.Fitness, leave bool) {
 	h, up, link := &d.health, d.opt.Sensors.Uplink(), d.link.State()
+	onBattery := d.power.onBattery()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.policy.OnBattery(onBattery)
 	h.policy.Heard(cmp.Or(link.FitnessAt, start).Sub(start), link.Fitness)
 	h.report, leave = h.policy.Step(time.Since(start), up)
 	d.link.SetFitness(h.report)

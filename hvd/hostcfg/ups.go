@@ -1,5 +1,17 @@
 package hostcfg
 
+import (
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// upsPort is the TCP port of a NUT server that names none.
+const upsPort = 3493
+
 // UPS names a UPS at a server of Network UPS Tools (RFC 9271).
 type UPS struct {
 	// Server is upsd's address, with a port if it isn't 3493.
@@ -11,4 +23,41 @@ type UPS struct {
 	Password string `json:"password,omitempty" settings:"secret"`
 }
 
-func (u *UPS) check() error { return nil }
+var (
+	upsName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
+	// NUT drops all other characters without a word.
+	upsWord = regexp.MustCompile(`^[ -~]{0,255}$`)
+)
+
+// Address is Server with its port.
+func (u *UPS) Address() string { return net.JoinHostPort(u.hostPort()) }
+
+func (u *UPS) hostPort() (host, port string) {
+	host, port, err := net.SplitHostPort(u.Server)
+	if err != nil {
+		return strings.Trim(u.Server, "[]"), strconv.Itoa(upsPort)
+	}
+	return host, port
+}
+
+func (u *UPS) check() error {
+	if u == nil {
+		return nil
+	}
+	u.Server, u.Name, u.User = strings.TrimSpace(u.Server), strings.TrimSpace(u.Name), strings.TrimSpace(u.User)
+	host, port := u.hostPort()
+	n, err := strconv.ParseUint(port, 10, 16)
+	switch {
+	case strings.Contains(u.Server+u.Name, "@"):
+		return errors.New(`ups: write NUT's "ups@192.0.2.7" as two fields, "name": "ups" and "server": "192.0.2.7"`)
+	case err != nil || n == 0 || !isServer(host):
+		return fmt.Errorf("ups.server %.60q is neither a name nor an IP address, with an optional port, such as 192.0.2.7", u.Server)
+	case !upsName.MatchString(u.Name):
+		return fmt.Errorf("ups.name %.60q isn't the name of a UPS: upsc -l %s lists them", u.Name, u.Server)
+	case (u.User == "") != (u.Password == ""):
+		return errors.New("ups.user and ups.password go together: give both, or neither")
+	case !upsWord.MatchString(u.User) || !upsWord.MatchString(u.Password):
+		return errors.New("ups.user and ups.password may have up to 255 printable ASCII characters each: NUT takes no others")
+	}
+	return nil
+}

@@ -57,6 +57,7 @@ var TestPackages = []Package{
 	{"mtools", "fills EFI system partitions"},
 	{"nodejs", "runs the checkers of the page's JavaScript"},
 	{"npm", "gets them"},
+	{"nut-server", "serves a simulated UPS"},
 	{"openssh-client", "logs in to a guest that cloud-init has set up"},
 	{"p7zip-full", "packs disk images"},
 	{"qemu-utils", "makes disk images of all kinds"},
@@ -78,7 +79,7 @@ var programs = map[string]string{
 	"qemu-system-x86": "qemu-system-x86_64", "ovmf": "/usr/share/OVMF/OVMF_CODE_4M.fd", "e2fsprogs": "mke2fs",
 	"uidmap": "newuidmap", "acpica-tools": "iasl", "binutils": "objdump", "btrfs-progs": "mkfs.btrfs",
 	"dosfstools": "mkfs.fat", "fdisk": "sfdisk", "gdisk": "sgdisk", "grub-common": "grub-script-check",
-	"gvncviewer": "gvnccapture", "libc6-dev": "/usr/include/stdio.h", "mtools": "mcopy", "nodejs": "node",
+	"gvncviewer": "gvnccapture", "libc6-dev": "/usr/include/stdio.h", "mtools": "mcopy", "nodejs": "node", "nut-server": "/lib/nut/dummy-ups",
 	"openssh-client": "ssh", "p7zip-full": "7z", "qemu-utils": "qemu-img", "sg3-utils": "sg_inq",
 	"squashfs-tools": "mksquashfs", "tgt": "tgtd", "xfsprogs": "mkfs.xfs", "xz-utils": "xz",
 }

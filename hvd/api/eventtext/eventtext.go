@@ -39,7 +39,7 @@ type Sentence struct {
 // All returns every sentence, in the order in which they are tried.
 func All() []Sentence {
 	var all []Sentence
-	for _, part := range [][]Sentence{protection, takeover, upkeep, running, refusals, hosts, disks} {
+	for _, part := range [][]Sentence{power, protection, takeover, upkeep, running, refusals, hosts, disks} {
 		all = append(all, part...)
 	}
 	return all

@@ -18,7 +18,7 @@ var hosts = []Sentence{
 	{
 		Reason: api.ReasonHostUnfit, Importance: risk, Text: "{here} is unfit: {fault}.",
 		Meaning: "Protected virtual machines move to {there} if that one is fit, and keep their connections.",
-		Cure:    "Check the cable and the switch, or replace the part that reports errors.",
+		Cure:    "Check the cable and the switch, or the mains, or replace the part that reports errors.",
 	},
 	{Reason: api.ReasonHostFit, Importance: change, Text: "{here} is fit again.", Meaning: "Virtual machines don't move back by themselves."},
 	{Reason: api.ReasonHandedOver, Importance: change, Text: "{vm} was handed to {there}, because {here} is unfit: {fault}."},

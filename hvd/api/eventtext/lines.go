@@ -173,6 +173,14 @@ var lines = []struct {
 	{what: "the DHCP server names a volume, and nobody else does: {target} at {portal}", reason: api.ReasonVolumeNamed},
 	{what: "volume's {piece} was repaired from an undamaged copy; it was: {reason}", reason: api.ReasonVolumeRepaired},
 
+	// Shutdowns and the UPS.
+	{what: "the host shuts down: {reason}", reason: api.ReasonShutdownBegins},
+	{what: "the host stays on: {reason}", reason: api.ReasonShutdownCalledOff},
+	{what: "the host powers off: {reason}", reason: api.ReasonPoweredOff},
+	{what: "host {name} powers off: {reason}", reason: api.ReasonPartnerOff},
+	{what: "the UPS needs attention: {reason}", reason: api.ReasonUPSAlarm},
+	{what: "the UPS is well again: {reason}", reason: api.ReasonUPSFine},
+
 	// Fitness.
 	{what: "this host is unfit: {fault}", reason: api.ReasonHostUnfit},
 	{what: "this host is fit again", reason: api.ReasonHostFit},

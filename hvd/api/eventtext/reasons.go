@@ -22,6 +22,7 @@ var reasons = []struct {
 	{pair.ReasonTransferFailed, "its memory couldn't be copied", ""},
 	{pair.ReasonGuestTooBusy, "it changes its memory faster than that can be copied", "it changed its memory faster than that could be copied"},
 	{pair.ReasonPeerDrained, "{there} is drained for maintenance", "{there} was drained for maintenance"},
+	{pair.ReasonShuttingDown, "{here} is shutting down", "{here} was shutting down"},
 	{pair.ReasonRunsUnprotected, "a user switched protection off", "a user had switched protection off"},
 
 	// Why the host that runs the VM no longer counts.

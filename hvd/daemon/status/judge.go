@@ -61,7 +61,7 @@ func (f Facts) judge(v api.VM) verdict {
 			return other.verdict()
 		}
 	}
-	if v.Role == "standby" && v.Owner == api.OwnerOther { // it has moved since the other host told how it is
+	if v.Role == "standby" && v.Owner == api.OwnerOther && !v.Parked { // it has moved since the other host told how it is
 		other.copy = api.Copy{Name: v.Name, Role: "solo", Live: true, Error: v.Error, ErrorReason: v.ErrorReason}
 		return other.verdict()
 	}
@@ -211,6 +211,8 @@ func (v view) standby() verdict {
 		return verdict{is: looping, why: looped(v.copy)}
 	case v.copy.Owner == api.OwnerNobody:
 		return verdict{is: off}
+	case v.copy.Parked:
+		return verdict{is: parked}
 	case v.copy.OwnerLives && v.silent != "":
 		return verdict{alone, fmt.Sprintf("the volume shows that it runs on host %s, which %s", v.there.name, v.silent), v.since, v.there.name, ""}
 	case v.copy.Heir && v.silent != "" && !v.here.drained:

@@ -47,6 +47,7 @@ const (
 	taken
 	stopping
 	starting
+	parked
 	copying
 	chosen
 	unfinished
@@ -74,6 +75,7 @@ var conditions = [...]struct {
 	taken:      {api.IsTaken, api.Missing, "is just being taken over", "are just being taken over"},
 	stopping:   {api.IsStopping, api.Missing, "is being switched off", "are being switched off"},
 	starting:   {api.IsStarting, api.Missing, "is starting", "are starting"},
+	parked:     {api.IsWaiting, api.Missing, "is shut down until a host can run it", "are shut down until a host can run them"},
 	copying:    {api.IsCopying, api.Missing, "is about to be protected", "are about to be protected"},
 	chosen:     {api.IsChosen, api.Missing, "runs without protection", "run without protection"},
 	unfinished: {api.IsUnfinished, api.Missing, "can't start yet", "can't start yet"},
@@ -120,6 +122,7 @@ func Of(f Facts) api.Status {
 		s.Grade, s.More = api.Missing, "The direct cable is down, and the management network takes its place: see whether the cable is in at both ends"
 	}
 	f.unfit(&s)
+	f.power(&s)
 	if risk := f.Host.VolumeRisk; risk != "" { // the grade stays: scripts rely on it
 		s.More = strings.TrimPrefix(s.More+". "+because("The storage isn't safe", risk), ". ")
 	}

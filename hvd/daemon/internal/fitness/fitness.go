@@ -47,6 +47,7 @@ type Policy struct {
 	heard        time.Duration // when the partner's report came
 	linked       bool          // there has been a carrier
 	isolated     bool          // the gateway answers only the partner
+	onBattery    bool
 
 	now       time.Duration // of the last Step
 	since     time.Duration // when the host became unfit
@@ -59,6 +60,9 @@ type Policy struct {
 
 // Heard takes the partner's report.
 func (p *Policy) Heard(at time.Duration, report wire.Fitness) { p.partner, p.heard = report, at }
+
+// OnBattery takes whether this host runs on its UPS's battery while its partner doesn't.
+func (p *Policy) OnBattery(on bool) { p.onBattery = on }
 
 // Probed takes the result of one probe. gateway is empty if there is none to probe.
 func (p *Policy) Probed(gateway string, answered bool) {
@@ -118,6 +122,8 @@ func (p *Policy) fault(now time.Duration, up Uplink) (reason api.Reason, why str
 		return api.ReasonNoGateway, fmt.Sprintf("the gateway %s answers only its partner", p.own.Gateway)
 	case p.failing.N > 0:
 		return kinds[p.failing.Kind].reason, "a rising count of " + p.failing.name()
+	case p.onBattery:
+		return api.ReasonOnBattery, "its UPS is on battery"
 	case now < p.heldUntil:
 		return api.ReasonNetworkUnsteady, fmt.Sprintf("its network has been back for less than %.0f s", hold.Seconds())
 	}

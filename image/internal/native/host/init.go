@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -22,6 +23,12 @@ import (
 
 // restartAfter is how long gokrazy's init waits until it starts a program again.
 const restartAfter = time.Second
+
+// powerOffSignal has init end the host.
+const powerOffSignal = unix.SIGUSR2
+
+// powerOff is the daemon's way to switch its host off.
+func powerOff() error { return unix.Kill(1, powerOffSignal) }
 
 // host is the first process of the namespaces.
 type host struct {
@@ -53,6 +60,12 @@ func runInit(config string) error {
 		return fmt.Errorf("set up the network: %w", err)
 	}
 	h := &host{network: n}
+	off := make(chan os.Signal, 1)
+	signal.Notify(off, powerOffSignal)
+	go func() {
+		<-off
+		os.Exit(0) // and with it all other processes
+	}()
 	go h.supervise(cfg.Core)
 	control := os.NewFile(native.ControlFile, "control")
 	for requests := bufio.NewScanner(control); ; {

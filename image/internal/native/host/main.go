@@ -46,7 +46,7 @@ func run(ctx context.Context, args []string) error {
 	case os.Args[0] != program:
 	case len(args) == 0:
 		return daemon.Run(ctx, daemon.Options{
-			Version: api.Release, Guests: machine.Kind(), Hardware: hardware,
+			Version: api.Release, Guests: machine.Kind(), Hardware: hardware, PowerOff: powerOff,
 			Command: func(c daemon.Child) (string, []string) { return program, []string{"warden", c.Name, c.RunDir} },
 		})
 	case len(args) == 3 && args[0] == "warden":
