@@ -99,7 +99,7 @@ func (p *power) step(ctx context.Context, pressed map[string]bool) bool {
 	p.mu.Lock()
 	hold, busy := p.machine.Hold, p.busy()
 	p.mu.Unlock()
-	f := shutdown.Facts{Told: hold, Refuge: p.d.noRefuge() == ""}
+	f := shutdown.Facts{Told: hold, Paired: p.d.link.Partner() != "", Refuge: p.d.noRefuge() == ""}
 	if busy {
 		f.VMs = p.tell(ctx, hold)
 	}

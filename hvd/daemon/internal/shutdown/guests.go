@@ -41,7 +41,8 @@ func (m *Machine) endGuests(now time.Duration, f Facts, both bool, out *Output) 
 			}
 		}
 	}
-	if both && f.Partner != nil && !joined && now-m.since < patience {
+	// Also for one that isn't heard: this daemon may just have restarted.
+	if both && f.Paired && !joined && now-m.since < patience {
 		out.Waits = "it waits for the other host"
 		return false
 	}

@@ -79,6 +79,7 @@ type Report struct {
 // Facts are what a host sees.
 type Facts struct {
 	UPS     UPS
+	Paired  bool
 	Partner *Report // nil: there is no recent one
 	// Refuge says that the partner can take VMs.
 	Refuge bool

@@ -65,6 +65,16 @@ func TestStories(t *testing.T) {
 			func(w *world) { a(w).Pair = true; w.run(5 * time.Second); w.kill(1); w.hosts[1].on = true },
 			"press web, web fails over, web down, press db, db down, a off, b off",
 		},
+		"pair with a daemon that restarts": {
+			func(w *world) {
+				w.find("web").on, a(w).Pair = 0, true
+				w.run(5 * time.Second)
+				w.find("web").copied, w.find("db").copied = false, false
+				w.hosts[1] = host{Machine: Machine{State: w.hosts[1].State}, on: true}
+				w.step(1, nil)
+			},
+			inOrder + "a off, b off",
+		},
 		"on battery":          {func(w *world) { w.share(Battery, Battery) }, ""},
 		"unreadable":          {func(w *world) { w.share(Battery, Battery); w.run(time.Minute); w.share(Unknown, Unknown) }, ""},
 		"low":                 {func(w *world) { w.share(Low, Low) }, inOrder + "a off, b off"},

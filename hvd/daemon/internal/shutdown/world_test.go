@@ -86,7 +86,7 @@ func (w *world) run(d time.Duration) {
 func (w *world) step(n int, partner *Report) {
 	h, other := &w.hosts[n], &w.hosts[1-n]
 	h.told = h.Hold
-	f := Facts{UPS: h.ups, Partner: partner, Told: h.told, Refuge: other.on && !other.told.Drained}
+	f := Facts{UPS: h.ups, Paired: true, Partner: partner, Told: h.told, Refuge: other.on && !other.told.Drained}
 	for _, v := range w.vms {
 		s := api.VM{Name: v.name, Role: "standby", Start: &api.Start{After: v.after}, Unprotected: v.unprotected, ClockNS: uint64(time.Hour)}
 		switch {
