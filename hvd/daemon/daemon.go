@@ -36,6 +36,7 @@
 //	/perm/duet/events.log     see journal
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
 //	/run/duet/<vm>/           the VM's sockets, see vmsock
+//	/run/duet/shutdown.*      a shutdown in progress, see power.go and vmsock.Hold
 //	/run/duet-services/       sockets of the programs beside the daemon, see hvd/api/service
 //	/run/duet/host.key        a key that is kept in memory
 //	/run/duet/token           the same: a token, where /perm is full
