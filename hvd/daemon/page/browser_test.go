@@ -43,7 +43,7 @@ type browser struct {
 }
 
 // serve runs the host's real server over a backend, and returns its address, its certificate for browsers and what ends it.
-func serve(t *testing.T, c *clinic) (addr string, cert tls.Certificate, end func()) {
+func serve(t *testing.T, c *clinic, with ...func(*server.Config)) (addr string, cert tls.Certificate, end func()) {
 	t.Helper()
 	key := hostkey.New()
 	own, err := hostkey.Certificate(key)
@@ -59,7 +59,14 @@ func serve(t *testing.T, c *clinic) (addr string, cert tls.Certificate, end func
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- server.Serve(ctx, l, c.config(own, cert)) }()
+	cfg := server.Config{
+		Certificate: own, Browsers: &cert, Token: "for programs", Password: func() string { return password },
+		Backend: c, Services: c.services, Log: func(string) {}, Users: c.users,
+	}
+	for _, change := range with {
+		change(&cfg)
+	}
+	go func() { done <- server.Serve(ctx, l, cfg) }()
 	var once sync.Once
 	end = func() {
 		once.Do(func() {
@@ -71,13 +78,6 @@ func serve(t *testing.T, c *clinic) (addr string, cert tls.Certificate, end func
 	}
 	t.Cleanup(end)
 	return l.Addr().String(), cert, end
-}
-
-func (c *clinic) config(own, browsers tls.Certificate) server.Config {
-	return server.Config{
-		Certificate: own, Browsers: &browsers, Token: "for programs", Password: func() string { return password },
-		Backend: c, Services: c.services, Log: func(string) {}, Users: c.users,
-	}
 }
 
 // start opens the page in Chromium, which trusts the host's certificate for browsers and no other. Without Chromium the

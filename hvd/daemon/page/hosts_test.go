@@ -2,22 +2,21 @@ package page_test
 
 import (
 	"cmp"
-	"crypto/tls"
+	"context"
 	"encoding/json"
-	"io"
+	"fmt"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/hostcfg"
-	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
 type object = map[string]any
@@ -25,20 +24,26 @@ type object = map[string]any
 var (
 	secrets = []string{"password", "token", "certificate", "volume.secret", "volume.target_secret", "ups.password"}
 	shared  = []string{"volume", "password", "update_key", "ntp", "syslog", "stall_limit_ms"}
+	// contents are those of the target's units, by LUN.
+	contents = []string{api.ContentEmpty, api.ContentForeign, api.ContentDuet}
 )
 
 // hosts stands in for the settings of the clinic's two hosts, their target and their power. A patch
 // is checked by the hosts' own parser.
 type hosts struct {
 	clinic *clinic
-	server *httptest.Server
+	url    string
+	end    func() // ends the server
+
+	password atomic.Value  // a string
+	checks   chan struct{} // a session is checked against it
 
 	mu     sync.Mutex
 	stored map[string]object // by host, with secrets
 	state  map[string]*api.Settings
 	undo   object
-	units  []string // their content, by LUN
-	cut    bool     // the answer to a change is lost
+	busy   int  // how many confirmations are refused
+	cut    bool // the answer to a change is lost
 }
 
 // withHosts logs in at host anna, whose host.json and bert's is that.
@@ -46,29 +51,29 @@ func withHosts(t *testing.T, c *clinic, hostJSON string) (*hosts, *browser) {
 	t.Helper()
 	h := &hosts{
 		clinic: c, stored: map[string]object{}, state: map[string]*api.Settings{},
-		units: []string{api.ContentEmpty, api.ContentForeign, api.ContentDuet},
+		checks: make(chan struct{}),
 	}
 	for i, name := range []string{"anna", "bert"} {
 		h.stored[name] = parse(t, hostJSON)
-		h.state[name] = &api.Settings{Host: name, Shared: shared, Addresses: []string{"192.0.2.1" + string(rune('0'+i))}, Ports: []api.NetworkPort{
+		h.state[name] = &api.Settings{Host: name, Shared: shared, Addresses: []string{fmt.Sprint("192.0.2.", 10+i)}, Ports: []api.NetworkPort{
 			{Name: "eth0", MAC: "52:54:00:00:00:01", Carrier: true, Use: "management"},
 			{Name: "eth1", MAC: "52:54:00:00:00:02", Carrier: true, Use: "direct"},
 			{Name: "eth2", MAC: "52:54:00:00:00:03"},
 			{Name: "eth3", MAC: "52:54:00:00:00:04"},
 		}}
 	}
-	cert, err := hostkey.BrowserCertificate(hostkey.New())
-	if err != nil {
-		t.Fatal(err)
+	h.password.Store(password)
+	addr, cert, end := serve(t, c, func(cfg *server.Config) { cfg.Settings, cfg.Power, cfg.Password = h, h, h.checkPassword })
+	h.url, h.end = "https://"+strings.Replace(addr, "127.0.0.1", "localhost", 1), end
+	return h, start(t, c, addr, cert)
+}
+
+func (h *hosts) checkPassword() string {
+	select {
+	case h.checks <- struct{}{}:
+	default:
 	}
-	mux := http.NewServeMux()
-	mux.Handle("/", server.Handler(c.config(cert, cert)))
-	h.routes(mux)
-	h.server = httptest.NewUnstartedServer(mux)
-	h.server.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
-	h.server.StartTLS()
-	t.Cleanup(h.server.Close)
-	return h, start(t, c, h.server.Listener.Addr().String(), cert)
+	return h.password.Load().(string)
 }
 
 func parse(t *testing.T, text string) (o object) {
@@ -110,53 +115,70 @@ func (h *hosts) change(f func()) {
 	f()
 }
 
-func (h *hosts) routes(mux *http.ServeMux) {
-	route := func(pattern string, do func(host string, body object, r *http.Request) (any, error)) {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			var body object
-			b, _ := io.ReadAll(r.Body)
-			_ = json.Unmarshal(b, &body) // some have none
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			answer, err := do(cmp.Or(r.FormValue("host"), "anna"), body, r)
-			if err != nil {
-				api.WriteError(w, api.ErrorOf(http.StatusBadRequest, err))
-				return
-			}
-			_, _ = io.WriteString(w, text(answer)) // the browser may be gone
-		})
+// Configure implements server.Settings.
+func (h *hosts) Configure(ctx context.Context, r server.SettingsRequest) (api.Settings, error) {
+	s, err := h.configure(cmp.Or(r.Host, "anna"), r)
+	if r.DryRun || !slices.Contains(s.Changed, "password") {
+		return s, err
 	}
-	route("GET /v1/host/settings", func(host string, _ object, _ *http.Request) (any, error) {
-		if h.cut && h.undo != nil {
-			panic(http.ErrAbortHandler)
+	// A real host tells its partner now, and meanwhile refuses the page's polls with the old cookie.
+	var patch struct{ Password string }
+	err = json.Unmarshal(r.Patch, &patch)
+	h.password.Store(patch.Password)
+	for polls := 0; polls < 3; polls++ {
+		select {
+		case <-h.checks:
+		case <-ctx.Done():
 		}
-		return shown(*h.state[host], h.stored[host]), nil
-	})
-	route("PATCH /v1/host/settings", h.patch)
-	route("POST /v1/host/settings/{what}", func(host string, _ object, r *http.Request) (any, error) {
-		s, what := h.state[host], r.PathValue("what")
-		h.clinic.note("%s %s", what, host)
-		switch what {
-		case "undo":
-			h.stored[host], s.Undone = h.undo, "the change of static was undone"
-			fallthrough
-		case "confirm":
-			s.Unconfirmed = nil
-		case "restart":
-			s.Restart = nil
-		}
-		return shown(*s, h.stored[host]), nil
-	})
-	route("POST /v1/volume/{what}", h.target)
-	for _, what := range []string{"host", "pair"} {
-		route("POST /v1/"+what+"/shutdown", func(host string, body object, _ *http.Request) (any, error) {
-			h.clinic.note("shut down %s %s %s", what, host, text(body))
-			if what == "host" && body["force"] != true {
-				return nil, api.Errorf(http.StatusConflict, "x-ray can't leave host %s", host)
-			}
-			return api.Shutdown{Line: "the power goes off soon"}, nil
-		})
 	}
+	return s, err
+}
+
+func (h *hosts) configure(host string, r server.SettingsRequest) (api.Settings, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	s := h.state[host]
+	switch {
+	case h.cut && h.undo != nil:
+		panic(http.ErrAbortHandler)
+	case r.Action == "patch":
+		return h.patch(host, objectOf(r.Patch), r.DryRun)
+	case r.Action == "confirm" && h.busy > 0:
+		h.busy--
+		return api.Settings{}, api.Refusef(http.StatusConflict, api.ReasonBusy, "the host is applying new settings")
+	case r.Action != "get":
+		h.clinic.note("%s %s", r.Action, host)
+	}
+	switch r.Action {
+	case "undo":
+		h.stored[host], s.Undone, s.Unconfirmed = h.undo, "the change of static was undone", nil
+	case "confirm":
+		s.Unconfirmed = nil
+	case "restart":
+		s.Restart = nil
+	}
+	return shown(*s, h.stored[host]), nil
+}
+
+// objectOf is nil for what is no object.
+func objectOf(b []byte) (o object) {
+	_ = json.Unmarshal(b, &o)
+	return o
+}
+
+// ShutdownHost implements server.Power.
+func (h *hosts) ShutdownHost(_ context.Context, host string, force bool) (api.Shutdown, error) {
+	h.clinic.note("shut down %s, force %t", host, force)
+	if !force {
+		return api.Shutdown{}, api.Errorf(http.StatusConflict, "x-ray can't leave host %s", host)
+	}
+	return api.Shutdown{Line: "the power goes off soon"}, nil
+}
+
+// ShutdownPair implements server.Power.
+func (h *hosts) ShutdownPair(_ context.Context, force bool) (api.Shutdown, error) {
+	h.clinic.note("shut down both, force %t", force)
+	return api.Shutdown{Line: "the power goes off soon"}, nil
 }
 
 // shown leaves the secrets out.
@@ -174,10 +196,10 @@ func shown(s api.Settings, fields object) api.Settings {
 }
 
 // patch has a new address confirmed, and a new name wait for a restart.
-func (h *hosts) patch(host string, patch object, r *http.Request) (any, error) {
+func (h *hosts) patch(host string, patch object, dryRun bool) (api.Settings, error) {
 	next, s := merged(h.stored[host], patch), *h.state[host]
 	if _, err := hostcfg.ParseNew([]byte(text(merged(next, object{"password": nil, "certificate": nil, "update_key": nil})))); err != nil {
-		return nil, err
+		return api.Settings{}, api.ErrorOf(http.StatusBadRequest, err)
 	}
 	if _, is := patch["static"]; is {
 		s.Unconfirmed = &api.Unconfirmed{Fields: []string{"static"}, SecondsLeft: new(120)}
@@ -185,7 +207,7 @@ func (h *hosts) patch(host string, patch object, r *http.Request) (any, error) {
 	if _, is := patch["name"]; is {
 		s.Restart = []string{"name"}
 	}
-	if r.FormValue("dry_run") == "" {
+	if !dryRun {
 		h.clinic.note("%s %s", host, text(patch))
 		h.undo, h.stored[host], *h.state[host] = h.stored[host], next, s
 		if patch["volume"] != nil {
@@ -201,23 +223,28 @@ func (h *hosts) patch(host string, patch object, r *http.Request) (any, error) {
 	return shown(s, next), nil
 }
 
-func (h *hosts) target(_ string, volume object, r *http.Request) (any, error) {
-	if volume["portal"] != "192.0.2.5" {
-		return nil, api.Errorf(http.StatusBadGateway, "%v doesn't answer", volume["portal"])
+// DiscoverUnits implements server.Settings.
+func (h *hosts) DiscoverUnits(_ context.Context, volume []byte) ([]api.Unit, error) {
+	if portal := objectOf(volume)["portal"]; portal != "192.0.2.5" {
+		return nil, api.Errorf(http.StatusBadGateway, "%v doesn't answer", portal)
 	}
-	if r.PathValue("what") == "discover" {
-		units := []api.Unit{{Target: "iqn.2026-01.example:<b>locked", Error: "authentication failed"}}
-		for lun := range h.units {
-			units = append(units, api.Unit{Target: "iqn.2026-01.example:duet", LUN: lun, SizeBytes: 1 << 40})
-		}
-		return units, nil
+	units := []api.Unit{{Target: "iqn.2026-01.example:<b>locked", Error: "authentication failed"}}
+	for lun := range contents {
+		units = append(units, api.Unit{Target: "iqn.2026-01.example:duet", LUN: lun, SizeBytes: 1 << 40})
 	}
-	lun, _ := volume["lun"].(float64)
-	if r.PathValue("what") == "format" {
-		h.clinic.note("format %s", text(volume))
-		h.units[int(lun)] = api.ContentDuet
-	}
-	return api.UnitCheck{Content: h.units[int(lun)], Report: api.Report{OK: true, Verdict: "a pair can work with it", Rows: []api.ReportRow{
+	return units, nil
+}
+
+// CheckUnit implements server.Settings.
+func (h *hosts) CheckUnit(_ context.Context, volume []byte) (api.UnitCheck, error) {
+	lun, _ := objectOf(volume)["lun"].(float64)
+	return api.UnitCheck{Content: contents[int(lun)], Report: api.Report{OK: true, Verdict: "a pair can work with it", Rows: []api.ReportRow{
 		{Name: "size", Value: "1 TiB"}, {Name: "write cache", Value: "on", Trouble: "a power cut at the target may lose writes"},
 	}}}, nil
+}
+
+// FormatUnit implements server.Settings.
+func (h *hosts) FormatUnit(_ context.Context, volume []byte) (api.UnitCheck, error) {
+	h.clinic.note("format %s", text(objectOf(volume)))
+	return api.UnitCheck{Content: api.ContentDuet}, nil
 }

@@ -11,6 +11,8 @@
 //	index.html   the page's frame, and the login
 //	style.css    light and dark, wide and narrow
 //	main.js      asks for the status each second and hands it to the parts
+//	setup.js     the first start; its steps are in setupsteps.js and target.js
+//	host*.js     settings: hostfields.js lists them, hoststore.js reads and saves them
 //	...          a module for each part of the page; each opens with a comment
 //	sbom.json    what is in the image; image/sbom writes it
 //	novnc/       the viewer of a VM's screen, which a browser loads when a screen is opened

@@ -121,7 +121,7 @@ func TestEverySetting(t *testing.T) {
 	b.host.told()
 
 	// Each form shows what it saved, so that saving it again sends nothing.
-	for _, id := range slices.DeleteFunc(groups, func(id string) bool { return id == "password" }) {
+	for _, id := range slices.DeleteFunc(groups, func(id string) bool { return id == "password" || id == "updateKey" }) {
 		b.openGroup(id)
 		if id == "network" || id == "volume" {
 			b.readable(id)
@@ -131,6 +131,7 @@ func TestEverySetting(t *testing.T) {
 		b.closed()
 	}
 	b.tells("")
+	b.poll("the key is set for good", `() => !document.querySelector('[data-group="updateKey"] button')`)
 	b.readable("settings")
 	b.picture("settings")
 	b.clean()
@@ -214,6 +215,7 @@ func TestConfirmAddress(t *testing.T) {
 	b.press("#pending", "Dismiss")
 
 	move("192.0.2.78")
+	h.change(func() { h.busy = 2 })
 	b.press("#pending", "Confirm")
 	b.poll("no banner", `() => document.querySelector('#pending').childElementCount === 0`)
 	b.tells("confirm anna")
@@ -228,7 +230,7 @@ func TestConfirmAddress(t *testing.T) {
 	b.press("dialog", "Save")
 	b.press("dialog", "Apply")
 	b.press("dialog", "Close")
-	h.server.Close()
+	h.end()
 	b.see("#sentence", "Host anna hasn't answered")
 	b.see("#pending a", "https://192.0.2.79:")
 	b.poll("the countdown goes on", `() => {
@@ -251,13 +253,13 @@ func TestShutDown(t *testing.T) {
 	b.press("dialog", "Shut down")
 	b.see("dialog", "The power goes off soon.")
 	b.press("dialog", "Close")
-	b.tells(`shut down host bert {"force":false}, shut down host bert {"force":true}`)
+	b.tells("shut down bert, force false, shut down bert, force true")
 	b.press("#hosts", "Shut down both hosts")
 	b.see("dialog", "in reverse start order")
 	b.tells("")
 	b.press("dialog", "Shut down")
 	b.see("dialog", "The power goes off soon.")
-	b.tells(`shut down pair anna {"force":false}`)
+	b.tells("shut down both, force false")
 	b.clean()
 }
 

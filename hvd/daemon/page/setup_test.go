@@ -49,6 +49,9 @@ func TestFirstStart(t *testing.T) {
 	b.write("#setup [name=again]", "correct house\r")
 	b.see("#setup .error", "The two passwords differ.")
 	look("password")
+	b.run("watch for the login", chromedp.Evaluate[chromedp.Void](`new MutationObserver(() => {
+		if (!document.querySelector('#login').hidden) throw new Error('the new password has logged the user out');
+	}).observe(document.querySelector('#login'), { attributes: true })`))
 	b.write("#setup [name=again]", "correct horse\r")
 	b.at("Pairing")
 	b.tells(`anna {"password":"correct horse"}`)
@@ -162,7 +165,7 @@ func TestSetupStaysAway(t *testing.T) {
 		b.run("leave", chromedp.Navigate("about:blank"))
 		h.change(func() { h.stored["anna"]["token"] = state.token })
 		c.change(state.change)
-		b.run("come back", chromedp.Navigate("https://localhost:"+h.server.URL[len("https://127.0.0.1:"):]))
+		b.run("come back", chromedp.Navigate(h.url))
 		b.see("#settings", "Networks") // which an open setup hides
 	}
 	b.clean()

@@ -9,6 +9,7 @@
  * @property {string} [hint]
  * @property {boolean} [rare] it is folded away while it is empty
  * @property {boolean} [secret] the host never tells its value
+ * @property {boolean} [once] it can't change once it is set
  * @property {Field[]} [columns] of each row
  */
 
@@ -86,7 +87,7 @@ export const groups = {
   password: {
     title: 'Password',
     empty: 'The one from the installation',
-    fields: [{ path: 'password', label: 'New password', kind: 'password', secret: true }],
+    fields: [{ path: 'password', label: 'New password', kind: 'password', secret: true, hint: '8 characters or more.' }],
   },
   token: {
     title: 'API token',
@@ -101,7 +102,7 @@ export const groups = {
   updateKey: {
     title: 'Update key',
     empty: 'None: no update is accepted',
-    fields: [{ path: 'update_key', label: 'Public key', kind: 'file', hint: 'The content of root.pub.' }],
+    fields: [{ path: 'update_key', label: 'Public key', kind: 'file', once: true, hint: 'The content of root.pub. Only flashing the hosts anew changes it later.' }],
   },
   advanced: {
     title: 'Name and advanced',

@@ -215,7 +215,7 @@ function rows(f, values, settings) {
       set.remove();
       add.focus();
     };
-    const set = el('fieldset', { class: 'nic' }, el('legend', {}, f.label), ...cells.map((c) => c.element),
+    const set = el('fieldset', { class: 'nic port' }, el('legend', {}, f.label), ...cells.map((c) => c.element),
       el('button', { type: 'button', class: 'quiet', onclick: remove }, 'Remove'));
     readers.add(read);
     add.before(set);

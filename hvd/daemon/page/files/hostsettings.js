@@ -36,9 +36,15 @@ export function showSettings(root, entries, look) {
       : el('ul', { class: 'groups' }, ...Object.entries(groups).map(([id, group]) => el('li', { 'data-group': id },
         el('b', {}, group.title, group.fields.every((f) => covers(settings.shared, f.path)) && sharedTag()),
         el('span', {}, summary(group, settings)),
-        el('button', { class: 'quiet', 'aria-label': `Change ${group.title}`, onclick: () => changeGroup(entry, group, look) }, 'Change')))),
+        changeable(group, settings) && el('button', { class: 'quiet', 'aria-label': `Change ${group.title}`, onclick: () => changeGroup(entry, group, look) }, 'Change')))),
   ]);
 }
+
+/**
+ * @param {Group} group
+ * @param {Settings} settings
+ */
+const changeable = (group, settings) => group.fields.some((f) => !f.once || !valueAt(settings.fields, f.path));
 
 /**
  * summary is what is set in a group, in one line.
@@ -46,12 +52,13 @@ export function showSettings(root, entries, look) {
  * @param {Settings} settings
  */
 export function summary({ fields, empty }, settings) {
-  const parts = fields.map(({ path, label, kind, secret }) => {
+  const parts = fields.map(({ path, label, kind, secret, columns }) => {
     const value = secret ? covers(settings.secrets, path) && 'set' : valueAt(settings.fields, path);
     if (!value || kind === 'flag') {
       return value && label;
     }
-    const text = [value].flat().map((v) => (typeof v === 'object' ? Object.values(v).join(' ') : String(v).replace(/^(\w{16})\w{48}\s*$/, '$1…'))).join(', ');
+    const row = (/** @type {Fields} */ v) => columns?.map((c) => v[c.path]).filter(Boolean).join(' ');
+    const text = [value].flat().map((v) => row(v) ?? String(v).replace(/^(\w{16})\w{48}\s*$/, '$1…')).join(', ');
     return fields.length > 1 ? `${label}: ${text}` : text.replace(/^set$/, 'Set');
   });
   return parts.filter(Boolean).join(' · ') || empty;

@@ -7,6 +7,8 @@ import { list } from './words.js';
 const every = 3000; // ms between polls
 const patience = 8000; // ms for a poll's answer
 const applyPatience = 30_000; // ms for the answer to a change that may cut the connection
+const busyPatience = 20_000; // ms for a host that is applying settings to take an order
+const busyPause = 1000; // ms between tries
 
 /**
  * Entry is one host's settings. They stay when a poll fails: a countdown has to go on then.
@@ -21,6 +23,15 @@ const applyPatience = 30_000; // ms for the answer to a change that may cut the 
 
 /** @type {Entry[]} */
 let entries = [];
+
+let passwordSaved = 0; // when, by Date.now; Infinity while that is under way
+
+/**
+ * sessionRenewed says that a request of that time may have had an outdated cookie: a new password
+ * ends the session at once, and the next one comes with the answer.
+ * @param {number} since
+ */
+export const sessionRenewed = (since) => passwordSaved >= since;
 
 /**
  * poll returns this host's entry and its partner's, and refreshes them if that is due. A viewer
@@ -80,7 +91,17 @@ function pathOf(entry, rest = '', query = {}) {
  * @param {'confirm' | 'undo' | 'restart'} what
  */
 export async function order(entry, what) {
-  return keep(entry, await ask('POST', pathOf(entry, `/${what}`)));
+  for (const until = Date.now() + busyPatience; ; await new Promise((resolve) => { setTimeout(resolve, busyPause); })) {
+    try {
+      return keep(entry, await ask('POST', pathOf(entry, `/${what}`)));
+    } catch (failure) {
+      // The API restarts after a change. A restart isn't repeated: it may have been carried out.
+      const passing = failure instanceof Failure && (['busy', 'partner-down', 'undecided'].includes(failure.code ?? '') || failure.status === 0);
+      if (!passing || what === 'restart' || Date.now() > until) {
+        throw failure;
+      }
+    }
+  }
 }
 
 /**
@@ -99,15 +120,18 @@ export async function save(entry, patch) {
   if (text.length > 0 && !await question({ title: `Apply this to host ${entry.name}?`, text, yes: 'Apply' })) {
     throw new Error('Nothing was changed.');
   }
-  const cuts = entry.own && plan.unconfirmed?.seconds_left !== undefined;
+  const cuts = plan.unconfirmed?.seconds_left !== undefined;
+  passwordSaved = 'password' in patch ? Infinity : passwordSaved;
   try {
     return keep(entry, await ask('PATCH', pathOf(entry), patch, cuts ? applyPatience : undefined)).note;
   } catch (failure) {
-    if (!cuts || !(failure instanceof Failure) || failure.status !== 0) {
+    if (!cuts || !(failure instanceof Failure) || (failure.status !== 0 && failure.code !== 'undecided')) {
       throw failure;
     }
     keep(entry, plan); // the change itself may have cut the answer off: show the way to confirm it
-    return `Host ${entry.name} didn't answer. It may have its new address already.`;
+    return `Host ${entry.name} didn't answer. It may have applied the change already.`;
+  } finally {
+    passwordSaved = 'password' in patch ? Date.now() : passwordSaved;
   }
 }
 

@@ -14,7 +14,7 @@ import { showUpdate } from './update.js';
 import { hostIsSilent } from './screen.js';
 import { showDisks } from './netboot.js';
 import { showComponents } from './sbom.js';
-import { poll } from './hoststore.js';
+import { poll, sessionRenewed } from './hoststore.js';
 import { showSettings } from './hostsettings.js';
 import { showPending } from './pending.js';
 import { openSetup, showSetup } from './setup.js';
@@ -33,13 +33,17 @@ async function look() {
   if (document.hidden) {
     return; // visibilitychange goes on
   }
+  const asked = Date.now();
   const status = await ask('GET', '/v1/status', undefined, patience).catch((failure) => failure);
-  if (status.status === 401) {
+  if (status.status === 401 && !sessionRenewed(asked)) {
     login();
     return;
   }
   clearTimeout(timer); // of a question that was asked meanwhile
   timer = setTimeout(look, every);
+  if (status.status === 401) {
+    return;
+  }
   if (status instanceof Error) {
     lost();
   } else if (last !== null && (last.host.version !== status.host.version || last.host.build !== status.host.build)) {

@@ -107,7 +107,7 @@ function trialBanner(entry, again) {
     el('b', { role: 'alert' }, `Host ${entry.name} has an unconfirmed change: ${list(titlesOf(trial.fields))}. `),
     running ? el('span', { role: 'timer', 'data-host': entry.name }) : 'Confirm it within two minutes of the restart.',
     address === '' && " If the host's address changes, its screen shows the new one.",
-    ...(address ? [' Log in at ', el('a', { href: pageOf(address) }, pageOf(address)), ' and confirm it there.'] : []),
+    ...(address ? [running ? ' Log in at ' : ' Then log in at ', el('a', { href: pageOf(address) }, pageOf(address)), ' and confirm it there.'] : []),
   ], running && button('confirm'), button('undo'));
 }
 

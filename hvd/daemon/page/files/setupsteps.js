@@ -90,7 +90,8 @@ export const steps = [
     done: (s) => s.settings.fields.update_key,
     text: (s) => (s.settings.fields.update_key ? 'The hosts accept updates that are signed under this key.'
       : 'This image has no key for updates, so the hosts accept none. Paste or choose root.pub from whoever signs your updates, now or later under Settings.'),
-    body: (s) => [groupForm(s, groups.updateKey, 'Save key')],
+    facts: (s) => s.settings.fields.update_key,
+    body: (s) => [!s.settings.fields.update_key && groupForm(s, groups.updateKey, 'Save key')],
   },
   {
     id: 'vm',
@@ -152,6 +153,6 @@ function vmButtons({ status: { vms: [vm], host }, look }) {
     ];
   }
   const off = vm.can?.includes('delete');
-  const names = [off && 'import', off && vm.boot === 'firmware' && 'cd', vm.can?.includes('start') && 'start'];
+  const names = [off && 'import', off && vm.boot === 'firmware' && 'cd', off && 'change', vm.can?.includes('start') && 'start'];
   return names.map((name) => name && el('button', { onclick: () => act(name, vm, host.peer ?? '', look) }, actions[name].label));
 }

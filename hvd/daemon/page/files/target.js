@@ -56,7 +56,7 @@ export function chooseVolume(entry, settings, done) {
       units.replaceChildren(...found.map(({ target, lun, size_bytes: size, error }) => el('li', {}, error
         ? el('p', {}, el('b', {}, target), ' ', el('span', { class: 'error' }, error))
         : inlineForm({
-          fields: [el('p', {}, el('b', {}, target), `, LUN ${lun}${size ? `, ${bytes(size)}` : ''}`)],
+          fields: [el('p', {}, el('b', {}, target), el('br'), `LUN ${lun}${size ? `, ${bytes(size)}` : ''}`)],
           yes: 'Check',
           act: () => check({ ...portal, target, lun }),
         }))));
