@@ -8,10 +8,10 @@ parts := appliance ftlink hvd image
 quick := TestFailover$$
 fast := TestNative|TestPassed$$|TestEachKVMTestRuns$$
 ci-in-host := TestInHost/hvd/(vm_TestEarlyReplay.$$|machine_)
-ci-hosts := TestDirectBoot$$|TestUEFIBoot$$|TestUpdate$$|TestCertificate$$
+ci-hosts := TestDirectBoot$$|TestUEFIBoot$$|TestUpdate$$|TestCertificate$$|TestPowerOff$$
 netboot := TestNetboot|TestInstall$$|TestDisks$$
 updates := TestUpdate(Pair|Cuts|Aside|Hangs|Sick)$$|TestReleasedPartner$$
-hosts := TestWatchdog$$|TestGuards$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|TestFirstStart$$|TestTypedAddress$$|Test(Full|Damaged)Perm$$
+hosts := TestWatchdog$$|TestGuards$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|TestFirstStart$$|TestTypedAddress$$|TestCutOffByASetting$$|Test(Full|Damaged)Perm$$
 by-flag := $(netboot)|$(updates)|$(hosts)|TestGuest|TestMatrix$$|TestSoakPair$$|TestStorm$$|TestLIO$$|Test(On|PairOn)(Intel|AMD)$$|TestFailoverAgainst$$
 # Tests of other packages that pack images or start emulated hosts, and so aren't in make test.
 long := TestDemoStays$$|TestDemoInterrupted$$|TestInQEMU$$|TestReproducible$$|TestRelease$$|TestInstalledBuild$$|TestBuild$$|TestGuestObeysButton$$|TestFirstBuildInterrupted$$
@@ -173,7 +173,7 @@ demo:
 
 sim:
 	$(if $(if $(SEED),$(shell echo '$(SEED)' | grep -vx '[1-9][0-9]*'),$(KEEP)$(VARY)),$(error to play one history, give SEED=n with a number from 1 on))
-	$(gotest) $(verbose) ./hvd/sim $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
+	$(gotest) $(verbose) ./hvd/sim $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon) $(if $(SHUTDOWNS),-sim.shutdowns),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
 
 fuzz:
 	go run ./image/fuzz -for $(or $(T),1h) -only '$(ONLY)'
