@@ -152,11 +152,12 @@ const (
 
 // Why a host can't protect VMs, beside a volume or a partner that isn't there.
 const (
-	ReasonBadSettings Reason = "bad-settings" // its host.json or its pairing is missing or wrong
-	ReasonNoKey       Reason = "no-key"       // its key can't be read or kept
-	ReasonNoKVM       Reason = "no-kvm"       // its processor can't run VMs, or may not
-	ReasonVolumeLacks Reason = "volume-lacks" // the volume lacks something that a pair needs
-	ReasonOtherVolume Reason = "other-volume" // its partner uses another volume
+	ReasonBadSettings         Reason = "bad-settings"         // its host.json or its pairing is missing or wrong
+	ReasonSettingsUnconfirmed Reason = "settings-unconfirmed" // a change of its network or storage waits for its confirmation
+	ReasonNoKey               Reason = "no-key"               // its key can't be read or kept
+	ReasonNoKVM               Reason = "no-kvm"               // its processor can't run VMs, or may not
+	ReasonVolumeLacks         Reason = "volume-lacks"         // the volume lacks something that a pair needs
+	ReasonOtherVolume         Reason = "other-volume"         // its partner uses another volume
 )
 
 // Why a request for an update, an installation or a backup isn't carried out.

@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/daemon/internal/nut"
 	"github.com/duet-ft/duet/hvd/daemon/internal/shutdown"
+	"github.com/duet-ft/duet/hvd/daemon/upstest"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
@@ -125,6 +126,31 @@ func TestPairShutdownWithOlderPartner(t *testing.T) {
 	if h, err := cb.Host(t.Context()); err != nil || h.ShuttingDown != "" || b.count(poweredOff) > 0 {
 		t.Errorf("host b: %+v, %v", h, err)
 	}
+}
+
+// TestUPSIsSetAtRunTime gives a running host a UPS at Debian's nut-server, and then another one.
+func TestUPSIsSetAtRunTime(t *testing.T) {
+	server := upstest.Start(t, "full", "empty")
+	server.Set("empty", "OB LB")
+	h := newHost(t, `{"name": "a", "token": "s3cret"}`)
+	canPowerOff(t, h)
+	h.start(t)
+	c := h.client(t, "s3cret")
+	set := func(ups, line string) {
+		t.Helper()
+		if _, err := c.ChangeSettings(t.Context(), []byte(`{"ups": `+ups+`}`), api.SettingsChange{}); err != nil {
+			t.Fatal(err)
+		}
+		h.eventually(t, "the UPS's line is "+line, func() bool { s, err := c.Host(t.Context()); return err == nil && s.UPS == line })
+	}
+	at := server.Address()
+	set(`{"server": "`+at+`", "name": "full"}`, "full@"+at+" is on mains, charged to 80 %")
+	set("null", "")
+	if h.count("the host shuts down") > 0 {
+		t.Fatal("it shuts down on mains")
+	}
+	set(`{"server": "`+at+`", "name": "empty"}`, "empty@"+at+" is about to cut the power (OB LB), charged to 80 %")
+	h.eventually(t, "the host powers off", func() bool { return h.count(poweredOff) == 1 })
 }
 
 func TestJudgeUPS(t *testing.T) {

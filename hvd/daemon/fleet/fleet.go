@@ -62,6 +62,9 @@ func New(cfg Config) *Fleet {
 	return &Fleet{cfg: cfg, queue: newQueue(), vms: map[string]*member{}}
 }
 
+// Unconfirmed is what Follow is given as kvm while a trial of settings holds the VMs back.
+const Unconfirmed = "a change of this host's network or storage waits for its confirmation"
+
 // Follow starts and stops processes so that there is one for each definition that this host can run: kvm is "ok" or why it can run none,
 // and memory what it has, in MiB.
 func (f *Fleet) Follow(list []volume.Definition, kvm string, memory int) {
@@ -93,6 +96,8 @@ func (f *Fleet) Follow(list []volume.Definition, kvm string, memory int) {
 		case m.leaving:
 			m.returns = true // its end wakes us up
 		case m.cancel != nil:
+		case kvm == Unconfirmed:
+			block(api.ReasonSettingsUnconfirmed, "%s", kvm)
 		case kvm != "ok":
 			block(api.ReasonNoKVM, "%s", kvm)
 		case def.Ready() != nil:
