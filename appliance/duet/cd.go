@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -61,7 +60,7 @@ func insertCD(ctx context.Context, e env, vm, what string, checked func() error)
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		defer f.Close()
+		defer discard(f)
 		if s.Size, err = f.Seek(0, io.SeekEnd); err == nil {
 			err = s.CheckCD()
 		}
@@ -123,13 +122,19 @@ func spoolCD(ctx context.Context, e env, image io.Reader) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = os.Remove(f.Name()); err == nil {
-		err = e.spool(ctx, fmt.Sprintf("the image doesn't tell its size: it goes into a temporary file in %s first (TMPDIR in the environment names another directory)", os.TempDir()), f, image)
-	}
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
+	_ = os.Remove(f.Name()) // Windows removes no file that is open: see discard
+	why := fmt.Sprintf("the image doesn't tell its size: it goes into a temporary file in %s first (TMPDIR in the environment names another directory)", os.TempDir())
+	if err := e.spool(ctx, why, f, image); err != nil {
+		discard(f)
+		return nil, err
 	}
 	return f, nil
+}
+
+// discard closes a temporary file, and removes it if it still has a name.
+func discard(f *os.File) {
+	f.Close()
+	os.Remove(f.Name())
 }
 
 // makeDrive gives a VM a CD of size bytes in place of the one it has, and returns the name of its disk. One of that size stays, so that a copy that

@@ -140,6 +140,7 @@ func TestLoginLearns(t *testing.T) {
 	p.expect(t, "host undrain a", true, "a: drain false")
 
 	p.change(func() { p.apart = true })
+	p.expect(t, "host undrain b", true, "b: drain false")
 	p.expect(t, "host undrain", true, "a: drain false")
 	p.a.front.set(hangsUp)
 	p.expect(t, "vm start db", false)

@@ -183,7 +183,8 @@ func (t *target) learn(m *member, s api.Status) {
 		return
 	}
 	switch key, _ := parseFingerprint(h.PeerFingerprint); {
-	case h.Peer == "":
+	case h.Peer == "" && partner != nil:
+		fmt.Fprintf(t.notes, "host %s has no partner any more, so login %s forgets host %s\n", m.Name, t.saved.Name, api.OneLine(partner.Name))
 		partner = nil
 	case key != "" && (partner == nil || partner.Fingerprint != key):
 		partner = &member{Fingerprint: key, token: m.token}

@@ -48,7 +48,6 @@ func unpair(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
-	e.target.learn(e.target.chosen, api.Status{Host: h})
 	_, err = fmt.Fprintf(e.out, "host %s has no partner any more; the other host doesn't know of that\n", h.Name)
 	return err
 }

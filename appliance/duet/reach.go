@@ -56,6 +56,9 @@ func (t *target) race(ctx context.Context, want *member, either bool) (contact, 
 		}
 		switch {
 		case c.host == want && t.hasAnswered(c, either):
+			if t.saved != nil && want != t.saved.Hosts[0] && c.status.Host.Peer == "" {
+				return c, nil // a host that was taken out of the pair doesn't take the login along
+			}
 			return t.accept(c), nil
 		case c.err != nil:
 			if c.host == want {

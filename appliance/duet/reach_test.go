@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -245,6 +246,28 @@ func TestNotSentTwice(t *testing.T) {
 	})
 }
 
+// TestConsoleOfFrozenHost goes on at the other host, although the first one closes nothing.
+func TestConsoleOfFrozenHost(t *testing.T) {
+	p, s := newPair(t), newShell(t)
+	for i, side := range []*side{p.a, p.b} {
+		side.setConsole(func() (net.Conn, error) { return s.hosts[i].Console(t.Context(), "db") })
+	}
+	p.export(t)
+	in, keys := io.Pipe()
+	out, notes, done := &text{}, &text{}, make(chan error, 1)
+	go func() { done <- run(t.Context(), []string{"vm", "console", "db"}, in, out, notes) }()
+	io.WriteString(keys, "one\n")
+	out.await(t, "one!")
+	p.a.front.set(frozen)
+	s.takeOver(0)
+	io.WriteString(keys, "two\n")
+	out.await(t, "two!")
+	keys.Close()
+	if err := wait(t, done); err != nil || !strings.Contains(notes.String(), errSilent.Error()) {
+		t.Errorf("%v: %s", err, notes)
+	}
+}
+
 // TestHostByName has commands about one host take its name before their other arguments.
 func TestHostByName(t *testing.T) {
 	bothWays(t, func(t *testing.T, connect func(*fakePair)) {
@@ -267,6 +290,25 @@ func TestHostByName(t *testing.T) {
 	for _, line := range []string{"host drain", "host restart", "host shutdown", "host invite stop", "update x.gaf", "vm force-start db"} {
 		if err := p.expect(t, line, false); !errors.Is(err, errUsage) || !strings.Contains(err.Error(), "a and b") {
 			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
+
+// TestSharedUsers tells one host only, unless that says its partner lacks the change.
+func TestSharedUsers(t *testing.T) {
+	p := newPair(t, func(h *host) { h.users = someUsers(t) })
+	p.export(t)
+	if p.expect(t, "user add anna viewer", true); len(p.b.users.List()) != 1 {
+		t.Errorf("host b was told, too: %v", p.b.users.List())
+	}
+	for _, c := range []struct {
+		there error
+		want  string
+		ok    bool
+	}{{nil, "both hosts", true}, {io.EOF, "this host for now: b is older", true}, {api.Errorf(500, "full"), "both hosts", false}} {
+		e := env{peer: api.Dial(api.Config{Address: p.b.address}), target: &target{}}
+		if where, err := e.onPeerToo(t.Context(), true, "b is older", func(context.Context) error { return c.there }); where != c.want || (err == nil) != c.ok {
+			t.Errorf("the peer says %v: %q, %v", c.there, where, err)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func (r *reader) until(line, want string) (answer string) {
 	return answer
 }
 
-// TestManual goes from nothing to a virtual machine that survives the death of its host, by the lines of the manual's pages "Install" and
+// TestManual goes from nothing to a virtual machine that survives the death of its host, by the lines of the manual's pages "Automated installation" and
 // "First virtual machine": two hosts start by their firmware from the disks that were built as the page says.
 func TestManual(t *testing.T) {
 	if !*hostFlag {
@@ -96,11 +96,11 @@ func TestManual(t *testing.T) {
 	_, port, _ := strings.Cut(volume.Portal(), ":")
 	r := &reader{t: t, lab: l, env: append(os.Environ(), "GOBIN="+dir, "PATH="+dir+":"+os.Getenv("PATH")), now: strings.NewReplacer(
 		"perm -portal 192.0.2.5", "perm -portal "+lab.TargetIP+":"+port, "192.0.2.5", volume.Portal(), "iqn.2026-01.example:duet", volume.IQN(),
-		"pair/", dir+"/pair/", "a.img", dir+"/a.img", "b.img", dir+"/b.img", "debian.raw", dir+"/debian.raw", "db.json", dir+"/db.json",
-		`"2G"`, fmt.Sprintf(`"%dM"`, pairlab.GuestMemoryMiB), `"8G"`, fmt.Sprintf(`"%dM"`, guest.SizeMiB),
+		"pair/", dir+"/pair/", "a.img", dir+"/a.img", "b.img", dir+"/b.img", "debian.raw", dir+"/debian.raw",
+		"--memory 2G", fmt.Sprintf("--memory %dM", pairlab.GuestMemoryMiB), "--disk 8G", fmt.Sprintf("--disk %dM", guest.SizeMiB),
 	)}
 	const otherWays = "## Other ways"
-	for _, line := range lines(t, "install.md", otherWays, "go install", "hvd volume", "go run ./image perm", "go run ./image build") {
+	for _, line := range lines(t, "automation.md", otherWays, "go install", "hvd volume", "go run ./image perm", "go run ./image build") {
 		if strings.HasPrefix(line, "hvd volume check") { // the next line formats the volume, and the page says so
 			r.until(line, "hvd volume format does that")
 			continue
@@ -109,17 +109,18 @@ func TestManual(t *testing.T) {
 	}
 	hosts := r.start(dir)
 	r.until("duet status", "Both hosts are ready")
-	for _, line := range lines(t, "install.md", otherWays, "duet host check") {
+	for _, line := range lines(t, "automation.md", otherWays, "duet host check") {
 		r.must(line)
 	}
 	var before string
-	for _, line := range lines(t, "first-vm.md", "Next:", "go run ./image guest", "echo", "duet") {
+	for _, line := range lines(t, "first-vm.md", "Next:", "go run ./image guest", "duet") {
 		switch {
-		case strings.HasPrefix(line, "duet agent"):
+		case strings.HasPrefix(line, "duet login"): // the environment names the hosts
+		case strings.HasPrefix(line, "duet agent"), strings.HasPrefix(line, "duet vm agent"):
 			before = r.until(line, "boot id")
 			r.must("duet vm protect db")
 			r.until("duet status", "Everything is protected.")
-		case strings.HasPrefix(line, "duet start"): // emulated hosts boot a guest in half the time alone
+		case strings.HasPrefix(line, "duet vm start"): // emulated hosts boot a guest in half the time alone
 			r.must("duet vm unprotect db")
 			fallthrough
 		default:
@@ -172,12 +173,8 @@ func (r *reader) pullPlug(hosts map[string]*lab.Host, before string) {
 	if err := hosts[on].Kill(); err != nil {
 		r.t.Fatal(err)
 	}
-	ask := "duet "
-	if on == "a" {
-		ask += "--host $DUET_PEER --fingerprint $DUET_PEER_FINGERPRINT "
-	}
-	r.until(ask+"status", "db runs without protection: host "+on+" hasn't answered since ")
-	after := r.until(ask+"agent db info", "boot id")
+	r.until("duet status", "db runs without protection: host "+on+" hasn't answered since ")
+	after := r.until("duet vm agent db info", "boot id")
 	if was, is := bootID.FindString(before), bootID.FindString(after); was != is {
 		r.t.Errorf("the guest has another %s, and had %s", is, was)
 	}
