@@ -82,7 +82,7 @@ func TestOtherHostIsGone(t *testing.T) {
 			t.Errorf("%s: %v, want %s...", action, err, want)
 		}
 	}
-	if err := c.Start(ctx, "db"); err == nil || !strings.HasSuffix(err.Error(), "; once you have seen that this host is off: duet force-start db") {
+	if err := c.Start(ctx, "db"); err == nil || !strings.HasSuffix(err.Error(), "; once you have seen that this host is off: duet vm force-start db a") {
 		t.Errorf("start names no way out: %v", err)
 	}
 }

@@ -164,10 +164,8 @@ func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) 
 		if d.restarting() {
 			return errApplying
 		}
-		next, err := s.Wanted().Patched(r.Patch)
-		if err == nil {
-			p, err = s.Plan(next, facts)
-		}
+		var err error
+		p, err = s.Plan(r.Patch, facts)
 		if errors.Is(err, hostset.ErrOnTrial) {
 			return api.Refusef(http.StatusConflict, api.ReasonBusy, "%v", err)
 		}
@@ -208,7 +206,7 @@ func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) 
 		return api.Settings{}, err
 	}
 	note := ""
-	if p.Changed.Has(hostset.Shared...) && !r.Alone && !p.Changed.Has("name") {
+	if p.Given.Has(hostset.Shared...) && !r.Alone && !p.Changed.Has("name") {
 		note = d.shareNow(ctx)
 	}
 	if problem, _ := d.problems(); vacant && (p.Stages() || problem != "") {

@@ -37,7 +37,7 @@ type identity struct {
 	cert         tls.Certificate // of the key
 	passwordPath string
 	// changeable are the credentials as of the last change of the settings.
-	changeable   atomic.Pointer[credentials]
+	changeable atomic.Pointer[credentials]
 }
 
 // credentials are the part of a host's identity that users can change.

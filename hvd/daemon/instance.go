@@ -107,7 +107,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 		Defined: func(ctx context.Context, v *volume.Volume, list []volume.Definition) {
 			hardware, kvm := d.kvm.state()
 			if d.onTrial() || d.restarting() { // so that the change can be undone at any time
-				kvm = "a change of this host's network or storage waits for its confirmation"
+				kvm = fleet.Unconfirmed
 			}
 			d.fleet.Follow(list, kvm, hardware.MemoryMiB)
 			tender.Tend(ctx, d.Jobs, v, list)

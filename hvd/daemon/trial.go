@@ -74,7 +74,7 @@ func (d *instance) publish() {
 	}
 	d.unfinished.Store(&lines)
 	d.trial.Store(d.store.OnTrial())
-	d.passwordChosen.Store(d.store.PasswordChosen())
+	d.passwordChosen.Store(d.store.Chosen)
 }
 
 func (d *instance) onTrial() bool { return d.trial.Load() }

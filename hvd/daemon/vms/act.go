@@ -219,7 +219,7 @@ func (s *Actions) unstartable(ctx context.Context, l looked, err *api.Error) err
 		return err
 	case api.IsUnseen:
 		return api.Refusef(http.StatusConflict, api.ReasonMayRunElsewhere,
-			"VM %s can't start here: %s; once you have seen that this host is off: duet force-start %s", v.Name, it, v.Name)
+			"VM %s can't start here: %s; once you have seen that this host is off: duet vm force-start %s %s", v.Name, it, v.Name, s.cfg.Host)
 	}
 	return api.Refusef(http.StatusConflict, err.Reason, "VM %s can't start here: %s", v.Name, it)
 }

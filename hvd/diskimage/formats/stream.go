@@ -91,8 +91,8 @@ func (im *Image) beginDisk(in io.Reader, head []byte, format diskimage.Format, s
 		return err
 	}
 	im.files = append(im.files, f)
-	if err := os.Remove(f.Name()); err != nil { // it is gone when the program ends, however that ends
-		return err
+	if os.Remove(f.Name()) != nil { // so it is gone however the program ends; Windows removes no open file
+		im.files = append(im.files, removal(f.Name()))
 	}
 	why := fmt.Sprintf("this kind of image can't be read in order: it goes into a temporary file in %s first (TMPDIR in the environment names another directory)", os.TempDir())
 	if err := spool(why, f, in); err != nil {
@@ -147,3 +147,8 @@ func (w *withoutFooter) Read(p []byte) (int, error) {
 	}
 	return n, nil
 }
+
+// removal removes a file when it is closed.
+type removal string
+
+func (r removal) Close() error { return os.Remove(string(r)) }

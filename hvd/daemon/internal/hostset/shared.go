@@ -83,7 +83,7 @@ func (s *Store) Adopt(theirs map[string]Entry, f Facts) (changed Values, errs er
 }
 
 func (s *Store) adopt(diff Values, versions map[string]Version, f Facts) (Values, error) {
-	p, err := s.Plan(s.Wanted().with(diff), f)
+	p, err := s.plan(s.Wanted().with(diff), f)
 	if err != nil {
 		return nil, err
 	}

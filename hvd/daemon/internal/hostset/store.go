@@ -23,6 +23,9 @@ type state struct {
 	// Undone are the paths of the last trial, if it was undone.
 	Undone []string `json:"undone,omitempty"`
 
+	// Chosen says that a user has set the password, which the console then doesn't show.
+	Chosen bool `json:"password_chosen,omitempty"`
+
 	Versions map[string]Version `json:"versions,omitempty"`
 	// Partner is the key of the host for which the volume's versions hold.
 	Partner string `json:"partner,omitempty"`
@@ -88,6 +91,8 @@ type Plan struct {
 	// Changed is the difference to Wanted. Live is the part of it that applies at once, and Staged
 	// all that waits for Apply afterwards.
 	Changed, Live, Staged Values
+	// Given is Changed with what was set to the value it has, which the partner may lack.
+	Given Values
 }
 
 // Stages reports whether the change leaves something for Apply that wasn't staged before.
@@ -96,8 +101,20 @@ func (p Plan) Stages() bool { return len(p.Staged) > 0 && len(p.Changed.without(
 // ErrOnTrial refuses a change that would have to be staged.
 var ErrOnTrial = errors.New("the last change of network or storage waits for its confirmation: confirm or undo it first")
 
-// Plan checks the settings that a host is to have, and changes nothing.
-func (s *Store) Plan(next Values, f Facts) (Plan, error) {
+// Plan checks a merge patch, and changes nothing.
+func (s *Store) Plan(patch []byte, f Facts) (Plan, error) {
+	next, err := s.Wanted().Patched(patch)
+	if err != nil {
+		return Plan{}, err
+	}
+	p, err := s.plan(next, f)
+	given, _ := Values{}.Patched(patch) // it was read just now
+	maps.Copy(given, p.Changed)
+	p.Given = given
+	return p, err
+}
+
+func (s *Store) plan(next Values, f Facts) (Plan, error) {
 	active := s.Active()
 	wanted := active.with(s.Staged)
 	f.DefaultName = s.name
@@ -122,8 +139,9 @@ func (s *Store) Commit(p Plan, t Terms, now time.Time) error {
 	if len(p.Changed.without(live...)) > 0 && !s.OnTrial() {
 		next.Staged, next.Terms, next.Undone = p.Staged, t, nil
 	}
+	next.Chosen = s.Chosen || p.Changed.Has(Password) || p.Given.Has(Password)
 	if !t.Alone && !t.Adopted { // the partner gets a change on trial when it is confirmed
-		next.Versions = s.bumped(p.Changed.filter(func(path string) bool { return !risky(p.Staged.only(field(path))) }), now)
+		next.Versions = s.bumped(p.Given.filter(func(path string) bool { return !risky(p.Staged.only(field(path))) }), now)
 	}
 	// The state goes first: a full disk then refuses the change before any of it applies.
 	before := s.state
@@ -202,9 +220,6 @@ func (s *Store) Undo() (paths []string, err error) {
 	return paths, s.save(s.state) // if this fails, the next start undoes it once more
 }
 
-// PasswordChosen reports whether a user has set the password, which the console then doesn't show.
-func (s *Store) PasswordChosen() bool { return s.Versions[Password] != Version{} }
-
 // Describe returns the settings without their secrets. With a plan, it tells them as if the plan
 // were committed.
 func (s *Store) Describe(p *Plan, now time.Time) api.Settings {
@@ -215,7 +230,7 @@ func (s *Store) Describe(p *Plan, now time.Time) api.Settings {
 	}
 	out.Fields = values.filter(func(path string) bool { return !slices.Contains(secrets, path) }).object()
 	for _, path := range values.Paths() {
-		if slices.Contains(secrets, path) && (path != Password || s.PasswordChosen() || slices.Contains(out.Changed, path)) {
+		if slices.Contains(secrets, path) && (path != Password || s.Chosen || slices.Contains(out.Changed, path)) {
 			out.Secrets = append(out.Secrets, path)
 		}
 	}

@@ -50,11 +50,7 @@ func open(t testing.TB, f Files, name string) *Store {
 }
 
 func (s *Store) set(patch string, f Facts) error {
-	next, err := s.Wanted().Patched([]byte(patch))
-	if err != nil {
-		return err
-	}
-	p, err := s.Plan(next, f)
+	p, err := s.Plan([]byte(patch), f)
 	if err != nil {
 		return err
 	}
@@ -189,8 +185,17 @@ func TestNewPartnerKeepsItsVolume(t *testing.T) {
 	a, b := open(t, newFiles(t, first), "a"), open(t, newFiles(t, `{}`), "b")
 	must(t, b.set(`{"volume": {"portal": "192.0.2.99", "target": "iqn.x"}, "password": "from host b", "update_key": "`+someKey+`"}`, facts), b.Meet("key of a"))
 	changed, err := a.Adopt(b.Entries(), facts)
-	if err != nil || !slices.Equal(changed.Paths(), []string{Password, UpdateKey}) || !a.PasswordChosen() {
+	if err != nil || !slices.Equal(changed.Paths(), []string{Password, UpdateKey}) || !a.Chosen {
 		t.Errorf("adopted %v, %v", changed, err)
+	}
+}
+
+func TestWhatThePartnerGets(t *testing.T) {
+	a, b := open(t, newFiles(t, `{"ntp": ["192.0.2.1"]}`), "a"), open(t, newFiles(t, `{}`), "b")
+	alone, err := a.Plan([]byte(`{"password": "only for a"}`), facts)
+	must(t, err, a.Commit(alone, Terms{Alone: true}, facts.Now), a.set(`{"ntp": ["192.0.2.1"]}`, facts))
+	if changed, err := b.Adopt(a.Entries(), facts); err != nil || !slices.Equal(changed.Paths(), []string{"ntp"}) || !a.Chosen || b.Chosen {
+		t.Errorf("adopted %v, %v; password chosen: %v and %v", changed, err, a.Chosen, b.Chosen)
 	}
 }
 
