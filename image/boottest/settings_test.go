@@ -46,12 +46,12 @@ func TestCutOffByASetting(t *testing.T) {
 	}
 	await("the image's key for updates", func(s api.Settings) bool { return strings.Contains(string(s.Fields), "update_key") })
 	for _, powerCut := range []bool{false, true} {
-		from := h.Log().Now()
+		from := h.Console().Now()
 		if _, err := c.ChangeSettings(ctx, []byte(`{"vlan": 42, "mtu": 9000}`), api.SettingsChange{}); err != nil {
 			t.Fatal(err)
 		}
 		limited, cancel := progress.Context(ctx, h.Watch)
-		_, err := h.WaitLog(limited, regexp.MustCompile(`br0 on eth0, VLAN 42`), from)
+		_, err := h.Machine().Wait(limited, regexp.MustCompile(`undone unless they are confirmed`), from)
 		cancel()
 		if powerCut {
 			err = errors.Join(err, h.Kill(), h.Boot())
