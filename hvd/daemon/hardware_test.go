@@ -121,7 +121,7 @@ func (x *importing) cd(t *testing.T, web string) {
 	for from, want := range map[string]string{"one.qcow2": "no image of a CD", "cut.iso": "download it again", "- <cut.iso": "download it again", "- </dev/null": "empty"} {
 		x.run(t, "duet vm cd db "+from, 1, want)
 	}
-	x.run(t, "duet disks db | grep cd2; duet vm db", 0, "ready, CD", "disk cd2")
+	x.run(t, "duet disk list db | grep cd2; duet vm db", 0, "ready, CD", "disk cd2")
 	x.run(t, "duet vm cd db --eject", 0, "disk cd2 deleted")
 	if v, err := x.c.VM(deadline(t), "db"); err != nil || v.CD != "" || len(*v.Disks) != 2 {
 		t.Errorf("%+v, %v", v, err)

@@ -142,7 +142,7 @@ func TestStartOrder(t *testing.T) {
 		return upkeep.Brief{Rules: rules, Others: map[string]upkeep.Other{"db": o}}
 	}
 	waiting := runsAs(api.VMState{Booting: true, Waits: &api.Wait{For: "db", Reason: api.ReasonPortSilent, Port: 5432, Seconds: 200}})
-	const line = "waits for its turn to start: port 5432 of db doesn't answer; it goes ahead within 4 minutes, or at once by duet start web"
+	const line = "waits for its turn to start: port 5432 of db doesn't answer; it goes ahead within 4 minutes, or at once by duet vm start web"
 	a.script(t, "web", waiting)
 	b.script(t, "db", runsAs(api.VMState{NotUpReason: api.ReasonPortSilent}))
 	a.briefed(t, "web", db(upkeep.Other{NotUp: api.ReasonPortSilent, Port: 5432}))
@@ -184,7 +184,7 @@ func TestRecordReachesPartner(t *testing.T) {
 	}
 	b.script(t, "web", api.VM{Role: "standby", Owner: api.OwnerNobody, Error: "it failed at boot 5 times in a row", ErrorReason: api.ReasonBootLoop})
 	b.briefed(t, "db", upkeep.Brief{Rules: rules, Record: &record})
-	a.says(t, ca, "web", api.IsBootLoop, "stays off: it failed at boot 5 times in a row; mend its system or its settings, then try again: duet start web")
+	a.says(t, ca, "web", api.IsBootLoop, "stays off: it failed at boot 5 times in a row; mend its system or its settings, then try again: duet vm start web")
 	a.script(t, "web", runsAs(api.VMState{Hung: &api.Hang{Since: time.Now(), RestartSeconds: 30}}))
 	b.says(t, cb, "web", api.IsHung, "hangs: it is restarted within 1 minute, as it has shown no sign of life")
 }

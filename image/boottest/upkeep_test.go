@@ -80,7 +80,7 @@ func (p *trial) told(t *testing.T, reason api.Reason, hosts ...string) (found []
 
 func (p *trial) failsAtBoot(t *testing.T) {
 	for _, host := range pairlab.Names {
-		if v := p.is(t, host, api.IsBootLoop); !strings.Contains(v.Line, "Kernel panic") || !strings.HasSuffix(v.Line, "duet start twin") {
+		if v := p.is(t, host, api.IsBootLoop); !strings.Contains(v.Line, "Kernel panic") || !strings.HasSuffix(v.Line, "duet vm start twin") {
 			t.Errorf("host %s names no cause, or no cure", host)
 		}
 	}

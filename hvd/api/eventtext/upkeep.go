@@ -9,11 +9,11 @@ import (
 var upkeep = []Sentence{
 	{
 		Reason: api.ReasonStartWaits, Importance: change, Text: "{vm} waits for its turn to start: {why}.",
-		Meaning: "Its settings say after which virtual machines it starts, and how long it waits for them.", Cure: "Nothing. To start it at once, choose Start, or say duet start {vm}.",
+		Meaning: "Its settings say after which virtual machines it starts, and how long it waits for them.", Cure: "Nothing. To start it at once, choose Start, or say duet vm start {vm}.",
 	},
 	{
 		Reason: api.ReasonStartsWithout, Cause: api.ReasonSwitchedOff, Importance: risk, Text: "{vm} starts without {other}, which is switched off.",
-		Cure: "If it needs that one, start it: duet start {other}.",
+		Cure: "If it needs that one, start it: duet vm start {other}.",
 	},
 	{
 		Reason: api.ReasonStartsWithout, Cause: api.ReasonNotFound, Importance: change, Text: "{vm} starts without {other}, which was deleted.",
@@ -39,7 +39,7 @@ var upkeep = []Sentence{
 	{
 		Reason: api.ReasonBootLoop, Importance: outage, Text: "{vm} stays off, after it failed at boot {n} times in a row: {why}.",
 		Meaning: "Neither host starts it by itself any more.",
-		Cure:    "Mend its system, or give it more memory or other kernel arguments. Then choose Start, or say duet start {vm}, and watch its console.",
+		Cure:    "Mend its system, or give it more memory or other kernel arguments. Then choose Start, or say duet vm start {vm}, and watch its console.",
 	},
 	{Reason: pair.ReasonStopping, Cause: api.ReasonBootLoop, Importance: detail, Text: "{vm} isn't started again."},
 }

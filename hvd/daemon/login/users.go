@@ -167,7 +167,7 @@ func (u *Users) Remove(name string) error { return u.removeAt(time.Now(), name) 
 func (u *Users) removeAt(now time.Time, name string) error {
 	return u.change(func(r roster) (roster, error) {
 		if !r.knows(tidy(name)) {
-			return r, api.Errorf(http.StatusNotFound, "there is no user %.40q; duet users lists them", name)
+			return r, api.Errorf(http.StatusNotFound, "there is no user %.40q; duet user list shows them", name)
 		}
 		return r.with(entry{Name: tidy(name), Added: now}), nil
 	})

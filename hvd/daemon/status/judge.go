@@ -113,7 +113,7 @@ func (v view) verdict() verdict {
 		d.is, d.why, d.since = stopping, "its system was told to shut down", nil
 	default:
 		d.is, d.since = deaf, pressed
-		d.why = fmt.Sprintf("switch it off (duet stop %s), as its system hasn't reacted to the power button", v.copy.Name)
+		d.why = fmt.Sprintf("switch it off (duet vm stop %s), as its system hasn't reacted to the power button", v.copy.Name)
 	}
 	return d
 }

@@ -12,9 +12,9 @@ func waits(vm string, w api.Wait) string {
 	case w.Reason == api.ReasonStartDelay:
 		return fmt.Sprintf("%s; it starts within %s", w.Why(), within(w.Seconds))
 	case w.Seconds > 0:
-		return fmt.Sprintf("%s; it goes ahead within %s, or at once by duet start %s", w.Why(), within(w.Seconds), vm)
+		return fmt.Sprintf("%s; it goes ahead within %s, or at once by duet vm start %s", w.Why(), within(w.Seconds), vm)
 	}
-	return fmt.Sprintf("%s; it goes ahead at once by duet start %s", w.Why(), vm)
+	return fmt.Sprintf("%s; it goes ahead at once by duet vm start %s", w.Why(), vm)
 }
 
 // hangs says what becomes of a guest that hangs. The time since when belongs behind it.
@@ -22,7 +22,7 @@ func hangs(vm string, h api.Hang) string {
 	if h.RestartSeconds > 0 {
 		return fmt.Sprintf("it is restarted within %s, as it has shown no sign of life", within(h.RestartSeconds))
 	}
-	return fmt.Sprintf("look at its console, then switch it off (duet stop %s) and start it, as it has shown no sign of life", vm)
+	return fmt.Sprintf("look at its console, then switch it off (duet vm stop %s) and start it, as it has shown no sign of life", vm)
 }
 
 // looped is why a VM is off that has had its tries; "" if it isn't.
@@ -30,7 +30,7 @@ func looped(c api.Copy) string {
 	if c.ErrorReason != api.ReasonBootLoop || c.Owner != api.OwnerNobody {
 		return ""
 	}
-	return fmt.Sprintf("%s; mend its system or its settings, then try again: duet start %s", c.Error, c.Name)
+	return fmt.Sprintf("%s; mend its system or its settings, then try again: duet vm start %s", c.Error, c.Name)
 }
 
 // within is a time in whole minutes, rounded up: a line that changed each second would be read out each second.

@@ -143,7 +143,7 @@ func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome
 func (s *Actions) cantStart(ctx context.Context, v *fleet.VM, why string) error {
 	supervise.Sleep(ctx, decidedAfter)
 	if now := s.look(ctx, v); now.Owner == api.OwnerThis {
-		why += fmt.Sprintf("; host %s tries again by itself, until duet stop %s", s.cfg.Host, v.Name)
+		why += fmt.Sprintf("; host %s tries again by itself, until duet vm stop %s", s.cfg.Host, v.Name)
 	}
 	return api.Refusef(http.StatusConflict, pair.ReasonGuestUnbootable, "VM %s can't start: %s", v.Name, why)
 }

@@ -312,7 +312,7 @@ func (s *Definitions) whileStopped(ctx context.Context, name, why string, write 
 	}
 	err := s.cfg.Disks.WhileStopped(ctx, name, write)
 	if e := (*api.Error)(nil); errors.As(err, &e) && e.Reason == api.ReasonNotStopped {
-		return api.Refusef(http.StatusConflict, e.Reason, "VM %s: %s. Stop it first: duet shutdown %s", name, why, name)
+		return api.Refusef(http.StatusConflict, e.Reason, "VM %s: %s. Stop it first: duet vm shutdown %s", name, why, name)
 	}
 	return err
 }
