@@ -187,10 +187,14 @@ func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) 
 		}
 		return out, nil
 	}
-	if p.Changed.Has("name") && d.link.Partner() != "" {
-		if _, err := link.Call[struct{}](ctx, d.link, callRename, p.Next.Text("name")); err != nil {
-			return api.Settings{}, err
+	tellName := func(name string) (err error) {
+		if p.Changed.Has("name") && d.link.Partner() != "" {
+			_, err = link.Call[struct{}](ctx, d.link, callRename, name)
 		}
+		return err
+	}
+	if err := tellName(p.Next.Text("name")); err != nil {
+		return api.Settings{}, err
 	}
 	terms := hostset.Terms{Alone: r.Alone, NeedsVolume: p.Next.Has("volume") && (p.Staged.Has("volume") || d.volume.State().Line == "ok")}
 	if err := withStore(d, func(s *hostset.Store) error {
@@ -203,13 +207,18 @@ func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) 
 		}
 		return err
 	}); err != nil {
-		return api.Settings{}, err
+		return api.Settings{}, errors.Join(err, tellName(d.name))
 	}
 	note := ""
 	if p.Given.Has(hostset.Shared...) && !r.Alone && !p.Changed.Has("name") {
 		note = d.shareNow(ctx)
 	}
-	if problem, _ := d.problems(); vacant && (p.Stages() || problem != "") {
+	problem, _ := d.problems()
+	damaged := strings.HasPrefix(problem, "host.json") && len(p.Changed) > 0
+	if damaged {
+		note = "host.json was damaged. It is kept as host.json.damaged: set again what else it had"
+	}
+	if vacant && (p.Stages() || damaged) {
 		d.restartSoon()
 	}
 	out := d.described(nil, note)
@@ -225,7 +234,9 @@ func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant bool) error
 	}
 	renamed := p.Changed.Has("name")
 	switch {
-	case renamed && !vacant:
+	case (p.Stages() || p.Changed.Has("ups")) && d.updateOnTrial(ctx): // the release before may know neither
+		return api.Refusef(http.StatusConflict, api.ReasonBusy, "an update of this host is on trial: try again when that is over")
+	case renamed && (!vacant || len(d.fleet.List()) > 0 && !d.drained()):
 		return api.Refusef(http.StatusConflict, api.ReasonBusy, "VMs know their hosts by name, so they must leave before it changes: duet host drain %s", d.name)
 	case cfg.Volume == nil || !p.Changed.Has("volume") && !(renamed && d.volume.State().Line == "ok"):
 		return nil
@@ -245,6 +256,13 @@ func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant bool) error
 		return api.Refusef(http.StatusConflict, api.ReasonInvalid, "nothing is changed, as the host couldn't use the volume: %v", err)
 	}
 	return nil
+}
+
+func (d *instance) updateOnTrial(ctx context.Context) bool {
+	host := service.Dial(d.opt.Services)
+	defer host.Close()
+	u, err := host.Update(ctx)
+	return err == nil && u.Phase == api.UpdateTrial
 }
 
 // changed makes the live settings count. The store is locked.

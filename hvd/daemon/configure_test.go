@@ -254,6 +254,31 @@ func TestChangeWaitsForVMsToLeave(t *testing.T) {
 	}
 }
 
+func TestRestartSparesAVMThatHasCome(t *testing.T) {
+	a, _ := configurable(t)
+	if _, err := define.Create(t.Context(), a.format(t), definition("db", 64)); err != nil {
+		t.Fatal(err)
+	}
+	a.opt.Command = func(c Child) (string, []string) { return os.Args[0], []string{"fake-vm", c.Name, c.RunDir, "standby"} }
+	open := a.opt.Open
+	a.opt.Open = func(ctx context.Context, l storage.Login) (storage.Store, error) {
+		if l.Aside { // while the change is checked
+			_ = os.WriteFile(filepath.Join(a.opt.RunDir, "db", "live"), nil, 0o600)
+		}
+		return open(ctx, l)
+	}
+	a.start(t)
+	c := a.awaitSettings(t, "s3cret", "the API", has(""))
+	a.eventually(t, "db has a process", func() bool { vm, err := c.VM(t.Context(), "db"); return err == nil && vm.Role == "standby" })
+	change(t, c, "", `{"volume": {"portal": "192.0.2.2"}}`)
+	a.awaitSettings(t, "s3cret", "the change is staged, or applied", func(s api.Settings) bool {
+		return s.Restart != nil || strings.Contains(string(a.config(t)), "192.0.2.2")
+	})
+	if vm, err := c.VM(t.Context(), "db"); err != nil || !vm.Live || a.count("API key fingerprint") != 1 {
+		t.Errorf("the daemon has restarted under db: %+v, %v", vm, err)
+	}
+}
+
 func TestPartnerLearnsTheNewName(t *testing.T) {
 	a, b := configurable(t)
 	a.format(t)

@@ -54,12 +54,12 @@ type instance struct {
 	*vms.Definitions
 	*vms.Actions
 	*pairer
-	health      health
-	power       *power
-	restart     chan struct{} // closed when another instance is to apply the staged settings
-	restartOnce sync.Once
-	visiting    sync.Mutex                    // see visit
-	beside      atomic.Pointer[[]api.Finding] // by the programs beside the daemon
+	health        health
+	power         *power
+	restart       chan struct{} // see restartSoon
+	restartWanted atomic.Bool
+	visiting      sync.Mutex                    // see visit
+	beside        atomic.Pointer[[]api.Finding] // by the programs beside the daemon
 }
 
 // lasting is what outlives an instance, so that a change of the settings logs nobody out.
@@ -75,7 +75,7 @@ type lasting struct {
 }
 
 func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, error) {
-	d := &instance{opt: o, lasting: kept, restart: make(chan struct{})}
+	d := &instance{opt: o, lasting: kept, restart: make(chan struct{}, 1)}
 	log := func(line string) { o.Log(api.OneLine(line)) }
 	d.loadKey(o, log)
 	undone := d.applyStaged(log)

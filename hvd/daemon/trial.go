@@ -72,6 +72,9 @@ func (d *instance) publish() {
 	if d.store.OnTrial() {
 		lines = append(lines, "changes of "+strings.Join(d.store.Old.Paths(), ", ")+" are undone unless they are confirmed: duet host confirm")
 	}
+	if d.store.Missed {
+		lines = append(lines, "the partner's change of the volume was undone on this host: set it here again, by duet host set")
+	}
 	d.unfinished.Store(&lines)
 	d.trial.Store(d.store.OnTrial())
 	d.passwordChosen.Store(d.store.Chosen)
@@ -79,17 +82,14 @@ func (d *instance) publish() {
 
 func (d *instance) onTrial() bool { return d.trial.Load() }
 
-// restartSoon has another instance take this one's place.
-func (d *instance) restartSoon() { d.restartOnce.Do(func() { close(d.restart) }) }
-
-func (d *instance) restarting() bool {
-	select {
-	case <-d.restart:
-		return true
-	default:
-		return false
+// restartSoon has another instance take this one's place, unless a VM has come meanwhile.
+func (d *instance) restartSoon() {
+	if !d.restartWanted.Swap(true) {
+		d.restart <- struct{}{}
 	}
 }
+
+func (d *instance) restarting() bool { return d.restartWanted.Load() }
 
 // keepSettings ends a trial whose time is over, and ends the instance when it is to restart.
 func (d *instance) keepSettings(ctx context.Context, end func()) {
@@ -100,9 +100,11 @@ func (d *instance) keepSettings(ctx context.Context, end func()) {
 		case <-ctx.Done():
 			return
 		case <-d.restart:
-			supervise.Sleep(ctx, answerGrace)
-			end()
-			return
+			if supervise.Sleep(ctx, answerGrace); d.vacant(ctx) {
+				end()
+				return
+			}
+			d.restartWanted.Store(false) // the change stays staged
 		case <-tick.C:
 		}
 		switch {

@@ -156,6 +156,9 @@ func NetworkID(path string) (id string, read bool) {
 	if read = c != nil; !read {
 		c = &Config{}
 	}
+	if len(c.Storage) == 0 {
+		c.Storage = nil // [] says the same
+	}
 	b, _ := json.Marshal([]any{c.Management, c.Direct, c.Bond, c.VLAN, c.MTU, c.Static, c.Storage}) // plain values
 	return string(b), read
 }

@@ -37,25 +37,38 @@ func readText(path string) string {
 	return string(b)
 }
 
-// written returns what host.json itself has. The error says that it can't be parsed.
-func (f Files) written() (Values, error) {
+// reservePath has the host.json from before a trial. Renaming it needs no room on the disk.
+func (f Files) reservePath() string { return filepath.Join(filepath.Dir(f.Config), ".host.json.undo") }
+
+// written returns what host.json itself has, or its text if that can't be parsed.
+func (f Files) written() (v Values, damaged []byte, err error) {
 	b, err := os.ReadFile(f.Config)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Values{}, nil
+		return nil, nil, nil
 	}
-	cfg, parseErr := hostcfg.Parse(b)
-	if err = errors.Join(err, parseErr); err != nil {
-		return Values{}, err
+	if cfg, parseErr := hostcfg.Parse(b); parseErr == nil {
+		return valuesOf(cfg), nil, err
 	}
-	return valuesOf(cfg), nil
+	return nil, b, err
+}
+
+// render returns host.json with the fields of next that diff names.
+func render(written, next, diff Values) []byte {
+	fields := []string{"name"} // a host without one doesn't log in to the volume
+	for path := range diff {
+		fields = append(fields, field(path))
+	}
+	return append(written.without(fields...).with(next.only(fields...)).object(), '\n')
 }
 
 // read returns the settings in effect, with what pairing added.
 func (f Files) read() Values {
 	v := Values{}
 	if cfg, err := hostcfg.Load(f.Config); err == nil {
-		written, _ := f.written()
+		written, _, _ := f.written()
 		v = valuesOf(cfg).with(written.only("direct")) // Load turns a hardware address into a name
+	} else if p, _ := hostcfg.LoadPairing(hostcfg.PairingPath(f.Config)); p != nil {
+		v = valuesOf(&hostcfg.Config{Name: p.Name, Peer: p.Peer, Volume: p.Volume})
 	}
 	v.setText(Password, strings.TrimSpace(readText(f.Password)))
 	v.setText(UpdateKey, strings.TrimSpace(readText(hostcfg.UpdateKeyPath(f.Config))))
@@ -81,17 +94,14 @@ func (f Files) store(next, diff Values) error {
 	if diff = diff.without(ownFiles...); len(diff) == 0 {
 		return nil
 	}
-	fields := []string{"name"} // a host without one doesn't log in to the volume
-	for path := range diff {
-		fields = append(fields, field(path))
+	written, damaged, err := f.written()
+	if err == nil && len(damaged) > 0 {
+		err = f.write(f.Config+".damaged", damaged)
 	}
-	written, err := f.written()
+	if err == nil {
+		err = f.write(f.Config, render(written, next, diff))
+	}
 	if err != nil {
-		if err := f.write(f.Config+".damaged", []byte(readText(f.Config))); err != nil {
-			return err
-		}
-	}
-	if err := f.write(f.Config, append(written.without(fields...).with(next.only(fields...)).object(), '\n')); err != nil {
 		return err
 	}
 	return f.storePairing(next, diff)

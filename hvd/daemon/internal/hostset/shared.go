@@ -91,7 +91,7 @@ func (s *Store) adopt(diff Values, versions map[string]Version, f Facts) (Values
 	if stages && len(s.Staged) > 0 && !s.Adopted && risky(s.Staged) {
 		return nil, errors.New("a change of network or storage waits for the host's restart")
 	}
-	if err := s.Commit(p, Terms{NeedsVolume: true, Adopted: true}, f.Now); err != nil {
+	if err := s.Commit(p, Terms{NeedsVolume: p.Next.Has("volume"), Adopted: true}, f.Now); err != nil {
 		return nil, err
 	}
 	next := s.state

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +23,8 @@ type state struct {
 	Terms
 	// Undone are the paths of the last trial, if it was undone.
 	Undone []string `json:"undone,omitempty"`
+	// Missed says that this host lacks the partner's change of the volume, which was undone here.
+	Missed bool `json:"missed,omitempty"`
 
 	// Chosen says that a user has set the password, which the console then doesn't show.
 	Chosen bool `json:"password_chosen,omitempty"`
@@ -138,18 +141,22 @@ func (s *Store) Commit(p Plan, t Terms, now time.Time) error {
 	next := s.state
 	if len(p.Changed.without(live...)) > 0 && !s.OnTrial() {
 		next.Staged, next.Terms, next.Undone = p.Staged, t, nil
+		if s.Staged.Has("volume") && !t.Adopted { // what was private, or came from the partner, stays here
+			next.Alone = s.Alone || s.Adopted || t.Alone && p.Changed.Has("volume")
+		}
 	}
+	next.Missed = s.Missed && !p.Given.Has("volume") && !p.Changed.Has("volume")
 	next.Chosen = s.Chosen || p.Changed.Has(Password) || p.Given.Has(Password)
 	if !t.Alone && !t.Adopted { // the partner gets a change on trial when it is confirmed
 		next.Versions = s.bumped(p.Given.filter(func(path string) bool { return !risky(p.Staged.only(field(path))) }), now)
 	}
 	// The state goes first: a full disk then refuses the change before any of it applies.
-	before := s.state
+	before, active := s.state, s.Active()
 	if err := s.save(next); err != nil {
 		return err
 	}
-	if err := s.files.store(s.Active().with(p.Live), p.Live); err != nil {
-		return errors.Join(err, s.save(before))
+	if err := s.files.store(active.with(p.Live), p.Live); err != nil {
+		return errors.Join(err, s.files.store(active, s.Active().to(active)), s.save(before))
 	}
 	return nil
 }
@@ -168,7 +175,14 @@ func (s *Store) Apply() error {
 	next := s.state
 	if risky(staged) {
 		next.Old = riskyPart(active.with(staged).to(active))
-		if err := s.save(next); err != nil {
+		written, _, err := s.files.written()
+		if err == nil {
+			err = s.files.write(s.files.reservePath(), render(written, active, staged))
+		}
+		if err == nil {
+			err = s.save(next)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -206,15 +220,19 @@ func (s *Store) Confirm(now time.Time) error {
 		return err
 	}
 	s.deadline = time.Time{}
+	_ = os.Remove(s.files.reservePath()) // the next trial replaces it anyway
 	return nil
 }
 
 // Undo restores the values from before the trial, and drops the staged ones that would go on trial.
 func (s *Store) Undo() (paths []string, err error) {
 	paths = s.Old.Paths()
-	if err := s.files.store(s.Active().with(s.Old), s.Old); err != nil {
+	active := s.Active()
+	old := active.with(s.Old)
+	if err := s.files.store(old, active.to(old)); err != nil && os.Rename(s.files.reservePath(), s.files.Config) != nil {
 		return nil, fmt.Errorf("undo the change of %s: %w", strings.Join(paths, ", "), err)
 	}
+	s.Missed = s.Missed || s.Adopted && (s.Old.Has("volume") || s.Staged.Has("volume"))
 	s.Staged = s.Staged.without(network...).without("volume")
 	s.Old, s.Terms, s.Undone, s.deadline = nil, Terms{}, paths, time.Time{}
 	return paths, s.save(s.state) // if this fails, the next start undoes it once more

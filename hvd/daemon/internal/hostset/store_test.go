@@ -199,10 +199,63 @@ func TestWhatThePartnerGets(t *testing.T) {
 	}
 }
 
+func TestFullDisk(t *testing.T) {
+	f, full := newFiles(t, first), ""
+	write := f.Write
+	f.Write = func(path string, b []byte) error {
+		if full != "" && strings.HasSuffix(path, full) {
+			return errors.New("no space left")
+		}
+		return write(path, b)
+	}
+	must(t, write(f.Password, []byte("the old one")))
+	s := open(t, f, "a")
+	old := s.Active()
+	if full = "host.json"; s.set(`{"password": "the new one", "ntp": ["192.0.2.1"]}`, facts) == nil || !maps.Equal(s.Active(), old) {
+		t.Errorf("half of a change is left: %v", old.to(s.Active()))
+	}
+	full = ""
+	must(t, s.set(`{"vlan": 4}`, facts), s.Apply())
+	full = ".json"
+	for range 2 { // the second time, the state still has the trial
+		if s, _, _ = Open(f, "a"); s.OnTrial() || !maps.Equal(s.Active(), old) {
+			t.Errorf("the trial isn't undone: %v", old.to(s.Active()))
+		}
+	}
+}
+
+// netcfg takes all links down when the network's ID changes.
+func TestLiveChangeLeavesTheNetwork(t *testing.T) {
+	for _, config := range []string{`{"storage": []}`, `{"direct": " 52:54:00:AA:00:02", "static": {"address": "192.0.2.10/24", "dns": []}}`} {
+		f := newFiles(t, config)
+		before, _ := hostcfg.NetworkID(f.Config)
+		must(t, open(t, f, "a").set(`{"ntp": ["192.0.2.1"]}`, facts))
+		if after, _ := hostcfg.NetworkID(f.Config); after != before {
+			t.Errorf("%s became %s", before, after)
+		}
+	}
+}
+
+func TestPrivateVolumeStaysPrivate(t *testing.T) {
+	a, b := open(t, newFiles(t, first), "a"), open(t, newFiles(t, first), "b")
+	private, err := a.Plan([]byte(`{"volume": {"secret": "only for a"}}`), facts)
+	must(t, err, a.Commit(private, Terms{Alone: true}, facts.Now), a.set(`{"mtu": 9000}`, facts), a.Apply(), a.Confirm(facts.Now))
+	if changed, err := b.Adopt(a.Entries(), facts); err != nil || len(changed) > 0 {
+		t.Errorf("adopted %v, %v", changed, err)
+	}
+	must(t, a.set(`{"volume": {"lun": 1}}`, facts), a.Apply(), a.Confirm(facts.Now))
+	_, err = b.Adopt(a.Entries(), facts)
+	must(t, err, b.Apply())
+	if _, err := b.Undo(); err != nil || !b.Missed {
+		t.Errorf("nothing tells that b lacks the change: %v", err)
+	}
+}
+
 func TestDamagedFileIsKept(t *testing.T) {
 	f := newFiles(t, `{"name": `)
-	must(t, open(t, f, "a").set(`{"ntp": ["192.0.2.1"]}`, facts))
-	if cfg, err := hostcfg.Load(f.Config); err != nil || cfg.Name != "a" || readText(f.Config+".damaged") != `{"name": ` {
+	paired := hostcfg.Pairing{Name: "a", Peer: &hostcfg.Peer{Name: "b", Key: someKey}}
+	must(t, paired.Store(hostcfg.PairingPath(f.Config)), open(t, f, "duet-123456").set(`{"volume": {"portal": "192.0.2.1", "target": "iqn.x"}}`, facts))
+	if cfg, err := hostcfg.Load(f.Config); err != nil || cfg.Name != "a" || cfg.Peer == nil || readText(f.Config+".damaged") != `{"name": ` {
 		t.Errorf("got %+v, %v", cfg, err)
 	}
 }
