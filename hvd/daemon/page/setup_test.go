@@ -82,6 +82,8 @@ func TestFirstStart(t *testing.T) {
 	b.poll("no way to use it", `() => !/Format|Use /.test(document.querySelector('#setup').innerText)`)
 	b.press(".units li:nth-child(2)", "Check")
 	b.see("#setup", "a power cut at the target may lose writes")
+	b.press("#setup", "Full report")
+	b.see("#setup details .findings", "1 TiB")
 	look("storage")
 	b.press("#setup", "Format …")
 	b.press("dialog", "Format") // without the tick

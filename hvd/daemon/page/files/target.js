@@ -76,7 +76,11 @@ function reportOf(volume, { rows, verdict, ok, content }, use) {
   const row = (/** @type {ReportRow} */ r) => el('li', { 'data-grade': r.trouble ? 'missing' : 'ok' },
     el('span', { class: 'sign', role: 'img', 'aria-label': r.trouble ? 'problem' : 'ok' }), el('b', {}, r.name),
     el('span', {}, r.value, r.trouble && el('span', { class: 'trouble' }, ` – ${r.trouble}`)));
-  const parts = [el('h4', {}, `Check of ${unit}`), el('ul', { class: 'findings' }, ...(rows ?? []).map(row)), el('p', {}, sentence(capital(verdict)))];
+  const table = (/** @type {ReportRow[]} */ some) => el('ul', { class: 'findings' }, ...some.map(row));
+  // The row "volume" says that a unit isn't Duet's, which is no problem of an empty one.
+  const problems = (rows ?? []).filter((r) => r.trouble && (r.name !== 'volume' || content === 'duet'));
+  const parts = [el('h4', {}, `Check of ${unit}`), table(problems), el('details', {}, el('summary', {}, 'Full report'), table(rows ?? [])),
+    el('p', {}, content === 'empty' ? `The unit is empty, and the check found ${problems.length > 0 ? 'these problems' : 'no problem'}.` : sentence(capital(verdict)))];
   if (content === 'empty') {
     return [...parts, el('p', { class: 'buttons' }, el('button', { class: 'main', onclick: () => format(unit, volume, use) }, 'Format …'))];
   }
