@@ -32,7 +32,7 @@ func TestEveryField(t *testing.T) {
 		t.Fatalf("only %d fields: %q", len(all), all)
 	}
 	for _, path := range all {
-		refused := 0
+		refused, secret := 0, strings.Contains(path, "secret") || path == "token" || path == "ups.password"
 		for _, value := range []string{"4711.5", "true", `{"a": 1}`, `[[1]]`, strange, `"192.0.2.1:99999"`} {
 			text := value
 			parts := strings.Split(path, ".")
@@ -50,10 +50,10 @@ func TestEveryField(t *testing.T) {
 				t.Errorf("%s: %s doesn't name the field", text, line)
 			}
 			if typed && !strings.Contains(line, "true or false") && !strings.Contains(line, "for example") && !strings.Contains(line, "look like") &&
-				!strings.Contains(line, "in braces") && !strings.Contains(line, "in brackets") && !strings.Contains(path, "secret") && path != "token" && !strings.Contains(line, "no such field") {
+				!strings.Contains(line, "in braces") && !strings.Contains(line, "in brackets") && !secret && !strings.Contains(line, "no such field") {
 				t.Errorf("%s: %s has no example", text, line)
 			}
-			if (strings.Contains(path, "secret") || path == "token") && (strings.Contains(line, "strange") || strings.Contains(line, "4711")) {
+			if secret && (strings.Contains(line, "strange") || strings.Contains(line, "4711")) {
 				t.Errorf("%s: %s tells the secret", text, line)
 			}
 		}
