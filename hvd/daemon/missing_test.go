@@ -35,7 +35,7 @@ func TestWhatIsMissing(t *testing.T) {
 	portal := closedPort(t)
 	for _, c := range []missing{
 		{
-			name: "host.json", reason: api.ReasonBadSettings, line: "no host.json: write ",
+			name: "host.json", reason: api.ReasonBadSettings, line: "no host.json: this host isn't set up yet",
 			state: func(h api.Host) string { return h.Trouble },
 		},
 		{

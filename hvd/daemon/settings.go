@@ -37,7 +37,7 @@ func readSettings(path string) *settings {
 		s.cfg, s.problem = &hostcfg.Config{}, "host.json: "+api.OneLine(err.Error())
 	} else if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) && s.cfg.Peer == nil {
 		s.missing = true
-		s.problem = noConfig + "write " + path + " with this host's name, peer, volume and token, or pair it with a host that has one"
+		s.problem = noConfig + "this host isn't set up yet: open its web UI, or use duet login"
 	}
 	if _, err := hostcfg.LoadPairing(hostcfg.PairingPath(path)); err != nil {
 		s.pairing = "the file about this host's partner is damaged: " + api.OneLine(err.Error()) + "; pair the hosts again: duet host pair"

@@ -23,7 +23,10 @@ type kept struct {
 // text is what the user gets to read. Lines with two more blanks are commands, to be pasted as they are.
 func (k kept) text() string {
 	host, port, _ := strings.Cut(k.redis, ":")
-	duet := source.Run("appliance/duet")
+	duet := "go run ./appliance/duet"
+	if tree, _ := source.Find("."); tree.Installed != "" { // PACKAGE@VERSION would need the repository again
+		duet = fmt.Sprintf("go run -C %q ./appliance/duet", tree.Dir)
+	}
 	return fmt.Sprintf(`
 The pair and the load go on until Ctrl-C. Commands for another terminal, in the directory of this project:
 
