@@ -166,7 +166,16 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 		}
 		s.Restart, applies, limit = nil, true, bootLimit
 	}
-	if applies && confirm && s.Unconfirmed != nil && slices.ContainsFunc(changed, func(f string) bool { return slices.Contains(s.Unconfirmed.Fields, f) }) {
+	onTrial := s.Unconfirmed != nil && slices.ContainsFunc(changed, func(f string) bool { return slices.Contains(s.Unconfirmed.Fields, f) })
+	where := "on host " + s.Host
+	if !how.Alone && s.Note == "" && !slices.ContainsFunc(changed, func(path string) bool {
+		field, _, _ := strings.Cut(path, ".")
+		return !slices.Contains(s.Shared, field)
+	}) {
+		where = "for the pair"
+	}
+	// A new name needs no confirmation, but the next command needs the host to be back.
+	if applies && (onTrial && confirm || !onTrial && slices.Contains(changed, "name")) {
 		if s, err = bounded(ctx, limit, func(ctx context.Context) (api.Settings, error) { return e.confirmWhenReached(ctx, s.Host) }); err != nil {
 			return err
 		}
@@ -174,7 +183,7 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 			e.note("%s", s.Note)
 		}
 	}
-	line := "changed on host " + s.Host + ": " + strings.Join(changed, ", ")
+	line := "changed " + where + ": " + strings.Join(changed, ", ")
 	switch s.Changed = changed; {
 	case e.json:
 		return e.print(s)
@@ -225,9 +234,9 @@ func (t *target) expect(s api.Settings, patch []byte) {
 func (e env) confirmWhenReached(ctx context.Context, host string) (api.Settings, error) {
 	p := e.watch("host " + host)
 	defer p.end()
+	m, exists, _ := e.target.lookUp(ctx, host) // once: its name may change
 	for {
 		s, err := bounded(ctx, 2*hostLimit, func(ctx context.Context) (api.Settings, error) {
-			m, exists, _ := e.target.lookUp(ctx, host)
 			if m == nil && exists {
 				return e.client.ConfirmSettings(ctx, host)
 			}
@@ -235,12 +244,16 @@ func (e env) confirmWhenReached(ctx context.Context, host string) (api.Settings,
 			if err != nil {
 				return api.Settings{}, err
 			}
-			return c.client.ConfirmSettings(ctx, host)
+			s, err := c.client.ConfirmSettings(ctx, "")
+			if err == nil {
+				_, _ = e.target.race(ctx, c.host, false) // the login learns a new name
+			}
+			return s, err
 		})
 		if refused := (*api.Error)(nil); err == nil || errors.As(err, &refused) && refused.Reason == api.ReasonSettingsUndone {
 			return s, err
 		}
-		p.say("waiting until it is back with the new settings")
+		p.say("waiting until it is back with the new settings; duet host undo " + host + " goes back")
 		select {
 		case <-ctx.Done():
 			return s, fmt.Errorf("the change isn't confirmed, so host %s undoes it, unless you confirm it in time by another way: %w", host, err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -32,8 +33,14 @@ func (e env) parseSettings(ctx context.Context, words []string) ([]byte, error) 
 			text, err = e.askSecret(ctx, path)
 		case !given || path == "":
 			err = e.misuse("%.60q is neither a host nor FIELD=VALUE, such as vlan=42", word)
-		case strings.HasPrefix(text, "@"):
-			text, err = readText(text[1:])
+		case slices.Contains([]string{"address", "address6", "dns", "gateway", "gateway6"}, path):
+			err = e.misuse("%s is called static.%[1]s", path)
+		case strings.HasPrefix(path, "storage."):
+			err = e.misuse("storage is a list of ports, each with its address unless DHCP gives it: storage=eth2=198.51.100.10/24,eth3")
+		case path == "syslog.fingerprint": // openssl prints "sha256 Fingerprint=" before it
+			text = text[strings.LastIndexByte(text, '=')+1:]
+		case strings.HasPrefix(text, "@"), (path == "certificate" || path == "update_key") && isFile(text):
+			text, err = readText(strings.TrimPrefix(text, "@"))
 			text = strings.TrimSpace(text)
 		}
 		if err != nil {
@@ -57,6 +64,11 @@ func (e env) parseSettings(ctx context.Context, words []string) ([]byte, error) 
 		to[name] = value
 	}
 	return json.Marshal(patch)
+}
+
+func isFile(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
 }
 
 // askSecret reads a new secret. A person types it twice.

@@ -153,6 +153,9 @@ func checkUnit(ctx context.Context, e env) error {
 		return err
 	}
 	check, err := e.client.CheckUnit(ctx, u.text())
+	if check.OK && check.Content == api.ContentEmpty && !e.json {
+		check.Verdict += "; it is empty, and duet volume format is the next step"
+	}
 	return e.tellReport(check.Report, check, err)
 }
 

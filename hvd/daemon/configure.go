@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -141,8 +142,8 @@ func (d *instance) ports() []api.NetworkPort {
 
 func (d *instance) checkFacts() hostset.Facts {
 	f := hostset.Facts{Now: time.Now(), Ports: d.ports()}
-	if link := d.link.State(); link.Up() && link.Partner != nil {
-		f.Taken = link.Partner.Addresses
+	if peer := d.config().Peer; peer != nil { // also of a partner that is off
+		f.Taken = hostcfg.PartnerStation(d.opt.Config, peer).Addresses
 	}
 	return f
 }

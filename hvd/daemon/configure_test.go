@@ -125,6 +125,7 @@ func TestWrongSettingsChangeNothing(t *testing.T) {
 	a.start(t)
 	b.start(t)
 	c, before := a.awaitReady(t, "s3cret"), string(a.config(t))
+	a.eventually(t, "a knows b's address", func() bool { s, err := c.Status(t.Context()); return err == nil && s.Partner != nil })
 	for patch, want := range map[string]string{
 		`{"ntp": ["192.0.2.1"], "vlan": 5000}`:                           "vlan 5000 is not between",
 		`{"password": "long enough", "volume": {"portal": "192.0.2.3"}}`: "connection refused",
@@ -367,7 +368,7 @@ func TestFirstVolume(t *testing.T) {
 		if err := other.Write(ctx, 3, block); err != nil {
 			t.Fatal(err)
 		}
-		if check, err := c.CheckUnit(ctx, unit); err != nil || check.Content != want {
+		if check, err := c.CheckUnit(ctx, unit); err != nil || check.Content != want || check.OK != (want == api.ContentEmpty) {
 			t.Errorf("got %q, %v; want %s", check.Content, err, want)
 		}
 		if check, err := c.FormatUnit(ctx, unit); (err == nil && check.Content == api.ContentDuet) != (want == api.ContentEmpty) {

@@ -197,6 +197,9 @@ func (p *pairer) pair(ctx context.Context, text string) error {
 	if err != nil {
 		return api.Errorf(http.StatusBadRequest, "%v", err)
 	}
+	if code == p.host.State().Code { // a wrong try would void the other host's
+		return api.Errorf(http.StatusBadRequest, "that is the code of host %s itself: type the one on the other host's screen", p.name)
+	}
 	if _, err := p.host.Join(ctx, code); err != nil {
 		return api.Refusef(http.StatusConflict, api.ReasonPairingUnfinished, "%v", err)
 	}

@@ -85,17 +85,16 @@ func (d *instance) checkUnit(ctx context.Context, text []byte, format bool) (che
 				return api.Refusef(http.StatusConflict, api.ReasonInvalid, "%v", err)
 			}
 		}
-		if check.Report, err = new(survey.Surveyor).Report(ctx, b, hosts); err != nil {
-			return err
-		}
+		var foreign error
 		check.Content = api.ContentDuet
 		if _, err := volume.Open(ctx, b); errors.Is(err, volume.ErrNotDuet) {
-			check.Content = api.ContentEmpty
-			if err := volume.Vacant(ctx, b); err != nil {
-				check.Content, check.Verdict = api.ContentForeign, api.OneLine(err.Error())
-			}
+			check.Content, foreign = api.ContentEmpty, volume.Vacant(ctx, b)
 		}
-		return nil
+		surveyor := survey.Surveyor{Empty: check.Content == api.ContentEmpty && foreign == nil}
+		if check.Report, err = surveyor.Report(ctx, b, hosts); foreign != nil {
+			check.Content, check.Verdict = api.ContentForeign, api.OneLine(foreign.Error())
+		}
+		return err
 	})
 	return check, err
 }

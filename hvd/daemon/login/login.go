@@ -40,7 +40,7 @@ const (
 
 // Errors of Enter, for people.
 var (
-	ErrWrong = errors.New("wrong password: the host showed it on its screen at its first boot, and keeps it in /perm/gokr-pw.txt")
+	ErrWrong = errors.New("wrong password: it is the one that was set last, or else the one that the host showed on its screen at its first boot")
 	ErrNone  = errors.New("this host has no password, so nobody can log in: restart it, and it makes one and shows it on its screen")
 )
 

@@ -193,6 +193,10 @@ func (f Findings) writers(t *table) {
 
 func (f Findings) metadata(t *table) {
 	h := f.Health
+	if f.Empty {
+		t.row("volume", "empty")
+		return
+	}
 	if h == nil {
 		line := "can't be read"
 		if f.HealthErr != nil {

@@ -47,6 +47,8 @@ type Findings struct {
 	// Health is nil where HealthErr says that the volume isn't Duet's, or can't be read.
 	Health    *volume.Health
 	HealthErr error
+	// Empty says that a unit which isn't Duet's can be formatted, so that this is no trouble.
+	Empty bool
 	// VMs are those that are defined, with what is wrong with their blocks and disks.
 	VMs []VM
 }

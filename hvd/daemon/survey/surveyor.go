@@ -62,6 +62,9 @@ func (t *tried) ask(ctx context.Context, try func(ctx context.Context) []iscsi.T
 
 // Surveyor looks at the volume whenever somebody asks, and remembers for a while how logins went. Its methods may be called concurrently.
 type Surveyor struct {
+	// Empty is Findings.Empty.
+	Empty bool
+
 	admitted admitted
 	tried    tried
 }
@@ -79,5 +82,6 @@ func (y *Surveyor) Report(ctx context.Context, b volume.Blocks, hosts []string) 
 			return y.admitted.ask(name, func() (bool, error) { return s.Admits(ctx, name) })
 		})
 	}
+	f.Empty = y.Empty
 	return f.Report(), nil
 }

@@ -16,7 +16,7 @@ func TestCLISettings(t *testing.T) {
 			t.Errorf("duet %s lacks %q", line, want)
 		}
 	}
-	says(0, "host set ntp=192.0.2.1 password <<< a new password\n", "ntp, password")
+	says(0, "host set ntp=192.0.2.1 password <<< a new password\n", "changed for the pair: ntp, password")
 	says(0, "host set b", "192.0.2.1")
 	says(2, "host set mtu=1400", "")
 	says(1, "host set b mtu=14", "")
@@ -29,7 +29,8 @@ func TestCLISettings(t *testing.T) {
 	if s, err := pair.API("b").Settings(ctx, ""); err != nil || s.Unconfirmed != nil || !strings.Contains(string(s.Fields), "1400") {
 		t.Errorf("b has %s, unconfirmed %+v; %v", s.Fields, s.Unconfirmed, err)
 	}
-	c.duet(0, "host undrain b")
-	_, err := pair.WaitProtected(ctx)
-	check(t, err)
+	says(1, "host set b static.address="+pair.Host("a").IP()+"/24", "")
+	c.duet(0, "host set b name=right")
+	c.duet(0, "host undrain right")
+	until(ctx, t, pair, "a", "protection", func(vm api.VM) bool { return vm.Protected })
 }

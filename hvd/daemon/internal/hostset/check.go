@@ -111,7 +111,8 @@ func checkCertificate(s string, now time.Time) (string, error) {
 	}
 	pair, err := tls.X509KeyPair([]byte(chain), []byte(key))
 	if err != nil {
-		return "", fmt.Errorf("certificate: %s", strings.TrimPrefix(err.Error(), "tls: "))
+		return "", fmt.Errorf("certificate: %s; the first certificate must be the host's, and the key must be its own",
+			strings.TrimPrefix(err.Error(), "tls: "))
 	}
 	if now.After(pair.Leaf.NotAfter) {
 		return "", fmt.Errorf("certificate expired on %s", pair.Leaf.NotAfter.Format(time.DateOnly))
@@ -156,8 +157,13 @@ func checkNetwork(cfg *hostcfg.Config, changed Values, f Facts) error {
 			continue
 		}
 		for _, port := range ports[name] {
-			if port != "" && !slices.ContainsFunc(f.Ports, func(p api.NetworkPort) bool { return p.Name == port || p.MAC == port }) {
+			i := slices.IndexFunc(f.Ports, func(p api.NetworkPort) bool { return p.Name == port || p.MAC == port })
+			switch {
+			case port == "":
+			case i < 0:
 				return fmt.Errorf("%s: the host has no port %s; it has %s", name, port, strings.Join(names, ", "))
+			case f.Ports[i].Use == "management" && cfg.Management == "" && !changed.Has("management", "bond"):
+				return fmt.Errorf("%s: %s is the port to your network: to move that, set management, too", name, port)
 			}
 		}
 		for _, a := range addresses[name] {
@@ -172,13 +178,18 @@ func checkNetwork(cfg *hostcfg.Config, changed Values, f Facts) error {
 // unusable says why a host can't have an address, or returns "".
 func unusable(p netip.Prefix, cfg *hostcfg.Config, taken []string) string {
 	a := p.Addr()
-	switch s := cfg.Static; {
+	switch s, v := cfg.Static, cfg.Volume; {
 	case !p.IsValid():
 		return ""
 	case a.IsLoopback() || a.IsMulticast() || a.IsUnspecified():
 		return "no address for a host"
 	case slices.Contains(taken, a.String()):
 		return "the other host's address"
+	case v != nil && slices.ContainsFunc([]string{v.Portal, v.Portal2}, func(portal string) bool {
+		at, _ := netip.ParseAddrPort(portal) // there may be no second one
+		return at.Addr() == a
+	}):
+		return "the target's address"
 	case s != nil && (a == s.Gateway || a == s.Gateway6):
 		return "the gateway's address"
 	case !a.Is4() || p.Bits() >= 31: // RFC 3021

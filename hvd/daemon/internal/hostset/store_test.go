@@ -25,7 +25,7 @@ const (
 
 var facts = Facts{
 	Now: time.Unix(1e9, 0), Taken: []string{"192.0.2.11"},
-	Ports: []api.NetworkPort{{Name: "eth0"}, {Name: "eth1"}, {Name: "eth2", MAC: "52:54:00:00:00:02"}, {Name: "eth3"}},
+	Ports: []api.NetworkPort{{Name: "eth0", Use: "management"}, {Name: "eth1"}, {Name: "eth2", MAC: "52:54:00:00:00:02"}, {Name: "eth3"}},
 }
 
 func must(t testing.TB, errs ...error) {
@@ -104,6 +104,8 @@ func TestRefusals(t *testing.T) {
 		`{"update_key": null}`:                      "set already",
 		`{"certificate": "hello"}`:                  "PEM",
 		`{"volume": {"secret": null}}`:              "belong together",
+		`{"direct": "eth0"}`:                        "set management, too",
+		`{"static": {"address": "192.0.2.1/24"}}`:   "the target's address",
 		`{"direct": "eth9"}`:                        "no port eth9",
 		`{"static": {"address": "192.0.2.11/24"}}`:  "the other host's address",
 		`{"static": {"address": "192.0.2.255/24"}}`: "broadcasts",
