@@ -225,6 +225,8 @@ func checkEvents(t *testing.T, h *host, c *api.Client) {
 		b, err := os.ReadFile(h.opt.Events)
 		return err == nil && strings.Count(string(b), "\n") == len(list)
 	})
+	// The second process may answer before its output is read.
+	h.eventually(t, "both events are in the log", func() bool { return h.count("vm db: primary: went live") >= 2 })
 	if n := h.count("vm db: primary: went live"); n != 2 {
 		t.Errorf("%d lines in the log of two events", n)
 	}
