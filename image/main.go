@@ -20,8 +20,9 @@
 // the disk of the demo's guest, for a first virtual machine. Packages installs the Debian packages that tests and demo
 // need and that are missing; a user who isn't root is told how; -tests and -kernel name others. Replay executes a recording in a host that QEMU emulates.
 //
-// The work is done in image/disk, appliance/flash, image/guest, image/internal/dist, image/needs, image/nested and image/updates; it also imports appliance/bundle,
-// appliance/release, hvd/boot/ovmf, hvd/hostcfg, hvd/hostkey, hvd/recording and hvd/settings.
+// The work is done in image/disk, appliance/flash, image/guest, image/internal/dist, image/needs,
+// image/nested and image/updates; it also imports appliance/bundle, appliance/release,
+// hvd/boot/ovmf, hvd/hostcfg, hvd/hostkey, hvd/recording and hvd/settings.
 package main
 
 import (

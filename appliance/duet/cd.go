@@ -41,7 +41,8 @@ func changeCD(ctx context.Context, e env) error {
 	return err
 }
 
-// insertCD looks at the image first: a wrong file doesn't cost the CD that is there. checked is called in between.
+// insertCD looks at the image first: a wrong file doesn't cost the CD that is there. checked is
+// called in between.
 func insertCD(ctx context.Context, e env, vm, what string, checked func() error) error {
 	image, size, path, err := openCD(ctx, e, what)
 	if err != nil {

@@ -86,7 +86,8 @@ type fakePair struct {
 	told  map[string]string // addresses by name
 }
 
-// newPair starts a pair, for a user without logins. change is called for each host before it starts.
+// newPair starts a pair, for a user without logins. change is called for each host before it
+// starts.
 func newPair(t *testing.T, change ...func(*host)) *fakePair {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	return anotherPair(t, change...)

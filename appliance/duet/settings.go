@@ -229,8 +229,9 @@ func (t *target) expect(s api.Settings, patch []byte) {
 	}
 }
 
-// confirmWhenReached confirms a change over this computer's own connection to the host, which is the
-// proof that the host isn't cut off. Only for a host whose address is unknown does the partner try.
+// confirmWhenReached confirms a change over this computer's own connection to the host, which is
+// the proof that the host isn't cut off. Only for a host whose address is unknown does the partner
+// try.
 func (e env) confirmWhenReached(ctx context.Context, host string) (api.Settings, error) {
 	p := e.watch("host " + host)
 	defer p.end()

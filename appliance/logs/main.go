@@ -151,7 +151,8 @@ func uptime() time.Duration {
 // settingsEvery is how often host.json is read for another syslog server.
 const settingsEvery = 3 * time.Second
 
-// forward sends what is kept to the syslog server that the host.json at config names, until ctx ends.
+// forward sends what is kept to the syslog server that the host.json at config names, until ctx
+// ends.
 func (s *server) forward(ctx context.Context, config, sentPath string) {
 	named := func() hostcfg.Syslog {
 		if cfg, err := hostcfg.Load(config); err == nil && cfg.Syslog != nil { // hvd says what is wrong with the file

@@ -5,7 +5,8 @@
 // Supervised by gokrazy's init in place of gokrazy's own dhcp. What to do is decided in packages plan and lease (pure); this
 // package finds interfaces, talks netlink, DHCP and ARP, and logs one line for each change. It tries for ever. hvd adds
 // the VMs' taps to br0 by itself; IPv6 addresses on br0 come from the kernel (SLAAC), unless host.json
-// has one. When host.json says something else about the networks, the program resets the links and starts again.
+// has one. When host.json says something else about the networks, the program resets the links and
+// starts again.
 //
 //	/perm/duet/lease    what a DHCP server answered last (appliance/netcfg/lease), for the boot after a power failure
 //	/perm/duet/lease-eth2   the same for a NIC on the target's network

@@ -39,8 +39,9 @@ func (c *Client) Users(ctx context.Context) (list []User, err error) {
 	return list, c.call(ctx, http.MethodGet, "/v1/users", nil, &list)
 }
 
-// AddUser adds a user to the pair, and returns it with its token. The host makes the token if u has none; one that is given has 20 to 256
-// characters. The error has ReasonExists if the name or the token is in use.
+// AddUser adds a user to the pair, and returns it with its token. The host makes the token if u has
+// none; one that is given has 20 to 256 characters. The error has ReasonExists if the name or the
+// token is in use.
 func (c *Client) AddUser(ctx context.Context, u User) (added User, err error) {
 	body, err := json.Marshal(u)
 	if err != nil {
@@ -49,7 +50,8 @@ func (c *Client) AddUser(ctx context.Context, u User) (added User, err error) {
 	return added, c.call(ctx, http.MethodPost, "/v1/users", body, &added)
 }
 
-// RemoveUser removes a user from the pair. Its token and its sessions end at once. The error has ReasonNotFound if there is no such user.
+// RemoveUser removes a user from the pair. Its token and its sessions end at once. The error has
+// ReasonNotFound if there is no such user.
 func (c *Client) RemoveUser(ctx context.Context, name string) error {
 	_, err := c.DeleteUser(ctx, name)
 	return err

@@ -59,7 +59,8 @@ func (id *identity) identify(o Options, cfg *hostcfg.Config, log func(line strin
 	return id.loadCredentials(o, cfg, log)
 }
 
-// loadCredentials takes the token and the certificate that the owner gave the host, or else its own.
+// loadCredentials takes the token and the certificate that the owner gave the host, or else its
+// own.
 func (id *identity) loadCredentials(o Options, cfg *hostcfg.Config, log func(line string)) (err error) {
 	c := credentials{token: cfg.Token}
 	if c.token == "" && id.keyProblem == "" {

@@ -63,7 +63,8 @@ func (d *instance) networkApplied() bool {
 	return err != nil || !read || string(applied) == wanted
 }
 
-// publish copies what others read without the store's lock, which is held while the disk is written.
+// publish copies what others read without the store's lock, which is held while the disk is
+// written.
 func (d *instance) publish() {
 	var lines []string
 	if staged := d.store.Staged; len(staged) > 0 {

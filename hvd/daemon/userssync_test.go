@@ -61,7 +61,8 @@ func TestMostUsers(t *testing.T) {
 	}
 }
 
-// TestUsersOfOlderClient does what duet of release d9dcef3f does with DUET_PEER, and then lets a disk fail.
+// TestUsersOfOlderClient does what duet of release d9dcef3f does with DUET_PEER, and then lets a
+// disk fail.
 func TestUsersOfOlderClient(t *testing.T) {
 	a, b := pairOf(t)
 	a.start(t)
@@ -89,7 +90,8 @@ func TestUsersOfOlderClient(t *testing.T) {
 	b.eventually(t, "the users are saved", func() bool { file, _ := os.ReadFile(usersPath(b)); return strings.Contains(string(file), "bert") })
 }
 
-// TestRemovedWhileOff has a removed user ask a host that has just started, before that has a session.
+// TestRemovedWhileOff has a removed user ask a host that has just started, before that has a
+// session.
 func TestRemovedWhileOff(t *testing.T) {
 	const name = "removed-while-b-was-off"
 	a, b := pairOf(t)

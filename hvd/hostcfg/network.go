@@ -150,7 +150,8 @@ func (c *Config) resolved(nics []net.Interface) {
 const NetworkFile = "network"
 
 // NetworkID is a text that changes whenever the host.json at path says something else about the
-// host's networks. Without a file that can be parsed, it is that of the defaults, and read is false.
+// host's networks. Without a file that can be parsed, it is that of the defaults, and read is
+// false.
 func NetworkID(path string) (id string, read bool) {
 	c, _ := loadFile(path, Parse)
 	if read = c != nil; !read {

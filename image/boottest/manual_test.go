@@ -80,8 +80,9 @@ func (r *reader) until(line, want string) (answer string) {
 	return answer
 }
 
-// TestManual goes from nothing to a virtual machine that survives the death of its host, by the lines of the manual's pages "Automated installation" and
-// "First virtual machine": two hosts start by their firmware from the disks that were built as the page says.
+// TestManual goes from nothing to a virtual machine that survives the death of its host, by the
+// lines of the manual's pages "Automated installation" and "First virtual machine": two hosts start
+// by their firmware from the disks that were built as the page says.
 func TestManual(t *testing.T) {
 	if !*hostFlag {
 		t.Skip("skipped without -host: make host")

@@ -15,8 +15,8 @@ import (
 	"github.com/duet-ft/duet/image/progress"
 )
 
-// TestCutOffByASetting moves a host to a VLAN that the network doesn't have. It comes back after two
-// minutes, and the second time by a power cut.
+// TestCutOffByASetting moves a host to a VLAN that the network doesn't have. It comes back after
+// two minutes, and the second time by a power cut.
 func TestCutOffByASetting(t *testing.T) {
 	if !*hostFlag {
 		t.Skip("skipped without -host: make host")

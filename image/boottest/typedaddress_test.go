@@ -27,7 +27,8 @@ func noDHCP(f []byte) bool {
 }
 
 // TestTypedAddress gives a newly flashed host without DHCP an address at its keyboard, and then
-// another one on its serial line. Both must be confirmed, and the last one must outlive a power cut.
+// another one on its serial line. Both must be confirmed, and the last one must outlive a power
+// cut.
 func TestTypedAddress(t *testing.T) {
 	if !*hostFlag {
 		t.Skip("skipped without -host: make host")

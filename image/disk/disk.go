@@ -15,8 +15,8 @@
 //
 // Equal sources make equal images, wherever they lie: the paths of files are left out, and times are fixed after the
 // packer. What the building machine gives is its CA certificates and its time zone (/etc/ssl/certs, /etc/localtime), and its
-// user the root key of updates. [Builder.Portable] leaves out the first two. The image has no identity
-// and no secret.
+// user the root key of updates. [Builder.Portable] leaves out the first two. The image has no
+// identity and no secret.
 //
 // The cache directory:
 //

@@ -120,9 +120,9 @@ func (u *Users) List() []api.User {
 	return list
 }
 
-// Add adds a user, and returns it with its token: the one that it has, or a new one. Adding the same
-// name, role and token again succeeds, because older clients ask both hosts in turn. Errors for
-// people are *api.Error.
+// Add adds a user, and returns it with its token: the one that it has, or a new one. Adding the
+// same name, role and token again succeeds, because older clients ask both hosts in turn. Errors
+// for people are *api.Error.
 func (u *Users) Add(now time.Time, user api.User) (api.User, error) {
 	token := strings.TrimSpace(user.Token)
 	added := entry{Name: tidy(user.Name), Role: tidy(user.Role), Added: now}

@@ -15,7 +15,8 @@ const (
 	showLimit = 2 * time.Second
 	// firstProgram exists only in the hosts' image.
 	firstProgram = "/gokrazy/init"
-	// shell is the program that gokrazy starts upon input on the serial line. Only tests put one there.
+	// shell is the program that gokrazy starts upon input on the serial line. Only tests put one
+	// there.
 	shell = "/perm/sh"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// Rename implements server.Renamer. To both hosts' fleets one VM goes and another comes, so a partner
-// follows when it next reads the volume, whatever its release.
+// Rename implements server.Renamer. To both hosts' fleets one VM goes and another comes, so a
+// partner follows when it next reads the volume, whatever its release.
 func (s *Definitions) Rename(ctx context.Context, old, name string) (api.VM, error) {
 	if _, err := s.cfg.Volume.Definition(ctx, old); err != nil {
 		return api.VM{}, err

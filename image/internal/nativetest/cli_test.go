@@ -153,7 +153,8 @@ func startOwned(t *testing.T) (context.Context, *pairlab.Pair, *computer) {
 	return ctx, pair, c
 }
 
-// TestCLIWithoutHost logs in by host a's password, loses host a, and goes on with the same commands.
+// TestCLIWithoutHost logs in by host a's password, loses host a, and goes on with the same
+// commands.
 func TestCLIWithoutHost(t *testing.T) {
 	for name, lose := range map[string]func(context.Context, *pairlab.Pair) error{
 		"killed": func(_ context.Context, pair *pairlab.Pair) error { return pair.Kill("a") },

@@ -25,7 +25,8 @@ type powerRig struct {
 	ctx context.Context
 }
 
-// newPowerRig has a UPS of that name for each host, or none. The second guest starts after the first.
+// newPowerRig has a UPS of that name for each host, or none. The second guest starts after the
+// first.
 func newPowerRig(t *testing.T, guests int, server *upstest.Server, ups map[string]string) powerRig {
 	ctx, pair := startPair(t, pairlab.Config{
 		Guests: guests,

@@ -63,7 +63,8 @@ type Host struct {
 	Authenticate func(password string) error
 }
 
-// Serve holds a dialog each time Enter is pressed, until ctx ends or the line fails. It closes line.
+// Serve holds a dialog each time Enter is pressed, until ctx ends or the line fails. It closes
+// line.
 //
 // A new address restarts the daemon's API, and so ends ctx. Serve therefore outlives ctx, for
 // [api.ConfirmWithin] at most, to confirm a change that it has begun.
@@ -147,7 +148,8 @@ func ask(t io.Writer, prompt string, read func(string) (string, error), take fun
 }
 
 // apply changes the settings, and says what has become of it. It confirms the change itself:
-// whoever is at the console can't be cut off. The host still refuses that if it has lost its volume.
+// whoever is at the console can't be cut off. The host still refuses that if it has lost its
+// volume.
 func (h Host) apply(ctx context.Context, t io.Writer, a answers) string {
 	ctx, cancel := context.WithTimeout(ctx, api.ConfirmWithin)
 	defer cancel()

@@ -166,7 +166,8 @@ func riskyPart(diff Values) Values { return diff.only(slices.Concat(network, []s
 
 func risky(diff Values) bool { return len(riskyPart(diff)) > 0 }
 
-// Apply writes the staged values, and puts them on trial if they are risky. No VM may be on the host.
+// Apply writes the staged values, and puts them on trial if they are risky. No VM may be on the
+// host.
 func (s *Store) Apply() error {
 	staged, active := s.Staged, s.Active()
 	if len(staged) == 0 {

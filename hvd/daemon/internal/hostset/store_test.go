@@ -120,8 +120,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Wherever the power fails, and however often, the host comes back with the old network, or with the
-// new one on trial, or confirmed.
+// Wherever the power fails, and however often, the host comes back with the old network, or with
+// the new one on trial, or confirmed.
 func TestPowerCuts(t *testing.T) {
 	const patch = `{"static": {"address": "192.0.2.12/24"}, "vlan": 4}`
 	for cut, done := 0, false; !done; cut++ {
@@ -149,8 +149,8 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// Whatever is changed on either host while they are apart, and whatever their clocks say, they agree
-// once they have met. A change made after that is never lost.
+// Whatever is changed on either host while they are apart, and whatever their clocks say, they
+// agree once they have met. A change made after that is never lost.
 func TestHostsAgree(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 0))

@@ -50,7 +50,8 @@ var (
 	ownFiles = []string{Password, Certificate, UpdateKey}
 	// Shared are the fields that belong to the pair.
 	Shared = []string{"ntp", Password, "plain_http", "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
-	// live are the fields that apply at once. A new field of host.json needs a restart until it is here.
+	// live are the fields that apply at once. A new field of host.json needs a restart until it is
+	// here.
 	live = []string{Certificate, "ntp", Password, "plain_http", "syslog", "token", UpdateKey, "ups"}
 	// network are the fields that appliance/netcfg applies.
 	network = []string{"bond", "direct", "management", "mtu", "static", "storage", "vlan"}
