@@ -27,7 +27,8 @@ var nouns = []struct{ name, short string }{
 }
 
 func commands() []command {
-	return slices.Concat(topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), settingsCommands())
+	return slices.Concat(topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), settingsCommands(),
+		alertCommands(), metricsCommands())
 }
 
 const (

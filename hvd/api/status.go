@@ -28,6 +28,8 @@ type Status struct {
 	Host    Host       `json:"host"`
 	Partner *Partner   `json:"partner,omitempty"` // nil: there is none, or it has told nothing yet
 	VMs     []VMStatus `json:"vms"`
+	// Components are the parts of both hosts and of the pair, in a stable order.
+	Components []Component `json:"components,omitempty"`
 
 	// User is who has asked; nil: somebody with the host's own token or password.
 	User *User `json:"user,omitempty"`
@@ -40,6 +42,11 @@ type VMStatus struct {
 	Is    Condition  `json:"condition"` // what Line says, for programs
 	Line  string     `json:"line"`      // how it is, as Sentence and Since
 	Since *time.Time `json:"since,omitempty"`
+	// State is one of State..., and Label its condition in a word or two, such as "unprotected".
+	// Fix says what to do in StateWarning and StateFailed.
+	State string `json:"state,omitempty"`
+	Label string `json:"label,omitempty"`
+	Fix   string `json:"fix,omitempty"`
 	// RunsOn and CopyOn name the hosts that run it and that follow; empty: none, or nobody knows.
 	RunsOn string `json:"runs_on,omitempty"`
 	CopyOn string `json:"copy_on,omitempty"`

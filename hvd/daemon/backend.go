@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/daemon/server"
-	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/machine"
@@ -113,22 +111,6 @@ func (d *instance) Volume(ctx context.Context) (api.Report, error) {
 	}
 	r, err := d.surveyor.Report(ctx, blocks, hosts)
 	return r, storage.Refusal(err)
-}
-
-// Status implements server.Backend.
-func (d *instance) Status(ctx context.Context) api.Status {
-	vms, err := d.VMs(ctx)
-	f := status.Facts{Now: time.Now().UTC(), Host: d.Host(ctx), VMs: vms}
-	if err != nil {
-		f.Unknown = api.OneLine(err.Error())
-	}
-	if link := d.link.State(); link.Partner != nil {
-		p := *link.Partner
-		p.Unfit, p.UnfitReason = link.Fitness.Why, api.Reason(link.Fitness.Reason)
-		d.power.describePartner(&p)
-		f.Partner = &p
-	}
-	return status.Of(f)
 }
 
 // Outages implements server.Backend: those that this host's events show, and those that its partner told last. A VM's outage is

@@ -56,6 +56,10 @@ type instance struct {
 	*pairer
 	health        health
 	power         *power
+	components    *components
+	alerter       *alerter
+	meter         *meter
+	auditor       *auditor
 	restart       chan struct{} // see restartSoon
 	restartWanted atomic.Bool
 	visiting      sync.Mutex                    // see visit
@@ -131,6 +135,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	})
 	d.pairer = &pairer{identity: &d.identity, settings: d.settings, report: d.report, fleet: d.fleet, volume: d.volume, link: d.link, nics: o.NICs}
 	d.power = newPower(d)
+	d.components, d.alerter, d.meter, d.auditor = newComponents(d), newAlerter(d), newMeter(d), newAuditor(d)
 	d.serveUserCalls()
 	d.serveSettingsCalls()
 	return d, d.search()
@@ -171,6 +176,10 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.keepShared(ctx) })
 	all.Go(func() { d.keepBeside(ctx) })
 	all.Go(func() { d.keepScreen(ctx) })
+	all.Go(func() { d.components.run(ctx) })
+	all.Go(func() { d.alerter.run(ctx) })
+	all.Go(func() { d.meter.run(ctx) })
+	all.Go(func() { d.monitor(ctx, d.alerter.observe, d.meter.observe) })
 	all.Go(func() { d.volume.Run(ctx) })
 	all.Go(func() { d.fleet.AdmitTransfers(ctx) })
 	all.Go(func() {
@@ -191,6 +200,7 @@ func (d *instance) run(ctx context.Context) {
 	all.Wait()
 	d.Cancel(true)
 	d.fleet.Close()
+	d.auditor.close()
 }
 
 // serveUsers serves the API on the network, or only to this host if it has no token.
@@ -228,11 +238,11 @@ func (d *instance) serve(ctx context.Context, name, token string, listen func() 
 }
 
 func (d *instance) serverConfig(token string) server.Config {
-	return server.Config{
+	cfg := server.Config{
 		Current:  func() (string, *tls.Certificate) { c := d.credentials(); return c.token, &c.browsers },
 		Sessions: d.sessions, Settings: d,
 		Certificate: d.cert, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
-		Users: d.users, Asked: d.report.Asked, Speed: d.speed, Power: d.power,
+		Users: d.users, Speed: d.speed, Power: d.power, Alerts: d.alerter, Metrics: d.meter,
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {
 				return link.Key(peer)
@@ -240,4 +250,6 @@ func (d *instance) serverConfig(token string) server.Config {
 			return nil
 		},
 	}
+	d.auditor.configure(&cfg)
+	return cfg
 }

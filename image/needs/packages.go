@@ -60,6 +60,7 @@ var TestPackages = []Package{
 	{"nut-server", "serves a simulated UPS"},
 	{"openssh-client", "logs in to a guest that cloud-init has set up"},
 	{"p7zip-full", "packs disk images"},
+	{"prometheus", "scrapes the hosts' metrics, and checks the alert rules; it starts a service"},
 	{"qemu-utils", "makes disk images of all kinds"},
 	{"sg3-utils", "decodes what the CD drive says"},
 	{"squashfs-tools", "makes file systems of live CDs"},

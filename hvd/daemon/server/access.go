@@ -22,6 +22,7 @@ var viewable = routesOf(
 	"GET /v1/status", "GET /v1/host", "GET /v1/host/check", "GET /v1/vms", "GET /v1/vms/{name}", "GET /v1/events", "GET /v1/outages",
 	"GET /v1/volume", "GET /v1/disks", "GET /v1/update", "GET /v1/clock", "GET /v1/clock/check", "GET /v1/logs", "GET /v1/logs/panics",
 	"GET /v1/logs/check", "GET /v1/install", "GET /v1/netboot", "GET /v1/hosttest", "GET /v1/openapi.json",
+	"GET /v1/alerts", "GET /v1/vms/{name}/history", "GET /v1/vms/{name}/cost", "GET /metrics",
 )
 
 // sockets are the routes that the page opens as a WebSocket. A browser can add no header to these, so socket checks their Origin.

@@ -125,6 +125,9 @@ type Config struct {
 	Speed func(ctx context.Context, part string) (api.Finding, error)
 	// Power switches hosts off; nil: the host can't.
 	Power Power
+	// Alerts and Metrics may be nil: then their routes don't exist.
+	Alerts  Alerts
+	Metrics Metrics
 	// Services is where the programs beside the daemon listen, see hvd/api/service.
 	Services string
 	// Log is told what goes wrong in the server itself, one line each.
@@ -239,6 +242,8 @@ func Handler(cfg Config) http.Handler {
 	serveUsers(mux, cfg)
 	servePower(mux, cfg)
 	serveRename(mux, cfg)
+	serveAlerts(mux, cfg.Alerts)
+	serveMetrics(mux, cfg.Metrics)
 	serveOpenAPI(mux)
 	passOn(mux, cfg.Services, cfg.Log)
 	mux.HandleFunc("/", api.NotFound)
@@ -246,7 +251,7 @@ func Handler(cfg Config) http.Handler {
 	serveSettings(mux, cfg.Settings, access.people)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case !strings.HasPrefix(r.URL.Path, "/v1/"):
+		case !strings.HasPrefix(r.URL.Path, "/v1/") && r.URL.Path != metricsPath:
 			files.ServeHTTP(w, r)
 			return
 		case r.URL.Path == "/v1/session":

@@ -1,0 +1,3 @@
+package main
+
+func metricsCommands() []command { return nil }

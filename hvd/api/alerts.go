@@ -1,0 +1,48 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// Alerts are the pair's alerts, and the channels by which they are sent.
+type Alerts struct {
+	Active   []Alert        `json:"active"`
+	Resolved []Alert        `json:"resolved"` // the most recent ones, newest first
+	Channels []AlertChannel `json:"channels"`
+}
+
+// Alert is a problem that the owner is told of.
+type Alert struct {
+	// Key identifies the problem on both hosts, such as "vm-unprotected/db".
+	Key      string     `json:"key"`
+	Reason   Reason     `json:"reason"`
+	Severity string     `json:"severity"` // StateWarning or StateFailed
+	Host     string     `json:"host,omitempty"`
+	VM       string     `json:"vm,omitempty"`
+	Text     string     `json:"text"`
+	Fix      string     `json:"fix,omitempty"`
+	Since    time.Time  `json:"since"`
+	Until    *time.Time `json:"until,omitempty"` // nil: it lasts
+}
+
+// AlertChannel is a configured destination, and how delivery to it goes.
+type AlertChannel struct {
+	Kind   string `json:"kind"`   // "mail", "webhook", "syslog" or "heartbeat"
+	Target string `json:"target"` // without secrets
+	// Error is why the last attempt failed; empty: it succeeded, or there was none.
+	Error     string     `json:"error,omitempty"`
+	Delivered *time.Time `json:"delivered,omitempty"` // the last success
+	Queued    int        `json:"queued,omitempty"`    // messages that wait for another attempt
+}
+
+// Alerts returns the active and the recently resolved alerts.
+func (c *Client) Alerts(ctx context.Context) (a Alerts, err error) {
+	return a, c.call(ctx, http.MethodGet, "/v1/alerts", nil, &a)
+}
+
+// TestAlerts sends a test message through each channel, and returns the results.
+func (c *Client) TestAlerts(ctx context.Context) (list []AlertChannel, err error) {
+	return list, c.call(ctx, http.MethodPost, "/v1/alerts/test", []byte("{}"), &list)
+}

@@ -1,0 +1,37 @@
+package api
+
+// Component is the state of one part of the pair. The web UI draws components, alerts and metrics
+// are derived from them. Kind, Host and Name together identify one.
+type Component struct {
+	Kind string `json:"kind"`           // Component...
+	Host string `json:"host,omitempty"` // empty: it belongs to the pair
+	Name string `json:"name,omitempty"` // where there are several of a kind, such as cables
+	// State is one of State...
+	State string `json:"state"`
+	// Reason is set in StateWarning and StateFailed, and so is Fix, which says what to do.
+	Reason Reason `json:"reason,omitempty"`
+	Text   string `json:"text"`
+	Fix    string `json:"fix,omitempty"`
+}
+
+// The kinds of components.
+const (
+	ComponentHost        = "host"        // it answers and can run VMs
+	ComponentCable       = "cable"       // a direct link between the hosts
+	ComponentNetwork     = "network"     // a host's connection to its clients
+	ComponentPath        = "path"        // a host's connection to the volume
+	ComponentVolume      = "volume"      // the shared volume
+	ComponentSpace       = "space"       // free space on the volume or, with Host, on that host's /perm
+	ComponentClock       = "clock"       // a host's clock
+	ComponentUPS         = "ups"         // a host's UPS, if it has one
+	ComponentCertificate = "certificate" // of a host's web UI
+	ComponentUpdate      = "update"      // a host's last update
+)
+
+// The states of a component or a VM.
+const (
+	StateOK      = "ok"
+	StateWarning = "warning" // it works, and needs attention
+	StateFailed  = "failed"
+	StateUnknown = "unknown" // the host that would know doesn't answer, or runs an older release
+)
