@@ -122,6 +122,8 @@ var deeds = map[string]string{
 	"GET /v1/vms/{name}/disks/{disk}/sums":    "",
 	"PUT /v1/vms/{name}/disks/{disk}/rest":    "import an image onto disk {disk} of {name}",
 	"GET /v1/import":                          "import an image",
+	"GET /v1/audit":                           "",
+	"POST /v1/alerts/test":                    "send a test alert",
 	"GET /v1/users":                           "",
 	"POST /v1/users":                          "add a user",
 	"DELETE /v1/users/{user}":                 "remove user {user}",

@@ -45,6 +45,13 @@ var operations = map[string]operation{
 	"GET /v1/events":             {id: "listEvents", out: []api.Event{}, query: "since vm"},
 	"GET /v1/outages":            {id: "listOutages", out: []api.Outage{}},
 
+	"GET /v1/audit":              {id: "listAudit", out: []api.AuditEntry{}, query: "since vm user"},
+	"GET /v1/alerts":             {id: "listAlerts", out: api.Alerts{}},
+	"POST /v1/alerts/test":       {id: "testAlerts", in: nothing{}, out: []api.AlertChannel{}},
+	"GET /metrics":               {id: "getMetrics", out: media("text/plain")},
+	"GET /v1/vms/{name}/history": {id: "getHistory", out: api.History{}, query: "span"},
+	"GET /v1/vms/{name}/cost":    {id: "getCost", out: api.Cost{}},
+
 	"GET /v1/host/settings":          {id: "getSettings", out: api.Settings{}, query: "host"},
 	"PATCH /v1/host/settings":        {id: "changeSettings", in: mergePatch{hostSettings{}}, out: api.Settings{}, query: "host dry_run alone"},
 	"POST /v1/host/settings/confirm": {id: "confirmSettings", out: api.Settings{}, query: "host"},
@@ -129,6 +136,8 @@ var queryParameters = map[string]struct {
 	"alone":   {false, "The partner keeps its own values of the fields that belong to the pair.", false},
 	"since":   {"", "Only from this time on, in RFC 3339.", false},
 	"vm":      {"", "Only of this VM.", false},
+	"user":    {"", "Only of this user.", false},
+	"span":    {"", "hour (the default), day or month.", false},
 	"for":     {"", "For how long, such as 60s.", true},
 	"size":    {0, "The image's size in bytes, or -1 if it isn't known.", true},
 	"as-is":   {false, "Take any file, also one that isn't a raw image.", false},

@@ -164,7 +164,7 @@ func manualTexts(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	texts, link := map[string]string{}, regexp.MustCompile(`\[([^]]*)\]\([^)]*\)`)
-	for _, row := range regexp.MustCompile("(?m)^\\| (`[A-Z]+ /v1/.*?`) \\| (.*) \\|$").FindAllStringSubmatch(string(manual), -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| (`[A-Z]+ /.*?`) \\| (.*) \\|$").FindAllStringSubmatch(string(manual), -1) {
 		for route := range strings.SplitSeq(row[1], ", ") {
 			texts[strings.Trim(route, "`")] = link.ReplaceAllString(row[2], "$1")
 		}
@@ -174,7 +174,7 @@ func manualTexts(t *testing.T) map[string]string {
 
 func (s *schemas) operation(method, path string, o operation) *openapi3.Operation {
 	op := &openapi3.Operation{
-		OperationID: o.id, Description: o.text, Tags: []string{strings.TrimSuffix(strings.Split(path, "/")[2], ".json")},
+		OperationID: o.id, Description: o.text, Tags: []string{strings.TrimSuffix(strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1], ".json")},
 		Responses:  openapi3.NewResponses(),
 		Extensions: map[string]any{"x-role": api.RoleOperator},
 	}

@@ -217,6 +217,9 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("POST /v1/vms/{name}/unprotect", within(changeLimit, h.unprotect))
 	mux.HandleFunc("POST /v1/vms/{name}/{action}", h.act)
 	mux.HandleFunc("GET /v1/events", within(readLimit, h.events))
+	mux.HandleFunc("GET /v1/audit", within(readLimit, func(context.Context, *http.Request) ([]api.AuditEntry, error) {
+		return []api.AuditEntry{}, nil
+	}))
 	mux.HandleFunc("GET /v1/outages", within(readLimit, func(ctx context.Context, _ *http.Request) ([]api.Outage, error) {
 		return append([]api.Outage{}, h.b.Outages(ctx)...), nil // none is [], not null
 	}))
