@@ -18,7 +18,7 @@ func (s *scenario) pullCable(ctx context.Context) error {
 		return err
 	}
 	pulled := time.Now()
-	s.out.say("PULLED the network cable of host %s", from)
+	s.out.cablePulled(from)
 	err := s.pair.Wait(ctx, 100*time.Millisecond, "host "+to+" to be handed the guest", func(ctx context.Context) (bool, string) {
 		vm, err := s.pair.VM(ctx, to)
 		return err == nil && vm.Live, pairlab.Describe(vm, err)
@@ -27,11 +27,7 @@ func (s *scenario) pullCable(ctx context.Context) error {
 		return err
 	}
 	s.primary, s.result.HandoverMS = to, ms(time.Since(pulled))
-	status, err := s.pair.API(to).Status(ctx)
-	if err != nil {
-		return err
-	}
-	s.out.say("host %s runs the guest after %.0f ms; its status: %s", to, s.result.HandoverMS, status.Text(time.Now()))
+	s.out.switchedOver(from, to, s.result.HandoverMS)
 	answered, cancel := s.pair.Step(ctx)
 	defer cancel()
 	if err := s.load.Answered(answered); err != nil {
@@ -39,13 +35,14 @@ func (s *scenario) pullCable(ctx context.Context) error {
 	}
 	s.result.HandoverOutageMS = ms(s.load.Window().Gap)
 	s.result.Handovers++
-	s.out.say("all %d connections go on; the longest waited %.0f ms for an answer", clients, s.result.HandoverOutageMS)
+	s.out.answered(s.result.HandoverOutageMS, s.result.HandoverMS)
+	s.out.detail("status: %s", s.status())
 	if err := s.pair.Host(from).Plug(ctx, pairlab.ManagementNIC, true); err != nil {
 		return err
 	}
 	if _, err := s.lockstep(ctx); err != nil {
 		return err
 	}
-	s.out.say("the cable is back in; the guest stays on host %s, protected by host %s", to, from)
+	s.out.cableBack(to, from)
 	return nil
 }

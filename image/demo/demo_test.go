@@ -108,20 +108,6 @@ func TestResultLine(t *testing.T) {
 	}
 }
 
-func TestTable(t *testing.T) {
-	text := good().table()
-	for _, want := range []string{"2 of 2", "8, of which 0 were reset", "5000, of which 0 were lost", "300 ms, 410 ms", "median 1.5 ms"} {
-		if !strings.Contains(text, want) {
-			t.Errorf("no %q in\n%s", want, text)
-		}
-	}
-	r := good()
-	r.SameBoot = false
-	if !strings.Contains(r.table(), "NOT") {
-		t.Error("another boot isn't told")
-	}
-}
-
 func vm(epoch uint64, live bool, c api.Counters) api.VM {
 	return api.VM{Epoch: epoch, Live: live, Counters: c}
 }
@@ -198,13 +184,13 @@ func TestTallyAddsUpCopies(t *testing.T) {
 func TestProgress(t *testing.T) {
 	var out bytes.Buffer
 	now := time.Unix(0, 0)
-	p := newProgress(&out, func() time.Time { return now })
+	p := newProgress(&out, func() time.Time { return now }, false)
 	p.stage("one")
 	now = now.Add(1500 * time.Millisecond)
 	p.say("waited for %s\nthe log's end\n", "it")
 	p.stage("two")
 	now = now.Add(3 * time.Second)
-	want := "[    1.5 s] waited for it\n            the log's end\n"
+	want := "[   2 s] waited for it\n         the log's end\n"
 	if d := cmp.Diff(want, out.String()); d != "" {
 		t.Error(d)
 	}
@@ -256,7 +242,7 @@ func TestWay(t *testing.T) {
 		"guest 2.0 ms (20 %); log 1.0 ms (10 %); other host 4.0 ms (40 %), which executes the log in 3.0 ms; volume 2.0 ms (20 %); out 1.0 ms (10 %)": {
 			GuestMS: 2, LogMS: 1, AwayMS: 4, ExecutedMS: 3, VolumeMS: 2, OutMS: 1,
 		},
-		"guest 0.0 ms; log 0.0 ms; other host 0.0 ms, which executes the log in 0.0 ms; volume 0.0 ms; out 0.0 ms": {},
+		noSamples: {},
 	} {
 		if got := way(y); got != want {
 			t.Errorf("%s\nwant %s", got, want)

@@ -20,7 +20,7 @@ func (s *scenario) failover(ctx context.Context, number int) error {
 		return err
 	}
 	if !vm.Protected { // it would be the death of the guest, as without a pair
-		s.out.say("the secondary was dropped a moment ago (%s); waiting until the guest is protected again", vm.Role)
+		s.out.secondaryDropped()
 		if _, err := s.lockstep(ctx); err != nil {
 			return err
 		}
@@ -30,7 +30,8 @@ func (s *scenario) failover(ctx context.Context, number int) error {
 		return err
 	}
 	s.tally.killed(victim)
-	s.out.say("KILLED host %s (SIGKILL to its QEMU) after %.3f s of load", victim, after.Seconds())
+	s.out.killed(victim)
+	s.out.detail("SIGKILL to its QEMU after %.3f s of load", after.Seconds())
 	live, err := s.pair.WaitLive(ctx)
 	if err != nil {
 		return err
@@ -41,9 +42,9 @@ func (s *scenario) failover(ctx context.Context, number int) error {
 	cancel()
 	w := s.load.Window()
 	s.result.OutageMS = append(s.result.OutageMS, ms(w.Gap))
-	s.tellFailover(ctx, survivor)
+	liveMS := s.tellFailover(ctx, survivor)
 	if err == nil {
-		s.out.say("all %d connections go on; the longest waited %.0f ms for an answer", clients, ms(w.Gap))
+		s.out.answered(ms(w.Gap), liveMS)
 		err = pairlab.Sleep(ctx, settleFor)
 	}
 	if err != nil {
@@ -54,37 +55,29 @@ func (s *scenario) failover(ctx context.Context, number int) error {
 	return s.check(ctx)
 }
 
-// tellFailover prints how the survivor went live.
-func (s *scenario) tellFailover(ctx context.Context, survivor string) {
+// tellFailover notes how the survivor went live, and returns how long that took; 0 if unknown.
+func (s *scenario) tellFailover(ctx context.Context, survivor string) (liveMS float64) {
 	vm, err := s.pair.VM(ctx, survivor)
-	if err != nil || vm.Failover == nil {
-		s.out.say("host %s doesn't tell how it went live: %v", survivor, err)
-		return
-	}
 	f := vm.Failover
+	s.out.tookOver(survivor, s.pair.Peer(survivor), f)
+	if f == nil {
+		s.out.detail("%s", pairlab.Describe(vm, err))
+		return 0
+	}
 	s.result.DetectionMS = append(s.result.DetectionMS, f.DetectionMS)
 	s.result.ClaimMS = append(s.result.ClaimMS, f.ClaimMS)
 	s.result.LiveMS = append(s.result.LiveMS, f.LiveMS)
-	if f.Cause != "" {
-		s.out.say("cause: %s", f.Cause)
-	}
-	s.out.say("host %s is LIVE (epoch %d): suspicion after %.0f ms, arbiter won after %.0f ms, live after %.0f ms; %d disk requests reissued",
-		survivor, vm.Epoch, f.DetectionMS, f.ClaimMS, f.LiveMS, f.Reissued)
+	return f.LiveMS
 }
 
 // check reads everything back and asks the agent whether the guest is still the same.
 func (s *scenario) check(ctx context.Context) error {
-	begin := time.Now()
 	r, err := s.load.Check(ctx)
 	s.note(r)
 	if err != nil {
 		return err
 	}
-	s.out.say("read back: %d acknowledged writes, %s; %d of %d connections reset (%.1f s)",
-		r.Acknowledged, r.Findings, r.Resets, r.Connections, time.Since(begin).Seconds())
-	if r.Broken != nil {
-		s.out.say("reset: %v", r.Broken)
-	}
+	s.out.readBack(r)
 	// On a slow computer the clients leave a protected guest's agent no time for minutes.
 	wake := s.load.Rest(time.Hour)
 	info, err := s.pair.SameGuest(ctx, s.info)
@@ -92,7 +85,7 @@ func (s *scenario) check(ctx context.Context) error {
 	if s.result.SameBoot = err == nil; err != nil {
 		return err
 	}
-	s.out.say("agent: boot_id %s, uptime %.0f s, before %.0f s", info.BootID, info.Uptime, s.info.Uptime)
+	s.out.sameBoot(s.info, info)
 	s.info = info
 	return nil
 }
@@ -106,11 +99,11 @@ func (s *scenario) note(r load.Result) {
 // comeBack switches the dead host on again, and waits until the guest is protected.
 func (s *scenario) comeBack(ctx context.Context) error {
 	dead := s.pair.Peer(s.primary)
-	begin := time.Now()
+	s.out.poweredOn(dead, s.primary)
 	if err := s.pair.Restart(ctx, dead); err != nil {
 		return err
 	}
-	s.out.say("host %s has booted again (%.1f s)", dead, time.Since(begin).Seconds())
+	s.out.detail("host %s has booted", dead)
 	return s.protected(ctx)
 }
 
@@ -124,21 +117,19 @@ func (s *scenario) finish(ctx context.Context) error {
 		return s.pair.WaitFit(ctx) // until then, duet status reports the cable
 	}
 	s.stopLoad()
-	begin := time.Now()
 	if err := s.pair.Alone(ctx); err != nil {
 		return err
 	}
 	if err := s.pair.Shutdown(ctx); err != nil {
 		return err
 	}
-	s.out.say("the guest has switched itself off (%.1f s)", time.Since(begin).Seconds())
 	s.stopWatching()
 	if err := s.pair.Fsck(ctx); err != nil {
 		s.result.Fsck = firstLine(err)
 		return err
 	}
 	s.result.Fsck = clean
-	s.out.say("the guest's file system on the volume is clean (e2fsck -fn)")
+	s.out.shutDown()
 	return nil
 }
 

@@ -3,83 +3,121 @@ package main
 import (
 	"context"
 	"fmt"
+	"net"
+	"regexp"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/internal/demopair"
 	"github.com/duet-ft/duet/image/internal/source"
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
+// The room in a pair that stays. QEMU's memory and the volume's file cost nothing until they are
+// written.
+const (
+	keptHostMiB = 1536
+	// ownMemoryMiB is what a host admits beside the demo's VM, its kernel and its own programs.
+	ownMemoryMiB = 768
+	ownDisksGiB  = 4
+)
+
 // kept is how a pair that stays can be reached from this computer.
 type kept struct {
-	a, b            string // address and port of the hosts' interfaces, which serve Duet's page, too
-	password, token string
-	redis           string
-	guest           string // the VM's name
-	pidA, pidB      int
-	logs            []string
+	demopair.Pair
+	token   string
+	redis   string
+	guest   string         // the VM's name
+	image   string         // the file that its disk was made of
+	sources string         // their directory, for a user who has no checkout
+	pids    map[string]int // of the hosts that are on
+	logs    []string
 }
 
 // text is what the user gets to read. Lines with two more blanks are commands, to be pasted as they are.
 func (k kept) text() string {
-	host, port, _ := strings.Cut(k.redis, ":")
-	duet := "go run ./appliance/duet"
-	if tree, _ := source.Find("."); tree.Installed != "" { // PACKAGE@VERSION would need the repository again
-		duet = fmt.Sprintf("go run -C %q ./appliance/duet", tree.Dir)
+	a, b := k.Hosts[pairlab.Names[0]], k.Hosts[pairlab.Names[1]]
+	// Cookies ignore ports: under one name, a login at one host would end that at the other.
+	webB := strings.Replace(b, "127.0.0.1", "localhost", 1)
+	redisHost, redisPort, _ := net.SplitHostPort(k.redis)
+	duet, where := "go run ./appliance/duet", ", in the directory of this project"
+	if k.sources != "" { // PACKAGE@VERSION would need the repository again
+		duet, where = "go run -C "+quote(k.sources)+" ./appliance/duet", ""
+	}
+	var kills string
+	for _, name := range pairlab.Names {
+		if pid := k.pids[name]; pid > 0 {
+			kills += fmt.Sprintf("    kill -9 %d   # host %s\n", pid, name)
+		}
 	}
 	return fmt.Sprintf(`
-The pair and the load go on until Ctrl-C. Commands for another terminal, in the directory of this project:
+The pair and its clients keep running until you press Ctrl-C.
 
-  Duet's page: https://%s/ (host a) and https://%s/ (host b); the password is %s
-  (the hosts made their certificates themselves, so the browser warns)
+  The web UI: https://%[1]s/ (host a) and https://%[15]s/ (host b)
+  The password is %[3]s. Your browser warns, since the certificates are self-signed.
 
-  The command line:
-    export DUET_HOST=%s DUET_TOKEN=%s DUET_PEER=%s
-    %s status
+  The command line, in another terminal%[4]s:
+    export DUET_HOST=%[1]s DUET_PEER=%[2]s DUET_TOKEN=%[5]s
+    %[6]s status
 
-  The guest's console, where root's password is duet (Ctrl-] ends it):
-    %s vm console %s
+  The VM's console, where root's password is duet (Ctrl-] leaves it):
+    %[6]s vm console %[7]s
 
-  The guest's Redis:
-    redis-cli -h %s -p %s
+  The VM's Redis:
+    redis-cli -h %[8]s -p %[9]s
 
-  The power of host a fails, or that of host b:
-    kill -9 %d
-    kill -9 %d
+  A VM of your own, from this Debian or another disk image. There is room for %[10]d MiB of memory
+  and %[11]d GiB of disks:
+    %[6]s vm import %[12]s mine memory=%[10]dM
+    %[6]s vm start mine
 
-  What the hosts print: %s
-`, k.a, k.b, k.password, k.a, k.token, k.b, duet, duet, k.guest, host, port, k.pidA, k.pidB, strings.Join(k.logs, " "))
+  Cut the power of one host. It stays off:
+%[13]s
+  The hosts' logs: %[14]s
+`, a, b, k.Password, where, k.token, duet, k.guest, redisHost, redisPort, ownMemoryMiB, ownDisksGiB,
+		quote(k.image), kills, strings.Join(k.logs, " "), webB)
+}
+
+var plainWord = regexp.MustCompile(`^[\w./@+-]+$`)
+
+// quote makes a path one word for a shell.
+func quote(path string) string {
+	if plainWord.MatchString(path) {
+		return path
+	}
+	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
 // keep leaves the pair running until ctx ends, and says how to reach it.
 func (s *scenario) keep(ctx context.Context) {
-	k := kept{password: s.pair.Lab.Password, token: s.pair.Token(), guest: s.pair.GuestName()}
-	for _, f := range []struct {
-		local  *string
-		remote string
-	}{
-		{&k.a, fmt.Sprintf("%s:%d", s.pair.Host(pairlab.Names[0]).IP(), api.Port)},
-		{&k.b, fmt.Sprintf("%s:%d", s.pair.Host(pairlab.Names[1]).IP(), api.Port)},
-		{&k.redis, fmt.Sprintf("%s:%d", s.pair.GuestIP(), pairlab.RedisPort)},
-	} {
-		var err error
-		if *f.local, err = s.pair.Lab.Net.Forward("127.0.0.1:0", f.remote); err != nil {
-			s.out.say("%s can't be reached from here: %v", f.remote, err)
+	forward := func(ip string, port int) string {
+		local, err := s.pair.Lab.Net.Forward("127.0.0.1:0", fmt.Sprintf("%s:%d", ip, port))
+		if err != nil {
+			s.out.say("%s can't be reached from here: %v", ip, err)
 		}
+		return local
+	}
+	k := kept{
+		Pair:  demopair.Pair{Hosts: map[string]string{}, Password: s.pair.Lab.Password},
+		token: s.pair.Token(), guest: s.pair.GuestName(), image: s.images.Guest, pids: map[string]int{},
+		redis: forward(s.pair.GuestIP(), pairlab.RedisPort),
+	}
+	if tree, _ := source.Find("."); tree.Installed != "" { // the images were built from it
+		k.sources = tree.Dir
 	}
 	for _, name := range pairlab.Names {
 		h := s.pair.Host(name)
+		k.Hosts[name] = forward(h.IP(), api.Port)
 		k.logs = append(k.logs, h.ConsoleLog(), h.ProgramsLog())
+		if h.Off() == nil {
+			k.pids[name] = h.Machine().PID()
+		}
 	}
-	k.pidA, k.pidB = s.pid(pairlab.Names[0]), s.pid(pairlab.Names[1])
+	if stop, err := demopair.Serve(k.Pair, s.pair.SetFrozen); err != nil {
+		s.out.say("make screenshots won't find this pair: %v", err)
+	} else {
+		defer stop()
+	}
 	s.out.print(k.text())
 	<-ctx.Done()
-}
-
-// pid is the process of a host's QEMU, 0 if there is none.
-func (s *scenario) pid(name string) int {
-	if h := s.pair.Host(name); h != nil && h.Machine() != nil {
-		return h.Machine().PID()
-	}
-	return 0
 }

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/internal/demopair"
 	"github.com/duet-ft/duet/image/internal/source/sourcetest"
 	"github.com/duet-ft/duet/image/needs"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -28,6 +29,7 @@ import (
 // showing is a demo that runs as a process of its own, as for a user.
 type showing struct {
 	t       *testing.T
+	user    sourcetest.Installation
 	cmd     *exec.Cmd
 	lines   *bufio.Scanner
 	said    []string
@@ -49,7 +51,7 @@ func show(t *testing.T, args ...string) *showing {
 		t.Fatal(err)
 	}
 	user := sourcetest.Install(t, "image/demo")
-	s := &showing{t: t, scratch: t.TempDir()}
+	s := &showing{t: t, user: user, scratch: t.TempDir()}
 	s.cmd = exec.Command(user.Program, args...)
 	s.cmd.Dir, s.cmd.Env = user.Dir, append(user.Env, "TMPDIR="+s.scratch)
 	s.cmd.Stderr = os.Stderr
@@ -169,32 +171,69 @@ func ping(t *testing.T, addr string) {
 	}
 }
 
+// terminal is the user's other terminal, into which the demo's commands are pasted.
+type terminal struct {
+	*showing
+	export string
+}
+
+func (u terminal) try(command, input string) (string, error) {
+	cmd := exec.CommandContext(u.t.Context(), "bash", "-c", u.export+"\n"+command)
+	cmd.Dir, cmd.Env, cmd.Stdin = u.user.Dir, u.user.Env, strings.NewReader(input)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// paste runs a command that must succeed at once.
+func (u terminal) paste(command string) {
+	u.t.Helper()
+	if out, err := u.try(command, ""); err != nil {
+		u.t.Fatalf("%s: %v\n%s", command, err, out)
+	}
+}
+
+// await repeats a command until it succeeds and prints a text. On a slow computer the status warns
+// of lag now and then, and a console takes longer to answer than the command waits.
+func (u terminal) await(command, input, want string) {
+	u.t.Helper()
+	const hangs = 30 * time.Minute
+	for begin := time.Now(); ; time.Sleep(5 * time.Second) {
+		out, err := u.try(command, input)
+		if err == nil && strings.Contains(out, want) {
+			return
+		}
+		if time.Since(begin) > hangs {
+			u.t.Fatalf("%s: no %q (%v):\n%s", command, want, err, out)
+		}
+	}
+}
+
 // tryKept does with the lines of a pair that stays what a user does.
 func tryKept(t *testing.T, s *showing) {
 	t.Helper()
-	page := s.line(`Duet's page: (\S+) \(host a\) and (\S+) \(host b\); the password is (\S+)`)
-	for _, url := range page[1:3] {
-		login(t, url, page[3])
+	urls := s.line(`The web UI: (\S+) \(host a\) and (\S+) \(host b\)`)[1:]
+	password := s.line(`The password is (\w+)`)[1]
+	for _, url := range urls {
+		login(t, url, password)
 	}
-	export := s.line(`^    (export .*)`)[1]
-	paste := func(command, input string) string {
-		t.Helper()
-		cmd := exec.CommandContext(t.Context(), "bash", "-c", export+"\n"+command)
-		cmd.Dir, cmd.Stdin = "../..", strings.NewReader(input)
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Errorf("%s: %v\n%s", command, err, out)
-		}
-		return string(out)
+	if demo, err := demopair.Find(); err != nil {
+		t.Errorf("make screenshots: %v", err)
+	} else {
+		demo.Close()
 	}
-	if out := paste(s.line(`^    (go run .* status)`)[1], ""); !strings.Contains(out, pairlab.Guest) {
-		t.Errorf("the status doesn't name the guest: %s", out)
-	}
-	if out := paste(s.line(`^    (go run .* console .*)`)[1], "\r"); !strings.Contains(out, "login:") {
-		t.Errorf("the guest's console has no login: %q", out)
-	}
+	u := terminal{s, s.line(`^    (export .*)`)[1]}
+	status := s.line(`^    (go run .*) status$`)
+	u.paste(status[1] + " version") // a command that doesn't build isn't worth waiting for
+	u.await(status[0], "", pairlab.Guest)
+	console := s.line(`^    (go run .* vm console) .*`)
+	u.await(console[0], "\r", "login:")
 	redis := s.line(`^    redis-cli -h (\S+) -p (\S+)`)
 	ping(t, net.JoinHostPort(redis[1], redis[2]))
+
+	u.paste(s.line(`^    go run .* vm import .*`)[0])
+	start := s.line(`^    go run .* vm start (\w+)$`)
+	u.await(start[0], "", "runs on host")
+	u.await(console[1]+" "+start[1], "\r", "login:")
 }
 
 // TestDemoStays runs the demo as make demo KEEP=1 does: all of it must come out well, the pair must be reachable as it
@@ -215,7 +254,7 @@ func TestDemoStays(t *testing.T) {
 	}()
 	tryKept(t, s)
 	pids := [2]string{s.line(`^    kill -9 (\d+)`)[1], s.line(`^    kill -9 (\d+)`)[1]}
-	files := strings.Fields(s.line(`What the hosts print: (.*)`)[1])
+	files := strings.Fields(s.line(`The hosts' logs: (.*)`)[1])
 	for _, f := range files {
 		if info, err := os.Stat(f); err != nil || info.Size() == 0 {
 			t.Errorf("%s: nothing there (%v)", f, err)
@@ -234,7 +273,7 @@ func TestDemoStays(t *testing.T) {
 // TestDemoInterrupted presses Ctrl-C while the hosts work.
 func TestDemoInterrupted(t *testing.T) {
 	s := show(t)
-	s.line(`hosts a and b booted`)
+	s.line(`Hosts a and b are up`)
 	s.interrupt(interrupted)
 	if said := strings.Join(s.said, "\n"); strings.Contains(said, "RESULT") {
 		t.Errorf("a demo that was interrupted has a result:\n%s", said)

@@ -1,15 +1,15 @@
-// Command demo shows a fault-tolerant pair at work: two hosts that booted the built image in QEMU, an iSCSI target, and
-// a Debian guest with Redis that eight clients write to while first one host is killed and then the other.
-// At last the primary's network cable is pulled.
+// Command demo shows a fault-tolerant pair at work: two hosts that booted the built image in QEMU,
+// an iSCSI target, and a Debian VM with Redis that eight clients write to while first one host is
+// killed and then the other. At last the primary's network cable is pulled.
 //
-//	go run ./image/demo [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N]
+//	go run ./image/demo [-v] [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N]
 //
-// It prints what happens line by line, then a table, and as the last line RESULT with a JSON object. The exit code is
-// 0 only if no connection was reset, no acknowledged write lost and no divergence seen in exactly two failovers. It
-// needs root for nothing but to install Debian packages that are missing.
+// It prints what happens line by line, then a summary, and as the last line RESULT with a JSON
+// object. The exit code is 0 only if no connection was reset, no acknowledged write lost and no
+// divergence seen in exactly two failovers. It needs root only to install missing Debian packages.
 //
-// It imports image/{pairlab,load,lab,guest} and hvd/{api,volume}. The steps are in scenario.go; report.go, measure.go
-// and tally.go are pure.
+// The steps are in scenario.go and their sentences in story.go, which is pure, as are report.go,
+// measure.go and tally.go.
 package main
 
 import (
@@ -31,7 +31,9 @@ const interrupted = 130
 type options struct {
 	seed uint64
 	keep bool
-	dir  string
+	// verbose adds the engineers' figures.
+	verbose bool
+	dir     string
 	// target is one of pairlab.Targets.
 	target string
 	// processors is how many each host has.
@@ -41,13 +43,14 @@ type options struct {
 func main() {
 	var o options
 	flag.Uint64Var(&o.seed, "seed", 0, "repeats the kill times of the run with this `number`; 0: a random one")
+	flag.BoolVar(&o.verbose, "v", false, "add engineers' figures to the story")
 	flag.BoolVar(&o.keep, "keep", false, "leave the pair running until Ctrl-C")
 	flag.StringVar(&o.dir, "dir", "", "keep all files in `DIR`, also afterwards")
 	flag.StringVar(&o.target, "target", pairlab.Istgt, "the `KIND` of target that the volume is on: "+strings.Join(pairlab.Targets, ", "))
 	flag.IntVar(&o.processors, "processors", 1, "emulate `N` processors in each host")
 	flag.Parse()
 	if flag.NArg() > 0 {
-		fmt.Fprintln(os.Stderr, "usage: go run ./image/demo [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N]")
+		fmt.Fprintln(os.Stderr, "usage: go run ./image/demo [-v] [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N]")
 		os.Exit(2)
 	}
 	if err := pairlab.CheckTarget(o.target); err != nil {
@@ -62,12 +65,12 @@ func run(o options) int {
 	// The signals stay caught: what cleaning up takes is bounded, and a second Ctrl-C would leave something behind.
 	ctx, stop := child.UntilEnded()
 	defer stop()
-	out := newProgress(os.Stdout, time.Now)
+	out := story{newProgress(os.Stdout, time.Now, o.verbose)}
 	defer context.AfterFunc(ctx, func() { out.say("interrupted; cleaning up") })()
 	if o.seed == 0 {
 		o.seed = uint64(time.Now().UnixNano())%1_000_000 + 1
 	}
-	out.say("seed %d (make demo SEED=%d repeats the kill times)", o.seed, o.seed)
+	out.intro(o.seed)
 	out.stage("building")
 	say := func(line string) { out.say("%s", line) }
 	ready := func(ctx context.Context) error { return guest.Ready(ctx, say) }
@@ -101,7 +104,7 @@ func run(o options) int {
 	}
 	s.stopWatching()
 	s.result.Seconds = out.elapsed().Seconds()
-	out.print(s.result.table() + out.spent() + s.result.line())
+	out.end(s.result, o.keep)
 	if !s.result.ok(o.keep) {
 		return 1
 	}

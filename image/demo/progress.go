@@ -8,13 +8,20 @@ import (
 	"time"
 )
 
+// quietFor is how long the story may stand still before a line says what it waits for.
+const quietFor = 15 * time.Second
+
 // progress prints lines with the time since the start, and adds up where it went.
 type progress struct {
-	mu     sync.Mutex
-	out    io.Writer
-	now    func() time.Time
-	begin  time.Time
-	stages []stage
+	out     io.Writer
+	now     func() time.Time
+	begin   time.Time
+	verbose bool
+
+	mu       sync.Mutex
+	last     time.Time // of the last line
+	chapters int
+	stages   []stage
 }
 
 type stage struct {
@@ -22,8 +29,8 @@ type stage struct {
 	begin time.Time
 }
 
-func newProgress(out io.Writer, now func() time.Time) *progress {
-	return &progress{out: out, now: now, begin: now()}
+func newProgress(out io.Writer, now func() time.Time, verbose bool) *progress {
+	return &progress{out: out, now: now, begin: now(), verbose: verbose}
 }
 
 func (p *progress) elapsed() time.Duration { return p.now().Sub(p.begin) }
@@ -32,8 +39,37 @@ func (p *progress) elapsed() time.Duration { return p.now().Sub(p.begin) }
 func (p *progress) say(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	text := strings.ReplaceAll(strings.TrimRight(fmt.Sprintf(format, args...), "\n"), "\n", "\n            ")
-	fmt.Fprintf(p.out, "[%7.1f s] %s\n", p.elapsed().Seconds(), text)
+	text := strings.ReplaceAll(strings.TrimRight(fmt.Sprintf(format, args...), "\n"), "\n", "\n         ")
+	fmt.Fprintf(p.out, "[%4.0f s] %s\n", p.elapsed().Seconds(), text)
+	p.last = p.now()
+}
+
+// detail prints a line for engineers, if they asked for it.
+func (p *progress) detail(format string, args ...any) {
+	if p.verbose {
+		p.say("  "+format, args...)
+	}
+}
+
+// waiting shows that the demo is alive. Engineers get the state that it waits in, too.
+func (p *progress) waiting(what string, state func() string) {
+	p.mu.Lock()
+	quiet := p.now().Sub(p.last) >= quietFor
+	p.mu.Unlock()
+	if p.verbose && state != nil {
+		p.say("... %s: %s", what, state())
+	} else if quiet {
+		p.say("... %s", what)
+	}
+}
+
+// chapter prints a numbered heading.
+func (p *progress) chapter(title string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.chapters++
+	fmt.Fprintf(p.out, "\n%d. %s\n", p.chapters, title)
+	p.last = p.now()
 }
 
 // print prints text as it is.

@@ -15,6 +15,8 @@ const (
 	// clean and notChecked are what Fsck says when there is nothing to complain about.
 	clean      = "clean"
 	notChecked = "not checked"
+	// noSamples stands for a figure that is zero because nothing was measured.
+	noSamples = "no samples"
 )
 
 // Delay is how long effects waited for the output rule, in ms.
@@ -113,59 +115,94 @@ func (r Result) line() string {
 	return "RESULT " + string(b) + "\n"
 }
 
-// table is the result for people.
-func (r Result) table() string {
+// table lays out rows of a name and a text.
+func table(rows func(row func(name, format string, args ...any))) string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	row := func(name, format string, args ...any) {
+	rows(func(name, format string, args ...any) {
 		fmt.Fprintf(w, "  %s\t%s\n", name, fmt.Sprintf(format, args...))
-	}
-	fmt.Fprintln(w)
-	row("failovers", "%d of %d", r.Failovers, wantedFailovers)
-	row("connections", "%d, of which %d were reset", r.Connections, r.Resets)
-	row("acknowledged writes", "%d, of which %d were lost", r.Acknowledged, r.Lost)
-	row("counters", "%d went back, %d ran ahead, %d values unread", r.Backwards, r.Doubled, r.Unread)
-	row("the guest", "%s; its file system: %s", map[bool]string{
-		true: "same boot all along, growing uptime", false: "NOT seen to be in the same boot",
-	}[r.SameBoot], r.Fsck)
-	row("outage seen by a client", "%s", milliseconds(r.OutageMS))
-	row("  until suspicion", "%s", milliseconds(r.DetectionMS))
-	row("  until the arbiter's word", "%s", milliseconds(r.ClaimMS))
-	row("  until live", "%s", milliseconds(r.LiveMS))
-	if r.Handovers > 0 {
-		row("network cable pulled", "moved after %.0f ms, a client waited %.0f ms", r.HandoverMS, r.HandoverOutageMS)
-	}
-	row("seeding", "%s, the guest stood still for %s", milliseconds(r.SeedMS), milliseconds(r.PauseMS))
-	row("  bytes per used memory", "%s", list(r.SeedPerUsed, "%.2f"))
-	row("round trip of the link", "%.2f ms; %.2f ms from program to program", r.LinkMS, r.EchoMS)
-	row("output delay, verified", "%s", delay(r.OutputDelayMS.Verified, r.OutputDelayRoundTrips.Verified, r.OutputDelayEchoes.Verified))
-	row("output delay, received", "%s", delay(r.OutputDelayMS.Received, r.OutputDelayRoundTrips.Received, r.OutputDelayEchoes.Received))
-	row("a request", "median %.1f ms, p99 %.1f ms, %.0f a second", r.RequestMS.Median, r.RequestMS.P99, r.RequestsPerSecond)
-	row("  its way in the hosts", "%s", way(r.Way))
-	row("log", "idle %.1f bytes a tick (%.1f of them resyncs; %.0f a second), %.0f bytes a request (%.0f a second under load)",
-		r.LogBytesPerTickIdle, r.ResyncBytesPerTickIdle, r.LogBytesPerSecondIdle, r.LogBytesPerRequest, r.LogBytesPerSecond)
-	row("exits", "idle %.2f a tick, %.1f a request", r.ExitsPerTick, r.ExitsPerRequest)
-	row("lag of the secondary", "%.1f ms", r.LagMS)
-	row("resyncs, divergences", "%d, %d", r.Resyncs, r.Divergences)
-	row("time", "%.0f s", r.Seconds)
+	})
 	_ = w.Flush() // to memory
 	return b.String()
 }
 
-// milliseconds lists figures: "12 ms, 7 ms".
-func milliseconds(figures []float64) string { return list(figures, "%.0f ms") }
+// summary is the result for everybody. It leaves out what a failed run didn't get to measure.
+func (r Result) summary() string {
+	return table(func(row func(name, format string, args ...any)) {
+		row("failovers", "%d of %d", r.Failovers, wantedFailovers)
+		if r.Connections > 0 {
+			row("client connections", "%d, of which %d broke", r.Connections, r.Resets)
+			row("acknowledged writes", "%d, of which %d were lost", r.Acknowledged, r.Lost)
+			row("the VM", "%s", map[bool]string{true: "never restarted", false: "may have RESTARTED"}[r.SameBoot])
+		}
+		if r.Backwards+r.Doubled+r.Unread > 0 {
+			row("WRONG values", "%d counters went back, %d ran ahead, %d values unread", r.Backwards, r.Doubled, r.Unread)
+		}
+		if r.Divergences > 0 {
+			row("DIVERGENCES", "the secondary differed from the primary %d times", r.Divergences)
+		}
+		if len(r.OutageMS) > 0 {
+			row("longest wait, host killed", "%s", list(r.OutageMS, seconds))
+		}
+		if r.Handovers > 0 {
+			row("longest wait, cable pulled", "%s; the VM had moved after %s", seconds(r.HandoverOutageMS), seconds(r.HandoverMS))
+		}
+		if d := r.OutputDelayMS.Verified; d != (Delay{}) {
+			row("protection delays an answer", "by %.1f ms (median) on these emulated hosts", d.Median)
+		}
+	})
+}
 
-// list lists figures in a format.
-func list(figures []float64, format string) string {
+// figures are the result for engineers.
+func (r Result) figures() string {
+	return table(func(row func(name, format string, args ...any)) {
+		row("failover: until suspicion", "%s", list(r.DetectionMS, milliseconds))
+		row("  until the arbiter is won", "%s", list(r.ClaimMS, milliseconds))
+		row("  until live", "%s", list(r.LiveMS, milliseconds))
+		row("state transfers", "%s", list(r.SeedMS, milliseconds))
+		row("  the VM paused for", "%s", list(r.PauseMS, milliseconds))
+		row("  bytes per used memory", "%s", list(r.SeedPerUsed, func(v float64) string { return fmt.Sprintf("%.2f", v) }))
+		row("round trip of the link", "%s", roundTrip(r.LinkMS, r.EchoMS))
+		row("output delay, verified", "%s", delay(r.OutputDelayMS.Verified, r.OutputDelayRoundTrips.Verified, r.OutputDelayEchoes.Verified))
+		row("output delay, received", "%s", delay(r.OutputDelayMS.Received, r.OutputDelayRoundTrips.Received, r.OutputDelayEchoes.Received))
+		row("a request", "%s", r.RequestMS.text())
+		row("  its way in the hosts", "%s", way(r.Way))
+		if r.TicksPerSecondIdle > 0 {
+			row("idle", "%.2f exits and %.1f bytes of log a tick (%.1f of them resyncs), %.0f bytes a second",
+				r.ExitsPerTick, r.LogBytesPerTickIdle, r.ResyncBytesPerTickIdle, r.LogBytesPerSecondIdle)
+		}
+		if r.RequestsPerSecond > 0 {
+			row("under load", "%.0f requests a second; %.1f exits and %.0f bytes of log a request, %.0f bytes a second; lag %.1f ms",
+				r.RequestsPerSecond, r.ExitsPerRequest, r.LogBytesPerRequest, r.LogBytesPerSecond, r.LagMS)
+		}
+		row("resyncs, divergences", "%d, %d", r.Resyncs, r.Divergences)
+		row("the VM's file system", "%s", r.Fsck)
+		row("time", "%.0f s", r.Seconds)
+	})
+}
+
+func milliseconds(ms float64) string { return fmt.Sprintf("%.0f ms", ms) }
+func seconds(ms float64) string      { return fmt.Sprintf("%.1f s", ms/1e3) }
+
+func list(figures []float64, show func(float64) string) string {
 	if len(figures) == 0 {
-		return "-"
+		return noSamples
 	}
 	parts := make([]string, len(figures))
 	for i, v := range figures {
-		parts[i] = fmt.Sprintf(format, v)
+		parts[i] = show(v)
 	}
 	return strings.Join(parts, ", ")
 }
+
+func roundTrip(linkMS, echoMS float64) string {
+	if linkMS == 0 || echoMS == 0 {
+		return noSamples
+	}
+	return fmt.Sprintf("%.2f ms, %.2f ms from program to program", linkMS, echoMS)
+}
+
+func (d Delay) text() string { return delay(d, Delay{}, Delay{}) }
 
 // way shows each step of a request's way with its share of the whole.
 func way(y api.Way) string {
@@ -177,12 +214,12 @@ func way(y api.Way) string {
 	for _, x := range steps {
 		whole += x.ms
 	}
+	if whole == 0 {
+		return noSamples
+	}
 	var parts []string
 	for _, x := range steps {
-		text := fmt.Sprintf("%s %.1f ms", x.name, x.ms)
-		if whole > 0 {
-			text += fmt.Sprintf(" (%.0f %%)", 100*x.ms/whole)
-		}
+		text := fmt.Sprintf("%s %.1f ms (%.0f %%)", x.name, x.ms, 100*x.ms/whole)
 		if x.name == "other host" {
 			text += fmt.Sprintf(", which executes the log in %.1f ms", y.ExecutedMS)
 		}
@@ -193,6 +230,9 @@ func way(y api.Way) string {
 
 // delay shows a delay in ms, in round trips of the link and in those from program to program, which may be unknown.
 func delay(ms, trips, echoes Delay) string {
+	if ms == (Delay{}) {
+		return noSamples
+	}
 	show := func(ms, trips, echoes float64) string {
 		if trips == 0 || echoes == 0 {
 			return fmt.Sprintf("%.1f ms", ms)

@@ -33,7 +33,7 @@ const (
 
 // scenario is one run of the demo.
 type scenario struct {
-	out    *progress
+	out    story
 	opt    options
 	dir    string
 	images *pairlab.Images
@@ -49,59 +49,71 @@ type scenario struct {
 	info    wire.Info // what the agent said of the guest, the last time
 }
 
+// act is one step of the scenario.
+type act struct {
+	chapter string        // the heading that it begins, if any
+	stage   string        // its name in the sum of times
+	doing   string        // what is said while it takes long
+	state   func() string // what engineers are told with that; nil: nothing
+	do      func(context.Context) error
+}
+
+func (s *scenario) acts() []act {
+	const (
+		measuring = "measuring what protection costs"
+		failing   = "the clients keep writing"
+		returning = "the host boots and gets a state transfer"
+	)
+	failover := func(number int) func(context.Context) error {
+		return func(ctx context.Context) error { return s.failover(ctx, number) }
+	}
+	return []act{
+		{"Start two hosts and a protected VM", "hosts", "the hosts boot", nil, s.startHosts},
+		{"", "guest", "the VM boots", s.guestConsole, s.startGuest},
+		{"", "state transfer", "the other host gets a state transfer", s.status, s.protected},
+		{"", "measuring", measuring, s.status, s.measureVerified},
+		{"Kill the primary", "failover 1", failing, s.status, failover(0)},
+		{"", "back again", returning, s.status, s.comeBack},
+		{"Kill the other host", "failover 2", failing, s.status, failover(1)},
+		{"", "back again", returning, s.status, s.comeBack},
+		{"", "measuring", measuring, s.status, s.measureReceived},
+		{"Pull the primary's network cable", "cable", failing, s.status, s.pullCable},
+		{"Check everything once more", "the end", "checking", s.status, s.finish},
+	}
+}
+
 // run goes through all steps; the result has what came of them, up to an error.
 func (s *scenario) run(ctx context.Context) error {
-	for _, x := range []struct {
-		stage string
-		tells func() string // what is said of it every ten seconds; nil: it tells by itself, or is short
-		do    func(context.Context) error
-	}{
-		{"hosts", nil, s.startHosts},
-		{"guest", s.guestBoots, s.startGuest},
-		{"seeding", s.status, s.protected},
-		{"measuring", s.status, s.measureVerified},
-		{"failover 1", s.status, func(ctx context.Context) error { return s.failover(ctx, 0) }},
-		{"back again", s.status, s.comeBack},
-		{"failover 2", s.status, func(ctx context.Context) error { return s.failover(ctx, 1) }},
-		{"back again", s.status, s.comeBack},
-		{"measuring", s.status, s.measureReceived},
-		{"cable", s.status, s.pullCable},
-		{"the end", s.status, s.finish},
-	} {
-		s.out.stage(x.stage)
-		if err := s.tell(ctx, x.stage, x.tells, x.do); err != nil {
-			if ctx.Err() != nil {
-				err = errors.Join(context.Cause(ctx), err)
-			}
-			return err
+	for _, a := range s.acts() {
+		if a.chapter != "" {
+			s.out.chapter(a.chapter)
+		}
+		s.out.stage(a.stage)
+		alive := step.Begin(func(string) { s.out.waiting(a.doing, a.state) }, a.stage)
+		err := a.do(ctx)
+		alive.End()
+		if err != nil {
+			return errors.Join(context.Cause(ctx), err)
 		}
 	}
 	return nil
 }
 
-// tell does a step, and says every ten seconds how things are.
-func (s *scenario) tell(ctx context.Context, stage string, tells func() string, do func(context.Context) error) error {
-	if tells != nil {
-		t := step.Begin(func(line string) { s.out.say("%s", line) }, stage)
-		t.Ask(tells)
-		defer t.End()
-	}
-	return do(ctx)
-}
-
-func (s *scenario) status() string { return s.pair.Status() }
-func (s *scenario) guestBoots() string {
-	return "it boots, and its console says: " + s.pair.GuestConsole()
-}
+func (s *scenario) status() string       { return s.pair.Status() }
+func (s *scenario) guestConsole() string { return s.pair.GuestConsole() }
 
 func (s *scenario) startHosts(ctx context.Context) (err error) {
-	s.pair, err = pairlab.Start(ctx, pairlab.Config{
-		Dir: s.dir, Images: s.images, Target: s.opt.target, Processors: s.opt.processors, Log: func(line string) { s.out.say("%s", line) },
-		StorageNetwork: true,
-	})
-	if err != nil {
+	cfg := pairlab.Config{
+		Dir: s.dir, Images: s.images, Target: s.opt.target, Processors: s.opt.processors,
+		StorageNetwork: true, Log: func(line string) { s.out.detail("%s", line) },
+	}
+	if s.opt.keep {
+		cfg.MemoryMiB, cfg.FreeMiB = keptHostMiB, ownDisksGiB<<10
+	}
+	if s.pair, err = pairlab.Start(ctx, cfg); err != nil {
 		return err
 	}
+	s.out.hostsUp()
 	s.tally = newTally()
 	watch, cancel := context.WithCancel(ctx)
 	s.cancel = cancel
@@ -110,7 +122,6 @@ func (s *scenario) startHosts(ctx context.Context) (err error) {
 }
 
 func (s *scenario) startGuest(ctx context.Context) (err error) {
-	begin := time.Now()
 	if err := s.pair.StartAlone(ctx, pairlab.Names[0]); err != nil {
 		return err
 	}
@@ -120,12 +131,11 @@ func (s *scenario) startGuest(ctx context.Context) (err error) {
 	if s.info, err = s.pair.Info(ctx); err != nil {
 		return err
 	}
-	s.out.say("guest %s (Linux %s) runs on host %s at %s, Redis answers; boot_id %s, uptime %.0f s (%.1f s)", s.info.Hostname,
-		s.info.Kernel, s.primary, s.pair.GuestIP(), s.info.BootID, s.info.Uptime, time.Since(begin).Seconds())
+	s.out.guestUp(s.pair.GuestName(), s.primary, s.pair.GuestIP(), s.info)
 	return nil
 }
 
-// protected waits for lockstep and tells how the seeding went.
+// protected waits for lockstep and tells how the state transfer went.
 func (s *scenario) protected(ctx context.Context) error {
 	vm, err := s.lockstep(ctx)
 	if err != nil {
@@ -136,11 +146,8 @@ func (s *scenario) protected(ctx context.Context) error {
 		s.result.SeedBytes = append(s.result.SeedBytes, seed.Bytes)
 		s.result.SeedPerUsed = append(s.result.SeedPerUsed, perUsed(*seed))
 		s.result.PauseMS = append(s.result.PauseMS, seed.PauseMS)
-		s.out.say("seeded: %d pages in %d rounds, %.1f MB (%.2f times the guest's used memory) in %.1f s; the guest stood still for %.0f ms",
-			seed.Pages, seed.Rounds, float64(seed.Bytes)/1e6, perUsed(*seed), seed.TotalMS/1e3, seed.PauseMS)
 	}
-	s.out.say("PROTECTED: primary %s, secondary %s in lockstep (epoch %d, output rule %q), lag %.1f ms",
-		s.primary, s.pair.Peer(s.primary), vm.Epoch, vm.Output, vm.LagMS)
+	s.out.protected(s.primary, s.pair.Peer(s.primary), vm)
 	return nil
 }
 
@@ -185,8 +192,7 @@ func (s *scenario) measureVerified(ctx context.Context) error {
 	s.result.TicksPerSecondIdle = s.idle.ticksPerSecond()
 	s.result.LogBytesPerTickIdle, s.result.ExitsPerTick = s.idle.logPerTick(), s.idle.exitsPerTick()
 	s.result.LogBytesPerSecondIdle, s.result.ResyncBytesPerTickIdle = s.idle.logPerSecond(), s.idle.resyncPerTick()
-	s.out.say("idle: %.0f ticks a second, %.2f exits and %.1f bytes of log a tick (%.1f of them resyncs), %.0f bytes of log a second",
-		s.idle.ticksPerSecond(), s.idle.exitsPerTick(), s.idle.logPerTick(), s.idle.resyncPerTick(), s.idle.logPerSecond())
+	s.out.idle(s.idle)
 
 	s.load, err = load.Start(context.WithoutCancel(ctx), load.Config{Dial: s.pair.Dial, Clients: clients})
 	if err != nil {
@@ -195,7 +201,7 @@ func (s *scenario) measureVerified(ctx context.Context) error {
 	if err := s.load.Answered(ctx); err != nil {
 		return err
 	}
-	s.out.say("load: %d TCP connections from outside, each with INCRs of its own counter and SETs of fresh values", clients)
+	s.out.clientsStarted()
 	if err := pairlab.Sleep(ctx, settleFor); err != nil {
 		return err
 	}
@@ -212,10 +218,8 @@ func (s *scenario) measureVerified(ctx context.Context) error {
 		return err
 	}
 	r.OutputDelayMS.Verified, r.OutputDelayRoundTrips.Verified, r.OutputDelayEchoes.Verified = delays(vm)
-	s.out.say("under load: %.0f requests a second (median %.1f ms, p99 %.1f ms), %.0f bytes of log and %.1f exits a request, %.0f bytes of log a second",
-		w.Rate(), ms(w.Median), ms(w.P99), r.LogBytesPerRequest, r.ExitsPerRequest, r.LogBytesPerSecond)
-	s.sayDelay(vm)
-	s.out.say("a request's way: %s", way(r.Way))
+	s.out.underLoad(*r)
+	s.out.outputDelay(vm)
 	// Copies that start from now on follow the other level: after two failovers, the live one is of them.
 	return s.pair.SetOutput(ctx, volume.OutputReceived)
 }
@@ -239,7 +243,7 @@ func (s *scenario) measureReceived(ctx context.Context) error {
 	}
 	r := &s.result
 	r.OutputDelayMS.Received, r.OutputDelayRoundTrips.Received, r.OutputDelayEchoes.Received = delays(vm)
-	s.sayDelay(vm)
+	s.out.outputDelay(vm)
 	return nil
 }
 
@@ -249,11 +253,6 @@ func delays(vm api.VM) (inMS, inTrips, inEchoes Delay) {
 	return inMS, inMS.roundTrips(vm.LinkMS), inMS.roundTrips(vm.EchoMS)
 }
 
-func (s *scenario) sayDelay(vm api.VM) {
-	s.out.say("output rule %q: effects waited: %s; the link's round trip is %.2f ms, from program to program %.2f ms, the secondary's lag %.1f ms",
-		vm.Output, delay(delays(vm)), vm.LinkMS, vm.EchoMS, vm.LagMS)
-}
-
 // measure looks at the primary's counters before and after d. A secondary that was dropped meanwhile comes back by
 // itself; then it is measured again.
 func (s *scenario) measure(ctx context.Context, d time.Duration) (r rates, after api.VM, w load.Window, err error) {
@@ -261,7 +260,7 @@ func (s *scenario) measure(ctx context.Context, d time.Duration) (r rates, after
 		if r, after, w, err = s.measureOnce(ctx, d); !errors.Is(err, errChanged) {
 			return r, after, w, err
 		}
-		s.out.say("%v: once more", err)
+		s.out.detail("%v: once more", err)
 		if _, err := s.lockstep(ctx); err != nil {
 			return r, after, w, err
 		}

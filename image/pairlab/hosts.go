@@ -143,6 +143,14 @@ func (p *Pair) Kill(name string) error {
 	return err
 }
 
+// SetFrozen stops a host as if it hung, or lets it continue.
+func (p *Pair) SetFrozen(name string, frozen bool) error {
+	if frozen {
+		return p.hosts[name].Freeze(context.Background())
+	}
+	return p.hosts[name].Thaw(context.Background())
+}
+
 // forget drops the connections to a host that is gone: nobody will ever answer on them.
 func (p *Pair) forget(name string) {
 	p.clients.mu.Lock()

@@ -62,7 +62,7 @@ func Build(ctx context.Context, cache string, ready func(context.Context) error,
 		}
 		path, err := guest.Build(ctx, cache, say)
 		images.Guest = path
-		return filepath.Base(path), err
+		return "ready", err
 	})
 	both.Wait()
 	if err := context.Cause(ctx); err != nil {

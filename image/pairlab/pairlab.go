@@ -88,6 +88,8 @@ type Config struct {
 	Images *Images
 	// MemoryMiB is each host's memory; 0 means 1024.
 	MemoryMiB int
+	// FreeMiB is room on the volume for further disks. It takes no space until it is written.
+	FreeMiB int
 	// Processors is how many each host has; 0 means 1.
 	Processors int
 	// Output is the VM's level of the output rule; empty means verified.

@@ -8,8 +8,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
+	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -56,6 +58,39 @@ func definition(t *testing.T, p *Pair) (d volume.Definition) {
 		t.Fatal(err)
 	}
 	return d
+}
+
+func TestFreeRoom(t *testing.T) {
+	dir := t.TempDir()
+	image, path := filepath.Join(dir, "guest.img"), filepath.Join(dir, "volume.img")
+	if err := os.WriteFile(image, make([]byte, 1<<20), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := makeVolume(t.Context(), path, image, Config{FreeMiB: 4 << 10}); err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	blocks, err := volume.NewFile(f, blockSize)
+	if err != nil {
+		t.Fatal(err)
+	}
+	v, err := volume.Open(t.Context(), blocks)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var stat syscall.Stat_t
+	if err := syscall.Stat(path, &stat); err != nil || stat.Blocks*512 > metadataMiB<<20 {
+		t.Errorf("the volume's file takes %d bytes (%v)", stat.Blocks*512, err)
+	}
+	own := defineGuest(guestAt(1), 4<<30, Config{})
+	own.Disks[0].State = volume.DiskPartial // or it would be filled with zeros
+	if _, err := define.Create(t.Context(), v, own); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestVolume(t *testing.T) {

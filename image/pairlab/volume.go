@@ -41,7 +41,7 @@ func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error 
 	if err != nil {
 		return err
 	}
-	size := int64(metadataMiB << 20)
+	size := int64(metadataMiB+cfg.FreeMiB) << 20
 	for n := range cfg.guests() {
 		size += int64(max(defineGuest(guestAt(n), info.Size(), cfg).Disks[0].SizeBytes, guest.SizeMiB<<20))
 	}
