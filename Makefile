@@ -35,12 +35,12 @@ emulated := -p 1 -timeout 6h
 verbose := -v -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays native-matrix ci-hosts \
-	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo bench bench-sizes fuzz fuzz-briefly sim flips matrix \
+	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim flips matrix \
 	soak-pair soak-native soak-emulated soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
-	@echo 'make demo [KEEP=1]    a pair in QEMU whose hosts are killed under load; KEEP=1 leaves it running'
+	@echo 'make demo [KEEP=1]    a pair in QEMU whose hosts are killed under load; KEEP=1 leaves it running, V=1 adds figures'
 	@echo 'make test             before a commit: checks, pure tests, a native and an emulated failover'
 	@echo 'make test-ci          what CI adds to that: the race detector, the native matrix, some emulated hosts'
 	@echo 'make release-check    before a release: all other tests, for many hours; it goes on where it stopped'
@@ -67,6 +67,8 @@ help-all: help
 	@echo 'make test-all         make test, and then make test-rest'
 	@echo 'make nested           the tests of these two that start emulated hosts'
 	@echo 'make demo [SEED=n] [PROCESSORS=n] [TARGET=lio]   with other draws, processors for each host, Linux'"'"'s own target'
+	@echo 'make screenshots [FAILOVER=1]   the pictures of the web UI, from the pair of make demo KEEP=1; FAILOVER=1 freezes its primary for one more;'
+	@echo '                      ADDRESS=host takes them from another pair, whose password is in DUET_PASSWORD'
 	@echo 'make sim SEED=n [VARY=n KEEP=steps]   a history, cut down; HOURS=1000 plays heartbeats that come late, and wants no suspicion'
 	@echo 'make fuzz [T=1h] [ONLY=regexp]   all parsers of foreign bytes, which share that time'
 	@echo 'make flips [N=n] [SEED=s]    bits flipped in a simulated secondary: each found, or dead, and repaired'
@@ -169,7 +171,10 @@ packages:
 
 demo:
 	@CGO_ENABLED=0 go build -trimpath -buildvcs=false -o .cache/bin/launch ./image/launch
-	@.cache/bin/launch ./image/demo $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(PROCESSORS),-processors $(PROCESSORS)) $(on)
+	@.cache/bin/launch ./image/demo $(if $(V),-v) $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(PROCESSORS),-processors $(PROCESSORS)) $(on)
+
+screenshots:
+	@go run ./image/internal/screenshots $(if $(FAILOVER),-failover) $(if $(ADDRESS),-host '$(ADDRESS)')
 
 sim:
 	$(if $(if $(SEED),$(shell echo '$(SEED)' | grep -vx '[1-9][0-9]*'),$(KEEP)$(VARY)),$(error to play one history, give SEED=n with a number from 1 on))
