@@ -26,6 +26,7 @@ const (
 	ComponentUPS         = "ups"         // a host's UPS, if it has one
 	ComponentCertificate = "certificate" // of a host's web UI
 	ComponentUpdate      = "update"      // a host's last update
+	ComponentSettings    = "settings"    // whether a host runs with the settings that it was given
 )
 
 // The states of a component or a VM.
@@ -34,4 +35,21 @@ const (
 	StateWarning = "warning" // it works, and needs attention
 	StateFailed  = "failed"
 	StateUnknown = "unknown" // the host that would know doesn't answer, or runs an older release
+)
+
+// Why a component of the pair needs attention. Components also have codes of the other groups.
+const (
+	ReasonCannotProtect       Reason = "cannot-protect"       // the partner can't protect VMs, and only the text says why
+	ReasonNoAddress           Reason = "no-address"           // the host has no address on its network
+	ReasonBondDegraded        Reason = "bond-degraded"        // a NIC of the host's bond has no link
+	ReasonPathDown            Reason = "path-down"            // one portal or storage NIC can't be used
+	ReasonNoVolume            Reason = "no-volume"            // no volume is set up
+	ReasonVolumeUnsafe        Reason = "volume-unsafe"        // a setting of the target can lose acknowledged writes
+	ReasonPermFull            Reason = "perm-full"            // the host's /perm is full
+	ReasonPermUnwritable      Reason = "perm-unwritable"      // the host can't write to its /perm
+	ReasonClockUnsynced       Reason = "clock-unsynced"       // the host's clock is wrong, or its time servers disagree
+	ReasonCertificateExpiring Reason = "certificate-expiring" // the web UI's certificate expires within 30 days
+	ReasonCertificateExpired  Reason = "certificate-expired"  // the web UI's certificate has expired
+	ReasonUpdateFailed        Reason = "update-failed"        // the host's last update failed or was rolled back
+	ReasonSettingsPending     Reason = "settings-pending"     // a change of the host's settings isn't applied yet
 )

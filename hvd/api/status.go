@@ -15,7 +15,7 @@ const (
 	OwnerNobody = "nobody" // it is switched off
 )
 
-// Status is what a host knows of its pair, in words: what its page shows.
+// Status is what a host knows of its pair, in words: what its web UI shows.
 type Status struct {
 	At time.Time `json:"at"`
 	// Grade and Sentence say how things are. Since belongs to the sentence's end, if it is given; Text puts them together.
@@ -24,6 +24,9 @@ type Status struct {
 	Sentence string     `json:"sentence"`
 	Since    *time.Time `json:"since,omitempty"`
 	More     string     `json:"more,omitempty"`
+	// State is StateFailed if VMs are down or can't run, else StateWarning if any VM or component
+	// needs attention. Unlike Grade, it counts all components and a lagging secondary.
+	State string `json:"state,omitempty"`
 
 	Host    Host       `json:"host"`
 	Partner *Partner   `json:"partner,omitempty"` // nil: there is none, or it has told nothing yet
@@ -47,6 +50,9 @@ type VMStatus struct {
 	State string `json:"state,omitempty"`
 	Label string `json:"label,omitempty"`
 	Fix   string `json:"fix,omitempty"`
+	// Reason is "secondary-slow" while a protected VM's secondary lags, else the error_reason of the
+	// replica that Line is based on.
+	Reason Reason `json:"reason,omitempty"`
 	// RunsOn and CopyOn name the hosts that run it and that follow; empty: none, or nobody knows.
 	RunsOn string `json:"runs_on,omitempty"`
 	CopyOn string `json:"copy_on,omitempty"`

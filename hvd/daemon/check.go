@@ -55,13 +55,16 @@ func (d *instance) facts() checkup.Facts {
 	if beside := d.beside.Load(); beside != nil {
 		f.Beside = *beside
 	}
+	if u := d.components.update.Load(); u != nil && u.Failed {
+		f.Update = u.Last
+	}
 	f.Beside = append(d.power.findings(), f.Beside...)
 	if cfg.Token == "" {
 		f.Token = credentials.token
 	}
 	fit, counters := d.health.state()
 	f.Unfit, f.Errors = fit.Why, counters
-	f.Settings = append(d.settingsWarnings(), cfg.Warnings...)
+	f.Settings, f.Pending, f.OnTrial = cfg.Warnings, d.settingsWarnings(), d.onTrial()
 	f.Addresses = d.opt.Addresses()
 	if cfg.Peer != nil {
 		f.Peer = cfg.Peer.Name
@@ -166,6 +169,9 @@ func (d *instance) keepBeside(ctx context.Context) {
 	for {
 		ask, cancel := context.WithTimeout(ctx, besideLimit)
 		list := service.Check(ask, d.opt.Services)
+		if u, err := service.Update(ask, d.opt.Services); err == nil { // else the last answer holds
+			d.components.update.Store(&u)
+		}
 		cancel()
 		d.beside.Store(&list)
 		if !supervise.Sleep(ctx, besideEvery) {

@@ -1,10 +1,152 @@
 package daemon
 
-import "context"
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
 
-// components gathers what the status says of the pair's parts, on this host and from the partner.
-type components struct{}
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/volume"
+)
 
-func newComponents(*instance) *components { return &components{} }
+const (
+	// componentsCall asks the partner for its own components.
+	componentsCall = "components"
+	// componentsLimit bounds that call, and componentsLast is for how long its answer counts.
+	componentsLimit = 5 * time.Second
+	componentsLast  = 20 * time.Second
+	// spacePolls is after how many polls the volume's free space is read again.
+	spacePolls = 10
+	// volumeProbeLimit bounds a probe of the volume.
+	volumeProbeLimit = 30 * time.Second
+)
 
-func (c *components) run(context.Context) {}
+// components caches what the status needs and can't wait for. Each source has its own goroutine,
+// so that a hung /perm, target or partner holds up only its own facts.
+type components struct {
+	d       *instance
+	update  atomic.Pointer[api.Update] // the update service's last answer
+	reading chan struct{}              // full while switchedOff reads the volume
+
+	mu         sync.Mutex // guards what follows; slices and maps are replaced, never changed
+	checked    []api.Component
+	faults     map[string]string // by portal
+	size, free uint64
+	lags       status.Lags
+	reported   []api.Component
+	reportedAt time.Time
+	session    *time.Time // link.State.Since of the session that brought the report
+}
+
+func newComponents(d *instance) *components {
+	c := &components{d: d, reading: make(chan struct{}, 1)}
+	link.Serve(d.link, componentsCall, func(ctx context.Context, _ struct{}) ([]api.Component, error) {
+		f := status.Facts{Host: d.Host(ctx)}
+		c.fill(&f)
+		return f.Own(), nil
+	})
+	return c
+}
+
+// run refreshes the cache until ctx ends.
+func (c *components) run(ctx context.Context) {
+	var all sync.WaitGroup
+	// A probe returns the number of polls until its next run.
+	for _, probe := range []func(context.Context) int{c.check, c.probePortals, c.probeSpace, c.askPartner} {
+		all.Go(func() {
+			for supervise.Sleep(ctx, time.Duration(probe(ctx))*c.d.opt.Poll) {
+			}
+		})
+	}
+	all.Wait()
+}
+
+func (c *components) check(context.Context) int {
+	checked := checkup.Components(c.d.facts())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.checked = checked
+	return 1
+}
+
+// probePortals finds a dead path that isn't in use. The surveyor limits how often it logs in.
+func (c *components) probePortals(ctx context.Context) int {
+	if c.d.volume.State().Line != "ok" { // the failures would be remembered after the volume is back
+		return 1
+	}
+	blocks, err := c.d.volume.Blocks()
+	if err != nil {
+		return 1
+	}
+	ctx, cancel := context.WithTimeout(ctx, volumeProbeLimit)
+	defer cancel()
+	faults := map[string]string{}
+	for _, t := range c.d.surveyor.Portals(ctx, blocks) {
+		if t.Err != nil {
+			faults[t.Portal] = api.OneLine(t.Err.Error())
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.faults = faults
+	return 1
+}
+
+func (c *components) probeSpace(ctx context.Context) int {
+	v, err := c.d.volume.Volume()
+	if err != nil {
+		return 1
+	}
+	ctx, cancel := context.WithTimeout(ctx, volumeProbeLimit)
+	defer cancel()
+	if h, err := volume.Inspect(ctx, v.Blocks()); err == nil && h.Err == nil { // else the last figures hold
+		blocks, blockSize := v.Blocks().Capacity()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.size, c.free = blocks*uint64(blockSize), h.Free
+	}
+	return spacePolls
+}
+
+func (c *components) askPartner(ctx context.Context) int {
+	ctx, cancel := context.WithTimeout(ctx, componentsLimit)
+	defer cancel()
+	session, peer := c.d.link.State().Since, c.d.link.Partner()
+	if report, err := link.Call[[]api.Component](ctx, c.d.link, componentsCall, struct{}{}); err == nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.reported, c.reportedAt, c.session = status.Accept(peer, report), time.Now(), session
+	}
+	return 1
+}
+
+// fill adds the cached facts.
+func (c *components) fill(f *status.Facts) {
+	session, cfg := c.d.link.State(), c.d.config()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f.Probes = status.Probes{Checked: c.checked, VolumeBytes: c.size, FreeBytes: c.free}
+	if v := cfg.Volume; v != nil {
+		for _, portal := range []string{v.Portal, v.Portal2} {
+			if portal != "" {
+				f.Probes.Portals = append(f.Probes.Portals, status.Portal{Address: portal, Fault: c.faults[portal]})
+			}
+		}
+	}
+	if len(c.reported) > 0 && c.reported[0].Host == f.Host.Peer { // else it is a former partner's
+		f.Reported, f.Current = c.reported, c.session == session.Since && time.Since(c.reportedAt) < componentsLast
+	}
+}
+
+// sampleLags notes which secondaries lag, and returns those that have lately.
+func (c *components) sampleLags(f status.Facts) status.Lags {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lags = c.lags.After(f)
+	return c.lags
+}

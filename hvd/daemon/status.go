@@ -2,9 +2,11 @@ package daemon
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 )
 
@@ -21,5 +23,47 @@ func (d *instance) Status(ctx context.Context) api.Status {
 		d.power.describePartner(&p)
 		f.Partner = &p
 	}
+	d.components.fill(&f)
+	f.Off, f.Lags = d.switchedOff(vms), d.components.sampleLags(f)
 	return status.Of(f)
+}
+
+// ownersWait is how long the status waits for the volume.
+const ownersWait = 250 * time.Millisecond
+
+// switchedOff asks the volume which VMs are off, of those whose processes don't know yet. There are
+// such VMs only for seconds after a stop or the host's boot. A slow volume gets one round at a time.
+func (d *instance) switchedOff(vms []api.VM) map[string]bool {
+	unread := slices.DeleteFunc(slices.Clone(vms), func(v api.VM) bool { return !status.Unread(v) })
+	v, err := d.volume.Volume()
+	if len(unread) == 0 || err != nil {
+		return nil
+	}
+	timeout := time.After(ownersWait)
+	select {
+	case d.components.reading <- struct{}{}:
+	case <-timeout:
+		return nil
+	}
+	done := make(chan map[string]bool, 1)
+	go func() {
+		defer func() { <-d.components.reading }()
+		ctx, cancel := context.WithTimeout(context.Background(), volumeProbeLimit)
+		defer cancel()
+		off := map[string]bool{}
+		for _, vm := range unread {
+			if member := d.fleet.Find(vm.Name); member != nil {
+				def, _ := member.Definition()
+				block, err := define.Block(ctx, v, def)
+				off[vm.Name] = err == nil && block.Off()
+			}
+		}
+		done <- off
+	}()
+	select {
+	case off := <-done:
+		return off
+	case <-timeout:
+		return nil
+	}
 }

@@ -54,6 +54,10 @@ type Facts struct {
 
 	// Settings are the warnings about host.json.
 	Settings []string
+	// Pending are the changes of settings that aren't in force for good, and OnTrial says that one
+	// of them waits for its confirmation.
+	Pending []string
+	OnTrial bool
 
 	Perm     string // what is wrong with it, or empty
 	PermFree int64  // bytes
@@ -69,6 +73,9 @@ type Facts struct {
 	Code          string
 	CodeUntil     time.Time
 	CodeWhy       string // why there is none
+
+	// Update is how the last update ended, if it failed.
+	Update string
 
 	// Beside is what the host's other programs found. One with the What of a finding here takes its place.
 	Beside []api.Finding
@@ -126,7 +133,7 @@ func Findings(f Facts) []api.Finding {
 	for _, d := range f.Undriven { // a host that works without it lacks nothing
 		add("device "+d.Address, api.Fine, "%s %s isn't used: this release has no driver for it", d.Kind, d.Name)
 	}
-	for _, line := range f.Settings {
+	for _, line := range slices.Concat(f.Pending, f.Settings) {
 		add("host.json", api.Missing, "%s", line)
 	}
 	if f.Volume == "ok" {
@@ -134,16 +141,8 @@ func Findings(f Facts) []api.Finding {
 	} else {
 		add("volume", api.Missing, "%s", strings.TrimPrefix(f.Volume, "no volume: "))
 	}
-	switch {
-	case f.Perm != "":
-		add("/perm", api.Broken, "%s", f.Perm)
-	case f.PermInMemory:
-		add("/perm", api.Missing, "in memory: when it is switched off, this host forgets who it is and its partner; duet host install DISK puts it on a disk")
-	case f.PermFree < fullPerm:
-		add("/perm", api.Broken, "%d MiB of %d free; the host keeps its key, its partner and its events there: remove what isn't Duet's", f.PermFree>>20, f.PermSize>>20)
-	default:
-		add("/perm", api.Fine, "%d MiB of %d free", f.PermFree>>20, f.PermSize>>20)
-	}
+	perm := f.perm()
+	add("/perm", grades[perm.state], "%s", perm.line())
 	switch at := f.Now.UTC().Format("2006-01-02 15:04:05 UTC"); {
 	case f.Now.Before(earliest):
 		add("clock", api.Missing, "never set; VMs keep their own time, events get wrong dates: set the clock in the firmware set-up")
@@ -152,9 +151,11 @@ func Findings(f Facts) []api.Finding {
 	default:
 		add("clock", api.Fine, "%s, kept by a time server", at)
 	}
-	if !f.CertificateEnds.IsZero() && f.Now.After(f.CertificateEnds.Add(-certificateWarning)) {
-		add("certificate", api.Missing, "the one in /perm/ssl ends on %s; browsers warn of this host from then on: put a new one there, or none",
-			f.CertificateEnds.UTC().Format(time.DateOnly))
+	if c := f.certificate(); c.state != api.StateOK { // the host works even after its end
+		add("certificate", api.Missing, "%s", c.line())
+	}
+	if u := f.update(); u.state != api.StateOK {
+		add("update", api.Missing, "%s", u.line())
 	}
 	f.partner(add)
 	for _, x := range f.Beside {

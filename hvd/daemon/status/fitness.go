@@ -27,7 +27,9 @@ func (f Facts) unfit(s *api.Status) {
 			}
 			names = append(names, v.Name)
 			if fitness.CutOff(h.UnfitReason) {
-				grade, s.VMs[i].Grade, s.VMs[i].Line = api.Broken, api.Broken, fmt.Sprintf("is cut off from the network, and %s", v.Line)
+				v.Grade, v.State, v.Label, v.Fix = api.Broken, failure, "cut off", fixNetwork(h.Name)
+				v.Line = "is cut off from the network, and " + v.Line
+				grade, s.VMs[i] = api.Broken, v
 			}
 		}
 		line := fmt.Sprintf("Host %s is unfit", h.Name)

@@ -44,19 +44,29 @@ func (f Facts) judge(v api.VM) verdict {
 	}
 	if h.Peer != "" && h.Session != "ok" {
 		own.silent, own.since = silence(h), h.SessionSince
+	} else if p := f.Partner; p != nil {
+		own.there = side{p.Name, p.Drained, p.Trouble}
+	}
+	if Unread(v) && f.Off[v.Name] {
+		own.copy.Role, own.copy.Owner = "standby", api.OwnerNobody
 	}
 	if f.Partner == nil || own.silent != "" {
 		return own.orMute(v)
 	}
-	own.there = side{f.Partner.Name, f.Partner.Drained, f.Partner.Trouble}
 	other := view{now: f.Now, unprotected: v.Unprotected, here: own.there, there: own.here}
-	// The VM's process starts anew after a stop, and takes a moment to read the volume.
-	unread := v.Role == "waiting" || v.Role == "standby" && v.Owner == "" && v.Error == ""
 	for _, c := range f.Partner.VMs {
-		isOff := unread && c.Role == "standby" && c.Owner == api.OwnerNobody
+		isOff := Unread(v) && c.Role == "standby" && c.Owner == api.OwnerNobody
 		if c.Name == v.Name && !v.Live && (isOff || c.Live || c.Booting || goesOn(c.Role) || failed(c) != "" || looped(c) != "") {
-			if other.copy = c; v.Role == "secondary" && copies(c.Role) { // it has come since the other host told how far it is
-				break
+			// The report is seconds old, and may be a dead host's last. What it says of the replica
+			// here must agree with that replica.
+			replicates := copies(c.Role) || c.Role == "primary"
+			switch other.copy = c; {
+			case v.Role == "secondary" && copies(c.Role), goesOn(v.Role) && replicates:
+				return own.verdict()
+			case v.Here() == api.HereNothing && replicates:
+				other.copy.Role = "solo"
+			case (v.Role == "receiving" || v.Role == "diverged") && (c.Role == "solo" || c.Role == "primary"):
+				other.copy.Role = "seeding"
 			}
 			return other.verdict()
 		}
@@ -66,6 +76,12 @@ func (f Facts) judge(v api.VM) verdict {
 		return other.verdict()
 	}
 	return own.orMute(v)
+}
+
+// Unread reports whether a VM's process hasn't read from the volume yet whose the VM is. The
+// process restarts after each stop, and that takes seconds.
+func Unread(v api.VM) bool {
+	return v.Role == "waiting" || v.Role == "standby" && v.Owner == "" && v.Error == ""
 }
 
 // orMute judges a VM by this host's copy, if that can be asked.
@@ -104,15 +120,16 @@ const patience = 90 * time.Second
 // verdict judges a VM by one of its copies.
 func (v view) verdict() verdict {
 	d := v.byRole()
+	d.reason, d.booting = v.copy.ErrorReason, v.copy.Booting
 	pressed := v.copy.PowerButton
 	switch hang := v.copy.Hung; {
 	case hang != nil && d.is != hindered:
-		d.is, d.why, d.since = hung, hangs(v.copy.Name, *hang), &hang.Since
+		d.is, d.why, d.since, d.fix = hung, hangs(v.copy.Name, *hang), &hang.Since, ""
 	case pressed == nil || !v.copy.Live || d.is == hindered:
 	case v.now.Sub(*pressed) < patience:
-		d.is, d.why, d.since = stopping, "its system was told to shut down", nil
+		d.is, d.why, d.since, d.fix = stopping, "its system was told to shut down", nil, ""
 	default:
-		d.is, d.since = deaf, pressed
+		d.is, d.since, d.fix = deaf, pressed, ""
 		d.why = fmt.Sprintf("switch it off (duet vm stop %s), as its system hasn't reacted to the power button", v.copy.Name)
 	}
 	return d
@@ -126,41 +143,51 @@ func (v view) byRole() verdict {
 		return verdict{is: waiting, why: waits(c.Name, *c.Waits)}
 	}
 	if c.Booting {
-		return verdict{starting, "", nil, here, ""}
+		return verdict{is: starting, on: here}
 	}
 	if goesOn(c.Role) {
-		return verdict{taken, fmt.Sprintf("host %s goes on for host %s", here, there), nil, here, ""}
+		return verdict{is: taken, why: fmt.Sprintf("host %s takes over from host %s", here, there), on: here}
 	}
 	if c.Live && (c.ErrorReason == pair.ReasonVolumeLost || c.ErrorReason == pair.ReasonLeaseEnded) { // which matters more than whether the other host can reach it
-		return verdict{hindered, c.Error, nil, here, ""}
+		return verdict{is: hindered, why: c.Error, on: here}
+	}
+	if fault, ok := storageFaults[c.ErrorReason]; ok && c.Live {
+		d := verdict{is: hindered, why: c.Error, on: here, fix: fault.fix}
+		if c.Protected {
+			d.by = there
+		}
+		return d
 	}
 	switch c.Role {
 	case "primary", "pausing", "yielding":
 		switch {
 		case !c.Protected:
-			return verdict{alone, fmt.Sprintf("host %s can't reach the volume", there), nil, here, there}
+			return verdict{is: alone, why: fmt.Sprintf("host %s can't reach the volume", there), on: here, by: there, fix: fixPath(there)}
 		case c.Error != "":
-			return verdict{hindered, c.Error, nil, here, there}
+			return verdict{is: hindered, why: c.Error, on: here, by: there}
 		}
-		return verdict{protected, "", nil, here, there}
+		return verdict{is: protected, on: here, by: there}
 	case "secondary":
-		return verdict{protected, "", nil, there, here}
+		return verdict{is: protected, on: there, by: here}
 	case "solo", "resolving":
 		return v.solo()
 	case "seeding", "gating", "pairing":
-		return verdict{copying, fmt.Sprintf("its memory is being copied to host %s%s", there, progress(c)), nil, here, ""}
+		if v.silent != "" {
+			return v.solo()
+		}
+		return verdict{is: copying, why: fmt.Sprintf("the state transfer to host %s is running%s", there, progress(c)), on: here}
 	case "receiving":
-		return verdict{copying, fmt.Sprintf("its memory is being copied from host %s", there), nil, there, ""}
+		return verdict{is: copying, why: fmt.Sprintf("the state transfer to host %s is running", here), on: there}
 	case "diverged":
-		return verdict{copying, fmt.Sprintf("the copy on host %s is being repaired", here), nil, there, ""}
+		return verdict{is: copying, why: fmt.Sprintf("the secondary on host %s has diverged, and is being resynchronized", here), on: there}
 	case "stopping":
-		return verdict{stopping, "", nil, here, ""}
+		return verdict{is: stopping, on: here}
 	case "starting", "waiting":
-		return verdict{starting, c.Error, nil, "", ""}
+		return verdict{is: starting, why: c.Error}
 	case "standby":
 		return v.standby()
 	}
-	return verdict{down, c.Error, nil, "", ""}
+	return verdict{is: down, why: c.Error}
 }
 
 // progress is how far a state transfer is. The time is in minutes, for the reason given at within.
@@ -180,16 +207,16 @@ func (v view) solo() verdict {
 	switch {
 	case v.unprotected:
 		is.is, is.why = chosen, "a user switched protection off"
-	case v.copy.CopyQueued:
-		is.is, is.why = copying, "waiting for a turn to be copied to host "+v.there.name
 	case v.there.name == "":
-		is.why = fmt.Sprintf("host %s has no partner", v.here.name)
+		is.why, is.fix = fmt.Sprintf("host %s has no partner", v.here.name), fixUnpaired
 	case v.silent != "":
-		is.why, is.since = fmt.Sprintf("host %s %s", v.there.name, v.silent), v.since
+		is.why, is.since, is.fix = fmt.Sprintf("host %s %s", v.there.name, v.silent), v.since, fixSilent(v.there.name)
+	case v.copy.CopyQueued:
+		is.is, is.why = copying, fmt.Sprintf("the state transfer to host %s is queued", v.there.name)
 	case v.there.drained:
-		is.why = fmt.Sprintf("host %s is drained for maintenance", v.there.name)
+		is.why, is.fix = fmt.Sprintf("host %s is drained for maintenance", v.there.name), fixDrained(v.there.name)
 	case v.here.drained:
-		is.why = fmt.Sprintf("host %s is drained for maintenance", v.here.name)
+		is.why, is.fix = fmt.Sprintf("host %s is drained for maintenance", v.here.name), fixDrained(v.here.name)
 	case v.copy.Error != "":
 		is.why = v.copy.Error
 	case v.there.trouble != "":
@@ -197,7 +224,9 @@ func (v view) solo() verdict {
 	case v.here.trouble != "":
 		is.why = fmt.Sprintf("host %s: %s", v.here.name, v.here.trouble)
 	default:
-		is.is, is.why = copying, fmt.Sprintf("host %s gets a copy in a moment", v.there.name)
+		// That the hosts' session is up proves nothing: it times out seconds after the VM's own
+		// heartbeat. Only the other replica's request for a state transfer shows that one will come.
+		is.why = fmt.Sprintf("there is no secondary on host %s", v.there.name)
 	}
 	return is
 }
@@ -214,15 +243,15 @@ func (v view) standby() verdict {
 	case v.copy.Parked:
 		return verdict{is: parked}
 	case v.copy.OwnerLives && v.silent != "":
-		return verdict{alone, fmt.Sprintf("the volume shows that it runs on host %s, which %s", v.there.name, v.silent), v.since, v.there.name, ""}
+		return verdict{is: alone, why: fmt.Sprintf("its disk heartbeat shows that it runs on host %s, which %s", v.there.name, v.silent), since: v.since, on: v.there.name, fix: fixSilent(v.there.name)}
 	case v.copy.Heir && v.silent != "" && !v.here.drained:
-		why := fmt.Sprintf("host %s starts it in a few seconds, unless the volume shows a sign of life of host %s, which %s", v.here.name, v.there.name, v.silent)
-		return verdict{unseen, why, v.since, "", ""}
+		why := fmt.Sprintf("it is restarted on host %s in a few seconds, unless a disk heartbeat comes from host %s, which %s", v.here.name, v.there.name, v.silent)
+		return verdict{is: unseen, why: why, since: v.since}
 	case v.copy.Owner == api.OwnerOther && v.silent != "":
-		return verdict{unseen, fmt.Sprintf("it ran on host %s, which %s", v.there.name, v.silent), v.since, "", ""}
+		return verdict{is: unseen, why: fmt.Sprintf("it ran on host %s, which %s", v.there.name, v.silent), since: v.since}
 	case v.copy.Owner == api.OwnerOther:
 		// The other host says nothing of a copy that runs: it is an older one, or it is starting the VM.
-		return verdict{alone, v.copy.Error, nil, v.there.name, ""}
+		return verdict{is: alone, why: v.copy.Error, on: v.there.name}
 	case v.copy.Error != "":
 		return verdict{is: down, why: v.copy.Error}
 	}
@@ -266,11 +295,11 @@ func (f Facts) actions(v api.VM, d verdict) (can []string) {
 	}
 	if v.Live || f.there(v.Name) != nil {
 		can = append(can, "shutdown", "stop")
-		if d.is == protected {
+		if d.is == protected || d.is == lagging {
 			can = append(can, "switchover")
 		}
 	}
-	if v.Live || f.there(v.Name) != nil && f.serves() {
+	if !d.booting && (v.Live || f.there(v.Name) != nil && f.serves()) {
 		can = append(can, "console")
 	}
 	switch {

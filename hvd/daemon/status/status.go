@@ -1,9 +1,9 @@
-// Package status says in one honest sentence how a pair is, and in a line how each VM is: for people who don't know what
-// a secondary is.
+// Package status summarizes a pair in a sentence, and gives each VM and each component a state, a
+// text and a fix.
 //
 // # Place
 //
-// Pure: hvd/daemon gathers Facts, and its API, its page and duet status show the result. It imports hvd/api.
+// Pure: hvd/daemon gathers Facts, and its API, its web UI and duet status show the result. It imports hvd/api.
 //
 // # How the sentence is found
 //
@@ -13,7 +13,10 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -28,6 +31,16 @@ type Facts struct {
 	VMs     []api.VM
 	// Unknown is why the VMs aren't known, or empty.
 	Unknown string
+	// Off are the VMs that are off according to the volume, of those for which Unread holds.
+	Off map[string]bool
+	// Lags are the secondaries that have lagged lately.
+	Lags Lags
+
+	Probes Probes
+	// Reported are the partner's components as it last reported them. Current says that the report
+	// is recent, and from the present session.
+	Reported []api.Component
+	Current  bool
 }
 
 // condition is how a VM is; the worst first.
@@ -51,45 +64,60 @@ const (
 	copying
 	chosen
 	unfinished
+	lagging
 	preparing
 	protected
 	off
 )
 
-// conditions have a word for programs, a grade, and the predicate for one VM and for several.
+const fine, warning, failure = api.StateOK, api.StateWarning, api.StateFailed
+
+// conditions have a word and a grade for programs; and for people a state, a label, and the
+// predicate for one VM and for several. To programs a lagging VM is protected, as a failover would
+// lose nothing.
 var conditions = [...]struct {
-	word      api.Condition
-	grade     api.Grade
-	one, more string
+	word         api.Condition
+	grade        api.Grade
+	state, label string
+	one, more    string
 }{
-	down:       {api.IsDown, api.Broken, "doesn't run", "don't run"},
-	unbootable: {api.IsUnbootable, api.Broken, "can't start", "can't start"},
-	unseen:     {api.IsUnseen, api.Broken, "may be down", "may be down"},
-	hindered:   {api.IsHindered, api.Broken, "is held up", "are held up"},
-	looping:    {api.IsBootLoop, api.Broken, "stays off", "stay off"},
-	hung:       {api.IsHung, api.Broken, "hangs", "hang"},
-	waiting:    {api.IsWaiting, api.Missing, "waits for its turn to start", "wait for their turn to start"},
-	mute:       {api.IsMute, api.Missing, "may run, and can't be asked", "may run, and can't be asked"},
-	alone:      {api.IsAlone, api.Missing, "runs without protection", "run without protection"},
-	deaf:       {api.IsDeaf, api.Missing, "doesn't shut down", "don't shut down"},
-	taken:      {api.IsTaken, api.Missing, "is just being taken over", "are just being taken over"},
-	stopping:   {api.IsStopping, api.Missing, "is being switched off", "are being switched off"},
-	starting:   {api.IsStarting, api.Missing, "is starting", "are starting"},
-	parked:     {api.IsWaiting, api.Missing, "is shut down until a host can run it", "are shut down until a host can run them"},
-	copying:    {api.IsCopying, api.Missing, "is about to be protected", "are about to be protected"},
-	chosen:     {api.IsChosen, api.Missing, "runs without protection", "run without protection"},
-	unfinished: {api.IsUnfinished, api.Missing, "can't start yet", "can't start yet"},
-	preparing:  {api.IsPreparing, api.Fine, "can't start yet", "can't start yet"},
-	protected:  {api.IsProtected, api.Fine, "is protected", "are protected"},
-	off:        {api.IsOff, api.Fine, "is switched off", "are switched off"},
+	down:       {api.IsDown, api.Broken, failure, "down", "doesn't run", "don't run"},
+	unbootable: {api.IsUnbootable, api.Broken, failure, "unbootable", "can't start", "can't start"},
+	looping:    {api.IsBootLoop, api.Broken, failure, "boot loop", "stays off", "stay off"},
+	unseen:     {api.IsUnseen, api.Broken, failure, "unreachable", "may be down", "may be down"},
+	hindered:   {api.IsHindered, api.Broken, failure, "stalled", "is stalled", "are stalled"},
+	hung:       {api.IsHung, api.Broken, failure, "hung", "hangs", "hang"},
+	mute:       {api.IsMute, api.Missing, warning, "not responding", "may run, but doesn't respond", "may run, but don't respond"},
+	waiting:    {api.IsWaiting, api.Missing, warning, "waiting", "waits for its turn to start", "wait for their turn to start"},
+	alone:      {api.IsAlone, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
+	deaf:       {api.IsDeaf, api.Missing, warning, "not shutting down", "doesn't shut down", "don't shut down"},
+	taken:      {api.IsTaken, api.Missing, warning, "failover", "is failing over", "are failing over"},
+	stopping:   {api.IsStopping, api.Missing, warning, "stopping", "is being switched off", "are being switched off"},
+	starting:   {api.IsStarting, api.Missing, warning, "starting", "is starting", "are starting"},
+	parked:     {api.IsWaiting, api.Missing, warning, "waiting", "is shut down until a host can run it", "are shut down until a host can run them"},
+	copying:    {api.IsCopying, api.Missing, warning, "state transfer", "isn't protected yet", "aren't protected yet"},
+	chosen:     {api.IsChosen, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
+	unfinished: {api.IsUnfinished, api.Missing, warning, "incomplete", "can't start yet", "can't start yet"},
+	lagging:    {api.IsProtected, api.Fine, warning, "lagging", "has a lagging secondary", "have lagging secondaries"},
+	preparing:  {api.IsPreparing, api.Fine, fine, "preparing", "can't start yet", "can't start yet"},
+	protected:  {api.IsProtected, api.Fine, fine, "protected", "is protected", "are protected"},
+	off:        {api.IsOff, api.Fine, fine, "off", "is switched off", "are switched off"},
 }
+
+const (
+	cableDown     = "The direct cable is down, and replication uses the management network"
+	unsafeStorage = "The storage isn't safe"
+)
 
 // verdict is how a VM is and why; since belongs to why.
 type verdict struct {
-	is     condition
-	why    string
-	since  *time.Time
-	on, by string // the hosts that run it and that follow
+	is      condition
+	why     string
+	since   *time.Time
+	on, by  string // the hosts of its primary and its secondary
+	fix     string // empty: the condition's
+	reason  api.Reason
+	booting bool // there is no guest yet
 }
 
 // Of puts the facts into words.
@@ -97,36 +125,56 @@ func Of(f Facts) api.Status {
 	s := api.Status{At: f.Now, Host: f.Host, Partner: f.Partner, VMs: []api.VMStatus{}}
 	verdicts := make([]verdict, len(f.VMs))
 	for i, v := range f.VMs {
-		d := f.judge(v)
-		verdicts[i] = d
-		lag := v.LagMS
-		if c := f.there(v.Name); c != nil {
-			lag, v.Address, v.ClockBehindSeconds = c.LagMS, c.Address, c.ClockBehindSeconds
-			v.Waits, v.Hung, v.Up, v.UpSeconds, v.NotUpReason = c.Waits, c.Hung, c.Up, c.UpSeconds, c.NotUpReason
-			v.Offloads, v.MemoryCycleSeconds = c.Offloads, c.MemoryCycleSeconds
-			if d.is != protected { // else the partner's word is out of date
-				v.CopyPercent, v.CopySecondsLeft, v.CopyQueued = c.CopyPercent, c.CopySecondsLeft, c.CopyQueued
-			}
-		}
-		v.DiskWork = f.work(v)
-		s.VMs = append(s.VMs, api.VMStatus{
-			VM: v, Grade: conditions[d.is].grade, Is: conditions[d.is].word, Line: because(conditions[d.is].one+clockLag(v), d.why), Since: d.since,
-			RunsOn: d.on, CopyOn: d.by, Can: f.actions(v, d), CopyLagMS: lag,
-		})
+		verdicts[i] = f.Lags.judge(v, f.judge(v))
+		s.VMs = append(s.VMs, f.describe(v, verdicts[i]))
 	}
 	s.Grade, s.Sentence, s.Since, s.More = f.hosts(verdicts)
 	if s.Sentence == "" {
 		s.Grade, s.Sentence, s.Since, s.More = f.worst(verdicts)
 	}
 	if s.Grade == api.Fine && f.Host.Path == api.PathManagement {
-		s.Grade, s.More = api.Missing, "The direct cable is down, and the management network takes its place: see whether the cable is in at both ends"
+		s.Grade, s.More = api.Missing, cableDown+": check the cable at both ends"
 	}
 	f.unfit(&s)
 	f.power(&s)
 	if risk := f.Host.VolumeRisk; risk != "" { // the grade stays: scripts rely on it
-		s.More = strings.TrimPrefix(s.More+". "+because("The storage isn't safe", risk), ". ")
+		s.More = strings.TrimPrefix(s.More+". "+because(unsafeStorage, risk), ". ")
 	}
+	s.Components = f.components(s.VMs)
+	s.State = overall(s)
 	return s
+}
+
+// describe joins a verdict, this host's replica and what only the primary's host knows.
+func (f Facts) describe(v api.VM, d verdict) api.VMStatus {
+	c, lag := conditions[d.is], v.LagMS
+	if p := f.there(v.Name); p != nil {
+		lag, v.Address, v.ClockBehindSeconds = p.LagMS, p.Address, p.ClockBehindSeconds
+		v.Waits, v.Hung, v.Up, v.UpSeconds, v.NotUpReason = p.Waits, p.Hung, p.Up, p.UpSeconds, p.NotUpReason
+		v.Offloads, v.MemoryCycleSeconds = p.Offloads, p.MemoryCycleSeconds
+		if d.is == copying { // else the partner's report is out of date
+			v.CopyPercent, v.CopySecondsLeft, v.CopyQueued = p.CopyPercent, p.CopySecondsLeft, p.CopyQueued
+		}
+	}
+	v.DiskWork = f.work(v)
+	return api.VMStatus{
+		VM: v, Grade: c.grade, Is: c.word, Line: because(c.one+clockLag(v), d.why), Since: d.since,
+		State: c.state, Label: c.label, Reason: d.reason, Fix: strings.ReplaceAll(cmp.Or(d.fix, fixes[d.is]), "{vm}", v.Name),
+		RunsOn: d.on, CopyOn: d.by, Can: f.actions(v, d), CopyLagMS: lag,
+	}
+}
+
+// overall is Status.State. A failed component is only a warning here: the pair may still work.
+func overall(s api.Status) string {
+	switch {
+	case s.Grade == api.Broken:
+		return failure
+	case s.Grade != api.Fine,
+		slices.ContainsFunc(s.VMs, func(v api.VMStatus) bool { return v.State != fine }),
+		slices.ContainsFunc(s.Components, func(c api.Component) bool { return c.State == warning || c.State == failure }):
+		return warning
+	}
+	return fine
 }
 
 // because puts a reason behind what it is for.
@@ -191,7 +239,7 @@ func (f Facts) worst(verdicts []verdict) (g api.Grade, line string, since *time.
 			offs++
 		case d.is == protected:
 			safe++
-		case conditions[d.is].grade != api.Fine:
+		case conditions[d.is].state != fine:
 			troubles++
 		}
 		if d.is == first.is && d.why == first.why {
@@ -205,25 +253,32 @@ func (f Facts) worst(verdicts []verdict) (g api.Grade, line string, since *time.
 		}
 		return c.grade, "Everything is protected", nil, ""
 	}
-	predicate := c.one
-	if len(names) > 1 {
-		predicate = c.more
+	switch subject := list(names); {
+	case len(names) == 1:
+		line = because(subject+" "+c.one, first.why)
+	case singular.MatchString(first.why):
+		line = subject + " " + c.more + ", each because " + first.why
+	default:
+		line = because(subject+" "+c.more, first.why)
 	}
-	if c.grade != api.Fine {
+	if c.state != fine {
 		troubles -= len(names)
 	}
 	switch rest := troubles; {
 	case first.is == chosen && f.Host.Peer != "" && f.Host.Session != "ok": // no VM's line would tell
 		more = fmt.Sprintf("Host %s doesn't answer", f.Host.Peer)
 	case rest == 1:
-		more = "One more virtual machine needs a look"
+		more = "One more VM needs attention"
 	case rest > 1:
-		more = fmt.Sprintf("%d more virtual machines need a look", rest)
+		more = fmt.Sprintf("%d more VMs need attention", rest)
 	case safe > 0:
 		more = "Everything else is protected"
 	}
-	return c.grade, because(list(names)+" "+predicate, first.why), first.since, more
+	return c.grade, line, first.since, more
 }
+
+// singular matches a reason that is worded for one VM, as those are that a VM's process gives.
+var singular = regexp.MustCompile(`^its? `)
 
 // maxNames is how many VMs the sentence names.
 const maxNames = 3

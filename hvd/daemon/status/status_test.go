@@ -30,11 +30,12 @@ func TestSentences(t *testing.T) {
 		if err := dec.Decode(&f); err != nil {
 			d.Fatalf(t, "%v", err)
 		}
+		f.Lags = f.Lags.After(f)
 		s := Of(f)
 		var b strings.Builder
 		fmt.Fprintf(&b, "%s: %s\n", s.Grade, s.Text(f.Now))
 		for _, v := range s.VMs {
-			fmt.Fprintf(&b, "  %s %s: %s [%s>%s] %s\n", v.Name, v.Grade, api.Sentence(v.Line, v.Since, f.Now), v.RunsOn, v.CopyOn, strings.Join(v.Can, " "))
+			fmt.Fprintf(&b, "  %s %s, %s (%s): %s [%s>%s] %s\n", v.Name, v.Grade, v.State, v.Label, api.Sentence(v.Line, v.Since, f.Now), v.RunsOn, v.CopyOn, strings.Join(v.Can, " "))
 		}
 		return b.String()
 	})
@@ -50,6 +51,9 @@ func TestThere(t *testing.T) {
 	}
 	for _, told := range []api.VMState{{CopyQueued: true}, {CopyPercent: 43, CopySecondsLeft: 130}} {
 		f.VMs[0].Role, f.Partner.VMs[0] = "standby", api.Copy{Name: "db", Role: "solo", Live: true, VMState: told}
+		if !told.CopyQueued {
+			f.VMs[0].Role, f.Partner.VMs[0].Role = "receiving", "seeding"
+		}
 		if v := Of(f).VMs[0]; v.VMState != told || v.Is != api.IsCopying {
 			t.Errorf("a state transfer from the other host: %+v", v)
 		}

@@ -30,7 +30,7 @@ func looped(c api.Copy) string {
 	if c.ErrorReason != api.ReasonBootLoop || c.Owner != api.OwnerNobody {
 		return ""
 	}
-	return fmt.Sprintf("%s; mend its system or its settings, then try again: duet vm start %s", c.Error, c.Name)
+	return fmt.Sprintf("%s; fix its system or its settings, then try again: duet vm start %s", c.Error, c.Name)
 }
 
 // within is a time in whole minutes, rounded up: a line that changed each second would be read out each second.

@@ -69,6 +69,14 @@ type Surveyor struct {
 	tried    tried
 }
 
+// Portals says how recent logins by each of two portals went; nil if there is only one.
+func (y *Surveyor) Portals(ctx context.Context, b volume.Blocks) []iscsi.Trial {
+	if s, ok := b.(*iscsi.Session); ok {
+		return y.tried.ask(ctx, s.TryPortals)
+	}
+	return nil
+}
+
 // Report says what a volume and its target are like. hosts are those of the pair, as far as they are known.
 func (y *Surveyor) Report(ctx context.Context, b volume.Blocks, hosts []string) (api.Report, error) {
 	s, _ := b.(*iscsi.Session) // else it's one of a test
@@ -77,7 +85,7 @@ func (y *Surveyor) Report(ctx context.Context, b volume.Blocks, hosts []string) 
 		return api.Report{}, err
 	}
 	if s != nil {
-		f.Portals = y.tried.ask(ctx, s.TryPortals)
+		f.Portals = y.Portals(ctx, b)
 		f.Names(ctx, hosts, func(ctx context.Context, name string) (bool, error) {
 			return y.admitted.ask(name, func() (bool, error) { return s.Admits(ctx, name) })
 		})

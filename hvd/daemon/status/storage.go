@@ -1,0 +1,88 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// lowSpace is the percentage of unallocated space below which the volume is nearly full.
+const lowSpace = 5
+
+// storageFaults are what the target answers to a VM's requests, by the VM's error reason.
+var storageFaults = map[api.Reason]struct{ text, fix string }{
+	api.ReasonStorageFull:      {"The storage is full", "Free or add space on the storage. The VMs then continue by themselves"},
+	api.ReasonStorageNoWrites:  {"The storage can't write", "Check the storage's free space and its disks"},
+	api.ReasonStorageNoReads:   {"The storage can't read", "Check the storage's disks"},
+	api.ReasonStorageOtherUnit: {"The storage offers another LUN in place of the volume", "Map the volume's LUN as it was"},
+}
+
+// volumeFault is why this host has no volume, or empty.
+func (f Facts) volumeFault() string {
+	if f.Host.Volume == "ok" {
+		return ""
+	}
+	return strings.TrimPrefix(f.Host.Volume, "no volume: ")
+}
+
+// paths returns a component for each portal.
+func (f Facts) paths() (list []api.Component) {
+	name := f.Host.Name
+	for _, p := range f.Probes.Portals {
+		subject := fmt.Sprintf("Path from host %s to %s", name, p.Address)
+		c := judged(fine, "", because(subject, "logged in"), "")
+		if fault := f.volumeFault(); fault != "" {
+			c = judged(failure, pair.ReasonVolumeLost, because(subject, fault), fixPath(name))
+		} else if p.Fault != "" {
+			c = judged(failure, api.ReasonPathDown, because(subject, p.Fault), fixPath(name))
+		}
+		list = append(list, named(api.ComponentPath, name, p.Address, c))
+	}
+	return list
+}
+
+// volume judges the volume itself: if the partner has it, a loss is the fault of this host's paths.
+func (f Facts) volume(all []api.Component, vms []api.VMStatus) api.Component {
+	h := f.Host
+	partnerHas := slices.ContainsFunc(all, func(c api.Component) bool {
+		return c.Kind == api.ComponentPath && c.Host == h.Peer && c.State != api.StateUnknown
+	}) && !slices.ContainsFunc(all, func(c api.Component) bool { return c.Host == h.Peer && c.Reason == pair.ReasonVolumeLost })
+	for _, v := range vms {
+		if fault, ok := storageFaults[v.Reason]; ok && v.Reason != api.ReasonStorageFull {
+			return judged(failure, v.Reason, fault.text, fault.fix)
+		}
+	}
+	switch fault := f.volumeFault(); {
+	case fault != "" && len(f.Probes.Portals) == 0:
+		return judged(warning, api.ReasonNoVolume, "No volume is set up", "Choose one in the web UI's setup, or by duet volume format")
+	case fault != "" && partnerHas:
+		return judged(fine, "", fmt.Sprintf("The volume is online for host %s", h.Peer), "")
+	case fault != "":
+		return judged(failure, pair.ReasonVolumeLost, because("The volume can't be used", fault), "Check the storage and the network to it: duet volume check")
+	case h.TroubleReason == api.ReasonVolumeLacks, h.TroubleReason == api.ReasonOtherVolume:
+		return judged(failure, h.TroubleReason, because("The volume doesn't suit the pair", h.Trouble), "See duet volume check")
+	case h.VolumeRisk != "":
+		return judged(warning, api.ReasonVolumeUnsafe, because(unsafeStorage, h.VolumeRisk), "Change that setting of the target")
+	}
+	return judged(fine, "", "The volume is online", "")
+}
+
+// space judges the volume's free space. A thin LUN can fill up while much is unallocated.
+func (f Facts) space(vms []api.VMStatus) api.Component {
+	if slices.ContainsFunc(vms, func(v api.VMStatus) bool { return v.Reason == api.ReasonStorageFull }) {
+		fault := storageFaults[api.ReasonStorageFull]
+		return judged(failure, api.ReasonStorageFull, fault.text, fault.fix)
+	}
+	size, free := f.Probes.VolumeBytes, f.Probes.FreeBytes
+	room := fmt.Sprintf("%.1f GiB of %.1f GiB are free for new disks", float64(free)/(1<<30), float64(size)/(1<<30))
+	switch {
+	case size == 0:
+		return judged(api.StateUnknown, "", "The volume's free space hasn't been read", "")
+	case free < size/100*lowSpace:
+		return judged(warning, api.ReasonVolumeFull, because("The volume is nearly full", room), "Delete disks that aren't needed, or grow the LUN")
+	}
+	return judged(fine, "", room, "")
+}
