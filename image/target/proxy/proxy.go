@@ -74,6 +74,7 @@ func (r Refusal) answer(p *pdu) {
 // Counts are commands that change blocks.
 type Counts struct {
 	// Written were done, Refused were answered with anything but GOOD, by the target or by the proxy.
+	// They count when the target answers, even if the answer is then held up.
 	Written, Refused uint64
 }
 
@@ -235,6 +236,9 @@ type fate struct {
 // maxTags bounds the commands of a connection that are under way; a target of tests takes 64.
 const maxTags = 4096
 
+// maxHeld bounds the PDUs of the target that wait for the host: the answers to 64 commands fit.
+const maxHeld = 1024
+
 var errTags = errors.New("too many commands are under way")
 
 // link is one connection of the host's with the one that was made for it.
@@ -333,17 +337,31 @@ func (l *link) command(p *pdu, mode Mode) error {
 	return nil
 }
 
-// down carries the target's PDUs.
+// down carries the target's PDUs. They are read and counted as they arrive, and only then held up:
+// a write that the target did before a stall must not seem to be done when the stall ends.
 func (l *link) down() {
+	arrived := make(chan []byte, maxHeld)
+	l.proxy.all.Go(func() {
+		defer close(arrived)
+		l.receive(arrived)
+	})
+	for out := range arrived {
+		if _, err := l.proxy.pass(l, true); err != nil {
+			return
+		}
+		if _, err := l.host.Write(out); err != nil {
+			return
+		}
+	}
+}
+
+// receive reads the target's PDUs, and queues them as the host is to get them.
+func (l *link) receive(arrived chan<- []byte) {
 	r := bufio.NewReader(l.target)
-	var out []byte
 	for {
 		d := l.digests()
 		p, err := read(r, d)
 		if err != nil {
-			return
-		}
-		if _, err := l.proxy.pass(l, true); err != nil {
 			return
 		}
 		switch p.op() {
@@ -354,8 +372,9 @@ func (l *link) down() {
 		case opResponse:
 			l.response(p)
 		}
-		out = p.append(out[:0], d)
-		if _, err := l.host.Write(out); err != nil {
+		select {
+		case arrived <- p.append(nil, d):
+		case <-l.done:
 			return
 		}
 	}

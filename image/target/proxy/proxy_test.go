@@ -112,6 +112,30 @@ func TestBusyForAWhile(t *testing.T) {
 	}
 }
 
+// The matrix compares the counts from before and after a stall to see whether a fenced host wrote.
+func TestCountsWritesWhoseAnswersAreHeld(t *testing.T) {
+	p, s := start(t, false)
+	p.Set(Mode{Delay: time.Hour})
+	const writes = 3
+	done := make(chan error, writes)
+	for i := range uint64(writes) {
+		go func() { done <- s.Write(t.Context(), 8*i, long[:4096]) }()
+	}
+	eventually(t, "the writes to be counted", func() bool { return p.Counts().Written == writes })
+	if len(done) > 0 {
+		t.Error("an answer wasn't held")
+	}
+	p.Set(Mode{})
+	for range writes {
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	}
+	if c := p.Counts(); c != (Counts{Written: writes}) {
+		t.Errorf("counted %+v", c)
+	}
+}
+
 func TestStallsAndCuts(t *testing.T) {
 	p, s := start(t, false)
 	p.Set(Mode{Stall: true})
