@@ -42,7 +42,11 @@ func forceFlag(usage string) func(*pflag.FlagSet) {
 
 func sinceFlag(f *pflag.FlagSet) {
 	f.String("since", "", "begin at this `TIME`: an age such as 90m, or 2026-01-02 15:04:05")
-	f.Bool("follow", false, "go on until Ctrl-C")
+}
+
+func followFlags(f *pflag.FlagSet) {
+	sinceFlag(f)
+	f.Bool("follow", false, "keep printing until Ctrl-C")
 }
 
 func topCommands() []command {
@@ -81,7 +85,7 @@ func topCommands() []command {
 			long:    "A terminal gets sentences, and a pipe or a file the table of all steps. --json prints a line for each event.",
 			example: "duet events db --since 90m",
 			flags: func(f *pflag.FlagSet) {
-				sinceFlag(f)
+				followFlags(f)
 				f.String("vm", "", "only the events of this `VM`")
 				f.Bool("details", false, "the table of all steps, also at a terminal")
 			},
@@ -92,11 +96,21 @@ func topCommands() []command {
 			long: "It goes back as far as the events of both hosts.", example: "duet outages", json: true, run: showOutages,
 		},
 		{
+			name: "audit", args: "[VM]", short: "Show the audit log of both hosts: user, request and outcome",
+			long: "It includes logins and denied requests, and needs an operator.", example: "duet audit --user anna --since 24h",
+			flags: func(f *pflag.FlagSet) {
+				sinceFlag(f)
+				f.String("user", "", "only the requests of this `USER`")
+				f.Int("lines", 0, "only the last `N` entries")
+			},
+			json: true, run: showAudit,
+		},
+		{
 			name: "logs", args: "[HOST]", short: "Show what a host's programs and its kernel printed",
 			long:    "It goes back over reboots. --json prints a line for each.",
 			example: "duet logs a --program hvd --since 10m",
 			flags: func(f *pflag.FlagSet) {
-				sinceFlag(f)
+				followFlags(f)
 				f.String("program", "", "only the lines of the program with this `NAME`")
 				f.Int("lines", 0, "only the last `N` lines; without --since, 1000")
 				f.Bool("panics", false, "what the kernel said when it died, as far as the firmware kept that")

@@ -29,6 +29,7 @@ var answers = map[string]struct {
 	"disks":         {"disks web", []api.Disk{}, false},
 	"events":        {"events db", api.Event{}, true},
 	"outages":       {"outages", []api.Outage{}, false},
+	"audit":         {"audit", api.AuditLog{}, false},
 	"users":         {"users", []api.User{}, false},
 	"host":          {"host", api.Host{}, false},
 	"agent":         {"agent db info", wire.Info{}, false},

@@ -16,8 +16,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/spf13/pflag"
@@ -339,58 +337,6 @@ func TestManualHasSentences(t *testing.T) {
 	}
 	if n < 40 {
 		t.Errorf("only %d sentences were found in the sources", n)
-	}
-}
-
-// grades are the parts of the page about events, in its order.
-var grades = []struct{ importance, title, about string }{
-	{api.ImportantOutage, "A VM or a host doesn't do its work", ""},
-	{api.ImportantRisk, "One more failure would stop a VM", ""},
-	{api.ImportantChange, "Somebody did something, or all is well again", ""},
-	{api.ImportantDetail, "Steps in between", "The page shows these only where all events are asked for. There is nothing to do about them."},
-}
-
-// events is the manual's page about events, made of the sentences that hosts use.
-func events() string {
-	names := strings.NewReplacer("{vm}", "db", "{here}", "host a", "{there}", "host b", "host {name}", "host b", "Host {name}", "Host b", "|", `\|`)
-	blank := regexp.MustCompile(`\{([a-z]+)\}`)
-	words := func(s string) string {
-		s = blank.ReplaceAllString(names.Replace(s), "*$1*")
-		if strings.HasPrefix(s, "host a") || strings.HasPrefix(s, "host b") {
-			s = "H" + s[1:]
-		}
-		return s
-	}
-	var b strings.Builder
-	b.WriteString("# Events: what happened, and what to do\n\n" +
-		"The page lists these under **What happened**, and `duet events` prints them. `db` stands for your VM, `a` for the host that tells the event, `b` for the other one. " +
-		"Words *in italics* differ from event to event.\n\n<!-- made from the hosts' own sentences: go test ./appliance/duet -run Events -update -->\n")
-	for _, g := range grades {
-		fmt.Fprintf(&b, "\n## %s\n\n", g.title)
-		if g.about != "" {
-			b.WriteString(g.about + "\n\n")
-		}
-		b.WriteString("| event | what follows | what to do |\n| --- | --- | --- |\n")
-		var rows []string
-		for _, s := range eventtext.All() {
-			row := fmt.Sprintf("| %s | %s | %s |\n", words(s.Text), words(s.Meaning), words(s.Cure))
-			if s.Importance == g.importance && !slices.Contains(rows, row) {
-				rows = append(rows, row)
-			}
-		}
-		b.WriteString(strings.Join(rows, ""))
-	}
-	return b.String()
-}
-
-// TestManualHasEvents compares the page about events with the sentences that hosts use.
-func TestManualHasEvents(t *testing.T) {
-	want := events()
-	if *writePages {
-		write(t, "events.md", want)
-	}
-	if page(t, "events.md") != want {
-		t.Error("events.md isn't what hosts say; after a change of hvd/api/eventtext run go test ./appliance/duet -run Events -update")
 	}
 }
 

@@ -41,10 +41,9 @@ func TestUsers(t *testing.T) {
 			t.Errorf("%s is told the pairing code: %t, %v", name, told, err)
 		}
 	}
-	events, err := as(tokens["vera"]).Events(ctx)
-	const want = "From 127.0.0.1, user otto asked for this: pair the host."
-	if !slices.ContainsFunc(events, func(e api.Event) bool { return e.Text == want && e.User == "otto" && e.Address == "127.0.0.1" }) {
-		t.Errorf("no event says %q: %+v, %v", want, events, err)
+	log, err := as(tokens["otto"]).Audit(ctx, api.AuditQuery{})
+	if list := log.Entries; err != nil || len(list) != 3 || list[2].User != "otto" || list[2].Action != "pair the host" || list[2].Address != "127.0.0.1" {
+		t.Errorf("the audit log has %+v, %v", log, err)
 	}
 
 	end()

@@ -51,7 +51,6 @@ type access struct {
 	open    bool // no token is asked for
 	partner func() ed25519.PublicKey
 	people  *sessions
-	audit   *audit
 	cfg     Config
 
 	mu    sync.Mutex
@@ -60,7 +59,7 @@ type access struct {
 }
 
 func newAccess(cfg Config) *access {
-	return &access{open: cfg.Token == "", partner: cfg.Partner, people: newSessions(cfg), audit: &audit{tell: cfg.Asked}, cfg: cfg}
+	return &access{open: cfg.Token == "", partner: cfg.Partner, people: newSessions(cfg), cfg: cfg}
 }
 
 // tokens returns the check of the host's present token, and of its users'.
@@ -75,48 +74,62 @@ func (a *access) tokens() *login.Token {
 	return a.check
 }
 
-// admit returns the request with who makes it. If that is nobody, or one who may not, it answers the request and returns nil.
-func (a *access) admit(w http.ResponseWriter, r *http.Request) *http.Request {
-	switch {
-	case byPartner(r, a.partner): // which has told who asked
-		return r.WithContext(FromPartner(r.Context()))
-	case a.open:
-		return r
-	}
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // a local socket's has none
-	who := asker{from: from.Addr().Unmap()}
-	if who.User, who.page = a.people.user(r); !who.page {
-		var ok bool
-		if who.User, ok = a.bearer(w, r, who.from); !ok {
-			return nil
-		}
-	}
-	if !viewable(r) {
-		if who.Role != api.RoleOperator {
-			api.WriteError(w, api.Errorf(http.StatusForbidden, "user %s is a viewer, and this takes an operator", who.Name))
-			return nil
-		}
-		a.audit.note(time.Now(), who, r)
-	}
-	return r.WithContext(context.WithValue(r.Context(), userKey{}, who.User))
+// caller is who makes a request.
+type caller struct {
+	api.User
+	via string // api.ViaToken or api.ViaWebUI; empty for the partner and on a local listener
 }
 
-// bearer checks a request's token, and answers the request if that fails.
-func (a *access) bearer(w http.ResponseWriter, r *http.Request, from netip.Addr) (api.User, bool) {
+// addressOf returns the client's address. A local socket has none.
+func addressOf(r *http.Request) netip.Addr {
+	from, _ := netip.ParseAddrPort(r.RemoteAddr)
+	return from.Addr().Unmap()
+}
+
+// serve authenticates a request, checks the caller's role, and passes the request on to next with
+// the user in its context.
+func (a *access) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+	var who caller
+	switch {
+	case byPartner(r, a.partner):
+		r = r.WithContext(FromPartner(r.Context()))
+	case !a.open:
+		var err *api.Error
+		if who, err = a.authenticate(w, r); err == nil && who.Role != api.RoleOperator && !viewable(r) {
+			err = api.Errorf(http.StatusForbidden, "user %s is a viewer, and this needs an operator", who.Name)
+		}
+		if err != nil {
+			deny(a.cfg.Audit, w, r, who, err)
+			return
+		}
+		r = r.WithContext(context.WithValue(r.Context(), userKey{}, who.User))
+	}
+	defer a.endAtRemoval(r)()
+	if r.Method != http.MethodPut { // an image may have any size
+		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
+	}
+	audited(a.cfg.Audit, w, r, who, next)
+}
+
+// authenticate checks a request's session or token. It sets the headers that go with an error.
+func (a *access) authenticate(w http.ResponseWriter, r *http.Request) (caller, *api.Error) {
+	if user, ok := a.people.user(r); ok {
+		return caller{user, api.ViaWebUI}, nil
+	}
 	scheme, given, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, "Bearer") {
 		given = ""
 	}
-	user, right, wait := a.tokens().Check(time.Now(), from, strings.TrimSpace(given))
+	user, right, wait := a.tokens().Check(time.Now(), addressOf(r), strings.TrimSpace(given))
 	switch seconds := (login.WaitError{For: wait}).Seconds(); {
 	case wait > 0:
 		w.Header().Set("Retry-After", strconv.Itoa(seconds))
-		api.WriteError(w, api.Errorf(http.StatusTooManyRequests, "too many wrong tokens from here: try again in %d s", seconds))
+		return caller{}, api.Errorf(http.StatusTooManyRequests, "too many wrong tokens from here: try again in %d s", seconds)
 	case !right:
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		api.WriteError(w, api.Errorf(http.StatusUnauthorized, "wrong or missing token: it is the one in the host's host.json, or the one on its screen, or a user's"))
+		return caller{}, api.Errorf(http.StatusUnauthorized, "wrong or missing token: it is the one in the host's host.json, or the one on its screen, or a user's")
 	}
-	return user, right
+	return caller{user, api.ViaToken}, nil
 }
 
 // endAtRemoval closes a request's connection if its user is removed before done is called: a console, or a disk's download, can last for days.

@@ -7,11 +7,8 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"net/netip"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -41,14 +38,12 @@ func twoUsers(t *testing.T) *login.Users {
 	return users
 }
 
-// withUsers is a visitor of a host with twoUsers, and the events of that host.
-func withUsers(t *testing.T, f *fake) (*visitor, *[]api.Event) {
+// withUsers is a visitor of a host with twoUsers.
+func withUsers(t *testing.T, f *fake) *visitor {
 	t.Helper()
-	users, events := twoUsers(t), new([]api.Event)
 	return &visitor{t: t, h: Handler(Config{
-		Backend: unpaired{f}, Token: token, Password: func() string { return "abcd" }, Users: users, Services: t.TempDir(), Log: func(string) {},
-		Asked: func(e api.Event) { *events = append(*events, e) },
-	})}, events
+		Backend: unpaired{f}, Token: token, Password: func() string { return "abcd" }, Users: twoUsers(t), Services: t.TempDir(), Log: func(string) {},
+	})}
 }
 
 // manualRoutes are all routes of a host, about VM db. A test of appliance/duet sees to it that the manual lacks none.
@@ -75,7 +70,7 @@ func TestViewer(t *testing.T) {
 	inside := regexp.MustCompile(`/(console|screen|recording|vsock|content|sums|definition|backup|import|users|settings|audit)\b`)
 	for _, how := range [][]string{{"Authorization", "Bearer " + viewerToken}, {pageHeader, "1"}} {
 		f := &fake{}
-		v, events := withUsers(t, f)
+		v := withUsers(t, f)
 		if how[0] == pageHeader {
 			v.do("POST", "/v1/session", `{"password": "`+viewerToken+`"}`, how...)
 		}
@@ -95,15 +90,12 @@ func TestViewer(t *testing.T) {
 				t.Errorf("%s: status %d", path, status)
 			}
 		}
-		if len(*events) > 0 {
-			t.Errorf("a viewer has made events: %+v", *events)
-		}
 	}
 }
 
 // TestOtherSiteReads: a link on another site starts no recording and no backup, should a browser send the cookie with it.
 func TestOtherSiteReads(t *testing.T) {
-	v, _ := withUsers(t, &fake{})
+	v := withUsers(t, &fake{})
 	v.do("POST", "/v1/session", `{"password": "abcd"}`, pageHeader, "1")
 	for _, path := range []string{"/v1/backup", "/v1/vms/db/recording", "/v1/vms/db/disks/root/content"} {
 		if status, _ := v.do("GET", path, "", "Upgrade", "websocket"); status != http.StatusUnauthorized {
@@ -112,34 +104,10 @@ func TestOtherSiteReads(t *testing.T) {
 	}
 }
 
-func TestWhoAsked(t *testing.T) {
-	v, events := withUsers(t, &fake{})
-	otto := []string{"Authorization", "Bearer " + operatorToken}
-	if _, answer := v.do("GET", "/v1/status", "", otto...); !strings.Contains(answer, `"name":"otto","role":"operator"`) || !strings.Contains(answer, "4711") {
+func TestOwnUser(t *testing.T) {
+	_, answer := withUsers(t, &fake{}).do("GET", "/v1/status", "", "Authorization", "Bearer "+operatorToken)
+	if !strings.Contains(answer, `"name":"otto","role":"operator"`) || !strings.Contains(answer, "4711") {
 		t.Errorf("an operator's status: %s", answer)
-	}
-	v.do("POST", "/v1/vms/db/stop", "", otto...)
-	v.do("POST", "/v1/vms/db/start", "", "Authorization", "Bearer "+token)
-	v.do("POST", "/v1/vms/db/start", "", "Authorization", "Bearer wrong")
-	v.do("POST", "/v1/session", `{"password": "abcd"}`, pageHeader, "1")
-	v.do("DELETE", "/v1/users/vera", "", pageHeader, "1")
-	v.do("POST", "/v1/users", `{"name": "anna", "role": "viewer"}`, pageHeader, "1")
-	v.do("POST", "/v1/users", `{"name": "bert", "role": "viewer"}`, pageHeader, "1")
-	var got []string
-	for _, e := range *events {
-		got = append(got, strings.Join([]string{e.VM, e.User, e.Address, e.What}, "|"))
-	}
-	want := []string{
-		"db|otto|192.0.2.1|asked by user otto from 192.0.2.1: stop db",
-		"db||192.0.2.1|asked by somebody with the host's token from 192.0.2.1: start db",
-		"||192.0.2.1|asked by somebody with the host's password from 192.0.2.1: remove user vera",
-		"||192.0.2.1|asked by somebody with the host's password from 192.0.2.1: add a user",
-		"|||user anna was added, as viewer",
-		"||192.0.2.1|asked by somebody with the host's password from 192.0.2.1: add a user",
-		"|||user bert was added, as viewer",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("events:\n%s", strings.Join(got, "\n"))
 	}
 }
 
@@ -165,37 +133,5 @@ func TestRemovalEndsConsole(t *testing.T) {
 	}
 	if _, err := io.ReadAll(guest); errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error("the console of a removed user stays open")
-	}
-}
-
-// TestDeeds wants words for each route that takes an operator.
-func TestDeeds(t *testing.T) {
-	for _, route := range manualRoutes(t) {
-		r := httptest.NewRequest(route[0], route[1], nil)
-		if _, deed := describe(r); !viewable(r) && strings.ContainsAny(deed, "/{") {
-			t.Errorf("%s is told as %q", route, deed)
-		}
-	}
-}
-
-// TestAskedAgain has a script ask each second for two hours.
-func TestAskedAgain(t *testing.T) {
-	for _, c := range []struct {
-		requests []string
-		events   int
-	}{
-		{[]string{"GET /v1/vms/db/vsock/7", "GET /v1/vms/web/console"}, 4},
-		{[]string{"POST /v1/vms/db/start"}, 120},
-		{[]string{"POST /v1/vms/db/start", "POST /v1/vms/db/stop"}, 7200}, // each of them changes something
-	} {
-		n := 0
-		a := audit{tell: func(api.Event) { n++ }}
-		for i := range 7200 {
-			method, path, _ := strings.Cut(c.requests[i%len(c.requests)], " ")
-			a.note(time.Unix(int64(i), 0), asker{from: netip.IPv6Loopback()}, httptest.NewRequest(method, path, nil))
-		}
-		if n != c.events {
-			t.Errorf("%q: %d events, want %d", c.requests, n, c.events)
-		}
 	}
 }

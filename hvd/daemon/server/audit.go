@@ -1,168 +1,158 @@
 package server
 
 import (
-	"fmt"
-	"maps"
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"net"
 	"net/http"
-	"net/netip"
-	"slices"
+	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 )
 
-// A script that asks again and again must not push all other events out of the journal.
-const (
-	// readAgain is after how long the same reading is told again, such as a look into a guest.
-	readAgain = time.Hour
-	// changeAgain is the same for a change, as long as nobody asks for another one.
-	changeAgain = time.Minute
-	// maxReads bounds how many readings are remembered.
-	maxReads = 1024
-)
+// maxErrorBody is how much of an error response is kept for the audit log, in bytes.
+const maxErrorBody = 8 << 10
 
-// asker is who makes a request.
-type asker struct {
-	api.User
-	page bool // by a session, and not by a token
-	from netip.Addr
+func serveAudit(mux *http.ServeMux, cfg Config) {
+	mux.HandleFunc("GET /v1/audit", within(readLimit, func(ctx context.Context, r *http.Request) (api.AuditLog, error) {
+		q, err := auditQuery(r)
+		switch {
+		case err != nil:
+			return api.AuditLog{}, err
+		case cfg.PairAudit != nil:
+			return cfg.PairAudit(ctx, q), nil
+		case cfg.Audit != nil:
+			return api.AuditLog{Entries: cfg.Audit.List(q)}, nil
+		}
+		return api.AuditLog{Entries: []api.AuditEntry{}}, nil
+	}))
 }
 
-// String is who that is, in words.
-func (a asker) String() string {
+func auditQuery(r *http.Request) (q api.AuditQuery, err error) {
+	values := r.URL.Query()
+	if q.Since, q.VM, err = wanted(values); err != nil {
+		return q, err
+	}
+	q.VM, q.User = strings.TrimSpace(q.VM), strings.ToLower(strings.TrimSpace(values.Get("user")))
+	if q.Last, err = strconv.Atoi(cmp.Or(values.Get("last"), "0")); err != nil || q.Last < 0 {
+		return q, api.Errorf(http.StatusBadRequest, "last=%.40q: expected a number of entries", values.Get("last"))
+	}
+	return q, nil
+}
+
+// entryOf describes a request for the audit log.
+func entryOf(r *http.Request, who caller) api.AuditEntry {
+	e := api.AuditEntry{At: time.Now(), User: who.Name, Via: who.via, Address: addressOf(r).String(), Request: requestLine(r)}
+	if e.VM, e.Action = describe(r); e.Action == e.Request {
+		e.Action = ""
+	}
+	return e
+}
+
+// deny answers a request that the caller may not make, and records it.
+func deny(log *audit.Log, w http.ResponseWriter, r *http.Request, who caller, err *api.Error) {
+	// The web UI and duet login find out like this that they have to log in.
+	probe := who.via == "" && r.Header.Get("Authorization") == "" && viewable(r)
+	if log != nil && !probe {
+		e := entryOf(r, who)
+		e.Status, e.Reason = err.Status, err.Reason
+		log.Deny(e)
+	}
+	api.WriteError(w, err)
+}
+
+// audited has next serve a request, and records that if it needs an operator.
+func audited(log *audit.Log, w http.ResponseWriter, r *http.Request, who caller, next http.Handler) {
+	if log == nil || who.via == "" || viewable(r) || dryRun(r) { // the partner has recorded its own
+		next.ServeHTTP(w, r)
+		return
+	}
+	if _, deed := describe(r); deed == "" {
+		next.ServeHTTP(w, r)
+		return
+	}
+	e, kind := entryOf(r, who), audit.Change
+	hasBody := r.ContentLength < 0 || r.ContentLength > int64(len("{}"))
 	switch {
-	case a.Name != "":
-		return "user " + a.Name
-	case a.page:
-		return "somebody with the host's password"
+	case hasBody, r.URL.Path == "/v1/import": // which gets its request by the WebSocket
+		kind = audit.Unique
+	case r.Method == http.MethodGet, r.Method == http.MethodHead:
+		kind = audit.Read
 	}
-	return "somebody with the host's token"
-}
-
-// audit tells who has asked for what only operators may. It does so before the work, which may fail or restart the host.
-type audit struct {
-	tell func(api.Event) // or nil
-
-	mu      sync.Mutex
-	reads   map[string]time.Time // when each line was told
-	change  string               // the last line of one
-	changed time.Time
-}
-
-func (a *audit) note(now time.Time, who asker, r *http.Request) {
-	vm, deed := describe(r)
-	line := fmt.Sprintf("asked by %s from %s: %s", who, who.from, deed)
-	if a.tell == nil || deed == "" || dryRun(r) {
-		return
-	}
-	// The line doesn't tell two bodies apart.
-	if fresh := a.fresh(now, line, r.Method == http.MethodGet || r.Method == http.MethodHead); !fresh && r.ContentLength == 0 {
-		return
-	}
-	a.tell(api.Event{At: now, VM: vm, Kind: api.EventUser, Reason: api.ReasonAsked, What: line, User: who.Name, Address: who.from.String()})
-}
-
-// fresh says that a line wasn't told lately, and notes that it is now.
-func (a *audit) fresh(now time.Time, line string, reads bool) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if !reads {
-		if line == a.change && now.Sub(a.changed) < changeAgain {
-			return false
+	end, response := log.Begin(e, kind), &observed{ResponseWriter: w}
+	aborted := true
+	defer func() {
+		if response.conclude(&e, aborted); hasBody {
+			e.Error = ""
 		}
-		a.change, a.changed = line, now
-		return true
-	}
-	if at, ok := a.reads[line]; ok && now.Sub(at) < readAgain {
-		return false
-	}
-	if a.reads == nil || len(a.reads) >= maxReads {
-		a.reads = map[string]time.Time{}
-	}
-	a.reads[line] = now
-	return true
+		end(e)
+	}()
+	next.ServeHTTP(response, r.WithContext(context.WithValue(r.Context(), entryKey{}, &e)))
+	aborted = false
 }
 
-// deeds says in words what the routes do. A route with no words is a step of another one, or tells little, and makes no event.
-var deeds = map[string]string{
-	"POST /v1/host/drain":                     "drain the host",
-	"POST /v1/host/undrain":                   "undrain the host",
-	"POST /v1/host/pair":                      "pair the host",
-	"POST /v1/host/unpair":                    "unpair the host",
-	"GET /v1/host/settings":                   "",
-	"PATCH /v1/host/settings":                 "change settings",
-	"POST /v1/host/settings/confirm":          "confirm a change of settings",
-	"POST /v1/host/settings/undo":             "undo a change of settings",
-	"POST /v1/host/settings/restart":          "restart a host with new settings",
-	"POST /v1/volume/discover":                "",
-	"POST /v1/volume/check":                   "",
-	"POST /v1/volume/format":                  "format a volume",
-	"POST /v1/host/shutdown":                  "shut the host down",
-	"POST /v1/pair/shutdown":                  "shut both hosts down",
-	"POST /v1/vms/{name}/rename":              "rename {name}",
-	"POST /v1/partner/vms/{name}/{action}":    "{action} {name}",
-	"POST /v1/vms":                            "create a VM",
-	"DELETE /v1/vms/{name}":                   "delete {name}",
-	"GET /v1/vms/{name}/definition":           "",
-	"PATCH /v1/vms/{name}/definition":         "change the definition of {name}",
-	"GET /v1/vms/{name}/console":              "open the console of {name}",
-	"GET /v1/vms/{name}/screen":               "open the screen of {name}",
-	"GET /v1/vms/{name}/recording":            "record {name}",
-	"GET /v1/vms/{name}/vsock/{port}":         "connect to vsock port {port} of {name}",
-	"POST /v1/vms/{name}/{action}":            "{action} {name}",
-	"POST /v1/vms/{name}/disks/{disk}":        "add disk {disk} to {name}",
-	"DELETE /v1/vms/{name}/disks/{disk}":      "delete disk {disk} of {name}",
-	"POST /v1/vms/{name}/disks/{disk}/grow":   "grow disk {disk} of {name}",
-	"POST /v1/vms/{name}/disks/{disk}/copy":   "copy disk {disk} of {name}",
-	"POST /v1/vms/{name}/disks/{disk}/check":  "",
-	"GET /v1/vms/{name}/disks/{disk}/content": "export disk {disk} of {name}",
-	"PUT /v1/vms/{name}/disks/{disk}/content": "import an image onto disk {disk} of {name}",
-	"GET /v1/vms/{name}/disks/{disk}/sums":    "",
-	"PUT /v1/vms/{name}/disks/{disk}/rest":    "import an image onto disk {disk} of {name}",
-	"GET /v1/import":                          "import an image",
-	"GET /v1/audit":                           "",
-	"POST /v1/alerts/test":                    "send a test alert",
-	"GET /v1/users":                           "",
-	"POST /v1/users":                          "add a user",
-	"DELETE /v1/users/{user}":                 "remove user {user}",
-	"PUT /v1/update":                          "take an update",
-	"POST /v1/update/try":                     "restart the host with an update",
-	"POST /v1/update/restart":                 "restart the host",
-	"PUT /v1/update/schedule":                 "change the schedule of updates",
-	"GET /v1/backup":                          "back up the host",
-	"POST /v1/backup/sealed":                  "back up the host",
-	"PUT /v1/backup":                          "restore a backup",
-	"POST /v1/backup/restore":                 "restore a backup",
-	"POST /v1/install/{disk}":                 "install the host's system on {disk}",
-	"POST /v1/host/speed/{part}":              "measure the speed of the {part}",
-	"POST /v1/hosttest":                       "test the host",
-	"DELETE /v1/hosttest":                     "stop the test of the host",
-	"POST /v1/netboot":                        "invite new servers",
-	"DELETE /v1/netboot":                      "end the invitation of new servers",
+type entryKey struct{}
+
+// auditEntry returns the request's entry, for a handler that knows more than the path shows. It
+// must add no secret.
+func auditEntry(ctx context.Context) *api.AuditEntry {
+	e, _ := ctx.Value(entryKey{}).(*api.AuditEntry)
+	return cmp.Or(e, &api.AuditEntry{})
 }
 
-var deedPattern = matcher(slices.Collect(maps.Keys(deeds)))
+// observed is a response that remembers its status, and its body if that is an error.
+type observed struct {
+	http.ResponseWriter
+	status int
+	body   []byte
+}
 
-// describe says which VM a request is about, and what it asks for. A route that isn't in deeds is told by its method and path.
-func describe(r *http.Request) (vm, deed string) {
-	pattern := deedPattern(r)
-	deed, known := deeds[pattern]
-	_, path, _ := strings.Cut(pattern, " ")
-	names, values := strings.Split(path, "/"), strings.Split(r.URL.Path, "/")
-	if !known || len(names) != len(values) {
-		return "", fmt.Sprintf("%.10s %.100s", r.Method, r.URL.EscapedPath())
+// WriteHeader implements http.ResponseWriter.
+func (o *observed) WriteHeader(status int) {
+	if o.status == 0 && status >= http.StatusOK {
+		o.status = status
 	}
-	var words []string
-	for i, name := range names {
-		value := fmt.Sprintf("%.40s", values[i])
-		if name == "{name}" {
-			vm = value
-		}
-		if strings.HasPrefix(name, "{") {
-			words = append(words, name, value)
+	o.ResponseWriter.WriteHeader(status)
+}
+
+// Write implements http.ResponseWriter.
+func (o *observed) Write(p []byte) (int, error) {
+	if o.status = cmp.Or(o.status, http.StatusOK); o.status >= http.StatusBadRequest {
+		o.body = append(o.body, p[:min(len(p), maxErrorBody-len(o.body))]...)
+	}
+	return o.ResponseWriter.Write(p)
+}
+
+// Hijack implements http.Hijacker.
+func (o *observed) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, buffered, err := http.NewResponseController(o.ResponseWriter).Hijack()
+	if err == nil {
+		o.status = http.StatusSwitchingProtocols
+	}
+	return conn, buffered, err
+}
+
+// Unwrap is for http.ResponseController.
+func (o *observed) Unwrap() http.ResponseWriter { return o.ResponseWriter }
+
+// conclude sets the entry's outcome, unless the handler has.
+func (o *observed) conclude(e *api.AuditEntry, aborted bool) {
+	switch e.Status = cmp.Or(o.status, http.StatusOK); {
+	case aborted:
+		e.Status, e.Outcome, e.Error = o.status, api.AuditFailed, "the response was interrupted"
+	case e.Status < http.StatusMultipleChoices:
+		e.Outcome = cmp.Or(e.Outcome, api.AuditDone)
+	default:
+		err := api.ReadError(&http.Response{StatusCode: e.Status, Body: io.NopCloser(bytes.NewReader(o.body))})
+		e.Outcome, e.Reason, e.Error = api.AuditRefused, err.Reason, err.Line
+		if e.Status >= http.StatusInternalServerError {
+			e.Outcome = api.AuditFailed
 		}
 	}
-	return vm, strings.NewReplacer(words...).Replace(deed)
 }

@@ -23,7 +23,11 @@ func (h *handler) create(ctx context.Context, r *http.Request) (api.VM, error) {
 	if err != nil {
 		return api.VM{}, err
 	}
-	return h.b.Create(ctx, body)
+	vm, err := h.b.Create(ctx, body)
+	if e := auditEntry(ctx); err == nil {
+		e.VM, e.Action = vm.Name, "create VM "+vm.Name
+	}
+	return vm, err
 }
 
 func (h *handler) definition(ctx context.Context, r *http.Request) (json.RawMessage, error) {
@@ -53,6 +57,10 @@ func serveRename(mux *http.ServeMux, cfg Config) {
 		if err := json.NewDecoder(r.Body).Decode(&to); err != nil {
 			return api.VM{}, api.Errorf(http.StatusBadRequest, `the body must be such as {"name": "web"}: %v`, err)
 		}
-		return b.Rename(ctx, r.PathValue("name"), to.Name)
+		vm, err := b.Rename(ctx, r.PathValue("name"), to.Name)
+		if err == nil {
+			auditEntry(ctx).Action += " to " + vm.Name
+		}
+		return vm, err
 	}))
 }

@@ -65,8 +65,9 @@ func imports(disks Disks) http.HandlerFunc {
 		default:
 			err = fmt.Errorf("this host is busy with %d imports: try again when one has ended", maxImports)
 		}
-		if err != nil {
-			last = api.ImportStep{Error: api.OneLine(err.Error())}
+		entry := auditEntry(ctx)
+		if entry.VM = im.VM; err != nil {
+			entry.Outcome, last = api.AuditFailed, api.ImportStep{Error: api.OneLine(err.Error())}
 		}
 		if im.say(last) == nil {
 			_ = c.Close(websocket.StatusNormalClosure, "") // all is said
@@ -94,9 +95,9 @@ func (im *importer) hear() ([]byte, error) {
 	case b := <-im.messages:
 		return b, nil
 	case <-im.ctx.Done():
-		return nil, errors.New("the page that had the file was closed")
+		return nil, errors.New("the browser tab that had the file was closed")
 	case <-time.After(writeTimeout):
-		return nil, fmt.Errorf("the page that has the file has sent nothing for %v", writeTimeout)
+		return nil, fmt.Errorf("the browser that has the file has sent nothing for %v", writeTimeout)
 	}
 }
 

@@ -45,7 +45,7 @@ var operations = map[string]operation{
 	"GET /v1/events":             {id: "listEvents", out: []api.Event{}, query: "since vm"},
 	"GET /v1/outages":            {id: "listOutages", out: []api.Outage{}},
 
-	"GET /v1/audit":              {id: "listAudit", out: []api.AuditEntry{}, query: "since vm user"},
+	"GET /v1/audit":              {id: "listAudit", out: api.AuditLog{}, query: "since vm user last"},
 	"GET /v1/alerts":             {id: "listAlerts", out: api.Alerts{}},
 	"POST /v1/alerts/test":       {id: "testAlerts", in: nothing{}, out: []api.AlertChannel{}},
 	"GET /metrics":               {id: "getMetrics", out: media("text/plain")},
@@ -145,7 +145,7 @@ var queryParameters = map[string]struct {
 	"again":   {0, "1 takes a bundle that was set aside.", false},
 	"force":   {0, "1 waits for no VM.", false},
 	"program": {"", "Only of this program, such as hvd or kernel.", false},
-	"last":    {0, "Only so many of the last lines.", false},
+	"last":    {0, "Only so many of the newest.", false},
 	"follow":  {0, "1 goes on with new lines.", false},
 }
 

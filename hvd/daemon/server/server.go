@@ -8,7 +8,7 @@
 //
 //	accept (at most MaxConnections, and of an address no more than are left for others) -> TLS 1.3, or a redirect to https -> request: header in 10 s, at most 16 KiB
 //	  -> not below /v1: a file of the page, for anybody
-//	  -> a token, a session (session.go), or a partner's key (partner.go) -> its role permits it (access.go) -> an event (audit.go)
+//	  -> a token, a session (session.go), or a partner's key (partner.go) -> its role permits it (access.go) -> the audit log (audit.go)
 //	                                      -> resource, body at most 1 MiB -> answer
 //	                                      -> or 101 and a raw stream to the guest, until both sides have ended
 //	                                      -> or what another program of the host answers (service.go)
@@ -33,6 +33,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/console"
 	"github.com/duet-ft/duet/hvd/connlimit"
+	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/page"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
@@ -115,8 +116,9 @@ type Config struct {
 	Password func() string
 	// Users have tokens and roles of their own; nil: there are none.
 	Users *login.Users
-	// Asked is told who asks for what takes an operator, and of new users; it may be nil.
-	Asked func(api.Event)
+	// Audit records requests; nil: nothing does. PairAudit reads both hosts' logs; nil: only Audit.
+	Audit     *audit.Log
+	PairAudit func(context.Context, api.AuditQuery) api.AuditLog
 	// Partner returns the public key of the host's partner, as of now, or nil. Whoever shows its certificate may do what a user can
 	// do to a running VM; nil: there are no partners.
 	Partner func() ed25519.PublicKey
@@ -217,9 +219,6 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("POST /v1/vms/{name}/unprotect", within(changeLimit, h.unprotect))
 	mux.HandleFunc("POST /v1/vms/{name}/{action}", h.act)
 	mux.HandleFunc("GET /v1/events", within(readLimit, h.events))
-	mux.HandleFunc("GET /v1/audit", within(readLimit, func(context.Context, *http.Request) ([]api.AuditEntry, error) {
-		return []api.AuditEntry{}, nil
-	}))
 	mux.HandleFunc("GET /v1/outages", within(readLimit, func(ctx context.Context, _ *http.Request) ([]api.Outage, error) {
 		return append([]api.Outage{}, h.b.Outages(ctx)...), nil // none is [], not null
 	}))
@@ -243,6 +242,7 @@ func Handler(cfg Config) http.Handler {
 	mux.HandleFunc("GET /v1/import", imports(h.b))
 	serveSpeed(mux, cfg)
 	serveUsers(mux, cfg)
+	serveAudit(mux, cfg)
 	servePower(mux, cfg)
 	serveRename(mux, cfg)
 	serveAlerts(mux, cfg.Alerts)
@@ -261,14 +261,7 @@ func Handler(cfg Config) http.Handler {
 			access.people.serve(w, r)
 			return
 		}
-		if r = access.admit(w, r); r == nil {
-			return
-		}
-		defer access.endAtRemoval(r)()
-		if r.Method != http.MethodPut { // an image may have any size
-			r.Body = http.MaxBytesReader(w, r.Body, maxBody)
-		}
-		mux.ServeHTTP(w, r)
+		access.serve(w, r, mux)
 	})
 }
 

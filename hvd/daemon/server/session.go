@@ -3,13 +3,12 @@ package server
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
-	"net/netip"
 	"strconv"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/login"
 )
 
@@ -29,13 +28,13 @@ const (
 //	POST   /v1/session  {"password": "..."} -> 200 and the cookie; 403: it is wrong; 429: too many were
 //	DELETE /v1/session  log out
 type sessions struct {
-	door *login.Door
-	log  func(line string)
+	door  *login.Door
+	audit *audit.Log
 }
 
 func newSessions(cfg Config) *sessions {
 	if cfg.Sessions != nil {
-		return &sessions{cfg.Sessions, cfg.Log}
+		return &sessions{cfg.Sessions, cfg.Audit}
 	}
 	password := cfg.Password
 	if password == nil {
@@ -43,7 +42,7 @@ func newSessions(cfg Config) *sessions {
 	}
 	door := login.New(password)
 	door.Users = cfg.Users
-	return &sessions{door, cfg.Log}
+	return &sessions{door, cfg.Audit}
 }
 
 // user says who has logged in at the page that a request comes from.
@@ -72,9 +71,8 @@ func (s *sessions) renew(w http.ResponseWriter, r *http.Request, password string
 	if _, valid := s.door.Inside(time.Now(), session(r)); valid || session(r) == "" {
 		return
 	}
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // of a TCP connection it always is one
 	cookie := newCookie()
-	if cookie.Value, _ = s.door.Enter(time.Now(), from.Addr(), password); cookie.Value != "" {
+	if cookie.Value, _ = s.door.Enter(time.Now(), addressOf(r), password); cookie.Value != "" {
 		http.SetCookie(w, &cookie)
 	}
 }
@@ -83,7 +81,7 @@ func (s *sessions) serve(w http.ResponseWriter, r *http.Request) {
 	cookie := newCookie()
 	switch {
 	case r.Header.Get(pageHeader) == "":
-		api.WriteError(w, api.Errorf(http.StatusForbidden, "sessions are for the host's page; programs use the token"))
+		api.WriteError(w, api.Errorf(http.StatusForbidden, "sessions are for the web UI; programs use the token"))
 		return
 	case r.Method == http.MethodDelete:
 		s.door.Leave(session(r))
@@ -91,9 +89,10 @@ func (s *sessions) serve(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPost:
 		name, err := s.enter(w, r)
 		if err != nil {
-			api.WriteError(w, asError(err))
+			deny(s.audit, w, r, caller{}, asError(err))
 			return
 		}
+		s.recordLogin(r, name)
 		cookie.Value = name
 	default:
 		api.WriteError(w, api.Errorf(http.StatusMethodNotAllowed, "a session is made by POST and ended by DELETE"))
@@ -111,8 +110,7 @@ func (s *sessions) enter(w http.ResponseWriter, r *http.Request) (string, error)
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxLogin)).Decode(&body); err != nil {
 		return "", api.Errorf(http.StatusBadRequest, `the body must be {"password": "..."}: %v`, err)
 	}
-	from, _ := netip.ParseAddrPort(r.RemoteAddr) // of a TCP connection it always is one
-	name, err := s.door.Enter(time.Now(), from.Addr(), body.Password)
+	name, err := s.door.Enter(time.Now(), addressOf(r), body.Password)
 	var wait login.WaitError
 	switch {
 	case errors.As(err, &wait):
@@ -121,8 +119,18 @@ func (s *sessions) enter(w http.ResponseWriter, r *http.Request) (string, error)
 	case errors.Is(err, login.ErrNone):
 		return "", api.Errorf(http.StatusServiceUnavailable, "%v", err)
 	case err != nil:
-		s.log(fmt.Sprintf("page: a wrong password from %v", from.Addr())) // few: they are slowed down
 		return "", api.Errorf(http.StatusForbidden, "%v", err)
 	}
 	return name, nil
+}
+
+func (s *sessions) recordLogin(r *http.Request, name string) {
+	if s.audit == nil {
+		return
+	}
+	user, _ := s.door.Inside(time.Now(), name)
+	e := entryOf(r, caller{user, api.ViaWebUI})
+	end := s.audit.Begin(e, audit.Read)
+	e.Outcome, e.Status = api.AuditDone, http.StatusOK
+	end(e)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/login"
 )
 
@@ -42,8 +43,7 @@ func TestSession(t *testing.T) {
 		t.Cleanup(func() { there.Close() })
 		return here, nil
 	}
-	var lines []string
-	v := &visitor{t: t, h: Handler(Config{Backend: f, Token: token, Password: func() string { return password }, Log: func(line string) { lines = append(lines, line) }})}
+	v := &visitor{t: t, h: Handler(Config{Backend: f, Token: token, Password: func() string { return password }})}
 	if status, _ := v.do("GET", "/v1/status", ""); status != http.StatusUnauthorized {
 		t.Errorf("without a session: status %d", status)
 	}
@@ -54,7 +54,7 @@ func TestSession(t *testing.T) {
 	}{
 		{`{"password": "wrong"}`, pageHeader, 403, "wrong password"},
 		{`{"password": `, pageHeader, 400, "the body must be"},
-		{`{"password": "abcd"}`, "X-Other", 403, "sessions are for the host's page"},
+		{`{"password": "abcd"}`, "X-Other", 403, "sessions are for the web UI"},
 	} {
 		if status, answer := v.do("POST", "/v1/session", c.body, c.header, "1"); status != c.status || !strings.Contains(answer, c.line) || v.cookie != nil {
 			t.Errorf("%s: status %d, %s, cookie %v", c.body, status, answer, v.cookie)
@@ -103,8 +103,8 @@ func TestSession(t *testing.T) {
 
 func TestGuessing(t *testing.T) {
 	password := ""
-	var lines []string
-	v := &visitor{t: t, h: Handler(Config{Backend: &fake{}, Token: token, Password: func() string { return password }, Log: func(line string) { lines = append(lines, line) }})}
+	log, _ := openAudit(t)
+	v := &visitor{t: t, h: Handler(Config{Backend: &fake{}, Token: token, Password: func() string { return password }, Audit: log})}
 	if status, answer := v.do("POST", "/v1/session", `{"password": ""}`, pageHeader, "1"); status != http.StatusServiceUnavailable || !strings.Contains(answer, "has no password") {
 		t.Errorf("without a password: status %d, %s", status, answer)
 	}
@@ -112,8 +112,8 @@ func TestGuessing(t *testing.T) {
 	for range login.Tries {
 		v.do("POST", "/v1/session", `{"password": "guess"}`, pageHeader, "1")
 	}
-	if len(lines) != login.Tries || lines[0] != "page: a wrong password from 192.0.2.1" {
-		t.Errorf("%d lines: %q", len(lines), lines)
+	if e := log.List(api.AuditQuery{Last: 1})[0]; e.Count != login.Tries || e.Address != "192.0.2.1" || e.Outcome != api.AuditDenied {
+		t.Errorf("the audit log has %+v", e)
 	}
 	if status, answer := v.do("POST", "/v1/session", `{"password": "abcd"}`, pageHeader, "1"); status != http.StatusTooManyRequests || !strings.Contains(answer, "try again in") {
 		t.Errorf("after %d guesses: status %d, %s", login.Tries, status, answer)

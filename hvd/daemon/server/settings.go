@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -60,6 +61,10 @@ func serveSettings(mux *http.ServeMux, s Settings, people *sessions) {
 			now, err := s.Configure(ctx, SettingsRequest{
 				Host: r.URL.Query().Get("host"), Action: "patch", Patch: patch, DryRun: dryRun(r), Alone: queryFlag(r, "alone"),
 			})
+			var fields map[string]json.RawMessage
+			if err == nil && json.Unmarshal(patch, &fields) == nil { // their values may be secrets
+				auditEntry(ctx).Action += ": " + strings.Join(slices.Sorted(maps.Keys(fields)), ", ")
+			}
 			var given struct{ Password string }
 			if err == nil && json.Unmarshal(patch, &given) == nil && given.Password != "" {
 				people.renew(w, r, strings.TrimSpace(given.Password))

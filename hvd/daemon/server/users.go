@@ -30,8 +30,8 @@ func addUser(ctx context.Context, cfg Config, r *http.Request) (user api.User, e
 		user, err = cfg.Users.Add(time.Now(), user)
 		return err
 	})
-	if err == nil && cfg.Asked != nil {
-		cfg.Asked(api.Event{At: time.Now(), Kind: api.EventUser, Reason: api.ReasonUserAdded, What: fmt.Sprintf("user %s was added, as %s", user.Name, user.Role)})
+	if err == nil {
+		auditEntry(ctx).Action = fmt.Sprintf("add user %s as %s", user.Name, user.Role)
 	}
 	user.Pending = pending
 	return user, err

@@ -56,7 +56,7 @@ func TestOpenAPI(t *testing.T) {
 	for _, route := range document.Untried() {
 		// The model guest has neither screen nor vsock: see TestOpenAPIStreams of hvd/daemon/server.
 		lacking := strings.HasSuffix(route, "/screen") || strings.Contains(route, "/vsock/")
-		if !lacking && !slices.Contains(service.Names, strings.Split(route, "/")[2]) {
+		if !lacking && !slices.Contains(service.Names, strings.Split(route+"/", "/")[2]) {
 			t.Errorf("%s has never succeeded", route)
 		}
 	}
@@ -65,7 +65,7 @@ func TestOpenAPI(t *testing.T) {
 // look reads all that tells how the pair is.
 func (a apiTour) look() {
 	for _, c := range a.on {
-		for path := range strings.FieldsSeq("status host host/check vms vms/" + pairlab.Guest + " events outages disks users") {
+		for path := range strings.FieldsSeq("status host host/check vms vms/" + pairlab.Guest + " events outages disks users audit alerts") {
 			c.Want(200, "GET /v1/"+path, "")
 		}
 	}
@@ -141,6 +141,10 @@ func (a apiTour) guest() {
 	c := a.on["a"]
 	c.Want(200, "GET "+vm+"/console", "")
 	c.Want(101, "GET "+vm+"/console", "", "Connection", "Upgrade", "Upgrade", "console")
+	c.Want(200, "GET "+vm+"/history?span=day", "")
+	a.soon("a", "GET "+vm+"/cost", "")
+	c.Want(200, "GET /metrics", "")
+	c.Want(200, "GET /v1/audit?user=vera&last=5", "")
 	c.Want(426, "GET "+vm+"/vsock/7", "")
 	c.Want(200, "GET "+vm+"/recording?for=1s", "")
 	c.Want(409, "DELETE "+vm, "")
