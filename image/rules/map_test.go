@@ -10,31 +10,31 @@ import (
 
 // place is where a package stands on the map of hvd.
 type place struct {
-	floor string
+	layer string
 	level int // 0 is the top
 	pure  bool
 }
 
 var (
-	floorLine   = regexp.MustCompile(`^    ([a-z]+) {2,}\S`)
+	layerLine   = regexp.MustCompile(`^    ([a-z]+) {2,}\S`)
 	packageLine = regexp.MustCompile(`^      ([a-z0-9/]+(?:, [a-z0-9/]+)*) {2,}\S`)
 )
 
-// readMap reads the map of hvd in its README: floors from the top, each with its packages, by their paths below hvd.
+// readMap reads the map of hvd in its README: layers from the top, each with its packages, by their paths below hvd.
 func readMap(t *testing.T, text string) map[string]place {
 	t.Helper()
-	_, text, _ = strings.Cut(text, "The packages stand on seven floors.")
+	_, text, _ = strings.Cut(text, "The packages form seven layers.")
 	text, _, _ = strings.Cut(text, "\n## ")
-	places, floor, level := map[string]place{}, "", -1
+	places, layer, level := map[string]place{}, "", -1
 	for line := range strings.Lines(text) {
-		if m := floorLine.FindStringSubmatch(line); m != nil {
-			floor, level = m[1], level+1
+		if m := layerLine.FindStringSubmatch(line); m != nil {
+			layer, level = m[1], level+1
 			continue
 		}
 		m := packageLine.FindStringSubmatch(line)
 		if m == nil {
 			if strings.HasPrefix(line, "    ") {
-				t.Errorf("the map of hvd/README.md has a line that is neither a floor nor a package with its job: %q", line)
+				t.Errorf("the map of hvd/README.md has a line that is neither a layer nor a package with its job: %q", line)
 			}
 			continue
 		}
@@ -44,13 +44,13 @@ func readMap(t *testing.T, text string) map[string]place {
 				path = name
 			}
 			if old, ok := places[path]; ok {
-				t.Errorf("%s is on the map of hvd/README.md twice, on the floors %s and %s", path, old.floor, floor)
+				t.Errorf("%s is on the map of hvd/README.md twice, on the layers %s and %s", path, old.layer, layer)
 			}
-			places[path] = place{floor, level, strings.HasSuffix(line, "  pure\n")}
+			places[path] = place{layer, level, strings.HasSuffix(line, "  pure\n")}
 		}
 	}
 	if level != 6 {
-		t.Errorf("the map of hvd/README.md has %d floors, want 7", level+1)
+		t.Errorf("the map of hvd/README.md has %d layers, want 7", level+1)
 	}
 	return places
 }
@@ -68,12 +68,12 @@ func TestMap(t *testing.T) {
 		}
 		here, ok := places[from]
 		if !ok {
-			t.Errorf("the map in hvd/README.md lacks %s: add a line with its job to its floor", from)
+			t.Errorf("the map in hvd/README.md lacks %s: add a line with its job to its layer", from)
 			continue
 		}
 		for _, to := range imports {
 			if there, ok := places[to]; ok && there.level < here.level {
-				t.Errorf("%s on the floor %s imports %s, which the map in hvd/README.md has above it, on the floor %s", from, here.floor, to, there.floor)
+				t.Errorf("%s on the layer %s imports %s, which the map in hvd/README.md has above it, on the layer %s", from, here.layer, to, there.layer)
 			}
 		}
 	}
