@@ -46,6 +46,11 @@ type Counters struct {
 	// the frame filter has refused, or whose offload header was wrong, since its process started.
 	FramesLost    uint64 `json:"frames_lost"`
 	FramesDropped uint64 `json:"frames_dropped"`
+	// What the guest has read from and written to its disks, and received and sent, in bytes.
+	DiskReadBytes  uint64 `json:"disk_read_bytes,omitempty"`
+	DiskWriteBytes uint64 `json:"disk_write_bytes,omitempty"`
+	NetInBytes     uint64 `json:"net_in_bytes,omitempty"`
+	NetOutBytes    uint64 `json:"net_out_bytes,omitempty"`
 	// GuestThreadMS is the processor time of the thread that runs the guest.
 	GuestThreadMS float64 `json:"guest_thread_ms"`
 
@@ -54,6 +59,20 @@ type Counters struct {
 	DelayP99MS    float64 `json:"delay_p99_ms"`
 	// Way is what a client's request waits for.
 	Way Way `json:"way"`
+	// Added is what Cost is made of.
+	Added AddedDelay `json:"added,omitzero"`
+}
+
+// AddedDelay is how long the guest's packets of the last minute waited for the secondary. Of more
+// than 1,024, the newest count.
+type AddedDelay struct {
+	Samples  int     `json:"samples"`
+	MedianMS float64 `json:"median_ms"`
+	P99MS    float64 `json:"p99_ms"`
+	LogMS    float64 `json:"log_ms"` // of MedianMS, until the log was sent
+	// Their wait for the volume afterwards, which an unprotected guest has too.
+	VolumeMedianMS float64 `json:"volume_median_ms"`
+	VolumeP99MS    float64 `json:"volume_p99_ms"`
 }
 
 // Way is what a client's request waits for, from its packet to the answer's: medians of the last 1,024, in ms. A live copy has all but the last.

@@ -228,6 +228,7 @@ func (e *Engine) input(in event.Entry) error {
 	in.Pos = e.m.Position()
 	if in.Kind.IsFrame() {
 		e.asked = time.Now()
+		e.Stats.NetIn.Add(uint64(len(in.Data)))
 		if len(in.Data) > 0 && in.Data[0]&1 == 0 { // nobody waits for the answer to a broadcast
 			e.received = e.asked
 		}
@@ -362,6 +363,7 @@ func (e *Engine) effects(effects []board.Effect, lsn uint64) error {
 	}
 	disks, _ := e.rim.(Disks)
 	for _, x := range effects {
+		e.Stats.made(&x)
 		e.reads.issued(x, disks != nil && x.Kind == board.DiskRequest && disks.Made(x))
 	}
 	now := time.Now()

@@ -114,9 +114,16 @@ func (e *Engine) release() error {
 		if awaited(x.Effect) { // the others waited for the guest's next flush, not for the secondary
 			e.Stats.Way.Held.Note(time.Since(x.made))
 		}
-		if sent, ok := e.sent.of(x.lsn); ok && x.Kind == board.Frame {
-			e.Stats.Way.Log.Note(sent.Sub(x.made))
-			e.Stats.Way.Away.Note(time.Since(sent))
+		if sent, ok := e.sent.of(x.lsn); x.Kind == board.Frame {
+			a := answer{made: x.made, held: time.Since(x.made)}
+			if ok { // else the acknowledgement has overtaken sendLog's note
+				a.log = sent.Sub(x.made)
+				e.Stats.Way.Log.Note(a.log)
+				e.Stats.Way.Away.Note(a.held - a.log)
+			}
+			if e.gate.Mode() == lockstep.Acked {
+				e.Stats.Way.answers.note(a)
+			}
 		}
 		switch x.Kind {
 		case board.PowerOff:

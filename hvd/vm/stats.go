@@ -3,8 +3,10 @@ package vm
 import (
 	"sync/atomic"
 
+	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
 // Stats are an engine's live counters, since it was made.
@@ -29,6 +31,9 @@ type Stats struct {
 	// Frames that were given to the guest unsegmented, and those that it had no room for.
 	LargeFrames, FramesLost atomic.Uint64
 
+	// What a live guest has asked of its disks and network cards, in bytes.
+	DiskRead, DiskWritten, NetIn, NetOut atomic.Uint64
+
 	thread atomic.Int32 // ID of the one that runs the guest; 0: none does
 
 	// ClockBehind is how far a live guest's RTC is behind this host's date, ns. Linux starts from
@@ -45,6 +50,19 @@ func (s *Stats) ran(m *machine.Machine) {
 	s.Exits.Add(1)
 	s.Position.Store(m.Position())
 	s.Clock.Store(m.Clock())
+}
+
+// made counts the bytes of an effect.
+func (s *Stats) made(x *board.Effect) {
+	switch {
+	case x.Kind == board.Frame:
+		s.NetOut.Add(uint64(len(x.Data)))
+	case x.Kind != board.DiskRequest:
+	case x.Request.Op == blk.OpRead:
+		s.DiskRead.Add(uint64(x.Request.Len))
+	case x.Request.Op == blk.OpWrite:
+		s.DiskWritten.Add(uint64(x.Request.Len))
+	}
 }
 
 // Faults are the devices that rest because the guest's driver broke a rule, and

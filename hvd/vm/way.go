@@ -19,6 +19,8 @@ type Way struct {
 	Volume   Times
 	Out      Times
 	Executed Times
+
+	answers answers // see Added
 }
 
 // Times are the last 1,024 of something.
@@ -44,15 +46,54 @@ func (t *Times) forget() {
 }
 
 // Quantiles are the median and the 99th percentile, 0 if there are none.
-func (t *Times) Quantiles() (median, p99 time.Duration) {
+func (t *Times) Quantiles() (median, p99 time.Duration) { return t.newest(len(t.last)) }
+
+// newest are the Quantiles of the newest n.
+func (t *Times) newest(n int) (median, p99 time.Duration) {
 	t.mu.Lock()
-	d := slices.Clone(t.last[:min(t.n, len(t.last))])
+	d := make([]time.Duration, min(n, t.n, len(t.last)))
+	for i := range d {
+		d[i] = t.last[(t.n-1-i)%len(t.last)]
+	}
 	t.mu.Unlock()
+	return quantiles(d)
+}
+
+// quantiles reorders d.
+func quantiles(d []time.Duration) (median, p99 time.Duration) {
 	if len(d) == 0 {
 		return 0, 0
 	}
-	slices.Sort(d)
-	return d[len(d)/2], d[len(d)*99/100]
+	high := len(d) * 99 / 100
+	p99 = nth(d, high)
+	return nth(d[:high+1], len(d)/2), p99
+}
+
+// nth moves the element that sorting would put at n there, with none greater before it, and returns
+// it (Hoare's selection). Sorting would be most of what a VM's status costs.
+func nth(d []time.Duration, n int) time.Duration {
+	for low, high := 0, len(d)-1; low < high; {
+		pivot, i, j := d[n], low, high
+		for i <= j {
+			for d[i] < pivot {
+				i++
+			}
+			for d[j] > pivot {
+				j--
+			}
+			if i <= j {
+				d[i], d[j] = d[j], d[i]
+				i, j = i+1, j-1
+			}
+		}
+		if j < n {
+			low = i
+		}
+		if n < i {
+			high = j
+		}
+	}
+	return d[n]
 }
 
 // Median is the first of them.

@@ -182,6 +182,7 @@ func (g *guest) describe(s *api.VM) {
 	s.LSN, s.Verified = x.LSN.Load(), x.Verified.Load()
 	s.LagMS = ms(g.Lag())
 	median, p99 := x.Delays()
+	added := x.Way.Added(time.Now())
 	s.Counters = api.Counters{
 		Exits: x.Exits.Load(), Ticks: x.Ticks.Load(), Inputs: x.Inputs.Load(),
 		Resyncs: x.Resyncs.Load(), ResyncBytes: x.ResyncBytes.Load(), LogBytes: x.LogBytes.Load(),
@@ -194,7 +195,13 @@ func (g *guest) describe(s *api.VM) {
 		Promises: x.Promises.Load(), Recalls: x.Recalls.Load(),
 		LargeFramesIn: x.LargeFrames.Load(), LargeFramesOut: g.rim.largeOut.Load(),
 		FramesLost: x.FramesLost.Load(), FramesDropped: s.Counters.FramesDropped, GuestThreadMS: ms(x.ThreadTime()),
+		DiskReadBytes: x.DiskRead.Load(), DiskWriteBytes: x.DiskWritten.Load(),
+		NetInBytes: x.NetIn.Load(), NetOutBytes: x.NetOut.Load(),
 		DelayMedianMS: ms(median), DelayP99MS: ms(p99),
+		Added: api.AddedDelay{
+			Samples: added.Samples, MedianMS: ms(added.Median), P99MS: ms(added.P99), LogMS: ms(added.Log),
+			VolumeMedianMS: ms(added.VolumeMedian), VolumeP99MS: ms(added.VolumeP99),
+		},
 		Way: api.Way{
 			GuestMS: ms(x.Way.Guest.Median()), LogMS: ms(x.Way.Log.Median()), AwayMS: ms(x.Way.Away.Median()),
 			VolumeMS: ms(x.Way.Volume.Median()), OutMS: ms(x.Way.Out.Median()), ExecutedMS: ms(x.Way.Executed.Median()),
