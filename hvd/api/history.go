@@ -38,6 +38,12 @@ type History struct {
 	Moves  []Move                `json:"moves"`
 }
 
+// The kinds of moves.
+const (
+	MoveFailover   = "failover"
+	MoveSwitchover = "switchover"
+)
+
 // Move is a change of the host that runs a VM.
 type Move struct {
 	At   time.Time `json:"at"`
@@ -45,22 +51,33 @@ type Move struct {
 	To   string    `json:"to"`   // the host's name
 }
 
-// Cost is the delay that protection adds to a VM's answers.
+// Cost is the delay that protection has added to a VM's answers in the last minute.
 type Cost struct {
 	// Note says why there are no figures, such as a VM that is off or sends nothing.
 	Note     string  `json:"note,omitempty"`
 	Samples  int     `json:"samples"` // the answers that the figures are of
 	MedianMS float64 `json:"median_ms"`
 	P99MS    float64 `json:"p99_ms"`
-	// Parts are what the delay consists of, in the order in which an answer waits for them.
+	// Parts add up to MedianMS, in the order in which an answer waits for them.
 	Parts []CostPart `json:"parts"`
+	// After that an answer waits until the volume has flushed the guest's writes. It does so
+	// without protection too, so this is no part of the figures above.
+	VolumeMedianMS float64 `json:"volume_median_ms"`
+	VolumeP99MS    float64 `json:"volume_p99_ms"`
 	// Advice says what would shorten it, the most effective first.
 	Advice []string `json:"advice"`
 }
 
+// The names of a Cost's parts.
+const (
+	CostLog       = "log"       // the primary sends the log that explains the answer
+	CostNetwork   = "network"   // the round trip between the hosts
+	CostSecondary = "secondary" // the secondary receives that log and, at "verified", executes it
+)
+
 // CostPart is one step of the delay.
 type CostPart struct {
-	Name  string  `json:"name"`  // for programs
+	Name  string  `json:"name"`  // Cost...
 	Label string  `json:"label"` // for people
 	MS    float64 `json:"ms"`
 }

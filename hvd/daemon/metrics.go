@@ -2,16 +2,199 @@ package daemon
 
 import (
 	"context"
+	"maps"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/daemon/internal/cost"
+	"github.com/duet-ft/duet/hvd/daemon/internal/exporter"
+	"github.com/duet-ft/duet/hvd/daemon/internal/history"
+	"github.com/duet-ft/duet/hvd/daemon/internal/historyfile"
+	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/writebehind"
 )
 
-// meter keeps the VMs' history, and answers scrapes.
-type meter struct{ server.Metrics }
+// The partner's calls.
+const (
+	callHistory = "history"
+	callCost    = "cost"
+)
 
-func newMeter(*instance) *meter { return &meter{} }
+// historyLimit leaves room in a call for JSON's escapes of the line feeds.
+const historyLimit = link.MaxCall * 7 / 8
 
-func (m *meter) run(context.Context) {}
+// meter keeps the VMs' history, and answers scrapes. It implements server.Metrics.
+type meter struct {
+	http.Handler
+	d     *instance
+	store history.Store
+	born  int64 // tells this meter from an earlier one, for the partner
 
-func (m *meter) observe(api.Status) {}
+	mu       sync.Mutex
+	file     *writebehind.Writer
+	latest   exporter.Facts // nobody changes what it refers to
+	observed time.Time
+	ids      []string           // of the VMs that are defined
+	vms      map[string]metered // by UUID
+}
+
+// metered is what is known of a VM as of the latest status.
+type metered struct {
+	reading history.Reading
+	load    history.Sample
+}
+
+func newMeter(d *instance) *meter {
+	m := &meter{d: d, born: time.Now().UnixNano()}
+	m.Handler = exporter.New(m.facts)
+	link.Serve(d.link, callHistory, func(_ context.Context, q history.Query) (history.Reply, error) {
+		generation := m.born + int64(m.store.Loads())
+		records, n := m.store.Share(q, time.Now(), historyLimit)
+		return history.Reply{Records: string(records), VMs: n, Generation: generation}, nil
+	})
+	link.Serve(d.link, callCost, func(ctx context.Context, name string) (api.Cost, error) {
+		if v, err := d.VM(ctx, name); err == nil && v.Live {
+			return m.costHere(v), nil
+		}
+		return cost.None("%.40s isn't running", name), nil
+	})
+	return m
+}
+
+// run keeps the history on disk, and up to date with the partner's, until ctx ends.
+func (m *meter) run(ctx context.Context) {
+	dir := filepath.Join(filepath.Dir(m.d.opt.Events), "history")
+	m.mu.Lock()
+	m.file = historyfile.Open(dir, &m.store, func(err error) {
+		line := "the VMs' history is saved again"
+		if err != nil {
+			line = "the VMs' history can't be read or saved: " + api.OneLine(err.Error())
+		}
+		m.d.report.Log(line)
+	})
+	m.mu.Unlock()
+	defer m.close()
+
+	var puller history.Puller
+	for supervise.Sleep(ctx, m.d.monitorPause()) {
+		m.mu.Lock()
+		ids := m.ids
+		m.mu.Unlock()
+		// An error is a partner that is down or older. What it has is fetched when that ends.
+		_ = puller.Pull(&m.store, ids, time.Now(), func(q history.Query) (history.Reply, error) {
+			ctx, cancel := context.WithTimeout(ctx, probeLimit)
+			defer cancel()
+			return link.Call[history.Reply](ctx, m.d.link, callHistory, q)
+		})
+	}
+}
+
+// close saves the history for the last time. It waits no more than a moment for the disk.
+func (m *meter) close() {
+	m.mu.Lock()
+	file := m.file
+	m.mu.Unlock()
+	if file != nil {
+		file.Close()
+	}
+}
+
+// idOf is the UUID of a VM, or empty.
+func (m *meter) idOf(name string) string {
+	v := m.d.fleet.Find(name)
+	if v == nil {
+		return ""
+	}
+	def, _ := v.Definition()
+	return strings.ToLower(def.UUID)
+}
+
+func (m *meter) observe(s api.Status) {
+	now, arrivals := time.Now(), history.Arrivals(s, m.d.report.Events())
+	var ids []string
+	named := map[string]string{}
+	for _, v := range s.VMs {
+		if id := m.idOf(v.Name); id != "" {
+			ids, named[v.Name] = append(ids, id), id
+		}
+	}
+	m.store.Define(ids)
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	moves, vms := map[exporter.Arrival]int{}, make(map[string]metered, len(ids))
+	maps.Copy(moves, m.latest.Moves)
+	maps.DeleteFunc(moves, func(a exporter.Arrival, _ int) bool { return named[a.VM] == "" })
+	for _, v := range s.VMs {
+		id, reading := named[v.Name], history.Reading{At: now, VM: v.VM}
+		if id == "" {
+			continue
+		}
+		load, ok := history.Between(m.vms[id].reading, reading)
+		if ok {
+			m.store.Add(id, load)
+		}
+		vms[id] = metered{reading, load}
+		for _, move := range arrivals[v.Name] {
+			if m.store.Move(id, move) {
+				moves[exporter.Arrival{VM: v.Name, Kind: move.Kind}]++
+			}
+		}
+	}
+	m.latest, m.observed, m.ids, m.vms = exporter.Facts{Status: s, Moves: moves}, now, ids, vms
+}
+
+// facts are those of the monitor's latest status, so that a scrape asks no VM's process.
+func (m *meter) facts(ctx context.Context) exporter.Facts {
+	m.mu.Lock()
+	f, stale := m.latest, time.Since(m.observed) > 3*monitorEvery
+	m.mu.Unlock()
+	if stale {
+		f.Status = m.d.Status(ctx)
+	}
+	return f
+}
+
+func (m *meter) History(ctx context.Context, name, span string) (api.History, error) {
+	id := m.idOf(name)
+	if id == "" {
+		if _, err := m.d.VM(ctx, name); err != nil { // which says why
+			return api.History{}, err
+		}
+	}
+	return m.store.History(id, strings.ToLower(strings.TrimSpace(span)), time.Now())
+}
+
+func (m *meter) Cost(ctx context.Context, name string) (api.Cost, error) {
+	v, err := m.d.VM(ctx, name)
+	switch {
+	case err != nil:
+		return api.Cost{}, err
+	case v.Live:
+		return m.costHere(v), nil
+	case v.Silent:
+		return cost.None("the process of %s doesn't answer", name), nil
+	case v.Owner == api.OwnerNobody || m.d.link.Partner() == "":
+		return cost.None("%s isn't running", name), nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
+	c, err := link.Call[api.Cost](ctx, m.d.link, callCost, name)
+	if err != nil {
+		return cost.None("%s doesn't run on this host, and %s", name, api.OneLine(err.Error())), nil
+	}
+	return c, nil
+}
+
+func (m *meter) costHere(v api.VM) api.Cost {
+	id := m.idOf(v.Name)
+	m.mu.Lock()
+	load := m.vms[id].load
+	m.mu.Unlock()
+	return cost.Of(v, load, m.d.link.Partner())
+}

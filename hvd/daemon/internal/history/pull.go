@@ -1,0 +1,61 @@
+package history
+
+import (
+	"errors"
+	"slices"
+	"time"
+)
+
+// Reply answers a Query.
+type Reply struct {
+	Records string `json:"records"`
+	VMs     int    `json:"vms"` // how many of the query's it covers
+	// Generation changes when the host has gained older history, as after a restart.
+	Generation int64 `json:"generation"`
+}
+
+// Puller keeps a store up to date with the partner's. The zero value is ready.
+type Puller struct {
+	whole      []string // the VMs whose older history was fetched
+	generation int64
+	last       time.Time
+}
+
+// Pull fetches the newest records of VMs, and all of them where there may be a gap.
+func (p *Puller) Pull(s *Store, ids []string, now time.Time, ask func(Query) (Reply, error)) error {
+	// By the wall clock, because Merge has left out what didn't fit a clock that was wrong.
+	if now.Round(0).Sub(p.last).Abs() > RecentWithin {
+		p.whole = nil
+	}
+	fetch := func(q Query) error {
+		for len(q.VMs) > 0 {
+			r, err := ask(q)
+			if err != nil {
+				return err
+			}
+			if r.VMs < 1 || r.VMs > len(q.VMs) {
+				return errors.New("the partner's history covers other VMs than were asked for")
+			}
+			if q.Recent && r.Generation != p.generation {
+				p.whole, p.generation = nil, r.Generation
+			}
+			s.Merge([]byte(r.Records), now)
+			q.VMs = q.VMs[r.VMs:]
+		}
+		return nil
+	}
+	if err := fetch(Query{VMs: ids, Recent: true}); err != nil {
+		return err
+	}
+	p.last = now.Round(0)
+	missing := slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
+		return slices.Contains(p.whole, id)
+	})
+	for span := range Spans {
+		if err := fetch(Query{VMs: missing, Span: span}); err != nil {
+			return err
+		}
+	}
+	p.whole = ids
+	return nil
+}
