@@ -142,7 +142,7 @@ func (m *Machine) decide() {
 	case m.doubt:
 		m.doubt = false
 		m.open()
-		m.event(AboutArbiter, ReasonOwnershipConfirmed, cause{}, "the block is still ours: %v", m.block)
+		m.event(AboutArbiter, ReasonOwnershipConfirmed, cause{}, "block", m.block)
 	}
 }
 
@@ -193,18 +193,18 @@ func (m *Machine) won() {
 		if m.role == Claiming {
 			r = ReasonTakingOver
 		}
-		m.enter(Fencing, r, cause{}, "won %v", m.block)
+		m.enter(Fencing, r, cause{}, "block", m.block)
 		m.fence()
 	case Alone, Fencing:
 		m.leased()
 	case Pairing:
-		m.enter(Primary, ReasonProtected, cause{}, "protected: %v", m.block)
+		m.enter(Primary, ReasonProtected, cause{}, "block", m.block)
 	case Yielding:
 		m.yielded()
 	case Resolving:
 		m.endSeed()
 		m.open()
-		m.enter(Alone, ReasonRunsAlone, cause{}, "unprotected: won %v", m.block)
+		m.enter(Alone, ReasonRunsAlone, cause{}, "block", m.block)
 		m.holdSeed()
 	case Stopping:
 		switch {
@@ -212,11 +212,11 @@ func (m *Machine) won() {
 			m.anew = false
 			m.stop()
 		case m.block.Parked():
-			m.halt(AboutArbiter, ReasonParked, cause{}, "the VM is off until a host can run it again: %v", m.block)
+			m.halt(AboutArbiter, ReasonParked, cause{}, "block", m.block)
 		case m.anew:
-			m.halt(AboutArbiter, ReasonRestarting, cause{}, "the guest starts anew, and no host has its state: %v", m.block)
+			m.halt(AboutArbiter, ReasonRestarting, cause{}, "block", m.block)
 		default:
-			m.halt(AboutArbiter, ReasonOff, cause{}, "the VM is off: %v", m.block)
+			m.halt(AboutArbiter, ReasonOff, cause{}, "block", m.block)
 		}
 	}
 }
@@ -224,19 +224,19 @@ func (m *Machine) won() {
 // beaten follows a block that somebody else wrote.
 func (m *Machine) beaten(b Block) {
 	if m.role == Starting {
-		r, done := ReasonStartOvertaken, "started"
+		r := ReasonStartOvertaken
 		if !m.wantStop.none() {
-			r, done = ReasonStopOvertaken, "stopped"
+			r = ReasonStopOvertaken
 		}
 		m.boot, m.wantStop = false, cause{} // what was to be stopped doesn't run here
-		m.change(AboutArbiter, Standby, r, cause{}, "not %s here: the block says %v", done, b)
+		m.change(AboutArbiter, Standby, r, cause{}, "block", b)
 		return
 	}
 	if m.role == Claiming && m.given(b) {
 		m.decideClaim()
 		return
 	}
-	m.halt(AboutArbiter, ReasonOwnershipLost, cause{}, "lost the VM: the block says %v", b)
+	m.halt(AboutArbiter, ReasonOwnershipLost, cause{}, "block", b)
 }
 
 // suspectBlock has the block read because the other host may have won it.
@@ -251,7 +251,7 @@ func (m *Machine) suspectBlock(why cause) {
 		if m.role != Alone {
 			m.abandonSeed(AboutArbiter, why)
 		}
-		m.event(AboutArbiter, ReasonOwnershipDoubted, why, "%s; effects wait until the block is read", why)
+		m.event(AboutArbiter, ReasonOwnershipDoubted, why)
 		m.reading = m.read()
 	default: // what leaves was acknowledged, or nothing does
 		m.readAt = m.now
@@ -271,10 +271,10 @@ func (m *Machine) checkVolume() {
 	m.lost, m.tell = lost, true
 	switch {
 	case !lost:
-		m.event(AboutVolume, ReasonVolumeBack, cause{}, "the volume answers again")
+		m.event(AboutVolume, ReasonVolumeBack, cause{})
 	case m.trouble != nil:
-		m.event(AboutVolume, ReasonVolumeLost, because(m.trouble), "the volume can't be used: %v", m.trouble)
+		m.event(AboutVolume, ReasonVolumeLost, because(m.trouble))
 	default:
-		m.event(AboutVolume, ReasonVolumeLost, cause{ReasonVolumeSilent, "it doesn't answer"}, "the volume can't be used: it doesn't answer")
+		m.event(AboutVolume, ReasonVolumeLost, cause{code: ReasonVolumeSilent})
 	}
 }

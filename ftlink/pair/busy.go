@@ -33,6 +33,5 @@ func (m *Machine) tooBusy() {
 	m.busy.until, m.busy.via = m.now+wait, m.via
 	m.endSeed()
 	m.open()
-	m.change(AboutSeed, Alone, ReasonSeedingFailed, TooBusy.cause(),
-		"the guest writes to its memory faster than it can be sent; the next state transfer begins in %v", wait)
+	m.change(AboutSeed, Alone, ReasonSeedingFailed, TooBusy.cause(), "wait", wait)
 }

@@ -63,35 +63,31 @@ func about(from, to Role) Kind {
 	return AboutRole
 }
 
-// event tells of something that changes no role.
-func (m *Machine) event(k Kind, r Reason, why cause, format string, args ...any) {
-	m.tellOf(k, m.role, r, why, format, args...)
+// event tells of something that changes no role. values are as ValuesOf takes them.
+func (m *Machine) event(k Kind, r Reason, why cause, values ...any) {
+	m.emit(m.eventOf(k, m.role, r, why, values...))
 }
 
-func (m *Machine) tellOf(k Kind, from Role, r Reason, why cause, format string, args ...any) {
-	e := Event{
-		At: m.now, Epoch: m.block.Epoch, Kind: k, From: from, Role: m.role, Reason: r, CauseReason: why.code, What: fmt.Sprintf(format, args...),
-	}
-	if e.What != why.text {
-		e.Cause = why.text
-	}
-	m.emit(e)
+func (m *Machine) eventOf(k Kind, from Role, r Reason, why cause, values ...any) Event {
+	return Event{
+		At: m.now, Epoch: m.block.Epoch, Kind: k, From: from, Role: m.role,
+		Reason: r, CauseReason: why.code, Values: why.values.With(values...),
+	}.Render()
 }
 
 // refuse tells a user that a command isn't carried out, and why.
-func (m *Machine) refuse(r Reason, what string, why Reason, format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
-	m.event(AboutCommand, r, cause{why, text}, "%s: %s", what, text)
+func (m *Machine) refuse(r, why Reason, values ...any) {
+	m.event(AboutCommand, r, cause{code: why}, values...)
 }
 
 // enter changes the role, for a reason.
-func (m *Machine) enter(role Role, r Reason, why cause, format string, args ...any) {
-	m.change(about(m.role, role), role, r, why, format, args...)
+func (m *Machine) enter(role Role, r Reason, why cause, values ...any) {
+	m.change(about(m.role, role), role, r, why, values...)
 }
 
 // change changes the role, and tells what that is about, and why.
-func (m *Machine) change(k Kind, role Role, r Reason, why cause, format string, args ...any) {
+func (m *Machine) change(k Kind, role Role, r Reason, why cause, values ...any) {
 	from := m.role
 	m.role, m.since, m.tell = role, m.now, true
-	m.tellOf(k, from, r, why, format, args...)
+	m.emit(m.eventOf(k, from, r, why, values...))
 }

@@ -71,7 +71,7 @@ func (m *Machine) counted(in Counted) {
 		v.block, v.since, v.over = m.block, 0, false
 		if unbroken && v.told != ReasonOwnerLives {
 			v.told = ReasonOwnerLives
-			m.event(AboutSuspicion, v.told, cause{}, "host %v isn't heard, and its counter moves: it runs the VM", m.cfg.Peer)
+			m.event(AboutSuspicion, v.told, cause{}, "peer", m.cfg.Peer)
 		}
 		return
 	}
@@ -81,7 +81,7 @@ func (m *Machine) counted(in Counted) {
 		v.over = true
 	case still >= 2*m.cfg.Renew && v.told != ReasonOwnerStill:
 		v.told = ReasonOwnerStill
-		m.event(AboutSuspicion, v.told, cause{}, "host %v ran the VM alone, and its counter stands still; after %v of that the VM starts here", m.cfg.Peer, m.cfg.Still)
+		m.event(AboutSuspicion, v.told, cause{}, "peer", m.cfg.Peer, "time", m.cfg.Still)
 	}
 }
 

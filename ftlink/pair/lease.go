@@ -164,11 +164,11 @@ func (m *Machine) leaseAnew() bool {
 	switch {
 	case m.lease.unused:
 	case m.lease.over:
-		why := cause{ReasonCounterUnwritten, "the counter wasn't written in time"}
+		why := cause{code: ReasonCounterUnwritten}
 		if m.role.seeded() {
 			m.abandonSeed(AboutArbiter, why)
 		}
-		m.event(AboutArbiter, ReasonLeaseEnded, why, "%s; nothing leaves until the block is won anew", why)
+		m.event(AboutArbiter, ReasonLeaseEnded, why)
 	case m.lease.until == 0: // the swap may take place, and its answer come late
 		m.lease.shown = m.now
 		m.leaseUntil(m.now + m.cfg.Lease)
@@ -189,7 +189,7 @@ func (m *Machine) countWasted() {
 		l.wasted++
 	default:
 		l.heirAt = Forever // until the swap is over
-		m.event(AboutArbiter, ReasonLeaseWaived, cause{}, "the volume is too slow for a lease; for a while host %v doesn't start the VM if this host dies", m.cfg.Peer)
+		m.event(AboutArbiter, ReasonLeaseWaived, cause{}, "peer", m.cfg.Peer)
 	}
 }
 
@@ -200,7 +200,7 @@ func (m *Machine) leased() {
 	case m.role == Alone:
 		m.open()
 		m.emit(Announce{})
-		m.event(AboutArbiter, ReasonOwnershipConfirmed, cause{}, "the block is still ours: %v", m.block)
+		m.event(AboutArbiter, ReasonOwnershipConfirmed, cause{}, "block", m.block)
 	case !m.fencing:
 		m.fence()
 	}

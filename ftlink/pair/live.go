@@ -54,7 +54,7 @@ func (m *Machine) startSeed() {
 	m.seed = Seed{Incarnation: m.incarnation, N: m.seeds}
 	m.former = Seed{}
 	m.seedPeer, m.progress, m.gated, m.torn = m.peer.msg.Incarnation, Progress{}, false, false
-	m.enter(Seeding, ReasonSeeding, cause{}, "seeds host %v (%v)", m.cfg.Peer, m.seed)
+	m.enter(Seeding, ReasonSeeding, cause{}, "peer", m.cfg.Peer, "seed", m.seed)
 	m.emit(StartSeed{m.seed})
 }
 
@@ -67,7 +67,7 @@ func (m *Machine) advanceSeeding() bool {
 		return false
 	}
 	m.busy = backoff{}
-	m.enter(Gating, ReasonSeeded, cause{}, "host %v holds the full state; effects wait for it", m.cfg.Peer)
+	m.enter(Gating, ReasonSeeded, cause{}, "peer", m.cfg.Peer)
 	m.emit(Gate{GateAcked})
 	return true
 }
@@ -88,7 +88,7 @@ func (m *Machine) advanceGating() bool {
 	}
 	n := m.next(m.block, Pair, m.cfg.Self)
 	n.Secondary, n.Seed = m.cfg.Peer, m.seed
-	m.enter(Pairing, ReasonCaughtUp, cause{}, "the secondary is at LSN %d of %d", reached, m.gatedAt)
+	m.enter(Pairing, ReasonCaughtUp, cause{}, "lsn", reached, "needed", m.gatedAt)
 	m.swapTo(n)
 	return true
 }
@@ -112,17 +112,17 @@ func (m *Machine) lostBy() cause {
 	silent := m.linkSilent(m.cfg.LinkPatience)
 	switch {
 	case msg.Incarnation != m.seedPeer:
-		return cause{ReasonSecondaryRestarted, "the secondary was restarted"}
+		return cause{code: ReasonSecondaryRestarted}
 	case !m.heard():
-		return cause{ReasonSecondarySilent, "the secondary is silent"}
+		return cause{code: ReasonSecondarySilent}
 	case m.torn:
-		return cause{ReasonStreamDown, "the log stream is down"}
+		return cause{code: ReasonStreamDown}
 	case !silent.none():
 		return silent
 	case ours && msg.Role == Diverged:
 		return Diverge.cause()
 	case ours && msg.Drained:
-		return cause{ReasonPeerDrained, "the other host is drained"}
+		return cause{code: ReasonPeerDrained}
 	case m.unwanted():
 		return notWanted
 	case m.parked && (m.role == Seeding || m.role == Gating):
@@ -132,11 +132,11 @@ func (m *Machine) lostBy() cause {
 	case m.former != Seed{} && msg.Seed == m.former && (msg.Role == Primary || msg.Role == Pausing || msg.Role == Yielding):
 		// What it said since, or will say, is still on its way.
 		if m.now-m.since > m.cfg.LinkPatience {
-			return cause{ReasonSwitchoverUnnoticed, "the former primary doesn't know that it is the secondary"}
+			return cause{code: ReasonSwitchoverUnnoticed}
 		}
 		return cause{}
 	case !ours || msg.Role != Secondary && msg.Role != Consuming:
-		return cause{ReasonSecondaryGone, "the secondary is " + msg.Role.String()}
+		return cause{ReasonSecondaryGone, ValuesOf("peer_role", msg.Role)}
 	}
 	return cause{}
 }
@@ -146,7 +146,7 @@ func (m *Machine) lostBy() cause {
 func (m *Machine) abandonSeed(k Kind, why cause) {
 	m.endSeed()
 	m.open()
-	m.change(k, Alone, ReasonSeedingFailed, why, "%s", why)
+	m.change(k, Alone, ReasonSeedingFailed, why)
 	m.holdSeed()
 }
 
@@ -159,7 +159,7 @@ func (m *Machine) holdSeed() {
 	m.seedWait = min(max(2*m.seedWait, m.cfg.Reseed), m.cfg.ReseedMost)
 	m.seedHold = m.now + m.seedWait
 	if m.seedWait >= 8*m.cfg.Reseed {
-		m.event(AboutSeed, ReasonSeedingPostponed, cause{}, "the secondary is lost again and again; the next state transfer begins in %v at the earliest", m.seedWait)
+		m.event(AboutSeed, ReasonSeedingPostponed, cause{}, "wait", m.seedWait)
 	}
 }
 
@@ -172,7 +172,7 @@ func (m *Machine) resolve(k Kind, why cause) {
 	if m.role == Pausing {
 		m.emit(Resume{})
 	}
-	m.change(k, Resolving, ReasonProtectionLost, why, "%s; effects wait until the block is won", why)
+	m.change(k, Resolving, ReasonProtectionLost, why)
 	m.swapTo(m.next(m.block, Solo, m.cfg.Self))
 }
 
@@ -181,7 +181,7 @@ func (m *Machine) resolve(k Kind, why cause) {
 func (m *Machine) stop() {
 	m.emit(Gate{GateClosed})
 	m.endSeed()
-	m.enter(Stopping, ReasonStopping, m.wantStop, "%s", m.wantStop)
+	m.enter(Stopping, ReasonStopping, m.wantStop)
 	m.wantStop, m.doubt = cause{}, false // the swap finds out whose the block is; the gate stays closed
 	if !m.anew {
 		m.swapTo(m.next(m.block, Free, 0))
@@ -203,7 +203,7 @@ func (m *Machine) fault(f Fault) {
 			return
 		}
 		m.hold = m.now + m.cfg.Grace
-		m.halt(AboutRole, ReasonCopyCrashed, cause{}, "%v", f)
+		m.halt(AboutRole, ReasonCopyCrashed, cause{})
 	case Diverge:
 		m.diverged()
 	case Shutdown, Unbootable, Reset:
@@ -218,7 +218,7 @@ func (m *Machine) fault(f Fault) {
 			m.resolve(AboutSeed, f.cause())
 		case Receiving:
 			if f == SeedFailed {
-				m.halt(AboutSeed, ReasonReceivingFailed, f.cause(), "%v", f)
+				m.halt(AboutSeed, ReasonReceivingFailed, f.cause())
 			}
 		}
 	case TooBusy:
@@ -233,13 +233,13 @@ func (m *Machine) fault(f Fault) {
 func (m *Machine) diverged() {
 	switch {
 	case m.role == Receiving: // it followed the log before it said so
-		m.halt(AboutDivergence, ReasonCopyDropped, Diverge.cause(), "%v", Diverge)
+		m.halt(AboutDivergence, ReasonCopyDropped, Diverge.cause())
 	case m.role == Secondary:
-		m.enter(Diverged, ReasonCopyDiverged, cause{}, "%v; waits for the primary to drop this copy", Diverge)
+		m.enter(Diverged, ReasonCopyDiverged, cause{})
 	case m.role == Consuming && m.cfg.Level == LevelVerified:
-		m.event(AboutDivergence, ReasonDivergedLate, Diverge.cause(), "%v while executing the rest of the log; goes on from there", Diverge)
+		m.event(AboutDivergence, ReasonDivergedLate, Diverge.cause())
 		m.claim(noFurther)
 	case m.role == Consuming:
-		m.halt(AboutDivergence, ReasonCopyUnusable, Diverge.cause(), "%v, and effects may have left that this copy can't make", Diverge)
+		m.halt(AboutDivergence, ReasonCopyUnusable, Diverge.cause())
 	}
 }

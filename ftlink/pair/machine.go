@@ -292,7 +292,7 @@ func (m *Machine) input(in Input) {
 		m.progress.Verified = max(m.progress.Verified, in.Verified)
 	case Consumed:
 		if m.role == Consuming {
-			m.claim(cause{ReasonLogExecuted, "all of the log that came is executed"})
+			m.claim(cause{code: ReasonLogExecuted})
 		}
 	case Registered:
 		m.registered(in)
@@ -309,7 +309,7 @@ func (m *Machine) tick(now time.Duration) {
 	if !m.started {
 		m.started, m.now, m.since, m.startedAt = true, now, now, now
 		m.readAt, m.beatAt = now, now
-		m.event(AboutRole, ReasonWaitsForPeer, cause{}, "waits for a peer")
+		m.event(AboutRole, ReasonWaitsForPeer, cause{})
 	}
 	// A machine that slept can't know who was silent meanwhile: of the time
 	// between two ticks, no more than a heartbeat counts as anybody's silence.
@@ -350,7 +350,7 @@ func (m *Machine) advance() bool {
 func (m *Machine) emit(o Output) { m.out = append(m.out, o) }
 
 // halt destroys the local copy and goes back to Standby.
-func (m *Machine) halt(k Kind, r Reason, why cause, format string, args ...any) {
+func (m *Machine) halt(k Kind, r Reason, why cause, values ...any) {
 	if m.role.Live() {
 		m.emit(Gate{GateClosed})
 	}
@@ -364,7 +364,7 @@ func (m *Machine) halt(k Kind, r Reason, why cause, format string, args ...any) 
 		m.wantStop = cause{}
 	}
 	m.withdrawSuccessor()
-	m.change(k, Standby, r, why, format, args...)
+	m.change(k, Standby, r, why, values...)
 	m.read()
 }
 

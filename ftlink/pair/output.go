@@ -176,6 +176,7 @@ type Event struct {
 
 	Reason      Reason // what happened, for programs
 	CauseReason Reason // why, for programs; empty: nothing caused it, or only a text tells
+	Values      Values // from which Render makes What and Cause
 }
 
 func (Send) output()        {}

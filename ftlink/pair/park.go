@@ -13,7 +13,7 @@ import "math"
 var parkedSeed = Seed{Incarnation: math.MaxUint64 - 1}
 
 // shuttingDown is why a parked copy starts and seeds nothing.
-var shuttingDown = cause{ReasonShuttingDown, "this host is shutting down"}
+var shuttingDown = cause{code: ReasonShuttingDown}
 
 // Parked reports whether the VM was shut down with its host, and is to start again. Such a block
 // is Unheld.
@@ -46,7 +46,7 @@ func (m *Machine) mayEnd() bool {
 // restartCause is why a VM with an Unheld block starts.
 func restartCause(b Block) cause {
 	if b.Parked() {
-		return cause{ReasonParked, "restarts: it was shut down with its host"}
+		return cause{code: ReasonParked}
 	}
-	return cause{ReasonGuestReset, "restarts: the guest asked for it"}
+	return cause{code: ReasonGuestReset}
 }

@@ -1,7 +1,6 @@
 package pair
 
 import (
-	"fmt"
 	"slices"
 	"time"
 )
@@ -54,7 +53,7 @@ func (m *Machine) receive(in Received) {
 		m.progress.Verified = max(m.progress.Verified, msg.Verified)
 	}
 	if m.role.owns() && msg.Role.owns() && msg.Epoch > m.block.Epoch {
-		m.suspectBlock(cause{ReasonPeerClaims, fmt.Sprintf("host %v says that it owns epoch %d", m.cfg.Peer, msg.Epoch)})
+		m.suspectBlock(cause{ReasonPeerClaims, ValuesOf("peer", m.cfg.Peer, "peer_epoch", msg.Epoch)})
 	}
 }
 
@@ -76,9 +75,9 @@ func (m *Machine) linkVia(p Path) {
 	switch {
 	case !changed || !m.role.seeded():
 	case p == Management:
-		m.event(AboutLink, ReasonLogOverNetwork, cause{}, "the direct link is down; the log goes over the management network")
+		m.event(AboutLink, ReasonLogOverNetwork, cause{})
 	default:
-		m.event(AboutLink, ReasonLogOverCable, cause{}, "the direct link works again, and the log goes over it")
+		m.event(AboutLink, ReasonLogOverCable, cause{})
 	}
 }
 
@@ -89,9 +88,9 @@ func (m *Machine) linkSilent(d time.Duration) cause {
 		return cause{}
 	}
 	if m.via == Management {
-		return cause{ReasonManagementSilent, "the management network is silent"}
+		return cause{code: ReasonManagementSilent}
 	}
-	return cause{ReasonDirectLinkSilent, "the direct link is silent"}
+	return cause{code: ReasonDirectLinkSilent}
 }
 
 // heard says that the peer isn't suspected.

@@ -1,7 +1,7 @@
 package pair
 
 // notWanted is why a copy that could protect the VM is dropped, or not made.
-var notWanted = cause{ReasonRunsUnprotected, "a user has the VM run unprotected"}
+var notWanted = cause{code: ReasonRunsUnprotected}
 
 // Unprotected reports whether a user wants the VM to run without a secondary.
 func (m *Machine) Unprotected() bool { return m.unprotected }
@@ -13,11 +13,11 @@ func (m *Machine) unprotect(on bool) {
 	}
 	m.unprotected = on
 	if on {
-		m.event(AboutCommand, ReasonRunsUnprotected, cause{}, "a user has the VM run unprotected: no copy protects it from the death of its host")
+		m.event(AboutCommand, ReasonRunsUnprotected, cause{})
 		return
 	}
 	m.seedHold, m.seedWait, m.busy = 0, 0, backoff{}
-	m.event(AboutCommand, ReasonProtectionWanted, cause{}, "a user has the VM protected again")
+	m.event(AboutCommand, ReasonProtectionWanted, cause{})
 }
 
 // unwanted says that a secondary, or one that is being made, is to be dropped. A

@@ -146,21 +146,18 @@ func (r Reason) Refusal() bool {
 	return false
 }
 
-// cause is why something happened: a code, and the same in part of a sentence. The zero value is no cause. What is told by other
-// programs, such as the volume's target, has a text only.
+// cause is why something happened: a code, and the values that its line needs. The zero value is no
+// cause. An error of another program, such as the volume's target, has no code.
 type cause struct {
-	code Reason
-	text string
+	code   Reason
+	values Values
 }
 
 // none says that there is no cause.
 func (c cause) none() bool { return c == cause{} }
 
-// String is the text.
-func (c cause) String() string { return c.text }
-
 // because is the cause that an error tells.
-func because(err error) cause { return cause{text: err.Error()} }
+func because(err error) cause { return cause{values: ValuesOf("error", err)} }
 
 var faultReasons = [...]Reason{
 	Crashed: ReasonCopyCrashed, Diverge: ReasonCopyDiverged, Shutdown: ReasonGuestShutdown, SeedFailed: ReasonTransferFailed,
@@ -169,9 +166,4 @@ var faultReasons = [...]Reason{
 }
 
 // cause is the fault as a cause.
-func (f Fault) cause() cause {
-	if int(f) < len(faultReasons) {
-		return cause{faultReasons[f], f.String()}
-	}
-	return cause{text: f.String()}
-}
+func (f Fault) cause() cause { return cause{code: faultReasons[f]} }

@@ -50,8 +50,8 @@ func TestReasons(t *testing.T) {
 				move.do(s)
 				s.tick(time.Second)
 				for _, e := range s.told {
-					if e.Reason == "" {
-						t.Errorf("%v, %s: the event %q has no reason", role, move.name, e.What)
+					if e.Reason == "" || e.What == "" || strings.Contains(e.What+e.Cause, "{") {
+						t.Errorf("%v, %s: %+v lacks its reason, its line or a value", role, move.name, e)
 					}
 					codes := strings.TrimSpace(fmt.Sprintf("%s %s", e.Reason, e.CauseReason))
 					if line := fmt.Sprintf("%s | %v > %v | %s", codes, e.From, e.Role, e.What); seen[codes] == "" || line < seen[codes] {

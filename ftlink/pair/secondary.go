@@ -6,11 +6,11 @@ func (m *Machine) seedBegin(s Seed) {
 	if m.role != Standby || m.pending != nil || s == (Seed{}) || m.drained {
 		m.emit(EndSeed{s})
 		m.dropLink()
-		why := cause{ReasonCopyInUse, "this copy is " + m.role.String()}
+		why := cause{code: ReasonCopyInUse}
 		if m.drained {
-			why = cause{ReasonHostDrained, why.text + ", and this host is drained"}
+			why = drained
 		}
-		m.event(AboutSeed, ReasonSeedingRefused, why, "refused seeding %v: %s", s, why)
+		m.event(AboutSeed, ReasonSeedingRefused, why, "seed", s, "role", m.role)
 		return
 	}
 	m.seed, m.former, m.progress, m.torn = s, Seed{}, Progress{}, !m.link
@@ -19,33 +19,33 @@ func (m *Machine) seedBegin(s Seed) {
 		m.refuseStop()
 	}
 	m.offerSuccessor()
-	m.enter(Receiving, ReasonReceiving, cause{}, "is being seeded (%v)", s)
+	m.enter(Receiving, ReasonReceiving, cause{}, "seed", s)
 }
 
 func (m *Machine) seeded(s Seed) {
 	if m.role == Receiving && s == m.seed {
-		m.enter(Secondary, ReasonCopyComplete, cause{}, "holds the full state of seeding %v", s)
+		m.enter(Secondary, ReasonCopyComplete, cause{}, "seed", s)
 	}
 }
 
 // advanceSecondary watches the primary.
 func (m *Machine) advanceSecondary() bool {
 	if why := m.dropped(); !why.none() {
-		m.halt(AboutRole, ReasonCopyDropped, why, "%s", why)
+		m.halt(AboutRole, ReasonCopyDropped, why)
 		return true
 	}
 	gone, final := m.primaryGone()
 	switch m.role {
 	case Receiving:
 		if !gone.none() || m.torn {
-			why := cmp.Or(gone, cause{ReasonStreamDown, "the link is down"})
-			m.halt(AboutSeed, ReasonReceivingFailed, why, "seeding %v broke off: %s", m.seed, why)
+			why := cmp.Or(gone, cause{code: ReasonStreamDown})
+			m.halt(AboutSeed, ReasonReceivingFailed, why, "seed", m.seed)
 			return true
 		}
 	case Secondary:
 		if !gone.none() {
 			m.final = final
-			m.enter(Consuming, ReasonPrimarySuspected, gone, "%s", gone)
+			m.enter(Consuming, ReasonPrimarySuspected, gone)
 			m.emit(Consume{})
 			return true
 		}
@@ -55,18 +55,18 @@ func (m *Machine) advanceSecondary() bool {
 			return false
 		}
 		if m.cfg.Level == LevelReceived {
-			m.halt(AboutSuspicion, ReasonCopyUnusable, gone, "%s, and this copy can't follow its log", gone)
+			m.halt(AboutSuspicion, ReasonCopyUnusable, gone)
 			return true
 		}
 		// Nothing left the pair that this copy hasn't verified.
 		m.final = true
-		m.enter(Consuming, ReasonPrimarySuspected, gone, "%s", gone)
+		m.enter(Consuming, ReasonPrimarySuspected, gone)
 		m.claim(noFurther)
 		return true
 	case Consuming:
 		m.final = m.final || final
 		if gone.none() && !m.final {
-			m.enter(Secondary, ReasonPrimaryHeard, cause{}, "the primary is heard again")
+			m.enter(Secondary, ReasonPrimaryHeard, cause{})
 			if !m.wantStop.none() {
 				m.refuseStop()
 			}
@@ -83,25 +83,25 @@ func (m *Machine) primaryGone() (why cause, final bool) {
 	silent := m.linkSilent(2 * m.cfg.LinkPatience)
 	switch {
 	case m.link && m.linkInc != m.seed.Incarnation:
-		return cause{ReasonPrimaryRestarted, "the primary was restarted"}, true
+		return cause{code: ReasonPrimaryRestarted}, true
 	case !m.peer.known:
 		return cause{}, false // the first heartbeat is still on its way
 	case msg.Incarnation != m.seed.Incarnation:
-		return cause{ReasonPrimaryRestarted, "the primary was restarted"}, true
+		return cause{code: ReasonPrimaryRestarted}, true
 	case m.heard() && msg.Role == Standby && m.heldBy(msg):
-		return cause{ReasonPrimaryHalted, "the primary has halted its copy"}, true
+		return cause{code: ReasonPrimaryHalted}, true
 	case !m.heard():
-		return cause{ReasonPrimarySilent, "the primary is silent"}, false
+		return cause{code: ReasonPrimarySilent}, false
 	case m.role == Receiving:
 		return cause{}, false
 	case m.former != Seed{} && msg.Seed != m.seed && m.now-m.since > m.cfg.LinkPatience:
-		return cause{ReasonSwitchoverUntaken, "the host that the VM was given to doesn't take it"}, true
+		return cause{code: ReasonSwitchoverUntaken}, true
 	case m.torn && m.now-m.tornAt > m.cfg.LinkPatience:
-		return cause{ReasonStreamDown, "the log stream is down"}, true
+		return cause{code: ReasonStreamDown}, true
 	case !silent.none():
 		return silent, true
 	case m.primaryLacksVolume() && m.onlyWeReach():
-		return cause{ReasonPrimaryNoVolume, "the primary has lost the volume"}, true
+		return cause{code: ReasonPrimaryNoVolume}, true
 	}
 	return cause{}, false
 }
@@ -119,20 +119,20 @@ func (m *Machine) dropped() cause {
 	case !m.peer.known || msg.Incarnation != m.seed.Incarnation:
 		return cause{}
 	case msg.Seed.N > m.seed.N && msg.Seed.Incarnation == m.seed.Incarnation:
-		return cause{ReasonSeedingAnew, "the primary began another seeding"}
+		return cause{code: ReasonSeedingAnew}
 	case msg.Role == Alone && m.heldBy(msg):
-		return cause{ReasonPrimaryAlone, "the primary goes on alone"}
+		return cause{code: ReasonPrimaryAlone}
 	}
 	return cause{}
 }
 
 // noFurther is why a copy that has diverged claims.
-var noFurther = cause{ReasonCopyDiverged, "executes no further"}
+var noFurther = cause{code: ReasonCopyDiverged}
 
 // claim asks for the block. Everything that was received is executed, and
 // from here on nothing is.
 func (m *Machine) claim(why cause) {
-	m.change(AboutRole, Claiming, ReasonClaiming, why, "%s; asks for the block", why)
+	m.change(AboutRole, Claiming, ReasonClaiming, why)
 	m.emit(Seal{})
 	m.dropLink()
 	m.reading = m.read()
@@ -143,7 +143,7 @@ func (m *Machine) claim(why cause) {
 func (m *Machine) decideClaim() {
 	b := m.block
 	if !m.given(b) && (b.Kind != Pair || b.Secondary != m.cfg.Self || b.Seed != m.seed) {
-		m.halt(AboutArbiter, ReasonCopyOutdated, cause{}, "may not go live: the block says %v, this copy holds seeding %v", b, m.seed)
+		m.halt(AboutArbiter, ReasonCopyOutdated, cause{}, "block", b, "seed", m.seed)
 		return
 	}
 	m.swapTo(m.next(b, Solo, m.cfg.Self))

@@ -1,7 +1,7 @@
 package pair
 
 // userStops is why a VM stops that a user wants off.
-var userStops = cause{ReasonUserStops, "a user stops the VM"}
+var userStops = cause{code: ReasonUserStops}
 
 // advanceStandby boots the VM from its disk when that is safe: nobody holds a
 // better state, or nobody can be asked.
@@ -19,7 +19,7 @@ func (m *Machine) advanceStandby() bool {
 	}
 	if m.wantStart && b.Kind != Free && b.Owner == m.cfg.Peer {
 		m.wantStart = false // else it would start here when a user stops it there
-		m.refuse(ReasonStartRefused, "refused to start", ReasonHeldByPeer, "the block says %v", b)
+		m.refuse(ReasonStartRefused, ReasonHeldByPeer, "block", b)
 	}
 	if msg := m.peer.msg; m.heard() && (msg.Role.holds() || msg.Role == Starting && !msg.VolumeLost) {
 		return false
@@ -38,18 +38,18 @@ func (m *Machine) advanceStandby() bool {
 	}
 	switch {
 	case b.Kind == Free && m.wantStart:
-		m.startFromDisk(cause{ReasonUserAsks, "starts"})
+		m.startFromDisk(cause{code: ReasonUserAsks})
 	case b.Kind == Solo && b.Owner == m.cfg.Self:
-		m.startFromDisk(cause{ReasonRanAlone, "restarts: this host ran the VM alone"})
+		m.startFromDisk(cause{code: ReasonRanAlone})
 	case m.inherits():
-		m.startFromDisk(cause{ReasonOwnerDead, "restarts: the host that ran the VM alone is dead"})
+		m.startFromDisk(cause{code: ReasonOwnerDead})
 	case b.Unheld() && b.names(m.cfg.Self):
 		if !stops && !m.startsAnew(b) {
 			return false
 		}
 		m.startFromDisk(restartCause(b))
 	case b.Kind == Pair && alone && b.names(m.cfg.Self):
-		m.startFromDisk(cause{ReasonStateLost, "restarts: no copy with state is heard"})
+		m.startFromDisk(cause{code: ReasonStateLost})
 	default:
 		return false
 	}
@@ -84,13 +84,13 @@ func (m *Machine) refuseStop() {
 	m.wantStop = cause{}
 	switch b := m.block; {
 	case b.Kind == Free:
-		m.event(AboutCommand, ReasonOffAlready, cause{}, "the VM is off already")
+		m.event(AboutCommand, ReasonOffAlready, cause{})
 		return
 	case m.role == Standby && !b.names(m.cfg.Peer) && b.Epoch != 0:
-		m.event(AboutCommand, ReasonRunsNowhere, cause{}, "the VM runs on neither host; the block says %v", b)
+		m.event(AboutCommand, ReasonRunsNowhere, cause{}, "block", b)
 		return
 	}
-	m.refuse(ReasonStopRefused, "refused to stop", ReasonRunsElsewhere, "the VM doesn't run here; ask host %v", m.cfg.Peer)
+	m.refuse(ReasonStopRefused, ReasonRunsElsewhere, "peer", m.cfg.Peer)
 }
 
 // startFromDisk asks for the block. With it, and the other host fenced, the guest boots; or the VM is off, if a user wants
@@ -98,10 +98,10 @@ func (m *Machine) refuseStop() {
 func (m *Machine) startFromDisk(why cause) {
 	kind, r := AboutRole, ReasonStarting
 	if !m.wantStop.none() {
-		kind, r, why = AboutCommand, ReasonStoppingFirst, cause{m.wantStop.code, m.wantStop.text + ", which would start again"}
+		kind, r, why = AboutCommand, ReasonStoppingFirst, m.wantStop
 	}
 	m.wantStart, m.boot = false, true
-	m.change(kind, Starting, r, why, "%s; the block says %v", why, m.block)
+	m.change(kind, Starting, r, why, "block", m.block)
 	m.swapTo(m.next(m.block, Solo, m.cfg.Self))
 }
 
@@ -120,7 +120,7 @@ func (m *Machine) fenceDone(err error) {
 		m.fenceAt = m.now + m.cfg.Retry
 		if why := err.Error(); why != m.unfenced { // ten a second would push all else out of people's sight
 			m.unfenced = why
-			m.event(AboutFence, ReasonFenceFailed, because(err), "could not fence host %v, tries again: %v", m.cfg.Peer, err)
+			m.event(AboutFence, ReasonFenceFailed, because(err), "peer", m.cfg.Peer)
 		}
 		return
 	}
@@ -145,7 +145,7 @@ func (m *Machine) fenceDone(err error) {
 	m.emit(Announce{})
 	m.reannounce = true
 	m.seedHold, m.seedWait, m.busy = 0, 0, backoff{}
-	m.enter(Alone, ReasonRunsHere, cause{}, "host %v is fenced; live", m.cfg.Peer)
+	m.enter(Alone, ReasonRunsHere, cause{}, "peer", m.cfg.Peer)
 }
 
 func (m *Machine) command(v Verb) {
@@ -155,7 +155,7 @@ func (m *Machine) command(v Verb) {
 	case ForceStart:
 		m.forceStart()
 	case Switchover:
-		m.switchover(cause{ReasonUserAsks, "a user asks"})
+		m.switchover(cause{code: ReasonUserAsks})
 	case VolumeCut:
 		if stale := m.now - m.cfg.VolumeStale - 1; m.role == Primary { // the next answer undoes it
 			m.blockAt, m.busyAt, m.readAt = min(m.blockAt, stale), min(m.busyAt, stale), m.now
@@ -181,13 +181,13 @@ func (m *Machine) Stopping() bool { return !m.wantStop.none() || m.role == Stopp
 func (m *Machine) commandStop() {
 	switch {
 	case m.role == Yielding:
-		m.refuse(ReasonStopRefused, "refused to stop", ReasonSwitchoverUnderWay, "the VM is on its way to host %v; ask that host", m.cfg.Peer)
+		m.refuse(ReasonStopRefused, ReasonSwitchoverUnderWay, "peer", m.cfg.Peer)
 	case m.role.Live(), m.role == Starting, m.role == Fencing, m.role.takesOver():
 		m.wantStop = userStops
 		m.anew = m.anew && m.role == Stopping // then that has to be decided first
 	case m.role == Standby && m.wantStart:
 		m.wantStart = false
-		m.event(AboutCommand, ReasonStartWithdrawn, cause{}, "the start is taken back")
+		m.event(AboutCommand, ReasonStartWithdrawn, cause{})
 	case m.role == Standby:
 		m.wantStop, m.reading = userStops, m.read() // it may be about to start by itself: the block tells
 	default:
@@ -198,16 +198,16 @@ func (m *Machine) commandStop() {
 func (m *Machine) commandStart() {
 	switch {
 	case m.parked:
-		m.refuse(ReasonStartRefused, "refused to start", ReasonShuttingDown, "this host is shutting down")
+		m.refuse(ReasonStartRefused, ReasonShuttingDown)
 	case m.drained:
-		m.refuse(ReasonStartRefused, "refused to start", ReasonHostDrained, "this host is drained; undrain it, or start the VM on host %v", m.cfg.Peer)
+		m.refuse(ReasonStartRefused, ReasonHostDrained, "peer", m.cfg.Peer)
 	case m.role != Standby:
-		m.refuse(ReasonStartRefused, "refused to start", ReasonCopyInUse, "this copy is already in use (%v)", m.role)
+		m.refuse(ReasonStartRefused, ReasonCopyInUse, "role", m.role)
 	case !m.wantStop.none():
 		m.wantStop, m.wantStart = cause{}, m.block.Epoch == 0 || m.block.Kind == Free
-		m.event(AboutCommand, ReasonStopWithdrawn, cause{}, "the stop is taken back")
+		m.event(AboutCommand, ReasonStopWithdrawn, cause{})
 	case m.block.Epoch != 0 && m.block.Kind != Free:
-		m.refuse(ReasonStartRefused, "refused to start", ReasonStartsByItself, "the block says %v; the VM starts there by itself, or by a forced start here", m.block)
+		m.refuse(ReasonStartRefused, ReasonStartsByItself, "block", m.block)
 	default:
 		m.wantStart = true
 	}
@@ -216,17 +216,17 @@ func (m *Machine) commandStart() {
 func (m *Machine) forceStart() {
 	switch {
 	case m.parked:
-		m.refuse(ReasonForcedStartRefused, "refused a forced start", ReasonShuttingDown, "this host is shutting down")
+		m.refuse(ReasonForcedStartRefused, ReasonShuttingDown)
 	case m.drained:
-		m.refuse(ReasonForcedStartRefused, "refused a forced start", ReasonHostDrained, "this host is drained; undrain it first")
+		m.refuse(ReasonForcedStartRefused, ReasonHostDrained)
 	case m.role != Standby:
-		m.refuse(ReasonForcedStartRefused, "refused a forced start", ReasonCopyInUse, "this copy is already in use (%v)", m.role)
+		m.refuse(ReasonForcedStartRefused, ReasonCopyInUse, "role", m.role)
 	case m.block.Epoch == 0 || m.blockAt < m.since:
-		m.refuse(ReasonForcedStartRefused, "refused a forced start", ReasonVolumeLost, "the volume hasn't been read")
+		m.refuse(ReasonForcedStartRefused, ReasonVolumeLost)
 	case m.heard() && m.peer.msg.Role.holds():
-		m.refuse(ReasonForcedStartRefused, "refused a forced start", ReasonPeerAlive, "host %v is alive and its copy is %v", m.cfg.Peer, m.peer.msg.Role)
+		m.refuse(ReasonForcedStartRefused, ReasonPeerAlive, "peer", m.cfg.Peer, "peer_role", m.peer.msg.Role)
 	default:
 		m.wantStop = cause{}
-		m.startFromDisk(cause{ReasonUserForces, "a user forces the start"})
+		m.startFromDisk(cause{code: ReasonUserForces})
 	}
 }

@@ -1,7 +1,5 @@
 package pair
 
-import "fmt"
-
 // A switchover exchanges the roles of two copies that are in lockstep:
 //
 //	the primary, A                              the secondary, B
@@ -24,7 +22,13 @@ import "fmt"
 
 // Unmovable says in a part of a sentence why a switchover or a test of the
 // failover can't begin here now; "" if it can.
-func (m *Machine) Unmovable() string { return m.hindrance().text }
+func (m *Machine) Unmovable() string {
+	why := m.hindrance()
+	if why.none() {
+		return ""
+	}
+	return m.eventOf(AboutCommand, m.role, ReasonSwitchoverRefused, why).Cause
+}
 
 // WhyUnmovable is Unmovable's reason; empty if a switchover can begin.
 func (m *Machine) WhyUnmovable() Reason { return m.hindrance().code }
@@ -35,31 +39,31 @@ func (m *Machine) hindrance() cause {
 	switch m.role {
 	case Primary:
 	case Pausing, Yielding:
-		return cause{ReasonSwitchoverUnderWay, "a switchover is under way already"}
+		return cause{code: ReasonSwitchoverUnderWay}
 	case Alone, Seeding, Gating, Pairing:
 		switch {
 		case m.unprotected:
-			return cause{ReasonRunsUnprotected, "it runs unprotected, as a user wants: have it protected first"}
+			return cause{code: ReasonRunsUnprotected}
 		case m.role != Alone, m.AwaitsTurn():
-			return cause{ReasonNotProtectedYet, "it isn't protected yet: wait until it is"}
+			return cause{code: ReasonNotProtectedYet}
 		}
-		return cause{ReasonNoCopy, "it isn't protected: no other host has a copy that could go on"}
+		return cause{code: ReasonNoCopy}
 	case Resolving:
-		return cause{ReasonProtectionLost, "it has just lost its secondary"}
+		return cause{code: ReasonProtectionLost}
 	case Stopping:
-		return cause{ReasonStopping, "it is being stopped"}
+		return cause{code: ReasonStopping}
 	default:
-		return cause{ReasonRunsElsewhere, fmt.Sprintf("it doesn't run here (this copy is %v): ask the host that it runs on", m.role)}
+		return cause{ReasonRunsElsewhere, ValuesOf("role", m.role)}
 	}
 	switch {
 	case !m.wantStop.none():
-		return cause{ReasonStopping, "it is being stopped"}
+		return cause{code: ReasonStopping}
 	case m.unprotected:
-		return cause{ReasonRunsUnprotected, "it is about to run unprotected, as a user wants"}
+		return cause{code: ReasonRunsUnprotected}
 	case msg.Role != Secondary || msg.Seed != m.seed || m.torn || !m.heard():
-		return cause{ReasonCopyInDoubt, "its secondary is in doubt"}
+		return cause{code: ReasonCopyInDoubt}
 	case msg.VolumeLost || m.volumeLost():
-		return cause{ReasonVolumeLost, "the volume doesn't answer on both hosts"}
+		return cause{code: ReasonVolumeLost}
 	}
 	return cause{}
 }
@@ -67,17 +71,17 @@ func (m *Machine) hindrance() cause {
 // switchover begins one, for a reason.
 func (m *Machine) switchover(why cause) {
 	if no := m.hindrance(); !no.none() {
-		m.event(AboutCommand, ReasonSwitchoverRefused, no, "refused a switchover: %s", no)
+		m.event(AboutCommand, ReasonSwitchoverRefused, no)
 		return
 	}
 	m.ops++
 	m.pausing, m.paused = m.ops, false
-	m.change(AboutCommand, Pausing, ReasonSwitchoverBegins, why, "%s: the VM moves to host %v, the guest stands still", why, m.cfg.Peer)
+	m.change(AboutCommand, Pausing, ReasonSwitchoverBegins, why, "peer", m.cfg.Peer)
 	m.emit(Pause{m.pausing})
 }
 
 // drained is why no copy stays here, or starts.
-var drained = cause{ReasonHostDrained, "this host is drained"}
+var drained = cause{code: ReasonHostDrained}
 
 // drain keeps copies off this host, or lets them come again. A secondary stays
 // until its primary goes on alone, which it asks for: that one may be dead.
@@ -88,10 +92,10 @@ func (m *Machine) drain(on bool) {
 	m.drained, m.switchoverAt, m.idle, m.tell = on, m.now, false, true
 	if on {
 		m.wantStart = false
-		m.event(AboutCommand, ReasonLeavesHost, cause{}, "this host is drained: no copy is started or received here")
+		m.event(AboutCommand, ReasonLeavesHost, cause{})
 		return
 	}
-	m.event(AboutCommand, ReasonMayReturn, cause{}, "this host is no longer drained")
+	m.event(AboutCommand, ReasonMayReturn, cause{})
 }
 
 // leave begins a switchover if this host is drained.
@@ -110,17 +114,17 @@ func (m *Machine) stayIdle(b Block) {
 		return
 	}
 	m.idle = true
-	m.event(AboutCommand, ReasonStartWithheld, drained, "not started here: this host is drained; the block says %v", b)
+	m.event(AboutCommand, ReasonStartWithheld, drained, "block", b)
 }
 
 // testFailover drops this copy as if it had crashed.
 func (m *Machine) testFailover() {
 	if why := m.hindrance(); !why.none() {
-		m.event(AboutCommand, ReasonFailoverTestRefused, why, "refused to test the failover: %s", why)
+		m.event(AboutCommand, ReasonFailoverTestRefused, why)
 		return
 	}
 	m.hold = m.now + m.cfg.Grace
-	m.halt(AboutCommand, ReasonFailoverTest, cause{}, "a user tests the failover: this copy is dropped")
+	m.halt(AboutCommand, ReasonFailoverTest, cause{})
 }
 
 // pausedAt takes in that the guest stands still.
@@ -141,17 +145,17 @@ func (m *Machine) advancePausing() bool {
 	executed := m.paused && m.progress.Verified >= m.logEnd
 	switch {
 	case msg.VolumeLost || m.volumeLost():
-		m.resume(cause{ReasonVolumeLost, "the volume doesn't answer on both hosts"})
+		m.resume(cause{code: ReasonVolumeLost})
 	case executed && msg.Ready && msg.Role == Secondary && msg.Successor != 0:
 		m.yield()
 	case m.now-m.since <= m.cfg.PausePatience:
 		return false
 	case !m.paused:
-		m.resume(cause{ReasonGuestBusy, "the guest's effects and disk requests did not come to their end in time"})
+		m.resume(cause{code: ReasonGuestBusy})
 	case !executed:
-		m.resume(cause{ReasonLogUnfinished, "the secondary did not execute the rest of the log in time"})
+		m.resume(cause{code: ReasonLogUnfinished})
 	default:
-		m.resume(cause{ReasonPeerNotReady, "the other host did not get ready to write to the volume in time"})
+		m.resume(cause{code: ReasonPeerNotReady})
 	}
 	return true
 }
@@ -159,14 +163,14 @@ func (m *Machine) advancePausing() bool {
 // resume gives the switchover up. The block was never asked for.
 func (m *Machine) resume(why cause) {
 	m.emit(Resume{})
-	m.change(AboutRole, Primary, ReasonSwitchoverGivenUp, why, "the switchover is given up: %s; the guest goes on here", why)
+	m.change(AboutRole, Primary, ReasonSwitchoverGivenUp, why)
 }
 
 // yield writes the PAIR block with the roles exchanged.
 func (m *Machine) yield() {
 	n := m.next(m.block, Pair, m.cfg.Peer)
 	n.Secondary, n.Seed = m.cfg.Self, Seed{Incarnation: m.seedPeer, N: m.peer.msg.Successor}
-	m.enter(Yielding, ReasonSwitchoverReady, cause{}, "host %v has executed all of the log", m.cfg.Peer)
+	m.enter(Yielding, ReasonSwitchoverReady, cause{}, "peer", m.cfg.Peer)
 	m.swapTo(n)
 }
 
@@ -176,7 +180,7 @@ func (m *Machine) yielded() {
 	m.wantStop = cause{}
 	m.offerSuccessor()
 	m.emit(Yield{m.seed})
-	m.enter(Secondary, ReasonMovedAway, cause{}, "gave the VM to host %v, and follows it: %v", m.cfg.Peer, m.block)
+	m.enter(Secondary, ReasonMovedAway, cause{}, "peer", m.cfg.Peer, "block", m.block)
 }
 
 // offerSuccessor names the seeding that a switchover from the present one would
@@ -223,7 +227,7 @@ func (m *Machine) registered(in Registered) {
 	m.registering = 0
 	if in.Err != nil {
 		m.registerAt = m.now + m.cfg.Retry
-		m.event(AboutVolume, ReasonWriteAwaited, because(in.Err), "can't write to the volume yet, tries again: %v", in.Err)
+		m.event(AboutVolume, ReasonWriteAwaited, because(in.Err))
 		return
 	}
 	m.ready, m.tell = true, true
@@ -232,7 +236,7 @@ func (m *Machine) registered(in Registered) {
 // takeOver makes the secondary the primary: the block says so.
 func (m *Machine) takeOver() {
 	if m.role == Diverged {
-		m.halt(AboutDivergence, ReasonSwitchoverMissed, Diverge.cause(), "was given the VM, but has diverged: %v", m.block)
+		m.halt(AboutDivergence, ReasonSwitchoverMissed, Diverge.cause(), "block", m.block)
 		return
 	}
 	former := m.seed
@@ -243,5 +247,5 @@ func (m *Machine) takeOver() {
 	m.emit(Reissue{})
 	m.emit(GoLive{m.block.Epoch})
 	m.emit(Announce{})
-	m.enter(Primary, ReasonMovedHere, cause{}, "took over by a switchover: %v", m.block)
+	m.enter(Primary, ReasonMovedHere, cause{}, "block", m.block)
 }

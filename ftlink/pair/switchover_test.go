@@ -11,7 +11,7 @@ import (
 func TestLatePaused(t *testing.T) {
 	s := reach(t, Pausing, LevelVerified)
 	late := s.m.pausing
-	s.m.resume(cause{text: "for the test"})
+	s.m.resume(cause{code: ReasonUserAsks})
 	s.step(Command{Switchover})
 	s.step(Paused{late, 100})
 	if s.m.role != Pausing || s.m.paused {

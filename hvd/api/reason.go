@@ -10,6 +10,12 @@ import (
 // carried out. A code keeps its meaning in later releases, while texts may change. Those of a VM's copies are constants of ftlink/pair.
 type Reason = pair.Reason
 
+// Values are the named values of an event.
+type Values = pair.Values
+
+// ValuesOf makes Values from names, each followed by its value.
+func ValuesOf(pairs ...any) Values { return pair.ValuesOf(pairs...) }
+
 // What other events tell: of hosts, disks and users.
 const (
 	ReasonHostStarted    Reason = "host-started"    // the host has started

@@ -22,7 +22,7 @@ func (d *instance) Drain(ctx context.Context, on bool) (api.Host, error) {
 		return api.Host{}, err
 	}
 	path := hostcfg.DrainedPath(d.opt.Config)
-	action, reason, what := "/drain", pair.ReasonHostDrained, "the host is drained: its VMs leave, and no copy is started or received here"
+	action, reason := "/drain", pair.ReasonHostDrained
 	var err error
 	stuck := ""
 	if on {
@@ -32,7 +32,7 @@ func (d *instance) Drain(ctx context.Context, on bool) (api.Host, error) {
 		stuck = d.stuck(ctx)
 		err = renameio.WriteFile(path, nil, 0o600)
 	} else {
-		action, reason, what = "/undrain", api.ReasonHostUndrained, "the host is no longer drained"
+		action, reason = "/undrain", api.ReasonHostUndrained
 		if err = os.Remove(path); errors.Is(err, os.ErrNotExist) {
 			return d.Host(ctx), nil
 		}
@@ -43,7 +43,7 @@ func (d *instance) Drain(ctx context.Context, on bool) (api.Host, error) {
 	if err != nil {
 		return api.Host{}, api.Errorf(http.StatusInternalServerError, "the host can't keep that it is drained: %v", err)
 	}
-	d.report.Event(api.EventCommand, reason, "", what)
+	d.report.Emit(api.EventCommand, reason, "")
 	ctx, cancel := context.WithTimeout(ctx, fleet.AskLimit)
 	defer cancel()
 	d.fleet.Each(func(v *fleet.VM) { _, _ = v.Socket.Do(ctx, http.MethodPost, action) }) // one that isn't up yet reads the file

@@ -75,7 +75,7 @@ func (d *instance) keepFit(ctx context.Context) {
 		risen := h.policy.Counted(time.Since(start), counters)
 		h.mu.Unlock()
 		for _, c := range risen {
-			d.report.Event(api.EventHardware, api.ReasonHardwareErrors, "", "the hardware reports "+c.String())
+			d.report.Emit(api.EventHardware, api.ReasonHardwareErrors, "", "detail", c)
 		}
 	})
 	var moving sync.Map // a VM that is slow to move doesn't hold up the others
@@ -85,10 +85,10 @@ func (d *instance) keepFit(ctx context.Context) {
 		switch {
 		case report.Fit && told:
 			told = false
-			d.report.Event(api.EventHardware, api.ReasonHostFit, "", "this host is fit again")
+			d.report.Emit(api.EventHardware, api.ReasonHostFit, "")
 		case fitness.Present(api.Reason(report.Reason)) && !told:
 			told = true
-			d.report.Event(api.EventHardware, api.ReasonHostUnfit, "", "this host is unfit: "+report.Why)
+			d.report.Emit(api.EventHardware, api.ReasonHostUnfit, "", "detail", report.Why)
 		}
 		if !leave {
 			return
@@ -135,7 +135,7 @@ func (d *instance) handOver(ctx context.Context, v *fleet.VM, report wire.Fitnes
 		// The VM's events say why. An attempt stops the guest, so a long one is repeated later.
 		return 5 * time.Since(begun)
 	}
-	d.report.Event(api.EventHardware, api.ReasonHandedOver, v.Name, "handed over, as this host is unfit: "+report.Why)
+	d.report.Emit(api.EventHardware, api.ReasonHandedOver, v.Name, "detail", report.Why)
 	return 0
 }
 

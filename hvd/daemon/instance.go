@@ -154,7 +154,7 @@ func (d *instance) run(ctx context.Context) {
 	for _, w := range d.config().Warnings {
 		d.report.Log("host.json: " + w)
 	}
-	d.report.Event(api.EventProcess, api.ReasonHostStarted, "", "hvd started, version "+d.opt.Version)
+	d.report.Emit(api.EventProcess, api.ReasonHostStarted, "", "version", d.opt.Version)
 	var all sync.WaitGroup
 	all.Go(func() { d.serveUsers(ctx) })
 	all.Go(func() {

@@ -43,7 +43,7 @@ type pairer struct {
 func (p *pairer) search() (err error) {
 	p.host, err = partner.New(partner.Config{
 		Name: p.name, Key: p.key, NICs: p.cabled, HasPeer: func() bool { return p.config().Peer != nil }, Forbidden: p.forbidden,
-		Settings: p.given, Pin: p.pin, Log: func(reason api.Reason, line string) { p.report.Event(api.EventPartner, reason, "", line) },
+		Settings: p.given, Pin: p.pin, Log: func(reason api.Reason, values ...any) { p.report.Emit(api.EventPartner, reason, "", values...) },
 	})
 	return err
 }
@@ -140,10 +140,10 @@ func (p *pairer) pin(peer pairing.Side, nic string, raw []byte) error {
 		return fmt.Errorf("host %s can't keep its partner: %w", p.name, err)
 	}
 	if !known {
-		p.report.Event(api.EventPartner, api.ReasonPaired, "", fmt.Sprintf("paired with host %s on %s, key %s", peer.Name, nic, key))
+		p.report.Emit(api.EventPartner, api.ReasonPaired, "", "peer", peer.Name, "nic", nic, "key", key)
 	}
 	if theirs.Volume != nil {
-		p.report.Event(api.EventPartner, api.ReasonVolumeAdopted, "", fmt.Sprintf("took over the volume from host %s: %s at %s", peer.Name, theirs.Volume.Target, theirs.Volume.Portal))
+		p.report.Emit(api.EventPartner, api.ReasonVolumeAdopted, "", "peer", peer.Name, "target", theirs.Volume.Target, "portal", theirs.Volume.Portal)
 	}
 	p.adopt(!known)
 	return nil
@@ -225,7 +225,7 @@ func (p *pairer) unpair() error {
 	if err := keep.Store(path); err != nil {
 		return api.Errorf(http.StatusInternalServerError, "host %s can't forget its partner: %v", p.name, err)
 	}
-	p.report.Event(api.EventPartner, api.ReasonUnpaired, "", fmt.Sprintf("unpaired from host %s", peer.Name))
+	p.report.Emit(api.EventPartner, api.ReasonUnpaired, "", "peer", peer.Name)
 	p.adopt(true)
 	p.host.Open()
 	return nil
@@ -250,7 +250,7 @@ func (p *pairer) takeOffer() {
 		return
 	}
 	if cfg, err := hostcfg.Load(p.path); err == nil && cfg.Offered {
-		p.report.Event(api.EventVolume, api.ReasonVolumeNamed, "", fmt.Sprintf("the DHCP server names a volume, and nobody else does: %s at %s", cfg.Volume.Target, cfg.Volume.Portal))
+		p.report.Emit(api.EventVolume, api.ReasonVolumeNamed, "", "target", cfg.Volume.Target, "portal", cfg.Volume.Portal)
 		p.adopt(false)
 	}
 }

@@ -121,7 +121,7 @@ func (p *power) step(ctx context.Context, pressed map[string]bool) bool {
 	p.mu.Unlock()
 
 	if out.CalledOff != "" {
-		p.d.report.Event(api.EventCommand, api.ReasonShutdownCalledOff, "", "the host stays on: "+out.CalledOff)
+		p.d.report.Emit(api.EventCommand, api.ReasonShutdownCalledOff, "", "detail", out.CalledOff)
 		clear(pressed)
 	}
 	p.act(ctx, out, pressed)
@@ -135,7 +135,7 @@ func (p *power) busy() bool { return p.machine.Going() || p.told != shutdown.Hol
 func (p *power) save() {
 	if s := p.machine.State; s != p.saved {
 		if s.Going() && !p.saved.Going() {
-			p.d.report.Event(api.EventCommand, api.ReasonShutdownBegins, "", "the host shuts down: "+s.Cause())
+			p.d.report.Emit(api.EventCommand, api.ReasonShutdownBegins, "", "detail", s.Cause())
 		}
 		p.write()
 	}
@@ -197,7 +197,7 @@ func (p *power) act(ctx context.Context, out shutdown.Output, pressed map[string
 			defer mu.Unlock()
 			if !pressed[v.Name] {
 				pressed[v.Name] = true
-				p.d.report.Event(api.EventCommand, api.ReasonButtonPressed, v.Name, "told to shut down before its host does")
+				p.d.report.Emit(api.EventCommand, api.ReasonButtonPressed, v.Name)
 			}
 		case slices.Contains(out.Cut, v.Name):
 			_ = command(ctx, v, "/park-now")
@@ -210,7 +210,7 @@ func (p *power) act(ctx context.Context, out shutdown.Output, pressed map[string
 // finish powers the host off.
 func (p *power) finish(ctx context.Context) {
 	p.d.fleet.Collect(ctx)
-	p.d.report.Event(api.EventCommand, api.ReasonPoweredOff, "", "the host powers off: "+p.state().Cause())
+	p.d.report.Emit(api.EventCommand, api.ReasonPoweredOff, "", "detail", p.state().Cause())
 	last := p.report()
 	last.Off = true
 	p.exchange(ctx, last)

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
@@ -68,7 +67,7 @@ func (p *power) exchange(ctx context.Context, own powerReport) bool {
 func (p *power) serveReport(_ context.Context, r powerReport) (powerReport, error) {
 	p.learn(r, time.Now())
 	if r.Off {
-		p.d.report.Event(api.EventPartner, api.ReasonPartnerOff, "", fmt.Sprintf("host %s powers off: %s", p.d.link.Partner(), r.Cause()))
+		p.d.report.Emit(api.EventPartner, api.ReasonPartnerOff, "", "peer", p.d.link.Partner(), "detail", r.Cause())
 	}
 	return p.report(), nil
 }

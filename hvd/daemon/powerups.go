@@ -50,9 +50,9 @@ func (p *power) watchUPS(ctx context.Context) {
 		switch {
 		case now.reason == last.reason || now.ID == "":
 		case now.reason == "":
-			p.d.report.Event(api.EventHardware, api.ReasonUPSFine, "", "the UPS is well again: "+now.line)
+			p.d.report.Emit(api.EventHardware, api.ReasonUPSFine, "", "detail", now.line)
 		default:
-			p.d.report.Event(api.EventHardware, api.ReasonUPSAlarm, "", "the UPS needs attention: "+now.line)
+			p.d.report.Emit(api.EventHardware, api.ReasonUPSAlarm, "", "detail", now.line)
 		}
 		if last = now; !supervise.Sleep(ctx, min(upsEvery, p.d.opt.Poll)) {
 			return

@@ -157,6 +157,6 @@ func (d *instance) undo() error {
 
 func (d *instance) reportUndone(paths []string) {
 	if len(paths) > 0 {
-		d.report.Event(api.EventCommand, api.ReasonSettingsUndone, "", "unconfirmed settings undone: "+strings.Join(paths, ", "))
+		d.report.Emit(api.EventCommand, api.ReasonSettingsUndone, "", "settings", strings.Join(paths, ", "))
 	}
 }

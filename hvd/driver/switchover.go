@@ -95,8 +95,8 @@ func (d *Driver) takeOver(seed pair.Seed) {
 	if d.stood != 0 {
 		d.cfg.Event(pair.Event{
 			At: d.now, Epoch: d.cfg.Machine.Block().Epoch, Kind: pair.AboutRole, From: pair.Primary, Role: pair.Primary,
-			Reason: pair.ReasonPaused, What: fmt.Sprintf("the guest stood still for %d ms", (d.cfg.Now() - d.stood).Milliseconds()),
-		})
+			Reason: pair.ReasonPaused, Values: pair.ValuesOf("time", fmt.Sprintf("%d ms", (d.cfg.Now()-d.stood).Milliseconds())),
+		}.Render())
 	}
 }
 

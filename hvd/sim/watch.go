@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
@@ -92,10 +93,13 @@ func (w *World) current(p *process) bool {
 	return false
 }
 
-// checkEvent fails if a slow volume, a false alarm or a short stall alone is taken for a failure.
+// checkEvent fails if an event is incomplete, or if a slow volume, a false alarm or a short stall
+// alone is taken for a failure.
 func (p *process) checkEvent(e pair.Event) {
 	p.checkParked(e)
 	switch w := p.w; {
+	case e.What == "" || strings.ContainsRune(e.What, '{'):
+		w.fail("%v: event %s lacks its line or a value: %q", p, e.Reason, e.What)
 	case e.Reason == pair.ReasonLeaseWaived:
 		w.count.LeasesWaived++
 	case !w.OneAtATime:

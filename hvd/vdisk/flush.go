@@ -41,7 +41,7 @@ func (f flusher) Sync(ctx context.Context) error {
 func (s *Server) awaitRewrite(err error) {
 	s.mu.Lock()
 	if s.rewrite == nil {
-		s.rewrite = s.waits.enter(s.Tell, s.Names[0], time.Now)
+		s.rewrite = s.waits.enter(s.tell, s.Names[0], time.Now)
 	}
 	w := s.rewrite
 	s.mu.Unlock()

@@ -83,7 +83,9 @@ type Server struct {
 	Online func() bool
 	// Refused tells the protocol that this copy may have lost the VM, and returns when it may write again, or ctx has ended.
 	Refused func(ctx context.Context)
-	// Tell is told of events about the volume, and why they came.
+	// Event is told of events about the volume: their codes, values and line. If it is nil, Tell is.
+	Event func(api.Event)
+	// Tell is Event without the values.
 	Tell func(reason, cause api.Reason, what string)
 	// Note keeps a line about what is wrong at this moment; an empty one: nothing is.
 	Note func(line string)
@@ -152,13 +154,13 @@ func (s *Server) Wait() { s.all.Wait() }
 // serve does what a request says, and returns its completion; ok is false if ctx ended first.
 func (s *Server) serve(ctx context.Context, x board.Effect) (done event.Entry, ok bool) {
 	done = event.Entry{Kind: event.DiskDone, Disk: x.Disk, ID: x.Request.ID}
-	w := s.waits.enter(s.Tell, s.Names[x.Disk], time.Now)
+	w := s.waits.enter(s.tell, s.Names[x.Disk], time.Now)
 	defer w.leave()
 	said, unreadable := false, 0
 	for try := 0; ; try++ {
 		slow := time.AfterFunc(slowRequest, func() {
 			if s.Online() {
-				w.because(api.ReasonStorageBusy, fmt.Sprintf("the storage has been busy with a %v for %v", x.Request.Op, slowRequest))
+				w.because(api.ReasonStorageBusy, "request", x.Request.Op, "time", slowRequest)
 			}
 		})
 		data, err := s.transfer(ctx, x)
@@ -227,19 +229,19 @@ func (s *Server) unreadable(ctx context.Context, x board.Effect, err error, try 
 	return d.Read(ctx, elsewhere*probe, make([]byte, probe*volume.SectorSize)) == nil
 }
 
-// causeOf is why a request waits, for programs and for people; "" where the protocol tells it.
-func causeOf(op blk.Op, err error) (cause api.Reason, why string) {
+// causeOf is why a request waits; "" where the protocol tells it.
+func causeOf(op blk.Op, err error) api.Reason {
 	switch {
 	case errors.Is(err, iscsi.ErrFull):
-		return api.ReasonStorageFull, "the storage is full"
+		return api.ReasonStorageFull
 	case errors.Is(err, iscsi.ErrReplaced):
-		return api.ReasonStorageOtherUnit, "the volume's address leads to another unit"
+		return api.ReasonStorageOtherUnit
 	case errors.Is(err, iscsi.ErrStorage) && op == blk.OpRead, errors.Is(err, iscsi.ErrMedium) && op == blk.OpRead:
-		return api.ReasonStorageNoReads, "the storage can't read"
+		return api.ReasonStorageNoReads
 	case errors.Is(err, iscsi.ErrStorage), errors.Is(err, iscsi.ErrMedium):
-		return api.ReasonStorageNoWrites, "the storage can't write: it is full, or one of its disks fails"
+		return api.ReasonStorageNoWrites
 	}
-	return "", ""
+	return ""
 }
 
 func (s *Server) transfer(ctx context.Context, x board.Effect) ([]byte, error) {

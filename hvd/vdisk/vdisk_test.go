@@ -124,8 +124,9 @@ func (c trouble) test(t *testing.T) {
 	var events []api.Event
 	server := &Server{
 		Disks: []*volume.DiskIO{d}, Names: []string{"root"}, Online: func() bool { return true }, Note: func(string) {},
-		Tell: func(reason, cause api.Reason, what string) {
-			events = append(events, api.Event{VM: "db", Kind: api.EventVolume, Reason: reason, CauseReason: cause, What: what})
+		Event: func(e api.Event) {
+			e.VM = "db"
+			events = append(events, e)
 		},
 	}
 	request := blk.Request{Op: c.op, Sector: badSector, Len: volume.SectorSize}

@@ -1,26 +1,26 @@
 package vdisk
 
 import (
-	"fmt"
 	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 )
 
 // waits has people told when a guest's disk requests wait for the storage: once for each cause, however many requests there are, and
 // once when they go on.
 type waits struct {
 	mu      sync.Mutex
-	waiting int             // requests whose cause was told, or is one that was
-	told    map[string]bool // what people were told since none waited
-	since   time.Time       // when the request was made that the first of those is about
+	waiting int                // requests whose cause was told, or is one that was
+	told    map[api.Event]bool // what people were told since none waited
+	since   time.Time          // when the request was made that the first of those is about
 }
 
 // waiter is one request.
 type waiter struct {
 	all   *waits
-	tell  func(reason, cause api.Reason, what string)
+	tell  func(api.Event)
 	disk  string
 	now   func() time.Time
 	made  time.Time
@@ -29,16 +29,26 @@ type waiter struct {
 }
 
 // enter begins a request.
-func (w *waits) enter(tell func(reason, cause api.Reason, what string), disk string, now func() time.Time) *waiter {
+func (w *waits) enter(tell func(api.Event), disk string, now func() time.Time) *waiter {
 	return &waiter{all: w, tell: tell, disk: disk, now: now, made: now()}
 }
 
-// because says why the request waits, for programs and for people; "" says nothing.
-func (r *waiter) because(cause api.Reason, why string) {
-	if why == "" {
+// tell reports an event.
+func (s *Server) tell(e api.Event) {
+	if e = eventtext.Render(e); s.Event != nil {
+		s.Event(e)
+	} else {
+		s.Tell(e.Reason, e.CauseReason, e.What)
+	}
+}
+
+// because says why the request waits; "" says nothing.
+func (r *waiter) because(cause api.Reason, values ...any) {
+	if cause == "" {
 		return
 	}
-	w, what := r.all, "disk "+r.disk+" waits: "+why
+	w := r.all
+	e := api.Event{Reason: api.ReasonDiskWaits, CauseReason: cause, Values: api.ValuesOf(values...).With("disk", r.disk)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if r.over {
@@ -48,19 +58,19 @@ func (r *waiter) because(cause api.Reason, why string) {
 		r.waits = true
 		w.waiting++
 	}
-	if w.told[what] {
+	if w.told[e] {
 		return
 	}
 	if len(w.told) == 0 {
-		w.told, w.since = map[string]bool{}, r.made
+		w.told, w.since = map[api.Event]bool{}, r.made
 	}
-	w.told[what] = true
-	r.tell(api.ReasonDiskWaits, cause, what)
+	w.told[e] = true
+	r.tell(e)
 }
 
 // failed says that the guest was told of the request's failure.
 func (r *waiter) failed(request string) {
-	r.tell(api.ReasonDiskDamaged, "", fmt.Sprintf("disk %s has blocks that the storage can't use: %s failed, and the guest was told", r.disk, request))
+	r.tell(api.Event{Reason: api.ReasonDiskDamaged, Values: api.ValuesOf("disk", r.disk, "request", request)})
 }
 
 // leave ends the request.
@@ -72,7 +82,7 @@ func (r *waiter) leave() {
 		return
 	}
 	if w.waiting--; w.waiting == 0 {
-		r.tell(api.ReasonDisksGoOn, "", fmt.Sprintf("the disks' requests go on after %v", r.now().Sub(w.since).Round(time.Second)))
+		r.tell(api.Event{Reason: api.ReasonDisksGoOn, Values: api.ValuesOf("time", r.now().Sub(w.since).Round(time.Second))})
 		w.told = nil
 	}
 }

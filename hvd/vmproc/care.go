@@ -1,17 +1,16 @@
 package vmproc
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
@@ -108,26 +107,21 @@ func (g *guest) judgeEnd(err error) error {
 	return err
 }
 
-// ends are the ways in which a boot fails: the code and the words of the cause.
-var ends = map[upkeep.End]struct {
-	reason api.Reason
-	text   string
-}{
-	upkeep.Reset:   {pair.ReasonGuestReset, "it restarted by itself"},
-	upkeep.Crashed: {pair.ReasonCopyCrashed, "it crashed"},
-	upkeep.Hung:    {api.ReasonGuestHung, "it hung"},
+// ends are the causes of a failed boot.
+var ends = map[upkeep.End]api.Reason{
+	upkeep.Reset: pair.ReasonGuestReset, upkeep.Crashed: pair.ReasonCopyCrashed, upkeep.Hung: api.ReasonGuestHung,
 }
 
 // ended notes how the guest has ended and tells people of a failed boot. It says whether the VM is to stay off.
 func (p *Process) ended(how upkeep.End, console []byte) (stayOff bool) {
 	failed := false
 	r := p.remember(func(r *api.GuestRecord) { failed = upkeep.Ended(r, how, console) })
-	cause, why := ends[how].reason, ends[how].text+lastWords(upkeep.LastWords(console))
+	values := []any{"boots", r.FailedBoots, "tries", upkeep.Tries, "console", upkeep.LastWords(console)}
 	switch {
 	case r.GivenUp:
-		p.tell(api.ReasonBootLoop, cause, fmt.Sprintf("stays off after %d failed boots in a row: %s", r.FailedBoots, why))
+		p.tell(api.ReasonBootLoop, ends[how], values...)
 	case failed:
-		p.tell(api.ReasonBootFailed, cause, fmt.Sprintf("boot %d of %d has failed: %s", r.FailedBoots, upkeep.Tries, why))
+		p.tell(api.ReasonBootFailed, ends[how], values...)
 	}
 	return r.GivenUp
 }
@@ -141,8 +135,8 @@ func lastWords(words string) string {
 }
 
 // tell records an event about the guest.
-func (p *Process) tell(reason, cause api.Reason, what string) {
-	p.record(api.Event{VM: p.def.Name, Kind: api.EventGuest, Reason: reason, CauseReason: cause, What: what})
+func (p *Process) tell(reason, cause api.Reason, values ...any) {
+	p.emit(api.Event{Kind: api.EventGuest, Reason: reason, CauseReason: cause}, values...)
 }
 
 // heed takes a user's start from an event of the protocol, and gives the event its true cause: the protocol takes a restart of a guest that hung
@@ -154,16 +148,12 @@ func (p *Process) heed(e pair.Event) pair.Event {
 	p.care.mu.Lock()
 	r := p.care.record
 	p.care.mu.Unlock()
-	was := cmp.Or(e.Cause, e.What) // the line of a stop is its cause
 	switch {
 	case e.CauseReason == pair.ReasonGuestShutdown && r.GivenUp:
-		e.CauseReason, e.Cause = api.ReasonBootLoop, "the guest fails at boot again and again"
+		return eventtext.Because(e, api.ReasonBootLoop)
 	case e.CauseReason == pair.ReasonGuestReset && r.Hung:
-		e.CauseReason, e.Cause = api.ReasonGuestHung, "the guest hung, and is restarted"
-	default:
-		return e
+		return eventtext.Because(e, api.ReasonGuestHung)
 	}
-	e.What = strings.Replace(e.What, was, e.Cause, 1)
 	return e
 }
 

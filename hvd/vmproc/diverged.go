@@ -64,13 +64,14 @@ func (p guests) Diverged(from driver.Stream, r wire.Divergence) {
 }
 
 func (p *Process) noteDivergence(host string, d api.Divergence) {
-	what := fmt.Sprintf("the secondary on host %s diverged at exit %d (%s): %s", plain(host), d.Position, d.Kind, d.Detail)
+	exit := "" // the first that differs, if that is known
 	if d.Exit != 0 {
-		what += fmt.Sprintf("; the first exit that differs is %d: here %s; there %s", d.Exit, d.Here, d.There)
+		exit = fmt.Sprint(d.Exit)
 	}
 	p.news.mu.Lock()
 	p.news.diverged++
 	p.news.mu.Unlock()
 	s := p.copy.Get()
-	p.record(api.Event{VM: p.def.Name, Kind: api.EventDivergence, Reason: api.ReasonCopyDiffers, Cause: plain(d.Kind), Epoch: s.Block.Epoch, Role: s.Role.String(), What: what, Divergence: &d})
+	p.emit(api.Event{Kind: api.EventDivergence, Reason: api.ReasonCopyDiffers, Cause: plain(d.Kind), Epoch: s.Block.Epoch, Role: s.Role.String(), Divergence: &d},
+		"peer", plain(host), "position", d.Position, "kind", d.Kind, "detail", d.Detail, "exit", exit, "primary", d.Here, "secondary", d.There)
 }

@@ -57,7 +57,7 @@ func (g *guest) miscounted(host string, d wire.Divergence) bool {
 		return false
 	}
 	g.missed.Store(true)
-	g.p.tell(api.ReasonPointMissed, "", fmt.Sprintf("the secondary on host %s has missed a point: %s", plain(host), plain(d.Detail)))
+	g.p.tell(api.ReasonPointMissed, "", "peer", plain(host), "detail", plain(d.Detail))
 	return true
 }
 

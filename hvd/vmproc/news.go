@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/driver"
 )
@@ -115,21 +115,26 @@ func (n *news) time(e pair.Event, now time.Time) {
 func (p *Process) event(o pair.Event) {
 	o = p.heed(o)
 	if p.news.handingOver && o.CauseReason == pair.ReasonUserAsks { // to the protocol, each command is a user's
-		const unfit = "this host is unfit"
-		o.What, o.Cause, o.CauseReason = strings.Replace(o.What, o.Cause, unfit, 1), unfit, api.ReasonHostUnfit
+		o = eventtext.Because(o, api.ReasonHostUnfit)
 	}
 	if t := p.peer.Load(); t != nil {
 		o = t.name(o)
 	}
 	e := api.Event{
 		VM: p.def.Name, Kind: o.Kind.String(), Reason: o.Reason, CauseReason: o.CauseReason,
-		Epoch: o.Epoch, Role: o.Role.String(), Cause: o.Cause, What: o.What,
+		Epoch: o.Epoch, Role: o.Role.String(), Cause: o.Cause, What: o.What, Values: o.Values,
 	}
 	if o.From != o.Role {
 		p.news.time(o, time.Now())
 		e.From = o.From.String()
 	}
 	p.record(e)
+}
+
+// emit records an event of this VM, whose line it makes from the values.
+func (p *Process) emit(e api.Event, values ...any) {
+	e.VM, e.Values = p.def.Name, api.ValuesOf(values...)
+	p.record(eventtext.Render(e))
 }
 
 // record keeps an event, as of now and where the guest is, and tells the daemon.

@@ -89,6 +89,9 @@ func (t *peerLink) run(ctx context.Context) {
 // name has an event say hosts by their names, since people read it.
 func (t *peerLink) name(e pair.Event) pair.Event {
 	e.What, e.Cause = t.names.Replace(e.What), t.names.Replace(e.Cause)
+	for name, value := range e.Values.All() {
+		e.Values = e.Values.With(name, t.names.Replace(value))
+	}
 	return e
 }
 

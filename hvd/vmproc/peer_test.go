@@ -121,7 +121,7 @@ func TestMeet(t *testing.T) {
 		t.Error("the link to the old peer still runs")
 	}
 	key, _ := b.PublicKey()
-	if e := second.name(pair.Event{What: "host " + hostID(key).String() + " is fenced"}); e.What != "host b is fenced" {
+	if e := second.name(pair.Event{Reason: pair.ReasonRunsHere, Values: pair.ValuesOf("peer", hostID(key))}.Render()); e.What != "host b is fenced; live" || e.Values.Get("peer") != "b" {
 		t.Errorf("an event says %+v", e)
 	}
 	// The protocol listens to the new one.

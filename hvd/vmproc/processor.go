@@ -37,13 +37,13 @@ func (p *Process) tellMicrocode(peer wire.Traits) {
 	if peer.Microcode == p.own.Microcode || !p.news.firstOfMicrocode(peer.Microcode) {
 		return
 	}
-	p.tell(api.ReasonMicrocodeDiffers, "", fmt.Sprintf("the hosts' microcode differs (%s here, %s there); the model, the guest's features and the CPUID (%s) are equal",
-		plain(p.own.Microcode), plain(peer.Microcode), plain(p.own.Leaves)))
+	p.tell(api.ReasonMicrocodeDiffers, "",
+		"microcode", plain(p.own.Microcode), "peer_microcode", plain(peer.Microcode), "cpuid", plain(p.own.Leaves))
 }
 
 // tellUnlocked says so if the kernel may move a guest's memory.
 func (p *Process) tellUnlocked(g *guest) {
 	if err := g.m.Memory.Unlocked(); err != nil {
-		p.tell(api.ReasonMemoryUnlocked, "", "its memory isn't locked: "+err.Error())
+		p.tell(api.ReasonMemoryUnlocked, "", "error", err)
 	}
 }

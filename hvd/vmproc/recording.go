@@ -212,8 +212,8 @@ func (p *Process) tape(ctx context.Context, g *guest, body *deadlined, length ti
 		return t.w.End(recording.End{Why: err.Error()})
 	}
 	// An event, for a recording has all of the guest's secrets.
-	p.record(api.Event{VM: p.def.Name, Kind: api.EventCommand, Reason: api.ReasonRecorded, What: fmt.Sprintf(
-		"is recorded for %v: %d pages in %.0f ms, the guest stood still for %.1f ms", length, stats.Pages, ms(stats.Total), ms(stats.Pause))})
+	p.emit(api.Event{Kind: api.EventCommand, Reason: api.ReasonRecorded}, "time", length, "pages", stats.Pages,
+		"transfer_ms", fmt.Sprintf("%.0f", ms(stats.Total)), "pause_ms", fmt.Sprintf("%.1f", ms(stats.Pause)))
 	timer := time.AfterFunc(length, func() { _ = g.EndTape(ctx, t, "its time is over") })
 	defer timer.Stop()
 	if err := t.log(ctx, g); err != nil {

@@ -2,7 +2,6 @@ package vmproc
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
@@ -48,7 +47,7 @@ func (p *Process) awaitTurn(ctx context.Context) error {
 		}
 		if v.Sure && !told[v.Wait.For] {
 			told[v.Wait.For] = true
-			p.tell(api.ReasonStartWaits, v.Wait.Reason, fmt.Sprintf("waits for its turn: %s", v.Wait.Why()))
+			p.tell(api.ReasonStartWaits, v.Wait.Reason, "other", v.Wait.For, "detail", v.Wait.Why())
 		}
 		select {
 		case <-ctx.Done():
@@ -75,13 +74,13 @@ func (p *Process) lookAtTurn(t *turn) (v upkeep.Verdict, due bool) {
 // tellTurn tells people that a boot goes on. waited says that they were told that it waits.
 func (p *Process) tellTurn(v upkeep.Verdict, due, waited bool) {
 	for _, w := range v.Without {
-		p.tell(api.ReasonStartsWithout, w.Reason, fmt.Sprintf("starts without %s: %s", w.For, w.Why()))
+		p.tell(api.ReasonStartsWithout, w.Reason, "other", w.For, "detail", w.Why())
 	}
 	switch {
 	case waited && due:
-		p.tell(api.ReasonTurnCame, pair.ReasonUserAsks, "waits no longer: a user starts it")
+		p.tell(api.ReasonTurnCame, pair.ReasonUserAsks)
 	case waited:
-		p.tell(api.ReasonTurnCame, "", "waits no longer")
+		p.tell(api.ReasonTurnCame, "")
 	}
 	if len(v.Without) > 0 { // a boot that has to be tried again doesn't wait once more
 		p.remember(func(r *api.GuestRecord) { r.Due = true })

@@ -3,7 +3,6 @@ package vmproc
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"sync"
@@ -149,13 +148,13 @@ func (w *watcher) look(ctx context.Context, now time.Duration) (over bool) {
 	}
 	w.publish(hang)
 	if before.UpAtNS == 0 && after.UpAtNS != 0 {
-		p.tell(api.ReasonGuestUp, "", fmt.Sprintf("is up, %s after its start", s.Clock.Round(time.Second)))
+		p.tell(api.ReasonGuestUp, "", "time", s.Clock.Round(time.Second))
 	}
 	if o.Hangs {
-		p.tell(api.ReasonGuestHung, "", "hangs: it takes no tick, uses no device, and its agent is silent")
+		p.tell(api.ReasonGuestHung, "")
 	}
 	if o.GoesOn {
-		p.tell(api.ReasonGuestGoesOn, "", "hangs no more")
+		p.tell(api.ReasonGuestGoesOn, "")
 	}
 	if o.AskAgent {
 		w.agent.ask(ctx, agentLimit, p.ping)

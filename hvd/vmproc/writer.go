@@ -71,7 +71,7 @@ func (p *Process) registrant(s *iscsi.Session) *registrant.Copy {
 			go p.call(func(d *driver.Driver) { d.Lost(b) }) // the loop may wait for the volume
 		},
 		Forgotten: func() {
-			p.record(api.Event{VM: p.def.Name, Kind: api.EventVolume, Reason: api.ReasonStorageRestarted, What: "the storage had forgotten who may write, and was told again"})
+			p.emit(api.Event{Kind: api.EventVolume, Reason: api.ReasonStorageRestarted})
 		},
 		Complain: p.complain,
 		Oust:     p.oust,

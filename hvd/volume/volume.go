@@ -16,7 +16,7 @@ type Volume struct {
 	first uint64 // block of the partition "duet"
 	host  string // for messages of other hosts
 
-	onRepair func(line string) // may be nil
+	onRepair func(piece string, fault error) // may be nil
 
 	// Timing of the lock; see the package comment.
 	lease, steal, poll time.Duration
@@ -66,7 +66,16 @@ func Open(ctx context.Context, b Blocks) (*Volume, error) {
 
 // OnRepair has f told, in one line, of each damaged piece of metadata that an
 // update writes again on its way. Set it before use.
-func (v *Volume) OnRepair(f func(line string)) { v.onRepair = f }
+func (v *Volume) OnRepair(f func(line string)) {
+	if v.onRepair = nil; f != nil {
+		v.onRepair = func(piece string, fault error) {
+			f(fmt.Sprintf("volume's %s was repaired from an undamaged copy; it was: %v", piece, fault))
+		}
+	}
+}
+
+// OnRepairOf is OnRepair with the piece and its fault in place of a line.
+func (v *Volume) OnRepairOf(f func(piece string, fault error)) { v.onRepair = f }
 
 // Reopen opens the volume by another way to its blocks.
 func (v *Volume) Reopen(ctx context.Context, b Blocks) (*Volume, error) {
@@ -80,7 +89,7 @@ func (v *Volume) Reopen(ctx context.Context, b Blocks) (*Volume, error) {
 // repaired tells of a piece that was damaged and is good again.
 func (v *Volume) repaired(piece string, fault error) {
 	if v.onRepair != nil && fault != nil {
-		v.onRepair(fmt.Sprintf("volume's %s was repaired from an undamaged copy; it was: %v", piece, fault))
+		v.onRepair(piece, fault)
 	}
 }
 

@@ -221,7 +221,7 @@ func (p *port) headerless() int {
 func (w *Warden) drop(kind int, why any) {
 	w.network.dropped.Add(1)
 	if w.told.due(kind) {
-		w.tell(api.EventGuest, api.ReasonFrameDropped, fmt.Sprint("sent a frame that was dropped: ", why))
+		w.tell(api.EventGuest, api.ReasonFrameDropped, "detail", why)
 	}
 }
 
@@ -240,7 +240,7 @@ func (w *Warden) passes(frame []byte) bool {
 	}
 	if r.strict != nil {
 		if v := r.strict.Judge(frame); v.Kind != filter.Passes && w.told.due(toleratedKinds+int(v.Kind)) {
-			w.tell(api.EventGuest, api.ReasonFrameTolerated, "sent a frame that was tolerated: "+v.String())
+			w.tell(api.EventGuest, api.ReasonFrameTolerated, "detail", v)
 		}
 	}
 	return true

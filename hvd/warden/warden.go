@@ -31,6 +31,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/confine"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/hostcfg"
@@ -285,12 +286,13 @@ func (t *told) due(kind int) bool {
 func (w *Warden) refused(err error) {
 	const kind = -1 // the others are those of frames
 	if w.told.due(kind) {
-		w.tell(api.EventProcess, api.ReasonProcessRefused, "its process was refused "+api.OneLine(err.Error()))
+		w.tell(api.EventProcess, api.ReasonProcessRefused, "error", api.OneLine(err.Error()))
 	}
 }
 
-func (w *Warden) tell(kind string, reason api.Reason, what string) {
-	fmt.Fprintln(w.cfg.Out, vmsock.EventLine(api.Event{At: time.Now(), VM: w.cfg.Name, Kind: kind, Reason: reason, What: what}))
+func (w *Warden) tell(kind string, reason api.Reason, values ...any) {
+	e := api.Event{At: time.Now(), VM: w.cfg.Name, Kind: kind, Reason: reason, Values: api.ValuesOf(values...)}
+	fmt.Fprintln(w.cfg.Out, vmsock.EventLine(eventtext.Render(e)))
 }
 
 func (w *Warden) say(text string) { fmt.Fprintln(w.cfg.Out, vmsock.TextLine(text)) }

@@ -1,32 +1,38 @@
-// Package eventtext says in people's words what an event means, how much it matters, and what to do.
+// Package eventtext makes an event's texts from its reason code and its named values.
 //
 // # Place
 //
-// hvd/daemon adds the words to the events that its API lists, and a test of the manual compares its page about events with All. It imports hvd/api, and
-// ftlink/pair for the reasons of events. It is pure.
+// Whoever emits an event calls Render, which makes its line, Event.What. hvd/daemon calls Explain
+// for the events that its API lists, and the manual's page about events is made from All. It imports
+// hvd/api, and ftlink/pair, which makes the lines of its own events. It is pure.
 //
-// # How an event is found
+// # Templates
 //
-// By its reason, and by that of its cause where a sentence has one. Events that hosts of earlier releases recorded or send have no reason: their lines,
-// which lines.go lists, give it.
+// A word in braces is one of the event's values: "disk {disk} was deleted". Each event also has
+// {vm}, {why} if it has a cause, and in sentences for people {here} (the host that reports it) and
+// {there} (its partner). A part in square brackets is left out if a value in it is empty.
 //
-// In Text, Meaning and Cure a word in braces stands for a part of the event's line, as lines.go has it: "disk {disk} was deleted". Three more are known
-// for each event: {vm}, {here} (the host that tells it) and {there} (its partner). {why} is the cause, put into people's words by reasons.go, and {bytes}
-// has a unit. A sentence that has a word which the line doesn't tell isn't used.
+// # Events of older releases
+//
+// They have no values, and those of the first release no codes. lines.go finds both in their lines.
+// No other event is parsed.
 package eventtext
 
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
+	"testing"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// Sentence is what one kind of event says to people.
+// Sentence has the templates of one kind of event.
 type Sentence struct {
 	Reason     api.Reason // the event's
 	Cause      api.Reason // the event's CauseReason; empty: any, or none
@@ -34,52 +40,66 @@ type Sentence struct {
 	Text       string     // what happened
 	Meaning    string     // what follows from it, or empty
 	Cure       string     // what to do, or empty
+	// Line is Event.What, which scripts match: don't reword it. Empty: the next sentence that fits
+	// has it, or ftlink/pair.
+	Line string
 }
 
 // All returns every sentence, in the order in which they are tried.
 func All() []Sentence {
-	var all []Sentence
-	for _, part := range [][]Sentence{power, protection, takeover, upkeep, running, refusals, hosts, disks} {
-		all = append(all, part...)
-	}
-	return all
+	return slices.Concat(power, protection, takeover, upkeep, running, refusals, hosts, disks)
 }
 
 // sentences is All, made once.
 var sentences = All()
 
-// Explain returns the event with Text, Importance, Meaning and Cure, and with its Reason if it has none and is known. partner is the name of the
-// host's partner, or empty.
-func Explain(e api.Event, partner string) api.Event {
-	e, parts := read(e)
-	words := wording(e, partner, parts)
-	for _, s := range sentences {
-		if s.Reason != e.Reason || s.Cause != "" && s.Cause != e.CauseReason || !told(s.Text, words) {
-			continue
-		}
-		e.Importance = s.Importance
-		e.Text, e.Meaning, e.Cure = fill(s.Text, words), fill(s.Meaning, words), fill(s.Cure, words)
-		return e
+func (s Sentence) fits(e api.Event) bool {
+	return s.Reason == e.Reason && (s.Cause == "" || s.Cause == e.CauseReason)
+}
+
+// Render returns a new event with its What, made from its codes and values. If the emitter left a
+// value out, the line shows its name in braces; in a test, that is a panic.
+func Render(e api.Event) api.Event {
+	e.Values = e.Values.With() // even none mark it as new
+	words := e.Values.With("vm", e.VM)
+	if why := causes[e.CauseReason].line; why != "" {
+		words = words.With("why", why)
 	}
-	e.Importance, e.Text, e.Meaning, e.Cure = api.ImportantDetail, line(e), "", ""
+	template := string(e.Reason)
+	i := slices.IndexFunc(sentences, func(s Sentence) bool { return s.fits(e) && s.Line != "" })
+	if i >= 0 {
+		template = sentences[i].Line
+	}
+	if all, complete := words.Fill(template); (i < 0 || !complete) && testing.Testing() {
+		panic(fmt.Sprintf("event %s has no line in eventtext, or lacks a value: %q", e.Reason, all))
+	}
+	e.What, _ = put(template, words)
 	return e
 }
 
-// told says that each word in braces of a text stands for something.
-func told(text string, words map[string]string) bool {
-	for more := true; more; {
-		if _, text, more = strings.Cut(text, "{"); more {
-			var name string
-			name, text, _ = strings.Cut(text, "}")
-			if _, ok := words[name]; !ok {
-				return false
-			}
-		}
-	}
-	return true
+// Because returns an event of the protocol with a cause that only its host knows:
+// api.ReasonBootLoop, api.ReasonGuestHung or api.ReasonHostUnfit.
+func Because(e pair.Event, cause api.Reason) pair.Event {
+	e.CauseReason, e.Cause = cause, trueCauses[cause]
+	return e.Render()
 }
 
-// line is an event that no sentence fits.
+// Explain returns the event with Text, Importance, Meaning and Cure, and with its Reason if it has
+// none and is known. partner is the name of the host's partner, or empty.
+func Explain(e api.Event, partner string) api.Event {
+	e, values := read(e)
+	e.Importance, e.Text, e.Meaning, e.Cure = api.ImportantDetail, line(e), "", ""
+	i := slices.IndexFunc(sentences, func(s Sentence) bool { return s.fits(e) })
+	if i < 0 {
+		return e
+	}
+	s, words := sentences[i], wording(e, partner, values)
+	e.Importance = s.Importance
+	e.Text, e.Meaning, e.Cure = cmp.Or(fill(s.Text, words), e.Text), fill(s.Meaning, words), fill(s.Cure, words)
+	return e
+}
+
+// line is the text of an event that no sentence fits.
 func line(e api.Event) string {
 	if e.VM != "" {
 		return strings.TrimSuffix(e.VM+": "+e.What, ".") + "."
@@ -88,84 +108,66 @@ func line(e api.Event) string {
 }
 
 // nobody stands for a VM without a name.
-const nobody = "a virtual machine"
+const nobody = "a VM"
 
-// wording is what the words in braces stand for.
-func wording(e api.Event, partner string, parts []string) map[string]string {
-	words := map[string]string{"vm": e.VM, "here": "this host", "there": "the other host"}
-	if e.VM == "" {
-		words["vm"] = nobody
-	}
+// wording is what the words in braces stand for in a sentence for people.
+func wording(e api.Event, partner string, values api.Values) api.Values {
+	here, there := "this host", "the other host"
 	if e.Host != "" {
-		words["here"] = "host " + e.Host
+		here = "host " + e.Host
 	}
 	if partner != "" {
-		words["there"] = "host " + partner
+		there = "host " + partner
 	}
-	for i := 0; i < len(parts); i += 2 {
-		words[parts[i]] = parts[i+1]
+	words := values.With("vm", cmp.Or(e.VM, nobody), "here", here, "there", there)
+	if why, _ := tenses(e.CauseReason, cmp.Or(values.Get("why"), e.Cause), words); why != "" {
+		words = words.With("why", why)
 	}
-	if why := cmp.Or(words["why"], e.Cause); why != "" || e.CauseReason != "" {
-		words["why"], _ = tenses(e.CauseReason, why, words)
-	}
-	if n, ok := words["bytes"]; ok {
-		words["bytes"] = size(n)
+	if n, ok := words.Lookup("bytes"); ok {
+		words = words.With("bytes", size(n))
 	}
 	return words
 }
 
-// match compares a line with a pattern, and returns the words in braces, each followed by what it stands for.
-func match(pattern, line string) (parts []string, ok bool) {
-	for {
-		fixed, rest, more := strings.Cut(pattern, "{")
-		if !strings.HasPrefix(line, fixed) {
-			return nil, false
-		}
-		line = line[len(fixed):]
-		if !more {
-			return parts, line == ""
-		}
-		name, after, _ := strings.Cut(rest, "}")
-		until, _, _ := strings.Cut(after, "{")
-		end := len(line)
-		switch {
-		case after == until && until != "": // the pattern's end is the line's
-			end = len(line) - len(until)
-			if !strings.HasSuffix(line, until) {
-				return nil, false
-			}
-		case until != "":
-			if end = strings.Index(line, until); end < 0 {
-				return nil, false
-			}
-		}
-		if end < 0 {
-			return nil, false
-		}
-		parts = append(parts, name, line[:end])
-		pattern, line = after, line[end:]
+// tenses returns a cause in people's words, while it lasts and when it is over. text is used for
+// one that has no such words.
+func tenses(cause api.Reason, text string, words api.Values) (now, then string) {
+	c := causes[cause]
+	if c.now == "" {
+		text = cmp.Or(text, c.line)
+		return text, text
 	}
+	now, _ = words.Fill(c.now)
+	then, _ = words.Fill(cmp.Or(c.then, c.now))
+	return now, then
 }
 
-// fill makes a sentence: it begins with a capital, but for a VM's name.
-func fill(text string, words map[string]string) string {
-	if strings.HasPrefix(text, "{vm}") && words["vm"] != nobody {
-		return put(text, words)
+// fill makes a sentence, or "" if a value is missing. It begins with a capital, unless it begins
+// with a VM's name.
+func fill(template string, words api.Values) string {
+	text, complete := put(template, words)
+	switch {
+	case !complete:
+		return ""
+	case strings.HasPrefix(template, "{vm}") && words.Get("vm") != nobody:
+		return text
 	}
-	return capital(put(text, words))
+	return capital(text)
 }
 
-// put puts words into a text, each once: what a user has typed is never read as a pattern.
-func put(text string, words map[string]string) string {
-	var b strings.Builder
-	for more := true; more; {
-		var fixed, name string
-		fixed, text, more = strings.Cut(text, "{")
-		b.WriteString(fixed)
-		name, text, _ = strings.Cut(text, "}")
-		b.WriteString(words[name])
+// put is Values.Fill for a template that may have a part in square brackets.
+func put(template string, words api.Values) (text string, complete bool) {
+	before, rest, ok := strings.Cut(template, "[")
+	if !ok {
+		return words.Fill(template)
 	}
-	return b.String()
+	optional, after, _ := strings.Cut(rest, "]")
+	for _, part := range strings.Split(optional, "{")[1:] {
+		if name, _, _ := strings.Cut(part, "}"); words.Get(name) == "" {
+			optional = ""
+		}
+	}
+	return words.Fill(before + optional + after)
 }
 
 func capital(s string) string {

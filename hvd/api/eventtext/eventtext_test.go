@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -56,31 +56,25 @@ func TestReleasedLines(t *testing.T) {
 	})
 }
 
-// TestCodesOfThePair compares the codes that ftlink/pair gives its events with those that their lines give, had an older host told them.
-func TestCodesOfThePair(t *testing.T) {
-	text, err := os.ReadFile("../../../ftlink/pair/testdata/reasons")
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := 0
-	for line := range strings.Lines(string(text)) {
-		part := strings.SplitN(strings.TrimSpace(line), " | ", 3)
-		if len(part) != 3 {
-			continue
+// TestReleasedEvents has events as release d9dcef3f wrote them in its tests and its simulator. Each
+// gets a whole sentence, and the same one without its codes, as release fcf4b15 would have written it.
+func TestReleasedEvents(t *testing.T) {
+	datadriven.RunTest(t, "testdata/d9dcef3f", func(t *testing.T, d *datadriven.TestData) string {
+		var b strings.Builder
+		for text := range strings.Lines(d.Input) {
+			var e api.Event
+			if err := json.Unmarshal([]byte(text), &e); err != nil {
+				d.Fatalf(t, "%v", err)
+			}
+			got := Explain(e, "b")
+			e.Reason, e.CauseReason = "", ""
+			if first := Explain(e, "b"); got.Text == line(e) || first != got {
+				t.Errorf("got %+v, and without codes %+v", got, first)
+			}
+			fmt.Fprintf(&b, "%s: %s\n", got.Importance, got.Text)
 		}
-		n++
-		from, role, _ := strings.Cut(part[1], " > ")
-		e := api.Event{VM: "db", From: from, Role: role, What: part[2]}
-		if from == role {
-			e.From = ""
-		}
-		if got := Recognize(e); strings.TrimSpace(fmt.Sprintf("%s %s", got.Reason, got.CauseReason)) != part[0] {
-			t.Errorf("%q is recognized as %s, %s, and is %s", part[2], got.Reason, got.CauseReason, part[0])
-		}
-	}
-	if n < 60 {
-		t.Errorf("only %d events were found", n)
-	}
+		return b.String()
+	})
 }
 
 // TestReasonsAlone has the events whose line is one of the protocol's faults.
@@ -100,55 +94,133 @@ func TestReasonsAlone(t *testing.T) {
 	}
 }
 
-// words are those that stand for something in any sentence.
-var words = map[string]bool{"vm": true, "here": true, "there": true}
+var placeholder = regexp.MustCompile(`\{(\w*)\}`)
 
-// TestSentences checks what all of them have in common.
+// sample is a new event that fits a sentence, with each value that its line has and no other.
+func sample(s Sentence) api.Event {
+	e := api.Event{Host: "anna", VM: "db", Reason: s.Reason, CauseReason: s.Cause}
+	p := pair.Event{Reason: s.Reason, CauseReason: s.Cause}
+	if s.Cause == "" {
+		p.Cause = "a cause"
+	} else if trueCauses[s.Cause] != "" {
+		p = Because(p, s.Cause)
+	}
+	template := p.Render().What // without values it shows their names
+	own := slices.IndexFunc(sentences, func(s Sentence) bool { return s.fits(e) && s.Line != "" })
+	if own >= 0 {
+		template = sentences[own].Line
+	}
+	for _, m := range placeholder.FindAllStringSubmatch(template, -1) {
+		switch name := m[1]; {
+		case name == "why" && s.Reason == api.ReasonDiskWaits:
+			e.CauseReason = cmp.Or(s.Cause, api.ReasonStorageNoWrites)
+		case name == "why":
+			e.CauseReason = pair.ReasonCopyCrashed
+		case name != "vm":
+			e.Values = e.Values.With(name, strings.ToUpper(name))
+		}
+	}
+	if own >= 0 {
+		return Render(e)
+	}
+	p.Values = e.Values.With()
+	p = p.Render()
+	e.What, e.Cause, e.Values = p.What, p.Cause, p.Values
+	if s.Cause == "" && !strings.Contains(e.What, e.Cause) {
+		e.Cause = ""
+	}
+	return e
+}
+
+// TestSentences: each sentence can be reached, and needs no value that its event's line lacks. An
+// emitter that leaves one of those out fails in Render, in ftlink/pair's TestReasons or in the simulator.
 func TestSentences(t *testing.T) {
-	placeholder := regexp.MustCompile(`\{(\w*)\}`)
-	tried := map[string]bool{}
-	for _, s := range All() {
-		what := fmt.Sprintf("%s, because of %q", s.Reason, s.Cause)
-		key := what + fmt.Sprint(placeholder.FindAllString(s.Text, -1))
-		if tried[key] {
-			t.Errorf("%s stands there twice", what)
+	dialect := regexp.MustCompile(`\b(seed\w*|cop(y|ies) (of|on)|page|cure|mend|shuts? \w+ out|go(es)? on|anew|effects|LSN|epoch)\b`)
+	for i, s := range sentences {
+		e := sample(s)
+		if first := slices.IndexFunc(sentences, func(o Sentence) bool { return o.fits(e) }); first != i {
+			t.Errorf("%s %s is hidden by an earlier sentence", s.Reason, s.Cause)
 		}
-		tried[key] = true
-		known := map[string]bool{}
-		for _, l := range lines {
-			for _, m := range placeholder.FindAllStringSubmatch(l.what, -1) {
-				known[m[1]] = known[m[1]] || l.reason == s.Reason
-			}
+		if e.What == "" || strings.ContainsAny(e.What, "{[") {
+			t.Errorf("%s %s has the line %q", s.Reason, s.Cause, e.What)
 		}
-		for _, text := range []string{s.Text, s.Meaning, s.Cure} {
-			for _, m := range placeholder.FindAllStringSubmatch(text, -1) {
-				if !words[m[1]] && !known[m[1]] {
-					t.Errorf("%s: %s stands for nothing", what, m[0])
-				}
-			}
-			if text != "" && !strings.HasSuffix(text, ".") {
-				t.Errorf("%s: %q is no sentence", what, text)
-			}
-		}
-		for _, jargon := range []string{"primary", "secondary", "seed", "guest", "fence", "LSN", "epoch", "lockstep", "block", "standby"} {
-			if strings.Contains(placeholder.ReplaceAllString(s.Text+s.Meaning+s.Cure, ""), jargon) {
-				t.Errorf("%s: people don't know the word %s", what, jargon)
+		for _, template := range []string{s.Text, s.Meaning, s.Cure} {
+			text := fill(template, wording(e, "bert", e.Values))
+			if template != "" && !strings.HasSuffix(text, ".") || dialect.MatchString(text) {
+				t.Errorf("%s %s: %q with %v gives %q", s.Reason, s.Cause, template, e.Values, text)
 			}
 		}
 		if (s.Importance == outage || s.Importance == risk) && s.Cure == "" {
-			t.Errorf("%s is a trouble, and names no cure", what)
+			t.Errorf("%s %s is a problem, and has no fix", s.Reason, s.Cause)
 		}
+	}
+}
+
+// TestLines pins the lines that scripts match. Where a release wrote the same line, that must give
+// the same sentence without its values, as after a rollback, which drops them from events.log.
+func TestLines(t *testing.T) {
+	var b strings.Builder
+	for _, s := range sentences {
+		e := sample(s)
+		old := e
+		old.Values = api.Values{}
+		got, want := Explain(old, "PEER"), Explain(e, "PEER")
+		fmt.Fprintf(&b, "%s: %s", strings.TrimSpace(fmt.Sprint(s.Reason, " ", s.Cause)), e.What)
+		if got.Text == line(e) {
+			b.WriteString(" (no pattern)")
+		} else if got.Text != want.Text {
+			t.Errorf("%q gives %q, and with its values %q", e.What, got.Text, want.Text)
+		}
+		if b.WriteString("\n"); got.Importance != want.Importance {
+			t.Errorf("%q is %s without its values, want %s", e.What, got.Importance, want.Importance)
+		}
+	}
+	datadriven.RunTest(t, "testdata/lines", func(*testing.T, *datadriven.TestData) string { return b.String() })
+}
+
+// TestValuesStayText: a new event isn't parsed, whatever its values and its line look like.
+func TestValuesStayText(t *testing.T) {
+	const disk = "x of VM {vm} is a copy of disk [{here}] of VM y"
+	e := Render(api.Event{VM: "db", Reason: api.ReasonDiskCopied, Values: api.ValuesOf(
+		"disk", disk, "source_disk", "root", "source_vm", "web", "vm", "forged", "here", "forged")})
+	if want := "disk " + disk + " is a copy of disk root of VM web"; e.What != want {
+		t.Errorf("got %q, want %q", e.What, want)
+	}
+	if got, want := Explain(e, "").Text, "Disk root of web was copied to disk "+disk+" of db."; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	e = api.Event{VM: "db", Reason: api.ReasonDiskDeleted, What: "disk root was deleted", Values: api.ValuesOf()}
+	if got := Explain(e, "").Text; got != "db: disk root was deleted." {
+		t.Errorf("a value was taken from the line of a new event: %q", got)
+	}
+}
+
+func TestOmittedValueFailsTests(t *testing.T) {
+	for _, e := range []api.Event{
+		{Reason: api.ReasonDiskAdded, Values: api.ValuesOf("disk", "root")},
+		{Reason: api.ReasonProcessFailed, Values: api.ValuesOf("status", "1", "when", "at once")},
+		{Reason: api.ReasonDiskWaits, Values: api.ValuesOf("disk", "root")},
+		{Reason: "unknown"},
+	} {
+		func() {
+			defer func() { _ = recover() }()
+			t.Errorf("%s was rendered as %q", e.Reason, Render(e).What)
+		}()
 	}
 }
 
 // FuzzExplain has events of partners and VMs' processes that say anything.
 func FuzzExplain(f *testing.F) {
-	f.Add("db", "won SOLO(3, a)", "{there}")
-	f.Add("{why}", "{vm}; effects wait until the block is won", "b")
-	f.Fuzz(func(t *testing.T, vm, what, partner string) {
-		e := Explain(api.Event{VM: vm, What: what}, partner)
-		if e.Text == "" || e.What != what || e.VM != vm {
-			t.Errorf("%q became %+v", what, e)
+	f.Add([]byte(`{"vm":"db","what":"won SOLO(3, a)"}`), "{there}")
+	f.Add([]byte(`{"vm":"{why}","what":"{vm}; effects wait until the block is won"}`), "b")
+	f.Add([]byte(`{"reason":"boot-loop","values":{"boots":"[{","console":"\u0000","why":"]"}}`), "b")
+	f.Fuzz(func(t *testing.T, text []byte, partner string) {
+		var e api.Event
+		if json.Unmarshal(text, &e) != nil {
+			return
+		}
+		if got := Explain(e, partner); got.Text == "" || got.What != e.What || got.VM != e.VM || got.Values != e.Values {
+			t.Errorf("%+v became %+v", e, got)
 		}
 	})
 }

@@ -8,8 +8,10 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// lines are the lines that events have had since the first release. A word in braces stands for the part that differs. The first one that fits
-// counts. They give an event of an older release its reason, and any event the parts that its sentence names.
+// This file is frozen. It reads the events of releases fcf4b15 and d9dcef3f, which have no values:
+// those in events.log, and those of a host or a VM's process that runs such a release.
+
+// lines are the patterns of their lines. A word in braces is a value. The first that fits counts.
 var lines = []struct {
 	what       string
 	reason     api.Reason
@@ -18,7 +20,7 @@ var lines = []struct {
 }{
 	// Users.
 	{what: "asked by {who} from {address}: {request}", reason: api.ReasonAsked},
-	{what: "user {name} was added, as {role}", reason: api.ReasonUserAdded},
+	{what: "user {user} was added, as {role}", reason: api.ReasonUserAdded},
 
 	// Protection and its loss.
 	{what: "waits for a peer", reason: pair.ReasonWaitsForPeer},
@@ -27,10 +29,6 @@ var lines = []struct {
 	{what: "the secondary is at LSN {n} of {all}", reason: pair.ReasonCaughtUp},
 	{what: "protected: {block}", reason: pair.ReasonProtected},
 	{what: "the secondary is lost again and again; the next state transfer begins in {wait} at the earliest", reason: pair.ReasonSeedingPostponed},
-	{
-		what:   "the guest writes to its memory faster than it can be sent; the next state transfer begins in {wait}",
-		reason: pair.ReasonSeedingFailed, cause: pair.ReasonGuestTooBusy,
-	},
 	{what: "{why}; effects wait until the block is won", reason: pair.ReasonProtectionLost},
 	{what: "unprotected: won {block}", reason: pair.ReasonRunsAlone},
 	{what: "is being seeded ({seed})", reason: pair.ReasonReceiving},
@@ -44,7 +42,7 @@ var lines = []struct {
 	{what: "the secondary's execution diverged, and effects may have left that this copy can't make", reason: pair.ReasonCopyUnusable, cause: pair.ReasonCopyDiverged},
 	{what: "the state transfer failed", reason: pair.ReasonReceivingFailed, cause: pair.ReasonTransferFailed, from: "receiving"},
 	{what: "the secondary's execution diverged", reason: pair.ReasonCopyDropped, cause: pair.ReasonCopyDiverged, role: "standby"},
-	{what: "the secondary on host {name} diverged at exit {n} ({kind}): {rest}", reason: api.ReasonCopyDiffers},
+	{what: "the secondary on host {peer} diverged at exit {n} ({kind}): {rest}", reason: api.ReasonCopyDiffers},
 	{what: "the direct link is down; the log goes over the management network", reason: pair.ReasonLogOverNetwork},
 	{what: "the direct link works again, and the log goes over it", reason: pair.ReasonLogOverCable},
 	{what: "a user has the VM run unprotected: no copy protects it from the death of its host", reason: pair.ReasonRunsUnprotected},
@@ -56,18 +54,17 @@ var lines = []struct {
 
 	// A host's processor and memory.
 	{what: "the hosts' microcode differs ({rest}", reason: api.ReasonMicrocodeDiffers},
-	{what: "the secondary on host {name} has missed a point: {rest}", reason: api.ReasonPointMissed},
-	{what: "sent a frame that was tolerated: {rest}", reason: api.ReasonFrameTolerated},
-	{what: "sent a frame that was dropped: {rest}", reason: api.ReasonFrameDropped},
+	{what: "the secondary on host {peer} has missed a point: {rest}", reason: api.ReasonPointMissed},
+	{what: "sent a frame that was dropped: {detail}", reason: api.ReasonFrameDropped},
 	{what: "its process was refused {rest}", reason: api.ReasonProcessRefused},
 	{what: "its memory isn't locked: {rest}", reason: api.ReasonMemoryUnlocked},
 
 	// Guests that come back by themselves.
-	{what: "waits for its turn: {why}", reason: api.ReasonStartWaits},
-	{what: "starts without {other}: {why}", reason: api.ReasonStartsWithout},
+	{what: "waits for its turn: {detail}", reason: api.ReasonStartWaits},
+	{what: "starts without {other}: {detail}", reason: api.ReasonStartsWithout},
 	{what: "is up, {time} after its start", reason: api.ReasonGuestUp},
-	{what: "boot {n} of {all} has failed: {why}", reason: api.ReasonBootFailed},
-	{what: "stays off after {n} failed boots in a row: {why}", reason: api.ReasonBootLoop},
+	{what: "boot {boots} of {tries} has failed: {why}", reason: api.ReasonBootFailed},
+	{what: "stays off after {boots} failed boots in a row: {why}", reason: api.ReasonBootLoop},
 
 	// Takeovers and switchovers.
 	{what: "{why}", reason: pair.ReasonPrimarySuspected, role: "consuming"},
@@ -98,7 +95,6 @@ var lines = []struct {
 	{what: "host {id} isn't heard, and its counter moves: it runs the VM", reason: pair.ReasonOwnerLives},
 	{what: "host {id} ran the VM alone, and its counter stands still; after {time} of that the VM starts here", reason: pair.ReasonOwnerStill},
 	{what: "{why}; nothing leaves until the block is won anew", reason: pair.ReasonLeaseEnded},
-	{what: "the volume is too slow for a lease; for a while host {id} doesn't start the VM if this host dies", reason: pair.ReasonLeaseWaived},
 	{what: "restarts: this host ran the VM alone; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonRanAlone},
 	{what: "restarts: the guest asked for it; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonGuestReset},
 	{what: "restarts: no copy with state is heard; the block says {block}", reason: pair.ReasonStarting, cause: pair.ReasonStateLost},
@@ -115,19 +111,16 @@ var lines = []struct {
 	{what: "not started here: the block says {block}", reason: pair.ReasonStartOvertaken},
 	{what: "not stopped here: the block says {block}", reason: pair.ReasonStopOvertaken},
 	{what: "is recorded for {time}: {rest}", reason: api.ReasonRecorded},
-	{what: "created, {size} MiB of memory, {n} disks", reason: api.ReasonCreated},
+	{what: "created, {memory_mib} MiB of memory, {n} disks", reason: api.ReasonCreated},
 	{what: "a user changed its definition: {changes}", reason: api.ReasonDefinitionChanged},
-	{what: "renamed from {name}", reason: api.ReasonRenamed},
-	{what: "settings changed: {fields}", reason: api.ReasonSettingsChanged},
-	{what: "unconfirmed settings undone: {fields}", reason: api.ReasonSettingsUndone},
 	{what: "deleted", reason: api.ReasonDeleted},
-	{what: "told to switchover by a user at host {name}", reason: api.ReasonToldToSwitchover},
-	{what: "told to shutdown by a user at host {name}", reason: api.ReasonToldToShutdown},
-	{what: "told to stop by a user at host {name}", reason: api.ReasonToldToStop},
-	{what: "told to {action} by a user at host {name}", reason: api.ReasonToldTo},
+	{what: "told to switchover by a user at host {peer}", reason: api.ReasonToldToSwitchover},
+	{what: "told to shutdown by a user at host {peer}", reason: api.ReasonToldToShutdown},
+	{what: "told to stop by a user at host {peer}", reason: api.ReasonToldToStop},
+	{what: "told to {action} by a user at host {peer}", reason: api.ReasonToldTo},
 	{what: "process {n} started", reason: api.ReasonProcessStarted},
 	{what: "process ended, as it was told to ({reason})", reason: api.ReasonProcessEnded},
-	{what: "process ended ({reason}), starts again {when}; its last words: {words}", reason: api.ReasonProcessFailed},
+	{what: "process ended ({reason}), starts again {when}; its last words: {output}", reason: api.ReasonProcessFailed},
 	{what: "process ended ({reason}), starts again {when}", reason: api.ReasonProcessFailed},
 
 	// Refused commands.
@@ -154,16 +147,16 @@ var lines = []struct {
 	{what: "the host is no longer drained", reason: api.ReasonHostUndrained},
 	{what: "this host is drained: no copy is started or received here", reason: pair.ReasonLeavesHost},
 	{what: "this host is no longer drained", reason: pair.ReasonMayReturn},
-	{what: "paired with host {name} on {nic}, key {key}", reason: api.ReasonPaired},
-	{what: "unpaired from host {name}", reason: api.ReasonUnpaired},
-	{what: "took over the volume from host {name}: {target} at {portal}", reason: api.ReasonVolumeAdopted},
+	{what: "paired with host {peer} on {nic}, key {key}", reason: api.ReasonPaired},
+	{what: "unpaired from host {peer}", reason: api.ReasonUnpaired},
+	{what: "took over the volume from host {peer}: {target} at {portal}", reason: api.ReasonVolumeAdopted},
 	{what: "the guest runs on alone, and meets the new partner when it is started the next time", reason: api.ReasonPartnerAwaits},
-	{what: "in session with host {name}, key fingerprint {key}", reason: api.ReasonPartnerUp},
-	{what: "no longer in session with host {name}: {reason}", reason: api.ReasonPartnerDown},
-	{what: "the direct link to host {name} doesn't work: is the cable in? The management network takes its place", reason: api.ReasonCableDown},
-	{what: "the direct link to host {name} works again", reason: api.ReasonCableUp},
+	{what: "in session with host {peer}, key fingerprint {key}", reason: api.ReasonPartnerUp},
+	{what: "no longer in session with host {peer}: {reason}", reason: api.ReasonPartnerDown},
+	{what: "the direct link to host {peer} doesn't work: is the cable in? The management network takes its place", reason: api.ReasonCableDown},
+	{what: "the direct link to host {peer} works again", reason: api.ReasonCableUp},
 	{what: "a host on {nic} tried to be paired with a wrong code, so that one counts no more", reason: api.ReasonPairingRefused},
-	{what: "pairing on {nic} wasn't finished ({reason}); if no session to the peer comes up, pair again", reason: api.ReasonPairingUnfinished},
+	{what: "pairing on {nic} wasn't finished ({error}); if no session to the peer comes up, pair again", reason: api.ReasonPairingUnfinished},
 	{what: "the volume answers again", reason: pair.ReasonVolumeBack},
 	{what: "the volume can't be used: it doesn't answer", reason: pair.ReasonVolumeLost, cause: pair.ReasonVolumeSilent},
 	{what: "the volume can't be used: {why}", reason: pair.ReasonVolumeLost},
@@ -172,20 +165,6 @@ var lines = []struct {
 	{what: "can't write to the volume yet, tries again: {why}", reason: pair.ReasonWriteAwaited},
 	{what: "the DHCP server names a volume, and nobody else does: {target} at {portal}", reason: api.ReasonVolumeNamed},
 	{what: "volume's {piece} was repaired from an undamaged copy; it was: {reason}", reason: api.ReasonVolumeRepaired},
-
-	// Shutdowns and the UPS.
-	{what: "the host shuts down: {reason}", reason: api.ReasonShutdownBegins},
-	{what: "the host stays on: {reason}", reason: api.ReasonShutdownCalledOff},
-	{what: "the host powers off: {reason}", reason: api.ReasonPoweredOff},
-	{what: "host {name} powers off: {reason}", reason: api.ReasonPartnerOff},
-	{what: "the UPS needs attention: {reason}", reason: api.ReasonUPSAlarm},
-	{what: "the UPS is well again: {reason}", reason: api.ReasonUPSFine},
-
-	// Fitness.
-	{what: "this host is unfit: {fault}", reason: api.ReasonHostUnfit},
-	{what: "this host is fit again", reason: api.ReasonHostFit},
-	{what: "handed over, as this host is unfit: {fault}", reason: api.ReasonHandedOver},
-	{what: "the hardware reports {count}", reason: api.ReasonHardwareErrors},
 
 	// Disks.
 	{what: "disk {disk} waits: the storage is full", reason: api.ReasonDiskWaits, cause: api.ReasonStorageFull},
@@ -202,13 +181,13 @@ var lines = []struct {
 	{what: "disk {disk} is filled with zeros", reason: api.ReasonDiskReady},
 	{what: "an image was imported to disk {disk}, {bytes} bytes were written", reason: api.ReasonDiskImported},
 	{what: "VM {name} will start with {kernel}", reason: api.ReasonImageBootable},
-	{what: "VM {name} can't start from disk {disk}: {why}", reason: api.ReasonImageUnbootable},
-	{what: "disk {disk} is a copy of disk {source} of VM {name}", reason: api.ReasonDiskCopied},
+	{what: "VM {name} can't start from disk {disk}: {error}", reason: api.ReasonImageUnbootable},
+	{what: "disk {disk} is a copy of disk {source_disk} of VM {source_vm}", reason: api.ReasonDiskCopied},
 	{what: "its disks were being changed when the host that did so died; they aren't any more", reason: api.ReasonDiskWorkLost},
 }
 
-// causes are the causes that such lines name.
-var causes = []struct {
+// causeLines are the causes that such lines name.
+var causeLines = []struct {
 	text   string
 	reason api.Reason
 }{
@@ -263,7 +242,7 @@ func causeOf(parts []string, text string) api.Reason {
 			text = parts[i+1]
 		}
 	}
-	for _, c := range causes {
+	for _, c := range causeLines {
 		if _, ok := match(c.text, text); ok {
 			return c.reason
 		}
@@ -285,8 +264,11 @@ func Recognize(e api.Event) api.Event {
 	return e
 }
 
-// read recognizes an event, and returns the parts of its line: names, each followed by what it stands for.
-func read(e api.Event) (_ api.Event, parts []string) {
+// read returns an event with its codes, and its values. Only an old event is parsed for them.
+func read(e api.Event) (api.Event, api.Values) {
+	if e.Reason != "" && !e.Values.IsZero() {
+		return e, e.Values
+	}
 	for _, l := range lines {
 		if e.Reason != "" && e.Reason != l.reason || e.Reason == "" && (l.from != "" && l.from != e.From || l.role != "" && (e.From == "" || l.role != e.Role)) {
 			continue
@@ -298,7 +280,44 @@ func read(e api.Event) (_ api.Event, parts []string) {
 		if e.Reason == "" {
 			e.Reason, e.CauseReason = l.reason, cmp.Or(l.cause, causeOf(found, e.Cause))
 		}
-		return e, found
+		var values api.Values
+		for i := 0; i < len(found); i += 2 {
+			values = values.With(found[i], found[i+1])
+		}
+		return e, values
 	}
-	return e, nil
+	return e, api.Values{}
+}
+
+// match compares a line with a pattern, and returns the words in braces, each followed by what it stands for.
+func match(pattern, line string) (parts []string, ok bool) {
+	for {
+		fixed, rest, more := strings.Cut(pattern, "{")
+		if !strings.HasPrefix(line, fixed) {
+			return nil, false
+		}
+		line = line[len(fixed):]
+		if !more {
+			return parts, line == ""
+		}
+		name, after, _ := strings.Cut(rest, "}")
+		until, _, _ := strings.Cut(after, "{")
+		end := len(line)
+		switch {
+		case after == until && until != "": // the pattern's end is the line's
+			end = len(line) - len(until)
+			if !strings.HasSuffix(line, until) {
+				return nil, false
+			}
+		case until != "":
+			if end = strings.Index(line, until); end < 0 {
+				return nil, false
+			}
+		}
+		if end < 0 {
+			return nil, false
+		}
+		parts = append(parts, name, line[:end])
+		pattern, line = after, line[end:]
+	}
 }

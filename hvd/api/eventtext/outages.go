@@ -23,7 +23,7 @@ const (
 // history is what the events of a host say about one of its VMs, up to some time.
 type history struct {
 	vm      string
-	words   map[string]string
+	words   api.Values
 	role    string
 	why     api.Event // that told the last suspicion
 	ended   time.Time // the copy here came to its end, which nobody wanted; zero: it didn't
@@ -68,7 +68,7 @@ func Outages(events []api.Event, partner string) []api.Outage {
 			h = &history{vm: e.VM, list: &list}
 			vms[e.VM] = h
 		}
-		h.words = wording(e, partner, nil)
+		h.words = wording(e, partner, api.Values{})
 		h.take(e)
 	}
 	for _, h := range vms {
@@ -106,7 +106,7 @@ func (h *history) take(e api.Event) {
 		if h.role != "primary" && !slices.Contains(unprotected, h.role) {
 			break
 		}
-		h.still = &period{&e.At, "stands still: the volume doesn't answer", "stood still: the volume didn't answer"}
+		h.still = &period{&e.At, "is stalled: the volume doesn't answer", "was stalled: the volume didn't answer"}
 	case pair.ReasonVolumeBack:
 		h.end(&h.still, e.At, api.ImportantOutage)
 		h.watched = false
@@ -133,7 +133,7 @@ func (h *history) take(e api.Event) {
 	case e.Role == "solo" && e.From == "fencing":
 		h.end(&h.down, e.At, api.ImportantOutage)
 		if h.started {
-			h.alone = &period{&e.At, "runs without protection: its memory is still being copied", "ran without protection after its start"}
+			h.alone = &period{&e.At, "runs without protection until the state transfer ends", "ran without protection after its start"}
 			break
 		}
 		h.runsAlone(e.At, h.why)
@@ -166,7 +166,7 @@ func (h *history) starts(e api.Event) {
 	if e.CauseReason != pair.ReasonRanAlone && e.CauseReason != pair.ReasonOwnerDead && e.CauseReason != pair.ReasonStateLost {
 		return
 	}
-	h.down = &period{nil, "is down, and starts again", put("was down, and started again on {here}", h.words)}
+	h.down = &period{nil, "is down, and starts again", "was down, and started again on " + h.words.Get("here")}
 	from := h.ended
 	if e.CauseReason == pair.ReasonOwnerDead && h.watched {
 		from = h.stood
@@ -196,7 +196,7 @@ func because(what, why string) string {
 // restarted takes in that the host has started anew. When it had ended nobody has told.
 func (h *history) restarted(at time.Time) {
 	if h.alone != nil && !h.started {
-		h.alone.then += put("; then {here} restarted", h.words)
+		h.alone.then += "; then " + h.words.Get("here") + " restarted"
 	}
 	h.end(&h.alone, at, api.ImportantRisk)
 	h.end(&h.still, at, api.ImportantOutage)
@@ -262,10 +262,10 @@ func Join(lists ...[]api.Outage) []api.Outage {
 // plural is a predicate of several VMs.
 func plural(predicate string) string {
 	verb, rest, _ := strings.Cut(predicate, " ")
-	if more, ok := map[string]string{"is": "are", "was": "were", "runs": "run", "stands": "stand", "waits": "wait", "hangs": "hang"}[verb]; ok {
+	if more, ok := map[string]string{"is": "are", "was": "were", "runs": "run", "waits": "wait", "hangs": "hang"}[verb]; ok {
 		verb = more
 	}
-	their := strings.NewReplacer("and starts again", "and start again", "its memory is", "their memory is", "after its start", "after their start", "its turn", "their turn")
+	their := strings.NewReplacer("and starts again", "and start again", "after its start", "after their start", "its turn", "their turn")
 	return strings.TrimSpace(verb + " " + their.Replace(rest))
 }
 

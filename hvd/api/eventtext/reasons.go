@@ -1,63 +1,81 @@
 package eventtext
 
 import (
-	"cmp"
-
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// reasons are causes for people. They end sentences, behind a colon. then is for what is over; empty: as words.
-var reasons = []struct {
-	cause       api.Reason
-	words, then string
+// causes is what {why} stands for, by an event's CauseReason.
+var causes = map[api.Reason]struct {
+	now  string // in a sentence for people; empty: as in the event's line
+	then string // the same when it is over; empty: now
+	line string // in Sentence.Line. ftlink/pair has those of its own events
 }{
-	// Why a copy on the other host no longer counts.
-	{pair.ReasonSecondaryRestarted, "the copy on {there} was restarted", ""},
-	{pair.ReasonSecondarySilent, "{there} doesn't answer", "{there} didn't answer"},
-	{pair.ReasonSecondarySlow, "{there} is too slow to keep up", "{there} was too slow to keep up"},
-	{pair.ReasonSecondaryGone, "{there} has given its copy up", ""},
-	{pair.ReasonCopyDiverged, "the copy on {there} differed, and is repaired", "the copy on {there} differed, and was repaired"},
-	{pair.ReasonSwitchoverUnnoticed, "{there} didn't learn that it has the copy now", ""},
-	{pair.ReasonTransferFailed, "its memory couldn't be copied", ""},
-	{pair.ReasonGuestTooBusy, "it changes its memory faster than that can be copied", "it changed its memory faster than that could be copied"},
-	{pair.ReasonPeerDrained, "{there} is drained for maintenance", "{there} was drained for maintenance"},
-	{pair.ReasonShuttingDown, "{here} is shutting down", "{here} was shutting down"},
-	{pair.ReasonRunsUnprotected, "a user switched protection off", "a user had switched protection off"},
+	// Why the secondary is lost.
+	pair.ReasonSecondaryRestarted:  {now: "the secondary on {there} restarted"},
+	pair.ReasonSecondarySilent:     {now: "{there} doesn't answer", then: "{there} didn't answer"},
+	pair.ReasonSecondarySlow:       {now: "the secondary lags too far", then: "the secondary lagged too far"},
+	pair.ReasonSecondaryGone:       {now: "{there} dropped the secondary"},
+	pair.ReasonCopyDiverged:        {now: "the secondary diverged"},
+	pair.ReasonSwitchoverUnnoticed: {now: "{there} missed the switchover"},
+	pair.ReasonTransferFailed:      {now: "the VM's memory couldn't be sent"},
+	pair.ReasonGuestTooBusy:        {now: "the guest writes to memory too fast", then: "the guest wrote to memory too fast"},
+	pair.ReasonPeerDrained:         {now: "{there} is drained for maintenance", then: "{there} was drained for maintenance"},
+	pair.ReasonShuttingDown:        {now: "the host is shutting down", then: "{here} was shutting down"},
+	pair.ReasonRunsUnprotected:     {now: "a user turned protection off"},
 
-	// Why the host that runs the VM no longer counts.
-	{pair.ReasonPrimaryRestarted, "{there} started it anew", ""},
-	{pair.ReasonPrimaryHalted, "{there} has stopped running it", ""},
-	{pair.ReasonPrimarySilent, "{there} doesn't answer", "{there} didn't answer"},
-	{pair.ReasonPrimaryNoVolume, "{there} can't reach the volume", "{there} couldn't reach the volume"},
-	{pair.ReasonSeedingAnew, "{there} makes a new copy", "{there} made a new copy"},
-	{pair.ReasonPrimaryAlone, "{there} goes on without this copy", "{there} went on without this copy"},
-	{pair.ReasonSwitchoverUntaken, "{there} didn't take it", ""},
+	// Why the primary is lost.
+	pair.ReasonPrimaryRestarted:  {now: "the primary on {there} restarted"},
+	pair.ReasonPrimaryHalted:     {now: "the primary on {there} halted"},
+	pair.ReasonPrimarySilent:     {now: "{there} doesn't answer", then: "{there} didn't answer"},
+	pair.ReasonPrimaryNoVolume:   {now: "{there} lost the volume"},
+	pair.ReasonSeedingAnew:       {now: "{there} began a new state transfer"},
+	pair.ReasonPrimaryAlone:      {now: "{there} dropped the secondary"},
+	pair.ReasonSwitchoverUntaken: {now: "{there} didn't complete the switchover"},
 
-	// What is between the hosts.
-	{pair.ReasonStreamDown, "the connection to {there} broke off", "the connection to {there} had broken off"},
-	{pair.ReasonDirectLinkSilent, "nothing comes over the cable from {there}", "nothing came over the cable from {there}"},
-	{pair.ReasonManagementSilent, "nothing comes over the management network from {there}", "nothing came over the management network from {there}"},
+	// The links and the volume.
+	pair.ReasonStreamDown:       {now: "the connection to {there} broke"},
+	pair.ReasonDirectLinkSilent: {now: "heartbeats on the direct link stopped"},
+	pair.ReasonManagementSilent: {now: "heartbeats on the management network stopped"},
+	pair.ReasonVolumeSilent:     {now: "the storage doesn't answer"},
+	pair.ReasonVolumeLost:       {now: "a host can't reach the volume"},
+	pair.ReasonWriteRefused:     {now: "the volume refused a write"},
+	pair.ReasonCounterUnwritten: {now: "the disk heartbeat couldn't be written"},
+	pair.ReasonPeerClaims:       {now: "{there} claims the VM", then: "{there} claimed the VM"},
 
-	// Why a VM doesn't move.
-	{pair.ReasonGuestBusy, "its disks or its network were too busy", ""},
-	{pair.ReasonLogUnfinished, "{there} was too slow", ""},
-	{pair.ReasonPeerNotReady, "{there} couldn't write to the volume in time", ""},
-	{pair.ReasonProtectionLost, "it has just lost its copy", ""},
-	{pair.ReasonCopyInDoubt, "its copy on {there} may be gone", ""},
+	// Why a VM moves, or a command is refused.
+	pair.ReasonUserAsks:           {now: "a user asked for it"},
+	pair.ReasonHostDrained:        {now: "the host is drained"},
+	api.ReasonHostUnfit:           {now: "{here} is unhealthy"},
+	pair.ReasonGuestBusy:          {now: "its disks or network were too busy"},
+	pair.ReasonLogUnfinished:      {now: "the secondary didn't catch up in time"},
+	pair.ReasonPeerNotReady:       {now: "{there} got no write access in time"},
+	pair.ReasonProtectionLost:     {now: "it has just lost its secondary"},
+	pair.ReasonCopyInDoubt:        {now: "its secondary may be gone"},
+	pair.ReasonNoCopy:             {now: "it has no secondary"},
+	pair.ReasonNotProtectedYet:    {now: "it is not protected yet"},
+	pair.ReasonCopyInUse:          {now: "it already has a replica there"},
+	pair.ReasonHeldByPeer:         {now: "{there} holds its lock"},
+	pair.ReasonStartsByItself:     {now: "the host that holds its lock starts it automatically"},
+	pair.ReasonPeerAlive:          {now: "{there} is up and has the VM"},
+	pair.ReasonRunsElsewhere:      {now: "it doesn't run on {here}"},
+	pair.ReasonSwitchoverUnderWay: {now: "a switchover is in progress"},
 
-	{pair.ReasonUserAsks, "a user asked for it", ""},
-	{pair.ReasonWriteRefused, "the volume refused to write for this host", ""},
-	{pair.ReasonCounterUnwritten, "this host couldn't write to the volume", ""},
-	{pair.ReasonPeerClaims, "{there} says that it runs it", ""},
+	// Why a boot failed.
+	pair.ReasonGuestReset:  {line: "it restarted by itself"},
+	pair.ReasonCopyCrashed: {line: "it crashed"},
+	api.ReasonGuestHung:    {line: "it hung"},
+
+	// Why a disk waits.
+	api.ReasonStorageFull:      {line: "the storage is full"},
+	api.ReasonStorageNoWrites:  {line: "the storage can't write: it is full, or one of its disks fails", now: "the storage can't write"},
+	api.ReasonStorageNoReads:   {line: "the storage can't read"},
+	api.ReasonStorageOtherUnit: {line: "the volume's address leads to another unit", now: "the storage presents a different LUN"},
 }
 
-// tenses are a cause in people's words, while it lasts and when it is over. One without such words is told as it is.
-func tenses(cause api.Reason, text string, words map[string]string) (now, then string) {
-	for _, r := range reasons {
-		if r.cause == cause {
-			return put(r.words, words), put(cmp.Or(r.then, r.words), words)
-		}
-	}
-	return text, text
+// trueCauses are the lines of causes that the protocol takes for others: see Because.
+var trueCauses = map[api.Reason]string{
+	api.ReasonBootLoop:  "the guest fails at boot again and again",
+	api.ReasonGuestHung: "the guest hung, and is restarted",
+	api.ReasonHostUnfit: "this host is unfit",
 }

@@ -15,149 +15,204 @@ const (
 
 // What more than one sentence says.
 const (
-	goesOnAlone = "It goes on. Until it is protected again, it would be down if its host failed."
-	comesBack   = "Nothing, if the other host comes back by itself. Else see to that host's power, network and cable; a new copy is then made by itself."
-	bringBack   = "When the work is done, choose Bring back on the page of the host that is drained, or say duet host undrain to it."
-	startThere  = "Start it on the other host. Or choose Bring back on this host's page, or say duet host undrain to it."
-	startHere   = "If that host is off for good, choose Start here on the page of this one."
-	waiting     = "The virtual machine loses nothing, and goes on by itself."
-	storage     = "See whether the storage is switched on and the network to it works, and read what its own page says."
+	exposed     = "The VM keeps running. Until it is protected again, it goes down if its host fails."
+	retried     = "The state transfer is retried automatically."
+	crashBoot   = "It boots as after a power cut."
+	waiting     = "The VM loses no data, and resumes automatically."
+	checkPeer   = "If this lasts, check the power and cables of {there}."
+	checkLink   = "Check the direct link's cable."
+	checkGuest  = "Check the VM's services."
+	checkArray  = "Check the storage's disks and free space."
+	storage     = "Check the storage and its network."
+	report      = "Save the logs and report it."
+	undrain     = "After the maintenance, run duet host undrain on the drained host."
+	startThere  = "Start it on the other host, or run duet host undrain on this one."
+	forceStart  = "If that host is off for good, run duet vm force-start {vm} on this one."
+	repeatWork  = "Repeat the interrupted operation, such as an import."
+	notStarted  = "{vm} was not started on {here}: {why}."
+	bootedAgain = "{vm} was down, and restarts on {here}."
 )
 
-// protection is how a VM gets its copy on the other host, and loses it.
+// protection is how a VM gets its secondary, and loses it.
 var protection = []Sentence{
 	{Reason: pair.ReasonWaitsForPeer, Importance: detail, Text: "{here} is ready for {vm}."},
-	{Reason: pair.ReasonSeeding, Importance: detail, Text: "{vm}'s memory is being copied to {there}."},
-	{Reason: pair.ReasonSeeded, Importance: detail, Text: "{there} has {vm}'s memory, and catches up with what happened meanwhile."},
-	{Reason: pair.ReasonCaughtUp, Importance: detail, Text: "{there} has caught up with {vm}."},
-	{Reason: pair.ReasonProtected, Importance: change, Text: "{vm} is protected: {there} can take over at once."},
+	{Reason: pair.ReasonSeeding, Importance: detail, Text: "The state transfer of {vm} to {there} has begun."},
+	{Reason: pair.ReasonSeeded, Importance: detail, Text: "The secondary of {vm} is catching up."},
+	{Reason: pair.ReasonCaughtUp, Importance: detail, Text: "The secondary of {vm} has caught up."},
+	{Reason: pair.ReasonProtected, Importance: change, Text: "{vm} is protected, with its secondary on {there}."},
 	{
 		Reason: pair.ReasonSeedingPostponed, Importance: risk,
-		Text:    "{vm} has lost its copy on {there} several times in a row. The next one is made in {wait} at the earliest.",
-		Meaning: goesOnAlone, Cure: "See whether the cable between the hosts sits tight at both ends, and whether the other host's page names a trouble.",
+		Text:    "{vm} keeps losing its secondary. The next state transfer waits {wait}.",
+		Meaning: exposed, Cure: "Check the direct link, and the status of {there}.",
 	},
-	{Reason: pair.ReasonProtectionLost, Cause: pair.ReasonRunsUnprotected, Importance: detail, Text: "{vm} gives up its copy on {there}: a user switched protection off."},
+	{
+		Reason: pair.ReasonProtectionLost, Cause: pair.ReasonRunsUnprotected, Importance: detail,
+		Text: "{vm} drops its secondary: {why}.",
+	},
 	{
 		Reason: pair.ReasonProtectionLost, Cause: pair.ReasonPeerDrained, Importance: change,
-		Text: "{vm} runs without protection: {there} is drained for maintenance.", Meaning: goesOnAlone, Cure: bringBack,
+		Text: "{vm} is unprotected: {why}.", Meaning: exposed, Cure: undrain,
 	},
 	{
 		Reason: pair.ReasonProtectionLost, Cause: pair.ReasonCopyDiverged, Importance: risk,
-		Text:    "{vm} runs without protection for a moment: its copy on {there} differed, and is repaired.",
-		Meaning: "Duet compares both copies all the time, and replaces one that differs. The virtual machine itself isn't touched.",
-		Cure:    "Nothing. If it happens each day, save the logs and report it.",
+		Text:    "{vm} is briefly unprotected: {why}.",
+		Meaning: "A state transfer repairs the secondary. The primary is not affected.",
+		Cure:    "If it happens daily, save the logs and report it.",
 	},
-	{Reason: pair.ReasonProtectionLost, Importance: risk, Text: "{vm} has lost its protection: {why}.", Meaning: goesOnAlone, Cure: comesBack},
-	{Reason: pair.ReasonRunsAlone, Importance: detail, Text: "{vm} goes on on {here}, without protection."},
-	{Reason: pair.ReasonReceiving, Importance: detail, Text: "{here} receives a copy of {vm}'s memory."},
-	{Reason: pair.ReasonCopyComplete, Importance: change, Text: "{here} has a copy of {vm}, which runs on {there}."},
-	{Reason: pair.ReasonSeedingRefused, Importance: detail, Text: "{here} takes no copy of {vm} at this moment."},
-	{Reason: pair.ReasonReceivingFailed, Importance: risk, Text: "The copy of {vm} on {here} wasn't finished: {why}.", Meaning: "The next try follows by itself.", Cure: comesBack},
-	{Reason: pair.ReasonCopyDropped, Cause: pair.ReasonSeedingAnew, Importance: detail, Text: "{here} gets a new copy of {vm}."},
 	{
-		Reason: pair.ReasonCopyDropped, Cause: pair.ReasonPrimaryAlone, Importance: risk, Text: "{vm} has lost its protection: {there} goes on without the copy on {here}.",
-		Meaning: goesOnAlone, Cure: "Nothing, if a new copy is made within minutes. Else read what the page of the host that runs it names as the reason.",
+		Reason: pair.ReasonProtectionLost, Importance: risk,
+		Text: "{vm} is unprotected: {why}.", Meaning: exposed, Cure: checkPeer,
 	},
-	{Reason: pair.ReasonCopyDiverged, Importance: detail, Text: "The copy of {vm} on {here} differed, and is repaired."},
-	{Reason: pair.ReasonDivergedLate, Importance: detail, Text: "The copy of {vm} on {here} differed, and goes on from where it was checked last."},
+	{Reason: pair.ReasonRunsAlone, Importance: detail, Text: "{vm} continues on {here} without a secondary."},
+	{Reason: pair.ReasonReceiving, Importance: detail, Text: "{here} is receiving the state of {vm}."},
+	{Reason: pair.ReasonCopyComplete, Importance: change, Text: "{here} now has the secondary of {vm}."},
+	{Reason: pair.ReasonSeedingRefused, Importance: detail, Text: "{here} refused a state transfer of {vm}: {why}."},
+	{
+		Reason: pair.ReasonReceivingFailed, Importance: risk,
+		Text: "The state transfer of {vm} to {here} failed: {why}.", Meaning: retried, Cure: checkPeer,
+	},
+	{
+		Reason: pair.ReasonCopyDropped, Cause: pair.ReasonPrimaryAlone, Importance: risk,
+		Text:    "{vm} is unprotected: {there} dropped its secondary.",
+		Meaning: exposed, Cure: "If this lasts, see the events of {there}.",
+	},
+	{Reason: pair.ReasonCopyDropped, Importance: detail, Text: "{here} dropped the secondary of {vm}: {why}."},
+	{Reason: pair.ReasonCopyDiverged, Importance: detail, Text: "The secondary of {vm} on {here} diverged."},
+	{
+		Reason: pair.ReasonDivergedLate, Importance: detail,
+		Text: "The secondary of {vm} diverged during the failover, and continues from there.",
+	},
 	{
 		Reason: pair.ReasonCopyUnusable, Cause: pair.ReasonCopyDiverged, Importance: outage,
-		Text:    "{here} can't go on with {vm}: its copy differed.",
-		Meaning: "The virtual machine goes on on the other host, or starts again from its disks.", Cure: "Save the logs and report it.",
-	},
-	{Reason: pair.ReasonCopyDropped, Cause: pair.ReasonCopyDiverged, Importance: detail, Text: "The copy of {vm} on {here} differed, and is made anew."},
-	{Reason: api.ReasonCopyDiffers, Importance: detail, Text: "The copy of {vm} on host {name} differed in its {kind}, and is repaired."},
-	{
-		Reason: api.ReasonMicrocodeDiffers, Importance: change, Text: "{vm} gets its copy on {here}, though the hosts' processors have different microcode.",
-		Meaning: "The processors' models were compared, and all that a virtual machine can ask of them: these are equal.",
-		Cure:    "Nothing. Update the other host's firmware when it suits you.",
+		Text:    "{vm} can't fail over to {here}: {why}.",
+		Meaning: "The VM continues on the other host, or restarts from its disks.", Cure: report,
 	},
 	{
-		Reason: api.ReasonPointMissed, Importance: change, Text: "The processor of host {name} has counted wrongly for {vm}, whose copy there is brought up to date.",
-		Meaning: "The virtual machine is unprotected for that moment. From now on it does without the processor's counter.",
-		Cure:    "Nothing. If you can, send us the result of duet host test.",
+		Reason: pair.ReasonCopyUnusable, Importance: detail,
+		Text: "The diverged secondary of {vm} on {here} can't take over, although {why}.",
 	},
 	{
-		Reason: api.ReasonFrameTolerated, Importance: risk, Text: "{here} passes frames of {vm} until you decide: {rest}.",
-		Meaning: "The VM was defined by an older release, so it may still speak for other computers.",
-		Cure:    "If it is a bridge or a router, set router=yes in its definition. If not, set router=no, and such frames are dropped.",
+		Reason: api.ReasonCopyDiffers, Importance: detail,
+		Line: "the secondary on host {peer} diverged at exit {position} ({kind}): {detail}" +
+			"[; the first exit that differs is {exit}: here {primary}; there {secondary}]",
+		Text: "The secondary of {vm} on host {peer} diverged ({kind}).",
 	},
 	{
-		Reason: api.ReasonFrameDropped, Importance: risk, Text: "{here} drops frames of {vm}: {rest}.",
-		Meaning: "A VM may speak only for its own addresses. Its other frames pass.",
-		Cure:    "If the VM is meant to send these, change router or addresses in its definition. If not, look at what runs in it.",
+		Reason: api.ReasonMicrocodeDiffers, Importance: change,
+		Line: "the hosts' microcode differs ({microcode} here, {peer_microcode} there); " +
+			"the model, the guest's features and the CPUID ({cpuid}) are equal",
+		Text:    "The hosts of {vm} have different CPU microcode.",
+		Meaning: "The CPUs look the same to the VM, so it can be protected.",
+		Cure:    "Update the older firmware when convenient.",
 	},
 	{
-		Reason: api.ReasonProcessRefused, Importance: risk, Text: "{vm}'s process on {here} tried something that it may not do.",
-		Meaning: "It was refused. A program in the VM may have taken that process over.",
-		Cure:    "Stop the VM, keep a support bundle, and report it.",
+		Reason: api.ReasonPointMissed, Importance: change,
+		Line:    "the secondary on host {peer} has missed a point: {detail}",
+		Text:    "A CPU counter of host {peer} miscounted for {vm}.",
+		Meaning: "The VM is briefly unprotected while its secondary is repaired, and stops using the counter.",
+		Cure:    "Nothing. If you can, report the result of duet host test.",
 	},
 	{
-		Reason: api.ReasonMemoryUnlocked, Importance: risk, Text: "{vm}'s memory isn't locked on {here}.",
-		Meaning: "The kernel may move it. Its two copies then differ and are repaired, and it is unprotected for that moment.",
-		Cure:    "Boot that host from Duet's own image. If it has that, report it.",
+		Reason: api.ReasonFrameTolerated, Importance: risk,
+		Line:    "sent a frame that was tolerated: {detail}",
+		Text:    "{here} still passes bridged frames of {vm}: {detail}.",
+		Meaning: "An older release defined the VM, so it may still send from other addresses.",
+		Cure:    "Set router=yes if it is a bridge or router, else router=no.",
 	},
 	{
-		Reason: pair.ReasonLogOverNetwork, Importance: detail,
-		Text: "{vm}'s copy is kept up to date over the management network: the cable between the hosts doesn't work.",
+		Reason: api.ReasonFrameDropped, Importance: risk,
+		Line:    "sent a frame that was dropped: {detail}",
+		Text:    "{here} drops frames of {vm}: {detail}.",
+		Meaning: "A VM may send only from its own addresses. Its other frames pass.",
+		Cure:    "If they are intended, change the VM's router or addresses setting.",
 	},
-	{Reason: pair.ReasonLogOverCable, Importance: detail, Text: "{vm}'s copy is kept up to date over the cable again."},
-	{Reason: pair.ReasonRunsUnprotected, Importance: detail, Text: "{vm} runs without protection, as a user wants."},
-	{Reason: pair.ReasonProtectionWanted, Importance: detail, Text: "{vm} is to be protected again, as a user wants."},
+	{
+		Reason: api.ReasonProcessRefused, Importance: risk,
+		Line:    "its process was refused {error}",
+		Text:    "The process of {vm} on {here} tried a forbidden operation.",
+		Meaning: "It was refused. A program in the VM may have compromised the process.",
+		Cure:    "Stop the VM. " + report,
+	},
+	{
+		Reason: api.ReasonMemoryUnlocked, Importance: risk,
+		Line:    "its memory isn't locked: {error}",
+		Text:    "The memory of {vm} is not locked on {here}.",
+		Meaning: "If the kernel moves it, the secondary diverges and the VM is briefly unprotected.",
+		Cure:    "Boot the host from Duet's image, or report it.",
+	},
+	{Reason: pair.ReasonLogOverNetwork, Importance: detail, Text: "{vm} replicates over the management network."},
+	{Reason: pair.ReasonLogOverCable, Importance: detail, Text: "{vm} replicates over the direct link again."},
+	{Reason: pair.ReasonRunsUnprotected, Importance: detail, Text: "{vm} is set to run unprotected."},
+	{Reason: pair.ReasonProtectionWanted, Importance: detail, Text: "{vm} is set to be protected."},
 	{
 		Reason: api.ReasonProtectionOff, Importance: change,
-		Text: "A user switched off the protection of {vm}.", Meaning: goesOnAlone, Cure: "To have it survive the failure of a host again, choose Switch protection on, or say duet vm protect {vm}.",
+		Line: "a user has it run unprotected: the other host's copy is dropped, and none is made",
+		Text: "A user turned protection off for {vm}.", Meaning: exposed, Cure: "To turn it on, run duet vm protect {vm}.",
 	},
-	{Reason: api.ReasonProtectionOn, Importance: change, Text: "A user switched on the protection of {vm}."},
+	{
+		Reason: api.ReasonProtectionOn, Importance: change,
+		Line: "a user has it protected again: the other host gets a copy",
+		Text: "A user turned protection on for {vm}.",
+	},
 	{
 		Reason: pair.ReasonSeedingFailed, Cause: pair.ReasonGuestTooBusy, Importance: risk,
-		Text:    "{vm} isn't protected: even slowed down, it changes its memory faster than that can be copied to {there}. The next try is in {wait}.",
-		Meaning: goesOnAlone,
-		Cure:    "Check the cable between the hosts and its speed, or give the virtual machine less work. To try again now, switch its protection off and on.",
+		Text:    "{vm} writes to memory too fast for a state transfer. The next try is in {wait}.",
+		Meaning: exposed,
+		Cure:    "Check the direct link's speed, or reduce the VM's load. To retry now, turn protection off and on.",
 	},
-	{Reason: pair.ReasonSeedingFailed, Importance: risk, Text: "{vm} isn't protected yet: {why}.", Meaning: "The next try follows by itself.", Cure: comesBack},
+	{
+		Reason: pair.ReasonSeedingFailed, Importance: risk,
+		Text: "The state transfer of {vm} failed: {why}.", Meaning: retried, Cure: checkPeer,
+	},
 }
 
-// takeover is how a host goes on with a VM for the other one, after a failure or because it is asked to.
+// takeover is failovers and switchovers.
 var takeover = []Sentence{
-	{ // each stop of a protected VM tells this; after a failure, the takeover follows with a sentence of its own
+	{ // each stop of a protected VM has this event; a failover has more of its own
 		Reason: pair.ReasonPrimarySuspected, Cause: pair.ReasonPrimaryHalted, Importance: detail,
-		Text: "{vm} has ended on {there}; {here} finds out whether it was switched off.",
+		Text: "{vm} has ended on {there}; {here} checks whether it was stopped.",
 	},
 	{
-		Reason: pair.ReasonPrimarySuspected, Importance: risk, Text: "{here} gets ready to go on with {vm}: {why}.",
-		Meaning: "The copy takes over with all that the virtual machine had in memory; connections stay open.", Cure: comesBack,
+		Reason: pair.ReasonPrimarySuspected, Importance: risk,
+		Text:    "{here} prepares a failover of {vm}: {why}.",
+		Meaning: "The secondary takes over with the VM's memory. Connections stay open.", Cure: checkPeer,
 	},
-	{Reason: pair.ReasonPrimaryHeard, Importance: change, Text: "{there} answers again, and keeps {vm}."},
-	{Reason: pair.ReasonClaiming, Importance: detail, Text: "{here} has worked through all that it received of {vm}, and asks the volume whether it may go on."},
-	{Reason: pair.ReasonTakingOver, Importance: risk, Text: "{here} takes {vm} over from {there}.", Meaning: goesOnAlone, Cure: comesBack},
-	{Reason: pair.ReasonClaimWon, Importance: detail, Text: "{here} may run {vm}."},
-	{Reason: pair.ReasonRunsHere, Importance: change, Text: "{vm} runs on {here}, without protection so far."},
+	{Reason: pair.ReasonPrimaryHeard, Importance: change, Text: "The primary of {vm} responds again: no failover."},
+	{Reason: pair.ReasonClaiming, Importance: detail, Text: "{here} requests the lock of {vm} on the volume."},
 	{
-		Reason: pair.ReasonFenceFailed, Importance: outage, Text: "{vm} stands still: the volume doesn't shut {there} out ({why}).",
-		Meaning: "Two hosts must never write to the same disk. So {here} goes on only when the volume keeps the other one out.", Cure: storage,
+		Reason: pair.ReasonTakingOver, Importance: risk,
+		Text: "{vm} fails over from {there} to {here}.", Meaning: exposed, Cure: checkPeer,
 	},
-	{Reason: pair.ReasonOwnershipConfirmed, Importance: detail, Text: "{vm} goes on on {here}."},
-	{Reason: pair.ReasonOwnershipDoubted, Importance: detail, Text: "{vm} waits for a moment, until it is known which host runs it: {why}."},
+	{Reason: pair.ReasonClaimWon, Importance: detail, Text: "{here} holds the lock of {vm}."},
+	{Reason: pair.ReasonRunsHere, Importance: change, Text: "{vm} runs on {here}, not yet protected."},
 	{
-		Reason: pair.ReasonOwnershipLost, Importance: change, Text: "{there} runs {vm} now; {here} has ended its own copy.",
-		Meaning: "The host was silent for a while, such as from overload, and the other one went on.",
+		Reason: pair.ReasonFenceFailed, Importance: outage,
+		Text:    "{vm} is stalled: {here} can't fence {there}: {why}.",
+		Meaning: "The VM runs only after the other host is fenced, so that two never write to one disk.", Cure: storage,
 	},
+	{Reason: pair.ReasonOwnershipConfirmed, Importance: detail, Text: "{here} still holds the lock of {vm}."},
+	{Reason: pair.ReasonOwnershipDoubted, Importance: detail, Text: "{vm} waits while {here} checks its lock: {why}."},
 	{
-		Reason: pair.ReasonCopyOutdated, Importance: detail,
-		Text: "{here} leaves {vm} to {there}: its own copy isn't the newest.",
+		Reason: pair.ReasonOwnershipLost, Importance: change,
+		Text:    "{vm} now belongs to {there}; {here} ended its replica.",
+		Meaning: "This host was unresponsive for a while, for example from overload.",
 	},
-	{Reason: pair.ReasonSwitchoverMissed, Importance: detail, Text: "{here} can't take {vm}, whose copy differed; {there} goes on with it."},
-	{Reason: pair.ReasonCopyUnusable, Importance: detail, Text: "{here} can't go on with {vm}, whose copy differed: {why}."},
-	{Reason: pair.ReasonSwitchoverBegins, Importance: detail, Text: "{vm} moves to {there}: {why}."},
-	{Reason: pair.ReasonSwitchoverReady, Importance: detail, Text: "{there} is ready to go on with {vm}."},
-	{Reason: pair.ReasonMovedAway, Importance: change, Text: "{vm} has moved from {here} to {there}, and is protected."},
-	{Reason: pair.ReasonMovedHere, Importance: change, Text: "{vm} has moved from {there} to {here}, and is protected."},
-	{Reason: pair.ReasonPaused, Importance: detail, Text: "{vm} stood still for {time} while it moved."},
+	{Reason: pair.ReasonCopyOutdated, Importance: detail, Text: "The secondary of {vm} on {here} is out of date, and is dropped."},
+	{Reason: pair.ReasonSwitchoverMissed, Importance: detail, Text: "{vm} stays on {there}: its secondary diverged."},
+	{Reason: pair.ReasonSwitchoverBegins, Importance: detail, Text: "The switchover of {vm} to {there} has begun: {why}."},
+	{Reason: pair.ReasonSwitchoverReady, Importance: detail, Text: "{there} is ready for the switchover of {vm}."},
+	{Reason: pair.ReasonMovedAway, Importance: change, Text: "{vm} switched over from {here} to {there}."},
+	{Reason: pair.ReasonMovedHere, Importance: change, Text: "{vm} switched over from {there} to {here}."},
+	{Reason: pair.ReasonPaused, Importance: detail, Text: "The switchover paused {vm} for {time}."},
 	{
-		Reason: pair.ReasonSwitchoverGivenUp, Importance: change, Text: "{vm} couldn't move to {there}, and stays on {here}: {why}.",
-		Cure: "Try again when the virtual machine has less to do.",
+		Reason: pair.ReasonSwitchoverGivenUp, Importance: change,
+		Text: "The switchover of {vm} was aborted: {why}.", Meaning: "The VM stays on {here}.",
+		Cure: "Try again when the VM is less busy.",
 	},
-	{Reason: pair.ReasonFailoverTest, Importance: detail, Text: "{here} drops its copy of {vm}: a user tests the failover."},
-	{Reason: api.ReasonFailoverTested, Importance: change, Text: "A user tested the failover of {vm}: {there} goes on with it."},
+	{Reason: pair.ReasonFailoverTest, Importance: detail, Text: "{here} ends the primary of {vm} for a failover test."},
+	{
+		Reason: api.ReasonFailoverTested, Importance: change,
+		Line: "a user tested the failover: the copy here, which ran, was dropped",
+		Text: "A user tested the failover of {vm} to {there}.",
+	},
 }

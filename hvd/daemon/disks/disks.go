@@ -13,7 +13,6 @@ package disks
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"time"
 
@@ -141,7 +140,7 @@ func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, n uint64) (api.Disk
 	return s.changeDisk(ctx, vm, disk, changing, func(ctx context.Context, h held) error {
 		err := h.vol.AddDisk(ctx, h.def, volume.DiskDef{Name: disk, SizeBytes: n})
 		if err == nil {
-			s.cfg.Report.Event(api.EventDisk, api.ReasonDiskAdded, vm, fmt.Sprintf("disk %s was added, %d bytes", disk, n))
+			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskAdded, vm, "disk", disk, "bytes", n)
 		}
 		return err
 	})
@@ -158,7 +157,7 @@ func (s *Jobs) DeleteDisk(ctx context.Context, vm, disk string) error {
 	if err := j.finish(ctx); err != nil {
 		return err
 	}
-	s.cfg.Report.Event(api.EventDisk, api.ReasonDiskDeleted, vm, fmt.Sprintf("disk %s was deleted", disk))
+	s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskDeleted, vm, "disk", disk)
 	return s.cfg.Volume.Changed(ctx)
 }
 
@@ -172,7 +171,7 @@ func (s *Jobs) GrowDisk(ctx context.Context, vm, disk string, n uint64) (api.Dis
 			return h.hold.Renew(ctx)
 		})
 		if err == nil {
-			s.cfg.Report.Event(api.EventDisk, api.ReasonDiskGrown, vm, fmt.Sprintf("disk %s has %d bytes now", disk, n))
+			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskGrown, vm, "disk", disk, "bytes", n)
 		}
 		return err
 	})

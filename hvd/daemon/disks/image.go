@@ -89,11 +89,10 @@ func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begi
 		if err != nil {
 			return err
 		}
-		s.cfg.Report.Event(api.EventDisk, api.ReasonDiskImported, vm, fmt.Sprintf("an image was imported to disk %s, %d bytes were written", disk, written))
+		s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskImported, vm, "disk", disk, "bytes", written)
 		if h.def.FirstDisk() == disk {
-			var reason api.Reason
-			reason, note = willStart(ctx, h)
-			s.cfg.Report.Event(api.EventDisk, reason, vm, note)
+			reason, values := willStart(ctx, h)
+			note = api.OneLine(s.cfg.Report.Emit(api.EventDisk, reason, vm, values...).What)
 			if reason == api.ReasonImageBootable {
 				findings = s.lacks(ctx, h)
 			}
@@ -112,15 +111,15 @@ func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begi
 }
 
 // willStart says what a VM that is held will start from its first disk, or why it can't.
-func willStart(ctx context.Context, h held) (reason api.Reason, note string) {
+func willStart(ctx context.Context, h held) (reason api.Reason, values []any) {
 	from, err := h.vol.OpenDisk(ctx, h.def.Name, h.def.FirstDisk())
 	if err == nil {
 		var what string
 		if what, err = starts(h.def, readerAt{ctx, from}, int64(from.Sectors())*volume.SectorSize); err == nil {
-			return api.ReasonImageBootable, api.OneLine(fmt.Sprintf("VM %s will start with %s", h.def.Name, what)) // which is the image's text
+			return api.ReasonImageBootable, []any{"kernel", what}
 		}
 	}
-	return api.ReasonImageUnbootable, api.OneLine(fmt.Sprintf("VM %s can't start from disk %s: %v", h.def.Name, h.def.FirstDisk(), err))
+	return api.ReasonImageUnbootable, []any{"disk", h.def.FirstDisk(), "error", err}
 }
 
 // starts says what a VM starts from a disk of size bytes. The error has the other way to boot as its cure, where that may help.
@@ -259,7 +258,7 @@ func (s *Jobs) copyDisk(ctx context.Context, source, target held, disk, to strin
 		return errors.Join(source.hold.Renew(ctx), target.hold.Renew(ctx))
 	})
 	if err == nil {
-		s.cfg.Report.Event(api.EventDisk, api.ReasonDiskCopied, target.def.Name, fmt.Sprintf("disk %s is a copy of disk %s of VM %s", to, disk, source.def.Name))
+		s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskCopied, target.def.Name, "disk", to, "source_disk", disk, "source_vm", source.def.Name)
 	}
 	return err
 }

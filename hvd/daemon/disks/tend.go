@@ -72,7 +72,7 @@ func (s *Jobs) zeroNew(disk string) func(context.Context, held) error {
 		})
 		switch {
 		case err == nil:
-			s.cfg.Report.Event(api.EventDisk, api.ReasonDiskReady, h.def.Name, fmt.Sprintf("disk %s is filled with zeros", disk))
+			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskReady, h.def.Name, "disk", disk)
 		case !errors.Is(err, context.Canceled):
 			s.cfg.Report.LogChange("zeroing "+h.def.Name, fmt.Sprintf("disk %s of VM %s can't be zeroed: %s", disk, h.def.Name, api.OneLine(err.Error())))
 		}
@@ -112,7 +112,7 @@ func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def vo
 	if err == nil {
 		delete(t.seen, def.Name)
 		s.hold(def.Name, false)
-		s.cfg.Report.Event(api.EventDisk, api.ReasonDiskWorkLost, def.Name, "its disks were being changed when the host that did so died; they aren't any more")
+		s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskWorkLost, def.Name)
 	}
 	return err
 }

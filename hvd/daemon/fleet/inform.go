@@ -102,7 +102,7 @@ func (f *Fleet) introduce(ctx context.Context, v *VM) {
 		return
 	}
 	if reply, err := v.Socket.Do(ctx, http.MethodPost, "/peer"); err != nil || reply.Status/100 != 2 {
-		f.cfg.Report.Event(api.EventPartner, api.ReasonPartnerAwaits, v.Name, "the guest runs on alone, and meets the new partner when it is started the next time")
+		f.cfg.Report.Emit(api.EventPartner, api.ReasonPartnerAwaits, v.Name)
 	}
 }
 

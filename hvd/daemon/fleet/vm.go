@@ -3,13 +3,13 @@ package fleet
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
@@ -90,21 +90,20 @@ func (v *VM) changed(c supervise.Change) {
 	switch {
 	case quiet:
 	case c.Running:
-		v.report.Event(api.EventProcess, api.ReasonProcessStarted, v.Name, fmt.Sprintf("process %d started", c.PID))
+		v.report.Emit(api.EventProcess, api.ReasonProcessStarted, v.Name, "pid", c.PID)
 	case c.Final:
-		v.report.Event(api.EventProcess, api.ReasonProcessEnded, v.Name, "process ended, as it was told to ("+c.Reason+")")
+		v.report.Emit(api.EventProcess, api.ReasonProcessEnded, v.Name, "status", c.Reason)
 	default:
 		when := "at once"
 		if c.Again > 0 {
 			when = "in " + c.Again.Round(time.Second).String()
 		}
-		line := "process ended (" + c.Reason + "), starts again " + when
+		e := api.Event{At: time.Now(), VM: v.Name, Kind: api.EventProcess, Reason: api.ReasonProcessFailed}
 		// The log has the process' last words already, in a line of their own.
-		v.report.Log("VM " + v.Name + ": " + line)
-		if c.Last != "" {
-			line += "; its last words: " + c.Last
-		}
-		v.report.Keep(api.Event{At: time.Now(), VM: v.Name, Kind: api.EventProcess, Reason: api.ReasonProcessFailed, What: line})
+		e.Values = api.ValuesOf("status", c.Reason, "when", when, "output", "")
+		v.report.Log("VM " + v.Name + ": " + eventtext.Render(e).What)
+		e.Values = e.Values.With("output", c.Last)
+		v.report.Keep(eventtext.Render(e))
 	}
 }
 

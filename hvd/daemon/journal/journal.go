@@ -45,6 +45,9 @@ const (
 	maxHeld = maxFile / 2
 	// maxText bounds names and roles, in bytes.
 	maxText = 64
+	// maxValues bounds the number of an event's values, and maxValueBytes their size with their names.
+	maxValues     = 16
+	maxValueBytes = 2 << 10
 	// maxLate is how much later than another one an event may arrive, and still go before it. More than that means that the clock was set back.
 	maxLate = time.Hour
 	// maxGone is how many dropped events are known again at least: more than the processes of 64 VMs list.
@@ -116,6 +119,7 @@ func clean(e api.Event) (api.Event, bool) {
 	for _, r := range []*api.Reason{&e.Reason, &e.CauseReason} {
 		*r = api.Reason(api.OneLine(string((*r)[:min(len(*r), maxText)])))
 	}
+	e.Values = cleanValues(e.Values)
 	if d := e.Divergence; d != nil {
 		e.Divergence = &api.Divergence{
 			Kind: api.OneLine(d.Kind), Position: d.Position, Detail: api.OneLine(d.Detail),
@@ -124,6 +128,29 @@ func clean(e api.Event) (api.Event, bool) {
 	}
 	y := e.At.Year()
 	return e, y >= 1970 && y <= 9999
+}
+
+// cleanValues bounds an event's values, and makes each one line.
+func cleanValues(v api.Values) api.Values {
+	if v.IsZero() {
+		return v // the event is of an older release
+	}
+	var pairs []any
+	room := maxValueBytes
+	for name, value := range v.All() {
+		if len(pairs) == 2*maxValues {
+			break
+		}
+		if len(name) > min(maxText, room) || name != api.OneLine(name) {
+			continue
+		}
+		room -= len(name)
+		value = api.OneLine(value)
+		value = api.OneLine(value[:min(len(value), room)])
+		room -= len(value)
+		pairs = append(pairs, name, value)
+	}
+	return api.ValuesOf(pairs...)
 }
 
 // insert puts a clean event in its place, and returns its record; nil if it isn't new.

@@ -93,6 +93,49 @@ func TestNoUsersMadeUp(t *testing.T) {
 	}
 }
 
+// TestEmit: an event keeps its values in the file, beside the line that older releases read.
+func TestEmit(t *testing.T) {
+	var logged string
+	r := NewReporter("a", Memory(), func(line string) { logged = line })
+	r.Emit(api.EventDisk, api.ReasonDiskAdded, "db", "disk", "root", "bytes", 512)
+	r.Emit(api.EventCommand, api.ReasonDeleted, "db")
+	for i, want := range []string{
+		`"what":"disk root was added, 512 bytes","reason":"disk-added","values":{"bytes":"512","disk":"root"}}`,
+		`"what":"deleted","reason":"deleted","values":{}}`,
+	} {
+		e, again := r.Events()[i], api.Event{}
+		err := read(bytes.NewReader(encode(e)), func(e api.Event) { again = e })
+		if !strings.Contains(string(encode(e)), want) || err != nil || again != e {
+			t.Errorf("%s is read as %+v: %v", encode(e), again, err)
+		}
+	}
+	if logged != "VM db: deleted" {
+		t.Errorf("the log has %q", logged)
+	}
+}
+
+// TestValuesAreBounded: whatever a VM's process makes up fits into a record, as lines of text.
+func TestValuesAreBounded(t *testing.T) {
+	for _, size := range []int{3, 1 << 16} {
+		long := strings.Repeat("<", 1<<16) // JSON takes six bytes for each
+		values := []any{long, "x", "\x1b", "x"}
+		for i := range 1000 {
+			values = append(values, i, "\x1b\n\xff"+long[:size])
+		}
+		j := Memory()
+		j.Add(api.Event{At: epoch, VM: long, Cause: long, What: long, Values: api.ValuesOf(values...)})
+		n := 0
+		for name, value := range j.List()[0].Values.All() {
+			if n++; name != api.OneLine(name) || value != api.OneLine(value) {
+				t.Errorf("%q is %q", name, value)
+			}
+		}
+		if n == 0 || n > maxValues || j.size > maxRecord {
+			t.Errorf("%d values, in a record of %d bytes", n, j.size)
+		}
+	}
+}
+
 // FuzzRead: whatever a file holds, it is read, and what was read is written so that it is read again.
 func FuzzRead(f *testing.F) {
 	whole := encode(at(1, "db", "a"))
@@ -102,6 +145,7 @@ func FuzzRead(f *testing.F) {
 	f.Add([]byte("\n\n00000000 \n00000000 {}\n"))
 	f.Add(sumline.Append(nil, []byte(`{"at":"9999-12-31T23:59:59-24:00","what":"a"}`)))
 	f.Add(bytes.Repeat([]byte("y"), 3*maxRecord))
+	f.Add(sumline.Append(nil, []byte(`{"at":"2026-01-02T15:04:05Z","values":{"a":" \n","":"b"}}`)))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		j := Memory()
 		fill := func(e api.Event) { j.insert(e) }

@@ -38,6 +38,21 @@ func (r *Reporter) LogChange(topic, line string) {
 	}
 }
 
+// Emit keeps, logs and returns an event. vm is empty for the host. values are names, each followed
+// by its value: those that the reason's line in hvd/api/eventtext has.
+func (r *Reporter) Emit(kind string, reason api.Reason, vm string, values ...any) api.Event {
+	e := eventtext.Render(api.Event{
+		At: time.Now(), Host: r.host, VM: vm, Kind: kind, Reason: reason, Values: api.ValuesOf(values...),
+	})
+	r.events.Add(e)
+	if vm == "" {
+		r.Log(e.What)
+	} else {
+		r.Log("VM " + vm + ": " + e.What)
+	}
+	return e
+}
+
 // Event keeps an event and logs it. reason says for programs what happened, and what does for people. vm is empty for the host.
 func (r *Reporter) Event(kind string, reason api.Reason, vm, what string) {
 	r.Keep(api.Event{At: time.Now(), VM: vm, Kind: kind, Reason: reason, What: what})

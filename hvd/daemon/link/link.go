@@ -231,7 +231,7 @@ func (h *handler) Up(c *session.Conn) {
 		h.orders.begin(c) // first, so that a host which shows the session can give orders
 	}
 	h.set("ok", "")
-	h.cfg.Report.Event(api.EventPartner, api.ReasonPartnerUp, "", fmt.Sprintf("in session with host %s, key fingerprint %s", h.peer, h.key))
+	h.cfg.Report.Emit(api.EventPartner, api.ReasonPartnerUp, "", "peer", h.peer, "key", h.key)
 	if c.Peer().Role == wire.HostRole {
 		var ctx context.Context
 		ctx, h.end = context.WithCancel(context.Background())
@@ -247,9 +247,9 @@ func (h *handler) Via(_ *session.Conn, p session.Path) {
 	h.change(func(s *State) { s.Path = p })
 	switch {
 	case p == session.Management:
-		h.cfg.Report.Event(api.EventLink, api.ReasonCableDown, "", fmt.Sprintf("the direct link to host %s doesn't work: is the cable in? The management network takes its place", h.peer))
+		h.cfg.Report.Emit(api.EventLink, api.ReasonCableDown, "", "peer", h.peer)
 	case before == session.Management:
-		h.cfg.Report.Event(api.EventLink, api.ReasonCableUp, "", fmt.Sprintf("the direct link to host %s works again", h.peer))
+		h.cfg.Report.Emit(api.EventLink, api.ReasonCableUp, "", "peer", h.peer)
 	}
 }
 
@@ -272,7 +272,7 @@ func (h *handler) Down(_ *session.Conn, err error) {
 		return
 	}
 	h.set(api.OneLine(err.Error()), reasonOf(err))
-	h.cfg.Report.Event(api.EventPartner, api.ReasonPartnerDown, "", fmt.Sprintf("no longer in session with host %s: %v", h.peer, err))
+	h.cfg.Report.Emit(api.EventPartner, api.ReasonPartnerDown, "", "peer", h.peer, "error", err)
 }
 
 // Heartbeat implements session.Handler: liveness is the stream's.

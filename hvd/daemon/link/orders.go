@@ -222,6 +222,6 @@ func (l *Link) carryOut(peer string, o wire.Order) error {
 	if err := l.cfg.Host.Obey(ctx, o.VM, o.Action); err != nil {
 		return err
 	}
-	l.cfg.Report.Event(api.EventCommand, told[o.Action], o.VM, fmt.Sprintf("told to %s by a user at host %s", o.Action, peer))
+	l.cfg.Report.Emit(api.EventCommand, told[o.Action], o.VM, "peer", peer)
 	return nil
 }

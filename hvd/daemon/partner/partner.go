@@ -61,8 +61,8 @@ type Config struct {
 	// Pin keeps a partner, for good. The host at which the code was typed calls it once. The one that showed it calls it
 	// without settings first, and with them when they have arrived.
 	Pin func(peer pairing.Side, nic string, settings []byte) error
-	// Log is told what happens, as a reason for programs and a line for people.
-	Log func(reason api.Reason, line string)
+	// Log is told what happens, as an event's reason and its values.
+	Log func(reason api.Reason, values ...any)
 	// Port is where runs are accepted; pairing.Port.
 	Port int
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pairing"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
@@ -53,7 +54,11 @@ func newTestHost(t *testing.T, name, address string, port int, named ...string) 
 			h.peer, h.nic, h.settings = peer, nic, settings
 			return nil
 		},
-		Log: func(_ api.Reason, line string) { h.mu.Lock(); defer h.mu.Unlock(); h.lines = append(h.lines, line) },
+		Log: func(reason api.Reason, values ...any) {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			h.lines = append(h.lines, eventtext.Render(api.Event{Reason: reason, Values: api.ValuesOf(values...)}).What)
+		},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -173,9 +173,9 @@ func (h *Host) serve(ctx context.Context, raw net.Conn, nic string) {
 	h.mu.Unlock()
 	switch {
 	case outcome == pairing.Wrong:
-		h.cfg.Log(api.ReasonPairingRefused, fmt.Sprintf("a host on %s tried to be paired with a wrong code, so that one counts no more", nic))
+		h.cfg.Log(api.ReasonPairingRefused, "nic", nic)
 	case err != nil && outcome == pairing.Right:
-		h.cfg.Log(api.ReasonPairingUnfinished, fmt.Sprintf("pairing on %s wasn't finished (%v); if no session to the peer comes up, pair again", nic, plain(err)))
+		h.cfg.Log(api.ReasonPairingUnfinished, "nic", nic, "error", plain(err))
 	}
 }
 

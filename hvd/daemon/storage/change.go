@@ -104,7 +104,7 @@ func (s *Session) Rejoin(ctx context.Context) error {
 	s.cfg.GiveUp(false)
 	store := s.joined()
 	if store.Stay != nil && errors.Is(store.Stay(ctx), iscsi.ErrFenced) {
-		s.cfg.Report.Event(api.EventVolume, api.ReasonShutOut, "", shutOutLine)
+		s.cfg.Report.Emit(api.EventVolume, api.ReasonShutOut, "")
 	}
 	if store.Join == nil {
 		return nil

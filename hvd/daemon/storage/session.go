@@ -34,8 +34,6 @@ const (
 	lookAgain = time.Minute
 	// unreadLine is the state of a volume that is open, until the host has the VMs that it defines.
 	unreadLine = "no volume: the VM definitions aren't read yet"
-	// shutOutLine is the event of a host that finds itself shut out.
-	shutOutLine = "another host took this one for dead and shut it out of the volume; what it was changing there was given up, and it takes part again"
 )
 
 // Config is what a Session needs.
@@ -115,7 +113,7 @@ func (s *Session) Run(ctx context.Context) {
 		s.watch(ctx, store, v, warning)
 		if ctx.Err() == nil {
 			if errors.Is(store.Err(), iscsi.ErrFenced) {
-				s.cfg.Report.Event(api.EventVolume, api.ReasonShutOut, "", shutOutLine)
+				s.cfg.Report.Emit(api.EventVolume, api.ReasonShutOut, "")
 			}
 			s.set(nil, "no volume: the session was closed", "")
 		}
@@ -174,7 +172,9 @@ func (s *Session) open(ctx context.Context, cfg *hostcfg.Config, last *vacancy) 
 		err = last.explain(ctx, store.Blocks, err)
 	}
 	if err == nil {
-		v.OnRepair(func(line string) { s.cfg.Report.Event(api.EventVolume, api.ReasonVolumeRepaired, "", line) })
+		v.OnRepairOf(func(piece string, fault error) {
+			s.cfg.Report.Emit(api.EventVolume, api.ReasonVolumeRepaired, "", "piece", piece, "error", fault)
+		})
 		warning, err = store.Join(ctx)
 	}
 	if err != nil {

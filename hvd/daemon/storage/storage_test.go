@@ -118,7 +118,7 @@ func TestStay(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(ctx, t, "the host says that it was shut out", func() bool {
-		return slices.ContainsFunc(events.List(), func(e api.Event) bool { return e.What == shutOutLine })
+		return slices.ContainsFunc(events.List(), func(e api.Event) bool { return e.Reason == api.ReasonShutOut })
 	})
 	err := s.Change(ctx, func(v *volume.Volume) error {
 		_, err := define.Create(ctx, v, volume.Definition{Name: "db", Slot: volume.AutoSlot, MemoryMiB: 64, Disks: []volume.DiskDef{{Name: "root", SizeBytes: 1 << 20}}})

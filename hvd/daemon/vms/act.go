@@ -351,7 +351,7 @@ func (s *Actions) done(ctx context.Context, l looked, action string, reply vmsoc
 	case "switchover":
 		return result(v, fmt.Sprintf("runs on host %s now, and host %s has its copy", peer, s.cfg.Host), peer)
 	}
-	s.cfg.Report.Event(api.EventCommand, api.ReasonFailoverTested, l.v.Name, "a user tested the failover: the copy here, which ran, was dropped") // its process has ended
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonFailoverTested, l.v.Name) // its process has ended
 	limit, cancel := context.WithTimeout(ctx, takeOverLimit)
 	defer cancel()
 	for told := time.Now(); supervise.Sleep(limit, actEvery); {

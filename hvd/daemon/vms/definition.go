@@ -138,7 +138,7 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 	if err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) (err error) { def, err = define.Create(ctx, v, def); return err }); err != nil {
 		return api.VM{}, err
 	}
-	s.cfg.Report.Event(api.EventCommand, api.ReasonCreated, def.Name, fmt.Sprintf("created, %d MiB of memory, %d disks", def.MemoryMiB, len(def.Disks)))
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonCreated, def.Name, "memory_mib", def.MemoryMiB, "disks", len(def.Disks))
 	if err := s.cfg.Volume.Changed(ctx); err != nil {
 		return api.VM{}, err
 	}
@@ -202,7 +202,7 @@ func (s *Definitions) Delete(ctx context.Context, name string) error {
 	if err := s.cfg.Disks.DeleteVM(ctx, name); err != nil {
 		return err
 	}
-	s.cfg.Report.Event(api.EventCommand, api.ReasonDeleted, name, "deleted")
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonDeleted, name)
 	return s.cfg.Volume.Changed(ctx)
 }
 
@@ -276,7 +276,7 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 	if err != nil {
 		return nil, err
 	}
-	s.cfg.Report.Event(api.EventCommand, api.ReasonDefinitionChanged, name, "a user changed its definition: "+define.Told(was, next))
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonDefinitionChanged, name, "changes", define.Told(was, next))
 	if err := s.publish(ctx, name); err != nil {
 		return nil, err
 	}
@@ -326,11 +326,11 @@ func (s *Definitions) Protect(ctx context.Context, name string, on bool) (api.VM
 	if err != nil {
 		return api.VM{}, err
 	}
-	reason, what := api.ReasonProtectionOff, "a user has it run unprotected: the other host's copy is dropped, and none is made"
+	reason := api.ReasonProtectionOff
 	if on {
-		reason, what = api.ReasonProtectionOn, "a user has it protected again: the other host gets a copy"
+		reason = api.ReasonProtectionOn
 	}
-	s.cfg.Report.Event(api.EventCommand, reason, name, what)
+	s.cfg.Report.Emit(api.EventCommand, reason, name)
 	if err := s.publish(ctx, name); err != nil {
 		return api.VM{}, err
 	}

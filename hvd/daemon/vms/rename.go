@@ -23,7 +23,7 @@ func (s *Definitions) Rename(ctx context.Context, old, name string) (api.VM, err
 	if err := s.cfg.Disks.RenameVM(ctx, old, name); err != nil {
 		return api.VM{}, err
 	}
-	s.cfg.Report.Event(api.EventCommand, api.ReasonRenamed, name, "renamed from "+old)
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonRenamed, name, "old_name", old)
 	if err := s.publish(ctx, name); err != nil {
 		return api.VM{}, err
 	}
