@@ -11,14 +11,17 @@ import (
 	"strings"
 )
 
-// The fields of host.json that aren't texts. A test holds them against hostcfg, which doesn't build
+// The settings that aren't texts. A test holds them against hostcfg, which doesn't build
 // on every system that duet runs on.
 var (
-	numberSettings = []string{"mtu", "stall_limit_ms", "vlan", "volume.lun"}
+	numberSettings = []string{"alerts.after_minutes", "alerts.heartbeat.interval_s", "mtu", "stall_limit_ms", "vlan", "volume.lun"}
 	switchSettings = []string{"bond.lacp", "plain_http", "volume.digests"}
-	listSettings   = []string{"bond.nics", "ntp", "static.dns"}
-	objectSettings = []string{"bond", "peer", "static", "storage", "syslog", "ups", "volume"}
-	secretSetting  = regexp.MustCompile(`(password|secret|token)$`)
+	listSettings   = []string{"alerts.mail.to", "bond.nics", "ntp", "static.dns"}
+	objectSettings = []string{
+		"alerts", "alerts.heartbeat", "alerts.mail", "alerts.syslog", "alerts.webhook",
+		"bond", "peer", "static", "storage", "syslog", "ups", "volume",
+	}
+	secretSetting = regexp.MustCompile(`(password|secret|token|\.url)$`)
 )
 
 // parseSettings makes a JSON merge patch of FIELD=VALUE.
@@ -39,7 +42,7 @@ func (e env) parseSettings(ctx context.Context, words []string) ([]byte, error) 
 			err = e.misuse("storage is a list of ports, each with its address unless DHCP gives it: storage=eth2=198.51.100.10/24,eth3")
 		case path == "syslog.fingerprint": // openssl prints "sha256 Fingerprint=" before it
 			text = text[strings.LastIndexByte(text, '=')+1:]
-		case strings.HasPrefix(text, "@"), (path == "certificate" || path == "update_key") && isFile(text):
+		case strings.HasPrefix(text, "@"), slices.Contains([]string{"alerts.ca", "certificate", "update_key"}, path) && isFile(text):
 			text, err = readText(strings.TrimPrefix(text, "@"))
 			text = strings.TrimSpace(text)
 		}
@@ -50,13 +53,13 @@ func (e env) parseSettings(ctx context.Context, words []string) ([]byte, error) 
 		if err != nil {
 			return nil, err
 		}
-		to, name := patch, path
-		if outer, inner, nested := strings.Cut(path, "."); nested {
-			if _, there := patch[outer]; !there {
-				patch[outer] = map[string]any{}
+		parts := strings.Split(path, ".")
+		to, name := patch, parts[len(parts)-1]
+		for _, outer := range parts[:len(parts)-1] {
+			if _, there := to[outer]; !there && to != nil {
+				to[outer] = map[string]any{}
 			}
-			to, _ = patch[outer].(map[string]any)
-			name = inner
+			to, _ = to[outer].(map[string]any)
 		}
 		if _, twice := to[name]; twice || to == nil {
 			return nil, e.misuse("%.60s is given twice", path)
@@ -108,6 +111,8 @@ func settingValue(path, text string) (any, error) {
 			return nil, fmt.Errorf("%s=%.40s: expected yes or no", path, text)
 		}
 		return on, nil
+	case path == "alerts.mail.to" && strings.Contains(text, "<"): // names have blanks: Ann Lee <ann@example.org>
+		return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune("\r\n,;", r) }), nil
 	case slices.Contains(listSettings, path):
 		return items, nil
 	case !slices.Contains(objectSettings, path):

@@ -41,11 +41,12 @@ func TestSettingsHaveTheirTypes(t *testing.T) {
 				t.Errorf("%s is number, switch, list, object, secret: %v, want %v", path, got, want)
 			}
 			if kind == reflect.Pointer {
-				visit(name+".", f.Type.Elem())
+				visit(path+".", f.Type.Elem())
 			}
 		}
 	}
 	visit("", reflect.TypeFor[hostcfg.Config]())
+	visit("alerts.", reflect.TypeFor[hostcfg.Alerts]())
 }
 
 // configured is a host's settings, with one unit at its portal. It notes what it is asked.
@@ -114,6 +115,13 @@ func TestHostSetAndVolume(t *testing.T) {
 			says:  "already",
 		},
 		{line: "host set update_key=" + key + " syslog.fingerprint=Fingerprint=AB:CD", asked: `patch {"syslog":{"fingerprint":"AB:CD"},"update_key":"ab"}`, says: "already"},
+		{
+			line:  "host set alerts.mail.to=a@example.org,b@example.org Alerts.Mail.User=u alerts.syslog= alerts.after-minutes=2 alerts.ca=" + key + " alerts.webhook.url",
+			asked: `patch {"alerts":{"after_minutes":2,"ca":"ab","mail":{"to":["a@example.org","b@example.org"],"user":"u"},"syslog":null,"webhook":{"url":"typed"}}}`,
+			says:  "already",
+		},
+		{line: "host set alerts= alerts.mail.user=u", says: "given twice"},
+		{line: "host set alerts.mail=it@example.org", says: "alerts.mail.FIELD=VALUE"},
 		{line: "host set dns=192.0.2.1", says: "static.dns"},
 		{line: "host set storage.nic=eth2", says: "storage=eth2="},
 		{line: "host set vlan=seven", says: "expected a number"},

@@ -27,14 +27,22 @@ type Alert struct {
 	Until    *time.Time `json:"until,omitempty"` // nil: it lasts
 }
 
-// AlertChannel is a configured destination, and how delivery to it goes.
+// The reasons of alerts about VMs. An alert about a component has the component's reason.
+const (
+	AlertFailover      Reason = "failover" // it lasts until the VM is protected again
+	AlertVMDown        Reason = "vm-down"
+	AlertVMUnprotected Reason = "vm-unprotected"
+)
+
+// AlertChannel is a configured destination, and how one host's delivery to it goes.
 type AlertChannel struct {
+	Host   string `json:"host"`
 	Kind   string `json:"kind"`   // "mail", "webhook", "syslog" or "heartbeat"
 	Target string `json:"target"` // without secrets
 	// Error is why the last attempt failed; empty: it succeeded, or there was none.
 	Error     string     `json:"error,omitempty"`
 	Delivered *time.Time `json:"delivered,omitempty"` // the last success
-	Queued    int        `json:"queued,omitempty"`    // messages that wait for another attempt
+	Queued    int        `json:"queued,omitempty"`    // alerts that wait to be sent
 }
 
 // Alerts returns the active and the recently resolved alerts.
@@ -42,7 +50,7 @@ func (c *Client) Alerts(ctx context.Context) (a Alerts, err error) {
 	return a, c.call(ctx, http.MethodGet, "/v1/alerts", nil, &a)
 }
 
-// TestAlerts sends a test message through each channel, and returns the results.
+// TestAlerts sends a test message from both hosts through each channel, and returns the results.
 func (c *Client) TestAlerts(ctx context.Context) (list []AlertChannel, err error) {
 	return list, c.call(ctx, http.MethodPost, "/v1/alerts/test", []byte("{}"), &list)
 }

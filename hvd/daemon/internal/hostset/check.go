@@ -52,7 +52,11 @@ func Check(old, next Values, f Facts) (Values, error) {
 			return nil, errors.New(w)
 		}
 	}
-	checked := valuesOf(cfg)
+	alerts, err := next.checkedAlerts()
+	if err != nil {
+		return nil, err
+	}
+	checked := valuesOf(cfg).with(alerts)
 	for name, check := range map[string]func(string) (string, error){
 		Password:    checkPassword,
 		Certificate: func(s string) (string, error) { return checkCertificate(s, f.Now) },

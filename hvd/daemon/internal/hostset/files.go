@@ -70,6 +70,9 @@ func (f Files) read() Values {
 	} else if p, _ := hostcfg.LoadPairing(hostcfg.PairingPath(f.Config)); p != nil {
 		v = valuesOf(&hostcfg.Config{Name: p.Name, Peer: p.Peer, Volume: p.Volume})
 	}
+	if a, err := hostcfg.LoadAlerts(f.Config); err == nil { // the daemon reports a damaged file
+		v = v.with(alertValues(a))
+	}
 	v.setText(Password, strings.TrimSpace(readText(f.Password)))
 	v.setText(UpdateKey, strings.TrimSpace(readText(hostcfg.UpdateKeyPath(f.Config))))
 	v.setText(Certificate, readText(filepath.Join(f.Certificates, hostkey.CertificateFile))+
@@ -84,6 +87,11 @@ func (f Files) store(next, diff Values) error {
 			if err := f.write(path, []byte(next.Text(name)+"\n")); err != nil {
 				return err
 			}
+		}
+	}
+	if diff.Has(Alerts) {
+		if err := f.write(hostcfg.AlertsPath(f.Config), next.alertsFile()); err != nil {
+			return err
 		}
 	}
 	if diff.Has(Certificate) {

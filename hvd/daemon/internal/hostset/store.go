@@ -247,9 +247,10 @@ func (s *Store) Describe(p *Plan, now time.Time) api.Settings {
 	if p != nil {
 		values, staged, out.Changed = p.Next, p.Staged, p.Changed.Paths()
 	}
-	out.Fields = values.filter(func(path string) bool { return !slices.Contains(secrets, path) }).object()
-	for _, path := range values.Paths() {
-		if slices.Contains(secrets, path) && (path != Password || s.Chosen || slices.Contains(out.Changed, path)) {
+	shown, set := values.redacted()
+	out.Fields = shown.object()
+	for _, path := range set {
+		if path != Password || s.Chosen || slices.Contains(out.Changed, path) {
 			out.Secrets = append(out.Secrets, path)
 		}
 	}

@@ -264,6 +264,7 @@ func TestDamagedFileIsKept(t *testing.T) {
 
 func FuzzPatch(f *testing.F) {
 	f.Add(everything)
+	f.Add(allAlerts)
 	f.Add(`{"static": null, "certificate": "-----BEGIN CERTIFICATE-----"}`)
 	cfg, err := hostcfg.Parse([]byte(first))
 	must(f, err)

@@ -1,5 +1,5 @@
-// Package hostset changes the settings of a running host: host.json, the password, the certificate
-// and the key for updates.
+// Package hostset changes the settings of a running host: host.json, the password, the certificate,
+// the key for updates and the alerts.
 //
 // # Place
 //
@@ -25,6 +25,7 @@
 // # Files
 //
 //	/perm/duet/settings.json    staged values, the old values of a trial, and the versions
+//	/perm/duet/alerts.json      hostcfg.Alerts
 package hostset
 
 import (
@@ -44,15 +45,16 @@ const (
 	Password    = "password"
 	Certificate = "certificate"
 	UpdateKey   = "update_key"
+	Alerts      = "alerts"
 )
 
 var (
-	ownFiles = []string{Password, Certificate, UpdateKey}
+	ownFiles = []string{Password, Certificate, UpdateKey, Alerts}
 	// Shared are the fields that belong to the pair.
-	Shared = []string{"ntp", Password, "plain_http", "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
+	Shared = []string{Alerts, "ntp", Password, "plain_http", "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
 	// live are the fields that apply at once. A new field of host.json needs a restart until it is
 	// here.
-	live = []string{Certificate, "ntp", Password, "plain_http", "syslog", "token", UpdateKey, "ups"}
+	live = []string{Alerts, Certificate, "ntp", Password, "plain_http", "syslog", "token", UpdateKey, "ups"}
 	// network are the fields that appliance/netcfg applies.
 	network = []string{"bond", "direct", "management", "mtu", "static", "storage", "vlan"}
 )
@@ -145,7 +147,7 @@ func (v Values) object() json.RawMessage {
 	return b
 }
 
-// merged applies the fields of a merge patch (RFC 7396). host.json nests one level deep.
+// merged applies the fields of a merge patch (RFC 7396). Paths have two parts at most.
 func (v Values) merged(patch map[string]json.RawMessage) Values {
 	next := v.with(nil)
 	for name, value := range patch {
@@ -159,12 +161,34 @@ func (v Values) merged(patch map[string]json.RawMessage) Values {
 		}
 		for key, value := range inner {
 			path := name + "." + strings.ToLower(key)
-			if next[path] = string(value); string(value) == "null" {
+			if next[path] = mergedValue(next[path], value); next[path] == "" {
 				delete(next, path)
 			}
 		}
 	}
 	return next
+}
+
+// mergedValue patches the value of one path, which may be an object. "" means that nothing is left.
+func mergedValue(old string, patch json.RawMessage) string {
+	var changes map[string]json.RawMessage
+	if json.Unmarshal(patch, &changes) != nil {
+		return string(patch)
+	}
+	fields := map[string]json.RawMessage{}
+	_ = json.Unmarshal([]byte(old), &fields) // there may be no old value
+	for key, value := range changes {
+		if key = strings.ToLower(key); string(value) == "null" {
+			delete(fields, key)
+		} else {
+			fields[key] = value
+		}
+	}
+	if changes == nil || len(fields) == 0 {
+		return ""
+	}
+	b, _ := json.Marshal(fields) // it came from JSON
+	return string(b)
 }
 
 func valuesOf(cfg *hostcfg.Config) Values {
@@ -188,6 +212,12 @@ func withoutPlace(err error) error {
 	return err
 }
 
+// patchable has the fields of a patch that aren't plain texts.
+type patchable struct {
+	hostcfg.Config
+	Alerts *hostcfg.Alerts `json:"alerts"`
+}
+
 // Patched applies a merge patch that a person may have written. Check judges the result.
 func (v Values) Patched(patch []byte) (Values, error) {
 	var fields map[string]json.RawMessage
@@ -200,31 +230,47 @@ func (v Values) Patched(patch []byte) (Values, error) {
 	}
 	rest := map[string]json.RawMessage{}
 	for name, value := range fields {
-		if !slices.Contains(ownFiles, strings.ToLower(name)) {
+		if lower := strings.ToLower(name); lower == Alerts || !slices.Contains(ownFiles, lower) {
 			rest[name] = value
 		} else if json.Unmarshal(value, new(string)) != nil {
-			return nil, errors.New(strings.ToLower(name) + " must be a text in quotes")
+			return nil, errors.New(lower + " must be a text in quotes")
 		}
 	}
 	text, _ = json.Marshal(rest) // it came from JSON
-	if err := settings.Decode(text, new(hostcfg.Config)); err != nil {
+	if err := settings.Decode(text, new(patchable)); err != nil {
 		return nil, withoutPlace(err)
 	}
 	return v.merged(fields), nil
 }
 
 // secrets are the paths whose values are never shown.
-var secrets = append(secretsOf("", reflect.TypeFor[hostcfg.Config]()), Password, Certificate)
+var secrets = append(secretsOf("", reflect.TypeFor[patchable]()), Password, Certificate)
 
 func secretsOf(prefix string, t reflect.Type) (paths []string) {
-	for f := range t.Fields() {
+	for _, f := range reflect.VisibleFields(t) {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch {
 		case f.Tag.Get("settings") == "secret":
 			paths = append(paths, prefix+name)
 		case f.Type.Kind() == reflect.Pointer:
-			paths = append(paths, secretsOf(name+".", f.Type.Elem())...)
+			paths = append(paths, secretsOf(prefix+name+".", f.Type.Elem())...)
 		}
 	}
 	return paths
+}
+
+// redacted returns the values without their secrets, and the paths of the secrets that are set.
+func (v Values) redacted() (shown Values, set []string) {
+	hidden := Values{}
+	for _, path := range secrets {
+		outer, patch := path, "null"
+		if parts := strings.Split(path, "."); len(parts) == 3 { // within a channel of the alerts
+			outer, patch = parts[0]+"."+parts[1], `{"`+parts[2]+`": null}`
+		}
+		if rest := mergedValue(v[outer], []byte(patch)); rest != v[outer] {
+			hidden[outer], set = rest, append(set, path)
+		}
+	}
+	slices.Sort(set)
+	return v.with(hidden), set
 }
