@@ -275,6 +275,9 @@ func (d *instance) changed(diff hostset.Values) {
 	if err := errors.Join(d.reload(), d.loadCredentials(d.opt, d.config(), d.report.Log)); err != nil {
 		d.report.Log(err.Error())
 	}
+	if diff.Has(hostset.Alerts) {
+		d.alerter.Reload()
+	}
 	d.volume.Wake()
 }
 

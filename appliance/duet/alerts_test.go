@@ -1,0 +1,64 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/hostkey"
+)
+
+type fixedAlerts api.Alerts
+
+func (a fixedAlerts) List(context.Context) (api.Alerts, error)         { return api.Alerts(a), nil }
+func (a fixedAlerts) Test(context.Context) ([]api.AlertChannel, error) { return a.Channels, nil }
+
+func TestAlertCommands(t *testing.T) {
+	at := time.Unix(2e9, 0).UTC()
+	works := fixedAlerts{Channels: []api.AlertChannel{{Host: "a", Kind: "mail", Target: "it@example.org", Delivered: &at}}}
+	fails := fixedAlerts{
+		Active:   []api.Alert{{Severity: api.StateFailed, Text: "VM db\x1b[2J\nis down", Fix: "Start it", Since: at}},
+		Resolved: []api.Alert{{Text: "The cable is down", Since: at, Until: &at}},
+		Channels: []api.AlertChannel{works.Channels[0], {Host: "b", Kind: "mail", Error: "535 wrong\r\npassword", Queued: 2}},
+	}
+	for _, c := range []struct {
+		alerts      fixedAlerts
+		line        string
+		says, lacks string
+		json        any
+		fails       bool
+	}{
+		{line: "alert list", says: "alerts are sent nowhere"},
+		{alerts: works, line: "alert list", says: "no active alerts"},
+		{alerts: fails, line: "alert list", says: "VM db [2J is down\n", lacks: "cable"},
+		{alerts: fails, line: "alert list", says: "failed: 535 wrong  password; 2 queued"},
+		{alerts: fails, line: "alert list --all", says: "The cable is down"},
+		{alerts: fails, line: "alert list --json", json: new(api.Alerts(fails))},
+		{alerts: works, line: "alert test", says: "sent at", lacks: "host a wasn't tested"},
+		{alerts: fails, line: "alert test", says: "failed: 535", fails: true},
+		{alerts: fails, line: "alert test --json", json: &fails.Channels, fails: true},
+	} {
+		l := must(net.Listen("tcp", "127.0.0.1:0"))
+		go server.Serve(t.Context(), l, server.Config{
+			Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Backend: &host{}, Alerts: c.alerts, Log: func(string) {},
+		})
+		var out, notes bytes.Buffer
+		err := run(t.Context(), append(strings.Fields(c.line), "--host", l.Addr().String(), "--token", "tok"), nil, &out, &notes)
+		if all := out.String() + notes.String(); (err != nil) != c.fails || !strings.Contains(all, c.says) || c.lacks != "" && strings.Contains(all, c.lacks) {
+			t.Errorf("duet %s: %v\n%s", c.line, err, all)
+		}
+		if c.json != nil {
+			got := reflect.New(reflect.TypeOf(c.json).Elem()).Interface()
+			if err := json.Unmarshal(out.Bytes(), got); err != nil || !reflect.DeepEqual(got, c.json) {
+				t.Errorf("duet %s: %v\n%s", c.line, err, &out)
+			}
+		}
+	}
+}

@@ -1,0 +1,136 @@
+package alert
+
+import (
+	"slices"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// Channel is a way to the owner. The numbers index arrays in reports and in the stored ledger.
+type Channel int
+
+// The channels, and how many there are.
+const (
+	Mail Channel = iota
+	Webhook
+	Syslog
+	Channels
+)
+
+func (ch Channel) String() string { return [...]string{"mail", "webhook", "syslog"}[ch] }
+
+const (
+	// News waits for gather, so that what has one cause goes into one message. It waits up to
+	// gatherLimit while more is imminent, and good news up to recoveryLimit while VMs come back.
+	gather        = 10 * time.Second
+	gatherLimit   = time.Minute
+	recoveryLimit = time.Hour
+	// The pause after a failed delivery doubles from firstRetry to lastRetry.
+	firstRetry, lastRetry = 10 * time.Second, 10 * time.Minute
+	// stale is after how long a resolved alert that couldn't be delivered is given up.
+	stale = 7 * 24 * time.Hour
+)
+
+// outlet is this host's state of a channel. Its times are on Core.clock.
+type outlet struct {
+	configured bool
+	// turn is even while it is that of the host whose name comes first. Only its holder raises it.
+	turn    uint64
+	sending []Entry // what the delivery under way has
+	// newsSince and alarmSince are since when any news, and bad news, has waited; nil: none does.
+	newsSince, alarmSince *time.Duration
+	pause, retryAt        time.Duration
+}
+
+// Configure says whether this host has a channel. After a change of its settings, a channel that
+// has failed is tried at once.
+func (c *Core) Configure(ch Channel, configured bool) {
+	o := &c.outlets[ch]
+	o.configured, o.pause, o.retryAt = configured, 0, 0
+}
+
+// news returns the entries that a channel has yet to deliver.
+func (c *Core) news(ch Channel) (list []Entry) {
+	for _, e := range c.ledger {
+		if e.Sent[ch].Phase < e.Phase && (e.active() || c.now.Sub(*e.Until) < stale) {
+			list = append(list, e)
+		}
+	}
+	return list
+}
+
+// Queued is how many alerts a channel has yet to deliver.
+func (c *Core) Queued(ch Channel) int { return len(c.news(ch)) }
+
+// Next returns the message that this host is to deliver now, if there is one. It is called after
+// each Observe, and a message is followed by Done.
+func (c *Core) Next(ch Channel) (m Message, ok bool) {
+	o, news := &c.outlets[ch], c.news(ch)
+	alarm := slices.ContainsFunc(news, func(e Entry) bool { return e.active() || e.Sent[ch].Phase < e.Phase-1 })
+	waited, alarmed := c.waited(&o.newsSince, len(news) > 0), c.waited(&o.alarmSince, alarm)
+	if len(news) == 0 || o.sending != nil {
+		return m, false
+	}
+	able := o.configured && c.clock >= o.retryAt
+	if !c.alone() {
+		first := c.status.Host.Name < c.status.Host.Peer
+		if !c.partner.synced || c.partner.sending[ch] || first != (o.turn%2 == 0) {
+			return m, false
+		}
+		if !able && c.partner.has[ch] {
+			o.turn++
+		}
+	}
+	switch {
+	case !able, alarm && (alarmed < gather || c.imminent && alarmed < gatherLimit),
+		!alarm && (waited < gather || (c.imminent || c.recovering) && waited < recoveryLimit):
+		return m, false
+	}
+	o.sending = news
+	alerts := make([]api.Alert, len(news))
+	for i, e := range news {
+		alerts[i] = c.current(e)
+	}
+	return compose(c.status, c.now, alerts, flapping(news)), true
+}
+
+// waited returns for how long a condition has held.
+func (c *Core) waited(since **time.Duration, holds bool) time.Duration {
+	if !holds {
+		*since = nil
+		return 0
+	}
+	if *since == nil {
+		*since = new(c.clock)
+	}
+	return c.clock - **since
+}
+
+// flapping is how long the active ones of these entries must be gone, if one has returned; else 0.
+func flapping(entries []Entry) (longest time.Duration) {
+	for _, e := range entries {
+		if e.active() && e.Flaps > 0 {
+			longest = max(longest, e.settle())
+		}
+	}
+	return longest
+}
+
+// Done takes the outcome of the delivery that Next has begun.
+func (c *Core) Done(ch Channel, delivered bool) {
+	o := &c.outlets[ch]
+	sent := o.sending
+	if o.sending = nil; !delivered {
+		o.pause = min(max(2*o.pause, firstRetry), lastRetry)
+		o.retryAt = c.clock + o.pause
+		return
+	}
+	o.pause, o.newsSince, o.alarmSince = 0, nil, nil
+	for _, s := range sent {
+		if e, kept := c.ledger[s.Key]; kept {
+			e.Sent[ch] = e.Sent[ch].then(s.Phase, c.now)
+			c.put(e)
+		}
+	}
+}

@@ -1,0 +1,157 @@
+package alert
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// How long a problem may last until it is reported. The owner sets that for VMs.
+const (
+	briefly = 30 * time.Second
+	// syncing lets a host that has just started find its time server.
+	syncing = 10 * time.Minute
+	// planned is for maintenance, for state transfers that are under way, and for a new pair.
+	planned = time.Hour
+)
+
+// maxText bounds a text and a fix, in bytes.
+const maxText = 500
+
+// problem is an alert that is raised if it lasts.
+type problem struct {
+	api.Alert
+	patience time.Duration
+}
+
+// findings are what a status says.
+type findings struct {
+	problems map[string]problem
+	// held are the keys of which the status says neither that they are in trouble nor that they
+	// aren't.
+	held       map[string]bool
+	silent     string // the partner, if it doesn't answer
+	noVMs      bool   // the VMs aren't known
+	recovering bool
+}
+
+func (f *findings) add(a api.Alert, patience time.Duration) {
+	a.Text, a.Fix = sentence(a.Text), sentence(a.Fix)
+	f.problems[a.Key] = problem{a, patience}
+}
+
+func (f *findings) unknown(a api.Alert) bool {
+	if a.VM != "" {
+		return f.held[a.Key] || f.noVMs
+	}
+	return f.held[a.Key] || a.Host != "" && a.Host == f.silent
+}
+
+func sentence(s string) string { return strings.TrimSuffix(cut(api.OneLine(s), maxText), ".") }
+
+func judge(s api.Status, after time.Duration) *findings {
+	f := &findings{problems: map[string]problem{}, held: map[string]bool{}, noVMs: len(s.VMs) == 0 && s.Host.Volume != "ok"}
+	if s.Host.Session != "ok" {
+		f.silent = s.Host.Peer
+	}
+	away := inMaintenance(s)
+	// While a host is missing, its alert stands for the cable and for all VMs' protection.
+	covered := false
+	for _, c := range s.Components {
+		key := strings.TrimRight(c.Kind+"/"+c.Host+"/"+c.Name, "/")
+		switch {
+		case c.State == api.StateOK, c.Reason == api.ReasonSettingsUnconfirmed, c.Reason == api.ReasonSettingsPending:
+			continue
+		case c.State == api.StateUnknown, c.Kind == api.ComponentCable && f.silent != "":
+			f.held[key] = true
+			continue
+		}
+		a := api.Alert{Key: key, Reason: c.Reason, Severity: c.State, Host: c.Host, Text: c.Text, Fix: c.Fix}
+		if c.Kind == api.ComponentHost && (c.Host == f.silent || slices.Contains(away, c.Host)) {
+			covered, a.Text = true, a.Text+atRisk(s.VMs)
+		}
+		f.add(a, patience(c, s, away, after))
+	}
+	for _, v := range s.VMs {
+		f.judgeVM(v, after, covered)
+	}
+	return f
+}
+
+// inMaintenance names the hosts that a user, an update or a UPS has taken out of service.
+func inMaintenance(s api.Status) (hosts []string) {
+	if s.Host.Drained || s.Host.ShuttingDown != "" {
+		hosts = append(hosts, s.Host.Name)
+	}
+	if p := s.Partner; p != nil && (p.Drained || p.ShuttingDown != "" || p.PoweredOff != "") {
+		hosts = append(hosts, s.Host.Peer)
+	}
+	return hosts
+}
+
+func patience(c api.Component, s api.Status, away []string, after time.Duration) time.Duration {
+	switch {
+	case c.Reason == api.ReasonNoPartner, c.Reason == api.ReasonNoVolume, c.Reason == pair.ReasonHostDrained,
+		c.Kind == api.ComponentCable && len(away) > 0,
+		slices.Contains(away, c.Host) && slices.Contains([]string{api.ComponentHost, api.ComponentNetwork, api.ComponentPath}, c.Kind):
+		return planned
+	case c.Kind == api.ComponentClock:
+		return syncing
+	case c.Kind == api.ComponentHost && c.Host == s.Host.Peer && s.Partner == nil: // one server boots faster than the other
+		return after
+	}
+	return briefly
+}
+
+// atRisk is a sentence about the VMs that depend on one host now, to be appended to another.
+func atRisk(vms []api.VMStatus) string {
+	var names []string
+	for _, v := range vms {
+		if v.Is == api.IsAlone {
+			names = append(names, v.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return ". Unprotected meanwhile: " + list(names, 5)
+}
+
+func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered bool) {
+	switch v.Is {
+	case api.IsOff, api.IsStopping, api.IsDeaf, api.IsPreparing, api.IsUnfinished, api.IsChosen, api.IsProtected:
+		if v.State != api.StateFailed { // which it is when it is cut off from the network
+			return
+		}
+	}
+	a := api.Alert{Severity: api.StateFailed, Reason: api.AlertVMDown, VM: v.Name, Host: v.RunsOn, Text: "VM " + v.Name + " " + v.Line, Fix: v.Fix}
+	f.held[vmKey(api.AlertFailover, v.Name)], f.held[vmKey(api.AlertVMUnprotected, v.Name)] = true, true
+	f.recovering = f.recovering || v.Is == api.IsCopying || v.Is == api.IsStarting || v.Is == api.IsWaiting
+	if v.State != api.StateFailed && (v.Is == api.IsAlone || v.Is == api.IsCopying) {
+		if covered {
+			return
+		}
+		a.Severity, a.Reason = api.StateWarning, api.AlertVMUnprotected
+	}
+	if v.Is == api.IsWaiting || v.Is == api.IsCopying && v.State != api.StateFailed && (v.CopyQueued || v.CopyPercent > 0) {
+		after = max(after, planned)
+	}
+	a.Key, a.Fix = vmKey(a.Reason, v.Name), cmp.Or(a.Fix, "See what happened to it: duet events "+v.Name)
+	f.add(a, after)
+}
+
+func vmKey(r api.Reason, vm string) string { return string(r) + "/" + vm }
+
+// failover is the alert of a VM that host has taken over. A switchover leaves no api.Failover.
+func failover(host string, v api.VMStatus) api.Alert {
+	return api.Alert{
+		Key: vmKey(api.AlertFailover, v.Name), Reason: api.AlertFailover, Severity: api.StateWarning, Host: host, VM: v.Name, Since: v.Failover.At.UTC(),
+		Text: strings.TrimSuffix(fmt.Sprintf("VM %s failed over to host %s: %s", v.Name, host, v.Failover.Cause), ": "),
+		Fix:  "Look for the cause with duet events. Protection returns by itself once both hosts work",
+	}
+}
