@@ -1,0 +1,101 @@
+package daemon
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http/httptest"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/history"
+	"github.com/duet-ft/duet/hvd/daemon/journal"
+	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// BenchmarkAtSizeMonitor is the share of a processor that follows from the status of 64 VMs, over
+// an hour: alerts' rules, history with its file's records, both sides of sharing it, a scrape every
+// 15 s and a graph every 5 s. TLS is left out. BenchmarkAtSizeSampling of
+// image/internal/nativetest has the status itself; the goal is 1 % for both together.
+func BenchmarkAtSizeMonitor(b *testing.B) {
+	file := func(name string) string { return filepath.Join(b.TempDir(), name) }
+	o := Options{
+		Config: file("host.json"), Key: file("host.key"), Token: file("token"), Events: file("events.log"),
+		Password: file("password"), Certificates: file("ssl"), RunDir: b.TempDir(), Log: func(string) {},
+	}
+	o.defaults()
+	events := journal.Open(o.Events, func(error) {})
+	defer events.Close()
+	d, err := newInstance(o, events, new(lasting))
+	if err != nil {
+		b.Fatal(err)
+	}
+	for i := range journal.Capacity {
+		d.report.Keep(api.Event{At: time.Now(), What: fmt.Sprint(i)})
+	}
+	var defs []volume.Definition
+	f := status.Facts{Now: time.Now(), Host: api.Host{Name: "a", Peer: "b", Session: "ok"}}
+	for i := range 64 {
+		name := fmt.Sprint("vm", i)
+		defs = append(defs, volume.Definition{Name: name, UUID: fmt.Sprintf("%036d", i)})
+		f.VMs = append(f.VMs, api.VM{
+			Name: name, Role: "primary", Live: true, Protected: true,
+			Counters: api.Counters{Added: api.AddedDelay{Samples: 1}},
+		})
+	}
+	d.fleet.Follow(defs, "no processes", 0)
+	s, m := status.Of(f), d.meter
+
+	var partner history.Store
+	var puller history.Puller
+	must := func(_ any, err error) {
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	now := time.Now()
+	ask := func(q history.Query) (r history.Reply, err error) {
+		records, n := m.store.Share(q, now, historyLimit)
+		text, err := json.Marshal(history.Reply{Records: string(records), VMs: n})
+		must(json.Marshal(string(text))) // the link's frame
+		must(nil, err)
+		return r, json.Unmarshal(text, &r)
+	}
+	const rounds = int(time.Hour / monitorEvery)
+	before := processorTime(b)
+	for i := range rounds {
+		d.alerter.observe(s)
+		m.observe(s)
+		// observe goes by the real clock, which hardly moves here.
+		now = now.Add(monitorEvery)
+		for _, id := range m.ids {
+			x := history.Sample{From: now.Add(-monitorEvery).Unix(), To: now.Unix(), Values: history.Values{float64(i)}}
+			m.store.Add(id, x)
+		}
+		must(nil, puller.Pull(&partner, m.ids, now, ask))
+		h, err := m.store.History(m.ids[0], api.SpanHour, now)
+		must(nil, err)
+		must(json.Marshal(h))
+		if i%3 == 0 {
+			r := httptest.NewRequest("GET", "/metrics", nil)
+			r.Header.Set("Accept-Encoding", "gzip")
+			m.ServeHTTP(httptest.NewRecorder(), r)
+		}
+		if i%(rounds/2) == 0 {
+			m.store.Unsaved(false)
+		}
+	}
+	b.ReportMetric(100*float64(processorTime(b)-before)/float64(time.Hour), "%-of-a-processor")
+	b.ReportMetric(0, "ns/op")
+}
+
+func processorTime(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
