@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -19,6 +20,14 @@ func table(out io.Writer, print func(w io.Writer)) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	print(w)
 	return w.Flush()
+}
+
+// cells prints a row of a table. A host's text can't break it.
+func cells(w io.Writer, texts ...string) {
+	for i, text := range texts {
+		texts[i] = api.OneLine(text)
+	}
+	fmt.Fprintln(w, strings.Join(texts, "\t"))
 }
 
 // row prints a name and a value, unless it is empty.
@@ -83,18 +92,22 @@ func showVMs(ctx context.Context, e env) error {
 	for _, v := range s.VMs {
 		both[v.Name] = v
 	}
-	more, hosts := "", func(api.VMStatus) string { return "" }
-	if !e.literal() { // released scripts take all that is behind ACCESSED BITS for an error
-		more, hosts = "\tRUNS ON\tCOPY ON", func(v api.VMStatus) string { return "\t" + api.OneLine(v.RunsOn) + "\t" + api.OneLine(v.CopyOn) }
-	}
 	return table(e.out, func(w io.Writer) {
-		fmt.Fprintln(w, "NAME\tROLE\tRUNS HERE\tPROTECTED\tEPOCH\tLAG\tOUTPUT\tACCESSED BITS\tERROR"+more)
+		header := "NAME\tSTATE\tPRIMARY\tSECONDARY\tADDRESS\tLAG\tOUTPUT\tACCESSED BITS\tERROR"
+		if e.literal() {
+			header = "NAME\tROLE\tRUNS HERE\tPROTECTED\tEPOCH\tLAG\tOUTPUT\tACCESSED BITS\tERROR"
+		}
+		fmt.Fprintln(w, header)
 		for _, v := range list {
 			now := both[v.Name]
+			if !e.literal() {
+				cells(w, v.Name, label(now), cmp.Or(now.RunsOn, "-"), cmp.Or(now.CopyOn, "-"), cmp.Or(now.Address, "-"),
+					fmt.Sprintf("%.1f ms", now.CopyLagMS), v.Output, firstWord(v.Accessed), v.Error)
+				continue
+			}
 			v.Protected = v.Protected || !v.Live && now.Is == api.IsProtected // this copy is the one that protects it
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%.1f ms\t%s\t%s\t%s%s\n",
-				api.OneLine(v.Name), api.OneLine(v.Role), yes(v.Live), protection(v), v.Epoch, v.LagMS,
-				api.OneLine(v.Output), api.OneLine(firstWord(v.Accessed)), api.OneLine(v.Error), hosts(now))
+			cells(w, v.Name, v.Role, yes(v.Live), protection(v), fmt.Sprint(v.Epoch),
+				fmt.Sprintf("%.1f ms", v.LagMS), v.Output, firstWord(v.Accessed), v.Error)
 		}
 	})
 }
@@ -160,17 +173,14 @@ func showVM(ctx context.Context, e env) error {
 	if e.json {
 		return e.print(v)
 	}
-	state := e.held(ctx, v.Name)
 	return table(e.out, func(w io.Writer) {
 		row(w, "name", "%s", v.Name)
-		row(w, "as seen by", "%s", host)
-		row(w, "role", "%s", v.Role)
-		row(w, "runs here", "%s", yes(v.Live))
-		row(w, "state", "%s", state)
-		row(w, "protected", "%s", protection(v))
-		row(w, "transfer", "%s", transfer(v))
-		row(w, "link", "%s", detour(v.Path))
-		row(w, "unprotected", "%s", map[bool]string{true: "by a user, until duet vm protect " + v.Name}[v.Unprotected])
+		if e.literal() {
+			showRole(w, v, host, e.held(ctx, v.Name))
+		} else {
+			s, _ := e.client.Status(ctx) // without it, the rest is still worth printing
+			showState(w, v, host, s)
+		}
 		row(w, "epoch", "%d", v.Epoch)
 		row(w, "output", "%s", v.Output)
 		showMachine(w, v)
@@ -224,6 +234,37 @@ func showVM(ctx context.Context, e env) error {
 				stamp(f.At), f.Cause, f.DetectionMS, f.ClaimMS, f.LiveMS, f.Reissued)
 		}
 	})
+}
+
+// showState prints the first rows of a VM for people.
+func showState(w io.Writer, v api.VM, host string, s api.Status) {
+	var now api.VMStatus
+	if i := slices.IndexFunc(s.VMs, func(o api.VMStatus) bool { return o.Name == v.Name }); i >= 0 {
+		now = s.VMs[i]
+		row(w, "state", "%s", label(now))
+		row(w, "details", "it %s", api.Sentence(now.Line, now.Since, time.Now()))
+	}
+	row(w, "fix", "%s", now.Fix)
+	row(w, "primary", "%s", now.RunsOn)
+	row(w, "secondary", "%s", now.CopyOn)
+	row(w, "as seen by", "%s", host)
+	if v.Here() != api.HereNothing || now.Name == "" { // else the role is that of an idle process
+		row(w, "role there", "%s", v.Role)
+	}
+	row(w, "state transfer", "%s", transfer(v))
+	row(w, "link", "%s", detour(v.Path))
+}
+
+// showRole prints them as the first releases did.
+func showRole(w io.Writer, v api.VM, host, state string) {
+	row(w, "as seen by", "%s", host)
+	row(w, "role", "%s", v.Role)
+	row(w, "runs here", "%s", yes(v.Live))
+	row(w, "state", "%s", state)
+	row(w, "protected", "%s", protection(v))
+	row(w, "transfer", "%s", transfer(v))
+	row(w, "link", "%s", detour(v.Path))
+	row(w, "unprotected", "%s", map[bool]string{true: "by a user, until duet vm protect " + v.Name}[v.Unprotected])
 }
 
 // transfer says how far a state transfer from this host is; "" if there is none.

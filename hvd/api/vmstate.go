@@ -64,12 +64,12 @@ const (
 	IsHindered   Condition = "hindered"   // it runs, and its disk or a device doesn't serve it
 	IsMute       Condition = "mute"       // its process doesn't answer
 	IsDeaf       Condition = "deaf"       // it hasn't obeyed its power button
-	IsAlone      Condition = "alone"      // it runs without a copy
-	IsTaken      Condition = "taken over" // the other host is about to go on with it
+	IsAlone      Condition = "alone"      // it runs without a secondary
+	IsTaken      Condition = "taken over" // a failover is under way
 	IsStopping   Condition = "stopping"
 	IsStarting   Condition = "starting"
-	IsCopying    Condition = "copying"     // it runs, and is about to be protected
-	IsChosen     Condition = "unprotected" // it runs without a copy, as a user wants it
+	IsCopying    Condition = "copying"     // it runs, and its state transfer is queued or under way
+	IsChosen     Condition = "unprotected" // it runs without a secondary, as a user wants it
 	IsUnfinished Condition = "unfinished"  // it is off, and a disk has only a part of an image
 	IsPreparing  Condition = "preparing"   // it is off, and its disks are being changed
 	IsProtected  Condition = "protected"

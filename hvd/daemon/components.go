@@ -20,6 +20,8 @@ const (
 	// componentsLimit bounds that call, and componentsLast is for how long its answer counts.
 	componentsLimit = 5 * time.Second
 	componentsLast  = 20 * time.Second
+	// leastPause is the shortest poll of the probes, whatever Options.Poll is.
+	leastPause = 200 * time.Millisecond
 	// spacePolls is after how many polls the volume's free space is read again.
 	spacePolls = 10
 	// volumeProbeLimit bounds a probe of the volume.
@@ -59,7 +61,7 @@ func (c *components) run(ctx context.Context) {
 	// A probe returns the number of polls until its next run.
 	for _, probe := range []func(context.Context) int{c.check, c.probePortals, c.probeSpace, c.askPartner} {
 		all.Go(func() {
-			for supervise.Sleep(ctx, time.Duration(probe(ctx))*c.d.opt.Poll) {
+			for supervise.Sleep(ctx, time.Duration(probe(ctx))*max(c.d.opt.Poll, leastPause)) {
 			}
 		})
 	}

@@ -184,7 +184,7 @@ func TestRecordReachesPartner(t *testing.T) {
 	}
 	b.script(t, "web", api.VM{Role: "standby", Owner: api.OwnerNobody, Error: "it failed at boot 5 times in a row", ErrorReason: api.ReasonBootLoop})
 	b.briefed(t, "db", upkeep.Brief{Rules: rules, Record: &record})
-	a.says(t, ca, "web", api.IsBootLoop, "stays off: it failed at boot 5 times in a row; mend its system or its settings, then try again: duet vm start web")
+	a.says(t, ca, "web", api.IsBootLoop, "stays off: it failed at boot 5 times in a row; fix its system or its settings, then try again: duet vm start web")
 	a.script(t, "web", runsAs(api.VMState{Hung: &api.Hang{Since: time.Now(), RestartSeconds: 30}}))
 	b.says(t, cb, "web", api.IsHung, "hangs: it is restarted within 1 minute, as it has shown no sign of life")
 }

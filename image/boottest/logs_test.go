@@ -111,7 +111,7 @@ func testLogs(t *testing.T, l *lab.Lab, h *lab.Host, clock timeServer) {
 	if err := h.Panic(ctx); err != nil {
 		t.Fatal(err)
 	}
-	waitConsole(t, h, `^ +missing +kernel: it died at 20\d\d-\d\d-\d\d .* UTC: sysrq triggered crash; duet logs --panics shows what it said`)
+	waitConsole(t, h, `^ +warning +kernel: it died at 20\d\d-\d\d-\d\d .* UTC: sysrq triggered crash; duet logs --panics shows what it said`)
 	list, err := c.Panics(ctx)
 	if err != nil || len(list) != 1 || !strings.Contains(list[0].Text, "Kernel panic - not syncing: sysrq triggered crash") {
 		t.Errorf("panics: %+v, %v", list, err)

@@ -33,7 +33,7 @@ func readScreen(t *testing.T, h *lab.Host) (s screen) {
 		`^ +pairing code +([0-9]{4}-[0-9]{4}), until `: &s.code,
 		// The host's own, or the lab's. The line may be there in part: so its length counts.
 		`^ +password +([a-z2-7]{16}|[A-Z2-7]{26})$`:                &s.password,
-		`^ +page +https://` + regexp.QuoteMeta(h.IP()) + `:(7443)`: new(string),
+		`^ +web UI +https://` + regexp.QuoteMeta(h.IP()) + `:(7443)`: new(string),
 	} {
 		re := regexp.MustCompile(what)
 		line, err := log.Wait(ctx, re, 0)
@@ -179,7 +179,7 @@ func checkPair(t *testing.T, ctx context.Context, c *api.Client, partner string)
 		found[f.What] = f
 	}
 	for what, want := range map[string]string{
-		"partner": partner + ", in session", "NIC eth0": "management network, 192.168.127.", "NIC eth1": "direct link, MTU 9000",
+		"partner": partner + ", connected", "NIC eth0": "management network, 192.168.127.", "NIC eth1": "direct link, MTU 9000",
 		"CPU": "with SVM and nested page tables", "KVM": "can be used", "/perm": "free", "locator": "trap: no pmu",
 	} {
 		if f := found[what]; f.Grade != api.Fine || !strings.Contains(f.Line, want) {

@@ -36,7 +36,7 @@ func TestFullPerm(t *testing.T) {
 	}
 	ctx, cancel := progress.Context(t.Context(), l.Watch)
 	defer cancel()
-	for _, re := range []string{`Duet host `, `^ +token +[0-9a-z]{26}`, `^ +broken +/perm: 0 MiB of `} {
+	for _, re := range []string{`Duet host `, `^ +token +[0-9a-z]{26}`, `^ +failed +/perm: 0 MiB of `} {
 		if _, err := h.Machine().Wait(ctx, regexp.MustCompile(re), from); err != nil {
 			t.Fatal(err)
 		}
@@ -83,7 +83,7 @@ func TestDamagedPerm(t *testing.T) {
 	}
 	waitConsole(t, h, `duet: /perm can't be used: .* The host goes on with a copy of its files in memory`)
 	waitConsole(t, h, `^Duet host old, version `)
-	waitConsole(t, h, `^ +missing +/perm: in memory: `)
+	waitConsole(t, h, `^ +warning +/perm: in memory: `)
 	waitPage(t, h) // with the password that is on the disk
 }
 

@@ -1,5 +1,5 @@
-// Package checkup says in plain words what a host has and what it lacks: the table of duet host check, and the text on
-// its screen.
+// Package checkup judges a host's hardware and set-up: for the table of duet host check, the text
+// on its screen, and the components of the status.
 //
 // # Place
 //
@@ -29,7 +29,7 @@ type Facts struct {
 	Fingerprint, Certificate string
 	// CertificateEnds is when the one for browsers does that somebody gave the host; zero for the host's own, which never does.
 	CertificateEnds time.Time
-	// Password is what people log in with at the host's page; empty if there is none.
+	// Password is what people log in with at the web UI; empty if there is none.
 	Password string
 	// Token is empty when the user chose it.
 	Token string
@@ -137,7 +137,7 @@ func Findings(f Facts) []api.Finding {
 		add("host.json", api.Missing, "%s", line)
 	}
 	if f.Volume == "ok" {
-		add("volume", api.Fine, "reached, and Duet's")
+		add("volume", api.Fine, "online, formatted for Duet")
 	} else {
 		add("volume", api.Missing, "%s", strings.TrimPrefix(f.Volume, "no volume: "))
 	}
@@ -149,7 +149,7 @@ func Findings(f Facts) []api.Finding {
 	case !f.Synced:
 		add("clock", api.Fine, "%s, from the hardware; no time server corrects it", at)
 	default:
-		add("clock", api.Fine, "%s, kept by a time server", at)
+		add("clock", api.Fine, "%s, synchronized with a time server", at)
 	}
 	if c := f.certificate(); c.state != api.StateOK { // the host works even after its end
 		add("certificate", api.Missing, "%s", c.line())
@@ -211,16 +211,16 @@ func (f Facts) network(add adder) {
 	carried := slices.ContainsFunc(f.NICs, func(n NIC) bool { return n.Use == "management" && n.Carrier })
 	for _, n := range f.NICs {
 		what := "NIC " + n.Name
-		line := n.MAC + map[bool]string{true: ", cable in", false: ", no cable"}[n.Carrier]
+		line := n.MAC + map[bool]string{true: ", link up", false: ", no link"}[n.Carrier]
 		grade := api.Fine
 		switch n.Use {
 		case "management":
 			managed = true
 			switch {
 			case !n.Carrier && carried:
-				grade, line = api.Missing, line+"; the other one of its bond carries the management network"
+				grade, line = api.Missing, line+"; another NIC of its bond carries the management network"
 			case !n.Carrier:
-				grade, line = api.Broken, line+"; it is the one for the management network"
+				grade, line = api.Broken, line+"; it is the NIC for the management network"
 			case len(f.Addresses) == 0:
 				grade, line = api.Broken, line+", management network, without an address: there is no DHCP server, or add \"static\" to host.json"
 			default:
@@ -234,7 +234,7 @@ func (f Facts) network(add adder) {
 		case "storage":
 			switch {
 			case !n.Carrier:
-				grade, line = api.Missing, line+"; it is one for storage: the volume is reached by another way, or not at all"
+				grade, line = api.Missing, line+"; it is a storage NIC: the volume is reached by another path, or not at all"
 			case len(n.Addresses) == 0:
 				grade, line = api.Missing, line+", storage, without an address: there is no DHCP server, or add \"address\" to \"storage\" in host.json"
 			default:
@@ -244,12 +244,12 @@ func (f Facts) network(add adder) {
 			line += ", not used"
 		}
 		if len(n.Heard) > 0 {
-			line += "; heard there: " + strings.Join(n.Heard, ", ")
+			line += "; hosts seen on it: " + strings.Join(n.Heard, ", ")
 		}
 		add(what, grade, "%s", line)
 	}
 	for _, name := range f.Absent {
-		add("NIC "+name, api.Missing, "not there, and host.json has it for storage: plug it in, or correct \"storage\"")
+		add("NIC "+name, api.Missing, "not found, but host.json names it for storage: plug it in, or correct \"storage\"")
 	}
 	storage := slices.ContainsFunc(f.NICs, func(n NIC) bool { return n.Use == "storage" })
 	switch {
@@ -275,17 +275,17 @@ func (f Facts) partner(add adder) {
 	case f.Peer == "":
 		add("partner", api.Missing, "none; %s", cmp.Or(f.CodeWhy, "pair this host with another: duet host pair"))
 	case f.Session == "ok" && f.Detour:
-		add("partner", api.Missing, "%s, in session over the management network, as the direct link doesn't work: see whether the cable is in at both ends", f.Peer)
+		add("partner", api.Missing, "%s, connected over the management network, as the direct link is down: check the cable at both ends", f.Peer)
 	case f.Session == "ok":
-		add("partner", api.Fine, "%s, in session", f.Peer)
+		add("partner", api.Fine, "%s, connected", f.Peer)
 	default:
-		add("partner", api.Missing, "%s: %s", f.Peer, cmp.Or(f.Session, "no session yet"))
+		add("partner", api.Missing, "%s: %s", f.Peer, cmp.Or(f.Session, "not connected yet"))
 	}
 }
 
 // offer says how the host is paired by its code.
 func (f Facts) offer() string {
-	return fmt.Sprintf("pairing code %s until %s UTC: say duet host pair %s to the other host", f.Code, f.CodeUntil.UTC().Format("15:04"), f.Code)
+	return fmt.Sprintf("pairing code %s until %s UTC: run duet host pair %s for the other host", f.Code, f.CodeUntil.UTC().Format("15:04"), f.Code)
 }
 
 // Screen is the text on the host's consoles: how to reach it, how to pair it, and what is missing. A browser shows the
@@ -298,16 +298,16 @@ func Screen(f Facts) string {
 	fmt.Fprintf(&b, "\nDuet host %s, version %s\n", api.OneLine(f.Name), api.OneLine(f.Version))
 	switch {
 	case f.Local:
-		row("page", "on this host only, as it has no token")
+		row("web UI", "on this host only, as it has no token")
 	case len(f.Addresses) == 0:
-		row("page", "no address yet")
+		row("web UI", "no address yet")
 	}
 	if !f.Local {
 		for _, a := range f.Addresses {
 			if strings.Contains(a, ":") {
 				a = "[" + a + "]"
 			}
-			row("page", "https://%s:%d", a, f.Port)
+			row("web UI", "https://%s:%d", a, f.Port)
 		}
 		row("certificate", "%s", f.Certificate)
 		if f.Password != "" && f.Peer == "" {
@@ -324,11 +324,11 @@ func Screen(f Facts) string {
 	case f.CodeWhy != "":
 		row("pairing code", "%s", f.CodeWhy)
 	case f.Peer != "":
-		row("partner", "%s, %s", f.Peer, map[bool]string{true: "in session", false: "no session"}[f.Session == "ok"])
+		row("partner", "%s, %s", f.Peer, map[bool]string{true: "connected", false: "not connected"}[f.Session == "ok"])
 	}
 	for _, x := range Findings(f) {
 		if x.Grade != api.Fine && x.What != "partner" {
-			row(string(x.Grade), "%s: %s", x.What, x.Line)
+			row(map[api.Grade]string{api.Broken: api.StateFailed, api.Missing: api.StateWarning}[x.Grade], "%s: %s", x.What, x.Line)
 		}
 	}
 	return b.String()

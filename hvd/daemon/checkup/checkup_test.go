@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
 
 // good is a host that lacks nothing.
@@ -43,6 +45,14 @@ func TestTexts(t *testing.T) {
 		switch d.Cmd {
 		case "screen":
 			return Screen(f)
+		case "components":
+			var b strings.Builder
+			for _, c := range Components(f) {
+				if c.State != api.StateOK || d.HasArg("all") {
+					fmt.Fprintln(&b, strings.TrimSpace(fmt.Sprintf("%s/%s %s %s: %s. %s", c.Kind, c.Name, c.State, c.Reason, c.Text, c.Fix)))
+				}
+			}
+			return b.String()
 		case "check":
 			var b bytes.Buffer
 			w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)

@@ -70,8 +70,8 @@ func (n NIC) storageFault() string {
 	return ""
 }
 
-// uplink finds the faults of the management network that leave a host fit. Package status adds
-// those that don't.
+// uplink judges the NICs of the management network. Package status overrides that for a host that
+// is unfit.
 func (f Facts) uplink() result {
 	var up, down []string
 	for _, n := range f.NICs {
@@ -83,11 +83,14 @@ func (f Facts) uplink() result {
 			down = append(down, n.Name)
 		}
 	}
+	const fixLink = "Check the cable and the switch port"
 	switch {
+	case len(up) == 0 && len(down) > 0:
+		return result{api.StateFailed, api.ReasonNoCarrier, "no link on " + strings.Join(down, ", "), fixLink}
 	case len(up) > 0 && len(f.Addresses) == 0:
 		return result{api.StateFailed, api.ReasonNoAddress, "no address", "Check the DHCP server, or set a static address at the host's console"}
 	case len(up) > 0 && len(down) > 0:
-		return result{api.StateWarning, api.ReasonBondDegraded, "its bond has no link on " + strings.Join(down, ", "), "Check the cable and the switch port"}
+		return result{api.StateWarning, api.ReasonBondDegraded, "its bond has no link on " + strings.Join(down, ", "), fixLink}
 	}
 	return ok("link up")
 }
@@ -103,7 +106,7 @@ func (f Facts) perm() result {
 		}
 		return r
 	case f.PermInMemory:
-		return result{api.StateWarning, api.ReasonHostInMemory, "in memory, so the host loses its identity and its partner when it is switched off", reinstall}
+		return result{api.StateWarning, api.ReasonHostInMemory, "in memory: the host loses its identity and its partner when it is switched off", reinstall}
 	case f.PermFree < fullPerm:
 		return result{api.StateFailed, api.ReasonPermFull, free + ", too little for events and updates", fixFullPerm}
 	}

@@ -112,7 +112,7 @@ func InMemory(dir string) bool {
 // Damaged is what is wrong with the file system at /perm; empty if nothing is.
 func Damaged(fs unix.Statfs_t) string {
 	if fs.Flags&unix.ST_RDONLY != 0 {
-		return "damaged, and therefore written to no more: what changes is forgotten at the next boot; duet host install DISK puts this host on another disk"
+		return "damaged, and now read-only: changes are lost at the next boot"
 	}
 	return ""
 }

@@ -13,7 +13,7 @@ var fixes = map[condition]string{
 	unbootable: "Import a bootable image or correct its boot settings, then: duet vm start {vm}",
 	looping:    "Fix its system or its settings, then: duet vm start {vm}",
 	unseen:     "Switch the other host on. If it has to stay off, make sure that it is, then: duet vm force-start {vm}",
-	hindered:   "Check the storage and the network to it: duet volume check",
+	hindered:   "Find the cause in the events: duet events {vm}",
 	hung:       "Look at its console: duet vm console {vm}",
 	mute:       "If this lasts for more than a minute, find the cause with duet logs",
 	waiting:    "Wait, or start it now: duet vm start {vm}",

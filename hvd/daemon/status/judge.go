@@ -149,7 +149,7 @@ func (v view) byRole() verdict {
 		return verdict{is: taken, why: fmt.Sprintf("host %s takes over from host %s", here, there), on: here}
 	}
 	if c.Live && (c.ErrorReason == pair.ReasonVolumeLost || c.ErrorReason == pair.ReasonLeaseEnded) { // which matters more than whether the other host can reach it
-		return verdict{is: hindered, why: c.Error, on: here}
+		return verdict{is: hindered, why: c.Error, on: here, fix: fixPath(here)}
 	}
 	if fault, ok := storageFaults[c.ErrorReason]; ok && c.Live {
 		d := verdict{is: hindered, why: c.Error, on: here, fix: fault.fix}

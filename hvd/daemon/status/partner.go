@@ -33,7 +33,7 @@ func Accept(peer string, report []api.Component) (list []api.Component) {
 func (f Facts) partners(own []api.Component) []api.Component {
 	peer, answers := f.Host.Peer, f.Host.Session == "ok"
 	list := []api.Component{named(api.ComponentHost, peer, "", f.partnerHost())}
-	unknown := judged(api.StateUnknown, "", fmt.Sprintf("Host %s hasn't reported this, as older releases don't", peer), "")
+	unknown := judged(api.StateUnknown, "", fmt.Sprintf("Host %s hasn't reported this yet, or runs an older release", peer), "")
 	if !answers {
 		unknown.Text = fmt.Sprintf("Unknown while host %s doesn't answer", peer)
 	}

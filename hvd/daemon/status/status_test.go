@@ -18,12 +18,28 @@ func good() Facts {
 		Now:     time.Date(2026, 3, 4, 15, 6, 7, 0, time.UTC),
 		Host:    api.Host{Name: "a", KVM: "ok", Volume: "ok", Peer: "b", Session: "ok"},
 		Partner: &api.Partner{Name: "b"},
+		Probes: Probes{
+			Checked: []api.Component{{Kind: api.ComponentNetwork, Host: "a", State: api.StateOK, Text: "Network of host a: link up"}},
+			Portals: []Portal{{Address: "192.0.2.1:3260"}}, VolumeBytes: 100 << 30, FreeBytes: 5 << 30,
+		},
+		Current: true,
+		Reported: []api.Component{
+			{Kind: api.ComponentHost, Host: "b", State: api.StateOK, Text: "Host b is up"},
+			{Kind: api.ComponentPath, Host: "b", Name: "192.0.2.1:3260", State: api.StateOK, Text: "Path from host b to 192.0.2.1:3260: logged in"},
+		},
 	}
 }
 
-// TestSentences compares what is said with testdata/sentences: each case has the good pair, changed by a JSON object.
+// TestSentences compares what is said with the files in testdata: each case has the good pair,
+// changed by a JSON object.
 func TestSentences(t *testing.T) {
-	datadriven.RunTest(t, "testdata/sentences", func(t *testing.T, d *datadriven.TestData) string {
+	for _, file := range []string{"testdata/sentences", "testdata/components"} {
+		sentences(t, file)
+	}
+}
+
+func sentences(t *testing.T, file string) {
+	datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
 		f := good()
 		dec := json.NewDecoder(strings.NewReader(d.Input))
 		dec.DisallowUnknownFields()
@@ -33,6 +49,15 @@ func TestSentences(t *testing.T) {
 		f.Lags = f.Lags.After(f)
 		s := Of(f)
 		var b strings.Builder
+		if d.Cmd == "components" {
+			fmt.Fprintf(&b, "%s, %s\n", s.Grade, s.State)
+			for _, c := range s.Components {
+				if c.State != api.StateOK || d.HasArg("all") {
+					fmt.Fprintln(&b, strings.Join(strings.Fields(fmt.Sprintf("%s/%s/%s %s %s: %s. %s", c.Kind, c.Host, c.Name, c.State, c.Reason, c.Text, c.Fix)), " "))
+				}
+			}
+			return b.String()
+		}
 		fmt.Fprintf(&b, "%s: %s\n", s.Grade, s.Text(f.Now))
 		for _, v := range s.VMs {
 			fmt.Fprintf(&b, "  %s %s, %s (%s): %s [%s>%s] %s\n", v.Name, v.Grade, v.State, v.Label, api.Sentence(v.Line, v.Since, f.Now), v.RunsOn, v.CopyOn, strings.Join(v.Can, " "))
