@@ -6,72 +6,126 @@ import (
 	"go/parser"
 	"go/token"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 )
 
-// reasonPage is the manual's page about reason codes, made of the constants and their comments.
-func reasonPage(t *testing.T) string {
+const generated = "<!-- generated: go test ./appliance/duet -run Reasons -update -->\n"
+
+// eventsPage is the manual's page about events, made from the hosts' sentences. It has each
+// event's code once, under the highest importance that it can have, and adds it to listed.
+func eventsPage(listed map[string]bool) string {
+	names := strings.NewReplacer("{vm}", "db", "{here}", "host a", "{there}", "host b", "{peer}", "b", "|", `\|`)
+	optional, value := regexp.MustCompile(`\[.*\]`), regexp.MustCompile(`\{(\w+)\}`)
+	words := func(s string) string {
+		s = value.ReplaceAllString(names.Replace(optional.ReplaceAllString(s, "")), "*$1*")
+		if rest, ok := strings.CutPrefix(s, "host"); ok {
+			return "Host" + rest
+		}
+		return s
+	}
+	var problems, changes, details []string
+	all := eventtext.All()
+	slices.Reverse(all) // a code's general sentence is its last
+	for _, importance := range []string{api.ImportantOutage, api.ImportantRisk, api.ImportantChange, api.ImportantDetail} {
+		for _, s := range all {
+			if s.Importance != importance || listed[string(s.Reason)] {
+				continue
+			}
+			listed[string(s.Reason)] = true
+			code := "`" + string(s.Reason) + "`"
+			if s.Cause != "" {
+				code += "†"
+			}
+			switch item := fmt.Sprintf("- %s %s\n", code, words(s.Text)); importance {
+			case api.ImportantChange:
+				changes = append(changes, item)
+			case api.ImportantDetail:
+				details = append(details, item)
+			default:
+				problems = append(problems, fmt.Sprintf("| %s | %s | %s |\n", code, words(s.Text), words(s.Cure)))
+			}
+		}
+	}
+	slices.Sort(problems)
+	slices.Sort(changes)
+	slices.Sort(details)
+	return strings.ReplaceAll(`# Events
+
+The web UI and ~duet events~ list events. In ~duet events --json~ each has a code in ~reason~, its [cause](reasons.md) in ~cause_reason~, and named
+~values~ (strings; events of older releases have none). ~text~, ~meaning~ and ~cure~ are made from these for people, and may be reworded.
+
+    duet events --json | jq -r 'select(.reason == "disk-waits") | .values.disk'
+
+Below, db is the VM, a the reporting host and b its partner. *Italics* are values, and *why* is the cause. †: the code's worst case; other causes read differently.
+
+`, "~", "`") + generated + "\n## Outages and risks\n\n| code | message | what to do |\n| --- | --- | --- |\n" + strings.Join(problems, "") +
+		"\n## Changes\n\n" + strings.Join(changes, "") +
+		"\n## Details\n\nIntermediate steps, which `duet events --details` shows. They need no action. Requests are in the audit log; only older releases wrote them as events.\n\n" + strings.Join(details, "")
+}
+
+// reasonsPage is the manual's page about the other codes, made from the constants and their comments.
+func reasonsPage(t *testing.T, events map[string]bool) string {
 	var b strings.Builder
-	b.WriteString(`# Reason codes
+	b.WriteString(strings.ReplaceAll(`# Reason codes
 
-Programs read these codes, and people the texts beside them. A code keeps its meaning in later releases, while texts may change. Later releases may add codes.
+Scripts should decide by codes, not by texts. A code keeps its meaning; later releases may add codes. They are in an event's ~cause_reason~, a VM's ~error_reason~,
+a host's ~trouble_reason~ and ~session_reason~, and the ~reason~ of an error, a component or an import's finding. [Events' codes](events.md) appear there too.
 
-| where | fields |
-| --- | --- |
-| an event of ` + "`GET /v1/events`" + ` | ` + "`reason`" + ` says what happened, ` + "`cause_reason`" + ` why. It is missing where only ` + "`cause`" + ` tells why |
-| an error | ` + "`reason`" + ` says why the request isn't carried out; [an example](api.md#why-wasnt-a-vm-switched-over) |
-| a VM | ` + "`error_reason`" + ` says why it doesn't run, or isn't protected. It is missing where only ` + "`error`" + ` tells |
-| a host | ` + "`trouble_reason`" + ` says what keeps it from protecting VMs, ` + "`session_reason`" + ` that its partner is silent |
-| the answer to an import | ` + "`reason`" + ` of each of its ` + "`findings`" + ` says what the image's system lacks in the VM |
-
-This prints why VMs lost their protection:
-
-    duet events --json | jq -r 'select(.reason == "protection-lost") | "\(.vm): \(.cause_reason)"'
-
-<!-- made from the source: go test ./appliance/duet -run Reasons -update -->
-`)
+`, "~", "`") + generated)
 	seen := map[string]bool{}
-	for _, name := range []string{"ftlink/pair/reason.go", "hvd/api/reason.go", "hvd/boot/moving/reason.go"} {
+	for _, name := range []string{"ftlink/pair/reason.go", "hvd/api/reason.go", "hvd/api/component.go", "hvd/boot/moving/reason.go"} {
 		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, d := range f.Decls {
 			group, ok := d.(*ast.GenDecl)
-			if !ok || group.Tok != token.CONST {
+			if !ok || group.Tok != token.CONST || fmt.Sprint(group.Specs[0].(*ast.ValueSpec).Type) != "Reason" {
 				continue
 			}
-			title, about, _ := strings.Cut(strings.Join(strings.Fields(group.Doc.Text()), " "), ". ")
-			fmt.Fprintf(&b, "\n## %s\n\n", strings.TrimSuffix(title, "."))
-			if about != "" {
-				b.WriteString(about + "\n\n")
-			}
-			b.WriteString("| code | meaning |\n| --- | --- |\n")
+			title, _, _ := strings.Cut(strings.Join(strings.Fields(group.Doc.Text()), " "), ".")
+			rows := ""
 			for _, s := range group.Specs {
 				v := s.(*ast.ValueSpec)
 				code, err := strconv.Unquote(v.Values[0].(*ast.BasicLit).Value)
 				meaning := strings.TrimSpace(v.Comment.Text())
-				if err != nil || meaning == "" || seen[code] {
+				switch {
+				case err != nil || meaning == "" || seen[code]:
 					t.Errorf("%s: %s has no meaning, or its code %q is there twice", name, v.Names[0], code)
+				case events[code]:
+				case strings.Contains(title, "events"):
+					t.Errorf("%s: hvd/api/eventtext has no sentence for the event %s", name, code)
+				default:
+					rows += fmt.Sprintf("- `%s` %s\n", code, meaning)
 				}
 				seen[code] = true
-				fmt.Fprintf(&b, "| `%s` | %s |\n", code, meaning)
+			}
+			if rows != "" {
+				fmt.Fprintf(&b, "\n## %s\n\n%s", title, rows)
 			}
 		}
 	}
 	return b.String()
 }
 
-// TestManualHasReasons compares the page about reason codes with the source.
+// TestManualHasReasons compares the pages about events and reason codes with the source.
 func TestManualHasReasons(t *testing.T) {
-	want := reasonPage(t)
-	if *writePages {
-		write(t, "reasons.md", want)
-	}
-	if page(t, "reasons.md") != want {
-		t.Error("reasons.md isn't what the source has; run go test ./appliance/duet -run Reasons -update")
+	listed := map[string]bool{}
+	events := eventsPage(listed)
+	for name, want := range map[string]string{"events.md": events, "reasons.md": reasonsPage(t, listed)} {
+		if *writePages {
+			write(t, name, want)
+		}
+		if page(t, name) != want {
+			t.Errorf("%s isn't what the source has; run go test ./appliance/duet -run Reasons -update", name)
+		}
 	}
 }
 

@@ -86,55 +86,55 @@ const (
 const (
 	ReasonVolumeSilent Reason = "volume-silent" // the volume doesn't answer
 
-	ReasonUserAsks   Reason = "user-asks"   // a user asked for it
+	ReasonUserAsks   Reason = "user-asks"   // a user asked
 	ReasonUserForces Reason = "user-forces" // a user forced the start
-	ReasonUserStops  Reason = "user-stops"  // a user stops the VM
+	ReasonUserStops  Reason = "user-stops"  // a user stopped the VM
 
-	ReasonRanAlone        Reason = "ran-alone"        // the VM was down: this host had run it without protection
-	ReasonOwnerDead       Reason = "owner-dead"       // the VM was down: the other host had run it without protection, and is dead
-	ReasonStateLost       Reason = "state-lost"       // the VM was down: both hosts had lost its memory
-	ReasonGuestReset      Reason = "guest-reset"      // the guest asked for a restart
-	ReasonGuestShutdown   Reason = "guest-shutdown"   // the guest switched itself off
-	ReasonGuestUnbootable Reason = "guest-unbootable" // the guest can't be booted from its disk
+	ReasonRanAlone        Reason = "ran-alone"        // it ran unprotected here
+	ReasonOwnerDead       Reason = "owner-dead"       // its only host failed
+	ReasonStateLost       Reason = "state-lost"       // both hosts lost its memory
+	ReasonGuestReset      Reason = "guest-reset"      // the guest rebooted
+	ReasonGuestShutdown   Reason = "guest-shutdown"   // the guest shut down
+	ReasonGuestUnbootable Reason = "guest-unbootable" // its disk can't be booted
 
 	ReasonHostDrained         Reason = "host-drained"         // this host is drained
 	ReasonShuttingDown        Reason = "shutting-down"        // this host is shutting down
-	ReasonPeerDrained         Reason = "peer-drained"         // the other host is drained
-	ReasonSecondaryRestarted  Reason = "secondary-restarted"  // the copy on the other host was restarted
-	ReasonSecondarySilent     Reason = "secondary-silent"     // the other host, which has the copy, doesn't answer
-	ReasonSecondarySlow       Reason = "secondary-slow"       // the other host is too slow to keep up
-	ReasonSecondaryGone       Reason = "secondary-gone"       // the other host has given its copy up
-	ReasonTransferFailed      Reason = "transfer-failed"      // the VM's memory couldn't be sent
-	ReasonGuestTooBusy        Reason = "guest-too-busy"       // the guest writes to its memory faster than it can be sent
-	ReasonStreamDown          Reason = "stream-down"          // the connection between the hosts broke off
-	ReasonDirectLinkSilent    Reason = "direct-link-silent"   // nothing comes over the cable
-	ReasonManagementSilent    Reason = "management-silent"    // nothing comes over the management network, which has the cable's place
-	ReasonSwitchoverUnnoticed Reason = "switchover-unnoticed" // the other host didn't learn that it has the copy now
+	ReasonPeerDrained         Reason = "peer-drained"         // the partner is drained
+	ReasonSecondaryRestarted  Reason = "secondary-restarted"  // the secondary restarted
+	ReasonSecondarySilent     Reason = "secondary-silent"     // no heartbeat from the secondary
+	ReasonSecondarySlow       Reason = "secondary-slow"       // the secondary lags
+	ReasonSecondaryGone       Reason = "secondary-gone"       // the partner dropped the secondary
+	ReasonTransferFailed      Reason = "transfer-failed"      // the state transfer failed
+	ReasonGuestTooBusy        Reason = "guest-too-busy"       // memory changes too fast to send
+	ReasonStreamDown          Reason = "stream-down"          // the replication stream broke
+	ReasonDirectLinkSilent    Reason = "direct-link-silent"   // no heartbeat on the direct link
+	ReasonManagementSilent    Reason = "management-silent"    // none on the management network
+	ReasonSwitchoverUnnoticed Reason = "switchover-unnoticed" // the old primary missed the switchover
 
-	ReasonPrimaryRestarted  Reason = "primary-restarted"  // the other host, which ran the VM, started it anew
-	ReasonPrimarySilent     Reason = "primary-silent"     // the other host, which runs the VM, doesn't answer
-	ReasonPrimaryHalted     Reason = "primary-halted"     // the other host has stopped running the VM
-	ReasonPrimaryNoVolume   Reason = "primary-no-volume"  // the other host can't reach the volume
-	ReasonPrimaryAlone      Reason = "primary-alone"      // the other host goes on without the copy here
-	ReasonSeedingAnew       Reason = "seeding-anew"       // the other host makes a new copy
-	ReasonSwitchoverUntaken Reason = "switchover-untaken" // the other host was given the VM, and doesn't take it
-	ReasonLogExecuted       Reason = "log-executed"       // the copy has executed all that it received
+	ReasonPrimaryRestarted  Reason = "primary-restarted"  // the primary restarted
+	ReasonPrimarySilent     Reason = "primary-silent"     // no heartbeat from the primary
+	ReasonPrimaryHalted     Reason = "primary-halted"     // the primary halted
+	ReasonPrimaryNoVolume   Reason = "primary-no-volume"  // the primary lost the volume
+	ReasonPrimaryAlone      Reason = "primary-alone"      // the primary dropped the secondary
+	ReasonSeedingAnew       Reason = "seeding-anew"       // a new state transfer began
+	ReasonSwitchoverUntaken Reason = "switchover-untaken" // the new primary didn't take over
+	ReasonLogExecuted       Reason = "log-executed"       // all received log is replayed
 
-	ReasonCopyInUse          Reason = "copy-in-use"          // the copy here has a role already
-	ReasonHeldByPeer         Reason = "held-by-peer"         // the volume gives the VM to the other host
-	ReasonStartsByItself     Reason = "starts-by-itself"     // the host that the volume names starts the VM by itself
-	ReasonPeerAlive          Reason = "peer-alive"           // the other host is up, and has the VM
-	ReasonRunsElsewhere      Reason = "runs-elsewhere"       // the VM doesn't run on this host
-	ReasonSwitchoverUnderWay Reason = "switchover-under-way" // the VM is moving to the other host
-	ReasonNotProtectedYet    Reason = "not-protected-yet"    // the copy on the other host isn't finished
-	ReasonNoCopy             Reason = "no-copy"              // no other host has a copy
-	ReasonCopyInDoubt        Reason = "copy-in-doubt"        // the copy on the other host may be gone
-	ReasonGuestBusy          Reason = "guest-busy"           // the guest's disks or its network were too busy
-	ReasonLogUnfinished      Reason = "log-unfinished"       // the other host did not execute the rest of the log in time
-	ReasonPeerNotReady       Reason = "peer-not-ready"       // the other host couldn't write to the volume in time
-	ReasonWriteRefused       Reason = "write-refused"        // the volume refused a write of this host
-	ReasonCounterUnwritten   Reason = "counter-unwritten"    // this host couldn't write to the volume for 8 s, and the other host didn't hear it
-	ReasonPeerClaims         Reason = "peer-claims"          // the other host says that it runs the VM
+	ReasonCopyInUse          Reason = "copy-in-use"          // a replica is already here
+	ReasonHeldByPeer         Reason = "held-by-peer"         // the partner holds the VM's lock
+	ReasonStartsByItself     Reason = "starts-by-itself"     // the lock's holder restarts it
+	ReasonPeerAlive          Reason = "peer-alive"           // the partner is up and has the VM
+	ReasonRunsElsewhere      Reason = "runs-elsewhere"       // the VM doesn't run here
+	ReasonSwitchoverUnderWay Reason = "switchover-under-way" // a switchover is in progress
+	ReasonNotProtectedYet    Reason = "not-protected-yet"    // the state transfer is unfinished
+	ReasonNoCopy             Reason = "no-copy"              // there is no secondary
+	ReasonCopyInDoubt        Reason = "copy-in-doubt"        // the secondary may be gone
+	ReasonGuestBusy          Reason = "guest-busy"           // the guest's I/O didn't drain in time
+	ReasonLogUnfinished      Reason = "log-unfinished"       // the secondary didn't catch up in time
+	ReasonPeerNotReady       Reason = "peer-not-ready"       // the partner got no write access in time
+	ReasonWriteRefused       Reason = "write-refused"        // the volume refused a write
+	ReasonCounterUnwritten   Reason = "counter-unwritten"    // no disk heartbeat for 8 s
+	ReasonPeerClaims         Reason = "peer-claims"          // the partner claims the VM
 )
 
 // Refusal says that an event with that reason tells a user that a command isn't carried out.

@@ -66,8 +66,8 @@ const (
 	ReasonFailoverTested    Reason = "failover-tested"    // a user tested the failover
 	ReasonCopyDiffers       Reason = "copy-differs"       // the copy on the other host differs, and is repaired
 
-	ReasonAsked     Reason = "asked"      // somebody asked for what takes an operator; the event says who, and from where
-	ReasonUserAdded Reason = "user-added" // the host has a new user
+	ReasonAsked     Reason = "asked"      // a request, as older releases wrote it; now the audit log has them
+	ReasonUserAdded Reason = "user-added" // a new user, likewise
 
 	ReasonToldToSwitchover Reason = "told-to-switchover" // a user at the other host has the VM move there
 	ReasonToldToShutdown   Reason = "told-to-shutdown"   // a user at the other host shuts the VM down
@@ -115,19 +115,19 @@ const (
 
 // Why a UPS needs attention.
 const (
-	ReasonOnBattery     Reason = "on-battery"     // the UPS has no mains; a host is unfit while only its own has none
-	ReasonBatteryLow    Reason = "battery-low"    // the UPS is about to cut the power
-	ReasonUPSUnreadable Reason = "ups-unreadable" // the UPS's server can't be reached, or has no fresh data
-	ReasonUPSLogin      Reason = "ups-login"      // the UPS's server refuses the host's login
+	ReasonOnBattery     Reason = "on-battery"     // no mains power
+	ReasonBatteryLow    Reason = "battery-low"    // power is about to be cut
+	ReasonUPSUnreadable Reason = "ups-unreadable" // no fresh data from NUT
+	ReasonUPSLogin      Reason = "ups-login"      // NUT refuses the login
 )
 
-// Why a host is unfit.
+// Why a host is unhealthy.
 const (
-	ReasonNoCarrier       Reason = "no-carrier"       // its port to the VMs' network has no link
-	ReasonNoGateway       Reason = "no-gateway"       // the gateway answers only its partner
-	ReasonMemoryErrors    Reason = "memory-errors"    // its memory reports errors
-	ReasonPCIeErrors      Reason = "pcie-errors"      // one of its PCIe devices reports errors
-	ReasonNetworkUnsteady Reason = "network-unsteady" // its network has been back for less than 30 seconds
+	ReasonNoCarrier       Reason = "no-carrier"       // the VMs' network has no link
+	ReasonNoGateway       Reason = "no-gateway"       // only the partner reaches the gateway
+	ReasonMemoryErrors    Reason = "memory-errors"    // memory reports errors
+	ReasonPCIeErrors      Reason = "pcie-errors"      // a PCIe device reports errors
+	ReasonNetworkUnsteady Reason = "network-unsteady" // the network is back for under 30 s
 )
 
 // What events tell of the guards around a VM.
@@ -139,79 +139,79 @@ const (
 
 // Why a VM waits for its turn, or starts without another one. The other one may also be `start-waits`, `guest-hung` or `not-found`.
 const (
-	ReasonStartDelay     Reason = "start-delay"     // the VM's delay isn't over
-	ReasonNotRunning     Reason = "not-running"     // the other VM is to run, and doesn't yet, as far as this host knows
-	ReasonAgentSilent    Reason = "agent-silent"    // the other VM runs, and no agent has answered in it
-	ReasonPortSilent     Reason = "port-silent"     // the other VM runs, and the port that its definition names hasn't answered
-	ReasonAddressUnknown Reason = "address-unknown" // the other VM runs, and hasn't told the address at which its port could be tried
-	ReasonSwitchedOff    Reason = "switched-off"    // the other VM is off, and nothing starts it by itself
+	ReasonStartDelay     Reason = "start-delay"     // its delay isn't over
+	ReasonNotRunning     Reason = "not-running"     // the other VM doesn't run yet
+	ReasonAgentSilent    Reason = "agent-silent"    // that VM's agent hasn't answered
+	ReasonPortSilent     Reason = "port-silent"     // that VM's up_port hasn't answered
+	ReasonAddressUnknown Reason = "address-unknown" // that VM's address is unknown
+	ReasonSwitchedOff    Reason = "switched-off"    // that VM is off
 )
 
 // Why a VM waits for its disk.
 const (
-	ReasonStorageFull      Reason = "storage-full"       // the storage has no room
-	ReasonStorageNoWrites  Reason = "storage-no-writes"  // the storage can't write: it is full, or one of its disks fails
-	ReasonStorageNoReads   Reason = "storage-no-reads"   // the storage can't read
-	ReasonStorageBusy      Reason = "storage-busy"       // the storage has been busy with one request for long
-	ReasonStorageOtherUnit Reason = "storage-other-unit" // the storage offers another unit in the volume's place
+	ReasonStorageFull      Reason = "storage-full"       // no space
+	ReasonStorageNoWrites  Reason = "storage-no-writes"  // full, or a disk fails
+	ReasonStorageNoReads   Reason = "storage-no-reads"   // reads fail
+	ReasonStorageBusy      Reason = "storage-busy"       // a request takes long
+	ReasonStorageOtherUnit Reason = "storage-other-unit" // a different LUN answers
 )
 
-// Why a host can't protect VMs, beside a volume or a partner that isn't there.
+// Why a host can't protect VMs.
 const (
-	ReasonBadSettings         Reason = "bad-settings"         // its host.json or its pairing is missing or wrong
-	ReasonSettingsUnconfirmed Reason = "settings-unconfirmed" // a change of its network or storage waits for its confirmation
-	ReasonNoKey               Reason = "no-key"               // its key can't be read or kept
-	ReasonNoKVM               Reason = "no-kvm"               // its processor can't run VMs, or may not
-	ReasonVolumeLacks         Reason = "volume-lacks"         // the volume lacks something that a pair needs
-	ReasonOtherVolume         Reason = "other-volume"         // its partner uses another volume
+	ReasonBadSettings         Reason = "bad-settings"         // bad host.json or pairing
+	ReasonSettingsUnconfirmed Reason = "settings-unconfirmed" // a change awaits confirmation
+	ReasonNoKey               Reason = "no-key"               // its key can't be read or saved
+	ReasonNoKVM               Reason = "no-kvm"               // KVM is unavailable
+	ReasonVolumeLacks         Reason = "volume-lacks"         // the volume lacks a feature
+	ReasonOtherVolume         Reason = "other-volume"         // the partner uses another volume
 )
 
-// Why a request for an update, an installation or a backup isn't carried out.
+// Why an update, installation or backup is refused.
 const (
-	ReasonBusy           Reason = "busy"            // something of the kind is under way: wait for its end
-	ReasonNothingToTry   Reason = "nothing-to-try"  // no update waits for its trial
-	ReasonUpdateRefused  Reason = "update-refused"  // the host doesn't take that update
+	ReasonBusy           Reason = "busy"            // another one is in progress
+	ReasonNothingToTry   Reason = "nothing-to-try"  // no update is staged
+	ReasonUpdateRefused  Reason = "update-refused"  // the update is rejected
 	ReasonNoUpdates      Reason = "no-updates"      // the host takes no updates
-	ReasonOtherGuests    Reason = "other-guests"    // running VMs can't move to that update, which has another kind of virtual machine
-	ReasonEndsVMs        Reason = "ends-vms"        // it would end VMs that run
-	ReasonNoPowerOff     Reason = "no-power-off"    // hvd runs on a computer that isn't a Duet host
+	ReasonOtherGuests    Reason = "other-guests"    // running VMs can't move to that release
+	ReasonEndsVMs        Reason = "ends-vms"        // it would stop running VMs
+	ReasonNoPowerOff     Reason = "no-power-off"    // this is not a Duet host
 	ReasonHostInUse      Reason = "host-in-use"     // the host has a partner or VMs
-	ReasonHostInMemory   Reason = "host-in-memory"  // the host keeps nothing on a disk: install its system first
-	ReasonRestartFirst   Reason = "restart-first"   // the host's system is on another disk now: restart the host first
-	ReasonDiskRefused    Reason = "disk-refused"    // the host's system can't be put on that disk
-	ReasonNetbootRefused Reason = "netboot-refused" // no server can boot from this host over the network
+	ReasonHostInMemory   Reason = "host-in-memory"  // install the host first
+	ReasonRestartFirst   Reason = "restart-first"   // restart the host first
+	ReasonDiskRefused    Reason = "disk-refused"    // that disk is unsuitable
+	ReasonNetbootRefused Reason = "netboot-refused" // network boot is unavailable
 )
 
-// Why a request isn't carried out. Where nothing more is to be said than its status does, the reason is one of these.
+// Why a request fails. These follow from the HTTP status.
 const (
-	ReasonInvalid      Reason = "invalid"        // the request is wrong: the text says where
-	ReasonUnauthorized Reason = "unauthorized"   // the token is wrong or missing
-	ReasonForbidden    Reason = "forbidden"      // the password is wrong, or the request isn't for this way in
-	ReasonNotFound     Reason = "not-found"      // there is no such thing
-	ReasonConflict     Reason = "conflict"       // it doesn't go with how things are: the text says why
-	ReasonTooMany      Reason = "too-many-tries" // wait before the next try
+	ReasonInvalid      Reason = "invalid"        // bad request
+	ReasonUnauthorized Reason = "unauthorized"   // wrong or missing token
+	ReasonForbidden    Reason = "forbidden"      // wrong password, or not allowed
+	ReasonNotFound     Reason = "not-found"      // no such object
+	ReasonConflict     Reason = "conflict"       // not in this state
+	ReasonTooMany      Reason = "too-many-tries" // wait, then retry
 	ReasonInternal     Reason = "internal"       // the host failed
-	ReasonUnavailable  Reason = "unavailable"    // not now: try again
-	ReasonUndecided    Reason = "undecided"      // not in time: it may yet happen
+	ReasonUnavailable  Reason = "unavailable"    // retry later
+	ReasonUndecided    Reason = "undecided"      // timed out; it may still happen
 )
 
-// Why a request for a VM or a disk isn't carried out.
+// Why a request for a VM or a disk is refused.
 const (
-	ReasonNotStopped       Reason = "not-stopped"       // a host may be running the VM: stop it first
-	ReasonDisksBusy        Reason = "disks-busy"        // the VM's disks are being changed: wait for the end of that
-	ReasonDisksUnready     Reason = "disks-unready"     // a disk of the VM hasn't its whole content yet
-	ReasonExists           Reason = "exists"            // there is such a thing already
-	ReasonVolumeFull       Reason = "volume-full"       // the volume has no room for it
-	ReasonMayRunElsewhere  Reason = "may-run-elsewhere" // the VM may run on the other host, which doesn't answer
-	ReasonNoProcess        Reason = "no-process"        // the VM's process on this host can't be asked
-	ReasonNotRecordable    Reason = "not-recordable"    // the VM can't be recorded now
-	ReasonNoScreen         Reason = "no-screen"         // the VM has no screen, since it doesn't boot by firmware
-	ReasonNoMemory         Reason = "no-memory"         // the host has too little memory for the VM
-	ReasonChangedMeanwhile Reason = "changed-meanwhile" // somebody else changed it at the same time: look at it, and try again
-	ReasonOlderPartner     Reason = "older-partner"     // the partner's release can't do that
-	ReasonPartnerUnfit     Reason = "partner-unfit"     // VMs would move to a host that is unfit
-	ReasonPartnerKept      Reason = "partner-kept"      // the host has a partner that it must not leave now
-	ReasonNoPartner        Reason = "no-partner"        // the host has no partner
+	ReasonNotStopped       Reason = "not-stopped"       // stop the VM first
+	ReasonDisksBusy        Reason = "disks-busy"        // a disk operation is running
+	ReasonDisksUnready     Reason = "disks-unready"     // a disk is incomplete
+	ReasonExists           Reason = "exists"            // it already exists
+	ReasonVolumeFull       Reason = "volume-full"       // no space on the volume
+	ReasonMayRunElsewhere  Reason = "may-run-elsewhere" // the silent partner may run it
+	ReasonNoProcess        Reason = "no-process"        // its process doesn't answer
+	ReasonNotRecordable    Reason = "not-recordable"    // it can't be recorded now
+	ReasonNoScreen         Reason = "no-screen"         // only firmware boot has a screen
+	ReasonNoMemory         Reason = "no-memory"         // too little host memory
+	ReasonChangedMeanwhile Reason = "changed-meanwhile" // a concurrent change; retry
+	ReasonOlderPartner     Reason = "older-partner"     // the partner's release lacks it
+	ReasonPartnerUnfit     Reason = "partner-unfit"     // the partner is unhealthy
+	ReasonPartnerKept      Reason = "partner-kept"      // the host can't leave its partner now
+	ReasonNoPartner        Reason = "no-partner"        // the host is not paired
 )
 
 // byStatus are the reasons that follow from a status.

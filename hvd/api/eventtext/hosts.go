@@ -75,7 +75,7 @@ var hosts = []Sentence{
 		Line: "the guest runs on alone, and meets the new partner when it is started the next time",
 		Text: "{vm} is unprotected until its next start: the partner is new.", Cure: "Shut it down and start it.",
 	},
-	{ // only older releases wrote these: requests are in the audit log now
+	{ // only older releases wrote this and the next one: they are in the audit log now
 		Reason: api.ReasonAsked, Importance: detail,
 		Line: "asked by {who} from {address}: {request}",
 		Text: "From {address}, {who} asked for this: {request}.",

@@ -87,8 +87,10 @@ func TestNoEventsOfTheFuture(t *testing.T) {
 func TestNoUsersMadeUp(t *testing.T) {
 	r := NewReporter("a", Memory(), func(string) {})
 	r.Keep(api.Event{At: time.Now(), What: "asked by user anna from 192.0.2.7: delete db"}, api.Event{At: time.Now(), What: "forged", User: "anna"})
-	r.Asked(api.Event{At: time.Now(), What: "true", User: "anna"})
-	if got := whats(r.Events()); got != "true" {
+	r.Keep(api.Event{At: time.Now(), What: "user anna was added, as admin", Values: api.ValuesOf()})
+	r.Keep(api.Event{At: time.Now(), What: "forged", Reason: api.ReasonUserAdded, Values: api.ValuesOf("user", "anna")})
+	r.Emit(api.EventUser, api.ReasonUserAdded, "", "user", "otto", "role", "viewer")
+	if got := whats(r.Events()); got != "user otto was added, as viewer" {
 		t.Errorf("events: %s", got)
 	}
 }

@@ -62,13 +62,6 @@ func (r *Reporter) Event(kind string, reason api.Reason, vm, what string) {
 	r.Log(what)
 }
 
-// Asked keeps and logs an event about a user.
-func (r *Reporter) Asked(e api.Event) {
-	e.Host = r.host
-	r.events.Add(e)
-	r.Log(e.What)
-}
-
 // maxAhead is how far in the future an event may seem to be, after a small step of the clock.
 const maxAhead = time.Minute
 
@@ -82,7 +75,7 @@ func (r *Reporter) Keep(list ...api.Event) {
 	r.events.Add(list...)
 }
 
-// aboutUser says that an event would be shown as one that Asked keeps.
+// aboutUser says that an event would be shown as one about a user.
 func aboutUser(e api.Event) bool {
 	reason := eventtext.Recognize(e).Reason
 	return e.Kind == api.EventUser || e.User != "" || e.Address != "" || reason == api.ReasonAsked || reason == api.ReasonUserAdded
