@@ -66,7 +66,7 @@ func TestFirstStart(t *testing.T) {
 	// b gets another address. The setup goes on there, with the password that b got from a.
 	addresses := map[string]string{nameA: a.IP(), nameB: lab.IP(42)}
 	o.at("Networks")
-	o.press(`#setup [data-host="`+nameB+`"]`, "Change")
+	o.press(`#setup [data-host="`+nameB+`"]`, "Edit")
 	o.write(`dialog [name="static.address"]`, addresses[nameB]+"/24")
 	o.press("dialog", "Save")
 	o.press("dialog", "Apply")
@@ -81,11 +81,11 @@ func TestFirstStart(t *testing.T) {
 	o.at("Storage")
 	_, port, _ := net.SplitHostPort(volume.Portal())
 	o.write(`#setup [name="volume.portal"]`, net.JoinHostPort(lab.TargetIP, port))
-	o.press("#setup", "Find units")
+	o.press("#setup", "Find LUNs")
 	o.see(".units", volume.IQN()+"\nLUN 0, 1 GiB")
 	o.press(".units", "Check")
-	o.see("#setup", "The unit is empty, and the check found no problem.")
-	o.press("#setup", "Format …")
+	o.see("#setup", "The LUN is empty, and the check found no problem.")
+	o.press("#setup", "Format")
 	o.do(t, chromedp.Click(chromedp.CSS("dialog [type=checkbox]")))
 	o.press("dialog", "Format")
 
@@ -100,25 +100,26 @@ func TestFirstStart(t *testing.T) {
 	o.press("#setup", "Save key")
 
 	o.firstVM(guest)
-	o.press("#vms", "More")
-	o.press("#vms", "Switch protection off") // emulated hosts boot a guest much faster alone
-	o.press("dialog", "Switch protection off")
-	o.see("#vms .first", "Switch protection on")
+	o.open("#/vms/tiny")
+	o.press("#vm-actions", "Disable protection") // emulated hosts boot a guest much faster alone
+	o.press("dialog", "Disable protection")
+	o.see("#vm-actions", "Enable protection")
 	before := o.tell(uefiguest.TinyLine, "before")
-	o.press("#vms", "Switch protection on")
-	o.see("#sentence", "Everything is protected.")
+	o.press("#vm-actions", "Enable protection")
+	o.see("#vm-state", "Protected")
 	primary, survivor := b, nameA
-	if o.read("#vms .where", `Runs on host (\S+);`) == nameA {
+	if o.read("#vm-summary", `Primary\s+host (\S+)`) == nameA {
 		primary, survivor = a, nameB
 	}
 	o.logIn(addresses[survivor], password)
+	o.open("#/settings")
 	o.see(`[data-group="updateKey"]`, key[:16])
-	o.see("#vms .where", "host "+survivor+" can take over at once")
+	o.open("#/vms/tiny")
+	o.read("#vm-summary", `Secondary\s+host (`+survivor+`)`)
 	if err := primary.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	o.see("#sentence", "tiny runs without protection")
-	o.press("#vms", "More")
+	o.see("#vm-state", "Unprotected")
 	if after := o.tell("", "before after"); after != before {
 		t.Errorf("the guest has booted again: its boot ID was %s, and is %s", before, after)
 	}
@@ -162,17 +163,17 @@ func (o owner) firstVM(image string) {
 	o.t.Helper()
 	o.at("First VM")
 	o.see("#sentence", "Both hosts are ready")
-	o.press("#setup", "Import a VM")
+	o.press("#setup", "Import VM")
 	o.do(o.t, chromedp.SetUploadFiles(chromedp.CSS("dialog [type=file]"), []string{image}))
-	o.press("dialog", "Look at it")
+	o.press("dialog", "Inspect")
 	o.write("dialog [name=name]", "tiny")
 	o.write("dialog [name=memory]", strconv.Itoa(tinyMiB))
 	o.press("dialog", "Import")
 	o.see("dialog", "tiny is imported.")
 	o.press("dialog", "Close")
-	o.press("#setup", "Settings")
+	o.press("#setup", "Edit settings")
 	o.write("dialog [name=cmdline]", "highres=on nohz=on") // an emulated host has little time for ticks
-	o.press("dialog", "Change")
+	o.press("dialog", "Save")
 	o.wait("the dialog to close", `() => !document.querySelector('dialog')`)
 	o.press("#setup", "Start")
 	o.at("Setup is complete")
@@ -184,7 +185,7 @@ func (o owner) firstVM(image string) {
 func (o owner) tell(prompt, all string) string {
 	o.t.Helper()
 	for ended := true; ended; { // there is no console while the VM is still starting
-		o.press("#vms", "Console")
+		o.press("#vm-actions", "Open console")
 		o.wait("the console to show "+prompt, `(prompt) => {
 			const text = document.querySelector('dialog').innerText;
 			return text.includes('has ended') || text.includes('leaves the screen') && text.includes(prompt);
@@ -264,6 +265,12 @@ func (o owner) see(selector, text string) {
 	o.t.Helper()
 	o.wait("see "+text, `(selector, text) => [...document.querySelectorAll(selector)].some((e) => e.checkVisibility() && e.innerText.includes(text))`,
 		selector, text)
+}
+
+// open goes to the address of a view.
+func (o owner) open(address string) {
+	o.t.Helper()
+	o.wait("open "+address, `(address) => !!(location.hash = address)`, address)
 }
 
 func (o owner) at(step string) {

@@ -48,11 +48,12 @@ func browse(ctx context.Context, t *testing.T, l *lab.Lab, h *lab.Host) viewer {
 func (p *trial) view(t *testing.T, host string) viewer {
 	t.Helper()
 	v := browse(p.ctx, t, p.pair.Lab, p.pair.Host(host))
-	v.until(t, `() => {
-		const button = [...document.querySelectorAll('button')].find((e) => e.textContent.trim() === 'Screen');
+	v.until(t, `(vm) => {
+		location.hash = '#/vms/' + vm;
+		const button = [...document.querySelectorAll('button')].find((e) => e.checkVisibility() && e.textContent === 'Open screen');
 		button?.click();
 		return button !== undefined;
-	}`)
+	}`, p.pair.GuestName())
 	v.connected(t)
 	return v
 }

@@ -26,6 +26,7 @@ func others(root string) (list []Component, err error) {
 		{"firmware", "firmware of the network cards bnx2, bnx2x and qed", "LicenseRef-binary-redistributable", in("image/kernel/firmware.tar"), `firmware-nonfree (\S+)\.\n`},
 		{"library", "noVNC", "MPL-2.0", in("hvd/daemon/page/page.go"), `@novnc/novnc (\d[\d.]*\d)`},
 		{"library", "pako, as noVNC has it", "MIT", "", ""},
+		{"library", "uPlot", "MIT", in("hvd/daemon/page/files/uplot/uPlot.esm.js"), `uPlot \(v([\d.]+)\)`},
 		{"data", "pci.ids", "BSD-3-Clause", in("hvd/daemon/platform/pciids/pci.ids.gz"), `Version: (\S+)`},
 		{"data", "certificate authorities: Mozilla's in a release, else those of the computer that built the image", "MPL-2.0", "", ""},
 	} {

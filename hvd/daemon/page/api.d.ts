@@ -2,6 +2,11 @@
 
 type Grade = 'ok' | 'missing' | 'broken';
 
+/** State is one of api.State..., or 'off' for a VM that is meant to be. */
+type State = 'ok' | 'warning' | 'failed' | 'unknown' | 'off';
+
+interface Component { kind: string; host?: string; name?: string; state: State; text: string; fix?: string }
+
 interface Host {
   name: string; version: string; build?: string; volume: string; kvm: string;
   peer?: string; session?: string; session_reason?: string; session_since?: string; path?: string;
@@ -9,21 +14,24 @@ interface Host {
   code?: string; code_until?: string; heard?: { name: string; nic: string; shows?: boolean }[];
 }
 
-interface Partner { name: string; addresses?: string[]; drained?: boolean; trouble?: string }
+interface Partner { name: string; version: string; addresses?: string[]; drained?: boolean; trouble?: string }
 
 interface Status {
-  at: string; grade: Grade; sentence: string; since?: string; more?: string;
-  host: Host; partner?: Partner; vms: VM[]; user?: { name: string; role: 'viewer' | 'operator' };
+  at: string; state: State; grade: Grade; sentence: string; since?: string; more?: string;
+  host: Host; partner?: Partner; vms: VM[]; components?: Component[]; user?: User;
 }
+
+interface User { name: string; role: 'viewer' | 'operator'; added?: string; token?: string; pending?: string }
+
+interface Finding { what: string; state: State; grade: Grade; line: string }
 
 /** VM is api.VMStatus: the VM with what both hosts know of it, in words. */
 interface VM extends Upkeep {
   name: string; role: string; live: boolean; protected: boolean; error?: string;
   grade: Grade; line: string; since?: string; runs_on?: string; copy_on?: string; copy_lag_ms?: number; can?: string[];
-  condition?: string; up?: boolean; copy_percent?: number;
+  state: State; label: string; fix?: string; addresses?: string[]; condition?: string; up?: boolean; copy_percent?: number;
   memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; screen?: boolean; disks?: Disk[]; clock_ns?: number;
   cpu?: string; boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
-  counters: { delay_median_ms: number };
   failover?: { at: string; live_ms: number };
   disk_work?: { disk?: string; state?: string; doing?: string; percent?: number };
 }
@@ -64,6 +72,31 @@ interface HostEvent {
 interface Outage { vms: string[]; from?: string; to?: string; importance: string; text: string }
 
 interface Room { size_bytes?: number; free_bytes?: number; largest_bytes?: number }
+
+interface Report extends Room { rows: ReportRow[] | null; verdict: string }
+
+interface Alert { severity: State; text: string; fix?: string; since: string; until?: string }
+
+interface AlertChannel { kind: string; host?: string; target: string; error?: string; delivered?: string; queued?: number }
+
+interface Alerts { active: Alert[] | null; resolved: Alert[] | null; channels: AlertChannel[] | null }
+
+interface AuditEntry {
+  at: string; host: string; user?: string; via?: 'token' | 'web-ui'; address: string; request: string; action?: string;
+  outcome: string; reason?: string; error?: string; count?: number; until?: string;
+}
+
+interface AuditLog { entries: AuditEntry[] | null; missing?: string }
+
+/** VMHistory is api.History. */
+interface VMHistory {
+  times: number[] | null; series: Record<string, (number | null)[]> | null; moves: { at: string; kind: string; to: string }[] | null;
+}
+
+interface Cost {
+  note?: string; samples: number; median_ms: number; p99_ms: number; volume_median_ms: number; volume_p99_ms: number;
+  parts: { label: string; ms: number }[] | null; advice: string[] | null;
+}
 
 /** Fields is host.json, an object within it, or a merge patch for it. */
 type Fields = Record<string, any>;

@@ -20,6 +20,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
@@ -59,9 +60,12 @@ func serve(t *testing.T, c *clinic, with ...func(*server.Config)) (addr string, 
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
+	log := audit.Open(t.TempDir(), func(string) {})
+	t.Cleanup(log.Close)
 	cfg := server.Config{
 		Certificate: own, Browsers: &cert, Token: "for programs", Password: func() string { return password },
 		Backend: c, Services: c.services, Log: func(string) {}, Users: c.users,
+		Alerts: monitor{clinic: c}, Metrics: monitor{clinic: c}, Audit: log,
 	}
 	for _, change := range with {
 		change(&cfg)
@@ -104,7 +108,7 @@ func start(t *testing.T, c *clinic, addr string, shown tls.Certificate) *browser
 	pin := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.UserDataDir(t.TempDir()),
 		chromedp.Flag("ignore-certificate-errors-spki-list", base64.StdEncoding.EncodeToString(pin[:])),
-		chromedp.WindowSize(1100, 900), chromedp.WSURLReadTimeout(patience))
+		chromedp.WindowSize(1280, 900), chromedp.WSURLReadTimeout(patience))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // Chromium's needs a user of its own
 	}
@@ -161,6 +165,23 @@ func (b *browser) poll(what, function string, args ...any) {
 	})
 }
 
+// holds fails the test unless an expression of JavaScript is true now.
+func (b *browser) holds(what, expression string) {
+	b.t.Helper()
+	if is, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool](expression)); err != nil || !is {
+		b.t.Errorf("want that %s (%v)", what, err)
+	}
+}
+
+// open goes to the address of a view.
+func (b *browser) open(address string) {
+	b.t.Helper()
+	b.poll("open "+address, `(address) => {
+		if (location.hash === address) return true;
+		return new Promise((done) => { addEventListener('hashchange', () => done(true), { once: true }); location.hash = address; });
+	}`, address)
+}
+
 // see waits until an element says a text.
 func (b *browser) see(selector, text string) {
 	b.t.Helper()
@@ -172,7 +193,7 @@ func (b *browser) see(selector, text string) {
 func (b *browser) press(within, text string) {
 	b.t.Helper()
 	b.poll("press "+text, `(within, text) => {
-		const button = [...document.querySelectorAll(within)].flatMap((e) => [...e.querySelectorAll('button, summary')])
+		const button = [...document.querySelectorAll(within)].flatMap((e) => [...e.querySelectorAll('button, summary, a')])
 			.find((e) => e.checkVisibility() && !e.disabled && e.innerText.trim() === text);
 		button?.focus();
 		button?.click();
@@ -185,6 +206,7 @@ func (b *browser) unfold(within, text string) {
 	b.t.Helper()
 	b.poll("unfold "+text, `(within, text) => {
 		const line = [...document.querySelectorAll(within + ' summary')].find((e) => e.checkVisibility() && e.innerText.includes(text));
+		line?.focus();
 		line?.click();
 		return line !== undefined;
 	}`, within, text)
@@ -229,7 +251,14 @@ func (b *browser) tells(want string) {
 // logIn opens the page with the right password.
 func (b *browser) logIn() {
 	b.t.Helper()
-	b.run("log in", chromedp.SendKeys(chromedp.CSS("#password"), password+"\r"), chromedp.WaitVisible(chromedp.CSS("#page")))
+	b.logInWith(password)
+}
+
+func (b *browser) logInWith(secret string) {
+	b.t.Helper()
+	b.run("wait for the login", chromedp.WaitVisible(chromedp.CSS("#password")))
+	b.write("#password", secret+"\r")
+	b.run("log in", chromedp.WaitVisible(chromedp.CSS("#page")))
 }
 
 // picture keeps the whole page as it looks: in light, dark and on a phone. Without -shots it does nothing.
@@ -241,8 +270,8 @@ func (b *browser) picture(name string) {
 	for _, look := range []struct {
 		name, scheme  string
 		width, height int64
-	}{{"light", "light", 1100, 900}, {"dark", "dark", 1100, 900}, {"phone", "light", 390, 844}} {
-		b.run("look at "+name, chromedp.EmulateViewport(look.width, look.height), prefer(look.scheme))
+	}{{"light", "light", 1280, 900}, {"dark", "dark", 1280, 900}, {"phone", "light", 390, 844}, {"phone-dark", "dark", 390, 844}} {
+		b.lookAt(look.width, look.height, look.scheme)
 		png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
 		if err != nil {
 			b.t.Fatal(err)
@@ -251,7 +280,14 @@ func (b *browser) picture(name string) {
 			b.t.Fatal(err)
 		}
 	}
-	b.run("as before", chromedp.EmulateViewport(1100, 900), prefer("light"))
+	b.run("as before", chromedp.EmulateViewport(1280, 900), prefer("light"))
+}
+
+// lookAt changes the window, and waits until the page is drawn in it.
+func (b *browser) lookAt(width, height int64, scheme string) {
+	b.t.Helper()
+	b.run("change the window", chromedp.EmulateViewport(width, height), prefer(scheme),
+		chromedp.Evaluate[chromedp.Void](`new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)))`, chromedp.EvalAwaitPromise))
 }
 
 // prefer has the browser say that its user likes light or dark pages, and nothing that moves.

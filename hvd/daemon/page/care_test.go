@@ -90,18 +90,19 @@ func TestCare(t *testing.T) {
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
 	b.logIn()
+	b.open("#/hosts")
 	b.see("#clock", "0.4 ms off, by 1 of 2 time servers")
 	b.press("#clock", "Time servers")
 	b.see("#clock", "-0.4 ms ahead, 1.3 ms away")
 
-	b.press("#keep", "Show the logs")
+	b.press("#keep", "Show logs")
 	b.see("dialog .terminal", "2026-03-02 14:02:05  hvd       a <b>bold</b> word")
 	b.picture("logs")
 	b.press("dialog", "Close")
 	b.poll("the host hears that nobody reads any more", `() => !document.querySelector('dialog')`)
 
 	downloaded := b.downloads()
-	b.press("#keep", "Back up this host")
+	b.press("#keep", "Download backup")
 	b.write("dialog [name=passphrase]", "correct horse battery")
 	b.write("dialog [name=again]", "correct horse battery!")
 	b.press("dialog", "Download")
@@ -115,7 +116,7 @@ func TestCare(t *testing.T) {
 	}
 	b.press("dialog", "Close")
 
-	b.press("#keep", "Restore a backup")
+	b.press("#keep", "Restore backup")
 	b.choose("dialog [name=backup]", 3000)
 	b.write("dialog [name=passphrase]", "correct horse battery")
 	b.run("tick the box", chromedp.Click(chromedp.CSS("dialog [type=checkbox]")))
@@ -123,12 +124,12 @@ func TestCare(t *testing.T) {
 	b.see("dialog", "This host restarts, and is then host old")
 	b.press("dialog", "Close")
 
-	b.press("#hosts", "Restart")
-	b.see("dialog", "Its virtual machines move to host bert first")
+	b.press("#hosts", "Restart host")
+	b.see("dialog", "Its VMs switch over to host bert first")
 	b.press("dialog", "Restart")
 	b.see("dialog", "Host anna restarts as soon as it can.")
 	b.press("dialog", "Close")
-	b.see("#update", "This host restarts once its virtual machines have left it.")
+	b.see("#update", "This host restarts once its VMs have left it.")
 	b.tells(`the logs are closed, back up {"passphrase":"correct horse battery"}, <nil>, restore 3000 bytes with correct horse battery, <nil>, restart, `)
 	b.clean()
 }

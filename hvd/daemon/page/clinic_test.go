@@ -24,7 +24,7 @@ import (
 type clinic struct {
 	server.Backend // what the page never asks for
 
-	users *login.Users // or nil
+	users *login.Users
 
 	services string // where other programs of the host listen, or empty
 	console  string // socket of the console of its VMs
@@ -36,6 +36,7 @@ type clinic struct {
 	facts status.Facts
 	asked []string
 	data  api.Disk // of VM training
+	cds   []api.Disk
 
 	begun time.Time   // of the test
 	later []api.Event // that happen in it
@@ -43,8 +44,11 @@ type clinic struct {
 
 func newClinic() *clinic {
 	since := time.Now().Add(-50 * time.Hour)
-	return &clinic{begun: time.Now(), data: api.Disk{VM: "training", Name: "data", SizeBytes: 8 << 30, State: "ready"}, facts: status.Facts{
-		Host: api.Host{Name: "anna", Version: "1.4", KVM: "ok", Volume: "ok", Peer: "bert", Session: "ok", SessionSince: &since},
+	berts := status.Facts{Host: api.Host{Name: "bert", Peer: "anna", Volume: "ok"}, Probes: probes("bert")}.Own()
+	users, _ := login.NewUsers(nil, func([]byte) error { return nil }) // nothing is read
+	return &clinic{users: users, begun: time.Now(), data: api.Disk{VM: "training", Name: "data", SizeBytes: 8 << 30, State: "ready"}, facts: status.Facts{
+		Probes: probes("anna"), Reported: berts, Current: true,
+		Host:   api.Host{Name: "anna", Version: "1.4", KVM: "ok", Volume: "ok", Peer: "bert", Session: "ok", SessionSince: &since},
 		Partner: &api.Partner{Name: "bert", Version: "1.4", Addresses: []string{"192.0.2.11"}, VMs: []api.Copy{
 			{Name: "x-ray", Role: "primary", Live: true, Protected: true, LagMS: 2},
 		}},
@@ -57,6 +61,17 @@ func newClinic() *clinic {
 			{Name: "training", Role: "standby", Owner: api.OwnerNobody, MemoryMiB: 2048, MAC: "52:54:00:12:34:58", Cmdline: "root=/dev/vda2", Disks: &[]api.Disk{{Name: "data", SizeBytes: 8 << 30}}},
 		},
 	}}
+}
+
+// probes are those of a host that is well.
+func probes(host string) status.Probes {
+	return status.Probes{
+		Portals: []status.Portal{{Address: "192.0.2.5:3260"}}, VolumeBytes: 1 << 40, FreeBytes: 300 << 30,
+		Checked: []api.Component{
+			{Kind: api.ComponentNetwork, Host: host, State: api.StateOK, Text: "Host " + host + " reaches its gateway"},
+			{Kind: api.ComponentClock, Host: host, State: api.StateOK, Text: "The clock of host " + host + " is synchronised"},
+		},
+	}
 }
 
 // change changes the facts.
@@ -185,7 +200,7 @@ func (c *clinic) Pair(ctx context.Context, code string) (api.Host, error) {
 func (c *clinic) Disks(context.Context) ([]api.Disk, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return []api.Disk{{VM: "patients", Name: "root", SizeBytes: 64 << 30, State: "ready"}, c.data}, nil
+	return append([]api.Disk{{VM: "patients", Name: "root", SizeBytes: 64 << 30, State: "ready"}, c.data}, c.cds...), nil
 }
 
 // fill sets what disk data holds, and what is done to it.
@@ -209,7 +224,7 @@ func (c *clinic) CheckImage(_ context.Context, vm, disk string, s diskimage.Samp
 
 // Volume has room for more.
 func (c *clinic) Volume(context.Context) (api.Report, error) {
-	return api.Report{OK: true, SizeBytes: 1 << 40, FreeBytes: 300 << 30, LargestBytes: 120 << 30}, nil
+	return api.Report{OK: true, Verdict: "a pair can work with it", Rows: []api.ReportRow{{Name: "persistent reservations", Value: "supported"}}, SizeBytes: 1 << 40, FreeBytes: 300 << 30, LargestBytes: 120 << 30}, nil
 }
 
 func (c *clinic) AddDisk(_ context.Context, vm, disk string, n uint64) (api.Disk, error) {

@@ -89,12 +89,12 @@ func TestConsole(t *testing.T) {
 	b := start(t, c, addr, cert)
 	b.logIn()
 	c.change(func(f *status.Facts) { f.Partner.Serves = true })
-	b.press(`[data-name="x-ray"]`, "More")
-	b.press(`[data-name="x-ray"]`, "Console") // of a VM on the other host, to which this one passes it on
+	b.open("#/vms/x-ray")
+	b.press("#views", "Open console") // of a VM on the other host, to which this one passes it on
 	b.see(".terminal", "patients login:")
 	b.press("dialog", "Close")
-	b.press(`[data-name="patients"]`, "More")
-	b.press(`[data-name="patients"]`, "Console")
+	b.open("#/vms/patients")
+	b.press("#views", "Open console")
 	b.see(".terminal", "patients login:")
 	b.run("type", chromedp.KeyEvent("root\r"))
 	b.see(".terminal", "patients login: ROOT")

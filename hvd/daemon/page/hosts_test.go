@@ -22,8 +22,11 @@ import (
 type object = map[string]any
 
 var (
-	secrets = []string{"password", "token", "certificate", "volume.secret", "volume.target_secret", "ups.password"}
-	shared  = []string{"volume", "password", "update_key", "ntp", "syslog", "stall_limit_ms"}
+	secrets = []string{
+		"password", "token", "certificate", "volume.secret", "volume.target_secret", "ups.password",
+		"alerts.mail.password", "alerts.webhook.url", "alerts.heartbeat.url",
+	}
+	shared = []string{"volume", "password", "update_key", "ntp", "syslog", "stall_limit_ms", "alerts"}
 	// contents are those of the target's units, by LUN.
 	contents = []string{api.ContentEmpty, api.ContentForeign, api.ContentDuet}
 )
@@ -184,21 +187,32 @@ func (h *hosts) ShutdownPair(_ context.Context, force bool) (api.Shutdown, error
 // shown leaves the secrets out.
 func shown(s api.Settings, fields object) api.Settings {
 	for _, name := range secrets {
-		outer, inner, nested := strings.Cut(name, ".")
-		if o, _ := fields[outer].(object); nested && o[inner] != nil {
-			fields, s.Secrets = merged(fields, object{outer: object{inner: nil}}), append(s.Secrets, name)
-		} else if !nested && fields[name] != nil {
-			fields, s.Secrets = merged(fields, object{name: nil}), append(s.Secrets, name)
+		if rest, had := without(fields, name); had {
+			fields, s.Secrets = rest, append(s.Secrets, name)
 		}
 	}
 	s.Fields = json.RawMessage(text(fields))
 	return s
 }
 
+// without returns a copy that lacks the value at a path, and whether there was one.
+func without(o object, path string) (rest object, had bool) {
+	name, below, nested := strings.Cut(path, ".")
+	if !nested {
+		return merged(o, object{name: nil}), o[name] != nil
+	}
+	inner, _ := o[name].(object)
+	if inner, had = without(inner, below); had {
+		o = maps.Clone(o)
+		o[name] = inner
+	}
+	return o, had
+}
+
 // patch has a new address confirmed, and a new name wait for a restart.
 func (h *hosts) patch(host string, patch object, dryRun bool) (api.Settings, error) {
 	next, s := merged(h.stored[host], patch), *h.state[host]
-	if _, err := hostcfg.ParseNew([]byte(text(merged(next, object{"password": nil, "certificate": nil, "update_key": nil})))); err != nil {
+	if _, err := hostcfg.ParseNew([]byte(text(merged(next, object{"password": nil, "certificate": nil, "update_key": nil, "alerts": object{"ca": nil}})))); err != nil {
 		return api.Settings{}, api.ErrorOf(http.StatusBadRequest, err)
 	}
 	if _, is := patch["static"]; is {

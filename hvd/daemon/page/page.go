@@ -1,4 +1,4 @@
-// Package page is the host's page: the files that a browser gets, and nothing else. What they show they ask of the host's API.
+// Package page is the web UI: the files that a browser gets. All that they show comes from the API.
 //
 // # Place
 //
@@ -8,14 +8,18 @@
 //
 // # Files
 //
-//	index.html   the page's frame, and the login
-//	style.css    light and dark, wide and narrow
-//	main.js      asks for the status each second and hands it to the parts
+//	index.html   the login, the navigation, and the frames of all views
+//	style.css    colours, controls and dialogs, light and dark; views.css lays out the views
+//	main.js      asks for the status each second and hands it to the current view
+//	route.js     the views' addresses
+//	polled.js    fetches what else the current view shows
+//	parts.js     signs, lists and tables that all views use
 //	setup.js     the first start; its steps are in setupsteps.js and target.js
 //	host*.js     settings: hostfields.js lists them, hoststore.js reads and saves them
-//	...          a module for each part of the page; each opens with a comment
+//	...          a module for each view and dialog; each opens with a comment
 //	sbom.json    what is in the image; image/sbom writes it
 //	novnc/       the viewer of a VM's screen, which a browser loads when a screen is opened
+//	uplot/       draws the graphs
 //
 // # noVNC
 //
@@ -26,6 +30,14 @@
 //	tar xzf novnc-novnc-VERSION.tgz -C files/novnc --strip-components=1 --exclude=README.md \
 //		package/{core,vendor,AUTHORS,LICENSE.txt,docs/LICENSE.MPL-2.0,docs/LICENSE.BSD-3-Clause}
 //	mv files/novnc/vendor files/novnc/third_party
+//
+// # uPlot
+//
+// files/uplot has three unchanged files of npm's uplot (MIT), in the version that package.json
+// names. To renew them:
+//
+//	npm install --save-dev --save-exact uplot@VERSION
+//	cp node_modules/uplot/{LICENSE,dist/uPlot.esm.js,dist/uPlot.min.css} files/uplot
 //
 // # How the scripts are checked
 //
@@ -82,7 +94,7 @@ func Handler() http.Handler {
 		f, ok := files[name]
 		switch {
 		case !ok:
-			api.WriteError(w, api.Errorf(http.StatusNotFound, "there is no %.100s here: the host's page is /, and its API is below /v1", r.URL.Path))
+			api.WriteError(w, api.Errorf(http.StatusNotFound, "there is no %.100s here: the web UI is at /, and the API below /v1", r.URL.Path))
 			return
 		case r.Method != http.MethodGet && r.Method != http.MethodHead:
 			api.WriteError(w, api.Errorf(http.StatusMethodNotAllowed, "%.100s can only be read", r.URL.Path))
@@ -111,8 +123,8 @@ func load(from fs.FS) (map[string]file, error) {
 			return err
 		}
 		kind := mime.TypeByExtension(path.Ext(name))
-		if strings.HasPrefix(name, "files/novnc/") && path.Ext(name) != ".js" {
-			kind = "text/plain; charset=utf-8" // its licences
+		if strings.HasPrefix(name, "files/novnc/") && path.Ext(name) != ".js" || path.Base(name) == "LICENSE" {
+			kind = "text/plain; charset=utf-8" // licences
 		}
 		if kind == "" {
 			return fmt.Errorf("%s: what kind of file is that?", name)

@@ -2,8 +2,8 @@ package page_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
 
@@ -53,9 +53,9 @@ const unreadable = `(() => {
 // readable fails the test for what is unreadable, in light and dark, wide and narrow.
 func (b *browser) readable(state string) {
 	b.t.Helper()
-	for _, scheme := range []string{"dark", "light"} {
-		for _, width := range []int64{320, 1100} {
-			b.run("look at "+state, chromedp.EmulateViewport(width, 800), prefer(scheme))
+	for _, width := range []int64{320, 1280} {
+		for _, scheme := range []string{"dark", "light"} {
+			b.lookAt(width, 800, scheme)
 			bad, err := chromedp.Run(b.ctx, chromedp.Evaluate[[]string](unreadable))
 			if err != nil {
 				b.t.Fatal(err)
@@ -67,34 +67,33 @@ func (b *browser) readable(state string) {
 	}
 }
 
+// TestReadable looks at each view in a good and a bad state. None loads anything from elsewhere.
 func TestReadable(t *testing.T) {
 	c := newClinic()
-	p := programs{clinic: c, update: api.Update{Version: "1.4", Phase: api.UpdateIdle}}
-	p.serve(t)
-	addr, cert, _ := serve(t, c)
-	b := start(t, c, addr, cert)
-	check := b.readable
-	check("login")
+	_, b := withAll(t, c)
+	b.readable("login")
 	b.logIn()
-	b.see("#check", "never set")
-	b.see("#clock", "1 of 2 time servers")
-	b.run("open all", chromedp.Evaluate[chromedp.Void](`document.querySelectorAll('details').forEach((d) => { d.open = true; })`))
-	check("all is well")
-	since := time.Now()
+	look := func(state string) {
+		for _, v := range views {
+			b.open(v.address)
+			b.see(v.selector, v.text)
+			b.picture(state + strings.ReplaceAll(v.address[1:], "/", "-"))
+			b.run("unfold all", chromedp.Evaluate[chromedp.Void](`document.querySelectorAll('details').forEach((d) => { d.open = true; })`))
+			b.readable(state + " " + v.address)
+			b.run("fold all", chromedp.Evaluate[chromedp.Void](`document.querySelectorAll('details').forEach((d) => { d.open = false; })`))
+			b.holds(v.address+" loads only from its host", `performance.getEntriesByType('resource').every((e) => e.name.startsWith(location.origin + '/'))`)
+			b.run("make room", chromedp.Evaluate[chromedp.Void](`performance.clearResourceTimings()`))
+		}
+	}
+	look("good")
 	c.change(func(f *status.Facts) {
-		f.Host.Session, f.Host.SessionSince = "the stream to the peer is lost", &since
-		f.VMs[0].Role, f.VMs[0].Protected = "solo", false
+		loseBert(f)
+		f.VMs[1] = api.VM{Name: "x-ray", Role: "failed", Error: fmt.Sprintf("no kernel was found on disk root %0200d", 1)}
 	})
-	b.see("#sentence", "patients runs without protection")
-	check("alone")
-	c.change(func(f *status.Facts) {
-		f.VMs[1].Role = "failed"
-		f.VMs[1].Error = fmt.Sprintf("no kernel was found on disk root %0200d", 1)
-	})
-	b.see("#sentence", "x-ray doesn't run")
-	b.picture("broken")
-	check("broken")
-	b.press(`[data-name="training"]`, "Delete …")
-	check("a question")
+	b.see(`#now[data-state="failed"]`, "x-ray")
+	look("bad")
+	b.open("#/vms/training")
+	b.press("#views", "Delete VM")
+	b.readable("a question")
 	b.clean()
 }

@@ -151,11 +151,11 @@ func atScreen(t *testing.T) (*browser, *desk, *screen.Server, func()) {
 	addr, cert, end := serve(t, c)
 	b := start(t, c, addr, cert)
 	b.logIn()
-	b.press(`[data-name="patients"]`, "More")
-	b.poll("only a VM that runs and has a screen offers it, and noVNC isn't loaded yet", `() =>
-		[...document.querySelectorAll('.vm button')].filter((e) => e.textContent === 'Screen').length === 1 &&
-		!performance.getEntriesByType('resource').some((e) => e.name.includes('novnc'))`)
-	b.press(`[data-name="patients"]`, "Screen")
+	b.open("#/vms/training")
+	b.holds("a VM that is off offers no screen", `!document.body.innerText.includes('Open screen')`)
+	b.open("#/vms/patients")
+	b.holds("noVNC isn't loaded yet", `!performance.getEntriesByType('resource').some((e) => e.name.includes('novnc'))`)
+	b.press("#views", "Open screen")
 	b.shows(650, 410)
 	return b, d, s, end
 }
@@ -264,7 +264,7 @@ func TestScreenGoesOn(t *testing.T) {
 	d.gets("+1f -1f")
 
 	end()
-	b.see("dialog .error a", "Look at host bert's page.")
+	b.see("dialog .error a", "Open the web UI of host bert")
 	b.press("dialog", "Close")
 	b.clean()
 }

@@ -7,12 +7,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
@@ -28,6 +26,10 @@ const everything = `{
 	"ntp": ["192.0.2.1", "time.example.org"],
 	"syslog": {"server": "192.0.2.9:6514", "fingerprint": "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"},
 	"ups": {"server": "192.0.2.7", "name": "ups", "user": "duet", "password": "hidden-secret-3"},
+	"alerts": {"after_minutes": 3, "ca": "a-pem", "webhook": {"url": "https://hooks.example.org/hidden"},
+		"mail": {"server": "smtp.example.org", "security": "tls", "from": "duet@example.org", "to": ["a@example.org", "b@example.org"],
+			"user": "duet", "password": "hidden-secret-4"},
+		"syslog": {"server": "192.0.2.9", "transport": "tcp"}, "heartbeat": {"url": "https://ping.example.org/hidden", "interval_s": 120}},
 	"password": "hidden-password", "certificate": "hidden-pem", "update_key": "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
 }`
 
@@ -65,7 +67,11 @@ func typed(into map[string]string, path string, value any) {
 
 func (b *browser) openGroup(id string) {
 	b.t.Helper()
-	b.press(`[data-group="`+id+`"]`, "Change")
+	b.poll("find "+id, `(id) => {
+		const view = document.querySelector('[data-group="' + id + '"]')?.closest('[data-in]');
+		return !!view && !!(location.hash = '#/' + view.dataset.in);
+	}`, id)
+	b.press(`[data-group="`+id+`"]`, "Edit")
 }
 
 func (b *browser) reload() {
@@ -85,6 +91,9 @@ func TestEverySetting(t *testing.T) {
 	values["again"] = values["password"]
 	h, b := withHosts(t, newClinic(), `{}`)
 	b.logIn()
+	b.open("#/settings/alerts")
+	b.see("#alert-settings", "Webhook")
+	b.open("#/settings")
 	b.see("#settings", "DHCP on the first port")
 	groups, err := chromedp.Run(b.ctx, chromedp.Evaluate[[]string](`[...document.querySelectorAll('[data-group]')].map((e) => e.dataset.group)`))
 	if err != nil {
@@ -123,7 +132,7 @@ func TestEverySetting(t *testing.T) {
 	// Each form shows what it saved, so that saving it again sends nothing.
 	for _, id := range slices.DeleteFunc(groups, func(id string) bool { return id == "password" || id == "updateKey" }) {
 		b.openGroup(id)
-		if id == "network" || id == "volume" {
+		if id == "network" || id == "volume" || id == "mail" {
 			b.readable(id)
 			b.picture("settings-" + id)
 		}
@@ -140,6 +149,7 @@ func TestEverySetting(t *testing.T) {
 func TestChangeSettings(t *testing.T) {
 	_, b := withHosts(t, newClinic(), everything)
 	b.logIn()
+	b.open("#/settings")
 	b.see(`[data-group="time"]`, "both hosts")
 	b.poll("the UPS is a host's own", `() => !document.querySelector('[data-group="ups"] .tag')`)
 	saved := func(want string) {
@@ -193,6 +203,7 @@ func TestChangeSettings(t *testing.T) {
 func TestConfirmAddress(t *testing.T) {
 	h, b := withHosts(t, newClinic(), `{}`)
 	b.logIn()
+	b.open("#/settings")
 	move := func(address string) {
 		t.Helper()
 		b.openGroup("network")
@@ -244,8 +255,9 @@ func TestConfirmAddress(t *testing.T) {
 func TestShutDown(t *testing.T) {
 	_, b := withHosts(t, newClinic(), everything)
 	b.logIn()
-	b.press("#hosts li:nth-child(2)", "Shut down")
-	b.see("dialog", "Its virtual machines move to host anna first")
+	b.open("#/hosts")
+	b.press(`#hosts [data-host="bert"]`, "Shut down host")
+	b.see("dialog", "Its VMs switch over to host anna first")
 	b.tells("")
 	b.press("dialog", "Shut down")
 	b.see("dialog .error", "x-ray can't leave host bert")
@@ -254,7 +266,7 @@ func TestShutDown(t *testing.T) {
 	b.see("dialog", "The power goes off soon.")
 	b.press("dialog", "Close")
 	b.tells("shut down bert, force false, shut down bert, force true")
-	b.press("#hosts", "Shut down both hosts")
+	b.press("#views", "Shut down both hosts")
 	b.see("dialog", "in reverse start order")
 	b.tells("")
 	b.press("dialog", "Shut down")
@@ -263,24 +275,26 @@ func TestShutDown(t *testing.T) {
 	b.clean()
 }
 
-// TestViewerSeesNoSettings logs in as a viewer where an operator has just seen them.
-func TestViewerSeesNoSettings(t *testing.T) {
-	c := newClinic()
-	c.users, _ = login.NewUsers(nil, func([]byte) error { return nil })
-	vera, err := c.users.Add(time.Now(), api.User{Name: "vera", Role: api.RoleViewer})
-	if err != nil {
-		t.Fatal(err)
-	}
-	h, b := withHosts(t, c, everything)
-	h.change(func() { h.state["anna"].Restart = []string{"name"} })
+// TestAlertSettings changes a channel's value, and removes a channel, without touching the rest.
+func TestAlertSettings(t *testing.T) {
+	_, b := withHosts(t, newClinic(), everything)
+	b.open("#/settings/alerts")
 	b.logIn()
-	b.see("#pending", "Host anna needs a restart")
-	b.press("#top", "Setup")
-	b.see("#setup", "Setup is complete")
-	b.press("#top", "Log out")
-	b.run("log in", chromedp.WaitVisible(chromedp.CSS("#password")), chromedp.SendKeys(chromedp.CSS("#password"), vera.Token+"\r"))
-	b.see("#logout", "vera (viewer)")
-	b.see("#hosts", "Host bert")
-	b.poll("nothing of it", `() => !/Settings|Setup|restart|Shut down/.test(document.body.innerText)`)
+	for _, x := range []struct{ group, empty, want string }{
+		{"heartbeat", "alerts.heartbeat.interval_s", `{"heartbeat":{"interval_s":null}}`},
+		{"alertOptions", "alerts.after_minutes", `{"after_minutes":null}`},
+		{"alertSyslog", "alerts.syslog.server", `{"syslog":null}`},
+		{"webhook", "", `{"webhook":null}`},
+	} {
+		b.openGroup(x.group)
+		if x.empty == "" {
+			b.tick()
+		} else {
+			b.write(`dialog [name="`+x.empty+`"]`, "\b")
+		}
+		b.press("dialog", "Save")
+		b.closed()
+		b.tells(`anna {"alerts":` + x.want + `}`)
+	}
 	b.clean()
 }

@@ -24,10 +24,19 @@ func (b *browser) forget() {
 	b.reload()
 }
 
+// staysAtOverview expects that the setup doesn't open, once the settings are known.
+func (b *browser) staysAtOverview() {
+	b.t.Helper()
+	b.open("#/settings")
+	b.see("#settings", "Networks")
+	b.open("#/")
+	b.holds("the overview shows", `document.querySelector('#diagram').checkVisibility()`)
+}
+
 func (b *browser) findUnits(portal string) {
 	b.t.Helper()
 	b.write(`#setup [name="volume.portal"]`, portal)
-	b.press("#setup", "Find units")
+	b.press("#setup", "Find LUNs")
 }
 
 func TestFirstStart(t *testing.T) {
@@ -64,7 +73,7 @@ func TestFirstStart(t *testing.T) {
 	b.at("Networks")
 	b.tells(`pair "0000-0000", pair "4711-0815"`)
 
-	b.press(`#setup [data-host="bert"]`, "Change")
+	b.press(`#setup [data-host="bert"]`, "Edit")
 	b.press("dialog", "More options")
 	b.write("dialog [name=mtu]", "9000\r")
 	b.see(`#setup [data-host="bert"]`, "MTU: 9000")
@@ -78,19 +87,19 @@ func TestFirstStart(t *testing.T) {
 	b.findUnits(" 192.0.2.5")
 	b.see(".units", "iqn.2026-01.example:<b>locked authentication failed")
 	b.press(".units li:nth-child(3)", "Check")
-	b.see("#setup", "This unit holds other data")
+	b.see("#setup", "This LUN holds other data")
 	b.poll("no way to use it", `() => !/Format|Use /.test(document.querySelector('#setup').innerText)`)
 	b.press(".units li:nth-child(2)", "Check")
 	b.see("#setup", "a power cut at the target may lose writes")
 	b.press("#setup", "Full report")
 	b.see("#setup details .findings", "1 TiB")
 	look("storage")
-	b.press("#setup", "Format …")
+	b.press("#setup", "Format")
 	b.press("dialog", "Format") // without the tick
 	b.press("dialog", "Cancel")
 	b.closed()
 	b.tells("")
-	b.press("#setup", "Format …")
+	b.press("#setup", "Format")
 	b.tick()
 	b.press("dialog", "Format")
 	b.at("Update key")
@@ -104,13 +113,13 @@ func TestFirstStart(t *testing.T) {
 	b.reload()
 	b.at("First VM")
 	b.see(`[data-step="key"]`, "skipped")
-	b.press("#setup", "Create a VM")
+	b.press("#setup", "Create VM")
 	b.write("dialog [name=name]", "training\r")
 	b.press("dialog", "Close")
 	b.host.told()
 	vms := newClinic().facts.VMs
 	c.change(func(f *status.Facts) { f.VMs = vms[2:] })
-	b.see("#setup", "Copy an image onto a disk")
+	b.see("#setup", "Import disk image")
 	look("vm")
 	b.press("#setup", "Start")
 	b.press("dialog", "Close")
@@ -130,7 +139,7 @@ func TestFirstStart(t *testing.T) {
 	b.press("#setup", "Finish")
 	b.see("#vms", "patients")
 	b.reload()
-	b.see("#settings", "Networks")
+	b.staysAtOverview()
 	b.clean()
 }
 
@@ -138,7 +147,8 @@ func TestFirstStart(t *testing.T) {
 func TestExistingVolume(t *testing.T) {
 	_, b := withHosts(t, newClinic(), `{`+withVolume+`}`)
 	b.logIn()
-	b.press("#top", "Setup")
+	b.open("#/settings")
+	b.press("#views", "Run setup wizard")
 	b.run("reopen", chromedp.Click(chromedp.CSS(`[data-step="storage"] button`)))
 	b.findUnits("192.0.2.5")
 	b.press(".units li:nth-child(4)", "Check")
@@ -168,7 +178,7 @@ func TestSetupStaysAway(t *testing.T) {
 		h.change(func() { h.stored["anna"]["token"] = state.token })
 		c.change(state.change)
 		b.run("come back", chromedp.Navigate(h.url))
-		b.see("#settings", "Networks") // which an open setup hides
+		b.staysAtOverview()
 	}
 	b.clean()
 }

@@ -1,30 +1,41 @@
 package page_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
-
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/login"
 )
 
 // TestViewer logs in with a viewer's token, and finds no button that the host would refuse.
 func TestViewer(t *testing.T) {
 	c := newClinic()
-	c.users, _ = login.NewUsers(nil, func([]byte) error { return nil })
 	vera, err := c.users.Add(time.Now(), api.User{Name: "vera", Role: api.RoleViewer})
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr, cert, _ := serve(t, c)
-	b := start(t, c, addr, cert)
-	b.run("log in", chromedp.SendKeys(chromedp.CSS("#password"), vera.Token+"\r"), chromedp.WaitVisible(chromedp.CSS("#page")))
+	h, b := withAll(t, c)
+	h.change(func() { h.state["anna"].Restart = []string{"name"} })
+	b.logIn() // what an operator has seen doesn't stay
+	b.see("#pending", "Host anna needs a restart")
+	b.open("#/settings")
+	b.press("#views", "Run setup wizard")
+	b.see("#setup", "Setup is complete")
+	b.press("#top", "Log out")
+	b.logInWith(vera.Token)
 	b.see("#logout", "Log out vera (viewer)")
-	b.see(`[data-name="patients"] .line`, "Protected")
-	b.press(`[data-name="training"]`, "More")
-	b.poll("no button to change anything", `() => [...document.querySelectorAll('#page button')].every((b) => !b.checkVisibility() || b.textContent.startsWith('Show '))`)
-	b.picture("viewer")
+	for _, v := range views {
+		b.open(v.address)
+		if strings.Contains(v.address, "settings") || strings.Contains(v.address, "audit") {
+			b.see("#nothing", "This view is for operators")
+		} else {
+			b.see(v.selector, v.text)
+		}
+		b.holds(v.address+" has no button that changes anything", `[...document.querySelectorAll('main button:not(th *)')]
+			.every((b) => !b.checkVisibility() || b.textContent.startsWith('Show '))`)
+		b.holds(v.address+" has no link that is refused", `![...document.querySelectorAll('[href*=settings], [href*=audit], #gokrazy')].some((a) => a.checkVisibility())`)
+	}
+	b.holds("no request was refused", `!performance.getEntriesByType('resource').some((e) => e.responseStatus === 403)`)
 	b.clean()
 }

@@ -1,10 +1,10 @@
-// What can be done to a virtual machine, and what is said before it is done.
+// What can be done to a VM, and what is said before it is done.
+import { el } from './dom.js';
 import { ask, reason } from './api.js';
 import { ejectCD, insertCD } from './cd.js';
 import { changeVM } from './change.js';
 import { openConsole } from './console.js';
 import { certain, field, form, tell } from './dialog.js';
-import { openDisks } from './disks.js';
 import { copyImage } from './image.js';
 import { openScreen } from './screen.js';
 
@@ -12,6 +12,7 @@ import { openScreen } from './screen.js';
  * Action is one that the API offers by the same name, or one with a dialog of its own.
  * @typedef {object} Action
  * @property {string} label what its button says
+ * @property {boolean} [main] it is what the user most likely wants
  * @property {boolean} [danger]
  * @property {(vm: VM, other: string) => string[]} [text] what is said before; without it nobody is asked. other is the host that doesn't
  *   run the VM, or that did.
@@ -21,52 +22,89 @@ import { openScreen } from './screen.js';
  */
 
 /** @type {Record<string, Action>} */
-export const actions = {
-  start: { label: 'Start' },
+const actions = {
+  start: { label: 'Start', main: true },
   shutdown: {
     label: 'Shut down',
-    text: (vm) => [`${vm.name} is asked to shut down, as if somebody pressed its power button. Whoever works with it is cut off.`,
-      'It stays off until it is started again.'],
+    text: (vm) => [`${vm.name} is asked to shut down, as by its power button. Its clients are disconnected.`, 'It stays off until it is started again.'],
   },
   stop: {
-    label: 'Switch off',
+    label: 'Power off',
     danger: true,
-    text: (vm) => [`${vm.name} stops at once, as if its plug was pulled. What its programs haven't saved is lost.`,
-      'To shut down is gentler. Do this only if that doesn\'t work.'],
+    text: (vm) => [`${vm.name} stops at once, as in a power cut. Unsaved data is lost.`, "Do this only if it doesn't shut down."],
   },
   switchover: {
-    label: 'Move',
-    text: (vm, other) => [`${vm.name} goes on at host ${other}, within a moment. Nothing is lost, nobody is cut off, and it stays protected.`],
+    label: 'Switch over',
+    text: (vm, other) => [`Host ${other} becomes the primary of ${vm.name}. Nothing is lost, connections stay open, and the VM stays protected.`],
   },
   unprotect: {
-    label: 'Switch protection off',
+    label: 'Disable protection',
     danger: true,
-    text: (vm) => [`From then on ${vm.name} runs on one host only. If that host fails, ${vm.name} ends, and what wasn't saved is lost.`,
-      'It stays so until you switch protection on again.'],
+    text: (vm) => [`${vm.name} then runs without a secondary. If its host fails, ${vm.name} goes down and unsaved data is lost.`,
+      'It stays unprotected until you enable protection again.'],
   },
-  protect: { label: 'Switch protection on' },
+  protect: { label: 'Enable protection', main: true },
   'force-start': {
-    label: 'Start here …',
+    label: 'Force start',
     danger: true,
-    text: (vm, other) => [`${vm.name} ran on host ${other}, which doesn't answer. It may be running there all the same.`,
-      `Go to host ${other} and look. Only if it is off, start ${vm.name} here: from its disk, as after a power cut.`],
-    fields: (vm, other) => [certain(`Host ${other} is switched off. I have looked.`)],
+    text: (vm, other) => [`${vm.name} ran on host ${other}, which doesn't answer. It may still be running there.`,
+      `Check host ${other}. Only if it is off, start ${vm.name} on this host: it boots from its disk, as after a power cut.`],
+    fields: (vm, other) => [certain(`I have checked that host ${other} is powered off.`)],
   },
   delete: {
-    label: 'Delete …',
+    label: 'Delete VM',
     danger: true,
-    text: (vm) => [`${vm.name} and all its disks are deleted. Nobody can bring them back.`],
-    fields: (vm) => [field(`Type ${vm.name} to go on`, 'name', { required: true, pattern: vm.name, autocomplete: 'off' })],
+    text: (vm) => [`${vm.name} and all its disks are deleted. This can't be undone.`],
+    fields: (vm) => [field(`Type ${vm.name} to confirm`, 'name', { required: true, pattern: vm.name, autocomplete: 'off' })],
     request: (vm) => ['DELETE', `/v1/vms/${vm.name}`],
   },
-  console: { label: 'Console', open: (vm) => openConsole(vm.name) },
-  screen: { label: 'Screen', open: (vm) => openScreen(vm.name) },
-  import: { label: 'Copy an image onto a disk', open: (vm, look) => copyImage(vm.name, look) },
-  disks: { label: 'Disks', open: (vm, look) => openDisks(vm.name, look) },
-  cd: { label: 'Put a CD in', open: insertCD },
-  eject: { label: 'Eject the CD', open: ejectCD },
-  change: { label: 'Settings', open: changeVM },
+  console: { label: 'Open console', open: (vm) => openConsole(vm.name) },
+  screen: { label: 'Open screen', open: (vm) => openScreen(vm.name) },
+  import: { label: 'Import disk image', open: (vm, look) => copyImage(vm.name, look) },
+  cd: { label: 'Insert CD', open: insertCD },
+  eject: { label: 'Eject CD', open: ejectCD },
+  change: { label: 'Edit settings', open: changeVM },
 };
+
+/**
+ * isOff says that a VM's disks can be changed.
+ * @param {VM} vm
+ */
+export const isOff = (vm) => Boolean(vm.can?.includes('delete'));
+
+/**
+ * possible adds the actions with a dialog of their own to those that the host offers.
+ * @param {VM} vm
+ */
+function possible(vm) {
+  const can = vm.can ?? [];
+  const drive = isOff(vm) && vm.boot === 'firmware';
+  return [...can, vm.screen && can.includes('console') && 'screen', vm.memory_mib && 'change', isOff(vm) && 'import', drive && 'cd', drive && vm.cd && 'eject'];
+}
+
+/**
+ * actionButtons makes buttons for those of some actions that are possible now. They have to be made
+ * again when key changes.
+ * @param {VM} vm
+ * @param {Host} host
+ * @param {Look} look
+ * @param {string[]} wanted
+ */
+export function actionButtons(vm, host, look, wanted) {
+  const names = wanted.filter((name) => possible(vm).includes(name));
+  const other = (vm.runs_on === host.peer ? host.name : host.peer) ?? '';
+  const button = (/** @type {string} */ name) => {
+    const { label, main, danger, text, open } = actions[name];
+    const b = el('button', { class: danger ? 'danger' : main && 'main' }, name === 'switchover' ? `${label} to host ${other}` : label);
+    b.addEventListener('click', async () => {
+      b.disabled = !text && !open; // a dialog gives the focus back to a button that is enabled
+      await act(name, vm, other, look);
+      b.disabled = false;
+    });
+    return b;
+  };
+  return { key: [vm.name, names, other, vm.live, vm.runs_on, vm.cd, vm.condition], make: () => names.map(button) };
+}
 
 /**
  * act asks first, if the action needs it, and then does it.
@@ -75,7 +113,7 @@ export const actions = {
  * @param {string} other
  * @param {Look} look
  */
-export async function act(name, vm, other, look) {
+async function act(name, vm, other, look) {
   const a = actions[name];
   if (a.open) {
     a.open(vm, look);
@@ -85,17 +123,14 @@ export async function act(name, vm, other, look) {
   const [method, path] = a.request?.(vm) ?? ['POST', `/v1/${there ? 'partner/' : ''}vms/${vm.name}/${name}`];
   const go = async () => {
     await ask(method, path);
+    if (name === 'delete') {
+      location.replace('#/vms');
+    }
     await look();
   };
   if (!a.text) {
-    await go().catch((failure) => tell(`${vm.name}: that didn't work`, reason(failure)));
+    await go().catch((failure) => tell(`${a.label} failed: ${vm.name}`, reason(failure)));
     return;
   }
-  const label = a.label.replace(' …', '');
-  form({
-    title: name === 'switchover' ? `Move ${vm.name} to host ${other}?` : `${label}: ${vm.name}`,
-    text: a.text(vm, other),
-    fields: a.fields?.(vm, other) ?? [],
-    yes: label, danger: a.danger, act: go,
-  });
+  form({ title: `${a.label}: ${vm.name}`, text: a.text(vm, other), fields: a.fields?.(vm, other) ?? [], yes: a.label, danger: a.danger, act: go });
 }

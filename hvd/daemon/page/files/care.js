@@ -1,37 +1,29 @@
 // @ts-nocheck
-// What a host keeps right by itself, and what its people should keep: its clock, its logs and its backup.
+// A host's clock, logs and backup.
 import { $, draw, el } from './dom.js';
-import { ask, request } from './api.js';
+import { request } from './api.js';
 import { certain, field, form, open } from './dialog.js';
+import { polled } from './polled.js';
 import { stamp } from './words.js';
 
 const every = 15_000; // ms between questions
 const few = 300; // lines of the logs that are shown at first
 const many = 2000; // and that are kept while the dialog is open
 
-let asked = 0;
-
-export async function showCare({ name }) {
-  if (Date.now() - asked < every) {
-    return;
-  }
-  asked = Date.now();
-  let clock;
-  try {
-    clock = await ask('GET', '/v1/clock');
-  } catch (failure) {
-    clock = { line: failure.message, servers: [] };
-    $('#care').hidden = failure.status === 404; // a host without these programs
-  }
+export function showCare({ name }) {
+  const { data, error } = polled('/v1/clock', every);
+  const clock = data ?? { line: error?.message };
+  $('#care').hidden = !clock.line || error?.status === 404; // a host without these programs
+  const wasOpen = $('#clock details')?.open;
   draw($('#clock'), clock, () => [
     el('p', { class: clock.good ? '' : 'trouble' }, `Clock: ${clock.line}`),
-    clock.servers?.length > 0 && el('details', {}, el('summary', {}, 'Time servers'),
+    clock.servers?.length > 0 && el('details', { open: wasOpen }, el('summary', {}, 'Time servers'),
       el('ul', { class: 'rows' }, ...clock.servers.map((s) => el('li', {}, el('b', {}, s.name), said(s))))),
-  ].filter(Boolean));
+  ]);
   draw($('#keep'), name, () => [
-    el('button', { class: 'quiet', onclick: () => openLogs(name) }, 'Show the logs'),
-    el('button', { class: 'quiet', onclick: () => backUp(name) }, 'Back up this host'),
-    el('button', { class: 'quiet', onclick: () => restore(name) }, 'Restore a backup'),
+    el('button', { onclick: () => openLogs(name) }, 'Show logs'),
+    el('button', { class: 'operator', onclick: () => backUp(name) }, 'Download backup'),
+    el('button', { class: 'operator', onclick: () => restore(name) }, 'Restore backup'),
   ]);
 }
 
@@ -73,20 +65,20 @@ async function openLogs(name) {
         text.scrollTop = text.scrollHeight;
       }
     }
-    error.textContent = 'The logs have ended. Open them again to go on.';
+    error.textContent = 'The logs have ended. Open them again to continue.';
   } catch (failure) {
-    error.textContent = failure.status ? failure.message : 'The connection broke off. Open the logs again to go on.';
+    error.textContent = failure.status ? failure.message : 'The connection broke off. Open the logs again to continue.';
   }
 }
 
 function backUp(name) {
   form({
     title: `Back up host ${name}`,
-    text: ['The file has the host\'s name, keys, partner, volume and passwords, and nothing of the virtual machines. When the host has died, it makes a new server this one.',
-      'Keep it where the host isn\'t, and the passphrase elsewhere: without it the file is of no use to anybody.'],
+    text: ['The file has the host\'s name, keys, partner, volume and passwords, and nothing of the virtual machines. Restore it on a new server to replace this host.',
+      'Store it away from the host, and the passphrase elsewhere: the file can\'t be read without it.'],
     fields: [
-      field('Passphrase', 'passphrase', { type: 'password', required: true, minlength: 12, autocomplete: 'new-password' }, 'At least 12 letters; some words that don\'t belong together are good'),
-      field('The same again', 'again', { type: 'password', required: true, autocomplete: 'new-password' }),
+      field('Passphrase', 'passphrase', { type: 'password', required: true, minlength: 12, autocomplete: 'new-password' }, 'At least 12 characters, such as several unrelated words'),
+      field('Repeat it', 'again', { type: 'password', required: true, autocomplete: 'new-password' }),
     ],
     yes: 'Download',
     act: async ({ passphrase, again }) => {
@@ -104,7 +96,7 @@ function backUp(name) {
 
 function restore(name) {
   form({
-    title: 'Restore a backup',
+    title: 'Restore backup',
     text: [`Host ${name} restarts, and is then the host that the backup is of, with the password of that time.`],
     fields: [field('Backup', 'backup', { type: 'file', required: true }), field('Its passphrase', 'passphrase', { type: 'password', required: true, autocomplete: 'off' }),
       certain('The old host is off, and is never started again.')],

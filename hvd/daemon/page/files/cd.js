@@ -11,11 +11,11 @@ import { sentence } from './words.js';
 export function insertCD(vm, look) {
   const from = chooser('Image of a CD or DVD', 'An ISO file', false);
   form({
-    title: `Put a CD into ${vm.name}`,
+    title: `Insert a CD into ${vm.name}`,
     text: [`${vm.name} starts from it if none of its disks boots. Keep this page open until the end.`,
       ...(vm.cd ? [`The CD that it has now, disk ${vm.cd}, is deleted.`] : [])],
     fields: [from.element],
-    yes: 'Put it in',
+    yes: 'Insert',
     act: async (_, say, closed) => {
       const source = from.read();
       const found = await read(source, { cd: true }, say, closed); // a wrong file doesn't cost the CD that is there
@@ -23,8 +23,8 @@ export function insertCD(vm, look) {
       try {
         await read(source, { cd: true, vm: vm.name, disks: [disk] }, say, closed);
       } catch (failure) {
-        const why = closed.aborted ? 'You have broken the copying off.' : sentence(reason(failure));
-        throw new Error(`${why} The CD isn't complete: put one in again, or eject it, before you start ${vm.name}.`, { cause: failure });
+        const why = closed.aborted ? 'You cancelled the import.' : sentence(reason(failure));
+        throw new Error(`${why} The CD isn't complete: insert one again, or eject it, before you start ${vm.name}.`, { cause: failure });
       }
       await look();
       return `${vm.name} has the CD in its drive.`;

@@ -1,29 +1,19 @@
-// @ts-nocheck
-// The host's check of itself: what is wrong stands open, the rest is folded away.
+// The host's health check: what is wrong stands open, the rest is folded away.
 import { $, draw, el } from './dom.js';
-import { ask } from './api.js';
+import { findings, stateOfGrade } from './parts.js';
+import { polled } from './polled.js';
 
-const every = 15_000; // ms between questions
+const every = 15_000; // ms between requests
 
-let asked = 0;
+const rows = (/** @type {Finding[]} */ list) => findings(list.map(({ grade, what, line }) => ({ state: stateOfGrade(grade), name: what, text: line })));
 
-export async function showCheck() {
-  if (Date.now() - asked < every) {
-    return;
-  }
-  asked = Date.now();
-  const findings = await ask('GET', '/v1/host/check').catch(() => null);
-  if (findings === null) {
-    return; // the sentence on top says that the host doesn't answer
-  }
-  const bad = findings.filter((f) => f.grade !== 'ok');
-  draw($('#check'), findings.filter((f) => f.what !== 'clock' || f.grade !== 'ok'), () => [
-    bad.length > 0 ? table(bad) : el('p', {}, 'Nothing is missing.'),
-    el('details', {}, el('summary', {}, 'All that was checked'), table(findings)),
-  ]);
-}
+const [problems, all] = [el('div'), el('div')];
+$('#check').append(problems, el('details', {}, el('summary', {}, 'All checks'), all));
 
-function table(findings) {
-  return el('ul', { class: 'findings' }, ...findings.map((f) => el('li', { 'data-grade': f.grade },
-    el('span', { class: 'sign', role: 'img', 'aria-label': f.grade }), el('b', {}, f.what), el('span', {}, f.line))));
+export function showCheck() {
+  /** @type {import('./polled.js').Polled<Finding[]>} */
+  const { data, error } = polled('/v1/host/check', every);
+  const bad = data?.filter((f) => f.grade !== 'ok');
+  draw(problems, [bad, error?.message], () => (bad?.length ? rows(bad) : el('p', {}, error?.message ?? (bad ? 'All checks passed.' : 'Loading …'))));
+  draw(all, data, () => rows(data ?? []));
 }

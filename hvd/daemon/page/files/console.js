@@ -76,7 +76,7 @@ export function openConsole(name) {
     }
   });
   socket.addEventListener('close', () => {
-    state.textContent = 'The console has ended: the virtual machine is off, still starting or has changed hosts, or its host doesn\'t answer. Open it again to go on.';
+    state.textContent = 'The console has ended: the virtual machine is off, still starting or has changed hosts, or its host doesn\'t answer. Open it again to continue.';
   });
   screen.addEventListener('keydown', (e) => {
     if (e.ctrlKey && e.key === ']') {

@@ -4,21 +4,22 @@ import { ask } from './api.js';
 import { field, form } from './dialog.js';
 import { hardwareFields } from './hardware.js';
 import { free, room } from './room.js';
+import { vmLink } from './route.js';
 
 const GiB = 2 ** 30;
 
 /**
  * @param {Look} look
- * @param {string} [where] the buttons for the next steps are
+ * @param {boolean} [stay] in the current view, and don't open the new VM's
  */
-export async function createVM(look, where = ': under More') {
+export async function createVM(look, stay = false) {
   const r = await room();
   const json = el('textarea', { name: 'json', rows: 8, spellcheck: 'false', placeholder: '{"name": "db", "memory_mib": 2048, "disks": [{"name": "root", "size_bytes": 8589934592}]}' });
   const hardware = hardwareFields({});
   form({
-    title: 'New virtual machine',
+    title: 'Create VM',
     fields: [
-      field('Name', 'name', { pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', autofocus: true }, 'Small letters, digits and hyphens'),
+      field('Name', 'name', { pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', autofocus: true }, 'Lower-case letters, digits and hyphens'),
       field('Memory in MiB', 'memory', { type: 'number', min: 32, value: 2048 }),
       field('Disk in GiB', 'disk', { type: 'number', min: 1, value: 20 }, free(r)),
       hardware.element,
@@ -31,7 +32,10 @@ export async function createVM(look, where = ': under More') {
       };
       const vm = await ask('POST', '/v1/vms', definition);
       await look();
-      return `${vm.name} is there, and its disk is empty. Copy an image onto it${vm.boot ? ', or put a CD in,' : ''} before you start it${where}.`;
+      if (!stay) {
+        location.hash = vmLink(vm.name);
+      }
+      return `${vm.name} is created, with an empty disk. Import a disk image${vm.boot ? ' or insert a CD' : ''} before you start it.`;
     },
   });
 }

@@ -11,14 +11,14 @@ import { reason } from './api.js';
 
 /**
  * Form is what a form says and does. act gets the form's fields by name, a function that says how far things are, and a signal that
- * somebody has closed the dialog meanwhile: what goes on for long must end then. A result is shown when act returns a text, or one for each paragraph.
+ * somebody has closed the dialog meanwhile: what goes on for long must end then. A result is shown when act returns a text, or paragraphs.
  * @typedef {object} Form
  * @property {string} title
  * @property {Child | Child[]} [text]
  * @property {Child[]} [fields]
  * @property {string} yes what the button says
  * @property {boolean} [danger]
- * @property {(fields: any, say: Progress, closed: AbortSignal) => Promise<string | string[] | void>} act
+ * @property {(fields: any, say: Progress, closed: AbortSignal) => Promise<string | Child[] | void>} act
  */
 
 // expired is what a dialog is closed with that nobody wanted to leave: what it does goes on.
@@ -46,6 +46,9 @@ export function tell(title, line) {
     el('div', { class: 'buttons' }, el('button', { class: 'main', onclick: () => d.close() }, 'Close')));
 }
 
+/** @param {Child | Child[]} text */
+const paragraphs = (text) => [text].flat().map((t) => (typeof t === 'string' ? el('p', {}, t) : t));
+
 /**
  * form shows a form whose button does something: until that has ended the dialog stays, and an error is shown in it.
  * @param {Form} form
@@ -53,11 +56,11 @@ export function tell(title, line) {
 export function form({ title, text = [], fields = [], yes, danger = false, act }) {
   const error = el('p', { class: 'error', role: 'alert' });
   const progress = el('p', { class: 'progress', role: 'status' });
-  const bar = el('progress', { max: 1, hidden: true, 'aria-label': 'How much is done' });
+  const bar = el('progress', { max: 1, hidden: true, 'aria-label': 'Progress' });
   const button = el('button', { class: danger ? 'main danger' : 'main' }, yes);
   const cancel = el('button', { type: 'button', class: 'quiet', onclick: () => d.close() }, 'Cancel');
   const closed = new AbortController();
-  const f = el('form', {}, ...[text].flat().map((t) => (typeof t === 'string' ? el('p', {}, t) : t)), ...fields, error, bar, progress,
+  const f = el('form', {}, ...paragraphs(text), ...fields, error, bar, progress,
     el('div', { class: 'buttons' }, cancel, button));
   /** @type {Progress} */
   const tellProgress = (line, part) => {
@@ -77,7 +80,7 @@ export function form({ title, text = [], fields = [], yes, danger = false, act }
         return;
       }
       const close = el('button', { type: 'button', class: 'main', onclick: () => d.close() }, 'Close');
-      f.replaceChildren(...[done].flat().map((line) => el('p', { role: 'status' }, line)), el('div', { class: 'buttons' }, close));
+      f.replaceChildren(el('div', { class: 'stack', role: 'status' }, ...paragraphs(done)), el('div', { class: 'buttons' }, close));
       close.focus();
     } catch (failure) {
       if (closed.signal.aborted && failure !== closed.signal.reason) { // there is more to say than that it was broken off

@@ -1,36 +1,36 @@
-// The disks of a virtual machine that is off: add one, make one larger, delete one.
+// A VM's disks. While it is off they can be added, resized and deleted.
 import { draw, el } from './dom.js';
-import { ask, reason } from './api.js';
-import { certain, field, form, open } from './dialog.js';
+import { actionButtons, isOff } from './actions.js';
+import { ask } from './api.js';
+import { certain, field, form } from './dialog.js';
+import { hint } from './parts.js';
+import { polled } from './polled.js';
 import { free, room } from './room.js';
-import { bytes } from './words.js';
+import { bytes, capital } from './words.js';
 
 const GiB = 2 ** 30;
-const every = 1000; // ms between questions while the dialog is open
+const every = 2000; // ms between requests
+
+/** @returns {import('./polled.js').Polled<Disk[]>} */
+export const allDisks = () => polled('/v1/disks', every);
 
 /**
- * openDisks lists the disks until the dialog is closed.
- * @param {string} vm
+ * @param {HTMLElement} root
+ * @param {VM} vm
+ * @param {Host} host
  * @param {Look} look
  */
-export async function openDisks(vm, look) {
-  const rows = el('ul', { class: 'rows' });
-  const hint = el('p', { class: 'hint' });
-  const error = el('p', { class: 'error', role: 'alert' });
-  const d = open(`Disks of ${vm}`, rows, hint, error, el('div', { class: 'buttons' },
-    el('button', { onclick: () => addDisk(vm, look) }, 'Add a disk'), el('button', { class: 'quiet', onclick: () => d.close() }, 'Close')));
-  while (d.isConnected) {
-    try {
-      /** @type {Disk[]} */
-      const disks = (await ask('GET', '/v1/disks')).filter((/** @type {Disk} */ disk) => disk.vm === vm);
-      draw(rows, disks, () => disks.map((disk) => row(disk, disks.length > 1, look)));
-      hint.textContent = free(await room());
-      error.textContent = '';
-    } catch (failure) {
-      error.textContent = reason(failure);
-    }
-    await new Promise((resolve) => { setTimeout(resolve, every); });
-  }
+export function showVMDisks(root, vm, host, look) {
+  const off = isOff(vm);
+  // The status has names and sizes. Only while a VM is off is there more to know.
+  const disks = (off ? allDisks().data?.filter((disk) => disk.vm === vm.name) : undefined) ?? (vm.disks ?? []).map((disk) => ({ ...disk, vm: vm.name }));
+  const { key, make } = actionButtons(vm, host, look, ['import', 'cd', 'eject']);
+  draw(root, [disks, off, key], () => [
+    el('ul', { class: 'rows' }, ...disks.map((disk) => el('li', {},
+      el('span', {}, el('b', {}, diskName(disk)), `, ${bytes(disk.size_bytes)}`), diskState(disk), off && buttons(disk, disks.length > 1, look)))),
+    el('div', { class: 'buttons operator' },
+      ...off ? [el('button', { onclick: () => addDisk(vm.name, look) }, 'Add disk'), ...make()] : [hint('Shut the VM down to change its disks.')]),
+  ]);
 }
 
 /**
@@ -38,25 +38,23 @@ export async function openDisks(vm, look) {
  * @param {boolean} several
  * @param {Look} look
  */
-function row(disk, several, look) {
-  return el('li', {}, el('span', {}, el('b', {}, disk.name), `${disk.cd ? ' (CD)' : ''}, ${bytes(disk.size_bytes)}`),
-    el('span', { class: disk.error ? 'trouble' : 'hint' }, state(disk)),
-    !disk.cd && el('button', { class: 'quiet', disabled: Boolean(disk.doing), onclick: () => growDisk(disk, look) }, 'Make larger'),
-    several && el('button', { class: 'quiet danger', disabled: Boolean(disk.doing), onclick: () => deleteDisk(disk, look) }, 'Delete …'));
+function buttons(disk, several, look) {
+  const disabled = Boolean(disk.doing);
+  return el('span', { class: 'buttons operator' },
+    !disk.cd && el('button', { class: 'quiet', disabled, 'aria-label': `Resize ${disk.name}`, onclick: () => growDisk(disk, look) }, 'Resize'),
+    several && el('button', { class: 'quiet danger', disabled, 'aria-label': `Delete ${disk.name}`, onclick: () => deleteDisk(disk, look) }, 'Delete'));
 }
 
+/** @param {Disk} disk */
+export const diskName = (disk) => `${disk.name}${disk.cd ? ' (CD)' : ''}`;
+
 /**
- * state says what is done to a disk, or what it lacks.
+ * diskState says what is being done to a disk, or what it lacks.
  * @param {Disk} disk
  */
-export function state(disk) {
-  if (disk.doing) {
-    return `${disk.doing}, ${Math.floor(disk.percent ?? 0)} %`;
-  }
-  if (disk.error) {
-    return disk.error;
-  }
-  return { new: 'is about to be filled with zeros', partial: 'holds a part of an image only' }[disk.state] ?? '';
+export function diskState({ doing, percent = 0, error, state }) {
+  const text = doing ? `${doing}, ${Math.floor(percent)} %` : error ?? { new: 'waits to be zeroed', partial: 'incomplete image' }[state] ?? state;
+  return el('span', { class: error || state === 'partial' ? 'trouble' : 'hint' }, capital(text));
 }
 
 /**
@@ -67,9 +65,9 @@ async function addDisk(vm, look) {
   const r = await room();
   form({
     title: `Add a disk to ${vm}`,
-    fields: [field('Name', 'name', { required: true, pattern: '[a-z0-9\\-]{1,32}', autocomplete: 'off', autocapitalize: 'off', autofocus: true }, 'Small letters, digits and hyphens'),
+    fields: [field('Name', 'name', { required: true, pattern: '[a-z0-9\\-]{1,32}', autocomplete: 'off', autocapitalize: 'off', autofocus: true }, 'Lower-case letters, digits and hyphens'),
       field('Size in GiB', 'size', { type: 'number', min: 1, required: true, value: 20 }, free(r))],
-    yes: 'Add',
+    yes: 'Add disk',
     act: async ({ name, size }) => {
       await ask('POST', `/v1/vms/${vm}/disks/${name}`, { size_bytes: Number(size) * GiB });
       await look();
@@ -85,10 +83,10 @@ async function growDisk(disk, look) {
   const r = await room();
   const now = Math.ceil(disk.size_bytes / GiB);
   form({
-    title: `Make disk ${disk.name} of ${disk.vm} larger`,
-    text: ['What is on it stays. Let its system use the new room afterwards: with growpart and resize2fs on Linux.'],
+    title: `Resize disk ${disk.name} of ${disk.vm}`,
+    text: ['A disk can only grow, and its data stays. Extend the file system afterwards: on Linux with growpart and resize2fs.'],
     fields: [field('Size in GiB', 'size', { type: 'number', min: now + 1, required: true, value: now + 10, autofocus: true }, `It has ${bytes(disk.size_bytes)} now. ${free(r)}`)],
-    yes: 'Make larger',
+    yes: 'Resize',
     act: async ({ size }) => {
       await ask('POST', `/v1/vms/${disk.vm}/disks/${disk.name}/grow`, { size_bytes: Number(size) * GiB });
       await look();
@@ -103,7 +101,7 @@ async function growDisk(disk, look) {
 function deleteDisk(disk, look) {
   form({
     title: `Delete disk ${disk.name} of ${disk.vm}?`,
-    text: [`All that is on it (${bytes(disk.size_bytes)}) is lost. Nobody can bring it back.`],
+    text: [`All that is on it (${bytes(disk.size_bytes)}) is lost. This can't be undone.`],
     fields: [certain(`Nothing on disk ${disk.name} is needed any more.`)],
     yes: 'Delete',
     danger: true,

@@ -49,7 +49,7 @@ export function say(element, text) {
 const drawn = new WeakMap();
 
 /**
- * draw renders content into an element when what it is made of has changed: so focus and open details stay.
+ * draw renders content into an element when what it is made of has changed: so selections and open details stay.
  * @param {Element} element
  * @param {unknown} facts anything that JSON can hold
  * @param {() => Child | Child[]} make
@@ -58,6 +58,25 @@ export function draw(element, facts, make) {
   const key = JSON.stringify(facts);
   if (drawn.get(element) !== key) {
     drawn.set(element, key);
-    element.replaceChildren(.../** @type {(Node | string)[]} */ ([make()].flat().filter(Boolean)));
+    keepFocus(element, () => element.replaceChildren(.../** @type {(Node | string)[]} */ ([make()].flat().filter(Boolean))));
   }
+}
+
+/**
+ * keepFocus makes a change within an element. A control that had the focus gets it back, or else
+ * the one that has replaced it.
+ * @param {Element} element
+ * @param {() => void} change
+ */
+export function keepFocus(element, change) {
+  const had = document.activeElement;
+  if (!(had instanceof HTMLElement) || !element.contains(had)) {
+    change();
+    return;
+  }
+  const name = (/** @type {HTMLElement} */ e) => e.dataset.key ?? e.ariaLabel ?? e.textContent;
+  const twins = () => [.../** @type {NodeListOf<HTMLElement>} */ (element.querySelectorAll(had.tagName))].filter((e) => name(e) === name(had));
+  const nth = twins().indexOf(had);
+  change();
+  (had.isConnected ? had : twins()[nth])?.focus({ preventScroll: true });
 }

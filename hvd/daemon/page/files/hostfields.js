@@ -8,12 +8,14 @@
  * @property {string} [empty] what applies while it is empty
  * @property {string} [hint]
  * @property {boolean} [rare] it is folded away while it is empty
- * @property {boolean} [secret] the host never tells its value
+ * @property {boolean} [secret] the host never reveals its value
  * @property {boolean} [once] it can't change once it is set
+ * @property {boolean} [optional] emptying it doesn't remove the object that it is in
+ * @property {Record<string, string>} [choices] labels by value, beside the default
  * @property {Field[]} [columns] of each row
  */
 
-/** @typedef {'number' | 'flag' | 'list' | 'port' | 'rows' | 'password' | 'file'} Kind */
+/** @typedef {'number' | 'choice' | 'flag' | 'list' | 'port' | 'rows' | 'password' | 'file'} Kind */
 /** @typedef {{ title: string, empty: string, fields: Field[] }} Group */
 
 /** @satisfies {Record<string, Group>} */
@@ -48,7 +50,7 @@ export const groups = {
   },
   volume: {
     title: 'iSCSI volume',
-    empty: 'None yet: Setup finds and formats one',
+    empty: 'None yet: the setup wizard finds and formats one',
     fields: [
       { path: 'volume.portal', label: 'Target address', hint: "An IP address, with a port if it isn't 3260." },
       { path: 'volume.target', label: 'Target name', hint: 'Such as iqn.2026-01.example:duet.' },
@@ -108,11 +110,56 @@ export const groups = {
     title: 'Name and advanced',
     empty: 'Defaults',
     fields: [
-      { path: 'name', label: 'Host name', hint: 'Small letters, digits and hyphens.' },
+      { path: 'name', label: 'Host name', hint: 'Lower-case letters, digits and hyphens.' },
       { path: 'stall_limit_ms', label: 'Stall limit in ms', kind: 'number', empty: '400', hint: 'How long the other host may stand still without a failover: 50 to 2000.' },
       { path: 'plain_http', label: "Serve gokrazy's page on port 80 without TLS", kind: 'flag' },
       { path: 'peer.name', label: "Partner's name", hint: 'Pairing fills this in.', rare: true },
       { path: 'peer.key', label: "Partner's public key", rare: true },
+    ],
+  },
+};
+
+/** @satisfies {Record<string, Group>} */
+export const alertGroups = {
+  mail: {
+    title: 'Mail',
+    empty: 'None',
+    fields: [
+      { path: 'alerts.mail.server', label: 'SMTP server', hint: "With a port if it isn't 587 for STARTTLS, 465 for TLS or 25 without." },
+      { path: 'alerts.mail.security', label: 'Encryption', kind: 'choice', empty: 'STARTTLS', choices: { tls: 'TLS', none: 'None' }, optional: true },
+      { path: 'alerts.mail.from', label: 'From' },
+      { path: 'alerts.mail.to', label: 'To', kind: 'list', hint: 'Up to 16 addresses, with commas between.' },
+      { path: 'alerts.mail.user', label: 'User', optional: true },
+      { path: 'alerts.mail.password', label: 'Password', secret: true, optional: true },
+    ],
+  },
+  webhook: {
+    title: 'Webhook',
+    empty: 'None',
+    fields: [{ path: 'alerts.webhook.url', label: 'URL', secret: true, hint: 'It gets each alert as JSON, by POST.' }],
+  },
+  alertSyslog: {
+    title: 'Syslog',
+    empty: 'None',
+    fields: [
+      { path: 'alerts.syslog.server', label: 'Server', hint: "With a port if it isn't 514, or 6514 for TLS." },
+      { path: 'alerts.syslog.transport', label: 'Transport', kind: 'choice', empty: 'UDP', choices: { tcp: 'TCP', tls: 'TLS' }, optional: true },
+    ],
+  },
+  heartbeat: {
+    title: 'Heartbeat',
+    empty: 'None: nobody is notified if both hosts are down',
+    fields: [
+      { path: 'alerts.heartbeat.url', label: 'URL', secret: true, hint: 'Of a monitoring service that notifies you when the requests stop.' },
+      { path: 'alerts.heartbeat.interval_s', label: 'Interval in seconds', kind: 'number', empty: '60', optional: true },
+    ],
+  },
+  alertOptions: {
+    title: 'Delay and CA',
+    empty: 'After 5 minutes; public CAs',
+    fields: [
+      { path: 'alerts.after_minutes', label: 'Delay in minutes', kind: 'number', empty: '5', optional: true, hint: 'How long a VM is down or unprotected before an alert is sent.' },
+      { path: 'alerts.ca', label: 'CA certificate', kind: 'file', optional: true, hint: "In PEM format, for servers whose certificates no public CA has signed." },
     ],
   },
 };
@@ -137,6 +184,6 @@ export const valueAt = (fields, path) => path.split('.').reduce((within, name) =
  * @param {string[]} names
  */
 export function titlesOf(names) {
-  const titleOf = (/** @type {string} */ name) => Object.values(groups).find((g) => g.fields.some((f) => covers([name], f.path)))?.title ?? name;
+  const titleOf = (/** @type {string} */ name) => Object.values({ ...groups, ...alertGroups }).find((g) => g.fields.some((f) => covers([name], f.path)))?.title ?? name;
   return [...new Set(names.map(titleOf))];
 }

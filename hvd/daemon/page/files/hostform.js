@@ -32,27 +32,27 @@ export function hostForm(fields, settings) {
   more.addEventListener('invalid', () => { more.open = true; }, true);
   return {
     element: el('div', { class: 'stack' }, ...inputs.filter((i) => !folded.includes(i)).map((i) => i.element), folded.length > 0 && more),
-    patch: () => patchOf(inputs.map(({ field, before, read }) => ({ path: field.path, before, after: read() }))),
+    patch: () => patchOf(inputs.map(({ field, before, read }) => ({ field, before, after: read() }))),
   };
 }
 
 /**
- * patchOf has the values that differ. An object whose fields were all emptied is removed as a
- * whole, with its secrets.
- * @param {{ path: string, before: unknown, after: unknown }[]} values
+ * patchOf has the values that differ. An object whose fields were all emptied, but for optional
+ * ones, is removed as a whole, with its secrets.
+ * @param {{ field: Field, before: unknown, after: unknown }[]} values
  */
 function patchOf(values) {
+  const parent = (/** @type {Field} */ f) => f.path.split('.').slice(0, -1).join('.');
+  const changed = values.filter((v) => JSON.stringify(v.before) !== JSON.stringify(v.after));
+  const removed = changed.filter((v) => !v.field.optional).map((v) => parent(v.field))
+    .filter((path) => path && values.every((v) => parent(v.field) !== path || v.field.optional || v.after == null));
   /** @type {Fields} */
   const patch = {};
-  for (const { path, after } of values.filter((v) => JSON.stringify(v.before) !== JSON.stringify(v.after))) {
-    const [name, inner] = path.split('.');
-    if (inner === undefined) {
-      patch[name] = after;
-    } else if (values.some((v) => covers([name], v.path) && v.after != null)) {
-      patch[name] = { ...patch[name], [inner]: after };
-    } else {
-      patch[name] = null;
-    }
+  for (const { field, after } of changed) {
+    const gone = removed.includes(parent(field));
+    const names = (gone ? parent(field) : field.path).split('.');
+    const last = /** @type {string} */ (names.pop());
+    names.reduce((within, name) => within[name] ??= {}, patch)[last] = gone ? null : after;
   }
   return patch;
 }
@@ -81,6 +81,10 @@ function control(f, value, settings, name = f.path) {
     case 'list':
       input.value = (value ?? []).join(', ');
       return { element: labelled(input), read: () => orNull(input.value.split(/[\s,;]+/).filter(Boolean)) };
+    case 'choice': {
+      const select = el('select', { name }, ...Object.entries({ '': f.empty, ...f.choices }).map(([v, label]) => el('option', { value: v, selected: v === value }, label)));
+      return { element: labelled(select), read: () => select.value || null };
+    }
     case 'port': {
       const select = portSelect(name, value, f.empty, settings.ports ?? []);
       return { element: labelled(select), read: () => select.value || null };
@@ -118,7 +122,7 @@ function secret(c, name, isSet) {
     c.element.querySelector('input, textarea')?.setAttribute('placeholder', 'unchanged');
   }
   return {
-    element: el('div', {}, c.element, isSet && el('label', { class: 'tick minor' }, remove, 'Remove the present one')),
+    element: el('div', {}, c.element, isSet && el('label', { class: 'tick minor' }, remove, 'Remove the current one')),
     read: () => c.read() ?? (remove.checked ? null : undefined),
   };
 }

@@ -1,7 +1,7 @@
 // The settings of either host: a row for each group of fields, and the dialog that changes it.
 import { draw, el } from './dom.js';
 import { form } from './dialog.js';
-import { covers, groups, valueAt } from './hostfields.js';
+import { alertGroups, covers, groups, valueAt } from './hostfields.js';
 import { hostForm, sharedTag } from './hostform.js';
 import { save } from './hoststore.js';
 
@@ -16,28 +16,43 @@ let chosen = ''; // the host whose settings are shown
  * @param {Look} look
  */
 export function showSettings(root, entries, look) {
-  root.hidden = !entries[0]?.settings;
-  if (root.hidden) {
-    draw(root, null, () => []);
-    return;
-  }
   const entry = entries.find((e) => e.name === chosen) ?? entries[0];
-  const { settings, error } = entry;
   const choose = (/** @type {string} */ name) => {
     chosen = name;
     showSettings(root, entries, look);
-    /** @type {HTMLElement | null} */ (root.querySelector('[aria-pressed=true]'))?.focus();
   };
   const tab = (/** @type {Entry} */ e) => el('button', { 'aria-pressed': String(e === entry), onclick: () => choose(e.name) }, `Host ${e.name}`);
-  draw(root, [entries.map((e) => e.name), entry.name, error, settings?.fields, settings?.secrets], () => [
-    el('div', { class: 'title' }, el('h2', {}, 'Settings'), entries.length > 1 && el('div', { class: 'buttons tabs' }, ...entries.map(tab))),
-    error || !settings
-      ? el('p', { class: 'trouble' }, error)
-      : el('ul', { class: 'groups' }, ...Object.entries(groups).map(([id, group]) => el('li', { 'data-group': id },
-        el('b', {}, group.title, group.fields.every((f) => covers(settings.shared, f.path)) && sharedTag()),
-        el('span', {}, summary(group, settings)),
-        changeable(group, settings) && el('button', { class: 'quiet', 'aria-label': `Change ${group.title}`, onclick: () => changeGroup(entry, group, look) }, 'Change')))),
+  draw(root, [entries.map((e) => e.name), factsOf(entry)], () => [
+    el('div', { class: 'title' }, el('h2', {}, `Settings of host ${entry.name}`), entries.length > 1 && el('div', { class: 'tabs' }, ...entries.map(tab))),
+    groupRows(groups, entry, look),
   ]);
+}
+
+/**
+ * @param {HTMLElement} root
+ * @param {Entry} entry this host's: the pair shares these settings
+ * @param {Look} look
+ */
+export function showAlertSettings(root, entry, look) {
+  draw(root, factsOf(entry), () => [el('h2', {}, 'Alert channels'), groupRows(alertGroups, entry, look)]);
+}
+
+const factsOf = (/** @type {Entry} */ { name, error, settings }) => [name, error, settings?.fields, settings?.secrets];
+
+/**
+ * @param {Record<string, Group>} list
+ * @param {Entry} entry
+ * @param {Look} look
+ */
+function groupRows(list, entry, look) {
+  const { settings, error } = entry;
+  if (error || !settings) {
+    return el('p', { class: error ? 'trouble' : 'hint' }, error ?? 'Loading …');
+  }
+  return el('ul', { class: 'groups' }, ...Object.entries(list).map(([id, group]) => el('li', { 'data-group': id },
+    el('b', {}, group.title, group.fields.every((f) => covers(settings.shared, f.path)) && sharedTag()),
+    el('span', {}, summary(group, settings)),
+    changeable(group, settings) && el('button', { 'aria-label': `Edit ${group.title}`, onclick: () => changeGroup(entry, group, look) }, 'Edit'))));
 }
 
 /**
@@ -53,7 +68,8 @@ const changeable = (group, settings) => group.fields.some((f) => !f.once || !val
  */
 export function summary({ fields, empty }, settings) {
   const parts = fields.map(({ path, label, kind, secret, columns }) => {
-    const value = secret ? covers(settings.secrets, path) && 'set' : valueAt(settings.fields, path);
+    const stored = valueAt(settings.fields, path);
+    const value = secret ? covers(settings.secrets, path) && 'set' : stored?.startsWith?.('-----BEGIN') ? 'set' : stored;
     if (!value || kind === 'flag') {
       return value && label;
     }
@@ -76,7 +92,7 @@ export function changeGroup(entry, group, look) {
   }
   const inputs = hostForm(group.fields, entry.settings);
   form({
-    title: `${group.title}: host ${entry.name}`,
+    title: group.fields.every((f) => covers(entry.settings?.shared, f.path)) ? group.title : `${group.title}: host ${entry.name}`,
     fields: [inputs.element],
     yes: 'Save',
     act: async () => {

@@ -34,7 +34,7 @@ export async function copyImage(vm, look) {
       return;
     }
     found.className = 'hint';
-    found.textContent = 'The host looks at it …';
+    found.textContent = 'Inspecting …';
     const line = await judge(vm, disk.value, image).then((judged) => judged.line, (failure) => failure);
     if (input.files?.[0] === image) { // else another one is being looked at
       found.className = line instanceof Error ? 'error' : 'hint';
@@ -44,10 +44,10 @@ export async function copyImage(vm, look) {
   input.addEventListener('change', inspect);
   disk.addEventListener('change', inspect);
   form({
-    title: `Copy an image onto a disk of ${vm}`,
+    title: `Import a disk image into ${vm}`,
     text: ['All that is on the disk is lost. Keep this page open until the end.'],
     fields: [el('label', {}, 'Disk', disk), file, found, certain('Nothing on that disk is needed any more.')],
-    yes: 'Copy',
+    yes: 'Import',
     danger: true,
     act: async (fields, say, closed) => {
       found.textContent = '';
@@ -62,7 +62,7 @@ export async function copyImage(vm, look) {
         if (failure instanceof Failure && failure.status > 0) {
           throw failure; // the host has said why
         }
-        throw new Error(closed.aborted ? `You have broken the copying off. ${await left(vm, fields.disk)}`
+        throw new Error(closed.aborted ? `You cancelled the import. ${await left(vm, fields.disk)}`
           : `${sentence(reason(failure))} ${await left(vm, fields.disk, raw)}`, { cause: failure });
       }
       await look();
@@ -141,10 +141,10 @@ async function left(vm, name, why = false) {
   const said = why && disk?.error ? `The host says: ${disk.error}. ` : '';
   switch (disk?.state) {
     case 'partial':
-      return `${said}Disk ${name} holds a part of the image only, and ${vm} can't be started until a whole one is copied onto it.`;
+      return `${said}Disk ${name} holds a part of the image only, and ${vm} can't be started until a whole one is imported.`;
     case 'ready':
       return said ? `${said}Disk ${name} is as it was.` : `Disk ${name} holds what it held before or, if all of it had arrived, the image.`;
     default:
-      return `${said}Copy an image onto disk ${name} before you start ${vm}.`;
+      return `${said}Import an image into disk ${name} before you start ${vm}.`;
   }
 }

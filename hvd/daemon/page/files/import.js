@@ -16,15 +16,15 @@ const patience = 10_000; // ms until the host must have heard that an image was 
 
 /** @param {Look} look */
 export function importVM(look) {
-  const from = chooser('Its files', 'An OVA; an OVF together with its disks and its manifest (.mf); or one disk: raw, qcow2, VMDK, VHD or VHDX.', true);
+  const from = chooser('Files', 'An OVA; an OVF together with its disks and its manifest (.mf); or one disk: raw, qcow2, VMDK, VHD or VHDX.', true);
   form({
-    title: 'Import a virtual machine',
+    title: 'Import VM',
     text: ['Shut it down where it runs now, remove its snapshots, and export it.'],
     fields: [from.element],
-    yes: 'Look at it',
+    yes: 'Inspect',
     act: async (_, say, closed) => {
       const source = from.read();
-      say('The host looks at it …');
+      say('Inspecting …');
       const [found, r] = await Promise.all([read(source, {}, say, closed), room()]);
       settle(source, found, r, look);
     },
@@ -69,14 +69,14 @@ function settle(source, found, r, look) {
   const hardware = hardwareFields({ boot: found.uefi ? 'firmware' : '', ...first, more_nics: more });
   const least = found.disks[0].size_bytes;
   form({
-    title: 'Import a virtual machine',
+    title: 'Import VM',
     text: [differences(found), 'Keep this page open until the end.'],
     fields: [
-      field('Name', 'name', { required: true, pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', value: vmName(found.name ?? '') || vmName(file) }, 'Small letters, digits and hyphens'),
+      field('Name', 'name', { required: true, pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', value: vmName(found.name ?? '') || vmName(file) }, 'Lower-case letters, digits and hyphens'),
       field('Memory in MiB', 'memory', { type: 'number', min: 32, required: true, value: found.memory_mib ?? usualMemory }),
       field('First disk in GiB', 'size', { type: 'number', min: Math.ceil(least / GiB), placeholder: 'as it was' }, free(r)),
       hardware.element,
-      el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'mend' }), 'Mend what its system lacks here, where kernel arguments or its old MAC address do that'),
+      el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'mend' }), 'Fix boot and network problems, where kernel arguments or its old MAC address can'),
     ],
     yes: 'Import',
     act: async ({ name, memory, size, mend }, say, closed) => {
@@ -95,7 +95,7 @@ function settle(source, found, r, look) {
         }
         return [`${name} is imported.`, ...filled.flatMap(verdict)];
       } catch (failure) {
-        const why = closed.aborted ? 'You have broken the import off.' : sentence(reason(failure));
+        const why = closed.aborted ? 'You cancelled the import.' : sentence(reason(failure));
         throw new Error(`${why} ${await undo(name)}`, { cause: failure });
       } finally {
         await look();
@@ -111,8 +111,8 @@ function settle(source, found, r, look) {
  */
 async function mended(vm, { mend, cure }) {
   return !mend ? cure : ask('PATCH', `/v1/vms/${vm}/definition`, mend).then(
-    () => `That is mended: ${Object.entries(mend).map(([key, value]) => `${key}="${value}"`).join(' ')}.${mend.mac ? ' Leave the old server off.' : ''}`,
-    (failure) => `It isn't mended. ${sentence(reason(failure))} ${cure}`);
+    () => `Fixed: ${Object.entries(mend).map(([key, value]) => `${key}="${value}"`).join(' ')}.${mend.mac ? ' Leave the old server off.' : ''}`,
+    (failure) => `The fix failed. ${sentence(reason(failure))} ${cure}`);
 }
 
 /**
@@ -135,5 +135,5 @@ async function undo(vm) {
       }
     }
   }
-  return `${vm} isn't complete: delete it and import it again, or let the command duet vm import go on with it.`;
+  return `${vm} isn't complete: delete it and import it again, or resume with duet vm import.`;
 }

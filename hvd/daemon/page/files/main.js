@@ -1,37 +1,70 @@
-// The page's frame: login, the sentence on top, and the question to the host each second whose answer all parts show.
-import { $, el, say } from './dom.js';
+// The frame: login, the request for the status each second, the headline, and the current view.
+import { $, draw, el, say } from './dom.js';
 import { ask, reason } from './api.js';
-import { expired } from './dialog.js';
-import { pageOf, sentence, time } from './words.js';
-import { showVMs } from './vms.js';
-import { showHosts } from './hosts.js';
-import { showHistory } from './history.js';
-import { showCheck } from './check.js';
+import { showAlerts, showChannels, testAlert } from './alerts.js';
+import { showAudit } from './audit.js';
 import { createVM } from './create.js';
-import { importVM } from './import.js';
-import { showCare } from './care.js';
-import { showUpdate } from './update.js';
-import { hostIsSilent } from './screen.js';
-import { showDisks } from './netboot.js';
-import { showComponents } from './sbom.js';
+import { expired } from './dialog.js';
+import { showEvents } from './events.js';
+import { showHosts } from './hosts.js';
+import { showAlertSettings, showSettings } from './hostsettings.js';
 import { poll, sessionRenewed } from './hoststore.js';
-import { showSettings } from './hostsettings.js';
+import { importVM } from './import.js';
+import { showOverview } from './overview.js';
 import { showPending } from './pending.js';
-import { openSetup, showSetup } from './setup.js';
+import { expire, forget, onAnswer } from './polled.js';
+import { route, showRoute } from './route.js';
+import { showComponents } from './sbom.js';
+import { hostIsSilent } from './screen.js';
+import { openSetup, setupIsOpen, showSetup } from './setup.js';
+import { showStorage } from './storage.js';
+import { showUsers } from './users.js';
+import { showVM } from './vm.js';
+import { showVMs } from './vms.js';
+import { pageOf, sentence, time } from './words.js';
 
-const every = 1000; // ms between questions
+const every = 1000; // ms between requests
+const fresh = 5000; // ms that a status counts as current
 const patience = 8000; // ms for an answer
 
-/** @type {Status | null} */
-let last = null; // as the host said it last
-let heard = Date.now(); // when that was
+/** @typedef {import('./hoststore.js').Entry} Entry */
+
+/** @type {Record<string, (status: Status, look: Look, to: import('./route.js').Route, entries: Entry[]) => void>} */
+const views = {
+  overview: showOverview,
+  vms: showVMs,
+  vm: showVM,
+  hosts: showHosts,
+  storage: showStorage,
+  events: showEvents,
+  'events/alerts': showAlerts,
+  'events/audit': showAudit,
+  settings: (_, look, __, entries) => showSettings($('#settings'), entries, look),
+  'settings/alerts': (_, look, __, entries) => {
+    showAlertSettings($('#alert-settings'), entries[0], look);
+    showChannels();
+  },
+  'settings/users': showUsers,
+  setup: (status, look, _, entries) => showSetup($('#setup'), status, entries, look),
+};
+
+/** @type {Status | null} the latest, while somebody is logged in */
+let last = null;
+let heard = Date.now(); // when it came
+/** @type {string | undefined} of the host, when it served this page */
+let build;
+let lost = false; // the host has stopped answering
 /** @type {ReturnType<typeof setTimeout> | undefined} */
 let timer;
+/** @type {ReturnType<typeof setTimeout> | undefined} */
+let ageing;
+
+const buildOf = (/** @type {Status} */ { host }) => `${host.version} ${host.build}`;
 
 async function look() {
   clearTimeout(timer);
   if (document.hidden) {
-    return; // visibilitychange goes on
+    return; // visibilitychange resumes
   }
   const asked = Date.now();
   const status = await ask('GET', '/v1/status', undefined, patience).catch((failure) => failure);
@@ -39,118 +72,135 @@ async function look() {
     login();
     return;
   }
-  clearTimeout(timer); // of a question that was asked meanwhile
+  clearTimeout(timer); // of a request that was made meanwhile
   timer = setTimeout(look, every);
   if (status.status === 401) {
     return;
   }
-  if (status instanceof Error) {
-    lost();
-  } else if (last !== null && (last.host.version !== status.host.version || last.host.build !== status.host.build)) {
-    location.reload(); // the host was updated, and has a new page
-  } else {
-    show(status);
-  }
-}
-
-/** @param {Status} status */
-function show(status) {
-  last = status;
-  heard = Date.now();
-  frame('page');
-  stale(false);
-  headline(status.grade, sentence(status.sentence, status.since), status.more ? sentence(status.more) : '');
-  say($('#pair'), status.host.peer ? `${status.host.name} and ${status.host.peer}` : status.host.name);
-  say($('#version'), `Version ${status.host.version}`);
-  say($('#logout'), status.user ? `Log out ${status.user.name} (${status.user.role})` : 'Log out');
-  document.body.classList.toggle('viewer', status.user?.role === 'viewer');
-  showVMs(status, look);
-  showHosts(status, look);
-  showHistory();
-  showCheck();
-  showCare(status.host);
-  showUpdate(status.host);
-  showDisks();
-  showHostSettings();
-}
-
-// showHostSettings draws the parts that are made of the hosts' settings.
-function showHostSettings() {
-  if (last === null) {
+  if (status instanceof Error || !status.host) { // or it broke off within the answer
+    lost = Date.now() - heard >= fresh;
+    if (last === null) {
+      login("This host doesn't answer.");
+    }
+  } else if ((build ??= buildOf(status)) !== buildOf(status)) {
+    location.reload(); // the host was updated, and has a new web UI
     return;
+  } else {
+    accept(status);
   }
-  const entries = poll(last, showHostSettings);
-  $('#open-setup').hidden = !entries[0]?.settings;
-  showPending($('#pending'), entries);
-  showSetup($('#setup'), last, entries, redraw);
-  showSettings($('#settings'), entries, redraw);
+  render();
 }
 
-// redraw shows a change of settings at once: after it the host may not answer any more.
-function redraw() {
-  showHostSettings();
+/**
+ * accept takes a new status. It loses its colours unless another one follows in time: a dead host
+ * closes no connection, so a request takes long to fail.
+ * @param {Status} status
+ */
+function accept(status) {
+  [last, heard, lost] = [status, Date.now(), false];
+  document.body.classList.remove('stale');
+  clearTimeout(ageing);
+  ageing = setTimeout(() => document.body.classList.add('stale'), fresh);
+}
+
+// changed shows what the user has changed at once: after it the host may not answer any more.
+function changed() {
+  expire();
+  render();
   return look();
 }
 
-/**
- * headline is the big sentence; the tab's title and icon say the same.
- * @param {Grade} grade
- * @param {string} text
- * @param {string} more
- * @param {...Node} links
- */
-function headline(grade, text, more, ...links) {
-  $('#now').dataset.grade = grade;
-  say($('#sentence'), text);
-  const below = $('#more');
-  if (below.dataset.text !== more) {
-    below.dataset.text = more;
-    below.replaceChildren(more, ...links);
-  }
-  document.title = `${text} – Duet`;
-  const sign = getComputedStyle(document.documentElement).getPropertyValue(`--${grade}-sign`);
-  $('#icon').setAttribute('href', sign.replace(/^\s*url\("|"\)\s*$/g, ''));
-}
-
-// lost says that the host doesn't answer, and where to look: the other host may run everything now.
-function lost() {
+function render() {
   if (last === null) {
-    login("This host doesn't answer.");
     return;
   }
-  if (Date.now() - heard < 3 * every) {
-    return; // a moment's pause is no news
+  const { host, user } = last;
+  frame('page');
+  document.body.classList.toggle('viewer', user?.role === 'viewer');
+  document.body.classList.toggle('lost', lost);
+  say($('#pair'), `Host ${host.name}`);
+  say($('#logout'), user ? `Log out ${user.name} (${user.role})` : 'Log out');
+  const entries = poll(last, render);
+  showPending($('#pending'), entries);
+  let to = route(last);
+  if (to.view === 'overview' && setupIsOpen(last, entries[0]?.settings)) {
+    to = { view: 'setup', title: 'Setup' };
   }
-  const { host, partner } = last;
-  const links = (partner?.addresses ?? []).slice(0, 1).map((address) => el('a', { href: pageOf(address) }, `Look at host ${host.peer}'s page.`));
-  stale(true);
-  const line = `Host ${host.name} hasn't answered since ${time(heard)}.`;
-  hostIsSilent(line, links);
-  headline('broken', line, host.peer ? `What it protected goes on at host ${host.peer}, if that is up. ` : 'Is it switched on, and is the network all right?', ...links);
+  showRoute(to);
+  if (lost) {
+    showLost(last);
+    return;
+  }
+  showHeadline(last);
+  views[to.view]?.(last, changed, to, entries);
+}
+
+/** @param {Status} status */
+function showHeadline({ state, grade, sentence: text, since, more, components = [] }) {
+  headline(state, sentence(text, since));
+  // The sentence is about the VMs. If they are well, this says why the headline isn't green.
+  const cause = grade === 'ok' && state !== 'ok' && components.find((c) => c.state === state)?.text;
+  const below = more || cause;
+  draw($('#more'), below, () => below && sentence(below));
 }
 
 /**
- * stale greys out what isn't known any more, with all buttons.
- * @param {boolean} is
+ * showLost says that the host doesn't answer, and offers the same view on the other one.
+ * @param {Status} status the last one
  */
-function stale(is) {
-  document.querySelectorAll('#page > section:not(#now)').forEach((part) => { /** @type {HTMLElement} */ (part).inert = is; });
+function showLost({ host, partner }) {
+  const line = `Host ${host.name} hasn't answered since ${time(heard)}.`;
+  const address = host.peer && partner?.addresses?.[0];
+  const links = address ? [el('a', { class: 'button main', href: pageOf(address) }, `Open the web UI of host ${host.peer}`)] : [];
+  hostIsSilent(line, links);
+  headline('failed', line);
+  draw($('#more'), ['lost', address, location.hash], () => [
+    el('p', {}, host.peer ? `If it has failed, its protected VMs now run on host ${host.peer}.` : 'Is it powered on, and is the network up?',
+      ' This page reconnects by itself.'),
+    ...links,
+  ]);
 }
 
 /**
- * frame shows the login or the page.
+ * headline sets the sentence on top. The tab's title and icon say the same.
+ * @param {State} state
+ * @param {string} text
+ */
+function headline(state, text) {
+  $('#now').dataset.state = state;
+  say($('#sentence'), text);
+  tab(document.hidden ? undefined : state, text);
+}
+
+/**
+ * tab sets the tab's title and icon. Without a state, as while no status is requested, they make no claim.
+ * @param {State} [state]
+ * @param {string} [text]
+ */
+function tab(state, text) {
+  document.title = state ? `${text} – Duet` : 'Duet';
+  const sign = getComputedStyle(document.documentElement).getPropertyValue(`--${state ?? 'off'}-sign`).replace(/^\s*url\("|"\)\s*$/g, '');
+  if ($('#icon').getAttribute('href') !== sign) {
+    $('#icon').setAttribute('href', sign);
+  }
+}
+
+/**
+ * frame shows the login or the views.
  * @param {'login' | 'page'} name
  */
 function frame(name) {
   $('#login').hidden = name !== 'login';
-  $('#page').hidden = $('#top').hidden = name !== 'page';
+  $('#page').hidden = name !== 'page';
 }
 
 function login(error = '') {
   document.querySelectorAll('dialog').forEach((d) => d.close(expired)); // of a session that has ended
   const first = $('#login').hidden;
+  last = null;
+  forget();
   frame('login');
-  document.title = 'Duet';
+  tab();
   $('#login .error').textContent = error;
   if (first) {
     $('#password').value = '';
@@ -177,21 +227,29 @@ $('#login form').addEventListener('submit', async (/** @type {Event} */ e) => {
 $('#logout').addEventListener('click', async () => {
   clearTimeout(timer);
   await ask('DELETE', '/v1/session').catch(() => {}); // then it ends by itself
-  last = null;
   login();
 });
-$('#create').addEventListener('click', () => createVM(look));
-$('#import').addEventListener('click', () => importVM(look));
+$('#create').addEventListener('click', () => createVM(changed));
+$('#import').addEventListener('click', () => importVM(changed));
+$('#test-alert').addEventListener('click', () => testAlert(changed));
 $('#open-setup').addEventListener('click', () => {
-  openSetup();
-  redraw();
+  openSetup(/** @type {Status} */ (last));
+  location.hash = '#/';
 });
 $('#components').addEventListener('click', showComponents);
 $('#gokrazy').href = `https://${location.hostname}/`;
-document.addEventListener('visibilitychange', () => {
-  if (last !== null && Date.now() - heard > 3 * every) { // nobody has listened meanwhile
-    stale(true);
+addEventListener('hashchange', () => {
+  const before = [document.body.dataset.view, $('#heading').textContent].join();
+  render();
+  // Keyboard and screen reader go on in the new view, unless only a tab of it was chosen.
+  if (before !== [document.body.dataset.view, $('#heading').textContent].join() && !document.activeElement?.closest('.tabs')) {
+    scrollTo(0, 0);
+    $('#heading').focus({ preventScroll: true });
   }
+});
+document.addEventListener('visibilitychange', () => {
+  tab();
   look();
 });
+onAnswer(render);
 look();

@@ -11,18 +11,16 @@ export async function pair(look) {
     tell('Pair with another host', host.message);
     return;
   }
-  const d = open(host.peer ? `Host ${host.name} is paired with host ${host.peer}` : 'Pair with another host',
-    host.peer && el('p', {}, `Has host ${host.peer} died for good? Install a new server, cable it to this one, and pair the two here.`),
-    el('h3', {}, 'Either type the other host\'s code here'),
-    el('p', {}, 'It stands on the other host\'s screen, and on its page.'),
-    el('div', { class: 'buttons' }, el('button', { class: 'main', onclick: () => { d.close(); type(look); } }, 'Type a code')),
-    el('h3', {}, 'or type this host\'s code there'),
+  const d = open(host.peer ? `Replace host ${host.peer}` : 'Pair with another host',
+    host.peer && el('p', {}, `Has host ${host.peer} failed for good? Install a new server, cable it to this one, and pair the two here.`),
+    el('h3', {}, 'Either enter the other host\'s code here'),
+    el('p', {}, 'It is on the other host\'s screen, and in its web UI.'),
+    el('div', { class: 'buttons' }, el('button', { class: 'main', onclick: () => { d.close(); type(look); } }, 'Enter pairing code')),
+    el('h3', {}, 'or enter this host\'s code there'),
     host.code
       ? el('p', {}, el('strong', { class: 'code' }, host.code), ` until ${time(host.code_until)}`)
       : el('p', {}, 'It shows none at the moment.'),
-    el('div', { class: 'buttons' }, el('button', { onclick: () => { d.close(); showCode(look); } }, host.code ? 'Show a new code' : 'Show a code')),
-    host.peer && el('h3', {}, 'Part the two'),
-    host.peer && el('div', { class: 'buttons' }, el('button', { class: 'danger', onclick: () => { d.close(); part(host, look); } }, `Forget host ${host.peer} …`)),
+    el('div', { class: 'buttons' }, el('button', { onclick: () => { d.close(); showCode(look); } }, host.code ? 'Show new pairing code' : 'Show pairing code')),
     el('div', { class: 'buttons' }, el('button', { class: 'quiet', onclick: () => d.close() }, 'Close')));
 }
 
@@ -45,20 +43,20 @@ function showCode(look) {
   form({
     title: 'Show a pairing code',
     text: ['For some minutes, whoever knows the code can make a server this one\'s partner.'],
-    yes: 'Show it',
+    yes: 'Show code',
     act: async () => {
       const host = await ask('POST', '/v1/host/pair', {});
       await look();
-      return `The code is ${host.code} until ${time(host.code_until)}. Type it on the other host's page.`;
+      return `The code is ${host.code} until ${time(host.code_until)}. Enter it in the other host's web UI.`;
     },
   });
 }
 
-function part(host, look) {
+export function unpair(host, look) {
   form({
-    title: `Forget host ${host.peer}?`,
+    title: `Unpair from host ${host.peer}?`,
     text: [`No virtual machine is protected any more, until host ${host.name} is paired again. Host ${host.peer} doesn't learn of it: do the same there.`],
-    yes: 'Forget it',
+    yes: 'Unpair',
     danger: true,
     act: async () => { await ask('POST', '/v1/host/unpair'); await look(); },
   });

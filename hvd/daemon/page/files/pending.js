@@ -107,7 +107,7 @@ function trialBanner(entry, again) {
     el('b', { role: 'alert' }, `Host ${entry.name} has an unconfirmed change: ${list(titlesOf(trial.fields))}. `),
     running ? el('span', { role: 'timer', 'data-host': entry.name }) : 'Confirm it within two minutes of the restart.',
     address === '' && " If the host's address changes, its screen shows the new one.",
-    ...(address ? [running ? ' Log in at ' : ' Then log in at ', el('a', { href: pageOf(address) }, pageOf(address)), ' and confirm it there.'] : []),
+    ...(address ? [running ? ' Log in at ' : ' Then log in at ', el('a', { href: pageOf(address) }, new URL(pageOf(address)).origin), ' and confirm it there.'] : []),
   ], running && button('confirm'), button('undo'));
 }
 
@@ -115,7 +115,7 @@ function trialBanner(entry, again) {
 function restartBanner(entry) {
   const restart = () => form({
     title: `Restart host ${entry.name}?`,
-    text: ['Its virtual machines move to the other host first, and run there without protection until it is back: some minutes.'],
+    text: ['Its VMs switch over to the other host first, and run there unprotected until it is back: some minutes.'],
     yes: 'Restart',
     danger: true,
     act: async () => (await order(entry, 'restart')).note ?? `Host ${entry.name} restarts as soon as its virtual machines have left.`,

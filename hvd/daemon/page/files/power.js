@@ -11,7 +11,7 @@ import { capital, sentence } from './words.js';
 export function shutDownHost(name, host) {
   const other = name === host.name ? host.peer : host.name;
   shutDown(`Shut down host ${name}?`, name === host.name ? '/v1/host/shutdown' : `/v1/host/shutdown?host=${encodeURIComponent(name)}`,
-    other ? `Its virtual machines move to host ${other} first, and run there without protection until host ${name} is back.`
+    other ? `Its VMs switch over to host ${other} first, and run there unprotected until host ${name} is back.`
       : 'There is no other host that its virtual machines could move to.',
     "Shut down virtual machines that can't move");
 }
@@ -31,7 +31,7 @@ export function shutDownPair() {
 function shutDown(title, path, text, forced) {
   form({
     title,
-    text: [text, "This page can't switch a host on again."],
+    text: [text, "The web UI can't power a host on again."],
     fields: [el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'force' }), forced)],
     yes: 'Shut down',
     danger: true,

@@ -8,9 +8,9 @@ export function restartHost(host) {
   form({
     title: `Restart host ${host.name}?`,
     text: [host.peer
-      ? `Its virtual machines move to host ${host.peer} first, and run there without protection until host ${host.name} is back: some minutes.`
+      ? `Its VMs switch over to host ${host.peer} first, and run there unprotected until host ${host.name} is back: some minutes.`
       : 'Shut down its virtual machines first.'],
-    fields: [el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'force' }), 'Wait for nothing: what isn\'t protected ends as by a power cut')],
+    fields: [el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'force' }), 'Force: unprotected VMs go down as in a power cut')],
     yes: 'Restart',
     danger: true,
     act: async ({ force }) => {

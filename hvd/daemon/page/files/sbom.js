@@ -4,7 +4,7 @@ import { open, tell } from './dialog.js';
 
 /** @typedef {{name: string, version?: string, licenses: {expression: string}[]}} Component */
 
-const title = 'What is in this image';
+const title = 'Software and licences';
 
 /** showComponents shows the list in a dialog. */
 export async function showComponents() {
@@ -16,7 +16,7 @@ export async function showComponents() {
   }
   const rows = list.components.map((c) => el('li', {}, el('b', {}, c.name), el('span', {}, c.version), el('span', {}, c.licenses[0].expression)));
   const dialog = open(title,
-    el('p', {}, el('a', { href: '/sbom.json', download: 'duet.cdx.json' }, 'Save it as a file (CycloneDX)')),
+    el('p', {}, el('a', { href: '/sbom.json', download: 'duet.cdx.json' }, 'Download the SBOM (CycloneDX)')),
     el('ul', { class: 'rows' }, ...rows),
     el('button', { onclick: () => dialog.close() }, 'Close'));
 }

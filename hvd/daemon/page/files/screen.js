@@ -11,7 +11,7 @@ let onSilence;
 /**
  * hostIsSilent tells an open screen what the page behind it says: a host that dies closes no connection.
  * @param {string} line
- * @param {Node[]} links to the other host's page
+ * @param {Node[]} links to the other host's web UI
  */
 export function hostIsSilent(line, links) {
   onSilence?.(line, links.map((link) => link.cloneNode(true)));

@@ -5,7 +5,7 @@ import { covers } from './hostfields.js';
 import { recall, remember } from './remember.js';
 import { steps } from './setupsteps.js';
 
-/** @typedef {import('./setupsteps.js').State} State */
+/** @typedef {import('./setupsteps.js').Wizard} Wizard */
 /** @typedef {import('./setupsteps.js').Step} Step */
 /** @typedef {{ open?: boolean, passed: string[] }} Progress */
 
@@ -13,14 +13,20 @@ let key = ''; // by the host's public key: a host that is flashed anew begins an
 /** @type {Step | undefined} */
 let reopened;
 
+const keyOf = (/** @type {Status} */ { host }) => `setup ${host.key}`;
+
 /** @returns {Progress} */
 const progress = () => ({ passed: [], ...recall(key) });
 
 /** @param {Partial<Progress>} change */
 const note = (change) => remember(key, { ...progress(), ...change });
 
-/** openSetup has the next showSetup show it, with the steps that were skipped. */
-export function openSetup() {
+/**
+ * openSetup opens the wizard again, with the steps that were skipped.
+ * @param {Status} status
+ */
+export function openSetup(status) {
+  key = keyOf(status);
   reopened = undefined;
   note({ open: true, passed: [] });
 }
@@ -36,22 +42,26 @@ function needsSetup({ host, vms }, { fields, secrets }) {
 }
 
 /**
+ * setupIsOpen says that the wizard takes the overview's place. On a new host it opens by itself.
+ * @param {Status} status
+ * @param {Settings | undefined} settings of this host
+ */
+export function setupIsOpen(status, settings) {
+  key = keyOf(status);
+  if (settings && progress().open === undefined && needsSetup(status, settings)) {
+    note({ open: true });
+  }
+  return Boolean(settings && progress().open);
+}
+
+/**
  * @param {HTMLElement} root
  * @param {Status} status
  * @param {import('./hoststore.js').Entry[]} entries
  * @param {Look} look
  */
 export function showSetup(root, status, entries, look) {
-  const settings = entries[0]?.settings;
-  key = `setup ${status.host.key}`;
-  if (settings && progress().open === undefined && needsSetup(status, settings)) {
-    note({ open: true });
-  }
-  root.hidden = !settings || !progress().open;
-  if (!settings || root.hidden) {
-    draw(root, null, () => []);
-    return;
-  }
+  const settings = /** @type {Settings} */ (entries[0].settings);
   const close = () => {
     note({ open: false });
     look();
@@ -60,21 +70,21 @@ export function showSetup(root, status, entries, look) {
     reopened = to;
     look();
   };
-  /** @type {State} */
+  /** @type {Wizard} */
   const state = { status, entries, settings, look, next: () => go(undefined) };
   const { passed } = progress();
   const isDone = (/** @type {Step} */ s) => Boolean(s.done(state) || (s.optional && passed.includes(s.id)));
   const step = reopened ?? steps.find((s) => !isDone(s) && !passed.includes(s.id));
 
   draw(root, key, () => [
-    el('div', { class: 'title' }, el('h2', {}, 'Setup'), el('button', { class: 'quiet', onclick: close }, 'Close setup')),
     el('div', { class: 'wizard card' }, el('ol', { class: 'steps' }),
       el('div', { class: 'step stack' }, el('h3', { tabindex: -1 }), el('p', { class: 'lead' }), el('div', { class: 'body stack' }), el('p', { class: 'buttons onward' }))),
+    el('button', { class: 'quiet', onclick: close }, 'Close setup'),
   ]);
   const marks = steps.map((s) => (isDone(s) && 'done') || (passed.includes(s.id) && 'skipped') || '');
   draw($('.steps', root), [marks, step?.id], () => steps.map((s, i) => el('li', { 'data-step': s.id, 'data-mark': marks[i] },
     el('button', { 'aria-current': s === step && 'step', onclick: () => go(s) },
-      el('span', { class: 'sign', role: 'img', 'aria-label': marks[i] || 'to do' }), s.title, marks[i] === 'skipped' && el('small', {}, 'skipped')))));
+      el('span', { class: 'sign', 'data-state': marks[i] === 'done' ? 'ok' : 'off', role: 'img', 'aria-label': marks[i] || 'to do' }), s.title, marks[i] === 'skipped' && el('small', {}, 'skipped')))));
 
   const heading = $('h3', root);
   const title = step?.title ?? (marks.includes('skipped') ? 'Setup is done, but for the skipped steps' : 'Setup is complete');

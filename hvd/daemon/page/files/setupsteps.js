@@ -1,6 +1,6 @@
 // The steps of the first start. Whether one is done follows from the hosts' state.
 import { el } from './dom.js';
-import { act, actions } from './actions.js';
+import { actionButtons, isOff } from './actions.js';
 import { ask } from './api.js';
 import { createVM } from './create.js';
 import { field, inlineForm } from './dialog.js';
@@ -16,7 +16,7 @@ import { list, sentence } from './words.js';
 /** @typedef {import('./dom.js').Child} Child */
 
 /**
- * @typedef {object} State
+ * @typedef {object} Wizard
  * @property {Status} status
  * @property {Entry[]} entries this host's first
  * @property {Settings} settings of this host
@@ -28,10 +28,10 @@ import { list, sentence } from './words.js';
  * @typedef {object} Step
  * @property {string} id
  * @property {string} title
- * @property {(s: State) => unknown} done
- * @property {(s: State) => string} text
- * @property {(s: State) => Child[]} body
- * @property {(s: State) => unknown} [facts] the body is drawn anew when they change
+ * @property {(s: Wizard) => unknown} done
+ * @property {(s: Wizard) => string} text
+ * @property {(s: Wizard) => Child[]} body
+ * @property {(s: Wizard) => unknown} [facts] the body is drawn anew when they change
  * @property {boolean} [optional] going on without a change completes it
  */
 
@@ -81,7 +81,7 @@ export const steps = [
     done: (s) => s.settings.fields.volume,
     text: ({ settings: { fields: { volume } } }) => (volume
       ? `The volume is LUN ${volume.lun ?? 0} of ${volume.target} at ${volume.portal}. Virtual machines don't move to another one.`
-      : 'The disks of all virtual machines are on one unit (LUN) of an iSCSI target, which both hosts have to reach.'),
+      : 'The disks of all virtual machines are on one LUN of an iSCSI target, which both hosts have to reach.'),
     body: (s) => [chooseVolume(s.entries[0], s.settings, s.next)],
   },
   {
@@ -99,7 +99,7 @@ export const steps = [
     done: (s) => s.status.vms.some((vm) => vm.runs_on),
     text: ({ status: { vms: [vm], host }, settings }) => {
       if (vm) {
-        return `${vm.name} ${sentence(vm.line, vm.since)}${vm.runs_on ? '' : ' Put a system on its disk, then start it.'}`;
+        return `${vm.name} ${sentence(vm.line, vm.since)}${vm.runs_on ? '' : ' Import a disk image or insert a CD, then start it.'}`;
       }
       if (!settings.fields.volume) {
         return 'A virtual machine needs the volume: go back to Storage.';
@@ -112,7 +112,7 @@ export const steps = [
 ];
 
 /**
- * @param {State} s
+ * @param {Wizard} s
  * @param {import('./hostfields.js').Group} group
  * @param {string} yes
  */
@@ -140,19 +140,17 @@ function networksOf(entry, look) {
   return el('li', { class: 'stack', 'data-host': name }, el('h4', {}, `Host ${name}`), ...(error || !settings ? [el('p', { class: 'trouble' }, error)] : [
     el('div', {}, el('p', {}, el('b', {}, (settings.addresses ?? []).join(', '))), el('p', {}, summary(groups.network, settings)),
       el('ul', { class: 'hint' }, ...(settings.ports ?? []).map(port))),
-    el('button', { 'aria-label': `Change the networks of host ${name}`, onclick: () => changeGroup(entry, groups.network, look) }, 'Change'),
+    el('button', { 'aria-label': `Edit the networks of host ${name}`, onclick: () => changeGroup(entry, groups.network, look) }, 'Edit'),
   ]));
 }
 
-/** @param {State} s */
+/** @param {Wizard} s */
 function vmButtons({ status: { vms: [vm], host }, look }) {
   if (!vm) {
     return host.volume !== 'ok' ? [] : [
-      el('button', { class: 'main', onclick: () => createVM(look, '') }, 'Create a VM'),
-      el('button', { onclick: () => importVM(look) }, 'Import a VM'),
+      el('button', { class: 'main', onclick: () => createVM(look, true) }, 'Create VM'),
+      el('button', { onclick: () => importVM(look) }, 'Import VM'),
     ];
   }
-  const off = vm.can?.includes('delete');
-  const names = [off && 'import', off && vm.boot === 'firmware' && 'cd', off && 'change', vm.can?.includes('start') && 'start'];
-  return names.map((name) => name && el('button', { onclick: () => act(name, vm, host.peer ?? '', look) }, actions[name].label));
+  return actionButtons(vm, host, look, isOff(vm) ? ['import', 'cd', 'change', 'start'] : ['start']).make();
 }

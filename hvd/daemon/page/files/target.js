@@ -5,6 +5,7 @@ import { certain, form, inlineForm } from './dialog.js';
 import { groups } from './hostfields.js';
 import { hostForm } from './hostform.js';
 import { save } from './hoststore.js';
+import { reportRows } from './storage.js';
 import { bytes, capital, sentence } from './words.js';
 
 /** @typedef {import('./hoststore.js').Entry} Entry */
@@ -50,7 +51,7 @@ export function chooseVolume(entry, settings, done) {
     /** @type {Unit[]} */
     const found = await ask('POST', '/v1/volume/discover', portal) ?? [];
     if (found.length === 0) {
-      throw new Error(`${portal.portal} offers this host no unit. Allow both hosts at the target.`);
+      throw new Error(`${portal.portal} offers this host no LUN. Allow both hosts at the target.`);
     }
     if (edits === before) {
       units.replaceChildren(...found.map(({ target, lun, size_bytes: size, error }) => el('li', {}, error
@@ -62,7 +63,7 @@ export function chooseVolume(entry, settings, done) {
         }))));
     }
   };
-  return el('div', { class: 'stack' }, inlineForm({ fields: [inputs.element], yes: 'Find units', act: discover }), units, report);
+  return el('div', { class: 'stack' }, inlineForm({ fields: [inputs.element], yes: 'Find LUNs', act: discover }), units, report);
 }
 
 /**
@@ -73,19 +74,15 @@ export function chooseVolume(entry, settings, done) {
  */
 function reportOf(volume, { rows, verdict, ok, content }, use) {
   const unit = `LUN ${volume.lun} of ${volume.target}`;
-  const row = (/** @type {ReportRow} */ r) => el('li', { 'data-grade': r.trouble ? 'missing' : 'ok' },
-    el('span', { class: 'sign', role: 'img', 'aria-label': r.trouble ? 'problem' : 'ok' }), el('b', {}, r.name),
-    el('span', {}, r.value, r.trouble && el('span', { class: 'trouble' }, ` – ${r.trouble}`)));
-  const table = (/** @type {ReportRow[]} */ some) => el('ul', { class: 'findings' }, ...some.map(row));
   // The row "volume" says that a unit isn't Duet's, which is no problem of an empty one.
   const problems = (rows ?? []).filter((r) => r.trouble && (r.name !== 'volume' || content === 'duet'));
-  const parts = [el('h4', {}, `Check of ${unit}`), table(problems), el('details', {}, el('summary', {}, 'Full report'), table(rows ?? [])),
-    el('p', {}, content === 'empty' ? `The unit is empty, and the check found ${problems.length > 0 ? 'these problems' : 'no problem'}.` : sentence(capital(verdict)))];
+  const parts = [el('h4', {}, `Check of ${unit}`), reportRows(problems), el('details', {}, el('summary', {}, 'Full report'), reportRows(rows ?? [])),
+    el('p', {}, content === 'empty' ? `The LUN is empty, and the check found ${problems.length > 0 ? 'these problems' : 'no problem'}.` : sentence(capital(verdict)))];
   if (content === 'empty') {
-    return [...parts, el('p', { class: 'buttons' }, el('button', { class: 'main', onclick: () => format(unit, volume, use) }, 'Format …'))];
+    return [...parts, el('p', { class: 'buttons' }, el('button', { class: 'main', onclick: () => format(unit, volume, use) }, 'Format'))];
   }
   if (content !== 'duet') {
-    return [...parts, el('p', { class: 'error', role: 'alert' }, 'This unit holds other data, which Duet never overwrites. Choose an empty one.')];
+    return [...parts, el('p', { class: 'error', role: 'alert' }, 'This LUN holds other data, which Duet never overwrites. Choose an empty one.')];
   }
   return [...parts, inlineForm({
     fields: [el('p', {}, 'It is a Duet volume already, and keeps its virtual machines.')],
@@ -102,9 +99,9 @@ function reportOf(volume, { rows, verdict, ok, content }, use) {
 function format(unit, volume, use) {
   let formatted = false; // so that a second try after a refused save doesn't format again
   form({
-    title: 'Format this unit?',
+    title: 'Format this LUN?',
     text: [`${unit} at ${volume.portal} becomes the volume for the disks of all virtual machines.`],
-    fields: [certain('No other computer uses this unit.')],
+    fields: [certain('No other computer uses this LUN.')],
     yes: 'Format',
     danger: true,
     act: async () => {

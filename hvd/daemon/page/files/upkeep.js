@@ -14,7 +14,7 @@ export function upkeepFields({ start, up_port: upPort, up_address: upAddress, re
   const delay = input('start_delay', start?.delay, 'none');
   const timeout = input('start_timeout', start?.timeout, '5m');
   const port = el('input', { name: 'up_port', type: 'number', min: 1, max: 65535, value: upPort, placeholder: 'none' });
-  const address = input('up_address', upAddress, 'the one that it tells');
+  const address = input('up_address', upAddress, 'the one that it announces');
   const restart = input('restart_hung', restartHung, 'never');
   const labelled = (/** @type {string} */ label, /** @type {HTMLElement} */ field, /** @type {string} */ hint) => el('label', {}, label, field, el('span', { class: 'hint' }, hint));
   const element = el('details', {}, el('summary', {}, 'Start order and restart'), el('div', { class: 'stack' },
@@ -43,7 +43,7 @@ export function upkeepFields({ start, up_port: upPort, up_address: upAddress, re
 }
 
 /**
- * upkeepFacts say the same on a virtual machine's card.
+ * upkeepFacts say the same in a VM's view.
  * @param {VM} vm
  */
 export function upkeepFacts({ start, up, up_port: port, restart_hung: restart }) {

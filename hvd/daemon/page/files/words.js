@@ -3,6 +3,7 @@
 const clock = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit' });
 const date = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'long' });
 const longDate = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'long', year: 'numeric' });
+const shortDate = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
 const weekday = new Intl.DateTimeFormat('en-GB', { weekday: 'long' });
 
 const minute = 60; // s
@@ -19,6 +20,12 @@ export function time(at) {
   const t = new Date(at);
   return (t.toDateString() === new Date().toDateString() ? '' : `${date.format(t)}, `) + clock.format(t);
 }
+
+/** @param {number} at */
+export const timeOfDay = (at) => clock.format(at);
+
+/** @param {number} at */
+export const dateOf = (at) => shortDate.format(at);
 
 /**
  * dayOf is the day of a time: Today, Yesterday, a day of the last week as Tuesday, another as 2 March, or 2 March 2025.
@@ -64,11 +71,26 @@ export function span(from, to, now = new Date()) {
 }
 
 /**
+ * several is a count with its noun: 1 VM, 2 VMs.
+ * @param {number} n
+ * @param {string} noun
+ */
+export const several = (n, noun) => `${n} ${noun}${n === 1 ? '' : 's'}`;
+
+/**
+ * milliseconds has two digits or more: 0.25 ms, 3.2 ms, 140 ms, 4.1 s.
+ * @param {number} ms
+ */
+export function milliseconds(ms) {
+  const [n, unit] = ms >= 1000 ? [ms / 1000, 's'] : [ms, 'ms'];
+  return `${Number(n.toFixed(n < 1 ? 2 : Number(n < 10)))} ${unit}`;
+}
+
+/**
  * lasting is how long something takes or has lasted, roughly: 3 days, 5 hours, 12 minutes.
  * @param {number} seconds
  */
 export function lasting(seconds) {
-  const several = (/** @type {number} */ n, /** @type {string} */ unit) => `${n} ${unit}${n === 1 ? '' : 's'}`;
   if (seconds >= 2 * day) {
     return several(Math.floor(seconds / day), 'day');
   }
@@ -115,9 +137,9 @@ export function bytes(n) {
 }
 
 /**
- * pageOf is the address of a host's page.
+ * pageOf is the address of the current view on a host.
  * @param {string} address
  */
 export function pageOf(address) {
-  return `https://${address.includes(':') ? `[${address}]` : address}:${location.port || 443}/`;
+  return `https://${address.includes(':') ? `[${address}]` : address}:${location.port || 443}/${location.hash}`;
 }

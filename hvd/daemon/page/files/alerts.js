@@ -1,0 +1,66 @@
+// Alerts: those that are active or were resolved, and how their delivery goes.
+import { $, el } from './dom.js';
+import { ask } from './api.js';
+import { form } from './dialog.js';
+import { badge, drawPolled, findings, hint, table } from './parts.js';
+import { polled } from './polled.js';
+import { capital, sentence, several, span } from './words.js';
+
+const every = 3000; // ms between requests
+
+/** @returns {import('./polled.js').Polled<Alerts>} */
+const alerts = () => polled('/v1/alerts', every);
+
+const unsent = 'No channel is configured, so nobody is notified of a failure.';
+
+export function showAlerts() {
+  const card = (/** @type {string} */ title, /** @type {Alert[] | null} */ list, /** @type {string} */ none) => el('section', { class: 'card' },
+    el('h2', {}, title), list?.length ? findings(list.map(row)) : hint(none));
+  drawPolled($('#alerts'), alerts(), ({ active, resolved, channels }) => [
+    card('Active alerts', active, 'No alert is active.'),
+    card('Resolved alerts', resolved, 'No alert was resolved recently.'),
+    el('section', { class: 'card' }, el('div', { class: 'title' }, el('h2', {}, 'Delivery'),
+      el('a', { class: 'operator', href: '#/settings/alerts' }, 'Configure alerts')), deliveries(channels)),
+  ]);
+}
+
+/** @param {Alert} alert */
+const row = ({ severity, text, fix, since, until }) => ({
+  state: until ? /** @type {const} */ ('ok') : severity, name: span(since, until), text: sentence(text), fix: until ? undefined : fix,
+});
+
+export function showChannels() {
+  drawPolled($('#channels'), alerts(), ({ channels }) => deliveries(channels));
+}
+
+/** @param {AlertChannel[] | null} channels */
+function deliveries(channels) {
+  if (!channels?.length) {
+    return el('p', { class: 'trouble' }, unsent);
+  }
+  return table(['Channel', 'Destination', 'From host', 'State', 'Last delivered'], channels.map(({ kind, target, host, error, delivered, queued }) => [
+    capital(kind), target, host,
+    error ? el('span', {}, badge('failed'), el('small', { class: 'line' }, sentence(capital(error)), queued ? ` ${several(queued, 'alert')} queued.` : ''))
+      : badge(delivered ? 'ok' : 'unknown', delivered ? 'OK' : 'Not used yet'),
+    delivered ? span(delivered, delivered) : 'never',
+  ]));
+}
+
+/** @param {Look} look */
+export function testAlert(look) {
+  form({
+    title: 'Send test alert',
+    text: 'Each host sends a test message through each channel.',
+    yes: 'Send',
+    act: async () => {
+      /** @type {AlertChannel[]} */
+      const results = await ask('POST', '/v1/alerts/test', {});
+      look();
+      return [findings(results.map(({ kind, host, target, error }) => ({
+        state: error ? 'failed' : 'ok',
+        name: capital(kind) + (host ? `, host ${host}` : ''),
+        text: error ? sentence(`Not delivered to ${target}: ${error}`) : `Delivered to ${target}.`,
+      })))];
+    },
+  });
+}

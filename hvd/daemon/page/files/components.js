@@ -1,0 +1,41 @@
+// The parts of the pair, as the status lists them.
+import { findings } from './parts.js';
+import { capital, sentence } from './words.js';
+
+/** @type {Record<string, string>} */
+const kinds = {
+  host: 'Host', cable: 'Cable', network: 'Client network', path: 'Storage path', volume: 'Volume', space: 'Free space',
+  clock: 'Clock', ups: 'UPS', certificate: 'Certificate', update: 'Update', settings: 'Settings',
+};
+
+/**
+ * componentsOf returns those of one kind.
+ * @param {Status} status
+ * @param {string} kind
+ * @param {string} [host] only that host's; '': only the pair's
+ */
+export const componentsOf = ({ components = [] }, kind, host) => components.filter((c) => c.kind === kind && (host === undefined || (c.host ?? '') === host));
+
+/**
+ * @param {Component} component
+ * @param {boolean} [withHost]
+ */
+export function nameOf({ kind, name, host }, withHost = true) {
+  const what = [kinds[kind] ?? capital(kind), name].filter(Boolean).join(' ');
+  if (!host || !withHost) {
+    return what;
+  }
+  return kind === 'host' ? `Host ${host}` : `${what}, host ${host}`;
+}
+
+/**
+ * @param {Component} component
+ * @param {boolean} [withHost]
+ */
+export const findingOf = (component, withHost) => ({ ...component, name: nameOf(component, withHost), text: sentence(capital(component.text)) });
+
+/**
+ * @param {Component[]} components
+ * @param {boolean} [withHost]
+ */
+export const listComponents = (components, withHost) => findings(components.map((c) => findingOf(c, withHost)));

@@ -1,0 +1,52 @@
+// The drawing of the pair: client network, hosts, cables, storage paths and volume.
+import { draw, el } from './dom.js';
+import { componentsOf, nameOf } from './components.js';
+import { badge, sign, worst } from './parts.js';
+import { capital, several } from './words.js';
+
+/**
+ * @param {HTMLElement} root
+ * @param {Status} status
+ */
+export function showDiagram(root, status) {
+  const { host, vms } = status;
+  const names = [host.name, host.peer];
+  const wires = (/** @type {string} */ kind, /** @type {string | undefined} */ of) => el('div', { class: 'wires down' },
+    ...(of ? componentsOf(status, kind, of) : []).map(wire));
+  const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', '')];
+  const networks = componentsOf(status, 'network');
+  draw(root, [names, status.components, vms.map((vm) => [vm.runs_on, vm.copy_on])], () => [
+    // Nothing is known of the network itself but that a host reaches it, or that none does.
+    el('a', { class: 'node bar', href: '#/hosts', 'data-state': networks.length > 0 && networks.every((c) => c.state === 'failed') && 'failed' },
+      el('b', {}, 'Client network')),
+    wires('network', names[0]), el('div'), wires('network', names[1]),
+    hostNode(host.name, status),
+    el('div', { class: 'wires across' }, ...componentsOf(status, 'cable').map(wire)),
+    host.peer ? hostNode(host.peer, status)
+      : el('a', { class: 'node absent', href: '#/hosts' }, el('b', {}, 'No second host'), el('small', {}, 'Pair one under Hosts')),
+    wires('path', names[0]), el('div'), wires('path', names[1]),
+    el('a', { class: 'node bar', href: '#/storage', 'data-key': 'the volume', 'data-kind': 'volume', 'data-state': worst(volume.map((c) => c.state)) },
+      el('b', {}, 'Shared volume'), badge(worst(volume.map((c) => c.state))),
+      ...componentsOf(status, 'space', '').map((c) => el('small', {}, capital(c.text)))),
+  ]);
+}
+
+/** @param {Component} c */
+function wire(c) {
+  /** @type {Record<string, string>} */
+  const labels = { network: 'Uplink', cable: 'Cable', path: 'iSCSI' };
+  return el('div', { class: 'wire', 'data-kind': c.kind, 'data-host': c.host, 'data-state': c.state, title: `${nameOf(c)}: ${c.text}` },
+    el('span', {}, sign(c.state), el('span', {}, c.name || labels[c.kind])));
+}
+
+/**
+ * @param {string} name
+ * @param {Status} status
+ */
+function hostNode(name, status) {
+  const state = worst(componentsOf(status, 'host', name).map((c) => c.state));
+  const count = (/** @type {'runs_on' | 'copy_on'} */ role) => several(status.vms.filter((vm) => vm[role] === name).length, 'VM');
+  return el('a', { class: 'node', href: '#/hosts', 'data-key': name, 'data-kind': 'host', 'data-host': name, 'data-state': state },
+    el('b', {}, `Host ${name}`), badge(state),
+    el('small', {}, `Primary: ${count('runs_on')}`), el('small', {}, `Secondary: ${count('copy_on')}`));
+}

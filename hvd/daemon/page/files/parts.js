@@ -1,0 +1,92 @@
+// Elements that several views are made of. A state never shows by its colour alone: each has a
+// sign of its own shape, and words.
+import { draw, el } from './dom.js';
+import { vmLink } from './route.js';
+import { capital, sentence } from './words.js';
+
+/** @typedef {import('./dom.js').Child} Child */
+
+/** @type {Record<State, string>} */
+export const stateNames = { failed: 'Failed', warning: 'Warning', unknown: 'Unknown', ok: 'OK', off: 'Off' };
+
+/**
+ * rank orders states, the worst first.
+ * @param {State} state
+ */
+export const rank = (state) => Object.keys(stateNames).indexOf(state);
+
+/**
+ * worst is unknown for no states.
+ * @param {State[]} states
+ */
+export const worst = (states) => [...states].sort((a, b) => rank(a) - rank(b))[0] ?? 'unknown';
+
+/**
+ * @param {Grade} grade
+ * @returns {State}
+ */
+export const stateOfGrade = (grade) => /** @type {const} */ ({ ok: 'ok', missing: 'warning', broken: 'failed' })[grade];
+
+/**
+ * stateOfVM tells a VM that is off apart: green is for protected ones.
+ * @param {VM} vm
+ * @returns {State}
+ */
+export const stateOfVM = (vm) => (vm.state === 'ok' && !vm.runs_on ? 'off' : vm.state);
+
+/** @param {State} state */
+export const sign = (state) => el('span', { class: 'sign', 'data-state': state, role: 'img', 'aria-label': stateNames[state] });
+
+/**
+ * @param {State} state
+ * @param {string} [label]
+ */
+export const badge = (state, label = stateNames[state]) => el('span', { class: 'badge', 'data-state': state },
+  el('span', { class: 'sign', 'aria-hidden': 'true' }), capital(label));
+
+/** @param {string} name */
+export const linkToVM = (name) => el('a', { href: vmLink(name) }, name);
+
+/** @param {string} text */
+export const hint = (text) => el('p', { class: 'hint' }, text);
+
+/** @param {string | undefined} fix */
+export const fixLine = (fix) => fix && el('span', { class: 'fix' }, el('b', {}, 'Fix: '), sentence(capital(fix)));
+
+/**
+ * findings lists what was checked.
+ * @param {{ state: State, name: Child, text: string, fix?: string }[]} rows
+ */
+export const findings = (rows) => el('ul', { class: 'findings' }, ...rows.map(({ state, name, text, fix }) => el('li', {},
+  sign(state), el('b', {}, name), el('span', {}, text, fixLine(fix)))));
+
+/**
+ * facts are the content of a dl. Those without a value are left out.
+ * @param {[string, Child | 0][]} rows
+ */
+export const facts = (rows) => rows.map(([name, value]) => (value ? el('div', {}, el('dt', {}, name), el('dd', {}, value)) : null));
+
+/**
+ * @param {string[]} columns
+ * @param {Child[][]} rows
+ */
+export const table = (columns, rows) => el('table', { class: 'stacks' },
+  el('thead', {}, el('tr', {}, ...columns.map((name) => el(name ? 'th' : 'td', {}, name)))),
+  el('tbody', {}, ...rows.map((cells) => el('tr', {}, ...cells.map((cell, i) => el('td', { 'data-label': columns[i] }, cell))))));
+
+/**
+ * drawPolled draws an answer, or why there is none.
+ * @template T
+ * @param {Element} root
+ * @param {import('./polled.js').Polled<T>} answer
+ * @param {(data: T) => Child | Child[]} make
+ * @param {unknown} [more] further facts that make uses
+ */
+export function drawPolled(root, { data, error }, make, more) {
+  draw(root, [data, error?.message, more], () => {
+    if (error) {
+      return el('p', { class: 'trouble' }, sentence(capital(error.message)));
+    }
+    return data === undefined ? hint('Loading …') : make(data);
+  });
+}

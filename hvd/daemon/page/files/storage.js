@@ -1,0 +1,38 @@
+// The storage view: the shared volume, the paths to it, and the virtual disks on it.
+import { $, draw, el } from './dom.js';
+import { componentsOf, listComponents } from './components.js';
+import { allDisks, diskName, diskState } from './disks.js';
+import { drawPolled, findings, hint, linkToVM, table } from './parts.js';
+import { polled } from './polled.js';
+import { bytes, capital, sentence } from './words.js';
+
+const every = 60_000; // ms between checks of the volume, which send commands to the target
+
+/** @param {Status} status */
+export function showStorage(status) {
+  /** @type {import('./polled.js').Polled<Report>} */
+  const report = polled('/v1/volume', every);
+  const { size_bytes: size, free_bytes: free = 0, largest_bytes: largest = 0 } = report.data ?? {};
+  const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', '')];
+  draw($('#space'), [size, free, largest, volume], () => [
+    size !== undefined && el('div', { class: 'figures' }, figure(size - free, 'used'), figure(free, 'free'), figure(largest, 'largest new disk')),
+    size !== undefined && el('meter', { max: size, value: size - free, 'aria-label': 'Used space' }),
+    listComponents(volume),
+  ]);
+  const paths = componentsOf(status, 'path');
+  draw($('#paths'), paths, () => (paths.length > 0 ? listComponents(paths) : hint('No volume is configured.')));
+  drawPolled($('#all-disks'), allDisks(), (disks) => (disks.length === 0 ? hint('There is no virtual disk.')
+    : table(['VM', 'Disk', 'Size', 'State'], disks.map((d) => [linkToVM(d.vm), diskName(d), bytes(d.size_bytes), diskState(d)]))));
+  drawPolled($('#survey'), report, ({ rows, verdict }) => [el('p', {}, sentence(capital(verdict))), reportRows(rows ?? [])]);
+}
+
+/**
+ * @param {number} n bytes
+ * @param {string} label
+ */
+const figure = (n, label) => el('p', { class: 'figure' }, el('b', {}, bytes(n)), el('small', {}, label));
+
+/** @param {ReportRow[]} rows */
+export const reportRows = (rows) => findings(rows.map(({ name, value, trouble }) => ({
+  state: trouble ? 'warning' : 'ok', name, text: trouble ? `${value} – ${trouble}` : value,
+})));

@@ -1,0 +1,68 @@
+// The pair's users. A token is shown once, when its user is added: the hosts keep only its hash.
+import { $, el } from './dom.js';
+import { ask } from './api.js';
+import { field, form } from './dialog.js';
+import { drawPolled, hint, table } from './parts.js';
+import { polled } from './polled.js';
+import { capital, dayOf, sentence } from './words.js';
+
+const every = 5000; // ms between requests
+
+/**
+ * @param {Status} status
+ * @param {Look} look
+ */
+export function showUsers({ user: me }, look) {
+  drawPolled($('#users'), polled('/v1/users', every), (/** @type {User[] | null} */ users) => [
+    el('div', { class: 'title' }, el('h2', {}, 'Users'), el('button', { class: 'main', onclick: () => add(look) }, 'Add user')),
+    users?.length ? table(['Name', 'Role', 'Added', ''], users.map(({ name, role, added }) => [
+      el('b', {}, name), capital(role), added && dayOf(added),
+      el('button', { class: 'quiet danger', 'aria-label': `Remove ${name}`, onclick: () => remove(name, name === me?.name, look) }, 'Remove'),
+    ])) : hint("There are no users. Everybody logs in with the host's password, and the audit log can't tell them apart."),
+  ], me?.name);
+}
+
+/** @param {string | undefined} why */
+const pending = (why) => why && sentence(`The other host gets this change later: ${why}`);
+
+/** @param {Look} look */
+function add(look) {
+  form({
+    title: 'Add user',
+    fields: [
+      field('Name', 'name', { required: true, autocomplete: 'off', autocapitalize: 'off', autofocus: true }, 'Lower-case letters, digits, hyphens, dots and underscores'),
+      el('label', {}, 'Role', el('select', { name: 'role' },
+        el('option', { value: 'viewer' }, 'Viewer: read-only, also for Prometheus'), el('option', { value: 'operator' }, 'Operator: may do everything'))),
+    ],
+    yes: 'Add user',
+    act: async ({ name, role }) => {
+      /** @type {User} */
+      const user = await ask('POST', '/v1/users', { name: name.trim().toLowerCase(), role });
+      look();
+      return [
+        `This is the token of ${user.name}, for the web UI and the API. Copy it now: it is shown only once.`,
+        el('input', { class: 'token', readonly: true, value: user.token, 'aria-label': 'Token', onfocus: (/** @type {any} */ e) => e.target.select() }),
+        pending(user.pending),
+      ];
+    },
+  });
+}
+
+/**
+ * @param {string} name
+ * @param {boolean} self
+ * @param {Look} look
+ */
+function remove(name, self, look) {
+  form({
+    title: `Remove user ${name}?`,
+    text: ["The user's token and sessions end at once.", self && 'That is you: you will be logged out.'],
+    yes: 'Remove user',
+    danger: true,
+    act: async () => {
+      const answer = await ask('DELETE', `/v1/users/${encodeURIComponent(name)}`);
+      await look();
+      return pending(answer.pending);
+    },
+  });
+}

@@ -1,0 +1,95 @@
+// The view of one VM.
+import { $, draw, el } from './dom.js';
+import { actionButtons } from './actions.js';
+import { showCost } from './cost.js';
+import { showVMDisks } from './disks.js';
+import { showVMEvents } from './events.js';
+import { showGraphs } from './graphs.js';
+import { badge, facts, fixLine, stateOfVM } from './parts.js';
+import { upkeepFacts } from './upkeep.js';
+import { stateLine } from './vms.js';
+import { bytes, lasting, milliseconds, pageOf, span as during } from './words.js';
+
+/**
+ * @param {Status} status
+ * @param {Look} look
+ * @param {import('./route.js').Route} route
+ */
+export function showVM(status, look, { vm: name, span = 'hour' }) {
+  const vm = /** @type {VM} */ (status.vms.find((v) => v.name === name));
+  const state = stateOfVM(vm);
+  draw($('#vm-state'), [state, vm.label], () => badge(state, vm.label));
+  const { key, make } = actionButtons(vm, status.host, look,
+    ['start', 'force-start', 'protect', 'console', 'screen', 'switchover', 'shutdown', 'change', 'unprotect', 'stop', 'delete']);
+  draw($('#vm-actions'), key, make);
+  showLine(vm, status);
+  showFacts($('#vm-summary'), summary(vm));
+  showFacts($('#vm-hardware'), hardware(vm));
+  showCost($('#cost'), vm.name);
+  showGraphs(vm.name, span);
+  showVMDisks($('#vm-disks'), vm, status.host, look);
+  showVMEvents($('#vm-events'), vm.name);
+}
+
+/**
+ * @param {HTMLElement} dl
+ * @param {Parameters<typeof facts>[0]} rows
+ */
+function showFacts(dl, rows) {
+  // Row by row: the lag changes each second, and somebody may be selecting the address.
+  draw(dl, rows.map(([name, value]) => value && name), () => facts(rows));
+  rows.filter(([, value]) => value).forEach(([, value], i) => draw($('dd', dl.children[i]), value, () => value || ''));
+}
+
+/**
+ * @param {VM} vm
+ * @param {Status} status
+ */
+function showLine(vm, { host, partner }) {
+  const work = vm.disk_work?.doing ? vm.disk_work : undefined;
+  const percent = work ? work.percent : vm.copy_percent;
+  // A partner of an older release doesn't pass its consoles on.
+  const elsewhere = vm.runs_on && vm.runs_on !== host.name && !vm.can?.includes('console') && partner?.addresses?.[0];
+  draw($('#vm-line'), [vm.name, stateLine(vm), vm.fix, percent, elsewhere], () => [
+    stateLine(vm) && el('p', { class: 'line' }, stateLine(vm), fixLine(vm.fix)),
+    percent !== undefined && el('progress', { max: 100, value: percent, 'aria-label': work ? 'Work on a disk' : 'State transfer' }),
+    elsewhere && el('p', { class: 'operator' }, 'Its console is in the ', el('a', { href: pageOf(elsewhere) }, `web UI of host ${vm.runs_on}`), '.'),
+  ]);
+}
+
+/**
+ * @param {VM} vm
+ * @returns {Parameters<typeof facts>[0]}
+ */
+function summary(vm) {
+  const { failover, runs_on: primary, copy_on: secondary } = vm;
+  return [
+    ['Primary', primary ? `host ${primary}` : 'none'],
+    ['Secondary', secondary ? `host ${secondary}` : 'none'],
+    ['Secondary lag', secondary && milliseconds(vm.copy_lag_ms ?? 0)],
+    ['IP address', vm.address ?? (primary && 'not seen yet')],
+    ['Allowed addresses', vm.addresses?.join(', ')],
+    ['Uptime', primary && vm.clock_ns && lasting(vm.clock_ns / 1e9)],
+    ['Last failover', failover && `${during(failover.at, failover.at)}; took ${milliseconds(failover.live_ms)}`],
+  ];
+}
+
+/**
+ * @param {VM} vm
+ * @returns {Parameters<typeof facts>[0]}
+ */
+function hardware(vm) {
+  const firmware = vm.boot === 'firmware';
+  const nics = vm.nics ?? (vm.mac ? [{ mac: vm.mac }] : []);
+  return [
+    ['Memory', vm.memory_mib && bytes(vm.memory_mib * 2 ** 20)],
+    ['Processor', `1 vCPU${vm.cpu ? `, ${vm.cpu}` : ''}`],
+    ...nics.map(({ mac, vlan, mtu }, i) => /** @type {[string, string]} */ (
+      [`Network card ${i + 1}`, `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}`])),
+    ['Boot', firmware ? 'UEFI firmware' : 'Direct kernel boot'],
+    ['Kernel arguments', vm.cmdline && `${vm.cmdline}${firmware ? ' (no effect with firmware)' : ''}`],
+    ['Booted with', vm.booted],
+    ['cloud-init', vm.cloud_init && 'configured'],
+    ...upkeepFacts(vm),
+  ];
+}
