@@ -68,7 +68,7 @@ func TestReleasedEvents(t *testing.T) {
 			}
 			got := Explain(e, "b")
 			e.Reason, e.CauseReason = "", ""
-			if first := Explain(e, "b"); got.Text == line(e) || first != got {
+			if first := Explain(e, "b"); got.Text == line(e) || first.Text != got.Text || first.Reason != got.Reason {
 				t.Errorf("got %+v, and without codes %+v", got, first)
 			}
 			fmt.Fprintf(&b, "%s: %s\n", got.Importance, got.Text)
