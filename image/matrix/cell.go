@@ -47,7 +47,7 @@ const (
 )
 
 func (s Serves) String() string {
-	return [...]string{"the same host", "the other host", "one of them", "the same host, which clients don't reach", "nobody, until it's over"}[s]
+	return [...]string{"same host", "other host", "either host", "same host, unreachable", "stalled"}[s]
 }
 
 // Harm is a fault on a side.
@@ -111,7 +111,7 @@ func (c Cell) Breaks() string {
 		}
 		harm = append(harm, strings.ReplaceAll(h.Text, "%s", whom))
 	}
-	return strings.Join(harm, ", and ")
+	return strings.Join(harm, " + ")
 }
 
 // lasts is how long the cell's faults stay.
@@ -126,8 +126,8 @@ func (c Cell) lasts() (d time.Duration) {
 func Table(cells []Cell) string {
 	var b strings.Builder
 	for _, w := range []When{Protected, Seeding, SwitchingOver, Alone} {
-		fmt.Fprintf(&b, "### While the VM is %s\n\n", [...]string{"protected", "being seeded", "switched over", "on one host alone"}[w])
-		b.WriteString("| what breaks | who runs the guest then | clients wait at most | and |\n| --- | --- | --- | --- |\n")
+		fmt.Fprintf(&b, "### While the VM is %s\n\n", [...]string{"protected", "in a state transfer", "in a switchover", "unprotected"}[w])
+		b.WriteString("| Fault | VM runs on | Max. wait | Result |\n| --- | --- | --- | --- |\n")
 		for _, c := range cells {
 			if c.When == w {
 				fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", c.Breaks(), c.Serves, c.wait(), c.sees())
@@ -141,9 +141,9 @@ func Table(cells []Cell) string {
 func (c Cell) wait() string {
 	switch {
 	case c.Restarts:
-		return "they are cut off"
+		return "reboot"
 	case c.Serves == Waits || c.Serves == Unseen:
-		return fmt.Sprintf("%.0f s longer than that", c.Wait.Seconds())
+		return fmt.Sprintf("fault + %.0f s", c.Wait.Seconds())
 	}
 	return fmt.Sprintf("%.0f s", c.Wait.Seconds())
 }
@@ -152,34 +152,34 @@ func (c Cell) wait() string {
 func (c Cell) sees() string {
 	var all []string
 	if c.Calm && c.When != Alone {
-		all = append(all, "protected all the while")
+		all = append(all, "stays protected")
 	}
 	if c.HandsOver {
-		all = append(all, "one switchover, and the VM stays protected")
+		all = append(all, "one switchover")
 	}
 	if c.Silent {
-		all = append(all, "within 8 s its host lets nothing of the guest out any more")
+		all = append(all, "output stops within 8 s")
 	}
 	if c.Slows {
-		all = append(all, "the primary slows down, so that the secondary's lag stays under 100 ms (emulated: 1 s)")
+		all = append(all, "primary throttled to a lag under 100 ms (emulated: 1 s)")
 	}
 	if c.Drops {
-		all = append(all, "the secondary counts as silent; state transfers to it break off, and are tried more and more seldom")
+		all = append(all, "secondary dropped; state transfers fail and back off")
 	}
 	if c.Differs {
-		all = append(all, "found within a minute, and the pages that differ are sent again")
+		all = append(all, "detected within a minute; differing pages are resent")
 	}
 	if c.Restarts {
-		all = append(all, "the guest starts from its disk, with every write that it acknowledged")
+		all = append(all, "no acknowledged write lost")
 	}
 	if c.Sees != "" {
 		all = append(all, c.Sees)
 	}
 	if c.Shows != "" {
-		all = append(all, fmt.Sprintf("the status says: %q", c.Shows))
+		all = append(all, fmt.Sprintf("`%s`", c.Shows))
 	}
 	if c.Says != "" {
-		all = append(all, fmt.Sprintf("`duet` says: \"%s\"", c.Says))
+		all = append(all, fmt.Sprintf("`%s`", c.Says))
 	}
 	return strings.Join(all, "; ")
 }

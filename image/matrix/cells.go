@@ -13,14 +13,14 @@ const (
 
 // Text that several cells share.
 const (
-	alone  = "unprotected until the host is back"
-	again  = "seeded and protected again by itself"
-	noMore = "nothing that the old primary wrote late reaches the volume"
-	unsafe = "unprotected meanwhile"
+	alone  = "unprotected"
+	again  = "reprotected"
+	noMore = "fenced"
+	unsafe = "unprotected"
 	detour = "the log goes over the management network"
-	anew   = "seeded over the management network"
+	anew   = "reprotected over the management network"
 
-	inherited = "the start begins once the other host has watched the volume for 10 s"
+	inherited = "boots after 10 s"
 
 	// What hosts say.
 	lives    = "its counter moves"
@@ -131,7 +131,7 @@ func links() []Cell {
 		single(linkCut, Both, Stays, soon, "").calm().says(detour),
 		single(linkCutFrom, Primary, Stays, soon, "").calm().says(detour),
 		single(linkCutFrom, Secondary, Stays, soon, "").calm().says(detour),
-		single(linkSlow, Both, Stays, soon, "each effect waits that much longer").calm(),
+		single(linkSlow, Both, Stays, soon, "output is delayed by as much").calm(),
 		single(linkLossy, Both, Stays, soon, ""),
 		single(networkCut, Primary, Moves, lost, unsafe+"; "+noMore),
 		single(networkCut, Secondary, Stays, lost, unsafe),
@@ -145,18 +145,18 @@ func volumes() []Cell {
 	return []Cell{
 		single(volumeStalled, Primary, Moves, lost, unsafe+"; "+noMore),
 		single(volumeStalled, Secondary, Stays, soon, unsafe).says(unusable),
-		single(volumeStalled, Both, Waits, lost, "requests of its disk wait").says(unusable),
+		single(volumeStalled, Both, Waits, lost, "disk I/O waits").says(unusable),
 		single(volumeCut, Primary, Moves, lost, unsafe),
 		single(volumeCut, Secondary, Stays, soon, unsafe),
-		single(volumeCut, Both, Waits, lost, "requests of its disk wait").says(unusable),
+		single(volumeCut, Both, Waits, lost, "disk I/O waits").says(unusable),
 		single(volumeBusy, Primary, Moves, lost, unsafe),
 		single(volumeBusy, Secondary, Stays, soon, unsafe),
 		single(volumeBroken, Primary, Moves, lost, unsafe),
 		single(volumeBroken, Secondary, Stays, soon, unsafe),
-		single(volumeBroken, Both, Waits, lost, "the guest sees no error: its requests wait, and are tried again").says(waiting),
-		single(volumeFull, Both, Waits, soon, "the guest sees no error: its writes wait, and are tried again").says(waiting),
+		single(volumeBroken, Both, Waits, lost, "I/O is retried without a guest error").says(waiting),
+		single(volumeFull, Both, Waits, soon, "writes are retried without a guest error").says(waiting),
 		single(volumeSlow, Both, Stays, soon, "").calm(),
-		single(targetRestarted, Both, Waits, lost, "requests of its disk wait; the hosts tell it anew who may write"),
+		single(targetRestarted, Both, Waits, lost, "disk I/O waits; the hosts register again"),
 	}
 }
 
@@ -170,8 +170,8 @@ func pairs() []Cell {
 		double(volumeStalled, Primary, linkCut, Both, Moves, lost, unsafe+"; "+noMore),
 		double(volumeStalled, Secondary, linkCut, Both, Stays, soon, unsafe),
 		double(processKilled, Primary, linkCut, Both, Moves, soon, anew),
-		double(volumeStalled, Secondary, processKilled, Primary, Waits, lost, "the secondary holds the guest, and goes on as soon as it reaches the volume"),
-		double(volumeStalled, Secondary, frozen(3*time.Second), Primary, Waits, lost, "the host that reaches the volume first goes on"),
+		double(volumeStalled, Secondary, processKilled, Primary, Waits, lost, "failover once the secondary reaches the volume"),
+		double(volumeStalled, Secondary, frozen(3*time.Second), Primary, Waits, lost, "the first host to reach the volume continues"),
 		double(volumeSlow, Both, frozen(3*time.Second), Primary, Moves, soon, noMore),
 	}
 }
@@ -182,11 +182,11 @@ func seedings() []Cell {
 		single(processKilled, Secondary, Stays, soon, again).while(Seeding),
 		single(killed, Secondary, Stays, soon, alone).while(Seeding),
 		single(frozen(3*time.Second), Secondary, Stays, soon, again).while(Seeding),
-		single(frozen(3*time.Second), Primary, Stays, soon, "nobody else has the guest's state: it goes on when it wakes up").while(Seeding),
-		single(linkCut, Both, Stays, soon, "the state transfer goes on over the management network").while(Seeding),
+		single(frozen(3*time.Second), Primary, Stays, soon, "resumes on the primary").while(Seeding),
+		single(linkCut, Both, Stays, soon, "continues over the management network").while(Seeding),
 		single(networkCut, Secondary, Stays, soon, unsafe).while(Seeding),
 		single(volumeStalled, Secondary, Stays, soon, unsafe).while(Seeding),
-		single(volumeStalled, Both, Waits, lost, "requests of its disk wait").while(Seeding),
+		single(volumeStalled, Both, Waits, lost, "disk I/O waits").while(Seeding),
 	}
 }
 
@@ -199,7 +199,7 @@ func switchovers() []Cell {
 		single(processKilled, Secondary, Stays, soon, again).while(SwitchingOver),
 		single(frozen(3*time.Second), Primary, Moves, soon, noMore+"; "+again).while(SwitchingOver),
 		single(frozen(3*time.Second), Secondary, Stays, soon, again).while(SwitchingOver),
-		single(linkCut, Both, Either, soon, "protected again, over the management network").while(SwitchingOver),
+		single(linkCut, Both, Either, soon, "reprotected over the management network").while(SwitchingOver),
 		single(networkCut, Primary, Moves, lost, unsafe).while(SwitchingOver),
 		single(volumeStalled, Primary, Moves, lost, unsafe).while(SwitchingOver),
 		single(volumeStalled, Secondary, Stays, lost, unsafe).while(SwitchingOver),
@@ -211,7 +211,7 @@ func restarts() []Cell {
 	return []Cell{
 		single(killed, Both, Waits, 0, "").restarts(),
 		double(killed, Both, targetRestarted, Both, Waits, 0, "").restarts(),
-		single(killed, Primary, Moves, 0, "nobody else had its state; "+inherited).while(Seeding).restarts(),
+		single(killed, Primary, Moves, 0, inherited).while(Seeding).restarts(),
 	}
 }
 
@@ -221,11 +221,11 @@ func alones() []Cell {
 		return double(linkCut, Both, hostsParted, Both, serves, wait, sees).while(Alone)
 	}
 	return []Cell{
-		apart(Stays, soon, "the other host sees on the volume that the guest's host lives").calm().says(lives),
-		single(volumeStalled, Both, Unseen, lost, "the hosts hear each other, so only what waits for the disk is held up").while(Alone).calm(),
-		apart(Unseen, lost, "the guest goes on with its memory when the volume is back").and(volumeStalled, Both).silent(),
+		apart(Stays, soon, "the disk heartbeat prevents a second start").calm().says(lives),
+		single(volumeStalled, Both, Unseen, lost, "only output behind disk I/O waits").while(Alone).calm(),
+		apart(Unseen, lost, "resumes when the volume returns").and(volumeStalled, Both).silent(),
 		apart(Moves, 0, inherited+"; "+noMore).and(volumeStalled, Primary).silent().restarts(),
 		single(killed, Primary, Moves, 0, inherited).while(Alone).restarts().says(stands),
-		double(killed, Both, targetRestarted, Both, Moves, 0, "only the other host returns, and the volume after it; "+inherited).while(Alone).restarts(),
+		double(killed, Both, targetRestarted, Both, Moves, 0, "only the other host returns, then the volume; "+inherited).while(Alone).restarts(),
 	}
 }

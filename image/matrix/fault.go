@@ -61,34 +61,34 @@ func back(ctx context.Context, r *rig, host string) error { return r.WaitHost(ct
 // What happens to a host.
 var (
 	killed = Fault{
-		Name: "host-killed", Text: "the power of %s fails", reboots: true,
+		Name: "host-killed", Text: "power loss on %s", reboots: true,
 		apply: func(_ context.Context, r *rig, host string) error { return r.Kill(host) },
 		heal:  func(ctx context.Context, r *rig, host string) error { return r.Restart(ctx, host) },
 	}
 	panicked = Fault{
-		Name: "host-panics", Text: "the kernel of %s panics, and boots again", reboots: true, emulated: true,
+		Name: "host-panics", Text: "kernel panic on %s", reboots: true, emulated: true,
 		apply: func(ctx context.Context, r *rig, host string) error { return r.Host(host).Panic(ctx) }, heal: back,
 	}
 	reset = Fault{
-		Name: "host-reset", Text: "the reset button of %s is pressed", reboots: true, emulated: true,
+		Name: "host-reset", Text: "reset of %s", reboots: true, emulated: true,
 		apply: func(ctx context.Context, r *rig, host string) error { return r.Host(host).Reset(ctx) }, heal: back,
 	}
 	daemonKilled = Fault{
-		Name: "daemon-killed", Text: "the daemon of %s is killed, and with it its VMs' processes",
+		Name: "daemon-killed", Text: "daemon and VM processes killed on %s",
 		apply: func(ctx context.Context, r *rig, host string) error {
 			return r.Host(host).KillProgram(ctx, "/user/hvd")
 		},
 		heal: back,
 	}
 	processKilled = Fault{
-		Name: "process-killed", Text: "the VM's process on %s is killed",
+		Name: "process-killed", Text: "VM process killed on %s",
 		apply: func(ctx context.Context, r *rig, host string) error { return r.Host(host).KillLargest(ctx) }, heal: nothing,
 	}
 )
 
 // bitFlipped has a bit of the guest's memory change on one host, in an emulated memory chip.
 var bitFlipped = Fault{
-	Name: "bit-flipped", Text: "a bit of the guest's memory changes on %s", emulated: true,
+	Name: "bit-flipped", Text: "bit flip in guest memory on %s", emulated: true,
 	apply: func(ctx context.Context, r *rig, host string) error {
 		text := rand.Text() + rand.Text()
 		if err := r.Keep(ctx, text); err != nil {
@@ -115,7 +115,7 @@ func frozen(d time.Duration) Fault {
 // suspended stops a host and its clock for a while: it doesn't know when it wakes up.
 func suspended(d time.Duration) Fault {
 	return Fault{
-		Name: "host-suspended-" + d.String(), Text: "%s stands still for " + span(d) + " and doesn't notice", lasts: d, freezes: true, emulated: true,
+		Name: "host-suspended-" + d.String(), Text: "%s is suspended for " + span(d), lasts: d, freezes: true, emulated: true,
 		apply: func(ctx context.Context, r *rig, host string) error { return r.Host(host).Stop(ctx) },
 		heal:  func(ctx context.Context, r *rig, host string) error { return r.Host(host).Cont(ctx) },
 	}
@@ -164,7 +164,7 @@ const (
 )
 
 var (
-	linkCut = link("link-cut", "the direct link is cut", func(p *ether.Port, on bool) {
+	linkCut = link("link-cut", "direct link cut", func(p *ether.Port, on bool) {
 		for _, d := range ether.Both {
 			p.Cut(d, on)
 		}
@@ -179,7 +179,7 @@ var (
 		p.SetLoss(ether.FromMachine, linkLoss*one(on))
 	}))
 	hostsParted = Fault{
-		Name: "hosts-parted", Text: "the network carries nothing between the hosts",
+		Name: "hosts-parted", Text: "network partition between the hosts",
 		apply: func(_ context.Context, r *rig, host string) error {
 			everybody := [4]byte{255, 255, 255, 255} // a guest that boots asks there for its address
 			return r.passOnly(host, func(f []byte) bool {
@@ -190,7 +190,7 @@ var (
 		heal: func(_ context.Context, r *rig, host string) error { return r.passOnly(host, nil) },
 	}
 	networkCut = Fault{
-		Name: "network-cut", Text: "%s is cut from the network, and so from clients and volume",
+		Name: "network-cut", Text: "%s loses clients and volume",
 		apply: func(_ context.Context, r *rig, host string) error { return cutNetwork(r, host, true) },
 		heal:  func(_ context.Context, r *rig, host string) error { return cutNetwork(r, host, false) },
 	}
@@ -251,7 +251,7 @@ func volume(name, text string, m proxy.Mode) Fault {
 
 // targetRestarted is a fault of both hosts: the volume's server loses its power, and with it who may write.
 var targetRestarted = Fault{
-	Name: "target-restarted", Text: "the volume's server loses its power for 5 s, and forgets who may write", lasts: 5 * time.Second,
+	Name: "target-restarted", Text: "target loses power for 5 s, and its reservations", lasts: 5 * time.Second,
 	apply: func(_ context.Context, r *rig, host string) error {
 		if host != pairlab.Names[0] {
 			return nil
@@ -267,10 +267,10 @@ var targetRestarted = Fault{
 }
 
 var (
-	volumeStalled = volume("volume-stalled", "the volume doesn't answer %s any more", proxy.Mode{Stall: true})
-	volumeCut     = volume("volume-cut", "the volume refuses connections of %s", proxy.Mode{Cut: true})
-	volumeBusy    = volume("volume-busy", "the volume says BUSY to all commands of %s", proxy.Mode{Refuse: proxy.Busy})
-	volumeBroken  = volume("volume-broken", "the volume answers all commands of %s with an I/O error", proxy.Mode{Refuse: proxy.Broken})
-	volumeFull    = lasting(5*time.Second, volume("volume-full", "the volume has no space for writes of %s", proxy.Mode{Refuse: proxy.Full}))
+	volumeStalled = volume("volume-stalled", "volume stalls for %s", proxy.Mode{Stall: true})
+	volumeCut     = volume("volume-cut", "volume refuses logins from %s", proxy.Mode{Cut: true})
+	volumeBusy    = volume("volume-busy", "volume returns BUSY to %s", proxy.Mode{Refuse: proxy.Busy})
+	volumeBroken  = volume("volume-broken", "volume returns I/O errors to %s", proxy.Mode{Refuse: proxy.Broken})
+	volumeFull    = lasting(5*time.Second, volume("volume-full", "volume full for %s", proxy.Mode{Refuse: proxy.Full}))
 	volumeSlow    = lasting(5*time.Second, volume("volume-slow", "the volume takes 100 ms longer for %s", proxy.Mode{Delay: 100 * time.Millisecond}))
 )

@@ -48,15 +48,15 @@ func plug(in bool, nics ...int) func(context.Context, *rig, string) error {
 
 var (
 	cablePulled = Fault{
-		Name: "cable-pulled", Text: "the cable from %s to the clients is pulled",
+		Name: "cable-pulled", Text: "client cable pulled on %s",
 		apply: plug(false, pairlab.ManagementNIC), heal: plug(true, pairlab.ManagementNIC),
 	}
 	cablesPulled = Fault{
-		Name: "cables-pulled", Text: "%s loses the carrier to clients and volume, as when they share a port",
+		Name: "cables-pulled", Text: "no carrier to clients and volume on %s",
 		apply: plug(false, pairlab.ManagementNIC, pairlab.StorageNIC), heal: plug(true, pairlab.ManagementNIC, pairlab.StorageNIC),
 	}
 	cableFlaps = Fault{
-		Name: "cable-flaps", Text: "the cable from %s to the clients loses contact ten times",
+		Name: "cable-flaps", Text: "client cable flaps ten times on %s",
 		apply: func(ctx context.Context, r *rig, host string) (err error) {
 			for i := 0; i < 20 && err == nil; i++ {
 				err = errors.Join(r.Host(host).Plug(ctx, pairlab.ManagementNIC, i%2 == 1), pairlab.Sleep(ctx, 700*time.Millisecond))
@@ -66,14 +66,14 @@ var (
 		heal: cablePulled.heal,
 	}
 	clientsCut = Fault{
-		Name: "clients-cut", Text: "%s is cut from clients and gateway, but keeps its carrier and the volume",
+		Name: "clients-cut", Text: "%s loses clients and gateway, not carrier or volume",
 		apply: func(_ context.Context, r *rig, host string) error {
 			return r.passOnly(host, func([]byte) bool { return false })
 		},
 		heal: func(_ context.Context, r *rig, host string) error { return r.passOnly(host, nil) },
 	}
 	gatewayDown = Fault{
-		Name: "gateway-down", Text: "the gateway answers neither host for 10 s", lasts: 10 * time.Second,
+		Name: "gateway-down", Text: "gateway down for 10 s", lasts: 10 * time.Second,
 		apply: func(_ context.Context, r *rig, host string) error {
 			const headers = 42 // of Ethernet and ARP; IPv4 has its addresses within that, too
 			return r.passOnly(host, func(f []byte) bool { return !bytes.Contains(f[:min(len(f), headers)], clientsIP[:]) })
@@ -81,7 +81,7 @@ var (
 		heal: clientsCut.heal,
 	}
 	pcieFails = Fault{
-		Name: "pcie-errors", Text: "a PCIe device of %s reports an uncorrected error, and is replaced", reboots: true,
+		Name: "pcie-errors", Text: "uncorrected PCIe error on %s", reboots: true,
 		apply: func(ctx context.Context, r *rig, host string) error { return r.Host(host).PCIeError(ctx) },
 		heal: func(ctx context.Context, r *rig, host string) error {
 			return errors.Join(r.Kill(host), r.Restart(ctx, host))
