@@ -132,11 +132,11 @@ func Of(f Facts) api.Status {
 	if s.Sentence == "" {
 		s.Grade, s.Sentence, s.Since, s.More = f.worst(verdicts)
 	}
+	f.unfit(&s)
+	f.power(&s)
 	if s.Grade == api.Fine && f.Host.Path == api.PathManagement {
 		s.Grade, s.More = api.Missing, cableDown+": check the cable at both ends"
 	}
-	f.unfit(&s)
-	f.power(&s)
 	if risk := f.Host.VolumeRisk; risk != "" { // the grade stays: scripts rely on it
 		s.More = strings.TrimPrefix(s.More+". "+because(unsafeStorage, risk), ". ")
 	}
