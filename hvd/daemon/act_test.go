@@ -54,7 +54,7 @@ func TestWhileDisksChange(t *testing.T) {
 	if err := <-done; err == nil {
 		t.Error("an import that was broken off: no error")
 	}
-	is(api.IsUnfinished, api.Missing, api.ReasonDisksUnready, "its disk root has only a part of what belongs on it")
+	is(api.IsUnfinished, api.Missing, api.ReasonDisksUnready, "its disk root is incomplete after an interrupted import")
 	if err := c.ImportDisk(ctx, "db", "root", bytes.NewReader(bytes.Repeat([]byte("x\x00"), 600)), -1); err != nil {
 		t.Fatal(err)
 	}

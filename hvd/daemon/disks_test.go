@@ -341,7 +341,7 @@ func TestImportBrokenOff(t *testing.T) {
 		vm, err := c.VM(ctx, "db")
 		return err == nil && strings.Contains(vm.Error, "an import or copy onto it")
 	})
-	if err := c.Start(ctx, "db"); err == nil || !strings.Contains(err.Error(), "VM db can't start yet: its disk root has only a part of what belongs on it") {
+	if err := c.Start(ctx, "db"); err == nil || !strings.Contains(err.Error(), "VM db can't start yet: its disk root is incomplete after an interrupted import") {
 		t.Errorf("start: %v", err)
 	}
 	def, err := v.Definition(ctx, "db")

@@ -199,7 +199,7 @@ func (x *importing) resumed(t *testing.T) {
 	x.run(t, "duet vm import - <cut.ova", 1, "it ends too early", "VM mail-server isn't complete")
 	x.ready(t, x.c, "mail-server", "disk3")
 	x.ready(t, x.c, "mail-server", "disk2")
-	x.run(t, "duet vm start mail-server", 1, "has only a part of what belongs on it")
+	x.run(t, "duet vm start mail-server", 1, "is incomplete after an interrupted import")
 
 	imagetest.Run(t, x.dir, "mkdir other; cp vm.ovf data.raw.gz other")
 	other := bytes.Clone(x.root)
@@ -211,7 +211,7 @@ func (x *importing) resumed(t *testing.T) {
 	x.run(t, "tar cf - -C other vm.ovf data.raw.gz 'my root.vmdk' | duet vm import -", 1, "with a disk that this import hasn't filled")
 	x.run(t, "duet vm import one.qcow2 mail-server", 1, "there is a VM mail-server already")
 	x.run(t, "duet vm import vm.ova memry=80M", 1, "memory_mib", "VM mail-server isn't complete")
-	x.run(t, "duet vm start mail-server", 1, "has only a part of what belongs on it") // it was refused before anything was sent
+	x.run(t, "duet vm start mail-server", 1, "is incomplete after an interrupted import") // it was refused before anything was sent
 	x.run(t, "duet vm import vm.ova memory=80M", 0, "disk root of VM mail-server holds the image already", "disk disk2 of VM mail-server has the image's first 16")
 	x.run(t, "duet vm set mail-server", 0, `"memory_mib": 80`)
 	x.run(t, "duet vm import vm.ova", 1, "there is a VM mail-server already")

@@ -24,6 +24,7 @@ type news struct {
 	events   []api.Event
 	trouble  string
 	reason   api.Reason // of trouble; empty: only the line tells
+	disks    api.Reason // what the storage answers to the disk requests that wait; empty: none does
 	seed     *api.Seed
 	diverged uint64    // divergences that secondaries of this copy reported
 	heard    time.Time // last heartbeat
@@ -34,10 +35,19 @@ type news struct {
 	microcode string // the other host's, as it was last told to differ
 }
 
-// add keeps an event.
+// add keeps an event, and takes the reason of a disk's trouble from it.
 func (n *news) add(e api.Event) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	switch {
+	case e.Reason == api.ReasonDiskWaits && e.CauseReason != api.ReasonStorageBusy: // that is no answer
+		n.disks, n.reason = e.CauseReason, e.CauseReason
+	case e.Reason == api.ReasonDisksGoOn:
+		if n.reason == n.disks {
+			n.reason = ""
+		}
+		n.disks = ""
+	}
 	n.events = append(n.events, e)
 	if over := len(n.events) - maxEvents; over > 0 {
 		n.events = n.events[over:]
@@ -163,6 +173,9 @@ func (p *Process) trouble(err error) {
 // says that nothing is any more.
 func (p *Process) note(why api.Reason, line string) {
 	p.news.mu.Lock()
+	if why == "" && line != "" { // each request that waits has a line, and only the first an event
+		why = p.news.disks
+	}
 	p.news.trouble, p.news.reason = line, why
 	p.news.mu.Unlock()
 	if line != "" {

@@ -50,7 +50,7 @@ func (l Lags) After(f Facts) Lags {
 func (l Lags) judge(v api.VM, d verdict) verdict {
 	if last, lagged := l[v.Name]; lagged && d.is == protected {
 		d.is, d.reason = lagging, pair.ReasonSecondarySlow
-		d.why = fmt.Sprintf("host %s has fallen %.0f s behind", d.by, last.behind.Seconds())
+		d.why = fmt.Sprintf("host %s has fallen %d s behind", d.by, last.behind/time.Second)
 		if v.Output != "received" {
 			d.why += ", and replies to clients wait for it"
 		}

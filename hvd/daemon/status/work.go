@@ -37,7 +37,7 @@ func (f Facts) work(v api.VM) *api.DiskWork {
 func Work(vm string, w api.DiskWork) (line string, waits bool) {
 	how := map[string]string{
 		Zeroing:   "its new disk %s is being filled with zeros",
-		Growing:   "its disk %s is being made larger",
+		Growing:   "its disk %s is being resized",
 		Importing: "an image is being copied onto its disk %s",
 		Exporting: "its disk %s is being read",
 		Copying:   "another disk is being copied onto its disk %s",
@@ -48,7 +48,7 @@ func Work(vm string, w api.DiskWork) (line string, waits bool) {
 	case w.Doing != "":
 		return "its disks are being changed", false
 	case w.State == "partial":
-		return fmt.Sprintf("its disk %s has only a part of what belongs on it, because an import, a copy or its deletion was broken off: do that again, as by duet disk import %s %s FILE",
+		return fmt.Sprintf("its disk %s is incomplete after an interrupted import, copy or deletion: repeat it, for example with duet disk import %s %s FILE",
 			w.Disk, vm, w.Disk), true
 	}
 	return fmt.Sprintf("its new disk %s is about to be filled with zeros", w.Disk), false
