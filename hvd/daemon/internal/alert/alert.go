@@ -77,7 +77,7 @@ func (e Entry) settle() time.Duration { return settle[min(int(e.Flaps), len(sett
 
 // watch is this host's own view of a problem.
 type watch struct {
-	// due grows to 1 while the problem is news. Short spells add up, so a flapping cable is
+	// due grows to 1 until the alert is raised. Short spells add up, so a flapping cable is
 	// reported, too.
 	due   float64
 	since time.Time
@@ -177,7 +177,7 @@ func (c *Core) see(key string, p problem, step time.Duration) {
 	}
 	w.last = p.Alert
 	e := c.ledger[key]
-	if e.active() && (e.Severity == api.StateFailed || p.Severity != api.StateFailed) {
+	if e.active() {
 		w.due, w.since = 0, time.Time{}
 		return
 	}
@@ -193,10 +193,7 @@ func (c *Core) see(key string, p problem, step time.Duration) {
 	}
 	next := Entry{Alert: p.Alert, Phase: e.Phase + 1, By: c.status.Host.Name, Sent: e.Sent}
 	next.Since = cmp.Or(p.Since, w.since)
-	switch {
-	case e.active(): // a warning has become a failure
-		next.Phase, next.Flaps = e.Phase+2, e.Flaps
-	case e.Until != nil && c.now.Sub(*e.Until) < flapWithin:
+	if e.Until != nil && c.now.Sub(*e.Until) < flapWithin {
 		next.Flaps = min(e.Flaps+1, uint8(len(settle)-1))
 	}
 	c.put(next)
@@ -273,8 +270,8 @@ func (c *Core) current(e Entry) api.Alert {
 	if w == nil || !e.active() {
 		return a
 	}
-	if w.last.Severity == a.Severity && a.Reason != api.AlertFailover {
-		a.Reason, a.Text, a.Fix = w.last.Reason, w.last.Text, w.last.Fix
+	if a.Reason != api.AlertFailover {
+		a.Text, a.Fix = w.last.Text, w.last.Fix
 	}
 	if w.gone > 0 && w.gone < e.settle() {
 		a.Text += ". It seems to be over, and counts as resolved after " + span(e.settle()) + " without it"

@@ -32,9 +32,10 @@ type problem struct {
 // findings are what a status says.
 type findings struct {
 	problems map[string]problem
-	// held are the keys of which the status says neither that they are in trouble nor that they
-	// aren't.
-	held       map[string]bool
+	// held are the keys of VMs' alerts that last while the VM has another problem.
+	held map[string]bool
+	// states are those of the components that aren't fine, by their keys without a reason.
+	states     map[string]string
 	silent     string // the partner, if it doesn't answer
 	noVMs      bool   // the VMs aren't known
 	recovering bool
@@ -45,17 +46,21 @@ func (f *findings) add(a api.Alert, patience time.Duration) {
 	f.problems[a.Key] = problem{a, patience}
 }
 
+// unknown reports whether a problem that the status doesn't show may still be there. A battery that
+// is low is still in use, while a host that is unfit does answer.
 func (f *findings) unknown(a api.Alert) bool {
 	if a.VM != "" {
 		return f.held[a.Key] || f.noVMs
 	}
-	return f.held[a.Key] || a.Host != "" && a.Host == f.silent
+	state := f.states[strings.TrimSuffix(a.Key, "/"+string(a.Reason))]
+	return state == api.StateUnknown || state == api.StateFailed || state == a.Severity || a.Host != "" && a.Host == f.silent
 }
 
 func sentence(s string) string { return strings.TrimSuffix(cut(api.OneLine(s), maxText), ".") }
 
 func judge(s api.Status, after time.Duration) *findings {
-	f := &findings{problems: map[string]problem{}, held: map[string]bool{}, noVMs: len(s.VMs) == 0 && s.Host.Volume != "ok"}
+	f := &findings{problems: map[string]problem{}, held: map[string]bool{}, states: map[string]string{}}
+	f.noVMs = len(s.VMs) == 0 && s.Host.Volume != "ok"
 	if s.Host.Session != "ok" {
 		f.silent = s.Host.Peer
 	}
@@ -67,11 +72,12 @@ func judge(s api.Status, after time.Duration) *findings {
 		switch {
 		case c.State == api.StateOK, c.Reason == api.ReasonSettingsUnconfirmed, c.Reason == api.ReasonSettingsPending:
 			continue
-		case c.State == api.StateUnknown, c.Kind == api.ComponentCable && f.silent != "":
-			f.held[key] = true
+		case c.State == api.StateUnknown, c.Kind == api.ComponentCable && f.silent != "", c.Reason == api.ReasonNetworkUnsteady:
+			f.states[key] = api.StateUnknown
 			continue
 		}
-		a := api.Alert{Key: key, Reason: c.Reason, Severity: c.State, Host: c.Host, Text: c.Text, Fix: c.Fix}
+		f.states[key] = c.State
+		a := api.Alert{Key: key + "/" + string(c.Reason), Reason: c.Reason, Severity: c.State, Host: c.Host, Text: c.Text, Fix: c.Fix}
 		if c.Kind == api.ComponentHost && (c.Host == f.silent || slices.Contains(away, c.Host)) {
 			covered, a.Text = true, a.Text+atRisk(s.VMs)
 		}

@@ -48,7 +48,7 @@ func newWatcher(t *testing.T) watcher { return watcher{newWorld(t, 1, 1), New(1,
 // until returns after how long there are n active alerts, or never.
 func (w watcher) until(e edit, n int) (time.Duration, []api.Alert) {
 	w.edit = e
-	for d := time.Duration(0); d < 3*time.Hour; d += tick {
+	for d := time.Duration(0); d < 2*planned; d += tick {
 		w.world.now = w.world.now.Add(tick)
 		w.Observe(w.world.now, w.world.status(0), after)
 		if active, _ := w.List(); len(active) == n {
@@ -96,13 +96,14 @@ func TestWhenWhatIsReported(t *testing.T) {
 		"UPS":               {component("ups", "a", warning, api.ReasonOnBattery), briefly, "ups/a"},
 		"space":             {component("space", "", warning, api.ReasonVolumeFull), briefly, "space"},
 		"certificate":       {component("certificate", "a", warning, api.ReasonCertificateExpiring), briefly, "certificate/a"},
+		"network is back":   {component("network", "a", warning, api.ReasonNetworkUnsteady), never, ""},
 		"staged settings":   {component("settings", "a", warning, api.ReasonSettingsPending), never, ""},
 		"older partner":     {component("clock", "b", api.StateUnknown, ""), never, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWatcher(t)
 			took, active := w.until(c.edit, 1)
-			if took != c.after || took != never && (active[0].Key != c.key || active[0].Fix == "") {
+			if took != c.after || took != never && (!strings.HasPrefix(active[0].Key, c.key) || active[0].Fix == "") {
 				t.Fatalf("after %v: %+v, want %q after %v", took, active, c.key, c.after)
 			}
 			if took, active := w.until(c.edit, 2); took != never {
@@ -119,23 +120,25 @@ func TestUnknownIsNotOver(t *testing.T) {
 	ups := component("ups", "b", api.StateWarning, api.ReasonOnBattery)
 	for name, edits := range map[string][2]edit{
 		"unknown":        {ups, component("ups", "b", api.StateUnknown, "")},
+		"worse":          {ups, component("ups", "b", api.StateFailed, api.ReasonBatteryLow)},
 		"silent partner": {ups, func(s *api.Status) { s.Host.Session = "lost" }},
 		"no volume":      {vm(api.IsDown, api.StateFailed), func(s *api.Status) { s.VMs, s.Host.Volume = nil, "no volume" }},
 		"it is down now": {vm(api.IsAlone, api.StateWarning), vm(api.IsDown, api.StateFailed)},
 	} {
 		w := newWatcher(t)
 		w.until(edits[0], 1)
-		if took, _ := w.until(edits[1], 0); took != never {
-			t.Errorf("%s: resolved after %v", name, took)
+		w.until(edits[1], never)
+		if _, resolved := w.List(); len(resolved) > 0 {
+			t.Errorf("%s: resolved %v", name, resolved)
 		}
 	}
 }
 
-func TestWorseIsNewsAndOtherWordsAreNot(t *testing.T) {
+func TestAnotherReasonIsNewsAndOtherWordsAreNot(t *testing.T) {
 	w := newWorld(t, 1, 0)
-	state := api.StateWarning
+	state, reason := api.StateWarning, api.ReasonVolumeFull
 	w.edit = func(s *api.Status) {
-		s.Components = append(s.Components, api.Component{Kind: "space", State: state, Text: "Full at " + moment(w.now)})
+		s.Components = append(s.Components, api.Component{Kind: "space", State: state, Reason: reason, Text: "Full at " + moment(w.now)})
 	}
 	w.run(5 * time.Minute)
 	w.expect("nearly full", KindAlert)
@@ -145,10 +148,15 @@ func TestWorseIsNewsAndOtherWordsAreNot(t *testing.T) {
 	if active, _ := w.hosts[0].core.List(); w.hosts[0].writes != writes || !strings.HasSuffix(active[0].Text, moment(w.now.Add(-tick))) {
 		t.Errorf("%d writes, and the list has %+v", w.hosts[0].writes-writes, active)
 	}
-	state = api.StateFailed
+	state, reason = api.StateFailed, api.ReasonStorageFull
 	w.run(5 * time.Minute)
 	if m := w.expect("full", KindAlert)[0]; m.Severity != api.StateFailed {
 		t.Errorf("severity %s", m.Severity)
+	}
+	state, reason = api.StateWarning, api.ReasonVolumeFull
+	w.run(5 * time.Minute)
+	if m := w.expect("nearly full again", KindResolved)[0]; len(m.Alerts) != 1 || m.Alerts[0].Reason != api.ReasonStorageFull {
+		t.Errorf("resolved %+v", m.Alerts)
 	}
 }
 
