@@ -271,7 +271,7 @@ func (d *instance) changed(diff hostset.Values) {
 	if len(diff) == 0 {
 		return
 	}
-	d.report.Event(api.EventCommand, api.ReasonSettingsChanged, "", "settings changed: "+strings.Join(diff.Paths(), ", "))
+	d.report.Emit(api.EventCommand, api.ReasonSettingsChanged, "", "settings", strings.Join(diff.Paths(), ", "))
 	if err := errors.Join(d.reload(), d.loadCredentials(d.opt, d.config(), d.report.Log)); err != nil {
 		d.report.Log(err.Error())
 	}
