@@ -20,8 +20,8 @@ func seeds(t *testing.T, n uint64, test func(t *testing.T, seed uint64)) {
 // although the survivor restarts or the host is replaced: one message, and one when all VMs are
 // protected again.
 func TestDeadHostIsOneMessage(t *testing.T) {
-	seeds(t, 16, func(t *testing.T, seed uint64) {
-		w := newWorld(t, seed, []int{64, 0, 1, 5}[seed%4])
+	seeds(t, 40, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed, []int{64, 0, 1, 1, 2, 2, 2, 5}[seed%8])
 		dead := w.r.IntN(2)
 		w.transfer, w.primary = w.upTo(30*time.Second), w.r.IntN(2)
 		w.kill(dead)

@@ -42,7 +42,8 @@ type world struct {
 	vms   int
 
 	primary     int
-	apart       bool // the hosts don't hear each other
+	apart       bool      // the hosts don't hear each other
+	noticed     time.Time // when a host's death ends the session, which is after the failover
 	cableDown   bool
 	transfer    time.Duration // how long one VM's state transfer takes
 	joined      time.Time     // when the transfers began
@@ -75,6 +76,9 @@ func (w *world) boot(i int) {
 
 func (w *world) kill(i int) {
 	w.hosts[i].core, w.hosts[i].failover = nil, nil
+	if w.hosts[1-i].core != nil {
+		w.noticed = w.now.Add(w.upTo(15 * time.Second))
+	}
 	if other := &w.hosts[1-i]; w.primary == i && other.core != nil {
 		w.primary, other.failover = 1-i, &api.Failover{At: w.now, Cause: "the primary is silent"}
 	}
@@ -89,7 +93,7 @@ func (w *world) status(i int) api.Status {
 	if w.cableDown {
 		cable.State, cable.Reason, cable.Text, cable.Fix = api.StateFailed, api.ReasonCableDown, "The cable is down", "Plug it in"
 	}
-	if !w.connected() {
+	if !w.connected() && !w.now.Before(w.noticed) {
 		w.joined, s.Host.Session, cable.State = w.now, "lost", api.StateUnknown
 		partner.State, partner.Reason, partner.Text, partner.Fix = api.StateFailed, api.ReasonPartnerDown, "Host "+peer+" doesn't answer", "Switch it on"
 	}
