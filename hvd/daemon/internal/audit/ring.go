@@ -3,6 +3,7 @@ package audit
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -29,7 +30,7 @@ type ring struct {
 func openRing(path string, limit int, lock sync.Locker, log func(line string)) *ring {
 	g, byID := &ring{room: limit / 2}, map[uint64]*record{}
 	g.file = recordfile.Open(recordfile.Config{
-		Path: path, Limit: limit,
+		Path: path, Limit: limit, Lock: lock,
 		Load: func(text []byte) {
 			r := &record{}
 			if json.Unmarshal(text, r) != nil {
@@ -42,8 +43,6 @@ func openRing(path string, limit int, lock sync.Locker, log func(line string)) *
 			g.put(byID[r.ID])
 		},
 		Snapshot: func() (b []byte) {
-			lock.Lock()
-			defer lock.Unlock()
 			for _, r := range g.records {
 				b = append(b, r.line...)
 			}
@@ -86,7 +85,7 @@ func (g *ring) save(r *record) {
 // saveCounts saves the records whose Count has grown, by one write.
 func (g *ring) saveCounts() {
 	var lines []byte
-	for _, r := range append([]*record(nil), g.records...) { // put may drop some
+	for _, r := range slices.Clone(g.records) { // put may drop some
 		if r.unsaved && r.line != nil {
 			g.put(r)
 			lines = append(lines, r.line...)

@@ -38,21 +38,22 @@ type Config struct {
 	Limit int // of the file's size, in bytes
 	// Load gets the text of each stored record, before Open returns. It must not keep it.
 	Load func(text []byte)
-	// Snapshot returns all records that are held, at most Limit/2 bytes. One that is appended
-	// meanwhile may be stored twice.
+	// Lock guards the records in memory. It is held for Append and Snapshot.
+	Lock sync.Locker
+	// Snapshot returns all records that are held, at most Limit/2 bytes.
 	Snapshot func() []byte
 	// Report is told why the file can't be read or written, once, and nil when it can again.
 	Report func(error)
 }
 
-// File is an open one. Its methods may be called concurrently.
+// File is an open one.
 type File struct {
 	cfg    Config
 	store  store
 	writer *writebehind.Writer
 	size   int // of the file; only the writer uses it
 
-	mu      sync.Mutex
+	// cfg.Lock guards these.
 	dirty   bool      // the file lacks something
 	pending []byte    // what it lacks, unless it is stale
 	stale   bool      // it must be replaced
@@ -106,10 +107,8 @@ func start(cfg Config, s store) *File {
 	return f
 }
 
-// Append has records written that Snapshot already includes.
+// Append has records written that Snapshot already includes. The caller holds the lock.
 func (f *File) Append(records []byte) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	f.pending = append(f.pending, records...)
 	if f.stale || len(f.pending) > f.cfg.Limit/2 { // a snapshot is smaller than that
 		f.pending, f.stale = nil, true
@@ -122,27 +121,37 @@ func (f *File) Append(records []byte) {
 func (f *File) Close() { f.writer.Close() }
 
 func (f *File) due() time.Duration {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.cfg.Lock.Lock()
+	defer f.cfg.Lock.Unlock()
 	if !f.dirty {
 		return writebehind.Never
 	}
 	return time.Until(f.next)
 }
 
-func (f *File) write() (wrote bool, err error) {
-	f.mu.Lock()
-	b, dirty, stale := f.pending, f.dirty, f.stale
-	f.pending, f.dirty, f.stale = nil, false, stale && !dirty
-	f.mu.Unlock()
-	switch {
-	case !dirty:
-		return false, nil
-	case stale || f.size+len(b) > f.cfg.Limit:
+// take returns what the file lacks, and whether that replaces it.
+func (f *File) take() (b []byte, replace bool) {
+	f.cfg.Lock.Lock()
+	defer f.cfg.Lock.Unlock()
+	if !f.dirty {
+		return nil, false
+	}
+	b, replace = f.pending, f.stale || f.size+len(f.pending) > f.cfg.Limit
+	if replace {
 		b = f.cfg.Snapshot()
+	}
+	f.pending, f.dirty, f.stale = nil, false, false
+	return b, replace
+}
+
+func (f *File) write() (wrote bool, err error) {
+	switch b, replace := f.take(); {
+	case replace:
 		f.size, err = len(b), f.store.replace(b)
-	default:
+	case len(b) > 0:
 		f.size, err = f.size+len(b), f.store.add(b)
+	default:
+		return false, nil
 	}
 	if err != nil {
 		f.retry()
@@ -153,8 +162,8 @@ func (f *File) write() (wrote bool, err error) {
 // retry has the file replaced: at once if a record came meanwhile, else with the next one or after
 // a pause.
 func (f *File) retry() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.cfg.Lock.Lock()
+	defer f.cfg.Lock.Unlock()
 	if !f.dirty {
 		f.next = time.Now().Add(writebehind.RetryEvery)
 	}

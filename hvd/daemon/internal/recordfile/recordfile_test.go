@@ -65,9 +65,7 @@ type numbers struct {
 const limit = 200
 
 func (n *numbers) config(path string) Config {
-	return Config{Path: path, Limit: limit, Report: func(err error) { n.told = append(n.told, err) }, Snapshot: func() []byte {
-		n.mu.Lock()
-		defer n.mu.Unlock()
+	return Config{Path: path, Limit: limit, Lock: &n.mu, Report: func(err error) { n.told = append(n.told, err) }, Snapshot: func() []byte {
 		return slices.Concat(n.held...)
 	}}
 }
@@ -77,8 +75,8 @@ func (n *numbers) put(i int) {
 	record := sumline.Append(nil, fmt.Append(nil, i))
 	n.mu.Lock()
 	n.held = append(n.held[max(0, len(n.held)-4):], record)
-	n.mu.Unlock()
 	n.Append(record)
+	n.mu.Unlock()
 	synctest.Wait()
 }
 
