@@ -85,7 +85,7 @@ func insertCD(ctx context.Context, e env, vm, what string, checked func() error)
 		err = fmt.Errorf("%s: %w", path, *own)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; the CD isn't complete: duet vm cd with the same file goes on, and duet vm cd %s --eject removes it", err, vm)
+		return fmt.Errorf("%w; the CD isn't complete: duet vm cd with the same file resumes, and duet vm cd %s --eject removes it", err, vm)
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s has the CD in its drive, as disk %s; it starts from it if none of its other disks boots\n", vm, api.OneLine(disk))
 	return err
@@ -180,7 +180,7 @@ func lossOfCD(ctx context.Context, e env) (string, error) {
 	disks, err := disksOf(ctx, e, e.args[0])
 	for _, d := range disks {
 		if d.CD && !ownCD.MatchString(d.Name) {
-			return fmt.Sprintf("Disk %s of VM %s (%s) is its CD: what it holds now is lost.", d.Name, d.VM, sizeText(d.SizeBytes)), nil
+			return fmt.Sprintf("Disk %s of VM %s (%s) is its CD: its content will be lost.", d.Name, d.VM, sizeText(d.SizeBytes)), nil
 		}
 	}
 	return "", err

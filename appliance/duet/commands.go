@@ -8,22 +8,24 @@ import (
 	"github.com/spf13/pflag"
 )
 
-const overview = `duet runs a pair of Duet hosts and their VMs. Begin with: duet login ADDRESS
+const overview = `duet manages a pair of Duet hosts and their fault-tolerant VMs. Begin with: duet login ADDRESS
 
-A command goes to whichever host of the pair answers. One that is about a single host takes that
-host's name. Flags may stand anywhere.
+A protected VM runs on one host, the primary, and in lockstep on the other, the secondary. If the
+primary fails, the secondary fences it and takes over: a failover.
 
-Exit status: 0; 1 if the command failed, or found something that needs a look; 2 if the command line
-isn't understood.`
+Commands go to whichever host answers. Those about one host take its name. Flags may go anywhere.
+
+Exit status: 0; 1 if the command failed, or found something that needs attention; 2 for a usage error.`
 
 // nouns group the commands.
 var nouns = []struct{ name, short string }{
 	{"vm", "Virtual machines"},
-	{"disk", "Disks of VMs; they change only while their VM is stopped"},
-	{"host", "One host: state, settings and maintenance"},
+	{"disk", "Virtual disks; changes need a stopped VM"},
+	{"host", "One host: status, settings and maintenance"},
 	{"pair", "Both hosts at once, and the saved logins"},
 	{"volume", "The iSCSI volume that holds the disks"},
 	{"user", "Users and their roles"},
+	{"alert", "Alerts by mail, webhook and syslog"},
 }
 
 func commands() []command {
@@ -41,7 +43,7 @@ func forceFlag(usage string) func(*pflag.FlagSet) {
 }
 
 func sinceFlag(f *pflag.FlagSet) {
-	f.String("since", "", "begin at this `TIME`: an age such as 90m, or 2026-01-02 15:04:05")
+	f.String("since", "", "start at this `TIME`: an age such as 90m, or 2026-01-02 15:04:05")
 }
 
 func followFlags(f *pflag.FlagSet) {
@@ -53,15 +55,15 @@ func topCommands() []command {
 	return []command{
 		{
 			name: "login", args: "ADDRESS", short: "Log in to a pair, by the address of one of its hosts",
-			long: "It shows the host's fingerprint, asks for the host's password or a token, and learns the partner. " +
+			long: "It shows the host's fingerprint, asks for the host's password or a token, and discovers the partner. " +
 				"With the host's own password or token it adds a user for this computer. " +
-				"A script gives --fingerprint, and the secret on standard input or by --token.",
+				"A script passes --fingerprint, and the secret on standard input or by --token.",
 			example: "duet login 192.0.2.10 --name clinic",
 			flags:   func(f *pflag.FlagSet) { f.String("name", "", "save the login under this `NAME`, and not the address") },
 			asks:    true, scope: local, run: logIn,
 		},
 		{
-			name: "logout", args: "[LOGIN]", short: "Forget a login",
+			name: "logout", args: "[LOGIN]", short: "Remove a saved login",
 			long: "The user that duet login has added for this computer is removed from the pair.", example: "duet logout",
 			scope: local, run: logOut,
 		},
@@ -74,14 +76,14 @@ func topCommands() []command {
 		{
 			name: "pair shutdown", short: "Shut all guests down in reverse start order, then power both hosts off",
 			long: "The VMs that ran start again with the hosts.", example: "duet pair shutdown",
-			flags: forceFlag("go ahead if the other host can't take part"), json: true, loss: lossByPairShutdown, run: shutDownPair,
+			flags: forceFlag("continue if the other host can't take part"), json: true, loss: lossByPairShutdown, run: shutDownPair,
 		},
 		{
-			name: "status", short: "Show how the pair and its VMs are",
-			long: "Its exit status is 1 if something needs a look.", example: "duet status", json: true, run: showStatus,
+			name: "status", short: "Show the health of the pair and its VMs",
+			long: "Its exit status is 1 if something needs attention.", example: "duet status", json: true, run: showStatus,
 		},
 		{
-			name: "events", args: "[VM]", short: "Show what happened on both hosts, or to one VM",
+			name: "events", args: "[VM]", short: "Show the events of both hosts, such as failovers, or those of one VM",
 			long:    "A terminal gets sentences, and a pipe or a file the table of all steps. --json prints a line for each event.",
 			example: "duet events db --since 90m",
 			flags: func(f *pflag.FlagSet) {
@@ -92,7 +94,7 @@ func topCommands() []command {
 			json: true, scope: bothHosts, endless: true, run: showEvents,
 		},
 		{
-			name: "outages", short: "Show when VMs were down or without protection",
+			name: "outages", short: "Show when VMs were down or unprotected",
 			long: "It goes back as far as the events of both hosts.", example: "duet outages", json: true, run: showOutages,
 		},
 		{
@@ -106,76 +108,78 @@ func topCommands() []command {
 			json: true, run: showAudit,
 		},
 		{
-			name: "logs", args: "[HOST]", short: "Show what a host's programs and its kernel printed",
-			long:    "It goes back over reboots. --json prints a line for each.",
+			name: "logs", args: "[HOST]", short: "Show a host's system log",
+			long:    "It includes earlier boots. --json prints one object per line.",
 			example: "duet logs a --program hvd --since 10m",
 			flags: func(f *pflag.FlagSet) {
 				followFlags(f)
 				f.String("program", "", "only the lines of the program with this `NAME`")
 				f.Int("lines", 0, "only the last `N` lines; without --since, 1000")
-				f.Bool("panics", false, "what the kernel said when it died, as far as the firmware kept that")
+				f.Bool("panics", false, "the kernel panics that the firmware has stored")
 			},
 			json: true, scope: firstHost, endless: true, run: showLogs,
 		},
 		{
 			name: "update", args: "[HOST] [FILE]", short: "Update a host, or the pair, to the next release",
-			long: "The host's guests leave, it restarts, and it keeps the release if it is as well as before. " + resumes +
-				" Without FILE it shows which release runs, and how far an update is.",
+			long: "The host is drained and restarts. It rolls back unless it is as healthy as before. " + resumes +
+				" Without FILE it shows which release runs, and the progress of an update.",
 			example: "duet update --pair duet-1.5.gaf",
 			flags: func(f *pflag.FlagSet) {
 				f.Bool("pair", false, "update both hosts, one after the other")
-				f.Bool("again", false, "take a bundle that was set aside")
+				f.Bool("again", false, "retry a bundle that has failed before")
 			},
 			json: true, scope: firstHost, endless: true, run: update,
 		},
 		{
-			name: "update schedule", args: "[HOST] URL|off [TIME]", short: "Have a host look for updates by itself",
+			name: "update schedule", args: "[HOST] URL|off [TIME]", short: "Schedule automatic updates of a host",
 			example: `duet update schedule a https://example.org/duet "Sun 03:00"`, scope: oneHost, run: scheduleUpdates,
 		},
 		{
 			name: "version", short: "Print the version of this program",
-			long: "duet host show has a host's.", example: "duet version", scope: local, run: showVersion,
+			long: "duet host show prints a host's version.", example: "duet version", scope: local, run: showVersion,
 		},
 	}
 }
 
 func diskCommands() []command {
-	const overwritten = "is overwritten: what it holds now is lost"
+	const overwritten = "will be overwritten, and its data lost"
 	return []command{
 		{
 			name: "disk list", old: "disks", args: "[VM]", short: "List all disks, or one VM's",
 			example: "duet disk list db", json: true, run: showDisks,
 		},
 		{
-			name: "disk create", args: "VM DISK SIZE", short: "Add a disk of zeros to a VM",
-			long: "SIZE is a number with K, M, G or T behind it.", example: "duet disk create db data 20G",
+			name: "disk create", args: "VM DISK SIZE", short: "Add an empty disk to a VM",
+			long: "SIZE is a number followed by K, M, G or T.", example: "duet disk create db data 20G",
 			endless: true, run: resize((*api.Client).AddDisk, "is there"),
 		},
 		{
-			name: "disk grow", args: "VM DISK SIZE", short: "Make a disk larger",
-			long: "SIZE is that of the whole disk.", example: "duet disk grow db data 40G",
+			name: "disk grow", args: "VM DISK SIZE", short: "Resize a disk to a larger size",
+			long: "SIZE is the new total.", example: "duet disk grow db data 40G",
 			endless: true, run: resize((*api.Client).GrowDisk, "has grown"),
 		},
 		{
-			name: "disk import", args: "VM DISK FILE", short: "Overwrite a disk with an image",
+			name: "disk import", args: "VM DISK FILE", short: "Import an image, overwriting a disk",
 			long: "FILE is a raw disk, a qcow2, VMDK, VHD or VHDX, or an OVA, of which the first disk is taken; " +
 				"server.ova/disk2.vmdk names another one. " + orInput + " " + resumes,
 			example: "duet disk import db root debian.qcow2",
-			flags:   func(f *pflag.FlagSet) { f.Bool("as-is", false, "take any file byte by byte, also one that is no disk") },
-			loss:    lossOfDisk(0, overwritten), endless: true, run: importDisk,
+			flags: func(f *pflag.FlagSet) {
+				f.Bool("as-is", false, "copy any file byte by byte, even if it isn't a disk image")
+			},
+			loss: lossOfDisk(0, overwritten), endless: true, run: importDisk,
 		},
 		{
-			name: "disk export", args: "VM DISK FILE", short: "Write a disk's content to a new file",
+			name: "disk export", args: "VM DISK FILE", short: "Export a disk to a new raw image file",
 			long: `"-" is standard output.`, example: "duet disk export db root db.raw", endless: true, run: exportDisk,
 		},
 		{
-			name: "disk copy", args: "VM DISK TO-VM TO-DISK", short: "Copy a disk onto another one",
-			long: "The other disk is made if it isn't there; what it held before is lost.", example: "duet disk copy db root test root",
+			name: "disk copy", args: "VM DISK TO-VM TO-DISK", short: "Clone a disk",
+			long: "TO-DISK is created, or overwritten if it exists.", example: "duet disk copy db root test root",
 			loss: lossOfDisk(2, overwritten), endless: true, run: copyDisk,
 		},
 		{
-			name: "disk delete", args: "VM DISK", short: "Remove a disk", example: "duet disk delete db data",
-			loss: lossOfDisk(0, "is removed, with all that it holds"), run: deleteDisk,
+			name: "disk delete", args: "VM DISK", short: "Delete a disk", example: "duet disk delete db data",
+			loss: lossOfDisk(0, "will be deleted, with all its data"), run: deleteDisk,
 		},
 	}
 }
@@ -183,16 +187,16 @@ func diskCommands() []command {
 func hostCommands() []command {
 	return []command{
 		{
-			name: "host show", old: "host", args: "[HOST]", short: "Show a host's own state",
+			name: "host show", old: "host", args: "[HOST]", short: "Show a host's details",
 			example: "duet host show b", json: true, scope: firstHost, run: showHost,
 		},
 		{
-			name: "host check", args: "[HOST]", short: "Show what a host has and lacks",
+			name: "host check", args: "[HOST]", short: "Check a host's hardware, network and storage",
 			long: "Its exit status is 1 if something keeps the host from working.", example: "duet host check b",
 			json: true, scope: firstHost, run: check,
 		},
 		{
-			name: "host clock", args: "[HOST]", short: "Show how a host's clock is kept, and what each time server says",
+			name: "host clock", args: "[HOST]", short: "Show a host's time synchronization (NTP)",
 			example: "duet host clock b", json: true, scope: firstHost, run: showClock,
 		},
 		{
@@ -201,55 +205,55 @@ func hostCommands() []command {
 			json: true, scope: oneHost, run: pair,
 		},
 		{
-			name: "host unpair", args: "[HOST]", short: "Have a host forget its partner",
+			name: "host unpair", args: "[HOST]", short: "Remove a host's pairing with its partner",
 			long: "VMs run without protection from then on.", example: "duet host unpair a",
 			loss: lossOfPartner, scope: oneHost, run: unpair,
 		},
 		{
-			name: "host drain", args: "[HOST]", short: "Move all VMs off a host, and keep them off, over reboots, too",
-			example: "duet host drain b", scope: oneHost, run: drain,
+			name: "host drain", args: "[HOST]", short: "Enter maintenance mode: move all VMs off a host, and keep them off",
+			long: "The host stays drained across reboots.", example: "duet host drain b", scope: oneHost, run: drain,
 		},
 		{
-			name: "host undrain", args: "[HOST]", short: "Let VMs come to a host again",
+			name: "host undrain", args: "[HOST]", short: "Exit maintenance mode: let a host run VMs again",
 			example: "duet host undrain b", scope: oneHost, run: undrain,
 		},
 		{
-			name: "host restart", args: "[HOST]", short: "Move all VMs off a host, and restart it",
-			long: "It is refused while it would end a VM.", example: "duet host restart b",
-			flags: forceFlag("wait for nothing: a VM that isn't protected ends as by a power cut"),
+			name: "host restart", args: "[HOST]", short: "Move all VMs off a host, and reboot it",
+			long: "It is refused if that would stop a VM.", example: "duet host restart b",
+			flags: forceFlag("don't wait: an unprotected VM stops as in a power cut"),
 			scope: oneHost, endless: true, run: restartHost,
 		},
 		{
 			name: "host shutdown", args: "[HOST]", short: "Move all VMs off a host, and power it off",
-			long: "It is refused if a VM can't leave.", example: "duet host shutdown b",
-			flags: forceFlag("shut down the VMs that can't leave"),
+			long: "It is refused if a VM can't be moved.", example: "duet host shutdown b",
+			flags: forceFlag("shut down the VMs that can't be moved"),
 			json:  true, loss: lossByHostShutdown, scope: relayed, run: shutDownHost,
 		},
 		{
-			name: "host backup", args: "[HOST] FILE", short: "Write a host's identity to a new file",
-			long:    "That is its name, keys, partner, volume and passwords, encrypted with a passphrase that is asked for.",
+			name: "host backup", args: "[HOST] FILE", short: "Back up a host's configuration to a new file",
+			long:    "The file has its name, keys, partner, volume and passwords, encrypted with a passphrase that you enter.",
 			example: "duet host backup a a.backup", scope: oneHost, endless: true, run: backUp,
 		},
 		{
-			name: "host restore", args: "[HOST] FILE", short: "Turn a new host into the one that a backup was made of",
-			long: "It restarts for that.", example: "duet host restore a.backup",
+			name: "host restore", args: "[HOST] FILE", short: "Restore a host's configuration backup onto a new host",
+			long: "The host restarts.", example: "duet host restore a.backup",
 			loss: lossOfIdentity, scope: oneHost, endless: true, run: restore,
 		},
 		{
-			name: "host install", args: "[HOST] [DISK]", short: "Put a host's system on another disk of its computer",
-			long:    "All that the host keeps comes along, and what was on that disk is gone. Without DISK it lists the disks.",
+			name: "host install", args: "[HOST] [DISK]", short: "Install a host's system on one of its local disks",
+			long:    "The settings and logs are copied, and the disk is erased. Without DISK it lists the disks.",
 			example: "duet host install b nvme0n1", json: true, asks: true, scope: oneHost, endless: true, run: install,
 		},
 		{
-			name: "host invite", args: "[HOST] [lan|show|stop]", short: "Let new servers boot from a host for 15 minutes",
+			name: "host invite", args: "[HOST] [lan|show|stop]", short: "Let new servers network-boot (PXE) from a host for 15 minutes",
 			long:    "They boot over the direct cable, and with lan over the management network as well. show lists them, and stop ends it.",
 			example: "duet host invite", json: true, scope: oneHost, run: invite,
 		},
 		{
-			name: "host test", args: "[HOST] [show|stop]", short: "Test a new kind of server, without a VM at stake",
+			name: "host test", args: "[HOST] [show|stop]", short: "Test a new server model before it runs VMs",
 			long: "A host with VMs needs duet host drain before, and duet host undrain afterwards. " +
 				"It prints a table, and writes a file that you can send us. Its exit status is 1 unless the host passes. " +
-				"Ctrl-C ends the waiting only: show follows the test again, and stop ends it, with status 0 unless a part has failed.",
+				"Ctrl-C only stops waiting: show follows the test again, and stop ends it, with status 0 unless a part has failed.",
 			example: "duet host test b",
 			flags: func(f *pflag.FlagSet) {
 				f.Duration("for", time.Hour, "how long the test takes")
@@ -266,8 +270,8 @@ func userCommands() []command {
 		{
 			name: "user add", args: "NAME viewer|operator", short: "Add a user, and print its token",
 			long:    "The token is also its password in the web UI. A viewer changes nothing, and sees nothing inside a VM.",
-			example: "duet user add anna operator", run: addUser,
+			example: "duet user add anna operator", json: true, run: addUser,
 		},
-		{name: "user remove", args: "NAME", short: "Remove a user", example: "duet user remove anna", run: removeUser},
+		{name: "user remove", args: "USER", short: "Remove a user", example: "duet user remove anna", run: removeUser},
 	}
 }

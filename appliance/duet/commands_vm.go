@@ -19,8 +19,8 @@ func definitionCommands() []command {
 		{name: "vm list", old: "vms", short: "List all VMs", example: "duet vm list", json: true, run: showVMs},
 		showCommand,
 		{
-			name: "vm create", old: "create", args: "NAME|FILE [FIELD=VALUE...]", short: "Define a VM",
-			long: "It needs --disk. FIELD=VALUE is as in duet vm set. Without flags and fields, the argument is a file of JSON " +
+			name: "vm create", old: "create", args: "NAME|FILE [FIELD=VALUE...]", short: "Create a VM",
+			long: "It needs --disk. FIELD=VALUE is as in duet vm set. Without flags and fields, the argument is a JSON file " +
 				"with the whole definition; " + orInput,
 			example: "duet vm create db --memory 4G --disk 40G --cd debian.iso",
 			flags: func(f *pflag.FlagSet) {
@@ -28,39 +28,41 @@ func definitionCommands() []command {
 				f.StringArray("disk", nil, "add a disk of this `SIZE`, or NAME=SIZE; the first one is called root")
 				f.String("cd", "", "boot by firmware, with the ISO from this `FILE` or URL in the CD drive")
 			},
-			endless: true, run: create,
+			json: true, endless: true, run: create,
 		},
 		{
-			name: "vm import", args: "FILE [NAME] [FIELD=VALUE...]", short: "Make a VM of an export or a disk image",
+			name: "vm import", args: "FILE [NAME] [FIELD=VALUE...]", short: "Import a VM from an OVA or OVF export, or a disk image",
 			long: "FILE, or a URL, is an OVA, an OVF with its disks beside it, or one disk: raw, qcow2, VMDK, VHD or VHDX. " + orInput +
 				" The VM gets the name, memory, network cards and disks that it had, and UEFI firmware if it had that, " +
 				"or if its first disk has an EFI system partition. FIELD=VALUE changes them, as in duet vm set, " +
-				"and size=40G is the size of the first disk. It tells what the system on that disk lacks in the VM. " + resumes,
+				"and size=40G is the size of the first disk. It reports what the guest needs in order to run here. " + resumes,
 			example: "duet vm import server.ova db memory=4G",
 			flags: func(f *pflag.FlagSet) {
-				f.Bool("mend", false, "fix what takes only kernel arguments or the old MAC address")
+				f.Bool("fix", false, "apply the fixes that need only kernel arguments or the old MAC address")
+				f.Bool("mend", false, "") // the released name of --fix
+				f.Lookup("mend").Hidden = true
 			},
 			endless: true, run: importVM,
 		},
 		{
-			name: "vm set", args: "VM [FIELD=VALUE...]", short: "Change a VM's memory, network cards, way to boot and the like",
-			long: "Without a FIELD it prints the VM's definition, as duet vm create takes it back. " +
-				"FIELD= without a value returns to what Duet chooses. Kernel arguments may change at any time, " +
-				"and count from the guest's next start on; the rest changes only while the VM is stopped.\n\n" +
+			name: "vm set", args: "VM [FIELD=VALUE...]", short: "Change a VM's memory, network cards, boot method and other settings",
+			long: "Without a FIELD it prints the VM's definition, in the form that duet vm create accepts. " +
+				"FIELD= without a value resets it to the default. Kernel arguments may change at any time, " +
+				"and apply at the guest's next start; the rest changes only while the VM is stopped.\n\n" +
 				"boot=firmware starts the guest's own boot loader, by UEFI. cpu=x86-64-v3 gives it AVX2. " +
 				"nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, " +
 				"and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE " +
 				"are for cloud-init in the guest, and cloud_init= removes them all.\n\n" +
-				"These count at once: start_after=db,dns, start_delay=30s and start_timeout=5m say when the VM starts after a power cut, " +
-				"up_port=5432 by which port it counts as up, and restart_hung=2m has it restarted when it hangs. " +
-				"addresses=192.0.2.20,192.0.2.32/28 lists those that the guest may send from, and router=yes lets it speak for others.",
+				"These apply at once: start_after=db,dns, start_delay=30s and start_timeout=5m say when the VM starts after a power cut, " +
+				"up_port=5432 names the port that shows it is up, and restart_hung=2m restarts it when it hangs. " +
+				"addresses=192.0.2.20,192.0.2.32/28 lists those that the guest may send from, and router=yes lets it forward traffic for other addresses.",
 			example: `duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
-			flags:   func(f *pflag.FlagSet) { f.String("file", "", "take the fields from this `FILE` of JSON; "+orInput) },
+			flags:   func(f *pflag.FlagSet) { f.String("file", "", "read the fields from this JSON `FILE`; "+orInput) },
 			run:     set,
 		},
-		{name: "vm rename", args: "VM NEW-NAME", short: "Rename a VM that is stopped", example: "duet vm rename db orders", run: rename},
+		{name: "vm rename", args: "VM NEW-NAME", short: "Rename a stopped VM", example: "duet vm rename db orders", run: rename},
 		{
-			name: "vm delete", old: "delete", args: "VM", short: "Remove a VM that is stopped, and its disks",
+			name: "vm delete", old: "delete", args: "VM", short: "Delete a stopped VM and its disks",
 			example: "duet vm delete db", loss: lossOfVM, run: remove,
 		},
 	}
@@ -69,40 +71,40 @@ func definitionCommands() []command {
 func guestCommands() []command {
 	return []command{
 		{
-			name: "vm start", old: "start", args: "VM", short: "Start a VM that is stopped",
-			long: "It answers when the VM runs, and says on which host, or why it doesn't: within a minute. " +
-				"The VM waits for no other one, also if it was waiting for its turn.",
+			name: "vm start", old: "start", args: "VM", short: "Power a VM on",
+			long: "Within a minute it says on which host the VM runs, or why it doesn't. " +
+				"It ignores the start order.",
 			example: "duet vm start db", run: act("start", "starts"),
 		},
 		{
-			name: "vm shutdown", old: "shutdown", args: "VM", short: "Press a VM's power button",
-			long: "The guest shuts itself down, in its own time. At a terminal the command waits for that, " +
-				"and says so if the guest seems not to obey. Ctrl-C ends the waiting only.",
+			name: "vm shutdown", old: "shutdown", args: "VM", short: "Shut a guest down by its ACPI power button",
+			long: "At a terminal the command waits until the VM is off, " +
+				"and says so if the guest ignores the button. Ctrl-C only stops waiting.",
 			example: "duet vm shutdown db",
 			flags:   func(f *pflag.FlagSet) { f.Bool("wait", false, "wait in a script, too") },
 			run:     shutDown,
 		},
 		{
-			name: "vm stop", old: "stop", args: "VM", short: "Switch a VM off, now",
-			long: "For the guest that is a power cut. duet vm shutdown lets it end in order.", example: "duet vm stop db",
+			name: "vm stop", old: "stop", args: "VM", short: "Power a VM off at once",
+			long: "For the guest that is a power cut. duet vm shutdown shuts it down cleanly.", example: "duet vm stop db",
 			loss: lossByPowerCut, run: act("stop", "is switched off"),
 		},
 		{
-			name: "vm reboot", args: "VM", short: "Reboot a VM's guest in order",
+			name: "vm reboot", args: "VM", short: "Reboot a guest cleanly",
 			long:    "The guest's agent does that. Without an agent, the command presses the power button, waits until the VM is off, and starts it.",
 			example: "duet vm reboot db", endless: true, run: reboot,
 		},
 		{
-			name: "vm cd", args: "VM [FILE]", short: "Put an ISO into a VM's CD drive, or eject it",
-			long: "FILE may be a URL; " + orInput + " The VM must be stopped and have boot=firmware. It starts from the CD if none of its disks boots. " +
+			name: "vm cd", args: "VM [FILE]", short: "Insert an ISO into a VM's CD drive, or eject it",
+			long: "FILE may be a URL; " + orInput + " The VM must be stopped and have boot=firmware. It boots from the CD if none of its disks boots. " +
 				"The image becomes one of its disks, in place of a former CD. " + resumes,
 			example: "duet vm cd db debian-netinst.iso",
-			flags:   func(f *pflag.FlagSet) { f.Bool("eject", false, "take the CD out, and delete its disk") },
+			flags:   func(f *pflag.FlagSet) { f.Bool("eject", false, "eject the CD, and delete its disk") },
 			loss:    lossOfCD, endless: true, run: changeCD,
 		},
 		{
-			name: "vm console", args: "VM", short: "Type at a VM's console",
-			long: "It goes on when the other host takes the VM over. On a terminal Ctrl-] ends it. " +
+			name: "vm console", args: "VM", short: "Open a VM's serial console",
+			long: "The session survives a failover. On a terminal Ctrl-] ends it. " +
 				"With a pipe it ends when the input has ended and the guest is silent for a second.",
 			example: "duet vm console db", scope: bothHosts, endless: true, run: typeConsole,
 		},
@@ -112,17 +114,17 @@ func guestCommands() []command {
 		},
 		{
 			name: "vm screen", args: "VM", short: "Open a VM's screen for a VNC viewer",
-			long:    "It prints an address on 127.0.0.1 and a password, which hold until Ctrl-C. A viewer can connect again when a host has failed.",
+			long:    "It prints an address on 127.0.0.1 and a password, which are valid until Ctrl-C. A viewer can reconnect after a failover.",
 			example: "duet vm screen db --listen 127.0.0.1:5901",
 			flags:   func(f *pflag.FlagSet) { f.String("listen", "", "listen at this `ADDRESS`") },
 			scope:   bothHosts, endless: true, run: serveScreen,
 		},
 		{
-			name: "vm agent", old: "agent", args: "VM ping|info|shutdown|reboot", short: "Talk to the agent in a guest",
+			name: "vm agent", old: "agent", args: "VM ping|info|shutdown|reboot", short: "Send a command to the guest agent",
 			long: "--json goes with info.", example: "duet vm agent db info", json: true, run: agent,
 		},
 		{
-			name: "vm vsock", old: "vsock", args: "VM PORT", short: "Connect standard input and output to a port of a guest",
+			name: "vm vsock", old: "vsock", args: "VM PORT", short: "Connect standard input and output to a vsock port of a guest",
 			example: "duet vm vsock db 7", endless: true, run: vsock,
 		},
 	}
@@ -131,26 +133,28 @@ func guestCommands() []command {
 func protectionCommands() []command {
 	return []command{
 		{
-			name: "vm switchover", args: "VM", short: "Move a protected VM to the other host, with nothing lost",
+			name: "vm switchover", args: "VM", short: "Migrate a protected VM live: primary and secondary swap roles",
 			example: "duet vm switchover db", scope: vmHost, run: switchOver,
 		},
 		{
-			name: "vm test-failover", args: "VM", short: "Drop the running copy of a protected VM, so that the other host takes over",
+			name: "vm test-failover", args: "VM", short: "Test a failover: kill a VM's primary, so that its secondary takes over",
 			example: "duet vm test-failover db", scope: vmHost, run: testFailover,
 		},
 		{
-			name: "vm protect", args: "VM", short: "Let a VM have a copy on the other host again",
-			long: "It waits until the copy is there, and shows how far it is. Ctrl-C ends the waiting only.", example: "duet vm protect db",
+			name: "vm protect", args: "VM", short: "Turn fault tolerance on: give a VM a secondary on the other host",
+			long: "It shows the progress of the state transfer. Ctrl-C only stops waiting.", example: "duet vm protect db",
 			run: protect,
 		},
 		{
-			name: "vm unprotect", args: "VM", short: "Have a VM run without a copy on the other host, over restarts, too",
-			example: "duet vm unprotect db", run: unprotect,
+			name: "vm unprotect", args: "VM", short: "Turn fault tolerance off: run a VM without a secondary",
+			long: "The setting persists across restarts.", example: "duet vm unprotect db", run: unprotect,
 		},
 		{
-			name: "vm force-start", old: "force-start", args: "VM [HOST]", short: "Start a VM on HOST although it was the other host's",
-			long: "Make sure that the other host is off: a VM that runs twice destroys its disks.", example: "duet vm force-start db b",
-			loss: lossByTwoCopies, scope: oneHost, run: act("force-start", "starts"),
+			name: "vm force-start", old: "force-start", args: "VM [HOST]", short: "Fence the other host, and start its VM on HOST",
+			long: "The VM boots from its disks, and only once fencing has succeeded. Make sure that the other host is off: " +
+				"if it still runs the VM, that VM loses its memory, and both may answer on the network for a while.",
+			example: "duet vm force-start db b",
+			loss:    lossByFencing, scope: oneHost, run: act("force-start", "starts"),
 		},
 		{
 			name: "vm record", args: "VM", short: "Record a running VM to a new file",
@@ -165,7 +169,7 @@ func protectionCommands() []command {
 }
 
 var showCommand = command{
-	name: "vm show", old: "vm", args: "VM", short: "Show all about one VM", example: "duet vm show db", json: true, run: showVM,
+	name: "vm show", old: "vm", args: "VM", short: "Show a VM's details", example: "duet vm show db", json: true, run: showVM,
 }
 
 // shadowedVM returns the name of the VM that "duet vm WORD" showed before WORD became a verb, if

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +12,37 @@ import (
 
 // completeLimit is how long a shell waits for the hosts.
 const completeLimit = 3 * time.Second
+
+// The fields of duet vm set and duet host set. A test compares them with the host's types, which
+// don't build on every system that duet runs on.
+const (
+	vmFields = `addresses boot cd cloud_init cmdline cpu hostname kernel mac memory mtu network nic nic2 output
+		restart_hung router ssh_keys start_after start_delay start_timeout unprotected up_address up_port
+		user_data vlan`
+	hostFields = `alerts.after_minutes alerts.ca alerts.heartbeat.interval_s alerts.heartbeat.url
+		alerts.mail.from alerts.mail.password alerts.mail.security alerts.mail.server alerts.mail.to
+		alerts.mail.user alerts.syslog.server alerts.syslog.transport alerts.webhook.url bond.lacp
+		bond.nics certificate direct management mtu name ntp password plain_http stall_limit_ms
+		static.address static.address6 static.dns static.gateway static.gateway6 storage
+		syslog.fingerprint syslog.server token update_key ups.name ups.password ups.server ups.user vlan
+		volume.digests volume.lun volume.portal volume.portal2 volume.secret volume.target
+		volume.target_secret volume.target_user volume.user`
+)
+
+// fieldWords returns a command's fields, each with its "=". A secret has none, so that duet asks for
+// it, and it stays out of the shell's history.
+func fieldWords(path string) []string {
+	words := strings.Fields(vmFields)
+	if path == "duet host set" {
+		words = strings.Fields(hostFields)
+	}
+	for i, word := range words {
+		if !secretSetting.MatchString(word) {
+			words[i] += "="
+		}
+	}
+	return words
+}
 
 // completer completes the arguments that these placeholders stand for.
 func (t *tree) completer(placeholders string) cobra.CompletionFunc {
@@ -25,11 +57,14 @@ func (t *tree) completer(placeholders string) cobra.CompletionFunc {
 			if kind == "FILE" {
 				directive = cobra.ShellCompDirectiveDefault
 			}
-			for _, word := range candidates(ctx, e, kind) {
+			for _, word := range candidates(ctx, e, cmd.CommandPath(), kind) {
 				if strings.HasPrefix(word, begun) {
 					found = append(found, word)
 				}
 			}
+		}
+		if len(found) > 0 && !slices.ContainsFunc(found, func(word string) bool { return !strings.HasSuffix(word, "=") }) {
+			directive |= cobra.ShellCompDirectiveNoSpace // the value follows
 		}
 		return found, directive
 	}
@@ -47,10 +82,14 @@ func kindsAt(placeholders []string, i int) (kinds []string) {
 }
 
 // candidates returns the words of a kind. Errors leave the list empty: a shell can't show them.
-func candidates(ctx context.Context, e env, kind string) []string {
+func candidates(ctx context.Context, e env, path, kind string) []string {
 	switch kind {
 	case "VM", "TO-VM":
 		return vmNames(ctx, e)
+	case "USER":
+		return userNames(ctx, e)
+	case "FIELD=VALUE":
+		return fieldWords(path)
 	case "HOST":
 		t, err := findTarget(e)
 		if err != nil {
@@ -79,4 +118,17 @@ func vmNames(ctx context.Context, e env) (names []string) {
 		names = append(names, v.Name)
 	}
 	return names
+}
+
+func userNames(ctx context.Context, e env) (names []string) {
+	e, err := command{}.connect(ctx, e)
+	defer e.target.close()
+	if err != nil {
+		return nil
+	}
+	list, _ := e.client.Users(ctx)
+	for _, u := range list {
+		names = append(names, u.Name)
+	}
+	return slices.Compact(names)
 }

@@ -22,7 +22,7 @@ func confirm(ctx context.Context, e env, loss func(context.Context, env) (string
 	if err != nil || text == "" {
 		return err
 	}
-	return e.ask(ctx, text+" Go on?")
+	return e.ask(ctx, text+" Continue?")
 }
 
 // interactive reports whether there is a person to ask, who hasn't said --yes.
@@ -62,11 +62,11 @@ func lossOfVM(ctx context.Context, e env) (string, error) {
 	}
 	switch len(names) {
 	case 0:
-		return fmt.Sprintf("VM %s is removed.", e.args[0]), nil
+		return fmt.Sprintf("VM %s will be deleted.", e.args[0]), nil
 	case 1:
-		return fmt.Sprintf("VM %s is removed, with all that is on its disk %s.", e.args[0], names[0]), nil
+		return fmt.Sprintf("VM %s will be deleted, with all data on its disk %s.", e.args[0], names[0]), nil
 	}
-	return fmt.Sprintf("VM %s is removed, with all that is on its disks %s.", e.args[0], listed(names)), nil
+	return fmt.Sprintf("VM %s will be deleted, with all data on its disks %s.", e.args[0], listed(names)), nil
 }
 
 func lossByPowerCut(ctx context.Context, e env) (string, error) {
@@ -75,12 +75,12 @@ func lossByPowerCut(ctx context.Context, e env) (string, error) {
 	if err != nil || i < 0 {
 		return "", err
 	}
-	return fmt.Sprintf("VM %s runs on host %s. This is a power cut for it, and what it hasn't saved is lost; duet vm shutdown %s lets it end in order.",
+	return fmt.Sprintf("VM %s runs on host %s. This is a power cut for it, and what it hasn't saved is lost; duet vm shutdown %s shuts it down cleanly.",
 		e.args[0], s.VMs[i].RunsOn, e.args[0]), nil
 }
 
-func lossByTwoCopies(_ context.Context, e env) (string, error) {
-	return fmt.Sprintf("If VM %s still runs on the other host, both copies write to its disks, and destroy them. Is the other host off?", e.args[0]), nil
+func lossByFencing(_ context.Context, e env) (string, error) {
+	return fmt.Sprintf("If VM %s still runs on the other host, it is fenced there, and loses its memory and unsaved data. Make sure that the other host is off.", e.args[0]), nil
 }
 
 // lossOfDisk is for a command whose arguments name a VM and its disk from there on.
@@ -101,7 +101,7 @@ func lossOfPartner(ctx context.Context, e env) (string, error) {
 	if err != nil || h.Peer == "" {
 		return "", err
 	}
-	return fmt.Sprintf("Host %s forgets host %s: no VM is protected until they are paired again.", h.Name, h.Peer), nil
+	return fmt.Sprintf("Host %s will be unpaired from host %s: no VM is protected until they are paired again.", h.Name, h.Peer), nil
 }
 
 func lossOfIdentity(ctx context.Context, e env) (string, error) {

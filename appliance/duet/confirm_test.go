@@ -15,17 +15,17 @@ import (
 
 // destroying are the commands that ask before, with what they say is lost.
 var destroying = map[string]string{
-	"disk import --as-is db root /empty": "Disk root of VM db (20G) is overwritten",
-	"delete db":                          "VM db is removed, with all that is on its disks root (20G) and data (3M).",
+	"disk import --as-is db root /empty": "Disk root of VM db (20G) will be overwritten",
+	"delete db":                          "VM db will be deleted, with all data on its disks root (20G) and data (3M).",
 	"stop db":                            "VM db runs on host a. This is a power cut for it",
-	"force-start db":                     "Is the other host off?",
-	"disk delete db root":                "Disk root of VM db (20G) is removed, with all that it holds.",
-	"disk import db root /empty":         "Disk root of VM db (20G) is overwritten",
-	"disk copy web root db root":         "Disk root of VM db (20G) is overwritten",
+	"force-start db":                     "it is fenced there",
+	"disk delete db root":                "Disk root of VM db (20G) will be deleted, with all its data.",
+	"disk import db root /empty":         "Disk root of VM db (20G) will be overwritten",
+	"disk copy web root db root":         "Disk root of VM db (20G) will be overwritten",
 	"vm cd db --eject":                   "Disk data of VM db (3M) is its CD",
 	"host shutdown":                      "Host a powers off",
 	"pair shutdown":                      "both hosts power off",
-	"host unpair":                        "Host a forgets host b",
+	"host unpair":                        "Host a will be unpaired from host b",
 	"host restore /empty":                "Host a restarts, and loses its name",
 }
 

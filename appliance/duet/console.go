@@ -180,7 +180,7 @@ func (s *session) dial(ctx context.Context, c *api.Client) (net.Conn, error) {
 	}
 	conn.SetDeadline(time.Time{})
 	if lost := s.typist.Resumed(hello.B); lost > 0 {
-		s.say("%d bytes of input may be lost: the guest was started anew, or somebody else types as well", lost)
+		s.say("%d bytes of input may be lost: the guest was restarted, or somebody else types as well", lost)
 	} else if s.begun {
 		s.say("connected again")
 	}

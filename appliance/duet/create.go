@@ -29,14 +29,17 @@ func create(ctx context.Context, e env) error {
 		if err != nil {
 			return withoutPlace(err)
 		}
-		return e.say("VM %s is defined", v.Name)
+		return e.created(v)
 	}
 	if cd == "" {
 		return define()
 	}
-	defined := false
+	defined, inserting := false, e
+	if e.json { // standard output has nothing else
+		inserting.out = e.notes
+	}
 	err = interruptible(ctx, func() error {
-		return insertCD(ctx, e, name, cd, func() error {
+		return insertCD(ctx, inserting, name, cd, func() error {
 			err := define()
 			defined = err == nil
 			return err
@@ -64,6 +67,13 @@ func createFromFile(ctx context.Context, e env) error {
 	v, err := e.client.CreateText(ctx, text)
 	if err != nil {
 		return err
+	}
+	return e.created(v)
+}
+
+func (e env) created(v api.VM) error {
+	if e.json {
+		return e.print(v)
 	}
 	return e.say("VM %s is defined", v.Name)
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -62,6 +63,9 @@ func parseSize(s string) (uint64, error) {
 	}
 	if n == 0 {
 		return 0, fmt.Errorf("%w: %.40q is not a size such as 512M or 20G", errUsage, s)
+	}
+	if number := strings.TrimSpace(s); n < 4096 && strings.Trim(number, "0123456789") == "" {
+		return 0, fmt.Errorf("size %s has no unit, so it counts bytes: write %[1]sG or %[1]sM", number)
 	}
 	return n, nil
 }
@@ -119,7 +123,7 @@ func settle(ctx context.Context, e env, d api.Disk) (api.Disk, error) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return d, errors.New("the host goes on with it; duet disk list shows how far it is")
+			return d, errors.New("the host continues; duet disk list shows the progress")
 		}
 		list, err := e.client.Disks(ctx)
 		if err != nil {

@@ -482,8 +482,8 @@ func TestTerminal(t *testing.T) {
 		line, people, scripts string
 		broken                bool
 	}{
-		{"vms", "ERROR                    RUNS ON  COPY ON", "ACCESSED BITS  ERROR\n", false},
-		{"status", "db  warning  on a: runs without protection", "db  missing  on a: runs without protection", true},
+		{"vms", "NAME  STATE      PRIMARY  SECONDARY", "ACCESSED BITS  ERROR\n", false},
+		{"status", "db  warning  a        -          runs without protection", "db  missing  on a: runs without protection", true},
 		{"shutdown db", "VM db has shut down", "VM db was told to shut down\n", false},
 	} {
 		s := serve(t, &host{broken: c.broken})
@@ -513,7 +513,7 @@ func TestSwitchoverFromOtherHost(t *testing.T) {
 	err := run(t.Context(), line, strings.NewReader(""), terminal, io.Discard)
 	terminal.Close()
 	shown, _ := io.ReadAll(screen) // it ends with an error, as nobody has the terminal any more
-	if err != nil || !slices.Contains(h.asked, "partner solo switchover") || !strings.Contains(string(shown), "VM solo runs on host a now, and host b has its copy") {
+	if err != nil || !slices.Contains(h.asked, "partner solo switchover") || !strings.Contains(string(shown), "VM solo runs on host a now, with its secondary on host b") {
 		t.Errorf("for people: %v, %q, and the host was asked for %q", err, shown, h.asked)
 	}
 }

@@ -71,7 +71,7 @@ func followHostTest(ctx context.Context, e env, test api.HostTest) (api.HostTest
 		p.say(test.Doing)
 		select {
 		case <-ctx.Done():
-			return test, fmt.Errorf("%w; the host goes on: duet host test show follows it, and duet host test stop ends it", ctx.Err())
+			return test, fmt.Errorf("%w; the test continues: duet host test show follows it, and duet host test stop ends it", ctx.Err())
 		case <-time.After(hostTestPoll):
 		}
 		limited, cancel := context.WithTimeout(ctx, e.timeout)
@@ -84,7 +84,7 @@ func followHostTest(ctx context.Context, e env, test api.HostTest) (api.HostTest
 			test.Error = fmt.Sprintf("the host has forgotten it during the part %q. If the host has restarted, duet logs --panics may say why", test.Doing)
 			return test, nil
 		case ctx.Err() == nil && time.Since(heard) >= e.timeout:
-			test.Error = fmt.Sprintf("the host has fallen silent during the part %q: %v", test.Doing, err)
+			test.Error = fmt.Sprintf("the host stopped answering during the part %q: %v", test.Doing, err)
 			return test, nil
 		}
 	}

@@ -144,9 +144,9 @@ func mended(ctx context.Context, e env, vm string, f api.DiskFinding) string {
 	defer cancel()
 	patch, _ := json.Marshal(f.Mend) // texts
 	if _, err := e.client.Redefine(ctx, vm, patch); err != nil {
-		return fmt.Sprintf("It isn't mended: %s. %s", place.ReplaceAllString(err.Error(), ""), f.Cure)
+		return fmt.Sprintf("The fix failed: %s. %s", place.ReplaceAllString(err.Error(), ""), f.Cure)
 	}
-	line := "That is mended:"
+	line := "Fixed:"
 	for _, field := range slices.Sorted(maps.Keys(f.Mend)) {
 		line += fmt.Sprintf(" %s=%q", field, f.Mend[field])
 	}

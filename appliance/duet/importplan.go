@@ -83,7 +83,7 @@ func makePlan(m ovf.Machine, path string, w wishes) (plan, error) {
 	}
 	p := plan{name: cmp.Or(w.name, vmName(m.Name), vmName(file)), fields: map[string]any{"memory_mib": cmp.Or(m.MemoryMiB, usualMemory)}}
 	if p.name == "" {
-		return p, fmt.Errorf("%w: %s tells no name for the VM: give a NAME behind it", errUsage, path)
+		return p, fmt.Errorf("%w: %s tells no name for the VM: give a NAME after it", errUsage, path)
 	}
 	if err := p.equip(m, w); err != nil {
 		return p, err

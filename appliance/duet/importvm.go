@@ -36,11 +36,11 @@ func interruptible(ctx context.Context, do func() error) error {
 		case <-time.After(time.Second): // nothing ends a wait for a silent pipe, but the program's end
 		}
 	}
-	return errors.New("interrupted; the same command goes on where this one was")
+	return errors.New("interrupted; the same command resumes")
 }
 
 // errOtherVM says that the VM of that name isn't one that this import has begun.
-var errOtherVM = errors.New("give another NAME behind the file")
+var errOtherVM = errors.New("give another NAME after the file")
 
 func importMachine(ctx context.Context, e env) error {
 	w, err := parseWishes(e.args[1:])
@@ -56,7 +56,7 @@ func importMachine(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
-	if _, chosen := p.wished["mac"]; e.on("mend") { // a twin must not get the old address back
+	if _, chosen := p.wished["mac"]; e.on("fix") || e.on("mend") { // a twin must not get the old address back
 		e.mends = func(f api.DiskFinding) bool { return !chosen || f.Mend["mac"] == "" }
 	}
 	disks, err := restingDisksOf(ctx, e, p.name)
@@ -66,7 +66,7 @@ func importMachine(ctx context.Context, e env) error {
 	if len(disks) == 0 {
 		err = definePlanned(ctx, e, p)
 	} else if !p.brokeOff(disks) {
-		err = fmt.Errorf("there is a VM %s already, which this import can't go on with: %w", p.name, errOtherVM)
+		err = fmt.Errorf("there is a VM %s already, which this import can't resume: %w", p.name, errOtherVM)
 	}
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func importMachine(ctx context.Context, e env) error {
 	case errors.Is(err, errOtherVM):
 		return err
 	case err != nil:
-		return fmt.Errorf("%w; VM %s isn't complete: with the cause mended, the same command goes on; duet vm delete %[2]s removes it", err, p.name)
+		return fmt.Errorf("%w; VM %s isn't complete: fix the cause, and the same command resumes; duet vm delete %[2]s removes it", err, p.name)
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s is imported; duet vm start %[1]s starts it\n", p.name)
 	return err
@@ -139,8 +139,8 @@ func definePlanned(ctx context.Context, e env, p plan) error {
 	}
 	if errors.As(err, &refused) {
 		cure := map[api.Reason]string{
-			api.ReasonNoMemory: "; give it less, by memory=SIZE behind the file",
-			api.ReasonExists:   "; with mac= behind the file it gets a new MAC address",
+			api.ReasonNoMemory: "; give it less, by memory=SIZE after the file",
+			api.ReasonExists:   "; with mac= after the file it gets a new MAC address",
 		}[refused.Reason]
 		return &api.Error{Status: refused.Status, Reason: refused.Reason, Line: place.ReplaceAllString(refused.Line, "") + cure}
 	}
@@ -217,7 +217,7 @@ func wishAgain(ctx context.Context, e env, p plan, before []api.Disk) error {
 	wished := maps.Clone(p.wished)
 	if len(before) > 0 && before[0].State == "ready" && e.mends != nil && wished["cmdline"] != nil {
 		delete(wished, "cmdline")
-		fmt.Fprintf(e.notes, "VM %s keeps the cmdline of the first try, which may have mended it; duet vm set %[1]s shows it\n", p.name)
+		fmt.Fprintf(e.notes, "VM %s keeps the cmdline of the first try, which may have fixed it; duet vm set %[1]s shows it\n", p.name)
 	}
 	if len(before) == 0 || len(wished) == 0 {
 		return nil

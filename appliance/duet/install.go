@@ -36,7 +36,7 @@ func install(ctx context.Context, e env) error {
 		return errors.New(api.OneLine(list[i].Refused))
 	}
 	if !e.yes {
-		fmt.Fprintf(e.notes, "All that is on the host's disk %s will be erased. Type %s to go on: ", describeDisk(list[i]), name)
+		fmt.Fprintf(e.notes, "All that is on the host's disk %s will be erased. Type %s to continue: ", describeDisk(list[i]), name)
 		answer, err := readLine(ctx, e.in)
 		if err != nil {
 			return err
@@ -94,7 +94,7 @@ func followInstall(ctx context.Context, e env, name string) error {
 	for {
 		list, err := e.client.HostDisks(ctx)
 		if err != nil {
-			return fmt.Errorf("%w; the host goes on: duet host install shows how far it is", err)
+			return fmt.Errorf("%w; the host continues: duet host install shows the progress", err)
 		}
 		i := slices.IndexFunc(list, func(d api.HostDisk) bool { return d.Name == name })
 		switch {
@@ -111,7 +111,7 @@ func followInstall(ctx context.Context, e env, name string) error {
 		p.count(int64(list[i].SizeBytes)/100*int64(list[i].Percent), int64(list[i].SizeBytes))
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%w; the host goes on: duet host install shows how far it is", ctx.Err())
+			return fmt.Errorf("%w; the host continues: duet host install shows the progress", ctx.Err())
 		case <-time.After(installPoll):
 		}
 	}

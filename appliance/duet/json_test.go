@@ -30,6 +30,7 @@ var answers = map[string]struct {
 	"events":        {"events db", api.Event{}, true},
 	"outages":       {"outages", []api.Outage{}, false},
 	"audit":         {"audit", api.AuditLog{}, false},
+	"create":        {"vm create db --disk 1G", api.VM{}, false},
 	"users":         {"users", []api.User{}, false},
 	"host":          {"host", api.Host{}, false},
 	"agent":         {"agent db info", wire.Info{}, false},
@@ -47,8 +48,8 @@ var answers = map[string]struct {
 
 // testedElsewhere reports whether a command's --json needs more than this test's host has.
 func testedElsewhere(name string) bool {
-	return slices.Contains([]string{"pair list", "pair shutdown", "host shutdown"}, name) ||
-		slices.ContainsFunc(settingsCommands(), func(c command) bool { return c.name == name })
+	return slices.Contains([]string{"user add", "pair list", "pair shutdown", "host shutdown"}, name) ||
+		slices.ContainsFunc(slices.Concat(settingsCommands(), alertCommands(), metricsCommands()), func(c command) bool { return c.name == name })
 }
 
 // TestJSON has every command that shows something print what the API answered, with --json before the command and behind it.

@@ -33,7 +33,10 @@ func logIn(ctx context.Context, e env) error {
 	s := &loggingIn{env: e, login: l, host: m}
 	s.target = t
 	if s.secret = e.forAddress("token", address); s.secret != "" || s.status(ctx, m, l.Token) == nil {
-		if err := s.authenticate(ctx); err != nil {
+		inherited := s.secret != "" && !e.flags.Changed("token")
+		if err := s.authenticate(ctx); inherited && refusedWith(err, http.StatusForbidden) {
+			return errors.New("the host doesn't accept the token in DUET_TOKEN: unset it, and duet login asks for the password")
+		} else if err != nil {
 			return err
 		}
 	}

@@ -242,7 +242,7 @@ func useLogin(_ context.Context, e env) error {
 func (e env) warnOfEnvironment() {
 	for _, name := range []string{"DUET_HOST", "DUET_TOKEN", "DUET_LOGIN"} {
 		if os.Getenv(name) != "" {
-			e.note("%s is set in the environment, and counts before the saved login", name)
+			e.note("%s is set in the environment, and overrides the saved login", name)
 		}
 	}
 }

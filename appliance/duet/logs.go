@@ -52,7 +52,7 @@ func showPanics(ctx context.Context, e env) error {
 		return json.NewEncoder(e.out).Encode(list)
 	}
 	if len(list) == 0 {
-		_, err = fmt.Fprintln(e.out, "no kernel has died on this host, as far as its firmware has told")
+		_, err = fmt.Fprintln(e.out, "this host's firmware has stored no kernel panic")
 	}
 	for _, p := range list {
 		if _, err := fmt.Fprintf(e.out, "the kernel died at %s; its last words:\n%s\n", stamp(p.At), harmless([]byte(p.Text))); err != nil {

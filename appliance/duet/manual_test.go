@@ -21,7 +21,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-var writePages = flag.Bool("update", false, "write anew what the manual has from the programs")
+var writePages = flag.Bool("update", false, "regenerate the manual's generated parts")
 
 func write(t *testing.T, name, text string) {
 	t.Helper()
@@ -48,26 +48,22 @@ func commandTables() string {
 			if grouped := slices.ContainsFunc(nouns, func(n struct{ name, short string }) bool { return n.name == first }); first != noun.name && (grouped || noun.name != "") {
 				continue
 			}
-			called, text := strings.TrimSpace(c.name+" "+c.args), strings.Join(strings.Fields(c.description()), " ")
+			called := strings.TrimSpace(c.name + " " + c.args)
 			tree.node(c.name).LocalFlags().VisitAll(func(f *pflag.Flag) {
-				name, usage := flagText(f)
-				if !f.Hidden {
+				if name, _ := flagText(f); !f.Hidden && f.Name != "yes" {
 					called += " [" + name + "]"
 				}
-				if f.Name != "json" && f.Name != "yes" {
-					text += fmt.Sprintf("<br>`--%s`: %s", f.Name, usage)
-				}
 			})
-			fmt.Fprintf(&b, "| `duet %s` | %s |\n", cell(called), cell(text))
+			fmt.Fprintf(&b, "| `duet %s` | %s |\n", cell(called), cell(c.short))
 		}
 	}
-	b.WriteString("\n### Older spellings\n\nThese keep working.\n\n| older | today |\n| --- | --- |\n")
+	var older []string
 	for _, c := range all {
 		if c.old != "" {
-			fmt.Fprintf(&b, "| `duet %s` | `duet %s` |\n", cell(strings.TrimSpace(c.old+" "+strings.Join(c.needed(), " "))), c.name)
+			older = append(older, fmt.Sprintf("`%s` (`%s`)", c.old, c.name))
 		}
 	}
-	return b.String() + "\n"
+	return b.String() + "\n### Older spellings\n\nThese still work: " + strings.Join(older, ", ") + ".\n\n"
 }
 
 // flagText is a flag with its placeholder, and what it does.
@@ -186,6 +182,9 @@ func define(ctx context.Context, json []byte) error {
 	return err
 }
 
+// selfExplaining are the files whose texts come with their fix.
+var selfExplaining = regexp.MustCompile(`daemon/status/(component|partner|storage|fix)\.go$`)
+
 // sources parses the Go files of a package, without its tests.
 func sources(t *testing.T, dir string) (files []*ast.File) {
 	t.Helper()
@@ -194,7 +193,7 @@ func sources(t *testing.T, dir string) (files []*ast.File) {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		if strings.HasSuffix(name, "_test.go") {
+		if strings.HasSuffix(name, "_test.go") || selfExplaining.MatchString(name) {
 			continue
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), name, nil, 0)
@@ -244,7 +243,7 @@ func routes(t *testing.T) (list []string) {
 					if !ok || !strings.HasPrefix(sel.Sel.Name, "Handle") || len(n.Args) != 2 {
 						break
 					}
-					if s, ok := constant(n.Args[0], constants); ok && strings.Contains(s, " /v1/") {
+					if s, ok := constant(n.Args[0], constants); ok && regexp.MustCompile(`^[A-Z]+ /(v1/|metrics$)`).MatchString(s) {
 						list = append(list, s)
 					}
 				}
@@ -279,7 +278,7 @@ func TestManualHasRoutes(t *testing.T) {
 		}
 	}
 	served = append(served, "POST /v1/session", "DELETE /v1/session")
-	for _, m := range regexp.MustCompile("`([A-Z]+ /v1/[^`?]*)`").FindAllStringSubmatch(manual, -1) {
+	for _, m := range regexp.MustCompile("`([A-Z]+ /[^`?]*)`").FindAllStringSubmatch(manual, -1) {
 		if !slices.Contains(served, m[1]) {
 			t.Errorf("api.md has `%s`, which nobody serves", m[1])
 		}

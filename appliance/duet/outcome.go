@@ -38,7 +38,7 @@ func switchOver(ctx context.Context, e env) error {
 	if err := e.client.PartnerAct(ctx, name, "switchover"); err != nil {
 		return err
 	}
-	return e.tell(name, fmt.Sprintf("runs on host %s now, and host %s has its copy", s.Host.Name, s.Host.Peer))
+	return e.tell(name, fmt.Sprintf("runs on host %s now, with its secondary on host %s", s.Host.Name, s.Host.Peer))
 }
 
 // testFailover drops the copy of a VM that runs. Hosts don't pass that on.
@@ -79,7 +79,7 @@ func (e env) have(ctx context.Context, name, action string) (o api.Outcome, err 
 	stop()
 	<-ended
 	if errors.Is(ctx.Err(), context.Canceled) {
-		return o, fmt.Errorf("nobody waits any more for VM %s to %s; duet status says how it is", name, action)
+		return o, fmt.Errorf("stopped waiting for VM %s to %s; duet status shows its state", name, action)
 	}
 	return o, err
 }
@@ -175,18 +175,20 @@ func protect(ctx context.Context, e env) error {
 		}
 		return true
 	})
-	const asked = "gets a copy on the other host again; duet vm list shows when it is protected"
+	const asked = "gets a secondary on the other host again; duet vm list shows when it is protected"
 	switch {
 	case given(err), err == nil && now.Is == "":
 		return e.tell(name, asked)
 	case err != nil:
 		return err
-	case now.Is == api.IsProtected:
+	case now.Is == api.IsProtected && e.literal():
 		return e.tell(name, fmt.Sprintf("is protected: it runs on host %s, and host %s has its copy", now.RunsOn, now.CopyOn))
+	case now.Is == api.IsProtected:
+		return e.tell(name, fmt.Sprintf("is protected: its primary is on host %s, its secondary on host %s", now.RunsOn, now.CopyOn))
 	case now.Is == api.IsOff:
-		return e.tell(name, "is switched off, and gets a copy on the other host when it runs")
+		return e.tell(name, "is switched off, and gets a secondary on the other host when it runs")
 	}
-	return e.tell(name, "gets a copy as soon as that can be; it "+api.Sentence(now.Line, now.Since, time.Now()))
+	return e.tell(name, "gets a secondary as soon as possible; it "+api.Sentence(now.Line, now.Since, time.Now()))
 }
 
 // unprotect has a VM run without a copy, and waits until both hosts have followed.

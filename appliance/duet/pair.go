@@ -53,7 +53,7 @@ func unpair(ctx context.Context, e env) error {
 }
 
 // errUnfit ends duet host check with status 1: the table has said why.
-var errUnfit = errors.New("this host can't work as it is: see what is broken above")
+var errUnfit = errors.New("this host can't work as it is: see the table above")
 
 // check prints what the host found out about itself.
 func check(ctx context.Context, e env) error {
@@ -64,7 +64,7 @@ func check(ctx context.Context, e env) error {
 	if e.json {
 		err = e.print(list)
 	} else {
-		err = showFindings(e.out, list)
+		err = showFindings(e.out, e.readable(list))
 	}
 	if err != nil {
 		return err

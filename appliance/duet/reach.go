@@ -165,7 +165,7 @@ func (r *racing) probe(ctx context.Context, c contact) {
 }
 
 // errSilent ends what waits for a host that has died.
-var errSilent = errors.New("it has stopped answering, and its partner misses it, too")
+var errSilent = errors.New("it has stopped answering, and its partner has lost it, too")
 
 // whileAlive returns a context that ends with errSilent when the witness has lost its session with
 // host, and host doesn't answer either. A host that dies closes no connection.

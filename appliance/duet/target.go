@@ -67,12 +67,12 @@ func (m *member) addresses() (list []string) {
 
 func targetFlags(f *pflag.FlagSet) {
 	f.String("login", "", "use the saved login with this `NAME` (DUET_LOGIN)")
-	f.String("host", "", "talk to the host at this `ADDRESS`, or to the login's host with that name (DUET_HOST)")
+	f.String("host", "", "connect to the host at this `ADDRESS`, or to the login's host with that name (DUET_HOST)")
 	f.String("token", "", "the host's `TOKEN`, or a user's (DUET_TOKEN)")
-	f.String("fingerprint", "", "the `HEX` digits of the host's key, which no other host has (DUET_FINGERPRINT)")
+	f.String("fingerprint", "", "the host key's fingerprint, in `HEX` (DUET_FINGERPRINT)")
 	f.String("peer", "", "the other host's `ADDRESS` (DUET_PEER)")
-	f.String("peer-token", "", "its `TOKEN`, if that is another one (DUET_PEER_TOKEN)")
-	f.String("peer-fingerprint", "", "the `HEX` digits of its key (DUET_PEER_FINGERPRINT)")
+	f.String("peer-token", "", "its `TOKEN`, if that differs (DUET_PEER_TOKEN)")
+	f.String("peer-fingerprint", "", "its fingerprint, in `HEX` (DUET_PEER_FINGERPRINT)")
 }
 
 // setting is a global flag's value, or else the environment's. --login overrides the environment.

@@ -16,8 +16,8 @@ import (
 type command struct {
 	name string // such as "vm start"
 	old  string // a released spelling, which help doesn't list
-	// args are placeholders: [OPTIONAL], MANY..., and a|b for fixed words. VM, HOST, LOGIN and FILE
-	// are completed. [HOST] is taken out of env.args, into env.host.
+	// args are placeholders: [OPTIONAL], MANY..., and a|b for fixed words. VM, HOST, USER, LOGIN,
+	// FILE and FIELD are completed. [HOST] is taken out of env.args, into env.host.
 	args        string
 	short, long string
 	example     string
@@ -71,7 +71,7 @@ func newTree(base env) *tree {
 		"if .Runnable", "if and .Runnable (not (and .HasSubCommands .DisableFlagsInUseLine))", // not a noun alone
 	).Replace(t.root.UsageTemplate()))
 	targetFlags(t.root.PersistentFlags())
-	t.root.PersistentFlags().Duration("timeout", 2*time.Minute, "how long a host may take")
+	t.root.PersistentFlags().Duration("timeout", 2*time.Minute, "how long to wait for a host")
 	_ = t.root.RegisterFlagCompletionFunc("login", t.completer("LOGIN")) // the flag exists
 	t.group(t.root)
 	for _, n := range nouns {
@@ -144,11 +144,13 @@ func (t *tree) declare(name string, c command) {
 		c.flags(f)
 	}
 	// Scripts pass these two to any command.
-	f.Bool("json", false, "print what the API answers")
-	f.Bool("yes", false, "don't ask")
+	f.Bool("json", false, "print the API's answer as JSON")
+	f.Bool("yes", false, "don't ask for confirmation")
 	f.Lookup("json").Hidden, f.Lookup("yes").Hidden = noun || !c.json, noun || c.loss == nil && !c.asks
-	if f.Lookup("vm") != nil {
-		_ = cmd.RegisterFlagCompletionFunc("vm", t.completer("VM...")) // the flag exists
+	// It fails for a command without such a flag.
+	_ = cmd.RegisterFlagCompletionFunc("vm", t.completer("VM..."))
+	if c.name == "audit" { // elsewhere --user is CHAP's
+		_ = cmd.RegisterFlagCompletionFunc("user", t.completer("USER..."))
 	}
 	t.declared[cmd] = c
 	cmd.Run = func(cmd *cobra.Command, args []string) {

@@ -7,11 +7,15 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -143,6 +147,8 @@ func TestCompletion(t *testing.T) {
 		"vm start ": "db web", "vm start w": "web", "vm start db ": "", "start ": "db web", "disk copy db root ": "db web",
 		"events --vm ": "db web", "host drain ": "a b", "host test ": "a b show stop", "vm force-start db ": "a b",
 		"vm agent db p": "ping", "pair use ": "clinic", "--login ": "clinic", "vm sh": "show shutdown", "st": "status",
+		"user remove mon": "monitor", "audit --user mon": "monitor", "vm set db start_": "start_after= start_delay= start_timeout=",
+		"vm create db me": "memory=", "host set b static.g": "static.gateway= static.gateway6=", "host set p": "password plain_http=",
 		"--host " + refusing(t) + " vm start ": "",
 	} {
 		out, err := duet(t, "", append([]string{cobra.ShellCompNoDescRequestCmd}, strings.Split(line, " ")...)...)
@@ -162,6 +168,60 @@ func TestCompletion(t *testing.T) {
 		__start_duet; echo "${COMPREPLY[@]}"`
 	if out, err := exec.CommandContext(t.Context(), "bash", "-c", script, must(os.Executable())).Output(); err != nil || string(out) != "web\n" {
 		t.Errorf("bash: %v, %q", err, out)
+	}
+}
+
+// TestCompletedFields compares the fields that are completed with the host's.
+func TestCompletedFields(t *testing.T) {
+	all := append(fields(reflect.TypeFor[hostcfg.Config](), ""), fields(reflect.TypeFor[hostcfg.Alerts](), "alerts.")...)
+	offered := strings.Fields(hostFields)
+	want := []string{"certificate", "password", "storage", "update_key"}
+	for _, name := range all {
+		group := slices.ContainsFunc(all, func(other string) bool { return strings.HasPrefix(other, name+".") })
+		if !group && !strings.HasPrefix(name, "peer.") && !strings.HasPrefix(name, "storage.") {
+			want = append(want, name)
+		}
+	}
+	if slices.Sort(want); !slices.Equal(offered, want) {
+		t.Errorf("hostFields is\n%s, want\n%s", offered, want)
+	}
+	left := slices.DeleteFunc(fields(reflect.TypeFor[volume.Definition](), ""), func(name string) bool { return strings.Contains(name, ".") })
+	known := slices.Clone(left)
+	for _, word := range fieldWords("duet vm set") {
+		c, err := parseChanges([]string{word})
+		for name := range c.fields {
+			if left = slices.DeleteFunc(left, func(s string) bool { return s == name }); !slices.Contains(known, name) {
+				t.Errorf("a definition has no field %s", name)
+			}
+		}
+		if err != nil {
+			t.Errorf("%s: %v", word, err)
+		}
+	}
+	if got := strings.Join(left, " "); got != "name uuid slot more_nics cid disks start" { // fixed, or set by other words
+		t.Errorf("vmFields lacks %s", got)
+	}
+}
+
+// TestHelpWords keeps the project's former private words out of the help.
+func TestHelpWords(t *testing.T) {
+	private := regexp.MustCompile(`(?i)\b((the|host's) page|cure[sd]?|mend(s|ed)?|seed(s|ed|ing)?|shuts? out|warden|heir|deputy|` +
+		`(a|its|running|both|two) cop(y|ies)|(go|goes|went) on|anew|needs a look|stands still|set aside|runs twice)\b`)
+	var all string
+	walk(newTree(env{}).root, func(cmd *cobra.Command) {
+		var out bytes.Buffer
+		if err := run(t.Context(), append([]string{"help"}, strings.Fields(cmd.CommandPath())[1:]...), nil, &out, io.Discard); err != nil {
+			t.Fatal(err)
+		}
+		text := strings.Join(strings.Fields(out.String()), " ")
+		if all += text; private.MatchString(text) {
+			t.Errorf("the help of %s says %q", cmd.CommandPath(), private.FindAllString(text, -1))
+		}
+	})
+	for _, word := range []string{"primary", "secondary", "failover", "fence", "state transfer", "web UI", "import", "fix", "maintenance mode"} {
+		if !strings.Contains(all, word) {
+			t.Errorf("no help says %q", word)
+		}
 	}
 }
 

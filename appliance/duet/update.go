@@ -55,7 +55,7 @@ func update(ctx context.Context, e env) error {
 	for _, h := range hosts {
 		if err := r.run(ctx, h); err != nil {
 			if ctx.Err() != nil {
-				return errors.New("stopped here; the host goes on with what it was told, and the same command goes on from there, once it answers")
+				return errors.New("stopped here; the host continues with its current step, and the same command resumes once it answers")
 			}
 			return err
 		}

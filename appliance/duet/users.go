@@ -39,7 +39,12 @@ func addUser(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
-	if err := e.say("%s", user.Token); err != nil {
+	if e.json {
+		err = e.print(user)
+	} else {
+		err = e.say("%s", user.Token)
+	}
+	if err != nil {
 		return err
 	}
 	where, err := e.onPeerToo(ctx, sharesUsers(h), user.Pending, func(ctx context.Context) error {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"io"
 	"slices"
 	"strings"
@@ -54,6 +55,12 @@ func TestUserOfPair(t *testing.T) {
 	}
 	if out, err := duet(b.flags(), "users"); err != nil || strings.Contains(out, "anna") || !strings.Contains(out, "monitor  viewer  2026-01-02 15:04:05") {
 		t.Errorf("%s, %v", out, err)
+	}
+	var bert api.User
+	if out, err := duet(both, "user", "add", "bert", "viewer", "--json"); err != nil || json.Unmarshal([]byte(out), &bert) != nil || bert.Name != "bert" {
+		t.Errorf("with --json: %s, %v", out, err)
+	} else if _, err := duet(b.flags(), "--token", bert.Token, "vms"); err != nil {
+		t.Error(err)
 	}
 	if _, err := duet(both, "user", "remove", "anna"); err == nil || !strings.Contains(err.Error(), "there is no user") {
 		t.Errorf("a user that neither host has: %v", err)

@@ -24,31 +24,38 @@ var errUsage = errors.New("wrong use")
 // hint is where a line about wrong use sends its reader.
 const hint = "duet help shows all commands"
 
+// synonyms are duet's verbs for those that people know from other products.
+var synonyms = map[string]string{
+	"reboot": "restart", "restart": "reboot", "poweroff": "stop shutdown", "poweron": "start",
+	"add": "create", "create": "add", "remove": "delete", "delete": "remove", "destroy": "delete",
+	"migrate": "switchover", "failover": "switchover test-failover", "maintenance": "drain undrain",
+	"resize": "grow", "clone": "copy", "config": "set",
+}
+
 // unknown returns the error for words behind a noun that are none of its verbs, or nil. It names
-// what may be meant: the same verb elsewhere, or a similar one.
+// what may be meant: a synonym, the same verb elsewhere, or a similar one.
 func (t *tree) unknown(cmd *cobra.Command, words []string) error {
 	c, runs := t.declared[cmd]
 	if len(words) == 0 || !cmd.HasSubCommands() || runs && (c.old == "" || len(words) <= c.least()) {
 		return nil
 	}
 	name := strings.TrimPrefix(cmd.CommandPath()+" "+words[0], "duet ")
-	var same, similar []string
+	var meant, same, similar []string
 	walk(t.root, func(other *cobra.Command) {
 		switch path := strings.TrimPrefix(other.CommandPath(), "duet "); {
 		case other.Hidden:
+		case other.Parent() == cmd && slices.Contains(strings.Fields(synonyms[words[0]]), other.Name()):
+			meant = append(meant, other.CommandPath())
 		case other.Name() == words[0]:
 			same = append(same, other.CommandPath())
 		case settings.Distance(path, name) <= min(len(words[0])/3, 2):
 			similar = append(similar, other.CommandPath())
 		}
 	})
-	if len(same) == 0 {
-		same = similar
+	if best := cmp.Or(listed(meant), listed(same), listed(similar)); best != "" {
+		return fmt.Errorf("%w: there is no command %.40q, but %s", errUsage, name, best)
 	}
-	if len(same) == 0 {
-		return fmt.Errorf("%w: there is no command %.40q", errUsage, name)
-	}
-	return fmt.Errorf("%w: there is no command %.40q, but %s", errUsage, name, listed(same))
+	return fmt.Errorf("%w: there is no command %.40q", errUsage, name)
 }
 
 // missingVerb is the error for a noun alone.
@@ -82,8 +89,10 @@ func cured(ctx context.Context, e env, c command, err error) error {
 		}
 	case refused.Foreign:
 		return fmt.Errorf("%w; %s", err, stranger)
+	case refused.Status == http.StatusUnauthorized && e.setting("token") != "":
+		return e.wrongToken(err)
 	case refused.Status == http.StatusUnauthorized && e.target != nil && e.target.saved != nil:
-		return fmt.Errorf("the pair doesn't take the token of login %s; log in again with duet login ADDRESS", e.target.saved.Name)
+		return fmt.Errorf("the pair doesn't accept the token of login %s; log in again with duet login ADDRESS", e.target.saved.Name)
 	case refused.Status == http.StatusUnauthorized:
 		return fmt.Errorf("%w; give it by --token, or DUET_TOKEN in the environment", err)
 	case refused.Status == http.StatusConflict && (c.name == "vm logs" || c.name == "vm console" || c.name == "vm screen" && refused.Reason != api.ReasonNoScreen):
@@ -99,6 +108,17 @@ func cured(ctx context.Context, e env, c command, err error) error {
 		return fmt.Errorf("there is no VM %.40q; %s", vm, nearest(list, vm))
 	}
 	return err
+}
+
+// wrongToken names where a refused token came from: a forgotten DUET_TOKEN overrides a good login.
+func (e env) wrongToken(err error) error {
+	switch {
+	case e.flags.Changed("token"):
+		return fmt.Errorf("%w; check --token", err)
+	case e.target != nil && e.target.saved != nil:
+		return fmt.Errorf("the pair doesn't accept the token in DUET_TOKEN, which overrides login %s: unset it", e.target.saved.Name)
+	}
+	return fmt.Errorf("%w; check DUET_TOKEN in the environment", err)
 }
 
 // maxNamed is how many VMs a line names.

@@ -65,6 +65,28 @@ func TestUnknownVM(t *testing.T) {
 	}
 }
 
+// TestHints has mistakes of new users.
+func TestHints(t *testing.T) {
+	p := newPair(t)
+	p.logIn(t, "--name", "clinic")
+	expect := func(want string, line ...string) {
+		t.Helper()
+		if _, err := duet(t, "", line...); err == nil || !strings.HasSuffix(err.Error(), want) {
+			t.Errorf("%q: %v, want %s", line, err, want)
+		}
+	}
+	expect("but duet host restart", "host", "reboot", "b")
+	expect("but duet vm switchover", "vm", "migrate", "db")
+	expect("write 1G or 1M", "vm", "create", "db", "--disk", "1")
+	expect("write 40G or 40M", "disk", "grow", "db", "root", "40")
+	expect("check --token", "vm", "list", "--token", "stale")
+	t.Setenv("DUET_TOKEN", "stale")
+	expect("DUET_TOKEN, which overrides login clinic: unset it", "vm", "list")
+	s := serve(t, &host{password: "abcd"})
+	expect("check DUET_TOKEN in the environment", "vm", "list", "--host", s.address)
+	expect("unset it, and duet login asks for the password", "login", s.address, "--fingerprint", s.fingerprint)
+}
+
 // TestWrongAddress calls what is there in place of a host, and has one line each with its cause and what to do.
 func TestWrongAddress(t *testing.T) {
 	listen := func(do func(net.Conn)) string {

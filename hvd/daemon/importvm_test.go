@@ -160,7 +160,7 @@ func (x *importing) mended(t *testing.T) {
 		echo unit >etc/systemd/system/multi-user.target.wants/systemd-networkd.service; /sbin/mke2fs -q -t ext4 -d . ../old.raw 1m`)
 	for _, c := range []struct{ more, says, mac, cmdline string }{
 		{"", "duet vm set old mac=" + old, "", "resume=/dev/sda3"},
-		{"--mend", `That is mended: mac="` + old, old, "resume=/dev/sda3 noresume"},
+		{"--fix", `Fixed: mac="` + old, old, "resume=/dev/sda3 noresume"},
 		{"--mend mac=", "duet vm set old mac=" + old, "", "resume=/dev/sda3 noresume"},
 	} {
 		x.run(t, "duet vm import old.raw memory=64M cmdline=resume=/dev/sda3 "+c.more, 0, c.says, "/dev/sda5")
@@ -215,7 +215,7 @@ func (x *importing) resumed(t *testing.T) {
 	x.run(t, "duet vm import vm.ova memory=80M", 0, "disk root of VM mail-server holds the image already", "disk disk2 of VM mail-server has the image's first 16")
 	x.run(t, "duet vm set mail-server", 0, `"memory_mib": 80`)
 	x.run(t, "duet vm import vm.ova", 1, "there is a VM mail-server already")
-	x.run(t, "duet vm import vm.ova twin", 1, "with mac= behind the file")
+	x.run(t, "duet vm import vm.ova twin", 1, "with mac= after the file")
 	x.holds(t, "mail-server", x.root, x.data, nil)
 
 	// duet disk import resumes, too, and only as far as the disk holds this very image.

@@ -56,7 +56,7 @@ func TestUpdatePair(t *testing.T) {
 			}
 		}
 	}()
-	if out, err := run(first); err == nil || !strings.Contains(out, "the same command goes on from there") {
+	if out, err := run(first); err == nil || !strings.Contains(out, "the same command resumes") {
 		t.Fatalf("interrupted: %v", err)
 	}
 	if out, err := run(ctx); err != nil || strings.Count(out, "runs Duet "+updates.NextVersion+", and is as well as before") != 2 {
