@@ -27,7 +27,7 @@ func (h *handler) pair(w http.ResponseWriter, r *http.Request) {
 	code := ""
 	if body.Code != nil {
 		if code = strings.TrimSpace(*body.Code); code == "" { // who has forgotten it doesn't ask for one here
-			api.WriteError(w, api.Errorf(http.StatusBadRequest, "the pairing code is empty: it stands on the other host's screen"))
+			api.WriteError(w, api.Errorf(http.StatusBadRequest, "the pairing code is empty: the other host's screen shows it"))
 			return
 		}
 	}

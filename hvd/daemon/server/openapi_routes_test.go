@@ -142,11 +142,11 @@ var queryParameters = map[string]struct {
 	"size":    {0, "The image's size in bytes, or -1 if it isn't known.", true},
 	"as-is":   {false, "Take any file, also one that isn't a raw image.", false},
 	"from":    {0, "The offset in bytes.", true},
-	"again":   {0, "1 takes a bundle that was set aside.", false},
+	"again":   {0, "1 retries a bundle that has failed before.", false},
 	"force":   {0, "1 waits for no VM.", false},
 	"program": {"", "Only of this program, such as hvd or kernel.", false},
 	"last":    {0, "Only so many of the newest.", false},
-	"follow":  {0, "1 goes on with new lines.", false},
+	"follow":  {0, "1 keeps sending new lines.", false},
 }
 
 // The bodies that have no exported type follow.
@@ -160,9 +160,10 @@ type apiError struct {
 // hostSettings are the fields of host.json, and the host's credentials. Answers lack the secrets.
 type hostSettings struct {
 	hostcfg.Config
-	Password    string `json:"password,omitempty"`    // of the web UI
-	UpdateKey   string `json:"update_key,omitempty"`  // the text of root.pub
-	Certificate string `json:"certificate,omitempty"` // for browsers, as PEM: the chain and the key
+	Alerts      *hostcfg.Alerts `json:"alerts,omitempty"`
+	Password    string          `json:"password,omitempty"`    // of the web UI
+	UpdateKey   string          `json:"update_key,omitempty"`  // the text of root.pub
+	Certificate string          `json:"certificate,omitempty"` // for browsers, as PEM: the chain and the key
 }
 
 // loginRequest opens a session.

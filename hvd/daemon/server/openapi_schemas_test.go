@@ -30,6 +30,7 @@ var schemaNames = map[reflect.Type]string{
 	reflect.TypeFor[nocloud.Config](): "CloudInit",
 	reflect.TypeFor[volume.Start]():   "StartDef",
 	reflect.TypeFor[hostcfg.Volume](): "VolumeSettings",
+	reflect.TypeFor[hostcfg.Alerts](): "AlertSettings",
 	reflect.TypeFor[apiError]():       "Error",
 }
 
@@ -126,6 +127,8 @@ func (s *schemas) of(t reflect.Type, patch bool) *openapi3.SchemaRef {
 	switch t {
 	case reflect.TypeFor[time.Time]():
 		return openapi3.NewDateTimeSchema().NewRef()
+	case reflect.TypeFor[api.Values]():
+		return s.of(reflect.TypeFor[map[string]string](), patch)
 	case reflect.TypeFor[json.RawMessage](): // only api.Settings has one
 		return s.of(reflect.TypeFor[hostSettings](), patch)
 	}

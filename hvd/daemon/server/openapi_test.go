@@ -138,7 +138,7 @@ func generateOpenAPI(t *testing.T) *openapi3.T {
 				"token": {Value: &openapi3.SecurityScheme{Type: "http", Scheme: "bearer", Description: "The host's token, or a user's."}},
 				"session": {Value: &openapi3.SecurityScheme{
 					Type: "apiKey", In: "cookie", Name: cookieName,
-					Description: "For the web UI. What takes an operator also needs the header " + pageHeader + ".",
+					Description: "For the web UI. A route for operators also needs the header " + pageHeader + ".",
 				}},
 			},
 		},

@@ -106,7 +106,7 @@ func TestResources(t *testing.T) {
 		{c.Stop(ctx, "db"), 409, "it is off already"},
 		{c.Delete(ctx, "db"), 500, "the disk is on fire"},
 		{second(c.Protect(ctx, "db")), 503, "no volume"},
-		{second(c.Pair(ctx, " ")), 400, "the pairing code is empty: it stands on the other host's screen"}, // and none is shown here
+		{second(c.Pair(ctx, " ")), 400, "the pairing code is empty: the other host's screen shows it"}, // and none is shown here
 		{second(c.EventsSince(ctx, time.Date(12345, 1, 1, 0, 0, 0, 0, time.UTC), "")), 400, `since="12345-01-01T00:00:00Z": expected a time such as 2026-01-02T15:04:05Z`},
 	} {
 		var e *api.Error

@@ -44,7 +44,7 @@ func serviceHandler(dir, name string, log func(line string)) http.Handler {
 			if r.Context().Err() == nil {
 				log("service " + name + ": " + api.OneLine(err.Error()))
 			}
-			api.WriteError(w, api.Errorf(http.StatusServiceUnavailable, "the program %s of this host doesn't answer; it is started again by itself", name))
+			api.WriteError(w, api.Errorf(http.StatusServiceUnavailable, "the program %s of this host doesn't answer; it restarts automatically", name))
 		},
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

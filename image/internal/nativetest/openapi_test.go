@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -48,6 +49,7 @@ func TestOpenAPI(t *testing.T) {
 	}
 	tour.look()
 	tour.users()
+	tour.alerts()
 	tour.disks()
 	tour.guest()
 	tour.units()
@@ -97,6 +99,21 @@ func (a apiTour) users() {
 	c.Want(404, "DELETE /v1/users/vera", "")
 	c.Want(401, "GET /v1/status", "", "Authorization", "Bearer "+token)
 	c.Want(503, "GET /v1/clock", "")
+}
+
+func (a apiTour) alerts() {
+	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer hook.Close()
+	c, url := a.on["a"], strings.Replace(hook.URL, "127.0.0.1", lab.TargetIP, 1)
+	c.Want(409, "POST /v1/alerts/test", "{}")
+	c.Want(200, "PATCH /v1/host/settings", `{"alerts": {"webhook": {"url": "`+url+`/s3cret"}}}`)
+	c.Want(200, "POST /v1/alerts/test", "{}")
+	c.Want(200, "GET /v1/alerts", "")
+	c.Want(200, "PATCH /v1/host/settings", `{"alerts": null}`)
+	log := string(a.on["b"].Want(200, "GET /v1/audit", ""))
+	if !strings.Contains(log, "change settings: alerts") || strings.Contains(log, "s3cret") {
+		a.t.Errorf("the audit log on the other host: %s", log)
+	}
 }
 
 func (a apiTour) disks() {
