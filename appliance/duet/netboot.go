@@ -37,7 +37,7 @@ func invite(ctx context.Context, e env) error {
 	}
 	if how == "" || how == "lan" {
 		fmt.Fprintln(e.out, "Switch the new server on and have its firmware boot from the network: UEFI, IPv4, by PXE or HTTP. When its screen shows\n"+
-			"a pairing code, enter it here: duet host pair CODE")
+			"a pairing code, say it to this host: duet host pair CODE")
 	}
 	if len(n.Machines) == 0 {
 		return nil
