@@ -53,15 +53,6 @@ func (r *Reporter) Emit(kind string, reason api.Reason, vm string, values ...any
 	return e
 }
 
-// Event keeps an event and logs it. reason says for programs what happened, and what does for people. vm is empty for the host.
-func (r *Reporter) Event(kind string, reason api.Reason, vm, what string) {
-	r.Keep(api.Event{At: time.Now(), VM: vm, Kind: kind, Reason: reason, What: what})
-	if vm != "" {
-		what = "VM " + vm + ": " + what
-	}
-	r.Log(what)
-}
-
 // maxAhead is how far in the future an event may seem to be, after a small step of the clock.
 const maxAhead = time.Minute
 
