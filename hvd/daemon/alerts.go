@@ -70,7 +70,8 @@ func (a *alerter) Test(ctx context.Context) ([]api.AlertChannel, error) {
 	partner.Go(func() { theirs = a.partnerChannels(ctx, callAlertTest, notify.TestLimit+alertCallLimit) })
 	own := a.Service.Test(ctx, a.d.Host(ctx))
 	if partner.Wait(); len(own)+len(theirs) == 0 {
-		return nil, api.Errorf(http.StatusConflict, "no channel for alerts is configured: set alerts.mail, alerts.webhook, alerts.syslog or alerts.heartbeat")
+		return nil, api.Refusef(http.StatusConflict, api.ReasonBadSettings,
+			"no channel for alerts is configured: set alerts.mail, alerts.webhook, alerts.syslog or alerts.heartbeat")
 	}
 	return append(own, theirs...), nil
 }

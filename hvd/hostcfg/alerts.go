@@ -25,7 +25,7 @@ const (
 	maxRecipients = 16
 	maxURL        = 2048    // bytes
 	maxCA         = 8 << 10 // bytes of PEM
-	// maxAlerts bounds the settings as JSON: escaped once more, they fit into a call to the partner.
+	// maxAlerts bounds the settings as JSON: escaped again, they fit into a call to the partner.
 	maxAlerts = 12 << 10
 )
 

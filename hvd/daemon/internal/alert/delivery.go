@@ -21,7 +21,7 @@ const (
 func (ch Channel) String() string { return [...]string{"mail", "webhook", "syslog"}[ch] }
 
 const (
-	// News waits for gather, so that what has one cause goes into one message: the hosts' session
+	// News waits for gather, so that one cause makes one message: the hosts' session
 	// ends some ten seconds after a failover. It waits up to gatherLimit while more is imminent, and
 	// good news up to recoveryLimit while VMs come back.
 	gather        = 20 * time.Second

@@ -17,8 +17,8 @@ const (
 
 // Report is what a host sends to its partner after each status and each delivery.
 type Report struct {
-	// Life identifies the sender's run. To is the receiver's, or 0 if the sender doesn't hear it and
-	// so sends by itself.
+	// Life identifies the sender's run. To is the receiver's, or 0 if the sender doesn't hear it
+	// and so sends by itself.
 	Life uint64 `json:"life"`
 	To   uint64 `json:"to,omitempty"`
 	// Entries are those that the receiver lacks. More says that they didn't all fit.

@@ -66,7 +66,7 @@ func connect(ctx context.Context, cfg *hostcfg.AlertMail, t trust) (*smtp.Client
 		options = append(options, mail.WithTLSPolicy(mail.NoTLS)) // that is, no STARTTLS
 	}
 	if cfg.User != "" {
-		// The library would prefer NTLM and CRAM-MD5, which servers often offer without being able to use them.
+		// The library would prefer NTLM and CRAM-MD5, which many accounts can't use.
 		options = append(options, mail.WithOpportunisticSMTPAuth(mail.SMTPAuthPlain, mail.SMTPAuthLogin),
 			mail.WithUsername(cfg.User), mail.WithPassword(cfg.Password))
 	}

@@ -8,8 +8,8 @@
 // # Files
 //
 //	/perm/duet/alerts.json           the settings, which it only reads: hostcfg.Alerts
-//	/perm/duet/.alerts-ledger.json   a list of alert.Entry, written when that changes. The dot keeps
-//	                                 it out of backups
+//	/perm/duet/.alerts-ledger.json   a list of alert.Entry, written when it changes. The dot
+//	                                 keeps it out of backups
 //
 // # Trust
 //
@@ -103,7 +103,7 @@ func (t trust) dial(ctx context.Context, network, address string, encrypted bool
 	return client, client.HandshakeContext(ctx)
 }
 
-// maxReplies bounds what is read from a server in one attempt, in bytes: SMTP's reader has no bound.
+// maxReplies bounds the bytes that one attempt reads from a server, as go-mail doesn't.
 const maxReplies = 1 << 20
 
 type limitedConn struct {
