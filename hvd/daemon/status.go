@@ -13,6 +13,11 @@ import (
 // Status implements server.Backend.
 func (d *instance) Status(ctx context.Context) api.Status {
 	vms, err := d.VMs(ctx)
+	return d.statusOf(ctx, vms, err)
+}
+
+// statusOf is Status for what VMs has returned.
+func (d *instance) statusOf(ctx context.Context, vms []api.VM, err error) api.Status {
 	f := status.Facts{Now: time.Now().UTC(), Host: d.Host(ctx), VMs: vms}
 	if err != nil {
 		f.Unknown = api.OneLine(err.Error())

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/target/proxy"
 )
@@ -38,12 +39,15 @@ func TestStatusIsTrue(t *testing.T) {
 	}
 
 	primary, secondary := roles()
+	check(t, r.SetLoad(r.ctx, modelguest.Load{Blocks: 1}))
 	r.Proxy(primary).Set(proxy.Mode{Refuse: proxy.Full})
-	written := make(chan error, 1)
-	go func() { written <- r.Keep(r.ctx, "a value") }()
 	component(secondary, api.ComponentSpace, "", api.StateFailed, api.ReasonStorageFull)
 	r.Proxy(primary).Set(proxy.Mode{})
-	check(t, <-written)
+	check(t, r.SetLoad(r.ctx, modelguest.Load{}))
+	r.await("the storage's error to be over", func() (bool, any) {
+		s, err := r.API(secondary).Status(r.ctx)
+		return err == nil && s.Grade == api.Fine && s.VMs[0].Reason != api.ReasonStorageFull, s.VMs
+	})
 
 	primary, secondary = roles()
 	check(t, r.Host(secondary).Plug(r.ctx, pairlab.DirectNIC, false))
