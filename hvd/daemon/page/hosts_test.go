@@ -212,7 +212,11 @@ func without(o object, path string) (rest object, had bool) {
 // patch has a new address confirmed, and a new name wait for a restart.
 func (h *hosts) patch(host string, patch object, dryRun bool) (api.Settings, error) {
 	next, s := merged(h.stored[host], patch), *h.state[host]
-	if _, err := hostcfg.ParseNew([]byte(text(merged(next, object{"password": nil, "certificate": nil, "update_key": nil, "alerts": object{"ca": nil}})))); err != nil {
+	if _, err := hostcfg.ParseNew([]byte(text(merged(next, object{"password": nil, "certificate": nil, "update_key": nil, "alerts": nil})))); err != nil {
+		return api.Settings{}, api.ErrorOf(http.StatusBadRequest, err)
+	}
+	alerts, _ := next["alerts"].(object)
+	if _, err := hostcfg.ParseAlerts([]byte(text(merged(alerts, object{"ca": nil})))); err != nil {
 		return api.Settings{}, api.ErrorOf(http.StatusBadRequest, err)
 	}
 	if _, is := patch["static"]; is {

@@ -83,7 +83,7 @@ func (b *browser) reload() {
 func TestEverySetting(t *testing.T) {
 	want, values := parse(t, everything), map[string]string{}
 	typed(values, "", want)
-	for _, path := range leaves(reflect.TypeFor[hostcfg.Config](), "") {
+	for _, path := range append(leaves(reflect.TypeFor[hostcfg.Config](), ""), leaves(reflect.TypeFor[hostcfg.Alerts](), ".alerts")...) {
 		if values[path] == "" {
 			t.Fatalf("host.json has the field %s: add it to files/hostfields.js, and to this test", path)
 		}

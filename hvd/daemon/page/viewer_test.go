@@ -25,6 +25,7 @@ func TestViewer(t *testing.T) {
 	b.press("#top", "Log out")
 	b.logInWith(vera.Token)
 	b.see("#logout", "Log out vera (viewer)")
+	b.holds("the settings are gone", `!document.body.textContent.includes('192.0.2.10/24')`)
 	for _, v := range views {
 		b.open(v.address)
 		if strings.Contains(v.address, "settings") || strings.Contains(v.address, "audit") {

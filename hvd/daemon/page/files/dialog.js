@@ -11,7 +11,8 @@ import { reason } from './api.js';
 
 /**
  * Form is what a form says and does. act gets the form's fields by name, a function that says how far things are, and a signal that
- * somebody has closed the dialog meanwhile: what goes on for long must end then. A result is shown when act returns a text, or paragraphs.
+ * somebody has closed the dialog meanwhile: what goes on for long must end then.
+ * A result is shown when act returns a text, or paragraphs.
  * @typedef {object} Form
  * @property {string} title
  * @property {Child | Child[]} [text]

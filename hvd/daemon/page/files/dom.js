@@ -49,7 +49,8 @@ export function say(element, text) {
 const drawn = new WeakMap();
 
 /**
- * draw renders content into an element when what it is made of has changed: so selections and open details stay.
+ * draw renders content into an element when what it is made of has changed: so selections
+ * and open details stay.
  * @param {Element} element
  * @param {unknown} facts anything that JSON can hold
  * @param {() => Child | Child[]} make

@@ -52,7 +52,7 @@ function differences({ disks, processors = 0, macs = [], uefi }) {
     uefi ? 'It can start by UEFI, so it gets firmware.' : '',
     processors > 1 ? `It had ${processors} processors, and has one here.` : '',
     macs.length > mostCards ? `It had ${macs.length} network cards, and has the first ${mostCards} here.` : '',
-    macs[0] ? "It keeps its MAC address: don't let the old one run on the same network." : "The file doesn't tell its MAC address, so it gets a new one.",
+    macs[0] ? "It keeps its MAC address: don't let the old one run on the same network." : "The file has no MAC address, so the VM gets a new one.",
   ].filter(Boolean).join(' ');
 }
 

@@ -28,8 +28,9 @@ const fresh = 5000; // ms that a status counts as current
 const patience = 8000; // ms for an answer
 
 /** @typedef {import('./hoststore.js').Entry} Entry */
+/** @typedef {import('./route.js').Route} Route */
 
-/** @type {Record<string, (status: Status, look: Look, to: import('./route.js').Route, entries: Entry[]) => void>} */
+/** @type {Record<string, (status: Status, look: Look, to: Route, entries: Entry[]) => void>} */
 const views = {
   overview: showOverview,
   vms: showVMs,
@@ -173,7 +174,7 @@ function headline(state, text) {
 }
 
 /**
- * tab sets the tab's title and icon. Without a state, as while no status is requested, they make no claim.
+ * tab sets the tab's title and icon. They are neutral while no status is requested.
  * @param {State} [state]
  * @param {string} [text]
  */
@@ -227,6 +228,7 @@ $('#login form').addEventListener('submit', async (/** @type {Event} */ e) => {
 $('#logout').addEventListener('click', async () => {
   clearTimeout(timer);
   await ask('DELETE', '/v1/session').catch(() => {}); // then it ends by itself
+  ['#audit', '#users', '#settings', '#alert-settings', '#setup'].forEach((id) => draw($(id), null, () => [])); // a viewer may be next
   login();
 });
 $('#create').addEventListener('click', () => createVM(changed));

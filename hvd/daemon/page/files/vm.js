@@ -86,7 +86,7 @@ function hardware(vm) {
     ['Processor', `1 vCPU${vm.cpu ? `, ${vm.cpu}` : ''}`],
     ...nics.map(({ mac, vlan, mtu }, i) => /** @type {[string, string]} */ (
       [`Network card ${i + 1}`, `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}`])),
-    ['Boot', firmware ? 'UEFI firmware' : 'Direct kernel boot'],
+    ['Boot', firmware ? 'UEFI firmware' : 'Direct kernel boot: serial console, no screen'],
     ['Kernel arguments', vm.cmdline && `${vm.cmdline}${firmware ? ' (no effect with firmware)' : ''}`],
     ['Booted with', vm.booted],
     ['cloud-init', vm.cloud_init && 'configured'],

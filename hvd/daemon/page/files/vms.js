@@ -3,12 +3,14 @@ import { $, draw, el, keepFocus, say } from './dom.js';
 import { badge, linkToVM, rank, stateOfVM } from './parts.js';
 import { bytes, capital, milliseconds, sentence, several } from './words.js';
 
+/** @typedef {import('./dom.js').Child} Child */
+
 /**
  * @typedef {object} Column
  * @property {string} title
  * @property {(vm: VM) => string} text
  * @property {(vm: VM) => number} [key] what it is sorted by, if not by its text
- * @property {(vm: VM) => import('./dom.js').Child | import('./dom.js').Child[]} [make] its content, if that is more than its text
+ * @property {(vm: VM) => Child | Child[]} [make] its content, if that is more than its text
  * @property {string} [style] the class of its cells
  */
 
