@@ -118,3 +118,17 @@ func TestMetricsWithOlderPartner(t *testing.T) {
 		t.Errorf("%+v, %v", h, err)
 	}
 }
+
+func TestHistoryIsSavedBeforePowerOff(t *testing.T) {
+	a, b, ca, cb := scripted(t, canPowerOff)
+	runOn(t, a)
+	b.eventually(t, "b has a history", func() bool { return len(measuredAt(t.Context(), cb, "web")) > 0 })
+	if _, err := ca.ShutdownHost(t.Context(), "b", true); err != nil {
+		t.Fatal(err)
+	}
+	b.eventually(t, "b powers off", func() bool { return b.count(poweredOff) == 1 })
+	b.eventually(t, "it is saved, though the daemon hasn't ended", func() bool {
+		saved, _ := os.ReadFile(filepath.Join(b.dir, "history", "points"))
+		return len(saved) > 0
+	})
+}

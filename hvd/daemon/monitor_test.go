@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/alert"
 	"github.com/duet-ft/duet/hvd/daemon/internal/history"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/status"
@@ -47,7 +48,7 @@ func BenchmarkAtSizeMonitor(b *testing.B) {
 		})
 	}
 	d.fleet.Follow(defs, "no processes", 0)
-	s, m := status.Of(f), d.meter
+	s, m, rules := status.Of(f), d.meter, alert.New(1, nil)
 
 	var partner history.Store
 	var puller history.Puller
@@ -67,7 +68,11 @@ func BenchmarkAtSizeMonitor(b *testing.B) {
 	const rounds = int(time.Hour / monitorEvery)
 	before := processorTime(b)
 	for i := range rounds {
-		d.alerter.observe(s)
+		rules.Observe(now, s, 5*time.Minute)
+		for channel := range alert.Channels {
+			rules.Next(channel)
+		}
+		rules.Report()
 		m.observe(s)
 		// observe goes by the real clock, which hardly moves here.
 		now = now.Add(monitorEvery)

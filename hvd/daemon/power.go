@@ -214,6 +214,7 @@ func (p *power) finish(ctx context.Context) {
 	last := p.report()
 	last.Off = true
 	p.exchange(ctx, last)
+	p.d.meter.close()
 	p.d.report.Close()
 	for err := p.off(); err != nil; err = p.off() {
 		line := "it can't power off, so switch it off by hand: " + api.OneLine(err.Error())
