@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -34,6 +35,9 @@ type meter struct {
 	d     *instance
 	store history.Store
 	born  int64 // tells this meter from an earlier one, for the partner
+
+	listed  atomic.Pointer[listing] // the latest
+	sampled time.Time               // when the VMs of the status for observe were listed; the monitor's
 
 	mu       sync.Mutex
 	file     *writebehind.Writer
@@ -115,7 +119,7 @@ func (m *meter) idOf(name string) string {
 }
 
 func (m *meter) observe(s api.Status) {
-	now, arrivals := time.Now(), history.Arrivals(s, m.d.report.Events())
+	now, arrivals := m.sampled, history.Arrivals(s, m.d.report.Events())
 	var ids []string
 	named := map[string]string{}
 	for _, v := range s.VMs {

@@ -120,15 +120,13 @@ func TestMetricsWithOlderPartner(t *testing.T) {
 }
 
 func TestHistoryIsSavedBeforePowerOff(t *testing.T) {
-	a, b, ca, cb := scripted(t, canPowerOff)
-	runOn(t, a)
-	b.eventually(t, "b has a history", func() bool { return len(measuredAt(t.Context(), cb, "web")) > 0 })
-	if _, err := ca.ShutdownHost(t.Context(), "b", true); err != nil {
-		t.Fatal(err)
-	}
-	b.eventually(t, "b powers off", func() bool { return b.count(poweredOff) == 1 })
-	b.eventually(t, "it is saved, though the daemon hasn't ended", func() bool {
-		saved, _ := os.ReadFile(filepath.Join(b.dir, "history", "points"))
-		return len(saved) > 0
+	h, ctx := newHost(t, goodConfig), deadline(t)
+	canPowerOff(t, h)
+	c, _, _ := withDB(t, h)
+	h.eventually(t, "db is deleted, since it obeys no shutdown", func() bool { return c.Delete(ctx, "db") == nil })
+	h.eventually(t, "a shutdown", func() bool { _, err := c.ShutdownHost(ctx, "", false); return err == nil })
+	h.eventually(t, "it is saved, though the daemon hasn't ended", func() bool {
+		saved, _ := os.ReadFile(filepath.Join(h.dir, "history", "points"))
+		return len(saved) > 0 && h.count(poweredOff) == 1
 	})
 }

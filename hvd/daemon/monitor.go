@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -14,14 +15,43 @@ const monitorEvery = 5 * time.Second
 // monitorPause is monitorEvery, or less for a daemon that polls more often than by default.
 func (d *instance) monitorPause() time.Duration { return min(monitorEvery, 10*d.opt.Poll) }
 
-// monitor passes the status to the observers until ctx ends. They share one sample, because it
-// takes a request to each VM's process. An observer must not block.
+// listing is a result of VMs.
+type listing struct {
+	at  time.Time
+	vms []api.VM
+	err error
+}
+
+// VMs implements server.Backend, and keeps the result for the monitor.
+func (d *instance) VMs(ctx context.Context) ([]api.VM, error) {
+	vms, err := d.Definitions.VMs(ctx)
+	if ctx.Err() == nil { // else the VMs would seem not to answer
+		d.meter.listed.Store(&listing{time.Now(), slices.Clone(vms), err})
+	}
+	return vms, err
+}
+
+// recentVMs returns a listing of the last half of a pause; nil if ctx has ended. A request to each
+// VM's process would be most of what monitoring costs, and the link makes these every 2 s anyway.
+func (d *instance) recentVMs(ctx context.Context) *listing {
+	if l := d.meter.listed.Load(); l == nil || time.Since(l.at) > d.monitorPause()/2 {
+		_, _ = d.VMs(ctx) // the listing has the error
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return d.meter.listed.Load()
+}
+
+// monitor passes the status to the observers until ctx ends. An observer must not block.
 func (d *instance) monitor(ctx context.Context, observers ...func(api.Status)) {
 	for supervise.Sleep(ctx, d.monitorPause()) {
-		s := d.Status(ctx)
-		if ctx.Err() != nil { // the VMs would seem not to answer
+		l := d.recentVMs(ctx)
+		if l == nil {
 			return
 		}
+		s := d.statusOf(ctx, l.vms, l.err)
+		d.meter.sampled = l.at
 		for _, observe := range observers {
 			observe(s)
 		}

@@ -5,50 +5,74 @@ import (
 	"fmt"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/alert"
 	"github.com/duet-ft/duet/hvd/daemon/internal/history"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
-	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// BenchmarkAtSizeMonitor is the share of a processor that follows from the status of 64 VMs, over
-// an hour: alerts' rules, history with its file's records, both sides of sharing it, a scrape every
-// 15 s and a graph every 5 s. TLS is left out. BenchmarkAtSizeSampling of
-// image/internal/nativetest has the status itself; the goal is 1 % for both together.
-func BenchmarkAtSizeMonitor(b *testing.B) {
-	file := func(name string) string { return filepath.Join(b.TempDir(), name) }
+// idleInstance is a daemon that doesn't run.
+func idleInstance(t testing.TB) *instance {
+	file := func(name string) string { return filepath.Join(t.TempDir(), name) }
 	o := Options{
 		Config: file("host.json"), Key: file("host.key"), Token: file("token"), Events: file("events.log"),
-		Password: file("password"), Certificates: file("ssl"), RunDir: b.TempDir(), Log: func(string) {},
+		Password: file("password"), Certificates: file("ssl"), RunDir: t.TempDir(), Log: func(string) {},
 	}
 	o.defaults()
 	events := journal.Open(o.Events, func(error) {})
-	defer events.Close()
+	t.Cleanup(events.Close)
 	d, err := newInstance(o, events, new(lasting))
 	if err != nil {
-		b.Fatal(err)
+		t.Fatal(err)
 	}
+	return d
+}
+
+// TestMonitorReusesLinksListing guards the goal of 1 % of a processor.
+func TestMonitorReusesLinksListing(t *testing.T) {
+	d := idleInstance(t)
+	synctest.Test(t, func(t *testing.T) {
+		d.Self(t.Context())
+		told := time.Now()
+		time.Sleep(2 * time.Second) // how often the link tells
+		if at := d.recentVMs(t.Context()).at; !at.Equal(told) {
+			t.Errorf("the processes were asked again after %v", at.Sub(told))
+		}
+		time.Sleep(time.Second)
+		if age := time.Since(d.recentVMs(t.Context()).at); age > 0 {
+			t.Errorf("without a session, the listing is %v old", age)
+		}
+	})
+}
+
+// BenchmarkAtSizeMonitor is the share of a processor that monitoring 64 VMs takes of a host in
+// session, over an hour: the status, alerts' rules, history with its file's records, both sides of
+// sharing it, a scrape every 15 s and a graph every 5 s. TLS is left out. The goal is 1 %.
+// Without a session, BenchmarkAtSizeSampling of image/internal/nativetest comes on top.
+func BenchmarkAtSizeMonitor(b *testing.B) {
+	d := idleInstance(b)
 	for i := range journal.Capacity {
 		d.report.Keep(api.Event{At: time.Now(), What: fmt.Sprint(i)})
 	}
 	var defs []volume.Definition
-	f := status.Facts{Now: time.Now(), Host: api.Host{Name: "a", Peer: "b", Session: "ok"}}
+	var vms []api.VM
 	for i := range 64 {
 		name := fmt.Sprint("vm", i)
 		defs = append(defs, volume.Definition{Name: name, UUID: fmt.Sprintf("%036d", i)})
-		f.VMs = append(f.VMs, api.VM{
+		vms = append(vms, api.VM{
 			Name: name, Role: "primary", Live: true, Protected: true,
 			Counters: api.Counters{Added: api.AddedDelay{Samples: 1}},
 		})
 	}
 	d.fleet.Follow(defs, "no processes", 0)
-	s, m, rules := status.Of(f), d.meter, alert.New(1, nil)
+	m, rules := d.meter, alert.New(1, nil)
 
 	var partner history.Store
 	var puller history.Puller
@@ -68,6 +92,8 @@ func BenchmarkAtSizeMonitor(b *testing.B) {
 	const rounds = int(time.Hour / monitorEvery)
 	before := processorTime(b)
 	for i := range rounds {
+		s := d.statusOf(b.Context(), slices.Clone(vms), nil)
+		m.sampled = time.Now()
 		rules.Observe(now, s, 5*time.Minute)
 		for channel := range alert.Channels {
 			rules.Next(channel)
