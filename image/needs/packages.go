@@ -59,6 +59,7 @@ var TestPackages = []Package{
 	{"npm", "gets them"},
 	{"nut-server", "serves a simulated UPS"},
 	{"openssh-client", "logs in to a guest that cloud-init has set up"},
+	{"openssl", "fetches a host's certificate as the manual does"},
 	{"p7zip-full", "packs disk images"},
 	{"prometheus", "scrapes the hosts' metrics, and checks the alert rules; it starts a service"},
 	{"qemu-utils", "makes disk images of all kinds"},
