@@ -120,7 +120,7 @@ func TestRules(t *testing.T) {
 	promtool(t, "", "test", "rules", "testdata/rules_test.yml")
 }
 
-// TestManual wants the rules and the manual to name only what is exported, and the manual all of it.
+// TestManual wants rules and manual to name only what is exported, and the manual all of it.
 func TestManual(t *testing.T) {
 	read := func(name string) string {
 		b, err := os.ReadFile(manual + name)

@@ -52,7 +52,7 @@ var spans = [...]span{{api.SpanHour, 10, 360}, {api.SpanDay, 300, 288}, {api.Spa
 const (
 	// Spans is how many spans there are.
 	Spans = len(spans)
-	// MaxVMs bounds the VMs that are kept: the 64 of a volume, and deleted ones until room is needed.
+	// MaxVMs bounds the VMs that are kept: the 64 of a volume, and deleted ones.
 	MaxVMs = 128
 	// maxMoves is how many of a VM's moves are kept.
 	maxMoves = 64
