@@ -11,7 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api/service"
 )
 
-// hasComponent waits until each client's status has a component of that kind, host, state and reason.
+// hasComponent waits until each client's status has such a component, whatever its texts.
 func (h *host) hasComponent(t *testing.T, want api.Component, clients ...*api.Client) {
 	t.Helper()
 	for _, c := range clients {

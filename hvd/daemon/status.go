@@ -37,7 +37,7 @@ func (d *instance) statusOf(ctx context.Context, vms []api.VM, err error) api.St
 const ownersWait = 250 * time.Millisecond
 
 // switchedOff asks the volume which VMs are off, of those whose processes don't know yet. There are
-// such VMs only for seconds after a stop or the host's boot. A slow volume gets one round at a time.
+// such VMs only for seconds after a stop or the host's boot. One round runs at a time.
 func (d *instance) switchedOff(vms []api.VM) map[string]bool {
 	unread := slices.DeleteFunc(slices.Clone(vms), func(v api.VM) bool { return !status.Unread(v) })
 	v, err := d.volume.Volume()

@@ -32,7 +32,7 @@ func readScreen(t *testing.T, h *lab.Host) (s screen) {
 		`^ +token +([0-9a-z]{26})`:                     &s.token,
 		`^ +pairing code +([0-9]{4}-[0-9]{4}), until `: &s.code,
 		// The host's own, or the lab's. The line may be there in part: so its length counts.
-		`^ +password +([a-z2-7]{16}|[A-Z2-7]{26})$`:                &s.password,
+		`^ +password +([a-z2-7]{16}|[A-Z2-7]{26})$`:                  &s.password,
 		`^ +web UI +https://` + regexp.QuoteMeta(h.IP()) + `:(7443)`: new(string),
 	} {
 		re := regexp.MustCompile(what)

@@ -3,7 +3,8 @@
 //
 // # Place
 //
-// Pure: hvd/daemon gathers Facts, and its API, its web UI and duet status show the result. It imports hvd/api.
+// Pure: hvd/daemon gathers Facts, and its API, its web UI and duet status show the result.
+// It imports hvd/api.
 //
 // # How the sentence is found
 //
