@@ -9,7 +9,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// monitor stands in for the clinic's metrics and alerts. Only the VM patients has measurements.
+// monitor stands in for the clinic's metrics and alerts. The VM patients has measurements for all
+// of each span, x-ray for its end, and training none.
 type monitor struct {
 	http.Handler
 	clinic *clinic
@@ -37,7 +38,7 @@ func (m monitor) History(_ context.Context, vm, span string) (api.History, error
 	} {
 		h.Series[name] = make([]*float64, points)
 		for i := range points {
-			if ago := float64(points - 1 - i); vm == "patients" && (i < failoverAt || i > failoverAt+8) {
+			if ago := float64(points - 1 - i); vm == "patients" && (i < failoverAt || i > failoverAt+8) || vm == "x-ray" && ago < 20 {
 				h.Series[name][i] = new(last * (1 + math.Sin(ago/float64(len(name)))/3 + math.Sin(ago*ago)/9))
 			}
 		}

@@ -202,6 +202,13 @@ func TestGraphs(t *testing.T) {
 	b.press("#spans", "Month")
 	b.see("#graphs", "Load 50 %")
 	b.picture("month")
+	b.open("#/vms/x-ray")
+	b.poll("a young VM's line isn't squeezed against the right edge", `() => {
+		const canvas = document.querySelector('#graphs canvas');
+		const { data } = canvas.getContext('2d').getImageData(0.7 * canvas.width, 0, 2, canvas.height);
+		return !document.querySelector('#moves li') && data.some((blue, i) => i % 4 === 2 && blue - data[i - 2] > 100 && data[i + 1] > 200);
+	}`)
+	b.picture("young")
 	b.open("#/vms/training")
 	b.see("#graphs-note", "Nothing was measured in the last hour.")
 	b.see("#cost", "training sends nothing.")

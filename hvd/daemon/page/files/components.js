@@ -20,8 +20,8 @@ export const componentsOf = ({ components = [] }, kind, host) => components.filt
  * @param {Component} component
  * @param {boolean} [withHost]
  */
-export function nameOf({ kind, name, host }, withHost = true) {
-  const what = [kinds[kind] ?? capital(kind), name].filter(Boolean).join(' ');
+export function nameOf({ kind, host }, withHost = true) {
+  const what = kinds[kind] ?? capital(kind);
   if (!host || !withHost) {
     return what;
   }

@@ -1,6 +1,6 @@
 // The drawing of the pair: client network, hosts, cables, storage paths and volume.
 import { draw, el } from './dom.js';
-import { componentsOf, nameOf } from './components.js';
+import { componentsOf } from './components.js';
 import { badge, sign, worst } from './parts.js';
 import { capital, several } from './words.js';
 
@@ -10,7 +10,7 @@ import { capital, several } from './words.js';
  */
 export function showDiagram(root, status) {
   const { host, vms } = status;
-  const names = [host.name, host.peer];
+  const names = [host.name, host.peer].sort(); // the same picture on either host
   const wires = (/** @type {string} */ kind, /** @type {string | undefined} */ of) => el('div', { class: 'wires down' },
     ...(of ? componentsOf(status, kind, of) : []).map(wire));
   const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', '')];
@@ -20,9 +20,9 @@ export function showDiagram(root, status) {
     el('a', { class: 'node bar', href: '#/hosts', 'data-state': networks.length > 0 && networks.every((c) => c.state === 'failed') && 'failed' },
       el('b', {}, 'Client network')),
     wires('network', names[0]), el('div'), wires('network', names[1]),
-    hostNode(host.name, status),
+    hostNode(names[0] ?? host.name, status),
     el('div', { class: 'wires across' }, ...componentsOf(status, 'cable').map(wire)),
-    host.peer ? hostNode(host.peer, status)
+    names[1] ? hostNode(names[1], status)
       : el('a', { class: 'node absent', href: '#/hosts' }, el('b', {}, 'No second host'), el('small', {}, 'Pair one under Hosts')),
     wires('path', names[0]), el('div'), wires('path', names[1]),
     el('a', { class: 'node bar', href: '#/storage', 'data-key': 'the volume', 'data-kind': 'volume', 'data-state': worst(volume.map((c) => c.state)) },
@@ -31,12 +31,18 @@ export function showDiagram(root, status) {
   ]);
 }
 
-/** @param {Component} c */
-function wire(c) {
-  /** @type {Record<string, string>} */
-  const labels = { network: 'Uplink', cable: 'Cable', path: 'iSCSI' };
-  return el('div', { class: 'wire', 'data-kind': c.kind, 'data-host': c.host, 'data-state': c.state, title: `${nameOf(c)}: ${c.text}` },
-    el('span', {}, sign(c.state), el('span', {}, c.name || labels[c.kind])));
+/**
+ * @param {Component} c
+ * @param {number} _
+ * @param {Component[]} all between the same two nodes
+ */
+function wire(c, _, all) {
+  // A path is named by its port or its portal, whose address is too long for a label.
+  const portals = all.filter(({ name = '' }) => /[.:]/.test(name));
+  const path = portals.length > 1 && portals.includes(c) ? `iSCSI ${portals.indexOf(c) + 1}` : 'iSCSI';
+  const label = (!portals.includes(c) && c.name) || { network: 'Uplink', cable: 'Cable', path }[c.kind];
+  return el('div', { class: 'wire', 'data-kind': c.kind, 'data-host': c.host, 'data-state': c.state, title: c.text },
+    el('span', {}, sign(c.state), el('span', {}, label)));
 }
 
 /**

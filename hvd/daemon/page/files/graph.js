@@ -17,6 +17,7 @@ import { dateOf, time, timeOfDay } from './words.js';
 
 const height = 150; // px
 const day = 86_400; // s
+const shortest = 0.1; // of its span, that a graph shows
 const font = '11px system-ui, sans-serif';
 const powersOfTwo = Array.from({ length: 50 }, (_, n) => 2 ** n);
 
@@ -76,8 +77,7 @@ export class Graph {
       legend: { show: false },
       cursor: { y: false, drag: { x: false, y: false }, sync: { key: 'vm' } },
       scales: {
-        // A move may be newer than the last step's beginning.
-        x: { range: (_, min, max) => [min, Math.max(max, ...this.#moves().map((m) => m.at))] },
+        x: { range: (_, min, max) => this.#period(min, max) },
         y: { range: (_, __, max) => [0, Math.max(least, 1.1 * (max ?? 0))] },
       },
       axes: [
@@ -88,10 +88,24 @@ export class Graph {
         stroke: colour(`series-${i + 1}`),
         fill: i === 0 ? () => `${colour('series-1')()}22` : undefined,
         width: 1.5,
-        points: { show: false, size: 4, filter: isolated },
+        points: { show: false, size: 4, fill: colour(`series-${i + 1}`), filter: isolated },
       }))],
       hooks: { draw: [(plot) => this.#mark(plot)], setCursor: [(plot) => this.#legend(plot)] },
     };
+  }
+
+  /**
+   * period leaves out the time before the first measurement, or a new VM's graphs would look empty.
+   * A move may be newer than the last step's beginning.
+   * @param {number} min
+   * @param {number} max
+   * @returns {[number, number]}
+   */
+  #period(min, max) {
+    const series = Object.values(this.#history?.series ?? {});
+    const first = this.#history?.times?.find((_, i) => series.some((values) => values[i] !== null)) ?? min;
+    const moves = this.#moves().map((m) => m.at);
+    return [Math.max(min, Math.min(first, ...moves, max - shortest * (max - min))), Math.max(max, ...moves)];
   }
 
   #moves() {
