@@ -81,7 +81,12 @@ export class Graph {
         y: { range: (_, __, max) => [0, Math.max(least, 1.1 * (max ?? 0))] },
       },
       axes: [
-        { ...axis, size: 24, space: 64, values: (_, ticks, __, ___, step) => ticks.map((t) => (step < day ? timeOfDay : dateOf)(1000 * t)) },
+        {
+          ...axis,
+          size: 24,
+          space: (_, __, min, max) => (max - min < day / 24 ? 42 : 60),
+          values: (_, ticks, __, ___, step) => ticks.map((t) => (step < day ? timeOfDay : dateOf)(1000 * t)),
+        },
         { ...axis, size: 68, space: 28, incrs: binary ? powersOfTwo : undefined, values: (_, ticks) => ticks.map(format) },
       ],
       series: [{}, ...Object.keys(series).map((_, i) => ({
