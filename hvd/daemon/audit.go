@@ -33,9 +33,19 @@ type auditor struct {
 	log *audit.Log
 }
 
-// newAuditor opens the log in a directory of its own, which backups of any release leave out.
+// openAudit opens the log in a directory of its own, which backups of any release leave out.
+func openAudit(o Options) *audit.Log {
+	return audit.Open(filepath.Join(filepath.Dir(o.Events), "audit"), func(line string) { o.Log(api.OneLine(line)) })
+}
+
+func (l *lasting) closeAudit() {
+	if l.audit != nil {
+		l.audit.Close()
+	}
+}
+
 func newAuditor(d *instance) *auditor {
-	a := &auditor{d, audit.Open(filepath.Join(filepath.Dir(d.opt.Events), "audit"), d.report.Log)}
+	a := &auditor{d, d.audit}
 	link.Serve(d.link, readAudit, func(_ context.Context, r auditRange) (audit.Page, error) {
 		return a.log.Page(r.AuditQuery, r.From, auditPage), nil
 	})
@@ -44,9 +54,6 @@ func newAuditor(d *instance) *auditor {
 
 // configure connects a server to the audit log.
 func (a *auditor) configure(cfg *server.Config) { cfg.Audit, cfg.PairAudit = a.log, a.ofPair }
-
-// close is called when the servers have ended.
-func (a *auditor) close() { a.log.Close() }
 
 func (a *auditor) ofPair(ctx context.Context, q api.AuditQuery) (both api.AuditLog) {
 	byHost := map[string][]api.AuditEntry{}

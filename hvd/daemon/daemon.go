@@ -34,6 +34,7 @@
 //	/perm/duet/token          the same: the API's, if host.json names none
 //	/perm/duet/users.json     see login
 //	/perm/duet/events.log     see journal
+//	/perm/duet/audit/         see internal/audit
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
 //	/run/duet/<vm>/           the VM's sockets, see vmsock
 //	/run/duet/shutdown.*      a shutdown in progress, see power.go and vmsock.Hold
@@ -207,7 +208,9 @@ func Run(ctx context.Context, o Options) error {
 		o.Log(fmt.Sprintf("events are kept in memory only, until %s can be written: %s", o.Events, api.OneLine(err.Error())))
 	})
 	defer events.Close()
-	for kept := new(lasting); ctx.Err() == nil; {
+	kept := new(lasting)
+	defer kept.closeAudit()
+	for ctx.Err() == nil {
 		d, err := newInstance(o, events, kept)
 		if err != nil {
 			return err

@@ -17,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/disks"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
@@ -70,6 +71,7 @@ type instance struct {
 type lasting struct {
 	users    *login.Users
 	sessions *login.Door
+	audit    *audit.Log
 
 	storeMu sync.Mutex // guards store
 	store   *hostset.Store
@@ -93,6 +95,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 		kept.users = loadUsers(o.Key, d.report.Log)
 		kept.sessions = login.New(func() string { return readPassword(o.Password) })
 		kept.sessions.Users = kept.users
+		kept.audit = openAudit(o)
 	}
 	d.kvm = newKVM(o.Hardware, d.report)
 	d.fleet = fleet.New(fleet.Config{
@@ -200,7 +203,6 @@ func (d *instance) run(ctx context.Context) {
 	all.Wait()
 	d.Cancel(true)
 	d.fleet.Close()
-	d.auditor.close()
 }
 
 // serveUsers serves the API on the network, or only to this host if it has no token.

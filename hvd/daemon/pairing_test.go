@@ -41,7 +41,7 @@ func (h *host) startInstance(t *testing.T) *instance {
 		defer close(done)
 		d.run(ctx)
 	}()
-	t.Cleanup(func() { cancel(); <-done; events.Close() })
+	t.Cleanup(func() { cancel(); <-done; events.Close(); d.closeAudit() })
 	return d
 }
 

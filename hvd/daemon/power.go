@@ -216,6 +216,7 @@ func (p *power) finish(ctx context.Context) {
 	p.exchange(ctx, last)
 	p.d.meter.close()
 	p.d.report.Close()
+	p.d.closeAudit()
 	for err := p.off(); err != nil; err = p.off() {
 		line := "it can't power off, so switch it off by hand: " + api.OneLine(err.Error())
 		p.d.report.LogChange("power off", line)

@@ -2,22 +2,31 @@ package journal
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"golang.org/x/sys/unix"
+	"github.com/duet-ft/duet/hvd/sumline"
 )
 
 // failing makes a report that fails the test.
 func failing(t *testing.T) func(error) {
 	return func(err error) { t.Errorf("told: %v", err) }
+}
+
+// read gives each event of a file's content to take.
+func read(r io.Reader, take func(api.Event)) error {
+	return sumline.Read(r, maxRecord, func(text []byte, _ int64) bool {
+		if e, ok := decode(text); ok {
+			take(e)
+		}
+		return true
+	})
 }
 
 // content is what the records of some bytes say.
@@ -136,142 +145,6 @@ func TestFileIsBounded(t *testing.T) {
 	defer again.Close()
 	if got := again.List(); len(got) == 0 || len(got) > Capacity || whats(got) != whats(last) || !strings.HasPrefix(got[len(got)-1].What, fmt.Sprint(n-1)) {
 		t.Errorf("the file holds %d events, the journal %d", len(got), len(last))
-	}
-}
-
-// disk is a store that can be full, in which case it takes a part of what comes, or stuck.
-type disk struct {
-	mu    sync.Mutex
-	b     []byte
-	full  bool
-	stuck chan struct{} // nil: it isn't
-	calls chan error    // what each call answered
-}
-
-func (d *disk) replace(b []byte) error {
-	return d.do(func() error {
-		if d.full {
-			return unix.ENOSPC
-		}
-		d.b = bytes.Clone(b)
-		return nil
-	})
-}
-
-func (d *disk) add(b []byte) error {
-	return d.do(func() error {
-		if d.full {
-			d.b = append(d.b, b[:len(b)/2]...)
-			return unix.ENOSPC
-		}
-		d.b = append(d.b, b...)
-		return nil
-	})
-}
-
-func (d *disk) do(call func() error) error {
-	d.mu.Lock()
-	stuck := d.stuck
-	d.mu.Unlock()
-	if stuck != nil {
-		<-stuck
-	}
-	d.mu.Lock()
-	err := call()
-	d.mu.Unlock()
-	d.calls <- err
-	return err
-}
-
-func (d *disk) fill(full bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.full = full
-}
-
-func (d *disk) text(t *testing.T) string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return content(t, d.b)
-}
-
-// TestFullDisk fills the disk and makes room again: nothing waits, no event that is known is lost, and people are told once each
-// time.
-func TestFullDisk(t *testing.T) {
-	d := &disk{calls: make(chan error, 100)}
-	told := make(chan error, 100)
-	j := begin(d, nil, func(err error) { told <- err })
-	<-d.calls
-	add := func(n int, full bool) {
-		t.Helper()
-		j.Add(at(n, "", fmt.Sprint(n)))
-		if err := <-d.calls; errors.Is(err, unix.ENOSPC) != full {
-			t.Fatalf("event %d: %v", n, err)
-		}
-	}
-	add(1, false)
-	d.fill(true)
-	add(2, true)
-	add(3, true)
-	if got := d.text(t); got != "1" {
-		t.Errorf("the full disk has %q, want event 1 and half of a record", got)
-	}
-	if got := whats(j.List()); got != "1 2 3" {
-		t.Errorf("in memory: %q", got)
-	}
-	d.fill(false)
-	add(4, false)
-	add(5, false)
-	if got := d.text(t); got != "1 2 3 4 5" {
-		t.Errorf("the disk with room has %q", got)
-	}
-	j.Close()
-	if first, second := <-told, <-told; !errors.Is(first, unix.ENOSPC) || second != nil || len(told) != 0 {
-		t.Errorf("told %v, then %v, and %d more", first, second, len(told))
-	}
-}
-
-// TestStuckDisk: a disk that never answers holds nobody up.
-func TestStuckDisk(t *testing.T) {
-	d := &disk{calls: make(chan error, 100), stuck: make(chan struct{})}
-	j := begin(d, nil, failing(t))
-	for i := range 3 * Capacity {
-		j.Add(at(i, "", fmt.Sprint(i, strings.Repeat("w", 500))))
-	}
-	n := len(j.List())
-	j.mu.Lock()
-	waiting := len(j.pending)
-	j.mu.Unlock()
-	if n == 0 || n > Capacity || waiting > maxHeld {
-		t.Errorf("%d events in memory, %d bytes wait", n, waiting)
-	}
-	j.Close() // returns, after a moment
-	close(d.stuck)
-	<-j.writer.Done()
-	// It may have older ones than the memory, too: what was written before is dropped with the next replacement.
-	if got := d.text(t); !strings.HasSuffix(got, whats(j.List())) {
-		t.Errorf("a disk that answers again lacks events: %d bytes, in memory %d", len(got), len(whats(j.List())))
-	}
-}
-
-// TestMoved puts a copy in the file's place: what comes later is there.
-func TestMoved(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "events.log")
-	f := file(path)
-	if err := f.replace(encode(at(1, "", "one"))); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path, path+".old"); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, onDisk(t, path+".old"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := f.add(encode(at(2, "", "two"))); err != nil {
-		t.Fatal(err)
-	}
-	if got := content(t, onDisk(t, path)); got != "one two" {
-		t.Errorf("events %q", got)
 	}
 }
 

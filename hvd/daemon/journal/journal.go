@@ -2,43 +2,27 @@
 //
 // # Place
 //
-// hvd/daemon and its packages add events by a Reporter, and the API lists them. It imports hvd/api and its eventtext, hvd/sumline and hvd/writebehind.
+// hvd/daemon and its packages add events by a Reporter, and the API lists them. It imports hvd/api and its eventtext, hvd/sumline and hvd/daemon/internal/recordfile.
 //
 // # File
 //
-// Records of hvd/sumline, each an api.Event as JSON of at most 32 KiB, in the order in which the events became known. What is
-// damaged is skipped. The file is replaced as a whole (a new file that is synced and then renamed) when the journal opens,
-// before it would grow beyond 1 MiB, and after any error, so that a record never follows a torn one.
-//
-// # When it is on the disk
-//
-// A goroutine of the journal's own writes and syncs what Add takes, one batch after the other: Add never waits for a
-// disk, and what was added is on it as soon as the one before it is. A disk that is full, read-only or stuck costs the
-// file only: the events stay in memory, up to Capacity, and the file is written anew with the next event, and each
-// RetryEvery, until that succeeds.
-//
-//	       wake              stale or large               ok
-//	idle --------> writing ------------------> replacing -----> idle
-//	                 |  error                      |  error
-//	                 +------> stale, told once <---+    waits for the next event, or RetryEvery
+// A recordfile of at most 1 MiB. Each record is an api.Event as JSON, in the order in which the
+// events became known. While the disk is full, read-only or stuck they stay in memory.
 package journal
 
 import (
-	"bytes"
 	"hash/maphash"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/writebehind"
+	"github.com/duet-ft/duet/hvd/daemon/internal/recordfile"
 )
 
 const (
 	// Capacity is how many events are kept; the oldest go first.
 	Capacity = 1000
-	// RetryEvery is how often a file that couldn't be written is tried again without a new event.
-	RetryEvery = writebehind.RetryEvery
 
 	// maxFile is the size that the file never exceeds; maxHeld is that of the records that are kept.
 	maxFile = 1 << 20
@@ -57,16 +41,13 @@ const (
 // Journal holds events in the order of their times; those from after the clock was set back come behind all others.
 // Its methods may be called concurrently, and never wait for a disk.
 type Journal struct {
-	writer *writebehind.Writer // nil: there is no file
+	file *recordfile.File // nil: there is none
 
-	mu      sync.Mutex
-	held    []record
-	size    int // of all records that are held, in bytes
-	known   map[identity]bool
-	gone    [2]map[uint64]bool // hashes of the identities of dropped events: the newer ones, and the older ones
-	pending []byte             // records that aren't in the file
-	stale   bool               // the file must be replaced
-	next    time.Time          // when to write
+	mu    sync.Mutex
+	held  []record
+	size  int // of all records that are held, in bytes
+	known map[identity]bool
+	gone  [2]map[uint64]bool // hashes of the identities of dropped events: the newer ones, and the older ones
 }
 
 // record is an event with what the file has of it.
@@ -89,21 +70,18 @@ func Memory() *Journal { return &Journal{known: map[identity]bool{}} }
 // Open makes a journal that continues the file at path, which is made if it is missing. report is told why the file
 // can't be read or written, once until it can again, which it is told by nil; it must not call the journal.
 func Open(path string, report func(error)) *Journal {
-	list, err := load(path)
-	if err != nil {
-		report(err) // and what can't be read is written anew
-	}
-	return begin(file(path), list, report)
-}
-
-// begin makes a journal with some events and a place to keep them.
-func begin(s store, list []api.Event, report func(error)) *Journal {
 	j := Memory()
-	for _, e := range list {
-		j.insert(e)
-	}
-	j.stale = true
-	j.writer = writebehind.Start(writebehind.Work{Due: j.due, Write: j.keep(s), Report: report})
+	j.file = recordfile.Open(recordfile.Config{
+		Path: path, Limit: maxFile, Lock: &j.mu, Report: report, Snapshot: j.snapshot,
+		Load: func(text []byte) {
+			if e, ok := decode(text); ok {
+				j.insert(e)
+			}
+		},
+	})
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.file.Append(nil) // so that a disk that fails is reported now
 	return j
 }
 
@@ -199,19 +177,14 @@ func (j *Journal) remember(id identity) {
 func (j *Journal) Add(list ...api.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	var fresh []byte
 	for _, e := range list {
-		if e, ok := clean(e); ok && j.writer != nil && !j.stale {
-			j.pending = append(j.pending, j.insert(e)...)
-		} else if ok {
-			j.insert(e)
+		if e, ok := clean(e); ok {
+			fresh = append(fresh, j.insert(e)...)
 		}
 	}
-	if len(j.pending) > maxHeld { // the disk is slow: what is held is all that counts
-		j.pending, j.stale = nil, true
-	}
-	if j.writer != nil && (len(j.pending) > 0 || j.stale) {
-		j.next = time.Time{}
-		j.writer.Wake()
+	if j.file != nil && len(fresh) > 0 {
+		j.file.Append(fresh)
 	}
 }
 
@@ -228,66 +201,14 @@ func (j *Journal) List() []api.Event {
 
 // Close has what was added written, and ends the writer. A disk that is stuck is left behind after a moment.
 func (j *Journal) Close() {
-	if j.writer != nil {
-		j.writer.Close()
+	if j.file != nil {
+		j.file.Close()
 	}
 }
 
-// due says how long what isn't in the file may wait.
-func (j *Journal) due() time.Duration {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if len(j.pending) == 0 && !j.stale {
-		return writebehind.Never
+func (j *Journal) snapshot() (b []byte) {
+	for _, r := range j.held {
+		b = append(b, r.line...)
 	}
-	return time.Until(j.next)
-}
-
-// take returns what isn't in the file yet, and whether that replaces the file; size is the file's.
-func (j *Journal) take(size int) (b []byte, replace bool) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	b, j.pending = j.pending, nil
-	if j.stale || size+len(b) > maxFile {
-		var all bytes.Buffer
-		for _, r := range j.held {
-			all.Write(r.line)
-		}
-		j.stale = false
-		return all.Bytes(), true
-	}
-	return b, false
-}
-
-// keep makes the function that writes to s what isn't there yet.
-func (j *Journal) keep(s store) func() (wrote bool, err error) {
-	size := 0 // of the file, in bytes
-	return func() (bool, error) {
-		b, replace := j.take(size)
-		var err error
-		switch {
-		case replace:
-			err = s.replace(b)
-			size = len(b)
-		case len(b) > 0:
-			err = s.add(b)
-			size += len(b)
-		default:
-			return false, nil
-		}
-		if err != nil {
-			j.failed()
-		}
-		return true, err
-	}
-}
-
-// failed has the file written anew: at once if there was an event meanwhile, else with the next event, or after RetryEvery.
-func (j *Journal) failed() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if len(j.pending) == 0 && !j.stale {
-		j.next = time.Now().Add(RetryEvery)
-	}
-	j.stale, j.pending = true, nil
+	return b
 }

@@ -2,14 +2,14 @@ package journal
 
 import (
 	"encoding/json"
-	"io"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/recordfile"
 	"github.com/duet-ft/duet/hvd/sumline"
 )
 
 // maxRecord is the length of the longest record, in bytes, with its line feed.
-const maxRecord = 32 << 10
+const maxRecord = recordfile.MaxRecord
 
 // encode makes the record of a clean event; nil of one that no record can hold.
 func encode(e api.Event) []byte {
@@ -24,16 +24,10 @@ func encode(e api.Event) []byte {
 	return sumline.Append(nil, text)
 }
 
-// read gives each event of a file's content to take. What is none is skipped.
-func read(r io.Reader, take func(api.Event)) error {
-	return sumline.Read(r, maxRecord, func(text []byte, _ int64) bool {
-		var e api.Event
-		if json.Unmarshal(text, &e) != nil {
-			return true
-		}
-		if e, ok := clean(e); ok {
-			take(e)
-		}
-		return true
-	})
+// decode returns the event of a record's text, if it has one.
+func decode(text []byte) (e api.Event, ok bool) {
+	if json.Unmarshal(text, &e) != nil {
+		return e, false
+	}
+	return clean(e)
 }
