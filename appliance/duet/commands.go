@@ -29,7 +29,7 @@ var nouns = []struct{ name, short string }{
 }
 
 func commands() []command {
-	return slices.Concat(topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), settingsCommands(),
+	return slices.Concat(loginCommands(), topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), settingsCommands(),
 		alertCommands(), metricsCommands())
 }
 
@@ -51,7 +51,7 @@ func followFlags(f *pflag.FlagSet) {
 	f.Bool("follow", false, "keep printing until Ctrl-C")
 }
 
-func topCommands() []command {
+func loginCommands() []command {
 	return []command{
 		{
 			name: "login", args: "ADDRESS", short: "Log in to a pair, by the address of one of its hosts",
@@ -73,6 +73,11 @@ func topCommands() []command {
 			long: "--login or DUET_LOGIN chooses one for a single command.", example: "duet pair use clinic",
 			scope: local, run: useLogin,
 		},
+	}
+}
+
+func topCommands() []command {
+	return []command{
 		{
 			name: "pair shutdown", short: "Shut all guests down in reverse start order, then power both hosts off",
 			long: "The VMs that ran start again with the hosts.", example: "duet pair shutdown",

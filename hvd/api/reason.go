@@ -67,7 +67,7 @@ const (
 	ReasonCopyDiffers       Reason = "copy-differs"       // the copy on the other host differs, and is repaired
 
 	ReasonAsked     Reason = "asked"      // a request, as older releases wrote it; now the audit log has them
-	ReasonUserAdded Reason = "user-added" // a new user, likewise
+	ReasonUserAdded Reason = "user-added" // the pair has a new user
 
 	ReasonToldToSwitchover Reason = "told-to-switchover" // a user at the other host has the VM move there
 	ReasonToldToShutdown   Reason = "told-to-shutdown"   // a user at the other host shuts the VM down

@@ -53,7 +53,12 @@ func newAuditor(d *instance) *auditor {
 }
 
 // configure connects a server to the audit log.
-func (a *auditor) configure(cfg *server.Config) { cfg.Audit, cfg.PairAudit = a.log, a.ofPair }
+func (a *auditor) configure(cfg *server.Config) {
+	cfg.Audit, cfg.PairAudit = a.log, a.ofPair
+	cfg.UserAdded = func(name, role string) { // a change of the pair, so it is an event too
+		a.d.report.Emit(api.EventUser, api.ReasonUserAdded, "", "user", name, "role", role)
+	}
+}
 
 func (a *auditor) ofPair(ctx context.Context, q api.AuditQuery) (both api.AuditLog) {
 	byHost := map[string][]api.AuditEntry{}

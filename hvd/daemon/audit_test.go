@@ -3,6 +3,7 @@ package daemon
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -42,10 +43,9 @@ func TestAuditOfPair(t *testing.T) {
 		})
 	}
 	events, err := onA.Events(ctx)
-	for _, e := range events {
-		if e.Kind == api.EventUser || err != nil {
-			t.Errorf("a request has made an event: %+v, %v", e, err)
-		}
+	events = slices.DeleteFunc(events, func(e api.Event) bool { return e.Kind != api.EventUser })
+	if err != nil || len(events) != 1 || events[0].What != "user anna was added, as operator" {
+		t.Errorf("only the new user should be an event, and no request: %+v, %v", events, err)
 	}
 	endB()
 	if log, text := read(api.AuditQuery{}); len(log.Entries) != 1 || !strings.HasPrefix(log.Missing, "the entries of host b are missing: ") {

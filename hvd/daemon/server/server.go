@@ -116,6 +116,8 @@ type Config struct {
 	Password func() string
 	// Users have tokens and roles of their own; nil: there are none.
 	Users *login.Users
+	// UserAdded is told of each new user; it may be nil.
+	UserAdded func(name, role string)
 	// Audit records requests; nil: nothing does. PairAudit reads both hosts' logs; nil: only Audit.
 	Audit     *audit.Log
 	PairAudit func(context.Context, api.AuditQuery) api.AuditLog

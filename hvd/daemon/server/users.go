@@ -32,6 +32,9 @@ func addUser(ctx context.Context, cfg Config, r *http.Request) (user api.User, e
 	})
 	if err == nil {
 		auditEntry(ctx).Action = fmt.Sprintf("add user %s as %s", user.Name, user.Role)
+		if cfg.UserAdded != nil {
+			cfg.UserAdded(user.Name, user.Role)
+		}
 	}
 	user.Pending = pending
 	return user, err
