@@ -153,7 +153,10 @@ func (s *schemas) of(t reflect.Type, patch bool) *openapi3.SchemaRef {
 		schema = openapi3.NewIntegerSchema().WithFormat("uint64").WithMin(0)
 	case reflect.Slice, reflect.Array:
 		schema = openapi3.NewArraySchema()
-		schema.Items = s.of(t.Elem(), false) // a patch replaces an array as a whole
+		schema.Items = s.of(t.Elem(), false)                                 // a patch replaces an array as a whole
+		if schema.Items.Value != nil && t.Elem().Kind() == reflect.Pointer { // a gap in a series
+			schema.Items.Value.Nullable = true
+		}
 	case reflect.Map:
 		schema = openapi3.NewObjectSchema()
 		schema.AdditionalProperties.Schema = s.of(t.Elem(), patch)

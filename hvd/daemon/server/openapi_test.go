@@ -96,6 +96,14 @@ func TestOpenAPIStreams(t *testing.T) {
 	c.Want(http.StatusSwitchingProtocols, "GET /v1/vms/db/vsock/7", "", "Connection", "Upgrade", "Upgrade", "vsock")
 }
 
+func TestOpenAPIAllowsGaps(t *testing.T) {
+	const body = `{"span": "day", "step_seconds": 300, "times": [0, 300], "series": {"lag_ms": [null, 1]}, "moves": []}`
+	answer := &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}}
+	if err := apitest.Load(t, documentPath).Check(httptest.NewRequest("GET", "/v1/vms/db/history", nil), nil, answer, []byte(body)); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestOpenAPIRefuses shows that the document tells wrong answers from right ones.
 func TestOpenAPIRefuses(t *testing.T) {
 	d := apitest.Load(t, documentPath)

@@ -176,7 +176,7 @@ func TestBadRequests(t *testing.T) {
 		line               string
 	}{
 		{"GET", "/v1/", "", 404, "there is no GET /v1/"},
-		{"GET", "/nothing.js", "", 404, "there is no /nothing.js here: the host's page is /, and its API is below /v1"},
+		{"GET", "/nothing.js", "", 404, "there is no /nothing.js here: the web UI is at /, and the API below /v1"},
 		{"POST", "/", "", 405, "/ can only be read"},
 		{"PUT", "/v1/host", "", 404, "there is no PUT /v1/host"},
 		{"POST", "/v1/vms/db/explode", "", 404, `a VM can be told to start, stop, shutdown, force-start, switchover, test-failover, and not to "explode"`},
