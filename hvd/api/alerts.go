@@ -29,7 +29,8 @@ type Alert struct {
 
 // The reasons of alerts about VMs. An alert about a component has the component's reason.
 const (
-	AlertFailover      Reason = "failover" // it lasts until the VM is protected again
+	AlertFailover      Reason = "failover"     // it lasts until the VM is protected again
+	AlertVMRestarted   Reason = "vm-restarted" // from its disks, after a failure; likewise
 	AlertVMDown        Reason = "vm-down"
 	AlertVMUnprotected Reason = "vm-unprotected"
 )

@@ -54,7 +54,7 @@ func newAlerter(d *instance) *alerter {
 func (a *alerter) run(ctx context.Context) { a.Run(ctx) }
 
 // observe doesn't take the status's time, which has no monotonic reading.
-func (a *alerter) observe(s api.Status) { a.Observe(time.Now(), s) }
+func (a *alerter) observe(s api.Status) { a.Observe(time.Now(), s, a.d.report.Events()...) }
 
 // List implements server.Alerts.
 func (a *alerter) List(ctx context.Context) (api.Alerts, error) {

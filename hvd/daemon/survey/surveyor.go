@@ -39,23 +39,33 @@ func (a *admitted) ask(name string, door func() (bool, error)) (bool, error) {
 // triedFor is for how long no login tries the two portals again: pages ask each minute, and a login by a dead portal may take ten seconds.
 const triedFor = 2 * time.Minute
 
+// recheckAfter replaces triedFor when a portal fails for the first time, so that a blip isn't
+// reported for long enough to raise an alert.
+const recheckAfter = 10 * time.Second
+
 // tried remembers how logins by the two portals went.
 type tried struct {
-	mu   sync.Mutex
-	at   time.Time
-	list []iscsi.Trial
+	mu    sync.Mutex
+	until time.Time // list holds
+	list  []iscsi.Trial
 }
 
 // ask returns how the logins went. It calls try to find out, unless that was done lately.
 func (t *tried) ask(ctx context.Context, try func(ctx context.Context) []iscsi.Trial) []iscsi.Trial {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.at.IsZero() && time.Since(t.at) < triedFor {
+	if time.Now().Before(t.until) {
 		return t.list
 	}
 	list := try(ctx)
 	if ctx.Err() == nil { // else the caller has left, which tells nothing of the portals
-		t.list, t.at = list, time.Now()
+		holds := triedFor
+		for i, trial := range list {
+			if trial.Err != nil && (i >= len(t.list) || t.list[i].Err == nil) {
+				holds = recheckAfter
+			}
+		}
+		t.list, t.until = list, time.Now().Add(holds)
 	}
 	return list
 }

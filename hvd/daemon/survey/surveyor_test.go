@@ -54,3 +54,20 @@ func TestTried(t *testing.T) {
 		ask(t.Context(), 3)
 	})
 }
+
+func TestFirstFailureIsCheckedSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p tried
+		asked := 0
+		for i, want := range []int{1, 2, 2} {
+			p.ask(t.Context(), func(context.Context) []iscsi.Trial {
+				asked++
+				return []iscsi.Trial{{}, {Err: iscsi.ErrOffline}}
+			})
+			if asked != want {
+				t.Errorf("after %d pauses: asked %d times, want %d", i, asked, want)
+			}
+			time.Sleep(recheckAfter)
+		}
+	})
+}

@@ -129,9 +129,13 @@ func TestAlerts(t *testing.T) {
 		t.Helper()
 		check(t, pair.Wait(ctx, 200*time.Millisecond, what, func(context.Context) (bool, string) { return done(), "" }))
 	}
-	// settled reports whether a host has these active alerts, and has nothing left to send.
+	// settled reports whether a host has these active alerts, and has nothing left to send. Those
+	// about this computer's clock and file system don't count.
 	settled := func(host string, active int) bool {
 		list, err := pair.API(host).Alerts(ctx)
+		list.Active = slices.DeleteFunc(list.Active, func(a api.Alert) bool {
+			return a.Reason == api.ReasonHostInMemory || a.Reason == api.ReasonClockUnsynced
+		})
 		return err == nil && len(list.Active) == active && !slices.ContainsFunc(list.Channels, func(c api.AlertChannel) bool { return c.Queued > 0 })
 	}
 	seen := map[string]int{}

@@ -94,7 +94,7 @@ type Core struct {
 	status    api.Status    // the last one
 	now       time.Time     // when it came
 	clock     time.Duration // the time that statuses stand for; all timers use it
-	failovers map[string]time.Time
+	incidents map[string]incident
 	// imminent says that an alert is about to be raised or resolved, and recovering that VMs are
 	// on their way back.
 	imminent, recovering bool
@@ -105,7 +105,7 @@ type Core struct {
 
 // New starts from a stored ledger. life is a number other than 0 that differs at each start.
 func New(life uint64, ledger []Entry) *Core {
-	c := &Core{ledger: map[string]Entry{}, watches: map[string]*watch{}, failovers: map[string]time.Time{}, partner: newPartner(life)}
+	c := &Core{ledger: map[string]Entry{}, watches: map[string]*watch{}, partner: newPartner(life)}
 	c.merge(ledger)
 	return c
 }
@@ -124,14 +124,15 @@ func (c *Core) put(e Entry) {
 }
 
 // Observe takes the status at now. after is how long a VM may be down or unprotected.
-func (c *Core) Observe(now time.Time, s api.Status, after time.Duration) {
+// events are this host's, oldest first.
+func (c *Core) Observe(now time.Time, s api.Status, after time.Duration, events ...api.Event) {
 	var step time.Duration
 	if !c.now.IsZero() {
 		step = min(max(now.Sub(c.now), 0), maxStep)
 	}
 	c.status, c.now, c.clock, c.imminent = s, now, c.clock+step, false
 	found := judge(s, after)
-	c.findFailovers(found)
+	c.findIncidents(found, events)
 	c.recovering = found.recovering
 	for key, p := range found.problems {
 		c.see(key, p, step)
@@ -152,22 +153,6 @@ func (c *Core) Observe(now time.Time, s api.Status, after time.Duration) {
 	c.prune()
 }
 
-// findFailovers adds the failovers that are new. Only the host that took over knows of one.
-func (c *Core) findFailovers(found *findings) {
-	seen := map[string]time.Time{}
-	for _, v := range c.status.VMs {
-		if f := v.Failover; f != nil && !f.At.Equal(c.failovers[v.Name]) {
-			found.add(failover(c.status.Host.Name, v), 0)
-			seen[v.Name] = f.At
-		} else if at, ok := c.failovers[v.Name]; ok {
-			seen[v.Name] = at
-		}
-	}
-	if len(c.status.VMs) > 0 { // an empty list may only be unknown
-		c.failovers = seen
-	}
-}
-
 // see notes a problem, and raises its alert when that is due.
 func (c *Core) see(key string, p problem, step time.Duration) {
 	w := c.watches[key]
@@ -177,7 +162,9 @@ func (c *Core) see(key string, p problem, step time.Duration) {
 	}
 	w.last = p.Alert
 	e := c.ledger[key]
-	if e.active() {
+	again := e.active() && slices.Contains(incidentReasons, p.Reason) &&
+		c.now.Sub(e.Since).Abs() >= min(e.settle(), incidentsEvery)
+	if e.active() && !again {
 		w.due, w.since = 0, time.Time{}
 		return
 	}
@@ -193,7 +180,10 @@ func (c *Core) see(key string, p problem, step time.Duration) {
 	}
 	next := Entry{Alert: p.Alert, Phase: e.Phase + 1, By: c.status.Host.Name, Sent: e.Sent}
 	next.Since = cmp.Or(p.Since, w.since)
-	if e.Until != nil && c.now.Sub(*e.Until) < flapWithin {
+	if again {
+		next.Phase++
+	}
+	if again || e.Until != nil && c.now.Sub(*e.Until) < flapWithin {
 		next.Flaps = min(e.Flaps+1, uint8(len(settle)-1))
 	}
 	c.put(next)
@@ -270,7 +260,7 @@ func (c *Core) current(e Entry) api.Alert {
 	if w == nil || !e.active() {
 		return a
 	}
-	if a.Reason != api.AlertFailover {
+	if !slices.Contains(incidentReasons, a.Reason) {
 		a.Text, a.Fix = w.last.Text, w.last.Fix
 	}
 	if w.gone > 0 && w.gone < e.settle() {

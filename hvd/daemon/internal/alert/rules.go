@@ -2,7 +2,6 @@ package alert
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -34,8 +33,8 @@ type findings struct {
 	problems map[string]problem
 	// held are the keys of VMs' alerts that last while the VM has another problem.
 	held map[string]bool
-	// states are those of the components that aren't fine, by their keys without a reason.
-	states     map[string]string
+	// troubled are the components that aren't fine, by their keys without a reason.
+	troubled   map[string]api.Component
 	silent     string // the partner, if it doesn't answer
 	noVMs      bool   // the VMs aren't known
 	recovering bool
@@ -46,20 +45,25 @@ func (f *findings) add(a api.Alert, patience time.Duration) {
 	f.problems[a.Key] = problem{a, patience}
 }
 
-// unknown reports whether a problem that the status doesn't show may still be there. A battery that
-// is low is still in use, while a host that is unfit does answer.
+// unknown reports whether a problem that the status doesn't show may still be there. A component
+// shows only its worst problem: a battery that is low is still in use.
 func (f *findings) unknown(a api.Alert) bool {
 	if a.VM != "" {
 		return f.held[a.Key] || f.noVMs
 	}
-	state := f.states[strings.TrimSuffix(a.Key, "/"+string(a.Reason))]
-	return state == api.StateUnknown || state == api.StateFailed || state == a.Severity || a.Host != "" && a.Host == f.silent
+	if a.Host != "" && a.Host == f.silent {
+		return true
+	}
+	c, troubled := f.troubled[strings.TrimSuffix(a.Key, "/"+string(a.Reason))]
+	return c.State == api.StateUnknown || c.Reason == api.ReasonUPSUnreadable ||
+		c.State == api.StateFailed && a.Severity != api.StateFailed ||
+		troubled && a.Reason == api.ReasonUPSLogin
 }
 
 func sentence(s string) string { return strings.TrimSuffix(cut(api.OneLine(s), maxText), ".") }
 
 func judge(s api.Status, after time.Duration) *findings {
-	f := &findings{problems: map[string]problem{}, held: map[string]bool{}, states: map[string]string{}}
+	f := &findings{problems: map[string]problem{}, held: map[string]bool{}, troubled: map[string]api.Component{}}
 	f.noVMs = len(s.VMs) == 0 && s.Host.Volume != "ok"
 	if s.Host.Session != "ok" {
 		f.silent = s.Host.Peer
@@ -73,10 +77,10 @@ func judge(s api.Status, after time.Duration) *findings {
 		case c.State == api.StateOK, c.Reason == api.ReasonSettingsUnconfirmed, c.Reason == api.ReasonSettingsPending:
 			continue
 		case c.State == api.StateUnknown, c.Kind == api.ComponentCable && f.silent != "", c.Reason == api.ReasonNetworkUnsteady:
-			f.states[key] = api.StateUnknown
+			f.troubled[key] = api.Component{State: api.StateUnknown}
 			continue
 		}
-		f.states[key] = c.State
+		f.troubled[key] = c
 		a := api.Alert{Key: key + "/" + string(c.Reason), Reason: c.Reason, Severity: c.State, Host: c.Host, Text: c.Text, Fix: c.Fix}
 		if c.Kind == api.ComponentHost && (c.Host == f.silent || slices.Contains(away, c.Host)) {
 			covered, a.Text = true, a.Text+atRisk(s.VMs)
@@ -84,7 +88,7 @@ func judge(s api.Status, after time.Duration) *findings {
 		f.add(a, patience(c, s, away, after))
 	}
 	for _, v := range s.VMs {
-		f.judgeVM(v, after, covered)
+		f.judgeVM(v, after, covered, len(away) > 0)
 	}
 	return f
 }
@@ -118,7 +122,7 @@ func patience(c api.Component, s api.Status, away []string, after time.Duration)
 func atRisk(vms []api.VMStatus) string {
 	var names []string
 	for _, v := range vms {
-		if v.Is == api.IsAlone {
+		if v.Is == api.IsAlone || deafAndAlone(v) {
 			names = append(names, v.Name)
 		}
 	}
@@ -128,7 +132,13 @@ func atRisk(vms []api.VMStatus) string {
 	return ". Unprotected meanwhile: " + list(names, 5)
 }
 
-func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered bool) {
+// deafAndAlone reports whether a guest that ignores its power button has lost its secondary.
+func deafAndAlone(v api.VMStatus) bool { return v.Is == api.IsDeaf && v.CopyOn == "" && !v.Unprotected }
+
+func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered, maintenance bool) {
+	if deafAndAlone(v) {
+		v.Is, v.Line, v.Fix = api.IsAlone, "runs without protection, and "+v.Line, ""
+	}
 	switch v.Is {
 	case api.IsOff, api.IsStopping, api.IsDeaf, api.IsPreparing, api.IsUnfinished, api.IsChosen, api.IsProtected:
 		if v.State != api.StateFailed { // which it is when it is cut off from the network
@@ -136,7 +146,9 @@ func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered bool) {
 		}
 	}
 	a := api.Alert{Severity: api.StateFailed, Reason: api.AlertVMDown, VM: v.Name, Host: v.RunsOn, Text: "VM " + v.Name + " " + v.Line, Fix: v.Fix}
-	f.held[vmKey(api.AlertFailover, v.Name)], f.held[vmKey(api.AlertVMUnprotected, v.Name)] = true, true
+	for _, reason := range []api.Reason{api.AlertFailover, api.AlertVMRestarted, api.AlertVMUnprotected} {
+		f.held[vmKey(reason, v.Name)] = true
+	}
 	f.recovering = f.recovering || v.Is == api.IsCopying || v.Is == api.IsStarting || v.Is == api.IsWaiting
 	if v.State != api.StateFailed && (v.Is == api.IsAlone || v.Is == api.IsCopying) {
 		if covered {
@@ -144,7 +156,8 @@ func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered bool) {
 		}
 		a.Severity, a.Reason = api.StateWarning, api.AlertVMUnprotected
 	}
-	if v.Is == api.IsWaiting || v.Is == api.IsCopying && v.State != api.StateFailed && (v.CopyQueued || v.CopyPercent > 0) {
+	waitsAsPlanned := v.Is == api.IsWaiting && (v.Waits != nil || maintenance) // else no host can run it
+	if waitsAsPlanned || v.Is == api.IsCopying && v.State != api.StateFailed && (v.CopyQueued || v.CopyPercent > 0) {
 		after = max(after, planned)
 	}
 	a.Key, a.Fix = vmKey(a.Reason, v.Name), cmp.Or(a.Fix, "See what happened to it: duet events "+v.Name)
@@ -152,12 +165,3 @@ func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered bool) {
 }
 
 func vmKey(r api.Reason, vm string) string { return string(r) + "/" + vm }
-
-// failover is the alert of a VM that host has taken over. A switchover leaves no api.Failover.
-func failover(host string, v api.VMStatus) api.Alert {
-	return api.Alert{
-		Key: vmKey(api.AlertFailover, v.Name), Reason: api.AlertFailover, Severity: api.StateWarning, Host: host, VM: v.Name, Since: v.Failover.At.UTC(),
-		Text: strings.TrimSuffix(fmt.Sprintf("VM %s failed over to host %s: %s", v.Name, host, v.Failover.Cause), ": "),
-		Fix:  "Look for the cause with duet events. Protection returns by itself once both hosts work",
-	}
-}

@@ -72,33 +72,37 @@ func TestWhenWhatIsReported(t *testing.T) {
 		after time.Duration
 		key   string
 	}{
-		"failover":          {func(s *api.Status) { s.VMs[0].Failover = &api.Failover{At: time.Unix(2e9, 0)} }, 0, "failover/vm0"},
-		"switchover":        {func(s *api.Status) { s.VMs[0].RunsOn = "b" }, never, ""},
-		"VM down":           {vm(api.IsDown, failed), after, "vm-down/vm0"},
-		"VM hung":           {vm(api.IsHung, failed), after, "vm-down/vm0"},
-		"VM cut off":        {vm(api.IsProtected, failed), after, "vm-down/vm0"},
-		"VM waits":          {vm(api.IsWaiting, warning), planned, "vm-down/vm0"},
-		"VM unprotected":    {alone, after, "vm-unprotected/vm0"},
-		"transfer is stuck": {vm(api.IsCopying, warning), after, "vm-unprotected/vm0"},
-		"transfer runs":     {all(vm(api.IsCopying, warning), func(s *api.Status) { s.VMs[0].CopyPercent = 5 }), planned, "vm-unprotected/vm0"},
-		"user stopped it":   {vm(api.IsOff, api.StateOK), never, ""},
-		"user unprotected":  {vm(api.IsChosen, warning), never, ""},
-		"host dead":         {dead, briefly, "host/b"},
-		"host boots later":  {all(dead, func(s *api.Status) { s.Partner = nil }), after, "host/b"},
-		"host drained":      {all(drained, alone, component("host", "b", warning, pair.ReasonHostDrained)), planned, "host/b"},
-		"update's restart":  {all(drained, dead), planned, "host/b"},
-		"host shut down":    {all(dead, func(s *api.Status) { s.Partner.PoweredOff = "a user asked" }), planned, "host/b"},
-		"recabling":         {all(drained, component("path", "b", failed, api.ReasonPathDown)), planned, "path/b"},
-		"other host's path": {all(drained, component("path", "a", failed, api.ReasonPathDown)), briefly, "path/a"},
-		"update failed":     {all(drained, component("update", "b", warning, api.ReasonUpdateFailed)), briefly, "update/b"},
-		"cable":             {component("cable", "", failed, api.ReasonCableDown), briefly, "cable"},
-		"clock":             {component("clock", "b", warning, api.ReasonClockUnsynced), syncing, "clock/b"},
-		"UPS":               {component("ups", "a", warning, api.ReasonOnBattery), briefly, "ups/a"},
-		"space":             {component("space", "", warning, api.ReasonVolumeFull), briefly, "space"},
-		"certificate":       {component("certificate", "a", warning, api.ReasonCertificateExpiring), briefly, "certificate/a"},
-		"network is back":   {component("network", "a", warning, api.ReasonNetworkUnsteady), never, ""},
-		"staged settings":   {component("settings", "a", warning, api.ReasonSettingsPending), never, ""},
-		"older partner":     {component("clock", "b", api.StateUnknown, ""), never, ""},
+		"failover":           {func(s *api.Status) { s.VMs[0].Failover = &api.Failover{At: time.Unix(2e9, 0)} }, 0, "failover/vm0"},
+		"switchover":         {func(s *api.Status) { s.VMs[0].RunsOn = "b" }, never, ""},
+		"VM down":            {vm(api.IsDown, failed), after, "vm-down/vm0"},
+		"VM hung":            {vm(api.IsHung, failed), after, "vm-down/vm0"},
+		"VM cut off":         {vm(api.IsProtected, failed), after, "vm-down/vm0"},
+		"VM waits":           {all(vm(api.IsWaiting, warning), func(s *api.Status) { s.VMs[0].Waits = &api.Wait{} }), planned, "vm-down/vm0"},
+		"VM is parked":       {vm(api.IsWaiting, warning), after, "vm-down/vm0"},
+		"parked, as planned": {all(drained, vm(api.IsWaiting, warning)), planned, "vm-down/vm0"},
+		"ignores its button": {all(vm(api.IsDeaf, warning), func(s *api.Status) { s.VMs[0].CopyOn = "b" }), never, ""},
+		"and is unprotected": {vm(api.IsDeaf, warning), after, "vm-unprotected/vm0"},
+		"VM unprotected":     {alone, after, "vm-unprotected/vm0"},
+		"transfer is stuck":  {vm(api.IsCopying, warning), after, "vm-unprotected/vm0"},
+		"transfer runs":      {all(vm(api.IsCopying, warning), func(s *api.Status) { s.VMs[0].CopyPercent = 5 }), planned, "vm-unprotected/vm0"},
+		"user stopped it":    {vm(api.IsOff, api.StateOK), never, ""},
+		"user unprotected":   {vm(api.IsChosen, warning), never, ""},
+		"host dead":          {dead, briefly, "host/b"},
+		"host boots later":   {all(dead, func(s *api.Status) { s.Partner = nil }), after, "host/b"},
+		"host drained":       {all(drained, alone, component("host", "b", warning, pair.ReasonHostDrained)), planned, "host/b"},
+		"update's restart":   {all(drained, dead), planned, "host/b"},
+		"host shut down":     {all(dead, func(s *api.Status) { s.Partner.PoweredOff = "a user asked" }), planned, "host/b"},
+		"recabling":          {all(drained, component("path", "b", failed, api.ReasonPathDown)), planned, "path/b"},
+		"other host's path":  {all(drained, component("path", "a", failed, api.ReasonPathDown)), briefly, "path/a"},
+		"update failed":      {all(drained, component("update", "b", warning, api.ReasonUpdateFailed)), briefly, "update/b"},
+		"cable":              {component("cable", "", failed, api.ReasonCableDown), briefly, "cable"},
+		"clock":              {component("clock", "b", warning, api.ReasonClockUnsynced), syncing, "clock/b"},
+		"UPS":                {component("ups", "a", warning, api.ReasonOnBattery), briefly, "ups/a"},
+		"space":              {component("space", "", warning, api.ReasonVolumeFull), briefly, "space"},
+		"certificate":        {component("certificate", "a", warning, api.ReasonCertificateExpiring), briefly, "certificate/a"},
+		"network is back":    {component("network", "a", warning, api.ReasonNetworkUnsteady), never, ""},
+		"staged settings":    {component("settings", "a", warning, api.ReasonSettingsPending), never, ""},
+		"older partner":      {component("clock", "b", api.StateUnknown, ""), never, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWatcher(t)
@@ -121,6 +125,8 @@ func TestUnknownIsNotOver(t *testing.T) {
 	for name, edits := range map[string][2]edit{
 		"unknown":        {ups, component("ups", "b", api.StateUnknown, "")},
 		"worse":          {ups, component("ups", "b", api.StateFailed, api.ReasonBatteryLow)},
+		"unreadable":     {ups, component("ups", "b", api.StateWarning, api.ReasonUPSUnreadable)},
+		"login":          {component("ups", "b", api.StateWarning, api.ReasonUPSLogin), ups},
 		"silent partner": {ups, func(s *api.Status) { s.Host.Session = "lost" }},
 		"no volume":      {vm(api.IsDown, api.StateFailed), func(s *api.Status) { s.VMs, s.Host.Volume = nil, "no volume" }},
 		"it is down now": {vm(api.IsAlone, api.StateWarning), vm(api.IsDown, api.StateFailed)},
@@ -130,6 +136,22 @@ func TestUnknownIsNotOver(t *testing.T) {
 		w.until(edits[1], never)
 		if _, resolved := w.List(); len(resolved) > 0 {
 			t.Errorf("%s: resolved %v", name, resolved)
+		}
+	}
+}
+
+func TestLastingProblemKeepsNoOtherAlertActive(t *testing.T) {
+	const failed, warning = api.StateFailed, api.StateWarning
+	for over, edits := range map[api.Reason][2]edit{
+		api.ReasonOnBattery:   {component("ups", "b", warning, api.ReasonOnBattery), component("ups", "b", warning, api.ReasonUPSLogin)},
+		api.ReasonNoVolume:    {component("volume", "", warning, api.ReasonNoVolume), component("volume", "", warning, api.ReasonVolumeUnsafe)},
+		api.ReasonPartnerDown: {component("host", "b", failed, api.ReasonPartnerDown), component("host", "b", failed, api.ReasonNoKVM)},
+	} {
+		w := newWatcher(t)
+		w.until(edits[0], 1)
+		w.until(edits[1], never)
+		if active, resolved := w.List(); len(active) != 1 || len(resolved) != 1 || resolved[0].Reason != over {
+			t.Errorf("%s: %+v are active, and %+v resolved", over, active, resolved)
 		}
 	}
 }

@@ -75,6 +75,24 @@ func TestAlertsAreLiveSharedAndApart(t *testing.T) {
 	}
 }
 
+func TestDamagedAlertsComeBackFromThePartner(t *testing.T) {
+	fa, fb := newFiles(t, first), newFiles(t, first)
+	a, b := open(t, fa, "a"), open(t, fb, "b")
+	must(t, a.set(allAlerts, facts))
+	_, err := b.Adopt(a.Entries(), facts)
+	must(t, err, fa.write(hostcfg.AlertsPath(fa.Config), []byte(`{"mail": {"ser`)))
+	for path := range a.Entries() {
+		if field(path) == Alerts {
+			t.Errorf("a new partner would take %s for removed", path)
+		}
+	}
+	_, err = a.Adopt(b.Entries(), facts)
+	must(t, err)
+	if got := loadAlerts(t, fa); got.Mail == nil || !reflect.DeepEqual(got, loadAlerts(t, fb)) {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestAlertRefusals(t *testing.T) {
 	s := open(t, newFiles(t, first), "a")
 	must(t, s.set(allAlerts, facts))

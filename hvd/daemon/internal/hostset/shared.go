@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
 // Version orders the changes of one path.
@@ -40,6 +42,16 @@ func (s *Store) Meet(key string) error {
 	return s.save(next)
 }
 
+// lost reports whether this host has lost a path's value to a damaged file. Such a value must not
+// pass for removed, and the partner's replaces it.
+func (s *Store) lost(path string) bool {
+	if field(path) != Alerts {
+		return false
+	}
+	_, err := hostcfg.LoadAlerts(s.files.Config)
+	return err != nil
+}
+
 // Entries returns what the partner is told.
 func (s *Store) Entries() map[string]Entry {
 	values := s.Wanted()
@@ -48,7 +60,9 @@ func (s *Store) Entries() map[string]Entry {
 	}
 	entries := map[string]Entry{UpdateKey: {Value: values[UpdateKey]}}
 	for path, v := range s.Versions {
-		entries[path] = Entry{v, values[path]}
+		if !s.lost(path) {
+			entries[path] = Entry{v, values[path]}
+		}
 	}
 	return entries
 }
@@ -61,7 +75,7 @@ func (s *Store) Adopt(theirs map[string]Entry, f Facts) (changed Values, errs er
 		diff, versions := Values{}, map[string]Version{}
 		maps.Copy(versions, s.Versions)
 		for path, e := range theirs {
-			if field(path) == name && e.after(s.Versions[path]) {
+			if field(path) == name && (e.after(s.Versions[path]) || e.Value != "" && s.lost(path)) {
 				diff[path], versions[path] = e.Value, e.Version
 			}
 		}

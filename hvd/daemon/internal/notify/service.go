@@ -61,6 +61,7 @@ type Service struct {
 type sample struct {
 	at     time.Time
 	status api.Status
+	events []api.Event
 }
 
 // New reads the settings and the ledger.
@@ -101,10 +102,10 @@ func (s *Service) Reload() {
 	}
 }
 
-// Observe takes the status at now. It doesn't block.
-func (s *Service) Observe(now time.Time, status api.Status) {
+// Observe takes the status and the events at now. It doesn't block.
+func (s *Service) Observe(now time.Time, status api.Status, events ...api.Event) {
 	select {
-	case s.samples <- sample{now, status}:
+	case s.samples <- sample{now, status, events}:
 	default:
 	}
 }
@@ -120,12 +121,12 @@ func (s *Service) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case next := <-s.samples:
-			s.step(ctx, next.at, next.status)
+			s.step(ctx, next.at, next.status, next.events...)
 		}
 	}
 }
 
-func (s *Service) step(ctx context.Context, now time.Time, status api.Status) {
+func (s *Service) step(ctx context.Context, now time.Time, status api.Status, events ...api.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.damaged != nil { // the partner can send that
@@ -134,7 +135,7 @@ func (s *Service) step(ctx context.Context, now time.Time, status api.Status) {
 			Text: s.damaged.Error(), Fix: "Set the alerts again, with duet host set or in the web UI",
 		})
 	}
-	s.core.Observe(now, status, s.settings.After())
+	s.core.Observe(now, status, s.settings.After(), events...)
 	for ch := range alert.Channels {
 		if m, ok := s.core.Next(ch); ok {
 			s.start(ctx, ch, m, func(delivered bool) { s.core.Done(ch, delivered) })

@@ -43,7 +43,7 @@ func start(t *testing.T, dir string) *rig {
 func (r *rig) until(done func() bool) {
 	for !done() {
 		r.now = r.now.Add(5 * time.Second)
-		r.samples <- sample{r.now, r.status}
+		r.samples <- sample{at: r.now, status: r.status}
 		time.Sleep(time.Millisecond)
 	}
 }

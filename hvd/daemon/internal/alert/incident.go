@@ -1,0 +1,91 @@
+package alert
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// restartsWithin is the age beyond which an event is no news: it may be from before the daemon's
+// start, or about another VM with that name.
+const restartsWithin = 10 * time.Minute
+
+// incidentsEvery is the least time between two alerts of a VM that fails again and again.
+const incidentsEvery = 10 * time.Minute
+
+// incidentReasons are those of alerts about something that happened to a VM, and not about a state.
+// Such an alert lasts until the VM is protected again. Only the VM's host knows of an incident.
+var incidentReasons = []api.Reason{api.AlertFailover, api.AlertVMRestarted}
+
+// incident is a VM's latest one of a kind.
+type incident struct {
+	api.Alert
+	before time.Time // Since of the ledger's entry when this one was found
+	raised bool
+}
+
+// findIncidents adds the incidents that the ledger lacks.
+func (c *Core) findIncidents(found *findings, events []api.Event) {
+	if len(c.status.VMs) == 0 { // the list may only be unknown
+		return
+	}
+	host, latest := c.status.Host.Name, map[string]api.Alert{}
+	for _, e := range events {
+		if why := restartCauses[e.CauseReason]; why != "" && e.Reason == pair.ReasonStarting && c.now.Sub(e.At).Abs() < restartsWithin {
+			latest[vmKey(api.AlertVMRestarted, e.VM)] = restart(host, e, why)
+		}
+	}
+	kept := map[string]incident{}
+	for _, v := range c.status.VMs {
+		if v.Failover != nil {
+			latest[vmKey(api.AlertFailover, v.Name)] = failover(host, v)
+		}
+		for _, reason := range incidentReasons {
+			key := vmKey(reason, v.Name)
+			i, known := c.incidents[key]
+			listed := c.ledger[key].Since
+			if a, ok := latest[key]; ok && !a.Since.Equal(i.Since) {
+				i, known = incident{Alert: a, before: listed}, true
+			}
+			if !known {
+				continue
+			}
+			// A later one that the partner has raised meanwhile stands for this one.
+			superseded := !listed.Equal(i.before) && listed.After(i.Since)
+			if i.raised = i.raised || listed.Equal(i.Since) || superseded; !i.raised {
+				found.add(i.Alert, 0)
+			}
+			kept[key] = i
+		}
+	}
+	c.incidents = kept
+}
+
+// failover is the alert of a VM that host has taken over. A switchover leaves no api.Failover.
+func failover(host string, v api.VMStatus) api.Alert {
+	return api.Alert{
+		Key: vmKey(api.AlertFailover, v.Name), Reason: api.AlertFailover, Severity: api.StateWarning,
+		Host: host, VM: v.Name, Since: v.Failover.At.UTC(),
+		Text: strings.TrimSuffix(fmt.Sprintf("VM %s failed over to host %s: %s", v.Name, host, v.Failover.Cause), ": "),
+		Fix:  "Look for the cause with duet events. Protection returns by itself once both hosts work",
+	}
+}
+
+// restartCauses are the causes of a start that mean that the guest has lost its memory.
+var restartCauses = map[api.Reason]string{
+	pair.ReasonRanAlone:  "it ran unprotected there, and its host or its process failed",
+	pair.ReasonOwnerDead: "it ran unprotected on the other host, which failed",
+	pair.ReasonStateLost: "its primary and its secondary both failed",
+}
+
+func restart(host string, e api.Event, why string) api.Alert {
+	return api.Alert{
+		Key: vmKey(api.AlertVMRestarted, e.VM), Reason: api.AlertVMRestarted, Severity: api.StateWarning,
+		Host: host, VM: e.VM, Since: e.At.UTC(),
+		Text: fmt.Sprintf("VM %s was down, and restarted from its disks on host %s: %s", e.VM, host, why),
+		Fix:  "Check the VM's services, as after a power cut. Look for the cause with duet events",
+	}
+}
