@@ -240,7 +240,7 @@ endif
 # The pair's volume is in memory: else this computer's fsync is all that is measured.
 bench-sizes: packages
 	go test -p 1 -v -run 'TestScatteredWrites|TestStreamOfWrites|ZeroThin|TestResyncsAreSmall|TestSeedAtWireSpeed' ./hvd/{iscsi,trapset,vm}
-	go test -p 1 -run '^$$' -bench AtSize -benchtime 1x ./ftlink/session ./hvd/{driver,iscsi,machine,mem,vm}
+	go test -p 1 -run '^$$' -bench AtSize -benchtime 1x ./ftlink/session ./hvd/{daemon,driver,iscsi,machine,mem,vm}
 	TMPDIR=/dev/shm go test -run '^$$' -bench AtSize -benchtime 1x -timeout 1h $(native)
 
 image:

@@ -34,7 +34,9 @@
 //	/perm/duet/token          the same: the API's, if host.json names none
 //	/perm/duet/users.json     see login
 //	/perm/duet/events.log     see journal
+//	/perm/duet/alerts.json    see hvd/hostcfg; .alerts-ledger.json: see internal/notify
 //	/perm/duet/audit/         see internal/audit
+//	/perm/duet/history/       see internal/historyfile
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
 //	/run/duet/<vm>/           the VM's sockets, see vmsock
 //	/run/duet/shutdown.*      a shutdown in progress, see power.go and vmsock.Hold

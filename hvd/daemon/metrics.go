@@ -171,7 +171,11 @@ func (m *meter) History(ctx context.Context, name, span string) (api.History, er
 			return api.History{}, err
 		}
 	}
-	return m.store.History(id, strings.ToLower(strings.TrimSpace(span)), time.Now())
+	h, err := m.store.History(id, strings.ToLower(strings.TrimSpace(span)), time.Now())
+	if err != nil { // an unknown span
+		return h, api.Errorf(http.StatusBadRequest, "%v", err)
+	}
+	return h, nil
 }
 
 func (m *meter) Cost(ctx context.Context, name string) (api.Cost, error) {

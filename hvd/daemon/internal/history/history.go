@@ -30,8 +30,8 @@ package history
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -199,7 +199,7 @@ func (v *vm) move(m api.Move) bool {
 func (s *Store) History(id, name string, now time.Time) (api.History, error) {
 	k := slices.IndexFunc(spans[:], func(s span) bool { return s.name == name })
 	if k < 0 {
-		return api.History{}, api.Errorf(http.StatusBadRequest, "span %.40q: expected hour, day or month", name)
+		return api.History{}, fmt.Errorf("span %.40q: expected hour, day or month", name)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
