@@ -48,7 +48,7 @@ func newClinic() *clinic {
 	users, _ := login.NewUsers(nil, func([]byte) error { return nil }) // nothing is read
 	return &clinic{users: users, begun: time.Now(), data: api.Disk{VM: "training", Name: "data", SizeBytes: 8 << 30, State: "ready"}, facts: status.Facts{
 		Probes: probes("anna"), Reported: berts, Current: true,
-		Host:   api.Host{Name: "anna", Version: "1.4", KVM: "ok", Volume: "ok", Peer: "bert", Session: "ok", SessionSince: &since},
+		Host: api.Host{Name: "anna", Version: "1.4", KVM: "ok", Volume: "ok", Peer: "bert", Session: "ok", SessionSince: &since},
 		Partner: &api.Partner{Name: "bert", Version: "1.4", Addresses: []string{"192.0.2.11"}, VMs: []api.Copy{
 			{Name: "x-ray", Role: "primary", Live: true, Protected: true, LagMS: 2},
 		}},

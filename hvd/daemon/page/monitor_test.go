@@ -59,7 +59,8 @@ func (monitor) Cost(_ context.Context, vm string) (api.Cost, error) {
 	return api.Cost{
 		Samples: 1024, MedianMS: 0.8, P99MS: 2.4, VolumeMedianMS: 1.5, VolumeP99MS: 12,
 		Parts: []api.CostPart{
-			{Label: "sending the log", MS: 0.05}, {Label: "round trip between the hosts", MS: 0.2},
+			{Label: "sending the log", MS: 0.05},
+			{Label: "round trip between the hosts", MS: 0.2},
 			{Label: "execution on the secondary", MS: 0.55},
 		},
 		Advice: []string{"the output level received saves 0.55 ms"},
