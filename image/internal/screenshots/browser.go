@@ -18,8 +18,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// width and height are the window's; a picture is as high as its page.
-const width, height = 1280, 600
+// The window's size while a view loads, and the margin below a picture's last card.
+const width, height, margin = 1280, 800, 14
 
 // browser is Chromium at the web UI of one host.
 type browser struct {
@@ -39,7 +39,7 @@ func newBrowser(ctx context.Context, timeout time.Duration) (*browser, error) {
 	ctx, endProcess := chromedp.NewExecAllocator(ctx, options...)
 	ctx, endTab := chromedp.NewContext(ctx)
 	b := &browser{ctx: ctx, timeout: timeout, close: func() { endTab(); endProcess() }}
-	err := chromedp.Do(ctx, chromedp.EmulateViewport(width, height), lightAndStill)
+	err := chromedp.Do(ctx, lightAndStill)
 	if errors.Is(err, exec.ErrNotFound) {
 		err = errors.New("install the package chromium")
 	}
@@ -116,10 +116,12 @@ func (b *browser) awaitStatus(what string, wanted func(api.Status) bool) error {
 func (b *browser) shoot(view string, selectors []string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(b.ctx, b.timeout)
 	defer cancel()
-	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank"), chromedp.Navigate(b.origin+"/#"+view)); err != nil {
+	err := chromedp.Do(ctx, chromedp.Navigate("about:blank"), chromedp.EmulateViewport(width, height),
+		chromedp.Navigate(b.origin+"/#"+view))
+	if err != nil {
 		return nil, err
 	}
-	_, err := chromedp.Run(ctx, chromedp.PollFunction[bool](
+	_, err = chromedp.Run(ctx, chromedp.PollFunction[bool](
 		`(all) => all.every((s) => [...document.querySelectorAll(s)].some((e) => e.checkVisibility()))`,
 		chromedp.WithPollingArgs(selectors), chromedp.WithPollingInterval(200*time.Millisecond),
 		chromedp.WithPollingTimeout(b.timeout)))
@@ -129,6 +131,15 @@ func (b *browser) shoot(view string, selectors []string) ([]byte, error) {
 		headline, _ := chromedp.Run(after, chromedp.Evaluate[string](`document.querySelector('#sentence').textContent`))
 		return nil, fmt.Errorf("waiting for %s: %w; the web UI says %q", strings.Join(selectors, ", "), err, headline)
 	}
-	const lossless = 100
-	return chromedp.Run(ctx, chromedp.FullScreenshot(lossless))
+	// The picture ends with the lowest card that has something to show.
+	bottom, err := chromedp.Run(ctx, chromedp.PollFunction[float64](
+		`(all) => Math.max(...all.map((s) => document.querySelector(s).closest('section').getBoundingClientRect().bottom))`,
+		chromedp.WithPollingArgs(selectors), chromedp.WithPollingTimeout(b.timeout)))
+	if err == nil {
+		err = chromedp.Do(ctx, chromedp.EmulateViewport(width, int64(bottom)+margin))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return chromedp.Run(ctx, chromedp.CaptureScreenshot())
 }
