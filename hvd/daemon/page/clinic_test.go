@@ -69,6 +69,7 @@ func probes(host string) status.Probes {
 		Portals: []status.Portal{{Address: "192.0.2.5:3260"}}, VolumeBytes: 1 << 40, FreeBytes: 300 << 30,
 		Checked: []api.Component{
 			{Kind: api.ComponentNetwork, Host: host, State: api.StateOK, Text: "Host " + host + " reaches its gateway"},
+			{Kind: api.ComponentPath, Host: host, Name: "eth3", State: api.StateOK, Text: "Storage NIC eth3: link up"},
 			{Kind: api.ComponentClock, Host: host, State: api.StateOK, Text: "The clock of host " + host + " is synchronised"},
 		},
 	}

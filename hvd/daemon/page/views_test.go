@@ -95,6 +95,7 @@ func TestDiagram(t *testing.T) {
 	b.see("#attention", "Nothing needs attention.")
 	b.see(`#tally [data-state="ok"]`, "2")
 	red("")
+	b.holds("a port and its portal are one path", `document.querySelectorAll('#diagram [data-kind=path]').length === 2`)
 
 	c.change(func(f *status.Facts) { f.Host.Path = api.PathManagement })
 	red("cable")

@@ -12,7 +12,7 @@ export function showDiagram(root, status) {
   const { host, vms } = status;
   const names = [host.name, host.peer].sort(); // the same picture on either host
   const wires = (/** @type {string} */ kind, /** @type {string | undefined} */ of) => el('div', { class: 'wires down' },
-    ...(of ? componentsOf(status, kind, of) : []).map(wire));
+    ...(of ? componentsOf(status, kind, of) : []).filter(drawn).map(wire));
   const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', '')];
   const networks = componentsOf(status, 'network');
   draw(root, [names, status.components, vms.map((vm) => [vm.runs_on, vm.copy_on])], () => [
@@ -31,16 +31,21 @@ export function showDiagram(root, status) {
   ]);
 }
 
+/** A storage path is named by its portal's address, or by its port. */
+const isPort = (/** @type {Component} */ { kind, name }) => kind === 'path' && name !== undefined && !/[.:]/.test(name);
+
+/** A port carries a portal's path, and would look like a second one: it shows only in trouble. */
+const drawn = (/** @type {Component} */ c) => !isPort(c) || c.state === 'failed' || c.state === 'warning';
+
 /**
  * @param {Component} c
  * @param {number} _
  * @param {Component[]} all between the same two nodes
  */
 function wire(c, _, all) {
-  // A path is named by its port or its portal, whose address is too long for a label.
-  const portals = all.filter(({ name = '' }) => /[.:]/.test(name));
-  const path = portals.length > 1 && portals.includes(c) ? `iSCSI ${portals.indexOf(c) + 1}` : 'iSCSI';
-  const label = (!portals.includes(c) && c.name) || { network: 'Uplink', cable: 'Cable', path }[c.kind];
+  const portals = all.filter((other) => !isPort(other));
+  const path = portals.length > 1 ? `iSCSI ${portals.indexOf(c) + 1}` : 'iSCSI';
+  const label = isPort(c) ? c.name : { network: 'Uplink', cable: 'Cable', path }[c.kind];
   return el('div', { class: 'wire', 'data-kind': c.kind, 'data-host': c.host, 'data-state': c.state, title: c.text },
     el('span', {}, sign(c.state), el('span', {}, label)));
 }

@@ -1,5 +1,5 @@
 // The hosts view: a card for each host, and what only the host that serves the web UI can show.
-import { $, draw, el, say } from './dom.js';
+import { $, draw, el } from './dom.js';
 import { ask } from './api.js';
 import { showCare } from './care.js';
 import { showCheck } from './check.js';
@@ -31,7 +31,6 @@ export function showHosts(status, look) {
     host.peer && el('button', { class: 'danger', onclick: () => unpair(host, look) }, 'Unpair'),
     host.peer && el('button', { class: 'danger', onclick: shutDownPair }, 'Shut down both hosts'),
   ]);
-  document.querySelectorAll('.own').forEach((e) => say(e, `of host ${host.name}`));
   showCheck();
   showUpdate(host, look);
   showCare(host);

@@ -120,6 +120,7 @@ function render() {
   document.body.classList.toggle('viewer', user?.role === 'viewer');
   document.body.classList.toggle('lost', lost);
   say($('#pair'), `Host ${host.name}`);
+  document.querySelectorAll('.own').forEach((e) => say(e, `of host ${host.name}`));
   say($('#logout'), user ? `Log out ${user.name} (${user.role})` : 'Log out');
   const entries = poll(last, render);
   showPending($('#pending'), entries);
