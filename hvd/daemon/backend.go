@@ -88,16 +88,6 @@ func apart(own string, partner *api.Partner) string {
 		partner.Name, partner.Volume, own)
 }
 
-// Events implements server.Backend.
-func (d *instance) Events(ctx context.Context) []api.Event {
-	d.fleet.Collect(ctx)
-	partner, list := d.link.Partner(), d.report.Events()
-	for i, e := range list {
-		list[i] = eventtext.Explain(e, partner)
-	}
-	return list
-}
-
 // Volume implements server.Backend.
 func (d *instance) Volume(ctx context.Context) (api.Report, error) {
 	blocks, err := d.volume.Blocks()

@@ -141,6 +141,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	d.components, d.alerter, d.meter, d.auditor = newComponents(d), newAlerter(d), newMeter(d), newAuditor(d)
 	d.serveUserCalls()
 	d.serveSettingsCalls()
+	d.serveEventCalls()
 	return d, d.search()
 }
 
@@ -245,6 +246,7 @@ func (d *instance) serverConfig(token string) server.Config {
 		Sessions: d.sessions, Settings: d,
 		Certificate: d.cert, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
 		Users: d.users, Speed: d.speed, Power: d.power, Alerts: d.alerter, Metrics: d.meter,
+		PartnerEvents: d.partnerEvents,
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {
 				return link.Key(peer)

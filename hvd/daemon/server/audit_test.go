@@ -32,7 +32,7 @@ func (quoting) Configure(_ context.Context, r SettingsRequest) (api.Settings, er
 }
 
 func (quoting) DiscoverUnits(context.Context, []byte) ([]api.Unit, error) { return nil, nil }
-func (quoting) CheckUnit(context.Context, []byte) (api.UnitCheck, error) { return api.UnitCheck{}, nil }
+func (quoting) CheckUnit(context.Context, []byte) (api.UnitCheck, error)  { return api.UnitCheck{}, nil }
 
 func (quoting) FormatUnit(context.Context, []byte) (api.UnitCheck, error) {
 	return api.UnitCheck{}, nil

@@ -42,7 +42,7 @@ var operations = map[string]operation{
 	"POST /v1/host/shutdown":     {id: "shutDownHost", in: api.ShutdownRequest{}, out: api.Shutdown{}, query: "host"},
 	"POST /v1/pair/shutdown":     {id: "shutDownPair", in: api.ShutdownRequest{}, out: api.Shutdown{}},
 	"POST /v1/host/speed/{part}": {id: "measureSpeed", out: api.Finding{}},
-	"GET /v1/events":             {id: "listEvents", out: []api.Event{}, query: "since vm"},
+	"GET /v1/events":             {id: "listEvents", out: []api.Event{}, query: "since vm pair"},
 	"GET /v1/outages":            {id: "listOutages", out: []api.Outage{}},
 
 	"GET /v1/audit":              {id: "listAudit", out: api.AuditLog{}, query: "since vm user last"},
@@ -136,6 +136,7 @@ var queryParameters = map[string]struct {
 	"alone":   {false, "The partner keeps its own values of the fields that belong to the pair.", false},
 	"since":   {"", "Only from this time on, in RFC 3339.", false},
 	"vm":      {"", "Only of this VM.", false},
+	"pair":    {false, "Also the partner's, if it answers.", false},
 	"user":    {"", "Only of this user.", false},
 	"span":    {"", "hour (the default), day or month.", false},
 	"for":     {"", "For how long, such as 60s.", true},

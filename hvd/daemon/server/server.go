@@ -125,6 +125,8 @@ type Config struct {
 	// do to a running VM; nil: there are no partners.
 	Partner func() ed25519.PublicKey
 	Backend Backend
+	// PartnerEvents returns the partner's events since a time, oldest first; it may be nil.
+	PartnerEvents func(ctx context.Context, since time.Time) []api.Event
 	// Speed measures the link or the volume; nil: the host can't.
 	Speed func(ctx context.Context, part string) (api.Finding, error)
 	// Power switches hosts off; nil: the host can't.
@@ -196,7 +198,7 @@ func (w lineWriter) Write(p []byte) (int, error) {
 
 // Handler serves the page, and the resources behind the token or a session.
 func Handler(cfg Config) http.Handler {
-	h := &handler{cfg.Backend, cfg.Log}
+	h := &handler{cfg.Backend, cfg.Log, cfg.PartnerEvents}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/status", within(readLimit, h.status))
 	mux.HandleFunc("GET /v1/host", within(readLimit, h.host))
@@ -268,8 +270,9 @@ func Handler(cfg Config) http.Handler {
 }
 
 type handler struct {
-	b   Backend
-	log func(line string)
+	b             Backend
+	log           func(line string)
+	partnerEvents func(ctx context.Context, since time.Time) []api.Event
 }
 
 // within answers with what do returns, which may take as long as limit.
@@ -325,8 +328,12 @@ func (h *handler) events(ctx context.Context, r *http.Request) ([]api.Event, err
 	if err != nil {
 		return nil, err
 	}
-	list := []api.Event{}
-	for _, e := range h.b.Events(ctx) {
+	all, list := h.b.Events(ctx), []api.Event{}
+	if queryFlag(r, "pair") && h.partnerEvents != nil {
+		all = append(all, h.partnerEvents(ctx, since)...)
+		slices.SortStableFunc(all, func(a, b api.Event) int { return a.At.Compare(b.At) })
+	}
+	for _, e := range all {
 		if !e.At.Before(since) && (vm == "" || e.VM == vm) {
 			list = append(list, e)
 		}

@@ -8,7 +8,7 @@ import { lasting, span, stamp } from './words.js';
 
 const every = 5000; // ms between requests
 const lateness = 60_000; // ms that an event may become known after a newer one
-const most = 1000; // events that a host keeps
+const most = 2000; // events that the two hosts keep
 const few = 5; // outages that are shown at first, and events of a VM
 
 let shown = 25;
@@ -25,10 +25,10 @@ const eventLog = () => polled('/v1/events', every, newer);
 async function newer(events = []) {
   const last = events.at(-1);
   if (!last) {
-    return ask('GET', '/v1/events');
+    return ask('GET', '/v1/events?pair=true');
   }
   const since = Date.parse(last.at) - lateness;
-  const recent = await ask('GET', `/v1/events?since=${new Date(since).toISOString()}`);
+  const recent = await ask('GET', `/v1/events?pair=true&since=${new Date(since).toISOString()}`);
   return [...events.filter((e) => Date.parse(e.at) < since), ...recent].slice(-most);
 }
 
