@@ -94,8 +94,8 @@ func (s story) tookOver(survivor, dead string, f *api.Failover) {
 func (s story) answered(waitedMS, movedMS float64) {
 	s.say("All %d clients get answers again. The longest wait was %s.", clients, seconds(waitedMS))
 	if movedMS > 0 && waitedMS > movedMS+backedOffMS {
-		s.say("That is longer than the VM was away: TCP resends lost packets only after a timeout,\n" +
-			"which doubles with each try and is seconds long on hosts as slow as these.")
+		s.say("That is longer than the VM was away. TCP resends lost packets only after a timeout that\n" +
+			"doubles with each try, and emulated hosts answer slowly.")
 	}
 }
 
