@@ -89,12 +89,12 @@ func topCommands() []command {
 		},
 		{
 			name: "events", args: "[VM]", short: "Show the events of both hosts, such as failovers, or those of one VM",
-			long:    "A terminal gets sentences, and a pipe or a file the table of all steps. --json prints a line for each event.",
+			long:    "It prints sentences. A script that names its host gets the table of all steps. --json prints a line for each event.",
 			example: "duet events db --since 90m",
 			flags: func(f *pflag.FlagSet) {
 				followFlags(f)
 				f.String("vm", "", "only the events of this `VM`")
-				f.Bool("details", false, "the table of all steps, also at a terminal")
+				f.Bool("details", false, "the table of all steps")
 			},
 			json: true, scope: bothHosts, endless: true, run: showEvents,
 		},

@@ -71,7 +71,7 @@ func showEvents(ctx context.Context, e env) error {
 	}
 	a := asked{
 		vm: cmp.Or(e.text("vm"), e.arg(0)), since: since, json: e.json, follow: e.on("follow"),
-		details: e.on("details") || !terminal(e.out), // scripts read the table
+		details: e.on("details") || e.literal(), // released scripts read the table
 	}
 	shown := map[api.Event]bool{} // of the last moments
 	silent := ""                  // what was said about hosts that don't answer

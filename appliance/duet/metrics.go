@@ -100,6 +100,10 @@ func printHistory(w io.Writer, h api.History) {
 		}
 	}
 	for _, m := range h.Moves {
-		fmt.Fprintln(w, m.At.Local().Format(time.DateTime)+" ", api.OneLine(m.Kind+" to host "+m.To))
+		place := "to"
+		if m.Kind == api.MoveRestart {
+			place = "on"
+		}
+		fmt.Fprintln(w, m.At.Local().Format(time.DateTime)+" ", api.OneLine(m.Kind+" "+place+" host "+m.To))
 	}
 }

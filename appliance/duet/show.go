@@ -93,7 +93,7 @@ func showVMs(ctx context.Context, e env) error {
 		both[v.Name] = v
 	}
 	return table(e.out, func(w io.Writer) {
-		header := "NAME\tSTATE\tPRIMARY\tSECONDARY\tADDRESS\tLAG\tOUTPUT\tACCESSED BITS\tERROR"
+		header := "NAME\tSTATE\tPRIMARY\tSECONDARY\tADDRESS\tLAG\tERROR"
 		if e.literal() {
 			header = "NAME\tROLE\tRUNS HERE\tPROTECTED\tEPOCH\tLAG\tOUTPUT\tACCESSED BITS\tERROR"
 		}
@@ -101,8 +101,11 @@ func showVMs(ctx context.Context, e env) error {
 		for _, v := range list {
 			now := both[v.Name]
 			if !e.literal() {
-				cells(w, v.Name, label(now), cmp.Or(now.RunsOn, "-"), cmp.Or(now.CopyOn, "-"), cmp.Or(now.Address, "-"),
-					fmt.Sprintf("%.1f ms", now.CopyLagMS), v.Output, firstWord(v.Accessed), v.Error)
+				lag := "-"
+				if now.CopyOn != "" {
+					lag = fmt.Sprintf("%.1f ms", now.CopyLagMS)
+				}
+				cells(w, v.Name, label(now), cmp.Or(now.RunsOn, "-"), cmp.Or(now.CopyOn, "-"), cmp.Or(now.Address, "-"), lag, v.Error)
 				continue
 			}
 			v.Protected = v.Protected || !v.Live && now.Is == api.IsProtected // this copy is the one that protects it

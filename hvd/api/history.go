@@ -42,6 +42,7 @@ type History struct {
 const (
 	MoveFailover   = "failover"
 	MoveSwitchover = "switchover"
+	MoveRestart    = "restart" // from its disks, because the host on which it ran unprotected died
 )
 
 // Move is a change of the host that runs a VM.

@@ -107,11 +107,12 @@ func (v *VM) changed(c supervise.Change) {
 	}
 }
 
-// Coming says that the VM's process is there, or is about to start.
+// Coming reports whether the VM's process is there, or is about to start. One that has ended well,
+// as after a stop or a change of the definition, is coming even if it has to pause first.
 func (v *VM) Coming() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.state.Running || v.fault == "" || v.state.Again == 0
+	return v.state.Running || v.fault == "" || v.state.Again == 0 || v.state.Done
 }
 
 // process says whether the VM's process is there, and why it isn't, or wasn't the last time.

@@ -18,6 +18,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -202,7 +203,8 @@ func (l *Link) sessionWith(peer *hostcfg.Peer) session.Config {
 
 // reasonOf is the reason code of a session's error. The error may say no more than that nothing comes from the partner.
 func reasonOf(err error) api.Reason {
-	if errors.Is(err, session.ErrLost) || errors.Is(err, session.ErrNoSign) {
+	var dial *net.OpError
+	if errors.Is(err, session.ErrLost) || errors.Is(err, session.ErrNoSign) || errors.As(err, &dial) && dial.Op == "dial" {
 		return api.ReasonPartnerDown
 	}
 	return ""

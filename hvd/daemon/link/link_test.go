@@ -3,6 +3,7 @@ package link
 import (
 	"errors"
 	"fmt"
+	"net"
 	"reflect"
 	"strings"
 	"testing"
@@ -138,6 +139,7 @@ func TestReason(t *testing.T) {
 	}{
 		{fmt.Errorf("%w: no answer on the direct NIC", session.ErrLost), api.ReasonPartnerDown},
 		{fmt.Errorf("%w \"b\" on eth1", session.ErrNoSign), api.ReasonPartnerDown},
+		{fmt.Errorf("peer \"b\": %w", &net.OpError{Op: "dial", Err: errors.New("i/o timeout")}), api.ReasonPartnerDown},
 		{errors.New("host b has another key"), ""},
 	} {
 		l := testLink()

@@ -33,6 +33,8 @@ func fixSilent(host string) string {
 	return fmt.Sprintf("Check the power and the cables of host %s, and switch it on", host)
 }
 
+func fixRestarting(deadHost string) string { return "Wait for the restart. " + fixSilent(deadHost) }
+
 func fixDrained(host string) string {
 	return fmt.Sprintf("After the maintenance: duet host undrain %s", host)
 }

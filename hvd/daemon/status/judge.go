@@ -246,7 +246,7 @@ func (v view) standby() verdict {
 		return verdict{is: alone, why: fmt.Sprintf("its disk heartbeat shows that it runs on host %s, which %s", v.there.name, v.silent), since: v.since, on: v.there.name, fix: fixSilent(v.there.name)}
 	case v.copy.Heir && v.silent != "" && !v.here.drained:
 		why := fmt.Sprintf("it is restarted on host %s in a few seconds, unless a disk heartbeat comes from host %s, which %s", v.here.name, v.there.name, v.silent)
-		return verdict{is: unseen, why: why, since: v.since}
+		return verdict{is: unseen, why: why, since: v.since, fix: fixRestarting(v.there.name)}
 	case v.copy.Owner == api.OwnerOther && v.silent != "":
 		return verdict{is: unseen, why: fmt.Sprintf("it ran on host %s, which %s", v.there.name, v.silent), since: v.since}
 	case v.copy.Owner == api.OwnerOther:

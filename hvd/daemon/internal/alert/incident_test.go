@@ -37,6 +37,8 @@ func TestRestartFromDiskIsReported(t *testing.T) {
 		w.Core = New(2, w.Ledger()) // the daemon restarts, and its journal still has the event
 		if active, resolved := observe(2*tick, e); len(active) > 0 || len(resolved) != want {
 			t.Errorf("%s: later %+v are active, and %+v resolved", cause, active, resolved)
+		} else if want > 0 && !strings.Contains(compose(api.Status{}, w.world.now, resolved, 0).Body, "What to do: Check the VM's services") {
+			t.Errorf("%s: the message doesn't say what to do", cause)
 		}
 	}
 }

@@ -114,9 +114,11 @@ func describe(line func(format string, args ...any), alike []api.Alert) {
 			line("RESOLVED: %s. (%s to %s)", a.Text, moment(a.Since), moment(*a.Until))
 		default:
 			line("%s: %s. (since %s)", label(a), a.Text, moment(a.Since))
-			if a.Fix != "" && !slices.Contains(fixes, a.Fix) {
-				fixes = append(fixes, a.Fix)
-			}
+		}
+		// A restart may be over before it is reported, and the guest still needs a look.
+		applies := a.Until == nil || a.Reason == api.AlertVMRestarted
+		if applies && i < maxAlike && a.Fix != "" && !slices.Contains(fixes, a.Fix) {
+			fixes = append(fixes, a.Fix)
 		}
 	}
 	for names := range slices.Chunk(others, 16) {

@@ -186,7 +186,7 @@ func TestArrivals(t *testing.T) {
 	})
 	want := map[string][]api.Move{
 		"failed": {{At: begin, Kind: "failover", To: "b"}},
-		"orphan": {{At: begin, Kind: "failover", To: "b"}},
+		"orphan": {{At: begin, Kind: "restart", To: "b"}},
 		"moved":  {{At: begin, Kind: "switchover", To: "b"}},
 	}
 	if !reflect.DeepEqual(got, want) {

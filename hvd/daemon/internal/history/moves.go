@@ -35,7 +35,7 @@ func Arrivals(s api.Status, events []api.Event) map[string][]api.Move {
 			delete(orphaned, e.VM)
 		case pair.ReasonRunsHere:
 			if orphaned[e.VM] {
-				add(e.VM, api.MoveFailover, e.At)
+				add(e.VM, api.MoveRestart, e.At)
 			}
 			delete(orphaned, e.VM)
 		}

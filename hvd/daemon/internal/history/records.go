@@ -64,7 +64,7 @@ func parse(text []byte) (r record, ok bool) {
 	if r.id = f[0]; err != nil || n < 0 {
 		return r, false
 	}
-	if f[1] == api.MoveFailover || f[1] == api.MoveSwitchover {
+	if f[1] == api.MoveFailover || f[1] == api.MoveRestart || f[1] == api.MoveSwitchover {
 		r.move = api.Move{At: time.UnixMilli(n), Kind: f[1], To: f[3]}
 		return r, len(f[3]) <= maxName
 	}

@@ -118,7 +118,7 @@ export class Graph {
   }
 
   /**
-   * mark draws a solid line with a flag for a failover, and a dashed one for a switchover.
+   * mark draws a solid line with a flag for a failover or a restart, and a dashed one for a switchover.
    * @param {Plot} plot
    */
   #mark(plot) {
@@ -130,7 +130,7 @@ export class Graph {
       if (x < left) {
         continue;
       }
-      const failover = kind === 'failover';
+      const failover = kind !== 'switchover';
       ctx.strokeStyle = ctx.fillStyle = colour(failover ? 'failed' : 'soft')();
       ctx.lineWidth = 2 * px;
       ctx.setLineDash(failover ? [] : [4 * px, 3 * px]);

@@ -44,7 +44,7 @@ export function showGraphs(vm, span) {
   graphs.forEach((graph) => graph.show(data));
   const moves = data?.moves ?? [];
   draw($('#moves'), moves, () => [
-    ...moves.slice(-listed).reverse().map(({ at, kind, to }) => el('li', { 'data-kind': kind }, el('b', {}, capital(kind)), ` to host ${to}: ${during(at, at)}`)),
+    ...moves.slice(-listed).reverse().map(({ at, kind, to }) => el('li', { 'data-kind': kind }, el('b', {}, capital(kind)), ` ${kind === 'restart' ? 'on' : 'to'} host ${to}: ${during(at, at)}`)),
     moves.length > listed && el('li', { class: 'hint' }, `and ${moves.length - listed} earlier`),
   ]);
 }
