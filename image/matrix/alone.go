@@ -150,7 +150,7 @@ func (c *course) inherits(ctx context.Context, start time.Time) error {
 		return err
 	}
 	c.out.To, c.out.Started = c.second, time.Since(start)
-	n := c.rig.Proxy(c.first).Counts()
+	n := c.rig.Proxy(c.first).Watch()
 	c.written, c.refused, c.watched = n.Written, n.Refused, true
 	if err := c.rig.StartGuest(ctx, c.second); err != nil || !c.cell.Silent {
 		return err

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/pairlab"
 )
@@ -52,7 +53,7 @@ func (c *course) safe(ctx context.Context) error {
 	if c.watched {
 		n := c.rig.Proxy(c.first).Counts()
 		c.out.Refused = n.Refused - c.refused
-		if n.Written != c.written {
+		if n.Written != c.written && !c.rejoinedBeforeWriting(ctx) {
 			errs = append(errs, fmt.Errorf("host %s wrote %d times after host %s had taken over", c.first, n.Written-c.written, c.second))
 		}
 	}
@@ -60,6 +61,22 @@ func (c *course) safe(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", errUnsafe, err)
 	}
 	return nil
+}
+
+// rejoinedBeforeWriting reports whether the old primary wrote only as a secondary that suspects its
+// primary, which happens on a busy computer. It isn't fenced then, and writes its disk heartbeat
+// while it asks for the block.
+func (c *course) rejoinedBeforeWriting(ctx context.Context) bool {
+	events, _ := c.rig.API(c.first).Events(ctx) // without them there is no excuse
+	events = slices.DeleteFunc(events, func(e api.Event) bool { return !e.At.After(c.newest[c.first]) })
+	return claimsAfterRejoining(events, c.rig.Proxy(c.first).FirstWrite())
+}
+
+// claimsAfterRejoining reports whether a host became a secondary before a time, and then claimed.
+func claimsAfterRejoining(events []api.Event, before time.Time) bool {
+	i := slices.IndexFunc(events, func(e api.Event) bool { return e.Reason == pair.ReasonCopyComplete })
+	return i >= 0 && events[i].At.Before(before) &&
+		slices.ContainsFunc(events[i:], func(e api.Event) bool { return e.Reason == pair.ReasonClaiming })
 }
 
 // frozenFor is how long the host that goes on can't answer by itself.

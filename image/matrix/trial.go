@@ -400,7 +400,7 @@ func (c *course) outcome(ctx context.Context, start time.Time) error {
 		if c.out.To = c.second; c.cell.Restarts {
 			return nil
 		}
-		n := c.rig.Proxy(c.first).Counts()
+		n := c.rig.Proxy(c.first).Watch()
 		c.written, c.refused, c.watched = n.Written, n.Refused, !switched
 	}
 	return c.answered(ctx)

@@ -90,6 +90,7 @@ type Proxy struct {
 	conns   map[*link]bool
 	closed  bool
 	counts  Counts
+	first   time.Time // see Watch
 }
 
 // New makes a proxy on a free port of this computer's loopback, for the target at an address.
@@ -125,6 +126,21 @@ func (p *Proxy) Counts() Counts {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.counts
+}
+
+// Watch returns what was counted so far, and begins to look for the next write.
+func (p *Proxy) Watch() Counts {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.first = time.Time{}
+	return p.counts
+}
+
+// FirstWrite returns when the target first did a write since Watch; zero if it did none.
+func (p *Proxy) FirstWrite() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.first
 }
 
 // Close ends it, with all connections.
@@ -172,7 +188,9 @@ func (p *Proxy) count(good bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if good {
-		p.counts.Written++
+		if p.counts.Written++; p.first.IsZero() {
+			p.first = time.Now()
+		}
 	} else {
 		p.counts.Refused++
 	}

@@ -56,8 +56,12 @@ func TestPasses(t *testing.T) {
 		if err := s.Read(t.Context(), 8, got); err != nil || !bytes.Equal(got, long) {
 			t.Fatalf("read back: %v", err)
 		}
-		if c := p.Counts(); c.Written == 0 || c.Refused != 0 {
-			t.Errorf("counted %+v", c)
+		first := p.FirstWrite()
+		if err := s.Write(t.Context(), 8, long); err != nil || first.IsZero() || p.FirstWrite() != first {
+			t.Errorf("the first write was at %v, and then at %v; %v", first, p.FirstWrite(), err)
+		}
+		if c := p.Watch(); c.Written == 0 || c.Refused != 0 || !p.FirstWrite().IsZero() {
+			t.Errorf("counted %+v; the first write since is at %v", c, p.FirstWrite())
 		}
 	}
 }
