@@ -63,7 +63,7 @@ const (
 	AuditDenied  = "denied"  // the caller isn't authenticated, or its role doesn't permit it
 	AuditRefused = "refused" // the request is invalid, or impossible now
 	AuditFailed  = "failed"
-	AuditStarted = "started" // it is still running, or the host went down before it ended
+	AuditStarted = "started" // it is still running, or nobody saw its end
 )
 
 // AuditQuery selects entries. The zero value selects all.

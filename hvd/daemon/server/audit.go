@@ -88,8 +88,13 @@ func audited(log *audit.Log, w http.ResponseWriter, r *http.Request, who caller,
 	end, response := log.Begin(e, kind), &observed{ResponseWriter: w}
 	aborted := true
 	defer func() {
-		if response.conclude(&e, aborted); hasBody {
+		response.conclude(&e, aborted)
+		// A start, say, goes on when the caller stops waiting for it, or the host does.
+		gaveUp := r.Context().Err() != nil || e.Status == http.StatusGatewayTimeout
+		if hasBody {
 			e.Error = ""
+		} else if gaveUp && r.Method == http.MethodPost && e.Outcome == api.AuditFailed {
+			e.Outcome = api.AuditStarted
 		}
 		end(e)
 	}()

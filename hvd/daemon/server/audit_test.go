@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -132,6 +133,33 @@ func TestAuditOfStreams(t *testing.T) {
 	}
 	expect("export disk root of VM db: started")
 	expect("export disk root of VM db: failed")
+}
+
+func TestAuditOfAStartThatNobodyAwaited(t *testing.T) {
+	for _, c := range []struct {
+		status int
+		leaves bool
+		want   string
+	}{
+		{http.StatusInternalServerError, false, api.AuditFailed},
+		{http.StatusInternalServerError, true, api.AuditStarted},
+		{http.StatusGatewayTimeout, false, api.AuditStarted},
+		{http.StatusConflict, true, api.AuditRefused},
+	} {
+		log, _ := openAudit(t)
+		ctx, leave := context.WithCancel(t.Context())
+		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/vms/db/start", nil)
+		audited(log, httptest.NewRecorder(), r, caller{via: api.ViaToken}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if c.leaves {
+				leave()
+			}
+			api.WriteError(w, api.Errorf(c.status, "no"))
+		}))
+		leave()
+		if got := log.List(api.AuditQuery{}); len(got) != 1 || got[0].Outcome != c.want {
+			t.Errorf("%+v: %+v", c, got)
+		}
+	}
 }
 
 // TestDeeds wants words for each route that needs an operator.
