@@ -19,6 +19,8 @@ pure = $(filter-out %/boottest %/nativetest,$(shell go list ./...))
 # Packages that start goroutines, in their tests or not.
 starts := ^\s*go [a-z].*[({]|\.Go\(func|AfterFunc\(
 concurrent = $(sort $(dir $(shell grep -rlE '$(starts)' --include='*.go' --exclude-dir=testdata $(parts:%=./%))))
+# Their long tests have one goroutine, in which delays at mutexes find nothing.
+one-thread := %/internal/alert %/internal/history
 native := ./image/internal/nativetest
 
 # What demo, matrix and soak-pair can have the volume on: pairlab.Targets. The first one is the usual.
@@ -138,7 +140,7 @@ race: packages
 
 delays: packages
 	go run ./image/internal/delays .cache/delays hvd/daemon
-	$(gotest) -timeout 1h -short -overlay .cache/delays/overlay.json ./hvd/daemon/...
+	$(gotest) -timeout 1h -short -overlay .cache/delays/overlay.json $(filter-out $(one-thread),$(shell go list ./hvd/daemon/...))
 
 native-matrix: packages
 	$(gotest) -v -timeout 1h -run 'TestMatrix$$$(if $(CELLS),,|TestSoak$$)' $(native) -cells '$(or $(CELLS),.)'

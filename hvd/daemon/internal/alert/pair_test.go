@@ -11,9 +11,6 @@ import (
 )
 
 func seeds(t *testing.T, n uint64, test func(t *testing.T, seed uint64)) {
-	if testing.Short() { // as under random delays at mutexes, of which this package has none
-		n = min(n, 8)
-	}
 	for seed := range n {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { test(t, seed) })
 	}

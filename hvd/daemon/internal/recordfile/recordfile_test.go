@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -21,7 +22,7 @@ import (
 // disk is a store that can be stuck, or full, in which case it takes a part of what comes.
 type disk struct {
 	b     []byte
-	full  bool
+	full  atomic.Bool
 	stuck chan struct{}
 }
 
@@ -29,7 +30,7 @@ func (d *disk) replace(b []byte) error {
 	if d.stuck != nil {
 		<-d.stuck
 	}
-	if d.full {
+	if d.full.Load() {
 		return syscall.ENOSPC
 	}
 	d.b = bytes.Clone(b)
@@ -37,7 +38,7 @@ func (d *disk) replace(b []byte) error {
 }
 
 func (d *disk) add(b []byte) error {
-	if d.full {
+	if d.full.Load() {
 		d.b = append(d.b, b[:len(b)/2]...)
 		return syscall.ENOSPC
 	}
@@ -105,13 +106,13 @@ func TestFullDisk(t *testing.T) {
 		n := on(d)
 		defer n.Close()
 		n.put(1)
-		d.full = true
+		d.full.Store(true)
 		n.put(2)
 		n.put(3)
 		if got := texts(d.b); got != "1" {
 			t.Errorf("the full disk has %q, want 1 and half of a record", got)
 		}
-		d.full = false
+		d.full.Store(false)
 		synctest.Wait()
 		time.Sleep(writebehind.RetryEvery)
 		synctest.Wait()
