@@ -29,7 +29,8 @@ const (
 		volume.target_secret volume.target_user volume.user`
 )
 
-// fieldWords returns a command's fields, each with its "=". A secret has none, so that duet asks for
+// fieldWords returns a command's fields, each with its "=". A secret has none, so that duet asks
+// for
 // it, and it stays out of the shell's history.
 func fieldWords(path string) []string {
 	words := strings.Fields(vmFields)

@@ -70,7 +70,8 @@ Below, db is the VM, a the reporting host and b its partner. *Italics* are value
 		"\n## Details\n\nIntermediate steps, which `duet events --details` shows. They need no action. Requests are in the audit log; only older releases wrote them as events.\n\n" + strings.Join(details, "")
 }
 
-// reasonsPage is the manual's page about the other codes, made from the constants and their comments.
+// reasonsPage is the manual's page about the other codes, made from the constants and their
+// comments.
 func reasonsPage(t *testing.T, events map[string]bool) string {
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(`# Reason codes

@@ -29,6 +29,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "VM {{ $labels.vm }} has failed over. duet events says why."
+      - alert: DuetVMRestarted
+        expr: sum by (job, vm) (increase(duet_vm_restarts_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "VM {{ $labels.vm }} restarted from its disks after its host died. Check its services."
       - alert: DuetSecondaryLags
         expr: max by (job, vm) (duet_vm_lag_seconds) > 2
         for: 2m

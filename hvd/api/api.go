@@ -418,7 +418,8 @@ type Event struct {
 	// Reason says for programs what happened, and CauseReason why. Events that a host of an older release recorded get both from their lines.
 	Reason      Reason `json:"reason,omitempty"`
 	CauseReason Reason `json:"cause_reason,omitempty"` // empty: nothing caused it, or only Cause tells
-	// Values are what the texts are made from, by name, such as "disk". Events of older releases have none.
+	// Values are what the texts are made from, by name, such as "disk". Events of older releases
+	// have none.
 	Values Values `json:"values,omitzero"`
 
 	// Text says it in a sentence for people, and Importance is one of Important... Meaning says what follows from it, and

@@ -75,7 +75,8 @@ type AddedDelay struct {
 	VolumeP99MS    float64 `json:"volume_p99_ms"`
 }
 
-// Way is what a client's request waits for, from its packet to the answer's: medians of the last 1,024, in ms. A live copy has all but the last.
+// Way is what a client's request waits for, from its packet to the answer's: medians of the last
+// 1,024, in ms. A live copy has all but the last.
 type Way struct {
 	GuestMS    float64 `json:"guest_ms"`    // the guest makes the answer
 	LogMS      float64 `json:"log_ms"`      // until the log that explains it is sent

@@ -82,7 +82,8 @@ func (c *Client) Settings(ctx context.Context, host string) (s Settings, err err
 }
 
 // ChangeSettings applies a JSON merge patch (RFC 7396) to host.json. More fields may be in it:
-// "password", "update_key" (the text of root.pub), "certificate" (PEM: chain and key), and "alerts".
+// "password", "update_key" (the text of root.pub), "certificate" (PEM: chain and key), and
+// "alerts".
 func (c *Client) ChangeSettings(ctx context.Context, patch json.RawMessage, how SettingsChange) (s Settings, err error) {
 	return s, c.call(ctx, http.MethodPatch, settingsPath("", how), patch, &s)
 }

@@ -2,7 +2,8 @@
 //
 // # Place
 //
-// hvd/daemon/internal/recordfile keeps events and the audit log so, and appliance/logs what programs print. It imports nothing of ours.
+// hvd/daemon/internal/recordfile keeps events and the audit log so, and appliance/logs what
+// programs print. It imports nothing of ours.
 //
 // # Record
 //

@@ -2,7 +2,8 @@
 //
 // # Place
 //
-// hvd/daemon/internal/recordfile keeps events and the audit log by it, and appliance/logs/ring the lines of logs. Both hold what isn't written yet. It imports nothing of ours.
+// hvd/daemon/internal/recordfile keeps events and the audit log by it, and appliance/logs/ring the
+// lines of logs. Both hold what isn't written yet. It imports nothing of ours.
 //
 //	         Wake, or it is due          ok
 //	waiting -------------------> Write ------> waiting

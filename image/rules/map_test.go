@@ -20,7 +20,8 @@ var (
 	packageLine = regexp.MustCompile(`^      ([a-z0-9/]+(?:, [a-z0-9/]+)*) {2,}\S`)
 )
 
-// readMap reads the map of hvd in its README: layers from the top, each with its packages, by their paths below hvd.
+// readMap reads the map of hvd in its README: layers from the top, each with its packages, by
+// their paths below hvd.
 func readMap(t *testing.T, text string) map[string]place {
 	t.Helper()
 	_, text, _ = strings.Cut(text, "The packages form seven layers.")

@@ -3,7 +3,8 @@
 // # Place
 //
 // Whoever emits an event calls Render, which makes its line, Event.What. hvd/daemon calls Explain
-// for the events that its API lists, and the manual's page about events is made from All. It imports
+// for the events that its API lists, and the manual's page about events is made from All. It
+// imports
 // hvd/api, and ftlink/pair, which makes the lines of its own events. It is pure.
 //
 // # Templates

@@ -57,7 +57,8 @@ func TestReleasedLines(t *testing.T) {
 }
 
 // TestReleasedEvents has events as release d9dcef3f wrote them in its tests and its simulator. Each
-// gets a whole sentence, and the same one without its codes, as release fcf4b15 would have written it.
+// gets a whole sentence, and the same one without its codes, as release fcf4b15 would have written
+// it.
 func TestReleasedEvents(t *testing.T) {
 	datadriven.RunTest(t, "testdata/d9dcef3f", func(t *testing.T, d *datadriven.TestData) string {
 		var b strings.Builder
@@ -133,7 +134,8 @@ func sample(s Sentence) api.Event {
 }
 
 // TestSentences: each sentence can be reached, and needs no value that its event's line lacks. An
-// emitter that leaves one of those out fails in Render, in ftlink/pair's TestReasons or in the simulator.
+// emitter that leaves one of those out fails in Render, in ftlink/pair's TestReasons or in the
+// simulator.
 func TestSentences(t *testing.T) {
 	dialect := regexp.MustCompile(`\b(seed\w*|cop(y|ies) (of|on)|page|cure|mend|shuts? \w+ out|go(es)? on|anew|effects|LSN|epoch)\b`)
 	for i, s := range sentences {

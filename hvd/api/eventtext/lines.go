@@ -289,7 +289,8 @@ func read(e api.Event) (api.Event, api.Values) {
 	return e, api.Values{}
 }
 
-// match compares a line with a pattern, and returns the words in braces, each followed by what it stands for.
+// match compares a line with a pattern, and returns the words in braces, each followed by what it
+// stands for.
 func match(pattern, line string) (parts []string, ok bool) {
 	for {
 		fixed, rest, more := strings.Cut(pattern, "{")

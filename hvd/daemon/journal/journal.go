@@ -2,7 +2,8 @@
 //
 // # Place
 //
-// hvd/daemon and its packages add events by a Reporter, and the API lists them. It imports hvd/api and its eventtext, hvd/sumline and hvd/daemon/internal/recordfile.
+// hvd/daemon and its packages add events by a Reporter, and the API lists them. It imports hvd/api
+// and its eventtext, hvd/sumline and hvd/daemon/internal/recordfile.
 //
 // # File
 //

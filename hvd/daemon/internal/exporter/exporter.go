@@ -73,6 +73,7 @@ var (
 	vmMemory  = define("vm_memory_bytes", "The guest's memory.", "vm")
 	failovers = define("vm_failovers_total", "Failovers of the VM to this host.", "vm")
 	switches  = define("vm_switchovers_total", "Switchovers of the VM to this host.", "vm")
+	restarts  = define("vm_restarts_total", "Restarts on this host of a VM whose only host died.", "vm")
 
 	cpu       = define("vm_cpu_seconds_total", "Processor time of the guest.", "vm")
 	diskRead  = define("vm_disk_read_bytes_total", "Bytes that the guest has read.", "vm")
@@ -110,6 +111,7 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 		out.put(vmMemory, float64(v.MemoryMiB)*(1<<20), v.Name)
 		out.put(failovers, float64(f.Moves[Arrival{v.Name, api.MoveFailover}]), v.Name)
 		out.put(switches, float64(f.Moves[Arrival{v.Name, api.MoveSwitchover}]), v.Name)
+		out.put(restarts, float64(f.Moves[Arrival{v.Name, api.MoveRestart}]), v.Name)
 		out.put(diverged, float64(v.Counters.Divergences), v.Name)
 		if v.Live {
 			out.load(v.VM)

@@ -20,7 +20,7 @@ func clinic() Facts {
 		GuestThreadMS: 1500, DiskReadBytes: 11, DiskWriteBytes: 12, NetInBytes: 13, NetOutBytes: 14, LogBytes: 15,
 		Added: api.AddedDelay{Samples: 9, MedianMS: 0.5, P99MS: 2},
 	}}
-	return Facts{Moves: map[Arrival]int{{"db", api.MoveFailover}: 2}, Status: api.Status{
+	return Facts{Moves: map[Arrival]int{{"db", api.MoveFailover}: 2, {"db", api.MoveRestart}: 1}, Status: api.Status{
 		State: api.StateWarning, Host: api.Host{Name: "a", Version: "1", Peer: "b", Session: "ok"},
 		Components: []api.Component{{Kind: api.ComponentCable, State: api.StateFailed}},
 		VMs: []api.VMStatus{
@@ -78,6 +78,7 @@ func TestScrape(t *testing.T) {
 		duet_vm_state{state="ok",vm="db"} 1
 		duet_vm_memory_bytes{vm="db"} 2.097152e+06
 		duet_vm_failovers_total{vm="db"} 2
+		duet_vm_restarts_total{vm="db"} 1
 		duet_vm_switchovers_total{vm="db"} 0
 		duet_vm_cpu_seconds_total{vm="db"} 1.5
 		duet_vm_disk_read_bytes_total{vm="db"} 11

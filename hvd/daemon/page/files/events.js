@@ -68,7 +68,8 @@ function outage(o) {
 }
 
 /**
- * matters says that an event is more than a step in between, and says something that the one before it didn't.
+ * matters says that an event is more than a step in between, and says something that the one
+ * before it didn't.
  * @param {HostEvent} e
  * @param {number} i
  * @param {HostEvent[]} list

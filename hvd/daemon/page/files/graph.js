@@ -118,7 +118,8 @@ export class Graph {
   }
 
   /**
-   * mark draws a solid line with a flag for a failover or a restart, and a dashed one for a switchover.
+   * mark draws a solid line with a flag for a failover or a restart, and a dashed one for a
+   * switchover.
    * @param {Plot} plot
    */
   #mark(plot) {
