@@ -4,6 +4,10 @@
 SHELL := /bin/bash
 parts := appliance ftlink hvd image
 
+# Tests, tools and images are built with the same settings, so each package is compiled once, for all checkouts.
+export CGO_ENABLED := 0
+export GOFLAGS := $(strip $(filter-out -trimpath,$(shell go env GOFLAGS)) -trimpath)
+
 # Tests of image/boottest, by the targets that run them. A test of image/rules checks that each test is in a tier.
 quick := TestFailover$$
 fast := TestNative|TestPassed$$|TestEachKVMTestRuns$$
@@ -21,6 +25,7 @@ starts := ^\s*go [a-z].*[({]|\.Go\(func|AfterFunc\(
 concurrent = $(sort $(dir $(shell grep -rlE '$(starts)' --include='*.go' --exclude-dir=testdata $(parts:%=./%))))
 # Their long tests have one goroutine, in which delays at mutexes find nothing.
 one-thread := %/internal/alert %/internal/history
+delayed = -overlay .cache/delays/overlay.json $(filter-out $(one-thread),$(shell go list ./hvd/daemon/...))
 native := ./image/internal/nativetest
 
 # What demo, matrix and soak-pair can have the volume on: pairlab.Targets. The first one is the usual.
@@ -36,7 +41,7 @@ gotest := go run ./image/gotest -count=1
 emulated := -p 1 -timeout 6h
 verbose := -v -timeout 24h
 
-.PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays native-matrix ci-hosts \
+.PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays delays-overlay native-matrix ci-hosts \
 	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim flips matrix \
 	soak-pair soak-native soak-emulated soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
@@ -60,8 +65,8 @@ help-all: help
 	@echo 'make pure             the tests that start no hosts'
 	@echo 'make native           a native pair: a failover, and what users do day to day'
 	@echo 'make quick            an emulated pair, one of whose hosts is killed'
-	@echo 'make race             the race detector on all packages with goroutines, and on a native pair'
-	@echo 'make delays           the daemon'"'"'s tests with random delays at its mutexes'
+	@echo 'make race             the race detector on all packages with goroutines, with random delays at the daemon'"'"'s mutexes, and on a native pair'
+	@echo 'make delays           the daemon'"'"'s tests with those delays alone'
 	@echo 'make native-matrix [CELLS=regexp]   the matrix on native pairs, side by side'
 	@echo 'make ci-hosts         in emulated hosts: replay, boot of the image, an update, the web UI in a browser'
 	@echo 'make fuzz-briefly     each parser of foreign bytes for two seconds'
@@ -101,7 +106,7 @@ help-all: help
 
 test: packages check pure native quick
 
-test-ci: packages race delays native-matrix ci-hosts
+test-ci: packages race native-matrix ci-hosts
 
 release-check: packages
 	@go run ./image/internal/releasecheck .ci/release-steps
@@ -120,33 +125,38 @@ check:
 	go tool staticcheck ./...
 	go run ./image/internal/apicheck
 	for os in linux darwin windows; do for arch in amd64 arm64; do \
-		CGO_ENABLED=0 GOOS=$$os GOARCH=$$arch go build -trimpath -o /dev/null ./appliance/duet || exit; done; done
+		GOOS=$$os GOARCH=$$arch go build -o /dev/null ./appliance/duet || exit; done; done
 
 pure: packages
 	@$(gotest) -p 6 -timeout 1h -skip '$(long)' $(pure)
 	$(gotest) -timeout 1h -tags faultinject -run 'TestToyFlips$$' ./hvd/machine
 
+# A native pair mostly waits for timers.
 native: packages
-	$(gotest) -timeout 1h -skip 'TestMatrix$$|TestSoak$$' $(native)
+	$(gotest) -parallel 4 -timeout 1h -skip 'TestMatrix$$|TestSoak$$' $(native)
 	$(gotest) -timeout 1h -run '$(fast)' ./image/boottest
 
 quick: packages
 	$(gotest) $(emulated) -run '$(quick)' ./image/boottest
 
-race: packages
-	@CGO_ENABLED=1 $(gotest) -timeout 1h -race -short -skip '$(long)' $(filter-out %/boottest/ %/nativetest/ %/sim/,$(concurrent))
+race: packages delays-overlay
+	@CGO_ENABLED=1 $(gotest) -p 4 -timeout 1h -race -short -skip '$(long)' $(delayed) \
+		$(filter-out %/boottest/ %/nativetest/ %/sim/ ./hvd/daemon/%,$(concurrent))
 	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestSeeds$$' ./hvd/sim -sim.seeds 50 # a history has one thread
 	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestMatrix$$' $(native) -pairs 2 -cells '^(seeding|switching-over):(process|link)'
 
-delays: packages
+delays: packages delays-overlay
+	$(gotest) -timeout 1h -short $(delayed)
+
+delays-overlay:
 	go run ./image/internal/delays .cache/delays hvd/daemon
-	$(gotest) -timeout 1h -short -overlay .cache/delays/overlay.json $(filter-out $(one-thread),$(shell go list ./hvd/daemon/...))
 
 native-matrix: packages
 	$(gotest) -v -timeout 1h -run 'TestMatrix$$$(if $(CELLS),,|TestSoak$$)' $(native) -cells '$(or $(CELLS),.)'
 
+# The tests share out the cores themselves, so go test needn't hold any of them back.
 ci-hosts: packages
-	$(gotest) $(emulated) -run '$(ci-hosts)|$(ci-in-host)' ./image/boottest
+	$(gotest) $(emulated) -parallel 16 -run '$(ci-hosts)|$(ci-in-host)' ./image/boottest
 
 rest-long: packages
 	DUET_TEST_GUEST_BUILD=1 $(gotest) $(emulated) -run '$(long)' ./image/...
@@ -172,7 +182,7 @@ packages:
 	@go run ./image packages -tests
 
 demo:
-	@CGO_ENABLED=0 go build -trimpath -buildvcs=false -o .cache/bin/launch ./image/launch
+	@go build -buildvcs=false -o .cache/bin/launch ./image/launch
 	@.cache/bin/launch ./image/demo $(if $(V),-v) $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(PROCESSORS),-processors $(PROCESSORS)) $(on)
 
 screenshots:

@@ -64,7 +64,9 @@ func newImporting(t *testing.T) *importing {
 		mkdir -p v1/a v1/b; cp "my root.vmdk" v1/a/disk; cp data.raw.gz v1/b/disk; sed 's,my%20root.vmdk,a/disk,; s,data.raw.gz,b/disk,' vm.ovf >v1/vm.ovf
 		tar cf folder.ova v1`)
 	x.duet = filepath.Join(t.TempDir(), "duet")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", x.duet, "../../appliance/duet").CombinedOutput(); err != nil {
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", x.duet, "../../appliance/duet")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // the race detector's setting would compile everything again
+	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	secrets(t, x.format(t))

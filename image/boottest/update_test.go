@@ -72,7 +72,7 @@ func (u *updated) try(t *testing.T, b []byte) {
 // TestUpdate offers a host bundles that it must refuse, then a release that panics, from which it must come back by itself,
 // and then a good one, which must become the default.
 func TestUpdate(t *testing.T) {
-	l := startBeside(t)
+	l := startFirst(t)
 	make := func(o updates.Options) []byte {
 		t.Helper()
 		b, err := updates.Bundle(l.Image, o)

@@ -123,6 +123,7 @@ func startReceivers(t *testing.T) *receivers {
 // TestAlerts configures all channels by duet, and kills the primary's host. Each channel gets one
 // message, and one when the VM is protected again.
 func TestAlerts(t *testing.T) {
+	t.Parallel()
 	ctx, pair, c := startOwned(t)
 	r := startReceivers(t)
 	await := func(what string, done func() bool) {

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -94,10 +95,14 @@ type computer struct {
 	env          []string
 }
 
+var buildCLI = sync.OnceValues(func() ([]byte, error) {
+	return exec.Command("go", "build", "-buildvcs=false", "-o", buildDir, "github.com/duet-ft/duet/appliance/duet").CombinedOutput()
+})
+
 func newComputer(ctx context.Context, t *testing.T, pair *pairlab.Pair) *computer {
 	t.Helper()
 	c := &computer{t: t, ctx: ctx, program: filepath.Join(buildDir, "duet"), dir: t.TempDir()}
-	if out, err := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", c.program, "github.com/duet-ft/duet/appliance/duet").CombinedOutput(); err != nil {
+	if out, err := buildCLI(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	port, err := pair.Lab.Net.NewPort("computer")
@@ -156,11 +161,13 @@ func startOwned(t *testing.T) (context.Context, *pairlab.Pair, *computer) {
 // TestCLIWithoutHost logs in by host a's password, loses host a, and goes on with the same
 // commands.
 func TestCLIWithoutHost(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(context.Context, *pairlab.Pair) error{
 		"killed": func(_ context.Context, pair *pairlab.Pair) error { return pair.Kill("a") },
 		"frozen": func(ctx context.Context, pair *pairlab.Pair) error { return pair.Host("a").Freeze(ctx) },
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			ctx, pair, c := startOwned(t)
 			vm := pair.GuestName()
 			if err := lose(ctx, pair); err != nil {
@@ -200,6 +207,7 @@ func TestCLIWithoutHost(t *testing.T) {
 
 // TestCLIOnPair moves a VM from either host, and makes one without JSON.
 func TestCLIOnPair(t *testing.T) {
+	t.Parallel()
 	ctx, pair, c := startOwned(t)
 	vm := pair.GuestName()
 	for _, step := range []struct{ verb, to string }{{"switchover", "b"}, {"switchover", "a"}, {"test-failover", "b"}, {"test-failover", "a"}} {

@@ -34,6 +34,7 @@ func runCell(t *testing.T, cell matrix.Cell) {
 
 // TestFailover cuts the power of the primary while clients write.
 func TestFailover(t *testing.T) {
+	t.Parallel()
 	cells := matrix.Cells()
 	runCell(t, cells[slices.IndexFunc(cells, func(c matrix.Cell) bool { return c.Name() == "protected:host-killed-primary" })])
 }
