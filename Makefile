@@ -36,7 +36,8 @@ $(error there is no TARGET=$(TARGET); there are $(targets))
 endif
 endif
 on := $(if $(TARGET),-target $(TARGET))
-gotest := go run ./image/gotest -count=1
+# make check has vetted everything.
+gotest := go run ./image/gotest -count=1 -vet=off
 # What emulated hosts need is judged by their progress: these limits only end what hangs.
 emulated := -p 1 -timeout 6h
 verbose := -v -timeout 24h

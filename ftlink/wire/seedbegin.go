@@ -1,5 +1,7 @@
 package wire
 
+import "encoding/json"
+
 // SeedBegin is the payload of a SeedBegin frame: what the receiver of a state transfer has to
 // know before it makes a machine for it. A receiver that can't follow the sender answers by Bye.
 //
@@ -16,6 +18,8 @@ type SeedBegin struct {
 	Shapes []DiskShape `json:"shapes,omitempty"`
 	// Features are what the guest's processor has beyond the basic ones, by Linux's names; from machine version 4 on.
 	Features []string `json:"features,omitempty"`
+	// Processors are those of a guest that takes checkpoints (hvd/internal/smp); from machine version 5 on.
+	Processors json.RawMessage `json:"processors,omitempty"`
 }
 
 // Traits are what two hosts must have in common for one to follow the other.

@@ -41,6 +41,8 @@ type VMState struct {
 	Offloads bool `json:"offloads,omitempty"`
 	// MemoryCycleSeconds is how long it takes until all memory of both copies has been compared.
 	MemoryCycleSeconds int `json:"memory_cycle_seconds,omitempty"`
+	// Checkpoints is nil for a guest in lockstep, and for a copy without a guest.
+	Checkpoints *Checkpoints `json:"checkpoints,omitempty"`
 	// Record is what this host remembers of the guest; nil: nothing.
 	Record *GuestRecord `json:"record,omitempty"`
 }

@@ -142,14 +142,14 @@ func (b *Board) MMIORead(addr uint64, size int) uint64 {
 	if !validSize(size) {
 		return ^uint64(0)
 	}
-	if addr-chipset.APICBase < pageSize {
+	if addr-chipset.APICBase < pageSize && !d.concurrent {
 		return uint64(d.apic.Read(uint32(addr-chipset.APICBase), d.now)) & ones(size)
 	}
 	if t, off := d.memFunction(addr); t != nil {
 		return t.ReadMem(off, size)
 	}
-	if d.pc != nil && addr-chipset.IOAPICBase < pageSize {
-		return uint64(d.pc.ioapic.Read(uint32(addr-chipset.IOAPICBase))) & ones(size)
+	if d.ioapic != nil && addr-chipset.IOAPICBase < pageSize {
+		return uint64(d.ioapic.Read(uint32(addr-chipset.IOAPICBase))) & ones(size)
 	}
 	return ones(size)
 }
@@ -160,7 +160,7 @@ func (b *Board) MMIOWrite(addr uint64, size int, v uint64) {
 	if !validSize(size) {
 		return
 	}
-	if addr-chipset.APICBase < pageSize {
+	if addr-chipset.APICBase < pageSize && !d.concurrent {
 		if size == 4 { // what the APIC does with other sizes isn't defined
 			d.apic.Write(uint32(addr-chipset.APICBase), uint32(v), d.now)
 		}

@@ -92,6 +92,9 @@ type Config struct {
 	NICs []NIC `json:",omitzero"`
 	// Offloads has the cards offer checksum and segmentation offload: from version 5 on.
 	Offloads bool `json:",omitempty"`
+	// CPUs is the number of processors of a machine that takes checkpoints, and 0 in lockstep: see
+	// concurrent.go. Such a machine always has the I/O APIC.
+	CPUs int `json:",omitempty"`
 	// Firmware are the files that the machine's firmware asks for; nil: the host loads the guest's kernel. hvd/boot makes them.
 	Firmware []chipset.FirmwareFile `json:",omitzero"`
 	// The next two are how a machine with firmware begins, and a restored state has its own. Seed is the key of its random numbers.
@@ -121,6 +124,10 @@ type devices struct {
 	pm   *chipset.PM
 	pci  *chipset.PCI
 	pc   *pc // nil: the machine has no firmware
+
+	ioapic     *chipset.IOAPIC // or nil
+	concurrent bool            // see Config.CPUs; apic stays as reset has left it
+	messages   []chipset.Message
 
 	picture Picture // as the firmware has set the display up
 
@@ -155,6 +162,10 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 		pic: chipset.NewPIC(level), pit: chipset.NewPIT(), apic: chipset.NewAPIC(),
 		uart: chipset.NewUART(uint64(cfg.Wall.UnixNano())), rtc: chipset.NewRTC(cfg.Wall), pm: chipset.NewPM(), pci: chipset.NewPCI(),
 	}
+	if d.concurrent = cfg.CPUs > 0; d.concurrent || cfg.Firmware != nil {
+		d.ioapic = chipset.NewIOAPIC(d.msi)
+		d.apic.OnLevelEOI(d.ioapic.EOI)
+	}
 	if cfg.Firmware != nil {
 		if err := d.attachPC(cfg, m); err != nil {
 			return nil, err
@@ -187,15 +198,15 @@ func spec(slot int) virtio.Spec {
 
 // bus wires a slot's interrupts.
 func (d *devices) bus(m *mem.Memory, slot int) virtio.Bus {
-	return virtio.Bus{Mem: m, MSI: d.apic.MSI, INTx: func(high bool) {
+	return virtio.Bus{Mem: m, MSI: d.msi, Fence: d.fence(), INTx: func(high bool) {
 		if high {
 			d.pins |= 1 << slot
 		} else {
 			d.pins &^= 1 << slot
 		}
 		d.pic.Set(SlotIRQ(slot), d.driven(slot, SlotIRQ))
-		if d.pc != nil {
-			d.pc.ioapic.Set(SlotPin(slot), d.driven(slot, SlotPin))
+		if d.ioapic != nil {
+			d.ioapic.Set(SlotPin(slot), d.driven(slot, SlotPin))
 		}
 	}}
 }

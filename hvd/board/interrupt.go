@@ -12,9 +12,9 @@ func (b *Board) Advance(now uint64) {
 	fired := false
 	if d.pit.Advance(now) {
 		d.pic.Pulse(irqPIT)
-		if d.pc != nil {
-			d.pc.ioapic.Set(PinPIT, true)
-			d.pc.ioapic.Set(PinPIT, false)
+		if d.ioapic != nil {
+			d.ioapic.Set(PinPIT, true)
+			d.ioapic.Set(PinPIT, false)
 		}
 		fired = true
 	}
@@ -38,7 +38,7 @@ func (b *Board) Deadline() (ns uint64, armed bool) {
 		}
 	}
 	earliest(d.apic.Deadline())
-	if !d.pic.Masked(irqPIT) && d.apic.ExtINT() || d.pc != nil && !d.pc.ioapic.Masked(PinPIT) {
+	if !d.pic.Masked(irqPIT) && d.apic.ExtINT() || d.ioapic != nil && !d.ioapic.Masked(PinPIT) {
 		earliest(d.pit.Deadline())
 	}
 	for _, t := range d.functions {

@@ -34,7 +34,6 @@ func SlotPin(slot int) int { return pinPCI + slot%8 }
 type pc struct {
 	fw      *chipset.FirmwareConfig
 	flash   *chipset.Flash
-	ioapic  *chipset.IOAPIC
 	ps2     *chipset.I8042
 	random  *rng.Device
 	tablet  *input.Device
@@ -49,22 +48,22 @@ func (d *devices) attachPC(cfg Config, m *mem.Memory) error {
 	}
 	d.pc = &pc{
 		fw: chipset.NewFirmwareConfig(cfg.Firmware), flash: chipset.NewFlash(cells{m}, d.programmed),
-		ioapic: chipset.NewIOAPIC(d.apic.MSI), ps2: chipset.NewI8042(d.setIRQ),
+		ps2:    chipset.NewI8042(d.setIRQ),
 		random: rng.New(cfg.Seed, spec(slotRandom), d.bus(m, slotRandom)), tablet: input.New(spec(slotTablet), d.bus(m, slotTablet)),
 		kernel: Kernel{Untouched: cfg.Untouched},
 	}
-	d.apic.OnLevelEOI(d.pc.ioapic.EOI)
+	d.pc.fw.SetCPUs(uint8(max(1, cfg.CPUs)))
 	d.pci.AttachPIIX()
 	d.attach(slotRandom, &d.pc.random.Transport)
 	d.attach(slotTablet, &d.pc.tablet.Transport)
 	return nil
 }
 
-func (p *pc) parts() []part {
+func (p *pc) parts(ioapic *chipset.IOAPIC) []part {
 	return []part{
 		{name: "firmware", dev: p.fw},
 		{name: "flash", dev: p.flash},
-		{name: "ioapic", dev: p.ioapic},
+		{name: "ioapic", dev: ioapic},
 		{name: "ps2", dev: p.ps2},
 		{"random", p.random, &p.random.Transport},
 		{"tablet", p.tablet, &p.tablet.Transport},
@@ -104,8 +103,8 @@ func (b *Board) Variables() []byte {
 // setIRQ drives an interrupt line of the ISA bus.
 func (d *devices) setIRQ(irq int, high bool) {
 	d.pic.Set(irq, high)
-	if d.pc != nil {
-		d.pc.ioapic.Set(irq, high)
+	if d.ioapic != nil {
+		d.ioapic.Set(irq, high)
 	}
 }
 
@@ -144,10 +143,9 @@ func (d *devices) pcOut(port uint16, size int, v uint32, m *mem.Memory) bool {
 // pcWrite is a write to memory, if one of these devices has the address.
 func (d *devices) pcWrite(addr uint64, size int, v uint64, m *mem.Memory) {
 	switch chip := mem.HighBase - m.Flash(); {
-	case d.pc == nil:
-	case addr-chipset.IOAPICBase < pageSize && size == 4:
-		d.pc.ioapic.Write(uint32(addr-chipset.IOAPICBase), uint32(v))
-	case addr-chip < VariableBytes:
+	case d.ioapic != nil && addr-chipset.IOAPICBase < pageSize && size == 4:
+		d.ioapic.Write(uint32(addr-chipset.IOAPICBase), uint32(v))
+	case d.pc != nil && addr-chip < VariableBytes:
 		d.pc.flash.Write(int(addr-chip), uint8(v))
 	}
 }

@@ -47,7 +47,9 @@ func (d *devices) parts() []part {
 		{name: "pci", dev: d.pci},
 	}
 	if d.pc != nil {
-		p = append(p, d.pc.parts()...)
+		p = append(p, d.pc.parts(d.ioapic)...)
+	} else if d.ioapic != nil {
+		p = append(p, part{name: "ioapic", dev: d.ioapic})
 	}
 	for i, c := range d.cards {
 		name := "net"

@@ -37,8 +37,13 @@ const acpiBase = 0xf0000
 var le = binary.LittleEndian
 
 // acpiTables builds the memory from acpiBase on: RSDP, DSDT, FACS, FADT, MADT
-// and XSDT.
-func acpiTables() []byte {
+// and XSDT. cpus is as in board.Config: with it, there is an I/O APIC, without which Linux uses
+// only one processor.
+func acpiTables(cpus int) []byte {
+	devices, controllers := dsdt(), madt(1)
+	if cpus > 0 {
+		devices, controllers = pcDSDT(cpus, nil), pcMADT(cpus)
+	}
 	b := make([]byte, 64)
 	put := func(t []byte) uint64 {
 		at := uint64(acpiBase + len(b))
@@ -46,10 +51,10 @@ func acpiTables() []byte {
 		b = append(b, make([]byte, -len(b)&63)...)
 		return at
 	}
-	d := put(table("DSDT", 2, dsdt()))
+	d := put(table("DSDT", 2, devices))
 	f := put(facs())
 	fa := put(table("FACP", 3, fadt(f, d)))
-	m := put(table("APIC", 3, madt()))
+	m := put(table("APIC", 3, controllers))
 	x := le.AppendUint64(nil, fa)
 	x = le.AppendUint64(x, m)
 	copy(b, rsdp(put(table("XSDT", 1, x))))
@@ -141,12 +146,15 @@ func port(n uint64, bits byte) []byte {
 	return le.AppendUint64([]byte{1, bits, 0, 0}, n)
 }
 
-// madt lists the interrupt controllers, section 5.2.12: one local APIC, no I/O
+// madt lists the interrupt controllers, section 5.2.12: a local APIC for each processor, no I/O
 // APIC, and the PC's two 8259.
-func madt() []byte {
+func madt(cpus int) []byte {
 	b := le.AppendUint32(nil, 0xfee00000)
-	b = le.AppendUint32(b, 1)                // PCAT_COMPAT
-	return append(b, 0, 8, 0, 0, 1, 0, 0, 0) // processor 0, APIC 0, enabled
+	b = le.AppendUint32(b, 1) // PCAT_COMPAT
+	for id := range byte(cpus) {
+		b = append(b, 0, 8, id, id, 1, 0, 0, 0) // processor, APIC, enabled
+	}
+	return b
 }
 
 // dsdt is the machine in AML (chapter 20):

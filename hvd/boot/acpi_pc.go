@@ -10,9 +10,9 @@ import (
 // What the ACPI tables of a machine with firmware say beyond those of acpi.go.
 
 // pcMADT adds the I/O APIC, and the interrupts of the ISA bus that come to it in another way than the usual one (section 5.2.12).
-func pcMADT() []byte {
+func pcMADT(cpus int) []byte {
 	const levelHigh = 0x0d
-	b := append(madt(), 1, 12, 0, 0) // I/O APIC 0
+	b := append(madt(cpus), 1, 12, 0, 0) // I/O APIC 0
 	b = le.AppendUint32(le.AppendUint32(b, chipset.IOAPICBase), 0)
 	b = append(b, 2, 10, 0, 0, board.PinPIT, 0, 0, 0, 0, 0)
 	return append(b, 2, 10, 0, SCI, SCI, 0, 0, 0, levelHigh, 0)
@@ -33,15 +33,19 @@ func pcFADT(facs, dsdt uint64) []byte {
 //	Method (_PIC, 1) { PICM = Arg0 }
 //	Scope (\_SB) {
 //	  Device (PCI0) { as in dsdt; Method (_PRT) { If (PICM) { Return (pins) } Return (interrupts) } Device (ISA) { ... } }
-//	  Device (CPU0) { _HID ACPI0007, _UID 0 }
+//	  Device (CPU0) { _HID ACPI0007, _UID 0 } and so on
 //	}
-func pcDSDT() []byte {
+func pcDSDT(cpus int, isa []byte) []byte {
 	const method, store, arg0, ifOp, ret = 0x14, 0x70, 0x68, 0xa0, 0xa4
 	pic := block([]byte{method}, slices.Concat([]byte("_PIC"), []byte{1, store, arg0}, []byte("PICM")))
 	prt := block([]byte{method}, slices.Concat([]byte("_PRT\x00"),
 		block([]byte{ifOp}, slices.Concat([]byte("PICM"), []byte{ret}, routes(board.SlotPin))), []byte{ret}, routes(board.SlotIRQ)))
-	cpu := device("CPU0", name("_HID", []byte("\x0dACPI0007\x00")...), name("_UID", 0))
-	return slices.Concat(name("PICM", 0), pic, dsdtWith(slices.Concat(prt, isa()), cpu))
+	processor := name("_HID", []byte("\x0dACPI0007\x00")...)
+	all := device("CPU0", processor, name("_UID", 0))
+	for id := byte(1); int(id) < cpus; id++ {
+		all = append(all, device("CPU"+string('0'+id), processor, name("_UID", 0x0a, id))...)
+	}
+	return slices.Concat(name("PICM", 0), pic, dsdtWith(slices.Concat(prt, isa), all))
 }
 
 // routes is a table of PCI's interrupts (section 6.2.13): pin A of each slot.

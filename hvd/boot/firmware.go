@@ -34,6 +34,11 @@ const (
 // FirmwareFiles are the files that OVMF asks for in a VM with ram bytes of memory, that UUID and those disks: where memory is, what to boot, the ACPI tables with a script
 // that says how to put them anywhere, and SMBIOS. Both hosts make them, so they are a part of the machine's version.
 func FirmwareFiles(ram uint64, uuid [16]byte, disks []board.Disk) []chipset.FirmwareFile {
+	return FirmwareFilesFor(1, ram, uuid, disks)
+}
+
+// FirmwareFilesFor is FirmwareFiles for any number of processors.
+func FirmwareFilesFor(cpus int, ram uint64, uuid [16]byte, disks []board.Disk) []chipset.FirmwareFile {
 	usable := func(from, size uint64) []byte {
 		return le.AppendUint32(le.AppendUint64(le.AppendUint64(nil, from), size), 1)
 	}
@@ -41,7 +46,7 @@ func FirmwareFiles(ram uint64, uuid [16]byte, disks []board.Disk) []chipset.Firm
 	if ram > mem.LowMax {
 		memory = append(memory, usable(mem.HighBase, ram-mem.LowMax)...)
 	}
-	tables, root, script := looseTables()
+	tables, root, script := looseTables(cpus)
 	anchor, structures := smbios(uuid)
 	order, wait := bootOrder(disks)
 	return []chipset.FirmwareFile{
@@ -78,7 +83,7 @@ func bootOrder(disks []board.Disk) (order []byte, wait time.Duration) {
 
 // looseTables are the ACPI tables with offsets in the place of addresses, the root pointer, and the script by which firmware makes addresses of
 // them (edk2's OvmfPkg/Include/IndustryStandard/QemuLoader.h).
-func looseTables() (tables, root, script []byte) {
+func looseTables(cpus int) (tables, root, script []byte) {
 	put := func(t []byte) uint64 {
 		at := uint64(len(tables))
 		tables = append(tables, t...)
@@ -88,13 +93,13 @@ func looseTables() (tables, root, script []byte) {
 	var s tableScript
 	s.allocate(fileTables, 64, anywhere)
 	s.allocate(fileRoot, 16, below1M)
-	dsdt, facs := put(table("DSDT", 2, pcDSDT())), put(facs())
+	dsdt, facs := put(table("DSDT", 2, pcDSDT(cpus, isa()))), put(facs())
 	fadtTable := table("FACP", 3, pcFADT(facs, dsdt))
 	fadt := put(fadtTable)
 	for _, x := range []struct{ at, size uint64 }{{36, 4}, {40, 4}, {132, 8}, {140, 8}} {
 		s.point(fileTables, fileTables, fadt+x.at, x.size)
 	}
-	madt := put(table("APIC", 3, pcMADT()))
+	madt := put(table("APIC", 3, pcMADT(cpus)))
 	list := le.AppendUint64(le.AppendUint64(nil, fadt), madt)
 	xsdtTable := table("XSDT", 1, list)
 	xsdt := put(xsdtTable)

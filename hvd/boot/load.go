@@ -32,6 +32,9 @@ type Options struct {
 	// Untouched loads the kernel as it is: it goes on looking at accessed bits,
 	// which two executions can read differently (package young).
 	Untouched bool
+	// CPUs is as in board.Config. Such a guest isn't replayed: it is Untouched, and gets none of the
+	// arguments that lockstep needs.
+	CPUs int
 }
 
 // Entry is the state in which the virtual CPU starts: 64-bit mode, CS 10h, all
@@ -50,19 +53,23 @@ func (img *Image) Cmdline(o Options) string {
 	if o.Quiet {
 		args = append(args, "quiet")
 	}
-	args = append(args,
-		// The guest's time-stamp counter runs at 1 GHz; believe it, and don't
-		// measure it against other clocks. lpj follows from it.
-		"clocksource=tsc", "tsc=reliable", "tsc_early_khz=1000000",
-		// A periodic tick is one exit; a one-shot timer is programmed at each.
-		"highres=off", "nohz=off",
-		// The seed comes with the boot parameters; RDRAND can't be replayed.
-		"random.trust_cpu=off", "random.trust_bootloader=on",
-		// khugepaged reads accessed bits, which replay can't reproduce.
-		"transparent_hugepage=madvise",
-		"panic=10",
-		o.Cmdline)
+	if o.CPUs == 0 {
+		args = append(args, lockstepArgs...)
+	}
+	args = append(args, "panic=10", o.Cmdline)
 	return strings.Join(slices.DeleteFunc(args, func(s string) bool { return s == "" }), " ")
+}
+
+var lockstepArgs = []string{
+	// The guest's time-stamp counter runs at 1 GHz; believe it, and don't
+	// measure it against other clocks. lpj follows from it.
+	"clocksource=tsc", "tsc=reliable", "tsc_early_khz=1000000",
+	// A periodic tick is one exit; a one-shot timer is programmed at each.
+	"highres=off", "nohz=off",
+	// The seed comes with the boot parameters; RDRAND can't be replayed.
+	"random.trust_cpu=off", "random.trust_bootloader=on",
+	// khugepaged reads accessed bits, which replay can't reproduce.
+	"transparent_hugepage=madvise",
 }
 
 // Load puts an image into m, which must be fresh: all zero. The result is a
@@ -100,14 +107,14 @@ func Load(m *mem.Memory, img *Image, o Options) (*Entry, error) {
 		write(s.addr, s.data)
 	}
 	accessed := Accessed{State: Untouched}
-	if !o.Untouched {
+	if !o.Untouched && o.CPUs == 0 {
 		accessed = steady(list, write)
 	}
 	write(initrdAddr, img.Initrd)
 	write(paramsAddr, params(m, header, initrdAddr, len(img.Initrd), len(cmdline)))
 	write(cmdlineAddr, append([]byte(cmdline), 0))
 	write(seedAddr, setupData(o.Seed))
-	write(acpiBase, acpiTables())
+	write(acpiBase, acpiTables(o.CPUs))
 	write(tablesAddr, pageTables())
 	write(gdtAddr, gdt())
 	if err != nil {

@@ -72,6 +72,9 @@ func NewFirmwareConfig(files []FirmwareFile) *FirmwareConfig {
 	return c
 }
 
+// SetCPUs tells the firmware how many processors there are, if not one.
+func (c *FirmwareConfig) SetCPUs(n uint8) { c.items[firmwareCPUs] = []byte{n, 0} }
+
 // Select stores to the selector.
 func (c *FirmwareConfig) Select(item uint16) { c.Selected, c.At = item, 0 }
 

@@ -103,16 +103,37 @@ func (a *IOAPIC) serveLevel(pin int) {
 	}
 }
 
-// deliver sends an entry's message (SDM volume 3, "Message Signalled Interrupts").
-func (a *IOAPIC) deliver(route uint64) {
-	addr, data := APICBase|route>>56<<12, uint32(route&routeMessage)
+// Message is an interrupt message (SDM volume 3, "Message Signalled Interrupts").
+type Message struct {
+	Addr uint64
+	Data uint32
+}
+
+func message(route uint64) Message {
+	m := Message{APICBase | route>>56<<12, uint32(route & routeMessage)}
 	if route&routeLogical != 0 {
-		addr |= 1 << 2
+		m.Addr |= 1 << 2
 	}
 	if levelTriggered(route) {
-		data |= 1<<15 | 1<<14 // level-triggered, asserted
+		m.Data |= 1<<15 | 1<<14 // level-triggered, asserted
 	}
-	a.send(addr, data)
+	return m
+}
+
+func (a *IOAPIC) deliver(route uint64) {
+	m := message(route)
+	a.send(m.Addr, m.Data)
+}
+
+// LevelMessages appends the messages of the level-triggered entries. Masked ones count: their last
+// interrupt may still be in service.
+func (a *IOAPIC) LevelMessages(to []Message) []Message {
+	for _, r := range &a.Routes {
+		if levelTriggered(r) {
+			to = append(to, message(r))
+		}
+	}
+	return to
 }
 
 // selected says which half of which entry is behind the window, if any is.

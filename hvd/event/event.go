@@ -57,10 +57,11 @@
 //	25 Offloaded  header (hvd/internal/offload's Word), length, bytes
 //	26 Promise    (nothing)
 //	27 Recall     (nothing)
+//	28 Checkpoint length, bytes (a part of one, see hvd/internal/checkpoint)
 //
 // A secondary of the release before 19 and 20 came gets none of them: it says which it knows (ftlink/wire.Control).
 // Only machines of version 3 take 21 to 24, and releases that don't know these run no such machine.
-// The same holds for version 5 and 25 to 27.
+// The same holds for version 5 and 25 to 28. A log with checkpoints has no other entries.
 //
 // The codec is relative to the last entry, so both ends start from the same
 // Base: the position, now and traps of the state transfer that the log
@@ -121,9 +122,10 @@ const (
 
 // The kinds of machine version 5.
 const (
-	Offloaded = Kinds + iota // a Frame that still needs a checksum or segmentation; ID says what
-	Promise                  // the guest runs from Pos to its next own exit; see hvd/lockstep
-	Recall                   // the primary wants to stop the guest in that run after all
+	Offloaded  = Kinds + iota // a Frame that still needs a checksum or segmentation; ID says what
+	Promise                   // the guest runs from Pos to its next own exit; see hvd/lockstep
+	Recall                    // the primary wants to stop the guest in that run after all
+	Checkpoint                // Data is a part of a checkpoint
 	// AllKinds is above every kind.
 	AllKinds
 )
@@ -137,6 +139,7 @@ var names = [AllKinds]string{
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
 	DiskRef: "disk-ref", Point: "point", Answers: "answers", Written: "written", Key: "key", Pointer: "pointer", Patch: "patch",
 	Announce: "announce", Offloaded: "offloaded-frame", Promise: "promise", Recall: "recall",
+	Checkpoint: "checkpoint",
 }
 
 // String is the kind's name.
@@ -223,7 +226,7 @@ func (c *Encoder) Append(dst []byte, e Entry) []byte {
 		dst = binary.AppendUvarint(dst, uint64(e.Disk))
 		dst = binary.AppendUvarint(dst, e.ID)
 		dst = appendData(dst, e.Data)
-	case Frame, Vsock, Console, Resync, Digest, Patch:
+	case Frame, Vsock, Console, Resync, Digest, Patch, Checkpoint:
 		dst = appendData(dst, e.Data)
 	case Offloaded:
 		dst = appendData(binary.AppendUvarint(dst, e.ID), e.Data)
@@ -302,7 +305,7 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		e.Disk, e.ID, e.Status, e.Data = r.disk(), r.uvarint(), r.byte(), r.data()
 	case DiskRef:
 		e.Disk, e.ID, e.Data = r.disk(), r.uvarint(), r.data()
-	case Frame, Vsock, Console, Resync, Digest, Patch:
+	case Frame, Vsock, Console, Resync, Digest, Patch, Checkpoint:
 		e.Data = r.data()
 	case Offloaded:
 		e.ID, e.Data = r.uvarint(), r.data()

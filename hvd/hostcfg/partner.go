@@ -19,6 +19,10 @@ type Abilities struct {
 	Machine int `json:"machine,omitempty"`
 	// Jails says that its VMs' processes accept deputies on their links (ftlink/session), and that it reads definitions of version 4.
 	Jails bool `json:"jails,omitempty"`
+	// CPUs is how many processors its host has, and Features what they can do (hvd/internal/smp).
+	// A release without guests that take checkpoints tells neither.
+	CPUs     int    `json:"cpus,omitempty"`
+	Features string `json:"features,omitempty"`
 }
 
 // Station is where a host is on the management network. No guest may speak for it.

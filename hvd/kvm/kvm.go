@@ -9,10 +9,13 @@
 //
 // # What Duet asks of KVM
 //
-// One virtual CPU, no in-kernel interrupt controller (every device is in user
+// For lockstep: one virtual CPU, no in-kernel interrupt controller (every device is in user
 // space), a memory slot per contiguous region, dirty logging with manual
 // clearing, an MSR filter that denies by default, and what image/kernel's
 // patches add: time-stamps derived in the kernel and counted traps.
+//
+// For checkpoints: several CPUs with KVM's own local APICs and clocks (split_unsafe.go), and dirty
+// rings (ring_unsafe.go).
 //
 //	run page (KVM's struct kvm_run; offsets in bytes)
 //	0     request_interrupt_window u8

@@ -2,8 +2,10 @@ package machine
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 
+	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/internal/offload"
@@ -33,33 +35,6 @@ func (m *Machine) Apply(e event.Entry) error {
 		if err := m.fire(); err != nil {
 			return err
 		}
-	case event.Frame:
-		m.Board.NetReceive(e.Data)
-	case event.Offloaded:
-		m.Board.NetReceiveOffloaded(offload.OfWord(e.ID), e.Data)
-	case event.DiskDone:
-		if err := m.Board.DiskDone(e.Disk, e.ID, e.Status, e.Data); err != nil {
-			return m.diverged("disk", err.Error())
-		}
-	case event.Answers:
-		if err := m.Board.AnswerDisks(blk.Answers(min(e.ID, 255))); err != nil {
-			return m.diverged("disk", err.Error())
-		}
-	case event.Written: // for who keeps what isn't
-	case event.Vsock:
-		m.Board.VsockReceive(e.Data)
-	case event.VsockReset:
-		m.Board.VsockReset()
-	case event.Console:
-		m.Board.ConsoleInput(e.Data)
-	case event.Power:
-		m.Board.PowerButton()
-	case event.Announce:
-		m.Board.Announce()
-	case event.Key:
-		m.Board.Key(e.Key())
-	case event.Pointer:
-		m.Board.Point(e.Pointer())
 	case event.Patch:
 		if err := m.Board.PatchKernel(e.Data); err != nil {
 			return m.diverged("kernel", err.Error())
@@ -77,11 +52,49 @@ func (m *Machine) Apply(e event.Entry) error {
 	case event.Behind:
 		m.behind = true
 	default:
-		return fmt.Errorf("%v can't be applied", e.Kind)
+		if err := Deliver(m.Board, e); errors.Is(err, errNoInput) {
+			return err
+		} else if err != nil {
+			return m.diverged("disk", err.Error())
+		}
 	}
 	effects := m.Board.TakeEffects()
 	m.foldEffects(effects)
 	m.effects = append(m.effects, effects...)
+	return nil
+}
+
+var errNoInput = errors.New("can't be applied")
+
+// Deliver gives a board an input that is for one of its devices.
+func Deliver(b *board.Board, e event.Entry) error {
+	switch e.Kind {
+	case event.Frame:
+		b.NetReceive(e.Data)
+	case event.Offloaded:
+		b.NetReceiveOffloaded(offload.OfWord(e.ID), e.Data)
+	case event.DiskDone:
+		return b.DiskDone(e.Disk, e.ID, e.Status, e.Data)
+	case event.Answers:
+		return b.AnswerDisks(blk.Answers(min(e.ID, 255)))
+	case event.Written: // for who keeps what isn't
+	case event.Vsock:
+		b.VsockReceive(e.Data)
+	case event.VsockReset:
+		b.VsockReset()
+	case event.Console:
+		b.ConsoleInput(e.Data)
+	case event.Power:
+		b.PowerButton()
+	case event.Announce:
+		b.Announce()
+	case event.Key:
+		b.Key(e.Key())
+	case event.Pointer:
+		b.Point(e.Pointer())
+	default:
+		return fmt.Errorf("%v %w", e.Kind, errNoInput)
+	}
 	return nil
 }
 

@@ -161,12 +161,8 @@ func NewOn(sys Host, cfg Config) (_ *Machine, err error) {
 			m.Close()
 		}
 	}()
-	if m.Memory = cfg.Memory; m.Memory == nil {
-		if m.Memory, err = mem.NewWithFlash(cfg.MemoryBytes, cfg.FlashBytes); err != nil {
-			return nil, err
-		}
-	} else if m.Memory.RAM() != cfg.MemoryBytes || m.Memory.Flash() != cfg.FlashBytes {
-		return nil, fmt.Errorf("memory of %d bytes and a flash chip of %d for a machine of %d and %d", m.Memory.RAM(), m.Memory.Flash(), cfg.MemoryBytes, cfg.FlashBytes)
+	if m.Memory, err = cfg.NewMemory(); err != nil {
+		return nil, err
 	}
 	if m.Board, err = board.New(cfg.Board, m.Memory); err != nil {
 		return nil, err
@@ -203,6 +199,18 @@ func NewOn(sys Host, cfg Config) (_ *Machine, err error) {
 	return m, nil
 }
 
+// NewMemory returns c.Memory, or else new memory of the configured size.
+func (c Config) NewMemory() (*mem.Memory, error) {
+	m := c.Memory
+	if m == nil {
+		return mem.NewWithFlash(c.MemoryBytes, c.FlashBytes)
+	}
+	if m.RAM() != c.MemoryBytes || m.Flash() != c.FlashBytes {
+		return m, fmt.Errorf("memory of %d bytes and a flash chip of %d for a machine of %d and %d", m.RAM(), m.Flash(), c.MemoryBytes, c.FlashBytes)
+	}
+	return m, nil
+}
+
 // Close frees everything; the machine must not run.
 func (m *Machine) Close() error {
 	var errs []error
@@ -231,6 +239,15 @@ func (m *Machine) Boot(e *boot.Entry) error {
 	if err := m.core.State(&s); err != nil {
 		return err
 	}
+	SetEntry(&s, e)
+	if err := m.core.SetState(&s); err != nil {
+		return err
+	}
+	return m.settle()
+}
+
+// SetEntry changes the state of a CPU after reset into that at a loaded kernel's entry.
+func SetEntry(s *kvm.State, e *boot.Entry) {
 	code := kvm.Segment{Limit: 0xffffffff, Selector: 0x10, Type: 11, Present: 1, S: 1, L: 1, G: 1}
 	data := kvm.Segment{Limit: 0xffffffff, Selector: 0x18, Type: 3, Present: 1, S: 1, DB: 1, G: 1}
 	s.Sregs.CS = code
@@ -246,10 +263,6 @@ func (m *Machine) Boot(e *boot.Entry) error {
 	binary.LittleEndian.PutUint16(s.XSAVE[0:], 0x37f)   // FCW
 	binary.LittleEndian.PutUint32(s.XSAVE[24:], 0x1f80) // MXCSR
 	s.XSAVE[512] = 3                                    // XSTATE_BV: x87 and SSE
-	if err := m.core.SetState(&s); err != nil {
-		return err
-	}
-	return m.settle()
 }
 
 // BootFirmware puts the CPU at the reset vector, as a processor is after power-on.

@@ -148,13 +148,8 @@ func (m *Machine) answer(reason uint32) error {
 		return m.port()
 	case kvm.ExitMMIO:
 		x := m.page.MMIO()
-		if x.Write {
-			m.fold(reason, x.Addr, x.Data)
-			m.Board.MMIOWrite(x.Addr, len(x.Data), value(x.Data))
-		} else {
-			put(x.Data, m.Board.MMIORead(x.Addr, len(x.Data)))
-			m.fold(reason, x.Addr, x.Data)
-		}
+		AnswerMMIO(m.Board, x)
+		m.fold(reason, x.Addr, x.Data)
 	case kvm.ExitHLT:
 		m.halted = true
 		m.fold(reason, 0, nil)
@@ -223,17 +218,31 @@ func (m *Machine) port() error {
 	if !x.In {
 		m.fold(kvm.ExitIO, uint64(x.Port), x.Data)
 	}
-	for d := x.Data; len(d) >= x.Size && x.Size > 0; d = d[x.Size:] {
-		if x.In {
-			put(d[:x.Size], uint64(m.Board.PortIn(x.Port, x.Size)))
-		} else {
-			m.Board.PortOut(x.Port, x.Size, uint32(value(d[:x.Size])))
-		}
-	}
+	AnswerIO(m.Board, x)
 	if x.In {
 		m.fold(kvm.ExitIO, uint64(x.Port)|1<<16, x.Data)
 	}
 	return nil
+}
+
+// AnswerIO has a board carry out a port access, and fills in what it reads.
+func AnswerIO(b *board.Board, x kvm.IO) {
+	for d := x.Data; len(d) >= x.Size && x.Size > 0; d = d[x.Size:] {
+		if x.In {
+			put(d[:x.Size], uint64(b.PortIn(x.Port, x.Size)))
+		} else {
+			b.PortOut(x.Port, x.Size, uint32(value(d[:x.Size])))
+		}
+	}
+}
+
+// AnswerMMIO does the same for an access to a device's memory.
+func AnswerMMIO(b *board.Board, x kvm.MMIO) {
+	if x.Write {
+		b.MMIOWrite(x.Addr, len(x.Data), value(x.Data))
+	} else {
+		put(x.Data, b.MMIORead(x.Addr, len(x.Data)))
+	}
 }
 
 // The MSRs that are answered here; every other one doesn't exist.

@@ -36,7 +36,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/bits"
 	"runtime"
 
 	"golang.org/x/sys/unix"
@@ -55,16 +54,17 @@ const (
 // ErrRange says that a guest address range isn't memory, or isn't contiguous.
 var ErrRange = errors.New("guest address out of range")
 
-// Memory is a guest's physical memory. It isn't safe for concurrent use: the
-// loop that drives the VM owns it while the virtual CPU is stopped.
+// Memory is a guest's physical memory. It isn't safe for concurrent use: whoever
+// owns the board owns it.
 type Memory struct {
-	b      []byte
-	ram    uint64         // bytes that the guest can write
-	low    uint64         // of these, below the hole
-	dirty  []uint64       // pages written by the VMM since the last TakeDirty
-	marked uint64         // how many those are
-	bare   [PageSize]byte // scratch of HashPage
-	loose  error          // why it isn't locked
+	b       []byte
+	ram     uint64         // bytes that the guest can write
+	low     uint64         // of these, below the hole
+	dirty   []uint64       // pages written by the VMM since the last TakeDirty
+	touched []int32        // the words of dirty that aren't 0
+	marked  uint64         // how many those are
+	bare    [PageSize]byte // scratch of HashPage
+	loose   error          // why it isn't locked
 }
 
 // Region is one contiguous piece of guest memory.
@@ -231,14 +231,9 @@ func (m *Memory) Write(addr uint64, p []byte) error {
 func (m *Memory) store(o uint64, p []byte) {
 	copy(m.b[o:], p)
 	for page := o / PageSize; len(p) > 0 && page <= (o+uint64(len(p))-1)/PageSize; page++ {
-		w := &m.dirty[page/64]
-		m.marked += ^*w >> (page % 64) & 1
-		*w |= 1 << (page % 64)
+		m.Mark(int(page))
 	}
 }
-
-// Marked is how many pages the VMM has written since the last TakeDirty.
-func (m *Memory) Marked() uint64 { return m.marked }
 
 // Program stores p in the flash chip, at bytes from its start, and marks the pages that it touches.
 func (m *Memory) Program(at uint64, p []byte) error {
@@ -249,13 +244,13 @@ func (m *Memory) Program(at uint64, p []byte) error {
 	return nil
 }
 
-// Uint16 reads a little-endian value at addr.
+// Uint16 reads a little-endian value at addr, by one load that stays in program order.
 func (m *Memory) Uint16(addr uint64) (uint16, error) {
 	v, err := m.View(addr, 2)
 	if err != nil {
 		return 0, err
 	}
-	return binary.LittleEndian.Uint16(v), nil
+	return load16(&v[0]), nil
 }
 
 // Uint32 reads a little-endian value at addr.
@@ -276,9 +271,16 @@ func (m *Memory) Uint64(addr uint64) (uint64, error) {
 	return binary.LittleEndian.Uint64(v), nil
 }
 
-// PutUint16 stores a little-endian value at addr.
+// PutUint16 stores a little-endian value at addr, by one store that stays in program order.
 func (m *Memory) PutUint16(addr uint64, v uint16) error {
-	return m.Write(addr, binary.LittleEndian.AppendUint16(nil, v))
+	o, err := m.offset(addr, 2)
+	if err != nil {
+		return err
+	}
+	store16(&m.b[o], v)
+	m.Mark(int(o / PageSize))
+	m.Mark(int((o + 1) / PageSize))
+	return nil
 }
 
 // PutUint32 stores a little-endian value at addr.
@@ -289,32 +291,4 @@ func (m *Memory) PutUint32(addr uint64, v uint32) error {
 // PutUint64 stores a little-endian value at addr.
 func (m *Memory) PutUint64(addr, v uint64) error {
 	return m.Write(addr, binary.LittleEndian.AppendUint64(nil, v))
-}
-
-// TakeDirty merges the pages that the VMM wrote since the last call into set,
-// one bit a page of the mapping, and forgets them. set holds at least
-// (Pages()+63)/64 words.
-func (m *Memory) TakeDirty(set []uint64) {
-	for i, w := range m.dirty {
-		if w != 0 {
-			set[i] |= w
-			m.dirty[i] = 0
-		}
-	}
-	m.marked = 0
-}
-
-// PageSet lists the pages in a bitmap in rising order.
-func PageSet(set []uint64) []int {
-	n := 0
-	for _, w := range set {
-		n += bits.OnesCount64(w)
-	}
-	pages := make([]int, 0, n)
-	for i, w := range set {
-		for ; w != 0; w &= w - 1 {
-			pages = append(pages, i*64+bits.TrailingZeros64(w))
-		}
-	}
-	return pages
 }

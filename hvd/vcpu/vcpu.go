@@ -83,16 +83,24 @@ func New(vm *kvm.VM, m *mem.Memory, leaves []kvm.CPUID) (*CPU, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.SetCPUID(leaves); err != nil {
+	cpu, err := Adopt(c, leaves)
+	if err == nil {
+		cpu.mem, cpu.losesShadows = m, UnderOldTCG()
+	}
+	return cpu, err
+}
+
+// Adopt gives a CPU of KVM's its CPUID leaves, and closes it if that fails. Unlike New it doesn't
+// make up for lost shadows, which matter only to replay.
+func Adopt(c *kvm.VCPU, leaves []kvm.CPUID) (*CPU, error) {
+	cpu := &CPU{VCPU: c, tcg: UnderTCG()}
+	err := c.SetCPUID(leaves)
+	if l := find(leaves, xsaveLeaf, 0); err == nil && cpu.tcg && l != nil && l.EAX != 0 {
+		err = cpu.presetXCR0(uint64(l.EAX))
+	}
+	if err != nil {
 		c.Close()
 		return nil, err
-	}
-	cpu := &CPU{VCPU: c, mem: m, tcg: UnderTCG(), losesShadows: UnderOldTCG()}
-	if l := find(leaves, xsaveLeaf, 0); cpu.tcg && l != nil && l.EAX != 0 {
-		if err := cpu.presetXCR0(uint64(l.EAX)); err != nil {
-			c.Close()
-			return nil, err
-		}
 	}
 	return cpu, nil
 }

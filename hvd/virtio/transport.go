@@ -60,6 +60,8 @@ type Bus struct {
 	Mem  *mem.Memory
 	MSI  func(addr uint64, data uint32) // an interrupt message
 	INTx func(high bool)                // the level of the interrupt pin
+	// Fence is mem.Fence if the guest runs while the device works, else nil; see concurrent.go.
+	Fence func()
 }
 
 // Spec says what a function is. It isn't state: both sides make it alike.
@@ -99,6 +101,7 @@ type Transport struct {
 	handler Handler
 	fixed   []byte // Space after reset
 	mask    []byte // bits of Space that the guest can write
+	races   []race // one for each queue, with Bus.Fence
 }
 
 // Init makes a zero transport a function after spec, reset.
@@ -107,6 +110,9 @@ func (t *Transport) Init(spec Spec, bus Bus, h Handler) {
 	t.fixed, t.mask = configSpace(&t.spec)
 	t.Space = append([]byte(nil), t.fixed...)
 	t.Queues = make([]Queue, spec.Queues)
+	if t.concurrent() {
+		t.races = make([]race, spec.Queues)
+	}
 	t.MSIX = make([]MSIXEntry, spec.Queues+1)
 	for i := range t.MSIX {
 		t.MSIX[i].Control = msixMasked
@@ -135,6 +141,7 @@ func (t *Transport) clear() {
 	t.DeviceFeaturesSelect, t.DriverFeaturesSelect, t.DriverFeatures = 0, 0, 0
 	t.Status, t.QueueSelect, t.ConfigVector, t.ISR = 0, 0, NoVector, 0
 	t.PBA, t.Late, t.Fault = 0, 0, ""
+	clear(t.races)
 	for i := range t.Queues {
 		t.Queues[i] = Queue{Size: MaxQueueSize, Vector: NoVector}
 	}
@@ -181,7 +188,7 @@ func (t *Transport) ConfigChanged() {
 // Next takes the next available chain of queue q, of at most limit bytes. A
 // driver that breaks a rule breaks the device, and ok is false.
 func (t *Transport) Next(q int, limit uint64) (c Chain, ok bool) {
-	if !t.Ready(q) {
+	if !t.Ready(q) || t.concurrent() && t.exhausted(q) {
 		return Chain{}, false
 	}
 	c, ok, err := t.Queues[q].next(t.bus.Mem, limit)
@@ -236,6 +243,9 @@ func (t *Transport) AskNotify(q int, want bool) {
 	if err := t.Queues[q].askNotify(t.bus.Mem, t.eventIdx(), want); err != nil {
 		t.Break(fmt.Errorf("queue %d: %w", q, err))
 	}
+	if want && t.concurrent() {
+		t.lookAgain(q)
+	}
 }
 
 // Signal interrupts if the driver wants that for what was used in queue q.
@@ -250,6 +260,9 @@ func (t *Transport) wantsInterrupt(q int) bool {
 	if !t.Ready(q) {
 		return false
 	}
+	if t.concurrent() {
+		t.bus.Fence()
+	}
 	want, err := t.Queues[q].wantsInterrupt(t.bus.Mem, t.eventIdx())
 	if err != nil {
 		t.Break(fmt.Errorf("queue %d: %w", q, err))
@@ -261,8 +274,13 @@ func (t *Transport) wantsInterrupt(q int) bool {
 // SignalLate is Signal for a queue whose completions nobody waits for as a
 // rule. The interrupt comes with the next timer of any device, after LateLimit,
 // or at once when half of the queue is used. By then the driver has often
-// looked by itself, and it isn't needed any more.
+// looked by itself, and it isn't needed any more. With Bus.Fence the local APICs'
+// timers aren't seen, so it is Signal.
 func (t *Transport) SignalLate(q int) {
+	if t.concurrent() {
+		t.Signal(q)
+		return
+	}
 	if !t.wantsInterrupt(q) {
 		return
 	}

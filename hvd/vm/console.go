@@ -58,26 +58,36 @@ type watched struct {
 func (w watched) TakeEffects() []board.Effect {
 	effects := w.Machine.TakeEffects()
 	for _, x := range effects {
-		if x.Kind == board.Console && w.screen != nil {
-			w.screen.Follow(x.Data)
-		}
-		if x.Kind == board.Frame && w.wire != nil {
-			w.wire.Sent(x.Data)
-		}
 		w.took(x)
 	}
 	return effects
 }
 
-// follower is the machine as a log's secondary.
-func (e *Engine) follower() lockstep.Machine[board.Effect] {
+// took shows the rim an effect that the primary's guest has made.
+func (w watched) took(x board.Effect) {
+	switch {
+	case x.Kind == board.Console && w.screen != nil:
+		w.screen.Follow(x.Data)
+	case x.Kind == board.Frame && w.wire != nil:
+		w.wire.Sent(x.Data)
+	case x.Kind == board.DiskRequest && w.disks != nil:
+		w.disks.Made(x)
+	}
+}
+
+func (e *Engine) watched() watched {
 	screen, _ := e.rim.(Screen)
 	disks, _ := e.rim.(Disks)
 	wire, _ := e.rim.(Wire)
-	if screen == nil && disks == nil && wire == nil {
-		return e.m
-	}
 	return watched{e.m, screen, disks, wire, &e.display}
+}
+
+// follower is the machine as a log's secondary.
+func (e *Engine) follower() lockstep.Machine[board.Effect] {
+	if w := e.watched(); w.screen != nil || w.disks != nil || w.wire != nil {
+		return w
+	}
+	return e.m
 }
 
 // Type types at the serial console of a machine that is live: as much of p as
@@ -89,8 +99,8 @@ func (e *Engine) Type(ctx context.Context, p []byte) (n int, typed uint64, err e
 		typed uint64
 	}
 	done := make(chan result, 1) // a call that was given up may still happen
-	err = e.Do(ctx, func(m *machine.Machine) error {
-		room, typed := m.Board.ConsoleRoom()
+	err = e.Inside(ctx, func() error {
+		room, typed := e.board().ConsoleRoom()
 		// What was queued before is applied already: the loop delivers right
 		// after its commands.
 		n := min(len(p), room)

@@ -32,10 +32,10 @@ const tellWritten = 20 * time.Millisecond
 // answer has the guest's disks answer as the rim says, and tells the secondary what the volume has.
 func (e *Engine) answer(now time.Time) error {
 	d, ok := e.rim.(Disks)
-	if !ok || !e.m.Board.HasDisks() {
+	if !ok || !e.board().HasDisks() {
 		return nil
 	}
-	is := e.m.Board.DisksAnswer()
+	is := e.board().DisksAnswer()
 	if want := d.Answers(is); want != is {
 		return e.input(event.Entry{Kind: event.Answers, ID: uint64(want)})
 	}
@@ -53,13 +53,6 @@ func (e *Engine) answer(now time.Time) error {
 
 // LookAtDisks has the loop ask the rim how the disks should answer.
 func (e *Engine) LookAtDisks() { e.bell.ring() }
-
-// took notes what has become of a secondary's disks: an effect that its machine made.
-func (w watched) took(x board.Effect) {
-	if w.disks != nil && x.Kind == board.DiskRequest {
-		w.disks.Made(x)
-	}
-}
 
 // Listener is a Wire that is also shown the frames that the guest receives.
 type Listener interface {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
-	"github.com/duet-ft/duet/hvd/machine"
 )
 
 // display is what other goroutines know of the guest's display, keyboard and kernel, which only machines with firmware have.
@@ -50,13 +49,15 @@ func (e *Engine) Kernel() (k board.Kernel, ok bool) {
 // Barrier sends an effect of the kind board.Barrier with that data after all that the guest has done so far. When the rim gets it, the secondary
 // has acknowledged all of that. So what was read from the guest's memory before the call may leave then, as a packet may.
 func (e *Engine) Barrier(ctx context.Context, data []byte) error {
-	return e.Do(ctx, func(*machine.Machine) error { return e.barrier(data) })
+	return e.Inside(ctx, func() error { return e.barrier(data) })
 }
 
 func (e *Engine) barrier(data []byte) error {
 	var lsn uint64
 	if e.primary != nil {
 		lsn = e.primary.Mark()
+	} else if e.cp != nil && e.cp.log != nil {
+		lsn = e.cp.log.note(nil)
 	}
 	err := e.effects([]board.Effect{{Kind: board.Barrier, Data: data}}, lsn)
 	if err == nil && e.paused != nil && !e.paused.cut {
@@ -78,8 +79,8 @@ const (
 func (e *Engine) Key(ctx context.Context, code uint8, down bool) error {
 	for begun := time.Now(); ; {
 		var taken atomic.Bool // a call that was given up may still happen
-		err := e.Do(ctx, func(m *machine.Machine) error {
-			if !down || m.Board.KeysWaiting() < keysAhead || time.Since(begun) > keysPatience {
+		err := e.Inside(ctx, func() error {
+			if !down || e.board().KeysWaiting() < keysAhead || time.Since(begun) > keysPatience {
 				taken.Store(e.inbox.put(event.KeyOf(code, down)))
 			}
 			return nil

@@ -72,7 +72,7 @@ func (q *frameQueue) split() {
 
 // queueFrame has a frame wait for its card.
 func (e *Engine) queueFrame(in event.Entry, now time.Time) {
-	card := e.m.Board.CardOf(in.Data)
+	card := e.board().CardOf(in.Data)
 	if card < 0 {
 		return
 	}
@@ -82,6 +82,11 @@ func (e *Engine) queueFrame(in event.Entry, now time.Time) {
 		return
 	}
 	q.waiting, q.bytes = append(q.waiting, waitingFrame{in, now}), q.bytes+len(in.Data)
+}
+
+// framesWait reports whether the guest has had no buffers for some.
+func (e *Engine) framesWait() bool {
+	return slices.ContainsFunc(e.frames, func(q frameQueue) bool { return len(q.waiting) > 0 })
 }
 
 // deliverFrames gives the guest the frames that it has buffers for.
@@ -98,7 +103,7 @@ func (e *Engine) deliverQueue(q *frameQueue, now time.Time) error {
 	for len(q.waiting) > 0 {
 		f := &q.waiting[0]
 		h := offload.OfWord(f.ID)
-		switch fit := e.m.Board.NetFits(h, f.Data); {
+		switch fit := e.board().NetFits(h, f.Data); {
 		case fit == net.Never:
 			q.pop()
 		case now.Sub(f.came) > maxFrameWait:

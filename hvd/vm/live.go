@@ -16,12 +16,15 @@ import (
 // starts alone, with the gate as it is; Record makes it a primary.
 func (e *Engine) Live(ctx context.Context) error {
 	defer close(e.over) // behind all else
+	if e.cp != nil {
+		return e.liveWithCheckpoints(ctx)
+	}
 	release, err := holdThread()
 	if err != nil {
 		return err
 	}
 	defer release()
-	defer e.Stats.onThread()()
+	defer e.Stats.onThread(0)()
 	switch e.m.Ended() { // as a secondary, before its primary could say so
 	case board.PowerOff:
 		return ErrPowerOff
@@ -225,7 +228,6 @@ func (e *Engine) behind() bool {
 
 // input applies an input, through the log if there is one.
 func (e *Engine) input(in event.Entry) error {
-	in.Pos = e.m.Position()
 	if in.Kind.IsFrame() {
 		e.asked = time.Now()
 		e.Stats.NetIn.Add(uint64(len(in.Data)))
@@ -233,6 +235,10 @@ func (e *Engine) input(in event.Entry) error {
 			e.received = e.asked
 		}
 	}
+	if e.cp != nil {
+		return e.apply(in)
+	}
+	in.Pos = e.m.Position()
 	read, steady := e.reads.completed(in)
 	if e.primary != nil {
 		e.Stats.Inputs.Add(1)
@@ -364,7 +370,9 @@ func (e *Engine) effects(effects []board.Effect, lsn uint64) error {
 	disks, _ := e.rim.(Disks)
 	for _, x := range effects {
 		e.Stats.made(&x)
-		e.reads.issued(x, disks != nil && x.Kind == board.DiskRequest && disks.Made(x))
+		if unwritten := disks != nil && x.Kind == board.DiskRequest && disks.Made(x); e.cp == nil {
+			e.reads.issued(x, unwritten)
+		}
 	}
 	now := time.Now()
 	e.gateMu.Lock()

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/duet-ft/duet/hvd/locate"
-	"github.com/duet-ft/duet/hvd/machine"
 )
 
 // locate has this thread, which is the one that runs the machine, find points;
@@ -35,7 +34,7 @@ func (e *Engine) makePoints(logged bool) {
 // between two exits, so that the log must have none; or that it can. A recording
 // is read by hvd/playback, which can.
 func (e *Engine) Blind(ctx context.Context, blind bool) error {
-	return e.Do(ctx, func(*machine.Machine) error {
+	return e.Inside(ctx, func() error {
 		e.blind = blind
 		return nil
 	})

@@ -51,7 +51,9 @@ const volumeRest = time.Second
 // comes from. It comes before the first Feed. Without it, a log
 // with references is an error. Reading ends with ctx or Replay.
 func (e *Engine) Follow(ctx context.Context, base event.Base, src Source) {
-	e.prefetch = newPrefetch(ctx, base, src, e.cfg.ReadPatience, &e.bell)
+	if e.cp == nil {
+		e.prefetch = newPrefetch(ctx, base, src, e.cfg.ReadPatience, &e.bell)
+	}
 }
 
 func newPrefetch(ctx context.Context, base event.Base, src Source, patience time.Duration, bell *doorbell) *prefetch {
@@ -81,6 +83,9 @@ func (p *prefetch) give(disk int, id uint64, data []byte) error {
 // Held is the LSN up to which the log can be executed, whatever becomes of the
 // primary; received is how far it is here.
 func (e *Engine) Held(received uint64) uint64 {
+	if e.cp != nil { // a checkpoint counts only when it is whole
+		return e.Stats.Verified.Load()
+	}
 	p := e.prefetch
 	if p == nil {
 		return received

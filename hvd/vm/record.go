@@ -28,6 +28,9 @@ const markAfter = 16 * time.Millisecond
 // it must not block for long, for the guest stands still meanwhile. The gate
 // stays as it is.
 func (e *Engine) Record(send func(lsn uint64, batch []byte)) error {
+	if e.cp != nil {
+		return e.recordCheckpoints(send)
+	}
 	if err := e.endTape("another log began"); err != nil {
 		return err
 	}
@@ -43,21 +46,32 @@ func (e *Engine) Record(send func(lsn uint64, batch []byte)) error {
 	e.primary = &lockstep.Primary[board.Effect]{Machine: e.m, Log: lockstep.NewRecorder(e.m.Base())}
 	e.send = send
 	e.flushed, e.marked = time.Now(), time.Now()
-	e.lag.reset()
 	e.reads.restart()
+	e.beginLog(nil)
+	return nil
+}
+
+// beginLog has the disks, the gate and the lag count from here on; see Engine.gated.
+func (e *Engine) beginLog(checkpoints *checkpointLog) {
+	e.lag.reset()
 	if d, ok := e.rim.(Disks); ok {
 		d.Began()
 		e.told = 0
 	}
 	e.gateMu.Lock()
 	e.gate.Rebase()
-	e.sent = nil
+	e.sent, e.gated = nil, checkpoints
 	e.gateMu.Unlock()
-	return nil
 }
 
 // EndLog ends the log: the machine goes on without a secondary. Inside Do.
 func (e *Engine) EndLog() error {
+	if m := e.cp; m != nil {
+		m.log.close()
+		m.log = nil
+		e.lag.reset()
+		return m.LogDirty(false)
+	}
 	e.send = nil
 	e.lag.reset()
 	if e.tape != nil {
@@ -80,6 +94,9 @@ func (e *Engine) Gate(m lockstep.GateMode) (lsn uint64, err error) {
 	if e.primary != nil {
 		lsn = e.primary.Mark()
 		e.urgent = true
+	} else if e.cp != nil && e.cp.log != nil {
+		lsn, _ = e.cp.log.end()
+		lsn, e.urgent = lsn+1, true // which only the next checkpoint reaches
 	}
 	e.gateMu.Lock()
 	e.gate.Set(m)
@@ -95,10 +112,14 @@ func (e *Engine) Ack(received, executed uint64) error {
 	e.reads.acked(received)
 	e.Stats.Verified.Store(executed)
 	e.gateMu.Lock()
+	if e.gated != nil {
+		received = e.gated.acked(executed)
+		executed = received
+	}
 	e.gate.Ack(received, executed)
 	e.gateMu.Unlock()
 	err := e.release()
-	if e.wanting.Load() {
+	if e.wanting.Load() || e.cp != nil { // the next checkpoint may be due
 		e.bell.ring()
 	}
 	return err

@@ -113,6 +113,9 @@ func (f *feed) finish(lsn uint64) {
 
 // GiveUp ends a replay that doesn't get on, as one that diverged.
 func (e *Engine) GiveUp() {
+	if e.cp != nil { // it executes nothing
+		return
+	}
 	e.stuck.Store(true)
 	e.m.Kick()
 	e.bell.ring()
@@ -148,12 +151,15 @@ const ackEvery = time.Millisecond
 // been executed: the machine can go live. machine.ErrStopped is the end that the guest
 // came to on both hosts; ErrDiverged means that the log can't be followed further.
 func (e *Engine) Replay(ctx context.Context, base event.Base, ack func(received, verified uint64)) error {
+	if e.cp != nil {
+		return e.followCheckpoints(ctx, ack)
+	}
 	release, err := holdThread()
 	if err != nil {
 		return err
 	}
 	defer release()
-	defer e.Stats.onThread()()
+	defer e.Stats.onThread(0)()
 	if err := e.bell.open(); err != nil {
 		return err
 	}
@@ -283,7 +289,7 @@ const maxSuspects = 256
 // completed to the rim once more: the first thing that a copy does when it
 // goes live. Before Live.
 func (e *Engine) Reissue() int {
-	pending := e.m.Board.PendingDisk()
+	pending := e.board().PendingDisk()
 	for _, x := range pending {
 		e.rim.Effect(x)
 	}

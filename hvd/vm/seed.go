@@ -20,6 +20,14 @@ type Sink interface {
 	Snapshot(*machine.Snapshot, event.Base) error
 }
 
+// seedable is what a state transfer needs of either kind of machine.
+type seedable interface {
+	LogDirty(on bool) error
+	TakeDirty(set []uint64) error
+	Snapshot() (*machine.Snapshot, error)
+	Base() event.Base
+}
+
 // SeedStats says what a state transfer took.
 type SeedStats struct {
 	Rounds int           // live rounds
@@ -47,12 +55,17 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 	send func(lsn uint64, batch []byte),
 ) (stats SeedStats, err error) {
 	begun := time.Now()
-	err = e.Do(ctx, func(m *machine.Machine) error {
+	var m seedable = e.m
+	if e.cp != nil {
+		m = e.cp
+	}
+	err = e.Inside(ctx, func() error {
 		if err := e.endTape("the VM's protection began, which takes a log of its own; record again once it is protected"); err != nil {
 			return err
 		}
-		e.seeding = true
-		e.startTraps() // before the snapshot, which has them
+		if e.seeding = true; e.cp == nil {
+			e.startTraps() // before the snapshot, which has them
+		}
 		return m.LogDirty(true)
 	})
 	if err != nil {
@@ -63,9 +76,9 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 			e.seedEnded()
 		}
 	}()
-	set := firstRound(e.m.Memory, known, &stats)
+	set := firstRound(e.memory(), known, &stats)
 	var l last
-	err = e.converge(ctx, sink, set, &stats, e.m.TakeDirty, func(m *machine.Machine) error {
+	err = e.converge(ctx, sink, set, &stats, m.TakeDirty, func() error {
 		var err error
 		if l.snapshot, err = m.Snapshot(); err != nil {
 			return err
@@ -74,7 +87,7 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 		if err := m.TakeDirty(set); err != nil {
 			return err
 		}
-		if err := l.copyPages(m.Memory, set); err != nil {
+		if err := l.copyPages(e.memory(), set); err != nil {
 			return err
 		}
 		l.base = m.Base()
@@ -94,7 +107,7 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 // When few enough are left it calls finish, before the guest can write more. If that returns
 // ErrTooBusy, the rounds go on.
 func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *SeedStats,
-	take func(written []uint64) error, finish func(*machine.Machine) error,
+	take func(written []uint64) error, finish func() error,
 ) error {
 	b := e.newBrake(ctx)
 	defer b.release()
@@ -102,12 +115,12 @@ func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *S
 	metered := newMetered(sink, count(set))
 	for done := false; !done; stats.Rounds++ {
 		begun := time.Now()
-		sent, err := todo.send(ctx, metered, e.m.Memory, p.pages, stats)
+		sent, err := todo.send(ctx, metered, e.memory(), p.pages, stats)
 		if err != nil {
 			return err
 		}
 		var pause time.Duration
-		err = e.Do(ctx, func(m *machine.Machine) (err error) {
+		err = e.Inside(ctx, func() (err error) {
 			stopped := time.Now()
 			if err := take(written); err != nil {
 				return err
@@ -117,7 +130,7 @@ func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *S
 			if done, err = p.next(r); !done {
 				return err
 			}
-			if err = finish(m); errors.Is(err, ErrTooBusy) {
+			if err = finish(); errors.Is(err, ErrTooBusy) {
 				done, err = false, nil
 			}
 			pause = time.Since(stopped)

@@ -101,7 +101,7 @@ func (c seedModel) run(t *testing.T) *seedRun {
 		defer close(e.do)
 		r.begun = time.Now()
 		go r.loop(e)
-		r.err = e.converge(t.Context(), r, set, &r.stats, r.take, func(*machine.Machine) error {
+		r.err = e.converge(t.Context(), r, set, &r.stats, r.take, func() error {
 			if r.refusals--; r.refusals >= 0 {
 				return ErrTooBusy
 			}

@@ -6,8 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/duet-ft/duet/hvd/machine"
 )
 
 const (
@@ -43,7 +41,7 @@ func (e *Engine) newBrake(ctx context.Context) *brake {
 			if pause(time.Duration(share * float64(brakePeriod))); share == 1 {
 				continue
 			}
-			_ = e.Do(ctx, func(*machine.Machine) error { // the transfer finds out when the loop has ended
+			_ = e.Inside(ctx, func() error { // the transfer finds out when the loop has ended
 				pause(min(maxBrakeStop, time.Duration(float64(time.Since(since))*(1-share)/share)))
 				return nil
 			})

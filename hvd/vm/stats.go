@@ -34,7 +34,9 @@ type Stats struct {
 	// What a live guest has asked of its disks and network cards, in bytes.
 	DiskRead, DiskWritten, NetIn, NetOut atomic.Uint64
 
-	thread atomic.Int32 // ID of the one that runs the guest; 0: none does
+	Checkpoints CheckpointStats
+
+	threads [board.MaxCPUs]atomic.Int32 // IDs of those that run the guest's CPUs; 0: none does
 
 	// ClockBehind is how far a live guest's RTC is behind this host's date, ns. Linux starts from
 	// the RTC and counts the same time, and sets it when a time service has corrected the date.

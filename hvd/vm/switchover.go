@@ -37,7 +37,7 @@ const pausedWait = time.Millisecond
 // has left. Then the log ends, and done is told its length; later inputs wait.
 // Both functions are called by the loop and must not block. Inside Do.
 func (e *Engine) Pause(idle func() bool, done func(lsn uint64)) error {
-	if e.primary == nil || e.send == nil {
+	if (e.primary == nil || e.send == nil) && (e.cp == nil || e.cp.log == nil) {
 		return errors.New("the guest has no secondary that could take over")
 	}
 	if err := e.endTape("the VM moves to the other host"); err != nil {
@@ -102,6 +102,9 @@ func (e *Engine) Left() (left []event.Entry) {
 		for q := &e.frames[i]; len(q.waiting) > 0; {
 			left = append(left, q.pop().Entry)
 		}
+	}
+	if e.cp != nil {
+		left = append(left, e.cp.inputs...)
 	}
 	return append(left, e.inbox.take(0)...)
 }

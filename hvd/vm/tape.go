@@ -274,7 +274,7 @@ func (e *Engine) stopTape(t *tape, why string) error {
 
 // dropTape gives a tape up that didn't get to its log. The engine may have ended.
 func (e *Engine) dropTape(t *tape) {
-	e.later(func(*machine.Machine) error {
+	e.later(func() error {
 		if e.tape != t {
 			return nil
 		}
@@ -284,17 +284,17 @@ func (e *Engine) dropTape(t *tape) {
 
 // seedEnded notes that a state transfer has failed. The engine may have ended.
 func (e *Engine) seedEnded() {
-	e.later(func(*machine.Machine) error {
+	e.later(func() error {
 		e.seeding = false
 		return nil
 	})
 }
 
 // later has f run by the loop, whatever has become of the caller's context.
-func (e *Engine) later(f func(*machine.Machine) error) {
+func (e *Engine) later(f func() error) {
 	ctx, cancel := context.WithTimeout(context.Background(), laterLimit)
 	defer cancel()
-	_ = e.Do(ctx, f) // a loop that has ended needs nothing undone
+	_ = e.Inside(ctx, f) // a loop that has ended needs nothing undone
 }
 
 const laterLimit = 5 * time.Second

@@ -51,18 +51,20 @@ func holdFor(slice time.Duration) (release func(), err error) {
 	}, nil
 }
 
-// onThread notes that the calling thread runs the guest, until done is called.
-func (s *Stats) onThread() (done func()) {
-	s.thread.Store(int32(unix.Gettid()))
-	return func() { s.thread.Store(0) }
+// onThread notes that the calling thread runs one of the guest's CPUs, until done is called.
+func (s *Stats) onThread(cpu int) (done func()) {
+	s.threads[cpu].Store(int32(unix.Gettid()))
+	return func() { s.threads[cpu].Store(0) }
 }
 
-// ThreadTime is the processor time of the thread that runs the guest, 0 if none does.
-func (s *Stats) ThreadTime() time.Duration {
+// ThreadTime is the processor time of the threads that run the guest, 0 if none does.
+func (s *Stats) ThreadTime() (sum time.Duration) {
 	const perThread, scheduled = 4, 2 // Linux's MAKE_THREAD_CPUCLOCK
-	var t unix.Timespec
-	if id := s.thread.Load(); id == 0 || unix.ClockGettime(^id<<3|perThread|scheduled, &t) != nil {
-		return 0
+	for i := range s.threads {
+		var t unix.Timespec
+		if id := s.threads[i].Load(); id != 0 && unix.ClockGettime(^id<<3|perThread|scheduled, &t) == nil {
+			sum += time.Duration(t.Nano())
+		}
 	}
-	return time.Duration(t.Nano())
+	return sum
 }

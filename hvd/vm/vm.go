@@ -7,6 +7,9 @@
 // hvd/vmproc, the process of a VM, tells an Engine what to do. This package knows neither the link nor the volume: those are behind Rim,
 // Source, and the functions that take the log.
 //
+// What follows is about lockstep. A machine that takes checkpoints has two loops of its own
+// (checkpoints.go, checkpointreplica.go), and shares inbox, gate, feed and state transfer.
+//
 // # Threads
 //
 // One goroutine, locked to its thread, owns the machine: it calls Live or
@@ -14,7 +17,7 @@
 //
 //	Input   an input that arrived (bounded; see inbox)
 //	Vsock   a vsock packet, which waits for room
-//	Do      a function to be run at a position, between two runs
+//	Inside  a function to be run at a position, between two runs
 //	Ack     what the secondary acknowledged
 //	Feed    log bytes from the primary
 //	Give    what the primary was asked for
@@ -76,6 +79,7 @@ import (
 	"github.com/duet-ft/duet/hvd/locate"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/trapset"
 )
 
@@ -112,6 +116,9 @@ type Config struct {
 	// Locator is how this host finds points between two exits; by default it
 	// doesn't. A log has points only if its reader finds them, too.
 	Locator locate.Locator
+
+	// CompareMemory has each checkpoint carry a checksum of all memory, for tests: it takes long.
+	CompareMemory bool
 
 	// Choose says what a primary counts; default the choice of hvd/trapset.
 	Choose func(trapset.Load) (trapset.Choice, bool)
@@ -155,7 +162,8 @@ var ErrEnded = errors.New("the guest runs here no more")
 
 // Engine drives one machine.
 type Engine struct {
-	m   *machine.Machine
+	m   *machine.Machine // in lockstep, else nil
+	cp  *checkpoints     // in the other case
 	rim Rim
 	cfg Config
 
@@ -185,10 +193,11 @@ type Engine struct {
 	chosen    uint64 // guest time when the traps were last thought about, ns
 	gateMu    sync.Mutex
 	gate      lockstep.Gate[timed]
-	heldBytes atomic.Int64 // of the effects in it
-	sent      passings     // the log; guarded by gateMu
-	asked     time.Time    // when a packet came that the guest hasn't answered; the loop's
-	received  time.Time    // when the last unicast frame came; the loop's
+	gated     *checkpointLog // whose numbers it counts in, or nil for LSNs; guarded by gateMu
+	heldBytes atomic.Int64   // of the effects in it
+	sent      passings       // the log; guarded by gateMu
+	asked     time.Time      // when a packet came that the guest hasn't answered; the loop's
+	received  time.Time      // when the last unicast frame came; the loop's
 	promises  promises
 	lag       lagMeter
 	wanting   atomic.Bool // the loop waits for an acknowledgement
@@ -212,23 +221,42 @@ type Engine struct {
 
 // New returns an engine for a machine that is booted or restored.
 func New(m *machine.Machine, rim Rim, cfg Config) *Engine {
-	cfg.defaults()
+	e := newEngine(m.Board, rim, cfg)
 	if cfg.Choose == nil {
-		cfg.Choose = trapset.New(m.Countable(), cfg.Costs).Next
+		e.cfg.Choose = trapset.New(m.Countable(), e.cfg.Costs).Next
 	}
-	e := &Engine{m: m, rim: rim, cfg: cfg, do: make(chan func(), 16), over: make(chan struct{}), ended: make(chan error, 1)}
-	e.kick.m, e.late.gap = m, cfg.TickGap
+	e.m, e.kick.m, e.late.gap = m, m, cfg.TickGap
+	e.clock.start(m.Clock())
+	return e
+}
+
+func newEngine(b *board.Board, rim Rim, cfg Config) *Engine {
+	cfg.defaults()
+	e := &Engine{rim: rim, cfg: cfg, do: make(chan func(), 16), over: make(chan struct{}), ended: make(chan error, 1)}
 	e.promises.answers = make(chan Recalled, 4)
 	e.lag.bell = make(chan struct{}, 1)
 	e.lag.pace.MaxLag = e.cfg.MaxLag
 	e.lag.reset()
 	e.gate.Level, e.gate.Leased = cfg.Level, cfg.Leased
-	e.inbox.init(&e.bell, m.Board.VsockRoom())
-	e.frames = make([]frameQueue, m.Board.Cards())
+	e.inbox.init(&e.bell, b.VsockRoom())
+	e.frames = make([]frameQueue, b.Cards())
 	e.feed.bell = &e.bell
-	e.display.publish(m.Board)
-	e.clock.start(m.Clock())
+	e.display.publish(b)
 	return e
+}
+
+func (e *Engine) board() *board.Board {
+	if e.cp != nil {
+		return e.cp.Board
+	}
+	return e.m.Board
+}
+
+func (e *Engine) memory() *mem.Memory {
+	if e.cp != nil {
+		return e.cp.Memory
+	}
+	return e.m.Memory
 }
 
 // Input hands in an input of any kind but Time, Deadline, Stop, Mark, Live and
@@ -249,17 +277,25 @@ func (e *Engine) Vsock(ctx context.Context, pkt []byte) bool {
 	return e.inbox.offer(ctx, event.Entry{Kind: event.Vsock, Data: pkt})
 }
 
-// Do runs f on the machine's goroutine, between two runs of the guest, and
+// Do is Inside for a function that needs a machine in lockstep.
+func (e *Engine) Do(ctx context.Context, f func(*machine.Machine) error) error {
+	if e.cp != nil {
+		return ErrNotLockstep
+	}
+	return e.Inside(ctx, func() error { return f(e.m) })
+}
+
+// Inside runs f on the machine's goroutine, between two runs of the guest, and
 // waits for it. It fails when ctx ends first, and f isn't begun then. ErrEnded: Live
 // has returned, and f wasn't run.
-func (e *Engine) Do(ctx context.Context, f func(*machine.Machine) error) error {
+func (e *Engine) Inside(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	run := func() {
 		if err := ctx.Err(); err != nil { // whoever ended it has queued what comes after
 			done <- err
 			return
 		}
-		done <- f(e.m)
+		done <- f()
 	}
 	select {
 	case e.do <- run:

@@ -1,6 +1,7 @@
 package vmproc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/transfer"
+	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
@@ -40,20 +42,23 @@ func (p guests) Receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival, e
 // receive makes the machine, and tells the hashes of all pages that are here, before the first page is sent.
 func (p *Process) receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival, error) {
 	if line := p.unfit(b); line != "" {
-		if p.news.first(line) {
-			p.trouble(driver.Unfit(line))
-		}
-		return nil, driver.Unfit(line)
+		return nil, p.refuseState(line)
 	}
-	p.tellMicrocode(b.Host)
+	if len(b.Processors) == 0 {
+		p.tellMicrocode(b.Host)
+	}
 	var shapes []blk.Shape
 	for _, s := range b.Shapes {
 		shapes = append(shapes, blk.Shape(s))
 	}
 	old := p.spare.take(b.Memory)
-	g, err := p.newGuest(old, hardware{shapes, processorOf(b), b.Host.Machine >= machine.WireSpeed}, p.def)
+	processors, _ := processorsOf(b) // unfit has checked them
+	g, err := p.newGuest(old, hardware{shapes, processorOf(b), b.Host.Machine >= machine.WireSpeed, processors}, p.def)
+	if errors.Is(err, vcpu.ErrLacks) {
+		return nil, p.refuseState(fmt.Sprintf("host %s can't protect the VM: %v", p.host.Name, err))
+	}
 	if err == nil {
-		if err = g.m.Track(); err != nil {
+		if err = g.machine().Track(); err != nil {
 			g.Halt()
 		}
 	}
@@ -65,11 +70,19 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival,
 	}
 	a := &arrival{g: g}
 	a.telling.Go(func() {
-		if err := errors.Join(p.tellPoints(from), tellHave(from, g.m.Memory, b.Salt, old != nil)); err != nil {
+		if err := errors.Join(p.tellPoints(from), tellHave(from, g.memory(), b.Salt, old != nil)); err != nil {
 			from.Abort(err)
 		}
 	})
 	return a, nil
+}
+
+// refuseState says why this host can't take a state transfer, once.
+func (p *Process) refuseState(line string) error {
+	if p.news.first(line) {
+		p.trouble(driver.Unfit(line))
+	}
+	return driver.Unfit(line)
 }
 
 // unfit says in one line why this host can't take a state transfer, "" if it can.
@@ -78,10 +91,16 @@ func (p *Process) unfit(s wire.SeedBegin) string {
 	if other := p.peer.Load().cfg; other != nil {
 		peer = other.Name
 	}
-	if line := mismatch(p.host.Name, p.own, peer, s.Host); line != "" {
+	own := p.own
+	processors, err := processorsOf(s)
+	if processors != nil { // nothing is replayed, so only the features that the guest has matter
+		own.Counts, own.CPU, own.Leaves = s.Host.Counts, s.Host.CPU, s.Host.Leaves
+		err = cmp.Or(err, processors.Fits(p.leaves))
+	}
+	if line := mismatch(p.host.Name, own, peer, s.Host); line != "" {
 		return line
 	}
-	if err := processorOf(s).Fits(p.leaves); err != nil {
+	if err := cmp.Or(processorOf(s).Fits(p.leaves), err); err != nil {
 		return fmt.Sprintf("host %s can't protect the VM: %s; give it the firmware and settings of host %s, or restart the guest on it",
 			p.host.Name, plain(err.Error()), peer)
 	}
@@ -118,7 +137,7 @@ func tellHave(to driver.Stream, m *mem.Memory, salt uint64, any bool) error {
 
 // Page implements driver.Arrival.
 func (a *arrival) Page(n int, content []byte) error {
-	m := a.g.m.Memory
+	m := a.g.memory()
 	if n < 0 || n >= m.Pages() {
 		return fmt.Errorf("%w: page %d of %d", wire.ErrFrame, n, m.Pages())
 	}
@@ -139,7 +158,7 @@ func (a *arrival) Restore(state []byte, f *driver.Follower) (driver.Replica, err
 		err = fmt.Errorf("%w: no state", wire.ErrFrame)
 	default:
 		a.telling.Wait()
-		err = g.m.Restore(s.Snapshot)
+		err = g.machine().Restore(s.Snapshot)
 	}
 	if err != nil {
 		a.Drop()

@@ -78,10 +78,10 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 	}
 	if err := fill(g); err != nil {
 		g.cancel()
-		g.m.Close()
+		g.machine().Close()
 		return nil, err
 	}
-	g.m.Board.SetWall(time.Now()) // guest time starts now, however long memory and kernel took
+	g.board().SetWall(time.Now()) // guest time starts now, however long memory and kernel took
 	g.join()
 	p.say(fmt.Sprintf("boots %s; accessed bits: %s", g.booted, g.accessedNow()))
 	return g, nil
@@ -93,14 +93,14 @@ func loadKernel(g *guest, image *boot.Image, def volume.Definition) error {
 	if _, err := rand.Read(seed[:]); err != nil {
 		return err
 	}
-	entry, err := boot.Load(g.m.Memory, image, boot.Options{
-		Cmdline: def.Cmdline, Seed: seed, Quiet: true, Untouched: def.Kernel == volume.KernelUntouched,
+	entry, err := boot.Load(g.memory(), image, boot.Options{
+		Cmdline: def.Cmdline, Seed: seed, Quiet: true, Untouched: def.Kernel == volume.KernelUntouched, CPUs: g.made.Board.CPUs,
 	})
 	if err != nil {
 		return unbootable(err)
 	}
 	g.accessed, g.booted = entry.Accessed, image.Describe()
-	return g.m.Boot(entry)
+	return g.machine().Boot(entry)
 }
 
 // unbootableError is a driver.ErrUnbootable that says what is wrong.

@@ -26,11 +26,11 @@ func (p *Process) loadFirmware(ctx context.Context, g *guest) error {
 	} else if err != nil {
 		return err
 	}
-	if err := boot.LoadFirmware(g.m.Memory, chip, variables); err != nil {
+	if err := boot.LoadFirmware(g.memory(), chip, variables); err != nil {
 		return unbootable(err)
 	}
 	g.booted = "UEFI firmware, edk2 " + ovmf.Version
-	return g.m.BootFirmware()
+	return g.machine().BootFirmware()
 }
 
 // variables keeps the volume's copy of the firmware's variables up to date. They are a part of the guest's memory, so a secondary has them,

@@ -11,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/usage"
 	"github.com/duet-ft/duet/hvd/vcpu"
@@ -23,7 +24,8 @@ import (
 type guest struct {
 	*vm.Engine // once the machine is booted or restored
 	p          *Process
-	m          *machine.Machine
+	m          *machine.Machine // in lockstep, else nil
+	smp        *smp.Machine     // in the other case
 	made       machine.Config
 	rim        *rim
 	// accessed is what was done about accessed bits when the guest booted, here
@@ -64,6 +66,10 @@ func (p *Process) surround(g *guest) *guest {
 // join gives it an engine, once its machine stands where it is to go on.
 func (g *guest) join() {
 	cfg := g.p.engineConfig()
+	if g.smp != nil {
+		g.Engine = vm.NewCheckpointing(g.smp, g.rim, cfg)
+		return
+	}
 	cfg.Promises = cfg.Level == pair.LevelVerified && g.made.Version() >= machine.WireSpeed
 	g.Engine = vm.New(g.m, g.rim, cfg)
 }
@@ -78,7 +84,7 @@ func room(memory, free uint64) error {
 
 // engineConfig are the settings of a guest's engine on this host.
 func (p *Process) engineConfig() vm.Config {
-	c := vm.Config{Level: p.level(), SharedDisks: true, Leased: p.leased, Locator: p.by}
+	c := vm.Config{Level: p.level(), SharedDisks: true, Leased: p.leased, Locator: p.by, CompareMemory: p.compare}
 	if vcpu.Emulated() {
 		c.Emulated()
 	}
@@ -88,7 +94,7 @@ func (p *Process) engineConfig() vm.Config {
 // inside runs f where the engine's loop stands still, or has ended.
 func (g *guest) inside(f func() error) error {
 	if g.running {
-		err := g.Do(g.p.life, func(*machine.Machine) error { return f() })
+		err := g.Inside(g.p.life, f)
 		if !errors.Is(err, vm.ErrEnded) {
 			return err
 		}
@@ -147,8 +153,8 @@ func (g *guest) Run(ended func(error)) {
 	if g.ended != nil { // a former replica: the host's end of its streams is new
 		g.Input(event.Entry{Kind: event.VsockReset})
 	}
-	if g.m.Board.HasScreen() {
-		g.rim.variables.begin(g.ctx, g.m.Board.Variables(), g.p.extras.SaveVariables, func(err error) {
+	if g.board().HasScreen() {
+		g.rim.variables.begin(g.ctx, g.board().Variables(), g.p.extras.SaveVariables, func(err error) {
 			g.p.note("", "the firmware's variables aren't saved yet: "+err.Error())
 		})
 		g.Input(event.KeyOf(0, false)) // a key that was down on the other host would repeat for ever
@@ -209,12 +215,12 @@ func (g *guest) Yield(f *driver.Follower) driver.Replica {
 	for _, in := range g.Left() {
 		p.sendAfter(f.Stream(), in)
 	}
-	next := p.surround(&guest{m: g.m, made: g.made, accessed: g.accessed, booted: g.booted})
+	next := p.surround(&guest{m: g.m, smp: g.smp, made: g.made, accessed: g.accessed, booted: g.booted})
 	next.blind.Store(g.blind.Load())
 	next.plain.Store(g.plain.Load())
 	next.rim.console.Continue(g.rim.console.History(nil)) // nothing waits: the guest stood still until all had left
 	next.join()
-	next.follow(g.m.Base(), f)
+	next.follow(g.machine().Base(), f)
 	return next
 }
 
@@ -235,14 +241,14 @@ func (g *guest) Halt() {
 		g.keep()
 	default:
 		g.stop()
-		g.m.Close()
+		g.machine().Close()
 	}
 }
 
 // keep destroys all but the memory.
 func (g *guest) keep() {
 	g.stop()
-	memory, err := g.m.CloseButMemory()
+	memory, err := g.machine().CloseButMemory()
 	g.p.complain(err)
 	g.p.complain(g.p.spare.put(memory, time.Now()))
 }
@@ -271,6 +277,9 @@ func (p *Process) guest() *guest {
 
 // accessedNow is what was done about accessed bits in the kernel that runs now.
 func (g *guest) accessedNow() boot.Accessed {
+	if g.smp != nil {
+		return boot.Accessed{State: boot.Untouched}
+	}
 	if k, own := g.Kernel(); own {
 		return boot.AccessedOf(k)
 	}

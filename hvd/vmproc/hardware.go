@@ -8,6 +8,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/boot"
+	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/trapset"
@@ -21,26 +22,31 @@ type hardware struct {
 	shapes    []blk.Shape // of its disks
 	processor *vcpu.Processor
 	offloads  bool // and all else of machine.WireSpeed
+	// processors are those of a guest that takes checkpoints; nil: it runs in lockstep.
+	processors *smp.Processors
 }
 
 // hardware is that of a guest that starts now: the newest that the partner can run, too.
 func (p *Process) hardware(ctx context.Context, def volume.Definition) (hardware, error) {
+	if def.Checkpoints() {
+		processor, processors, err := p.checkpointHardware(def)
+		return hardware{p.shapes(ctx), processor, true, processors}, err
+	}
 	processor, err := p.processor(def)
 	if err != nil {
 		return hardware{}, err
 	}
 	offloads := processor != nil && p.outside().Partner.Machine >= machine.WireSpeed
-	return hardware{p.shapes(ctx), processor, offloads}, nil
+	return hardware{p.shapes(ctx), processor, offloads, nil}, nil
 }
 
 // newGuest makes a machine with that memory, or with empty memory for nil. def is the newest
 // definition that is known, with the hardware of the process' own.
 func (p *Process) newGuest(memory *mem.Memory, hw hardware, def volume.Definition) (*guest, error) {
-	cfg, err := p.board(hw.shapes, def)
+	cfg, err := p.board(hw, def)
 	if err != nil {
 		return nil, err
 	}
-	cfg.Offloads = hw.offloads
 	made := machine.Config{
 		MemoryBytes: uint64(def.MemoryMiB) << 20, FlashBytes: p.flashBytes(), Memory: memory, Board: cfg, Traps: trapset.Initial,
 		Processor: hw.processor,
@@ -52,13 +58,12 @@ func (p *Process) newGuest(memory *mem.Memory, hw hardware, def volume.Definitio
 		}
 	}
 	limitHeap(made.MemoryBytes)
-	m, err := machine.NewOn(p.cpu, made)
-	if err != nil {
+	g := &guest{made: made}
+	if err := p.newMachine(g, hw.processors); err != nil {
 		return nil, err
 	}
 	p.stations.reset()
-	g := p.surround(&guest{m: m, made: made})
-	p.tellUnlocked(g)
+	p.tellUnlocked(p.surround(g))
 	return g, nil
 }
 
@@ -71,10 +76,13 @@ func (p *Process) flashBytes() uint64 {
 }
 
 // board says which devices the machine has.
-func (p *Process) board(shapes []blk.Shape, def volume.Definition) (board.Config, error) {
-	cfg := board.Config{CID: uint64(def.CID), Wall: time.Now()}
+func (p *Process) board(hw hardware, def volume.Definition) (board.Config, error) {
+	cfg := board.Config{CID: uint64(def.CID), Wall: time.Now(), Offloads: hw.offloads}
+	if hw.processors != nil {
+		cfg.CPUs = hw.processors.Count
+	}
 	cards := cardsOf(def)
-	if cfg.MAC = cards[0].MAC; def.NewerHardware() {
+	if cfg.MAC = cards[0].MAC; def.NewerHardware() || cfg.CPUs > 0 {
 		cfg.NICs = cards
 	}
 	for i, d := range p.disks {
@@ -83,8 +91,8 @@ func (p *Process) board(shapes []blk.Shape, def volume.Definition) (board.Config
 			name := def.Disks[i].Name
 			disk.Serial, disk.CD, disk.ReadOnly = name[:min(20, len(name))], name == def.CD, name == def.CD
 		}
-		if i < len(shapes) {
-			disk.Shape = shapes[i]
+		if i < len(hw.shapes) {
+			disk.Shape = hw.shapes[i]
 		}
 		cfg.Disks = append(cfg.Disks, disk)
 	}
@@ -95,7 +103,8 @@ func (p *Process) board(shapes []blk.Shape, def volume.Definition) (board.Config
 	if err != nil {
 		return cfg, err
 	}
-	cfg.Firmware, cfg.Untouched = boot.FirmwareFiles(uint64(def.MemoryMiB)<<20, id, cfg.Disks), def.Kernel == volume.KernelUntouched
+	cfg.Firmware = boot.FirmwareFilesFor(max(1, cfg.CPUs), uint64(def.MemoryMiB)<<20, id, cfg.Disks)
+	cfg.Untouched = def.Kernel == volume.KernelUntouched
 	_, err = rand.Read(cfg.Seed[:])
 	return cfg, err
 }

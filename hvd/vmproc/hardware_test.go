@@ -59,7 +59,7 @@ func TestHardware(t *testing.T) {
 		},
 	} {
 		p := defined(t, fields)
-		if c, err := p.board(nil, p.def); err != nil || !want(c) {
+		if c, err := p.board(hardware{}, p.def); err != nil || !want(c) {
 			t.Errorf("with %q: %v, disks %+v, cards %+v", fields, err, c.Disks, c.NICs)
 		}
 	}

@@ -36,7 +36,6 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -47,6 +46,7 @@ import (
 	"github.com/duet-ft/duet/hvd/confine"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/locate"
 	"github.com/duet-ft/duet/hvd/machine"
@@ -61,8 +61,11 @@ type Options struct {
 	Locator string // how the guest is stopped between two exits: see chooseLocator
 
 	// Tests that run without KVM set these two.
-	CPU  machine.Host         // nil: KVM
-	Jail func(user int) error // nil: confine.Jail
+	CPU  machine.Host // nil: KVM
+	CPUs smp.Host     // with CPU: the same for guests that take checkpoints
+	// CompareMemory compares all memory of both hosts after each checkpoint, for tests.
+	CompareMemory bool
+	Jail          func(user int) error // nil: confine.Jail
 }
 
 // minProcs is the least number of Go processors: the guest's thread, the
@@ -106,6 +109,8 @@ type Process struct {
 	why         string         // why so, one line
 	sys         *kvm.System    // nil with Options.CPU
 	cpu         machine.Host
+	cpus        smp.Host
+	compare     bool   // Options.CompareMemory
 	incarnation uint64 // this process' number in the protocol
 	begun       time.Time
 	life        context.Context // of the process, until leave
@@ -134,10 +139,7 @@ type Process struct {
 
 // Main runs the process until ctx ends or the copy's life does.
 func Main(ctx context.Context, opt Options) error {
-	// The thread that runs the guest holds one of Go's processors while it is in
-	// the kernel, until the runtime's monitor takes it away, up to 10 ms later.
-	// On a small host there would be none left to answer the peer with.
-	runtime.GOMAXPROCS(max(minProcs, runtime.NumCPU()+1))
+	setProcs(1)
 	paceCollector(0)
 	debug.SetMemoryLimit(gcLimit)
 	p := newProcess(ctx, opt.Warden)
@@ -236,11 +238,11 @@ func (p *Process) lookAround(opt Options) (err error) {
 		return err
 	}
 	vcpu.UnderOldTCG() // it reads sysfs, once
-	if p.cpu = opt.CPU; p.cpu == nil {
+	if p.cpu, p.cpus, p.compare = opt.CPU, opt.CPUs, opt.CompareMemory; p.cpu == nil {
 		if p.sys, err = kvm.Open(); err != nil {
 			return err
 		}
-		p.cpu = machine.KVM{System: p.sys}
+		p.cpu, p.cpus = machine.KVM{System: p.sys}, smp.KVM{System: p.sys}
 	}
 	if p.leaves, err = p.cpu.SupportedCPUID(); err != nil {
 		return err

@@ -43,7 +43,7 @@ func (p *Process) tellMicrocode(peer wire.Traits) {
 
 // tellUnlocked says so if the kernel may move a guest's memory.
 func (p *Process) tellUnlocked(g *guest) {
-	if err := g.m.Memory.Unlocked(); err != nil {
+	if err := g.memory().Unlocked(); err != nil {
 		p.tell(api.ReasonMemoryUnlocked, "", "error", err)
 	}
 }

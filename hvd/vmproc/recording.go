@@ -201,7 +201,7 @@ func (p *Process) tape(ctx context.Context, g *guest, body *deadlined, length ti
 	}
 	t := &taping{out: body, bell: make(chan struct{}, 1), head: recording.Head{
 		VM: p.def.Name, Host: p.host.Name, Image: image, CPU: p.own.CPU, Leaves: p.own.Leaves,
-		Started: time.Now().UTC(), Memory: g.m.Memory.Size(), Machine: made,
+		Started: time.Now().UTC(), Memory: g.memory().Size(), Machine: made,
 	}}
 	stats, err := t.state(ctx, g)
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -43,11 +44,14 @@ func (g *guest) Begin() wire.SeedBegin {
 	var salt [8]byte
 	_, _ = rand.Read(salt[:]) // it never fails
 	b := wire.SeedBegin{
-		Memory: g.m.Memory.Size(), Salt: binary.LittleEndian.Uint64(salt[:]), Host: g.p.own,
+		Memory: g.memory().Size(), Salt: binary.LittleEndian.Uint64(salt[:]), Host: g.p.own,
 		Disks: g.p.places(), Features: g.made.Processor.Names(),
 	}
 	for _, shape := range g.shapes() {
 		b.Shapes = append(b.Shapes, wire.DiskShape(shape))
+	}
+	if g.smp != nil {
+		b.Processors, _ = json.Marshal(g.smp.Processors) // numbers never fail
 	}
 	b.Host.Machine = g.made.Version()
 	return b

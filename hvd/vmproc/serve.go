@@ -174,8 +174,12 @@ func (g *guest) describe(s *api.VM) {
 	if k, _ := g.Kernel(); k.Count > 1 {
 		s.Booted += fmt.Sprintf("; the guest has started %d kernels since", k.Count)
 	}
-	s.Accessed, s.Locator, s.LocatorWhy = g.accessedNow().String(), g.locator(), g.p.why
-	s.Offloads, s.MemoryCycleSeconds = g.made.Board.Offloads, int(g.m.SweepCycle().Seconds())
+	if s.Offloads = g.made.Board.Offloads; g.smp != nil {
+		g.describeCheckpoints(s)
+	} else {
+		s.Accessed, s.Locator, s.LocatorWhy = g.accessedNow().String(), g.locator(), g.p.why
+		s.MemoryCycleSeconds = int(g.m.SweepCycle().Seconds())
+	}
 	x := &g.Stats
 	s.Error = cmp.Or(s.Error, resting(x.Faults()))
 	s.Position, s.ClockNS = x.Position.Load(), x.Clock.Load()

@@ -43,6 +43,17 @@ const (
 	CPUV3 = "x86-64-v3"
 )
 
+// MaxCPUs is how many processors a guest may have.
+const MaxCPUs = 8
+
+// Ways to protect a guest.
+const (
+	// ProtectionLockstep has the secondary replay the guest, which needs a single processor.
+	ProtectionLockstep = "lockstep"
+	// ProtectionCheckpoints sends the secondary what the guest has changed.
+	ProtectionCheckpoints = "checkpoints"
+)
+
 // Definition says what a virtual machine is made of. Its JSON form is what
 // users write and what is on the volume.
 type Definition struct {
@@ -56,6 +67,10 @@ type Definition struct {
 	MemoryMiB int `json:"memory_mib" settings:"mib" example:"2048"`
 	// CPU is CPUV2, CPUV3, or empty for CPUBasic.
 	CPU string `json:"cpu,omitempty" example:"\"x86-64-v3\""`
+	// CPUs is the number of processors, up to MaxCPUs; 0 means 1.
+	CPUs int `json:"cpus,omitempty" example:"4"`
+	// Protection is ProtectionCheckpoints to have a single processor protected as several are.
+	Protection string `json:"protection,omitempty" example:"\"checkpoints\""`
 	// MAC is the address of the first network card. Create derives one from the
 	// UUID if it is empty.
 	MAC string `json:"mac" example:"\"02:12:34:56:78:9a\""`
@@ -97,6 +112,12 @@ type Definition struct {
 	// RestartHung is for how long a guest may hang until it is restarted, from HungAfter on; empty: it never is.
 	RestartHung string `json:"restart_hung,omitempty" example:"\"2m\""`
 }
+
+// Processors is the number of the guest's processors.
+func (d Definition) Processors() int { return max(1, d.CPUs) }
+
+// Checkpoints reports whether the guest is protected by checkpoints rather than by lockstep.
+func (d Definition) Checkpoints() bool { return d.CPUs > 1 || d.Protection == ProtectionCheckpoints }
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {

@@ -168,5 +168,8 @@ func (d *Device) ReceiveOffloaded(h offload.Header, frame []byte) (delivered boo
 	return true
 }
 
+// AwaitBuffers is virtio.Transport.AwaitMore for the buffers of received frames.
+func (d *Device) AwaitBuffers() (added bool) { return d.Transport.AwaitMore(rxQueue) }
+
 // Validate checks a restored state.
 func (d *Device) Validate() error { return d.Transport.Validate() }

@@ -1,0 +1,109 @@
+// Package checkpoint protects a guest that can't be replayed: it decides when the primary takes a
+// checkpoint, and encodes it as entries of the log.
+//
+// # Place
+//
+// hvd/vm and hvd/sim use it; hvd/internal/smp is the machine that it is for. Pure.
+//
+//	primary.go  when a checkpoint is due, which one an effect waits for, when the guest must stop
+//	encode.go   a checkpoint as entries
+//	cache.go    the pages that were sent lately
+//	decode.go   the entries as a checkpoint, checked before anything is changed
+//
+// # The output rule
+//
+// The secondary executes nothing. It acknowledges only whole checkpoints that it has applied, and an
+// effect leaves when the first checkpoint behind it is acknowledged. So the secondary can always go
+// on from a state that explains all that the world has seen.
+//
+// # Layout
+//
+// A checkpoint is a series of entries of the kind event.Checkpoint, so that it is packed, sent and
+// unpacked at the same time. It counts with its last one. Each begins with a byte for its type, and
+// integers are varints.
+//
+//	1 pages    count; for each, (page less the page before) << 1, plus 1 if it is XORed with what the
+//	           secondary has; an S2 block of their contents. Pages rise through the whole checkpoint.
+//	2 effects  for each: kind, disk, operation, sector, length, length of the data, data
+//	3 last     Written; MemorySum; a checksum, 8 bytes; an S2 block of State, XORed with the last one
+//
+// The checksum is xxh3 of all that the checkpoint has once it is decoded, beginning with the checksum
+// before it. So it also finds a page that was damaged in the secondary's memory.
+package checkpoint
+
+import (
+	"encoding/binary"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/virtio/blk"
+)
+
+// Bounds of one checkpoint. A primary stops its guest well before them (Primary.Full).
+const (
+	MaxPages = 32 << 10
+	MaxState = 16 << 20
+	// MaxEffectBytes has room for each disk to take a full batch of writes at the last moment.
+	MaxEffectBytes = 2*fullEffectBytes + board.MaxDisks*(blk.MaxBytes+8<<20)
+	MaxEntries     = MaxPages/partSize + MaxEffectBytes/(partSize*mem.PageSize) + 2
+)
+
+// Received is the kind of an effect that stands for a frame which the guest was given.
+const Received board.EffectKind = 0x80
+
+// Checkpoint is what has changed in a machine since the one before.
+type Checkpoint struct {
+	State   []byte // all of the machine but its memory
+	Pages   []int  // that were written, in rising order
+	Content []byte // of these, mem.PageSize bytes each
+
+	// Effects are what the secondary can't tell from the machine, in the guest's order: the disk
+	// requests that the guest was told are done, console output, and the headers of frames.
+	Effects []board.Effect
+	Written uint64 // how many changes of the disks the volume has, since the log began
+
+	MemorySum uint64 // Sum of the whole memory, in a test mode; else 0
+}
+
+// Page is the content of Pages[i].
+func (c *Checkpoint) Page(i int) []byte { return c.Content[i*mem.PageSize:][:mem.PageSize] }
+
+// Sum is a checksum of a machine's memory, and never 0.
+func Sum(memory []byte) uint64 { return xxh3.Hash(memory) | 1 }
+
+// The types of entries.
+const (
+	partPages = 1 + iota
+	partEffects
+	partLast
+)
+
+const (
+	// partSize is how many pages an entry has at most, and its bytes about as many effects.
+	partSize = 256
+	// effectSize is what an effect counts beside its data, in bytes.
+	effectSize = 256
+)
+
+// checksum is the running one of a log.
+type checksum struct{ xxh3.Hasher }
+
+func (h *checksum) add(b []byte, numbers ...uint64) {
+	var word [8]byte
+	for _, n := range numbers {
+		binary.LittleEndian.PutUint64(word[:], n)
+		_, _ = h.Write(word[:]) // it never fails
+	}
+	_, _ = h.Write(b)
+}
+
+// end returns the checksum of a checkpoint, and begins the next one with it.
+func (h *checksum) end(c *Checkpoint) uint64 {
+	h.add(c.State, c.Written, c.MemorySum)
+	sum := h.Sum64()
+	h.Reset()
+	h.add(nil, sum)
+	return sum
+}

@@ -1,0 +1,213 @@
+package checkpoint
+
+import (
+	"crypto/subtle"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/klauspost/compress/s2"
+
+	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/lockstep"
+	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/virtio/blk"
+)
+
+// ErrCorrupt says that a checkpoint is damaged or too large. Nothing of it was applied.
+var ErrCorrupt = errors.New("a checkpoint is refused")
+
+func corrupt(why string) error { return fmt.Errorf("%w: %s", ErrCorrupt, why) }
+
+// Decoder applies a log of checkpoints to a secondary's memory.
+type Decoder struct {
+	memory  []byte
+	log     *lockstep.Replayer // splits the log into entries
+	applied uint64
+	failed  error
+
+	next        Checkpoint // as far as it has come
+	effectBytes int
+	state       []byte // of the last checkpoint
+	sum         checksum
+}
+
+// NewDecoder returns the decoder of a log that begins where the primary had this memory.
+func NewDecoder(memory []byte) *Decoder {
+	return &Decoder{memory: memory, log: lockstep.NewReplayer(event.Base{})}
+}
+
+// Applied is the LSN behind the last checkpoint that was applied: what may be acknowledged.
+func (d *Decoder) Applied() uint64 { return d.applied }
+
+// Received is the LSN up to which the log has come.
+func (d *Decoder) Received() uint64 { return d.log.Received() }
+
+// Feed takes the next piece of the log, cut anywhere. For each checkpoint that is whole and intact,
+// it writes the pages to memory and calls apply. That may keep the data of the effects, and State
+// until the next call. After an error the decoder takes no more.
+func (d *Decoder) Feed(lsn uint64, log []byte, apply func(*Checkpoint)) error {
+	if d.failed == nil {
+		d.failed = d.log.Feed(lsn, log)
+	}
+	for d.failed == nil {
+		step, err := d.log.Next(0)
+		switch {
+		case err != nil:
+			d.failed = corrupt(err.Error())
+		case step.Do == lockstep.Wait:
+			return nil
+		case step.Entry.Kind != event.Checkpoint || len(step.Entry.Data) == 0:
+			d.failed = corrupt("the log has another kind of entry")
+		default:
+			d.failed = d.part(step, apply)
+		}
+	}
+	return d.failed
+}
+
+func (d *Decoder) part(step lockstep.Step, apply func(*Checkpoint)) error {
+	r := &reader{b: step.Entry.Data[1:]}
+	switch step.Entry.Data[0] {
+	case partPages:
+		return d.pages(r)
+	case partEffects:
+		return d.effects(r)
+	case partLast:
+		if err := d.last(r); err != nil {
+			return err
+		}
+		d.commit(step.LSN, apply)
+		return nil
+	}
+	return corrupt("an entry of an unknown type")
+}
+
+func (d *Decoder) page(n int) []byte { return d.memory[n*mem.PageSize:][:mem.PageSize] }
+
+func (d *Decoder) pages(r *reader) error {
+	c := &d.next
+	first, count := len(c.Pages), int(r.number(partSize))
+	if first+count > MaxPages {
+		return corrupt(fmt.Sprintf("it has more than %d pages", MaxPages))
+	}
+	var xored [partSize]bool
+	for i := range count {
+		before := -1
+		if len(c.Pages) > 0 {
+			before = c.Pages[len(c.Pages)-1]
+		}
+		word := r.number(uint64(len(d.memory)/mem.PageSize-1-before)<<1 | 1)
+		if word < 2 {
+			return corrupt("a page is out of order or beyond the memory")
+		}
+		c.Pages, xored[i] = append(c.Pages, before+int(word>>1)), word&1 != 0
+	}
+	c.Content = slices.Grow(c.Content, count*mem.PageSize)[:len(c.Pages)*mem.PageSize]
+	if err := r.unpack(c.Content[first*mem.PageSize:]); err != nil {
+		return err
+	}
+	for i, page := range c.Pages[first:] {
+		content := c.Page(first + i)
+		if xored[i] {
+			subtle.XORBytes(content, content, d.page(page))
+		}
+		d.sum.add(content, uint64(page))
+	}
+	return nil
+}
+
+func (d *Decoder) effects(r *reader) error {
+	d.sum.add(r.b)
+	for len(r.b) > 0 {
+		x := board.Effect{Kind: board.EffectKind(r.number(0xff)), Disk: int(r.number(board.MaxDisks - 1))}
+		request := blk.Request{Op: blk.Op(r.number(0xff)), Sector: r.number(1 << 55), Len: int(r.number(blk.MaxDiscard)), Told: true}
+		data := r.take(int(r.number(blk.MaxBytes)))
+		if d.effectBytes += effectSize + len(data); r.bad || d.effectBytes > MaxEffectBytes {
+			return corrupt("its effects are malformed or too large")
+		}
+		if x.Data = slices.Clone(data); x.Kind == board.DiskRequest {
+			request.Data, x.Data = x.Data, nil
+			if x.Request = request; !wellFormed(request) {
+				return corrupt("a disk request is malformed")
+			}
+		}
+		d.next.Effects = append(d.next.Effects, x)
+	}
+	return nil
+}
+
+// wellFormed reports whether a write cache can take a request.
+func wellFormed(r blk.Request) bool {
+	switch r.Op {
+	case blk.OpWrite:
+		return r.Len == len(r.Data) && r.Len > 0 && r.Len%blk.SectorSize == 0
+	case blk.OpDiscard, blk.OpFlush:
+		return len(r.Data) == 0 && r.Len%blk.SectorSize == 0
+	}
+	return false
+}
+
+func (d *Decoder) last(r *reader) error {
+	c := &d.next
+	c.Written, c.MemorySum = r.number(1<<64-1), r.number(1<<64-1)
+	want := r.take(8)
+	size, err := s2.DecodedLen(r.b)
+	if r.bad || err != nil || size > MaxState {
+		return corrupt("its state is malformed or too large")
+	}
+	c.State = slices.Grow(c.State[:0], size)[:size]
+	if err := r.unpack(c.State); err != nil {
+		return err
+	}
+	subtle.XORBytes(c.State, c.State, d.state)
+	if d.sum.end(c) != binary.LittleEndian.Uint64(want) {
+		return corrupt("its checksum is wrong: the log or this host's memory is damaged")
+	}
+	return nil
+}
+
+func (d *Decoder) commit(lsn uint64, apply func(*Checkpoint)) {
+	c := &d.next
+	for i, page := range c.Pages {
+		copy(d.page(page), c.Page(i))
+	}
+	d.applied, d.effectBytes = lsn, 0
+	apply(c)
+	d.state, d.next = c.State, Checkpoint{State: d.state, Pages: c.Pages[:0], Content: c.Content[:0]}
+}
+
+// reader takes values off the front of an entry. Once one is bad, all are zero.
+type reader struct {
+	b   []byte
+	bad bool
+}
+
+func (r *reader) number(most uint64) uint64 {
+	v, n := binary.Uvarint(r.b)
+	if r.bad = r.bad || n <= 0 || v > most; r.bad {
+		return 0
+	}
+	r.b = r.b[n:]
+	return v
+}
+
+func (r *reader) take(n int) (b []byte) {
+	if r.bad = r.bad || n > len(r.b); !r.bad {
+		b, r.b = r.b[:n], r.b[n:]
+	}
+	return b
+}
+
+// unpack decodes the rest, an S2 block that must fill to.
+func (r *reader) unpack(to []byte) error {
+	if n, err := s2.DecodedLen(r.b); r.bad || err != nil || n != len(to) {
+		return corrupt("a block has the wrong size")
+	}
+	if _, err := s2.Decode(to, r.b); err != nil {
+		return corrupt(err.Error())
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package smp
+
+import (
+	"math/bits"
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/kvm"
+	"github.com/duet-ft/duet/hvd/vcpu"
+)
+
+// Sources: Intel SDM volume 2, CPUID; AMD64 APM volume 3, appendix E; Linux's
+// Documentation/virt/kvm/x86/cpuid.rst.
+
+const (
+	leafExtended = 0x80000001
+	leafPower    = 0x80000007
+	leafSizes    = 0x80000008
+	leafKVM      = 0x40000001
+	leafTopology = 0xb
+
+	// KVM emulates these on any processor.
+	emulatedECX = 1<<21 | 1<<24 | 1<<31 // x2APIC, TSC deadline, hypervisor
+	emulatedEDX = 1 << 9                // APIC
+
+	// Those of KVM's features whose state a checkpoint has: no delay at ports, kvmclock, EOI without
+	// an exit, spinlocks that halt, IPIs to many CPUs at once, and a stable clock.
+	paravirtual = 1<<1 | 1<<3 | 1<<6 | 1<<7 | 1<<11 | 1<<24
+)
+
+// unreplayed are features that lockstep can't offer, and that have no state of their own.
+var unreplayed = Features{Words: [wordCount]uint32{
+	word1ECX:        1<<17 | 1<<30,                                 // PCID, RDRAND
+	word7EBX:        1<<10 | 1<<18 | 1<<19 | 1<<23 | 1<<24 | 1<<29, // INVPCID, RDSEED, ADX, CLFLUSHOPT, CLWB, SHA
+	word7EDX:        1 << 4,                                        // fast short REP MOVSB
+	wordExtendedEDX: 1 << 27,                                       // RDTSCP
+}}
+
+// find is a leaf, or a blank one that is in no list.
+func find(leaves []kvm.CPUID, function uint32) *kvm.CPUID {
+	if i := slices.IndexFunc(leaves, func(l kvm.CPUID) bool { return l.Function == function && l.Index == 0 }); i >= 0 {
+		return &leaves[i]
+	}
+	return &kvm.CPUID{}
+}
+
+// Leaves are what a guest with that processor sees on a host that supports these.
+func Leaves(p *vcpu.Processor, host []kvm.CPUID) []kvm.CPUID {
+	leaves := p.Leaves(host)
+	for i, w := range words {
+		*w.in(leaves) |= *w.in(host) & unreplayed.Words[i]
+	}
+	const alwaysRunningTimer = 1 << 2
+	find(leaves, 1).ECX |= emulatedECX
+	find(leaves, 6).EAX = alwaysRunningTimer
+	find(leaves, leafKVM).EAX = paravirtual
+	// Without an invariant counter Linux keeps time by kvmclock, which is right on either host.
+	find(leaves, leafPower).EDX = 0
+	return leaves
+}
+
+// hasSpecCtrl reports whether a guest with these leaves has the MSR of that name.
+func hasSpecCtrl(leaves []kvm.CPUID) bool {
+	const intel, amd = 1<<26 | 1<<27 | 1<<31, 1<<14 | 1<<15 | 1<<24
+	return find(leaves, 7).EDX&intel != 0 || find(leaves, leafSizes).EBX&amd != 0
+}
+
+// withTopology makes the leaves of one of count cores in one socket, which is what licences count.
+func withTopology(leaves []kvm.CPUID, id, count int) []kvm.CPUID {
+	const significantIndex, thread, core = 1, 1 << 8, 2 << 8
+	apic, n, shift := uint32(id), uint32(count), uint32(bits.Len(uint(count-1)))
+	leaves = slices.DeleteFunc(slices.Clone(leaves), func(l kvm.CPUID) bool { return l.Function == leafTopology })
+	first := find(leaves, 1)
+	first.EBX = first.EBX&0xffff | apic<<24 | 1<<shift<<16
+	if count > 1 {
+		const severalIDs, coresNotThreads = 1 << 28, 1 << 1
+		first.EDX |= severalIDs
+		if FeaturesOf(leaves).Maker != "GenuineIntel" {
+			find(leaves, leafExtended).ECX |= coresNotThreads
+			find(leaves, leafSizes).ECX = shift<<12 | (n - 1)
+		}
+	}
+	for i := range leaves {
+		if l := &leaves[i]; l.Function == 4 && l.EAX&0x1f != 0 { // a cache; the cores share the third level
+			l.EAX = l.EAX&0x3fff | (1<<shift-1)<<26
+			if l.EAX>>5&7 >= 3 {
+				l.EAX |= (1<<shift - 1) << 14
+			}
+		}
+	}
+	return append(leaves,
+		kvm.CPUID{Function: leafTopology, Index: 0, Flags: significantIndex, EBX: 1, ECX: thread, EDX: apic},
+		kvm.CPUID{Function: leafTopology, Index: 1, Flags: significantIndex, EAX: shift, EBX: n, ECX: core | 1, EDX: apic},
+		kvm.CPUID{Function: leafTopology, Index: 2, Flags: significantIndex, ECX: 2, EDX: apic})
+}

@@ -1,0 +1,188 @@
+package smp
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/boot"
+	"github.com/duet-ft/duet/hvd/kvm"
+	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/vcpu"
+)
+
+// KVM is the Host of real guests.
+type KVM struct{ *kvm.System }
+
+// tscTolerance is by how much the rate of a host's time-stamp counter may differ from the guest's
+// where it can't be scaled: one part in so many. kvmclock is right at any rate, but the guest sets
+// its timers by the one that it found at boot.
+const tscTolerance = 100
+
+const (
+	msrTSC         = 0x10
+	msrMiscEnable  = 0x1a0
+	msrTSCDeadline = 0x6e0
+	msrSystemTime  = 0x4b564d01 // where kvmclock is in memory
+	msrEOIFlag     = 0x4b564d04
+)
+
+type kvmCPU struct{ *vcpu.CPU }
+
+func (c kvmCPU) Page() *kvm.RunPage { return &c.RunPage }
+
+type kvmCores struct {
+	*kvm.VM
+	cpus []kvmCPU
+	khz  uint64
+	msrs []uint32 // beyond kvm.StateMSRs, in the order in which they are written
+}
+
+// NewCores implements Host.
+func (k KVM) NewCores(m *mem.Memory, p *Processors) (_ Cores, err error) {
+	vm, err := k.NewSplitVM(m)
+	if err != nil {
+		return nil, err
+	}
+	c := &kvmCores{VM: vm, msrs: []uint32{msrMiscEnable, msrSystemTime, msrEOIFlag, msrTSCDeadline}}
+	defer func() {
+		if err != nil {
+			c.Close()
+		}
+	}()
+	if hasSpecCtrl(p.Leaves) {
+		c.msrs = append(c.msrs, kvm.MSRSpecCtrl)
+	}
+	for id := range p.Count {
+		plain, err := vm.NewSplitVCPU(id)
+		if err != nil {
+			return nil, err
+		}
+		cpu, err := vcpu.Adopt(plain, withTopology(p.Leaves, id, p.Count))
+		if err != nil {
+			return nil, err
+		}
+		c.cpus = append(c.cpus, kvmCPU{cpu})
+		if err := k.setRate(cpu, p); err != nil {
+			return nil, err
+		}
+	}
+	c.khz = p.TSCKHz
+	return c, nil
+}
+
+func (k KVM) setRate(cpu *vcpu.CPU, p *Processors) error {
+	own, err := cpu.TSCKHz()
+	switch p.TSCKHz = cmp.Or(p.TSCKHz, own); {
+	case err != nil || p.TSCKHz == own:
+		return err
+	case k.ScalesTSC():
+		return cpu.SetTSCKHz(p.TSCKHz)
+	case max(own, p.TSCKHz)-min(own, p.TSCKHz) > own/tscTolerance:
+		return fmt.Errorf("%w TSC scaling: its counter runs at %d MHz, the guest's at %d", vcpu.ErrLacks, own/1000, p.TSCKHz/1000)
+	}
+	return nil
+}
+
+func (c *kvmCores) CPU(i int) CPU { return c.cpus[i] }
+
+func (c *kvmCores) Close() error {
+	var errs []error
+	for _, cpu := range c.cpus {
+		errs = append(errs, cpu.Close())
+	}
+	return errors.Join(append(errs, c.VM.Close())...)
+}
+
+func (c *kvmCores) Boot(e *boot.Entry) error {
+	var s kvm.State
+	first := c.cpus[0]
+	if err := first.State(&s); err != nil {
+		return err
+	}
+	machine.SetEntry(&s, e)
+	if first.Intel() { // as firmware does; without it Linux doesn't copy by REP MOVSB
+		const fastStrings = 1
+		if err := first.WriteMSR(msrMiscEnable, fastStrings); err != nil {
+			return err
+		}
+	}
+	return first.SetState(&s)
+}
+
+// The state, little endian: the first CPU's time-stamp counter and kvmclock, 8 bytes each. Then for
+// each CPU kvm.State, kvm.APIC, and words of 8 bytes: its MP state, how far its counter is ahead of
+// the first one's, and kvmCores.msrs.
+const (
+	clocksSize = 16
+	cpuWords   = 2
+)
+
+func (c *kvmCores) cpuSize() int { return kvm.StateSize + len(kvm.APIC{}) + 8*(cpuWords+len(c.msrs)) }
+
+func (c *kvmCores) Save(dst []byte) (_ []byte, activity Activity, err error) {
+	tsc, errTSC := c.cpus[0].ReadMSR(msrTSC)
+	clock, errClock := c.Clock()
+	base, errBase := c.cpus[0].TSCOffset()
+	if err := cmp.Or(errTSC, errClock, errBase); err != nil {
+		return nil, activity, err
+	}
+	dst = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(dst, tsc), clock)
+	var s kvm.State
+	var apic kvm.APIC
+	words := make([]uint64, cpuWords+len(c.msrs))
+	for _, cpu := range c.cpus {
+		mp, errMP := cpu.MPState() // first
+		offset, errOffset := cpu.TSCOffset()
+		// The deadline before the APIC: a timer that fires in between then comes twice, and isn't lost.
+		if err := cmp.Or(errMP, errOffset, cpu.State(&s), cpu.ReadMSRs(c.msrs, words[cpuWords:]), cpu.APIC(&apic)); err != nil {
+			return nil, activity, err
+		}
+		words[0], words[1] = uint64(mp), offset-base
+		dst = append(s.Append(dst), apic[:]...)
+		for _, w := range words {
+			dst = binary.LittleEndian.AppendUint64(dst, w)
+		}
+		const flagIF = 1 << 9
+		activity.Running = activity.Running || mp == kvm.MPRunnable
+		activity.Interruptible = activity.Interruptible || s.Regs.RFLAGS&flagIF != 0
+	}
+	return dst, activity, nil
+}
+
+func (c *kvmCores) Load(state []byte, later time.Duration) error {
+	if want := clocksSize + len(c.cpus)*c.cpuSize(); len(state) != want {
+		return fmt.Errorf("the state of %d processors has %d bytes, want %d", len(c.cpus), len(state), want)
+	}
+	word := func(b []byte, i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
+	now, errTSC := c.cpus[0].ReadMSR(msrTSC)
+	base, errBase := c.cpus[0].TSCOffset()
+	if err := cmp.Or(errTSC, errBase, c.SetClock(word(state, 1)+uint64(later))); err != nil {
+		return err
+	}
+	base += word(state, 0) + uint64(later.Seconds()*1000*float64(c.khz)) - now
+	var s kvm.State
+	for i, cpu := range c.cpus {
+		rest, err := s.Decode(state[clocksSize+i*c.cpuSize():])
+		if err != nil {
+			return err
+		}
+		apic := kvm.APIC(rest)
+		words := rest[len(apic):]
+		// The APIC needs its base from the system registers. The deadline needs the counter and the APIC.
+		if err := cmp.Or(cpu.SetState(&s), cpu.SetTSCOffset(base+word(words, 1)),
+			cpu.SetMPState(kvm.MPState(word(words, 0))), cpu.SetAPIC(&apic)); err != nil {
+			return err
+		}
+		for n, index := range c.msrs {
+			if err := cpu.WriteMSR(index, word(words, cpuWords+n)); err != nil {
+				return err
+			}
+		}
+		cpu.TellPaused()
+	}
+	return nil
+}
