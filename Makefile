@@ -134,7 +134,7 @@ pure: packages
 
 # A native pair mostly waits for timers.
 native: packages
-	$(gotest) -parallel 4 -timeout 1h -skip 'TestMatrix$$|TestSoak$$' $(native)
+	$(gotest) -parallel 3 -timeout 1h -skip 'TestMatrix$$|TestSoak$$' $(native)
 	$(gotest) -timeout 1h -run '$(fast)' ./image/boottest
 
 quick: packages
