@@ -36,8 +36,8 @@ type checkpoints struct {
 	dead      int // looks in a row at which no CPU could ever go on
 }
 
-// lookEvery is how often the CPUs are looked at for signs of life. Their timers make no exits.
-const lookEvery = time.Second
+// checkLifeEvery is how often the CPUs are looked at for signs of life. Their timers make no exits.
+const checkLifeEvery = time.Second
 
 // ErrNotLockstep says that something is asked of a guest with checkpoints that needs a replay.
 var ErrNotLockstep = errors.New("it is protected by checkpoints, and that needs lockstep")
@@ -93,7 +93,7 @@ func (e *Engine) turn() error {
 		e.commands()
 	}
 	now := time.Now()
-	m.wakes = now.Add(lookEvery)
+	m.wakes = now.Add(checkLifeEvery)
 	if e.paused != nil {
 		return e.stayPaused(now)
 	}
@@ -224,7 +224,7 @@ func (e *Engine) answerDisks() {
 // that waits for a spinlock halts with interrupts off, too, so once isn't enough.
 func (e *Engine) look(now time.Time) error {
 	m := e.cp
-	if now.Sub(m.looked) < lookEvery {
+	if now.Sub(m.looked) < checkLifeEvery {
 		return nil
 	}
 	m.looked = now
