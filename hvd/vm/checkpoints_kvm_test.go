@@ -33,8 +33,9 @@ func loadKernel(image *boot.Image, cmdline string) func(*smp.Machine) error {
 	}
 }
 
-// moveUntil moves a guest between its copies in both ways, until done.
-func (p *smpPair) moveUntil(each uint64, done func() bool) {
+// moveUntil moves a guest between its copies in both ways, until done. It gets little time while its
+// memory is compared, so after each failover its processors work alone for a while.
+func (p *smpPair) moveUntil(each uint64, alone time.Duration, done func() bool) {
 	p.t.Helper()
 	moves := 0
 	for ; !done() || moves == 0; moves += 3 {
@@ -43,6 +44,7 @@ func (p *smpPair) moveUntil(each uint64, done func() bool) {
 			p.checkpoints(each)
 			move()
 		}
+		p.until("work", func() bool { return p.primary.Load().e.Stats.ThreadTime() >= alone || done() })
 	}
 	p.t.Logf("%d switchovers and failovers, %d checkpoints", moves, p.compared)
 }
@@ -58,13 +60,13 @@ func TestSMPSmallGuest(t *testing.T) {
 		t.Fatal(err)
 	}
 	image := &boot.Image{Kernel: kernel, Initrd: initrd, Root: "root=/dev/ram0"}
-	p := newSMPPair(t, made, *guestCPUs, true, loadKernel(image, "loglevel=7"))
+	p := newSMPPair(t, made, *guestCPUs, true, loadKernel(image, "loglevel=6"))
 	console := func() string {
 		p.world.mu.Lock()
 		defer p.world.mu.Unlock()
 		return string(p.world.console)
 	}
-	p.moveUntil(3, func() bool {
+	p.moveUntil(2, time.Second, func() bool {
 		if text := console(); strings.Contains(text, "panic -") || strings.Contains(text, "exercise:") {
 			p.check(errors.New("the guest has failed"))
 		}
@@ -96,7 +98,7 @@ func TestSMPFirmware(t *testing.T) {
 		}
 		return boot.LoadFirmware(m.Memory, chip, nil)
 	})
-	p.moveUntil(3, func() bool { return strings.Contains(p.world.tail(), "BdsDxe: ") })
+	p.moveUntil(2, 2*time.Second, func() bool { return strings.Contains(p.world.tail(), "BdsDxe: ") })
 }
 
 // startDebian boots the guest's disk, and connects to its Redis.
@@ -142,7 +144,7 @@ func TestSMPDebian(t *testing.T) {
 			before = now
 		}
 	}()
-	p.moveUntil(max(3, *compared/12), func() bool {
+	p.moveUntil(max(3, *compared/12), 0, func() bool {
 		seen := answers.Load()
 		p.until("an answer", func() bool { return answers.Load() > seen || len(failed) > 0 })
 		return p.compared >= *compared || len(failed) > 0

@@ -33,6 +33,7 @@ package checkpoint
 
 import (
 	"encoding/binary"
+	"math/bits"
 
 	"github.com/zeebo/xxh3"
 
@@ -70,8 +71,15 @@ type Checkpoint struct {
 // Page is the content of Pages[i].
 func (c *Checkpoint) Page(i int) []byte { return c.Content[i*mem.PageSize:][:mem.PageSize] }
 
-// Sum is a checksum of a machine's memory, and never 0.
-func Sum(memory []byte) uint64 { return xxh3.Hash(memory) | 1 }
+// Sum is a checksum of a machine's memory, and never 0. It is for emulated hosts, where the vector
+// instructions of xxh3 take several times as long.
+func Sum(memory []byte) (sum uint64) {
+	const odd = 0x9e3779b97f4a7c15
+	for ; len(memory) >= 8; memory = memory[8:] {
+		sum = bits.RotateLeft64(sum^binary.LittleEndian.Uint64(memory), 29) * odd
+	}
+	return max(sum, 1)
+}
 
 // The types of entries.
 const (
