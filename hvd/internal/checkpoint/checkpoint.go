@@ -28,7 +28,7 @@
 //	3 last     Written; MemorySum; a checksum, 8 bytes; an S2 block of State, XORed with the last one
 //
 // The checksum is xxh3 of all that the checkpoint has once it is decoded, beginning with the checksum
-// before it. So it also finds a page that was damaged in the secondary's memory.
+// before it. So it also finds a page that was damaged in the secondary's memory, once that is XORed.
 package checkpoint
 
 import (

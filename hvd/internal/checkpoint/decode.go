@@ -11,7 +11,6 @@ import (
 
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
-	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
@@ -21,12 +20,19 @@ var ErrCorrupt = errors.New("a checkpoint is refused")
 
 func corrupt(why string) error { return fmt.Errorf("%w: %s", ErrCorrupt, why) }
 
-// Decoder applies a log of checkpoints to a secondary's memory.
+// maxEntry is above the size of any entry. The largest is one of effects that ends with a long write.
+const maxEntry = 2*partSize*mem.PageSize + blk.MaxBytes
+
+// Decoder applies a log of checkpoints to a secondary's memory. Whatever it is fed, it holds at most
+// one checkpoint within the bounds, the state before that, and maxEntry bytes of the log.
 type Decoder struct {
-	memory  []byte
-	log     *lockstep.Replayer // splits the log into entries
-	applied uint64
-	failed  error
+	memory []byte
+	disks  []board.Disk
+	failed error
+
+	entries           event.Decoder
+	partial           []byte // the beginning of the next entry
+	received, applied uint64
 
 	next        Checkpoint // as far as it has come
 	effectBytes int
@@ -36,41 +42,66 @@ type Decoder struct {
 
 // NewDecoder returns the decoder of a log that begins where the primary had this memory.
 func NewDecoder(memory []byte) *Decoder {
-	return &Decoder{memory: memory, log: lockstep.NewReplayer(event.Base{})}
+	return &Decoder{memory: memory, disks: slices.Repeat([]board.Disk{{Sectors: 1 << 55}}, board.MaxDisks)}
 }
+
+// SetDisks has the decoder refuse requests that a machine with these disks can't make. Until then it
+// takes those of any machine.
+func (d *Decoder) SetDisks(disks []board.Disk) { d.disks = disks }
 
 // Applied is the LSN behind the last checkpoint that was applied: what may be acknowledged.
 func (d *Decoder) Applied() uint64 { return d.applied }
 
 // Received is the LSN up to which the log has come.
-func (d *Decoder) Received() uint64 { return d.log.Received() }
+func (d *Decoder) Received() uint64 { return d.received }
 
 // Feed takes the next piece of the log, cut anywhere. For each checkpoint that is whole and intact,
 // it writes the pages to memory and calls apply. That may keep the data of the effects, and State
 // until the next call. After an error the decoder takes no more.
 func (d *Decoder) Feed(lsn uint64, log []byte, apply func(*Checkpoint)) error {
-	if d.failed == nil {
-		d.failed = d.log.Feed(lsn, log)
-	}
-	for d.failed == nil {
-		step, err := d.log.Next(0)
-		switch {
-		case err != nil:
-			d.failed = corrupt(err.Error())
-		case step.Do == lockstep.Wait:
-			return nil
-		case step.Entry.Kind != event.Checkpoint || len(step.Entry.Data) == 0:
-			d.failed = corrupt("the log has another kind of entry")
-		default:
-			d.failed = d.part(step, apply)
-		}
+	switch {
+	case d.failed != nil:
+	case lsn != d.received:
+		d.failed = corrupt(fmt.Sprintf("the log continues at LSN %d, not at %d", lsn, d.received))
+	default:
+		d.received += uint64(len(log))
+		d.failed = d.split(log, apply)
 	}
 	return d.failed
 }
 
-func (d *Decoder) part(step lockstep.Step, apply func(*Checkpoint)) error {
-	r := &reader{b: step.Entry.Data[1:]}
-	switch step.Entry.Data[0] {
+// split decodes the entries that a piece completes, and keeps the rest of it.
+func (d *Decoder) split(log []byte, apply func(*Checkpoint)) error {
+	if len(d.partial) > 0 {
+		d.partial = append(d.partial, log...)
+		log = d.partial
+	}
+	for {
+		entry, n, err := d.entries.Next(log)
+		switch partial := errors.Is(err, event.ErrPartial); {
+		case n > maxEntry, partial && len(log) > maxEntry:
+			return corrupt("an entry is too large")
+		case partial:
+			if len(log) != len(d.partial) { // else it is there already
+				d.partial = append(d.partial[:0], log...)
+			}
+			return nil
+		case err != nil:
+			return corrupt(err.Error())
+		case entry.Kind != event.Checkpoint || entry.Pos != 0 || len(entry.Data) == 0:
+			return corrupt("the log has another kind of entry")
+		}
+		log = log[n:]
+		if err := d.part(entry.Data, d.received-uint64(len(log)), apply); err != nil {
+			return err
+		}
+	}
+}
+
+// part takes an entry that ends at an LSN.
+func (d *Decoder) part(data []byte, end uint64, apply func(*Checkpoint)) error {
+	r := &reader{b: data[1:]}
+	switch data[0] {
 	case partPages:
 		return d.pages(r)
 	case partEffects:
@@ -79,7 +110,7 @@ func (d *Decoder) part(step lockstep.Step, apply func(*Checkpoint)) error {
 		if err := d.last(r); err != nil {
 			return err
 		}
-		d.commit(step.LSN, apply)
+		d.commit(end, apply)
 		return nil
 	}
 	return corrupt("an entry of an unknown type")
@@ -128,26 +159,45 @@ func (d *Decoder) effects(r *reader) error {
 		if d.effectBytes += effectSize + len(data); r.bad || d.effectBytes > MaxEffectBytes {
 			return corrupt("its effects are malformed or too large")
 		}
-		if x.Data = slices.Clone(data); x.Kind == board.DiskRequest {
+		if x.Data = append([]byte(nil), data...); x.Kind == board.DiskRequest {
 			request.Data, x.Data = x.Data, nil
-			if x.Request = request; !wellFormed(request) {
-				return corrupt("a disk request is malformed")
-			}
+			x.Request = request
+		}
+		if !d.possible(x) {
+			return corrupt(fmt.Sprintf("it has an impossible %v", x.Kind))
 		}
 		d.next.Effects = append(d.next.Effects, x)
 	}
 	return nil
 }
 
-// wellFormed reports whether a write cache can take a request.
-func wellFormed(r blk.Request) bool {
-	switch r.Op {
-	case blk.OpWrite:
-		return r.Len == len(r.Data) && r.Len > 0 && r.Len%blk.SectorSize == 0
-	case blk.OpDiscard, blk.OpFlush:
-		return len(r.Data) == 0 && r.Len%blk.SectorSize == 0
+// possible reports whether a primary's machine can have an effect carried. The write cache and the
+// disks behind it rely on the devices for these checks.
+func (d *Decoder) possible(x board.Effect) bool {
+	switch x.Kind {
+	case board.Frame, Received:
+		return len(x.Data) == frameHeader
+	case board.Console:
+		return true
+	case board.DiskRequest:
+		return x.Disk < len(d.disks) && takes(d.disks[x.Disk], x.Request)
 	}
 	return false
+}
+
+// takes reports whether a disk tells its guest at once that a request is done.
+func takes(disk board.Disk, r blk.Request) bool {
+	sectors := uint64(r.Len / blk.SectorSize)
+	writable := !disk.ReadOnly && sectors > 0 && r.Len%blk.SectorSize == 0 && r.Sector+sectors <= disk.Sectors
+	switch {
+	case disk.CD:
+		return false
+	case r.Op == blk.OpWrite:
+		return writable && len(r.Data) == r.Len
+	case r.Op == blk.OpDiscard:
+		return writable && len(r.Data) == 0
+	}
+	return r.Op == blk.OpFlush && r.Len == 0 && len(r.Data) == 0
 }
 
 func (d *Decoder) last(r *reader) error {

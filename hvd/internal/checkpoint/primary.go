@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// Period is the longest time between two checkpoints. Nobody outside can tell it, since all
-	// output brings one about; it only keeps that one small.
+	// Period is the time between two checkpoints that nobody waits for, unless pauses are long. Nobody
+	// outside can tell it, since all output brings one about; it only keeps that one small.
 	Period = 200 * time.Millisecond
 	// runFactor is how many times as long as its last pause a busy guest runs before the next one.
 	runFactor = 9
