@@ -1,6 +1,9 @@
 package virtio
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // In lockstep the guest stands still while a device works. With Bus.Fence it doesn't, and each side
 // stores one index and then loads the other's (VIRTIO 1.2, sections 2.7.7 and 2.7.13):
@@ -16,24 +19,30 @@ import "fmt"
 // makes up for it after a restore.
 type race struct {
 	polled uint16 // NextAvail at the last Poll
-	asked  uint16 // the available index when a notification was last asked for
+	asked  uint16 // the available index when a notification was last asked for, or a later NextAvail
 	again  bool   // chains may wait for which no notification will come
 }
 
-func (t *Transport) concurrent() bool { return t.bus.Fence != nil }
+// Concurrent reports whether the driver runs while the device works.
+func (t *Transport) Concurrent() bool { return t.bus.Fence != nil }
 
 // exhausted reports whether queue q has to wait for the next Poll.
 func (t *Transport) exhausted(q int) bool {
 	r, u := &t.races[q], &t.Queues[q]
 	spent := u.NextAvail-r.polled >= u.Size
-	r.again = r.again || spent
+	r.again = r.again || spent && t.Available(q) > 0
 	return spent
 }
 
 // lookAgain finds the chains that the driver added before it could see a request to notify.
-func (t *Transport) lookAgain(q int) {
+func (t *Transport) lookAgain(q int, want bool) {
+	r := &t.races[q]
+	if !want {
+		r.asked = t.Queues[q].NextAvail // an old index would match again after 65,536 chains
+		return
+	}
 	t.bus.Fence()
-	r, n := &t.races[q], t.Available(q)
+	n := t.Available(q)
 	index := t.Queues[q].NextAvail + uint16(n)
 	// Chains that were there the last time wait for room in the device, which then takes them.
 	r.again = r.again || n > 0 && index != r.asked
@@ -43,7 +52,7 @@ func (t *Transport) lookAgain(q int) {
 // AwaitMore asks for a notification of the next chain that is added to queue q, however many wait.
 // It reports whether the driver has added some since the last call, which may come without one.
 func (t *Transport) AwaitMore(q int) (added bool) {
-	if !t.concurrent() || !t.Ready(q) {
+	if !t.Concurrent() || !t.Ready(q) {
 		return false
 	}
 	ahead, n := t.Queues[q], t.Available(q)
@@ -60,26 +69,29 @@ func (t *Transport) AwaitMore(q int) (added bool) {
 // Poll has the device take the chains for which no notification will come, and reports whether
 // another call is due. With Bus.Fence, call it after everything that the device is given.
 func (t *Transport) Poll() (more bool) {
+	t.renewBudgets()
 	for q := range t.races {
-		r := &t.races[q]
-		r.polled = t.Queues[q].NextAvail
-		if !r.again {
-			continue
+		if r := &t.races[q]; r.again {
+			if r.again = false; t.Ready(q) {
+				t.handler.Notify(q)
+			}
 		}
-		if r.again = false; t.Ready(q) {
-			t.handler.Notify(q)
-		}
-		r.polled = t.Queues[q].NextAvail
 	}
-	for _, r := range t.races {
-		more = more || r.again
-	}
-	return more
+	t.renewBudgets()
+	return slices.ContainsFunc(t.races, func(r race) bool { return r.again })
 }
 
-// Rescan has the next Poll look at every queue.
+// renewBudgets lets the device take a ring's worth from each queue.
+func (t *Transport) renewBudgets() {
+	for q := range t.races {
+		t.races[q].polled = t.Queues[q].NextAvail
+	}
+}
+
+// Rescan has the next Poll look at every queue. Call it after a restore, before any input.
 func (t *Transport) Rescan() {
 	for q := range t.races {
-		t.races[q].again = true
+		next := t.Queues[q].NextAvail
+		t.races[q] = race{polled: next, asked: next, again: true}
 	}
 }

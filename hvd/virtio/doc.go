@@ -30,7 +30,8 @@
 // # Notifications
 //
 // Queues that a guest notifies only to halt right after are looked at instead, at
-// its exits; see Quiet.
+// its exits; see Quiet. A guest that runs while the device works needs fences
+// instead; see concurrent.go.
 //
 // # Status
 //

@@ -110,7 +110,7 @@ func (t *Transport) Init(spec Spec, bus Bus, h Handler) {
 	t.fixed, t.mask = configSpace(&t.spec)
 	t.Space = append([]byte(nil), t.fixed...)
 	t.Queues = make([]Queue, spec.Queues)
-	if t.concurrent() {
+	if t.Concurrent() {
 		t.races = make([]race, spec.Queues)
 	}
 	t.MSIX = make([]MSIXEntry, spec.Queues+1)
@@ -188,7 +188,7 @@ func (t *Transport) ConfigChanged() {
 // Next takes the next available chain of queue q, of at most limit bytes. A
 // driver that breaks a rule breaks the device, and ok is false.
 func (t *Transport) Next(q int, limit uint64) (c Chain, ok bool) {
-	if !t.Ready(q) || t.concurrent() && t.exhausted(q) {
+	if !t.Ready(q) || t.Concurrent() && t.exhausted(q) {
 		return Chain{}, false
 	}
 	c, ok, err := t.Queues[q].next(t.bus.Mem, limit)
@@ -243,8 +243,8 @@ func (t *Transport) AskNotify(q int, want bool) {
 	if err := t.Queues[q].askNotify(t.bus.Mem, t.eventIdx(), want); err != nil {
 		t.Break(fmt.Errorf("queue %d: %w", q, err))
 	}
-	if want && t.concurrent() {
-		t.lookAgain(q)
+	if t.Concurrent() {
+		t.lookAgain(q, want)
 	}
 }
 
@@ -260,7 +260,7 @@ func (t *Transport) wantsInterrupt(q int) bool {
 	if !t.Ready(q) {
 		return false
 	}
-	if t.concurrent() {
+	if t.Concurrent() {
 		t.bus.Fence()
 	}
 	want, err := t.Queues[q].wantsInterrupt(t.bus.Mem, t.eventIdx())
@@ -277,7 +277,7 @@ func (t *Transport) wantsInterrupt(q int) bool {
 // looked by itself, and it isn't needed any more. With Bus.Fence the local APICs'
 // timers aren't seen, so it is Signal.
 func (t *Transport) SignalLate(q int) {
-	if t.concurrent() {
+	if t.Concurrent() {
 		t.Signal(q)
 		return
 	}

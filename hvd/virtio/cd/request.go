@@ -130,6 +130,9 @@ func (d *Device) use(q int, head uint16, into []virtio.Segment, b []byte, n int)
 // control serves a chain of the control queue. An error is a rule that the driver broke.
 func (d *Device) control(c virtio.Chain) error {
 	const taskSize, eventsSize = 24, 16
+	if d.Transport.Concurrent() { // the command that it is about may have come since Notify began
+		d.take(requestQueue, d.command)
+	}
 	front, _ := blk.Split(c.Readable, taskSize)
 	in, err := virtio.Gather(d.Transport.Mem(), front)
 	if err != nil {
