@@ -46,48 +46,58 @@ func runScript(t *testing.T, files map[string][]byte, place map[string]uint64) {
 }
 
 // firmwareTables are the ACPI tables as a guest finds them, by their signatures. Each is reached from the root pointer, and has its checksum.
-func firmwareTables(t *testing.T) map[string][]byte {
+func firmwareTables(t *testing.T, cpus int) map[string][]byte {
 	t.Helper()
 	files := map[string][]byte{}
-	for _, f := range FirmwareFiles(64<<20, [16]byte{}, nil) {
+	for _, f := range FirmwareFilesFor(cpus, 64<<20, [16]byte{}, nil) {
 		files[f.Name] = f.Data
 	}
 	const base = 0x7000000
 	runScript(t, files, map[string]uint64{fileRoot: acpiBase, fileTables: base})
-	if root := files[fileRoot]; checksum(root[:20]) != 0 || checksum(root) != 0 {
+	return tablesFrom(t, files[fileRoot], files[fileTables], base)
+}
+
+// tablesFrom follows a root pointer into memory that begins at base.
+func tablesFrom(t *testing.T, root, memory []byte, base uint64) map[string][]byte {
+	t.Helper()
+	if checksum(root[:20]) != 0 || checksum(root) != 0 {
 		t.Error("the root pointer's checksums are wrong")
 	}
 	found := map[string][]byte{}
 	read := func(addr uint64) []byte {
-		b := files[fileTables][addr-base:]
+		b := memory[addr-base:]
 		b = b[:le.Uint32(b[4:])]
 		if found[string(b[:4])] = b; checksum(b) != 0 {
 			t.Errorf("the checksum of %s is wrong", b[:4])
 		}
 		return b
 	}
-	for list := read(le.Uint64(files[fileRoot][24:]))[36:]; len(list) > 0; list = list[8:] {
+	for list := read(le.Uint64(root[24:]))[36:]; len(list) > 0; list = list[8:] {
 		read(le.Uint64(list))
 	}
 	read(le.Uint64(found["FACP"][140:]))
 	return found
 }
 
+// acpica runs one of its tools in a directory.
+func acpica(t *testing.T, dir, tool string, args ...string) string {
+	t.Helper()
+	if _, err := exec.LookPath(tool); err != nil {
+		t.Skip("needs the package acpica-tools")
+	}
+	cmd := exec.CommandContext(t.Context(), tool, args...)
+	cmd.Dir = dir
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", tool, err, out)
+	}
+	return string(out)
+}
+
 // TestFirmwareTables has ACPICA's own tools read and execute them.
 func TestFirmwareTables(t *testing.T) {
-	tables, dir := firmwareTables(t), t.TempDir()
-	run := func(tool string, args ...string) string {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip("needs the package acpica-tools")
-		}
-		cmd := exec.CommandContext(t.Context(), tool, args...)
-		cmd.Dir = dir
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Fatalf("%s: %v\n%s", tool, err, out)
-		}
-		return string(out)
-	}
+	tables, dir := firmwareTables(t, 1), t.TempDir()
+	run := func(tool string, args ...string) string { return acpica(t, dir, tool, args...) }
 	for name, wants := range map[string][]string{
 		"APIC": {"Address : FEC00000", "Interrupt : 00000002", "Trigger Mode : 3"},
 		"FACP": {"8042 Present on ports 60/64 (V2) : 1", "RTC Century Index : 32"},

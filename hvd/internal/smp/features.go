@@ -71,8 +71,14 @@ func (f Features) String() string {
 	return text
 }
 
+// What any x86-64 has.
+const (
+	leastAddressBits = 36
+	longMode         = 1 << 29 // in wordExtendedEDX
+)
+
 // Common returns a host's leaves without what its partner lacks. partner is that host's
-// Features.String; if it is unknown or of another maker, the leaves stay as they are.
+// Features.String; if it is unknown, malformed or of another maker, the leaves stay as they are.
 func Common(host []kvm.CPUID, partner string) []kvm.CPUID {
 	var f Features
 	text := strings.NewReader(partner)
@@ -80,7 +86,8 @@ func Common(host []kvm.CPUID, partner string) []kvm.CPUID {
 	for i := 0; i < wordCount && err == nil; i++ {
 		_, err = fmt.Fscanf(text, " %x", &f.Words[i])
 	}
-	if err != nil || f.Maker != FeaturesOf(host).Maker {
+	possible := f.AddressBits >= leastAddressBits && f.Words[wordExtendedEDX]&longMode != 0
+	if err != nil || !possible || f.Maker != FeaturesOf(host).Maker {
 		return host
 	}
 	host = slices.Clone(host)
