@@ -112,3 +112,10 @@ func TestSentence(t *testing.T) {
 		t.Errorf("%+v", f)
 	}
 }
+
+// A guest with checkpoints has no position, and the clock must not be stepped under it either.
+func TestGuestWithCheckpoints(t *testing.T) {
+	if !mayHaveGuest(api.VM{VMState: api.VMState{Checkpoints: &api.Checkpoints{}}}) || mayHaveGuest(api.VM{CPUs: 4}) {
+		t.Error("a running guest isn't told from a stopped one")
+	}
+}

@@ -141,13 +141,11 @@ func guests() bool {
 	if err != nil {
 		return ctx.Err() != nil // hvd isn't up, and runs no guests, unless it is only slow
 	}
-	for _, v := range list {
-		if v.Position > 0 || v.Silent {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(list, mayHaveGuest)
 }
+
+// mayHaveGuest is true for a primary and a secondary, in lockstep or with checkpoints.
+func mayHaveGuest(v api.VM) bool { return v.Position > 0 || v.Checkpoints != nil || v.Silent }
 
 // run corrects the clock until ctx ends.
 func (k *keeper) run(ctx context.Context) {

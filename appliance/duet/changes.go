@@ -77,7 +77,7 @@ func parseChanges(assignments []string) (c changes, err error) {
 func typedValue(field, text string) any {
 	var v any
 	switch n, err := strconv.Atoi(strings.TrimSpace(text)); {
-	case (field == "vlan" || field == "mtu" || field == "up_port") && err == nil:
+	case (field == "vlan" || field == "mtu" || field == "up_port" || field == "cpus") && err == nil:
 		return n
 	case (field == "more_nics" || field == "cloud_init" || field == "start") && json.Unmarshal([]byte(text), &v) == nil:
 		return v

@@ -10,7 +10,7 @@ import (
 
 const overview = `duet manages a pair of Duet hosts and their fault-tolerant VMs. Begin with: duet login ADDRESS
 
-A protected VM runs on one host, the primary, and in lockstep on the other, the secondary. If the
+A protected VM runs on one host, the primary, and has a replica on the other, the secondary. If the
 primary fails, the secondary fences it and takes over: a failover.
 
 Commands go to whichever host answers. Those about one host take its name. Flags may go anywhere.

@@ -22,7 +22,7 @@ func definitionCommands() []command {
 			name: "vm create", old: "create", args: "NAME|FILE [FIELD=VALUE...]", short: "Create a VM",
 			long: "It needs --disk. FIELD=VALUE is as in duet vm set. Without flags and fields, the argument is a JSON file " +
 				"with the whole definition; " + orInput,
-			example: "duet vm create db --memory 4G --disk 40G --cd debian.iso",
+			example: "duet vm create db --memory 4G --disk 40G --cd debian.iso cpus=2",
 			flags: func(f *pflag.FlagSet) {
 				f.String("memory", "2G", "the `SIZE` of its memory")
 				f.StringArray("disk", nil, "add a disk of this `SIZE`, or NAME=SIZE; the first one is called root")
@@ -33,7 +33,7 @@ func definitionCommands() []command {
 		{
 			name: "vm import", args: "FILE [NAME] [FIELD=VALUE...]", short: "Import a VM from an OVA or OVF export, or a disk image",
 			long: "FILE, or a URL, is an OVA, an OVF with its disks beside it, or one disk: raw, qcow2, VMDK, VHD or VHDX. " + orInput +
-				" The VM gets the name, memory, network cards and disks that it had, and UEFI firmware if it had that, " +
+				" The VM gets the name, memory, processors, network cards and disks that it had, and UEFI firmware if it had that, " +
 				"or if its first disk has an EFI system partition. FIELD=VALUE changes them, as in duet vm set, " +
 				"and size=40G is the size of the first disk. It reports what the guest needs in order to run here. " + resumes,
 			example: "duet vm import server.ova db memory=4G",
@@ -45,10 +45,12 @@ func definitionCommands() []command {
 			endless: true, run: importVM,
 		},
 		{
-			name: "vm set", args: "VM [FIELD=VALUE...]", short: "Change a VM's memory, network cards, boot method and other settings",
+			name: "vm set", args: "VM [FIELD=VALUE...]", short: "Change a VM's memory, processors, network cards, boot method and other settings",
 			long: "Without a FIELD it prints the VM's definition, in the form that duet vm create accepts. " +
 				"FIELD= without a value resets it to the default. Kernel arguments may change at any time, " +
 				"and apply at the guest's next start; the rest changes only while the VM is stopped.\n\n" +
+				"cpus=4 gives it four processors, of up to 8. Several are protected by checkpoints; " +
+				"a single one runs in lockstep, unless protection=checkpoints.\n\n" +
 				"boot=firmware starts the guest's own boot loader, by UEFI. cpu=x86-64-v3 gives it AVX2. " +
 				"nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, " +
 				"and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE " +
@@ -158,7 +160,7 @@ func protectionCommands() []command {
 		},
 		{
 			name: "vm record", args: "VM", short: "Record a running VM to a new file",
-			long: "It needs --out. hvd replay executes the recording again.", example: "duet vm record db --out db.recording --for 10s",
+			long: "It needs --out. hvd replay executes the recording again. Only a VM in lockstep can be recorded.", example: "duet vm record db --out db.recording --for 10s",
 			flags: func(f *pflag.FlagSet) {
 				f.String("out", "", "the `FILE` to write")
 				f.Duration("for", time.Minute, "how long to record")

@@ -16,8 +16,8 @@ const completeLimit = 3 * time.Second
 // The fields of duet vm set and duet host set. A test compares them with the host's types, which
 // don't build on every system that duet runs on.
 const (
-	vmFields = `addresses boot cd cloud_init cmdline cpu hostname kernel mac memory mtu network nic nic2 output
-		restart_hung router ssh_keys start_after start_delay start_timeout unprotected up_address up_port
+	vmFields = `addresses boot cd cloud_init cmdline cpu cpus hostname kernel mac memory mtu network nic nic2 output
+		protection restart_hung router ssh_keys start_after start_delay start_timeout unprotected up_address up_port
 		user_data vlan`
 	hostFields = `alerts.after_minutes alerts.ca alerts.heartbeat.interval_s alerts.heartbeat.url
 		alerts.mail.from alerts.mail.password alerts.mail.security alerts.mail.server alerts.mail.to

@@ -157,6 +157,10 @@ func showMachine(w io.Writer, v api.VM) {
 		}
 	}
 	row(w, "processor", "%s", v.CPU)
+	if v.CPUs > 0 { // an older host doesn't tell
+		row(w, "vCPUs", "%d", v.CPUs)
+	}
+	row(w, "protection", "%s", v.Protection)
 	row(w, "MAC address", "%s", v.MAC)
 	if v.Router {
 		row(w, "router", "yes")

@@ -482,7 +482,7 @@ func TestTerminal(t *testing.T) {
 		line, people, scripts string
 		broken                bool
 	}{
-		{"vms", "NAME  STATE      PRIMARY  SECONDARY  ADDRESS  LAG  ", "ACCESSED BITS  ERROR\n", false},
+		{"vms", "NAME  STATE      CPUS  PRIMARY  SECONDARY  ADDRESS  LAG  ", "ACCESSED BITS  ERROR\n", false},
 		{"status", "db  warning  a        -          runs without protection", "db  missing  on a: runs without protection", true},
 		{"shutdown db", "VM db has shut down", "VM db was told to shut down\n", false},
 	} {

@@ -62,6 +62,7 @@ type plan struct {
 	name   string
 	fields map[string]any // of its definition, but for name and disks
 	wished object         // the part of that which the command line says, as a patch
+	cpus   int            // how many it had
 	uefi   bool           // it started so
 	disks  []plannedDisk
 	notes  []string // on what it doesn't get as it was
@@ -138,7 +139,7 @@ func (p *plan) equip(m ovf.Machine, w wishes) (err error) {
 	if cloud, ok := p.fields["cloud_init"].(object); ok {
 		p.fields["cloud_init"] = withoutNil(cloud)
 	}
-	p.fields, p.uefi = withoutNil(p.fields), m.UEFI
+	p.fields, p.uefi, p.cpus = withoutNil(p.fields), m.UEFI, m.Processors
 	return nil
 }
 
@@ -153,7 +154,6 @@ func differences(m ovf.Machine, name string, wished object) (notes []string) {
 	_, newMemory := wished["memory_mib"]
 	known := len(m.MACs) > 0 && m.MACs[0] != ""
 	note(m.MemoryMiB == 0 && !newMemory, "the file doesn't tell the VM's memory; duet vm set %s memory=SIZE changes it", name)
-	note(m.Processors > 1, "the VM had %d processors, and has one here", m.Processors)
 	note(len(m.MACs) > maxCards, "the VM had %d network cards, and has the first %d here", len(m.MACs), maxCards)
 	note(known && !newMAC, "the VM keeps its MAC address: don't let the old one run on the same network")
 	note(!known && !newMAC, "the file doesn't tell the VM's MAC address, so it gets a new one; duet vm set %s mac=ADDRESS gives it the old one", name)

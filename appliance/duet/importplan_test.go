@@ -24,10 +24,10 @@ func TestPlan(t *testing.T) {
 		want       string // the definition, or the error
 		notes      int
 	}{
-		{exported, "x.ova", "", both + `"mac":"00:50:56:aa:bb:cc","memory_mib":4096,"more_nics":[{}],"name":"praxis-mueller-2019"}`, 2},
-		{exported, "x.ova", "db nic= hostname=db network= boot=", `{"cloud_init":{"hostname":"db"},` + both[1:] + `"memory_mib":4096,"more_nics":[],"name":"db"}`, 1},
-		{exported, "x.ova", "db nic2=vlan=30 vlan=20", `"more_nics":[{"vlan":30}],"name":"db","vlan":20}`, 2},
-		{exported, "x.ova", "Memory=1G db mac=", both + `"memory_mib":"1G","more_nics":[{}],"name":"db"}`, 1},
+		{exported, "x.ova", "", both + `"mac":"00:50:56:aa:bb:cc","memory_mib":4096,"more_nics":[{}],"name":"praxis-mueller-2019"}`, 1},
+		{exported, "x.ova", "db nic= hostname=db network= boot=", `{"cloud_init":{"hostname":"db"},` + both[1:] + `"memory_mib":4096,"more_nics":[],"name":"db"}`, 0},
+		{exported, "x.ova", "db nic2=vlan=30 vlan=20", `"more_nics":[{"vlan":30}],"name":"db","vlan":20}`, 1},
+		{exported, "x.ova", "Memory=1G db mac=", both + `"memory_mib":"1G","more_nics":[{}],"name":"db"}`, 0},
 		{image(1 << 30), "/tmp/2024 Mail_Server-22.04.qcow2", "", one + `"memory_mib":2048,"name":"vm-2024-mail-server-22-04"}`, 2},
 		{image(0), fromInput, "name=db size=1GiB memory=512", one + `"memory_mib":"512","name":"db"}`, 1},
 		{image(1 << 30), strings.Repeat("a", 31) + "-b.raw", "", one + `"memory_mib":2048,"name":"` + strings.Repeat("a", 31) + `"}`, 2},

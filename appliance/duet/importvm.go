@@ -125,6 +125,13 @@ func openMachine(ctx context.Context, e env, what string) (m *formats.Machine, p
 func definePlanned(ctx context.Context, e env, p plan) error {
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
+	if p.cpus > 1 {
+		h, err := e.client.Host(ctx)
+		if err != nil {
+			return err
+		}
+		p.giveCPUs(h)
+	}
 	v, err := e.client.Create(ctx, p.definition(true))
 	var dropped error // why the VM goes without the further cards that it had; those that the user has asked for it never does
 	inherited := p.fields["more_nics"] != nil && p.wished["more_nics"] == nil

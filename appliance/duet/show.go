@@ -93,7 +93,7 @@ func showVMs(ctx context.Context, e env) error {
 		both[v.Name] = v
 	}
 	return table(e.out, func(w io.Writer) {
-		header := "NAME\tSTATE\tPRIMARY\tSECONDARY\tADDRESS\tLAG\tERROR"
+		header := "NAME\tSTATE\tCPUS\tPRIMARY\tSECONDARY\tADDRESS\tLAG\tERROR"
 		if e.literal() {
 			header = "NAME\tROLE\tRUNS HERE\tPROTECTED\tEPOCH\tLAG\tOUTPUT\tACCESSED BITS\tERROR"
 		}
@@ -105,7 +105,7 @@ func showVMs(ctx context.Context, e env) error {
 				if now.CopyOn != "" {
 					lag = fmt.Sprintf("%.1f ms", now.CopyLagMS)
 				}
-				cells(w, v.Name, label(now), cmp.Or(now.RunsOn, "-"), cmp.Or(now.CopyOn, "-"), cmp.Or(now.Address, "-"), lag, v.Error)
+				cells(w, v.Name, label(now), fmt.Sprint(max(1, v.CPUs)), cmp.Or(now.RunsOn, "-"), cmp.Or(now.CopyOn, "-"), cmp.Or(now.Address, "-"), lag, v.Error)
 				continue
 			}
 			v.Protected = v.Protected || !v.Live && now.Is == api.IsProtected // this copy is the one that protects it
@@ -195,19 +195,18 @@ func showVM(ctx context.Context, e env) error {
 			row(w, "memory compared", "each page every %v", time.Duration(v.MemoryCycleSeconds)*time.Second)
 		}
 		row(w, "error", "%s", v.Error)
-		row(w, "position", "%d exits", v.Position)
+		checkpoints, c := v.Protection == api.ProtectionCheckpoints, v.Counters
+		if !checkpoints {
+			row(w, "position", "%d exits", v.Position)
+		}
 		row(w, "guest time", "%s", time.Duration(v.ClockNS).Round(time.Millisecond))
 		row(w, "lag", "%.1f ms", v.LagMS)
 		row(w, "LSN", "%d, verified %d", v.LSN, v.Verified)
-		c := v.Counters
-		row(w, "exits", "%d (ticks %d, inputs %d)", c.Exits, c.Ticks, c.Inputs)
-		row(w, "log", "%d bytes, of them %d of %d resyncs (%d each)", c.LogBytes, c.ResyncBytes, c.Resyncs, c.ResyncBytes/max(1, c.Resyncs))
-		row(w, "locator", "%s", because(v.Locator, v.LocatorWhy))
-		placed := float64(max(1, c.AtExit+c.AtTrap+c.AtPoint+c.AtResync)) / 100
-		row(w, "inputs placed", "%.1f %% at exits, %.1f %% at traps, %.1f %% at points, %.1f %% by resync; counted: %s",
-			float64(c.AtExit)/placed, float64(c.AtTrap)/placed, float64(c.AtPoint)/placed, float64(c.AtResync)/placed, cmp.Or(c.Traps, "nothing"))
-		row(w, "throttled", "%d times", c.Throttled)
-		row(w, "divergences", "%d", c.Divergences)
+		if checkpoints {
+			showCheckpoints(w, v)
+		} else {
+			showLockstep(w, v)
+		}
 		row(w, "disk", "%d reads, %d writes", c.DiskReads, c.DiskWrites)
 		if n := c.LoggedReads; n > 0 {
 			row(w, "reads in the log", "%d of %d bytes each, of them %d by reference of %d; %d of those asked for",
@@ -237,6 +236,19 @@ func showVM(ctx context.Context, e env) error {
 				stamp(f.At), f.Cause, f.DetectionMS, f.ClaimMS, f.LiveMS, f.Reissued)
 		}
 	})
+}
+
+// showLockstep prints the figures of a VM that is replayed.
+func showLockstep(w io.Writer, v api.VM) {
+	c := v.Counters
+	row(w, "exits", "%d (ticks %d, inputs %d)", c.Exits, c.Ticks, c.Inputs)
+	row(w, "log", "%d bytes, of them %d of %d resyncs (%d each)", c.LogBytes, c.ResyncBytes, c.Resyncs, c.ResyncBytes/max(1, c.Resyncs))
+	row(w, "locator", "%s", because(v.Locator, v.LocatorWhy))
+	placed := float64(max(1, c.AtExit+c.AtTrap+c.AtPoint+c.AtResync)) / 100
+	row(w, "inputs placed", "%.1f %% at exits, %.1f %% at traps, %.1f %% at points, %.1f %% by resync; counted: %s",
+		float64(c.AtExit)/placed, float64(c.AtTrap)/placed, float64(c.AtPoint)/placed, float64(c.AtResync)/placed, cmp.Or(c.Traps, "nothing"))
+	row(w, "throttled", "%d times", c.Throttled)
+	row(w, "divergences", "%d", c.Divergences)
 }
 
 // showState prints the first rows of a VM for people.

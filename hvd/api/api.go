@@ -135,6 +135,10 @@ type Host struct {
 	PeerProtocol int `json:"peer_protocol,omitempty"`
 	// Guests is the kind of virtual machine that the host runs: a running guest moves between hosts with the same one.
 	Guests string `json:"guests"`
+	// MaxCPUs is how many processors a VM can be given, and MaxCPUsWhy what sets that limit, one
+	// line. A release without checkpoints tells neither.
+	MaxCPUs    int    `json:"max_cpus,omitempty"`
+	MaxCPUsWhy string `json:"max_cpus_why,omitempty"`
 	// Path is the one that the session takes: PathDirect or PathManagement.
 	Path string `json:"path,omitempty"`
 
@@ -283,7 +287,7 @@ type VM struct {
 	Role      string `json:"role"`             // pair.Role of this host's copy; without a process, "waiting" for one or "failed"
 	Live      bool   `json:"live"`             // the guest runs here
 	Silent    bool   `json:"silent,omitempty"` // its process runs and doesn't answer, so that it isn't known what the guest does
-	Protected bool   `json:"protected"`        // primary with a secondary in lockstep
+	Protected bool   `json:"protected"`        // primary with a secondary that can take over
 	Owner     string `json:"owner,omitempty"`  // Owner...; empty: this copy hasn't read the volume yet
 	// Unprotected says that a user wants it to run without a secondary.
 	Unprotected bool   `json:"unprotected,omitempty"`
@@ -301,8 +305,11 @@ type VM struct {
 	CID     uint32 `json:"cid,omitempty"`     // the vsock address
 	Cmdline string `json:"cmdline,omitempty"` // appended to the kernel's command line
 	Kernel  string `json:"kernel,omitempty"`  // "untouched", or empty
-	CPU     string `json:"cpu,omitempty"`     // "x86-64-v2", "x86-64-v3", or empty for the basic processor
+	CPU     string `json:"cpu,omitempty"`     // "x86-64-v2", "x86-64-v3", or empty for the default
 	Boot    string `json:"boot,omitempty"`    // "firmware", or empty where the host loads the kernel
+	// CPUs is the number of its processors, and Protection is "lockstep" or "checkpoints".
+	CPUs       int    `json:"cpus,omitempty"`
+	Protection string `json:"protection,omitempty"`
 	// NICs are all its network cards, the one with MAC first; behind a pointer as Disks are.
 	NICs *[]NIC `json:"nics,omitempty"`
 	CD   string `json:"cd,omitempty"` // the one of Disks that is in its CD drive
@@ -332,7 +339,7 @@ type VM struct {
 	// or unknown) and what follows from it, one line.
 	Accessed string `json:"accessed,omitempty"`
 
-	Position uint64  `json:"position"`       // counted exits
+	Position uint64  `json:"position"`       // counted exits; 0 with checkpoints
 	ClockNS  uint64  `json:"clock_ns"`       // guest time
 	LagMS    float64 `json:"lag_ms"`         // of the secondary's execution
 	Path     string  `json:"path,omitempty"` // that the log takes to the other host: PathDirect or PathManagement; empty: there is no link

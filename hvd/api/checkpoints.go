@@ -1,5 +1,11 @@
 package api
 
+// Values of VM.Protection.
+const (
+	ProtectionLockstep    = "lockstep"
+	ProtectionCheckpoints = "checkpoints"
+)
+
 // Checkpoints describes a copy of a VM that is protected by checkpoints.
 type Checkpoints struct {
 	// CPUs is the number of processors that the guest runs with.

@@ -51,7 +51,7 @@ type Counters struct {
 	DiskWriteBytes uint64 `json:"disk_write_bytes,omitempty"`
 	NetInBytes     uint64 `json:"net_in_bytes,omitempty"`
 	NetOutBytes    uint64 `json:"net_out_bytes,omitempty"`
-	// GuestThreadMS is the processor time of the thread that runs the guest.
+	// GuestThreadMS is the processor time of the threads that run the guest.
 	GuestThreadMS float64 `json:"guest_thread_ms"`
 
 	// How long effects waited for the output rule, of the last 1,024.

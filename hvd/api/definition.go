@@ -24,7 +24,7 @@ func (c *Client) Definition(ctx context.Context, name string) (def json.RawMessa
 }
 
 // Redefine changes a VM's definition by a JSON merge patch (RFC 7396), {"memory_mib": 4096} for instance, and returns it as it is
-// then. Memory, network cards, boot, CD, cloud-init, CID and output rule change only while the VM is stopped; all but unprotected counts from the
+// then. Memory, processors, protection, network cards, boot, CD, cloud-init, CID and output rule change only while the VM is stopped; all but unprotected counts from the
 // guest's next start on.
 func (c *Client) Redefine(ctx context.Context, name string, patch []byte) (def json.RawMessage, err error) {
 	return def, c.call(ctx, http.MethodPatch, vmPath(name)+"/definition", patch, &def)

@@ -16,7 +16,7 @@ const (
 
 // The series of a History. Each value is the mean of its step.
 const (
-	SeriesCPU         = "cpu_percent" // of one processor
+	SeriesCPU         = "cpu_percent" // of one processor: up to 100 for each of the guest's
 	SeriesDiskRead    = "disk_read_bytes_per_second"
 	SeriesDiskWrite   = "disk_write_bytes_per_second"
 	SeriesNetIn       = "net_in_bytes_per_second"

@@ -232,3 +232,9 @@ func reasonOf(status int) Reason {
 	}
 	return ReasonInvalid
 }
+
+// VMs with checkpoints.
+const (
+	ReasonTooFewCPUs  Reason = "too-few-cpus" // a host has fewer processors than the VM
+	ReasonGuestSlowed Reason = "guest-slowed" // the guest changes its memory faster than the link carries
+)

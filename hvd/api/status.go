@@ -25,7 +25,7 @@ type Status struct {
 	Since    *time.Time `json:"since,omitempty"`
 	More     string     `json:"more,omitempty"`
 	// State is StateFailed if VMs are down or can't run, else StateWarning if any VM or component
-	// needs attention. Unlike Grade, it counts all components and a lagging secondary.
+	// needs attention. Unlike Grade, it counts all components, a lagging secondary and a slowed guest.
 	State string `json:"state,omitempty"`
 
 	Host    Host       `json:"host"`
@@ -83,6 +83,10 @@ type Partner struct {
 	Machine int  `json:"machine,omitempty"`
 	// Jails says that its VMs' processes are jailed, and that it filters their guests' frames.
 	Jails bool `json:"jails,omitempty"`
+	// CPUs is how many processors it has, and Features what they can do. A release without
+	// checkpoints tells neither.
+	CPUs     int    `json:"cpus,omitempty"`
+	Features string `json:"features,omitempty"`
 	// MAC and LinkLocal are its other addresses on the management network.
 	MAC       string   `json:"mac,omitempty"`
 	LinkLocal []string `json:"link_local,omitempty"`

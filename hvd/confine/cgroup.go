@@ -16,7 +16,8 @@ import (
 const (
 	// cgroups is where gokrazy mounts them, in version 2 (the kernel's Documentation/admin-guide/cgroup-v2.rst).
 	cgroups = "/sys/fs/cgroup"
-	// weight is a VM's share of the processors where they are scarce, however many threads it has. A thread of the host's own programs has 100.
+	// weight is a VM's share of scarce processors for each of its own, however many threads it has.
+	// A thread of the host's own programs has 100.
 	// There is no upper limit, since throttling would delay heartbeats.
 	weight = 200
 	// Headroom is how many bytes a VM's processes may take beyond the guest's memory and a 64th of that: for log that waits, and for a kernel that is
@@ -48,7 +49,7 @@ func keepProgram() {
 }
 
 // Cgroup is the control group of one VM.
-type Cgroup struct{ memory *os.File }
+type Cgroup struct{ memory, weight *os.File }
 
 // Join moves this process, and so those that it starts, into the VM's cgroup. A system without cgroups of version 2, which isn't ours, has no limits.
 func Join(vm string) (*Cgroup, error) {
@@ -85,11 +86,24 @@ func Join(vm string) (*Cgroup, error) {
 		}
 	}
 	memory, err := os.OpenFile(dir+"/memory.max", os.O_WRONLY, 0)
-	return &Cgroup{memory}, err
+	if err != nil {
+		return nil, err
+	}
+	share, err := os.OpenFile(dir+"/cpu.weight", os.O_WRONLY, 0)
+	return &Cgroup{memory, share}, err
 }
 
 // MaxThreads is how many threads a VM's processes may have. Go's runtime starts some for each processor.
 func MaxThreads() int { return 256 + 2*runtime.NumCPU() }
+
+// Weigh sets the group's share of the host's processors for a guest with so many, once.
+func (c *Cgroup) Weigh(cpus int) error {
+	if c.weight == nil {
+		return nil
+	}
+	_, err := fmt.Fprint(c.weight, weight*cpus)
+	return errors.Join(err, c.weight.Close())
+}
 
 // Limit sets the group's memory for a guest of so many bytes, once. The kernel ends the VM's processes when they take more.
 func (c *Cgroup) Limit(guest uint64) error {

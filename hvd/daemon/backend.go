@@ -35,6 +35,7 @@ func (d *instance) Host(context.Context) api.Host {
 	h.Build, h.Usage = d.opt.Build, usage.OfProcess()
 	h.AvailableBytes, h.OpenFiles = usage.OfHost()
 	h.Drained, h.InMemory = d.drained(), platform.InMemory(filepath.Dir(d.opt.Config))
+	h.MaxCPUs, h.MaxCPUsWhy = d.MaxCPUs()
 	h.VolumeRisk = volume.Risk
 	fit, _ := d.health.state()
 	h.Unfit, h.UnfitReason = fit.Why, api.Reason(fit.Reason)
@@ -137,6 +138,8 @@ func (d *instance) Self(ctx context.Context) api.Partner {
 	h := d.Host(ctx)
 	p := api.Partner{Name: h.Name, Version: h.Version, Addresses: d.opt.Addresses(), Serves: d.credentials().token != "", Drained: h.Drained, Trouble: h.Trouble, Renews: true, Names: true, Machine: machine.Version}
 	p.Volume, p.Jails = d.volume.State().ID, true
+	hardware, _ := d.kvm.state()
+	p.CPUs, p.Features = d.kvm.cpus(), hardware.Features
 	p.MAC, p.LinkLocal = platform.Station()
 	vms, _ := d.VMs(ctx) // not known yet: then Trouble says so
 	for _, v := range vms {
@@ -174,7 +177,7 @@ func (d *instance) Learned(now api.Partner) {
 
 // abilities are what the partner's release can do.
 func abilities(p api.Partner) hostcfg.Abilities {
-	return hostcfg.Abilities{Names: p.Names, Machine: p.Machine, Jails: p.Jails}
+	return hostcfg.Abilities{Names: p.Names, Machine: p.Machine, Jails: p.Jails, CPUs: p.CPUs, Features: p.Features}
 }
 
 // station is where the partner is on the management network.

@@ -69,6 +69,7 @@ func TestHardware(t *testing.T) {
 	x.run(t, "duet vm set db CPU=x86_64-V3 && duet vm db | grep processor && duet delete db", 0, "x86-64-v3")
 	t.Run("import", x.asTheyWere)
 	t.Run("set", x.set)
+	t.Run("cpus", x.cpus)
 	t.Run("CD", func(t *testing.T) { x.cd(t, web.URL) })
 	t.Run("socket", func(t *testing.T) { x.bySocket(t, web.URL) })
 }

@@ -130,9 +130,10 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	d.Definitions, d.Actions = vms.New(vms.Config{
 		Host: d.name, Certificate: &d.cert, Settings: d.config, Drained: d.drained, Status: d.Status,
 		Memory:    func() int { hardware, _ := d.kvm.state(); return hardware.MemoryMiB },
+		CPUs:      d.kvm.cpus,
 		LacksOfV3: func() string { hardware, _ := d.kvm.state(); return hardware.LacksOfV3 },
 		Partner: func() hostcfg.Abilities {
-			return hostcfg.PartnerAbilities(o.Config, d.config().Peer, hostcfg.Abilities{Machine: machine.Version, Jails: true})
+			return hostcfg.PartnerAbilities(o.Config, d.config().Peer, hostcfg.Abilities{Machine: machine.Version, Jails: true, CPUs: volume.MaxCPUs})
 		},
 		Report: d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.Jobs, Link: d.link,
 	})

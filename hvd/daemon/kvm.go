@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
+	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // kvm is whether this host can run VMs, and with what.
@@ -27,6 +29,12 @@ func (k *kvm) state() (platform.Hardware, string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.hardware, k.line
+}
+
+// cpus is how many processors the host has. An unknown count limits no VM.
+func (k *kvm) cpus() int {
+	h, _ := k.state()
+	return cmp.Or(h.CPUs, volume.MaxCPUs)
 }
 
 // look looks at the host once, and says whether VMs can run.

@@ -29,7 +29,8 @@ func (d *instance) statusOf(ctx context.Context, vms []api.VM, err error) api.St
 		f.Partner = &p
 	}
 	d.components.fill(&f)
-	f.Off, f.Lags = d.switchedOff(vms), d.components.sampleLags(f)
+	f.Off = d.switchedOff(vms)
+	f.Lags, f.Slowed = d.components.sampleLags(f)
 	return status.Of(f)
 }
 

@@ -20,7 +20,7 @@ type Abilities struct {
 	// Jails says that its VMs' processes accept deputies on their links (ftlink/session), and that it reads definitions of version 4.
 	Jails bool `json:"jails,omitempty"`
 	// CPUs is how many processors its host has, and Features what they can do (hvd/internal/smp).
-	// A release without guests that take checkpoints tells neither.
+	// A release that tells no CPUs has no checkpoints, and reads no definitions of version 5.
 	CPUs     int    `json:"cpus,omitempty"`
 	Features string `json:"features,omitempty"`
 }

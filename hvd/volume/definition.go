@@ -69,7 +69,8 @@ type Definition struct {
 	CPU string `json:"cpu,omitempty" example:"\"x86-64-v3\""`
 	// CPUs is the number of processors, up to MaxCPUs; 0 means 1.
 	CPUs int `json:"cpus,omitempty" example:"4"`
-	// Protection is ProtectionCheckpoints to have a single processor protected as several are.
+	// Protection is ProtectionLockstep or ProtectionCheckpoints. Empty means lockstep for one
+	// processor, and checkpoints for several.
 	Protection string `json:"protection,omitempty" example:"\"checkpoints\""`
 	// MAC is the address of the first network card. Create derives one from the
 	// UUID if it is empty.
@@ -121,15 +122,17 @@ func (d Definition) Checkpoints() bool { return d.CPUs > 1 || d.Protection == Pr
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
-	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered()
+	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs()
 }
 
-// Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, and 4 if it says which
-// frames the guest may send.
+// Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, 4 if it says which
+// frames the guest may send, and 5 if it has several processors or checkpoints.
 func (d Definition) Version() uint32 {
 	switch {
-	case d.filtered():
+	case d.namesCPUs():
 		return newestVersion
+	case d.filtered():
+		return filterVersion
 	case d.CPU != "":
 		return processorVersion
 	case d.Newer():
@@ -220,6 +223,7 @@ func ParseDefinition(text []byte) (Definition, error) {
 	if d.CPU = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(d.CPU)), "_", "-"); d.CPU == CPUBasic {
 		d.CPU = ""
 	}
+	d.tidyCPUs()
 	d.tidyStart()
 	d.tidyAddresses()
 	return d, nil
@@ -241,6 +245,7 @@ func (d Definition) complete(others []Definition) (Definition, error) {
 			return d, fmt.Errorf("%w: it has %d VMs, which is the limit", ErrFull, MaxVMs)
 		}
 	}
+	d.tidyCPUs()
 	d.completeNICs()
 	if d.CID == 0 {
 		taken := func(o Definition) bool { return o.CID == d.CID }
@@ -273,7 +278,7 @@ func (d Definition) check() error {
 	if d.CPU != "" && d.CPU != CPUV2 && d.CPU != CPUV3 {
 		return bad("cpu %.40q: expected %q, %q or %q", d.CPU, CPUBasic, CPUV2, CPUV3)
 	}
-	if err := cmp.Or(d.checkNICs(), d.checkAddresses()); err != nil {
+	if err := cmp.Or(d.checkCPUs(), d.checkNICs(), d.checkAddresses()); err != nil {
 		return bad("%v", err)
 	}
 	if d.CID < 3 || d.CID == 0xffffffff {

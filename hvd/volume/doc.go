@@ -37,7 +37,7 @@
 //	0x080000  counters, 4096 bytes each, 64 of them; they may hold anything (ftlink/arbiter)
 //	0x100000  definitions, slot 0, up to 4 MiB
 //	0x800000  definitions, slot 1, up to 4 MiB
-//	          0 "DUETDEFS"  8 version u32: 1 to 4, see Definition.Version
+//	          0 "DUETDEFS"  8 version u32: 1 to 5, see Definition.Version
 //	          12 length of the JSON u32
 //	          16 generation u64  24 checksum of the JSON u32
 //	          28 number of the slot + 1 u32 (0: not said)

@@ -40,8 +40,10 @@ const (
 	newerVersion = 2
 	// processorVersion is that of a slot with a definition that names a processor.
 	processorVersion = 3
-	// newestVersion is that of a slot with a definition that says which frames its guest may send.
-	newestVersion = 4
+	// filterVersion is that of a slot with a definition that says which frames its guest may send.
+	filterVersion = 4
+	// newestVersion is that of a slot with a definition that is protected by checkpoints.
+	newestVersion = 5
 )
 
 // errNewer says that a later software wrote a record.

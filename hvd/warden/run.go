@@ -68,7 +68,8 @@ func Run(ctx context.Context, o Options) error {
 	if err = confine.Process(confine.Paths{Config: o.HostConfig, Key: o.KeyFile, Run: o.RunDir}); err != nil {
 		err = fmt.Errorf("can't confine the VM's warden: %w", err)
 	} else if err = w.Open(ctx); err == nil {
-		if err = group.Limit(uint64(w.share.Definition.MemoryMiB) << 20); err == nil {
+		def := w.share.Definition
+		if err = errors.Join(group.Limit(uint64(def.MemoryMiB)<<20), group.Weigh(def.Processors())); err == nil {
 			err = w.Serve(p.line)
 		}
 	}

@@ -159,7 +159,7 @@ func direct(c *hostcfg.Config) string { return cmp.Or(c.Direct, hostcfg.UsualDir
 
 func (w *Warden) now() Now {
 	_, err := os.Stat(hostcfg.DrainedPath(w.cfg.HostConfig))
-	all := hostcfg.Abilities{Names: true, Machine: machine.Version, Jails: true}
+	all := hostcfg.Abilities{Names: true, Machine: machine.Version, Jails: true, CPUs: volume.MaxCPUs}
 	hold := vmsock.LoadHold(filepath.Dir(w.cfg.RunDir))
 	return Now{
 		Partner: hostcfg.PartnerAbilities(w.cfg.HostConfig, w.host.Load().Peer, all),

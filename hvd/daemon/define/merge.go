@@ -24,6 +24,8 @@ var fixed = map[string]string{
 var asleep = map[string]string{
 	"memory_mib": "the guest has the memory that it was started with, and its copy on the other host needs as much",
 	"cpu":        "the guest has read what its processor can do, and its programs rely on that",
+	"cpus":       "the guest has the processors that it was started with",
+	"protection": "a guest is started for lockstep or for checkpoints, and keeps that",
 	"mac":        "the guest has read the address, and its copy on the other host needs the same",
 	"vlan":       "the card is a part of the guest's hardware, and its copy on the other host needs the same",
 	"mtu":        "the guest has read the size, and its copy on the other host needs the same",

@@ -10,7 +10,7 @@ interface Component { kind: string; host?: string; name?: string; state: State; 
 interface Host {
   name: string; version: string; build?: string; volume: string; kvm: string;
   peer?: string; session?: string; session_reason?: string; session_since?: string; path?: string;
-  key: string; drained?: boolean; trouble?: string; ups?: string;
+  key: string; drained?: boolean; trouble?: string; ups?: string; max_cpus?: number; max_cpus_why?: string;
   code?: string; code_until?: string; heard?: { name: string; nic: string; shows?: boolean }[];
 }
 
@@ -31,7 +31,8 @@ interface VM extends Upkeep {
   grade: Grade; line: string; since?: string; runs_on?: string; copy_on?: string; copy_lag_ms?: number; can?: string[];
   state: State; label: string; fix?: string; addresses?: string[]; condition?: string; up?: boolean; copy_percent?: number;
   memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; screen?: boolean; disks?: Disk[]; clock_ns?: number;
-  cpu?: string; boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
+  checkpoints?: { count: number; pause_median_ms: number; slowed_percent: number };
+  cpu?: string; cpus?: number; protection?: string; boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
   failover?: { at: string; live_ms: number };
   disk_work?: { disk?: string; state?: string; doing?: string; percent?: number };
 }
@@ -51,6 +52,7 @@ interface Upkeep { start?: { after?: string[]; delay?: string; timeout?: string 
 /** Definition is volume.Definition, as far as the page's forms have it. */
 interface Definition extends NIC, Upkeep {
   memory_mib?: number; cmdline?: string; cpu?: string; boot?: string; cd?: string; more_nics?: NIC[];
+  cpus?: number; protection?: string; output?: string;
   cloud_init?: { hostname?: string; ssh_keys?: string[]; user_data?: string; network?: string };
 }
 

@@ -8,7 +8,9 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,7 +27,7 @@ func (c *clinic) Definition(_ context.Context, name string) (json.RawMessage, er
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	v := c.facts.VMs[slices.IndexFunc(c.facts.VMs, func(v api.VM) bool { return v.Name == name })]
-	def := volume.Definition{Name: name, MemoryMiB: v.MemoryMiB, MAC: v.MAC, Cmdline: v.Cmdline, Boot: v.Boot, CD: v.CD}
+	def := volume.Definition{Name: name, MemoryMiB: v.MemoryMiB, MAC: v.MAC, Cmdline: v.Cmdline, Boot: v.Boot, CD: v.CD, CPUs: v.CPUs}
 	if v.NICs != nil {
 		for _, n := range (*v.NICs)[1:] {
 			def.MoreNICs = append(def.MoreNICs, volume.NICDef(n))
@@ -63,11 +65,12 @@ func (b *browser) closed() {
 	b.run("the dialog is gone", chromedp.WaitNotPresent(chromedp.CSS("dialog")))
 }
 
-// TestHardware makes a VM with firmware, two cards and cloud-init, and changes those of another one.
+// TestHardware makes a VM with firmware, two vCPUs, two cards and cloud-init, and changes those of another one.
 func TestHardware(t *testing.T) {
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		f.VMs[2].Boot, f.VMs[2].CloudInit, f.VMs[2].NICs = "firmware", true, &[]api.NIC{{MAC: f.VMs[2].MAC}, {MAC: "02:00:00:00:00:02", VLAN: 30}}
+		f.VMs[2].CPUs, f.VMs[2].Protection = 4, api.ProtectionCheckpoints
 	})
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -75,6 +78,8 @@ func TestHardware(t *testing.T) {
 	b.press("#page", "Create VM")
 	b.write("dialog [name=name]", "lab")
 	b.run("choose firmware", chromedp.SendKeys(chromedp.CSS("dialog [name=boot]"), "B"))
+	b.write("dialog [name=cpus]", "2")
+	b.holds("several vCPUs mean checkpoints", `document.querySelector("dialog [name=protection]:disabled")?.value === "checkpoints"`)
 	b.press("dialog", "Network card")
 	b.press("dialog", "Add a network card")
 	b.write("dialog .nic:last-child [data-field=mtu]", "9000")
@@ -84,11 +89,13 @@ func TestHardware(t *testing.T) {
 	b.picture("hardware")
 	b.press("dialog", "Create")
 	b.press("dialog", "Close")
-	b.tells(`create {"name":"lab","memory_mib":2048,"disks":[{"name":"root","size_bytes":21474836480}],"boot":"firmware","more_nics":[{"mtu":9000}],"cloud_init":{"ssh_keys":["ssh-a A"]}}`)
+	b.tells(`create {"name":"lab","memory_mib":2048,"disks":[{"name":"root","size_bytes":21474836480}],"boot":"firmware","cpus":2,"more_nics":[{"mtu":9000}],"cloud_init":{"ssh_keys":["ssh-a A"]}}`)
 
 	b.open("#/vms/training")
 	b.see("#vm", "MAC 02:00:00:00:00:02, VLAN 30")
 	b.see("#vm", "root=/dev/vda2 (no effect with firmware)")
+	b.see("#vm", "4 vCPUs")
+	b.see("#vm", "Checkpoints: no recordings")
 	b.press("#views", "Edit settings")
 	b.press("dialog", "Remove card 1")
 	b.press("dialog", "Save")
@@ -100,6 +107,12 @@ func TestHardware(t *testing.T) {
 	b.press("dialog", "Save")
 	b.closed()
 	b.tells(`change training by {"cloud_init":null}`)
+	b.press("#views", "Edit settings")
+	b.write("dialog [name=cpus]", "1")
+	b.run("choose checkpoints", chromedp.SendKeys(chromedp.CSS("dialog [name=protection]"), "C"))
+	b.press("dialog", "Save")
+	b.closed()
+	b.tells(`change training by {"cpus":null,"protection":"checkpoints"}`)
 	b.clean()
 }
 
@@ -135,13 +148,27 @@ func TestCD(t *testing.T) {
 	b.clean()
 }
 
+const sixCPUs = `<Envelope xmlns:ovf="o"><References><File ovf:id="a" ovf:href="a.vmdk"/></References>
+<DiskSection><Disk ovf:diskId="a" ovf:fileRef="a" ovf:capacity="4194304"/></DiskSection>
+<VirtualSystem ovf:id="db"><VirtualHardwareSection>
+<Item><ResourceType>3</ResourceType><VirtualQuantity>6</VirtualQuantity></Item>
+<Item><ResourceType>17</ResourceType><HostResource>ovf:/disk/a</HostResource></Item>
+</VirtualHardwareSection></VirtualSystem></Envelope>`
+
 // TestImport brings a VMDK from a file and from a URL, and onto a disk that is there.
 func TestImport(t *testing.T) {
 	raw := imagetest.Raw(1, 4<<20)
 	copy(raw[446:], "\x00\x00\x00\x00\xef\x00\x00\x00\x00\x08\x00\x00\x00\x08\x00\x00"+string(make([]byte, 48))+"\x55\xaa") // an EFI system partition
 	vmdk := imagetest.StreamVMDK(raw)
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(vmdk))
+		switch path.Ext(r.URL.Path) {
+		case ".vmdk":
+			http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(vmdk))
+		case ".ovf":
+			http.ServeContent(w, r, "", time.Time{}, strings.NewReader(sixCPUs))
+		default:
+			http.NotFound(w, r)
+		}
 	}))
 	defer web.Close()
 	c := newClinic()
@@ -170,6 +197,14 @@ func TestImport(t *testing.T) {
 		b.tells(fmt.Sprintf(`create {"name":%q,"memory_mib":2048,"disks":[{"name":"root","size_bytes":4194304,"state":"to-import"}],"boot":"firmware"}, `+
 			`image of 4194304 bytes for disk root of %[1]s, <nil>%s`, name, change))
 	}
+	c.change(func(f *status.Facts) { f.Host.MaxCPUs, f.Host.MaxCPUsWhy = 4, "host b has 4" })
+	b.press("#page", "Import VM")
+	b.write("dialog [name=url]", web.URL+"/db.ovf")
+	b.press("dialog", "Inspect")
+	b.see("dialog", "It had 6 processors, and has 4 here: host b has 4.")
+	b.holds("the form has them", `document.querySelector("dialog [name=cpus]").value === "4"`)
+	b.press("dialog", "Cancel")
+	b.closed()
 	b.open("#/vms/training")
 	b.press("#views", "Import disk image")
 	b.chooseFile("dialog [name=image]", vmdk)

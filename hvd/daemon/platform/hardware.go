@@ -5,12 +5,15 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
+	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/locate"
 	"github.com/duet-ft/duet/hvd/vcpu"
+	"github.com/duet-ft/duet/hvd/volume"
 	"golang.org/x/sys/unix"
 )
 
@@ -26,6 +29,10 @@ type Hardware struct {
 	Virtual   string
 	Nested    bool
 	Microcode string // its version
+	// CPUs is the number of logical processors; 0: not known. Features is what they offer to
+	// guests, in the form that hosts exchange.
+	CPUs     int
+	Features string
 	// LacksOfV3 says what the processor lacks for guests with x86-64-v3; empty if nothing.
 	LacksOfV3 string
 	// Undriven are disk controllers and network cards without a driver.
@@ -36,6 +43,9 @@ type Hardware struct {
 func Measure() (Hardware, error) {
 	cpuinfo, _ := os.ReadFile("/proc/cpuinfo") // what it doesn't tell is told as not known
 	h := processor(cpuinfo)
+	if h.CPUs = runtime.NumCPU(); vcpu.Emulated() { // an emulator runs them in turn anyway
+		h.CPUs = max(h.CPUs, volume.MaxCPUs)
+	}
 	h.Undriven = undriven("/sys/bus/pci/devices")
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err != nil {
@@ -48,7 +58,11 @@ func Measure() (Hardware, error) {
 		return h, err
 	}
 	defer s.Close()
-	h.Locator = "resync"
+	leaves, err := s.SupportedCPUID()
+	if err != nil {
+		return h, err
+	}
+	h.Features, h.Locator = smp.FeaturesOf(leaves).String(), "resync"
 	flags := s.Supported()
 	if flags&kvm.FlagCR3 != 0 {
 		h.Locator = "trap"
@@ -56,10 +70,6 @@ func Measure() (Hardware, error) {
 	if flags == 0 {
 		h.LocatorWhy = "this kernel counts no traps: it isn't Duet's"
 		return h, nil
-	}
-	leaves, err := s.SupportedCPUID()
-	if err != nil {
-		return h, err
 	}
 	if _, err := vcpu.Choose(vcpu.V3, leaves); err != nil {
 		h.LacksOfV3 = err.Error()

@@ -27,6 +27,7 @@ var fixes = map[condition]string{
 	chosen:     "To protect it again: duet vm protect {vm}",
 	unfinished: "Import its disk again, or delete the VM",
 	lagging:    "Reduce the load on the secondary's host, and check the direct link for errors",
+	slowed:     "Use a faster direct link, or reduce the load on the guest or on the secondary's host",
 }
 
 func fixSilent(host string) string {

@@ -295,7 +295,7 @@ func (f Facts) actions(v api.VM, d verdict) (can []string) {
 	}
 	if v.Live || f.there(v.Name) != nil {
 		can = append(can, "shutdown", "stop")
-		if d.is == protected || d.is == lagging {
+		if d.is == protected || d.is == lagging || d.is == slowed {
 			can = append(can, "switchover")
 		}
 	}

@@ -30,10 +30,7 @@ type lag struct {
 func (l Lags) After(f Facts) Lags {
 	next := Lags{}
 	for _, v := range f.VMs {
-		primary := v.Copy()
-		if c := f.there(v.Name); c != nil && !v.Live {
-			primary = *c
-		}
+		primary := f.primary(v)
 		behind := time.Duration(primary.LagMS * float64(time.Millisecond))
 		switch last, lagged := l[v.Name]; {
 		case !primary.Protected:
@@ -44,6 +41,14 @@ func (l Lags) After(f Facts) Lags {
 		}
 	}
 	return next
+}
+
+// primary is the replica that runs a VM, on whichever host, or else this host's.
+func (f Facts) primary(v api.VM) api.Copy {
+	if c := f.there(v.Name); c != nil && !v.Live {
+		return *c
+	}
+	return v.Copy()
 }
 
 // judge turns the verdict on a protected VM into a warning if its secondary lags.

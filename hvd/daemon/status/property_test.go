@@ -24,6 +24,7 @@ func anyVM(t *rapid.T, name string) api.VM {
 	v.Live, v.Protected = slices.Contains(live, v.Role), v.Role == "primary" && oneOf(t, true, true, false)
 	v.Booting, v.CopyQueued = v.Role == "solo" && oneOf(t, false, false, true), v.Role == "solo" && oneOf(t, false, true)
 	v.LagMS, v.Unprotected = oneOf(t, 0, 3.0, 4000), oneOf(t, false, false, true)
+	v.Checkpoints = oneOf(t, nil, &api.Checkpoints{}, &api.Checkpoints{SlowedPercent: 50})
 	if v.ErrorReason = oneOf(t, "", "", "", pair.ReasonVolumeLost, api.ReasonStorageFull); v.ErrorReason != "" {
 		v.Error = "its disks wait"
 	}
@@ -46,7 +47,7 @@ func anyFacts(t *rapid.T) Facts {
 		name := fmt.Sprint("vm", i)
 		f.VMs, f.Partner.VMs = append(f.VMs, anyVM(t, name)), append(f.Partner.VMs, anyVM(t, name).Copy())
 	}
-	f.Lags = f.Lags.After(f)
+	f.Lags, f.Slowed = f.Lags.After(f), f.Slowed.After(f)
 	return f
 }
 

@@ -36,6 +36,8 @@ type Facts struct {
 	Off map[string]bool
 	// Lags are the secondaries that have lagged lately.
 	Lags Lags
+	// Slowed are the guests that have lately waited for their checkpoints.
+	Slowed Slowed
 
 	Probes Probes
 	// Reported are the partner's components as it last reported them. Current says that the report
@@ -66,6 +68,7 @@ const (
 	chosen
 	unfinished
 	lagging
+	slowed
 	preparing
 	protected
 	off
@@ -74,8 +77,8 @@ const (
 const fine, warning, failure = api.StateOK, api.StateWarning, api.StateFailed
 
 // conditions have a word and a grade for programs; and for people a state, a label, and the
-// predicate for one VM and for several. To programs a lagging VM is protected, as a failover would
-// lose nothing.
+// predicate for one VM and for several. To programs a lagging or slowed VM is protected, as a
+// failover would lose nothing.
 var conditions = [...]struct {
 	word         api.Condition
 	grade        api.Grade
@@ -100,6 +103,7 @@ var conditions = [...]struct {
 	chosen:     {api.IsChosen, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
 	unfinished: {api.IsUnfinished, api.Missing, warning, "incomplete", "can't start yet", "can't start yet"},
 	lagging:    {api.IsProtected, api.Fine, warning, "lagging", "has a lagging secondary", "have lagging secondaries"},
+	slowed:     {api.IsProtected, api.Fine, warning, "slowed down", "is slowed down", "are slowed down"},
 	preparing:  {api.IsPreparing, api.Fine, fine, "preparing", "can't start yet", "can't start yet"},
 	protected:  {api.IsProtected, api.Fine, fine, "protected", "is protected", "are protected"},
 	off:        {api.IsOff, api.Fine, fine, "off", "is switched off", "are switched off"},
@@ -126,7 +130,7 @@ func Of(f Facts) api.Status {
 	s := api.Status{At: f.Now, Host: f.Host, Partner: f.Partner, VMs: []api.VMStatus{}}
 	verdicts := make([]verdict, len(f.VMs))
 	for i, v := range f.VMs {
-		verdicts[i] = f.Lags.judge(v, f.judge(v))
+		verdicts[i] = f.Slowed.judge(v, f.Lags.judge(v, f.judge(v)))
 		s.VMs = append(s.VMs, f.describe(v, verdicts[i]))
 	}
 	s.Grade, s.Sentence, s.Since, s.More = f.hosts(verdicts)
@@ -152,7 +156,7 @@ func (f Facts) describe(v api.VM, d verdict) api.VMStatus {
 	if p := f.there(v.Name); p != nil {
 		lag, v.Address, v.ClockBehindSeconds = p.LagMS, p.Address, p.ClockBehindSeconds
 		v.Waits, v.Hung, v.Up, v.UpSeconds, v.NotUpReason = p.Waits, p.Hung, p.Up, p.UpSeconds, p.NotUpReason
-		v.Offloads, v.MemoryCycleSeconds = p.Offloads, p.MemoryCycleSeconds
+		v.Offloads, v.MemoryCycleSeconds, v.Checkpoints = p.Offloads, p.MemoryCycleSeconds, p.Checkpoints
 		if d.is == copying { // else the partner's report is out of date
 			v.CopyPercent, v.CopySecondsLeft, v.CopyQueued = p.CopyPercent, p.CopySecondsLeft, p.CopyQueued
 		}

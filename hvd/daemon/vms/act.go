@@ -191,6 +191,13 @@ func (s *Actions) tellStart(ctx context.Context, l looked, action string, after 
 		s.cfg.Volume.Wake()
 		return false, nil
 	}
+	partner := s.cfg.Partner().CPUs
+	if action == "force-start" { // the partner is gone
+		partner = 0
+	}
+	if err := s.hasCPUs(def, partner); err != nil {
+		return false, err
+	}
 	reply, err := s.tell(ctx, l.v, action, after)
 	if err != nil || reply.Status == 0 {
 		return false, err

@@ -38,6 +38,8 @@ type Config struct {
 	Settings func() *hostcfg.Config
 	Drained  func() bool
 	Memory   func() int
+	// CPUs is how many processors the host has.
+	CPUs func() int
 	// LacksOfV3 says what the host's processor lacks of x86-64-v3; empty if nothing, or if that isn't known.
 	LacksOfV3 func() string
 	// Partner is what the partner's release can do, as it told last.
@@ -116,6 +118,9 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 			cards = append(cards, api.NIC{MAC: n.MAC, VLAN: n.VLAN, MTU: n.MTU})
 		}
 		state.Disks, state.NICs = &disks, &cards
+		if state.CPUs, state.Protection = def.Processors(), api.ProtectionLockstep; def.Checkpoints() {
+			state.Protection = api.ProtectionCheckpoints
+		}
 	}
 	return state
 }
@@ -132,7 +137,7 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 	if err := s.readable(def); err != nil {
 		return api.VM{}, err
 	}
-	if err := cmp.Or(s.fits(def), s.hasProcessor(def)); err != nil {
+	if err := cmp.Or(s.fits(def), s.hasProcessor(def), s.hasCPUs(def, s.cfg.Partner().CPUs)); err != nil {
 		return api.VM{}, err
 	}
 	if err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) (err error) { def, err = define.Create(ctx, v, def); return err }); err != nil {
@@ -148,14 +153,18 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 // readable fails if the partner couldn't read a definition. It could read none on the volume then.
 func (s *Definitions) readable(def volume.Definition) error {
 	can := s.cfg.Partner()
-	if []bool{1: true, 2: can.Machine >= machine.OwnFirmware, 3: can.Machine >= machine.WholeProcessor, 4: can.Jails}[def.Version()] {
+	if []bool{1: true, 2: can.Machine >= machine.OwnFirmware, 3: can.Machine >= machine.WholeProcessor, 4: can.Jails, 5: can.CPUs > 0}[def.Version()] {
 		return nil
 	}
-	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner,
-		"VM %.40q: the other host's release doesn't know all that this definition has: update that host first", def.Name)
+	lacks := "doesn't know all that this definition has"
+	if def.Checkpoints() {
+		lacks = "has no VMs with several processors or checkpoints"
+	}
+	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %.40q: the other host's release %s: update that host first", def.Name, lacks)
 }
 
-// hasProcessor fails if this host lacks the processor that a definition names. Its partner has the same model.
+// hasProcessor fails if this host lacks the processor that a definition names.
+// What only its partner lacks is reported when the VM starts.
 func (s *Definitions) hasProcessor(def volume.Definition) error {
 	if lacks := s.cfg.LacksOfV3(); def.CPU == volume.CPUV3 && lacks != "" {
 		return api.Errorf(http.StatusBadRequest, "VM %.40q: cpu %s: %s; choose %s", def.Name, def.CPU, lacks, volume.CPUV2)
@@ -247,6 +256,9 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 		return nil, err
 	}
 	if err := s.hasProcessor(next); err != nil && next.CPU != was.CPU {
+		return nil, err
+	}
+	if err := s.hasCPUs(next, s.cfg.Partner().CPUs); err != nil && next.CPUs > was.CPUs {
 		return nil, err
 	}
 	if next.MemoryMiB > was.MemoryMiB {

@@ -48,15 +48,17 @@ func Of(v api.VM, load history.Sample, secondary string) api.Cost {
 	median := within(a.MedianMS, maxMS)
 	log := within(a.LogMS, median)
 	network := within(cmp.Or(v.EchoMS, v.LinkMS), median-log)
-	work := "The secondary executes the log"
-	if v.Output == "received" {
+	send, work := "The primary sends the log", "The secondary executes the log"
+	if v.Checkpoints != nil {
+		send, work = "The primary takes and sends a checkpoint", "The secondary receives and applies it"
+	} else if v.Output == "received" {
 		work = "The secondary receives the log"
 	}
 	c := api.Cost{
 		Samples: a.Samples, MedianMS: median, P99MS: max(median, within(a.P99MS, maxMS)),
 		VolumeMedianMS: within(a.VolumeMedianMS, maxMS), VolumeP99MS: within(a.VolumeP99MS, maxMS),
 		Parts: []api.CostPart{
-			{Name: api.CostLog, Label: "The primary sends the log", MS: log},
+			{Name: api.CostLog, Label: send, MS: log},
 			{Name: api.CostNetwork, Label: "Round trip between the hosts", MS: network},
 			{Name: api.CostSecondary, Label: work, MS: median - log - network},
 		},
@@ -96,18 +98,25 @@ func advise(v api.VM, c api.Cost, load history.Sample, secondary string) []strin
 	add(load.Values[history.Log] >= busyLog, there,
 		"Use a faster direct cable if this one has 1 Gbit/s: this VM's log takes %.0f Mbit/s.",
 		load.Values[history.Log]*8/1e6)
-	add(load.Throttled > 0, max(there, tail),
+	lockstep := v.Checkpoints == nil
+	add(!lockstep && load.Throttled > 0, max(there, tail),
+		"Use a faster direct cable, or take load off host %s: the guest is slowed down, "+
+			"as it changes its memory faster than checkpoints get there.", secondary)
+	add(lockstep && load.Throttled > 0, max(there, tail),
 		"Take load off host %s, or give it a processor as fast as the primary's: "+
 			"the guest is slowed down so that its secondary keeps up.", secondary)
-	add(v.Output != "received", there,
+	add(lockstep && v.Output != "received", there,
 		"Set the output level to received (duet vm set %s output=received, while it is stopped): "+
 			"it saves up to %.1f ms. If the secondary then can't follow the log in a failover, "+
 			"the guest reboots.", v.Name, there)
 	add(load.Resyncs >= 1, tail,
 		"The guest computes without exits, which takes %.0f resyncs a second and delays some answers. "+
 			"Processors that count branches exactly avoid them: see \"locator\" in duet host check.", load.Resyncs)
-	add(log >= slowTripMS, log,
+	add(lockstep && log >= slowTripMS, log,
 		"Move VMs off this VM's primary host (duet vm switchover): it takes %.1f ms to send the log.", log)
+	add(!lockstep && log >= slowTripMS, log,
+		"Answers wait %.1f ms for the next checkpoint, and longer the more memory the guest changes. "+
+			"If one processor is enough, try lockstep (duet vm set %s cpus=1 protection=lockstep, while it is stopped).", log, v.Name)
 	add(c.VolumeMedianMS >= slowFlushMS, c.VolumeMedianMS,
 		"Give the storage array a battery-backed write cache or SSDs: answers wait %.1f ms for its flush, "+
 			"with or without protection.", c.VolumeMedianMS)

@@ -36,6 +36,10 @@ func TestOf(t *testing.T) {
 			func(f *facts) { f.MedianMS, f.Throttled = 3, 2 }, "0.05 0.10 2.85",
 			[]string{"Take load off host b", "Set the output"},
 		},
+		"checkpoints": {
+			func(f *facts) { f.Checkpoints, f.MedianMS, f.LogMS, f.Throttled = &api.Checkpoints{}, 5.1, 2, 2 }, "2.00 0.10 3.00",
+			[]string{"Use a faster direct cable, or", "Answers wait 2.0 ms for the next checkpoint"},
+		},
 		"full cable": {
 			func(f *facts) { f.MedianMS, f.Output, f.Values[history.Log] = 3, "received", 100e6 }, "0.05 0.10 2.85",
 			[]string{"Use a faster direct cable"},

@@ -71,6 +71,7 @@ var (
 	wanted    = define("vm_protection_wanted", "1 unless the VM is off or a user has unprotected it.", "vm")
 	live      = define("vm_running_here", "1 if the VM runs on this host.", "vm")
 	vmMemory  = define("vm_memory_bytes", "The guest's memory.", "vm")
+	vmCPUs    = define("vm_cpus", "The guest's processors, and how it is protected.", "vm", "protection")
 	failovers = define("vm_failovers_total", "Failovers of the VM to this host.", "vm")
 	switches  = define("vm_switchovers_total", "Switchovers of the VM to this host.", "vm")
 	restarts  = define("vm_restarts_total", "Restarts on this host of a VM whose only host died.", "vm")
@@ -86,6 +87,11 @@ var (
 	lag       = define("vm_lag_seconds", "How far the secondary is behind.", "vm")
 	median    = define("vm_delay_median_seconds", "Median delay that protection added in the last minute.", "vm")
 	p99       = define("vm_delay_p99_seconds", "99th percentile of that delay.", "vm")
+
+	checkpoints = define("vm_checkpoints_total", "Checkpoints of the guest.", "vm")
+	pages       = define("vm_checkpoint_pages_total", "Pages of memory in them.", "vm")
+	pause       = define("vm_checkpoint_pause_p99_seconds", "99th percentile of the guest's pause for one.", "vm")
+	slowed      = define("vm_slowed_ratio", "Share of the last 10 seconds that the guest waited for the link.", "vm")
 )
 
 // Describe implements prometheus.Collector. It names nothing, since the series come and go.
@@ -109,6 +115,9 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 		out.put(wanted, one(!off && !v.Unprotected), v.Name)
 		out.put(live, one(v.Live), v.Name)
 		out.put(vmMemory, float64(v.MemoryMiB)*(1<<20), v.Name)
+		if v.CPUs > 0 { // else its definition isn't read yet
+			out.put(vmCPUs, float64(v.CPUs), v.Name, v.Protection)
+		}
 		out.put(failovers, float64(f.Moves[Arrival{v.Name, api.MoveFailover}]), v.Name)
 		out.put(switches, float64(f.Moves[Arrival{v.Name, api.MoveSwitchover}]), v.Name)
 		out.put(restarts, float64(f.Moves[Arrival{v.Name, api.MoveRestart}]), v.Name)
@@ -131,6 +140,12 @@ func (out output) load(v api.VM) {
 	out.put(netOut, float64(c.NetOutBytes), v.Name)
 	out.put(logBytes, float64(c.LogBytes), v.Name)
 	out.put(resyncs, float64(c.Resyncs), v.Name)
+	if x := v.Checkpoints; x != nil {
+		out.put(checkpoints, float64(x.Count), v.Name)
+		out.put(pages, float64(x.Pages), v.Name)
+		out.put(pause, x.PauseP99MS/1000, v.Name)
+		out.put(slowed, float64(x.SlowedPercent)/100, v.Name)
+	}
 	if !v.Protected {
 		return
 	}

@@ -20,6 +20,8 @@ func clinic() Facts {
 		GuestThreadMS: 1500, DiskReadBytes: 11, DiskWriteBytes: 12, NetInBytes: 13, NetOutBytes: 14, LogBytes: 15,
 		Added: api.AddedDelay{Samples: 9, MedianMS: 0.5, P99MS: 2},
 	}}
+	db.CPUs, db.Protection = 4, api.ProtectionCheckpoints
+	db.Checkpoints = &api.Checkpoints{Count: 7, Pages: 70, PauseP99MS: 4, SlowedPercent: 25}
 	return Facts{Moves: map[Arrival]int{{"db", api.MoveFailover}: 2, {"db", api.MoveRestart}: 1}, Status: api.Status{
 		State: api.StateWarning, Host: api.Host{Name: "a", Version: "1", Peer: "b", Session: "ok"},
 		Components: []api.Component{{Kind: api.ComponentCable, State: api.StateFailed}},
@@ -87,6 +89,12 @@ func TestScrape(t *testing.T) {
 		duet_vm_network_transmit_bytes_total{vm="db"} 14
 		duet_vm_log_bytes_total{vm="db"} 15
 		duet_vm_lag_seconds{vm="db"} 0.003
+		duet_vm_cpus{protection="checkpoints",vm="db"} 4
+		duet_vm_checkpoints_total{vm="db"} 7
+		duet_vm_checkpoint_pages_total{vm="db"} 70
+		duet_vm_checkpoint_pause_p99_seconds{vm="db"} 0.004
+		duet_vm_slowed_ratio{vm="db"} 0.25
+		-duet_vm_checkpoints_total{vm="solo"}
 		duet_vm_delay_median_seconds{vm="db"} 0.0005
 		duet_vm_delay_p99_seconds{vm="db"} 0.002
 		duet_vm_protection_wanted{vm="db"} 1

@@ -152,6 +152,7 @@ func TestBetween(t *testing.T) {
 		"protected":      {func(_, _ *Reading) {}, "[1 2 3 4 5 6 7 8 9] true"},
 		"unprotected":    {func(_, r *Reading) { r.VM.Protected = false }, "[1 2 3 4 5 NaN NaN NaN NaN] true"},
 		"idle":           {func(_, r *Reading) { r.VM.Counters.Added.Samples = 0 }, "[1 2 3 4 5 6 7 NaN NaN] true"},
+		"four CPUs":      {func(_, r *Reading) { r.VM.CPUs, r.VM.Counters.GuestThreadMS = 4, 16000 }, "[300 2 3 4 5 6 7 8 9] true"},
 		"another thread": {func(_, r *Reading) { r.VM.Counters.GuestThreadMS = 1e300 }, "[100 2 3 4 5 6 7 8 9] true"},
 		"counter falls":  {func(_, r *Reading) { r.VM.Counters.NetInBytes = 1 }, "[1 2 3 NaN 5 6 7 8 9] true"},
 		"rebooted":       {func(_, r *Reading) { r.VM.Counters.Exits = 1 }, none},

@@ -42,7 +42,7 @@ func Between(before, now Reading) (x Sample, ok bool) {
 		return float64(now-before) / seconds
 	}
 	x.Values = Values{
-		CPU:       min(100, (b.GuestThreadMS-a.GuestThreadMS)/10/seconds),
+		CPU:       min(100*float64(max(1, now.VM.CPUs)), (b.GuestThreadMS-a.GuestThreadMS)/10/seconds),
 		DiskRead:  rate(a.DiskReadBytes, b.DiskReadBytes),
 		DiskWrite: rate(a.DiskWriteBytes, b.DiskWriteBytes),
 		NetIn:     rate(a.NetInBytes, b.NetInBytes),

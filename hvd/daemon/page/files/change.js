@@ -26,7 +26,7 @@ export async function changeVM(vm, look) {
     title,
     fields: [
       field('Memory in MiB', 'memory', { type: 'number', min: 32, required: true, value: definition.memory_mib, disabled: runs },
-        runs ? 'It can change while the virtual machine is powered off. So can the way it boots, its network cards and cloud-init.'
+        runs ? 'It can change while the virtual machine is powered off. So can its processors, the way it boots, its network cards and cloud-init.'
           : 'Each host needs that much free: the secondary has as much memory.'),
       el('label', {}, 'Kernel arguments', el('textarea', { name: 'cmdline', rows: 2, spellcheck: 'false', autocapitalize: 'off' }, definition.cmdline),
         el('span', { class: 'hint' }, `Such as root=/dev/vda2. Most systems need none, and with firmware they have no effect.${runs ? ' They apply at its next start.' : ''}`)),

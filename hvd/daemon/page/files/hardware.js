@@ -1,7 +1,8 @@
-// The part of a form that says how a virtual machine boots, which processor and network cards it has, and what cloud-init in it is told.
+// The part of a form that says how a virtual machine boots, which processors and network cards it has, and what cloud-init in it is told.
 import { el } from './dom.js';
 
 const mostCards = 8;
+const mostCPUs = 8;
 
 /**
  * Part is one such part. read returns its fields of a definition as the form has them now, with null for what Duet is to choose.
@@ -15,7 +16,7 @@ const mostCards = 8;
  * @param {boolean} [locked]
  */
 export function hardwareFields(definition, locked = false) {
-  const parts = [boot(definition), processor(definition), cards(definition), cloudInit(definition)];
+  const parts = [boot(definition), processors(definition), processor(definition), cards(definition), cloudInit(definition)];
   const read = () => Object.assign({}, ...parts.map((p) => p.read()));
   const before = read();
   const element = el('fieldset', { class: 'hardware', disabled: locked }, ...parts.map((p) => p.element));
@@ -47,12 +48,36 @@ function boot(definition) {
  * @param {Definition} definition
  * @returns {Part}
  */
+function processors({ cpus = 1, protection = '', output }) {
+  const count = el('input', { name: 'cpus', type: 'number', min: 1, max: mostCPUs, required: true, value: cpus });
+  const method = el('select', { name: 'protection' }, el('option', { value: '' }, 'Lockstep'), el('option', { value: 'checkpoints' }, 'Checkpoints'));
+  let chosen = protection; // it applies again when the count goes back to 1
+  const several = () => Number(count.value) > 1;
+  const show = () => {
+    method.disabled = several();
+    method.value = several() ? 'checkpoints' : chosen;
+  };
+  count.addEventListener('input', show);
+  method.addEventListener('change', () => { chosen = method.value; });
+  show();
+  return {
+    element: el('div', { class: 'stack' }, el('label', {}, 'vCPUs', count), el('label', {}, 'Protected by', method,
+      el('span', { class: 'hint' }, 'Lockstep sends little and compares the replicas, but needs one vCPU and hosts of one CPU model. Checkpoints send the memory that changes.'))),
+    // Checkpoints have only the default output level.
+    read: () => ({ cpus: several() ? Number(count.value) : null, protection: chosen || null, output: method.value && output === 'received' ? null : output }),
+  };
+}
+
+/**
+ * @param {Definition} definition
+ * @returns {Part}
+ */
 function processor({ cpu = '' }) {
-  const models = [['', 'Basic'], ['x86-64-v2', 'x86-64-v2: with AES'], ['x86-64-v3', 'x86-64-v3: with AES and AVX2']];
+  const models = [['', 'Default'], ['x86-64-v2', 'x86-64-v2: with AES'], ['x86-64-v3', 'x86-64-v3: with AES and AVX2']];
   const select = el('select', { name: 'cpu' }, ...models.map(([value, text]) => el('option', { value, selected: cpu === value }, text)));
   return {
-    element: el('label', {}, 'Processor', select,
-      el('span', { class: 'hint' }, 'RHEL 10 and MongoDB need x86-64-v3. With the basic one, the guest has no defences against Spectre.')),
+    element: el('label', {}, 'CPU type', select,
+      el('span', { class: 'hint' }, 'RHEL 10 and MongoDB need x86-64-v3. In lockstep the default has no defences against Spectre; with checkpoints it is the best that both hosts have.')),
     read: () => ({ cpu: select.value || null }),
   };
 }

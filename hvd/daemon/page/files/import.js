@@ -25,8 +25,8 @@ export function importVM(look) {
     act: async (_, say, closed) => {
       const source = from.read();
       say('Inspecting …');
-      const [found, r] = await Promise.all([read(source, {}, say, closed), room()]);
-      settle(source, found, r, look);
+      const [found, r, host] = await Promise.all([read(source, {}, say, closed), room(), ask('GET', '/v1/host')]);
+      settle(source, found, r, host, look);
     },
   });
 }
@@ -45,12 +45,13 @@ function vmName(text) {
 /**
  * differences say what a VM gets, and what not as it was.
  * @param {Found} found
+ * @param {Host} host
  */
-function differences({ disks, processors = 0, macs = [], uefi }) {
+function differences({ disks, processors = 0, macs = [], uefi }, { max_cpus: most = 1, max_cpus_why: why }) {
   return [
     `It has ${disks.length === 1 ? 'one disk' : `${disks.length} disks`}: ${disks.map((d) => bytes(d.size_bytes)).join(', ')}.`,
     uefi ? 'It can start by UEFI, so it gets firmware.' : '',
-    processors > 1 ? `It had ${processors} processors, and has one here.` : '',
+    processors > most ? `It had ${processors} processors, and has ${most} here: ${why}.` : '',
     macs.length > mostCards ? `It had ${macs.length} network cards, and has the first ${mostCards} here.` : '',
     macs[0] ? "It keeps its MAC address: don't let the old one run on the same network." : "The file has no MAC address, so the VM gets a new one.",
   ].filter(Boolean).join(' ');
@@ -61,16 +62,18 @@ function differences({ disks, processors = 0, macs = [], uefi }) {
  * @param {import('./source.js').Source} source
  * @param {Found} found
  * @param {Room} r
+ * @param {Host} host
  * @param {Look} look
  */
-function settle(source, found, r, look) {
+function settle(source, found, r, host, look) {
   const file = (source.files[0]?.name ?? new URL(source.url ?? '').pathname).replace(/^.*\//, '').replace(/\.[^.]*$/, '');
   const [first = {}, ...more] = (found.macs ?? []).slice(0, mostCards).map((mac) => ({ mac }));
-  const hardware = hardwareFields({ boot: found.uefi ? 'firmware' : '', ...first, more_nics: more });
+  const cpus = Math.min(found.processors ?? 1, host.max_cpus ?? 1);
+  const hardware = hardwareFields({ boot: found.uefi ? 'firmware' : '', cpus, ...first, more_nics: more });
   const least = found.disks[0].size_bytes;
   form({
     title: 'Import VM',
-    text: [differences(found), 'Keep this page open until the end.'],
+    text: [differences(found, host), 'Keep this page open until the end.'],
     fields: [
       field('Name', 'name', { required: true, pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', value: vmName(found.name ?? '') || vmName(file) }, 'Lower-case letters, digits and hyphens'),
       field('Memory in MiB', 'memory', { type: 'number', min: 32, required: true, value: found.memory_mib ?? usualMemory }),
@@ -86,7 +89,7 @@ function settle(source, found, r, look) {
         state: d.empty ? undefined : 'to-import', // so that it can't start without its image
       }));
       await ask('POST', '/v1/vms', { name, memory_mib: Number(memory), disks, ...hardware.all() }).catch((failure) => {
-        throw failure.code === 'older-partner' ? new Error(`${sentence(reason(failure))} Or let it boot directly, with one plain network card.`) : failure;
+        throw failure.code === 'older-partner' ? new Error(`${sentence(reason(failure))} Or let it boot directly, in lockstep, with one plain network card.`) : failure;
       });
       try {
         const { filled } = await read(source, { vm: name, disks: disks.map((d) => d.name) }, say, closed);

@@ -8,7 +8,7 @@ import { showGraphs } from './graphs.js';
 import { badge, facts, fixLine, stateOfVM } from './parts.js';
 import { upkeepFacts } from './upkeep.js';
 import { stateLine } from './vms.js';
-import { bytes, lasting, milliseconds, pageOf, span as during } from './words.js';
+import { bytes, lasting, milliseconds, pageOf, several, span as during } from './words.js';
 
 /**
  * @param {Status} status
@@ -62,11 +62,13 @@ function showLine(vm, { host, partner }) {
  * @returns {Parameters<typeof facts>[0]}
  */
 function summary(vm) {
-  const { failover, runs_on: primary, copy_on: secondary } = vm;
+  const { checkpoints, failover, runs_on: primary, copy_on: secondary } = vm;
   return [
     ['Primary', primary ? `host ${primary}` : 'none'],
     ['Secondary', secondary ? `host ${secondary}` : 'none'],
     ['Secondary lag', secondary && milliseconds(vm.copy_lag_ms ?? 0)],
+    ['Checkpoint pause', secondary && checkpoints?.count && milliseconds(checkpoints.pause_median_ms)],
+    ['Slowed down', secondary && checkpoints && `${checkpoints.slowed_percent} % of the time`],
     ['IP address', vm.address ?? (primary && 'not seen yet')],
     ['Allowed addresses', vm.addresses?.join(', ')],
     ['Uptime', primary && vm.clock_ns && lasting(vm.clock_ns / 1e9)],
@@ -83,7 +85,8 @@ function hardware(vm) {
   const nics = vm.nics ?? (vm.mac ? [{ mac: vm.mac }] : []);
   return [
     ['Memory', vm.memory_mib && bytes(vm.memory_mib * 2 ** 20)],
-    ['Processor', `1 vCPU${vm.cpu ? `, ${vm.cpu}` : ''}`],
+    ['Processor', `${several(vm.cpus ?? 1, 'vCPU')}${vm.cpu ? `, ${vm.cpu}` : ''}`],
+    ['Protected by', vm.protection === 'checkpoints' ? 'Checkpoints: no recordings, and the replicas are not compared' : vm.protection && 'Lockstep'],
     ...nics.map(({ mac, vlan, mtu }, i) => /** @type {[string, string]} */ (
       [`Network card ${i + 1}`, `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}`])),
     ['Boot', firmware ? 'UEFI firmware' : 'Direct kernel boot: serial console, no screen'],

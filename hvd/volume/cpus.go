@@ -1,0 +1,34 @@
+package volume
+
+import (
+	"fmt"
+	"strings"
+)
+
+// tidyCPUs leaves out the defaults of CPUs and Protection, so that older releases can read them.
+func (d *Definition) tidyCPUs() {
+	if d.CPUs == 1 {
+		d.CPUs = 0
+	}
+	d.Protection = strings.ToLower(strings.TrimSpace(d.Protection))
+	if d.Protection == ProtectionLockstep && d.CPUs == 0 {
+		d.Protection = ""
+	}
+}
+
+// namesCPUs reports whether the definition has fields that came with checkpoints.
+func (d Definition) namesCPUs() bool { return d.CPUs != 0 || d.Protection != "" }
+
+func (d Definition) checkCPUs() error {
+	switch {
+	case d.CPUs < 0 || d.CPUs > MaxCPUs:
+		return fmt.Errorf("cpus %d: expected 1 to %d", d.CPUs, MaxCPUs)
+	case d.Protection != "" && d.Protection != ProtectionLockstep && d.Protection != ProtectionCheckpoints:
+		return fmt.Errorf("protection %.40q: expected %q or %q", d.Protection, ProtectionLockstep, ProtectionCheckpoints)
+	case d.Protection == ProtectionLockstep && d.CPUs > 1:
+		return fmt.Errorf("lockstep works with one processor, not %d: set cpus=1 or protection=%s", d.CPUs, ProtectionCheckpoints)
+	case d.Checkpoints() && d.Output == OutputReceived:
+		return fmt.Errorf("output=%s is only for lockstep, and the VM is protected by checkpoints: set output=%s", OutputReceived, OutputVerified)
+	}
+	return nil
+}
