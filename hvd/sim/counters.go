@@ -43,6 +43,11 @@ type Counters struct {
 	AskedReads          int // references that a secondary couldn't read by itself
 	CutShort            int // logs that ended for a secondary where it couldn't read a reference
 
+	Checkpoints int
+	CutOff      int // checkpoints of which a secondary had a part when its log was closed
+	Damaged     int // checkpoints that a secondary refused
+	Stalls      int // times that a guest stood still because its next checkpoint was full
+
 	Coverage Coverage
 }
 

@@ -22,6 +22,10 @@
 // one or both; executions diverge. A user has the VM change hosts or run unprotected
 // meanwhile. Then all is repaired, and the pair has to be protected again.
 //
+// A VM runs in lockstep, or is protected by checkpoints (Options.Kind, checkpoints.go). The second
+// kind has the real rule, encoder and decoder, and meets the same faults and checks. Its guest
+// can't be replayed, and a checkpoint is damaged where an execution would diverge.
+//
 // With Options.Silicon, guests are also stopped at points between exits. A secondary's counter may be late, and its memory may differ where no
 // comparison looks (silicon.go).
 //
@@ -92,6 +96,12 @@
 //	                                  are a pair)
 //	no effect of a divergent          checkVerified: what leaves by an acknowledgement at level verified, the
 //	execution leaves                  secondary has made, too
+//	a checkpoint counts whole or not  followCheckpoints: the secondary's memory is the primary's
+//	at all                            at the last whole one
+//	checkpoints lose nothing          checkCarried: each write that the guest was told is done is
+//	                                  in the secondary's cache or on the disk. checkHandedOver: a
+//	                                  switchover moves all of the guest
+//	the guest's time never goes back  deliverInputs, for checkpoints
 //	what a user wants                 checkBlock: the VM is off only when a user stopped it where it ran.
 //	                                  note: no host that knows that a user wants no secondary makes one.
 //	                                  checkUnprotected: one that is there is dropped

@@ -20,6 +20,7 @@ type engine struct {
 	guest *guest
 	over  bool // it was halted, or another engine has the guest
 	ended func(error)
+	cp    *checkpoints // nil: the guest runs in lockstep
 
 	follower *driver.Follower
 	replay   replay // of a replica
@@ -59,6 +60,10 @@ func (p *process) newEngine(g *guest) *engine {
 	e := &engine{p: p, guest: g}
 	e.outlet.Limits = p.w.volume.limits
 	e.gate.Level, e.gate.Leased = p.w.level, p.leased
+	if p.w.Kind == Checkpoints {
+		e.cp = &checkpoints{turns: e.turn}
+		e.keepTime()
+	}
 	return e
 }
 
@@ -109,6 +114,10 @@ func (e *engine) Lead(log func(lsn uint64, batch []byte)) error {
 	e.send, e.led = log, true
 	e.outlet.Plain(w.volume.plain)
 	e.gate.Set(lockstep.Acked)
+	if e.cp != nil {
+		e.beginCheckpoints()
+		e.cp.log.Want()
+	}
 	return nil
 }
 
@@ -123,6 +132,9 @@ func (e *engine) Run(ended func(error)) {
 	case e.send == nil || w.givenTo(e):
 		// One that froze may take over by a block that has been replaced since. That
 		// makes it a primary like one that slept: nobody acknowledges what it does.
+		if e.led && e.cp != nil {
+			w.checkHandedOver(e)
+		}
 		w.checkGoLive(e)
 	}
 	if w.err != nil {
@@ -142,8 +154,16 @@ func (e *engine) Gate(mode pair.GateMode) (lsn uint64, err error) {
 	if e.live == nil {
 		e.beLive()
 	}
-	lsn = e.live.Mark()
-	e.sendLog()
+	if e.cp == nil {
+		lsn = e.live.Mark()
+		e.sendLog()
+	} else if l := e.cp.log; l != nil {
+		if lsn = l.lsn; !e.p.w.bugs.gatedAtLast {
+			lsn++ // which only the next checkpoint reaches
+		}
+		l.Want()
+		e.wake(0)
+	}
 	e.gate.Set(mode)
 	if mode == lockstep.Open {
 		e.p.w.checkGates()
@@ -201,6 +221,9 @@ func (e *engine) Seed(t *driver.Transfer, done func(error)) {
 			e.send = func(lsn uint64, batch []byte) { _ = t.Stream().SendLog(lsn, batch) }
 		}
 		p.load.pace.Reset()
+		if e.cp != nil {
+			e.beginCheckpoints()
+		}
 		most := 10 * time.Millisecond
 		if p.w.bugs.logFirst { // the longer it takes, the sooner that is found
 			most = 500 * time.Millisecond
@@ -219,6 +242,10 @@ var zeroPage = make([]byte, 4096)
 // EndLog implements driver.Live.
 func (e *engine) EndLog() error {
 	e.send, e.transfer = nil, nil
+	if e.cp != nil {
+		e.cp.log = nil
+		e.wake(0) // the guest may have stalled
+	}
 	e.outlet.Plain(false)
 	e.p.load.pace.Reset()
 	return nil
@@ -231,6 +258,11 @@ func (e *engine) Ack(received, verified uint64) error {
 	}
 	e.keeper.Acked(received)
 	e.p.load.executed(e.p, verified)
+	if e.cp != nil && e.cp.log != nil { // the gate counts in checkpoints
+		verified = e.cp.log.Acked(e.p.w.wall(), verified)
+		received = verified
+		e.wake(0)
+	}
 	e.gate.Ack(received, verified)
 	e.release()
 	if e.still.done != nil {
@@ -261,6 +293,10 @@ func (e *engine) Pause(done func(lsn uint64)) error {
 // standStill takes inputs at the guest's position. Once nothing of the guest's
 // is under way, the log ends.
 func (e *engine) standStill() {
+	if e.cp != nil {
+		e.wake(0)
+		return
+	}
 	if e.still.cut {
 		return
 	}
@@ -332,9 +368,16 @@ func (p *process) frame(o op) {
 
 // input records and applies an input, and lets the guest run.
 func (e *engine) input(in event.Entry) {
-	if err := e.record(in); err != nil {
-		e.p.w.fail("%v: %v", e.p, err)
-		return
+	switch {
+	case e.cp == nil:
+		if err := e.record(in); err != nil {
+			e.p.w.fail("%v: %v", e.p, err)
+			return
+		}
+	case in.Kind == event.Answers:
+		e.apply(in)
+	case in.Kind != event.Time: // each turn reads the clock
+		e.cp.inputs = append(e.cp.inputs, in)
 	}
 	e.run()
 }
@@ -342,6 +385,10 @@ func (e *engine) input(in event.Entry) {
 // run lets the guest run until it waits. Some runs are stopped at a counted
 // trap, as the host stops a guest that makes no exit.
 func (e *engine) run() {
+	if e.cp != nil {
+		e.wake(0)
+		return
+	}
 	w := e.p.w
 	if e.still.done != nil {
 		e.take(e.guest.TakeEffects(), e.live.Log.LSN()) // an input may have let the disk take requests
@@ -412,6 +459,11 @@ func (e *engine) sendLog() {
 	if e.p.w.bugs.ackBeforeReceipt {
 		e.gate.Ack(e.live.Log.LSN(), e.live.Log.LSN())
 	}
+	e.freeze()
+}
+
+// freeze lets that fault happen which waits for log to be sent.
+func (e *engine) freeze() {
 	if e.freezes > 0 && e.gate.Held() > 0 {
 		e.p.pause(e.freezes)
 		e.freezes = 0

@@ -306,8 +306,8 @@ func (w *World) loseReplies() {
 	}
 }
 
-// disturb harms one copy: its execution differs, it crashes, or it is said to
-// be too slow.
+// disturb harms one copy: its execution differs or its next checkpoint is damaged, it crashes, or
+// it is said to be too slow.
 func (w *World) disturb(host int) {
 	p := w.hosts[host]
 	if p == nil {
@@ -315,7 +315,15 @@ func (w *World) disturb(host int) {
 	}
 	switch w.rng.IntN(3) {
 	case 0:
-		if e := p.engine; e != nil && e.live == nil && e.replay.begun && !(w.Silicon && w.misexecute(host, e)) {
+		switch e := p.engine; {
+		case e == nil:
+		case e.cp != nil:
+			if e.cp.log != nil {
+				w.did(faultFlip, host, "%v: a bit of its next checkpoint flips", p)
+				w.lasts(time.Second)
+				e.cp.log.damage, w.damaged = true, true
+			}
+		case e.live == nil && e.replay.begun && !(w.Silicon && w.misexecute(host, e)):
 			w.did(faultFlip, host, "%v: a register flips", p)
 			w.lasts(time.Second) // until it is noticed
 			e.guest.flip(w.rng.Uint64() | 1)

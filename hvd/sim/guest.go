@@ -47,6 +47,7 @@ type guest struct {
 	traps   uint64
 	acc     uint64 // rolling hash: registers and fingerprint
 	memory  [32]uint64
+	ram     []byte // pages, for checkpoints
 	now     uint64
 	slots   []slot
 	queue   []input   // that the guest has yet to handle
@@ -85,7 +86,8 @@ func (g *guest) clone() *guest {
 	c.slots = slices.Clone(g.slots)
 	c.queue = slices.Clone(g.queue)
 	c.pending, c.waiting = slices.Clone(g.pending), slices.Clone(g.waiting)
-	c.history = slices.Clone(g.history)
+	c.ram = slices.Clone(g.ram)
+	c.history = slices.Clip(g.history) // it only grows
 	c.issued, c.effects, c.taken = nil, nil, nil
 	return &c
 }

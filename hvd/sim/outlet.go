@@ -186,9 +186,9 @@ func (e *engine) answer() {
 	}
 }
 
-// tellWritten tells the secondary what the volume has.
+// tellWritten tells the secondary what the volume has. A checkpoint says so itself.
 func (e *engine) tellWritten() {
-	if n := e.outlet.Written(); e.send != nil && e.guest.answers != blk.Done && n != e.told {
+	if n := e.outlet.Written(); e.cp == nil && e.send != nil && e.guest.answers != blk.Done && n != e.told {
 		e.told = n
 		e.input(event.Entry{Kind: event.Written, ID: n})
 	}

@@ -9,7 +9,9 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/internal/checkpoint"
 	"github.com/duet-ft/duet/hvd/lockstep"
+	"github.com/duet-ft/duet/hvd/mem"
 )
 
 // process is what runs on a host for the VM: the driver that ships, and around it what is simulated.
@@ -313,6 +315,8 @@ func (p *process) note(e pair.Event) {
 	switch e.Role {
 	case pair.Primary:
 		p.w.count.Pairings++
+	case pair.Pairing:
+		p.w.checkCaughtUp(p.w.hosts[1-p.host])
 	case pair.Seeding:
 		p.w.count.Seedings++
 		if p.unwanted {
@@ -323,7 +327,7 @@ func (p *process) note(e pair.Event) {
 
 // trouble takes what the driver finds wrong. Guests end only by the faults of this world.
 func (p *process) trouble(err error) {
-	if p.w.Shutdowns && errors.Is(err, lockstep.ErrPowerOff) {
+	if p.w.Shutdowns && errors.Is(err, lockstep.ErrPowerOff) || p.w.damaged && errors.Is(err, checkpoint.ErrCorrupt) {
 		return
 	}
 	if err != nil && !errors.Is(err, errMemory) && !errors.Is(err, lockstep.ErrDiverged) && !errors.Is(err, lockstep.ErrReset) {
@@ -351,6 +355,9 @@ func (p *process) Boot(epoch uint64, ready func(driver.Live, error)) (cancel fun
 		}
 		e := p.newEngine(newGuest(epoch)) // also if nobody wants it any more
 		e.guest.journal = p.w.Journal
+		if e.cp != nil {
+			e.guest.ram = make([]byte, pageCount*mem.PageSize)
+		}
 		if !given {
 			p.engine = e
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/duet-ft/duet/hvd/diskref"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/checkpoint"
 	"github.com/duet-ft/duet/hvd/lockstep"
 )
 
@@ -37,6 +38,9 @@ func (e *engine) follow(f *driver.Follower) {
 	e.replay.log = lockstep.Secondary[effect]{Machine: following{e.guest, e}, Log: lockstep.NewReplayer(base)}
 	e.replay.log.Log.Resolve = e.resolve
 	e.p.load.busy = 0
+	if e.cp != nil {
+		e.cp.decoder, e.cp.sum = checkpoint.NewDecoder(e.guest.ram), checkpoint.Sum(e.guest.ram)
+	}
 }
 
 // Replay implements driver.Replica.
@@ -50,6 +54,10 @@ func (e *engine) Feed(lsn uint64, log []byte) error {
 	taken, err := e.replay.intake.Add(lsn, log)
 	if !taken || err != nil {
 		return err
+	}
+	if e.cp != nil { // checkpoints refer to nothing
+		e.goOn()
+		return nil
 	}
 	if err := e.replay.refs.Scan(lsn, log); err != nil {
 		return err
@@ -130,6 +138,10 @@ func (e *engine) goOn() {
 
 // execute runs the guest until it has nothing to do.
 func (e *engine) execute() {
+	if e.cp != nil {
+		e.followCheckpoints()
+		return
+	}
 	r := &e.replay
 	for !e.over && e.live == nil && r.failed == nil && !r.over {
 		do, err := r.log.Step()
@@ -250,6 +262,9 @@ func (e *engine) resolve(x event.Entry) (event.Entry, bool) {
 func (e *engine) Held(received uint64) uint64 {
 	if e.p.w.bugs.ackUnheld {
 		return received
+	}
+	if e.cp != nil { // a checkpoint counts only when it is whole
+		return e.cp.decoder.Applied()
 	}
 	return e.replay.refs.Held()
 }

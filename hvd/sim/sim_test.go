@@ -21,9 +21,23 @@ var (
 	offFlag     = flag.Bool("sim.shutdowns", false, "with -sim.seed: hosts shut down, too")
 	varyFlag    = flag.Uint64("sim.vary", 0, "with -sim.seed: another draw of all that isn't a step")
 	keepFlag    = flag.String("sim.keep", "", "with -sim.seed: the only steps that take place, as in f3,u1,w0")
+	kindFlag    = flag.String("sim.kind", "", "lockstep or checkpoints; by default each seed draws its VM's kind")
 	fromFlag    = flag.Uint64("sim.from", 1, "play seeds from this one on")
 	seedsFlag   = flag.Uint64("sim.seeds", 10000, "play so many seeds")
 )
+
+// withKind gives options the kind of VM that -sim.kind asks for, unless they need one.
+func withKind(t *testing.T, o Options) Options {
+	t.Helper()
+	kind, ok := map[string]Kind{"": EitherKind, "lockstep": Lockstep, "checkpoints": Checkpoints}[*kindFlag]
+	if !ok {
+		t.Fatalf("-sim.kind is %q: want lockstep or checkpoints", *kindFlag)
+	}
+	if !o.Silicon {
+		o.Kind = kind
+	}
+	return o
+}
 
 // TestSeed plays one seed and writes down what happens: go test -run
 // TestSeed$ -sim.seed N.
@@ -38,7 +52,7 @@ func TestSeed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w, err := run(*seedFlag, o)
+	w, err := run(*seedFlag, withKind(t, o))
 	t.Log(w.count)
 	if err != nil {
 		t.Fatal(err)
@@ -58,6 +72,7 @@ const shrinkRuns = 1500
 func play(t *testing.T, n uint64, o Options) Counters {
 	t.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(1600)) // little is alive at a time
+	o = withKind(t, o)
 	start := time.Now()
 	var next atomic.Uint64
 	next.Store(*fromFlag)
@@ -89,6 +104,9 @@ func play(t *testing.T, n uint64, o Options) Counters {
 	if failed != 0 {
 		_, err := Run(failed, o)
 		single := map[bool]string{true: " SINGLE=1"}[o.OneAtATime] + map[bool]string{true: " LONG=1"}[o.Long] + map[bool]string{true: " SILICON=1"}[o.Silicon]
+		if *kindFlag != "" {
+			single += " KIND=" + *kindFlag
+		}
 		if o.Shutdowns {
 			single += " (as go test, with -sim.shutdowns)"
 		}
@@ -105,7 +123,7 @@ func TestSeeds(t *testing.T) {
 	if testing.Short() {
 		n /= 10
 	}
-	if missing := play(t, n, Options{}).Missing(); len(missing) > 0 && n >= 5000 {
+	if missing := play(t, n, Options{}).Missing(); len(missing) > 0 && n >= 10000 && *kindFlag == "" {
 		t.Errorf("the histories never met: %v", missing)
 	}
 }
@@ -148,8 +166,8 @@ func TestSwitchoverByUndoneBlock(t *testing.T) {
 // TestSameSeedSameHistory: a seed is a bug report.
 func TestSameSeedSameHistory(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
-		a, errA := Run(seed, Options{})
-		b, errB := Run(seed, Options{})
+		a, errA := Run(seed, Options{Kind: EitherKind})
+		b, errB := Run(seed, Options{Kind: EitherKind})
 		if a != b || errA != nil || errB != nil {
 			t.Fatalf("seed %d: %+v, %v and %+v, %v", seed, a, errA, b, errB)
 		}

@@ -34,6 +34,16 @@ func (t *truth) knows(e effect) uint64 {
 	return t.history[e.n-1]
 }
 
+// unexplained is the number of the first effect in the VM's history that a guest hasn't made, or 0.
+func (t *truth) unexplained(g *guest) int {
+	for i, hash := range t.history {
+		if hash != 0 && (i >= len(g.history) || g.history[i] != hash) {
+			return i + 1
+		}
+	}
+	return 0
+}
+
 // late says that a secondary that is gone knew an effect.
 func (t *truth) late(e effect) bool {
 	return slices.ContainsFunc(t.gone, func(s gone) bool {
@@ -47,7 +57,7 @@ func (w *World) noteGone(e *engine) {
 	if e == nil || e.live != nil || e.follower == nil {
 		return
 	}
-	for e.replay.failed == nil {
+	for e.cp == nil && e.replay.failed == nil { // a checkpoint is applied before it is acknowledged
 		do, err := e.replay.log.Step()
 		if do == lockstep.Wait && err == nil {
 			if more, _, err := e.replay.log.Refill(unasked{&e.replay.intake}, e.replay.refs.Stuck); more && err == nil {
@@ -60,7 +70,7 @@ func (w *World) noteGone(e *engine) {
 	}
 	w.truth.gone = append(w.truth.gone, gone{e.guest.boot, e.guest.history})
 	// One that diverged knows what it received no better than its primary does.
-	if g := w.truth.guest; e.replay.failed != nil && w.level == lockstep.Received && g != nil {
+	if g := w.truth.guest; e.cp == nil && e.replay.failed != nil && w.level == lockstep.Received && g != nil {
 		w.truth.gone = append(w.truth.gone, gone{g.boot, slices.Clone(g.history)})
 	}
 }
@@ -116,11 +126,9 @@ func (w *World) checkGoLive(e *engine) {
 		w.fail("%v goes live and has read other bytes than its primary", p)
 		return
 	}
-	for i, hash := range t.history {
-		if hash != 0 && (i >= len(g.history) || g.history[i] != hash) {
-			w.fail("%v goes live and can't explain effect %d, which has left: it knows %d", p, i+1, len(g.history))
-			return
-		}
+	if n := t.unexplained(g); n > 0 {
+		w.fail("%v goes live and can't explain effect %d, which has left: it knows %d", p, n, len(g.history))
+		return
 	}
 	w.checkAcked(p, func(key int) record {
 		if !g.slots[key].loaded { // it still boots, and will get what is on the disk
@@ -191,10 +199,11 @@ func (p *process) checkMachine() {
 }
 
 // checkVerified follows an effect that a primary lets go by an acknowledgement. At
-// level verified, its secondary has made the same one.
+// level verified, its secondary has made the same one. Checkpoints have no other level.
 func (w *World) checkVerified(from *engine, e effect) {
 	o := w.hosts[1-from.p.host]
-	if w.level != lockstep.Verified || from.gate.Mode() != lockstep.Acked || o == nil || o.engine == nil || o.engine.live != nil ||
+	verified := w.level == lockstep.Verified || from.cp != nil
+	if !verified || from.gate.Mode() != lockstep.Acked || o == nil || o.engine == nil || o.engine.live != nil ||
 		o.machine.CurrentSeed() != from.p.machine.CurrentSeed() {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/lockstep"
+	"github.com/duet-ft/duet/hvd/mem"
 )
 
 // For how long faults come, and for how long the repaired world runs then; in most histories, and with Options.Long.
@@ -24,9 +25,22 @@ const (
 
 var vmID = pair.UUID{0xd0, 0xe7}
 
+// Kind is how a VM is protected.
+type Kind uint8
+
+// The kinds of VM.
+const (
+	Lockstep Kind = iota
+	Checkpoints
+	EitherKind // drawn from the seed; the history is that of the seed with the kind that is drawn
+)
+
 // Options say how a history is played.
 type Options struct {
 	Trace io.Writer // what happens, one line each; nil: nothing is written
+
+	// Kind is the VM's. Speed and Silicon are for Lockstep only.
+	Kind Kind
 
 	// OneAtATime lets the next fault come only when the last is repaired and the
 	// VM is protected. Then the guest has to survive all of them.
@@ -138,6 +152,12 @@ type bugs struct {
 	retriesOutrun    bool // a transfer that the guest has outrun counts as any that failed
 	ignoresCut       bool // the process isn't told that the cable to the volume has no carrier
 	sealKeepsStream  bool // a secondary that asks for the block leaves the stream as it is
+	leavesEarly      bool // an effect waits for the checkpoint before it, not the one behind it
+	dropsToldWrite   bool // a checkpoint doesn't carry the writes that the guest was told are done
+	missesDevicePage bool // a page that a device writes doesn't count as dirty
+	gatedAtLast      bool // the last checkpoint counts for what has left since
+	noLastCheckpoint bool // a switchover's log ends without one
+	hostsTime        bool // the guest's time is that of the process which runs it
 }
 
 // World is one history.
@@ -197,6 +217,10 @@ type World struct {
 	states  []*guest // on their way
 	idle    pool[thread]
 	threads []func() // end all threads
+
+	captured []captured                     // by each checkpoint, but for the pages
+	content  [pageCount * mem.PageSize]byte // of the one that is being encoded
+	damaged  bool                           // a fault has damaged one
 }
 
 // Run plays the history of a seed. The error says what broke and when.
@@ -245,6 +269,10 @@ func newWorld(seed uint64, o Options) *World {
 	blank := contents{block: arbiter.Encode(free, arbiter.MinSize)}
 	w.volume = &volume{w: w, contents: blank, medium: blank, ways: newWays(seed)}
 	w.volume.careless = w.volume.lio() && w.volume.abused && !w.Deaths
+	if w.Kind == EitherKind {
+		w.Kind = Kind(mix(seed, 'k') & 1)
+	}
+	w.volume.plain = w.volume.plain && w.Kind == Lockstep // such a release knows no checkpoints
 	for n := range w.ports {
 		w.ports[n] = w.port(n)
 	}
