@@ -181,25 +181,25 @@ func (m *Memory) Regions() []Region {
 	return r
 }
 
-// offset translates a guest range into an offset in the mapping.
-func (m *Memory) offset(addr, n uint64) (uint64, error) {
-	switch {
-	case addr < m.low && n <= m.low-addr:
-		return addr, nil
-	case addr >= HighBase && addr-HighBase < m.ram-m.low && n <= m.ram-m.low-(addr-HighBase):
-		return addr - HighBase + m.low, nil
+// offset translates a guest range into an offset in the mapping. It is small enough to be inlined.
+func (m *Memory) offset(addr, n uint64) (o uint64, ok bool) {
+	if addr < m.low {
+		return addr, n <= m.low-addr
 	}
-	return 0, fmt.Errorf("%w: %d bytes at %#x", ErrRange, n, addr)
+	o = addr - HighBase + m.low
+	return o, addr >= HighBase && o < m.ram && n <= m.ram-o
 }
+
+func outOfRange(addr, n uint64) error { return fmt.Errorf("%w: %d bytes at %#x", ErrRange, n, addr) }
 
 // View returns the n bytes at addr, for reading only, without a copy.
 func (m *Memory) View(addr, n uint64) ([]byte, error) {
-	o, err := m.offset(addr, n)
-	if chip := HighBase - m.Flash(); err != nil && addr >= chip && addr < HighBase && n <= HighBase-addr {
-		o, err = m.ram+addr-chip, nil
+	o, ok := m.offset(addr, n)
+	if chip := HighBase - m.Flash(); !ok && addr >= chip && addr < HighBase && n <= HighBase-addr {
+		o, ok = m.ram+addr-chip, true
 	}
-	if err != nil {
-		return nil, err
+	if !ok {
+		return nil, outOfRange(addr, n)
 	}
 	return m.b[o : o+n : o+n], nil
 }
@@ -219,9 +219,9 @@ func (m *Memory) Write(addr uint64, p []byte) error {
 	if len(p) == 0 {
 		return nil
 	}
-	o, err := m.offset(addr, uint64(len(p)))
-	if err != nil {
-		return err
+	o, ok := m.offset(addr, uint64(len(p)))
+	if !ok {
+		return outOfRange(addr, uint64(len(p)))
 	}
 	m.store(o, p)
 	return nil
@@ -246,7 +246,10 @@ func (m *Memory) Program(at uint64, p []byte) error {
 
 // Uint16 reads a little-endian value at addr, by one load that stays in program order.
 func (m *Memory) Uint16(addr uint64) (uint16, error) {
-	v, err := m.View(addr, 2)
+	if o, ok := m.offset(addr, 2); ok {
+		return load16(&m.b[o]), nil
+	}
+	v, err := m.View(addr, 2) // it may be in the flash chip
 	if err != nil {
 		return 0, err
 	}
@@ -273,13 +276,14 @@ func (m *Memory) Uint64(addr uint64) (uint64, error) {
 
 // PutUint16 stores a little-endian value at addr, by one store that stays in program order.
 func (m *Memory) PutUint16(addr uint64, v uint16) error {
-	o, err := m.offset(addr, 2)
-	if err != nil {
-		return err
+	o, ok := m.offset(addr, 2)
+	if !ok {
+		return outOfRange(addr, 2)
 	}
 	store16(&m.b[o], v)
-	m.Mark(int(o / PageSize))
-	m.Mark(int((o + 1) / PageSize))
+	if m.Mark(int(o / PageSize)); (o+1)%PageSize == 0 {
+		m.Mark(int(o/PageSize) + 1)
+	}
 	return nil
 }
 

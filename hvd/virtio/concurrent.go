@@ -34,19 +34,14 @@ func (t *Transport) exhausted(q int) bool {
 	return spent
 }
 
-// lookAgain finds the chains that the driver added before it could see a request to notify.
-func (t *Transport) lookAgain(q int, want bool) {
-	r := &t.races[q]
-	if !want {
-		r.asked = t.Queues[q].NextAvail // an old index would match again after 65,536 chains
-		return
-	}
+// lookAgain follows a request to notify. It reports whether the driver has added chains since the
+// last one, perhaps before it could see this one.
+func (t *Transport) lookAgain(q int) (added bool) {
 	t.bus.Fence()
-	n := t.Available(q)
-	index := t.Queues[q].NextAvail + uint16(n)
-	// Chains that were there the last time wait for room in the device, which then takes them.
-	r.again = r.again || n > 0 && index != r.asked
-	r.asked = index
+	index := uint16(t.Available(q)) + t.Queues[q].NextAvail
+	r := &t.races[q]
+	added, r.asked = index != r.asked, index
+	return added
 }
 
 // AwaitMore asks for a notification of the next chain that is added to queue q, however many wait.
@@ -55,15 +50,12 @@ func (t *Transport) AwaitMore(q int) (added bool) {
 	if !t.Concurrent() || !t.Ready(q) {
 		return false
 	}
-	ahead, n := t.Queues[q], t.Available(q)
-	ahead.NextAvail += uint16(n)
+	ahead := t.Queues[q]
+	ahead.NextAvail += uint16(t.Available(q))
 	if err := ahead.askNotify(t.bus.Mem, t.eventIdx(), true); err != nil {
 		t.Break(fmt.Errorf("queue %d: %w", q, err))
 	}
-	t.bus.Fence()
-	r := &t.races[q]
-	added, r.asked = t.Available(q) != n || ahead.NextAvail != r.asked, ahead.NextAvail
-	return added
+	return t.lookAgain(q)
 }
 
 // Poll has the device take the chains for which no notification will come, and reports whether

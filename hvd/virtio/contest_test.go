@@ -153,14 +153,16 @@ func lostIf(lost bool, what string) string {
 	return ""
 }
 
-// Each of the first three has exactly one of the three fences in its way.
+// A contest with mutations has only one fence in its way, so that no other makes up for it.
 var contests = []struct {
 	name      string
 	mutations []mutation
 	make      func(*rig) contest
 }{
-	{"used index", []mutation{noFence}, frameArrives},
-	{"available index", []mutation{noFence, noSecondLook}, packetNeedsBuffer},
+	{tight + "used index", []mutation{noFence}, tightInterrupt},
+	{tight + "available index", []mutation{noFence, noSecondLook}, tightNotification},
+	{"receive", []mutation{noFence}, frameArrives},
+	{"vsock receive", []mutation{noFence, noSecondLook}, packetNeedsBuffer},
 	{"AwaitMore", []mutation{noFence, noSecondLook}, frameNeedsBuffers},
 	{"tablet events", nil, reportNeedsBuffers},
 	{"vsock events", nil, resetNeedsBuffer},
@@ -184,6 +186,60 @@ var (
 	packet = make([]byte, vsock.HeaderSize)
 	getID  = []byte{0: 8, 15: 0}
 )
+
+// A real core lets a load pass a store only while that waits behind a cache miss, and only if all
+// from the miss to the load fits into its store buffer: 56 entries on Skylake, for every call and
+// spill too. So these contests have a miss, and a device that does nothing but call the transport.
+const tight = "tight "
+
+// sink uses every chain that it is notified of.
+type sink struct{ virtio.Transport }
+
+func (s *sink) Reset() {}
+
+func (s *sink) Notify(q int) {
+	for c, ok := s.Next(q, 1); ok; c, ok = s.Next(q, 1) {
+		s.Use(q, virtio.Elem{Head: c.Head})
+	}
+}
+
+func (r *rig) driveSink() *sink {
+	s := &sink{}
+	s.Init(virtio.Spec{Queues: 1}, r.bus, s)
+	r.size = virtio.MaxQueueSize
+	r.drive(&s.Transport, 0, nil, 1)
+	return s
+}
+
+// tightInterrupt misses at the used entry, since the driver has read the one before.
+func tightInterrupt(r *rig) contest {
+	s, found, entry := r.driveSink(), false, byte(0)
+	return contest{
+		prepare: func() { r.add(); r.mute(); s.Next(0, 1); s.Poll() },
+		device:  func() { s.Use(0, virtio.Elem{}); s.Signal(0) },
+		driver: func() {
+			found = r.listen()
+			entry |= r.used[4+8*(r.added%r.size)]
+		},
+		lost: func() string { return lostIf(!found && r.interrupts == 0, "an interrupt") },
+	}
+}
+
+// tightNotification misses in memory that is larger than the caches.
+func tightNotification(r *rig) contest {
+	const size = 64 << 20
+	m, err := mem.New(size)
+	r.must(err)
+	r.t.Cleanup(func() { m.Close() })
+	s, cold, at := r.driveSink(), m.Bytes(), 0
+	c := needsBuffer(r, 0, func() {
+		at = (at + 1_000_003*64) % size
+		cold[at], cold[size-1-at] = 1, 1
+		s.AskNotify(0, true)
+	})
+	c.prepare = func() { s.AskNotify(0, false) }
+	return c
+}
 
 // frameArrives while the driver turns interrupts on.
 func frameArrives(r *rig) contest {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,7 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/mem"
 )
 
-var mutations = flag.Bool("mutations", false, "race for longer, and also without each fence and second look; needs two cores")
+var mutations = flag.Duration("mutations", 0, "race for longer, and for up to this time without each fence and second look; needs two cores")
 
 // A mutation takes a precaution out of a contest's device.
 type mutation string
@@ -26,14 +27,13 @@ const (
 	noSecondLook mutation = "no second look"
 )
 
-// eachContest runs a test for each contest with and without EVENT_IDX, and with its mutations if asked.
-func eachContest(t *testing.T, mutate bool, test func(*testing.T, *rig, contest)) {
+// eachContest runs a test for each contest with and without EVENT_IDX, and with the chosen mutations.
+func eachContest(t *testing.T, chosen func(name string, m mutation) bool, test func(*testing.T, *rig, contest)) {
 	for _, c := range contests {
-		variants := []mutation{intact}
-		if mutate {
-			variants = append(variants, c.mutations...)
-		}
-		for _, m := range variants {
+		for _, m := range append([]mutation{intact}, c.mutations...) {
+			if m != intact && !chosen(c.name, m) {
+				continue
+			}
 			for i, suppression := range []string{"flags", "EVENT_IDX"} {
 				t.Run(c.name+"/"+suppression+"/"+string(m), func(t *testing.T) {
 					r := newRig(t, i == 1)
@@ -65,7 +65,7 @@ func (r *rig) verdict(lost string, rounds int) {
 // runs the driver's step at the n-th of these moments: before the device, on both sides of each
 // fence, when the device is done, and when its stores have drained.
 func TestRaceWithStoreBuffer(t *testing.T) {
-	eachContest(t, true, func(t *testing.T, r *rig, c contest) {
+	eachContest(t, func(string, mutation) bool { return true }, func(t *testing.T, r *rig, c contest) {
 		used := r.used
 		drain := func() { r.used = slices.Clone(used) }
 		for round := 1; ; round++ {
@@ -100,12 +100,15 @@ func TestRaceWithStoreBuffer(t *testing.T) {
 // TestRaceOnRealCores starts both sides at nearly the same time, and judges when both are done. Time
 // limits only the number of rounds.
 func TestRaceOnRealCores(t *testing.T) {
-	eachContest(t, *mutations, func(t *testing.T, r *rig, c contest) {
+	chosen := func(name string, m mutation) bool {
+		return *mutations > 0 && (m != noFence || strings.HasPrefix(name, tight))
+	}
+	eachContest(t, chosen, func(t *testing.T, r *rig, c contest) {
 		limit := 20 * time.Millisecond
 		switch {
 		case r.mutation != intact:
-			limit = 2 * time.Minute
-		case *mutations:
+			limit = *mutations
+		case *mutations > 0:
 			limit = time.Second
 		}
 		r.fence = mem.Fence

@@ -243,8 +243,13 @@ func (t *Transport) AskNotify(q int, want bool) {
 	if err := t.Queues[q].askNotify(t.bus.Mem, t.eventIdx(), want); err != nil {
 		t.Break(fmt.Errorf("queue %d: %w", q, err))
 	}
-	if t.Concurrent() {
-		t.lookAgain(q, want)
+	switch next := t.Queues[q].NextAvail; {
+	case !t.Concurrent():
+	case !want:
+		t.races[q].asked = next // an old index would match again after 65,536 chains
+	case t.lookAgain(q) && t.races[q].asked != next:
+		// Chains that were there the last time wait for room in the device, which then takes them.
+		t.races[q].again = true
 	}
 }
 
