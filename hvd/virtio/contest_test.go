@@ -25,6 +25,7 @@ type rig struct {
 	fence    func()
 	mutation mutation
 	eventIdx bool
+	memories []*mem.Memory
 
 	dev        *virtio.Transport
 	queue      int
@@ -36,18 +37,28 @@ type rig struct {
 }
 
 func newRig(t *testing.T, eventIdx bool) *rig {
-	m, err := mem.New(memSize)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { m.Close() })
 	r := &rig{t: t, eventIdx: eventIdx, size: 8, fence: func() {}, mutation: intact}
-	r.bus = virtio.Bus{Mem: m, INTx: func(bool) {}, MSI: func(uint64, uint32) { r.interrupts++ }, Fence: func() {
+	t.Cleanup(r.close)
+	r.bus = virtio.Bus{Mem: r.newMemory(memSize), INTx: func(bool) {}, MSI: func(uint64, uint32) { r.interrupts++ }, Fence: func() {
 		if r.mutation != noFence {
 			r.fence()
 		}
 	}}
 	return r
+}
+
+func (r *rig) newMemory(size uint64) *mem.Memory {
+	m, err := mem.New(size)
+	r.must(err)
+	r.memories = append(r.memories, m)
+	return m
+}
+
+func (r *rig) close() {
+	for _, m := range r.memories {
+		m.Close()
+	}
+	r.memories = nil
 }
 
 // drive starts a device. Each chain of the queue will have the request, if any, and room bytes.
@@ -228,9 +239,8 @@ func tightInterrupt(r *rig) contest {
 // tightNotification misses in memory that is larger than the caches.
 func tightNotification(r *rig) contest {
 	const size = 64 << 20
-	m, err := mem.New(size)
-	r.must(err)
-	r.t.Cleanup(func() { m.Close() })
+	m := r.newMemory(size)
+	r.must(m.Populate()) // a page fault is a fence
 	s, cold, at := r.driveSink(), m.Bytes(), 0
 	c := needsBuffer(r, 0, func() {
 		at = (at + 1_000_003*64) % size

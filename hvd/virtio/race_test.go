@@ -28,7 +28,7 @@ const (
 )
 
 // eachContest runs a test for each contest with and without EVENT_IDX, and with the chosen mutations.
-func eachContest(t *testing.T, chosen func(name string, m mutation) bool, test func(*testing.T, *rig, contest)) {
+func eachContest(t *testing.T, chosen func(name string, m mutation) bool, test func(*testing.T, func() (*rig, contest))) {
 	for _, c := range contests {
 		for _, m := range append([]mutation{intact}, c.mutations...) {
 			if m != intact && !chosen(c.name, m) {
@@ -36,9 +36,11 @@ func eachContest(t *testing.T, chosen func(name string, m mutation) bool, test f
 			}
 			for i, suppression := range []string{"flags", "EVENT_IDX"} {
 				t.Run(c.name+"/"+suppression+"/"+string(m), func(t *testing.T) {
-					r := newRig(t, i == 1)
-					r.mutation = m
-					test(t, r, c.make(r))
+					test(t, func() (*rig, contest) {
+						r := newRig(t, i == 1)
+						r.mutation = m
+						return r, c.make(r)
+					})
 				})
 			}
 		}
@@ -65,7 +67,8 @@ func (r *rig) verdict(lost string, rounds int) {
 // runs the driver's step at the n-th of these moments: before the device, on both sides of each
 // fence, when the device is done, and when its stores have drained.
 func TestRaceWithStoreBuffer(t *testing.T) {
-	eachContest(t, func(string, mutation) bool { return true }, func(t *testing.T, r *rig, c contest) {
+	eachContest(t, func(string, mutation) bool { return true }, func(_ *testing.T, fresh func() (*rig, contest)) {
+		r, c := fresh()
 		used := r.used
 		drain := func() { r.used = slices.Clone(used) }
 		for round := 1; ; round++ {
@@ -103,18 +106,32 @@ func TestRaceOnRealCores(t *testing.T) {
 	chosen := func(name string, m mutation) bool {
 		return *mutations > 0 && (m != noFence || strings.HasPrefix(name, tight))
 	}
-	eachContest(t, chosen, func(t *testing.T, r *rig, c contest) {
-		limit := 20 * time.Millisecond
-		switch {
-		case r.mutation != intact:
-			limit = *mutations
-		case *mutations > 0:
-			limit = time.Second
+	eachContest(t, chosen, func(t *testing.T, fresh func() (*rig, contest)) {
+		r, c := fresh()
+		limit, attempts := 20*time.Millisecond, 1
+		if *mutations > 0 {
+			limit, attempts = attempt, 4
+			if r.mutation != intact {
+				attempts = int(*mutations / attempt)
+			} else if strings.Contains(t.Name(), "/tight") {
+				attempts = 25
+			}
 		}
-		r.fence = mem.Fence
-		r.verdict(race(c, time.Now().Add(limit)))
+		for total := 0; ; r, c = fresh() {
+			r.fence = mem.Fence
+			lost, rounds := race(c, time.Now().Add(limit))
+			total += rounds
+			if attempts--; lost != "" || attempts <= 0 {
+				r.verdict(lost, total)
+				return
+			}
+			r.close()
+		}
 	})
 }
+
+// attempt is how long a race keeps its memory and threads. The odds vary a thousandfold with these.
+const attempt = 100 * time.Millisecond
 
 func race(c contest, until time.Time) (lost string, rounds int) {
 	var begun, done turn
