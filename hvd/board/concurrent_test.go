@@ -74,8 +74,8 @@ func TestInterruptsLeaveAsMessages(t *testing.T) {
 	})
 }
 
-// TestLevelInterruptAcrossAFailover: it stays in service, KVM is told to report its EOI, and it comes
-// again after that as long as its cause lasts.
+// TestLevelInterruptAcrossAFailover: it stays in service, KVM is told to report its EOI, and it
+// comes again after that as long as its cause lasts.
 func TestLevelInterruptAcrossAFailover(t *testing.T) {
 	eachBoot(t, func(t *testing.T, b *Board) {
 		const level, masked, powerButton = 1 << 15, 1 << 16, 1 << 8
@@ -128,7 +128,8 @@ func TestPITWithOutsideAPICs(t *testing.T) {
 	})
 }
 
-// TestQueuesAfterAFailover: a frame whose notification the checkpoint lacks is sent, with its interrupt.
+// TestQueuesAfterAFailover: a frame whose notification the checkpoint lacks is sent, with its
+// interrupt.
 func TestQueuesAfterAFailover(t *testing.T) {
 	eachBoot(t, func(t *testing.T, b *Board) {
 		rx, tx := startNet(t, b, b.mem)

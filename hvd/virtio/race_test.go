@@ -27,7 +27,8 @@ const (
 	noSecondLook mutation = "no second look"
 )
 
-// eachContest runs a test for each contest with and without EVENT_IDX, and with the chosen mutations.
+// eachContest runs a test for each contest with and without EVENT_IDX, and with the chosen
+// mutations.
 func eachContest(t *testing.T, chosen func(name string, m mutation) bool, test func(*testing.T, func() (*rig, contest))) {
 	for _, c := range contests {
 		for _, m := range append([]mutation{intact}, c.mutations...) {
@@ -63,9 +64,9 @@ func (r *rig) verdict(lost string, rounds int) {
 	}
 }
 
-// TestRaceWithStoreBuffer models x86: the driver doesn't see the device's stores until a fence. Round n
-// runs the driver's step at the n-th of these moments: before the device, on both sides of each
-// fence, when the device is done, and when its stores have drained.
+// TestRaceWithStoreBuffer models x86: the driver doesn't see the device's stores until a fence.
+// Round n runs the driver's step at the n-th of these moments: before the device, on both sides of
+// each fence, when the device is done, and when its stores have drained.
 func TestRaceWithStoreBuffer(t *testing.T) {
 	eachContest(t, func(string, mutation) bool { return true }, func(_ *testing.T, fresh func() (*rig, contest)) {
 		r, c := fresh()
@@ -100,8 +101,8 @@ func TestRaceWithStoreBuffer(t *testing.T) {
 	})
 }
 
-// TestRaceOnRealCores starts both sides at nearly the same time, and judges when both are done. Time
-// limits only the number of rounds.
+// TestRaceOnRealCores starts both sides at nearly the same time, and judges when both are done.
+// Time limits only the number of rounds.
 func TestRaceOnRealCores(t *testing.T) {
 	chosen := func(name string, m mutation) bool {
 		return *mutations > 0 && (m != noFence || strings.HasPrefix(name, tight))

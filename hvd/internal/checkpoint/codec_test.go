@@ -140,7 +140,8 @@ func (g *guest) send(t *testing.T, s *secondary, c *Checkpoint) int {
 	return len(log)
 }
 
-// TestAnySeriesCutAnywhere: after each piece the secondary is at the last checkpoint that has come whole.
+// TestAnySeriesCutAnywhere: after each piece the secondary is at the last checkpoint that has come
+// whole.
 func TestAnySeriesCutAnywhere(t *testing.T) {
 	for seed := range uint64(60) {
 		pages, writes := 16, 12

@@ -43,7 +43,8 @@ func TestDue(t *testing.T) {
 	}
 }
 
-// TestAcknowledgements: neither a repeated one nor one for a part releases the next checkpoint's output.
+// TestAcknowledgements: neither a repeated one nor one for a part releases the next checkpoint's
+// output.
 func TestAcknowledgements(t *testing.T) {
 	p := NewPrimary(epoch, time.Second)
 	for n := uint64(1); n <= 3; n++ {
@@ -107,7 +108,8 @@ func TestEffectsFillACheckpoint(t *testing.T) {
 	}
 }
 
-// TestLimitFollowsTheLink: a guest that always writes as much as it may gets checkpoints that take maxLag.
+// TestLimitFollowsTheLink: a guest that always writes as much as it may gets checkpoints that take
+// maxLag.
 func TestLimitFollowsTheLink(t *testing.T) {
 	const maxLag = 200 * ms
 	p, now, lsn := NewPrimary(epoch, maxLag), epoch, uint64(0)
