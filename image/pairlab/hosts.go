@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/image/internal/native"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/target/proxy"
@@ -92,6 +93,9 @@ func (p *Pair) perm(name string) (map[string][]byte, error) {
 		return nil, fmt.Errorf("host.json of %s: %w", name, err)
 	}
 	files := map[string][]byte{"duet/host.json": b, "duet/host.key": hostkey.Format(p.keys.host[name])}
+	if p.cfg.CompareMemory {
+		files[native.CompareMemoryFile] = nil
+	}
 	if p.cfg.Shell != nil {
 		files["sh"] = p.cfg.Shell
 	}

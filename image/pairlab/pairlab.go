@@ -92,6 +92,10 @@ type Config struct {
 	FreeMiB int
 	// Processors is how many each host has; 0 means 1.
 	Processors int
+	// CPUs is how many each guest has, protected by checkpoints; 0 means one, in lockstep.
+	CPUs int
+	// CompareMemory has native hosts compare all of a guest's memory after each checkpoint.
+	CompareMemory bool
 	// Output is the VM's level of the output rule; empty means verified.
 	Output string
 	// Cmdline is added to the command line of the hosts' kernels, Extra to QEMU's.
@@ -187,6 +191,9 @@ func (p *Pair) Guests() (all []*Pair) {
 	}
 	return all
 }
+
+// CPUs is Config.CPUs.
+func (p *Pair) CPUs() int { return p.cfg.CPUs }
 
 // GuestName is the name of the guest's VM.
 func (p *Pair) GuestName() string { return p.guest.name }

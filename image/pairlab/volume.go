@@ -75,6 +75,9 @@ func defineGuest(g station, diskBytes int64, cfg Config) volume.Definition {
 	if cfg.Native != "" {
 		def.MemoryMiB, def.Cmdline = modelguest.MemoryMiB, modelguest.Cmdline(lab.IP(g.number))
 	}
+	if def.CPUs = cfg.CPUs; cfg.CPUs == 1 {
+		def.Protection = volume.ProtectionCheckpoints
+	}
 	if cfg.Define != nil {
 		cfg.Define(&def)
 	}

@@ -1,7 +1,7 @@
 // Package modelguest is a guest that needs no KVM: Go code behind machine.Core, with all its state
 // in guest memory. Everything around it is the product's: it is loaded from its disk as a kernel
 // is, drives the virtio disk and network card, and is recorded, replayed and transferred as Linux
-// is.
+// is. With checkpoints it has up to 8 CPUs: the first one serves, and all write and check pages.
 //
 // It serves a key-value store with Redis' replies, so that the clients of image/load judge it.
 // A request is answered after its write and a flush.
@@ -12,9 +12,11 @@
 // image's.
 //
 //	core.go      the CPU: exits, interrupts, kicks and counted traps
+//	cores.go     the CPUs of a machine that takes checkpoints
 //	guest.go     what runs on it: memory layout, boot, main loop
 //	queue.go     the driver's side of a virtqueue
 //	nic.go       frames in and out
+//	console.go   the serial port
 //	server.go    sessions and commands
 //	load.go      memory and disk blocks that it writes by itself, and checks
 //	bulk.go      series of disk requests, for benchmarks
@@ -45,11 +47,15 @@ func (Host) SupportedCPUID() ([]kvm.CPUID, error) { return nil, nil }
 
 // NewCore implements machine.Host.
 func (Host) NewCore(m *mem.Memory, _ uint64, _ []uint32, _ []kvm.CPUID) (machine.Core, error) {
+	return newCore(m), nil
+}
+
+func newCore(m *mem.Memory) *core {
 	c := &core{raw: make([]byte, mem.PageSize)}
 	c.page = kvm.NewRunPage(c.raw)
-	c.guest = guest{m: m, cpu: c}
+	c.guest = guest{m: m, cpu: c, cpus: 1, mark: m.Mark}
 	c.raw[pageReady], c.raw[pageIF] = 1, 1 // the guest never masks interrupts
-	return c, nil
+	return c
 }
 
 // Offsets in the run page; see package kvm.
@@ -67,8 +73,8 @@ type exit struct {
 	addr   uint64 // or port
 	size   uint8
 	value  uint32
-	reads  bool // MMIO into lastRead
-	masked bool // MMIO of those bits of value that lastRead has
+	into   variable // where a read goes; 0: it is a write
+	masked bool     // MMIO of those bits of value that lastRead has
 }
 
 func out(port uint16, size uint8, v uint32) exit {
@@ -91,7 +97,7 @@ type core struct {
 	page    kvm.RunPage
 	state   kvm.State // as the loader has set it; the guest never changes it
 	kicked  atomic.Bool
-	reading bool // the last exit has an answer, which the guest hasn't taken
+	reading variable // for the last exit's answer, until the guest has taken it
 }
 
 func (c *core) Enter() error {
@@ -123,10 +129,13 @@ func (c *core) stopsAtTrap() bool {
 // report writes an exit into the run page, as struct kvm_run has it.
 func (c *core) report(x exit) {
 	le.PutUint32(c.raw[pageReason:], x.reason)
-	data := c.raw[pageExit:]
+	data, writes := c.raw[pageExit:], byte(1)
+	if c.reading = x.into; x.into != 0 {
+		writes = 0
+	}
 	switch x.reason {
 	case kvm.ExitIO:
-		data[0], data[1] = 1, x.size
+		data[0], data[1] = writes, x.size
 		le.PutUint16(data[2:], uint16(x.addr))
 		le.PutUint32(data[4:], 1)
 		le.PutUint64(data[8:], pageIOData)
@@ -138,9 +147,7 @@ func (c *core) report(x exit) {
 		le.PutUint64(data, x.addr)
 		le.PutUint64(data[8:], uint64(x.value))
 		le.PutUint32(data[16:], uint32(x.size))
-		if data[20], c.reading = 1, x.reads; x.reads {
-			data[20] = 0
-		}
+		data[20] = writes
 	case kvm.ExitTrap:
 		le.PutUint64(data, kvm.KindSyscall)
 	}
@@ -154,10 +161,15 @@ func (c *core) Finish() (bool, error) {
 }
 
 func (c *core) finishRead() {
-	if c.reading {
-		c.guest.set(lastRead, uint64(le.Uint32(c.page.MMIO().Data)))
-		c.reading = false
+	if c.reading == 0 {
+		return
 	}
+	answer := c.raw[pageIOData:]
+	if c.page.ExitReason() == kvm.ExitMMIO {
+		answer = c.page.MMIO().Data
+	}
+	c.guest.set(c.reading, uint64(le.Uint32(answer)))
+	c.reading = 0
 }
 
 func (c *core) Kick() { c.kicked.Store(true) }
@@ -183,7 +195,7 @@ func (c *core) SetState(s *kvm.State) error {
 
 func (c *core) SetCPUID([]kvm.CPUID) error { return nil }
 
-// The guest writes by mem.Memory, which tracks dirty pages itself.
+// The guest marks the pages that it writes in mem.Memory.
 
 func (c *core) LogDirty(bool) error { return nil }
 

@@ -21,6 +21,7 @@ const (
 	variablesAt = 0x200000
 	ringsAt     = 0x210000
 	requestsAt  = 0x260000 // header and status of each disk request
+	unloggedAt  = 0x270000
 	sessionsAt  = 0x280000
 	blocksAt    = 0x300000  // what Load.Blocks are written from, and read into
 	tableAt     = 0x400000  // the store, as it is on the disk
@@ -42,6 +43,10 @@ const (
 	ownIP
 	phase
 	eoisOwed
+	notifyOwed // to the receive queue
+	echoTick   // at which the console is polled next; 0: never
+	echoStep
+	lastIn // from a port
 	ticks
 	ticksWorked
 	diskRequests // under way, or being queued
@@ -85,8 +90,11 @@ const (
 
 // guest has no state of its own, so a copy of memory is a copy of it.
 type guest struct {
-	m   *mem.Memory
-	cpu *core
+	m          *mem.Memory
+	cpu        *core
+	id, cpus   uint64         // this CPU's number, and how many there are
+	concurrent bool           // it runs while the devices work
+	mark       func(page int) // as dirty
 }
 
 // must is for accesses to memory, which fail only if it is smaller than MemoryMiB.
@@ -102,11 +110,29 @@ func (g guest) view(addr, n uint64) []byte {
 	return b
 }
 
-func (g guest) write(addr uint64, b []byte) { must(g.m.Write(addr, b)) }
+func (g guest) write(addr uint64, b []byte) {
+	copy(g.view(addr, uint64(len(b))), b)
+	if addr >= mem.HighBase {
+		addr -= mem.HighBase - mem.LowMax
+	}
+	for page := addr / mem.PageSize; page*mem.PageSize < addr+uint64(len(b)); page++ {
+		g.mark(int(page))
+	}
+}
+
+// load16 reads what a device may write at the same time.
+func (g guest) load16(addr uint64) uint16 {
+	v, err := g.m.Uint16(addr)
+	must(err)
+	return v
+}
+
+// own is this CPU's instance of a variable. The first CPU's is the variable itself.
+func (g guest) own(v variable) variable { return v + variable(g.id*mem.PageSize) }
 
 func (g guest) get(v variable) uint64 { return le.Uint64(g.view(uint64(v), 8)) }
 
-func (g guest) set(v variable, x uint64) { must(g.m.PutUint64(uint64(v), x)) }
+func (g guest) set(v variable, x uint64) { g.write(uint64(v), le.AppendUint64(make([]byte, 0, 8), x)) }
 
 // next counts a variable up, and returns what it was.
 func (g guest) next(v variable) uint64 {
@@ -124,29 +150,49 @@ const (
 	apicEnabled, periodic, divideByOne = 0x1ff, 1 << 17, 0xb
 )
 
-// setup are the accesses that bring up the devices and the timer.
-var setup = slices.Concat(
-	[]exit{mmio(apicSpurious, 4, apicEnabled)},
+var (
+	enableAPIC = []exit{mmio(apicSpurious, 4, apicEnabled)}
+	startTimer = []exit{mmio(apicDivide, 4, divideByOne), mmio(apicTimer, 4, periodic|timerVector), mmio(apicCount, 4, uint32(Tick))}
+)
+
+// furtherSetup is the setup of all CPUs but the first.
+var furtherSetup = slices.Concat(enableAPIC, startTimer)
+
+// firstSetup are the accesses that bring up the devices and the timer.
+var firstSetup = slices.Concat(
+	enableAPIC,
 	startDevice(diskSlot, featureFlush, diskQueue),
 	startDevice(netSlot, featureMergeable|offloads, receiveQueue, sendQueue),
-	[]exit{mmio(apicDivide, 4, divideByOne), mmio(apicTimer, 4, periodic|timerVector), mmio(apicCount, 4, uint32(Tick))},
+	startTimer,
 )
 
 func (g guest) interrupt(vector uint8) {
-	g.next(eoisOwed)
+	g.next(g.own(eoisOwed))
 	if vector == timerVector {
-		g.next(ticks)
+		g.next(g.own(ticks))
 	}
 }
 
 // step runs the guest for some microseconds.
 func (g guest) step() exit {
-	switch {
-	case g.get(setupStep) < uint64(len(setup)):
-		return setup[g.next(setupStep)]
-	case g.get(eoisOwed) > 0:
-		g.set(eoisOwed, g.get(eoisOwed)-1)
+	setup := firstSetup
+	if g.id > 0 {
+		setup = furtherSetup
+	}
+	switch eois := g.own(eoisOwed); {
+	case g.get(g.own(setupStep)) < uint64(len(setup)):
+		return setup[g.next(g.own(setupStep))]
+	case g.get(eois) > 0:
+		g.set(eois, g.get(eois)-1)
 		return mmio(apicEOI, 4, 0)
+	case g.id > 0:
+		g.beginTick()
+		return g.idle()
+	case g.get(notifyOwed) > 0:
+		g.set(notifyOwed, 0)
+		return receiveQueue.notification()
+	case g.get(echoTick) > 0 && g.get(echoTick) <= g.get(ticks):
+		return g.echo()
 	case g.get(phase) == queuing:
 		return g.queueBulk()
 	case !g.diskDone():
@@ -206,7 +252,7 @@ func (g guest) boot() exit {
 		receiveQueue.describe(g, n, receivedAt+uint64(n)*receiveBuffer, receiveBuffer, deviceWrites)
 		receiveQueue.add(g, n)
 	}
-	receiveQueue.publish(g) // the device looks when a frame comes
+	g.publishBuffers()
 	for at := uint64(0); at < tableBytes; at += maxSegment {
 		g.request(opRead, tableOnDisk+at, tableAt+at, maxSegment)
 	}
@@ -220,9 +266,7 @@ func (g guest) serve() exit {
 	}
 	g.receive()
 	g.sendStream()
-	if g.get(ticksWorked) != g.get(ticks) {
-		g.set(ticksWorked, g.get(ticks))
-		g.set(pagesOwed, g.get(pagesPerTick))
+	if g.beginTick() {
 		g.writeBlocks()
 	}
 	switch {

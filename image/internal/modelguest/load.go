@@ -12,7 +12,7 @@ import (
 // Load is what the guest does beside serving requests. It checks what it has written, and answers
 // all requests with an error once something is wrong.
 type Load struct {
-	Pages  int // of memory that it fills with noise at each Tick
+	Pages  int // of memory that each CPU fills with noise at each Tick
 	Blocks int // of 4 KiB that it writes and flushes at each Tick, at most MaxBlocks; it reads one back
 	Spin   Spin
 }
@@ -20,7 +20,7 @@ type Load struct {
 // MaxBlocks is the most that Load.Blocks can be.
 const MaxBlocks = 16
 
-// Spin says what the guest does when it has nothing to do.
+// Spin says what the first CPU does when it has nothing to do.
 type Spin int
 
 // The ways.
@@ -44,13 +44,33 @@ func (g guest) setLoad(words []string) string {
 	return "+OK"
 }
 
+// beginTick reports whether this CPU has had a tick since the last call, and takes on its pages.
+func (g guest) beginTick() bool {
+	now := g.get(g.own(ticks))
+	if g.get(g.own(ticksWorked)) == now {
+		return false
+	}
+	g.set(g.own(ticksWorked), now)
+	g.set(g.own(pagesOwed), g.get(pagesPerTick))
+	return true
+}
+
+// fewestPages is how many pages each CPU has written at least.
+func (g guest) fewestPages() uint64 {
+	fewest := g.get(pagesWritten)
+	for g.id = range g.cpus {
+		fewest = min(fewest, g.get(g.own(pagesWritten)))
+	}
+	return fewest
+}
+
 func (g guest) idle() exit {
-	if g.get(pagesOwed) > 0 {
+	if g.get(g.own(pagesOwed)) > 0 {
 		g.writePages()
 		return syscall
 	}
 	spin := Spin(g.get(spinning))
-	if spin == Halts {
+	if spin == Halts || g.id > 0 {
 		return halt
 	}
 	x := g.get(spun)
@@ -86,12 +106,13 @@ func (g guest) check(addr, n uint64) {
 func HeapPages(memoryBytes uint64) uint64 { return (memoryBytes - heapAt) / mem.PageSize }
 
 // writePages goes round the heap, a few pages at a time so that the guest can be stopped and serves
-// in between. A page must still have what the last round wrote.
+// in between. A page must still have what the last round wrote. Of n CPUs, each has every nth page.
 func (g guest) writePages() {
-	pages, now := HeapPages(g.m.RAM()), min(g.get(pagesOwed), 32)
-	g.set(pagesOwed, g.get(pagesOwed)-now)
+	owed := g.own(pagesOwed)
+	pages, now := HeapPages(g.m.RAM())/g.cpus*g.cpus, min(g.get(owed), 32)
+	g.set(owed, g.get(owed)-now)
 	for range now {
-		n := g.next(pagesWritten)
+		n := g.next(g.own(pagesWritten))*g.cpus + g.id
 		at := heapAt + n%pages*mem.PageSize
 		if at >= mem.LowMax {
 			at += mem.HighBase - mem.LowMax

@@ -30,7 +30,15 @@ func (g guest) receive() {
 		}
 		g.set(nextFrame, uint64(n+count))
 	}
-	receiveQueue.publish(g)
+	g.publishBuffers()
+}
+
+// publishBuffers shows the network card its receive buffers. In lockstep it needs no notification,
+// as it looks at each exit.
+func (g guest) publishBuffers() {
+	if receiveQueue.publish(g) != (exit{}) && g.concurrent {
+		g.set(notifyOwed, 1)
+	}
 }
 
 // receivedBuffer is what the nth entry of the used ring holds.

@@ -3,6 +3,7 @@ package modelguest
 import (
 	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/kvm"
+	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/virtio"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
@@ -51,7 +52,7 @@ func startDevice(slot uint32, wanted uint32, queues ...queue) []exit {
 		out(configAddress, 4, 1<<31|slot<<11|msix), out(configData+2, 2, 1<<15),
 		mmio(bar+0x1800, 4, chipset.APICBase), mmio(bar+0x1808, 4, deviceVector), mmio(bar+0x180c, 4, 0),
 		mmio(bar+0x14, 1, 0x3), // ACKNOWLEDGE, DRIVER
-		{reason: kvm.ExitMMIO, addr: bar + 0x04, size: 4, reads: true},
+		{reason: kvm.ExitMMIO, addr: bar + 0x04, size: 4, into: lastRead},
 		{reason: kvm.ExitMMIO, addr: bar + 0x0c, size: 4, value: wanted, masked: true},
 		mmio(bar+0x08, 4, 1), mmio(bar+0x0c, 4, virtio.FeatureVersion1>>32),
 		mmio(bar+0x14, 1, 0xb), // FEATURES_OK
@@ -76,14 +77,16 @@ func (q queue) describe(g guest, n uint16, addr uint64, size uint32, flags uint1
 
 // add puts a chain into the available ring. The device sees it after publish.
 func (q queue) add(g guest, head uint16) {
-	must(g.m.PutUint16(q.availAt()+4+2*(g.next(q.added())%uint64(q.size)), head))
+	g.write(q.availAt()+4+2*(g.next(q.added())%uint64(q.size)), le.AppendUint16(nil, head))
 }
 
 // publish shows the device what was added, and returns the notification if it wants one.
 func (q queue) publish(g guest) exit {
 	const noNotify = 1
-	must(g.m.PutUint16(q.availAt()+2, uint16(g.get(q.added()))))
-	if q.outstanding(g) == 0 || le.Uint16(g.view(q.usedAt(), 2))&noNotify != 0 {
+	// With the flags, which are 0: Go copies four bytes by one store, but two bytes by two.
+	g.write(q.availAt(), le.AppendUint32(nil, uint32(g.get(q.added()))<<16))
+	mem.Fence() // section 2.7.13.4.1
+	if q.outstanding(g) == 0 || g.load16(q.usedAt())&noNotify != 0 {
 		return exit{}
 	}
 	return q.notification()
@@ -93,7 +96,7 @@ func (q queue) notification() exit {
 	return out(barIO+q.slot*virtio.IOSize+2*q.index, 2, uint32(q.index))
 }
 
-func (q queue) used(g guest) uint16 { return le.Uint16(g.view(q.usedAt()+2, 2)) }
+func (q queue) used(g guest) uint16 { return g.load16(q.usedAt() + 2) }
 
 func (q queue) outstanding(g guest) uint16 { return uint16(g.get(q.added())) - q.used(g) }
 

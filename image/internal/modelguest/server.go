@@ -75,9 +75,11 @@ func (g guest) answer(d datagram) {
 //
 //	INFO                      the boot's ID and the uptime in ns
 //	LOAD pages blocks spin    see Load
-//	PAGES                     how many pages the load has written
+//	PAGES                     how many pages the load has written, on the CPU with the fewest
+//	ECHO                      from now on, what is typed at the console is sent back
 //	BULK op count size ...    see Bulk
 //	MALFORMED                 an error with a wrong offload header, which the host must drop; then OK
+//	UNLOGGED                  changes a page without marking it as dirty, as a faulty host would
 //	POWEROFF, REBOOT
 func (g guest) execute(request datagram, words []string) string {
 	switch {
@@ -105,11 +107,17 @@ func (g guest) execute(request datagram, words []string) string {
 	case "LOAD/3":
 		return g.setLoad(words[1:])
 	case "PAGES/0":
-		return fmt.Sprint(":", g.get(pagesWritten))
+		return fmt.Sprint(":", g.fewestPages())
+	case "ECHO/0":
+		g.set(echoTick, g.get(ticks)+1)
+		return "+OK"
 	case "BULK/5":
 		return g.startBulk(words[1:])
 	case "MALFORMED/0":
 		g.sendMalformed(request.reply([]byte("-ERR a malformed frame has passed\r\n")))
+		return "+OK"
+	case "UNLOGGED/0":
+		g.view(unloggedAt, 1)[0]++
 		return "+OK"
 	case "POWEROFF/0":
 		g.set(ending, chipset.PM1Control)

@@ -88,6 +88,9 @@ const (
 	PCIeError  = "pcie-error" // a device reports an uncorrected one
 )
 
+// CompareMemoryFile in a host's /perm sets vmproc.Options.CompareMemory.
+const CompareMemoryFile = "compare-memory"
+
 // ControlFile is init's descriptor of the control socket. Those of the NICs' sockets follow.
 const ControlFile = 3
 

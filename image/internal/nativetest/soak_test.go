@@ -20,7 +20,7 @@ func TestSoak(t *testing.T) {
 	if seed == 0 {
 		seed = rand.Uint64N(1e9)
 	}
-	_, pair := startPair(t, pairlab.Config{Guests: 8, Processors: 1})
+	_, pair := startPair(t, pairlab.Config{Guests: 8, Processors: 1, CPUs: *cpusFlag})
 	report, err := matrix.SoakRandomly(t.Context(), pair, seed, *failoversFlag, func(line string) { t.Log(line) })
 	if t.Logf("seed %d: %s", seed, report); err != nil {
 		t.Error(err)

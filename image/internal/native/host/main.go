@@ -19,6 +19,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/vmproc"
+	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/hvd/warden"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/internal/native"
@@ -50,12 +51,13 @@ func run(ctx context.Context, args []string) error {
 			Command: func(c daemon.Child) (string, []string) { return program, []string{"warden", c.Name, c.RunDir} },
 		})
 	case len(args) == 3 && args[0] == "warden":
+		_, absent := os.Stat("/perm/" + native.CompareMemoryFile)
 		return warden.Run(ctx, warden.Options{
 			Name: args[1], RunDir: args[2], HostConfig: hostcfg.DefaultPath, KeyFile: hostkey.DefaultPath,
-			Args: []string{"jailed", args[1]},
+			Args: []string{"jailed", args[1], fmt.Sprint(absent == nil)},
 		})
-	case len(args) == 2 && args[0] == "jailed":
-		return runJailed(ctx)
+	case len(args) == 3 && args[0] == "jailed":
+		return runJailed(ctx, args[2] == "true")
 	}
 	return errors.New("image/lab starts this program")
 }
@@ -63,10 +65,11 @@ func run(ctx context.Context, args []string) error {
 func hardware() (platform.Hardware, error) {
 	h, _ := platform.Measure() // it fails for lack of KVM, and has measured the rest
 	h.Locator, h.LocatorWhy = "trap", "the model guest has no counters"
+	h.CPUs = volume.MaxCPUs // the model guest's CPUs mostly wait, so they can share this computer's
 	return h, nil
 }
 
-func runJailed(ctx context.Context) error {
+func runJailed(ctx context.Context, compareMemory bool) error {
 	w, err := warden.Inside()
 	if err != nil {
 		return err
@@ -75,7 +78,9 @@ func runJailed(ctx context.Context) error {
 		<-w.Gone()
 		os.Exit(1)
 	}()
-	return vmproc.Main(ctx, vmproc.Options{Warden: w, CPU: modelguest.Host{}, Locator: "none", Jail: jail})
+	return vmproc.Main(ctx, vmproc.Options{
+		Warden: w, CPU: modelguest.Host{}, CPUs: modelguest.Host{}, CompareMemory: compareMemory, Locator: "none", Jail: jail,
+	})
 }
 
 // jail is the product's, as far as the build and the user namespace allow.

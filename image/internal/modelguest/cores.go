@@ -1,0 +1,198 @@
+package modelguest
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/boot"
+	"github.com/duet-ft/duet/hvd/chipset"
+	"github.com/duet-ft/duet/hvd/kvm"
+	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/vmproc"
+)
+
+// cores are the CPUs of a machine that takes checkpoints. They stand in for KVM's split irqchip:
+// local APICs, halts, the clock and the dirty rings are handled here, without exits.
+type cores struct {
+	memory  *mem.Memory
+	cpus    []*threadedCore
+	zero    time.Time // the host's time at guest time 0
+	logging bool
+}
+
+// threadedCore is one of them. It runs without the machine's lock, while the devices work.
+type threadedCore struct {
+	*core
+	all    *cores
+	wake   chan struct{}
+	halted bool
+
+	mu   sync.Mutex
+	apic chipset.APIC
+	ring map[int]struct{} // the pages written since the last Harvest
+}
+
+// NewCores implements vmproc.Options.CPUs.
+func (Host) NewCores(m *mem.Memory, p *vmproc.Processors) (vmproc.Cores, error) {
+	all := &cores{memory: m, zero: time.Now()}
+	for id := range uint64(p.Count) {
+		c := &threadedCore{core: newCore(m), all: all, wake: make(chan struct{}, 1), apic: *chipset.NewAPIC(), ring: map[int]struct{}{}}
+		c.guest.id, c.guest.cpus, c.guest.concurrent, c.guest.mark = id, uint64(p.Count), true, c.mark
+		c.apic.ID = uint32(id) << 24
+		all.cpus = append(all.cpus, c)
+	}
+	return all, nil
+}
+
+func (all *cores) now() uint64 { return uint64(time.Since(all.zero)) }
+
+func (all *cores) CPU(i int) vmproc.CPU { return all.cpus[i] }
+
+func (all *cores) SignalMSI(addr uint64, data uint32) error {
+	for _, c := range all.cpus {
+		c.with(func() {
+			if c.apic.MSI(addr, data); c.apic.Pending() {
+				signal(c.wake)
+			}
+		})
+	}
+	return nil
+}
+
+func (all *cores) SetRoutes([]kvm.Route) error { return nil } // the guest uses only MSI-X
+
+func (all *cores) Harvest() error {
+	for _, c := range all.cpus {
+		c.with(func() {
+			for page := range c.ring {
+				all.memory.Mark(page)
+			}
+			clear(c.ring)
+		})
+	}
+	return nil
+}
+
+func (all *cores) Boot(e *boot.Entry) error {
+	machine.SetEntry(&all.cpus[0].state, e)
+	return nil
+}
+
+func (all *cores) LogDirty(on bool) error {
+	all.logging = on
+	return nil
+}
+
+// saved is their state. A CPU that had halted finds no work after a Load, and halts again.
+type saved struct {
+	Clock      time.Duration
+	BootParams uint64
+	APICs      []chipset.APIC
+}
+
+func (all *cores) Save(dst []byte) ([]byte, vmproc.Activity, error) {
+	s := saved{Clock: time.Since(all.zero), BootParams: all.cpus[0].state.Regs.RSI}
+	activity := vmproc.Activity{Interruptible: true}
+	for _, c := range all.cpus {
+		s.APICs = append(s.APICs, c.apic)
+		activity.Running = activity.Running || !c.halted
+	}
+	state, err := json.Marshal(s)
+	return append(dst, state...), activity, err
+}
+
+func (all *cores) Load(state []byte, later time.Duration) error {
+	var s saved
+	if err := json.Unmarshal(state, &s); err != nil {
+		return err
+	}
+	if len(s.APICs) != len(all.cpus) {
+		return fmt.Errorf("a state of %d processors for %d", len(s.APICs), len(all.cpus))
+	}
+	all.zero, all.cpus[0].state.Regs.RSI = time.Now().Add(-s.Clock-later), s.BootParams
+	for i, c := range all.cpus {
+		c.apic, c.halted = s.APICs[i], false
+	}
+	return nil
+}
+
+func (all *cores) Close() error { return nil }
+
+func (c *threadedCore) with(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f()
+}
+
+func (c *threadedCore) mark(page int) {
+	if c.all.logging {
+		c.with(func() { c.ring[page] = struct{}{} })
+	}
+}
+
+func (c *threadedCore) logged() (pages int) {
+	c.with(func() { pages = len(c.ring) })
+	return pages
+}
+
+func (c *threadedCore) RingHalfFull() bool { return c.logged() >= kvm.RingPages/2 }
+
+func (c *threadedCore) Kick() {
+	c.core.Kick()
+	signal(c.wake)
+}
+
+func (c *threadedCore) InjectExtINT(uint8) error {
+	return errors.New("the model guest takes no interrupts from the PIC")
+}
+
+func (c *threadedCore) Enter() error {
+	c.finishRead()
+	for !c.TakeKick() {
+		if c.logged() >= kvm.RingPages {
+			c.report(exit{reason: kvm.ExitDirtyRingFull})
+			return nil
+		}
+		now := c.all.now()
+		if wait := c.takeInterrupt(now); c.halted {
+			select {
+			case <-c.wake:
+			case <-time.After(wait):
+			}
+			continue
+		}
+		c.page.Counters().Base = now
+		switch x := c.guest.step(); {
+		case x == exit{}, x == syscall:
+		case x == halt:
+			c.halted = true
+		case x.reason == kvm.ExitMMIO && x.addr/mem.PageSize == chipset.APICBase/mem.PageSize:
+			c.with(func() { c.apic.Write(uint32(x.addr%mem.PageSize), x.value, now) })
+		default:
+			c.report(x)
+			return nil
+		}
+	}
+	return kvm.ErrInterrupted
+}
+
+// takeInterrupt delivers one if it is pending, and returns the time until the APIC's timer fires.
+func (c *threadedCore) takeInterrupt(now uint64) (wait time.Duration) {
+	var vector uint8
+	c.with(func() {
+		if c.apic.Advance(now); c.apic.Pending() {
+			vector = c.apic.Ack()
+		}
+		deadline, _ := c.apic.Deadline() // the guest starts its timer before it first halts
+		wait = time.Duration(deadline - now)
+	})
+	if vector != 0 {
+		c.halted = false
+		c.guest.interrupt(vector)
+	}
+	return wait
+}
