@@ -32,7 +32,7 @@ type Kind uint8
 const (
 	Lockstep Kind = iota
 	Checkpoints
-	EitherKind // drawn from the seed; the history is that of the seed with the kind that is drawn
+	EitherKind // drawn from the seed: Checkpoints for one in four, as their histories cost more
 )
 
 // Options say how a history is played.
@@ -270,7 +270,7 @@ func newWorld(seed uint64, o Options) *World {
 	w.volume = &volume{w: w, contents: blank, medium: blank, ways: newWays(seed)}
 	w.volume.careless = w.volume.lio() && w.volume.abused && !w.Deaths
 	if w.Kind == EitherKind {
-		w.Kind = Kind(mix(seed, 'k') & 1)
+		w.Kind = [...]Kind{Lockstep, Lockstep, Lockstep, Checkpoints}[mix(seed, 'k')&3]
 	}
 	w.volume.plain = w.volume.plain && w.Kind == Lockstep // such a release knows no checkpoints
 	for n := range w.ports {
