@@ -2,7 +2,7 @@
 // an iSCSI target, and a Debian VM with Redis that eight clients write to while first one host is
 // killed and then the other. At last the primary's network cable is pulled.
 //
-//	go run ./image/demo [-v] [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N]
+//	go run ./image/demo [-v] [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N] [-cpus N]
 //
 // It prints what happens line by line, then a summary, and as the last line RESULT with a JSON
 // object. The exit code is 0 only if no connection was reset, no acknowledged write lost and no
@@ -20,6 +20,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -38,6 +39,8 @@ type options struct {
 	target string
 	// processors is how many each host has.
 	processors int
+	// cpus is how many the VM has.
+	cpus int
 }
 
 func main() {
@@ -48,13 +51,18 @@ func main() {
 	flag.StringVar(&o.dir, "dir", "", "keep all files in `DIR`, also afterwards")
 	flag.StringVar(&o.target, "target", pairlab.Istgt, "the `KIND` of target that the volume is on: "+strings.Join(pairlab.Targets, ", "))
 	flag.IntVar(&o.processors, "processors", 1, "emulate `N` processors in each host")
+	flag.IntVar(&o.cpus, "cpus", 1, "give the VM `N` processors; more than one are protected by checkpoints")
 	flag.Parse()
 	if flag.NArg() > 0 {
-		fmt.Fprintln(os.Stderr, "usage: go run ./image/demo [-v] [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N]")
+		fmt.Fprintln(os.Stderr, "usage: go run ./image/demo [-v] [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N] [-cpus N]")
 		os.Exit(2)
 	}
 	if err := pairlab.CheckTarget(o.target); err != nil {
 		fmt.Fprintln(os.Stderr, "demo:", err)
+		os.Exit(2)
+	}
+	if o.cpus < 1 || o.cpus > volume.MaxCPUs {
+		fmt.Fprintf(os.Stderr, "demo: a VM has 1 to %d processors, not %d\n", volume.MaxCPUs, o.cpus)
 		os.Exit(2)
 	}
 	os.Exit(run(o))

@@ -44,7 +44,7 @@ func between(before, after api.VM, d time.Duration) (rates, error) {
 		a.ResyncBytes < b.ResyncBytes {
 		return rates{}, fmt.Errorf("%w (epoch %d, then %d)", errChanged, before.Epoch, after.Epoch)
 	}
-	if a.Ticks == b.Ticks {
+	if a.Ticks == b.Ticks && after.Checkpoints == nil { // with checkpoints, ticks make no exits
 		return rates{}, fmt.Errorf("the guest's timer didn't tick within %v", d)
 	}
 	return rates{

@@ -84,6 +84,10 @@ type Result struct {
 	Way                    api.Way `json:"way"`        // what a request waited for, at the level "verified"
 	LagMS                  float64 `json:"lag_ms"`     // of the secondary's execution, under load
 
+	// Checkpoints are the first primary's, under load. With them, lockstep's figures are 0: those
+	// per tick and per request, the way, and the level "received".
+	Checkpoints *api.Checkpoints `json:"checkpoints,omitempty"`
+
 	Resyncs     uint64  `json:"resyncs"`
 	Divergences uint64  `json:"divergences"`
 	Seconds     float64 `json:"seconds"`
@@ -164,21 +168,31 @@ func (r Result) figures() string {
 		row("  bytes per used memory", "%s", list(r.SeedPerUsed, func(v float64) string { return fmt.Sprintf("%.2f", v) }))
 		row("round trip of the link", "%s", roundTrip(r.LinkMS, r.EchoMS))
 		row("output delay, verified", "%s", delay(r.OutputDelayMS.Verified, r.OutputDelayRoundTrips.Verified, r.OutputDelayEchoes.Verified))
-		row("output delay, received", "%s", delay(r.OutputDelayMS.Received, r.OutputDelayRoundTrips.Received, r.OutputDelayEchoes.Received))
-		row("a request", "%s", r.RequestMS.text())
-		row("  its way in the hosts", "%s", way(r.Way))
-		if r.TicksPerSecondIdle > 0 {
-			row("idle", "%.2f exits and %.1f bytes of log a tick (%.1f of them resyncs), %.0f bytes a second",
-				r.ExitsPerTick, r.LogBytesPerTickIdle, r.ResyncBytesPerTickIdle, r.LogBytesPerSecondIdle)
+		if c := r.Checkpoints; c != nil {
+			row("a request", "%s", r.RequestMS.text())
+			row("under load", "%.0f requests and %.0f bytes of log a second", r.RequestsPerSecond, r.LogBytesPerSecond)
+			row("checkpoints", "%d with %d pages; the VM paused for each: %s", c.Count, c.Pages, Delay{c.PauseMedianMS, c.PauseP99MS}.text())
+		} else {
+			r.lockstepFigures(row)
 		}
-		if r.RequestsPerSecond > 0 {
-			row("under load", "%.0f requests a second; %.1f exits and %.0f bytes of log a request, %.0f bytes a second; lag %.1f ms",
-				r.RequestsPerSecond, r.ExitsPerRequest, r.LogBytesPerRequest, r.LogBytesPerSecond, r.LagMS)
-		}
-		row("resyncs, divergences", "%d, %d", r.Resyncs, r.Divergences)
 		row("the VM's file system", "%s", r.Fsck)
 		row("time", "%.0f s", r.Seconds)
 	})
+}
+
+func (r Result) lockstepFigures(row func(name, format string, args ...any)) {
+	row("output delay, received", "%s", delay(r.OutputDelayMS.Received, r.OutputDelayRoundTrips.Received, r.OutputDelayEchoes.Received))
+	row("a request", "%s", r.RequestMS.text())
+	row("  its way in the hosts", "%s", way(r.Way))
+	if r.TicksPerSecondIdle > 0 {
+		row("idle", "%.2f exits and %.1f bytes of log a tick (%.1f of them resyncs), %.0f bytes a second",
+			r.ExitsPerTick, r.LogBytesPerTickIdle, r.ResyncBytesPerTickIdle, r.LogBytesPerSecondIdle)
+	}
+	if r.RequestsPerSecond > 0 {
+		row("under load", "%.0f requests a second; %.1f exits and %.0f bytes of log a request, %.0f bytes a second; lag %.1f ms",
+			r.RequestsPerSecond, r.ExitsPerRequest, r.LogBytesPerRequest, r.LogBytesPerSecond, r.LagMS)
+	}
+	row("resyncs, divergences", "%d, %d", r.Resyncs, r.Divergences)
 }
 
 func milliseconds(ms float64) string { return fmt.Sprintf("%.0f ms", ms) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -67,7 +68,7 @@ func (s *scenario) acts() []act {
 	failover := func(number int) func(context.Context) error {
 		return func(ctx context.Context) error { return s.failover(ctx, number) }
 	}
-	return []act{
+	all := []act{
 		{"Start two hosts and a protected VM", "hosts", "the hosts boot", nil, s.startHosts},
 		{"", "guest", "the VM boots", s.guestConsole, s.startGuest},
 		{"", "state transfer", "the other host gets a state transfer", s.status, s.protected},
@@ -80,6 +81,12 @@ func (s *scenario) acts() []act {
 		{"Pull the primary's network cable", "cable", failing, s.status, s.pullCable},
 		{"Check everything once more", "the end", "checking", s.status, s.finish},
 	}
+	if s.opt.cpus > 1 { // checkpoints have one output rule, and none of lockstep's figures
+		all[slices.IndexFunc(all, func(a act) bool { return a.stage == "measuring" })].do = s.measureCheckpoints
+		last := slices.IndexFunc(all, func(a act) bool { return a.stage == "cable" }) - 1
+		all = slices.Delete(all, last, last+1)
+	}
+	return all
 }
 
 // run goes through all steps; the result has what came of them, up to an error.
@@ -106,6 +113,9 @@ func (s *scenario) startHosts(ctx context.Context) (err error) {
 	cfg := pairlab.Config{
 		Dir: s.dir, Images: s.images, Target: s.opt.target, Processors: s.opt.processors,
 		StorageNetwork: true, Log: func(line string) { s.out.detail("%s", line) },
+	}
+	if s.opt.cpus > 1 {
+		cfg.CPUs = s.opt.cpus
 	}
 	if s.opt.keep {
 		cfg.MemoryMiB, cfg.FreeMiB = keptHostMiB, ownDisksGiB<<10
@@ -183,6 +193,44 @@ func (s *scenario) measureIdle(ctx context.Context) error {
 	return nil
 }
 
+func (s *scenario) startClients(ctx context.Context) (err error) {
+	s.load, err = load.Start(context.WithoutCancel(ctx), load.Config{Dial: s.pair.Dial, Clients: clients})
+	if err != nil {
+		return err
+	}
+	if err := s.load.Answered(ctx); err != nil {
+		return err
+	}
+	s.out.clientsStarted()
+	return pairlab.Sleep(ctx, settleFor)
+}
+
+// measureCheckpoints starts the load on a guest with several processors, and measures it.
+func (s *scenario) measureCheckpoints(ctx context.Context) error {
+	if err := s.startClients(ctx); err != nil {
+		return err
+	}
+	busy, vm, w, err := s.measure(ctx, loadFor)
+	if err != nil {
+		return err
+	}
+	if vm.Checkpoints == nil || vm.Checkpoints.CPUs != s.opt.cpus {
+		return fmt.Errorf("the VM should have %d processors, and its checkpoints are %+v", s.opt.cpus, vm.Checkpoints)
+	}
+	s.result.Checkpoints = vm.Checkpoints
+	s.result.noteLoad(busy, vm, w)
+	s.out.outputDelay(vm)
+	return nil
+}
+
+// noteLoad takes the figures that lockstep and checkpoints have in common.
+func (r *Result) noteLoad(busy rates, vm api.VM, w load.Window) {
+	r.LogBytesPerSecond, r.RequestsPerSecond, r.LagMS = busy.logPerSecond(), w.Rate(), vm.LagMS
+	r.RequestMS = Delay{ms(w.Median), ms(w.P99)}
+	r.LinkMS, r.EchoMS = vm.LinkMS, vm.EchoMS
+	r.OutputDelayMS.Verified, r.OutputDelayRoundTrips.Verified, r.OutputDelayEchoes.Verified = delays(vm)
+}
+
 // measureVerified measures the idle guest, starts the load, and measures again.
 func (s *scenario) measureVerified(ctx context.Context) error {
 	err := s.measureIdle(ctx)
@@ -194,15 +242,7 @@ func (s *scenario) measureVerified(ctx context.Context) error {
 	s.result.LogBytesPerSecondIdle, s.result.ResyncBytesPerTickIdle = s.idle.logPerSecond(), s.idle.resyncPerTick()
 	s.out.idle(s.idle)
 
-	s.load, err = load.Start(context.WithoutCancel(ctx), load.Config{Dial: s.pair.Dial, Clients: clients})
-	if err != nil {
-		return err
-	}
-	if err := s.load.Answered(ctx); err != nil {
-		return err
-	}
-	s.out.clientsStarted()
-	if err := pairlab.Sleep(ctx, settleFor); err != nil {
+	if err := s.startClients(ctx); err != nil {
 		return err
 	}
 	busy, vm, w, err := s.measure(ctx, loadFor)
@@ -211,13 +251,10 @@ func (s *scenario) measureVerified(ctx context.Context) error {
 	}
 	r := &s.result
 	r.LogBytesPerRequest, r.ExitsPerRequest = busy.perRequest(s.idle, w.Requests)
-	r.LogBytesPerSecond, r.RequestsPerSecond, r.LagMS = busy.logPerSecond(), w.Rate(), vm.LagMS
-	r.RequestMS = Delay{ms(w.Median), ms(w.P99)}
-	r.LinkMS, r.EchoMS = vm.LinkMS, vm.EchoMS
+	r.noteLoad(busy, vm, w)
 	if r.Way, err = s.way(ctx, vm); err != nil {
 		return err
 	}
-	r.OutputDelayMS.Verified, r.OutputDelayRoundTrips.Verified, r.OutputDelayEchoes.Verified = delays(vm)
 	s.out.underLoad(*r)
 	s.out.outputDelay(vm)
 	// Copies that start from now on follow the other level: after two failovers, the live one is of them.

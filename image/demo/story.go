@@ -40,8 +40,11 @@ func (s story) protected(primary, secondary string, vm api.VM) {
 		s.detail("%d pages in %d rounds, %.2f times the used memory; the VM paused for %.0f ms",
 			seed.Pages, seed.Rounds, perUsed(*seed), seed.PauseMS)
 	}
-	s.say("PROTECTED: host %s is the primary. Host %s, the secondary, runs a replica in lockstep.",
-		primary, secondary)
+	does := "runs a replica in lockstep"
+	if c := vm.Checkpoints; c != nil {
+		does = fmt.Sprintf("gets checkpoints of the\nVM's memory and its %d processors. An answer leaves only when it has the checkpoint behind it", c.CPUs)
+	}
+	s.say("PROTECTED: host %s is the primary. Host %s, the secondary, %s.", primary, secondary, does)
 	s.detail("epoch %d, output rule %q, lag %.1f ms", vm.Epoch, vm.Output, vm.LagMS)
 }
 

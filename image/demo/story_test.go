@@ -127,6 +127,22 @@ func TestStory(t *testing.T) {
 	}
 }
 
+func TestStoryOfCheckpoints(t *testing.T) {
+	var out strings.Builder
+	s := story{newProgress(&out, func() time.Time { return time.Unix(0, 0) }, true)}
+	r := good()
+	r.Checkpoints, r.RequestsPerSecond = &api.Checkpoints{CPUs: 4, Count: 70, Pages: 9000, PauseMedianMS: 8, PauseP99MS: 30}, 10
+	var vm api.VM
+	vm.Checkpoints = r.Checkpoints
+	s.protected("a", "b", vm)
+	s.end(r, false)
+	told, _, _ := strings.Cut(out.String(), "\nRESULT ")
+	if regexp.MustCompile(`lockstep|resync|received|exits`).MatchString(told) || !strings.Contains(told, "4 processors") ||
+		!strings.Contains(told, "70 with 9000 pages") {
+		t.Errorf("the story of a VM with 4 processors:\n%s", told)
+	}
+}
+
 // TestStoryOfAFailure has a run that measured nothing, and in which all went wrong.
 func TestStoryOfAFailure(t *testing.T) {
 	var out strings.Builder
