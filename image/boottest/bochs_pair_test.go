@@ -19,6 +19,7 @@ import (
 
 // TestPairOnIntel boots the image on two hosts with Intel's VMX, and kills the primary's while clients write to a small guest. None of them may
 // lose its connection, nor a write that was acknowledged. Then the other host makes the shortest "duet host test".
+// With -cpus the guest is protected by checkpoints.
 func TestPairOnIntel(t *testing.T) {
 	if !*vmxFlag {
 		t.Skip("skipped without -vmx: make vmx")
@@ -35,10 +36,14 @@ func TestPairOnIntel(t *testing.T) {
 	if images.Guest, err = smallguest.Build(t.Context(), t.TempDir(), images.Host.Kernel); err != nil {
 		t.Fatal(err)
 	}
-	ctx, pair := startHosts(t, pairlab.Config{Bochs: bochs.Intel, Images: images, Define: func(d *volume.Definition) {
+	ctx, pair := startHosts(t, pairlab.Config{Bochs: bochs.Intel, Images: images, CPUs: *cpusFlag, Define: func(d *volume.Definition) {
 		d.MemoryMiB, d.Cmdline, d.CPU = smallguest.MemoryMiB, smallguest.Cmdline, vcpu.V3
 	}})
 	survivor := failOverSmall(ctx, t, pair)
+	if *cpusFlag > 0 { // the host's self-test is the same for both kinds
+		hasCheckpoints(ctx, t, pair, survivor)
+		return
+	}
 	if err := pair.API(survivor).Stop(ctx, pairlab.Guest); err != nil {
 		t.Fatal(err)
 	}
