@@ -60,6 +60,7 @@ const (
 	spinning
 	pagesOwed // of this tick
 	pagesWritten
+	pagesGoal // that each CPU writes up to at once, whatever its load
 	blocksWritten
 	blocksChecked
 	spun

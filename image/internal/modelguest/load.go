@@ -51,7 +51,8 @@ func (g guest) beginTick() bool {
 		return false
 	}
 	g.set(g.own(ticksWorked), now)
-	g.set(g.own(pagesOwed), g.get(pagesPerTick))
+	goal := g.get(pagesGoal)
+	g.set(g.own(pagesOwed), max(g.get(pagesPerTick), goal-min(goal, g.get(g.own(pagesWritten)))))
 	return true
 }
 

@@ -76,6 +76,7 @@ func (g guest) answer(d datagram) {
 //	INFO                      the boot's ID and the uptime in ns
 //	LOAD pages blocks spin    see Load
 //	PAGES                     how many pages the load has written, on the CPU with the fewest
+//	SWEEP                     each CPU checks and writes all its pages once; returns PAGES after that
 //	ECHO                      from now on, what is typed at the console is sent back
 //	BULK op count size ...    see Bulk
 //	MALFORMED                 an error with a wrong offload header, which the host must drop; then OK
@@ -108,6 +109,9 @@ func (g guest) execute(request datagram, words []string) string {
 		return g.setLoad(words[1:])
 	case "PAGES/0":
 		return fmt.Sprint(":", g.fewestPages())
+	case "SWEEP/0":
+		g.set(pagesGoal, g.fewestPages()+HeapPages(g.m.RAM())/g.cpus)
+		return fmt.Sprint(":", g.get(pagesGoal))
 	case "ECHO/0":
 		g.set(echoTick, g.get(ticks)+1)
 		return "+OK"

@@ -122,36 +122,29 @@ func (p *checkpointed) ask(t *testing.T, command string) string {
 	return reply
 }
 
-// writePages waits until each CPU has written so many more pages. It checks each one first.
-func (p *checkpointed) writePages(t *testing.T, more uint64) {
+// count asks for a number. The guest refuses once it has found a page wrong.
+func (p *checkpointed) count(t *testing.T, command string) (n uint64) {
 	t.Helper()
-	written := func() (pages uint64) {
-		reply := p.ask(t, "PAGES") // an error once a page was wrong
-		if _, err := fmt.Sscanf(reply, ":%d", &pages); err != nil {
-			t.Fatalf("the guest says %q", reply)
-		}
-		return pages
+	reply := p.ask(t, command)
+	if _, err := fmt.Sscanf(reply, ":%d", &n); err != nil {
+		t.Fatalf("the guest says %q", reply)
 	}
-	end := written() + more
-	check(t, p.Wait(p.ctx, modelguest.Tick, "each CPU to write pages", func(context.Context) (bool, string) {
-		n := written()
-		return n >= end, fmt.Sprint(n, " of ", end)
-	}))
+	return n
 }
 
-// sweep has the CPUs check and write all their pages.
-func (p *checkpointed) sweep(t *testing.T) {
+// awaitPages waits until each CPU has checked and written so many.
+func (p *checkpointed) awaitPages(t *testing.T, end uint64) {
 	t.Helper()
-	each := modelguest.HeapPages(modelguest.MemoryMiB<<20) / uint64(p.CPUs())
-	check(t, p.SetLoad(p.ctx, modelguest.Load{Pages: int(each)}))
-	p.writePages(t, each)
-	check(t, p.SetLoad(p.ctx, steadyLoad))
+	check(t, p.Wait(p.ctx, modelguest.Tick, "each CPU to write pages", func(context.Context) (bool, string) {
+		n := p.count(t, "PAGES")
+		return n >= end, fmt.Sprint(n, " of ", end)
+	}))
 }
 
 // intact checks that all CPUs run, and reads back what was acknowledged.
 func (p *checkpointed) intact(t *testing.T) {
 	t.Helper()
-	p.writePages(t, 1)
+	p.awaitPages(t, p.count(t, "PAGES")+1)
 	check(t, p.clients.Answered(p.ctx))
 	found, err := p.clients.Check(p.ctx)
 	check(t, err, found.Err())
@@ -232,10 +225,10 @@ func (p *checkpointed) switchOver(t *testing.T) {
 }
 
 func (p *checkpointed) failOver(t *testing.T) {
-	p.sweep(t)
+	p.awaitPages(t, p.count(t, "SWEEP"))
 	victim, _ := p.primary(t)
 	check(t, p.clients.Answered(p.ctx), p.Kill(victim))
-	p.sweep(t)
+	p.awaitPages(t, p.count(t, "SWEEP"))
 	p.intact(t)
 	check(t, p.Restart(p.ctx, victim))
 }

@@ -15,7 +15,7 @@ import (
 var (
 	pairsFlag = flag.Int("pairs", 3*runtime.NumCPU(), "TestMatrix: how many pairs run side by side; most of the time they wait")
 	cellsFlag = flag.String("cells", ".", "TestMatrix: run the cells whose names match")
-	cpusFlag  = flag.Int("cpus", 0, "TestMatrix, TestSoak: protect the guests by checkpoints, with so many CPUs")
+	cpusFlag  = flag.Int("cpus", 0, "TestMatrix, TestSoak, TestLargeFrames: protect the guests by checkpoints, with so many CPUs")
 )
 
 // bothKinds are the cells that run a second time without -cpus, for a guest with 4 CPUs.
