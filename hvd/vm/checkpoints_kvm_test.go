@@ -60,7 +60,10 @@ func TestSMPSmallGuest(t *testing.T) {
 		t.Fatal(err)
 	}
 	image := &boot.Image{Kernel: kernel, Initrd: initrd, Root: "root=/dev/ram0"}
-	p := newSMPPair(t, made, *guestCPUs, true, loadKernel(image, "loglevel=6"))
+	p := newSMPPair(t, made, *guestCPUs, true, func(m *smp.Machine) error {
+		// This kernel has no kvmclock, and can't measure its counter on an emulated host.
+		return loadKernel(image, fmt.Sprint("loglevel=4 tsc=reliable tsc_early_khz=", m.Processors.TSCKHz))(m)
+	})
 	console := func() string {
 		p.world.mu.Lock()
 		defer p.world.mu.Unlock()
