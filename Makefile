@@ -43,7 +43,7 @@ emulated := -p 1 -timeout 6h
 verbose := -v -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays delays-overlay native-matrix ci-hosts \
-	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim flips matrix \
+	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
 	soak-pair soak-native soak-emulated soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
@@ -78,6 +78,8 @@ help-all: help
 	@echo 'make screenshots [FAILOVER=1]   the pictures of the web UI, from the pair of make demo KEEP=1; FAILOVER=1 freezes its primary for one more;'
 	@echo '                      ADDRESS=host takes them from another pair, whose password is in DUET_PASSWORD'
 	@echo 'make sim SEED=n [VARY=n KEEP=steps]   a history, cut down; HOURS=1000 plays heartbeats that come late, and wants no suspicion'
+	@echo '                      KIND=lockstep or KIND=checkpoints: only guests of that kind'
+	@echo 'make fences           virtio queues raced on two cores, also without each fence, which must fail'
 	@echo 'make fuzz [T=1h] [ONLY=regexp]   all parsers of foreign bytes, which share that time'
 	@echo 'make flips [N=n] [SEED=s]    bits flipped in a simulated secondary: each found, or dead, and repaired'
 	@echo 'make matrix [CELLS=regexp]   everything that can break on an emulated pair (hours); REST=1: what no native pair can run'
@@ -191,10 +193,13 @@ screenshots:
 
 sim:
 	$(if $(if $(SEED),$(shell echo '$(SEED)' | grep -vx '[1-9][0-9]*'),$(KEEP)$(VARY)),$(error to play one history, give SEED=n with a number from 1 on))
-	$(gotest) $(verbose) ./hvd/sim $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon) $(if $(SHUTDOWNS),-sim.shutdowns),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
+	$(gotest) $(verbose) ./hvd/sim $(if $(KIND),-sim.kind $(KIND)) $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon) $(if $(SHUTDOWNS),-sim.shutdowns),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
 
 fuzz:
 	go run ./image/fuzz -for $(or $(T),1h) -only '$(ONLY)'
+
+fences:
+	$(gotest) $(verbose) -run 'TestRaceOnRealCores$$' ./hvd/virtio -mutations 5m
 
 flips:
 	$(gotest) $(verbose) -tags faultinject -run TestToyFlips ./hvd/machine $(if $(N),-toyflips $(N)) $(if $(SEED),-toyseed $(SEED))
@@ -253,7 +258,7 @@ endif
 # The pair's volume is in memory: else this computer's fsync is all that is measured.
 bench-sizes: packages
 	go test -p 1 -v -run 'TestScatteredWrites|TestStreamOfWrites|ZeroThin|TestResyncsAreSmall|TestSeedAtWireSpeed' ./hvd/{iscsi,trapset,vm}
-	go test -p 1 -run '^$$' -bench AtSize -benchtime 1x ./ftlink/session ./hvd/{daemon,driver,iscsi,machine,mem,vm}
+	go test -p 1 -run '^$$' -bench AtSize -benchtime 1x ./ftlink/session ./hvd/{daemon,driver,internal/smp,iscsi,machine,mem,vm}
 	TMPDIR=/dev/shm go test -run '^$$' -bench AtSize -benchtime 1x -timeout 1h $(native)
 
 image:

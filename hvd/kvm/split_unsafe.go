@@ -36,6 +36,12 @@ func (s *System) NewSplitVM(m *mem.Memory) (*VM, error) {
 				return err
 			}
 		}
+		// Without a constant TSC, as in QEMU, KVM's default rate is from before Linux refined its own.
+		// If the two differ and it can't scale, its view of the guest's counter stands still, and
+		// timers come minutes late (set_tsc_khz in Linux). 0 asks for the present rate.
+		if _, err := ioctlInt(v.fd, setTSCKHz, 0); err != nil {
+			return fmt.Errorf("set the rate of the time-stamp counter: %w", err)
+		}
 		return cmp.Or(v.enable(capSplitIRQChip, ioapicPins), v.enable(capDirtyRing, ringBytes))
 	})
 }

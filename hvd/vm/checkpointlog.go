@@ -70,7 +70,8 @@ func (l *checkpointLog) isClosed() (closed bool) {
 	return closed
 }
 
-// abandon takes no more checkpoints. The secondary then seems stuck, and the driver drops it.
+// abandon takes no more checkpoints. The guest waits as for a secondary that is stuck, until the
+// driver drops that.
 func (l *checkpointLog) abandon() {
 	l.with(func() { l.abandoned = true })
 	l.e.lag.sent(math.MaxUint64)

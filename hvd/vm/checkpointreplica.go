@@ -19,6 +19,7 @@ func (e *Engine) followCheckpoints(ctx context.Context, ack func(received, verif
 	defer e.bell.close()
 	defer context.AfterFunc(ctx, e.wake)()
 	log := checkpoint.NewDecoder(e.cp.Memory.Bytes())
+	log.SetDisks(e.cp.Board.Disks())
 	var differs error
 	apply := func(c *checkpoint.Checkpoint) {
 		if differs = errors.Join(differs, e.applyCheckpoint(c)); differs == nil {

@@ -40,7 +40,7 @@ type checkpoints struct {
 const checkLifeEvery = time.Second
 
 // ErrNotLockstep says that something is asked of a guest with checkpoints that needs a replay.
-var ErrNotLockstep = errors.New("it is protected by checkpoints, and that needs lockstep")
+var ErrNotLockstep = errors.New("that needs lockstep, and it is protected by checkpoints")
 
 // NewCheckpointing is New for a machine that takes checkpoints.
 func NewCheckpointing(m *smp.Machine, rim Rim, cfg Config) *Engine {
@@ -62,6 +62,11 @@ func (e *Engine) liveWithCheckpoints(ctx context.Context) error {
 	defer m.Unlock()
 	defer m.End()
 	defer func() { m.log.close() }()
+	if m.log == nil { // a former primary's machine still tracks its pages
+		if err := m.LogDirty(false); err != nil {
+			return err
+		}
+	}
 	if err := m.Start(smp.Hooks{Thread: e.Stats.onThread, Exited: e.exited}); err != nil {
 		return err
 	}
@@ -280,7 +285,7 @@ func (e *Engine) takeCheckpoint() error {
 	e.urgent = false
 	c := &m.log.taken
 	activity, err := m.Capture(c)
-	if errors.Is(err, smp.ErrTooLarge) { // the guest runs on without its secondary
+	if errors.Is(err, smp.ErrTooLarge) {
 		m.log.abandon()
 		return nil
 	} else if err != nil {

@@ -73,7 +73,7 @@ func TestSMPSmallGuest(t *testing.T) {
 		if text := console(); strings.Contains(text, "panic -") || strings.Contains(text, "exercise:") {
 			p.check(errors.New("the guest has failed"))
 		}
-		return strings.Count(console(), "\ndisk ") >= 3
+		return strings.Count(console(), "\ndisk ") >= 3 && strings.Contains(console(), "\nround ")
 	})
 	// A failover may lose output, but nothing is said twice.
 	last := 0
@@ -84,8 +84,8 @@ func TestSMPSmallGuest(t *testing.T) {
 		}
 		last = n
 	}
-	if strings.Contains(console(), "failed to report alive") || last == 0 {
-		p.check(errors.New("a processor didn't start, or the guest made no round"))
+	if strings.Contains(console(), "failed to report alive") {
+		p.check(errors.New("a processor didn't start"))
 	}
 }
 
@@ -130,7 +130,7 @@ func TestSMPDebian(t *testing.T) {
 	p, client := startDebian(t, *guestCPUs, true)
 	sh, err := login(t.Context(), p.primary.Load().e, p.world)
 	p.check(err)
-	p.check(sh(fmt.Sprintf("test $(nproc) = %d && cat /sys/devices/system/clocksource/*/current_clocksource", *guestCPUs)))
+	p.check(sh(fmt.Sprintf("test $(nproc) = %d && grep kvm-clock /sys/devices/system/clocksource/*/current_clocksource", *guestCPUs)))
 	var answers atomic.Uint64
 	var stop atomic.Bool
 	failed := make(chan error, 1)

@@ -83,7 +83,11 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 	}
 	g.board().SetWall(time.Now()) // guest time starts now, however long memory and kernel took
 	g.join()
-	p.say(fmt.Sprintf("boots %s; accessed bits: %s", g.booted, g.accessedNow()))
+	if g.smp != nil {
+		p.say(fmt.Sprintf("boots %s; processors: %d, protected by checkpoints", g.booted, def.Processors()))
+	} else {
+		p.say(fmt.Sprintf("boots %s; accessed bits: %s", g.booted, g.accessedNow()))
+	}
 	return g, nil
 }
 

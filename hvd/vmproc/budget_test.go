@@ -33,6 +33,9 @@ func TestBuffersFitBudget(t *testing.T) {
 		pages := guest / mem.PageSize
 		live := vm.LiveBuffers + driver.MaxWaiting + session.Buffers() + maxTape + pages*wire.SumSize
 		full := both + bitmaps*pages/8 + max(live, vm.ReplicaBuffers)
+		// A checkpoint's writes become those of the cache. It has no recordings and no resyncs.
+		checkpoints := vm.CheckpointBuffers + driver.MaxWaiting + session.Buffers() + pages*wire.SumSize
+		full = max(full, writes+bitmaps*pages/8+checkpoints)
 		limitHeap(guest)
 		heap := uint64(debug.SetMemoryLimit(-1))
 		pageTables := 3 * 8 * pages // the process', the nested ones, and KVM's reverse map

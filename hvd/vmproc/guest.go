@@ -277,9 +277,6 @@ func (p *Process) guest() *guest {
 
 // accessedNow is what was done about accessed bits in the kernel that runs now.
 func (g *guest) accessedNow() boot.Accessed {
-	if g.smp != nil {
-		return boot.Accessed{State: boot.Untouched}
-	}
 	if k, own := g.Kernel(); own {
 		return boot.AccessedOf(k)
 	}

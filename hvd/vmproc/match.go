@@ -87,7 +87,7 @@ func mismatch(ownName string, own wire.Traits, peerName string, peer wire.Traits
 	case own.Counts != peer.Counts:
 		return differ("kernel's set of counters", own.Counts, peer.Counts, update)
 	case own.CPU != peer.CPU:
-		return differ("CPU", own.CPU, peer.CPU, "a pair needs two of the same model")
+		return differ("CPU", own.CPU, peer.CPU, "lockstep needs two of the same model, checkpoints don't")
 	case own.Microcode != peer.Microcode:
 		return differ("CPU's microcode", own.Microcode, peer.Microcode, "give both the same firmware")
 	}

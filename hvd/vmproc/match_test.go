@@ -32,11 +32,11 @@ func TestMismatch(t *testing.T) {
 		{"other microcode that shows the same features", func(p *wire.Traits) { p.Microcode = "0xa0011ff" }, ""},
 		{
 			"another model", func(p *wire.Traits) { p.CPU, p.Microcode, p.Leaves = "Intel Xeon 8370C", "0xd0003b9", "112233445566" },
-			"host b can't protect the VM: its CPU is AMD EPYC 7313P, host a's is Intel Xeon 8370C; a pair needs two of the same model",
+			"host b can't protect the VM: its CPU is AMD EPYC 7313P, host a's is Intel Xeon 8370C; lockstep needs two of the same model, checkpoints don't",
 		},
 		{
 			"another model with the same features", func(p *wire.Traits) { p.CPU = "AMD EPYC 7343" },
-			"host b can't protect the VM: its CPU is AMD EPYC 7313P, host a's is AMD EPYC 7343; a pair needs two of the same model",
+			"host b can't protect the VM: its CPU is AMD EPYC 7313P, host a's is AMD EPYC 7343; lockstep needs two of the same model, checkpoints don't",
 		},
 		{
 			"other microcode", func(p *wire.Traits) { p.Microcode, p.Leaves = "0xa0011ff", "112233445566" },
@@ -64,7 +64,7 @@ func TestMismatch(t *testing.T) {
 		},
 		{
 			"hostile text", func(p *wire.Traits) { p.CPU, p.Leaves = "evil\n\x1b[2J"+strings.Repeat("x", 1<<16), "0" },
-			"host b can't protect the VM: its CPU is AMD EPYC 7313P, host a's is evil??[2J" + strings.Repeat("x", maxTrait-9) + "; a pair needs two of the same model",
+			"host b can't protect the VM: its CPU is AMD EPYC 7313P, host a's is evil??[2J" + strings.Repeat("x", maxTrait-9) + "; lockstep needs two of the same model, checkpoints don't",
 		},
 	} {
 		peer := good
@@ -113,7 +113,7 @@ func TestReceiveRefuses(t *testing.T) {
 	p.peer.Store(&peerLink{cfg: p.host.Peer})
 	other := good
 	other.CPU, other.Leaves = "Intel Xeon 8370C", "112233445566"
-	const line = "host b can't protect the VM: its CPU is AMD EPYC 7313P, host a's is Intel Xeon 8370C; a pair needs two of the same model"
+	const line = "host b can't protect the VM: its CPU is AMD EPYC 7313P, host a's is Intel Xeon 8370C; lockstep needs two of the same model, checkpoints don't"
 	for _, c := range []struct {
 		begin wire.SeedBegin
 		want  string

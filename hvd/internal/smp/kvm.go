@@ -146,11 +146,18 @@ func (c *kvmCores) Save(dst []byte) (_ []byte, activity Activity, err error) {
 		for _, w := range words {
 			dst = binary.LittleEndian.AppendUint64(dst, w)
 		}
-		const flagIF = 1 << 9
 		activity.Running = activity.Running || mp == kvm.MPRunnable
-		activity.Interruptible = activity.Interruptible || s.Regs.RFLAGS&flagIF != 0
+		activity.Interruptible = activity.Interruptible || interruptible(&s, &apic)
 	}
 	return dst, activity, nil
+}
+
+// interruptible reports whether a CPU takes interrupts. After a panic Linux spins with the flag set,
+// but has switched the APIC off.
+func interruptible(s *kvm.State, apic *kvm.APIC) bool {
+	const flagIF, spurious, enabled, lint0, masked = 1 << 9, 0xf0, 1 << 8, 0x350, 1 << 16
+	register := func(at int) uint32 { return binary.LittleEndian.Uint32(apic[at:]) }
+	return s.Regs.RFLAGS&flagIF != 0 && (register(spurious)&enabled != 0 || register(lint0)&masked == 0)
 }
 
 func (c *kvmCores) Load(state []byte, later time.Duration) error {

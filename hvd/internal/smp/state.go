@@ -85,8 +85,8 @@ func (m *Machine) Capture(c *checkpoint.Checkpoint) (activity Activity, err erro
 	if err := m.cores.Harvest(); err != nil { // last: KVM may write to memory when it is asked for a state
 		return activity, err
 	}
-	if m.Dirty() > checkpoint.MaxPages {
-		return activity, fmt.Errorf("%w: %d pages", ErrTooLarge, m.Dirty())
+	if m.Dirty() > checkpoint.MaxPages || len(c.State) > checkpoint.MaxState {
+		return activity, fmt.Errorf("%w: %d pages, and %d bytes of state", ErrTooLarge, m.Dirty(), len(c.State))
 	}
 	c.Pages = m.Memory.TakePages(c.Pages[:0])
 	c.Content = slices.Grow(c.Content[:0], len(c.Pages)*mem.PageSize)
