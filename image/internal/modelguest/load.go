@@ -86,19 +86,25 @@ func (g guest) idle() exit {
 
 // noise is the content of the nth page or block of this boot. It combines two parts of content at
 // a distance that depends on n, which is much cheaper than a generator and as incompressible.
-func (g guest) noise(n uint64) (b [mem.PageSize]byte) {
+//
+// With checkpoints, 15 of 16 heap pages get only a short part of it. They all cross the link, and on
+// a busy computer the lab's link would take seconds for one checkpoint.
+func (g guest) noise(addr, n uint64) (b [mem.PageSize]byte) {
 	boot := g.get(bootID)
 	subtle.XORBytes(b[:], content(boot+n*mem.PageSize, mem.PageSize), content(boot>>32+n*8209, mem.PageSize))
+	if g.concurrent && addr >= heapAt && n/g.cpus%16 != 0 {
+		clear(b[128:])
+	}
 	return b
 }
 
 func (g guest) fill(addr, n uint64) {
-	b := g.noise(n)
+	b := g.noise(addr, n)
 	g.write(addr, b[:])
 }
 
 func (g guest) check(addr, n uint64) {
-	if b := g.noise(n); !bytes.Equal(g.view(addr, mem.PageSize), b[:]) {
+	if b := g.noise(addr, n); !bytes.Equal(g.view(addr, mem.PageSize), b[:]) {
 		g.next(damaged)
 	}
 }

@@ -91,8 +91,8 @@ func TestGuestOutrunsLink(t *testing.T) {
 	if before.Checkpoints.SlowedPercent != 0 {
 		t.Errorf("a guest that writes little: %+v", before.Checkpoints)
 	}
-	p.Cable.A.SetDelay(ether.FromMachine, 30*time.Millisecond)
-	p.Cable.B.SetDelay(ether.FromMachine, 30*time.Millisecond)
+	p.Cable.A.SetDelay(ether.FromMachine, 10*time.Millisecond)
+	p.Cable.B.SetDelay(ether.FromMachine, 10*time.Millisecond)
 	check(t, p.SetLoad(p.ctx, modelguest.Load{Pages: math.MaxUint16}))
 	until(p.ctx, t, p.Pair, host, "the guest to be slowed down", func(vm api.VM) bool {
 		return vm.Epoch != before.Epoch || vm.Checkpoints.SlowedPercent >= 20
