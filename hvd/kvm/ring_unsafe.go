@@ -1,7 +1,9 @@
 package kvm
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"unsafe"
 
@@ -53,20 +55,23 @@ func (c *VCPU) RingHalfFull() bool {
 // Harvest marks the pages in the CPUs' rings as dirty in the VM's memory, and write-protects them
 // again. The CPUs may run, but then a ring lacks their latest pages. One caller at a time.
 func (v *VM) Harvest() error {
-	found := false
 	for _, c := range v.cpus {
 		for r := &c.ring; r.entries[r.next%RingPages].flags.Load() == entryDirty; r.next++ {
 			e := &r.entries[r.next%RingPages]
 			v.mem.Mark(int(v.slots[e.slot].Offset/mem.PageSize + e.page))
 			e.flags.Store(entryReset)
-			found = true
 		}
 	}
-	if !found {
-		return nil
-	}
-	if _, err := ioctlInt(v.fd, resetDirtyRings, 0); err != nil {
-		return fmt.Errorf("reset the dirty rings: %w", err)
+	// Newer kernels stop at a signal, and the other pages would stay writable.
+	for slices.ContainsFunc(v.cpus, (*VCPU).awaitsReset) {
+		if _, err := ioctlInt(v.fd, resetDirtyRings, 0); err != nil && !errors.Is(err, unix.EINTR) {
+			return fmt.Errorf("reset the dirty rings: %w", err)
+		}
 	}
 	return nil
+}
+
+// awaitsReset reports whether the last harvested entry does. KVM resets them in order.
+func (c *VCPU) awaitsReset() bool {
+	return c.ring.entries[(c.ring.next-1)%RingPages].flags.Load() == entryReset
 }

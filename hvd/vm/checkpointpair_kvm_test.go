@@ -43,7 +43,6 @@ type smpCopy struct {
 	ctx   context.Context
 	stop  context.CancelFunc
 	ended chan error // of its loop
-
 }
 
 // newSMPPair starts a guest alone. load fills its memory.
@@ -52,7 +51,9 @@ func newSMPPair(t testing.TB, made machine.Config, cpus int, compare bool, load 
 	p := &smpPair{t: t, host: smp.KVM{System: kvmtest.Open(t)}, made: made, world: newTestRim(t), cfg: Config{CompareMemory: compare}}
 	host, err := p.host.SupportedCPUID()
 	p.check(err)
-	p.cfg.Emulated()
+	if !*counted {
+		p.cfg.Emulated()
+	}
 	p.made.Board.CPUs, p.processors = cpus, smp.Processors{Count: cpus, Leaves: smp.Leaves(made.Processor, host)}
 	m := p.newMachine()
 	p.processors = m.Processors

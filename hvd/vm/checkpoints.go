@@ -27,13 +27,12 @@ import (
 // checkpoints is what an engine has for such a machine.
 type checkpoints struct {
 	*smp.Machine
-	log       *checkpointLog // of a primary, else nil
-	inputs    []event.Entry  // taken from the inbox; they wait while a checkpoint is full
-	wakes     time.Time      // when the loop does by itself
-	stalled   time.Time      // since when the guest waits for its secondary; zero: it doesn't
-	vsockRoom int            // as the inbox knows it
-	looked    time.Time
-	dead      int // looks in a row at which no CPU could ever go on
+	log     *checkpointLog // of a primary, else nil
+	inputs  []event.Entry  // taken from the inbox; they wait while a checkpoint is full
+	wakes   time.Time      // when the loop does by itself
+	stalled time.Time      // since when the guest waits for its secondary; zero: it doesn't
+	looked  time.Time
+	dead    int // looks in a row at which no CPU could ever go on
 }
 
 // checkLifeEvery is how often the CPUs are looked at for signs of life. Their timers make no exits.
@@ -153,7 +152,7 @@ func (e *Engine) exited() {
 		m.Hold()
 	}
 	due, armed := m.Due()
-	hasRoom := e.framesWait() || m.Board.VsockRoom() > m.vsockRoom
+	hasRoom := e.framesWait() || e.vsockHasRoom()
 	if mustStop || m.Err() != nil || armed && due.Before(m.wakes) || len(effects) > 0 && m.log != nil || hasRoom {
 		e.bell.ring()
 	}
@@ -206,7 +205,7 @@ func (e *Engine) deliverInputs(now time.Time) error {
 			return err
 		}
 	}
-	if _, more := e.inbox.waiting(); more && !e.checkpointFull() {
+	if _, more := e.inbox.waiting(); (more || e.vsockHasRoom()) && !e.checkpointFull() {
 		m.wakeBy(now)
 	}
 	err := e.deliverFrames(now)
@@ -214,9 +213,11 @@ func (e *Engine) deliverInputs(now time.Time) error {
 		m.wakeBy(now)
 	}
 	e.answerDisks()
-	m.vsockRoom = m.Board.VsockRoom()
 	return err
 }
+
+// vsockHasRoom reports whether the device can take more than the inbox knows, whose sender may wait.
+func (e *Engine) vsockHasRoom() bool { return e.cp.Board.VsockRoom() > e.inbox.vsockRoom() }
 
 // answerDisks has the guest's disks answer as the rim says.
 func (e *Engine) answerDisks() {

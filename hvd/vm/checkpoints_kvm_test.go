@@ -173,7 +173,7 @@ func BenchmarkSMPLog(b *testing.B) {
 		do   func()
 	}{{"idle", func() { p.checkpoints(5) }}, {"get", func() { do("GET", "key") }}} {
 		b.Run(c.name, func(b *testing.B) {
-			for range 20 { // until the cache has the pages
+			for range 10 { // until the cache has the pages
 				c.do()
 			}
 			bytes, pages, count := stats.LogBytes.Load(), stats.Checkpoints.Pages.Load(), stats.Checkpoints.Count.Load()

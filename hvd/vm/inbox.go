@@ -92,6 +92,13 @@ func (b *inbox) take(vsockRoom int) []event.Entry {
 	return q
 }
 
+// vsockRoom is what the vsock device could take when the queue was last emptied, less what that had.
+func (b *inbox) vsockRoom() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.room
+}
+
 // waiting says since when an input waits.
 func (b *inbox) waiting() (time.Time, bool) {
 	b.mu.Lock()

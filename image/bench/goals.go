@@ -34,6 +34,9 @@ var goals = []goal{
 // maxReplay is how much of a recorded boot's work its replay may take.
 const maxReplay = 0.8
 
+// What checkpoints may add to the log, in KB and in KB a second.
+const maxCheckpointGET, maxCheckpointsIdle = 16, 100
+
 // What a screen may cost, in percent of its guest's speed. maxUnwatched is nothing, as far as the benchmark can tell.
 const maxUnwatched, maxWatched = 0.1, 5
 
@@ -78,7 +81,12 @@ func judge(rows []row, results []result) string {
 		if record := r.figures["record-ns/op"]; r.name == "Replay" && record > 0 {
 			say("replay against recording: a boot", r.figures["replay-ns/op"]/record, maxReplay, false)
 		}
-		if r.name == "Screen" {
+		switch r.name {
+		case "SMPLog/get":
+			say("KB of checkpoints for a lone GET", r.figures["log-B/op"]/1000, maxCheckpointGET, false)
+		case "SMPLog/idle":
+			say("KB of checkpoints a second for an idle guest", r.figures["log-B/s"]/1000, maxCheckpointsIdle, false)
+		case "Screen":
 			say("percent of a guest's speed for a screen that nobody looks at", r.figures["unwatched-%"], maxUnwatched, false)
 			say("the same for a still picture", r.figures["still-%"], maxWatched, false)
 			say("the same for a moving picture", r.figures["moving-%"], maxWatched, false)

@@ -160,5 +160,10 @@ func (m *Machine) resume() error {
 	}
 	m.zero = m.arrived.Add(-time.Duration(m.Clock()))
 	m.kept = nil
+	// KVM may have taken an EOI that it had yet to report, and no ioctl tells. Without it the pin would
+	// never interrupt again; with one too many it only interrupts twice.
+	for _, message := range m.Board.LevelMessages(nil) {
+		m.Board.EOI(uint8(message.Data))
+	}
 	return m.cores.Load(cores, time.Since(m.arrived))
 }
