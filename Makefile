@@ -15,8 +15,8 @@ ci-in-host := TestInHost/hvd/(vm_TestEarlyReplay.$$|machine_)
 ci-hosts := TestDirectBoot$$|TestUEFIBoot$$|TestUpdate$$|TestCertificate$$|TestPowerOff$$
 netboot := TestNetboot|TestInstall$$|TestDisks$$
 updates := TestUpdate(Pair|Cuts|Aside|Hangs|Sick)$$|TestReleasedPartner$$
-hosts := TestWatchdog$$|TestGuards$$|TestUnlikeHosts$$|TestRedefine$$|TestUpkeep$$|TestManual$$|TestFirstStart$$|TestTypedAddress$$|TestCutOffByASetting$$|Test(Full|Damaged)Perm$$
-by-flag := $(netboot)|$(updates)|$(hosts)|TestGuest|TestMatrix$$|TestSoakPair$$|TestStorm$$|TestLIO$$|Test(On|PairOn)(Intel|AMD)$$|TestFailoverAgainst$$
+hosts := TestWatchdog$$|TestGuards$$|TestUnlikeHosts|TestRedefine$$|TestUpkeep$$|TestManual$$|TestFirstStart$$|TestTypedAddress$$|TestCutOffByASetting$$|Test(Full|Damaged)Perm$$
+by-flag := $(netboot)|$(updates)|$(hosts)|TestGuest|TestMatrix$$|TestSoak(Pair|Postgres)$$|TestStorm$$|TestLIO$$|Test(On|PairOn)(Intel|AMD)$$|TestFailoverAgainst$$
 # Tests of other packages that pack images or start emulated hosts, and so aren't in make test.
 long := TestDemoStays$$|TestDemoInterrupted$$|TestInQEMU$$|TestReproducible$$|TestRelease$$|TestInstalledBuild$$|TestBuild$$|TestGuestObeysButton$$|TestFirstBuildInterrupted$$
 pure = $(filter-out %/boottest %/nativetest,$(shell go list ./...))
@@ -36,6 +36,7 @@ $(error there is no TARGET=$(TARGET); there are $(targets))
 endif
 endif
 on := $(if $(TARGET),-target $(TARGET))
+cpus := $(if $(CPUS),-cpus $(CPUS))
 # make check has vetted everything.
 gotest := go run ./image/gotest -count=1 -vet=off
 # What emulated hosts need is judged by their progress: these limits only end what hangs.
@@ -44,7 +45,7 @@ verbose := -v -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays delays-overlay native-matrix ci-hosts \
 	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
-	soak-pair soak-native soak-emulated soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
+	soak-pair soak-native soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
@@ -75,6 +76,7 @@ help-all: help
 	@echo 'make test-all         make test, and then make test-rest'
 	@echo 'make nested           the tests of these two that start emulated hosts'
 	@echo 'make demo [SEED=n] [PROCESSORS=n] [TARGET=lio]   with other draws, processors for each host, Linux'"'"'s own target'
+	@echo '                      CPUS=n, also for native-matrix and vmx: a guest with that many processors, protected by checkpoints'
 	@echo 'make screenshots [FAILOVER=1]   the pictures of the web UI, from the pair of make demo KEEP=1; FAILOVER=1 freezes its primary for one more;'
 	@echo '                      ADDRESS=host takes them from another pair, whose password is in DUET_PASSWORD'
 	@echo 'make sim SEED=n [VARY=n KEEP=steps]   a history, cut down; HOURS=1000 plays heartbeats that come late, and wants no suspicion'
@@ -87,6 +89,7 @@ help-all: help
 	@echo '                      LIGHT=1: both seed sooner, for a slow computer; make matrix takes FAILOVERS=n, too;'
 	@echo '                      TARGET=lio: the volume of these three is on Linux'"'"'s own target in the place of istgt;'
 	@echo '                      TARGET=lio-listed: which lets in the names of the two hosts and of no VM'
+	@echo 'make soak-postgres [FAILOVERS=n]   PostgreSQL on 4 processors through 25 emulated failovers and switchovers'
 	@echo 'make soak-netboot     new servers booted by PXE, HTTP and proxy DHCP, and from all kinds of disks'
 	@echo 'make soak-update [CUTS=n] [ONLY=regexp]   updates of an emulated host whose power fails, and one of a pair whose guest is in use'
 	@echo 'make soak [RUNS=n] [SEED=s]   record and replay unmodified guests at work until something differs'
@@ -146,7 +149,7 @@ race: packages delays-overlay
 	@CGO_ENABLED=1 $(gotest) -p 4 -timeout 1h -race -short -skip '$(long)' $(delayed) \
 		$(filter-out %/boottest/ %/nativetest/ %/sim/ ./hvd/daemon/%,$(concurrent))
 	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestSeeds$$' ./hvd/sim -sim.seeds 50 # a history has one thread
-	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestMatrix$$' $(native) -pairs 2 -cells '^(seeding|switching-over):(process|link)'
+	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestCheckpoints$$|TestMatrix$$' $(native) -pairs 2 -cells '^(seeding|switching-over):(process|link)'
 
 delays: packages delays-overlay
 	$(gotest) -timeout 1h -short $(delayed)
@@ -155,7 +158,7 @@ delays-overlay:
 	go run ./image/internal/delays .cache/delays hvd/daemon
 
 native-matrix: packages
-	$(gotest) -v -timeout 1h -run 'TestMatrix$$$(if $(CELLS),,|TestSoak$$)' $(native) -cells '$(or $(CELLS),.)'
+	$(gotest) -v -timeout 1h -run 'TestMatrix$$$(if $(CELLS),,|TestSoak$$)' $(native) -cells '$(or $(CELLS),.)' $(cpus)
 
 # The tests share out the cores themselves, so go test needn't hold any of them back.
 ci-hosts: packages
@@ -186,7 +189,7 @@ packages:
 
 demo:
 	@go build -buildvcs=false -o .cache/bin/launch ./image/launch
-	@.cache/bin/launch ./image/demo $(if $(V),-v) $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(PROCESSORS),-processors $(PROCESSORS)) $(on)
+	@.cache/bin/launch ./image/demo $(if $(V),-v) $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(PROCESSORS),-processors $(PROCESSORS)) $(cpus) $(on)
 
 screenshots:
 	@go run ./image/internal/screenshots $(if $(FAILOVER),-failover) $(if $(ADDRESS),-host '$(ADDRESS)')
@@ -218,6 +221,9 @@ soak-native: packages
 soak-emulated: packages
 	$(gotest) $(verbose) -run 'TestSoakPair$$' ./image/boottest -failovers $(or $(FAILOVERS),25) $(if $(LIGHT),-light) $(on)
 
+soak-postgres: packages
+	$(gotest) $(verbose) -run 'TestSoakPostgres$$' ./image/boottest -failovers $(or $(FAILOVERS),25) $(on)
+
 soak-netboot: packages
 	$(gotest) $(verbose) -run '$(netboot)' ./image/boottest -netboot.long
 
@@ -234,7 +240,7 @@ guests: packages
 	$(gotest) $(verbose) -run '$(or $(ONLY),TestGuest)' ./image/boottest -guests
 
 vmx: packages
-	$(gotest) $(verbose) -run '$(if $(ONLY),TestOnIntel$$/$(ONLY),$(or $(TESTS),TestOnIntel$$|TestPairOnIntel$$|TestOnAMD$$))' ./image/boottest -vmx
+	$(gotest) $(verbose) -run '$(if $(ONLY),TestOnIntel$$/$(ONLY),$(or $(TESTS),TestOnIntel$$|TestPairOnIntel$$|TestOnAMD$$))' ./image/boottest -vmx $(cpus)
 
 torture: packages
 ifdef STORM
