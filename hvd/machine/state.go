@@ -30,8 +30,6 @@ type Snapshot struct {
 	Board       json.RawMessage `json:"board"`
 	Window      Sweep           `json:"window"`
 	Logged      *Logged         `json:"logged,omitempty"` // of Peek, inside a log
-	// Checkpoint is the whole state of a machine that takes checkpoints, which has no other field.
-	Checkpoint []byte `json:"checkpoint,omitempty"`
 }
 
 // Snapshot captures the machine between two runs.

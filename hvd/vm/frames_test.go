@@ -172,7 +172,7 @@ func TestLongFramesAreLoggedInPlace(t *testing.T) {
 		inputs = append(inputs, FrameInput(offloadtest.TCP(remoteStation, cards[0].station, bytes.Repeat([]byte{byte(size)}, size))))
 		e.Input(inputs[len(inputs)-1])
 	}
-	deliverAt(t, e, time.Now())
+	deliverAt(t, e, e.marked) // at a later time a mark may be due between the frames
 	if err := e.flush(time.Now(), true); err != nil || len(batches) != 3 {
 		t.Fatalf("%d batches, %v", len(batches), err)
 	}

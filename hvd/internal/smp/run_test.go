@@ -27,7 +27,7 @@ func (a *apics) CPU(int) CPU                                      { return nil }
 func (a *apics) Close() error                                     { return nil }
 func (a *apics) Save(dst []byte) ([]byte, Activity, error)        { return dst, Activity{}, nil }
 func (a *apics) Load(_ []byte, later time.Duration) error         { a.later = later; return nil }
-func (a *apics) SetRoutes([]kvm.Route) error { a.told = append(a.told, "routes"); return nil }
+func (a *apics) SetRoutes([]kvm.Route) error                      { a.told = append(a.told, "routes"); return nil }
 
 func (a *apics) SignalMSI(uint64, uint32) error { a.told = append(a.told, "interrupt"); return nil }
 

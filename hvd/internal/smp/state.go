@@ -99,10 +99,11 @@ func (m *Machine) Capture(c *checkpoint.Checkpoint) (activity Activity, err erro
 // ErrTooLarge says that no secondary would take the checkpoint. The machine is as it was.
 var ErrTooLarge = errors.New("the checkpoint is too large")
 
-// Snapshot captures all but the memory of a stopped machine whose effects are taken.
+// Snapshot captures all but the memory of a stopped machine whose effects are taken. The field CPU
+// has the whole state; the others are lockstep's.
 func (m *Machine) Snapshot() (*machine.Snapshot, error) {
 	state, _, err := m.save(nil)
-	return &machine.Snapshot{Checkpoint: state}, err
+	return &machine.Snapshot{CPU: state}, err
 }
 
 // Base is where a log begins. One of checkpoints has no positions.
@@ -111,7 +112,7 @@ func (m *Machine) Base() event.Base { return event.Base{} }
 // Restore makes the machine, whose memory is in place, the one that was captured. It has KVM take
 // the state once, so that a refusal shows now and not in a failover.
 func (m *Machine) Restore(s *machine.Snapshot) error {
-	m.Keep(s.Checkpoint)
+	m.Keep(s.CPU)
 	if err := m.Settle(); err != nil {
 		return err
 	}
