@@ -94,6 +94,9 @@ func (r *seedRun) loop(e *Engine) {
 }
 
 func (c seedModel) run(t *testing.T) *seedRun {
+	if testing.Short() && c.gib > 16 {
+		t.Skip("skipped with -short: smaller guests run the same goroutines")
+	}
 	set := slices.Repeat([]uint64{math.MaxUint64}, int(c.gib*(1<<12)))
 	r := &seedRun{seedModel: c, stale: slices.Clone(set)}
 	synctest.Test(t, func(t *testing.T) {

@@ -128,6 +128,9 @@ func unexpected(t *testing.T) func(error) {
 // TestWear compares with the logs at a line a minute, 1,440 blocks a day (ring.TestWear), which is
 // below the manual's 10 MB a day for all else.
 func TestWear(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: it only counts the blocks of six weeks")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		var s history.Store
 		m, ids := &memory{}, uuids(0, 64)
