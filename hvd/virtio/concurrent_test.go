@@ -59,7 +59,9 @@ func TestFrameTakesTheWholeRing(t *testing.T) {
 func TestPollEnds(t *testing.T) {
 	ends := func(t *testing.T, r *rig) {
 		t.Helper()
-		if r.dev.Rescan(); r.dev.Poll() && r.dev.Poll() {
+		r.dev.Rescan()
+		r.dev.Poll() // this one may still find something
+		if r.dev.Poll() {
 			t.Fatal("Poll keeps asking for another call")
 		}
 	}
