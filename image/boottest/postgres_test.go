@@ -21,7 +21,7 @@ import (
 // switchover, by killing the VM's process, and by killing its host, in turn.
 func TestSoakPostgres(t *testing.T) {
 	if *failoversFlag == 0 {
-		t.Skip("make soak-pair runs it")
+		t.Skip("make soak-postgres runs it")
 	}
 	needPair(t)
 	image, err := workload.BuildDatabases(t.Context(), func(line string) { t.Log(line) })
