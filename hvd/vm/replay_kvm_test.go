@@ -49,16 +49,16 @@ var guestCPU = flag.String("guest.cpu", vcpu.Basic, "the processor of guests tha
 // guestConfig is the machine that a guest boots on.
 func guestConfig(t testing.TB) machine.Config {
 	t.Helper()
+	host, err := kvmtest.Open(t).SupportedCPUID() // first: elsewhere the disk may be the computer's own
+	if err != nil {
+		t.Fatal(err)
+	}
 	disk, err := os.Open(guestDisk)
 	if err != nil {
 		t.Skip("needs a guest's disk at ", guestDisk)
 	}
 	defer disk.Close()
 	size, err := disk.Seek(0, 2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	host, err := kvmtest.Open(t).SupportedCPUID()
 	if err != nil {
 		t.Fatal(err)
 	}
