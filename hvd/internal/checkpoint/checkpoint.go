@@ -8,6 +8,7 @@
 //	primary.go  when a checkpoint is due, which one an effect waits for, when the guest must stop
 //	encode.go   a checkpoint as entries
 //	cache.go    the pages that were sent lately
+//	delta.go    what has changed in one of them
 //	decode.go   the entries as a checkpoint, checked before anything is changed
 //
 // # The output rule
@@ -22,13 +23,14 @@
 // unpacked at the same time. It counts with its last one. Each begins with a byte for its type, and
 // integers are varints.
 //
-//	1 pages    count; for each, (page less the page before) << 1, plus 1 if it is XORed with what the
-//	           secondary has; an S2 block of their contents. Pages rise through the whole checkpoint.
+//	1 pages    count; for each, (page less the page before) << 1, plus 1 if it is sent as a delta; the
+//	           length of the deltas, and these; an S2 block of the other pages. Pages rise through
+//	           the whole checkpoint.
 //	2 effects  for each: kind, disk, operation, sector, length, length of the data, data
 //	3 last     Written; MemorySum; a checksum, 8 bytes; an S2 block of State, XORed with the last one
 //
 // The checksum is xxh3 of all that the checkpoint has once it is decoded, beginning with the checksum
-// before it. So it also finds a page that was damaged in the secondary's memory, once that is XORed.
+// before it. So it also finds a page that was damaged in the secondary's memory, at its next delta.
 package checkpoint
 
 import (

@@ -249,3 +249,19 @@ func TestLargestEntry(t *testing.T) {
 	c.Effects = []board.Effect{write(1, 0, data[:partSize*mem.PageSize-blk.SectorSize]), write(1, 1<<39, data)}
 	g.send(t, newSecondary(g.memory), c)
 }
+
+// TestLargestDeltas: pages that only seem alike still fit in an entry.
+func TestLargestDeltas(t *testing.T) {
+	g := newGuest(1, partSize)
+	s := newSecondary(g.memory)
+	g.send(t, s, g.capture(upTo(0, partSize)...))
+	for n := range partSize {
+		copy(g.page(n), bytes.Repeat([]byte{0xff}, mem.PageSize))
+		for sampled := range 9 {
+			clear(g.page(n)[248*sampled:][:8])
+		}
+	}
+	if size := g.send(t, s, g.capture(upTo(0, partSize)...)); size < len(g.memory) || size > 2*len(g.memory) {
+		t.Errorf("the deltas of %d bytes take %d", len(g.memory), size)
+	}
+}

@@ -124,7 +124,8 @@ func (d *Decoder) pages(r *reader) error {
 	if first+count > MaxPages {
 		return corrupt(fmt.Sprintf("it has more than %d pages", MaxPages))
 	}
-	var xored [partSize]bool
+	var isDelta [partSize]bool
+	whole := count
 	for i := range count {
 		before := -1
 		if len(c.Pages) > 0 {
@@ -134,18 +135,28 @@ func (d *Decoder) pages(r *reader) error {
 		if word < 2 {
 			return corrupt("a page is out of order or beyond the memory")
 		}
-		c.Pages, xored[i] = append(c.Pages, before+int(word>>1)), word&1 != 0
+		c.Pages, isDelta[i] = append(c.Pages, before+int(word>>1)), word&1 != 0
+		whole -= int(word & 1)
 	}
 	c.Content = slices.Grow(c.Content, count*mem.PageSize)[:len(c.Pages)*mem.PageSize]
-	if err := r.unpack(c.Content[first*mem.PageSize:]); err != nil {
+	deltas := reader{b: r.take(int(r.number(maxEntry)))}
+	next := len(c.Pages) - whole // whole pages are unpacked at the end, and move forward to their places
+	if err := r.unpack(c.Content[next*mem.PageSize:]); err != nil {
 		return err
 	}
 	for i, page := range c.Pages[first:] {
 		content := c.Page(first + i)
-		if xored[i] {
-			subtle.XORBytes(content, content, d.page(page))
+		if isDelta[i] {
+			copy(content, d.page(page))
+			deltas.applyDelta(content)
+		} else {
+			copy(content, c.Page(next))
+			next++
 		}
 		d.sum.add(content, uint64(page))
+	}
+	if deltas.bad || len(deltas.b) > 0 {
+		return corrupt("its deltas are malformed")
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package checkpoint
 
 import (
-	"bytes"
 	"crypto/subtle"
 	"encoding/binary"
 	"iter"
@@ -21,7 +20,7 @@ type Encoder struct {
 	sum     checksum
 	state   []byte // of the last checkpoint
 
-	head, raw, packed []byte // scratch
+	head, deltas, raw, packed []byte // scratch
 }
 
 // Encode yields the next checkpoint's entries, which the caller owns, and says which is the last. All
@@ -45,40 +44,30 @@ func (e *Encoder) Encode(c *Checkpoint) iter.Seq2[[]byte, bool] {
 
 // pages encodes up to partSize pages, or returns nil if the secondary has them all as they are.
 func (e *Encoder) pages(c *Checkpoint, from int, before *int) []byte {
-	e.head, e.raw = e.head[:0], e.raw[:0]
+	e.head, e.deltas, e.raw = e.head[:0], e.deltas[:0], e.raw[:0]
+	var count uint64
 	for i := from; i < min(from+partSize, len(c.Pages)); i++ {
 		page, content := c.Pages[i], c.Page(i)
-		old, known := e.cache.place(page)
-		if known && bytes.Equal(old, content) {
-			continue
-		}
 		word := uint64(page-*before) << 1
-		e.raw = append(e.raw, content...)
-		if known && alike(old, content) {
-			subtle.XORBytes(e.raw[len(e.raw)-mem.PageSize:], old, content)
+		if old, known := e.cache.place(page); known && alike(old, content) {
+			had := len(e.deltas)
+			if e.deltas = appendDelta(e.deltas, old, content); len(e.deltas) == had {
+				continue
+			}
 			word++
+		} else {
+			e.raw = append(e.raw, content...)
+			copy(old, content)
 		}
-		copy(old, content)
 		e.sum.add(content, uint64(page))
 		e.head, *before = binary.AppendUvarint(e.head, word), page
+		count++
 	}
-	if len(e.raw) == 0 {
+	if count == 0 {
 		return nil
 	}
-	count := binary.AppendUvarint([]byte{partPages}, uint64(len(e.raw)/mem.PageSize))
-	return e.entry(count, e.head, e.pack())
-}
-
-// alike reports whether a sample of two pages' words is equal enough for their XOR to pack well.
-func alike(a, b []byte) bool {
-	const step, needed = 248, 4 // of 17 words, at all offsets within a cache line
-	same := 0
-	for i := 0; i+8 <= mem.PageSize; i += step {
-		if [8]byte(a[i:]) == [8]byte(b[i:]) {
-			same++
-		}
-	}
-	return same >= needed
+	e.head = binary.AppendUvarint(e.head, uint64(len(e.deltas)))
+	return e.entry(binary.AppendUvarint([]byte{partPages}, count), e.head, e.deltas, e.pack())
 }
 
 // effects encodes some effects. The link compresses their data.
