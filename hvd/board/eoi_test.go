@@ -190,7 +190,7 @@ func TestEOIFlagOutsideOfMemoryIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var doc document
+	var doc document[json.RawMessage]
 	if err := json.Unmarshal(state, &doc); err != nil {
 		t.Fatal(err)
 	}

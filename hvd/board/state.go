@@ -13,17 +13,18 @@ import (
 // stateVersion changes when the document's meaning does.
 const stateVersion = 4
 
-// document is the state of a board as JSON.
-type document struct {
+// document is the state of a board as JSON. S is a device's: the device itself when the document is
+// written, since the encoder would scan raw JSON once more, in the pause of each checkpoint.
+type document[S any] struct {
 	Version int
 	Now     uint64 // guest time in ns
 	Pins    uint32 // slots that drive their interrupt pin
-	Devices []deviceState
+	Devices []deviceState[S]
 }
 
-type deviceState struct {
+type deviceState[S any] struct {
 	Name  string
-	State json.RawMessage
+	State S
 }
 
 // part is a device under its name in the document.
@@ -77,13 +78,9 @@ func (b *Board) State() ([]byte, error) {
 }
 
 func (d *devices) state() ([]byte, error) {
-	doc := document{Version: stateVersion, Now: d.now, Pins: d.pins}
+	doc := document[validator]{Version: stateVersion, Now: d.now, Pins: d.pins}
 	for _, p := range d.parts() {
-		raw, err := json.Marshal(p.dev)
-		if err != nil {
-			return nil, fmt.Errorf("state of %s: %w", p.name, err)
-		}
-		doc.Devices = append(doc.Devices, deviceState{p.name, raw})
+		doc.Devices = append(doc.Devices, deviceState[validator]{p.name, p.dev})
 	}
 	return json.Marshal(doc)
 }
@@ -110,7 +107,7 @@ func (b *Board) Restore(state []byte) error {
 }
 
 func (d *devices) restore(state []byte) error {
-	var doc document
+	var doc document[json.RawMessage]
 	if err := json.Unmarshal(state, &doc); err != nil {
 		return err
 	}
