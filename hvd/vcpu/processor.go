@@ -127,6 +127,11 @@ func (p *Processor) XSAVE() bool { return slices.Contains(p.Names(), xsaveName) 
 // SpecCtrl says that the guest has the MSR of that name, which is a part of its state then.
 func (p *Processor) SpecCtrl() bool { return slices.Contains(p.MSRs(), kvm.MSRSpecCtrl) }
 
+// HasSpecCtrl is SpecCtrl for a guest that sees these leaves.
+func HasSpecCtrl(leaves []kvm.CPUID) bool {
+	return slices.ContainsFunc(features, func(f feature) bool { return f.msr == kvm.MSRSpecCtrl && f.in(leaves) })
+}
+
 // own are the features that it has.
 func (p *Processor) own() []feature {
 	return slices.DeleteFunc(slices.Clone(features), func(f feature) bool { return !slices.Contains(p.Names(), f.name) })

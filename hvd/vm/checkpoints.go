@@ -32,7 +32,8 @@ type checkpoints struct {
 	wakes   time.Time      // when the loop does by itself
 	stalled time.Time      // since when the guest waits for its secondary; zero: it doesn't
 	looked  time.Time
-	dead    int // looks in a row at which no CPU could ever go on
+	seen    *smp.Activity // at a checkpoint since then, if there was one
+	dead    int           // looks in a row at which no CPU could ever go on
 }
 
 // checkLifeEvery is how often the CPUs are looked at for signs of life. Their timers make no exits.
@@ -233,14 +234,18 @@ func (e *Engine) look(now time.Time) error {
 	if now.Sub(m.looked) < checkLifeEvery {
 		return nil
 	}
-	m.looked = now
-	m.Stop()
-	activity, err := m.Look()
-	faults := m.Board.Faults()
+	if m.seen == nil {
+		m.Stop()
+		activity, err := m.Look()
+		if err != nil {
+			return err
+		}
+		m.seen = &activity
+	}
+	activity, faults := *m.seen, m.Board.Faults()
+	m.looked, m.seen = now, nil
 	e.Stats.faults.Store(&faults)
 	switch {
-	case err != nil:
-		return err
 	case activity.Interruptible:
 		e.Stats.Ticks.Add(1)
 		fallthrough
@@ -292,6 +297,7 @@ func (e *Engine) takeCheckpoint() error {
 	} else if err != nil {
 		return err
 	}
+	m.seen = &activity
 	if d, ok := e.rim.(Disks); ok {
 		c.Written = d.Written()
 	}
@@ -304,7 +310,7 @@ func (e *Engine) takeCheckpoint() error {
 	return nil
 }
 
-// stayPaused is a turn of a guest that stands still for a switchover; compare standStill.
+// stayPaused is a turn of a guest that is paused for a switchover. Its two rounds are standStill's.
 func (e *Engine) stayPaused(now time.Time) error {
 	m, p := e.cp, e.paused
 	if p.cut || m.log == nil {

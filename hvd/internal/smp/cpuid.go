@@ -58,12 +58,6 @@ func Leaves(p *vcpu.Processor, host []kvm.CPUID) []kvm.CPUID {
 	return leaves
 }
 
-// hasSpecCtrl reports whether a guest with these leaves has the MSR of that name.
-func hasSpecCtrl(leaves []kvm.CPUID) bool {
-	const intel, amd = 1<<26 | 1<<27 | 1<<31, 1<<14 | 1<<15 | 1<<24
-	return find(leaves, 7).EDX&intel != 0 || find(leaves, leafSizes).EBX&amd != 0
-}
-
 // withTopology makes the leaves of one of count cores in one socket, which is what licences count.
 func withTopology(leaves []kvm.CPUID, id, count int) []kvm.CPUID {
 	const significantIndex, thread, core = 1, 1 << 8, 2 << 8

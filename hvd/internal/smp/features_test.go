@@ -156,7 +156,7 @@ func TestLeaves(t *testing.T) {
 			t.Errorf("%s is %#x, want %#x and none of %#x", name, c.got, c.set, c.clear)
 		}
 	}
-	if !hasSpecCtrl(leaves) || hasSpecCtrl(guestOn(t, vcpu.Basic, host).Leaves) {
+	if !vcpu.HasSpecCtrl(leaves) || vcpu.HasSpecCtrl(guestOn(t, vcpu.Basic, host).Leaves) {
 		t.Error("SPEC_CTRL doesn't follow the model")
 	}
 }

@@ -53,7 +53,7 @@ func (k KVM) NewCores(m *mem.Memory, p *Processors) (_ Cores, err error) {
 			c.Close()
 		}
 	}()
-	if hasSpecCtrl(p.Leaves) {
+	if vcpu.HasSpecCtrl(p.Leaves) {
 		c.msrs = append(c.msrs, kvm.MSRSpecCtrl)
 	}
 	for id := range p.Count {
