@@ -219,7 +219,7 @@ const enoughReceived = 10 << 10
 // f returns.
 func (g *benchGuest) tally(b *testing.B, f func() int) {
 	s := &g.e.Stats
-	guest, all := g.threadTime(b), cpuTime(b, unix.RUSAGE_SELF)
+	guest, all := s.ThreadTime(), cpuTime(b, unix.RUSAGE_SELF)
 	exits, ticks := s.Exits.Load(), s.Ticks.Load()
 	log, resync, resyncs := s.LogBytes.Load(), s.ResyncBytes.Load(), s.Resyncs.Load()
 	reads, refs, readLog, refLog := s.Reads.Load(), s.ReadRefs.Load(), s.ReadLogBytes.Load(), s.RefLogBytes.Load()
@@ -227,7 +227,7 @@ func (g *benchGuest) tally(b *testing.B, f func() int) {
 	n := float64(f())
 	all = cpuTime(b, unix.RUSAGE_SELF) - all
 	resync = s.ResyncBytes.Load() - resync
-	b.ReportMetric(float64((g.threadTime(b)-guest).Nanoseconds())/n, "guest-ns/op")
+	b.ReportMetric(float64((s.ThreadTime()-guest).Nanoseconds())/n, "guest-ns/op")
 	b.ReportMetric(float64(all.Nanoseconds())/n, "cpu-ns/op")
 	b.ReportMetric(float64(s.Exits.Load()-exits)/n, "exits/op")
 	b.ReportMetric(float64(s.Ticks.Load()-ticks)/n, "ticks/op")
@@ -247,19 +247,6 @@ func (g *benchGuest) tally(b *testing.B, f func() int) {
 		b.ReportMetric(float64(s.LogBytes.Load()-log-resync)/float64(received), "log-B/received-B")
 	}
 	b.ReportMetric(0, "ns/op") // time that passes says nothing here
-}
-
-// threadTime is what the thread that runs the guest has used.
-func (g *benchGuest) threadTime(b *testing.B) (d time.Duration) {
-	b.Helper()
-	err := g.e.Do(g.ctx, func(*machine.Machine) error {
-		d = cpuTime(b, unix.RUSAGE_THREAD)
-		return nil
-	})
-	if err != nil {
-		b.Fatal(err)
-	}
-	return d
 }
 
 // cpuTime is what this process, or the calling thread, has used, its guest

@@ -83,7 +83,7 @@ var benchBegan = time.Now()
 
 func (g *benchGuest) spent(b *testing.B) spent {
 	b.Helper()
-	return spent{g.threadTime(b), cpuTime(b, unix.RUSAGE_SELF), time.Since(benchBegan)}
+	return spent{g.e.Stats.ThreadTime(), cpuTime(b, unix.RUSAGE_SELF), time.Since(benchBegan)}
 }
 
 func replayBoot(b *testing.B, sys *kvm.System, base event.Base, log []byte) spent {

@@ -39,7 +39,7 @@ func BenchmarkCommit(b *testing.B) {
 	volume, secondary := newRemote(b), newRemote(b) // before the guest, so that they outlive it
 	guest := &databases{worker: startWorker(b, "redis-cli config set appendfsync always; /soak/databases"), secondary: secondary}
 	needPreciseTimers(b)
-	guest.connect(b)
+	guest.connect(b, servers...)
 	guest.rim.remote.Store(volume)
 	b.Run("alone", guest.measure)
 	for _, level := range []lockstep.Level{lockstep.Received, lockstep.Verified} {
@@ -62,20 +62,25 @@ type databases struct {
 // transaction has a client commit its nth change.
 type transaction func(n int) error
 
-// servers are the guest's databases. open makes the nth client of a connection.
-var servers = []struct {
+// server is one of the guest's databases. open makes the nth client of a connection.
+type server struct {
 	name, port string
 	times      int // the usual number of transactions: Redis' groups vary much, and are cheap
 	open       func(conn net.Conn, n int) (transaction, error)
-}{{"redis", "6379", 6, openRedis}, {"sqlite", "5433", 1, openSQLite}, {"postgres", "5432", 1, openPostgres}}
+}
+
+var (
+	postgresServer = server{"postgres", "5432", 1, openPostgres}
+	servers        = []server{{"redis", "6379", 6, openRedis}, {"sqlite", "5433", 1, openSQLite}, postgresServer}
+)
 
 // clientCounts are how many clients commit at once.
 var clientCounts = []int{1, 8, 32}
 
 // connect makes all clients. Each commits once, so that its server has read what it needs.
-func (g *databases) connect(b *testing.B) {
+func (g *databases) connect(b *testing.B, to ...server) {
 	g.clients = map[string][]transaction{}
-	for _, db := range servers {
+	for _, db := range to {
 		for n := range slices.Max(clientCounts) {
 			conn, err := new(net.Dialer).DialContext(g.ctx, "tcp", net.JoinHostPort(g.rim.guest, db.port))
 			if err != nil {
@@ -186,14 +191,14 @@ func commitAll(b *testing.B, clients []transaction, total int) {
 // passes measures the time that passes for a transaction, and how often the volume and the secondary are asked for it.
 func (g *databases) passes(b *testing.B, clients []transaction, total int) {
 	volume, recalls := g.rim.remote.Load(), g.e.Stats.Recalls.Load()
-	err := g.e.Do(g.ctx, func(m *machine.Machine) error {
-		if g.exited != nil {
+	if g.exited != nil {
+		err := g.e.Do(g.ctx, func(m *machine.Machine) error {
 			m.Trace = func(machine.Step) { g.exited() }
+			return nil
+		})
+		if err != nil {
+			b.Fatal(err)
 		}
-		return nil
-	})
-	if err != nil {
-		b.Fatal(err)
 	}
 	g.tally(b, func() int {
 		n, begun, commands, batches := 0, time.Now(), volume.asked.Load(), g.secondary.asked.Load()

@@ -24,14 +24,18 @@ const spinPkg = "github.com/duet-ft/duet/image/workload/spin"
 // Script is what the workload of a name does, or an error if there is none.
 func Script(name string) ([]byte, error) { return scripts.ReadFile("scripts/" + name) }
 
-// BuildDatabases returns the path of a guest's disk image with PostgreSQL and SQLite beside Redis. say gets a line for each step.
-func BuildDatabases(ctx context.Context, say func(string)) (string, error) {
-	script, err := Script("databases")
-	if err != nil {
-		return "", err
+// BuildDatabases returns the path of a guest's disk image with PostgreSQL and SQLite beside Redis,
+// and with the workload "compile". say gets a line for each step.
+func BuildDatabases(ctx context.Context, say func(string)) (_ string, err error) {
+	files := map[string][]byte{}
+	for _, name := range []string{"databases", "compile"} {
+		if files["/soak/"+name], err = Script(name); err != nil {
+			return "", err
+		}
 	}
-	files := map[string][]byte{"/soak/databases": script}
-	return guest.Variant{Name: "databases", MiB: 1400, Packages: []string{"sqlite3", "postgresql"}, Files: files}.Build(ctx, "", say)
+	return guest.Variant{
+		Name: "databases", MiB: 1400, Packages: []string{"sqlite3", "postgresql", "gcc", "libc6-dev"}, Files: files,
+	}.Build(ctx, "", say)
 }
 
 // BuildGuest returns the path of the guest's disk image. say gets a line for each step.
