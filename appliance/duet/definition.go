@@ -69,14 +69,31 @@ func set(ctx context.Context, e env) error {
 			return err
 		}
 	}
-	if _, err := e.client.Redefine(ctx, name, patch); err != nil {
+	def, err := e.client.Redefine(ctx, name, patch)
+	if err != nil {
 		if file == "" {
 			return withoutPlace(err)
 		}
 		return err
 	}
-	_, err = fmt.Fprintf(e.out, "VM %s is changed%s\n", name, countsFrom(patch))
+	_, err = fmt.Fprintf(e.out, "VM %s is changed%s%s\n", name, countsFrom(patch), protectedBy(patch, def))
 	return err
+}
+
+// protectedBy names the method of protection if a patch may have changed it.
+func protectedBy(patch, definition []byte) string {
+	var changed struct{ CPUs, Protection json.RawMessage }
+	var now struct {
+		CPUs       int
+		Protection string
+	}
+	if json.Unmarshal(patch, &changed) != nil || changed.CPUs == nil && changed.Protection == nil || json.Unmarshal(definition, &now) != nil {
+		return ""
+	}
+	if now.CPUs > 1 || now.Protection == api.ProtectionCheckpoints {
+		return "; it is protected by checkpoints then"
+	}
+	return "; it is protected by lockstep then"
 }
 
 // countsFrom says when a patch takes effect, unless running VMs follow all of it at once.

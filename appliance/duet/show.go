@@ -220,7 +220,9 @@ func showVM(ctx context.Context, e env) error {
 			row(w, "frames dropped", "%d that the guest had no room for, %d that it may not send", c.FramesLost, c.FramesDropped)
 		}
 		row(w, "output delay", "%.2f ms, 99 %% below %.2f ms", c.DelayMedianMS, c.DelayP99MS)
-		if y := c.Way; y.ExecutedMS > 0 {
+		if y := c.Way; y.ExecutedMS > 0 && checkpoints {
+			row(w, "a request's way", "%.2f ms until this replica has applied its checkpoint", y.ExecutedMS)
+		} else if y.ExecutedMS > 0 {
 			row(w, "a request's way", "%.2f ms until this copy has executed its log", y.ExecutedMS)
 		} else if y.GuestMS > 0 {
 			row(w, "a request's way", "guest %.2f ms, log %.2f, other host %.2f, volume %.2f, out %.2f", y.GuestMS, y.LogMS, y.AwayMS, y.VolumeMS, y.OutMS)

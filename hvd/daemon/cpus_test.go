@@ -40,7 +40,9 @@ func (x *importing) cpus(t *testing.T) {
 	x.run(t, "duet vm create web --memory 64M --disk 1M cpus=5", 1, "host b has 4")
 	x.run(t, "duet vm set db cpus=9", 1, "expected 1 to 8")
 	x.run(t, "duet vm set db protection=lockstep", 1, "lockstep works with one processor")
-	x.run(t, "duet vm set db 'CPUs= 3' && duet vm set db && duet delete db", 0, `"cpus": 3`)
+	x.run(t, "duet vm set db cpus=0", 1, "expected 1 to 8")
+	x.run(t, "duet vm set db cpus=1", 0, "protected by lockstep then")
+	x.run(t, "duet vm set db 'CPUs= 3' && duet vm set db && duet delete db", 0, "protected by checkpoints then", `"cpus": 3`)
 }
 
 // TestProcessorsOfHosts: hosts tell each other what processors they have, and a VM that has more

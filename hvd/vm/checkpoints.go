@@ -40,7 +40,7 @@ type checkpoints struct {
 const checkLifeEvery = time.Second
 
 // ErrNotLockstep says that something is asked of a guest with checkpoints that needs a replay.
-var ErrNotLockstep = errors.New("that needs lockstep, and it is protected by checkpoints")
+var ErrNotLockstep = errors.New("that needs lockstep (cpus=1 protection=lockstep), and it is protected by checkpoints")
 
 // NewCheckpointing is New for a machine that takes checkpoints.
 func NewCheckpointing(m *smp.Machine, rim Rim, cfg Config) *Engine {

@@ -2,8 +2,28 @@ package volume
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 )
+
+// parseCPUs tidies what a person wrote of the processors. It refuses mistakes already, so that
+// nobody stops a VM for a change that can't be made.
+func (d *Definition) parseCPUs() error {
+	if d.CPUs == 0 {
+		return fmt.Errorf("cpus 0: expected 1 to %d", MaxCPUs)
+	}
+	d.tidyCPUs()
+	d.CPU = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(d.CPU)), "_", "-")
+	switch _, err := strconv.Atoi(d.CPU); {
+	case err == nil:
+		return fmt.Errorf("cpu is the type of processor; for their number, set cpus=%s", d.CPU)
+	case d.CPU == CPUBasic && d.Checkpoints():
+		return fmt.Errorf("cpu=%s is only for lockstep: set cpu=%s, or cpu= for the best that both hosts have", CPUBasic, CPUV2)
+	case d.CPU == CPUBasic:
+		d.CPU = ""
+	}
+	return d.checkCPUs()
+}
 
 // tidyCPUs leaves out the defaults of CPUs and Protection, so that older releases can read them.
 func (d *Definition) tidyCPUs() {
@@ -28,7 +48,7 @@ func (d Definition) checkCPUs() error {
 	case d.Protection == ProtectionLockstep && d.CPUs > 1:
 		return fmt.Errorf("lockstep works with one processor, not %d: set cpus=1 or protection=%s", d.CPUs, ProtectionCheckpoints)
 	case d.Checkpoints() && d.Output == OutputReceived:
-		return fmt.Errorf("output=%s is only for lockstep, and the VM is protected by checkpoints: set output=%s", OutputReceived, OutputVerified)
+		return fmt.Errorf("output=%s is only for lockstep, not for several processors or checkpoints: set output=%s", OutputReceived, OutputVerified)
 	}
 	return nil
 }

@@ -22,6 +22,9 @@ func TestCPUsChange(t *testing.T) {
 		{fields: `"cpus": 1, "protection": "CHECKPOINTS "`, cpus: 1, version: 5},
 		{fields: `"cpus": 2, "protection": "checkpoints"`, cpus: 2, version: 5},
 		{fields: `"cpus": 9`, refusal: "cpus 9: expected 1 to 8"},
+		{fields: `"cpus": 0`, refusal: "cpus 0: expected 1 to 8"},
+		{fields: `"cpu": "4"`, refusal: "set cpus=4"},
+		{fields: `"cpus": 2, "cpu": "Basic"`, refusal: "cpu=basic is only for lockstep"},
 		{fields: `"cpus": -1`, refusal: "cpus -1: expected 1 to 8"},
 		{fields: `"protection": "replay"`, refusal: `expected "lockstep" or "checkpoints"`},
 		{fields: `"cpus": 2, "protection": "lockstep"`, refusal: "lockstep works with one processor"},
@@ -29,11 +32,6 @@ func TestCPUsChange(t *testing.T) {
 		{fields: `"cpus": 1`, cpus: 1, version: 1},
 	} {
 		parsed, err := withFields("db", c.fields)
-		must(t, err)
-		d, err := v.Redefine(t.Context(), "db", "", func(d Definition) (Definition, error) {
-			d.CPUs, d.Protection, d.Output = parsed.CPUs, parsed.Protection, parsed.Output
-			return d, nil
-		})
 		if c.refusal != "" {
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), c.refusal) {
 				t.Errorf("%s: %v", c.fields, err)
@@ -41,11 +39,21 @@ func TestCPUsChange(t *testing.T) {
 			continue
 		}
 		must(t, err)
+		d, err := v.Redefine(t.Context(), "db", "", func(d Definition) (Definition, error) {
+			d.CPUs, d.Protection, d.Output = parsed.CPUs, parsed.Protection, parsed.Output
+			return d, nil
+		})
+		must(t, err)
 		stored, err := v.Definition(t.Context(), "db")
 		must(t, err)
 		if stored.Processors() != c.cpus || stored.Checkpoints() != (c.version == 5) || slotVersion(t, v) != c.version || d.Hardware() == was.Hardware() {
 			t.Errorf("%s is stored as %+v, in version %d", c.fields, stored, slotVersion(t, v))
 		}
 		was = d
+	}
+	unparsed := vm("web", 20)
+	unparsed.CPUs = MaxCPUs + 1
+	if _, err := v.create(t.Context(), unparsed); !errors.Is(err, ErrInvalid) {
+		t.Errorf("%d processors: %v", unparsed.CPUs, err)
 	}
 }

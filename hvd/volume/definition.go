@@ -65,7 +65,7 @@ type Definition struct {
 	Slot int `json:"slot" example:"0"`
 	// MemoryMiB is the guest's memory, 32 MiB to 1 TiB.
 	MemoryMiB int `json:"memory_mib" settings:"mib" example:"2048"`
-	// CPU is CPUV2, CPUV3, or empty for CPUBasic.
+	// CPU is CPUV2, CPUV3, or empty: CPUBasic in lockstep, else the best that both hosts have.
 	CPU string `json:"cpu,omitempty" example:"\"x86-64-v3\""`
 	// CPUs is the number of processors, up to MaxCPUs; 0 means 1.
 	CPUs int `json:"cpus,omitempty" example:"4"`
@@ -200,7 +200,7 @@ func ParseDefinition(text []byte) (Definition, error) {
 	if len(text) > MaxDefinition {
 		return Definition{}, fmt.Errorf("%w: it has %d bytes, and may have %d", ErrInvalid, len(text), MaxDefinition)
 	}
-	d := Definition{Slot: AutoSlot}
+	d := Definition{Slot: AutoSlot, CPUs: 1}
 	if err := settings.Decode(text, &d); err != nil {
 		return Definition{}, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
@@ -220,10 +220,9 @@ func ParseDefinition(text []byte) (Definition, error) {
 	if d.Boot = strings.ToLower(strings.TrimSpace(d.Boot)); d.Boot == BootDirect {
 		d.Boot = ""
 	}
-	if d.CPU = strings.ReplaceAll(strings.ToLower(strings.TrimSpace(d.CPU)), "_", "-"); d.CPU == CPUBasic {
-		d.CPU = ""
+	if err := d.parseCPUs(); err != nil {
+		return Definition{}, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	d.tidyCPUs()
 	d.tidyStart()
 	d.tidyAddresses()
 	return d, nil

@@ -62,7 +62,7 @@ function processors({ cpus = 1, protection = '', output }) {
   show();
   return {
     element: el('div', { class: 'stack' }, el('label', {}, 'vCPUs', count), el('label', {}, 'Protected by', method,
-      el('span', { class: 'hint' }, 'Lockstep sends little and compares the replicas, but needs one vCPU and hosts of one CPU model. Checkpoints send the memory that changes.'))),
+      el('span', { class: 'hint' }, 'Lockstep sends little and compares the replicas, but needs one vCPU and hosts of one CPU model. Checkpoints send the memory that changes, and reset the output level to verified.'))),
     // Checkpoints have only the default output level.
     read: () => ({ cpus: several() ? Number(count.value) : null, protection: chosen || null, output: method.value && output === 'received' ? null : output }),
   };
