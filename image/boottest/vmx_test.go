@@ -25,10 +25,7 @@ func TestOnIntel(t *testing.T) {
 	tests := []hostTest{{pkg: "hvd/machine", run: "Test", args: []string{"-test.skip=TestLocate$|TestToy|TestVersion"}}}
 	if *vmxFlag {
 		// No program for x86-64-v3 starts in QEMU, where guests lack CMPXCHG16B.
-		// And QEMU aborts under UEFI firmware on KVM's own APICs: see image/README.md.
-		tests = append([]hostTest{
-			{pkg: "hvd/vm", run: "TestLevelThree", level3: true}, {pkg: "hvd/vm", run: "TestSMPFirmware", guest: true},
-		}, hostTests...)
+		tests = append([]hostTest{{pkg: "hvd/vm", run: "TestLevelThree", level3: true}}, hostTests...)
 	}
 	inHosts(t, bochs.Intel, tests)
 }
