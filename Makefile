@@ -76,7 +76,7 @@ help-all: help
 	@echo 'make test-all         make test, and then make test-rest'
 	@echo 'make nested           the tests of these two that start emulated hosts'
 	@echo 'make demo [SEED=n] [PROCESSORS=n] [TARGET=lio]   with other draws, processors for each host, Linux'"'"'s own target'
-	@echo '                      CPUS=n, also for native-matrix and vmx: a guest with that many processors, protected by checkpoints'
+	@echo '                      CPUS=n, also for native-matrix, soak-update and vmx: a guest with that many processors, protected by checkpoints'
 	@echo 'make screenshots [FAILOVER=1]   the pictures of the web UI, from the pair of make demo KEEP=1; FAILOVER=1 freezes its primary for one more;'
 	@echo '                      ADDRESS=host takes them from another pair, whose password is in DUET_PASSWORD'
 	@echo 'make sim SEED=n [VARY=n KEEP=steps]   a history, cut down; HOURS=1000 plays heartbeats that come late, and wants no suspicion'
@@ -228,7 +228,7 @@ soak-netboot: packages
 	$(gotest) $(verbose) -run '$(netboot)' ./image/boottest -netboot.long
 
 soak-update: packages
-	$(gotest) $(verbose) -run '$(or $(ONLY),$(updates))' ./image/boottest -updates $(or $(CUTS),100)
+	$(gotest) $(verbose) -run '$(or $(ONLY),$(updates))' ./image/boottest -updates $(or $(CUTS),100) $(cpus)
 
 lio: packages
 	$(gotest) $(verbose) -run 'TestLIO$$' ./image/boottest -lio.all

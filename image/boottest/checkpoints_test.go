@@ -4,8 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/volume"
@@ -13,7 +11,7 @@ import (
 	"github.com/duet-ft/duet/image/uefiguest"
 )
 
-var cpusFlag = flag.Int("cpus", 0, "TestPairOnIntel: protect the guest by checkpoints, with so many processors")
+var cpusFlag = flag.Int("cpus", 0, "TestPairOnIntel, TestUpdatePair: protect the guest by checkpoints, with so many processors")
 
 // hasCheckpoints checks that a host runs the guest as pairlab.Config.CPUs asks.
 func hasCheckpoints(ctx context.Context, t *testing.T, pair *pairlab.Pair, host string) {
@@ -48,41 +46,37 @@ func (p *trial) usesAllCPUs(t *testing.T) {
 	p.answers(t, fmt.Sprintf("echo on: $(for n in $(seq 0 $(($(nproc)-1))); do taskset -c $n cut -d' ' -f%d /proc/self/stat; done)", processorField), want+"\r")
 }
 
-// TestGuestWithFourCPUs boots Debian by UEFI and GRUB, and kills its primary while clients write.
+// TestGuestWithFourCPUs boots Debian by UEFI and GRUB on two models of AMD's, each with a feature
+// that the other lacks. The guest sees neither. It fails over in both directions while clients
+// write, the second time with its screen open in a browser.
 func TestGuestWithFourCPUs(t *testing.T) {
+	const onlyA, onlyB, both = "aes", "erms", "avx2"
 	p := startPair(t, pairlab.Config{
 		Images: imagesWith(t, ownImage(t, uefiguest.GRUBLVM)), CPUs: 4, Define: func(d *volume.Definition) { d.Boot = volume.BootFirmware },
+		HostExtra: map[string][]string{
+			"a": {"-cpu", "EPYC-Rome,+svm,+npt,-" + onlyB}, "b": {"-cpu", "EPYC-Milan,+svm,+npt,+" + onlyB + ",-" + onlyA},
+		},
 	})
-	p.logInAlone(t, func() { p.usesAllCPUs(t) })
-	p.use(t)
-	hasCheckpoints(p.ctx, t, p.pair, p.pair.Peer(p.losePrimary(t)))
-	p.lookAtAll(t)
-	p.load.Close()
-	p.usesAllCPUs(t)
-}
-
-// TestUnlikeHostsWithCheckpoints has two models of AMD's, each with a feature that the other lacks.
-// The guest sees neither, and fails over in both directions.
-func TestUnlikeHostsWithCheckpoints(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
-	const onlyA, onlyB, both = "aes", "erms", "avx2"
-	p := startPair(t, pairlab.Config{CPUs: 2, HostExtra: map[string][]string{
-		"a": {"-cpu", "EPYC-Rome,+svm,+npt,-" + onlyB}, "b": {"-cpu", "EPYC-Milan,+svm,+npt,+" + onlyB + ",-" + onlyA},
-	}})
+	paint := func(colour string) { p.answers(t, `printf '\e[`+colour+`m\e[2J' >/dev/tty1`) }
 	p.logInAlone(t, func() {
-		conn := p.console(t)
-		defer conn.Close()
-		flags := strings.Fields(p.typeAt(t, conn, "grep -m1 ^flags /proc/cpuinfo; echo f$((2*2))d\r", "f4d"))
-		if slices.Contains(flags, onlyA) || slices.Contains(flags, onlyB) || !slices.Contains(flags, both) {
-			t.Errorf("the guest should have %s, and neither %s nor %s: %s", both, onlyA, onlyB, flags)
-		}
+		p.usesAllCPUs(t)
+		p.answers(t, fmt.Sprintf(`echo has: $(grep -m1 ^flags /proc/cpuinfo | grep -owE '%s|%s|%s')`, onlyA, onlyB, both), "has: "+both+"\r")
+		p.zeroFree(t)
+		paint(green)
 	})
 	p.use(t)
 	p.killPrimary(t)
-	hasCheckpoints(p.ctx, t, p.pair, p.pair.Peer(p.losePrimary(t)))
+
+	survivor := p.pair.Peer(p.protected(t))
+	v := p.view(t, survivor)
+	v.shows(t, [3]int{0, 0xaa, 0})
+	p.losePrimary(t)
+	hasCheckpoints(p.ctx, t, p.pair, survivor)
 	p.lookAtAll(t)
 	p.load.Close()
 	p.usesAllCPUs(t)
+	paint(blue)
+	v.shows(t, [3]int{0, 0, 0xaa})
+	v.keys(t, "typed")
+	p.answers(t, "until grep -q typed /dev/vcs1; do sleep 1; done")
 }

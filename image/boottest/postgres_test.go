@@ -33,6 +33,7 @@ func TestSoakPostgres(t *testing.T) {
 		p.usesAllCPUs(t)
 		p.answers(t, "/soak/databases && echo host all all "+lab.Subnet+" trust >>/etc/postgresql/15/main/pg_hba.conf && "+
 			"pg_ctlcluster 15 main reload; echo status=$?", "status=0")
+		p.zeroFree(t)
 	})
 	db := p.startCommits(t)
 	moves := []struct {

@@ -35,7 +35,7 @@ func TestUpdatePair(t *testing.T) {
 		t.Fatal(err)
 	}
 	updater := buildUpdater(t, content)
-	p := startPair(t, pairlab.Config{UEFI: true})
+	p := startPair(t, pairlab.Config{UEFI: true, CPUs: *cpusFlag})
 	p.use(t)
 	pair := p.pair
 	run := func(ctx context.Context) (string, error) { return updater(ctx, pair) }

@@ -65,6 +65,7 @@ func TestCheckpoints(t *testing.T) {
 		{"console", p.typeLine},
 		{"switchover", p.switchOver},
 		{"switchover back", p.switchOver},
+		{"drain and restart each host", p.restartInTurn},
 		{"failover", p.failOver},
 		{"console after the failover", p.typeLine},
 		{"a missed page is found", p.missPage},
@@ -221,6 +222,20 @@ func (p *checkpointed) switchOver(t *testing.T) {
 	p.intact(t)
 	if to, after := p.primary(t); to == from || after.Epoch != before.Epoch+1 { // a state transfer would take more epochs
 		t.Errorf("host %s was %s, and host %s is %s", from, pairlab.Describe(before, nil), to, pairlab.Describe(after, nil))
+	}
+}
+
+// restartInTurn takes the steps of a rolling update.
+func (p *checkpointed) restartInTurn(t *testing.T) {
+	for range pairlab.Names {
+		host, _ := p.primary(t)
+		_, err := p.API(host).Drain(p.ctx)
+		check(t, err)
+		until(p.ctx, t, p.Pair, host, "the host to be empty", func(vm api.VM) bool { return vm.Here() == api.HereNothing })
+		check(t, p.Kill(host), p.Restart(p.ctx, host))
+		_, err = p.API(host).Undrain(p.ctx)
+		check(t, err)
+		p.intact(t)
 	}
 }
 
