@@ -77,7 +77,11 @@ func newSMPPair(t testing.TB, made machine.Config, cpus int, compare bool, load 
 
 func (p *smpPair) check(errs ...error) {
 	p.t.Helper()
-	if err := errors.Join(errs...); err != nil {
+	err := errors.Join(errs...)
+	if errors.Is(err, ErrEnded) {
+		err = errors.Join(err, <-p.primary.Load().ended)
+	}
+	if err != nil {
 		p.t.Fatalf("%v\nconsole:\n%s", err, p.world.tail())
 	}
 }

@@ -132,6 +132,8 @@ func makeCD(ctx context.Context, cfg Config) error {
 		kHz = pacedKHz
 	}
 	cmdline += fmt.Sprintf(" tsc_early_khz=%d tsc=reliable", kHz) // reliable: not to be compared with the devices' clocks
+	// Bochs 3.0 refuses a posted-interrupt descriptor unless it begins a page. Intel asks for 64 bytes.
+	cmdline += " kvm_intel.enable_apicv=0"
 	text := "default host\nlabel host\n  kernel /vmlinuz\n  append " + cmdline + "\n"
 	if err := errors.Join(os.WriteFile(menu, []byte(text), 0o644), os.WriteFile(loader, b, 0o644)); err != nil {
 		return err
