@@ -61,7 +61,6 @@ func TestGuestWithFourCPUs(t *testing.T) {
 	p.logInAlone(t, func() {
 		p.usesAllCPUs(t)
 		p.answers(t, fmt.Sprintf(`echo has: $(grep -m1 ^flags /proc/cpuinfo | grep -owE '%s|%s|%s')`, onlyA, onlyB, both), "has: "+both+"\r")
-		p.zeroFree(t)
 		paint(green)
 	})
 	p.use(t)

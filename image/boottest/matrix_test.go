@@ -26,7 +26,7 @@ func startTrial(t *testing.T, alone bool) (context.Context, *pairlab.Pair, *matr
 	t.Helper()
 	p := startPair(t, pairlab.Config{Proxied: true, StorageNetwork: true, Extra: lab.PCIePort})
 	if *lightFlag && !alone {
-		p.logInAlone(t, func() { p.zeroFree(t) })
+		p.zeroFreeMemory(t)
 	}
 	if !alone {
 		p.protected(t)
@@ -43,11 +43,20 @@ func startTrial(t *testing.T, alone bool) (context.Context, *pairlab.Pair, *matr
 	return p.ctx, p.pair, m
 }
 
-// zeroFree overwrites the guest's free memory and page cache, so that no state transfer has to send them.
-func (p *trial) zeroFree(t *testing.T) {
+// zeroFreeMemory overwrites what the boot has left in the guest's memory, so that no seeding has to send it.
+func (p *trial) zeroFreeMemory(t *testing.T) {
 	t.Helper()
-	p.answers(t, "sync; echo 3 >/proc/sys/vm/drop_caches; set -- $(grep MemFree /proc/meminfo); "+
-		"dd if=/dev/zero of=/dev/null count=1 bs=$(($2-16000))K")
+	if err := p.pair.Alone(p.ctx); err != nil {
+		t.Fatal(err)
+	}
+	p.logIn(t)
+	conn := p.console(t)
+	defer conn.Close()
+	p.typeAt(t, conn, "sync; echo 3 >/proc/sys/vm/drop_caches; set -- $(grep MemFree /proc/meminfo); "+
+		"dd if=/dev/zero of=/dev/null count=1 bs=$(($2-16000))K; echo z$((3*3))d\r", "z9d")
+	if _, err := p.pair.API(p.primary).Protect(p.ctx, p.pair.GuestName()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // endTrial ends the clients and the guest, and checks its file system.

@@ -17,8 +17,8 @@ import (
 	"github.com/duet-ft/duet/image/workload"
 )
 
-// TestSoakPostgres moves PostgreSQL on 4 processors from host to host while clients commit: by a
-// switchover, by killing the VM's process, and by killing its host, in turn.
+// TestSoakPostgres moves PostgreSQL on 4 processors from host to host while clients commit: by
+// switchovers, by killing the VM's process, and by killing its host.
 func TestSoakPostgres(t *testing.T) {
 	if *failoversFlag == 0 {
 		t.Skip("make soak-postgres runs it")
@@ -33,16 +33,19 @@ func TestSoakPostgres(t *testing.T) {
 		p.usesAllCPUs(t)
 		p.answers(t, "/soak/databases && echo host all all "+lab.Subnet+" trust >>/etc/postgresql/15/main/pg_hba.conf && "+
 			"pg_ctlcluster 15 main reload; echo status=$?", "status=0")
-		p.zeroFree(t)
 	})
 	db := p.startCommits(t)
-	moves := []struct {
+	type move struct {
 		name string
 		do   func(from string) error
-	}{
-		{"switchover", func(from string) error { return p.pair.API(from).Switchover(p.ctx, pairlab.Guest) }},
+	}
+	switchover := move{"switchover", func(from string) error { return p.pair.API(from).Switchover(p.ctx, pairlab.Guest) }}
+	// The state transfer after a failover takes emulated hosts five minutes. Each host fails in both ways.
+	moves := []move{
 		{"process killed", func(from string) error { return p.pair.Host(from).KillLargest(p.ctx) }},
+		switchover, switchover, switchover, switchover,
 		{"host killed", p.pair.Kill},
+		switchover, switchover, switchover,
 	}
 	for n := range *failoversFlag {
 		move, from := moves[n%len(moves)], p.protected(t)
@@ -117,8 +120,11 @@ func (p *trial) startCommits(t *testing.T) *commits {
 // returns the number of all commits.
 func (c *commits) await(t *testing.T, p *trial) (sum int64) {
 	t.Helper()
-	for n := range c.done {
-		want := c.done[n].Load() + 2
+	var want [len(c.done)]int64
+	for n := range want {
+		want[n] = c.done[n].Load() + 2
+	}
+	for n, want := range want {
 		p.until(t, fmt.Sprint("client ", n, " to commit"), func() (bool, string) {
 			return c.failed.Err() != nil || c.done[n].Load() >= want, "it waits for an answer"
 		})
