@@ -16,8 +16,8 @@ const (
 	pageTakes          = 2 * time.Microsecond
 )
 
-// BenchmarkKinds runs a compiler and PostgreSQL in one guest, unprotected and protected: in lockstep,
-// and by checkpoints with 1 and with 4 CPUs. The guest and the model are BenchmarkCommit's.
+// BenchmarkKinds runs a compiler and PostgreSQL in a guest with one CPU, unprotected and protected,
+// in lockstep and by checkpoints. The guest and the model are BenchmarkCommit's.
 func BenchmarkKinds(b *testing.B) {
 	const prepare = "/soak/databases"
 	b.Run("lockstep", func(b *testing.B) {
@@ -27,18 +27,16 @@ func BenchmarkKinds(b *testing.B) {
 			return g.e.Do(g.ctx, func(m *machine.Machine) error { return g.protect(b, m, lockstep.Verified) })
 		})
 	})
-	for _, cpus := range []int{1, 4} {
-		b.Run(fmt.Sprint("checkpoints=", cpus), func(b *testing.B) {
-			volume, secondary := newRemote(b), newRemote(b)
-			p, _ := startDebian(b, cpus, false)
-			c := p.primary.Load()
-			sh, err := login(c.ctx, c.e, p.world)
-			p.check(err)
-			p.check(sh(prepare))
-			g := &databases{worker: &worker{benchGuest{ctx: c.ctx, e: c.e, rim: p.world}, sh}, secondary: secondary}
-			g.compare(b, volume, func() error { return g.e.Inside(g.ctx, g.protectByCheckpoints) })
-		})
-	}
+	b.Run("checkpoints", func(b *testing.B) {
+		volume, secondary := newRemote(b), newRemote(b)
+		p, _ := startDebian(b, 1, false)
+		c := p.primary.Load()
+		sh, err := login(c.ctx, c.e, p.world)
+		p.check(err)
+		p.check(sh(prepare))
+		g := &databases{worker: &worker{benchGuest{ctx: c.ctx, e: c.e, rim: p.world}, sh}, secondary: secondary}
+		g.compare(b, volume, func() error { return g.e.Inside(g.ctx, g.protectByCheckpoints) })
+	})
 }
 
 // compare measures the guest before and after protect.

@@ -12,10 +12,10 @@ func TestKinds(t *testing.T) {
 BenchmarkWork/alone/compile-4  1  1 cpu-ns/op
 BenchmarkKinds/lockstep/alone/compile-4  1  80 cpu-ns/op  1000 passed-ns/op
 BenchmarkKinds/lockstep/protected/compile-4  1  100 cpu-ns/op  2000 passed-ns/op  500 log-B/op  1000 resync-B/op
-BenchmarkKinds/checkpoints=1/alone/compile-4  1  84 cpu-ns/op  1000 passed-ns/op
-BenchmarkKinds/checkpoints=1/alone/postgres/clients=32-4  1  75 cpu-ns/op  3000 passed-ns/op
-BenchmarkKinds/checkpoints=1/protected/compile-4  1  100 cpu-ns/op  4000 passed-ns/op  9000 log-B/op
-BenchmarkKinds/checkpoints=1/protected/postgres/clients=32-4  1  100 cpu-ns/op  4000 passed-ns/op
+BenchmarkKinds/checkpoints/alone/compile-4  1  84 cpu-ns/op  1000 passed-ns/op
+BenchmarkKinds/checkpoints/alone/postgres/clients=32-4  1  75 cpu-ns/op  3000 passed-ns/op
+BenchmarkKinds/checkpoints/protected/compile-4  1  100 cpu-ns/op  4000 passed-ns/op  9000 log-B/op
+BenchmarkKinds/checkpoints/protected/postgres/clients=32-4  1  100 cpu-ns/op  4000 passed-ns/op
 `))
 	var got []string
 	for _, line := range strings.Split(strings.TrimSpace(kinds(list)), "\n")[2:] {
@@ -23,8 +23,8 @@ BenchmarkKinds/checkpoints=1/protected/postgres/clients=32-4  1  100 cpu-ns/op  
 	}
 	want := []string{
 		"lockstep compile 0.80 2 0.50 1.5",
-		"checkpoints=1 compile 0.84 0.85 MISSED 4 0.25 9.0",
-		"checkpoints=1 postgres/clients=32 0.75 0.75 met 4 0.75 0.0",
+		"checkpoints compile 0.84 0.85 MISSED 4 0.25 9.0",
+		"checkpoints postgres/clients=32 0.75 0.75 met 4 0.75 0.0",
 	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)
