@@ -11,6 +11,12 @@ func TestCPUsChange(t *testing.T) {
 	v := open(t, newMemory(t, 512).Session("a"))
 	was, err := v.create(t.Context(), vm("db", 20))
 	must(t, err)
+	redefine := func(to Definition) (Definition, error) {
+		return v.Redefine(t.Context(), "db", "", func(d Definition) (Definition, error) {
+			d.CPUs, d.Protection, d.Output = to.CPUs, to.Protection, to.Output
+			return d, nil
+		})
+	}
 	for _, c := range []struct {
 		fields  string
 		cpus    int
@@ -39,10 +45,7 @@ func TestCPUsChange(t *testing.T) {
 			continue
 		}
 		must(t, err)
-		d, err := v.Redefine(t.Context(), "db", "", func(d Definition) (Definition, error) {
-			d.CPUs, d.Protection, d.Output = parsed.CPUs, parsed.Protection, parsed.Output
-			return d, nil
-		})
+		d, err := redefine(parsed)
 		must(t, err)
 		stored, err := v.Definition(t.Context(), "db")
 		must(t, err)
@@ -51,9 +54,16 @@ func TestCPUsChange(t *testing.T) {
 		}
 		was = d
 	}
-	unparsed := vm("web", 20)
-	unparsed.CPUs = MaxCPUs + 1
-	if _, err := v.create(t.Context(), unparsed); !errors.Is(err, ErrInvalid) {
-		t.Errorf("%d processors: %v", unparsed.CPUs, err)
+	// The volume refuses these by itself, too: not every definition is parsed.
+	for refusal, c := range map[string]Definition{
+		"cpus 9: expected 1 to 8":              {CPUs: 9},
+		"cpus -1: expected 1 to 8":             {CPUs: -1},
+		`expected "lockstep" or "checkpoints"`: {Protection: "replay"},
+		"lockstep works with one processor":    {CPUs: 2, Protection: ProtectionLockstep},
+		"output=received is only for lockstep": {CPUs: 2, Output: OutputReceived},
+	} {
+		if _, err := redefine(c); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), refusal) {
+			t.Errorf("%v, want %q", err, refusal)
+		}
 	}
 }
