@@ -76,6 +76,7 @@ func commandOf(x board.Effect) writecache.Command {
 func (s *Server) Made(x board.Effect) (unwritten bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.track(x)
 	r := x.Request
 	switch {
 	case r.Op == blk.OpRead:
@@ -132,7 +133,13 @@ func (s *Server) answer(now blk.Answers) blk.Answers {
 func (s *Server) Plain(yes bool) { s.change(func(o *writecache.Outlet) { o.Plain(yes) }) }
 
 // Began notes that the guest's state is taken, for a secondary.
-func (s *Server) Began() { s.change((*writecache.Outlet).Began) }
+func (s *Server) Began() {
+	s.change(func(o *writecache.Outlet) {
+		if o.Began(); s.Changes != nil {
+			s.beganAt = s.Changes.Now()
+		}
+	})
+}
 
 // Saved has do called once the volume has all that the guest was told of before that state was taken.
 func (s *Server) Saved(do func()) { s.change(func(o *writecache.Outlet) { o.Saved(do) }) }
@@ -162,6 +169,9 @@ func (s *Server) Live(ctx context.Context, settled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.life, s.began = ctx, time.Now()
+	if s.Changes != nil && !settled && s.outlet.HasDiscards() {
+		s.Changes.Forget() // they are repeated, and may zero now what they left alone before a backup
+	}
 	places := s.outlet.GoLive(s.losses(), settled)
 	if len(places) == 0 {
 		s.goOn()

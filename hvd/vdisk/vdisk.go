@@ -29,6 +29,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/cbt"
+	"github.com/duet-ft/duet/hvd/internal/cbw"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -97,10 +99,13 @@ type Server struct {
 	// without a copy. It is set before the first request, and alike on both hosts.
 	// See LongEpochDisks.
 	LongEpochs bool
+	// Changes tracks what the guest writes, or is nil. It is set before the first request.
+	Changes *cbt.Tracker
 
 	Reads, Writes atomic.Uint64
 
 	failedFlushes atomic.Uint64
+	view          atomic.Pointer[cbw.View] // the last one that was captured, or nil
 
 	order       order
 	waits       waits
@@ -114,6 +119,7 @@ type Server struct {
 	answers blk.Answers     // what Answers has said last
 	life    context.Context // of the live copy
 	began   time.Time       // of the outlet's clock
+	beganAt cbt.Mark        // see BeganAt
 	rewrite *waiter         // from a failed flush until its data is durable; else nil
 }
 
@@ -245,6 +251,9 @@ func causeOf(op blk.Op, err error) api.Reason {
 }
 
 func (s *Server) transfer(ctx context.Context, x board.Effect) ([]byte, error) {
+	if s.preserve(x) {
+		return nil, nil
+	}
 	d := s.Disks[x.Disk]
 	switch x.Request.Op {
 	case blk.OpRead:

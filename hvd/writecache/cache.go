@@ -146,6 +146,11 @@ func (c *Cache) Bytes() int { return c.memory.copied + c.memory.shared }
 // Epochs is how many the volume doesn't have yet.
 func (c *Cache) Epochs() int { return len(c.epochs) }
 
+// HasDiscards reports whether a discard is among the changes that aren't known to be durable.
+func (c *Cache) HasDiscards() bool {
+	return slices.ContainsFunc(c.epochs, func(e *epoch) bool { return len(e.discards) > 0 })
+}
+
 // last is the epoch that takes a guest's next request.
 func (c *Cache) last() *epoch {
 	if n := len(c.epochs); n > 0 && !c.epochs[n-1].closed {

@@ -122,6 +122,9 @@ func pop[T any](queue *[]T) T {
 // Unsaid is how many things that the gate has let go wait here for the volume. The caller bounds them: it stops a guest that has made too many.
 func (o *Outlet) Unsaid() int { return len(o.says) + len(o.waits) }
 
+// Unwritten is how many of the changes that Made took aren't durable yet.
+func (o *Outlet) Unwritten() uint64 { return o.taken - o.Durable() + uint64(o.gated.commands) }
+
 // Next returns the commands that the volume may carry out now; see Cache.
 func (o *Outlet) Next() []Command {
 	if !o.live || o.doubtful {

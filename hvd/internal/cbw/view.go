@@ -1,0 +1,334 @@
+// Package cbw is copy-before-write: it reads disks as they were at one moment while a guest goes on
+// writing to them.
+//
+// # Place
+//
+// hvd/vdisk starts a View when the volume holds exactly the guest's writes up to some point, and
+// calls Preserve before each later write. The daemon reads a stopped VM through a View, too.
+//
+// # How it works
+//
+// Each cluster is read once: in its turn, at a limited rate, or early because the guest is about to
+// overwrite it. The write waits for that read, and never for the consumer. What was read early
+// waits in memory, up to MaxSaved; then the view fails, and writes go on.
+package cbw
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/backup/stream"
+)
+
+const (
+	// MaxSaved is how many bytes that were read early may wait for the consumer.
+	MaxSaved = 48 << 20
+	// readAhead is how many runs are read in their turn before the consumer takes them.
+	readAhead = 8
+	// pieceCost is what a piece counts towards MaxSaved beside its data, which zeros don't keep.
+	pieceCost = 512
+	// burst is how far reading may catch up after it has fallen behind its rate.
+	burst = 100 * time.Millisecond
+
+	sectorSize  = 512
+	runClusters = stream.MaxRun / stream.Cluster
+)
+
+var (
+	// ErrOverrun says that MaxSaved was reached.
+	ErrOverrun = errors.New("the guest overwrites its disks faster than the destination takes their old content")
+
+	errClosed = errors.New("the view of the disks is closed")
+)
+
+// Disk is read in sectors of 512 bytes, by several goroutines.
+type Disk interface {
+	Read(ctx context.Context, sector uint64, p []byte) error
+}
+
+// Config describes a View.
+type Config struct {
+	Header stream.Header // Include counts its Bytes
+	Disks  []Disk        // those of the header
+	// Rate limits the reads that aren't early, in bytes per second; 0: no limit.
+	Rate int64
+	// Confirm is called after the last read. It fails if anybody else may have written the disks.
+	Confirm func(context.Context) error
+}
+
+// View is a stream.Source. Preserve, Needs and Close may be called by any goroutine.
+type View struct {
+	cfg  Config
+	life context.Context // of the reads: giving one up may cost the session that the guest uses
+	ctx  context.Context // ends when the view fails, with the cause
+	fail context.CancelCauseFunc
+	bell chan struct{} // a piece was queued or read
+
+	mu      sync.Mutex
+	pending []bitmap // by disk: clusters that nobody has begun to read; nil once closed
+	queue   []*piece // in the order in which they were claimed, which keeps the stream's order
+	reading []*piece
+	saved   int // bytes of early pieces
+
+	// The consumer's.
+	disk    int
+	cluster uint64    // nothing is pending before this one of that disk
+	due     time.Time // of the next read
+	ahead   int       // pieces in the queue that aren't early
+	current *piece
+	spare   [][]byte
+}
+
+// piece is a range of clusters that is read by one command.
+type piece struct {
+	disk     int
+	from, to uint64
+	early    bool
+	buf      []byte
+	cost     int           // towards MaxSaved
+	done     chan struct{} // closed when runs is set, or the view has failed
+	runs     []stream.Run
+}
+
+// New returns a view that includes nothing yet. It fails when life ends.
+func New(life context.Context, cfg Config) (*View, error) {
+	whole := cfg.Header
+	whole.Since = "0" // so that Bytes isn't checked yet
+	if err := whole.Check(); err != nil {
+		return nil, err
+	}
+	v := &View{cfg: cfg, life: life, bell: make(chan struct{}, 1)}
+	v.ctx, v.fail = context.WithCancelCause(life)
+	for i := range cfg.Disks {
+		v.pending = append(v.pending, make(bitmap, (v.clusters(i)+63)/64))
+	}
+	return v, nil
+}
+
+func (v *View) size(disk int) uint64 { return v.cfg.Header.Disks[disk].Size }
+
+func (v *View) clusters(disk int) uint64 { return (v.size(disk) + stream.Cluster - 1) / stream.Cluster }
+
+// span returns the clusters of the view that n bytes touch. With the lock.
+func (v *View) span(disk int, offset, n uint64) (from, to uint64) {
+	if disk >= len(v.pending) || offset >= v.size(disk) {
+		return 0, 0
+	}
+	return offset / stream.Cluster, min(v.clusters(disk), (offset+n+stream.Cluster-1)/stream.Cluster)
+}
+
+func (v *View) length(disk int, from, to uint64) int {
+	return int(min(v.size(disk), to*stream.Cluster) - from*stream.Cluster)
+}
+
+// Include adds whole clusters to the view, each of them once, before it is read or written to.
+func (v *View) Include(disk int, offset, n uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if from, to := v.span(disk, offset, n); from < to {
+		v.pending[disk].set(from, to, true)
+		v.cfg.Header.Bytes += uint64(v.length(disk, from, to))
+	}
+}
+
+// IncludeAll adds all disks.
+func (v *View) IncludeAll() {
+	for i := range v.cfg.Disks {
+		v.Include(i, 0, v.size(i))
+	}
+}
+
+// Header implements stream.Source.
+func (v *View) Header() *stream.Header { return &v.cfg.Header }
+
+// Err says why the view has failed, or that it is closed.
+func (v *View) Err() error { return context.Cause(v.ctx) }
+
+// Close implements stream.Source. Reads that are under way end by themselves.
+func (v *View) Close() error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.abort(errClosed)
+	return nil
+}
+
+// abort fails the view and frees its memory. With the lock.
+func (v *View) abort(cause error) {
+	v.fail(cause)
+	v.pending, v.queue = nil, nil
+}
+
+// Needs reports whether the view has yet to read some of n bytes.
+func (v *View) Needs(disk int, offset, n uint64) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	from, to := v.span(disk, offset, n)
+	return from < to && (v.pending[disk].find(from, to, true) < to || len(v.overlapping(disk, from, to)) > 0)
+}
+
+// overlapping returns the reads under way in a range. With the lock.
+func (v *View) overlapping(disk int, from, to uint64) (list []*piece) {
+	for _, p := range v.reading {
+		if p.disk == disk && p.from < to && from < p.to {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// Preserve returns when n bytes may be overwritten: the view has read them, or has failed.
+func (v *View) Preserve(disk int, offset, n uint64) {
+	v.mu.Lock()
+	from, to := v.span(disk, offset, n)
+	for at := from; at < to && v.pending != nil; {
+		if at = v.pending[disk].find(at, to, true); at < to {
+			at = v.claim(disk, at, to, nil)
+		}
+		if v.saved > MaxSaved {
+			v.abort(ErrOverrun)
+		}
+	}
+	reads := v.overlapping(disk, from, to)
+	v.mu.Unlock()
+	for _, p := range reads {
+		select {
+		case <-p.done:
+		case <-v.ctx.Done():
+		}
+	}
+}
+
+// claim begins to read the pending clusters from one on, up to limit at most, and returns their
+// end. Without a buffer the read is early. With the lock.
+func (v *View) claim(disk int, from, limit uint64, buf []byte) (to uint64) {
+	to = v.pending[disk].find(from, min(limit, from+runClusters), false)
+	v.pending[disk].set(from, to, false)
+	p := &piece{disk: disk, from: from, to: to, early: buf == nil, buf: buf, done: make(chan struct{})}
+	if n := v.length(disk, from, to); p.early {
+		p.buf, p.cost = make([]byte, n), n+pieceCost
+	} else {
+		p.buf = buf[:n]
+	}
+	v.queue, v.reading, v.saved = append(v.queue, p), append(v.reading, p), v.saved+p.cost
+	go v.read(p)
+	return to
+}
+
+func (v *View) read(p *piece) {
+	err := v.cfg.Disks[p.disk].Read(v.life, p.from*stream.Cluster/sectorSize, p.buf)
+	runs := p.split()
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if err != nil {
+		v.abort(fmt.Errorf("disk %s can't be read: %w", v.cfg.Header.Disks[p.disk].Name, err))
+	}
+	if p.runs = runs; p.early && len(runs) == 1 && runs[0].Data == nil {
+		v.saved -= len(p.buf)
+		p.buf, p.cost = nil, pieceCost
+	}
+	v.reading = slices.DeleteFunc(v.reading, func(q *piece) bool { return q == p })
+	close(p.done)
+	select {
+	case v.bell <- struct{}{}:
+	default:
+	}
+}
+
+var zeros [stream.Cluster]byte
+
+// split cuts what was read into runs of data and of zeros.
+func (p *piece) split() (runs []stream.Run) {
+	for at := 0; at < len(p.buf); at += stream.Cluster {
+		end := min(len(p.buf), at+stream.Cluster)
+		zero := bytes.Equal(p.buf[at:end], zeros[:end-at])
+		if len(runs) == 0 || zero != (runs[len(runs)-1].Data == nil) {
+			runs = append(runs, stream.Run{Disk: p.disk, Offset: p.from*stream.Cluster + uint64(at), Early: p.early})
+		}
+		r := &runs[len(runs)-1]
+		if r.Length += end - at; !zero {
+			r.Data = p.buf[end-r.Length : end]
+		}
+	}
+	return runs
+}
+
+// Next implements stream.Source.
+func (v *View) Next(ctx context.Context) (stream.Run, error) {
+	for {
+		r, wait, err := v.step(time.Now())
+		if err == io.EOF && v.cfg.Confirm != nil {
+			if err := v.cfg.Confirm(ctx); err != nil {
+				return r, err
+			}
+		}
+		if r.Length > 0 || err != nil {
+			return r, err
+		}
+		select {
+		case <-v.bell:
+		case <-time.After(wait):
+		case <-v.ctx.Done():
+		case <-ctx.Done():
+			return r, context.Cause(ctx)
+		}
+	}
+}
+
+// step returns the next run if it is there, else how long to wait for it at most.
+func (v *View) step(now time.Time) (r stream.Run, wait time.Duration, err error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if err := v.Err(); err != nil {
+		return r, 0, err
+	}
+	if p := v.current; p != nil && len(p.runs) == 0 {
+		if v.current, v.saved = nil, v.saved-p.cost; !p.early {
+			v.ahead, v.spare = v.ahead-1, append(v.spare, p.buf)
+		}
+	}
+	wait = v.readOn(now)
+	if v.current == nil && len(v.queue) > 0 && v.queue[0].runs != nil {
+		v.current, v.queue[0] = v.queue[0], nil
+		v.queue = v.queue[1:]
+	}
+	if p := v.current; p != nil {
+		r, p.runs = p.runs[0], p.runs[1:]
+	} else if len(v.queue) == 0 && v.disk == len(v.pending) {
+		err = io.EOF
+	}
+	return r, wait, err
+}
+
+// readOn begins the reads that are due, and returns when the next one is. It leaves the consumer's
+// time to early pieces while those pile up. With the lock.
+func (v *View) readOn(now time.Time) time.Duration {
+	for v.disk < len(v.pending) && v.ahead < readAhead && v.saved < MaxSaved/8 {
+		end := v.clusters(v.disk)
+		from := v.pending[v.disk].find(v.cluster, end, true)
+		if v.cluster = from; from == end {
+			v.disk, v.cluster = v.disk+1, 0
+			continue
+		}
+		if v.due.After(now) {
+			return v.due.Sub(now)
+		}
+		if len(v.spare) == 0 {
+			v.spare = append(v.spare, make([]byte, stream.MaxRun))
+		}
+		v.cluster = v.claim(v.disk, from, end, v.spare[len(v.spare)-1])
+		v.ahead, v.spare = v.ahead+1, v.spare[:len(v.spare)-1]
+		if v.cfg.Rate > 0 {
+			if earliest := now.Add(-burst); v.due.Before(earliest) {
+				v.due = earliest
+			}
+			v.due = v.due.Add(time.Duration(int64(v.length(v.disk, from, v.cluster)) * int64(time.Second) / v.cfg.Rate))
+		}
+	}
+	return time.Hour
+}
