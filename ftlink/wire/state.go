@@ -32,6 +32,9 @@ type State[Snapshot any] struct {
 	// Stations are what the guest has sent from beside its cards' own addresses, the newest last.
 	// Hosts of the first two releases send none, and skip it.
 	Stations []Station `json:"stations,omitempty"`
+	// Changes is where the secondary's changed block tracking starts (hvd/internal/cbt). The same
+	// hosts send none, and skip it.
+	Changes string `json:"changes,omitempty"`
 }
 
 // Station is a source address that switches have learned from a guest.

@@ -53,6 +53,8 @@ const (
 	ReasonDiskImported    Reason = "disk-imported"    // an image was copied onto a disk
 	ReasonDiskCopied      Reason = "disk-copied"      // a disk was copied onto another one
 	ReasonDiskWorkLost    Reason = "disk-work-lost"   // a change of a VM's disks was broken off by its host's failure
+	ReasonJobDone         Reason = "job-done"         // a backup, restore, snapshot or other job has succeeded
+	ReasonJobFailed       Reason = "job-failed"       // such a job has failed, or was cancelled
 	ReasonImageBootable   Reason = "image-bootable"   // the VM will start with the kernel of an imported image
 	ReasonImageUnbootable Reason = "image-unbootable" // the VM can't start from an imported image
 

@@ -57,6 +57,7 @@ type instance struct {
 	*pairer
 	health        health
 	power         *power
+	jobs          *pairJobs
 	components    *components
 	alerter       *alerter
 	meter         *meter
@@ -138,7 +139,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 		Report: d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.Jobs, Link: d.link,
 	})
 	d.pairer = &pairer{identity: &d.identity, settings: d.settings, report: d.report, fleet: d.fleet, volume: d.volume, link: d.link, nics: o.NICs}
-	d.power = newPower(d)
+	d.power, d.jobs = newPower(d), newPairJobs(d)
 	d.components, d.alerter, d.meter, d.auditor = newComponents(d), newAlerter(d), newMeter(d), newAuditor(d)
 	d.serveUserCalls()
 	d.serveSettingsCalls()
@@ -186,6 +187,10 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.meter.run(ctx) })
 	all.Go(func() { d.monitor(ctx, d.alerter.observe, d.meter.observe) })
 	all.Go(func() { d.volume.Run(ctx) })
+	all.Go(func() {
+		<-ctx.Done()
+		d.jobs.Close()
+	})
 	all.Go(func() { d.fleet.AdmitTransfers(ctx) })
 	all.Go(func() {
 		for supervise.Sleep(ctx, collectEvery) {
@@ -247,7 +252,7 @@ func (d *instance) serverConfig(token string) server.Config {
 		Sessions: d.sessions, Settings: d,
 		Certificate: d.cert, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
 		Users: d.users, Speed: d.speed, Power: d.power, Alerts: d.alerter, Metrics: d.meter,
-		PartnerEvents: d.partnerEvents,
+		PartnerEvents: d.partnerEvents, Jobs: d.jobs,
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {
 				return link.Key(peer)

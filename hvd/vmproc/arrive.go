@@ -13,6 +13,7 @@ import (
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/cbt"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/transfer"
@@ -181,6 +182,7 @@ func (g *guest) inherit(s wire.State[*machine.Snapshot]) {
 	g.plain.Store(!s.Answers)
 	g.rim.console.Continue(console.History(s.Screen))
 	g.p.stations.add(s.Stations...)
+	g.trackChanges(cbt.Parse(s.Changes))
 }
 
 // Drop implements driver.Arrival: the memory is kept for the next state transfer.

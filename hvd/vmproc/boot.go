@@ -9,6 +9,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/internal/cbt"
 	"github.com/duet-ft/duet/hvd/internal/offload"
 	"github.com/duet-ft/duet/hvd/vm"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
@@ -82,6 +83,7 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 		return nil, err
 	}
 	g.board().SetWall(time.Now()) // guest time starts now, however long memory and kernel took
+	g.trackChanges(cbt.Mark{})
 	g.join()
 	if g.smp != nil {
 		p.say(fmt.Sprintf("boots %s; processors: %d, protected by checkpoints", g.booted, def.Processors()))

@@ -108,6 +108,13 @@ func (v *variables) change(x board.Effect) {
 	}
 }
 
+// now returns a copy of the variables; nil for a guest without firmware.
+func (v *variables) now() []byte {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return bytes.Clone(v.content)
+}
+
 // idle says that the volume has all changes.
 func (v *variables) idle() bool {
 	v.mu.Lock()

@@ -219,6 +219,7 @@ func (g *guest) Yield(f *driver.Follower) driver.Replica {
 	next.blind.Store(g.blind.Load())
 	next.plain.Store(g.plain.Load())
 	next.rim.console.Continue(g.rim.console.History(nil)) // nothing waits: the guest stood still until all had left
+	next.rim.disks.Changes = g.rim.disks.Changes
 	next.join()
 	next.follow(g.machine().Base(), f)
 	return next

@@ -187,5 +187,6 @@ func (s *sender) state(m *machine.Snapshot, base event.Base) wire.State[*machine
 	return wire.State[*machine.Snapshot]{
 		Base: wire.Base(base), Snapshot: m, Accessed: wire.Accessed(s.g.accessed), Points: s.g.p.by.Method != locate.None, Answers: true,
 		Screen: wire.Screen(s.screen), Booted: s.g.booted, Stations: s.g.p.stations.all(),
+		Changes: s.g.rim.disks.BeganAt().String(),
 	}
 }

@@ -30,6 +30,7 @@ func (p *Process) serve(ctx context.Context) (*http.Server, error) {
 	mux.HandleFunc("GET /v1/vm/events", func(w http.ResponseWriter, _ *http.Request) { api.WriteJSON(w, p.news.list()) })
 	mux.HandleFunc("GET /v1/vm/console", p.serveConsole)
 	mux.HandleFunc("GET /v1/vm/recording", p.serveRecording)
+	mux.HandleFunc("GET /v1/vm/stream", p.serveStream)
 	for name := range commands {
 		mux.HandleFunc("POST /v1/vm/"+name, p.serveCommand(name))
 	}

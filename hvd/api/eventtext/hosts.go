@@ -201,6 +201,12 @@ var disks = []Sentence{
 		Line: "disk {disk} has {bytes} bytes now",
 		Text: "Disk {disk} of {vm} was grown to {bytes}.",
 	},
+	{Reason: api.ReasonJobDone, Importance: change, Line: "{job} is done: {outcome}", Text: "The {job} job is done: {outcome}."},
+	{
+		Reason: api.ReasonJobFailed, Importance: risk,
+		Line: "{job} has failed: {outcome}", Text: "The {job} job has failed: {outcome}.",
+		Cure: "Nothing that existed is lost. Remove the cause, and start the job again.",
+	},
 	{Reason: api.ReasonDiskReady, Importance: detail, Line: "disk {disk} is filled with zeros", Text: "Disk {disk} of {vm} is ready."},
 	{
 		Reason: api.ReasonDiskImported, Importance: change,

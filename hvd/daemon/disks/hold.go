@@ -34,7 +34,7 @@ func (s *Jobs) begin(ctx context.Context, v *volume.Volume, vm, disk, what strin
 		if h.def, err = v.Definition(ctx, vm); err != nil {
 			return err
 		}
-		if what != changing && what != copying { // those may make it
+		if disk != "" && what != changing && what != copying { // those may make it
 			if _, err = v.Disk(ctx, vm, disk); err != nil {
 				return err
 			}

@@ -23,6 +23,7 @@ var viewable = routesOf(
 	"GET /v1/volume", "GET /v1/disks", "GET /v1/update", "GET /v1/clock", "GET /v1/clock/check", "GET /v1/logs", "GET /v1/logs/panics",
 	"GET /v1/logs/check", "GET /v1/install", "GET /v1/netboot", "GET /v1/hosttest", "GET /v1/openapi.json",
 	"GET /v1/alerts", "GET /v1/vms/{name}/history", "GET /v1/vms/{name}/cost", "GET /metrics",
+	"GET /v1/jobs", "GET /v1/backups", "GET /v1/vms/{name}/snapshots",
 )
 
 // sockets are the routes that the page opens as a WebSocket. A browser can add no header to these, so socket checks their Origin.

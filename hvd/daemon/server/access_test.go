@@ -53,7 +53,7 @@ func manualRoutes(t *testing.T) (routes [][2]string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := strings.NewReplacer("{part}", "link", "{name}", "db", "{disk}", "root", "{port}", "7", "{action}", "stop")
+	names := strings.NewReplacer("{part}", "link", "{name}", "db", "{disk}", "root", "{port}", "7", "{action}", "stop", "{id}", "7", "{snapshot}", "old")
 	for _, m := range regexp.MustCompile("`([A-Z]+) (/[^`?]*)`").FindAllStringSubmatch(string(manual), -1) {
 		if m[2] != "/v1/session" {
 			routes = append(routes, [2]string{m[1], names.Replace(m[2])})
@@ -67,7 +67,7 @@ func manualRoutes(t *testing.T) (routes [][2]string) {
 
 // TestViewer asks for every route as a viewer, by its token and at the page.
 func TestViewer(t *testing.T) {
-	inside := regexp.MustCompile(`/(console|screen|recording|vsock|content|sums|definition|backup|import|users|settings|audit)\b`)
+	inside := regexp.MustCompile(`/(console|screen|recording|stream|vsock|content|sums|definition|backup|import|users|settings|audit)\b`)
 	for _, how := range [][]string{{"Authorization", "Bearer " + viewerToken}, {pageHeader, "1"}} {
 		f := &fake{}
 		v := withUsers(t, f)

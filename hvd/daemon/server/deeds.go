@@ -66,6 +66,17 @@ var deeds = map[string]string{
 	"DELETE /v1/hosttest":                     "stop the test of the host",
 	"POST /v1/netboot":                        "enable network boot for new servers",
 	"DELETE /v1/netboot":                      "disable network boot for new servers",
+
+	"DELETE /v1/jobs/{id}":                              "cancel job {id}",
+	"GET /v1/vms/{name}/stream":                         "download a backup of VM {name}",
+	"PUT /v1/vms/{name}/stream":                         "restore VM {name} from an upload",
+	"POST /v1/vms/{name}/backups":                       "back up VM {name}",
+	"POST /v1/backups/verify":                           "verify backups",
+	"POST /v1/backups/restore":                          "restore a VM from a backup",
+	"POST /v1/vms/{name}/clone":                         "clone VM {name}",
+	"POST /v1/vms/{name}/snapshots":                     "take a snapshot of VM {name}",
+	"DELETE /v1/vms/{name}/snapshots/{snapshot}":        "delete snapshot {snapshot} of VM {name}",
+	"POST /v1/vms/{name}/snapshots/{snapshot}/rollback": "roll VM {name} back to snapshot {snapshot}",
 }
 
 // relayed are the routes that ?host= can direct to the partner.

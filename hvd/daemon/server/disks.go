@@ -86,8 +86,7 @@ func (h *handler) checkImage(ctx context.Context, r *http.Request) (api.ImageChe
 	return h.b.CheckImage(ctx, r.PathValue("name"), r.PathValue("disk"), s)
 }
 
-// slowReader and slowWriter are streams that may take long in all, and no longer than their timeout for a piece. What is
-// written goes out at once.
+// slowReader is a stream that may take long in all, and no longer than writeTimeout for a piece.
 type slowReader struct {
 	r       io.Reader
 	control *http.ResponseController
@@ -98,22 +97,6 @@ func (s slowReader) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	return s.r.Read(p)
-}
-
-type slowWriter struct {
-	w       io.Writer
-	control *http.ResponseController
-}
-
-func (s slowWriter) Write(p []byte) (int, error) {
-	if err := s.control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
-		return 0, err
-	}
-	n, err := s.w.Write(p)
-	if err == nil {
-		err = s.control.Flush()
-	}
-	return n, err
 }
 
 // maxRefused is how much is read of an image that is refused, in bytes.
@@ -167,6 +150,12 @@ func receive(w http.ResponseWriter, r *http.Request, take taker) {
 		return
 	}
 	d, err := take(r.Context(), r.PathValue("name"), r.PathValue("disk"), slowReader{r.Body, control}, r.ContentLength)
+	answerUpload(w, r, d, err)
+}
+
+// answerUpload answers a request whose body may be large, and may not have been read to its end.
+func answerUpload(w http.ResponseWriter, r *http.Request, d any, err error) {
+	control := http.NewResponseController(w)
 	if e := control.SetWriteDeadline(time.Now().Add(headerTimeout)); err == nil {
 		err = e
 	}
@@ -205,7 +194,7 @@ func (h *handler) exportDisk(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Content-Length", strconv.FormatInt(n, 10))
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-	}, slowWriter{w, http.NewResponseController(w)})
+	}, api.SlowWriter(w, writeTimeout))
 	switch {
 	case err != nil && begun:
 		panic(http.ErrAbortHandler)

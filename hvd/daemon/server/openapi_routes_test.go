@@ -96,6 +96,20 @@ var operations = map[string]operation{
 	"PUT /v1/vms/{name}/disks/{disk}/rest":    {id: "resumeImport", in: binaryData, out: api.Disk{}, query: "from"},
 	"GET /v1/import":                          {id: "openImport", upgrade: "websocket"},
 
+	"GET /v1/jobs":                                      {id: "listJobs", out: []api.Job{}},
+	"DELETE /v1/jobs/{id}":                              {id: "cancelJob", out: api.Job{}},
+	"GET /v1/vms/{name}/stream":                         {id: "readVM", out: binaryData, query: "mark rate"},
+	"PUT /v1/vms/{name}/stream":                         {id: "writeVM", in: binaryData, out: api.Job{}, query: "replace"},
+	"GET /v1/backups":                                   {id: "listVMBackups", out: api.VMBackups{}, query: "vm"},
+	"POST /v1/vms/{name}/backups":                       {id: "backUpVM", in: api.BackupRequest{}, out: api.Job{}},
+	"POST /v1/backups/verify":                           {id: "verifyBackups", in: api.VerifyRequest{}, out: api.Job{}},
+	"POST /v1/backups/restore":                          {id: "restoreVM", in: api.RestoreRequest{}, out: api.Job{}},
+	"POST /v1/vms/{name}/clone":                         {id: "cloneVM", in: api.CloneRequest{}, out: api.Job{}},
+	"GET /v1/vms/{name}/snapshots":                      {id: "listSnapshots", out: []api.Snapshot{}},
+	"POST /v1/vms/{name}/snapshots":                     {id: "takeSnapshot", in: api.SnapshotRequest{}, out: api.Job{}},
+	"DELETE /v1/vms/{name}/snapshots/{snapshot}":        {id: "deleteSnapshot", out: nothing{}},
+	"POST /v1/vms/{name}/snapshots/{snapshot}/rollback": {id: "rollBack", out: api.Job{}},
+
 	"GET /v1/users":           {id: "listUsers", out: []api.User{}},
 	"POST /v1/users":          {id: "addUser", in: api.User{}, out: api.User{}},
 	"DELETE /v1/users/{name}": {id: "removeUser", out: api.UserRemoved{}},
@@ -148,6 +162,9 @@ var queryParameters = map[string]struct {
 	"program": {"", "Only of this program, such as hvd or kernel.", false},
 	"last":    {0, "Only so many of the newest.", false},
 	"follow":  {0, "1 keeps sending new lines.", false},
+	"mark":    {"", "The mark of an earlier stream: what hasn't changed since may be left out.", false},
+	"rate":    {0, "The rate limit in MiB/s, or 0 for none. Default: 100.", false},
+	"replace": {false, "Take the place of the stopped VM of that name.", false},
 }
 
 // The bodies that have no exported type follow.

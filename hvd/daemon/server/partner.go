@@ -44,7 +44,7 @@ func byPartner(r *http.Request, key func() ed25519.PublicKey) bool {
 	case r.Method == http.MethodPost:
 		return len(part) == 2 && slices.Contains(Actions, part[1]) && part[1] != "force-start" // which says that the partner is off
 	}
-	return r.Method == http.MethodGet && slices.Contains([]string{"console", "screen", "recording", "vsock"}, part[1])
+	return r.Method == http.MethodGet && slices.Contains([]string{"console", "screen", "recording", "vsock", "stream"}, part[1])
 }
 
 type partnerKey struct{}

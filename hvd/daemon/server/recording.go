@@ -4,6 +4,8 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
 
 // recording passes a recording on while it is made. A client that takes nothing for writeTimeout is cut off, and so
@@ -18,7 +20,7 @@ func (h *handler) recording(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", a.Header.Get("Content-Type"))
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(a.StatusCode)
-	if _, err := io.Copy(slowWriter{w, http.NewResponseController(w)}, a.Body); err != nil {
+	if _, err := io.Copy(api.SlowWriter(w, writeTimeout), a.Body); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -134,6 +134,10 @@ type Config struct {
 	// Alerts and Metrics may be nil: then their routes don't exist.
 	Alerts  Alerts
 	Metrics Metrics
+	// So may these.
+	Jobs      Jobs
+	Backups   Backups
+	Snapshots Snapshots
 	// Services is where the programs beside the daemon listen, see hvd/api/service.
 	Services string
 	// Log is told what goes wrong in the server itself, one line each.
@@ -251,6 +255,9 @@ func Handler(cfg Config) http.Handler {
 	serveRename(mux, cfg)
 	serveAlerts(mux, cfg.Alerts)
 	serveMetrics(mux, cfg.Metrics)
+	serveJobs(mux, cfg.Jobs)
+	serveBackups(mux, cfg.Backups)
+	serveSnapshots(mux, cfg.Snapshots)
 	serveOpenAPI(mux)
 	passOn(mux, cfg.Services, cfg.Log)
 	mux.HandleFunc("/", api.NotFound)

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -56,7 +57,7 @@ func serviceHandler(dir, name string, log func(line string)) http.Handler {
 		}
 		body := r.Body
 		r.Body = &lent{slowReader: slowReader{body, control}}
-		proxy.ServeHTTP(&slowAnswer{w, slowWriter{w, control}}, r)
+		proxy.ServeHTTP(&slowAnswer{w, api.SlowWriter(w, writeTimeout)}, r)
 		// What the program left of the request is in the way of the next one. Package http removes it too late where both
 		// directions are in use, and panics. The answer goes first: a client may wait for it before it sends anything.
 		dismiss(control, body)
@@ -86,7 +87,7 @@ func (b *lent) Close() error {
 // slowAnswer is an answer that may take long in all.
 type slowAnswer struct {
 	http.ResponseWriter
-	slow slowWriter
+	slow io.Writer
 }
 
 // Write implements io.Writer.

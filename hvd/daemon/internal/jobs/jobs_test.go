@@ -1,0 +1,72 @@
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// tenSeconds does 100 bytes a second.
+func tenSeconds(ctx context.Context, progress func(done, total int64)) (string, error) {
+	for done := int64(0); done < 1000; done += 100 {
+		progress(done, 1000)
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return "", ctx.Err()
+		}
+	}
+	return "all\nwell", nil
+}
+
+func TestLife(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ended := make(chan api.Job, 3)
+		table := New("a", func(j api.Job) { ended <- j })
+		db, _ := table.Start(api.JobBackup, "db", "", tenSeconds)
+		web, _ := table.Start(api.JobClone, "web", "web2", tenSeconds)
+		if _, err := table.Start(api.JobSnapshot, "db", "", tenSeconds); err == nil {
+			t.Error("a VM has two jobs")
+		}
+		time.Sleep(4 * time.Second)
+		synctest.Wait()
+		if j := table.List()[0]; j.ID != db.ID || j.DoneBytes != 400 || j.SecondsLeft != 6 {
+			t.Errorf("after 4 s: %+v", j)
+		}
+		if j, ok := table.Cancel(t.Context(), web.ID); !ok || j.State != api.JobFailed || j.Text != ErrCancelled.Error() || <-ended != j {
+			t.Errorf("cancelled: %+v", j)
+		}
+		if j := <-ended; j.State != api.JobDone || j.Text != "all well" || j.Ended.Sub(j.Started) != 10*time.Second {
+			t.Errorf("done: %+v", j)
+		}
+		time.AfterFunc(time.Second, table.Close)
+		if _, err := table.Run(t.Context(), api.JobRestore, "db", "", tenSeconds); !errors.Is(err, errClosed) {
+			t.Errorf("at the host's end: %v", err)
+		}
+	})
+}
+
+func TestBounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := New("a", func(api.Job) {})
+		defer table.Close()
+		for range 2 * maxEnded {
+			if _, err := table.Run(t.Context(), api.JobVerify, "", "", tenSeconds); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for i := range maxRunning + 1 {
+			if _, err := table.Start(api.JobBackup, fmt.Sprint("vm", i), "", tenSeconds); (err == nil) != (i < maxRunning) {
+				t.Errorf("job %d: %v", i+1, err)
+			}
+		}
+		if n := len(table.List()); n != maxEnded+maxRunning {
+			t.Errorf("%d jobs are listed", n)
+		}
+	})
+}

@@ -1,0 +1,67 @@
+package vms
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// ReadVM returns a VM as it is now, whether it runs on either host or is stopped. With the mark of
+// an earlier stream, it may leave out what hasn't changed since. rate is in MiB/s; 0: no limit.
+// ctx bounds the stream's life.
+func (s *Actions) ReadVM(ctx context.Context, name, mark string, rate int) (stream.Source, error) {
+	other, err := s.elsewhere(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if other != nil {
+		defer other.Close() // which leaves a connection in use alone
+		from, err := other.ReadVM(ctx, name, mark, rate)
+		if e, ok := errors.AsType[*api.Error](err); ok && e.Status == http.StatusUnauthorized {
+			err = api.Refusef(http.StatusConflict, api.ReasonOlderPartner,
+				"VM %s runs on host %s, whose release can't back up a running VM: update that host", name, s.cfg.Link.Partner())
+		}
+		return from, err
+	}
+	v, err := s.find(name)
+	if err != nil {
+		return nil, err
+	}
+	if !s.look(ctx, v).Live {
+		return s.cfg.Disks.ReadStopped(ctx, name, rate)
+	}
+	def, err := s.cfg.Volume.Definition(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	a, err := v.Socket.Stream(ctx, api.StreamPath(mark, rate))
+	if err != nil {
+		return nil, v.Unanswered(http.StatusServiceUnavailable, err)
+	}
+	from, err := api.ReadStream(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	if err := addDefinition(from.Header(), def); err != nil {
+		from.Close()
+		return nil, err
+	}
+	return from, nil
+}
+
+// addDefinition completes a header that the VM's process has made. That isn't trusted: it must not
+// write into another VM's backups.
+func addDefinition(h *stream.Header, def volume.Definition) (err error) {
+	sameDisks := slices.EqualFunc(h.Disks, def.Disks, func(d stream.Disk, k volume.DiskDef) bool { return d.Name == k.Name })
+	if h.VM != def.Name || h.UUID != def.UUID || !sameDisks {
+		return api.Refusef(http.StatusConflict, api.ReasonChangedMeanwhile, "VM %s was changed a moment ago; try again", def.Name)
+	}
+	h.Definition, err = define.Text(def)
+	return err
+}
