@@ -9,6 +9,9 @@ type Control struct {
 	// Answers comes with Points: whether the log may say when the guest's disks answer, and what the volume has (hvd/event's Answers and
 	// Written). A host of the first releases of version 3 sends none, and knows neither.
 	Answers *bool `json:"answers,omitempty"`
+	// Resizes comes with Points: whether the sender can follow a guest whose disks grow (hvd/event's
+	// Resize). Hosts of the first two releases send none, and can't.
+	Resizes *bool `json:"resizes,omitempty"`
 	// Recalled answers a Recall in the log, which only guests of machine version 5 have.
 	Recalled *Recalled `json:"recalled,omitempty"`
 	// Divergence is the last word of a copy.

@@ -16,6 +16,9 @@ type SeedBegin struct {
 	// Shapes has one entry for each disk. Guests of machine version 1 have none, and hosts that
 	// know only that version skip the field.
 	Shapes []DiskShape `json:"shapes,omitempty"`
+	// Sectors are the disks' sizes when the guest booted; the state has those that have grown since.
+	// Hosts of the first two releases send none, and skip it.
+	Sectors []uint64 `json:"sectors,omitempty"`
 	// Features are what the guest's processor has beyond the basic ones, by Linux's names; from machine version 4 on.
 	Features []string `json:"features,omitempty"`
 	// Processors are those of a guest that takes checkpoints (hvd/internal/smp); from machine version 5 on.

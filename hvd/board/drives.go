@@ -2,6 +2,7 @@ package board
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/virtio"
@@ -57,4 +58,39 @@ func (d *devices) newDrive(i int, c Disk, m *mem.Memory) (drive, error) {
 	}
 	d.disks = append(d.disks, disk)
 	return drive{disk, &disk.Transport}, nil
+}
+
+// Disks are those of the configuration, with the sizes that the guest sees now.
+func (b *Board) Disks() []Disk {
+	disks := slices.Clone(b.cfg.Disks)
+	for i, d := range b.d.drives {
+		if disk, ok := d.requester.(*blk.Device); ok {
+			disks[i].Sectors = disk.Sectors()
+		}
+	}
+	return disks
+}
+
+// GrowDisk enlarges a disk and notifies the guest. A disk never shrinks.
+func (b *Board) GrowDisk(disk int, sectors uint64) error {
+	if disk >= 0 && disk < len(b.d.drives) {
+		if d, ok := b.d.drives[disk].requester.(*blk.Device); ok {
+			return d.Grow(sectors)
+		}
+	}
+	return fmt.Errorf("there is no disk %d that can grow", disk)
+}
+
+// DisksGrew reports whether GrowDisk has ever changed a size. Older releases can't restore the
+// state of such a board.
+func (b *Board) DisksGrew() bool {
+	return slices.ContainsFunc(b.d.disks, func(d *blk.Device) bool { return d.Grown != 0 })
+}
+
+// SetBootSizes replaces the disks' sizes in the configuration, from the next Restore on. The state
+// has only sizes that have changed since the guest booted, and the volume may be ahead of both.
+func (b *Board) SetBootSizes(sectors []uint64) {
+	for i := range min(len(sectors), len(b.cfg.Disks)) {
+		b.cfg.Disks[i].Sectors = sectors[i]
+	}
 }

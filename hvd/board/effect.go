@@ -83,9 +83,6 @@ func (b *Board) AnswerDisks(a blk.Answers) error {
 	return nil
 }
 
-// Disks are those of the configuration, which the caller must not change.
-func (b *Board) Disks() []Disk { return b.cfg.Disks }
-
 // HasDisks says that the machine has some.
 func (b *Board) HasDisks() bool { return len(b.d.disks) > 0 }
 

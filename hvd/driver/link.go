@@ -144,6 +144,9 @@ func (l *Link) toPrimary(t *Transfer, f wire.Frame) error {
 		if c.Answers != nil && t != nil {
 			t.answers.Store(*c.Answers)
 		}
+		if c.Resizes != nil && t != nil {
+			t.resizes.Store(*c.Resizes)
+		}
 		if c.Recalled != nil && t != nil {
 			if p, ok := t.leader.(Promiser); ok {
 				p.Recalled(*c.Recalled)

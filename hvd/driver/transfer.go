@@ -30,6 +30,7 @@ type Transfer struct {
 	have    *have
 	points  atomic.Bool // the peer finds points in the guest
 	answers atomic.Bool // the peer knows disks that answer at once
+	resizes atomic.Bool // the peer knows disks that grow
 	taken   atomic.Bool // the peer has taken the state
 
 	mu      sync.Mutex
@@ -52,6 +53,9 @@ func (t *Transfer) Points() bool { return t.points.Load() }
 
 // Answers says that the peer can follow a guest whose disks answer changes when they are made. It is known before the state is sent.
 func (t *Transfer) Answers() bool { return t.answers.Load() }
+
+// Resizes says that the peer can follow a guest whose disks grow. It is known before the state is sent.
+func (t *Transfer) Resizes() bool { return t.resizes.Load() }
 
 // Known says that the peer has a page of memory with this content already. The first round asks
 // for the pages in rising order. After the last one the hashes are dropped, and no page is known.

@@ -58,10 +58,12 @@
 //	26 Promise    (nothing)
 //	27 Recall     (nothing)
 //	28 Checkpoint length, bytes (a part of one, see hvd/internal/checkpoint)
+//	29 Resize     disk, sectors
 //
 // A secondary of the release before 19 and 20 came gets none of them: it says which it knows (ftlink/wire.Control).
 // Only machines of version 3 take 21 to 24, and releases that don't know these run no such machine.
 // The same holds for version 5 and 25 to 28. A log with checkpoints has no other entries.
+// Every machine takes 29, but only a secondary that says it knows the kind gets it.
 //
 // The codec is relative to the last entry, so both ends start from the same
 // Base: the position, now and traps of the state transfer that the log
@@ -126,6 +128,7 @@ const (
 	Promise                   // the guest runs from Pos to its next own exit; see hvd/lockstep
 	Recall                    // the primary wants to stop the guest in that run after all
 	Checkpoint                // Data is a part of a checkpoint
+	Resize                    // Disk has grown to ID sectors; for machines of any version
 	// AllKinds is above every kind.
 	AllKinds
 )
@@ -139,7 +142,7 @@ var names = [AllKinds]string{
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
 	DiskRef: "disk-ref", Point: "point", Answers: "answers", Written: "written", Key: "key", Pointer: "pointer", Patch: "patch",
 	Announce: "announce", Offloaded: "offloaded-frame", Promise: "promise", Recall: "recall",
-	Checkpoint: "checkpoint",
+	Checkpoint: "checkpoint", Resize: "resize",
 }
 
 // String is the kind's name.
@@ -161,7 +164,7 @@ type Entry struct {
 	Pos    uint64 // counted exits
 	Kind   Kind
 	Now    uint64 // Time, Jump: guest time, ns
-	Disk   int    // DiskDone, DiskRef: index of the disk
+	Disk   int    // DiskDone, DiskRef, Resize: index of the disk
 	ID     uint64 // DiskDone, DiskRef: the request; Live: the epoch; Answers: the mode; Written: how many; Offloaded: the header
 	Status byte   // DiskDone: as virtio-blk's status byte
 	Traps  uint64 // Stop: traps counted since the VM was made
@@ -228,6 +231,8 @@ func (c *Encoder) Append(dst []byte, e Entry) []byte {
 		dst = appendData(dst, e.Data)
 	case Frame, Vsock, Console, Resync, Digest, Patch, Checkpoint:
 		dst = appendData(dst, e.Data)
+	case Resize:
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(e.Disk)), e.ID)
 	case Offloaded:
 		dst = appendData(binary.AppendUvarint(dst, e.ID), e.Data)
 	case Stop:
@@ -307,6 +312,8 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		e.Disk, e.ID, e.Data = r.disk(), r.uvarint(), r.data()
 	case Frame, Vsock, Console, Resync, Digest, Patch, Checkpoint:
 		e.Data = r.data()
+	case Resize:
+		e.Disk, e.ID = r.disk(), r.uvarint()
 	case Offloaded:
 		e.ID, e.Data = r.uvarint(), r.data()
 	case Stop:

@@ -16,7 +16,7 @@ type Recorder struct {
 	markedAt uint64 // its position
 
 	// Counts by kind of entry, and their bytes, since NewRecorder. An Offloaded entry counts as a
-	// Frame, and a Promise or Recall as a Mark.
+	// Frame, a Promise or Recall as a Mark, and a Resize as an Answers.
 	Entries [event.Kinds]uint64
 	Bytes   [event.Kinds]uint64
 }
@@ -72,6 +72,8 @@ func (r *Recorder) count(k event.Kind, bytes int) {
 		k = event.Frame
 	case event.Promise, event.Recall:
 		k = event.Mark
+	case event.Resize:
+		k = event.Answers
 	}
 	r.lsn += uint64(bytes)
 	r.Entries[k]++

@@ -77,6 +77,8 @@ func Deliver(b *board.Board, e event.Entry) error {
 		return b.DiskDone(e.Disk, e.ID, e.Status, e.Data)
 	case event.Answers:
 		return b.AnswerDisks(blk.Answers(min(e.ID, 255)))
+	case event.Resize:
+		return b.GrowDisk(e.Disk, e.ID)
 	case event.Written: // for who keeps what isn't
 	case event.Vsock:
 		b.VsockReceive(e.Data)

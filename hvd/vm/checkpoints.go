@@ -180,6 +180,9 @@ func (e *Engine) apply(in event.Entry) error {
 	if in.Kind.IsFrame() && m.log != nil {
 		m.log.note([]board.Effect{{Kind: checkpoint.Received, Data: in.Data}})
 	}
+	if in.Kind == event.Resize && m.log != nil {
+		m.log.note([]board.Effect{checkpoint.ResizedTo(in.Disk, in.ID)})
+	}
 	e.gateEffects(m.TakeEffects())
 	return nil
 }

@@ -1,6 +1,8 @@
 package vm
 
 import (
+	"context"
+	"fmt"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/board"
@@ -71,4 +73,27 @@ func (w watched) Apply(e event.Entry) error {
 		defer w.display.publish(w.Board)
 	}
 	return w.Machine.Apply(e)
+}
+
+// Resize grows a disk of a live machine, if may allows it at that moment. ok reports whether the
+// guest now sees at least that size. A paused guest takes no input, as its log may have ended.
+func (e *Engine) Resize(ctx context.Context, disk int, sectors uint64, may func() bool) (ok bool, err error) {
+	done := make(chan bool, 1) // a call that was given up may still happen
+	err = e.Inside(ctx, func() error {
+		disks := e.board().Disks()
+		if disk < 0 || disk >= len(disks) || disks[disk].CD || sectors > blk.MaxSectors {
+			return fmt.Errorf("disk %d can't grow to %d sectors", disk, sectors)
+		}
+		if has := disks[disk].Sectors >= sectors; has || e.paused != nil || e.stopped || !may() {
+			done <- has
+			return nil
+		}
+		done <- true
+		err := e.input(event.Entry{Kind: event.Resize, Disk: disk, ID: sectors})
+		if err != nil {
+			e.end(err)
+		}
+		return err
+	})
+	return err == nil && <-done, err
 }

@@ -314,7 +314,7 @@ func (e *Engine) arrived(kind lockstep.ExitKind) {
 // final lets out what the guest did before it ended, which may take a
 // secondary's acknowledgement, and returns cause.
 func (e *Engine) final(ctx context.Context, cause error) error {
-	if e.primary != nil {
+	if e.stopped = true; e.primary != nil {
 		if err := e.effects(e.m.TakeEffects(), e.primary.Mark()); err != nil {
 			return errors.Join(cause, err)
 		}

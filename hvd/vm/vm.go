@@ -208,6 +208,7 @@ type Engine struct {
 	seeding   bool
 	blind     bool       // the log's reader can't find points
 	paused    *paused    // for a switchover, or nil
+	stopped   bool       // the guest has ended, and its last effects are leaving
 	ended     chan error // the guest's own end, once it was let out
 
 	// Of a secondary.

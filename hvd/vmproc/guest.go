@@ -42,6 +42,7 @@ type guest struct {
 	running  bool             // that loop is Live
 	led      bool             // a switchover made this copy live
 	plain    atomic.Bool      // the other host knows only disks that answer when a request is done
+	fixed    atomic.Bool      // the other host knows no disks that grow
 	replayed error            // why Replay ended; once ended is closed
 	seeding  context.CancelFunc
 	sent     transferred   // of the state transfer under way
@@ -218,6 +219,7 @@ func (g *guest) Yield(f *driver.Follower) driver.Replica {
 	next := p.surround(&guest{m: g.m, smp: g.smp, made: g.made, accessed: g.accessed, booted: g.booted})
 	next.blind.Store(g.blind.Load())
 	next.plain.Store(g.plain.Load())
+	next.fixed.Store(g.fixed.Load())
 	next.rim.console.Continue(g.rim.console.History(nil)) // nothing waits: the guest stood still until all had left
 	next.rim.disks.Changes = g.rim.disks.Changes
 	next.join()

@@ -42,8 +42,7 @@ func chooseLocator(sys *kvm.System, want string) (by locate.Locator, why string,
 // tellPoints answers a state transfer's begin.
 func (p *Process) tellPoints(to driver.Stream) error {
 	can := p.by.Method != locate.None
-	answers := true
-	f, err := wire.Control{Points: &can, Answers: &answers}.Frame()
+	f, err := wire.Control{Points: &can, Answers: new(true), Resizes: new(true)}.Frame()
 	if err != nil {
 		return err
 	}

@@ -56,6 +56,14 @@ const (
 // Received is the kind of an effect that stands for a frame which the guest was given.
 const Received board.EffectKind = 0x80
 
+// Resized is the kind of an effect that stands for a disk's growth; see ResizedTo.
+const Resized board.EffectKind = 0x81
+
+// ResizedTo tells the secondary a disk's new size, against which it checks the writes that follow.
+func ResizedTo(disk int, sectors uint64) board.Effect {
+	return board.Effect{Kind: Resized, Disk: disk, Data: binary.LittleEndian.AppendUint64(nil, sectors)}
+}
+
 // Checkpoint is what has changed in a machine since the one before.
 type Checkpoint struct {
 	State   []byte // all of the machine but its memory
@@ -63,7 +71,7 @@ type Checkpoint struct {
 	Content []byte // of these, mem.PageSize bytes each
 
 	// Effects are what the secondary can't tell from the machine, in the guest's order: the disk
-	// requests that the guest was told are done, console output, and the headers of frames.
+	// requests that the guest was told are done, console output, the headers of frames, and new sizes.
 	Effects []board.Effect
 	Written uint64 // how many changes of the disks the volume has, since the log began
 

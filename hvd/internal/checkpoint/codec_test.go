@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/mem"
@@ -263,5 +264,21 @@ func TestLargestDeltas(t *testing.T) {
 	}
 	if size := g.send(t, s, g.capture(upTo(0, partSize)...)); size < len(g.memory) || size > 2*len(g.memory) {
 		t.Errorf("the deltas of %d bytes take %d", len(g.memory), size)
+	}
+}
+
+func TestWritesBehindTheOldEndNeedAResize(t *testing.T) {
+	end := testDisks[0].Sectors
+	behind, resize := write(0, end, make([]byte, blk.SectorSize)), ResizedTo(0, end+1)
+	for i, effects := range [][]board.Effect{{resize, behind}, {behind, resize}, {ResizedTo(len(testDisks), 1)}} {
+		g := newGuest(1, 16)
+		c, primary := g.capture(), NewPrimary(time.Time{}, time.Second)
+		for _, x := range effects {
+			primary.Note(x)
+		}
+		primary.Take(c, Pause{})
+		if err := newSecondary(g.memory).feed(g.enc.bytes(c)); (err == nil) != (i == 0) {
+			t.Errorf("case %d: %v", i, err)
+		}
 	}
 }

@@ -47,7 +47,7 @@ func NewDecoder(memory []byte) *Decoder {
 
 // SetDisks has the decoder refuse requests that a machine with these disks can't make. Until then it
 // takes those of any machine.
-func (d *Decoder) SetDisks(disks []board.Disk) { d.disks = disks }
+func (d *Decoder) SetDisks(disks []board.Disk) { d.disks = slices.Clone(disks) }
 
 // Applied is the LSN behind the last checkpoint that was applied: what may be acknowledged.
 func (d *Decoder) Applied() uint64 { return d.applied }
@@ -177,6 +177,9 @@ func (d *Decoder) effects(r *reader) error {
 		if !d.possible(x) {
 			return corrupt(fmt.Sprintf("it has an impossible %v", x.Kind))
 		}
+		if x.Kind == Resized {
+			d.disks[x.Disk].Sectors = binary.LittleEndian.Uint64(x.Data)
+		}
 		d.next.Effects = append(d.next.Effects, x)
 	}
 	return nil
@@ -190,6 +193,8 @@ func (d *Decoder) possible(x board.Effect) bool {
 		return len(x.Data) == frameHeader
 	case board.Console:
 		return true
+	case Resized:
+		return x.Disk < len(d.disks) && len(x.Data) == 8
 	case board.DiskRequest:
 		return x.Disk < len(d.disks) && takes(d.disks[x.Disk], x.Request)
 	}

@@ -87,7 +87,7 @@ func (p *Primary) Note(x board.Effect) {
 		p.senders[from], x = true, board.Effect{Kind: x.Kind, Data: header}
 		from.kind ^= board.Frame ^ Received // the same station on the other side is news again
 		delete(p.senders, from)
-	case board.Console:
+	case board.Console, Resized:
 		x.Data = append([]byte(nil), x.Data...)
 	default:
 		return
