@@ -27,6 +27,7 @@ const (
 	ComponentCertificate = "certificate" // of a host's web UI
 	ComponentUpdate      = "update"      // a host's last update
 	ComponentSettings    = "settings"    // whether a host runs with the settings that it was given
+	ComponentBackup      = "backup"      // the schedule of VMs' backups or, with the name "integrity", what it has stored
 )
 
 // The states of a component or a VM.
@@ -52,4 +53,6 @@ const (
 	ReasonCertificateExpired  Reason = "certificate-expired"  // the web UI's certificate has expired
 	ReasonUpdateFailed        Reason = "update-failed"        // the host's last update failed or was rolled back
 	ReasonSettingsPending     Reason = "settings-pending"     // a change of the host's settings isn't applied yet
+	ReasonBackupMissed        Reason = "backup-missed"        // a scheduled backup of a VM didn't happen
+	ReasonBackupDamaged       Reason = "backup-damaged"       // a stored backup of a VM is damaged
 )

@@ -2,29 +2,22 @@ package hostcfg
 
 import (
 	"cmp"
-	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/mail"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/duet-ft/duet/hvd/settings"
 )
 
 const (
 	maxRecipients = 16
-	maxURL        = 2048    // bytes
-	maxCA         = 8 << 10 // bytes of PEM
+	maxURL        = 2048 // bytes
 	// maxAlerts bounds the settings as JSON: escaped again, they fit into a call to the partner.
 	maxAlerts = 12 << 10
 )
@@ -102,24 +95,12 @@ func serverAddress(server, port string) string {
 func AlertsPath(config string) string { return filepath.Join(filepath.Dir(config), "alerts.json") }
 
 // LoadAlerts reads the alerts.json beside a host.json. Without one, no channel is configured.
-func LoadAlerts(config string) (*Alerts, error) {
-	b, err := os.ReadFile(AlertsPath(config))
-	if errors.Is(err, fs.ErrNotExist) {
-		return &Alerts{}, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return ParseAlerts(b)
-}
+func LoadAlerts(config string) (*Alerts, error) { return loadSection(AlertsPath(config), ParseAlerts) }
 
 // ParseAlerts decodes and checks the bytes of an alerts.json. Errors are one line, without secrets.
 func ParseAlerts(b []byte) (*Alerts, error) {
-	if len(b) > MaxSize {
-		return nil, fmt.Errorf("alerts: larger than %d bytes", MaxSize)
-	}
-	var a Alerts
-	if err := settings.Decode(b, &a); err != nil {
+	a, err := decodeSection[Alerts]("alerts", b)
+	if err != nil {
 		return nil, err
 	}
 	dropEmpty(&a.Mail)
@@ -129,43 +110,13 @@ func ParseAlerts(b []byte) (*Alerts, error) {
 	if a.AfterMinutes < 0 || a.AfterMinutes > 24*60 {
 		return nil, fmt.Errorf("alerts.after_minutes is %d, and must be 1 to 1440", a.AfterMinutes)
 	}
-	if err := cmp.Or(a.checkCA(), a.Mail.check(), a.Webhook.check(), a.Syslog.check(), a.Heartbeat.check()); err != nil {
+	if err := cmp.Or(checkCA("alerts.ca", &a.CA), a.Mail.check(), a.Webhook.check(), a.Syslog.check(), a.Heartbeat.check()); err != nil {
 		return nil, err
 	}
 	if b, _ := json.Marshal(a); len(b) > maxAlerts { // it has only strings and numbers
 		return nil, fmt.Errorf("alerts: the settings have %d bytes in all, and may have %d", len(b), maxAlerts)
 	}
-	return &a, nil
-}
-
-// dropEmpty removes a channel whose last field was removed.
-func dropEmpty[T any](channel **T) {
-	if b, _ := json.Marshal(*channel); string(b) == "{}" {
-		*channel = nil
-	}
-}
-
-// checkCA keeps only the certificates, so that a key that was pasted with them is never shown.
-func (a *Alerts) checkCA() error {
-	text := strings.TrimSpace(strings.ReplaceAll(a.CA, "\ufeff", ""))
-	a.CA = ""
-	rest := []byte(strings.ReplaceAll(text, "-----BEGIN", "\n-----BEGIN")) // of files that were joined
-	for block, rest := pem.Decode(rest); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != "CERTIFICATE" {
-			continue
-		}
-		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
-			return fmt.Errorf("alerts.ca: %w", err)
-		}
-		a.CA += string(pem.EncodeToMemory(block))
-	}
-	switch {
-	case text != "" && a.CA == "":
-		return errors.New("alerts.ca must be PEM text that begins with -----BEGIN CERTIFICATE-----")
-	case len(a.CA) > maxCA:
-		return fmt.Errorf("alerts.ca has %d bytes, and may have %d: give only the authority of your servers", len(a.CA), maxCA)
-	}
-	return nil
+	return a, nil
 }
 
 func (m *AlertMail) check() error {

@@ -3,6 +3,7 @@ package archive
 import (
 	"bytes"
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/hostcfg"
@@ -16,5 +17,16 @@ func TestCarriesAlertSettings(t *testing.T) {
 	})
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("the archive has %v; %v", got, err)
+	}
+}
+
+func TestCarriesBackupSettings(t *testing.T) {
+	name, perm := hostcfg.BackupPath("duet/host.json"), fill(t, fresh)
+	a, err := Stage(perm, bytes.NewReader(archived(t, map[string]string{name: "{}"})))
+	if err != nil || a.Format != 2 {
+		t.Fatalf("format %d: %v", a.Format, err)
+	}
+	if _, err := Apply(perm); err != nil || !strings.Contains(content(t, perm), name+"={}") {
+		t.Errorf("it has restored %q: %v", content(t, perm), err)
 	}
 }

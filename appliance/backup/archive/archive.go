@@ -53,8 +53,11 @@ const (
 	MaxSize = 1 << 20
 	// maxFile bounds a file in it: what belongs here is far smaller.
 	maxFile = 128 << 10
-	// format is the number of this format.
-	format = 1
+	// format is the number of this format. An archive without secrets has format 1, which older
+	// releases read; they would refuse that file.
+	format = 2
+	// secrets is hostcfg.BackupPath.
+	secrets = "duet-secrets/backup.json"
 
 	aboutName = "duet-backup.json"
 	config    = "duet"        // the directory of a host's own files
@@ -67,9 +70,10 @@ const (
 // A backup must not replace the key for updates, either: it is set once.
 var left = []string{"root.pub", "events.log", "logs-sent", "clock.json", "lease", "nics.json", "update.json"}
 
-// beside are files that gokrazy's users know.
+// beside are files that gokrazy's users know, and the one that VMs' processes must not read.
 var beside = []string{
 	"gokr-pw.txt", "machine-id", "http-port.txt", "https-port.txt", "remote_syslog/target", "ssl/gokrazy-web.pem", "ssl/gokrazy-web.key.pem",
+	secrets,
 }
 
 // About says whose archive it is.
@@ -123,7 +127,10 @@ func Write(w io.Writer, perm string, a About) error {
 			files[name] = b
 		}
 	}
-	a.Format, a.Files = format, len(files)
+	a.Format, a.Files = 1, len(files)
+	if _, ok := files[secrets]; ok {
+		a.Format = format
+	}
 	first, err := json.Marshal(a)
 	if err != nil {
 		return err

@@ -183,7 +183,7 @@ func TestRefused(t *testing.T) {
 		{foreign(about, "duet/../../x=x"), "doesn't belong there"},
 		{foreign(about, "duet/logs/00=x"), "doesn't belong there"},
 		{foreign("duet-backup.json=x"), "doesn't say whose"},
-		{foreign(`duet-backup.json={"format": 2, "version": "9.1"}`), "made by Duet 9.1, which is newer"},
+		{foreign(`duet-backup.json={"format": 3, "version": "9.1"}`), "made by Duet 9.1, which is newer"},
 		{archived(t, old)[:3000], "damaged"},
 	} {
 		perm := fill(t, fresh)

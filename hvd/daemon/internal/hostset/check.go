@@ -52,11 +52,11 @@ func Check(old, next Values, f Facts) (Values, error) {
 			return nil, errors.New(w)
 		}
 	}
-	alerts, err := next.checkedAlerts()
+	apart, err := next.checkedSections()
 	if err != nil {
 		return nil, err
 	}
-	checked := valuesOf(cfg).with(alerts)
+	checked := valuesOf(cfg).with(apart)
 	for name, check := range map[string]func(string) (string, error){
 		Password:    checkPassword,
 		Certificate: func(s string) (string, error) { return checkCertificate(s, f.Now) },

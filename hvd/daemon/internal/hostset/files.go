@@ -70,8 +70,10 @@ func (f Files) read() Values {
 	} else if p, _ := hostcfg.LoadPairing(hostcfg.PairingPath(f.Config)); p != nil {
 		v = valuesOf(&hostcfg.Config{Name: p.Name, Peer: p.Peer, Volume: p.Volume})
 	}
-	if a, err := hostcfg.LoadAlerts(f.Config); err == nil { // the daemon reports a damaged file
-		v = v.with(alertValues(a))
+	for name, s := range sections {
+		if content, err := s.load(f.Config); err == nil { // the daemon reports a damaged file
+			v = v.with(sectionValues(name, content))
+		}
 	}
 	v.setText(Password, strings.TrimSpace(readText(f.Password)))
 	v.setText(UpdateKey, strings.TrimSpace(readText(hostcfg.UpdateKeyPath(f.Config))))
@@ -89,9 +91,11 @@ func (f Files) store(next, diff Values) error {
 			}
 		}
 	}
-	if diff.Has(Alerts) {
-		if err := f.write(hostcfg.AlertsPath(f.Config), next.alertsFile()); err != nil {
-			return err
+	for name, s := range sections {
+		if diff.Has(name) {
+			if err := f.storeSection(s.path(f.Config), next.sectionFile(name)); err != nil {
+				return err
+			}
 		}
 	}
 	if diff.Has(Certificate) {
@@ -132,6 +136,18 @@ func (f Files) storePairing(next, diff Values) error {
 		p.Direct, p.DirectMAC = "", ""
 	}
 	return p.Store(path)
+}
+
+func (f Files) storeSection(path string, content []byte) error {
+	dir := filepath.Dir(path)
+	err := os.Mkdir(dir, 0o700)
+	if err == nil {
+		err = durable.SyncDir(filepath.Dir(dir))
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return f.write(path, content)
 }
 
 func (f Files) storeCertificate(text string) error {

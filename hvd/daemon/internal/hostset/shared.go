@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
 // Version orders the changes of one path.
@@ -45,10 +43,11 @@ func (s *Store) Meet(key string) error {
 // lost reports whether this host has lost a path's value to a damaged file. Such a value must not
 // pass for removed, and the partner's replaces it.
 func (s *Store) lost(path string) bool {
-	if field(path) != Alerts {
+	section, ok := sections[field(path)]
+	if !ok {
 		return false
 	}
-	_, err := hostcfg.LoadAlerts(s.files.Config)
+	_, err := section.load(s.files.Config)
 	return err != nil
 }
 

@@ -281,5 +281,10 @@ func (s *Store) bumped(diff Values, now time.Time) map[string]Version {
 	for path := range diff.only(Shared...) {
 		versions[path] = v
 	}
+	if diff.Has(Backup) {
+		for _, path := range backupPaths {
+			versions[path] = v
+		}
+	}
 	return versions
 }

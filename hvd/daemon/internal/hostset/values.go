@@ -1,5 +1,5 @@
 // Package hostset changes the settings of a running host: host.json, the password, the certificate,
-// the key for updates and the alerts.
+// the key for updates, the alerts and the backups of VMs.
 //
 // # Place
 //
@@ -26,6 +26,7 @@
 //
 //	/perm/duet/settings.json    staged values, the old values of a trial, and the versions
 //	/perm/duet/alerts.json      hostcfg.Alerts
+//	/perm/duet-secrets/backup.json    hostcfg.Backup
 package hostset
 
 import (
@@ -46,15 +47,16 @@ const (
 	Certificate = "certificate"
 	UpdateKey   = "update_key"
 	Alerts      = "alerts"
+	Backup      = "backup"
 )
 
 var (
-	ownFiles = []string{Password, Certificate, UpdateKey, Alerts}
+	ownFiles = []string{Password, Certificate, UpdateKey, Alerts, Backup}
 	// Shared are the fields that belong to the pair.
-	Shared = []string{Alerts, "ntp", Password, "plain_http", "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
+	Shared = []string{Alerts, Backup, "ntp", Password, "plain_http", "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
 	// live are the fields that apply at once. A new field of host.json needs a restart until it is
 	// here.
-	live = []string{Alerts, Certificate, "ntp", Password, "plain_http", "syslog", "token", UpdateKey, "ups"}
+	live = []string{Alerts, Backup, Certificate, "ntp", Password, "plain_http", "syslog", "token", UpdateKey, "ups"}
 	// network are the fields that appliance/netcfg applies.
 	network = []string{"bond", "direct", "management", "mtu", "static", "storage", "vlan"}
 )
@@ -216,6 +218,7 @@ func withoutPlace(err error) error {
 type patchable struct {
 	hostcfg.Config
 	Alerts *hostcfg.Alerts `json:"alerts"`
+	Backup *hostcfg.Backup `json:"backup"`
 }
 
 // Patched applies a merge patch that a person may have written. Check judges the result.
@@ -230,7 +233,7 @@ func (v Values) Patched(patch []byte) (Values, error) {
 	}
 	rest := map[string]json.RawMessage{}
 	for name, value := range fields {
-		if lower := strings.ToLower(name); lower == Alerts || !slices.Contains(ownFiles, lower) {
+		if lower := strings.ToLower(name); sections[lower].path != nil || !slices.Contains(ownFiles, lower) {
 			rest[name] = value
 		} else if json.Unmarshal(value, new(string)) != nil {
 			return nil, errors.New(lower + " must be a text in quotes")

@@ -1,0 +1,126 @@
+package hostset
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	_ "time/tzdata" // for backup.time_zone: a host has no zone files
+
+	"filippo.io/age"
+	"golang.org/x/crypto/ssh"
+
+	"github.com/duet-ft/duet/hvd/hostcfg"
+)
+
+// The keys of the backup settings are checked here, since small programs import hostcfg. No error
+// quotes one: a private key may have been pasted into any field.
+
+// backupPaths change their version together, so that changes made on both hosts can't add up to
+// one server's password with another's address.
+var backupPaths = func() (paths []string) {
+	for f := range reflect.TypeFor[hostcfg.Backup]().Fields() {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		paths = append(paths, Backup+"."+name)
+	}
+	return paths
+}()
+
+func parseBackup(text []byte) (*hostcfg.Backup, error) {
+	b, err := hostcfg.ParseBackup(text)
+	if err != nil {
+		return nil, err
+	}
+	return b, cmp.Or(checkSSHKey(&b.SSHKey), checkHostKeys(&b.HostKey), checkRecipients(&b.Encrypt))
+}
+
+var privateKey = regexp.MustCompile(`(?s)(-----BEGIN [A-Z ]*PRIVATE KEY-----)(.*?)(-----END [A-Z ]*PRIVATE KEY-----)`)
+
+func checkSSHKey(key *string) error {
+	m := privateKey.FindStringSubmatch(*key)
+	switch {
+	case strings.TrimSpace(*key) == "":
+		*key = ""
+		return nil
+	case strings.Contains(*key, "PuTTY-User-Key-File"):
+		return errors.New("backup.ssh_key is in PuTTY's format: export it as an OpenSSH key with PuTTYgen")
+	case m == nil:
+		return errors.New("backup.ssh_key must be the whole text of a private key, such as id_ed25519, and not its name or the .pub file")
+	}
+	// Its lines may have been indented, or joined by a field that has only one.
+	*key = m[1] + "\n" + strings.Join(strings.Fields(m[2]), "\n") + "\n" + m[3] + "\n"
+	_, err := ssh.ParsePrivateKey([]byte(*key))
+	if _, locked := errors.AsType[*ssh.PassphraseMissingError](err); locked || strings.Contains(*key, "ENCRYPTED") {
+		return errors.New("backup.ssh_key has a passphrase: remove it with ssh-keygen -p")
+	}
+	if err != nil {
+		return errors.New("backup.ssh_key is damaged, or of an unknown type: make one with ssh-keygen -t ed25519")
+	}
+	return nil
+}
+
+// checkHostKeys finds keys and fingerprints in a .pub file, in known_hosts, and in what
+// ssh-keyscan, ssh-keygen -l and ssh print.
+func checkHostKeys(text *string) error {
+	var keys []string
+	for word := range strings.FieldsSeq(strings.NewReplacer(",", " ", `"`, " ", "\ufeff", " ").Replace(*text)) {
+		if key := hostKey(strings.TrimSuffix(word, ".")); key != "" && !slices.Contains(keys, key) {
+			keys = append(keys, key)
+		}
+	}
+	if len(keys) == 0 && strings.TrimSpace(*text) != "" {
+		return errors.New("backup.host_key must be the server's public key, as ssh-keyscan prints it, or its fingerprint, SHA256:...")
+	}
+	*text = strings.Join(keys, "\n")
+	return nil
+}
+
+func hostKey(word string) string {
+	if kind, sum, _ := strings.Cut(strings.TrimRight(word, "="), ":"); strings.EqualFold(kind, "SHA256") {
+		if b, err := base64.RawStdEncoding.DecodeString(sum); err == nil && len(b) == sha256.Size {
+			return "SHA256:" + base64.RawStdEncoding.EncodeToString(b)
+		}
+	}
+	b, _ := base64.StdEncoding.DecodeString(word) // other words make no key
+	key, err := ssh.ParsePublicKey(b)
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key)))
+}
+
+var recipient = regexp.MustCompile(`(?i)\bage1\w*`)
+
+// checkRecipients also takes what age-keygen prints.
+func checkRecipients(list *[]string) error {
+	var keys []string
+	for i, text := range *list {
+		found := recipient.FindAllString(text, -1)
+		switch {
+		case strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-"):
+			return errors.New("backup.encrypt takes the public key, age1...: keep the secret key away from the hosts")
+		case len(found) == 0 && strings.TrimSpace(text) != "":
+			return fmt.Errorf("backup.encrypt: entry %d isn't a public key, age1...; duet backup key makes one", i+1)
+		}
+		for _, key := range found {
+			key = strings.ToLower(key)
+			if _, err := age.ParseRecipients(strings.NewReader(key)); err != nil {
+				return fmt.Errorf("backup.encrypt: entry %d is mistyped or incomplete", i+1)
+			}
+			if !slices.Contains(keys, key) {
+				keys = append(keys, key)
+			}
+		}
+	}
+	hybrid := func(key string) bool { return strings.HasPrefix(key, "age1pq1") }
+	if slices.ContainsFunc(keys, func(key string) bool { return hybrid(key) != hybrid(keys[0]) }) {
+		return errors.New("backup.encrypt: age can't mix post-quantum keys, age1pq1..., with others")
+	}
+	*list = keys
+	return nil
+}
