@@ -24,6 +24,8 @@ type Error struct {
 	Reason Reason // the same for programs
 	// Foreign says that what answered is no host's API.
 	Foreign bool
+	// HostKey is the fingerprint of the key that an SFTP server has shown, if that is the reason.
+	HostKey string
 }
 
 // Errorf makes an Error of that status, for which programs get no better reason than the status gives.
@@ -50,13 +52,14 @@ func (e *Error) Error() string { return e.Line }
 
 // errorBody is an error's JSON form.
 type errorBody struct {
-	Error  string `json:"error"`
-	Reason Reason `json:"reason,omitempty"` // hosts of older releases give none
+	Error   string `json:"error"`
+	Reason  Reason `json:"reason,omitempty"` // hosts of older releases give none
+	HostKey string `json:"host_key,omitempty"`
 }
 
 // WriteError answers a request with an error.
 func WriteError(w http.ResponseWriter, e *Error) {
-	body, err := json.Marshal(errorBody{e.Line, cmp.Or(e.Reason, reasonOf(e.Status))})
+	body, err := json.Marshal(errorBody{e.Line, cmp.Or(e.Reason, reasonOf(e.Status)), e.HostKey})
 	if err != nil {
 		panic(err) // a string can't fail
 	}
@@ -77,7 +80,9 @@ func ReadError(r *http.Response) *Error {
 		e.Foreign = true
 		return e
 	}
-	return Refusef(r.StatusCode, cmp.Or(Reason(OneLine(string(body.Reason))), reasonOf(r.StatusCode)), "%s", body.Error)
+	e := Refusef(r.StatusCode, cmp.Or(Reason(OneLine(string(body.Reason))), reasonOf(r.StatusCode)), "%s", body.Error)
+	e.HostKey = OneLine(body.HostKey)
+	return e
 }
 
 // OneLine makes one line of s that a terminal can be trusted with: control characters become spaces, and it is cut to

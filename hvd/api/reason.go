@@ -240,3 +240,12 @@ const (
 	ReasonTooFewCPUs  Reason = "too-few-cpus" // a host has fewer processors than the VM
 	ReasonGuestSlowed Reason = "guest-slowed" // the guest changes its memory faster than the link carries
 )
+
+// Why the pair's backup destination can't be used.
+const (
+	ReasonNoDestination     Reason = "no-destination"     // backup.url isn't set
+	ReasonDestinationFailed Reason = "destination-failed" // it doesn't answer, refuses the login, or is full
+	ReasonHostKeyUnknown    Reason = "host-key-unknown"   // backup.host_key isn't set; the error's host_key is the server's
+	ReasonHostKeyChanged    Reason = "host-key-changed"   // the server's key isn't in backup.host_key; the error's host_key is the new one
+	ReasonKeyNeeded         Reason = "key-needed"         // the backup is encrypted, and the key is missing or wrong
+)

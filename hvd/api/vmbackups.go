@@ -39,6 +39,10 @@ type VMBackup struct {
 	Encrypted   bool   `json:"encrypted,omitempty"`
 	DiskBytes   int64  `json:"disk_bytes"`   // the size of the VM's disks
 	StoredBytes int64  `json:"stored_bytes"` // the size of its own files
+	// Damaged says that it, or a backup that it builds on, has failed a verification.
+	Damaged bool `json:"damaged,omitempty"`
+	// Foreign says that another pair has made it. This one never prunes it or builds on it.
+	Foreign bool `json:"foreign,omitempty"`
 }
 
 // BackupRequest starts a backup to the pair's destination.
