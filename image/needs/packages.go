@@ -39,6 +39,7 @@ var UserPackages = []Package{
 var TestPackages = []Package{
 	{"make", "runs the targets of the Makefile"},
 	{"acpica-tools", "reads the guest's ACPI tables"},
+	{"age", "decrypts backups as the manual does"},
 	{"binutils", "reads the boot file's sections"},
 	{"btrfs-progs", "makes Btrfs file systems"},
 	{"bzip2", "packs kernels"},
@@ -59,6 +60,7 @@ var TestPackages = []Package{
 	{"npm", "gets them"},
 	{"nut-server", "serves a simulated UPS"},
 	{"openssh-client", "logs in to a guest that cloud-init has set up"},
+	{"openssh-server", "an SFTP destination for backups; it starts a service"},
 	{"openssl", "fetches a host's certificate as the manual does"},
 	{"p7zip-full", "packs disk images"},
 	{"prometheus", "scrapes the hosts' metrics, and checks the alert rules; it starts a service"},
@@ -82,7 +84,7 @@ var programs = map[string]string{
 	"uidmap": "newuidmap", "acpica-tools": "iasl", "binutils": "objdump", "btrfs-progs": "mkfs.btrfs",
 	"dosfstools": "mkfs.fat", "fdisk": "sfdisk", "gdisk": "sgdisk", "grub-common": "grub-script-check",
 	"gvncviewer": "gvnccapture", "libc6-dev": "/usr/include/stdio.h", "mtools": "mcopy", "nodejs": "node", "nut-server": "/lib/nut/dummy-ups",
-	"openssh-client": "ssh", "p7zip-full": "7z", "qemu-utils": "qemu-img", "sg3-utils": "sg_inq",
+	"openssh-client": "ssh", "openssh-server": "/usr/sbin/sshd", "p7zip-full": "7z", "qemu-utils": "qemu-img", "sg3-utils": "sg_inq",
 	"squashfs-tools": "mksquashfs", "tgt": "tgtd", "xfsprogs": "mkfs.xfs", "xz-utils": "xz",
 }
 

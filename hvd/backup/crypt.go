@@ -1,0 +1,158 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"io"
+
+	"filippo.io/age"
+	"golang.org/x/crypto/chacha20poly1305"
+)
+
+const (
+	// sealedCluster is the size of a chunk of an age file's payload, which is one cluster.
+	sealedCluster = cluster + chacha20poly1305.Overhead
+	ageNonce      = 16
+)
+
+// payload seals and opens the chunks of an age file (age-encryption.org/v1) in any order. The
+// library writes them only in order, and a qcow2 file's first cluster is known last.
+type payload struct{ aead cipher.AEAD }
+
+// keyTap learns the file key that the library has drawn.
+type keyTap struct{ key []byte }
+
+func (t *keyTap) Wrap(fileKey []byte) ([]*age.Stanza, error) {
+	t.key = bytes.Clone(fileKey)
+	return nil, nil
+}
+
+func (list Recipients) with(more ...age.Recipient) []age.Recipient {
+	for _, r := range list {
+		more = append(more, r)
+	}
+	return more
+}
+
+// newPayload begins an age file. preamble is its header and nonce, which precede the chunks.
+func newPayload(to Recipients) (p *payload, preamble []byte, err error) {
+	var b bytes.Buffer
+	var tap keyTap
+	if _, err := age.Encrypt(&b, to.with(&tap)...); err != nil {
+		return nil, nil, err
+	}
+	p, err = payloadOf(tap.key, b.Bytes())
+	return p, b.Bytes(), err
+}
+
+func openPayload(preamble []byte, keys Keys) (*payload, error) {
+	if len(preamble) < ageNonce {
+		return nil, errors.New("it has no age header")
+	}
+	fileKey, err := age.DecryptHeader(preamble[:len(preamble)-ageNonce], keys...)
+	if err != nil {
+		return nil, err
+	}
+	return payloadOf(fileKey, preamble)
+}
+
+func payloadOf(fileKey, preamble []byte) (*payload, error) {
+	nonce := preamble[len(preamble)-ageNonce:]
+	key, err := hkdf.Key(sha256.New, fileKey, nonce, "payload", chacha20poly1305.KeySize)
+	if err != nil {
+		return nil, err
+	}
+	aead, err := chacha20poly1305.New(key)
+	return &payload{aead}, err
+}
+
+func chunkNonce(n uint32, last bool) []byte {
+	nonce := make([]byte, chacha20poly1305.NonceSize)
+	if binary.BigEndian.PutUint32(nonce[7:], n); last {
+		nonce[11] = 1
+	}
+	return nonce
+}
+
+// seal appends chunk n to b. Each n may be sealed once. A nil payload doesn't encrypt.
+func (p *payload) seal(b, plain []byte, n uint32, last bool) []byte {
+	if p == nil {
+		return append(b, plain...)
+	}
+	return p.aead.Seal(b, chunkNonce(n, last), plain, nil)
+}
+
+// open fills plain from chunk n, which isn't the last.
+func (p *payload) open(plain, stored []byte, n uint32) bool {
+	if p == nil {
+		return copy(plain, stored) == cluster
+	}
+	_, err := p.aead.Open(plain[:0], chunkNonce(n, false), stored, nil)
+	return err == nil
+}
+
+// encrypt returns a small file as it is stored.
+func encrypt(plain []byte, to Recipients) ([]byte, error) {
+	if len(to) == 0 {
+		return plain, nil
+	}
+	r, err := age.EncryptReader(bytes.NewReader(plain), to.with()...)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(r)
+}
+
+func decrypt(stored []byte, keys Keys) ([]byte, error) {
+	r, err := age.Decrypt(bytes.NewReader(stored), keys...)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(r)
+}
+
+// indexKey returns the key of a chain's checksums. The destination doesn't learn the recipients,
+// so it can't test an encrypted cluster for a guessed content. A guest doesn't learn the salt, so
+// it can't make two contents with the same checksum.
+func indexKey(salt string, to Recipients) []byte {
+	mac := hmac.New(sha256.New, []byte(salt))
+	mac.Write([]byte(to.canonical()))
+	return mac.Sum(nil)
+}
+
+func keyID(key []byte) string { return hexSum(key)[:16] }
+
+// summer computes the checksums of clusters: GMAC, which is many times as fast as SHA-256. Its tag
+// is encrypted once more, because nonces repeat from backup to backup.
+type summer struct {
+	gmac  cipher.AEAD
+	outer cipher.Block
+}
+
+func newSummer(key []byte) (*summer, error) {
+	if len(key) != sha256.Size {
+		return nil, errors.New("the key of its index is invalid")
+	}
+	inner, err1 := aes.NewCipher(key[:16])
+	outer, err2 := aes.NewCipher(key[16:])
+	if err := cmp.Or(err1, err2); err != nil {
+		return nil, err
+	}
+	gmac, err := cipher.NewGCM(inner)
+	return &summer{gmac, outer}, err
+}
+
+// sum covers the cluster's place, too.
+func (s *summer) sum(disk int, n uint32, data []byte) (sum [16]byte) {
+	nonce := [12]byte{byte(disk)}
+	binary.BigEndian.PutUint32(nonce[8:], n)
+	s.outer.Encrypt(sum[:], s.gmac.Seal(sum[:0], nonce[:], nil, data))
+	return sum
+}

@@ -1,0 +1,126 @@
+package backup
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"time"
+)
+
+// cleanupLimit bounds what is tried at a destination after a failure.
+const cleanupLimit = 15 * time.Second
+
+// Damage is a fault in a stored backup. It is an ErrDamaged.
+type Damage struct {
+	VM, ID string
+	Text   string // names the file
+	// Dependents are the backups that build on this one.
+	Dependents []string
+}
+
+func (d *Damage) Is(target error) bool { return target == ErrDamaged }
+
+func (d *Damage) Error() string {
+	line := fmt.Sprintf("backup %s of %s is damaged: %s", d.ID, d.VM, d.Text)
+	switch n := len(d.Dependents); n {
+	case 0:
+		return line
+	case 1:
+		return fmt.Sprintf("%s; backup %s depends on it", line, d.Dependents[0])
+	default:
+		return fmt.Sprintf("%s; %d backups depend on it, %s to %s", line, n, d.Dependents[0], d.Dependents[n-1])
+	}
+}
+
+// remember notes damage at the destination, if err is any, so that no new backup builds on it. The
+// destination may be read-only or full: the error is reported either way.
+func remember(ctx context.Context, dest Destination, err error) {
+	if d, ok := errors.AsType[*Damage](err); ok {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
+		defer cancel()
+		_ = dest.Put(ctx, d.VM+"/"+d.ID+"/"+damagedName, []byte(d.Text+"\n"))
+	}
+}
+
+// source is a stored file that is read.
+type source struct {
+	StoredFile
+	dest Destination
+	of   *Manifest
+}
+
+func (m *Manifest) source(d Destination, name string) source { return source{m.file(name), d, m} }
+
+func (s source) damage(text string) error { return &Damage{VM: s.of.VM, ID: s.of.ID, Text: text} }
+
+func (s source) readAt(ctx context.Context, p []byte, offset int64) error {
+	if offset+int64(len(p)) > s.Bytes {
+		return s.damage("its index points beyond the end of " + s.Name)
+	}
+	for len(p) > 0 {
+		name, at, left := s.locate(offset)
+		n := min(left, int64(len(p)))
+		if err := s.dest.Read(ctx, s.of.dir()+"/"+name, at, p[:n]); err != nil {
+			return s.explain(ctx, fmt.Errorf("%s/%s can't be read: %w", s.of.dir(), name, err))
+		}
+		p, offset = p[n:], offset+n
+	}
+	return nil
+}
+
+// explain tells a file that is missing or short from a backup that was pruned meanwhile, and from
+// a destination that has failed.
+func (s source) explain(ctx context.Context, failure error) error {
+	files, err := listFiles(ctx, s.dest, s.of.dir())
+	switch {
+	case err != nil:
+		return failure
+	case !files.has(manifestName) && !files.has(progressName):
+		return fmt.Errorf("%w: %s has disappeared from %s", ErrNotFound, s.of.dir(), s.dest)
+	case files.lack(s.StoredFile) != "":
+		return s.damage(files.lack(s.StoredFile))
+	}
+	return failure
+}
+
+// head returns the file's head, checked.
+func (s source) head(ctx context.Context) ([]byte, error) {
+	b := make([]byte, s.HeadBytes)
+	if err := s.readAt(ctx, b, 0); err != nil {
+		return nil, err
+	}
+	if len(b) > 0 && hexSum(b) != s.HeadSHA256 {
+		return nil, s.damage(mismatch(s.Name))
+	}
+	return b, nil
+}
+
+// input reads what follows a file's head, in order.
+type input struct {
+	source
+	offset int64
+	buf    []byte
+	hash   hash.Hash
+}
+
+func newInput(s source, buffer int64) *input {
+	return &input{s, s.HeadBytes, make([]byte, min(buffer, s.Bytes)), sha256.New()}
+}
+
+// next returns the next bytes, or none at the end. It returns the last ones only if the file's
+// checksum is right.
+func (in *input) next(ctx context.Context) ([]byte, error) {
+	b := in.buf[:min(int64(len(in.buf)), in.Bytes-in.offset)]
+	if err := in.readAt(ctx, b, in.offset); err != nil {
+		return nil, err
+	}
+	in.hash.Write(b)
+	in.offset += int64(len(b))
+	if in.offset == in.Bytes && hex.EncodeToString(in.hash.Sum(nil)) != in.SHA256 {
+		return nil, in.damage(mismatch(in.Name))
+	}
+	return b, nil
+}

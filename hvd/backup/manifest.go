@@ -1,0 +1,236 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup/stream"
+)
+
+const (
+	format = 1
+	// maxChain is how many backups a restore reads at most: a full one and a month of daily ones.
+	maxChain = 32
+
+	manifestName   = "manifest.json"
+	progressName   = "in-progress"
+	inventoryName  = "files.txt"
+	damagedName    = "damaged"
+	definitionName = "definition.json"
+	variablesName  = "variables.fd"
+	keyName        = "index.key"
+	ageSuffix      = ".age"
+
+	maxManifest = 256 << 10
+	maxSmall    = 4 << 20 // of the files that are read whole
+	maxHead     = 128 << 10
+	maxPieces   = 10000
+	idTime      = "20060102-150405"
+)
+
+var (
+	validVM   = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
+	validID   = regexp.MustCompile(`^\d{8}-\d{6}-[0-9a-f]{10}$`)
+	validFile = regexp.MustCompile(`^[a-z0-9-]{1,32}(\.[a-z0-9]{1,16}){0,4}$`)
+
+	errNewer = errors.New("a newer release of Duet has written it")
+)
+
+// Manifest describes a complete backup. In manifest.json a last field follows, "sha256": the
+// checksum of all lines before its own.
+type Manifest struct {
+	Format int `json:"format"`
+	// ID is the time in UTC, then 4 digits that stand for the origin and 6 random ones.
+	ID     string `json:"id"`
+	VM     string `json:"vm"`
+	UUID   string `json:"uuid"`
+	Origin string `json:"origin,omitempty"` // see Options
+	// Sequence orders the backups in a VM's folder, whatever the clocks said.
+	Sequence uint32    `json:"sequence"`
+	Time     time.Time `json:"time"`
+	// Chain has the IDs of the backups that this one builds on, from the full one to its parent.
+	Chain []string `json:"chain,omitempty"`
+
+	Consistency string        `json:"consistency"`
+	Note        string        `json:"note,omitempty"`
+	Mark        string        `json:"mark,omitempty"`
+	Disks       []stream.Disk `json:"disks"`
+	// ReadBytes is how much of the disks was read: all, or what had changed since the parent.
+	ReadBytes int64 `json:"read_bytes"`
+
+	Encrypted bool `json:"encrypted,omitempty"`
+	// Salt and the recipients make the key of the index's checksums. KeyID identifies that key.
+	Salt  string `json:"salt"`
+	KeyID string `json:"key_id"`
+
+	Files []StoredFile `json:"files"`
+}
+
+// StoredFile is a file of a backup, as it is at the destination.
+type StoredFile struct {
+	Name  string `json:"name"`
+	Bytes int64  `json:"bytes"`
+	// PieceBytes is the size of the pieces, if it has several: NAME, NAME.0001 and so on.
+	PieceBytes int64 `json:"piece_bytes,omitempty"`
+	// The head of a qcow2 file is written last, so it has a checksum of its own.
+	HeadBytes  int64  `json:"head_bytes,omitempty"`
+	HeadSHA256 string `json:"head_sha256,omitempty"`
+	SHA256     string `json:"sha256"` // of what follows the head
+}
+
+// pieceName is the name of a file's piece n, counted from 0.
+func pieceName(name string, n int64) string {
+	if n == 0 {
+		return name
+	}
+	return fmt.Sprintf("%s.%04d", name, n)
+}
+
+// locate returns the piece that has a byte of the file, the byte's offset in it, and how many bytes
+// the piece has from there on.
+func (f StoredFile) locate(offset int64) (name string, at, left int64) {
+	if f.PieceBytes == 0 {
+		return f.Name, offset, f.Bytes - offset
+	}
+	at = offset % f.PieceBytes
+	return pieceName(f.Name, offset/f.PieceBytes), at, min(f.PieceBytes-at, f.Bytes-offset)
+}
+
+// Parent is the ID of the backup that m builds on; empty: it is a full one.
+func (m *Manifest) Parent() string {
+	if len(m.Chain) == 0 {
+		return ""
+	}
+	return m.Chain[len(m.Chain)-1]
+}
+
+// API converts it.
+func (m *Manifest) API() api.VMBackup {
+	b := api.VMBackup{
+		ID: m.ID, VM: m.VM, UUID: m.UUID, Time: m.Time, Parent: m.Parent(),
+		Consistency: m.Consistency, Note: m.Note, Encrypted: m.Encrypted,
+	}
+	for _, d := range m.Disks {
+		b.DiskBytes += int64(d.Size)
+	}
+	for _, f := range m.Files {
+		b.StoredBytes += f.Bytes
+	}
+	return b
+}
+
+func (m *Manifest) dir() string { return m.VM + "/" + m.ID }
+
+// secret is the name of a file that is encrypted if the backup is.
+func (m *Manifest) secret(name string) string {
+	if m.Encrypted {
+		return name + ageSuffix
+	}
+	return name
+}
+
+func (m *Manifest) imageName(disk int) string { return m.secret(m.Disks[disk].Name + ".qcow2") }
+func (m *Manifest) indexName(disk int) string { return m.Disks[disk].Name + ".index" }
+
+// file returns the zero value if there is none of that name.
+func (m *Manifest) file(name string) StoredFile {
+	if i := slices.IndexFunc(m.Files, func(f StoredFile) bool { return f.Name == name }); i >= 0 {
+		return m.Files[i]
+	}
+	return StoredFile{}
+}
+
+// header describes the whole VM, but for its definition and variables.
+func (m *Manifest) header() stream.Header {
+	return stream.Header{
+		VM: m.VM, UUID: m.UUID, Time: m.Time, Disks: m.Disks,
+		Consistency: m.Consistency, Note: m.Note, Bytes: uint64(m.API().DiskBytes),
+	}
+}
+
+// extends reports whether disks are those of m, none of them smaller.
+func (m *Manifest) extends(disks []stream.Disk) bool {
+	return slices.EqualFunc(m.Disks, disks, func(was, is stream.Disk) bool {
+		return was.Name == is.Name && was.Size <= is.Size
+	})
+}
+
+func hexSum(b []byte) string {
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:])
+}
+
+// originTag is the part of an ID that says whose an unfinished backup is.
+func originTag(origin string) string { return hexSum([]byte(origin))[:4] }
+
+func hasOrigin(id, origin string) bool {
+	return strings.HasPrefix(id[len(idTime)+1:], originTag(origin))
+}
+
+// trailer returns the last two lines of a manifest.
+func trailer(body []byte) []byte { return fmt.Appendf(nil, "  \"sha256\": %q\n}\n", hexSum(body)) }
+
+func (m *Manifest) encode() ([]byte, error) {
+	b, err := json.MarshalIndent(m, "", "  ")
+	b = append(bytes.TrimSuffix(b, []byte("\n}")), ",\n"...)
+	return append(b, trailer(b)...), err
+}
+
+// parseManifest reads the manifest in the folder vm/id. The folder names the VM, so that it can be
+// renamed.
+func parseManifest(b []byte, vm, id string) (*Manifest, error) {
+	n := len(b) - len(trailer(nil))
+	if n < 0 || !bytes.Equal(b[n:], trailer(b[:n])) {
+		return nil, errors.New(mismatch(manifestName))
+	}
+	m := &Manifest{}
+	err := json.Unmarshal(b, m)
+	if m.Format > format {
+		return nil, errNewer
+	}
+	m.VM, m.Note = vm, printable(m.Note)
+	if err != nil || m.ID != id || !m.valid() {
+		return nil, errors.New(manifestName + " is invalid")
+	}
+	return m, nil
+}
+
+func (m *Manifest) valid() bool {
+	h := m.header()
+	h.Mark = m.Mark
+	ok := h.Check() == nil && m.Format == format && len(m.Chain) < maxChain
+	for _, id := range m.Chain {
+		ok = ok && validID.MatchString(id) && id != m.ID
+	}
+	for _, f := range m.Files {
+		ok = ok && validFile.MatchString(f.Name) && f.Bytes >= 0 && f.Bytes <= 2*stream.MaxBytes &&
+			f.HeadBytes >= 0 && f.HeadBytes <= min(f.Bytes, maxHead) &&
+			(f.PieceBytes == 0 || f.PieceBytes > f.Bytes/maxPieces)
+	}
+	for i := range m.Disks {
+		ok = ok && m.file(m.imageName(i)).HeadBytes >= cluster && m.file(m.indexName(i)).Name != ""
+	}
+	return ok
+}
+
+func mismatch(file string) string { return file + " doesn't match its checksum" }
+
+// printable makes text from a destination one line of bounded length.
+func printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, text[:min(len(text), 1024)])
+}

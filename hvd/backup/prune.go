@@ -1,0 +1,226 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Retention says which backups of a VM to keep. Each rule counts only periods that have a backup,
+// and keeps the newest of each; a backup stays if any rule keeps it. All 0: all stay.
+type Retention struct {
+	Last, Daily, Weekly, Monthly int
+	// Location is where days begin; nil: UTC. Weeks begin on Monday.
+	Location *time.Location
+}
+
+// Keep says which backups the rules keep. times are in the order in which the backups were made,
+// whatever the clock said. The last one always stays.
+func (r Retention) Keep(times []time.Time) []bool {
+	keep := make([]bool, len(times))
+	rules := []struct {
+		count  int
+		period func(i int, t time.Time) int
+	}{
+		{max(1, r.Last), func(i int, _ time.Time) int { return i }},
+		{r.Daily, func(_ int, t time.Time) int { return t.Year()*1000 + t.YearDay() }},
+		{r.Weekly, func(_ int, t time.Time) int { year, week := t.ISOWeek(); return year*100 + week }},
+		{r.Monthly, func(_ int, t time.Time) int { return t.Year()*100 + int(t.Month()) }},
+	}
+	if r.keepsAll() {
+		rules[0].count = len(times)
+	}
+	for _, rule := range rules {
+		seen := map[int]bool{}
+		for i, t := range slices.Backward(times) {
+			if p := rule.period(i, t.In(cmp.Or(r.Location, time.UTC))); !seen[p] && len(seen) < rule.count {
+				seen[p], keep[i] = true, true
+			}
+		}
+	}
+	return keep
+}
+
+func (r Retention) keepsAll() bool { return max(r.Last, r.Daily, r.Weekly, r.Monthly) <= 0 }
+
+// Prune removes an origin's backups of a VM that the rules don't keep and no kept one builds on,
+// and returns their IDs, also with an error. VMs that had the same name are counted apart. A
+// damaged backup takes no sound one's place, and goes when it would have gone anyway.
+func Prune(ctx context.Context, dest Destination, vm, origin string, r Retention) (removed []string, err error) {
+	c, err := scan(ctx, dest, vm)
+	if err != nil {
+		return nil, err
+	}
+	expired := c.expired(origin, r)
+	if len(expired) > 0 {
+		if c, err = scan(ctx, dest, vm); err != nil { // see the package's comment
+			return nil, err
+		}
+	}
+	if c.hasNewer() {
+		return nil, fmt.Errorf("the backups of %s aren't pruned: a newer release of Duet has written some", vm)
+	}
+	needed := c.needed(expired)
+	for _, s := range slices.Backward(c) { // children first, so that an interruption leaves no orphan
+		if !expired[s.id] || needed[s.id] {
+			continue
+		}
+		var names []string
+		if s.m != nil {
+			for _, f := range s.m.Files {
+				names = append(names, f.Name)
+			}
+		}
+		if err := remove(ctx, dest, vm+"/"+s.id, names); err != nil {
+			return removed, fmt.Errorf("backup %s of %s can't be removed: %w", s.id, vm, err)
+		}
+		removed = append(removed, s.id)
+	}
+	c = slices.DeleteFunc(c, func(s *stored) bool { return slices.Contains(removed, s.id) })
+	return removed, c.clean(ctx, dest, vm, origin, false)
+}
+
+// hasNewer reports whether there are backups whose needs are unknown.
+func (c catalog) hasNewer() bool {
+	return slices.ContainsFunc(c, func(s *stored) bool { return s.newer })
+}
+
+// undecided reports whether a backup's writer may still give it up. Once a later one is finished,
+// it is taken to have died.
+func (c catalog) undecided(s *stored) bool {
+	if !s.inProgress {
+		return false
+	}
+	last := c.newest(s.m.Origin, s.m.UUID)
+	return last == nil || last.m.Sequence <= s.m.Sequence
+}
+
+// expired returns the IDs of the backups that the rules don't keep.
+func (c catalog) expired(origin string, r Retention) map[string]bool {
+	byVM, expired := map[string][]*stored{}, map[string]bool{}
+	for _, s := range c {
+		if s.m != nil && s.m.Origin == origin && !c.undecided(s) {
+			uuid := strings.ToLower(s.m.UUID)
+			byVM[uuid], expired[s.id] = append(byVM[uuid], s), true
+		}
+	}
+	var kept []string
+	for _, all := range byVM {
+		sound := slices.DeleteFunc(slices.Clone(all), func(s *stored) bool { return !s.sound() })
+		for _, list := range [][]*stored{all, sound} {
+			var times []time.Time
+			for _, s := range list {
+				times = append(times, s.m.Time)
+			}
+			for i, keep := range r.Keep(times) {
+				if keep {
+					delete(expired, list[i].id)
+					kept = append(kept, list[i].id)
+				}
+			}
+		}
+	}
+	// Where the manifest is damaged, only the ID tells the age.
+	for _, s := range c {
+		if s.hasManifest && s.m == nil && hasOrigin(s.id, origin) &&
+			!r.keepsAll() && len(kept) > 0 && s.id < slices.Min(kept) {
+			expired[s.id] = true
+		}
+	}
+	return expired
+}
+
+// needed returns the IDs of the backups that those which stay build on.
+func (c catalog) needed(expired map[string]bool) map[string]bool {
+	needed := map[string]bool{}
+	for _, s := range c {
+		if s.m != nil && !expired[s.id] {
+			for _, id := range s.m.Chain {
+				needed[id] = true
+			}
+		}
+	}
+	return needed
+}
+
+// clean removes what an origin's interrupted work has left behind. Backups in progress are removed
+// only if overtake is set.
+func (c catalog) clean(ctx context.Context, dest Destination, vm, origin string, overtake bool) (err error) {
+	needed := c.needed(nil)
+	for _, s := range c {
+		switch dir := vm + "/" + s.id; {
+		case !hasOrigin(s.id, origin):
+		case s.m != nil && s.inProgress && !c.undecided(s):
+			err = cmp.Or(err, dest.Remove(ctx, dir+"/"+progressName))
+		case !s.hasManifest && !needed[s.id] && (overtake || !s.inProgress):
+			err = cmp.Or(err, removeUnfinished(ctx, dest, dir, s.inProgress))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("an unfinished backup of %s can't be removed: %w", vm, err)
+	}
+	return nil
+}
+
+func removeUnfinished(ctx context.Context, dest Destination, dir string, inProgress bool) error {
+	list, err := listFiles(ctx, dest, dir)
+	if err == nil && inProgress && !list.has(manifestName) {
+		if err := dest.Remove(ctx, dir+"/"+progressName); err != nil {
+			return err
+		}
+		list, err = listFiles(ctx, dest, dir)
+	}
+	if err != nil || list.has(manifestName) || list.has(progressName) {
+		return err
+	}
+	return removeFiles(ctx, dest, dir, list, nil)
+}
+
+// remove removes a backup. Without its manifest, it is no longer listed.
+func remove(ctx context.Context, dest Destination, dir string, names []string) error {
+	for _, name := range []string{manifestName, progressName} {
+		if err := dest.Remove(ctx, dir+"/"+name); err != nil {
+			return err
+		}
+	}
+	list, err := listFiles(ctx, dest, dir)
+	if err != nil {
+		return err
+	}
+	return removeFiles(ctx, dest, dir, list, names)
+}
+
+// removeFiles removes the named files and those of the inventory, with their pieces. The folder
+// stays if the user has put anything else in it.
+func removeFiles(ctx context.Context, dest Destination, dir string, list files, names []string) error {
+	inventory, err := list.read(ctx, dest, dir, inventoryName, maxManifest)
+	if err != nil {
+		return err
+	}
+	names = slices.Concat(names, strings.Fields(string(inventory)),
+		[]string{manifestName, progressName, damagedName, inventoryName})
+	for _, name := range slices.Sorted(maps.Keys(list)) {
+		whole := strings.TrimSuffix(name, TempSuffix)
+		if i := strings.LastIndexByte(name, '.'); i > 0 && strings.Trim(name[i+1:], "0123456789") == "" {
+			whole = name[:i]
+		}
+		if name != inventoryName && slices.Contains(names, whole) {
+			if err := dest.Remove(ctx, dir+"/"+name); err != nil {
+				return err
+			}
+		}
+	}
+	if err := dest.Remove(ctx, dir+"/"+inventoryName); err != nil {
+		return err
+	}
+	if err := dest.RemoveDir(ctx, dir); err != nil {
+		if left, _ := dest.List(ctx, dir); len(left) == 0 {
+			return err
+		}
+	}
+	return nil
+}
