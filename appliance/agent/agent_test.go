@@ -15,6 +15,7 @@ import (
 
 // fakeSystem is a machine of which everything is known.
 type fakeSystem struct {
+	fakeMounts
 	info  wire.Info
 	err   error
 	modes chan string
@@ -37,12 +38,14 @@ func TestHandle(t *testing.T) {
 		{ok, `{"execute":"info"}`, `{"return":{"boot_id":"b","uptime":3.25,"hostname":"h","kernel":"6.1","addresses":[{"interface":"eth0","address":"192.0.2.7/24"}]}}`},
 		{broken, `{"execute":"info"}`, `{"error":{"class":"GenericError","desc":"no /proc"}}`},
 		{ok, `{"execute":"ping","arguments":{"x":1}}`, `{"error":{"class":"BadRequest","desc":"arguments of ping: json: unknown field \"x\""}}`},
-		{ok, `{"execute":"format"}`, `{"error":{"class":"CommandNotFound","desc":"no command \"format\": there are ping, info and shutdown"}}`},
+		{ok, `{"execute":"format"}`, `{"error":{"class":"CommandNotFound","desc":"no command \"format\": there are ping, info, shutdown, freeze and thaw"}}`},
 		{ok, `{"execute":"shutdown"}`, `{"error":{"class":"BadRequest","desc":"arguments of shutdown: mode \"\" is neither \"poweroff\" nor \"reboot\""}}`},
 		{ok, `{"execute":"shutdown","arguments":{"mode":"rm -rf"}}`, `{"error":{"class":"BadRequest","desc":"arguments of shutdown: mode \"rm -rf\" is neither \"poweroff\" nor \"reboot\""}}`},
+		{ok, `{"execute":"freeze"}`, `{"error":{"class":"BadRequest","desc":"arguments of freeze: seconds must be 1 to 3600"}}`},
+		{ok, `{"execute":"thaw"}`, `{"return":0}`},
 		{ok, ``, `{"error":{"class":"BadRequest","desc":"not a request: EOF"}}`},
 	} {
-		reply, after := handle(c.sys, []byte(c.request))
+		reply, after := handle(c.sys, &freezer{sys: c.sys}, []byte(c.request))
 		if d := cmp.Diff(c.want+"\n", string(reply)); d != "" || after != nil {
 			t.Errorf("%s: %s", c.request, d)
 		}

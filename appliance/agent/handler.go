@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/duet-ft/duet/appliance/agent/wire"
 )
@@ -13,16 +14,25 @@ type System interface {
 	// Shutdown starts to shut down, by wire.PowerOff or wire.Reboot, and returns
 	// without waiting for the end.
 	Shutdown(mode string) error
+	// Mounts lists the file systems on block devices, in the order in which they were mounted.
+	Mounts() ([]string, error)
+	// Freeze is false for a file system that can't be frozen, or that somebody else has frozen.
+	Freeze(mount string) (frozen bool, err error)
+	// Thaw reports whether the file system was frozen.
+	Thaw(mount string) bool
+	// Remember keeps a list of file systems for the next process, which gets it by Remembered.
+	Remember(mounts []string)
+	Remembered() []string
 }
 
 // handle answers one request line. What has to happen after the reply is on its
 // way is returned as after, or nil.
-func handle(sys System, line []byte) (reply []byte, after func() error) {
-	value, after, err := execute(sys, line)
+func handle(sys System, f *freezer, line []byte) (reply []byte, after func() error) {
+	value, after, err := execute(sys, f, line)
 	return wire.FormatReply(value, err), after
 }
 
-func execute(sys System, line []byte) (value any, after func() error, failed *wire.Error) {
+func execute(sys System, f *freezer, line []byte) (value any, after func() error, failed *wire.Error) {
 	r, failed := wire.ParseRequest(line)
 	if failed != nil {
 		return nil, nil, failed
@@ -51,9 +61,32 @@ func execute(sys System, line []byte) (value any, after func() error, failed *wi
 			}
 		}
 		return nil, func() error { return sys.Shutdown(a.Mode) }, nil
+	case wire.Freeze:
+		value, failed = executeFreeze(f, r)
+		return value, nil, failed
+	case wire.Thaw:
+		if failed := wire.ParseArguments(r, nil); failed != nil {
+			return nil, nil, failed
+		}
+		return f.thaw(), nil, nil
 	}
 	return nil, nil, &wire.Error{
 		Class: wire.ClassCommandNotFound,
-		Desc:  fmt.Sprintf("no command %.40q: there are ping, info and shutdown", r.Execute),
+		Desc:  fmt.Sprintf("no command %.40q: there are ping, info, shutdown, freeze and thaw", r.Execute),
 	}
+}
+
+func executeFreeze(f *freezer, r wire.Request) (frozen int, failed *wire.Error) {
+	var a wire.FreezeArguments
+	if failed := wire.ParseArguments(r, &a); failed != nil {
+		return 0, failed
+	}
+	if a.Seconds < 1 || a.Seconds > wire.MaxFreezeSeconds {
+		return 0, &wire.Error{Class: wire.ClassBadRequest, Desc: fmt.Sprintf("arguments of freeze: seconds must be 1 to %d", wire.MaxFreezeSeconds)}
+	}
+	frozen, err := f.freeze(time.Duration(a.Seconds) * time.Second)
+	if err != nil {
+		return 0, &wire.Error{Class: wire.ClassGeneric, Desc: err.Error()}
+	}
+	return frozen, nil
 }

@@ -1,6 +1,6 @@
 // Command agent runs inside a guest and answers the host over vsock, port 1024:
-// is it up, what are its addresses, shut down. See appliance/agent/wire for the
-// language.
+// is it up, what are its addresses, shut down, freeze and thaw the file systems.
+// See appliance/agent/wire for the language.
 //
 // # Place
 //
@@ -42,7 +42,9 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	thawRemembered(linux{})
 	keep(ctx, listen, linux{}, retry)
+	thawRemembered(linux{})
 }
 
 // listen listens on the agent's port, in whatever context ID the guest has.
@@ -100,7 +102,8 @@ func serve(l net.Listener, sys System) error {
 // serveConn answers one connection's requests. Its end, for whatever reason, is
 // nothing to report; an order that failed is.
 func serveConn(c net.Conn, sys System) error {
-	r := wire.NewReader(c)
+	r, f := wire.NewReader(c), &freezer{sys: sys}
+	defer f.thaw()
 	for {
 		if err := c.SetDeadline(time.Now().Add(idle)); err != nil {
 			return nil
@@ -114,7 +117,7 @@ func serveConn(c net.Conn, sys System) error {
 		if err != nil {
 			return nil
 		}
-		reply, after := handle(sys, line)
+		reply, after := handle(sys, f, line)
 		_, err = c.Write(reply)
 		if after != nil {
 			if err := after(); err != nil {

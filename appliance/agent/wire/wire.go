@@ -15,10 +15,13 @@
 //	{"execute":"ping"}
 //	{"execute":"info"}
 //	{"execute":"shutdown","arguments":{"mode":"poweroff"}}
+//	{"execute":"freeze","arguments":{"seconds":70}}
+//	{"execute":"thaw"}
 //
 //	{"return":{}}
 //	{"return":{"boot_id":"...","uptime":12.34,"hostname":"...","kernel":"...",
 //	           "addresses":[{"interface":"eth0","address":"192.0.2.7/24"}]}}
+//	{"return":2}
 //	{"error":{"class":"CommandNotFound","desc":"..."}}
 //
 // A field or command that isn't known is an error, so that a newer client finds
@@ -48,6 +51,8 @@ const (
 	Ping        = "ping"     // no arguments; returns {}
 	Information = "info"     // no arguments; returns Info
 	Shutdown    = "shutdown" // takes ShutdownArguments; returns {}, then shuts down
+	Freeze      = "freeze"   // takes FreezeArguments; returns how many file systems it has frozen
+	Thaw        = "thaw"     // no arguments; returns how many of these were still frozen
 )
 
 // Modes of Shutdown.
@@ -106,6 +111,14 @@ type Address struct {
 // ShutdownArguments say how to shut down.
 type ShutdownArguments struct {
 	Mode string `json:"mode"` // PowerOff or Reboot
+}
+
+// MaxFreezeSeconds bounds FreezeArguments.Seconds.
+const MaxFreezeSeconds = 3600
+
+// FreezeArguments bound a freeze. It also ends with its connection, and only that can thaw it.
+type FreezeArguments struct {
+	Seconds int `json:"seconds"` // from the request until the agent thaws by itself, at least 1
 }
 
 // ReadLine reads one line, without its line feed. The end of the stream is
