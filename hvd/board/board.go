@@ -18,6 +18,7 @@
 //	        600h-605h 608h  ACPI PM1a and timer    cf8h-cffh  PCI, cf9h  reset
 //	        c000h + slot*40h        BAR1 of a virtio function, by the firmware
 //	slots   0  host bridge   2  net   3  vsock   4..19  disks   22..28  further network cards
+//	        29  agent port, from version 5 on
 //	IRQs    0  PIT   4  UART   9  ACPI   5 10 11  PCI pins (without MSI-X)
 //
 // A machine with firmware has more (pc.go):
@@ -43,6 +44,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/chipset"
+	"github.com/duet-ft/duet/hvd/internal/agentport"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/virtio"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
@@ -90,7 +92,8 @@ type Config struct {
 	NoVsock bool
 	// NICs are the network cards of a machine from version 3 on. Without any, there is one of the first versions, with MAC.
 	NICs []NIC `json:",omitzero"`
-	// Offloads has the cards offer checksum and segmentation offload: from version 5 on.
+	// Offloads has the cards offer checksum and segmentation offload, and adds the agent port: from
+	// version 5 on.
 	Offloads bool `json:",omitempty"`
 	// CPUs is the number of processors of a machine that takes checkpoints, and 0 in lockstep: see
 	// concurrent.go. Such a machine always has the I/O APIC.
@@ -134,7 +137,8 @@ type devices struct {
 	drives []drive       // one for each of Config.Disks
 	disks  []*blk.Device // those of them that are no CD
 	cards  []card
-	vsock  *vsock.Device // nil: none
+	vsock  *vsock.Device     // nil: none
+	agent  *agentport.Device // or nil
 
 	functions []*virtio.Transport // all virtio functions
 }
@@ -184,7 +188,13 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 		}
 		d.attach(slotVsock, &d.vsock.Transport)
 	}
-	return d, d.attachDrives(cfg, m)
+	if err := d.attachDrives(cfg, m); err != nil {
+		return nil, err
+	}
+	if cfg.Offloads {
+		d.attachAgentPort(m)
+	}
+	return d, nil
 }
 
 // spec is a slot's part of a function's description.

@@ -20,11 +20,17 @@ const (
 	Reset                             // the guest reset the machine
 	Programmed                        // the firmware's variables have changed: see Effect.Program
 	Barrier                           // never the guest's: the host waits until all before it has left (hvd/vm)
+	AgentData                         // Data: bytes from the guest's agent port
+	AgentOpened                       // a program in the guest has opened that port
+	AgentClosed                       // or closed it
 )
 
 // String is the kind's name, for people.
 func (k EffectKind) String() string {
-	names := [...]string{"", "disk request", "frame", "vsock packet", "console output", "power off", "reset", "firmware variables", "barrier"}
+	names := [...]string{
+		"", "disk request", "frame", "vsock packet", "console output", "power off", "reset", "firmware variables", "barrier",
+		"agent output", "agent port opened", "agent port closed",
+	}
 	if k == 0 || int(k) >= len(names) {
 		return fmt.Sprintf("effect %d", k)
 	}

@@ -62,6 +62,9 @@ func (d *devices) parts() []part {
 	if d.vsock != nil {
 		p = append(p, part{"vsock", d.vsock, &d.vsock.Transport})
 	}
+	if d.agent != nil {
+		p = append(p, part{"agent", d.agent, &d.agent.Transport})
+	}
 	for i, disk := range d.drives {
 		p = append(p, part{fmt.Sprintf("disk%d", i), disk.requester, disk.transport})
 	}

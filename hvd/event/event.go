@@ -59,10 +59,11 @@
 //	27 Recall     (nothing)
 //	28 Checkpoint length, bytes (a part of one, see hvd/internal/checkpoint)
 //	29 Resize     disk, sectors
+//	30 Agent      1 if the guest may be frozen, length, bytes (AgentOf)
 //
 // A secondary of the release before 19 and 20 came gets none of them: it says which it knows (ftlink/wire.Control).
 // Only machines of version 3 take 21 to 24, and releases that don't know these run no such machine.
-// The same holds for version 5 and 25 to 28. A log with checkpoints has no other entries.
+// The same holds for version 5 and 25 to 28 and 30. A log with checkpoints has no other entries.
 // Every machine takes 29, but only a secondary that says it knows the kind gets it.
 //
 // The codec is relative to the last entry, so both ends start from the same
@@ -129,6 +130,7 @@ const (
 	Recall                    // the primary wants to stop the guest in that run after all
 	Checkpoint                // Data is a part of a checkpoint
 	Resize                    // Disk has grown to ID sectors; for machines of any version
+	Agent                     // Data is for qemu-guest-agent; see AgentOf
 	// AllKinds is above every kind.
 	AllKinds
 )
@@ -142,7 +144,7 @@ var names = [AllKinds]string{
 	Mark: "mark", Live: "live", Jump: "jump", Traps: "traps", Behind: "behind", Digest: "digest",
 	DiskRef: "disk-ref", Point: "point", Answers: "answers", Written: "written", Key: "key", Pointer: "pointer", Patch: "patch",
 	Announce: "announce", Offloaded: "offloaded-frame", Promise: "promise", Recall: "recall",
-	Checkpoint: "checkpoint", Resize: "resize",
+	Checkpoint: "checkpoint", Resize: "resize", Agent: "agent",
 }
 
 // String is the kind's name.
@@ -233,7 +235,7 @@ func (c *Encoder) Append(dst []byte, e Entry) []byte {
 		dst = appendData(dst, e.Data)
 	case Resize:
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(e.Disk)), e.ID)
-	case Offloaded:
+	case Offloaded, Agent:
 		dst = appendData(binary.AppendUvarint(dst, e.ID), e.Data)
 	case Stop:
 		dst = binary.AppendUvarint(dst, e.Traps-c.base.Traps)
@@ -314,7 +316,7 @@ func (d *Decoder) Next(b []byte) (Entry, int, error) {
 		e.Data = r.data()
 	case Resize:
 		e.Disk, e.ID = r.disk(), r.uvarint()
-	case Offloaded:
+	case Offloaded, Agent:
 		e.ID, e.Data = r.uvarint(), r.data()
 	case Stop:
 		e.Traps = d.base.Traps + r.uvarint()

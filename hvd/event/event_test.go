@@ -29,10 +29,11 @@ func TestLayout(t *testing.T) {
 		{Pos: 309, Kind: Answers, ID: 3},
 		{Pos: 309, Kind: Written, ID: 300},
 		{Pos: 309, Kind: Resize, Disk: 2, ID: 300},
+		{Pos: 309, Kind: Agent, ID: 1, Data: []byte{0xff}},
 	}
 	want := "02" + "21ac02" + "f45501ac020201aa" + "090d" + "1b04030201" + "0303010203" + "08" + "0c09" +
 		"1010020506" + "f010550107" + "1e16ac02" + "201101ac02020809" +
-		"1012ac0210000081ffffffff010807060504030201" + "101303" + "0014ac02" + "001d02ac02"
+		"1012ac0210000081ffffffff010807060504030201" + "101303" + "0014ac02" + "001d02ac02" + "001e0101ff"
 	base := Base{Pos: 100, Now: 1000, Traps: 64}
 	enc, dec := NewEncoder(base), NewDecoder(base)
 	var b []byte

@@ -16,7 +16,7 @@ type Recorder struct {
 	markedAt uint64 // its position
 
 	// Counts by kind of entry, and their bytes, since NewRecorder. An Offloaded entry counts as a
-	// Frame, a Promise or Recall as a Mark, and a Resize as an Answers.
+	// Frame, a Promise or Recall as a Mark, a Resize as an Answers, and an Agent as a Vsock.
 	Entries [event.Kinds]uint64
 	Bytes   [event.Kinds]uint64
 }
@@ -74,6 +74,8 @@ func (r *Recorder) count(k event.Kind, bytes int) {
 		k = event.Mark
 	case event.Resize:
 		k = event.Answers
+	case event.Agent:
+		k = event.Vsock
 	}
 	r.lsn += uint64(bytes)
 	r.Entries[k]++

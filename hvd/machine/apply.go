@@ -84,6 +84,8 @@ func Deliver(b *board.Board, e event.Entry) error {
 		b.VsockReceive(e.Data)
 	case event.VsockReset:
 		b.VsockReset()
+	case event.Agent:
+		b.AgentReceive(e.Agent())
 	case event.Console:
 		b.ConsoleInput(e.Data)
 	case event.Power:

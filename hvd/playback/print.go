@@ -127,7 +127,7 @@ func describe(e event.Entry, size int) string {
 	case event.Pointer:
 		x, y, buttons := e.Pointer()
 		s += fmt.Sprintf("\tat %d, %d, buttons %#x", x, y, buttons)
-	case event.Frame, event.Offloaded, event.Vsock, event.Console, event.Resync, event.Digest, event.Patch:
+	case event.Frame, event.Offloaded, event.Vsock, event.Agent, event.Console, event.Resync, event.Digest, event.Patch:
 		s += fmt.Sprintf("\tdata %d: %x", len(e.Data), e.Data[:min(len(e.Data), 16)])
 	}
 	return s
