@@ -125,6 +125,9 @@ type Copy struct {
 
 // Copy is the VM in short.
 func (v VM) Copy() Copy {
+	if len(v.Error) > 256 { // the copies of all VMs must fit into one frame of the link
+		v.GuestAddresses = nil
+	}
 	return Copy{
 		Name: v.Name, Role: v.Role, Owner: v.Owner, Live: v.Live, Protected: v.Protected, LagMS: v.LagMS,
 		Error: v.Error, ErrorReason: v.ErrorReason, Address: v.Address, VMState: v.VMState,

@@ -33,6 +33,11 @@ type VMState struct {
 	Up          bool   `json:"up,omitempty"`
 	UpSeconds   int    `json:"up_seconds,omitempty"`
 	NotUpReason Reason `json:"not_up_reason,omitempty"`
+	// GuestAgent is the agent that answers in the guest: "qemu-guest-agent" or "duet-agent"; empty: none.
+	GuestAgent string `json:"guest_agent,omitempty"`
+	// GuestAddresses are the first few IP addresses that this agent reports, IPv4 first, without
+	// loopback and link-local ones. They are at most a minute old.
+	GuestAddresses *[]string `json:"guest_addresses,omitempty"`
 	// Hung says that the guest, which runs here, hangs; nil: it doesn't.
 	Hung *Hang `json:"hung,omitempty"`
 	// ClockBehindSeconds is how far the guest's clock is behind that of the host that runs it; 0: a second at most.

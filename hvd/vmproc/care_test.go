@@ -219,9 +219,13 @@ func serveAgent(t *testing.T, p *Process, answers *atomic.Bool) {
 			r := bufio.NewReader(c)
 			if line, _ := r.ReadString('\n'); line == fmt.Sprintf("CONNECT %d\n", wire.Port) && answers.Load() {
 				fmt.Fprintln(c, "OK 1")
-				line, _ := wire.ReadLine(r)
-				if request, bad := wire.ParseRequest(line); bad == nil && request.Execute == wire.Ping {
-					c.Write(wire.FormatReply(nil, nil))
+				for line, err := wire.ReadLine(r); err == nil; line, err = wire.ReadLine(r) {
+					var value any
+					request, bad := wire.ParseRequest(line)
+					if request.Execute == wire.Information {
+						value = wire.Info{Addresses: []wire.Address{{Interface: "eth0", Address: "192.0.2.7/24"}}}
+					}
+					c.Write(wire.FormatReply(value, bad))
 				}
 			}
 			c.Close()
@@ -242,7 +246,7 @@ func TestWatcher(t *testing.T) {
 	var lives atomic.Bool
 	serveAgent(t, p, &lives)
 	var now time.Duration
-	w := &watcher{p: p, see: g.see, restart: func(context.Context) bool { return true }}
+	w := &watcher{p: p, agents: g.rim.agents, see: g.see, restart: func(context.Context) bool { return true }}
 	pass := func(seconds int, alive bool) (s api.VM, restarted bool) {
 		for lives.Store(alive); seconds > 0 && !restarted; seconds-- {
 			if now += time.Second; alive {
@@ -250,7 +254,7 @@ func TestWatcher(t *testing.T) {
 			}
 			g.Stats.Clock.Store(uint64(now))
 			restarted = w.look(t.Context(), now)
-			for _, q := range []*question{&w.agent, &w.port} {
+			for _, q := range []*question{&w.agent, &w.port, &w.addresses} {
 				until(t, "the answer", q.under.TryLock)
 				q.under.Unlock()
 			}
@@ -261,6 +265,10 @@ func TestWatcher(t *testing.T) {
 	}
 	if s, _ := pass(5, true); s.Up || s.NotUpReason != api.ReasonAddressUnknown || !s.Record.Agent {
 		t.Errorf("its agent answers, and it has told no address: %+v", s.VMState)
+	}
+	var heard api.VM
+	if g.describeAgent(&heard); heard.GuestAgent != "duet-agent" || heard.GuestAddresses == nil || (*heard.GuestAddresses)[0] != "192.0.2.7" {
+		t.Errorf("its agent has told an address: %+v", heard.VMState)
 	}
 	address := at.Addr()
 	p.address.Store(&address)

@@ -60,6 +60,7 @@ func (p *Process) surround(g *guest) *guest {
 	g.p = p
 	g.ctx, g.cancel = context.WithCancel(context.WithoutCancel(p.life))
 	g.rim = newRim(p, g)
+	g.rim.agents = g.newAgents()
 	g.rim.disks.LongEpochs = g.made.Version() >= machine.WireSpeed && len(g.made.Board.Disks) <= vdisk.LongEpochDisks
 	return g
 }
@@ -154,6 +155,7 @@ func (g *guest) Run(ended func(error)) {
 	if g.ended != nil { // a former replica: the host's end of its streams is new
 		g.Input(event.Entry{Kind: event.VsockReset})
 	}
+	g.rim.agents.Start(g.board().AgentPort())
 	if g.board().HasScreen() {
 		g.rim.variables.begin(g.ctx, g.board().Variables(), g.p.extras.SaveVariables, func(err error) {
 			g.p.note("", "the firmware's variables aren't saved yet: "+err.Error())

@@ -90,6 +90,7 @@ func (p *Process) serveShutdown(w http.ResponseWriter, _ *http.Request) {
 		return
 	}
 	p.care.press()
+	g.rim.agents.ShutDownAfter(buttonFirst)
 	api.WriteJSON(w, p.status())
 }
 
@@ -172,6 +173,7 @@ func (p *Process) status() api.VM {
 // describe adds how the guest is, and what it does.
 func (g *guest) describe(s *api.VM) {
 	s.Booted = g.booted
+	g.describeAgent(s)
 	if k, _ := g.Kernel(); k.Count > 1 {
 		s.Booted += fmt.Sprintf("; the guest has started %d kernels since", k.Count)
 	}

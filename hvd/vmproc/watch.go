@@ -3,7 +3,6 @@ package vmproc
 import (
 	"context"
 	"errors"
-	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/internal/guestagent"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
@@ -20,13 +20,16 @@ const (
 	// agentLimit bounds a question to the guest's agent, and portLimit a try of its port.
 	agentLimit = 10 * time.Second
 	portLimit  = 3 * time.Second
+	// refreshLimit bounds a question for its addresses, which may have to wait for a freeze.
+	refreshLimit = 2 * time.Minute
 	// leavingFor is for how long after a press of its power button a guest that hangs isn't restarted: a user wants it off.
 	leavingFor = time.Hour
 )
 
 // watcher looks at a guest while it runs on this host.
 type watcher struct {
-	p *Process
+	p      *Process
+	agents *guestagent.Agents
 	// see says what the guest does, by its count of signs at the last look. restart has it started anew, and says whether that is under way.
 	see     func(signs uint64) upkeep.Sight
 	restart func(context.Context) bool
@@ -34,6 +37,7 @@ type watcher struct {
 	upkeep.Watch
 	signs       uint64
 	agent, port question
+	addresses   question
 }
 
 // question is asked of a guest beside the looks, one at a time.
@@ -63,7 +67,7 @@ func (q *question) ask(ctx context.Context, limit time.Duration, ask func(contex
 // watch looks at the guest until it is halted or stop is called, which waits for the last look.
 func (g *guest) watch() (stop func()) {
 	ctx, cancel := context.WithCancel(g.ctx)
-	w := &watcher{p: g.p, see: g.see, restart: g.restart}
+	w := &watcher{p: g.p, agents: g.rim.agents, see: g.see, restart: g.restart}
 	var running sync.WaitGroup
 	running.Go(func() {
 		defer w.publish(nil)
@@ -157,7 +161,10 @@ func (w *watcher) look(ctx context.Context, now time.Duration) (over bool) {
 		p.tell(api.ReasonGuestGoesOn, "")
 	}
 	if o.AskAgent {
-		w.agent.ask(ctx, agentLimit, p.ping)
+		w.agent.ask(ctx, agentLimit, w.agents.Ping)
+	}
+	if o.AskAddresses {
+		w.addresses.ask(ctx, refreshLimit, func(ctx context.Context) error { w.agents.Refresh(ctx); return nil })
 	}
 	if address, known := p.portAddress(rules); o.TryPort && known {
 		w.port.ask(ctx, portLimit, func(ctx context.Context) error { return p.warden.Knock(ctx, address) })
@@ -183,11 +190,6 @@ func (p *Process) portAddress(r upkeep.Rules) (_ netip.AddrPort, known bool) {
 		a = *told
 	}
 	return netip.AddrPortFrom(a, uint16(r.Port)), a.IsValid()
-}
-
-// ping asks the guest's agent whether it is there, by the way that the daemon takes.
-func (p *Process) ping(ctx context.Context) error {
-	return vmsock.Through(func(ctx context.Context, _ string) (net.Conn, error) { return p.warden.DialVsock(ctx) }).Ping(ctx)
 }
 
 // press notes that a user has pressed the power button.

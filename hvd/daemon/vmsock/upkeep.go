@@ -1,18 +1,15 @@
 package vmsock
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
 	"syscall"
-	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
@@ -21,12 +18,8 @@ import (
 const (
 	// recordName is the file name of the guest's record.
 	recordName = "guest.json"
-	// maxRecord is how much of it is read, and of the agent's answer, in bytes.
+	// maxRecord is how much of it is read, in bytes.
 	maxRecord = 4 << 10
-
-	// agentPort and agentPing are appliance/agent/wire's.
-	agentPort = 1024
-	agentPing = `{"execute":"ping"}` + "\n"
 )
 
 // Brief tells the process its rules, how other VMs are, and what the partner remembers of its guest.
@@ -42,28 +35,6 @@ func (c *Client) Brief(ctx context.Context, b upkeep.Brief) error {
 	defer a.Body.Close()
 	if a.StatusCode != http.StatusOK {
 		return api.ReadError(a)
-	}
-	return nil
-}
-
-// Ping asks the guest's agent whether it is there. ErrDown: the question didn't go out.
-func (c *Client) Ping(ctx context.Context) error {
-	conn, err := c.Vsock(ctx, agentPort)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
-	if _, err := io.WriteString(conn, agentPing); err != nil {
-		return err
-	}
-	line, err := bufio.NewReaderSize(conn, maxRecord).ReadSlice('\n')
-	if err != nil {
-		return err
-	}
-	var reply struct{ Return json.RawMessage }
-	if json.Unmarshal(line, &reply) != nil || reply.Return == nil {
-		return fmt.Errorf("what listens on vsock port %d of the guest isn't the agent", agentPort)
 	}
 	return nil
 }

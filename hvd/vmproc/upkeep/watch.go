@@ -26,12 +26,13 @@ const (
 // one whose agent has ended turns it down, which both are signs of life.
 type Watch struct {
 	steps
-	signs      uint64
-	silent     time.Duration // since the last sign, without the time for which it was excused
-	unanswered int
-	hung       bool
-	agentAt    time.Duration // no question before, by steps.sum
-	portAt     time.Duration
+	signs                       uint64
+	silent                      time.Duration // since the last sign, without the time for which it was excused
+	unanswered                  int
+	hung                        bool
+	agentAt                     time.Duration // no question before, by steps.sum
+	portAt                      time.Duration
+	addressesAt, addressesPause time.Duration
 }
 
 // Sight is what is seen of a guest at one moment.
@@ -51,6 +52,7 @@ type Sight struct {
 // Orders are what is to be done after a look.
 type Orders struct {
 	AskAgent, TryPort bool // unless that is still under way
+	AskAddresses      bool // the same
 	Hangs, GoesOn     bool // people are to be told that it hangs, or does so no more
 	Restart           bool
 }
@@ -79,6 +81,11 @@ func (w *Watch) Look(now time.Duration, r Rules, s Sight, rec *api.GuestRecord) 
 	if !w.hung { // else it finds the questions that wait, should it go on
 		o.AskAgent = (!rec.Agent || w.silent >= askAfter) && w.mayAsk(&w.agentAt, rec.Agent)
 		o.TryPort = r.Port != 0 && rec.UpAtNS == 0 && w.mayAsk(&w.portAt, false)
+		// Often at first, as the agent may start before the network does.
+		if o.AskAddresses = rec.Agent && w.sum >= w.addressesAt; o.AskAddresses {
+			w.addressesPause = min(max(askEvery, 2*w.addressesPause), askSeldom)
+			w.addressesAt = w.sum + w.addressesPause
+		}
 	}
 	return o
 }

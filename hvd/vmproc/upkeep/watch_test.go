@@ -202,3 +202,18 @@ func TestLastWords(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressesAreAskedOfAnAgentEverLessOften(t *testing.T) {
+	for agent, want := range map[bool]int{false: 0, true: 64} {
+		var w Watch
+		rec, asked := api.GuestRecord{Agent: agent}, 0
+		for second := range 3600 {
+			if w.Look(time.Duration(second)*time.Second, Rules{}, Sight{Signs: uint64(second)}, &rec).AskAddresses {
+				asked++
+			}
+		}
+		if asked != want {
+			t.Errorf("agent: %t; asked %d times in an hour, want %d", agent, asked, want)
+		}
+	}
+}
