@@ -25,16 +25,19 @@ const spinPkg = "github.com/duet-ft/duet/image/workload/spin"
 func Script(name string) ([]byte, error) { return scripts.ReadFile("scripts/" + name) }
 
 // BuildDatabases returns the path of a guest's disk image with PostgreSQL and SQLite beside Redis,
-// and with the workload "compile". say gets a line for each step.
+// with qemu-guest-agent, and with the workload "compile". say gets a line for each step.
 func BuildDatabases(ctx context.Context, say func(string)) (_ string, err error) {
-	files := map[string][]byte{}
+	files := map[string][]byte{
+		// The guest's boot loads only the initrd's modules. The agent starts when its port appears.
+		"/etc/systemd/system/systemd-udev-trigger.service.d/agent-port.conf": []byte("[Service]\nExecStartPost=-/sbin/modprobe virtio_console\n"),
+	}
 	for _, name := range []string{"databases", "compile"} {
 		if files["/soak/"+name], err = Script(name); err != nil {
 			return "", err
 		}
 	}
 	return guest.Variant{
-		Name: "databases", MiB: 1400, Packages: []string{"sqlite3", "postgresql", "gcc", "libc6-dev"}, Files: files,
+		Name: "databases", MiB: 1400, Packages: []string{"sqlite3", "postgresql", "gcc", "libc6-dev", "qemu-guest-agent"}, Files: files,
 	}.Build(ctx, "", say)
 }
 
