@@ -20,7 +20,9 @@ Exit status: 0; 1 if the command failed, or found something that needs attention
 // nouns group the commands.
 var nouns = []struct{ name, short string }{
 	{"vm", "Virtual machines"},
-	{"disk", "Virtual disks; changes need a stopped VM"},
+	{"disk", "Virtual disks; changes need a stopped VM, except grow"},
+	{"backup", "VM backups, in a folder or at the pair's destination"},
+	{"job", "Long operations, such as backups and clones"},
 	{"host", "One host: status, settings and maintenance"},
 	{"pair", "Both hosts at once, and the saved logins"},
 	{"volume", "The iSCSI volume that holds the disks"},
@@ -30,7 +32,7 @@ var nouns = []struct{ name, short string }{
 
 func commands() []command {
 	return slices.Concat(loginCommands(), topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), settingsCommands(),
-		alertCommands(), metricsCommands())
+		alertCommands(), metricsCommands(), backupCommands(), snapshotCommands(), jobCommands())
 }
 
 const (

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/spf13/cobra"
 )
 
@@ -21,12 +22,15 @@ const (
 		user_data vlan`
 	hostFields = `alerts.after_minutes alerts.ca alerts.heartbeat.interval_s alerts.heartbeat.url
 		alerts.mail.from alerts.mail.password alerts.mail.security alerts.mail.server alerts.mail.to
-		alerts.mail.user alerts.syslog.server alerts.syslog.transport alerts.webhook.url bond.lacp
-		bond.nics certificate direct management mtu name ntp password plain_http stall_limit_ms
-		static.address static.address6 static.dns static.gateway static.gateway6 storage
-		syslog.fingerprint syslog.server token update_key ups.name ups.password ups.server ups.user vlan
-		volume.digests volume.lun volume.portal volume.portal2 volume.secret volume.target
-		volume.target_secret volume.target_user volume.user`
+		alerts.mail.user alerts.syslog.server alerts.syslog.transport alerts.webhook.url
+		backup.access_key backup.at backup.ca backup.encrypt backup.exclude backup.host_key
+		backup.keep_daily backup.keep_last backup.keep_monthly backup.keep_weekly backup.password
+		backup.plain_http backup.rate_mib backup.region backup.secret_key backup.ssh_key
+		backup.time_zone backup.url bond.lacp bond.nics certificate direct management mtu name ntp
+		password plain_http stall_limit_ms static.address static.address6 static.dns static.gateway
+		static.gateway6 storage syslog.fingerprint syslog.server token update_key ups.name
+		ups.password ups.server ups.user vlan volume.digests volume.lun volume.portal volume.portal2
+		volume.secret volume.target volume.target_secret volume.target_user volume.user`
 )
 
 // fieldWords returns a command's fields, each with its "=". A secret has none, so that duet asks
@@ -51,12 +55,15 @@ func (t *tree) completer(placeholders string) cobra.CompletionFunc {
 		ctx, cancel := context.WithTimeout(cmd.Context(), completeLimit)
 		defer cancel()
 		e := t.base
-		e.flags, e.notes, e.timeout = cmd.Flags(), io.Discard, completeLimit
+		e.args, e.flags, e.notes, e.timeout = args, cmd.Flags(), io.Discard, completeLimit
 		var found []string
 		directive := cobra.ShellCompDirectiveNoFileComp
 		for _, kind := range kindsAt(strings.Fields(placeholders), len(args)) {
-			if kind == "FILE" {
+			switch kind {
+			case "FILE":
 				directive = cobra.ShellCompDirectiveDefault
+			case "FOLDER":
+				directive = cobra.ShellCompDirectiveFilterDirs
 			}
 			for _, word := range candidates(ctx, e, cmd.CommandPath(), kind) {
 				if strings.HasPrefix(word, begun) {
@@ -88,7 +95,17 @@ func candidates(ctx context.Context, e env, path, kind string) []string {
 	case "VM", "TO-VM":
 		return vmNames(ctx, e)
 	case "USER":
-		return userNames(ctx, e)
+		return namesOf(ctx, e, (*api.Client).Users, func(u api.User) string { return u.Name })
+	case "SNAPSHOT":
+		snapshots := func(c *api.Client, ctx context.Context) ([]api.Snapshot, error) { return c.Snapshots(ctx, e.arg(0)) }
+		return namesOf(ctx, e, snapshots, func(s api.Snapshot) string { return s.Name })
+	case "JOB":
+		return namesOf(ctx, e, (*api.Client).Jobs, func(j api.Job) string {
+			if j.State != api.JobRunning {
+				return ""
+			}
+			return j.ID
+		})
 	case "FIELD=VALUE":
 		return fieldWords(path)
 	case "HOST":
@@ -108,28 +125,22 @@ func candidates(ctx context.Context, e env, path, kind string) []string {
 }
 
 // vmNames returns the names of the pair's VMs, or nothing if no host tells them.
-func vmNames(ctx context.Context, e env) (names []string) {
-	e, err := command{}.connect(ctx, e)
-	defer e.target.close()
-	if err != nil {
-		return nil
-	}
-	list, _ := e.client.VMs(ctx)
-	for _, v := range list {
-		names = append(names, v.Name)
-	}
-	return names
+func vmNames(ctx context.Context, e env) []string {
+	return namesOf(ctx, e, (*api.Client).VMs, func(v api.VM) string { return v.Name })
 }
 
-func userNames(ctx context.Context, e env) (names []string) {
+// namesOf asks a host for a list, and returns the names in it that aren't empty.
+func namesOf[T any](ctx context.Context, e env, get func(*api.Client, context.Context) ([]T, error), name func(T) string) (names []string) {
 	e, err := command{}.connect(ctx, e)
 	defer e.target.close()
 	if err != nil {
 		return nil
 	}
-	list, _ := e.client.Users(ctx)
-	for _, u := range list {
-		names = append(names, u.Name)
+	list, _ := get(e.client, ctx)
+	for _, item := range list {
+		if n := name(item); n != "" {
+			names = append(names, n)
+		}
 	}
 	return slices.Compact(names)
 }

@@ -25,6 +25,9 @@ var destroying = map[string]string{
 	"vm cd db --eject":                   "Disk data of VM db (3M) is its CD",
 	"host shutdown":                      "Host a powers off",
 	"pair shutdown":                      "both hosts power off",
+	"vm rollback db monday":              "VM db returns to snapshot monday, and loses all that was written since 2026-01-02 02:00:00.",
+	"vm snapshot delete db monday":       "Snapshot monday of VM db, taken at 2026-01-02 02:00:00, will be deleted.",
+	"vm restore web --name db --replace": "VM db will be replaced by the newest backup of web",
 	"host unpair":                        "Host a will be unpaired from host b",
 	"host restore /empty":                "Host a restarts, and loses its name",
 }
@@ -70,7 +73,7 @@ func TestQuestions(t *testing.T) {
 			}
 		})
 	}
-	for _, c := range slices.Concat(topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands()) {
+	for _, c := range slices.Concat(topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), backupCommands(), snapshotCommands()) {
 		if c.loss != nil && !asked[c.name] {
 			t.Errorf("%s isn't tested", c.name)
 		}

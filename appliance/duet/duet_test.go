@@ -51,6 +51,8 @@ type host struct {
 	cut     bool           // exports break off
 	extra   string         // the name of one more VM
 	noAgent bool
+	work    work
+	guest   guestDisk
 
 	token, password string            // empty: "tok", and none
 	users           *login.Users      // nil: someUsers
@@ -401,8 +403,12 @@ func serve(t *testing.T, h *host) served {
 	done := make(chan struct{})
 	services := serveServices(t, h)
 	users, token := cmp.Or(h.users, someUsers(t)), cmp.Or(h.token, "tok")
+	cfg := server.Config{Certificate: cert, Token: token, Password: func() string { return h.password }, Users: users, Backend: h, Services: services, Log: func(string) {}}
+	if !h.older {
+		cfg.Jobs, cfg.Backups, cfg.Snapshots = h, destination{h}, snapshots{h}
+	}
 	go func() {
-		server.Serve(ctx, l, server.Config{Certificate: cert, Token: token, Password: func() string { return h.password }, Users: users, Backend: h, Services: services, Log: func(string) {}})
+		server.Serve(ctx, l, cfg)
 		close(done)
 	}()
 	t.Cleanup(func() { cancel(); <-done })
@@ -455,6 +461,7 @@ func TestCommands(t *testing.T) {
 			d.Fatalf(t, "there is no directive %s", d.Cmd)
 		}
 		h := &host{broken: d.HasArg("broken"), paired: d.HasArg("paired"), older: d.HasArg("older"), deaf: d.HasArg("deaf"), noAgent: d.HasArg("no-agent")}
+		h.work.slow = d.HasArg("slow")
 		s := serve(t, h)
 		var out bytes.Buffer
 		err := run(context.Background(), append(s.flags(), strings.Fields(line)...), strings.NewReader(in), &out, io.Discard)

@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/signal"
 	"syscall"
@@ -74,13 +75,18 @@ func (e env) arg(i int) string {
 	return ""
 }
 
-// on, text and duration return the value of a flag that the command has declared.
+// on, text, duration and count return the value of a flag that the command has declared.
 func (e env) on(flag string) bool     { return e.text(flag) == "true" }
 func (e env) text(flag string) string { return e.flags.Lookup(flag).Value.String() }
 
 func (e env) duration(flag string) time.Duration {
 	d, _ := e.flags.GetDuration(flag) // it fails only for a flag of another type
 	return d
+}
+
+func (e env) count(flag string) int {
+	n, _ := e.flags.GetUint(flag) // it fails only for a flag of another type
+	return int(min(n, math.MaxInt32))
 }
 
 // misuse is the error for a wrong command line. It ends with how the command is called.

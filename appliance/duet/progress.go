@@ -74,7 +74,9 @@ func fit(line string, terminal any) string {
 func (p *progress) count(done, total int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.gauge.done == 0 && done > 0 {
+	if done < p.gauge.done { // the next phase has a rate of its own
+		p.gauge.begun, p.gauge.before = time.Now(), done
+	} else if p.gauge.done == 0 && done > 0 {
 		p.gauge.before = done
 	}
 	p.gauge.done, p.gauge.total = done, max(total, 0)

@@ -201,7 +201,7 @@ type route struct {
 	target *target
 	reader contact
 	// writer has got a request that changes something. Only it knows how that goes on, so all
-	// later requests go there, but those for the pair's status.
+	// later requests go there, but those for the pair's status and jobs.
 	writer *contact
 }
 
@@ -212,7 +212,7 @@ func (p *route) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodGet && p.writer == nil {
 		p.writer = new(to)
 	}
-	repeatable := r.Method == http.MethodGet && (p.writer == nil || r.URL.Path == "/v1/status")
+	repeatable := r.Method == http.MethodGet && (p.writer == nil || r.URL.Path == "/v1/status" || r.URL.Path == "/v1/jobs")
 	if !repeatable {
 		to = *p.writer
 	}
@@ -264,4 +264,29 @@ type watchedBody struct {
 func (b watchedBody) Close() error {
 	defer b.stop()
 	return b.ReadCloser.Close()
+}
+
+// whileAnswering returns a context for a transfer of any length. It ends when the host hasn't
+// answered for --timeout, also where there is no partner to witness that.
+func (e env) whileAnswering(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	silence := time.AfterFunc(e.timeout+lookEvery, func() { cancel(fmt.Errorf("the host hasn't answered for %v", e.timeout)) })
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		defer silence.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(lookEvery):
+			}
+			if _, err := bounded(ctx, e.timeout/2, e.client.Host); err == nil || errors.As(err, new(*api.Error)) {
+				silence.Reset(e.timeout + lookEvery)
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		asking.Wait()
+	}
 }

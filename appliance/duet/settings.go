@@ -24,7 +24,7 @@ func settingsCommands() []command {
 	return append([]command{
 		{
 			name: "host set", args: "[HOST] [FIELD=VALUE...]", short: "Change a host's settings, or show them",
-			long: "The fields are those of host.json, such as static.address, and password, certificate, update_key and alerts. " +
+			long: "The fields are those of host.json, such as static.address, and password, certificate, update_key, alerts and backup. " +
 				"A list has commas. FIELD= returns to the default, FIELD=@FILE reads the value from a file, " +
 				"and a secret FIELD alone asks for it. HOST isn't needed for fields that belong to the pair.\n\n" +
 				"A change of network or storage is confirmed as soon as this computer reaches the host again. " +

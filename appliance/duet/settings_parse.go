@@ -14,14 +14,20 @@ import (
 // The settings that aren't texts. A test holds them against hostcfg, which doesn't build
 // on every system that duet runs on.
 var (
-	numberSettings = []string{"alerts.after_minutes", "alerts.heartbeat.interval_s", "mtu", "stall_limit_ms", "vlan", "volume.lun"}
-	switchSettings = []string{"bond.lacp", "plain_http", "volume.digests"}
-	listSettings   = []string{"alerts.mail.to", "bond.nics", "ntp", "static.dns"}
+	numberSettings = []string{
+		"alerts.after_minutes", "alerts.heartbeat.interval_s", "backup.keep_daily", "backup.keep_last", "backup.keep_monthly",
+		"backup.keep_weekly", "backup.rate_mib", "mtu", "stall_limit_ms", "vlan", "volume.lun",
+	}
+	switchSettings = []string{"backup.plain_http", "bond.lacp", "plain_http", "volume.digests"}
+	listSettings   = []string{"alerts.mail.to", "backup.at", "backup.encrypt", "backup.exclude", "bond.nics", "ntp", "static.dns"}
 	objectSettings = []string{
 		"alerts", "alerts.heartbeat", "alerts.mail", "alerts.syslog", "alerts.webhook",
-		"bond", "peer", "static", "storage", "syslog", "ups", "volume",
+		"backup", "bond", "peer", "static", "storage", "syslog", "ups", "volume",
 	}
-	secretSetting = regexp.MustCompile(`(password|secret|token|\.url)$`)
+	// secretSetting matches those that duet asks for. A private key has many lines: it is a file.
+	secretSetting = regexp.MustCompile(`(password|secret|secret_key|token|^alerts\..*\.url)$`)
+	// fileSettings take a file's name without @, too.
+	fileSettings = []string{"alerts.ca", "backup.ca", "backup.host_key", "backup.ssh_key", "certificate", "update_key"}
 )
 
 // parseSettings makes a JSON merge patch of FIELD=VALUE.
@@ -34,6 +40,8 @@ func (e env) parseSettings(ctx context.Context, words []string) ([]byte, error) 
 		switch {
 		case !given && secretSetting.MatchString(path):
 			text, err = e.askSecret(ctx, path)
+		case !given && slices.Contains(fileSettings, path):
+			err = e.misuse("%s is read from a file: %[1]s=@FILE", path)
 		case !given || path == "":
 			err = e.misuse("%.60q is neither a host nor FIELD=VALUE, such as vlan=42", word)
 		case slices.Contains([]string{"address", "address6", "dns", "gateway", "gateway6"}, path):
@@ -42,7 +50,9 @@ func (e env) parseSettings(ctx context.Context, words []string) ([]byte, error) 
 			err = e.misuse("storage is a list of ports, each with its address unless DHCP gives it: storage=eth2=198.51.100.10/24,eth3")
 		case path == "syslog.fingerprint": // openssl prints "sha256 Fingerprint=" before it
 			text = text[strings.LastIndexByte(text, '=')+1:]
-		case strings.HasPrefix(text, "@"), slices.Contains([]string{"alerts.ca", "certificate", "update_key"}, path) && isFile(text):
+		case path == "backup.encrypt" && strings.TrimSpace(text) != "":
+			text, err = encryptSetting(text)
+		case strings.HasPrefix(text, "@"), slices.Contains(fileSettings, path) && isFile(text):
 			text, err = readText(strings.TrimPrefix(text, "@"))
 			text = strings.TrimSpace(text)
 		}
@@ -111,7 +121,7 @@ func settingValue(path, text string) (any, error) {
 			return nil, fmt.Errorf("%s=%.40s: expected yes or no", path, text)
 		}
 		return on, nil
-	case path == "alerts.mail.to" && strings.Contains(text, "<"): // names have blanks: Ann Lee <ann@example.org>
+	case path == "backup.at", path == "alerts.mail.to" && strings.Contains(text, "<"): // Sun 02:00 and Ann Lee <ann@example.org> have blanks
 		return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune("\r\n,;", r) }), nil
 	case slices.Contains(listSettings, path):
 		return items, nil

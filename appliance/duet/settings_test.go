@@ -36,7 +36,8 @@ func TestSettingsHaveTheirTypes(t *testing.T) {
 				slices.Contains(objectSettings, path), secretSetting.MatchString(path),
 			}
 			if want := [...]bool{
-				kind == reflect.Int, kind == reflect.Bool, list, kind == reflect.Pointer || path == "storage", f.Tag.Get("settings") == "secret",
+				kind == reflect.Int, kind == reflect.Bool, list, kind == reflect.Pointer || path == "storage",
+				f.Tag.Get("settings") == "secret" && !slices.Contains(fileSettings, path),
 			}; got != want {
 				t.Errorf("%s is number, switch, list, object, secret: %v, want %v", path, got, want)
 			}
@@ -47,6 +48,7 @@ func TestSettingsHaveTheirTypes(t *testing.T) {
 	}
 	visit("", reflect.TypeFor[hostcfg.Config]())
 	visit("alerts.", reflect.TypeFor[hostcfg.Alerts]())
+	visit("backup.", reflect.TypeFor[hostcfg.Backup]())
 }
 
 // configured is a host's settings, with one unit at its portal. It notes what it is asked.
@@ -97,6 +99,7 @@ func TestHostSetAndVolume(t *testing.T) {
 	if err := os.WriteFile(key, []byte("\xff\xfea\x00b\x00\r\x00\n\x00"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	ageKey, recipient := newKey(t)
 	const unit = `{"portal":"192.0.2.5","portal2":"","target":"iqn.t","lun":1,"user":"u","secret":"typed","target_user":"","target_secret":""}`
 	vlan := []string{"vlan"}
 	onTrial := api.Settings{Changed: vlan, Unconfirmed: &api.Unconfirmed{Fields: vlan, SecondsLeft: new(120)}}
@@ -120,6 +123,14 @@ func TestHostSetAndVolume(t *testing.T) {
 			asked: `patch {"alerts":{"after_minutes":2,"ca":"ab","mail":{"to":["a@example.org","b@example.org"],"user":"u"},"syslog":null,"webhook":{"url":"typed"}}}`,
 			says:  "already",
 		},
+		{
+			line:  "host set backup.url=s3://s/b backup.secret_key backup.at=02:00,14:00 backup.keep-daily=7 backup.plain_http=yes backup.encrypt=@" + ageKey,
+			asked: `patch {"backup":{"at":["02:00","14:00"],"encrypt":["` + recipient + `"],"keep_daily":7,"plain_http":true,"secret_key":"typed","url":"s3://s/b"}}`,
+			says:  "already",
+		},
+		{line: "host set backup.encrypt= backup.ssh_key=" + key, asked: `patch {"backup":{"encrypt":null,"ssh_key":"ab"}}`, says: "already"},
+		{line: "host set backup.ssh_key", says: "backup.ssh_key=@FILE"},
+		{line: "host set backup.encrypt=" + key, says: "age public key"},
 		{line: "host set alerts= alerts.mail.user=u", says: "given twice"},
 		{line: "host set alerts.mail=it@example.org", says: "alerts.mail.FIELD=VALUE"},
 		{line: "host set dns=192.0.2.1", says: "static.dns"},
@@ -148,6 +159,13 @@ func TestHostSetAndVolume(t *testing.T) {
 		if asked, says := strings.Join(host.asked, "; "), fmt.Sprint(&out, err); asked != c.asked || !strings.Contains(says, c.says) {
 			t.Errorf("duet %s\nasks %s\nwant %s\nsays %s\nwant %s", c.line, asked, c.asked, says, c.says)
 		}
+	}
+}
+
+func TestScheduleKeepsItsBlanks(t *testing.T) {
+	patch, err := env{}.parseSettings(t.Context(), []string{"backup.at=Sun 02:00,Mon-Fri 22:30"})
+	if want := `{"backup":{"at":["Sun 02:00","Mon-Fri 22:30"]}}`; err != nil || string(patch) != want {
+		t.Errorf("%s, %v, want %s", patch, err, want)
 	}
 }
 

@@ -20,14 +20,15 @@ import (
 type scope int
 
 const (
-	anyHost    scope = iota // whichever answers; reads go on at the other one if it dies
-	bothHosts               // the same, and the command changes hosts by itself
-	vmHost                  // as anyHost, but a released script means DUET_HOST: see env.literal
-	oneHost                 // HOST, which a login with two hosts needs; never the other one
-	firstHost               // as oneHost, but HOST may be left out: for commands that only show
-	relayed                 // HOST, through the other one if need be; without HOST as oneHost
-	relayedAny              // as relayed, but without HOST as anyHost
-	local                   // none
+	anyHost      scope = iota // whichever answers; reads go on at the other one if it dies
+	bothHosts                 // the same, and the command changes hosts by itself
+	vmHost                    // as anyHost, but a released script means DUET_HOST: see env.literal
+	oneHost                   // HOST, which a login with two hosts needs; never the other one
+	firstHost                 // as oneHost, but HOST may be left out: for commands that only show
+	relayed                   // HOST, through the other one if need be; without HOST as oneHost
+	relayedAny                // as relayed, but without HOST as anyHost
+	local                     // none
+	unlessFolder              // as anyHost, but none if the command has its argument, a FOLDER
 )
 
 // target is the hosts that a command line is for.

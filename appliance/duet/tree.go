@@ -17,7 +17,8 @@ type command struct {
 	name string // such as "vm start"
 	old  string // a released spelling, which help doesn't list
 	// args are placeholders: [OPTIONAL], MANY..., and a|b for fixed words. VM, HOST, USER, LOGIN,
-	// FILE and FIELD are completed. [HOST] is taken out of env.args, into env.host.
+	// SNAPSHOT, JOB, FILE, FOLDER and FIELD are completed. [HOST] is taken out of env.args, into
+	// env.host.
 	args        string
 	short, long string
 	example     string
@@ -25,6 +26,7 @@ type command struct {
 
 	json bool // it has --json
 	asks bool // it has --yes, and asks by itself
+	jobs bool // a host without jobs lacks its routes
 	// loss says what the command destroys, in sentences, or nothing. A person is asked first.
 	loss    func(ctx context.Context, e env) (string, error)
 	scope   scope
@@ -149,6 +151,7 @@ func (t *tree) declare(name string, c command) {
 	f.Lookup("json").Hidden, f.Lookup("yes").Hidden = noun || !c.json, noun || c.loss == nil && !c.asks
 	// It fails for a command without such a flag.
 	_ = cmd.RegisterFlagCompletionFunc("vm", t.completer("VM..."))
+	_ = cmd.RegisterFlagCompletionFunc("snapshot", t.completer("SNAPSHOT..."))
 	if c.name == "audit" { // elsewhere --user is CHAP's
 		_ = cmd.RegisterFlagCompletionFunc("user", t.completer("USER..."))
 	}
@@ -221,7 +224,7 @@ func (c command) execute(ctx context.Context, e env) error {
 	if err := c.check(e); err != nil {
 		return err
 	}
-	if c.scope == local {
+	if c.scope == local || c.scope == unlessFolder && len(e.args) > 0 {
 		return c.run(ctx, e)
 	}
 	e, err := c.connect(ctx, e)

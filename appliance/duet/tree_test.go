@@ -149,6 +149,7 @@ func TestCompletion(t *testing.T) {
 		"vm agent db p": "ping", "pair use ": "clinic", "--login ": "clinic", "vm sh": "show shutdown", "st": "status",
 		"user remove mon": "monitor", "audit --user mon": "monitor", "vm set db start_": "start_after= start_delay= start_timeout=",
 		"vm create db me": "memory=", "host set b static.g": "static.gateway= static.gateway6=", "host set p": "password plain_http=",
+		"vm rollback db ": "monday", "vm clone db db2 --snapshot ": "monday", "job cancel ": "long", "host set backup.s": "backup.secret_key backup.ssh_key=",
 		"--host " + refusing(t) + " vm start ": "",
 	} {
 		out, err := duet(t, "", append([]string{cobra.ShellCompNoDescRequestCmd}, strings.Split(line, " ")...)...)
@@ -173,7 +174,8 @@ func TestCompletion(t *testing.T) {
 
 // TestCompletedFields compares the fields that are completed with the host's.
 func TestCompletedFields(t *testing.T) {
-	all := append(fields(reflect.TypeFor[hostcfg.Config](), ""), fields(reflect.TypeFor[hostcfg.Alerts](), "alerts.")...)
+	all := slices.Concat(fields(reflect.TypeFor[hostcfg.Config](), ""), fields(reflect.TypeFor[hostcfg.Alerts](), "alerts."),
+		fields(reflect.TypeFor[hostcfg.Backup](), "backup."))
 	offered := strings.Fields(hostFields)
 	want := []string{"certificate", "password", "storage", "update_key"}
 	for _, name := range all {

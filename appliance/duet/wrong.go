@@ -29,7 +29,7 @@ var synonyms = map[string]string{
 	"reboot": "restart", "restart": "reboot", "poweroff": "stop shutdown", "poweron": "start",
 	"add": "create", "create": "add", "remove": "delete", "delete": "remove", "destroy": "delete",
 	"migrate": "switchover", "failover": "switchover test-failover", "maintenance": "drain undrain",
-	"resize": "grow", "clone": "copy", "config": "set",
+	"resize": "grow", "clone": "copy", "config": "set", "revert": "rollback",
 }
 
 // unknown returns the error for words behind a noun that are none of its verbs, or nil. It names
@@ -97,7 +97,9 @@ func cured(ctx context.Context, e env, c command, err error) error {
 		return fmt.Errorf("%w; give it by --token, or DUET_TOKEN in the environment", err)
 	case refused.Status == http.StatusConflict && (c.name == "vm logs" || c.name == "vm console" || c.name == "vm screen" && refused.Reason != api.ReasonNoScreen):
 		return fmt.Errorf("%w; duet status says where it runs, if it does", err)
-	case refused.Status == http.StatusNotFound && strings.HasPrefix(c.args, "VM") && e.client != nil:
+	case refused.Status == http.StatusNotFound && c.jobs && e.client != nil && e.lacksJobs(ctx):
+		return errors.New("the host has an older release, without VM backups, snapshots and jobs: update it first")
+	case refused.Status == http.StatusNotFound && strings.HasPrefix(c.args, "VM") && c.name != "vm restore" && e.client != nil:
 		ctx, cancel := context.WithTimeout(ctx, hostLimit)
 		defer cancel()
 		vm := e.args[0]

@@ -1,0 +1,175 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup"
+)
+
+// folder returns the destination that a FOLDER argument names.
+func (e env) folder(path string) (backup.Destination, error) {
+	switch {
+	case strings.TrimSpace(path) == "": // a script's variable that isn't set
+		return nil, e.misuse("FOLDER is empty")
+	case strings.Contains(path, "://"): // not quoted: it may have a password
+		return nil, e.misuse("FOLDER is on this computer; for a server, leave it out and use duet host set backup.url=URL")
+	case e.flags.Changed("no-wait"):
+		return nil, e.misuse("--no-wait doesn't go with a FOLDER")
+	}
+	return backup.Folder(path), nil
+}
+
+// existingFolder is folder for the commands that read: a mistyped path isn't an empty list.
+func (e env) existingFolder(path string) (backup.Destination, error) {
+	dest, err := e.folder(path)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("there is no folder %s on this computer", path)
+	}
+	return dest, nil
+}
+
+// backups returns those in the FOLDER or, without one, at the pair's destination.
+func (e env) backups(ctx context.Context) (api.VMBackups, error) {
+	if len(e.args) == 0 {
+		return e.client.VMBackups(ctx, e.text("vm"))
+	}
+	dest, err := e.existingFolder(e.args[0])
+	if err != nil {
+		return api.VMBackups{}, err
+	}
+	defer dest.Close()
+	list, err := backup.List(ctx, dest, e.text("vm"))
+	all := api.VMBackups{Destination: dest.String(), Backups: []api.VMBackup{}}
+	for _, b := range list {
+		all.Backups = append(all.Backups, b.API())
+	}
+	return all, err
+}
+
+func listBackups(ctx context.Context, e env) error {
+	all, err := e.backups(ctx)
+	switch {
+	case err != nil:
+		return err
+	case e.json:
+		return e.print(all)
+	case all.Destination == "":
+		return errors.New("the pair has no backup destination: give a FOLDER, or use duet host set backup.url=URL")
+	case all.Next != nil:
+		defer e.note("the next scheduled backup is at %s", moment(all.Next, ""))
+	}
+	if len(all.Backups) == 0 {
+		return e.say("no backups in %s", all.Destination)
+	}
+	return table(e.out, func(w io.Writer) {
+		fmt.Fprintln(w, "VM\tBACKUP\tTAKEN\tKIND\tSTORED\tENCRYPTED\tSTATE")
+		for _, b := range all.Backups {
+			state := consistencyText(b.Consistency, b.Note)
+			if b.Foreign {
+				state = "from another pair; " + state
+			}
+			if b.Damaged {
+				state = "DAMAGED; " + state
+			}
+			cells(w, b.VM, b.ID, moment(&b.Time, ""), backupKind(b), bytesText(b.StoredBytes), yes(b.Encrypted), state)
+		}
+	})
+}
+
+func backupKind(b api.VMBackup) string {
+	if b.Parent == "" {
+		return "full"
+	}
+	return "incremental"
+}
+
+func verifyBackups(ctx context.Context, e env) error {
+	r := api.VerifyRequest{VM: e.text("vm"), Backup: e.backupID()}
+	if len(e.args) == 0 {
+		return e.runJob(ctx, func(ctx context.Context) (api.Job, error) { return e.client.VerifyBackups(ctx, r) })
+	}
+	dest, err := e.existingFolder(e.args[0])
+	if err != nil {
+		return err
+	}
+	defer dest.Close()
+	j := api.Job{Kind: api.JobVerify, VM: r.VM, Target: r.Backup, Started: time.Now().UTC()} // the same output as a host's
+	p := e.watch(jobName(j))
+	found, err := backup.Verify(ctx, dest, r.VM, r.Backup, p.count)
+	p.end()
+	j.Ended, j.DoneBytes, j.TotalBytes = new(time.Now().UTC()), found.Bytes, found.Bytes
+	switch {
+	case err == nil:
+		j.State, j.Text = api.JobDone, fmt.Sprintf("no damage in %s, %s", backupCount(found.Backups), bytesText(found.Bytes))
+	case errors.Is(err, backup.ErrDamaged):
+		j.State, j.Text, j.Reason = api.JobFailed, err.Error(), api.ReasonBackupDamaged
+		for _, d := range found.Damage[min(1, len(found.Damage)):] { // the error has the first
+			e.note("%v", d)
+		}
+	case ctx.Err() != nil:
+		return errors.New("verify was interrupted")
+	default:
+		return err
+	}
+	return e.tellJob(j)
+}
+
+func backupCount(n int) string {
+	if n == 1 {
+		return "1 backup"
+	}
+	return fmt.Sprintf("%d backups", n)
+}
+
+func pruneBackups(ctx context.Context, e env) error {
+	keep := backup.Retention{
+		Last: e.count("keep-last"), Daily: e.count("keep-daily"), Weekly: e.count("keep-weekly"), Monthly: e.count("keep-monthly"),
+		Location: time.Local,
+	}
+	if max(keep.Last, keep.Daily, keep.Weekly, keep.Monthly) == 0 {
+		return e.misuse("it needs --keep-last, --keep-daily, --keep-weekly or --keep-monthly")
+	}
+	dest, err := e.existingFolder(e.args[0])
+	if err != nil {
+		return err
+	}
+	defer dest.Close()
+	list, err := backup.List(ctx, dest, e.text("vm"))
+	if err != nil {
+		return err
+	}
+	all := len(list)
+	if list = slices.DeleteFunc(list, func(b backup.Backup) bool { return b.Origin != "" }); len(list) < all {
+		e.note("a pair has written %s here, which only that pair prunes", backupCount(all-len(list)))
+	}
+	if len(list) > 0 && e.interactive() {
+		question := fmt.Sprintf("Of %s in %s, those that the rules don't keep will be deleted. Continue?", backupCount(len(list)), dest)
+		if err := e.ask(ctx, question); err != nil {
+			return err
+		}
+	}
+	deleted := 0
+	for _, b := range slices.CompactFunc(list, func(a, b backup.Backup) bool { return a.VM == b.VM }) {
+		removed, failed := backup.Prune(ctx, dest, b.VM, "", keep)
+		for _, id := range removed {
+			err = errors.Join(err, e.say("backup %s of %s is deleted", id, b.VM))
+		}
+		deleted, err = deleted+len(removed), errors.Join(err, failed) // one VM's failure doesn't stop the others
+	}
+	if err == nil && deleted == 0 {
+		return e.say("no backup is deleted")
+	}
+	return err
+}
