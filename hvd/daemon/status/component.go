@@ -30,6 +30,7 @@ type Portal struct {
 var kinds = []string{
 	api.ComponentHost, api.ComponentCable, api.ComponentNetwork, api.ComponentPath, api.ComponentVolume, api.ComponentSpace,
 	api.ComponentClock, api.ComponentUPS, api.ComponentCertificate, api.ComponentUpdate, api.ComponentSettings,
+	api.ComponentBackup,
 }
 
 // judged is a component without its identity.
@@ -50,6 +51,7 @@ func (f Facts) components(vms []api.VMStatus) []api.Component {
 		list = append(list, named(api.ComponentCable, "", "", f.cable()))
 	}
 	list = append(list, named(api.ComponentVolume, "", "", f.volume(list, vms)), named(api.ComponentSpace, "", "", f.space(vms)))
+	list = append(list, f.backups()...)
 	slices.SortStableFunc(list, func(a, b api.Component) int {
 		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Name, b.Name))
 	})

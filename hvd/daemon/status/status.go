@@ -39,6 +39,8 @@ type Facts struct {
 	// Slowed are the guests that have lately waited for their checkpoints.
 	Slowed Slowed
 
+	Backups Backups
+
 	Probes Probes
 	// Reported are the partner's components as it last reported them. Current says that the report
 	// is recent, and from the present session.
@@ -162,10 +164,14 @@ func (f Facts) describe(v api.VM, d verdict) api.VMStatus {
 		}
 	}
 	v.DiskWork = f.work(v)
+	var backup *time.Time
+	if at, ok := f.Backups.Last[v.Name]; ok {
+		backup = &at
+	}
 	return api.VMStatus{
 		VM: v, Grade: c.grade, Is: c.word, Line: because(c.one+clockLag(v), d.why), Since: d.since,
 		State: c.state, Label: c.label, Reason: d.reason, Fix: strings.ReplaceAll(cmp.Or(d.fix, fixes[d.is]), "{vm}", v.Name),
-		RunsOn: d.on, CopyOn: d.by, Can: f.actions(v, d), CopyLagMS: lag,
+		RunsOn: d.on, CopyOn: d.by, Can: f.actions(v, d), CopyLagMS: lag, LastBackup: backup,
 	}
 }
 
@@ -289,9 +295,11 @@ var singular = regexp.MustCompile(`^its? `)
 const maxNames = 3
 
 // list joins names as people do.
-func list(names []string) string {
-	if n := len(names); n > maxNames {
-		names = append(names[:maxNames-1:maxNames-1], fmt.Sprintf("%d others", n-maxNames+1))
+func list(names []string) string { return listUpTo(names, maxNames) }
+
+func listUpTo(names []string, limit int) string {
+	if n := len(names); n > limit {
+		names = append(names[:limit-1:limit-1], fmt.Sprintf("%d others", n-limit+1))
 	}
 	last := len(names) - 1
 	if last == 0 {

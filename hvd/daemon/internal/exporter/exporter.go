@@ -75,6 +75,7 @@ var (
 	failovers = define("vm_failovers_total", "Failovers of the VM to this host.", "vm")
 	switches  = define("vm_switchovers_total", "Switchovers of the VM to this host.", "vm")
 	restarts  = define("vm_restarts_total", "Restarts on this host of a VM whose only host died.", "vm")
+	backedUp  = define("vm_last_backup_timestamp_seconds", "Unix time of the VM's newest intact backup.", "vm")
 
 	cpu       = define("vm_cpu_seconds_total", "Processor time of the guest.", "vm")
 	diskRead  = define("vm_disk_read_bytes_total", "Bytes that the guest has read.", "vm")
@@ -122,6 +123,9 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 		out.put(switches, float64(f.Moves[Arrival{v.Name, api.MoveSwitchover}]), v.Name)
 		out.put(restarts, float64(f.Moves[Arrival{v.Name, api.MoveRestart}]), v.Name)
 		out.put(diverged, float64(v.Counters.Divergences), v.Name)
+		if v.LastBackup != nil {
+			out.put(backedUp, float64(v.LastBackup.Unix()), v.Name)
+		}
 		if v.Live {
 			out.load(v.VM)
 		}

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 )
@@ -26,7 +27,7 @@ func clinic() Facts {
 		State: api.StateWarning, Host: api.Host{Name: "a", Version: "1", Peer: "b", Session: "ok"},
 		Components: []api.Component{{Kind: api.ComponentCable, State: api.StateFailed}},
 		VMs: []api.VMStatus{
-			{VM: db, Is: api.IsProtected, State: api.StateOK, RunsOn: "a", CopyOn: "b"},
+			{VM: db, Is: api.IsProtected, State: api.StateOK, RunsOn: "a", CopyOn: "b", LastBackup: new(time.Unix(2e9, 0))},
 			{VM: api.VM{Name: "web", Role: "secondary"}, Is: api.IsProtected, State: api.StateOK},
 			{VM: api.VM{Name: "off"}, Is: api.IsOff, State: api.StateOK},
 			{VM: api.VM{Name: "solo", Live: true, Unprotected: true}, Is: api.IsChosen, State: api.StateWarning},
@@ -81,6 +82,8 @@ func TestScrape(t *testing.T) {
 		duet_vm_memory_bytes{vm="db"} 2.097152e+06
 		duet_vm_failovers_total{vm="db"} 2
 		duet_vm_restarts_total{vm="db"} 1
+		duet_vm_last_backup_timestamp_seconds{vm="db"} 2e+09
+		-duet_vm_last_backup_timestamp_seconds{vm="web"}
 		duet_vm_switchovers_total{vm="db"} 0
 		duet_vm_cpu_seconds_total{vm="db"} 1.5
 		duet_vm_disk_read_bytes_total{vm="db"} 11

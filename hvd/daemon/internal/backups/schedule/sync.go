@@ -1,0 +1,95 @@
+package schedule
+
+import (
+	"cmp"
+	"strings"
+	"time"
+)
+
+const (
+	// maxCause bounds the text of a failure, and maxCauses all of a Report, in bytes. Escaped, they
+	// fit into a call to the partner.
+	maxCause  = 400
+	maxCauses = 4 << 10
+)
+
+// Record is what both hosts know of a VM's backups. They copy it from each other, so that either
+// has the same Summary, and neither polls the destination. It may be out of date: a host lists the
+// VM's backups before it makes one.
+type Record struct {
+	Version uint64    `json:"v,omitempty"`   // the higher one wins
+	Last    time.Time `json:"last,omitzero"` // of the newest intact backup
+	From    time.Time `json:"from,omitzero"` // earlier scheduled times don't count
+	// Failures counts the scheduled attempts since the last backup, and Cause is that of the latest.
+	Failures int    `json:"failures,omitempty"`
+	Cause    string `json:"cause,omitempty"`
+	Damaged  string `json:"damaged,omitempty"` // the ID of a backup, until there is a newer one
+}
+
+// compare leaves Cause out, which a Report may lack.
+func (r Record) compare(o Record) int {
+	return cmp.Or(cmp.Compare(r.Version, o.Version), r.Last.Compare(o.Last), r.From.Compare(o.From),
+		cmp.Compare(r.Failures, o.Failures), cmp.Compare(r.Damaged, o.Damaged))
+}
+
+func (r *Record) change(do func(r *Record)) {
+	before := *r
+	if do(r); r.compare(before) != 0 {
+		r.Version++
+		// Without monotonic readings, which hide a change of the clock from comparisons.
+		r.Last, r.From, r.Cause = r.Last.UTC(), r.From.UTC(), cut(r.Cause, maxCause)
+	}
+}
+
+func cut(s string, n int) string {
+	if len(s) <= n {
+		return s
+	}
+	return strings.ToValidUTF8(s[:n-3], "") + "..."
+}
+
+// Report is what a host tells its partner.
+type Report struct {
+	Host        string            `json:"host"`
+	Destination string            `json:"destination,omitempty"`
+	Scheduled   bool              `json:"scheduled,omitempty"`
+	Drained     bool              `json:"drained,omitempty"`
+	Records     map[string]Record `json:"records,omitempty"` // by UUID
+}
+
+// Report returns what the partner is to hear.
+func (c *Core) Report() Report {
+	f, room := c.facts, maxCauses
+	report := Report{Host: f.Host, Destination: f.Destination, Scheduled: !c.next.IsZero(), Drained: f.Drained, Records: map[string]Record{}}
+	for _, vm := range f.VMs {
+		r := c.vms[vm.UUID].Record
+		if room -= len(r.Cause); room < 0 { // a Summary's first cause matters most
+			r.Cause = ""
+		}
+		report.Records[vm.UUID] = r
+	}
+	return report
+}
+
+// Hear takes the partner's report.
+func (c *Core) Hear(report Report) {
+	if c.Miss(false); report.Destination != c.facts.Destination {
+		return
+	}
+	c.partner = &report
+	for uuid, r := range report.Records {
+		w := c.vms[uuid]
+		if w == nil || cmp.Or(r.compare(w.Record), len(r.Cause)-len(w.Cause)) <= 0 {
+			continue
+		}
+		if !r.Last.Equal(w.Last) {
+			w.owedSince = c.now.Up
+		}
+		r.Failures, r.Cause, r.Damaged = max(r.Failures, 0), cut(r.Cause, maxCause), cut(r.Damaged, maxCause)
+		w.Record = r
+	}
+}
+
+// Miss notes that there is no report. older says that the partner answers, and has a release
+// without a schedule.
+func (c *Core) Miss(older bool) { c.partner, c.olderPartner = nil, older }
