@@ -12,9 +12,9 @@ import (
 	"strings"
 	_ "time/tzdata" // for backup.time_zone: a host has no zone files
 
-	"filippo.io/age"
 	"golang.org/x/crypto/ssh"
 
+	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
@@ -94,32 +94,21 @@ func hostKey(word string) string {
 	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key)))
 }
 
-var recipient = regexp.MustCompile(`(?i)\bage1\w*`)
-
 // checkRecipients also takes what age-keygen prints.
 func checkRecipients(list *[]string) error {
-	var keys []string
-	for i, text := range *list {
-		found := recipient.FindAllString(text, -1)
-		switch {
-		case strings.Contains(strings.ToUpper(text), "AGE-SECRET-KEY-"):
-			return errors.New("backup.encrypt takes the public key, age1...: keep the secret key away from the hosts")
-		case len(found) == 0 && strings.TrimSpace(text) != "":
-			return fmt.Errorf("backup.encrypt: entry %d isn't a public key, age1...; duet backup key makes one", i+1)
-		}
-		for _, key := range found {
-			key = strings.ToLower(key)
-			if _, err := age.ParseRecipients(strings.NewReader(key)); err != nil {
-				return fmt.Errorf("backup.encrypt: entry %d is mistyped or incomplete", i+1)
-			}
-			if !slices.Contains(keys, key) {
-				keys = append(keys, key)
-			}
-		}
+	text := strings.ReplaceAll(strings.ToLower(strings.Join(*list, "\n")), "public key:", "")
+	if *list = nil; strings.TrimSpace(text) == "" {
+		return nil
 	}
-	hybrid := func(key string) bool { return strings.HasPrefix(key, "age1pq1") }
-	if slices.ContainsFunc(keys, func(key string) bool { return hybrid(key) != hybrid(keys[0]) }) {
-		return errors.New("backup.encrypt: age can't mix post-quantum keys, age1pq1..., with others")
+	recipients, err := backup.ParseRecipients(text)
+	if err != nil {
+		return fmt.Errorf("backup.encrypt: %w", err)
+	}
+	var keys []string
+	for _, r := range recipients {
+		if !slices.Contains(keys, r.String()) {
+			keys = append(keys, r.String())
+		}
 	}
 	*list = keys
 	return nil

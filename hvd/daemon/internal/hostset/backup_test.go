@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"encoding/json"
 	"encoding/pem"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -117,14 +118,11 @@ func TestBackupRefusals(t *testing.T) {
 	must(t, s.set(sftpBackup, facts))
 	before := s.Wanted()
 	private, public := sshKey(t)
-	classic, errClassic := age.GenerateX25519Identity()
-	hybrid, errHybrid := age.GenerateHybridIdentity()
-	must(t, errClassic, errHybrid)
+	id, err := age.GenerateX25519Identity()
+	must(t, err)
 	var many []string
-	for range 13 {
-		id, err := age.GenerateHybridIdentity()
-		must(t, err)
-		many = append(many, id.Recipient().String())
+	for i := range 500 {
+		many = append(many, fmt.Sprintf("SHA256:%042dA", i))
 	}
 	for _, c := range [][2]string{
 		{`"ulr": ""`, "did you mean url"},
@@ -150,11 +148,10 @@ func TestBackupRefusals(t *testing.T) {
 		{`"host_key": ` + quoted(private), "server's public key"},
 		{`"host_key": "SHA256:abc"`, "server's public key"},
 		{`"ca": "ca.pem"`, "PEM"},
-		{`"encrypt": [` + quoted(classic.Recipient().String()+"\n"+classic.String()) + `]`, "keep the secret key away"},
-		{`"encrypt": ["secret-4"]`, "isn't a public key"},
-		{`"encrypt": [` + quoted(classic.Recipient().String()[:60]) + `]`, "mistyped"},
-		{`"encrypt": [` + quoted(classic.Recipient().String()+","+hybrid.Recipient().String()) + `]`, "can't mix"},
-		{`"encrypt": [` + quoted(strings.Join(many, " ")) + `]`, "bytes together"},
+		{`"host_key": ` + quoted(strings.Join(many, " ")), "bytes together"},
+		{`"encrypt": [` + quoted(id.Recipient().String()+"\n"+id.String()) + `]`, "that is a secret key"},
+		{`"encrypt": ["secret-4"]`, "not an age public key"},
+		{`"encrypt": [` + quoted(id.Recipient().String()[:60]) + `]`, "not an age public key"},
 		{`"at": "02:00"`, "a list in brackets"},
 		{`"at": ["25:00"]`, "isn't a time"},
 		{`"at": ["Sonntag 02:00"]`, "isn't a time"},

@@ -114,7 +114,7 @@ func (c *Core) Observe(now Moment, f Facts) {
 		}
 		mine := vm.Place == Here || vm.Place == Off && c.takesStopped()
 		if mine != w.mine || vm.Place != w.Place {
-			w.notBefore = now.Up + c.pause
+			w.notBefore = max(w.notBefore, now.Up+c.pause)
 		}
 		if w.VM, w.scheduled, w.mine = vm, scheduled, mine; !c.due(w) {
 			w.inherited, w.owedSince = false, now.Up
@@ -183,7 +183,9 @@ func (c *Core) update(uuid string, do func(w *watched, r *Record)) {
 func (c *Core) Listed(uuid string, last time.Time, damaged string) {
 	c.update(uuid, func(w *watched, r *Record) {
 		if !last.Equal(r.Last) && c.covers(last) {
-			r.Failures, r.Cause, r.Damaged = 0, "", ""
+			if r.Failures, r.Cause = 0, ""; last.After(r.Last) {
+				r.Damaged = ""
+			}
 		}
 		r.Last, r.Damaged = last, cmp.Or(damaged, r.Damaged)
 	})

@@ -71,10 +71,10 @@ func (c *Core) Report() Report {
 	return report
 }
 
-// Hear takes the partner's report.
-func (c *Core) Hear(report Report) {
+// Hear takes the partner's report, and returns the names of the VMs whose backups have changed.
+func (c *Core) Hear(report Report) (changed []string) {
 	if c.Miss(false); report.Destination != c.facts.Destination {
-		return
+		return nil
 	}
 	c.partner = &report
 	for uuid, r := range report.Records {
@@ -85,9 +85,13 @@ func (c *Core) Hear(report Report) {
 		if !r.Last.Equal(w.Last) {
 			w.owedSince = c.now.Up
 		}
+		if !r.Last.Equal(w.Last) || r.Damaged != w.Damaged {
+			changed = append(changed, w.Name)
+		}
 		r.Failures, r.Cause, r.Damaged = max(r.Failures, 0), cut(r.Cause, maxCause), cut(r.Damaged, maxCause)
 		w.Record = r
 	}
+	return changed
 }
 
 // Miss notes that there is no report. older says that the partner answers, and has a release

@@ -1,0 +1,132 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup"
+	"github.com/duet-ft/duet/hvd/backup/stream"
+)
+
+// Verify implements server.Backups.
+func (s *Service) Verify(ctx context.Context, r api.VerifyRequest) (api.Job, error) {
+	vm, id := tidy(r.VM), tidy(r.Backup)
+	t, err := s.target()
+	if err != nil {
+		return api.Job{}, err
+	}
+	dest, err := s.connect(ctx, t)
+	if err != nil {
+		return api.Job{}, err
+	}
+	if vm != "" || id != "" {
+		if err := exists(ctx, dest, vm, id); err != nil {
+			dest.Close()
+			return api.Job{}, err
+		}
+	}
+	return s.start(api.JobVerify, vm, id, func(ctx context.Context, progress func(done, total int64)) (string, error) {
+		report, err := backup.Verify(ctx, dest, vm, id, progress)
+		s.note(t, func() {
+			for _, v := range s.vms {
+				if err == nil && id == "" && (vm == "" || vm == v.Name) {
+					s.core.Verified(v.UUID, "")
+				}
+			}
+			s.outdate(vm)
+		})
+		for _, d := range report.Damage {
+			s.suspect(t, d)
+		}
+		if len(report.Damage) > 0 { // so that the schedule replaces a VM's newest backup soon
+			_, _ = s.listed(ctx, t, vm)
+		}
+		return fmt.Sprintf("no damage; backups checked: %d, with %s", report.Backups, size(report.Bytes)), ofDestination(err)
+	}, dest.Close)
+}
+
+// exists fails if there is nothing to verify. A listing would lack the backups that have lost a
+// file, so it begins a verification, and ends that before the first byte.
+func exists(ctx context.Context, dest backup.Destination, vm, id string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	found := false
+	_, err := backup.Verify(ctx, dest, vm, id, func(_, _ int64) {
+		found = true
+		cancel()
+	})
+	if found {
+		return nil
+	}
+	return ofDestination(err)
+}
+
+// suspect notes the damage that an error is about, if any, for the status and the next backup.
+func (s *Service) suspect(t target, err error) {
+	d, ok := errors.AsType[*backup.Damage](err)
+	if !ok {
+		return
+	}
+	s.note(t, func() {
+		for _, v := range s.vms {
+			if v.Name == d.VM {
+				s.core.Verified(v.UUID, d.ID)
+			}
+		}
+		s.outdate(d.VM)
+	})
+}
+
+// Restore implements server.Backups.
+func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, error) {
+	vm, id := tidy(r.VM), tidy(r.Backup)
+	name := cmp.Or(tidy(r.Name), vm)
+	if vm == "" {
+		return api.Job{}, api.Errorf(http.StatusBadRequest, "vm is missing: the name of the VM in the backup")
+	}
+	t, err := s.target()
+	if err != nil {
+		return api.Job{}, err
+	}
+	keys, err := backup.ParseKeys(r.Key)
+	if err != nil {
+		return api.Job{}, api.Refusef(http.StatusBadRequest, api.ReasonKeyNeeded, "%v", err)
+	}
+	if err := s.cfg.Pair.CanRestore(ctx, name, r.Replace); err != nil {
+		return api.Job{}, err
+	}
+	dest, err := s.connect(ctx, t)
+	if err != nil {
+		return api.Job{}, err
+	}
+	from, err := backup.Open(ctx, dest, vm, id, keys)
+	if err != nil {
+		dest.Close()
+		s.suspect(t, err)
+		return api.Job{}, ofDestination(err)
+	}
+	return s.start(api.JobRestore, name, id, func(ctx context.Context, progress func(done, total int64)) (string, error) {
+		return s.cfg.Pair.Restore(ctx, name, r.Replace, restoring{from, s, t}, progress)
+	}, func() error { return errors.Join(from.Close(), dest.Close()) })
+}
+
+// restoring is a backup whose errors are told from the volume's.
+type restoring struct {
+	stream.Source
+	s *Service
+	t target
+}
+
+func (r restoring) Next(ctx context.Context) (stream.Run, error) {
+	run, err := r.Source.Next(ctx)
+	if err == nil || err == io.EOF { // a wrapped one is a lost connection
+		return run, err
+	}
+	r.s.suspect(r.t, err)
+	return run, ofDestination(err)
+}

@@ -1,0 +1,145 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup"
+	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/daemon/internal/backups/schedule"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+)
+
+// BackUp implements server.Backups.
+func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (api.Job, error) {
+	t, err := s.target()
+	if err != nil {
+		return api.Job{}, err
+	}
+	uuid, err := s.cfg.Pair.UUID(ctx, vm)
+	if err != nil {
+		return api.Job{}, err
+	}
+	if j, ok := busy(s.cfg.Pair.Jobs(ctx), vm); ok { // the table knows only this host's
+		return api.Job{}, api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
+			"VM %s has a %s job under way; wait for its end, or cancel it: duet job cancel %s", vm, j.Kind, j.ID)
+	}
+	dest, err := s.connect(ctx, t)
+	if err != nil {
+		return api.Job{}, err
+	}
+	return s.start(api.JobBackup, vm, "", s.backUp(t, dest, schedule.VM{Name: vm, UUID: uuid}, r.Full), dest.Close)
+}
+
+// busy returns a job that keeps a VM from being backed up.
+func busy(all []api.Job, vm string) (api.Job, bool) {
+	for _, j := range all {
+		if j.VM == vm && j.State == api.JobRunning && j.Kind != api.JobGrow {
+			return j, true
+		}
+	}
+	return api.Job{}, false
+}
+
+// start starts a job. release is called at its end, or if it can't start.
+func (s *Service) start(kind, vm, target string, work jobs.Work, release func() error) (api.Job, error) {
+	j, err := s.cfg.Jobs.Start(kind, vm, target, func(ctx context.Context, progress func(done, total int64)) (string, error) {
+		defer func() { _ = release() }() // the outcome doesn't depend on it
+		return work(ctx, progress)
+	})
+	if err != nil {
+		_ = release()
+	}
+	return j, err
+}
+
+// backUp is the work of a backup, with the pruning after it.
+func (s *Service) backUp(t target, dest backup.Destination, vm schedule.VM, full bool) jobs.Work {
+	return func(ctx context.Context, progress func(done, total int64)) (text string, err error) {
+		o := backup.Options{UUID: vm.UUID}
+		if o.Origin, err = s.cfg.Pair.Origin(); err != nil {
+			return "", err
+		}
+		if len(t.Encrypt) > 0 {
+			if o.Recipients, err = backup.ParseRecipients(t.Encrypt...); err != nil {
+				return "", fmt.Errorf("backup.encrypt: %w", err)
+			}
+		}
+		s.note(t, func() { o.Full = s.core.Distrusts(vm.UUID) })
+		o.Full = o.Full || full
+		m, err := backup.Write(ctx, dest, vm.Name, s.opener(vm.Name, cmp.Or(t.RateMiB, api.DefaultRate), progress), o)
+		if errors.Is(err, backup.ErrFull) { // the user may have made room by keeping fewer
+			err = fmt.Errorf("%w%s", err, s.prune(ctx, t, dest, vm.Name, o.Origin))
+		}
+		if err != nil {
+			s.suspect(t, err)
+			return "", coded(err)
+		}
+		s.note(t, func() {
+			s.core.Succeeded(vm.UUID, m.Time)
+			s.outdate(vm.Name)
+		})
+		return outcome(m) + s.prune(ctx, t, dest, vm.Name, o.Origin), nil
+	}
+}
+
+func (s *Service) opener(vm string, rate int, progress func(done, total int64)) backup.Opener {
+	return func(ctx context.Context, mark string) (stream.Source, error) {
+		asked := s.cfg.Now()
+		from, err := s.cfg.Pair.ReadVM(ctx, vm, mark, rate)
+		if err != nil {
+			return nil, err
+		}
+		// The schedule and pruning go by this time, and a VM's process isn't trusted.
+		if h, now := from.Header(), s.cfg.Now(); h.Time.Before(asked) || h.Time.After(now) {
+			h.Time = now.UTC()
+		}
+		return stream.Counted(from, progress), nil
+	}
+}
+
+// prune returns what the job's outcome says of it. A failure doesn't fail the job: the backup is
+// there, and the next one prunes again.
+func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, vm, origin string) string {
+	if slices.ContainsFunc(s.cfg.Pair.Jobs(ctx), func(j api.Job) bool { return j.Kind == api.JobRestore && j.State == api.JobRunning }) {
+		return "; not pruned while a restore runs"
+	}
+	now, _ := s.target() // a backup takes hours, in which the user may have decided to keep more
+	if now.URL != t.URL {
+		return ""
+	}
+	keep := backup.Retention{Last: now.KeepLast, Daily: now.KeepDaily, Weekly: now.KeepWeekly, Monthly: now.KeepMonthly, Location: now.zone}
+	removed, err := backup.Prune(ctx, dest, vm, origin, keep)
+	s.note(t, func() { s.outdate(vm) })
+	switch {
+	case err != nil:
+		return "; pruning failed: " + err.Error()
+	case len(removed) > 0:
+		return fmt.Sprintf("; pruned %d", len(removed))
+	}
+	return ""
+}
+
+func outcome(m *backup.Manifest) string {
+	kind := "full"
+	if m.Parent() != "" {
+		kind = "incremental"
+	}
+	text := fmt.Sprintf("%s, %s: read %s, stored %s", m.ID, kind, size(m.ReadBytes), size(m.API().StoredBytes))
+	if m.Consistency == stream.Crash {
+		text += "; as after a power cut: " + cmp.Or(m.Note, "no agent froze the guest")
+	}
+	return text
+}
+
+func size(n int64) string {
+	if n < 1<<30 {
+		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+	}
+	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
+}
