@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups/schedule"
@@ -54,7 +55,7 @@ func (f Facts) schedule() api.Component {
 	case len(b.Pending) > 0:
 		return judged(fine, "", "Backing up "+list(b.Pending), "")
 	default:
-		return judged(fine, "", "Next backup at "+b.Next.Format("Mon 15:04 MST"), "")
+		return judged(fine, "", "Next backup at "+b.Next.Format(time.RFC1123), "")
 	}
 }
 
