@@ -69,7 +69,8 @@ func (f folder) Create(ctx context.Context, name string, head int) (File, error)
 	if err := cmp.Or(context.Cause(ctx), makeDir(filepath.Dir(f.path(name)))); err != nil {
 		return nil, classify(err)
 	}
-	file, err := os.OpenFile(f.path(name), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	_ = os.Remove(f.path(name)) // it may be a link to elsewhere
+	file, err := os.OpenFile(f.path(name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, classify(err)
 	}

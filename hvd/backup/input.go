@@ -10,8 +10,18 @@ import (
 	"time"
 )
 
-// cleanupLimit bounds what is tried at a destination after a failure.
+// cleanupLimit is how long work that was cancelled may clean up.
 const cleanupLimit = 15 * time.Second
+
+// lingering returns a context that ends cleanupLimit after ctx.
+func lingering(ctx context.Context) (_ context.Context, stop func()) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	forget := context.AfterFunc(ctx, func() { time.AfterFunc(cleanupLimit, cancel) })
+	return later, func() {
+		forget()
+		cancel()
+	}
+}
 
 // Damage is a fault in a stored backup. It is an ErrDamaged.
 type Damage struct {
@@ -39,7 +49,7 @@ func (d *Damage) Error() string {
 // destination may be read-only or full: the error is reported either way.
 func remember(ctx context.Context, dest Destination, err error) {
 	if d, ok := errors.AsType[*Damage](err); ok {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
+		ctx, cancel := lingering(ctx)
 		defer cancel()
 		_ = dest.Put(ctx, d.VM+"/"+d.ID+"/"+damagedName, []byte(d.Text+"\n"))
 	}

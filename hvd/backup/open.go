@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ func Open(ctx context.Context, dest Destination, vm, id string, keys Keys) (stre
 	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
 		defer close(r.full)
-		r.err = r.produce(ctx, r.free, r.full)
+		r.err = cmp.Or(r.produce(ctx, r.free, r.full), ctx.Err()) // Close drops batches
 		remember(ctx, dest, r.err)
 	}()
 	return r, nil

@@ -236,7 +236,7 @@ func (w *writer) retract(ctx context.Context, failure error) error {
 		remember(ctx, w.dest, d)
 		failure = fmt.Errorf("%w; the next backup will be a full one", failure)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupLimit)
+	ctx, cancel := lingering(ctx)
 	defer cancel()
 	_ = remove(ctx, w.dest, w.m.dir(), w.names()) // or the next backup does
 	return failure

@@ -8,7 +8,7 @@
 // # Time limits
 //
 // Each call ends with its context, and after callLimit. Calls that may make the server work through
-// gigabytes (fsync, remove, completing an upload) and S3's parts get five times as long.
+// gigabytes (SFTP's fsync and remove, the end of an upload) and S3's parts get five times as long.
 package remote
 
 import (
@@ -65,9 +65,15 @@ func open(ctx context.Context, c Config, limit time.Duration) (backup.Destinatio
 	return nil, errors.New("backup.url must be sftp://user@host/path or s3://host/bucket/prefix")
 }
 
-// limited returns a context for one call.
-func limited(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer within %v", limit))
+// limited returns a context for one call. It has no deadline, which a dial could report before the
+// context has its cause.
+func limited(ctx context.Context, limit time.Duration) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(limit, func() { cancel(fmt.Errorf("no answer within %v", limit)) })
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
 }
 
 // failure is an error of a server, whose text is made one line of bounded length.

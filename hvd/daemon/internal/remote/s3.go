@@ -96,6 +96,9 @@ func (d *s3Dest) call(ctx context.Context, limit time.Duration, name string, f f
 	if err == nil {
 		return nil
 	}
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		err = e.Err // without the URL once more
+	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	switch r := minio.ToErrorResponse(err); {
 	case ctx.Err() != nil:
@@ -189,11 +192,11 @@ func contentMD5(b []byte) string {
 }
 
 func (d *s3Dest) Put(ctx context.Context, name string, content []byte) error {
-	return d.put(ctx, name, bytes.NewReader(content), len(content), contentMD5(content))
+	return d.put(ctx, d.limit, name, bytes.NewReader(content), len(content), contentMD5(content))
 }
 
-func (d *s3Dest) put(ctx context.Context, name string, body io.ReadSeeker, n int, sum string) error {
-	return d.call(ctx, 5*d.limit, name, func(ctx context.Context, key string) error {
+func (d *s3Dest) put(ctx context.Context, limit time.Duration, name string, body io.ReadSeeker, n int, sum string) error {
+	return d.call(ctx, limit, name, func(ctx context.Context, key string) error {
 		o := minio.PutObjectOptions{DisableContentSha256: true}
 		_, err := d.core.PutObject(ctx, d.bucket, key, body, int64(n), sum, "", o)
 		return err
@@ -201,7 +204,7 @@ func (d *s3Dest) put(ctx context.Context, name string, body io.ReadSeeker, n int
 }
 
 func (d *s3Dest) Remove(ctx context.Context, name string) error {
-	return d.call(ctx, 5*d.limit, name, func(ctx context.Context, key string) error {
+	return d.call(ctx, d.limit, name, func(ctx context.Context, key string) error {
 		err := d.core.RemoveObject(ctx, d.bucket, key, minio.RemoveObjectOptions{})
 		if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 			return nil
@@ -211,7 +214,7 @@ func (d *s3Dest) Remove(ctx context.Context, name string) error {
 }
 
 func (d *s3Dest) RemoveDir(ctx context.Context, dir string) error {
-	return d.call(ctx, 5*d.limit, dir, func(ctx context.Context, key string) error {
+	return d.call(ctx, d.limit, dir, func(ctx context.Context, key string) error {
 		uploads, err := d.uploads(ctx, below(key))
 		for _, u := range uploads {
 			failed := d.core.AbortMultipartUpload(ctx, d.bucket, u.Key, u.UploadID)

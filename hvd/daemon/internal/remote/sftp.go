@@ -182,12 +182,21 @@ func (d *sftpDest) Put(ctx context.Context, name string, content []byte) error {
 		return err
 	}
 	return d.call(ctx, d.limit, name, func(s *session, p string) error {
+		defer s.syncDir(path.Dir(p))
 		if _, ok := s.HasExtension("posix-rename@openssh.com"); ok {
 			return s.PosixRename(p+backup.TempSuffix, p)
 		}
 		_ = s.Remove(p) // the protocol's own rename replaces nothing
 		return s.Rename(p+backup.TempSuffix, p)
 	})
+}
+
+// syncDir makes a folder's entries durable on servers that can, such as OpenSSH.
+func (s *session) syncDir(p string) {
+	if dir, err := s.Open(p); err == nil {
+		_ = dir.Sync()
+		dir.Close()
+	}
 }
 
 func (d *sftpDest) Create(ctx context.Context, name string, head int) (backup.File, error) {

@@ -146,7 +146,7 @@ func (u *upload) send(p *part, number int) {
 func (u *upload) Commit(head []byte) error {
 	copy(u.first.buf, head)
 	if u.id == "" {
-		return u.d.put(u.ctx, u.name, u.first.body(), len(u.first.buf), contentMD5(u.first.buf))
+		return u.d.put(u.ctx, 5*u.d.limit, u.name, u.first.body(), len(u.first.buf), contentMD5(u.first.buf))
 	}
 	if u.send(u.first, 1); u.last != nil {
 		u.send(u.last, u.number)
