@@ -103,7 +103,7 @@ func TestNewPrimaryThawsAFreezeUnderWay(t *testing.T) {
 			f.goLive()
 			f.output("n\": 17}\n\xff{\"retu") // halves of replies to the former primary
 		})
-		f.backup(t.Context(), "canceled", nil)
+		f.backup(t.Context(), "-agent: ", nil) // cancelled, or its connection has closed first
 	})
 }
 
