@@ -32,7 +32,7 @@ export function showGraphs(vm, span) {
   draw($('#spans'), [vm, span], () => spans.map((s) => el('a', { href: vmLink(vm, s), 'aria-current': s === span && 'page' }, capital(s))));
   /** @type {import('./polled.js').Polled<VMHistory>} */
   const { data, error } = polled(`/v1/vms/${vm}/history?span=${span}`, every);
-  const library = polled('uPlot', Infinity, loadUPlot);
+  const library = polled('uPlot', Infinity, () => loadUPlot());
   const root = $('#graphs');
   if (library.data && graphs.length === 0) {
     graphs = specs.map((spec) => new Graph(library.data, root, spec));
