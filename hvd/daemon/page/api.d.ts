@@ -33,7 +33,7 @@ interface VM extends Upkeep {
   memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; screen?: boolean; disks?: Disk[]; clock_ns?: number;
   checkpoints?: { count: number; pause_median_ms: number; slowed_percent: number };
   cpu?: string; cpus?: number; protection?: string; boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
-  failover?: { at: string; live_ms: number };
+  failover?: { at: string; live_ms: number }; last_backup?: string;
   disk_work?: { disk?: string; state?: string; doing?: string; percent?: number };
 }
 
@@ -41,6 +41,21 @@ interface Disk {
   vm: string; name: string; size_bytes: number; state: string; doing?: string; percent?: number; error?: string; note?: string; cd?: boolean;
   findings?: { reason: string; effect: string; text: string; cure: string; mend?: Record<string, string> }[];
 }
+
+/** Job's state 'lost' is the web UI's own, for one that has vanished while it ran. */
+interface Job {
+  id: string; kind: string; host: string; vm?: string; target?: string; state: 'running' | 'done' | 'failed' | 'lost';
+  done_bytes: number; total_bytes: number; seconds_left?: number; started: string; ended?: string; text?: string;
+}
+
+interface VMBackups { destination?: string; next?: string; backups: VMBackup[] | null }
+
+interface VMBackup {
+  id: string; vm: string; time: string; parent?: string; consistency: string; note?: string; encrypted?: boolean;
+  disk_bytes: number; stored_bytes: number; damaged?: boolean; foreign?: boolean;
+}
+
+interface Snapshot { vm: string; name: string; time: string; consistency: string; note?: string; disk_bytes: number }
 
 interface ImageCheck { what: string; note?: string }
 

@@ -25,8 +25,9 @@ var (
 	secrets = []string{
 		"password", "token", "certificate", "volume.secret", "volume.target_secret", "ups.password",
 		"alerts.mail.password", "alerts.webhook.url", "alerts.heartbeat.url",
+		"backup.password", "backup.ssh_key", "backup.secret_key",
 	}
-	shared = []string{"volume", "password", "update_key", "ntp", "syslog", "stall_limit_ms", "alerts"}
+	shared = []string{"volume", "password", "update_key", "ntp", "syslog", "stall_limit_ms", "alerts", "backup"}
 	// contents are those of the target's units, by LUN.
 	contents = []string{api.ContentEmpty, api.ContentForeign, api.ContentDuet}
 )
@@ -35,6 +36,7 @@ var (
 // is checked by the hosts' own parser.
 type hosts struct {
 	clinic *clinic
+	vault  *vault
 	url    string
 	end    func() // ends the server
 
@@ -66,7 +68,11 @@ func withHosts(t *testing.T, c *clinic, hostJSON string) (*hosts, *browser) {
 		}}
 	}
 	h.password.Store(password)
-	addr, cert, end := serve(t, c, func(cfg *server.Config) { cfg.Settings, cfg.Power, cfg.Password = h, h, h.checkPassword })
+	h.vault = newVault(h)
+	addr, cert, end := serve(t, c, func(cfg *server.Config) {
+		cfg.Settings, cfg.Power, cfg.Password = h, h, h.checkPassword
+		cfg.Jobs, cfg.Backups, cfg.Snapshots = h.vault, h.vault, vaultSnapshots{v: h.vault}
+	})
 	h.url, h.end = "https://"+strings.Replace(addr, "127.0.0.1", "localhost", 1), end
 	return h, start(t, c, addr, cert)
 }
@@ -212,11 +218,15 @@ func without(o object, path string) (rest object, had bool) {
 // patch has a new address confirmed, and a new name wait for a restart.
 func (h *hosts) patch(host string, patch object, dryRun bool) (api.Settings, error) {
 	next, s := merged(h.stored[host], patch), *h.state[host]
-	if _, err := hostcfg.ParseNew([]byte(text(merged(next, object{"password": nil, "certificate": nil, "update_key": nil, "alerts": nil})))); err != nil {
+	if _, err := hostcfg.ParseNew([]byte(text(merged(next, object{"password": nil, "certificate": nil, "update_key": nil, "alerts": nil, "backup": nil})))); err != nil {
 		return api.Settings{}, api.ErrorOf(http.StatusBadRequest, err)
 	}
 	alerts, _ := next["alerts"].(object)
 	if _, err := hostcfg.ParseAlerts([]byte(text(merged(alerts, object{"ca": nil})))); err != nil {
+		return api.Settings{}, api.ErrorOf(http.StatusBadRequest, err)
+	}
+	backup, _ := next["backup"].(object)
+	if _, err := hostcfg.ParseBackup([]byte(text(merged(backup, object{"ca": nil})))); err != nil {
 		return api.Settings{}, api.ErrorOf(http.StatusBadRequest, err)
 	}
 	if _, is := patch["static"]; is {

@@ -16,6 +16,7 @@
 //	parts.js     signs, lists and tables that all views use
 //	setup.js     the first start; its steps are in setupsteps.js and target.js
 //	host*.js     settings: hostfields.js lists them, hoststore.js reads and saves them
+//	jobs.js      starts long work, and shows its progress above the views
 //	...          a module for each view and dialog; each opens with a comment
 //	sbom.json    what is in the image; image/sbom writes it
 //	novnc/       the viewer of a VM's screen, which a browser loads when a screen is opened

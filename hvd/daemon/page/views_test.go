@@ -22,10 +22,11 @@ import (
 var views = []struct{ address, selector, text string }{
 	{"#/", "#diagram", "Host bert"},
 	{"#/vms", "#vms", "x-ray"},
-	{"#/vms/patients", "#vm:has(#cost .figure):has(#vm-events time) #graphs", "Load 40 %"},
+	{"#/vms/patients", "#vm:has(#cost .figure):has(#vm-events time):has(#snapshots td):has(#vm-backups td) #graphs", "Load 40 %"},
 	{"#/vms/training", "#vm:has(#graphs[hidden]) #cost", "sends nothing"},
 	{"#/hosts", "#views:has(#check .findings):has(#disks li):has(#update p) #clock", "time servers"},
 	{"#/storage", "#views:has(#all-disks td) #space", "300 GiB"},
+	{"#/backups", "#views:has(#all-backups summary) #backup-state", "sftp://"},
 	{"#/events", "#views:has(#outages li) #events", "patients"},
 	{"#/events/alerts", "#alerts", "on battery"},
 	{"#/events/audit", "#audit", "/v1/session"},
@@ -38,7 +39,7 @@ var views = []struct{ address, selector, text string }{
 func withAll(t *testing.T, c *clinic) (*hosts, *browser) {
 	t.Helper()
 	(&programs{clinic: c, update: api.Update{Version: "934367e90135", Phase: api.UpdateIdle}}).serve(t)
-	return withHosts(t, c, everything)
+	return withHosts(t, c, text(merged(parse(t, everything), parse(t, sftpBackups))))
 }
 
 // loseBert has host bert die, and anna take its VM over.

@@ -3,6 +3,7 @@ import { el } from './dom.js';
 import { ask, reason } from './api.js';
 import { ejectCD, insertCD } from './cd.js';
 import { changeVM } from './change.js';
+import { cloneVM } from './clone.js';
 import { openConsole } from './console.js';
 import { certain, field, form, tell } from './dialog.js';
 import { copyImage } from './image.js';
@@ -54,7 +55,7 @@ const actions = {
   delete: {
     label: 'Delete VM',
     danger: true,
-    text: (vm) => [`${vm.name} and all its disks are deleted. This can't be undone.`],
+    text: (vm) => [`${vm.name} and all its disks and snapshots are deleted. This can't be undone. Its backups stay.`],
     fields: (vm) => [field(`Type ${vm.name} to confirm`, 'name', { required: true, pattern: vm.name, autocomplete: 'off' })],
     request: (vm) => ['DELETE', `/v1/vms/${vm.name}`],
   },
@@ -64,6 +65,7 @@ const actions = {
   cd: { label: 'Insert CD', open: insertCD },
   eject: { label: 'Eject CD', open: ejectCD },
   change: { label: 'Edit settings', open: changeVM },
+  clone: { label: 'Clone', open: cloneVM },
 };
 
 /**
@@ -79,7 +81,7 @@ export const isOff = (vm) => Boolean(vm.can?.includes('delete'));
 function possible(vm) {
   const can = vm.can ?? [];
   const drive = isOff(vm) && vm.boot === 'firmware';
-  return [...can, vm.screen && can.includes('console') && 'screen', vm.memory_mib && 'change', isOff(vm) && 'import', drive && 'cd', drive && vm.cd && 'eject'];
+  return [...can, vm.screen && can.includes('console') && 'screen', vm.memory_mib && 'change', vm.memory_mib && 'clone', isOff(vm) && 'import', drive && 'cd', drive && vm.cd && 'eject'];
 }
 
 /**
@@ -103,7 +105,7 @@ export function actionButtons(vm, host, look, wanted) {
     });
     return b;
   };
-  return { key: [vm.name, names, other, vm.live, vm.runs_on, vm.cd, vm.condition], make: () => names.map(button) };
+  return { key: [vm.name, names, other, vm.live, vm.runs_on, vm.cd, vm.condition, vm.disks], make: () => names.map(button) };
 }
 
 /**

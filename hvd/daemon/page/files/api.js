@@ -9,10 +9,12 @@ export class Failure extends Error {
    * @param {number} status HTTP's, or 0
    * @param {string} line
    * @param {string} [code] the answer's reason
+   * @param {string} [hostKey] the fingerprint that an SFTP server has shown, if that is the reason
    */
-  constructor(status, line, code) {
+  constructor(status, line, code, hostKey) {
     super(line);
     this.code = code;
+    this.hostKey = hostKey;
     this.status = status;
   }
 }
@@ -78,7 +80,7 @@ export async function ask(method, path, body, limit = patience) {
 function refusal(text, status) {
   try {
     const body = JSON.parse(text);
-    return new Failure(status, body.error, body.reason);
+    return new Failure(status, body.error, body.reason, body.host_key);
   } catch {
     return new Failure(status, `The host answers with HTTP status ${status}.`);
   }

@@ -5,7 +5,7 @@ import { capital, sentence } from './words.js';
 /** @type {Record<string, string>} */
 const kinds = {
   host: 'Host', cable: 'Cable', network: 'Client network', path: 'Storage path', volume: 'Volume', space: 'Free space',
-  clock: 'Clock', ups: 'UPS', certificate: 'Certificate', update: 'Update', settings: 'Settings',
+  clock: 'Clock', ups: 'UPS', certificate: 'Certificate', update: 'Update', settings: 'Settings', backup: 'Backups',
 };
 
 /**

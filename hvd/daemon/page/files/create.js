@@ -1,7 +1,7 @@
 // A new virtual machine: by a small form, or by its definition in JSON.
 import { el } from './dom.js';
 import { ask } from './api.js';
-import { field, form } from './dialog.js';
+import { field, form, nameField } from './dialog.js';
 import { hardwareFields } from './hardware.js';
 import { free, room } from './room.js';
 import { vmLink } from './route.js';
@@ -19,7 +19,7 @@ export async function createVM(look, stay = false) {
   form({
     title: 'Create VM',
     fields: [
-      field('Name', 'name', { pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', autofocus: true }, 'Lower-case letters, digits and hyphens'),
+      nameField('Name'),
       field('Memory in MiB', 'memory', { type: 'number', min: 32, value: 2048 }),
       field('Disk in GiB', 'disk', { type: 'number', min: 1, value: 20 }, free(r)),
       hardware.element,

@@ -18,6 +18,7 @@ import { reason } from './api.js';
  * @property {Child | Child[]} [text]
  * @property {Child[]} [fields]
  * @property {string} yes what the button says
+ * @property {string} [no] what the button that closes it says
  * @property {boolean} [danger]
  * @property {(fields: any, say: Progress, closed: AbortSignal) => Promise<string | Child[] | void>} act
  */
@@ -54,12 +55,12 @@ const paragraphs = (text) => [text].flat().map((t) => (typeof t === 'string' ? e
  * form shows a form whose button does something: until that has ended the dialog stays, and an error is shown in it.
  * @param {Form} form
  */
-export function form({ title, text = [], fields = [], yes, danger = false, act }) {
+export function form({ title, text = [], fields = [], yes, no = 'Cancel', danger = false, act }) {
   const error = el('p', { class: 'error', role: 'alert' });
   const progress = el('p', { class: 'progress', role: 'status' });
   const bar = el('progress', { max: 1, hidden: true, 'aria-label': 'Progress' });
   const button = el('button', { class: danger ? 'main danger' : 'main' }, yes);
-  const cancel = el('button', { type: 'button', class: 'quiet', onclick: () => d.close() }, 'Cancel');
+  const cancel = el('button', { type: 'button', class: 'quiet', onclick: () => d.close() }, no);
   const closed = new AbortController();
   const f = el('form', {}, ...paragraphs(text), ...fields, error, bar, progress,
     el('div', { class: 'buttons' }, cancel, button));
@@ -143,6 +144,15 @@ export function inlineForm({ fields, yes, act }) {
 export function field(label, name, properties = {}, hint = '') {
   return el('label', {}, label, el('input', { name, ...properties }), hint && el('span', { class: 'hint' }, hint));
 }
+
+/**
+ * nameField asks for the name of a new VM.
+ * @param {string} label
+ * @param {string} [value] the default; with one, the field can't be left empty
+ */
+export const nameField = (label, value) => field(label, 'name', {
+  value, required: Boolean(value), pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', autocapitalize: 'off', autofocus: true,
+}, 'Lower-case letters, digits and hyphens');
 
 /**
  * certain is a box that must be ticked.

@@ -1,4 +1,4 @@
-// A VM's disks. While it is off they can be added, resized and deleted.
+// A VM's disks. They can grow while it runs, and be added and deleted while it is off.
 import { draw, el } from './dom.js';
 import { actionButtons, isOff } from './actions.js';
 import { ask } from './api.js';
@@ -22,27 +22,29 @@ export const allDisks = () => polled('/v1/disks', every);
  */
 export function showVMDisks(root, vm, host, look) {
   const off = isOff(vm);
+  const runs = Boolean(vm.runs_on);
   // The status has names and sizes. Only while a VM is off is there more to know.
   const disks = (off ? allDisks().data?.filter((disk) => disk.vm === vm.name) : undefined) ?? (vm.disks ?? []).map((disk) => ({ ...disk, vm: vm.name }));
   const { key, make } = actionButtons(vm, host, look, ['import', 'cd', 'eject']);
-  draw(root, [disks, off, key], () => [
+  draw(root, [disks, off, runs, key], () => [
     el('ul', { class: 'rows' }, ...disks.map((disk) => el('li', {},
-      el('span', {}, el('b', {}, diskName(disk)), `, ${bytes(disk.size_bytes)}`), diskState(disk), off && buttons(disk, disks.length > 1, look)))),
+      el('span', {}, el('b', {}, diskName(disk)), `, ${bytes(disk.size_bytes)}`), diskState(disk), (off || runs) && buttons(disk, off && disks.length > 1, runs, look)))),
     el('div', { class: 'buttons operator' },
-      ...off ? [el('button', { onclick: () => addDisk(vm.name, look) }, 'Add disk'), ...make()] : [hint('Shut the VM down to change its disks.')]),
+      ...off ? [el('button', { onclick: () => addDisk(vm.name, look) }, 'Add disk'), ...make()] : [hint('Shut the VM down to add, import or delete disks.')]),
   ]);
 }
 
 /**
  * @param {Disk} disk
- * @param {boolean} several
+ * @param {boolean} deletable
+ * @param {boolean} runs
  * @param {Look} look
  */
-function buttons(disk, several, look) {
+function buttons(disk, deletable, runs, look) {
   const disabled = Boolean(disk.doing);
   return el('span', { class: 'buttons operator' },
-    !disk.cd && el('button', { class: 'quiet', disabled, 'aria-label': `Resize ${disk.name}`, onclick: () => growDisk(disk, look) }, 'Resize'),
-    several && el('button', { class: 'quiet danger', disabled, 'aria-label': `Delete ${disk.name}`, onclick: () => deleteDisk(disk, look) }, 'Delete'));
+    !disk.cd && el('button', { class: 'quiet', disabled, 'aria-label': `Resize ${disk.name}`, onclick: () => growDisk(disk, runs, look) }, 'Resize'),
+    deletable && el('button', { class: 'quiet danger', disabled, 'aria-label': `Delete ${disk.name}`, onclick: () => deleteDisk(disk, look) }, 'Delete'));
 }
 
 /** @param {Disk} disk */
@@ -77,21 +79,39 @@ async function addDisk(vm, look) {
 
 /**
  * @param {Disk} disk
+ * @param {boolean} runs
  * @param {Look} look
  */
-async function growDisk(disk, look) {
+async function growDisk(disk, runs, look) {
   const r = await room();
   const now = Math.ceil(disk.size_bytes / GiB);
   form({
     title: `Resize disk ${disk.name} of ${disk.vm}`,
-    text: ['A disk can only grow, and its data stays. Extend the file system afterwards: on Linux with growpart and resize2fs.'],
+    text: ['A disk can only grow, and its data stays.', runs ? 'The VM keeps running.' : 'Extend the file system afterwards: on Linux with growpart and resize2fs.'],
     fields: [field('Size in GiB', 'size', { type: 'number', min: now + 1, required: true, value: now + 10, autofocus: true }, `It has ${bytes(disk.size_bytes)} now. ${free(r)}`)],
     yes: 'Resize',
     act: async ({ size }) => {
       await ask('POST', `/v1/vms/${disk.vm}/disks/${disk.name}/grow`, { size_bytes: Number(size) * GiB });
       await look();
+      return runs ? nextSteps(disk, Number(size) * GiB) : undefined;
     },
   });
+}
+
+/**
+ * nextSteps says how a running guest gets to use a larger disk.
+ * @param {Disk} disk
+ * @param {number} size bytes
+ */
+function nextSteps({ name }, size) {
+  const step = (/** @type {string} */ what, /** @type {string[]} */ ...commands) => el('li', {}, what, ...commands.map((c) => el('code', { class: 'line' }, c)));
+  return [
+    `Disk ${name} grows to ${bytes(size)}. The guest is notified when that is done, and needs no restart. Then, in a Linux guest:`,
+    el('ol', { class: 'howto' },
+      step('Find the disk and its last partition, such as /dev/vda and 1.', 'lsblk'),
+      step('Extend that partition.', 'growpart /dev/vda 1'),
+      step('Extend its file system: ext4, XFS or Btrfs.', 'resize2fs /dev/vda1', 'xfs_growfs /', 'btrfs filesystem resize max /')),
+  ];
 }
 
 /**

@@ -11,6 +11,8 @@
  * @property {boolean} [secret] the host never reveals its value
  * @property {boolean} [once] it can't change once it is set
  * @property {boolean} [optional] emptying it doesn't remove the object that it is in
+ * @property {boolean} [spaces] the items of its list may contain spaces
+ * @property {(first: string) => boolean} [when] it applies only with such a value of the first field
  * @property {Record<string, string>} [choices] labels by value, beside the default
  * @property {Field[]} [columns] of each row
  */
@@ -164,6 +166,59 @@ export const alertGroups = {
   },
 };
 
+const s3 = (/** @type {string} */ url) => /^\W*(s3|https?):/i.test(url);
+const sftp = (/** @type {string} */ url) => !s3(url);
+
+/** @satisfies {Record<string, Group>} */
+export const backupGroups = {
+  destination: {
+    title: 'Destination',
+    empty: 'None: SFTP or S3',
+    fields: [
+      { path: 'backup.url', label: 'URL', hint: 'sftp://user@host/path or s3://host/bucket/prefix. Emptying it removes all backup settings; the backups stay.' },
+      { path: 'backup.password', label: 'Password', secret: true, optional: true, when: sftp },
+      { path: 'backup.ssh_key', label: 'SSH private key', kind: 'file', secret: true, optional: true, when: sftp, hint: 'Instead of a password. It must have no passphrase.' },
+      { path: 'backup.host_key', label: 'SSH host key', kind: 'file', optional: true, rare: true, when: sftp, hint: "The server's public key or SHA256 fingerprint. If empty, you review it after saving." },
+      { path: 'backup.access_key', label: 'Access key', optional: true, when: s3 },
+      { path: 'backup.secret_key', label: 'Secret key', secret: true, optional: true, when: s3 },
+      { path: 'backup.region', label: 'Region', optional: true, when: s3, hint: 'Such as eu-central-1, if the server needs one.' },
+      { path: 'backup.plain_http', label: 'Connect without TLS', kind: 'flag', optional: true, rare: true, when: s3 },
+      { path: 'backup.ca', label: 'CA certificate', kind: 'file', optional: true, rare: true, when: s3, hint: 'In PEM format, for a server whose certificate no public CA has signed.' },
+    ],
+  },
+  schedule: {
+    title: 'Schedule',
+    empty: 'None: backups are made only on request',
+    fields: [
+      { path: 'backup.at', label: 'Times', kind: 'list', spaces: true, optional: true, hint: 'Such as 02:00, Sun 02:00 or Mon-Fri 22:30, separated by commas.' },
+      { path: 'backup.time_zone', label: 'Time zone', empty: 'UTC', optional: true, hint: `This browser's is ${Intl.DateTimeFormat().resolvedOptions().timeZone}.` },
+      { path: 'backup.exclude', label: 'Excluded VMs', kind: 'list', optional: true, hint: 'Names, separated by commas. All other VMs are backed up.' },
+      { path: 'backup.rate_mib', label: 'Rate limit in MiB/s', kind: 'number', empty: '100', optional: true },
+    ],
+  },
+  retention: {
+    title: 'Retention',
+    empty: 'All backups are kept',
+    fields: [
+      { path: 'backup.keep_last', label: 'Keep last', kind: 'number', optional: true, hint: 'Per VM. Once any of these four is set, backups that none of them keeps are deleted.' },
+      { path: 'backup.keep_daily', label: 'Keep daily', kind: 'number', optional: true, hint: 'The newest backup of each of that many days.' },
+      { path: 'backup.keep_weekly', label: 'Keep weekly', kind: 'number', optional: true },
+      { path: 'backup.keep_monthly', label: 'Keep monthly', kind: 'number', optional: true },
+    ],
+  },
+  encryption: {
+    title: 'Encryption',
+    empty: 'None',
+    fields: [{
+      path: 'backup.encrypt',
+      label: 'Public keys',
+      kind: 'list',
+      optional: true,
+      hint: 'Each begins with age1; "duet backup key FILE" makes one. Keep its key file away from the pair: nothing can be restored without it.',
+    }],
+  },
+};
+
 /**
  * covers says whether one of the names is that path, a part of it, or the object around it.
  * @param {string[] | null | undefined} names
@@ -184,6 +239,6 @@ export const valueAt = (fields, path) => path.split('.').reduce((within, name) =
  * @param {string[]} names
  */
 export function titlesOf(names) {
-  const titleOf = (/** @type {string} */ name) => Object.values({ ...groups, ...alertGroups }).find((g) => g.fields.some((f) => covers([name], f.path)))?.title ?? name;
+  const titleOf = (/** @type {string} */ name) => Object.values({ ...groups, ...alertGroups, ...backupGroups }).find((g) => g.fields.some((f) => covers([name], f.path)))?.title ?? name;
   return [...new Set(names.map(titleOf))];
 }

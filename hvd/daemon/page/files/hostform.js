@@ -30,9 +30,17 @@ export function hostForm(fields, settings) {
   const folded = inputs.filter((i) => i.field.rare && !isSet(i.field));
   const more = el('details', {}, el('summary', {}, 'More options'), el('div', { class: 'stack' }, ...folded.map((i) => i.element)));
   more.addEventListener('invalid', () => { more.open = true; }, true);
+  const applies = (/** @type {Field} */ f) => f.when?.(String(inputs[0].read() ?? '')) ?? true;
+  const reveal = () => {
+    inputs.forEach((i) => { i.element.hidden = !applies(i.field); });
+    more.hidden = folded.every((i) => i.element.hidden);
+  };
+  reveal();
+  // A field that no longer applies is removed, so that no unused secret stays.
+  const removed = (/** @type {Field} */ f) => (f.secret && !isSet(f) ? undefined : null);
   return {
-    element: el('div', { class: 'stack' }, ...inputs.filter((i) => !folded.includes(i)).map((i) => i.element), folded.length > 0 && more),
-    patch: () => patchOf(inputs.map(({ field, before, read }) => ({ field, before, after: read() }))),
+    element: el('div', { class: 'stack', oninput: reveal }, ...inputs.filter((i) => !folded.includes(i)).map((i) => i.element), folded.length > 0 && more),
+    patch: () => patchOf(inputs.map(({ field, before, read }) => ({ field, before, after: applies(field) ? read() : removed(field) }))),
   };
 }
 
@@ -80,7 +88,7 @@ function control(f, value, settings, name = f.path) {
       return { element: labelled(input), read: () => Number(input.value) || null };
     case 'list':
       input.value = (value ?? []).join(', ');
-      return { element: labelled(input), read: () => orNull(input.value.split(/[\s,;]+/).filter(Boolean)) };
+      return { element: labelled(input), read: () => orNull(input.value.split(f.spaces ? /[,;]/ : /[\s,;]+/).map((item) => item.trim()).filter(Boolean)) };
     case 'choice': {
       const select = el('select', { name }, ...Object.entries({ '': f.empty, ...f.choices }).map(([v, label]) => el('option', { value: v, selected: v === value }, label)));
       return { element: labelled(select), read: () => select.value || null };
@@ -167,7 +175,7 @@ function portSelect(name, value, empty, ports) {
  * fileChooser fills a text area from files.
  * @param {HTMLTextAreaElement} text
  */
-function fileChooser(text) {
+export function fileChooser(text) {
   const input = el('input', { type: 'file', multiple: true });
   const error = el('span', { class: 'error', role: 'alert' });
   input.addEventListener('change', async () => {

@@ -1,7 +1,7 @@
 // The settings of either host: a row for each group of fields, and the dialog that changes it.
 import { draw, el } from './dom.js';
 import { form } from './dialog.js';
-import { alertGroups, covers, groups, valueAt } from './hostfields.js';
+import { alertGroups, backupGroups, covers, groups, valueAt } from './hostfields.js';
 import { hostForm, sharedTag } from './hostform.js';
 import { save } from './hoststore.js';
 
@@ -35,6 +35,18 @@ export function showSettings(root, entries, look) {
  */
 export function showAlertSettings(root, entry, look) {
   draw(root, factsOf(entry), () => [el('h2', {}, 'Alert channels'), groupRows(alertGroups, entry, look)]);
+}
+
+/**
+ * @param {HTMLElement} root
+ * @param {Entry} entry this host's: the pair shares these settings
+ * @param {Look} look
+ */
+export function showBackupSettings(root, entry, look) {
+  const { destination } = backupGroups; // the others need one
+  draw(root, factsOf(entry), () => [
+    el('h2', {}, 'Backup settings'), groupRows(entry.settings?.fields.backup?.url ? backupGroups : { destination }, entry, look),
+  ]);
 }
 
 const factsOf = (/** @type {Entry} */ { name, error, settings }) => [name, error, settings?.fields, settings?.secrets];

@@ -3,6 +3,7 @@ import { $, draw, el, say } from './dom.js';
 import { ask, reason } from './api.js';
 import { showAlerts, showChannels, testAlert } from './alerts.js';
 import { showAudit } from './audit.js';
+import { showBackups } from './backups.js';
 import { createVM } from './create.js';
 import { expired } from './dialog.js';
 import { showEvents } from './events.js';
@@ -10,6 +11,7 @@ import { showHosts } from './hosts.js';
 import { showAlertSettings, showSettings } from './hostsettings.js';
 import { poll, sessionRenewed } from './hoststore.js';
 import { importVM } from './import.js';
+import { showJobs } from './jobs.js';
 import { showOverview } from './overview.js';
 import { showPending } from './pending.js';
 import { expire, forget, onAnswer } from './polled.js';
@@ -37,6 +39,7 @@ const views = {
   vm: showVM,
   hosts: showHosts,
   storage: showStorage,
+  backups: (status, look, _, entries) => showBackups(status, look, entries[0]),
   events: showEvents,
   'events/alerts': showAlerts,
   'events/audit': showAudit,
@@ -134,6 +137,9 @@ function render() {
     return;
   }
   showHeadline(last);
+  if (!$('#jobs').hidden) {
+    showJobs(changed, to.vm);
+  }
   views[to.view]?.(last, changed, to, entries);
 }
 
@@ -229,7 +235,7 @@ $('#login form').addEventListener('submit', async (/** @type {Event} */ e) => {
 $('#logout').addEventListener('click', async () => {
   clearTimeout(timer);
   await ask('DELETE', '/v1/session').catch(() => {}); // then it ends by itself
-  ['#audit', '#users', '#settings', '#alert-settings', '#setup'].forEach((id) => draw($(id), null, () => [])); // a viewer may be next
+  ['#audit', '#users', '#settings', '#alert-settings', '#backup-settings', '#setup'].forEach((id) => draw($(id), null, () => [])); // a viewer may be next
   login();
 });
 $('#create').addEventListener('click', () => createVM(changed));

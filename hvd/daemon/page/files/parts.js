@@ -54,6 +54,24 @@ export const hint = (text) => el('p', { class: 'hint' }, text);
 export const fixLine = (fix) => fix && el('span', { class: 'fix' }, el('b', {}, 'Fix: '), sentence(capital(fix)));
 
 /**
+ * verb is a button in a row. A screen reader also gets what it applies to.
+ * @param {string} label
+ * @param {string} object
+ * @param {() => unknown} onclick
+ * @param {boolean} [danger]
+ */
+export const verb = (label, object, onclick, danger) => el('button', { class: danger ? 'quiet danger' : 'quiet', 'aria-label': `${label} ${object}`, onclick }, label);
+
+/**
+ * consistency says what state the file systems in a backup or snapshot are in.
+ * @param {{ consistency: string, note?: string }} copy
+ */
+export function consistency({ consistency: kind, note }) {
+  const how = { frozen: 'file systems frozen', stopped: 'the VM was off' }[kind];
+  return el('span', {}, how ? badge('ok', 'Consistent') : badge('warning', 'As after a power cut'), el('small', { class: 'line' }, how ?? note));
+}
+
+/**
  * findings lists what was checked.
  * @param {{ state: State, name: Child, text: string, fix?: string }[]} rows
  */

@@ -23,14 +23,15 @@ export function onAnswer(redraw) {
  * @param {string} path
  * @param {number} every ms between requests
  * @param {(last: any) => Promise<unknown>} [load] replaces the plain request
+ * @param {number} [retry] ms between requests while the host refuses them
  * @returns {Polled<any>}
  */
-export function polled(path, every, load = () => ask('GET', path)) {
+export function polled(path, every, load = () => ask('GET', path), retry = keep) {
   const now = Date.now();
   known.forEach((old, key) => old.used < now - keep && known.delete(key));
   const entry = known.get(path) ?? { used: now, came: -Infinity };
   known.set(path, Object.assign(entry, { used: now }));
-  if (!entry.busy && now - entry.came >= (entry.error ? Math.min(every, keep) : every)) {
+  if (!entry.busy && now - entry.came >= (entry.error ? Math.min(every, entry.error.status ? retry : keep) : every)) {
     Object.assign(entry, { busy: true, came: Infinity });
     load(entry.data).then(
       (data) => ({ data, error: undefined }),

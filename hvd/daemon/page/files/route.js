@@ -12,7 +12,7 @@ import { $, say } from './dom.js';
 
 /** The titles of the views whose address is their name. */
 const titles = new Map([
-  ['overview', 'Overview'], ['vms', 'Virtual machines'], ['hosts', 'Hosts'], ['storage', 'Storage'],
+  ['overview', 'Overview'], ['vms', 'Virtual machines'], ['hosts', 'Hosts'], ['storage', 'Storage'], ['backups', 'Backups'],
   ['events', 'Events'], ['events/alerts', 'Events'], ['events/audit', 'Events'],
   ['settings', 'Settings'], ['settings/alerts', 'Settings'], ['settings/users', 'Settings'],
 ]);

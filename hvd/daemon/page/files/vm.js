@@ -1,14 +1,16 @@
 // The view of one VM.
 import { $, draw, el } from './dom.js';
 import { actionButtons } from './actions.js';
+import { showVMBackups } from './backups.js';
 import { showCost } from './cost.js';
 import { showVMDisks } from './disks.js';
 import { showVMEvents } from './events.js';
 import { showGraphs } from './graphs.js';
 import { badge, facts, fixLine, stateOfVM } from './parts.js';
+import { showSnapshots } from './snapshots.js';
 import { upkeepFacts } from './upkeep.js';
 import { stateLine } from './vms.js';
-import { bytes, lasting, milliseconds, pageOf, several, span as during } from './words.js';
+import { bytes, lasting, milliseconds, moment, pageOf, several } from './words.js';
 
 /**
  * @param {Status} status
@@ -20,7 +22,7 @@ export function showVM(status, look, { vm: name, span = 'hour' }) {
   const state = stateOfVM(vm);
   draw($('#vm-state'), [state, vm.label], () => badge(state, vm.label));
   const { key, make } = actionButtons(vm, status.host, look,
-    ['start', 'force-start', 'protect', 'console', 'screen', 'switchover', 'shutdown', 'change', 'unprotect', 'stop', 'delete']);
+    ['start', 'force-start', 'protect', 'console', 'screen', 'switchover', 'shutdown', 'change', 'clone', 'unprotect', 'stop', 'delete']);
   draw($('#vm-actions'), key, make);
   showLine(vm, status);
   showFacts($('#vm-summary'), summary(vm));
@@ -28,6 +30,8 @@ export function showVM(status, look, { vm: name, span = 'hour' }) {
   showCost($('#cost'), vm.name);
   showGraphs(vm.name, span);
   showVMDisks($('#vm-disks'), vm, status.host, look);
+  showSnapshots(vm, look);
+  showVMBackups(status, vm.name, look);
   showVMEvents($('#vm-events'), vm.name);
 }
 
@@ -72,7 +76,8 @@ function summary(vm) {
     ['IP address', vm.address ?? (primary && 'not seen yet')],
     ['Allowed addresses', vm.addresses?.join(', ')],
     ['Uptime', primary && vm.clock_ns && lasting(vm.clock_ns / 1e9)],
-    ['Last failover', failover && `${during(failover.at, failover.at)}; took ${milliseconds(failover.live_ms)}`],
+    ['Last backup', vm.last_backup && moment(vm.last_backup)],
+    ['Last failover', failover && `${moment(failover.at)}; took ${milliseconds(failover.live_ms)}`],
   ];
 }
 

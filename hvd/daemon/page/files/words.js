@@ -71,6 +71,12 @@ export function span(from, to, now = new Date()) {
 }
 
 /**
+ * moment is a day and its time: Yesterday, 14:02.
+ * @param {When} at
+ */
+export const moment = (at) => span(at, at);
+
+/**
  * several is a count with its noun: 1 VM, 2 VMs.
  * @param {number} n
  * @param {string} noun
@@ -98,6 +104,19 @@ export function lasting(seconds) {
     return several(Math.floor(seconds / hour), 'hour');
   }
   return seconds >= minute ? several(Math.floor(seconds / minute), 'minute') : 'less than a minute';
+}
+
+/**
+ * timeLeft is an estimate, rounded up to minutes: about 2 hours 5 minutes left.
+ * @param {number} seconds
+ */
+export function timeLeft(seconds) {
+  if (seconds < minute) {
+    return 'less than a minute left';
+  }
+  const minutes = Math.ceil(seconds / minute);
+  const parts = [minutes >= 60 && several(Math.floor(minutes / 60), 'hour'), minutes % 60 > 0 && several(minutes % 60, 'minute')];
+  return `about ${parts.filter(Boolean).join(' ')} left`;
 }
 
 /**

@@ -1,0 +1,20 @@
+// The dialog that copies a VM, or one of its snapshots, to a new VM.
+import { form, nameField } from './dialog.js';
+import { startJob } from './jobs.js';
+import { roomForCopy } from './room.js';
+
+/**
+ * @param {VM} vm
+ * @param {Look} look
+ * @param {Snapshot} [snapshot]
+ */
+export async function cloneVM(vm, look, snapshot) {
+  form({
+    title: snapshot ? `Clone snapshot ${snapshot.name} of ${vm.name}` : `Clone ${vm.name}`,
+    text: ["The clone is a full copy with its own UUID and MAC addresses. It is off until you start it. A static IP address in the guest is copied too.",
+      await roomForCopy(vm, snapshot)],
+    fields: [nameField('Name of the clone', `${vm.name.slice(0, 26)}-clone`)],
+    yes: 'Clone',
+    act: ({ name }) => startJob(`/v1/vms/${vm.name}/clone`, { name, snapshot: snapshot?.name }, look),
+  });
+}

@@ -1,0 +1,57 @@
+// The dialog that restores a backup: as a new VM, or in the place of a stopped one.
+import { el } from './dom.js';
+import { isOff } from './actions.js';
+import { certain, form, nameField, question } from './dialog.js';
+import { fileChooser } from './hostform.js';
+import { startJob } from './jobs.js';
+import { bytes, moment } from './words.js';
+
+/**
+ * @param {VMBackup} backup
+ * @param {VM[]} vms
+ * @param {Look} look
+ */
+export function restore(backup, vms, look) {
+  const key = el('textarea', { name: 'key', rows: 2, required: true, autocomplete: 'off', spellcheck: 'false', placeholder: 'AGE-SECRET-KEY-…' });
+  const exists = vms.some(({ name }) => name === backup.vm);
+  const stopped = vms.filter(isOff).map(({ name }) => name);
+  const name = nameField('Name of the new VM', exists ? `${backup.vm.slice(0, 23)}-restored` : backup.vm);
+  const place = el('select', { name: 'place' }, el('option', { value: '' }, 'As a new VM'),
+    ...stopped.map((vm) => el('option', { value: vm }, `In the place of ${vm}`)));
+  place.addEventListener('change', () => {
+    name.hidden = place.value !== '';
+    name.control?.toggleAttribute('disabled', name.hidden);
+  });
+  form({
+    title: `Restore ${backup.vm}`,
+    text: [`Backup: ${moment(backup.time)}, with ${bytes(backup.disk_bytes)} of disks. The restored VM is off until you start it.`,
+      backup.damaged && el('p', { class: 'error' }, 'This backup has failed a verification, so the restore is likely to fail too.')],
+    fields: [
+      el('label', {}, 'Restore', place,
+        exists && !stopped.includes(backup.vm) && el('span', { class: 'hint' }, `To replace ${backup.vm}, shut it down first.`)),
+      name,
+      backup.encrypted && el('label', {}, 'Key', key, el('span', { class: 'hint' }, "The backup is encrypted. Paste the content of its key file; the hosts don't store it.")),
+      backup.encrypted && fileChooser(key),
+    ],
+    yes: 'Restore',
+    act: async (f) => {
+      if (f.place && !await mayReplace(f.place, backup)) {
+        throw new Error('Nothing was changed.');
+      }
+      await startJob('/v1/backups/restore', { vm: backup.vm, backup: backup.id, name: f.place || f.name, replace: Boolean(f.place), key: f.key }, look);
+    },
+  });
+}
+
+/**
+ * @param {string} vm
+ * @param {VMBackup} backup
+ */
+const mayReplace = (vm, backup) => question({
+  title: `Replace ${vm}?`,
+  text: [`The definition and all disks of ${vm} are replaced by backup ${backup.id} of ${backup.vm}. This can't be undone.`,
+    'The volume needs room for both until the restore is complete. If it fails, nothing is lost.'],
+  fields: [certain(`The current data of ${vm} is no longer needed.`)],
+  yes: 'Replace',
+  danger: true,
+});
