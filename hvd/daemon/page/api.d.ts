@@ -33,7 +33,7 @@ interface VM extends Upkeep {
   memory_mib?: number; mac?: string; address?: string; cmdline?: string; booted?: string; screen?: boolean; disks?: Disk[]; clock_ns?: number;
   checkpoints?: { count: number; pause_median_ms: number; slowed_percent: number };
   cpu?: string; cpus?: number; protection?: string; boot?: string; nics?: NIC[]; cd?: string; cloud_init?: boolean;
-  failover?: { at: string; live_ms: number }; last_backup?: string;
+  failover?: { at: string; live_ms: number }; last_backup?: string; guest_agent?: string; guest_addresses?: string[];
   disk_work?: { disk?: string; state?: string; doing?: string; percent?: number };
 }
 

@@ -150,6 +150,11 @@ func TestJobs(t *testing.T) {
 	b.open("#/vms/patients")
 	b.logIn()
 	b.see("#vm-backups", "700 MiB")
+	b.see("#vm-summary", "none answers, so backups are as after a power cut")
+	c.change(func(f *status.Facts) {
+		f.VMs[0].GuestAgent, f.VMs[0].GuestAddresses = "qemu-guest-agent", &[]string{"172.17.0.1", "192.0.2.20", "2001:db8::20"}
+	})
+	b.see("#vm-summary", "192.0.2.20, 172.17.0.1, 2001:db8::20\nGuest agent\nqemu-guest-agent")
 	b.see("#graphs", "Load 40 %")
 	b.press("#vm", "Back up now")
 	b.tick()

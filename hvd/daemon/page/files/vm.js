@@ -9,7 +9,7 @@ import { showGraphs } from './graphs.js';
 import { badge, facts, fixLine, stateOfVM } from './parts.js';
 import { showSnapshots } from './snapshots.js';
 import { upkeepFacts } from './upkeep.js';
-import { stateLine } from './vms.js';
+import { addressesOf, stateLine } from './vms.js';
 import { bytes, lasting, milliseconds, moment, pageOf, several } from './words.js';
 
 /**
@@ -73,7 +73,8 @@ function summary(vm) {
     ['Secondary lag', secondary && milliseconds(vm.copy_lag_ms ?? 0)],
     ['Checkpoint pause', secondary && checkpoints?.count && milliseconds(checkpoints.pause_median_ms)],
     ['Slowed down', secondary && checkpoints && `${checkpoints.slowed_percent} % of the time`],
-    ['IP address', vm.address ?? (primary && 'not seen yet')],
+    ['IP address', addressesOf(vm).join(', ') || (primary && 'not seen yet')],
+    ['Guest agent', primary && (vm.guest_agent ?? 'none answers, so backups are as after a power cut')],
     ['Allowed addresses', vm.addresses?.join(', ')],
     ['Uptime', primary && vm.clock_ns && lasting(vm.clock_ns / 1e9)],
     ['Last backup', vm.last_backup && moment(vm.last_backup)],

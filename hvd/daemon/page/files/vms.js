@@ -20,6 +20,13 @@ import { bytes, capital, milliseconds, sentence, several } from './words.js';
  */
 export const stateLine = (vm) => (/^is (protected|(switched |powered )?off)$/.test(vm.line) ? '' : capital(sentence(vm.line, vm.since).replace(/^is /, '')));
 
+/**
+ * addressesOf are those that a VM's agent reports, the one seen on the network first; or else that one.
+ * @param {VM} vm
+ */
+export const addressesOf = ({ address, guest_addresses: reported }) => (reported?.length
+  ? [...reported].sort((a, b) => Number(b === address) - Number(a === address)) : [address ?? []].flat());
+
 /** @type {Column[]} */
 const columns = [
   { title: 'Name', text: (vm) => vm.name, make: (vm) => linkToVM(vm.name) },
@@ -31,7 +38,7 @@ const columns = [
   },
   { title: 'Primary', text: (vm) => vm.runs_on ?? '' },
   { title: 'Secondary', text: (vm) => vm.copy_on ?? '', style: 'wide' },
-  { title: 'IP address', text: (vm) => vm.address ?? '', style: 'wide' },
+  { title: 'IP address', text: (vm) => addressesOf(vm)[0] ?? '', style: 'wide' },
   { title: 'Memory', text: (vm) => (vm.memory_mib ? bytes(vm.memory_mib * 2 ** 20) : ''), key: (vm) => vm.memory_mib ?? 0, style: 'wide number' },
   { title: 'Lag', text: (vm) => (vm.copy_on ? milliseconds(vm.copy_lag_ms ?? 0) : ''), key: (vm) => vm.copy_lag_ms ?? 0, style: 'wide number' },
 ];
@@ -72,7 +79,7 @@ function update() {
  * @param {string} word
  */
 function matches(vm, word) {
-  return [vm.name, vm.runs_on, vm.address].some((text) => text?.toLowerCase().includes(word))
+  return [vm.name, vm.runs_on, ...addressesOf(vm)].some((text) => text?.toLowerCase().includes(word))
     || vm.label.toLowerCase().split(' ').some((part) => part.startsWith(word));
 }
 
