@@ -48,6 +48,16 @@ var (
 	ErrInvalid = errors.New("invalid VM definition")
 	// ErrBusy says that another host is changing the definitions.
 	ErrBusy = errors.New("VM definitions are being changed by another host")
+	// ErrName says that a snapshot can't have a name.
+	ErrName = errors.New("expected a name of 1 to 32 of a-z, 0-9 and '-'")
+	// ErrOldFormat says that a change needs definitions of version 6: see Volume.AllowExtents.
+	ErrOldFormat = errors.New("that needs a volume format which the other host's release may not read: update both hosts, and ask one of them")
+	// ErrDrafted says that a draft is about to grow or replace a VM's disks.
+	ErrDrafted = errors.New("a job is changing its disks")
+	// ErrDraftLost says that a draft isn't the caller's any more.
+	ErrDraftLost = errors.New("the other host took this one for dead, and has freed the space that was reserved")
+	// ErrChanged says that a VM has other disks than a draft was reserved for.
+	ErrChanged = errors.New("was changed meanwhile; try again")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

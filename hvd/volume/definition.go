@@ -130,7 +130,7 @@ func (d Definition) Newer() bool {
 func (d Definition) Version() uint32 {
 	switch {
 	case d.namesCPUs():
-		return newestVersion
+		return checkpointVersion
 	case d.filtered():
 		return filterVersion
 	case d.CPU != "":

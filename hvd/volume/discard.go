@@ -1,9 +1,11 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/iscsi"
@@ -22,12 +24,20 @@ type thin interface {
 	Unmap(ctx context.Context, lba, n uint64) error
 }
 
-// discard gives the space of a disk back to a thin volume, or with an empty name that of all disks of a VM, before they are
+// thin returns the volume if it takes blocks back, else nil.
+func (v *Volume) thin() thin {
+	if t, ok := v.b.(thin); ok && t.Thin() {
+		return t
+	}
+	return nil
+}
+
+// discard gives the space of a disk back to a thin volume, or with an empty name that of all disks and snapshots of a VM, before they are
 // deleted. Nobody else has blocks there yet that a late command could hit. A host that dies meanwhile leaves a VM whose
 // disks are DiskPartial.
 func (v *Volume) discard(ctx context.Context, vm, uuid, disk string) error {
-	t, ok := v.b.(thin)
-	if !ok || !t.Thin() {
+	t := v.thin()
+	if t == nil {
 		return nil
 	}
 	var gone []Extent
@@ -37,33 +47,50 @@ func (v *Volume) discard(ctx context.Context, vm, uuid, disk string) error {
 			return err
 		}
 		d := &u.vms[i]
-		if err := d.spares(disk); err != nil {
+		if err := cmp.Or(d.spares(disk), u.undrafted(*d)); err != nil {
 			return err
 		}
+		a := u.areasOf(*d)
 		for k := range d.Disks {
-			name := d.Disks[k].Name
-			if p := u.table.find(partitionID(v.id, d.UUID, name)); p != nil && (disk == "" || disk == name) {
+			if name := d.Disks[k].Name; disk == "" || disk == name {
 				d.Disks[k].State = DiskPartial
-				gone = append(gone, Extent{p.first, p.blocks()})
+				gone = append(gone, a[name]...)
 			}
+		}
+		if disk == "" {
+			u.snapshots = slices.DeleteFunc(u.snapshots, func(s Snapshot) bool {
+				if s.of(*d) {
+					a[trashName] = append(a[trashName], areas(s.Extents).all()...)
+				}
+				return s.of(*d)
+			})
+			gone = append(gone, a[trashName]...)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+	if err := v.unmap(ctx, t, gone); err != nil {
+		return fmt.Errorf("VM %s: %w", vm, err)
+	}
+	return nil
+}
+
+// unmap gives extents back, for discardFor at most.
+func (v *Volume) unmap(ctx context.Context, t thin, list []Extent) error {
 	end := time.Now().Add(discardFor)
-	for _, e := range gone {
-		if err := v.unmap(ctx, t, e, end); err != nil {
-			return fmt.Errorf("VM %s: %w", vm, err)
+	for _, e := range list {
+		if err := v.unmapUntil(ctx, t, e, end); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// unmap gives an extent back, until a time. What the target refuses costs its space and no more. After any other error, a
+// unmapUntil gives an extent back, until a time. What the target refuses costs its space and no more. After any other error, a
 // command may still be under way.
-func (v *Volume) unmap(ctx context.Context, t thin, e Extent, end time.Time) error {
+func (v *Volume) unmapUntil(ctx context.Context, t thin, e Extent, end time.Time) error {
 	_, bs := v.b.Capacity()
 	for at := uint64(0); at < e.Blocks && time.Now().Before(end); {
 		if err := ctx.Err(); err != nil {

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -31,7 +32,7 @@ func (v *Volume) AddDisk(ctx context.Context, vm Definition, k DiskDef) error {
 		if err := d.check(); err != nil {
 			return err
 		}
-		return u.addDisk(v.id, *d, k)
+		return u.addDisk(u.areasOf(*d), d.Name, k)
 	})
 }
 
@@ -47,7 +48,7 @@ func (v *Volume) RemoveDisk(ctx context.Context, vm Definition, disk string) err
 			return err
 		}
 		d := &u.vms[i]
-		if err := d.spares(disk); err != nil {
+		if err := cmp.Or(d.spares(disk), u.undrafted(*d)); err != nil {
 			return err
 		}
 		d.Disks = slices.Delete(d.Disks, k, k+1)
@@ -58,19 +59,25 @@ func (v *Volume) RemoveDisk(ctx context.Context, vm Definition, disk string) err
 	})
 }
 
-// GrowDisk makes a disk larger, where there is room behind it. zero is given
-// what is added, to fill it with zeros; the disk has its old size until it has
-// returned.
+// GrowDisk makes a disk of a stopped VM larger. Unlike a Growth it needs no draft, and so keeps the
+// volume's format where there is room behind the disk. zero is given what is added, to fill it
+// with zeros; the disk has its old size until it has returned.
 func (v *Volume) GrowDisk(ctx context.Context, vm Definition, disk string, n uint64, zero func(ctx context.Context, d *DiskIO) error) error {
-	var added Extent
-	err := v.update(ctx, func(u *update) (err error) {
-		added, err = u.grow(v.id, vm, disk, n)
-		return err
+	var gained []Extent
+	err := v.update(ctx, func(u *update) error {
+		area, added, blocks, err := Growth{vm, disk, n}.plan(u)
+		if err != nil {
+			return err
+		}
+		u.rewrite = true                  // a growth that failed may have left the table in the target's cache only
+		i, _ := u.index(vm.Name, vm.UUID) // plan has found it
+		u.areasOf(u.vms[i])[disk], gained = join(area, added...), blocks
+		return nil
 	})
-	if err != nil || added.Blocks == 0 {
+	if err != nil || len(gained) == 0 {
 		return err
 	}
-	d, err := NewDiskIO(v.b, added)
+	d, err := OpenExtents(v.b, gained)
 	if err == nil {
 		err = zero(ctx, d)
 	}
@@ -95,54 +102,38 @@ func (v *Volume) changeDisk(ctx context.Context, vm Definition, disk string, cha
 	})
 }
 
-// grow enlarges a disk's partition and returns the blocks that its definition
-// doesn't cover yet: also those of a growth that died.
-func (u *update) grow(volume GUID, vm Definition, disk string, n uint64) (added Extent, err error) {
-	i, k, err := u.disk(vm, disk)
-	if err != nil {
-		return added, err
-	}
-	d, old := u.vms[i], u.vms[i].Disks[k].SizeBytes
-	if n < old {
-		return added, fmt.Errorf("%w: disk %q of VM %q has %s already; disks can't be made smaller", ErrInvalid, disk, d.Name, size(old))
-	}
-	d.Disks = slices.Clone(d.Disks)
-	d.Disks[k].SizeBytes = n
-	if err := d.check(); err != nil {
-		return added, err
-	}
-	p := u.table.find(partitionID(volume, d.UUID, disk))
-	if p == nil {
-		return added, fmt.Errorf("partition of disk %q of VM %q %w in the volume's GPT: %w", disk, d.Name, ErrNotFound, ErrDamaged)
-	}
-	bs := uint64(u.table.blockSize)
-	need := roundUp(n, alignment) / bs
-	if room := u.table.room(*p); need > room {
-		return added, fmt.Errorf("%w behind disk %q of VM %q: it can grow to %s there; a larger new disk that it is copied to may fit elsewhere", ErrFull, disk, d.Name, size(room*bs))
-	}
-	u.rewrite = true // a growth that failed may have left the table in the target's cache only
-	p.last = max(p.last, p.first+need-1)
-	return Extent{p.first + old/bs, (n - old) / bs}, nil
-}
-
-// room is how many blocks a partition may have at most, where it begins.
-func (t *table) room(p partition) uint64 {
-	_, last := t.usable()
-	end := last + 1
-	for _, q := range t.parts {
-		if q.typ != (GUID{}) && q.first > p.first {
-			end = min(end, q.first)
+// Shed frees the space that an unfinished GrowDisk has left behind a VM's disks.
+func (v *Volume) Shed(ctx context.Context, vm Definition) error {
+	shed := func(d *definitions) (any bool) {
+		_, bs := v.b.Capacity()
+		if i := d.byUUID(vm.UUID); i >= 0 {
+			for _, k := range d.vms[i].Disks {
+				if a, n := d.areasOf(vm), roundUp(k.SizeBytes, alignment)/uint64(bs); blocksOf(a[k.Name]) > n {
+					a[k.Name], any = cut(a[k.Name], 0, n), true
+				}
+			}
 		}
+		return any
 	}
-	return end - p.first
+	d, _, err := v.state(ctx)
+	if err != nil || !shed(&d) {
+		return err
+	}
+	if err := Settle(ctx, v.b); err != nil { // a write that was given up may be under way
+		return err
+	}
+	return v.update(ctx, func(u *update) error {
+		shed(&u.definitions)
+		return u.undrafted(vm)
+	})
 }
 
 // disk finds a disk: the place of its VM, and its own.
-func (u *update) disk(vm Definition, disk string) (i, k int, err error) {
-	if i, err = u.index(vm.Name, vm.UUID); err != nil {
+func (d *definitions) disk(vm Definition, disk string) (i, k int, err error) {
+	if i, err = d.index(vm.Name, vm.UUID); err != nil {
 		return 0, 0, err
 	}
-	if k = u.vms[i].find(disk); k < 0 {
+	if k = d.vms[i].find(disk); k < 0 {
 		return 0, 0, fmt.Errorf("disk %.40q of VM %q %w on the volume", disk, vm.Name, ErrNotFound)
 	}
 	return i, k, nil
@@ -156,11 +147,7 @@ func (v *Volume) Fill(ctx context.Context, vm Definition, disk, state string, fi
 	if err := v.setState(ctx, vm, disk, state); err != nil {
 		return err
 	}
-	e, err := v.Disk(ctx, vm.Name, disk)
-	if err != nil {
-		return err
-	}
-	d, err := NewDiskIO(v.b, e)
+	d, err := v.OpenAnyDisk(ctx, vm.Name, disk)
 	if err == nil {
 		err = fill(ctx, d)
 	}

@@ -231,7 +231,7 @@ func TestGrowthRefused(t *testing.T) {
 		n          uint64
 		err        error
 	}{
-		{"root", "can grow to 2097152 bytes there", 3 << 20, ErrFull},
+		{"root", "fits only in several pieces", 3 << 20, ErrFull},
 		{"data", "", 1 << 40, ErrFull},
 		{"data", "disks can't be made smaller", 1 << 20, ErrInvalid},
 		{"data", "expected a multiple of 4096", 4<<20 + 1, ErrInvalid},

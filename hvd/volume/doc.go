@@ -5,7 +5,8 @@
 //
 // hvd opens the volume over an iscsi.Session and takes a VM's disk from here as
 // a DiskIO; the arbiter learns from ArbiterLBA which block is a VM's. Of ours,
-// it imports ftlink/persist, hvd/iscsi, hvd/nexus, for the names of hosts, and hvd/settings.
+// it imports ftlink/persist, hvd/iscsi, hvd/nexus, for the names of hosts,
+// hvd/backup/stream and hvd/settings.
 // Memory and File stand in for the volume in tests and when a volume is built
 // offline.
 //
@@ -35,9 +36,11 @@
 //	0x010000  arbiter blocks, one block each, 4096 bytes apart, 64 of them.
 //	          Their content is the arbiter's; zeros: never used
 //	0x080000  counters, 4096 bytes each, 64 of them; they may hold anything (ftlink/arbiter)
+//	0x0c0000  heartbeats of drafts, 4096 bytes apart, 64 of them; they may hold anything
+//	          0 random u64  8 percent done u8
 //	0x100000  definitions, slot 0, up to 4 MiB
 //	0x800000  definitions, slot 1, up to 4 MiB
-//	          0 "DUETDEFS"  8 version u32: 1 to 5, see Definition.Version
+//	          0 "DUETDEFS"  8 version u32: 1 to 5, see Definition.Version, or 6
 //	          12 length of the JSON u32
 //	          16 generation u64  24 checksum of the JSON u32
 //	          28 number of the slot + 1 u32 (0: not said)
@@ -53,6 +56,29 @@
 //	          16 generation u64  24 checksum of the data u32  508 checksum u32
 //	          4096 data: the beginning of the flash chip, by DEFLATE (RFC 1951)
 //	0x200000  the disk for cloud-init
+//
+// # Extents
+//
+// Up to version 5, the GPT says where a disk lies. Version 6 is written only while that can't: a
+// disk has several extents, there are more than 128 partitions, or there is a snapshot or a draft.
+// It needs Volume.AllowExtents, and the volume returns to the older version as soon as it can.
+// Older releases refuse version 6, and change nothing. Its JSON has
+//
+//	"extents": {VM's UUID: {disk or "+": [{"FirstLBA": n, "Blocks": n}, ...]}}
+//	"snapshots": [Snapshot, ...]  "drafts": [Draft, ...]
+//
+// and the GPT is only a view of that, for partitioning tools: "duet:<vm>:<disk>#2" is a disk's
+// second extent, "duet:<vm>@<snapshot>:<disk>" a snapshot's, "duet:<vm>~<job>:<disk>" a draft's.
+// "duet:more" covers what has no entry left.
+//
+// # Drafts
+//
+// Snapshots, clones, restores, rollbacks and growths all fill new space, and then switch to it:
+//
+//	Reserve --> Draft.Zero --> Draft.Fill --> Commit --> Claim --> Drop
+//
+// So a failure at any step leaves what existed, and a draft. That names its keeper, who shows by
+// Beat that it is alive. Another host fences a dead keeper before it claims and drops the draft.
 //
 // # Updates
 //
@@ -70,7 +96,7 @@
 //  4. writes the next generation to the slot that doesn't hold the definitions,
 //     or to slot 1 where both do, and syncs: from here on the update holds;
 //  5. writes it to the other slot, and syncs;
-//  6. changes the GPT where disks are removed;
+//  6. changes the GPT where disks are removed, or in any way for version 6;
 //  7. gives the lock back with the new generation, by COMPARE AND WRITE.
 //
 // A crash leaves the old definitions (before the first slot is complete: it fails

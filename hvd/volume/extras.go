@@ -26,25 +26,23 @@ func (d Definition) hasExtras() bool { return d.Boot == BootFirmware || d.CloudI
 
 // addExtras gives a VM that partition, if it needs one and has none. With atEnd it goes to the end of the free space, where it is
 // least in the way of a disk that grows.
-func (u *update) addExtras(volume GUID, d Definition, atEnd bool) error {
-	id := partitionID(volume, d.UUID, extrasName)
-	if !d.hasExtras() || u.table.find(id) != nil {
+func (u *update) addExtras(a areas, d Definition, atEnd bool) error {
+	if !d.hasExtras() || a[extrasName] != nil {
 		return nil
 	}
-	if err := u.table.allocate(partition{typ: TypeDisk, id: id, name: "duet:" + d.Name + ":" + extrasName}, extrasSize); err != nil {
-		return fmt.Errorf("room for firmware variables and cloud-init of VM %q: %w", d.Name, err)
+	bs := uint64(u.table.blockSize)
+	n := extrasSize / bs
+	gaps := slices.DeleteFunc(u.free(), func(g Extent) bool { return g.Blocks < n })
+	if len(gaps) == 0 {
+		return fmt.Errorf("room for firmware variables and cloud-init of VM %q: %w: %s wanted in one piece", d.Name, ErrFull, size(extrasSize))
 	}
-	p, bs := u.table.find(id), uint64(u.table.blockSize)
-	for _, g := range slices.Backward(u.table.gaps()) {
-		n := p.blocks()
-		if atEnd && g.FirstLBA > p.first && g.Blocks >= n {
-			p.first = g.FirstLBA + (g.Blocks-n)/(alignment/bs)*(alignment/bs)
-			p.last = p.first + n - 1
-			break
-		}
+	first := gaps[0].FirstLBA
+	if atEnd {
+		first = gaps[len(gaps)-1].end() - n
 	}
+	a[extrasName] = []Extent{{first, n}}
 	for slot := range uint64(2) { // a former VM's variables may lie there
-		u.write(p.first+slot*variablesSlot/bs, make([]byte, bs))
+		u.write(first+slot*variablesSlot/bs, make([]byte, bs))
 	}
 	return nil
 }
@@ -61,27 +59,27 @@ func (v *Volume) OpenExtras(ctx context.Context, d Definition) (*Extras, error) 
 	if !d.hasExtras() {
 		return nil, nil
 	}
-	t, err := readTable(ctx, v.b)
+	now, t, err := v.state(ctx)
 	if err != nil {
 		return nil, err
 	}
-	e, err := v.extrasOf(t, d)
+	e, err := now.areasOf(d).extras(d, t.blockSize)
 	if err != nil {
 		return nil, err
 	}
 	return openExtras(v.b, e)
 }
 
-// extrasOf finds a VM's extras in the GPT; the zero Extent if its definition asks for none.
-func (v *Volume) extrasOf(t *table, d Definition) (Extent, error) {
+// extras finds a VM's; the zero Extent if its definition asks for none.
+func (a areas) extras(d Definition, blockSize int) (Extent, error) {
 	if !d.hasExtras() {
 		return Extent{}, nil
 	}
-	p, n := t.find(partitionID(v.id, d.UUID, extrasName)), extrasSize/uint64(t.blockSize)
-	if p == nil || p.blocks() < n {
+	list, n := a[extrasName], extrasSize/uint64(blockSize)
+	if len(list) == 0 || list[0].Blocks < n {
 		return Extent{}, fmt.Errorf("partition %q of VM %q %w in the volume's GPT: %w", extrasName, d.Name, ErrNotFound, ErrDamaged)
 	}
-	return Extent{p.first, n}, nil
+	return Extent{list[0].FirstLBA, n}, nil
 }
 
 // openExtras returns those that lie at e; nil for the zero Extent.

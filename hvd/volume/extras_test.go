@@ -69,7 +69,7 @@ func TestVariablesLast(t *testing.T) {
 // slotVersion is that of the definitions on a volume.
 func slotVersion(t *testing.T, v *Volume) uint32 {
 	t.Helper()
-	head := make([]byte, 512)
+	head := make([]byte, slotHeader)
 	must(t, v.b.Read(t.Context(), v.lba(slotAt[0]), head))
 	return binary.LittleEndian.Uint32(head[8:])
 }

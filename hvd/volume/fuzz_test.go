@@ -10,7 +10,7 @@ import (
 
 func FuzzGPT(f *testing.F) {
 	tb := &table{blocks: 1 << 18, blockSize: 512}
-	must2(tb.allocate(partition{typ: TypeDisk, id: GUID{1}, name: "duet:web:root"}, 1<<20))
+	tb.show([]partition{{typ: TypeDisk, id: GUID{1}, name: "duet:web:root", first: 2048, last: 4095}})
 	a, _ := tb.encode()
 	f.Add(a[512:1024], a[1024:])
 	f.Add([]byte(gptSignature), []byte{})
@@ -36,7 +36,7 @@ func FuzzGPT(f *testing.F) {
 		if _, err := decodeEntries(h2, again[1024:]); err != nil {
 			t.Fatal(err)
 		}
-		_ = got.allocate(partition{typ: TypeDisk}, 1<<20)
+		_, _ = (&update{table: got}).allocate(nil, 1<<20)
 	})
 }
 
@@ -61,6 +61,10 @@ func FuzzRecords(f *testing.F) {
 	f.Add(lockRecord{generation: 1, owner: "a"}.encode(512))
 	f.Add(lockRecord{owner: "b", port: iscsi.Port{Initiator: "iqn.2026-01.org.duet-ft:b", ISID: [6]byte{0x80, 'D', 'T'}}}.encode(512))
 	b, err := definitions{generation: 3}.encode(0)
+	must2(err)
+	f.Add(b)
+	places := map[string]areas{"a": {"root": {{2048, 2048}, {8192, 2048}}}}
+	b, err = definitions{generation: 3, extended: true, places: places, drafts: []Draft{{Extents: areas{"root": {{4096, 1}}}}}}.encode(0)
 	must2(err)
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -88,7 +92,7 @@ func FuzzRecords(f *testing.F) {
 			n := binary.LittleEndian.Uint32(b)
 			p := make([]byte, slotHeader+len(b)-4)
 			copy(p, slotMagic)
-			p[8] = layoutVersion
+			p[8] = newestVersion
 			binary.LittleEndian.PutUint32(p[12:], n)
 			seal(p)
 			copy(p[slotHeader:], b[4:])

@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
@@ -152,6 +151,7 @@ func (p partition) encode(b []byte) {
 // gptHeader is what a header says.
 type gptHeader struct {
 	disk       GUID
+	other      uint64 // the block of the other header
 	array      uint64
 	entries    uint32
 	entriesSum uint32
@@ -180,7 +180,7 @@ func decodeHeader(b []byte, own, blocks uint64) (h gptHeader, err error) {
 		return h, fmt.Errorf("GPT header in block %d says that it is in block %d (was the volume resized?): %w", own, le.Uint64(b[24:]), ErrDamaged)
 	}
 	h = gptHeader{
-		disk: GUID(b[56:72]).onDisk(), array: le.Uint64(b[72:]),
+		disk: GUID(b[56:72]).onDisk(), other: le.Uint64(b[32:]), array: le.Uint64(b[72:]),
 		entries: le.Uint32(b[80:]), entriesSum: le.Uint32(b[88:]),
 	}
 	if le.Uint32(b[84:]) != gptEntryLen || h.entries == 0 || h.entries > 1024 || h.array >= blocks {
@@ -240,41 +240,53 @@ func (t *table) check() error {
 
 // used are the partitions that there are, in the order of their blocks.
 func (t *table) used() []partition {
-	used := slices.DeleteFunc(slices.Clone(t.parts[:]), func(p partition) bool { return p.typ == (GUID{}) })
-	slices.SortFunc(used, func(a, b partition) int { return cmp.Compare(a.first, b.first) })
-	return used
+	return sorted(slices.DeleteFunc(slices.Clone(t.parts[:]), func(p partition) bool { return p.typ == (GUID{}) }))
+}
+
+// others are the partitions that hold no disks: the metadata, and what people have added.
+func (t *table) others() []partition {
+	return slices.DeleteFunc(t.used(), func(p partition) bool { return p.typ == TypeDisk })
 }
 
 // alignment of partitions, in bytes.
 const alignment = 1 << 20
 
-// allocate finds room for a new partition of n bytes, first fit, and enters it.
-func (t *table) allocate(p partition, n uint64) error {
-	bs := uint64(t.blockSize)
-	need := roundUp(n, alignment) / bs
-	slot := slices.IndexFunc(t.parts[:], func(q partition) bool { return q.typ == (GUID{}) })
-	if slot < 0 {
-		return fmt.Errorf("%w: it has %d partitions, which is the limit", ErrFull, gptEntries)
-	}
-	for _, g := range t.gaps() {
-		if g.Blocks >= need {
-			p.first, p.last = g.FirstLBA, g.FirstLBA+need-1
-			t.parts[slot] = p
-			return nil
+// show makes a list the table's disk partitions. Those that it has already keep their numbers.
+// If there are too many, the last ones are shown as one, with the gaps between them.
+func (t *table) show(list []partition) {
+	all := sorted(append(t.others(), list...))
+	for i := len(all) - 1; i > 0 && len(all) > gptEntries; i-- {
+		if p := &all[i-1]; p.typ == TypeDisk && all[i].typ == TypeDisk {
+			p.id, p.name, p.last = partitionID(p.id, "", "more"), "duet:more", all[i].last
+			all = slices.Delete(all, i, i+1)
 		}
 	}
-	_, largest := t.free()
-	return fmt.Errorf("%w: %s wanted, the largest free piece has %s; delete a disk, or enlarge the volume on its target", ErrFull, size(n), size(largest))
+	all = slices.DeleteFunc(all, func(p partition) bool { return p.typ != TypeDisk })
+	for i, old := range t.parts {
+		if old.typ != TypeDisk {
+			continue
+		}
+		t.parts[i] = partition{}
+		if k := slices.IndexFunc(all, func(p partition) bool { return p.id == old.id }); k >= 0 {
+			t.parts[i], all[k].typ = all[k], GUID{}
+			t.parts[i].attributes = old.attributes
+		}
+	}
+	for _, p := range all {
+		if free := slices.Index(t.parts[:], partition{}); free >= 0 && p.typ == TypeDisk {
+			t.parts[free] = p
+		}
+	}
 }
 
-// gaps are the free pieces between partitions, each from an aligned block on.
-func (t *table) gaps() (list []Extent) {
+// gaps are the free pieces between sorted partitions, each from an aligned block on.
+func (t *table) gaps(used []partition) (list []Extent) {
 	unit := alignment / uint64(t.blockSize)
 	first, last := t.usable()
 	at := roundUp(first, unit)
-	for _, q := range append(t.used(), partition{first: last + 1, last: last + 1}) {
-		if q.first > at {
-			list = append(list, Extent{at, q.first - at})
+	for _, q := range append(used, partition{first: last + 1, last: last + 1}) {
+		if end := min(q.first, last+1); end > at {
+			list = append(list, Extent{at, end - at})
 		}
 		at = max(at, roundUp(q.last+1, unit))
 	}
@@ -282,9 +294,9 @@ func (t *table) gaps() (list []Extent) {
 }
 
 // free is how many bytes no partition takes, and the largest that one could take.
-func (t *table) free() (all, largest uint64) {
+func (t *table) free(used []partition) (all, largest uint64) {
 	bs := uint64(t.blockSize)
-	for _, g := range t.gaps() {
+	for _, g := range t.gaps(used) {
 		all += g.Blocks * bs
 		largest = max(largest, g.Blocks*bs/alignment*alignment)
 	}

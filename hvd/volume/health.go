@@ -38,7 +38,7 @@ type Health struct {
 	VMs     []Definition
 	Parts   []Extents
 	Free    uint64 // bytes that no partition takes
-	Largest uint64 // bytes of the largest disk that could be made
+	Largest uint64 // bytes of the largest disk that could be made in one piece
 	Locked  string // the host that changes the definitions right now
 	// Err is why the definitions can't be used, nil if they can.
 	Err error
@@ -87,7 +87,8 @@ func Inspect(ctx context.Context, b Blocks) (*Health, error) {
 	}
 	h.ID = s.id
 	v := &Volume{b: b, id: s.id, first: p.first}
-	if err := h.definitions(ctx, v); err != nil {
+	d, err := h.definitions(ctx, v)
+	if err != nil {
 		return nil, err
 	}
 	for i, p := range t.parts {
@@ -95,8 +96,24 @@ func Inspect(ctx context.Context, b Blocks) (*Health, error) {
 			h.Parts = append(h.Parts, Extents{i + 1, p.name, p.blocks() * uint64(t.blockSize)})
 		}
 	}
-	h.Free, h.Largest = t.free()
+	used := t.used()
+	if d.extended && h.Err == nil {
+		used = d.taken(s.id, t)
+		h.checkView(t, d.partitions(s.id))
+	}
+	h.Free, h.Largest = t.free(used)
 	return h, nil
+}
+
+// checkView finds a GPT that doesn't show the extents of extended definitions.
+func (h *Health) checkView(t *table, list []partition) {
+	want := *t
+	want.show(list)
+	for i, p := range h.Pieces {
+		if p.LBA == gptHeaderLBA && p.Fault == "" && want != *t {
+			h.Pieces[i].Fault, h.Pieces[i].Repairable = "doesn't show the disks as they are: an update wasn't finished", true
+		}
+	}
 }
 
 func (h *Health) add(name string, lba, generation uint64, fault error, repairable bool) {
@@ -114,6 +131,9 @@ func (h *Health) gpt(ctx context.Context, b Blocks, both tables, t *table) error
 	fault, err := mbrFault(ctx, b)
 	if err != nil {
 		return err
+	}
+	if both.enlarged() { // it has the former size; the backup's fault says why
+		fault = nil
 	}
 	h.add("protective MBR", 0, 0, fault, t != nil)
 	h.add("GPT", 1, 0, both.firstErr, t != nil)
@@ -138,12 +158,12 @@ func mbrFault(ctx context.Context, b Blocks) (fault, err error) {
 }
 
 // definitions looks at the lock and both copies of the definitions.
-func (h *Health) definitions(ctx context.Context, v *Volume) error {
+func (h *Health) definitions(ctx context.Context, v *Volume) (definitions, error) {
 	d, slot, loadErr := v.load(ctx)
 	h.Err = loadErr
 	s, err := v.readSlots(ctx)
 	if err != nil {
-		return err
+		return d, err
 	}
 	good := loadErr == nil
 	if good {
@@ -166,7 +186,7 @@ func (h *Health) definitions(ctx context.Context, v *Volume) error {
 		}
 		h.add(slotName(i), v.lba(slotAt[i]), s.copies[i].generation, fault, good)
 	}
-	return nil
+	return d, nil
 }
 
 func sameDefinitions(a, b definitions) bool {

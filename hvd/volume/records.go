@@ -22,6 +22,7 @@ const (
 	arbiterAt     = 64 << 10
 	arbiterStride = 4096
 	counterAt     = 512 << 10
+	beatAt        = 768 << 10
 	slotHeader    = 4096
 	slotMax       = 4 << 20 // header and JSON
 )
@@ -42,8 +43,10 @@ const (
 	processorVersion = 3
 	// filterVersion is that of a slot with a definition that says which frames its guest may send.
 	filterVersion = 4
-	// newestVersion is that of a slot with a definition that is protected by checkpoints.
-	newestVersion = 5
+	// checkpointVersion is that of a slot with a definition that is protected by checkpoints.
+	checkpointVersion = 5
+	// newestVersion is that of a slot that has the extents of all disks, snapshots and drafts.
+	newestVersion = 6
 )
 
 // errNewer says that a later software wrote a record.
@@ -120,11 +123,19 @@ func decodeLock(b []byte) (l lockRecord, err error) {
 type definitions struct {
 	generation uint64
 	vms        []Definition
+	// extended says that the slot has the following, and that the GPT only shows them.
+	extended  bool
+	places    map[string]areas // by the VM's UUID in lower case; see readPlaces
+	snapshots []Snapshot
+	drafts    []Draft
 }
 
 // slotJSON is the JSON of a slot.
 type slotJSON struct {
-	VMs []Definition `json:"vms"`
+	VMs       []Definition     `json:"vms"`
+	Places    map[string]areas `json:"extents,omitempty"`
+	Snapshots []Snapshot       `json:"snapshots,omitempty"`
+	Drafts    []Draft          `json:"drafts,omitempty"`
 }
 
 // encode returns header and JSON for a slot, padded to blocks.
@@ -132,7 +143,11 @@ func (d definitions) encode(slot int) ([]byte, error) {
 	if d.vms == nil {
 		d.vms = []Definition{}
 	}
-	text, err := json.MarshalIndent(slotJSON{d.vms}, "", " ")
+	j, version := slotJSON{VMs: d.vms}, uint32(layoutVersion)
+	if d.extended {
+		j, version = slotJSON{d.vms, d.places, d.snapshots, d.drafts}, newestVersion
+	}
+	text, err := json.MarshalIndent(j, "", " ")
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +157,6 @@ func (d definitions) encode(slot int) ([]byte, error) {
 	}
 	b := make([]byte, n)
 	copy(b, slotMagic)
-	version := uint32(layoutVersion)
 	for _, vm := range d.vms {
 		version = max(version, vm.Version())
 	}
@@ -205,7 +219,26 @@ func decodeSlot(b []byte, slot int) (d definitions, err error) {
 		}
 	}
 	decodeUndecided(b, j.VMs)
-	return definitions{binary.LittleEndian.Uint64(b[16:]), j.VMs}, nil
+	d = definitions{generation: binary.LittleEndian.Uint64(b[16:]), vms: j.VMs}
+	if d.extended = binary.LittleEndian.Uint32(b[8:]) == newestVersion; d.extended {
+		d.places, d.snapshots, d.drafts = j.Places, j.Snapshots, j.Drafts
+	}
+	return d, d.checkExtended()
+}
+
+// checkExtended tests what only extended definitions have.
+func (d *definitions) checkExtended() error {
+	for _, s := range d.snapshots {
+		if err := s.Definition.check(); err != nil {
+			return err
+		}
+	}
+	for _, draft := range d.drafts {
+		if draft.Slot < 0 || draft.Slot >= maxDrafts {
+			return fmt.Errorf("%w: a draft has slot %d", ErrInvalid, draft.Slot)
+		}
+	}
+	return d.checkPlaces()
 }
 
 var unknownField = regexp.MustCompile(`unknown field "([^"]*)"`)

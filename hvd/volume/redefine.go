@@ -48,7 +48,7 @@ func (v *Volume) Redefine(ctx context.Context, name, uuid string, change func(De
 			return err
 		}
 		u.vms[i] = d
-		return u.addExtras(v.id, d, true)
+		return u.addExtras(u.areasOf(d), d, true)
 	})
 	return d, err
 }

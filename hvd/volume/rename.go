@@ -6,7 +6,7 @@ import (
 )
 
 // Rename gives a VM a new name, also in the start order of the others, in one update. UUID, slot,
-// addresses, disks and firmware variables stay. With a UUID, another VM that took the old name
+// addresses, disks, snapshots and firmware variables stay. With a UUID, another VM that took the old name
 // since is left alone. The caller keeps hosts from starting the VM meanwhile.
 func (v *Volume) Rename(ctx context.Context, old, uuid, name string) error {
 	return v.update(ctx, func(u *update) error {
@@ -33,9 +33,14 @@ func (v *Volume) Rename(ctx context.Context, old, uuid, name string) error {
 			return err
 		}
 		u.vms = vms
-		u.relabel(v.id, d, extrasName)
-		for _, k := range d.Disks {
-			u.relabel(v.id, d, k.Name)
+		for j := range u.snapshots {
+			s := &u.snapshots[j]
+			if s.Definition.renameAfter(old, name); s.of(d) {
+				s.Definition.Name = name
+			}
+			if slices.Contains(s.Definition.After(), s.Definition.Name) { // a former VM had that name
+				s.Definition.Start = nil
+			}
 		}
 		return nil
 	})
@@ -50,12 +55,4 @@ func (d *Definition) renameAfter(old, name string) {
 	start.After = slices.DeleteFunc(slices.Clone(start.After), func(n string) bool { return n == name && n != old })
 	start.After[slices.Index(start.After, old)] = name
 	d.Start = &start
-}
-
-// relabel updates a partition's name. Only people read it, so it needn't change atomically with
-// the definitions.
-func (u *update) relabel(volume GUID, d Definition, disk string) {
-	if p := u.table.find(partitionID(volume, d.UUID, disk)); p != nil {
-		p.name = "duet:" + d.Name + ":" + disk
-	}
 }

@@ -17,17 +17,25 @@ type Share struct {
 	Superblock uint64 // its block
 	// Arbiter and Counter are as Volume.ArbiterLBA and Volume.CounterLBA.
 	Arbiter, Counter uint64
-	// Disks are those of the definition; nil while one of them isn't ready.
+	// Disks are those of the definition; nil while one of them isn't ready. More has the
+	// further extents of each: see Extents.
 	Disks []Extent
+	More  [][]Extent
 	// Extras is the partition for the firmware's variables and cloud-init, and Trial the place for TakesBack. Either may be the zero value.
 	Extras, Trial Extent
 }
 
 // ShareOf finds the share of the VM with that name, or fails with ErrNotFound.
 func (v *Volume) ShareOf(ctx context.Context, name string) (s Share, err error) {
-	if s.Definition, err = v.Definition(ctx, name); err != nil {
+	d, _, err := v.state(ctx)
+	if err != nil {
 		return s, err
 	}
+	i, err := d.index(name, "")
+	if err != nil {
+		return s, err
+	}
+	s.Definition = d.vms[i]
 	def := s.Definition
 	_, s.BlockSize = v.b.Capacity()
 	s.Volume, s.Superblock, s.Trial = v.id, v.lba(superblockAt), v.trial(def.Slot)
@@ -35,25 +43,43 @@ func (v *Volume) ShareOf(ctx context.Context, name string) (s Share, err error) 
 	if def.Ready() != nil {
 		return s, nil
 	}
-	t, err := readTable(ctx, v.b)
-	if err != nil {
-		return s, err
-	}
-	for _, k := range def.Disks {
-		e, err := v.extentOf(t, def, k)
-		if err != nil {
-			return s, err
-		}
-		s.Disks = append(s.Disks, e)
-	}
-	s.Extras, err = v.extrasOf(t, def)
+	err = s.place(d.areasOf(def))
 	return s, err
+}
+
+// place fills in where the definition's disks and extras lie.
+func (s *Share) place(a areas) error {
+	disks, err := a.placeAll(s.Definition, s.BlockSize)
+	if err != nil {
+		return err
+	}
+	for _, list := range disks {
+		s.Disks, s.More = append(s.Disks, list[0]), append(s.More, list[1:])
+	}
+	s.Extras, err = a.extras(s.Definition, s.BlockSize)
+	return err
+}
+
+// Extents returns all extents of each disk.
+func (s Share) Extents() (disks [][]Extent) {
+	for i, first := range s.Disks {
+		disks = append(disks, []Extent{first})
+		if i < len(s.More) {
+			disks[i] = append(disks[i], s.More[i]...)
+		}
+	}
+	return disks
+}
+
+// Extends reports whether the share has the same VM and disks as an earlier one. They may have grown.
+func (s Share) Extends(was Share) bool {
+	return s.Definition.UUID == was.Definition.UUID && slices.EqualFunc(s.Extents(), was.Extents(), Extends)
 }
 
 // Blocks returns those that the VM's process reads and writes, and those that it only reads.
 func (s Share) Blocks() (own, public []iscsi.Blocks) {
 	fixed := []Extent{{s.Arbiter, 1}, {s.Counter, arbiterStride / uint64(s.BlockSize)}, s.Extras, s.Trial}
-	for _, e := range slices.Concat(s.Disks, fixed) {
+	for _, e := range slices.Concat(append(s.Extents(), fixed)...) {
 		if e.Blocks > 0 {
 			own = append(own, iscsi.Blocks{First: e.FirstLBA, Count: e.Blocks})
 		}
@@ -88,8 +114,8 @@ func (s Share) Open(b Blocks) (disks []*DiskIO, x *Extras, err error) {
 	if err := s.Definition.Ready(); err != nil {
 		return nil, nil, err
 	}
-	for i, e := range s.Disks {
-		d, err := NewDiskIO(b, e)
+	for i, list := range s.Extents() {
+		d, err := OpenExtents(b, list)
 		if err != nil {
 			return nil, nil, fmt.Errorf("disk %s: %w", s.Definition.Disks[i].Name, err)
 		}

@@ -35,6 +35,11 @@ type tables struct {
 	firstErr, backupErr error
 }
 
+// errEnlarged is the fault of a backup that still lies at the volume's former end.
+var errEnlarged = errors.New("the volume was enlarged, and the backup has yet to move to its new end")
+
+func (t tables) enlarged() bool { return t.backupErr == errEnlarged }
+
 // readTables reads both copies of the GPT. An error is one of access. Who took the volume's old end for the end would find a
 // backup there that other hosts don't keep up any more.
 func readTables(ctx context.Context, b Blocks) (t tables, err error) {
@@ -50,6 +55,15 @@ func readTables(ctx context.Context, b Blocks) (t tables, err error) {
 	}
 	if t.backup, t.backupErr = readTableAt(ctx, b, blocks-1); t.backupErr != nil && isIOError(t.backupErr) {
 		return t, t.backupErr
+	}
+	if t.first != nil && t.backup == nil {
+		head := make([]byte, bs)
+		if err := b.Read(ctx, gptHeaderLBA, head); err != nil {
+			return t, err
+		}
+		if h, err := decodeHeader(head, gptHeaderLBA, blocks); err == nil && h.other < blocks-1 {
+			t.backupErr = errEnlarged
+		}
 	}
 	return t, nil
 }

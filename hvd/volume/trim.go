@@ -48,7 +48,7 @@ func (d *DiskIO) Shape() Shape {
 	if g.Physical <= largestShape/bs {
 		s.Block = g.Physical * bs
 		n := uint64(g.Physical)
-		s.Offset = uint32((n+uint64(g.Aligned)%n-d.e.FirstLBA%n)%n) * bs
+		s.Offset = uint32((n+uint64(g.Aligned)%n-d.Extent().FirstLBA%n)%n) * bs
 	}
 	if g.Optimal <= largestOptimal/bs && g.Optimal%g.Physical == 0 {
 		s.Optimal = g.Optimal * bs
@@ -62,7 +62,7 @@ func (d *DiskIO) Shape() Shape {
 // Discard gives the space of n bytes from a sector on back to a thin volume. From then on, each sector holds zeros or its old content, the same for
 // all who read it; for a volume that can't promise that, Discard does nothing. Blocks of which only a part is in the range stay.
 func (d *DiskIO) Discard(ctx context.Context, sector uint64, n int) error {
-	s, err := d.span(sector, n)
+	s, err := d.span(ctx, sector, n)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (d *DiskIO) Discard(ctx context.Context, sector uint64, n int) error {
 	if !ok || !v.ThinZeroes() {
 		return nil
 	}
-	first, end := s.lba, s.lba+s.blocks
+	first, end := s.first, s.first+s.blocks
 	if s.skip > 0 {
 		first++
 	}
@@ -88,7 +88,8 @@ func (d *DiskIO) Discard(ctx context.Context, sector uint64, n int) error {
 	}
 	for first < end {
 		part := min(end-first, trimPart/uint64(d.blockSize))
-		if err := v.Unmap(ctx, first, part); err != nil && !declined(err) {
+		err := d.each(first, part, func(lba, n uint64) error { return v.Unmap(ctx, lba, n) })
+		if err != nil && !declined(err) {
 			return err
 		}
 		first += part

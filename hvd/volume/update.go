@@ -35,16 +35,13 @@ func (v *Volume) Create(ctx context.Context, d Definition, arbiter func(Definiti
 		if err := d.checkOrder(u.vms, nil); err != nil {
 			return err
 		}
-		if err := u.addExtras(v.id, d, false); err != nil {
-			return err
-		}
 		for i := range d.Disks {
 			if !toImport[i] {
 				d.Disks[i].State = DiskNew
 			}
-			if err := u.addDisk(v.id, d, d.Disks[i]); err != nil {
-				return err
-			}
+		}
+		if err := u.addAreas(u.areasOf(d), d); err != nil {
+			return err
 		}
 		block, err := arbiter(d)
 		if err != nil {
@@ -57,19 +54,23 @@ func (v *Volume) Create(ctx context.Context, d Definition, arbiter func(Definiti
 	return d, err
 }
 
-// addDisk enters a disk's partition.
-func (u *update) addDisk(volume GUID, d Definition, k DiskDef) error {
-	p := partition{typ: TypeDisk, id: partitionID(volume, d.UUID, k.Name), name: "duet:" + d.Name + ":" + k.Name}
-	if err := u.table.allocate(p, k.SizeBytes); err != nil {
-		return fmt.Errorf("disk %q of VM %q: %w", k.Name, d.Name, err)
+// addAreas allocates all that a new VM needs.
+func (u *update) addAreas(a areas, d Definition) error {
+	if err := u.addExtras(a, d, false); err != nil {
+		return err
+	}
+	for _, k := range d.Disks {
+		if err := u.addDisk(a, d.Name, k); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
 // index finds a VM by its name, and by its UUID unless that is empty.
-func (u *update) index(name, uuid string) (int, error) {
-	i := slices.IndexFunc(u.vms, func(d Definition) bool {
-		return d.Name == name && (uuid == "" || strings.EqualFold(d.UUID, uuid))
+func (d *definitions) index(name, uuid string) (int, error) {
+	i := slices.IndexFunc(d.vms, func(vm Definition) bool {
+		return vm.Name == name && (uuid == "" || strings.EqualFold(vm.UUID, uuid))
 	})
 	if i < 0 {
 		return i, fmt.Errorf("VM %.40q %w on the volume", name, ErrNotFound)
@@ -77,7 +78,7 @@ func (u *update) index(name, uuid string) (int, error) {
 	return i, nil
 }
 
-// Delete removes a VM and its disks, whose space a thin volume gets back. Neither
+// Delete removes a VM, its disks and its snapshots, whose space a thin volume gets back. Neither
 // host may run it, nor start it meanwhile. With a UUID, another VM that took the
 // name since is left alone.
 func (v *Volume) Delete(ctx context.Context, name, uuid string) error {
@@ -86,6 +87,9 @@ func (v *Volume) Delete(ctx context.Context, name, uuid string) error {
 	}
 	return v.update(ctx, func(u *update) error {
 		i, err := u.index(name, uuid)
+		if err == nil {
+			err = u.undrafted(u.vms[i])
+		}
 		if err != nil {
 			return err
 		}
@@ -137,10 +141,12 @@ func (v *Volume) Rollback(ctx context.Context) error {
 
 // update is the state that an update works on, and may change as it likes.
 type update struct {
-	vms     []Definition
-	table   *table
-	rewrite bool     // the table, though it doesn't change
-	blocks  []single // written before the table
+	definitions
+	volume     GUID
+	arbiterLBA func(slot int) uint64
+	table      *table
+	rewrite    bool     // the table, though it doesn't change
+	blocks     []single // written before the table
 
 	mbrFault, superFault error // what a repair writes again beside
 }
@@ -156,7 +162,12 @@ func (u *update) write(lba uint64, content []byte) { u.blocks = append(u.blocks,
 // update runs change under the lock and commits; see the package comment for
 // the order.
 func (v *Volume) update(ctx context.Context, change func(*update) error) error {
-	h, err := v.takeLock(ctx, false)
+	return v.updateFor(ctx, ctx, change)
+}
+
+// updateFor is update with a context of its own for the wait for the lock.
+func (v *Volume) updateFor(waiting, ctx context.Context, change func(*update) error) error {
+	h, err := v.takeLock(waiting, false)
 	if err != nil {
 		return err
 	}
@@ -183,54 +194,62 @@ func (v *Volume) locked(ctx context.Context, b Blocks, change func(*update) erro
 	if err != nil {
 		return d, err
 	}
-	// Remnants of updates that died are dropped, and what is to go stays until
-	// the definitions don't mention it any more.
+	// Remnants of updates that died are dropped. Their table may not be durable, and this update may
+	// make the same.
 	before := *t
-	remnants := t.keep(v.id, d.vms) // their table may not be durable, and this update may make the same
-	u := &update{vms: d.vms, table: t}
+	d.readPlaces(v.id, t)
+	was := d.partitions(v.id)
+	t.show(was)
+	stale = stale || *t != before
+	u := &update{definitions: d, volume: v.id, arbiterLBA: v.ArbiterLBA, table: t}
 	if err := change(u); err != nil {
 		return d, err
+	}
+	u.prune()
+	why := u.beyondGPT(t)
+	if u.extended = why != nil; u.extended && !d.extended && !v.extentsAllowed() {
+		return d, fmt.Errorf("%w; %w", why, ErrOldFormat)
 	}
 	for _, one := range u.blocks {
 		if err := writeDurably(ctx, b, one.lba, one.content); err != nil {
 			return d, err
 		}
 	}
-	if stale || remnants || u.rewrite || *t != before {
+	// Definitions that depend on the GPT find their partitions there, before and after the commit.
+	now := u.partitions(v.id)
+	switch {
+	case u.extended:
+	case d.extended:
+		t.show(now)
+		stale = true
+	default:
+		leaving := slices.DeleteFunc(was, func(p partition) bool {
+			return slices.ContainsFunc(now, func(q partition) bool { return q.id == p.id })
+		})
+		t.show(append(leaving, now...))
+	}
+	if stale || u.rewrite || *t != before {
 		if err := writeTable(ctx, b, t); err != nil {
 			return d, err
 		}
-		v.repaired("GPT", both.firstErr)
-		v.repaired("GPT backup", both.backupErr)
-		if u.rewrite {
-			v.repaired("protective MBR", u.mbrFault)
-			v.repaired("superblock", u.superFault)
-		}
+		v.repairedTable(u, both)
 	}
-	next := definitions{generation: d.generation, vms: u.vms}
-	if err := v.commit(ctx, b, &next, slot); err != nil {
-		return next, err
+	if err := v.commit(ctx, b, &u.definitions, slot); err != nil {
+		return u.definitions, err
 	}
-	if !t.keep(v.id, next.vms) {
-		return next, nil
+	before = *t
+	if t.show(now); *t == before {
+		return u.definitions, nil
 	}
-	return next, writeTable(ctx, b, t)
+	return u.definitions, writeTable(ctx, b, t)
 }
 
-// keep drops disk partitions that no VM owns, and says whether it did.
-func (t *table) keep(volume GUID, vms []Definition) (dropped bool) {
-	owned := map[GUID]bool{}
-	for _, d := range vms {
-		owned[partitionID(volume, d.UUID, extrasName)] = d.hasExtras()
-		for _, k := range d.Disks {
-			owned[partitionID(volume, d.UUID, k.Name)] = true
-		}
+// repairedTable tells of the damage that a write of the GPT has repaired.
+func (v *Volume) repairedTable(u *update, both tables) {
+	v.repaired("GPT", both.firstErr)
+	if !both.enlarged() {
+		v.repaired("GPT backup", both.backupErr)
+		v.repaired("protective MBR", u.mbrFault)
 	}
-	for i, p := range t.parts {
-		if p.typ == TypeDisk && !owned[p.id] {
-			t.parts[i] = partition{}
-			dropped = true
-		}
-	}
-	return dropped
+	v.repaired("superblock", u.superFault)
 }

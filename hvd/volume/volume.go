@@ -16,7 +16,8 @@ type Volume struct {
 	first uint64 // block of the partition "duet"
 	host  string // for messages of other hosts
 
-	onRepair func(piece string, fault error) // may be nil
+	onRepair  func(piece string, fault error) // may be nil
+	mayExtend func() bool                     // see AllowExtents; nil: no
 
 	// Timing of the lock; see the package comment.
 	lease, steal, poll time.Duration
@@ -77,11 +78,18 @@ func (v *Volume) OnRepair(f func(line string)) {
 // OnRepairOf is OnRepair with the piece and its fault in place of a line.
 func (v *Volume) OnRepairOf(f func(piece string, fault error)) { v.onRepair = f }
 
+// AllowExtents lets updates write definitions of version 6 while f says that both hosts read them.
+// Without it, a change that would turn the volume into that format fails with ErrOldFormat. Set it
+// before use.
+func (v *Volume) AllowExtents(f func() bool) { v.mayExtend = f }
+
+func (v *Volume) extentsAllowed() bool { return v.mayExtend != nil && v.mayExtend() }
+
 // Reopen opens the volume by another way to its blocks.
 func (v *Volume) Reopen(ctx context.Context, b Blocks) (*Volume, error) {
 	w, err := Open(ctx, b)
 	if err == nil {
-		w.onRepair = v.onRepair
+		w.onRepair, w.mayExtend = v.onRepair, v.mayExtend
 	}
 	return w, err
 }
@@ -127,66 +135,68 @@ func (v *Volume) Definitions(ctx context.Context) ([]Definition, error) {
 
 // Definition returns the VM with that name, or ErrNotFound.
 func (v *Volume) Definition(ctx context.Context, name string) (Definition, error) {
-	vms, err := v.Definitions(ctx)
+	d, _, err := v.load(ctx)
 	if err != nil {
 		return Definition{}, err
 	}
-	for _, d := range vms {
-		if d.Name == name {
-			return d, nil
-		}
+	i, err := d.index(name, "")
+	if err != nil {
+		return Definition{}, err
 	}
-	return Definition{}, fmt.Errorf("VM %.40q %w on the volume", name, ErrNotFound)
+	return d.vms[i], nil
 }
 
-// Disk returns where a VM's disk lies, whether it is ready or not.
+// Disk returns where a VM's disk lies, whether it is ready or not. It fails for a disk in several
+// pieces: see Extents.
 func (v *Volume) Disk(ctx context.Context, vm, disk string) (Extent, error) {
-	e, _, err := v.disk(ctx, vm, disk)
-	return e, err
+	list, err := v.Extents(ctx, vm, disk)
+	if err != nil {
+		return Extent{}, err
+	}
+	if len(list) > 1 {
+		return Extent{}, fmt.Errorf("disk %q of VM %q lies in %d pieces: %w", disk, vm, len(list), errors.ErrUnsupported)
+	}
+	return list[0], nil
 }
 
-func (v *Volume) disk(ctx context.Context, vm, disk string) (e Extent, k DiskDef, err error) {
-	d, err := v.Definition(ctx, vm)
-	if err != nil {
-		return e, k, err
-	}
-	i := d.find(disk)
-	if i < 0 {
-		return e, k, fmt.Errorf("disk %.40q of VM %q %w on the volume", disk, vm, ErrNotFound)
-	}
-	t, err := readTable(ctx, v.b)
-	if err != nil {
-		return e, k, err
-	}
-	if e, err = v.extentOf(t, d, d.Disks[i]); err != nil {
-		return e, k, err
-	}
-	return e, d.Disks[i], nil
+// Extents returns where a VM's disk lies, whether it is ready or not.
+func (v *Volume) Extents(ctx context.Context, vm, disk string) ([]Extent, error) {
+	list, _, err := v.disk(ctx, vm, disk)
+	return list, err
 }
 
-// extentOf finds a VM's disk in the GPT.
-func (v *Volume) extentOf(t *table, d Definition, k DiskDef) (e Extent, err error) {
-	p := t.find(partitionID(v.id, d.UUID, k.Name))
-	if p == nil {
-		return e, fmt.Errorf("partition of disk %q of VM %q %w in the volume's GPT: %w", k.Name, d.Name, ErrNotFound, ErrDamaged)
+func (v *Volume) disk(ctx context.Context, vm, disk string) (list []Extent, k DiskDef, err error) {
+	d, t, err := v.state(ctx)
+	if err != nil {
+		return nil, k, err
 	}
-	_, bs := v.b.Capacity()
-	e = Extent{FirstLBA: p.first, Blocks: k.SizeBytes / uint64(bs)}
-	if e.Blocks > p.blocks() {
-		return e, fmt.Errorf("partition of disk %q of VM %q is smaller than the disk: %w", k.Name, d.Name, ErrDamaged)
+	i, n, err := d.disk(Definition{Name: vm}, disk)
+	if err != nil {
+		return nil, k, err
 	}
-	return e, nil
+	k = d.vms[i].Disks[n]
+	list, err = d.areasOf(d.vms[i]).place(vm, k, t.blockSize)
+	return list, k, err
+}
+
+// OpenAnyDisk is OpenDisk, whether the disk is ready or not.
+func (v *Volume) OpenAnyDisk(ctx context.Context, vm, disk string) (*DiskIO, error) {
+	list, _, err := v.disk(ctx, vm, disk)
+	if err != nil {
+		return nil, err
+	}
+	return OpenExtents(v.b, list)
 }
 
 // OpenDisk returns a VM's disk for reading and writing. ErrNotReady: what it
 // holds is no disk's content.
 func (v *Volume) OpenDisk(ctx context.Context, vm, disk string) (*DiskIO, error) {
-	e, k, err := v.disk(ctx, vm, disk)
+	list, k, err := v.disk(ctx, vm, disk)
 	if err == nil {
 		err = k.Ready(vm)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return NewDiskIO(v.b, e)
+	return OpenExtents(v.b, list)
 }

@@ -120,14 +120,20 @@ func TestCreateDelete(t *testing.T) {
 	}
 }
 
-// TestSgdisk lets the usual tool check the GPT.
-func TestSgdisk(t *testing.T) {
+func sgdiskPath(t *testing.T) string {
+	t.Helper()
 	sgdisk, err := exec.LookPath("sgdisk")
 	if err != nil {
 		if sgdisk, err = exec.LookPath("/usr/sbin/sgdisk"); err != nil {
 			t.Skip("sgdisk is missing: apt-get install gdisk")
 		}
 	}
+	return sgdisk
+}
+
+// TestSgdisk lets the usual tool check the GPT.
+func TestSgdisk(t *testing.T) {
+	sgdisk := sgdiskPath(t)
 	path := filepath.Join(t.TempDir(), "volume.img")
 	f, err := os.Create(path)
 	must(t, err)
@@ -186,8 +192,8 @@ func TestFormatRefuses(t *testing.T) {
 		{"mbr", "MBR partition table with 1 partitions", func(p []byte) { p[450], p[510], p[511] = 0x83, 0x55, 0xaa }},
 		{"gpt", "a GPT with 3 partitions that aren't Duet's", func(p []byte) {
 			tb := &table{blocks: uint64(len(p) / 512), blockSize: 512}
-			for range 3 {
-				must(t, tb.allocate(partition{typ: GUID{1}}, 1<<20))
+			for i := range uint64(3) {
+				tb.parts[i] = partition{typ: GUID{1}, first: (i + 1) * 2048, last: (i+2)*2048 - 1}
 			}
 			a, b := tb.encode()
 			copy(p, a)

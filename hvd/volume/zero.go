@@ -39,12 +39,12 @@ func Zero(ctx context.Context, d *DiskIO, progress func(done, total int64)) erro
 	bs, at := uint64(d.blockSize), uint64(0)
 	advance := func(blocks uint64) {
 		if at += blocks; progress != nil {
-			progress(int64(at*bs), int64(d.e.Blocks*bs))
+			progress(int64(at*bs), int64(d.blocks()*bs))
 		}
 	}
 	thin, err := d.zeroesThin(ctx)
-	for thin && err == nil && at < d.e.Blocks {
-		n := min(d.e.Blocks-at, thinFlush/bs)
+	for thin && err == nil && at < d.blocks() {
+		n := min(d.blocks()-at, thinFlush/bs)
 		if err = d.zeroThin(ctx, at, n); err == nil {
 			advance(n)
 		}
@@ -52,8 +52,8 @@ func Zero(ctx context.Context, d *DiskIO, progress func(done, total int64)) erro
 	if err != nil && !declined(err) {
 		return err
 	}
-	for at < d.e.Blocks {
-		n := min(d.e.Blocks-at, zeroPart/bs)
+	for at < d.blocks() {
+		n := min(d.blocks()-at, zeroPart/bs)
 		err := d.durably(ctx, func(w *window) error { return w.write(ctx, at*bs/SectorSize, int(n*bs), nil) })
 		if err != nil {
 			return err
@@ -71,11 +71,11 @@ func (d *DiskIO) zeroesThin(ctx context.Context) (bool, error) {
 	if !ok || !t.CanZeroThin() {
 		return false, nil
 	}
-	n := min(d.e.Blocks, thinTrial/uint64(d.blockSize))
+	n := min(d.blocks(), thinTrial/uint64(d.blockSize))
 	p := bytes.Repeat([]byte{0xd5}, int(n)*d.blockSize)
 	for _, step := range []func() error{
 		func() error { return d.Persist(ctx, 0, p) },
-		func() error { return t.ZeroThin(ctx, d.e.FirstLBA, 1) },
+		func() error { return t.ZeroThin(ctx, d.Extent().FirstLBA, 1) },
 		func() error { return d.zeroThin(ctx, 1, n-1) },
 		func() error { return d.Read(ctx, 0, p) },
 	} {
@@ -96,7 +96,7 @@ func (d *DiskIO) zeroThin(ctx context.Context, first, n uint64) error {
 	part := discardPart / uint64(d.blockSize)
 	err := persist.Write(grace, d, func() (err error) {
 		for at := uint64(0); at < n && err == nil && ctx.Err() == nil; at += part {
-			err = d.b.(thinZeroer).ZeroThin(grace, d.e.FirstLBA+first+at, min(n-at, part))
+			err = d.each(first+at, min(n-at, part), func(lba, n uint64) error { return d.b.(thinZeroer).ZeroThin(grace, lba, n) })
 		}
 		return err
 	})
