@@ -54,6 +54,9 @@ const (
 	ReasonDiskCopied      Reason = "disk-copied"      // a disk was copied onto another one
 	ReasonDiskWorkLost    Reason = "disk-work-lost"   // a change of a VM's disks was broken off by its host's failure
 	ReasonJobDone         Reason = "job-done"         // a backup, restore, snapshot or other job has succeeded
+	ReasonJobLost         Reason = "job-lost"         // the space that an interrupted job had reserved on the volume was freed
+	ReasonSnapshotDeleted Reason = "snapshot-deleted" // a user has deleted a snapshot
+	ReasonDiskUntold      Reason = "disk-untold"      // a disk has grown, and the guest can't be told yet
 	ReasonJobFailed       Reason = "job-failed"       // such a job has failed, or was cancelled
 	ReasonImageBootable   Reason = "image-bootable"   // the VM will start with the kernel of an imported image
 	ReasonImageUnbootable Reason = "image-unbootable" // the VM can't start from an imported image
@@ -201,6 +204,7 @@ const (
 const (
 	ReasonNotStopped       Reason = "not-stopped"       // stop the VM first
 	ReasonDisksBusy        Reason = "disks-busy"        // a disk operation is running
+	ReasonGaveWay          Reason = "gave-way"          // a user has started the stopped VM that was being copied
 	ReasonDisksUnready     Reason = "disks-unready"     // a disk is incomplete
 	ReasonExists           Reason = "exists"            // it already exists
 	ReasonVolumeFull       Reason = "volume-full"       // no space on the volume

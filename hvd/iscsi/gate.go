@@ -52,6 +52,13 @@ func NewGate(cfg Config, g Grant, refused func(error)) (*Gate, error) {
 	return &Gate{cfg: cfg, refused: refused, rights: rights{Grant: g, lun: encodeLUN(cfg.LUN)}}, err
 }
 
+// SetOwn replaces Grant.Own, also for the passage that is open.
+func (g *Gate) SetOwn(own []Blocks) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.rights.Own = own
+}
+
 // at is the configuration for a login. It fails for a portal that isn't the unit's.
 func (g *Gate) at(l Login) (Config, error) {
 	cfg := g.cfg

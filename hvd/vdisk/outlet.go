@@ -244,6 +244,9 @@ const (
 // lookAt reads sectors of a disk, which may end before them. ok is false if they can't be read.
 func (s *Server) lookAt(ctx context.Context, disk int, sector uint64, sectors int) (data []byte, ok bool) {
 	data = make([]byte, sectors*blk.SectorSize)
+	if s.Disks[disk].Reach(ctx, sector+uint64(sectors)) != nil { // it may have grown without this host's knowledge
+		return data, false
+	}
 	have := min(uint64(sectors), s.Disks[disk].Sectors()-min(sector, s.Disks[disk].Sectors()))
 	if have == 0 {
 		return data, true

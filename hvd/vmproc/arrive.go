@@ -69,6 +69,7 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival,
 		}
 		return nil, err
 	}
+	g.adoptSizes(b)
 	a := &arrival{g: g}
 	a.telling.Go(func() {
 		if err := errors.Join(p.tellPoints(from), tellHave(from, g.memory(), b.Salt, old != nil)); err != nil {
@@ -109,7 +110,7 @@ func (p *Process) unfit(s wire.SeedBegin) string {
 		return fmt.Sprintf("host %s can't protect the VM: its copy has %d bytes of memory, host %s's has %d; if the VM's definition was changed, stop the VM and start it again",
 			p.host.Name, want, peer, s.Memory)
 	}
-	if own := p.places(); s.Disks != own {
+	if own := p.places(s.Sectors); s.Disks != own {
 		return fmt.Sprintf("host %s can't protect the VM: its disks lie at blocks %s, host %s's at %s; if they were changed, this passes by itself",
 			p.host.Name, plain(own), peer, plain(s.Disks))
 	}

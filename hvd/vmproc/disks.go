@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"hash/crc32"
 	"strings"
 	"time"
 
@@ -13,7 +13,7 @@ import (
 	"github.com/duet-ft/duet/hvd/warden"
 )
 
-// A VM's disks change only while nobody can start it. This process may have
+// A VM's disks change, but for a growth, only while nobody can start it. This process may have
 // learned of them before that, and hear of the change late; so it looks again
 // when it has won the VM and before it boots it, and the two copies of a VM
 // compare where their disks lie before one follows the other.
@@ -34,7 +34,7 @@ func (p *Process) unchanged(ctx context.Context) (def volume.Definition, err err
 	if err := def.Ready(); err != nil {
 		return def, unbootable(err)
 	}
-	if def.UUID != p.def.UUID || !slices.Equal(now.Disks, p.share.Disks) {
+	if !p.hasDisks(now) {
 		return def, unbootable(errChanged)
 	}
 	if !alike(def, p.def) || now.Extras != p.share.Extras {
@@ -46,10 +46,13 @@ func (p *Process) unchanged(ctx context.Context) (def volume.Definition, err err
 // lookFor is how long a look waits for a target that is away: as long as a read does.
 const lookFor = time.Minute
 
-// look returns the VM's share of the volume as it is now.
+// look returns the VM's share of the volume as it is now, and lets its disks grow to that.
 func (p *Process) look(ctx context.Context) (volume.Share, error) {
 	for begun := time.Now(); ; {
 		share, err := p.warden.Look(ctx)
+		if err == nil {
+			err = p.adopt(ctx, share)
+		}
 		if err != nil && ctx.Err() != nil {
 			return share, errors.Join(err, ctx.Err())
 		}
@@ -64,20 +67,31 @@ func (p *Process) look(ctx context.Context) (volume.Share, error) {
 	}
 }
 
-// places says where all lies that the VM has on the volume, for the other host to compare.
-func (p *Process) places() string {
-	if p.extras == nil {
-		return layout(p.disks)
+// places says where all lies that the VM has on the volume, for the other host to compare. It
+// covers the sectors that the guest booted with, as the hosts don't hear of a growth at the same
+// time; without sizes, all.
+func (p *Process) places(sizes []uint64) string {
+	var parts []string
+	for i, d := range p.disks {
+		sectors := d.Sectors()
+		if i < len(sizes) {
+			sectors = min(sectors, sizes[i])
+		}
+		parts = append(parts, place(d, sectors))
 	}
-	return fmt.Sprintf("%s (%d)", layout(p.disks), p.extras.Extent().FirstLBA)
+	if p.extras != nil {
+		parts = append(parts, fmt.Sprintf("(%d)", p.extras.Extent().FirstLBA))
+	}
+	return strings.Join(parts, " ")
 }
 
-// layout says where disks lie.
-func layout(disks []*volume.DiskIO) string {
-	var b strings.Builder
-	for _, d := range disks {
-		e := d.Extent()
-		fmt.Fprintf(&b, "%d+%d ", e.FirstLBA, e.Blocks)
+// place says where a disk's first sectors lie. Further extents are a checksum, to bound the text.
+func place(d *volume.DiskIO, sectors uint64) string {
+	blocks := sectors * volume.SectorSize / uint64(d.BlockSize())
+	list := d.Extents(blocks)
+	text := fmt.Sprintf("%d+%d", d.Extent().FirstLBA, blocks)
+	if len(list) > 1 {
+		text += fmt.Sprintf("/%08x", crc32.ChecksumIEEE(fmt.Append(nil, list)))
 	}
-	return strings.TrimSpace(b.String())
+	return text
 }

@@ -85,14 +85,13 @@ func TestDisksChanged(t *testing.T) {
 	if _, err := p.unchanged(ctx); err != nil {
 		t.Errorf("unchanged disks: %v", err)
 	}
-	where := layout(p.disks)
+	where := p.places(nil)
 	zero := func(ctx context.Context, d *volume.DiskIO) error { return volume.Zero(ctx, d, nil) }
 	broken := errors.New("broken off")
 	for _, c := range []struct {
 		name, line string
 		change     func() error
 	}{
-		{"grown", "its disks were changed a moment ago", func() error { return v.GrowDisk(ctx, def, "root", 3<<20, zero) }},
 		{"a disk more", "disk data of VM db isn't ready", func() error { return v.AddDisk(ctx, def, volume.DiskDef{Name: "data", SizeBytes: 1 << 20}) }},
 		{"zeroed", "its disks were changed a moment ago", func() error { return v.Fill(ctx, def, "data", volume.DiskNew, zero) }},
 		{"half imported", "disk root of VM db isn't ready", func() error {
@@ -112,7 +111,7 @@ func TestDisksChanged(t *testing.T) {
 			t.Errorf("%s: %v, want %q", c.name, err, c.line)
 		}
 	}
-	if got := layout(p.disks); got != where || where == "" {
+	if got := p.places(nil); got != where || where == "" {
 		t.Errorf("the disks of this process lie at %q, and lay at %q", got, where)
 	}
 }

@@ -165,6 +165,7 @@ func (g *guest) Run(ended func(error)) {
 	over := make(chan struct{})
 	g.ended, g.running = over, true
 	unwatch := g.watch()
+	go g.keepSizes(over)
 	go func() {
 		err := g.Live(g.ctx)
 		close(over)

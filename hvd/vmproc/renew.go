@@ -2,7 +2,6 @@ package vmproc
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 	"time"
@@ -35,11 +34,14 @@ const renewAnswer = time.Second
 // copy of the guest. A look that takes long goes on behind the answer, until the volume is back.
 func (p *Process) serveRenew(w http.ResponseWriter, _ *http.Request) {
 	done := make(chan error, 1)
+	asked := time.Now()
 	go func() {
 		p.renewing.Lock()
 		defer p.renewing.Unlock()
 		err := p.renew(p.life, pair.Standby)
-		for p.life.Err() == nil && errors.Is(err, context.DeadlineExceeded) {
+		// Once the daemon has its answer, it doesn't ask again.
+		for p.life.Err() == nil && err != nil && time.Since(asked) > renewAnswer/2 {
+			time.Sleep(renewAnswer)
 			err = p.renew(p.life, pair.Standby)
 		}
 		done <- err

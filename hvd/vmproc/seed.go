@@ -45,7 +45,7 @@ func (g *guest) Begin() wire.SeedBegin {
 	_, _ = rand.Read(salt[:]) // it never fails
 	b := wire.SeedBegin{
 		Memory: g.memory().Size(), Salt: binary.LittleEndian.Uint64(salt[:]), Host: g.p.own,
-		Disks: g.p.places(), Features: g.made.Processor.Names(),
+		Disks: g.p.places(g.bootSizes()), Sectors: g.bootSizes(), Features: g.made.Processor.Names(),
 	}
 	for _, shape := range g.shapes() {
 		b.Shapes = append(b.Shapes, wire.DiskShape(shape))
@@ -92,6 +92,9 @@ func (p *Process) seedFailed(err error) error {
 func (g *guest) send(ctx context.Context, t *driver.Transfer) (vm.SeedStats, error) {
 	g.blind.Store(!g.makesPoints(t.Points()))
 	if err := g.Blind(ctx, g.blind.Load()); err != nil {
+		return vm.SeedStats{}, err
+	}
+	if err := g.settleSizes(ctx, t.Resizes()); err != nil {
 		return vm.SeedStats{}, err
 	}
 	if err := g.settleDisks(ctx, !t.Answers()); err != nil {

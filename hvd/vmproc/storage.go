@@ -24,6 +24,8 @@ type storage struct {
 	counter arbiter.Counter
 	// takesBack says whether a guest that starts may give blocks back to the volume; nil: no.
 	takesBack   func(context.Context) bool
+	catching    chan struct{} // see catchUp; it guards caughtUp
+	caughtUp    time.Time
 	regaining   sync.Mutex // see regain
 	splitsSwaps bool       // see iscsi.Session.SplitsSwaps
 }
@@ -64,6 +66,10 @@ func (p *Process) openVolume(ctx context.Context, hello warden.Hello) (err error
 func (p *Process) openDisks(b volume.Blocks) (err error) {
 	if p.disks, p.extras, err = p.share.Open(b); err == nil && p.def.CloudInit != nil {
 		p.disks = append(p.disks, p.extras.Seed)
+	}
+	p.catching = make(chan struct{}, 1)
+	for _, d := range p.disks {
+		d.OnBeyond(p.catchUp)
 	}
 	return err
 }

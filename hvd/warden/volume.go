@@ -27,7 +27,7 @@ func (e noLogin) Unwrap() []error { return []error{e.error, ErrNoVolume} }
 // pduBuffer is how many bytes wait between the process and the gate at most, in each direction.
 const pduBuffer = 512 << 10
 
-// Open finds the VM's share of the volume, which is all that the process may use there as long as it lives. It comes before Serve.
+// Open finds the VM's share of the volume, which is all that the process may use there as long as it lives, but for what its disks grow by. It comes before Serve.
 func (w *Warden) Open(ctx context.Context) (err error) {
 	host := w.cfg.Host
 	if host.Volume == nil {
@@ -44,6 +44,7 @@ func (w *Warden) Open(ctx context.Context) (err error) {
 	}
 	def := w.share.Definition
 	w.def.Store(&def)
+	w.granted = w.share
 	if w.gate, err = iscsi.NewGate(nexus.Config(*host.Volume, "", [6]byte{}), w.grant(), w.refused); err != nil {
 		return err
 	}
@@ -134,7 +135,19 @@ func (w *Warden) lookAgain(ctx context.Context, _ none) (volume.Share, error) {
 	}
 	w.def.Store(&def)
 	w.learnNetwork()
+	w.grantGrowth(share)
 	return share, nil
+}
+
+// grantGrowth lets the process use what its disks have grown by.
+func (w *Warden) grantGrowth(now volume.Share) {
+	w.granting.Lock()
+	defer w.granting.Unlock()
+	if now.Extends(w.granted) {
+		w.granted.Disks, w.granted.More = now.Disks, now.More
+		own, _ := w.granted.Blocks()
+		w.gate.SetOwn(own)
+	}
 }
 
 func (w *Warden) enter(ctx context.Context, l iscsi.Login) (p passage, _ descriptors, err error) {

@@ -71,10 +71,12 @@ type Warden struct {
 	shared bool
 	gate   *iscsi.Gate
 
-	looking sync.Mutex
-	def     atomic.Pointer[volume.Definition] // the newest that was seen of this VM
-	network network
-	told    told
+	looking  sync.Mutex
+	granting sync.Mutex                        // guards granted
+	granted  volume.Share                      // share, with its disks as they have grown since
+	def      atomic.Pointer[volume.Definition] // the newest that was seen of this VM
+	network  network
+	told     told
 }
 
 // handler answers a question in JSON.

@@ -207,6 +207,19 @@ var disks = []Sentence{
 		Line: "{job} has failed: {outcome}", Text: "The {job} job has failed: {outcome}.",
 		Cure: "Nothing that existed is lost. Remove the cause, and start the job again.",
 	},
+	{
+		Reason: api.ReasonJobLost, Importance: change,
+		Line: "its {job} job was interrupted by a failure of its host or of the volume; the {bytes} bytes that it had reserved are free again",
+		Text: "A failure interrupted the {job} job of {vm}. The {bytes} that it had reserved are free again.", Cure: repeatWork,
+	},
+	{
+		Reason: api.ReasonSnapshotDeleted, Importance: change,
+		Line: "snapshot {snapshot} was deleted", Text: "Snapshot {snapshot} of {vm} was deleted.",
+	},
+	{
+		Reason: api.ReasonDiskUntold, Importance: change,
+		Line: "the guest sees the new size of disk {disk} {when}", Text: "The guest of {vm} sees the new size of disk {disk} {when}.",
+	},
 	{Reason: api.ReasonDiskReady, Importance: detail, Line: "disk {disk} is filled with zeros", Text: "Disk {disk} of {vm} is ready."},
 	{
 		Reason: api.ReasonDiskImported, Importance: change,
