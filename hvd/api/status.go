@@ -89,6 +89,8 @@ type Partner struct {
 	// checkpoints tells neither.
 	CPUs     int    `json:"cpus,omitempty"`
 	Features string `json:"features,omitempty"`
+	// Extents says that it reads a volume with snapshots and with disks in several pieces.
+	Extents bool `json:"extents,omitempty"`
 	// MAC and LinkLocal are its other addresses on the management network.
 	MAC       string   `json:"mac,omitempty"`
 	LinkLocal []string `json:"link_local,omitempty"`

@@ -101,6 +101,9 @@ func (d *instance) Volume(ctx context.Context) (api.Report, error) {
 		hosts = append(hosts, cfg.Peer.Name)
 	}
 	r, err := d.surveyor.Report(ctx, blocks, hosts)
+	if d.extentsAllowed() { // then a disk can have all free pieces, in whole MiB
+		r.LargestBytes = r.FreeBytes >> 20 << 20
+	}
 	return r, storage.Refusal(err)
 }
 
@@ -137,7 +140,7 @@ func (d *instance) Unpair(ctx context.Context) (api.Host, error) {
 func (d *instance) Self(ctx context.Context) api.Partner {
 	h := d.Host(ctx)
 	p := api.Partner{Name: h.Name, Version: h.Version, Addresses: d.opt.Addresses(), Serves: d.credentials().token != "", Drained: h.Drained, Trouble: h.Trouble, Renews: true, Names: true, Machine: machine.Version}
-	p.Volume, p.Jails = d.volume.State().ID, true
+	p.Volume, p.Jails, p.Extents = d.volume.State().ID, true, true
 	hardware, _ := d.kvm.state()
 	p.CPUs, p.Features = d.kvm.cpus(), hardware.Features
 	p.MAC, p.LinkLocal = platform.Station()
@@ -177,7 +180,7 @@ func (d *instance) Learned(now api.Partner) {
 
 // abilities are what the partner's release can do.
 func abilities(p api.Partner) hostcfg.Abilities {
-	return hostcfg.Abilities{Names: p.Names, Machine: p.Machine, Jails: p.Jails, CPUs: p.CPUs, Features: p.Features}
+	return hostcfg.Abilities{Names: p.Names, Machine: p.Machine, Jails: p.Jails, CPUs: p.CPUs, Features: p.Features, Extents: p.Extents}
 }
 
 // station is where the partner is on the management network.

@@ -58,6 +58,7 @@ type instance struct {
 	health        health
 	power         *power
 	jobs          *pairJobs
+	snapshots     *disks.Snapshots
 	components    *components
 	alerter       *alerter
 	meter         *meter
@@ -111,17 +112,19 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	var tender disks.Tender
 	d.volume = storage.New(storage.Config{
 		Settings: d.config, Open: o.Open, Report: d.report, Poll: o.Poll, Retry: o.Retry,
-		Unnamed: func() { d.takeOffer() }, GiveUp: func(final bool) { d.Cancel(final) },
-		Defined: func(ctx context.Context, v *volume.Volume, list []volume.Definition) {
+		Unnamed: func() { d.takeOffer() }, GiveUp: func(final bool) { d.Cancel(final) }, Extents: d.extentsAllowed,
+		Defined: func(ctx context.Context, v *volume.Volume, c volume.Contents) {
 			hardware, kvm := d.kvm.state()
 			if d.onTrial() || d.restarting() { // so that the change can be undone at any time
 				kvm = fleet.Unconfirmed
 			}
-			d.fleet.Follow(list, kvm, hardware.MemoryMiB)
-			tender.Tend(ctx, d.Jobs, v, list)
+			d.fleet.Follow(c, kvm, hardware.MemoryMiB)
+			tender.Tend(ctx, d.Jobs, v, c)
 		},
 	})
+	d.jobs = newPairJobs(d)
 	d.Jobs = disks.New(disks.Config{
+		Jobs: d.jobs.Table, Extents: d.extentsAllowed, Publish: d.publishDisks, StopPartnerReading: d.stopPartnerReading,
 		Volume: d.volume, Partner: d.link, Report: d.report, Keeper: define.Keeper(nexus.Initiator(d.name)), StaleAfter: o.StaleAfter,
 		Halted: func(ctx context.Context, vm string) bool { // a VM without a process has no session with the volume, either
 			v := d.fleet.Find(vm)
@@ -139,7 +142,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 		Report: d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.Jobs, Link: d.link,
 	})
 	d.pairer = &pairer{identity: &d.identity, settings: d.settings, report: d.report, fleet: d.fleet, volume: d.volume, link: d.link, nics: o.NICs}
-	d.power, d.jobs = newPower(d), newPairJobs(d)
+	d.power, d.snapshots = newPower(d), newSnapshots(d)
 	d.components, d.alerter, d.meter, d.auditor = newComponents(d), newAlerter(d), newMeter(d), newAuditor(d)
 	d.serveUserCalls()
 	d.serveSettingsCalls()
@@ -252,7 +255,7 @@ func (d *instance) serverConfig(token string) server.Config {
 		Sessions: d.sessions, Settings: d,
 		Certificate: d.cert, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
 		Users: d.users, Speed: d.speed, Power: d.power, Alerts: d.alerter, Metrics: d.meter,
-		PartnerEvents: d.partnerEvents, Jobs: d.jobs,
+		PartnerEvents: d.partnerEvents, Jobs: d.jobs, Snapshots: d.snapshots,
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {
 				return link.Key(peer)

@@ -71,7 +71,7 @@ func BenchmarkAtSizeMonitor(b *testing.B) {
 			Counters: api.Counters{Added: api.AddedDelay{Samples: 1}},
 		})
 	}
-	d.fleet.Follow(defs, "no processes", 0)
+	d.fleet.Follow(volume.Contents{VMs: defs}, "no processes", 0)
 	m, rules := d.meter, alert.New(1, nil)
 
 	var partner history.Store

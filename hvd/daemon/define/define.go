@@ -37,18 +37,32 @@ var ErrNotStopped = errors.New("isn't stopped: stop it first")
 // Create adds a VM to the volume, with its arbiter block saying that it is stopped. Its disks are new: volume.Fill
 // makes them usable.
 func Create(ctx context.Context, v *volume.Volume, def volume.Definition) (volume.Definition, error) {
-	return v.Create(ctx, def, func(def volume.Definition) ([]byte, error) {
+	return v.Create(ctx, def, FirstBlock(ctx, v))
+}
+
+// FirstBlock returns what makes the arbiter block of a new VM, which is stopped.
+func FirstBlock(ctx context.Context, v *volume.Volume) func(volume.Definition) ([]byte, error) {
+	return func(def volume.Definition) ([]byte, error) {
 		x, err := executor(v, def)
 		if err != nil {
 			return nil, err
 		}
 		first := pair.Block{VM: x.VM, Kind: pair.Free, Epoch: 1, Nonce: freshNonce()}
+		// A VM that is restored has its former UUID, whose epochs a host may remember.
+		if old, err := x.Read(ctx); err == nil && old.VM == x.VM {
+			first.Epoch = old.Epoch + 1
+		}
 		return arbiter.Encode(first, x.Size), nil
-	})
+	}
 }
 
 // Delete removes a VM and its disks, if it is stopped. No host can start it from the moment on that this was found out.
 func Delete(ctx context.Context, v *volume.Volume, keeper Keeper, name string) error {
+	return DeleteAfter(ctx, v, keeper, name, func(context.Context, volume.Definition) error { return nil })
+}
+
+// DeleteAfter is Delete, and calls first as soon as it holds the VM.
+func DeleteAfter(ctx context.Context, v *volume.Volume, keeper Keeper, name string, first func(context.Context, volume.Definition) error) error {
 	def, err := v.Definition(ctx, name)
 	if err != nil {
 		return err
@@ -58,6 +72,9 @@ func Delete(ctx context.Context, v *volume.Volume, keeper Keeper, name string) e
 		return err
 	}
 	err = h.Keep(ctx, func(ctx context.Context) error {
+		if err := first(ctx, def); err != nil {
+			return err
+		}
 		g, err := h.Guard(ctx, v)
 		if err != nil {
 			return err

@@ -59,8 +59,9 @@ type Hold struct {
 	x      *arbiter.Executor
 	keeper pair.HostID
 
-	mu    sync.Mutex // held while the block is swapped
-	block pair.Block
+	mu       sync.Mutex // held while the block is swapped
+	block    pair.Block
+	released bool
 	// unsure are the holds whose swap returned an error, but may have reached the volume.
 	unsure []pair.Block
 	at     atomic.Pointer[time.Time] // when the last swap that succeeded was begun
@@ -116,6 +117,10 @@ func take(ctx context.Context, v *volume.Volume, keeper Keeper, def volume.Defin
 func (h *Hold) swap(ctx context.Context, kind pair.BlockKind) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.released && kind == pair.Solo { // that would take the VM again
+		return fmt.Errorf("VM %s: %w", h.def.Name, ErrLost)
+	}
+	h.released = kind == pair.Free
 	found, err := h.attempt(ctx, kind)
 	if errors.Is(err, ErrLost) && slices.Contains(h.unsure, found) {
 		h.block, h.unsure = found, nil
@@ -158,15 +163,28 @@ func (h *Hold) Release(ctx context.Context) error { return h.swap(ctx, pair.Free
 
 // Valid fails when the keeper must not write any more, because the hold wasn't renewed for too long.
 func (h *Hold) Valid() error {
-	if since := time.Since(*h.at.Load()); since >= lease {
+	if since := time.Since(h.renewed()); since >= lease {
 		return fmt.Errorf("VM %s: its hold couldn't be renewed for %v", h.def.Name, since.Round(time.Second))
 	}
 	return nil
 }
 
+func (h *Hold) renewed() time.Time { return *h.at.Load() }
+
 // Keep runs do, which may take long, and renews the hold meanwhile. do's context ends when the hold is lost, and with its lease, so that no write
 // waits longer; then that is the error.
 func (h *Hold) Keep(ctx context.Context, do func(ctx context.Context) error) error {
+	return keep(ctx, h, do)
+}
+
+// renewable is a Hold or a Lease.
+type renewable interface {
+	Renew(ctx context.Context) error
+	Valid() error
+	renewed() time.Time
+}
+
+func keep(ctx context.Context, h renewable, do func(ctx context.Context) error) error {
 	inner, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var renewing sync.WaitGroup
@@ -179,7 +197,7 @@ func (h *Hold) Keep(ctx context.Context, do func(ctx context.Context) error) err
 			select {
 			case <-inner.Done():
 				return
-			case <-time.After(lease - time.Since(*h.at.Load())):
+			case <-time.After(lease - time.Since(h.renewed())):
 			}
 		}
 	})
@@ -206,7 +224,7 @@ func (h *Hold) Keep(ctx context.Context, do func(ctx context.Context) error) err
 	lost := context.Cause(inner)
 	cancel(nil)
 	renewing.Wait()
-	if lost != nil && ctx.Err() == nil {
+	if err != nil && lost != nil && ctx.Err() == nil {
 		return lost
 	}
 	return err

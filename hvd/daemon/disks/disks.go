@@ -1,4 +1,4 @@
-// Package disks changes the disks of virtual machines that are stopped: users ask for it, and new disks are zeroed unasked.
+// Package disks changes the disks of virtual machines: users ask for it, and new disks are zeroed unasked.
 //
 // # Place
 //
@@ -9,6 +9,14 @@
 //	wait for the VM's last job --> hold the VM on the volume --> shut out whatever may still write --> work --> give the VM back
 //
 // A VM has one job at a time. A user's job ends one that only zeroes, on either host, and is refused during any other.
+//
+// # A draft
+//
+// Growths, snapshots, clones, rollbacks and restores fill new space, and so hold a VM only if they replace it or read it while it is stopped.
+//
+//	reserve --> zero --> open the source --> fill --> commit --> drop what is left
+//
+// A draft whose heartbeat has stopped is a dead host's. A Tender fences that host and drops the draft.
 package disks
 
 import (
@@ -18,6 +26,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
@@ -42,6 +51,14 @@ type Config struct {
 	StaleAfter time.Duration
 	// Halted says that both hosts are heard to have halted their copies of a VM.
 	Halted func(ctx context.Context, vm string) bool
+	// Jobs has the long work that users see.
+	Jobs *jobs.Table
+	// Extents says that the partner reads a volume with drafts, snapshots and disks in several pieces.
+	Extents func() bool
+	// Publish has both hosts follow a change of a VM's disks.
+	Publish func(ctx context.Context, vm string)
+	// StopPartnerReading calls StopReading on the other host.
+	StopPartnerReading func(ctx context.Context, vm string)
 }
 
 // Partner is the other host.
@@ -161,24 +178,8 @@ func (s *Jobs) DeleteDisk(ctx context.Context, vm, disk string) error {
 	return s.cfg.Volume.Changed(ctx)
 }
 
-// GrowDisk implements server.Disks.
-func (s *Jobs) GrowDisk(ctx context.Context, vm, disk string, n uint64) (api.Disk, error) {
-	return s.changeDisk(ctx, vm, disk, growing, func(ctx context.Context, h held) error {
-		err := h.vol.GrowDisk(ctx, h.def, disk, n, func(ctx context.Context, added *volume.DiskIO) error {
-			if err := volume.Zero(ctx, added, h.job.progress); err != nil {
-				return err
-			}
-			return h.hold.Renew(ctx)
-		})
-		if err == nil {
-			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskGrown, vm, "disk", disk, "bytes", n)
-		}
-		return err
-	})
-}
-
 // Startable fails if a VM can't be started because of its disks, and says why better than its process could. patience is for how
-// long a start should wait for the end of that.
+// long a start should wait for the end of that. A backup or snapshot that reads the stopped VM gives way.
 func (s *Jobs) Startable(ctx context.Context, name string) (patience time.Duration, err error) {
 	v, err := s.cfg.Volume.Volume()
 	if err != nil {
@@ -188,7 +189,12 @@ func (s *Jobs) Startable(ctx context.Context, name string) (patience time.Durati
 	if err != nil {
 		return 0, nil
 	}
+	s.StopReading(name)
 	b, err := define.Block(ctx, v, def)
+	if err == nil && define.Held(b) && b.Owner != s.cfg.Keeper.ID() {
+		s.cfg.StopPartnerReading(ctx, name)
+		b, err = define.Block(ctx, v, def)
+	}
 	s.hold(name, err == nil && define.Held(b) && b.Owner != s.cfg.Keeper.ID())
 	w := s.Work(def)
 	if w == nil {
@@ -206,7 +212,7 @@ func (s *Jobs) Startable(ctx context.Context, name string) (patience time.Durati
 		why = api.ReasonDisksUnready
 	}
 	switch {
-	case w.Doing == changing:
+	case w.Doing == changing, w.Doing == reading:
 		patience = changePatience
 	case w.Doing == zeroing, w.Doing == "" && w.State == volume.DiskNew:
 		patience = zeroPatience

@@ -23,10 +23,10 @@ type held struct {
 
 // begin starts a job: it holds the VM, runs do, and lets go of the VM. What is wrong before do runs is an error at once.
 func (s *Jobs) begin(ctx context.Context, v *volume.Volume, vm, disk, what string, do func(ctx context.Context, h held) error) (*job, error) {
-	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	j := &job{what: what, disk: disk, cancel: cancel, done: make(chan struct{})}
+	life, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	j := &job{what: what, disk: disk, cancel: func() { cancel(nil) }, abort: cancel, done: make(chan struct{})}
 	if err := s.enter(vm, j); err != nil {
-		cancel()
+		j.cancel()
 		return nil, err
 	}
 	h := held{job: j}
@@ -35,7 +35,7 @@ func (s *Jobs) begin(ctx context.Context, v *volume.Volume, vm, disk, what strin
 			return err
 		}
 		if disk != "" && what != changing && what != copying { // those may make it
-			if _, err = v.Disk(ctx, vm, disk); err != nil {
+			if _, err = v.Extents(ctx, vm, disk); err != nil {
 				return err
 			}
 		}
@@ -125,14 +125,15 @@ func (s *Jobs) WhileStopped(ctx context.Context, vm string, change func(ctx cont
 	return j.finish(ctx)
 }
 
-// DeleteVM removes a VM that is stopped, with its disks.
+// DeleteVM removes a VM that is stopped, with its disks and snapshots. It settles the VM, as a draft
+// may reuse its space.
 func (s *Jobs) DeleteVM(ctx context.Context, vm string) error {
 	j := &job{what: changing, cancel: func() {}, done: make(chan struct{})} // it ends with the request
 	if err := s.enter(vm, j); err != nil {
 		return err
 	}
 	err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) error {
-		return s.hasWay(ctx, vm, func() error { return define.Delete(ctx, v, s.cfg.Keeper, vm) })
+		return s.hasWay(ctx, vm, func() error { return define.DeleteAfter(ctx, v, s.cfg.Keeper, vm, s.settle) })
 	})
 	s.leave(vm, j, err)
 	return err

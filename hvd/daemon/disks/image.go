@@ -7,11 +7,9 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/boot/moving"
-	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -34,12 +32,8 @@ func (s *Jobs) CheckImage(ctx context.Context, vm, disk string, sample diskimage
 	if err != nil {
 		return api.ImageCheck{}, storage.Refusal(err)
 	}
-	b, err := define.Block(ctx, v, def)
-	if err == nil && b.Kind != pair.Free && !define.Held(b) {
-		err = fmt.Errorf("VM %s %w", vm, define.ErrNotStopped)
-	}
-	if err != nil {
-		return api.ImageCheck{}, storage.Refusal(err)
+	if err := stopped(ctx, v, def); err != nil {
+		return api.ImageCheck{}, err
 	}
 	return api.ImageCheck{What: what, Note: note}, nil
 }
@@ -234,7 +228,7 @@ func (s *Jobs) copyDisk(ctx context.Context, source, target held, disk, to strin
 		return err
 	}
 	n := from.Sectors() * volume.SectorSize
-	e, err := target.vol.Disk(ctx, target.def.Name, to)
+	into, err := target.vol.OpenAnyDisk(ctx, target.def.Name, to)
 	switch {
 	case errors.Is(err, volume.ErrNotFound):
 		if err := target.vol.AddDisk(ctx, target.def, volume.DiskDef{Name: to, SizeBytes: n}); err != nil {
@@ -243,8 +237,8 @@ func (s *Jobs) copyDisk(ctx context.Context, source, target held, disk, to strin
 	case err != nil:
 		return err
 	default:
-		if _, bs := target.vol.Blocks().Capacity(); e.Blocks*uint64(bs) < n {
-			return fmt.Errorf("%w: disk %s of VM %s has %d bytes, and disk %s of VM %s %d: grow it first", volume.ErrInvalid, to, target.def.Name, e.Blocks*uint64(bs), disk, source.def.Name, n)
+		if has := into.Sectors() * volume.SectorSize; has < n {
+			return fmt.Errorf("%w: disk %s of VM %s has %d bytes, and disk %s of VM %s %d: grow it first", volume.ErrInvalid, to, target.def.Name, has, disk, source.def.Name, n)
 		}
 	}
 	err = target.vol.Fill(ctx, target.def, to, volume.DiskPartial, func(ctx context.Context, io *volume.DiskIO) error {

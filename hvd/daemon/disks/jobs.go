@@ -1,6 +1,7 @@
 package disks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -24,6 +25,8 @@ const (
 	exporting = status.Exporting
 	copying   = status.Copying
 	changing  = status.Changing
+	reading   = status.Reading
+	replacing = status.Replacing
 )
 
 // wayFor is how long this host zeroes no disks of a VM after GiveWay, so that a user of the partner can change them.
@@ -34,6 +37,7 @@ type job struct {
 	what   string
 	disk   string // empty: not one disk's
 	cancel context.CancelFunc
+	abort  context.CancelCauseFunc // only of a job that holds its VM
 	done   chan struct{}
 	err    error // once done
 	at, of atomic.Int64
@@ -77,12 +81,22 @@ type table struct {
 	failed map[string]error     // why a disk's last job failed, by "VM disk"
 	held   map[string]bool      // VMs that another keeper held at the last look
 	ways   map[string]time.Time // until when VMs are left to the partner, see GiveWay
-	wg     sync.WaitGroup
-	closed bool
+	drafts map[string]*drafting // by their IDs
+	// growsHere are the disks that this host grows, and growsThere the partner's, in percent.
+	growsHere  map[diskOf]*job
+	growsThere map[diskOf]float64
+	wg         sync.WaitGroup
+	closed     bool
+	life       context.Context // ends when the table is closed
+	end        context.CancelFunc
 }
 
 func newTable() *table {
-	return &table{all: map[string]*job{}, failed: map[string]error{}, held: map[string]bool{}, ways: map[string]time.Time{}}
+	life, end := context.WithCancel(context.Background())
+	return &table{
+		all: map[string]*job{}, failed: map[string]error{}, held: map[string]bool{}, ways: map[string]time.Time{},
+		drafts: map[string]*drafting{}, growsHere: map[diskOf]*job{}, life: life, end: end,
+	}
 }
 
 // Work is what keeps a VM from being started because of its disks, as far as this host knows; nil: nothing.
@@ -113,7 +127,10 @@ func (s *table) Work(def volume.Definition) *api.DiskWork {
 func (s *table) describe(vm string, disk *api.Disk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if j := s.all[vm]; j != nil && j.disk == disk.Name {
+	if percent, ok := s.growsThere[diskOf{vm, disk.Name}]; ok {
+		disk.Doing, disk.Percent = growing, percent
+	}
+	if j := cmp.Or(s.growsHere[diskOf{vm, disk.Name}], s.all[vm]); j != nil && j.disk == disk.Name {
 		disk.Doing, disk.Percent = j.what, j.percent()
 	}
 	if err := s.failed[vm+" "+disk.Name]; err != nil && disk.State != "ready" { // else the other host has done it since
@@ -148,7 +165,7 @@ func (s *table) enter(vm string, j *job) error {
 		switch {
 		case s.closed:
 			s.mu.Unlock()
-			return api.Errorf(http.StatusServiceUnavailable, "this host is ending")
+			return errEnding
 		case j.what == zeroing && time.Now().Before(s.ways[vm]):
 			s.mu.Unlock()
 			return define.ErrHeld
@@ -198,10 +215,12 @@ func (s *table) Cancel(final bool) {
 		list = append(list, j)
 	}
 	s.mu.Unlock()
+	s.revokeDrafts()
 	for _, j := range list {
 		<-j.done
 	}
 	if final {
+		s.end()
 		s.wg.Wait()
 	}
 }

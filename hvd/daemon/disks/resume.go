@@ -20,11 +20,7 @@ const (
 func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskSums, error) {
 	sums := api.DiskSums{PieceBytes: sumPiece}
 	j, err := s.start(ctx, vm, disk, exporting, func(ctx context.Context, h held) error {
-		e, err := h.vol.Disk(ctx, vm, disk)
-		if err != nil {
-			return err
-		}
-		d, err := volume.NewDiskIO(h.vol.Blocks(), e)
+		d, err := h.vol.OpenAnyDisk(ctx, vm, disk)
 		if err != nil {
 			return err
 		}

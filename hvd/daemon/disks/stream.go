@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
@@ -13,12 +15,27 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// ReadStopped returns the whole stream of a stopped VM, and holds the VM until that is closed.
-// rate is in MiB/s; 0: no limit.
+// ReadStopped returns the whole stream of a stopped VM, and holds the VM until that is closed. The
+// stream fails if a user starts the VM: see StopReading. rate is in MiB/s; 0: no limit.
 func (s *Jobs) ReadStopped(ctx context.Context, vm string, rate int) (stream.Source, error) {
-	opened := make(chan *cbw.View, 1)
-	j, err := s.start(ctx, vm, "", exporting, func(ctx context.Context, h held) error {
-		view, err := viewOf(ctx, h, rate)
+	opened := make(chan stream.Source, 1)
+	j, err := s.start(ctx, vm, "", reading, func(ctx context.Context, h held) error {
+		share, err := h.vol.ShareOf(ctx, vm)
+		if err != nil {
+			return err
+		}
+		disks, extras, err := share.Open(h.vol.Blocks())
+		if err != nil {
+			return err
+		}
+		head := stream.Header{Time: time.Now().UTC(), Consistency: stream.Stopped}
+		view, err := viewOf(ctx, head, share.Definition, disks, extras, rate, func(confirming context.Context) error {
+			err := h.hold.Renew(confirming)
+			if err != nil && ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			return err
+		})
 		if err == nil {
 			opened <- view
 			<-ctx.Done()
@@ -36,44 +53,49 @@ func (s *Jobs) ReadStopped(ctx context.Context, vm string, rate int) (stream.Sou
 	}
 }
 
-// viewOf returns a view of a VM that is held.
-func viewOf(ctx context.Context, h held, rate int) (view *cbw.View, err error) {
-	head := stream.Header{VM: h.def.Name, UUID: h.def.UUID, Time: time.Now().UTC(), Consistency: stream.Stopped}
-	if head.Definition, err = define.Text(h.def); err != nil {
+// StopReading fails the stream of a stopped VM, if this host has one, and releases the VM.
+func (s *table) StopReading(vm string) {
+	if j := s.jobOf(vm); j != nil && j.what == reading {
+		j.abort(api.Refusef(http.StatusConflict, api.ReasonGaveWay, "a user has started VM %s while it was being read; try again, it can run meanwhile", vm))
+		<-j.done
+	}
+}
+
+// viewOf returns the stream of disks that nobody writes to. It fills in the rest of the header.
+func viewOf(ctx context.Context, head stream.Header, def volume.Definition, disks []*volume.DiskIO, extras *volume.Extras,
+	rate int, confirm func(context.Context) error,
+) (_ stream.Source, err error) {
+	head.VM, head.UUID = def.Name, def.UUID
+	if head.Definition, err = define.Text(def); err != nil {
 		return nil, err
 	}
-	share, err := h.vol.ShareOf(ctx, h.def.Name)
-	if err != nil {
-		return nil, err
-	}
-	disks, extras, err := share.Open(h.vol.Blocks())
-	if err == nil && h.def.Boot == volume.BootFirmware {
-		if head.Variables, err = extras.Variables(ctx); errors.Is(err, volume.ErrDamaged) {
-			err = nil // the VM itself would start with new ones
+	if def.Boot == volume.BootFirmware {
+		// With damaged ones the VM itself would start with new ones.
+		if head.Variables, err = extras.Variables(ctx); err != nil && !errors.Is(err, volume.ErrDamaged) {
+			return nil, err
 		}
 	}
-	if err != nil {
-		return nil, err
-	}
-	cfg := cbw.Config{Rate: int64(rate) << 20, Confirm: h.hold.Renew}
-	for i, k := range h.def.Disks {
+	cfg := cbw.Config{Rate: int64(rate) << 20, Confirm: confirm}
+	for i, k := range def.Disks {
 		head.Disks, cfg.Disks = append(head.Disks, stream.Disk{Name: k.Name, Size: k.SizeBytes}), append(cfg.Disks, disks[i])
 	}
 	cfg.Header = head
-	if view, err = cbw.New(ctx, cfg); err == nil {
-		view.IncludeAll()
+	view, err := cbw.New(ctx, cfg)
+	if err != nil {
+		return nil, err
 	}
-	return view, err
+	view.IncludeAll()
+	return view, nil
 }
 
 // heldStream releases its VM when it is closed.
 type heldStream struct {
-	*cbw.View
+	stream.Source
 	job *job
 }
 
 func (s heldStream) Close() error {
-	s.View.Close()
+	s.Source.Close()
 	s.job.cancel()
 	<-s.job.done
 	return nil

@@ -16,17 +16,21 @@ import (
 
 // heldSince is a block that a keeper holds, and since when it hasn't changed.
 type heldSince struct {
-	block pair.Block
-	since time.Time
+	block   pair.Block
+	since   time.Time
+	drafted bool // its job has a draft, whose removal reports the job
 }
 
-// Tender zeroes new disks, and frees VMs that a dead host has left held. Its zero value is ready for use, by one goroutine at a time.
+// Tender zeroes new disks, and frees the VMs and drafts that a dead host has left. Its zero value is ready for use, by one goroutine at a time.
 type Tender struct {
-	seen map[string]heldSince // how long holds of other keepers have been what they are, by the VM's name
+	seen  map[string]heldSince // how long holds of other keepers have been what they are, by the VM's name
+	beats map[string]beatSince // the same of their drafts, by ID
 }
 
 // Tend looks at the definitions, which were just read, and begins what they need.
-func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, list []volume.Definition) {
+func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.Contents) {
+	list := c.VMs
+	t.tendDrafts(ctx, s, v, c.Drafts)
 	for name := range t.seen {
 		if !slices.ContainsFunc(list, func(def volume.Definition) bool { return def.Name == name }) {
 			delete(t.seen, name)
@@ -37,7 +41,8 @@ func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, list []vol
 		if s.jobOf(def.Name) != nil {
 			continue
 		}
-		if err := t.freeHeld(ctx, s, v, def); err != nil {
+		drafted := slices.ContainsFunc(c.Drafts, func(d volume.Draft) bool { return d.VM == def.Name && d.Disk == "" })
+		if err := t.freeHeld(ctx, s, v, def, drafted); err != nil {
 			s.cfg.Report.LogChange("hold "+def.Name, api.OneLine(err.Error()))
 		}
 		for _, k := range def.Disks {
@@ -82,7 +87,7 @@ func (s *Jobs) zeroNew(disk string) func(context.Context, held) error {
 
 // freeHeld releases a hold that its keeper left behind: one of this host's, since it has no job, or another's that hasn't
 // changed for so long that its keeper must be dead. That one is shut out of the volume first.
-func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def volume.Definition) error {
+func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def volume.Definition, drafted bool) error {
 	b, err := define.Block(ctx, v, def)
 	s.hold(def.Name, err == nil && define.Held(b) && b.Owner != s.cfg.Keeper.ID())
 	if err != nil || !define.Held(b) {
@@ -94,7 +99,7 @@ func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def vo
 			if t.seen == nil {
 				t.seen = map[string]heldSince{}
 			}
-			t.seen[def.Name] = heldSince{b, time.Now()}
+			t.seen[def.Name] = heldSince{b, time.Now(), drafted}
 			return nil
 		} else if time.Since(last.since) < s.cfg.StaleAfter {
 			return nil
@@ -106,15 +111,19 @@ func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def vo
 		return err
 	}
 	h, err := define.TakeOver(ctx, v, s.cfg.Keeper, def, b)
-	if err == nil {
-		err = h.Release(ctx)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		delete(t.seen, def.Name)
-		s.hold(def.Name, false)
+	shed := v.Shed(ctx, def)
+	if err := release(ctx, h); err != nil {
+		return err
+	}
+	if !drafted && !t.seen[def.Name].drafted {
 		s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskWorkLost, def.Name)
 	}
-	return err
+	delete(t.seen, def.Name)
+	s.hold(def.Name, false)
+	return shed
 }
 
 // leftBehind says whether this host's hold b, which was just read, belongs to no job. A user's job may have begun or ended since Tend looked. A job is

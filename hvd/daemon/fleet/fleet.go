@@ -52,9 +52,10 @@ type Fleet struct {
 // member is a VM with what the fleet does about its process. The fleet's lock guards it.
 type member struct {
 	*VM
-	cancel  func() // nil: no process is run
-	leaving bool   // its definition is gone, or other disks are
-	returns bool   // another process follows then
+	cancel  func()            // nil: no process is run
+	leaving bool              // its definition is gone, or other disks are
+	returns bool              // another process follows then
+	places  [][]volume.Extent // of its disks, as they were read last; nil: not known
 }
 
 // New makes a fleet without VMs.
@@ -67,20 +68,20 @@ const Unconfirmed = "a change of this host's network or storage waits for its co
 
 // Follow starts and stops processes so that there is one for each definition that this host can run: kvm is "ok" or why it can run none,
 // and memory what it has, in MiB.
-func (f *Fleet) Follow(list []volume.Definition, kvm string, memory int) {
+func (f *Fleet) Follow(c volume.Contents, kvm string, memory int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
 		return
 	}
 	wanted := map[string]volume.Definition{}
-	for _, def := range list {
+	for _, def := range c.VMs {
 		wanted[def.Name] = def
 	}
 	for name, m := range f.vms {
 		m.returns = false
-		if def, ok := wanted[name]; !ok || !sameDisks(def, m.VM) {
-			f.dismiss(m) // disks change only while the VM is stopped; its process has opened those that were
+		if def, ok := wanted[name]; !ok || !m.sameDisks(def, c.Places[name]) {
+			f.dismiss(m) // but for a growth, disks change only while the VM is stopped; its process has opened those that were
 		}
 	}
 	for name, def := range wanted {
@@ -106,6 +107,9 @@ func (f *Fleet) Follow(list []volume.Definition, kvm string, memory int) {
 			block(api.ReasonNoMemory, "memory_mib %d is more than this host has (%d MiB)", def.MemoryMiB, memory)
 		}
 		m.define(def, blocked)
+		if places := c.Places[name]; places != nil {
+			m.places = places
+		}
 		if m.cancel == nil && blocked == nil && !f.vacating(def.Slot) {
 			f.start(m)
 		}
@@ -123,10 +127,15 @@ func (f *Fleet) vacating(slot int) bool {
 	return false
 }
 
-// sameDisks says whether a definition is that of the same VM, with the same disks.
-func sameDisks(def volume.Definition, v *VM) bool {
-	old, _ := v.Definition()
-	return def.UUID == old.UUID && slices.Equal(def.Disks, old.Disks)
+// sameDisks says whether a definition is that of the same VM, with the same disks. They may have
+// grown, which the process follows by itself. places is nil if it isn't known where they lie.
+func (m *member) sameDisks(def volume.Definition, places [][]volume.Extent) bool {
+	old, _ := m.Definition()
+	grown := func(k, was volume.DiskDef) bool {
+		return k.Name == was.Name && k.State == was.State && k.SizeBytes >= was.SizeBytes
+	}
+	moved := places != nil && m.places != nil && !slices.EqualFunc(places, m.places, volume.Extends)
+	return def.UUID == old.UUID && def.Slot == old.Slot && slices.EqualFunc(def.Disks, old.Disks, grown) && !moved
 }
 
 // add makes a VM that has no process yet. With the lock held.

@@ -14,7 +14,9 @@ const (
 	Importing = "importing"
 	Exporting = "exporting"
 	Copying   = "copying"
-	Changing  = "changing" // metadata only
+	Changing  = "changing"  // metadata only
+	Reading   = "reading"   // by a backup, snapshot or clone, which gives way to a start
+	Replacing = "replacing" // by a rollback or restore
 )
 
 // work is what keeps a VM off because of its disks; nil if nothing does. The host that is at work knows most.
@@ -45,6 +47,10 @@ func Work(vm string, w api.DiskWork) (line string, waits bool) {
 	switch {
 	case how != "" && w.Disk != "":
 		return fmt.Sprintf(how, w.Disk) + percent(w.Percent), false
+	case w.Doing == Reading:
+		return "its disks are being read for a backup, snapshot or clone", false
+	case w.Doing == Replacing:
+		return "its disks are being replaced by a rollback or restore" + percent(w.Percent), false
 	case w.Doing != "":
 		return "its disks are being changed", false
 	case w.State == "partial":

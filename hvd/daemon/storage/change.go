@@ -158,6 +158,9 @@ var refusals = []struct {
 	status int
 	reason api.Reason
 }{
+	{volume.ErrOldFormat, http.StatusConflict, api.ReasonOlderPartner},
+	{volume.ErrDrafted, http.StatusConflict, api.ReasonDisksBusy},
+	{volume.ErrChanged, http.StatusConflict, api.ReasonChangedMeanwhile},
 	{volume.ErrFull, http.StatusInsufficientStorage, api.ReasonVolumeFull},
 	{volume.ErrNotFound, http.StatusNotFound, api.ReasonNotFound},
 	{volume.ErrImage, http.StatusBadRequest, api.ReasonInvalid},
@@ -165,5 +168,6 @@ var refusals = []struct {
 	{define.ErrHeld, http.StatusConflict, api.ReasonDisksBusy},
 	{define.ErrNotStopped, http.StatusConflict, api.ReasonNotStopped},
 	{volume.ErrExists, http.StatusConflict, api.ReasonExists},
+	{volume.ErrName, http.StatusBadRequest, api.ReasonInvalid},
 	{volume.ErrInvalid, http.StatusBadRequest, api.ReasonInvalid},
 }

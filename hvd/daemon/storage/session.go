@@ -48,7 +48,9 @@ type Config struct {
 	// Unnamed is called each Retry while the settings name no volume, or no host.
 	Unnamed func()
 	// Defined is told the definitions each time they were read. Its calls don't overlap.
-	Defined func(ctx context.Context, v *volume.Volume, list []volume.Definition)
+	Defined func(ctx context.Context, v *volume.Volume, c volume.Contents)
+	// Extents is for volume.Volume.AllowExtents.
+	Extents func() bool
 	// GiveUp breaks off this host's changes of disks: it may not write any more, or can't. With final, no others may begin.
 	GiveUp func(final bool)
 }
@@ -172,6 +174,7 @@ func (s *Session) open(ctx context.Context, cfg *hostcfg.Config, last *vacancy) 
 		err = last.explain(ctx, store.Blocks, err)
 	}
 	if err == nil {
+		v.AllowExtents(s.cfg.Extents)
 		v.OnRepairOf(func(piece string, fault error) {
 			s.cfg.Report.Emit(api.EventVolume, api.ReasonVolumeRepaired, "", "piece", piece, "error", fault)
 		})
@@ -231,11 +234,11 @@ func (s *Session) read(ctx context.Context, v *volume.Volume) error {
 	defer cancel()
 	s.reading.Lock()
 	defer s.reading.Unlock()
-	list, err := v.Definitions(ctx)
+	c, err := v.Contents(ctx)
 	if err != nil {
 		return err
 	}
-	s.cfg.Defined(ctx, v, list)
+	s.cfg.Defined(ctx, v, c)
 	s.mu.Lock()
 	s.seen = true
 	s.mu.Unlock()

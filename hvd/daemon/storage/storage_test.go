@@ -96,7 +96,7 @@ func TestStay(t *testing.T) {
 			return &hostcfg.Config{Name: "a", Volume: &hostcfg.Volume{Portal: tg.Portal(), Target: tg.IQN(), User: targetUser, Secret: targetSecret}}
 		},
 		Open: Open, Report: journal.NewReporter("a", events, func(string) {}), Poll: 20 * time.Millisecond, Retry: 20 * time.Millisecond,
-		Defined: func(context.Context, *volume.Volume, []volume.Definition) {}, GiveUp: func(bool) {},
+		Defined: func(context.Context, *volume.Volume, volume.Contents) {}, GiveUp: func(bool) {},
 	})
 	life, end := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -152,7 +152,7 @@ func TestOKMeansKnown(t *testing.T) {
 			return Store{Blocks: blocks, Join: func(ctx context.Context) (string, error) { return "", blocks.Join(ctx) }, Err: none, Close: none}, nil
 		},
 		Report: journal.NewReporter("a", journal.Memory(), func(string) {}), Poll: time.Hour, Retry: time.Hour, GiveUp: func(bool) {},
-		Defined: func(context.Context, *volume.Volume, []volume.Definition) {
+		Defined: func(context.Context, *volume.Volume, volume.Contents) {
 			first.Do(func() {
 				if line, err := s.State().Line, s.Known(); line != unreadLine || err == nil || err.Error() != line {
 					t.Errorf("before the host has its VMs, the volume is %q and the definitions say %v; want %q from both", line, err, unreadLine)

@@ -115,7 +115,7 @@ func lookVM(ctx context.Context, v *volume.Volume, def volume.Definition) VM {
 		if err := k.Ready(def.Name); err != nil {
 			waits = append(waits, err.Error())
 		}
-		if _, err := v.Disk(ctx, def.Name, k.Name); err != nil {
+		if _, err := v.Extents(ctx, def.Name, k.Name); err != nil {
 			faults = append(faults, err.Error())
 		}
 	}

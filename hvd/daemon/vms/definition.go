@@ -134,10 +134,7 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 	if err != nil {
 		return api.VM{}, api.Errorf(http.StatusBadRequest, "%v", err)
 	}
-	if err := s.readable(def); err != nil {
-		return api.VM{}, err
-	}
-	if err := cmp.Or(s.fits(def), s.hasProcessor(def), s.hasCPUs(def, s.cfg.Partner().CPUs)); err != nil {
+	if err := s.Admit(def); err != nil {
 		return api.VM{}, err
 	}
 	if err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) (err error) { def, err = define.Create(ctx, v, def); return err }); err != nil {
@@ -148,6 +145,11 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 		return api.VM{}, err
 	}
 	return s.VM(ctx, def.Name)
+}
+
+// Admit fails if the pair can't have a VM beside the others, or in the place of the one of its name.
+func (s *Definitions) Admit(def volume.Definition) error {
+	return cmp.Or(s.readable(def), s.fits(def), s.hasProcessor(def), s.hasCPUs(def, s.cfg.Partner().CPUs))
 }
 
 // readable fails if the partner couldn't read a definition. It could read none on the volume then.

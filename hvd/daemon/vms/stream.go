@@ -36,10 +36,6 @@ func (s *Actions) ReadVM(ctx context.Context, name, mark string, rate int) (stre
 	if !s.look(ctx, v).Live {
 		return s.cfg.Disks.ReadStopped(ctx, name, rate)
 	}
-	def, err := s.cfg.Volume.Definition(ctx, name)
-	if err != nil {
-		return nil, err
-	}
 	a, err := v.Socket.Stream(ctx, api.StreamPath(mark, rate))
 	if err != nil {
 		return nil, v.Unanswered(http.StatusServiceUnavailable, err)
@@ -48,7 +44,12 @@ func (s *Actions) ReadVM(ctx context.Context, name, mark string, rate int) (stre
 	if err != nil {
 		return nil, err
 	}
-	if err := addDefinition(from.Header(), def); err != nil {
+	// Read after the stream's moment, so that it shows a growth that the stream has missed.
+	def, err := s.cfg.Volume.Definition(ctx, name)
+	if err == nil {
+		err = addDefinition(from.Header(), def)
+	}
+	if err != nil {
 		from.Close()
 		return nil, err
 	}
@@ -58,7 +59,7 @@ func (s *Actions) ReadVM(ctx context.Context, name, mark string, rate int) (stre
 // addDefinition completes a header that the VM's process has made. That isn't trusted: it must not
 // write into another VM's backups.
 func addDefinition(h *stream.Header, def volume.Definition) (err error) {
-	sameDisks := slices.EqualFunc(h.Disks, def.Disks, func(d stream.Disk, k volume.DiskDef) bool { return d.Name == k.Name })
+	sameDisks := slices.EqualFunc(h.Disks, def.Disks, func(d stream.Disk, k volume.DiskDef) bool { return d.Name == k.Name && d.Size == k.SizeBytes })
 	if h.VM != def.Name || h.UUID != def.UUID || !sameDisks {
 		return api.Refusef(http.StatusConflict, api.ReasonChangedMeanwhile, "VM %s was changed a moment ago; try again", def.Name)
 	}

@@ -28,7 +28,7 @@ func importDisk(ctx context.Context, s *store, args []string, out, progress io.W
 	if err != nil {
 		return err
 	}
-	if _, err := v.Disk(ctx, vm, disk); err != nil {
+	if _, err := v.Extents(ctx, vm, disk); err != nil {
 		return err
 	}
 	if err := takes(ctx, def, disk, image, s.asIs, progress); err != nil {

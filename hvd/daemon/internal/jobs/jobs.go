@@ -56,7 +56,7 @@ type job struct {
 // New returns an empty table. ended is told of each job's end.
 func New(host string, ended func(api.Job)) *Table { return &Table{host: host, ended: ended} }
 
-// Start starts a job that outlives its request. A VM has one job at a time on a host.
+// Start starts a job that outlives its request. A VM has one job at a time on a host, and a growth.
 func (t *Table) Start(kind, vm, target string, work Work) (api.Job, error) {
 	j, err := t.start(kind, vm, target, work)
 	if err != nil {
@@ -79,7 +79,7 @@ func (t *Table) Run(ctx context.Context, kind, vm, target string, work Work) (ap
 func (t *Table) start(kind, vm, target string, work Work) (*job, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err := t.admit(vm); err != nil {
+	if err := t.admit(kind, vm); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
@@ -101,14 +101,15 @@ func (t *Table) start(kind, vm, target string, work Work) (*job, error) {
 	return j, nil
 }
 
-// admit fails if a VM can't have a job now. With the lock.
-func (t *Table) admit(vm string) error {
+// admit fails if a VM can't have a job now. A growth, which a full disk may need at once, doesn't
+// wait for other kinds. With the lock.
+func (t *Table) admit(kind, vm string) error {
 	if t.closed {
 		return api.Errorf(http.StatusServiceUnavailable, "%v", errClosed)
 	}
 	running := 0
 	for _, j := range t.list {
-		if j.State != api.JobRunning {
+		if j.State != api.JobRunning || (j.Kind == api.JobGrow) != (kind == api.JobGrow) {
 			continue
 		}
 		if running++; vm != "" && j.VM == vm {

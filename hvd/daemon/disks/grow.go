@@ -1,0 +1,104 @@
+package disks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/storage"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// diskOf names a VM's disk.
+type diskOf struct{ vm, disk string }
+
+// GrowDisk implements server.Disks. It doesn't hold the VM, which may run, start or stop meanwhile.
+func (s *Jobs) GrowDisk(ctx context.Context, vm, disk string, n uint64) (api.Disk, error) {
+	if !s.cfg.Extents() {
+		return s.growInPlace(ctx, vm, disk, n)
+	}
+	def, err := s.cfg.Volume.Definition(ctx, vm)
+	if err != nil {
+		return api.Disk{}, err
+	}
+	if slices.ContainsFunc(def.Disks, func(k volume.DiskDef) bool { return k.Name == disk && k.SizeBytes == n }) {
+		return s.disk(ctx, vm, disk)
+	}
+	draft, goal := s.newDraft(api.JobGrow, vm), volume.Growth{VM: def, Disk: disk, Bytes: n}
+	if err := s.canReserve(ctx, draft, goal); err != nil {
+		return api.Disk{}, err
+	}
+	j, entered := &job{what: growing, disk: disk, done: make(chan struct{})}, make(chan struct{})
+	_, err = s.cfg.Jobs.Start(api.JobGrow, vm, disk, func(ctx context.Context, progress func(done, total int64)) (string, error) {
+		s.growHere(diskOf{vm, disk}, j)
+		close(entered)
+		j.err = storage.Refusal(s.grow(ctx, draft, goal, func(done, total int64) {
+			j.progress(done, total)
+			progress(done, total)
+		}))
+		s.growHere(diskOf{vm, disk}, nil)
+		close(j.done)
+		return fmt.Sprintf("disk %s has %d MiB now", disk, n>>20), j.err
+	})
+	if err != nil {
+		return api.Disk{}, err
+	}
+	<-entered
+	if err := j.await(ctx, promptly); err != nil {
+		return api.Disk{}, storage.Refusal(err)
+	}
+	return s.disk(ctx, vm, disk)
+}
+
+func (s *Jobs) canReserve(ctx context.Context, d volume.Draft, goal volume.Goal) error {
+	v, err := s.cfg.Volume.Volume()
+	if err != nil {
+		return err
+	}
+	return storage.Refusal(v.CanReserve(ctx, d, goal))
+}
+
+func (s *Jobs) grow(ctx context.Context, d volume.Draft, goal volume.Growth, progress func(done, total int64)) error {
+	err := s.build(ctx, d, goal, progress, func(ctx context.Context, v *volume.Volume, _ volume.Blocks, d volume.Draft) error {
+		return v.Commit(ctx, d, goal)
+	})
+	if err == nil {
+		s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskGrown, d.VM, "disk", goal.Disk, "bytes", goal.Bytes)
+		s.cfg.Publish(ctx, d.VM)
+	}
+	return err
+}
+
+// growHere notes the job by which this host grows a disk; nil: it has ended.
+func (s *table) growHere(k diskOf, j *job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.growsHere[k] = j; j == nil {
+		delete(s.growsHere, k)
+	}
+}
+
+// growInPlace is what an older partner allows: the VM is stopped, and the disk keeps one extent.
+func (s *Jobs) growInPlace(ctx context.Context, vm, disk string, n uint64) (api.Disk, error) {
+	d, err := s.changeDisk(ctx, vm, disk, growing, func(ctx context.Context, h held) error {
+		err := h.vol.GrowDisk(ctx, h.def, disk, n, func(ctx context.Context, added *volume.DiskIO) error {
+			if err := volume.Zero(ctx, added, h.job.progress); err != nil {
+				return err
+			}
+			return h.hold.Renew(ctx)
+		})
+		if err == nil {
+			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskGrown, vm, "disk", disk, "bytes", n)
+		} else {
+			_ = h.vol.Shed(ctx, h.def) // else the next growth uses that space
+		}
+		return err
+	})
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Reason == api.ReasonNotStopped {
+		err = api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "%s, or update the other host, whose release can't grow a running VM's disk", e.Line)
+	}
+	return d, err
+}

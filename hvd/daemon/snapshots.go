@@ -1,0 +1,37 @@
+package daemon
+
+import (
+	"context"
+
+	"github.com/duet-ft/duet/hvd/daemon/disks"
+	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+)
+
+// callStopReading has the partner release a stopped VM that it backs up, as a user starts it.
+const callStopReading = "stop reading"
+
+func newSnapshots(d *instance) *disks.Snapshots {
+	link.Serve(d.link, callStopReading, func(_ context.Context, vm string) (struct{}, error) {
+		d.StopReading(vm)
+		return struct{}{}, nil
+	})
+	return &disks.Snapshots{Disks: d.Jobs, Read: d.ReadVM, Admit: d.Admit}
+}
+
+// stopPartnerReading needs no answer: the VM's arbiter block says whether it is free.
+func (d *instance) stopPartnerReading(ctx context.Context, vm string) {
+	_, _ = link.Call[struct{}](ctx, d.link, callStopReading, vm)
+}
+
+// extentsAllowed reports whether the partner, if there is one, reads definitions of version 6.
+func (d *instance) extentsAllowed() bool {
+	return hostcfg.PartnerAbilities(d.opt.Config, d.config().Peer, hostcfg.Abilities{Extents: true}).Extents
+}
+
+// publishDisks has both hosts follow a change of a VM's disks now. A host that misses it does so
+// when it next reads the volume.
+func (d *instance) publishDisks(ctx context.Context, vm string) {
+	d.link.Reread(ctx, vm) // first, as a secondary should know of a growth before the guest does
+	_ = d.Reread(ctx, vm)
+}
