@@ -30,31 +30,30 @@ func BenchmarkFull(b *testing.B) {
 	}
 }
 
-// holes is a folder that stores the indexes, and none of the disks' data.
-type holes struct{ Destination }
-
-type hole struct{ *localFile }
-
-func (d holes) Create(ctx context.Context, name string, head int) (File, error) {
-	f, err := d.Destination.Create(ctx, name, head)
-	if err == nil && head > 0 {
-		f = hole{f.(*localFile)}
-	}
-	return f, err
+// scattered is early runs of zeros, which take as much memory as those of data.
+type scattered struct {
+	script
+	left uint64
 }
 
-func (h hole) Write(p []byte) error {
-	h.end += int64(len(p))
-	return h.file.Truncate(h.end)
+func (s *scattered) Next(context.Context) (stream.Run, error) {
+	if s.left == 0 {
+		return stream.Run{}, io.EOF
+	}
+	s.left--
+	return stream.Run{Offset: s.left * 1_000_003 * cluster % (4 << 40), Length: cluster, Early: true}, nil
 }
 
 // BenchmarkMemory reports the process's peak size with a disk of 4 TiB, so run one at a time.
 func BenchmarkMemory(b *testing.B) {
-	// 18 GiB come early, which is more than maxEarly.
+	// Two million clusters come early, scattered over the disk.
 	b.Run("early", func(b *testing.B) {
 		for b.Loop() {
-			disk := backuptest.Large{Size: 37 << 10 * 113 << 20, Every: 113, Early: true}
-			must(Write(b.Context(), holes{Folder(b.TempDir())}, "db", opener(disk), Options{}))
+			h := newHistory(b, Folder(b.TempDir()), backuptest.New(1, 4<<40), false)
+			must(Write(b.Context(), h.dest, "db", opener(backuptest.Large{Size: 4 << 40, Every: 1 << 20}), h.Options))
+			s := &scattered{script: script{header: h.vm.Header}, left: 2 << 20}
+			s.header.Since, s.header.Bytes = "1", s.left*cluster
+			must(Write(b.Context(), h.dest, "db", func(context.Context, string) (stream.Source, error) { return s, nil }, h.Options))
 		}
 		b.ReportMetric(float64(backuptest.PeakMiB()), "peak-MiB")
 	})

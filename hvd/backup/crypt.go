@@ -10,6 +10,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 
 	"filippo.io/age"
@@ -127,7 +128,7 @@ func indexKey(salt string, to Recipients) []byte {
 	return mac.Sum(nil)
 }
 
-func keyID(key []byte) string { return hexSum(key)[:16] }
+func keyID(key []byte) string { return fmt.Sprintf("%.8x", sha256.Sum256(key)) }
 
 // summer computes the checksums of clusters: GMAC, which is many times as fast as SHA-256. Its tag
 // is encrypted once more, because nonces repeat from backup to backup.

@@ -152,7 +152,7 @@ func FuzzStored(f *testing.F) {
 	// IDs are random, and differ between the fuzzer's processes.
 	ids := strings.NewReplacer("ID0", chain[0].ID, "ID1", m.ID)
 	seed := string(sound.files[manifest])
-	seed = strings.NewReplacer(chain[0].ID, "ID0", m.ID, "ID1", m.KeyID, "KEY", m.file("root.index").SHA256, "SUM").
+	seed = strings.NewReplacer(chain[0].ID, "ID0", m.ID, "ID1", m.KeyID, "KEY", m.file("root.index").Sum, "SUM").
 		Replace(seed[:len(seed)-len(trailer(nil))])
 	f.Add(seed, sound.files[index])
 	f.Add(seed, bytes.Repeat([]byte{0xff}, 2*recordSize))

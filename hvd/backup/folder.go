@@ -10,7 +10,11 @@ import (
 	"path/filepath"
 	"runtime"
 	"syscall"
+
+	"golang.org/x/sync/errgroup"
 )
+
+const syncEvery = 32 << 20
 
 // Folder returns the destination at a path of this computer. The first backup creates it.
 func Folder(path string) Destination { return folder(filepath.Clean(path)) }
@@ -74,7 +78,9 @@ func (f folder) Create(ctx context.Context, name string, head int) (File, error)
 	if err != nil {
 		return nil, classify(err)
 	}
-	return &localFile{ctx: ctx, file: file, end: int64(head)}, nil
+	local := &localFile{ctx: ctx, file: file, end: int64(head)}
+	local.syncing.SetLimit(1)
+	return local, nil
 }
 
 func (f folder) Remove(ctx context.Context, name string) error {
@@ -93,20 +99,29 @@ type localFile struct {
 	ctx  context.Context
 	file *os.File
 	end  int64
+
+	synced  int64 // where the file ended when the last fsync began
+	syncing errgroup.Group
 }
 
 func (f *localFile) Write(p []byte) error {
 	n, err := f.file.WriteAt(p, f.end)
-	f.end += int64(n)
+	// The system would keep gigabytes in memory, and write them only at the end.
+	if f.end += int64(n); f.end-f.synced >= syncEvery && f.syncing.TryGo(f.file.Sync) {
+		f.synced = f.end
+	}
 	return cmp.Or(context.Cause(f.ctx), classify(err))
 }
 
 func (f *localFile) Commit(head []byte) error {
 	_, err := f.file.WriteAt(head, 0)
-	return classify(cmp.Or(err, f.file.Sync(), syncDir(filepath.Dir(f.file.Name()))))
+	return classify(cmp.Or(err, f.syncing.Wait(), f.file.Sync(), syncDir(filepath.Dir(f.file.Name()))))
 }
 
-func (f *localFile) Close() { f.file.Close() }
+func (f *localFile) Close() {
+	_ = f.syncing.Wait()
+	f.file.Close()
+}
 
 // makeDir creates a folder and its parents durably.
 func makeDir(path string) error {

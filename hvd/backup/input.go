@@ -2,12 +2,11 @@ package backup
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"time"
+
+	"github.com/zeebo/xxh3"
 )
 
 // cleanupLimit is how long work that was cancelled may clean up.
@@ -102,7 +101,7 @@ func (s source) head(ctx context.Context) ([]byte, error) {
 	if err := s.readAt(ctx, b, 0); err != nil {
 		return nil, err
 	}
-	if len(b) > 0 && hexSum(b) != s.HeadSHA256 {
+	if len(b) > 0 && hexSum(b) != s.HeadSum {
 		return nil, s.damage(mismatch(s.Name))
 	}
 	return b, nil
@@ -113,11 +112,11 @@ type input struct {
 	source
 	offset int64
 	buf    []byte
-	hash   hash.Hash
+	hash   *xxh3.Hasher
 }
 
 func newInput(s source, buffer int64) *input {
-	return &input{s, s.HeadBytes, make([]byte, min(buffer, s.Bytes)), sha256.New()}
+	return &input{s, s.HeadBytes, make([]byte, min(buffer, s.Bytes)), xxh3.New()}
 }
 
 // next returns the next bytes, or none at the end. It returns the last ones only if the file's
@@ -129,7 +128,7 @@ func (in *input) next(ctx context.Context) ([]byte, error) {
 	}
 	in.hash.Write(b)
 	in.offset += int64(len(b))
-	if in.offset == in.Bytes && hex.EncodeToString(in.hash.Sum(nil)) != in.SHA256 {
+	if in.offset == in.Bytes && hexOf(in.hash.Sum128()) != in.Sum {
 		return nil, in.damage(mismatch(in.Name))
 	}
 	return b, nil

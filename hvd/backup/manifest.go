@@ -2,8 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/zeebo/xxh3"
 )
 
 const (
@@ -46,7 +45,7 @@ var (
 	errNewer = errors.New("a newer release of Duet has written it")
 )
 
-// Manifest describes a complete backup. In manifest.json a last field follows, "sha256": the
+// Manifest describes a complete backup. In manifest.json a last field follows, "xxh128": the
 // checksum of all lines before its own.
 type Manifest struct {
 	Format int `json:"format"`
@@ -76,16 +75,17 @@ type Manifest struct {
 	Files []StoredFile `json:"files"`
 }
 
-// StoredFile is a file of a backup, as it is at the destination.
+// StoredFile is a file of a backup, as it is at the destination. Checksums are those of xxh128sum:
+// SHA-256 is slower than a volume on many processors, and adds nothing to an unsigned manifest.
 type StoredFile struct {
 	Name  string `json:"name"`
 	Bytes int64  `json:"bytes"`
 	// PieceBytes is the size of the pieces, if it has several: NAME, NAME.0001 and so on.
 	PieceBytes int64 `json:"piece_bytes,omitempty"`
 	// The head of a qcow2 file is written last, so it has a checksum of its own.
-	HeadBytes  int64  `json:"head_bytes,omitempty"`
-	HeadSHA256 string `json:"head_sha256,omitempty"`
-	SHA256     string `json:"sha256"` // of what follows the head
+	HeadBytes int64  `json:"head_bytes,omitempty"`
+	HeadSum   string `json:"head_xxh128,omitempty"`
+	Sum       string `json:"xxh128"` // of what follows the head
 }
 
 // pieceName is the name of a file's piece n, counted from 0.
@@ -165,10 +165,9 @@ func (m *Manifest) extends(disks []stream.Disk) bool {
 	})
 }
 
-func hexSum(b []byte) string {
-	sum := sha256.Sum256(b)
-	return hex.EncodeToString(sum[:])
-}
+func hexSum(b []byte) string { return hexOf(xxh3.Hash128(b)) }
+
+func hexOf(sum xxh3.Uint128) string { return fmt.Sprintf("%016x%016x", sum.Hi, sum.Lo) }
 
 // originTag is the part of an ID that says whose an unfinished backup is.
 func originTag(origin string) string { return hexSum([]byte(origin))[:4] }
@@ -178,7 +177,7 @@ func hasOrigin(id, origin string) bool {
 }
 
 // trailer returns the last two lines of a manifest.
-func trailer(body []byte) []byte { return fmt.Appendf(nil, "  \"sha256\": %q\n}\n", hexSum(body)) }
+func trailer(body []byte) []byte { return fmt.Appendf(nil, "  \"xxh128\": %q\n}\n", hexSum(body)) }
 
 func (m *Manifest) encode() ([]byte, error) {
 	b, err := json.MarshalIndent(m, "", "  ")

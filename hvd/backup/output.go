@@ -3,10 +3,9 @@ package backup
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"hash"
 	"sync"
+
+	"github.com/zeebo/xxh3"
 )
 
 const (
@@ -16,8 +15,8 @@ const (
 	smallBuffer = 64 << 10
 )
 
-// uploader writes the files of one backup. While one buffer is hashed and stored, the next is
-// filled. After the first error it stores nothing more.
+// uploader writes the files of one backup. While one buffer is stored, the next is filled.
+// After the first error it stores nothing more.
 type uploader struct {
 	ctx  context.Context // ends with the first error as its cause
 	fail context.CancelCauseFunc
@@ -65,7 +64,7 @@ type output struct {
 	u    *uploader
 	size int // of buf
 	buf  []byte
-	hash hash.Hash
+	hash *xxh3.Hasher
 	// The first piece stays open for the head. The current one is nil while it is the first.
 	first, current File
 }
@@ -73,7 +72,7 @@ type output struct {
 // create begins a file, which the destination learns of with the first buffer.
 func (u *uploader) create(name string, head, buffer int) *output {
 	f := StoredFile{Name: name, Bytes: int64(head), HeadBytes: int64(head)}
-	o := &output{StoredFile: f, u: u, size: buffer, hash: sha256.New()}
+	o := &output{StoredFile: f, u: u, size: buffer, hash: xxh3.New()}
 	u.outputs = append(u.outputs, o)
 	return o
 }
@@ -94,7 +93,7 @@ func (o *output) flush() {
 	u.busy.Wait()
 	o.buf, u.spare[o.size] = u.spare[o.size], full[:0]
 	if u.ctx.Err() == nil {
-		u.busy.Go(func() { o.hash.Write(full) })
+		o.hash.Write(full)
 		u.busy.Go(func() { u.check(o.store(full)) })
 	}
 }
@@ -157,8 +156,8 @@ func (o *output) commit(head []byte) StoredFile {
 		o.u.commit(o.first, head)
 		o.first = nil
 	}
-	if o.buf, o.SHA256 = nil, hex.EncodeToString(o.hash.Sum(nil)); len(head) > 0 {
-		o.HeadSHA256 = hexSum(head)
+	if o.buf, o.Sum = nil, hexOf(o.hash.Sum128()); len(head) > 0 {
+		o.HeadSum = hexSum(head)
 	}
 	return o.StoredFile
 }

@@ -26,7 +26,7 @@ type splitting struct{ Destination }
 
 func (splitting) MaxFile() int64 { return 500_000 }
 
-// TestWithoutDuet reads a chain with qemu-img, age and coreutils, as the manual says.
+// TestWithoutDuet reads a chain with qemu-img, age and xxh128sum, as the manual says.
 func TestWithoutDuet(t *testing.T) {
 	for _, encrypted := range []bool{false, true} {
 		dir := t.TempDir()
@@ -58,11 +58,11 @@ func TestWithoutDuet(t *testing.T) {
 
 func readByHand(t *testing.T, dir string, m *Manifest, want *backuptest.VM) {
 	f := m.file(m.imageName(0))
-	sums := strings.Fields(shell(t, dir, fmt.Sprintf(`head -n -2 manifest.json | sha256sum
-		cat %[1]s* | head -c %[2]d | sha256sum; cat %[1]s* | tail -c +$((%[2]d + 1)) | sha256sum`, f.Name, f.HeadBytes)))
+	sums := strings.Fields(shell(t, dir, fmt.Sprintf(`head -n -2 manifest.json | xxh128sum
+		cat %[1]s* | head -c %[2]d | xxh128sum; cat %[1]s* | tail -c +$((%[2]d + 1)) | xxh128sum`, f.Name, f.HeadBytes)))
 	text := string(must(os.ReadFile(filepath.Join(dir, manifestName))))
-	if !strings.HasSuffix(text, sums[0]+"\"\n}\n") || sums[2] != f.HeadSHA256 || sums[4] != f.SHA256 {
-		t.Errorf("sha256sum says %v of\n%s", sums, text)
+	if !strings.HasSuffix(text, sums[0]+"\"\n}\n") || sums[2] != f.HeadSum || sums[4] != f.Sum {
+		t.Errorf("xxh128sum says %v of\n%s", sums, text)
 	}
 	definition := "cat definition.json"
 	if m.Encrypted {

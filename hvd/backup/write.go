@@ -145,7 +145,7 @@ func (w *writer) names() []string {
 }
 
 func (w *writer) put(ctx context.Context, name string, content []byte) error {
-	w.m.Files = append(w.m.Files, StoredFile{Name: name, Bytes: int64(len(content)), SHA256: hexSum(content)})
+	w.m.Files = append(w.m.Files, StoredFile{Name: name, Bytes: int64(len(content)), Sum: hexSum(content)})
 	return w.dest.Put(ctx, w.m.dir()+"/"+name, content)
 }
 

@@ -64,6 +64,7 @@ var TestPackages = []Package{
 	{"openssl", "fetches a host's certificate as the manual does"},
 	{"p7zip-full", "packs disk images"},
 	{"prometheus", "scrapes the hosts' metrics, and checks the alert rules; it starts a service"},
+	{"qemu-guest-agent", "answers the client of guest agents"},
 	{"qemu-utils", "makes disk images of all kinds"},
 	{"sg3-utils", "decodes what the CD drive says"},
 	{"squashfs-tools", "makes file systems of live CDs"},
@@ -72,6 +73,7 @@ var TestPackages = []Package{
 	{"xfsprogs", "makes XFS file systems"},
 	{"xorriso", "makes images of CDs that start from USB sticks, and in Bochs"},
 	{"xxd", "decodes a fingerprint as the manual does"},
+	{"xxhash", "checks backups as the manual does"},
 	{"xz-utils", "packs kernels"},
 	{"zip", "packs disk images"},
 	{"zstd", "packs kernels"},
@@ -84,8 +86,9 @@ var programs = map[string]string{
 	"uidmap": "newuidmap", "acpica-tools": "iasl", "binutils": "objdump", "btrfs-progs": "mkfs.btrfs",
 	"dosfstools": "mkfs.fat", "fdisk": "sfdisk", "gdisk": "sgdisk", "grub-common": "grub-script-check",
 	"gvncviewer": "gvnccapture", "libc6-dev": "/usr/include/stdio.h", "mtools": "mcopy", "nodejs": "node", "nut-server": "/lib/nut/dummy-ups",
-	"openssh-client": "ssh", "openssh-server": "/usr/sbin/sshd", "p7zip-full": "7z", "qemu-utils": "qemu-img", "sg3-utils": "sg_inq",
-	"squashfs-tools": "mksquashfs", "tgt": "tgtd", "xfsprogs": "mkfs.xfs", "xz-utils": "xz",
+	"openssh-client": "ssh", "openssh-server": "/usr/sbin/sshd", "p7zip-full": "7z", "qemu-utils": "qemu-img",
+	"qemu-guest-agent": "/usr/sbin/qemu-ga", "sg3-utils": "sg_inq",
+	"squashfs-tools": "mksquashfs", "tgt": "tgtd", "xfsprogs": "mkfs.xfs", "xxhash": "xxh128sum", "xz-utils": "xz",
 }
 
 func programOf(pkg string) string { return cmp.Or(programs[pkg], pkg) }

@@ -214,6 +214,10 @@ func (d *s3Dest) Remove(ctx context.Context, name string) error {
 }
 
 func (d *s3Dest) RemoveDir(ctx context.Context, dir string) error {
+	left, err := d.List(ctx, dir)
+	if err != nil {
+		return err
+	}
 	return d.call(ctx, d.limit, dir, func(ctx context.Context, key string) error {
 		uploads, err := d.uploads(ctx, below(key))
 		for _, u := range uploads {
@@ -221,6 +225,9 @@ func (d *s3Dest) RemoveDir(ctx context.Context, dir string) error {
 			if minio.ToErrorResponse(failed).Code != minio.NoSuchUpload {
 				err = cmp.Or(err, failed)
 			}
+		}
+		if len(left) == 0 { // some servers, such as SeaweedFS, have real folders
+			_ = d.core.RemoveObject(ctx, d.bucket, below(key), minio.RemoveObjectOptions{})
 		}
 		return err
 	})
