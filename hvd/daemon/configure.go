@@ -278,6 +278,9 @@ func (d *instance) changed(diff hostset.Values) {
 	if diff.Has(hostset.Alerts) {
 		d.alerter.Reload()
 	}
+	if diff.Has(hostset.Backup) {
+		d.backups.Reload()
+	}
 	d.volume.Wake()
 }
 

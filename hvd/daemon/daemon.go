@@ -37,6 +37,7 @@
 //	/perm/duet/alerts.json    see hvd/hostcfg; .alerts-ledger.json: see internal/notify
 //	/perm/duet/audit/         see internal/audit
 //	/perm/duet/history/       see internal/historyfile
+//	/perm/duet-secrets/       backup.json, see hvd/hostcfg: VMs' processes can't read it
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
 //	/run/duet/<vm>/           the VM's sockets, see vmsock
 //	/run/duet/shutdown.*      a shutdown in progress, see power.go and vmsock.Hold

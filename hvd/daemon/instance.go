@@ -18,6 +18,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/disks"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
+	"github.com/duet-ft/duet/hvd/daemon/internal/backups"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
@@ -59,6 +60,7 @@ type instance struct {
 	power         *power
 	jobs          *pairJobs
 	snapshots     *disks.Snapshots
+	backups       *backups.Service
 	components    *components
 	alerter       *alerter
 	meter         *meter
@@ -143,6 +145,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	})
 	d.pairer = &pairer{identity: &d.identity, settings: d.settings, report: d.report, fleet: d.fleet, volume: d.volume, link: d.link, nics: o.NICs}
 	d.power, d.snapshots = newPower(d), newSnapshots(d)
+	d.backups = newBackups(d)
 	d.components, d.alerter, d.meter, d.auditor = newComponents(d), newAlerter(d), newMeter(d), newAuditor(d)
 	d.serveUserCalls()
 	d.serveSettingsCalls()
@@ -188,7 +191,8 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.components.run(ctx) })
 	all.Go(func() { d.alerter.run(ctx) })
 	all.Go(func() { d.meter.run(ctx) })
-	all.Go(func() { d.monitor(ctx, d.alerter.observe, d.meter.observe) })
+	all.Go(func() { d.backups.Run(ctx) })
+	all.Go(func() { d.monitor(ctx, d.alerter.observe, d.meter.observe, d.observeBackups) })
 	all.Go(func() { d.volume.Run(ctx) })
 	all.Go(func() {
 		<-ctx.Done()
@@ -255,7 +259,7 @@ func (d *instance) serverConfig(token string) server.Config {
 		Sessions: d.sessions, Settings: d,
 		Certificate: d.cert, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
 		Users: d.users, Speed: d.speed, Power: d.power, Alerts: d.alerter, Metrics: d.meter,
-		PartnerEvents: d.partnerEvents, Jobs: d.jobs, Snapshots: d.snapshots,
+		PartnerEvents: d.partnerEvents, Jobs: d.jobs, Snapshots: d.snapshots, Backups: d.backups,
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {
 				return link.Key(peer)

@@ -150,9 +150,10 @@ func (p *pair) configure(change func(b *hostcfg.Backup)) {
 // run plays the daemons' monitors.
 func (p *pair) run(d time.Duration) {
 	for range d / tick {
+		hosts := p.up() // its lock orders what the test has done before the jobs' next steps
 		time.Sleep(tick)
 		synctest.Wait()
-		for _, h := range p.up() {
+		for _, h := range hosts {
 			if h.dead.Load() {
 				p.down(h.name)
 				continue

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
@@ -82,12 +83,17 @@ func (s *Service) suspect(t target, err error) {
 	})
 }
 
+var vmName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,31}$`)
+
 // Restore implements server.Backups.
 func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, error) {
 	vm, id := tidy(r.VM), tidy(r.Backup)
 	name := cmp.Or(tidy(r.Name), vm)
 	if vm == "" {
 		return api.Job{}, api.Errorf(http.StatusBadRequest, "vm is missing: the name of the VM in the backup")
+	}
+	if !vmName.MatchString(name) {
+		return api.Job{}, api.Errorf(http.StatusBadRequest, "name %.40q: expected 1 to 32 of a-z, 0-9 and '-', a letter first", name)
 	}
 	t, err := s.target()
 	if err != nil {

@@ -9,7 +9,7 @@
 //
 // # Other pairs
 //
-// A backup's origin is the ID of the pair's volume. Backups of other origins can be listed, verified
+// A backup's origin is the ID of the pair's volume. Those of other origins can be listed, verified
 // and restored. They never count for the schedule and are never pruned, so a pair that tries a
 // restore disturbs nothing.
 package backups

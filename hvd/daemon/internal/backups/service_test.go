@@ -153,7 +153,7 @@ func TestDamage(t *testing.T) {
 		p.boot("a")
 		p.run(5 * tick)
 		p.says("after a restart of both hosts", "A damaged backup of db: "+id)
-		p.vms["db"].on, a = "a", p.hosts["a"]
+		a = p.hosts["a"]
 		p.run(time.Hour)
 		p.says("after its replacement", "")
 

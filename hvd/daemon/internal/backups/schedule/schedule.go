@@ -9,7 +9,7 @@
 //
 // A VM is due while its newest intact backup is older than the last scheduled time. So only the
 // destination has lasting state, and any number of missed times costs one backup. The host that
-// runs a VM backs it up. A stopped VM belongs to the host whose name comes first, unless that one is
+// runs a VM backs it up. A stopped VM belongs to the host whose name comes first, unless that is
 // drained or runs no schedule.
 //
 // # Clocks
@@ -30,7 +30,7 @@ import (
 const (
 	// maxAhead is how far in the future a backup may lie, and still count.
 	maxAhead = time.Hour
-	// maxPauses is the longest wait for a retry, and restPauses the shortest one after a success, as
+	// maxPauses is the longest wait for a retry, and restPauses the least after a success, as
 	// multiples of the first pause.
 	maxPauses  = 30
 	restPauses = 5

@@ -20,7 +20,7 @@ type Record struct {
 	Version uint64    `json:"v,omitempty"`   // the higher one wins
 	Last    time.Time `json:"last,omitzero"` // of the newest intact backup
 	From    time.Time `json:"from,omitzero"` // earlier scheduled times don't count
-	// Failures counts the scheduled attempts since the last backup, and Cause is that of the latest.
+	// Failures counts the scheduled attempts since the last backup; Cause is that of the latest.
 	Failures int    `json:"failures,omitempty"`
 	Cause    string `json:"cause,omitempty"`
 	Damaged  string `json:"damaged,omitempty"` // the ID of a backup, until there is a newer one

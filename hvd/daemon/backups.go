@@ -1,0 +1,70 @@
+package daemon
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/daemon/disks"
+	"github.com/duet-ft/duet/hvd/daemon/internal/backups"
+	"github.com/duet-ft/duet/hvd/daemon/internal/backups/schedule"
+	"github.com/duet-ft/duet/hvd/daemon/internal/remote"
+	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+)
+
+// callBackupReport asks the partner what it knows of the VMs' backups.
+const callBackupReport = "backup report"
+
+// backupPolls is after how many polls a scheduled backup is first tried again: 2 minutes.
+const backupPolls = 40
+
+// backupPair implements backups.Pair.
+type backupPair struct {
+	*disks.Snapshots
+	d *instance
+}
+
+func newBackups(d *instance) *backups.Service {
+	s := backups.New(backups.Config{
+		Pair: backupPair{d.snapshots, d}, Jobs: d.jobs.Table, Open: remote.Open,
+		Settings: func() (*hostcfg.Backup, error) { return hostcfg.LoadBackup(d.opt.Config) },
+		Pause:    backupPolls * d.opt.Poll, Now: time.Now, Log: d.report.LogChange,
+	})
+	link.Serve(d.link, callBackupReport, func(context.Context, struct{}) (schedule.Report, error) { return s.Report(), nil })
+	return s
+}
+
+func (d *instance) observeBackups(s api.Status) { d.backups.Observe(s, d.meter.idOf) }
+
+func (p backupPair) Origin() (string, error) {
+	v, err := p.d.volume.Volume()
+	if err != nil {
+		return "", err
+	}
+	return v.ID().String(), nil
+}
+
+func (p backupPair) UUID(ctx context.Context, vm string) (string, error) {
+	if _, err := p.d.VM(ctx, vm); err != nil {
+		return "", err
+	}
+	if id := p.d.meter.idOf(vm); id != "" {
+		return id, nil
+	}
+	return "", api.Errorf(http.StatusNotFound, "VM %s was deleted a moment ago", vm)
+}
+
+func (p backupPair) ReadVM(ctx context.Context, vm, mark string, rate int) (stream.Source, error) {
+	return p.d.ReadVM(ctx, vm, mark, rate)
+}
+
+func (p backupPair) Jobs(ctx context.Context) []api.Job { return p.d.jobs.Jobs(ctx) }
+
+func (p backupPair) AskPartner(ctx context.Context) (schedule.Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, componentsLimit)
+	defer cancel()
+	return link.Call[schedule.Report](ctx, p.d.link, callBackupReport, struct{}{})
+}
