@@ -12,7 +12,7 @@
  * @property {boolean} [once] it can't change once it is set
  * @property {boolean} [optional] emptying it doesn't remove the object that it is in
  * @property {boolean} [spaces] the items of its list may contain spaces
- * @property {(first: string) => boolean} [when] it applies only with such a value of the first field
+ * @property {(first: string) => boolean} [when] it applies only if the first field has such a value
  * @property {Record<string, string>} [choices] labels by value, beside the default
  * @property {Field[]} [columns] of each row
  */

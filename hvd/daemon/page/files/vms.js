@@ -21,7 +21,7 @@ import { bytes, capital, milliseconds, sentence, several } from './words.js';
 export const stateLine = (vm) => (/^is (protected|(switched |powered )?off)$/.test(vm.line) ? '' : capital(sentence(vm.line, vm.since).replace(/^is /, '')));
 
 /**
- * addressesOf are those that a VM's agent reports, the one seen on the network first; or else that one.
+ * addressesOf lists what a VM's agent reports. The address seen on the network is first, or alone.
  * @param {VM} vm
  */
 export const addressesOf = ({ address, guest_addresses: reported }) => (reported?.length
