@@ -88,7 +88,7 @@ async function growDisk(disk, runs, look) {
   form({
     title: `Resize disk ${disk.name} of ${disk.vm}`,
     text: ['A disk can only grow, and its data stays.', runs ? 'The VM keeps running.' : 'Extend the file system afterwards: on Linux with growpart and resize2fs.'],
-    fields: [field('Size in GiB', 'size', { type: 'number', min: now + 1, required: true, value: now + 10, autofocus: true }, `It has ${bytes(disk.size_bytes)} now. ${free(r, true)}`)],
+    fields: [field('Size in GiB', 'size', { type: 'number', min: now + 1, required: true, value: now + 10, autofocus: true }, `It has ${bytes(disk.size_bytes)} now. ${free(r)}`)],
     yes: 'Resize',
     act: async ({ size }) => {
       await ask('POST', `/v1/vms/${disk.vm}/disks/${disk.name}/grow`, { size_bytes: Number(size) * GiB });

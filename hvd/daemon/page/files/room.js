@@ -11,14 +11,13 @@ export const room = () => ask('GET', '/v1/volume').catch(() => ({}));
 /**
  * free says how much space a new disk can take, or nothing.
  * @param {Room} r
- * @param {boolean} [inPieces] it is for a growth or a copy, which can use all that is free
  */
-export function free({ size_bytes: size, free_bytes: all = 0, largest_bytes: largest = 0 }, inPieces = false) {
+export function free({ size_bytes: size, free_bytes: all = 0, largest_bytes: largest = 0 }) {
   if (!size) {
     return '';
   }
   const text = `The volume has ${bytes(all)} of ${bytes(size)} free`;
-  return inPieces || bytes(largest) === bytes(all) ? `${text}.` : `${text}; a disk can have ${bytes(largest)} of them at most.`;
+  return bytes(largest) === bytes(all) ? `${text}.` : `${text}; a disk can have ${bytes(largest)} of them at most.`;
 }
 
 /**
@@ -28,5 +27,5 @@ export function free({ size_bytes: size, free_bytes: all = 0, largest_bytes: lar
  */
 export async function roomForCopy({ disks = [] }, snapshot) {
   const size = snapshot?.disk_bytes ?? disks.reduce((sum, disk) => sum + disk.size_bytes, 0);
-  return `It takes ${bytes(size)}. ${free(await room(), true)}`;
+  return `It takes ${bytes(size)}. ${free(await room())}`;
 }

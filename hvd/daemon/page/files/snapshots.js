@@ -61,7 +61,7 @@ async function take(vm, look) {
 function rollBack(snapshot, look) {
   form({
     title: `Roll ${snapshot.vm} back to ${snapshot.name}?`,
-    text: [`All changes since the snapshot (${moment(snapshot.time)}) are lost. This can't be undone. The snapshot stays.`,
+    text: [`All changes to its disks and settings since the snapshot (${moment(snapshot.time)}) are lost. This can't be undone. The snapshot stays.`,
       'The volume needs room for another copy until the rollback is complete. If it fails, nothing is lost.'],
     fields: [certain(`The current data of ${snapshot.vm} is no longer needed.`)],
     yes: 'Roll back',
