@@ -39,7 +39,8 @@ func (c *Client) AddDisk(ctx context.Context, vm, disk string, n uint64) (Disk, 
 	return c.post(ctx, diskPath(vm, disk), DiskSize{n})
 }
 
-// GrowDisk makes a disk of a running or stopped VM larger: n bytes in all. It may be under way still when this returns.
+// GrowDisk makes a disk of a running or stopped VM larger: n bytes in all. It may be under way
+// still when this returns.
 func (c *Client) GrowDisk(ctx context.Context, vm, disk string, n uint64) (Disk, error) {
 	return c.post(ctx, diskPath(vm, disk)+"/grow", DiskSize{n})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +19,8 @@ import (
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
+	"github.com/duet-ft/duet/hvd/iscsi"
+	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -176,6 +179,99 @@ func TestSnapshots(t *testing.T) {
 	}
 }
 
+// runs is a stream that is given in full.
+type runs struct {
+	head stream.Header
+	list []stream.Run
+}
+
+func (s *runs) Header() *stream.Header { return &s.head }
+func (s *runs) Close() error           { return nil }
+
+func (s *runs) Next(context.Context) (r stream.Run, err error) {
+	if len(s.list) == 0 {
+		return r, io.EOF
+	}
+	r, s.list = s.list[0], s.list[1:]
+	return r, nil
+}
+
+// TestSnapshotOfRunningVM: its process has a stream only once the draft is being zeroed.
+func TestSnapshotOfRunningVM(t *testing.T) {
+	h := single(t, "a")
+	v, db := h.used(t)
+	ctx, file := deadline(t), filepath.Join(h.opt.RunDir, "db.stream")
+	var sent bytes.Buffer
+	succeeds(t, stream.Send(ctx, &sent, &runs{
+		stream.Header{
+			VM: "db", UUID: db.UUID, Disks: []stream.Disk{{Name: "root", Size: 1 << 20}}, Bytes: 1 << 20,
+			Variables: []byte("live"), Consistency: stream.Crash, Note: "the guest has no agent",
+		},
+		[]stream.Run{
+			{Offset: stream.Cluster, Length: 1<<20 - stream.Cluster, Early: true},
+			{Length: stream.Cluster, Data: append([]byte("live"), make([]byte, stream.Cluster-4)...)},
+		},
+	}))
+	var offer sync.Once
+	h.fault = func(op volume.Op, lba uint64, blocks int) (f volume.Fault) {
+		if op == volume.OpWrite && blocks > 1 && lba >= firstDiskLBA && lba < 3*firstDiskLBA {
+			offer.Do(func() { f.Err = os.WriteFile(file, sent.Bytes(), 0o600) })
+		}
+		return f
+	}
+	c := h.serving(t)
+	h.eventually(t, "the VM has a process", func() bool { vm, err := c.VM(ctx, "db"); return err == nil && vm.Role == "standby" })
+	h.script(t, "db", api.VM{Role: "solo", Live: true})
+	setBlock(t, v, "db", func(b *pair.Block) { b.Kind, b.Owner = pair.Solo, 7 })
+	done := h.ended(t, c, api.JobDone)
+	if j := done(c.TakeSnapshot(ctx, "db", api.SnapshotRequest{Name: "s"})); !strings.HasSuffix(j.Text, "as after a power cut: the guest has no agent") {
+		t.Errorf("the job says %q", j.Text)
+	}
+	done(c.CloneVM(ctx, "db", api.CloneRequest{Name: "copy", Snapshot: "s"}))
+	holds(t, v, "copy", "live")
+
+	succeeds(t, errOf(c.GrowDisk(ctx, "db", "root", 2<<20)))
+	h.ready(t, c, "db", "root")
+	room := freeBytes(t, v)
+	j := h.ended(t, c, api.JobFailed)(c.TakeSnapshot(ctx, "db", api.SnapshotRequest{Name: "short"}))
+	if j.Reason != api.ReasonChangedMeanwhile || freeBytes(t, v) != room {
+		t.Errorf("a stream that has missed a growth: %+v", j)
+	}
+	refusedAs(t, "such a stream for a backup", errOf(c.ReadVM(ctx, "db", "", 0)), api.ReasonChangedMeanwhile)
+}
+
+// TestSnapshotsOnTarget rolls a VM with a disk in two pieces back, on a real target.
+func TestSnapshotsOnTarget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short: no real target")
+	}
+	tg, ctx := startTarget(t, "", 64<<20), deadline(t)
+	s, err := iscsi.Dial(ctx, iscsi.Config{
+		Portal: tg.Portal(), Target: tg.IQN(), User: targetUser, Secret: targetSecret, Initiator: nexus.Initiator("format"),
+	})
+	succeeds(t, err)
+	succeeds(t, errors.Join(volume.Format(ctx, s), s.Close()))
+	h, c := onTarget(t, tg, func(h *host) { h.opt.Command = single(t, "a").opt.Command })
+	for _, name := range []string{"db", "web"} {
+		succeeds(t, errOf(c.Create(ctx, definition(name, 64))))
+		h.ready(t, c, name, "root")
+	}
+	succeeds(t, errOf(c.GrowDisk(ctx, "db", "root", 3<<20)))
+	h.ready(t, c, "db", "root")
+	image, done := bytes.Repeat([]byte("0123456789abcde\x00"), 1<<17), h.ended(t, c, api.JobDone)
+	succeeds(t, errOf(c.Import(ctx, "db", "root", bytes.NewReader(image), -1, true)))
+	done(c.TakeSnapshot(ctx, "db", api.SnapshotRequest{Name: "s"}))
+	succeeds(t, errOf(c.Import(ctx, "db", "root", strings.NewReader("other"), -1, true)))
+	done(c.RollBack(ctx, "db", "s"))
+	succeeds(t, c.DeleteSnapshot(ctx, "db", "s"))
+	if !bytes.Equal(export(t, c, "db", "root"), append(image, make([]byte, 1<<20)...)) {
+		t.Error("the disk isn't as it was")
+	}
+	if r, err := c.Volume(ctx); err != nil || !r.OK || r.LargestBytes != 42<<20 {
+		t.Errorf("the volume: %+v, %v", r, err)
+	}
+}
+
 // edited is a stream with another header, which may break off before its end.
 type edited struct {
 	stream.Source
@@ -314,16 +410,29 @@ func TestOwnDraftAfterRestart(t *testing.T) {
 
 // TestReadingGivesWay starts a VM, on either host, that host a reads for a backup.
 func TestReadingGivesWay(t *testing.T) {
-	a, _, ca, cb := scripted(t)
-	ctx := deadline(t)
-	for vm, c := range map[string]*api.Client{"db": ca, "web": cb} {
-		a.ready(t, ca, vm, "root")
-		succeeds(t, errOf(ca.GrowDisk(ctx, vm, "root", 20<<20)))
-		var from stream.Source
-		a.eventually(t, "the stream begins", func() bool {
-			if d := a.ready(t, ca, vm, "root"); d.SizeBytes == 20<<20 {
-				from, _ = ca.ReadVM(ctx, vm, "", 1)
+	var slow atomic.Bool
+	goOn := make(chan struct{})
+	defer close(goOn)
+	a, _, ca, cb := scripted(t, func(_ *testing.T, h *host) {
+		h.fault = func(op volume.Op, lba uint64, _ int) volume.Fault {
+			if slow.Load() && op == volume.OpRead && lba >= firstDiskLBA && lba < 3*firstDiskLBA {
+				<-goOn
 			}
+			return volume.Fault{}
+		}
+	})
+	ctx := deadline(t)
+	a.ready(t, ca, "db", "root")
+	a.ready(t, ca, "web", "root")
+	succeeds(t, errOf(ca.GrowDisk(ctx, "db", "root", 2<<20))) // the hosts have told each other that they can
+	if d := a.ready(t, ca, "db", "root"); d.SizeBytes != 2<<20 {
+		t.Errorf("a disk with another behind it: %+v", d)
+	}
+	slow.Store(true)
+	for vm, c := range map[string]*api.Client{"db": ca, "web": cb} {
+		var from stream.Source
+		a.eventually(t, "the stream begins", func() bool { // the VM may still be held for its zeroing
+			from, _ = ca.ReadVM(ctx, vm, "", 0)
 			return from != nil
 		})
 		defer from.Close()
@@ -381,13 +490,14 @@ func TestGrowsWhileRunning(t *testing.T) {
 	var was api.VM
 	h.eventually(t, "the VM runs", func() bool {
 		was, err = c.VM(ctx, "db")
-		return err == nil && was.Live && h.count("told to renew") == 1
+		return err == nil && was.Live && h.count("told to renew") > 0
 	})
 	refusedAs(t, "no room", errOf(c.GrowDisk(ctx, "db", "root", 8<<20)), api.ReasonVolumeFull)
 
 	size.Store(1 << 18)
+	told := h.count("told to renew")
 	succeeds(t, errOf(c.GrowDisk(ctx, "db", "root", 8<<20)))
-	h.eventually(t, "the process is told", func() bool { return h.count("told to renew") == 2 && h.count("grow is done") == 1 })
+	h.eventually(t, "the process is told", func() bool { return h.count("told to renew") > told && h.count("grow is done") == 1 })
 	now, err := c.VM(ctx, "db")
 	if err != nil || now.Epoch != was.Epoch || (*now.Disks)[0].SizeBytes != 8<<20 { // a fake VM's epoch is its PID
 		t.Errorf("the VM is %+v, and was %+v: %v", now, was, err)

@@ -155,7 +155,7 @@ func TestBadTarget(t *testing.T) {
 }
 
 // onTarget is host a with its volume on a target.
-func onTarget(t *testing.T, tg *target.Target) (*host, *api.Client) {
+func onTarget(t *testing.T, tg *target.Target, prepare ...func(*host)) (*host, *api.Client) {
 	t.Helper()
 	cfg, err := json.Marshal(hostcfg.Config{Name: "a", Token: "s3cret", Volume: &hostcfg.Volume{
 		Portal: tg.Portal(), Portal2: tg.SecondPortal(), Target: tg.IQN(), User: targetUser, Secret: targetSecret,
@@ -165,6 +165,9 @@ func onTarget(t *testing.T, tg *target.Target) (*host, *api.Client) {
 	}
 	h := newHost(t, string(cfg))
 	h.opt.Open = storage.Open
+	for _, do := range prepare {
+		do(h)
+	}
 	h.start(t)
 	c, ctx := h.client(t, "s3cret"), deadline(t)
 	h.eventually(t, "the volume is there", func() bool { s, err := c.Host(ctx); return err == nil && s.Volume == "ok" })

@@ -42,6 +42,7 @@ func scriptedVM(dir string) error {
 		w.Write(b)
 	}
 	mux.HandleFunc("GET /v1/vm", state)
+	mux.HandleFunc("GET /v1/vm/stream", func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, dir+".stream") })
 	for action, then := range map[string]string{
 		"volume-cut": `{"role": "standby", "epoch": 9}`,
 		"hand-over":  `{"role": "secondary"}`,

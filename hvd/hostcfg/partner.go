@@ -23,7 +23,8 @@ type Abilities struct {
 	// A release that tells no CPUs has no checkpoints, and reads no definitions of version 5.
 	CPUs     int    `json:"cpus,omitempty"`
 	Features string `json:"features,omitempty"`
-	// Extents says that it reads definitions of version 6, and that its VMs' processes follow a disk that grows.
+	// Extents says that it reads definitions of version 6, and that its VMs' processes follow a
+	// disk that grows.
 	Extents bool `json:"extents,omitempty"`
 }
 

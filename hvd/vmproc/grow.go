@@ -65,8 +65,8 @@ func (p *Process) catchUp(ctx context.Context) error {
 	return err
 }
 
-// keepSizes tells a live guest of each disk that is larger than at its boot, until its loop ends. The
-// former primary may have died before it did.
+// keepSizes tells a live guest of each disk that is larger than at its boot, until its loop ends.
+// The former primary may have died before it did.
 func (g *guest) keepSizes(over <-chan struct{}) {
 	s := sizeTeller{tell: g.tellSize, told: g.bootSizes(), untold: func(disk int) {
 		g.p.untold(g.p.def.Disks[disk].Name)

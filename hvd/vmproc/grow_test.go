@@ -69,7 +69,8 @@ func TestGrowthUnheardOf(t *testing.T) {
 	}
 }
 
-// TestGuestIsToldInTheEnd: the input is repeated until it is taken, and people hear once of the wait.
+// TestGuestIsToldInTheEnd: the input is repeated until it is taken, and people hear once of the
+// wait.
 func TestGuestIsToldInTheEnd(t *testing.T) {
 	d, err := volume.NewDiskIO(volume.NewMemory(100, 512).Session("a"), volume.Extent{FirstLBA: 10, Blocks: 20})
 	if err != nil {

@@ -32,9 +32,9 @@ func (v *Volume) thin() thin {
 	return nil
 }
 
-// discard gives the space of a disk back to a thin volume, or with an empty name that of all disks and snapshots of a VM, before they are
-// deleted. Nobody else has blocks there yet that a late command could hit. A host that dies meanwhile leaves a VM whose
-// disks are DiskPartial.
+// discard gives the space of a disk back to a thin volume, or with an empty name that of all disks
+// and snapshots of a VM, before they are deleted. Nobody else has blocks there yet that a late
+// command could hit. A host that dies meanwhile leaves a VM whose disks are DiskPartial.
 func (v *Volume) discard(ctx context.Context, vm, uuid, disk string) error {
 	t := v.thin()
 	if t == nil {
@@ -88,8 +88,8 @@ func (v *Volume) unmap(ctx context.Context, t thin, list []Extent) error {
 	return nil
 }
 
-// unmapUntil gives an extent back, until a time. What the target refuses costs its space and no more. After any other error, a
-// command may still be under way.
+// unmapUntil gives an extent back, until a time. What the target refuses costs its space and no
+// more. After any other error, a command may still be under way.
 func (v *Volume) unmapUntil(ctx context.Context, t thin, e Extent, end time.Time) error {
 	_, bs := v.b.Capacity()
 	for at := uint64(0); at < e.Blocks && time.Now().Before(end); {

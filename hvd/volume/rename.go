@@ -6,8 +6,8 @@ import (
 )
 
 // Rename gives a VM a new name, also in the start order of the others, in one update. UUID, slot,
-// addresses, disks, snapshots and firmware variables stay. With a UUID, another VM that took the old name
-// since is left alone. The caller keeps hosts from starting the VM meanwhile.
+// addresses, disks, snapshots and firmware variables stay. With a UUID, another VM that took the
+// old name since is left alone. The caller keeps hosts from starting the VM meanwhile.
 func (v *Volume) Rename(ctx context.Context, old, uuid, name string) error {
 	return v.update(ctx, func(u *update) error {
 		i, err := u.index(old, uuid)

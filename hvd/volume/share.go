@@ -71,7 +71,8 @@ func (s Share) Extents() (disks [][]Extent) {
 	return disks
 }
 
-// Extends reports whether the share has the same VM and disks as an earlier one. They may have grown.
+// Extends reports whether the share has the same VM and disks as an earlier one. They may have
+// grown.
 func (s Share) Extends(was Share) bool {
 	return s.Definition.UUID == was.Definition.UUID && slices.EqualFunc(s.Extents(), was.Extents(), Extends)
 }

@@ -194,8 +194,8 @@ func (v *Volume) locked(ctx context.Context, b Blocks, change func(*update) erro
 	if err != nil {
 		return d, err
 	}
-	// Remnants of updates that died are dropped. Their table may not be durable, and this update may
-	// make the same.
+	// Remnants of updates that died are dropped. Their table may not be durable, and this update
+	// may make the same.
 	before := *t
 	d.readPlaces(v.id, t)
 	was := d.partitions(v.id)

@@ -27,7 +27,8 @@ func (e noLogin) Unwrap() []error { return []error{e.error, ErrNoVolume} }
 // pduBuffer is how many bytes wait between the process and the gate at most, in each direction.
 const pduBuffer = 512 << 10
 
-// Open finds the VM's share of the volume, which is all that the process may use there as long as it lives, but for what its disks grow by. It comes before Serve.
+// Open finds the VM's share of the volume, which is all that the process may use there as long as
+// it lives, but for what its disks grow by. It comes before Serve.
 func (w *Warden) Open(ctx context.Context) (err error) {
 	host := w.cfg.Host
 	if host.Volume == nil {

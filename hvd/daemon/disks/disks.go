@@ -1,4 +1,5 @@
-// Package disks changes the disks of virtual machines: users ask for it, and new disks are zeroed unasked.
+// Package disks changes the disks of virtual machines: users ask for it, and new disks are zeroed
+// unasked.
 //
 // # Place
 //
@@ -12,11 +13,13 @@
 //
 // # A draft
 //
-// Growths, snapshots, clones, rollbacks and restores fill new space, and so hold a VM only if they replace it or read it while it is stopped.
+// Growths, snapshots, clones, rollbacks and restores fill new space, and so hold a VM only if they
+// replace it or read it while it is stopped.
 //
 //	reserve --> zero --> open the source --> fill --> commit --> drop what is left
 //
-// A draft whose heartbeat has stopped is a dead host's. A Tender fences that host and drops the draft.
+// A draft whose heartbeat has stopped is a dead host's. A Tender fences that host and drops the
+// draft.
 package disks
 
 import (
@@ -53,7 +56,8 @@ type Config struct {
 	Halted func(ctx context.Context, vm string) bool
 	// Jobs has the long work that users see.
 	Jobs *jobs.Table
-	// Extents says that the partner reads a volume with drafts, snapshots and disks in several pieces.
+	// Extents says that the partner reads a volume with drafts, snapshots and disks in several
+	// pieces.
 	Extents func() bool
 	// Publish has both hosts follow a change of a VM's disks.
 	Publish func(ctx context.Context, vm string)
@@ -179,7 +183,8 @@ func (s *Jobs) DeleteDisk(ctx context.Context, vm, disk string) error {
 }
 
 // Startable fails if a VM can't be started because of its disks, and says why better than its process could. patience is for how
-// long a start should wait for the end of that. A backup or snapshot that reads the stopped VM gives way.
+// long a start should wait for the end of that. A backup or snapshot that reads the stopped VM
+// gives way.
 func (s *Jobs) Startable(ctx context.Context, name string) (patience time.Duration, err error) {
 	v, err := s.cfg.Volume.Volume()
 	if err != nil {

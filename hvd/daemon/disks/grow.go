@@ -31,26 +31,36 @@ func (s *Jobs) GrowDisk(ctx context.Context, vm, disk string, n uint64) (api.Dis
 	if err := s.canReserve(ctx, draft, goal); err != nil {
 		return api.Disk{}, err
 	}
-	j, entered := &job{what: growing, disk: disk, done: make(chan struct{})}, make(chan struct{})
-	_, err = s.cfg.Jobs.Start(api.JobGrow, vm, disk, func(ctx context.Context, progress func(done, total int64)) (string, error) {
-		s.growHere(diskOf{vm, disk}, j)
-		close(entered)
-		j.err = storage.Refusal(s.grow(ctx, draft, goal, func(done, total int64) {
-			j.progress(done, total)
-			progress(done, total)
-		}))
-		s.growHere(diskOf{vm, disk}, nil)
-		close(j.done)
-		return fmt.Sprintf("disk %s has %d MiB now", disk, n>>20), j.err
-	})
-	if err != nil {
-		return api.Disk{}, err
-	}
-	<-entered
+	j := s.startGrowth(context.WithoutCancel(ctx), draft, goal)
 	if err := j.await(ctx, promptly); err != nil {
 		return api.Disk{}, storage.Refusal(err)
 	}
 	return s.disk(ctx, vm, disk)
+}
+
+// startGrowth returns once the job runs or was refused. The disk is busy for as long as the job is
+// listed as running, so that a client can start the next one when it is idle.
+func (s *Jobs) startGrowth(ctx context.Context, d volume.Draft, goal volume.Growth) *job {
+	k, j := diskOf{d.VM, goal.Disk}, &job{what: growing, disk: goal.Disk, done: make(chan struct{})}
+	running := make(chan struct{})
+	go func() {
+		defer close(j.done)
+		defer s.leaveGrowth(k, j)
+		_, j.err = s.cfg.Jobs.Run(ctx, api.JobGrow, d.VM, goal.Disk, func(ctx context.Context, progress func(done, total int64)) (string, error) {
+			s.enterGrowth(k, j)
+			close(running)
+			err := s.grow(ctx, d, goal, func(done, total int64) {
+				j.progress(done, total)
+				progress(done, total)
+			})
+			return fmt.Sprintf("disk %s has %d MiB now", goal.Disk, goal.Bytes>>20), storage.Refusal(err)
+		})
+	}()
+	select {
+	case <-running:
+	case <-j.done:
+	}
+	return j
 }
 
 func (s *Jobs) canReserve(ctx context.Context, d volume.Draft, goal volume.Goal) error {
@@ -72,11 +82,16 @@ func (s *Jobs) grow(ctx context.Context, d volume.Draft, goal volume.Growth, pro
 	return err
 }
 
-// growHere notes the job by which this host grows a disk; nil: it has ended.
-func (s *table) growHere(k diskOf, j *job) {
+func (s *table) enterGrowth(k diskOf, j *job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.growsHere[k] = j; j == nil {
+	s.growsHere[k] = j
+}
+
+func (s *table) leaveGrowth(k diskOf, j *job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.growsHere[k] == j {
 		delete(s.growsHere, k)
 	}
 }

@@ -125,8 +125,8 @@ func (s *Jobs) WhileStopped(ctx context.Context, vm string, change func(ctx cont
 	return j.finish(ctx)
 }
 
-// DeleteVM removes a VM that is stopped, with its disks and snapshots. It settles the VM, as a draft
-// may reuse its space.
+// DeleteVM removes a VM that is stopped, with its disks and snapshots. It settles the VM, as a
+// draft may reuse its space.
 func (s *Jobs) DeleteVM(ctx context.Context, vm string) error {
 	j := &job{what: changing, cancel: func() {}, done: make(chan struct{})} // it ends with the request
 	if err := s.enter(vm, j); err != nil {

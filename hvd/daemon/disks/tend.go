@@ -21,7 +21,8 @@ type heldSince struct {
 	drafted bool // its job has a draft, whose removal reports the job
 }
 
-// Tender zeroes new disks, and frees the VMs and drafts that a dead host has left. Its zero value is ready for use, by one goroutine at a time.
+// Tender zeroes new disks, and frees the VMs and drafts that a dead host has left. Its zero value
+// is ready for use, by one goroutine at a time.
 type Tender struct {
 	seen  map[string]heldSince // how long holds of other keepers have been what they are, by the VM's name
 	beats map[string]beatSince // the same of their drafts, by ID

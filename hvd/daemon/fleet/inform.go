@@ -44,8 +44,9 @@ func (v *VM) TellProtection(ctx context.Context) {
 	v.tell(ctx, action, action, &v.protection)
 }
 
-// TellHardware has a VM's process look at the definition, unless it knows what that says of the virtual hardware, the disks' sizes and the guest's frames. One that
-// knows older hardware, and has no copy of the guest, ends; another takes its place.
+// TellHardware has a VM's process look at the definition, unless it knows what that says of the
+// virtual hardware, the disks' sizes and the guest's frames. One that knows older hardware, and has
+// no copy of the guest, ends; another takes its place.
 func (v *VM) TellHardware(ctx context.Context) {
 	def, _ := v.Definition()
 	v.tell(ctx, "/renew", fmt.Sprint(def.Hardware(), def.Router, def.RouterUndecided, def.Addresses, def.Disks), &v.hardware)

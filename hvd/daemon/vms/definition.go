@@ -147,7 +147,8 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 	return s.VM(ctx, def.Name)
 }
 
-// Admit fails if the pair can't have a VM beside the others, or in the place of the one of its name.
+// Admit fails if the pair can't have a VM beside the others, or in the place of the one of its
+// name.
 func (s *Definitions) Admit(def volume.Definition) error {
 	return cmp.Or(s.readable(def), s.fits(def), s.hasProcessor(def), s.hasCPUs(def, s.cfg.Partner().CPUs))
 }

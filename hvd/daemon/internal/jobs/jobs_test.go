@@ -24,6 +24,20 @@ func tenSeconds(ctx context.Context, progress func(done, total int64)) (string, 
 	return "all\nwell", nil
 }
 
+func TestGrowthRunsBesideABackup(t *testing.T) {
+	table := New("a", func(api.Job) {})
+	defer table.Close()
+	wait := func(ctx context.Context, _ func(done, total int64)) (string, error) {
+		<-ctx.Done()
+		return "", ctx.Err()
+	}
+	for i, kind := range []string{api.JobBackup, api.JobGrow, api.JobGrow, api.JobSnapshot} {
+		if _, err := table.Start(kind, "db", "", wait); (err == nil) != (i < 2) {
+			t.Errorf("job %d, a %s: %v", i, kind, err)
+		}
+	}
+}
+
 func TestLife(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan api.Job, 3)
