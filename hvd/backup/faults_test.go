@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"os"
+	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -190,35 +191,46 @@ func TestTwoAtOnce(t *testing.T) {
 	}
 }
 
-// TestOvertaken runs a full backup and a prune at each step of an incremental backup.
+// TestOvertaken starts a full backup and a prune at each step of an incremental backup. They run to
+// their end, or stall before they remove the first file, until the incremental one has returned.
 func TestOvertaken(t *testing.T) {
 	start := newMemory()
 	h := newHistory(t, start, backuptest.New(1, cluster), false)
 	h.backUp()
 	other := newHistory(t, nil, backuptest.New(1, cluster), false)
 	other.vm.Time, other.moments, other.Full = h.vm.Time.AddDate(-1, 0, 0), h.moments, true
-	for n := int32(1); ; n++ {
-		shared := start.clone()
-		h.dest, other.dest = shared, shared
-		var steps atomic.Int32
-		m, err := h.try(&memory{disk: shared.disk, before: func(string, string) (err error) {
-			if steps.Add(1) == n {
-				if _, err = other.try(shared); err == nil {
-					_, err = Prune(t.Context(), shared, "db", "", Retention{Last: 1})
+	for _, stall := range []bool{false, true} {
+		for n, last := int32(1), false; !last && !t.Failed(); n++ {
+			synctest.Test(t, func(t *testing.T) {
+				shared, resume := start.clone(), make(chan struct{})
+				h.t = t
+				h.dest, other.dest = shared, &memory{disk: shared.disk, before: func(op, name string) error {
+					if stall && op == "remove" && path.Base(name) != progressName {
+						<-resume
+					}
+					return nil
+				}}
+				var steps atomic.Int32
+				m, err := h.try(&memory{disk: shared.disk, before: func(string, string) error {
+					if steps.Add(1) == n {
+						go func() {
+							_, _ = other.try(other.dest)
+							_, _ = Prune(t.Context(), other.dest, "db", "", Retention{Last: 1})
+						}()
+						time.Sleep(time.Second) // until it has ended or stalls
+					}
+					return nil
+				}})
+				close(resume)
+				synctest.Wait()
+				// A backup that has succeeded may have been pruned, for a newer one.
+				ids := h.restoreAll()
+				if len(ids) == 0 || err == nil && !slices.Contains(ids, m.ID) && h.list()[0].Sequence <= m.Sequence {
+					t.Errorf("step %d: %v, and %v are listed", n, err, ids)
 				}
-				if err != nil {
-					t.Errorf("step %d: the other one fails: %v", n, err)
-				}
-			}
-			return nil
-		}})
-		// A backup that has succeeded may have been pruned, for a newer one.
-		ids := h.restoreAll()
-		if len(ids) == 0 || err == nil && !slices.Contains(ids, m.ID) && h.list()[0].Sequence <= m.Sequence {
-			t.Fatalf("step %d: %v, and %v are listed", n, err, ids)
-		}
-		if h.noLeftovers(); steps.Load() < n {
-			return
+				last = steps.Load() < n
+				h.noLeftovers()
+			})
 		}
 	}
 }
