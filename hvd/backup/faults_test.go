@@ -191,21 +191,22 @@ func TestTwoAtOnce(t *testing.T) {
 	}
 }
 
-// TestOvertaken starts a full backup and a prune at each step of an incremental backup. They run to
-// their end, or stall before they remove the first file, until the incremental one has returned.
+// TestOvertaken starts a full backup and a prune at each step of another backup. They run to
+// their end, or stall before they remove the first file, until that one has returned.
 func TestOvertaken(t *testing.T) {
 	start := newMemory()
 	h := newHistory(t, start, backuptest.New(1, cluster), false)
 	h.backUp()
 	other := newHistory(t, nil, backuptest.New(1, cluster), false)
 	other.vm.Time, other.moments, other.Full = h.vm.Time.AddDate(-1, 0, 0), h.moments, true
-	for _, stall := range []bool{false, true} {
+	for _, c := range []struct{ stall, full bool }{{false, false}, {true, false}, {true, true}} {
+		h.Full = c.full
 		for n, last := int32(1), false; !last && !t.Failed(); n++ {
 			synctest.Test(t, func(t *testing.T) {
 				shared, resume := start.clone(), make(chan struct{})
 				h.t = t
 				h.dest, other.dest = shared, &memory{disk: shared.disk, before: func(op, name string) error {
-					if stall && op == "remove" && path.Base(name) != progressName {
+					if c.stall && op == "remove" && path.Base(name) != progressName {
 						<-resume
 					}
 					return nil

@@ -214,8 +214,10 @@ func removeFiles(ctx context.Context, dest Destination, dir string, list files, 
 			}
 		}
 	}
-	if err := dest.Remove(ctx, dir+"/"+inventoryName); err != nil {
-		return err
+	if list.has(inventoryName) { // else it may be that of a writer who has only just begun
+		if err := dest.Remove(ctx, dir+"/"+inventoryName); err != nil {
+			return err
+		}
 	}
 	if err := dest.RemoveDir(ctx, dir); err != nil {
 		if left, _ := dest.List(ctx, dir); len(left) == 0 {

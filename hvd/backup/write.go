@@ -18,7 +18,7 @@ type Options struct {
 	// Origin stands for the writer, such as a pair. Writers with different origins may share a
 	// destination: none builds on another's backups, or removes them.
 	Origin string
-	// UUID is the VM's, if it is known. It saves opening the stream twice if another VM had the name.
+	// UUID is the VM's, if it is known. It saves a second open if another VM had the name.
 	UUID string
 	// Recipients can decrypt the backup; none: it isn't encrypted.
 	Recipients Recipients
@@ -44,7 +44,7 @@ func Write(ctx context.Context, dest Destination, vm string, open Opener, o Opti
 	if err != nil {
 		return nil, err
 	}
-	// The source doesn't wait, and removing terabytes takes time. Prune reports what can't be removed.
+	// The source doesn't wait, and removing terabytes takes time. Prune reports failures.
 	var cleaning sync.WaitGroup
 	cleaning.Go(func() { _ = c.clean(ctx, dest, vm, o.Origin, true) })
 	defer cleaning.Wait()
@@ -196,7 +196,7 @@ func (w *writer) store(ctx context.Context, from stream.Source) error {
 	return err
 }
 
-// publish writes the manifest, and checks that nobody else has interfered: see the package's comment.
+// publish writes the manifest, and checks that nobody else has interfered (see the package).
 func (w *writer) publish(ctx context.Context) error {
 	m := w.m
 	list, err := listFiles(ctx, w.dest, m.dir())

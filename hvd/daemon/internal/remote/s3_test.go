@@ -90,8 +90,8 @@ func TestS3Refusals(t *testing.T) {
 
 // BenchmarkMemory reports the process's peak size with a disk of 4 TiB that has 512 MiB of data.
 func BenchmarkMemory(b *testing.B) {
-	// The server keeps nothing of the disk, so that the peak is the client's. The backup fails at its
-	// last step, which finds that.
+	// The server keeps nothing of the disk, so that the peak is the client's. The backup fails
+	// at its last step, which finds that.
 	d := connect(b, s3Config(remotetest.StartS3(b, func(w http.ResponseWriter, r *http.Request) bool {
 		if q := r.URL.Query(); !q.Has("uploadId") || r.Method == http.MethodDelete {
 			return false

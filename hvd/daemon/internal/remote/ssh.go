@@ -58,7 +58,7 @@ func newLogin(address, user string, c Config) (*login, error) {
 	return l, nil
 }
 
-// keyKinds are the algorithms of the kinds of host keys, in the order in which OpenSSH prefers them.
+// keyKinds are the algorithms of the kinds of host keys, in OpenSSH's order of preference.
 var keyKinds = [][]string{
 	{ssh.KeyAlgoED25519},
 	{ssh.KeyAlgoECDSA256, ssh.KeyAlgoECDSA384, ssh.KeyAlgoECDSA521},
