@@ -70,7 +70,9 @@ func listBackups(ctx context.Context, e env) error {
 	case all.Next != nil:
 		defer e.note("the next scheduled backup is at %s", moment(all.Next, ""))
 	}
-	if len(all.Backups) == 0 {
+	if vm := e.text("vm"); len(all.Backups) == 0 && vm != "" {
+		return e.say("no backups of %s in %s", vm, all.Destination)
+	} else if len(all.Backups) == 0 {
 		return e.say("no backups in %s", all.Destination)
 	}
 	return table(e.out, func(w io.Writer) {

@@ -162,8 +162,8 @@ func diskCommands() []command {
 		},
 		{
 			name: "disk grow", args: "VM DISK SIZE", short: "Resize a disk to a larger size",
-			long: "SIZE is the new total.", example: "duet disk grow db data 40G",
-			endless: true, run: resize((*api.Client).GrowDisk, "has grown"),
+			long:    "SIZE is the new total. The VM may be running. Partitions and file systems are left to the guest.",
+			example: "duet disk grow db data 40G", endless: true, run: growDisk,
 		},
 		{
 			name: "disk import", args: "VM DISK FILE", short: "Import an image, overwriting a disk",

@@ -64,7 +64,7 @@ func definitionCommands() []command {
 		},
 		{name: "vm rename", args: "VM NEW-NAME", short: "Rename a stopped VM", example: "duet vm rename db orders", run: rename},
 		{
-			name: "vm delete", old: "delete", args: "VM", short: "Delete a stopped VM and its disks",
+			name: "vm delete", old: "delete", args: "VM", short: "Delete a stopped VM, its disks and snapshots",
 			example: "duet vm delete db", loss: lossOfVM, run: remove,
 		},
 	}
@@ -80,7 +80,7 @@ func guestCommands() []command {
 		},
 		{
 			name: "vm shutdown", old: "shutdown", args: "VM", short: "Shut a guest down by its ACPI power button",
-			long: "At a terminal the command waits until the VM is off, " +
+			long: "If it still runs 10 seconds later, its agent is asked. At a terminal the command waits until the VM is off, " +
 				"and says so if the guest ignores the button. Ctrl-C only stops waiting.",
 			example: "duet vm shutdown db",
 			flags:   func(f *pflag.FlagSet) { f.Bool("wait", false, "wait in a script, too") },
@@ -93,7 +93,7 @@ func guestCommands() []command {
 		},
 		{
 			name: "vm reboot", args: "VM", short: "Reboot a guest cleanly",
-			long:    "The guest's agent does that. Without an agent, the command presses the power button, waits until the VM is off, and starts it.",
+			long:    "Duet's agent in the guest does that. Without it, the command presses the power button, waits until the VM is off, and starts it.",
 			example: "duet vm reboot db", endless: true, run: reboot,
 		},
 		{
@@ -122,7 +122,7 @@ func guestCommands() []command {
 			scope:   bothHosts, endless: true, run: serveScreen,
 		},
 		{
-			name: "vm agent", old: "agent", args: "VM ping|info|shutdown|reboot", short: "Send a command to the guest agent",
+			name: "vm agent", old: "agent", args: "VM ping|info|shutdown|reboot", short: "Send a command to Duet's guest agent",
 			long: "--json goes with info.", example: "duet vm agent db info", json: true, run: agent,
 		},
 		{

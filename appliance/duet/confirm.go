@@ -60,13 +60,26 @@ func lossOfVM(ctx context.Context, e env) (string, error) {
 			names = append(names, fmt.Sprintf("%s (%s)", d.Name, sizeText(d.SizeBytes)))
 		}
 	}
+	more := snapshotsLost(ctx, e)
 	switch len(names) {
 	case 0:
-		return fmt.Sprintf("VM %s will be deleted.", e.args[0]), nil
+		return fmt.Sprintf("VM %s will be deleted.%s", e.args[0], more), nil
 	case 1:
-		return fmt.Sprintf("VM %s will be deleted, with all data on its disk %s.", e.args[0], names[0]), nil
+		return fmt.Sprintf("VM %s will be deleted, with all data on its disk %s.%s", e.args[0], names[0], more), nil
 	}
-	return fmt.Sprintf("VM %s will be deleted, with all data on its disks %s.", e.args[0], listed(names)), nil
+	return fmt.Sprintf("VM %s will be deleted, with all data on its disks %s.%s", e.args[0], listed(names), more), nil
+}
+
+func snapshotsLost(ctx context.Context, e env) string {
+	list, _ := e.client.Snapshots(ctx, e.args[0]) // an older host has none
+	var names []string
+	for _, s := range list {
+		names = append(names, s.Name)
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " So will its snapshots: " + listed(names) + "."
 }
 
 func lossByPowerCut(ctx context.Context, e env) (string, error) {

@@ -16,7 +16,7 @@ import (
 // destroying are the commands that ask before, with what they say is lost.
 var destroying = map[string]string{
 	"disk import --as-is db root /empty": "Disk root of VM db (20G) will be overwritten",
-	"delete db":                          "VM db will be deleted, with all data on its disks root (20G) and data (3M).",
+	"delete db":                          "VM db will be deleted, with all data on its disks root (20G) and data (3M). So will its snapshots: monday.",
 	"stop db":                            "VM db runs on host a. This is a power cut for it",
 	"force-start db":                     "it is fenced there",
 	"disk delete db root":                "Disk root of VM db (20G) will be deleted, with all its data.",
@@ -25,7 +25,7 @@ var destroying = map[string]string{
 	"vm cd db --eject":                   "Disk data of VM db (3M) is its CD",
 	"host shutdown":                      "Host a powers off",
 	"pair shutdown":                      "both hosts power off",
-	"vm rollback db monday":              "VM db returns to snapshot monday, and loses all that was written since 2026-01-02 02:00:00.",
+	"vm rollback db Monday":              "VM db returns to snapshot monday, and loses all that was written since 2026-01-02 02:00:00.",
 	"vm snapshot delete db monday":       "Snapshot monday of VM db, taken at 2026-01-02 02:00:00, will be deleted.",
 	"vm restore web --name db --replace": "VM db will be replaced by the newest backup of web",
 	"host unpair":                        "Host a will be unpaired from host b",

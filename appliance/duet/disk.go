@@ -85,11 +85,30 @@ func resize(do func(c *api.Client, ctx context.Context, vm, disk string, n uint6
 			return err
 		}
 		if d.SizeBytes != n {
-			return fmt.Errorf("disk %s of VM %s has %s", d.Name, d.VM, sizeText(d.SizeBytes))
+			return fmt.Errorf("disk %s of VM %s has %s: %s", d.Name, d.VM, sizeText(d.SizeBytes), e.whyNotGrown(ctx, d))
 		}
 		_, err = fmt.Fprintf(e.out, "disk %s of VM %s %s, %s\n", d.Name, d.VM, done, sizeText(n))
 		return err
 	}
+}
+
+func growDisk(ctx context.Context, e env) error {
+	err := resize((*api.Client).GrowDisk, "has grown")(ctx, e)
+	if err == nil {
+		e.note("next, in the guest: enlarge the partition with growpart, then its file system with resize2fs or xfs_growfs")
+	}
+	return err
+}
+
+// whyNotGrown returns the outcome of a disk's last grow job, which the disk itself doesn't keep.
+func (e env) whyNotGrown(ctx context.Context, d api.Disk) string {
+	list, _ := bounded(ctx, hostLimit, e.client.Jobs) // an older host has none
+	for _, j := range slices.Backward(list) {
+		if j.Kind == api.JobGrow && j.VM == d.VM && j.Target == d.Name && j.Text != "" {
+			return j.Text
+		}
+	}
+	return "the change was interrupted; see duet events"
 }
 
 func copyDisk(ctx context.Context, e env) error {
@@ -125,7 +144,7 @@ func settle(ctx context.Context, e env, d api.Disk) (api.Disk, error) {
 		case <-ctx.Done():
 			return d, errors.New("the host continues; duet disk list shows the progress")
 		}
-		list, err := e.client.Disks(ctx)
+		list, err := bounded(ctx, e.timeout, e.client.Disks)
 		if err != nil {
 			return d, err
 		}

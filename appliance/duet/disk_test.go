@@ -68,6 +68,9 @@ func (h *host) GrowDisk(_ context.Context, vm, disk string, n uint64) (api.Disk,
 	if vm == "web" {
 		return api.Disk{}, api.Errorf(http.StatusConflict, "VM web isn't stopped: stop it first")
 	}
+	if n >= 1<<40 { // its job fails later
+		return api.Disk{VM: vm, Name: disk, State: "ready", Doing: "growing"}, nil
+	}
 	return api.Disk{VM: vm, Name: disk, SizeBytes: n, State: "ready"}, nil
 }
 
@@ -157,6 +160,27 @@ func TestExport(t *testing.T) {
 	}
 	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("an export that broke off leaves a file (%v)", err)
+	}
+}
+
+// TestGrow says what is left to do in the guest, or why the disk hasn't grown.
+func TestGrow(t *testing.T) {
+	t.Parallel()
+	full := api.Job{Kind: api.JobGrow, VM: "db", Target: "root", State: api.JobFailed, Text: "the pool is full"}
+	for _, c := range []struct {
+		size string
+		jobs []api.Job
+		want string
+	}{
+		{"40G", nil, "in the guest: enlarge the partition"},
+		{"4T", []api.Job{full}, "disk root of VM db has 20G: the pool is full"},
+		{"4T", nil, "disk root of VM db has 20G: the change was interrupted"},
+	} {
+		var notes strings.Builder
+		err := run(t.Context(), append(serve(t, &host{work: work{jobs: c.jobs}}).flags(), "disk", "grow", "db", "root", c.size), nil, io.Discard, &notes)
+		if said := fmt.Sprint(&notes, err); !strings.Contains(said, c.want) || strings.Contains(said, "growpart") != (err == nil) {
+			t.Errorf("%s, want %s", said, c.want)
+		}
 	}
 }
 

@@ -50,6 +50,7 @@ type host struct {
 	becomes []api.VMStatus // what VM db is at each look, the last one from then on; nil: it is protected
 	cut     bool           // exports break off
 	extra   string         // the name of one more VM
+	state   api.VMState    // of that VM
 	noAgent bool
 	work    work
 	guest   guestDisk
@@ -199,7 +200,7 @@ func missing(name string) error {
 
 func (h *host) VM(_ context.Context, name string) (api.VM, error) {
 	if name == h.extra {
-		return api.VM{Name: name, Role: "standby"}, nil
+		return api.VM{Name: name, Role: "standby", VMState: h.state}, nil
 	}
 	if err := missing(name); err != nil {
 		return api.VM{}, err

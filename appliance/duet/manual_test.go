@@ -50,7 +50,7 @@ func commandTables() string {
 			}
 			called := strings.TrimSpace(c.name + " " + c.args)
 			tree.node(c.name).LocalFlags().VisitAll(func(f *pflag.Flag) {
-				if name, _ := flagText(f); !f.Hidden && f.Name != "yes" {
+				if name, _ := flagText(f); !f.Hidden && f.Name != "yes" && f.Name != "no-wait" {
 					called += " [" + name + "]"
 				}
 			})

@@ -105,7 +105,7 @@ func showVMs(ctx context.Context, e env) error {
 				if now.CopyOn != "" {
 					lag = fmt.Sprintf("%.1f ms", now.CopyLagMS)
 				}
-				cells(w, v.Name, label(now), fmt.Sprint(max(1, v.CPUs)), cmp.Or(now.RunsOn, "-"), cmp.Or(now.CopyOn, "-"), cmp.Or(now.Address, "-"), lag, v.Error)
+				cells(w, v.Name, label(now), fmt.Sprint(max(1, v.CPUs)), cmp.Or(now.RunsOn, "-"), cmp.Or(now.CopyOn, "-"), cmp.Or(now.Address, firstAddress(now.VM), "-"), lag, v.Error)
 				continue
 			}
 			v.Protected = v.Protected || !v.Live && now.Is == api.IsProtected // this copy is the one that protects it
@@ -188,6 +188,7 @@ func showVM(ctx context.Context, e env) error {
 		row(w, "output", "%s", v.Output)
 		showMachine(w, v)
 		showHardware(w, v)
+		showAgent(w, v)
 		showStart(w, v)
 		row(w, "started with", "%s", v.Booted)
 		row(w, "accessed bits", "%s", v.Accessed)
@@ -240,6 +241,22 @@ func showVM(ctx context.Context, e env) error {
 	})
 }
 
+// showAgent prints what the guest's agent reports.
+func showAgent(w io.Writer, v api.VM) {
+	row(w, "guest agent", "%s", v.GuestAgent)
+	if v.GuestAddresses != nil {
+		row(w, "guest addresses", "%s", strings.Join(*v.GuestAddresses, ", "))
+	}
+}
+
+// firstAddress is the first address that the guest's agent reports, or "".
+func firstAddress(v api.VM) string {
+	if v.GuestAddresses == nil {
+		return ""
+	}
+	return cmp.Or(*v.GuestAddresses...)
+}
+
 // showLockstep prints the figures of a VM that is replayed.
 func showLockstep(w io.Writer, v api.VM) {
 	c := v.Counters
@@ -264,6 +281,7 @@ func showState(w io.Writer, v api.VM, host string, s api.Status) {
 	row(w, "fix", "%s", now.Fix)
 	row(w, "primary", "%s", now.RunsOn)
 	row(w, "secondary", "%s", now.CopyOn)
+	row(w, "last backup", "%s", moment(now.LastBackup, ""))
 	row(w, "as seen by", "%s", host)
 	if v.Here() != api.HereNothing || now.Name == "" { // else the role is that of an idle process
 		row(w, "role there", "%s", v.Role)

@@ -32,3 +32,22 @@ func TestShowCheckpoints(t *testing.T) {
 		}
 	}
 }
+
+func TestShowAgent(t *testing.T) {
+	p := newPair(t, func(h *host) {
+		h.extra, h.state = "db", api.VMState{GuestAgent: "qemu-guest-agent", GuestAddresses: &[]string{"192.0.2.7", "2001:db8::7"}}
+		h.becomes = []api.VMStatus{{VM: api.VM{VMState: h.state}, LastBackup: &someTime}}
+	})
+	p.logIn(t)
+	for line, want := range map[string][]string{
+		"vm show db": {"guest agent qemu-guest-agent guest addresses 192.0.2.7, 2001:db8::7 ", "last backup 2026-01-02 02:00:00"},
+		"vm list":    {" 192.0.2.7 "},
+	} {
+		out, err := duet(t, "", strings.Fields(line)...)
+		for _, part := range want {
+			if err != nil || !strings.Contains(strings.Join(strings.Fields(out), " "), part) {
+				t.Errorf("%s: %v, no %q in\n%s", line, err, part, out)
+			}
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
@@ -91,7 +92,7 @@ func lossBySnapshot(format string) func(context.Context, env) (string, error) {
 			return "", err
 		}
 		for _, s := range list {
-			if s.Name == e.args[1] {
+			if strings.EqualFold(s.Name, strings.TrimSpace(e.args[1])) { // as the host compares them
 				return fmt.Sprintf(format, e.args[0], s.Name, moment(&s.Time, "")), nil
 			}
 		}

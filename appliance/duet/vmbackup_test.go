@@ -180,7 +180,7 @@ func TestFolderBackupAndRestore(t *testing.T) {
 		t.Fatalf("%+v", list)
 	}
 	f.expect("backup list DIR", true, "db  "+list[1].ID+"  2026-01-04 02:00:00  incremental")
-	f.expect("backup list DIR --vm web", true, "no backups in ")
+	f.expect("backup list DIR --vm web", true, "no backups of web in ")
 	f.expect("vm restore db DIR", false, "VM db exists: give --name")
 	f.expect("vm restore web DIR --name web2", false, "no backup of web")
 	f.expectRestore("vm restore db DIR --name db2", second, "restore db2 false")
