@@ -45,7 +45,7 @@ verbose := -v -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays delays-overlay native-matrix ci-hosts \
 	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
-	soak-pair soak-native soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
+	soak-pair soak-native soak-backups soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
@@ -89,6 +89,7 @@ help-all: help
 	@echo '                      LIGHT=1: both seed sooner, for a slow computer; make matrix takes FAILOVERS=n, too;'
 	@echo '                      TARGET=lio: the volume of these three is on Linux'"'"'s own target in the place of istgt;'
 	@echo '                      TARGET=lio-listed: which lets in the names of the two hosts and of no VM'
+	@echo 'make soak-backups [BACKUPS=n] [SEED=s]   200 backups on native pairs, under random writes and faults'
 	@echo 'make soak-postgres [FAILOVERS=n]   PostgreSQL on 4 processors through 25 emulated failovers and switchovers'
 	@echo 'make soak-netboot     new servers booted by PXE, HTTP and proxy DHCP, and from all kinds of disks'
 	@echo 'make soak-update [CUTS=n] [ONLY=regexp]   updates of an emulated host whose power fails, and one of a pair whose guest is in use'
@@ -217,6 +218,9 @@ soak-pair: soak-native soak-emulated
 
 soak-native: packages
 	$(gotest) $(verbose) -run 'TestSoak$$' $(native) -failovers $(or $(NATIVE),1000) -seed $(or $(SEED),0)
+
+soak-backups: packages
+	$(gotest) $(verbose) -run 'TestBackupsUnderFaults$$' $(native) -backups $(or $(BACKUPS),200) -seed $(or $(SEED),0)
 
 soak-emulated: packages
 	$(gotest) $(verbose) -run 'TestSoakPair$$' ./image/boottest -failovers $(or $(FAILOVERS),25) $(if $(LIGHT),-light) $(on)

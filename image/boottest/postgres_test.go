@@ -23,16 +23,10 @@ func TestSoakPostgres(t *testing.T) {
 	if *failoversFlag == 0 {
 		t.Skip("make soak-postgres runs it")
 	}
-	needPair(t)
-	image, err := workload.BuildDatabases(t.Context(), func(line string) { t.Log(line) })
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := startPair(t, pairlab.Config{Images: imagesWith(t, image), CPUs: 4})
+	p := startPair(t, pairlab.Config{Images: databases(t), CPUs: 4})
 	p.logInAlone(t, func() {
 		p.usesAllCPUs(t)
-		p.answers(t, "/soak/databases && echo host all all "+lab.Subnet+" trust >>/etc/postgresql/15/main/pg_hba.conf && "+
-			"pg_ctlcluster 15 main reload; echo status=$?", "status=0")
+		p.startPostgres(t)
 	})
 	db := p.startCommits(t)
 	type move struct {
@@ -79,6 +73,24 @@ func TestSoakPostgres(t *testing.T) {
 	if err := p.pair.Fsck(p.ctx); err != nil {
 		t.Error(err)
 	}
+}
+
+// databases are the images of a pair whose guest has PostgreSQL.
+func databases(t *testing.T) *pairlab.Images {
+	t.Helper()
+	needPair(t)
+	image, err := workload.BuildDatabases(t.Context(), func(line string) { t.Log(line) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return imagesWith(t, image)
+}
+
+// startPostgres makes pgbench's database, and lets the lab's clients in.
+func (p *trial) startPostgres(t *testing.T) {
+	t.Helper()
+	p.answers(t, "/soak/databases && echo host all all "+lab.Subnet+" trust >>/etc/postgresql/15/main/pg_hba.conf && "+
+		"pg_ctlcluster 15 main reload; echo status=$?", "status=0")
 }
 
 // commits are clients of PostgreSQL. Each counts up an account of its own over one connection, so

@@ -353,3 +353,18 @@ func (p *Pair) waitOff(ctx context.Context) error {
 		return asleep > 0 && asleep == p.on(), detail
 	})
 }
+
+// AwaitJob waits for the end of a job that a request has returned, and fails if the job has.
+func (p *Pair) AwaitJob(ctx context.Context, j api.Job) (api.Job, error) {
+	err := p.wait(ctx, "the "+j.Kind+" job to end", func(ctx context.Context) (bool, string) {
+		list, err := p.API(j.Host).Jobs(ctx)
+		if i := slices.IndexFunc(list, func(other api.Job) bool { return other.ID == j.ID }); i >= 0 {
+			j = list[i]
+		}
+		return j.State != api.JobRunning, fmt.Sprint(j.DoneBytes, " of ", j.TotalBytes, " bytes; ", err)
+	})
+	if err == nil && j.State != api.JobDone {
+		err = fmt.Errorf("the %s job has failed: %s", j.Kind, j.Text)
+	}
+	return j, err
+}

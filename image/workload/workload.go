@@ -24,6 +24,9 @@ const spinPkg = "github.com/duet-ft/duet/image/workload/spin"
 // Script is what the workload of a name does, or an error if there is none.
 func Script(name string) ([]byte, error) { return scripts.ReadFile("scripts/" + name) }
 
+// DatabasesMiB is the size of the disk that BuildDatabases makes.
+const DatabasesMiB = 1400
+
 // BuildDatabases returns the path of a guest's disk image with PostgreSQL and SQLite beside Redis,
 // with qemu-guest-agent, and with the workload "compile". say gets a line for each step.
 func BuildDatabases(ctx context.Context, say func(string)) (_ string, err error) {
@@ -37,7 +40,7 @@ func BuildDatabases(ctx context.Context, say func(string)) (_ string, err error)
 		}
 	}
 	return guest.Variant{
-		Name: "databases", MiB: 1400, Packages: []string{"sqlite3", "postgresql", "gcc", "libc6-dev", "qemu-guest-agent"}, Files: files,
+		Name: "databases", MiB: DatabasesMiB, Packages: []string{"sqlite3", "postgresql", "gcc", "libc6-dev", "qemu-guest-agent"}, Files: files,
 	}.Build(ctx, "", say)
 }
 

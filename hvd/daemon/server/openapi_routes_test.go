@@ -173,12 +173,15 @@ var queryParameters = map[string]struct {
 type apiError struct {
 	Line string `json:"error"`  // one line, for people
 	Code string `json:"reason"` // for programs; reasons.md of the manual lists them
+	// HostKey is the fingerprint that an SFTP server has shown, if its key is the reason.
+	HostKey string `json:"host_key,omitempty"`
 }
 
 // hostSettings are the fields of host.json, and the host's credentials. Answers lack the secrets.
 type hostSettings struct {
 	hostcfg.Config
 	Alerts      *hostcfg.Alerts `json:"alerts,omitempty"`
+	Backup *hostcfg.Backup `json:"backup,omitempty"`
 	Password    string          `json:"password,omitempty"`    // of the web UI
 	UpdateKey   string          `json:"update_key,omitempty"`  // the text of root.pub
 	Certificate string          `json:"certificate,omitempty"` // for browsers, as PEM: the chain and the key

@@ -31,6 +31,7 @@ var schemaNames = map[reflect.Type]string{
 	reflect.TypeFor[volume.Start]():   "StartDef",
 	reflect.TypeFor[hostcfg.Volume](): "VolumeSettings",
 	reflect.TypeFor[hostcfg.Alerts](): "AlertSettings",
+	reflect.TypeFor[hostcfg.Backup](): "BackupSettings",
 	reflect.TypeFor[apiError]():       "Error",
 }
 

@@ -43,6 +43,11 @@ func (b Bulk) Write() string { return b.command(opWrite) }
 // Check is the command that reads it back. If anything differs, all further commands fail.
 func (b Bulk) Check() string { return b.command(opRead) }
 
+// Request returns where on the disk the nth request writes, and what.
+func (b Bulk) Request(n uint64) (offset uint64, data []byte) {
+	return diskBytes + n*b.Stride, content(b.Seed+n*b.Size, b.Size)
+}
+
 func (b Bulk) command(op blk.Op) string {
 	return fmt.Sprint("BULK ", uint32(op), b.Count, b.Size, b.Stride, b.Seed)
 }

@@ -71,6 +71,8 @@ const (
 	bulkSeed
 	bulkQueued
 	bulkDone
+	sectors     // of the disk, as last read from its device
+	sectorsOwed // not 0: that is to be read again
 	streamReceived
 	streamSent
 	streamLimit   // of the client's window
@@ -192,6 +194,9 @@ func (g guest) step() exit {
 	case g.get(notifyOwed) > 0:
 		g.set(notifyOwed, 0)
 		return receiveQueue.notification()
+	case g.get(sectorsOwed) > 0:
+		g.set(sectorsOwed, 0)
+		return readSectors
 	case g.get(echoTick) > 0 && g.get(echoTick) <= g.get(ticks):
 		return g.echo()
 	case g.get(phase) == queuing:

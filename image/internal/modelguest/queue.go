@@ -66,6 +66,9 @@ func startDevice(slot uint32, wanted uint32, queues ...queue) []exit {
 	return append(all, mmio(bar+0x14, 1, 0xf)) // DRIVER_OK
 }
 
+// readSectors reads the low half of the disk's capacity from its configuration.
+var readSectors = exit{reason: kvm.ExitMMIO, addr: barMemory + diskSlot*virtio.MemSize + 0x2000, size: 4, into: sectors}
+
 // Flags of a descriptor.
 const chained, deviceWrites = 1, 2
 

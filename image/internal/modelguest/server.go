@@ -79,6 +79,7 @@ func (g guest) answer(d datagram) {
 //	SWEEP                     each CPU checks and writes all its pages once; returns PAGES after that
 //	ECHO                      from now on, what is typed at the console is sent back
 //	BULK op count size ...    see Bulk
+//	SECTORS                   the disk's size, as read after the last such command
 //	MALFORMED                 an error with a wrong offload header, which the host must drop; then OK
 //	UNLOGGED                  changes a page without marking it as dirty, as a faulty host would
 //	POWEROFF, REBOOT
@@ -117,6 +118,9 @@ func (g guest) execute(request datagram, words []string) string {
 		return "+OK"
 	case "BULK/5":
 		return g.startBulk(words[1:])
+	case "SECTORS/0":
+		g.set(sectorsOwed, 1)
+		return fmt.Sprint(":", uint32(g.get(sectors)))
 	case "MALFORMED/0":
 		g.sendMalformed(request.reply([]byte("-ERR a malformed frame has passed\r\n")))
 		return "+OK"

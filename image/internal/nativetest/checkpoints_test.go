@@ -14,7 +14,6 @@ import (
 	"github.com/duet-ft/duet/appliance/agent/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/console"
-	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab/ether"
@@ -36,7 +35,7 @@ type checkpointed struct {
 var steadyLoad = modelguest.Load{Pages: 5, Blocks: 2}
 
 func startCheckpointed(t *testing.T, cfg pairlab.Config) *checkpointed {
-	cfg.HostConfig = func(c *hostcfg.Config) { c.StallLimitMS = 2000 } // a busy computer is no fault
+	cfg.HostConfig = patient
 	ctx, pair := startPair(t, cfg)
 	p := &checkpointed{Pair: pair, ctx: ctx, session: dial(ctx, t, pair.Dial)}
 	var err error

@@ -1,6 +1,7 @@
 package nativetest
 
 import (
+	"cmp"
 	"flag"
 	"math/rand/v2"
 	"testing"
@@ -11,18 +12,21 @@ import (
 
 var (
 	failoversFlag = flag.Int("failovers", 40, "TestSoak: how many failovers")
-	seedFlag      = flag.Uint64("seed", 1, "TestSoak: chooses the faults; 0 draws a seed")
+	seedFlag      = flag.Uint64("seed", 1, "TestSoak, TestBackupsUnderFaults: chooses the faults; 0 draws a seed")
 )
 
 // TestSoak has 8 VMs fail over again and again, under random faults on top of each other.
 func TestSoak(t *testing.T) {
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64N(1e9)
-	}
+	seed := drawSeed(t)
 	_, pair := startPair(t, pairlab.Config{Guests: 8, Processors: 1, CPUs: *cpusFlag})
 	report, err := matrix.SoakRandomly(t.Context(), pair, seed, *failoversFlag, func(line string) { t.Log(line) })
 	if t.Logf("seed %d: %s", seed, report); err != nil {
 		t.Error(err)
 	}
+}
+
+func drawSeed(t *testing.T) uint64 {
+	seed := cmp.Or(*seedFlag, rand.Uint64N(1e9))
+	t.Log("seed ", seed)
+	return seed
 }
