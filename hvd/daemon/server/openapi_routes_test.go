@@ -181,7 +181,7 @@ type apiError struct {
 type hostSettings struct {
 	hostcfg.Config
 	Alerts      *hostcfg.Alerts `json:"alerts,omitempty"`
-	Backup *hostcfg.Backup `json:"backup,omitempty"`
+	Backup      *hostcfg.Backup `json:"backup,omitempty"`
 	Password    string          `json:"password,omitempty"`    // of the web UI
 	UpdateKey   string          `json:"update_key,omitempty"`  // the text of root.pub
 	Certificate string          `json:"certificate,omitempty"` // for browsers, as PEM: the chain and the key

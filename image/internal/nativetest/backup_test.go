@@ -47,7 +47,9 @@ type write struct {
 func startScribbler(t *testing.T, cpus int, seed uint64) *scribbler {
 	ctx, pair := startPair(t, pairlab.Config{
 		CPUs: cpus, HostConfig: patient,
-		Define: func(d *volume.Definition) { d.Disks[0].SizeBytes = modelguest.Bulk{Count: 1, Stride: scribbled}.DiskBytes() },
+		Define: func(d *volume.Definition) {
+			d.Disks[0].SizeBytes = modelguest.Bulk{Count: 1, Stride: scribbled}.DiskBytes()
+		},
 	})
 	s := &scribbler{Pair: pair, ctx: ctx, folder: backup.Folder(t.TempDir()), disk: onVolume(ctx, t, pair, pairlab.Guest)}
 	running, stop := context.WithCancel(ctx)
