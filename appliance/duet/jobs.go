@@ -68,6 +68,9 @@ func jobDetails(j api.Job) string {
 		return j.Text
 	}
 	text := fmt.Sprintf("%d %% of %s", 100*j.DoneBytes/j.TotalBytes, bytesText(j.TotalBytes))
+	if j.Phase != "" {
+		text = j.Phase + ": " + text
+	}
 	if j.SecondsLeft > 0 {
 		text += ", " + spanText(time.Duration(j.SecondsLeft)*time.Second) + " left"
 	}

@@ -20,6 +20,10 @@ type Job struct {
 	Target string `json:"target,omitempty"`
 	State  string `json:"state"` // running, done or failed
 
+	// Phase is "zeroing" while new space on the volume is prepared. The progress is that phase's,
+	// and starts again after it.
+	Phase string `json:"phase,omitempty"`
+
 	DoneBytes   int64 `json:"done_bytes"`
 	TotalBytes  int64 `json:"total_bytes"`            // 0: not known yet
 	SecondsLeft int   `json:"seconds_left,omitempty"` // 0: not known yet
@@ -47,6 +51,9 @@ const (
 	JobDone    = "done"
 	JobFailed  = "failed"
 )
+
+// PhaseZeroing is a value of Job.Phase.
+const PhaseZeroing = "zeroing"
 
 // Jobs returns the running and the recent jobs of both hosts, oldest first.
 func (c *Client) Jobs(ctx context.Context) (list []Job, err error) {

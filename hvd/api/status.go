@@ -58,7 +58,7 @@ type VMStatus struct {
 	CopyOn string `json:"copy_on,omitempty"`
 	// CopyLagMS is how far the copy that follows is behind.
 	CopyLagMS float64 `json:"copy_lag_ms,omitempty"`
-	// LastBackup is the moment of its newest intact backup at the pair's destination, if that is known.
+	// LastBackup is the moment of its newest intact backup at the pair's destination, if known.
 	LastBackup *time.Time `json:"last_backup,omitempty"`
 	// Can are the actions that make sense now. Those on a VM that runs on the partner go there, by /v1/partner.
 	Can []string `json:"can,omitempty"`

@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/internal/nut"
 	"github.com/duet-ft/duet/hvd/daemon/internal/shutdown"
 	"github.com/duet-ft/duet/hvd/daemon/upstest"
@@ -63,6 +64,37 @@ func TestShutdownRefused(t *testing.T) {
 			t.Errorf("after refusals: %+v, %v", h, err)
 		}
 	}
+}
+
+// stalled is a stream whose runs never come.
+type stalled struct{ stream.Source }
+
+func (stalled) Next(ctx context.Context) (stream.Run, error) {
+	<-ctx.Done()
+	return stream.Run{}, ctx.Err()
+}
+
+func TestShutdownSparesARestore(t *testing.T) {
+	a, _, ca, _ := scripted(t, canPowerOff)
+	ctx, cancel := context.WithCancel(deadline(t))
+	defer cancel()
+	a.ready(t, ca, "db", "root")
+	a.ready(t, ca, "web", "root")
+	var from stream.Source
+	a.eventually(t, "the stream begins", func() bool { // the VM may still be held for its zeroing
+		from, _ = ca.ReadVM(ctx, "db", "", 0)
+		return from != nil
+	})
+	from.Close()
+	go ca.WriteVM(ctx, "copy", false, stalled{from})
+	a.eventually(t, "the restore is all that runs", func() bool {
+		jobs, _ := ca.Jobs(ctx)
+		vms, _ := ca.VMs(ctx)
+		return slices.ContainsFunc(jobs, func(j api.Job) bool { return j.Kind == api.JobRestore && j.State == api.JobRunning }) &&
+			!slices.ContainsFunc(vms, func(v api.VM) bool { return v.DiskWork != nil })
+	})
+	_, err := ca.ShutdownHost(ctx, "", false)
+	wantRefusedShutdown(t, err, api.ReasonBusy, "VM copy has a restore job under way")
 }
 
 // TestNoPowerOffElsewhere: a daemon on a developer's computer leaves that on.

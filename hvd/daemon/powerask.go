@@ -153,6 +153,11 @@ func (p *power) interrupts(ctx context.Context, vms []api.VM) error {
 			return busy("a disk of VM %s is being changed (%s)", v.Name, w.Doing)
 		}
 	}
+	for _, j := range p.d.jobs.List() {
+		if j.State == api.JobRunning && j.Kind != api.JobBackup && j.Kind != api.JobVerify { // those are repeated
+			return busy("VM %s has a %s job under way", j.VM, j.Kind)
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, besideLimit)
 	defer cancel()
 	self := service.Dial(p.d.opt.Services)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -89,11 +90,12 @@ func (s *Jobs) build(ctx context.Context, d volume.Draft, goal volume.Goal, prog
 	}
 	lease := w.lease.Load()
 	err = lease.Keep(ctx, v, d, func(ctx context.Context, b volume.Blocks) error {
+		end := jobs.InPhase(ctx, api.PhaseZeroing)
 		err := d.Zero(ctx, b, func(done, total int64) {
 			lease.Percent.Store(int32(100 * float64(done) / float64(total)))
 			progress(done, total)
 		})
-		if err != nil {
+		if end(); err != nil {
 			return err
 		}
 		return finish(ctx, v, b, d)

@@ -177,6 +177,7 @@ func (s *scribbler) primary(t *testing.T) string {
 
 // TestIncrementalBackups shows that changed block tracking goes where the guest goes.
 func TestIncrementalBackups(t *testing.T) {
+	t.Parallel()
 	for _, cpus := range []int{0, 2} {
 		t.Run(fmt.Sprint(cpus, " CPUs"), func(t *testing.T) {
 			t.Parallel()

@@ -88,6 +88,7 @@ func TestSnapshots(t *testing.T) {
 // TestDiskGrowsWhileRunning grows a disk that has another one behind it. The model guest's requests
 // for the new part fail unless its device has grown, on both hosts.
 func TestDiskGrowsWhileRunning(t *testing.T) {
+	t.Parallel()
 	for _, cpus := range []int{0, 2} {
 		t.Run(fmt.Sprint(cpus, " CPUs"), func(t *testing.T) {
 			t.Parallel()

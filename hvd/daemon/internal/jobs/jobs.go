@@ -35,6 +35,18 @@ var (
 // Work does a job, and returns its outcome in one line. It has cleaned up when it returns.
 type Work func(ctx context.Context, progress func(done, total int64)) (text string, err error)
 
+type phaseKey struct{}
+
+// InPhase names a phase of the job that ctx belongs to, if any, until end is called.
+func InPhase(ctx context.Context, phase string) (end func()) {
+	set, ok := ctx.Value(phaseKey{}).(func(string))
+	if !ok {
+		return func() {}
+	}
+	set(phase)
+	return func() { set("") }
+}
+
 // Table is the jobs of one host. Its methods may be called concurrently.
 type Table struct {
 	host  string
@@ -88,6 +100,11 @@ func (t *Table) start(kind, vm, target string, work Work) (*job, error) {
 		State: api.JobRunning, Started: time.Now().UTC(),
 	}}
 	t.list = append(t.list, j)
+	ctx = context.WithValue(ctx, phaseKey{}, func(phase string) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		j.Phase = phase
+	})
 	go func() {
 		text, err := work(ctx, func(done, total int64) { t.progress(j, done, total) })
 		if err != nil && ctx.Err() != nil {

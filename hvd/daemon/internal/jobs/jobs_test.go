@@ -13,6 +13,7 @@ import (
 
 // tenSeconds does 100 bytes a second.
 func tenSeconds(ctx context.Context, progress func(done, total int64)) (string, error) {
+	defer InPhase(ctx, api.PhaseZeroing)()
 	for done := int64(0); done < 1000; done += 100 {
 		progress(done, 1000)
 		select {
@@ -49,13 +50,13 @@ func TestLife(t *testing.T) {
 		}
 		time.Sleep(4 * time.Second)
 		synctest.Wait()
-		if j := table.List()[0]; j.ID != db.ID || j.DoneBytes != 400 || j.SecondsLeft != 6 {
+		if j := table.List()[0]; j.ID != db.ID || j.DoneBytes != 400 || j.SecondsLeft != 6 || j.Phase != api.PhaseZeroing {
 			t.Errorf("after 4 s: %+v", j)
 		}
 		if j, ok := table.Cancel(t.Context(), web.ID); !ok || j.State != api.JobFailed || j.Text != ErrCancelled.Error() || <-ended != j {
 			t.Errorf("cancelled: %+v", j)
 		}
-		if j := <-ended; j.State != api.JobDone || j.Text != "all well" || j.Ended.Sub(j.Started) != 10*time.Second {
+		if j := <-ended; j.State != api.JobDone || j.Text != "all well" || j.Phase != "" || j.Ended.Sub(j.Started) != 10*time.Second {
 			t.Errorf("done: %+v", j)
 		}
 		time.AfterFunc(time.Second, table.Close)

@@ -130,12 +130,12 @@ function outcome({ state, host, text }) {
  * @param {Element} li
  * @param {Job} job
  */
-function showProgress(li, { done_bytes: done, total_bytes: total, seconds_left: left }) {
+function showProgress(li, { phase, done_bytes: done, total_bytes: total, seconds_left: left }) {
   if (total > 0) {
     $('progress', li).value = done / total;
   }
   say($('.line', li), total > 0
-    ? `${Math.floor(100 * done / total)} %, ${bytes(done)} of ${bytes(total)}${left ? `, ${timeLeft(left)}` : ''}` : 'Starting …');
+    ? `${phase ? `${capital(phase)}: ` : ''}${Math.floor(100 * done / total)} %, ${bytes(done)} of ${bytes(total)}${left ? `, ${timeLeft(left)}` : ''}` : 'Starting …');
 }
 
 /**
