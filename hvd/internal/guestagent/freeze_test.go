@@ -58,9 +58,9 @@ func TestFreezeAndThaw(t *testing.T) {
 func TestFreezeIsBounded(t *testing.T) {
 	withEither(t, nil, func(t *testing.T, f *fake) {
 		f.backup(t.Context(), "thawed after 10s", func() {
-			time.Sleep(10*time.Second - 1)
+			time.Sleep(10*time.Second - time.Nanosecond)
 			f.is(true)
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			f.is(false)
 		})
 	})

@@ -124,7 +124,7 @@ func TestNewPair(t *testing.T) {
 func TestDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &nas{}, "one", hostcfg.Backup{At: []string{"02:00"}}, "db@a")
-		a, b, ctx := p.hosts["a"], p.hosts["b"], t.Context()
+		b, ctx := p.hosts["b"], t.Context()
 		flip := func(i int) string {
 			id := p.stored("db")[i].ID
 			p.nas.with(func() {
@@ -153,7 +153,7 @@ func TestDamage(t *testing.T) {
 		p.boot("a")
 		p.run(5 * tick)
 		p.says("after a restart of both hosts", "A damaged backup of db: "+id)
-		a = p.hosts["a"]
+		a := p.hosts["a"]
 		p.run(time.Hour)
 		p.says("after its replacement", "")
 

@@ -74,7 +74,7 @@ func checkHostKeys(text *string) error {
 		}
 	}
 	if len(keys) == 0 && strings.TrimSpace(*text) != "" {
-		return errors.New("backup.host_key must be the server's public key, as ssh-keyscan prints it, or its fingerprint, SHA256:...")
+		return errors.New("backup.host_key must be the server's public key, as ssh-keyscan prints it, or its SHA256 fingerprint")
 	}
 	*text = strings.Join(keys, "\n")
 	return nil
