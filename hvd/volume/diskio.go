@@ -30,7 +30,7 @@ var ErrBounds = errors.New("outside of the virtual disk")
 type DiskIO struct {
 	b         Blocks
 	layout    atomic.Pointer[layout]
-	beyond    func(context.Context) error // see OnBeyond
+	beyond    *func(context.Context) error // see OnBeyond; a pointer, so that DiskIO is comparable
 	blockSize int
 	mu        sync.RWMutex // writers: shared when aligned, exclusive when not
 	trims     chan struct{}
@@ -97,14 +97,14 @@ func (d *DiskIO) Grow(ctx context.Context, list []Extent) error {
 
 // OnBeyond has f called before a request fails for lying behind the disk's end. f may call Grow:
 // the other host's guest can know of a growth first. Set it before use.
-func (d *DiskIO) OnBeyond(f func(context.Context) error) { d.beyond = f }
+func (d *DiskIO) OnBeyond(f func(context.Context) error) { d.beyond = &f }
 
 // Reach looks for a growth, if the disk has fewer sectors than end: see OnBeyond.
 func (d *DiskIO) Reach(ctx context.Context, end uint64) error {
 	if d.beyond == nil || end <= d.Sectors() {
 		return nil
 	}
-	return d.beyond(ctx)
+	return (*d.beyond)(ctx)
 }
 
 // Extent is where the disk lies, or its first piece.

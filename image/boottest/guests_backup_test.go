@@ -108,7 +108,7 @@ func (p *trial) backUp(t *testing.T, to backup.Destination) *backup.Manifest {
 func (p *trial) failOverWhileFrozen(t *testing.T) {
 	t.Helper()
 	p.answers(t, `systemctl stop qemu-guest-agent; printf '#!/bin/sh\necho HOOK-$1 >/dev/console; [ $1 = thaw ] || sleep 10\n' >/hook; chmod +x /hook; `+
-		`systemd-run -u slow-agent /usr/sbin/qemu-ga -F/hook`)
+		`systemd-run -u slow-agent /usr/sbin/qemu-ga -F/hook; until ls -l /proc/$(pidof qemu-ga)/fd | grep -q vport; do sleep 1; done`)
 	console := func(host, text string) {
 		p.until(t, text+" on the console", func() (bool, string) {
 			shown, err := p.pair.API(host).Console(p.ctx, pairlab.Guest)
@@ -139,6 +139,10 @@ func (p *trial) restore(t *testing.T, folder backup.Destination) {
 	t.Helper()
 	host := p.pair.API(p.primary)
 	p.must(t, host.Stop(p.ctx, pairlab.Guest))
+	p.until(t, "the VM to be off", func() (bool, string) {
+		vm, err := p.look(p.primary)
+		return err == nil && vm.Owner == api.OwnerNobody, pairlab.Describe(vm, err)
+	})
 	from, err := backup.Open(p.ctx, folder, pairlab.Guest, "", nil)
 	p.must(t, err)
 	defer from.Close()
