@@ -140,7 +140,7 @@ func (d *instance) Unpair(ctx context.Context) (api.Host, error) {
 func (d *instance) Self(ctx context.Context) api.Partner {
 	h := d.Host(ctx)
 	p := api.Partner{Name: h.Name, Version: h.Version, Addresses: d.opt.Addresses(), Serves: d.credentials().token != "", Drained: h.Drained, Trouble: h.Trouble, Renews: true, Names: true, Machine: machine.Version}
-	p.Volume, p.Jails, p.Extents = d.volume.State().ID, true, true
+	p.Volume, p.Jails, p.Extents = d.volume.State().ID, true, d.releaseStays()
 	hardware, _ := d.kvm.state()
 	p.CPUs, p.Features = d.kvm.cpus(), hardware.Features
 	p.MAC, p.LinkLocal = platform.Station()

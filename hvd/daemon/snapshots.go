@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/disks"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/hostcfg"
@@ -24,9 +25,17 @@ func (d *instance) stopPartnerReading(ctx context.Context, vm string) {
 	_, _ = link.Call[struct{}](ctx, d.link, callStopReading, vm)
 }
 
-// extentsAllowed reports whether the partner, if there is one, reads definitions of version 6.
+// releaseStays is false while an update is on trial: the host may return to a release that can't
+// read definitions of version 6.
+func (d *instance) releaseStays() bool {
+	u := d.components.update.Load()
+	return u == nil || u.Phase != api.UpdateTrial
+}
+
+// extentsAllowed reports whether this host and its partner, if there is one, read definitions of
+// version 6 for good.
 func (d *instance) extentsAllowed() bool {
-	return hostcfg.PartnerAbilities(d.opt.Config, d.config().Peer, hostcfg.Abilities{Extents: true}).Extents
+	return d.releaseStays() && hostcfg.PartnerAbilities(d.opt.Config, d.config().Peer, hostcfg.Abilities{Extents: true}).Extents
 }
 
 // publishDisks has both hosts follow a change of a VM's disks now. A host that misses it does so

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
@@ -526,4 +528,34 @@ func TestOlderPartnerKeepsTheFormat(t *testing.T) {
 	}
 	setBlock(t, v, "db", func(b *pair.Block) { b.Kind, b.Owner = pair.Solo, 7 })
 	refusedAs(t, "growth while it runs", errOf(c.GrowDisk(ctx, "db", "data", 3<<20)), api.ReasonOlderPartner)
+}
+
+// TestTrialKeepsTheFormat: host b may yet return to the release before.
+func TestTrialKeepsTheFormat(t *testing.T) {
+	var update atomic.Pointer[api.Update]
+	update.Store(&api.Update{Phase: api.UpdateTrial})
+	a, _, ca, cb := scripted(t, func(t *testing.T, h *host) {
+		if !strings.Contains(string(h.config(t)), `"name": "b"`) {
+			return
+		}
+		l, err := service.Listen(h.opt.Services, "update")
+		succeeds(t, err)
+		t.Cleanup(func() { l.Close() })
+		go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { api.WriteJSON(w, update.Load()) }))
+	})
+	ctx := deadline(t)
+	a.ready(t, ca, "db", "root")
+	hears := func(want bool) {
+		a.eventually(t, "host a hears of it", func() bool {
+			s, err := ca.Status(ctx)
+			return err == nil && s.Partner != nil && s.Partner.Extents == want
+		})
+	}
+	hears(false)
+	for _, c := range []*api.Client{ca, cb} {
+		refusedAs(t, "snapshot", errOf(c.TakeSnapshot(ctx, "db", api.SnapshotRequest{})), api.ReasonOlderPartner)
+	}
+	update.Store(&api.Update{Phase: api.UpdateIdle})
+	hears(true)
+	a.ended(t, ca, api.JobDone)(ca.TakeSnapshot(ctx, "db", api.SnapshotRequest{}))
 }
