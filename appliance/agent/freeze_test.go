@@ -48,7 +48,10 @@ func (f *fakeMounts) Remembered() []string     { return f.remembered }
 
 func (f *fakeMounts) has(t *testing.T, want string) {
 	t.Helper()
-	if synctest.Wait(); strings.Join(f.did, " ") != want {
+	synctest.Wait()
+	f.mu.Lock() // Wait doesn't order this before a timer that is already set
+	defer f.mu.Unlock()
+	if strings.Join(f.did, " ") != want {
 		t.Errorf("it did %v, want %s", f.did, want)
 	}
 	f.did = nil
@@ -90,8 +93,8 @@ func TestFreezeEnds(t *testing.T) {
 				t.Error("two connections have frozen")
 			}
 			thaw(other, 0)
-			sys.has(t, frozen)
 			next := &fakeSystem{fakeMounts: fakeMounts{remembered: sys.remembered}} // had it been killed
+			sys.has(t, frozen)
 			thawRemembered(next)
 			next.has(t, "-/ -/admin -/var -/var/loop")
 			end(c)

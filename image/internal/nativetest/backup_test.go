@@ -61,10 +61,12 @@ func startScribbler(t *testing.T, cpus int, seed uint64) *scribbler {
 				err = pairlab.Sleep(running, 20*time.Millisecond)
 			}
 		}
-		ended <- err
+		if running.Err() == nil {
+			ended <- err
+		}
 	}()
 	t.Cleanup(func() {
-		if len(ended) > 0 && ctx.Err() == nil {
+		if len(ended) > 0 {
 			t.Errorf("the guest's writes: %v", <-ended)
 		}
 		stop()

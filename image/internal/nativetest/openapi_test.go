@@ -52,6 +52,7 @@ func TestOpenAPI(t *testing.T) {
 	tour.alerts()
 	tour.disks()
 	tour.guest()
+	tour.backups()
 	tour.units()
 	tour.settings()
 	tour.hosts()
@@ -184,6 +185,33 @@ func (a apiTour) guest() {
 	awaitOnBoth(a.ctx, a.t, a.pair, pairlab.Guest, "off")
 	c.Want(200, "GET /v1/events?since=2001-01-02T15:04:05Z&vm="+pairlab.Guest, "")
 	c.Want(400, "GET /v1/events?since=yesterday", "")
+}
+
+// backups copies the stopped guest in every way.
+func (a apiTour) backups() {
+	const vm, clone = "/v1/vms/" + pairlab.Guest, "/v1/vms/clone"
+	c := a.on["a"]
+	job := func(request, body string) (j api.Job) {
+		a.t.Helper()
+		err := json.Unmarshal(a.soon("a", request, body), &j)
+		return jobsOf(a.ctx, a.t, a.pair)(j, err)
+	}
+	setBackup(a.ctx, a.t, a.pair, startS3(a.t))
+	job("POST "+vm+"/backups", `{"full": true}`)
+	c.Want(200, "GET /v1/backups", "")
+	job("POST /v1/backups/verify", "{}")
+	job("POST "+vm+"/clone", `{"name": "clone"}`)
+	job("POST "+clone+"/snapshots", `{"name": "old"}`)
+	c.Want(200, "GET "+clone+"/snapshots", "")
+	job("POST "+clone+"/snapshots/old/rollback", "")
+	a.soon("a", "DELETE "+clone+"/snapshots/old", "")
+	content := a.soon("a", "GET "+clone+"/stream", "")
+	a.soon("a", "PUT "+clone+"/stream?replace=true", string(content), "Content-Type", "application/octet-stream")
+	a.soon("a", "DELETE "+clone, "")
+	last := job("POST /v1/backups/restore", `{"vm": "`+pairlab.Guest+`", "name": "clone"}`)
+	c.Want(200, "GET /v1/jobs", "")
+	c.Want(200, "DELETE /v1/jobs/"+last.ID, "")
+	a.soon("a", "DELETE "+clone, "")
 }
 
 // units has a host find and format an empty unit on a second target.

@@ -162,7 +162,7 @@ func TestEverythingIsLost(t *testing.T) {
 
 	ctx, pair := startHosts(t, pairlab.Config{HostConfig: patient})
 	done, b := jobsOf(ctx, t, pair), pair.API("b")
-	check(t, b.Delete(ctx, pairlab.Guest)) // the lab's own
+	check(t, awaitSession(ctx, pair), b.Delete(ctx, pairlab.Guest)) // the lab's own VM
 	setBackup(ctx, t, pair, settings)
 	list, err := b.VMBackups(ctx, "")
 	if check(t, err); len(list.Backups) != 2 || list.Backups[1].Parent != list.Backups[0].ID || !list.Backups[1].Encrypted {
