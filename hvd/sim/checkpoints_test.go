@@ -3,6 +3,7 @@ package sim
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 // TestCheckpointsMeetAll: what matters to a VM with checkpoints happens to one, since TestSeeds
@@ -49,5 +50,22 @@ func TestCheckpointMutations(t *testing.T) {
 			}
 			t.Fatalf("not found in %d seeds", most)
 		})
+	}
+}
+
+// TestClocksAreMonotonic: a guest's time follows its host's clock, also one that is slow.
+func TestClocksAreMonotonic(t *testing.T) {
+	w := &World{hostWays: hostWays{drift: [2]time.Duration{-1, 1}}}
+	for host, atEnd := range []time.Duration{9900, 10100} {
+		p, last := &process{w: w, host: host}, time.Duration(0)
+		for w.now = 0; w.now <= 10*time.Microsecond; w.now++ {
+			if p.time() < last {
+				t.Fatalf("at %v, host %d's clock goes back from %v to %v", w.now, host, last, p.time())
+			}
+			last = p.time()
+		}
+		if last != atEnd {
+			t.Errorf("after 10 µs, host %d's clock shows %v, want %v", host, last, atEnd)
+		}
 	}
 }

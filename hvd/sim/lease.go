@@ -17,7 +17,7 @@ const counterBytes = 40
 type hostWays struct {
 	older     [2]bool          // its release knows no counter
 	impatient bool             // both suspect after three heartbeats, as earlier releases do
-	drift     [2]time.Duration // by which its clock is fast in a second, or slow
+	drift     [2]time.Duration // of its clock, in percent: -1, 0 or 1
 }
 
 func newHostWays(seed uint64, o Options) hostWays {
@@ -28,7 +28,7 @@ func newHostWays(seed uint64, o Options) hostWays {
 	n := r.IntN(20)
 	h := hostWays{older: [2]bool{n == 0, n == 1}, impatient: r.IntN(2) == 0}
 	for i := range h.drift {
-		h.drift[i] = time.Duration(r.IntN(3)-1) * time.Second / 100
+		h.drift[i] = time.Duration(r.IntN(3) - 1)
 	}
 	return h
 }
@@ -47,10 +47,10 @@ func (o Options) timing() pair.Config {
 	}
 }
 
-// time is the process' own clock, which began with it.
+// time is the process' own clock, which began with it. It is monotonic, as a host's is.
 func (p *process) time() time.Duration {
 	age := p.w.now - p.begun
-	return age + age/time.Microsecond*p.w.drift[p.host]/1e6
+	return age + age/100*p.w.drift[p.host]
 }
 
 // leased says that the process may let effects out at this moment.
