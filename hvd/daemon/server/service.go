@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -55,13 +56,26 @@ func serviceHandler(dir, name string, log func(line string)) http.Handler {
 			answer(w, nil, err)
 			return
 		}
-		body := r.Body
+		body := &sharedBody{ReadCloser: r.Body}
 		r.Body = &lent{slowReader: slowReader{body, control}}
 		proxy.ServeHTTP(&slowAnswer{w, api.SlowWriter(w, writeTimeout)}, r)
 		// What the program left of the request is in the way of the next one. Package http removes it too late where both
 		// directions are in use, and panics. The answer goes first: a client may wait for it before it sends anything.
 		dismiss(control, body)
 	})
+}
+
+// sharedBody serializes reads: the proxy's last one may outlast its ServeHTTP, and meet dismiss's.
+type sharedBody struct {
+	io.ReadCloser
+	mu sync.Mutex
+}
+
+// Read implements io.Reader.
+func (b *sharedBody) Read(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.ReadCloser.Read(p)
 }
 
 // lent is a request's body that may take long in all. The proxy closes it when it has the answer, and the request goes on.
