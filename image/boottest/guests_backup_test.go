@@ -60,7 +60,18 @@ func TestGuestBackedUp(t *testing.T) {
 		}
 	}
 	t.Logf("restored with all of the clients' %v commits", before)
-	p.answers(t, "systemctl mask --now systemd-logind") // which obeys the power button
+}
+
+// TestGuestShutDownByAgent has qemu-guest-agent power off a guest that ignores its power button.
+func TestGuestShutDownByAgent(t *testing.T) {
+	if !*guestsFlag {
+		t.Skip("skipped without -guests: make guests")
+	}
+	p := startPair(t, pairlab.Config{Images: databases(t)})
+	p.must(t, p.pair.Alone(p.ctx))
+	p.logIn(t)
+	p.hearsAgent(t)
+	p.answers(t, "systemd-run systemd-inhibit --what=handle-power-key sleep infinity; until systemd-inhibit | grep -q power-key; do sleep 1; done")
 	p.must(t, p.pair.PressButton(p.ctx))
 	p.must(t, p.pair.Fsck(p.ctx))
 }

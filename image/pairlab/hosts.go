@@ -133,7 +133,13 @@ func (p *Pair) API(name string) *api.Client {
 		p.clients.byHost[name] = api.Dial(api.Config{
 			Address: p.hosts[name].IP(), Token: p.keys.token, Fingerprint: api.Fingerprint(public(p.keys.host[name])),
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-				return p.Lab.Net.Dial(ctx, address)
+				conn, err := p.Lab.Net.Dial(ctx, address)
+				if err == nil {
+					p.clients.mu.Lock()
+					defer p.clients.mu.Unlock()
+					p.clients.conns[name] = append(p.clients.conns[name], conn)
+				}
+				return conn, err
 			},
 		})
 	}
@@ -170,8 +176,15 @@ func (p *Pair) Refit(name string, extra []string) {
 	p.hosts[name].Refit(slices.Concat(p.cfg.Extra, extra))
 }
 
-// Boot switches a host on that was killed.
+// Boot switches a host on that was killed. Requests that still wait for it fail, as they would at
+// their next TCP keepalive: the lab's stack sends none.
 func (p *Pair) Boot(name string) error {
+	p.clients.mu.Lock()
+	for _, conn := range p.clients.conns[name] {
+		conn.Close()
+	}
+	delete(p.clients.conns, name)
+	p.clients.mu.Unlock()
 	if err := p.hosts[name].Boot(); err != nil {
 		return err
 	}

@@ -29,6 +29,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -166,13 +167,14 @@ type Pair struct {
 type clients struct {
 	mu     sync.Mutex
 	byHost map[string]*api.Client
+	conns  map[string][]net.Conn // since the host's boot
 }
 
 // newPair is a pair of which there is nothing yet.
 func newPair(cfg Config) *Pair {
 	p := &Pair{
 		cfg: cfg, guest: guestAt(0), hosts: map[string]*lab.Host{}, proxies: map[string]*proxy.Proxy{},
-		clients: &clients{byHost: map[string]*api.Client{}},
+		clients: &clients{byHost: map[string]*api.Client{}, conns: map[string][]net.Conn{}},
 	}
 	p.closed = sync.OnceValue(p.close)
 	return p
