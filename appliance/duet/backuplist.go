@@ -7,6 +7,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -15,17 +17,44 @@ import (
 	"github.com/duet-ft/duet/hvd/backup"
 )
 
+// remotePath matches a server's folder as scp and rsync name it: user@host:path or host:/path.
+// One letter before the colon is a drive of Windows.
+var remotePath = regexp.MustCompile(`^([^/\\@]+@[^/\\]+:|[\w.-]{2,}:/)`)
+
+// backupFolderName matches a backup's ID, which begins with its date and time.
+var backupFolderName = regexp.MustCompile(`^\d{8}-\d{6}-`)
+
 // folder returns the destination that a FOLDER argument names.
 func (e env) folder(path string) (backup.Destination, error) {
 	switch {
 	case strings.TrimSpace(path) == "": // a script's variable that isn't set
 		return nil, e.misuse("FOLDER is empty")
-	case strings.Contains(path, "://"): // not quoted: it may have a password
+	case strings.Contains(path, "://") || remotePath.MatchString(path):
+		// The path isn't quoted: it may have a password.
 		return nil, e.misuse("FOLDER is on this computer; for a server, leave it out and use duet host set backup.url=URL")
 	case e.flags.Changed("no-wait"):
 		return nil, e.misuse("--no-wait doesn't go with a FOLDER")
 	}
+	if top := enclosingFolder(path); top != "" {
+		return nil, fmt.Errorf("%s is inside a backup folder: give %s as FOLDER", path, top)
+	}
 	return backup.Folder(path), nil
+}
+
+// enclosingFolder returns FOLDER if path is FOLDER/VM or FOLDER/VM/ID, and otherwise "".
+func enclosingFolder(path string) string {
+	isBackup := func(dir string) bool {
+		abs, _ := filepath.Abs(dir) // if it fails, no name matches
+		return backupFolderName.MatchString(filepath.Base(abs)) && isFile(filepath.Join(dir, "manifest.json"))
+	}
+	if isBackup(path) {
+		return filepath.Join(path, "..", "..")
+	}
+	entries, _ := os.ReadDir(path) // the command itself reports a folder that it can't read
+	if slices.ContainsFunc(entries, func(f fs.DirEntry) bool { return isBackup(filepath.Join(path, f.Name())) }) {
+		return filepath.Join(path, "..")
+	}
+	return ""
 }
 
 // existingFolder is folder for the commands that read: a mistyped path isn't an empty list.

@@ -240,6 +240,25 @@ func TestFolderDamage(t *testing.T) {
 	}
 }
 
+// TestFolderMistaken names a server as scp does, and folders inside the backups' folder.
+func TestFolderMistaken(t *testing.T) {
+	t.Chdir(t.TempDir())
+	f := newFolderTest(t)
+	f.scribble(3)
+	for _, server := range []string{"root@nas:/backups", "root@nas:backups", "nas.example.org:/backups"} {
+		f.expect("vm backup db "+server, false, "FOLDER is on this computer")
+	}
+	for _, local := range []string{"./nas:/backups", "at-02:00", "top"} {
+		f.expect("vm backup db "+local, true, "backup done")
+	}
+	f.dir = "top"
+	for _, inside := range []string{"top/db/", "top/db/" + f.list()[0].ID} {
+		for _, line := range []string{"backup list ", "vm restore db --replace ", "vm backup db "} {
+			f.expect(line+inside, false, "give top as FOLDER")
+		}
+	}
+}
+
 func TestFolderPrune(t *testing.T) {
 	f := newFolderTest(t)
 	f.scribble(3)
