@@ -32,6 +32,12 @@ var (
 	errClosed    = errors.New("the host restarts or shuts down")
 )
 
+// interruptedError is context.Canceled in words for the list of jobs and the events.
+type interruptedError struct{}
+
+func (interruptedError) Error() string { return "it was interrupted" }
+func (interruptedError) Unwrap() error { return context.Canceled }
+
 // Work does a job, and returns its outcome in one line. It has cleaned up when it returns.
 type Work func(ctx context.Context, progress func(done, total int64)) (text string, err error)
 
@@ -83,7 +89,13 @@ func (t *Table) Run(ctx context.Context, kind, vm, target string, work Work) (ap
 	if err != nil {
 		return api.Job{}, err
 	}
-	defer context.AfterFunc(ctx, func() { j.cancel(context.Cause(ctx)) })()
+	defer context.AfterFunc(ctx, func() {
+		cause := context.Cause(ctx)
+		if cause == context.Canceled { // no reason was given, as when a client hangs up
+			cause = interruptedError{}
+		}
+		j.cancel(cause)
+	})()
 	<-j.done
 	return t.describe(j), j.err
 }

@@ -66,6 +66,20 @@ func TestLife(t *testing.T) {
 	})
 }
 
+// TestInterrupted has the client of a job hang up, as after Ctrl-C.
+func TestInterrupted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		table := New("a", func(api.Job) {})
+		defer table.Close()
+		ctx, hangUp := context.WithCancel(t.Context())
+		time.AfterFunc(time.Second, hangUp)
+		j, err := table.Run(ctx, api.JobBackup, "db", "", tenSeconds)
+		if j.Text != "it was interrupted" || !errors.Is(err, context.Canceled) {
+			t.Errorf("%+v, %v", j, err)
+		}
+	})
+}
+
 func TestBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		table := New("a", func(api.Job) {})
