@@ -164,7 +164,7 @@ func (h *Hold) Release(ctx context.Context) error { return h.swap(ctx, pair.Free
 // Valid fails when the keeper must not write any more, because the hold wasn't renewed for too long.
 func (h *Hold) Valid() error {
 	if since := time.Since(h.renewed()); since >= lease {
-		return fmt.Errorf("VM %s: its hold couldn't be renewed for %v", h.def.Name, since.Round(time.Second))
+		return fmt.Errorf("VM %s: its hold couldn't be renewed for %v: the volume is too slow right now; try again later", h.def.Name, since.Round(time.Second))
 	}
 	return nil
 }
