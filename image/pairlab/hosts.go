@@ -133,6 +133,9 @@ func (p *Pair) API(name string) *api.Client {
 		p.clients.byHost[name] = api.Dial(api.Config{
 			Address: p.hosts[name].IP(), Token: p.keys.token, Fingerprint: api.Fingerprint(public(p.keys.host[name])),
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
+				if p.cfg.Fast {
+					return new(net.Dialer).DialContext(ctx, "unix", p.hosts[name].Native().APISocket())
+				}
 				conn, err := p.Lab.Net.Dial(ctx, address)
 				if err == nil {
 					p.clients.mu.Lock()

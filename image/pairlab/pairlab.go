@@ -120,7 +120,7 @@ type Config struct {
 	Guests int
 	// Native is the program of native hosts, from native.Build. They run the model guest.
 	Native string
-	// Fast has the cable and the volume of native hosts bypass the lab's switches: see native.Fast.
+	// Fast has the cable, volume and API of native hosts bypass the switches: see native.Fast.
 	// It excludes StorageNetwork and Proxied, and a host that was killed stays off.
 	Fast bool
 	// HostConfig changes a host's host.json before it is stored; nil: nothing does.

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -16,6 +17,12 @@ type Fast struct {
 	// Portal is where the host expects its volume. It becomes an address of the host's loopback.
 	Portal netip.AddrPort
 }
+
+// APISocket in a Fast host's /perm is a Unix socket that leads to its API.
+const APISocket = "api.sock"
+
+// APISocket returns the path of that socket on this computer.
+func (m *Machine) APISocket() string { return filepath.Join(m.perm, APISocket) }
 
 // Ends are what the init of a Fast host hands to this process. The taps have checksum and
 // segmentation offloads, as NICs with TSO and GRO do, and a virtio_net_hdr of 12 bytes per frame.

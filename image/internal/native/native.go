@@ -98,6 +98,7 @@ const ControlFile = 3
 type Machine struct {
 	Ends *Ends // nil without Config.Fast
 
+	perm    string
 	cmd     *exec.Cmd
 	console *transcript.Log
 	done    chan struct{}
@@ -120,7 +121,7 @@ func Start(cfg Config) (*Machine, error) {
 	}
 	m := &Machine{
 		cmd: exec.Command(cfg.Program, "init", string(text)), console: transcript.New(), done: make(chan struct{}),
-		control: os.NewFile(uintptr(pair[0]), "control"),
+		control: os.NewFile(uintptr(pair[0]), "control"), perm: cfg.Perm,
 	}
 	m.answers = bufio.NewReader(m.control)
 	m.cmd.Stdout, m.cmd.Stderr, m.cmd.SysProcAttr = cfg.Output, m.console, namespaces()

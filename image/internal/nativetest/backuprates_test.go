@@ -75,16 +75,18 @@ func (r rig) bareRate() (rate float64) {
 
 // BenchmarkAtSizeBackup backs a full disk up into a folder, and again with 1 % of it changed in runs
 // of 1 MiB. The goals are a rate-ratio of 0.8, and 2 % read and stored. The stream passes the warden,
-// the VM's process, the daemon, TLS and the lab's network, all on this computer's cores.
+// the VM's process, the daemon and TLS, all on this computer's cores.
 func BenchmarkAtSizeBackup(b *testing.B) {
 	fill := modelguest.Bulk{Count: 400, Size: 1 << 20, Stride: 1 << 20}
 	r := newRig(b, func(d *volume.Definition) { d.Disks[0].SizeBytes = fill.DiskBytes() })
 	guest, folder := r.dial(), backup.Folder(b.TempDir())
 	check(b, guest.expect(fill.Write(), "+OK"))
 	r.protect()
-	bare, begun := r.bareRate(), time.Now()
+	bare := r.bareRate()
+	used, begun := usageOf(b, r.pair), time.Now()
 	size, _, err := r.backUp(r.ctx, folder, 0)
 	rate := size / time.Since(begun).Seconds()
+	usageOf(b, r.pair).since(used).report(b, size/1e6*float64(time.Microsecond), "%s-µs/MB")
 	change := modelguest.Bulk{Count: 4, Size: 1 << 20, Stride: 100<<20 + 4096, Seed: 77}
 	check(b, err, guest.expect(change.Write(), "+OK"))
 	read, stored, err := r.backUp(r.ctx, folder, 0)
@@ -111,11 +113,11 @@ func BenchmarkAtSizeBackupCommits(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// BenchmarkAtSizeBackupMemory writes all over a disk of 4 TB, before and during its backup. It
+// BenchmarkAtSizeBackupMemory writes all over a disk of 4 TiB, before and during its backup. It
 // reports by how much the VM's processes and the heap that stores the backup have grown. The goal
 // for their sum is 128 MiB.
 func BenchmarkAtSizeBackupMemory(b *testing.B) {
-	const size = 4e12
+	const size = 4 << 40
 	r := newRig(b, func(d *volume.Definition) { d.Disks[0].SizeBytes = size })
 	r.protect()
 	memory := func() (vm, heap float64) {

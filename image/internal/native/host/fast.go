@@ -2,11 +2,14 @@ package main
 
 import (
 	"errors"
+	"io"
 	"net"
+	"os"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/image/internal/native"
 )
@@ -25,6 +28,28 @@ func openOffloading(name string) (int, error) {
 		unix.IoctlSetPointerInt(fd, unix.TUNSETVNETHDRSZ, headerSize),
 		unix.IoctlSetInt(fd, unix.TUNSETOFFLOAD, unix.TUN_F_CSUM|unix.TUN_F_TSO4|unix.TUN_F_TSO6),
 	)
+}
+
+// relayAPI serves native.APISocket.
+func relayAPI() error {
+	const path = "/perm/" + native.APISocket
+	_ = os.Remove(path) // of the last boot
+	l, err := net.Listen("unix", path)
+	if err != nil {
+		return err
+	}
+	go func() {
+		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
+			far, err := net.DialTCP("tcp", nil, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: api.Port})
+			if err != nil {
+				near.Close()
+				continue
+			}
+			go func() { _, _ = io.Copy(far, near); far.Close() }()
+			go func() { _, _ = io.Copy(near, far); near.Close() }()
+		}
+	}()
+	return nil
 }
 
 // sendEnds makes the rest of native.Ends, and sends them to the lab.

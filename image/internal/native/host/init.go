@@ -54,7 +54,7 @@ func runInit(config string) error {
 	}
 	n, err := newNetwork(cfg)
 	if err == nil && cfg.Fast != nil {
-		err = n.sendEnds(*cfg.Fast)
+		err = errors.Join(relayAPI(), n.sendEnds(*cfg.Fast))
 	}
 	if err != nil {
 		return fmt.Errorf("set up the network: %w", err)
