@@ -53,6 +53,7 @@ func (p *Process) serveStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer p.streaming.Unlock()
+	defer tightenHeap()()
 	control := http.NewResponseController(w)
 	_ = errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Time{})) // else the stream breaks, and says so
 	rate, _ := strconv.ParseInt(r.URL.Query().Get("rate"), 10, 32)                               // MiB/s
