@@ -27,13 +27,15 @@ func TestOlderSecondaryGetsNoResize(t *testing.T) {
 	}
 	g.smp = &smp.Machine{Memory: memory, Board: b}
 	g.Engine = vm.NewCheckpointing(g.smp, g.rim, vm.Config{})
-	// This loop runs what Inside queues, and needs no processors.
-	go func() { _ = g.Engine.Replay(g.ctx, event.Base{}, func(uint64, uint64) {}) }()
 
 	if g.adoptSizes(wire.SeedBegin{Sectors: []uint64{32}}); g.fixed.Load() || g.bootSizes()[0] != 32 {
 		t.Errorf("from a primary of this release: sizes %v, fixed: %t", g.bootSizes(), g.fixed.Load())
 	}
-	if g.adoptSizes(wire.SeedBegin{}); g.tellSize(0, 128) {
+	g.adoptSizes(wire.SeedBegin{})
+	// This loop runs what Inside queues, and needs no processors. As in a secondary, it
+	// starts when the sizes are adopted.
+	go func() { _ = g.Engine.Replay(g.ctx, event.Base{}, func(uint64, uint64) {}) }()
+	if g.tellSize(0, 128) {
 		t.Error("an older primary, which follows after a switchover, would get a resize")
 	}
 	if err := errors.Join(g.settleSizes(t.Context(), true), g.settleSizes(t.Context(), false)); err != nil || g.tellSize(0, 128) {
