@@ -12,7 +12,7 @@ export GOFLAGS := $(strip $(filter-out -trimpath,$(shell go env GOFLAGS)) -trimp
 quick := TestFailover$$
 fast := TestNative|TestPassed$$|TestEachKVMTestRuns$$
 ci-in-host := TestInHost/hvd/(vm_TestEarlyReplay.$$|machine_)
-ci-hosts := TestDirectBoot$$|TestUEFIBoot$$|TestUpdate$$|TestCertificate$$|TestPowerOff$$
+ci-hosts := TestDirectBoot$$|TestUEFIBoot$$|TestCertificate$$|TestPowerOff$$
 netboot := TestNetboot|TestInstall$$|TestDisks$$
 updates := TestUpdate(Pair|Cuts|Aside|Hangs|Sick)$$|TestReleasedPartner$$
 hosts := TestWatchdog$$|TestGuards$$|TestUnlikeHosts|TestRedefine$$|TestUpkeep$$|TestManual$$|TestFirstStart$$|TestTypedAddress$$|TestCutOffByASetting$$|Test(Full|Damaged)Perm$$
@@ -25,7 +25,10 @@ starts := ^\s*go [a-z].*[({]|\.Go\(func|AfterFunc\(
 concurrent = $(sort $(dir $(shell grep -rlE '$(starts)' --include='*.go' --exclude-dir=testdata $(parts:%=./%))))
 # Their long tests have one goroutine, in which delays at mutexes find nothing.
 one-thread := %/internal/alert %/internal/history
-delayed = -overlay .cache/delays/overlay.json $(filter-out $(one-thread),$(shell go list ./hvd/daemon/...))
+overlay := -overlay .cache/delays/overlay.json
+delayed = $(filter-out $(one-thread),$(shell go list ./hvd/daemon/...))
+# Under the race detector these start first, or they would end alone on one core.
+longest := ./hvd/volume ./appliance/duet
 native := ./image/internal/nativetest
 
 # What demo, matrix and soak-pair can have the volume on: pairlab.Targets. The first one is the usual.
@@ -70,7 +73,7 @@ help-all: help
 	@echo 'make race             the race detector on all packages with goroutines, with random delays at the daemon'"'"'s mutexes, and on a native pair'
 	@echo 'make delays           the daemon'"'"'s tests with those delays alone'
 	@echo 'make native-matrix [CELLS=regexp]   the matrix on native pairs, side by side'
-	@echo 'make ci-hosts         in emulated hosts: replay, boot of the image, an update, the web UI in a browser'
+	@echo 'make ci-hosts         in emulated hosts: replay, boot of the image, the web UI in a browser'
 	@echo 'make fuzz-briefly     each parser of foreign bytes for two seconds'
 	@echo 'make test-rest        test-ci, and the emulated tests that have no target below'
 	@echo 'make test-all         make test, and then make test-rest'
@@ -147,13 +150,13 @@ quick: packages
 	$(gotest) $(emulated) -run '$(quick)' ./image/boottest
 
 race: packages delays-overlay
-	@CGO_ENABLED=1 $(gotest) -p 4 -timeout 1h -race -short -skip '$(long)' $(delayed) \
+	@CGO_ENABLED=1 $(gotest) -p 4 -timeout 1h -race -short -skip '$(long)' $(overlay) $(longest) $(delayed) \
 		$(filter-out %/boottest/ %/nativetest/ %/sim/ ./hvd/daemon/%,$(concurrent))
 	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestSeeds$$' ./hvd/sim -sim.seeds 50 # a history has one thread
 	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestCheckpoints$$|TestMatrix$$' $(native) -pairs 2 -cells '^(seeding|switching-over):(process|link)'
 
 delays: packages delays-overlay
-	$(gotest) -timeout 1h -short $(delayed)
+	$(gotest) -timeout 1h -short $(overlay) $(delayed)
 
 delays-overlay:
 	go run ./image/internal/delays .cache/delays hvd/daemon
