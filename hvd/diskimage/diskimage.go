@@ -51,10 +51,10 @@ const convert = "convert it first: qemu-img convert -O raw FILE disk.raw"
 // What to do where qemu-img doesn't help. Given a differencing VHD, or one file of a VMDK that has
 // several, it converts that part alone and reports success.
 const (
-	byCommand      = "it may be only a part of a disk; duet disk import reads it, or says what is missing"
-	mergeSnapshots = "remove the VM's snapshots in VMware, which joins them, and import its disk then"
-	fromEWF        = "convert it first, with all its segments beside it: ewfexport -f raw FILE"
-	fromApple      = "attach it on a Mac, and import a copy of the attached device"
+	byCommand    = "it may be only a part of a disk; duet disk import reads it, or says what is missing"
+	byDescriptor = "import the VM's .vmx, or the small .vmdk that describes the snapshot"
+	fromEWF      = "convert it first, with all its segments beside it: ewfexport -f raw FILE"
+	fromApple    = "attach it on a Mac, and import a copy of the attached device"
 )
 
 // unpack says how to unpack a file.
@@ -69,8 +69,8 @@ var magics = []struct {
 	{0, "QFI\xfb", Kind{"a qcow2 file", None, convert}},
 	{0, "QED\x00", Kind{"a QED file", None, convert}},
 	{0, "KDMV", Kind{"a VMDK file", None, convert}},
-	{0, "COWD", Kind{"a VMDK file of a snapshot", None, mergeSnapshots}},
-	{0, "\xbe\xba\xfe\xca\x00\x00\x00\x00", Kind{"a snapshot of ESXi's (SEsparse)", None, mergeSnapshots}},
+	{0, "COWD", Kind{"a VMDK file of a snapshot", None, byDescriptor}},
+	{0, "\xbe\xba\xfe\xca\x00\x00\x00\x00", Kind{"a snapshot of ESXi's (SEsparse)", None, byDescriptor}},
 	{0, "VMA\x00\x00\x00\x00", Kind{"a Proxmox backup (VMA)", None, unpack("vma extract FILE DIRECTORY")}},
 	{0, "EVF\t\r\n\xff\x00", Kind{"a forensic image (E01)", None, fromEWF}},
 	{0, "EVF2\r\n\x81\x00", Kind{"a forensic image (Ex01)", None, fromEWF}},

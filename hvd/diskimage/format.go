@@ -13,6 +13,7 @@ const (
 	VHD // of dynamic size: one of fixed size begins as a raw disk
 	VHDX
 	OVA
+	VDI
 )
 
 // Format tells an image's format by its first bytes. Any tar archive is an OVA that begins with a description of a VM, or with a disk.
@@ -21,6 +22,9 @@ func (s Sample) Format() Format {
 		if bytes.HasPrefix(s.Head, []byte(magic)) {
 			return format
 		}
+	}
+	if endless(s.Head).has(0x40, "\x7f\x10\xda\xbe") {
+		return VDI
 	}
 	if name, ok := tar(s.Head); ok {
 		for _, end := range []string{".ovf", ".mf", ".vmdk"} {

@@ -1,6 +1,7 @@
 package formats
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -29,14 +30,17 @@ type folder struct {
 	open func(name string, keeper *Image) (pieces.File, error)
 
 	manifest manifest
-	note     string            // for each of its disks
-	children map[string]string // a snapshot for each parentKey; nil until it is needed
+	note     string // for each of its disks
+	spool    Spool
+
+	// These are nil until they are needed.
+	disks  []neighbour
+	folded map[string]string // names, by their lower case
 }
 
-// directory is the folder of a local file. The file may be readable where its directory isn't.
-func directory(of string) *folder {
-	dir := filepath.Dir(of)
-	f := &folder{open: func(name string, keeper *Image) (pieces.File, error) {
+// directory is the folder of local files. A file may be readable where its directory isn't.
+func directory(dir string, spool Spool) *folder {
+	f := &folder{spool: spool, open: func(name string, keeper *Image) (pieces.File, error) {
 		root, err := os.OpenRoot(dir)
 		if err != nil {
 			return nil, err
@@ -44,20 +48,38 @@ func directory(of string) *folder {
 		defer root.Close()
 		return keeper.beside(root, name)
 	}}
-	if d, err := os.Open(dir); err == nil {
-		defer d.Close()
-		f.names, _ = d.Readdirnames(maxNeighbours)
-		slices.Sort(f.names)
+	for _, sub := range []string{"", "Snapshots"} { // VirtualBox keeps them there
+		// With the dot, only a directory is opened: a named pipe would block.
+		if d, err := os.Open(filepath.Join(dir, sub) + "/."); err == nil {
+			names, _ := d.Readdirnames(maxNeighbours)
+			d.Close()
+			for _, name := range names {
+				f.names = append(f.names, path.Join(sub, name))
+			}
+		}
 	}
+	slices.Sort(f.names)
 	return f
 }
 
+// absent is fs.ErrNotExist in other words.
+type absent string
+
+func (a absent) Error() string        { return string(a) }
+func (a absent) Is(target error) bool { return target == fs.ErrNotExist }
+
 // archived is the folder of an archive's files, with its manifests.
-func archived(files []ova.File) (*folder, error) {
+func archived(files []ova.File, spool Spool) (*folder, error) {
 	byName := map[string]pieces.File{}
-	f := &folder{open: func(name string, _ *Image) (pieces.File, error) { return byName[name], nil }}
+	f := &folder{spool: spool, open: func(name string, _ *Image) (pieces.File, error) {
+		if file, ok := byName[name]; ok {
+			return file, nil
+		}
+		return nil, absent("the archive hasn't got this file, or has it without its zeros (tar -S): unpack it, and import the VM's description")
+	}}
 	for _, file := range files {
-		f.names, byName[file.Name] = append(f.names, file.Name), file
+		name := path.Clean(file.Name)
+		f.names, byName[name] = append(f.names, name), file.File
 		if isManifest(file.Name) {
 			if err := f.manifest.read(file.Name, inOrder(file)); err != nil {
 				return nil, err
@@ -104,37 +126,71 @@ func (f *folder) readAnyManifests() {
 	}
 }
 
+// find opens a file that another one names. The name may be escaped as in a URL, or come from
+// Windows, with its letter case and encoding.
+func (f *folder) find(name string, keeper *Image) (ova.File, error) {
+	file, err := f.open(name, keeper)
+	if err == nil {
+		return ova.File{File: file, Name: name}, nil
+	}
+	if f.folded == nil {
+		f.folded = map[string]string{}
+		for _, name := range f.names {
+			f.folded[strings.ToLower(pieces.Latin1(name))] = name
+		}
+	}
+	other := cmp.Or(f.folded[strings.ToLower(pieces.Latin1(unescaped(name)))], unescaped(name))
+	if other != name {
+		if file, err := f.open(other, keeper); err == nil {
+			return ova.File{File: file, Name: other}, nil
+		}
+	}
+	return ova.File{}, err
+}
+
 // openAlone is openDisk for a disk that no description has named.
 func (f *folder) openAlone(im *Image, file ova.File) error {
 	f.readAnyManifests()
-	return f.openDisk(im, file, func(name string) (pieces.File, error) { return f.open(name, im) })
+	return f.openDisk(im, file)
 }
 
-// openDisk makes im the disk in a file of the folder. find opens the files that this one names.
-func (f *folder) openDisk(im *Image, file ova.File, find Beside) error {
+// openDisk makes im the disk in a file of the folder, which may be joined of chunks.
+func (f *folder) openDisk(im *Image, file ova.File, chunks ...ova.File) error {
 	s, err := diskimage.Read(file, file.Size())
 	if err != nil {
 		return err
 	}
-	used := []ova.File{file}
-	im.disk, im.Size = file.File, file.Size()
+	c, id := &chain{folder: f, im: im}, ""
 	switch {
+	case isPacked(file):
+		fresh := Image{wanted: im.wanted, nested: im.nested}
+		im.again = func() (*Image, error) {
+			twin := fresh
+			return &twin, twin.begin(inOrder(file), file.Name, nil)
+		}
+		c.used, err = []ova.File{file}, im.begin(inOrder(file), shown(file), f.spool)
+		im.rest = nil // no writer waits for a file to be read
 	case isWrapped(s):
-		err = im.convert(file, s.Format(), func(name string) (pieces.File, error) {
-			extent, err := find(name)
-			used = append(used, ova.File{File: extent, Name: path.Join(path.Dir(file.Name), name)})
-			return extent, err
-		})
+		var d *pieces.Disk
+		if d, err = c.open(file, nil); err == nil {
+			im.setDisk(d)
+			id = d.ID
+		}
 	case f.isFlatPiece(file.Name, s):
 		err = vmdk.ErrPiece
+	default:
+		c.used, im.disk, im.Size = []ova.File{file}, file.File, file.Size()
 	}
 	if err != nil {
 		return err
 	}
-	f.guard(im, used...)
-	if child := f.childOf(file.Name); child != "" {
+	if len(c.names) > 1 {
+		im.addNote(fmt.Sprintf("%s is a snapshot, and is read through %s", shown(file), names(c.names[1:])))
+	}
+	f.guard(im, append(c.used, chunks...)...)
+	if child := f.childOf(file.Name, id); child != "" {
 		im.addNote(fmt.Sprintf("warning: %s beside it is based on %s, and what was written since that snapshot is NOT imported; "+
-			"for the newest state, merge the VM's snapshots where it ran, and import the disk again", shown(ova.File{Name: child}), shown(file)))
+			"for the newer state, import that file", shown(ova.File{Name: child}), shown(file)))
 	}
 	return nil
 }
@@ -155,40 +211,4 @@ func (f *folder) isFlatPiece(name string, s diskimage.Sample) bool {
 		return false
 	}
 	return m[1] != "001" || s.Needs() > s.Size || slices.Contains(f.names, flatExtent.ReplaceAllString(name, "-f002.vmdk"))
-}
-
-func parentKey(name string) string {
-	return flatExtent.ReplaceAllString(baseKey(name), ".vmdk")
-}
-
-// childOf names a file that holds changes to a disk; "" if none is found.
-func (f *folder) childOf(disk string) string {
-	if f.children == nil {
-		f.children = map[string]string{}
-		for _, name := range f.names {
-			if parent := f.parentOf(name); parent != "" && parentKey(parent) != parentKey(name) {
-				f.children[parentKey(parent)] = name
-			}
-		}
-	}
-	return f.children[parentKey(disk)]
-}
-
-func (f *folder) parentOf(name string) string {
-	var im Image
-	defer im.Close()
-	file, err := f.open(name, &im)
-	if err != nil {
-		return ""
-	}
-	head, err := pieces.Head(file, min(file.Size(), 512))
-	format := diskimage.Sample{Head: head}.Format()
-	if err != nil || format == diskimage.Other {
-		return ""
-	}
-	err = im.convert(file, format, func(string) (pieces.File, error) { return nil, fs.ErrNotExist })
-	if delta, ok := errors.AsType[*pieces.DeltaError](err); ok {
-		return delta.Parent
-	}
-	return ""
 }

@@ -1,5 +1,6 @@
-// Package formats opens a disk image of any format that Duet takes, and reads the raw disk in it: raw images, qcow2, VMDK, VHD, VHDX, and
-// the disks in an OVA. [Open] is for files, [Read] for what comes in order, as from standard input. [OpenMachine] and [ReadMachine] do the same for
+// Package formats opens a disk image of any format that Duet takes, and reads the raw disk in it: raw images, qcow2, VMDK, VHD, VHDX, VDI, and
+// the disks in an OVA, also with snapshots or compressed as a whole.
+// [Open] is for files, [Read] for what comes in order, as from standard input. [OpenMachine] and [ReadMachine] do the same for
 // a whole VM with all its disks.
 //
 // # Place
@@ -10,8 +11,9 @@
 //
 // # Pitfalls
 //
-// A file that somebody gave to the user may try to have other files read. Only the description of a VMDK or of a VM can name any, and they have to be in its
-// own directory, or in the archive. The other files there are only looked at for manifests and snapshots.
+// A file that somebody gave to the user may try to have other files read. Descriptions and snapshots name
+// files, which are looked for only in the directory that the user has named, or in the archive. The
+// other files there are only looked at for manifests and snapshots.
 package formats
 
 import (
@@ -23,6 +25,7 @@ import (
 	"syscall"
 
 	"github.com/duet-ft/duet/hvd/diskimage"
+	"github.com/duet-ft/duet/hvd/diskimage/internal/vdi"
 	"github.com/duet-ft/duet/hvd/diskimage/ova"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 	"github.com/duet-ft/duet/hvd/diskimage/qcow2"
@@ -43,6 +46,12 @@ type Image struct {
 	head  diskimage.Sample // of what can only be read in order
 	rest  io.Reader        // what follows the disk there
 	files []io.Closer
+
+	wanted   string                 // the name of the disk in an archive; "": its first
+	nested   bool                   // it is a disk in an archive or of a description, so it is no archive itself
+	unpacked io.Reader              // the content of its file, if that is compressed
+	inPacked bool                   // its file is in a compressed archive
+	again    func() (*Image, error) // opens a compressed file a second time
 
 	decoded bool
 	checks  []func(Progress) error // that Verify has yet to run
@@ -71,11 +80,11 @@ func Open(path string, spool Spool) (*Image, error) {
 	if err != nil {
 		return nil, err
 	}
-	im := &Image{files: []io.Closer{f}}
+	im := &Image{files: []io.Closer{f}, wanted: inside}
 	if size < 0 {
 		return im.or(path, im.begin(f, path, spool))
 	}
-	return im.or(path, im.open(io.NewSectionReader(f, 0, size), path, inside))
+	return im.or(path, im.open(io.NewSectionReader(f, 0, size), path, spool))
 }
 
 // OpenAsIs opens a file or device whose bytes are taken as a raw disk, whatever they are.
@@ -125,19 +134,22 @@ func (im *Image) or(name string, err error) (*Image, error) {
 	return im, nil
 }
 
-// open finds the disk in a file. inside is the name of the one that is meant, if there are several.
-func (im *Image) open(file pieces.File, path, inside string) error {
+// open finds the disk in a file.
+func (im *Image) open(file pieces.File, path string, spool Spool) error {
 	s, err := diskimage.Read(file, file.Size())
-	if err != nil {
-		return err
-	}
 	switch {
+	case err != nil:
+		return err
 	case s.Format() == diskimage.OVA:
-		return im.openArchive(file, path, inside)
-	case inside != "":
-		return fmt.Errorf("it is no OVA archive, so that there is no %s in it", inside)
+		return im.openArchive(file, path, spool)
+	case im.wanted != "" && !isPacked(file):
+		return im.noArchive()
 	}
-	return directory(path).openAlone(im, ova.File{File: file, Name: filepath.Base(path)})
+	return directory(filepath.Dir(path), spool).openAlone(im, ova.File{File: file, Name: filepath.Base(path)})
+}
+
+func (im *Image) noArchive() error {
+	return fmt.Errorf("it is no OVA archive, so that there is no %s in it", im.wanted)
 }
 
 // isWrapped says that a file isn't the raw disk itself.
@@ -162,10 +174,8 @@ func (im *Image) beside(root *os.Root, name string) (pieces.File, error) {
 	return io.NewSectionReader(f, 0, info.Size()), nil
 }
 
-// convert has a file's format read the disk.
-func (im *Image) convert(file pieces.File, format diskimage.Format, beside vmdk.Beside) error {
-	var d *pieces.Disk
-	var err error
+// decode has a file's format read the disk.
+func decode(file pieces.File, format diskimage.Format, beside vmdk.Beside) (d *pieces.Disk, err error) {
 	switch format {
 	case diskimage.Qcow2:
 		d, err = qcow2.Open(file)
@@ -173,18 +183,18 @@ func (im *Image) convert(file pieces.File, format diskimage.Format, beside vmdk.
 		d, err = vmdk.Open(file, beside)
 	case diskimage.VHDX:
 		d, err = vhdx.Open(file)
+	case diskimage.VDI:
+		d, err = vdi.Open(file)
 	default:
 		d, err = vhd.Open(file)
 	}
-	if err != nil {
-		return err
+	if err == nil && d.SectorSize > 512 {
+		return nil, pieces.ErrSectorSize
 	}
-	if d.SectorSize > 512 {
-		return pieces.ErrSectorSize
-	}
-	im.disk, im.Size, im.decoded = d, d.Size(), true
-	return nil
+	return d, err
 }
+
+func (im *Image) setDisk(d *pieces.Disk) { im.disk, im.Size, im.decoded = d, d.Size(), true }
 
 // Disk returns the disk, to be read at any place; nil if it can only be read in order.
 func (im *Image) Disk() io.ReaderAt { return im.disk }

@@ -4,11 +4,9 @@ import (
 	"archive/tar"
 	"bytes"
 	"cmp"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"path"
 	"path/filepath"
 	"slices"
@@ -18,19 +16,20 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/ova"
 	"github.com/duet-ft/duet/hvd/diskimage/ovf"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
+	"github.com/duet-ft/duet/hvd/diskimage/vhd"
 )
 
-// Machine is a whole VM in files: an OVA, a description (OVF) with its disks beside it, or the image of one disk, which tells of nothing else.
+// Machine is a whole VM in files: an OVA, a description (OVF or .vmx) with its disks beside it, or the image of one disk, which tells of nothing else.
 // A disk's Size is 0 where nobody knows it before all of it was read.
 type Machine struct {
 	ovf.Machine
 
-	ready []*Image                    // for each disk that was opened at once; else nil
-	open  func(i int) (*Image, error) // opens any other disk
-	tar   *tarStream                  // in place of open, for an archive that comes in order
-	given []bool                      // by Next
-	last  *Image                      // the disk that Next has returned
-	dir   string                      // of the description, in an archive
+	ready []*Image                     // for each disk that was opened at once; else nil
+	open  func(i int, im *Image) error // opens any other disk
+	tar   *tarStream                   // in place of open, for an archive that comes in order
+	given []bool                       // by Next
+	last  *Image                       // the disk that Next has returned
+	dir   string                       // of the description, in an archive
 	spool Spool
 	own   Image // holds the files
 }
@@ -38,7 +37,7 @@ type Machine struct {
 // Fetch opens a file that a description names, where that comes in order.
 type Fetch func(name string) (io.ReadCloser, error)
 
-// OpenMachine opens the VM in a file. All its disks are looked at, as far as that goes without reading them. Errors begin with the path.
+// OpenMachine opens the VM in a file, or in a directory with one description. All its disks are looked at, as far as that goes without reading them. Errors begin with the path.
 func OpenMachine(name string, spool Spool) (*Machine, error) {
 	m := &Machine{spool: spool}
 	f, size, err := file(name)
@@ -49,6 +48,9 @@ func OpenMachine(name string, spool Spool) (*Machine, error) {
 		}
 		return m.or(name, m.single(im))
 	}
+	if errors.Is(err, syscall.EISDIR) {
+		return m.or(name, m.openFolder(directory(name, spool)))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +58,7 @@ func OpenMachine(name string, spool Spool) (*Machine, error) {
 	if size < 0 {
 		return m.or(name, m.begin(f, name, -1, nil))
 	}
-	return m.or(name, m.openIn(directory(name), ova.File{File: io.NewSectionReader(f, 0, size), Name: filepath.Base(name)}))
+	return m.or(name, m.openIn(directory(filepath.Dir(name), spool), ova.File{File: io.NewSectionReader(f, 0, size), Name: filepath.Base(name)}))
 }
 
 // Beside opens a file that another one names. The error for one that isn't there is fs.ErrNotExist.
@@ -74,36 +76,60 @@ func OpenListed(file pieces.File, name string, others []string, beside Beside) (
 	return m.or(name, m.openIn(in, ova.File{File: file, Name: unescaped(path.Base(name))}))
 }
 
+func (m *Machine) openFolder(in *folder) error {
+	found := slices.DeleteFunc(slices.Clone(in.names), func(name string) bool { return !isDescription(name) && !hasType(name, ".vmx") })
+	switch {
+	case len(found) == 0:
+		return errors.New("this directory has no description of a VM (*.vmx or *.ovf): name the file of a disk")
+	case len(found) > 1:
+		return fmt.Errorf("this directory has several descriptions: name one of %s", names(found))
+	}
+	file, err := in.find(found[0], &m.own)
+	if err != nil {
+		return err
+	}
+	return m.openIn(in, file)
+}
+
 func (m *Machine) openIn(in *folder, file ova.File) error {
-	s, err := diskimage.Read(file, file.Size())
+	s, whole, err := m.own.start(inOrder(file))
+	m.own.rest = nil // no writer waits for a file to be read
 	switch {
 	case err != nil:
 		return err
+	case s.Tar() && m.own.unpacked != nil:
+		return m.beginArchive(whole, s.Head)
 	case s.Tar(): // not only an OVA: people pack an export's whole directory, too
 		return m.openArchive(file)
-	case !ovf.Is(s.Head):
+	case !describes(s.Head):
 		im := &Image{}
 		if err := in.openAlone(im, file); err != nil {
 			return errors.Join(err, im.Close())
 		}
 		return m.single(im)
 	}
-	if err := m.describe(inOrder(file)); err != nil {
+	if err := m.describe(whole); err != nil {
 		return err
 	}
 	if err := in.readManifest(file.Name); err != nil {
 		return err
 	}
-	return m.openDisks(in, file, func(name string) (pieces.File, error) {
-		f, err := in.open(name, &m.own)
-		if errors.Is(err, fs.ErrNotExist) {
-			f, err = in.open(unescaped(name), &m.own)
+	return m.openDisks(in, file)
+}
+
+// Measure is [Image.Measure] for the disks whose Size is 0.
+func (m *Machine) Measure(room int64, progress Progress) error {
+	for i, im := range m.ready {
+		if im != nil && m.Disks[i].Size == 0 {
+			if err := im.Measure(room, progress); err != nil {
+				return err
+			}
+			if err := m.keep(i, im); err != nil {
+				return err
+			}
 		}
-		if errors.Is(err, syscall.ENOENT) {
-			err = errors.New("this file isn't beside the VM's description")
-		}
-		return f, err
-	})
+	}
+	return nil
 }
 
 // ReadMachine reads the VM that comes in order, in size bytes, or -1. fetch may be nil: then the disks have to be in the stream.
@@ -123,12 +149,13 @@ func (m *Machine) or(name string, err error) (*Machine, error) {
 // single makes it the VM of one image.
 func (m *Machine) single(im *Image) error {
 	m.Disks, m.given, m.ready = []ovf.Disk{{File: "image"}}, []bool{false}, []*Image{nil}
+	m.own.files = append(m.own.files, im)
 	return m.keep(0, im)
 }
 
 // keep takes a disk that is open.
 func (m *Machine) keep(i int, im *Image) error {
-	m.own.files, m.ready[i] = append(m.own.files, im), im
+	m.ready[i] = im
 	m.Disks[i].Size = max(m.Disks[i].Size, im.Size)
 	if err := im.checkTables(); err != nil {
 		return err
@@ -144,6 +171,9 @@ func (m *Machine) keep(i int, im *Image) error {
 		return fmt.Errorf("it is %s, and no disk of a VM: %s", k.What, k.Cure)
 	}
 	needs := s.Needs()
+	if m.Disks[i].Size > 0 && im.Size < 0 { // some exporters give the file's size as the disk's
+		m.Disks[i].Size = max(m.Disks[i].Size, needs)
+	}
 	if im.Size < 0 { // a pipe whose writer dies ends as any other does
 		im.order = &atLeast{in: im.order, wants: needs, why: "its partitions take"}
 	} else if im.Size < needs {
@@ -157,9 +187,15 @@ func (m *Machine) describe(in io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if m.Machine, err = ovf.Parse(b); err != nil {
+	parse := ovf.Parse
+	if !ovf.Is(b) && ovf.IsVMX(b) {
+		parse = ovf.ParseVMX
+	}
+	described, err := parse(b)
+	if err != nil {
 		return err
 	}
+	m.Machine = described
 	m.ready, m.given = make([]*Image, len(m.Disks)), make([]bool, len(m.Disks))
 	return nil
 }
@@ -169,49 +205,43 @@ func (m *Machine) openArchive(archive pieces.File) error {
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(files, func(f ova.File) bool { return isDescription(f.Name) })
-	if i < 0 {
-		return errors.New("this archive has no description of a VM (*.ovf); " + oneDisk)
+	description, ok := descriptionIn(files)
+	if !ok {
+		return errors.New("this archive has no description of a VM (*.ovf or *.vmx); " + oneDisk)
 	}
-	if err := m.describe(inOrder(files[i])); barsDisks(err) {
+	if err := m.describe(inOrder(description)); barsDisks(err) {
 		return err
 	} else if err != nil {
 		return fmt.Errorf("%w; %s", err, oneDisk)
 	}
-	m.dir = path.Dir(files[i].Name)
-	in, err := archived(files)
+	m.dir = path.Dir(description.Name)
+	in, err := archived(files, m.spool)
 	if err != nil {
 		return err
 	}
-	return m.openDisks(in, files[i], func(name string) (pieces.File, error) {
-		i := slices.IndexFunc(files, func(f ova.File) bool { return m.names(name, f.Name) })
-		if i < 0 {
-			return nil, errors.New("the archive hasn't got this file, or has it without its zeros (tar -S): unpack it, and import the description (*.ovf)")
-		}
-		return files[i], nil
-	})
+	return m.openDisks(in, description)
 }
 
-// openDisks opens the disks of a description whose files can be read at any place.
-func (m *Machine) openDisks(in *folder, description ova.File, find Beside) error {
+// openDisks opens the disks of a description whose files can be read at any place. Compressed ones
+// wait for their turn if their size is known, as each may need a temporary file.
+func (m *Machine) openDisks(in *folder, description ova.File) error {
 	if err := in.manifest.verify([]ova.File{description}, nil); err != nil {
 		return err
 	}
-	files := make([]ova.File, len(m.Disks))
+	files, chunks := make([]ova.File, len(m.Disks)), make([][]ova.File, len(m.Disks))
+	m.open = func(i int, im *Image) error { return in.openDisk(im, files[i], chunks[i]...) }
 	for i, d := range m.Disks {
 		if d.File == "" {
 			continue
 		}
 		var err error
-		files[i].Name = path.Join(m.dir, d.File)
-		switch files[i].File, err = find(d.File); {
-		case err != nil:
-		case files[i].Size() < d.FileSize:
-			err = tooShort(files[i].Size(), exported, d.FileSize)
-		case !d.Gzip:
-			im := &Image{}
-			err = in.openDisk(im, files[i], func(name string) (pieces.File, error) { return find(path.Join(path.Dir(d.File), name)) })
-			if err == nil {
+		files[i], chunks[i], err = in.diskFile(m.dir, d, &m.own)
+		if errors.Is(err, syscall.ENOENT) && d.ChunkSize == 0 {
+			err = errors.New("this file isn't beside the VM's description")
+		}
+		if err == nil && (d.Size == 0 || !isPacked(files[i])) {
+			im := m.newImage()
+			if err = m.open(i, im); err == nil {
 				err = m.keep(i, im)
 			}
 		}
@@ -219,14 +249,14 @@ func (m *Machine) openDisks(in *folder, description ova.File, find Beside) error
 			return m.about(i, err)
 		}
 	}
-	m.open = func(i int) (*Image, error) {
-		im, err := m.stream(i, inOrder(files[i]))
-		if err == nil {
-			in.guard(im, files[i])
-		}
-		return im, err
-	}
 	return nil
+}
+
+// newImage is for one of the disks of a description.
+func (m *Machine) newImage() *Image {
+	im := &Image{nested: true}
+	m.own.files = append(m.own.files, im)
+	return im
 }
 
 // about names the disk that an error is about.
@@ -234,40 +264,46 @@ func (m *Machine) about(i int, err error) error {
 	return fmt.Errorf("%s: %w", shown(ova.File{Name: m.Disks[i].File}), err)
 }
 
-// stream opens a disk that is read in order.
-func (m *Machine) stream(i int, in io.Reader) (_ *Image, err error) {
-	in = &atLeast{in: in, wants: m.Disks[i].FileSize, why: exported}
-	if m.Disks[i].Gzip {
-		if in, err = gzip.NewReader(in); err != nil {
-			return nil, pieces.Damaged("%v", err)
-		}
+// stream makes im a disk whose files are read in order. done compares them at their end.
+func (m *Machine) stream(i int, im *Image, open func(name string) (io.Reader, error), done func() error) error {
+	d := m.Disks[i]
+	in := &joined{disk: d, open: open}
+	s, whole, err := im.start(in)
+	if err != nil {
+		return err
 	}
-	im := &Image{}
-	if err := im.begin(in, m.Disks[i].File, m.spool); err != nil {
-		return nil, errors.Join(err, im.Close())
+	if d.Gzip && im.unpacked == nil {
+		return errNotPacked
 	}
-	return im, m.keep(i, im)
+	if err := im.beginWith(s, whole, d.File, m.spool); err != nil {
+		return err
+	}
+	if im.Size < 0 && im.unpacked == nil && d.FileSize > d.Size+vhd.FooterSize {
+		m.Disks[i].Size = d.FileSize // the image's size wins over the description's
+	}
+	im.checkAtEnd(func() error { return cmp.Or(drain(in), done()) })
+	return nil
 }
 
 // begin finds the VM in what comes in order.
 func (m *Machine) begin(in io.Reader, name string, size int64, fetch Fetch) error {
-	s, whole, err := diskimage.Start(in, -1)
-	if err != nil {
-		return err
-	}
-	m.own.rest = whole
+	s, whole, err := m.own.start(in)
 	switch {
+	case err != nil:
+		return err
 	case s.Tar():
-		return m.beginArchive(whole)
-	case !ovf.Is(s.Head):
-		im := &Image{}
-		if err := im.begin(whole, name, m.spool); err != nil {
+		return m.beginArchive(whole, s.Head)
+	case !describes(s.Head):
+		im := &Image{unpacked: m.own.unpacked}
+		if err := im.beginWith(s, whole, name, m.spool); err != nil {
 			return errors.Join(err, im.Close())
 		}
 		err := m.single(im)
-		m.Disks[0].Size = cmp.Or(m.Disks[0].Size, max(size, 0))
+		if im.unpacked == nil {
+			m.Disks[0].Size = cmp.Or(m.Disks[0].Size, max(size, 0))
+		}
 		return err
-	case fetch == nil:
+	case fetch == nil || !ovf.Is(s.Head):
 		return errors.New("this is only the description of a VM: name its file, so that its disks are found beside it")
 	}
 	return m.beginFetched(whole, unescaped(path.Base(name)), fetch)
@@ -286,37 +322,42 @@ func (m *Machine) beginFetched(description io.Reader, name string, fetch Fetch) 
 	} else if err := errors.Join(sums.read(manifestOf(name), in), in.Close()); err != nil {
 		return err
 	}
-	m.open = func(i int) (*Image, error) {
-		in, err := fetch(unescaped(m.Disks[i].File))
-		if err != nil {
-			return nil, err
-		}
-		m.own.files = append(m.own.files, in)
-		d := sums.digest(m.Disks[i].File)
-		im, err := m.stream(i, io.TeeReader(in, d))
-		if err != nil {
-			return nil, err
-		}
+	m.open = func(i int, im *Image) error {
+		var digests []digest
 		im.addNote(note)
-		im.checkAtEnd(func() error {
-			if _, err := io.Copy(d, in); err != nil {
-				return err
+		return m.stream(i, im, func(name string) (io.Reader, error) {
+			in, err := fetch(unescaped(name))
+			if err != nil {
+				return nil, err
 			}
-			return sums.compare(d)
+			im.files, digests = append(im.files, in), append(digests, sums.digest(name))
+			return io.TeeReader(in, digests[len(digests)-1]), nil
+		}, func() (err error) {
+			for _, d := range digests {
+				err = cmp.Or(err, sums.compare(d))
+			}
+			return err
 		})
-		return im, nil
 	}
 	return sums.verify([]ova.File{{File: bytes.NewReader(text.Bytes()), Name: name}}, nil)
 }
 
 // beginArchive reads an archive up to the end of its description, which the format wants in front of the disks.
-func (m *Machine) beginArchive(in io.Reader) error {
-	m.tar = &tarStream{tar: tar.NewReader(in)}
+// Any other archive goes into a temporary file.
+func (m *Machine) beginArchive(in io.Reader, head []byte) error {
+	if m.spool != nil && !beginsDescribed(head) {
+		archive, err := m.own.toFile(in, diskimage.OVA, m.spool)
+		if err != nil {
+			return err
+		}
+		return m.openArchive(archive)
+	}
+	m.tar = &tarStream{tar: tar.NewReader(in), unpacked: m.own.unpacked}
 	for {
 		h, err := m.tar.next()
 		switch {
 		case errors.Is(err, io.EOF) || err == nil && h.Size > ovf.MaxSize && !isDescription(h.Name):
-			return errors.New("this archive doesn't begin with the description of a VM (*.ovf): save it as a file, and import that")
+			return errors.New("this archive doesn't begin with the description of a VM (*.ovf): save it as an uncompressed file, and import that")
 		case err != nil:
 			return err
 		case isDescription(h.Name):
@@ -346,18 +387,14 @@ func (m *Machine) Next() (i int, im *Image, err error) {
 	case m.ready[i] != nil:
 		im = m.ready[i]
 	case m.tar == nil:
-		im, err = m.open(i)
+		im = m.newImage()
+		err = m.open(i, im)
 	default:
-		if i, err = m.seek(i, wanted); err == nil {
-			im, err = m.stream(i, m.tar)
-		}
-		if err == nil {
-			last := true
-			for j := range m.Disks {
-				last = last && (j == i || !wanted(j))
-			}
-			im.checkAtEnd(func() error { return m.tar.used(last) })
-		}
+		im = m.newImage()
+		i, err = m.nextInArchive(im, i, wanted)
+	}
+	if err == nil && m.ready[i] == nil {
+		err = m.keep(i, im)
 	}
 	if err != nil {
 		return i, nil, m.about(i, err)
@@ -366,22 +403,50 @@ func (m *Machine) Next() (i int, im *Image, err error) {
 	return i, im, nil
 }
 
-// seek reads an archive on to the next disk that is wanted. missing is one of them, which it returns with an error.
-func (m *Machine) seek(missing int, wanted func(i int) bool) (int, error) {
-	for {
-		h, err := m.tar.next()
-		if errors.Is(err, io.EOF) {
-			return missing, errors.New("the archive hasn't got it behind the VM's description: save the archive as a file, and import that")
-		}
-		if err != nil {
+// nextInArchive makes im the next disk in the archive that is wanted, and returns its place.
+// missing is one of them, which it returns if there is none.
+func (m *Machine) nextInArchive(im *Image, missing int, wanted func(i int) bool) (int, error) {
+	i, last := -1, true
+	var h *tar.Header
+	for i < 0 {
+		var err error
+		if h, err = m.tar.next(); errors.Is(err, io.EOF) {
+			return missing, errors.New("the archive hasn't got it behind the VM's description: save the archive as an uncompressed file, and import that")
+		} else if err != nil {
 			return missing, err
 		}
-		for i, d := range m.Disks {
-			if wanted(i) && m.names(d.File, h.Name) {
-				return i, nil
+		for j, d := range slices.Backward(m.Disks) {
+			if wanted(j) && m.names(partName(d, 0), h.Name) {
+				i = j
 			}
 		}
 	}
+	for j := range m.Disks {
+		last = last && (j == i || !wanted(j))
+	}
+	if d := &m.Disks[i]; d.ChunkSize == 0 {
+		d.FileSize = max(d.FileSize, h.Size)
+	}
+	im.nested, im.inPacked = true, m.tar.unpacked != nil
+	return i, m.stream(i, im, func(name string) (io.Reader, error) {
+		if name == partName(m.Disks[i], 0) {
+			return m.tar, nil
+		}
+		return m.tar, m.nextChunk(name)
+	}, func() error { return m.tar.used(last) })
+}
+
+// nextChunk goes to the archive's next file, if that has some name.
+func (m *Machine) nextChunk(name string) error {
+	if err := m.tar.used(false); err != nil {
+		return err
+	}
+	h, err := m.tar.next()
+	if err != nil && !errors.Is(err, io.EOF) || err == nil && m.names(name, h.Name) {
+		return err
+	}
+	m.tar.unread, m.tar.inUse = h, false
+	return absent("it doesn't follow the chunk before it in the archive")
 }
 
 // Close closes all files.

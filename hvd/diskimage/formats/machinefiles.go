@@ -5,8 +5,11 @@ import (
 	"io"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 
+	"github.com/duet-ft/duet/hvd/diskimage/ova"
+	"github.com/duet-ft/duet/hvd/diskimage/ovf"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
 
@@ -26,10 +29,27 @@ func barsItsDisks(description io.Reader) error {
 	return nil
 }
 
-func isDescription(name string) bool {
-	// macOS puts a file's attributes into one whose name has "._" in front.
-	return strings.EqualFold(path.Ext(name), ".ovf") && !strings.HasPrefix(path.Base(name), "._")
+// isAttributes recognizes the file in which macOS keeps the attributes of another one.
+func isAttributes(name string) bool { return strings.HasPrefix(path.Base(name), "._") }
+
+func hasType(name, ext string) bool {
+	return strings.EqualFold(path.Ext(name), ext) && !isAttributes(name)
 }
+
+func isDescription(name string) bool { return hasType(name, ".ovf") }
+
+// descriptionIn finds an archive's OVF, or else its .vmx.
+func descriptionIn(files []ova.File) (ova.File, bool) {
+	for _, ext := range []string{".ovf", ".vmx"} {
+		if i := slices.IndexFunc(files, func(f ova.File) bool { return hasType(f.Name, ext) }); i >= 0 {
+			return files[i], true
+		}
+	}
+	return ova.File{}, false
+}
+
+// describes says whether a file is the description of a VM, by its first bytes.
+func describes(head []byte) bool { return ovf.Is(head) || ovf.IsVMX(head) }
 
 // unescaped is a file's name without the escapes of a URL, which only some exporters write into a description.
 func unescaped(name string) string {

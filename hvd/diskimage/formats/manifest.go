@@ -24,9 +24,7 @@ type manifest struct {
 	count int
 }
 
-func isManifest(name string) bool {
-	return strings.EqualFold(path.Ext(name), ".mf") && !strings.HasPrefix(path.Base(name), "._")
-}
+func isManifest(name string) bool { return hasType(name, ".mf") }
 
 // manifestOf is the name that the standard gives to the manifest of a description.
 func manifestOf(description string) string {

@@ -2,10 +2,12 @@ package formats
 
 import (
 	"archive/tar"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
-	"os"
+	"path"
+	"strings"
 
 	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/diskimage/ova"
@@ -13,9 +15,6 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/vhd"
 	"github.com/duet-ft/duet/hvd/diskimage/vmdk"
 )
-
-// Spool puts what can't be read in order into a temporary file. why is a line that says so. With a nil one such an image is refused.
-type Spool func(why string, to io.Writer, from io.Reader) error
 
 // Read reads the image that comes in order, as from standard input: raw disks, and the compressed VMDKs that VMware and VirtualBox export, also
 // those in an OVA. Others go into a temporary file first.
@@ -26,24 +25,55 @@ func Read(in io.Reader, name string, spool Spool) (*Image, error) {
 
 // begin finds the disk in what comes in order.
 func (im *Image) begin(in io.Reader, name string, spool Spool) error {
-	s, whole, err := diskimage.Start(in, -1)
+	s, whole, err := im.start(in)
 	if err != nil {
 		return err
 	}
-	im.rest = whole
+	return im.beginWith(s, whole, name, spool)
+}
+
+// beginWith is begin after start.
+func (im *Image) beginWith(s diskimage.Sample, whole io.Reader, name string, spool Spool) error {
 	switch format := s.Format(); {
-	case format == diskimage.OVA:
-		return im.beginArchive(whole, name, spool)
-	case format != diskimage.Other:
+	case format == diskimage.OVA && !im.nested:
+		if spool == nil || beginsDescribed(s.Head) {
+			return im.beginArchive(whole, name, spool)
+		}
+		archive, err := im.toFile(whole, format, spool)
+		if err != nil {
+			return err
+		}
+		im.unpacked = nil
+		return im.openArchive(archive, name, spool)
+	case im.wanted != "":
+		return im.noArchive()
+	case format != diskimage.Other && format != diskimage.OVA:
 		return im.beginDisk(whole, s.Head, format, spool)
 	}
 	im.Size, im.head, im.order = -1, s, &withoutFooter{in: whole}
 	return nil
 }
 
-// beginArchive finds the first disk in an OVA.
+// beginsDescribed says whether an archive has its OVF before its disks, as the standard wants. In any
+// other, nothing tells in time which disk is which.
+func beginsDescribed(head []byte) bool {
+	for r := tar.NewReader(bytes.NewReader(head)); ; {
+		h, err := r.Next()
+		if err != nil {
+			return false
+		}
+		if ova.Plain(h) && !isManifest(h.Name) && !isAttributes(h.Name) && !strings.EqualFold(path.Ext(h.Name), ".cert") {
+			return isDescription(h.Name)
+		}
+	}
+}
+
+// beginArchive finds a disk in an OVA by its description. If that is of no use, it takes the first
+// file that looks like one.
 func (im *Image) beginArchive(in io.Reader, name string, spool Spool) error {
-	for r := (&tarStream{tar: tar.NewReader(in)}); ; {
+	r := &tarStream{tar: tar.NewReader(in), unpacked: im.unpacked}
+	m := &Machine{tar: r, spool: spool}
+	for {
 		h, err := r.next()
 		if errors.Is(err, io.EOF) {
 			return errNoDisk
@@ -52,8 +82,18 @@ func (im *Image) beginArchive(in io.Reader, name string, spool Spool) error {
 			return err
 		}
 		if isDescription(h.Name) {
-			if err := barsItsDisks(r); err != nil {
+			if err := m.describe(r); barsDisks(err) {
 				return err
+			}
+			if i := m.pick(im.wanted); i >= 0 {
+				m.dir = path.Dir(h.Name)
+				im.noteChoice(name, m.Disks[i].File, m.files())
+				im.wanted, im.unpacked = "", nil
+				if _, err := m.nextInArchive(im, i, func(j int) bool { return j == i }); err != nil {
+					return m.about(i, err)
+				}
+				im.rest = in
+				return nil
 			}
 			continue
 		}
@@ -61,8 +101,9 @@ func (im *Image) beginArchive(in io.Reader, name string, spool Spool) error {
 		if err != nil {
 			return pieces.Damaged("the archive: %v", err)
 		}
-		if format := s.Format(); format != diskimage.Other && format != diskimage.OVA {
+		if format := s.Format(); format != diskimage.Other && format != diskimage.OVA && (im.wanted == "" || im.wanted == path.Base(h.Name)) {
 			im.Note = fmt.Sprintf("the disk is %s of %s, the first one there", shown(ova.File{Name: h.Name}), name)
+			im.unpacked, im.inPacked = nil, r.unpacked != nil
 			if err := im.beginDisk(whole, s.Head, format, spool); err != nil {
 				return fmt.Errorf("%s: %w", shown(ova.File{Name: h.Name}), err)
 			}
@@ -77,34 +118,40 @@ func (im *Image) beginDisk(in io.Reader, head []byte, format diskimage.Format, s
 	if format == diskimage.VMDK && vmdk.IsStream(head) {
 		d, err := vmdk.NewStream(in)
 		if err != nil {
-			return err
+			return withoutParent(err)
 		}
 		im.Size, im.decoded = d.Size(), true
-		im.head, im.order, err = diskimage.Start(d, im.Size)
+		if im.head, im.order, err = diskimage.Start(d, im.Size); im.unpacked != nil {
+			im.checkAtEnd(func() error { return drain(in) })
+		}
 		return err
 	}
-	if spool == nil {
-		return errors.New("this kind of image can't be read while it is compressed as a whole: unpack it first, or use duet vm import")
-	}
-	f, err := os.CreateTemp("", "duet-image-")
+	file, err := im.toFile(in, format, spool)
 	if err != nil {
 		return err
 	}
-	im.files = append(im.files, f)
-	if os.Remove(f.Name()) != nil { // so it is gone however the program ends; Windows removes no open file
-		im.files = append(im.files, removal(f.Name()))
-	}
-	why := fmt.Sprintf("this kind of image can't be read in order: it goes into a temporary file in %s first (TMPDIR in the environment names another directory)", os.TempDir())
-	if err := spool(why, f, in); err != nil {
-		return fmt.Errorf("the temporary file: %w", err)
-	}
-	size, err := f.Seek(0, io.SeekEnd)
+	d, err := decode(file, format, alone)
 	if err != nil {
-		return err
+		return withoutParent(err)
 	}
-	return im.convert(io.NewSectionReader(f, 0, size), format, func(string) (pieces.File, error) {
-		return nil, errors.New("this is only a description of the disk: name the file, in place of standard input or a URL")
-	})
+	im.setDisk(d)
+	return nil
+}
+
+// nameTheFile is what to do about a stream that needs other files.
+const nameTheFile = "name the file, unpacked and in its folder, in place of standard input or a URL"
+
+// alone is the folder of a stream.
+func alone(string) (pieces.File, error) {
+	return nil, errors.New("this is only a description of the disk: " + nameTheFile)
+}
+
+// withoutParent adds the way out to the error of a snapshot in a stream.
+func withoutParent(err error) error {
+	if delta, ok := errors.AsType[*pieces.DeltaError](err); ok && !strings.Contains(delta.Text, nameTheFile) {
+		return fmt.Errorf("%w: %s", err, nameTheFile)
+	}
+	return err
 }
 
 // withoutFooter leaves out the end of a VHD of fixed size, which is a raw disk but for that.
@@ -147,8 +194,3 @@ func (w *withoutFooter) Read(p []byte) (int, error) {
 	}
 	return n, nil
 }
-
-// removal removes a file when it is closed.
-type removal string
-
-func (r removal) Close() error { return os.Remove(string(r)) }

@@ -106,16 +106,25 @@ func (h *heldBack) Read(p []byte) (int, error) {
 type tarStream struct {
 	tar      *tar.Reader
 	manifest manifest
+	unpacked io.Reader   // the archive, if it is compressed: its checksum follows its end
+	unread   *tar.Header // of the current file, if next is to return it again
 	current  digest
+	inUse    bool     // the current file is to be compared
 	waiting  []digest // of used files that no manifest has listed yet
 }
 
 // next goes to the next plain file that isn't a manifest, or returns io.EOF.
 func (t *tarStream) next() (*tar.Header, error) {
+	t.inUse = true
+	if h := t.unread; h != nil {
+		t.unread = nil
+		return h, nil
+	}
 	for {
 		h, err := t.tar.Next()
 		switch {
 		case errors.Is(err, io.EOF):
+			t.inUse = false
 			return nil, io.EOF
 		case err != nil:
 			return nil, pieces.Damaged("the archive: %v", err)
@@ -147,21 +156,29 @@ func (t *tarStream) compare() error {
 	return nil
 }
 
-// used has the current file compared. After the last one it reads on to the manifest.
+// used has the current file compared. After the last one it reads on to the manifest, or to the
+// end of a compressed archive.
 func (t *tarStream) used(last bool) error {
-	if _, err := io.Copy(io.Discard, t); err != nil {
-		return pieces.Damaged("the archive: %v", err)
+	if t.inUse {
+		if err := drain(t); errors.Is(err, errBeyond) {
+			return err
+		} else if err != nil {
+			return pieces.Damaged("the archive: %v", err)
+		}
+		t.waiting, t.inUse = append(t.waiting, t.current), false
 	}
-	t.waiting = append(t.waiting, t.current)
 	err := t.compare()
-	for err == nil && last && len(t.waiting) > 0 {
+	for err == nil && last && (len(t.waiting) > 0 || t.unpacked != nil) {
 		var h *tar.Header
 		if h, err = t.next(); err == nil && isDescription(h.Name) {
 			err = barsItsDisks(t)
 		}
 	}
-	if errors.Is(err, io.EOF) {
-		return nil
+	switch {
+	case !errors.Is(err, io.EOF):
+		return err
+	case t.unpacked != nil:
+		return drain(t.unpacked)
 	}
-	return err
+	return nil
 }

@@ -7,7 +7,10 @@
 // # Format
 //
 // XML, by DMTF DSP0243, "Open Virtualization Format", versions 1.1 and 2.1. Numbers of resource types are those of CIM_ResourceAllocationSettingData.
-// VMware and VirtualBox each tell of the firmware in an element of their own, and VirtualBox of MAC addresses, too.
+// VMware, VirtualBox and oVirt each have elements of their own for the firmware, the boot disk and
+// MAC addresses. Version 0.9, which oVirt still writes, differs mostly in the names of elements.
+//
+// A .vmx file, VMware's own configuration of a VM, has lines of key = "value".
 //
 // # Pitfalls
 //
@@ -20,8 +23,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io/fs"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -35,6 +36,12 @@ const (
 	maxDisks = 256
 )
 
+var (
+	errTooLarge  = fmt.Errorf("the VM's description is larger than %d MiB", MaxSize>>20)
+	errManyDisks = fmt.Errorf("the VM has more than %d disks, which aren't read", maxDisks)
+	errNoDisk    = errors.New("the VM has no disk")
+)
+
 // Machine is a VM as it was exported.
 type Machine struct {
 	Name       string // "": it has none
@@ -43,6 +50,19 @@ type Machine struct {
 	UEFI       bool
 	MACs       []string // one for each network card; "" where the address wasn't exported
 	Disks      []Disk   // the one that it starts from first
+	// BIOS says that it started by a BIOS. If neither this nor UEFI is set, the firmware is unknown.
+	BIOS bool
+	// LeftOut names what the VM had and an import doesn't take, a phrase for each.
+	LeftOut []string
+}
+
+func (m *Machine) leaveOut(format string, args ...any) {
+	switch {
+	case len(m.LeftOut) < maxDisks:
+		m.LeftOut = append(m.LeftOut, fmt.Sprintf(format, args...))
+	case len(m.LeftOut) == maxDisks:
+		m.LeftOut = append(m.LeftOut, "more, which isn't listed")
+	}
 }
 
 // Disk is one of a VM's disks.
@@ -52,6 +72,8 @@ type Disk struct {
 	Size int64  // in bytes; 0: it isn't told
 	// FileSize is the size that File had when it was exported, in bytes; 0: it isn't told.
 	FileSize int64
+	// ChunkSize says that File is cut into File.000000000 and so on, of this many bytes; 0: it isn't.
+	ChunkSize int64
 }
 
 // Resource types.
@@ -59,6 +81,9 @@ const (
 	processor = 3
 	memory    = 4
 	ethernet  = 10
+	floppy    = 14
+	cdDrive   = 15
+	dvdDrive  = 16
 	diskDrive = 17
 	diskImage = 31
 )
@@ -72,7 +97,7 @@ func Is(head []byte) bool {
 // Parse reads a description of one VM. Each error is a line that says what is wrong with it.
 func Parse(b []byte) (Machine, error) {
 	if len(b) > MaxSize {
-		return Machine{}, fmt.Errorf("the VM's description is larger than %d MiB", MaxSize>>20)
+		return Machine{}, errTooLarge
 	}
 	e, err := decode(b)
 	if err != nil {
@@ -81,20 +106,19 @@ func Parse(b []byte) (Machine, error) {
 	values := map[string]string{}
 	systems := e.collection.all(values)
 	switch {
-	case len(systems) == 0 && e.Old != nil:
-		return Machine{}, errors.New("it describes its VM by OVF 0.9, of 2008, which isn't read")
 	case len(systems) == 0:
 		return Machine{}, errors.New("it describes no VM")
 	case len(systems) > 1:
 		return Machine{}, fmt.Errorf("it describes %d VMs: export each by itself", len(systems))
 	}
 	s := systems[0]
-	m := Machine{Name: strings.TrimSpace(cmp.Or(s.Name, s.ID)), UEFI: s.uefi()}
-	var drives []item
-	for _, i := range s.items(e.configuration()) {
+	m := Machine{Name: strings.TrimSpace(cmp.Or(s.Name, s.ID))}
+	m.BIOS, m.UEFI = s.firmware()
+	items := s.items(e.configuration())
+	for _, i := range items {
 		switch number(i.ResourceType) {
 		case processor:
-			m.Processors = number(i.VirtualQuantity)
+			m.Processors = i.processors()
 		case memory:
 			n, err := amount(i.VirtualQuantity, cmp.Or(strings.TrimSpace(i.AllocationUnits), "megabytes"))
 			if err != nil {
@@ -102,15 +126,18 @@ func Parse(b []byte) (Machine, error) {
 			}
 			m.MemoryMiB = int((n + 1<<20 - 1) >> 20)
 		case ethernet:
-			m.MACs = append(m.MACs, mac(i.Address))
-		case diskDrive, diskImage:
-			drives = append(drives, i)
+			m.MACs = append(m.MACs, cmp.Or(mac(i.MACAddress), mac(i.Address)))
 		}
 	}
 	if own := s.virtualBoxMACs(); len(own) > 0 {
 		m.MACs = own
 	}
-	m.Disks, err = e.disks(s.ordered(drives), values)
+	drives, err := e.drives(items, &m)
+	if err != nil {
+		return m, err
+	}
+	s.sort(drives, items)
+	m.Disks, err = e.disks(drives, values)
 	return m, err
 }
 
@@ -127,85 +154,6 @@ func mac(text string) string {
 		return ""
 	}
 	return strings.ReplaceAll(fmt.Sprintf("% x", b), " ", ":")
-}
-
-// ordered sorts disk drives as the VM saw them: controller by controller, each by its addresses. A disk that VMware's boot order names comes first.
-func (s system) ordered(drives []item) []item {
-	controllers := map[string]int{}
-	for _, d := range drives {
-		if _, ok := controllers[d.Parent]; !ok {
-			controllers[d.Parent] = len(controllers)
-		}
-	}
-	slices.SortStableFunc(drives, func(a, b item) int {
-		return cmp.Or(controllers[a.Parent]-controllers[b.Parent], number(a.AddressOnParent)-number(b.AddressOnParent))
-	})
-	first := slices.IndexFunc(s.BootOrder, func(b bootDevice) bool { return b.Type == "disk" })
-	if first < 0 {
-		return drives
-	}
-	if i := slices.IndexFunc(drives, func(d item) bool { return strings.TrimSpace(d.InstanceID) == s.BootOrder[first].ID }); i > 0 {
-		return slices.Concat(drives[i:i+1], drives[:i], drives[i+1:])
-	}
-	return drives
-}
-
-// disks finds the disk of each drive. values are the VM's properties, which a disk's capacity may name.
-func (e envelope) disks(drives []item, values map[string]string) (list []Disk, err error) {
-	if len(drives) > maxDisks {
-		return nil, fmt.Errorf("the VM has %d disks, and more than %d aren't read", len(drives), maxDisks)
-	}
-	for _, drive := range drives {
-		_, id, ok := strings.Cut(strings.TrimSpace(drive.HostResource), "/disk/")
-		if !ok { // an empty drive
-			continue
-		}
-		i := slices.IndexFunc(e.Disks, func(d disk) bool { return d.ID == id })
-		if i < 0 {
-			return nil, pieces.Damaged("the VM's description names a disk %.40q that it doesn't describe", id)
-		}
-		d, err := e.disk(e.Disks[i], values)
-		if slices.Contains(drive.VMware, setting{"virtualDiskFormat", "native_4k"}) {
-			err = pieces.ErrSectorSize
-		}
-		if err != nil {
-			return nil, fmt.Errorf("disk %.40q: %w", id, err)
-		}
-		list = append(list, d)
-	}
-	if len(list) == 0 {
-		return nil, errors.New("the VM has no disk")
-	}
-	return list, nil
-}
-
-func (e envelope) disk(d disk, values map[string]string) (out Disk, err error) {
-	if d.Parent != "" {
-		return out, &pieces.DeltaError{Text: "it holds only what differs from another disk: remove the VM's snapshots, and export it again"}
-	}
-	capacity := strings.TrimSpace(d.Capacity)
-	if key, ok := strings.CutPrefix(capacity, "${"); ok {
-		capacity = values[strings.TrimSuffix(key, "}")]
-	}
-	if out.Size, err = amount(capacity, d.Units); d.File == "" {
-		return out, err // the image of any other disk knows its size
-	}
-	i := slices.IndexFunc(e.Files, func(f file) bool { return f.ID == d.File })
-	if i < 0 {
-		return out, pieces.Damaged("it is in a file %.40q that the VM's description doesn't name", d.File)
-	}
-	f := e.Files[i]
-	out.File, out.Gzip = strings.TrimPrefix(f.Name, "./"), f.Compression == "gzip"
-	out.FileSize, _ = amount(f.Size, "")
-	switch {
-	case !fs.ValidPath(out.File) || strings.Contains(out.File, `\`):
-		return out, fmt.Errorf("its file %.80q isn't beside the VM's description: put it there, and correct its name in the description", f.Name)
-	case number(f.ChunkSize) > 0:
-		return out, fmt.Errorf("its file is cut into pieces: unpack the archive, join the pieces of %.80q by cat, and import that file", f.Name)
-	case !out.Gzip && f.Compression != "" && f.Compression != "identity":
-		return out, fmt.Errorf("its file is compressed by %.20q, which isn't known", f.Compression)
-	}
-	return out, nil
 }
 
 // namedUnits are the words of OVF 0.9, which VirtualBox still writes, in bytes.

@@ -19,7 +19,6 @@ type envelope struct {
 		ID      string `xml:"id,attr"`
 		Default string `xml:"default,attr"`
 	} `xml:"DeploymentOptionSection>Configuration"`
-	Old *struct{} `xml:"Content"`
 	collection
 }
 
@@ -37,6 +36,11 @@ type disk struct {
 	Parent   string `xml:"parentRef,attr"`
 	Capacity string `xml:"capacity,attr"`
 	Units    string `xml:"capacityAllocationUnits,attr"`
+
+	// These are oVirt's.
+	Boot         string `xml:"boot,attr"`
+	GiB          string `xml:"size,attr"`
+	VolumeFormat string `xml:"volume-format,attr"`
 }
 
 // collection holds VMs, and further collections.
@@ -58,6 +62,7 @@ type system struct {
 	Hardware   []hardware   `xml:"VirtualHardwareSection"` // each is for another kind of host
 	Properties []setting    `xml:"ProductSection>Property"`
 	BootOrder  []bootDevice `xml:"BootOrderSection"`
+	BiosType   string       // oVirt's: 0 and 1 are SeaBIOS, higher ones UEFI
 	VirtualBox struct {
 		Firmware struct {
 			Type string `xml:"type,attr"`
@@ -79,6 +84,7 @@ type hardware struct {
 	Storage []item    `xml:"StorageItem"`
 	Ports   []item    `xml:"EthernetPortItem"`
 	VMware  []setting `xml:"Config"`
+	Family  string    `xml:"System>VirtualSystemType"`
 }
 
 // item is a part of a VM's hardware.
@@ -88,12 +94,59 @@ type item struct {
 	VMware        []setting `xml:"Config"`
 
 	InstanceID, ResourceType, Parent, Address, AddressOnParent, HostResource, AllocationUnits, VirtualQuantity string
+	ElementName                                                                                                string
+
+	// These are oVirt's.
+	MACAddress, BootOrder string
+	Sockets               string `xml:"num_of_sockets"`
+	Cores                 string `xml:"cpu_per_socket"`
+	Threads               string `xml:"threads_per_cpu"`
+}
+
+func (i item) processors() int {
+	if number(i.Sockets) == 0 {
+		return number(i.VirtualQuantity)
+	}
+	factor := func(text string) int { return min(max(1, number(text)), 1<<10) }
+	return factor(i.Sockets) * factor(i.Cores) * factor(i.Threads)
 }
 
 func decode(b []byte) (e envelope, err error) {
 	d := xml.NewDecoder(bytes.NewReader(toUTF8(b)))
 	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // it is UTF-8 by now, whatever it says
-	return e, d.Decode(&e)
+	err = xml.NewTokenDecoder(&renamer{in: d}).Decode(&e)
+	return e, err
+}
+
+// renamer gives the elements of OVF 0.9 the names of 1.0: <Section xsi:type="ovf:DiskSection_Type">
+// becomes <DiskSection>.
+type renamer struct {
+	in   *xml.Decoder
+	open []xml.Name
+}
+
+// Token implements xml.TokenReader.
+func (r *renamer) Token() (xml.Token, error) {
+	token, err := r.in.Token()
+	switch t := token.(type) {
+	case xml.StartElement:
+		switch t.Name.Local {
+		case "InstanceId":
+			t.Name.Local = "InstanceID"
+		case "Content", "Section":
+			for _, a := range t.Attr {
+				if name, ok := strings.CutSuffix(a.Value, "_Type"); ok && a.Name.Local == "type" {
+					t.Name.Local = name[strings.IndexByte(name, ':')+1:]
+				}
+			}
+		}
+		r.open = append(r.open, t.Name)
+		return t, err
+	case xml.EndElement: // the decoder has matched it with a start
+		t.Name, r.open = r.open[len(r.open)-1], r.open[:len(r.open)-1]
+		return t, err
+	}
+	return token, err
 }
 
 // toUTF8 converts UTF-16, which XML begins with a byte-order mark. Letters of older encodings become "_": they stand in names and licences.
@@ -132,7 +185,7 @@ func (c collection) all(values map[string]string) (list []system) {
 // configuration is the size in which an appliance is deployed if nobody chooses one.
 func (e envelope) configuration() string {
 	for _, c := range e.Configurations {
-		if c.Default == "true" || c.Default == "1" {
+		if isTrue(c.Default) {
 			return c.ID
 		}
 	}
@@ -153,14 +206,26 @@ func (s system) items(configuration string) []item {
 	})
 }
 
-func (s system) uefi() bool {
-	return strings.HasPrefix(s.VirtualBox.Firmware.Type, "EFI") ||
-		len(s.Hardware) > 0 && slices.Contains(s.Hardware[0].VMware, setting{"firmware", "efi"})
+// firmware says how the VM started. VMware and VirtualBox leave out their default, the BIOS.
+func (s system) firmware() (bios, uefi bool) {
+	var h hardware
+	if len(s.Hardware) > 0 {
+		h = s.Hardware[0]
+	}
+	name, family := s.VirtualBox.Firmware.Type, strings.ToLower(h.Family)
+	for _, c := range h.VMware {
+		if strings.EqualFold(c.Key, "firmware") {
+			name = c.Value
+		}
+	}
+	uefi = strings.Contains(strings.ToLower(name), "efi") || number(s.BiosType) >= 2
+	told := name != "" || s.BiosType != "" || strings.Contains(family, "vmx-") || strings.Contains(family, "virtualbox")
+	return told && !uefi, uefi
 }
 
 func (s system) virtualBoxMACs() (list []string) {
 	for _, a := range s.VirtualBox.Adapters {
-		if a.Enabled == "true" {
+		if isTrue(a.Enabled) {
 			list = append(list, mac(a.MAC))
 		}
 	}

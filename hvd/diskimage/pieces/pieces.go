@@ -40,10 +40,17 @@ var ErrSectorSize = errors.New("it has sectors of 4096 bytes (4Kn), and guests g
 // OtherSectors is what to do about ErrSectorSize. Converting the file doesn't help.
 const OtherSectors = "on the old system, copy its partitions or files to a disk with 512-byte sectors, and import that"
 
-// DeltaError refuses a file that holds only the changes to another disk.
+// DeltaError is returned for a file that holds only the changes to another disk, its parent.
 type DeltaError struct {
 	Parent string // the path of that disk as the file has it; "" if it isn't known
 	Text   string
+
+	// Changes is the file's disk, to be laid over the parent by [Disk.Over]; nil if that can't be done.
+	Changes *Disk
+	// ParentIDs has the values, separated by spaces, of which the parent's ID must be one; "": any.
+	ParentIDs string
+	// RawParent says that the parent's bytes are the disk, whatever they look like.
+	RawParent bool
 }
 
 func (e *DeltaError) Error() string { return e.Text }
@@ -67,12 +74,24 @@ type Piece struct {
 	// Unpack unpacks a compressed piece; nil: the piece isn't compressed. The buffer has Packed bytes, which may be more than the range.
 	Unpack func(to []byte) error
 	Packed int64
+	// Inherited says of a piece without a file that it is the parent's, if the disk has a parent.
+	Inherited bool
+
+	skip int64 // bytes at its beginning that a snapshot hides; Start is behind them
+}
+
+// origin identifies a compressed piece, whichever part of it is visible.
+type origin struct {
+	in        File
+	at, start int64
 }
 
 // Disk is a disk in pieces. Its methods may be called concurrently.
 type Disk struct {
 	// SectorSize is the logical sector size in bytes; 0 if the format has none.
 	SectorSize int64
+	// ID is what the disk's snapshots know it by; "" if the format has nothing of the kind.
+	ID string
 
 	size int64
 	find func(off int64) (Piece, error)
@@ -80,7 +99,7 @@ type Disk struct {
 	mu       sync.Mutex
 	last     Piece  // the piece that was looked for last
 	unpacked []byte // the bytes of the compressed piece that was read last
-	holds    int64  // where that piece starts; -1: there is none
+	holds    origin // of that piece
 }
 
 // New makes a disk of size bytes. find returns the piece that has a byte of the disk; no two calls of it run at a time.
@@ -88,7 +107,24 @@ func New(size int64, find func(off int64) (Piece, error)) (*Disk, error) {
 	if size < 0 || size > MaxSize {
 		return nil, Damaged("a disk of %d bytes", uint64(size))
 	}
-	return &Disk{size: size, find: find, holds: -1}, nil
+	return &Disk{size: size, find: find}, nil
+}
+
+// Over returns the disk that results from a snapshot's changes and its parent, which may be smaller.
+func (d *Disk) Over(parent *Disk) *Disk {
+	return &Disk{SectorSize: d.SectorSize, ID: d.ID, size: d.size, find: func(off int64) (Piece, error) {
+		gap, err := d.Find(off)
+		if err != nil || gap.In != nil || !gap.Inherited {
+			return gap, err
+		}
+		if off >= parent.size {
+			return Piece{Start: max(gap.Start, parent.size), End: gap.End}, nil
+		}
+		p, err := parent.Find(off)
+		hidden := max(0, gap.Start-p.Start)
+		p.Start, p.skip, p.End = p.Start+hidden, p.skip+hidden, min(p.End, gap.End)
+		return p, err
+	}}
 }
 
 // Size is the disk's size in bytes.
@@ -117,7 +153,7 @@ func (d *Disk) piece(off int64) (Piece, error) {
 		return p, Damaged("byte %d of the disk is in no piece", off)
 	}
 	if p.In != nil {
-		needs := p.End - p.Start
+		needs := p.skip + p.End - p.Start
 		if p.Short || p.Unpack != nil {
 			needs = 1
 		}
@@ -184,12 +220,13 @@ func (d *Disk) ReadAt(p []byte, off int64) (n int, err error) {
 
 // read reads a part of a piece, from byte off of the disk on.
 func (d *Disk) read(p Piece, part []byte, off int64) error {
+	start := p.Start - p.skip
 	switch {
 	case p.In == nil:
 		clear(part)
 		return nil
 	case p.Unpack == nil:
-		n, err := p.In.ReadAt(part, p.At+off-p.Start)
+		n, err := p.In.ReadAt(part, p.At+off-start)
 		if n < len(part) && errors.Is(err, io.EOF) && p.Short {
 			clear(part[n:])
 			return nil
@@ -198,8 +235,8 @@ func (d *Disk) read(p Piece, part []byte, off int64) error {
 			return fmt.Errorf("read byte %d of the disk: %w", off, err)
 		}
 		return nil
-	case d.holds != p.Start:
-		d.holds = -1
+	case d.holds != origin{p.In, p.At, start}:
+		d.holds = origin{}
 		if int64(cap(d.unpacked)) < p.Packed {
 			d.unpacked = make([]byte, p.Packed)
 		}
@@ -207,9 +244,9 @@ func (d *Disk) read(p Piece, part []byte, off int64) error {
 		if err := p.Unpack(d.unpacked); err != nil {
 			return fmt.Errorf("read byte %d of the disk: %w", off, err)
 		}
-		d.holds = p.Start
+		d.holds = origin{p.In, p.At, start}
 	}
-	if copy(part, d.unpacked[min(off-p.Start, p.Packed):]) < len(part) {
+	if copy(part, d.unpacked[min(off-start, p.Packed):]) < len(part) {
 		return Damaged("byte %d of the disk isn't in its piece", off)
 	}
 	return nil

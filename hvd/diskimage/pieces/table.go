@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // Table reads the entries of tables in files, a window at a time. The zero value is ready.
@@ -35,6 +36,33 @@ func (t *Table) Entry(in File, at int64, n int) ([]byte, error) {
 	return t.window[i : i+int64(n)], nil
 }
 
+// Sectors narrows a block to the sectors from byte off of the disk on that are all present or all
+// inherited. The block's bitmap is at a place of its file, and has the first sector in the highest
+// or the lowest bit.
+func (t *Table) Sectors(block Piece, off, bitmap int64, highFirst bool) (Piece, error) {
+	const sector, most = 512, 64
+	first, sectors := (off-block.Start)/sector, (block.End-block.Start)/sector
+	b, err := t.Entry(block.In, bitmap+first/8, int(min(most, (sectors+7)/8-first/8)))
+	if err != nil {
+		return block, err
+	}
+	present := func(n int64) bool {
+		if highFirst {
+			n ^= 7
+		}
+		return b[n/8-first/8]>>(n%8)&1 != 0
+	}
+	end := first + 1
+	for end < min(sectors, (first/8+most)*8) && present(end) == present(first) {
+		end++
+	}
+	p := Piece{Start: block.Start + first*sector, End: block.Start + end*sector, Inherited: true}
+	if present(first) {
+		p.In, p.At, p.Inherited = block.In, block.At+first*sector, false
+	}
+	return p, nil
+}
+
 // Head returns the first n bytes of a file, or all that it has, with zeros behind them.
 func Head(f File, n int64) ([]byte, error) {
 	b := make([]byte, n)
@@ -51,4 +79,16 @@ func UTF16(b []byte, order binary.ByteOrder) string {
 		units = append(units, order.Uint16(b))
 	}
 	return string(utf16.Decode(units))
+}
+
+// Latin1 converts a name that isn't UTF-8, as VMware writes them on western versions of Windows.
+func Latin1(name string) string {
+	if utf8.ValidString(name) {
+		return name
+	}
+	var letters []rune
+	for _, c := range []byte(name) {
+		letters = append(letters, rune(c))
+	}
+	return string(letters)
 }

@@ -66,8 +66,8 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	if string(h[:4]) != "QFI\xfb" || version < 2 || version > 3 {
 		return nil, fmt.Errorf("it has version %d of the format qcow2, and 2 and 3 can be read: convert it: qemu-img convert -O raw FILE disk.raw", version)
 	}
-	if err := whole(file, h); err != nil {
-		return nil, err
+	if u32(h[32:]) != 0 {
+		return nil, fmt.Errorf("it is encrypted: make a copy that isn't, where its key is: qemu-img convert does it, with --object secret and --image-opts")
 	}
 	var features uint64
 	if version == 3 {
@@ -86,24 +86,42 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	if size > pieces.MaxSize || uint64(u32(h[36:])) < (size+uint64(i.span())-1)/uint64(i.span()) {
 		return nil, pieces.Damaged("an L1 table of %d entries for %d bytes", u32(h[36:]), size)
 	}
-	return pieces.New(int64(size), i.find)
+	d, err := pieces.New(int64(size), i.find)
+	if err == nil && u64(h[8:]) != 0 && u32(h[16:]) != 0 {
+		return nil, i.overlay(d, h)
+	}
+	return d, err
 }
 
-// whole refuses a file that has only a part of a disk, or none that can be read without a key.
-func whole(file pieces.File, h []byte) error {
-	at, n := int64(binary.BigEndian.Uint64(h[8:])), binary.BigEndian.Uint32(h[16:])
-	if at != 0 {
-		name := make([]byte, min(n, 1023))
-		if _, err := file.ReadAt(name, at); err != nil {
-			return pieces.Damaged("the name of its backing file: %v", err)
+// overlay is the error for a file with header h that has a backing file.
+func (i *image) overlay(d *pieces.Disk, h []byte) error {
+	u32 := binary.BigEndian.Uint32
+	name := make([]byte, min(u32(h[16:]), 1023))
+	end := int64(binary.BigEndian.Uint64(h[8:]))
+	if n, err := i.file.ReadAt(name, end); n < len(name) {
+		return pieces.Damaged("the name of its backing file: %v", err)
+	}
+	delta := &pieces.DeltaError{
+		Parent: string(name), Changes: d,
+		Text: fmt.Sprintf("it holds only what differs from its backing file %.100q", name),
+	}
+	// Header extensions lie between the header and the name: type, length, and data padded to 8 bytes.
+	const backingFormat = 0xe2792aca
+	at := int64(72)
+	if u32(h[4:]) == 3 {
+		at = int64(u32(h[100:]))
+	}
+	for at < min(end, 1<<i.bits) {
+		e, err := i.l1s.Entry(i.file, at, 11)
+		if err != nil || u32(e) == 0 {
+			break
 		}
-		text := fmt.Sprintf("it holds only what differs from its backing file %.100q: make one disk of both, where both files are: qemu-img convert -O raw FILE disk.raw", name)
-		return &pieces.DeltaError{Parent: string(name), Text: text}
+		if u32(e) == backingFormat {
+			delta.RawParent = string(e[4:]) == "\x00\x00\x00\x03raw"
+		}
+		at += 8 + (int64(u32(e[4:]))+7)&^7
 	}
-	if binary.BigEndian.Uint32(h[32:]) != 0 {
-		return fmt.Errorf("it is encrypted: make a copy that isn't, where its key is: qemu-img convert does it, with --object secret and --image-opts")
-	}
-	return nil
+	return delta
 }
 
 // use takes the features that a file has.
@@ -150,6 +168,7 @@ func (i *image) find(off int64) (pieces.Piece, error) {
 	}
 	table := int64(binary.BigEndian.Uint64(b) & offsetMask)
 	if table == 0 {
+		p.Inherited = true
 		return p, nil
 	}
 	if table&(1<<i.bits-1) != 0 {
@@ -173,6 +192,7 @@ func (i *image) find(off int64) (pieces.Piece, error) {
 
 // plain is a cluster at a place of the file.
 func (i *image) plain(p pieces.Piece, at int64, holds bool) (pieces.Piece, error) {
+	p.Inherited = at == 0 && holds
 	if at != 0 && holds {
 		p.In, p.At, p.Short = i.file, at, true
 	}
@@ -182,12 +202,14 @@ func (i *image) plain(p pieces.Piece, at int64, holds bool) (pieces.Piece, error
 	return p, nil
 }
 
-// part is the subcluster of a cluster that has a byte of the disk. A bit of the map says that the file has it.
+// part is the subcluster of a cluster that has a byte of the disk. A bit of the map says that the file has it,
+// and one in its upper half that it is zeros.
 func (i *image) part(p pieces.Piece, off, at int64, bitmap uint64) pieces.Piece {
 	size := int64(1) << i.bits / subclusters
 	n := (off - p.Start) / size
 	p.Start += n * size
 	p.End = p.Start + size
+	p.Inherited = bitmap>>n&(1<<subclusters|1) == 0
 	if bitmap>>n&1 != 0 {
 		p.In, p.At, p.Short = i.file, at+n*size, true
 	}

@@ -1,4 +1,4 @@
-// Package vhd reads the disk in a VHD, as Hyper-V, Virtual PC, XenServer and Azure have them: of fixed or dynamic size.
+// Package vhd reads the disk in a VHD, as Hyper-V, Virtual PC, XenServer and Azure have them: fixed, dynamic or differencing.
 //
 // # Place
 //
@@ -11,12 +11,13 @@
 //
 // # Pitfalls
 //
-// Each block begins with a map of the sectors that were ever written. It isn't looked at, as in QEMU: programs have left it empty for
-// sectors that hold data.
+// Each block begins with a map of the sectors that were ever written. It counts only in a differencing
+// disk: in others, programs have left it empty for sectors that hold data.
 package vhd
 
 import (
 	"encoding/binary"
+	"encoding/hex"
 
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
@@ -61,7 +62,7 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	footer := make([]byte, FooterSize)
 	if _, err := file.ReadAt(footer, file.Size()-FooterSize); err == nil && IsFixed(footer, file.Size()) {
 		size := file.Size() - FooterSize
-		return pieces.New(size, func(int64) (pieces.Piece, error) { return pieces.Piece{End: size, In: file}, nil })
+		return newDisk(footer, size, func(int64) (pieces.Piece, error) { return pieces.Piece{End: size, In: file}, nil })
 	}
 	// The copy at the beginning is as good, and is there if the file grew when its host failed.
 	b, err := pieces.Head(file, FooterSize)
@@ -72,18 +73,8 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 		return nil, pieces.Damaged("neither its beginning nor its end says what it is")
 	}
 	u32, u64 := binary.BigEndian.Uint32, binary.BigEndian.Uint64
-	switch kind := u32(b[60:]); kind {
-	case dynamic:
-	case differencing:
-		// qemu-img is no way out: it ignores the parent, and reports success.
-		name := make([]byte, 512)
-		_, _ = file.ReadAt(name, int64(u64(b[16:]))+64) // it is refused without the name, too
-		return nil, &pieces.DeltaError{
-			Parent: pieces.UTF16(name, binary.BigEndian),
-			Text: "it holds only what differs from another disk, its parent: make one new disk of both in Hyper-V " +
-				"(Edit Disk, Merge), or by an export of the VM, and import that",
-		}
-	default:
+	kind := u32(b[60:])
+	if kind != dynamic && kind != differencing {
 		return nil, pieces.Damaged("a disk of kind %d", kind)
 	}
 	size, at := u64(b[48:]), u64(b[16:])
@@ -98,14 +89,29 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	if size > pieces.MaxSize || block < sector || block&(block-1) != 0 || (int64(size)+block-1)/block > int64(count) || table > pieces.MaxSize {
 		return nil, pieces.Damaged("%d bytes in %d blocks of %d", size, count, block)
 	}
-	return pieces.New(int64(size), find(file, int64(table), block))
+	d, err := newDisk(b, int64(size), find(file, int64(table), block, kind == differencing))
+	if err == nil && kind == differencing {
+		return nil, &pieces.DeltaError{
+			Parent: pieces.UTF16(h[64:576], binary.BigEndian), ParentIDs: hex.EncodeToString(h[40:56]), Changes: d,
+			Text: "it holds only what differs from another disk, its parent",
+		}
+	}
+	return d, err
+}
+
+func newDisk(footer []byte, size int64, find func(int64) (pieces.Piece, error)) (*pieces.Disk, error) {
+	d, err := pieces.New(size, find)
+	if err == nil {
+		d.ID = hex.EncodeToString(footer[68:84])
+	}
+	return d, err
 }
 
 // find returns a function that finds the block which has a byte of the disk.
-func find(file pieces.File, table, block int64) func(off int64) (pieces.Piece, error) {
+func find(file pieces.File, table, block int64, hasParent bool) func(off int64) (pieces.Piece, error) {
 	// The map has a bit for each sector, and whole sectors itself.
-	bitmap := (block/sector/8 + sector - 1) / sector * sector
-	var entries pieces.Table
+	bitmap := ((block/sector+7)/8 + sector - 1) / sector * sector
+	var entries, bitmaps pieces.Table
 	return func(off int64) (pieces.Piece, error) {
 		n := off / block
 		p := pieces.Piece{Start: n * block, End: (n + 1) * block}
@@ -113,8 +119,12 @@ func find(file pieces.File, table, block int64) func(off int64) (pieces.Piece, e
 		if err != nil {
 			return p, err
 		}
-		if e := binary.BigEndian.Uint32(b); e != unused {
-			p.In, p.At = file, int64(e)*sector+bitmap
+		e := binary.BigEndian.Uint32(b)
+		if p.Inherited = e == unused; p.Inherited {
+			return p, nil
+		}
+		if p.In, p.At = file, int64(e)*sector+bitmap; hasParent {
+			return bitmaps.Sectors(p, off, p.At-bitmap, true)
 		}
 		return p, nil
 	}

@@ -1,4 +1,4 @@
-// Package vhdx reads the disk in a VHDX, as Hyper-V has them since 2012: of fixed or dynamic size.
+// Package vhdx reads the disk in a VHDX, as Hyper-V has them since 2012: fixed, dynamic or differencing.
 //
 // # Place
 //
@@ -12,7 +12,9 @@
 package vhdx
 
 import (
+	"cmp"
 	"encoding/binary"
+	"fmt"
 	"hash/crc32"
 	"strings"
 
@@ -37,6 +39,7 @@ const (
 
 // States of a block. In all others it is zeros.
 const (
+	absent  = 0 // it is in the parent, if there is one
 	present = 6
 	partly  = 7 // the rest is in a parent
 )
@@ -65,7 +68,7 @@ type disk struct {
 	parent bool
 	sector int64
 
-	parentPath string
+	locator map[string]string // of the parent
 }
 
 // Open returns the disk of a VHDX. Errors are [pieces.ErrDamaged], or say what to do.
@@ -102,17 +105,25 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.parent {
-		return nil, &pieces.DeltaError{
-			Parent: d.parentPath,
-			Text:   "it holds only what differs from another disk, its parent: merge them in Hyper-V (Edit Disk, or remove the VM's checkpoints), and import that",
-		}
-	}
 	opened, err := pieces.New(int64(d.size), d.find(file, blocks))
-	if err == nil {
-		opened.SectorSize = d.sector
+	if err != nil {
+		return nil, err
 	}
-	return opened, err
+	le := binary.LittleEndian
+	opened.SectorSize = d.sector
+	opened.ID = fmt.Sprintf("{%08x-%04x-%04x-%x-%x}", u32(h[32:]), le.Uint16(h[36:]), le.Uint16(h[38:]), h[40:42], h[42:48]) // DataWriteGuid
+	if !d.parent {
+		return opened, nil
+	}
+	delta := &pieces.DeltaError{
+		Parent:    cmp.Or(d.locator["relative_path"], d.locator["absolute_win32_path"], d.locator["volume_path"]),
+		ParentIDs: strings.ToLower(d.locator["parent_linkage"] + " " + d.locator["parent_linkage2"]),
+		Text:      "it holds only what differs from another disk, its parent",
+	}
+	if d.locator["parent_linkage"] != "" {
+		delta.Changes = opened
+	}
+	return nil, delta
 }
 
 // region returns where a region begins.
@@ -155,31 +166,31 @@ func describe(file pieces.File, at int64) (d disk, err error) {
 		return d, pieces.Damaged("%d bytes in blocks of %d and sectors of %d", d.size, d.block, d.sector)
 	}
 	if locator != 0 {
-		d.parentPath = parentPath(file, locator)
+		d.locator = parentLocator(file, locator)
 	}
 	return d, nil
 }
 
-// parentPath reads a parent locator: 20 bytes of header, then 12 for each key and its value.
-func parentPath(file pieces.File, at int64) string {
+// parentLocator reads a parent locator: 20 bytes of header, then 12 for each key and its value.
+func parentLocator(file pieces.File, at int64) map[string]string {
 	le, b := binary.LittleEndian, make([]byte, 64*kib)
 	_, _ = file.ReadAt(b, at) // what is missing reads as empty
 	text := func(at int64, n uint16) string {
 		return pieces.UTF16(b[min(at, 64*kib):min(at+int64(n), 64*kib)], le)
 	}
+	values := map[string]string{}
 	for i := range min(le.Uint16(b[18:]), 16) {
-		if e := b[20+12*i:]; strings.HasSuffix(text(u32(e), le.Uint16(e[8:])), "_path") {
-			return text(u32(e[4:]), le.Uint16(e[10:]))
-		}
+		e := b[20+12*i:]
+		values[text(u32(e), le.Uint16(e[8:]))] = text(u32(e[4:]), le.Uint16(e[10:]))
 	}
-	return ""
+	return values
 }
 
 // find returns a function that finds the block which has a byte of the disk.
 func (d disk) find(file pieces.File, table int64) func(off int64) (pieces.Piece, error) {
 	// After so many blocks there is an entry for a map of sectors, which only a disk with a parent has.
 	ratio := 1 << 23 * d.sector / d.block
-	var entries pieces.Table
+	var entries, chunks, bitmaps pieces.Table
 	return func(off int64) (pieces.Piece, error) {
 		n := off / d.block
 		p := pieces.Piece{Start: n * d.block, End: (n + 1) * d.block}
@@ -188,10 +199,22 @@ func (d disk) find(file pieces.File, table int64) func(off int64) (pieces.Piece,
 			return p, err
 		}
 		switch e := u64(b); e & 7 {
+		case absent:
+			p.Inherited = true
 		case present:
 			p.In, p.At = file, int64(e>>20)*mib
 		case partly:
-			return p, pieces.Damaged("byte %d of the disk is in a parent that isn't there", p.Start)
+			if !d.parent {
+				return p, pieces.Damaged("byte %d of the disk is in a parent that isn't there", p.Start)
+			}
+			if b, err = chunks.Entry(file, table+8*(n/ratio*(ratio+1)+ratio), 8); err != nil {
+				return p, err
+			}
+			if u64(b)&7 != present {
+				return p, pieces.Damaged("byte %d of the disk has no sector bitmap", p.Start)
+			}
+			p.In, p.At = file, int64(e>>20)*mib
+			return bitmaps.Sectors(p, off, int64(u64(b)>>20)*mib+n%ratio*(d.block/d.sector/8), false)
 		}
 		return p, nil
 	}

@@ -69,8 +69,9 @@ type tools struct {
 	inflater pieces.Inflater
 }
 
-// openSparse returns the disk of a sparse file, or the part of a disk that it has.
-func openSparse(file pieces.File, with *tools) (*pieces.Disk, error) {
+// openSparse returns the disk of a sparse file, or the part of a disk that it has. It sets own to
+// the description in the file.
+func openSparse(file pieces.File, with *tools, own *text) (*pieces.Disk, error) {
 	b, err := pieces.Head(file, sector)
 	if err != nil {
 		return nil, err
@@ -84,7 +85,7 @@ func openSparse(file pieces.File, with *tools) (*pieces.Disk, error) {
 		if _, err := file.ReadAt(b, h.textAt); err != nil {
 			return nil, pieces.Damaged("its description: %v", err)
 		}
-		if err := checkText(b); err != nil {
+		if *own, err = ownText(b); err != nil {
 			return nil, err
 		}
 	}
@@ -112,7 +113,7 @@ func (s *sparse) find(off int64) (pieces.Piece, error) {
 		return p, err
 	}
 	table := u32(b)
-	if table == 0 || table == 1 && s.flags&hasZeros != 0 {
+	if p.Inherited = table == 0; table == 0 || table == 1 && s.flags&hasZeros != 0 {
 		return p, nil
 	}
 	n = (off - p.Start) / s.grain
@@ -122,7 +123,7 @@ func (s *sparse) find(off int64) (pieces.Piece, error) {
 		return p, err
 	}
 	at := u32(b)
-	if at == 0 || at == 1 && s.flags&hasZeros != 0 {
+	if p.Inherited = at == 0; at == 0 || at == 1 && s.flags&hasZeros != 0 {
 		return p, nil
 	}
 	p.In, p.At, p.Short = s.file, at*sector, true

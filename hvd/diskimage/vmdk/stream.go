@@ -42,12 +42,14 @@ func NewStream(in io.Reader) (*Stream, error) {
 		return nil, err
 	}
 	if at, n := s.h.textAt, s.h.textSize; n > 0 && at >= sector && at+n <= s.h.overhead {
-		text := make([]byte, n)
+		b := make([]byte, n)
 		if err = s.skip(at - s.read); err == nil {
-			err = s.fill(text)
+			err = s.fill(b)
 		}
 		if err == nil {
-			err = checkText(text)
+			var t text
+			t, err = ownText(b)
+			_, err = t.finish(nil, err)
 		}
 		if err != nil {
 			return nil, err

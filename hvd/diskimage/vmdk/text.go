@@ -18,11 +18,12 @@ const maxFiles = 1 << 16
 
 // text is the description of a disk, in a file of its own or at the beginning of a sparse one.
 type text struct {
-	delta     bool   // it is based on another disk
-	parent    string // that disk's path; "" if it isn't told
-	native4K  bool
-	encrypted bool
-	extents   []line
+	delta          bool   // it is based on another disk
+	parent         string // that disk's path; "" if it isn't told
+	cid, parentCID string // change whenever the disk, or its parent, is written to
+	native4K       bool
+	encrypted      bool
+	extents        []line
 }
 
 // line is the description of one of the files: "RW 4192256 SPARSE "disk-s001.vmdk"".
@@ -37,7 +38,6 @@ type line struct {
 func parse(b []byte) (text, error) {
 	b, _, _ = bytes.Cut(b, []byte{0})
 	var t text
-	base := "ffffffff"
 	for row := range strings.Lines(string(b)) {
 		row = strings.TrimSpace(row)
 		if row == "" || row[0] == '#' {
@@ -54,8 +54,10 @@ func parse(b []byte) (text, error) {
 		key, value, _ := strings.Cut(row, "=")
 		value = strings.Trim(strings.TrimSpace(value), `"`)
 		switch key = strings.ToLower(strings.TrimSpace(key)); {
+		case key == "cid":
+			t.cid = cid(value)
 		case key == "parentcid":
-			base = strings.ToLower(value)
+			t.parentCID = cid(value)
 		case key == "parentfilenamehint":
 			t.parent = value
 		case key == "ddb.logicalsectorsize":
@@ -64,7 +66,7 @@ func parse(b []byte) (text, error) {
 			t.encrypted = true
 		}
 	}
-	t.delta = t.parent != "" || base != "ffffffff" && strings.Trim(base, "0") != ""
+	t.delta = t.parent != "" || t.parentCID != "ffffffff" && strings.Trim(t.parentCID, "0") != ""
 	return t, nil
 }
 
@@ -90,15 +92,36 @@ func parseLine(row string) (l line, err error) {
 	return l, nil
 }
 
-// whole refuses what isn't a disk of its own.
-func (t text) whole() error {
-	if t.parent != "" {
-		text := fmt.Sprintf("it is a snapshot, which holds only what differs from the disk %.100q: remove the VM's snapshots in VMware, which joins them, or make one disk of all, where all files are: qemu-img convert -O raw FILE disk.raw", t.parent)
-		return &pieces.DeltaError{Parent: t.parent, Text: text}
+// finish returns the disk that a description is of, or the error of opening it. A snapshot's disk
+// is returned within a DeltaError.
+func (t text) finish(d *pieces.Disk, err error) (*pieces.Disk, error) {
+	if d != nil {
+		d.ID = t.cid
 	}
-	if t.delta { // without the parent's name, qemu-img would convert the changes alone
-		return errSnapshot
+	if !t.delta {
+		return d, err
 	}
+	if t.parent == "" {
+		return nil, errSnapshot
+	}
+	delta := &pieces.DeltaError{Parent: t.parent, ParentIDs: t.parentCID, Changes: d}
+	delta.Text = fmt.Sprintf("it is a snapshot, which holds only what differs from the disk %.100q", t.parent)
+	if err != nil {
+		delta.Text += ": " + err.Error()
+	}
+	return nil, delta
+}
+
+// cid spells a content ID in one way.
+func cid(value string) string {
+	if n, err := strconv.ParseUint(value, 16, 32); err == nil {
+		return fmt.Sprintf("%08x", n)
+	}
+	return value
+}
+
+// readable refuses a disk that guests can't use.
+func (t text) readable() error {
 	if t.native4K {
 		return pieces.ErrSectorSize
 	}
@@ -108,25 +131,27 @@ func (t text) whole() error {
 	return nil
 }
 
-// checkText reads the description at the beginning of a sparse file, which names that file alone.
-func checkText(b []byte) error {
+// ownText reads the description at the beginning of a sparse file, which names that file alone.
+func ownText(b []byte) (text, error) {
 	t, err := parse(b)
 	if err != nil {
-		return err
+		return t, err
 	}
-	return t.whole()
+	return t, t.readable()
 }
 
-// usable refuses what whole does, and files that can't be read, or that don't lie beside the description.
+// usable refuses what readable does, and files that can't be read, or that don't lie beside the description.
 func (t text) usable() error {
-	if err := t.whole(); err != nil {
+	if err := t.readable(); err != nil {
 		return err
 	}
 	for _, l := range t.extents {
 		switch l.kind {
 		case "FLAT", "VMFS", "SPARSE", "ZERO":
 		case "VMFSSPARSE", "SESPARSE":
-			return errSnapshot
+			if !t.delta {
+				return errSnapshot
+			}
 		default:
 			return fmt.Errorf("its content isn't in a file, but on a device of its old host (%s): copy that one's content, and import it", l.kind)
 		}

@@ -1,5 +1,6 @@
 // Package vmdk reads the disk in a VMDK, as VMware and VirtualBox have them: in one file (monolithicSparse), in one that is compressed
 // (streamOptimized, also as a stream), or in files that a text beside them lists (flat, vmfs and split disks).
+// Snapshots are sparse files, too, or ESXi's vmfsSparse and SEsparse.
 //
 // # Place
 //
@@ -37,7 +38,9 @@ func Open(file pieces.File, beside Beside) (*pieces.Disk, error) {
 		if isPiece(file, head) {
 			return nil, ErrPiece
 		}
-		return openSparse(file, &tools{})
+		var own text
+		d, err := openSparse(file, &tools{}, &own)
+		return own.finish(d, err)
 	case "COWD":
 		return nil, errSnapshot
 	}
@@ -55,10 +58,12 @@ func Open(file pieces.File, beside Beside) (*pieces.Disk, error) {
 	if err := t.usable(); err != nil {
 		return nil, err
 	}
-	return join(t, beside)
+	return t.finish(join(t, beside))
 }
 
-var errSnapshot = errors.New("it is a snapshot, which holds only what differs from another disk: remove the VM's snapshots in VMware, which joins them, or copy the disk by vmkfstools -i, and import that")
+const consolidate = "remove the VM's snapshots in VMware, which joins them, and import its disk then"
+
+var errSnapshot = errors.New("it is a snapshot that doesn't name its parent: import the VM's .vmx, or the small .vmdk that describes the snapshot; or " + consolidate)
 
 // ErrPiece refuses one file of a disk that has several.
 var ErrPiece = errors.New("it is only a piece of a split disk: import the disk's description, with all pieces beside it; " +
@@ -104,15 +109,23 @@ func join(t text, beside Beside) (*pieces.Disk, error) {
 			}
 			e.file = file
 		}
-		if l.kind == "SPARSE" {
-			d, err := openSparse(e.file, with)
-			if err != nil {
-				return nil, fmt.Errorf("%.100q: %w", l.name, err)
-			}
-			if d.Size() < e.end-e.start {
-				return nil, pieces.Damaged("%.100q has %d bytes of a disk, and should have %d", l.name, d.Size(), e.end-e.start)
-			}
-			e.disk = d
+		var own text
+		var err error
+		switch l.kind {
+		case "SPARSE":
+			e.disk, err = openSparse(e.file, with, &own)
+		case "VMFSSPARSE":
+			e.disk, err = openCOWD(e.file, with)
+		case "SESPARSE":
+			e.disk, err = openSESparse(e.file, with)
+		}
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("%.100q: %w", l.name, err)
+		case own.delta && !t.delta:
+			return nil, fmt.Errorf("%.100q: %w", l.name, errSnapshot)
+		case e.disk != nil && e.disk.Size() < e.end-e.start:
+			return nil, pieces.Damaged("%.100q has %d bytes of a disk, and should have %d", l.name, e.disk.Size(), e.end-e.start)
 		}
 		list = append(list, e)
 	}

@@ -83,7 +83,7 @@ func TestRefused(t *testing.T) {
 		return "printf '# Disk DescriptorFile\\nversion=1\\nCID=12345678\\n" + lines + "' > x.vmdk"
 	}
 	for _, c := range []struct{ make, want string }{
-		{convert + "mv x.vmdk base.vmdk; qemu-img create -q -f vmdk -b base.vmdk -F vmdk x.vmdk", `which holds only what differs from the disk "base.vmdk": remove the VM's snapshots`},
+		{convert + "mv x.vmdk base.vmdk; qemu-img create -q -f vmdk -b base.vmdk -F vmdk x.vmdk", `which holds only what differs from the disk "base.vmdk"`},
 		{convert + "truncate -s 300k x.vmdk", "the file is damaged, or a part of it is missing"},
 		{convert + "truncate -s 30 x.vmdk", "the file is damaged, or a part of it is missing"},
 		{convert + `printf '\001' | dd of=x.vmdk bs=1 seek=72 conv=notrunc status=none`, "it was in use when it was copied"},
