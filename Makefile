@@ -269,6 +269,7 @@ endif
 bench-sizes: packages
 	go test -p 1 -v -run 'TestScatteredWrites|TestStreamOfWrites|ZeroThin|TestResyncsAreSmall|TestSeedAtWireSpeed' ./hvd/{iscsi,trapset,vm}
 	go test -p 1 -run '^$$' -bench AtSize -benchtime 1x ./ftlink/session ./hvd/{daemon,driver,internal/smp,iscsi,machine,mem,vm}
+	go test -run '^$$' -bench AtSize -benchtime 3x ./hvd/daemon/volumecmd
 	TMPDIR=/dev/shm go test -run '^$$' -bench AtSize -benchtime 1x -timeout 1h $(native)
 
 image:

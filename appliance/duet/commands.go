@@ -167,8 +167,8 @@ func diskCommands() []command {
 		},
 		{
 			name: "disk import", args: "VM DISK FILE", short: "Import an image, overwriting a disk",
-			long: "FILE is a raw disk, a qcow2, VMDK, VHD or VHDX, or an OVA, of which the first disk is taken; " +
-				"server.ova/disk2.vmdk names another one. " + orInput + " " + resumes,
+			long: "FILE is a raw disk, a qcow2, VMDK, VHD, VHDX or VDI, or an OVA, of which the boot disk is taken; " +
+				"server.ova/disk2.vmdk names another one. It may be compressed by gzip, xz, zstd or bzip2. " + orInput + " " + resumes,
 			example: "duet disk import db root debian.qcow2",
 			flags: func(f *pflag.FlagSet) {
 				f.Bool("as-is", false, "copy any file byte by byte, even if it isn't a disk image")

@@ -22,7 +22,8 @@ func importDisk(ctx context.Context, e env) error {
 	if e.on("as-is") {
 		return importAsIs(ctx, e, vm, disk, path)
 	}
-	spool := func(why string, to io.Writer, from io.Reader) error { return e.spool(ctx, why, to, from) }
+	room := diskRoom(ctx, e, vm, disk)
+	spool := room.spool(ctx, e)
 	var image *formats.Image
 	var err error
 	if path == "-" {
@@ -35,6 +36,11 @@ func importDisk(ctx context.Context, e env) error {
 		return err
 	}
 	defer image.Close()
+	if image.Size < 0 { // so a compressed file that is damaged or too large changes nothing
+		if err := room.measure(ctx, e, image.Measure); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+	}
 	return putImage(ctx, e, vm, disk, path, image)
 }
 

@@ -34,8 +34,9 @@ func TestImportFormats(t *testing.T) {
 		{"a.ova/a.qcow2", "", "the disk is a.qcow2 of ", ""},
 		{"-", "a.qcow2", file, ""},
 		{"-", "a.vmdk", cut, ""},
-		{"-", "a.ova", "the disk is a.vmdk of standard input, the first one there\n" + cut, ""},
-		{"child.qcow2", "", "", `child.qcow2: it holds only what differs from its backing file "disk.raw": make one disk of both`},
+		{"-", "a.ova", "standard input has 2 disks, a.vmdk, a.qcow2: the first one is taken", ""},
+		{"child.qcow2", "", "is read through disk.raw", ""},
+		{"-", "child.qcow2", "", `it holds only what differs from its backing file "disk.raw": name the file`},
 		{"bad.qcow2", "", "", "the file is damaged"},
 	} {
 		h.asked = nil

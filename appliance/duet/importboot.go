@@ -42,7 +42,7 @@ func chooseBoot(ctx context.Context, e env, p plan, efi bool) error {
 	if !p.uefi {
 		why = "its first disk has an EFI system partition"
 	}
-	if !p.uefi && !efi {
+	if !p.wantsFirmware(efi) {
 		fmt.Fprintf(e.notes, "VM %s boots directly: the host loads its kernel, as nothing says that it started by UEFI\n", p.name)
 		return nil
 	}

@@ -64,6 +64,7 @@ type plan struct {
 	wished object         // the part of that which the command line says, as a patch
 	cpus   int            // how many it had
 	uefi   bool           // it started so
+	bios   bool           // or so; with neither, nobody knows
 	disks  []plannedDisk
 	notes  []string // on what it doesn't get as it was
 }
@@ -80,7 +81,8 @@ type plannedDisk struct {
 func makePlan(m ovf.Machine, path string, w wishes) (plan, error) {
 	file := ""
 	if path != fromInput {
-		file = strings.TrimSuffix(filepath.Base(path), filepath.Ext(path))
+		file = packedType.ReplaceAllString(filepath.Base(path), "")
+		file = strings.TrimSuffix(file, filepath.Ext(file))
 	}
 	p := plan{name: cmp.Or(w.name, vmName(m.Name), vmName(file)), fields: map[string]any{"memory_mib": cmp.Or(m.MemoryMiB, usualMemory)}}
 	if p.name == "" {
@@ -139,7 +141,7 @@ func (p *plan) equip(m ovf.Machine, w wishes) (err error) {
 	if cloud, ok := p.fields["cloud_init"].(object); ok {
 		p.fields["cloud_init"] = withoutNil(cloud)
 	}
-	p.fields, p.uefi, p.cpus = withoutNil(p.fields), m.UEFI, m.Processors
+	p.fields, p.uefi, p.bios, p.cpus = withoutNil(p.fields), m.UEFI, m.BIOS, m.Processors
 	return nil
 }
 
@@ -162,6 +164,7 @@ func differences(m ovf.Machine, name string, wished object) (notes []string) {
 
 var (
 	umlauts    = strings.NewReplacer("ä", "ae", "ö", "oe", "ü", "ue", "ß", "ss")
+	packedType = regexp.MustCompile(`(?i)\.(gz|xz|zst|bz2)$`)
 	notInNames = regexp.MustCompile(`[^a-z0-9]+`)
 )
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
+	"github.com/duet-ft/duet/hvd/diskimage/ovf"
 )
 
 // importVM makes a VM of an export or a disk image, or goes on with such an import.
@@ -47,14 +48,26 @@ func importMachine(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
-	m, path, err := openMachine(ctx, e, e.args[0])
+	room := volumeRoom(ctx, e)
+	m, path, err := openMachine(ctx, e, e.args[0], room.spool(ctx, e))
 	if err != nil {
 		return err
 	}
 	defer m.Close()
+	if slices.ContainsFunc(m.Disks[min(w.size, 1):], func(d ovf.Disk) bool { return d.Size == 0 }) { // size= is the first one's
+		if err := room.measure(ctx, e, m.Measure); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+	}
 	p, err := makePlan(m.Machine, path, w)
 	if err != nil {
 		return err
+	}
+	if e.on("dry-run") {
+		return dryRun(e, p, m, path)
+	}
+	for _, what := range m.LeftOut {
+		e.note("left out: %s", what)
 	}
 	if _, chosen := p.wished["mac"]; e.on("fix") || e.on("mend") { // a twin must not get the old address back
 		e.mends = func(f api.DiskFinding) bool { return !chosen || f.Mend["mac"] == "" }
@@ -96,8 +109,7 @@ func restingDisksOf(ctx context.Context, e env, vm string) ([]api.Disk, error) {
 const fromInput = "standard input"
 
 // openMachine opens what the command line names. path is its name for people, without a URL's password.
-func openMachine(ctx context.Context, e env, what string) (m *formats.Machine, path string, err error) {
-	spool := func(why string, to io.Writer, from io.Reader) error { return e.spool(ctx, why, to, from) }
+func openMachine(ctx context.Context, e env, what string, spool formats.Spool) (m *formats.Machine, path string, err error) {
 	if what == "-" {
 		m, err = formats.ReadMachine(e.in, fromInput, -1, nil, spool)
 		return m, fromInput, err
@@ -208,6 +220,9 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 		default:
 			if s, unread := image.Sample(); i == 0 && unread == nil { // else putImage tells
 				err = chooseBoot(ctx, e, p, s.EFI())
+			}
+			if err == nil {
+				err = fitDisk(ctx, e, p.name, p.disks[i], m.Disks[i].Size)
 			}
 			if err == nil {
 				err = putImage(ctx, e, p.name, p.disks[i].Name, path, image)

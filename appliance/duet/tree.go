@@ -30,7 +30,8 @@ type command struct {
 	// loss says what the command destroys, in sentences, or nothing. A person is asked first.
 	loss    func(ctx context.Context, e env) (string, error)
 	scope   scope
-	endless bool // --timeout doesn't bound it as a whole
+	offline string // a flag with which it needs no host
+	endless bool   // --timeout doesn't bound it as a whole
 	run     func(ctx context.Context, e env) error
 }
 
@@ -224,7 +225,7 @@ func (c command) execute(ctx context.Context, e env) error {
 	if err := c.check(e); err != nil {
 		return err
 	}
-	if c.scope == local || c.scope == unlessFolder && len(e.args) > 0 {
+	if c.scope == local || c.scope == unlessFolder && len(e.args) > 0 || c.offline != "" && e.on(c.offline) {
 		return c.run(ctx, e)
 	}
 	e, err := c.connect(ctx, e)

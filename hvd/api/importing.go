@@ -57,6 +57,10 @@ type ImportFound struct {
 	UEFI  bool         `json:"uefi,omitempty"`
 	MACs  []string     `json:"macs,omitempty"` // one for each network card; "" where it wasn't exported
 	Disks []ImportDisk `json:"disks"`
+	// BIOS says that the export names a BIOS as its firmware.
+	BIOS bool `json:"bios,omitempty"`
+	// LeftOut names what the VM had and the import doesn't take, a phrase for each.
+	LeftOut []string `json:"left_out,omitempty"`
 }
 
 // ImportDisk is a disk of such a VM.

@@ -168,7 +168,7 @@ func (x *importing) bySocket(t *testing.T, web string) {
 		echo '{"name": "db", "memory_mib": 64, "disks": [{"name": "root", "size_bytes": "3M", "state": "to-import"},
 			{"name": "disk2", "size_bytes": "20M"}]}' >db.json`)
 	for from, disks := range map[string]int{
-		"one.qcow2": 1, "one.vhdx": 1, "one.vpc": 1, "one.vmdk,one-flat.vmdk": 1, "vm.ova": 2, "vm.ovf,data.raw.gz,my root.vmdk": 2, web + "/one.qcow2": 1, web + "/v1/vm.ovf": 2,
+		"one.qcow2": 1, "disk.raw.gz": 1, "one.vhdx": 1, "one.vpc": 1, "one.vmdk,one-flat.vmdk": 1, "vm.ova": 2, "vm.ovf,data.raw.gz,my root.vmdk": 2, web + "/one.qcow2": 1, web + "/v1/vm.ovf": 2,
 	} {
 		x.run(t, "duet create db.json", 0)
 		r, names := api.ImportRequest{VM: "db", Disks: []string{"root", "disk2"}}, strings.Split(from, ",")

@@ -27,14 +27,18 @@ func (x *importing) wrongImages(t *testing.T) {
 	}
 	patched := func(b []byte, at int, text string) []byte { b = bytes.Clone(b); copy(b[at:], text); return b }
 	noise := bytes.Repeat([]byte{0x9c, 1, 0xf3}, 10001)
-	child := patched(read("base.vpc"), 512+64, "\x00b\x00a\x00s\x00e\x00.\x00v\x00p\x00c")
-	child[63]++ // dynamic becomes differencing, and the checksum follows
-	binary.BigEndian.PutUint32(child[64:], binary.BigEndian.Uint32(child[64:])-1)
+	orphan := read("base.vpc")
+	orphan[63]++ // dynamic becomes differencing, and the checksum follows
+	binary.BigEndian.PutUint32(orphan[64:], binary.BigEndian.Uint32(orphan[64:])-1)
+	child := patched(orphan, 512+64, "\x00b\x00a\x00s\x00e\x00.\x00v\x00p\x00c")
+	for _, c := range []byte("base.vpc") {
+		binary.BigEndian.PutUint32(child[512+36:], binary.BigEndian.Uint32(child[512+36:])-uint32(c))
+	}
 	stream, vhdx := read("my root.vmdk"), read("base.vhdx")
 	table := bytes.Index(vhdx, []byte("metadata"))
 	sectorItem := table + bytes.Index(vhdx[table:], []byte("\x1d\xbf\x41\x81"))
 	for name, b := range map[string][]byte{
-		"child.vhd": child, "noise": noise,
+		"child.vhd": child, "orphan.vhd": orphan, "noise": noise,
 		"a.vma": patched(noise, 0, "VMA\x00\x00\x00\x00\x01"), "a.e01": patched(noise, 0, "EVF\t\r\n\xff\x00"),
 		"a.asif":        patched(noise, 0, "shdw\x00\x00\x00\x01"),
 		"sesparse.vmdk": patched(noise, 0, "\xbe\xba\xfe\xca\x00\x00\x00\x00"),
@@ -83,7 +87,7 @@ func TestImportNeverSucceedsWithWrongData(t *testing.T) {
 
 func (x *importing) refusesWrongDisks(t *testing.T) {
 	files := map[string]string{
-		"child.vhd": "Merge), or by an export", "a.vma": "(VMA)", "a.e01": "(E01)", "a.asif": "(ASIF)", "a.dmg": "(DMG)", "sesparse.vmdk": "(SEsparse)",
+		"orphan.vhd": "its parent", "a.vma": "(VMA)", "a.e01": "(E01)", "a.asif": "(ASIF)", "a.dmg": "(DMG)", "sesparse.vmdk": "(SEsparse)",
 		"zeros.vmdk": "damaged", "nofooter.vmdk": "damaged", "4k.raw": "4096", "4k.vhdx": "4096", "4k.ova": "4096",
 		"split-s002.vmdk": "a piece of", "flat-f002.vmdk": "a piece of", "noise": "--as-is",
 		"bad-early.ova": "my root.vmdk doesn't match", "bad-late.ova": "my root.vmdk doesn't match", "spooled-late.ova": "my root.vmdk doesn't match",

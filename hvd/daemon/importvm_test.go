@@ -135,10 +135,15 @@ func TestImportVM(t *testing.T) {
 		}
 	})
 	t.Run("one disk", func(t *testing.T) {
-		for _, from := range []string{"one.qcow2", "- one <one.qcow2", "- one size=3M <disk.raw", web.URL + "/disk.raw one", `"vm.ova/my root.vmdk" one`} {
+		for _, from := range []string{"one.qcow2", "disk.raw.gz one", "- one <one.qcow2", "- one size=3M <disk.raw", web.URL + "/disk.raw one", `"vm.ova/my root.vmdk" one`} {
 			x.run(t, "duet vm import "+from+" memory=64M", 0, "VM one is defined: 64M of memory")
 			x.holds(t, "one", x.root)
 		}
+	})
+	t.Run("understated sizes, from a pipe", func(t *testing.T) {
+		imagetest.Run(t, x.dir, `sed 's/"2097152"/"512"/; /disk.c</d' vm.ovf >small.ovf; tar czf small.tgz small.ovf "my root.vmdk" data.raw.gz`)
+		x.run(t, "duet vm import - <small.tgz", 0, "disk root has grown to 2M", `left out: disk "c"`)
+		x.holds(t, "mail-server", x.root, x.data)
 	})
 	t.Run("a pipe whose writer dies", func(t *testing.T) {
 		x.run(t, "duet vm import - one memory=64M size=2M <half.raw", 1, "its partitions take 2097152", "VM one isn't complete")
@@ -180,7 +185,7 @@ func (x *importing) refused(t *testing.T, web string) {
 		"lacking.ova":             "data.raw.gz: the archive hasn't got this file",
 		"short.ovf":               "the VM's description says 99999999",
 		"half.raw":                "its partitions take 2097152",
-		"disk.raw.gz":             "unpack it first",
+		"- db <disk.raw.gz":       "size=40G",
 		"- <vm.ovf":               "only the description of a VM",
 		"- db <disk.raw":          "size=40G",
 		"- db size=1M </dev/null": "it is empty",

@@ -73,6 +73,7 @@ interface Definition extends NIC, Upkeep {
 
 /** Found is api.ImportFound. */
 interface Found {
+  bios?: boolean; left_out?: string[];
   name?: string; memory_mib?: number; processors?: number; uefi?: boolean; macs?: string[]; disks: { size_bytes: number; empty?: boolean }[];
 }
 

@@ -24,6 +24,8 @@ import (
 const (
 	// maxImports is how many there may be at once: each keeps some ten MiB of its files.
 	maxImports = 4
+	// maxUnpacked is how far a compressed raw disk is unpacked to find its size, in bytes.
+	maxUnpacked = 2 << 40
 	// progressEvery is how often a client hears how far an image is.
 	progressEvery = 500 * time.Millisecond
 )
@@ -185,7 +187,12 @@ func (im *importer) cd(name string, file pieces.File) (*api.ImportFound, error) 
 
 // machine describes a VM, and fills the disks that are named.
 func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, error) {
-	found := &api.ImportFound{Name: m.Name, MemoryMiB: m.MemoryMiB, Processors: m.Processors, UEFI: m.UEFI, MACs: m.MACs}
+	found := &api.ImportFound{Name: m.Name, MemoryMiB: m.MemoryMiB, Processors: m.Processors, UEFI: m.UEFI, BIOS: m.BIOS, MACs: m.MACs, LeftOut: m.LeftOut}
+	if im.VM == "" { // to fill a disk, the host needs no size
+		if err := m.Measure(maxUnpacked, func(_, _ int64) error { return im.ctx.Err() }); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+	}
 	for {
 		i, image, err := m.Next()
 		if errors.Is(err, io.EOF) {
@@ -204,7 +211,7 @@ func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, 
 		}
 	}
 	for i, d := range m.Disks {
-		if d.Size == 0 {
+		if d.Size == 0 && im.VM == "" {
 			return nil, fmt.Errorf("%s doesn't tell how large disk %d is: unpack that, and import it by itself", name, i+1)
 		}
 		found.Disks = append(found.Disks, api.ImportDisk{SizeBytes: d.Size, Empty: d.File == ""})

@@ -15,11 +15,6 @@ import (
 // importDisk makes the disk in an image a VM's disk.
 func importDisk(ctx context.Context, s *store, args []string, out, progress io.Writer) error {
 	vm, disk, path := args[0], args[1], args[2]
-	image, err := openImage(path, s.asIs, progress)
-	if err != nil {
-		return err
-	}
-	defer image.Close()
 	v, err := volume.Open(ctx, s)
 	if err != nil {
 		return err
@@ -31,6 +26,17 @@ func importDisk(ctx context.Context, s *store, args []string, out, progress io.W
 	if _, err := v.Extents(ctx, vm, disk); err != nil {
 		return err
 	}
+	room := int64(0)
+	for _, d := range def.Disks {
+		if d.Name == disk {
+			room = int64(d.SizeBytes)
+		}
+	}
+	image, err := openImage(ctx, path, s.asIs, room, progress)
+	if err != nil {
+		return err
+	}
+	defer image.Close()
 	if err := takes(ctx, def, disk, image, s.asIs, progress); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -43,8 +49,9 @@ func importDisk(ctx context.Context, s *store, args []string, out, progress io.W
 	}
 	var written int64
 	err = h.Keep(ctx, func(ctx context.Context) error {
+		whole := image.Reader()
 		if !s.asIs && !image.Decoded() {
-			if _, err := v.MayReplace(ctx, vm, disk, image.Reader()); err != nil {
+			if whole, err = v.MayReplace(ctx, vm, disk, whole); err != nil {
 				return fmt.Errorf("%s: %w", path, err)
 			}
 		}
@@ -53,7 +60,12 @@ func importDisk(ctx context.Context, s *store, args []string, out, progress io.W
 			return err
 		}
 		return g.Fill(ctx, def, disk, volume.DiskPartial, func(ctx context.Context, d *volume.DiskIO) (err error) {
-			if written, err = volume.CopyImage(ctx, d, image.Disk(), image.Size, false, percents(progress)); err != nil {
+			if image.Disk() != nil {
+				written, err = volume.CopyImage(ctx, d, image.Disk(), image.Size, false, percents(progress))
+			} else {
+				written, err = volume.CopyStream(ctx, d, whole, percents(progress))
+			}
+			if err != nil {
 				return err
 			}
 			return h.Renew(ctx) // nobody else had it meanwhile
@@ -70,22 +82,26 @@ func importDisk(ctx context.Context, s *store, args []string, out, progress io.W
 }
 
 // openImage opens an image in a file or device; with asIs its bytes are the disk, whatever they are.
-func openImage(path string, asIs bool, progress io.Writer) (*formats.Image, error) {
+// A compressed one is unpacked to room bytes at most.
+func openImage(ctx context.Context, path string, asIs bool, room int64, progress io.Writer) (*formats.Image, error) {
 	open := formats.OpenAsIs
 	if !asIs {
 		open = func(path string) (*formats.Image, error) {
-			return formats.Open(path, func(why string, to io.Writer, from io.Reader) error {
+			return formats.Open(path, formats.Spool(func(why string, to io.Writer, from io.Reader) error {
 				fmt.Fprintln(progress, why)
 				_, err := io.Copy(to, from)
 				return err
-			})
+			}).Within(room))
 		}
 	}
 	image, err := open(path)
 	if err != nil {
 		return nil, err
 	}
-	if image.Disk() == nil {
+	if err := image.Measure(room, func(_, _ int64) error { return ctx.Err() }); err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), image.Close())
+	}
+	if image.Size < 0 {
 		return nil, errors.Join(fmt.Errorf("%s can only be read in order: put it into a file first", path), image.Close())
 	}
 	return image, nil

@@ -22,9 +22,11 @@ func TestImportFormats(t *testing.T) {
 		qemu-img convert -O vpc -o force_size disk.raw a.vhd
 		qemu-img convert -O vhdx disk.raw a.vhdx
 		qemu-img create -q -f qcow2 large.qcow2 5M
+		(printf XFSB; head -c 4M disk.raw disk.raw) | gzip -1 >large.gz; zstd -q a.vmdk
+		cp disk.raw x; printf XFSB | dd of=x conv=notrunc status=none; gzip -1 x
 		tar cf a.ova a.vmdk a.qcow2`)
 	for name, note := range map[string]string{
-		"a.qcow2": "", "a.vmdk": "", "a.vhd": "", "a.vhdx": "", "a.ova": "a.ova has 2 disks, a.vmdk, a.qcow2: the first one is taken", "a.ova/a.qcow2": "the disk is a.qcow2 of ",
+		"a.qcow2": "", "a.vmdk": "", "a.vmdk.zst": "", "a.vhd": "", "a.vhdx": "", "a.ova": "a.ova has 2 disks, a.vmdk, a.qcow2: the first one is taken", "a.ova/a.qcow2": "the disk is a.qcow2 of ",
 	} {
 		b.ok("disk import --file /volume db root /"+name, note)
 		d, err := b.open().OpenDisk(context.Background(), "db", "root")
@@ -40,6 +42,8 @@ func TestImportFormats(t *testing.T) {
 	}
 	b.ok("disk import --file /volume db root /a.qcow2", "")
 	b.fails("disk import --file /volume db root /cut.qcow2", "cut.qcow2: the file is damaged, or a part of it is missing")
+	b.fails("disk import --file /volume db root /large.gz", "it unpacks to more than there is room for (4 MiB)")
+	b.ok("disk import --file /volume db root /x.gz", "is on disk root")
 	b.fails("disk import --file /volume db root /large.qcow2", "make it larger first: duet disk grow db root 5M")
 	b.ok("disk import --file /volume --as-is db root /cut.qcow2", "")
 }

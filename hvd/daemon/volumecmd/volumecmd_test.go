@@ -223,7 +223,7 @@ func TestImportRefused(t *testing.T) {
 	b.fails("disk import --file /volume db root /empty", "is empty")
 	b.fails("disk import --file /volume db root /qcow2", "qcow2: the file is damaged, or a part of it is missing")
 	b.fails("disk import --file /volume db root /qed", "is a QED file, and not a raw disk: convert it first: qemu-img")
-	b.fails("disk import --file /volume db root /xz", "is a file compressed by xz")
+	b.fails("disk import --file /volume db root /xz", "xz: it ends too early")
 	b.fails("disk import --file /volume db root /large", "has 4194305 bytes, the virtual disk only 4194304 bytes: make it larger first")
 	b.write("text", []byte("text"))
 	b.fails("disk import --file /volume db root /text", "is a text file")

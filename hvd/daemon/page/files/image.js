@@ -26,7 +26,7 @@ export async function copyImage(vm, look) {
   }
   const found = el('p', { role: 'status' });
   const disk = el('select', { name: 'disk' }, ...disks.map((d) => el('option', { value: d.name }, `${d.name}, ${bytes(d.size_bytes)}`)));
-  const file = field('Image', 'image', { type: 'file', required: true }, 'A disk: raw, qcow2, VMDK, VHD or VHDX; or an OVA');
+  const file = field('Image', 'image', { type: 'file', required: true }, 'A disk: raw, qcow2, VMDK, VHD, VHDX or VDI; or an OVA');
   const input = /** @type {HTMLInputElement} */ (file.querySelector('input'));
   const inspect = async () => {
     const image = input.files?.[0];

@@ -16,10 +16,10 @@ const patience = 10_000; // ms until the host must have heard that an image was 
 
 /** @param {Look} look */
 export function importVM(look) {
-  const from = chooser('Files', 'An OVA; an OVF together with its disks and its manifest (.mf); or one disk: raw, qcow2, VMDK, VHD or VHDX.', true);
+  const from = chooser('Files', 'An OVA; an OVF or .vmx together with its disks and manifest (.mf); or one disk: raw, qcow2, VMDK, VHD, VHDX or VDI.', true);
   form({
     title: 'Import VM',
-    text: ['Shut it down where it runs now, remove its snapshots, and export it.'],
+    text: ['Shut it down where it runs now, and export it or copy its folder.'],
     fields: [from.element],
     yes: 'Inspect',
     act: async (_, say, closed) => {
@@ -47,9 +47,10 @@ function vmName(text) {
  * @param {Found} found
  * @param {Host} host
  */
-function differences({ disks, processors = 0, macs = [], uefi }, { max_cpus: most = 1, max_cpus_why: why }) {
+function differences({ disks, processors = 0, macs = [], uefi, left_out: left = [] }, { max_cpus: most = 1, max_cpus_why: why }) {
   return [
     `It has ${disks.length === 1 ? 'one disk' : `${disks.length} disks`}: ${disks.map((d) => bytes(d.size_bytes)).join(', ')}.`,
+    ...left.map((what) => `Left out: ${what}.`),
     uefi ? 'It can start by UEFI, so it gets firmware.' : '',
     processors > most ? `It had ${processors} processors, and has ${most} here: ${why}.` : '',
     macs.length > mostCards ? `It had ${macs.length} network cards, and has the first ${mostCards} here.` : '',
@@ -66,7 +67,7 @@ function differences({ disks, processors = 0, macs = [], uefi }, { max_cpus: mos
  * @param {Look} look
  */
 function settle(source, found, r, host, look) {
-  const file = (source.files[0]?.name ?? new URL(source.url ?? '').pathname).replace(/^.*\//, '').replace(/\.[^.]*$/, '');
+  const file = (source.files[0]?.name ?? new URL(source.url ?? '').pathname).replace(/^.*\//, '').replace(/(\.[^.]*)?\.(gz|xz|zst|bz2)$|\.[^.]*$/i, '');
   const [first = {}, ...more] = (found.macs ?? []).slice(0, mostCards).map((mac) => ({ mac }));
   const cpus = Math.min(found.processors ?? 1, host.max_cpus ?? 1);
   const hardware = hardwareFields({ boot: found.uefi ? 'firmware' : '', cpus, ...first, more_nics: more });

@@ -39,7 +39,7 @@ export function chooser(label, hint, several) {
  * @param {File[]} files
  */
 function leading(files) {
-  const rank = (/** @type {File} */ f) => [/\.ov[af]$/i, /\.vmdk$/i, /(?<!\.(mf|cert|nvram))$/i, /$/].findIndex((kind) => kind.test(f.name));
+  const rank = (/** @type {File} */ f) => [/\.ov[af]$/i, /\.vmx$/i, /\.vmdk$/i, /(?<!\.(mf|cert|nvram))$/i, /$/].findIndex((kind) => kind.test(f.name));
   return files.sort((a, b) => rank(a) - rank(b) || a.size - b.size);
 }
 

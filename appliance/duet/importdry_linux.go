@@ -1,0 +1,33 @@
+package main
+
+import (
+	"github.com/duet-ft/duet/hvd/boot"
+	"github.com/duet-ft/duet/hvd/boot/moving"
+	"github.com/duet-ft/duet/hvd/diskimage/formats"
+)
+
+// inspect reads the guest's kernel, initrd and configuration. What doesn't stop the boot is a note.
+func (f *forecast) inspect(p *plan, image *formats.Image) {
+	cmdline, _ := p.fields["cmdline"].(string)
+	var err error
+	if f.firmware {
+		f.boots = "its own boot loader, by UEFI firmware"
+	} else if f.boots, err = boot.Look(image.Disk(), image.Size, cmdline); err != nil {
+		f.obstacles = append(f.obstacles, err.Error())
+		return
+	}
+	macs := p.macs()
+	findings, err := boot.Moving(image.Disk(), image.Size, moving.Machine{
+		Name: p.name, MAC: macs[0], MoreMACs: macs[1:], Cmdline: cmdline, Disks: len(p.disks), Firmware: f.firmware,
+	})
+	if err != nil {
+		p.notes = append(p.notes, "the guest's drivers and configuration aren't checked: "+err.Error())
+	}
+	for _, found := range findings {
+		if line := found.Text + ". " + found.Cure; found.Effect == moving.NoStart {
+			f.obstacles = append(f.obstacles, line)
+		} else {
+			p.notes = append(p.notes, line)
+		}
+	}
+}
