@@ -18,6 +18,7 @@ package vhd
 import (
 	"encoding/binary"
 	"encoding/hex"
+	"fmt"
 
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
@@ -91,9 +92,10 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	}
 	d, err := newDisk(b, int64(size), find(file, int64(table), block, kind == differencing))
 	if err == nil && kind == differencing {
+		parent := pieces.UTF16(h[64:576], binary.BigEndian)
 		return nil, &pieces.DeltaError{
-			Parent: pieces.UTF16(h[64:576], binary.BigEndian), ParentIDs: hex.EncodeToString(h[40:56]), Changes: d,
-			Text: "it holds only what differs from another disk, its parent",
+			Parent: parent, ParentIDs: hex.EncodeToString(h[40:56]), Changes: d,
+			Text: fmt.Sprintf("it holds only what differs from another disk, its parent %.200q", parent),
 		}
 	}
 	return d, err

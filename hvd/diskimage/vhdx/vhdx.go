@@ -118,8 +118,8 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 	delta := &pieces.DeltaError{
 		Parent:    cmp.Or(d.locator["relative_path"], d.locator["absolute_win32_path"], d.locator["volume_path"]),
 		ParentIDs: strings.ToLower(d.locator["parent_linkage"] + " " + d.locator["parent_linkage2"]),
-		Text:      "it holds only what differs from another disk, its parent",
 	}
+	delta.Text = fmt.Sprintf("it holds only what differs from another disk, its parent %.200q", delta.Parent)
 	if d.locator["parent_linkage"] != "" {
 		delta.Changes = opened
 	}
