@@ -73,7 +73,7 @@ func fitDisk(ctx context.Context, e env, vm string, planned plannedDisk, n int64
 		return err
 	}
 	if d, err = e.client.GrowDisk(ctx, vm, planned.Name, size); err != nil {
-		return fmt.Errorf("the image of disk %s has %s: %w", planned.Name, sizeText(size), err)
+		return fmt.Errorf("disk %s can't grow to its image's %s, so delete the VM and import from an uncompressed file: %w", planned.Name, sizeText(size), err)
 	}
 	if d, err = settle(ctx, e, d); d.SizeBytes < size { // else an error is that of an earlier import
 		return cmp.Or(err, fmt.Errorf("disk %s didn't grow to its image's %s: %s", planned.Name, sizeText(size), e.whyNotGrown(ctx, d)))
