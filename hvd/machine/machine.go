@@ -181,10 +181,7 @@ func NewOn(sys Host, cfg Config) (_ *Machine, err error) {
 	}
 	// What a TLB still holds is no function of the guest's state: a fault that its tables permit is none.
 	flags := have & (kvm.FlagTSC | kvm.FlagSet | kvm.FlagPFWalk | kvm.Counted)
-	m.cpuid = cfg.Processor.Leaves(host)
-	if cfg.FlashBytes > 0 {
-		m.cpuid = vcpu.WithClock(vcpu.WithTSCAdjust(m.cpuid))
-	}
+	m.cpuid = cfg.leaves(host)
 	if m.core, err = sys.NewCore(m.Memory, flags, cfg.Processor.MSRs(), m.cpuid); err != nil {
 		return nil, err
 	}
@@ -197,6 +194,15 @@ func NewOn(sys Host, cfg Config) (_ *Machine, err error) {
 	c.Set, m.every = cfg.Traps&have, TicksPerHarvest
 	m.dirty = make([]uint64, (m.Memory.Pages()+63)/64)
 	return m, nil
+}
+
+// leaves are what the guest sees of a host that supports these.
+func (c Config) leaves(host []kvm.CPUID) []kvm.CPUID {
+	leaves := c.Processor.Leaves(host)
+	if c.FlashBytes > 0 {
+		leaves = vcpu.WithClock(vcpu.WithTSCAdjust(leaves))
+	}
+	return leaves
 }
 
 // NewMemory returns c.Memory, or else new memory of the configured size.

@@ -86,7 +86,7 @@ func describe(t *testing.T, version int, disks []board.Disk) string {
 	say("registers of %d bytes, %d kinds of traps", kvm.StateSize, kvm.Kinds)
 	say("leaves %x", sum(seenLeaves()))
 	say("registers without an exit %x", vcpu.AllowedMSRs)
-	for _, device := range strings.Split(devices(t, disks), "\n") {
+	for _, device := range strings.Split(devices(t, Config{Board: seeded(disks)}), "\n") {
 		say("%s", device)
 	}
 	if version > 1 { // the seeded guest doesn't look there
@@ -101,15 +101,17 @@ func sum(b []byte) []byte {
 	return s[:8]
 }
 
-// seenLeaves is what a guest sees of a host that has every feature but the one that is hidden under TCG only.
-func seenLeaves() []byte {
-	var host []kvm.CPUID
+// seenLeaves is what a guest sees of richHost.
+func seenLeaves() []byte { return fmt.Append(nil, vcpu.Fingerprinted(richHost())) }
+
+// richHost has every feature but the one that is hidden under TCG only.
+func richHost() (host []kvm.CPUID) {
 	for _, from := range []uint32{0, 0x40000000, 0x80000000} {
 		for f := range uint32(0x21) {
 			host = append(host, kvm.CPUID{Function: from + f, EAX: ^uint32(0), EBX: ^uint32(0), ECX: ^uint32(0) &^ (1 << 13), EDX: ^uint32(0)})
 		}
 	}
-	return fmt.Append(nil, vcpu.Fingerprinted(host))
+	return host
 }
 
 // offered is what the first disk offers: its features and its configuration.
@@ -131,21 +133,29 @@ func offered(t *testing.T, disks []board.Disk) (out []byte) {
 	return out
 }
 
+func seeded(disks []board.Disk) board.Config {
+	return board.Config{Disks: disks, MAC: [6]byte{2, 1}, CID: 3, Wall: time.Unix(1e9, 0)}
+}
+
+func boardOf(t *testing.T, c Config) *board.Board {
+	t.Helper()
+	memory, err := mem.NewWithFlash(1<<20, c.FlashBytes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { memory.Close() })
+	b, err := board.New(c.Board, memory)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
 // devices uses a board as a seeded guest would, and says what came of that: a hash of all that it answered and did, and one
 // of each device's state.
-func devices(t *testing.T, disks []board.Disk) string {
+func devices(t *testing.T, c Config) string {
 	t.Helper()
-	memory, err := mem.New(1 << 20)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer memory.Close()
-	d, err := board.New(board.Config{
-		Disks: disks, MAC: [6]byte{2, 1}, CID: 3, Wall: time.Unix(1e9, 0),
-	}, memory)
-	if err != nil {
-		t.Fatal(err)
-	}
+	d := boardOf(t, c)
 	r := rand.New(rand.NewPCG(1, 2))
 	ports := []uint16{0x20, 0x21, 0x40, 0x41, 0x42, 0x43, 0x61, 0x64, 0x70, 0x71, 0xa0, 0xa1, 0x3f8, 0x3f9, 0x3fa, 0x3fb, 0x3fc, 0x3fd, 0x4d0, 0x600, 0x608, 0xcf8, 0xcfc}
 	answers := sha256.New()
