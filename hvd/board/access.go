@@ -91,7 +91,9 @@ func (d *devices) portIn(port uint16) uint8 {
 	case port >= 0x40 && port <= 0x43, port == 0x61:
 		return d.pit.Read(port, d.now)
 	case port == 0x70, port == 0x71:
-		return d.rtc.Read(port, d.now)
+		v := d.rtc.Read(port, d.now)
+		d.updateRTC()
+		return v
 	case port >= uartBase && port < uartBase+8:
 		v := d.uart.Read(port - uartBase)
 		d.updateUART()
@@ -109,6 +111,7 @@ func (d *devices) portOut(port uint16, v uint8) {
 		d.pit.Write(port, v, d.now)
 	case port == 0x70, port == 0x71:
 		d.rtc.Write(port, v, d.now)
+		d.updateRTC()
 	case port >= uartBase && port < uartBase+8:
 		d.writeUART(port-uartBase, v)
 	default:
@@ -133,6 +136,7 @@ func (d *devices) writeUART(reg uint16, v uint8) {
 }
 
 func (d *devices) updateUART() { d.setIRQ(irqUART, d.uart.Interrupt()) }
+func (d *devices) updateRTC()  { d.setIRQ(irqRTC, d.rtc.Interrupt()) }
 func (d *devices) updateSCI()  { d.setIRQ(irqACPI, d.pm.SCI()) }
 
 // MMIORead is a read of size 1, 2, 4 or 8 bytes of guest physical memory that

@@ -19,7 +19,7 @@
 //	        c000h + slot*40h        BAR1 of a virtio function, by the firmware
 //	slots   0  host bridge   2  net   3  vsock   4..19  disks   22..28  further network cards
 //	        29  agent port, from version 5 on
-//	IRQs    0  PIT   4  UART   9  ACPI   5 10 11  PCI pins (without MSI-X)
+//	IRQs    0  PIT   4  UART   8  RTC, from version 5 on   9  ACPI   5 10 11  PCI pins (without MSI-X)
 //
 // A machine with firmware has more (pc.go):
 //
@@ -64,6 +64,7 @@ const (
 
 	irqPIT  = 0
 	irqUART = 4
+	irqRTC  = 8
 	irqACPI = 9
 )
 
@@ -92,8 +93,8 @@ type Config struct {
 	NoVsock bool
 	// NICs are the network cards of a machine from version 3 on. Without any, there is one of the first versions, with MAC.
 	NICs []NIC `json:",omitzero"`
-	// Offloads has the cards offer checksum and segmentation offload, and adds the agent port: from
-	// version 5 on.
+	// Offloads stands for version 5: the cards offer checksum and segmentation offload, there is an
+	// agent port, the RTC interrupts, and each processor has chipset.MSRs.
 	Offloads bool `json:",omitempty"`
 	// CPUs is the number of processors of a machine that takes checkpoints, and 0 in lockstep: see
 	// concurrent.go. Such a machine always has the I/O APIC.
@@ -193,6 +194,7 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 	}
 	if cfg.Offloads {
 		d.attachAgentPort(m)
+		d.rtc.EnableInterrupts()
 	}
 	return d, nil
 }

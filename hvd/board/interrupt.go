@@ -18,6 +18,10 @@ func (b *Board) Advance(now uint64) {
 		}
 		fired = true
 	}
+	if d.rtc.Advance(now) {
+		d.updateRTC()
+		fired = true
+	}
 	fired = d.apic.Advance(now) || fired
 	for _, t := range d.functions {
 		t.Advance(now)
@@ -38,6 +42,7 @@ func (b *Board) Deadline() (ns uint64, armed bool) {
 		}
 	}
 	earliest(d.apic.Deadline())
+	earliest(d.rtc.Deadline())
 	if !d.pic.Masked(irqPIT) && d.apic.ExtINT() || d.ioapic != nil && !d.ioapic.Masked(PinPIT) {
 		earliest(d.pit.Deadline())
 	}

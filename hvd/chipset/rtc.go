@@ -19,11 +19,14 @@ const (
 
 // RTC is the real-time clock and its CMOS RAM (Motorola MC146818A data sheet).
 // Its time is Base plus guest time; a guest that sets the clock moves Base. It
-// never interrupts: alarms and periodic interrupts can be set, and don't come.
+// interrupts only after EnableInterrupts.
 type RTC struct {
 	Index uint8
 	Base  int64  // wall clock at guest time 0, ns since 1970 UTC
 	RAM   []byte // 128 bytes; the time's registers hold what was set while SET is on
+	Seen  uint64 `json:",omitempty"` // the guest time up to which register C has its flags
+
+	interrupts bool
 }
 
 // NewRTC returns a clock that shows wall at guest time 0, in BCD and 24 hours.
@@ -47,6 +50,7 @@ func (r *RTC) Write(port uint16, v uint8, now uint64) {
 		r.Index = v & (rtcSize - 1)
 		return
 	}
+	r.Advance(now) // what was due under the old settings
 	switch i := r.Index; {
 	case i == rtcA:
 		r.RAM[i] = v & 0x7f
@@ -69,6 +73,9 @@ func (r *RTC) Read(port uint16, now uint64) uint8 {
 	if port != 0x71 {
 		return 0xff
 	}
+	if r.Index == rtcC {
+		return r.takeFlags(now)
+	}
 	if isTime(r.Index) && r.RAM[rtcB]&rtcSet == 0 {
 		r.show(now)
 	}
@@ -89,6 +96,9 @@ func (r *RTC) writeB(v uint8, now uint64) {
 	was := r.RAM[rtcB]
 	if was&rtcSet == 0 && v&rtcSet != 0 {
 		r.show(now)
+		if r.interrupts {
+			v &^= rtcUpdate
+		}
 	}
 	r.RAM[rtcB] = v
 	if was&rtcSet != 0 && v&rtcSet == 0 {
@@ -99,17 +109,9 @@ func (r *RTC) writeB(v uint8, now uint64) {
 // show puts the current time into the registers.
 func (r *RTC) show(now uint64) {
 	t := time.Unix(0, r.Base+int64(now)).UTC()
-	hour := t.Hour()
-	pm := uint8(0)
-	if r.RAM[rtcB]&rtc24 == 0 {
-		if hour >= 12 {
-			pm = rtcPMFlag
-		}
-		hour = (hour+11)%12 + 1
-	}
 	r.RAM[rtcSeconds] = r.encode(t.Second())
 	r.RAM[rtcMinutes] = r.encode(t.Minute())
-	r.RAM[rtcHours] = r.encode(hour) | pm
+	r.RAM[rtcHours] = r.encodeHour(t.Hour())
 	r.RAM[rtcWeekday] = r.encode(int(t.Weekday()) + 1)
 	r.RAM[rtcDay] = r.encode(t.Day())
 	r.RAM[rtcMonth] = r.encode(int(t.Month()))
@@ -120,13 +122,7 @@ func (r *RTC) show(now uint64) {
 // adopt makes the registers the current time. Fields out of range carry over,
 // a year out of range counts as the nearest.
 func (r *RTC) adopt(now uint64) {
-	hour := r.decode(r.RAM[rtcHours] &^ rtcPMFlag)
-	if r.RAM[rtcB]&rtc24 == 0 {
-		hour %= 12
-		if r.RAM[rtcHours]&rtcPMFlag != 0 {
-			hour += 12
-		}
-	}
+	hour := r.decodeHour(r.RAM[rtcHours])
 	year := 100*r.decode(r.RAM[rtcCentury]) + r.decode(r.RAM[rtcYear])
 	year = min(max(year, rtcMinYear), rtcMaxYear)
 	t := time.Date(year, time.Month(r.decode(r.RAM[rtcMonth])), r.decode(r.RAM[rtcDay]),
@@ -146,4 +142,19 @@ func (r *RTC) decode(v uint8) int {
 		return int(v)
 	}
 	return int(v>>4)*10 + int(v&15)
+}
+
+func (r *RTC) encodeHour(hour int) uint8 {
+	if r.RAM[rtcB]&rtc24 != 0 {
+		return r.encode(hour)
+	}
+	return r.encode((hour+11)%12+1) | bit(hour >= 12, 7)
+}
+
+func (r *RTC) decodeHour(v uint8) int {
+	hour := r.decode(v &^ rtcPMFlag)
+	if r.RAM[rtcB]&rtc24 != 0 {
+		return hour
+	}
+	return hour%12 + 12*int(v/rtcPMFlag)
 }
