@@ -111,6 +111,9 @@ type Board struct {
 	cfg Config
 	mem *mem.Memory
 	d   *devices
+
+	reportMSR func(index uint32)
+	unknown   []uint32 // MSRs that were reported; no state
 }
 
 // devices are the parts of a board; callbacks point here, so that Restore can
@@ -128,6 +131,8 @@ type devices struct {
 	pm   *chipset.PM
 	pci  *chipset.PCI
 	pc   *pc // nil: the machine has no firmware
+
+	msrs []chipset.MSRs // one for each processor; nil before version 5
 
 	ioapic     *chipset.IOAPIC // or nil
 	concurrent bool            // see Config.CPUs; apic stays as reset has left it
@@ -194,7 +199,10 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 	}
 	if cfg.Offloads {
 		d.attachAgentPort(m)
+	}
+	if cfg.Offloads || d.concurrent {
 		d.rtc.EnableInterrupts()
+		d.attachMSRs(cfg)
 	}
 	return d, nil
 }

@@ -52,6 +52,9 @@ func (d *devices) parts() []part {
 	} else if d.ioapic != nil {
 		p = append(p, part{name: "ioapic", dev: d.ioapic})
 	}
+	for i := range d.msrs {
+		p = append(p, part{name: fmt.Sprint("msrs", i), dev: &d.msrs[i]})
+	}
 	for i, c := range d.cards {
 		name := "net"
 		if i > 0 {

@@ -29,6 +29,7 @@
 //	RTC    MC146818 with its CMOS RAM    ports 70h-71h
 //	PM     ACPI PM1a and timer, resets   ports 600h-605h 608h cf9h 64h
 //	PCI    configuration mechanism #1    ports cf8h-cffh
+//	MSRs   machine check, MTRRs          one for each processor, from version 5 on
 //
 // Only machines with firmware have these:
 //

@@ -91,6 +91,7 @@ const (
 	capManualDirtyLog   = 168
 	capUserSpaceMSR     = 188
 	capExceptionPayload = 164
+	msrExitReasonUnknown = 2
 	msrExitReasonFilter = 4
 
 	pageOfDuet = 3072

@@ -46,6 +46,12 @@ func (s *System) NewSplitVM(m *mem.Memory) (*VM, error) {
 	})
 }
 
+// TakeMSRs has a VM of NewSplitVM exit for the MSRs that KVM doesn't know, and for the listed ones,
+// which are in rising order and each named once.
+func (v *VM) TakeMSRs(listed []uint32) error {
+	return cmp.Or(v.enable(capUserSpaceMSR, msrExitReasonUnknown|msrExitReasonFilter), v.filterMSRs(listed, false))
+}
+
 func (s *System) has(capability uintptr) bool {
 	n, err := ioctlInt(s.fd, checkExtension, capability)
 	return err == nil && n != 0

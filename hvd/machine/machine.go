@@ -99,6 +99,7 @@ type Machine struct {
 	cpuid []kvm.CPUID
 
 	processor *vcpu.Processor // as in Config
+	keepsCR8  bool            // from version 5 on; see takeCR8
 	specCtrl  bool            // its state has that MSR
 
 	pos      uint64
@@ -181,7 +182,7 @@ func NewOn(sys Host, cfg Config) (_ *Machine, err error) {
 	}
 	// What a TLB still holds is no function of the guest's state: a fault that its tables permit is none.
 	flags := have & (kvm.FlagTSC | kvm.FlagSet | kvm.FlagPFWalk | kvm.Counted)
-	m.cpuid = cfg.leaves(host)
+	m.cpuid, m.keepsCR8 = cfg.leaves(host), cfg.Version() >= WireSpeed
 	if m.core, err = sys.NewCore(m.Memory, flags, cfg.Processor.MSRs(), m.cpuid); err != nil {
 		return nil, err
 	}
@@ -201,6 +202,10 @@ func (c Config) leaves(host []kvm.CPUID) []kvm.CPUID {
 	leaves := c.Processor.Leaves(host)
 	if c.FlashBytes > 0 {
 		leaves = vcpu.WithClock(vcpu.WithTSCAdjust(leaves))
+	}
+	if c.Version() >= WireSpeed {
+		const tscKHz = 1_000_000
+		leaves = vcpu.WithRates(vcpu.WithMTRRs(leaves), tscKHz)
 	}
 	return leaves
 }

@@ -6,8 +6,10 @@ import (
 	"fmt"
 
 	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/lockstep"
+	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/virtio"
 )
 
@@ -68,6 +70,7 @@ func (m *Machine) enter() (exited bool, err error) {
 func (m *Machine) exit(reason uint32) (lockstep.Exit, error) {
 	m.pos++
 	m.entered, m.whole, m.behind, m.promised = false, false, false, false
+	m.takeCR8()
 	m.Board.TakeEOI()
 	if int(reason) < len(m.Exits) {
 		m.Exits[reason]++
@@ -174,12 +177,22 @@ func (m *Machine) answer(reason uint32) error {
 	default:
 		return fmt.Errorf("unknown exit %d, hardware reason %#x", reason, m.page.HardwareReason())
 	}
-	if reason == kvm.ExitMMIO || reason == kvm.ExitIO {
-		return nil
+	if m.keepsCR8 {
+		m.page.SetCR8(m.Board.CR8()) // the exit may have written the TPR
+	} else if reason != kvm.ExitMMIO && reason != kvm.ExitIO {
+		// Released versions lose a CR8 that was raised before a device's exit, and the TPR's low
+		// bits at any other. Their logs depend on that.
+		m.Board.SetCR8(m.page.CR8())
 	}
-	// A write to CR8 shows at the next exit of whatever kind.
-	m.Board.SetCR8(m.page.CR8())
 	return nil
+}
+
+// takeCR8 gives the APIC the task priority that the guest has set since the last position. Raising
+// CR8 makes no exit. An unchanged CR8 leaves the TPR's low four bits alone.
+func (m *Machine) takeCR8() {
+	if v := m.page.CR8(); m.keepsCR8 && v != m.Board.CR8() {
+		m.Board.SetCR8(v)
+	}
 }
 
 // follow brings the board's clock up to the CPU's, so that the guest sees its
@@ -245,7 +258,12 @@ func AnswerMMIO(b *board.Board, x kvm.MMIO) {
 	}
 }
 
-// The MSRs that are answered here; every other one doesn't exist.
+// KindOf is what a board's MSRs need to know of a processor with these leaves.
+func KindOf(leaves []kvm.CPUID) chipset.CPU {
+	return chipset.CPU{Intel: vcpu.IsIntel(leaves), AddressBits: vcpu.AddressBits(leaves)}
+}
+
+// The MSRs that are answered here; every other one is the board's.
 const (
 	msrTSC       = 0x10
 	msrTSCAdjust = 0x3b // of machines with firmware
@@ -295,7 +313,7 @@ func (m *Machine) msr(write bool) {
 	case msrDECfg:
 		v = 2 // LFENCE serializes, which Linux sets on AMD
 	default:
-		fault = true
+		v, fault = m.Board.MSR(0, KindOf(m.cpuid), x.Index, write, x.Data)
 	}
 	m.page.AnswerMSR(v, fault)
 	data := binary.LittleEndian.AppendUint64(nil, v)

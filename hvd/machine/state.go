@@ -170,6 +170,7 @@ func (m *Machine) between() {
 	m.pos++
 	m.entered, m.halted, m.whole, m.behind, m.digest = false, false, true, false, nil
 	m.promised = false
+	m.takeCR8()
 	m.Board.TakeEOI()
 }
 

@@ -3,6 +3,7 @@ package vmproc
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"net"
 	"time"
 
@@ -62,6 +63,9 @@ func (p *Process) newGuest(memory *mem.Memory, hw hardware, def volume.Definitio
 	if err := p.newMachine(g, hw.processors); err != nil {
 		return nil, err
 	}
+	g.board().OnUnknownMSR(func(index uint32) {
+		p.say(fmt.Sprintf("the guest has tried MSR %#x, which its processor lacks; systems probe for some", index))
+	})
 	p.stations.reset()
 	p.tellUnlocked(p.surround(g))
 	return g, nil

@@ -58,6 +58,11 @@ func Leaves(p *vcpu.Processor, host []kvm.CPUID) []kvm.CPUID {
 	return leaves
 }
 
+// leavesOf are those of one CPU. What is added here needs nothing of the host's processor.
+func (p Processors) leavesOf(id int) []kvm.CPUID {
+	return vcpu.WithRates(vcpu.WithMTRRs(withTopology(p.Leaves, id, p.Count)), uint32(p.TSCKHz))
+}
+
 // withTopology makes the leaves of one of count cores in one socket, which is what licences count.
 func withTopology(leaves []kvm.CPUID, id, count int) []kvm.CPUID {
 	const significantIndex, thread, core = 1, 1 << 8, 2 << 8

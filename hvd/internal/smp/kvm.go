@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/boot"
+	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
@@ -24,10 +25,12 @@ const tscTolerance = 100
 
 const (
 	msrTSC         = 0x10
+	msrMiscFeatures = 0x140 // whether CPUID faults
 	msrMiscEnable  = 0x1a0
 	msrTSCDeadline = 0x6e0
 	msrSystemTime  = 0x4b564d01 // where kvmclock is in memory
 	msrEOIFlag     = 0x4b564d04
+	msrHWCR = 0xc0010015
 )
 
 type kvmCPU struct{ *vcpu.CPU }
@@ -47,12 +50,17 @@ func (k KVM) NewCores(m *mem.Memory, p *Processors) (_ Cores, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &kvmCores{VM: vm, msrs: []uint32{msrMiscEnable, msrSystemTime, msrEOIFlag, msrTSCDeadline}}
+	c := &kvmCores{VM: vm, msrs: []uint32{msrMiscFeatures, msrMiscEnable, msrHWCR, msrSystemTime, msrEOIFlag, msrTSCDeadline}}
 	defer func() {
 		if err != nil {
 			c.Close()
 		}
 	}()
+	// The board has these, as in lockstep. Its state is in each checkpoint anyway, and reading them
+	// from KVM would lengthen the pause.
+	if err := vm.TakeMSRs(chipset.OwnMSRs()); err != nil {
+		return nil, err
+	}
 	if vcpu.HasSpecCtrl(p.Leaves) {
 		c.msrs = append(c.msrs, kvm.MSRSpecCtrl)
 	}
@@ -61,20 +69,20 @@ func (k KVM) NewCores(m *mem.Memory, p *Processors) (_ Cores, err error) {
 		if err != nil {
 			return nil, err
 		}
-		cpu, err := vcpu.Adopt(plain, withTopology(p.Leaves, id, p.Count))
+		if err := k.setRate(plain, p); err != nil { // first: the leaves name the rate
+			return nil, errors.Join(err, plain.Close())
+		}
+		cpu, err := vcpu.Adopt(plain, p.leavesOf(id))
 		if err != nil {
 			return nil, err
 		}
 		c.cpus = append(c.cpus, kvmCPU{cpu})
-		if err := k.setRate(cpu, p); err != nil {
-			return nil, err
-		}
 	}
 	c.khz = p.TSCKHz
 	return c, nil
 }
 
-func (k KVM) setRate(cpu *vcpu.CPU, p *Processors) error {
+func (k KVM) setRate(cpu *kvm.VCPU, p *Processors) error {
 	own, err := cpu.TSCKHz()
 	switch p.TSCKHz = cmp.Or(p.TSCKHz, own); {
 	case err != nil || p.TSCKHz == own:

@@ -191,6 +191,9 @@ func (m *Machine) answer(t *thread) error {
 		machine.AnswerIO(m.Board, x)
 	case kvm.ExitMMIO:
 		machine.AnswerMMIO(m.Board, page.MMIO())
+	case kvm.ExitReadMSR, kvm.ExitWriteMSR:
+		x, kind := page.MSR(), machine.KindOf(m.Processors.Leaves)
+		page.AnswerMSR(m.Board.MSR(slices.Index(m.threads, t), kind, x.Index, reason == kvm.ExitWriteMSR, x.Data))
 	case kvm.ExitIOAPICEOI:
 		m.Board.EOI(page.EOIVector())
 	case kvm.ExitIRQWindowOpen:

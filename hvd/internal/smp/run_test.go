@@ -105,3 +105,43 @@ func TestPanicIsNoSignOfLife(t *testing.T) {
 		}
 	}
 }
+
+// msrCPU stands at the exit of an MSR's access.
+type msrCPU struct {
+	CPU
+	page kvm.RunPage
+}
+
+func (c *msrCPU) Page() *kvm.RunPage { return &c.page }
+func (c *msrCPU) RingHalfFull() bool { return false }
+
+func TestMSRsOfEachCPUSurviveTakeover(t *testing.T) {
+	const defaultType = 0x2ff
+	access := func(m *Machine, n int, reason uint32, v uint64) uint64 {
+		raw := make([]byte, mem.PageSize)
+		binary.LittleEndian.PutUint32(raw[44:], defaultType)
+		c := &msrCPU{page: kvm.NewRunPage(raw)}
+		c.page.OverrideExitReason(reason)
+		c.page.AnswerMSR(v, false)
+		m.threads[n].CPU = c
+		if err := m.answer(m.threads[n]); err != nil {
+			t.Fatal(err)
+		}
+		return c.page.MSR().Data
+	}
+	first, _ := standing(t)
+	access(first, 1, kvm.ExitWriteMSR, 0xc04)
+	next, _ := takeOver(t, first, 0)
+	if a, b := access(next, 0, kvm.ExitReadMSR, 0), access(next, 1, kvm.ExitReadMSR, 0); a != 0x806 || b != 0xc04 {
+		t.Errorf("the default memory types are %#x and %#x", a, b)
+	}
+}
+
+func TestLeavesNameMTRRsAndRates(t *testing.T) {
+	p := Processors{Count: 2, TSCKHz: 2_400_000, Leaves: Leaves(nil, []kvm.CPUID{{Function: 1}})}
+	leaves := p.leavesOf(1)
+	if rates := find(leaves, 0x40000010); rates.EAX != 2_400_000 || rates.EBX != 1_000_000 ||
+		find(leaves, 0x40000000).EAX != 0x40000010 || find(leaves, 1).EDX&0x5080 != 0x5080 {
+		t.Errorf("leaves %x", leaves)
+	}
+}

@@ -3,7 +3,7 @@
 // # Place
 //
 // hvd/vm drives it, as it does hvd/machine for lockstep. Both have the same board. Here the local
-// APICs, the clocks and the MSRs are KVM's, nothing is counted, and the guest isn't patched.
+// APICs, the clocks and most MSRs are KVM's, nothing is counted, and the guest isn't patched.
 //
 //	smp.go       the machine, and what it needs of its host
 //	run.go       a thread for each CPU; how they are stopped; interrupts

@@ -1,0 +1,36 @@
+package board
+
+import (
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/chipset"
+)
+
+// maxUnknownMSRs bounds what a guest that tries every index can have reported.
+const maxUnknownMSRs = 64
+
+// OnUnknownMSR has report called at the first access to each MSR that the machine lacks.
+func (b *Board) OnUnknownMSR(report func(index uint32)) { b.reportMSR = report }
+
+// MSR is an access by processor n to an MSR that neither KVM nor the machine answers: a read, or a
+// write of v. Before version 5 each one faults.
+func (b *Board) MSR(n int, cpu chipset.CPU, index uint32, write bool, v uint64) (value uint64, fault bool) {
+	outcome := chipset.MSRUnknown
+	if b.d.msrs != nil {
+		value, outcome = b.d.msrs[n].Access(cpu, index, write, v)
+	}
+	if outcome == chipset.MSRUnknown && b.reportMSR != nil && len(b.unknown) < maxUnknownMSRs && !slices.Contains(b.unknown, index) {
+		b.unknown = append(b.unknown, index)
+		b.reportMSR(index)
+	}
+	return value, outcome != chipset.MSRDone
+}
+
+func (d *devices) attachMSRs(cfg Config) {
+	d.msrs = make([]chipset.MSRs, max(1, cfg.CPUs))
+	if cfg.Firmware == nil {
+		for i := range d.msrs {
+			d.msrs[i].CacheAll()
+		}
+	}
+}
