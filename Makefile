@@ -109,7 +109,7 @@ help-all: help
 	@echo '                      AGAINST=commit [ROUNDS=n] compares failovers with those of that commit, on one pair'
 	@echo 'make bench-sizes      the part of it about large guests, fast links and slow arrays, with a native pair'
 	@echo 'make kernel           rebuild image/kernel/vmlinuz'
-	@echo 'make firmware         take the guests'"'"' UEFI firmware anew from Debian'"'"'s package ovmf'
+	@echo 'make firmware         take the guests'"'"' firmware anew from Debian'"'"'s packages ovmf and seabios'
 
 test: packages check pure native quick
 
@@ -285,6 +285,7 @@ kernel:
 
 firmware: packages
 	hvd/boot/ovmf/update.sh
+	hvd/internal/seabios/update.sh
 
 fmt:
 	go tool gofumpt -w $(parts)

@@ -26,8 +26,8 @@ func changeCD(ctx context.Context, e env) error {
 	switch {
 	case err != nil:
 		return err
-	case what != "" && v.Boot != firmware:
-		return fmt.Errorf("VM %s has no CD drive, as it doesn't boot by firmware: duet vm set %[1]s boot=firmware", name)
+	case what != "" && v.Boot == "":
+		return fmt.Errorf("VM %s has no CD drive, as it doesn't boot by firmware: duet vm set %[1]s boot=firmware, or boot=bios", name)
 	case what != "":
 		return interruptible(ctx, func() error { return insertCD(ctx, e, name, what, func() error { return nil }) })
 	case v.CD == "":

@@ -51,7 +51,7 @@ func definitionCommands() []command {
 				"and apply at the guest's next start; the rest changes only while the VM is stopped.\n\n" +
 				"cpus=4 gives it four processors, of up to 8. Several are protected by checkpoints; " +
 				"a single one runs in lockstep, unless protection=checkpoints.\n\n" +
-				"boot=firmware starts the guest's own boot loader, by UEFI. cpu=x86-64-v3 gives it AVX2. " +
+				"boot=firmware starts the guest's own boot loader by UEFI, boot=bios by a BIOS. cpu=x86-64-v3 gives it AVX2. " +
 				"nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, " +
 				"and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE " +
 				"are for cloud-init in the guest, and cloud_init= removes them all.\n\n" +
@@ -98,7 +98,7 @@ func guestCommands() []command {
 		},
 		{
 			name: "vm cd", args: "VM [FILE]", short: "Insert an ISO into a VM's CD drive, or eject it",
-			long: "FILE may be a URL; " + orInput + " The VM must be stopped and have boot=firmware. It boots from the CD if none of its disks boots. " +
+			long: "FILE may be a URL; " + orInput + " The VM must be stopped and have boot=firmware or boot=bios. It boots from the CD if none of its disks boots. " +
 				"The image becomes one of its disks, in place of a former CD. " + resumes,
 			example: "duet vm cd db debian-netinst.iso",
 			flags:   func(f *pflag.FlagSet) { f.Bool("eject", false, "eject the CD, and delete its disk") },

@@ -9,7 +9,7 @@ import (
 
 // showHardware prints a VM's network cards and its CD, and whether cloud-init is told anything.
 func showHardware(w io.Writer, v api.VM) {
-	if v.Boot == firmware && v.Cmdline != "" {
+	if v.Boot != "" && v.Cmdline != "" {
 		row(w, "note", "kernel arguments have no effect with firmware: the guest's boot loader has its own")
 	}
 	if v.NICs != nil { // an older host doesn't tell

@@ -306,7 +306,7 @@ type VM struct {
 	Cmdline string `json:"cmdline,omitempty"` // appended to the kernel's command line
 	Kernel  string `json:"kernel,omitempty"`  // "untouched", or empty
 	CPU     string `json:"cpu,omitempty"`     // "x86-64-v2", "x86-64-v3", or empty for the default
-	Boot    string `json:"boot,omitempty"`    // "firmware", or empty where the host loads the kernel
+	Boot    string `json:"boot,omitempty"`    // "firmware", "bios", or empty where the host loads the kernel
 	// CPUs is the number of its processors, and Protection is "lockstep" or "checkpoints".
 	CPUs       int    `json:"cpus,omitempty"`
 	Protection string `json:"protection,omitempty"`
@@ -315,7 +315,7 @@ type VM struct {
 	CD   string `json:"cd,omitempty"` // the one of Disks that is in its CD drive
 	// CloudInit says that cloud-init in the guest is told something. What that is, only the definition says: it may have secrets.
 	CloudInit bool `json:"cloud_init,omitempty"`
-	// Screen says that it has a screen, a keyboard and a pointer, as a VM has that boots by firmware.
+	// Screen says that it has a screen and a keyboard. With direct boot that is known only while it runs.
 	Screen bool `json:"screen,omitempty"`
 	// Router and Addresses say which frames its guest may send: see volume.Definition.
 	Router    bool      `json:"router,omitempty"`

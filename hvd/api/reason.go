@@ -211,7 +211,7 @@ const (
 	ReasonMayRunElsewhere  Reason = "may-run-elsewhere" // the silent partner may run it
 	ReasonNoProcess        Reason = "no-process"        // its process doesn't answer
 	ReasonNotRecordable    Reason = "not-recordable"    // it can't be recorded now
-	ReasonNoScreen         Reason = "no-screen"         // only firmware boot has a screen
+	ReasonNoScreen         Reason = "no-screen"         // direct boot has none before machine version 5
 	ReasonNoMemory         Reason = "no-memory"         // too little host memory
 	ReasonChangedMeanwhile Reason = "changed-meanwhile" // a concurrent change; retry
 	ReasonOlderPartner     Reason = "older-partner"     // the partner's release lacks it

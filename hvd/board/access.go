@@ -98,6 +98,8 @@ func (d *devices) portIn(port uint16) uint8 {
 		v := d.uart.Read(port - uartBase)
 		d.updateUART()
 		return v
+	case d.isCRTC(port):
+		return d.crtc.Read(port)
 	}
 	return d.pm.Read(port)
 }
@@ -114,6 +116,8 @@ func (d *devices) portOut(port uint16, v uint8) {
 		d.updateRTC()
 	case port >= uartBase && port < uartBase+8:
 		d.writeUART(port-uartBase, v)
+	case d.isCRTC(port):
+		d.crtc.Write(port, v)
 	default:
 		switch d.pm.Write(port, v) {
 		case chipset.PowerOff:

@@ -10,7 +10,7 @@ const slotAgent = slotMoreNICs + MaxNICs - 1
 
 // attachAgentPort adds the serial port for qemu-guest-agent.
 func (d *devices) attachAgentPort(m *mem.Memory) {
-	d.agent = agentport.New(spec(slotAgent), d.bus(m, slotAgent), agentport.Host{
+	d.agent = agentport.New(d.spec(slotAgent), d.bus(m, slotAgent), agentport.Host{
 		Data: func(p []byte) { d.effects = append(d.effects, Effect{Kind: AgentData, Data: p}) },
 		Opened: func(open bool) {
 			kind := AgentClosed

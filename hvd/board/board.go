@@ -28,6 +28,9 @@
 //	slots   1  ISA bridge   20  random numbers   21  tablet
 //	IRQs    1  keyboard   12  mouse; the I/O APIC has the PIT at pin 2, and PCI at 16 to 23
 //
+// With a BIOS (bios.go), PCI has IRQs 10 and 11, and the flash chip has no variables. Such a machine, and one
+// with Config.Screen, has text at B8000h, with the ports 3d4h 3d5h 3dah; the latter also has the keyboard.
+//
 // Without firmware of its own, the firmware's work is done: BARs are assigned and decoded, pins of PCI are
 // level-triggered, the PIC reaches the CPU through LINT0 (virtual wire mode).
 //
@@ -101,6 +104,10 @@ type Config struct {
 	CPUs int `json:",omitempty"`
 	// Firmware are the files that the machine's firmware asks for; nil: the host loads the guest's kernel. hvd/boot makes them.
 	Firmware []chipset.FirmwareFile `json:",omitzero"`
+	// BIOS says that the firmware is SeaBIOS, not UEFI: from version 5 on.
+	BIOS bool `json:",omitempty"`
+	// Screen gives a machine without firmware a text screen and a keyboard: from version 5 on.
+	Screen bool `json:",omitempty"`
 	// The next two are how a machine with firmware begins, and a restored state has its own. Seed is the key of its random numbers.
 	Seed      [32]byte `json:"-"`
 	Untouched bool     `json:"-"` // see Kernel
@@ -131,6 +138,9 @@ type devices struct {
 	pm   *chipset.PM
 	pci  *chipset.PCI
 	pc   *pc // nil: the machine has no firmware
+	bios bool // see Config
+	ps2 *chipset.I8042 // nil: it has no screen
+	crtc *chipset.CRTC // nil: it has no text at B8000h
 
 	msrs []chipset.MSRs // one for each processor; nil before version 5
 
@@ -176,6 +186,13 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 		d.ioapic = chipset.NewIOAPIC(d.msi)
 		d.apic.OnLevelEOI(d.ioapic.EOI)
 	}
+	d.bios = cfg.BIOS
+	if cfg.Firmware != nil || cfg.Screen {
+		d.ps2 = chipset.NewI8042(d.setIRQ)
+	}
+	if cfg.BIOS || cfg.Screen {
+		d.crtc = &chipset.CRTC{}
+	}
 	if cfg.Firmware != nil {
 		if err := d.attachPC(cfg, m); err != nil {
 			return nil, err
@@ -186,7 +203,7 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 	}
 	if !cfg.NoVsock {
 		var err error
-		d.vsock, err = vsock.New(cfg.CID, spec(slotVsock), d.bus(m, slotVsock), func(pkt []byte) {
+		d.vsock, err = vsock.New(cfg.CID, d.spec(slotVsock), d.bus(m, slotVsock), func(pkt []byte) {
 			d.effects = append(d.effects, Effect{Kind: Vsock, Data: pkt})
 		})
 		if err != nil {
@@ -208,12 +225,19 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 }
 
 // spec is a slot's part of a function's description.
-func spec(slot int) virtio.Spec {
+func (d *devices) spec(slot int) virtio.Spec {
 	return virtio.Spec{
-		IRQ: uint8(SlotIRQ(slot)),
+		IRQ: uint8(d.slotIRQ(slot)), WideIO: d.bios,
 		Mem: memBase + uint32(slot)*virtio.MemSize,
 		IO:  ioBase + uint16(slot)*virtio.IOSize,
 	}
+}
+
+func (d *devices) slotIRQ(slot int) int {
+	if d.bios {
+		return BIOSSlotIRQ(slot)
+	}
+	return SlotIRQ(slot)
 }
 
 // bus wires a slot's interrupts.
@@ -224,7 +248,11 @@ func (d *devices) bus(m *mem.Memory, slot int) virtio.Bus {
 		} else {
 			d.pins &^= 1 << slot
 		}
-		d.pic.Set(SlotIRQ(slot), d.driven(slot, SlotIRQ))
+		if irq, high := d.slotIRQ(slot), d.driven(slot, d.slotIRQ); d.bios {
+			d.setIRQ(irq, high) // its MP table has the same number at the I/O APIC
+		} else {
+			d.pic.Set(irq, high)
+		}
 		if d.ioapic != nil {
 			d.ioapic.Set(SlotPin(slot), d.driven(slot, SlotPin))
 		}

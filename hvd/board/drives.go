@@ -42,7 +42,7 @@ func (d *devices) newDrive(i int, c Disk, m *mem.Memory) (drive, error) {
 	slot, is := DiskSlot(i), blk.Config{Sectors: c.Sectors, ReadOnly: c.ReadOnly, Serial: c.Serial, Shape: c.Shape}
 	out := func(r blk.Request) { d.effects = append(d.effects, Effect{Kind: DiskRequest, Disk: i, Request: r}) }
 	if c.CD {
-		disc, err := cd.New(is, spec(slot), d.bus(m, slot), out)
+		disc, err := cd.New(is, d.spec(slot), d.bus(m, slot), out)
 		if err != nil {
 			return drive{}, err
 		}
@@ -52,7 +52,7 @@ func (d *devices) newDrive(i int, c Disk, m *mem.Memory) (drive, error) {
 	if d.pc != nil {
 		newDisk = blk.NewLong // firmware reads a whole file by one request
 	}
-	disk, err := newDisk(is, spec(slot), d.bus(m, slot), out)
+	disk, err := newDisk(is, d.spec(slot), d.bus(m, slot), out)
 	if err != nil {
 		return drive{}, err
 	}

@@ -44,7 +44,7 @@ const (
 // attachNICs adds the network cards.
 func (d *devices) attachNICs(cfg Config, m *mem.Memory) error {
 	spec := func(slot int) virtio.Spec {
-		s := spec(slot)
+		s := d.spec(slot)
 		if cfg.Offloads {
 			s.Features = net.Offloads
 		}

@@ -33,8 +33,7 @@ func SlotPin(slot int) int { return pinPCI + slot%8 }
 // pc is what only a machine with firmware has: the rest of a PC, as boot loaders and other systems than Linux expect it.
 type pc struct {
 	fw      *chipset.FirmwareConfig
-	flash   *chipset.Flash
-	ps2     *chipset.I8042
+	flash   *chipset.Flash // nil with a BIOS
 	random  *rng.Device
 	tablet  *input.Device
 	pointer pointer
@@ -42,34 +41,52 @@ type pc struct {
 }
 
 // attachPC adds those devices.
-func (d *devices) attachPC(cfg Config, m *mem.Memory) error {
-	if m.Flash() < VariableBytes {
+func (d *devices) attachPC(cfg Config, m *mem.Memory) (err error) {
+	var flash *chipset.Flash
+	switch {
+	case cfg.BIOS:
+		if cfg.Firmware, err = withVGABIOS(cfg.Firmware, m); err != nil {
+			return err
+		}
+	case m.Flash() < VariableBytes:
 		return errors.New("a machine with firmware needs a flash chip")
+	default:
+		flash = chipset.NewFlash(cells{m}, d.programmed)
 	}
 	d.pc = &pc{
-		fw: chipset.NewFirmwareConfig(cfg.Firmware), flash: chipset.NewFlash(cells{m}, d.programmed),
-		ps2:    chipset.NewI8042(d.setIRQ),
-		random: rng.New(cfg.Seed, spec(slotRandom), d.bus(m, slotRandom)), tablet: input.New(spec(slotTablet), d.bus(m, slotTablet)),
+		fw: chipset.NewFirmwareConfig(cfg.Firmware), flash: flash,
+		random: rng.New(cfg.Seed, d.spec(slotRandom), d.bus(m, slotRandom)), tablet: input.New(d.spec(slotTablet), d.bus(m, slotTablet)),
 		kernel: Kernel{Untouched: cfg.Untouched},
 	}
 	d.pc.fw.SetCPUs(uint8(max(1, cfg.CPUs)))
-	d.pci.AttachPIIX()
+	if d.pci.AttachPIIX(); cfg.BIOS {
+		d.pci.ShowRoutes(biosIRQs)
+	}
 	d.attach(slotRandom, &d.pc.random.Transport)
 	d.attach(slotTablet, &d.pc.tablet.Transport)
 	return nil
 }
 
-func (p *pc) parts(ioapic *chipset.IOAPIC) []part {
-	return []part{
-		{name: "firmware", dev: p.fw},
-		{name: "flash", dev: p.flash},
-		{name: "ioapic", dev: ioapic},
-		{name: "ps2", dev: p.ps2},
-		{"random", p.random, &p.random.Transport},
-		{"tablet", p.tablet, &p.tablet.Transport},
-		{name: "pointer", dev: &p.pointer},
-		{name: "kernel", dev: &p.kernel},
+// pcParts lists those of the devices beyond the first versions' that the machine has.
+func (d *devices) pcParts() (all []part) {
+	add := func(has bool, name string, dev validator) {
+		if has {
+			all = append(all, part{name: name, dev: dev})
+		}
 	}
+	p := d.pc
+	if p != nil {
+		add(true, "firmware", p.fw)
+		add(p.flash != nil, "flash", p.flash)
+	}
+	add(d.ioapic != nil, "ioapic", d.ioapic)
+	add(d.ps2 != nil, "ps2", d.ps2)
+	add(d.crtc != nil, "crtc", d.crtc)
+	if p != nil {
+		all = append(all, part{"random", p.random, &p.random.Transport}, part{"tablet", p.tablet, &p.tablet.Transport},
+			part{name: "pointer", dev: &p.pointer}, part{name: "kernel", dev: &p.kernel})
+	}
+	return all
 }
 
 // cells are the variables in the flash chip; chipset.Cells.
@@ -92,9 +109,9 @@ func (e Effect) Program(variables []byte) {
 	copy(variables[binary.LittleEndian.Uint32(e.Data):], e.Data[4:])
 }
 
-// Variables is a copy of the firmware's variables, VariableBytes long; nil without firmware.
+// Variables is a copy of the firmware's variables, VariableBytes long; nil without UEFI firmware.
 func (b *Board) Variables() []byte {
-	if b.d.pc == nil {
+	if b.d.pc == nil || b.d.pc.flash == nil {
 		return nil
 	}
 	return b.d.pc.flash.Content()
@@ -108,14 +125,21 @@ func (d *devices) setIRQ(irq int, high bool) {
 	}
 }
 
+func (d *devices) isPS2(port uint16) bool {
+	return d.ps2 != nil && (port == chipset.I8042Data || port == chipset.I8042Command)
+}
+
+func (d *devices) isCRTC(port uint16) bool {
+	return d.crtc != nil && (port == chipset.CRTCIndex || port == chipset.CRTCData || port == chipset.CRTCStatus)
+}
+
 // pcIn is an IN instruction, if one of these devices has the port.
 func (d *devices) pcIn(port uint16) (v uint32, ok bool) {
 	switch {
-	case d.pc == nil:
-	case port == chipset.FirmwareData:
+	case d.pc != nil && port == chipset.FirmwareData:
 		return uint32(d.pc.fw.Read()), true
-	case port == chipset.I8042Data, port == chipset.I8042Command:
-		return uint32(d.pc.ps2.Read(port)), true
+	case d.isPS2(port):
+		return uint32(d.ps2.Read(port)), true
 	}
 	return 0, false
 }
@@ -123,6 +147,10 @@ func (d *devices) pcIn(port uint16) (v uint32, ok bool) {
 // pcOut is an OUT instruction, and says whether one of these devices has the port.
 func (d *devices) pcOut(port uint16, size int, v uint32, m *mem.Memory) bool {
 	switch {
+	case d.isPS2(port):
+		if d.ps2.Write(port, uint8(v)) {
+			d.effects = append(d.effects, Effect{Kind: Reset})
+		}
 	case d.pc == nil:
 		return false
 	case port == chipset.FirmwareSelector:
@@ -130,10 +158,6 @@ func (d *devices) pcOut(port uint16, size int, v uint32, m *mem.Memory) bool {
 	case size == 4 && (port == chipset.FirmwareDMAHigh || port == chipset.FirmwareDMALow):
 		d.pc.fw.WriteDMA(port, v, m)
 		d.show(m)
-	case port == chipset.I8042Data, port == chipset.I8042Command:
-		if d.pc.ps2.Write(port, uint8(v)) {
-			d.effects = append(d.effects, Effect{Kind: Reset})
-		}
 	default:
 		return false
 	}
@@ -145,7 +169,7 @@ func (d *devices) pcWrite(addr uint64, size int, v uint64, m *mem.Memory) {
 	switch chip := mem.HighBase - m.Flash(); {
 	case d.ioapic != nil && addr-chipset.IOAPICBase < pageSize && size == 4:
 		d.ioapic.Write(uint32(addr-chipset.IOAPICBase), uint32(v))
-	case d.pc != nil && addr-chip < VariableBytes:
+	case d.pc != nil && d.pc.flash != nil && addr-chip < VariableBytes:
 		d.pc.flash.Write(int(addr-chip), uint8(v))
 	}
 }

@@ -12,39 +12,53 @@ type Picture struct {
 	chipset.Picture
 	// Pixels is the guest's memory there, for reading. It changes while the guest runs.
 	Pixels []byte
+	// Low is the first MiB of memory, likewise, of a machine that has text at B8000h; else nil.
+	// hvd/internal/textmode draws that.
+	Low  []byte
+	Text chipset.Text
 }
 
 // Picture is what the display shows: the zero value where there is none, or the firmware hasn't set it up.
-func (b *Board) Picture() Picture { return b.d.picture }
+func (b *Board) Picture() Picture {
+	p := b.d.picture
+	if b.d.crtc != nil {
+		p.Low, _ = b.mem.View(0, 1<<20) // with less memory there is no text
+		p.Text = b.d.crtc.Text()
+	}
+	return p
+}
 
 // show looks where the picture is.
 func (d *devices) show(m *mem.Memory) {
 	p := d.pc.fw.Picture()
 	pixels, err := m.View(p.Addr, uint64(p.Stride*p.Height))
 	if d.picture = (Picture{}); err == nil && p.Width > 0 {
-		d.picture = Picture{p, pixels}
+		d.picture = Picture{Picture: p, Pixels: pixels}
 	}
 }
 
-// HasScreen says that the machine has a display, a keyboard and a pointer.
-func (b *Board) HasScreen() bool { return b.d.pc != nil }
+// HasScreen says that the machine has a display and a keyboard.
+func (b *Board) HasScreen() bool { return b.d.ps2 != nil }
+
+// HasFirmware says that it also has firmware and a pointer.
+func (b *Board) HasFirmware() bool { return b.d.pc != nil }
 
 // Key presses a key or lets it go; see chipset.I8042.Key. Letting go of key 0 lets go of all keys, and of the pointer's buttons.
 func (b *Board) Key(code uint8, down bool) {
-	if p := b.d.pc; p != nil {
-		p.ps2.Key(code, down)
-		if code == 0 && !down && p.pointer.Buttons != 0 {
-			b.Point(p.pointer.X, p.pointer.Y, 0)
-		}
+	if b.d.ps2 != nil {
+		b.d.ps2.Key(code, down)
+	}
+	if p := b.d.pc; p != nil && code == 0 && !down && p.pointer.Buttons != 0 {
+		b.Point(p.pointer.X, p.pointer.Y, 0)
 	}
 }
 
 // KeysWaiting is how many bytes of keys the guest hasn't read yet.
 func (b *Board) KeysWaiting() int {
-	if b.d.pc == nil {
+	if b.d.ps2 == nil {
 		return 0
 	}
-	return b.d.pc.ps2.Waiting()
+	return b.d.ps2.Waiting()
 }
 
 // MaxPoint is the pointer's position at the right and at the lower edge of the picture.
@@ -86,5 +100,5 @@ func (b *Board) Point(x, y uint16, buttons uint8) {
 	pixel := func(from, to uint16, pixels int) int { return moved(0, to, pixels) - moved(0, from, pixels) } // so that no rest is lost
 	clicked := buttons &^ was.Buttons
 	wheel := int(clicked/wheelUp&1) - int(clicked/wheelDown&1)
-	p.ps2.Move(pixel(was.X, is.X, b.d.picture.Width), pixel(was.Y, is.Y, b.d.picture.Height), wheel, buttons&buttonsOfMouse)
+	b.d.ps2.Move(pixel(was.X, is.X, b.d.picture.Width), pixel(was.Y, is.Y, b.d.picture.Height), wheel, buttons&buttonsOfMouse)
 }

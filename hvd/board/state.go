@@ -47,11 +47,7 @@ func (d *devices) parts() []part {
 		{name: "pm", dev: d.pm},
 		{name: "pci", dev: d.pci},
 	}
-	if d.pc != nil {
-		p = append(p, d.pc.parts(d.ioapic)...)
-	} else if d.ioapic != nil {
-		p = append(p, part{name: "ioapic", dev: d.ioapic})
-	}
+	p = append(p, d.pcParts()...)
 	for i := range d.msrs {
 		p = append(p, part{name: fmt.Sprint("msrs", i), dev: &d.msrs[i]})
 	}

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"slices"
+
+	"github.com/duet-ft/duet/hvd/board"
 )
 
 // Fixed ACPI hardware that the tables promise and hvd/chipset provides
@@ -39,10 +41,14 @@ var le = binary.LittleEndian
 // acpiTables builds the memory from acpiBase on: RSDP, DSDT, FACS, FADT, MADT
 // and XSDT. cpus is as in board.Config: with it, there is an I/O APIC, without which Linux uses
 // only one processor.
-func acpiTables(cpus int) []byte {
-	devices, controllers := dsdt(), madt(1)
+func acpiTables(cpus int, screen bool) []byte {
+	var keys []byte
+	if screen { // without a mouse, for which Linux would probe
+		keys = keyboard()
+	}
+	devices, controllers := dsdtWith(keys, nil), madt(1)
 	if cpus > 0 {
-		devices, controllers = pcDSDT(cpus, nil), pcMADT(cpus)
+		devices, controllers = pcDSDT(cpus, keys, board.SlotIRQ), pcMADT(cpus)
 	}
 	b := make([]byte, 64)
 	put := func(t []byte) uint64 {
@@ -53,7 +59,11 @@ func acpiTables(cpus int) []byte {
 	}
 	d := put(table("DSDT", 2, devices))
 	f := put(facs())
-	fa := put(table("FACP", 3, fadt(f, d)))
+	fixed := fadt(f, d)
+	if screen {
+		fixed = pcFADT(f, d, true)
+	}
+	fa := put(table("FACP", 3, fixed))
 	m := put(table("APIC", 3, controllers))
 	x := le.AppendUint64(nil, fa)
 	x = le.AppendUint64(x, m)
@@ -157,13 +167,12 @@ func madt(cpus int) []byte {
 	return b
 }
 
-// dsdt is the machine in AML (chapter 20):
+// dsdtWith is the machine in AML (chapter 20):
 //
 //	Scope (\_SB) { Device (PCI0) { _HID PNP0A03, _UID 0, _BBN 0, _CRS } }
 //	Name (\_S5, Package () { 5, 5, 0, 0 })
-func dsdt() []byte { return dsdtWith(nil, nil) }
-
-// dsdtWith has further objects in PCI0, and beside it.
+//
+// It has further objects in PCI0, and beside it.
 func dsdtWith(inPCI, beside []byte) []byte {
 	crs := append(wordSpace(2, 0, 0, 0xff), // bus numbers
 		wordSpace(1, 3, 0, 0xcf7)...) // I/O, around the configuration ports

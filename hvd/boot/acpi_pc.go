@@ -18,12 +18,16 @@ func pcMADT(cpus int) []byte {
 	return append(b, 2, 10, 0, SCI, SCI, 0, 0, 0, levelHigh, 0)
 }
 
-// pcFADT says that there is an 8042, and where the clock has its century.
-func pcFADT(facs, dsdt uint64) []byte {
+// pcFADT says that there is an 8042, where the clock has its century, and whether there is text at B8000h.
+func pcFADT(facs, dsdt uint64, text bool) []byte {
 	const header, century, bootFlags, has8042 = 36, 108, 109, 1 << 1
 	t := fadt(facs, dsdt)
 	t[century-header] = 0x32
 	t[bootFlags-header] |= has8042
+	if text {
+		const noVGA = 1 << 2
+		t[bootFlags-header] &^= noVGA
+	}
 	return t
 }
 
@@ -35,11 +39,11 @@ func pcFADT(facs, dsdt uint64) []byte {
 //	  Device (PCI0) { as in dsdt; Method (_PRT) { If (PICM) { Return (pins) } Return (interrupts) } Device (ISA) { ... } }
 //	  Device (CPU0) { _HID ACPI0007, _UID 0 } and so on
 //	}
-func pcDSDT(cpus int, isa []byte) []byte {
+func pcDSDT(cpus int, isa []byte, slotIRQ func(slot int) int) []byte {
 	const method, store, arg0, ifOp, ret = 0x14, 0x70, 0x68, 0xa0, 0xa4
 	pic := block([]byte{method}, slices.Concat([]byte("_PIC"), []byte{1, store, arg0}, []byte("PICM")))
 	prt := block([]byte{method}, slices.Concat([]byte("_PRT\x00"),
-		block([]byte{ifOp}, slices.Concat([]byte("PICM"), []byte{ret}, routes(board.SlotPin))), []byte{ret}, routes(board.SlotIRQ)))
+		block([]byte{ifOp}, slices.Concat([]byte("PICM"), []byte{ret}, routes(board.SlotPin))), []byte{ret}, routes(slotIRQ)))
 	processor := name("_HID", []byte("\x0dACPI0007\x00")...)
 	all := device("CPU0", processor, name("_UID", 0))
 	for id := byte(1); int(id) < cpus; id++ {
@@ -60,16 +64,20 @@ func routes(to func(slot int) int) []byte {
 
 // isa is the ISA bridge with its devices.
 func isa() []byte {
-	ports := func(from uint16, n byte) []byte {
-		return append(le.AppendUint16(le.AppendUint16([]byte{0x47, 1}, from), from), 1, n)
-	}
-	irq := func(n int) []byte { return le.AppendUint16([]byte{0x22}, 1<<n) }
-	pnp := func(called string, id uint16, resources ...[]byte) []byte {
-		return device(called, name("_HID", 0x0c, 0x41, 0xd0, byte(id>>8), byte(id)), name("_CRS", template(slices.Concat(resources...))...))
-	}
-	return device("ISA_", name("_ADR", 0x0c, 0, 0, 1, 0),
-		pnp("KBD_", 0x0303, ports(0x60, 1), ports(0x64, 1), irq(1)),
-		pnp("MOU_", 0x0f13, irq(12)),
-		pnp("COM1", 0x0501, ports(0x3f8, 8), irq(4)),
-		pnp("RTC_", 0x0b00, ports(0x70, 2), irq(8)))
+	return device("ISA_", name("_ADR", 0x0c, 0, 0, 1, 0), keyboard(),
+		pnp("MOU_", 0x0f13, isaIRQ(12)),
+		pnp("COM1", 0x0501, isaPorts(0x3f8, 8), isaIRQ(4)),
+		pnp("RTC_", 0x0b00, isaPorts(0x70, 2), isaIRQ(8)))
+}
+
+func keyboard() []byte { return pnp("KBD_", 0x0303, isaPorts(0x60, 1), isaPorts(0x64, 1), isaIRQ(1)) }
+
+func isaPorts(from uint16, n byte) []byte {
+	return append(le.AppendUint16(le.AppendUint16([]byte{0x47, 1}, from), from), 1, n)
+}
+
+func isaIRQ(n int) []byte { return le.AppendUint16([]byte{0x22}, 1<<n) }
+
+func pnp(called string, id uint16, resources ...[]byte) []byte {
+	return device(called, name("_HID", 0x0c, 0x41, 0xd0, byte(id>>8), byte(id)), name("_CRS", template(slices.Concat(resources...))...))
 }

@@ -16,7 +16,7 @@ import (
 var update = flag.Bool("update", false, "rewrite the golden files")
 
 func TestACPITables(t *testing.T) {
-	got := hex.Dump(acpiTables(0))
+	got := hex.Dump(acpiTables(0, false))
 	golden := filepath.Join("testdata", "acpi.golden")
 	if *update {
 		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
@@ -40,7 +40,7 @@ func TestACPIDisassembles(t *testing.T) {
 		t.Skip("acpica-tools isn't installed")
 	}
 	dir := t.TempDir()
-	b := acpiTables(0)
+	b := acpiTables(0, false)
 	for signature, words := range map[string][]string{
 		"DSDT": {`EisaId ("PNP0A03")`, `Name (\_S5`, "0xFEBFFFFF", "DWordMemory", "0x0CF8"},
 		"FACP": {"PM1A Event Block Address : 00000600", "PM1A Control Block Address : 00000604", "PM Timer Block Address : 00000608", "Control Method Power Button (V1) : 0", "Value to cause reset : 06"},

@@ -39,6 +39,10 @@ func FirmwareFiles(ram uint64, uuid [16]byte, disks []board.Disk) []chipset.Firm
 
 // FirmwareFilesFor is FirmwareFiles for any number of processors.
 func FirmwareFilesFor(cpus int, ram uint64, uuid [16]byte, disks []board.Disk) []chipset.FirmwareFile {
+	return firmwareFiles(cpus, false, ram, uuid, disks)
+}
+
+func firmwareFiles(cpus int, bios bool, ram uint64, uuid [16]byte, disks []board.Disk) []chipset.FirmwareFile {
 	usable := func(from, size uint64) []byte {
 		return le.AppendUint32(le.AppendUint64(le.AppendUint64(nil, from), size), 1)
 	}
@@ -46,7 +50,7 @@ func FirmwareFilesFor(cpus int, ram uint64, uuid [16]byte, disks []board.Disk) [
 	if ram > mem.LowMax {
 		memory = append(memory, usable(mem.HighBase, ram-mem.LowMax)...)
 	}
-	tables, root, script := looseTables(cpus)
+	tables, root, script := looseTables(cpus, bios)
 	anchor, structures := smbios(uuid)
 	order, wait := bootOrder(disks)
 	return []chipset.FirmwareFile{
@@ -83,7 +87,7 @@ func bootOrder(disks []board.Disk) (order []byte, wait time.Duration) {
 
 // looseTables are the ACPI tables with offsets in the place of addresses, the root pointer, and the script by which firmware makes addresses of
 // them (edk2's OvmfPkg/Include/IndustryStandard/QemuLoader.h).
-func looseTables(cpus int) (tables, root, script []byte) {
+func looseTables(cpus int, bios bool) (tables, root, script []byte) {
 	put := func(t []byte) uint64 {
 		at := uint64(len(tables))
 		tables = append(tables, t...)
@@ -93,8 +97,12 @@ func looseTables(cpus int) (tables, root, script []byte) {
 	var s tableScript
 	s.allocate(fileTables, 64, anywhere)
 	s.allocate(fileRoot, 16, below1M)
-	dsdt, facs := put(table("DSDT", 2, pcDSDT(cpus, isa()))), put(facs())
-	fadtTable := table("FACP", 3, pcFADT(facs, dsdt))
+	slotIRQ := board.SlotIRQ
+	if bios {
+		slotIRQ = board.BIOSSlotIRQ
+	}
+	dsdt, facs := put(table("DSDT", 2, pcDSDT(cpus, isa(), slotIRQ))), put(facs())
+	fadtTable := table("FACP", 3, pcFADT(facs, dsdt, bios))
 	fadt := put(fadtTable)
 	for _, x := range []struct{ at, size uint64 }{{36, 4}, {40, 4}, {132, 8}, {140, 8}} {
 		s.point(fileTables, fileTables, fadt+x.at, x.size)
@@ -109,7 +117,18 @@ func looseTables(cpus int) (tables, root, script []byte) {
 	root = rsdp(xsdt)
 	s.point(fileRoot, fileTables, 24, 8)
 	const checksum = 9 // of a table, in its header
-	for _, x := range []struct{ at, size uint64 }{{fadt, uint64(len(fadtTable))}, {xsdt, uint64(len(xsdtTable))}} {
+	type span struct{ at, size uint64 }
+	changed := []span{{fadt, uint64(len(fadtTable))}, {xsdt, uint64(len(xsdtTable))}}
+	if bios { // older systems know only the RSDT, which UEFI firmware adds by itself
+		rsdtTable := table("RSDT", 1, append(u32(fadt), u32(madt)...))
+		rsdt := put(rsdtTable)
+		s.point(fileTables, fileTables, rsdt+36, 4)
+		s.point(fileTables, fileTables, rsdt+40, 4)
+		copy(root[16:], u32(rsdt))
+		s.point(fileRoot, fileTables, 16, 4)
+		changed = append(changed, span{rsdt, uint64(len(rsdtTable))})
+	}
+	for _, x := range changed {
 		tables[x.at+checksum] = 0
 		s.sum(fileTables, x.at+checksum, x.at, x.size)
 	}

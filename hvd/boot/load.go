@@ -35,6 +35,8 @@ type Options struct {
 	// CPUs is as in board.Config. Such a guest isn't replayed: it is Untouched, and gets none of the
 	// arguments that lockstep needs.
 	CPUs int
+	// Screen is as in board.Config. The kernel is told of the text screen, and prints there too.
+	Screen bool
 }
 
 // Entry is the state in which the virtual CPU starts: 64-bit mode, CS 10h, all
@@ -49,7 +51,11 @@ type Entry struct {
 // Cmdline is the kernel's command line: the root file system, what the guest's boot loader adds, what keeps time
 // and randomness deterministic and cheap, then the user's own arguments.
 func (img *Image) Cmdline(o Options) string {
-	args := []string{img.Root, cmp.Or(img.Args, "rw"), "console=ttyS0"}
+	args := []string{img.Root, cmp.Or(img.Args, "rw")}
+	if o.Screen {
+		args = append(args, "console=tty0")
+	}
+	args = append(args, "console=ttyS0") // the last one is /dev/console
 	if o.Quiet {
 		args = append(args, "quiet")
 	}
@@ -112,9 +118,12 @@ func Load(m *mem.Memory, img *Image, o Options) (*Entry, error) {
 	}
 	write(initrdAddr, img.Initrd)
 	write(paramsAddr, params(m, header, initrdAddr, len(img.Initrd), len(cmdline)))
+	if o.Screen {
+		write(paramsAddr, textScreen)
+	}
 	write(cmdlineAddr, append([]byte(cmdline), 0))
 	write(seedAddr, setupData(o.Seed))
-	write(acpiBase, acpiTables(o.CPUs))
+	write(acpiBase, acpiTables(o.CPUs, o.Screen))
 	write(tablesAddr, pageTables())
 	write(gdtAddr, gdt())
 	if err != nil {
@@ -188,6 +197,10 @@ func params(m *mem.Memory, header []byte, initrdAddr uint64, initrd, cmdline int
 	}
 	return b
 }
+
+// textScreen is the struct screen_info with which the boot parameters begin: a VGA in mode 3, with 80
+// by 25 cells of 16 lines (include/uapi/linux/screen_info.h).
+var textScreen = []byte{0x06: 3, 0x07: 80, 0x0a: 3, 0x0e: 25, 0x0f: 1, 0x10: 16}
 
 // setupData is a list of one struct setup_data: next 8, type 4, length 4, data.
 func setupData(seed [32]byte) []byte {

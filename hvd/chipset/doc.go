@@ -31,12 +31,13 @@
 //	PCI    configuration mechanism #1    ports cf8h-cffh
 //	MSRs   machine check, MTRRs          one for each processor, from version 5 on
 //
-// Only machines with firmware have these:
+// Machines with firmware have these, and those with a screen the last two:
 //
 //	FirmwareConfig  QEMU's files for firmware, and the display  ports 510h 511h 514h 518h
 //	Flash           the firmware's variables                    below 4 GiB
 //	IOAPIC          82093AA                                     page fec00000h
 //	I8042           with a PS/2 keyboard and mouse              ports 60h 64h
+//	CRTC            text at B8000h; not with UEFI               ports 3d4h 3d5h 3dah
 package chipset
 
 import "math"

@@ -1,5 +1,7 @@
 package chipset
 
+import "encoding/binary"
+
 // PCISlots is how many devices fit on the bus; slot 0 is the host bridge.
 const PCISlots = 32
 
@@ -35,6 +37,11 @@ func NewPCI() *PCI {
 func (p *PCI) AttachPIIX() {
 	p.slots[1] = registers{0x00: 0x7000_8086, 0x04: 0x0000_0007, 0x08: 0x0601_0000}
 	p.power = registers{0x00: 0x7113_8086, 0x08: 0x0680_0000, 0x40: PM1Event | 1, 0x80: 1}
+}
+
+// ShowRoutes has the ISA bridge of AttachPIIX tell the interrupts of PCI's four lines.
+func (p *PCI) ShowRoutes(irqs [4]uint8) {
+	p.slots[1].(registers)[0x60] = binary.LittleEndian.Uint32(irqs[:])
 }
 
 // registers are those of a function that keeps nothing that is written: by their offset, 4 bytes each; others are 0.

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bytes"
+	_ "embed"
 	"fmt"
 	"testing"
 	"time"
@@ -10,12 +11,29 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/tenfold"
 	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/vcpu"
 )
 
 func ofVersion(version int, gib uint64) Config {
 	return Config{MemoryBytes: gib << 30, Processor: &vcpu.Processor{}, Board: board.Config{Offloads: version == WireSpeed, NoVsock: true}}
+}
+
+//go:embed testdata/version5.golden
+var golden5 string
+
+// TestVersionFive is TestVersion for each way to boot version 5, in lockstep and with checkpoints.
+func TestVersionFive(t *testing.T) {
+	direct, uefi := bothBoots(t)
+	direct.Board.Offloads, direct.Board.Screen, uefi.Board.Offloads = true, true, true
+	bios := uefi
+	bios.FlashBytes, bios.Board.BIOS = boot.BIOSFlashBytes, true
+	bios.Board.Firmware = boot.BIOSFiles(1, bios.MemoryBytes, [16]byte{1}, bios.Board.Disks)
+	several := direct
+	several.Board.CPUs = 2
+	checkGolden(t, WireSpeed, golden5, "direct\n"+hardware(t, direct)+"UEFI\n"+hardware(t, uefi)+
+		"BIOS\n"+hardware(t, bios)+"the board of checkpoints\n"+hardware(t, several))
 }
 
 // TestVersionWireSpeed is TestVersion for what version 5 adds, and for version 4 staying without.

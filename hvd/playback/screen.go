@@ -7,14 +7,15 @@ import (
 	"os"
 
 	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/internal/textmode"
 )
 
 // WriteScreen writes what the guest's display shows now into a PNG file, which only its owner can read.
 func (p *Player) WriteScreen(path string) error {
-	picture := p.Machine.Board.Picture()
+	picture := new(textmode.Painter).Paint(p.Machine.Board.Picture())
 	switch {
 	case !p.Machine.Board.HasScreen():
-		return errors.New("the recording's guest has no screen: only one that boots by firmware does")
+		return errors.New("the recording's guest has no screen: it booted directly, in a machine before version 5")
 	case picture.Width == 0:
 		return errors.New("the guest's firmware hasn't set its screen up yet at this position")
 	}

@@ -69,6 +69,9 @@ func configSpace(s *Spec) (space, mask []byte) {
 	le.PutUint32(mask[cfgBAR0:], ^uint32(MemSize-1))
 	le.PutUint32(space[cfgBAR1:], uint32(s.IO)&^(IOSize-1)|1)
 	le.PutUint32(mask[cfgBAR1:], 0xffff&^uint32(IOSize-1))
+	if s.WideIO {
+		le.PutUint16(mask[cfgBAR1+2:], 0xffff)
+	}
 	le.PutUint16(space[cfgSubsystem:], pciVendor)
 	le.PutUint16(space[cfgSubsystem+2:], 0x1100)
 	space[cfgLine], mask[cfgLine] = s.IRQ, 0xff
@@ -185,5 +188,5 @@ func (t *Transport) MemBase() (addr uint64, on bool) {
 // IOBase is where BAR1 is, if the function decodes I/O.
 func (t *Transport) IOBase() (port uint16, on bool) {
 	v := binary.LittleEndian.Uint32(t.Space[cfgBAR1:])
-	return uint16(v) &^ (IOSize - 1), t.Space[cfgCommand]&commandIO != 0
+	return uint16(v) &^ (IOSize - 1), t.Space[cfgCommand]&commandIO != 0 && v>>16 == 0
 }

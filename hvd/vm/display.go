@@ -9,7 +9,7 @@ import (
 	"github.com/duet-ft/duet/hvd/event"
 )
 
-// display is what other goroutines know of the guest's display, keyboard and kernel, which only machines with firmware have.
+// display is what other goroutines know of the guest's display, keyboard and kernel, if it has them.
 type display struct {
 	picture atomic.Pointer[board.Picture]
 	kernel  atomic.Pointer[board.Kernel]
@@ -20,11 +20,11 @@ func (d *display) publish(b *board.Board) {
 	if !b.HasScreen() {
 		return
 	}
-	if was, is := d.picture.Load(), b.Picture(); was == nil || was.Picture != is.Picture {
+	if was, is := d.picture.Load(), b.Picture(); was == nil || was.Picture != is.Picture || was.Text != is.Text {
 		changed := is // only this one is allocated
 		d.picture.Store(&changed)
 	}
-	if was, is := d.kernel.Load(), b.Kernel(); was == nil || *was != is {
+	if was, is := d.kernel.Load(), b.Kernel(); b.HasFirmware() && (was == nil || *was != is) {
 		changed := is
 		d.kernel.Store(&changed)
 	}

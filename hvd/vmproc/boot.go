@@ -61,7 +61,9 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 		return nil, err
 	}
 	fill := func(g *guest) error { return p.loadFirmware(ctx, g) }
-	if def.Boot != volume.BootFirmware {
+	if def.Boot == volume.BootBIOS {
+		fill = loadBIOS
+	} else if !def.OwnLoader() {
 		image, err := p.findKernel(ctx, def.Cmdline)
 		if err != nil {
 			return nil, err
@@ -101,6 +103,7 @@ func loadKernel(g *guest, image *boot.Image, def volume.Definition) error {
 	}
 	entry, err := boot.Load(g.memory(), image, boot.Options{
 		Cmdline: def.Cmdline, Seed: seed, Quiet: true, Untouched: def.Kernel == volume.KernelUntouched, CPUs: g.made.Board.CPUs,
+		Screen: g.made.Board.Screen,
 	})
 	if err != nil {
 		return unbootable(err)

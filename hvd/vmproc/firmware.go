@@ -11,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/boot/ovmf"
+	"github.com/duet-ft/duet/hvd/internal/seabios"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -30,6 +31,19 @@ func (p *Process) loadFirmware(ctx context.Context, g *guest) error {
 		return unbootable(err)
 	}
 	g.booted = "UEFI firmware, edk2 " + ovmf.Version
+	return g.machine().BootFirmware()
+}
+
+// loadBIOS does the same with the BIOS, which has no variables.
+func loadBIOS(g *guest) error {
+	bios, err := seabios.BIOS()
+	if err != nil {
+		return err
+	}
+	if err := boot.LoadBIOS(g.memory(), bios, seabios.VGA); err != nil {
+		return unbootable(err)
+	}
+	g.booted = "a BIOS, SeaBIOS " + seabios.Version
 	return g.machine().BootFirmware()
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/internal/smp"
+	"github.com/duet-ft/duet/hvd/internal/textmode"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/usage"
 	"github.com/duet-ft/duet/hvd/vcpu"
@@ -22,6 +23,8 @@ import (
 // guest is this host's execution of the VM: the machine, the engine that runs it, and the
 // other ends of its devices. For the driver it is a driver.Replica, then a driver.Live.
 type guest struct {
+	painter textmode.Painter // of the goroutine that paints for its viewers
+
 	*vm.Engine // once the machine is booted or restored
 	p          *Process
 	m          *machine.Machine // in lockstep, else nil
@@ -156,10 +159,12 @@ func (g *guest) Run(ended func(error)) {
 		g.Input(event.Entry{Kind: event.VsockReset})
 	}
 	g.rim.agents.Start(g.board().AgentPort())
-	if g.board().HasScreen() {
-		g.rim.variables.begin(g.ctx, g.board().Variables(), g.p.extras.SaveVariables, func(err error) {
+	if variables := g.board().Variables(); variables != nil {
+		g.rim.variables.begin(g.ctx, variables, g.p.extras.SaveVariables, func(err error) {
 			g.p.note("", "the firmware's variables aren't saved yet: "+err.Error())
 		})
+	}
+	if g.board().HasScreen() {
 		g.Input(event.KeyOf(0, false)) // a key that was down on the other host would repeat for ever
 	}
 	over := make(chan struct{})

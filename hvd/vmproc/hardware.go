@@ -37,7 +37,7 @@ func (p *Process) hardware(ctx context.Context, def volume.Definition) (hardware
 	if err != nil {
 		return hardware{}, err
 	}
-	offloads := processor != nil && p.outside().Partner.Machine >= machine.WireSpeed
+	offloads := def.Boot == volume.BootBIOS || processor != nil && p.outside().Partner.Machine >= machine.WireSpeed
 	return hardware{p.shapes(ctx), processor, offloads, nil}, nil
 }
 
@@ -73,10 +73,7 @@ func (p *Process) newGuest(memory *mem.Memory, hw hardware, def volume.Definitio
 
 // flashBytes is the size of the machine's flash chip.
 func (p *Process) flashBytes() uint64 {
-	if p.def.Boot == volume.BootFirmware {
-		return boot.FlashBytes
-	}
-	return 0
+	return map[string]uint64{volume.BootFirmware: boot.FlashBytes, volume.BootBIOS: boot.BIOSFlashBytes}[p.def.Boot]
 }
 
 // board says which devices the machine has.
@@ -100,14 +97,19 @@ func (p *Process) board(hw hardware, def volume.Definition) (board.Config, error
 		}
 		cfg.Disks = append(cfg.Disks, disk)
 	}
-	if def.Boot != volume.BootFirmware {
+	if !def.OwnLoader() {
+		cfg.Screen = hw.offloads
 		return cfg, nil
 	}
 	id, err := volume.ParseGUID(def.UUID)
 	if err != nil {
 		return cfg, err
 	}
-	cfg.Firmware = boot.FirmwareFilesFor(max(1, cfg.CPUs), uint64(def.MemoryMiB)<<20, id, cfg.Disks)
+	files := boot.FirmwareFilesFor
+	if cfg.BIOS = def.Boot == volume.BootBIOS; cfg.BIOS {
+		files = boot.BIOSFiles
+	}
+	cfg.Firmware = files(max(1, cfg.CPUs), uint64(def.MemoryMiB)<<20, id, cfg.Disks)
 	cfg.Untouched = def.Kernel == volume.KernelUntouched
 	_, err = rand.Read(cfg.Seed[:])
 	return cfg, err

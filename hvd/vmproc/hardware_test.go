@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/boot"
+	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/nocloud"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -62,6 +64,22 @@ func TestHardware(t *testing.T) {
 		if c, err := p.board(hardware{}, p.def); err != nil || !want(c) {
 			t.Errorf("with %q: %v, disks %+v, cards %+v", fields, err, c.Disks, c.NICs)
 		}
+	}
+}
+
+// TestScreenAndBIOS: version 5 gives each way to boot a screen.
+func TestScreenAndBIOS(t *testing.T) {
+	p := defined(t, "")
+	for _, offloads := range []bool{false, true} {
+		if c, err := p.board(hardware{offloads: offloads}, p.def); err != nil || c.Screen != offloads {
+			t.Errorf("direct, offloads %t: screen %t, %v", offloads, c.Screen, err)
+		}
+	}
+	p = defined(t, `, "boot": "bios", "cd": "iso"`)
+	c, err := p.board(hardware{offloads: true}, p.def)
+	menu := slices.ContainsFunc(c.Firmware, func(f chipset.FirmwareFile) bool { return f.Name == "etc/show-boot-menu" && f.Data[0] == 1 })
+	if err != nil || !c.BIOS || c.Screen || !menu || p.flashBytes() != boot.BIOSFlashBytes {
+		t.Errorf("BIOS %t, screen %t, menu %t, a chip of %d bytes: %v", c.BIOS, c.Screen, menu, p.flashBytes(), err)
 	}
 }
 

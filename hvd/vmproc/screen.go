@@ -16,7 +16,7 @@ var _ screen.Guest = viewed{}
 
 // Picture implements screen.Guest.
 func (v viewed) Picture() screen.Picture {
-	p := v.g.Picture()
+	p := v.g.painter.Paint(v.g.Picture())
 	return screen.Picture{Width: p.Width, Height: p.Height, Stride: p.Stride, Pixels: p.Pixels}
 }
 

@@ -31,6 +31,8 @@ const (
 	BootDirect = "direct"
 	// BootFirmware starts UEFI firmware, which starts the guest's own boot loader.
 	BootFirmware = "firmware"
+	// BootBIOS starts a BIOS, which starts the boot sector of the first disk or of the CD.
+	BootBIOS = "bios"
 )
 
 // Processors that a guest may have (hvd/vcpu).
@@ -96,9 +98,9 @@ type Definition struct {
 	Kernel string `json:"kernel,omitempty" example:"\"untouched\""`
 	// Cmdline is appended to the kernel's command line.
 	Cmdline string `json:"cmdline,omitempty" example:"\"quiet root=/dev/vda2\""`
-	// Boot is BootFirmware, or empty for BootDirect.
+	// Boot is BootFirmware, BootBIOS, or empty for BootDirect.
 	Boot string `json:"boot,omitempty" example:"\"firmware\""`
-	// CD names the one of Disks that the guest sees as a CD, which it can only read; with BootFirmware.
+	// CD names the one of Disks that the guest sees as a CD, which it can only read; not with BootDirect.
 	CD string `json:"cd,omitempty" example:"\"installer\""`
 	// CloudInit is what cloud-init in the guest is told, by a further disk; nil: nothing.
 	CloudInit *nocloud.Config `json:"cloud_init,omitempty" example:"{\"ssh_keys\": [\"ssh-ed25519 AAAA...\"]}"`
@@ -117,6 +119,9 @@ type Definition struct {
 // Processors is the number of the guest's processors.
 func (d Definition) Processors() int { return max(1, d.CPUs) }
 
+// OwnLoader reports whether the guest starts by its own boot loader, and so has a CD drive.
+func (d Definition) OwnLoader() bool { return d.Boot == BootFirmware || d.Boot == BootBIOS }
+
 // Checkpoints reports whether the guest is protected by checkpoints rather than by lockstep.
 func (d Definition) Checkpoints() bool { return d.CPUs > 1 || d.Protection == ProtectionCheckpoints }
 
@@ -126,10 +131,10 @@ func (d Definition) Newer() bool {
 }
 
 // Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, 4 if it says which
-// frames the guest may send, and 5 if it has several processors or checkpoints.
+// frames the guest may send, and 5 if it has several processors, checkpoints or a BIOS.
 func (d Definition) Version() uint32 {
 	switch {
-	case d.namesCPUs():
+	case d.namesCPUs(), d.Boot == BootBIOS:
 		return checkpointVersion
 	case d.filtered():
 		return filterVersion
@@ -323,10 +328,10 @@ func (d Definition) check() error {
 // checkBoot says what is wrong with what the guest boots by and from.
 func (d Definition) checkBoot() error {
 	switch {
-	case d.Boot != "" && d.Boot != BootFirmware:
-		return fmt.Errorf("boot %.40q: expected %q or %q", d.Boot, BootDirect, BootFirmware)
-	case d.CD != "" && d.Boot != BootFirmware:
-		return fmt.Errorf("cd: only a VM with boot=%s has a drive", BootFirmware)
+	case d.Boot != "" && !d.OwnLoader():
+		return fmt.Errorf("boot %.40q: expected %q, %q or %q", d.Boot, BootDirect, BootFirmware, BootBIOS)
+	case d.CD != "" && !d.OwnLoader():
+		return fmt.Errorf("cd: only a VM with boot=%s or boot=%s has a drive", BootFirmware, BootBIOS)
 	case d.CD != "" && d.find(d.CD) < 0:
 		return fmt.Errorf("cd %.40q: expected the name of one of its disks", d.CD)
 	case d.CloudInit == nil:

@@ -56,6 +56,17 @@ func TestNewerFieldsRefused(t *testing.T) {
 	}
 }
 
+// TestBIOSDefinition: it may have a CD, has no variables, and released hosts must not read it.
+func TestBIOSDefinition(t *testing.T) {
+	d, err := ParseDefinition([]byte(`{"name": "db", "memory_mib": 64, "disks": [{"name": "iso", "size_bytes": "1M"}], "boot": "BIOS", "cd": "iso"}`))
+	must(t, err)
+	d, err = open(t, newMemory(t, 512).Session("a")).create(t.Context(), d)
+	must(t, err)
+	if d.Boot != BootBIOS || d.Version() != checkpointVersion || d.hasExtras() {
+		t.Errorf("boot %q, version %d, extras: %t", d.Boot, d.Version(), d.hasExtras())
+	}
+}
+
 // TestDeletedCD: the drive goes with its disk, so that the definition can still be read.
 func TestDeletedCD(t *testing.T) {
 	v := open(t, newMemory(t, 512).Session("a"))

@@ -130,7 +130,7 @@ func (w *Warden) goLive(_ context.Context, offloads bool) (a liveAnswer, files d
 		partVsock:   func() (descriptors, error) { return w.listen(vmsock.VsockName) },
 		partConsole: func() (descriptors, error) { return w.listen(vmsock.ConsoleName) },
 		partScreen: func() (descriptors, error) {
-			if w.share.Definition.Boot != volume.BootFirmware {
+			if !w.share.Definition.OwnLoader() && !offloads { // which stand for machine version 5
 				return nil, fmt.Errorf("VM %s has no screen", w.cfg.Name)
 			}
 			return w.listen(vmsock.ScreenName)

@@ -122,6 +122,11 @@ func starts(def volume.Definition, disk io.ReaderAt, size int64) (string, error)
 	switch {
 	case err != nil:
 		return "", err
+	case def.Boot == volume.BootBIOS && hasBootCode(sample.Head):
+		return "its own boot loader, by a BIOS", nil
+	case def.Boot == volume.BootBIOS:
+		other := map[bool]string{true: volume.BootFirmware, false: volume.BootDirect}[sample.EFI()]
+		return "", fmt.Errorf("it has no boot code in its first sector, from which a BIOS starts: duet vm set %s boot=%s", def.Name, other)
 	case def.Boot == volume.BootFirmware && sample.EFI():
 		return "its own boot loader, by UEFI firmware", nil
 	case def.Boot == volume.BootFirmware:
@@ -134,9 +139,14 @@ func starts(def volume.Definition, disk io.ReaderAt, size int64) (string, error)
 	return kernel, err
 }
 
+// hasBootCode reports whether a disk begins with a sector that a BIOS would execute.
+func hasBootCode(head []byte) bool {
+	return len(head) >= 512 && string(head[510:512]) == "\x55\xaa" && [16]byte(head) != [16]byte{}
+}
+
 // lacks says what the system on the first disk of a VM that is held lacks there, if it comes from another machine.
 func (s *Jobs) lacks(ctx context.Context, h held) []api.DiskFinding {
-	m := moving.Machine{Name: h.def.Name, MAC: h.def.MAC, Cmdline: h.def.Cmdline, Disks: len(h.def.Disks), Firmware: h.def.Boot == volume.BootFirmware}
+	m := moving.Machine{Name: h.def.Name, MAC: h.def.MAC, Cmdline: h.def.Cmdline, Disks: len(h.def.Disks), Firmware: h.def.OwnLoader()}
 	if h.def.CD != "" {
 		m.Disks--
 	}

@@ -106,7 +106,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	state := v.State(ctx)
 	state.DiskWork, state.Unprotected = work, def.Unprotected
 	state.MemoryMiB, state.MAC, state.CID, state.Cmdline, state.Kernel = def.MemoryMiB, def.MAC, def.CID, def.Cmdline, def.Kernel
-	state.CPU, state.Boot, state.Screen = def.CPU, def.Boot, def.Boot == volume.BootFirmware
+	state.CPU, state.Boot, state.Screen = def.CPU, def.Boot, def.OwnLoader() || state.Offloads
 	if state.Router, state.RouterUndecided = def.Router, def.RouterUndecided; len(def.Addresses) > 0 {
 		state.Addresses = &def.Addresses
 	}
@@ -162,6 +162,8 @@ func (s *Definitions) readable(def volume.Definition) error {
 	lacks := "doesn't know all that this definition has"
 	if def.Checkpoints() {
 		lacks = "has no VMs with several processors or checkpoints"
+	} else if def.Boot == volume.BootBIOS {
+		lacks = "has no BIOS"
 	}
 	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %.40q: the other host's release %s: update that host first", def.Name, lacks)
 }

@@ -190,7 +190,7 @@ func (s *Actions) Screen(ctx context.Context, name string) (net.Conn, error) {
 	}, func(v *fleet.VM) (net.Conn, error) {
 		conn, err := v.Socket.Screen(ctx)
 		if err != nil && !s.look(ctx, v).Screen {
-			return nil, api.Refusef(http.StatusConflict, api.ReasonNoScreen, "VM %s has no screen: it gets one, while it is stopped, by duet vm set %s boot=firmware", name, name)
+			return nil, api.Refusef(http.StatusConflict, api.ReasonNoScreen, "VM %s has no screen: it gets one at its next start once both hosts are updated, or by duet vm set %s boot=firmware", name, name)
 		}
 		return conn, v.NoConsole(err)
 	})

@@ -80,7 +80,7 @@ export const isOff = (vm) => Boolean(vm.can?.includes('delete'));
  */
 function possible(vm) {
   const can = vm.can ?? [];
-  const drive = isOff(vm) && vm.boot === 'firmware';
+  const drive = isOff(vm) && Boolean(vm.boot);
   return [...can, vm.screen && can.includes('console') && 'screen', vm.memory_mib && 'change', vm.memory_mib && 'clone', isOff(vm) && 'import', drive && 'cd', drive && vm.cd && 'eject'];
 }
 

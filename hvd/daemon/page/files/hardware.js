@@ -36,10 +36,11 @@ export function hardwareFields(definition, locked = false) {
 function boot(definition) {
   const select = el('select', { name: 'boot' },
     el('option', { value: '' }, 'Directly, by its Linux kernel'),
-    el('option', { value: 'firmware', selected: definition.boot === 'firmware' }, 'By UEFI firmware'));
+    el('option', { value: 'firmware', selected: definition.boot === 'firmware' }, 'By UEFI firmware'),
+    el('option', { value: 'bios', selected: definition.boot === 'bios' }, 'By a BIOS'));
   return {
     element: el('label', {}, 'How it boots', select,
-      el('span', { class: 'hint' }, 'With firmware its own boot loader starts it, and it has a screen and a CD drive. Its disk then needs an EFI system partition.')),
+      el('span', { class: 'hint' }, 'With UEFI or a BIOS its own boot loader starts it, and it has a CD drive. UEFI needs an EFI system partition, a BIOS a boot sector.')),
     read: () => ({ boot: select.value || null }),
   };
 }

@@ -87,7 +87,7 @@ function summary(vm) {
  * @returns {Parameters<typeof facts>[0]}
  */
 function hardware(vm) {
-  const firmware = vm.boot === 'firmware';
+  const firmware = vm.boot === 'bios' ? 'BIOS' : vm.boot && 'UEFI firmware';
   const nics = vm.nics ?? (vm.mac ? [{ mac: vm.mac }] : []);
   return [
     ['Memory', vm.memory_mib && bytes(vm.memory_mib * 2 ** 20)],
@@ -95,7 +95,7 @@ function hardware(vm) {
     ['Protected by', vm.protection === 'checkpoints' ? 'Checkpoints: no recordings, and the replicas are not compared' : vm.protection && 'Lockstep'],
     ...nics.map(({ mac, vlan, mtu }, i) => /** @type {[string, string]} */ (
       [`Network card ${i + 1}`, `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}`])),
-    ['Boot', firmware ? 'UEFI firmware' : 'Direct kernel boot: serial console, no screen'],
+    ['Boot', firmware || 'Direct kernel boot'],
     ['Kernel arguments', vm.cmdline && `${vm.cmdline}${firmware ? ' (no effect with firmware)' : ''}`],
     ['Booted with', vm.booted],
     ['cloud-init', vm.cloud_init && 'configured'],
