@@ -315,7 +315,8 @@ type VM struct {
 	CD   string `json:"cd,omitempty"` // the one of Disks that is in its CD drive
 	// CloudInit says that cloud-init in the guest is told something. What that is, only the definition says: it may have secrets.
 	CloudInit bool `json:"cloud_init,omitempty"`
-	// Screen says that it has a screen and a keyboard. With direct boot that is known only while it runs.
+	// Screen says that it has a screen and a keyboard. With direct boot that is known only while it
+	// runs.
 	Screen bool `json:"screen,omitempty"`
 	// Router and Addresses say which frames its guest may send: see volume.Definition.
 	Router    bool      `json:"router,omitempty"`

@@ -8,7 +8,8 @@ import (
 
 func withBIOS(c *Config) { c.Offloads, c.BIOS = true, true }
 
-// TestBIOSBus does to a disk's function what SeaBIOS does, and expects what it then tells the guest.
+// TestBIOSBus does to a disk's function what SeaBIOS does, and expects what it then tells the
+// guest.
 func TestBIOSBus(t *testing.T) {
 	b, _ := newPC(t, withBIOS)
 	b.PortOut(0xcf8, 4, 1<<31|slotDisk<<11|0x14)

@@ -19,7 +19,7 @@
 //	        c000h + slot*40h        BAR1 of a virtio function, by the firmware
 //	slots   0  host bridge   2  net   3  vsock   4..19  disks   22..28  further network cards
 //	        29  agent port, from version 5 on
-//	IRQs    0  PIT   4  UART   8  RTC, from version 5 on   9  ACPI   5 10 11  PCI pins (without MSI-X)
+//	IRQs    0  PIT   4  UART   8  RTC (version 5)   9  ACPI   5 10 11  PCI pins (without MSI-X)
 //
 // A machine with firmware has more (pc.go):
 //
@@ -28,8 +28,9 @@
 //	slots   1  ISA bridge   20  random numbers   21  tablet
 //	IRQs    1  keyboard   12  mouse; the I/O APIC has the PIT at pin 2, and PCI at 16 to 23
 //
-// With a BIOS (bios.go), PCI has IRQs 10 and 11, and the flash chip has no variables. Such a machine, and one
-// with Config.Screen, has text at B8000h, with the ports 3d4h 3d5h 3dah; the latter also has the keyboard.
+// With a BIOS (bios.go), PCI has IRQs 10 and 11, and the flash chip has no variables. Such a
+// machine, and one with Config.Screen, has text at B8000h, with the ports 3d4h 3d5h 3dah; the
+// latter also has the keyboard.
 //
 // Without firmware of its own, the firmware's work is done: BARs are assigned and decoded, pins of PCI are
 // level-triggered, the PIC reaches the CPU through LINT0 (virtual wire mode).

@@ -18,7 +18,8 @@ func pcMADT(cpus int) []byte {
 	return append(b, 2, 10, 0, SCI, SCI, 0, 0, 0, levelHigh, 0)
 }
 
-// pcFADT says that there is an 8042, where the clock has its century, and whether there is text at B8000h.
+// pcFADT says that there is an 8042, where the clock has its century, and whether there is text at
+// B8000h.
 func pcFADT(facs, dsdt uint64, text bool) []byte {
 	const header, century, bootFlags, has8042 = 36, 108, 109, 1 << 1
 	t := fadt(facs, dsdt)

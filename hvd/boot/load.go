@@ -198,8 +198,8 @@ func params(m *mem.Memory, header []byte, initrdAddr uint64, initrd, cmdline int
 	return b
 }
 
-// textScreen is the struct screen_info with which the boot parameters begin: a VGA in mode 3, with 80
-// by 25 cells of 16 lines (include/uapi/linux/screen_info.h).
+// textScreen is the struct screen_info with which the boot parameters begin: a VGA in mode 3, with
+// 80 by 25 cells of 16 lines (include/uapi/linux/screen_info.h).
 var textScreen = []byte{0x06: 3, 0x07: 80, 0x0a: 3, 0x0e: 25, 0x0f: 1, 0x10: 16}
 
 // setupData is a list of one struct setup_data: next 8, type 4, length 4, data.

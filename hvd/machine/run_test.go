@@ -10,8 +10,8 @@ import (
 	"github.com/duet-ft/duet/hvd/mem"
 )
 
-// scripted is a Host and its Core, whose guest is the test. It treats CR8 as KVM does without an APIC
-// of its own: the run page has it at each entry and exit.
+// scripted is a Host and its Core, whose guest is the test. It treats CR8 as KVM does without an
+// APIC of its own: the run page has it at each entry and exit.
 type scripted struct {
 	Core
 	t     *testing.T

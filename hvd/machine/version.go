@@ -17,8 +17,9 @@ import (
 //	3  may have several network cards in VLANs, and firmware with the rest of a PC: I/O APIC, screen, keyboard, pointer, CD (hvd/board)
 //	4  has a vcpu.Processor, with fast strings and maybe AVX2; its digests leave out what is undefined in segment registers
 //	5  has network offloads, a port for qemu-guest-agent, sweepRate, promises (hvd/lockstep) and long
-//	   epochs (hvd/writecache); an RTC that interrupts, CR8, machine check, MTRRs and the clocks' rates in CPUID;
-//	   a BIOS, or a screen for direct boot; or, in place of lockstep, it has up to 8 processors and takes checkpoints (hvd/internal/smp)
+//	   epochs (hvd/writecache); an RTC that interrupts, CR8, machine check, MTRRs and the clocks'
+//	   rates in CPUID; a BIOS, or a screen for direct boot; or, in place of lockstep, it has up
+//	   to 8 processors and takes checkpoints (hvd/internal/smp)
 //
 // It grows when an older build could not go on with a guest of this one: a device that
 // a guest sees differently, another field in Snapshot, another thing that makes an

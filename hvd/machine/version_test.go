@@ -151,8 +151,8 @@ func boardOf(t *testing.T, c Config) *board.Board {
 	return b
 }
 
-// devices uses a board as a seeded guest would, and says what came of that: a hash of all that it answered and did, and one
-// of each device's state.
+// devices uses a board as a seeded guest would, and says what came of that: a hash of all that it
+// answered and did, and one of each device's state.
 func devices(t *testing.T, c Config) string {
 	t.Helper()
 	d := boardOf(t, c)

@@ -15,8 +15,8 @@ func WithMTRRs(leaves []kvm.CPUID) []kvm.CPUID {
 	return leaves
 }
 
-// WithRates adds leaf 40000010h, with the rates of the time-stamp counter and of the APIC's timer in
-// kHz. It spares SeaBIOS and FreeBSD a measurement against other clocks.
+// WithRates adds leaf 40000010h, with the rates of the time-stamp counter and of the APIC's timer
+// in kHz. It spares SeaBIOS and FreeBSD a measurement against other clocks.
 func WithRates(leaves []kvm.CPUID, tscKHz uint32) []kvm.CPUID {
 	const rates, apicKHz = kvmLeaf + 0x10, 1_000_000 // KVM's APIC counts nanoseconds, as ours does
 	if l := find(leaves, kvmLeaf, 0); l != nil {

@@ -20,7 +20,8 @@ import (
 
 var biosCD = flag.Bool("bios.cd", false, "TestBIOS: the guest's disk is a CD with isolinux, not a disk with GRUB")
 
-// biosConfig is a machine for the disks of image/boottest's TestGuestsByBIOS, and its loader's prompt.
+// biosConfig is a machine for the disks of image/boottest's TestGuestsByBIOS, and its loader's
+// prompt.
 func biosConfig(t *testing.T, cpus int) (made machine.Config, prompt string) {
 	made, prompt = guestConfig(t), "grub rescue>"
 	if made.Board.Disks[0].CD = *biosCD; *biosCD {
@@ -62,7 +63,8 @@ func typeUnknown(ctx context.Context, e *Engine) error {
 	return shows(ctx, e, "qwe", 2)
 }
 
-// TestBIOSReplayed records from the reset vector to a boot loader that answers keys, and replays that.
+// TestBIOSReplayed records from the reset vector to a boot loader that answers keys, and replays
+// that.
 func TestBIOSReplayed(t *testing.T) {
 	made, prompt := biosConfig(t, 1)
 	start := func(sys *kvm.System) *machine.Machine {
@@ -94,7 +96,8 @@ func TestBIOSMoved(t *testing.T) {
 	p.check(typeUnknown(t.Context(), p.primary.Load().e))
 }
 
-// TestDirectScreen has a Debian that the host loads find its keyboard, and print its log on the screen.
+// TestDirectScreen has a Debian that the host loads find its keyboard, and print its log on the
+// screen.
 func TestDirectScreen(t *testing.T) {
 	made := guestConfig(t)
 	made.Board.Offloads, made.Board.Screen = true, true

@@ -9,7 +9,8 @@ import (
 	"github.com/duet-ft/duet/hvd/event"
 )
 
-// display is what other goroutines know of the guest's display, keyboard and kernel, if it has them.
+// display is what other goroutines know of the guest's display, keyboard and kernel, if it has
+// them.
 type display struct {
 	picture atomic.Pointer[board.Picture]
 	kernel  atomic.Pointer[board.Kernel]

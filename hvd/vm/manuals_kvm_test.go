@@ -17,8 +17,8 @@ import (
 	"github.com/duet-ft/duet/hvd/vcpu"
 )
 
-// The guests of this file try what the manuals promise: Intel's SDM volume 3 and AMD's APM volume 2 for
-// the APIC and the MSRs, and the data sheets of the 82093AA, the 8254 and the MC146818A.
+// The guests of this file try what the manuals promise: Intel's SDM volume 3 and AMD's APM volume 2
+// for the APIC and the MSRs, and the data sheets of the 82093AA, the 8254 and the MC146818A.
 
 // reading is code that leaves a value in EAX, of which the bits of mask should be want.
 type reading struct {

@@ -100,7 +100,8 @@ type Definition struct {
 	Cmdline string `json:"cmdline,omitempty" example:"\"quiet root=/dev/vda2\""`
 	// Boot is BootFirmware, BootBIOS, or empty for BootDirect.
 	Boot string `json:"boot,omitempty" example:"\"firmware\""`
-	// CD names the one of Disks that the guest sees as a CD, which it can only read; not with BootDirect.
+	// CD names the one of Disks that the guest sees as a CD, which it can only read; not with
+	// BootDirect.
 	CD string `json:"cd,omitempty" example:"\"installer\""`
 	// CloudInit is what cloud-init in the guest is told, by a further disk; nil: nothing.
 	CloudInit *nocloud.Config `json:"cloud_init,omitempty" example:"{\"ssh_keys\": [\"ssh-ed25519 AAAA...\"]}"`

@@ -43,7 +43,8 @@ const (
 	processorVersion = 3
 	// filterVersion is that of a slot with a definition that says which frames its guest may send.
 	filterVersion = 4
-	// checkpointVersion is that of a slot with a definition that is protected by checkpoints, or has a BIOS.
+	// checkpointVersion is that of a slot with a definition that is protected by checkpoints, or
+	// has a BIOS.
 	checkpointVersion = 5
 	// newestVersion is that of a slot that has the extents of all disks, snapshots and drafts.
 	newestVersion = 6

@@ -39,7 +39,8 @@ var palette = [16]uint32{
 // Painter reuses its pixels. The zero value is ready; it isn't safe for concurrent use.
 type Painter struct{ pixels, font []byte }
 
-// Paint returns what the user should see: p itself, or its text, which is valid until the next call.
+// Paint returns what the user should see: p itself, or its text, which is valid until the next
+// call.
 func (t *Painter) Paint(p board.Picture) board.Picture {
 	if p.Low == nil || inVBEMode(p.Low) {
 		return p
@@ -77,8 +78,8 @@ func (t *Painter) draw(i int, cell uint16, cursor bool) {
 	}
 }
 
-// Read is the text in a picture, a line for each row of cells, for tests and diagnostics. A cell that
-// shows no ASCII character of the font is a space.
+// Read is the text in a picture, a line for each row of cells, for tests and diagnostics. A cell
+// that shows no ASCII character of the font is a space.
 func Read(p board.Picture) string {
 	glyphs, font := map[[cellHeight]byte]byte{}, seabios.Font()
 	for c := byte('!'); c <= '~'; c++ {
