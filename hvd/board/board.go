@@ -138,10 +138,10 @@ type devices struct {
 	rtc  *chipset.RTC
 	pm   *chipset.PM
 	pci  *chipset.PCI
-	pc   *pc // nil: the machine has no firmware
-	bios bool // see Config
-	ps2 *chipset.I8042 // nil: it has no screen
-	crtc *chipset.CRTC // nil: it has no text at B8000h
+	pc   *pc            // nil: the machine has no firmware
+	bios bool           // see Config
+	ps2  *chipset.I8042 // nil: it has no screen
+	crtc *chipset.CRTC  // nil: it has no text at B8000h
 
 	msrs []chipset.MSRs // one for each processor; nil before version 5
 

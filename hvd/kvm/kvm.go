@@ -87,12 +87,12 @@ const (
 )
 
 const (
-	capDuet             = 0x5252
-	capManualDirtyLog   = 168
-	capUserSpaceMSR     = 188
-	capExceptionPayload = 164
+	capDuet              = 0x5252
+	capManualDirtyLog    = 168
+	capUserSpaceMSR      = 188
+	capExceptionPayload  = 164
 	msrExitReasonUnknown = 2
-	msrExitReasonFilter = 4
+	msrExitReasonFilter  = 4
 
 	pageOfDuet = 3072
 )

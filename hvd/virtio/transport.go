@@ -75,7 +75,7 @@ type Spec struct {
 	IRQ      uint8  // what the interrupt line register says
 	Mem      uint32 // where the firmware put BAR0
 	IO       uint16 // and BAR1
-	WideIO bool // all 32 bits of BAR1 can be written, by which SeaBIOS finds its size
+	WideIO   bool   // all 32 bits of BAR1 can be written, by which SeaBIOS finds its size
 }
 
 // Transport is a virtio device's PCI function and its queues. The exported

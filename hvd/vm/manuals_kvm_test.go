@@ -29,7 +29,9 @@ type reading struct {
 
 func do(code ...[]byte) reading { return reading{code: slices.Concat(code...)} }
 
-func is(what string, want uint32, code ...[]byte) reading { return has(what, ^uint32(0), want, code...) }
+func is(what string, want uint32, code ...[]byte) reading {
+	return has(what, ^uint32(0), want, code...)
+}
 
 func has(what string, mask, want uint32, code ...[]byte) reading {
 	return reading{what, slices.Concat(code...), mask, want}
@@ -47,7 +49,7 @@ const probeLimit = 3 * time.Minute
 
 func imm(op string, v uint32) []byte { return binary.LittleEndian.AppendUint32([]byte(op), v) }
 
-func load(addr uint32) []byte     { return imm("\x8b\x04\x25", addr) }                // mov eax, [addr]
+func load(addr uint32) []byte     { return imm("\x8b\x04\x25", addr) }                 // mov eax, [addr]
 func store(addr, v uint32) []byte { return imm(string(imm("\xc7\x04\x25", addr)), v) } // mov [addr], v
 func outb(port, v byte) []byte    { return []byte{0xb0, v, 0xe6, port} }
 func inb(port byte) []byte        { return []byte{0x31, 0xc0, 0xe4, port} }
@@ -65,10 +67,12 @@ func vectorOf(code []byte) []byte {
 }
 
 func selfIPI(vector uint32) []byte { return store(apicAt+0x300, 1<<18|vector) }
-func route(pin, v uint32) []byte   { return append(store(ioapicAt, 0x10+2*pin), store(ioapicAt+0x10, v)...) }
-func ioapic(n uint32) []byte       { return append(store(ioapicAt, n), load(ioapicAt+0x10)...) }
-func setCMOS(n, v byte) []byte     { return append(outb(0x70, n), outb(0x71, v)...) }
-func cmos(n byte) []byte           { return append(outb(0x70, n), inb(0x71)...) }
+func route(pin, v uint32) []byte {
+	return append(store(ioapicAt, 0x10+2*pin), store(ioapicAt+0x10, v)...)
+}
+func ioapic(n uint32) []byte   { return append(store(ioapicAt, n), load(ioapicAt+0x10)...) }
+func setCMOS(n, v byte) []byte { return append(outb(0x70, n), outb(0x71, v)...) }
+func cmos(n byte) []byte       { return append(outb(0x70, n), inb(0x71)...) }
 
 var (
 	nextVector = vectorOf([]byte{0xfb, 0xf4})                               // sti; hlt

@@ -24,13 +24,13 @@ type KVM struct{ *kvm.System }
 const tscTolerance = 100
 
 const (
-	msrTSC         = 0x10
+	msrTSC          = 0x10
 	msrMiscFeatures = 0x140 // whether CPUID faults
-	msrMiscEnable  = 0x1a0
-	msrTSCDeadline = 0x6e0
-	msrSystemTime  = 0x4b564d01 // where kvmclock is in memory
-	msrEOIFlag     = 0x4b564d04
-	msrHWCR = 0xc0010015
+	msrMiscEnable   = 0x1a0
+	msrTSCDeadline  = 0x6e0
+	msrSystemTime   = 0x4b564d01 // where kvmclock is in memory
+	msrEOIFlag      = 0x4b564d04
+	msrHWCR         = 0xc0010015
 )
 
 type kvmCPU struct{ *vcpu.CPU }
