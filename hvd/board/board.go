@@ -19,7 +19,7 @@
 //	        c000h + slot*40h        BAR1 of a virtio function, by the firmware
 //	slots   0  host bridge   2  net   3  vsock   4..19  disks   22..28  further network cards
 //	        29  agent port, from version 5 on
-//	IRQs    0  PIT   4  UART   9  ACPI   5 10 11  PCI pins (without MSI-X)
+//	IRQs    0  PIT   4  UART   8  RTC (version 5)   9  ACPI   5 10 11  PCI pins (without MSI-X)
 //
 // A machine with firmware has more (pc.go):
 //
@@ -27,6 +27,10 @@
 //	ports   60h 64h  keyboard and mouse    510h 511h 514h 518h  files for the firmware
 //	slots   1  ISA bridge   20  random numbers   21  tablet
 //	IRQs    1  keyboard   12  mouse; the I/O APIC has the PIT at pin 2, and PCI at 16 to 23
+//
+// With a BIOS (bios.go), PCI has IRQs 10 and 11, and the flash chip has no variables. Such a
+// machine, and one with Config.Screen, has text at B8000h, with the ports 3d4h 3d5h 3dah; the
+// latter also has the keyboard.
 //
 // Without firmware of its own, the firmware's work is done: BARs are assigned and decoded, pins of PCI are
 // level-triggered, the PIC reaches the CPU through LINT0 (virtual wire mode).
@@ -64,6 +68,7 @@ const (
 
 	irqPIT  = 0
 	irqUART = 4
+	irqRTC  = 8
 	irqACPI = 9
 )
 
@@ -92,14 +97,18 @@ type Config struct {
 	NoVsock bool
 	// NICs are the network cards of a machine from version 3 on. Without any, there is one of the first versions, with MAC.
 	NICs []NIC `json:",omitzero"`
-	// Offloads has the cards offer checksum and segmentation offload, and adds the agent port: from
-	// version 5 on.
+	// Offloads stands for version 5: the cards offer checksum and segmentation offload, there is an
+	// agent port, the RTC interrupts, and each processor has chipset.MSRs.
 	Offloads bool `json:",omitempty"`
 	// CPUs is the number of processors of a machine that takes checkpoints, and 0 in lockstep: see
 	// concurrent.go. Such a machine always has the I/O APIC.
 	CPUs int `json:",omitempty"`
 	// Firmware are the files that the machine's firmware asks for; nil: the host loads the guest's kernel. hvd/boot makes them.
 	Firmware []chipset.FirmwareFile `json:",omitzero"`
+	// BIOS says that the firmware is SeaBIOS, not UEFI: from version 5 on.
+	BIOS bool `json:",omitempty"`
+	// Screen gives a machine without firmware a text screen and a keyboard: from version 5 on.
+	Screen bool `json:",omitempty"`
 	// The next two are how a machine with firmware begins, and a restored state has its own. Seed is the key of its random numbers.
 	Seed      [32]byte `json:"-"`
 	Untouched bool     `json:"-"` // see Kernel
@@ -110,6 +119,9 @@ type Board struct {
 	cfg Config
 	mem *mem.Memory
 	d   *devices
+
+	reportMSR func(index uint32)
+	unknown   []uint32 // MSRs that were reported; no state
 }
 
 // devices are the parts of a board; callbacks point here, so that Restore can
@@ -126,7 +138,12 @@ type devices struct {
 	rtc  *chipset.RTC
 	pm   *chipset.PM
 	pci  *chipset.PCI
-	pc   *pc // nil: the machine has no firmware
+	pc   *pc            // nil: the machine has no firmware
+	bios bool           // see Config
+	ps2  *chipset.I8042 // nil: it has no screen
+	crtc *chipset.CRTC  // nil: it has no text at B8000h
+
+	msrs []chipset.MSRs // one for each processor; nil before version 5
 
 	ioapic     *chipset.IOAPIC // or nil
 	concurrent bool            // see Config.CPUs; apic stays as reset has left it
@@ -170,6 +187,13 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 		d.ioapic = chipset.NewIOAPIC(d.msi)
 		d.apic.OnLevelEOI(d.ioapic.EOI)
 	}
+	d.bios = cfg.BIOS
+	if cfg.Firmware != nil || cfg.Screen {
+		d.ps2 = chipset.NewI8042(d.setIRQ)
+	}
+	if cfg.BIOS || cfg.Screen {
+		d.crtc = &chipset.CRTC{}
+	}
 	if cfg.Firmware != nil {
 		if err := d.attachPC(cfg, m); err != nil {
 			return nil, err
@@ -180,7 +204,7 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 	}
 	if !cfg.NoVsock {
 		var err error
-		d.vsock, err = vsock.New(cfg.CID, spec(slotVsock), d.bus(m, slotVsock), func(pkt []byte) {
+		d.vsock, err = vsock.New(cfg.CID, d.spec(slotVsock), d.bus(m, slotVsock), func(pkt []byte) {
 			d.effects = append(d.effects, Effect{Kind: Vsock, Data: pkt})
 		})
 		if err != nil {
@@ -194,16 +218,27 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 	if cfg.Offloads {
 		d.attachAgentPort(m)
 	}
+	if cfg.Offloads || d.concurrent {
+		d.rtc.EnableInterrupts()
+		d.attachMSRs(cfg)
+	}
 	return d, nil
 }
 
 // spec is a slot's part of a function's description.
-func spec(slot int) virtio.Spec {
+func (d *devices) spec(slot int) virtio.Spec {
 	return virtio.Spec{
-		IRQ: uint8(SlotIRQ(slot)),
+		IRQ: uint8(d.slotIRQ(slot)), WideIO: d.bios,
 		Mem: memBase + uint32(slot)*virtio.MemSize,
 		IO:  ioBase + uint16(slot)*virtio.IOSize,
 	}
+}
+
+func (d *devices) slotIRQ(slot int) int {
+	if d.bios {
+		return BIOSSlotIRQ(slot)
+	}
+	return SlotIRQ(slot)
 }
 
 // bus wires a slot's interrupts.
@@ -214,7 +249,11 @@ func (d *devices) bus(m *mem.Memory, slot int) virtio.Bus {
 		} else {
 			d.pins &^= 1 << slot
 		}
-		d.pic.Set(SlotIRQ(slot), d.driven(slot, SlotIRQ))
+		if irq, high := d.slotIRQ(slot), d.driven(slot, d.slotIRQ); d.bios {
+			d.setIRQ(irq, high) // its MP table has the same number at the I/O APIC
+		} else {
+			d.pic.Set(irq, high)
+		}
 		if d.ioapic != nil {
 			d.ioapic.Set(SlotPin(slot), d.driven(slot, SlotPin))
 		}
