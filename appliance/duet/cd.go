@@ -79,7 +79,7 @@ func insertCD(ctx context.Context, e env, vm, what string, checked func() error)
 	}
 	in := &source{Reader: whole, ctx: ctx}
 	p := e.watch("the CD of VM " + vm)
-	_, err = sendMissing(ctx, e, vm, disk, &counter{Reader: in, size: s.Size, progress: p, after: "all is sent, and the host writes the rest"}, true)
+	_, err = sendMissing(ctx, e, vm, disk, &counter{Reader: in, size: s.Size, progress: p, after: "all is sent, and the host writes the rest"}, 0, true)
 	p.end()
 	if own := in.err.Load(); err != nil && own != nil {
 		err = fmt.Errorf("%s: %w", path, *own)

@@ -172,6 +172,7 @@ func diskCommands() []command {
 			example: "duet disk import db root debian.qcow2",
 			flags: func(f *pflag.FlagSet) {
 				f.Bool("as-is", false, "copy any file byte by byte, even if it isn't a disk image")
+				addSectorFlag(f)
 			},
 			loss: lossOfDisk(0, overwritten), endless: true, run: importDisk,
 		},

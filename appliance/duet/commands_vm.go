@@ -34,13 +34,14 @@ func definitionCommands() []command {
 			name: "vm import", args: "FILE [NAME] [FIELD=VALUE...]", short: "Import a VM from an OVA, OVF or .vmx, or a disk image",
 			long: "FILE, or a URL, is an OVA, an OVF or .vmx with its disks beside it, or one disk: raw, qcow2, VMDK, VHD, VHDX or VDI. " +
 				"It may be compressed by gzip, xz, zstd or bzip2. " + orInput +
-				" The VM gets the name, memory, processors, network cards and disks that it had, and UEFI firmware if it had that, " +
-				"or if its first disk has an EFI system partition. FIELD=VALUE changes them, as in duet vm set, " +
+				" The VM gets the name, memory, processors, network cards and disks that it had, and boots as it did, " +
+				"by UEFI or a BIOS. FIELD=VALUE changes them, as in duet vm set, " +
 				"and size=40G is the size of the first disk. It reports what the guest needs in order to run here. " + resumes,
 			example: "duet vm import server.ova db memory=4G",
 			flags: func(f *pflag.FlagSet) {
 				f.Bool("fix", false, "apply the fixes that need only kernel arguments or the old MAC address")
 				f.Bool("dry-run", false, "show what the VM would have and whether it would boot; needs no host")
+				addSectorFlag(f)
 				f.Bool("mend", false, "") // the released name of --fix
 				f.Lookup("mend").Hidden = true
 			},

@@ -107,7 +107,7 @@ func definitionOf(e env, name string) (object, error) {
 	switch {
 	case fields["name"] != nil, fields["disks"] != nil, fields["memory_mib"] != nil && e.flags.Changed("memory"):
 		return nil, e.misuse("name, disks or memory is given twice")
-	case e.text("cd") != "" && fields["boot"] != nil && fields["boot"] != firmware && fields["boot"] != "bios":
+	case e.text("cd") != "" && fields["boot"] != nil && fields["boot"] != firmware && fields["boot"] != bios:
 		return nil, e.misuse("--cd needs boot=firmware or boot=bios")
 	case e.text("cd") != "" && fields["boot"] == nil:
 		fields["boot"] = firmware

@@ -86,12 +86,12 @@ func (h *host) CheckImage(_ context.Context, _, disk string, s diskimage.Sample)
 	return api.ImageCheck{What: diskimage.Look(s).What, Note: "the image may be cut"}, nil
 }
 
-func (h *host) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64) (api.Disk, error) {
+func (h *host) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64, _ int) (api.Disk, error) {
 	h.note("as it is")
-	return h.ImportDisk(ctx, vm, disk, file, size)
+	return h.ImportDisk(ctx, vm, disk, file, size, 0)
 }
 
-func (h *host) ImportDisk(_ context.Context, vm, disk string, image io.Reader, size int64) (api.Disk, error) {
+func (h *host) ImportDisk(_ context.Context, vm, disk string, image io.Reader, size int64, _ int) (api.Disk, error) {
 	b, err := io.ReadAll(image)
 	if err != nil {
 		return api.Disk{}, err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,7 +10,11 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"sync/atomic"
+
+	"github.com/spf13/pflag"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/diskimage"
@@ -62,7 +67,7 @@ func putImage(ctx context.Context, e env, vm, disk, path string, image *formats.
 	in := &source{Reader: image.Reader(), ctx: ctx}
 	// The host gets raw bytes, and can't tell that these came out of a disk's file.
 	vouched := image.Decoded() && !diskimage.HasHeader(s.Head)
-	if err := sendImage(ctx, e, vm, disk, in, image.Size, vouched); err != nil {
+	if err := sendImage(ctx, e, vm, disk, in, image.Size, image.SectorSize(), vouched); err != nil {
 		if own := in.err.Load(); own != nil {
 			return fmt.Errorf("%s: %w; disk %s has only a part of what belongs on it now", path, *own, disk)
 		}
@@ -110,21 +115,22 @@ func (s *source) Read(p []byte) (int, error) {
 // importAsIs sends a file without a look at what it is.
 func importAsIs(ctx context.Context, e env, vm, disk, path string) error {
 	if path == "-" {
-		return sendImage(ctx, e, vm, disk, e.in, -1, true)
+		return sendImage(ctx, e, vm, disk, e.in, -1, 0, true)
 	}
 	image, err := formats.OpenAsIs(path)
 	if err != nil {
 		return err
 	}
 	defer image.Close()
-	return sendImage(ctx, e, vm, disk, image.Reader(), image.Size, true)
+	return sendImage(ctx, e, vm, disk, image.Reader(), image.Size, 0, true)
 }
 
-// sendImage makes an image of size bytes, or -1, the content of a disk.
-func sendImage(ctx context.Context, e env, vm, disk string, image io.Reader, size int64, anyFile bool) error {
+// sendImage makes an image of size bytes, or -1, the content of a disk. sectorBytes is what the
+// image tells of its sectors, or 0.
+func sendImage(ctx context.Context, e env, vm, disk string, image io.Reader, size int64, sectorBytes int, anyFile bool) error {
 	p := e.watch(fmt.Sprintf("disk %s of VM %s", disk, vm))
 	c := &counter{Reader: image, size: size, progress: p, after: "all is sent, and the host writes the rest"}
-	d, err := sendMissing(ctx, e, vm, disk, c, anyFile)
+	d, err := sendMissing(ctx, e, vm, disk, c, cmp.Or(e.sectorBytes(), sectorBytes), anyFile)
 	p.end()
 	if err != nil {
 		return err
@@ -135,10 +141,37 @@ func sendImage(ctx context.Context, e env, vm, disk string, image io.Reader, siz
 	if _, err = fmt.Fprintf(e.out, "disk %s of VM %s holds the image, %d bytes\n", disk, vm, c.n); err != nil {
 		return err
 	}
+	if d.SectorBytes > 512 {
+		e.note("disk %s has sectors of %d bytes", disk, d.SectorBytes)
+	}
 	for _, f := range d.Findings {
 		fmt.Fprintln(e.notes, api.OneLine(f.Text+". "+mended(ctx, e, vm, f)))
 	}
 	return nil
+}
+
+// sectorFlag is the value of --sector-size.
+type sectorFlag int
+
+func addSectorFlag(f *pflag.FlagSet) {
+	f.Var(new(sectorFlag), "sector-size", "the sectors have this many `BYTES`, 512 or 4096, for an image that doesn't tell")
+}
+
+func (s *sectorFlag) Type() string   { return "int" }
+func (s *sectorFlag) String() string { return strconv.Itoa(int(*s)) }
+
+func (s *sectorFlag) Set(text string) error {
+	n, ok := map[string]sectorFlag{"512": 512, "4096": 4096, "4k": 4096}[strings.ToLower(strings.TrimSpace(text))]
+	if *s = n; !ok {
+		return errors.New("expected 512 or 4096")
+	}
+	return nil
+}
+
+// sectorBytes is what --sector-size says, or 0.
+func (e env) sectorBytes() int {
+	n, _ := strconv.Atoi(e.text("sector-size")) // it is a sectorFlag
+	return n
 }
 
 // mended cures a finding if the user has said so, and returns what is to be said of its cure.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/diskimage/formats"
 	"github.com/duet-ft/duet/hvd/diskimage/ovf"
 )
 
@@ -38,7 +39,7 @@ func TestImportOnOlderHosts(t *testing.T) {
 		}
 		p, err := define()
 		if err == nil {
-			err = chooseBoot(t.Context(), e, p, false)
+			err = chooseBoot(t.Context(), e, p, &formats.Machine{Machine: ovf.Machine{UEFI: true}}, nil)
 		}
 		for _, want := range []string{"only its first network card, as the release of " + who, "boots directly, though it started by UEFI before: the release of " + who} {
 			if err != nil || !strings.Contains(said.String(), want) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
@@ -17,7 +16,7 @@ const maxCPUs, maxDisks = 8, 16
 
 // forecast is what a dry run has found out about the guest.
 type forecast struct {
-	firmware  bool     // it would boot by that
+	boot      string   // as in a definition
 	boots     string   // what would start, or why that is unknown
 	obstacles []string // what would keep it from booting
 }
@@ -25,7 +24,8 @@ type forecast struct {
 // dryRun prints the VM that an import would make. It fails if that wouldn't boot.
 func dryRun(e env, p plan, m *formats.Machine, path string) error {
 	p.giveCPUs(api.Host{MaxCPUs: maxCPUs, MaxCPUsWhy: "no VM can have more"})
-	f := forecast{firmware: p.wantsFirmware(false)}
+	var f forecast
+	f.boot, _ = p.boot(e, m, nil)
 	for {
 		i, image, err := m.Next()
 		if errors.Is(err, io.EOF) {
@@ -35,11 +35,13 @@ func dryRun(e env, p plan, m *formats.Machine, path string) error {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		p.disks[i].SizeBytes = max(p.disks[i].SizeBytes, diskSize(uint64(m.Disks[i].Size)))
+		p.disks[i].sectorBytes = cmp.Or(e.sectorBytes(), image.SectorSize())
 		if image.Note != "" {
 			p.notes = append(p.notes, image.Note)
 		}
 		if i == 0 {
-			if f, err = foresee(&p, image); err != nil {
+			f.boot, _ = p.boot(e, m, image)
+			if err := f.foresee(&p, image); err != nil {
 				return fmt.Errorf("%s: %w", path, err)
 			}
 		}
@@ -60,21 +62,22 @@ func dryRun(e env, p plan, m *formats.Machine, path string) error {
 }
 
 // foresee looks at the first disk as the host will.
-func foresee(p *plan, image *formats.Image) (forecast, error) {
+func (f *forecast) foresee(p *plan, image *formats.Image) error {
 	s, err := image.Sample()
 	if err != nil {
-		return forecast{}, err
+		return err
 	}
-	f := forecast{firmware: p.wantsFirmware(s.EFI())}
 	switch {
-	case f.firmware && !s.EFI():
+	case f.boot == firmware && !s.EFI():
 		f.obstacles = []string{"its first disk has no EFI system partition; with boot=direct the host loads its kernel"}
+	case f.boot == bios && (!s.BootCode() || p.disks[0].sectorBytes > 512):
+		f.obstacles = []string{"its first disk has no boot sector that a BIOS can read; with boot=direct the host loads its kernel"}
 	case image.Disk() == nil:
 		f.boots = "not checked: the disk can only be read in order; unpack it into a file, and name that"
 	default:
 		f.inspect(p, image)
 	}
-	return f, nil
+	return nil
 }
 
 func printForecast(w io.Writer, p plan, m *formats.Machine, f forecast) {
@@ -92,8 +95,8 @@ func printForecast(w io.Writer, p plan, m *formats.Machine, f forecast) {
 	row("name", p.name)
 	row("memory", memory)
 	row("processors", fmt.Sprint(cmp.Or(p.fields["cpus"], 1)))
-	row("old firmware", p.oldFirmware())
-	row("boot", map[bool]string{false: "direct", true: firmware}[f.firmware])
+	row("old firmware", oldFirmware(m))
+	row("boot", f.boot)
 	for _, mac := range p.macs() {
 		row("network card", cmp.Or(mac, "a new MAC address"))
 	}
@@ -104,6 +107,9 @@ func printForecast(w io.Writer, p plan, m *formats.Machine, f forecast) {
 			from = ", empty"
 		case len(p.disks) == 1:
 			from = ""
+		}
+		if d.sectorBytes > 512 {
+			from += fmt.Sprintf(", with sectors of %d bytes", d.sectorBytes)
 		}
 		row("disk "+d.Name, sizeText(d.SizeBytes)+from)
 	}
@@ -128,19 +134,11 @@ func (p plan) macs() []string {
 	return list
 }
 
-// wantsFirmware says how the VM boots. efi says that its first disk has an EFI system partition.
-func (p plan) wantsFirmware(efi bool) bool {
-	if boot, told := p.fields["boot"]; told {
-		return strings.EqualFold(strings.TrimSpace(fmt.Sprint(boot)), firmware)
-	}
-	return p.uefi || efi
-}
-
-func (p plan) oldFirmware() string {
+func oldFirmware(m *formats.Machine) string {
 	switch {
-	case p.uefi:
+	case m.UEFI:
 		return "UEFI"
-	case p.bios:
+	case m.BIOS:
 		return "BIOS"
 	}
 	return "unknown"

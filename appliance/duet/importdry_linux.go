@@ -10,15 +10,16 @@ import (
 func (f *forecast) inspect(p *plan, image *formats.Image) {
 	cmdline, _ := p.fields["cmdline"].(string)
 	var err error
-	if f.firmware {
-		f.boots = "its own boot loader, by UEFI firmware"
+	by, ownLoader := bootsBy[f.boot]
+	if ownLoader {
+		f.boots = "its own boot loader, by " + by
 	} else if f.boots, err = boot.Look(image.Disk(), image.Size, cmdline); err != nil {
 		f.obstacles = append(f.obstacles, err.Error())
 		return
 	}
 	macs := p.macs()
 	findings, err := boot.Moving(image.Disk(), image.Size, moving.Machine{
-		Name: p.name, MAC: macs[0], MoreMACs: macs[1:], Cmdline: cmdline, Disks: len(p.disks), Firmware: f.firmware,
+		Name: p.name, MAC: macs[0], MoreMACs: macs[1:], Cmdline: cmdline, Disks: len(p.disks), Firmware: ownLoader,
 	})
 	if err != nil {
 		p.notes = append(p.notes, "the guest's drivers and configuration aren't checked: "+err.Error())

@@ -15,6 +15,7 @@ func TestDryRunNeedsNoHost(t *testing.T) {
 	dir := imagetest.Make(t, bytes.Repeat([]byte{0xeb, 0}, 2048), `qemu-img convert -t unsafe -O vdi disk.raw data.vdi
 		mkdir -p old/boot old/etc; printf '\177ELF\2\1\1' >old/boot/vmlinuz-6; /sbin/mke2fs -q -t ext4 -d old good.raw 1m
 		echo '/dev/sda5 /var ext4 defaults 0 2' >old/etc/fstab; /sbin/mke2fs -q -t ext4 -d old fstab.raw 1m; gzip -k good.raw
+		{ printf '\353\143'; head -c 508 /dev/zero; printf '\125\252'; tail -c +513 good.raw; } >mbr.raw
 		printf '%s\n' config.version=8 displayName=Shop memSize=512 numvcpus=12 ethernet0.present=TRUE ethernet0.address=02:00:00:00:00:01 \
 			scsi0:0.present=TRUE scsi0:0.fileName=good.raw scsi0:1.present=TRUE scsi0:1.fileName=data.vdi \
 			ide1:0.present=TRUE ide1:0.deviceType=cdrom-image ide1:0.fileName=a.iso >shop.vmx`)
@@ -30,6 +31,11 @@ func TestDryRunNeedsNoHost(t *testing.T) {
 		{"good.raw db memory=4G size=2G", true, []string{"name db memory 4G", "old firmware unknown boot direct", "disk root 2G note", "vmlinuz-6"}},
 		{"good.raw.gz", true, []string{"name good ", "disk root 1M", "starts not checked"}},
 		{"good.raw boot=firmware", false, []string{"won't boot its first disk has no EFI system partition"}},
+		{"mbr.raw", true, []string{"boot bios", "starts its own boot loader, by a BIOS"}},
+		{"mbr.raw cmdline=quiet", true, []string{"boot direct", "vmlinuz-6"}},
+		{"mbr.raw --fix", true, []string{"boot direct"}},
+		{"good.raw boot=bios", false, []string{"won't boot its first disk has no boot sector"}},
+		{"mbr.raw --sector-size 4096", true, []string{"boot direct", "disk root 1M, with sectors of 4096 bytes"}},
 		{"fstab.raw", false, []string{"won't boot", "/dev/sda5"}},
 		{"data.vdi", false, []string{"won't boot no ext4"}},
 	} {

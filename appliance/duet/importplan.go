@@ -63,8 +63,6 @@ type plan struct {
 	fields map[string]any // of its definition, but for name and disks
 	wished object         // the part of that which the command line says, as a patch
 	cpus   int            // how many it had
-	uefi   bool           // it started so
-	bios   bool           // or so; with neither, nobody knows
 	disks  []plannedDisk
 	notes  []string // on what it doesn't get as it was
 }
@@ -74,7 +72,8 @@ type plannedDisk struct {
 	SizeBytes uint64 `json:"size_bytes"`
 	State     string `json:"state,omitempty"`
 
-	empty bool // it has no image
+	empty       bool // it has no image
+	sectorBytes int  // as far as a dry run has found out
 }
 
 // makePlan decides what becomes of a VM from elsewhere, whose file is at path. It is pure.
@@ -141,7 +140,7 @@ func (p *plan) equip(m ovf.Machine, w wishes) (err error) {
 	if cloud, ok := p.fields["cloud_init"].(object); ok {
 		p.fields["cloud_init"] = withoutNil(cloud)
 	}
-	p.fields, p.uefi, p.bios, p.cpus = withoutNil(p.fields), m.UEFI, m.BIOS, m.Processors
+	p.fields, p.cpus = withoutNil(p.fields), m.Processors
 	return nil
 }
 

@@ -63,14 +63,14 @@ func importMachine(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
+	if _, chosen := p.wished["mac"]; e.on("fix") || e.on("mend") { // a twin must not get the old address back
+		e.mends = func(f api.DiskFinding) bool { return !chosen || f.Mend["mac"] == "" }
+	}
 	if e.on("dry-run") {
 		return dryRun(e, p, m, path)
 	}
 	for _, what := range m.LeftOut {
 		e.note("left out: %s", what)
-	}
-	if _, chosen := p.wished["mac"]; e.on("fix") || e.on("mend") { // a twin must not get the old address back
-		e.mends = func(f api.DiskFinding) bool { return !chosen || f.Mend["mac"] == "" }
 	}
 	disks, err := restingDisksOf(ctx, e, p.name)
 	if err != nil {
@@ -196,7 +196,7 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 		}
 	}
 	if len(p.disks) > 0 && p.disks[0].empty && len(before) == 0 {
-		if err := chooseBoot(ctx, e, p, false); err != nil {
+		if err := chooseBoot(ctx, e, p, m, nil); err != nil {
 			return err
 		}
 	}
@@ -218,8 +218,8 @@ func fillPlanned(ctx context.Context, e env, p plan, m *formats.Machine, path st
 		case redefine() != nil:
 			err = redefine()
 		default:
-			if s, unread := image.Sample(); i == 0 && unread == nil { // else putImage tells
-				err = chooseBoot(ctx, e, p, s.EFI())
+			if i == 0 {
+				err = chooseBoot(ctx, e, p, m, image)
 			}
 			if err == nil {
 				err = fitDisk(ctx, e, p.name, p.disks[i], m.Disks[i].Size)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -26,19 +27,24 @@ func disksOf(ctx context.Context, e env, vm string) ([]api.Disk, error) {
 }
 
 // sendMissing sends an image, but for what an import that broke off has left on the disk.
-func sendMissing(ctx context.Context, e env, vm, disk string, image *counter, anyFile bool) (api.Disk, error) {
+func sendMissing(ctx context.Context, e env, vm, disk string, image *counter, sectorBytes int, anyFile bool) (api.Disk, error) {
 	list, err := disksOf(ctx, e, vm)
 	if err != nil {
 		return api.Disk{}, err
 	}
+	if sectorBytes > 512 && len(list) > 0 && list[0].SectorBytes == 0 {
+		return api.Disk{}, fmt.Errorf("the image has sectors of %d bytes, which this host's release can't give a guest: update it first", sectorBytes)
+	}
 	c := comparison{rest: image}
-	if i := slices.IndexFunc(list, func(d api.Disk) bool { return d.Name == disk && d.State == "partial" }); i >= 0 {
+	if i := slices.IndexFunc(list, func(d api.Disk) bool {
+		return d.Name == disk && d.State == "partial" && (sectorBytes == 0 || sectorBytes == cmp.Or(d.SectorBytes, 512))
+	}); i >= 0 {
 		if c, err = compare(ctx, e, list[i], image); err != nil {
 			return api.Disk{}, err
 		}
 	}
 	if c.same == 0 {
-		return e.client.Import(ctx, vm, disk, c.rest, image.size, anyFile)
+		return e.client.ImportWithSectors(ctx, vm, disk, c.rest, image.size, anyFile, sectorBytes)
 	}
 	image.progress.aside(func() {
 		fmt.Fprintf(e.notes, "disk %s of VM %s has the image's first %s already\n", disk, vm, bytesText(min(c.same, image.n)))

@@ -88,7 +88,8 @@
 //	                                      more, its last 512 -> ImageCheck: the disk takes it;
 //	                                      else the error that its import would end with
 //	PUT    /v1/vms/{name}/disks/{disk}/content   a raw image becomes its content, and zeros
-//	                                      behind it; Disk. With ?as-is=true any file does
+//	                                      behind it; Disk. With ?as-is=true any file does;
+//	                                      ?sector_bytes=4096 names the image's sector size
 //	GET    /v1/vms/{name}/disks/{disk}/content   its content
 //
 //	/v1/{service}/...                     what another program of the host answers: hvd/api/service
@@ -225,6 +226,8 @@ type Disk struct {
 	Doing     string  `json:"doing,omitempty"`   // what a host does to it now: zeroing, importing ...
 	Percent   float64 `json:"percent,omitempty"` // how far that is
 	Error     string  `json:"error,omitempty"`   // why the last thing that this host did to it failed, one line
+	// SectorBytes is the size of its sectors as the guest sees them: 512 or 4096. Older hosts omit it.
+	SectorBytes int `json:"sector_bytes,omitempty"`
 	// CD says that the guest sees it as a CD.
 	CD bool `json:"cd,omitempty"`
 	// Note says, in the answer to an import onto the disk that the VM starts from, what it will start, or why it can't: one line.

@@ -71,9 +71,21 @@ func (c *Client) ImportDisk(ctx context.Context, vm, disk string, image io.Reade
 // image's in bytes, so that one which is too large costs the disk nothing; -1 if it isn't known. With asIs the host takes any file, also
 // one that is no disk.
 func (c *Client) Import(ctx context.Context, vm, disk string, image io.Reader, size int64, asIs bool) (d Disk, err error) {
-	path := diskPath(vm, disk) + "/content"
+	return c.ImportWithSectors(ctx, vm, disk, image, size, asIs, 0)
+}
+
+// ImportWithSectors is Import of an image whose sectors have 512 or 4096 bytes. With 0 they are
+// as its GPT says, or stay the disk's. A host whose disks have no SectorBytes ignores the size.
+func (c *Client) ImportWithSectors(ctx context.Context, vm, disk string, image io.Reader, size int64, asIs bool, sectorBytes int) (Disk, error) {
+	path, query := diskPath(vm, disk)+"/content", url.Values{}
 	if asIs {
-		path += "?as-is=true"
+		query.Set("as-is", "true")
+	}
+	if sectorBytes != 0 {
+		query.Set("sector_bytes", strconv.Itoa(sectorBytes))
+	}
+	if len(query) > 0 {
+		path += "?" + query.Encode()
 	}
 	return c.send(ctx, path, image, size)
 }

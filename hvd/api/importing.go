@@ -53,11 +53,11 @@ type ImportFound struct {
 	Name       string `json:"name,omitempty"`
 	MemoryMiB  int    `json:"memory_mib,omitempty"`
 	Processors int    `json:"processors,omitempty"`
-	// UEFI says that it started so, or that its first disk has an EFI system partition.
+	// UEFI says that it started so, by its description or else by its first disk.
 	UEFI  bool         `json:"uefi,omitempty"`
 	MACs  []string     `json:"macs,omitempty"` // one for each network card; "" where it wasn't exported
 	Disks []ImportDisk `json:"disks"`
-	// BIOS says that the export names a BIOS as its firmware.
+	// BIOS says likewise that it started by a BIOS.
 	BIOS bool `json:"bios,omitempty"`
 	// LeftOut names what the VM had and the import doesn't take, a phrase for each.
 	LeftOut []string `json:"left_out,omitempty"`

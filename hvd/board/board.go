@@ -84,6 +84,8 @@ type Disk struct {
 	Shape blk.Shape `json:",omitzero"`
 	// CD has the guest see a CD in a drive on a SCSI controller of its own: of machines with firmware.
 	CD bool `json:",omitempty"`
+	// Native4K gives a disk logical blocks of 4096 bytes: from version 5 on.
+	Native4K bool `json:",omitempty"`
 }
 
 // Config is what a machine has. It isn't part of the state: a board can only

@@ -39,7 +39,7 @@ func (d *devices) attachDrives(cfg Config, m *mem.Memory) error {
 }
 
 func (d *devices) newDrive(i int, c Disk, m *mem.Memory) (drive, error) {
-	slot, is := DiskSlot(i), blk.Config{Sectors: c.Sectors, ReadOnly: c.ReadOnly, Serial: c.Serial, Shape: c.Shape}
+	slot, is := DiskSlot(i), blk.Config{Sectors: c.Sectors, ReadOnly: c.ReadOnly, Serial: c.Serial, Shape: c.Shape, Native4K: c.Native4K}
 	out := func(r blk.Request) { d.effects = append(d.effects, Effect{Kind: DiskRequest, Disk: i, Request: r}) }
 	if c.CD {
 		disc, err := cd.New(is, d.spec(slot), d.bus(m, slot), out)

@@ -13,6 +13,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/machine"
 )
 
 // wrongImages makes files that look like disks, and aren't the disk that their owner means.
@@ -47,6 +49,7 @@ func (x *importing) wrongImages(t *testing.T) {
 		"nofooter.vmdk": slices.Concat(stream[:len(stream)-1536], make([]byte, 1536)),
 		"4k.raw":        patched(patched(x.root, 450, "\xee"), 4096, "EFI PART"),
 		"4k.vhdx":       patched(vhdx, table+int(binary.LittleEndian.Uint32(vhdx[sectorItem+16:])), "\x00\x10"),
+		"4k.vmdk":       patched(stream, 512+bytes.IndexByte(stream[512:], 0), "\nddb.logicalSectorSize = \"4096\"\n"),
 		"other.vmdk":    imagetest.StreamVMDK(patched(x.root, 1<<20, "changed")),
 	} {
 		if err := os.WriteFile(filepath.Join(x.dir, name), b, 0o600); err != nil {
@@ -83,12 +86,55 @@ func TestImportNeverSucceedsWithWrongData(t *testing.T) {
 		}
 	})
 	t.Run("manifest", x.comparesManifests)
+	t.Run("sectors", x.keepsSectors)
+}
+
+// keepsSectors wants a disk to have its last image's sector size, by whichever way that came.
+func (x *importing) keepsSectors(t *testing.T) {
+	has := func(after, vm, disk string, want int) {
+		t.Helper()
+		x.atRest(t, vm)
+		all, err := x.c.Disks(deadline(t))
+		i := slices.IndexFunc(all, func(d api.Disk) bool { return d.VM == vm && d.Name == disk })
+		if err != nil || i < 0 || all[i].SectorBytes != want {
+			t.Errorf("after %s: %+v, %v; want sectors of %d bytes on %s of %s", after, all, err, want, disk, vm)
+		}
+	}
+	reset := func() {
+		x.run(t, "duet disk import db root root.img --sector-size 512", 0)
+		has("a reset", "db", "root", 512)
+	}
+	reset()
+	x.run(t, "duet disk import db root 4k.raw", 1, "update both hosts")
+	if !x.atRest(t, "db") {
+		t.Error("a refused image has cost the disk its content")
+	}
+	succeeds(t, hostcfg.StorePartner(x.opt.Config, hostcfg.Peer{Key: peerKey}, hostcfg.Abilities{Machine: machine.Version, Jails: true, CPUs: 1, Extents: true}))
+	x.run(t, "duet vm import root.img old memory=64M && duet delete old", 0, "boots by a BIOS, as its first disk has a boot sector")
+	for _, file := range []string{"4k.raw", "4k.vhdx", "4k.vmdk", "4k.ova"} {
+		for _, from := range []string{file, "- <" + file} {
+			reset()
+			x.run(t, "duet disk import db root "+from, 0, "disk root has sectors of 4096 bytes")
+		}
+		reset()
+		x.talk(t, api.ImportRequest{VM: "db", Disks: []string{"root"}}, file)
+		has(file+" in the web UI", "db", "root", 4096)
+	}
+	x.run(t, "duet disk import db root root.img", 0, "disk root has sectors of 4096 bytes") // nothing tells
+	x.run(t, "duet disk copy db root db twin", 0)
+	has("a copy", "db", "twin", 4096)
+	x.run(t, "duet disk import db root base.vhdx", 0)
+	has("a VHDX of 512", "db", "root", 512)
+	x.run(t, "duet vm import 4k.ova old", 0, "boots directly")
+	has("vm import", "old", "root", 4096)
+	has("vm import", "old", "disk2", 512)
+	x.run(t, "duet disk import db root root.img --sector-size 520", 2, "expected 512 or 4096")
 }
 
 func (x *importing) refusesWrongDisks(t *testing.T) {
 	files := map[string]string{
 		"orphan.vhd": "its parent", "a.vma": "(VMA)", "a.e01": "(E01)", "a.asif": "(ASIF)", "a.dmg": "(DMG)", "sesparse.vmdk": "(SEsparse)",
-		"zeros.vmdk": "damaged", "nofooter.vmdk": "damaged", "4k.raw": "4096", "4k.vhdx": "4096", "4k.ova": "4096",
+		"zeros.vmdk": "damaged", "nofooter.vmdk": "damaged",
 		"split-s002.vmdk": "a piece of", "flat-f002.vmdk": "a piece of", "noise": "--as-is",
 		"bad-early.ova": "my root.vmdk doesn't match", "bad-late.ova": "my root.vmdk doesn't match", "spooled-late.ova": "my root.vmdk doesn't match",
 	}

@@ -129,7 +129,7 @@ func TestImportVM(t *testing.T) {
 	t.Run("resumed", x.resumed) // first: a deleted VM leaves its images on the volume, and they would count as imported
 	t.Run("exports", func(t *testing.T) {
 		for _, from := range []string{"vm.ova", "vm.ovf", "folder.ova", "- <turned.ova", web.URL + "/vm.ova", web.URL + "/latest.ovf"} {
-			x.run(t, "duet vm import "+from, 0, "VM mail-server is imported",
+			x.run(t, "duet vm import "+from, 0, "VM mail-server is imported", "the release of the other host lacks a BIOS",
 				"VM mail-server is defined: 96M of memory, MAC address 00:50:56:01:02:03, disks root (2M), disk2 (20M) and disk3 (1M)")
 			x.holds(t, "mail-server", x.root, x.data, nil)
 		}

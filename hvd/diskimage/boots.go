@@ -15,6 +15,11 @@ const (
 	efiInMBR = 0xef
 )
 
+// BootCode says that the image begins with a sector that a BIOS would execute.
+func (s Sample) BootCode() bool {
+	return endless(s.Head).has(510, "\x55\xaa") && [16]byte(s.Head) != [16]byte{}
+}
+
 // EFI says that the image's partition table lists an EFI system partition, from which UEFI firmware starts a boot loader.
 func (s Sample) EFI() bool {
 	list, _ := partition.Read(endless(s.Head), 1<<62) // none, if the table is damaged

@@ -12,8 +12,6 @@ import (
 	"fmt"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
 
 // How much of an image is looked at, in bytes. ISO 9660 begins with 32 KiB for others, and a fixed VHD differs from a raw
@@ -126,9 +124,6 @@ func Look(s Sample) Kind {
 	parts := partitions(s)
 	if isISO(s, parts) {
 		return Kind{"an installation CD or another CD (ISO 9660)", DataDisk, IntoDrive}
-	}
-	if is4Kn(head) {
-		return Kind{"a 4Kn image, with sectors of 4096 bytes", None, "guests get sectors of 512; " + pieces.OtherSectors}
 	}
 	return raw(s, parts)
 }

@@ -60,10 +60,18 @@ func HasHeader(head []byte) bool {
 
 func (e endless) has(at int64, magic string) bool { return string(e.at(at, len(magic))) == magic }
 
-// is4Kn recognizes a GPT for sectors of 4096 bytes. Without a protective MBR it is a leftover.
-func is4Kn(head endless) bool {
-	return head.has(4096, gptMagic) && !head.has(512, gptMagic) &&
-		bytes.IndexByte([]byte{head[450], head[466], head[482], head[498]}, 0xee) >= 0
+// SectorSize is the size of the sectors that the image's GPT counts in; 0 if it has none. A GPT
+// without a protective MBR is a leftover.
+func (s Sample) SectorSize() int {
+	head := endless(s.Head)
+	if mbr := head.at(446, 64); bytes.IndexByte([]byte{mbr[4], mbr[20], mbr[36], mbr[52]}, 0xee) >= 0 {
+		for _, size := range []int{512, 4096} {
+			if head.has(int64(size), gptMagic) {
+				return size
+			}
+		}
+	}
+	return 0
 }
 
 // DMG says that the image ends as Apple's disk images do, and isn't a raw disk up to there.

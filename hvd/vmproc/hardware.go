@@ -37,7 +37,7 @@ func (p *Process) hardware(ctx context.Context, def volume.Definition) (hardware
 	if err != nil {
 		return hardware{}, err
 	}
-	offloads := def.Boot == volume.BootBIOS || processor != nil && p.outside().Partner.Machine >= machine.WireSpeed
+	offloads := def.Boot == volume.BootBIOS || def.HasLargeSectors() || processor != nil && p.outside().Partner.Machine >= machine.WireSpeed
 	return hardware{p.shapes(ctx), processor, offloads, nil}, nil
 }
 
@@ -91,6 +91,7 @@ func (p *Process) board(hw hardware, def volume.Definition) (board.Config, error
 		if i < len(def.Disks) {
 			name := def.Disks[i].Name
 			disk.Serial, disk.CD, disk.ReadOnly = name[:min(20, len(name))], name == def.CD, name == def.CD
+			disk.Native4K = def.Disks[i].SectorBytes == volume.LargeSectors
 		}
 		if i < len(hw.shapes) {
 			disk.Shape = hw.shapes[i]

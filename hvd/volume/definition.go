@@ -128,14 +128,15 @@ func (d Definition) Checkpoints() bool { return d.CPUs > 1 || d.Protection == Pr
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
-	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs()
+	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors()
 }
 
 // Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, 4 if it says which
-// frames the guest may send, and 5 if it has several processors, checkpoints or a BIOS.
+// frames the guest may send, and 5 if it has several processors, checkpoints, a BIOS or
+// large sectors.
 func (d Definition) Version() uint32 {
 	switch {
-	case d.namesCPUs(), d.Boot == BootBIOS:
+	case d.namesCPUs(), d.Boot == BootBIOS, d.HasLargeSectors():
 		return checkpointVersion
 	case d.filtered():
 		return filterVersion
@@ -161,6 +162,8 @@ type DiskDef struct {
 	// State is empty for a disk that can be used, or DiskNew or DiskPartial.
 	// Create and Fill set it.
 	State string `json:"state,omitempty"`
+	// SectorBytes is LargeSectors, or 0 for 512. An import sets it to the image's.
+	SectorBytes int `json:"sector_bytes,omitempty" example:"4096"`
 }
 
 // States of a disk that no guest may see.
@@ -213,6 +216,7 @@ func ParseDefinition(text []byte) (Definition, error) {
 	texts := []*string{&d.Name, &d.UUID, &d.MAC, &d.Output, &d.Kernel, &d.CD}
 	for i := range d.Disks {
 		texts = append(texts, &d.Disks[i].Name)
+		d.Disks[i].SectorBytes = storedSectors(d.Disks[i].SectorBytes)
 	}
 	for i := range d.MoreNICs {
 		texts = append(texts, &d.MoreNICs[i].MAC)
@@ -318,6 +322,8 @@ func (d Definition) check() error {
 			return bad("disk %q: size_bytes %d: expected a multiple of 4096, at least 1 MiB", k.Name, k.SizeBytes)
 		case k.SizeBytes%4096 != 0:
 			return bad("disk %q: size_bytes %d: expected a multiple of 4096, such as %d", k.Name, k.SizeBytes, roundUp(k.SizeBytes, 4096))
+		case k.SectorBytes != 0 && k.SectorBytes != LargeSectors:
+			return bad("disk %q: sector_bytes %d: expected %d or %d", k.Name, k.SectorBytes, SectorSize, LargeSectors)
 		case k.State != "" && k.State != DiskNew && k.State != DiskPartial:
 			return bad("disk %q: state %.40q is not known", k.Name, k.State)
 		}

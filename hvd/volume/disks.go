@@ -147,6 +147,11 @@ func (v *Volume) Fill(ctx context.Context, vm Definition, disk, state string, fi
 	if err := v.setState(ctx, vm, disk, state); err != nil {
 		return err
 	}
+	return v.fill(ctx, vm, disk, fill)
+}
+
+// fill is Fill for a disk whose state is set.
+func (v *Volume) fill(ctx context.Context, vm Definition, disk string, fill func(ctx context.Context, d *DiskIO) error) error {
 	d, err := v.OpenAnyDisk(ctx, vm.Name, disk)
 	if err == nil {
 		err = fill(ctx, d)

@@ -111,7 +111,7 @@ func (s *Jobs) Of(def volume.Definition) []api.Disk {
 
 // Describe is a disk with what this host does to it.
 func (s *Jobs) Describe(vm string, k volume.DiskDef) api.Disk {
-	disk := api.Disk{VM: vm, Name: k.Name, SizeBytes: k.SizeBytes, State: k.State}
+	disk := api.Disk{VM: vm, Name: k.Name, SizeBytes: k.SizeBytes, State: k.State, SectorBytes: max(k.SectorBytes, volume.SectorSize)}
 	if k.State == "" {
 		disk.State = "ready"
 	}

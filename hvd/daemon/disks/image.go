@@ -1,6 +1,7 @@
 package disks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,42 +40,43 @@ func (s *Jobs) CheckImage(ctx context.Context, vm, disk string, sample diskimage
 }
 
 // ImportDisk implements server.Disks. The image is looked at first: one that is too large, or no disk, must not cost the disk's content.
-func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader, size int64) (api.Disk, error) {
-	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, error) {
+func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader, size int64, sectorBytes int) (api.Disk, error) {
+	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, int, error) {
 		if err := def.Takes(disk, size); err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		sample, whole, err := diskimage.Start(image, size)
 		if err == nil {
 			_, _, err = def.TakesImage(disk, sample)
 		}
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		v, err := s.cfg.Volume.Volume()
-		if err != nil {
-			return nil, err
+		if err == nil {
+			whole, err = v.MayReplace(ctx, vm, disk, whole)
 		}
-		return v.MayReplace(ctx, vm, disk, whole)
+		return whole, cmp.Or(sectorBytes, sample.SectorSize()), err
 	})
 }
 
 // ImportAsIs implements server.Disks.
-func (s *Jobs) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64) (api.Disk, error) {
-	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, error) { return file, def.Takes(disk, size) })
+func (s *Jobs) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64, sectorBytes int) (api.Disk, error) {
+	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, int, error) { return file, sectorBytes, def.Takes(disk, size) })
 }
 
 // importDisk makes what begin returns the content of a disk from a byte on, unless begin fails.
-func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begin func(def volume.Definition) (io.Reader, error)) (api.Disk, error) {
+// Its number is the size of the image's sectors, or 0.
+func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begin func(def volume.Definition) (io.Reader, int, error)) (api.Disk, error) {
 	note := ""
 	var findings []api.DiskFinding
 	j, err := s.start(ctx, vm, disk, importing, func(ctx context.Context, h held) error {
-		whole, err := begin(h.def)
+		whole, sectorBytes, err := begin(h.def)
 		if err != nil {
 			return err
 		}
 		var written int64
-		err = h.vol.Fill(ctx, h.def, disk, volume.DiskPartial, func(ctx context.Context, to *volume.DiskIO) error {
+		err = h.vol.FillWithImage(ctx, h.def, disk, sectorBytes, func(ctx context.Context, to *volume.DiskIO) error {
 			if written, err = volume.CopyRest(ctx, to, from, whole, h.job.progress); err != nil {
 				return err
 			}
@@ -85,7 +87,7 @@ func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begi
 		}
 		s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskImported, vm, "disk", disk, "bytes", written)
 		if h.def.FirstDisk() == disk {
-			reason, values := willStart(ctx, h)
+			reason, values := willStart(ctx, h, cmp.Or(sectorBytes, h.def.SectorBytes(disk)))
 			note = api.OneLine(s.cfg.Report.Emit(api.EventDisk, reason, vm, values...).What)
 			if reason == api.ReasonImageBootable {
 				findings = s.lacks(ctx, h)
@@ -105,11 +107,11 @@ func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begi
 }
 
 // willStart says what a VM that is held will start from its first disk, or why it can't.
-func willStart(ctx context.Context, h held) (reason api.Reason, values []any) {
+func willStart(ctx context.Context, h held, sectorBytes int) (reason api.Reason, values []any) {
 	from, err := h.vol.OpenDisk(ctx, h.def.Name, h.def.FirstDisk())
 	if err == nil {
 		var what string
-		if what, err = starts(h.def, readerAt{ctx, from}, int64(from.Sectors())*volume.SectorSize); err == nil {
+		if what, err = starts(h.def, readerAt{ctx, from}, int64(from.Sectors())*volume.SectorSize, sectorBytes); err == nil {
 			return api.ReasonImageBootable, []any{"kernel", what}
 		}
 	}
@@ -117,12 +119,14 @@ func willStart(ctx context.Context, h held) (reason api.Reason, values []any) {
 }
 
 // starts says what a VM starts from a disk of size bytes. The error has the other way to boot as its cure, where that may help.
-func starts(def volume.Definition, disk io.ReaderAt, size int64) (string, error) {
+func starts(def volume.Definition, disk io.ReaderAt, size int64, sectorBytes int) (string, error) {
 	sample, err := diskimage.Read(disk, size)
 	switch {
 	case err != nil:
 		return "", err
-	case def.Boot == volume.BootBIOS && hasBootCode(sample.Head):
+	case def.Boot == volume.BootBIOS && sectorBytes != volume.SectorSize:
+		return "", fmt.Errorf("it has sectors of %d bytes, and a BIOS reads only those of 512: duet vm set %s boot=firmware", sectorBytes, def.Name)
+	case def.Boot == volume.BootBIOS && sample.BootCode():
 		return "its own boot loader, by a BIOS", nil
 	case def.Boot == volume.BootBIOS:
 		other := map[bool]string{true: volume.BootFirmware, false: volume.BootDirect}[sample.EFI()]
@@ -135,13 +139,10 @@ func starts(def volume.Definition, disk io.ReaderAt, size int64) (string, error)
 	kernel, err := boot.Look(disk, size, def.Cmdline)
 	if err != nil && sample.EFI() { // the cure comes first, since a long line is cut
 		err = fmt.Errorf("it has an EFI system partition, so let its own boot loader start it: duet vm set %s boot=firmware (%w)", def.Name, err)
+	} else if err != nil && sample.BootCode() && sectorBytes == volume.SectorSize {
+		err = fmt.Errorf("it has a boot sector, so let its own boot loader start it: duet vm set %s boot=bios (%w)", def.Name, err)
 	}
 	return kernel, err
-}
-
-// hasBootCode reports whether a disk begins with a sector that a BIOS would execute.
-func hasBootCode(head []byte) bool {
-	return len(head) >= 512 && string(head[510:512]) == "\x55\xaa" && [16]byte(head) != [16]byte{}
 }
 
 // lacks says what the system on the first disk of a VM that is held lacks there, if it comes from another machine.
@@ -251,7 +252,7 @@ func (s *Jobs) copyDisk(ctx context.Context, source, target held, disk, to strin
 			return fmt.Errorf("%w: disk %s of VM %s has %d bytes, and disk %s of VM %s %d: grow it first", volume.ErrInvalid, to, target.def.Name, has, disk, source.def.Name, n)
 		}
 	}
-	err = target.vol.Fill(ctx, target.def, to, volume.DiskPartial, func(ctx context.Context, io *volume.DiskIO) error {
+	err = target.vol.FillWithImage(ctx, target.def, to, source.def.SectorBytes(disk), func(ctx context.Context, io *volume.DiskIO) error {
 		_, err := volume.CopyImage(ctx, io, readerAt{ctx, from}, int64(n), false, func(done, total int64) {
 			target.job.progress(done, total)
 			source.job.progress(done, total)

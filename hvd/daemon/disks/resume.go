@@ -44,5 +44,5 @@ func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskS
 
 // ImportRest implements server.Disks.
 func (s *Jobs) ImportRest(ctx context.Context, vm, disk string, from int64, rest io.Reader) (api.Disk, error) {
-	return s.importDisk(ctx, vm, disk, from, func(def volume.Definition) (io.Reader, error) { return rest, def.Resumable(disk) })
+	return s.importDisk(ctx, vm, disk, from, func(def volume.Definition) (io.Reader, int, error) { return rest, 0, def.Resumable(disk) })
 }

@@ -216,9 +216,13 @@ func definitionOf(h *stream.Header, name string) (volume.Definition, error) {
 	if err != nil {
 		return def, fmt.Errorf("VM %.40q of the stream: %w", h.VM, err)
 	}
+	sectors := map[string]int{}
+	for _, k := range def.Disks {
+		sectors[k.Name] = k.SectorBytes
+	}
 	def.Name, def.UUID, def.Disks = name, h.UUID, nil
 	for _, k := range h.Disks {
-		def.Disks = append(def.Disks, volume.DiskDef{Name: k.Name, SizeBytes: k.Size})
+		def.Disks = append(def.Disks, volume.DiskDef{Name: k.Name, SizeBytes: k.Size, SectorBytes: sectors[k.Name]})
 	}
 	return def, nil
 }

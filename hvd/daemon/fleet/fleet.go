@@ -132,7 +132,7 @@ func (f *Fleet) vacating(slot int) bool {
 func (m *member) sameDisks(def volume.Definition, places [][]volume.Extent) bool {
 	old, _ := m.Definition()
 	grown := func(k, was volume.DiskDef) bool {
-		return k.Name == was.Name && k.State == was.State && k.SizeBytes >= was.SizeBytes
+		return k.Name == was.Name && k.State == was.State && k.SectorBytes == was.SectorBytes && k.SizeBytes >= was.SizeBytes
 	}
 	moved := places != nil && m.places != nil && !slices.EqualFunc(places, m.places, volume.Extends)
 	return def.UUID == old.UUID && def.Slot == old.Slot && slices.EqualFunc(def.Disks, old.Disks, grown) && !moved

@@ -238,7 +238,7 @@ func (c *clinic) GrowDisk(_ context.Context, vm, disk string, n uint64) (api.Dis
 	return api.Disk{VM: vm, Name: disk, SizeBytes: n}, nil
 }
 
-func (c *clinic) ImportDisk(ctx context.Context, vm, disk string, image io.Reader, _ int64) (api.Disk, error) {
+func (c *clinic) ImportDisk(ctx context.Context, vm, disk string, image io.Reader, _ int64, _ int) (api.Disk, error) {
 	if c.refusal != "" {
 		return api.Disk{}, api.Errorf(http.StatusBadRequest, "%s", c.refusal)
 	}

@@ -39,8 +39,8 @@ func (c *clinic) Definition(_ context.Context, name string) (json.RawMessage, er
 	return json.Marshal(def)
 }
 
-func (c *clinic) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64) (api.Disk, error) {
-	return c.ImportDisk(ctx, vm, disk, file, size)
+func (c *clinic) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64, _ int) (api.Disk, error) {
+	return c.ImportDisk(ctx, vm, disk, file, size, 0)
 }
 
 func (c *clinic) DeleteDisk(_ context.Context, vm, disk string) error {

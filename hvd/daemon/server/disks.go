@@ -25,10 +25,10 @@ type Disks interface {
 	// CheckImage says whether a disk would take an image, by a look at a part of it.
 	CheckImage(ctx context.Context, vm, disk string, s diskimage.Sample) (api.ImageCheck, error)
 	// ImportAsIs is ImportDisk for any file, also one that is no disk.
-	ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64) (api.Disk, error)
+	ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64, sectorBytes int) (api.Disk, error)
 	// ImportDisk makes a raw image, up to its end, a disk's content. size is the image's in bytes, or -1. ctx ends with the
-	// request.
-	ImportDisk(ctx context.Context, vm, disk string, image io.Reader, size int64) (api.Disk, error)
+	// request. sectorBytes is the size of the image's sectors, or 0 if the caller doesn't know it.
+	ImportDisk(ctx context.Context, vm, disk string, image io.Reader, size int64, sectorBytes int) (api.Disk, error)
 	// Sums returns checksums of a disk's pieces from a byte on, whatever the disk's state.
 	Sums(ctx context.Context, vm, disk string, from int64) (api.DiskSums, error)
 	// ImportRest ends an import that broke off: rest is the image from a byte on.
@@ -121,7 +121,7 @@ func (h *handler) sums(ctx context.Context, r *http.Request) (api.DiskSums, erro
 
 // importRest has a path of its own: an older host would take the rest of an image for the whole, if a parameter alone told them apart.
 func (h *handler) importRest(w http.ResponseWriter, r *http.Request) {
-	receive(w, r, func(ctx context.Context, vm, disk string, rest io.Reader, _ int64) (api.Disk, error) {
+	receive(w, r, func(ctx context.Context, vm, disk string, rest io.Reader, _ int64, _ int) (api.Disk, error) {
 		from, err := fromByte(r)
 		if err != nil {
 			return api.Disk{}, err
@@ -139,7 +139,7 @@ func (h *handler) importDisk(w http.ResponseWriter, r *http.Request) {
 }
 
 // taker makes an image of size bytes, or -1, a disk's content.
-type taker func(ctx context.Context, vm, disk string, image io.Reader, size int64) (api.Disk, error)
+type taker func(ctx context.Context, vm, disk string, image io.Reader, size int64, sectorBytes int) (api.Disk, error)
 
 // receive takes an image of any size.
 func receive(w http.ResponseWriter, r *http.Request, take taker) {
@@ -149,7 +149,13 @@ func receive(w http.ResponseWriter, r *http.Request, take taker) {
 		answer(w, nil, err)
 		return
 	}
-	d, err := take(r.Context(), r.PathValue("name"), r.PathValue("disk"), slowReader{r.Body, control}, r.ContentLength)
+	sectors := r.URL.Query().Get("sector_bytes")
+	sectorBytes, ok := map[string]int{"": 0, "512": 512, "4096": 4096}[sectors]
+	if !ok {
+		answerUpload(w, r, nil, api.Errorf(http.StatusBadRequest, "sector_bytes=%.40q: expected 512 or 4096", sectors))
+		return
+	}
+	d, err := take(r.Context(), r.PathValue("name"), r.PathValue("disk"), slowReader{r.Body, control}, r.ContentLength, sectorBytes)
 	answerUpload(w, r, d, err)
 }
 

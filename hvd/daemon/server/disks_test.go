@@ -57,12 +57,12 @@ func (f *fake) CheckImage(_ context.Context, vm, disk string, s diskimage.Sample
 	return api.ImageCheck{What: diskimage.Look(s).What, Note: "a note"}, err
 }
 
-func (f *fake) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64) (api.Disk, error) {
+func (f *fake) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64, _ int) (api.Disk, error) {
 	f.note("as it is")
-	return f.ImportDisk(ctx, vm, disk, file, size)
+	return f.ImportDisk(ctx, vm, disk, file, size, 0)
 }
 
-func (f *fake) ImportDisk(_ context.Context, vm, disk string, image io.Reader, _ int64) (api.Disk, error) {
+func (f *fake) ImportDisk(_ context.Context, vm, disk string, image io.Reader, _ int64, _ int) (api.Disk, error) {
 	d, err := f.disk(vm, disk, "")
 	if err != nil {
 		return d, err

@@ -180,7 +180,7 @@ func (im *importer) cd(name string, file pieces.File) (*api.ImportFound, error) 
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	if im.VM != "" && len(im.Disks) > 0 {
-		err = im.fill(im.disks.ImportAsIs, im.Disks[0], io.NewSectionReader(file, 0, s.Size), s.Size, s.Size, "")
+		err = im.fill(im.disks.ImportAsIs, im.Disks[0], io.NewSectionReader(file, 0, s.Size), &formats.Image{Size: s.Size}, s.Size)
 	}
 	return &api.ImportFound{Disks: []api.ImportDisk{{SizeBytes: s.Size}}}, err
 }
@@ -201,8 +201,8 @@ func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, 
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		if s, err := image.Sample(); i == 0 && err == nil { // else the import tells
-			found.UEFI = found.UEFI || s.EFI()
+		if i == 0 {
+			found.UEFI, found.BIOS = m.Firmware(image)
 		}
 		if im.VM != "" && i < len(im.Disks) {
 			if err := im.put(im.Disks[i], image, m.Disks[i].Size); err != nil {
@@ -245,18 +245,18 @@ func (im *importer) put(disk string, image *formats.Image, about int64) error {
 		}
 		take = im.disks.ImportAsIs
 	}
-	return im.fill(take, disk, image.Reader(), image.Size, about, image.Note)
+	return im.fill(take, disk, image.Reader(), image, about)
 }
 
-// fill has take put an image of size bytes, or -1, onto a disk. It has about so many.
-func (im *importer) fill(take taker, disk string, image io.Reader, size, about int64, note string) error {
-	r := &reported{Reader: image, im: im, progress: api.ImportProgress{Disk: disk, SizeBytes: about}}
-	d, err := take(im.ctx, im.VM, disk, r, size)
+// fill has take put the content of an image onto a disk. That has about so many bytes.
+func (im *importer) fill(take taker, disk string, content io.Reader, image *formats.Image, about int64) error {
+	r := &reported{Reader: content, im: im, progress: api.ImportProgress{Disk: disk, SizeBytes: about}}
+	d, err := take(im.ctx, im.VM, disk, r, image.Size, image.SectorSize())
 	if err != nil {
 		return err
 	}
-	if note != "" {
-		d.Note = strings.TrimSuffix(api.OneLine(note)+". "+d.Note, ". ")
+	if image.Note != "" {
+		d.Note = strings.TrimSuffix(api.OneLine(image.Note)+". "+d.Note, ". ")
 	}
 	return im.say(api.ImportStep{Filled: &d})
 }

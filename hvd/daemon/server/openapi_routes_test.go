@@ -90,7 +90,7 @@ var operations = map[string]operation{
 	"POST /v1/vms/{name}/disks/{disk}/grow":   {id: "growDisk", in: api.DiskSize{}, out: api.Disk{}},
 	"POST /v1/vms/{name}/disks/{disk}/copy":   {id: "copyDisk", in: api.DiskName{}, out: api.Disk{}},
 	"POST /v1/vms/{name}/disks/{disk}/check":  {id: "checkImage", in: binaryData, out: api.ImageCheck{}, query: "size"},
-	"PUT /v1/vms/{name}/disks/{disk}/content": {id: "importDisk", in: binaryData, out: api.Disk{}, query: "as-is"},
+	"PUT /v1/vms/{name}/disks/{disk}/content": {id: "importDisk", in: binaryData, out: api.Disk{}, query: "as-is sector_bytes"},
 	"GET /v1/vms/{name}/disks/{disk}/content": {id: "exportDisk", out: binaryData},
 	"GET /v1/vms/{name}/disks/{disk}/sums":    {id: "getDiskSums", out: api.DiskSums{}, query: "from"},
 	"PUT /v1/vms/{name}/disks/{disk}/rest":    {id: "resumeImport", in: binaryData, out: api.Disk{}, query: "from"},
@@ -165,6 +165,8 @@ var queryParameters = map[string]struct {
 	"mark":    {"", "The mark of an earlier stream: what hasn't changed since may be left out.", false},
 	"rate":    {0, "The rate limit in MiB/s, or 0 for none. Default: 100.", false},
 	"replace": {false, "Take the place of the stopped VM of that name.", false},
+
+	"sector_bytes": {0, "The image's sector size, 512 or 4096. Default: its GPT's, else the disk's.", false},
 }
 
 // The bodies that have no exported type follow.

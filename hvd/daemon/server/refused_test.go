@@ -15,7 +15,7 @@ import (
 // picky looks at the beginning of an image, and refuses it.
 type picky struct{ fake }
 
-func (p *picky) ImportDisk(_ context.Context, _, _ string, image io.Reader, _ int64) (api.Disk, error) {
+func (p *picky) ImportDisk(_ context.Context, _, _ string, image io.Reader, _ int64, _ int) (api.Disk, error) {
 	if _, err := io.ReadFull(image, make([]byte, 512)); err != nil {
 		return api.Disk{}, err
 	}

@@ -164,6 +164,8 @@ func (s *Definitions) readable(def volume.Definition) error {
 		lacks = "has no VMs with several processors or checkpoints"
 	} else if def.Boot == volume.BootBIOS {
 		lacks = "has no BIOS"
+	} else if def.HasLargeSectors() {
+		lacks = "has no disks with 4096-byte sectors"
 	}
 	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %.40q: the other host's release %s: update that host first", def.Name, lacks)
 }

@@ -59,7 +59,7 @@ func importDisk(ctx context.Context, s *store, args []string, out, progress io.W
 		if err != nil {
 			return err
 		}
-		return g.Fill(ctx, def, disk, volume.DiskPartial, func(ctx context.Context, d *volume.DiskIO) (err error) {
+		return g.FillWithImage(ctx, def, disk, image.SectorSize(), func(ctx context.Context, d *volume.DiskIO) (err error) {
 			if image.Disk() != nil {
 				written, err = volume.CopyImage(ctx, d, image.Disk(), image.Size, false, percents(progress))
 			} else {

@@ -50,6 +50,7 @@ func (im *Image) openArchive(archive pieces.File, name string, spool Spool) erro
 	}
 	im.noteChoice(name, m.Disks[i].File, disks)
 	im.nested, im.wanted = true, ""
+	im.hasSectors(m.Disks[i].SectorSize)
 	file, chunks, err := in.diskFile(m.dir, m.Disks[i], im)
 	if err == nil {
 		err = in.openDisk(im, file, chunks...)

@@ -53,6 +53,8 @@ type Image struct {
 	inPacked bool                   // its file is in a compressed archive
 	again    func() (*Image, error) // opens a compressed file a second time
 
+	sectorSize int64 // as its format or its VM's description tell; 0: they don't
+
 	decoded bool
 	checks  []func(Progress) error // that Verify has yet to run
 	failed  error                  // what they found
@@ -175,26 +177,34 @@ func (im *Image) beside(root *os.Root, name string) (pieces.File, error) {
 }
 
 // decode has a file's format read the disk.
-func decode(file pieces.File, format diskimage.Format, beside vmdk.Beside) (d *pieces.Disk, err error) {
+func decode(file pieces.File, format diskimage.Format, beside vmdk.Beside) (*pieces.Disk, error) {
 	switch format {
 	case diskimage.Qcow2:
-		d, err = qcow2.Open(file)
+		return qcow2.Open(file)
 	case diskimage.VMDK:
-		d, err = vmdk.Open(file, beside)
+		return vmdk.Open(file, beside)
 	case diskimage.VHDX:
-		d, err = vhdx.Open(file)
+		return vhdx.Open(file)
 	case diskimage.VDI:
-		d, err = vdi.Open(file)
-	default:
-		d, err = vhd.Open(file)
+		return vdi.Open(file)
 	}
-	if err == nil && d.SectorSize > 512 {
-		return nil, pieces.ErrSectorSize
-	}
-	return d, err
+	return vhd.Open(file)
 }
 
-func (im *Image) setDisk(d *pieces.Disk) { im.disk, im.Size, im.decoded = d, d.Size(), true }
+func (im *Image) setDisk(d *pieces.Disk) {
+	im.disk, im.Size, im.decoded = d, d.Size(), true
+	im.hasSectors(d.SectorSize)
+}
+
+// hasSectors notes what one source says of the sectors. 512 may only be its default, so more wins.
+func (im *Image) hasSectors(size int64) { im.sectorSize = max(im.sectorSize, size) }
+
+// SectorSize is that of the disk's sectors in bytes, by its format, its VM's description or its
+// GPT; 0 if nothing tells.
+func (im *Image) SectorSize() int {
+	s, _ := im.Sample() // whoever reads the disk gets the error
+	return max(int(im.sectorSize), s.SectorSize())
+}
 
 // Disk returns the disk, to be read at any place; nil if it can only be read in order.
 func (im *Image) Disk() io.ReaderAt { return im.disk }

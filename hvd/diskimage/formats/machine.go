@@ -156,6 +156,7 @@ func (m *Machine) single(im *Image) error {
 // keep takes a disk that is open.
 func (m *Machine) keep(i int, im *Image) error {
 	m.ready[i] = im
+	im.hasSectors(m.Disks[i].SectorSize)
 	m.Disks[i].Size = max(m.Disks[i].Size, im.Size)
 	if err := im.checkTables(); err != nil {
 		return err
@@ -428,6 +429,7 @@ func (m *Machine) nextInArchive(im *Image, missing int, wanted func(i int) bool)
 		d.FileSize = max(d.FileSize, h.Size)
 	}
 	im.nested, im.inPacked = true, m.tar.unpacked != nil
+	im.hasSectors(m.Disks[i].SectorSize)
 	return i, m.stream(i, im, func(name string) (io.Reader, error) {
 		if name == partName(m.Disks[i], 0) {
 			return m.tar, nil
@@ -447,6 +449,18 @@ func (m *Machine) nextChunk(name string) error {
 	}
 	m.tar.unread, m.tar.inUse = h, false
 	return absent("it doesn't follow the chunk before it in the archive")
+}
+
+// Firmware says how the VM started: as its description tells, unless its first disk can't start
+// that way; else as that disk suggests. first is nil if it is empty. With neither, its kernel was
+// loaded from outside.
+func (m *Machine) Firmware(first *Image) (uefi, bios bool) {
+	if m.UEFI || first == nil {
+		return m.UEFI, m.BIOS
+	}
+	s, _ := first.Sample() // whoever reads the disk gets the error
+	bios = s.BootCode() && first.SectorSize() <= 512 && (m.BIOS || !s.EFI())
+	return !bios && s.EFI(), bios
 }
 
 // Close closes all files.

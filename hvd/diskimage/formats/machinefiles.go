@@ -18,13 +18,17 @@ const oneDisk = "a disk in it can be imported alone, as ARCHIVE/DISK; tar tf ARC
 
 // barsDisks says that a description's error holds for its disks when they are imported alone, too.
 func barsDisks(err error) bool {
-	return errors.Is(err, pieces.ErrSectorSize) || errors.As(err, new(*pieces.DeltaError))
+	return errors.As(err, new(*pieces.DeltaError))
 }
 
-// barsItsDisks reads a description, and returns only such an error.
+// barsItsDisks reads a description that comes too late, and returns only such an error.
 func barsItsDisks(description io.Reader) error {
-	if err := new(Machine).describe(description); barsDisks(err) {
+	var m Machine
+	if err := m.describe(description); barsDisks(err) {
 		return err
+	}
+	if slices.ContainsFunc(m.Disks, func(d ovf.Disk) bool { return d.SectorSize > 512 }) {
+		return errors.New("the archive tells only after its disks that they have sectors of 4096 bytes: import it as an uncompressed file")
 	}
 	return nil
 }

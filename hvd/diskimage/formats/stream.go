@@ -121,6 +121,7 @@ func (im *Image) beginDisk(in io.Reader, head []byte, format diskimage.Format, s
 			return withoutParent(err)
 		}
 		im.Size, im.decoded = d.Size(), true
+		im.hasSectors(d.SectorSize)
 		if im.head, im.order, err = diskimage.Start(d, im.Size); im.unpacked != nil {
 			im.checkAtEnd(func() error { return drain(in) })
 		}

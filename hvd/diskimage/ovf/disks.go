@@ -147,7 +147,7 @@ func (e envelope) disks(drives []drive, values map[string]string) (list []Disk, 
 	for _, drive := range drives {
 		d, err := e.disk(drive.disk, values)
 		if slices.Contains(drive.VMware, setting{"virtualDiskFormat", "native_4k"}) {
-			err = pieces.ErrSectorSize
+			d.SectorSize = 4096
 		}
 		if err != nil {
 			return nil, fmt.Errorf("disk %.40q: %w", drive.ID, err)

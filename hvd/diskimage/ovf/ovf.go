@@ -74,6 +74,8 @@ type Disk struct {
 	FileSize int64
 	// ChunkSize says that File is cut into File.000000000 and so on, of this many bytes; 0: it isn't.
 	ChunkSize int64
+	// SectorSize is that of the guest's sectors, in bytes; 0: it isn't told.
+	SectorSize int64
 }
 
 // Resource types.

@@ -34,12 +34,6 @@ func Damaged(format string, args ...any) error {
 	return fmt.Errorf("%w (%s)", ErrDamaged, fmt.Sprintf(format, args...))
 }
 
-// ErrSectorSize refuses a disk whose partitions a guest would look for in the wrong places.
-var ErrSectorSize = errors.New("it has sectors of 4096 bytes (4Kn), and guests get sectors of 512: " + OtherSectors)
-
-// OtherSectors is what to do about ErrSectorSize. Converting the file doesn't help.
-const OtherSectors = "on the old system, copy its partitions or files to a disk with 512-byte sectors, and import that"
-
 // DeltaError is returned for a file that holds only the changes to another disk, its parent.
 type DeltaError struct {
 	Parent string // the path of that disk as the file has it; "" if it isn't known

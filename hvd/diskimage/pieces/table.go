@@ -39,8 +39,8 @@ func (t *Table) Entry(in File, at int64, n int) ([]byte, error) {
 // Sectors narrows a block to the sectors from byte off of the disk on that are all present or all
 // inherited. The block's bitmap is at a place of its file, and has the first sector in the highest
 // or the lowest bit.
-func (t *Table) Sectors(block Piece, off, bitmap int64, highFirst bool) (Piece, error) {
-	const sector, most = 512, 64
+func (t *Table) Sectors(block Piece, sector, off, bitmap int64, highFirst bool) (Piece, error) {
+	const most = 64
 	first, sectors := (off-block.Start)/sector, (block.End-block.Start)/sector
 	b, err := t.Entry(block.In, bitmap+first/8, int(min(most, (sectors+7)/8-first/8)))
 	if err != nil {

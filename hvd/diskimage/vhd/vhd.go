@@ -126,7 +126,7 @@ func find(file pieces.File, table, block int64, hasParent bool) func(off int64) 
 			return p, nil
 		}
 		if p.In, p.At = file, int64(e)*sector+bitmap; hasParent {
-			return bitmaps.Sectors(p, off, p.At-bitmap, true)
+			return bitmaps.Sectors(p, 512, off, p.At-bitmap, true)
 		}
 		return p, nil
 	}

@@ -214,7 +214,7 @@ func (d disk) find(file pieces.File, table int64) func(off int64) (pieces.Piece,
 				return p, pieces.Damaged("byte %d of the disk has no sector bitmap", p.Start)
 			}
 			p.In, p.At = file, int64(e>>20)*mib
-			return bitmaps.Sectors(p, off, int64(u64(b)>>20)*mib+n%ratio*(d.block/d.sector/8), false)
+			return bitmaps.Sectors(p, d.sector, off, int64(u64(b)>>20)*mib+n%ratio*(d.block/d.sector/8), false)
 		}
 		return p, nil
 	}

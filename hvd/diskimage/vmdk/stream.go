@@ -20,6 +20,9 @@ func IsStream(head []byte) bool {
 
 // Stream reads the disk of a streamOptimized VMDK in order, with zeros where it has no grain. It implements io.Reader.
 type Stream struct {
+	// SectorSize is as in [pieces.Disk].
+	SectorSize int64
+
 	h        header
 	in       *bufio.Reader
 	read     int64  // bytes of the file that were read
@@ -50,6 +53,7 @@ func NewStream(in io.Reader) (*Stream, error) {
 			var t text
 			t, err = ownText(b)
 			_, err = t.finish(nil, err)
+			s.SectorSize = t.sectorSize
 		}
 		if err != nil {
 			return nil, err

@@ -21,7 +21,7 @@ type text struct {
 	delta          bool   // it is based on another disk
 	parent         string // that disk's path; "" if it isn't told
 	cid, parentCID string // change whenever the disk, or its parent, is written to
-	native4K       bool
+	sectorSize     int64  // as the guest saw it; 0: it isn't told
 	encrypted      bool
 	extents        []line
 }
@@ -61,7 +61,7 @@ func parse(b []byte) (text, error) {
 		case key == "parentfilenamehint":
 			t.parent = value
 		case key == "ddb.logicalsectorsize":
-			t.native4K = value == "4096"
+			t.sectorSize, _ = strconv.ParseInt(value, 10, 32)
 		case strings.HasPrefix(key, "encryption."), key == "ddb.iofilters" && strings.Contains(value, "crypt"):
 			t.encrypted = true
 		}
@@ -96,7 +96,7 @@ func parseLine(row string) (l line, err error) {
 // is returned within a DeltaError.
 func (t text) finish(d *pieces.Disk, err error) (*pieces.Disk, error) {
 	if d != nil {
-		d.ID = t.cid
+		d.ID, d.SectorSize = t.cid, t.sectorSize
 	}
 	if !t.delta {
 		return d, err
@@ -122,9 +122,6 @@ func cid(value string) string {
 
 // readable refuses a disk that guests can't use.
 func (t text) readable() error {
-	if t.native4K {
-		return pieces.ErrSectorSize
-	}
 	if t.encrypted {
 		return errors.New("it is encrypted: remove the encryption in VMware, and import it then")
 	}

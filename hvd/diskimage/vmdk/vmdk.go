@@ -124,6 +124,9 @@ func join(t text, beside Beside) (*pieces.Disk, error) {
 			return nil, fmt.Errorf("%.100q: %w", l.name, err)
 		case own.delta && !t.delta:
 			return nil, fmt.Errorf("%.100q: %w", l.name, errSnapshot)
+		case t.sectorSize > sector && e.disk == nil && e.file != nil && e.file.Size() >= l.sectors*t.sectorSize:
+			// Read in sectors of 512 bytes, the disk would lose most of its content.
+			return nil, fmt.Errorf("its description seems to count in sectors of %d bytes: import a copy of %.100q by itself, with --sector-size %[1]d", t.sectorSize, l.name)
 		case e.disk != nil && e.disk.Size() < e.end-e.start:
 			return nil, pieces.Damaged("%.100q has %d bytes of a disk, and should have %d", l.name, e.disk.Size(), e.end-e.start)
 		}

@@ -52,18 +52,20 @@ func (s Shape) features(readOnly bool) (f uint64) {
 }
 
 // describe fills in the fields of struct virtio_blk_config (VIRTIO 1.2 section 5.2.4) that belong to those features.
-func (s Shape) describe(config []byte, features uint64) {
+// The topology counts in logical blocks, and discards in sectors.
+func (s Shape) describe(config []byte, features uint64, logical uint32) {
 	if features&featureTopology != 0 {
-		physical := min(s.Block, largestBlock)
-		config[24] = uint8(bits.TrailingZeros32(physical / SectorSize))
-		config[25] = uint8(s.Offset % physical / SectorSize)
-		binary.LittleEndian.PutUint16(config[26:], uint16(s.Block/SectorSize))
-		binary.LittleEndian.PutUint32(config[28:], s.Optimal/SectorSize)
+		block := max(s.Block, logical)
+		physical := min(block, largestBlock)
+		config[24] = uint8(bits.TrailingZeros32(physical / logical))
+		config[25] = uint8(s.Offset % physical / logical)
+		binary.LittleEndian.PutUint16(config[26:], uint16(block/logical))
+		binary.LittleEndian.PutUint32(config[28:], s.Optimal/logical)
 	}
 	if features&featureDiscard != 0 {
 		binary.LittleEndian.PutUint32(config[36:], MaxDiscard/SectorSize)
 		binary.LittleEndian.PutUint32(config[40:], 1) // range of sectors in a request
-		binary.LittleEndian.PutUint32(config[44:], s.Discard/SectorSize)
+		binary.LittleEndian.PutUint32(config[44:], max(s.Discard, logical)/SectorSize)
 	}
 }
 

@@ -124,3 +124,13 @@ func TestDiscardsLeaveRoom(t *testing.T) {
 		t.Errorf("%d requests in flight, want 32 discards and a read", n)
 	}
 }
+
+func TestShapeOfNative4K(t *testing.T) {
+	d := start(t, Config{Sectors: 1 << 30, Native4K: true, Shape: Shape{Block: 512, Optimal: 1 << 20, Discard: 512}}).d
+	// Capacity, blk_size, the physical block's exponent, least and best request, discard alignment.
+	for _, f := range [][3]uint64{{0, 8, 1 << 30}, {20, 4, 4096}, {24, 1, 0}, {26, 2, 1}, {28, 4, 256}, {44, 4, 8}} {
+		if got := d.Transport.ReadMem(0x2000+uint32(f[0]), int(f[1])); got != f[2] {
+			t.Errorf("byte %d of the configuration: %d, want %d", f[0], got, f[2])
+		}
+	}
+}

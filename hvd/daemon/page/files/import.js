@@ -47,11 +47,12 @@ function vmName(text) {
  * @param {Found} found
  * @param {Host} host
  */
-function differences({ disks, processors = 0, macs = [], uefi, left_out: left = [] }, { max_cpus: most = 1, max_cpus_why: why }) {
+function differences({ disks, processors = 0, macs = [], uefi, bios, left_out: left = [] }, { max_cpus: most = 1, max_cpus_why: why }) {
   return [
     `It has ${disks.length === 1 ? 'one disk' : `${disks.length} disks`}: ${disks.map((d) => bytes(d.size_bytes)).join(', ')}.`,
     ...left.map((what) => `Left out: ${what}.`),
     uefi ? 'It can start by UEFI, so it gets firmware.' : '',
+    bios ? 'It started by a BIOS, so it gets one.' : '',
     processors > most ? `It had ${processors} processors, and has ${most} here: ${why}.` : '',
     macs.length > mostCards ? `It had ${macs.length} network cards, and has the first ${mostCards} here.` : '',
     macs[0] ? "It keeps its MAC address: don't let the old one run on the same network." : "The file has no MAC address, so the VM gets a new one.",
@@ -70,7 +71,8 @@ function settle(source, found, r, host, look) {
   const file = (source.files[0]?.name ?? new URL(source.url ?? '').pathname).replace(/^.*\//, '').replace(/(\.[^.]*)?\.(gz|xz|zst|bz2)$|\.[^.]*$/i, '');
   const [first = {}, ...more] = (found.macs ?? []).slice(0, mostCards).map((mac) => ({ mac }));
   const cpus = Math.min(found.processors ?? 1, host.max_cpus ?? 1);
-  const hardware = hardwareFields({ boot: found.uefi ? 'firmware' : '', cpus, ...first, more_nics: more });
+  const boot = (found.uefi && 'firmware') || (found.bios && 'bios') || '';
+  const hardware = hardwareFields({ boot, cpus, ...first, more_nics: more });
   const least = found.disks[0].size_bytes;
   form({
     title: 'Import VM',
