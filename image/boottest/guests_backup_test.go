@@ -60,6 +60,8 @@ func TestGuestBackedUp(t *testing.T) {
 		}
 	}
 	t.Logf("restored with all of the clients' %v commits", before)
+	p.must(t, p.pair.PressButton(p.ctx))
+	p.must(t, p.pair.Fsck(p.ctx))
 }
 
 // TestGuestShutDownByAgent has qemu-guest-agent power off a guest that ignores its power button.
