@@ -34,6 +34,8 @@ func (e envelope) drives(items []item, m *Machine) (list []drive, err error) {
 		switch removable := kind == floppy || kind == cdDrive || kind == dvdDrive; {
 		case found && removable:
 			m.leaveOut("the CD or floppy image %.80q", e.fileName(d))
+		case found && !isDrive && !slices.Contains(e.Disks, d): // any device may have a file
+			m.leaveOut("the file %.80q, which is in no disk drive", e.fileName(d))
 		case found:
 			list = append(list, drive{i, d})
 		case !isDrive:
@@ -45,12 +47,12 @@ func (e envelope) drives(items []item, m *Machine) (list []drive, err error) {
 			m.leaveOut("drive %.40q, for which the export has no disk", cmp.Or(i.ElementName, i.InstanceID))
 		}
 	}
-	used := map[string]bool{}
+	used := map[disk]bool{} // not by ID, which two may share
 	for _, d := range list {
-		used[d.ID] = true
+		used[d.disk] = true
 	}
 	for _, d := range e.Disks {
-		if !used[d.ID] {
+		if !used[d] {
 			m.leaveOut("disk %.80q, which is in none of the VM's disk drives", e.fileName(d))
 		}
 	}

@@ -49,6 +49,8 @@ func TestNoDiskIsLostOrMisplaced(t *testing.T) {
 		"NVDIMM":             {"", "", item(20, "HostResource=ovf:/disk/db") + a(), both},
 		"in no drive":        {"", "", a(), `left=[disk "b", which is in none`},
 		"CD":                 {"", "", a() + b() + item(15, "HostResource=ovf:/file/fc"), both + ` cpus=0 bios=false uefi=false [] left=[the CD or floppy image "c"]`},
+		"other device":       {"", "", a() + b() + item(24, "HostResource=/file/fc"), `left=[the file "c"`},
+		"reservation":        {"", "", a() + b() + item(4, "Reservation=300"), both},
 		"empty drive":        {"", "", a() + b() + item(17, "ElementName=RDM"), `left=[drive "RDM", for which`},
 		"controllers": {
 			"", "", item(6, "InstanceId=4", "Address=1") + item(6, "InstanceId=3", "Address=0") + b("Parent=4") + a("Parent=3", "AddressOnParent=1"), both,
@@ -66,6 +68,14 @@ func TestNoDiskIsLostOrMisplaced(t *testing.T) {
 				t.Errorf("%s: %s\nwant %s", name, got, c.want)
 			}
 		}
+	}
+}
+
+func TestDisksWithOneID(t *testing.T) {
+	const twin = `<Disk ovf:diskId="root" ovf:fileRef="twin"/></DiskSection>`
+	text := strings.Replace(described(t, "vmware"), "</DiskSection>", twin, 1)
+	if got := summary(Parse([]byte(text))); !strings.Contains(got, `left=[disk "twin"`) {
+		t.Error(got)
 	}
 }
 

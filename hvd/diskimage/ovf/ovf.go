@@ -122,6 +122,9 @@ func Parse(b []byte) (Machine, error) {
 		case processor:
 			m.Processors = i.processors()
 		case memory:
+			if strings.TrimSpace(i.VirtualQuantity) == "" { // it only reserves or limits memory
+				continue
+			}
 			n, err := amount(i.VirtualQuantity, cmp.Or(strings.TrimSpace(i.AllocationUnits), "megabytes"))
 			if err != nil {
 				return m, fmt.Errorf("the VM's memory: %w", err)
