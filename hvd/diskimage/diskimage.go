@@ -53,6 +53,9 @@ const (
 	byDescriptor = "import the VM's .vmx, or the small .vmdk that describes the snapshot"
 	fromEWF      = "convert it first, with all its segments beside it: ewfexport -f raw FILE"
 	fromApple    = "attach it on a Mac, and import a copy of the attached device"
+	// qemu-img takes one *.hds of a split disk for all of it, too.
+	fromParallels = "remove its snapshots and its splitting in Parallels, which leaves one *.hds, and " +
+		convert
 )
 
 // unpack says how to unpack a file.
@@ -78,8 +81,8 @@ var magics = []struct {
 	{0, "conectix", Kind{"a VHD file", None, convert}},
 	{0, "vhdxfile", Kind{"a VHDX file", None, convert}},
 	{0x40, "\x7f\x10\xda\xbe", Kind{"a VDI file", None, convert}},
-	{0, "WithoutFreeSpace", Kind{"a Parallels disk", None, "remove its snapshots, and " + convert}},
-	{0, "WithouFreSpacExt", Kind{"a Parallels disk", None, "remove its snapshots, and " + convert}},
+	{0, "WithoutFreeSpace", Kind{"a Parallels disk", None, fromParallels}},
+	{0, "WithouFreSpacExt", Kind{"a Parallels disk", None, fromParallels}},
 	{0, "\x1f\x8b\x08", Kind{"a file compressed by gzip", None, unpack("gzip -dc FILE > disk.raw (if it is a .tar.gz: tar xzf FILE)")}},
 	{0, "\xfd7zXZ\x00", Kind{"a file compressed by xz", None, unpack("xz -dc FILE > disk.raw (if it is a .tar.xz: tar xJf FILE)")}},
 	{0, "\x28\xb5\x2f\xfd", Kind{"a file compressed by Zstandard", None, unpack("zstd -dc FILE > disk.raw")}},

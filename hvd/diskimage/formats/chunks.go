@@ -58,7 +58,7 @@ func (f *folder) diskFile(dir string, d ovf.Disk, keeper *Image) (whole ova.File
 		parts, size = append(parts, part), size+part.Size()
 	}
 	if size < d.FileSize {
-		return whole, nil, tooShort(size, exported, d.FileSize)
+		return whole, nil, notAsExported(size, d.FileSize)
 	}
 	if d.ChunkSize == 0 {
 		whole, parts = parts[0], nil
@@ -100,7 +100,7 @@ func (j *joined) Read(p []byte) (n int, _ error) {
 		}
 	}
 	if j.err == io.EOF && j.size < j.disk.FileSize {
-		j.err = tooShort(j.size, exported, j.disk.FileSize)
+		j.err = notAsExported(j.size, j.disk.FileSize)
 	}
 	return n, j.err
 }

@@ -224,3 +224,27 @@ func TestMemoryDoesNotGrowWithContent(t *testing.T) {
 		im.Close()
 	}
 }
+
+func TestRefusalsNameAWayOn(t *testing.T) {
+	dir := t.TempDir()
+	disk := imagetest.StreamVMDK(imagetest.Raw(4, 64<<10))
+	write(t, dir, "cut.vmdk", disk[:len(disk)-1024])
+	write(t, dir, "none.ovf", description())
+	write(t, dir, "absent.ovf", description("absent.vmdk"))
+	write(t, dir, "short.ovf", description(`cut.vmdk size="9999999"`))
+	write(t, dir, "a.hds", append([]byte("WithoutFreeSpace"), make([]byte, 1008)...))
+	imagetest.Run(t, dir, "tar cf other.tar a.hds")
+	for name, want := range map[string]string{
+		"cut.vmdk":   "without its footer",
+		"none.ovf":   "duet vm create; " + diskBeside,
+		"absent.ovf": "put it there",
+		"short.ovf":  "correct its ovf:size",
+		"a.hds":      "leaves one *.hds",
+		"other.tar":  "tar xf FILE",
+	} {
+		_, err := firstDisk(OpenMachine(filepath.Join(dir, name), nil))
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

@@ -109,6 +109,9 @@ func (m *Machine) openIn(in *folder, file ova.File) error {
 		return m.single(im)
 	}
 	if err := m.describe(whole); err != nil {
+		if ovf.Is(s.Head) && !barsDisks(err) {
+			return fmt.Errorf("%w; %s", err, diskBeside)
+		}
 		return err
 	}
 	if err := in.readManifest(file.Name); err != nil {
@@ -208,6 +211,9 @@ func (m *Machine) openArchive(archive pieces.File) error {
 	}
 	description, ok := descriptionIn(files)
 	if !ok {
+		if disks, err := disksIn(files); err != nil || len(disks) == 0 {
+			return cmp.Or(err, errNoDisk) // ARCHIVE/DISK would find none either
+		}
 		return errors.New("this archive has no description of a VM (*.ovf or *.vmx); " + oneDisk)
 	}
 	if err := m.describe(inOrder(description)); barsDisks(err) {
@@ -238,7 +244,7 @@ func (m *Machine) openDisks(in *folder, description ova.File) error {
 		var err error
 		files[i], chunks[i], err = in.diskFile(m.dir, d, &m.own)
 		if errors.Is(err, syscall.ENOENT) && d.ChunkSize == 0 {
-			err = errors.New("this file isn't beside the VM's description")
+			err = errors.New("this file isn't beside the VM's description: put it there")
 		}
 		if err == nil && (d.Size == 0 || !isPacked(files[i])) {
 			im := m.newImage()

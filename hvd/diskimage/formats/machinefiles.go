@@ -2,6 +2,7 @@ package formats
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net/url"
 	"path"
@@ -15,6 +16,9 @@ import (
 
 // oneDisk is the way out for an archive whose description is of no use.
 const oneDisk = "a disk in it can be imported alone, as ARCHIVE/DISK; tar tf ARCHIVE lists its files"
+
+// diskBeside is the same for a description that is in no archive.
+const diskBeside = "any disk of the export can be imported alone, by its own file"
 
 // barsDisks says that a description's error holds for its disks when they are imported alone, too.
 func barsDisks(err error) bool {
@@ -69,8 +73,12 @@ func (m *Machine) names(name, inArchive string) bool {
 	return inArchive == path.Join(m.dir, name) || inArchive == path.Join(m.dir, unescaped(name))
 }
 
-// exported is a reason to expect a size of a file.
-const exported = "the VM's description says"
+// notAsExported refuses a file that is shorter than its description says. No new copy helps
+// somebody who has converted or compacted the disk since.
+func notAsExported(has, wants int64) error {
+	return fmt.Errorf("%w; if you replaced the file on purpose, correct its ovf:size there",
+		tooShort(has, "the VM's description says", wants))
+}
 
 func tooShort(has int64, why string, wants int64) error {
 	return pieces.Damaged("it ends after %d bytes, and %s %d", has, why, wants)

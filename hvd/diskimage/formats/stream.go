@@ -140,7 +140,7 @@ func (im *Image) beginDisk(in io.Reader, head []byte, format diskimage.Format, s
 }
 
 // nameTheFile is what to do about a stream that needs other files.
-const nameTheFile = "name the file, unpacked and in its folder, in place of standard input or a URL"
+const nameTheFile = "name the file, unpacked and in its folder, not a compressed one, a pipe or a URL"
 
 // alone is the folder of a stream.
 func alone(string) (pieces.File, error) {

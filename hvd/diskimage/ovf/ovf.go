@@ -39,7 +39,7 @@ const (
 var (
 	errTooLarge  = fmt.Errorf("the VM's description is larger than %d MiB", MaxSize>>20)
 	errManyDisks = fmt.Errorf("the VM has more than %d disks, which aren't read", maxDisks)
-	errNoDisk    = errors.New("the VM has no disk")
+	errNoDisk    = errors.New("the VM has no disk in any drive: make one like it by duet vm create")
 )
 
 // Machine is a VM as it was exported.
@@ -109,7 +109,7 @@ func Parse(b []byte) (Machine, error) {
 	systems := e.collection.all(values)
 	switch {
 	case len(systems) == 0:
-		return Machine{}, errors.New("it describes no VM")
+		return Machine{}, errors.New("it describes no VM: export the VM itself")
 	case len(systems) > 1:
 		return Machine{}, fmt.Errorf("it describes %d VMs: export each by itself", len(systems))
 	}

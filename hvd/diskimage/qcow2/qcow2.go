@@ -132,7 +132,7 @@ func (i *image) use(features uint64, method byte) error {
 	case features&corrupt != 0:
 		return fmt.Errorf("QEMU has marked it as damaged: keep a copy, since a repair may drop data; repair it, and import it then: qemu-img check -r all FILE")
 	case features&externalData != 0:
-		return fmt.Errorf("it only describes a disk whose content is in another file: make one file of both: qemu-img convert -O raw FILE disk.raw")
+		return fmt.Errorf("it only describes a disk whose content is in another file: make one file of both, in their folder: qemu-img convert -O raw FILE disk.raw")
 	case method > 1:
 		return fmt.Errorf("it is compressed by a method of a newer QEMU (%d): convert it there: qemu-img convert -O raw FILE disk.raw", method)
 	case method == 1:

@@ -71,6 +71,9 @@ func Open(file pieces.File) (*pieces.Disk, error) {
 		return nil, err
 	}
 	if !valid(b, 64) {
+		if string(b[:8]) == "conectix" {
+			return nil, pieces.Damaged("its header doesn't match its checksum")
+		}
 		return nil, pieces.Damaged("neither its beginning nor its end says what it is")
 	}
 	u32, u64 := binary.BigEndian.Uint32, binary.BigEndian.Uint64

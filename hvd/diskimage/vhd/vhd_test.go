@@ -57,6 +57,10 @@ func TestParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	b[63]++
+	_, err = Open(imagetest.Bytes(b))
+	if err == nil || !strings.Contains(err.Error(), "doesn't match its checksum") {
+		t.Error(err)
+	}
 	b[67]--
 	if _, err := Open(imagetest.Bytes(b)); err == nil || !strings.Contains(err.Error(), "differs from another disk, its parent") {
 		t.Error(err)

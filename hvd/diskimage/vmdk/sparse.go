@@ -93,6 +93,9 @@ func openSparse(file pieces.File, with *tools, own *text) (*pieces.Disk, error) 
 		if _, err := file.ReadAt(b, file.Size()-2*sector); err != nil {
 			return nil, pieces.Damaged("its end: %v", err)
 		}
+		if string(b[:4]) != "KDMV" {
+			return nil, pieces.Damaged("it ends without its footer")
+		}
 		if h, err = parseHeader(b); err != nil {
 			return nil, err
 		}
