@@ -1,7 +1,9 @@
 package formats
 
 import (
+	"archive/tar"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -193,6 +195,34 @@ func TestUnpackingStopsAtTheDisksSize(t *testing.T) {
 		}
 		if _, err := content(im, err); !errors.Is(err, want) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestSkippingHasALimit(t *testing.T) {
+	files := map[string][]byte{
+		"vm.ovf": description("root"), "root": imagetest.StreamVMDK(imagetest.Raw(4, 128<<10)),
+		"two.ovf": bytes.ReplaceAll(description("root", "big"), []byte(`"512"`), []byte(`"2^40"`)),
+	}
+	dir := t.TempDir()
+	for order, want := range map[string]string{
+		"vm.ovf big":      errSkipped.Error(),
+		"vm.ovf root big": errSkipped.Error(),
+		"two.ovf big":     "unexpected EOF", // a disk of the VM may be that large
+	} {
+		var b bytes.Buffer
+		w := tar.NewWriter(&b)
+		for name := range strings.FieldsSeq(order) {
+			size := cmp.Or(int64(len(files[name])), 1<<40) // big has only its first bytes
+			if err := w.WriteHeader(&tar.Header{Name: name, Size: size}); err != nil {
+				t.Fatal(err)
+			}
+			w.Write(files[name])
+		}
+		write(t, dir, "bomb", zstdOf(t, b.Bytes(), 1))
+		_, err := content(Open(filepath.Join(dir, "bomb"), nil))
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v", order, err)
 		}
 	}
 }

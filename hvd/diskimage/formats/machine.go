@@ -200,6 +200,12 @@ func (m *Machine) describe(in io.Reader) error {
 		return err
 	}
 	m.Machine = described
+	if m.tar != nil {
+		m.tar.disks = 0
+		for _, d := range m.Disks {
+			m.tar.disks += d.Size
+		}
+	}
 	m.ready, m.given = make([]*Image, len(m.Disks)), make([]bool, len(m.Disks))
 	return nil
 }

@@ -111,6 +111,37 @@ type tarStream struct {
 	current  digest
 	inUse    bool     // the current file is to be compared
 	waiting  []digest // of used files that no manifest has listed yet
+
+	left    int64 // bytes of the current file that weren't read
+	skipped int64 // what the files before it have cost that way
+	disks   int64 // bytes of all disks, by the VM's description
+}
+
+// Skipping a file in a compressed archive means unpacking it, so there is a limit: room for
+// installation DVDs, besides the VM's other disks. Each file counts, so that empty ones end, too.
+const (
+	maxSkipped = 16 << 30
+	fileCost   = 1 << 20
+)
+
+var errSkipped = errors.New("this compressed archive holds far more than the VM's disks: " +
+	"unpack it first")
+
+// skip goes to the next header. It refuses a file that is too large before unpacking any of it.
+func (t *tarStream) skip() (*tar.Header, error) {
+	if t.unpacked != nil {
+		if t.left > maxSkipped+2*t.disks-t.skipped {
+			return nil, errSkipped
+		}
+		t.skipped += t.left + fileCost
+	}
+	h, err := t.tar.Next()
+	if t.left = 0; err == nil {
+		t.left = h.Size
+	} else if !errors.Is(err, io.EOF) {
+		err = pieces.Damaged("the archive: %v", err)
+	}
+	return h, err
 }
 
 // next goes to the next plain file that isn't a manifest, or returns io.EOF.
@@ -121,13 +152,13 @@ func (t *tarStream) next() (*tar.Header, error) {
 		return h, nil
 	}
 	for {
-		h, err := t.tar.Next()
+		h, err := t.skip()
 		switch {
 		case errors.Is(err, io.EOF):
 			t.inUse = false
 			return nil, io.EOF
 		case err != nil:
-			return nil, pieces.Damaged("the archive: %v", err)
+			return nil, err
 		case !ova.Plain(h):
 			continue
 		case !isManifest(h.Name):
@@ -144,7 +175,11 @@ func (t *tarStream) next() (*tar.Header, error) {
 }
 
 // Read reads the current file.
-func (t *tarStream) Read(p []byte) (int, error) { return io.TeeReader(t.tar, t.current).Read(p) }
+func (t *tarStream) Read(p []byte) (int, error) {
+	n, err := io.TeeReader(t.tar, t.current).Read(p)
+	t.left -= int64(n)
+	return n, err
+}
 
 func (t *tarStream) compare() error {
 	for _, d := range t.waiting {
