@@ -14,14 +14,17 @@ import (
 // Exits that only a VM of NewSplitVM makes.
 const (
 	ExitIOAPICEOI     = 26 // see RunPage.EOIVector
+	ExitHyperV        = 27 // the guest has set up its SynIC; needs no answer
 	ExitDirtyRingFull = 31
 )
 
 const (
 	capTSCControl   = 60
 	capSplitIRQChip = 121
+	capSynIC        = 148 // KVM_CAP_HYPERV_SYNIC2, which leaves the guest's pages alone at a restore
 	capEnforcePV    = 190
 	capDirtyRing    = 192
+	capEnforceHV    = 199
 	capPMU          = 212
 
 	ioapicPins = 24
@@ -60,14 +63,14 @@ func (s *System) has(capability uintptr) bool {
 // ScalesTSC reports whether a guest's time-stamp counter can run at another rate than the host's.
 func (s *System) ScalesTSC() bool { return s.has(capTSCControl) }
 
-// NewSplitVCPU makes the CPU with an APIC ID. The guest can use only those of KVM's paravirtual
-// features that its CPUID leaves name.
+// NewSplitVCPU makes the CPU with an APIC ID. The guest can use only those of KVM's and Hyper-V's
+// paravirtual features that its CPUID leaves name.
 func (v *VM) NewSplitVCPU(id int) (*VCPU, error) {
 	c, err := v.newVCPU(id)
 	if err != nil {
 		return nil, err
 	}
-	if err = enable(c.fd, capEnforcePV, 1); err == nil {
+	if err = cmp.Or(enable(c.fd, capEnforcePV, 1), enable(c.fd, capSynIC, 0), enable(c.fd, capEnforceHV, 1)); err == nil {
 		err = c.mapRing()
 	}
 	if err != nil {
@@ -242,13 +245,17 @@ func (c *VCPU) InjectExtINT(vector uint8) error {
 	return c.SetMPState(MPRunnable)
 }
 
-// ReadMSRs fills values with the MSRs of these indices, at most as many as StateMSRs has.
+// ReadMSRs fills values with the MSRs of these indices, at most 48.
 func (c *VCPU) ReadMSRs(indices []uint32, values []uint64) error {
-	l := msrList{n: uint32(len(indices))}
+	var l struct {
+		n, _    uint32
+		entries [48]msrEntry
+	}
+	l.n = uint32(len(indices))
 	for i, index := range indices {
 		l.entries[i].index = index
 	}
-	if n, err := c.msrs(getMSRs, &l); err != nil || n != len(indices) {
+	if n, err := c.msrs(getMSRs, (*msrList)(unsafe.Pointer(&l))); err != nil || n != len(indices) {
 		return fmt.Errorf("read the virtual CPU's MSRs: %d of %#x (%v)", n, indices, err)
 	}
 	for i := range indices {

@@ -16,7 +16,7 @@
 //	duet.config    the configuration, as a fragment over "make tinyconfig"
 //	patches/       what is changed in the source, each explained in its header:
 //	  0001         KVM counts traps and derives time-stamps (record and replay)
-//	  0002         KVM under QEMU's interpreter: three bugs of its SVM worked around
+//	  0002         KVM under QEMU's interpreter: five of its bugs worked around
 //	build.sh       rebuilds vmlinuz
 //	firmware.tar   /lib/firmware of the image: what three drivers load into their
 //	               network cards, with its licences; firmware.sh makes it

@@ -60,7 +60,7 @@ func Leaves(p *vcpu.Processor, host []kvm.CPUID) []kvm.CPUID {
 
 // leavesOf are those of one CPU. What is added here needs nothing of the host's processor.
 func (p Processors) leavesOf(id int) []kvm.CPUID {
-	return vcpu.WithRates(vcpu.WithMTRRs(withTopology(p.Leaves, id, p.Count)), uint32(p.TSCKHz))
+	return vcpu.WithRates(vcpu.WithMTRRs(withHyperV(withTopology(p.Leaves, id, p.Count))), uint32(p.TSCKHz))
 }
 
 // withTopology makes the leaves of one of count cores in one socket, which is what licences count.

@@ -50,7 +50,7 @@ func (k KVM) NewCores(m *mem.Memory, p *Processors) (_ Cores, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &kvmCores{VM: vm, msrs: []uint32{msrMiscFeatures, msrMiscEnable, msrHWCR, msrSystemTime, msrEOIFlag, msrTSCDeadline}}
+	c := &kvmCores{VM: vm, msrs: append(hyperVMSRs(), msrMiscFeatures, msrMiscEnable, msrHWCR, msrSystemTime, msrEOIFlag, msrTSCDeadline)}
 	defer func() {
 		if err != nil {
 			c.Close()

@@ -196,7 +196,7 @@ func (m *Machine) answer(t *thread) error {
 		page.AnswerMSR(m.Board.MSR(slices.Index(m.threads, t), kind, x.Index, reason == kvm.ExitWriteMSR, x.Data))
 	case kvm.ExitIOAPICEOI:
 		m.Board.EOI(page.EOIVector())
-	case kvm.ExitIRQWindowOpen:
+	case kvm.ExitIRQWindowOpen, kvm.ExitHyperV:
 	case kvm.ExitDirtyRingFull:
 		return m.cores.Harvest()
 	case kvm.ExitShutdown:

@@ -10,6 +10,7 @@
 //	state.go     checkpoints and snapshots; time across a failover
 //	kvm.go       the state of KVM's CPUs, and the order in which it is read and written
 //	cpuid.go     what the guest sees of its processors
+//	hyperv.go    Hyper-V's leaves and MSRs, for Windows
 //	features.go  what two hosts' processors have in common
 //
 // # The lock
