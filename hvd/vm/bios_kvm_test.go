@@ -96,8 +96,7 @@ func TestBIOSMoved(t *testing.T) {
 	p.check(typeUnknown(t.Context(), p.primary.Load().e))
 }
 
-// TestDirectScreen has a Debian that the host loads find its keyboard, and print its log on the
-// screen.
+// TestDirectScreen has a Debian that the host loads find its keyboard, and write on the screen.
 func TestDirectScreen(t *testing.T) {
 	made := guestConfig(t)
 	made.Board.Offloads, made.Board.Screen = true, true
@@ -110,7 +109,7 @@ func TestDirectScreen(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		entry, err := boot.Load(m.Memory, image, boot.Options{Screen: true, Cmdline: "loglevel=7"})
+		entry, err := boot.Load(m.Memory, image, boot.Options{Screen: true, Quiet: true})
 		if err == nil {
 			err = m.Boot(entry)
 		}
@@ -120,6 +119,13 @@ func TestDirectScreen(t *testing.T) {
 		return m
 	}
 	recordReplayOf(t, tcgConfig(), start, func(ctx context.Context, rim *testRim, e *Engine) error {
-		return errors.Join(prints(ctx, rim, "AT Translated Set 2 keyboard"), shows(ctx, e, "] ", 10))
+		sh, err := login(ctx, e, rim)
+		if err == nil {
+			err = sh("dmesg | grep -o 'Translated Set 2 keyboard' >/dev/tty0")
+		}
+		if err != nil {
+			return err
+		}
+		return shows(ctx, e, "Translated Set 2 keyboard", 1)
 	})
 }
