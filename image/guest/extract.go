@@ -26,7 +26,7 @@ func (v Variant) Extract(ctx context.Context, log func(line string)) (string, er
 	if err != nil {
 		return "", err
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q", v.release(), v.Packages))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s%s %q", v.release(), v.Arch, v.Packages))
 	tree, err := filepath.Abs(filepath.Join(dir, fmt.Sprintf("%s-files-%x", v.Name, sum[:8])))
 	if err != nil {
 		return "", err
@@ -66,6 +66,9 @@ func (b *builder) extract(ctx context.Context, tree string) error {
 	}
 	// The check is against packages' scripts that would run as root outside a chroot, and this variant runs none.
 	cmd := []string{"mmdebstrap", "--mode=chrootless", "--skip=check/chrootless", "--variant=extract", "--include=" + strings.Join(b.Packages, ",")}
+	if b.Arch != "" {
+		cmd = append(cmd, "--architectures="+b.Arch)
+	}
 	for _, o := range aptOptions(ctx) {
 		cmd = append(cmd, "--aptopt="+o)
 	}

@@ -22,6 +22,7 @@ type Variant struct {
 	Files     map[string][]byte // further files by their absolute path, all of them executable
 	Base      string            // in place of Name in the name of the base, for variants with the same packages
 	Suite     string            // the release of Debian, if not the guest's own
+	Arch      string            // for Extract: Debian's architecture, if not this computer's
 
 	// Pack makes another image than the plain ext4. Its files, by their relative path, are written to a directory in
 	// which "pack.sh ROOT IMAGE" then runs with the rights of the guest's root. ROOT is the guest's finished tree, which

@@ -45,6 +45,7 @@ var TestPackages = []Package{
 	{"bzip2", "packs kernels"},
 	{"chromium", "shows the hosts' page"},
 	{"curl", "asks the hosts' interface as the manual does"},
+	{"cpio", "packs an initrd"},
 	{"dosfstools", "makes EFI system partitions"},
 	{"fdisk", "makes partition tables"},
 	{"gcc", "links the race detector"},
