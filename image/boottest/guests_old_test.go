@@ -82,7 +82,7 @@ func (s oldSystem) try(t *testing.T, dir string) {
 		}
 	})
 	g.start(t, g.primary)
-	g.shows(t, `(loader waits)`, "")
+	g.shows(t, `(boot:)`, "")
 	if _, err := pair.API(g.primary).Protect(ctx, g.name); err != nil {
 		t.Fatal(err)
 	}

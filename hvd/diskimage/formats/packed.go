@@ -59,6 +59,9 @@ func (im *Image) Measure(room int64, progress Progress) error {
 		return nil
 	}
 	twin, err := im.again()
+	if err != nil {
+		return errors.Join(err, twin.Close())
+	}
 	defer twin.Close()
 	size, buf := int64(0), make([]byte, 1<<20)
 	for err == nil {

@@ -1,12 +1,12 @@
 # make.sh FILES makes the disks of TestGuestsOfOldSystems here, from extracted i386 packages. Each
-# boot loader waits for a line on the serial console.
+# boot loader prints "boot:" on the serial console, and waits for a line.
 here=$(dirname "$0") files=$1
 PATH=$PATH:/usr/sbin:/sbin
 
 # grub_disk NAME COMMANDS makes NAME.img of the folder NAME, with GRUB in its MBR.
 grub_disk() {
 	printf '%s\n' serial 'terminal_input serial' 'terminal_output serial console' \
-		'echo loader waits' read 'set root=hd0,msdos1' "$2" boot >"$1.cfg"
+		'echo boot:' read 'set root=hd0,msdos1' "$2" boot >"$1.cfg"
 	grub-mkimage -O i386-pc -p /boot/grub -c "$1.cfg" -o core.img \
 		biosdisk part_msdos ext2 serial terminal echo read linux16 multiboot gzio boot
 	cat /usr/lib/grub/i386-pc/boot.img core.img >"$1.img"
@@ -48,6 +48,6 @@ module /ticker ticker '\$(task-create)' '\$(task-resume)'"
 mkdir cd
 cp /usr/lib/ISOLINUX/isolinux.bin /usr/lib/syslinux/modules/bios/ldlinux.c32 cd/
 cp "$files"/boot/memtest86+ia32.bin cd/memtest
-printf '%s\n' 'SERIAL 0' 'SAY loader waits' 'PROMPT 1' 'DEFAULT memtest' \
+printf '%s\n' 'SERIAL 0' 'PROMPT 1' 'DEFAULT memtest' \
 	'LABEL memtest' 'LINUX memtest' 'APPEND console=ttyS0 nobench nopause nosm' >cd/isolinux.cfg
 xorriso -as mkisofs -quiet -o memtest.iso -b isolinux.bin -no-emul-boot -boot-load-size 4 -boot-info-table cd
