@@ -1,10 +1,10 @@
-//go:build !linux
+//go:build !(linux && amd64)
 
 package main
 
 import "github.com/duet-ft/duet/hvd/diskimage/formats"
 
-// inspect can't read the guest here, as hvd/boot builds only for Linux.
+// inspect can't read the guest here, as hvd/boot builds only for Linux on x86-64.
 func (f *forecast) inspect(*plan, *formats.Image) {
-	f.boots = "not checked: only duet for Linux reads the guest's kernel and drivers"
+	f.boots = "not checked: only duet for Linux on x86-64 reads the guest's kernel and drivers"
 }

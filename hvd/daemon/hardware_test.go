@@ -106,7 +106,7 @@ func (x *importing) set(t *testing.T) {
 }
 
 func (x *importing) cd(t *testing.T, web string) {
-	x.run(t, "duet vm import disk.raw db memory=64M && duet disk create db cd 1M", 0) // a disk that only has such a name
+	x.run(t, "duet vm import disk.raw db memory=64M boot=direct && duet disk create db cd 1M", 0) // a disk that only has such a name
 	x.run(t, "duet vm cd db a.iso", 1, "duet vm set db boot=firmware")
 	x.run(t, "duet vm set db boot=firmware && duet vm cd db --eject", 0, "has no CD")
 	x.run(t, "duet disk import db root a.iso", 1, "duet vm cd NAME FILE")

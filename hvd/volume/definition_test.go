@@ -71,7 +71,11 @@ func TestOldHostsReadDefinitions(t *testing.T) {
 				field.Set(reflect.New(f.Type.Elem()))
 			}
 			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if d, ok := c.of.(*Definition); name != "-" && (!ok || !d.Newer() || options != "omitempty") {
+			d, ok := c.of.(*Definition)
+			if k, isDisk := c.of.(*DiskDef); isDisk {
+				d, ok = &Definition{Disks: []DiskDef{*k}}, true
+			}
+			if name != "-" && (!ok || !d.Newer() || options != "omitempty") {
 				names = append(names, name)
 			}
 		}

@@ -106,13 +106,13 @@ func TestBootChanges(t *testing.T) {
 }
 
 func TestBootAsPeopleWriteIt(t *testing.T) {
-	for text, want := range map[string]string{"firmware": BootFirmware, " Firmware ": BootFirmware, "direct": "", "": ""} {
+	for text, want := range map[string]string{"firmware": BootFirmware, " Firmware ": BootFirmware, "BIOS": BootBIOS, "direct": "", "": ""} {
 		if d, err := ParseDefinition([]byte(`{"boot": "` + text + `"}`)); err != nil || d.Boot != want {
 			t.Errorf("%q: %q, %v", text, d.Boot, err)
 		}
 	}
 	d := vm("db", 20)
-	d.Boot = "bios"
+	d.Boot = "legacy"
 	if _, err := open(t, newMemory(t, 512).Session("a")).create(t.Context(), d); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), `"firmware"`) {
 		t.Error(err)
 	}

@@ -20,7 +20,7 @@ func storedSectors(bytes int) int {
 
 // HasLargeSectors reports whether one of the VM's disks has them.
 func (d Definition) HasLargeSectors() bool {
-	return slices.ContainsFunc(d.Disks, func(k DiskDef) bool { return k.SectorBytes == LargeSectors })
+	return slices.ContainsFunc(d.Disks, func(k DiskDef) bool { return k.SectorBytes != 0 })
 }
 
 // SectorBytes is the size of a disk's sectors, as the guest sees them.

@@ -74,7 +74,7 @@ interface Definition extends NIC, Upkeep {
 /** Found is api.ImportFound. */
 interface Found {
   bios?: boolean; left_out?: string[];
-  name?: string; memory_mib?: number; processors?: number; uefi?: boolean; bios?: boolean; macs?: string[]; disks: { size_bytes: number; empty?: boolean }[];
+  name?: string; memory_mib?: number; processors?: number; uefi?: boolean; macs?: string[]; disks: { size_bytes: number; empty?: boolean }[];
 }
 
 interface ImportStep {
