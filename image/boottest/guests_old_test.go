@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -16,31 +17,31 @@ import (
 // oldSystem is a guest of testdata/old/make.sh.
 type oldSystem struct {
 	name  string
-	duet  [][]string // the commands that make its VM
+	duet  []string // the commands that make its VM, of the files in DIR
 	check func(t *testing.T, g *oldGuest)
 }
 
 var oldSystems = []oldSystem{
-	{"debian-i386", [][]string{
-		{"vm", "import", "debian.img", "debian-i386", "memory=96M"},
-		{"disk", "create", "debian-i386", "data", "4M"},
-		{"disk", "import", "debian-i386", "data", "4k.img", "--sector-size=4096"},
+	{"debian-i386", []string{
+		"vm import DIR/debian.img debian-i386 memory=96M",
+		"disk create debian-i386 data 4M",
+		"disk import debian-i386 data DIR/4k.img --sector-size=4096",
 	}, func(t *testing.T, g *oldGuest) {
 		g.shows(t, `i686, sectors of 4096, (behind 256 large sectors)`, "")
 		g.booted(t, g.primary)
 		g.failOver(t)
 		g.tell(t, g.primary, "survived")
 	}},
-	{"memtest", [][]string{
-		{"vm", "create", "memtest", "--memory=32M", "--disk=1M", "--cd=memtest.iso", "boot=bios"},
+	{"memtest", []string{
+		"vm create memtest --memory=32M --disk=1M --cd=DIR/memtest.iso boot=bios",
 	}, func(t *testing.T, g *oldGuest) {
 		g.countsOn(t, `Time: +(\d:\d\d:\d\d)`)
 		if errors := g.shows(t, `Errors: +(\d+)`, ""); errors != "0" {
 			t.Errorf("memtest86+ has found %s errors", errors)
 		}
 	}},
-	{"gnumach", [][]string{
-		{"vm", "import", "mach.img", "gnumach", "memory=128M"},
+	{"gnumach", []string{
+		"vm import DIR/mach.img gnumach memory=128M",
 	}, func(t *testing.T, g *oldGuest) { g.countsOn(t, `tick (\d{4})`) }},
 }
 
@@ -75,12 +76,9 @@ func (s oldSystem) try(t *testing.T, dir string) {
 	ctx, pair := startHosts(t, pairlab.Config{Images: imagesWith(t, filepath.Join(dir, "4k.img")), FreeMiB: 64})
 	g := &oldGuest{tiny{trial: trial{ctx: ctx, pair: pair, primary: pairlab.Names[0], found: map[string]error{}}, name: s.name}}
 	duet := g.command(t, g.primary)
-	t.Run("made", func(t *testing.T) {
-		t.Chdir(dir)
-		for _, args := range s.duet {
-			duet(args...)
-		}
-	})
+	for _, line := range s.duet {
+		duet(strings.Fields(strings.ReplaceAll(line, "DIR", dir))...)
+	}
 	g.start(t, g.primary)
 	g.shows(t, `(boot:)`, "")
 	if _, err := pair.API(g.primary).Protect(ctx, g.name); err != nil {
