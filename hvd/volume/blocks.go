@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -94,18 +95,8 @@ func writeDurably(ctx context.Context, b Blocks, lba uint64, p []byte) error {
 func roundUp(n, unit uint64) uint64 { return (n + unit - 1) / unit * unit }
 
 func isZero(p []byte) bool {
-	for len(p) >= 8 {
-		if binary.LittleEndian.Uint64(p) != 0 {
-			return false
-		}
-		p = p[8:]
-	}
-	for _, b := range p {
-		if b != 0 {
-			return false
-		}
-	}
-	return true
+	// Compared with itself, because bytes.Equal is vectorized.
+	return len(p) == 0 || p[0] == 0 && bytes.Equal(p[1:], p[:len(p)-1])
 }
 
 // size is a number of bytes for people.

@@ -19,7 +19,8 @@ func copyStream(ctx context.Context, d *DiskIO, at int64, image *counted, fresh 
 	buf := make([]byte, copyChunk)
 	ended := false
 	more := func() bool { return at < total && !(ended && fresh) }
-	fill := func(w *window) (err error) {
+	w := &window{d: d, kept: make([]byte, 0, min(flushPart+copyChunk, total-at))}
+	fill := func() (err error) {
 		defer func() { written += int64(w.bytes) }()
 		for ; more() && !w.full(); at += copyChunk {
 			p, n := buf[:min(copyChunk, total-at)], 0
@@ -40,7 +41,7 @@ func copyStream(ctx context.Context, d *DiskIO, at int64, image *counted, fresh 
 		return nil
 	}
 	for more() {
-		if err := d.durably(ctx, fill); err != nil {
+		if err := w.durably(ctx, fill); err != nil {
 			return written, err
 		}
 	}
@@ -56,7 +57,6 @@ func copyStream(ctx context.Context, d *DiskIO, at int64, image *counted, fresh 
 
 // copyPieces writes a chunk, except for zeros that the disk holds already.
 func (w *window) copyPieces(ctx context.Context, at int64, p []byte, fresh bool) error {
-	var old []byte
 	for i := 0; i < len(p); {
 		// a run of pieces that are all zeros, or all not
 		zero := isZero(p[i:min(i+zeroPiece, len(p))])
@@ -70,11 +70,11 @@ func (w *window) copyPieces(ctx context.Context, at int64, p []byte, fresh bool)
 			continue
 		}
 		if zero {
-			old, data = append(old[:0], data...), nil
-			if err := w.d.Read(ctx, sector, old); err != nil {
+			w.old, data = append(w.old[:0], data...), nil
+			if err := w.d.Read(ctx, sector, w.old); err != nil {
 				return err
 			}
-			if isZero(old) {
+			if isZero(w.old) {
 				continue
 			}
 		}

@@ -22,7 +22,9 @@ func CopyImage(ctx context.Context, d *DiskIO, image io.ReaderAt, n int64, fresh
 	}
 	r := &counted{r: strings.NewReader("")}
 	if n > 0 {
-		r.r = io.NewSectionReader(image, 0, n)
+		ahead := newReadAhead(io.NewSectionReader(image, 0, n))
+		defer ahead.close()
+		r.r = ahead
 	}
 	written, err = copyStream(ctx, d, 0, r, fresh, progress)
 	if err == nil && r.n < n {
@@ -67,7 +69,7 @@ func (d Definition) TakesImage(disk string, s diskimage.Sample) (what, note stri
 		note = fmt.Sprintf("the image has %s, and its partitions take %s: if it was copied or downloaded, a part may be missing", size(uint64(s.Size)), size(uint64(needs)))
 	}
 	if k.Use == diskimage.Tape {
-		note = fmt.Sprintf("disk %s holds %s as it is; if that isn't meant: %s", disk, k.What, k.Cure)
+		note = fmt.Sprintf("disk %s gets %s as it is; if that isn't meant: %s", disk, k.What, k.Cure)
 	}
 	if k.Cure == diskimage.IntoDrive && disk != d.CD {
 		note = fmt.Sprintf("the guest sees disk %s as a disk, and not as a CD; if that isn't meant, %s", disk, k.Cure)

@@ -45,7 +45,7 @@ func TestTakesImage(t *testing.T) {
 			"an archive on another disk, as on a tape", "data",
 			diskimage.Sample{Head: []byte("PK\x03\x04"), Size: mib},
 			"a ZIP archive",
-			"disk data holds a ZIP archive as it is; if that isn't meant: unpack it first: unzip FILE", "",
+			"disk data gets a ZIP archive as it is; if that isn't meant: unpack it first: unzip FILE", "",
 		},
 		{"the same on another disk", "data", diskimage.Sample{Head: squashfs, Size: mib}, "a squashfs, as live CDs have", "", ""},
 	} {

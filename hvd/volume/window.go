@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"time"
@@ -22,6 +21,9 @@ type window struct {
 	d     *DiskIO
 	runs  []run
 	bytes int
+	// Buffers are reused, since the page faults of new memory cost as much as the writes.
+	kept []byte // the runs' data
+	old  []byte // what the disk holds
 }
 
 // run is one write: data, or size bytes of zeros if that is nil.
@@ -31,15 +33,17 @@ type run struct {
 	data   []byte
 }
 
-// durably calls fill, which writes until the window is full, and makes these writes durable.
-func (d *DiskIO) durably(ctx context.Context, fill func(*window) error) error {
-	w, filled := &window{d: d}, false
-	err := persist.Write(ctx, d, func() error {
+// durably empties the window, calls fill, which writes until it is full, and makes these writes
+// durable.
+func (w *window) durably(ctx context.Context, fill func() error) error {
+	w.runs, w.bytes, w.kept = nil, 0, w.kept[:0]
+	filled := false
+	err := persist.Write(ctx, w.d, func() error {
 		if filled {
 			return w.rewrite(ctx)
 		}
 		filled = true
-		return fill(w)
+		return fill()
 	})
 	if err != nil && len(w.runs) > 0 {
 		w.abandon(context.WithoutCancel(ctx))
@@ -51,7 +55,11 @@ func (w *window) full() bool { return w.bytes >= flushPart }
 
 // write writes data, or size bytes of zeros if data is nil.
 func (w *window) write(ctx context.Context, sector uint64, size int, data []byte) error {
-	r := run{sector, size, bytes.Clone(data)}
+	if data != nil {
+		w.kept = append(w.kept, data...)
+		data = w.kept[len(w.kept)-size:]
+	}
+	r := run{sector, size, data}
 	w.runs, w.bytes = append(w.runs, r), w.bytes+size
 	return r.write(ctx, w.d)
 }

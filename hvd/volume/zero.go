@@ -54,7 +54,8 @@ func Zero(ctx context.Context, d *DiskIO, progress func(done, total int64)) erro
 	}
 	for at < d.blocks() {
 		n := min(d.blocks()-at, zeroPart/bs)
-		err := d.durably(ctx, func(w *window) error { return w.write(ctx, at*bs/SectorSize, int(n*bs), nil) })
+		w := &window{d: d}
+		err := w.durably(ctx, func() error { return w.write(ctx, at*bs/SectorSize, int(n*bs), nil) })
 		if err != nil {
 			return err
 		}
