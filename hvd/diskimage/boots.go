@@ -20,6 +20,9 @@ func (s Sample) BootCode() bool {
 	return endless(s.Head).has(510, "\x55\xaa") && [16]byte(s.Head) != [16]byte{}
 }
 
+// BIOS says that a BIOS can start the image on a disk with sectors of that size; 0 means 512.
+func (s Sample) BIOS(sectorBytes int) bool { return s.BootCode() && sectorBytes <= 512 }
+
 // EFI says that the image's partition table lists an EFI system partition, from which UEFI firmware starts a boot loader.
 func (s Sample) EFI() bool {
 	list, _ := partition.Read(endless(s.Head), 1<<62) // none, if the table is damaged

@@ -89,6 +89,9 @@ var magics = []struct {
 	{4, "1AY&SY", Kind{"a file compressed by bzip2", Tape, unpack("bzip2 -dc FILE > disk.raw")}},
 	{0, "\x04\x22\x4d\x18", Kind{"a file compressed by LZ4", Tape, unpack("lz4 -dc FILE > disk.raw")}},
 	{0, "\x89LZO\x00\r\n", Kind{"a file compressed by lzop", Tape, unpack("lzop -d FILE")}},
+	{0, "\x5d\x00\x00", Kind{"a file compressed by LZMA", Tape, unpack("xz -dc FILE > disk.raw")}},
+	{0, "LZIP\x01", Kind{"a file compressed by lzip", Tape, unpack("lzip -dc FILE > disk.raw")}},
+	{0, "\x1f\x9d\x90", Kind{"a file packed by compress", Tape, unpack("gzip -dc FILE > disk.raw")}},
 	{0, "PK\x03\x04", Kind{"a ZIP archive", Tape, unpack("unzip FILE")}},
 	{0, "7z\xbc\xaf\x27\x1c", Kind{"a 7z archive", Tape, unpack("7z x FILE")}},
 	{0, "Rar!\x1a\x07", Kind{"a RAR archive", Tape, unpack("unrar x FILE")}},
@@ -182,6 +185,8 @@ func beginning(head []byte) (b, start []byte) {
 	return b, bytes.ToLower(bytes.TrimSpace(b[:min(len(b), 1<<10)]))
 }
 
+const wholeVM = "import the whole VM by duet vm import, or one of the disks beside it"
+
 // text recognizes a file that has nothing but text where it was looked at. No disk has: the first bytes of each kind of
 // partition table and file system are numbers.
 func text(head []byte) (Kind, bool) {
@@ -201,7 +206,10 @@ func text(head []byte) (Kind, bool) {
 		return Kind{"a web page", None, "it may have been saved in place of the image that it links to"}, true
 	}
 	if bytes.HasPrefix(start, []byte("<")) && bytes.Contains(b, []byte("Envelope")) && bytes.Contains(b, []byte("ovf")) {
-		return Kind{"the description of a VM (OVF)", None, "import the whole VM by duet vm import, or one of the disks beside it"}, true
+		return Kind{"the description of a VM (OVF)", None, wholeVM}, true
+	}
+	if bytes.Contains(bytes.ToLower(b), []byte("virtualhw.version")) {
+		return Kind{"the description of a VM (.vmx)", None, wholeVM}, true
 	}
 	return Kind{"a text file", Tape, "give the image of a disk"}, true
 }

@@ -250,3 +250,15 @@ func FuzzLook(f *testing.F) {
 		}
 	})
 }
+
+func TestOlderCompressorsAndVMXAreNoDisks(t *testing.T) {
+	for head, want := range map[string]string{
+		"LZIP\x01\x0c\x00":        "lzip -dc",
+		"\x1f\x9d\x90\x00":        "gzip -dc",
+		`virtualHW.version = "8"`: "duet vm import",
+	} {
+		if k := Look(Sample{Head: []byte(head), Size: -1}); k.Use == Disk || !strings.Contains(k.Cure, want) {
+			t.Errorf("%q: %+v", head, k)
+		}
+	}
+}

@@ -139,7 +139,7 @@ func starts(def volume.Definition, disk io.ReaderAt, size int64, sectorBytes int
 	kernel, err := boot.Look(disk, size, def.Cmdline)
 	if err != nil && sample.EFI() { // the cure comes first, since a long line is cut
 		err = fmt.Errorf("it has an EFI system partition, so let its own boot loader start it: duet vm set %s boot=firmware (%w)", def.Name, err)
-	} else if err != nil && sample.BootCode() && sectorBytes == volume.SectorSize {
+	} else if err != nil && sample.BIOS(sectorBytes) {
 		err = fmt.Errorf("it has a boot sector, so let its own boot loader start it: duet vm set %s boot=bios (%w)", def.Name, err)
 	}
 	return kernel, err

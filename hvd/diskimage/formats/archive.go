@@ -15,7 +15,7 @@ import (
 )
 
 // errNoDisk is for an archive in which nothing is a disk.
-var errNoDisk = errors.New("no disk was found in this archive: unpack it by tar xf FILE, and see what it has")
+var errNoDisk = errors.New("no disk was found in this archive: unpack it by tar xf FILE, and see what it has, such as a raw disk")
 
 // openArchive opens a disk in an OVA: the one that its VM starts from, or the one that is wanted.
 func (im *Image) openArchive(archive pieces.File, name string, spool Spool) error {
@@ -32,6 +32,9 @@ func (im *Image) openArchive(archive pieces.File, name string, spool Spool) erro
 		m.dir = path.Dir(description.Name)
 		if err := m.describe(inOrder(description)); barsDisks(err) {
 			return err
+		}
+		if others := otherVMs(files, description.Name); len(others) > 0 && im.wanted == "" {
+			im.addNote("left out: " + others[0])
 		}
 	}
 	i := m.pick(im.wanted)

@@ -100,7 +100,7 @@ func (c *chain) parent(child ova.File, delta *pieces.DeltaError) (ova.File, erro
 	}
 	switch {
 	case !ok:
-		return file, fmt.Errorf("%w: put that into the same folder, or choose it as well in the web UI", delta)
+		return file, fmt.Errorf("%w: put that into the same folder, not as a symbolic link, or choose it as well in the web UI", delta)
 	case slices.Contains(c.names, file.Name):
 		return file, pieces.Damaged("its snapshots form a loop through %s", shown(file))
 	}

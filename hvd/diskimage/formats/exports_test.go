@@ -121,6 +121,47 @@ func TestBootDiskIsTheDescriptions(t *testing.T) {
 	everyWay(t, dir, "lie.ova", nil, "it isn't compressed")
 }
 
+func TestBootDiskOnAnotherBus(t *testing.T) {
+	boot := make([]byte, 4096)
+	boot[0], boot[510], boot[511] = 0xeb, 0x55, 0xaa
+	dir := t.TempDir()
+	write(t, dir, "ide.raw", boot)
+	write(t, dir, "a.vmx", []byte("config.version=8\nscsi0:1.present=TRUE\nscsi0:1.fileName=scsi.raw\nide0:0.present=TRUE\nide0:0.fileName=ide.raw"))
+	for want, scsi := range map[string][]byte{"ide.raw 0": make([]byte, 4096), "scsi.raw 1": boot} {
+		write(t, dir, "scsi.raw", scsi)
+		m, err := OpenMachine(dir, nil)
+		first, err := firstDisk(m, err)
+		if err != nil || !bytes.Equal(first, boot) || fmt.Sprint(m.Disks[0].File, " ", len(m.LeftOut)) != want {
+			t.Errorf("%+v, %v; want %s", m, err, want)
+		}
+	}
+}
+
+func TestArchiveOfTwoVMsNamesTheOther(t *testing.T) {
+	dir, _ := twoDisks(t)
+	imagetest.Run(t, dir, "mkdir a b; cp vm.ovf *.vmdk a; cp a/* b; tar cf two.tar a/vm.ovf a/*.vmdk b; gzip -k two.tar")
+	for _, name := range []string{"two.tar", "two.tar.gz"} {
+		m, err := OpenMachine(filepath.Join(dir, name), nil)
+		if _, err := firstDisk(m, err); err != nil || len(m.LeftOut) != 1 || !strings.Contains(m.LeftOut[0], "b/vm.ovf") {
+			t.Fatalf("%s: %+v, %v", name, m, err)
+		}
+	}
+	im, err := Open(filepath.Join(dir, "two.tar"), nil)
+	if _, err := content(im, err); err != nil || !strings.Contains(im.Note, "b/vm.ovf") {
+		t.Errorf("as a disk: %+v, %v", im, err)
+	}
+}
+
+func TestDiskOfAnyArchiveCanBeNamed(t *testing.T) {
+	dir, root := twoDisks(t)
+	imagetest.Run(t, dir, "tar cf one.tar root.qcow2; gzip -k one.tar")
+	for _, name := range []string{"one.tar/root.qcow2", "one.tar.gz/root.qcow2"} {
+		if got, err := firstDisk(OpenMachine(filepath.Join(dir, name), spooled(new(int)))); err != nil || !bytes.Equal(got, root) {
+			t.Errorf("%s: %d bytes, %v", name, len(got), err)
+		}
+	}
+}
+
 func TestChunks(t *testing.T) {
 	dir, root := twoDisks(t)
 	write(t, dir, "sized.ovf", description(`c size="262144" chunkSize="65536"`, "data.vmdk"))
@@ -263,12 +304,17 @@ func TestRefusalsNameAWayOn(t *testing.T) {
 	write(t, dir, "absent.ovf", description("absent.vmdk"))
 	write(t, dir, "short.ovf", description(`cut.vmdk size="9999999"`))
 	write(t, dir, "a.hds", append([]byte("WithoutFreeSpace"), make([]byte, 1008)...))
-	imagetest.Run(t, dir, "tar cf other.tar a.hds")
+	write(t, dir, "umlaut.ovf", description("\u00fc.vmdk"))
+	write(t, dir, "link.ovf", description("link"))
+	imagetest.Run(t, dir, "tar cf other.tar a.hds; ln -s $PWD/a.hds link; xz -F lzma <a.hds >a.lzma")
 	for name, want := range map[string]string{
 		"cut.vmdk":   "without its footer",
 		"none.ovf":   "duet vm create; " + diskBeside,
 		"absent.ovf": "put it there",
 		"short.ovf":  "correct its ovf:size",
+		"umlaut.ovf": "a name in ASCII",
+		"link.ovf":   "a symbolic link",
+		"a.lzma":     "xz -dc",
 		"a.hds":      "leaves one *.hds",
 		"other.tar":  "tar xf FILE",
 	} {

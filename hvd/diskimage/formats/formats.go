@@ -20,6 +20,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -142,12 +143,17 @@ func (im *Image) open(file pieces.File, path string, spool Spool) error {
 	switch {
 	case err != nil:
 		return err
-	case s.Format() == diskimage.OVA:
+	case im.isArchive(s):
 		return im.openArchive(file, path, spool)
 	case im.wanted != "" && !isPacked(file):
 		return im.noArchive()
 	}
 	return directory(filepath.Dir(path), spool).openAlone(im, ova.File{File: file, Name: filepath.Base(path)})
+}
+
+// isArchive says that a disk is to be looked for in a file. Other archives may be meant as they are.
+func (im *Image) isArchive(s diskimage.Sample) bool {
+	return s.Format() == diskimage.OVA || im.wanted != "" && s.Tar()
 }
 
 func (im *Image) noArchive() error {
@@ -163,6 +169,9 @@ func isWrapped(s diskimage.Sample) bool {
 func (im *Image) beside(root *os.Root, name string) (pieces.File, error) {
 	info, err := root.Stat(name)
 	if err != nil {
+		if link, _ := root.Readlink(name); link != "" && !errors.Is(err, fs.ErrNotExist) {
+			err = errors.New("it is a symbolic link out of the folder, which isn't followed: put the file itself there, or a hard link")
+		}
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {

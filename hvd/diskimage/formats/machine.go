@@ -77,7 +77,7 @@ func OpenListed(file pieces.File, name string, others []string, beside Beside) (
 }
 
 func (m *Machine) openFolder(in *folder) error {
-	found := slices.DeleteFunc(slices.Clone(in.names), func(name string) bool { return !isDescription(name) && !hasType(name, ".vmx") })
+	found := slices.DeleteFunc(slices.Clone(in.names), func(name string) bool { return !isAnyDescription(name) })
 	switch {
 	case len(found) == 0:
 		return errors.New("this directory has no description of a VM (*.vmx or *.ovf): name the file of a disk")
@@ -227,7 +227,7 @@ func (m *Machine) openArchive(archive pieces.File) error {
 	} else if err != nil {
 		return fmt.Errorf("%w; %s", err, oneDisk)
 	}
-	m.dir = path.Dir(description.Name)
+	m.dir, m.LeftOut = path.Dir(description.Name), append(m.LeftOut, otherVMs(files, description.Name)...)
 	in, err := archived(files, m.spool)
 	if err != nil {
 		return err
@@ -250,7 +250,7 @@ func (m *Machine) openDisks(in *folder, description ova.File) error {
 		var err error
 		files[i], chunks[i], err = in.diskFile(m.dir, d, &m.own)
 		if errors.Is(err, syscall.ENOENT) && d.ChunkSize == 0 {
-			err = errors.New("this file isn't beside the VM's description: put it there")
+			err = notBeside(d.File)
 		}
 		if err == nil && (d.Size == 0 || !isPacked(files[i])) {
 			im := m.newImage()
@@ -262,7 +262,32 @@ func (m *Machine) openDisks(in *folder, description ova.File) error {
 			return m.about(i, err)
 		}
 	}
+	if m.UnknownOrder == "" {
+		return nil
+	}
+	if i := m.onlyBootable(); i >= 0 {
+		m.Disks[0], m.Disks[i], m.ready[0], m.ready[i] = m.Disks[i], m.Disks[0], m.ready[i], m.ready[0]
+	} else {
+		m.LeftOut = append(m.LeftOut, m.UnknownOrder)
+	}
 	return nil
+}
+
+// onlyBootable returns the place of the one disk that firmware can start; -1 if there isn't just one.
+func (m *Machine) onlyBootable() int {
+	found := -1
+	for i, im := range m.ready {
+		if im == nil {
+			return -1
+		}
+		if s, _ := im.Sample(); s.BootCode() || s.EFI() { // keep has read it
+			if found >= 0 {
+				return -1
+			}
+			found = i
+		}
+	}
+	return found
 }
 
 // newImage is for one of the disks of a description.
@@ -378,6 +403,11 @@ func (m *Machine) beginArchive(in io.Reader, head []byte) error {
 			if err := m.describe(m.tar); err != nil {
 				return err
 			}
+			m.tar.described = func(name string) {
+				if len(m.LeftOut) < maxOtherVMs {
+					m.LeftOut = append(m.LeftOut, otherVM(name))
+				}
+			}
 			return m.tar.used(false)
 		}
 	}
@@ -471,7 +501,7 @@ func (m *Machine) Firmware(first *Image) (uefi, bios bool) {
 		return m.UEFI, m.BIOS
 	}
 	s, _ := first.Sample() // whoever reads the disk gets the error
-	bios = s.BootCode() && first.SectorSize() <= 512 && (m.BIOS || !s.EFI())
+	bios = s.BIOS(first.SectorSize()) && (m.BIOS || !s.EFI())
 	return !bios && s.EFI(), bios
 }
 

@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/duet-ft/duet/hvd/diskimage/ova"
 	"github.com/duet-ft/duet/hvd/diskimage/ovf"
@@ -46,6 +47,8 @@ func hasType(name, ext string) bool {
 
 func isDescription(name string) bool { return hasType(name, ".ovf") }
 
+func isAnyDescription(name string) bool { return isDescription(name) || hasType(name, ".vmx") }
+
 // descriptionIn finds an archive's OVF, or else its .vmx.
 func descriptionIn(files []ova.File) (ova.File, bool) {
 	for _, ext := range []string{".ovf", ".vmx"} {
@@ -54,6 +57,22 @@ func descriptionIn(files []ova.File) (ova.File, bool) {
 		}
 	}
 	return ova.File{}, false
+}
+
+// otherVMs names the descriptions of an archive beside the one that is read.
+func otherVMs(files []ova.File, read string) (list []string) {
+	for _, f := range files {
+		if f.Name != read && isAnyDescription(f.Name) && len(list) < maxOtherVMs {
+			list = append(list, otherVM(f.Name))
+		}
+	}
+	return list
+}
+
+const maxOtherVMs = 64
+
+func otherVM(description string) string {
+	return fmt.Sprintf("the VM of %.80q in the same archive: unpack that, and import this file", description)
 }
 
 // describes says whether a file is the description of a VM, by its first bytes.
@@ -71,6 +90,15 @@ func unescaped(name string) string {
 func (m *Machine) names(name, inArchive string) bool {
 	inArchive = path.Clean(inArchive)
 	return inArchive == path.Join(m.dir, name) || inArchive == path.Join(m.dir, unescaped(name))
+}
+
+// notBeside refuses a description whose disk isn't found.
+func notBeside(name string) error {
+	text := "this file isn't beside the VM's description: put it there"
+	if strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII }) {
+		text += "; if it is, the two encode its name differently: give it a name in ASCII, in the description too"
+	}
+	return errors.New(text)
 }
 
 // notAsExported refuses a file that is shorter than its description says. No new copy helps

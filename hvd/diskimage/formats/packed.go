@@ -22,7 +22,9 @@ var (
 	errNotPacked = pieces.Damaged("it isn't compressed, as the VM's description says")
 )
 
-func tooLarge(room int64) error { return fmt.Errorf("%w (%d MiB)", ErrTooLarge, room>>20) }
+func tooLarge(room int64) error {
+	return fmt.Errorf("%w (%d MiB): make the disk larger, by size= or duet disk grow, or else the volume", ErrTooLarge, room>>20)
+}
 
 func isPacked(file pieces.File) bool {
 	head, _ := pieces.Head(file, 10) // who reads the file gets the error

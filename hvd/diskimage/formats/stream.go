@@ -35,11 +35,11 @@ func (im *Image) begin(in io.Reader, name string, spool Spool) error {
 // beginWith is begin after start.
 func (im *Image) beginWith(s diskimage.Sample, whole io.Reader, name string, spool Spool) error {
 	switch format := s.Format(); {
-	case format == diskimage.OVA && !im.nested:
+	case im.isArchive(s) && !im.nested:
 		if spool == nil || beginsDescribed(s.Head) {
 			return im.beginArchive(whole, name, spool)
 		}
-		archive, err := im.toFile(whole, format, spool)
+		archive, err := im.toFile(whole, diskimage.OVA, spool)
 		if err != nil {
 			return err
 		}

@@ -104,13 +104,14 @@ func (h *heldBack) Read(p []byte) (int, error) {
 // tarStream reads an archive in order, and compares the files that are used with its manifest,
 // which may come before or behind them.
 type tarStream struct {
-	tar      *tar.Reader
-	manifest manifest
-	unpacked io.Reader   // the archive, if it is compressed: its checksum follows its end
-	unread   *tar.Header // of the current file, if next is to return it again
-	current  digest
-	inUse    bool     // the current file is to be compared
-	waiting  []digest // of used files that no manifest has listed yet
+	tar       *tar.Reader
+	manifest  manifest
+	unpacked  io.Reader   // the archive, if it is compressed: its checksum follows its end
+	unread    *tar.Header // of the current file, if next is to return it again
+	current   digest
+	inUse     bool              // the current file is to be compared
+	waiting   []digest          // of used files that no manifest has listed yet
+	described func(name string) // if not nil, it is told of each further description
 
 	left    int64 // bytes of the current file that weren't read
 	skipped int64 // what the files before it have cost that way
@@ -162,6 +163,9 @@ func (t *tarStream) next() (*tar.Header, error) {
 		case !ova.Plain(h):
 			continue
 		case !isManifest(h.Name):
+			if t.described != nil && isAnyDescription(h.Name) {
+				t.described(h.Name)
+			}
 			t.current = t.manifest.digest(h.Name, crypto.SHA1, crypto.SHA256, crypto.SHA512)
 			return h, nil
 		}

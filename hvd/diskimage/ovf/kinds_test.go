@@ -18,7 +18,7 @@ func summary(m Machine, err error) string {
 	for _, d := range m.Disks {
 		disks = append(disks, fmt.Sprintf("%s:%dM", d.File, d.Size>>20))
 	}
-	return fmt.Sprintf("%v cpus=%d bios=%t uefi=%t %v left=%v", disks, m.Processors, m.BIOS, m.UEFI, m.MACs, m.LeftOut)
+	return fmt.Sprintf("%v cpus=%d bios=%t uefi=%t %v left=%v", disks, m.Processors, m.BIOS, m.UEFI, m.MACs, m.LeftOut) + m.UnknownOrder
 }
 
 func TestNoDiskIsLostOrMisplaced(t *testing.T) {
@@ -50,6 +50,8 @@ func TestNoDiskIsLostOrMisplaced(t *testing.T) {
 		"in no drive":        {"", "", a(), `left=[disk "b", which is in none`},
 		"CD":                 {"", "", a() + b() + item(15, "HostResource=ovf:/file/fc"), both + ` cpus=0 bios=false uefi=false [] left=[the CD or floppy image "c"]`},
 		"other device":       {"", "", a() + b() + item(24, "HostResource=/file/fc"), `left=[the file "c"`},
+		"Windows":            {"", `<OperatingSystemSection osType="windows8Server64Guest"/>`, a() + b(), "Windows needs"},
+		"TPM":                {"", "", a() + b() + item(1, "ResourceSubType=vmware.vtpm"), "left=[its TPM"},
 		"reservation":        {"", "", a() + b() + item(4, "Reservation=300"), both},
 		"empty drive":        {"", "", a() + b() + item(17, "ElementName=RDM"), `left=[drive "RDM", for which`},
 		"controllers": {
@@ -92,7 +94,7 @@ func TestVMX(t *testing.T) {
 	want := Machine{
 		Name: `Bäcker "2"`, MemoryMiB: 512, Processors: 2, BIOS: true, MACs: []string{"00:0c:29:01:02:03", "00:50:56:01:02:03"},
 		Disks:   []Disk{{File: "shop-000001.vmdk"}, {File: "two.vmdk"}, {File: "ten.vmdk"}},
-		LeftOut: []string{`the CD or floppy image "C:\\a.iso"`},
+		LeftOut: []string{`the CD or floppy image "C:\\a.iso"`, `disk "removed.vmdk", whose drive is switched off`},
 	}
 	wide := "\xff\xfe"
 	for _, r := range text {
@@ -109,16 +111,21 @@ func TestVMX(t *testing.T) {
 	}
 	const ide = "ide0:0.present = TRUE\nide0:0.fileName = ide.vmdk\n"
 	for more, want := range map[string]string{
-		`firmware = "efi"`:                       "bios=false uefi=true",
-		ide:                                      `a line bios.hddOrder = "ide0:0"`,
-		ide + `bios.hddOrder = "IDE0:0,scsi0:0"`: "[ide.vmdk:0M shop-000001.vmdk:0M",
-		`scsi0:2.fileName = "/vmfs/b/ten.vmdk"`:  "under a name of its own",
-		`scsi0:2.fileName = "../../x.vmdk"`:      " x.vmdk:0M",
-		`scsi0:2.deviceType = "scsi-passthru"`:   "scsi0:2, a device of its old host",
-		`checkpoint.vmState = "shop.vmss"`:       "the memory of the suspended VM",
-		`scsi0.present = "FALSE"`:                "the VM has no disk",
-		"scsi0.present=0\nencryption.keySafe=x":  "is encrypted",
-		strings.Repeat("\n", MaxSize):            "larger than 8 MiB",
+		`firmware = "efi"`:                              "bios=false uefi=true",
+		ide:                                             `a line bios.hddOrder = "ide0:0"`,
+		ide + `bios.hddOrder = "IDE0:0,scsi0:0"`:        "[ide.vmdk:0M shop-000001.vmdk:0M",
+		`scsi0:2.fileName = "/vmfs/b/ten.vmdk"`:         "under a name of its own",
+		`scsi0:2.fileName = "../../x.vmdk"`:             " x.vmdk:0M",
+		`scsi0:2.deviceType = "scsi-passthru"`:          "scsi0:2, a device of its old host",
+		`checkpoint.vmState = "shop.vmss"`:              "the memory of the suspended VM",
+		`guestOS = "winNetStandard"`:                    "Windows needs virtio drivers",
+		`ethernet1.startConnected = "FALSE"`:            "ethernet1 was disconnected",
+		`usb.autoConnect.device0 = "vid:529"`:           "USB devices",
+		"serial0.present=TRUE\nserial0.fileType=device": "serial0, a port",
+		`vtpm.present = "TRUE"`:                         "its TPM",
+		`scsi0.present = "FALSE"`:                       "the VM has no disk",
+		"scsi0.present=0\nencryption.keySafe=x":         "is encrypted",
+		strings.Repeat("\n", MaxSize):                   "larger than 8 MiB",
 	} {
 		if got := summary(ParseVMX([]byte(text + more))); !strings.Contains(got, want) {
 			t.Errorf("%.60q: %s", more, got)

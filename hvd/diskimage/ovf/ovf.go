@@ -54,6 +54,19 @@ type Machine struct {
 	BIOS bool
 	// LeftOut names what the VM had and an import doesn't take, a phrase for each.
 	LeftOut []string
+	// UnknownOrder is such a phrase if the first disk is only a guess at the one that it starts from.
+	UnknownOrder string
+}
+
+// Hardware without which a guest may not boot.
+const (
+	noTPM         = "its TPM, so a disk that this unlocks needs its passphrase or recovery key"
+	noControllers = "its disk and network controllers: Windows needs virtio drivers before the export, and was never tried here"
+)
+
+// isWindows recognizes the names that VMware, VirtualBox and oVirt have for its versions.
+func isWindows(system string) bool {
+	return strings.HasPrefix(strings.ToLower(strings.TrimSpace(system)), "win")
 }
 
 func (m *Machine) leaveOut(format string, args ...any) {
@@ -116,8 +129,14 @@ func Parse(b []byte) (Machine, error) {
 	s := systems[0]
 	m := Machine{Name: strings.TrimSpace(cmp.Or(s.Name, s.ID))}
 	m.BIOS, m.UEFI = s.firmware()
+	if isWindows(s.OS.Type) || isWindows(s.OS.Description) {
+		m.leaveOut(noControllers)
+	}
 	items := s.items(e.configuration())
 	for _, i := range items {
+		if strings.EqualFold(strings.TrimSpace(i.ResourceSubType), "vmware.vtpm") {
+			m.leaveOut(noTPM)
+		}
 		switch number(i.ResourceType) {
 		case processor:
 			m.Processors = i.processors()

@@ -67,17 +67,42 @@ func ParseVMX(b []byte) (Machine, error) {
 				generated = ""
 			}
 			m.MACs = append(m.MACs, cmp.Or(generated, static))
+			if start, told := v[d.name+".startconnected"]; told && !isTrue(start) {
+				m.leaveOut("that %s was disconnected: here every network card is connected", d.name)
+			}
 		case d.kind == "pcipassthru":
 			m.leaveOut("%s, a PCI device of its old host", d.name)
+		case (d.kind == "serial" || d.kind == "parallel") && strings.EqualFold(v[d.name+".filetype"], "device"):
+			m.leaveOut("%s, a port of its old host", d.name)
 		case d.unit >= 0 && v.isDisk(d, &m):
 			drives = append(drives, d)
 		}
 	}
+	v.noteLeftOut(&m)
+	err := v.addDisks(drives, &m)
+	return m, err
+}
+
+// noteLeftOut names what the VM had beside its present devices.
+func (v vmx) noteLeftOut(m *Machine) {
+	for _, key := range slices.Sorted(maps.Keys(v)) {
+		drive, named := strings.CutSuffix(key, ".filename")
+		if named && !isTrue(v[drive+".present"]) && strings.EqualFold(path.Ext(v[key]), ".vmdk") {
+			m.leaveOut("disk %.80q, whose drive is switched off", v[key])
+		}
+	}
+	if isWindows(v["guestos"]) {
+		m.leaveOut(noControllers)
+	}
+	if v["usb.autoconnect.device0"] != "" {
+		m.leaveOut("the USB devices of its old host")
+	}
+	if isTrue(v["vtpm.present"]) {
+		m.leaveOut(noTPM)
+	}
 	if v["checkpoint.vmstate"] != "" {
 		m.leaveOut("the memory of the suspended VM, so it starts as after a power failure")
 	}
-	err := v.addDisks(drives, &m)
-	return m, err
 }
 
 // vmxValue removes quotes, comments and escapes such as |22.
@@ -143,7 +168,7 @@ func (v vmx) addDisks(drives []device, m *Machine) error {
 	if i := slices.IndexFunc(drives, func(d device) bool { return d.name == strings.TrimSpace(boot) }); i >= 0 {
 		drives = slices.Concat(drives[i:i+1], drives[:i], drives[i+1:])
 	} else if last := drives[len(drives)-1]; last.kind != drives[0].kind {
-		m.leaveOut("the boot order, which the .vmx doesn't have: %s is the first disk; a line bios.hddOrder = %q would choose that one",
+		m.UnknownOrder = fmt.Sprintf("the boot order, which the .vmx doesn't have: %s is the first disk; a line bios.hddOrder = %q would choose that one",
 			drives[0].name, last.name)
 	}
 	for _, d := range drives {

@@ -63,6 +63,10 @@ type system struct {
 	Properties []setting    `xml:"ProductSection>Property"`
 	BootOrder  []bootDevice `xml:"BootOrderSection"`
 	BiosType   string       // oVirt's: 0 and 1 are SeaBIOS, higher ones UEFI
+	OS         struct {
+		Type        string `xml:"osType,attr"`
+		Description string
+	} `xml:"OperatingSystemSection"`
 	VirtualBox struct {
 		Firmware struct {
 			Type string `xml:"type,attr"`
@@ -94,7 +98,7 @@ type item struct {
 	VMware        []setting `xml:"Config"`
 
 	InstanceID, ResourceType, Parent, Address, AddressOnParent, HostResource, AllocationUnits, VirtualQuantity string
-	ElementName                                                                                                string
+	ElementName, ResourceSubType                                                                               string
 
 	// These are oVirt's.
 	MACAddress, BootOrder string

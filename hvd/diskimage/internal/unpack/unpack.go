@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
@@ -78,7 +79,8 @@ func (r *reader) Read(p []byte) (n int, _ error) {
 	case r.source.err != nil:
 		return n, r.source.err
 	case errors.Is(err, errUnsupported), errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded):
-		return n, fmt.Errorf("%w: unpack it first, by %s -d", errUnsupported, r.method)
+		command := strings.Replace(r.method+" -d", "zstd -d", "zstd -d --long=31", 1)
+		return n, fmt.Errorf("%w: unpack it first, by %s", errUnsupported, command)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return n, pieces.Damaged("%s: it ends too early", r.method)
 	}

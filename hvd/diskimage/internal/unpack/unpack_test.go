@@ -53,11 +53,12 @@ func TestNoDamageGoesUnnoticed(t *testing.T) {
 }
 
 func TestLargeWindowsAreRefused(t *testing.T) {
+	advice := map[string]string{"xz": "xz -d", "zstd": "zstd -d --long=31"}
 	for _, b := range [][]byte{
 		packed(t, "xz --x86 --lzma2=dict=4k"), packed(t, "xz --lzma2=dict=192M,mf=hc3,mode=fast"),
 		[]byte("\x28\xb5\x2f\xfd\x00\xa0\x01\x00\x00"), // a window of 1 GiB
 	} {
-		if _, err := read(b); err == nil || !strings.Contains(err.Error(), "unpack it first, by "+Method(b)) {
+		if _, err := read(b); err == nil || !strings.HasSuffix(err.Error(), "unpack it first, by "+advice[Method(b)]) {
 			t.Error(err)
 		}
 	}
