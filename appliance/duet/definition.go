@@ -192,10 +192,17 @@ func showMachine(w io.Writer, v api.VM) {
 	row(w, "kernel", "%s", v.Kernel)
 }
 
-// diskState is a disk's state, and how far what is done to it is.
+// diskState is a disk's state, the progress of its job, and its kind unless that is the usual one.
 func diskState(d api.Disk) string {
-	if d.Doing == "" {
-		return d.State
+	state := d.State
+	if d.Doing != "" {
+		state += fmt.Sprintf(", %s %.0f %%", d.Doing, d.Percent)
 	}
-	return fmt.Sprintf("%s, %s %.0f %%", d.State, d.Doing, d.Percent)
+	switch {
+	case d.CD:
+		state += ", CD"
+	case d.SectorBytes > 512:
+		state += ", 4Kn"
+	}
+	return state
 }

@@ -29,17 +29,9 @@ func showDisks(ctx context.Context, e env) error {
 	return table(e.out, func(w io.Writer) {
 		fmt.Fprintln(w, "VM\tDISK\tSIZE\tSTATE\tERROR")
 		for _, d := range list {
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", api.OneLine(d.VM), api.OneLine(d.Name), sizeText(d.SizeBytes), api.OneLine(diskState(d)+markCD(d)), api.OneLine(d.Error))
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", api.OneLine(d.VM), api.OneLine(d.Name), sizeText(d.SizeBytes), api.OneLine(diskState(d)), api.OneLine(d.Error))
 		}
 	})
-}
-
-// markCD is what stands behind a disk's state.
-func markCD(d api.Disk) string {
-	if d.CD {
-		return ", CD"
-	}
-	return ""
 }
 
 // sizeText is a size as parseSize takes it, in the largest unit that it is a multiple of.

@@ -44,8 +44,10 @@ func (p plan) boot(e env, m *formats.Machine, first *formats.Image) (boot, why s
 		return firmware, "it started by UEFI before"
 	case uefi:
 		return firmware, "its first disk has an EFI system partition"
-	case !hasBIOS || e.sectorBytes() > 512:
+	case !hasBIOS:
 		return direct, "nothing says that it started by UEFI, and no BIOS could start it"
+	case e.sectorBytes() > 512:
+		return direct, "--sector-size is for all its disks, and a BIOS can't start one with such sectors"
 	case p.fields["cmdline"] != nil || e.mends != nil:
 		return direct, "only then do cmdline and --fix reach its kernel (boot=bios starts its own boot loader)"
 	case m.BIOS:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
@@ -17,6 +18,7 @@ const maxCPUs, maxDisks = 8, 16
 // forecast is what a dry run has found out about the guest.
 type forecast struct {
 	boot      string   // as in a definition
+	why       string   // it is chosen; "" if the user has
 	boots     string   // what would start, or why that is unknown
 	obstacles []string // what would keep it from booting
 }
@@ -24,8 +26,11 @@ type forecast struct {
 // dryRun prints the VM that an import would make. It fails if that wouldn't boot.
 func dryRun(e env, p plan, m *formats.Machine, path string) error {
 	p.giveCPUs(api.Host{MaxCPUs: maxCPUs, MaxCPUsWhy: "no VM can have more"})
+	if err := p.check(); err != nil {
+		return err
+	}
 	var f forecast
-	f.boot, _ = p.boot(e, m, nil)
+	f.boot, f.why = p.boot(e, m, nil)
 	for {
 		i, image, err := m.Next()
 		if errors.Is(err, io.EOF) {
@@ -40,7 +45,7 @@ func dryRun(e env, p plan, m *formats.Machine, path string) error {
 			p.notes = append(p.notes, image.Note)
 		}
 		if i == 0 {
-			f.boot, _ = p.boot(e, m, image)
+			f.boot, f.why = p.boot(e, m, image)
 			if err := f.foresee(&p, image); err != nil {
 				return fmt.Errorf("%s: %w", path, err)
 			}
@@ -70,7 +75,7 @@ func (f *forecast) foresee(p *plan, image *formats.Image) error {
 	switch {
 	case f.boot == firmware && !s.EFI():
 		f.obstacles = []string{"its first disk has no EFI system partition; with boot=direct the host loads its kernel"}
-	case f.boot == bios && (!s.BootCode() || p.disks[0].sectorBytes > 512):
+	case f.boot == bios && !s.BIOS(p.disks[0].sectorBytes):
 		f.obstacles = []string{"its first disk has no boot sector that a BIOS can read; with boot=direct the host loads its kernel"}
 	case image.Disk() == nil:
 		f.boots = "not checked: the disk can only be read in order; unpack it into a file, and name that"
@@ -96,7 +101,7 @@ func printForecast(w io.Writer, p plan, m *formats.Machine, f forecast) {
 	row("memory", memory)
 	row("processors", fmt.Sprint(cmp.Or(p.fields["cpus"], 1)))
 	row("old firmware", oldFirmware(m))
-	row("boot", f.boot)
+	row("boot", strings.TrimSuffix(f.boot+", as "+f.why, ", as "))
 	for _, mac := range p.macs() {
 		row("network card", cmp.Or(mac, "a new MAC address"))
 	}

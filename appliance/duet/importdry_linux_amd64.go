@@ -1,10 +1,27 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
+
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/boot/moving"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
+	"github.com/duet-ft/duet/hvd/volume"
 )
+
+// check refuses a plan as a host would.
+func (p plan) check() error {
+	text, _ := json.Marshal(p.definition(false)) // its fields came from JSON
+	def, err := volume.ParseDefinition(text)
+	if err == nil {
+		err = def.Check()
+	}
+	if err != nil {
+		return errors.New(place.ReplaceAllString(err.Error(), "")) // the user has written no JSON
+	}
+	return nil
+}
 
 // inspect reads the guest's kernel, initrd and configuration. What doesn't stop the boot is a note.
 func (f *forecast) inspect(p *plan, image *formats.Image) {

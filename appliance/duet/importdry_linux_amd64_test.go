@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -33,16 +34,21 @@ func TestDryRunNeedsNoHost(t *testing.T) {
 		{"good.raw boot=firmware", false, []string{"won't boot its first disk has no EFI system partition"}},
 		{"mbr.raw", true, []string{"boot bios", "starts its own boot loader, by a BIOS"}},
 		{"mbr.raw cmdline=quiet", true, []string{"boot direct", "vmlinuz-6"}},
-		{"mbr.raw --fix", true, []string{"boot direct"}},
+		{"mbr.raw --fix", true, []string{"boot direct, as only then do cmdline and --fix"}},
 		{"good.raw boot=bios", false, []string{"won't boot its first disk has no boot sector"}},
-		{"mbr.raw --sector-size 4096", true, []string{"boot direct", "disk root 1M, with sectors of 4096 bytes"}},
+		{"mbr.raw --sector-size 4096", true, []string{"boot direct, as --sector-size", "disk root 1M, with sectors of 4096 bytes"}},
 		{"fstab.raw", false, []string{"won't boot", "/dev/sda5"}},
 		{"data.vdi", false, []string{"won't boot no ext4"}},
+		{"good.raw Mail", false, []string{"name: expected"}},
+		{"good.raw cpus=16", false, []string{"cpus 16: expected"}},
+		{"good.raw memry=4G", false, []string{"memry"}},
+		{"good.raw boot=uefi", false, []string{`boot "uefi": expected`}},
+		{"good.raw.gz size=512K", false, []string{"more than there is room for"}},
 	} {
 		var out bytes.Buffer
 		err := run(t.Context(), strings.Fields("vm import --dry-run "+dir+"/"+c.args), nil, &out, io.Discard)
 		for _, want := range c.want {
-			if got := strings.Join(strings.Fields(out.String()), " "); (err == nil) != c.boots || !strings.Contains(got, want) {
+			if got := strings.Join(strings.Fields(fmt.Sprintln(&out, err)), " "); (err == nil) != c.boots || !strings.Contains(got, want) {
 				t.Errorf("%s: %v, want %q in\n%s", c.args, err, want, &out)
 			}
 		}

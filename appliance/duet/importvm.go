@@ -54,7 +54,11 @@ func importMachine(ctx context.Context, e env) error {
 		return err
 	}
 	defer m.Close()
-	if slices.ContainsFunc(m.Disks[min(w.size, 1):], func(d ovf.Disk) bool { return d.Size == 0 }) { // size= is the first one's
+	unsized := m.Disks[min(w.size, 1):]       // size= is the first one's
+	if e.on("dry-run") && len(unsized) == 0 { // no import will show whether it fits
+		unsized, room = m.Disks, func() int64 { return int64(w.size) }
+	}
+	if slices.ContainsFunc(unsized, func(d ovf.Disk) bool { return d.Size == 0 }) {
 		if err := room.measure(ctx, e, m.Measure); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
@@ -69,9 +73,8 @@ func importMachine(ctx context.Context, e env) error {
 	if e.on("dry-run") {
 		return dryRun(e, p, m, path)
 	}
-	for _, what := range m.LeftOut {
-		e.note("left out: %s", what)
-	}
+	tellLeftOut(e, m)
+	defer tellLeftOut(e, m) // an archive in a pipe may have more behind the disks
 	disks, err := restingDisksOf(ctx, e, p.name)
 	if err != nil {
 		return err
@@ -92,6 +95,13 @@ func importMachine(ctx context.Context, e env) error {
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s is imported; duet vm start %[1]s starts it\n", p.name)
 	return err
+}
+
+func tellLeftOut(e env, m *formats.Machine) {
+	for _, what := range m.LeftOut {
+		e.note("left out: %s", what)
+	}
+	m.LeftOut = nil
 }
 
 // restingDisksOf are a VM's disks once no import goes onto them. The host still writes for a moment what it has got of one that broke off.

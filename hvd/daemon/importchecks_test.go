@@ -121,6 +121,7 @@ func (x *importing) keepsSectors(t *testing.T) {
 		has(file+" in the web UI", "db", "root", 4096)
 	}
 	x.run(t, "duet disk import db root root.img", 0, "disk root has sectors of 4096 bytes") // nothing tells
+	x.run(t, "duet disk list db | grep root; duet vm show db | grep -c 4Kn", 0, "ready, 4Kn", "\n1\n")
 	x.run(t, "duet disk copy db root db twin", 0)
 	has("a copy", "db", "twin", 4096)
 	x.run(t, "duet disk import db root base.vhdx", 0)

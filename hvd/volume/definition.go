@@ -267,6 +267,12 @@ func (d Definition) complete(others []Definition) (Definition, error) {
 	return d, nil
 }
 
+// Check says what Create would refuse on an empty volume of any size.
+func (d Definition) Check() error {
+	d, err := d.complete(nil)
+	return cmp.Or(err, d.check())
+}
+
 // check tests a complete definition by itself.
 func (d Definition) check() error {
 	bad := func(format string, args ...any) error {

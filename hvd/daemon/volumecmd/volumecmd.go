@@ -33,8 +33,8 @@ const Usage = `  hvd volume format VOLUME                  make an empty volume 
   hvd volume discover --portal ADDRESS[:PORT]   the targets that a portal knows, and their portals
   hvd volume create VOLUME DEFINITION       define a VM, from a file of JSON; a host fills its disks with zeros
   hvd disk import VOLUME [--as-is] VM DISK IMAGE
-                                            copy a disk image onto a disk of a VM that is stopped: raw, qcow2, VMDK, VHD, VHDX or OVA; with
-                                            --as-is any file, byte by byte
+                                            copy a disk image onto a disk of a VM that is stopped: raw, qcow2, VMDK, VHD, VHDX, VDI or OVA;
+                                            with --as-is any file, byte by byte
 
 VOLUME is one of
   --portal ADDRESS[:PORT] --target NAME [--lun N] [--user NAME --secret SECRET] [--portal2 ADDRESS[:PORT]]
@@ -170,6 +170,9 @@ func list(ctx context.Context, s *store, _ []string, out, _ io.Writer) error {
 		disks := ""
 		for _, k := range d.Disks {
 			disks += fmt.Sprintf("%s:%d MiB ", k.Name, k.SizeBytes>>20)
+			if k.SectorBytes == volume.LargeSectors {
+				disks += "(4Kn) "
+			}
 		}
 		fmt.Fprintf(w, "%s\t%s\t%d MiB\t%s\t%d\t%d\t%s\t%s\n", d.Name, state, d.MemoryMiB, d.Output, d.Slot, d.CID, d.MAC, disks)
 	}

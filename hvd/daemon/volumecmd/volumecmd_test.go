@@ -74,6 +74,15 @@ func (b *bench) fails(line, want string) {
 	}
 }
 
+func TestListShowsLargeSectors(t *testing.T) {
+	b := newBench(t)
+	b.write("db.json", []byte(`{"name": "db", "memory_mib": 64, "disks": [{"name": "root", "size_bytes": "1M"},
+		{"name": "data", "size_bytes": "2M", "sector_bytes": 4096}]}`))
+	b.ok("volume format --file /volume", "is ready")
+	b.ok("volume create --file /volume /db.json", "VM db is defined")
+	b.ok("volume list --file /volume", "root:1 MiB data:2 MiB (4Kn)")
+}
+
 func TestVolumeInFile(t *testing.T) {
 	b := newBench(t)
 	b.fails("volume check --file /volume", "no pair can work with this volume as it is: the volume isn't formatted for Duet")
