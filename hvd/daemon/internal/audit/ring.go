@@ -3,6 +3,7 @@ package audit
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 
@@ -33,7 +34,8 @@ func openRing(path string, limit int, lock sync.Locker, log func(line string)) *
 		Path: path, Limit: limit, Lock: lock,
 		Load: func(text []byte) {
 			r := &record{}
-			if json.Unmarshal(text, r) != nil {
+			// No log counts that far, and the next IDs would wrap around to 0, which means unsaved.
+			if json.Unmarshal(text, r) != nil || r.ID > math.MaxInt64 {
 				return
 			}
 			if byID[r.ID] == nil {
