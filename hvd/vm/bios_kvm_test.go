@@ -96,7 +96,8 @@ func TestBIOSMoved(t *testing.T) {
 	p.check(typeUnknown(t.Context(), p.primary.Load().e))
 }
 
-// TestDirectScreen has a Debian that the host loads find its keyboard, and write on the screen.
+// TestDirectScreen has a Debian that the host loads read its keyboard, and write on the screen.
+// It starts a shell in place of systemd, which takes an emulated host many minutes.
 func TestDirectScreen(t *testing.T) {
 	made := guestConfig(t)
 	made.Board.Offloads, made.Board.Screen = true, true
@@ -109,7 +110,7 @@ func TestDirectScreen(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		entry, err := boot.Load(m.Memory, image, boot.Options{Screen: true, Quiet: true})
+		entry, err := boot.Load(m.Memory, image, boot.Options{Screen: true, Quiet: true, Cmdline: "init=/bin/sh"})
 		if err == nil {
 			err = m.Boot(entry)
 		}
@@ -121,11 +122,11 @@ func TestDirectScreen(t *testing.T) {
 	recordReplayOf(t, tcgConfig(), start, func(ctx context.Context, rim *testRim, e *Engine) error {
 		sh, err := login(ctx, e, rim)
 		if err == nil {
-			err = sh("dmesg | grep -o 'Translated Set 2 keyboard' >/dev/tty0")
+			err = sh("exec 3<>/dev/tty1; cat <&3 >&3 &")
 		}
 		if err != nil {
 			return err
 		}
-		return shows(ctx, e, "Translated Set 2 keyboard", 1)
+		return typeUnknown(ctx, e)
 	})
 }
