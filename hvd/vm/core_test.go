@@ -2,6 +2,7 @@ package vm
 
 import (
 	"encoding/binary"
+	"sync/atomic"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/board"
@@ -64,7 +65,7 @@ func (c *pacedCore) Enter() error {
 			return err
 		}
 		if counters := c.page.Counters(); c.traps {
-			if counters.Traps++; counters.Traps >= counters.Stop {
+			if counters.Traps++; counters.Traps >= atomic.LoadUint64(&counters.Stop) {
 				return c.exit(kvm.ExitTrap)
 			}
 		}

@@ -33,7 +33,11 @@ func (p *promisedPair) Recalled(r Recalled) {
 
 func startPromised(t *testing.T, change func(*promisedPair, *Config)) *promisedPair {
 	p := &promisedPair{replayed: make(chan error, 1), ended: make(chan error, 1)}
-	cfg := Config{Promises: true, PromiseFor: time.Hour, KickAfter: time.Hour, MaxLag: time.Hour, FlushAfter: time.Nanosecond}
+	// Only the test stops the guest: a stop that the kicker requests would be one more exit.
+	cfg := Config{
+		Promises: true, PromiseFor: time.Hour, StopAfter: time.Hour, KickAfter: time.Hour, MaxLag: time.Hour,
+		FlushAfter: time.Nanosecond,
+	}
 	var a, b *machine.Machine
 	a, p.first = pacedMachine(t, board.Config{NoNet: true})
 	b, p.second = pacedMachine(t, board.Config{NoNet: true})
@@ -204,7 +208,8 @@ func TestOrdinaryResyncDelaysNoPromise(t *testing.T) {
 }
 
 func TestLongRunIsRecalled(t *testing.T) {
-	p := startPromised(t, func(_ *promisedPair, c *Config) { c.PromiseFor = time.Millisecond })
+	// The kicker ends this run, and StopAfter sets how often it looks.
+	p := startPromised(t, func(_ *promisedPair, c *Config) { c.PromiseFor, c.StopAfter = time.Millisecond, time.Millisecond })
 	<-p.first.stopped
 	p.equal(t, 1, 0)
 }

@@ -38,7 +38,8 @@ func open(t *testing.T, b Blocks) *Volume {
 	t.Helper()
 	v, err := Open(t.Context(), b)
 	must(t, err)
-	v.poll, v.steal, v.lease = time.Millisecond, 50*time.Millisecond, 5*time.Second
+	// Tests of the lease set their own. For the others it would only limit the computer's speed.
+	v.poll, v.steal, v.lease = time.Millisecond, 50*time.Millisecond, time.Hour
 	return v
 }
 
