@@ -110,7 +110,7 @@ func advise(v api.VM, c api.Cost, load history.Sample, secondary string) []strin
 			"it saves up to %.1f ms. If the secondary then can't follow the log in a failover, "+
 			"the guest reboots.", v.Name, there)
 	add(load.Resyncs >= 1, tail,
-		"The guest computes without exits, which takes %.0f resyncs a second and delays some answers. "+
+		"The guest computes without exits, which takes resyncs (%.0f a second) and delays some answers. "+
 			"Processors that count branches exactly avoid them: see \"locator\" in duet host check.", load.Resyncs)
 	add(lockstep && log >= slowTripMS, log,
 		"Move VMs off this VM's primary host (duet vm switchover): it takes %.1f ms to send the log.", log)
