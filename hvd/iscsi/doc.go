@@ -59,7 +59,8 @@
 //
 // A command that takes long is followed by a TEST UNIT READY. A target that was reset for another host may have forgotten
 // the command, and tells only the next one of the reset. A read that takes longer than
-// Config.Timeout is sent once more; if only that one is answered, the session logs in again.
+// Config.Timeout is sent once more; if only that one is answered, the session logs in again. On
+// istgt, which answers in order, it does so for any command that a later one has overtaken.
 //
 // # Another unit
 //

@@ -52,7 +52,7 @@ func (s *Session) run(ctx context.Context, cmd command) (*task, error) {
 		if err != nil {
 			return nil, err
 		}
-		cmd.ahead, cmd.urgent = pinned, isUrgent(ctx)
+		cmd.ahead, cmd.urgent, cmd.inOrder = pinned, isUrgent(ctx), s.inOrder.Load()
 		if len(cmd.out) > 0 {
 			s.wrote.Store(true)
 		}

@@ -10,19 +10,23 @@ import "time"
 // write may have no next one. So a command that takes long is followed by a question.
 //
 // istgt forgets commands with no unit attention: when it cleans up after a dead host's connection,
-// it also drops what the new session of the same port has queued (istgt_lu_disk_queue_clear_IT). So
-// a read that takes very long is sent a second time. If that one is answered, the first is lost.
-// Writes aren't repeated: a full array holds them for minutes, and a copy could land late.
+// it also drops what the new session of the same port has queued (istgt_lu_disk_queue_clear_IT).
+// But one thread executes a unit's commands in order (luworker), so there each success shows that
+// all older commands are over.
+//
+// Only its list of registrations identifies istgt, and a session that just reads never sees that.
+// So a read that takes very long is also sent a second time: if that one is answered, the first is
+// lost. A repeated write could land late, and a repeated flush could take the first one's error.
 type lapse struct {
 	question *task  // the newest, perhaps answered
-	wiped    bool   // the unit was reset
-	cleared  uint32 // CmdSN of the command that was told so: older ones are over
+	wiped    bool   // there may be commands older than cleared
+	cleared  uint32 // CmdSN before which all commands are over
 
 	slowRead, repeat *task     // the last read that was sent a second time, and that second one
 	overtaken        time.Time // when repeat was found answered; zero before
 }
 
-// told notes that the answer to a task tells of a reset.
+// told notes that the answer to a task shows all older commands to be over.
 func (l *lapse) told(t *task) {
 	if !l.wiped || after(t.cmdSN, l.cleared) {
 		l.wiped, l.cleared = true, t.cmdSN
@@ -86,16 +90,13 @@ func (c *conn) ask() {
 		return
 	}
 	c.repeatRead()
-	if c.question != nil {
-		select {
-		case <-c.question.done:
-		default:
-			return
-		}
+	// istgt may have dropped the question, too.
+	if q := c.question; q != nil && c.tasks[q.itt] == q && (!q.inOrder || time.Since(q.since) < c.timeout) {
+		return
 	}
 	for _, t := range c.tasks {
 		if time.Since(t.since) > c.timeout/8 {
-			c.question = &task{command: command{op: "TEST UNIT READY"}, done: make(chan struct{})}
+			c.question = &task{command: command{op: "TEST UNIT READY", inOrder: t.inOrder}, done: make(chan struct{})}
 			c.queue = append(c.queue, c.question)
 			c.wake.Signal()
 			return

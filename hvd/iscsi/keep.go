@@ -101,7 +101,7 @@ func (c *conn) slow(busy *task) error {
 		}
 	}
 	if t := c.forgotten(); t != nil {
-		return fmt.Errorf("target was reset, and forgot a %s", t.op)
+		return fmt.Errorf("target forgot a command (%s), as after a reset", t.op)
 	}
 	if t := c.lostRead(); t != nil {
 		return fmt.Errorf("target forgot a %s: it answered the same one when that was sent again", t.op)

@@ -178,7 +178,7 @@ func (c *conn) finish(t *task, status byte, s Sense) error {
 	if s.unitChanged() || s.astray() && !t.probe {
 		c.suspect()
 	}
-	if s.cleared() {
+	if s.cleared() || t.inOrder && status == statusGood {
 		c.told(t)
 	}
 	delete(c.tasks, t.itt)

@@ -92,6 +92,10 @@ func (s *Session) registrations(ctx context.Context) (list []Registration, gener
 	if err != nil {
 		return nil, 0, false, s.named(err)
 	}
+	// Ports of other transports than iSCSI count as bare, too, but have no ISID.
+	if slices.ContainsFunc(list, func(r Registration) bool { return r.Bare && !r.Port.AnyISID }) {
+		s.inOrder.Store(true)
+	}
 	return list, generation, true, nil
 }
 

@@ -23,6 +23,7 @@ type Session struct {
 	apart     atomic.Bool   // the target tells a port's registrations by portal group
 
 	noWriteSame atomic.Bool // the target has no WRITE SAME(16)
+	inOrder     atomic.Bool // the target is istgt; see lapse
 
 	flushes               flushes
 	failedFlushes, served atomic.Uint64
