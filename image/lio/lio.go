@@ -31,9 +31,6 @@
 //
 // The kernel is the unmodified one of the tests' Debian guest. The volume is a file: Restart is a power cut, behind which
 // what the target had in its memory is gone, registrations of initiators included, and what it wrote is there.
-//
-// Its processor has no CMPXCHG16B. QEMU 7.2 leaves parts of a pointer in the flags after that
-// instruction, and Debian's Linux 6.12, whose allocator uses it, then crashes in every other run.
 package lio
 
 import (
@@ -135,7 +132,6 @@ func (t *Target) boot(ctx context.Context) error {
 		Kernel: t.kernel, Initrd: t.initrd, Cmdline: nested.Cmdline,
 		Extra: []string{
 			"-no-reboot",
-			"-cpu", "max,-cx16",
 			"-drive", t.cfg.drive("volume"),
 			"-device", "virtio-blk-pci,drive=volume",
 			"-netdev", fmt.Sprintf("user,id=net,restrict=on,hostfwd=tcp:127.0.0.1:%d-:%d,hostfwd=tcp:127.0.0.1:%d-:%d",

@@ -195,6 +195,7 @@ func arguments(cfg Config, qmpPath string) ([]string, error) {
 		"-qmp", "unix:" + qmpPath + ",server=on,wait=off",
 		"-device", "virtio-rng-pci",
 	}
+	args = append(args, cpuQuirks(installedVersion())...)
 	if cfg.CountInstructions {
 		args = append(args, "-icount", "shift=0,sleep=off")
 	}
