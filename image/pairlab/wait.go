@@ -66,8 +66,9 @@ func Sleep(ctx context.Context, d time.Duration) error {
 }
 
 // Tails are the last lines of both hosts' programs and of the volume's target, each with its name.
+// Crashes of the hosts' kernels come last, where an excerpt of the output keeps them.
 func (p *Pair) Tails() string {
-	var b strings.Builder
+	var b, crashes strings.Builder
 	for _, name := range Names {
 		h := p.hosts[name]
 		if h == nil {
@@ -77,11 +78,14 @@ func (p *Pair) Tails() string {
 		for _, l := range lines[max(0, len(lines)-tailLines):] {
 			fmt.Fprintf(&b, "    %s: %s\n", name, l)
 		}
+		for _, l := range h.Crashes() {
+			fmt.Fprintf(&crashes, "    %s: kernel: %s\n", name, l)
+		}
 	}
 	for _, l := range p.targetTail() {
 		fmt.Fprintf(&b, "    target: %s\n", l)
 	}
-	return strings.TrimRight(b.String(), "\n")
+	return strings.TrimRight(b.String()+crashes.String(), "\n")
 }
 
 // stoodStill is what a host says when it wasn't executed for four heartbeats or longer.
