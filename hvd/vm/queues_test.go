@@ -305,3 +305,27 @@ func TestBatches(t *testing.T) {
 		}
 	}
 }
+
+// TestEmulatedHostBatchesItsLog models a host on which a send takes far longer than an exit.
+func TestEmulatedHostBatchesItsLog(t *testing.T) {
+	const exits, exitTakes, sendTakes = 1000, 200 * time.Microsecond, 5 * time.Millisecond
+	m, begun := &counter{}, time.Now()
+	now := begun
+	e := &Engine{
+		primary: &lockstep.Primary[board.Effect]{Machine: m, Log: lockstep.NewRecorder(event.Base{})},
+		send:    func(uint64, []byte) { now = now.Add(sendTakes) },
+	}
+	e.cfg.Emulated()
+	e.cfg.defaults()
+	for range exits {
+		m.exits++
+		now = now.Add(exitTakes)
+		e.primary.Mark()
+		if err := e.flush(now, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if took, work := now.Sub(begun), exits*exitTakes; took == work || took > 2*work {
+		t.Errorf("%v of the guest's work take %v with the sends", work, took)
+	}
+}

@@ -128,6 +128,7 @@ type Config struct {
 func (c *Config) Emulated() {
 	c.Window, c.StopAfter, c.KickAfter = 2*time.Millisecond, 24*time.Millisecond, 50*time.Millisecond
 	c.MaxLag, c.ReadPatience, c.TickGap = time.Second, 2*time.Second, 32*time.Millisecond
+	c.FlushAfter = 40 * time.Millisecond // if a send takes longer than this, each exit makes one
 	c.Costs = trapset.Costs{Trap: 20 * time.Microsecond, Resync: 5 * time.Millisecond, KB: 50 * time.Microsecond}
 }
 
