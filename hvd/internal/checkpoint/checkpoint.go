@@ -83,6 +83,11 @@ func (c *Checkpoint) Page(i int) []byte { return c.Content[i*mem.PageSize:][:mem
 
 // Sum is a checksum of a machine's memory, and never 0. It is for emulated hosts, where the vector
 // instructions of xxh3 take several times as long.
+//
+// The race detector ignores a guest's memory, which is mapped outside Go's heap, but its calls would
+// make the sum 20 times as slow. A switchover waits for up to five sums, and would be given up.
+//
+//go:norace
 func Sum(memory []byte) (sum uint64) {
 	const odd = 0x9e3779b97f4a7c15
 	for ; len(memory) >= 8; memory = memory[8:] {
