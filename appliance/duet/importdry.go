@@ -12,8 +12,8 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
 )
 
-// The most that a VM can have on any pair.
-const maxCPUs, maxDisks = 8, 16
+// The limits of a VM on any pair.
+const maxCPUs, maxDisks, minMemoryMiB = 8, 16, 32
 
 // forecast is what a dry run has found out about the guest.
 type forecast struct {
@@ -53,9 +53,6 @@ func dryRun(e env, p plan, m *formats.Machine, path string) error {
 	}
 	if p.disks[0].empty {
 		f.obstacles = append(f.obstacles, "its first disk is empty")
-	}
-	if len(p.disks) > maxDisks {
-		f.obstacles = append(f.obstacles, fmt.Sprintf("it has %d disks, and a VM can have %d", len(p.disks), maxDisks))
 	}
 	if err := table(e.out, func(w io.Writer) { printForecast(w, p, m, f) }); err != nil {
 		return err

@@ -90,6 +90,12 @@ func makePlan(m ovf.Machine, path string, w wishes) (plan, error) {
 	if err := p.equip(m, w); err != nil {
 		return p, err
 	}
+	switch mib, inherited := p.fields["memory_mib"].(int); {
+	case inherited && mib < minMemoryMiB:
+		return p, fmt.Errorf("%s gives the VM %d MiB of memory, and it needs %d: add more, such as memory=1G", path, mib, minMemoryMiB)
+	case len(m.Disks) > maxDisks:
+		return p, fmt.Errorf("%s has %d disks, and a VM can have %d: remove some from its description", path, len(m.Disks), maxDisks)
+	}
 	for i, d := range m.Disks {
 		k := plannedDisk{Name: fmt.Sprintf("disk%d", i+1), SizeBytes: uint64(d.Size), empty: d.File == ""}
 		if i == 0 {

@@ -35,6 +35,9 @@ func TestPlan(t *testing.T) {
 		{image(1 << 30), fromInput, "", "tells no name", 0},
 		{image(1 << 30), "日本.raw", "", "tells no name", 0},
 		{image(1 << 30), "a.raw", "size=512M", "size=512M is less than the disk in a.raw, which has 1G", 0},
+		{ovf.Machine{MemoryMiB: 4}, "a.vmx", "", "4 MiB of memory, and it needs 32: add more, such as memory=1G", 0},
+		{ovf.Machine{MemoryMiB: 4}, "a.vmx", "memory=1G", `"memory_mib":"1G"`, 1},
+		{ovf.Machine{Disks: make([]ovf.Disk, 17)}, "a.vmx", "", "17 disks, and a VM can have 16: remove some", 0},
 		{image(1 << 30), "a.raw", "db web", `"web" is a second`, 0},
 		{image(1 << 30), "a.raw", "disks=[]", "the disks are those of the file", 0},
 	} {
