@@ -255,6 +255,8 @@ func TestOlderCompressorsAndVMXAreNoDisks(t *testing.T) {
 	for head, want := range map[string]string{
 		"LZIP\x01\x0c\x00":        "lzip -dc",
 		"\x1f\x9d\x90\x00":        "gzip -dc",
+		"\x1f\x9d\x8c\x00":        "gzip -dc",
+		"\x02\x21\x4c\x18":        "lz4 -dc",
 		`virtualHW.version = "8"`: "duet vm import",
 	} {
 		if k := Look(Sample{Head: []byte(head), Size: -1}); k.Use == Disk || !strings.Contains(k.Cure, want) {
