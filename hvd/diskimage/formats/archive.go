@@ -1,9 +1,11 @@
 package formats
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +29,10 @@ func (im *Image) openArchive(archive pieces.File, name string, spool Spool) erro
 	if err != nil {
 		return err
 	}
+	named, err := namedDisk(files, im.wanted)
+	if err != nil {
+		return err
+	}
 	var m Machine
 	if description, ok := descriptionIn(files); ok {
 		m.dir = path.Dir(description.Name)
@@ -37,8 +43,10 @@ func (im *Image) openArchive(archive pieces.File, name string, spool Spool) erro
 			im.addNote("left out: " + others[0])
 		}
 	}
-	i := m.pick(im.wanted)
-	if i < 0 {
+	i := m.pick(cmp.Or(named.File, im.wanted))
+	if named.File != "" && (i < 0 || !m.names(m.Disks[i].File, named.File)) {
+		m.Disks, m.dir, i = []ovf.Disk{named}, "", 0
+	} else if i < 0 {
 		if m.Disks, err = disksIn(files); err != nil {
 			return err
 		}
@@ -64,6 +72,40 @@ func (im *Image) openArchive(archive pieces.File, name string, spool Spool) erro
 	return nil
 }
 
+// chunkNumber ends the names that partName makes.
+var chunkNumber = regexp.MustCompile(`\.\d{9}$`)
+
+// namedDisk returns the disk whose path in an archive is wanted, or else the only one whose path
+// ends so. A chunk stands for its whole disk. File is empty if there is no such disk.
+func namedDisk(files []ova.File, wanted string) (ovf.Disk, error) {
+	if wanted = chunkNumber.ReplaceAllString(wanted, ""); wanted == "" {
+		return ovf.Disk{}, nil
+	}
+	var found []ovf.Disk
+	for _, f := range files {
+		d := ovf.Disk{File: path.Clean(f.Name)}
+		if whole, ok := strings.CutSuffix(d.File, ".000000000"); ok {
+			d = ovf.Disk{File: whole, ChunkSize: f.Size()}
+		}
+		if d.File == wanted {
+			return d, nil
+		}
+		if endsIn(d.File, wanted) {
+			found = append(found, d)
+		}
+	}
+	switch len(found) {
+	case 0:
+		return ovf.Disk{}, nil
+	case 1:
+		return found[0], nil
+	}
+	return ovf.Disk{}, fmt.Errorf("this archive has both %.100q and %.100q: name one with its path", found[0].File, found[1].File)
+}
+
+// endsIn reports whether a path's last elements are those of end.
+func endsIn(name, end string) bool { return strings.HasSuffix("/"+path.Clean(name), "/"+end) }
+
 // disksIn finds the disks of an archive by their first bytes, where no description helps. The
 // extents of a VMDK aren't disks by that.
 func disksIn(files []ova.File) (disks []ovf.Disk, err error) {
@@ -79,10 +121,11 @@ func disksIn(files []ova.File) (disks []ovf.Disk, err error) {
 	return disks, nil
 }
 
-// pick returns the place of the disk with a file of some name, or of the first with any; else -1.
+// pick returns the place of the disk whose path ends in name, or of the first with a file; else -1.
 func (m *Machine) pick(name string) int {
 	return slices.IndexFunc(m.Disks, func(d ovf.Disk) bool {
-		return d.File != "" && (name == "" || name == path.Base(d.File) || name == path.Base(unescaped(d.File)))
+		file := path.Join(m.dir, d.File)
+		return d.File != "" && (name == "" || endsIn(file, name) || endsIn(unescaped(file), name))
 	})
 }
 

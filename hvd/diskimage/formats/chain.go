@@ -40,7 +40,8 @@ func (c *chain) open(file ova.File, child *pieces.DeltaError) (*pieces.Disk, err
 		parent, err = c.parent(file, delta)
 	}
 	if err != nil && child != nil {
-		return nil, fmt.Errorf("its parent %s: %w", shown(file), err)
+		return nil, fmt.Errorf("its parent %s: %w; if you convert a file, take %s, as a parent lacks what was written since the snapshot",
+			shown(file), err, names(c.names[:1]))
 	}
 	if err != nil || delta == nil {
 		return d, err
@@ -61,14 +62,31 @@ func (c *chain) layer(file ova.File, raw bool) (*pieces.Disk, error) {
 	if !raw && isWrapped(s) {
 		return decode(file, s.Format(), func(name string) (pieces.File, error) {
 			extent, err := c.find(path.Join(path.Dir(file.Name), name), c.im)
+			if err != nil {
+				return nil, err
+			}
 			c.used = append(c.used, extent)
-			return extent.File, err
+			return extent.File, c.claimExtent(extent.Name, file)
 		})
 	}
-	if k := diskimage.Look(s); !raw && k.Use == diskimage.None {
-		return nil, fmt.Errorf("it is %s: %s", k.What, k.Cure)
+	if err := unreadable(s); err != nil && !raw {
+		return nil, err
 	}
 	return pieces.New(file.Size(), func(int64) (pieces.Piece, error) { return pieces.Piece{End: file.Size(), In: file}, nil })
+}
+
+// claimExtent refuses an extent that another descriptor has, too. VMware names a VM's disks alike
+// on each datastore, and a descriptor that was renamed still has its extent's old name.
+func (f *folder) claimExtent(extent string, descriptor ova.File) error {
+	if owner, ok := f.extents[extent]; ok && owner != descriptor.Name {
+		return fmt.Errorf("%s has a file of that name, too: give one of the two another name, also in the text of its small .vmdk",
+			shown(ova.File{Name: owner}))
+	}
+	if f.extents == nil {
+		f.extents = map[string]string{}
+	}
+	f.extents[extent] = descriptor.Name
+	return nil
 }
 
 // parent finds a snapshot's parent in the folder: by its path if that stays in there, by its file
@@ -99,6 +117,8 @@ func (c *chain) parent(child ova.File, delta *pieces.DeltaError) (ova.File, erro
 		file, ok = try(c.withID(delta.ParentIDs))
 	}
 	switch {
+	case !ok && strings.EqualFold(path.Base(hint), path.Base(child.Name)): // a copy would overwrite the snapshot
+		return file, fmt.Errorf("%w: first give the snapshot another name, then put its parent into the same folder", delta)
 	case !ok:
 		return file, fmt.Errorf("%w: put that into the same folder, not as a symbolic link, or choose it as well in the web UI", delta)
 	case slices.Contains(c.names, file.Name):

@@ -118,7 +118,7 @@ func TestBootDiskIsTheDescriptions(t *testing.T) {
 			t.Errorf("%s: the image's size doesn't win: %v", name, err)
 		}
 	}
-	everyWay(t, dir, "lie.ova", nil, "it isn't compressed")
+	everyWay(t, dir, "lie.ova", nil, "it isn't compressed, as the VM's description says; if you unpacked it, remove its ovf:compression")
 }
 
 func TestBootDiskOnAnotherBus(t *testing.T) {

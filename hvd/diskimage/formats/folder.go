@@ -34,8 +34,10 @@ type folder struct {
 	spool    Spool
 
 	// These are nil until they are needed.
-	disks  []neighbour
-	folded map[string]string // names, by their lower case
+	disks   []neighbour
+	parents []string          // of the snapshots that were opened
+	folded  map[string]string // names, by their lower case
+	extents map[string]string // VMDK descriptors, by the extents that were opened for them
 }
 
 // directory is the folder of local files. A file may be readable where its directory isn't.
@@ -185,6 +187,7 @@ func (f *folder) openDisk(im *Image, file ova.File, chunks ...ova.File) error {
 		return err
 	}
 	if len(c.names) > 1 {
+		f.parents = append(f.parents, c.names[1:]...)
 		im.addNote(fmt.Sprintf("%s is a snapshot, and is read through %s", shown(file), names(c.names[1:])))
 	}
 	f.guard(im, append(c.used, chunks...)...)

@@ -48,7 +48,7 @@ type Image struct {
 	rest  io.Reader        // what follows the disk there
 	files []io.Closer
 
-	wanted   string                 // the name of the disk in an archive; "": its first
+	wanted   string                 // the end of the disk's path in an archive; "": its first
 	nested   bool                   // it is a disk in an archive or of a description, so it is no archive itself
 	unpacked io.Reader              // the content of its file, if that is compressed
 	inPacked bool                   // its file is in a compressed archive
@@ -71,13 +71,14 @@ func (im *Image) addNote(note string) {
 	im.Note += note
 }
 
-// Open opens the image in a file or device. A disk in an OVA is named as if that were a directory: server.ova/disk2.vmdk. spool is for what
-// isn't a file after all, such as a named pipe. Errors begin with the path, and say what to do.
+// Open opens the image in a file or device. A disk in an archive is named as if that were a
+// directory, with or without its path there: server.ova/disk2.vmdk. spool is for what isn't a file
+// after all, such as a named pipe. Errors begin with the path, and say what to do.
 func Open(path string, spool Spool) (*Image, error) {
 	f, size, err := file(path)
 	inside := ""
-	if errors.Is(err, syscall.ENOTDIR) {
-		path, inside = filepath.Dir(path), filepath.Base(path)
+	for errors.Is(err, syscall.ENOTDIR) && path != filepath.Dir(path) { // Windows says so of a missing drive
+		path, inside = filepath.Dir(path), filepath.ToSlash(filepath.Join(filepath.Base(path), inside))
 		f, size, err = file(path)
 	}
 	if err != nil {
@@ -130,11 +131,26 @@ func file(path string) (f *os.File, size int64, err error) {
 
 // or returns the image, or closes it where there is an error.
 func (im *Image) or(name string, err error) (*Image, error) {
+	if im.unpacked != nil || im.inPacked || im.nested {
+		if err == nil && !im.decoded { // a host would refuse it, too, without knowing where it came from
+			s, _ := im.Sample() // whoever reads the disk gets the error
+			err = unreadable(s)
+		}
+		err = unpackFirst(err)
+	}
 	if err != nil {
 		im.Close()
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return im, nil
+}
+
+// unreadable refuses a file that is no raw disk, and in no format that is read here.
+func unreadable(s diskimage.Sample) error {
+	if k := diskimage.Look(s); k.Use == diskimage.None {
+		return formatError{fmt.Errorf("it is %s: %s", k.What, k.Cure)}
+	}
+	return nil
 }
 
 // open finds the disk in a file.
@@ -186,18 +202,23 @@ func (im *Image) beside(root *os.Root, name string) (pieces.File, error) {
 }
 
 // decode has a file's format read the disk.
-func decode(file pieces.File, format diskimage.Format, beside vmdk.Beside) (*pieces.Disk, error) {
+func decode(file pieces.File, format diskimage.Format, beside vmdk.Beside) (d *pieces.Disk, err error) {
 	switch format {
 	case diskimage.Qcow2:
-		return qcow2.Open(file)
+		d, err = qcow2.Open(file)
 	case diskimage.VMDK:
-		return vmdk.Open(file, beside)
+		d, err = vmdk.Open(file, beside)
 	case diskimage.VHDX:
-		return vhdx.Open(file)
+		d, err = vhdx.Open(file)
 	case diskimage.VDI:
-		return vdi.Open(file)
+		d, err = vdi.Open(file)
+	default:
+		d, err = vhd.Open(file)
 	}
-	return vhd.Open(file)
+	if err != nil && !errors.Is(err, pieces.ErrDamaged) && !errors.As(err, new(*pieces.DeltaError)) {
+		err = formatError{err}
+	}
+	return d, err
 }
 
 func (im *Image) setDisk(d *pieces.Disk) {

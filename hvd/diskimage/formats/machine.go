@@ -32,6 +32,8 @@ type Machine struct {
 	dir   string                       // of the description, in an archive
 	spool Spool
 	own   Image // holds the files
+
+	inArchive bool // that was opened as a file
 }
 
 // Fetch opens a file that a description names, where that comes in order.
@@ -143,6 +145,9 @@ func ReadMachine(in io.Reader, name string, size int64, fetch Fetch, spool Spool
 
 func (m *Machine) or(name string, err error) (*Machine, error) {
 	if err != nil {
+		if m.inArchive || m.own.unpacked != nil {
+			err = unpackFirst(err)
+		}
 		m.Close()
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
@@ -172,7 +177,7 @@ func (m *Machine) keep(i int, im *Image) error {
 		return errors.New("it is empty")
 	}
 	if k := diskimage.Look(s); k.Use != diskimage.Disk && (i == 0 || k.Use != diskimage.DataDisk) {
-		return fmt.Errorf("it is %s, and no disk of a VM: %s", k.What, k.Cure)
+		return formatError{fmt.Errorf("it is %s, and no disk of a VM: %s", k.What, k.Cure)}
 	}
 	needs := s.Needs()
 	if m.Disks[i].Size > 0 && im.Size < 0 { // some exporters give the file's size as the disk's
@@ -211,6 +216,7 @@ func (m *Machine) describe(in io.Reader) error {
 }
 
 func (m *Machine) openArchive(archive pieces.File) error {
+	m.inArchive = true
 	files, err := ova.Files(archive)
 	if err != nil {
 		return err
@@ -218,7 +224,7 @@ func (m *Machine) openArchive(archive pieces.File) error {
 	description, ok := descriptionIn(files)
 	if !ok {
 		if disks, err := disksIn(files); err != nil || len(disks) == 0 {
-			return cmp.Or(err, errNoDisk) // ARCHIVE/DISK would find none either
+			return cmp.Or(err, errNoDisk)
 		}
 		return errors.New("this archive has no description of a VM (*.ovf or *.vmx); " + oneDisk)
 	}
@@ -261,6 +267,10 @@ func (m *Machine) openDisks(in *folder, description ova.File) error {
 		if err != nil {
 			return m.about(i, err)
 		}
+	}
+	// A disk from another datastore may have the name of a parent in this folder.
+	if i := slices.IndexFunc(files, func(f ova.File) bool { return slices.Contains(in.parents, f.Name) }); i >= 0 {
+		return m.about(i, errParentAsDisk)
 	}
 	if m.UnknownOrder == "" {
 		return nil
@@ -440,6 +450,9 @@ func (m *Machine) Next() (i int, im *Image, err error) {
 		err = m.keep(i, im)
 	}
 	if err != nil {
+		if m.tar != nil || im.unpacked != nil {
+			err = unpackFirst(err)
+		}
 		return i, nil, m.about(i, err)
 	}
 	m.given[i], m.last = true, im

@@ -21,6 +21,9 @@ const oneDisk = "a disk in it can be imported alone, as ARCHIVE/DISK; tar tf ARC
 // diskBeside is the same for a description that is in no archive.
 const diskBeside = "any disk of the export can be imported alone, by its own file"
 
+var errParentAsDisk = errors.New("this file is the parent of another disk's snapshot: " +
+	"put the disk that is meant into the folder under a name of its own, and correct the VM's description")
+
 // barsDisks says that a description's error holds for its disks when they are imported alone, too.
 func barsDisks(err error) bool {
 	return errors.As(err, new(*pieces.DeltaError))

@@ -113,7 +113,7 @@ func (m *manifest) compare(d digest) error {
 	for _, s := range m.of(d.name) {
 		h := d.hashes[s.Hash]
 		if h == nil {
-			return fmt.Errorf("the manifest has %v for %s, and comes behind it: save the archive as a file, and import that", s.Hash, name)
+			return fmt.Errorf("the manifest has %v for %s, and comes behind it: save the archive as an uncompressed file, and import that", s.Hash, name)
 		}
 		if !bytes.Equal(h.Sum(nil), s.Value) {
 			return pieces.Damaged("%s doesn't match its %v in the manifest, *.mf; if you changed it on purpose, remove its line there", name, s.Hash)

@@ -19,11 +19,25 @@ var (
 	ErrTooLarge = errors.New("it unpacks to more than there is room for")
 
 	errBeyond    = errors.New("it goes on far beyond the size of its disk: if that is intended, unpack it first")
-	errNotPacked = pieces.Damaged("it isn't compressed, as the VM's description says")
+	errNotPacked = pieces.Damaged("it isn't compressed, as the VM's description says; if you unpacked it, remove its ovf:compression there")
 )
 
 func tooLarge(room int64) error {
 	return fmt.Errorf("%w (%d MiB): make the disk larger, by size= or duet disk grow, or else the volume", ErrTooLarge, room>>20)
+}
+
+// formatError refuses a file for its format, and says what to do with that file.
+type formatError struct{ error }
+
+func (e formatError) Unwrap() error { return e.error }
+
+// unpackFirst completes such advice for a file inside another one, which qemu-img would take for a
+// raw disk.
+func unpackFirst(err error) error {
+	if !errors.As(err, new(formatError)) {
+		return err
+	}
+	return fmt.Errorf("%w; this is about the inner file, so unpack the outer one before that", err)
 }
 
 func isPacked(file pieces.File) bool {

@@ -85,8 +85,8 @@ func (im *Image) beginArchive(in io.Reader, name string, spool Spool) error {
 			if err := m.describe(r); barsDisks(err) {
 				return err
 			}
+			m.dir = path.Dir(h.Name)
 			if i := m.pick(im.wanted); i >= 0 {
-				m.dir = path.Dir(h.Name)
 				im.noteChoice(name, m.Disks[i].File, m.files())
 				im.wanted, im.unpacked = "", nil
 				if _, err := m.nextInArchive(im, i, func(j int) bool { return j == i }); err != nil {
@@ -101,7 +101,7 @@ func (im *Image) beginArchive(in io.Reader, name string, spool Spool) error {
 		if err != nil {
 			return pieces.Damaged("the archive: %v", err)
 		}
-		if format := s.Format(); format != diskimage.Other && format != diskimage.OVA && (im.wanted == "" || im.wanted == path.Base(h.Name)) {
+		if format := s.Format(); format != diskimage.Other && format != diskimage.OVA && (im.wanted == "" || endsIn(h.Name, im.wanted)) {
 			im.Note = fmt.Sprintf("the disk is %s of %s, the first one there", shown(ova.File{Name: h.Name}), name)
 			im.unpacked, im.inPacked = nil, r.unpacked != nil
 			if err := im.beginDisk(whole, s.Head, format, spool); err != nil {

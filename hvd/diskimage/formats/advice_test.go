@@ -1,0 +1,104 @@
+package formats
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
+)
+
+// These tests follow the advice of refusals, and compare the disks that come of it.
+
+func TestDisksOfOneNameOnTwoDatastores(t *testing.T) {
+	dir := imagetest.Make(t, bytes.Repeat([]byte{0xeb, 0}, 4096), `mkdir vm ds2; tr '\0' d <disk.raw | tr '\353' '\0' >data.raw
+		qemu-img convert -O vmdk -o subformat=monolithicFlat disk.raw vm/shop.vmdk
+		qemu-img convert -O vmdk -o subformat=monolithicFlat data.raw ds2/shop.vmdk
+		printf 'config.version=8\nscsi0:0.present=TRUE\nscsi0:0.fileName=shop.vmdk\nscsi0:1.present=TRUE\nscsi0:1.fileName=/vmfs/ds2/shop.vmdk' >vm/a.vmx`)
+	vm := filepath.Join(dir, "vm")
+	for _, step := range [][2]string{
+		{"under a name of its own", `cp ../ds2/shop.vmdk data.vmdk; cp ../ds2/shop-flat.vmdk data-flat.vmdk; sed -i 's,/vmfs/ds2/shop,data,' a.vmx`},
+		{"shop.vmdk has a file of that name, too", `sed -i s/shop-flat/data-flat/ data.vmdk`},
+	} {
+		if _, err := firstDisk(OpenMachine(vm, nil)); !strings.Contains(fmt.Sprint(err), step[0]) {
+			t.Fatalf("%v, want %q", err, step[0])
+		}
+		imagetest.Run(t, vm, step[1])
+	}
+	m, err := OpenMachine(vm, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	for _, want := range []string{"disk.raw", "data.raw"} {
+		_, im, err := m.Next()
+		if got, err := content(im, err); err != nil || !bytes.Equal(got, load(t, dir, want)) {
+			t.Errorf("a disk isn't %s (%v)", want, err)
+		}
+	}
+}
+
+func TestDisksMayShareButNotBeAParent(t *testing.T) {
+	raw := bytes.Repeat([]byte{0xeb, 0}, 4096)
+	dir := imagetest.Make(t, raw, `qemu-img convert -O vmdk -o subformat=monolithicFlat disk.raw base.vmdk
+		for f in a b; do qemu-img create -q -f vmdk -b base.vmdk -F vmdk $f.vmdk; done`)
+	write(t, dir, "vm.ovf", description("a.vmdk", "b.vmdk"))
+	if got, err := firstDisk(OpenMachine(dir, nil)); err != nil || !bytes.Equal(got, raw) {
+		t.Errorf("%d bytes, %v", len(got), err)
+	}
+	write(t, dir, "vm.vmx", []byte("config.version=8\nscsi0:0.present=TRUE\nscsi0:0.fileName=a.vmdk\n"+
+		"scsi0:1.present=TRUE\nscsi0:1.fileName=/vmfs/ds2/base.vmdk"))
+	if _, err := firstDisk(OpenMachine(filepath.Join(dir, "vm.vmx"), nil)); !errors.Is(err, errParentAsDisk) {
+		t.Errorf("a disk with the name of the other one's parent: %v", err)
+	}
+}
+
+func TestAdviceAboutAParentKeepsTheSnapshot(t *testing.T) {
+	old := bytes.Repeat([]byte{0xeb, 0}, 4096)
+	dir := imagetest.Make(t, old, `mkdir vm; qemu-img convert -O qed disk.raw base.qed; qemu-img convert -O qcow2 disk.raw disk.qcow2
+		qemu-img create -q -f qcow2 -b base.qed -F qed snap.qcow2; qemu-img create -q -f qcow2 -b ../disk.qcow2 -F qcow2 vm/disk.qcow2
+		for f in snap vm/disk; do qemu-io -c 'write -P 1 4k 4k' $f.qcow2; done`)
+	opens(t, dir, "snap.qcow2", nil, "if you convert a file, take snap.qcow2")
+	opens(t, dir, "vm/disk.qcow2", nil, "first give the snapshot another name")
+	imagetest.Run(t, dir, "qemu-img convert -O raw snap.qcow2 new.raw; mv vm/disk.qcow2 vm/top.qcow2; cp disk.qcow2 vm")
+	for _, name := range []string{"new.raw", "vm/top.qcow2"} {
+		opens(t, dir, name, append(old[:4096:4096], bytes.Repeat([]byte{1}, 4096)...), "")
+	}
+}
+
+func TestDiskIsNamedByItsPathInAnArchive(t *testing.T) {
+	dir, root := twoDisks(t)
+	imagetest.Run(t, dir, `mkdir -p vms/web vms/db; cp vm.ovf data.vmdk vms/web; cp data.vmdk vms/web/root.vmdk; cp vm.ovf root.vmdk vms/db
+		gzip <disk.raw >vms/db/packed; split -d -a9 -b65536 disk.raw vms/db/cut.; cp disk.raw vms/db
+		tar cf a.tar ./vms/web/vm.ovf ./vms/web/*.vmdk ./vms/db; gzip -k a.tar`)
+	for _, name := range strings.Fields("vms/db/root.vmdk db/root.vmdk disk.raw packed cut cut.000000001") {
+		opens(t, dir, "a.tar/"+name, root, "")
+	}
+	opens(t, dir, "a.tar.gz/vms/db/root.vmdk", root, "")
+	opens(t, dir, "a.tar/web/root.vmdk", bytes.Repeat([]byte{1}, 4096), "")
+	opens(t, dir, "a.tar/root.vmdk", nil, `both "vms/web/root.vmdk" and "vms/db/root.vmdk"`)
+	opens(t, dir, "a.tar/b/root.vmdk", nil, "there is no disk b/root.vmdk")
+}
+
+func TestAdviceAboutAnInnerFile(t *testing.T) {
+	dir := imagetest.Make(t, bytes.Repeat([]byte{0xeb, 0}, 4096), `qemu-img convert -O qed disk.raw a.qed; qemu-img convert -O qcow disk.raw a.qcow
+		gzip -k a.qed a.qcow disk.raw; xz -0 disk.raw.gz`)
+	write(t, dir, "vm.ovf", description("a.qed"))
+	imagetest.Run(t, dir, "tar cf a.ova vm.ovf a.qed")
+	for _, name := range strings.Fields("a.qed.gz a.qcow.gz disk.raw.gz.xz a.ova") {
+		everyWay(t, dir, name, nil, "unpack the outer one")
+	}
+	if _, err := OpenMachine(filepath.Join(dir, "vm.ovf"), nil); err == nil || strings.Contains(err.Error(), "outer") {
+		t.Errorf("a file beside its description: %v", err)
+	}
+}
+
+func TestLateManifestOfACompressedArchive(t *testing.T) {
+	dir, root := twoDisks(t)
+	imagetest.Run(t, dir, "md5sum vm.ovf *.vmdk >vm.mf; tar cf a.ova vm.ovf root.vmdk data.vmdk vm.mf; gzip -k a.ova")
+	everyWay(t, dir, "a.ova.gz", nil, "as an uncompressed file")
+	opens(t, dir, "a.ova", root, "")
+}
