@@ -40,8 +40,10 @@ func (c *chain) open(file ova.File, child *pieces.DeltaError) (*pieces.Disk, err
 		parent, err = c.parent(file, delta)
 	}
 	if err != nil && child != nil {
-		return nil, fmt.Errorf("its parent %s: %w; if you convert a file, take %s, as a parent lacks what was written since the snapshot",
-			shown(file), err, names(c.names[:1]))
+		if errors.As(err, new(formatError)) {
+			err = fmt.Errorf("%w; if you convert a file, take %s, as a parent lacks what was written since the snapshot", err, names(c.names[:1]))
+		}
+		return nil, fmt.Errorf("its parent %s: %w", shown(file), err)
 	}
 	if err != nil || delta == nil {
 		return d, err
@@ -79,8 +81,8 @@ func (c *chain) layer(file ova.File, raw bool) (*pieces.Disk, error) {
 // on each datastore, and a descriptor that was renamed still has its extent's old name.
 func (f *folder) claimExtent(extent string, descriptor ova.File) error {
 	if owner, ok := f.extents[extent]; ok && owner != descriptor.Name {
-		return fmt.Errorf("%s has a file of that name, too: give one of the two another name, also in the text of its small .vmdk",
-			shown(ova.File{Name: owner}))
+		return absent(shown(ova.File{Name: owner}) +
+			" has a file of that name, too: give one of the two another name, also in the text of its small .vmdk")
 	}
 	if f.extents == nil {
 		f.extents = map[string]string{}

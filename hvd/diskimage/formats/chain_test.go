@@ -114,6 +114,9 @@ func TestDifferencingDisks(t *testing.T) {
 
 	imagetest.Run(t, dir, "qemu-io -t unsafe -c 'write 0 512' base.vhdx")
 	opens(t, dir, "child.vhdx", nil, "was written to after the snapshot")
+	if _, err := Open(filepath.Join(dir, "child.vhdx"), nil); strings.Contains(fmt.Sprint(err), "convert") {
+		t.Errorf("no conversion helps where a parent has changed: %v", err)
+	}
 }
 
 // differencingVHD names its parent by the UUID alone.

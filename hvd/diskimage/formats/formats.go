@@ -215,7 +215,8 @@ func decode(file pieces.File, format diskimage.Format, beside vmdk.Beside) (d *p
 	default:
 		d, err = vhd.Open(file)
 	}
-	if err != nil && !errors.Is(err, pieces.ErrDamaged) && !errors.As(err, new(*pieces.DeltaError)) {
+	lacksFiles := errors.Is(err, fs.ErrNotExist) || errors.As(err, new(*pieces.DeltaError))
+	if err != nil && !lacksFiles && !errors.Is(err, pieces.ErrDamaged) {
 		err = formatError{err}
 	}
 	return d, err
