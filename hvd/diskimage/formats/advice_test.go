@@ -72,9 +72,9 @@ func TestAdviceAboutAParentKeepsTheSnapshot(t *testing.T) {
 func TestDiskIsNamedByItsPathInAnArchive(t *testing.T) {
 	dir, root := twoDisks(t)
 	imagetest.Run(t, dir, `mkdir -p vms/web vms/db; cp vm.ovf data.vmdk vms/web; cp data.vmdk vms/web/root.vmdk; cp vm.ovf root.vmdk vms/db
-		gzip <disk.raw >vms/db/packed; split -d -a9 -b65536 disk.raw vms/db/cut.; cp disk.raw vms/db
+		gzip <disk.raw >vms/db/packed; split -d -a9 -b65536 disk.raw vms/db/cut.; cp disk.raw vms/db; cp disk.raw vms/db/data.vmdk.202401011
 		tar cf a.tar ./vms/web/vm.ovf ./vms/web/*.vmdk ./vms/db; gzip -k a.tar`)
-	for _, name := range strings.Fields("vms/db/root.vmdk db/root.vmdk disk.raw packed cut cut.000000001") {
+	for _, name := range strings.Fields("vms/db/root.vmdk db/root.vmdk disk.raw packed cut cut.000000001 data.vmdk.202401011") {
 		opens(t, dir, "a.tar/"+name, root, "")
 	}
 	opens(t, dir, "a.tar.gz/vms/db/root.vmdk", root, "")

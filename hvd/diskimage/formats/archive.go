@@ -72,8 +72,8 @@ func (im *Image) openArchive(archive pieces.File, name string, spool Spool) erro
 	return nil
 }
 
-// chunkNumber ends the names that partName makes.
-var chunkNumber = regexp.MustCompile(`\.\d{9}$`)
+// chunkNumber ends the names that partName makes. It matches no date or other large number.
+var chunkNumber = regexp.MustCompile(`\.00000\d{4}$`)
 
 // namedDisk returns the disk whose path in an archive is wanted, or else the only one whose path
 // ends so. A chunk stands for its whole disk. File is empty if there is no such disk.
