@@ -89,8 +89,11 @@ func connectTo(ctx context.Context, cfg Config, portal string, discovery bool) (
 		}
 		if err != nil {
 			nc.Close()
-			if ctx.Err() != nil {
+			switch ctx.Err() {
+			case context.DeadlineExceeded:
 				err = fmt.Errorf("target didn't finish the login in %v", cfg.Timeout)
+			case context.Canceled:
+				err = ctx.Err()
 			}
 		}
 	}()
