@@ -25,6 +25,9 @@ const sparseFor = 10 * time.Second
 // all the time that it needs to seed a secondary, or to answer. So such a guest gets sparse ticks for a while, one in each gap. Its clock keeps
 // time by jumps.
 //
+// So does a guest that hasn't halted for maxBehind. If its ticks take slightly less than their
+// period, it never falls behind, but has almost no time for its work.
+//
 // A guest that sets its timer anew at each tick skips those that it has missed, so it is never behind, however long its ticks take. On an emulated
 // host it gets one in each gap for as long as it works.
 //
@@ -32,6 +35,7 @@ const sparseFor = 10 * time.Second
 type catchup struct {
 	gap    time.Duration // between sparse ticks; 0: the guest never gets such
 	sparse time.Time     // it gets them until then; zero: it gets all
+	busy   time.Time     // when the first tick since the last halt was seen due; zero: none was
 
 	fired time.Time // the last tick
 	since time.Time // the first one of those that came without a pause
@@ -41,8 +45,16 @@ type catchup struct {
 // isSparse says that the guest gets only some of its ticks.
 func (c *catchup) isSparse() bool { return !c.sparse.IsZero() }
 
+// halted notes that the guest has run out of work.
+func (c *catchup) halted() { c.busy = time.Time{} }
+
 // jumps says whether the guest's timers jump to the present, when a tick has been due since some time.
 func (c *catchup) jumps(now, due time.Time) bool {
+	if c.busy.IsZero() {
+		c.busy = now
+	} else if c.gap > 0 && !c.isSparse() && now.Sub(c.busy) > maxBehind {
+		c.sparse = now.Add(sparseFor)
+	}
 	switch {
 	case c.isSparse() && !now.Before(c.sparse):
 		c.sparse = time.Time{} // and none of the ticks that were left out is late any more
@@ -57,6 +69,9 @@ func (c *catchup) jumps(now, due time.Time) bool {
 
 // spares says that a tick which is due has to wait. once says that the guest has set its timer for this tick alone, and is at work.
 func (c *catchup) spares(now time.Time, once bool) bool {
+	if once {
+		c.busy = time.Time{} // it needs no sparse ticks, which would outlast its work
+	}
 	if !once || now.Sub(c.fired) >= c.gap || c.gap == 0 {
 		return false
 	}

@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// tickingGuest is a guest with a tick each 4 ms, as the live loop drives it, in simulated time. It never halts.
+// tickingGuest is a guest with a tick each 4 ms, as the live loop drives it, in simulated time. It always has work.
 type tickingGuest struct {
 	tick         time.Duration // what one takes of the host's time
 	runs, stands time.Duration // the guest is made to stand still in between
 	gap          time.Duration // Config.TickGap
+	halts        bool          // for a moment before each tick
 }
 
 // run runs the guest for a while, and says which share of the time that it ran went to its own work, and how many ticks were
@@ -28,6 +29,9 @@ func (g tickingGuest) run(span time.Duration, late time.Duration) (share float64
 		}
 	}
 	for now.Sub(begun) < span {
+		if g.halts && due.After(now) {
+			c.halted()
+		}
 		switch {
 		case due.After(now):
 		case c.jumps(now, due):
@@ -64,7 +68,8 @@ func TestCatchup(t *testing.T) {
 		{"an emulated host whose secondary is slow", tickingGuest{tick: ms / 2, runs: 5 * ms, stands: 50 * ms}, 0, 0.4, false},
 		{"an emulated host that is busy", tickingGuest{tick: 5 * ms}, 0, 0.4, false},
 		{"both", tickingGuest{tick: 5 * ms, runs: 5 * ms, stands: 50 * ms}, 0, 0.4, false},
-		{"an emulated host that may leave ticks out, and needn't", tickingGuest{tick: ms, gap: 32 * ms}, 0, 0.74, true},
+		{"an emulated host that may leave ticks out, and needn't", tickingGuest{tick: ms, gap: 32 * ms, halts: true}, 0, 0.74, true},
+		{"an emulated host that barely keeps up", tickingGuest{tick: 7 * ms / 2, gap: 32 * ms}, 0, 0.8, false},
 		{"an emulated host that is busy, and leaves ticks out", tickingGuest{tick: 5 * ms, gap: 32 * ms}, 0, 0.75, false},
 	} {
 		share, putOff := c.guest.run(10*time.Second, c.late)
@@ -95,6 +100,7 @@ func TestSparseTicks(t *testing.T) {
 	due := now.Add(-2 * maxBehind)
 	ticks := func(span time.Duration) (n int) {
 		for end := now.Add(span); now.Before(end); now = c.next(due) {
+			c.halted()
 			switch {
 			case c.jumps(now, due):
 				due = now.Add(period)
@@ -131,7 +137,7 @@ func TestOneShotTicks(t *testing.T) {
 		if share := int(worked / (time.Second / 100)); share < want[0] || share > want[1] {
 			t.Errorf("with a gap of %v it works for %d %% of the time", gap, share)
 		}
-		if c.spares(c.fired, false) {
+		if c.spares(c.fired, false) || c.isSparse() {
 			t.Error("a guest that has halted waits for its tick")
 		}
 	}

@@ -415,6 +415,7 @@ func awaited(x board.Effect) bool {
 // halt waits until an input is due. An acknowledgement lets effects go without
 // the loop.
 func (e *Engine) halt() {
+	e.late.halted()
 	until := time.Now().Add(time.Hour)
 	if deadline, armed := e.m.Deadline(); armed {
 		until = e.late.next(e.clock.host(deadline))
