@@ -138,6 +138,10 @@ var noPXE = []string{
 	"-fw_cfg", "name=opt/org.tianocore/IPv4PXESupport,string=no", "-fw_cfg", "name=opt/org.tianocore/IPv6PXESupport,string=no",
 }
 
+// fastTLS makes Go's TLS choose ChaCha20. QEMU emulates the instructions of AES-GCM so slowly that
+// they take a third of a host's CPU during a state transfer.
+var fastTLS = []string{"-global", "x86_64-cpu.pclmulqdq=off"}
+
 // Boot switches the host on.
 func (h *Host) Boot() error {
 	h.mu.Lock()
@@ -154,7 +158,7 @@ func (h *Host) Boot() error {
 	cfg := qemu.Config{
 		Name: "host " + h.cfg.Name, Dir: h.dir, MemoryMiB: h.cfg.MemoryMiB, Processors: h.cfg.Processors, Core: h.lab.Core + h.cfg.Core, Disk: h.disk, Bus: h.cfg.Bus,
 		NICs:  []qemu.NIC{{MAC: MAC(h.cfg.Number), Socket: h.Port.Path(), Boot: h.netboot == PXELAN}},
-		Extra: h.cfg.Extra, Ahead: h.cfg.Ahead, Report: h.lab.Report, Progress: h.progress, Sockets: h.lab.sockets,
+		Extra: slices.Concat(fastTLS, h.cfg.Extra), Ahead: h.cfg.Ahead, Report: h.lab.Report, Progress: h.progress, Sockets: h.lab.sockets,
 	}
 	if !h.cfg.UEFI {
 		cfg.Kernel, cfg.Cmdline = h.lab.kernel, h.lab.Image.Cmdline+" "+h.cfg.Cmdline
