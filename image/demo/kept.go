@@ -6,6 +6,7 @@ import (
 	"net"
 	"regexp"
 	"strings"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/internal/demopair"
@@ -16,11 +17,15 @@ import (
 // The room in a pair that stays. QEMU's memory and the volume's file cost nothing until they are
 // written.
 const (
-	keptHostMiB = 1536
-	// ownMemoryMiB is what a host admits beside the demo's VM, its kernel and its own programs.
+	keptHostMiB = 1792
+	// ownMemoryMiB is free beside the demo's VM and the host's programs, even right after an import.
 	ownMemoryMiB = 768
 	ownDisksGiB  = 4
 )
+
+// keptPause is each client's pause between requests in a pair that stays. At their full rate the
+// clients saturate both emulated hosts, and leave no CPU for the user's VM.
+const keptPause = 5 * time.Second
 
 // kept is how a pair that stays can be reached from this computer.
 type kept struct {
@@ -117,6 +122,9 @@ func (s *scenario) keep(ctx context.Context) {
 		s.out.say("make screenshots won't find this pair: %v", err)
 	} else {
 		defer stop()
+	}
+	if s.load != nil {
+		defer s.load.Rest(keptPause)()
 	}
 	s.out.print(k.text())
 	<-ctx.Done()
