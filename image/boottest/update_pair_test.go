@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -39,25 +40,23 @@ func TestUpdatePair(t *testing.T) {
 	p.use(t)
 	pair := p.pair
 	run := func(ctx context.Context) (string, error) { return updater(ctx, pair) }
-	// Ctrl-C, while the first host is on its way. That it runs another release than the other one shows in its version.
+	// Ctrl-C while the first host is on trial. Wait limits each request, as one that the host
+	// receives just before its restart is never answered.
 	first, stop := context.WithCancel(ctx)
+	waited := make(chan error, 1)
 	go func() {
 		defer stop()
-		look := time.NewTicker(time.Second)
-		defer look.Stop()
-		for range look.C {
-			if ctx.Err() != nil {
-				return
-			}
-			for _, name := range pairlab.Names {
-				if u, err := pair.API(name).Update(ctx); err == nil && u.Phase == api.UpdateTrial {
-					return
-				}
-			}
-		}
+		waited <- pair.Wait(first, time.Second, "a host to try the release", func(ctx context.Context) (bool, string) {
+			return slices.ContainsFunc(pairlab.Names[:], func(name string) bool {
+				u, err := pair.API(name).Update(ctx)
+				return err == nil && u.Phase == api.UpdateTrial
+			}), "none does"
+		})
 	}()
-	if out, err := run(first); err == nil || !strings.Contains(out, "the same command resumes") {
-		t.Fatalf("interrupted: %v", err)
+	out, err := run(first)
+	stop()
+	if missed := <-waited; missed != nil || err == nil || !strings.Contains(out, "the same command resumes") {
+		t.Fatalf("interrupted: %v; %v", err, missed)
 	}
 	if out, err := run(ctx); err != nil || strings.Count(out, "runs Duet "+updates.NextVersion+", and is as well as before") != 2 {
 		t.Fatalf("the pair's update: %v", err)
