@@ -65,7 +65,7 @@ func (m *Machine) awaitsVolume() bool { return m.polling != 0 || m.swapping != 0
 
 // poll reads the block when that is due. On a slow volume, reads don't pile up.
 func (m *Machine) poll() {
-	if !m.primaryLacksVolume() {
+	if !m.wantsProbe() {
 		m.probe = probe{}
 	}
 	if !m.awaitsVolume() && (m.startProbe() || m.now >= m.readAt) {

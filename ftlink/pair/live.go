@@ -131,7 +131,7 @@ func (m *Machine) lostBy() cause {
 		return cause{}
 	case m.former != Seed{} && msg.Seed == m.former && (msg.Role == Primary || msg.Role == Pausing || msg.Role == Yielding):
 		// What it said since, or will say, is still on its way.
-		if m.now-m.since > m.cfg.LinkPatience {
+		if m.switchoverOverdue() && m.onlyWeReach() {
 			return cause{code: ReasonSwitchoverUnnoticed}
 		}
 		return cause{}

@@ -94,7 +94,7 @@ func (m *Machine) primaryGone() (why cause, final bool) {
 		return cause{code: ReasonPrimarySilent}, false
 	case m.role == Receiving:
 		return cause{}, false
-	case m.former != Seed{} && msg.Seed != m.seed && m.now-m.since > m.cfg.LinkPatience:
+	case m.switchoverOverdue() && m.onlyWeReach():
 		return cause{code: ReasonSwitchoverUntaken}, true
 	case m.torn && m.now-m.tornAt > m.cfg.LinkPatience:
 		return cause{code: ReasonStreamDown}, true

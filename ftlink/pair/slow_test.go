@@ -61,6 +61,22 @@ func TestSlowFlushStartsNoFailover(t *testing.T) {
 	}
 }
 
+// Either host may be the last to learn of the swap, as each flushes the volume first.
+func TestSwitchoverOutlastsSlowFlush(t *testing.T) {
+	for _, takes := range []time.Duration{700 * time.Millisecond, 2 * time.Second, time.Minute} {
+		for last := range 2 {
+			w, _, b := protectedPair(t, 0)
+			before := w.block
+			w.script(t, "run 100ms")
+			w.hosts[last].flushedAt = w.now + takes
+			w.script(t, "command a switchover", "run 3m")
+			if w.block.Epoch != before.Epoch+1 || b.m.role != Primary || !b.m.Protected() {
+				t.Errorf("%s waits %v for a flush:\n%s", w.hosts[last].name(), takes, &w.trace)
+			}
+		}
+	}
+}
+
 func TestLongQueueStartsNoFailover(t *testing.T) {
 	for _, progress := range []bool{true, false} {
 		w, a, _ := protectedPair(t, 0)

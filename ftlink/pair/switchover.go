@@ -183,6 +183,13 @@ func (m *Machine) yielded() {
 	m.enter(Secondary, ReasonMovedAway, cause{}, "peer", m.cfg.Peer, "block", m.block)
 }
 
+// switchoverOverdue reports whether this copy has had its new role for some time, and the peer
+// still has its old one. The peer may only be waiting for a flush: see probe.go.
+func (m *Machine) switchoverOverdue() bool {
+	return (m.role == Primary || m.role >= Secondary && m.role <= Consuming) &&
+		m.former != Seed{} && m.peer.msg.Seed != m.seed && m.now-m.since > m.cfg.LinkPatience
+}
+
 // offerSuccessor names the seeding that a switchover from the present one would
 // begin. Each seeding has another one.
 func (m *Machine) offerSuccessor() {

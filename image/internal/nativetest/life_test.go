@@ -10,6 +10,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/target/proxy"
 )
 
 func check(t testing.TB, errs ...error) {
@@ -28,6 +29,25 @@ func until(ctx context.Context, t testing.TB, pair *pairlab.Pair, host, what str
 		return err == nil && wanted(vm), pairlab.Describe(vm, err)
 	}))
 	return vm
+}
+
+// TestSwitchoverOnSlowVolume: the new primary needs longer than pair.Config.LinkPatience to read
+// and flush the arbiter block, and the former one must not take the VM back.
+func TestSwitchoverOnSlowVolume(t *testing.T) {
+	t.Parallel()
+	ctx, pair := startPair(t, pairlab.Config{})
+	before, err := pair.VM(ctx, "a")
+	check(t, err)
+	pair.Proxy("a").Set(proxy.Mode{Delay: 100 * time.Millisecond})
+	pair.Proxy("b").Set(proxy.Mode{Delay: 250 * time.Millisecond})
+	_, err = pair.API("a").Act(ctx, pairlab.Guest, "switchover")
+	check(t, err)
+	primary, err := pair.WaitProtected(ctx)
+	check(t, err)
+	after, err := pair.VM(ctx, primary)
+	if check(t, err); primary != "b" || after.Epoch != before.Epoch+1 {
+		t.Errorf("host %s has the VM in epoch %d, want b in %d", primary, after.Epoch, before.Epoch+1)
+	}
 }
 
 // TestStallLimit follows host.json's setting, and the cable's carrier, to the protocol.
