@@ -158,7 +158,9 @@ func TestMetrics(t *testing.T) {
 		return string(text)
 	}
 	hour := func(host string) api.History {
-		h, err := as(t, pair, host, viewer).History(ctx, pairlab.Guest, api.SpanHour)
+		client := as(t, pair, host, viewer)
+		defer client.Close() // or polling uses up the host's connections
+		h, err := client.History(ctx, pairlab.Guest, api.SpanHour)
 		check(t, err)
 		return h
 	}
