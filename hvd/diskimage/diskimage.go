@@ -80,6 +80,7 @@ var magics = []struct {
 	{0, "encrcdsa", Kind{"an encrypted Apple disk image (DMG)", None, fromApple}},
 	{0, "conectix", Kind{"a VHD file", None, convert}},
 	{0, "vhdxfile", Kind{"a VHDX file", None, convert}},
+	{0, "\x14\x20\x28\x01", Kind{"the configuration or state of a Hyper-V VM", None, "import its disk (*.vhdx)"}},
 	{0x40, "\x7f\x10\xda\xbe", Kind{"a VDI file", None, convert}},
 	{0, "WithoutFreeSpace", Kind{"a Parallels disk", None, fromParallels}},
 	{0, "WithouFreSpacExt", Kind{"a Parallels disk", None, fromParallels}},

@@ -102,3 +102,59 @@ func TestLateManifestOfACompressedArchive(t *testing.T) {
 	everyWay(t, dir, "a.ova.gz", nil, "as an uncompressed file")
 	opens(t, dir, "a.ova", root, "")
 }
+
+// bootable is a disk with boot code and an active partition.
+func bootable() []byte {
+	disk := bytes.Repeat([]byte{0xeb, 0x63, 0x90, 0}, 3<<10)
+	clear(disk[446:510])
+	copy(disk[446:], "\x80\x00\x00\x00\x83\x00\x00\x00\x01\x00\x00\x00\x01")
+	copy(disk[510:], "\x55\xaa")
+	return disk
+}
+
+func TestPieceOfASplitFile(t *testing.T) {
+	raw := bootable()
+	dir := imagetest.Make(t, raw, `split -b4k disk.raw a.; split -b4k -d disk.raw b.; split -b4k --numeric-suffixes=1 -a3 disk.raw c.
+		cat c.* >joined; gzip <disk.raw >a.gz; for f in whole.001 whole.002 alone.001; do cp disk.raw $f; done`)
+	for _, name := range strings.Fields("a.aa a.ac b.00 b.01 c.001 c.003") {
+		opens(t, dir, name, nil, "join all pieces")
+		if _, err := OpenMachine(filepath.Join(dir, name), nil); !errors.Is(err, errSplit) {
+			t.Errorf("%s as a VM: %v", name, err)
+		}
+	}
+	for _, name := range strings.Fields("joined a.gz whole.001 whole.002 alone.001") {
+		opens(t, dir, name, raw, "")
+	}
+}
+
+func TestBootDiskAmongKindsOfControllers(t *testing.T) {
+	root := bootable()
+	dir := imagetest.Make(t, root, "truncate -s 4k data.raw")
+	write(t, dir, "vm.ovf", bytes.Replace(description("data.raw", "disk.raw"), []byte("d1</HostResource>"),
+		[]byte("d1</HostResource><Parent>9</Parent></Item><Item><InstanceID>9</InstanceID><ResourceType>5</ResourceType>"), 1))
+	imagetest.Run(t, dir, `sed 's/diskId="d1"/& ovf:boot="true"/' vm.ovf >told.ovf
+		for f in vm told; do tar cf $f.ova $f.ovf data.raw disk.raw; gzip -k $f.ova; done`)
+	for name, found := range map[string]bool{"vm.ovf": true, "vm.ova": true, "vm.ova.gz": false, "told.ova.gz": true} {
+		m, err := OpenMachine(filepath.Join(dir, name), nil)
+		got, err := firstDisk(m, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if noted := strings.Contains(fmt.Sprint(m.LeftOut), `ovf:boot="true"`); bytes.Equal(got, root) != found || noted == found {
+			t.Errorf("%s: the first disk is %s; left out: %v", name, m.Disks[0].File, m.LeftOut)
+		}
+	}
+	opens(t, dir, "vm.ova", root, "")
+}
+
+func TestRefusalNamesTheCause(t *testing.T) {
+	dir, _ := twoDisks(t)
+	write(t, dir, "junk.ovf", append([]byte("\x01\x00<?xml version='1.0'?>"), description("root.vmdk")...))
+	write(t, dir, "vm.vmcx", []byte("\x14\x20\x28\x01\x00"))
+	imagetest.Run(t, dir, "md5sum root.vmdk >a.mf; md5sum data.vmdk | sed s/data/root/ >b.mf")
+	for name, want := range map[string]string{"junk.ovf": "the VM's description: XML", "vm.vmcx": "Hyper-V", "root.vmdk": "b.mf"} {
+		if _, err := firstDisk(OpenMachine(filepath.Join(dir, name), nil)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v, want %q", name, err, want)
+		}
+	}
+}

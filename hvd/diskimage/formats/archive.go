@@ -43,6 +43,13 @@ func (im *Image) openArchive(archive pieces.File, name string, spool Spool) erro
 			im.addNote("left out: " + others[0])
 		}
 	}
+	if m.UnknownOrder != "" && im.wanted == "" { // choose as the import of the whole VM does
+		var whole Machine
+		if whole.openArchive(archive) == nil {
+			m.Disks = whole.Disks
+		}
+		whole.Close()
+	}
 	i := m.pick(cmp.Or(named.File, im.wanted))
 	if named.File != "" && (i < 0 || !m.names(m.Disks[i].File, named.File)) {
 		m.Disks, m.dir, i = []ovf.Disk{named}, "", 0

@@ -152,6 +152,9 @@ func (f *folder) find(name string, keeper *Image) (ova.File, error) {
 
 // openAlone is openDisk for a disk that no description has named.
 func (f *folder) openAlone(im *Image, file ova.File) error {
+	if f.isSplit(file.Name) {
+		return errSplit
+	}
 	f.readAnyManifests()
 	return f.openDisk(im, file)
 }

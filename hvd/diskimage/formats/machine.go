@@ -174,7 +174,7 @@ func (m *Machine) keep(i int, im *Image) error {
 		return err
 	}
 	if len(s.Head) == 0 {
-		return errors.New("it is empty")
+		return errors.New("it is empty: copy or export it again")
 	}
 	if k := diskimage.Look(s); k.Use != diskimage.Disk && (i == 0 || k.Use != diskimage.DataDisk) {
 		return formatError{fmt.Errorf("it is %s, and no disk of a VM: %s", k.What, k.Cure)}
@@ -272,21 +272,29 @@ func (m *Machine) openDisks(in *folder, description ova.File) error {
 	if i := slices.IndexFunc(files, func(f ova.File) bool { return slices.Contains(in.parents, f.Name) }); i >= 0 {
 		return m.about(i, errParentAsDisk)
 	}
+	m.chooseBootDisk()
+	return nil
+}
+
+// chooseBootDisk corrects a guess at the boot disk by the disks that are open, or else notes it.
+func (m *Machine) chooseBootDisk() {
 	if m.UnknownOrder == "" {
-		return nil
+		return
 	}
 	if i := m.onlyBootable(); i >= 0 {
 		m.Disks[0], m.Disks[i], m.ready[0], m.ready[i] = m.Disks[i], m.Disks[0], m.ready[i], m.ready[0]
 	} else {
 		m.LeftOut = append(m.LeftOut, m.UnknownOrder)
 	}
-	return nil
 }
 
 // onlyBootable returns the place of the one disk that firmware can start; -1 if there isn't just one.
 func (m *Machine) onlyBootable() int {
 	found := -1
 	for i, im := range m.ready {
+		if m.Disks[i].File == "" {
+			continue
+		}
 		if im == nil {
 			return -1
 		}
@@ -363,6 +371,7 @@ func (m *Machine) beginFetched(description io.Reader, name string, fetch Fetch) 
 	if err := m.describe(io.TeeReader(description, &text)); err != nil {
 		return err
 	}
+	m.chooseBootDisk()
 	var sums manifest
 	note := ""
 	if in, err := fetch(manifestOf(name)); err != nil {
@@ -413,6 +422,7 @@ func (m *Machine) beginArchive(in io.Reader, head []byte) error {
 			if err := m.describe(m.tar); err != nil {
 				return err
 			}
+			m.chooseBootDisk()
 			m.tar.described = func(name string) {
 				if len(m.LeftOut) < maxOtherVMs {
 					m.LeftOut = append(m.LeftOut, otherVM(name))

@@ -19,7 +19,7 @@ import (
 const oneDisk = "a disk in it can be imported alone, as ARCHIVE/DISK; tar tf ARCHIVE lists its files"
 
 // diskBeside is the same for a description that is in no archive.
-const diskBeside = "any disk of the export can be imported alone, by its own file"
+const diskBeside = "if the export has disks, each can be imported alone, by its own file"
 
 var errParentAsDisk = errors.New("this file is the parent of another disk's snapshot: " +
 	"put the disk that is meant into the folder under a name of its own, and correct the VM's description")
@@ -107,7 +107,7 @@ func notBeside(name string) error {
 // notAsExported refuses a file that is shorter than its description says. No new copy helps
 // somebody who has converted or compacted the disk since.
 func notAsExported(has, wants int64) error {
-	return fmt.Errorf("%w; if you replaced the file on purpose, correct its ovf:size there",
+	return fmt.Errorf("%w; if you replaced the file on purpose, correct its ovf:size there (unpack an OVA first, by tar xf)",
 		tooShort(has, "the VM's description says", wants))
 }
 

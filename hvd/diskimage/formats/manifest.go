@@ -20,8 +20,14 @@ const maxSums = 1 << 16
 
 // manifest has the checksums of an export's files, by their base names in lower case.
 type manifest struct {
-	sums  map[string][]ovf.Sum
+	sums  map[string][]checksum
 	count int
+}
+
+// checksum is a line of the manifest that source names.
+type checksum struct {
+	ovf.Sum
+	source string
 }
 
 func isManifest(name string) bool { return hasType(name, ".mf") }
@@ -52,19 +58,19 @@ func (m *manifest) read(name string, in io.Reader) error {
 		return fmt.Errorf("the manifest %s can't be read: %w; correct it, or remove it to import without checksums", shown(ova.File{Name: name}), err)
 	}
 	if m.sums == nil {
-		m.sums = map[string][]ovf.Sum{}
+		m.sums = map[string][]checksum{}
 	}
 	for _, s := range sums {
 		key := baseKey(s.File)
 		s.File = path.Join(path.Dir(name), slashed(s.File))
-		m.sums[key] = append(m.sums[key], s)
+		m.sums[key] = append(m.sums[key], checksum{s, name})
 	}
 	return nil
 }
 
 // of returns a file's checksums. Scripts write the paths of their own computer into manifests, so
 // the base name is enough where only one file has it.
-func (m *manifest) of(name string) (exact []ovf.Sum) {
+func (m *manifest) of(name string) (exact []checksum) {
 	alike, oneFile := m.sums[baseKey(name)], true
 	if alike == nil { // the parser makes "_" of letters in older encodings
 		alike = m.sums[notASCII.ReplaceAllString(baseKey(name), "_")]
@@ -116,7 +122,8 @@ func (m *manifest) compare(d digest) error {
 			return fmt.Errorf("the manifest has %v for %s, and comes behind it: save the archive as an uncompressed file, and import that", s.Hash, name)
 		}
 		if !bytes.Equal(h.Sum(nil), s.Value) {
-			return pieces.Damaged("%s doesn't match its %v in the manifest, *.mf; if you changed it on purpose, remove its line there", name, s.Hash)
+			return pieces.Damaged("%s doesn't match its %v in the manifest, %s; if you changed it on purpose, remove its line there",
+				name, s.Hash, shown(ova.File{Name: s.source}))
 		}
 	}
 	return nil

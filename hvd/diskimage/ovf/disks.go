@@ -47,12 +47,13 @@ func (e envelope) drives(items []item, m *Machine) (list []drive, err error) {
 			m.leaveOut("drive %.40q, for which the export has no disk", cmp.Or(i.ElementName, i.InstanceID))
 		}
 	}
-	used := map[disk]bool{} // not by ID, which two may share
+	// Two disks may share an ID, and those of two configurations a file.
+	used, usedFile := map[disk]bool{}, map[string]bool{}
 	for _, d := range list {
-		used[d.disk] = true
+		used[d.disk], usedFile[d.File] = true, d.File != ""
 	}
 	for _, d := range e.Disks {
-		if !used[d] {
+		if !used[d] && !usedFile[d.File] {
 			m.leaveOut("disk %.80q, which is in none of the VM's disk drives", e.fileName(d))
 		}
 	}
@@ -102,7 +103,8 @@ func (e envelope) fileName(d disk) string {
 }
 
 // sort puts the boot disk first, and the others as the VM saw them: by controller, then by address.
-func (s system) sort(drives []drive, items []item) {
+// The first one is guessed if nothing names it, and another kind of controller has an image, too.
+func (s system) sort(drives []drive, items []item) (guessed bool) {
 	byID := map[string]item{}
 	for _, i := range items {
 		byID[strings.TrimSpace(i.InstanceID)] = i
@@ -117,6 +119,7 @@ func (s system) sort(drives []drive, items []item) {
 		id := strings.TrimSpace(d.item.Parent)
 		kinds[byID[id].ResourceType], controllers[id] = n, n
 	}
+	const kindAt = 4 // in a key, behind all that decides the boot disk
 	key := func(d drive) []int {
 		id, kind := strings.TrimSpace(d.item.Parent), number(d.ResourceType)
 		return []int{
@@ -129,6 +132,10 @@ func (s system) sort(drives []drive, items []item) {
 		}
 	}
 	slices.SortStableFunc(drives, func(a, b drive) int { return slices.Compare(key(a), key(b)) })
+	return slices.ContainsFunc(drives, func(d drive) bool {
+		a, b := key(drives[0]), key(d)
+		return d.File != "" && slices.Equal(a[:kindAt], b[:kindAt]) && a[kindAt] != b[kindAt]
+	})
 }
 
 // first is a sort key that puts true before false.

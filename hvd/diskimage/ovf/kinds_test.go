@@ -54,6 +54,18 @@ func TestNoDiskIsLostOrMisplaced(t *testing.T) {
 		"TPM":                {"", "", a() + b() + item(1, "ResourceSubType=vmware.vtpm"), "left=[its TPM"},
 		"reservation":        {"", "", a() + b() + item(4, "Reservation=300"), both},
 		"empty drive":        {"", "", a() + b() + item(17, "ElementName=RDM"), `left=[drive "RDM", for which`},
+		"PCI device":         {"", "", a() + b() + item(1, "ResourceSubType=vmware.pci.passthrough-ah", "ElementName=GPU"), `left=["GPU", a PCI`},
+		"Secure Boot": {
+			"", "", a() + b() + `<Config key="firmware" value="efi"/><Config key="bootOptions.efiSecureBootEnabled" value="true"/>`,
+			"left=[Secure Boot",
+		},
+		"shared file": {`/><Disk diskId="larger" fileRef="fb"`, "", a() + b(), "left=[]"},
+		"vCloud's cards": {
+			"", `<NetworkConnectionSection><NetworkConnection><NetworkConnectionIndex>2</NetworkConnectionIndex>
+				<MACAddress>02:00:00:00:00:02</MACAddress></NetworkConnection></NetworkConnectionSection>`,
+			a() + item(10, "AddressOnParent=10", "Address=02:00:00:00:00:10") + item(10, "AddressOnParent=2"),
+			"[02:00:00:00:00:02 02:00:00:00:00:10]",
+		},
 		"controllers": {
 			"", "", item(6, "InstanceId=4", "Address=1") + item(6, "InstanceId=3", "Address=0") + b("Parent=4") + a("Parent=3", "AddressOnParent=1"), both,
 		},
@@ -77,6 +89,16 @@ func TestDisksWithOneID(t *testing.T) {
 	const twin = `<Disk ovf:diskId="root" ovf:fileRef="twin"/></DiskSection>`
 	text := strings.Replace(described(t, "vmware"), "</DiskSection>", twin, 1)
 	if got := summary(Parse([]byte(text))); !strings.Contains(got, `left=[disk "twin"`) {
+		t.Error(got)
+	}
+}
+
+func TestGanetiMAC(t *testing.T) {
+	const text = `<Envelope><GanetiSection><Network><Nic><MACAddress>auto</MACAddress></Nic>
+		<Nic><MACAddress>02:00:00:00:00:01</MACAddress></Nic></Network></GanetiSection>
+		<VirtualSystem><VirtualHardwareSection><Item><ResourceType>17</ResourceType>
+		<VirtualQuantity>512</VirtualQuantity></Item></VirtualHardwareSection></VirtualSystem></Envelope>`
+	if got := summary(Parse([]byte(text))); !strings.Contains(got, "[ 02:00:00:00:00:01]") {
 		t.Error(got)
 	}
 }
@@ -122,6 +144,7 @@ func TestVMX(t *testing.T) {
 		`ethernet1.startConnected = "FALSE"`:            "ethernet1 was disconnected",
 		`usb.autoConnect.device0 = "vid:529"`:           "USB devices",
 		"serial0.present=TRUE\nserial0.fileType=device": "serial0, a port",
+		"firmware=efi\nuefi.secureBoot.enabled=TRUE":    "Secure Boot",
 		`vtpm.present = "TRUE"`:                         "its TPM",
 		`scsi0.present = "FALSE"`:                       "the VM has no disk",
 		"scsi0.present=0\nencryption.keySafe=x":         "is encrypted",

@@ -58,9 +58,10 @@ type Machine struct {
 	UnknownOrder string
 }
 
-// Hardware without which a guest may not boot.
+// Hardware that a guest may depend on.
 const (
 	noTPM         = "its TPM, so a disk that this unlocks needs its passphrase or recovery key"
+	noSecureBoot  = "Secure Boot, so its firmware checks no signatures"
 	noControllers = "its disk and network controllers: Windows needs virtio drivers before the export, and was never tried here"
 )
 
@@ -106,7 +107,9 @@ const (
 // Is says whether a file is a description, by its first bytes.
 func Is(head []byte) bool {
 	text := bytes.TrimSpace(toUTF8(head))
-	return bytes.HasPrefix(text, []byte("<")) && bytes.Contains(text, []byte("Envelope"))
+	const junk = 64 // a damaged description must not pass for a raw disk
+	isXML := bytes.HasPrefix(text, []byte("<")) || bytes.Contains(text[:min(len(text), junk)], []byte("<?xml "))
+	return isXML && bytes.Contains(text, []byte("Envelope"))
 }
 
 // Parse reads a description of one VM. Each error is a line that says what is wrong with it.
@@ -132,10 +135,16 @@ func Parse(b []byte) (Machine, error) {
 	if isWindows(s.OS.Type) || isWindows(s.OS.Description) {
 		m.leaveOut(noControllers)
 	}
+	if m.UEFI && s.secureBoot() {
+		m.leaveOut(noSecureBoot)
+	}
 	items := s.items(e.configuration())
 	for _, i := range items {
-		if strings.EqualFold(strings.TrimSpace(i.ResourceSubType), "vmware.vtpm") {
+		switch kind := strings.ToLower(strings.TrimSpace(i.ResourceSubType)); {
+		case kind == "vmware.vtpm":
 			m.leaveOut(noTPM)
+		case strings.HasPrefix(kind, "vmware.pci.passthrough"):
+			m.leaveOut("%.40q, a PCI device of its old host", cmp.Or(i.ElementName, i.InstanceID))
 		}
 		switch number(i.ResourceType) {
 		case processor:
@@ -149,18 +158,17 @@ func Parse(b []byte) (Machine, error) {
 				return m, fmt.Errorf("the VM's memory: %w", err)
 			}
 			m.MemoryMiB = int((n + 1<<20 - 1) >> 20)
-		case ethernet:
-			m.MACs = append(m.MACs, cmp.Or(mac(i.MACAddress), mac(i.Address)))
 		}
 	}
-	if own := s.virtualBoxMACs(); len(own) > 0 {
-		m.MACs = own
-	}
+	m.MACs = e.macs(s, items)
 	drives, err := e.drives(items, &m)
 	if err != nil {
 		return m, err
 	}
-	s.sort(drives, items)
+	if guessed := s.sort(drives, items); guessed {
+		m.UnknownOrder = fmt.Sprintf(`the boot order, which the description doesn't have: %.80q is the first disk; `+
+			`ovf:boot="true" in another <Disk> would choose that one`, e.fileName(drives[0].disk))
+	}
 	m.Disks, err = e.disks(drives, values)
 	return m, err
 }

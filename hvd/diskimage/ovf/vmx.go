@@ -100,6 +100,9 @@ func (v vmx) noteLeftOut(m *Machine) {
 	if isTrue(v["vtpm.present"]) {
 		m.leaveOut(noTPM)
 	}
+	if m.UEFI && isTrue(v["uefi.secureboot.enabled"]) {
+		m.leaveOut(noSecureBoot)
+	}
 	if v["checkpoint.vmstate"] != "" {
 		m.leaveOut("the memory of the suspended VM, so it starts as after a power failure")
 	}

@@ -19,8 +19,12 @@ type envelope struct {
 		ID      string `xml:"id,attr"`
 		Default string `xml:"default,attr"`
 	} `xml:"DeploymentOptionSection>Configuration"`
+	GanetiNICs []connection `xml:"GanetiSection>Network>Nic"`
 	collection
 }
+
+// connection is a network card in a vendor's section.
+type connection struct{ NetworkConnectionIndex, MACAddress string }
 
 type file struct {
 	ID          string `xml:"id,attr"`
@@ -76,6 +80,7 @@ type system struct {
 			MAC     string `xml:"MACAddress,attr"`
 		} `xml:"Network>Adapter"`
 	} `xml:"Machine>Hardware"`
+	Connections []connection `xml:"NetworkConnectionSection>NetworkConnection"` // vCloud's
 }
 
 type bootDevice struct {
@@ -210,6 +215,13 @@ func (s system) items(configuration string) []item {
 	})
 }
 
+// secureBoot reports whether VMware's firmware checked signatures.
+func (s system) secureBoot() bool {
+	return len(s.Hardware) > 0 && slices.ContainsFunc(s.Hardware[0].VMware, func(c setting) bool {
+		return strings.EqualFold(c.Key, "bootOptions.efiSecureBootEnabled") && isTrue(c.Value)
+	})
+}
+
 // firmware says how the VM started. VMware and VirtualBox leave out their default, the BIOS.
 func (s system) firmware() (bios, uefi bool) {
 	var h hardware
@@ -225,13 +237,4 @@ func (s system) firmware() (bios, uefi bool) {
 	uefi = strings.Contains(strings.ToLower(name), "efi") || number(s.BiosType) >= 2
 	told := name != "" || s.BiosType != "" || strings.Contains(family, "vmx-") || strings.Contains(family, "virtualbox")
 	return told && !uefi, uefi
-}
-
-func (s system) virtualBoxMACs() (list []string) {
-	for _, a := range s.VirtualBox.Adapters {
-		if isTrue(a.Enabled) {
-			list = append(list, mac(a.MAC))
-		}
-	}
-	return list
 }
