@@ -33,7 +33,18 @@ func TestGuestBackedUp(t *testing.T) {
 	p.protected(t)
 	p.growDisk(t)
 	db.await(t, p)
+	epoch := func() uint64 {
+		vm, err := p.look(p.protected(t))
+		p.must(t, err)
+		return vm.Epoch
+	}
+	seeded := epoch()
 	full := p.backUp(t, folder)
+	parent := full
+	if epoch() != seeded { // a secondary tracks changes only from its state transfer on
+		t.Log("the pair lost its secondary during the full backup; taking one that the new secondary knows")
+		parent = p.backUp(t, folder)
+	}
 	p.answers(t, "journalctl -t qemu-ga | grep -o 'guest-fsfreeze called'", "guest-fsfreeze called\r")
 	p.failOverWhileFrozen(t)
 	db.await(t, p)
@@ -43,7 +54,7 @@ func TestGuestBackedUp(t *testing.T) {
 	for n := range before {
 		before[n] = db.done[n].Load()
 	}
-	if m := p.backUp(t, folder); m.Parent() != full.ID || m.ReadBytes > full.ReadBytes/4 {
+	if m := p.backUp(t, folder); m.Parent() != parent.ID || m.ReadBytes > full.ReadBytes/4 {
 		t.Errorf("after a failover, %d bytes of %d are read for a backup on %q", m.ReadBytes, full.ReadBytes, m.Parent())
 	}
 	db.await(t, p)
