@@ -46,10 +46,17 @@ func (d *Driver) Command(v pair.Verb, done func(error)) {
 	d.Step(pair.Command{Verb: v})
 }
 
+// transition is one step of the role machine.
+type transition struct {
+	from pair.Role
+	in   pair.Input
+	out  []pair.Output
+}
+
 // settle tells users how their commands ended, once that is decided.
-func (d *Driver) settle(out []pair.Output) {
+func (d *Driver) settle(t transition) {
 	d.decisions = slices.DeleteFunc(d.decisions, func(c decision) bool {
-		decided, err := d.decided(c.verb, out)
+		decided, err := d.decided(c.verb, t)
 		if decided {
 			c.done(err)
 		}
@@ -57,13 +64,13 @@ func (d *Driver) settle(out []pair.Output) {
 	})
 }
 
-// decided says whether it is decided how a command ends, after a step that had these outputs. The error is a *Refusal.
-func (d *Driver) decided(verb pair.Verb, out []pair.Output) (bool, error) {
+// decided reports whether a command has ended with a transition. The error is a *Refusal.
+func (d *Driver) decided(verb pair.Verb, t transition) (bool, error) {
 	m, role := d.cfg.Machine, d.Role()
 	var under, done bool
 	switch verb {
 	case pair.Start, pair.ForceStart:
-		for _, o := range out {
+		for _, o := range t.out {
 			if e, ok := o.(pair.Event); ok && e.Reason.Refusal() && role == pair.Standby {
 				return true, &Refusal{Reason: cmp.Or(e.CauseReason, e.Reason), Why: e.Cause}
 			}
@@ -72,7 +79,11 @@ func (d *Driver) decided(verb pair.Verb, out []pair.Output) (bool, error) {
 	case pair.Stop:
 		under, done = m.Stopping(), m.Block().Off()
 	case pair.Switchover:
-		under, done = role == pair.Pausing || role == pair.Yielding, role == pair.Secondary
+		if !t.from.Live() {
+			return d.taken(t.in)
+		}
+		under = role == pair.Pausing || role == pair.Yielding ||
+			role == pair.Secondary || role == pair.Consuming
 	case pair.TestFailover:
 		done = role == pair.Standby
 	}
@@ -82,7 +93,25 @@ func (d *Driver) decided(verb pair.Verb, out []pair.Output) (bool, error) {
 	case done:
 		return true, nil
 	}
-	return true, d.why(out)
+	return true, d.why(t.out)
+}
+
+// taken decides a switchover after this copy has yielded. The arbiter block names the peer, but
+// this copy takes the VM back if the peer fails before it has read that.
+func (d *Driver) taken(in pair.Input) (decided bool, err error) {
+	switch d.Role() {
+	case pair.Secondary, pair.Diverged:
+		heartbeat, ok := in.(pair.Received)
+		return ok && heartbeat.Msg.Seed == d.cfg.Machine.CurrentSeed(), nil
+	case pair.Consuming, pair.Claiming:
+		return false, nil
+	case pair.Standby: // the VM stays the peer's, without this copy
+		return true, nil
+	}
+	return true, &Refusal{
+		Begun: true, Reason: pair.ReasonSwitchoverUntaken,
+		Why: "the other host didn't take over, so it continues here",
+	}
 }
 
 // why is what the protocol said last in a step.

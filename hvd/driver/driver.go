@@ -166,7 +166,7 @@ func (d *Driver) step(in pair.Input) {
 		d.carryOut(o)
 	}
 	if len(d.decisions) > 0 {
-		d.settle(out)
+		d.settle(transition{before, in, out})
 	}
 }
 

@@ -291,6 +291,9 @@ func TestCommands(t *testing.T) {
 		return pair.Event{Reason: r, What: what, Cause: cause}
 	}
 	givenUp := event(pair.ReasonSwitchoverGivenUp, "the switchover is given up", "")
+	claiming := func(end pair.Role) []turn {
+		return []turn{{nil, pair.Pausing}, {nil, pair.Yielding}, {nil, pair.Secondary}, {nil, pair.Consuming}, {nil, pair.Claiming}, {nil, end}}
+	}
 	for _, c := range []struct {
 		name  string
 		verb  pair.Verb
@@ -299,7 +302,8 @@ func TestCommands(t *testing.T) {
 		want  string
 		begun bool
 	}{
-		{"switchover", pair.Switchover, pair.Primary, []turn{{nil, pair.Pausing}, {nil, pair.Yielding}, {nil, pair.Secondary}}, "", false},
+		{"taken back", pair.Switchover, pair.Primary, claiming(pair.Fencing), "the other host didn't take over, so it continues here", true},
+		{"kept by a silent peer", pair.Switchover, pair.Primary, claiming(pair.Standby), "", false},
 		{"given up", pair.Switchover, pair.Primary, []turn{{nil, pair.Pausing}, {[]pair.Output{givenUp}, pair.Primary}}, "the switchover is given up", true},
 		{"lost to a failover", pair.Switchover, pair.Primary, []turn{{nil, pair.Pausing}, {[]pair.Output{givenUp}, pair.Standby}}, "the switchover is given up", true},
 		{"tested", pair.TestFailover, pair.Primary, []turn{{nil, pair.Standby}}, "", false},
@@ -337,6 +341,11 @@ func TestTwoCommands(t *testing.T) {
 	d.Command(pair.Start, tell("start "))
 	s.then(pair.Secondary)
 	d.Step(pair.Tick{})
+	d.Step(pair.Received{Msg: pair.Message{Role: pair.Secondary, Seed: pair.Seed{Incarnation: 1, N: 1}}})
+	if len(told) != 1 {
+		t.Errorf("before the peer has taken over, users are told %q", told)
+	}
+	d.Step(pair.Received{Msg: pair.Message{Role: pair.Primary, Seed: s.CurrentSeed()}})
 	if want := []string{"start <nil>", "switchover <nil>"}; !slices.Equal(told, want) {
 		t.Errorf("users are told %q, want %q", told, want)
 	}

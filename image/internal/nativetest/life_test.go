@@ -42,6 +42,9 @@ func TestSwitchoverOnSlowVolume(t *testing.T) {
 	pair.Proxy("b").Set(proxy.Mode{Delay: 250 * time.Millisecond})
 	_, err = pair.API("a").Act(ctx, pairlab.Guest, "switchover")
 	check(t, err)
+	if vm, err := pair.VM(ctx, "b"); err != nil || vm.Role != "primary" {
+		t.Errorf("the switchover is reported as done, and host b has %s", pairlab.Describe(vm, err))
+	}
 	primary, err := pair.WaitProtected(ctx)
 	check(t, err)
 	after, err := pair.VM(ctx, primary)
