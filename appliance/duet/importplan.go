@@ -163,7 +163,9 @@ func differences(m ovf.Machine, name string, wished object) (notes []string) {
 	note(m.MemoryMiB == 0 && !newMemory, "the file doesn't tell the VM's memory; duet vm set %s memory=SIZE changes it", name)
 	note(len(m.MACs) > maxCards, "the VM had %d network cards, and has the first %d here", len(m.MACs), maxCards)
 	note(known && !newMAC, "the VM keeps its MAC address: don't let the old one run on the same network")
-	note(!known && !newMAC, "the file doesn't tell the VM's MAC address, so it gets a new one; duet vm set %s mac=ADDRESS gives it the old one", name)
+	isolated := m.MemoryMiB > 0 && len(m.MACs) == 0 // a bare disk image describes no hardware
+	note(isolated && !newMAC, "the VM had no network card, and gets one; duet vm set %s vlan=ID keeps it off the hosts' network", name)
+	note(!isolated && !known && !newMAC, "the file doesn't tell the VM's MAC address, so it gets a new one; duet vm set %s mac=ADDRESS gives it the old one", name)
 	return notes
 }
 

@@ -57,3 +57,13 @@ func TestPlan(t *testing.T) {
 		}
 	}
 }
+
+func TestAddedCardIsNoted(t *testing.T) {
+	for i, m := range []ovf.Machine{{MemoryMiB: 512}, {MemoryMiB: 512, MACs: []string{""}}, {}} {
+		notes := strings.Join(differences(m, "db", nil), "\n")
+		added := i == 0
+		if strings.Contains(notes, "had no network card") != added || strings.Contains(notes, "MAC address") == added {
+			t.Errorf("%+v: %s", m, notes)
+		}
+	}
+}
