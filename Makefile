@@ -238,7 +238,7 @@ soak-update: packages
 	$(gotest) $(verbose) -run '$(or $(ONLY),$(updates))' ./image/boottest -updates $(or $(CUTS),100) $(cpus)
 
 lio: packages
-	$(gotest) $(verbose) -run 'TestLIO$$' ./image/boottest -lio.all
+	$(gotest) $(verbose) -run 'TestLIO$$/($(or $(ONLY),.))' ./image/boottest -lio.all
 
 host: packages
 	$(gotest) $(verbose) -run '$(or $(ONLY),$(hosts))' ./image/boottest -host
