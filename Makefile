@@ -97,7 +97,7 @@ help-all: help
 	@echo 'make soak-netboot     new servers booted by PXE, HTTP and proxy DHCP, and from all kinds of disks'
 	@echo 'make soak-update [CUTS=n] [ONLY=regexp]   updates of an emulated host whose power fails, and one of a pair whose guest is in use'
 	@echo 'make soak [RUNS=n] [SEED=s]   record and replay unmodified guests at work until something differs'
-	@echo 'make lio              the initiator on Linux'"'"'s own target: connections cut everywhere, restarts, late writes,'
+	@echo 'make lio [ONLY=regexp]   the initiator on Linux'"'"'s own target: connections cut everywhere, restarts, late writes,'
 	@echo '                      64 VMs fenced at once, a full and a slow disk; then some of it on a newer kernel'
 	@echo 'make host [ONLY=regexp]      the way of the manual from two new disks to a protected guest; a host whose daemon hangs,'
 	@echo '                      hosts whose /perm is full or damaged, a pair that doesn'"'"'t fit, a changed definition;'
