@@ -93,6 +93,7 @@ const WriteBackRisk = "the target is Linux's (LIO) with a write cache, and can l
 
 // SharesWriteErrors reports whether the target may tell one session of another one's lost write.
 // Linux's does so for a file in write-back mode: all sessions share the open file and its error.
+// Write-through shares it, too, among simultaneous writes; the volume check warns of that.
 func (f Features) SharesWriteErrors() bool { return f.LIO() && f.WriteCache == Yes }
 
 // SharesWriteErrors is Features.SharesWriteErrors, without the flush that Features costs.

@@ -1,6 +1,10 @@
 package iscsi
 
 import (
+	"bytes"
+	"slices"
+	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -95,6 +99,56 @@ func TestLIOFull(t *testing.T) {
 	mustDo(t, "read", s.Read(t.Context(), 0, make([]byte, 4096)))
 	mustDo(t, "widen", tg.Widen(t.Context(), 2*room))
 	mustDo(t, "write with more room", s.Write(t.Context(), at, make([]byte, 4096)))
+}
+
+// TestLIOWriteErrors sends bare WRITEs to a write-through target whose store runs full, and counts
+// those that are lost despite status GOOD. The manual's advice on stores rests on it.
+func TestLIOWriteErrors(t *testing.T) {
+	const writes, room = 2000, 768 << 10
+	data := bytes.Repeat([]byte{7}, 4096)
+	for _, c := range []struct {
+		name     string
+		cfg      lio.Config
+		sessions int
+		safe     bool
+	}{
+		{"file system", lio.Config{Store: lio.Ext4, Room: room}, 2, true},
+		{"pool, one session", lio.Config{Store: lio.Pool, Room: room}, 1, true},
+		{"pool", lio.Config{Store: lio.Pool, Room: room}, 2, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			tg := startLIO(t, c.cfg)
+			good, each := make([][]uint64, c.sessions), writes/c.sessions
+			var writing sync.WaitGroup
+			for i := range good {
+				s := dialTest(t, lioConfig(tg, "a"+strconv.Itoa(i)))
+				writing.Go(func() {
+					for n := range each {
+						lba := uint64(i*each+n) * 8
+						write := command{op: "WRITE", cdb: cdbBlocks(scsiWrite16, lba, 8), out: data}
+						if status, _ := answer(t, s, write); status == statusGood {
+							good[i] = append(good[i], lba)
+						}
+					}
+				})
+			}
+			writing.Wait()
+			mustDo(t, "widen", tg.Widen(t.Context(), 64<<20))
+			mustDo(t, "drop the cache", tg.DropCache(t.Context()))
+			reader, got := dialTest(t, lioConfig(tg, "b")), make([]byte, len(data))
+			acknowledged, lost := slices.Concat(good...), 0
+			for _, lba := range acknowledged {
+				mustDo(t, "read", reader.Read(t.Context(), lba, got))
+				if !bytes.Equal(got, data) {
+					lost++
+				}
+			}
+			t.Logf("%d of %d writes acknowledged, %d of them lost", len(acknowledged), writes, lost)
+			if len(acknowledged) == 0 || len(acknowledged) == writes || c.safe && lost > 0 {
+				t.Error("want some writes refused, and the others stored")
+			}
+		})
+	}
 }
 
 // TestLIOSlow: the target's disk is slow, and without a cache, so what a session has under way when it is fenced takes its time.

@@ -158,7 +158,11 @@ func (f Findings) abilities(t *table) {
 	}
 	t.row("UNMAP", unmap)
 	thin := ""
-	if x.Thin == iscsi.Yes {
+	switch {
+	case x.LIO(): // it reports its UNMAP setting, not what lies below it
+		thin = "Linux's target (LIO) can lose acknowledged writes, even without write-back, when the device under a " +
+			"fileio backstore refuses them: use redundant disks, and no thin pool"
+	case x.Thin == iscsi.Yes:
 		thin = "the unit is thin provisioned, so writes fail when its pool is full: watch the pool"
 	}
 	t.should("thin provisioned", x.Thin.String(), thin)

@@ -229,3 +229,13 @@ func TestWriteBackOfLIOIsNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestThinPoolBelowLIOIsNamed(t *testing.T) {
+	for vendor, named := range map[string]bool{"LIO-ORG": true, "FreeBSD": false} {
+		f := good()
+		f.Features.Vendor, f.Features.WriteCache, f.Features.Thin = vendor, iscsi.No, iscsi.No
+		if r := f.Report(); !r.OK || strings.Contains(r.Verdict, "no thin pool") != named {
+			t.Errorf("%s: %s", vendor, r.Verdict)
+		}
+	}
+}
