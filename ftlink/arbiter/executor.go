@@ -30,8 +30,8 @@ type Executor struct {
 	LBA    uint64 // of the block
 	Size   int    // of a logical block, bytes
 	VM     pair.UUID
-	// Settle returns when all commands are over that the volume had taken, of any host; iscsi.Session.Settle. nil: the volume works on one
-	// COMPARE AND WRITE at a time.
+	// Settle waits for the commands that the volume has accepted, as far as the target allows;
+	// iscsi.Session.Settle. nil: the volume works on one COMPARE AND WRITE at a time.
 	Settle func(context.Context) error
 	// Drain returns when no COMPARE AND WRITE of the block that a rival has begun can write any
 	// more, on a target where Settle doesn't ensure that. nil: it isn't needed.

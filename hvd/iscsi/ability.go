@@ -50,8 +50,8 @@ func (i Inquiry) LIO() bool {
 }
 
 // SplitsSwaps reports whether two sessions may both succeed with a COMPARE AND WRITE of the same
-// old block (see Registrant.WorthSwapping), and Settle doesn't wait for the write half of one.
-// Ending the other session does: see Oust.
+// old block (see Registrant.WorthSwapping), and Settle doesn't wait for the other one.
+// Ending its session does: see Oust.
 func (s *Session) SplitsSwaps() bool { return s.unit.inquiry.LIO() }
 
 // lacksCompareAndWrite names the target that lacks it, and says what to do. answer is what the target said to the command, if it was asked.

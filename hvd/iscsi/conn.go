@@ -399,7 +399,8 @@ func (c *conn) sendControl(p controlPDU) error {
 
 // close ends the connection, politely if the target takes part.
 func (c *conn) close(polite time.Duration) {
-	if polite > 0 {
+	// LIO's next login waits for the writes of a broken session, but not of one that logs out.
+	if polite > 0 && len(c.writes()) == 0 {
 		c.logout(polite)
 	}
 	c.fail(ErrClosed)

@@ -85,7 +85,8 @@
 // # What a fence relies on
 //
 // An ORDERED command waits for what the target has taken of the victim, where all sessions
-// share one task set; elsewhere PREEMPT AND ABORT ends it. See Registrant.Fence.
+// share one task set; elsewhere PREEMPT AND ABORT ends it. Both can hang Linux's target, so there
+// the fence logs in as the victim, which waits for its commands. See Registrant.Fence.
 //
 // # A gate
 //

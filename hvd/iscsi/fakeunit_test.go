@@ -26,6 +26,7 @@ type fakeUnit struct {
 	active     map[string]bool // whether the newest change to a name's registrations added one
 	preempted  map[fakeNexus]bool
 	writes     []*fakeTaken // that wait for their execution
+	mayOrder   bool         // ORDERED commands are expected, even if it is fragile
 	// delay says when the writes of a nexus are executed.
 	delay func(fakeNexus) fakeDelay
 }
@@ -55,6 +56,9 @@ func (f *fakeTarget) behave(p product) *fakeUnit {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.unit = u
+	if p.fragile {
+		f.vendor = "LIO-ORG "
+	}
 	return u
 }
 
@@ -75,6 +79,9 @@ func (u *fakeUnit) command(c *fakeConn, h *header, out []byte) (handled bool) {
 		return true
 	}
 	if h[1]&7 == 2 { // ordered
+		if u.fragile && !u.mayOrder {
+			u.f.t.Error("an ORDERED command can hang this target")
+		}
 		u.finish(func(w fakeNexus) bool { return !u.separate || w == own })
 	}
 	switch op {

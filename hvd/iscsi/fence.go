@@ -198,10 +198,9 @@ const maxFenceRounds = 16
 //
 // # What is under way
 //
-// A target may have taken writes of the victim before it removes the registration. Where all sessions' commands are in one
-// task set, as the control mode page says, a command with the task attribute ORDERED waits for them, and harms nobody. PREEMPT AND
-// ABORT and LOGICAL UNIT RESET aren't used there: either one, during another session's COMPARE AND WRITE, ends Linux's target
-// for all hosts until it is started again. Where each session has a task set of its own, PREEMPT AND ABORT has to do it.
+// A target may have accepted writes of the victim before it removes the registration. Where each
+// session has its own task set, PREEMPT AND ABORT ends them. Elsewhere the fence waits for them
+// (see awaitVictim), since an abort or a reset during any COMPARE AND WRITE hangs Linux's target.
 //
 // # Keys
 //
@@ -244,7 +243,7 @@ func (r Registrant) fence(ctx context.Context, victim Port, parties func([]Regis
 			if aborted || own.Bare {
 				return nil
 			}
-			return r.settle(ctx, separate, lingers)
+			return r.settle(ctx, victim, separate, lingers)
 		}
 		err = ErrUnsupported
 		if separate || own.Bare {
@@ -263,11 +262,11 @@ func (r Registrant) fence(ctx context.Context, victim Port, parties func([]Regis
 	return refusal("%s stays registered after %d attempts to preempt it", victim.Initiator, maxFenceRounds)
 }
 
-// settle returns when nothing is under way any more that the target had taken of others. lingers says that there may be
-// something; if not, a target that lacks the reset does without.
-func (r Registrant) settle(ctx context.Context, separate, lingers bool) (err error) {
+// settle returns when the victim's commands are over. lingers says that it was just preempted
+// without an abort; if not, a target that lacks the reset does without.
+func (r Registrant) settle(ctx context.Context, victim Port, separate, lingers bool) (err error) {
 	if !separate {
-		err = r.Settle(ctx)
+		err = r.awaitVictim(ctx, victim, lingers)
 	} else {
 		for range maxFenceRounds { // a lost connection is no reason not to try again: a reset does no harm twice
 			if err = r.ResetUnit(ctx); !errors.Is(err, ErrUnknownOutcome) || ctx.Err() != nil {

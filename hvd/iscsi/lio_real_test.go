@@ -16,6 +16,7 @@ import (
 var (
 	lioGuest  = flag.String("lio.guest", "", "TestLIO: a disk image of the tests' guest, whose kernel serves as the target")
 	lioKernel = flag.String("lio.kernel", "", "TestLIO: how the kernel's release begins, where the image has several")
+	lioBlock  = flag.Bool("lio.block", false, "TestLIO: use the block backstore; needs Linux 6.2")
 )
 
 // startLIO boots a machine with Linux's own target.
@@ -25,6 +26,7 @@ func startLIO(t *testing.T, cfg lio.Config) *lio.Target {
 		t.Skip("go test ./image/boottest -run TestLIO runs it: it takes an emulated machine")
 	}
 	cfg.Dir, cfg.Guest, cfg.Kernel, cfg.Size = t.TempDir(), *lioGuest, *lioKernel, 64<<20
+	cfg.Block = cfg.Block || *lioBlock
 	tg, err := lio.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -62,6 +64,12 @@ var StartLIO = startLIO
 func (s *Session) SwapUnasked(ctx context.Context) error {
 	_, err := s.exec(ctx, command{op: "COMPARE AND WRITE", cdb: cdbCompareAndWrite(0, 1), out: make([]byte, 1024), once: true})
 	return err
+}
+
+// Writing reports whether a write is on the wire.
+func (s *Session) Writing() bool {
+	c, _, err := s.online(s.ctx)
+	return err == nil && len(c.writes()) > 0
 }
 
 func lioConfig(tg *lio.Target, name string) Config {

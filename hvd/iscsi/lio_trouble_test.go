@@ -151,8 +151,8 @@ func TestLIOWriteErrors(t *testing.T) {
 	}
 }
 
-// TestLIOSlow: the target's disk is slow, and without a cache, so what a session has under way when it is fenced takes its time.
+// TestLIOSlow fences sessions whose writes wait for a slow disk without a cache.
 func TestLIOSlow(t *testing.T) {
-	tg := startLIO(t, lio.Config{Block: true, WriteRate: 4 << 20})
+	tg := startLIO(t, lio.Config{WriteRate: 4 << 20})
 	partsOfHosts(t, tg)
 }

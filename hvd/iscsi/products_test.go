@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 )
 
@@ -67,6 +68,8 @@ type pairOn struct {
 	unit *fakeUnit
 	all  map[string]*Session // "a", "a:vm0" and so on
 	at   map[string]uint64   // a block for each
+
+	restarted atomic.Bool
 }
 
 func newPairOn(t *testing.T, p product) *pairOn {
@@ -81,6 +84,9 @@ func newPairOn(t *testing.T, p product) *pairOn {
 					return err
 				}
 				if host+vm == "a:vm0" { // the one that is fenced, as its arbiter block says
+					if !o.restarted.Load() {
+						return nil // the reservation alone has to keep it out
+					}
 					return ErrFenced
 				}
 				return s.Join(ctx)
@@ -139,6 +145,7 @@ func TestProducts(t *testing.T) {
 				mustDo(t, "join "+who, o.all[who].Join(t.Context()))
 			}
 			o.othersWrite("a:vm0", 5)
+			o.restarted.Store(true)
 			o.unit.restart()
 			o.othersWrite("a:vm0", 6)
 			if got := o.value("a:vm0"); got > 2 {

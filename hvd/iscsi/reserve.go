@@ -72,10 +72,6 @@ func (t onTarget) Settle(ctx context.Context) error {
 	return err
 }
 
-// Settle returns when all commands are over that the target had taken. Those of other sessions are among them, unless the target
-// keeps each session's apart.
-func (s *Session) Settle(ctx context.Context) error { return onTarget{s}.Settle(ctx) }
-
 // Separate implements Reservations. Of a target that doesn't say, the worse is assumed.
 func (t onTarget) Separate(ctx context.Context) (bool, error) {
 	separate, err := t.taskSets(ctx)

@@ -119,7 +119,8 @@ func stormRound(t *testing.T, vms []*stormVM) {
 		}
 	}
 	for _, err := range ofA.wait() {
-		if !errors.Is(err, iscsi.ErrReservationConflict) && !errors.Is(err, errLost) {
+		// The fence ends the session, so a swap may stay unanswered.
+		if !errors.Is(err, iscsi.ErrReservationConflict) && !errors.Is(err, errLost) && !errors.Is(err, iscsi.ErrUnknownOutcome) {
 			t.Errorf("a fenced session ended by %v", err)
 		}
 	}

@@ -106,23 +106,33 @@ func Shared(list []iscsi.Registration, host string) bool {
 	return nameless && !own
 }
 
+// WithISID adds the ISID that follows from the name of a host, a VM or a run of the volume
+// commands, if the port has none. Ending a session needs it. AnyISID stays set.
+func WithISID(p iscsi.Port) iscsi.Port {
+	_, slot, ofHost := Holder(p.Initiator)
+	run, ofTool := strings.CutPrefix(p.Initiator, Initiator(Tool))
+	_, number, _ := strings.Cut(run, ":")
+	isid, _ := hex.DecodeString("80" + number)
+	switch {
+	case !p.AnyISID:
+	case ofHost:
+		p.ISID = ISID(slot)
+	case ofTool && len(isid) == len(p.ISID):
+		p.ISID = [6]byte(isid)
+	}
+	return p
+}
+
 // Keepers returns the registered ports of daemons and of the volume commands, with their ISIDs.
 // Where the target tells no ISID, it follows from the name; a port for which it doesn't is left out.
 func Keepers(list []iscsi.Registration) (ports []iscsi.Port) {
 	for _, r := range list {
-		p := r.Port
+		p := WithISID(r.Port)
 		_, slot, ofHost := Holder(p.Initiator)
-		run, ofTool := strings.CutPrefix(p.Initiator, Initiator(Tool))
-		_, number, _ := strings.Cut(run, ":")
-		isid, _ := hex.DecodeString("80" + number)
-		switch {
-		case ofHost && slot == Daemon && !Shares(p):
-			ports = append(ports, iscsi.Port{Initiator: p.Initiator, ISID: ISID(Daemon)})
-		case ofHost || !ofTool:
-		case !p.AnyISID:
-			ports = append(ports, p)
-		case len(isid) == len(p.ISID):
-			ports = append(ports, iscsi.Port{Initiator: p.Initiator, ISID: [6]byte(isid)})
+		daemon := ofHost && slot == Daemon && !Shares(p)
+		tool := !ofHost && strings.HasPrefix(p.Initiator, Initiator(Tool))
+		if daemon || tool && p.ISID != [6]byte{} {
+			ports = append(ports, iscsi.Port{Initiator: p.Initiator, ISID: p.ISID})
 		}
 	}
 	return ports

@@ -96,3 +96,16 @@ func TestKeepers(t *testing.T) {
 		}
 	}
 }
+
+func TestWithISID(t *testing.T) {
+	run := [6]byte{0x80, 1, 2, 3, 4, 5}
+	for name, isid := range map[string][6]byte{
+		Initiator("a"): ISID(Daemon), OfVM("a", 3): ISID(3),
+		OfRun(Initiator(Tool+"pc"), run): run, Initiator(Tool + "pc"): {},
+	} {
+		want := iscsi.Port{Initiator: name, ISID: isid, AnyISID: true}
+		if got := WithISID(iscsi.Port{Initiator: name, AnyISID: true}); got != want {
+			t.Errorf("%v, want %v", got, want)
+		}
+	}
+}

@@ -150,8 +150,11 @@ func (s *session) Fence(ctx context.Context, victim iscsi.Port) error {
 	return err
 }
 
-// oust is iscsi.Oust for the other host's copy, which notices and logs in again.
-func (s *session) oust(context.Context, iscsi.Port) error {
+// SplitsSwaps is iscsi.Session.SplitsSwaps.
+func (s *session) SplitsSwaps() bool { return s.t.p.w.volume.lio() }
+
+// Oust is iscsi.Oust for the other host's copy, which notices and logs in again.
+func (s *session) Oust(context.Context, iscsi.Port) error {
 	w, host := s.t.p.w, 1-s.t.p.host
 	if wait := max(w.volume.tasks.split[host], w.volume.blocked[host]) - w.now; wait > 0 {
 		s.t.sleep(wait) // as for any login
@@ -260,7 +263,7 @@ func (s *session) Preempt(_ context.Context, key, victim uint64, abort bool) err
 	})
 }
 
-// Settle implements iscsi.Reservations.
+// Settle implements iscsi.Reservations. On LIO it waits only for this session, as iscsi.Session's.
 func (s *session) Settle(ctx context.Context) error {
 	v := s.t.p.w.volume
 	if v.w.bugs.fenceResets {
@@ -270,7 +273,7 @@ func (s *session) Settle(ctx context.Context) error {
 	err := s.run(looks, func() error {
 		until = v.tasks.until[s.port()]
 		for port := range v.tasks.until {
-			if !v.separate {
+			if !v.separate && !v.lio() {
 				until = max(until, v.tasks.until[port], v.blocked[port])
 			}
 		}

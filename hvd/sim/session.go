@@ -70,7 +70,7 @@ func (p *process) registrant(s *session) *registrant.Copy {
 				}
 			})
 		},
-		Complain: func(error) {}, Oust: s.oust, Peer: p.w.ports[1-p.host].Initiator, Atomic: !p.w.volume.lio() || p.w.bugs.firstWins,
+		Complain: func(error) {}, Oust: s.Oust, Peer: p.w.ports[1-p.host].Initiator, Atomic: !p.w.volume.lio() || p.w.bugs.firstWins,
 	}
 	if p.w.bugs.oneName {
 		c.Oust = nil

@@ -85,7 +85,7 @@ func (v *Volume) shutOut(ctx context.Context, l lockRecord) error {
 		if p.Matches(x.Port()) {
 			continue // this session's own earlier update: nothing of it is under way any more
 		}
-		err := l.exclude(ctx, x, list, p)
+		err := l.exclude(ctx, x, list, nexus.WithISID(p))
 		if errors.Is(err, iscsi.ErrFenced) {
 			return fmt.Errorf("%w (%w)", iscsi.ErrReservationConflict, err) // as a write would say
 		}

@@ -16,8 +16,8 @@ type settler interface {
 	Settle(ctx context.Context) error
 }
 
-// Settle waits until all commands are over that the volume's target had taken, of any host; iscsi.Session.Settle. It does nothing if b
-// neither is nor wraps a session that can do it: then the volume works on one command at a time.
+// Settle is iscsi.Session.Settle. It does nothing if b neither is nor wraps a session:
+// then the volume works on one command at a time.
 func Settle(ctx context.Context, b Blocks) error {
 	if s := wrapped[settler](b); s != nil {
 		return s.Settle(ctx)

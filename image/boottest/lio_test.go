@@ -18,7 +18,7 @@ var lioFlag = flag.Bool("lio.all", false, "TestLIO: run all parts; make lio")
 func TestLIO(t *testing.T) {
 	needTools(t, qemu)
 	if !*lioFlag {
-		runLIO(t, "iscsi", "TestLIO$/^(races|fence|names|storm|impatience|unmapped)$|TestLIOLogin$", "-lio.guest", guestImage(t))
+		runLIO(t, "iscsi", "TestLIO$/^(races|fence|names|storm|impatience|unmapped)$|TestLIO(Login|TakeoversOnSlowDisk)$", "-lio.guest", guestImage(t))
 		return
 	}
 	guest, err := workload.BuildGuest(t.Context(), func(line string) { t.Log(line) })
@@ -33,6 +33,12 @@ func TestLIO(t *testing.T) {
 			runLIO(t, "iscsi", parts, "-lio.guest", guest, "-lio.kernel", kernel, "-lio.storms", "20")
 		})
 	}
+	t.Run("block", func(t *testing.T) {
+		const parts = "TestLIO$/^(fence|late_writes|races|impatience|cuts|space)$|" +
+			"TestLIO(Slow|Restart|OneWinner|TakeoversOnSlowDisk|FenceWaitsForWrite)$|" +
+			"TestLIO(WriteErrors|KeepsAcknowledgedWrites)$/block"
+		runLIO(t, "iscsi", parts, "-lio.guest", guest, "-lio.kernel", "6.12.", "-lio.storms", "20", "-lio.block")
+	})
 	t.Run("volume", func(t *testing.T) { runLIO(t, "volume", "TestLIO", "-lio.guest", guest) })
 }
 

@@ -12,7 +12,7 @@
 //	                                           ^                          |
 //	                          steps.go, settings in configfs          volume.img by virtio-blk
 //
-// Its backstore is "fileio", unless a test that breaks no connection asks for Config.Block. With "block", Linux 6.1 hangs for good, with all
+// Its backstore is "fileio", unless a test asks for Config.Block. With "block", Linux before 6.2 hangs for good, with all
 // sessions and logins, when a connection breaks in the middle of a COMPARE AND WRITE: the second half is begun by the interrupt that ends the first one.
 //
 // # What it answers
@@ -22,8 +22,9 @@
 //   - Any error of the disk below, be it a bad block or a full thin volume, is "logical unit communication failure" (sense 2/08/00), at once.
 //   - So is a REGISTER without a folder for registrations (Config.NoSaved), which has registered all the same.
 //   - A COMPARE AND WRITE that it refuses for a reservation has it work on several at a time from then on: see hvd/iscsi/permit.go.
-//   - An ORDERED command waits only for the read half of a COMPARE AND WRITE; a login that replaces
-//     its session waits for the write half, too (TestLIOOneWinner, TestLIOLoginWaitsForSwap; 6.1).
+//   - A login that replaces a session waits for its writes and both halves of its COMPARE AND WRITE
+//     (TestLIOFenceWaitsForWrite, TestLIOLoginWaitsForSwap).
+//   - A session that ends behind an ORDERED command hangs the target: see hvd/iscsi/settle.go.
 //   - A failed writeback drops the data, and fails one flush of any session (TestLIOKeepsAcknowledgedWrites; 6.1).
 //   - A flush takes as long as the disk does. The connection answers nothing meanwhile.
 //

@@ -154,7 +154,7 @@ func fenceEach(ctx context.Context, s *iscsi.Session, peer string, slot int, mea
 		if !meant(p) {
 			continue
 		}
-		if err := s.Fence(ctx, p); err != nil {
+		if err := s.Fence(ctx, nexus.WithISID(p)); err != nil {
 			return err
 		}
 	}
