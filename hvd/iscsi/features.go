@@ -49,12 +49,20 @@ type Features struct {
 	// target takes at once.
 	Immediate, MaxBurst, MaxSegment, Queue int
 	HeaderDigest, DataDigest               bool
+
+	MaxTransfer uint64 // of one command, in bytes (page B0h); 0: not stated
+}
+
+// identity returns the features that are known since the first login.
+func (s *Session) identity() Features {
+	limit := uint64(s.unit.limits.transfer) * uint64(s.unit.blockSize)
+	return Features{Inquiry: s.Inquiry(), MaxTransfer: limit}
 }
 
 // Features asks the target what it can do. Nothing on the unit changes: what can
 // only be found out by trying is tried on the block behind the last one.
 func (s *Session) Features(ctx context.Context) (f Features, err error) {
-	f.Inquiry = s.Inquiry()
+	f = s.identity()
 	if err := s.Measure(ctx); err != nil { // or there is a block behind the last one
 		return f, err
 	}

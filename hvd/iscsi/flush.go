@@ -3,6 +3,7 @@ package iscsi
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 )
 
@@ -89,17 +90,27 @@ func (s *Session) count(t *task) {
 
 // WriteBackRisk says to users what SharesWriteErrors means.
 const WriteBackRisk = "the target is Linux's (LIO) with a write cache, and can lose acknowledged writes when a disk or " +
-	"thin pool below it refuses one: create its fileio backstore with write_back=false"
+	"thin pool below it refuses one: create its fileio backstore with write_back=false, " +
+	"or on a thin pool a block backstore (Linux 6.2 or later)"
 
 // SharesWriteErrors reports whether the target may tell one session of another one's lost write.
 // Linux's does so for a file in write-back mode: all sessions share the open file and its error.
 // Write-through shares it, too, among simultaneous writes; the volume check warns of that.
-func (f Features) SharesWriteErrors() bool { return f.LIO() && f.WriteCache == Yes }
+func (f Features) SharesWriteErrors() bool { return f.MayBeFileIO() && f.WriteCache == Yes }
+
+// MayBeFileIO reports whether the target is LIO and may use its fileio backstore. Only the transfer
+// limit tells: fileio's is FD_MAX_BYTES, and block's is that of its device. NAS vendors
+// have their own backstores, of which the worse is assumed.
+func (f Features) MayBeFileIO() bool {
+	const limit = 8 << 20
+	same := f.MaxTransfer == 0 || f.MaxTransfer == limit
+	return f.LIO() && (same || !strings.EqualFold(f.Vendor, "LIO-ORG"))
+}
 
 // SharesWriteErrors is Features.SharesWriteErrors, without the flush that Features costs.
 func (s *Session) SharesWriteErrors(ctx context.Context) (bool, error) {
-	f := Features{Inquiry: s.Inquiry()}
-	if !f.LIO() {
+	f := s.identity()
+	if !f.MayBeFileIO() {
 		return false, nil
 	}
 	err := s.lookModes(ctx, &f)

@@ -88,7 +88,11 @@ func lostOnFullStore(t *testing.T, cfg lio.Config, vms int) (lost int, warned bo
 			}
 		}
 	}
-	warned, err := all[0].session.SharesWriteErrors(t.Context())
+	features, err := all[0].session.Features(t.Context())
+	if err != nil || features.MayBeFileIO() == cfg.Block {
+		t.Errorf("the volume check mistakes the backstore: %+v, %v", features, err)
+	}
+	warned, err = all[0].session.SharesWriteErrors(t.Context())
 	must(t, "mode page", err)
 	t.Logf("%d of %d acknowledged records lost; %d flushes of the first VM failed", lost, vms*commits, all[0].session.Losses()-1)
 	return lost, warned
@@ -103,6 +107,7 @@ func TestLIOKeepsAcknowledgedWrites(t *testing.T) {
 	}{
 		{"file system, write-through", lio.Config{Store: lio.Ext4}, 2},
 		{"file system, write-back", lio.Config{Store: lio.Ext4, WriteBack: true}, 2},
+		{"pool, block", lio.Config{Store: lio.Pool, Block: true}, 2},
 		{"pool, write-through", lio.Config{Store: lio.Pool}, 2},
 		{"pool, write-back, one VM", lio.Config{Store: lio.Pool, WriteBack: true}, 1},
 		{"pool, write-back", lio.Config{Store: lio.Pool, WriteBack: true}, 2},

@@ -114,6 +114,7 @@ func TestLIOWriteErrors(t *testing.T) {
 	}{
 		{"file system", lio.Config{Store: lio.Ext4, Room: room}, 2, true},
 		{"pool, one session", lio.Config{Store: lio.Pool, Room: room}, 1, true},
+		{"pool, block", lio.Config{Store: lio.Pool, Room: room, Block: true}, 2, true},
 		{"pool", lio.Config{Store: lio.Pool, Room: room}, 2, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {

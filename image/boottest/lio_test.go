@@ -26,8 +26,8 @@ func TestLIO(t *testing.T) {
 		t.Fatal(err)
 	}
 	for kernel, parts := range map[string]string{
-		"6.1.":  "TestLIO",                                             // Debian's
-		"6.12.": "TestLIO$/^(fence|names|storm|races)$|TestLIOCached$", // that of its backports
+		"6.1.":  "TestLIO",                                                                                   // Debian's
+		"6.12.": "TestLIO$/^(fence|names|storm|races)$|TestLIOCached$|TestLIOKeepsAcknowledgedWrites$/^file", // that of its backports
 	} {
 		t.Run(kernel, func(t *testing.T) {
 			runLIO(t, "iscsi", parts, "-lio.guest", guest, "-lio.kernel", kernel, "-lio.storms", "20")

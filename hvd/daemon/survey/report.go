@@ -159,9 +159,9 @@ func (f Findings) abilities(t *table) {
 	t.row("UNMAP", unmap)
 	thin := ""
 	switch {
-	case x.LIO(): // it reports its UNMAP setting, not what lies below it
+	case x.MayBeFileIO(): // it reports its UNMAP setting, not what lies below it
 		thin = "Linux's target (LIO) can lose acknowledged writes, even without write-back, when the device under a " +
-			"fileio backstore refuses them: use redundant disks, and no thin pool"
+			"fileio backstore refuses them: use redundant disks, and on a thin pool a block backstore (Linux 6.2 or later)"
 	case x.Thin == iscsi.Yes:
 		thin = "the unit is thin provisioned, so writes fail when its pool is full: watch the pool"
 	}

@@ -231,11 +231,23 @@ func TestWriteBackOfLIOIsNamed(t *testing.T) {
 }
 
 func TestThinPoolBelowLIOIsNamed(t *testing.T) {
-	for vendor, named := range map[string]bool{"LIO-ORG": true, "FreeBSD": false} {
+	for _, c := range []struct {
+		vendor string
+		limit  uint64
+		cache  iscsi.Answer
+		named  bool
+	}{
+		{"LIO-ORG", 8 << 20, iscsi.No, true},
+		{"LIO-ORG", 0, iscsi.No, true},
+		{"LIO-ORG", 1280 << 10, iscsi.Yes, false},
+		{"QNAP", 1280 << 10, iscsi.No, true},
+		{"FreeBSD", 8 << 20, iscsi.No, false},
+	} {
 		f := good()
-		f.Features.Vendor, f.Features.WriteCache, f.Features.Thin = vendor, iscsi.No, iscsi.No
-		if r := f.Report(); !r.OK || strings.Contains(r.Verdict, "no thin pool") != named {
-			t.Errorf("%s: %s", vendor, r.Verdict)
+		x := f.Features
+		x.Vendor, x.MaxTransfer, x.WriteCache, x.Thin = c.vendor, c.limit, c.cache, iscsi.No
+		if r := f.Report(); !r.OK || strings.Contains(r.Verdict, "block backstore") != c.named {
+			t.Errorf("%+v: %s", c, r.Verdict)
 		}
 	}
 }
