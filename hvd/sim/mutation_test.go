@@ -18,33 +18,33 @@ type mutation struct {
 // mutations are mistakes that any two hosts can make. They are looked for in worlds without a counter, so that their seeds stay what they are
 // when the counter's part of the protocol changes.
 var mutations = []mutation{
-	{"ack before receipt", bugs{ackBeforeReceipt: true}, "can't explain effect", false, 182},
+	{"ack before receipt", bugs{ackBeforeReceipt: true}, "can't explain effect", false, 29},
 	{"no read-back after a lost arbiter reply", bugs{noReadBack: true}, "", false, 38},
 	{"fence after going live", bugs{fenceAfterLive: true}, "lands", false, 31},
 	{"gate open before SOLO is won", bugs{gateBeforeSolo: true}, "", false, 29},
 	{"half a seeding promoted", bugs{promoteHalf: true}, "there is no guest here", false, 0},
 	{"PAIR written before the gate's barrier", bugs{noBarrier: true}, "can't explain effect", false, 347},
-	{"acknowledged after the seal", bugs{ackAfterSeal: true}, "effect", false, 684},
+	{"acknowledged after the seal", bugs{ackAfterSeal: true}, "effect", false, 4259},
 	{"pending disk requests forgotten", bugs{forgetPending: true}, "", false, 125},
 	{"a fence that doesn't wait for what the volume has taken", bugs{fenceKeepsTasks: true}, "lands", false, 393},
-	{"a fence with PREEMPT AND ABORT on every volume", bugs{fenceAborts: true}, "PREEMPT AND ABORT during", false, 0},
+	{"a fence with PREEMPT AND ABORT on every volume", bugs{fenceAborts: true}, "PREEMPT AND ABORT during", false, 115},
 	{"a fence with a reset on every volume", bugs{fenceResets: true}, "LOGICAL UNIT RESET during", false, 0},
 	{"a fence without a reservation", bugs{fenceUnheld: true}, "lands", true, 546},
 	{"the reservation's holder leaves", bugs{holderLeaves: true}, "lands", true, 484},
 	{"one name for all sessions of a host", bugs{oneName: true}, "lands", false, 337},
 	{"a fence that leaves a session its host's name", bugs{oustsNobody: true}, "lands", false, 337},
 	{"disk requests of a halted guest go on", bugs{keepSession: true}, "lands", false, 157},
-	{"switchover with disk requests under way", bugs{pauseWithTasks: true}, "lands", false, 0},
+	{"switchover with disk requests under way", bugs{pauseWithTasks: true}, "lands", false, 66},
 	{"switchover before the log is executed", bugs{pauseUnexecuted: true}, "", false, 317},
 	{"guest that runs on after its log has ended", bugs{runOn: true}, "", false, 136},
 	{"switchover to a host that may not write", bugs{neverRegistered: true}, "", false, 0},
 	{"a live copy that the volume forgot isn't registered again", bugs{neverRejoins: true}, "got no reply", false, 1021},
-	{"... is registered again, whoever has the VM", bugs{joinsBlindly: true}, "lands", false, 193},
+	{"... is registered again, whoever has the VM", bugs{joinsBlindly: true}, "lands", false, 2759},
 	{"a block acted upon that the volume may lose", bugs{actsEarly: true}, "", false, 42},
-	{"a sync that does nothing", bugs{neverSyncs: true}, "clients were told", false, 0},
-	{"reads answered past the gate", bugs{readsAtOnce: true}, "can't be explained by any order", false, 0},
+	{"a sync that does nothing", bugs{neverSyncs: true}, "clients were told", false, 20},
+	{"reads answered past the gate", bugs{readsAtOnce: true}, "can't be explained by any order", false, 234},
 	{"swap without compare", bugs{blindSwap: true}, "", false, 0},
-	{"a block that both hosts win counts for both", bugs{firstWins: true}, "", false, 188},
+	{"a block that both hosts win counts for both", bugs{firstWins: true}, "", false, 641},
 	{"a reference although a write to it was released", bugs{refRaced: true}, "isn't what its primary read", false, 0},
 	{"a reference while effects leave at once", bugs{refUngated: true}, "its primary", false, 0},
 	{"effects leave at once when a user wants no secondary", bugs{openUnprotected: true}, "effect", false, 2122},
@@ -66,17 +66,17 @@ var mutations = []mutation{
 	{"a read of old data", bugs{readsOld: true}, "after it wrote", false, 0},
 	{"a copy that goes live writes all again", bugs{resumesBlindly: true}, "", false, 0},
 	{"a server that lost its power is trusted", bugs{trustsServer: true}, "", false, 918},
-	{"a secondary counts before the volume has what it doesn't know", bugs{savedEarly: true}, "", false, 1458},
-	{"the volume is lost during a switchover, and nobody tells", bugs{hidesLoss: true}, "could go on", true, 2639},
+	{"a secondary counts before the volume has what it doesn't know", bugs{savedEarly: true}, "", false, 1699},
+	{"the volume is lost during a switchover, and nobody tells", bugs{hidesLoss: true}, "could go on", true, 5216},
 }
 
 // leaseMutations are mistakes in how a VM that runs alone changes hosts.
 var leaseMutations = []mutation{
-	{"no read-back: a write of the counter counts that may not have arrived", bugs{renewsBlindly: true}, "still lets effects out", false, 368},
+	{"no read-back: a write of the counter counts that may not have arrived", bugs{renewsBlindly: true}, "still lets effects out", false, 543},
 	{"the counter trusted over a stale read", bugs{staleCounter: true}, "is robbed", false, 63},
 	{"the heir's fence after the start", bugs{fenceAfterBoot: true}, "lands", false, 3799},
 	{"only the loop looks at the lease", bugs{leaseByLoop: true}, "its heir has the VM", false, 395},
-	{"a lease by a link that works one way", bugs{echoUnheard: true}, "still lets effects out", false, 2390},
+	{"a lease by a link that works one way", bugs{echoUnheard: true}, "still lets effects out", false, 2819},
 }
 
 // badDayMutations are mistakes that only a full pool, a slow volume, a stall or a busy guest shows.
