@@ -26,7 +26,6 @@ type fakeUnit struct {
 	active     map[string]bool // whether the newest change to a name's registrations added one
 	preempted  map[fakeNexus]bool
 	writes     []*fakeTaken // that wait for their execution
-	mayOrder   bool         // ORDERED commands are expected, even if it is fragile
 	// delay says when the writes of a nexus are executed.
 	delay func(fakeNexus) fakeDelay
 }
@@ -79,7 +78,7 @@ func (u *fakeUnit) command(c *fakeConn, h *header, out []byte) (handled bool) {
 		return true
 	}
 	if h[1]&7 == 2 { // ordered
-		if u.fragile && !u.mayOrder {
+		if u.fragile && len(u.f.groups) == 0 { // a change of portal group has no other way to wait
 			u.f.t.Error("an ORDERED command can hang this target")
 		}
 		u.finish(func(w fakeNexus) bool { return !u.separate || w == own })

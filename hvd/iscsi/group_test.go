@@ -117,7 +117,7 @@ func cutChange(t *testing.T, f *fakeTarget, p product, cut int) {
 // TestRegisteredByOtherGroup: after a crash of its process, an initiator may write again, also if it comes back by another portal group.
 func TestRegisteredByOtherGroup(t *testing.T) {
 	f := newFake(t)
-	f.behave(products[0]).mayOrder = true // a login can't end the session in the other group
+	f.behave(products[0])
 	cfg := f.config()
 	cfg.OwnName = true
 	second := f.portalOf(2).Addr().String()
