@@ -5,6 +5,7 @@ import (
 	"flag"
 	"io"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/duet-ft/duet/image/workload"
@@ -25,20 +26,23 @@ func TestLIO(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for kernel, parts := range map[string]string{
-		"6.1.":  "TestLIO",                                                                                   // Debian's
-		"6.12.": "TestLIO$/^(fence|names|storm|races)$|TestLIOCached$|TestLIOKeepsAcknowledgedWrites$/^file", // that of its backports
-	} {
-		t.Run(kernel, func(t *testing.T) {
-			runLIO(t, "iscsi", parts, "-lio.guest", guest, "-lio.kernel", kernel, "-lio.storms", "20")
-		})
-	}
-	t.Run("block", func(t *testing.T) {
-		const parts = "TestLIO$/^(fence|late_writes|races|impatience|cuts|space)$|" +
+	const (
+		storms = "TestLIO$/^(fence|names|storm|races)$|TestLIOCached$"
+		block  = "TestLIO$/^(fence|late_writes|races|impatience|cuts|space)$|" +
 			"TestLIO(Slow|Restart|OneWinner|TakeoversOnSlowDisk|FenceWaitsForWrite)$|" +
 			"TestLIO(WriteErrors|KeepsAcknowledgedWrites)$/block"
-		runLIO(t, "iscsi", parts, "-lio.guest", guest, "-lio.kernel", "6.12.", "-lio.storms", "20", "-lio.block")
-	})
+	)
+	// 6.1 is Debian's kernel, 6.12 that of its backports.
+	for _, c := range []struct{ name, parts, flags string }{
+		{"6.1.", "TestLIO", "-lio.kernel 6.1."},
+		{"storms", storms, "-lio.kernel 6.1. -lio.storms 20"},
+		{"6.12.", storms + "|TestLIOKeepsAcknowledgedWrites$/^file", "-lio.kernel 6.12. -lio.storms 20"},
+		{"block", block, "-lio.kernel 6.12. -lio.storms 20 -lio.block"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			runLIO(t, "iscsi", c.parts, append(strings.Fields(c.flags), "-lio.guest", guest)...)
+		})
+	}
 	t.Run("volume", func(t *testing.T) { runLIO(t, "volume", "TestLIO", "-lio.guest", guest) })
 }
 
