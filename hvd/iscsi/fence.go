@@ -69,12 +69,25 @@ func (s *Session) Stay(ctx context.Context) error { return s.title(s.registrant(
 
 // Leave removes this session's registration: it can't write any more. The one that holds the reservation stays registered as long as
 // others are: the reservation would go with it.
-func (s *Session) Leave(ctx context.Context) error { return s.title(s.registrant().Leave(ctx)) }
+func (s *Session) Leave(ctx context.Context) error {
+	if (onTarget{s}).FencesByLogin() { // others wait only for sessions that they find registered
+		if err := s.Settle(ctx); err != nil {
+			return err
+		}
+	}
+	return s.title(s.registrant().Leave(ctx))
+}
 
 // Fence removes every registration of victim's port and returns when none is
 // left, and no write of it is executed any more. This session has to have joined.
 func (s *Session) Fence(ctx context.Context, victim Port) error {
-	return s.title(s.registrant().Fence(ctx, victim))
+	err := s.registrant().Fence(ctx, victim)
+	if err == nil {
+		s.unsettled.Delete(victim)
+	} else if errors.Is(err, errUnsettled) {
+		s.unsettled.Store(victim, nil)
+	}
+	return s.title(err)
 }
 
 // title names the volume in a Registrant's own errors. Those of commands have its name already.
@@ -278,7 +291,7 @@ func (r Registrant) settle(ctx context.Context, victim Port, separate, lingers b
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("fenced, but its writes under way may still land: %w", err)
+		return fmt.Errorf("%w: %w", errUnsettled, err)
 	}
 	return nil
 }

@@ -12,6 +12,9 @@ import (
 func (s *Session) Oust(ctx context.Context, victim Port) error {
 	cfg := s.cfg
 	cfg.Initiator, cfg.ISID = victim.Initiator, victim.ISID
+	if s.usedPortal() != cfg.Portal { // this one is known to work
+		cfg.Portal, cfg.Second = cfg.Second, cfg.Portal
+	}
 	return Oust(ctx, cfg)
 }
 

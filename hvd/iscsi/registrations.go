@@ -96,6 +96,9 @@ func (s *Session) registrations(ctx context.Context) (list []Registration, gener
 	if slices.ContainsFunc(list, func(r Registration) bool { return r.Bare && !r.Port.AnyISID }) {
 		s.inOrder.Store(true)
 	}
+	if spansGroups(p[:t.got]) {
+		s.spans.Store(true)
+	}
 	return list, generation, true, nil
 }
 
@@ -131,6 +134,17 @@ func parseFullStatus(b []byte) (list []Registration, generation uint32, err erro
 		b = b[24+m:]
 	}
 	return list, generation, nil
+}
+
+// spansGroups reports whether a list that parseFullStatus accepts has several target ports.
+func spansGroups(b []byte) bool {
+	list := b[8:][:binary.BigEndian.Uint32(b[4:])]
+	for d := list; len(d) > 0; d = d[24+binary.BigEndian.Uint32(d[20:]):] {
+		if binary.BigEndian.Uint16(d[18:]) != binary.BigEndian.Uint16(list[18:]) {
+			return true
+		}
+	}
+	return false
 }
 
 // parseTransportID decodes an iSCSI TransportID (SPC-4 section 7.6.4.6): four

@@ -20,10 +20,13 @@ type Session struct {
 	noPersist atomic.Bool   // the target can't keep registrations without power
 	blocks    atomic.Uint64 // of the unit; it may grow
 	wrote     atomic.Bool   // data have gone to the target
+	spans     atomic.Bool   // registrations in several portal groups were seen
 	apart     atomic.Bool   // the target tells a port's registrations by portal group
 
 	noWriteSame atomic.Bool // the target has no WRITE SAME(16)
 	inOrder     atomic.Bool // the target is istgt; see lapse
+
+	unsettled sync.Map // its keys are the ports whose last Fence ended with errUnsettled
 
 	flushes               flushes
 	failedFlushes, served atomic.Uint64

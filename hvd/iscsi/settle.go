@@ -10,11 +10,19 @@ import (
 // (target_cmd_interrupted skips transport_complete_task_attr). The next ORDERED command then never
 // ends, nor does any later command of any host, until the target restarts.
 
+var errUnsettled = errors.New("fenced, but its writes under way may still land")
+
 // Settle returns when the writes that this session has sent are over, including abandoned ones.
 // It also waits for other sessions' commands, unless the target is LIO or has separate task sets.
 func (s *Session) Settle(ctx context.Context) error {
-	if !s.unit.inquiry.LIO() {
+	if !(onTarget{s}).FencesByLogin() {
 		return onTarget{s}.Settle(ctx)
+	}
+	for victim := range s.unsettled.Range { // no longer registered, so nobody would fence it again
+		if err := s.registrant().awaitVictim(ctx, victim.(Port), true); err != nil {
+			return s.named(err)
+		}
+		s.unsettled.Delete(victim)
 	}
 	c, _, err := s.online(ctx)
 	if err != nil {
@@ -44,18 +52,21 @@ func (c *conn) writes() (open []*task) {
 	return open
 }
 
-// ouster is the optional part of Reservations that a fence uses on LIO; see Session's methods.
+// ouster is the optional part of Reservations that a fence uses on LIO.
 type ouster interface {
-	SplitsSwaps() bool
+	FencesByLogin() bool
 	Oust(context.Context, Port) error
 }
+
+// FencesByLogin implements ouster. A login ends no session in another portal group.
+func (t onTarget) FencesByLogin() bool { return t.unit.inquiry.LIO() && !t.spans.Load() }
 
 // awaitVictim waits for a preempted port's commands on a target with one task set. On LIO it ends
 // the port's session. If it can't, it risks an ORDERED command: a hang is better than a late write.
 func (r Registrant) awaitVictim(ctx context.Context, victim Port, wasRegistered bool) error {
 	o, ok := r.Reservations.(ouster)
 	unknownISID := victim.AnyISID && victim.ISID == [6]byte{}
-	if !ok || !o.SplitsSwaps() || unknownISID || victim.Matches(r.Port()) {
+	if !ok || !o.FencesByLogin() || unknownISID || victim.Matches(r.Port()) {
 		return r.Settle(ctx)
 	}
 	err := o.Oust(ctx, victim)

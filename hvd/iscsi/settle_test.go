@@ -3,6 +3,7 @@ package iscsi
 import (
 	"context"
 	"errors"
+	"net"
 	"testing"
 	"testing/synctest"
 )
@@ -26,17 +27,75 @@ func abandonWrite(t *testing.T, f *fakeTarget) (*Session, *fakeUnit) {
 	return s, u
 }
 
-func TestSettleWaitsForAbandonedWrite(t *testing.T) {
-	untimed(t, func(t *testing.T, f *fakeTarget) {
-		s, u := abandonWrite(t, f)
-		settled := make(chan error, 1)
-		go func() { settled <- s.Settle(t.Context()) }()
-		if synctest.Wait(); len(settled) > 0 {
-			t.Error("settled before the write was over")
+func TestAbandonedWriteIsAwaited(t *testing.T) {
+	for name, call := range map[string]func(*Session, context.Context) error{
+		"Settle": (*Session).Settle, "Leave": (*Session).Leave,
+	} {
+		untimed(t, func(t *testing.T, f *fakeTarget) {
+			s, u := abandonWrite(t, f)
+			done := make(chan error, 1)
+			go func() { done <- call(s, t.Context()) }()
+			if synctest.Wait(); len(done) > 0 {
+				t.Errorf("%s returns before the write is over", name)
+			}
+			u.late()
+			mustDo(t, name, <-done)
+		})
+	}
+}
+
+// stalledVictim logs in at a portal and sends a write that the target doesn't finish by itself.
+func stalledVictim(t *testing.T, u *fakeUnit, portal string) Port {
+	cfg := u.f.config()
+	cfg.Initiator, cfg.Portal = "iqn.test:victim", portal
+	cfg.OnReconnect = func(context.Context, *Session) error { return ErrFenced }
+	s := dialTest(t, cfg)
+	mustDo(t, "join", s.Join(t.Context()))
+	u.f.mu.Lock()
+	u.delay = func(fakeNexus) fakeDelay { return taken }
+	u.f.mu.Unlock()
+	go s.Write(context.Background(), 0, make([]byte, 512))
+	waitFor(t, func() bool { return u.waiting() == 1 })
+	return s.Port()
+}
+
+func TestFenceAcrossPortalGroups(t *testing.T) {
+	for _, bothInSecond := range []bool{false, true} {
+		f := newFake(t)
+		u, cfg, second := f.behave(products[0]), f.config(), f.portalOf(2).Addr().String()
+		if bothInSecond {
+			cfg.Second = second
 		}
-		u.late()
-		mustDo(t, "settle", <-settled)
-	})
+		s := dialTest(t, cfg)
+		if bothInSecond {
+			s.Relogin(errors.New("the first path has failed"))
+		}
+		mustDo(t, "join", s.Join(t.Context()))
+		mustDo(t, "fence", s.Fence(t.Context(), stalledVictim(t, u, second)))
+		if u.waiting() != 0 {
+			t.Errorf("both in the second group: %v; the victim's write can still land", bothInSecond)
+		}
+	}
+}
+
+func TestSettleFinishesFailedFence(t *testing.T) {
+	f := newFake(t)
+	u, cfg, dials := f.behave(products[0]), f.config(), 0
+	cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if dials++; dials == 2 {
+			return nil, errors.New("no route")
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	s := dialTest(t, cfg)
+	mustDo(t, "join", s.Join(t.Context()))
+	if err := s.Fence(t.Context(), stalledVictim(t, u, cfg.Portal)); !errors.Is(err, errUnsettled) {
+		t.Fatalf("a fence whose login fails: %v", err)
+	}
+	mustDo(t, "settle", s.Settle(t.Context()))
+	if u.waiting() != 0 {
+		t.Error("the victim's write can still land")
+	}
 }
 
 func TestNoLogoutDuringWrite(t *testing.T) {
@@ -57,7 +116,7 @@ type ousting struct {
 }
 
 func (*ousting) Port() Port                         { return Port{Initiator: "self"} }
-func (*ousting) SplitsSwaps() bool                  { return true }
+func (*ousting) FencesByLogin() bool                { return true }
 func (o *ousting) Oust(context.Context, Port) error { o.calls += "login;"; return o.answer }
 func (o *ousting) Settle(context.Context) error     { o.calls += "ordered;"; return nil }
 

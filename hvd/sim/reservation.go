@@ -150,8 +150,8 @@ func (s *session) Fence(ctx context.Context, victim iscsi.Port) error {
 	return err
 }
 
-// SplitsSwaps is iscsi.Session.SplitsSwaps.
-func (s *session) SplitsSwaps() bool { return s.t.p.w.volume.lio() }
+// FencesByLogin has iscsi.Registrant use Oust instead of Settle.
+func (s *session) FencesByLogin() bool { return s.t.p.w.volume.lio() }
 
 // Oust is iscsi.Oust for the other host's copy, which notices and logs in again.
 func (s *session) Oust(context.Context, iscsi.Port) error {
