@@ -336,7 +336,9 @@ func FuzzParsers(f *testing.F) {
 			t.Fatal("more keys than bytes")
 		}
 		_, _, _ = parseReservation(b)
-		_, _, _ = parseFullStatus(b)
+		if list, _, err := parseFullStatus(b); err == nil && spansGroups(b) && len(list) < 2 {
+			t.Fatal("more portal groups than registrations")
+		}
 		_, _ = parseTransportID(b)
 	})
 }
