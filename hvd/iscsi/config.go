@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,6 +27,8 @@ type Config struct {
 
 	User, Secret string // CHAP; an empty user means no authentication
 	onlyMD5      bool   // CHAP offers no other hash function
+	// slowLogins counts the logins in a row that timed out. Copies of a completed Config share it.
+	slowLogins *atomic.Uint32
 
 	// TargetUser and TargetSecret are what the target has to prove itself with (mutual CHAP, RFC 7143, section 12.1.3);
 	// empty means that it needn't. An empty TargetUser with a secret takes any name.
@@ -36,7 +39,7 @@ type Config struct {
 
 	// Timeout limits a login, and how long a target may be silent; one command
 	// may take three times as long, and what touches the disk 30 times as long while
-	// the network acknowledges what is sent. Default: 10 s.
+	// the network acknowledges what is sent. A repeated login gets up to 8 times. Default: 10 s.
 	Timeout time.Duration
 	// MaxOffline is how long commands wait for a lost target before they fail
 	// with ErrOffline. Logins are tried on after it. Default: 60 s.
@@ -86,6 +89,9 @@ func (cfg Config) completeLogin() (Config, error) {
 	}
 	if cfg.ISID == ([6]byte{}) {
 		cfg.ISID[0] = 0x80
+	}
+	if cfg.slowLogins == nil {
+		cfg.slowLogins = new(atomic.Uint32)
 	}
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = 10 * time.Second

@@ -1,6 +1,7 @@
 package iscsi
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,23 +23,36 @@ type stream struct {
 	cmdSN, expStatSN, maxCmdSN uint32
 }
 
-// connect opens a connection to a portal and logs in, within cfg.Timeout,
+// maxSlowLogins is how often the limit of a login doubles after timeouts. LIO serves logins one at
+// a time, abandoned ones too, so with a fixed limit many sessions can keep each other out for good.
+const maxSlowLogins = 3
+
+// connect opens a connection to a portal and logs in, at first within cfg.Timeout,
 // following up to three redirections. CHAP is tried again with MD5 alone where another hash function was refused.
 func connect(ctx context.Context, cfg Config, portal string, discovery bool) (*stream, error) {
 	if cfg.Entrance != nil {
 		return enter(ctx, cfg, portal)
 	}
-	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
+	cfg.slowLogins = cmp.Or(cfg.slowLogins, new(atomic.Uint32))
+	slow := cfg.slowLogins.Load()
+	limit := cfg.Timeout << slow
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for range 5 {
 		st, next, err := connectTo(ctx, cfg, portal, discovery)
 		switch {
+		case err == nil:
+			cfg.slowLogins.Store(0)
+			return st, nil
+		case errors.Is(err, errSlowLogin):
+			cfg.slowLogins.Store(min(slow+1, maxSlowLogins))
+			return nil, fmt.Errorf("%w in %v", err, limit)
 		case errors.Is(err, errHash):
 			cfg.onlyMD5 = true
 		case errors.Is(err, errRedirect):
 			portal = targetAddress(next)
 		default:
-			return st, whom(err, cfg.Initiator)
+			return nil, whom(err, cfg.Initiator)
 		}
 	}
 	return nil, errors.New("target moves us on and on")
@@ -75,6 +90,8 @@ func (cfg Config) dialLimit() time.Duration {
 	return cfg.Timeout / 4
 }
 
+var errSlowLogin = errors.New("target didn't finish the login")
+
 func connectTo(ctx context.Context, cfg Config, portal string, discovery bool) (st *stream, redirect string, err error) {
 	dialing, cancel := context.WithTimeout(ctx, cfg.dialLimit())
 	nc, err := cfg.Dial(dialing, "tcp", portal)
@@ -91,7 +108,7 @@ func connectTo(ctx context.Context, cfg Config, portal string, discovery bool) (
 			nc.Close()
 			switch ctx.Err() {
 			case context.DeadlineExceeded:
-				err = fmt.Errorf("target didn't finish the login in %v", cfg.Timeout)
+				err = errSlowLogin
 			case context.Canceled:
 				err = ctx.Err()
 			}

@@ -189,10 +189,14 @@ func TestLIOTakeoversOnSlowDisk(t *testing.T) {
 func TestLIOFenceWaitsForWrite(t *testing.T) {
 	ctx, file := t.Context(), filepath.Join(t.TempDir(), "volume")
 	tg := iscsi.StartLIO(t, lio.Config{File: file, WriteRate: 1024})
-	for slot, state := range []string{"connected", "reconnecting", "closed"} {
+	for slot, state := range []string{"connected", "reconnecting", "closed", "stalled"} {
 		s, c := replicas(t, tg, slot)
 		data := bytes.Repeat([]byte{byte(slot + 1)}, 4096)
-		must(t, "a write that holds the next one up", s[0].Write(ctx, 0, data))
+		first := data
+		if state == "stalled" { // for longer than either side allows a login
+			first = make([]byte, 36<<10)
+		}
+		must(t, "a write that holds the next one up", s[0].Write(ctx, 128, first))
 		go s[0].Write(ctx, 64, data)
 		iscsi.WaitFor(t, s[0].Writing)
 		for range 20 { // each round trip lets the target read the other connection

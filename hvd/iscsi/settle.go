@@ -70,6 +70,10 @@ func (r Registrant) awaitVictim(ctx context.Context, victim Port, wasRegistered 
 		return r.Settle(ctx)
 	}
 	err := o.Oust(ctx, victim)
+	// The login waits for the disk and for other logins. Each try gets twice as long.
+	for tries := 0; tries < maxSlowLogins && errors.Is(err, errSlowLogin); tries++ {
+		err = o.Oust(ctx, victim)
+	}
 	var refused *LoginError
 	switch {
 	case errors.As(err, &refused) && refused.Forbidden() && !wasRegistered:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 )
@@ -132,6 +133,7 @@ func TestAwaitVictim(t *testing.T) {
 		"usual":               {victim, true, nil, nil, "login;"},
 		"preempted before":    {victim, false, nil, nil, "login;"},
 		"target busy":         {victim, true, busy, busy, "login;"},
+		"slow disk":           {victim, true, errSlowLogin, errSlowLogin, strings.Repeat("login;", maxSlowLogins+1)},
 		"not in the ACL":      {victim, false, unlisted, nil, "login;"},
 		"forbidden only here": {victim, true, unlisted, nil, "login;ordered;"},
 		"other CHAP secret":   {victim, false, &LoginError{Class: 2, Detail: 1}, nil, "login;ordered;"},
