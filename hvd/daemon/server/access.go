@@ -133,20 +133,26 @@ func (a *access) authenticate(w http.ResponseWriter, r *http.Request) (caller, *
 	return caller{user, api.ViaToken}, nil
 }
 
-// endAtRemoval closes a request's connection if its user is removed before done is called: a console, or a disk's download, can last for days.
+// endAtRemoval closes a request's connection if its user is removed before done returns: a console,
+// or a disk's download, can last for days.
 func (a *access) endAtRemoval(r *http.Request) (done func()) {
 	user := userOf(r.Context())
 	conn, ok := r.Context().Value(connKey{}).(net.Conn)
 	if !ok || user.Name == "" || r.Method == http.MethodDelete { // users who remove themselves get an answer
 		return func() {}
 	}
-	ctx, done := context.WithCancel(context.Background()) // the request's own ends when a client stops sending, and a console goes on then
-	go func() {
+	// The request's own context ends when a client stops sending, but a console goes on then.
+	ctx, cancel := context.WithCancel(context.Background())
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
 		if a.cfg.Users.AwaitRemoval(ctx, user) {
 			conn.Close()
 		}
-	}()
-	return done
+	})
+	return func() {
+		cancel()
+		watcher.Wait() // a late watcher would close the connection under the next request
+	}
 }
 
 type (

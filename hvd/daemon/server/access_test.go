@@ -7,10 +7,12 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -133,5 +135,27 @@ func TestRemovalEndsConsole(t *testing.T) {
 	}
 	if _, err := io.ReadAll(guest); errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error("the console of a removed user stays open")
+	}
+}
+
+// TestRemovalSparesReusedConnection removes a user right after a request has ended. The connection
+// may then carry the next request, such as the one that removes the user.
+func TestRemovalSparesReusedConnection(t *testing.T) {
+	for range 100 { // the scheduler decides when the request's watcher starts
+		synctest.Test(t, func(t *testing.T) {
+			users := twoUsers(t)
+			user := users.List()[0]
+			conn, _ := net.Pipe()
+			ctx := context.WithValue(context.WithValue(t.Context(), userKey{}, user), connKey{}, conn)
+			done := newAccess(Config{Users: users}).endAtRemoval(httptest.NewRequestWithContext(ctx, "GET", "/v1/host", nil))
+			done()
+			if err := users.Remove(user.Name); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			if err := conn.SetDeadline(time.Time{}); err != nil {
+				t.Fatalf("a finished request has closed its connection: %v", err)
+			}
+		})
 	}
 }
