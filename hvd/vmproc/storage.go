@@ -102,10 +102,3 @@ func barred(err error) bool {
 	var failed *iscsi.CommandError
 	return errors.As(err, &refused) && refused.Forbidden() || errors.As(err, &failed) && failed.Sense.Code == 0x25 || errors.Is(err, volume.ErrNotDuet)
 }
-
-// oust ends the session of another host's copy of this VM.
-func (p *Process) oust(ctx context.Context, port iscsi.Port) error {
-	cfg := nexus.Config(*p.host.Volume, port.Initiator, port.ISID)
-	cfg.Entrance = p.warden
-	return iscsi.Oust(ctx, cfg)
-}

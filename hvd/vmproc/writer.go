@@ -74,7 +74,7 @@ func (p *Process) registrant(s *iscsi.Session) *registrant.Copy {
 			p.emit(api.Event{Kind: api.EventVolume, Reason: api.ReasonStorageRestarted})
 		},
 		Complain: p.complain,
-		Oust:     p.oust,
+		Oust:     s.Oust,
 	}
 }
 

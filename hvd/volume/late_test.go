@@ -186,6 +186,7 @@ type registry struct {
 	*MemorySession
 	list []iscsi.Registration
 	done []string
+	isid [6]byte // of the last port fenced
 }
 
 func (r *registry) Registrations(context.Context) ([]iscsi.Registration, uint32, error) {
@@ -194,6 +195,7 @@ func (r *registry) Registrations(context.Context) ([]iscsi.Registration, uint32,
 
 func (r *registry) Fence(_ context.Context, p iscsi.Port) error {
 	r.done = append(r.done, "fence "+p.Initiator)
+	r.isid = p.ISID
 	return nil
 }
 
@@ -220,6 +222,18 @@ func TestShutOutSparesVMs(t *testing.T) {
 		if got := strings.Join(r.done, ", "); got != c.want {
 			t.Errorf("VM %+v, lock %+v: %s, want %s", c.vm, c.lock, got, c.want)
 		}
+	}
+}
+
+// TestShutOutAddsISID checks that the fence can log in as a lock's owner that is known by name
+// only. Otherwise it would send an ORDERED command, which can hang LIO.
+func TestShutOutAddsISID(t *testing.T) {
+	isid := [6]byte{0x80, 1}
+	run := iscsi.Port{Initiator: nexus.OfRun(nexus.Initiator(nexus.Tool+"pc"), isid), AnyISID: true}
+	r := &registry{MemorySession: NewMemory(8, 512).Session("a"), list: []iscsi.Registration{{Port: run}}}
+	must(t, (&Volume{b: r}).shutOut(t.Context(), lockRecord{owner: "pc", port: run}))
+	if r.isid != isid {
+		t.Errorf("%q with ISID %x, want %x", r.done, r.isid, isid)
 	}
 }
 

@@ -89,9 +89,15 @@ func Open(ctx context.Context, l Login) (Store, error) {
 	}, nil
 }
 
+// fencer is the part of an iscsi.Session that shutOut uses.
+type fencer interface {
+	Registrations(context.Context) ([]iscsi.Registration, uint32, error)
+	Fence(context.Context, iscsi.Port) error
+}
+
 // shutOut fences the sessions by which a keeper changes disks: a host's daemon, or the program's volume commands. VMs of that
 // host have sessions of their own, and go on.
-func shutOut(ctx context.Context, s *iscsi.Session, peer string, keeper pair.HostID) error {
+func shutOut(ctx context.Context, s fencer, peer string, keeper pair.HostID) error {
 	return fenceEach(ctx, s, peer, nexus.Daemon, func(p iscsi.Port) bool { return keeps(p, peer, keeper) })
 }
 
@@ -121,7 +127,7 @@ func shutOutVM(ctx context.Context, s *iscsi.Session, l Login, slot int) error {
 	}
 	for _, p := range append(nexus.Copies(list, "", l.Peer, slot), nexus.Victim(l.Host, slot)) {
 		if nexus.Shares(p) { // it asks the block before it writes again
-			err = iscsi.Oust(ctx, nexus.Config(l.Volume, p.Initiator, p.ISID))
+			err = s.Oust(ctx, p)
 		} else {
 			err = s.Fence(ctx, p)
 		}
@@ -133,7 +139,7 @@ func shutOutVM(ctx context.Context, s *iscsi.Session, l Login, slot int) error {
 }
 
 // fenceEach fences the registered ports that are meant, and the peer's of a slot if it is: also where the target tells no names.
-func fenceEach(ctx context.Context, s *iscsi.Session, peer string, slot int, meant func(iscsi.Port) bool) error {
+func fenceEach(ctx context.Context, s fencer, peer string, slot int, meant func(iscsi.Port) bool) error {
 	list, _, err := s.Registrations(ctx)
 	if errors.Is(err, iscsi.ErrUnsupported) {
 		return nil // then nobody can be shut out

@@ -35,6 +35,31 @@ func TestShutOut(t *testing.T) {
 	}
 }
 
+// namesOnly is a target that lists one registration without its ISID, as LIO does.
+type namesOnly struct {
+	name   string
+	fenced iscsi.Port
+}
+
+func (n *namesOnly) Registrations(context.Context) ([]iscsi.Registration, uint32, error) {
+	return []iscsi.Registration{{Port: iscsi.Port{Initiator: n.name, AnyISID: true}}}, 1, nil
+}
+
+func (n *namesOnly) Fence(_ context.Context, p iscsi.Port) error {
+	n.fenced = p
+	return nil
+}
+
+// TestShutOutAddsISID checks that the fence can log in as its victim. Otherwise it would send an
+// ORDERED command, which can hang LIO.
+func TestShutOutAddsISID(t *testing.T) {
+	isid := [6]byte{0x80, 1}
+	n := &namesOnly{name: nexus.OfRun(nexus.Initiator(nexus.Tool+"pc"), isid)}
+	if err := shutOut(t.Context(), n, "b", define.Keeper(n.name).ID()); err != nil || n.fenced.ISID != isid {
+		t.Errorf("fenced %+v: %v", n.fenced, err)
+	}
+}
+
 // TestKeeps finds keepers among registered ports, also where a target tells names alone.
 func TestKeeps(t *testing.T) {
 	computer, isid := nexus.Initiator(nexus.Tool+"pc"), [6]byte{0x80, 1}
