@@ -131,6 +131,8 @@ func TestSMPDebian(t *testing.T) {
 	sh, err := login(t.Context(), p.primary.Load().e, p.world)
 	p.check(err)
 	p.check(sh(fmt.Sprintf("test $(nproc) = %d && grep kvm-clock /sys/devices/system/clocksource/*/current_clocksource", *guestCPUs)))
+	p.check(sh("! dmesg | grep 'Disabled fast string'"))
+	t.Log("the guest has booted")
 	var answers atomic.Uint64
 	var stop atomic.Bool
 	failed := make(chan error, 1)

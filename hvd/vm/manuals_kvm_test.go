@@ -229,6 +229,29 @@ func TestManualsInLockstep(t *testing.T) {
 	}
 }
 
+// TestManualsFastStrings checks bit 0 of IA32_MISC_ENABLE, which is set after a reset (Intel SDM
+// volume 4, table 2-2), on each vCPU as firmware finds it.
+func TestManualsFastStrings(t *testing.T) {
+	host := smp.KVM{System: kvmtest.Open(t)}
+	leaves, errLeaves := host.SupportedCPUID()
+	memory, errMemory := mem.New(16 << 20)
+	if err := errors.Join(errLeaves, errMemory); err != nil {
+		t.Fatal(err)
+	}
+	defer memory.Close()
+	cores, err := host.NewCores(memory, &smp.Processors{Count: 2, Leaves: smp.Leaves(&vcpu.Processor{}, leaves)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cores.Close()
+	for i := range 2 {
+		v, err := cores.CPU(i).(interface{ ReadMSR(uint32) (uint64, error) }).ReadMSR(0x1a0)
+		if err != nil || v&1 == 0 {
+			t.Errorf("vCPU %d: IA32_MISC_ENABLE is %#x: %v", i, v, err)
+		}
+	}
+}
+
 // TestManualsWithCheckpoints moves each guest to a new machine again and again while it runs.
 func TestManualsWithCheckpoints(t *testing.T) {
 	for name, probes := range manualProbes {

@@ -18,6 +18,9 @@ const (
 	leafKVM      = 0x40000001
 	leafTopology = 0xb
 
+	erms = 1 << 9 // leaf 7, EBX: enhanced REP MOVSB
+	fsrm = 1 << 4 // leaf 7, EDX: fast short REP MOVSB
+
 	// KVM emulates these on any processor.
 	emulatedECX = 1<<21 | 1<<24 | 1<<31 // x2APIC, TSC deadline, hypervisor
 	emulatedEDX = 1 << 9                // APIC
@@ -31,8 +34,8 @@ const (
 var unreplayed = Features{Words: [wordCount]uint32{
 	word1ECX:        1<<17 | 1<<30,                                 // PCID, RDRAND
 	word7EBX:        1<<10 | 1<<18 | 1<<19 | 1<<23 | 1<<24 | 1<<29, // INVPCID, RDSEED, ADX, CLFLUSHOPT, CLWB, SHA
-	word7EDX:        1 << 4,                                        // fast short REP MOVSB
-	wordExtendedEDX: 1 << 27,                                       // RDTSCP
+	word7EDX:        fsrm,
+	wordExtendedEDX: 1 << 27, // RDTSCP
 }}
 
 // find is a leaf, or a blank one that is in no list.
@@ -48,6 +51,11 @@ func Leaves(p *vcpu.Processor, host []kvm.CPUID) []kvm.CPUID {
 	leaves := p.Leaves(host)
 	for i, w := range words {
 		*w.in(leaves) |= *w.in(host) & unreplayed.Words[i]
+	}
+	// KVM offers FSRM without ERMS if the host's firmware disables fast strings. With that, Linux
+	// 6.1 skips a length check and overwrites its own memory (arch/x86/lib/memmove_64.S).
+	if l := find(leaves, 7); l.EBX&erms == 0 {
+		l.EDX &^= fsrm
 	}
 	const alwaysRunningTimer = 1 << 2
 	find(leaves, 1).ECX |= emulatedECX

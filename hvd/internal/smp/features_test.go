@@ -111,6 +111,19 @@ func TestFitsChecksEveryBit(t *testing.T) {
 	}
 }
 
+// TestFSRMNeedsERMS has a host or its partner disable fast strings, so that KVM offers only FSRM.
+func TestFSRMNeedsERMS(t *testing.T) {
+	full, disabled := fullHost(intel), fullHost(intel)
+	find(disabled, 7).EBX &^= 1 << 9
+	for name, host := range map[string][]kvm.CPUID{
+		"neither": full, "host": disabled, "partner": Common(full, FeaturesOf(disabled).String()),
+	} {
+		if has := find(guestOn(t, vcpu.V2, host).Leaves, 7).EDX&(1<<4) != 0; has != (name == "neither") {
+			t.Errorf("fast strings disabled on %s: the guest has FSRM: %t", name, has)
+		}
+	}
+}
+
 func TestPartnerSaysNonsense(t *testing.T) {
 	host := fullHost(intel)
 	older, _ := unlikeHosts(intel)

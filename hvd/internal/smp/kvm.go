@@ -77,9 +77,23 @@ func (k KVM) NewCores(m *mem.Memory, p *Processors) (_ Cores, err error) {
 			return nil, err
 		}
 		c.cpus = append(c.cpus, kvmCPU{cpu})
+		if err := enableFastStrings(cpu); err != nil {
+			return nil, err
+		}
 	}
 	c.khz = p.TSCKHz
 	return c, nil
+}
+
+// enableFastStrings sets a bit that real CPUs have after a reset, but KVM's don't. Without it Linux
+// ignores ERMS, which is fatal with FSRM: see Leaves.
+func enableFastStrings(cpu *vcpu.CPU) error {
+	const fastStrings = 1
+	v, err := cpu.ReadMSR(msrMiscEnable)
+	if err != nil {
+		return err
+	}
+	return cpu.WriteMSR(msrMiscEnable, v|fastStrings)
 }
 
 func (k KVM) setRate(cpu *kvm.VCPU, p *Processors) error {
@@ -112,12 +126,6 @@ func (c *kvmCores) Boot(e *boot.Entry) error {
 		return err
 	}
 	machine.SetEntry(&s, e)
-	if first.Intel() { // as firmware does; without it Linux doesn't copy by REP MOVSB
-		const fastStrings = 1
-		if err := first.WriteMSR(msrMiscEnable, fastStrings); err != nil {
-			return err
-		}
-	}
 	return first.SetState(&s)
 }
 
