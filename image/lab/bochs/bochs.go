@@ -13,6 +13,7 @@
 //
 // A machine on a network has to keep time with others. It executes 15 million instructions in a real second at most, and its Linux is told that
 // 100 million make a second. So all such machines are slow alike, whether they work or halt.
+// Each needs a free core for that: a starved machine's clock lags, and it misses its heartbeats.
 //
 // Source: Bochs' user manual, "The configuration file bochsrc".
 package bochs
