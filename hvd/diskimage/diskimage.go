@@ -46,6 +46,10 @@ type Kind struct {
 // convert is the command that makes a raw image of a disk in another format.
 const convert = "convert it first: qemu-img convert -O raw FILE disk.raw"
 
+// fromDMG names the format, as qemu-img detects a DMG only by its file name.
+const fromDMG = "convert it first: qemu-img convert -f dmg -O raw FILE disk.raw; if that fails, " +
+	fromApple
+
 // What to do where qemu-img doesn't help. Given a differencing VHD, or one file of a VMDK that has
 // several, it converts that part alone and reports success.
 const (
@@ -54,8 +58,9 @@ const (
 	fromEWF      = "convert it first, with all its segments beside it: ewfexport -f raw FILE"
 	fromApple    = "attach it on a Mac, and import a copy of the attached device"
 	// qemu-img takes one *.hds of a split disk for all of it, too.
-	fromParallels = "remove its snapshots and its splitting in Parallels, which leaves one *.hds, and " +
-		convert
+	fromParallels = "remove its snapshots in Parallels, if any, and " + convert + " (a split disk has " +
+		"several *.hds: convert each, and join the results in the order of DiskDescriptor.xml: " +
+		"cat PIECES > disk.raw)"
 )
 
 // unpack says how to unpack a file.
@@ -110,7 +115,7 @@ const IntoDrive = "put it into the CD drive of a VM with boot=firmware: duet vm 
 func Look(s Sample) Kind {
 	head := s.Head
 	if s.DMG() {
-		return Kind{"an Apple disk image (DMG)", None, fromApple}
+		return Kind{"an Apple disk image (DMG)", None, fromDMG}
 	}
 	for _, m := range magics {
 		if len(head) >= m.at && bytes.HasPrefix(head[m.at:], []byte(m.magic)) {

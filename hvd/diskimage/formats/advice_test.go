@@ -2,12 +2,17 @@ package formats
 
 import (
 	"bytes"
+	"encoding/base64"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
 )
 
@@ -157,4 +162,46 @@ func TestRefusalNamesTheCause(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}
 	}
+}
+
+// advised returns the command that matches pattern in the advice about a file.
+func advised(t *testing.T, dir, name, pattern string) string {
+	t.Helper()
+	file := load(t, dir, name)
+	advice := diskimage.Look(diskimage.Sample{Head: file, End: file[len(file)-diskimage.EndSize:]}).Cure
+	command := regexp.MustCompile(pattern).FindString(advice)
+	if command == "" {
+		t.Fatalf("%s: %q, want the command %s", name, advice, pattern)
+	}
+	return strings.Replace(command, "FILE", name, 1)
+}
+
+func TestAdviceAboutASplitParallelsDisk(t *testing.T) {
+	raw := append(bytes.Repeat([]byte{0xeb, 0}, 1<<19), bytes.Repeat([]byte{1}, 1<<20)...)
+	dir := imagetest.Make(t, raw, `split -b 1M disk.raw; rm disk.raw
+		for f in xa?; do qemu-img convert -O parallels $f $f.hds; rm $f; done`)
+	for _, piece := range []string{"xaa", "xab"} {
+		imagetest.Run(t, dir, advised(t, dir, piece+".hds", `qemu-img .*FILE `)+piece)
+	}
+	join := advised(t, dir, "xaa.hds", `cat [^)]*`)
+	imagetest.Run(t, dir, strings.Replace(join, "PIECES", "xaa xab", 1))
+	opens(t, dir, "disk.raw", raw, "")
+}
+
+func TestAdviceAboutADMG(t *testing.T) {
+	// Two chunks of one sector: the first is stored, the second is zeros.
+	sector, table, trailer := bytes.Repeat([]byte{0xeb, 0}, 256), make([]byte, 204), make([]byte, 512)
+	copy(table, "mish")
+	for _, field := range []uint64{1 << 32, 0, 1, 0, 512, 2 << 32, 1, 1, 512, 0} {
+		table = binary.BigEndian.AppendUint64(table, field)
+	}
+	plist := "<data>" + base64.StdEncoding.EncodeToString(table) + "</data>"
+	copy(trailer, "koly\x00\x00\x00\x04\x00\x00\x02\x00")
+	for at, field := range map[int]int{32: 512, 216: 512, 224: len(plist), 492: 2} {
+		binary.BigEndian.PutUint64(trailer[at:], uint64(field))
+	}
+	dir := t.TempDir()
+	write(t, dir, "download", slices.Concat(sector, []byte(plist), trailer))
+	imagetest.Run(t, dir, advised(t, dir, "download", `qemu-img [^;]*`))
+	opens(t, dir, "disk.raw", append(sector, make([]byte, 512)...), "")
 }
