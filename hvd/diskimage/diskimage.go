@@ -58,9 +58,8 @@ const (
 	fromEWF      = "convert it first, with all its segments beside it: ewfexport -f raw FILE"
 	fromApple    = "attach it on a Mac, and import a copy of the attached device"
 	// qemu-img takes one *.hds of a split disk for all of it, too.
-	fromParallels = "remove its snapshots in Parallels, if any, and " + convert + " (a split disk has " +
-		"several *.hds: convert each, and join the results in the order of DiskDescriptor.xml: " +
-		"cat PIECES > disk.raw)"
+	fromParallels = "remove its snapshots in Parallels, if any, and " + convert +
+		" (for a split disk, FILE is all its *.hds, in the order of DiskDescriptor.xml)"
 )
 
 // unpack says how to unpack a file.

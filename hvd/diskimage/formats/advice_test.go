@@ -164,27 +164,23 @@ func TestRefusalNamesTheCause(t *testing.T) {
 	}
 }
 
-// advised returns the command that matches pattern in the advice about a file.
-func advised(t *testing.T, dir, name, pattern string) string {
+// convertAsAdvised runs the qemu-img command that is advised for the first file, on all of them.
+func convertAsAdvised(t *testing.T, dir string, names ...string) {
 	t.Helper()
-	file := load(t, dir, name)
-	advice := diskimage.Look(diskimage.Sample{Head: file, End: file[len(file)-diskimage.EndSize:]}).Cure
-	command := regexp.MustCompile(pattern).FindString(advice)
+	file := load(t, dir, names[0])
+	kind := diskimage.Look(diskimage.Sample{Head: file, End: file[len(file)-diskimage.EndSize:]})
+	command := regexp.MustCompile(`qemu-img .*? disk.raw`).FindString(kind.Cure)
 	if command == "" {
-		t.Fatalf("%s: %q, want the command %s", name, advice, pattern)
+		t.Fatalf("%s: no command in %q", names[0], kind.Cure)
 	}
-	return strings.Replace(command, "FILE", name, 1)
+	imagetest.Run(t, dir, strings.Replace(command, "FILE", strings.Join(names, " "), 1))
 }
 
 func TestAdviceAboutASplitParallelsDisk(t *testing.T) {
 	raw := append(bytes.Repeat([]byte{0xeb, 0}, 1<<19), bytes.Repeat([]byte{1}, 1<<20)...)
 	dir := imagetest.Make(t, raw, `split -b 1M disk.raw; rm disk.raw
 		for f in xa?; do qemu-img convert -O parallels $f $f.hds; rm $f; done`)
-	for _, piece := range []string{"xaa", "xab"} {
-		imagetest.Run(t, dir, advised(t, dir, piece+".hds", `qemu-img .*FILE `)+piece)
-	}
-	join := advised(t, dir, "xaa.hds", `cat [^)]*`)
-	imagetest.Run(t, dir, strings.Replace(join, "PIECES", "xaa xab", 1))
+	convertAsAdvised(t, dir, "xaa.hds", "xab.hds")
 	opens(t, dir, "disk.raw", raw, "")
 }
 
@@ -202,6 +198,8 @@ func TestAdviceAboutADMG(t *testing.T) {
 	}
 	dir := t.TempDir()
 	write(t, dir, "download", slices.Concat(sector, []byte(plist), trailer))
-	imagetest.Run(t, dir, advised(t, dir, "download", `qemu-img [^;]*`))
+	imagetest.Run(t, dir, "gzip -k download")
+	opens(t, dir, "download.gz", nil, "save it unpacked")
+	convertAsAdvised(t, dir, "download")
 	opens(t, dir, "disk.raw", append(sector, make([]byte, 512)...), "")
 }

@@ -315,7 +315,7 @@ func TestRefusalsNameAWayOn(t *testing.T) {
 		"umlaut.ovf": "a name in ASCII",
 		"link.ovf":   "a symbolic link",
 		"a.lzma":     "xz -dc",
-		"a.hds":      "a split disk has several *.hds",
+		"a.hds":      "FILE is all its *.hds",
 		"other.tar":  "tar xf FILE",
 	} {
 		_, err := firstDisk(OpenMachine(filepath.Join(dir, name), nil))

@@ -37,7 +37,7 @@ func unpackFirst(err error) error {
 	if !errors.As(err, new(formatError)) {
 		return err
 	}
-	return fmt.Errorf("%w; this is about the inner file, so unpack the outer one before that", err)
+	return fmt.Errorf("this is about the inner file, so unpack the outer one first: %w", err)
 }
 
 func isPacked(file pieces.File) bool {

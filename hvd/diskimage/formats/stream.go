@@ -179,7 +179,7 @@ func (w *withoutFooter) Read(p []byte) (int, error) {
 		}
 		if s := (diskimage.Sample{End: w.buf[max(0, w.end-diskimage.EndSize):w.end]}); s.DMG() {
 			k := diskimage.Look(s)
-			w.end, w.err = 0, fmt.Errorf("it is %s, and not a raw disk: %s", k.What, k.Cure)
+			w.end, w.err = 0, fmt.Errorf("it is %s, and not a raw disk: save it unpacked, and %s", k.What, k.Cure)
 		}
 	}
 	ready := w.end - w.start
