@@ -24,6 +24,13 @@ import (
 // manualHostMiB holds a guest, its copy's log, and the host's system in memory.
 const manualHostMiB = 1024
 
+const (
+	// The pages that TestManual follows, from the project's directory.
+	buildingPage, firstVMPage = "image/BUILDING.md", "appliance/manual/first-vm.md"
+	// The files that the reader of firstVMPage brings along.
+	manualImage, manualKey = "debian-12-genericcloud-amd64.qcow2", "id_ed25519.pub"
+)
+
 // reader types the lines of the manual's pages on the project's directory, with the test's addresses, files and sizes.
 type reader struct {
 	t   *testing.T
@@ -35,7 +42,7 @@ type reader struct {
 // lines are the commands of a page with one of these beginnings, up to a heading.
 func lines(t *testing.T, page, until string, beginnings ...string) (found []string) {
 	t.Helper()
-	text, err := os.ReadFile("../../appliance/manual/" + page)
+	text, err := os.ReadFile("../../" + page)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +88,7 @@ func (r *reader) until(line, want string) (answer string) {
 }
 
 // TestManual goes from nothing to a virtual machine that survives the death of its host, by the
-// lines of the manual's pages "Automated installation" and "First virtual machine": two hosts start
+// lines of the pages "Building your own images" and "Your first VM": two hosts start
 // by their firmware from the disks that were built as the page says.
 func TestManual(t *testing.T) {
 	if !*hostFlag {
@@ -89,6 +96,7 @@ func TestManual(t *testing.T) {
 	}
 	needPair(t)
 	l, dir := start(t), t.TempDir()
+	writeManualFiles(t, dir)
 	volume, err := target.Start(t.Context(), target.Config{Dir: filepath.Join(dir, "target"), Size: 4 << 30})
 	if err != nil {
 		t.Fatal(err)
@@ -97,11 +105,12 @@ func TestManual(t *testing.T) {
 	_, port, _ := strings.Cut(volume.Portal(), ":")
 	r := &reader{t: t, lab: l, env: append(os.Environ(), "GOBIN="+dir, "PATH="+dir+":"+os.Getenv("PATH")), now: strings.NewReplacer(
 		"perm -portal 192.0.2.5", "perm -portal "+lab.TargetIP+":"+port, "192.0.2.5", volume.Portal(), "iqn.2026-01.example:duet", volume.IQN(),
-		"pair/", dir+"/pair/", "a.img", dir+"/a.img", "b.img", dir+"/b.img", "debian.raw", dir+"/debian.raw",
+		"pair/", dir+"/pair/", "a.img", dir+"/a.img", "b.img", dir+"/b.img",
+		manualImage, filepath.Join(dir, manualImage), "~/.ssh", dir,
 		"--memory 2G", fmt.Sprintf("--memory %dM", pairlab.GuestMemoryMiB), "--disk 8G", fmt.Sprintf("--disk %dM", guest.SizeMiB),
 	)}
-	const otherWays = "## Other ways"
-	for _, line := range lines(t, "automation.md", otherWays, "go install", "hvd volume", "go run ./image perm", "go run ./image build") {
+	const afterPair = "## Signing keys"
+	for _, line := range lines(t, buildingPage, afterPair, "go install", "hvd volume", "go run ./image perm", "go run ./image build") {
 		if strings.HasPrefix(line, "hvd volume check") { // the next line formats the volume, and the page says so
 			r.until(line, "hvd volume format does that")
 			continue
@@ -110,17 +119,18 @@ func TestManual(t *testing.T) {
 	}
 	hosts := r.start(dir)
 	r.until("duet status", "Both hosts are ready")
-	for _, line := range lines(t, "automation.md", otherWays, "duet host check") {
+	for _, line := range lines(t, buildingPage, afterPair, "duet host check") {
 		r.must(line)
 	}
 	var before string
-	for _, line := range lines(t, "first-vm.md", "Next:", "go run ./image guest", "duet") {
+	for _, line := range lines(t, firstVMPage, "Next:", "duet") {
 		switch {
 		case strings.HasPrefix(line, "duet login"): // the environment names the hosts
-		case strings.HasPrefix(line, "duet agent"), strings.HasPrefix(line, "duet vm agent"):
-			before = r.until(line, "boot id")
+		case strings.HasPrefix(line, "duet vm list"):
+			before = r.until("duet vm agent db info", "boot id")
 			r.must("duet vm protect db")
 			r.until("duet status", "Everything is protected.")
+			r.must(line)
 		case strings.HasPrefix(line, "duet vm start"): // emulated hosts boot a guest in half the time alone
 			r.must("duet vm unprotect db")
 			fallthrough
@@ -129,6 +139,23 @@ func TestManual(t *testing.T) {
 		}
 	}
 	r.pullPlug(hosts, before)
+}
+
+// writeManualFiles puts a public key and a stand-in for the cloud image into dir. The stand-in is
+// the tests' Debian as a qcow2 file. It lacks cloud-init, which is too slow on an emulated host:
+// TestGuestWithCloudInit covers that, and the login by SSH.
+func writeManualFiles(t *testing.T, dir string) {
+	t.Helper()
+	needTools(t, "qemu-img", "ssh-keygen")
+	key := filepath.Join(dir, strings.TrimSuffix(manualKey, ".pub"))
+	for _, args := range [][]string{
+		{"qemu-img", "convert", "-f", "raw", "-O", "qcow2", guestImage(t), filepath.Join(dir, manualImage)},
+		{"ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key},
+	} {
+		if out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v: %s", args[0], err, out)
+		}
+	}
 }
 
 // start starts both hosts from their disks, and sets the environment as the manual says.
