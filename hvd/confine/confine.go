@@ -18,6 +18,22 @@
 //	capabilities   those of keptCapabilities
 //	files          to read: what Paths names, the program, /etc, /tmp, /proc and /sys; to write: the VM's own directory, and /dev/net/tun (Landlock)
 //	system calls   all but those of refused (seccomp): no program is started, no process looked into, nothing mounted or loaded
+//
+// # Tests of the threat model
+//
+// These tests, in several packages, cover the defences in the manual's security.md. "make host"
+// runs all of TestGuards.
+//
+//	devices, jail, cgroups, connection limits   TestGuards
+//	devices, agent replies, iSCSI responses     make fuzz
+//	frame filter                                TestJudge
+//	other VMs' disks                            TestGate, TestInspector
+//	guessed credentials                         TestGuessingTokens, TestPassword
+//	signed updates                              TestUpdate
+//	pinned host keys                            TestWrongKey, TestDeputyElsewhere
+//	forged heartbeats                           TestHeartbeats
+//	intercepted pairing                         TestMiddle
+//	CHAP                                        TestLoginErrors
 package confine
 
 import (

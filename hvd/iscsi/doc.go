@@ -99,4 +99,9 @@
 // PDU whenever the target takes a sensible amount (64 KiB or more). The target
 // then never waits for data of a host that just died, and a fence (PREEMPT)
 // has nothing to wait for. Targets that don't take immediate data get R2T.
+//
+// # Writes that LIO loses
+//
+// LIO's fileio backstore can acknowledge writes that the device below it has refused: see
+// [Features.SharesWriteErrors]. The manual's storage.md has the figures, from "make lio".
 package iscsi

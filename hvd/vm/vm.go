@@ -65,6 +65,11 @@
 //
 // A rim that is a Disks then keeps what the guest says until the volume has what the guest
 // flushed before. Stats.Way has the time that each step takes.
+//
+// # The manual's figures
+//
+// The times of state transfers in plan.md are modelled: "go test -v -run TestSeedAtWireSpeed"
+// prints those of large guests, and "go test -v -run TestSeed" also those of busy ones.
 package vm
 
 import (

@@ -36,7 +36,19 @@
 // MaxEpochs do. It waits altogether when more is unsent than the volume has written in the last
 // 50 ms, in commands or in bytes, because all that it says behind its next flush waits for that
 // backlog; and when MaxBytes of memory are used. Each begins and ends by an input of the log
-// (event.Answers).
+// (event.Answers). In figures:
+//
+//	pending                                      the guest
+//	four flushes                                 waits on further flushes
+//	more unsent writes than those 50 ms' worth   waits on all disk I/O until half is sent
+//	(at least 32 random writes or 4 MiB)
+//	32 MiB unsynced, or 96 MiB of long writes    the same, until half is synced
+//	8,192 outputs behind a flush                 is paused by the caller
+//
+// With 32 requests pending on an array of 700 IOPS, a flush holds output for about 0.1 s
+// (modelled). The arbiter's commands go ahead of the guest's. Without flushes, the host syncs every
+// 8 MiB, or every 64 MiB of long writes (128 KiB or more). A VM with more than 14 disks always
+// syncs at 8 MiB.
 //
 // # A secondary's copy
 //

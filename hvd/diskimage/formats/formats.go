@@ -14,6 +14,10 @@
 // A file that somebody gave to the user may try to have other files read. Descriptions and snapshots name
 // files, which are looked for only in the directory that the user has named, or in the archive. The
 // other files there are only looked at for manifests and snapshots.
+//
+// A small compressed file may unpack to any size. So unpacking stops at the disk's size, or at
+// twice that plus 32 MiB for a format other than raw. An archive is refused if its unused files
+// exceed 16 GiB plus twice the disks.
 package formats
 
 import (

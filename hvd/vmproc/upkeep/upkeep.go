@@ -7,6 +7,12 @@
 // keeps an api.GuestRecord by the functions of record.go. hvd/daemon sees all VMs and hears the partner; it tells each process a Brief. It
 // imports hvd/api and hvd/volume.
 //
+// # The queue of state transfers
+//
+// If the secondary isn't ready for an earlier VM, later ones wait about 2 s for it, or up to 10 s
+// while that host is still starting others. A guest that is booting, or has run for under 5 s,
+// skips the queue. A VM whose process hangs loses its place after 30 s.
+//
 // # Why it can't harm the pair
 //
 // Nothing here says which host runs a VM: ftlink/pair has decided that before a Turn begins. A failover or a switchover boots nothing, so it never

@@ -23,6 +23,9 @@
 // While the hosts hear each other, each channel has a turn that only one of them holds. A host that
 // can't deliver passes it on. A host that hears nothing sends by itself, so a partition, or a crash
 // right after a delivery, can repeat a message.
+//
+// A failed delivery is retried after 10 seconds to 10 minutes. A resolved alert that couldn't be
+// delivered is given up after a week, and at most 200 resolved alerts are kept.
 package alert
 
 import (

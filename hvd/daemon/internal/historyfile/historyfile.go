@@ -10,6 +10,8 @@
 // FlushEvery those of the day and the month that have changed are appended, and at Close those of
 // the hour too. A line feed comes first, so that no record follows a torn one. Before the file
 // would exceed 8 MiB it is replaced by a snapshot, of less than 16 MiB.
+//
+// With 64 VMs that writes 3.4 MB a day, as modelled by "go test -v -run Wear".
 package historyfile
 
 import (
