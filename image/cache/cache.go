@@ -88,7 +88,7 @@ func Scratch(parent, prefix string, remove func(path string) error) (dir string,
 func Sweep(parent, prefix string, remove func(path string) error) error {
 	old, err := filepath.Glob(filepath.Join(parent, prefix+"*"))
 	for _, dir := range old {
-		if lock, err := lockDir(dir); err == nil { // else it is in use, or somebody else's
+		if lock, err := LockDir(dir); err == nil { // else it is in use, or somebody else's
 			_ = remove(dir) // what can't be removed harms nobody
 			_ = lock.Close()
 		}
@@ -103,7 +103,7 @@ func lockedDir(parent, prefix string) (dir string, lock *os.File, err error) {
 		if dir, err = os.MkdirTemp(parent, prefix); err != nil {
 			return "", nil, err
 		}
-		if lock, err = lockDir(dir); err != nil {
+		if lock, err = LockDir(dir); err != nil {
 			continue
 		}
 		if _, err = os.Stat(dir); err == nil {
@@ -114,8 +114,8 @@ func lockedDir(parent, prefix string) (dir string, lock *os.File, err error) {
 	return "", nil, err
 }
 
-// lockDir holds a directory until the file is closed, or the process ends.
-func lockDir(dir string) (*os.File, error) {
+// LockDir holds a directory until the file is closed, or the process ends.
+func LockDir(dir string) (*os.File, error) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil, err

@@ -1,7 +1,7 @@
 // Package compile builds Go programs for hosts and guests, which have no C library.
 //
 // image/guest, image/lio, image/nested, image/workload and image/boottest use it. It imports
-// image/{cache,child,internal/source}.
+// image/{cache,child,inputs,internal/source}.
 package compile
 
 import (
@@ -15,12 +15,21 @@ import (
 
 	"github.com/duet-ft/duet/image/cache"
 	"github.com/duet-ft/duet/image/child"
+	"github.com/duet-ft/duet/image/inputs"
 	"github.com/duet-ft/duet/image/internal/source"
 )
 
 // Program compiles a package: the same bytes for the same source.
 func Program(ctx context.Context, pkg string) ([]byte, error) {
 	return Go(ctx, "build", "-trimpath", "-buildvcs=false", "-ldflags=-s -w -buildid=", pkg)
+}
+
+// File compiles a package to the program at path, for a test that runs it.
+func File(ctx context.Context, path, pkg string) error { return FileWith(ctx, path, nil, pkg) }
+
+// FileWith is File with further settings, and with flags before the package.
+func FileWith(ctx context.Context, path string, env []string, args ...string) error {
+	return build(ctx, path, "", env, "build", append([]string{"-buildvcs=false", "-ldflags=-w"}, args...))
 }
 
 // Go returns the program that a go command makes: "build" or "test", with these arguments.
@@ -42,13 +51,28 @@ func With(ctx context.Context, in string, env []string, command string, args ...
 	}
 	defer done()
 	program := filepath.Join(dir, "program")
+	if err := build(ctx, program, in, env, command, args); err != nil {
+		return nil, err
+	}
+	return os.ReadFile(program)
+}
+
+// build also makes the program's sources inputs of the test that calls it.
+func build(ctx context.Context, program, in string, env []string, command string, args []string) error {
+	env = append([]string{"CGO_ENABLED=0", "GOOS=linux", "GOARCH=amd64", "GOTMPDIR=" + filepath.Dir(program)}, env...)
+	listed := slices.Clone(args)
+	if at := slices.Index(listed, "-c"); at >= 0 {
+		listed[at] = "-test"
+	}
+	if _, err := inputs.Sources(ctx, in, env, listed...); err != nil {
+		return err
+	}
 	cmd := child.Command(ctx, "go", slices.Concat([]string{command, "-o", program}, args)...)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux", "GOARCH=amd64", "GOTMPDIR="+dir)
-	cmd.Dir, cmd.Env = in, append(cmd.Env, env...)
+	cmd.Dir, cmd.Env = in, append(os.Environ(), env...)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := child.Run(ctx, cmd); err != nil {
-		return nil, fmt.Errorf("go %s %s: %w\n%s", command, strings.Join(args, " "), err, bytes.TrimSpace(out.Bytes()))
+		return fmt.Errorf("go %s %s: %w\n%s", command, strings.Join(args, " "), err, bytes.TrimSpace(out.Bytes()))
 	}
-	return os.ReadFile(program)
+	return nil
 }
