@@ -23,6 +23,7 @@ import (
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/internal/dist"
 	"github.com/duet-ft/duet/image/internal/source/sourcetest"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // output runs a command in dir, and returns what it prints.
@@ -56,6 +57,7 @@ func checked(t *testing.T, dir string) string {
 // TestRelease makes a release twice, each time with an empty cache of images: by a program that
 // "go install" has built, and from a copy of the sources with other settings of Go.
 func TestRelease(t *testing.T) {
+	tier.In(t, "rest-long")
 	if testing.Short() {
 		t.Skip("skipped with -short: packs images")
 	}
@@ -70,7 +72,7 @@ func TestRelease(t *testing.T) {
 	sums := checked(t, first)
 	for _, name := range strings.Fields(`duet.img.gz duet.efi duet.gaf root.pub duet.cdx.json
 		duet-linux-amd64 duet-linux-arm64 duet-darwin-amd64 duet-darwin-arm64
-		duet-windows-amd64.exe duet-windows-arm64.exe`) {
+		duet-windows-amd64.exe duet-windows-arm64.exe duet-agent-linux-amd64`) {
 		if !strings.Contains(sums, "  "+name+"\n") {
 			t.Errorf("no %s in\n%s", name, sums)
 		}
@@ -140,6 +142,7 @@ func checkPortable(t *testing.T, compressed string) {
 
 // TestInstalledBuild checks that "image build" gives the checkout's image outside of any checkout.
 func TestInstalledBuild(t *testing.T) {
+	tier.In(t, "rest-long")
 	if testing.Short() {
 		t.Skip("skipped with -short: packs images")
 	}

@@ -14,7 +14,7 @@ import (
 // Client is a platform that the command duet is released for.
 type Client struct{ OS, Arch string }
 
-// Clients are all of them. "make check" compiles for the same ones.
+// Clients are all of them. "make check" type-checks duet for each.
 var Clients = []Client{
 	{"linux", "amd64"},
 	{"linux", "arm64"},
@@ -35,13 +35,21 @@ func (c Client) File() string {
 
 // Program compiles duet from the module in root. "duet version" prints build.
 func (c Client) Program(ctx context.Context, root, build string) Content {
+	return c.compile(ctx, root, "-ldflags=-s -w -X main.build="+build, "./appliance/duet")
+}
+
+// Agent compiles the guest agent from the module in root.
+func Agent(ctx context.Context, root string) Content {
+	return Client{"linux", "amd64"}.compile(ctx, root, "-ldflags=-s -w", "./appliance/agent")
+}
+
+func (c Client) compile(ctx context.Context, root string, args ...string) Content {
 	return func(w io.Writer) error {
 		env, err := disk.PortableEnv(root)
 		if err != nil {
 			return err
 		}
-		program, err := compile.With(ctx, root, append(env, "GOOS="+c.OS, "GOARCH="+c.Arch),
-			"build", "-ldflags=-s -w -X main.build="+build, "./appliance/duet")
+		program, err := compile.With(ctx, root, append(env, "GOOS="+c.OS, "GOARCH="+c.Arch), "build", args...)
 		if err != nil {
 			return err
 		}

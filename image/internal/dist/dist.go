@@ -31,6 +31,7 @@ const (
 	BundleFile  = "duet.gaf"
 	RootKeyFile = "root.pub"
 	SBOMFile    = "duet.cdx.json"
+	AgentFile   = "duet-agent-linux-amd64"
 	SumsFile    = "SHA256SUMS"
 )
 
@@ -126,7 +127,7 @@ type Dir struct {
 
 // Clear removes the files of an earlier release, so that none of them is published with this one.
 func (d *Dir) Clear() error {
-	names := []string{SumsFile, ImageFile, BootFile, BundleFile, RootKeyFile, SBOMFile}
+	names := []string{SumsFile, ImageFile, BootFile, BundleFile, RootKeyFile, SBOMFile, AgentFile}
 	for _, c := range Clients {
 		names = append(names, c.File())
 	}

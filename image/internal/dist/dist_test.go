@@ -6,9 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func TestCommit(t *testing.T) {
+	tier.In(t, "check")
 	dir := t.TempDir()
 	sh := func(script string) string {
 		t.Helper()
