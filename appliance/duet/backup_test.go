@@ -8,10 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestBackup writes a backup and restores it, with the right passphrase and a wrong one, and damaged.
 func TestBackup(t *testing.T) {
+	tier.In(t, "slow")
 	h := &host{}
 	s := serve(t, h)
 	duet := func(in string, args ...string) (string, error) {

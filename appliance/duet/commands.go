@@ -61,8 +61,11 @@ func loginCommands() []command {
 				"With the host's own password or token it adds a user for this computer. " +
 				"A script passes --fingerprint, and the secret on standard input or by --token.",
 			example: "duet login 192.0.2.10 --name clinic",
-			flags:   func(f *pflag.FlagSet) { f.String("name", "", "save the login under this `NAME`, and not the address") },
-			asks:    true, scope: local, run: logIn,
+			flags: func(f *pflag.FlagSet) {
+				f.String("name", "", "save the login under this `NAME`, and not the address")
+				f.String("partner", "", "reach the partner at this `ADDRESS`, such as a forwarded port, and ignore the addresses that the hosts advertise")
+			},
+			asks: true, scope: local, run: logIn,
 		},
 		{
 			name: "logout", args: "[LOGIN]", short: "Remove a saved login",

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // root is the project's directory.
@@ -253,6 +255,7 @@ func checkMake(makefile string, words []string) error {
 
 // TestCommandLines expects that each command line in the pages is one that the programs take.
 func TestCommandLines(t *testing.T) {
+	tier.In(t, "check")
 	usages := programs(t)
 	makefile, err := os.ReadFile(filepath.Join(root, "Makefile"))
 	if err != nil {
@@ -280,6 +283,7 @@ func TestCommandLines(t *testing.T) {
 
 // TestWrongLines has lines that no program takes told from those that it does.
 func TestWrongLines(t *testing.T) {
+	tier.In(t, "check")
 	usages := programs(t)
 	for text, right := range map[string]bool{
 		"`duet vm switchover db`": true, "`duet vm swap db`": false, "`duet vm switchover`": true, "`duet disk grow db`": false,

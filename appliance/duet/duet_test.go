@@ -26,6 +26,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/image/offline"
 	"golang.org/x/sys/unix"
 )
 
@@ -435,13 +436,14 @@ func refusing(t *testing.T) string {
 // asProgram, in the environment, makes the test binary act as duet.
 const asProgram = "DUET_TEST_MAIN"
 
-// TestMain runs all tests in one time zone, and away from the user's own hosts and logins.
+// TestMain runs all tests in one time zone, and away from the user's own network, hosts and logins.
 func TestMain(m *testing.M) {
 	time.Local = time.UTC
 	if os.Getenv(asProgram) != "" {
 		main()
 		return
 	}
+	offline.Enter()
 	for _, name := range []string{"HOST", "TOKEN", "FINGERPRINT", "PEER", "PEER_TOKEN", "PEER_FINGERPRINT", "LOGIN"} {
 		os.Unsetenv("DUET_" + name)
 	}
@@ -449,6 +451,14 @@ func TestMain(m *testing.M) {
 	defer os.RemoveAll(dir)
 	os.Setenv("XDG_CONFIG_HOME", dir)
 	m.Run()
+}
+
+func TestNoRealNetwork(t *testing.T) {
+	for _, nic := range must(net.Interfaces()) {
+		if nic.Flags&(net.FlagUp|net.FlagLoopback) == net.FlagUp {
+			t.Errorf("the tests can reach a network by %s", nic.Name)
+		}
+	}
 }
 
 // took is how long something took, which is never the same.

@@ -23,6 +23,10 @@ func logIn(ctx context.Context, e env) error {
 	if address == "" {
 		return e.misuse("ADDRESS is empty")
 	}
+	partner := strings.TrimSpace(e.text("partner"))
+	if e.flags.Changed("partner") && (partner == "" || partner == address) {
+		return e.misuse("--partner needs the address of the other host")
+	}
 	l, err := e.trustHost(ctx, address)
 	if err != nil {
 		return cured(ctx, e, command{}, err)
@@ -30,6 +34,8 @@ func logIn(ctx context.Context, e env) error {
 	t := l.target(e, l.Token)
 	defer t.close()
 	m := t.hosts[slices.IndexFunc(t.hosts, func(m *member) bool { return m.Last == address })]
+	m.PartnerAt = cmp.Or(partner, m.PartnerAt)
+	m.placePartner(t.other(m))
 	s := &loggingIn{env: e, login: l, host: m}
 	s.target = t
 	if s.secret = e.forAddress("token", address); s.secret != "" || s.status(ctx, m, l.Token) == nil {
@@ -98,6 +104,9 @@ func (e env) trustHost(ctx context.Context, address string) (*savedLogin, error)
 		if at := l.index(key); at >= 0 && (name == "" || name == known) {
 			for _, m := range l.Hosts {
 				m.Last = ""
+				if l.Hosts[at].Address != address { // --partner was for another way to the pair
+					m.PartnerAt = ""
+				}
 			}
 			l.Hosts[at].Address, l.Hosts[at].Last = address, address
 			return l, nil
@@ -247,7 +256,7 @@ func refusedWith(err error, status int) bool {
 func (s *loggingIn) reachPartner(ctx context.Context, status api.Status) error {
 	t := s.target
 	if t.other(s.host) == nil && status.Partner != nil && len(status.Partner.Addresses) > 0 {
-		address := status.Partner.Addresses[0]
+		address := cmp.Or(s.host.PartnerAt, status.Partner.Addresses[0])
 		want, err := parseFingerprint(s.forAddress("peer-fingerprint", s.host.Address))
 		if err != nil {
 			return err

@@ -43,6 +43,31 @@ func TestLogin(t *testing.T) {
 	}
 }
 
+func TestLoginThroughForwardedPorts(t *testing.T) {
+	for _, when := range []string{"paired", "older hosts", "paired later"} {
+		p := newPair(t)
+		advertised := newFront(t, p.b.address)
+		p.change(func() {
+			p.told["a"], p.told["b"] = advertised.address, advertised.address
+			p.older, p.apart = when == "older hosts", when == "paired later"
+		})
+		p.logIn(t, "--yes", "--partner", p.b.front.address)
+		p.change(func() { p.apart = false })
+		p.logIn(t) // keeps the partner's address
+		p.expect(t, "host undrain b", true, "b: drain false")
+		p.expect(t, "host undrain a", true, "a: drain false")
+		p.a.front.set(hangsUp)
+		p.expect(t, "vm start db", true, "b: POST db/start")
+		if advertised.dialled.Load() {
+			t.Errorf("%s: an advertised address was dialled", when)
+		}
+		_, err := duet(t, "", "login", newFront(t, p.a.address).address)
+		if err != nil || !advertised.dialled.Load() {
+			t.Errorf("%s: a login at another address doesn't discover the partner: %v", when, err)
+		}
+	}
+}
+
 func TestLoginRefused(t *testing.T) {
 	p := newPair(t)
 	at, right := "login "+p.a.front.address, " --fingerprint "+p.a.fingerprint
@@ -52,6 +77,7 @@ func TestLoginRefused(t *testing.T) {
 		{"password of b", at + right, "wrong password"},
 		{"", at + right, "is empty"},
 		{"\xff\xfet\x00", at + right, "isn't plain text"},
+		{"password of a", at + right + " --partner " + p.a.front.address, "the other host"},
 		{"password of a", at + right + " --name ../x", "--name"},
 		{"password of a", "login --yes " + refusing(t), "is that the address on the host's screen?"},
 	} {

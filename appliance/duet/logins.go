@@ -188,6 +188,7 @@ func (t *target) learn(m *member, s api.Status) {
 		partner = nil
 	case key != "" && (partner == nil || partner.Fingerprint != key):
 		partner = &member{Fingerprint: key, token: m.token}
+		m.placePartner(partner)
 	}
 	if partner == nil {
 		t.hosts, t.saved.Hosts = []*member{m}, []*member{m}

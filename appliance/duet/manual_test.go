@@ -18,6 +18,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/spf13/pflag"
 )
 
@@ -77,6 +78,7 @@ func flagText(f *pflag.Flag) (name, usage string) {
 
 // TestManualHasCommands compares the manual's page with the commands of duet and of the other programs.
 func TestManualHasCommands(t *testing.T) {
+	tier.In(t, "check")
 	const begin, end = "-run Commands -update -->\n", "<!-- end of duet help -->"
 	text := page(t, "commands.md")
 	before, rest, ok := strings.Cut(text, begin)
@@ -118,6 +120,7 @@ func fields(of reflect.Type, before string) (names []string) {
 
 // TestManualHasSettings expects each field of host.json and of a VM's definition on the manual's page: in its table, and in the example.
 func TestManualHasSettings(t *testing.T) {
+	tier.In(t, "check")
 	host, vm, found := strings.Cut(page(t, "settings.md"), "\n## A VM's definition\n")
 	if !found {
 		t.Fatal("settings.md has no part about a VM's definition")
@@ -143,6 +146,7 @@ var example = regexp.MustCompile("(?s)```json\n(.*?)```|echo '(\\{.*?\\})' >")
 
 // TestExamples has the programs' own parsers read each example of a host.json and of a VM's definition.
 func TestExamples(t *testing.T) {
+	tier.In(t, "check")
 	n := 0
 	for name, text := range pages(t) {
 		for _, m := range example.FindAllStringSubmatch(text, -1) {
@@ -259,6 +263,7 @@ func routes(t *testing.T) (list []string) {
 
 // TestManualHasRoutes expects each route of a host's API on the manual's page, and none that isn't served.
 func TestManualHasRoutes(t *testing.T) {
+	tier.In(t, "check")
 	manual := page(t, "api.md")
 	served := routes(t)
 	for _, r := range served {
@@ -294,6 +299,7 @@ func must[T any](v T, err error) T {
 
 // TestManualHasConditions expects each word that a host has for a VM's condition on the page about the API.
 func TestManualHasConditions(t *testing.T) {
+	tier.In(t, "check")
 	manual := page(t, "api.md")
 	found := regexp.MustCompile(`Condition = "([^"]+)"`).FindAllSubmatch(must(os.ReadFile(filepath.Join(root, "hvd/api/vmstate.go"))), -1)
 	if len(found) < 10 {
@@ -311,6 +317,7 @@ var verb = regexp.MustCompile(`%(?:\[\d\])?[sdv]`)
 
 // TestManualHasSentences expects each sentence that duet status can say on the page about trouble.
 func TestManualHasSentences(t *testing.T) {
+	tier.In(t, "check")
 	trouble := page(t, "trouble.md")
 	n := 0
 	for _, f := range sources(t, "hvd/daemon/status") {
@@ -355,6 +362,7 @@ func anchors(text string) (names []string) {
 
 // TestLinks follows the links between the pages.
 func TestLinks(t *testing.T) {
+	tier.In(t, "check")
 	for name, text := range pages(t) {
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			to, anchor, _ := strings.Cut(m[1], "#")
@@ -380,6 +388,7 @@ func TestLinks(t *testing.T) {
 
 // TestManualHasFindings expects each line that duet host check may begin with on the page about trouble.
 func TestManualHasFindings(t *testing.T) {
+	tier.In(t, "check")
 	_, table, found := strings.Cut(page(t, "trouble.md"), "\n## `duet host check`\n")
 	if !found {
 		t.Fatal("trouble.md has no part about duet host check")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // How a front treats connections.
@@ -28,6 +29,7 @@ type front struct {
 	address string
 	to      atomic.Pointer[string]
 	mode    atomic.Int32
+	dialled atomic.Bool
 }
 
 func (f *front) set(mode int32) { f.mode.Store(mode) }
@@ -53,6 +55,7 @@ func newFront(t *testing.T, to string) *front {
 	}
 	go func() {
 		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
+			f.dialled.Store(true)
 			go func() {
 				if f.mode.Load() == slow {
 					time.Sleep(3 * headStart)
@@ -176,6 +179,7 @@ func bothWays(t *testing.T, test func(t *testing.T, connect func(*fakePair))) {
 
 // TestDeadHost has commands go to the host that is left, but for those about the dead one.
 func TestDeadHost(t *testing.T) {
+	tier.In(t, "slow")
 	bothWays(t, func(t *testing.T, connect func(*fakePair)) {
 		p := newPair(t)
 		connect(p)
@@ -226,6 +230,7 @@ func TestSlowHost(t *testing.T) {
 
 // TestNotSentTwice has a host die after it has got a request.
 func TestNotSentTwice(t *testing.T) {
+	tier.In(t, "slow")
 	bothWays(t, func(t *testing.T, connect func(*fakePair)) {
 		var p *fakePair
 		var mode atomic.Int32

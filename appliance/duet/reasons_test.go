@@ -14,6 +14,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/eventtext"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 const generated = "<!-- generated: go test ./appliance/duet -run Reasons -update -->\n"
@@ -118,6 +119,7 @@ a host's ~trouble_reason~ and ~session_reason~, and the ~reason~ of an error, a 
 
 // TestManualHasReasons compares the pages about events and reason codes with the source.
 func TestManualHasReasons(t *testing.T) {
+	tier.In(t, "check")
 	listed := map[string]bool{}
 	events := eventsPage(listed)
 	for name, want := range map[string]string{"events.md": events, "reasons.md": reasonsPage(t, listed)} {
@@ -132,6 +134,7 @@ func TestManualHasReasons(t *testing.T) {
 
 // TestManualSaysWhyNoSwitchover: the API's page has each code with which the protocol turns a switchover down.
 func TestManualSaysWhyNoSwitchover(t *testing.T) {
+	tier.In(t, "check")
 	codes := map[string]string{}
 	look := func(name string, see func(ast.Node) bool) {
 		f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, "ftlink/pair", name), nil, 0)

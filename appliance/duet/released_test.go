@@ -11,12 +11,15 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestReleased runs the command lines of testdata/released as a script does: in a process of their
 // own, without a terminal. $A and $B are two hosts, $FA and $FB their fingerprints, and $OFF is a
 // host that is off.
 func TestReleased(t *testing.T) {
+	tier.In(t, "slow")
 	datadriven.RunTest(t, "testdata/released", func(t *testing.T, d *datadriven.TestData) string {
 		line, in, _ := strings.Cut(d.Input, "\n")
 		hosts := []*host{{broken: d.HasArg("broken"), there: d.HasArg("there")}, {}}

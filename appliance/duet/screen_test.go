@@ -17,6 +17,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	rfb "github.com/duet-ft/duet/hvd/screen"
+	"github.com/duet-ft/duet/image/tier"
 	"golang.org/x/sys/unix"
 )
 
@@ -225,6 +226,7 @@ func (poster) Picture() rfb.Picture {
 
 // TestScreenInGtkVNC has a viewer that isn't ours give the password and take a picture.
 func TestScreenInGtkVNC(t *testing.T) {
+	tier.In(t, "slow")
 	if _, err := exec.LookPath("gvnccapture"); err != nil {
 		t.Skip("gvnccapture is missing: install the package gvncviewer")
 	}

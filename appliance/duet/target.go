@@ -52,18 +52,31 @@ type member struct {
 	Address     string   `json:"address,omitempty"` // as the user gave it
 	Told        []string `json:"told,omitempty"`    // its addresses, as its partner last told them
 	Last        string   `json:"last,omitempty"`    // where it last answered
+	// PartnerAt is from duet login --partner. With it, the hosts' own addresses may be strangers'
+	// on this computer's network, so only the given ones are dialled.
+	PartnerAt string `json:"partner_at,omitempty"`
 
 	token string
 }
 
 // addresses are where the host may be, the most likely one first.
 func (m *member) addresses() (list []string) {
+	if m.PartnerAt != "" {
+		return []string{m.Address}
+	}
 	for _, a := range slices.Concat([]string{m.Last}, m.Told, []string{m.Address}) {
 		if a != "" && !slices.Contains(list, a) {
 			list = append(list, a)
 		}
 	}
 	return list
+}
+
+// placePartner gives m's partner, which may be nil, the address from duet login --partner.
+func (m *member) placePartner(partner *member) {
+	if partner != nil && m.PartnerAt != "" {
+		partner.Address, partner.PartnerAt = m.PartnerAt, m.Address
+	}
 }
 
 func targetFlags(f *pflag.FlagSet) {

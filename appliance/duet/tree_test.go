@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -90,6 +91,7 @@ func TestFlagKinds(t *testing.T) {
 
 // TestFlagsAnywhere puts a switch and a flag with a value before, between and behind the words.
 func TestFlagsAnywhere(t *testing.T) {
+	tier.In(t, "slow")
 	words := strings.Fields("vm shutdown db")
 	for at := range len(words) + 1 {
 		s := serve(t, &host{})
