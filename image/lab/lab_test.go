@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -85,7 +86,7 @@ func TestNetworkGivesFixedAddresses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := conn.Write(ether.AppendFrame(nil, dhcpFrame(hw, discover.ToBytes()))); err != nil {
+	if _, err := conn.Write(ether.AppendFrame(nil, udpFrame(hw, "0.0.0.0", "255.255.255.255:67", discover.ToBytes()))); err != nil {
 		t.Fatal(err)
 	}
 	if err := conn.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
@@ -111,20 +112,21 @@ func TestNetworkGivesFixedAddresses(t *testing.T) {
 	}
 }
 
-// dhcpFrame puts a DHCP message into UDP, IPv4 and Ethernet, from a station without an address to all.
-func dhcpFrame(hw net.HardwareAddr, message []byte) []byte {
-	f := append(append(append([]byte{}, ether.Broadcast[:]...), hw...), 0x08, 0x00)
-	length := 20 + 8 + len(message)
-	ip := []byte{
-		0x45, 0, byte(length >> 8), byte(length), 0, 0, 0, 0, 64, 17, 0, 0,
-		0, 0, 0, 0, 255, 255, 255, 255,
+// udpFrame puts a message from port 68 into UDP, IPv4 and an Ethernet frame for the gateway.
+func udpFrame(hw net.HardwareAddr, from, to string, message []byte) []byte {
+	f, dst := slices.Concat(gatewayMAC[:], hw, []byte{0x08, 0x00}), netip.MustParseAddrPort(to)
+	if from == "0.0.0.0" {
+		copy(f, ether.Broadcast[:])
 	}
+	length := 20 + 8 + len(message)
+	ip := slices.Concat([]byte{0x45, 0, byte(length >> 8), byte(length), 0, 0, 0, 0, 64, 17, 0, 0},
+		netip.MustParseAddr(from).AsSlice(), dst.Addr().AsSlice())
 	sum := uint32(0)
 	for i := 0; i < len(ip); i += 2 {
 		sum += uint32(ip[i])<<8 | uint32(ip[i+1])
 	}
 	sum = sum>>16 + sum&0xffff
 	ip[10], ip[11] = byte(^sum>>8), byte(^sum)
-	udp := []byte{0, 68, 0, 67, byte((length - 20) >> 8), byte(length - 20), 0, 0}
+	udp := []byte{0, 68, byte(dst.Port() >> 8), byte(dst.Port()), byte((length - 20) >> 8), byte(length - 20), 0, 0}
 	return append(append(append(f, ip...), udp...), message...)
 }

@@ -50,16 +50,18 @@ func StorageAddress(n int) netip.Prefix {
 	return netip.MustParsePrefix(fmt.Sprintf("192.168.126.%d/24", n))
 }
 
-// Network is the management network, or one for storage: a learning switch with a gateway in this process.
+// Network is the management network, or one for storage: a learning switch with a gateway in
+// this process. Nothing leaves it for this computer's network (firewall.go).
 type Network struct {
 	// Hub is the switch, to ask where an address is.
 	Hub *ether.Hub
 
-	dir     string
-	stack   *virtualnetwork.VirtualNetwork
-	cancel  context.CancelFunc
-	served  chan struct{}
-	clients func() *modelguest.Clients
+	dir      string
+	stack    *virtualnetwork.VirtualNetwork
+	firewall *firewall
+	cancel   context.CancelFunc
+	served   chan struct{}
+	clients  func() *modelguest.Clients
 
 	mu        sync.Mutex
 	ports     []*ether.Port
@@ -81,13 +83,7 @@ func NewNetwork(dir string) (*Network, error) {
 // newNetwork makes a network in which this computer's loopback has the given addresses.
 func newNetwork(dir string, cfg *types.Configuration, loopback ...string) (*Network, error) {
 	quietOnce.Do(func() { logrus.SetOutput(io.Discard) })
-	cfg.MTU, cfg.GatewayMacAddress, cfg.GatewayVirtualIPs, cfg.NAT = mtu, gatewayMAC.String(), loopback, map[string]string{}
-	// A host whose storage port is down tries its gateway, which would dial that address on this
-	// computer's own network. TCP to the broadcast address fails without sending anything.
-	cfg.NAT[StorageIP1], cfg.NAT[StorageIP2] = net.IPv4bcast.String(), net.IPv4bcast.String()
-	for _, ip := range loopback {
-		cfg.NAT[ip] = "127.0.0.1"
-	}
+	cfg.MTU, cfg.GatewayMacAddress, cfg.GatewayVirtualIPs, cfg.NAT = mtu, gatewayMAC.String(), loopback, translations(loopback)
 	stack, err := virtualnetwork.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("network %s: %w", cfg.Subnet, err)
@@ -96,11 +92,12 @@ func newNetwork(dir string, cfg *types.Configuration, loopback ...string) (*Netw
 	n := &Network{Hub: ether.NewHub(), dir: dir, stack: stack, cancel: cancel, served: make(chan struct{})}
 	n.clients = sync.OnceValue(n.modelClients)
 	port, conn := ether.NewPipe("gateway")
+	n.firewall = &firewall{Conn: conn, gateway: netip.MustParseAddr(cfg.GatewayIP), loopback: loopback}
 	n.Hub.AttachFixed(port, gatewayMAC)
 	n.ports = append(n.ports, port)
 	go func() {
 		defer close(n.served)
-		_ = stack.AcceptQemu(ctx, countingIDs{conn, map[uint16]uint16{}}) // ends when the port is closed
+		_ = stack.AcceptQemu(ctx, countingIDs{n.firewall, map[uint16]uint16{}}) // ends when the port is closed
 	}()
 	return n, nil
 }

@@ -162,7 +162,7 @@ func arguments(cfg Config) []string {
 	if len(cfg.Forward) == 0 {
 		return args
 	}
-	user := "user,id=n0"
+	user := "user,id=n0,restrict=on"
 	for from, to := range cfg.Forward {
 		user += fmt.Sprintf(",hostfwd=tcp:127.0.0.1:%d-:%d", from, to)
 	}
@@ -188,7 +188,7 @@ func buildInitrd(ctx context.Context, path string, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	args := []string{"test", "-c", "-tags", cfg.Tags, cfg.Package}
+	args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-tags", "netgo,osusergo," + cfg.Tags, cfg.Package}
 	if cfg.Program {
 		args = []string{"build", cfg.Package}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/inputs"
 )
 
 // The files in a machine's directory.
@@ -123,6 +124,7 @@ func makeCD(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
+	inputs.Note(cfg.Kernel)
 	cmdline, files := cfg.Cmdline, []string{"vmlinuz=" + cfg.Kernel}
 	if cfg.Initrd != "" {
 		cmdline, files = "initrd=/initrd "+cmdline, append(files, "initrd="+cfg.Initrd)

@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/child"
+	"github.com/duet-ft/duet/image/inputs"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/progress"
 	"golang.org/x/sys/unix"
@@ -204,6 +205,7 @@ func arguments(cfg Config, qmpPath string) ([]string, error) {
 		if cfg.PreciseTimers {
 			cmdline += " highres=on" // the last one counts
 		}
+		inputs.Note(cfg.Kernel)
 		args = append(args, "-kernel", cfg.Kernel, "-append", cmdline)
 		if cfg.Initrd != "" {
 			args = append(args, "-initrd", cfg.Initrd)
