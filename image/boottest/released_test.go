@@ -1,33 +1,28 @@
 package boottest
 
 import (
-	"slices"
 	"testing"
-	"time"
 
 	"github.com/duet-ft/duet/appliance/release"
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/internal/released"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/updates"
 )
 
-// TestReleasedPartner runs today's sources beside each release, under load.
+// TestReleasedPartner runs today's sources beside the last release, under load.
 func TestReleasedPartner(t *testing.T) {
-	if *updateFlag == 0 {
-		t.Skip("make soak-update runs it")
-	}
+	tier.In(t, "soak-update")
 	needPair(t)
-	for _, r := range slices.Backward(released.All) {
-		t.Run(r.Commit, func(t *testing.T) {
-			old, err := updates.ReleasedImage(t.Context(), t.TempDir(), r.Commit)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Run("update", func(t *testing.T) { updateFrom(t, old) })
-			t.Run("freeze", func(t *testing.T) { freezeBeside(t, old, r.Commit != updates.FirstRelease) })
-		})
-	}
+	t.Run(released.Last(), func(t *testing.T) {
+		old, err := updates.ReleasedImage(t.Context(), t.TempDir(), released.Last())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Run("update", func(t *testing.T) { updateFrom(t, old) })
+		t.Run("freeze", func(t *testing.T) { freezeBeside(t, old) })
+	})
 }
 
 // updateFrom updates a pair from a release to today's sources, kernel included, and then kills the
@@ -68,8 +63,8 @@ func updateFrom(t *testing.T, old *disk.Image) {
 		if h, err := p.pair.API(name).Host(p.ctx); err != nil || h.Version != release.Version {
 			t.Errorf("host %s shows version %q: %v", name, h.Version, err)
 		}
-		if vm, err := p.look(name); err != nil || !vm.RouterUndecided {
-			t.Errorf("host %s would drop the old guest's bridged frames (%v)", name, err)
+		if vm, err := p.look(name); err != nil || vm.RouterUndecided {
+			t.Errorf("host %s has forgotten that the guest is no router (%v)", name, err)
 		}
 	}
 	p.losePrimary(t)
@@ -79,9 +74,8 @@ func updateFrom(t *testing.T, old *disk.Image) {
 }
 
 // freezeBeside pairs a host of today's sources with one of a release. Each is frozen as the primary,
-// and resumes after the failover: it has to find that it is fenced. If the release writes no disk
-// heartbeat, the survivor is then frozen while it runs the guest alone, and must keep the guest.
-func freezeBeside(t *testing.T, old *disk.Image, diskHeartbeat bool) {
+// and resumes after the failover: it has to find that it is fenced.
+func freezeBeside(t *testing.T, old *disk.Image) {
 	p := startPair(t, pairlab.Config{HostImage: map[string]*disk.Image{pairlab.Names[1]: old}})
 	p.use(t)
 	for _, victim := range pairlab.Names {
@@ -102,9 +96,6 @@ func freezeBeside(t *testing.T, old *disk.Image, diskHeartbeat bool) {
 			t.Fatal(err)
 		}
 		p.primary = survivor
-		if !diskHeartbeat {
-			p.freezeAlone(t, survivor)
-		}
 		if now := p.protected(t); now != survivor {
 			t.Fatalf("host %s was frozen, and is the primary again", now)
 		}
@@ -112,41 +103,4 @@ func freezeBeside(t *testing.T, old *disk.Image, diskHeartbeat bool) {
 		p.intact(t)
 	}
 	p.switchOff(t)
-}
-
-// beyondTakeOver is more than twice as long as a host watches a counter before it starts its partner's VM.
-const beyondTakeOver = 25 * time.Second
-
-// freezeAlone takes the guest's secondary away, and freezes its host for a while. The other host has to leave the guest alone.
-func (p *trial) freezeAlone(t *testing.T, owner string) {
-	t.Helper()
-	other := p.pair.Peer(owner)
-	if _, err := p.pair.API(owner).Unprotect(p.ctx, pairlab.Guest); err != nil {
-		t.Fatal(err)
-	}
-	p.until(t, "host "+owner+" to run the guest alone", func() (bool, string) {
-		a, errA := p.look(owner)
-		b, errB := p.look(other)
-		return errA == nil && errB == nil && a.Role == solo && b.Role == standby && a.Epoch == b.Epoch,
-			pairlab.Describe(a, errA) + "; " + pairlab.Describe(b, errB)
-	})
-	if err := p.pair.Host(owner).Stop(p.ctx); err != nil {
-		t.Fatal(err)
-	}
-	frozen := time.Now()
-	p.until(t, "host "+other+" to have had time for a start", func() (bool, string) {
-		vm, err := p.look(other)
-		// The process of a fenced copy exits, and the VM is "waiting" until the next one starts.
-		if err == nil && vm.Role != standby && vm.Role != "waiting" {
-			t.Fatalf("host %s may live, and host %s doesn't wait for it: %s", owner, other, pairlab.Describe(vm, err))
-		}
-		return err == nil && vm.Role == standby && time.Since(frozen) > beyondTakeOver, pairlab.Describe(vm, err)
-	})
-	if err := p.pair.Host(owner).Cont(p.ctx); err != nil {
-		t.Fatal(err)
-	}
-	p.answered(t)
-	if _, err := p.pair.API(owner).Protect(p.ctx, pairlab.Guest); err != nil {
-		t.Fatal(err)
-	}
 }

@@ -121,6 +121,13 @@ func NewLabBuilder(dir string) (*Builder, error) {
 	return b, err
 }
 
+// Of is b for other sources. Their images are kept in a part of b's cache that has the given name.
+func (b *Builder) Of(root, name string) *Builder {
+	other := *b
+	other.Root, other.Cache = root, filepath.Join(b.cache(), name)
+	return &other
+}
+
 func (b *Builder) say(line string) {
 	if b.Say != nil {
 		b.Say(line)

@@ -13,6 +13,8 @@ import (
 
 	"github.com/diskfs/go-diskfs"
 	"github.com/diskfs/go-diskfs/partition/gpt"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func TestDirectCmdline(t *testing.T) {
@@ -159,6 +161,13 @@ func TestHash(t *testing.T) {
 	if h := hash(); h != last {
 		t.Error("a file that is not in the image changes the hash")
 	}
+	if err := CopySources(root+"-copy", root); err != nil {
+		t.Fatal(err)
+	}
+	root += "-copy"
+	if b = b.Of(root, "copy"); hash() != last {
+		t.Error("a copy of the sources has another hash")
+	}
 	for _, change := range []struct {
 		name string
 		do   func()
@@ -183,6 +192,7 @@ func TestHash(t *testing.T) {
 
 // TestReproducible packs the image from a copy of the sources elsewhere, at another time, and expects the same bytes.
 func TestReproducible(t *testing.T) {
+	tier.In(t, "rest-long")
 	if testing.Short() {
 		t.Skip("skipped with -short: packs an image")
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash"
@@ -12,30 +11,20 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sort"
 	"strings"
+
+	"github.com/duet-ft/duet/image/inputs"
 )
 
 const (
 	// recipe changes whenever this package makes an image differently from the same inputs.
-	recipe = "duet image 5"
+	recipe = "duet image 6"
 	// buildTags are those that monogok builds with.
 	buildTags = "gokrazy,netgo,osusergo"
 )
 
 // machineFiles are what the packer takes from the machine that it runs on, where they are: CA certificates, time zone.
 var machineFiles = []string{"/etc/ssl/certs/ca-certificates.crt", "/etc/localtime"}
-
-// goPackage is what is needed of "go list -json".
-type goPackage struct {
-	ImportPath string
-	Dir        string
-	Module     *struct{ Main bool }
-	GoFiles    []string
-	SFiles     []string
-	HFiles     []string
-	EmbedFiles []string
-}
 
 // hash digests everything that the image is made of: sources of this module by content, those of other modules by
 // go.mod and go.sum, the kernel's files, the configuration, what the packer takes from this machine, and the compiler's
@@ -51,7 +40,8 @@ func (b *Builder) hash(ctx context.Context, cfg *config) (string, error) {
 	for i := range files {
 		files[i] = filepath.Join(b.Root, files[i])
 	}
-	sources, err := b.sources(ctx, cfg)
+	sources, err := inputs.Sources(ctx, b.Root, append([]string{"CGO_ENABLED=0"}, cfg.Environment...),
+		append([]string{"-tags", buildTags}, cfg.programs()...)...)
 	if err != nil {
 		return "", err
 	}
@@ -67,41 +57,11 @@ func (b *Builder) hash(ctx context.Context, cfg *config) (string, error) {
 		}
 	}
 	for _, f := range files {
-		if err := hashFile(h, f); err != nil {
+		if err := hashFile(h, b.Root, f); err != nil {
 			return "", err
 		}
 	}
 	return hex.EncodeToString(h.Sum(nil)[:12]), nil
-}
-
-// sources lists the files of this module that the image's programs are built from, sorted.
-func (b *Builder) sources(ctx context.Context, cfg *config) ([]string, error) {
-	args := append([]string{
-		"list", "-deps", "-tags", buildTags, "-json=ImportPath,Dir,Module,GoFiles,SFiles,HFiles,EmbedFiles",
-	}, cfg.programs()...)
-	out, err := goCommand(ctx, b.Root, append([]string{"CGO_ENABLED=0"}, cfg.Environment...), args...)
-	if err != nil {
-		return nil, err
-	}
-	var files []string
-	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
-		var p goPackage
-		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			return nil, fmt.Errorf("go list: %w", err)
-		}
-		if p.Module == nil || !p.Module.Main {
-			continue
-		}
-		for _, list := range [][]string{p.GoFiles, p.SFiles, p.HFiles, p.EmbedFiles} {
-			for _, f := range list {
-				files = append(files, filepath.Join(p.Dir, f))
-			}
-		}
-	}
-	sort.Strings(files)
-	return files, nil
 }
 
 func (b *Builder) kernelDir(ctx context.Context, cfg *config) (string, error) {
@@ -137,7 +97,8 @@ func (b *Builder) kernelFiles(ctx context.Context, cfg *config) ([]string, error
 	return files, err
 }
 
-func hashFile(h hash.Hash, path string) error {
+// hashFile leaves root out of the file's name, so that copies of the sources share an image.
+func hashFile(h hash.Hash, root, path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -147,6 +108,6 @@ func hashFile(h hash.Hash, path string) error {
 	if _, err := io.Copy(content, f); err != nil {
 		return err
 	}
-	fmt.Fprintf(h, "%s %x\n", path, content.Sum(nil))
+	fmt.Fprintf(h, "%s %x\n", strings.TrimPrefix(path, root), content.Sum(nil))
 	return nil
 }

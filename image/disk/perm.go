@@ -65,8 +65,12 @@ func makePerm(ctx context.Context, image, dir string) error {
 		"-E", fmt.Sprintf("offset=%d,nodiscard,lazy_itable_init=1,lazy_journal_init=1,root_owner=0:0", p.start),
 		"-d", dir, image, fmt.Sprintf("%dk", p.size>>10),
 	}
-	out, err := exec.CommandContext(ctx, "mke2fs", args...).CombinedOutput()
-	if errors.Is(err, exec.ErrNotFound) {
+	mke2fs, err := exec.LookPath("mke2fs")
+	if err != nil {
+		mke2fs = "/sbin/mke2fs" // a user's PATH may lack it
+	}
+	out, err := exec.CommandContext(ctx, mke2fs, args...).CombinedOutput()
+	if errors.Is(err, os.ErrNotExist) {
 		return errors.New("mke2fs is missing: install the package e2fsprogs")
 	}
 	if err != nil {

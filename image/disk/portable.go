@@ -38,7 +38,7 @@ func PortableEnv(root string) ([]string, error) {
 		return nil, fmt.Errorf("%s names no version of Go", path)
 	}
 	return []string{
-		"GOTOOLCHAIN=go" + mod.Go.Version, "GOFLAGS=-trimpath -buildvcs=false", "CGO_ENABLED=0",
+		"GOTOOLCHAIN=go" + mod.Go.Version, "GOFLAGS=-trimpath -buildvcs=false -gcflags=all=-dwarf=false", "CGO_ENABLED=0",
 		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off",
 	}, nil
 }

@@ -135,10 +135,12 @@ func (b *Builder) packerEnv(ctx context.Context, scratch string) ([]string, erro
 		}
 		env, flags = append(env, fixed...), ""
 	}
-	flags += " -trimpath -buildvcs=false"
+	// DWARF is slow to compile and link, and no host has a debugger. Stack traces don't need it.
+	link := "-w"
 	if len(b.RootKey) > 0 {
-		flags += fmt.Sprintf(" -ldflags=-X=%s=%x", rootKeyVariable, []byte(b.RootKey))
+		link += fmt.Sprintf(" -X=%s=%x", rootKeyVariable, []byte(b.RootKey))
 	}
+	flags += " -trimpath -buildvcs=false -gcflags=all=-dwarf=false '-ldflags=" + link + "'"
 	return append(env, "XDG_CONFIG_HOME="+scratch, "TMPDIR="+scratch, "GOTMPDIR="+scratch,
 		"GOENV="+goenv.GOENV, "GOFLAGS="+strings.TrimSpace(flags), "CGO_ENABLED=0"), nil
 }

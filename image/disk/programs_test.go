@@ -7,11 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestPackerCompilesNothing has what the packer compiles compiled before, into an empty cache, and then does what
 // monogok does for each program (internal/build/build.go): go must only link.
 func TestPackerCompilesNothing(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("skipped with -short: compiles a part of the standard library")
 	}

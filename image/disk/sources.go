@@ -1,33 +1,29 @@
 package disk
 
 import (
-	"io/fs"
+	"errors"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
+
+	"github.com/duet-ft/duet/image/inputs"
 )
 
-// CopySources copies what is in a module, but no hidden directory, so that a test can build something else from it.
+// CopySources copies a module without its docs, so that a test can build something else from it.
 func CopySources(to, from string) error {
-	return filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
+	files, err := inputs.Tree(from)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.DeleteFunc(files, inputs.IsDoc) {
+		content, err := os.ReadFile(filepath.Join(from, name))
 		if err != nil {
 			return err
 		}
-		rel, err := filepath.Rel(from, path)
-		switch {
-		case err != nil:
-			return err
-		case d.IsDir() && strings.HasPrefix(d.Name(), ".") && rel != ".":
-			return filepath.SkipDir
-		case d.IsDir():
-			return os.MkdirAll(filepath.Join(to, rel), 0o755)
-		case !d.Type().IsRegular():
-			return nil
-		}
-		content, err := os.ReadFile(path)
-		if err != nil {
+		path := filepath.Join(to, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644)); err != nil {
 			return err
 		}
-		return os.WriteFile(filepath.Join(to, rel), content, 0o644)
-	})
+	}
+	return nil
 }

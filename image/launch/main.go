@@ -89,7 +89,7 @@ func compile(run func(log io.Writer, args ...string) ([]byte, error), tell *step
 		said.Write(p)
 		done += bytes.Count(p, []byte("\n")) // with -v, go names each package as it compiles it
 		tell.At("%d of %d packages", min(done, all), all)
-	}), "build", "-v", "-o", program, pkg)
+	}), "build", "-v", "-ldflags=-w", "-o", program, pkg)
 	if err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, complaints(said.String()))
 	}

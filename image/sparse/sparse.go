@@ -10,6 +10,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"golang.org/x/sys/unix"
 )
 
 // piece is the unit that is looked at, in bytes.
@@ -27,7 +29,7 @@ func Copy(to, from string, perm os.FileMode) error {
 	if err != nil {
 		return err
 	}
-	if err := Write(to, in, info.Size(), perm); err != nil {
+	if err := Write(to, wholeFile{in}, info.Size(), perm); err != nil {
 		return fmt.Errorf("copy the image %s: %w", from, err)
 	}
 	return nil
@@ -52,6 +54,9 @@ func transfer(out *os.File, in io.Reader, size int64) error {
 	buf := make([]byte, piece)
 	zero := make([]byte, piece)
 	for at := int64(0); at < size; at += piece {
+		if at = skipHole(in, at, size); at >= size {
+			break
+		}
 		p := buf[:min(piece, size-at)]
 		if _, err := io.ReadFull(in, p); err != nil {
 			return err
@@ -64,4 +69,19 @@ func transfer(out *os.File, in io.Reader, size int64) error {
 		}
 	}
 	return out.Truncate(size)
+}
+
+// wholeFile is read from its start, so its holes needn't be.
+type wholeFile struct{ *os.File }
+
+// skipHole moves in from at to its next data, where that can be found, and returns the position.
+func skipHole(in io.Reader, at, size int64) int64 {
+	if f, ok := in.(wholeFile); ok {
+		if next, err := f.Seek(at, unix.SEEK_DATA); err == nil {
+			return next
+		} else if errors.Is(err, unix.ENXIO) {
+			return size
+		}
+	}
+	return at
 }

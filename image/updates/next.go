@@ -50,6 +50,5 @@ func NextImage(ctx context.Context, dir, broken string) (*disk.Image, error) {
 			return nil, err
 		}
 	}
-	b.Root, b.Cache = root, ""
-	return b.Build(ctx)
+	return b.Of(root, "next").Build(ctx)
 }

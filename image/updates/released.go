@@ -7,9 +7,6 @@ import (
 	"github.com/duet-ft/duet/image/internal/released"
 )
 
-// FirstRelease is the commit of the first release.
-const FirstRelease = "fcf4b15"
-
 // ReleasedImage builds the image of a commit that was released, from this repository's history. It works in dir.
 func ReleasedImage(ctx context.Context, dir, commit string) (*disk.Image, error) {
 	b, err := disk.NewLabBuilder(".")
@@ -20,6 +17,5 @@ func ReleasedImage(ctx context.Context, dir, commit string) (*disk.Image, error)
 	if err != nil {
 		return nil, err
 	}
-	b.Root, b.Cache = root, ""
-	return b.Build(ctx)
+	return b.Of(root, "released").Build(ctx)
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/mod/zip"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 type tracked struct{ root, path string }
@@ -21,6 +23,7 @@ func (f tracked) Open() (io.ReadCloser, error) { return os.Open(filepath.Join(f.
 // TestModuleIsWhole fails for a file that "go install" wouldn't get: a symbolic link, one below a
 // directory named vendor or in a nested module, or one with a name that Go refuses.
 func TestModuleIsWhole(t *testing.T) {
+	tier.In(t, "check")
 	tree, err := Find(".")
 	if err != nil {
 		t.Fatal(err)

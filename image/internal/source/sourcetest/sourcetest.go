@@ -50,7 +50,7 @@ func Install(t *testing.T, pkg string) Installation {
 		return strings.TrimSpace(string(out))
 	}
 	run(repository, nil, "git", "init", "-q")
-	run(repository, nil, "git", "add", "--", ".", ":!*/node_modules/*", ":!dist", ":!duet.*")
+	run(repository, nil, "git", "add", ".")
 	run(repository, nil, "git", "-c", "user.name=Test", "-c", "user.email=test@example.org",
 		"-c", "commit.gpgsign=false", "commit", "-q", "-m", "The present sources")
 
@@ -59,7 +59,7 @@ func Install(t *testing.T, pkg string) Installation {
 	// Other modules come from this machine's cache, and with -trimpath, so do their compiled packages.
 	i.Env = append(os.Environ(), "PWD="+i.Dir, "GOMODCACHE="+i.Modules, "GOSUMDB=off", "CGO_ENABLED=0",
 		"GOPROXY=file://"+goenv("GOMODCACHE")+"/cache/download,"+goenv("GOPROXY"),
-		"GOFLAGS=-trimpath", "GOTOOLCHAIN=local", "PATH="+goenv("GOROOT")+"/bin:"+os.Getenv("PATH"))
+		"GOFLAGS=-trimpath "+goenv("GOFLAGS"), "GOTOOLCHAIN=local", "PATH="+goenv("GOROOT")+"/bin:"+os.Getenv("PATH"))
 	t.Cleanup(func() { run(i.Dir, i.Env, "go", "clean", "-modcache") }) // it is read-only
 	run(i.Dir, slices.Concat(i.Env, []string{
 		"GOBIN=" + bin, "GOPRIVATE=" + module, "GIT_ALLOW_PROTOCOL=file", "GIT_CONFIG_COUNT=1",
