@@ -14,21 +14,32 @@ import (
 func packages(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("packages", flag.ContinueOnError)
 	tests := flags.Bool("tests", false, "also install what single tests compare Duet with or run it in")
+	only := flags.String("for", "", "install only what this `TARGET` of make needs: test or check")
 	kernel := flags.Bool("kernel", false, "install what \"make kernel\" needs, and nothing else")
 	if err := parse(flags, args); err != nil {
 		return err
 	}
 	say := func(line string) { fmt.Println(line) }
+	wanted, ready := needs.AllTestPackages, guest.Ready
 	switch {
 	case flags.NArg() > 0:
 		return fmt.Errorf("packages: %.40q is no flag; packages -h shows them", flags.Arg(0))
 	case *kernel:
 		return needs.Install(ctx, needs.KernelPackages, say)
+	case *only == "check":
+		return needs.Install(ctx, needs.CheckPackages, say)
+	case *only == "test":
+		wanted, ready = slices.Concat(needs.Packages, needs.TestPackages), guest.ReadyForMinimal
+	case *only != "":
+		return fmt.Errorf("packages -for %.40q: expected test or check", *only)
+	case !*tests:
+		return ready(ctx, say)
 	}
-	if *tests { // in one line with the others, for who has to type it
-		if err := needs.Install(ctx, slices.Concat(needs.Packages, needs.TestPackages), say); err != nil {
-			return err
-		}
+	if err := needs.Install(ctx, wanted, say); err != nil { // in one line, for who has to type it
+		return err
 	}
-	return guest.Ready(ctx, say)
+	if err := ready(ctx, say); err != nil {
+		return err
+	}
+	return guest.UnpackServers(ctx, say)
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/image/child"
+	"github.com/duet-ft/duet/image/needs"
 	"github.com/duet-ft/duet/image/step"
 )
 
@@ -105,7 +106,7 @@ func (b *builder) run(ctx context.Context, stdin *os.File, out io.Writer, comman
 	if stdin != nil {
 		cmd.Stdin = stdin
 	}
-	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8", "PATH="+searchPath())
+	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8", "PATH="+needs.Path())
 	var tail lastLines
 	both := io.MultiWriter(&tail, out)
 	cmd.Stdout, cmd.Stderr = both, both

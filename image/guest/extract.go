@@ -5,10 +5,10 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/image/cache"
@@ -16,7 +16,8 @@ import (
 )
 
 // Extract returns a directory in CacheDir with the files of the variant's packages and of all that they depend on. It is for a program that
-// this computer's own release of Debian has too old. Nothing is installed, and no script of a package runs.
+// this computer's own release of Debian has too old, or would start as a service.
+// Nothing is installed, and no script of a package runs.
 // The error is [ErrUnavailable] without mmdebstrap, or without a way to the packages.
 func (v Variant) Extract(ctx context.Context, log func(line string)) (string, error) {
 	dir, err := CacheDir()
@@ -65,7 +66,7 @@ func (b *builder) extract(ctx context.Context, tree string) error {
 		return err
 	}
 	// The check is against packages' scripts that would run as root outside a chroot, and this variant runs none.
-	cmd := []string{"mmdebstrap", "--mode=chrootless", "--skip=check/chrootless", "--variant=extract", "--include=" + strings.Join(b.Packages, ",")}
+	cmd := []string{"mmdebstrap", "--verbose", "--mode=chrootless", "--skip=check/chrootless", "--variant=extract", "--include=" + strings.Join(b.Packages, ",")}
 	if b.Arch != "" {
 		cmd = append(cmd, "--architectures="+b.Arch)
 	}
@@ -74,7 +75,10 @@ func (b *builder) extract(ctx context.Context, tree string) error {
 	}
 	tell := step.Begin(b.log, b.Name+": downloading its packages of Debian "+b.release())
 	defer tell.End()
-	if err := b.run(ctx, nil, io.Discard, append(cmd, b.release(), files, list)...); err != nil {
+	var apt step.Apt
+	tell.Ask(apt.String)
+	cmd = slices.Concat([]string{"env", "TMPDIR=" + b.work}, cmd, []string{b.release(), files, list})
+	if err := b.run(ctx, nil, &apt, cmd...); err != nil {
 		return err
 	}
 	return os.Rename(files, tree)

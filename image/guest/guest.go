@@ -4,9 +4,12 @@
 //
 // # Place
 //
-// The demo and the tests call Build, the rest of the project only sees a disk
+// Tests of guests call Build, the rest of the project only sees a disk
 // image. It imports image/{cache,child,compile,needs,sparse,step}, and compiles
 // appliance/agent.
+//
+// BuildMinimal makes a guest that boots nothing but the kernel and Redis (minimal.sh). The servers
+// that tests start are unpacked from Debian's packages here, too (servers.go).
 //
 // # How
 //

@@ -11,14 +11,14 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestBuild makes the image, or finds it in the cache. It is slow the first
 // time, and needs a package mirror, so it has to be asked for.
 func TestBuild(t *testing.T) {
-	if os.Getenv("DUET_TEST_GUEST_BUILD") == "" {
-		t.Skip("DUET_TEST_GUEST_BUILD isn't set: building a guest takes a package mirror and minutes")
-	}
+	tier.In(t, "rest-long")
 	if err := buildable(t.TempDir()); err != nil {
 		t.Skip(err)
 	}

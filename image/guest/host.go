@@ -13,13 +13,15 @@ import (
 	"github.com/duet-ft/duet/image/needs"
 )
 
-// searchPath is PATH with the directories of system programs, which a user's
-// shell may leave out.
-func searchPath() string { return os.Getenv("PATH") + ":/usr/sbin:/sbin" }
+// Ready sees to it that this computer has what a guest on emulated hosts needs, before anything
+// long begins. It installs missing packages as root, and else says in one line what to do. It
+// unpacks istgt. say gets a line for each step.
+func Ready(ctx context.Context, say func(line string)) error { return ready(ctx, true, say) }
 
-// Ready sees to it that this computer has what a guest on emulated hosts needs, before anything long begins: it installs
-// missing packages as root, and else says in one line what to do. say gets a line for each step.
-func Ready(ctx context.Context, say func(line string)) error {
+// ReadyForMinimal is Ready for the minimal guest, whose build needs no special rights.
+func ReadyForMinimal(ctx context.Context, say func(line string)) error { return ready(ctx, false, say) }
+
+func ready(ctx context.Context, debian bool, say func(line string)) error {
 	dir, err := CacheDir()
 	if err != nil {
 		return err
@@ -28,7 +30,10 @@ func Ready(ctx context.Context, say func(line string)) error {
 	if err != nil {
 		return err
 	}
-	return needs.Ready(ctx, needs.Lab(dir, len(built) > 0), say)
+	if err := needs.Ready(ctx, needs.Lab(dir, !debian || len(built) > 0), say); err != nil {
+		return err
+	}
+	return labFiles.provide(ctx, say, "usr/sbin/istgt")
 }
 
 // buildable says why a guest can't be built here, if it can't.

@@ -2,7 +2,6 @@ package guest
 
 import (
 	"errors"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -11,14 +10,14 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/lab/qemu"
+	"github.com/duet-ft/duet/image/needs"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestGuestObeysButton boots the guest in QEMU alone and presses the power button that the machine's ACPI tables name, as "duet
 // shutdown" does on a host: it must switch itself off.
 func TestGuestObeysButton(t *testing.T) {
-	if os.Getenv("DUET_TEST_GUEST_BUILD") == "" {
-		t.Skip("DUET_TEST_GUEST_BUILD isn't set: building a guest takes a package mirror and minutes")
-	}
+	tier.In(t, "rest-long")
 	image, err := Build(t.Context(), "", func(line string) { t.Log(line) })
 	if errors.Is(err, ErrUnavailable) {
 		t.Skip(err)
@@ -64,7 +63,7 @@ func fromBoot(t *testing.T, disk, prefix string) string {
 	t.Helper()
 	debugfs := func(request string) string {
 		t.Helper()
-		out, err := exec.CommandContext(t.Context(), "env", "PATH="+searchPath(), "debugfs", "-R", request, disk).Output()
+		out, err := exec.CommandContext(t.Context(), "env", "PATH="+needs.Path(), "debugfs", "-R", request, disk).Output()
 		if err != nil {
 			t.Fatal(err)
 		}

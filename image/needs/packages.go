@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -25,7 +26,6 @@ type Package struct {
 var Packages = []Package{
 	{"qemu-system-x86", "runs the hosts"},
 	{"ovmf", "UEFI firmware of the hosts"},
-	{"istgt", "the iSCSI target"},
 	{"mmdebstrap", "builds the guest"},
 	{"e2fsprogs", "makes and checks file systems"},
 }
@@ -35,7 +35,8 @@ var UserPackages = []Package{
 	{"uidmap", "gives the guest's files their owners"},
 }
 
-// TestPackages lists what single tests compare Duet with or run it in.
+// TestPackages lists what the tests of "make test" compare Duet with. A server doesn't belong in
+// these lists, since its package starts a service: see guest.UnpackServers.
 var TestPackages = []Package{
 	{"make", "runs the targets of the Makefile"},
 	{"acpica-tools", "reads the guest's ACPI tables"},
@@ -43,37 +44,21 @@ var TestPackages = []Package{
 	{"binutils", "reads the boot file's sections"},
 	{"btrfs-progs", "makes Btrfs file systems"},
 	{"bzip2", "packs kernels"},
-	{"chromium", "shows the hosts' page"},
 	{"curl", "asks the hosts' interface as the manual does"},
 	{"cpio", "packs an initrd"},
 	{"dosfstools", "makes EFI system partitions"},
 	{"fdisk", "makes partition tables"},
-	{"gcc", "links the race detector"},
-	{"libc6-dev", "the same"},
 	{"gdb", "debugs recordings"},
 	{"gdisk", "reads partition tables"},
 	{"genisoimage", "makes images of CDs"},
 	{"grub-common", "reads configurations of GRUB"},
-	{"grub-pc-bin", "a boot loader for the guests' BIOS"},
-	{"gvncviewer", "a VNC viewer for guests' screens"},
-	{"isolinux", "a boot loader for CDs"},
 	{"lz4", "packs kernels"},
 	{"mtools", "fills EFI system partitions"},
-	{"nodejs", "runs the checkers of the page's JavaScript"},
-	{"npm", "gets them"},
-	{"nut-server", "serves a simulated UPS"},
-	{"openssh-client", "logs in to a guest that cloud-init has set up"},
-	{"openssh-server", "an SFTP destination for backups; it starts a service"},
 	{"openssl", "fetches a host's certificate as the manual does"},
 	{"p7zip-full", "packs disk images"},
-	{"prometheus", "scrapes the hosts' metrics, and checks the alert rules; it starts a service"},
-	{"qemu-guest-agent", "answers the client of guest agents"},
 	{"qemu-utils", "makes disk images of all kinds"},
-	{"seabios", "the guests' BIOS, for make firmware"},
 	{"sg3-utils", "decodes what the CD drive says"},
 	{"squashfs-tools", "makes file systems of live CDs"},
-	{"syslinux-common", "modules of isolinux"},
-	{"tgt", "a second iSCSI target; it starts a service"},
 	{"unzip", "unpacks disk images"},
 	{"xfsprogs", "makes XFS file systems"},
 	{"xorriso", "makes images of CDs that start from USB sticks, and in Bochs"},
@@ -84,18 +69,41 @@ var TestPackages = []Package{
 	{"zstd", "packs kernels"},
 }
 
+// CheckPackages lists what "make check" needs.
+var CheckPackages = []Package{
+	{"git", "gets the sources of the releases"},
+	{"nodejs", "runs the checkers of the page's JavaScript"},
+	{"npm", "gets them"},
+}
+
+// LaterPackages lists what only "make test-ci" and the release check need.
+var LaterPackages = []Package{
+	{"chromium", "shows the hosts' page"},
+	{"gcc", "links the race detector"},
+	{"libc6-dev", "the same"},
+	{"grub-pc-bin", "a boot loader for the guests' BIOS"},
+	{"gvncviewer", "a VNC viewer for guests' screens"},
+	{"isolinux", "a boot loader for CDs"},
+	{"openssh-client", "logs in to a guest that cloud-init has set up"},
+	{"seabios", "the guests' BIOS, for make firmware"},
+	{"syslinux-common", "modules of isolinux"},
+}
+
+// AllTestPackages is what all tiers together need.
+var AllTestPackages = slices.Concat(Packages, TestPackages, CheckPackages, LaterPackages)
+
 // programs has what each package is needed for, where that isn't a program of its own name. With
 // that program on the PATH, or that file in its place, the package isn't missing.
 var programs = map[string]string{
 	"qemu-system-x86": "qemu-system-x86_64", "ovmf": "/usr/share/OVMF/OVMF_CODE_4M.fd", "e2fsprogs": "mke2fs",
 	"uidmap": "newuidmap", "acpica-tools": "iasl", "binutils": "objdump", "btrfs-progs": "mkfs.btrfs",
 	"dosfstools": "mkfs.fat", "fdisk": "sfdisk", "gdisk": "sgdisk", "grub-common": "grub-script-check",
-	"gvncviewer": "gvnccapture", "libc6-dev": "/usr/include/stdio.h", "mtools": "mcopy", "nodejs": "node", "nut-server": "/lib/nut/dummy-ups",
-	"openssh-client": "ssh", "openssh-server": "/usr/sbin/sshd", "p7zip-full": "7z", "qemu-utils": "qemu-img",
-	"qemu-guest-agent": "/usr/sbin/qemu-ga", "sg3-utils": "sg_inq",
+	"gvncviewer": "gvnccapture", "libc6-dev": "/usr/include/stdio.h", "mtools": "mcopy", "nodejs": "node",
+	"openssh-client": "ssh", "p7zip-full": "7z", "qemu-utils": "qemu-img",
+	"sg3-utils":   "sg_inq",
 	"grub-pc-bin": "/usr/lib/grub/i386-pc/boot.img", "isolinux": "/usr/lib/ISOLINUX/isolinux.bin",
 	"seabios": "/usr/share/seabios/bios-256k.bin", "syslinux-common": "/usr/lib/syslinux/modules/bios/ldlinux.c32",
-	"squashfs-tools": "mksquashfs", "tgt": "tgtd", "xfsprogs": "mkfs.xfs", "xxhash": "xxh128sum", "xz-utils": "xz",
+	"squashfs-tools": "mksquashfs", "xfsprogs": "mkfs.xfs", "xxhash": "xxh128sum", "xz-utils": "xz",
 }
 
 func programOf(pkg string) string { return cmp.Or(programs[pkg], pkg) }

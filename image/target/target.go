@@ -4,7 +4,7 @@
 // # Place
 //
 // Tests of hvd/iscsi, hvd/daemon, hvd/volume and the nested tests start them; it
-// imports nothing of ours. istgt needs no root: all its files are in one directory,
+// imports image/needs. istgt needs no root: all its files are in one directory,
 // and the port is an ordinary one. tgtd needs root.
 //
 // # What istgt 20111008 does
@@ -45,13 +45,15 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/duet-ft/duet/image/needs"
 )
 
 // name is the target's name in the generated configuration.
 const name = "iqn.2024-01.org.duet-ft:volume"
 
-// ErrMissing says that istgt isn't installed.
-var ErrMissing = errors.New("istgt is missing: apt-get install istgt")
+// ErrMissing says that istgt is neither unpacked nor installed.
+var ErrMissing = errors.New("istgt is missing: make packages unpacks it")
 
 // Config says what to serve.
 type Config struct {
@@ -102,13 +104,21 @@ type Target struct {
 
 // Find returns the path of istgt, or ErrMissing.
 func Find() (string, error) {
-	for _, p := range append(filepath.SplitList(os.Getenv("PATH")), "/usr/sbin", "/usr/local/sbin") {
-		f := filepath.Join(p, "istgt")
-		if st, err := os.Stat(f); err == nil && st.Mode().IsRegular() && st.Mode()&0o111 != 0 {
-			return f, nil
-		}
+	if path := find("istgt"); path != "" {
+		return path, nil
 	}
 	return "", ErrMissing
+}
+
+// find returns the path of a program, or "".
+func find(name string) string {
+	for _, p := range filepath.SplitList(needs.Path()) {
+		f := filepath.Join(p, name)
+		if st, err := os.Stat(f); err == nil && st.Mode().IsRegular() && st.Mode()&0o111 != 0 {
+			return f
+		}
+	}
+	return ""
 }
 
 // Start runs istgt and returns when it lets initiators log in. When this

@@ -19,13 +19,13 @@ const (
 	// tgtControl numbers the daemon's control socket; the directory tells those of
 	// several daemons apart.
 	tgtControl = "77"
-	tgtd       = "/usr/sbin/tgtd"
-	tgtadm     = "/usr/sbin/tgtadm"
+	tgtd       = "tgtd"
+	tgtadm     = "tgtadm"
 )
 
 var (
 	// ErrTgtMissing says that tgt isn't installed.
-	ErrTgtMissing = errors.New("tgt is missing: apt-get install tgt")
+	ErrTgtMissing = errors.New("tgt is missing: make packages unpacks it")
 	// ErrNotRoot says that tgtd can't run.
 	ErrNotRoot = errors.New("tgtd needs root")
 )
@@ -33,7 +33,7 @@ var (
 // StartTgt is Start for tgt. BlockSize is 512, and QueueDepth the program's own.
 func StartTgt(ctx context.Context, cfg Config) (*Target, error) {
 	for _, tool := range []string{tgtd, tgtadm} {
-		if _, err := os.Stat(tool); err != nil {
+		if find(tool) == "" {
 			return nil, ErrTgtMissing
 		}
 	}
@@ -52,7 +52,7 @@ func tgtCommand(c Config) (*exec.Cmd, error) {
 	if c.Second {
 		portals += ",portal=" + net.JoinHostPort(c.Address, strconv.Itoa(c.secondPort))
 	}
-	cmd := exec.Command(tgtd, "-f", "-C", tgtControl, "--iscsi", portals)
+	cmd := exec.Command(find(tgtd), "-f", "-C", tgtControl, "--iscsi", portals)
 	cmd.Env = tgtEnv(c)
 	return cmd, nil
 }
@@ -100,7 +100,7 @@ func tgtSet(ctx context.Context, c Config) error {
 }
 
 func tgtTell(ctx context.Context, c Config, args string) error {
-	cmd := exec.CommandContext(ctx, tgtadm, append([]string{"-C", tgtControl, "--lld", "iscsi"}, strings.Fields(args)...)...)
+	cmd := exec.CommandContext(ctx, find(tgtadm), append([]string{"-C", tgtControl, "--lld", "iscsi"}, strings.Fields(args)...)...)
 	cmd.Env = tgtEnv(c)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("tgtadm: %w: %s", err, strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", "; "))

@@ -157,16 +157,19 @@ func (s *Server) run(program string, args ...string) *exec.Cmd {
 	log, err := os.OpenFile(filepath.Join(s.dir, "log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	s.must(err)
 	defer log.Close()
-	path := "/lib/nut/" + program
-	if _, err := os.Stat(path); err != nil {
-		path = "/usr/libexec/nut/" + program
+	path := program // make test has it on the PATH
+	for _, dir := range []string{"/lib/nut/", "/usr/libexec/nut/"} {
+		if _, err := os.Stat(dir + program); err == nil {
+			path = dir + program
+		}
 	}
 	cmd := exec.Command(path, append(args, "-F", "-u", self.Username)...)
 	cmd.Env = []string{"NUT_CONFPATH=" + s.dir, "NUT_STATEPATH=" + s.dir, "NUT_ALTPIDPATH=" + s.dir}
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	// In a new user namespace NUT isn't root, so it doesn't set its groups, which the test may not.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
-		s.t.Fatalf("%v: apt-get install nut-server", err)
+		s.t.Fatalf("%v: run the test by make test, or install nut-server", err)
 	}
 	s.t.Cleanup(func() { end(cmd) })
 	return cmd

@@ -99,20 +99,16 @@ func FuzzReplies(f *testing.F) {
 // realAgent runs qemu-ga on a Unix socket. It can touch this computer, so all commands are blocked
 // but those that are named.
 func realAgent(t *testing.T, allowed ...string) (*Agents, net.Conn) {
-	program, err := exec.LookPath("qemu-ga")
-	if err != nil {
-		program = "/usr/sbin/qemu-ga"
-	}
 	dir := t.TempDir()
 	command := func(args ...string) *exec.Cmd {
-		cmd := exec.CommandContext(t.Context(), program, args...)
+		cmd := exec.CommandContext(t.Context(), "qemu-ga", args...)
 		cmd.Env = []string{"QGA_CONF=" + filepath.Join(dir, "none")}
 		return cmd
 	}
 	list, err := command("-b", "help").Output()
 	block := slices.DeleteFunc(strings.Fields(string(list)), func(c string) bool { return slices.Contains(allowed, c) })
 	if err != nil || !slices.Contains(block, "guest-shutdown") || !slices.Contains(block, "guest-fsfreeze-freeze") {
-		t.Fatalf("qemu-ga of the package qemu-guest-agent lists %q: %v", list, err)
+		t.Fatalf("qemu-ga, which make test provides, lists %q: %v", list, err)
 	}
 	socket := filepath.Join(dir, "s")
 	cmd := command("-m", "unix-listen", "-p", socket, "-t", dir, "-f", filepath.Join(dir, "pid"), "-b", strings.Join(block, ","))

@@ -19,6 +19,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/johannesboyne/gofakes3"
@@ -26,7 +27,9 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-const sshd = "/usr/sbin/sshd"
+// nobody is the ID of sshd in its user namespace. As root, it would need the account and the
+// directory that only an installation makes.
+const nobody = 65534
 
 func check(t testing.TB, err error) {
 	t.Helper()
@@ -68,15 +71,13 @@ type SFTP struct {
 	HostKeys     []ssh.PublicKey // Ed25519 and ECDSA
 }
 
-// StartSFTP needs openssh-server.
+// StartSFTP needs OpenSSH's sshd on the PATH.
 func StartSFTP(t testing.TB) *SFTP {
-	me, err := user.Current()
+	me, err := user.LookupId(fmt.Sprint(nobody))
 	check(t, err)
-	if _, err := os.Stat(sshd); err != nil {
-		t.Fatalf("%v: install openssh-server", err)
-	}
-	if os.Geteuid() == 0 {
-		check(t, os.MkdirAll("/run/sshd", 0o755)) // its empty jail, which the service makes where it runs
+	sshd, err := exec.LookPath("sshd")
+	if err != nil {
+		t.Fatalf("%v: run the test by make test, or by go run ./image/gotest", err)
 	}
 	dir := t.TempDir()
 	write := func(name, text string) string {
@@ -104,6 +105,11 @@ func StartSFTP(t testing.TB) *SFTP {
 		defer socket.Close()
 		cmd := exec.CommandContext(t.Context(), sshd, "-i", "-f", file, "-E", filepath.Join(dir, "log"))
 		cmd.Stdin, cmd.Stdout = socket, socket
+		cmd.SysProcAttr = &syscall.SysProcAttr{
+			Cloneflags:  syscall.CLONE_NEWUSER,
+			UidMappings: []syscall.SysProcIDMap{{ContainerID: nobody, HostID: os.Getuid(), Size: 1}},
+			GidMappings: []syscall.SysProcIDMap{{ContainerID: nobody, HostID: os.Getgid(), Size: 1}},
+		}
 		_ = cmd.Run()
 	})
 	t.Cleanup(func() {
