@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/released"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/updates"
 )
 
 var (
-	againstFlag = flag.String("against", "", "run TestFailoverAgainst with this commit on one host")
+	againstFlag = flag.String("against", "last", "run TestFailoverAgainst with this commit on one host; last is the last release")
 	roundsFlag  = flag.Int("rounds", 6, "how often each of the two builds takes over in TestFailoverAgainst")
 )
 
@@ -25,10 +27,11 @@ type takeovers struct {
 // under load, so a computer that gets slower meanwhile slows both alike. After half of the rounds the builds change places, since each host has a
 // core of its own. The times are printed and not judged; a lost write or connection fails.
 func TestFailoverAgainst(t *testing.T) {
-	if *againstFlag == "" {
-		t.Skip("make bench AGAINST=COMMIT runs it")
-	}
+	tier.In(t, "against")
 	needPair(t)
+	if *againstFlag == "last" {
+		*againstFlag = released.Last()
+	}
 	image, err := updates.ReleasedImage(t.Context(), t.TempDir(), *againstFlag)
 	if err != nil {
 		t.Fatal(err)

@@ -15,15 +15,14 @@ import (
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/smallguest"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestPairOnIntel boots the image on two hosts with Intel's VMX, and kills the primary's while clients write to a small guest. None of them may
 // lose its connection, nor a write that was acknowledged. Then the other host makes the shortest "duet host test".
 // With -cpus the guest is protected by checkpoints.
 func TestPairOnIntel(t *testing.T) {
-	if !*vmxFlag {
-		t.Skip("skipped without -vmx: make vmx")
-	}
+	tier.In(t, "vmx")
 	needBochs(t)
 	b, err := disk.NewLabBuilder(".")
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // qemu is the program that runs the hosts.
@@ -83,6 +84,7 @@ func waitPage(t *testing.T, h *lab.Host) []byte {
 }
 
 func TestDirectBoot(t *testing.T) {
+	tier.In(t, "ci-hosts")
 	l := startBeside(t)
 	h := testPage(t, l, lab.HostConfig{
 		Name: "direct", Number: 11, Extra: looseNIC("second", "52:54:00:d2:e7:02"),
@@ -94,6 +96,7 @@ func TestDirectBoot(t *testing.T) {
 }
 
 func TestUEFIBoot(t *testing.T) {
+	tier.In(t, "ci-hosts")
 	l := startBeside(t)
 	clock := serveTime(t)
 	perm := clock.perm()

@@ -21,6 +21,7 @@ import (
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/updates"
 )
 
@@ -41,12 +42,13 @@ const (
 // TestPair harms a pair under load, one thing after the other. The guest must not notice any of it, nor its clients. Host b runs
 // the next release, as while a pair is updated.
 func TestPair(t *testing.T) {
+	tier.In(t, "rest-pair")
 	needPair(t)
 	next, err := updates.NextImage(t.Context(), t.TempDir(), "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := startPair(t, pairlab.Config{HostImage: map[string]*disk.Image{pairlab.Names[1]: next}})
+	p := startPair(t, pairlab.Config{Debian: true, HostImage: map[string]*disk.Image{pairlab.Names[1]: next}})
 	p.use(t)
 	p.steps(t, []step{
 		{"recorded", p.record},
@@ -64,6 +66,7 @@ func TestPair(t *testing.T) {
 
 // TestNativeOperations does to a native pair under load what users do day to day.
 func TestNativeOperations(t *testing.T) {
+	tier.In(t, "native")
 	p := startPair(t, pairlab.Config{Native: nativeHost(t)})
 	p.use(t)
 	p.steps(t, []step{
@@ -106,7 +109,19 @@ func (p *trial) steps(t *testing.T, all []step) {
 // connection, nor a write that was acknowledged. The volume is on Linux's own target, as most people have it: the survivor has to shut
 // out the dead host's copy there.
 func TestFailover(t *testing.T) {
-	p := startPair(t, pairlab.Config{Target: pairlab.LIO})
+	tier.In(t, "quick")
+	failOver(t, pairlab.Config{Target: pairlab.LIO})
+}
+
+// TestFailoverOfDebian is the same with systemd, and with the periodic tick that guests get by
+// default.
+func TestFailoverOfDebian(t *testing.T) {
+	tier.In(t, "rest-pair")
+	failOver(t, pairlab.Config{Target: pairlab.LIO, Debian: true})
+}
+
+func failOver(t *testing.T, cfg pairlab.Config) {
+	p := startPair(t, cfg)
 	clock := p.setClock(t)
 	p.use(t)
 	large := p.largeValues(t)
@@ -135,11 +150,10 @@ type trial struct {
 	tape     string         // path of a recording
 }
 
-// needPair skips the test where a pair can't be made, with the reason.
+// needPair ends the test where a pair can't be made, with the reason.
 func needPair(t *testing.T) {
 	t.Helper()
-	needTools(t, qemu, "istgt", "mke2fs", "e2fsck")
-	guestImage(t)
+	needTools(t, qemu, "mke2fs", "e2fsck")
 }
 
 // startPair makes a pair on which the guest runs.

@@ -22,6 +22,7 @@ import (
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/uefiguest"
 )
 
@@ -29,10 +30,8 @@ import (
 // Chromium takes them to a protected VM, which survives a kill of its primary. The test knows only
 // what the hosts' consoles show, and only the hosts talk to the target.
 func TestFirstStart(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
-	needTools(t, qemu, "istgt", "chromium")
+	tier.In(t, "host")
+	needTools(t, qemu, "chromium")
 	guest, err := uefiguest.Tiny.Build(t.Context(), "", func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)

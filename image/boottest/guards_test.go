@@ -27,11 +27,13 @@ import (
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/smallguest"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestGuards has a small guest serve its clients on a pair, while VMs beside it misbehave and its primary's host runs out of one thing after
-// another. After each step the guest is protected, and no client has lost a connection or a write. Without -host, only the intruder comes.
+// another. After each step the guest is protected, and no client has lost a connection or a write.
 func TestGuards(t *testing.T) {
+	tier.In(t, "host")
 	g := startGuarded(t)
 	steps := []struct {
 		name string
@@ -49,9 +51,6 @@ func TestGuards(t *testing.T) {
 		{"storm of logs", func(t *testing.T) { g.command(t, "storm", "<nil>") }},
 		{"no memory", g.noMemory},
 		{"hostile guest", g.hostileGuest},
-	}
-	if !*hostFlag {
-		steps = steps[:2]
 	}
 	for _, step := range steps {
 		g.mark()

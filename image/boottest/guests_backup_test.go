@@ -13,6 +13,7 @@ import (
 	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/workload"
 )
 
@@ -20,9 +21,7 @@ import (
 // backed up, and gets a larger disk. The last backup follows a failover in the middle of a freeze.
 // It is restored, and has all commits from before.
 func TestGuestBackedUp(t *testing.T) {
-	if !*guestsFlag {
-		t.Skip("skipped without -guests: make guests")
-	}
+	tier.In(t, "guests")
 	p := startPair(t, pairlab.Config{Images: databases(t), FreeMiB: 2 * workload.DatabasesMiB})
 	folder := backup.Folder(t.TempDir())
 	p.logInAlone(t, func() {
@@ -77,9 +76,7 @@ func TestGuestBackedUp(t *testing.T) {
 
 // TestGuestShutDownByAgent has qemu-guest-agent power off a guest that ignores its power button.
 func TestGuestShutDownByAgent(t *testing.T) {
-	if !*guestsFlag {
-		t.Skip("skipped without -guests: make guests")
-	}
+	tier.In(t, "guests")
 	p := startPair(t, pairlab.Config{Images: databases(t)})
 	p.must(t, p.pair.Alone(p.ctx))
 	p.logIn(t)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/image/nested"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // biosMedia make the file "image" from Debian's boot loaders. Neither has anything to load, so each
@@ -26,9 +27,7 @@ var biosMedia = map[string]string{
 
 // TestGuestsByBIOS has SeaBIOS start each boot loader, in lockstep and with checkpoints.
 func TestGuestsByBIOS(t *testing.T) {
-	if !*guestsFlag {
-		t.Skip("skipped without -guests: make guests")
-	}
+	tier.In(t, "guests")
 	for name, script := range biosMedia {
 		t.Run(name, func(t *testing.T) {
 			build := exec.CommandContext(t.Context(), "sh", "-ec", script)

@@ -15,6 +15,7 @@ import (
 	machine "github.com/duet-ft/duet/image/lab/qemu"
 	"github.com/duet-ft/duet/image/progress"
 	"github.com/duet-ft/duet/image/sparse"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/uefiguest"
 )
 
@@ -27,6 +28,7 @@ const (
 // TestGuestWithCloudInit gives the disk that hvd/nocloud makes to Debian's cloud-init, and logs in by SSH. Python is too slow on an emulated host, so QEMU
 // runs the guest itself, with a network that leads nowhere.
 func TestGuestWithCloudInit(t *testing.T) {
+	tier.In(t, "guests")
 	image := ownImage(t, uefiguest.Cloud)
 	needTools(t, "ssh", "ssh-keygen")
 	disk := filepath.Join(t.TempDir(), "disk")

@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/uefiguest"
 )
 
@@ -53,6 +54,7 @@ const tinyOVF = `<?xml version="1.0"?>
 
 // TestGuestOfEachFormat imports a guest from a file of each format, by the command duet, and has it survive its primary.
 func TestGuestOfEachFormat(t *testing.T) {
+	tier.In(t, "guests")
 	raw := ownImage(t, uefiguest.Tiny)
 	needTools(t, "qemu-img", "tar")
 	dir := convert(t, raw)

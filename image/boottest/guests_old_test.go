@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // oldSystem is a guest of testdata/old/make.sh.
@@ -48,9 +49,7 @@ var oldSystems = []oldSystem{
 // TestGuestsOfOldSystems boots systems by the BIOS that Duet neither loads nor patches. Each loses
 // its primary twice in lockstep: in its boot loader, and when it runs.
 func TestGuestsOfOldSystems(t *testing.T) {
-	if !*guestsFlag {
-		t.Skip("skipped without -guests: make guests")
-	}
+	tier.In(t, "guests")
 	files, err := guest.Variant{
 		Name: "old-systems", Arch: "i386",
 		Packages: []string{"linux-image-686-pae", "busybox-static", "memtest86+", "gnumach-image-1.8-486-dbg"},

@@ -21,6 +21,7 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/uefiguest"
 )
 
@@ -36,16 +37,16 @@ func ownPair(t *testing.T, l uefiguest.Layout, change func(*volume.Definition)) 
 // imagesWith are those of a pair whose guest has that disk.
 func imagesWith(t *testing.T, disk string) *pairlab.Images {
 	t.Helper()
-	images, err := pairlab.Build(t.Context(), "", nil, func(line string) { t.Log(line) })
+	images, err := pairlab.Build(t.Context(), false, nil, func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	images.Guest = disk
-	return images
+	return &pairlab.Images{Host: images.Host, Guest: disk}
 }
 
 // TestGuests boots each by its own boot loader, has it protected, and kills its primary while clients write.
 func TestGuests(t *testing.T) {
+	tier.In(t, "guests")
 	for _, l := range []uefiguest.Layout{uefiguest.UKIBtrfs, uefiguest.GRUBLUKSXFS, uefiguest.GRUBLVM13} {
 		t.Run(l.Name, func(t *testing.T) {
 			ctx, pair := ownPair(t, l, func(*volume.Definition) {})
@@ -149,6 +150,7 @@ const (
 // TestGuestAtItsScreen has a guest with GRUB, LVM and all devices that there are. Chromium logs in at its screen, types and clicks, and goes on
 // when the primary has died.
 func TestGuestAtItsScreen(t *testing.T) {
+	tier.In(t, "guests")
 	ctx, pair := ownPair(t, uefiguest.GRUBLVM, func(d *volume.Definition) {
 		d.MoreNICs = []volume.NICDef{{VLAN: cardVLAN, MTU: 1400}}
 		d.CloudInit = &nocloud.Config{Hostname: "seeded-name"}

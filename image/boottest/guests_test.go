@@ -3,23 +3,18 @@ package boottest
 import (
 	"bytes"
 	"errors"
-	"flag"
 	"io"
 	"testing"
 
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/nested"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/uefiguest"
 )
-
-var guestsFlag = flag.Bool("guests", false, "boot guests by their own boot loaders, on a host and on a pair")
 
 // ownImage is the disk of a guest with a boot loader.
 func ownImage(t *testing.T, l uefiguest.Layout) string {
 	t.Helper()
-	if !*guestsFlag {
-		t.Skip("skipped without -guests: make guests")
-	}
 	needTools(t, qemu)
 	path, err := l.Build(t.Context(), "", func(line string) { t.Log(line) })
 	if errors.Is(err, guest.ErrUnavailable) {
@@ -33,6 +28,7 @@ func ownImage(t *testing.T, l uefiguest.Layout) string {
 
 // TestGuestsReplayed records boots from the firmware's first instruction on, and replays them.
 func TestGuestsReplayed(t *testing.T) {
+	tier.In(t, "guests")
 	for _, l := range []uefiguest.Layout{uefiguest.GRUBLVM, uefiguest.UKIBtrfs, uefiguest.LiveCD} {
 		test := "TestOwnLoader"
 		if l.Name == uefiguest.LiveCD.Name {

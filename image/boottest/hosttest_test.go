@@ -10,10 +10,12 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestHostTest has a host of a pair make the shortest "duet host test".
 func TestHostTest(t *testing.T) {
+	tier.In(t, "rest-others")
 	ctx, pair := startHosts(t, pairlab.Config{})
 	waitSession(ctx, t, pair)
 	testsItself(ctx, t, pair, pairlab.Names[0], api.TestCounter)

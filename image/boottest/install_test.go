@@ -11,14 +11,13 @@ import (
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestInstall starts a server from a USB stick and moves it to its NVMe disk. From there it is the same host, with the stick still
 // plugged in; the stick is another host from then on.
 func TestInstall(t *testing.T) {
-	if !*longFlag {
-		t.Skip("make soak-netboot runs it")
-	}
+	tier.In(t, "soak-netboot")
 	l := start(t)
 	inner := filepath.Join(t.TempDir(), "inner.img")
 	if err := os.WriteFile(inner, nil, 0o600); err != nil {

@@ -2,26 +2,21 @@ package boottest
 
 import (
 	"bytes"
-	"flag"
 	"io"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
+	"github.com/duet-ft/duet/image/inputs"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/workload"
 )
 
-var lioFlag = flag.Bool("lio.all", false, "TestLIO: run all parts; make lio")
-
 // TestLIO runs the initiator's and the volume's tests against Linux's own target, which lives in a kernel: in that of an emulated machine.
-// Those that cut connections take minutes and need -lio.all (make lio), which also tries a newer
-// kernel.
 func TestLIO(t *testing.T) {
+	tier.In(t, "lio")
 	needTools(t, qemu)
-	if !*lioFlag {
-		runLIO(t, "iscsi", "TestLIO$/^(races|fence|names|storm|impatience|unmapped)$|TestLIO(Login|TakeoversOnSlowDisk)$", "-lio.guest", guestImage(t))
-		return
-	}
 	guest, err := workload.BuildGuest(t.Context(), func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
@@ -48,9 +43,11 @@ func TestLIO(t *testing.T) {
 
 // runLIO runs parts of the tests of a package in hvd.
 func runLIO(t *testing.T, of, parts string, args ...string) {
+	noteTests(t, "../../hvd/"+of, "../lio/init")
 	var log bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-v", "-timeout", "1h", // which ends what hangs
 		"-run", parts, "../../hvd/"+of, "-args")
+	cmd.Env = append(os.Environ(), tier.Variable+"=")
 	cmd.Args = append(cmd.Args, args...)
 	cmd.Stdout = io.MultiWriter(&log, t.Output())
 	cmd.Stderr = cmd.Stdout
@@ -59,5 +56,13 @@ func runLIO(t *testing.T, of, parts string, args ...string) {
 	}
 	if err := passed(log.String()); err != nil {
 		t.Error(err)
+	}
+}
+
+// noteTests makes packages, with their tests, inputs of a test whose child process builds them.
+func noteTests(t *testing.T, packages ...string) {
+	t.Helper()
+	if _, err := inputs.Sources(t.Context(), "", nil, append([]string{"-test"}, packages...)...); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/progress"
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // manualHostMiB holds a guest, its copy's log, and the host's system in memory.
@@ -91,9 +92,7 @@ func (r *reader) until(line, want string) (answer string) {
 // lines of the pages "Building your own images" and "Your first VM": two hosts start
 // by their firmware from the disks that were built as the page says.
 func TestManual(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
+	tier.In(t, "host")
 	needPair(t)
 	l, dir := start(t), t.TempDir()
 	writeManualFiles(t, dir)

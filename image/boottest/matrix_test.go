@@ -1,6 +1,7 @@
 package boottest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -12,14 +13,18 @@ import (
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/matrix"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var (
-	cellsFlag     = flag.String("cells", "", "TestMatrix: run the matrix' cells whose names match")
+	cellsFlag     = flag.String("cells", ".", "TestMatrix: run the matrix' cells whose names match")
 	restFlag      = flag.Bool("cells.rest", false, "TestMatrix: of those, only the cells that no native pair can run")
 	failoversFlag = flag.Int("failovers", 0, "TestSoakPair, and TestMatrix before the cells that restart the guest: how often the guest changes hosts")
 	lightFlag     = flag.Bool("light", false, "TestMatrix and TestSoakPair: shorten seedings, by a guest whose free memory is zero and clients that rest meanwhile")
 )
+
+// soakFailovers is the length of a soak without -failovers.
+const soakFailovers = 25
 
 // startTrial makes a pair with a trial on it, which is protected unless the guest is to run alone.
 func startTrial(t *testing.T, alone bool) (context.Context, *pairlab.Pair, *matrix.Trial) {
@@ -74,9 +79,7 @@ func endTrial(t *testing.T, ctx context.Context, pair *pairlab.Pair, m *matrix.T
 // TestMatrix runs the cells that -cells names. One that fails doesn't keep the others from being run, as long as the pair
 // is protected again.
 func TestMatrix(t *testing.T) {
-	if *cellsFlag == "" {
-		t.Skip("make matrix runs it")
-	}
+	tier.In(t, "matrix")
 	cells, err := matrix.Select(slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return *restFlag && c.Native() }), *cellsFlag)
 	if err != nil {
 		t.Fatal(err)
@@ -122,11 +125,9 @@ func TestMatrix(t *testing.T) {
 // TestSoakPair has one guest change hosts again and again, and looks whether the hosts' programs grow. At last the guest is rebooted,
 // and switched off, both while it is protected.
 func TestSoakPair(t *testing.T) {
-	if *failoversFlag == 0 {
-		t.Skip("make soak-pair runs it")
-	}
+	tier.In(t, "soak-emulated")
 	ctx, pair, m := startTrial(t, false)
-	if err := m.Soak(ctx, *failoversFlag); err != nil {
+	if err := m.Soak(ctx, cmp.Or(*failoversFlag, soakFailovers)); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.Reboot(ctx); err != nil {

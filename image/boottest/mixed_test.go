@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestNativeMixedRoles has two guests on one pair, each with its primary on another host, and kills
@@ -11,6 +12,7 @@ import (
 // secondary dies stays there, and no client of either loses anything. At last one of them is
 // rebooted.
 func TestNativeMixedRoles(t *testing.T) {
+	tier.In(t, "native")
 	first := startPair(t, pairlab.Config{Twin: true, Native: nativeHost(t)})
 	twin, hosts := first.pair.Twin(), pairlab.Names
 	both := []*trial{first, startGuest(first.ctx, t, twin, hosts[1])}

@@ -1,7 +1,6 @@
 package boottest
 
 import (
-	"flag"
 	"strings"
 	"testing"
 	"time"
@@ -10,10 +9,8 @@ import (
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
-
-// longFlag is set by make soak-netboot.
-var longFlag = flag.Bool("netboot.long", false, "run TestNetboot, TestNetbootWays, TestInstall and TestDisks")
 
 // newServer is a pair in the making: host a, and a server with an empty disk on its direct cable, which is off.
 func newServer(t *testing.T) (l *lab.Lab, cable *lab.Cable, a, b *lab.Host, onA screen) {
@@ -42,9 +39,7 @@ func newServer(t *testing.T) (l *lab.Lab, cable *lab.Cable, a, b *lab.Host, onA 
 // TestNetboot makes a pair of a host and a server with nothing on it: the server's firmware loads the system from the host over
 // the direct cable, by PXE, is paired, and gets a disk of its own.
 func TestNetboot(t *testing.T) {
-	if !*longFlag {
-		t.Skip("make soak-netboot runs it")
-	}
+	tier.In(t, "soak-netboot")
 	l, cable, a, b, onA := newServer(t)
 	ca := onA.client(t, l, a)
 	ctx, cancel := progress.Context(t.Context(), l.Watch)
@@ -106,9 +101,7 @@ func TestNetboot(t *testing.T) {
 
 // TestNetbootWays boots a new server by HTTP, and by PXE over the management network, whose own server gives the addresses.
 func TestNetbootWays(t *testing.T) {
-	if !*longFlag {
-		t.Skip("make soak-netboot runs it")
-	}
+	tier.In(t, "soak-netboot")
 	l, _, a, b, onA := newServer(t)
 	ca := onA.client(t, l, a)
 	ctx, cancel := progress.Context(t.Context(), l.Watch)
@@ -136,9 +129,7 @@ func TestNetbootWays(t *testing.T) {
 
 // TestDisks boots a flashed disk by firmware from each kind of bus that servers have; TestFlashedDisk has virtio.
 func TestDisks(t *testing.T) {
-	if !*longFlag {
-		t.Skip("make soak-netboot runs it")
-	}
+	tier.In(t, "soak-netboot")
 	l := startBeside(t)
 	for i, c := range []struct{ bus, perm string }{{"usb", "sda4"}, {"sata", "sda4"}, {"nvme", "nvme0n1p4"}} {
 		begin := time.Now()

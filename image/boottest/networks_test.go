@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // looseNIC are QEMU's arguments for a NIC whose cable leads nowhere: to a switch with nothing else on it.
@@ -21,6 +22,7 @@ func looseNIC(id, mac string) []string {
 
 // TestVLAN boots a host whose management network is a VLAN: it asks for an address there, and nowhere else.
 func TestVLAN(t *testing.T) {
+	tier.In(t, "rest-others")
 	l := startBeside(t)
 	h, err := l.NewHost(t.Context(), lab.HostConfig{
 		Name: "vlan", Number: 19, Perm: map[string][]byte{"duet/host.json": []byte(`{"vlan": 42}`)},

@@ -18,6 +18,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // logIn logs in at a host's page as its screen says, and returns the sentence on it.
@@ -59,6 +60,7 @@ func logIn(t *testing.T, l *lab.Lab, h *lab.Host, password string) string {
 // TestCertificate gives a host a certificate for its pages: gokrazy's is served with it then, and
 // ours. Chromium logs in there, and must show the status.
 func TestCertificate(t *testing.T) {
+	tier.In(t, "ci-hosts")
 	l := startBeside(t)
 	given, err := hostkey.BrowserCertificate(hostkey.New())
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func hostJSON(t *testing.T, cfg hostcfg.Config) map[string][]byte {
@@ -27,6 +28,7 @@ func hostJSON(t *testing.T, cfg hostcfg.Config) map[string][]byte {
 // TestTwoHosts boots two hosts with a direct link, then does to them what the demo does: kill and boot again, freeze,
 // and pull cables.
 func TestTwoHosts(t *testing.T) {
+	tier.In(t, "rest-others")
 	l := start(t)
 	cable, err := l.NewCable("direct")
 	if err != nil {
@@ -76,6 +78,7 @@ func TestTwoHosts(t *testing.T) {
 
 // TestBadHostJSON boots a host whose host.json has a mistake: it must say so and stay reachable.
 func TestBadHostJSON(t *testing.T) {
+	tier.In(t, "rest-others")
 	l := startBeside(t)
 	h := boot(t, l, lab.HostConfig{Name: "bad", Number: 14, Perm: map[string][]byte{
 		"duet/host.json": []byte(`{"nmae": "a"}`),
@@ -86,6 +89,7 @@ func TestBadHostJSON(t *testing.T) {
 
 // TestNoKVM boots a host whose firmware has virtualization switched off. It must say what to do, once, and stay reachable.
 func TestNoKVM(t *testing.T) {
+	tier.In(t, "rest-others")
 	l := startBeside(t)
 	h := boot(t, l, lab.HostConfig{
 		Name: "nokvm", Number: 15, Perm: hostJSON(t, hostcfg.Config{Name: "nokvm"}), Extra: []string{"-cpu", "max,-svm"},

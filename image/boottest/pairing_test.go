@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // screen is what a host shows of itself to whoever stands before it.
@@ -58,6 +59,7 @@ func (s screen) client(t *testing.T, l *lab.Lab, h *lab.Host) *api.Client {
 // TestPairing makes a pair of two hosts that were just flashed: nothing is on their /perm. All that the test knows it reads
 // off their serial consoles.
 func TestPairing(t *testing.T) {
+	tier.In(t, "rest-others")
 	l := start(t)
 	cable, err := l.NewCable("direct")
 	if err != nil {

@@ -12,6 +12,8 @@ import (
 
 	guestboot "github.com/duet-ft/duet/hvd/boot"
 	ext4fs "github.com/duet-ft/duet/hvd/boot/ext4"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // parted makes a disk with two partitions of the guest's, which has none: the system, and behind it what was in /boot. The system keeps its links
@@ -73,6 +75,7 @@ func parted(t *testing.T, image string) string {
 
 // TestParted finds the kernel behind the system, and the system. TestInHost boots a guest from such a disk.
 func TestParted(t *testing.T) {
+	tier.In(t, "rest-others")
 	f, err := os.Open(parted(t, guestImage(t)))
 	if err != nil {
 		t.Fatal(err)

@@ -2,7 +2,6 @@ package boottest
 
 import (
 	"errors"
-	"flag"
 	"os"
 	"os/exec"
 	"regexp"
@@ -13,15 +12,12 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
-
-var hostFlag = flag.Bool("host", false, "TestWatchdog, TestFullPerm, TestDamagedPerm, TestUnlikeHosts, TestRedefine, TestManual, all of TestGuards: what befalls a host, which takes some minutes")
 
 // TestFullPerm fills /perm of a host and starts it again: all its programs must work, and say what is wrong.
 func TestFullPerm(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
+	tier.In(t, "host")
 	l := startBeside(t)
 	h := newHostWith(t, l, "./testdata/fill", lab.HostConfig{Name: "full", Number: 21})
 	waitConsole(t, h, `^ +token +[0-9a-z]{26}`)
@@ -53,9 +49,7 @@ func TestFullPerm(t *testing.T) {
 // TestDamagedPerm destroys the journal of a host's /perm, so that it can't be written to any more. The host must still be
 // the one that it was.
 func TestDamagedPerm(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
+	tier.In(t, "host")
 	l := startBeside(t)
 	h, err := l.NewHost(t.Context(), lab.HostConfig{Name: "damaged", Number: 20, Perm: map[string][]byte{"duet/host.json": []byte(`{"name": "old", "token": "twenty-letters-or-so"}`)}})
 	if err != nil {

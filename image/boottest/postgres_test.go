@@ -2,6 +2,7 @@ package boottest
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -14,15 +15,14 @@ import (
 
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/workload"
 )
 
 // TestSoakPostgres moves PostgreSQL on 4 processors from host to host while clients commit: by
 // switchovers, by killing the VM's process, and by killing its host.
 func TestSoakPostgres(t *testing.T) {
-	if *failoversFlag == 0 {
-		t.Skip("make soak-postgres runs it")
-	}
+	tier.In(t, "soak-postgres")
 	p := startPair(t, pairlab.Config{Images: databases(t), CPUs: 4})
 	p.logInAlone(t, func() {
 		p.usesAllCPUs(t)
@@ -41,7 +41,7 @@ func TestSoakPostgres(t *testing.T) {
 		{"host killed", p.pair.Kill},
 		switchover, switchover, switchover,
 	}
-	for n := range *failoversFlag {
+	for n := range cmp.Or(*failoversFlag, soakFailovers) {
 		move, from := moves[n%len(moves)], p.protected(t)
 		db.await(t, p)
 		p.noteDivergences()

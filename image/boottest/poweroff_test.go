@@ -12,10 +12,12 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestPowerOff has a host with a hardware watchdog power off by its API, and switches it on again.
 func TestPowerOff(t *testing.T) {
+	tier.In(t, "ci-hosts")
 	l := startBeside(t)
 	h := boot(t, l, lab.HostConfig{
 		Name: "off", Number: 24, Extra: []string{"-global", "ICH9-LPC.noreboot=false"},

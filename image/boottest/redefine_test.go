@@ -5,15 +5,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestRedefine changes the definition of a guest in lockstep, which isn't harmed, and its memory while it is off. It is started at once
 // on a host whose process has read the old definition, and must come up by the new one, protected.
 func TestRedefine(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
+	tier.In(t, "host")
 	p := startPair(t, pairlab.Config{})
 	from := p.protected(t)
 	here, other := p.pair.API(from), p.pair.API(p.pair.Peer(from))
@@ -21,7 +21,7 @@ func TestRedefine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const memory = pairlab.GuestMemoryMiB + 96
+	const memory = guest.MinimalMemoryMiB + 96
 	larger := fmt.Appendf(nil, `{"memory_mib": %d}`, memory)
 	for _, patch := range []string{string(larger), `{"mac": "02:12:34:56:78:9a"}`, `{"output": "received"}`} {
 		if _, err := other.Redefine(p.ctx, pairlab.Guest, []byte(patch)); err == nil || !strings.Contains(err.Error(), "changes only while the VM is stopped") {
@@ -52,5 +52,5 @@ func TestRedefine(t *testing.T) {
 	conn := p.console(t)
 	defer conn.Close()
 	p.typeAt(t, conn, "echo n$(grep -c duet.test=yes /proc/cmdline)e\r", "n1e")
-	p.typeAt(t, conn, fmt.Sprintf("echo m$(($(awk '/MemTotal/{print $2}' /proc/meminfo)/1024>%d))o\r", pairlab.GuestMemoryMiB), "m1o")
+	p.typeAt(t, conn, fmt.Sprintf("echo m$(($(awk '/MemTotal/{print $2}' /proc/meminfo)/1024>%d))o\r", guest.MinimalMemoryMiB), "m1o")
 }

@@ -13,14 +13,13 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestCutOffByASetting moves a host to a VLAN that the network doesn't have. It comes back after
 // two minutes, and the second time by a power cut.
 func TestCutOffByASetting(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
+	tier.In(t, "host")
 	const token = "0123456789abcdef"
 	l, ctx := start(t), t.Context()
 	h, err := l.NewHost(ctx, lab.HostConfig{

@@ -8,12 +8,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/inputs"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/workload"
 )
 
 // TestSoak is a small make soak: some runs are equal, of which one changes all the time what it counts, and the last, whose replica was changed, is found to be different.
 func TestSoak(t *testing.T) {
+	tier.In(t, "rest-others")
 	needTools(t, qemu)
 	t.Parallel()
 	core := takeCore(t)
@@ -23,9 +27,11 @@ func TestSoak(t *testing.T) {
 	case err != nil:
 		t.Fatal(err)
 	}
+	noteTests(t, "../../hvd/vm", "../nested/init")
+	inputs.Note("../kernel/vmlinuz")
 	soak := filepath.Join(t.TempDir(), "soak")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", soak, "../soak").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if err := compile.File(t.Context(), soak, "../soak"); err != nil {
+		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), soak, "-runs", "3", "-seed", "3", "-workload", "sqlite,signals,prime",
 		"-kernel", "6.12.", "-timers", "periodic", "-mib", "1", "-fault", "-core", strconv.Itoa(core), "-keep", filepath.Join(t.TempDir(), "kept"))

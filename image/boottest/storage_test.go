@@ -15,11 +15,13 @@ import (
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestStaticAddress boots a host whose host.json fixes its address, other than DHCP's, and names two NICs for storage. The host talks to
 // each port of its target by the NIC for it, and reaches the second one when the way to the first is cut.
 func TestStaticAddress(t *testing.T) {
+	tier.In(t, "rest-others")
 	l := startBeside(t)
 	volume, err := target.Start(t.Context(), target.Config{Dir: filepath.Join(t.TempDir(), "target"), Size: 64 << 20})
 	if errors.Is(err, target.ErrMissing) {

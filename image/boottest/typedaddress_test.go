@@ -17,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // noDHCP passes all frames but those to a DHCP server.
@@ -30,9 +31,7 @@ func noDHCP(f []byte) bool {
 // another one on its serial line. Both must be confirmed, and the last one must outlive a power
 // cut.
 func TestTypedAddress(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
+	tier.In(t, "host")
 	l := start(t)
 	h, err := l.NewHost(t.Context(), lab.HostConfig{
 		Name: "typed", Number: 31, Flashed: 4 << 30, Extra: []string{"-device", "VGA"},

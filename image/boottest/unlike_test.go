@@ -7,14 +7,13 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestUnlikeHosts makes a pair of two hosts that don't fit each other. The guest must run on alone, the line must say
 // why and come once, and a host that fits must be taken afterwards, though its microcode differs.
 func TestUnlikeHosts(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
+	tier.In(t, "host")
 	const a, b = "a", "b"
 	// Without erms the guest's kernel copies memory by other instructions.
 	p := startPair(t, pairlab.Config{HostExtra: map[string][]string{b: {"-cpu", "max,model-id=Another CPU,-erms"}}})

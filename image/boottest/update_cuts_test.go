@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/updates"
 )
 
@@ -82,9 +83,7 @@ func (u *updated) cut(t *testing.T, r *rand.Rand, b []byte, duringTrial bool) {
 
 // TestUpdateCuts has the power fail again and again, on two hosts side by side.
 func TestUpdateCuts(t *testing.T) {
-	if *updateFlag == 0 {
-		t.Skip("make soak-update runs it; TestUpdate does a few")
-	}
+	tier.In(t, "soak-update")
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	hosts := min(2, *updateFlag)

@@ -13,18 +13,18 @@ import (
 
 	"github.com/duet-ft/duet/appliance/release"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/updates"
 )
 
-var updateFlag = flag.Int("updates", 0, "TestUpdatePair, TestUpdateCuts: how often the power fails during an update")
+var updateFlag = flag.Int("updates", 100, "TestUpdateCuts: how often the power fails during an update")
 
 // TestUpdatePair updates a pair to the next release as a user does, while clients use its guest: interrupted once, and gone on
 // with. No connection may break and no write be lost, and the guest stay the same machine. In between the two hosts run two releases.
 func TestUpdatePair(t *testing.T) {
-	if *updateFlag == 0 {
-		t.Skip("make soak-update runs it")
-	}
+	tier.In(t, "soak-update")
 	needPair(t)
 	ctx := t.Context()
 	next, err := updates.NextImage(ctx, t.TempDir(), "")
@@ -80,8 +80,8 @@ func buildUpdater(t *testing.T, content []byte) func(context.Context, *pairlab.P
 	if err := os.WriteFile(file, content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", duet, "../../appliance/duet").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if err := compile.File(t.Context(), duet, "../../appliance/duet"); err != nil {
+		t.Fatal(err)
 	}
 	return func(ctx context.Context, pair *pairlab.Pair) (string, error) {
 		var address []string

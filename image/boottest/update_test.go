@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/updates"
 )
 
@@ -72,6 +73,7 @@ func (u *updated) try(t *testing.T, b []byte) {
 // TestUpdate offers a host bundles that it must refuse, then a release that panics, from which it must come back by itself,
 // and then a good one, which must become the default.
 func TestUpdate(t *testing.T) {
+	tier.In(t, "rest-others")
 	l := startFirst(t)
 	make := func(o updates.Options) []byte {
 		t.Helper()

@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // twinDelay is how long the guest is up before its twin starts.
@@ -22,9 +23,7 @@ const twinDelay = 5 * time.Second
 // TestUpkeep has a guest fail at boot until it stays off, a protected one hang until it is restarted, and both come back in their order on one
 // host after a power cut.
 func TestUpkeep(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
+	tier.In(t, "host")
 	ctx, hosts := startHosts(t, pairlab.Config{Twin: true, Define: func(d *volume.Definition) {
 		if d.Name == pairlab.Guest {
 			d.UpPort, d.RestartHung = pairlab.RedisPort, "1m"

@@ -2,31 +2,26 @@ package boottest
 
 import (
 	"errors"
-	"flag"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/lab/bochs"
+	"github.com/duet-ft/duet/image/tier"
 )
-
-var vmxFlag = flag.Bool("vmx", false, "run all tests that need Duet's kernel on Intel's processor in Bochs: make vmx")
 
 // bochsEnough is how much time of its own a host in Bochs may need for one of hostTests.
 const bochsEnough = 4 * time.Hour
 
-// TestOnIntel is TestInHost on Intel's VMX. Without -vmx it runs what differs most between the two makers, and takes little time.
+// TestOnIntel is TestInHost on Intel's VMX.
 func TestOnIntel(t *testing.T) {
+	tier.In(t, "vmx")
 	t.Parallel()
 	needBochs(t)
-	tests := []hostTest{{pkg: "hvd/machine", run: "Test", args: []string{"-test.skip=TestLocate$|TestToy|TestVersion"}}}
-	if *vmxFlag {
-		// No program for x86-64-v3 starts in QEMU, where guests lack CMPXCHG16B.
-		tests = append([]hostTest{{pkg: "hvd/vm", run: "TestLevelThree", level3: true}}, hostTests...)
-	}
+	// No program for x86-64-v3 starts in QEMU, where guests lack CMPXCHG16B.
+	tests := append([]hostTest{{pkg: "hvd/vm", run: "TestLevelThree", level3: true}}, hostTests...)
 	inHosts(t, bochs.Intel, tests)
 }
 
@@ -36,13 +31,7 @@ func level3(t *testing.T) string {
 	if path := os.Getenv("DUET_TEST_LEVEL3"); path != "" {
 		return path
 	}
-	program := filepath.Join(t.TempDir(), "init")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./testdata/level3")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOAMD64=v3")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	b, err := os.ReadFile(program)
+	b, err := compile.With(t.Context(), "", []string{"GOAMD64=v3"}, "build", "./testdata/level3")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,9 +53,7 @@ func needBochs(t *testing.T) {
 // trap of a single step pending, which then ends the host. Its VMRUN doesn't load the guest's CR2. So no guest is stepped here, and none has
 // page faults or is compared whole.
 func TestOnAMD(t *testing.T) {
-	if !*vmxFlag {
-		t.Skip("skipped without -vmx: make vmx")
-	}
+	tier.In(t, "vmx")
 	t.Parallel()
 	needBochs(t)
 	inHosts(t, bochs.AMD, []hostTest{{pkg: "hvd/machine", run: "Test(Dirty|FirstWrites|Moved|MemoryFailure|MSRs|AVX|Random)"}})

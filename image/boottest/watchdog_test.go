@@ -10,6 +10,7 @@ import (
 	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/progress"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // newHostWith makes a host with a program of the tests, which runs as soon as somebody types at its serial console: gokrazy takes it for
@@ -26,9 +27,7 @@ func newHostWith(t *testing.T, l *lab.Lab, source string, cfg lab.HostConfig) *l
 
 // TestWatchdog has the daemon of a host hang. The hardware watchdog must reset the host then, and not while all is well.
 func TestWatchdog(t *testing.T) {
-	if !*hostFlag {
-		t.Skip("skipped without -host: make host")
-	}
+	tier.In(t, "host")
 	t.Parallel()
 	t.Run("chipset", func(t *testing.T) { hangs(t, "-global", "ICH9-LPC.noreboot=false") }) // as it is wired on a server
 	t.Run("IPMI", func(t *testing.T) { hangs(t, "-device", "ipmi-bmc-sim,id=bmc", "-device", "isa-ipmi-kcs,bmc=bmc") })

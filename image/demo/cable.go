@@ -13,12 +13,14 @@ func (s *scenario) pullCable(ctx context.Context) error {
 		return err
 	}
 	from, to := s.primary, s.pair.Peer(s.primary)
+	s.tally.look(ctx, s.pair)
 	s.load.Window()
 	if err := s.pair.Host(from).Plug(ctx, pairlab.ManagementNIC, false); err != nil {
 		return err
 	}
 	pulled := time.Now()
 	s.out.cablePulled(from)
+	s.await("the switchover", s.pair.Status)
 	err := s.pair.Wait(ctx, 100*time.Millisecond, "host "+to+" to be handed the guest", func(ctx context.Context) (bool, string) {
 		vm, err := s.pair.VM(ctx, to)
 		return err == nil && vm.Live, pairlab.Describe(vm, err)
@@ -28,15 +30,13 @@ func (s *scenario) pullCable(ctx context.Context) error {
 	}
 	s.primary, s.result.HandoverMS = to, ms(time.Since(pulled))
 	s.out.switchedOver(from, to, s.result.HandoverMS)
-	answered, cancel := s.pair.Step(ctx)
-	defer cancel()
-	if err := s.load.Answered(answered); err != nil {
+	if err := s.answered(ctx); err != nil {
 		return err
 	}
 	s.result.HandoverOutageMS = ms(s.load.Window().Gap)
 	s.result.Handovers++
 	s.out.answered(s.result.HandoverOutageMS, s.result.HandoverMS)
-	s.out.detail("status: %s", s.status())
+	s.out.detail("status: %s", s.pair.Status())
 	if err := s.pair.Host(from).Plug(ctx, pairlab.ManagementNIC, true); err != nil {
 		return err
 	}

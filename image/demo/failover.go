@@ -2,8 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
 )
@@ -12,9 +15,16 @@ import (
 func (s *scenario) failover(ctx context.Context, number int) error {
 	victim, survivor := s.primary, s.pair.Peer(s.primary)
 	after := killTimes(s.opt.seed)[number]
-	if err := pairlab.Sleep(ctx, after); err != nil {
+	var err error
+	if number == 0 {
+		err = s.measureLoad(ctx, after)
+	} else {
+		err = s.sleep(ctx, "a random moment", after)
+	}
+	if err != nil {
 		return err
 	}
+	s.tally.look(ctx, s.pair) // the victim's counters end with it
 	vm, err := s.pair.VM(ctx, victim)
 	if err != nil {
 		return err
@@ -32,20 +42,22 @@ func (s *scenario) failover(ctx context.Context, number int) error {
 	s.tally.killed(victim)
 	s.out.killed(victim)
 	s.out.detail("SIGKILL to its QEMU after %.3f s of load", after.Seconds())
+	s.await("the failover", s.pair.Status)
 	live, err := s.pair.WaitLive(ctx)
 	if err != nil {
 		return err
 	}
 	s.primary = live
-	answered, cancel := s.pair.Step(ctx) // TCP backs off meanwhile
-	err = s.load.Answered(answered)
-	cancel()
+	err = s.answered(ctx)
 	w := s.load.Window()
 	s.result.OutageMS = append(s.result.OutageMS, ms(w.Gap))
 	liveMS := s.tellFailover(ctx, survivor)
 	if err == nil {
 		s.out.answered(ms(w.Gap), liveMS)
-		err = pairlab.Sleep(ctx, settleFor)
+		err = s.sameBoot(ctx) // first, since it asks both hosts, and one that boots is silent
+	}
+	if err == nil {
+		err = errors.Join(s.powerOn(ctx, victim), s.sleep(ctx, "more writes", settleFor))
 	}
 	if err != nil {
 		s.check(ctx) // what is lost, if it can still be told
@@ -70,16 +82,24 @@ func (s *scenario) tellFailover(ctx context.Context, survivor string) (liveMS fl
 	return f.LiveMS
 }
 
-// check reads everything back and asks the agent whether the guest is still the same.
+// check reads everything back.
 func (s *scenario) check(ctx context.Context) error {
-	r, err := s.load.Check(ctx)
+	l := s.load
+	s.await("the clients to read back their writes", func() string { return fmt.Sprint(l.ReadBack(), " values so far") })
+	r, err := l.Check(ctx)
 	s.note(r)
 	if err != nil {
 		return err
 	}
 	s.out.readBack(r)
+	return nil
+}
+
+// sameBoot asks the agent whether the guest is still the same.
+func (s *scenario) sameBoot(ctx context.Context) error {
 	// On a slow computer the clients leave a protected guest's agent no time for minutes.
 	wake := s.load.Rest(time.Hour)
+	s.await("the VM's agent to tell its uptime", s.guestProgress)
 	info, err := s.pair.SameGuest(ctx, s.info)
 	wake()
 	if s.result.SameBoot = err == nil; err != nil {
@@ -96,11 +116,23 @@ func (s *scenario) note(r load.Result) {
 	s.result.Lost, s.result.Backwards, s.result.Doubled, s.result.Unread = r.Lost, r.Backwards, r.Doubled, r.Unread
 }
 
-// comeBack switches the dead host on again, and waits until the guest is protected.
+// powerOn lets the killed host boot while the failover is checked.
+func (s *scenario) powerOn(ctx context.Context, dead string) error {
+	if s.opt.cpus == 1 && s.result.Failovers == 0 {
+		// The new secondary takes the other output rule, which is measured once it is the primary.
+		if err := s.pair.SetOutput(ctx, volume.OutputReceived); err != nil {
+			return err
+		}
+	}
+	s.out.poweredOn(dead, s.primary)
+	return s.pair.Boot(dead)
+}
+
+// comeBack waits until the killed host has booted, and protects the guest.
 func (s *scenario) comeBack(ctx context.Context) error {
 	dead := s.pair.Peer(s.primary)
-	s.out.poweredOn(dead, s.primary)
-	if err := s.pair.Restart(ctx, dead); err != nil {
+	s.await("host "+dead+" to boot", func() string { return s.pair.BootStage(dead) })
+	if err := s.pair.WaitHost(ctx, dead); err != nil {
 		return err
 	}
 	s.out.detail("host %s has booted", dead)
@@ -112,11 +144,16 @@ func (s *scenario) finish(ctx context.Context) error {
 	if err := s.check(ctx); err != nil {
 		return err
 	}
-	s.tally.look(ctx, s.pair, true)
+	if err := s.sameBoot(ctx); err != nil {
+		return err
+	}
+	s.tally.look(ctx, s.pair)
 	if s.opt.keep {
+		s.await("the hosts to trust the cable again", s.pair.Status)
 		return s.pair.WaitFit(ctx) // until then, duet status reports the cable
 	}
 	s.stopLoad()
+	s.await("the VM to shut down", s.guestProgress)
 	if err := s.pair.Alone(ctx); err != nil {
 		return err
 	}
@@ -124,6 +161,7 @@ func (s *scenario) finish(ctx context.Context) error {
 		return err
 	}
 	s.stopWatching()
+	s.await("e2fsck", func() string { return "this is the last step" })
 	if err := s.pair.Fsck(ctx); err != nil {
 		s.result.Fsck = firstLine(err)
 		return err

@@ -12,6 +12,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/duet-ft/duet/image/compile"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var (
@@ -20,30 +23,28 @@ var (
 )
 
 // finished matches the files that a build leaves in the cache on purpose.
-var finished = regexp.MustCompile(`^guest-(base-[0-9a-f]+\.tar|[0-9a-f]+\.img)$`)
+var finished = regexp.MustCompile(`^(guest-base-\w+\.tar|(guest|minimal)-\w+\.img|lab-files-\w+|lab\.lock|bin)$`)
 
 // TestFirstBuildInterrupted presses Ctrl-C while the demo builds its first guest, and the hosts' image with an empty
 // build cache: no process may stay, no mount, and no temporary file.
 func TestFirstBuildInterrupted(t *testing.T) {
-	if os.Getenv("DUET_TEST_GUEST_BUILD") == "" {
-		t.Skip("DUET_TEST_GUEST_BUILD isn't set: building a guest takes a package mirror and minutes")
-	}
+	tier.In(t, "rest-long")
 	program := filepath.Join(t.TempDir(), "demo")
-	if msg, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, ".").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, msg)
+	if err := compile.File(t.Context(), program, "."); err != nil {
+		t.Fatal(err)
 	}
 	moments := rand.New(rand.NewPCG(*interruptSeed, 2))
-	for range *interrupts {
+	for n := range *interrupts {
 		// Most of these moments lie within a first build. A fast computer has finished it at the later ones.
-		interruptAfter(t, program, time.Duration(moments.Int64N(int64(time.Minute))))
+		interruptAfter(t, program, []string{"minimal", "debian"}[n%2], time.Duration(moments.Int64N(int64(time.Minute))))
 	}
 }
 
-func interruptAfter(t *testing.T, program string, after time.Duration) {
+func interruptAfter(t *testing.T, program, guest string, after time.Duration) {
 	t.Helper()
 	cache, scratch := t.TempDir(), t.TempDir()
 	mark := "DUET_CACHE=" + cache
-	cmd := exec.Command(program)
+	cmd := exec.Command(program, "-guest", guest)
 	cmd.Dir = "../.."
 	cmd.Env = append(os.Environ(), mark, "TMPDIR="+scratch, "GOCACHE="+t.TempDir())
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

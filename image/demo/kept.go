@@ -37,6 +37,7 @@ type kept struct {
 	sources string         // their directory, for a user who has no checkout
 	pids    map[string]int // of the hosts that are on
 	logs    []string
+	offline bool
 }
 
 // text is what the user gets to read. Lines with two more blanks are commands, to be pasted as they are.
@@ -49,6 +50,10 @@ func (k kept) text() string {
 	if k.sources != "" { // PACKAGE@VERSION would need the repository again
 		duet, where = "go run -C "+quote(k.sources)+" ./appliance/duet", ""
 	}
+	network := "Its hosts and VMs can now reach this computer's network (OFFLINE=1 prevents that)."
+	if k.offline {
+		network = "Its hosts and VMs can't reach this computer's network."
+	}
 	var kills string
 	for _, name := range pairlab.Names {
 		if pid := k.pids[name]; pid > 0 {
@@ -57,6 +62,7 @@ func (k kept) text() string {
 	}
 	return fmt.Sprintf(`
 The pair and its clients keep running until you press Ctrl-C.
+%[16]s
 
   The web UI: https://%[1]s/ (host a) and https://%[15]s/ (host b)
   The password is %[3]s. Your browser warns, since the certificates are self-signed.
@@ -65,13 +71,16 @@ The pair and its clients keep running until you press Ctrl-C.
     export DUET_HOST=%[1]s DUET_PEER=%[2]s DUET_TOKEN=%[5]s
     %[6]s status
 
+  Or log in once with the password, in place of the export:
+    %[6]s login %[1]s --partner %[2]s
+
   The VM's console, where root's password is duet (Ctrl-] leaves it):
     %[6]s vm console %[7]s
 
   The VM's Redis:
     redis-cli -h %[8]s -p %[9]s
 
-  A VM of your own, from this Debian or another disk image. There is room for %[10]d MiB of memory
+  A VM of your own, from this one or another disk image. There is room for %[10]d MiB of memory
   and %[11]d GiB of disks:
     %[6]s vm import %[12]s mine memory=%[10]dM
     %[6]s vm start mine
@@ -80,7 +89,7 @@ The pair and its clients keep running until you press Ctrl-C.
 %[13]s
   The hosts' logs: %[14]s
 `, a, b, k.Password, where, k.token, duet, k.guest, redisHost, redisPort, ownMemoryMiB, ownDisksGiB,
-		quote(k.image), kills, strings.Join(k.logs, " "), webB)
+		quote(k.image), kills, strings.Join(k.logs, " "), webB, network)
 }
 
 var plainWord = regexp.MustCompile(`^[\w./@+-]+$`)
@@ -106,6 +115,9 @@ func (s *scenario) keep(ctx context.Context) {
 		Pair:  demopair.Pair{Hosts: map[string]string{}, Password: s.pair.Lab.Password},
 		token: s.pair.Token(), guest: s.pair.GuestName(), image: s.images.Guest, pids: map[string]int{},
 		redis: forward(s.pair.GuestIP(), pairlab.RedisPort),
+	}
+	if k.offline = s.opt.offline; !k.offline {
+		s.pair.Lab.Net.OpenGateway()
 	}
 	if tree, _ := source.Find("."); tree.Installed != "" { // the images were built from it
 		k.sources = tree.Dir

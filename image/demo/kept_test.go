@@ -24,6 +24,7 @@ import (
 	"github.com/duet-ft/duet/image/internal/source/sourcetest"
 	"github.com/duet-ft/duet/image/needs"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // showing is a demo that runs as a process of its own, as for a user.
@@ -45,7 +46,7 @@ func show(t *testing.T, args ...string) *showing {
 	if missing := needs.Missing(); len(missing) > 0 {
 		t.Skipf("install the packages %v", missing)
 	}
-	if _, err := guest.Build(t.Context(), "", func(line string) { t.Log(line) }); errors.Is(err, guest.ErrUnavailable) {
+	if _, err := guest.BuildMinimal(t.Context(), func(line string) { t.Log(line) }); errors.Is(err, guest.ErrUnavailable) {
 		t.Skip(err)
 	} else if err != nil {
 		t.Fatal(err)
@@ -225,6 +226,11 @@ func tryKept(t *testing.T, s *showing) {
 	status := s.line(`^    (go run .*) status$`)
 	u.paste(status[1] + " version") // a command that doesn't build isn't worth waiting for
 	u.await(status[0], "", pairlab.Guest)
+	saved := terminal{s, "export GOENV=$(go env GOENV) XDG_CONFIG_HOME=" + quote(t.TempDir())}
+	out, err := saved.try(s.line(`^    go run .* login .* --partner .*`)[0]+" --yes", password)
+	if err != nil || !strings.Contains(out, "host a and host b") {
+		t.Errorf("duet login: %v\n%s", err, out)
+	}
 	console := s.line(`^    (go run .* vm console) .*`)
 	u.await(console[0], "\r", "login:")
 	redis := s.line(`^    redis-cli -h (\S+) -p (\S+)`)
@@ -239,7 +245,8 @@ func tryKept(t *testing.T, s *showing) {
 // TestDemoStays runs the demo as make demo KEEP=1 does: all of it must come out well, the pair must be reachable as it
 // says, and nothing may stay behind after Ctrl-C.
 func TestDemoStays(t *testing.T) {
-	s := show(t, "-keep")
+	tier.In(t, "rest-long")
+	s := show(t, "-keep", "-offline", "-v")
 	var r Result
 	if err := json.Unmarshal([]byte(s.line(`^RESULT (.*)`)[1]), &r); err != nil {
 		t.Fatal(err)
@@ -272,6 +279,7 @@ func TestDemoStays(t *testing.T) {
 
 // TestDemoInterrupted presses Ctrl-C while the hosts work.
 func TestDemoInterrupted(t *testing.T) {
+	tier.In(t, "rest-long")
 	s := show(t)
 	s.line(`Hosts a and b are up`)
 	s.interrupt(interrupted)

@@ -1,8 +1,9 @@
 // Command demo shows a fault-tolerant pair at work: two hosts that booted the built image in QEMU,
-// an iSCSI target, and a Debian VM with Redis that eight clients write to while first one host is
+// an iSCSI target, and a VM with Debian's kernel and Redis that
+// eight clients write to while first one host is
 // killed and then the other. At last the primary's network cable is pulled.
 //
-//	go run ./image/demo [-v] [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N] [-cpus N]
+//	go run ./image/demo [-v] [-seed N] [-keep [-offline]] [-guest KIND] [-dir DIR] [-target KIND] [-processors N] [-cpus N]
 //
 // It prints what happens line by line, then a summary, and as the last line RESULT with a JSON
 // object. The exit code is 0 only if no connection was reset, no acknowledged write lost and no
@@ -32,6 +33,10 @@ const interrupted = 130
 type options struct {
 	seed uint64
 	keep bool
+	// offline leaves the lab's gateway closed for a pair that is kept.
+	offline bool
+	// debian is pairlab.Config.Debian.
+	debian bool
 	// verbose adds the engineers' figures.
 	verbose bool
 	dir     string
@@ -52,9 +57,15 @@ func main() {
 	flag.StringVar(&o.target, "target", pairlab.Istgt, "the `KIND` of target that the volume is on: "+strings.Join(pairlab.Targets, ", "))
 	flag.IntVar(&o.processors, "processors", 1, "emulate `N` processors in each host")
 	flag.IntVar(&o.cpus, "cpus", 1, "give the VM `N` processors; more than one are protected by checkpoints")
+	flag.BoolVar(&o.offline, "offline", false, "with -keep: don't let the pair reach this computer's network")
+	kind := flag.String("guest", "minimal", "the `KIND` of guest: minimal, which boots only Redis, or debian")
 	flag.Parse()
+	if o.debian = strings.EqualFold(*kind, "debian"); !o.debian && !strings.EqualFold(*kind, "minimal") {
+		fmt.Fprintf(os.Stderr, "demo: there is no guest %.40q; there are minimal, debian\n", *kind)
+		os.Exit(2)
+	}
 	if flag.NArg() > 0 {
-		fmt.Fprintln(os.Stderr, "usage: go run ./image/demo [-v] [-seed N] [-keep] [-dir DIR] [-target KIND] [-processors N] [-cpus N]")
+		fmt.Fprintln(os.Stderr, "usage: go run ./image/demo [-v] [-seed N] [-keep [-offline]] [-guest KIND] [-dir DIR] [-target KIND] [-processors N] [-cpus N]")
 		os.Exit(2)
 	}
 	if err := pairlab.CheckTarget(o.target); err != nil {
@@ -81,8 +92,11 @@ func run(o options) int {
 	out.intro(o.seed)
 	out.stage("building")
 	say := func(line string) { out.say("%s", line) }
-	ready := func(ctx context.Context) error { return guest.Ready(ctx, say) }
-	images, err := pairlab.Build(ctx, "", ready, say)
+	ready := guest.ReadyForMinimal
+	if o.debian {
+		ready = guest.Ready
+	}
+	images, err := pairlab.Build(ctx, o.debian, ready, say)
 	var dir string
 	remove := func() {}
 	if err == nil {

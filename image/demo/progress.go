@@ -51,15 +51,13 @@ func (p *progress) detail(format string, args ...any) {
 	}
 }
 
-// waiting shows that the demo is alive. Engineers get the state that it waits in, too.
-func (p *progress) waiting(what string, state func() string) {
+// waiting says what the demo waits for and how far that is, unless it has just said something else.
+func (p *progress) waiting(w wait) {
 	p.mu.Lock()
 	quiet := p.now().Sub(p.last) >= quietFor
 	p.mu.Unlock()
-	if p.verbose && state != nil {
-		p.say("... %s: %s", what, state())
-	} else if quiet {
-		p.say("... %s", what)
+	if quiet || p.verbose {
+		p.say("... waiting for %s: %s", w.what, w.howFar())
 	}
 }
 

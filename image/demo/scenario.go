@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/appliance/agent/wire"
@@ -40,53 +40,42 @@ type scenario struct {
 	images *pairlab.Images
 	result Result
 
-	pair    *pairlab.Pair
-	load    *load.Load
-	tally   *tally
-	watcher sync.WaitGroup
-	cancel  context.CancelFunc // of the watcher
-	primary string
-	idle    rates
-	info    wire.Info // what the agent said of the guest, the last time
+	pair       *pairlab.Pair
+	load       *load.Load
+	tally      *tally
+	watcher    sync.WaitGroup
+	cancel     context.CancelFunc // of the watcher
+	primary    string
+	awaited    atomic.Pointer[wait]
+	idle, busy rates
+	requests   int       // that were answered while busy was measured
+	info       wire.Info // what the agent said of the guest, the last time
 }
 
 // act is one step of the scenario.
 type act struct {
-	chapter string        // the heading that it begins, if any
-	stage   string        // its name in the sum of times
-	doing   string        // what is said while it takes long
-	state   func() string // what engineers are told with that; nil: nothing
+	chapter string // the heading that it begins, if any
+	stage   string // its name in the sum of times
 	do      func(context.Context) error
 }
 
 func (s *scenario) acts() []act {
-	const (
-		measuring = "measuring what protection costs"
-		failing   = "the clients keep writing"
-		returning = "the host boots and gets a state transfer"
-	)
 	failover := func(number int) func(context.Context) error {
 		return func(ctx context.Context) error { return s.failover(ctx, number) }
 	}
-	all := []act{
-		{"Start two hosts and a protected VM", "hosts", "the hosts boot", nil, s.startHosts},
-		{"", "guest", "the VM boots", s.guestConsole, s.startGuest},
-		{"", "state transfer", "the other host gets a state transfer", s.status, s.protected},
-		{"", "measuring", measuring, s.status, s.measureVerified},
-		{"Kill the primary", "failover 1", failing, s.status, failover(0)},
-		{"", "back again", returning, s.status, s.comeBack},
-		{"Kill the other host", "failover 2", failing, s.status, failover(1)},
-		{"", "back again", returning, s.status, s.comeBack},
-		{"", "measuring", measuring, s.status, s.measureReceived},
-		{"Pull the primary's network cable", "cable", failing, s.status, s.pullCable},
-		{"Check everything once more", "the end", "checking", s.status, s.finish},
+	return []act{
+		{"Start two hosts and a protected VM", "hosts", s.startHosts},
+		{"", "guest", s.startGuest},
+		{"", "state transfer", s.protected},
+		{"", "clients", s.startClients},
+		{"Kill the primary", "failover 1", failover(0)},
+		{"", "back again", s.comeBack},
+		{"Kill the other host", "failover 2", failover(1)},
+		{"", "back again", s.comeBack},
+		{"", "measuring", s.measureLockstep},
+		{"Pull the primary's network cable", "cable", s.pullCable},
+		{"Check everything once more", "the end", s.finish},
 	}
-	if s.opt.cpus > 1 { // checkpoints have one output rule, and none of lockstep's figures
-		all[slices.IndexFunc(all, func(a act) bool { return a.stage == "measuring" })].do = s.measureCheckpoints
-		last := slices.IndexFunc(all, func(a act) bool { return a.stage == "cable" }) - 1
-		all = slices.Delete(all, last, last+1)
-	}
-	return all
 }
 
 // run goes through all steps; the result has what came of them, up to an error.
@@ -96,7 +85,7 @@ func (s *scenario) run(ctx context.Context) error {
 			s.out.chapter(a.chapter)
 		}
 		s.out.stage(a.stage)
-		alive := step.Begin(func(string) { s.out.waiting(a.doing, a.state) }, a.stage)
+		alive := step.Begin(func(string) { s.out.waiting(*s.awaited.Load()) }, a.stage)
 		err := a.do(ctx)
 		alive.End()
 		if err != nil {
@@ -106,14 +95,13 @@ func (s *scenario) run(ctx context.Context) error {
 	return nil
 }
 
-func (s *scenario) status() string       { return s.pair.Status() }
-func (s *scenario) guestConsole() string { return s.pair.GuestConsole() }
-
 func (s *scenario) startHosts(ctx context.Context) (err error) {
+	s.await("the volume", func() string { return "its iSCSI target starts" })
 	cfg := pairlab.Config{
 		Dir: s.dir, Images: s.images, Target: s.opt.target, Processors: s.opt.processors,
 		StorageNetwork: true, Log: func(line string) { s.out.detail("%s", line) },
 	}
+	cfg.Booting = func(stages func() string) { s.await("the hosts to boot", stages) }
 	if s.opt.cpus > 1 {
 		cfg.CPUs = s.opt.cpus
 	}
@@ -132,6 +120,7 @@ func (s *scenario) startHosts(ctx context.Context) (err error) {
 }
 
 func (s *scenario) startGuest(ctx context.Context) (err error) {
+	s.await("the VM to boot", s.guestProgress)
 	if err := s.pair.StartAlone(ctx, pairlab.Names[0]); err != nil {
 		return err
 	}
@@ -164,6 +153,7 @@ func (s *scenario) protected(ctx context.Context) error {
 // lockstep waits until the primary is protected. Another primary than the last one means a failover that nobody asked
 // for: the demo has failed then.
 func (s *scenario) lockstep(ctx context.Context) (api.VM, error) {
+	s.await("the state transfer", s.pair.Status)
 	primary, err := s.pair.WaitProtected(ctx)
 	if err != nil {
 		return api.VM{}, err
@@ -175,8 +165,9 @@ func (s *scenario) lockstep(ctx context.Context) (api.VM, error) {
 	return s.pair.VM(ctx, primary)
 }
 
-// measureIdle measures until the guest is idle. One that has just booted does this and that, and it may get sparse ticks for some seconds behind
-// its seeding. A measurement without a resync is never replaced by one that has some.
+// measureIdle measures once, or with -v until the guest is really idle: it may get sparse ticks for
+// some seconds after its load.
+// A measurement without a resync is never replaced by one that has some.
 func (s *scenario) measureIdle(ctx context.Context) error {
 	for try := range resyncTries {
 		r, _, _, err := s.measure(ctx, idleFor)
@@ -186,7 +177,7 @@ func (s *scenario) measureIdle(ctx context.Context) error {
 		if try == 0 || r.resync == 0 || s.idle.resync > 0 {
 			s.idle = r
 		}
-		if s.idle.resync == 0 && (s.idle.ticksPerSecond() >= idleTicks || try+1 >= idleTries) {
+		if !s.opt.verbose || s.idle.resync == 0 && (s.idle.ticksPerSecond() >= idleTicks || try+1 >= idleTries) {
 			break
 		}
 	}
@@ -194,71 +185,65 @@ func (s *scenario) measureIdle(ctx context.Context) error {
 }
 
 func (s *scenario) startClients(ctx context.Context) (err error) {
+	s.await("the clients to connect", s.pair.Status)
 	s.load, err = load.Start(context.WithoutCancel(ctx), load.Config{Dial: s.pair.Dial, Clients: clients})
 	if err != nil {
 		return err
 	}
-	if err := s.load.Answered(ctx); err != nil {
+	if err := s.answered(ctx); err != nil {
 		return err
 	}
 	s.out.clientsStarted()
-	return pairlab.Sleep(ctx, settleFor)
+	return s.sleep(ctx, "more writes", settleFor)
 }
 
-// measureCheckpoints starts the load on a guest with several processors, and measures it.
-func (s *scenario) measureCheckpoints(ctx context.Context) error {
-	if err := s.startClients(ctx); err != nil {
-		return err
-	}
-	busy, vm, w, err := s.measure(ctx, loadFor)
+// measureLoad measures while the demo waits for the moment of the first kill, so it delays nothing.
+func (s *scenario) measureLoad(ctx context.Context, d time.Duration) error {
+	busy, vm, w, err := s.measure(ctx, d)
 	if err != nil {
 		return err
 	}
-	if vm.Checkpoints == nil || vm.Checkpoints.CPUs != s.opt.cpus {
-		return fmt.Errorf("the VM should have %d processors, and its checkpoints are %+v", s.opt.cpus, vm.Checkpoints)
-	}
-	s.result.Checkpoints = vm.Checkpoints
-	s.result.noteLoad(busy, vm, w)
-	s.out.outputDelay(vm)
-	return nil
-}
-
-// noteLoad takes the figures that lockstep and checkpoints have in common.
-func (r *Result) noteLoad(busy rates, vm api.VM, w load.Window) {
+	s.busy, s.requests = busy, w.Requests
+	r := &s.result
 	r.LogBytesPerSecond, r.RequestsPerSecond, r.LagMS = busy.logPerSecond(), w.Rate(), vm.LagMS
 	r.RequestMS = Delay{ms(w.Median), ms(w.P99)}
 	r.LinkMS, r.EchoMS = vm.LinkMS, vm.EchoMS
 	r.OutputDelayMS.Verified, r.OutputDelayRoundTrips.Verified, r.OutputDelayEchoes.Verified = delays(vm)
+	s.out.outputDelay(vm)
+	if s.opt.cpus == 1 {
+		r.Way, err = s.way(ctx, vm)
+	} else if r.Checkpoints = vm.Checkpoints; r.Checkpoints == nil || r.Checkpoints.CPUs != s.opt.cpus {
+		err = fmt.Errorf("the VM should have %d processors, and its checkpoints are %+v", s.opt.cpus, vm.Checkpoints)
+	}
+	return err
 }
 
-// measureVerified measures the idle guest, starts the load, and measures again.
-func (s *scenario) measureVerified(ctx context.Context) error {
-	err := s.measureIdle(ctx)
+// measureLockstep takes the figures that only -v and RESULT show, and that checkpoints don't have.
+func (s *scenario) measureLockstep(ctx context.Context) error {
+	if s.opt.cpus > 1 {
+		return nil
+	}
+	if err := s.measureReceived(ctx); err != nil {
+		return err
+	}
+	s.await("the clients to pause", s.pair.Status)
+	resume, err := s.load.Pause(ctx)
 	if err != nil {
 		return err
 	}
-	s.result.TicksPerSecondIdle = s.idle.ticksPerSecond()
-	s.result.LogBytesPerTickIdle, s.result.ExitsPerTick = s.idle.logPerTick(), s.idle.exitsPerTick()
-	s.result.LogBytesPerSecondIdle, s.result.ResyncBytesPerTickIdle = s.idle.logPerSecond(), s.idle.resyncPerTick()
-	s.out.idle(s.idle)
-
-	if err := s.startClients(ctx); err != nil {
-		return err
-	}
-	busy, vm, w, err := s.measure(ctx, loadFor)
-	if err != nil {
+	defer resume()
+	if err := s.measureIdle(ctx); err != nil {
 		return err
 	}
 	r := &s.result
-	r.LogBytesPerRequest, r.ExitsPerRequest = busy.perRequest(s.idle, w.Requests)
-	r.noteLoad(busy, vm, w)
-	if r.Way, err = s.way(ctx, vm); err != nil {
-		return err
-	}
+	r.TicksPerSecondIdle = s.idle.ticksPerSecond()
+	r.LogBytesPerTickIdle, r.ExitsPerTick = s.idle.logPerTick(), s.idle.exitsPerTick()
+	r.LogBytesPerSecondIdle, r.ResyncBytesPerTickIdle = s.idle.logPerSecond(), s.idle.resyncPerTick()
+	r.LogBytesPerRequest, r.ExitsPerRequest = s.busy.perRequest(s.idle, s.requests)
+	s.out.idle(s.idle)
 	s.out.underLoad(*r)
-	s.out.outputDelay(vm)
-	// Copies that start from now on follow the other level: after two failovers, the live one is of them.
-	return s.pair.SetOutput(ctx, volume.OutputReceived)
+	resume()
+	return s.answered(ctx) // the cable is pulled under load
 }
 
 // way is what a request waits for: the primary knows all of it but what the secondary took to execute the log.
@@ -314,7 +299,7 @@ func (s *scenario) measureOnce(ctx context.Context, d time.Duration) (r rates, a
 		s.load.Window()
 	}
 	begin := time.Now()
-	if err := pairlab.Sleep(ctx, d); err != nil {
+	if err := s.sleep(ctx, "a measurement", d); err != nil {
 		return r, after, w, err
 	}
 	if after, err = s.pair.VM(ctx, s.primary); err != nil {

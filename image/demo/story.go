@@ -29,7 +29,7 @@ func (s story) hostsUp() {
 }
 
 func (s story) guestUp(vm, host, address string, info wire.Info) {
-	s.say("Host %s runs the VM %q: Debian with a Redis database, at %s.", host, vm, address)
+	s.say("Host %s runs the VM %q: Debian's Linux with a Redis database, at %s.", host, vm, address)
 	s.detail("Linux %s, boot_id %s, uptime %.0f s", info.Kernel, info.BootID, info.Uptime)
 }
 

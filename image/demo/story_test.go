@@ -59,6 +59,8 @@ func narrate(verbose bool) string {
 	check := func() {
 		written += 1500
 		s.readBack(load.Result{Connections: clients, Acknowledged: written})
+	}
+	sameBoot := func() {
 		before := info
 		info.Uptime += 60
 		s.sameBoot(before, info)
@@ -68,30 +70,30 @@ func narrate(verbose bool) string {
 		primary, secondary = secondary, primary
 		s.tookOver(primary, secondary, &api.Failover{Cause: "no heartbeat", DetectionMS: 1000, ClaimMS: 1100, LiveMS: 1200, Reissued: 1})
 		s.answered(1700, 1200)
+		sameBoot()
+		s.poweredOn(secondary, primary)
 		check()
 	}
 	stages := map[string]func(){
 		"hosts":          s.hostsUp,
 		"guest":          func() { s.guestUp("guest", primary, "192.168.127.50", info) },
 		"state transfer": func() { s.protected(primary, secondary, vm) },
+		"clients":        s.clientsStarted,
 		"measuring": func() {
-			if written == 0 {
-				s.idle(rates{ticks: 1250, exits: 2500, log: 4400, seconds: 5})
-				s.clientsStarted()
-				s.underLoad(r)
-			}
 			s.outputDelay(vm)
+			s.idle(rates{ticks: 1250, exits: 2500, log: 4400, seconds: 5})
+			s.underLoad(r)
 		},
 		"failover 1": failover,
 		"failover 2": failover,
-		"back again": func() { s.poweredOn(secondary, primary); s.protected(primary, secondary, vm) },
+		"back again": func() { s.protected(primary, secondary, vm) },
 		"cable": func() {
 			s.cablePulled(primary)
 			s.switchedOver(primary, secondary, r.HandoverMS)
 			s.answered(r.HandoverOutageMS, r.HandoverMS)
 			s.cableBack(secondary, primary)
 		},
-		"the end": func() { check(); s.shutDown() },
+		"the end": func() { check(); sameBoot(); s.shutDown() },
 	}
 	s.intro(r.Seed)
 	for _, a := range new(scenario).acts() {
@@ -102,7 +104,7 @@ func narrate(verbose bool) string {
 		now = now.Add(10 * time.Second)
 		if a.stage == "guest" { // a step that takes long
 			for range 3 {
-				s.waiting(a.doing, func() string { return "Starting udev" })
+				s.waiting(wait{"the VM to boot", func() string { return "it has read 4.2 MB" }})
 				now = now.Add(10 * time.Second)
 			}
 		}

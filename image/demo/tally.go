@@ -10,10 +10,9 @@ import (
 )
 
 const (
-	// lookEvery is the pause between two looks at the counters of both copies.
-	lookEvery = 2 * time.Second
-	// eventsEvery is how many looks are made for one at the events.
-	eventsEvery = 5
+	// lookEvery is the pause between two looks at the counters of both copies. An emulated host
+	// answers with the CPU that its guest needs.
+	lookEvery = 15 * time.Second
 )
 
 // tally adds up over copies that come and go: a copy's counters begin at 0 when it goes live or becomes secondary, and
@@ -83,27 +82,28 @@ func (t *tally) sums() (resyncs, divergences uint64) {
 func (t *tally) watch(ctx context.Context, p *pairlab.Pair) {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
-	for n := 0; ; n++ {
-		t.look(ctx, p, n%eventsEvery == 0)
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			t.look(ctx, p)
 		}
 	}
 }
 
 // look asks both hosts once. One that is dead says nothing.
-func (t *tally) look(ctx context.Context, p *pairlab.Pair, events bool) {
+func (t *tally) look(ctx context.Context, p *pairlab.Pair) {
 	for _, name := range pairlab.Names {
+		if p.Host(name).Off() != nil {
+			continue
+		}
 		try, cancel := context.WithTimeout(ctx, lookEvery)
 		if vm, err := p.VM(try, name); err == nil {
 			t.see(name, vm)
 		}
-		if events {
-			if list, err := p.Divergences(try, name); err == nil {
-				t.seeDivergences(name, list)
-			}
+		if list, err := p.Divergences(try, name); err == nil {
+			t.seeDivergences(name, list)
 		}
 		cancel()
 	}

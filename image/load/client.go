@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,6 +23,8 @@ type client struct {
 	turns  int    // requests made
 	broken error  // why the connection is lost
 	buf    []byte
+
+	readBack atomic.Int64 // values, in the last Check
 
 	timeout time.Duration
 	pause   time.Duration
@@ -138,6 +141,7 @@ func (c *client) read(keys []string) (replies []reply, err error) {
 		r, err := c.exchange()
 		for i := 1; err == nil; i++ {
 			replies = append(replies, r)
+			c.readBack.Add(1)
 			if i == n {
 				break
 			}

@@ -125,6 +125,26 @@ func (l *Load) signal() {
 	l.changed = make(chan struct{})
 }
 
+// ReadBack is how many values the last Check has read so far.
+func (l *Load) ReadBack() (n int) {
+	for _, c := range l.clients {
+		n += int(c.readBack.Load())
+	}
+	return n
+}
+
+// Waiting is how many connections have got no answer to a request that they sent after from.
+func (l *Load) Waiting(from time.Time) (n int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, t := range l.newest {
+		if !t.After(from) {
+			n++
+		}
+	}
+	return n
+}
+
 // Window ends the present window of time, begins the next, and returns the one that has ended.
 func (l *Load) Window() Window {
 	l.mu.Lock()
@@ -141,17 +161,12 @@ func (l *Load) Answered(ctx context.Context) error {
 	from := time.Now()
 	for {
 		l.mu.Lock()
-		waiting := 0
-		for _, t := range l.newest {
-			if !t.After(from) {
-				waiting++
-			}
-		}
 		changed, broken := l.changed, l.broken
 		l.mu.Unlock()
 		if broken != nil {
 			return broken
 		}
+		waiting := l.Waiting(from)
 		if waiting == 0 {
 			return nil
 		}
@@ -247,6 +262,9 @@ func (r Result) Err() error {
 // Check stops the clients for a moment and reads all back that was acknowledged, each client's over its own
 // connection, or over another one if that is broken. It must not be called while Pause holds.
 func (l *Load) Check(ctx context.Context) (Result, error) {
+	for _, c := range l.clients {
+		c.readBack.Store(0)
+	}
 	resume, err := l.Pause(ctx)
 	if err != nil {
 		return Result{}, err

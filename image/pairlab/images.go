@@ -3,7 +3,6 @@ package pairlab
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -18,22 +17,24 @@ type Images struct {
 	Host *disk.Image
 	// Guest is the guest's disk image.
 	Guest string
+	// Minimal says that it is guest.BuildMinimal's.
+	Minimal bool
 }
 
-// Build builds the hosts' image and the guest's, or finds them in cache (see [Config]). It does so side by side: Go keeps
-// the processors busy, and the guest's packages wait for the network. ready comes before the guest; nil means nothing does.
-func Build(ctx context.Context, cache string, ready func(context.Context) error, say func(line string)) (*Images, error) {
+// Build builds the hosts' image and the guest's, or finds them in the caches. It does so side by
+// side: Go keeps the processors busy, and the guest's packages wait for the network. debian is
+// Config.Debian. ready comes before the guest; nil means nothing does.
+func Build(ctx context.Context, debian bool, ready func(context.Context, func(string)) error,
+	say func(line string),
+) (*Images, error) {
 	b, err := disk.NewLabBuilder(".")
 	if err != nil {
 		return nil, err
 	}
 	b.Say = say
-	if cache != "" {
-		b.Cache = filepath.Join(cache, "image")
-	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var images Images
+	images := Images{Minimal: !debian}
 	var both sync.WaitGroup
 	do := func(what string, build func() (how string, err error)) {
 		both.Go(func() {
@@ -54,14 +55,13 @@ func Build(ctx context.Context, cache string, ready func(context.Context) error,
 		images.Host = img
 		return map[bool]string{true: "unchanged, from the cache", false: "packed"}[img.Cached], nil
 	})
-	do("guest image", func() (string, error) {
+	do("guest image", func() (_ string, err error) {
 		if ready != nil {
-			if err := ready(ctx); err != nil {
+			if err := ready(ctx, say); err != nil {
 				return "", err
 			}
 		}
-		path, err := guest.Build(ctx, cache, say)
-		images.Guest = path
+		images.Guest, err = buildGuest(ctx, debian, say)
 		return "ready", err
 	})
 	both.Wait()
@@ -69,6 +69,13 @@ func Build(ctx context.Context, cache string, ready func(context.Context) error,
 		return nil, err
 	}
 	return &images, nil
+}
+
+func buildGuest(ctx context.Context, debian bool, say func(line string)) (string, error) {
+	if debian {
+		return guest.Build(ctx, "", say)
+	}
+	return guest.BuildMinimal(ctx, say)
 }
 
 // images are those of the configuration, or are built now.
@@ -80,5 +87,5 @@ func (p *Pair) images(ctx context.Context) (*Images, error) {
 		path, err := modelguest.MakeDisk(ctx, p.cfg.Dir)
 		return &Images{Guest: path}, err
 	}
-	return Build(ctx, p.cfg.Cache, nil, p.cfg.Log)
+	return Build(ctx, p.cfg.Debian, nil, p.cfg.Log)
 }

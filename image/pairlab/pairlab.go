@@ -1,5 +1,5 @@
 // Package pairlab makes a fault-tolerant pair out of nothing: two hosts that booted the built image in QEMU, cabled to
-// each other, an iSCSI target with a volume for both, and a Debian guest with Redis on it.
+// each other, an iSCSI target with a volume for both, and a guest with Redis on it.
 //
 // # Place
 //
@@ -53,7 +53,7 @@ const (
 	TwinGuest, TwinNumber = "twin", 51
 	// RedisPort is where the guest's Redis listens.
 	RedisPort = 6379
-	// GuestMemoryMiB is the guest's memory.
+	// GuestMemoryMiB is the memory of every emulated guest but the minimal one.
 	GuestMemoryMiB = 384
 	// defaultMemoryMiB is a host's memory.
 	defaultMemoryMiB = 1024
@@ -83,8 +83,9 @@ func guestAt(n int) station {
 type Config struct {
 	// Dir gets all its files; it is made if it is missing. Its path must not have blanks (istgt).
 	Dir string
-	// Cache is where images and guests are kept; empty means .cache of the module and guest.CacheDir.
-	Cache string
+	// Debian makes the guest a whole Debian. The minimal guest, with the same kernel and Redis, boots
+	// several times faster, and is enough where the hosts are under test.
+	Debian bool
 	// Images are what Build returned; nil: Start builds them.
 	Images *Images
 	// MemoryMiB is each host's memory; 0 means 1024.
@@ -133,6 +134,8 @@ type Config struct {
 	Proxied bool
 	// Log gets a line for each step that takes long; nil means none.
 	Log func(line string)
+	// Booting is called when Start boots the hosts; stages says how far they are. It may be nil.
+	Booting func(stages func() string)
 }
 
 func (c Config) guests() int {
@@ -233,6 +236,7 @@ func (p *Pair) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	p.cfg.Images = images
 	begin := time.Now()
 	p.volume = filepath.Join(p.cfg.Dir, "volume.img")
 	if err := makeVolume(ctx, p.volume, images.Guest, p.cfg); err != nil {
@@ -268,8 +272,9 @@ func (p *Pair) start(ctx context.Context) error {
 			return err
 		}
 	}
-	tell := p.Tell("hosts a and b boot")
-	defer tell.End()
+	if p.cfg.Booting != nil {
+		p.cfg.Booting(func() string { return "a: " + p.BootStage("a") + "; b: " + p.BootStage("b") })
+	}
 	for _, name := range Names { // they boot at the same time
 		if err := p.hosts[name].Boot(); err != nil {
 			return err

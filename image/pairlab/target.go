@@ -66,7 +66,7 @@ type Target interface {
 func (p *Pair) startTarget(ctx context.Context, guestImage string) (Target, error) {
 	dir := filepath.Join(p.cfg.Dir, "target")
 	if p.cfg.Target == "" || p.cfg.Target == Istgt {
-		t, err := target.Start(ctx, target.Config{Dir: dir, File: p.volume, User: chapUser, Secret: p.keys.secret, QuickLogins: p.Native()})
+		t, err := target.Start(ctx, target.Config{Dir: dir, File: p.volume, User: chapUser, Secret: p.keys.secret, QuickLogins: true})
 		if err != nil {
 			return nil, err
 		}

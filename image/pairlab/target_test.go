@@ -6,10 +6,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestUnknownTarget asks make and the package for a target that there isn't: each answers in one line that names all that there are.
 func TestUnknownTarget(t *testing.T) {
+	tier.In(t, "check")
 	refusals := map[string]string{"CheckTarget": fmt.Sprint(CheckTarget("floppy"))}
 	for _, goal := range []string{"demo", "matrix", "soak-pair"} {
 		cmd := exec.Command("make", "-C", "../..", "--no-print-directory", "--dry-run", goal, "TARGET=floppy")

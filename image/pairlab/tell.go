@@ -2,12 +2,9 @@ package pairlab
 
 import (
 	"context"
-	"fmt"
 	"regexp"
 	"strings"
 	"time"
-
-	"github.com/duet-ft/duet/image/step"
 )
 
 const (
@@ -49,19 +46,19 @@ func (p *Pair) GuestConsole() string {
 	return lastLine()
 }
 
-// Tell begins a step of the pair: while it lasts, Config.Log gets a line every ten seconds, with what the hosts printed last.
-func (p *Pair) Tell(what string) *step.Step {
-	tell := step.Begin(p.cfg.Log, what)
-	tell.Ask(func() string {
-		var last []string
-		for _, name := range Names {
-			if h := p.hosts[name]; h != nil {
-				last = append(last, fmt.Sprintf("%s: %s", name, lastLine(h.Log().Tail(), h.ConsoleTail())))
-			}
-		}
-		return strings.Join(last, "; ")
-	})
-	return tell
+// BootStage says how far an emulated host has booted, by its console.
+func (p *Pair) BootStage(name string) string {
+	h := p.hosts[name]
+	if h.Off() != nil {
+		return "it is off"
+	}
+	switch console := strings.Join(h.Console().Lines(0), "\n"); {
+	case strings.Contains(console, "Duet host "):
+		return "step 3 of 3, it logs in to the volume"
+	case strings.Contains(console, "as init process"):
+		return "step 2 of 3, its programs start"
+	}
+	return "step 1 of 3, its kernel starts"
 }
 
 // lastLine is the end of the first text that has any.

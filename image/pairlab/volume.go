@@ -72,6 +72,9 @@ func defineGuest(g station, diskBytes int64, cfg Config) volume.Definition {
 		Name: g.name, Slot: volume.AutoSlot, MemoryMiB: GuestMemoryMiB, MAC: lab.MAC(g.number), Output: cfg.Output,
 		Disks: []volume.DiskDef{{Name: guestDisk, SizeBytes: uint64(diskBytes)}},
 	}
+	if cfg.Images != nil && cfg.Images.Minimal {
+		def.MemoryMiB, def.Cmdline = guest.MinimalMemoryMiB, guest.MinimalCmdline
+	}
 	if cfg.Native != "" {
 		def.MemoryMiB, def.Cmdline = modelguest.MemoryMiB, modelguest.Cmdline(lab.IP(g.number))
 	}
