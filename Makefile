@@ -1,25 +1,16 @@
 # Targets for people. `make test` and `make demo` need Go and Debian packages, which they install when they run as root;
-# otherwise they name them in one line. .github/CONTRIBUTING.md explains the three tiers of tests.
+# otherwise they name them in one line. .github/CONTRIBUTING.md explains the tiers of tests.
 
 SHELL := /bin/bash
 parts := appliance ftlink hvd image
 
 # Tests, tools and images are built with the same settings, so each package is compiled once, for all checkouts.
+# DWARF would take a quarter of that time.
 export CGO_ENABLED := 0
-export GOFLAGS := $(strip $(filter-out -trimpath,$(shell go env GOFLAGS)) -trimpath)
+tags := netgo,osusergo
+flags := -trimpath -tags=$(tags) -gcflags=all=-dwarf=false
+export GOFLAGS := $(strip $(filter-out $(flags),$(shell go env GOFLAGS)) $(flags))
 
-# Tests of image/boottest, by the targets that run them. A test of image/rules checks that each test is in a tier.
-quick := TestFailover$$
-fast := TestNative|TestPassed$$|TestEachKVMTestRuns$$
-ci-in-host := TestInHost/hvd/(vm_TestEarlyReplay.$$|machine_)
-ci-hosts := TestDirectBoot$$|TestUEFIBoot$$|TestCertificate$$|TestPowerOff$$
-netboot := TestNetboot|TestInstall$$|TestDisks$$
-updates := TestUpdate(Pair|Cuts|Aside|Hangs|Sick)$$|TestReleasedPartner$$
-hosts := TestWatchdog$$|TestGuards$$|TestUnlikeHosts|TestRedefine$$|TestUpkeep$$|TestManual$$|TestFirstStart$$|TestTypedAddress$$|TestCutOffByASetting$$|Test(Full|Damaged)Perm$$
-by-flag := $(netboot)|$(updates)|$(hosts)|TestGuest|TestMatrix$$|TestSoak(Pair|Postgres)$$|TestStorm$$|TestLIO$$|Test(On|PairOn)(Intel|AMD)$$|TestFailoverAgainst$$
-# Tests of other packages that pack images or start emulated hosts, and so aren't in make test.
-long := TestDemoStays$$|TestDemoInterrupted$$|TestInQEMU$$|TestReproducible$$|TestRelease$$|TestInstalledBuild$$|TestBuild$$|TestGuestObeysButton$$|TestFirstBuildInterrupted$$
-pure = $(filter-out %/boottest %/nativetest,$(shell go list ./...))
 # Packages that start goroutines, in their tests or not.
 starts := ^\s*go [a-z].*[({]|\.Go\(func|AfterFunc\(
 concurrent = $(sort $(dir $(shell grep -rlE '$(starts)' --include='*.go' --exclude-dir=testdata $(parts:%=./%))))
@@ -40,35 +31,45 @@ endif
 endif
 on := $(if $(TARGET),-target $(TARGET))
 cpus := $(if $(CPUS),-cpus $(CPUS))
-# make check has vetted everything.
-gotest := go run ./image/gotest -count=1 -vet=off
+# $(call tier,NAME) runs the tests that declare that tier: see image/tier. make check vets them.
+tier = go run ./image/gotest -tier $(1) -vet=off
+summary := go run ./image/gotest -summary
+all-of := --no-print-directory --keep-going
+only = $(if $(ONLY),-run '$(ONLY)')
+# The shell draws it, so a step of the release check keeps its command.
+new-seed := $$((RANDOM * 32768 + RANDOM + 1))
+# These have run in make test, or run in make slow.
+repeated := pure,slow
 # What emulated hosts need is judged by their progress: these limits only end what hangs.
 emulated := -p 1 -timeout 6h
-verbose := -v -timeout 24h
+verbose := -v -count=1 -timeout 24h
 
-.PHONY: help help-all test test-ci release-check test-rest test-all check pure native quick race delays delays-overlay native-matrix ci-hosts \
-	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
+.PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-matrix ci-hosts \
+	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
 	soak-pair soak-native soak-backups soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
 	@echo 'make demo [KEEP=1]    a pair in QEMU whose hosts are killed under load; KEEP=1 leaves it running, V=1 adds figures'
-	@echo 'make test             before a commit: checks, pure tests, a native and an emulated failover'
-	@echo 'make test-ci          what CI adds to that: the race detector, the native matrix, some emulated hosts'
-	@echo 'make release-check    before a release: all other tests, for many hours; it goes on where it stopped'
-	@echo 'make check            formatting, go vet, staticcheck, apidiff against the last release, duet for other systems'
+	@echo 'make test             before a commit: pure tests, native failovers of both methods, an emulated failover'
+	@echo 'make test-ci          what CI adds to check and test: slow tests, the web UI, native pairs, the race detector, emulated hosts'
+	@echo 'make release-check    before a release: all tests, for hours; it repeats only the steps whose inputs have changed'
+	@echo 'make check            linters, apidiff against the last release, duet for other systems, the docs; needs the git history'
 	@echo 'make fmt              format all sources'
-	@echo 'make sim [SEEDS=n]    seeded histories of a simulated pair; SEED=n plays one, with a trace'
-	@echo 'make release [OUT=DIR] what people download, in dist: image, network boot file, update, duet, checksums'
+	@echo 'make sim [SEEDS=n]    new histories of a simulated pair; FROM=n repeats those from that seed on; SEED=n plays one, with a trace'
+	@echo 'make release [OUT=DIR] what people download, in dist: image, network boot file, update, duet, guest agent, checksums'
 	@echo 'make image [OUT=FILE] the disk image of all hosts, duet.img, and duet.efi, the same for network boot'
-	@echo 'make bundle           the same as a signed update, duet.gaf; appliance/manual/updates.md tells how to make its keys'
+	@echo 'make bundle           the same as a signed update, duet.gaf; image/BUILDING.md tells how to make its keys'
 	@echo 'make help-all         all other targets'
 
 help-all: help
 	@echo
-	@echo 'make packages         install what the tests need'
+	@echo 'make packages         install what all tests need, and unpack their servers into the cache'
 	@echo 'make pure             the tests that start no hosts'
-	@echo 'make native           a native pair: a failover, and what users do day to day'
+	@echo 'make slow             those of them that are too slow for make test, and web-ui'
+	@echo 'make web-ui           the web UI in a browser'
+	@echo 'make native-failovers a native pair: a failover in lockstep, and one with checkpoints'
+	@echo 'make native           those, and what users do day to day'
 	@echo 'make quick            an emulated pair, one of whose hosts is killed'
 	@echo 'make race             the race detector on all packages with goroutines, with random delays at the daemon'"'"'s mutexes, and on a native pair'
 	@echo 'make delays           the daemon'"'"'s tests with those delays alone'
@@ -76,9 +77,10 @@ help-all: help
 	@echo 'make ci-hosts         in emulated hosts: replay, boot of the image, the web UI in a browser'
 	@echo 'make fuzz-briefly     each parser of foreign bytes for two seconds'
 	@echo 'make test-rest        test-ci, and the emulated tests that have no target below'
-	@echo 'make test-all         make test, and then make test-rest'
+	@echo 'make test-all         make check, make test, and then make test-rest'
 	@echo 'make nested           the tests of these two that start emulated hosts'
 	@echo 'make demo [SEED=n] [PROCESSORS=n] [TARGET=lio]   with other draws, processors for each host, Linux'"'"'s own target'
+	@echo '                      GUEST=debian: the guest is a whole Debian; KEEP=1 OFFLINE=1: the pair that stays reaches no network;'
 	@echo '                      CPUS=n, also for native-matrix, soak-update and vmx: a guest with that many processors, protected by checkpoints'
 	@echo 'make screenshots [FAILOVER=1]   the pictures of the web UI, from the pair of make demo KEEP=1; FAILOVER=1 freezes its primary for one more;'
 	@echo '                      ADDRESS=host takes them from another pair, whose password is in DUET_PASSWORD'
@@ -114,14 +116,16 @@ help-all: help
 	@echo 'make kernel           rebuild image/kernel/vmlinuz'
 	@echo 'make firmware         take the guests'"'"' firmware anew from Debian'"'"'s packages ovmf and seabios'
 
-test: packages check pure native quick
+test: test-packages
+	@$(summary) $(MAKE) $(all-of) -o test-packages pure native-failovers quick
 
-test-ci: packages race native-matrix ci-hosts
+test-ci: packages
+	@$(summary) $(MAKE) $(all-of) -o packages -o native-failovers slow native race native-matrix ci-hosts
 
 release-check: packages
 	@go run ./image/internal/releasecheck .ci/release-steps
 
-test-all: test test-rest
+test-all: check test test-rest
 
 test-rest: test-ci fuzz-briefly rest-long rest-hosts
 
@@ -129,138 +133,157 @@ nested: quick ci-hosts rest-long rest-hosts
 
 rest-hosts: rest-pair rest-in-host rest-others
 
-check:
-	@files=$$(go tool gofumpt -l $(parts)) && test -z "$$files" || { echo "not formatted (make fmt does it):" $$files; exit 1; }
-	go vet ./...
-	go tool staticcheck ./...
-	go run ./image/internal/apicheck
-	for os in linux darwin windows; do for arch in amd64 arm64; do \
-		GOOS=$$os GOARCH=$$arch go build -o /dev/null ./appliance/duet || exit; done; done
+page := hvd/daemon/page
 
-pure: packages
-	@$(gotest) -p 6 -timeout 1h -skip '$(long)' $(pure)
-	$(gotest) -timeout 1h -tags faultinject -run 'TestToyFlips$$' ./hvd/machine
+check:
+	@go run ./image packages -for check
+	go run ./image/internal/apicheck
+	@files=$$(go run mvdan.cc/gofumpt -l $(parts)) && test -z "$$files" || { echo "not formatted (make fmt does it):" $$files; exit 1; }
+	go vet ./...
+	go run honnef.co/go/tools/cmd/staticcheck ./...
+	@cd $(page) && { test node_modules/.package-lock.json -nt package-lock.json || npm ci --no-audit --no-fund; }
+	$(call tier,check) -count=1 -timeout 1h
+
+pure: test-packages
+	$(call tier,pure) -p 6 -timeout 1h ./...
+
+# In one run, since many slow tests only wait while the browser computes.
+slow-tiers := slow,web-ui
+slow: packages
+	$(call tier,$(slow-tiers)) -p 6 -timeout 1h
+	$(call tier,flips) -timeout 1h -tags $(tags),faultinject
+
+web-ui: packages
+	$(call tier,web-ui) -timeout 1h
+
+native-failovers: test-packages
+	$(call tier,native-failovers) -timeout 1h
 
 # A native pair mostly waits for timers.
-native: packages
-	$(gotest) -parallel 3 -timeout 1h -skip 'TestMatrix$$|TestSoak$$' $(native)
-	$(gotest) -timeout 1h -run '$(fast)' ./image/boottest
+native: packages native-failovers
+	$(call tier,native) -p 1 -parallel 3 -timeout 1h
 
-quick: packages
-	$(gotest) $(emulated) -run '$(quick)' ./image/boottest
+quick: test-packages
+	$(call tier,quick) $(emulated)
 
 race: packages delays-overlay
-	@CGO_ENABLED=1 $(gotest) -p 4 -timeout 1h -race -short -skip '$(long)' $(overlay) $(longest) $(delayed) \
+	@CGO_ENABLED=1 $(call tier,$(repeated)) -p 4 -timeout 1h -race -short $(overlay) $(longest) $(delayed) \
 		$(filter-out %/boottest/ %/nativetest/ %/sim/ ./hvd/daemon/%,$(concurrent))
-	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestSeeds$$' ./hvd/sim -sim.seeds 50 # a history has one thread
-	CGO_ENABLED=1 $(gotest) -timeout 1h -race -run 'TestFailover$$|TestBusyGuest$$|TestCheckpoints$$|TestMatrix$$' $(native) -pairs 2 -cells '^(seeding|switching-over):(process|link)'
+	CGO_ENABLED=1 $(call tier,sim) -timeout 1h -race -run 'TestSeeds$$' -sim.seeds 50 # a history has one thread
+	CGO_ENABLED=1 $(call tier,race) -timeout 1h -race -pairs 2 -cells '^(seeding|switching-over):(process|link)'
 
 delays: packages delays-overlay
-	$(gotest) -timeout 1h -short $(overlay) $(delayed)
+	$(call tier,$(repeated)) -count=1 -timeout 1h -short $(overlay) $(delayed)
 
 delays-overlay:
 	go run ./image/internal/delays .cache/delays hvd/daemon
 
 native-matrix: packages
-	$(gotest) -v -timeout 1h -run 'TestMatrix$$$(if $(CELLS),,|TestSoak$$)' $(native) -cells '$(or $(CELLS),.)' $(cpus)
+	$(call tier,native-matrix) -v -timeout 1h $(if $(CELLS),-run 'TestMatrix$$') -cells '$(or $(CELLS),.)' $(cpus)
 
 # The tests share out the cores themselves, so go test needn't hold any of them back.
 ci-hosts: packages
-	$(gotest) $(emulated) -parallel 16 -run '$(ci-hosts)|$(ci-in-host)' ./image/boottest
+	$(call tier,ci-hosts) $(emulated) -parallel 16
 
 rest-long: packages
-	DUET_TEST_GUEST_BUILD=1 $(gotest) $(emulated) -run '$(long)' ./image/...
+	$(call tier,rest-long) $(emulated) -count=1
 	rm -rf .cache/guest.img .cache/boot && go run ./image guest .cache/guest.img
 	PATH="$$PATH:/usr/sbin" debugfs -R 'rdump /boot .cache' .cache/guest.img
 	DUET_TEST_GUEST='$(CURDIR)/.cache/guest.img' DUET_TEST_KERNEL='$(CURDIR)/image/kernel/vmlinuz' \
 		DUET_TEST_KERNELS='$(CURDIR)/.cache/boot' DUET_TEST_INITRD="$$(echo '$(CURDIR)'/.cache/boot/initrd.img-*)" \
-		$(gotest) -run 'AReal(Guest|Initrd)$$|Test(UnpackInstalled)?Kernels$$' ./hvd/boot/...
+		$(call tier,real-guest) -count=1
 
 rest-pair: packages
-	$(gotest) $(emulated) -run 'TestPair$$' ./image/boottest
+	$(call tier,rest-pair) $(emulated) -count=1
 
 rest-in-host: packages
-	$(gotest) $(emulated) -run 'TestInHost' -skip '$(ci-in-host)' ./image/boottest
+	$(call tier,rest-in-host) $(emulated) -count=1
 
 rest-others: packages
-	$(gotest) $(emulated) -skip '$(quick)|$(fast)|$(ci-hosts)|$(by-flag)|TestPair$$|TestInHost' ./image/boottest
+	$(call tier,rest-others) $(emulated) -count=1
 
 fuzz-briefly:
 	go run ./image/fuzz -each 2s
 
+# Tests in a network namespace build programs, whose modules they can't download.
+modules := go list -deps ./... >/dev/null
+
 packages:
-	@go run ./image packages -tests
+	@$(modules) && go run ./image packages -tests
+
+test-packages:
+	@$(modules) && go run ./image packages -for test
 
 demo:
 	@go build -buildvcs=false -o .cache/bin/launch ./image/launch
-	@.cache/bin/launch ./image/demo $(if $(V),-v) $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(PROCESSORS),-processors $(PROCESSORS)) $(cpus) $(on)
+	@.cache/bin/launch ./image/demo $(if $(V),-v) $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(OFFLINE),-offline) $(if $(GUEST),-guest '$(GUEST)') $(if $(PROCESSORS),-processors $(PROCESSORS)) $(cpus) $(on)
 
 screenshots:
 	@go run ./image/internal/screenshots $(if $(FAILOVER),-failover) $(if $(ADDRESS),-host '$(ADDRESS)')
 
 sim:
 	$(if $(if $(SEED),$(shell echo '$(SEED)' | grep -vx '[1-9][0-9]*'),$(KEEP)$(VARY)),$(error to play one history, give SEED=n with a number from 1 on))
-	$(gotest) $(verbose) ./hvd/sim $(if $(KIND),-sim.kind $(KIND)) $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon) $(if $(SHUTDOWNS),-sim.shutdowns),-run 'TestSeeds|TestLong|TestOneFault|TestSame' $(if $(SEEDS),-sim.seeds $(SEEDS))))
+	$(call tier,sim) $(verbose) $(if $(KIND),-sim.kind $(KIND)) $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon) $(if $(SHUTDOWNS),-sim.shutdowns),-sim.from $(or $(FROM),$(new-seed)) $(if $(SEEDS),-sim.seeds $(SEEDS))))
 
 fuzz:
 	go run ./image/fuzz -for $(or $(T),1h) -only '$(ONLY)'
 
 fences:
-	$(gotest) $(verbose) -run 'TestRaceOnRealCores$$' ./hvd/virtio -mutations 5m
+	$(call tier,fences) $(verbose) -mutations 5m
 
 flips:
-	$(gotest) $(verbose) -tags faultinject -run TestToyFlips ./hvd/machine $(if $(N),-toyflips $(N)) $(if $(SEED),-toyseed $(SEED))
+	$(call tier,flips) $(verbose) -tags $(tags),faultinject $(if $(N),-toyflips $(N)) -toyseed $(or $(SEED),$(new-seed))
 
 soak: packages
 	go run ./image/soak $(if $(RUNS),-runs $(RUNS)) $(if $(SEED),-seed $(SEED))
 
 matrix: packages
-	$(gotest) $(verbose) -run 'TestMatrix$$' ./image/boottest -cells '$(or $(CELLS),.)' $(if $(REST),-cells.rest) $(if $(FAILOVERS),-failovers $(FAILOVERS)) $(if $(LIGHT),-light) $(on)
+	$(call tier,matrix) $(verbose) -cells '$(or $(CELLS),.)' $(if $(REST),-cells.rest) $(if $(FAILOVERS),-failovers $(FAILOVERS)) $(if $(LIGHT),-light) $(on)
 
 soak-pair: soak-native soak-emulated
 
 soak-native: packages
-	$(gotest) $(verbose) -run 'TestSoak$$' $(native) -failovers $(or $(NATIVE),1000) -seed $(or $(SEED),0)
+	$(call tier,soak-native) $(verbose) -failovers $(or $(NATIVE),1000) -seed $(or $(SEED),0)
 
 soak-backups: packages
-	$(gotest) $(verbose) -run 'TestBackupsUnderFaults$$' $(native) -backups $(or $(BACKUPS),200) -seed $(or $(SEED),0)
+	$(call tier,soak-backups) $(verbose) -backups $(or $(BACKUPS),200) -seed $(or $(SEED),0)
 
 soak-emulated: packages
-	$(gotest) $(verbose) -run 'TestSoakPair$$' ./image/boottest -failovers $(or $(FAILOVERS),25) $(if $(LIGHT),-light) $(on)
+	$(call tier,soak-emulated) $(verbose) -failovers $(or $(FAILOVERS),25) $(if $(LIGHT),-light) $(on)
 
 soak-postgres: packages
-	$(gotest) $(verbose) -run 'TestSoakPostgres$$' ./image/boottest -failovers $(or $(FAILOVERS),25) $(on)
+	$(call tier,soak-postgres) $(verbose) -failovers $(or $(FAILOVERS),25) $(on)
 
 soak-netboot: packages
-	$(gotest) $(verbose) -run '$(netboot)' ./image/boottest -netboot.long
+	$(call tier,soak-netboot) $(verbose)
 
 soak-update: packages
-	$(gotest) $(verbose) -run '$(or $(ONLY),$(updates))' ./image/boottest -updates $(or $(CUTS),100) $(cpus)
+	$(call tier,soak-update) $(verbose) $(only) -updates $(or $(CUTS),100) $(cpus)
 
 lio: packages
-	$(gotest) $(verbose) -run 'TestLIO$$/($(or $(ONLY),.))' ./image/boottest -lio.all
+	$(call tier,lio) $(verbose) $(if $(ONLY),-run 'TestLIO$$/($(ONLY))')
 
 host: packages
-	$(gotest) $(verbose) -run '$(or $(ONLY),$(hosts))' ./image/boottest -host
+	$(call tier,host) $(verbose) $(only)
 
 guests: packages
-	$(gotest) $(verbose) -run '$(or $(ONLY),TestGuest)' ./image/boottest -guests
+	$(call tier,guests) $(verbose) $(only)
 
 vmx: packages
-	$(gotest) $(verbose) -run '$(if $(ONLY),TestOnIntel$$/$(ONLY),$(or $(TESTS),TestOnIntel$$|TestPairOnIntel$$|TestOnAMD$$))' ./image/boottest -vmx $(cpus)
+	$(call tier,vmx) $(verbose) $(if $(ONLY),-run 'TestOnIntel$$/$(ONLY)',$(if $(TESTS),-run '$(TESTS)')) $(cpus)
 
 torture: packages
 ifdef STORM
-	DUET_TEST_ARGS=-torture.storm=$(STORM) $(gotest) $(verbose) -run 'TestStorm$$' ./image/boottest -storm
+	DUET_TEST_ARGS=-torture.storm=$(STORM) $(call tier,storm) $(verbose)
 else
-	DUET_TEST_ARGS='-torture.full $(if $(PART),-torture.part=$(PART))' $(gotest) $(verbose) -run TestInHost/hvd/torture ./image/boottest
+	DUET_TEST_ARGS=-torture.full $(call tier,torture) $(verbose) $(if $(PART),-torture.part=$(PART))
 endif
 
 bench: packages
 ifdef PROFILE
 	go run ./image/bench -profile $(PROFILE)
 else ifdef AGAINST
-	$(gotest) $(verbose) -run 'TestFailoverAgainst$$' ./image/boottest -against $(AGAINST) -rounds $(or $(ROUNDS),6)
+	$(call tier,against) $(verbose) -against $(AGAINST) -rounds $(or $(ROUNDS),6)
 else
 	go test -run '^$$' -bench . -skip AtSize -benchmem ./hvd/event ./ftlink/session ./ftlink/wire ./hvd/iscsi
 	$(MAKE) bench-sizes
@@ -270,7 +293,7 @@ endif
 
 # The pair's volume is in memory: else this computer's fsync is all that is measured.
 bench-sizes: packages
-	go test -p 1 -v -run 'TestScatteredWrites|TestStreamOfWrites|ZeroThin|TestResyncsAreSmall|TestSeedAtWireSpeed' ./hvd/{iscsi,trapset,vm}
+	$(call tier,bench-sizes) -p 1 $(verbose)
 	go test -p 1 -run '^$$' -bench AtSize -benchtime 1x ./ftlink/session ./hvd/{daemon,driver,internal/smp,iscsi,machine,mem,vm}
 	go test -run '^$$' -bench AtSize -benchtime 3x ./hvd/daemon/volumecmd
 	TMPDIR=/dev/shm go test -run '^$$' -bench AtSize -benchtime 1x -timeout 1h $(native)
@@ -292,4 +315,4 @@ firmware: packages
 	hvd/internal/seabios/update.sh
 
 fmt:
-	go tool gofumpt -w $(parts)
+	go run mvdan.cc/gofumpt -w $(parts)

@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/image/sbom"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestSBOMBesideImage: the list beside an image is the one that its page shows.
 func TestSBOMBesideImage(t *testing.T) {
+	tier.In(t, "check")
 	dir := t.TempDir()
 	image := filepath.Join(dir, "duet.img")
 	if err := os.WriteFile(image, nil, 0o600); err != nil {

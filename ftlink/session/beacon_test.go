@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/nic/nictest"
+	"github.com/duet-ft/duet/image/tier"
 	"github.com/vishvananda/netlink"
 )
 
@@ -15,6 +16,7 @@ import (
 // addresses, the peer found by beacons, and the cable pulled. It needs a
 // network namespace, which it makes for itself.
 func TestBeacons(t *testing.T) {
+	tier.In(t, "slow")
 	if !nictest.Alone(t) {
 		return
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/duet-ft/duet/hvd/boot/ext4"
 	"github.com/duet-ft/duet/hvd/boot/xfs"
 	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // vmlinux makes an ELF file with two segments, at 16 MiB and at 20 MiB, the
@@ -407,6 +408,7 @@ func TestLoadSaysWhatIsWrong(t *testing.T) {
 // TestFindAndLoadARealGuest takes a disk image that somebody built, such as
 // image/guest's.
 func TestFindAndLoadARealGuest(t *testing.T) {
+	tier.In(t, "real-guest")
 	name := os.Getenv("DUET_TEST_GUEST")
 	if name == "" {
 		t.Skip("DUET_TEST_GUEST names no disk image")

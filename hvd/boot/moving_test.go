@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/boot/moving"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestMoving looks at disks whose /boot is a partition of its own, as installers make them.
@@ -58,6 +59,7 @@ func TestMoving(t *testing.T) {
 
 // TestMovingARealGuest looks at a disk image that somebody built for Duet, so there is nothing to find.
 func TestMovingARealGuest(t *testing.T) {
+	tier.In(t, "real-guest")
 	name := os.Getenv("DUET_TEST_GUEST")
 	if name == "" {
 		t.Skip("DUET_TEST_GUEST names no disk image")

@@ -26,6 +26,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // configurable prepares a pair whose hosts keep their addresses over restarts. The target answers
@@ -210,6 +211,7 @@ func TestTrialWaitsForTheNetwork(t *testing.T) {
 }
 
 func TestVolumeIsSetOnce(t *testing.T) {
+	tier.In(t, "slow")
 	a, b := configurable(t)
 	a.format(t)
 	a.start(t)

@@ -32,6 +32,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/offline"
 )
 
 // TestMain lets the test binary be the VMs' processes, too.
@@ -43,6 +44,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	offline.Enter() // some tests run the CLI
 	os.Exit(m.Run())
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/durable"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // fakeSensors are those of a fit host, until a test breaks something.
@@ -69,6 +70,7 @@ func TestUnfitHostWithOnePortGivesUpTheVolume(t *testing.T) {
 }
 
 func TestUnfitHostHandsOver(t *testing.T) {
+	tier.In(t, "slow")
 	for name, c := range map[string]struct {
 		harm        func(*fakeSensors)
 		why, counts string

@@ -18,6 +18,7 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // iso is the image of a CD of some sectors.
@@ -31,6 +32,7 @@ func iso(sectors int) []byte {
 
 // TestHardware has the real command, and the page's WebSocket, give VMs of a real host firmware, network cards, a CD and cloud-init.
 func TestHardware(t *testing.T) {
+	tier.In(t, "slow")
 	x := newImporting(t)
 	efi := bytes.Clone(x.root)
 	efi[450] = 0xef

@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // wrongImages makes files that look like disks, and aren't the disk that their owner means.
@@ -72,6 +73,7 @@ func (x *importing) wrongImages(t *testing.T) {
 }
 
 func TestImportNeverSucceedsWithWrongData(t *testing.T) {
+	tier.In(t, "slow")
 	x := newImporting(t)
 	x.wrongImages(t)
 	x.run(t, "duet create db.json", 0)

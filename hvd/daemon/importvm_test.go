@@ -17,6 +17,8 @@ import (
 	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/compile"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // exported describes a VM whose second disk is compressed, and whose third one is empty.
@@ -64,10 +66,8 @@ func newImporting(t *testing.T) *importing {
 		mkdir -p v1/a v1/b; cp "my root.vmdk" v1/a/disk; cp data.raw.gz v1/b/disk; sed 's,my%20root.vmdk,a/disk,; s,data.raw.gz,b/disk,' vm.ovf >v1/vm.ovf
 		tar cf folder.ova v1`)
 	x.duet = filepath.Join(t.TempDir(), "duet")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", x.duet, "../../appliance/duet")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // the race detector's setting would compile everything again
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if err := compile.File(t.Context(), x.duet, "../../appliance/duet"); err != nil {
+		t.Fatal(err)
 	}
 	secrets(t, x.format(t))
 	x.join(t)
@@ -120,6 +120,7 @@ func (x *importing) holds(t *testing.T, vm string, images ...[]byte) {
 
 // TestImportVM runs duet vm import on a real host.
 func TestImportVM(t *testing.T) {
+	tier.In(t, "slow")
 	x := newImporting(t)
 	files := http.NewServeMux()
 	files.Handle("/", http.FileServer(http.Dir(x.dir)))

@@ -22,6 +22,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // pairOf are two hosts whose own session runs over loopback. Only a has the volume.
@@ -273,6 +274,7 @@ func TestPage(t *testing.T) {
 
 // TestSpeeds measures the link and the volume of one host, and what the other one lacks. Neither the session nor the volume is harmed.
 func TestSpeeds(t *testing.T) {
+	tier.In(t, "slow")
 	a, b := pairOf(t)
 	a.format(t)
 	a.join(t)

@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // measuredAt returns the times of a VM's hour that have a value.
@@ -60,6 +61,7 @@ func TestHistoryOutlivesPrimary(t *testing.T) {
 
 // TestHistoryFollowsVM also has a directory that can't be used.
 func TestHistoryFollowsVM(t *testing.T) {
+	tier.In(t, "slow")
 	h, ctx := newHost(t, goodConfig), deadline(t)
 	if err := os.WriteFile(filepath.Join(h.dir, "history"), nil, 0o600); err != nil {
 		t.Fatal(err)

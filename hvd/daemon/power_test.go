@@ -19,6 +19,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/shutdown"
 	"github.com/duet-ft/duet/hvd/daemon/upstest"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // The shutdowns of real VM processes are tested on a native pair, in image/internal/nativetest.
@@ -162,6 +163,7 @@ func TestPairShutdownWithOlderPartner(t *testing.T) {
 
 // TestUPSIsSetAtRunTime gives a running host a UPS at Debian's nut-server, and then another one.
 func TestUPSIsSetAtRunTime(t *testing.T) {
+	tier.In(t, "slow")
 	server := upstest.Start(t, "full", "empty")
 	server.Set("empty", "OB LB")
 	h := newHost(t, `{"name": "a", "token": "s3cret"}`)

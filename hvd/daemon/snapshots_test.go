@@ -24,6 +24,7 @@ import (
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // firstDiskLBA is the first block behind the volume's metadata.
@@ -244,6 +245,7 @@ func TestSnapshotOfRunningVM(t *testing.T) {
 
 // TestSnapshotsOnTarget rolls a VM with a disk in two pieces back, on a real target.
 func TestSnapshotsOnTarget(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}
@@ -532,6 +534,7 @@ func TestOlderPartnerKeepsTheFormat(t *testing.T) {
 
 // TestTrialKeepsTheFormat: host b may yet return to the release before.
 func TestTrialKeepsTheFormat(t *testing.T) {
+	tier.In(t, "slow")
 	var update atomic.Pointer[api.Update]
 	update.Store(&api.Update{Phase: api.UpdateTrial})
 	a, _, ca, cb := scripted(t, func(t *testing.T, h *host) {

@@ -20,6 +20,7 @@ import (
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 const (
@@ -95,6 +96,7 @@ func stranger(t *testing.T, greeting string) string {
 // TestBadTarget gives the daemon volumes that it can't use, on a real target. It must say so in one line, once, go on
 // serving its API, and leave each byte as it was.
 func TestBadTarget(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}
@@ -176,6 +178,7 @@ func onTarget(t *testing.T, tg *target.Target, prepare ...func(*host)) (*host, *
 
 // TestDisksOnTarget makes, fills and reads a disk on a real target, and has the volume checked.
 func TestDisksOnTarget(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // scriptedVM is a VM's process whose state a test writes into a file beside the VM's directory, and that writes there what it was briefed last.
@@ -123,6 +124,7 @@ func runsAs(s api.VMState) api.VM {
 
 // TestStartOrder has web wait on host a for db, which comes up on host b, and on a itself.
 func TestStartOrder(t *testing.T) {
+	tier.In(t, "slow")
 	a, b, ca, cb := scripted(t)
 	ctx := deadline(t)
 	for vm, patch := range map[string]string{"web": `{"start": {"after": ["db"], "delay": "30 s"}}`, "db": `{"up_port": 5432}`} {

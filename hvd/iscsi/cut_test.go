@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/lio"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // cutWork is a workload of a few dozen PDUs on a region of the unit: writers that
@@ -205,6 +206,7 @@ func cutEverywhere(t *testing.T, cfgs []Config, swaps bool) {
 // TestCutEverywhere: whenever the connection is cut, the session goes on, and the
 // blocks are what was acknowledged.
 func TestCutEverywhere(t *testing.T) {
+	tier.In(t, "slow")
 	t.Parallel()
 	for _, immediate := range []int{64 << 10, 0} {
 		t.Run(fmt.Sprintf("immediate=%d", immediate), func(t *testing.T) {

@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestIstgtDropsCommands has istgt clean up after a dead host's connection while a command of that
 // host's new session is queued. The session must notice the loss, and not wait for its time limit.
 func TestIstgtDropsCommands(t *testing.T) {
+	tier.In(t, "slow")
 	t.Parallel()
 	for name, do := range droppable {
 		t.Run(name, func(t *testing.T) {

@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func TestLUNsOfRealTargets(t *testing.T) {
+	tier.In(t, "slow")
 	t.Parallel()
 	// tgt has a controller at LUN 0, and the disk behind it.
 	for _, served := range []*target.Target{startTgt(t, target.Config{}), startBy(t, target.Start, target.Config{})} {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // races is how many races for a block each target is put through.
@@ -47,6 +48,7 @@ func (start starter) common(t *testing.T, full bool) {
 }
 
 func TestIstgt(t *testing.T) {
+	tier.In(t, "slow")
 	start := starter(startTarget)
 	start.common(t, true)
 	t.Run("races", func(t *testing.T) { t.Parallel(); raceForBlock(t, start.configs(t)) })
@@ -61,6 +63,7 @@ func TestIstgt(t *testing.T) {
 }
 
 func TestTgtLikeIstgt(t *testing.T) {
+	tier.In(t, "slow")
 	start := starter(startTgt)
 	start.common(t, false)
 	t.Run("cuts", func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func mustDo(t *testing.T, what string, err error) {
@@ -69,6 +70,7 @@ func TestReservation(t *testing.T) {
 // joins again, in an order that mixes istgt's keys up. Exactly the fenced one
 // must be locked out, each time.
 func TestFenceAmongMany(t *testing.T) {
+	tier.In(t, "slow")
 	t.Parallel()
 	ctx := t.Context()
 	tg := startTarget(t, target.Config{})

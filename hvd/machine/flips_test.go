@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/transfer"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var (
@@ -207,6 +208,8 @@ func differ(a, b *mem.Memory) (pages []int) {
 // repair by hashes sends just the pages that differ, and the primary runs all the
 // while as if alone. TestFlips of hvd/vm does that with a real machine.
 func TestToyFlips(t *testing.T) {
+	tier.In(t, "flips")
+	t.Logf("make flips SEED=%d", *toySeed)
 	r := rand.New(rand.NewPCG(*toySeed, 1))
 	c := newCouple(t)
 	memory, err := mem.New(toyPages * mem.PageSize)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // slowFailover plays a world with the product's timings whose flushes take a minute. After five
@@ -39,6 +40,7 @@ func slowFailover(seed uint64, b bugs) error {
 }
 
 func TestFailoverWhileFlushesTakeAMinute(t *testing.T) {
+	tier.In(t, "slow")
 	const seeds = 16
 	for seed := range uint64(seeds) {
 		if err := slowFailover(seed, bugs{}); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // heartbeat is ftlink/pair's.
@@ -14,6 +15,7 @@ const heartbeat = 50 * time.Millisecond
 
 // TestFailoverTime: from a host's death until the VM is live on the other one, 99 of 100 take no more than 5 heartbeats.
 func TestFailoverTime(t *testing.T) {
+	tier.In(t, "slow")
 	const histories = 400
 	var took []time.Duration
 	for seed := uint64(1); seed <= histories; seed++ {

@@ -3,11 +3,14 @@ package sim
 import (
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestSeedsOnSilicon: with points, counters that are late and bits that differ unseen, all holds that holds without them. Above all, what
 // leaves at the level verified was executed equally (checkVerified).
 func TestSeedsOnSilicon(t *testing.T) {
+	tier.In(t, "slow", "sim")
 	o := Options{Silicon: true}
 	play(t, *seedsFlag/5, o)
 	var met silicon
@@ -25,6 +28,7 @@ func TestSeedsOnSilicon(t *testing.T) {
 
 // TestMissedPointIsNoExecution has a secondary that missed a point acknowledge its log, and wants that found.
 func TestMissedPointIsNoExecution(t *testing.T) {
+	tier.In(t, "slow")
 	const most = 10000
 	for seed := uint64(1); seed <= most; seed++ {
 		if _, err := Run(seed, Options{Silicon: true, bugs: bugs{missedCounts: true}}); err != nil && strings.Contains(err.Error(), "has not executed with the same outcome") {

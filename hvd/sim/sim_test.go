@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var (
@@ -73,6 +75,7 @@ func play(t *testing.T, n uint64, o Options) Counters {
 	t.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(1600)) // little is alive at a time
 	o = withKind(t, o)
+	t.Logf("seeds %d to %d: make sim FROM=%[1]d", *fromFlag, *fromFlag+n-1)
 	start := time.Now()
 	var next atomic.Uint64
 	next.Store(*fromFlag)
@@ -119,6 +122,7 @@ func play(t *testing.T, n uint64, o Options) Counters {
 
 // TestSeeds: nothing is lost and nothing speaks twice, whatever breaks.
 func TestSeeds(t *testing.T) {
+	tier.In(t, "slow", "sim")
 	n := *seedsFlag
 	if testing.Short() {
 		n /= 10
@@ -130,6 +134,7 @@ func TestSeeds(t *testing.T) {
 
 // TestLongOutages: the same with the product's times, where hosts are off or frozen for minutes and the volume stalls for 30 s.
 func TestLongOutages(t *testing.T) {
+	tier.In(t, "slow", "sim")
 	if total := play(t, max(20, *seedsFlag/200), Options{Long: true}); total.Inherited == 0 || total.LeasesAnew == 0 {
 		t.Errorf("%d VMs were inherited, and %d leases won anew", total.Inherited, total.LeasesAnew)
 	}
@@ -138,6 +143,7 @@ func TestLongOutages(t *testing.T) {
 // TestOneFaultAtATime: whatever single thing breaks while the VM is protected,
 // the guest survives it with its memory.
 func TestOneFaultAtATime(t *testing.T) {
+	tier.In(t, "slow", "sim")
 	n := *seedsFlag / 5
 	if testing.Short() {
 		n /= 10
@@ -165,6 +171,7 @@ func TestSwitchoverByUndoneBlock(t *testing.T) {
 
 // TestSameSeedSameHistory: a seed is a bug report.
 func TestSameSeedSameHistory(t *testing.T) {
+	tier.In(t, "pure", "sim")
 	for seed := uint64(1); seed <= 20; seed++ {
 		a, errA := Run(seed, Options{Kind: EitherKind})
 		b, errB := Run(seed, Options{Kind: EitherKind})
@@ -177,6 +184,7 @@ func TestSameSeedSameHistory(t *testing.T) {
 // TestShrink shortens the schedules of three histories with a planted mistake, to
 // steps that are enough for it and are told.
 func TestShrink(t *testing.T) {
+	tier.In(t, "slow")
 	o := Options{bugs: bugs{pauseWithTasks: true}, noCounter: true}
 	var seed uint64
 	var s Shrunk

@@ -13,6 +13,7 @@ import (
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // seedModel is a guest and a link in simulated time. The guest writes 64 pages at a time.
@@ -131,6 +132,7 @@ func (c seedModel) name() string {
 }
 
 func TestSeedBoundsLastRound(t *testing.T) {
+	tier.In(t, "slow")
 	for _, c := range []seedModel{
 		{gib: 16, busy: 8, writes: 50e3, link: 1200},
 		{gib: 16, busy: 8, writes: 50e3, link: 200, refusals: 2},
@@ -158,6 +160,7 @@ func TestSeedBoundsLastRound(t *testing.T) {
 
 // TestSeedAtWireSpeed has the figures of the manual's planning page.
 func TestSeedAtWireSpeed(t *testing.T) {
+	tier.In(t, "slow", "bench-sizes")
 	for _, link := range []float64{1100, 115} {
 		for _, gib := range []float64{16, 64, 256} {
 			c := seedModel{gib: gib, busy: gib / 2, writes: 50e3, link: link}

@@ -27,6 +27,7 @@ import (
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/hvd/warden"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // until waits for a condition.
@@ -85,6 +86,7 @@ func cameBack(t *testing.T) (*Process, *vmsock.Client) {
 
 // TestWaitsForItsTurn ends the wait of a boot in each way that there is.
 func TestWaitsForItsTurn(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}

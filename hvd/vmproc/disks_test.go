@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/hvd/warden"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // processOn is the process of VM db on a host, without its loop.
@@ -55,6 +56,7 @@ func withDriver(t *testing.T, p *Process) *driver.Driver {
 // TestDisksChanged changes a VM's disks after its process has opened them, on a real target. The process wins the VM, and
 // doesn't boot it.
 func TestDisksChanged(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}

@@ -10,11 +10,13 @@ import (
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestGrowthUnheardOf grows a disk into a second extent, on a real target, and tells its process
 // nothing. That reaches the new blocks through its warden all the same, as a secondary has to.
 func TestGrowthUnheardOf(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}

@@ -17,11 +17,13 @@ import (
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestTargetForgets restarts a real target, which forgets who may write, and has the other host join first. The live copy
 // has to write on all the same, until the block says that the VM is the other host's: then nothing of it may land.
 func TestTargetForgets(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}
@@ -119,6 +121,7 @@ func TestTargetForgets(t *testing.T) {
 // TestFenceOfFormerPeer has a host that is paired with nobody take a VM over from one that it doesn't know any more, on a
 // real target: a user forces that, and takes the other host for dead.
 func TestFenceOfFormerPeer(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}

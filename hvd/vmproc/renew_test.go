@@ -11,11 +11,13 @@ import (
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestRenew changes a VM's definition after its process has read it, on a real target. The process neither boots a guest of another
 // size nor goes on without one, and a guest that it has isn't harmed.
 func TestRenew(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}

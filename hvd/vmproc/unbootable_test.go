@@ -19,6 +19,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // diskBytes is the size of the guests' file systems below.
@@ -106,6 +107,7 @@ func serveDisks(t *testing.T, disks map[string][]byte) (file string, tg *target.
 // real target. Each says why, in one line; each is off then and not tried again;
 // and its disk is as it was.
 func TestUnbootable(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}

@@ -23,8 +23,8 @@ func ownNetwork(t *testing.T) bool {
 	if os.Getenv(inside) != "" {
 		return true
 	}
-	if _, err := os.Stat("/dev/net/tun"); err != nil || os.Geteuid() != 0 {
-		t.Skip("taps need root and /dev/net/tun")
+	if os.Geteuid() != 0 {
+		t.Skip("taps need root")
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m")
 	cmd.Env, cmd.SysProcAttr = append(os.Environ(), inside+"=1"), &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}

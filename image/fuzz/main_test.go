@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/fstest"
 	"time"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func TestFind(t *testing.T) {
@@ -23,6 +25,7 @@ func TestFind(t *testing.T) {
 
 // TestFault has a parser whose corpus passes, and that fails on any other input.
 func TestFault(t *testing.T) {
+	tier.In(t, "slow")
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
 		"go.mod": {Data: []byte("module faulty\n")},

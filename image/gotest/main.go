@@ -1,16 +1,21 @@
-// Command gotest runs go test and prints what a person wants to know: go's closing line of each package, all that a
-// failed test said, and at the end the tests that were skipped and those that failed, a line each.
+// Command gotest runs go test and prints what a person wants to know: go's closing line of each
+// package that wasn't cached, all that a failed test said, and a summary.
 //
-//	go run ./image/gotest [ARGUMENTS OF go test]
+//	go run ./image/gotest [-tier NAME,...] [ARGUMENTS OF go test]
+//	go run ./image/gotest -summary COMMAND...
 //
-// The Makefile uses it. The exit code is go test's, or 1 for a skip that skips.txt doesn't permit.
-// With -v it shows all that tests say. All that the tests leave behind goes when they end, also by
-// Ctrl-C: processes, mounts and temporary files (room.go). report.go is pure: events in, text out.
-// It imports image/cache and image/guest, for where they build.
+// The Makefile uses it. -tier runs the tests that declare that tier (image/tier, select.go), and
+// -summary gives all runs of a command one summary. Go's test cache is used unless CI is set in the
+// environment. The servers that make packages has unpacked are on the tests' PATH.
+//
+// The exit code is go test's, or 1 for a skip that skips.txt doesn't permit. With -v it shows all
+// that tests say. All that the tests leave behind goes when they end, also by Ctrl-C: processes,
+// mounts and temporary files (room.go). report.go is pure: events in, text out.
 package main
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +25,10 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/duet-ft/duet/image/inputs"
+	"github.com/duet-ft/duet/image/needs"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 const (
@@ -41,6 +50,21 @@ func main() {
 }
 
 func run(args []string) (code int, err error) {
+	switch {
+	case len(args) > 1 && args[0] == "-summary":
+		return summarize(args[1:])
+	case len(args) > 1 && args[0] == "-tier":
+		return goTest(args[1], args[2:])
+	}
+	return goTest("", args)
+}
+
+func goTest(tiers string, args []string) (code int, err error) {
+	begun := time.Now()
+	args, selected, err := selectTiers(tiers, args)
+	if err != nil {
+		return 1, err
+	}
 	stop := make(chan os.Signal, 2)
 	signal.Notify(stop, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	r, err := newRoom()
@@ -48,8 +72,9 @@ func run(args []string) (code int, err error) {
 		return 1, err
 	}
 	defer func() { err = errors.Join(err, r.leave()) }()
-	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
-	cmd.Env = r.env(os.Environ())
+	cmd := exec.Command("go", slices.Concat([]string{"test", "-json"}, inputs.RecordFlags(), args)...)
+	cmd.Env = append(r.env(os.Environ()),
+		"PATH="+needs.Path(), tier.Variable+"="+selected, tallyFile+"=", inputs.RecordIn+"=")
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C reaches this process alone, which then ends all of them
 	out, err := cmd.StdoutPipe()
@@ -90,13 +115,22 @@ func run(args []string) (code int, err error) {
 	underWay := said.underWay() // nothing, unless somebody ended them
 	err = cmd.Wait()
 	close(ended)
-	io.WriteString(os.Stdout, said.skips()+said.failures())
+	if said.Tiers = cmp.Or(tiers, "any"); slices.Contains(args, "-race") {
+		said.Tiers += " -race"
+	}
+	said.Wall, said.CPU = time.Since(begun), cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()
+	if err := said.hand(); err != nil {
+		return 1, err
+	}
 	if <-stopped {
 		fmt.Fprint(os.Stderr, "gotest: interrupted\n", underWay)
 		return interrupted, nil
 	}
-	if err != nil || lines.Err() != nil || len(said.failed) > 0 {
+	if err != nil || lines.Err() != nil || len(said.Failed) > 0 {
 		return max(1, cmd.ProcessState.ExitCode()), nil
+	}
+	if tiers != "" && said.Passed == 0 {
+		return 1, errors.New("no test has run")
 	}
 	return 0, nil
 }

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // event is a line of go test -json (go doc test2json), as far as it is of use here.
@@ -28,12 +30,12 @@ type test struct{ pkg, name string }
 
 // report turns go test's events into what is shown.
 type report struct {
-	said      map[test]string  // output of tests that haven't ended
-	order     []test           // the same tests, as they started
-	skipped   []string         // a line each
-	failed    []string         // likewise
-	permitted []*regexp.Regexp // skips
-	verbose   bool             // all that tests say is shown as it comes
+	tally
+	said      map[test]string   // output of tests that haven't ended
+	order     []test            // the same tests, as they started
+	slow      map[string]string // by package: the lines of its slow tests, until it is known to have run
+	permitted []*regexp.Regexp  // skips
+	verbose   bool              // all that tests say is shown as it comes
 }
 
 //go:embed skips.txt
@@ -41,7 +43,7 @@ var permittedSkips string
 
 // newReport takes the skips that are no failure, in the format of skips.txt.
 func newReport(skips string) *report {
-	r := &report{said: map[test]string{}}
+	r := &report{said: map[test]string{}, slow: map[string]string{}}
 	for line := range strings.Lines(skips) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 			r.permitted = append(r.permitted, regexp.MustCompile(line))
@@ -76,21 +78,23 @@ func (r *report) line(b []byte) string {
 		r.said[t] += e.Output
 	case e.Action == "pass":
 		delete(r.said, t)
-		if e.Elapsed >= slow {
-			return fmt.Sprintf("pass\t%s %s\t%.0fs\n", e.Package, e.Test, e.Elapsed)
+		if r.Passed++; e.Elapsed >= slow {
+			r.slow[e.Package] += fmt.Sprintf("pass\t%s %s\t%.0fs\n", e.Package, e.Test, e.Elapsed)
 		}
 	case e.Action == "skip":
 		line := fmt.Sprintf("%s %s: %s", e.Package, e.Test, reason(r.said[t]))
-		if r.permits(line) {
-			r.skipped = append(r.skipped, line)
-		} else {
-			r.failed = append(r.failed, line+" (a skip that image/gotest/skips.txt doesn't permit)")
+		switch {
+		case strings.Contains(line, ": "+tier.Elsewhere):
+		case r.permits(line):
+			r.Skipped++
+		default:
+			r.Failed = append(r.Failed, line+" (a skip that image/gotest/skips.txt doesn't permit)")
 		}
 		delete(r.said, t)
 	case e.Action == "fail":
 		text := r.said[t]
 		delete(r.said, t)
-		r.failed = append(r.failed, fmt.Sprintf("%s %s: %s", e.Package, e.Test, lastMessage(text)))
+		r.Failed = append(r.Failed, fmt.Sprintf("%s %s: %s", e.Package, e.Test, lastMessage(text)))
 		if !r.verbose {
 			return text
 		}
@@ -106,8 +110,17 @@ func (r *report) ofPackage(e event) string {
 		if e.Output == "PASS\n" || strings.HasSuffix(e.Output, "[no test files]\n") {
 			return ""
 		}
-		return e.Output
+		if !strings.HasPrefix(e.Output, "ok  \t") && !strings.HasPrefix(e.Output, "FAIL\t") {
+			return e.Output
+		}
+		if r.Packages++; !strings.Contains(e.Output, "\t(cached)") {
+			return r.slow[e.Package] + e.Output
+		}
+		r.Cached++
 	case "fail":
+		if !slices.ContainsFunc(r.Failed, func(line string) bool { return strings.HasPrefix(line, e.Package+" ") }) {
+			r.Failed = append(r.Failed, e.Package+" didn't build, or ended before its tests did")
+		}
 		text := ""
 		for _, t := range r.order {
 			if t.pkg == e.Package && !r.verbose {
@@ -132,19 +145,6 @@ func (r *report) underWay() string {
 		return ""
 	}
 	return "under way:\n" + text
-}
-
-// skips lists the skipped tests, a line each; "" if there are none.
-func (r *report) skips() string { return listed("skipped", r.skipped) }
-
-// failures lists the failed tests likewise. The list comes last, since the end of a long run is often all that is kept of it.
-func (r *report) failures() string { return listed("failed", r.failed) }
-
-func listed(title string, lines []string) string {
-	if len(lines) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%s (%d):\n  %s\n", title, len(lines), strings.Join(lines, "\n  "))
 }
 
 // source is what testing puts before a line that a test logs: the file and the line in it.

@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// show feeds events and returns all that is shown, with the list of skipped tests at the end.
+// show feeds events and returns all that is shown.
 func show(t *testing.T, events ...event) string {
 	t.Helper()
 	r := newReport("^p ")
@@ -23,7 +23,7 @@ func show(t *testing.T, events ...event) string {
 	if len(r.said) > 0 {
 		t.Errorf("still kept: %v", r.said)
 	}
-	return text + r.skips()
+	return text
 }
 
 func TestReport(t *testing.T) {
@@ -45,10 +45,16 @@ func TestReport(t *testing.T) {
 			want: "ok  \tp\t0.1s\n",
 		},
 		"slow tests are shown": {
-			events: []event{{Action: "pass", Package: "p", Test: "TestA", Elapsed: 61.6}, {Action: "pass", Package: "p", Test: "TestB", Elapsed: 9}},
-			want:   "pass\tp TestA\t62s\n",
+			events: []event{
+				{Action: "pass", Package: "p", Test: "TestA", Elapsed: 61.6},
+				{Action: "pass", Package: "p", Test: "TestB", Elapsed: 9},
+				{Action: "output", Package: "p", Output: "ok  \tp\t71s\n"},
+				{Action: "pass", Package: "q", Test: "TestA", Elapsed: 61.6},
+				{Action: "output", Package: "q", Output: "ok  \tq\t(cached)\n"},
+			},
+			want: "pass\tp TestA\t62s\nok  \tp\t71s\n",
 		},
-		"skipped ones say why": {
+		"permitted skips are silent": {
 			events: []event{
 				{Action: "run", Package: "p", Test: "TestA/b"},
 				{Action: "output", Package: "p", Test: "TestA/b", Output: "=== RUN   TestA/b\n"},
@@ -58,7 +64,6 @@ func TestReport(t *testing.T) {
 				{Action: "skip", Package: "p", Test: "TestA/b"},
 				{Action: "skip", Package: "p", Test: "TestSilent"},
 			},
-			want: "skipped (2):\n  p TestA/b: no moon: tonight\n  p TestSilent: it said nothing\n",
 		},
 		"failed ones are shown whole": {
 			events: []event{
@@ -141,8 +146,8 @@ func TestUnlistedSkipFails(t *testing.T) {
 	} {
 		r.line([]byte(line))
 	}
-	if len(r.skipped) != 1 || len(r.failed) != 1 || !strings.HasPrefix(r.failed[0], "p TestB: xorriso is missing") {
-		t.Errorf("skipped: %q; failed: %q", r.skipped, r.failed)
+	if r.Skipped != 1 || len(r.Failed) != 1 || !strings.HasPrefix(r.Failed[0], "p TestB: xorriso is missing") {
+		t.Errorf("skipped: %d; failed: %q", r.Skipped, r.Failed)
 	}
 }
 
@@ -155,7 +160,7 @@ func TestVerboseReportShowsEachLineOnce(t *testing.T) {
 	} {
 		shown += r.line([]byte(line))
 	}
-	if shown != "    a_test.go:3: one\n" || len(r.failed) != 1 {
-		t.Errorf("shown: %q; failed: %q", shown, r.failed)
+	if shown != "    a_test.go:3: one\n" || len(r.Failed) != 1 {
+		t.Errorf("shown: %q; failed: %q", shown, r.Failed)
 	}
 }

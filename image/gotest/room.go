@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"math/rand/v2"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -18,19 +18,34 @@ import (
 )
 
 // room is the directory for the temporary files of one run.
-type room struct{ dir string }
+type room struct {
+	dir  string
+	lock *os.File
+}
 
 // mark is the variable by which all processes of a run are found: it has the name of the room.
 const mark = "DUET_TEST_ROOM="
 
-// newRoom makes a room. Its name is short, for tests put sockets below it, whose paths end at 108 bytes.
-func newRoom() (room, error) {
-	for {
-		dir := filepath.Join(os.TempDir(), fmt.Sprintf("t%05x", rand.N(1<<20)))
-		if err := os.Mkdir(dir, 0o755); !errors.Is(err, os.ErrExist) {
-			return room{dir}, err
+// newRoom makes a room. Go's test cache compares TMPDIR, so a checkout gets the same name each time,
+// unless another run has it. The name is short: the paths of sockets below it end at 108 bytes.
+func newRoom() (r room, err error) {
+	here, err := os.Getwd()
+	if err != nil {
+		return r, err
+	}
+	for n := range 100 {
+		name := crc32.ChecksumIEEE(fmt.Append(nil, here, os.Getuid(), n)) >> 12
+		r.dir = filepath.Join(os.TempDir(), fmt.Sprintf("t%05x", name))
+		if r.lock, err = cache.LockDir(r.dir); err == nil { // a killed run has left it
+			_ = r.leave() // if it stays, the next name is tried
+		}
+		if err = os.Mkdir(r.dir, 0o755); err == nil {
+			if r.lock, err = cache.LockDir(r.dir); err == nil {
+				break
+			}
 		}
 	}
+	return r, err
 }
 
 // env is an environment for the run.
@@ -69,6 +84,7 @@ func (r room) kill() (left int) {
 
 // leave removes all that the run has left: processes, mounts, files, and builds that were broken off.
 func (r room) leave() error {
+	defer r.lock.Close()
 	var errs []error
 	if left := r.kill(); left > 0 {
 		errs = append(errs, fmt.Errorf("%d processes of the tests can't be killed", left))

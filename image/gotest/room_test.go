@@ -10,17 +10,21 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/duet-ft/duet/image/compile"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestInterrupted presses Ctrl-C while a test hangs that has started a process and written a file.
 func TestInterrupted(t *testing.T) {
+	tier.In(t, "slow")
 	dir := t.TempDir()
 	gotest, ready, temp := filepath.Join(dir, "gotest"), filepath.Join(dir, "ready"), filepath.Join(dir, "tmp")
 	if err := os.Mkdir(temp, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("go", "build", "-o", gotest, ".").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if err := compile.File(t.Context(), gotest, "."); err != nil {
+		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), gotest, "-count=1", "./testdata/hang")
 	cmd.Env = append(os.Environ(), "HANG_READY="+ready, "TMPDIR="+temp, "DUET_CACHE="+filepath.Join(dir, "cache"))

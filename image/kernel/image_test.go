@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/image/nested"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 //go:embed duet.config
@@ -130,6 +131,7 @@ func TestRunningConfig(t *testing.T) {
 
 // TestInQEMU runs the other tests in a host of QEMU's that runs vmlinuz.
 func TestInQEMU(t *testing.T) {
+	tier.In(t, "rest-long")
 	if testing.Short() {
 		t.Skip("boots a machine in QEMU")
 	}

@@ -2,28 +2,32 @@ package rules
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/image/inputs"
+	"github.com/duet-ft/duet/image/internal/released"
+	"github.com/duet-ft/duet/image/tier"
 )
 
-// maxDocsBytes keeps the docs short enough to be read, and to be checked against the product.
-const maxDocsBytes = 252_000
+// maxPageBytes keeps a page to one topic. Split a page that outgrows it; don't squeeze its sentences.
+const maxPageBytes = 16_000
 
 // docs returns the project's Markdown files by their paths, those not yet committed included.
 func docs(t *testing.T) map[string]string {
 	t.Helper()
-	cmd := exec.Command("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.md")
-	cmd.Dir, cmd.Stderr = root, os.Stderr
-	out, err := cmd.Output()
+	files, err := inputs.Tree(root)
 	if err != nil {
 		t.Fatal(err)
 	}
 	texts := map[string]string{}
-	for path := range strings.SplitSeq(strings.TrimSuffix(string(out), "\x00"), "\x00") {
+	for _, path := range files {
+		if !strings.HasSuffix(path, ".md") {
+			continue
+		}
 		text, err := os.ReadFile(filepath.Join(root, path))
 		if err != nil {
 			t.Fatal(err)
@@ -36,13 +40,37 @@ func docs(t *testing.T) map[string]string {
 	return texts
 }
 
-func TestDocsSize(t *testing.T) {
-	total := 0
-	for _, text := range docs(t) {
-		total += len(text)
+// generated matches the parts of a page that a test writes.
+var generated = regexp.MustCompile(`(?s)<!--[^>]* -update -->.*?(<!-- end|$)`)
+
+func TestPageSizes(t *testing.T) {
+	tier.In(t, "check")
+	for path, text := range docs(t) {
+		if n := len(generated.ReplaceAllString(text, "")); n > maxPageBytes {
+			t.Errorf("%s has %d hand-written bytes, at most %d: split it", path, n, maxPageBytes)
+		}
 	}
-	if total > maxDocsBytes {
-		t.Errorf("the *.md files have %d bytes, at most %d", total, maxDocsBytes)
+}
+
+func TestReleasesAreNamedByVersion(t *testing.T) {
+	tier.In(t, "check")
+	for path, text := range docs(t) {
+		for _, r := range released.All {
+			if strings.Contains(text, r.Commit[:7]) && path != "appliance/manual/releases.md" {
+				t.Errorf("%s has %s: write %s", path, r.Commit, r.Version)
+			}
+		}
+	}
+}
+
+func TestManualNeedsNoGo(t *testing.T) {
+	tier.In(t, "check")
+	command := regexp.MustCompile("\\bgo (run|build|install|test|doc) .*|(`|    )make .*")
+	for path, text := range docs(t) {
+		found := command.FindString(generated.ReplaceAllString(text, ""))
+		if found != "" && strings.HasPrefix(path, "appliance/manual/") {
+			t.Errorf("%s needs Go or a checkout: %s", path, found)
+		}
 	}
 }
 
@@ -96,6 +124,7 @@ func jargonIn(text string) (found []string) {
 
 // TestDocsUseTheFieldsTerms keeps the docs searchable for people who know VMware or Proxmox.
 func TestDocsUseTheFieldsTerms(t *testing.T) {
+	tier.In(t, "check")
 	for path, text := range docs(t) {
 		if found := jargonIn(text); found != nil {
 			t.Errorf("%s: %s", path, strings.Join(found, "; "))

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // place is where a package stands on the map of hvd.
@@ -58,6 +60,7 @@ func readMap(t *testing.T, text string) map[string]place {
 
 // TestMap compares the map of hvd in its README with the packages that there are, and with their imports.
 func TestMap(t *testing.T) {
+	tier.In(t, "check")
 	text, err := os.ReadFile(root + "/hvd/README.md")
 	if err != nil {
 		t.Fatal(err)
@@ -89,6 +92,7 @@ var impure = regexp.MustCompile(`(?m)^\t"(os|os/.*|net|net/http|syscall|golang\.
 
 // TestPure wants the packages that the map of hvd calls pure to be so.
 func TestPure(t *testing.T) {
+	tier.In(t, "check")
 	text, err := os.ReadFile(root + "/hvd/README.md")
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 const (
@@ -62,6 +64,7 @@ func arrows(t *testing.T) map[string][]string {
 // TestArrows compares who imports whom with the golden list, so that a new
 // arrow is a decision that a reviewer sees.
 func TestArrows(t *testing.T) {
+	tier.In(t, "check")
 	var lines []string
 	for from, to := range arrows(t) {
 		lines = append(lines, strings.TrimSpace(fmt.Sprintf("%s: %s", from, strings.Join(to, " "))))
@@ -103,6 +106,7 @@ func diff(want, got string) string {
 
 // TestDirection checks the arrows that must never be, golden list or not.
 func TestDirection(t *testing.T) {
+	tier.In(t, "check")
 	f, err := os.Open("testdata/arrows.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -155,6 +159,7 @@ func sources(t *testing.T, f func(path string, content []byte)) {
 }
 
 func TestSizes(t *testing.T) {
+	tier.In(t, "check")
 	sources(t, func(path string, content []byte) {
 		if n := bytes.Count(content, []byte("\n")); n > maxFileLines {
 			t.Errorf("%s has %d lines, at most %d", path, n, maxFileLines)
@@ -180,6 +185,7 @@ func TestSizes(t *testing.T) {
 var unsafeHome = regexp.MustCompile(`/hvd/(kvm|mem)/[a-z0-9_]*_unsafe(_test)?\.go$`)
 
 func TestUnsafeStaysHome(t *testing.T) {
+	tier.In(t, "check")
 	sources(t, func(path string, content []byte) {
 		if bytes.Contains(content, []byte("\n\t\"unsafe\"\n")) && !unsafeHome.MatchString(path) {
 			t.Errorf("%s imports unsafe", path)
@@ -188,6 +194,7 @@ func TestUnsafeStaysHome(t *testing.T) {
 }
 
 func TestPackagesSayWhatTheyAre(t *testing.T) {
+	tier.In(t, "check")
 	documented := map[string]bool{}
 	sources(t, func(path string, content []byte) {
 		dir := filepath.Dir(path)

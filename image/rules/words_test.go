@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"unicode"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // wording are the fields that say something to people, by package and type. A Reason stands beside each for programs.
@@ -46,6 +48,7 @@ type listed struct {
 // TestCodeDecidesByCodes finds code that looks for words in an event, in an error or in what the API says of a VM or a host. It also finds requests that
 // are refused because of how things are, and get no code of their own that says how.
 func TestCodeDecidesByCodes(t *testing.T) {
+	tier.In(t, "check")
 	cmd := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles", "./...")
 	cmd.Dir, cmd.Stderr = root, os.Stderr
 	out, err := cmd.Output()

@@ -7,11 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var update = flag.Bool("update", false, "write the list anew")
 
 func TestUpToDate(t *testing.T) {
+	tier.In(t, "check")
 	const root = "../.."
 	want, err := Make(root)
 	if err != nil || !json.Valid(want) {
@@ -28,6 +31,7 @@ func TestUpToDate(t *testing.T) {
 }
 
 func TestUnknownLicence(t *testing.T) {
+	tier.In(t, "check")
 	if got := licenceOf("GNU AFFERO GENERAL PUBLIC LICENSE\nVersion 3"); got != "" {
 		t.Errorf("it is taken for %s", got)
 	}

@@ -12,6 +12,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // image wraps a packed payload, whose last four bytes are its unpacked size,
@@ -179,6 +181,7 @@ func TestHeaderEndsWhereItSays(t *testing.T) {
 // TestUnpackInstalledKernels takes whatever kernels this machine has: none in a
 // container, the real thing elsewhere.
 func TestUnpackInstalledKernels(t *testing.T) {
+	tier.In(t, "real-guest")
 	list, _ := filepath.Glob("/boot/vmlinuz-*")
 	if k := os.Getenv("DUET_TEST_KERNEL"); k != "" {
 		list = append(list, k)

@@ -16,6 +16,8 @@ import (
 	"github.com/pierrec/lz4/v4"
 	"github.com/ulikunitz/xz"
 	"github.com/ulikunitz/xz/lzma"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // archive makes a cpio archive; names and contents take turns.
@@ -152,6 +154,7 @@ func TestWalkSaysWhatIsWrong(t *testing.T) {
 
 // TestWalkARealInitrd reads the initrd that DUET_TEST_INITRD names.
 func TestWalkARealInitrd(t *testing.T) {
+	tier.In(t, "real-guest")
 	name := os.Getenv("DUET_TEST_INITRD")
 	if name == "" {
 		t.Skip("DUET_TEST_INITRD names no initrd")

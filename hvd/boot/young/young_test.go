@@ -12,6 +12,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/boot/bzimage"
 	"github.com/duet-ft/duet/hvd/boot/kallsyms"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // mapped reads a kernel, packed or not, as it is mapped.
@@ -61,6 +62,7 @@ func TestDuetKernel(t *testing.T) {
 
 // TestKernels reads kernels that somebody collected.
 func TestKernels(t *testing.T) {
+	tier.In(t, "real-guest")
 	dir := os.Getenv("DUET_TEST_KERNELS")
 	if dir == "" {
 		t.Skip("DUET_TEST_KERNELS names no directory of Linux kernels")

@@ -10,6 +10,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // fill sets the inputs of the dialog, by their names.
@@ -33,6 +34,7 @@ func (b *browser) submit(button, want string) {
 
 // TestDisasterRecovery gives a pair each backup setting, and restores VMs from the destination.
 func TestDisasterRecovery(t *testing.T) {
+	tier.In(t, "web-ui")
 	h, b := withHosts(t, newClinic(), `{}`)
 	b.logIn()
 	b.press("#top", "Backups")
@@ -140,6 +142,7 @@ func restoreAll(h *hosts, b *browser) {
 
 // TestJobs backs a VM up, watches that, and has other jobs fail, vanish and be cancelled.
 func TestJobs(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	vera, err := c.users.Add(time.Now(), api.User{Name: "vera", Role: api.RoleViewer})
 	if err != nil {

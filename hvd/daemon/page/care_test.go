@@ -15,6 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // care answers for the clock, the logs, which go on, and the backup.
@@ -84,6 +85,7 @@ func (b *browser) downloads() func(name string) string {
 
 // TestCare looks at the clock and the logs, keeps a backup, restores one and restarts the host.
 func TestCare(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	p := programs{clinic: c, update: api.Update{Version: "1.4", Phase: api.UpdateIdle}}
 	p.serve(t)

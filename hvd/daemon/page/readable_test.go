@@ -9,6 +9,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // unreadable lists what somebody can't read or use, in the words of the Web Content Accessibility Guidelines 2.2: text with too
@@ -69,6 +70,7 @@ func (b *browser) readable(state string) {
 
 // TestReadable looks at each view in a good and a bad state. None loads anything from elsewhere.
 func TestReadable(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	_, b := withAll(t, c)
 	b.readable("login")

@@ -23,6 +23,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/screen"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func TestNoVNCIsUnchanged(t *testing.T) {
@@ -189,6 +190,7 @@ func (b *browser) paste(text string) {
 }
 
 func TestScreen(t *testing.T) {
+	tier.In(t, "web-ui")
 	b, d, _, _ := atScreen(t)
 	b.run("type", chromedp.KeyEvent("a"+kb.Escape+kb.Tab+kb.ArrowUp))
 	d.gets("+1e -1e +01 -01 +0f -0f +c8 -c8")
@@ -241,6 +243,7 @@ func TestScreen(t *testing.T) {
 
 // TestScreenGoesOn cuts the connection as a failover does, and at last ends the host.
 func TestScreenGoesOn(t *testing.T) {
+	tier.In(t, "web-ui")
 	b, d, s, end := atScreen(t)
 	s.Close()
 	b.see("dialog [role=status]", "Connecting again … VM patients doesn't run on this host")

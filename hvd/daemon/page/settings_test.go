@@ -12,6 +12,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // everything has a value for each field of host.json, and for the three more that a patch takes.
@@ -81,6 +82,7 @@ func (b *browser) reload() {
 
 // TestEverySetting enters each field of host.json, and compares what the host has then.
 func TestEverySetting(t *testing.T) {
+	tier.In(t, "web-ui")
 	want, values := parse(t, everything), map[string]string{}
 	typed(values, "", want)
 	for _, path := range append(leaves(reflect.TypeFor[hostcfg.Config](), ""), leaves(reflect.TypeFor[hostcfg.Alerts](), ".alerts")...) {
@@ -147,6 +149,7 @@ func TestEverySetting(t *testing.T) {
 }
 
 func TestChangeSettings(t *testing.T) {
+	tier.In(t, "web-ui")
 	_, b := withHosts(t, newClinic(), everything)
 	b.logIn()
 	b.open("#/settings")
@@ -201,6 +204,7 @@ func TestChangeSettings(t *testing.T) {
 
 // TestConfirmAddress undoes a new address, confirms one, and loses the host with a third.
 func TestConfirmAddress(t *testing.T) {
+	tier.In(t, "web-ui")
 	h, b := withHosts(t, newClinic(), `{}`)
 	b.logIn()
 	b.open("#/settings")
@@ -253,6 +257,7 @@ func TestConfirmAddress(t *testing.T) {
 }
 
 func TestShutDown(t *testing.T) {
+	tier.In(t, "web-ui")
 	_, b := withHosts(t, newClinic(), everything)
 	b.logIn()
 	b.open("#/hosts")
@@ -277,6 +282,7 @@ func TestShutDown(t *testing.T) {
 
 // TestAlertSettings changes a channel's value, and removes a channel, without touching the rest.
 func TestAlertSettings(t *testing.T) {
+	tier.In(t, "web-ui")
 	_, b := withHosts(t, newClinic(), everything)
 	b.open("#/settings/alerts")
 	b.logIn()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 const withVolume = `"volume": {"portal": "192.0.2.5", "target": "iqn.2026-01.example:duet", "lun": 0, "user": "duet", "secret": "the-old-secret"}`
@@ -40,6 +41,7 @@ func (b *browser) findUnits(portal string) {
 }
 
 func TestFirstStart(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		f.Host.Peer, f.Host.Session, f.Host.Volume, f.Partner, f.VMs = "", "", "no volume: host.json names none", nil, nil
@@ -145,6 +147,7 @@ func TestFirstStart(t *testing.T) {
 
 // TestExistingVolume takes a Duet volume as it is, in place of one with a secret.
 func TestExistingVolume(t *testing.T) {
+	tier.In(t, "web-ui")
 	_, b := withHosts(t, newClinic(), `{`+withVolume+`}`)
 	b.logIn()
 	b.open("#/settings")
@@ -161,6 +164,7 @@ func TestExistingVolume(t *testing.T) {
 
 // TestSetupStaysAway from pairs that were installed otherwise.
 func TestSetupStaysAway(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	h, b := withHosts(t, c, `{`+withVolume+`}`)
 	b.logIn()

@@ -5,10 +5,12 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestUpkeep reads what a VM waits for, and sets when it starts and that it is restarted.
 func TestUpkeep(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		v := &f.VMs[2]

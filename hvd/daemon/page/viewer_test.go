@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestViewer logs in with a viewer's token, and finds no button that the host would refuse.
 func TestViewer(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	vera, err := c.users.Add(time.Now(), api.User{Name: "vera", Role: api.RoleViewer})
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // views are all addresses, with an element and a text that show when one has loaded.
@@ -52,6 +53,7 @@ func loseBert(f *status.Facts) {
 
 // TestAddresses follows a link through the login, and uses reload and the back button.
 func TestAddresses(t *testing.T) {
+	tier.In(t, "web-ui")
 	_, b := withAll(t, newClinic())
 	b.open("#/vms/patients/day")
 	b.logIn()
@@ -81,6 +83,7 @@ func TestAddresses(t *testing.T) {
 
 // TestDiagram breaks one part after the other, and expects just that to be red and dashed.
 func TestDiagram(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	_, b := withAll(t, c)
 	b.logIn()
@@ -127,6 +130,7 @@ func TestDiagram(t *testing.T) {
 
 // TestManyVMs filters and sorts 64 VMs, and keeps its place in the list while that changes.
 func TestManyVMs(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	c.change(func(f *status.Facts) {
 		vm := f.VMs[0]
@@ -171,6 +175,7 @@ func TestManyVMs(t *testing.T) {
 
 // TestGraphs reads a VM's graphs and what protection costs it.
 func TestGraphs(t *testing.T) {
+	tier.In(t, "web-ui")
 	_, b := withAll(t, newClinic())
 	b.logIn()
 	b.press("#vms", "patients")
@@ -219,7 +224,7 @@ func TestGraphs(t *testing.T) {
 }
 
 func TestUPlotIsUnchanged(t *testing.T) {
-	install(t)
+	tier.In(t, "check")
 	for _, name := range []string{"LICENSE", "dist/uPlot.esm.js", "dist/uPlot.min.css"} {
 		want, err := os.ReadFile("node_modules/uplot/" + name)
 		if err != nil {
@@ -233,6 +238,7 @@ func TestUPlotIsUnchanged(t *testing.T) {
 
 // TestKeyboard gets from the login to a graph and a switchover without a pointer.
 func TestKeyboard(t *testing.T) {
+	tier.In(t, "web-ui")
 	_, b := withAll(t, newClinic())
 	b.logIn()
 	tabTo := func(name string) {
@@ -275,6 +281,7 @@ func TestKeyboard(t *testing.T) {
 
 // TestHostLost ends the host that serves the web UI, and brings it back.
 func TestHostLost(t *testing.T) {
+	tier.In(t, "web-ui")
 	c := newClinic()
 	addr, cert, _ := serve(t, c)
 	b := start(t, c, addr, cert)
@@ -301,6 +308,7 @@ func TestHostLost(t *testing.T) {
 
 // TestAlertsAndAudit reads the alerts, sends a test, and finds that in the audit log.
 func TestAlertsAndAudit(t *testing.T) {
+	tier.In(t, "web-ui")
 	_, b := withAll(t, newClinic())
 	b.run("a wrong password", chromedp.SendKeys(chromedp.CSS("#password"), "patients\r"))
 	b.see("#login .error", "wrong password")
@@ -328,6 +336,7 @@ func TestAlertsAndAudit(t *testing.T) {
 
 // TestUsers adds a user, whose token then opens a session, and removes it.
 func TestUsers(t *testing.T) {
+	tier.In(t, "web-ui")
 	_, b := withAll(t, newClinic())
 	b.open("#/settings/users")
 	b.logIn()

@@ -4,10 +4,13 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestWords has times, spans and sizes said on Wednesday, 4 March 2026, at 15:06.
 func TestWords(t *testing.T) {
+	tier.In(t, "web-ui")
 	addr, cert, _ := serve(t, newClinic())
 	b := start(t, newClinic(), addr, cert)
 	for _, x := range []struct{ say, want string }{

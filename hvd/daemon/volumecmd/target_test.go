@@ -11,6 +11,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 const secret = "secret-of-chap"
@@ -18,6 +19,7 @@ const secret = "secret-of-chap"
 // TestBadTarget runs the command lines against a real target whose volume, or whose user, isn't what they need. Each
 // fails in one line, and not a byte of the volume changes.
 func TestBadTarget(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}
@@ -105,6 +107,7 @@ func extFS(t *testing.T, path, size string) []byte {
 
 // TestGoodTarget runs the command lines against a target with everything that the flags can ask for.
 func TestGoodTarget(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}

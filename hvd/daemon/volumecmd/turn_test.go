@@ -10,6 +10,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // told is a writer that tells of its first line.
@@ -22,6 +23,7 @@ func (c told) Write(p []byte) (int, error) {
 
 // TestRuns has two runs write at once: by initiator names of their own, or one after another where the target lets in only the computer's.
 func TestRuns(t *testing.T) {
+	tier.In(t, "slow")
 	if testing.Short() {
 		t.Skip("-short: no real target")
 	}

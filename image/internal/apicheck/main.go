@@ -1,5 +1,6 @@
 // Command apicheck fails if a Go program written against the last release may break with the
 // sources in the current directory. It is apidiff on the promised packages; make check runs it.
+// It also fails if the CLI doesn't compile for one of the systems that it is released for.
 //
 //	go run ./image/internal/apicheck [COMMIT]
 package main
@@ -39,6 +40,9 @@ func main() {
 }
 
 func run(ctx context.Context, commit string) error {
+	if err := compiles(ctx, ".", "./appliance/duet"); err != nil {
+		return err
+	}
 	dir, err := os.MkdirTemp("", "duet-apicheck-")
 	if err != nil {
 		return err

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -34,5 +36,17 @@ func TestFindsBreaksOfPromisedPackagesOnly(t *testing.T) {
 	want := []string{"compared.T:", "gone:", "hvd/machine.Oldest:", "hvd/vmx.I.M:"}
 	if err != nil || !slices.EqualFunc(found, want, strings.HasPrefix) {
 		t.Errorf("found %q, want %q: %v", found, want, err)
+	}
+}
+
+func TestCompilesForEachSystem(t *testing.T) {
+	dir := t.TempDir()
+	err := os.CopyFS(dir, fstest.MapFS{
+		"go.mod":  {Data: []byte("module example.com/m\n")},
+		"main.go": {Data: []byte("package main\nfunc main() { onlyUnix() }\n")},
+		"unix.go": {Data: []byte("//go:build unix\n\npackage main\nfunc onlyUnix() {}\n")},
+	})
+	if err = errors.Join(err, compiles(t.Context(), dir, ".")); !strings.Contains(fmt.Sprint(err), "for windows") {
+		t.Errorf("a function that Windows lacks: %v", err)
 	}
 }

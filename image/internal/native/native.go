@@ -32,6 +32,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/duet-ft/duet/image/child"
+	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/progress"
 )
@@ -44,16 +45,11 @@ func Race() bool {
 
 // Build compiles the hosts' program to path, with the race detector if this program has it.
 func Build(ctx context.Context, path string) error {
-	race := Race()
-	cmd := child.Command(ctx, "go", "build", "-buildvcs=false", fmt.Sprint("-race=", race), "-o", path,
-		"github.com/duet-ft/duet/image/internal/native/host")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED="+map[bool]string{false: "0", true: "1"}[race])
-	var said strings.Builder
-	cmd.Stdout, cmd.Stderr = &said, &said
-	if err := child.Run(ctx, cmd); err != nil {
-		return fmt.Errorf("build a native host: %w\n%s", err, &said)
+	const host = "github.com/duet-ft/duet/image/internal/native/host"
+	if Race() {
+		return compile.FileWith(ctx, path, []string{"CGO_ENABLED=1"}, "-race", host)
 	}
-	return nil
+	return compile.File(ctx, path, host)
 }
 
 // Config describes a host. Its init gets it as JSON.

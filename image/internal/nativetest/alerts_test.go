@@ -28,6 +28,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // receivers are the owner's servers, with a certificate of the owner's own.
@@ -123,6 +124,7 @@ func startReceivers(t *testing.T) *receivers {
 // TestAlerts configures all channels by duet, and kills the primary's host. Each channel gets one
 // message, and one when the VM is protected again.
 func TestAlerts(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair, c := startOwned(t)
 	r := startReceivers(t)

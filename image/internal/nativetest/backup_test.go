@@ -19,6 +19,7 @@ import (
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/target/proxy"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var backupsFlag = flag.Int("backups", 4, "TestBackupsUnderFaults: how many backups")
@@ -179,6 +180,7 @@ func (s *scribbler) primary(t *testing.T) string {
 
 // TestIncrementalBackups shows that changed block tracking goes where the guest goes.
 func TestIncrementalBackups(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	for _, cpus := range []int{0, 2} {
 		t.Run(fmt.Sprint(cpus, " CPUs"), func(t *testing.T) {
@@ -259,6 +261,7 @@ func (s *scribbler) awaitWrites() error {
 
 // TestBackupsUnderFaults wants each backup to be the disk at its moment, or to fail.
 func TestBackupsUnderFaults(t *testing.T) {
+	tier.In(t, "native", "soak-backups")
 	t.Parallel()
 	const perPair = 20
 	seed := drawSeed(t)

@@ -19,6 +19,7 @@ import (
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // checkpointed is a pair whose guest is protected by checkpoints, with clients that write.
@@ -53,6 +54,7 @@ func startCheckpointed(t *testing.T, cfg pairlab.Config) *checkpointed {
 // TestCheckpoints takes one guest with 4 CPUs through its life. The hosts compare all its memory
 // after each checkpoint.
 func TestCheckpoints(t *testing.T) {
+	tier.In(t, "native-failovers", "race")
 	t.Parallel()
 	p := startCheckpointed(t, pairlab.Config{CPUs: 4, CompareMemory: true})
 	for _, step := range []struct {
@@ -78,6 +80,7 @@ func TestCheckpoints(t *testing.T) {
 
 // TestCheckpointsWithOneCPU asks for checkpoints where lockstep is the default.
 func TestCheckpointsWithOneCPU(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	startCheckpointed(t, pairlab.Config{CPUs: 1}).failOver(t)
 }
@@ -85,6 +88,7 @@ func TestCheckpointsWithOneCPU(t *testing.T) {
 // TestGuestOutrunsLink has each CPU write more than its dirty ring holds, as fast as it can. The
 // link's delay holds TCP to a fraction of that.
 func TestGuestOutrunsLink(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	p := startCheckpointed(t, pairlab.Config{CPUs: 2, Define: func(d *volume.Definition) { d.MemoryMiB += 8 }})
 	host, before := p.primary(t)

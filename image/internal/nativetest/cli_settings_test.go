@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestCLISettings changes real hosts by duet: a field of the pair, and one that goes on trial.
 func TestCLISettings(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair, c := startOwned(t)
 	says := func(status int, line, want string) {

@@ -22,9 +22,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // The owner's computer is a network namespace with one NIC on the lab's switch. So duet uses the
@@ -95,15 +97,15 @@ type computer struct {
 	env          []string
 }
 
-var buildCLI = sync.OnceValues(func() ([]byte, error) {
-	return exec.Command("go", "build", "-buildvcs=false", "-o", buildDir, "github.com/duet-ft/duet/appliance/duet").CombinedOutput()
+var buildCLI = sync.OnceValue(func() error {
+	return compile.File(context.Background(), filepath.Join(buildDir, "duet"), "../../../appliance/duet")
 })
 
 func newComputer(ctx context.Context, t *testing.T, pair *pairlab.Pair) *computer {
 	t.Helper()
 	c := &computer{t: t, ctx: ctx, program: filepath.Join(buildDir, "duet"), dir: t.TempDir()}
-	if out, err := buildCLI(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	if err := buildCLI(); err != nil {
+		t.Fatal(err)
 	}
 	port, err := pair.Lab.Net.NewPort("computer")
 	if err != nil {
@@ -161,6 +163,7 @@ func startOwned(t *testing.T) (context.Context, *pairlab.Pair, *computer) {
 // TestCLIWithoutHost logs in by host a's password, loses host a, and goes on with the same
 // commands.
 func TestCLIWithoutHost(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	for name, lose := range map[string]func(context.Context, *pairlab.Pair) error{
 		"killed": func(_ context.Context, pair *pairlab.Pair) error { return pair.Kill("a") },
@@ -207,6 +210,7 @@ func TestCLIWithoutHost(t *testing.T) {
 
 // TestCLIOnPair moves a VM from either host, and makes one without JSON.
 func TestCLIOnPair(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair, c := startOwned(t)
 	vm := pair.GuestName()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/duet-ft/duet/image/matrix"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var (
@@ -41,6 +42,7 @@ func runCell(t *testing.T, cell matrix.Cell, cpus int) {
 
 // TestFailover cuts the power of the primary while clients write.
 func TestFailover(t *testing.T) {
+	tier.In(t, "native-failovers", "race")
 	t.Parallel()
 	cells := matrix.Cells()
 	runCell(t, cells[slices.IndexFunc(cells, func(c matrix.Cell) bool { return c.Name() == "protected:host-killed-primary" })], 0)
@@ -48,6 +50,7 @@ func TestFailover(t *testing.T) {
 
 // TestMatrix runs all cells that need no emulated host, or those of them that -cells names.
 func TestMatrix(t *testing.T) {
+	tier.In(t, "native-matrix", "race")
 	cells := slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !c.Native() })
 	if len(cells) < 75 {
 		t.Errorf("only %d cells run on a native pair", len(cells))

@@ -18,6 +18,7 @@ import (
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // apiTour asks a pair for everything, and holds each answer against the OpenAPI document.
@@ -31,6 +32,7 @@ type apiTour struct {
 // TestOpenAPI wants a success of each route of the daemon. The programs beside it, which native
 // hosts lack, have a TestOpenAPI of their own.
 func TestOpenAPI(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))

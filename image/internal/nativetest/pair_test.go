@@ -15,12 +15,14 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/image/internal/native"
+	"github.com/duet-ft/duet/image/offline"
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
 var buildDir string
 
 func TestMain(m *testing.M) {
+	offline.Enter()
 	var err error
 	if buildDir, err = os.MkdirTemp("", "duet-native-"); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // powerRig is a pair whose hosts shut down. The model guest ignores its power button, so a test
@@ -111,6 +112,7 @@ func (r powerRig) comesBack(guest *pairlab.Pair, host, value string) {
 }
 
 func TestHostShutdown(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	r := newPowerRig(t, 1, nil, nil)
 	before, err := r.Info(r.ctx)
@@ -146,6 +148,7 @@ func TestHostShutdown(t *testing.T) {
 // TestPairShutdown has twin, which starts after guest, on the other host. guest3 is stopped, and a
 // user is just shutting guest4 down.
 func TestPairShutdown(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	r := newPowerRig(t, 4, nil, nil)
 	guest, twin, stopped, leaving := r.Guests()[0], r.Guests()[1], r.Guests()[2], r.Guests()[3]
@@ -202,6 +205,7 @@ func TestPairShutdown(t *testing.T) {
 // TestPairShutdownCutShort has the primary die while twin shuts down, and the power fail while
 // guest does.
 func TestPairShutdownCutShort(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	r := newPowerRig(t, 2, nil, nil)
 	twin, since := r.Twin(), time.Now()
@@ -222,6 +226,7 @@ func TestPairShutdownCutShort(t *testing.T) {
 
 // TestSharedUPS runs against Debian's nut-server.
 func TestSharedUPS(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ups := upstest.Start(t, "ups")
 	r := newPowerRig(t, 1, ups, map[string]string{"a": "ups", "b": "ups"})
@@ -279,6 +284,7 @@ func TestSharedUPS(t *testing.T) {
 }
 
 func TestUPSOfOneHost(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ups := upstest.Start(t, "left", "right")
 	r := newPowerRig(t, 1, ups, map[string]string{"a": "left", "b": "right"})

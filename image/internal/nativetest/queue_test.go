@@ -13,10 +13,12 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestTransfersTakeTurns lets a host return to six VMs that have a start order.
 func TestTransfersTakeTurns(t *testing.T) {
+	tier.In(t, "native")
 	after := map[string]string{"twin": "guest", "guest6": "guest", "guest3": "twin", "guest5": "twin", "guest4": "guest3"}
 	order := []string{"guest", "guest6", "twin", "guest3", "guest5", "guest4"}
 	ctx, pair := startPair(t, pairlab.Config{

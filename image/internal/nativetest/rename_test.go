@@ -12,6 +12,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func refusalReason(err error) api.Reason {
@@ -39,6 +40,7 @@ func awaitOnBoth(ctx context.Context, t *testing.T, pair *pairlab.Pair, vm, cond
 
 // TestRename renames a VM while both hosts are on, and again while one is off.
 func TestRename(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, pair.Keep(ctx, "patients"))

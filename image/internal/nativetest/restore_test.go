@@ -25,6 +25,7 @@ import (
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // patient lets a host stall for a while: a busy computer is no fault.
@@ -61,6 +62,7 @@ func stopGuest(ctx context.Context, t *testing.T, pair *pairlab.Pair) {
 
 // TestSnapshots asks the secondary's host, which reads the guest through its partner.
 func TestSnapshots(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
 	done, b := jobsOf(ctx, t, pair), pair.API("b")
@@ -88,6 +90,7 @@ func TestSnapshots(t *testing.T) {
 // TestDiskGrowsWhileRunning grows a disk that has another one behind it. The model guest's requests
 // for the new part fail unless its device has grown, on both hosts.
 func TestDiskGrowsWhileRunning(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	for _, cpus := range []int{0, 2} {
 		t.Run(fmt.Sprint(cpus, " CPUs"), func(t *testing.T) {
@@ -143,6 +146,7 @@ func setBackup(ctx context.Context, t *testing.T, pair *pairlab.Pair, settings h
 // TestEverythingIsLost destroys the volume and both hosts. A new pair runs the VM from the
 // destination alone.
 func TestEverythingIsLost(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	key, recipient, err := backup.NewKey(time.Now())
 	check(t, err)
@@ -188,6 +192,7 @@ func TestEverythingIsLost(t *testing.T) {
 // TestRestoreFromFolder backs a stopped VM up into a folder, and restores it in its own place. An
 // upload that breaks off leaves the VM and the volume as they were.
 func TestRestoreFromFolder(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
 	a, folder := pair.API("a"), backup.Folder(t.TempDir())

@@ -10,14 +10,17 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/compile"
 	"github.com/duet-ft/duet/image/internal/demopair"
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestScreenshots runs the command of make screenshots on a pair that is offered as the demo's is.
 // The command itself waits for what each picture must show.
 func TestScreenshots(t *testing.T) {
+	tier.In(t, "native")
 	if _, err := exec.LookPath("chromium"); err != nil {
 		t.Skip("Chromium is missing: install the package chromium")
 	}
@@ -29,8 +32,8 @@ func TestScreenshots(t *testing.T) {
 	}
 	out := t.TempDir()
 	command := filepath.Join(t.TempDir(), "screenshots")
-	if said, err := exec.Command("go", "build", "-buildvcs=false", "-o", command, "../screenshots").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, said)
+	if err := compile.File(t.Context(), command, "../screenshots"); err != nil {
+		t.Fatal(err)
 	}
 	ctx, pair := startPair(t, pairlab.Config{})
 	clients, err := load.Start(ctx, load.Config{Dial: pair.Dial, Clients: 2})

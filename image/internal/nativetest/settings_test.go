@@ -10,11 +10,13 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestSettingsUnderAGuest looks at the volume in use as the setup does, then changes a field that
 // needs a restart and a host's name. The guest stays the same through all of it.
 func TestSettingsUnderAGuest(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	var volume hostcfg.Volume
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: func(c *hostcfg.Config) {

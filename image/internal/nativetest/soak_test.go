@@ -8,6 +8,7 @@ import (
 
 	"github.com/duet-ft/duet/image/matrix"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var (
@@ -17,6 +18,7 @@ var (
 
 // TestSoak has 8 VMs fail over again and again, under random faults on top of each other.
 func TestSoak(t *testing.T) {
+	tier.In(t, "native-matrix", "soak-native")
 	seed := drawSeed(t)
 	_, pair := startPair(t, pairlab.Config{Guests: 8, Processors: 1, CPUs: *cpusFlag})
 	report, err := matrix.SoakRandomly(t.Context(), pair, seed, *failoversFlag, func(line string) { t.Log(line) })

@@ -9,10 +9,12 @@ import (
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/target/proxy"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestStatusIsTrue follows the components through a full storage, pulled cables and a dead host.
 func TestStatusIsTrue(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	r := newPowerRig(t, 1, nil, nil)
 	component := func(seenBy, kind, host, state string, why api.Reason) {

@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // checkOffloads fails for a guest that has none, and would ignore a stream.
@@ -25,6 +26,7 @@ func checkOffloads(ctx context.Context, t testing.TB, pair *pairlab.Pair) {
 // TestLargeFrames has a stream in each direction go on through a failover. Both hosts must drop a
 // frame whose offload header is wrong.
 func TestLargeFrames(t *testing.T) {
+	tier.In(t, "native")
 	ctx, pair := startPair(t, pairlab.Config{Fast: true, CPUs: *cpusFlag})
 	checkOffloads(ctx, t, pair)
 	card, s := newCard(pair), dial(ctx, t, pair.Dial)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func labDialer(pair *pairlab.Pair) func(ctx context.Context, _, address string) (net.Conn, error) {
@@ -71,6 +72,7 @@ func awaitSession(ctx context.Context, pair *pairlab.Pair) error {
 
 // TestUsersOfPair changes users on one host, and asks the other right away.
 func TestUsersOfPair(t *testing.T) {
+	tier.In(t, "native")
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // webUI is Chromium, which reaches the hosts by forwarded ports.
@@ -64,6 +65,7 @@ func (w webUI) until(expression string) {
 
 // TestWebUI has a viewer watch a VM under load while its host is killed, and go on at the other.
 func TestWebUI(t *testing.T) {
+	tier.In(t, "native")
 	if _, err := exec.LookPath("chromium"); err != nil {
 		t.Skip("Chromium is missing: install the package chromium")
 	}

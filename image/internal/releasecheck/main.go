@@ -2,14 +2,14 @@
 //
 //	go run ./image/internal/releasecheck .ci/release-steps
 //
-// It remembers on which sources each step has passed, so a check that was interrupted goes on where
-// it stopped. After a fix, the steps that have never passed come first, and then those that passed
-// before the fix. A step that fails doesn't end the check.
+// A step that has passed is repeated only if its inputs have changed: its commands, the tools'
+// versions, and the files that its tests were built from or have used (image/inputs). Steps that
+// have never passed come first. A step that fails doesn't end the check.
 package main
 
 import (
 	"context"
-	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -22,6 +22,9 @@ import (
 	"syscall"
 	"text/tabwriter"
 	"time"
+
+	"github.com/duet-ft/duet/image/inputs"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // limit is how long a step should take at most, on two idle cores.
@@ -44,72 +47,85 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	id, err := sources()
+	declared, err := tier.Find(".")
 	if err != nil {
 		return err
 	}
-	c := check{dir: filepath.Join(".cache", "release-check"), sources: id, out: os.Stdout, do: runMake}
-	return c.run(ctx, steps(string(text)))
-}
-
-// steps are the lines that are neither empty nor comments: the arguments of make.
-func steps(text string) (all []string) {
-	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-			all = append(all, line)
-		}
-	}
-	return all
-}
-
-// sources names the commit with what was changed or added since.
-func sources() (string, error) {
-	const script = "git rev-parse HEAD^{tree} && git diff HEAD --binary && git ls-files -zo --exclude-standard | xargs -0r sha256sum"
-	out, err := exec.Command("sh", "-c", script).Output()
+	steps, err := readSteps(".", string(text), declared)
 	if err != nil {
-		return "", fmt.Errorf("it needs a git checkout: %w", err)
+		return err
 	}
-	return fmt.Sprintf("%.6x", sha256.Sum256(out)), nil
+	c := check{root: ".", dir: filepath.Join(".cache", "release-check"), tools: tools(), out: os.Stdout, do: runMake}
+	return c.run(ctx, steps)
 }
 
-func runMake(ctx context.Context, step string, log io.Writer) error {
+// runMake runs a step, and returns the inputs that its tests have recorded.
+func runMake(ctx context.Context, step string, log io.Writer) ([]string, error) {
+	root, err := os.Getwd()
+	if err != nil {
+		return nil, err
+	}
+	records, err := os.MkdirTemp("", "duet-inputs-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(records)
 	cmd := exec.CommandContext(ctx, "make", append([]string{"--no-print-directory", "--keep-going"}, strings.Fields(step)...)...)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) } // gotest then cleans up
-	return cmd.Run()
+	cmd.Env = append(os.Environ(), inputs.RecordIn+"="+records)
+	if err := cmd.Run(); err != nil {
+		return nil, err
+	}
+	return inputs.Recorded(ctx, root, records)
 }
 
-// check keeps a log for each step in dir, and beside it the sources and the time of its last pass.
+// check keeps a log for each step in dir, and beside it the step's last pass.
 type check struct {
-	dir     string
-	sources string
-	out     io.Writer
-	do      func(ctx context.Context, step string, log io.Writer) error
+	root, dir string
+	tools     string
+	out       io.Writer
+	do        func(ctx context.Context, step string, log io.Writer) (inputs []string, _ error)
+}
+
+// pass is what is kept of a step that has passed.
+type pass struct {
+	Key    string // empty if it never has, or has failed since
+	Inputs []string
+	Took   time.Duration
 }
 
 // result is a row of the table.
 type result struct {
-	step, base string // base is the path of its files, without their suffixes
-	passedOn   string // the sources; empty if it never has, or has failed since
-	took       time.Duration
-	failed     bool
+	step
+	pass
+	base   string // the path of its files, without their suffixes
+	failed bool
+}
+
+func (c check) key(r *result, s sources) string {
+	return s.key(fmt.Sprint(c.tools, r.recipe, r.tests), r.Inputs)
 }
 
 var unfitForNames = regexp.MustCompile(`[^\w=.-]+`)
 
-func (c check) run(ctx context.Context, steps []string) error {
+func (c check) run(ctx context.Context, steps []step) error {
+	now, err := readSources(c.root)
+	if err != nil {
+		return err
+	}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
 		return err
 	}
 	var all, never, earlier []*result
 	for _, step := range steps {
-		r := &result{step: step, base: filepath.Join(c.dir, unfitForNames.ReplaceAllString(step, "_"))}
+		r := &result{step: step, base: filepath.Join(c.dir, unfitForNames.ReplaceAllString(step.args, "_"))}
 		kept, _ := os.ReadFile(r.base + ".passed") // none for a step that is still to do
-		_, _ = fmt.Sscan(string(kept), &r.passedOn, &r.took)
+		_ = json.Unmarshal(kept, &r.pass)
 		switch all = append(all, r); {
-		case r.passedOn == "":
+		case r.Key == "":
 			never = append(never, r)
-		case r.passedOn != c.sources:
+		case r.Key != c.key(r, now):
 			earlier = append(earlier, r)
 		}
 	}
@@ -118,13 +134,16 @@ func (c check) run(ctx context.Context, steps []string) error {
 		if ctx.Err() != nil {
 			break
 		}
-		fmt.Fprintf(c.out, "step %d of %d: make %s; its output is in %s.log\n", i+1, len(open), r.step, r.base)
+		fmt.Fprintf(c.out, "step %d of %d: make %s; its output is in %s.log\n", i+1, len(open), r.args, r.base)
 		if err := c.step(ctx, r); err != nil {
 			return err
 		}
 	}
-	c.table(all)
-	if open = slices.DeleteFunc(open, func(r *result) bool { return r.passedOn == c.sources }); len(open) > 0 {
+	if now, err = readSources(c.root); err != nil { // they may have been edited meanwhile
+		return err
+	}
+	c.table(all, now)
+	if open = slices.DeleteFunc(slices.Clone(all), func(r *result) bool { return r.Key == c.key(r, now) }); len(open) > 0 {
 		return fmt.Errorf("%d of %d steps haven't passed on these sources; make release-check goes on with them", len(open), len(all))
 	}
 	return nil
@@ -137,19 +156,29 @@ func (c check) step(ctx context.Context, r *result) error {
 		return err
 	}
 	defer log.Close()
+	before, err := readSources(c.root)
+	if err != nil {
+		return err
+	}
 	begun := time.Now()
-	if err = c.do(ctx, r.step, log); err != nil && ctx.Err() != nil {
+	read, err := c.do(ctx, r.args, log)
+	if err != nil && ctx.Err() != nil {
 		return nil
 	}
-	if r.took, r.failed = time.Since(begun).Round(time.Second), err != nil; r.failed {
-		r.passedOn = ""
+	if r.Took, r.failed = time.Since(begun).Round(time.Second), err != nil; r.failed {
+		fmt.Fprintln(log, err)
+		r.Key = ""
 		return os.RemoveAll(r.base + ".passed")
 	}
-	r.passedOn = c.sources
-	return os.WriteFile(r.base+".passed", fmt.Appendf(nil, "%s %d\n", r.passedOn, r.took), 0o644)
+	if r.Inputs = read; len(read) == 0 {
+		r.Inputs = before.code()
+	}
+	r.Key = c.key(r, before)
+	kept, _ := json.Marshal(r.pass) // texts and a number
+	return os.WriteFile(r.base+".passed", kept, 0o644)
 }
 
-func (c check) table(all []*result) {
+func (c check) table(all []*result, now sources) {
 	rows := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
 	defer rows.Flush()
 	fmt.Fprintln(rows, "\nstep\tresult\ttook\t")
@@ -158,13 +187,13 @@ func (c check) table(all []*result) {
 		switch {
 		case r.failed:
 			word, note = "FAILED", r.base+".log"
-		case r.passedOn == "":
+		case r.Key == "":
 			word = "to do"
-		case r.passedOn != c.sources:
-			word, note = "to do", "passed on other sources"
-		case r.took > limit:
+		case r.Key != c.key(r, now):
+			word, note = "to do", "its inputs have changed"
+		case r.Took > limit:
 			note = "over an hour: split it"
 		}
-		fmt.Fprintf(rows, "make %s\t%s\t%v\t%s\n", r.step, word, r.took, note)
+		fmt.Fprintf(rows, "make %s\t%s\t%v\t%s\n", r.args, word, r.Took, note)
 	}
 }

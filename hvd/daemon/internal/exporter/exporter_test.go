@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/inputs"
 )
 
 const manual = "../../../../appliance/manual/"
@@ -61,6 +62,7 @@ func expect(t *testing.T, text, want string) {
 
 func promtool(t *testing.T, in string, args ...string) {
 	t.Helper()
+	inputs.Note(args...)
 	cmd := exec.CommandContext(t.Context(), "promtool", args...)
 	cmd.Stdin = strings.NewReader(in)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -13,10 +13,12 @@ import (
 
 	"github.com/duet-ft/duet/hvd/daemon/upstest"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // TestRealServer reads Debian's upsd through all that it can say.
 func TestRealServer(t *testing.T) {
+	tier.In(t, "slow")
 	s := upstest.Start(t, "ups")
 	ups := hostcfg.UPS{Server: s.Address(), Name: "ups", User: upstest.User, Password: upstest.Password}
 	var c Client
