@@ -67,7 +67,8 @@ func makeRelease(ctx context.Context, args []string) error {
 	write(dist.ImageFile, 0o644, dist.Compressed(img))
 	write(dist.BootFile, 0o644, img.WriteBootFile)
 	write(dist.SBOMFile, 0o644, dist.Bytes(list))
-	write(dist.AgentFile, 0o755, dist.Agent(ctx, b.Root))
+	write(dist.AgentFile, 0o755, dist.Linux(ctx, b.Root, "./appliance/agent"))
+	write(dist.RescueFile, 0o755, dist.Linux(ctx, b.Root, "./hvd"))
 	commit := dist.Commit(ctx, b.Root)
 	for _, c := range dist.Clients {
 		write(c.File(), 0o755, c.Program(ctx, b.Root, commit))

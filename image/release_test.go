@@ -72,7 +72,7 @@ func TestRelease(t *testing.T) {
 	sums := checked(t, first)
 	for _, name := range strings.Fields(`duet.img.gz duet.efi duet.gaf root.pub duet.cdx.json
 		duet-linux-amd64 duet-linux-arm64 duet-darwin-amd64 duet-darwin-arm64
-		duet-windows-amd64.exe duet-windows-arm64.exe duet-agent-linux-amd64`) {
+		duet-windows-amd64.exe duet-windows-arm64.exe duet-agent-linux-amd64 hvd-linux-amd64`) {
 		if !strings.Contains(sums, "  "+name+"\n") {
 			t.Errorf("no %s in\n%s", name, sums)
 		}

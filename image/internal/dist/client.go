@@ -38,9 +38,9 @@ func (c Client) Program(ctx context.Context, root, build string) Content {
 	return c.compile(ctx, root, "-ldflags=-s -w -X main.build="+build, "./appliance/duet")
 }
 
-// Agent compiles the guest agent from the module in root.
-func Agent(ctx context.Context, root string) Content {
-	return Client{"linux", "amd64"}.compile(ctx, root, "-ldflags=-s -w", "./appliance/agent")
+// Linux compiles a program of the module in root for x86-64 Linux.
+func Linux(ctx context.Context, root, pkg string) Content {
+	return Client{"linux", "amd64"}.compile(ctx, root, "-ldflags=-s -w", pkg)
 }
 
 func (c Client) compile(ctx context.Context, root string, args ...string) Content {

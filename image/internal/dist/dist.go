@@ -32,6 +32,7 @@ const (
 	RootKeyFile = "root.pub"
 	SBOMFile    = "duet.cdx.json"
 	AgentFile   = "duet-agent-linux-amd64"
+	RescueFile  = "hvd-linux-amd64"
 	SumsFile    = "SHA256SUMS"
 )
 
@@ -127,7 +128,7 @@ type Dir struct {
 
 // Clear removes the files of an earlier release, so that none of them is published with this one.
 func (d *Dir) Clear() error {
-	names := []string{SumsFile, ImageFile, BootFile, BundleFile, RootKeyFile, SBOMFile, AgentFile}
+	names := []string{SumsFile, ImageFile, BootFile, BundleFile, RootKeyFile, SBOMFile, AgentFile, RescueFile}
 	for _, c := range Clients {
 		names = append(names, c.File())
 	}
