@@ -9,16 +9,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// deafen has the kernel drop all that comes for a connection, as if its cable was pulled.
+// deafen has the kernel drop all that comes for a connection, as if its cable was pulled. It asks
+// for a TTL that no packet has, since some kernels let only root filter a TCP socket.
 func deafen(t *testing.T, nc net.Conn) {
 	raw, err := nc.(*net.TCPConn).SyscallConn()
 	mustDo(t, "socket", err)
-	nothing := []unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K}}
 	var failed error
 	mustDo(t, "control", raw.Control(func(fd uintptr) {
-		failed = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &nothing[0]})
+		failed = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MINTTL, 255)
 	}))
-	mustDo(t, "filter", failed)
+	if failed != nil {
+		t.Error(failed) // not Fatal: the caller holds a lock that the cleanup needs
+	}
 }
 
 // TestDeadPathOfKernel: what the kernel's TCP tells is enough to leave a dead path, long before the target would count as silent.

@@ -27,9 +27,9 @@ import (
 	"golang.org/x/crypto/ssh"
 )
 
-// nobody is the ID of sshd in its user namespace. As root, it would need the account and the
-// directory that only an installation makes.
-const nobody = 65534
+// account is the user "daemon", as whom sshd runs in its user namespace. As root, it would need the
+// account and the directory that only an installation makes. systemd reports "nobody" as locked.
+const account = 1
 
 func check(t testing.TB, err error) {
 	t.Helper()
@@ -73,7 +73,7 @@ type SFTP struct {
 
 // StartSFTP needs OpenSSH's sshd on the PATH.
 func StartSFTP(t testing.TB) *SFTP {
-	me, err := user.LookupId(fmt.Sprint(nobody))
+	me, err := user.LookupId(fmt.Sprint(account))
 	check(t, err)
 	sshd, err := exec.LookPath("sshd")
 	if err != nil {
@@ -107,8 +107,8 @@ func StartSFTP(t testing.TB) *SFTP {
 		cmd.Stdin, cmd.Stdout = socket, socket
 		cmd.SysProcAttr = &syscall.SysProcAttr{
 			Cloneflags:  syscall.CLONE_NEWUSER,
-			UidMappings: []syscall.SysProcIDMap{{ContainerID: nobody, HostID: os.Getuid(), Size: 1}},
-			GidMappings: []syscall.SysProcIDMap{{ContainerID: nobody, HostID: os.Getgid(), Size: 1}},
+			UidMappings: []syscall.SysProcIDMap{{ContainerID: account, HostID: os.Getuid(), Size: 1}},
+			GidMappings: []syscall.SysProcIDMap{{ContainerID: account, HostID: os.Getgid(), Size: 1}},
 		}
 		_ = cmd.Run()
 	})
