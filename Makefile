@@ -36,7 +36,7 @@ tier = go run ./image/gotest -tier $(1) -vet=off
 summary := go run ./image/gotest -summary
 all-of := --no-print-directory --keep-going
 only = $(if $(ONLY),-run '$(ONLY)')
-# The shell draws it, so a step of the release check keeps its command.
+# A random seed. The shell draws it, so that the release check sees the same command each time.
 new-seed := $$((RANDOM * 32768 + RANDOM + 1))
 # These have run in make test, or run in make slow.
 repeated := pure,slow
@@ -51,13 +51,13 @@ verbose := -v -count=1 -timeout 24h
 
 help:
 	@echo 'make demo [KEEP=1]    a pair in QEMU whose hosts are killed under load; KEEP=1 leaves it running, V=1 adds figures'
-	@echo 'make test             before a commit: pure tests, native failovers of both methods, an emulated failover'
+	@echo 'make test             after a change: pure tests, native failovers of both methods, an emulated failover'
 	@echo 'make test-ci          what CI adds to check and test: slow tests, the web UI, native pairs, the race detector, emulated hosts'
 	@echo 'make release-check    before a release: all tests, for hours; it repeats only the steps whose inputs have changed'
 	@echo 'make check            linters, apidiff against the last release, duet for other systems, the docs; needs the git history'
 	@echo 'make fmt              format all sources'
 	@echo 'make sim [SEEDS=n]    new histories of a simulated pair; FROM=n repeats those from that seed on; SEED=n plays one, with a trace'
-	@echo 'make release [OUT=DIR] what people download, in dist: image, network boot file, update, duet, guest agent, checksums'
+	@echo 'make release [OUT=DIR] what people download, in dist: image, network boot file, update, duet, hvd, guest agent, checksums'
 	@echo 'make image [OUT=FILE] the disk image of all hosts, duet.img, and duet.efi, the same for network boot'
 	@echo 'make bundle           the same as a signed update, duet.gaf; image/BUILDING.md tells how to make its keys'
 	@echo 'make help-all         all other targets'
@@ -78,7 +78,7 @@ help-all: help
 	@echo 'make fuzz-briefly     each parser of foreign bytes for two seconds'
 	@echo 'make test-rest        test-ci, and the emulated tests that have no target below'
 	@echo 'make test-all         make check, make test, and then make test-rest'
-	@echo 'make nested           the tests of these two that start emulated hosts'
+	@echo 'make nested           the tests of test-all that start emulated hosts'
 	@echo 'make demo [SEED=n] [PROCESSORS=n] [TARGET=lio]   with other draws, processors for each host, Linux'"'"'s own target'
 	@echo '                      GUEST=debian: the guest is a whole Debian; KEEP=1 OFFLINE=1: the pair that stays reaches no network;'
 	@echo '                      CPUS=n, also for native-matrix, soak-update and vmx: a guest with that many processors, protected by checkpoints'
@@ -134,6 +134,7 @@ nested: quick ci-hosts rest-long rest-hosts
 rest-hosts: rest-pair rest-in-host rest-others
 
 page := hvd/daemon/page
+check-tiers := check,scripts
 
 check:
 	@go run ./image packages -for check
@@ -142,7 +143,7 @@ check:
 	go vet ./...
 	go run honnef.co/go/tools/cmd/staticcheck ./...
 	@cd $(page) && { test node_modules/.package-lock.json -nt package-lock.json || npm ci --no-audit --no-fund; }
-	$(call tier,check) -count=1 -timeout 1h
+	$(call tier,$(check-tiers)) -count=1 -timeout 1h
 
 pure: test-packages
 	$(call tier,pure) -p 6 -timeout 1h ./...

@@ -11,7 +11,7 @@ import (
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
-// logIn types at the guest's serial console, where Debian's getty listens.
+// logIn types at the guest's serial console, where a getty listens.
 func (p *trial) logIn(t *testing.T) {
 	conn := p.console(t)
 	defer conn.Close()

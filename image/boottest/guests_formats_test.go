@@ -14,6 +14,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/compile"
+	"github.com/duet-ft/duet/image/offline"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/uefiguest"
@@ -139,6 +140,7 @@ func (p *trial) command(t *testing.T, host string) func(args ...string) {
 		t.Helper()
 		cmd := exec.CommandContext(p.ctx, path, append([]string{"--timeout", "1h"}, args...)...) // p.ctx ends when nothing gets on
 		cmd.Env = env
+		offline.Confine(t, cmd)
 		out, err := cmd.CombinedOutput()
 		t.Logf("$ duet %s\n%s", strings.Join(args, " "), out)
 		if err != nil {

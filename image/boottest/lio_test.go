@@ -43,7 +43,7 @@ func TestLIO(t *testing.T) {
 
 // runLIO runs parts of the tests of a package in hvd.
 func runLIO(t *testing.T, of, parts string, args ...string) {
-	noteTests(t, "../../hvd/"+of, "../lio/init")
+	noteSources(t, "-test", "../../hvd/"+of, "../lio/init")
 	var log bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-v", "-timeout", "1h", // which ends what hangs
 		"-run", parts, "../../hvd/"+of, "-args")
@@ -59,10 +59,10 @@ func runLIO(t *testing.T, of, parts string, args ...string) {
 	}
 }
 
-// noteTests makes packages, with their tests, inputs of a test whose child process builds them.
-func noteTests(t *testing.T, packages ...string) {
+// noteSources makes packages inputs of a test whose child process builds them.
+func noteSources(t *testing.T, args ...string) {
 	t.Helper()
-	if _, err := inputs.Sources(t.Context(), "", nil, append([]string{"-test"}, packages...)...); err != nil {
+	if _, err := inputs.Sources(t.Context(), "", nil, args...); err != nil {
 		t.Fatal(err)
 	}
 }

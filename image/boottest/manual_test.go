@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/offline"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/progress"
 	"github.com/duet-ft/duet/image/target"
@@ -63,6 +64,9 @@ func lines(t *testing.T, page, until string, beginnings ...string) (found []stri
 func (r *reader) say(line string) (string, error) {
 	c := exec.CommandContext(r.t.Context(), "sh", "-c", r.now.Replace(line))
 	c.Dir, c.Env, c.Stdin = "../..", r.env, strings.NewReader("\r") // an Enter for the console
+	if !strings.HasPrefix(line, "go ") {                            // which may download modules
+		offline.Confine(r.t, c)
+	}
 	out, err := c.CombinedOutput()
 	r.t.Logf("$ %s\n%s", line, out)
 	return string(out), err
@@ -95,6 +99,7 @@ func TestManual(t *testing.T) {
 	tier.In(t, "host")
 	needPair(t)
 	l, dir := start(t), t.TempDir()
+	noteSources(t, "..", "../../appliance/duet")
 	writeManualFiles(t, dir)
 	volume, err := target.Start(t.Context(), target.Config{Dir: filepath.Join(dir, "target"), Size: 4 << 30})
 	if err != nil {

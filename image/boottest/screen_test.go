@@ -31,6 +31,7 @@ func browse(ctx context.Context, t *testing.T, l *lab.Lab, h *lab.Host) viewer {
 		t.Fatal(err)
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.UserDataDir(t.TempDir()),
+		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"),
 		chromedp.IgnoreCertErrors, chromedp.WindowSize(1100, 900), chromedp.WSURLReadTimeout(browserPatience)) // a person compares the fingerprint
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // Chromium's needs a user of its own

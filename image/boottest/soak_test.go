@@ -27,7 +27,7 @@ func TestSoak(t *testing.T) {
 	case err != nil:
 		t.Fatal(err)
 	}
-	noteTests(t, "../../hvd/vm", "../nested/init")
+	noteSources(t, "-test", "../../hvd/vm", "../nested/init")
 	inputs.Note("../kernel/vmlinuz")
 	soak := filepath.Join(t.TempDir(), "soak")
 	if err := compile.File(t.Context(), soak, "../soak"); err != nil {

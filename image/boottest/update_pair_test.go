@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/appliance/release"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/compile"
+	"github.com/duet-ft/duet/image/offline"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/tier"
 	"github.com/duet-ft/duet/image/updates"
@@ -95,6 +96,7 @@ func buildUpdater(t *testing.T, content []byte) func(context.Context, *pairlab.P
 		cmd := exec.CommandContext(ctx, duet, "--host", address[0], "--peer", address[1], "update", "--pair", file)
 		cmd.Env = append(os.Environ(), "DUET_TOKEN="+pair.Token())
 		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+		offline.Confine(t, cmd)
 		out, err := cmd.CombinedOutput()
 		t.Logf("duet update --pair:\n%s", out)
 		return string(out), err

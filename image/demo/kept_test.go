@@ -23,6 +23,7 @@ import (
 	"github.com/duet-ft/duet/image/internal/demopair"
 	"github.com/duet-ft/duet/image/internal/source/sourcetest"
 	"github.com/duet-ft/duet/image/needs"
+	"github.com/duet-ft/duet/image/offline"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/tier"
 )
@@ -181,6 +182,7 @@ type terminal struct {
 func (u terminal) try(command, input string) (string, error) {
 	cmd := exec.CommandContext(u.t.Context(), "bash", "-c", u.export+"\n"+command)
 	cmd.Dir, cmd.Env, cmd.Stdin = u.user.Dir, u.user.Env, strings.NewReader(input)
+	offline.Confine(u.t, cmd)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

@@ -19,11 +19,11 @@ import (
 const (
 	// clients is how many connections there are.
 	clients = 8
-	// idleFor and loadFor are how long is measured: more than a thousand ticks, and some hundred requests.
+	// idleFor and loadFor are how long is measured.
 	idleFor = 5 * time.Second
 	// idleTries is how often the guest is measured until it has its ticks, and resyncTries how often until it made no resync.
 	idleTries, resyncTries = 4, 12
-	// idleTicks is how many of its 250 ticks a second an idle guest takes at least.
+	// idleTicks is how many of its 250 ticks a second an idle Debian takes at least.
 	idleTicks = 125
 	loadFor   = 7 * time.Second
 	// settleFor is how long the load runs on before it is looked at: after it starts, and after a failover.
@@ -177,7 +177,7 @@ func (s *scenario) measureIdle(ctx context.Context) error {
 		if try == 0 || r.resync == 0 || s.idle.resync > 0 {
 			s.idle = r
 		}
-		if !s.opt.verbose || s.idle.resync == 0 && (s.idle.ticksPerSecond() >= idleTicks || try+1 >= idleTries) {
+		if !s.opt.verbose || s.idle.resync == 0 && (!s.opt.debian || s.idle.ticksPerSecond() >= idleTicks || try+1 >= idleTries) {
 			break
 		}
 	}

@@ -4,18 +4,20 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/duet-ft/duet/image/inputs"
 )
 
-// CopySources copies a module without its docs, so that a test can build something else from it.
+// CopySources copies a module without its docs and dot-files, for a test to build from.
 func CopySources(to, from string) error {
 	files, err := inputs.Tree(from)
 	if err != nil {
 		return err
 	}
-	for _, name := range slices.DeleteFunc(files, inputs.IsDoc) {
+	for _, name := range files {
+		if inputs.IsDoc(name) || name[0] == '.' {
+			continue
+		}
 		content, err := os.ReadFile(filepath.Join(from, name))
 		if err != nil {
 			return err

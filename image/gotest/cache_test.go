@@ -47,11 +47,11 @@ func TestWarmRun(t *testing.T) {
 
 	logs := t.TempDir()
 	expect(ran, inputs.RecordIn+"="+logs)
-	read, err := inputs.Recorded(t.Context(), root, logs)
+	read, err := inputs.Recorded(t.Context(), root, logs, "./image/gotest")
 	check(err)
 	for path, want := range map[string]bool{
 		"sample/program/main.go": true, "sample/sample_test.go": true, "image/compile/compile.go": true,
-		"go.mod": true, "hvd/main.go": false,
+		"image/gotest/skips.txt": true, "go.mod": true, "hvd/main.go": false,
 	} {
 		if slices.Contains(read, path) != want {
 			t.Errorf("%s as an input of the release check: want %t", path, want)

@@ -2,6 +2,7 @@ package inputs
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,8 +24,9 @@ func RecordFlags() []string {
 }
 
 // Recorded lists the files and directories below root that went into the tests whose logs are in
-// dir: their sources, their testdata, and what they used. The paths are relative and sorted.
-func Recorded(ctx context.Context, root, dir string) (paths []string, _ error) {
+// dir: their sources, their testdata, what they used, and the sources of the tools that ran them.
+// The paths are relative and sorted.
+func Recorded(ctx context.Context, root, dir string, tools ...string) (paths []string, _ error) {
 	runs, err := os.ReadDir(dir)
 	if err != nil || len(runs) == 0 {
 		return nil, err
@@ -56,12 +58,13 @@ func Recorded(ctx context.Context, root, dir string) (paths []string, _ error) {
 		}
 	}
 	sources, err := Sources(ctx, root, nil, list...)
-	for _, path := range sources {
+	ofTools, toolsErr := Sources(ctx, root, nil, tools...)
+	for _, path := range append(sources, ofTools...) {
 		add(path)
 		add(filepath.Dir(path))
 	}
 	slices.Sort(paths)
-	return slices.Compact(paths), err
+	return slices.Compact(paths), errors.Join(err, toolsErr)
 }
 
 // used returns the absolute paths in the log of a test binary that started in dir.

@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
 )
 
 var update = flag.Bool("update", false, "write the README's tables anew")
@@ -17,6 +19,7 @@ const (
 
 // TestReadme compares what users are told with what is tested.
 func TestReadme(t *testing.T) {
+	tier.In(t, "check")
 	b, err := os.ReadFile(readme)
 	if err != nil {
 		t.Fatal(err)

@@ -1,16 +1,18 @@
-// Package offline runs a package's tests in a network namespace that has only a loopback. The CLI
+// Package offline runs tests or commands in a network namespace that has only a loopback. The CLI
 // dials what a host advertises, and a browser dials its maker: neither may reach a real network.
 package offline
 
 import (
-	"errors"
 	"log"
 	"os"
 	"os/exec"
+	"os/signal"
 	"runtime"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/duet-ft/duet/image/child"
 )
 
 // inside is set in the environment of the processes in the namespace.
@@ -26,18 +28,26 @@ func Enter() {
 		return
 	}
 	cmd := exec.Command(os.Args[0], os.Args[1:]...)
-	cmd.Env = append(os.Environ(), inside+"=1")
+	cmd.Env, cmd.SysProcAttr = append(os.Environ(), inside+"=1"), child.Namespaces(syscall.CLONE_NEWNET)
+	exitWith(cmd)
+}
+
+// exitWith runs a command in place of this process.
+func exitWith(cmd *exec.Cmd) {
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNET,
-		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
-		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
-		Pdeathsig:   unix.SIGKILL,
-	}
+	cmd.SysProcAttr.Pdeathsig = unix.SIGKILL
 	runtime.LockOSThread() // Pdeathsig comes when this thread ends
-	if err := cmd.Run(); err != nil && !errors.As(err, new(*exec.ExitError)) {
-		log.Fatalf("these tests need user and network namespaces: %v", err)
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, unix.SIGINT, unix.SIGQUIT)
+	if err := cmd.Start(); err != nil {
+		log.Fatalf("in a user and network namespace, which these tests need: %v", err)
 	}
+	go func() {
+		for s := range signals {
+			_ = cmd.Process.Signal(s) // it may have ended
+		}
+	}()
+	_ = cmd.Wait() // the exit code tells
 	os.Exit(cmd.ProcessState.ExitCode())
 }
 

@@ -87,7 +87,8 @@ func TestBadConfig(t *testing.T) {
 	}
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
-	if _, err := Find(); err != nil && err.Error() != "istgt is missing: apt-get install istgt" {
+	t.Setenv("DUET_CACHE", dir)
+	if _, err := Find(); err != nil && err.Error() != "istgt is missing: make packages unpacks it" {
 		t.Errorf("missing istgt: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -224,7 +224,7 @@ func TestGraphs(t *testing.T) {
 }
 
 func TestUPlotIsUnchanged(t *testing.T) {
-	tier.In(t, "check")
+	tier.In(t, "scripts")
 	for _, name := range []string{"LICENSE", "dist/uPlot.esm.js", "dist/uPlot.min.css"} {
 		want, err := os.ReadFile("node_modules/uplot/" + name)
 		if err != nil {

@@ -27,7 +27,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -120,7 +119,9 @@ func Start(cfg Config) (*Machine, error) {
 		control: os.NewFile(uintptr(pair[0]), "control"), perm: cfg.Perm,
 	}
 	m.answers = bufio.NewReader(m.control)
-	m.cmd.Stdout, m.cmd.Stderr, m.cmd.SysProcAttr = cfg.Output, m.console, namespaces()
+	m.cmd.Stdout, m.cmd.Stderr = cfg.Output, m.console
+	m.cmd.SysProcAttr = child.Namespaces(unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWIPC)
+	m.cmd.SysProcAttr.Setpgid = true
 	if err := m.run(os.NewFile(uintptr(pair[1]), "control"), cfg.NICs); err != nil {
 		m.control.Close()
 		return nil, fmt.Errorf("a native host needs user namespaces: %w", err)
@@ -132,20 +133,6 @@ func Start(cfg Config) (*Machine, error) {
 		return nil, errors.Join(err, m.Kill())
 	}
 	return m, nil
-}
-
-// namespaces are a host's. Root maps users for the VMs' jails; anybody else can map only one.
-func namespaces() *syscall.SysProcAttr {
-	root, users := os.Getuid() == 0, 1
-	if root {
-		users = 1 << 16
-	}
-	return &syscall.SysProcAttr{
-		Cloneflags:  unix.CLONE_NEWUSER | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWNET | unix.CLONE_NEWIPC,
-		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: users}},
-		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: users}}, GidMappingsEnableSetgroups: root,
-		Setpgid: true,
-	}
 }
 
 // run starts init. That ends when its control socket is closed, and takes its namespace along.

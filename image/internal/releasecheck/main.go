@@ -77,7 +77,7 @@ func runMake(ctx context.Context, step string, log io.Writer) ([]string, error) 
 	if err := cmd.Run(); err != nil {
 		return nil, err
 	}
-	return inputs.Recorded(ctx, root, records)
+	return inputs.Recorded(ctx, root, records, "./image/gotest", "./image/internal/delays")
 }
 
 // check keeps a log for each step in dir, and beside it the step's last pass.

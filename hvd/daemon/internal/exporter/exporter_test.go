@@ -13,6 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/inputs"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 const manual = "../../../../appliance/manual/"
@@ -136,6 +137,7 @@ func TestRules(t *testing.T) {
 
 // TestManual wants rules and manual to name only what is exported, and the manual all of it.
 func TestManual(t *testing.T) {
+	tier.In(t, "check")
 	read := func(name string) string {
 		b, err := os.ReadFile(manual + name)
 		if err != nil {
