@@ -3,7 +3,8 @@
 // eight clients write to while first one host is
 // killed and then the other. At last the primary's network cable is pulled.
 //
-//	go run ./image/demo [-v] [-seed N] [-keep [-offline]] [-guest KIND] [-dir DIR] [-target KIND] [-processors N] [-cpus N]
+//	go run ./image/demo [-v] [-seed N] [-keep [-offline]] [-guest KIND] [-dir DIR]
+//		[-target KIND] [-processors N] [-cpus N]
 //
 // It prints what happens line by line, then a summary, and as the last line RESULT with a JSON
 // object. The exit code is 0 only if no connection was reset, no acknowledged write lost and no

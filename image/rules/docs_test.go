@@ -13,7 +13,7 @@ import (
 	"github.com/duet-ft/duet/image/tier"
 )
 
-// maxPageBytes keeps a page to one topic. Split a page that outgrows it; don't squeeze its sentences.
+// maxPageBytes keeps a page to one topic. Split a longer page; don't squeeze its sentences.
 const maxPageBytes = 16_000
 
 // docs returns the project's Markdown files by their paths, those not yet committed included.
