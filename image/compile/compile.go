@@ -62,7 +62,7 @@ func build(ctx context.Context, program, in string, env []string, command string
 	env = append([]string{"CGO_ENABLED=0", "GOOS=linux", "GOARCH=amd64", "GOTMPDIR=" + filepath.Dir(program)}, env...)
 	listed := slices.Clone(args)
 	if at := slices.Index(listed, "-c"); at >= 0 {
-		listed[at] = "-test"
+		listed[at], args = "-test", append([]string{"-vet=off"}, args...) // make check vets
 	}
 	if _, err := inputs.Sources(ctx, in, env, listed...); err != nil {
 		return err

@@ -188,7 +188,7 @@ func buildInitrd(ctx context.Context, path string, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-tags", "netgo,osusergo," + cfg.Tags, cfg.Package}
+	args := []string{"test", "-c", "-ldflags=-w", "-tags", "netgo,osusergo," + cfg.Tags, cfg.Package}
 	if cfg.Program {
 		args = []string{"build", cfg.Package}
 	}
