@@ -1,32 +1,48 @@
 package boottest
 
 import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
 	"testing"
 	"time"
 )
 
-// bracket encloses the time at which the guest has booted, by its uptime and this computer's clock.
-// A guest whose clock loses time seems to have booted later.
+// bracket encloses the time of this computer at which the guest's clock showed zero. If that clock
+// loses time, the bracket moves later.
 type bracket struct{ early, late time.Time }
 
-func (p *trial) bootTime(t *testing.T) bracket {
+// clockOrigin asks Redis for the time. Under emulated lockstep the agent takes seconds to answer,
+// which would hide an error of that size.
+func (p *trial) clockOrigin(t *testing.T) bracket {
 	t.Helper()
-	asked := time.Now()
-	info, err := p.pair.Info(p.ctx)
+	conn, err := p.dial(p.ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	up := time.Duration(info.Uptime * float64(time.Second))
-	return bracket{asked.Add(-up), time.Now().Add(-up)}
+	defer conn.Close()
+	defer context.AfterFunc(p.ctx, func() { conn.Close() })()
+	asked := time.Now()
+	var length string
+	var seconds, micros time.Duration
+	if _, err = io.WriteString(conn, "TIME\r\n"); err == nil {
+		_, err = fmt.Fscan(bufio.NewReader(conn), &length, &length, &seconds, &length, &micros)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	shown := seconds*time.Second + micros*time.Microsecond
+	return bracket{asked.Add(-shown), time.Now().Add(-shown)}
 }
 
 // setClock measures the clock of an idle guest. Of several answers the earliest counts: the others
 // were slower, or came while the guest still caught up with its timer.
 func (p *trial) setClock(t *testing.T) bracket {
 	t.Helper()
-	best := p.bootTime(t)
+	best := p.clockOrigin(t)
 	for range 20 {
-		if b := p.bootTime(t); b.late.Before(best.late) {
+		if b := p.clockOrigin(t); b.late.Before(best.late) {
 			best = b
 		}
 	}
@@ -38,7 +54,7 @@ func (p *trial) setClock(t *testing.T) bracket {
 func (p *trial) keepsTime(t *testing.T, host string, before bracket) {
 	t.Helper()
 	for begun := time.Now(); ; {
-		now := p.bootTime(t)
+		now := p.clockOrigin(t)
 		least, most := now.early.Sub(before.late), now.late.Sub(before.early)
 		if (least < -time.Second || most > time.Second) && time.Since(begun) < time.Minute {
 			continue

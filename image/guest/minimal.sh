@@ -71,7 +71,8 @@ cat >inittab <<'EOF'
 ::sysinit:/etc/start
 ::respawn:/bin/udhcpc -f -i eth0 -t 0 -s /etc/lease
 ::respawn:/bin/redis-server /etc/redis.conf --dir /var/lib/redis --logfile /var/log/redis.log
-::respawn:/bin/duet-agent
+# Under emulation, the signals by which Go preempts would take most of the agent's time.
+::respawn:/bin/env GODEBUG=asyncpreemptoff=1 /bin/duet-agent
 ::respawn:/bin/acpid -f
 ttyS0::respawn:/bin/env LOGIN_TIMEOUT=3600 /bin/getty -L 0 ttyS0 vt220
 ::shutdown:/etc/stop
