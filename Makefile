@@ -38,8 +38,13 @@ all-of := --no-print-directory --keep-going
 only = $(if $(ONLY),-run '$(ONLY)')
 # A random seed. The shell draws it, so that the release check sees the same command each time.
 new-seed := $$((RANDOM * 32768 + RANDOM + 1))
-# These have run in make test, or run in make slow.
+# These have run in make test, or run in make slow. CI leaves the slow ones to the release check.
 repeated := pure,slow
+# Native pairs side by side are about a hundred Go processes, whose runtimes sleep for microseconds
+# at a time. With a timer slack of 1 ms those wakeups merge, which halves the tests' time.
+side-by-side := echo 1000000 >/proc/self/timerslack_ns;
+# Tests start many short programs, and the detector would hold each for a second at its exit.
+race: export GORACE := atexit_sleep_ms=0
 # What emulated hosts need is judged by their progress: these limits only end what hangs.
 emulated := -p 1 -timeout 6h
 verbose := -v -count=1 -timeout 24h
@@ -120,7 +125,7 @@ test: test-packages
 	@$(summary) $(MAKE) $(all-of) -o test-packages pure native-failovers quick
 
 test-ci: packages
-	@$(summary) $(MAKE) $(all-of) -o packages -o native-failovers slow native race native-matrix ci-hosts
+	@$(summary) $(MAKE) $(all-of) -o packages -o native-failovers slow native race native-matrix ci-hosts repeated=pure
 
 release-check: packages
 	@go run ./image/internal/releasecheck .ci/release-steps
@@ -162,7 +167,7 @@ native-failovers: test-packages
 
 # A native pair mostly waits for timers.
 native: packages native-failovers
-	$(call tier,native) -p 1 -parallel 3 -timeout 1h
+	$(side-by-side) $(call tier,native) -p 1 -parallel 3 -timeout 1h
 
 quick: test-packages
 	$(call tier,quick) $(emulated)
@@ -171,7 +176,7 @@ race: packages delays-overlay
 	@CGO_ENABLED=1 $(call tier,$(repeated)) -p 4 -timeout 1h -race -short $(overlay) $(longest) $(delayed) \
 		$(filter-out %/boottest/ %/nativetest/ %/sim/ ./hvd/daemon/%,$(concurrent))
 	CGO_ENABLED=1 $(call tier,sim) -timeout 1h -race -run 'TestSeeds$$' -sim.seeds 50 # a history has one thread
-	CGO_ENABLED=1 $(call tier,race) -timeout 1h -race -pairs 2 -cells '^(seeding|switching-over):(process|link)'
+	$(side-by-side) CGO_ENABLED=1 $(call tier,race) -timeout 1h -race -pairs 2 -cells '^(seeding|switching-over):(process|link)'
 
 delays: packages delays-overlay
 	$(call tier,$(repeated)) -count=1 -timeout 1h -short $(overlay) $(delayed)
@@ -180,7 +185,7 @@ delays-overlay:
 	go run ./image/internal/delays .cache/delays hvd/daemon
 
 native-matrix: packages
-	$(call tier,native-matrix) -v -timeout 1h $(if $(CELLS),-run 'TestMatrix$$') -cells '$(or $(CELLS),.)' $(cpus)
+	$(side-by-side) $(call tier,native-matrix) -v -timeout 1h $(if $(CELLS),-run 'TestMatrix$$') -cells '$(or $(CELLS),.)' $(cpus)
 
 # The tests share out the cores themselves, so go test needn't hold any of them back.
 ci-hosts: packages

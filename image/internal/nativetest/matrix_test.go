@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	pairsFlag = flag.Int("pairs", 3*runtime.NumCPU(), "TestMatrix: how many pairs run side by side; most of the time they wait")
+	pairsFlag = flag.Int("pairs", 2*runtime.NumCPU(), "TestMatrix: how many pairs run side by side; each takes a third of a slow core")
 	cellsFlag = flag.String("cells", ".", "TestMatrix: run the cells whose names match")
 	cpusFlag  = flag.Int("cpus", 0, "TestMatrix, TestSoak, TestLargeFrames: protect the guests by checkpoints, with so many CPUs")
 )
