@@ -25,6 +25,7 @@ type Core interface {
 	SetState(*kvm.State) error
 	SetCPUID([]kvm.CPUID) error
 
+	// LogDirty and TakeDirty are also called by another goroutine, while the guest runs.
 	LogDirty(on bool) error
 	TakeDirty(set []uint64) error
 

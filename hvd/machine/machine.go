@@ -53,6 +53,7 @@ import (
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/dirtylog"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/mem"
@@ -124,7 +125,8 @@ type Machine struct {
 	harvest  uint64        // deadlines since the last harvest
 	reaped   uint64        // harvests so far
 	logging  bool          // KVM logs dirty pages
-	logged   bool          // the execution is recorded or replayed: harvests count
+	log      dirtylog.Switch
+	logged   bool // the execution is recorded or replayed: harvests count
 	window   Sweep
 	written  written
 	digest   []byte // of this very state; nil: not known
@@ -186,6 +188,9 @@ func NewOn(sys Host, cfg Config) (_ *Machine, err error) {
 	if m.core, err = sys.NewCore(m.Memory, flags, cfg.Processor.MSRs(), m.cpuid); err != nil {
 		return nil, err
 	}
+	words := (m.Memory.Pages() + 63) / 64
+	m.log.Set = m.core.LogDirty
+	m.log.Drain = func() error { return m.core.TakeDirty(make([]uint64, words)) }
 	m.page = m.core.Page()
 	if c, ok := m.core.(*kvmCore); ok {
 		m.cpu = c.CPU
@@ -228,7 +233,7 @@ func (m *Machine) Close() error {
 	if m.points.events != nil {
 		errs = append(errs, m.points.events.Close())
 	}
-	if m.core != nil {
+	if m.log.Close(); m.core != nil {
 		errs = append(errs, m.core.Close())
 	}
 	if m.Memory != nil {
@@ -282,13 +287,23 @@ func (m *Machine) BootFirmware() error { return m.settle() }
 // LogDirty switches the tracking of written pages on or off. It must be on
 // before a log or a live state transfer begins.
 func (m *Machine) LogDirty(on bool) error {
-	if err := m.core.LogDirty(on); err != nil {
+	if err := m.log.Now(on); err != nil {
 		return err
 	}
 	m.logging = on
 	clear(m.dirty)
 	return m.collect()
 }
+
+// RequestLog begins to switch the tracking while the guest runs, and returns at once. Off is then
+// complete. On takes AwaitLog and LogDirty as well; no log or recording may be under way.
+func (m *Machine) RequestLog(on bool) {
+	m.logging = m.logging && on
+	m.log.Request(on)
+}
+
+// AwaitLog waits for RequestLog's work. Any goroutine may call it.
+func (m *Machine) AwaitLog() { m.log.Wait() }
 
 // Track prepares an empty machine for following a log: pages written are
 // logged, and no other ones are.

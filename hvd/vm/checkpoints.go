@@ -62,10 +62,8 @@ func (e *Engine) liveWithCheckpoints(ctx context.Context) error {
 	defer m.Unlock()
 	defer m.End()
 	defer func() { m.log.close() }()
-	if m.log == nil { // a former primary's machine still tracks its pages
-		if err := m.LogDirty(false); err != nil {
-			return err
-		}
+	if m.log == nil { // a secondary's machine logs its pages, to be ready for a switchover
+		m.RequestLog(false)
 	}
 	if err := m.Start(smp.Hooks{Thread: e.Stats.onThread, Exited: e.exited}); err != nil {
 		return err
@@ -102,7 +100,13 @@ func (e *Engine) turn() error {
 	if e.paused != nil {
 		return e.stayPaused(now)
 	}
-	if err := errors.Join(e.deliverInputs(now), e.look(now), e.checkpointIfDue(now), m.Failed()); err != nil {
+	err := errors.Join(e.deliverInputs(now), e.look(now))
+	wasFull := e.checkpointFull()
+	if err = errors.Join(err, e.checkpointIfDue(now), m.Failed()); err == nil && wasFull {
+		// Before the CPUs run: they may fill the next checkpoint before the loop wakes again.
+		err = e.deliverInputs(time.Now())
+	}
+	if err != nil {
 		return err
 	}
 	if due, ok := m.Due(); ok {

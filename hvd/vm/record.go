@@ -70,7 +70,8 @@ func (e *Engine) EndLog() error {
 		m.log.close()
 		m.log = nil
 		e.lag.reset()
-		return m.LogDirty(false)
+		m.RequestLog(false)
+		return nil
 	}
 	e.send = nil
 	e.lag.reset()
@@ -84,7 +85,8 @@ func (e *Engine) EndLog() error {
 	}
 	e.stopTraps()
 	e.makePoints(false)
-	return e.m.LogDirty(false)
+	e.m.RequestLog(false)
+	return nil
 }
 
 // Gate sets what effects wait for, and returns the length of the log at that

@@ -22,6 +22,8 @@ type Sink interface {
 
 // seedable is what a state transfer needs of either kind of machine.
 type seedable interface {
+	RequestLog(on bool)
+	AwaitLog()
 	LogDirty(on bool) error
 	TakeDirty(set []uint64) error
 	Snapshot() (*machine.Snapshot, error)
@@ -34,7 +36,7 @@ type SeedStats struct {
 	Pages  int           // pages sent, those sent twice counted twice
 	Known  int           // pages that the other side had already
 	Used   int           // pages that weren't all zero when it began
-	Pause  time.Duration // how long the guest stood still at the end
+	Pause  time.Duration // the longest of its pauses; usually the last
 	Total  time.Duration
 }
 
@@ -63,10 +65,9 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 		if err := e.endTape("the VM's protection began, which takes a log of its own; record again once it is protected"); err != nil {
 			return err
 		}
-		if e.seeding = true; e.cp == nil {
-			e.startTraps() // before the snapshot, which has them
-		}
-		return m.LogDirty(true)
+		e.seeding = true
+		m.RequestLog(true)
+		return nil
 	})
 	if err != nil {
 		return stats, err
@@ -76,6 +77,16 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 			e.seedEnded()
 		}
 	}()
+	m.AwaitLog()
+	err = e.pauseFor(ctx, &stats, func() error {
+		if e.cp == nil {
+			e.startTraps() // before the snapshot, which has them
+		}
+		return m.LogDirty(true)
+	})
+	if err != nil {
+		return stats, err
+	}
 	set := firstRound(e.memory(), known, &stats)
 	var l last
 	err = e.converge(ctx, sink, set, &stats, m.TakeDirty, func() error {
@@ -103,6 +114,21 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 	return stats, err
 }
 
+// pauseFor is Inside for a step of a state transfer, whose time counts for stats.Pause.
+func (e *Engine) pauseFor(ctx context.Context, stats *SeedStats, f func() error) error {
+	var took time.Duration
+	err := e.Inside(ctx, func() error {
+		stopped := time.Now()
+		err := f()
+		took = time.Since(stopped)
+		return err
+	})
+	if err == nil { // else f may still run
+		stats.Pause = max(stats.Pause, took)
+	}
+	return err
+}
+
 // converge sends the pages of set, and those that take finds written meanwhile, as a plan says.
 // When few enough are left it calls finish, before the guest can write more. If that returns
 // ErrTooBusy, the rounds go on.
@@ -119,8 +145,7 @@ func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *S
 		if err != nil {
 			return err
 		}
-		var pause time.Duration
-		err = e.Inside(ctx, func() (err error) {
+		err = e.pauseFor(ctx, stats, func() (err error) {
 			stopped := time.Now()
 			if err := take(written); err != nil {
 				return err
@@ -133,13 +158,11 @@ func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *S
 			if err = finish(); errors.Is(err, ErrTooBusy) {
 				done, err = false, nil
 			}
-			pause = time.Since(stopped)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		stats.Pause = pause
 		b.set(p.share)
 		metered.expect(p.ahead)
 	}

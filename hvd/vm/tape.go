@@ -59,6 +59,10 @@ const looksPerKick = 64
 func (e *Engine) Tape(ctx context.Context, out TapeSink) (stats SeedStats, err error) {
 	begun := time.Now()
 	t := &tape{out: out}
+	if err := e.Do(ctx, e.prepareTape); err != nil {
+		return stats, err
+	}
+	e.m.AwaitLog()
 	if err := e.Do(ctx, func(*machine.Machine) error { return e.beginTape(t) }); err != nil {
 		return stats, err
 	}
@@ -93,6 +97,14 @@ func (e *Engine) Tape(ctx context.Context, out TapeSink) (stats SeedStats, err e
 	err = l.send(ctx, out, &stats)
 	stats.Total = time.Since(begun)
 	return stats, err
+}
+
+// prepareTape begins to switch the dirty log on, unless it is in use.
+func (e *Engine) prepareTape(m *machine.Machine) error {
+	if e.primary == nil && e.tape == nil && !e.seeding {
+		m.RequestLog(true)
+	}
+	return nil
 }
 
 // beginTape has written pages noted. Inside Do.

@@ -29,6 +29,7 @@ import (
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/chipset"
+	"github.com/duet-ft/duet/hvd/internal/dirtylog"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
@@ -50,6 +51,9 @@ type Host interface {
 // Cores are a machine's CPUs with their local APICs and clocks. All methods are called with the
 // machine's lock held, and those from Boot on while no CPU is in the guest.
 type Cores interface {
+	// LogDirty is the exception: it is called without the lock, while the CPUs run.
+	LogDirty(on bool) error
+
 	CPU(i int) CPU
 	SignalMSI(addr uint64, data uint32) error
 	SetRoutes([]kvm.Route) error
@@ -58,7 +62,6 @@ type Cores interface {
 
 	// Boot puts the first CPU at a kernel's entry.
 	Boot(*boot.Entry) error
-	LogDirty(on bool) error
 	// Save appends the state of all CPUs and clocks to dst.
 	Save(dst []byte) ([]byte, Activity, error)
 	// Load sets it, with the clocks as they are that much later.
@@ -102,7 +105,7 @@ type Machine struct {
 	ended          ending
 	more           bool              // devices have work left
 	level, scratch []chipset.Message // as KVM knows them
-	logging        bool
+	log            dirtylog.Switch
 
 	zero    time.Time // the host's time at guest time 0; zero: the guest hasn't run here
 	kept    []byte    // a state that isn't loaded yet
@@ -130,6 +133,7 @@ func New(host Host, cfg machine.Config, p Processors) (_ *Machine, err error) {
 	if m.cores, err = host.NewCores(m.Memory, &m.Processors); err != nil {
 		return nil, err
 	}
+	m.log.Set = m.cores.LogDirty
 	for i := range p.Count {
 		m.threads = append(m.threads, &thread{CPU: m.cores.CPU(i), stopped: true})
 	}
@@ -142,8 +146,9 @@ func (m *Machine) Boot(e *boot.Entry) error { return m.cores.Boot(e) }
 // BootFirmware leaves it at the reset vector.
 func (m *Machine) BootFirmware() error { return nil }
 
-// Track prepares an empty machine for following a log.
-func (m *Machine) Track() error { return m.Memory.Populate() }
+// Track prepares an empty machine for following a log. Its dirty log is switched on now, which a
+// switchover would otherwise wait for.
+func (m *Machine) Track() error { return errors.Join(m.Memory.Populate(), m.log.Now(true)) }
 
 // Close frees everything; the machine must not run.
 func (m *Machine) Close() error {
@@ -156,7 +161,7 @@ func (m *Machine) Close() error {
 
 // CloseButMemory frees everything else and gives the memory to the caller.
 func (m *Machine) CloseButMemory() (memory *mem.Memory, err error) {
-	if m.cores != nil {
+	if m.log.Close(); m.cores != nil {
 		err = m.cores.Close()
 	}
 	memory, m.Memory, m.cores = m.Memory, nil, nil

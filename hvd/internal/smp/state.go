@@ -58,13 +58,16 @@ func (m *Machine) Look() (Activity, error) {
 // LogDirty switches the tracking of written pages on or off, in a stopped machine. Either way no
 // page is dirty afterwards.
 func (m *Machine) LogDirty(on bool) error {
-	err := m.cores.Harvest()
-	if err == nil && on != m.logging {
-		m.logging, err = on, m.cores.LogDirty(on)
-	}
+	err := errors.Join(m.cores.Harvest(), m.log.Now(on))
 	m.Memory.ForgetDirty()
 	return err
 }
+
+// RequestLog is as in machine.Machine.
+func (m *Machine) RequestLog(on bool) { m.log.Request(on) }
+
+// AwaitLog is as in machine.Machine. It needs no lock.
+func (m *Machine) AwaitLog() { m.log.Wait() }
 
 // TakeDirty merges the pages written since the last call into set: the rounds of a state transfer.
 func (m *Machine) TakeDirty(set []uint64) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/boot"
@@ -21,7 +22,7 @@ type cores struct {
 	memory  *mem.Memory
 	cpus    []*threadedCore
 	zero    time.Time // the host's time at guest time 0
-	logging bool
+	logging atomic.Bool
 }
 
 // threadedCore is one of them. It runs without the machine's lock, while the devices work.
@@ -83,7 +84,7 @@ func (all *cores) Boot(e *boot.Entry) error {
 }
 
 func (all *cores) LogDirty(on bool) error {
-	all.logging = on
+	all.logging.Store(on)
 	return nil
 }
 
@@ -129,7 +130,7 @@ func (c *threadedCore) with(f func()) {
 }
 
 func (c *threadedCore) mark(page int) {
-	if c.all.logging {
+	if c.all.logging.Load() {
 		c.with(func() { c.ring[page] = struct{}{} })
 	}
 }

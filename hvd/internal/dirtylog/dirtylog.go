@@ -1,0 +1,68 @@
+// Package dirtylog switches KVM's dirty log while the guest runs.
+//
+// # Place
+//
+// Both kinds of machine have a Switch. KVM visits every mapping when the log is switched, which
+// takes about 5 ms per GiB for on, and 20 to 55 ms for off. Neither a stopped guest nor the
+// driver's loop, which renews the lease, may wait that long.
+package dirtylog
+
+import (
+	"sync"
+	"sync/atomic"
+)
+
+// Switch is the dirty log of one machine. Its methods may be called concurrently.
+type Switch struct {
+	// Set switches the log. It must work while the CPUs run.
+	Set func(on bool) error
+	// Drain empties the log while the CPUs run, so that little is left for a pause. It may be nil.
+	Drain func() error
+
+	requested atomic.Pointer[bool] // nil: no request waits
+
+	mu     sync.Mutex // held while Set or Drain runs
+	on     bool
+	failed bool // the last Set, so part of the memory may be logged
+	closed bool
+}
+
+// Request switches the log in the background, and returns at once. Switching on discards what the
+// log has so far. An error shows in the next call of Now, which tries again.
+func (s *Switch) Request(on bool) {
+	s.requested.Store(&on)
+	go s.Wait()
+}
+
+// Wait returns when the last request has been carried out.
+func (s *Switch) Wait() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	on := s.requested.Swap(nil)
+	if on != nil && !s.closed && s.set(*on) == nil && *on && s.Drain != nil {
+		_ = s.Drain() // the pause then takes those pages
+	}
+}
+
+// Now switches the log, and cancels a request that waits. It is quick after Request and Wait.
+func (s *Switch) Now(on bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.requested.Store(nil)
+	return s.set(on)
+}
+
+func (s *Switch) set(on bool) (err error) {
+	if on != s.on || s.failed {
+		err = s.Set(on)
+	}
+	s.on, s.failed = on, err != nil
+	return err
+}
+
+// Close waits for the background work, so that the machine can be freed.
+func (s *Switch) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+}
