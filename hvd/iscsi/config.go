@@ -61,6 +61,12 @@ type Config struct {
 	// back, and when the target works on something for longer than Timeout. It must
 	// not call the session. May be nil.
 	Notify func(event string)
+
+	// Refresh may replace the CHAP names and secrets in a copy of the configuration, before each
+	// login. May be nil.
+	Refresh func(*Config)
+
+	writeErrors *atomic.Uint64 // see Session.SharedErrors
 }
 
 // complete checks the configuration and fills in defaults.

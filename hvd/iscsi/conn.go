@@ -1,6 +1,7 @@
 package iscsi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 // conn runs commands on a logged-in stream: a writer that keeps the order of
 // CmdSN, a reader that completes tasks, and a keeper that notices silence.
 type conn struct {
+	writeErrors *atomic.Uint64 // the session's; counted here, since a caller may have given up
+
 	stream
 	lun     uint64 // encoded
 	timeout time.Duration
@@ -78,7 +81,7 @@ func newConn(st *stream, cfg Config, portal int) *conn {
 		stream: *st, lun: encodeLUN(cfg.LUN), timeout: cfg.Timeout, begun: time.Now(),
 		tasks: map[uint32]*task{}, functions: map[uint32]*function{}, dead: make(chan struct{}),
 	}
-	c.wake.L = &c.mu
+	c.wake.L, c.writeErrors = &c.mu, cmp.Or(cfg.writeErrors, new(atomic.Uint64))
 	c.path, c.other = newPath(st.nc), cfg.caller(1-portal)
 	if c.other != nil {
 		other := cfg.portals()[1-portal]

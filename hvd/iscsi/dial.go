@@ -33,6 +33,9 @@ func connect(ctx context.Context, cfg Config, portal string, discovery bool) (*s
 	if cfg.Entrance != nil {
 		return enter(ctx, cfg, portal)
 	}
+	if cfg.Refresh != nil {
+		cfg.Refresh(&cfg)
+	}
 	cfg.slowLogins = cmp.Or(cfg.slowLogins, new(atomic.Uint32))
 	slow := cfg.slowLogins.Load()
 	limit := cfg.Timeout << slow

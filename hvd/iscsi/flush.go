@@ -79,13 +79,28 @@ func (s *Session) Served() uint64 { return s.served.Load() }
 
 // count records the target's answer to a command.
 func (s *Session) count(t *task) {
-	flush := t.cdb[0] == scsiSyncCache10 || t.cdb[0] == scsiSyncCache16
 	switch {
 	case t.status == statusGood && t.lengthy():
 		s.served.Add(1)
-	case flush && !errors.Is(t.failure(), ErrUnsupported):
+	case t.flushes() && !errors.Is(t.failure(), ErrUnsupported):
 		s.failedFlushes.Add(1)
 	}
+}
+
+// failedToStore reports whether the target's storage has failed a write, a swap or a flush.
+func (t *task) failedToStore() bool {
+	err := t.failure()
+	stores := t.flushes() || len(t.out) > 0 && t.cdb[0] != scsiReserveOut
+	return stores && !t.probe && (errors.Is(err, ErrStorage) || errors.Is(err, ErrMedium) || errors.Is(err, ErrFull))
+}
+
+// SharedErrors counts the failed writes, swaps and flushes on a target that may use LIO's fileio.
+// Each may be the error for another session's write, which was acknowledged and is lost.
+func (s *Session) SharedErrors() uint64 {
+	if n := s.cfg.writeErrors.Load(); n > 0 && s.identity().MayBeFileIO() {
+		return n
+	}
+	return 0
 }
 
 // WriteBackRisk says to users what SharesWriteErrors means.

@@ -17,7 +17,12 @@ import "time"
 // Only its list of registrations identifies istgt, and a session that just reads never sees that.
 // So a read that takes very long is also sent a second time: if that one is answered, the first is
 // lost. A repeated write could land late, and a repeated flush could take the first one's error.
+//
+// On any target, a command that a later write and a later flush have overtaken isn't waiting for
+// the disk, and gets no more time than one that doesn't need it.
 type lapse struct {
+	wrote, flushed time.Time // when the newest successful write and flush were sent
+
 	question *task  // the newest, perhaps answered
 	wiped    bool   // there may be commands older than cleared
 	cleared  uint32 // CmdSN before which all commands are over
@@ -31,6 +36,38 @@ func (l *lapse) told(t *task) {
 	if !l.wiped || after(t.cmdSN, l.cleared) {
 		l.wiped, l.cleared = true, t.cmdSN
 	}
+}
+
+// succeeded notes a task's success.
+func (l *lapse) succeeded(t *task) {
+	switch {
+	case t.cdb[0] == scsiWrite16 && t.since.After(l.wrote):
+		l.wrote = t.since
+	case t.flushes() && t.since.After(l.flushed):
+		l.flushed = t.since
+	}
+}
+
+// passed reports whether both a later write and a later flush have succeeded before a write or a
+// read. Other commands, such as an UNMAP of a whole disk, may rightly take longer than those.
+func (l *lapse) passed(t *task) bool {
+	plain := t.cdb[0] == scsiWrite16 || t.cdb[0] == scsiRead16 || t.cdb[0] == scsiCompareAndWrite
+	return plain && l.wrote.After(t.since) && l.flushed.After(t.since)
+}
+
+// Overdue reports whether a write has waited for Config.Timeout, and nothing has shown yet whether
+// the target is slow or has dropped it. Another write and a flush would show that.
+func (s *Session) Overdue() bool {
+	s.mu.Lock()
+	c := s.cur
+	s.mu.Unlock()
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := c.busy()
+	return t != nil && t.cdb[0] == scsiWrite16 && time.Since(t.since) > c.timeout && !c.passed(t)
 }
 
 // forgotten returns a command that the target ended without a word, or nil; c.mu is held. Linux's target takes commands

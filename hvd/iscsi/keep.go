@@ -96,7 +96,11 @@ func (c *conn) slow(busy *task) error {
 		return 3 * c.timeout
 	}
 	for _, t := range c.tasks {
-		if l := limit(t.since); time.Since(t.since) > l {
+		l := limit(t.since)
+		if c.passed(t) {
+			l = 3 * c.timeout
+		}
+		if time.Since(t.since) > l {
 			return fmt.Errorf("target didn't finish %s in %v", t.op, l)
 		}
 	}

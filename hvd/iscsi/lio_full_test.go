@@ -59,8 +59,9 @@ func (c *committer) commit(ctx context.Context) {
 }
 
 // lostOnFullStore has VMs commit while the store runs full and gets room. It returns how many of
-// the acknowledged records are wrong once the target's cache is dropped, and whether Duet warns.
-func lostOnFullStore(t *testing.T, cfg lio.Config, vms int) (lost int, warned bool) {
+// the acknowledged records are wrong once the target's cache is dropped, whether Duet warns of the
+// setup, and whether a session has counted an error that raises the alert.
+func lostOnFullStore(t *testing.T, cfg lio.Config, vms int) (lost int, warned, alert bool) {
 	cfg.Room = commits * commitBytes / 4
 	tg := iscsi.StartLIO(t, cfg)
 	var all []*committer
@@ -81,6 +82,7 @@ func lostOnFullStore(t *testing.T, cfg lio.Config, vms int) (lost int, warned bo
 	must(t, "drop the cache", tg.DropCache(t.Context()))
 	got := make([]byte, commitBytes)
 	for _, c := range all {
+		alert = alert || c.session.SharedErrors() > 0
 		for n := range commits {
 			must(t, "read", c.Disks[0].Read(t.Context(), uint64(n*commitBytes/512), got))
 			if !bytes.Equal(got, record(n)) {
@@ -95,7 +97,7 @@ func lostOnFullStore(t *testing.T, cfg lio.Config, vms int) (lost int, warned bo
 	warned, err = all[0].session.SharesWriteErrors(t.Context())
 	must(t, "mode page", err)
 	t.Logf("%d of %d acknowledged records lost; %d flushes of the first VM failed", lost, vms*commits, all[0].session.Losses()-1)
-	return lost, warned
+	return lost, warned, alert
 }
 
 // TestLIOKeepsAcknowledgedWrites runs the store below Linux's target full under writing VMs.
@@ -108,15 +110,17 @@ func TestLIOKeepsAcknowledgedWrites(t *testing.T) {
 		{"file system, write-through", lio.Config{Store: lio.Ext4}, 2},
 		{"file system, write-back", lio.Config{Store: lio.Ext4, WriteBack: true}, 2},
 		{"pool, block", lio.Config{Store: lio.Pool, Block: true}, 2},
+		{"pool, aio", lio.Config{Store: lio.Pool, AIO: true}, 2},
 		{"pool, write-through", lio.Config{Store: lio.Pool}, 2},
 		{"pool, write-back, one VM", lio.Config{Store: lio.Pool, WriteBack: true}, 1},
 		{"pool, write-back", lio.Config{Store: lio.Pool, WriteBack: true}, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			// One VM's flush can take the error for the other one's data: hence the warning.
-			unsafe := c.cfg.WriteBack && c.cfg.Store == lio.Pool && c.vms > 1
-			if lost, warned := lostOnFullStore(t, c.cfg, c.vms); lost > 0 && !unsafe || warned != c.cfg.WriteBack {
-				t.Errorf("%d records are lost; a warning: %v", lost, warned)
+			// One VM's flush can take the error for the other one's data: hence the alert.
+			unsafe := !c.cfg.Block && !c.cfg.AIO && c.cfg.Store == lio.Pool && c.vms > 1
+			lost, warned, alert := lostOnFullStore(t, c.cfg, c.vms)
+			if lost > 0 && !unsafe || alert == c.cfg.Block || warned != c.cfg.WriteBack {
+				t.Errorf("%d records are lost; a warning: %v; an alert: %v", lost, warned, alert)
 			}
 		})
 	}

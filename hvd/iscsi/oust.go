@@ -46,10 +46,11 @@ func Oust(ctx context.Context, cfg Config) error {
 }
 
 // OustAll calls oust for each port. It skips those that the target refuses to let in, as with a
-// list of initiators that lacks the VMs' names: those have no session either.
+// list of initiators that lacks the VMs' names: those have no session either. A port whose CHAP
+// secret is refused may well have one, so that is an error: nothing else waits for its swap.
 func OustAll(ctx context.Context, ports []Port, oust func(context.Context, Port) error) error {
 	for _, p := range ports {
-		if err := oust(ctx, p); err != nil && !Barred(err) {
+		if err := oust(ctx, p); errors.Is(err, ErrAuth) || err != nil && !Barred(err) {
 			return fmt.Errorf("can't end the session of %s: %w", p.Initiator, err)
 		}
 	}

@@ -182,7 +182,11 @@ func (c *conn) finish(t *task, status byte, s Sense) error {
 		c.told(t)
 	}
 	delete(c.tasks, t.itt)
-	t.status, t.sense = status, s
+	if t.status, t.sense = status, s; status == statusGood {
+		c.succeeded(t)
+	} else if t.failedToStore() {
+		c.writeErrors.Add(1)
+	}
 	c.complete(t, nil)
 	if s.noUnit() {
 		c.held++ // for good: what comes to its place gets nothing

@@ -66,6 +66,7 @@ func Dial(ctx context.Context, cfg Config) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
+	cfg.writeErrors = new(atomic.Uint64)
 	s := &Session{cfg: cfg, change: make(chan struct{})}
 	s.slots, s.writeSlots = make(chan struct{}, maxInFlight), make(chan struct{}, maxWrites)
 	s.ctx, s.cancel = context.WithCancel(context.Background())

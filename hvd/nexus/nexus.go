@@ -65,3 +65,14 @@ func Config(v hostcfg.Volume, initiator string, isid [6]byte) iscsi.Config {
 		HeaderDigest: v.Digests, DataDigest: v.Digests, InsistOnDigests: v.Digests,
 	}
 }
+
+// Refresh is an iscsi.Config.Refresh that takes the CHAP settings from what current returns, as
+// long as that is the unit v. So a new secret needs no restart.
+func Refresh(v hostcfg.Volume, current func() *hostcfg.Volume) func(*iscsi.Config) {
+	return func(cfg *iscsi.Config) {
+		if now := current(); now != nil && now.Portal == v.Portal && now.Target == v.Target {
+			cfg.User, cfg.Secret = now.User, now.Secret
+			cfg.TargetUser, cfg.TargetSecret = now.TargetUser, now.TargetSecret
+		}
+	}
+}

@@ -33,6 +33,8 @@ type Config struct {
 	// WriteBack has the target keep writes in its memory until a flush, as volumes do that targetcli makes of files. Else each write is
 	// on the disk when it is acknowledged.
 	WriteBack bool
+	// AIO has fileio write past the page cache, with a result for each command.
+	AIO bool
 	// NoSaved leaves out the folder for registrations that should outlive a power cut, as Debian does.
 	NoSaved bool
 	// Zeroes has the target say that blocks which it took back hold zeros (unmap_zeroes_data). That is so where the volume is a file, as with Room.

@@ -70,6 +70,9 @@ func (c Config) steps(modules []string) string {
 	if c.WriteBack {
 		options = ",fd_buffered_io=1"
 	}
+	if c.AIO {
+		options += ",fd_async_io=1"
+	}
 	serials := map[string]string{c.backstore(): "duet-volume", another: "another"}
 	control := fmt.Sprintf("fd_dev_name=%s,fd_dev_size=%d%s", disk, c.Size, options)
 	if c.Block {
