@@ -22,6 +22,8 @@ type Login struct {
 	Peer   string // the other host's, or empty
 	// Notify is told when the connection is lost and when it is back.
 	Notify func(line string)
+	// Current returns the volume's settings as of now, for a new CHAP secret. It may be nil.
+	Current func() *hostcfg.Volume
 	// Aside logs in beside the daemon's own session, which would end if the same port logged in.
 	Aside bool
 }
@@ -30,6 +32,9 @@ type Login struct {
 func (l Login) config() iscsi.Config {
 	cfg := nexus.Config(l.Volume, nexus.Initiator(l.Host), nexus.ISID(nexus.Daemon))
 	cfg.HeaderDigest, cfg.DataDigest, cfg.MaxOffline, cfg.Notify = true, true, maxOffline, l.Notify
+	if l.Current != nil {
+		cfg.Refresh = nexus.Refresh(l.Volume, l.Current)
+	}
 	if l.Aside {
 		cfg.ISID[3] = asideISID
 	}

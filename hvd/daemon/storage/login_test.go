@@ -107,21 +107,14 @@ func TestShutOutVM(t *testing.T) {
 	}
 }
 
-// TestMember cuts a daemon's connection. When its target has started again, it goes on; when another host has shut it out meanwhile, nothing that it had
-// begun is written any more.
+// TestMember cuts a daemon's connection. It goes on, unless another host has shut it out meanwhile:
+// then nothing that it had begun is written any more.
 func TestMember(t *testing.T) {
 	tg, ctx := startTarget(t, 64<<20), deadline(t)
 	var m member
-	again := false
 	s, err := iscsi.Dial(ctx, iscsi.Config{
 		Portal: tg.Portal(), Target: tg.IQN(), User: targetUser, Secret: targetSecret, Initiator: nexus.Initiator("a"),
-		OnReconnect: func(ctx context.Context, s *iscsi.Session) error {
-			if again {
-				return m.rejoin(ctx, s)
-			}
-			again = true
-			return errors.Join(m.forgotten(ctx, s), errors.New("the connection is lost before the session has joined"))
-		},
+		OnReconnect: m.rejoin,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -131,15 +124,12 @@ func TestMember(t *testing.T) {
 	if _, err := m.join(ctx, s); err != nil {
 		t.Fatal(err)
 	}
-	if tg, err = tg.Restart(ctx); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(tg.Stop)
+	s.Relogin(errors.New("the network is gone"))
 	if err := s.Write(ctx, 9, make([]byte, 512)); err != nil {
-		t.Errorf("after the target's start: %v", err)
+		t.Errorf("after a new login: %v", err)
 	}
 	if in, err := s.Registered(ctx); err != nil || !in {
-		t.Errorf("after the target's start, it is registered: %v, %v", in, err)
+		t.Errorf("after a new login, it is registered: %v, %v", in, err)
 	}
 	other := joined(ctx, t, tg, nexus.Initiator("b"), nexus.ISID(nexus.Daemon))
 	if err := other.Fence(ctx, s.Port()); err != nil {

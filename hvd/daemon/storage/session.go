@@ -163,7 +163,10 @@ func (s *Session) open(ctx context.Context, cfg *hostcfg.Config, last *vacancy) 
 	if cfg.Peer != nil {
 		peer = cfg.Peer.Name
 	}
-	store, err = s.cfg.Open(ctx, Login{Volume: *cfg.Volume, Host: cfg.Name, Peer: peer, Notify: func(line string) { s.cfg.Report.Log("volume: " + line) }})
+	store, err = s.cfg.Open(ctx, Login{
+		Volume: *cfg.Volume, Host: cfg.Name, Peer: peer, Notify: func(line string) { s.cfg.Report.Log("volume: " + line) },
+		Current: func() *hostcfg.Volume { return s.cfg.Settings().Volume },
+	})
 	if err != nil {
 		return store, nil, "", err
 	}
