@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -20,16 +22,66 @@ func (e env) restoreTarget(ctx context.Context) (name string, exists bool, err e
 	return name, slices.ContainsFunc(list, func(v api.VM) bool { return v.Name == name }), err
 }
 
+// lossByRestore names the very backup, and has the request carry its ID: another one may arrive
+// while the user thinks.
 func lossByRestore(ctx context.Context, e env) (string, error) {
 	name, exists, err := e.restoreTarget(ctx)
 	if !exists || !e.on("replace") {
 		return "", err
 	}
-	which := "the newest backup"
-	if id := e.backupID(); id != "" {
-		which = "backup " + id
+	list, err := e.candidates(ctx)
+	if err != nil {
+		return "", err
 	}
-	return fmt.Sprintf("VM %s will be replaced by %s of %s, and all data now on its disks is lost.", name, which, e.args[0]), nil
+	if id := e.backupID(); id != "" {
+		list = slices.DeleteFunc(list, func(c backup.Candidate) bool { return c.ID != id })
+	} else if wanted, err := e.wantedBackup(ctx, name); err != nil {
+		return "", err
+	} else if list, err = wanted.Narrow(list); err != nil {
+		return "", err
+	}
+	if len(list) == 0 {
+		return "", fmt.Errorf("there is no such backup of %s: see duet backup list", e.args[0])
+	}
+	c := list[len(list)-1]
+	return fmt.Sprintf("VM %s will be replaced by backup %s of %s, made at %s by %s, and all data now on its disks is lost.",
+		name, c.ID, e.args[0], moment(&c.Time, ""), c.Maker()), e.flags.Set("backup", c.ID)
+}
+
+// candidates lists the backups under the VM's name, in the folder or at the pair's destination.
+func (e env) candidates(ctx context.Context) (list []backup.Candidate, err error) {
+	if len(e.args) == 1 {
+		all, err := e.client.VMBackups(ctx, e.args[0])
+		for _, b := range all.Backups {
+			list = append(list, backup.Candidate{ID: b.ID, UUID: b.UUID, Own: !b.Foreign, Time: b.Time})
+		}
+		return list, err
+	}
+	dest, err := e.existingFolder(e.args[1])
+	if err != nil {
+		return nil, err
+	}
+	defer dest.Close()
+	all, err := backup.List(ctx, dest, e.args[0])
+	for _, b := range all {
+		list = append(list, backup.Candidate{ID: b.ID, UUID: b.UUID, Time: b.Time})
+	}
+	return list, err
+}
+
+// wantedBackup says whose backup a restore under that name is for.
+func (e env) wantedBackup(ctx context.Context, name string) (backup.Wanted, error) {
+	ctx, cancel := context.WithTimeout(ctx, e.timeout)
+	defer cancel()
+	text, err := e.client.Definition(ctx, e.args[0])
+	if refused, ok := errors.AsType[*api.Error](err); ok && refused.Status == http.StatusNotFound {
+		return backup.Wanted{}, nil
+	}
+	var def struct{ UUID string }
+	if err == nil {
+		err = json.Unmarshal(text, &def)
+	}
+	return backup.Wanted{UUID: def.UUID, Replaces: name == e.args[0]}, err
 }
 
 func (e env) backupID() string { return strings.ToLower(strings.TrimSpace(e.text("backup"))) }
@@ -59,7 +111,17 @@ func restoreFromFolder(ctx context.Context, e env, name string, replace bool, ke
 		return err
 	}
 	defer dest.Close()
-	from, err := backup.Open(ctx, dest, e.args[0], e.backupID(), keys)
+	id := e.backupID()
+	if id == "" {
+		wanted, err := e.wantedBackup(ctx, name)
+		if err == nil {
+			id, err = wanted.Newest(ctx, dest, e.args[0], "")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	from, err := backup.Open(ctx, dest, e.args[0], id, keys)
 	if errors.Is(err, backup.ErrKey) && len(keys) == 0 {
 		return fmt.Errorf("%w with --key FILE", err)
 	} else if err != nil {

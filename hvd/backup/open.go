@@ -12,7 +12,8 @@ import (
 	"github.com/duet-ft/duet/hvd/backup/stream"
 )
 
-// Open returns a backup as a whole stream without early runs; for an empty id, the VM's newest.
+// Open returns a backup as a whole stream without early runs; for an empty id, the newest under
+// that name, whoever's it is: a restore asks Wanted.Newest first.
 // Every cluster is checked: damage ends the stream with an ErrDamaged. A missing or wrong key is
 // found at once. ctx bounds only the opening.
 func Open(ctx context.Context, dest Destination, vm, id string, keys Keys) (stream.Source, error) {

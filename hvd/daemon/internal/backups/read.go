@@ -110,6 +110,12 @@ func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, e
 	if err != nil {
 		return api.Job{}, err
 	}
+	if id == "" {
+		if id, err = s.newest(ctx, dest, vm, r.Replace && name == vm); err != nil {
+			dest.Close()
+			return api.Job{}, err
+		}
+	}
 	from, err := backup.Open(ctx, dest, vm, id, keys)
 	if err != nil {
 		dest.Close()
@@ -135,4 +141,24 @@ func (r restoring) Next(ctx context.Context) (stream.Run, error) {
 	}
 	r.s.suspect(r.t, err)
 	return run, ofDestination(err)
+}
+
+// newest chooses the backup for a restore that names none.
+func (s *Service) newest(ctx context.Context, dest backup.Destination, vm string, replaces bool) (string, error) {
+	origin, err := s.cfg.Pair.Origin()
+	if err != nil {
+		return "", err
+	}
+	uuid, err := s.cfg.Pair.UUID(ctx, vm)
+	if refused, ok := errors.AsType[*api.Error](err); err != nil && (!ok || refused.Status != http.StatusNotFound) {
+		return "", err
+	}
+	id, err := backup.Wanted{UUID: uuid, Replaces: replaces}.Newest(ctx, dest, vm, origin)
+	switch {
+	case errors.Is(err, backup.ErrAmbiguous):
+		return "", api.Refusef(http.StatusConflict, api.ReasonInvalid, "%v", err)
+	case err != nil:
+		return "", ofDestination(err)
+	}
+	return id, nil
 }
