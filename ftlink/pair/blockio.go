@@ -124,6 +124,9 @@ func (m *Machine) arbiterDone(in ArbiterDone) {
 		m.blockAt = m.now
 		return
 	}
+	if in.Answer == Current {
+		m.witness.read(in.Op, b)
+	}
 	m.learn(b, ours || in.Op > m.learned)
 	if ours && m.pending == p { // the block still holds what the swap expected
 		m.trouble, p.retryAt = errStrange, m.now+m.cfg.Retry
@@ -258,9 +261,9 @@ func (m *Machine) suspectBlock(why cause) {
 	}
 }
 
-// volumeLost says that the volume hasn't answered for long.
+// volumeLost says that the volume hasn't answered for long, or isn't the peer's.
 func (m *Machine) volumeLost() bool {
-	return m.block.Epoch == 0 || m.now-max(m.blockAt, m.busyAt) > m.cfg.VolumeStale
+	return m.block.Epoch == 0 || m.witness.apart || m.now-max(m.blockAt, m.busyAt) > m.cfg.VolumeStale
 }
 
 func (m *Machine) checkVolume() {
@@ -272,6 +275,8 @@ func (m *Machine) checkVolume() {
 	switch {
 	case !lost:
 		m.event(AboutVolume, ReasonVolumeBack, cause{})
+	case m.witness.apart:
+		m.event(AboutVolume, ReasonVolumeLost, because(errApart))
 	case m.trouble != nil:
 		m.event(AboutVolume, ReasonVolumeLost, because(m.trouble))
 	default:

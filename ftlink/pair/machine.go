@@ -131,6 +131,7 @@ type Machine struct {
 	askedAt  time.Duration // when the last operation was issued
 	busyAt   time.Duration // when the volume last showed that it is only slow
 	probe    probe
+	witness  witness
 
 	peer    peerView
 	link    bool

@@ -42,6 +42,7 @@ func (m *Machine) receive(in Received) {
 	p.hear(path, msg.Seq, m.now)
 	p.known, p.msg, p.heard = true, msg, m.now
 	m.hearEcho(msg)
+	m.witness.hear(msg, m.ops)
 	if msg.Role.holds() {
 		m.endVigil()
 	}
@@ -52,7 +53,7 @@ func (m *Machine) receive(in Received) {
 		m.progress.Received = max(m.progress.Received, msg.Received)
 		m.progress.Verified = max(m.progress.Verified, msg.Verified)
 	}
-	if m.role.owns() && msg.Role.owns() && msg.Epoch > m.block.Epoch {
+	if m.role.owns() && msg.Role.owns() && msg.Epoch > m.block.Epoch && !m.witness.apart {
 		m.suspectBlock(cause{ReasonPeerClaims, ValuesOf("peer", m.cfg.Peer, "peer_epoch", msg.Epoch)})
 	}
 }

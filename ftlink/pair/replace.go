@@ -17,7 +17,7 @@ func (m *Machine) Replace(peer HostID) error {
 		return fmt.Errorf("the VM's copy here is %v, with host %v", m.role, m.cfg.Peer)
 	}
 	m.cfg.Peer = peer
-	m.peer = peerView{}
+	m.peer, m.witness = peerView{}, witness{}
 	m.link, m.linkInc, m.seedPeer = false, 0, 0
 	m.former, m.reannounce = Seed{}, false
 	return nil

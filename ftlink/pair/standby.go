@@ -14,7 +14,7 @@ func (m *Machine) advanceStandby() bool {
 		m.refuseStop()
 	}
 	stops := !m.wantStop.none()
-	if m.now < m.hold && !stops {
+	if m.now < m.hold && !stops || m.witness.apart {
 		return false
 	}
 	if m.wantStart && b.Kind != Free && b.Owner == m.cfg.Peer {
@@ -226,7 +226,7 @@ func (m *Machine) forceStart() {
 	case m.heard() && m.peer.msg.Role.holds():
 		m.refuse(ReasonForcedStartRefused, ReasonPeerAlive, "peer", m.cfg.Peer, "peer_role", m.peer.msg.Role)
 	default:
-		m.wantStop = cause{}
+		m.wantStop, m.witness = cause{}, witness{}
 		m.startFromDisk(cause{code: ReasonUserForces})
 	}
 }

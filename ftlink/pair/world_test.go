@@ -1,6 +1,7 @@
 package pair
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -40,7 +41,8 @@ type host struct {
 	index       int
 	m           *Machine
 	volumeDown  bool
-	loseReply   bool // the next swap takes place, its reply is lost and reading back fails
+	copied      *Block // it reads a copy of the volume, with this block
+	loseReply   bool   // the next swap takes place, its reply is lost and reading back fails
 	slow        time.Duration
 	slowCounter time.Duration // added to writes and reads of the counter
 	flushedAt   time.Duration // a flush of the guest blocks the connection until then
@@ -320,7 +322,7 @@ func (h *host) arbiter(m *Machine, o Arbiter) {
 		case o.Kind == Swap && h.w.block == o.New: // the executor reads back
 			done.Answer = Swapped
 		}
-		done.Block = h.w.block
+		done.Block = *cmp.Or(h.copied, &h.w.block)
 		if lose {
 			done = ArbiterDone{Op: o.Op, Err: errors.New("reply lost")}
 		}
