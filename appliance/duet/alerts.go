@@ -23,7 +23,21 @@ func alertCommands() []command {
 			name: "alert test", short: "Send a test message from both hosts through each channel",
 			long: "Its exit status is 1 if one fails.", example: "duet alert test", json: true, run: testAlerts,
 		},
+		{
+			name: "alert acknowledge", short: "End the alert that the storage may have lost writes",
+			long: "Check the VMs that it names first.", example: "duet alert acknowledge", run: acknowledgeAlerts,
+		},
 	}
+}
+
+func acknowledgeAlerts(ctx context.Context, e env) error {
+	switch done, err := e.client.AcknowledgeAlerts(ctx); {
+	case err != nil:
+		return err
+	case !done.Any:
+		return e.say("nothing to acknowledge: all other alerts end with their cause")
+	}
+	return e.say("acknowledged; the next write error raises the alert again")
 }
 
 func listAlerts(ctx context.Context, e env) error {

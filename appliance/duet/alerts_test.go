@@ -41,6 +41,8 @@ func TestAlertCommands(t *testing.T) {
 		{alerts: fails, line: "alert list", says: "failed: 535 wrong  password; 2 queued"},
 		{alerts: fails, line: "alert list --all", says: "The cable is down"},
 		{alerts: fails, line: "alert list --json", json: new(api.Alerts(fails))},
+		{alerts: works, line: "alert acknowledge", says: "nothing to acknowledge"},
+		{alerts: fails, line: "alert acknowledge", says: "acknowledged;"},
 		{alerts: works, line: "alert test", says: "sent at", lacks: "host a wasn't tested"},
 		{alerts: fails, line: "alert test", says: "failed: 535", fails: true},
 		{alerts: fails, line: "alert test --json", json: &fails.Channels, fails: true},
@@ -61,4 +63,8 @@ func TestAlertCommands(t *testing.T) {
 			}
 		}
 	}
+}
+
+func (a fixedAlerts) Acknowledge(context.Context) (api.Acknowledged, error) {
+	return api.Acknowledged{Any: len(a.Active) > 0}, nil
 }

@@ -223,6 +223,7 @@ func hostCommands() []command {
 		{
 			name: "host drain", args: "[HOST]", short: "Enter maintenance mode: move all VMs off a host, and keep them off",
 			long: "The host stays drained across reboots.", example: "duet host drain b", scope: oneHost, run: drain,
+			flags: func(f *pflag.FlagSet) { f.Bool("force", false, "also if the other host is less fit") },
 		},
 		{
 			name: "host undrain", args: "[HOST]", short: "Exit maintenance mode: let a host run VMs again",

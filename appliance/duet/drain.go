@@ -14,7 +14,11 @@ const leaveEvery = 500 * time.Millisecond
 
 // drain has all VMs leave the host, and waits until they have.
 func drain(ctx context.Context, e env) error {
-	h, err := e.client.Drain(ctx)
+	request := e.client.Drain
+	if e.on("force") {
+		request = e.client.ForceDrain
+	}
+	h, err := request(ctx)
 	if err != nil {
 		return err
 	}

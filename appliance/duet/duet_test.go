@@ -128,7 +128,7 @@ func (h *host) Host(ctx context.Context) api.Host {
 	return state
 }
 
-func (h *host) Drain(_ context.Context, on bool) (api.Host, error) {
+func (h *host) Drain(_ context.Context, on, _ bool) (api.Host, error) {
 	h.note(fmt.Sprintf("drain %t", on))
 	h.drained = on
 	return api.Host{Name: "a", Drained: on}, nil

@@ -55,3 +55,13 @@ func (c *Client) Alerts(ctx context.Context) (a Alerts, err error) {
 func (c *Client) TestAlerts(ctx context.Context) (list []AlertChannel, err error) {
 	return list, c.call(ctx, http.MethodPost, "/v1/alerts/test", []byte("{}"), &list)
 }
+
+// Acknowledged is the result of an acknowledgement.
+type Acknowledged struct {
+	Any bool `json:"any"` // an alert was waiting for it
+}
+
+// AcknowledgeAlerts ends the alert that only a person can end: that writes may have been lost.
+func (c *Client) AcknowledgeAlerts(ctx context.Context) (a Acknowledged, err error) {
+	return a, c.call(ctx, http.MethodPost, "/v1/alerts/acknowledge", []byte("{}"), &a)
+}

@@ -218,6 +218,11 @@ func (c *Client) Drain(ctx context.Context) (h Host, err error) {
 	return h, c.call(ctx, http.MethodPost, "/v1/host/drain", nil, &h)
 }
 
+// ForceDrain is Drain, also if the partner is less fit than this host.
+func (c *Client) ForceDrain(ctx context.Context) (h Host, err error) {
+	return h, c.call(ctx, http.MethodPost, "/v1/host/drain?force=1", nil, &h)
+}
+
 // Undrain lets VMs come to the host again.
 func (c *Client) Undrain(ctx context.Context) (h Host, err error) {
 	return h, c.call(ctx, http.MethodPost, "/v1/host/undrain", nil, &h)

@@ -42,6 +42,7 @@ const (
 	ReasonVolumeRepaired   Reason = "volume-repaired"   // a damaged part of the volume's own records was repaired
 	ReasonStorageRestarted Reason = "storage-restarted" // the storage had forgotten who may write, and was told again
 	ReasonShutOut          Reason = "shut-out"          // the other host had shut this one out of the volume; what this one was changing there is given up
+	ReasonWritesInDoubt    Reason = "writes-in-doubt"   // the storage failed a write, and may have lost acknowledged ones
 
 	ReasonDiskWaits       Reason = "disk-waits"       // a VM waits for its disk
 	ReasonDisksGoOn       Reason = "disks-go-on"      // a VM's disks answer again
@@ -169,6 +170,8 @@ const (
 	ReasonNoKVM               Reason = "no-kvm"               // KVM is unavailable
 	ReasonVolumeLacks         Reason = "volume-lacks"         // the volume lacks a feature
 	ReasonOtherVolume         Reason = "other-volume"         // the partner uses another volume
+	ReasonVolumeCopy          Reason = "volume-copy"          // one host uses a copy of the other one's volume
+	ReasonSecretRefused       Reason = "secret-refused"       // the target refuses a host's CHAP secret for its partner's names
 )
 
 // Why an update, installation or backup is refused.

@@ -67,6 +67,7 @@ func (d *instance) Host(context.Context) api.Host {
 		{pairing, api.ReasonBadSettings},
 		{state(kvm), api.ReasonNoKVM},
 		{state(volume.Line), pair.ReasonVolumeLost},
+		{d.sharing.trouble(), api.ReasonVolumeCopy},
 		{volume.Warning, api.ReasonVolumeLacks},
 		{peer, api.ReasonNoPartner},
 		{apart(volume.ID, link.Partner), api.ReasonOtherVolume},

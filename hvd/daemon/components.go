@@ -38,6 +38,7 @@ type components struct {
 	mu         sync.Mutex // guards what follows; slices and maps are replaced, never changed
 	checked    []api.Component
 	faults     map[string]string // by portal
+	refused    string            // see probeSecret
 	size, free uint64
 	lags       status.Lags
 	slowed     status.Slowed
@@ -60,7 +61,7 @@ func newComponents(d *instance) *components {
 func (c *components) run(ctx context.Context) {
 	var all sync.WaitGroup
 	// A probe returns the number of polls until its next run.
-	for _, probe := range []func(context.Context) int{c.check, c.probePortals, c.probeSpace, c.askPartner} {
+	for _, probe := range []func(context.Context) int{c.check, c.probePortals, c.probeSpace, c.probeSecret, c.askPartner} {
 		all.Go(func() {
 			for supervise.Sleep(ctx, time.Duration(probe(ctx))*max(c.d.opt.Poll, leastPause)) {
 			}
@@ -133,7 +134,7 @@ func (c *components) fill(f *status.Facts) {
 	session, cfg := c.d.link.State(), c.d.config()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f.Probes = status.Probes{Checked: c.checked, VolumeBytes: c.size, FreeBytes: c.free}
+	f.Probes = status.Probes{Checked: c.checked, VolumeBytes: c.size, FreeBytes: c.free, RefusedName: c.refused}
 	if v := cfg.Volume; v != nil {
 		for _, portal := range []string{v.Portal, v.Portal2} {
 			if portal != "" {

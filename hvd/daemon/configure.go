@@ -91,6 +91,9 @@ func (d *instance) configureHere(ctx context.Context, r server.SettingsRequest) 
 	case "patch":
 		return d.patchSettings(ctx, r)
 	case "confirm":
+		if err = d.sharing.mayConfirm(ctx); err != nil {
+			break
+		}
 		if err = d.confirm(); err == nil {
 			return d.described(nil, d.shareNow(ctx)), nil
 		}
@@ -178,7 +181,7 @@ func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) 
 	if err := withStore(d, plan); err != nil {
 		return api.Settings{}, err
 	}
-	if err := d.probe(ctx, p, vacant); err != nil {
+	if err := d.probe(ctx, p, vacant, r.Alone); err != nil {
 		return api.Settings{}, err
 	}
 	if r.DryRun {
@@ -198,6 +201,7 @@ func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) 
 		return api.Settings{}, err
 	}
 	terms := hostset.Terms{Alone: r.Alone, NeedsVolume: p.Next.Has("volume") && (p.Staged.Has("volume") || d.volume.State().Line == "ok")}
+	terms.Worked = d.link.State().Up() && d.volume.State().Line == "ok"
 	if err := withStore(d, func(s *hostset.Store) error {
 		if err := plan(s); err != nil { // again: the probe ran without the lock
 			return err
@@ -228,7 +232,7 @@ func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) 
 }
 
 // probe refuses a change that is well formed, and can be seen not to work.
-func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant bool) error {
+func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant, alone bool) error {
 	cfg, err := p.Next.Config()
 	if err != nil {
 		return err
@@ -247,11 +251,17 @@ func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant bool) error
 	ctx, cancel := context.WithTimeout(ctx, probeLimit)
 	defer cancel()
 	err = d.visit(ctx, cfg.Volume, cfg.Name, func(b volume.Blocks) error {
-		_, err := volume.Open(ctx, b)
+		v, err := volume.Open(ctx, b)
 		if errors.Is(err, volume.ErrNotDuet) {
 			return fmt.Errorf("%w: duet volume format does that, if it's empty", err)
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		if name := d.refusedName(ctx, b, p.Live.Has("volume") && d.config().Volume != nil && !alone); name != "" {
+			return fmt.Errorf("the target refuses this CHAP secret for %s, and both hosts need the same one", name)
+		}
+		return d.sharing.mayUse(ctx, v)
 	})
 	if err != nil {
 		return api.Refusef(http.StatusConflict, api.ReasonInvalid, "nothing is changed, as the host couldn't use the volume: %v", err)

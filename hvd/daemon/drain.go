@@ -17,7 +17,7 @@ import (
 
 // Drain implements server.Backend. What is asked for is kept in a file beside host.json, which the VMs' processes read
 // when they start; those that run are told.
-func (d *instance) Drain(ctx context.Context, on bool) (api.Host, error) {
+func (d *instance) Drain(ctx context.Context, on, force bool) (api.Host, error) {
 	if err := d.power.mayChangeDrain(); err != nil {
 		return api.Host{}, err
 	}
@@ -26,7 +26,7 @@ func (d *instance) Drain(ctx context.Context, on bool) (api.Host, error) {
 	var err error
 	stuck := ""
 	if on {
-		if err := d.mayDrain(ctx); err != nil {
+		if err := d.mayDrain(ctx); err != nil && !force {
 			return api.Host{}, err
 		}
 		stuck = d.stuck(ctx)

@@ -145,17 +145,19 @@ func (d *instance) hasStoragePort() bool {
 	return slices.ContainsFunc(nics, func(n checkup.NIC) bool { return n.Use == platform.Storage && n.Carrier })
 }
 
-// mayDrain refuses a drain that would cut VMs off. Updates drain with nobody watching; they retry.
+// mayDrain refuses a drain that would move VMs to a worse host. Updates drain with nobody watching;
+// they retry.
 func (d *instance) mayDrain(ctx context.Context) error {
 	other := d.link.State().Fitness
-	if !fitness.LosesClients(d.link.OwnFitness(), other) || d.drained() {
+	if !fitness.Worse(d.link.OwnFitness(), other) || d.drained() {
 		return nil
 	}
 	vms, _ := d.VMs(ctx) // if they aren't known, none runs
 	for _, v := range vms {
 		if v.Live {
 			return api.Refusef(http.StatusConflict, api.ReasonPartnerUnfit,
-				"host %s isn't drained, as clients wouldn't reach VM %s on host %s: %s; fix that, or shut the VM down",
+				"host %s isn't drained, as VM %s would move to host %s, which is unfit: %s; "+
+					"fix that, shut the VM down, or use duet host drain --force",
 				d.name, v.Name, d.link.Partner(), other.Why)
 		}
 	}

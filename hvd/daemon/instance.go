@@ -19,6 +19,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
@@ -57,6 +58,8 @@ type instance struct {
 	*vms.Actions
 	*pairer
 	health        health
+	sharing       *sharing
+	writeErrors   *writeErrors
 	power         *power
 	jobs          *pairJobs
 	snapshots     *disks.Snapshots
@@ -104,6 +107,8 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	d.kvm = newKVM(o.Hardware, d.report)
 	d.fleet = fleet.New(fleet.Config{
 		RunDir: o.RunDir, Log: o.Log, Report: d.report, Ended: func() { d.volume.Wake() },
+		Barred: func(vm string) *api.Error { return d.sharing.bars(vm) },
+		Event:  func(e api.Event) { d.writeErrors.hear(e) },
 		Command: func(name, dir string) (string, []string) {
 			return o.Command(Child{Name: name, Config: o.Config, Key: d.keyPath, RunDir: dir})
 		},
@@ -147,6 +152,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	d.power, d.snapshots = newPower(d), newSnapshots(d)
 	d.backups = newBackups(d)
 	d.components, d.alerter, d.meter, d.auditor = newComponents(d), newAlerter(d), newMeter(d), newAuditor(d)
+	d.sharing, d.writeErrors = newSharing(d), newWriteErrors(d)
 	d.serveUserCalls()
 	d.serveSettingsCalls()
 	d.serveEventCalls()
@@ -182,6 +188,8 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.pairer.host.Run(ctx) })
 	all.Go(func() { d.link.Run(ctx) })
 	all.Go(func() { d.keepAlive(ctx) })
+	all.Go(func() { d.sharing.run(ctx) })
+	all.Go(func() { d.writeErrors.run(ctx) })
 	all.Go(func() { d.keepFit(ctx) })
 	all.Go(func() { d.power.run(ctx) })
 	all.Go(func() { d.syncUsers(ctx) })
@@ -211,7 +219,7 @@ func (d *instance) run(ctx context.Context) {
 	})
 	all.Go(func() {
 		for supervise.Sleep(ctx, min(briefEvery, d.opt.Poll)) {
-			d.fleet.Brief(ctx, func(vm string) *api.Copy { c, _ := d.link.Copy(vm); return c })
+			d.fleet.Brief(ctx, fitness.RankOf(d.link.OwnFitness()), func(vm string) *api.Copy { c, _ := d.link.Copy(vm); return c })
 		}
 	})
 	all.Wait()

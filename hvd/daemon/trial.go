@@ -5,10 +5,13 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/hostcfg"
@@ -20,6 +23,9 @@ const (
 	answerGrace = 500 * time.Millisecond
 	// networkLimit is how long an instance waits for netcfg to take up new settings.
 	networkLimit = 20 * time.Second
+	// partnerLimit is how long a host on trial waits for a partner that has VMs; after the host's
+	// start, when its ports may not forward yet, it waits networkLimit more.
+	partnerLimit = 5 * time.Second
 )
 
 var errApplying = api.Refusef(http.StatusConflict, api.ReasonBusy, "the host is applying new settings: try again in a moment")
@@ -92,11 +98,31 @@ func (d *instance) restartSoon() {
 
 func (d *instance) restarting() bool { return d.restartWanted.Load() }
 
-// keepSettings ends a trial whose time is over, and ends the instance when it is to restart.
+// neededByVMs reports whether a trial should give way, now that the partner is gone: the partner had
+// VMs, and with the settings before, this host can run them.
+func (d *instance) neededByVMs(ctx context.Context) bool {
+	if d.drained() || !withStore(d, func(s *hostset.Store) bool { return s.Worked }) {
+		return false
+	}
+	v, err := d.volume.Volume()
+	if err != nil {
+		return d.sharing.partnerRuns() != nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, partnerLimit)
+	defer cancel()
+	return slices.ContainsFunc(d.fleet.List(), func(vm *fleet.VM) bool {
+		def, _ := vm.Definition()
+		block, err := define.Block(ctx, v, def)
+		return err == nil && !block.Off() && !block.Parked()
+	})
+}
+
+// keepSettings ends a trial whose time is over or that keeps VMs down, and ends the instance when it
+// is to restart.
 func (d *instance) keepSettings(ctx context.Context, end func()) {
 	tick := time.NewTicker(min(time.Second, d.opt.Poll))
 	defer tick.Stop()
-	for {
+	for heard := time.Now().Add(networkLimit); ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -108,9 +134,13 @@ func (d *instance) keepSettings(ctx context.Context, end func()) {
 			d.restartWanted.Store(false) // the change stays staged
 		case <-tick.C:
 		}
+		if d.link.State().Up() {
+			heard = time.Now()
+		}
 		switch {
 		case !d.onTrial():
-		case withStore(d, func(s *hostset.Store) bool { return s.Expired(time.Now()) }):
+		case withStore(d, func(s *hostset.Store) bool { return s.Expired(time.Now()) }),
+			time.Since(heard) > partnerLimit && !d.restarting() && d.neededByVMs(ctx):
 			if err := d.undo(); err != nil {
 				d.report.LogChange("settings", api.OneLine(err.Error()))
 			}

@@ -27,21 +27,24 @@ type arrival struct {
 	telling sync.WaitGroup // reads the guest's memory
 }
 
-// Receive implements driver.Host.
+// Receive implements driver.Host. This process may have read an older definition than that of the
+// other host's guest, so it looks again, also if it refuses the transfer. While the guest runs, its
+// disks can only grow.
 func (p guests) Receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival, error) {
-	// This process may have read an older definition than that of the other host's guest. If the volume can't be read now, the next state
-	// transfer has it read again.
-	if p.arriving.CompareAndSwap(false, true) {
-		go func() {
-			defer p.arriving.Store(false)
-			_ = p.renew(p.life, pair.Standby, pair.Receiving, pair.Secondary)
-		}()
-	}
-	return p.receive(b, from)
+	looked := make(chan error, 1)
+	go func() {
+		outdated, err := p.renew(p.life, pair.Standby, pair.Receiving, pair.Secondary)
+		if outdated {
+			err = driver.ErrOutdated
+		}
+		looked <- err
+	}()
+	return p.receive(b, from, looked)
 }
 
-// receive makes the machine, and tells the hashes of all pages that are here, before the first page is sent.
-func (p *Process) receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival, error) {
+// receive makes the machine, and tells the hashes of all pages that are here, before the first page
+// is sent. It does so only if current gives nil, so no outdated process ever gets a copy.
+func (p *Process) receive(b wire.SeedBegin, from driver.Stream, current <-chan error) (driver.Arrival, error) {
 	if line := p.unfit(b); line != "" {
 		return nil, p.refuseState(line)
 	}
@@ -72,7 +75,16 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival,
 	g.adoptSizes(b)
 	a := &arrival{g: g}
 	a.telling.Go(func() {
-		if err := errors.Join(p.tellPoints(from), tellHave(from, g.memory(), b.Salt, old != nil)); err != nil {
+		var err error
+		select {
+		case err = <-current:
+		case <-g.ctx.Done(): // it was dropped
+			return
+		}
+		if err == nil {
+			err = errors.Join(p.tellPoints(from), tellHave(from, g.memory(), b.Salt, old != nil))
+		}
+		if err != nil {
 			from.Abort(err)
 		}
 	})
@@ -188,6 +200,7 @@ func (g *guest) inherit(s wire.State[*machine.Snapshot]) {
 
 // Drop implements driver.Arrival: the memory is kept for the next state transfer.
 func (a *arrival) Drop() {
+	a.g.cancel()
 	a.telling.Wait()
 	a.g.keep()
 }
@@ -195,6 +208,8 @@ func (a *arrival) Drop() {
 // spare is the memory of a copy that was halted, because it diverged or its link broke. The next state transfer sends only pages
 // that differ from it. If none comes for a while, other VMs get the memory.
 type spare struct {
+	closing sync.Mutex // held while a machine is freed whose memory comes here
+
 	mu     sync.Mutex
 	memory *mem.Memory // or nil
 	since  time.Time
@@ -214,10 +229,12 @@ func (s *spare) put(m *mem.Memory, now time.Time) error {
 
 // take gives the memory away, if it has that size; other memory is freed. nil means that there is none.
 func (s *spare) take(size uint64) *mem.Memory {
+	s.closing.Lock()
 	s.mu.Lock()
 	m := s.memory
 	s.memory = nil
 	s.mu.Unlock()
+	s.closing.Unlock()
 	if m == nil || m.Size() == size {
 		return m
 	}

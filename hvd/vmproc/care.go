@@ -74,6 +74,7 @@ func (p *Process) serveBrief(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusBadRequest, api.ReasonInvalid, "no brief: "+err.Error())
 		return
 	}
+	p.rank.Store(uint32(b.Rank))
 	c := &p.care
 	c.mu.Lock()
 	c.rules = b.Rules

@@ -256,12 +256,17 @@ func (g *guest) Halt() {
 	}
 }
 
-// keep destroys all but the memory.
+// keep destroys all but the memory. KVM frees a large guest's page tables for seconds, which the
+// driver's loop doesn't wait for.
 func (g *guest) keep() {
 	g.stop()
-	memory, err := g.machine().CloseButMemory()
-	g.p.complain(err)
-	g.p.complain(g.p.spare.put(memory, time.Now()))
+	s := &g.p.spare
+	s.closing.Lock()
+	go func() {
+		defer s.closing.Unlock()
+		memory, err := g.machine().CloseButMemory()
+		g.p.complain(errors.Join(err, s.put(memory, time.Now())))
+	}()
 }
 
 func (g *guest) stopSeed() {

@@ -128,10 +128,9 @@ type Process struct {
 	spare     spare
 	trail     trail
 	stations  stations
-	renewing  sync.Mutex  // held for a look that the daemon has asked for
-	arriving  atomic.Bool // a look is under way because a state transfer has begun
-	streaming sync.Mutex  // held while a backup reads the disks
-	measuring sync.Mutex  // so that a flood of questions for the status takes one call of the warden at a time
+	renewing  sync.Mutex // held for a look that the daemon has asked for
+	streaming sync.Mutex // held while a backup reads the disks
+	measuring sync.Mutex // so that a flood of questions for the status takes one call of the warden at a time
 	// volumeLost is what this copy told its peer last: that the volume doesn't answer it.
 	volumeLost atomic.Bool
 	// address is what the guest says that it has, or nil.

@@ -18,8 +18,9 @@ import (
 // change, before it would boot the guest, and when it gets a copy of the other
 // host's guest.
 
-// renewLimit bounds a look at the definition.
-const renewLimit = 10 * time.Second
+// renewLimit bounds a look at the definition. A state transfer needs one, which is a login and
+// dozens of commands, also on a NAS that takes a second for each.
+const renewLimit = 2 * time.Minute
 
 // alike says whether copies by these definitions fit each other. What is only
 // looked at as the guest boots is read then, see load.
@@ -38,11 +39,11 @@ func (p *Process) serveRenew(w http.ResponseWriter, _ *http.Request) {
 	go func() {
 		p.renewing.Lock()
 		defer p.renewing.Unlock()
-		err := p.renew(p.life, pair.Standby)
+		_, err := p.renew(p.life, pair.Standby)
 		// Once the daemon has its answer, it doesn't ask again.
 		for p.life.Err() == nil && err != nil && time.Since(asked) > renewAnswer/2 {
 			time.Sleep(renewAnswer)
-			err = p.renew(p.life, pair.Standby)
+			_, err = p.renew(p.life, pair.Standby)
 		}
 		done <- err
 	}()
@@ -57,13 +58,13 @@ func (p *Process) serveRenew(w http.ResponseWriter, _ *http.Request) {
 	api.WriteJSON(w, struct{}{})
 }
 
-// renew ends the process if its definition is outdated, in these roles.
-func (p *Process) renew(ctx context.Context, in ...pair.Role) error {
+// renew ends the process if its definition or its disks are outdated, in these roles.
+func (p *Process) renew(ctx context.Context, in ...pair.Role) (outdated bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, renewLimit)
 	defer cancel()
 	now, err := p.look(ctx)
-	if err != nil || alike(now.Definition, p.def) {
-		return err
+	if err != nil || alike(now.Definition, p.def) && p.hasDisks(now) {
+		return false, err
 	}
 	select {
 	case p.calls <- func(d *driver.Driver) {
@@ -72,8 +73,8 @@ func (p *Process) renew(ctx context.Context, in ...pair.Role) error {
 			d.End()
 		}
 	}:
-		return nil
+		return true, nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return true, ctx.Err()
 	}
 }

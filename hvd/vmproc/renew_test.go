@@ -96,7 +96,7 @@ func TestRenew(t *testing.T) {
 	}
 
 	change(func(d *volume.Definition) { d.MemoryMiB *= 2 })
-	if err := p.renew(ctx, pair.Receiving); err != nil {
+	if _, err := p.renew(ctx, pair.Receiving); err != nil {
 		t.Error(err)
 	}
 	if (<-p.calls)(d); d.Over() {

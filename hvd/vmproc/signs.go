@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/driver"
 )
 
@@ -14,6 +15,10 @@ type signs struct {
 	served    func() uint64 // iscsi.Session.Served
 	unplugged func() bool   // asks the warden, so it may block
 	stall     time.Duration // pair.Config.Stall
+
+	sharedErrors func() uint64 // iscsi.Session.SharedErrors
+	toldErrors   uint64
+	toldAt       time.Time
 
 	lastServed uint64
 	asking     atomic.Bool
@@ -40,16 +45,33 @@ func (s *signs) checkCarrier(silence time.Duration, lost func()) {
 	}()
 }
 
+// newErrors reports write errors that haven't been told, at most once a minute: a full pool fails
+// each retry.
+func (s *signs) newErrors(now time.Time) bool {
+	n := s.sharedErrors()
+	if n == s.toldErrors || now.Sub(s.toldAt) < time.Minute {
+		return false
+	}
+	s.toldErrors, s.toldAt = n, now
+	return true
+}
+
 // tellSigns is called at each tick.
 func (p *Process) tellSigns(d *driver.Driver) {
 	if p.signs.served != nil && p.signs.volumeBusy() {
 		d.Step(pair.VolumeBusy{})
 	}
+	if p.signs.sharedErrors != nil && p.signs.newErrors(time.Now()) {
+		p.emit(api.Event{Kind: api.EventVolume, Reason: api.ReasonWritesInDoubt})
+	}
 	if p.signs.unplugged == nil {
 		return
 	}
+	p.signs.checkCarrier(p.peerSilence(), func() { p.call(func(d *driver.Driver) { d.Step(pair.CarrierLost{}) }) })
+}
+
+func (p *Process) peerSilence() time.Duration {
 	p.news.mu.Lock()
-	silence := time.Since(p.news.heard)
-	p.news.mu.Unlock()
-	p.signs.checkCarrier(silence, func() { p.call(func(d *driver.Driver) { d.Step(pair.CarrierLost{}) }) })
+	defer p.news.mu.Unlock()
+	return time.Since(p.news.heard)
 }

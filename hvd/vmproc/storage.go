@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/arbiter"
@@ -28,6 +29,10 @@ type storage struct {
 	caughtUp    time.Time
 	regaining   sync.Mutex // see regain
 	splitsSwaps bool       // see iscsi.Session.SplitsSwaps
+
+	rank   atomic.Uint32 // the host's upkeep.Rank, as the daemon told it
+	cutOff func() bool   // asks the warden for the carrier; nil: it isn't known
+	raced  atomic.Uint64 // the last epoch for which giveWay has waited
 }
 
 // arbiterTimeout bounds the requests to the volume that a VM can start without.
@@ -37,7 +42,7 @@ const arbiterTimeout = 5 * time.Second
 // touches no other, and lets it write: this process has sent nothing yet, so
 // nothing old can land. A fenced copy never comes back here; its process ends.
 func (p *Process) openVolume(ctx context.Context, hello warden.Hello) (err error) {
-	p.share = hello.Share
+	p.share, p.cutOff = hello.Share, p.warden.CutOff
 	if err := p.logIn(ctx, hello.Shared); err != nil {
 		return err
 	}
@@ -59,7 +64,25 @@ func (p *Process) openVolume(ctx context.Context, hello warden.Hello) (err error
 		p.complain(err) // the guest starts all the same, and keeps its space
 		return yes
 	}
+	go p.watchTarget(p.life, p.session)
 	return nil
+}
+
+// watchTarget finds writes that the target has dropped. The guest's later requests wait for such a
+// write, so this sends the write and the flush that show whether the target is merely slow.
+func (p *Process) watchTarget(ctx context.Context, s *iscsi.Session) {
+	// Only the first sector of the counter has a meaning. With blocks of 4 KiB there is no other.
+	spare := make([]byte, arbiter.CounterSize-p.share.BlockSize)
+	for tick := time.Tick(arbiterTimeout); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		if s.Overdue() && (len(spare) == 0 || s.Write(ctx, p.share.Counter+1, spare) == nil) {
+			_ = s.Sync(ctx) // the session counts a failure, and the disks then write again
+		}
+	}
 }
 
 // openDisks opens what the VM has on the volume.
@@ -90,7 +113,8 @@ func (p *Process) logIn(ctx context.Context, shared bool) error {
 		return p.logIn(ctx, true)
 	}
 	if err == nil {
-		p.session, p.splitsSwaps, p.signs.served = s, s.SplitsSwaps(), s.Served
+		p.session, p.splitsSwaps = s, s.SplitsSwaps()
+		p.signs.served, p.signs.sharedErrors = s.Served, s.SharedErrors
 	}
 	return err
 }

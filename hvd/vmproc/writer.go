@@ -3,6 +3,7 @@ package vmproc
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
@@ -10,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/registrant"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
 // writer is this copy as one that may write to the volume; driver.Volume.
@@ -28,7 +30,33 @@ func (w writer) aside(f func(context.Context, *registrant.Copy)) {
 
 // Arbitrate implements driver.Volume.
 func (w writer) Arbitrate(o pair.Arbiter, done func(pair.ArbiterDone)) {
-	w.aside(func(ctx context.Context, c *registrant.Copy) { done(c.Arbitrate(ctx, o)) })
+	w.aside(func(ctx context.Context, c *registrant.Copy) {
+		if o.Kind == pair.Swap && o.Old.Kind == pair.Pair && o.New.Kind == pair.Solo {
+			w.p.giveWay(ctx, o.New.Epoch)
+		}
+		done(c.Arbitrate(ctx, o))
+	})
+}
+
+// giveWay lets a better host win the race for a block. A retry doesn't wait again.
+func (p *Process) giveWay(ctx context.Context, epoch uint64) {
+	if p.raced.Swap(epoch) == epoch {
+		return
+	}
+	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < p.handicap(); {
+		time.Sleep(driver.Heartbeat)
+	}
+}
+
+func (p *Process) handicap() time.Duration {
+	rank := upkeep.Rank(p.rank.Load())
+	switch {
+	case p.cutOff != nil && p.cutOff(): // a dead card starts the race before the daemon has noticed it
+		rank = upkeep.CutOff
+	case rank == upkeep.Ailing && p.peerSilence() < 2*driver.Heartbeat:
+		return 0 // hosts that hear each other hand the VM over afterwards
+	}
+	return rank.Handicap()
 }
 
 // Fence implements driver.Volume.

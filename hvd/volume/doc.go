@@ -33,6 +33,8 @@
 //	          32 owner's name (64)  96 its initiator port as text, NAME,i,0xISID
 //	          (412; the first releases leave it empty and pass over it)
 //	          508 checksum u32, zeros up to the block's end
+//	0x002000  nonces by which two hosts prove that they share the volume, 4096 bytes apart,
+//	          4 of them; they may hold anything
 //	0x010000  arbiter blocks, one block each, 4096 bytes apart, 64 of them.
 //	          Their content is the arbiter's; zeros: never used
 //	0x080000  counters, 4096 bytes each, 64 of them; they may hold anything (ftlink/arbiter)

@@ -19,6 +19,7 @@ const (
 	metadataSize  = 16 << 20
 	superblockAt  = 0
 	lockAt        = 4096
+	nonceAt       = 8 << 10
 	arbiterAt     = 64 << 10
 	arbiterStride = 4096
 	counterAt     = 512 << 10

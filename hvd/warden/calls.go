@@ -49,6 +49,7 @@ const (
 	callDialTCP    call[endpoint, none]                     = cancel + 1 + iota // a descriptor
 	callUnplugged  call[none, bool]                         = cancel + 1 + iota
 	callLinkLocals call[string, []netip.Addr]               = cancel + 1 + iota
+	callCutOff     call[none, bool]                         = cancel + 1 + iota
 )
 
 // Hello is what the process starts with.

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"hash/fnv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -46,7 +48,7 @@ func (w *Warden) Open(ctx context.Context) (err error) {
 	def := w.share.Definition
 	w.def.Store(&def)
 	w.granted = w.share
-	if w.gate, err = iscsi.NewGate(nexus.Config(*host.Volume, "", [6]byte{}), w.grant(), w.refused); err != nil {
+	if w.gate, err = iscsi.NewGate(w.login("", [6]byte{}), w.grant(), w.refused); err != nil {
 		return err
 	}
 	handle(w, callLook, w.lookAgain)
@@ -59,6 +61,27 @@ func (w *Warden) Open(ctx context.Context) (err error) {
 	})
 	handle(w, callReach, func(ctx context.Context, portal string) (none, error) { return none{}, w.gate.Reach(ctx, portal) })
 	return nil
+}
+
+// login is how to log in to the volume, with the CHAP secret that host.json has at the time.
+func (w *Warden) login(initiator string, isid [6]byte) iscsi.Config {
+	cfg := nexus.Config(*w.cfg.Host.Volume, initiator, isid)
+	cfg.Refresh = nexus.Refresh(*w.cfg.Host.Volume, func() *hostcfg.Volume {
+		// A fence logs in, too, and must not wait for a /perm that hangs.
+		read := w.reading.DoChan("", func() (any, error) {
+			c, err := hostcfg.Load(w.cfg.HostConfig)
+			if err == nil {
+				w.volume.Store(c.Volume)
+			}
+			return nil, err
+		})
+		select {
+		case <-read:
+		case <-time.After(100 * time.Millisecond):
+		}
+		return w.volume.Load()
+	})
+	return cfg
 }
 
 // grant is what the process may do at the target: to use the VM's blocks, and to shut out other copies of this VM.
@@ -97,8 +120,7 @@ func lookISID(name string) [6]byte {
 func (w *Warden) look(ctx context.Context, also func(*iscsi.Session) error) (share volume.Share, err error) {
 	w.looking.Lock()
 	defer w.looking.Unlock()
-	host := w.cfg.Host
-	cfg := nexus.Config(*host.Volume, nexus.Initiator(host.Name), lookISID(w.cfg.Name))
+	cfg := w.login(nexus.Initiator(w.cfg.Host.Name), lookISID(w.cfg.Name))
 	cfg.Notify = w.say
 	s, err := iscsi.Dial(ctx, cfg)
 	if err != nil {

@@ -38,6 +38,7 @@ import (
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/volume"
+	"golang.org/x/sync/singleflight"
 )
 
 // Config says whose warden it is.
@@ -62,6 +63,9 @@ type Inmate struct {
 
 // Warden serves one process.
 type Warden struct {
+	volume  atomic.Pointer[hostcfg.Volume] // as login has read it last
+	reading singleflight.Group
+
 	cfg      Config
 	host     atomic.Pointer[hostcfg.Config] // as it was read last
 	handlers map[byte]handler
@@ -126,6 +130,7 @@ func New(cfg Config) *Warden {
 	handle(w, callKeepTap, w.keepTap)
 	handle(w, callUplink, awaitUplink)
 	handle(w, callUnplugged, w.unplugged)
+	handle(w, callCutOff, cutOff)
 	w.handleProcess()
 	w.handleLink()
 	return w

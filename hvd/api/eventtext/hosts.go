@@ -134,8 +134,15 @@ var hosts = []Sentence{
 	{
 		Reason: api.ReasonShutOut, Importance: change,
 		Line:    "another host took this one for dead and shut it out of the volume; what it was changing there was given up, and it takes part again",
-		Text:    "{here} was fenced by {there}, and has rejoined.",
+		Text:    "{here} has rejoined the volume, after it was fenced by {there} or the storage restarted.",
 		Meaning: "Its unfinished changes to the volume were aborted. Running VMs are not affected.", Cure: repeatWork,
+	},
+	{
+		Reason: api.ReasonWritesInDoubt, Importance: risk,
+		Line:    "the storage failed a write, and may have lost others that it had acknowledged",
+		Text:    "The storage failed a write of {here}, and may have lost other writes.",
+		Meaning: "LIO's fileio can report one error for several writes, of any VM.",
+		Cure:    "Run duet alert list, which names the VMs and what to check.",
 	},
 	{Reason: pair.ReasonWriteAwaited, Importance: detail, Text: "{here} can't write to the disks of {vm} yet: {why}."},
 	{
@@ -155,7 +162,7 @@ var hosts = []Sentence{
 var disks = []Sentence{
 	{
 		Reason: api.ReasonDiskWaits, Cause: api.ReasonStorageFull, Importance: outage,
-		Text: diskWaits, Meaning: waiting, Cure: "Free or add space on the storage.",
+		Text: diskWaits, Meaning: resumes, Cure: "Free or add space on the storage.",
 	},
 	{
 		Reason: api.ReasonDiskWaits, Cause: api.ReasonStorageNoReads, Importance: outage,
@@ -176,7 +183,7 @@ var disks = []Sentence{
 	{
 		Reason: api.ReasonDiskWaits, Importance: outage,
 		Line: "disk {disk} waits: {why}",
-		Text: diskWaits, Meaning: waiting, Cure: checkArray,
+		Text: diskWaits, Meaning: resumes, Cure: checkArray,
 	},
 	{
 		Reason: api.ReasonDisksGoOn, Importance: change,

@@ -19,6 +19,7 @@ const (
 	retried     = "The state transfer is retried automatically."
 	crashBoot   = "It boots as after a power cut."
 	waiting     = "The VM loses no data, and resumes automatically."
+	resumes     = "The VM resumes automatically." // after a write error, which can cost data on LIO
 	checkPeer   = "If this lasts, check the power and cables of {there}."
 	checkLink   = "Check the direct link's cable."
 	checkGuest  = "Check the VM's services."

@@ -36,6 +36,10 @@ type Config struct {
 	Report *journal.Reporter
 	// Ended is called when a process has ended for good: the definitions may want another one.
 	Ended func()
+	// Barred says why a VM must have no process here, or returns nil. It may be nil.
+	Barred func(vm string) *api.Error
+	// Event is told the events of the VMs' processes as they happen. It may be nil.
+	Event func(api.Event)
 }
 
 // Fleet is the VMs that are defined, each with its process. Its methods may be called concurrently.
@@ -60,6 +64,9 @@ type member struct {
 
 // New makes a fleet without VMs.
 func New(cfg Config) *Fleet {
+	if cfg.Barred == nil {
+		cfg.Barred = func(string) *api.Error { return nil }
+	}
 	return &Fleet{cfg: cfg, queue: newQueue(), vms: map[string]*member{}}
 }
 
@@ -80,7 +87,7 @@ func (f *Fleet) Follow(c volume.Contents, kvm string, memory int) {
 	}
 	for name, m := range f.vms {
 		m.returns = false
-		if def, ok := wanted[name]; !ok || !m.sameDisks(def, c.Places[name]) {
+		if def, ok := wanted[name]; !ok || !m.sameDisks(def, c.Places[name]) || m.cancel != nil && f.cfg.Barred(name) != nil {
 			f.dismiss(m) // but for a growth, disks change only while the VM is stopped; its process has opened those that were
 		}
 	}
@@ -89,14 +96,14 @@ func (f *Fleet) Follow(c volume.Contents, kvm string, memory int) {
 		if m == nil {
 			m = f.add(name)
 		}
-		var blocked *api.Error
+		blocked := f.cfg.Barred(name)
 		block := func(why api.Reason, format string, args ...any) {
 			blocked = api.Refusef(http.StatusServiceUnavailable, why, format, args...)
 		}
 		switch {
 		case m.leaving:
 			m.returns = true // its end wakes us up
-		case m.cancel != nil:
+		case m.cancel != nil, blocked != nil:
 		case kvm == Unconfirmed:
 			block(api.ReasonSettingsUnconfirmed, "%s", kvm)
 		case kvm != "ok":
@@ -178,7 +185,9 @@ func (f *Fleet) start(m *member) {
 			e, text := vmsock.ParseLine(line)
 			if e != nil {
 				e.VM = m.Name
-				f.cfg.Report.Keep(*e)
+				if f.cfg.Report.Keep(*e); f.cfg.Event != nil {
+					f.cfg.Event(*e)
+				}
 			}
 			f.cfg.Log("vm " + m.Name + ": " + text)
 		},

@@ -93,7 +93,7 @@ interface Room { size_bytes?: number; free_bytes?: number; largest_bytes?: numbe
 
 interface Report extends Room { rows: ReportRow[] | null; verdict: string }
 
-interface Alert { severity: State; text: string; fix?: string; since: string; until?: string }
+interface Alert { reason: string; severity: State; text: string; fix?: string; since: string; until?: string }
 
 interface AlertChannel { kind: string; host?: string; target: string; error?: string; delivered?: string; queued?: number }
 

@@ -183,7 +183,7 @@ func (c *clinic) Redefine(_ context.Context, name string, patch []byte) (json.Ra
 	return json.RawMessage("{}"), nil
 }
 
-func (c *clinic) Drain(ctx context.Context, on bool) (api.Host, error) {
+func (c *clinic) Drain(ctx context.Context, on, _ bool) (api.Host, error) {
 	c.note("drain %t", on)
 	c.change(func(f *status.Facts) { f.Host.Drained = on })
 	return c.Host(ctx), nil

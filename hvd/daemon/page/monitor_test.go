@@ -70,7 +70,7 @@ func (monitor) Cost(_ context.Context, vm string) (api.Cost, error) {
 func (m monitor) List(context.Context) (api.Alerts, error) {
 	at := m.clinic.begun
 	return api.Alerts{
-		Active:   []api.Alert{{Severity: api.StateWarning, Text: "The UPS " + markup + " is on battery", Fix: "Restore the power", Since: at}},
+		Active:   []api.Alert{{Reason: api.ReasonWritesInDoubt, Severity: api.StateWarning, Text: "The UPS " + markup + " is on battery", Fix: "Restore the power", Since: at}},
 		Resolved: []api.Alert{{Severity: api.StateFailed, Text: "The direct cable is down", Since: at.Add(-time.Hour), Until: &at}},
 		Channels: []api.AlertChannel{
 			{Kind: "mail", Host: "anna", Target: "it@example.org", Delivered: &at},
@@ -83,4 +83,9 @@ func (m monitor) Test(ctx context.Context) ([]api.AlertChannel, error) {
 	m.clinic.note("test the alerts")
 	alerts, err := m.List(ctx)
 	return alerts.Channels, err
+}
+
+func (m monitor) Acknowledge(context.Context) (api.Acknowledged, error) {
+	m.clinic.note("acknowledge")
+	return api.Acknowledged{Any: true}, nil
 }

@@ -48,6 +48,7 @@ var deeds = map[string]string{
 	"PUT /v1/vms/{name}/disks/{disk}/rest":    "import an image onto disk {disk} of VM {name}",
 	"GET /v1/import":                          "import an image",
 	"GET /v1/audit":                           "",
+	"POST /v1/alerts/acknowledge":             "acknowledge that writes may be lost",
 	"POST /v1/alerts/test":                    "send a test alert",
 	"GET /v1/users":                           "",
 	"POST /v1/users":                          "add a user",

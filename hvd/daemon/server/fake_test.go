@@ -41,7 +41,7 @@ func (f *fake) Status(context.Context) api.Status { return api.Status{Sentence: 
 
 func (f *fake) Host(context.Context) api.Host { return api.Host{Name: "a"} }
 
-func (f *fake) Drain(_ context.Context, on bool) (api.Host, error) {
+func (f *fake) Drain(_ context.Context, on, _ bool) (api.Host, error) {
 	f.note("drain %t", on)
 	if !on {
 		return api.Host{}, api.Errorf(http.StatusInternalServerError, "the file stays")

@@ -61,8 +61,9 @@ type Backend interface {
 	// Status is how the pair is, in words.
 	Status(ctx context.Context) api.Status
 	Host(ctx context.Context) api.Host
-	// Drain has all VMs leave the host and keeps them off, or ends that.
-	Drain(ctx context.Context, on bool) (api.Host, error)
+	// Drain has all VMs leave the host and keeps them off, or ends that. With force, they also
+	// go to a worse host.
+	Drain(ctx context.Context, on, force bool) (api.Host, error)
 	// Pair pairs the host with the one that shows code, and without a code shows one here.
 	Pair(ctx context.Context, code string) (api.Host, error)
 	// Unpair forgets the partner.
@@ -305,12 +306,12 @@ func (h *handler) host(ctx context.Context, _ *http.Request) (api.Host, error) {
 	return shown(ctx, h.b.Host(ctx)), nil
 }
 
-func (h *handler) drain(ctx context.Context, _ *http.Request) (api.Host, error) {
-	return h.b.Drain(ctx, true)
+func (h *handler) drain(ctx context.Context, r *http.Request) (api.Host, error) {
+	return h.b.Drain(ctx, true, queryFlag(r, "force"))
 }
 
 func (h *handler) undrain(ctx context.Context, _ *http.Request) (api.Host, error) {
-	return h.b.Drain(ctx, false)
+	return h.b.Drain(ctx, false, false)
 }
 
 func (h *handler) protect(ctx context.Context, r *http.Request) (api.VM, error) {

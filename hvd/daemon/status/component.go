@@ -18,6 +18,8 @@ type Probes struct {
 	Portals []Portal
 	// VolumeBytes is the volume's size, 0 if unknown. FreeBytes is what no disk takes.
 	VolumeBytes, FreeBytes uint64
+	// RefusedName is an initiator name of the partner for which this host's CHAP secret is refused.
+	RefusedName string
 }
 
 // Portal is an address of the volume's target.
@@ -51,7 +53,7 @@ func (f Facts) components(vms []api.VMStatus) []api.Component {
 		list = append(list, named(api.ComponentCable, "", "", f.cable()))
 	}
 	list = append(list, named(api.ComponentVolume, "", "", f.volume(list, vms)), named(api.ComponentSpace, "", "", f.space(vms)))
-	list = append(list, f.backups()...)
+	list = slices.Concat(list, f.writeErrors(), f.backups())
 	slices.SortStableFunc(list, func(a, b api.Component) int {
 		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), cmp.Compare(a.Host, b.Host), cmp.Compare(a.Name, b.Name))
 	})

@@ -41,7 +41,7 @@ func (f Facts) unfit(s *api.Status) {
 	if len(lines) == 0 {
 		return
 	}
-	if len(lines) > 1 {
+	if len(lines) > 1 && fitness.CutOff(hosts[0].UnfitReason) == fitness.CutOff(hosts[1].UnfitReason) {
 		lines = append(lines, "Nothing moves while both are unfit")
 	}
 	if s.More != "" {

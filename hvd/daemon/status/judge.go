@@ -243,8 +243,14 @@ func (v view) standby() verdict {
 	case v.copy.Parked:
 		return verdict{is: parked}
 	case v.copy.OwnerLives && v.silent != "":
-		return verdict{is: alone, why: fmt.Sprintf("its disk heartbeat shows that it runs on host %s, which %s", v.there.name, v.silent), since: v.since, on: v.there.name, fix: fixSilent(v.there.name)}
-	case v.copy.Heir && v.silent != "" && !v.here.drained:
+		// A host that its partner reaches on no network may not be reached by clients either.
+		return verdict{is: unseen, why: fmt.Sprintf("its disk heartbeat shows that it runs on host %s, which %s", v.there.name, v.silent), since: v.since, on: v.there.name, fix: fixSilent(v.there.name)}
+	case v.here.drained && v.copy.Owner == api.OwnerOther && v.silent != "":
+		why := fmt.Sprintf("host %s doesn't start it while it is drained, and it ran on host %s, which %s", v.here.name, v.there.name, v.silent)
+		return verdict{is: unseen, why: why, since: v.since, fix: fixDrained(v.here.name)}
+	case v.here.drained && v.copy.Owner == api.OwnerThis && (v.silent != "" || v.there.drained || v.there.name == ""):
+		return verdict{is: down, why: fmt.Sprintf("host %s doesn't start it while it is drained", v.here.name), fix: fixDrained(v.here.name)}
+	case v.copy.Heir && v.silent != "":
 		why := fmt.Sprintf("it is restarted on host %s in a few seconds, unless a disk heartbeat comes from host %s, which %s", v.here.name, v.there.name, v.silent)
 		return verdict{is: unseen, why: why, since: v.since, fix: fixRestarting(v.there.name)}
 	case v.copy.Owner == api.OwnerOther && v.silent != "":
@@ -290,7 +296,7 @@ func (f Facts) actions(v api.VM, d verdict) (can []string) {
 		return []string{"delete"}
 	case d.is == preparing:
 		return nil
-	case d.is == unseen:
+	case d.is == unseen && d.on == "": // else its disk heartbeat shows that it runs
 		return []string{"force-start"}
 	}
 	if v.Live || f.there(v.Name) != nil {

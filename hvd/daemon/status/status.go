@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/doubt"
 )
 
 // Facts are what a host knows.
@@ -40,6 +41,8 @@ type Facts struct {
 	Slowed Slowed
 
 	Backups Backups
+	// WriteErrors are those that may have cost data.
+	WriteErrors doubt.Ledger
 
 	Probes Probes
 	// Reported are the partner's components as it last reported them. Current says that the report
@@ -148,6 +151,7 @@ func Of(f Facts) api.Status {
 		s.More = strings.TrimPrefix(s.More+". "+because(unsafeStorage, risk), ". ")
 	}
 	s.Components = f.components(s.VMs)
+	endangered(&s)
 	s.State = overall(s)
 	return s
 }

@@ -38,6 +38,9 @@ func (f Facts) paths() (list []api.Component) {
 			c = judged(failure, pair.ReasonVolumeLost, because(subject, fault), fixPath(name))
 		} else if p.Fault != "" {
 			c = judged(failure, api.ReasonPathDown, because(subject, p.Fault), fixPath(name))
+		} else if other := f.Probes.RefusedName; other != "" {
+			c = judged(failure, api.ReasonSecretRefused, because(subject, "the target refuses this host's CHAP secret for "+other+", so no VM can start or fail over"),
+				"Give all initiator names of both hosts one secret at the target, and set it by duet host set volume.secret")
 		}
 		list = append(list, named(api.ComponentPath, name, p.Address, c))
 	}
@@ -62,6 +65,9 @@ func (f Facts) volume(all []api.Component, vms []api.VMStatus) api.Component {
 		return judged(fine, "", fmt.Sprintf("The volume is online for host %s", h.Peer), "")
 	case fault != "":
 		return judged(failure, pair.ReasonVolumeLost, because("The volume can't be used", fault), "Check the storage and the network to it: duet volume check")
+	case h.TroubleReason == api.ReasonVolumeCopy:
+		return judged(failure, h.TroubleReason, because("The volume isn't shared", h.Trouble),
+			"Point the host that has the copy at the original, by duet host set. If the other host is gone for good, use duet host unpair")
 	case h.TroubleReason == api.ReasonVolumeLacks, h.TroubleReason == api.ReasonOtherVolume:
 		return judged(failure, h.TroubleReason, because("The volume doesn't suit the pair", h.Trouble), "See duet volume check")
 	case h.VolumeRisk != "":
@@ -85,4 +91,31 @@ func (f Facts) space(vms []api.VMStatus) api.Component {
 		return judged(warning, api.ReasonVolumeFull, because("The volume is nearly full", room), "Delete disks that aren't needed, or grow the LUN")
 	}
 	return judged(fine, "", room, "")
+}
+
+// writeErrors is a component of its own, so that it outlasts the volume's other faults.
+func (f Facts) writeErrors() []api.Component {
+	since, vms, ok := f.WriteErrors.Open()
+	if !ok {
+		return nil
+	}
+	text := "The storage failed a write at " + since.UTC().Format("2006-01-02 15:04 MST") + ", and may have lost other writes"
+	if len(vms) > 0 {
+		text += " of " + listUpTo(vms, 10)
+	}
+	fix := "Repair the storage, and back up these VMs before it restarts: its cache may still have the data. " +
+		"Then restart it, check the VMs' file systems and databases, and run duet alert acknowledge"
+	return []api.Component{named(api.ComponentVolume, "", "writes", judged(failure, api.ReasonWritesInDoubt, text, fix))}
+}
+
+// endangered fails a status for what can cost data although the VMs run.
+func endangered(s *api.Status) {
+	for _, c := range s.Components {
+		grave := c.Reason == api.ReasonVolumeCopy || c.Reason == api.ReasonSecretRefused || c.Reason == api.ReasonWritesInDoubt
+		if grave && c.State == failure {
+			s.Grade, s.More = api.Broken, strings.TrimSuffix(s.Sentence+". "+s.More, ". ")
+			s.Sentence, s.Since = c.Text, nil
+			return
+		}
+	}
 }

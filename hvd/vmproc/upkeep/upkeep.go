@@ -53,6 +53,7 @@ func RulesOf(def volume.Definition) Rules {
 
 // Brief is what the daemon tells a VM's process.
 type Brief struct {
+	Rank  Rank  `json:"rank,omitempty"` // of this host
 	Rules Rules `json:"rules"`
 	// Others are the VMs of Rules.After, while the process waits for them.
 	Others map[string]Other `json:"others,omitempty"`

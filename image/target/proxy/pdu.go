@@ -137,3 +137,11 @@ func fixedSense(key, asc, ascq byte) []byte {
 	s[0], s[2], s[7], s[12], s[13] = 0x70, key, 10, asc, ascq
 	return s
 }
+
+// writesNonce tells a daemon's volume.WriteNonce, on a volume with blocks of 512 bytes. It isn't
+// counted: the fence of a VM leaves its host's daemon the right to write.
+func writesNonce(cdb []byte) bool {
+	const write16, first, end = 0x8a, (1<<20 + 8<<10) / 512, (1<<20 + 24<<10) / 512
+	lba, blocks := binary.BigEndian.Uint64(cdb[2:]), binary.BigEndian.Uint32(cdb[10:])
+	return cdb[0] == write16 && blocks == 1 && lba >= first && lba < end
+}

@@ -338,7 +338,7 @@ func (l *link) up() {
 
 // command notes a command, and spoils it if it is to be refused.
 func (l *link) command(p *pdu, mode Mode) error {
-	f := fate{writes: writes(p.head[32:])}
+	f := fate{writes: writes(p.head[32:]) && !writesNonce(p.head[32:])}
 	if mode.Refuse.refuses(p.head[32:]) {
 		f.refused = mode.Refuse
 		p.spoil()

@@ -110,6 +110,8 @@ func patience(c api.Component, s api.Status, away []string, after time.Duration)
 		c.Kind == api.ComponentCable && len(away) > 0,
 		slices.Contains(away, c.Host) && slices.Contains([]string{api.ComponentHost, api.ComponentNetwork, api.ComponentPath}, c.Kind):
 		return planned
+	case c.Reason == api.ReasonWritesInDoubt:
+		return 0
 	case c.Kind == api.ComponentClock:
 		return syncing
 	case c.Kind == api.ComponentHost && c.Host == s.Host.Peer && s.Partner == nil: // one server boots faster than the other

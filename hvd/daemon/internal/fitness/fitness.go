@@ -8,8 +8,9 @@
 //
 // # Why VMs don't bounce
 //
-// VMs leave only while a fault is present, go only to a host that has been free of network faults
-// for a while, and never return by themselves.
+// VMs leave only while a fault is present, and go only to a better host: fit, ailing, cut off. A
+// host is fit again only when it has been free of network faults for a while, and that alone brings
+// no VM back.
 package fitness
 
 import (
@@ -18,6 +19,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
 const (
@@ -52,6 +54,7 @@ type Policy struct {
 	now       time.Duration // of the last Step
 	since     time.Duration // when the host became unfit
 	faulty    time.Duration // for how long a fault has been present since then
+	cutSince  time.Duration // when it last lost the network
 	heldUntil time.Duration
 
 	counters map[string]*history
@@ -98,6 +101,9 @@ func (p *Policy) Step(now time.Duration, up Uplink) (report wire.Fitness, leave 
 	if CutOff(reason) {
 		p.heldUntil = now + hold
 	}
+	if !CutOff(before) {
+		p.cutSince = now
+	}
 	if before == "" {
 		p.since, p.faulty = now, 0
 	} else if Present(before) {
@@ -107,8 +113,10 @@ func (p *Policy) Step(now time.Duration, up Uplink) (report wire.Fitness, leave 
 
 	// Such a partner may be about to find itself unfit.
 	losesGateway := sameGateway && p.partner.Missed > 0 && p.own.Answered > 0
-	welcome := p.partner.Fit && p.heard > p.since && !losesGateway
-	return p.own, Present(reason) && p.faulty >= settle && welcome
+	toFit := p.partner.Fit && p.heard > p.since && Present(reason) && p.faulty >= settle
+	// Outages don't add up here: a link that merely flaps is no reason to go to failing hardware.
+	toAiling := RankOf(p.partner) == upkeep.Ailing && p.heard > p.cutSince && CutOff(reason) && now-p.cutSince >= settle
+	return p.own, (toFit || toAiling) && !losesGateway
 }
 
 // fault returns the worst one, if there is any.
@@ -136,12 +144,16 @@ func CutOff(r api.Reason) bool { return r == api.ReasonNoCarrier || r == api.Rea
 // Present reports whether the reason is a fault that is there now, so that VMs leave.
 func Present(r api.Reason) bool { return r != "" && r != api.ReasonNetworkUnsteady }
 
-// LosesClients reports whether a move between hosts with these reports would cut a VM off.
-func LosesClients(from, to wire.Fitness) bool {
-	return CutOff(api.Reason(to.Reason)) && !CutOff(api.Reason(from.Reason))
+// RankOf places a host in the order that decides every move.
+func RankOf(report wire.Fitness) upkeep.Rank {
+	switch r := api.Reason(report.Reason); {
+	case CutOff(r):
+		return upkeep.CutOff
+	case Present(r):
+		return upkeep.Ailing
+	}
+	return upkeep.Fit
 }
 
-// Worse reports whether such a move would cut the VM off, or have it handed right back.
-func Worse(from, to wire.Fitness) bool {
-	return LosesClients(from, to) || Present(api.Reason(to.Reason)) && !Present(api.Reason(from.Reason))
-}
+// Worse reports whether a move between hosts with these reports would go to the worse one.
+func Worse(from, to wire.Fitness) bool { return RankOf(to) > RankOf(from) }

@@ -38,6 +38,8 @@ type state struct {
 type Terms struct {
 	// NeedsVolume says that a host without its volume counts as cut off.
 	NeedsVolume bool `json:"needs_volume,omitempty"`
+	// Worked says that the host had its volume and its partner with the settings before.
+	Worked bool `json:"worked,omitempty"`
 	// Alone keeps the change from the partner.
 	Alone bool `json:"alone,omitempty"`
 	// Adopted says that it is the partner's change, which a user has confirmed there.
@@ -129,6 +131,9 @@ func (s *Store) plan(next Values, f Facts) (Plan, error) {
 	p := Plan{Next: next, Changed: wanted.to(next), Live: diff.only(live...), Staged: diff.without(live...)}
 	if !active.Has("volume") && len(p.Staged.without("volume")) == 0 { // no VM depends on a first volume
 		p.Live, p.Staged = diff, nil
+	}
+	if len(p.Staged) > 0 && len(p.Staged.filter(isCHAP)) == len(p.Staged) && !s.OnTrial() {
+		p.Live, p.Staged = diff, nil // each login reads these anew
 	}
 	if s.OnTrial() && len(p.Staged) > 0 {
 		return Plan{}, ErrOnTrial

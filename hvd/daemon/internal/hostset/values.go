@@ -277,3 +277,7 @@ func (v Values) redacted() (shown Values, set []string) {
 	slices.Sort(set)
 	return v.with(hidden), set
 }
+
+func isCHAP(path string) bool {
+	return slices.Contains([]string{"volume.user", "volume.secret", "volume.target_user", "volume.target_secret"}, path)
+}

@@ -15,13 +15,24 @@ const unsent = 'No channel is configured, so nobody is notified of a failure.';
 
 export function showAlerts() {
   const card = (/** @type {string} */ title, /** @type {Alert[] | null} */ list, /** @type {string} */ none) => el('section', { class: 'card' },
-    el('h2', {}, title), list?.length ? findings(list.map(row)) : hint(none));
+    el('h2', {}, title), list?.length ? findings(list.map(row)) : hint(none),
+    ...list?.some(({ reason, until }) => reason === 'writes-in-doubt' && !until)
+      ? [el('button', { class: 'operator', onclick: acknowledge }, 'Acknowledge write errors')] : []);
   drawPolled($('#alerts'), alerts(), ({ active, resolved, channels }) => [
     card('Active alerts', active, 'No alert is active.'),
     card('Resolved alerts', resolved, 'No alert was resolved recently.'),
     el('section', { class: 'card' }, el('div', { class: 'title' }, el('h2', {}, 'Delivery'),
       el('a', { class: 'operator', href: '#/settings/alerts' }, 'Configure alerts')), deliveries(channels)),
   ]);
+}
+
+function acknowledge() {
+  form({
+    title: 'Acknowledge write errors',
+    text: 'Check the VMs that the alert names first. The next write error raises it again.',
+    yes: 'Acknowledge',
+    act: async () => { await ask('POST', '/v1/alerts/acknowledge', {}); },
+  });
 }
 
 /** @param {Alert} alert */

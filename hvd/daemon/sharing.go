@@ -1,0 +1,282 @@
+package daemon
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/durable"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// The hosts prove that they share one volume at each new session and after each login to the
+// target: each writes a nonce, and the other one reads it. Both directions count, since a replica
+// may follow its original at once. On two volumes no arbiter block decides anything, so each host
+// then keeps the VMs that it runs and touches no other, also after a restart or its partner's death.
+
+const (
+	callNonce = "volume nonce"
+	// nonceTries is how many nonces in a row must be missing. One may be lost in a target's restart,
+	// or be overwritten by an earlier one that lands late.
+	nonceTries = 3
+)
+
+// nonces is the call and its answer.
+type nonces struct {
+	Volume string `json:"volume"` // its GUID
+	Slot   uint   `json:"slot"`   // of the caller's nonce; the answer's is in the next
+	Nonce  string `json:"nonce,omitempty"`
+	Found  bool   `json:"found,omitempty"` // the caller's nonce
+}
+
+// split is the file that says that the hosts have two volumes.
+type split struct {
+	Setup string   `json:"setup"` // it ends with a change of the partner or of the volume's address
+	Keeps []string `json:"keeps"` // the VMs that ran here when it was found
+}
+
+// sharing knows whether the partner has this host's volume.
+type sharing struct {
+	d       *instance
+	path    string
+	proving sync.Mutex  // guards this host's two slots, and the file
+	doubted atomic.Bool // a nonce of the partner's was missing
+	split   atomic.Pointer[split]
+}
+
+func newSharing(d *instance) *sharing {
+	s := &sharing{d: d, path: filepath.Join(filepath.Dir(d.opt.Config), "volume-copy.json")}
+	if b, err := os.ReadFile(s.path); err == nil {
+		found := &split{Setup: s.setup()}
+		_ = json.Unmarshal(b, found) // a damaged file keeps no VM, until the next proof
+		s.split.Store(found)
+	}
+	link.Serve(d.link, callNonce, s.answer)
+	return s
+}
+
+func (s *sharing) setup() string {
+	v := s.d.config().Volume
+	if v == nil {
+		return ""
+	}
+	return fmt.Sprintf("%s %s %s %d", s.d.peerKey(), v.Portal, v.Target, v.LUN)
+}
+
+// apart returns nil unless the hosts are known to have two volumes.
+func (s *sharing) apart() *split {
+	if found := s.split.Load(); found != nil && found.Setup == s.setup() {
+		return found
+	}
+	return nil
+}
+
+// trouble is for api.Host.Trouble.
+func (s *sharing) trouble() string {
+	if s.apart() == nil {
+		return ""
+	}
+	return fmt.Sprintf("hosts %s and %s don't see each other's writes, so one of them uses a copy of the volume", s.d.name, s.d.link.Partner())
+}
+
+// bars is fleet.Config.Barred.
+func (s *sharing) bars(vm string) *api.Error {
+	if found := s.apart(); found == nil || slices.Contains(found.Keeps, vm) {
+		return nil
+	}
+	return api.Refusef(http.StatusServiceUnavailable, api.ReasonVolumeCopy, "%s", s.trouble())
+}
+
+func (s *sharing) slot() uint {
+	if s.d.name < s.d.link.Partner() {
+		return 0
+	}
+	return 2
+}
+
+func (s *sharing) answer(ctx context.Context, in nonces) (out nonces, err error) {
+	v, err := s.d.volume.Volume()
+	if err != nil {
+		return out, err
+	}
+	if v.ID().String() != in.Volume {
+		return out, api.Refusef(http.StatusConflict, api.ReasonOtherVolume, "that is another volume")
+	}
+	if out.Found, err = v.HasNonce(ctx, in.Slot, in.Nonce); err != nil {
+		return out, err
+	}
+	if in.Nonce != "" && !out.Found {
+		s.doubted.Store(true)
+	}
+	out.Nonce, err = v.WriteNonce(ctx, in.Slot+1)
+	return out, err
+}
+
+// exchange reports whether v is the partner's volume. Unless joined, it only reads v.
+func (s *sharing) exchange(ctx context.Context, v *volume.Volume, joined bool) (same bool, err error) {
+	for try := 0; try < nonceTries && !same && err == nil; try++ {
+		own := nonces{Volume: v.ID().String(), Slot: s.slot()}
+		if joined {
+			if own.Nonce, err = v.WriteNonce(ctx, own.Slot); err != nil {
+				return false, err
+			}
+		}
+		var theirs nonces
+		if theirs, err = link.Call[nonces](ctx, s.d.link, callNonce, own); err == nil {
+			same, err = v.HasNonce(ctx, own.Slot+1, theirs.Nonce)
+			same = same && theirs.Found == joined
+		}
+	}
+	return same, err
+}
+
+// prove runs an exchange on this host's volume. After an error the last result stays.
+func (s *sharing) prove(ctx context.Context) error {
+	s.proving.Lock()
+	defer s.proving.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
+	v, err := s.d.volume.Volume()
+	if err != nil {
+		return err
+	}
+	switch same, err := s.exchange(ctx, v, true); {
+	case err != nil:
+		return err
+	case same && s.split.Swap(nil) != nil:
+		s.d.volume.Wake()
+		s.complain(errors.Join(os.Remove(s.path), durable.SyncDir(s.path)))
+	case !same && s.apart() == nil:
+		found := &split{Setup: s.setup()}
+		for _, vm := range s.d.fleet.List() {
+			if now := vm.State(ctx); now.Live || now.Silent {
+				found.Keeps = append(found.Keeps, vm.Name)
+			}
+		}
+		s.split.Store(found)
+		s.d.volume.Wake()
+		s.d.report.Log(s.trouble())
+		b, _ := json.Marshal(found) // texts never fail
+		s.complain(durable.WriteFile(s.path, b))
+	}
+	return nil
+}
+
+func (s *sharing) complain(err error) {
+	if err != nil {
+		s.d.report.Log("whether the hosts share the volume isn't saved: " + err.Error())
+	}
+}
+
+// run repeats the proof whenever it may have lapsed, until ctx ends.
+func (s *sharing) run(ctx context.Context) {
+	type occasion struct {
+		session *time.Time
+		volume  *volume.Volume
+		logins  uint64
+	}
+	var proven occasion
+	for supervise.Sleep(ctx, min(s.d.opt.Poll, time.Second/4)) {
+		session := s.d.link.State()
+		v, err := s.d.volume.Volume()
+		if err != nil || !session.Up() {
+			continue
+		}
+		now := occasion{session: session.Since, volume: v}
+		if b, ok := v.Blocks().(interface{ Logins() uint64 }); ok {
+			now.logins = b.Logins()
+		}
+		if !s.doubted.Swap(false) && now == proven {
+			continue
+		}
+		err = s.prove(ctx)
+		refused, _ := errors.AsType[*api.Error](err)
+		if proven = now; s.apart() != nil || err != nil && (refused == nil || refused.Status != http.StatusNotImplemented) {
+			proven = occasion{}
+			supervise.Sleep(ctx, s.d.opt.Poll)
+		}
+	}
+}
+
+const howToMove = "to move to a copy, stop all VMs first, then make the copy, and then change the setting"
+
+// partnerRuns refuses a copy of the volume while the partner runs a VM on the original.
+func (s *sharing) partnerRuns() error {
+	if p := s.d.link.State().Partner; p != nil {
+		if i := slices.IndexFunc(p.VMs, func(c api.Copy) bool { return c.Live }); i >= 0 {
+			return api.Refusef(http.StatusConflict, api.ReasonVolumeCopy,
+				"it is a copy of the volume on which host %s runs VM %s; %s", p.Name, p.VMs[i].Name, howToMove)
+		}
+	}
+	return nil
+}
+
+// mayConfirm refuses settings on trial that lead to such a copy.
+func (s *sharing) mayConfirm(ctx context.Context) error {
+	if !s.d.onTrial() || !s.d.link.State().Up() {
+		return nil
+	}
+	if _ = s.prove(ctx); s.apart() == nil { // without a result, run goes on trying
+		return nil
+	}
+	return s.partnerRuns()
+}
+
+// mayUse refuses a volume that is a copy of the present one, unless all VMs are off and the copy has
+// their last state. If neither host reaches the original, the owner decides.
+func (s *sharing) mayUse(ctx context.Context, next *volume.Volume) error {
+	s.proving.Lock()
+	defer s.proving.Unlock()
+	limited, cancel := context.WithTimeout(ctx, probeLimit/2)
+	defer cancel()
+	if same, err := s.exchange(limited, next, false); same {
+		return nil
+	} else if refusal := s.partnerRuns(); err == nil && refusal != nil {
+		return refusal
+	}
+	own, err := s.d.volume.Volume()
+	if err != nil || s.d.volume.State().Line != "ok" || own.ID() != next.ID() {
+		return nil
+	}
+	if nonce, err := own.WriteNonce(ctx, s.slot()); err == nil { // a full NAS is a reason to move
+		if same, err := next.HasNonce(ctx, s.slot(), nonce); same || err != nil {
+			return err
+		}
+	}
+	return upToDate(ctx, own, next)
+}
+
+// upToDate compares a copy with its original. Each start of a VM, and each change of its disks,
+// changes its arbiter block.
+func upToDate(ctx context.Context, original, copied *volume.Volume) error {
+	want, err := original.Contents(ctx)
+	if err != nil {
+		return err
+	}
+	if got, err := copied.Contents(ctx); err != nil || !reflect.DeepEqual(got, want) {
+		return errors.Join(err, errors.New("it is a copy of the volume with other VMs, disks or snapshots; "+howToMove))
+	}
+	for _, def := range want.VMs {
+		block, err := define.Block(ctx, original, def)
+		if err != nil {
+			return err
+		}
+		if got, err := define.Block(ctx, copied, def); err != nil || got != block || !block.Off() {
+			return errors.Join(err, fmt.Errorf("it is a copy of the volume that lacks the last writes of VM %s; %s", def.Name, howToMove))
+		}
+	}
+	return nil
+}

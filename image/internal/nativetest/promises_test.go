@@ -1,0 +1,235 @@
+package nativetest
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/target"
+	"github.com/duet-ft/duet/image/target/proxy"
+	"github.com/duet-ft/duet/image/tier"
+)
+
+// within reports whether a condition comes to hold in that time.
+func within(ctx context.Context, limit time.Duration, holds func(context.Context) bool) bool {
+	for begun := time.Now(); time.Since(begun) < limit; time.Sleep(200 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		ok := holds(ctx)
+		if cancel(); ok {
+			return true
+		}
+	}
+	return false
+}
+
+// runsOn reports whether the guest comes to run on a host in that time.
+func runsOn(ctx context.Context, pair *pairlab.Pair, host string, limit time.Duration) bool {
+	return within(ctx, limit, func(ctx context.Context) bool {
+		vm, err := pair.VM(ctx, host)
+		return err == nil && vm.Live
+	})
+}
+
+func statusOf(ctx context.Context, pair *pairlab.Pair, host string) string {
+	s, err := pair.API(host).Status(ctx)
+	if err != nil {
+		return err.Error()
+	}
+	return fmt.Sprintf("%s: %s %s", s.State, s.Sentence, s.More)
+}
+
+// TestDeadCard: one card has a host's ports to the clients and to its partner, and dies. The
+// volume has another card. The VM has to end up on the host that clients reach.
+func TestDeadCard(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	for _, victim := range pairlab.Names {
+		t.Run(victim, func(t *testing.T) {
+			ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
+			before, err := pair.Info(ctx)
+			sick, well := pair.Host(victim), pair.Peer(victim)
+			pair.Proxy(well).Set(proxy.Mode{Delay: 200 * time.Millisecond}) // else chance decides the race
+			check(t, err, pair.WaitFit(ctx), sick.Plug(ctx, pairlab.ManagementNIC, false),
+				sick.Plug(ctx, pairlab.DirectNIC, false), pair.Host(well).Plug(ctx, pairlab.DirectNIC, false))
+			if !within(ctx, 45*time.Second, func(ctx context.Context) bool {
+				vm, err := pair.VM(ctx, well)
+				return err == nil && vm.Role == "solo"
+			}) {
+				t.Fatalf("after 45 s the VM is still on the host without a network; the other one says %q", statusOf(ctx, pair, well))
+			}
+			_, err = pair.SameGuest(ctx, before)
+			check(t, err)
+		})
+	}
+}
+
+// evacuated is a pair whose guest has left host a for an error of its hardware.
+func evacuated(t *testing.T) (context.Context, *pairlab.Pair) {
+	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
+	check(t, pair.WaitFit(ctx), pair.Host("a").PCIeError(ctx))
+	until(ctx, t, pair, "b", "the handover", func(vm api.VM) bool { return vm.Live && vm.Protected })
+	return ctx, pair
+}
+
+// TestCutOffBesideAilingHost: a host that has had an error serves clients, and one without
+// a cable doesn't.
+func TestCutOffBesideAilingHost(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ctx, pair := evacuated(t)
+	check(t, pair.Host("b").Plug(ctx, pairlab.ManagementNIC, false))
+	if !runsOn(ctx, pair, "a", 30*time.Second) {
+		t.Errorf("after 30 s the VM is still on the host without a network; host a says %q", statusOf(ctx, pair, "a"))
+	}
+}
+
+// TestUpdateOntoFailingHost makes the request by which a scheduled update empties a host.
+func TestUpdateOntoFailingHost(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ctx, pair := evacuated(t)
+	if _, err := pair.API("b").Drain(ctx); err == nil {
+		until(ctx, t, pair, "a", "the drain", func(vm api.VM) bool { return vm.Role == "solo" })
+		t.Errorf("the VM's only copy is on the host that it was taken from: %q", statusOf(ctx, pair, "a"))
+	}
+	_, err := pair.API("b").ForceDrain(ctx)
+	check(t, err)
+	until(ctx, t, pair, "a", "the forced drain", func(vm api.VM) bool { return vm.Role == "solo" })
+}
+
+// copyVolume serves a copy of the volume as a second NAS would, and returns its portal.
+func copyVolume(ctx context.Context, t *testing.T, pair *pairlab.Pair, unit hostcfg.Volume) string {
+	dir := pair.Host("a").ProgramsLog()
+	for filepath.Dir(dir) != buildDir {
+		dir = filepath.Dir(dir)
+	}
+	second, err := os.MkdirTemp(dir, "")
+	file := filepath.Join(second, "copy.img")
+	check(t, err, exec.CommandContext(ctx, "cp", "--sparse=always", filepath.Join(dir, "volume.img"), file).Run())
+	nas, err := target.Start(ctx, target.Config{Dir: second, File: file, User: unit.User, Secret: unit.Secret, QuickLogins: true})
+	check(t, err)
+	t.Cleanup(nas.Stop)
+	_, port, _ := net.SplitHostPort(nas.Portal())
+	return net.JoinHostPort(lab.StorageIP1, port)
+}
+
+// TestCopiedVolume points host b at a copy of the volume. The setting is refused; with host.json
+// edited, b must never run the VM from it. Then the pair moves to a copy as the manual says.
+func TestCopiedVolume(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	var unit hostcfg.Volume
+	ctx, pair := startPair(t, pairlab.Config{HostConfig: func(c *hostcfg.Config) { patient(c); unit = *c.Volume }})
+	setPortal := func(portal string) error {
+		_, err := pair.API("b").ChangeSettings(ctx, fmt.Appendf(nil, `{"volume": {"portal": %q}}`, portal), api.SettingsChange{})
+		return err
+	}
+	edit := func(from, to string) {
+		path := filepath.Join(filepath.Dir(pair.Host("b").ProgramsLog()), "perm/duet/host.json")
+		text, err := os.ReadFile(path)
+		check(t, err, pair.Kill("b"), os.WriteFile(path, bytes.ReplaceAll(text, []byte(from), []byte(to)), 0o600), pair.Restart(ctx, "b"))
+	}
+	says := func(host, text string) {
+		awaitThat(ctx, t, text, func() (bool, any) { s := statusOf(ctx, pair, host); return strings.Contains(s, text), s })
+	}
+	check(t, pair.Alone(ctx)) // so the epochs stay equal, and only the nonces tell
+	until(ctx, t, pair, "a", "no secondary", func(vm api.VM) bool { return vm.Role == "solo" })
+	stale := copyVolume(ctx, t, pair, unit)
+	refused := func() {
+		if err := setPortal(stale); !strings.Contains(fmt.Sprint(err), "copy of the volume") {
+			t.Fatalf("a stale copy: %v", err)
+		}
+	}
+	refused()
+	edit(unit.Portal, stale)
+	says("a", "failed: The volume isn't shared")
+	says("b", "failed: The volume isn't shared")
+	check(t, pair.Keep(ctx, "new"), pair.Host("a").Freeze(ctx))
+	edit(stale, stale)
+	until(ctx, t, pair, "b", "no process after a restart", func(vm api.VM) bool { return vm.ErrorReason == api.ReasonVolumeCopy })
+	check(t, pair.Host("a").Thaw(ctx))
+	edit(stale, unit.Portal)
+	_, err := pair.API("a").Protect(ctx, pairlab.Guest)
+	check(t, err)
+	serves(ctx, t, pair, "new")
+
+	stopGuest(ctx, t, pair)
+	refused()
+	check(t, setPortal(copyVolume(ctx, t, pair, unit)))
+	awaitThat(ctx, t, "the confirmation", func() (bool, any) { _, err := pair.API("b").ConfirmSettings(ctx, ""); return err == nil, err })
+	check(t, pair.Target.Kill())
+	serves(ctx, t, pair, "new")
+}
+
+// TestTrialGivesWay has the partner die while a host waits for the confirmation of new settings.
+func TestTrialGivesWay(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
+	_, err := pair.API("b").ChangeSettings(ctx, []byte(`{"volume": {"digests": true}}`), api.SettingsChange{})
+	check(t, err, pair.Kill("b"), pair.Restart(ctx, "b"))
+	until(ctx, t, pair, "b", "the trial", func(vm api.VM) bool { return vm.ErrorReason == api.ReasonSettingsUnconfirmed })
+	check(t, pair.Keep(ctx, "kept"), pair.Kill("a"))
+	if !runsOn(ctx, pair, "b", api.ConfirmWithin-10*time.Second) || kept(ctx, t, pair) != "kept" {
+		t.Errorf("the VM waits for the trial's end: %s", statusOf(ctx, pair, "b"))
+	}
+}
+
+// TestStaleSecondary has host b hang while a grown disk is rolled back, twice, so that it
+// begins where it did. b's process has the extents of the larger disk, and must not become the
+// secondary. It races with b's daemon, which ends that process once it has read the definitions.
+func TestStaleSecondary(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient, Twin: true, FreeMiB: 256})
+	done, a := jobsOf(ctx, t, pair), pair.API("a")
+	done(a.TakeSnapshot(ctx, pairlab.Guest, api.SnapshotRequest{Name: "small"}))
+	_, err := a.GrowDisk(ctx, pairlab.Guest, "root", 32<<20)
+	check(t, err, pairlab.Sleep(ctx, 6*time.Second))
+	stopGuest(ctx, t, pair)
+	check(t, pairlab.Sleep(ctx, 3*time.Second), pair.Host("b").Freeze(ctx))
+	done(a.RollBack(ctx, pairlab.Guest, "small"))
+	done(a.RollBack(ctx, pairlab.Guest, "small"))
+	check(t, pair.StartGuest(ctx, "a"))
+	alone, err := pair.VM(ctx, "a")
+	pair.Proxy("b").Set(proxy.Mode{Delay: 100 * time.Millisecond})
+	check(t, err, pair.Host("b").Thaw(ctx))
+	until(ctx, t, pair, "a", "protection", func(vm api.VM) bool { return vm.Epoch > alone.Epoch })
+	if within(ctx, 20*time.Second, func(ctx context.Context) bool {
+		vm, err := pair.VM(ctx, "a")
+		return err == nil && vm.Epoch > alone.Epoch+1
+	}) {
+		t.Error("the VM was protected by a process that its daemon then ended")
+	}
+}
+
+// TestRestoreTakesAnotherPairs has two pairs with one destination, and a VM of the same name.
+func TestRestoreTakesAnotherPairs(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	settings := startS3(t)
+	site := func(data string) (context.Context, *pairlab.Pair) {
+		ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
+		setBackup(ctx, t, pair, settings)
+		check(t, pair.Keep(ctx, data))
+		jobsOf(ctx, t, pair)(pair.API("a").BackUpVM(ctx, pairlab.Guest, api.BackupRequest{}))
+		stopGuest(ctx, t, pair)
+		return ctx, pair
+	}
+	ctx, north := site("north")
+	_, south := site("south")
+	check(t, south.Close())
+	jobsOf(ctx, t, north)(north.API("a").RestoreVM(ctx, api.RestoreRequest{VM: pairlab.Guest, Replace: true}))
+	serves(ctx, t, north, "north")
+}
