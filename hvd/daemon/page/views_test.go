@@ -320,6 +320,8 @@ func TestAlertsAndAudit(t *testing.T) {
 	b.see("#alerts section:nth-child(3)", "503 "+markup+". 2 alerts queued.")
 	b.press("#alerts", "Acknowledge write errors")
 	b.press("dialog", "Acknowledge")
+	b.see("dialog", "Acknowledged.")
+	b.press("dialog", "Close")
 	b.tells("acknowledge")
 	b.press("#alerts", "Configure alerts")
 	b.press("#views", "Send test alert")

@@ -31,7 +31,10 @@ function acknowledge() {
     title: 'Acknowledge write errors',
     text: 'Check the VMs that the alert names first. The next write error raises it again.',
     yes: 'Acknowledge',
-    act: async () => { await ask('POST', '/v1/alerts/acknowledge', {}); },
+    act: async () => {
+      await ask('POST', '/v1/alerts/acknowledge', {});
+      return [hint('Acknowledged. The alert ends shortly.')];
+    },
   });
 }
 
