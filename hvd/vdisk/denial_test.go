@@ -2,6 +2,7 @@ package vdisk
 
 import (
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -17,10 +18,13 @@ func TestLossIsDenied(t *testing.T) {
 		db, file := onPageCache(t)
 		web := newDesk(t, db.memory)
 		web.Disks = db.Disks
+		var mu sync.Mutex
 		var told []string
 		for _, d := range []*desk{db, web} {
 			d.Event = func(e api.Event) {
 				e = eventtext.Explain(e, "")
+				mu.Lock()
+				defer mu.Unlock()
 				told = append(told, e.Text, e.Meaning)
 			}
 			d.Live(t.Context(), false)
@@ -32,6 +36,8 @@ func TestLossIsDenied(t *testing.T) {
 		web.Drain(t.Context())
 		db.told(blk.OpFlush, 0, 0, true)
 		db.Drain(t.Context())
+		mu.Lock()
+		defer mu.Unlock()
 		if all := strings.Join(told, " "); file.medium[8] != 7 && strings.Contains(all, "loses no data") {
 			t.Errorf("an acknowledged write is lost, and the owner reads: %s", all)
 		}
