@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/internal/demopair"
 	"github.com/duet-ft/duet/image/internal/source"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -38,6 +39,7 @@ type kept struct {
 	pids    map[string]int // of the hosts that are on
 	logs    []string
 	offline bool
+	minimal bool // the guest
 }
 
 // text is what the user gets to read. Lines with two more blanks are commands, to be pasted as they are.
@@ -53,6 +55,10 @@ func (k kept) text() string {
 	network := "Its hosts and VMs can now reach this computer's network (OFFLINE=1 prevents that)."
 	if k.offline {
 		network = "Its hosts and VMs can't reach this computer's network."
+	}
+	settings := fmt.Sprintf("memory=%dM", ownMemoryMiB)
+	if k.minimal {
+		settings += " cmdline=" + quote(guest.MinimalCmdline)
 	}
 	var kills string
 	for _, name := range pairlab.Names {
@@ -81,15 +87,16 @@ The pair and its clients keep running until you press Ctrl-C.
     redis-cli -h %[8]s -p %[9]s
 
   A VM of your own, from this one or another disk image. There is room for %[10]d MiB of memory
-  and %[11]d GiB of disks:
-    %[6]s vm import %[12]s mine memory=%[10]dM
+  and %[11]d GiB of disks. Emulated hosts take minutes for this, and far longer for a protected boot:
+    %[6]s vm import %[12]s mine %[17]s
+    %[6]s vm unprotect mine
     %[6]s vm start mine
 
   Cut the power of one host. It stays off:
 %[13]s
   The hosts' logs: %[14]s
 `, a, b, k.Password, where, k.token, duet, k.guest, redisHost, redisPort, ownMemoryMiB, ownDisksGiB,
-		quote(k.image), kills, strings.Join(k.logs, " "), webB, network)
+		quote(k.image), kills, strings.Join(k.logs, " "), webB, network, settings)
 }
 
 var plainWord = regexp.MustCompile(`^[\w./@+-]+$`)
@@ -114,7 +121,7 @@ func (s *scenario) keep(ctx context.Context) {
 	k := kept{
 		Pair:  demopair.Pair{Hosts: map[string]string{}, Password: s.pair.Lab.Password},
 		token: s.pair.Token(), guest: s.pair.GuestName(), image: s.images.Guest, pids: map[string]int{},
-		redis: forward(s.pair.GuestIP(), pairlab.RedisPort),
+		redis: forward(s.pair.GuestIP(), pairlab.RedisPort), minimal: s.images.Minimal,
 	}
 	if k.offline = s.opt.offline; !k.offline {
 		s.pair.Lab.Net.OpenGateway()

@@ -239,6 +239,7 @@ func tryKept(t *testing.T, s *showing) {
 	ping(t, net.JoinHostPort(redis[1], redis[2]))
 
 	u.paste(s.line(`^    go run .* vm import .*`)[0])
+	u.paste(s.line(`^    go run .* vm unprotect .*`)[0])
 	start := s.line(`^    go run .* vm start (\w+)$`)
 	u.await(start[0], "", "runs on host")
 	u.await(console[1]+" "+start[1], "\r", "login:")
