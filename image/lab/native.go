@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,7 @@ import (
 func (h *Host) permDir() string { return filepath.Join(h.dir, "perm") }
 
 func (h *Host) makePerm() error {
-	var errs []error
+	errs := []error{os.RemoveAll(h.permDir())} // of the host that this one replaces
 	for name, content := range h.cfg.Perm {
 		path := filepath.Join(h.permDir(), name)
 		errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600))
@@ -83,11 +84,30 @@ func (n *Network) modelClients() *modelguest.Clients {
 	return c
 }
 
+func modelStation(number int) modelguest.Station {
+	mac, _ := net.ParseMAC(MAC(number)) // it is well formed
+	return modelguest.Station{MAC: [6]byte(mac), IP: netip.MustParseAddr(IP(number)).As4()}
+}
+
 // DialModel connects to the model guest that is station number station.
 func (n *Network) DialModel(ctx context.Context, station int) (net.Conn, error) {
-	mac, err := net.ParseMAC(MAC(station))
-	if err != nil {
-		return nil, err
-	}
-	return n.clients().Dial(ctx, modelguest.Station{MAC: [6]byte(mac), IP: netip.MustParseAddr(IP(station)).As4()})
+	return n.DialModelPaced(ctx, station, modelguest.Eager)
+}
+
+// DialModelPaced is DialModel for a client that repeats its requests at another pace.
+func (n *Network) DialModelPaced(ctx context.Context, station int, pace modelguest.Pace) (net.Conn, error) {
+	return n.clients().Dial(ctx, modelStation(station), pace)
+}
+
+// ModelProbe returns a function that reports whether a model guest answers at this host's port,
+// wherever the switch takes it to be. The switch learns nothing from that. It uses Port.Only.
+func (h *Host) ModelProbe(station int) func(context.Context) bool {
+	const proberNumber = 98
+	self := modelStation(proberNumber)
+	c := modelguest.NewClients(self, h.Port.Send)
+	h.Port.Only(ether.FromMachine, func(frame []byte) bool {
+		c.Receive(frame)
+		return !bytes.HasPrefix(frame, self.MAC[:])
+	})
+	return func(ctx context.Context) bool { return c.Probe(ctx, modelStation(station)) }
 }

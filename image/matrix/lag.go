@@ -57,11 +57,11 @@ func (t *Trial) burn(ctx context.Context) (done chan struct{}, err error) {
 // keepBusy has the guest compute until idle is called.
 func (t *Trial) keepBusy(ctx context.Context) (idle func(), err error) {
 	if t.rig.Native() {
-		busy := modelLoad
+		busy := t.profile().Load
 		if busy.Spin = modelguest.Traps; t.rig.CPUs() > 0 { // that secondary has work only with what the guest writes
 			busy.Pages = int(modelguest.HeapPages(modelguest.MemoryMiB<<20)) / t.rig.CPUs()
 		}
-		return func() { _ = t.rig.SetLoad(ctx, modelLoad) }, t.rig.SetLoad(ctx, busy) // the clients notice a failure
+		return func() { _ = t.rig.SetLoad(ctx, t.profile().Load) }, t.rig.SetLoad(ctx, busy) // the clients notice a failure
 	}
 	busy, cancel := context.WithCancel(ctx)
 	burnt, err := t.burn(busy)

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// loadClients, loadSlots and loadShared keep the load small enough for a shared core.
-	loadClients, loadSlots, loadShared = 4, 200, 4
+	// loadClients and loadSlots keep the load small enough for a shared core.
+	loadClients, loadSlots = 4, 200
 	// lookEvery is the pause between two looks at the pair.
 	lookEvery = 50 * time.Millisecond
 	// lookFor is how long one look may take: a host that is gone never answers.
@@ -71,22 +71,26 @@ func New(ctx context.Context, pair *pairlab.Pair, clients *load.Load, log func(l
 	return t, t.startLoad(ctx)
 }
 
-// modelLoad is what a model guest does beside serving the clients.
-var modelLoad = modelguest.Load{Pages: 20, Blocks: 1}
+// profile is the pair's, or a small one.
+func (t *Trial) profile() modelguest.Profile {
+	return cmp.Or(t.rig.Profile(), modelguest.Profile{Clients: loadClients, Load: modelguest.Load{Pages: 20, Blocks: 1}})
+}
 
 func (t *Trial) startLoad(ctx context.Context) (err error) {
+	profile := t.profile()
 	if t.rig.Native() {
-		if err := t.rig.SetLoad(ctx, modelLoad); err != nil {
+		if err := t.rig.SetLoad(ctx, profile.Load); err != nil {
 			return err
 		}
 	}
 	t.load, err = load.Start(context.WithoutCancel(ctx), load.Config{
-		Dial: t.rig.Dial, Clients: loadClients, First: t.clients, Slots: loadSlots, Shared: loadShared,
+		Dial: t.rig.Dial, Clients: profile.Clients, First: t.clients, Slots: loadSlots,
+		Shared: profile.Clients, // with more clients for each key, porcupine's search explodes
 	})
 	if err != nil {
 		return err
 	}
-	t.clients += loadClients
+	t.clients += profile.Clients
 	t.ours = true
 	return t.answered(ctx)
 }

@@ -59,12 +59,12 @@ func peerOf(name string) string {
 // Peer is the name of the other host.
 func (p *Pair) Peer(name string) string { return peerOf(name) }
 
-// perm makes the files of a host's /perm.
-func (p *Pair) perm(name string) (map[string][]byte, error) {
+// hostConfig is a host's host.json.
+func (p *Pair) hostConfig(name string) (hostcfg.Config, error) {
 	peer := peerOf(name)
 	_, port, err := net.SplitHostPort(p.Target.Portal())
 	if err != nil {
-		return nil, err
+		return hostcfg.Config{}, err
 	}
 	if x := p.proxies[name]; x != nil {
 		port = fmt.Sprint(x.Port())
@@ -84,6 +84,15 @@ func (p *Pair) perm(name string) (map[string][]byte, error) {
 	}
 	if p.cfg.HostConfig != nil {
 		p.cfg.HostConfig(&cfg)
+	}
+	return cfg, nil
+}
+
+// perm makes the files of a host's /perm.
+func (p *Pair) perm(name string) (map[string][]byte, error) {
+	cfg, err := p.hostConfig(name)
+	if err != nil {
+		return nil, err
 	}
 	b, err := json.MarshalIndent(cfg, "", "  ")
 	if err != nil {
@@ -133,7 +142,7 @@ func (p *Pair) API(name string) *api.Client {
 		p.clients.byHost[name] = api.Dial(api.Config{
 			Address: p.hosts[name].IP(), Token: p.keys.token, Fingerprint: api.Fingerprint(public(p.keys.host[name])),
 			DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-				if p.cfg.Fast {
+				if p.cfg.Fast || p.cfg.DirectAPI {
 					return new(net.Dialer).DialContext(ctx, "unix", p.hosts[name].Native().APISocket())
 				}
 				conn, err := p.Lab.Net.Dial(ctx, address)

@@ -84,7 +84,7 @@ func (p *Pair) images(ctx context.Context) (*Images, error) {
 		return p.cfg.Images, nil
 	}
 	if p.Native() {
-		path, err := modelguest.MakeDisk(ctx, p.cfg.Dir)
+		path, err := modelguest.MakeDisk(ctx, p.cfg.Dir, p.Profile().Load.DataMiB)
 		return &Images{Guest: path}, err
 	}
 	return Build(ctx, p.cfg.Debian, nil, p.cfg.Log)

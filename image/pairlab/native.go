@@ -1,6 +1,7 @@
 package pairlab
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -11,6 +12,9 @@ import (
 
 // Native reports whether the hosts are native ones; see Config.Native.
 func (p *Pair) Native() bool { return p.cfg.Native != "" }
+
+// Profile is Config.Profile, or the zero value.
+func (p *Pair) Profile() modelguest.Profile { return *cmp.Or(p.cfg.Profile, &modelguest.Profile{}) }
 
 // SetLoad tells a model guest what to do beside serving.
 func (p *Pair) SetLoad(ctx context.Context, l modelguest.Load) error {

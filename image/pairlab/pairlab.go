@@ -39,6 +39,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/target/proxy"
@@ -124,6 +125,10 @@ type Config struct {
 	// Fast has the cable, volume and API of native hosts bypass the switches: see native.Fast.
 	// It excludes StorageNetwork and Proxied, and a host that was killed stays off.
 	Fast bool
+	// DirectAPI has only the API bypass the switches, so that a host without cables answers, too.
+	DirectAPI bool
+	// Profile gives model guests their CPUs and disks, and clients that back off. It may be nil.
+	Profile *modelguest.Profile
 	// HostConfig changes a host's host.json before it is stored; nil: nothing does.
 	HostConfig func(*hostcfg.Config)
 	// Target is the kind of target that the volume is on, one of Targets; empty means the first one.
@@ -213,6 +218,9 @@ func Start(ctx context.Context, cfg Config) (*Pair, error) {
 	}
 	if cfg.Log == nil {
 		cfg.Log = func(string) {}
+	}
+	if cfg.Profile != nil {
+		cfg.CPUs = cfg.Profile.CPUs
 	}
 	if cfg.MemoryMiB == 0 {
 		cfg.MemoryMiB = defaultMemoryMiB

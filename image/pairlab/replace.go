@@ -11,9 +11,17 @@ import (
 
 // Replace puts a fresh host in the place of one that is off, has it paired with the other one by a code, as a user does, and
 // waits until it sees the volume. All that it knows before is its name, the token and the page's password.
+// A native host keeps its settings, since each has a way of its own to the volume.
 func (p *Pair) Replace(ctx context.Context, name string) error {
 	key := hostkey.New()
-	text, err := json.Marshal(hostcfg.Config{Name: name, Token: p.keys.token})
+	cfg, err := p.hostConfig(name)
+	if err != nil {
+		return err
+	}
+	if cfg.Peer = nil; !p.Native() {
+		cfg = hostcfg.Config{Name: name, Token: p.keys.token}
+	}
+	text, err := json.Marshal(cfg)
 	if err != nil {
 		return err
 	}
@@ -21,11 +29,11 @@ func (p *Pair) Replace(ctx context.Context, name string) error {
 	if err := p.hosts[name].Reflash(ctx, files); err != nil {
 		return err
 	}
-	p.forget(name)
 	p.clients.mu.Lock()
 	p.keys.host[name] = key
 	p.clients.mu.Unlock()
-	if err := p.hosts[name].Boot(); err != nil {
+	p.forget(name)
+	if err := p.Boot(name); err != nil {
 		return err
 	}
 	other := peerOf(name)

@@ -78,6 +78,9 @@ func defineGuest(g station, diskBytes int64, cfg Config) volume.Definition {
 	if cfg.Native != "" {
 		def.MemoryMiB, def.Cmdline = modelguest.MemoryMiB, modelguest.Cmdline(lab.IP(g.number))
 	}
+	if cfg.Profile != nil {
+		def.Disks[0].SizeBytes = cfg.Profile.DiskBytes()
+	}
 	if def.CPUs = cfg.CPUs; cfg.CPUs == 1 {
 		def.Protection = volume.ProtectionCheckpoints
 	}

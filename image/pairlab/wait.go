@@ -14,6 +14,7 @@ import (
 
 	"github.com/duet-ft/duet/appliance/agent/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/progress"
 )
@@ -227,6 +228,9 @@ func (p *Pair) StartGuest(ctx context.Context, name string) error {
 
 // Dial connects to the guest's Redis over the management network.
 func (p *Pair) Dial(ctx context.Context) (net.Conn, error) {
+	if p.cfg.Profile != nil {
+		return p.Lab.Net.DialModelPaced(ctx, p.guest.number, modelguest.BackOff)
+	}
 	if p.Native() {
 		return p.Lab.Net.DialModel(ctx, p.guest.number)
 	}

@@ -44,11 +44,23 @@ func (c *Clients) Receive(frame []byte) {
 // Repeat is after how long a request is sent again at first, and so the resolution of an outage.
 const Repeat = 25 * time.Millisecond
 
+// Pace returns when a request is sent again that has waited so long already.
+type Pace func(waited time.Duration) time.Duration
+
+// Eager measures outages. But its frames also wake a host that has overlooked an input.
+func Eager(waited time.Duration) time.Duration { return min(max(Repeat, waited/200), time.Second) }
+
+// BackOff doubles the timeout as Linux's TCP does, from TCP_RTO_MIN up to TCP_RTO_MAX.
+func BackOff(waited time.Duration) time.Duration {
+	return min(waited+200*time.Millisecond, 2*time.Minute)
+}
+
 var errReset = errors.New("the guest doesn't know the session")
 
 // session is the client's end of one.
 type session struct {
 	*Clients
+	pace    Pace
 	request datagram
 	replies chan datagram
 }
@@ -65,7 +77,7 @@ func (s *session) exchange(ctx context.Context, text []byte) ([]byte, error) {
 			return nil, context.Cause(ctx)
 		case <-timer.C:
 			s.send(frame)
-			timer.Reset(min(max(Repeat, time.Since(begun)/200), time.Second))
+			timer.Reset(s.pace(time.Since(begun)))
 		case d := <-s.replies:
 			switch {
 			case d.number != s.request.number:
@@ -85,12 +97,26 @@ func (s *session) close() {
 	s.send(s.request.frame())
 }
 
-// Dial opens a session with a guest, and returns it as a connection to Redis would look.
-func (c *Clients) Dial(ctx context.Context, guest Station) (net.Conn, error) {
-	s := &session{Clients: c, replies: make(chan datagram, 16), request: datagram{
+func (c *Clients) newSession(guest Station, pace Pace) *session {
+	s := &session{Clients: c, pace: pace, replies: make(chan datagram, 16), request: datagram{
 		toMAC: guest.MAC, fromMAC: c.self.MAC, toIP: guest.IP, fromIP: c.self.IP, session: rand.Uint64() | 1,
 	}}
 	c.sessions.Store(s.request.session, s.replies)
+	return s
+}
+
+// Probe reports whether a guest answers before ctx ends. It takes none of the guest's sessions.
+func (c *Clients) Probe(ctx context.Context, guest Station) bool {
+	s := c.newSession(guest, BackOff)
+	defer c.sessions.Delete(s.request.session)
+	s.request.number++
+	_, err := s.exchange(ctx, nil)
+	return err == errReset
+}
+
+// Dial opens a session with a guest, and returns it as a connection to Redis would look.
+func (c *Clients) Dial(ctx context.Context, guest Station, pace Pace) (net.Conn, error) {
+	s := c.newSession(guest, pace)
 	if _, err := s.exchange(ctx, nil); err != nil {
 		s.close()
 		return nil, fmt.Errorf("the model guest doesn't answer: %w", err)

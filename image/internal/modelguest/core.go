@@ -18,7 +18,8 @@
 //	nic.go       frames in and out
 //	console.go   the serial port
 //	server.go    sessions and commands
-//	load.go      memory and disk blocks that it writes by itself, and checks
+//	load.go      memory that it writes by itself, and checks; blocks.go: the same on its disk
+//	profile.go   the reference VM, and KVM's costs at its size
 //	bulk.go      series of disk requests, for benchmarks
 //	datagram.go  requests and replies on the network; client.go is the other end
 //	stream.go    byte streams in large frames (segment.go); card.go is the other end
@@ -98,6 +99,8 @@ type core struct {
 	state   kvm.State // as the loader has set it; the guest never changes it
 	kicked  atomic.Bool
 	reading variable // for the last exit's answer, until the guest has taken it
+
+	mappedGiB atomic.Uint64 // see switchLog
 }
 
 func (c *core) Enter() error {
@@ -197,7 +200,10 @@ func (c *core) SetCPUID([]kvm.CPUID) error { return nil }
 
 // The guest marks the pages that it writes in mem.Memory.
 
-func (c *core) LogDirty(bool) error { return nil }
+func (c *core) LogDirty(on bool) error {
+	c.switchLog(on)
+	return nil
+}
 
 func (c *core) TakeDirty([]uint64) error { return nil }
 

@@ -84,6 +84,7 @@ func (all *cores) Boot(e *boot.Entry) error {
 }
 
 func (all *cores) LogDirty(on bool) error {
+	all.cpus[0].switchLog(on)
 	all.logging.Store(on)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 )
 
 // The disk: a file system with the kernel, the store, and the blocks of Load.Blocks.
+// Load.DataMiB follows them.
 const (
 	tableOnDisk = 2 << 20
 	ringOnDisk  = tableOnDisk + tableBytes
@@ -40,8 +42,8 @@ func kernel() []byte {
 	return b.Bytes()
 }
 
-// MakeDisk writes the guest's disk image into dir, and returns its path.
-func MakeDisk(ctx context.Context, dir string) (string, error) {
+// MakeDisk writes the guest's disk image into dir, and returns its path. dataMiB is Load.DataMiB.
+func MakeDisk(ctx context.Context, dir string, dataMiB int) (string, error) {
 	files, path := filepath.Join(dir, "model-files"), filepath.Join(dir, "model.img")
 	if err := errors.Join(os.MkdirAll(files, 0o755), os.WriteFile(filepath.Join(files, "vmlinuz"), kernel(), 0o644)); err != nil {
 		return "", err
@@ -54,5 +56,12 @@ func MakeDisk(ctx context.Context, dir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("mke2fs: %w: %s", err, said)
 	}
-	return path, os.Truncate(path, diskBytes)
+	system, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	image := make([]byte, diskBytes+min(dataMiB, FilledMiB)<<20)
+	copy(image, system)
+	_, _ = rand.NewChaCha8([32]byte{1}).Read(image[diskBytes:]) // it never fails
+	return path, os.WriteFile(path, image, 0o644)
 }

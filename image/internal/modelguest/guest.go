@@ -58,6 +58,9 @@ const (
 	pagesPerTick
 	blocksPerTick
 	spinning
+	dataMiB
+	memoryGiB
+	blocksOwed
 	pagesOwed // of this tick
 	pagesWritten
 	pagesGoal // that each CPU writes up to at once, whatever its load
@@ -273,8 +276,10 @@ func (g guest) serve() exit {
 	g.receive()
 	g.sendStream()
 	if g.beginTick() {
-		g.writeBlocks()
+		g.cpu.mappedGiB.Store(g.get(memoryGiB))
+		g.oweBlocks()
 	}
+	g.writeBlocks()
 	switch {
 	case g.get(diskRequests) > 0, g.get(bulkQueued) < g.get(bulkCount):
 		return g.submit(written)

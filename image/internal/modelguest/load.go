@@ -13,12 +13,14 @@ import (
 // all requests with an error once something is wrong.
 type Load struct {
 	Pages  int // of memory that each CPU fills with noise at each Tick
-	Blocks int // of 4 KiB that it writes and flushes at each Tick, at most MaxBlocks; it reads one back
+	Blocks int // of 4 KiB that it writes and flushes at each Tick; it reads some back
 	Spin   Spin
+	// DataMiB makes the blocks those of a database: of 8 KiB, at random places in so much of the disk,
+	// and with bursts. It must not change once blocks were written.
+	DataMiB int
+	// MemoryGiB is the size of memory whose costs in KVM are modelled.
+	MemoryGiB int
 }
-
-// MaxBlocks is the most that Load.Blocks can be.
-const MaxBlocks = 16
 
 // Spin says what the first CPU does when it has nothing to do.
 type Spin int
@@ -31,12 +33,14 @@ const (
 )
 
 // Command tells the guest to work so from now on.
-func (l Load) Command() string { return fmt.Sprintf("LOAD %d %d %d", l.Pages, l.Blocks, l.Spin) }
+func (l Load) Command() string {
+	return fmt.Sprint("LOAD ", l.Pages, l.Blocks, l.Spin, l.DataMiB, l.MemoryGiB)
+}
 
 func (g guest) setLoad(words []string) string {
-	for i, v := range []variable{pagesPerTick, blocksPerTick, spinning} {
-		n, err := strconv.ParseUint(words[i], 10, 16)
-		if err != nil || v == blocksPerTick && n > MaxBlocks {
+	for i, v := range []variable{pagesPerTick, blocksPerTick, spinning, dataMiB, memoryGiB} {
+		n, err := strconv.ParseUint(words[i], 10, 24)
+		if err != nil {
 			return "-ERR no such load"
 		}
 		g.set(v, n)
@@ -128,44 +132,5 @@ func (g guest) writePages() {
 			g.check(at, n-pages)
 		}
 		g.fill(at, n)
-	}
-}
-
-const (
-	// ringBlocks is how many blocks of the disk are written in turn.
-	ringBlocks = 512
-	readInto   = blocksAt + MaxBlocks*mem.PageSize
-)
-
-func blockOnDisk(n uint64) uint64 { return ringOnDisk + n%ringBlocks*mem.PageSize }
-
-func (g guest) writeBlocks() {
-	for i := range g.get(blocksPerTick) {
-		n, at := g.next(blocksWritten), blocksAt+i*mem.PageSize
-		g.fill(at, n)
-		g.request(opWrite, blockOnDisk(n), at, mem.PageSize)
-	}
-}
-
-// blockToCheck is the newest block or an older one in turn: the first is still in the host's write
-// cache, the others come from the volume. It reports false if nothing was written since the last.
-func (g guest) blockToCheck() (n uint64, due bool) {
-	all := g.get(blocksWritten)
-	if all == g.get(blocksChecked) {
-		return 0, false
-	}
-	return all - 1 - all%3*min(all-1, ringBlocks-1)/2, true
-}
-
-func (g guest) readBlock() {
-	if n, due := g.blockToCheck(); due {
-		g.request(opRead, blockOnDisk(n), readInto, mem.PageSize)
-	}
-}
-
-func (g guest) checkBlock() {
-	if n, due := g.blockToCheck(); due {
-		g.check(readInto, n)
-		g.set(blocksChecked, g.get(blocksWritten))
 	}
 }

@@ -74,7 +74,8 @@ func (g guest) answer(d datagram) {
 // are
 //
 //	INFO                      the boot's ID and the uptime in ns
-//	LOAD pages blocks spin    see Load
+//	LOAD pages blocks ...     see Load
+//	BLOCKS                    how many blocks the load has written
 //	PAGES                     how many pages the load has written, on the CPU with the fewest
 //	SWEEP                     each CPU checks and writes all its pages once; returns PAGES after that
 //	ECHO                      from now on, what is typed at the console is sent back
@@ -106,8 +107,10 @@ func (g guest) execute(request datagram, words []string) string {
 		return g.store(words[1], value, ":"+value)
 	case "INFO/0":
 		return fmt.Sprintf("+%016x %d", g.get(bootID), g.cpu.page.Counters().Next())
-	case "LOAD/3":
+	case "LOAD/5":
 		return g.setLoad(words[1:])
+	case "BLOCKS/0":
+		return fmt.Sprint(":", g.get(blocksWritten))
 	case "PAGES/0":
 		return fmt.Sprint(":", g.fewestPages())
 	case "SWEEP/0":

@@ -18,7 +18,7 @@ type Fast struct {
 	Portal netip.AddrPort
 }
 
-// APISocket in a Fast host's /perm is a Unix socket that leads to its API.
+// APISocket in a host's /perm is a Unix socket that leads to its API.
 const APISocket = "api.sock"
 
 // APISocket returns the path of that socket on this computer.

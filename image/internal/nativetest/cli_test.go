@@ -115,15 +115,10 @@ func newComputer(ctx context.Context, t *testing.T, pair *pairlab.Pair) *compute
 	return c
 }
 
-// duet runs a command line, and expects an exit status. It returns standard output.
-func (c *computer) duet(status int, line string, env ...string) string {
-	c.t.Helper()
-	self, err := os.Executable()
-	if err != nil {
-		c.t.Fatal(err)
-	}
+// run runs a command line, and returns its exit status, standard output and standard error.
+func (c *computer) run(line string, env ...string) (status int, stdout, stderr string) {
 	line, in, _ := strings.Cut(line, " <<< ")
-	cmd := exec.CommandContext(c.ctx, self, append([]string{c.program}, strings.Fields(line)...)...)
+	cmd := exec.CommandContext(c.ctx, "/proc/self/exe", append([]string{c.program}, strings.Fields(line)...)...)
 	var out, notes bytes.Buffer
 	cmd.Dir, cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = c.dir, slices.Concat(c.env, env), strings.NewReader(in), &out, &notes
 	cmd.SysProcAttr = &syscall.SysProcAttr{
@@ -131,13 +126,23 @@ func (c *computer) duet(status int, line string, env ...string) string {
 		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
 	}
-	begun := time.Now()
-	err = cmd.Run()
-	c.t.Logf("duet %s (%v)\n%.300s%s", line, time.Since(begun).Round(time.Millisecond), &out, &notes)
-	if got := cmd.ProcessState.ExitCode(); got != status {
-		c.t.Fatalf("exit status %d, want %d: %v", got, status, err)
+	if err := cmd.Run(); cmd.ProcessState == nil {
+		fmt.Fprintln(&notes, err)
 	}
-	return out.String()
+	return cmd.ProcessState.ExitCode(), out.String(), notes.String()
+}
+
+// duet runs a command line, and expects an exit status. It returns standard output.
+func (c *computer) duet(status int, line string, env ...string) string {
+	c.t.Helper()
+	begun := time.Now()
+	got, out, notes := c.run(line, env...)
+	line, _, _ = strings.Cut(line, " <<< ")
+	c.t.Logf("duet %s (%v)\n%.300s%s", line, time.Since(begun).Round(time.Millisecond), out, notes)
+	if got != status {
+		c.t.Fatalf("exit status %d, want %d", got, status)
+	}
+	return out
 }
 
 // startOwned starts a protected pair, and logs in with a password that only host a has.

@@ -4,19 +4,24 @@ import (
 	"flag"
 	"runtime"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/matrix"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/tier"
 )
 
 var (
-	pairsFlag = flag.Int("pairs", 2*runtime.NumCPU(), "TestMatrix: how many pairs run side by side; each takes a third of a slow core")
-	cellsFlag = flag.String("cells", ".", "TestMatrix: run the cells whose names match")
-	cpusFlag  = flag.Int("cpus", 0, "TestMatrix, TestSoak, TestLargeFrames: protect the guests by checkpoints, with so many CPUs")
+	pairsFlag     = flag.Int("pairs", 2*runtime.NumCPU(), "TestMatrix: how many pairs run side by side; each takes a third of a slow core")
+	cellsFlag     = flag.String("cells", ".", "TestMatrix: run the cells whose names match")
+	referenceFlag = flag.String("reference", "^protected:(host-killed-primary|process-killed-secondary)$",
+		"TestReferenceVM: run the cells whose names match")
+	cpusFlag = flag.Int("cpus", 0, "TestMatrix, TestSoak, TestLargeFrames: protect the guests by checkpoints, with so many CPUs")
 )
 
 // bothKinds are the cells that run a second time without -cpus, for a guest with 4 CPUs.
@@ -25,19 +30,27 @@ var bothKinds = []string{
 	"seeding:process-killed-secondary", "switching-over:process-killed-primary",
 }
 
-// runCell runs a cell on a pair of its own; cpus is pairlab.Config.CPUs.
-func runCell(t *testing.T, cell matrix.Cell, cpus int) {
-	ctx, pair := startPair(t, pairlab.Config{CPUs: cpus})
+// runCell runs a cell on a pair of its own.
+func runCell(t *testing.T, cell matrix.Cell, cfg pairlab.Config) {
+	ctx, pair := startPair(t, cfg)
 	trial, err := matrix.New(ctx, pair, nil, func(line string) { t.Log(line) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer trial.Close()
+	begun := time.Now()
 	out, err := trial.Run(ctx, cell)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Log(out)
+	if t.Log(out); cfg.Profile != nil {
+		reply, err := dial(ctx, t, pair.Dial).do("BLOCKS")
+		blocks, parseErr := strconv.Atoi(strings.TrimPrefix(reply, ":"))
+		check(t, err, parseErr)
+		if t.Logf("%.0f random writes a second", float64(blocks)/time.Since(begun).Seconds()); blocks == 0 {
+			t.Error("the guest has written nothing")
+		}
+	}
 }
 
 // TestFailover cuts the power of the primary while clients write.
@@ -45,7 +58,7 @@ func TestFailover(t *testing.T) {
 	tier.In(t, "native-failovers", "race")
 	t.Parallel()
 	cells := matrix.Cells()
-	runCell(t, cells[slices.IndexFunc(cells, func(c matrix.Cell) bool { return c.Name() == "protected:host-killed-primary" })], 0)
+	runCell(t, cells[slices.IndexFunc(cells, func(c matrix.Cell) bool { return c.Name() == "protected:host-killed-primary" })], pairlab.Config{})
 }
 
 // TestMatrix runs all cells that need no emulated host, or those of them that -cells names.
@@ -70,7 +83,7 @@ func TestMatrix(t *testing.T) {
 		places <- struct{}{}
 		all.Go(func() {
 			defer func() { <-places }()
-			t.Run(name, func(t *testing.T) { runCell(t, cell, cpus) })
+			t.Run(name, func(t *testing.T) { runCell(t, cell, pairlab.Config{CPUs: cpus}) })
 		})
 	}
 	for _, cell := range cells {
@@ -80,4 +93,14 @@ func TestMatrix(t *testing.T) {
 	}
 	all.Wait()
 	t.Logf("%d cells in %v", len(cells), time.Since(begun).Round(time.Second))
+}
+
+// TestReferenceVM runs cells with the reference VM, one at a time: its writes take both cores.
+func TestReferenceVM(t *testing.T) {
+	tier.In(t, "native-matrix", "reference")
+	cells, err := matrix.Select(slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !c.Native() }), *referenceFlag)
+	check(t, err)
+	for _, cell := range cells {
+		t.Run(cell.Name(), func(t *testing.T) { runCell(t, cell, pairlab.Config{Profile: &modelguest.Reference}) })
+	}
 }

@@ -44,8 +44,9 @@ const hangs = 6 * time.Minute
 func startHosts(t testing.TB, cfg pairlab.Config) (context.Context, *pairlab.Pair) {
 	t.Helper()
 	var err error
-	if cfg.Native, err = program(); err != nil {
-		t.Fatal(err)
+	if cfg.Native == "" {
+		cfg.Native, err = program()
+		check(t, err)
 	}
 	// Not t.TempDir: istgt takes no quotes or blanks in a path, which has the test's name there.
 	if cfg.Dir, err = os.MkdirTemp(buildDir, ""); err != nil {

@@ -43,7 +43,7 @@ func newRig(b *testing.B, define func(*volume.Definition)) rig {
 
 func (r rig) dial() session {
 	return dial(r.ctx, r, func(ctx context.Context) (net.Conn, error) {
-		return r.card.Dial(ctx, station(pairlab.GuestNumber))
+		return r.card.Dial(ctx, station(pairlab.GuestNumber), modelguest.Eager)
 	})
 }
 

@@ -53,8 +53,8 @@ func runInit(config string) error {
 		return fmt.Errorf("make the root file system: %w", err)
 	}
 	n, err := newNetwork(cfg)
-	if err == nil && cfg.Fast != nil {
-		err = errors.Join(relayAPI(), n.sendEnds(*cfg.Fast))
+	if err = errors.Join(err, relayAPI()); err == nil && cfg.Fast != nil {
+		err = n.sendEnds(*cfg.Fast)
 	}
 	if err != nil {
 		return fmt.Errorf("set up the network: %w", err)

@@ -1,0 +1,251 @@
+package nativetest
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/upstest"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/image/internal/judge"
+	"github.com/duet-ft/duet/image/internal/modelguest"
+	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/target/proxy"
+)
+
+// The pauses between two requests for a host's status, and between two of a client.
+const statusEvery, writeEvery = time.Second, 200 * time.Millisecond
+
+// site is a pair with its UPSes, its backup server, its owner's computer, clients and a judge.
+type site struct {
+	*pairlab.Pair
+	t       *testing.T
+	ctx     context.Context // ends with the first violation
+	fail    context.CancelCauseFunc
+	running sync.WaitGroup
+	ups     *upstest.Server
+	cli     *computer
+	unit    hostcfg.Volume
+
+	random   *rand.Rand
+	episodes []*episode
+	// The newest copies of the VM, for the episode that uses the VM.
+	snapshot, backup vmCopy
+
+	changing sync.Mutex
+	world    world
+
+	mu    sync.Mutex
+	judge *judge.Judge
+}
+
+// world is what the draws have done to a site.
+type world struct {
+	judge.Facts // NoVolume stands only for the cable
+	paths       [2]proxy.Mode
+	nas         proxy.Mode
+}
+
+// newSite starts the reference VM, with so little data and work that jobs take seconds and several
+// pairs share a core. program is the hosts', or empty for the usual one.
+func newSite(t *testing.T, seed uint64, program string) *site {
+	profile := modelguest.Reference
+	profile.Clients, profile.Load.Pages, profile.Load.Blocks, profile.Load.DataMiB = 3, 1, 1, 2
+	if seed%2 == 1 {
+		profile.CPUs = 0
+	}
+	s := &site{t: t, ups: upstest.Start(t, pairlab.Names[:]...), random: rand.New(rand.NewPCG(seed, 0))}
+	_, s.Pair = startPair(t, pairlab.Config{
+		Native: program, Profile: &profile, DirectAPI: true, Processors: 1,
+		HostConfig: func(c *hostcfg.Config) {
+			patient(c)
+			s.unit = *c.Volume
+			c.UPS = &hostcfg.UPS{Server: fmt.Sprint(lab.TargetIP, ":", s.ups.Port), Name: c.Name}
+		},
+	})
+	s.ctx, s.fail = context.WithCancelCause(t.Context())
+	setBackup(s.ctx, t, s.Pair, startS3(t))
+	s.cli = newComputer(s.ctx, t, s.Pair)
+	t.Cleanup(s.running.Wait)
+	s.judge = judge.New(time.Now(), profile.Clients)
+	s.every(statusEvery, func() { s.tell(func(j *judge.Judge) { j.Tick(time.Now()) }) })
+	for n := range profile.Clients {
+		s.every(writeEvery, func() { s.write(n) })
+	}
+	for host := range pairlab.Names {
+		s.watch(host)
+	}
+	s.await(func() bool { return ask(s, (*judge.Judge).Protected) })
+	return s
+}
+
+func (s *site) log(format string, args ...any) {
+	s.t.Log(time.Now().UTC().Format("15:04:05.000 ") + fmt.Sprintf(format, args...))
+}
+
+// must is for the lab's own errors.
+func (s *site) must(err error) {
+	if err != nil {
+		s.fail(err)
+	}
+}
+
+func (s *site) sleep(d time.Duration) bool { return pairlab.Sleep(s.ctx, d) == nil }
+
+func (s *site) await(holds func() bool) {
+	for !holds() && s.sleep(100*time.Millisecond) {
+	}
+}
+
+func (s *site) every(pause time.Duration, do func()) {
+	s.running.Go(func() {
+		for do(); s.sleep(pause); do() {
+		}
+	})
+}
+
+func (s *site) api(host int) *api.Client { return s.API(pairlab.Names[host]) }
+
+func (s *site) machine(host int) *lab.Host { return s.Host(pairlab.Names[host]) }
+
+func (s *site) tell(f func(*judge.Judge)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f(s.judge)
+	s.must(s.judge.Err())
+}
+
+func ask[T any](s *site, f func(*judge.Judge) T) (answer T) {
+	s.tell(func(j *judge.Judge) { answer = f(j) })
+	return answer
+}
+
+func (s *site) facts() judge.Facts { return ask(s, (*judge.Judge).Facts) }
+
+func (s *site) counts() judge.Counts {
+	return ask(s, func(j *judge.Judge) judge.Counts { return j.Counts })
+}
+
+func (s *site) harm(edit func(*world)) { s.change((*judge.Judge).Harm, edit) }
+
+func (s *site) repair(edit func(*world)) { s.change((*judge.Judge).Repair, edit) }
+
+// change edits the world, tells the judge, and makes the lab so.
+func (s *site) change(report func(*judge.Judge, time.Time, judge.Facts), edit func(*world)) {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	if s.ctx.Err() != nil { // the pair stays as the judge found it
+		return
+	}
+	was, w := s.world, &s.world
+	edit(w)
+	facts, modes := w.Facts, w.paths
+	for n := range modes {
+		modes[n] = cmp.Or(w.nas, modes[n])
+		facts.Hosts[n].NoVolume = w.Hosts[n].NoVolume || modes[n] != proxy.Mode{Delay: modes[n].Delay}
+	}
+	s.tell(func(j *judge.Judge) { report(j, time.Now(), facts) })
+	for n, h := range w.Hosts {
+		s.Proxy(pairlab.Names[n]).Set(modes[n])
+		switch m := s.machine(n); {
+		case h.Off:
+			s.must(m.Kill())
+		case was.Hosts[n].Off && m.Off() != nil:
+			s.must(m.Boot())
+		case h.Hangs != was.Hosts[n].Hangs:
+			s.must(s.SetFrozen(pairlab.Names[n], h.Hangs))
+		}
+	}
+	for n, h := range w.Hosts {
+		partner := w.Hosts[1-n]
+		for nic, pulled := range []bool{h.NoClients, h.NoCable || partner.NoCable || partner.Off, h.NoVolume} {
+			if err := s.machine(n).Plug(s.ctx, nic, !pulled); !h.Off && !h.Leaving {
+				s.must(err)
+			}
+		}
+	}
+	s.tell(func(j *judge.Judge) { j.Repair(time.Now(), facts) }) // answers count from now on
+}
+
+// write is client n for the life of one connection. The first one doesn't back off, so it shows
+// when an outage ends.
+func (s *site) write(n int) {
+	dial := s.Dial
+	if n == 0 {
+		dial = func(ctx context.Context) (net.Conn, error) {
+			return s.Lab.Net.DialModelPaced(ctx, pairlab.GuestNumber, func(time.Duration) time.Duration { return writeEvery })
+		}
+	}
+	conn, err := dial(s.ctx)
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	defer context.AfterFunc(s.ctx, func() { conn.Close() })()
+	for in := bufio.NewScanner(conn); s.sleep(writeEvery); {
+		s.tell(func(j *judge.Judge) { j.Ask(time.Now(), n) })
+		fmt.Fprintf(conn, "%s\nINCR %d\nINFO\n", s.Profile().Load.Command(), n)
+		var reply, boot string
+		for i := 0; i < 3 && in.Scan(); i++ {
+			reply += in.Text() + " "
+		}
+		if reply == "" {
+			s.tell(func(j *judge.Judge) { j.Reset(n) })
+			return
+		}
+		var value int
+		if _, err := fmt.Sscanf(reply, "+OK :%d +%s", &value, &boot); err != nil {
+			s.tell(func(j *judge.Judge) { j.Damaged(reply) })
+		}
+		s.tell(func(j *judge.Judge) { j.Answer(time.Now(), n, value, boot) })
+	}
+}
+
+// watch reports to the judge what a host says, and whether the guest answers there.
+func (s *site) watch(host int) {
+	s.every(statusEvery, func() { s.status(host) })
+	s.every(3*statusEvery, func() {
+		jobs, _ := s.api(host).Jobs(s.ctx) // a host that is off has none
+		for _, job := range jobs {
+			s.tell(func(j *judge.Judge) { j.Job("host "+pairlab.Names[host], job) })
+		}
+	})
+	probe := s.machine(host).ModelProbe(pairlab.GuestNumber)
+	s.every(writeEvery, func() {
+		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+		defer cancel()
+		if sent := time.Now(); probe(ctx) {
+			s.tell(func(j *judge.Judge) { j.Probe(sent, time.Now(), host) })
+		}
+	})
+}
+
+// status returns how a host sees the VM, or the zero value.
+func (s *site) status(host int) api.VMStatus {
+	ctx, cancel := context.WithTimeout(s.ctx, judge.NoticedWithin)
+	defer cancel()
+	asked := time.Now()
+	status, err := s.api(host).Status(ctx)
+	if err == nil {
+		s.tell(func(j *judge.Judge) { j.Status(asked, host, status) })
+	}
+	return append(status.VMs, api.VMStatus{})[0]
+}
+
+func (s *site) describe() string {
+	text := fmt.Sprintf("%+v", s.facts())
+	for _, name := range pairlab.Names {
+		ctx, cancel := context.WithTimeout(s.t.Context(), judge.NoticedWithin)
+		text += fmt.Sprintf("\nhost %s: %s", name, statusOf(ctx, s.Pair, name))
+		cancel()
+	}
+	return text
+}
