@@ -51,7 +51,7 @@ verbose := -v -count=1 -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-matrix ci-hosts \
 	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
-	soak-pair soak-native soak-backups soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
+	reference soak-pair soak-native soak-owners soak-backups soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
@@ -99,6 +99,8 @@ help-all: help
 	@echo '                      LIGHT=1: both seed sooner, for a slow computer; make matrix takes FAILOVERS=n, too;'
 	@echo '                      TARGET=lio: the volume of these three is on Linux'"'"'s own target in the place of istgt;'
 	@echo '                      TARGET=lio-listed: which lets in the names of the two hosts and of no VM'
+	@echo 'make soak-owners [DRAWS=n] [SEED=s] [PAIRS=n]   2,000 actions of owners and faults on top of each other, under one judge'
+	@echo 'make reference [CELLS=regexp]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
 	@echo 'make soak-backups [BACKUPS=n] [SEED=s]   200 backups on native pairs, under random writes and faults'
 	@echo 'make soak-postgres [FAILOVERS=n]   PostgreSQL on 4 processors through 25 emulated failovers and switchovers'
 	@echo 'make soak-netboot     new servers booted by PXE, HTTP and proxy DHCP, and from all kinds of disks'
@@ -250,6 +252,12 @@ soak-pair: soak-native soak-emulated
 
 soak-native: packages
 	$(call tier,soak-native) $(verbose) -failovers $(or $(NATIVE),1000) -seed $(or $(SEED),0)
+
+soak-owners: packages
+	$(side-by-side) $(call tier,soak-owners) $(verbose) $(only) -parallel 3 -draws $(or $(DRAWS),2000) -seed $(or $(SEED),0) $(if $(PAIRS),-pairs $(PAIRS))
+
+reference: packages
+	$(call tier,reference) $(verbose) -reference '$(or $(CELLS),.)'
 
 soak-backups: packages
 	$(call tier,soak-backups) $(verbose) -backups $(or $(BACKUPS),200) -seed $(or $(SEED),0)

@@ -65,6 +65,9 @@ func fakeVM(name, dir string) error {
 	}
 	live := api.Event{At: time.Now(), VM: "lies", Role: "primary", What: "went live"}
 	fmt.Fprintln(os.Stderr, vmsock.EventLine(live))
+	if name == "unlucky" {
+		fmt.Fprintln(os.Stderr, vmsock.EventLine(api.Event{At: time.Now(), What: "a write failed", Reason: api.ReasonWritesInDoubt}))
+	}
 	v, err := net.Listen("unix", filepath.Join(dir, vmsock.VsockName))
 	if err != nil {
 		return err

@@ -9,10 +9,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
+	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
@@ -23,7 +26,7 @@ const (
 	answerGrace = 500 * time.Millisecond
 	// networkLimit is how long an instance waits for netcfg to take up new settings.
 	networkLimit = 20 * time.Second
-	// partnerLimit is how long a host on trial waits for a partner that has VMs; after the host's
+	// partnerLimit is how long a host on trial waits for its partner to serve; after the host's
 	// start, when its ports may not forward yet, it waits networkLimit more.
 	partnerLimit = 5 * time.Second
 )
@@ -98,22 +101,36 @@ func (d *instance) restartSoon() {
 
 func (d *instance) restarting() bool { return d.restartWanted.Load() }
 
-// neededByVMs reports whether a trial should give way, now that the partner is gone: the partner had
-// VMs, and with the settings before, this host can run them.
-func (d *instance) neededByVMs(ctx context.Context) bool {
+// partnerServes reports whether VMs can do without a host that is on trial.
+func partnerServes(session link.State) bool {
+	p := session.Partner
+	if !session.Up() || p == nil || fitness.CutOff(p.UnfitReason) {
+		return false
+	}
+	return !slices.ContainsFunc(p.VMs, func(c api.Copy) bool {
+		held := p.Drained || c.ErrorReason == api.ReasonSettingsUnconfirmed || c.ErrorReason == pair.ReasonVolumeLost
+		return held && !c.Live && c.Owner != api.OwnerNobody
+	})
+}
+
+// neededByVMs reports whether VMs should run, and this host could run them with its settings before
+// the trial. Those that were shut down with the whole pair wait, so that its hosts can start at a
+// new site one after the other: they count only once the partner has gone again.
+func (d *instance) neededByVMs(ctx context.Context, partnerLeft bool) bool {
 	if d.drained() || !withStore(d, func(s *hostset.Store) bool { return s.Worked }) {
 		return false
 	}
 	v, err := d.volume.Volume()
 	if err != nil {
-		return d.sharing.partnerRuns() != nil
+		p := d.link.State().Partner
+		return p != nil && slices.ContainsFunc(p.VMs, func(c api.Copy) bool { return c.Live })
 	}
 	ctx, cancel := context.WithTimeout(ctx, partnerLimit)
 	defer cancel()
 	return slices.ContainsFunc(d.fleet.List(), func(vm *fleet.VM) bool {
 		def, _ := vm.Definition()
 		block, err := define.Block(ctx, v, def)
-		return err == nil && !block.Off() && !block.Parked()
+		return err == nil && !block.Off() && (partnerLeft || !block.Parked())
 	})
 }
 
@@ -122,7 +139,7 @@ func (d *instance) neededByVMs(ctx context.Context) bool {
 func (d *instance) keepSettings(ctx context.Context, end func()) {
 	tick := time.NewTicker(min(time.Second, d.opt.Poll))
 	defer tick.Stop()
-	for heard := time.Now().Add(networkLimit); ; {
+	for served, met := time.Now().Add(networkLimit), false; ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -134,13 +151,14 @@ func (d *instance) keepSettings(ctx context.Context, end func()) {
 			d.restartWanted.Store(false) // the change stays staged
 		case <-tick.C:
 		}
-		if d.link.State().Up() {
-			heard = time.Now()
+		session := d.link.State()
+		if met = met || session.Up(); partnerServes(session) {
+			served = time.Now()
 		}
 		switch {
 		case !d.onTrial():
 		case withStore(d, func(s *hostset.Store) bool { return s.Expired(time.Now()) }),
-			time.Since(heard) > partnerLimit && !d.restarting() && d.neededByVMs(ctx):
+			time.Since(served) > partnerLimit && !d.restarting() && d.neededByVMs(ctx, met && !session.Up()):
 			if err := d.undo(); err != nil {
 				d.report.LogChange("settings", api.OneLine(err.Error()))
 			}

@@ -1,12 +1,14 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -23,8 +25,9 @@ type errorCounter interface{ SharedErrors() uint64 }
 
 // writeErrors joins a doubt.Ledger to this host's sessions, to /perm and to the partner.
 type writeErrors struct {
-	d    *instance
-	path string
+	d        *instance
+	path     string
+	unlisted atomic.Bool // there was an error since the VMs were listed
 
 	mu     sync.Mutex
 	ledger doubt.Ledger
@@ -57,21 +60,20 @@ func (w *writeErrors) change(f func(doubt.Ledger) doubt.Ledger) {
 	w.ledger = f(w.ledger)
 }
 
-// hear takes an event. Any session may get another one's error, so all VMs that write on either
-// host are in doubt.
+// hear takes an event. It must not wait for the VMs' processes, so run asks which others write.
 func (w *writeErrors) hear(e api.Event) {
-	if e.Reason != api.ReasonWritesInDoubt {
-		return
+	if e.Reason == api.ReasonWritesInDoubt {
+		w.raise(w.d.meter.listed.Load(), e.VM)
+		w.unlisted.Store(true)
 	}
-	var vms []string
-	if e.VM != "" {
-		vms = append(vms, e.VM)
-	}
-	if l := w.d.meter.listed.Load(); l != nil {
-		for _, v := range l.vms {
-			if v.Owner != api.OwnerNobody || v.DiskWork != nil || w.d.link.DiskWork(v.Name) != nil {
-				vms = append(vms, v.Name)
-			}
+}
+
+// raise notes an error. Any session may get another one's, so all VMs that write on either host
+// are in doubt.
+func (w *writeErrors) raise(l *listing, vms ...string) {
+	for _, v := range cmp.Or(l, &listing{}).vms {
+		if v.Owner != api.OwnerNobody || v.DiskWork != nil || w.d.link.DiskWork(v.Name) != nil {
+			vms = append(vms, v.Name)
 		}
 	}
 	w.change(func(l doubt.Ledger) doubt.Ledger { return l.Raise(w.d.name, time.Now(), vms) })
@@ -88,7 +90,11 @@ func (w *writeErrors) run(ctx context.Context) {
 			if _, _, open := w.get().Open(); !open {
 				w.d.report.Emit(api.EventVolume, api.ReasonWritesInDoubt, "")
 			}
-			w.hear(api.Event{Reason: api.ReasonWritesInDoubt})
+			w.unlisted.Store(true)
+		}
+		if w.unlisted.Swap(false) {
+			_, _ = w.d.VMs(ctx) // it renews the listing
+			w.raise(w.d.meter.listed.Load())
 		}
 		blocks, _ := w.d.volume.Blocks() // nil without a volume
 		if now, ok := blocks.(errorCounter); ok && now != session {

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -47,4 +48,23 @@ func TestWriteErrorStays(t *testing.T) {
 	if done, err := c.AcknowledgeAlerts(t.Context()); err != nil || !done.Any || inDoubt() {
 		t.Errorf("acknowledged: %+v, %v", done, err)
 	}
+}
+
+// TestWriteErrorNamesAllThatRun: one VM's session may get the error for another one's write.
+func TestWriteErrorNamesAllThatRun(t *testing.T) {
+	a, _ := pairOf(t)
+	a.format(t)
+	a.start(t)
+	c := a.client(t, "s3cret")
+	for _, name := range []string{"db", "unlucky"} {
+		a.eventually(t, "VM "+name, func() bool {
+			_, _ = c.Create(t.Context(), definition(name, 64)) // refused until the volume is there
+			vm, err := c.VM(t.Context(), name)
+			return err == nil && vm.Live
+		})
+	}
+	a.eventually(t, "both names", func() bool {
+		s, _ := c.Status(t.Context())
+		return strings.Contains(s.Sentence, "lost other writes of db and unlucky")
+	})
 }

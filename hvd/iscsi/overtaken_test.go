@@ -22,7 +22,12 @@ func TestLostWrite(t *testing.T) {
 		f.mu.Unlock()
 		begun, done := time.Now(), make(chan error, 1)
 		go func() { done <- s.Write(t.Context(), 8, make([]byte, 512)) }()
-		for time.Sleep(time.Second); len(done) == 0; time.Sleep(time.Second) {
+		for _, want := range []bool{false, true} {
+			if time.Sleep(6 * time.Second); s.Overdue() != want {
+				t.Errorf("after %v, overdue isn't %t", time.Since(begun), want)
+			}
+		}
+		for ; len(done) == 0; time.Sleep(time.Second) {
 			mustDo(t, "another write", s.Write(t.Context(), 0, make([]byte, 512)))
 			mustDo(t, "a flush", s.Sync(t.Context()))
 		}

@@ -377,6 +377,12 @@ func (m *Machine) TakeDirty(set []uint64) error {
 	return nil
 }
 
+// TakeDirtyEarly does most of TakeDirty's work on another goroutine, while the guest runs. KVM
+// write-protects each page again, and a long round leaves millions.
+func (m *Machine) TakeDirtyEarly(ctx context.Context, set []uint64) error {
+	return m.log.Read(ctx, func() error { return m.core.TakeDirty(set) })
+}
+
 // SetFresh makes time-stamp reads ask for a new anchor when the last one is
 // older than d; 0 for never, as on a secondary.
 func (m *Machine) SetFresh(d time.Duration) error {

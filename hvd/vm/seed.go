@@ -142,6 +142,9 @@ func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *S
 	for done := false; !done; stats.Rounds++ {
 		begun := time.Now()
 		sent, err := todo.send(ctx, metered, e.memory(), p.pages, stats)
+		if err == nil && e.cp == nil { // dirty rings are emptied as they fill
+			err = e.m.TakeDirtyEarly(ctx, written)
+		}
 		if err != nil {
 			return err
 		}

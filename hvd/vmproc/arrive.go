@@ -2,6 +2,7 @@ package vmproc
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -31,20 +32,26 @@ type arrival struct {
 // other host's guest, so it looks again, also if it refuses the transfer. While the guest runs, its
 // disks can only grow.
 func (p guests) Receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival, error) {
-	looked := make(chan error, 1)
-	go func() {
-		outdated, err := p.renew(p.life, pair.Standby, pair.Receiving, pair.Secondary)
+	current := func(ctx context.Context) error {
+		outdated, err := p.renew(ctx, pair.Standby, pair.Receiving, pair.Secondary)
 		if outdated {
-			err = driver.ErrOutdated
+			return driver.ErrOutdated
 		}
-		looked <- err
-	}()
-	return p.receive(b, from, looked)
+		return err
+	}
+	a, err := p.receive(b, from, current)
+	if err != nil && p.renewing.TryLock() { // the other host may retry faster than a slow volume answers
+		go func() {
+			defer p.renewing.Unlock()
+			_ = current(p.life) // the next refusal looks again
+		}()
+	}
+	return a, err
 }
 
 // receive makes the machine, and tells the hashes of all pages that are here, before the first page
-// is sent. It does so only if current gives nil, so no outdated process ever gets a copy.
-func (p *Process) receive(b wire.SeedBegin, from driver.Stream, current <-chan error) (driver.Arrival, error) {
+// is sent. It does so only if current returns nil, so no outdated process ever gets a copy.
+func (p *Process) receive(b wire.SeedBegin, from driver.Stream, current func(context.Context) error) (driver.Arrival, error) {
 	if line := p.unfit(b); line != "" {
 		return nil, p.refuseState(line)
 	}
@@ -73,11 +80,12 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream, current <-chan e
 		return nil, err
 	}
 	g.adoptSizes(b)
-	a := &arrival{g: g}
+	a, looked := &arrival{g: g}, make(chan error, 1)
+	go func() { looked <- current(g.ctx) }()
 	a.telling.Go(func() {
 		var err error
 		select {
-		case err = <-current:
+		case err = <-looked:
 		case <-g.ctx.Done(): // it was dropped
 			return
 		}

@@ -186,9 +186,5 @@ func TestOutdated(t *testing.T) {
 	}
 }
 
-// upToDate is the result of a look that finds the definition unchanged.
-func upToDate() <-chan error {
-	looked := make(chan error)
-	close(looked)
-	return looked
-}
+// upToDate is a look that finds the definition unchanged.
+func upToDate(context.Context) error { return nil }

@@ -122,7 +122,7 @@ func TestReceiveRefuses(t *testing.T) {
 		{wire.SeedBegin{Memory: 128 << 20, Host: good}, "its copy has 67108864 bytes of memory, host a's has 134217728"},
 		{wire.SeedBegin{Memory: 64 << 20, Host: good, Disks: "2048+4096"}, "its disks lie at blocks unknown, host a's at 2048+4096"},
 	} {
-		_, err := p.receive(c.begin, nil, upToDate())
+		_, err := p.receive(c.begin, nil, upToDate)
 		if no := driver.Unfit(""); !errors.As(err, &no) || !strings.Contains(string(no), c.want) {
 			t.Errorf("error %v, want %q", err, c.want)
 		}

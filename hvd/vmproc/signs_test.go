@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
 func TestCarrierIsCheckedOnlyDuringAStall(t *testing.T) {
@@ -28,4 +29,44 @@ func TestVolumeIsBusyOncePerProgress(t *testing.T) {
 	if first, second := s.volumeBusy(), s.volumeBusy(); !first || second {
 		t.Errorf("busy after new commands: %v; without: %v", first, second)
 	}
+}
+
+func TestNoWriteErrorStaysUntold(t *testing.T) {
+	var count uint64
+	s, begun := &signs{sharedErrors: func() uint64 { return count }}, time.Now()
+	for _, step := range []struct {
+		second time.Duration
+		count  uint64
+		told   bool
+	}{{0, 0, false}, {1, 1, true}, {2, 9, false}, {61, 9, true}, {200, 9, false}} {
+		if count = step.count; s.newErrors(begun.Add(step.second*time.Second)) != step.told {
+			t.Errorf("want %+v", step)
+		}
+	}
+}
+
+func TestWorseHostClaimsLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct {
+			rank             upkeep.Rank
+			noCarrier, hears bool
+			want             time.Duration
+		}{
+			{upkeep.Fit, false, false, 0},
+			{upkeep.Ailing, false, false, time.Second},
+			{upkeep.Ailing, false, true, 0},
+			{upkeep.CutOff, false, true, 5 * time.Second},
+			{upkeep.Fit, true, false, 5 * time.Second},
+		} {
+			p, begun := &Process{}, time.Now()
+			p.rank.Store(uint32(c.rank))
+			if p.cutOff = func() bool { return c.noCarrier }; c.hears {
+				p.news.heard = begun
+			}
+			p.giveWay(t.Context(), 7)
+			if p.giveWay(t.Context(), 7); time.Since(begun) != c.want {
+				t.Errorf("%+v: a claim and its retry wait %v", c, time.Since(begun))
+			}
+		}
+	})
 }

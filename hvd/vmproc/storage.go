@@ -68,9 +68,16 @@ func (p *Process) openVolume(ctx context.Context, hello warden.Hello) (err error
 	return nil
 }
 
+// watched is the part of an iscsi.Session that watchTarget uses.
+type watched interface {
+	Overdue() bool
+	Write(ctx context.Context, lba uint64, p []byte) error
+	Sync(ctx context.Context) error
+}
+
 // watchTarget finds writes that the target has dropped. The guest's later requests wait for such a
 // write, so this sends the write and the flush that show whether the target is merely slow.
-func (p *Process) watchTarget(ctx context.Context, s *iscsi.Session) {
+func (p *Process) watchTarget(ctx context.Context, s watched) {
 	// Only the first sector of the counter has a meaning. With blocks of 4 KiB there is no other.
 	spare := make([]byte, arbiter.CounterSize-p.share.BlockSize)
 	for tick := time.Tick(arbiterTimeout); ; {

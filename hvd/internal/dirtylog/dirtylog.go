@@ -8,6 +8,7 @@
 package dirtylog
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 )
@@ -58,6 +59,17 @@ func (s *Switch) set(on bool) (err error) {
 	}
 	s.on, s.failed = on, err != nil
 	return err
+}
+
+// Read calls read, which takes pages from the log while the CPUs run, if the log is on and ctx hasn't
+// ended. So a state transfer that was given up takes no pages from the next one, which calls Now.
+func (s *Switch) Read(ctx context.Context, read func() error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.on || s.closed || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return read()
 }
 
 // Close waits for the background work, so that the machine can be freed.

@@ -1,7 +1,9 @@
 package dirtylog
 
 import (
+	"context"
 	"errors"
+	"io"
 	"math/rand/v2"
 	"runtime"
 	"sync/atomic"
@@ -43,5 +45,17 @@ func TestFailedRequestShows(t *testing.T) {
 	s.Request(true)
 	if s.Wait(); s.Now(true) == nil {
 		t.Error("a log that couldn't be switched on counts as on")
+	}
+}
+
+func TestReadNeedsItsLog(t *testing.T) {
+	s := &Switch{Set: func(bool) error { return nil }}
+	reads := func(ctx context.Context) bool { return s.Read(ctx, func() error { return io.EOF }) == io.EOF }
+	givenUp, cancel := context.WithCancel(t.Context())
+	if cancel(); reads(t.Context()) || s.Now(true) != nil || reads(givenUp) || !reads(t.Context()) {
+		t.Error("only a live transfer may read, and only a log that is on")
+	}
+	if s.Close(); reads(t.Context()) {
+		t.Error("a closed machine is read")
 	}
 }

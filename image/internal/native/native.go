@@ -43,12 +43,12 @@ func Race() bool {
 }
 
 // Build compiles the hosts' program to path, with the race detector if this program has it.
-func Build(ctx context.Context, path string) error {
+func Build(ctx context.Context, path string, flags ...string) error {
 	const host = "github.com/duet-ft/duet/image/internal/native/host"
 	if Race() {
-		return compile.FileWith(ctx, path, []string{"CGO_ENABLED=1"}, "-race", host)
+		return compile.FileWith(ctx, path, []string{"CGO_ENABLED=1"}, append(flags, "-race", host)...)
 	}
-	return compile.File(ctx, path, host)
+	return compile.FileWith(ctx, path, nil, append(flags, host)...)
 }
 
 // Config describes a host. Its init gets it as JSON.

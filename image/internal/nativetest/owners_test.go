@@ -109,7 +109,11 @@ func (s *site) play(count int) {
 		}
 		// The next step comes in the middle of the hosts' reaction, or after it. Now and then an
 		// outage lasts until the status must show it.
-		s.sleep(time.Duration(s.random.Int64N(int64(1500 * time.Millisecond))))
+		pause := time.Second
+		if s.random.IntN(8) == 0 { // past the hosts' timeouts
+			pause = 14 * time.Second
+		}
+		s.sleep(time.Duration(s.random.Int64N(int64(pause))))
 		switch n := s.random.IntN(40); {
 		case n == 0:
 			writes, begun := s.counts().Writes, time.Now()

@@ -5,6 +5,7 @@ package nativetest
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,6 +19,8 @@ import (
 	"github.com/duet-ft/duet/image/offline"
 	"github.com/duet-ft/duet/image/pairlab"
 )
+
+var linesFlag = flag.Int("lines", 60, "how much of each host's log a failed test shows")
 
 var buildDir string
 
@@ -83,7 +86,7 @@ func checkOutput(t testing.TB, host, path string) {
 	crash := slices.IndexFunc(lines, func(l string) bool {
 		return strings.Contains(l, "DATA RACE") || strings.Contains(l, "panic: ") || strings.Contains(l, "fatal error: ")
 	})
-	const shown = 60
+	shown := *linesFlag
 	switch {
 	case crash >= 0:
 		t.Errorf("host %s: %s", host, strings.Join(lines[crash:min(len(lines), crash+shown)], "\n"))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -108,12 +109,38 @@ func TestUpdateOntoFailingHost(t *testing.T) {
 	until(ctx, t, pair, "a", "the forced drain", func(vm api.VM) bool { return vm.Role == "solo" })
 }
 
+// dirOf is the directory of a pair's files.
+func dirOf(pair *pairlab.Pair) string {
+	return filepath.Dir(filepath.Dir(pair.Host("a").ProgramsLog()))
+}
+
+// TestNewSecret changes the CHAP secret at the target, under a guest that runs.
+func TestNewSecret(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	const secret = "a-newer-secret"
+	var user string
+	ctx, pair := startPair(t, pairlab.Config{HostConfig: func(c *hostcfg.Config) { patient(c); user = c.Volume.User }})
+	before, err := pair.Info(ctx)
+	check(t, err, pair.Target.Kill())
+	nas, err := target.Start(ctx, target.Config{
+		Dir: filepath.Join(dirOf(pair), "new"), File: filepath.Join(dirOf(pair), "volume.img"), QuickLogins: true,
+		Port: int(netip.MustParseAddrPort(pair.Target.Portal()).Port()), User: user, Secret: secret,
+	})
+	check(t, err)
+	t.Cleanup(nas.Stop)
+	for _, host := range pairlab.Names { // each has a portal of its own here
+		_, err := pair.API(host).ChangeSettings(ctx, fmt.Appendf(nil, `{"volume": {"secret": %q}}`, secret), api.SettingsChange{Alone: true})
+		check(t, err)
+	}
+	check(t, pair.Keep(ctx, "one"))
+	primary, err := pair.WaitProtected(ctx)
+	check(t, err, pair.Kill(primary), pair.Keep(ctx, "two"), errorOf(pair.SameGuest(ctx, before)))
+}
+
 // copyVolume serves a copy of the volume as a second NAS would, and returns its portal.
 func copyVolume(ctx context.Context, t *testing.T, pair *pairlab.Pair, unit hostcfg.Volume) string {
-	dir := pair.Host("a").ProgramsLog()
-	for filepath.Dir(dir) != buildDir {
-		dir = filepath.Dir(dir)
-	}
+	dir := dirOf(pair)
 	second, err := os.MkdirTemp(dir, "")
 	file := filepath.Join(second, "copy.img")
 	check(t, err, exec.CommandContext(ctx, "cp", "--sparse=always", filepath.Join(dir, "volume.img"), file).Run())

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// maxVMs bounds the names in an entry: as many as a volume holds.
+// maxVMs bounds the names in an entry.
 const maxVMs = 64
 
 // Ledger has an entry for each host that has seen an error. Its methods return a new one.
