@@ -142,7 +142,7 @@ func protection(v api.VM) string {
 		return "yes, until it knows"
 	case v.Unprotected:
 		return "no, as told"
-	case v.Role == "secondary": // Protected is the primary's word
+	case v.Role == "secondary" && !v.CopyPending: // Protected is the primary's word
 		return "by this host"
 	case v.Protected && v.Path == api.PathManagement:
 		return "yes, over the network"

@@ -56,13 +56,13 @@ func look(ctx context.Context, d daemon) (trial.Health, api.Host) {
 		switch {
 		case here == api.HereUnknown:
 			h.Is[what] = "its process doesn't answer"
-		case v.Protected || v.Role == "secondary":
+		case v.Protected || v.Role == "secondary" && !v.CopyPending:
 			h.Is[what] = ""
 		case v.Live:
 			h.Is[what] = "it runs unprotected"
 		case here == api.HereGuest:
 			h.Is[what] = "it is about to run here"
-		case v.Role == "receiving":
+		case v.Role == "receiving" || v.CopyPending:
 			h.Is[what] = "it is being copied to this host"
 			h.Copying = true
 		case v.Role == "failed" || v.Role == "waiting":

@@ -25,9 +25,12 @@ type vigil struct {
 	told    Reason // to people, last
 }
 
-// keepsVigil says that this copy is the heir of a VM whose owner isn't heard to have it.
+// keepsVigil says that this copy is the heir of a VM whose owner isn't heard to have it. The owner
+// needn't be the peer any more: a dead host may be replaced before its VMs were started here.
 func (m *Machine) keepsVigil() bool {
-	return m.cfg.Counter && m.role == Standby && !m.drained && !m.parked && m.block.Owner == m.cfg.Peer && m.block.Heir(m.cfg.Self) &&
+	b := m.block
+	others := b.Owner == m.cfg.Peer || b.Owner != m.cfg.Self && !b.Off()
+	return m.cfg.Counter && m.role == Standby && !m.drained && !m.parked && others && b.Heir(m.cfg.Self) &&
 		(!m.heard() || !m.peer.msg.Role.holds())
 }
 

@@ -22,3 +22,12 @@ func (m *Machine) Replace(peer HostID) error {
 	m.former, m.reannounce = Seed{}, false
 	return nil
 }
+
+// Orphaned reports whether the VM belongs to a host that has left the pair, and that made neither
+// of the present hosts its successor. Only a user can start it. A host without a partner can't
+// tell: the owner may be the one that it is about to be paired with.
+func (m *Machine) Orphaned() bool {
+	b := m.block
+	succeeds := func(h HostID) bool { return b.names(h) || b.Heir(h) }
+	return m.cfg.Peer != m.cfg.Nobody && b.Epoch != 0 && !b.Off() && !succeeds(m.cfg.Self) && !succeeds(m.cfg.Peer)
+}

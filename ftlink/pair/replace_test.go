@@ -215,3 +215,33 @@ func TestHeardOwnerRestartsTheWait(t *testing.T) {
 		t.Fatalf("%v after 13 s", s.m.role)
 	}
 }
+
+// TestHeirOutlivesThePairing replaces a dead host whose VM hasn't been started again yet.
+func TestHeirOutlivesThePairing(t *testing.T) {
+	const dead, self, fresh, stranger = 1, 3, 5, 7
+	for _, heir := range []HostID{self, stranger} {
+		l := newLone(t, self, fresh, Block{VM: UUID{1}, Kind: Solo, Epoch: 5, Owner: dead, Nonce: Nonce{N: heirBits(heir)}})
+		l.m.cfg.Counter = true
+		if l.run(9 * time.Second); l.m.Role() != Standby {
+			t.Error("the VM starts within its owner's lease")
+		}
+		if l.run(5 * time.Second); (l.m.Role() == Alone) != (heir == self) || l.m.Orphaned() == (heir == self) {
+			t.Errorf("with heir %v, the role is %v; orphaned: %t", heir, l.m.Role(), l.m.Orphaned())
+		}
+	}
+}
+
+func TestSecondaryIsPendingUntilTheBlockNamesIt(t *testing.T) {
+	const self, primary = 1, 3
+	seed := Seed{Incarnation: 7, N: 2}
+	l := newLone(t, self, primary, Block{VM: UUID{1}, Kind: Pair, Epoch: 5, Owner: primary, Secondary: self, Seed: Seed{Incarnation: 7, N: 1}})
+	for _, in := range []Input{Tick{}, LinkUp{Incarnation: 7}, SeedBegin{Seed: seed}, Seeded{Seed: seed}} {
+		l.step(in)
+	}
+	for seq, role := range []Role{Gating, Pairing, Primary} {
+		l.step(Received{Direct, Message{VM: UUID{1}, From: primary, Incarnation: 7, Seq: uint64(seq + 1), Role: role, Seed: seed}})
+		if l.m.Pending() == (role == Primary) {
+			t.Errorf("a %v whose peer is %v: pending %t", l.m.Role(), role, l.m.Pending())
+		}
+	}
+}

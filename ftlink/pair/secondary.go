@@ -148,3 +148,11 @@ func (m *Machine) decideClaim() {
 	}
 	m.swapTo(m.next(b, Solo, m.cfg.Self))
 }
+
+// Pending reports whether this secondary has the state, but can't count on taking over yet: the
+// block isn't known to name it. That lasts while it catches up, and while the primary's swap waits.
+func (m *Machine) Pending() bool {
+	named := m.block.Kind == Pair && m.block.Seed == m.seed
+	told := m.peer.msg.Role == Primary && m.peer.msg.Seed == m.seed
+	return m.role == Secondary && !named && !told
+}

@@ -16,6 +16,8 @@ type VMState struct {
 	CopySecondsLeft int `json:"copy_seconds_left,omitempty"`
 	// CopyQueued says that the other host is ready for the transfer, which waits for its turn.
 	CopyQueued bool `json:"copy_queued,omitempty"`
+	// CopyPending says that a secondary has the guest's state, but may not take over yet.
+	CopyPending bool `json:"copy_pending,omitempty"`
 	// PowerButton is when a user pressed the VM's power button, which its guest hasn't obeyed yet.
 	PowerButton *time.Time `json:"power_button,omitempty"`
 	// Parked says that the VM was shut down with its host, and starts again when a host can run it.
@@ -24,6 +26,8 @@ type VMState struct {
 	Heir bool `json:"heir,omitempty"`
 	// OwnerLives says that the other host isn't heard to run it, but that the volume shows that it does.
 	OwnerLives bool `json:"owner_lives,omitempty"`
+	// Orphaned says that the VM last ran on a host that has left the pair, and needs a forced start.
+	Orphaned bool `json:"orphaned,omitempty"`
 	// DiskWork is what keeps the VM, which is off, from being started; nil: nothing.
 	DiskWork *DiskWork `json:"disk_work,omitempty"`
 	// Waits is what a VM that is Booting waits for; nil: nothing.

@@ -51,6 +51,8 @@ type Status struct {
 	Wrote      bool // the guest's writes may be under way, or wait to be issued again
 	Over       bool // see Driver.Over
 	OwnerLives bool // see pair.Machine.OwnerLives
+	Pending    bool // see pair.Machine.Pending
+	Orphaned   bool // see pair.Machine.Orphaned
 	Guest      any  // as Host made it: a Live or a Replica, whose methods are the loop's; nil: there is none
 }
 
@@ -88,10 +90,15 @@ func (d *Driver) publish() {
 	case g.replica != nil:
 		guest = g.replica
 	}
-	lives := d.heir != nil && d.heir.OwnerLives()
-	if was == nil || was.Role != m.Role() || was.Protected != m.Protected() || was.Wrote != d.wrote || was.Over != d.over ||
-		was.Guest != guest || was.OwnerLives != lives || was.Block != m.Block() {
-		d.cfg.Status.Store(&Status{Role: m.Role(), Block: m.Block(), Protected: m.Protected(), Wrote: d.wrote, Over: d.over, OwnerLives: lives, Guest: guest})
+	now := Status{Role: m.Role(), Block: m.Block(), Protected: m.Protected(), Wrote: d.wrote, Over: d.over, Guest: guest}
+	if d.heir != nil {
+		now.OwnerLives = d.heir.OwnerLives()
+	}
+	if whole, ok := m.(*pair.Machine); ok { // Machine is released, and can't get more methods
+		now.Pending, now.Orphaned = whole.Pending(), whole.Orphaned()
+	}
+	if was == nil || *was != now {
+		d.cfg.Status.Store(new(now))
 	}
 }
 

@@ -137,7 +137,7 @@ func (p *Process) status() api.VM {
 	s.Error, s.ErrorReason, s.Seed, s.Failover = p.news.trouble, p.news.reason, p.news.seed, p.news.failover
 	s.Counters.Divergences = p.news.diverged
 	p.news.mu.Unlock()
-	if s.Live && p.volumeLost.Load() {
+	if s.Here() == api.HereGuest && p.volumeLost.Load() {
 		s.Error, s.ErrorReason = "its host can't reach the volume, so its disks wait", pair.ReasonVolumeLost
 	}
 	if s.Live && !p.leased() {
@@ -145,6 +145,7 @@ func (p *Process) status() api.VM {
 	}
 	s.Parked = now.Role == pair.Standby && now.Block.Parked()
 	s.Heir = s.Owner == api.OwnerOther && now.Block.Heir(p.self())
+	s.CopyPending, s.Orphaned = now.Pending, now.Orphaned
 	s.OwnerLives = s.Heir && now.OwnerLives
 	t := p.peer.Load()
 	if c := t.conn.Load(); c != nil {

@@ -61,7 +61,7 @@ func (f Facts) judge(v api.VM) verdict {
 			// here must agree with that replica.
 			replicates := copies(c.Role) || c.Role == "primary"
 			switch other.copy = c; {
-			case v.Role == "secondary" && copies(c.Role), goesOn(v.Role) && replicates:
+			case v.Role == "secondary" && (copies(c.Role) || v.CopyPending), goesOn(v.Role) && replicates:
 				return own.verdict()
 			case v.Here() == api.HereNothing && replicates:
 				other.copy.Role = "solo"
@@ -71,7 +71,7 @@ func (f Facts) judge(v api.VM) verdict {
 			return other.verdict()
 		}
 	}
-	if v.Role == "standby" && v.Owner == api.OwnerOther && !v.Parked { // it has moved since the other host told how it is
+	if v.Role == "standby" && v.Owner == api.OwnerOther && !v.Parked && !v.Orphaned { // it has moved since the other host told how it is
 		other.copy = api.Copy{Name: v.Name, Role: "solo", Live: true, Error: v.Error, ErrorReason: v.ErrorReason}
 		return other.verdict()
 	}
@@ -142,6 +142,9 @@ func (v view) byRole() verdict {
 	if c.Waits != nil {
 		return verdict{is: waiting, why: waits(c.Name, *c.Waits)}
 	}
+	if !c.Live && (c.Booting || goesOn(c.Role)) && c.ErrorReason == pair.ReasonVolumeLost {
+		return verdict{is: hindered, why: c.Error, on: here, fix: fixPath(here)}
+	}
 	if c.Booting {
 		return verdict{is: starting, on: here}
 	}
@@ -168,6 +171,9 @@ func (v view) byRole() verdict {
 		}
 		return verdict{is: protected, on: here, by: there}
 	case "secondary":
+		if c.CopyPending {
+			return verdict{is: copying, why: fmt.Sprintf("the state transfer to host %s is running", here), on: there}
+		}
 		return verdict{is: protected, on: there, by: here}
 	case "solo", "resolving":
 		return v.solo()
@@ -240,6 +246,9 @@ func (v view) standby() verdict {
 		return verdict{is: looping, why: looped(v.copy)}
 	case v.copy.Owner == api.OwnerNobody:
 		return verdict{is: off}
+	case v.copy.Orphaned && v.silent == "":
+		fix := fmt.Sprintf("Make sure that that host is off, then: duet vm force-start %s %s", v.copy.Name, v.here.name)
+		return verdict{is: unseen, why: "it ran on a host that has left the pair", fix: fix}
 	case v.copy.Parked:
 		return verdict{is: parked}
 	case v.copy.OwnerLives && v.silent != "":

@@ -31,9 +31,9 @@ func (s *story) says(host int, is api.Condition, grade api.Grade, vm api.VM) {
 	s.Status(s.now, host, api.Status{Grade: grade, VMs: []api.VMStatus{{Is: is, VM: vm}}})
 }
 
-func (s *story) green() { s.says(1, api.IsProtected, api.Fine, api.VM{Owner: api.OwnerOther}) }
+func (s *story) green() { s.says(0, api.IsProtected, api.Fine, api.VM{Live: true}) }
 
-func (s *story) alone() { s.says(1, api.IsAlone, api.Missing, api.VM{Owner: api.OwnerOther}) }
+func (s *story) alone() { s.says(0, api.IsAlone, api.Missing, api.VM{Live: true}) }
 
 func (s *story) harm(a, b Host) { s.Harm(s.now, Facts{Hosts: [2]Host{a, b}}) }
 

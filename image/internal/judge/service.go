@@ -39,12 +39,15 @@ func (j *Judge) Status(asked time.Time, host int, s api.Status) {
 func (j *Judge) Protected() bool { return j.protected }
 
 // stranded reports whether a host may not run the VM, because its partner is alive with the only
-// copy of the memory and can't hand it over. Only the owner gives up that memory, by force-start.
+// copy of the memory and can't hand it over. Only the owner gives up that memory, by cutting the power.
 // That is no excuse if the partner got the only copy through the harm that keeps it from serving.
 func (j *Judge) stranded(host int) bool {
-	partner := j.facts.Hosts[1-host]
-	return partner.Up() && j.views[host].Owner == api.OwnerOther && !j.covered && !partner.Able() &&
-		j.facts.Linked() == partner.NoVolume
+	partner, has := j.facts.Hosts[1-host], j.views[1-host].Here() == api.HereGuest
+	stuck := partner.NoClients && !partner.NoVolume
+	if j.facts.Linked() {
+		stuck = partner.NoVolume
+	}
+	return partner.Up() && has && stuck && !j.covered
 }
 
 func (j *Judge) owed() bool {

@@ -89,7 +89,7 @@ func canPair(s *site, host int) bool {
 			return false
 		}
 	}
-	return s.facts().Hosts[1-host] == judge.Host{}
+	return s.facts().Hosts[1-host] == judge.Host{} && ask(s, (*judge.Judge).Settled)
 }
 
 // while does a harm for as long as the episode is held.

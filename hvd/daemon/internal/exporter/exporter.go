@@ -111,7 +111,7 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 	for _, v := range f.Status.VMs {
 		out.put(vmInfo, 1, v.Name, string(v.Is), v.RunsOn, v.CopyOn)
 		out.states(vmState, v.State, v.Name)
-		out.put(protected, one(v.Is == api.IsProtected || v.Protected || v.Role == "secondary"), v.Name)
+		out.put(protected, one(v.Is == api.IsProtected || v.Protected || v.Role == "secondary" && !v.CopyPending), v.Name)
 		off := v.Is == api.IsOff || v.Is == api.IsPreparing || v.Is == api.IsUnfinished
 		out.put(wanted, one(!off && !v.Unprotected), v.Name)
 		out.put(live, one(v.Live), v.Name)

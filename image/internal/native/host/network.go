@@ -8,6 +8,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -45,7 +46,7 @@ func newNetwork(cfg native.Config) (*network, error) {
 		if cfg.Fast != nil && i == directNIC {
 			card.fd, err = openOffloading(name)
 		} else {
-			card, err = n.open(name, native.ControlFile+1+i)
+			card, err = n.open(name, native.ControlFile+1+i, i > directNIC)
 		}
 		if err == nil {
 			err = configure(name, c, i == 0)
@@ -99,14 +100,22 @@ func openTap(name string, flags uint16) (int, error) {
 }
 
 // open makes a tap, and carries its frames from and to a socket.
-func (n *network) open(name string, socket int) (*nic, error) {
+func (n *network) open(name string, socket int, storage bool) (*nic, error) {
 	fd, err := openTap(name, 0)
 	if err := errors.Join(err, unix.SetNonblock(socket, true)); err != nil {
 		return nil, err
 	}
 	c, tap, port := &nic{fd: fd}, os.NewFile(uintptr(fd), name), os.NewFile(uintptr(socket), "port")
 	in, frame, framed := bufio.NewReaderSize(port, ether.MaxFrame), make([]byte, ether.MaxFrame), []byte(nil)
-	go n.carry(c, tap, func() ([]byte, error) { return ether.ReadFrame(in) })
+	go n.carry(c, tap, func() ([]byte, error) {
+		frame, err := ether.ReadFrame(in)
+		// Frames from the NAS wait for the cable. A real one would resend them within seconds, but
+		// the lab's TCP stack takes minutes to recover from the loss of a whole window.
+		for storage && c.unplugged.Load() {
+			time.Sleep(10 * time.Millisecond)
+		}
+		return frame, err
+	})
 	go n.carry(c, port, func() ([]byte, error) {
 		size, err := tap.Read(frame)
 		framed = ether.AppendFrame(framed[:0], frame[:size])
