@@ -93,14 +93,14 @@ help-all: help
 	@echo '                      KIND=lockstep or KIND=checkpoints: only guests of that kind'
 	@echo 'make fences           virtio queues raced on two cores, also without each fence, which must fail'
 	@echo 'make fuzz [T=1h] [ONLY=regexp]   all parsers of foreign bytes, which share that time'
-	@echo 'make flips [N=n] [SEED=s]    bits flipped in a simulated secondary: each found, or dead, and repaired'
+	@echo 'make flips [N=n] [SEED=s]    bits flipped in a simulated secondary: each must be harmless, or be found and repaired'
 	@echo 'make matrix [CELLS=regexp]   everything that can break on an emulated pair (hours); REST=1: what no native pair can run'
 	@echo 'make soak-pair [FAILOVERS=n] 1,000 native failovers of 8 VMs (soak-native NATIVE=n SEED=s), then 25 emulated ones (soak-emulated)'
-	@echo '                      LIGHT=1: both seed sooner, for a slow computer; make matrix takes FAILOVERS=n, too;'
+	@echo '                      LIGHT=1: clients rest during state transfers, for a slow computer; make matrix takes FAILOVERS=n, too;'
 	@echo '                      TARGET=lio: the volume of these three is on Linux'"'"'s own target in the place of istgt;'
-	@echo '                      TARGET=lio-listed: which lets in the names of the two hosts and of no VM'
+	@echo '                      TARGET=lio-listed: the same, with an ACL that lists only the two hosts'
 	@echo 'make soak-owners [DRAWS=n] [SEED=s] [PAIRS=n]   2,000 actions of owners and faults on top of each other, under one judge'
-	@echo 'make reference [CELLS=regexp]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
+	@echo 'make reference [CELLS=regexp] [GIB=n]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
 	@echo 'make soak-backups [BACKUPS=n] [SEED=s]   200 backups on native pairs, under random writes and faults'
 	@echo 'make soak-postgres [FAILOVERS=n]   PostgreSQL on 4 processors through 25 emulated failovers and switchovers'
 	@echo 'make soak-netboot     new servers booted by PXE, HTTP and proxy DHCP, and from all kinds of disks'
@@ -220,9 +220,11 @@ packages:
 	@$(modules) && go run ./image packages -tests
 
 test-packages:
+	@echo "checking the packages that the tests need; the first run compiles for a minute"
 	@$(modules) && go run ./image packages -for test
 
 demo:
+	@test -x .cache/bin/launch || echo "building the demo"
 	@go build -buildvcs=false -o .cache/bin/launch ./image/launch
 	@.cache/bin/launch ./image/demo $(if $(V),-v) $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(OFFLINE),-offline) $(if $(GUEST),-guest '$(GUEST)') $(if $(PROCESSORS),-processors $(PROCESSORS)) $(cpus) $(on)
 
@@ -231,6 +233,7 @@ screenshots:
 
 sim:
 	$(if $(if $(SEED),$(shell echo '$(SEED)' | grep -vx '[1-9][0-9]*'),$(KEEP)$(VARY)),$(error to play one history, give SEED=n with a number from 1 on))
+	$(if $(shell echo '$(FROM)$(SEEDS)' | tr -d 0-9),$(error FROM and SEEDS are numbers))
 	$(call tier,sim) $(verbose) $(if $(KIND),-sim.kind $(KIND)) $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon) $(if $(SHUTDOWNS),-sim.shutdowns),-sim.from $(or $(FROM),$(new-seed)) $(if $(SEEDS),-sim.seeds $(SEEDS))))
 
 fuzz:
@@ -257,7 +260,7 @@ soak-owners: packages
 	$(side-by-side) $(call tier,soak-owners) $(verbose) $(only) -parallel 3 -draws $(or $(DRAWS),2000) -seed $(or $(SEED),0) $(if $(PAIRS),-pairs $(PAIRS))
 
 reference: packages
-	$(call tier,reference) $(verbose) -reference '$(or $(CELLS),.)'
+	$(call tier,reference) $(verbose) -reference '$(or $(CELLS),.)' $(if $(GIB),-gib $(GIB))
 
 soak-backups: packages
 	$(call tier,soak-backups) $(verbose) -backups $(or $(BACKUPS),200) -seed $(or $(SEED),0)

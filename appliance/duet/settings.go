@@ -175,12 +175,14 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 		where = "for the pair"
 	}
 	// A new name needs no confirmation, but the next command needs the host to be back.
-	if applies && (onTrial && confirm || !onTrial && slices.Contains(changed, "name")) {
+	if noted := s.Note; applies && (onTrial && confirm || !onTrial && slices.Contains(changed, "name")) {
 		if s, err = bounded(ctx, limit, func(ctx context.Context) (api.Settings, error) { return e.confirmWhenReached(ctx, s.Host) }); err != nil {
 			return err
 		}
-		if s.Note != "" {
+		if s.Note != "" && s.Note != noted {
 			e.note("%s", s.Note)
+		} else if where == "for the pair" {
+			e.awaitPartner(ctx)
 		}
 	}
 	line := "changed " + where + ": " + strings.Join(changed, ", ")
@@ -193,6 +195,21 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 		line = "would be " + line
 	}
 	return e.say("%s", strings.TrimSuffix(line+"; "+pending(s), "; "))
+}
+
+// awaitPartner gives the partner a minute to follow to another volume. No VM starts until then.
+func (e env) awaitPartner(ctx context.Context) {
+	held := func(v api.VMStatus) bool {
+		return v.ErrorReason == api.ReasonVolumeCopy || v.ErrorReason == api.ReasonSettingsUnconfirmed
+	}
+	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < time.Minute; time.Sleep(lookEvery) {
+		s, err := bounded(ctx, hostLimit, e.client.Status)
+		followed := s.Host.Volume == "ok" && s.Host.TroubleReason != api.ReasonVolumeCopy && !slices.ContainsFunc(s.VMs, held)
+		if err == nil && (followed || s.Host.Peer == "") || errors.As(err, new(*api.Error)) {
+			return
+		}
+	}
+	e.note("the partner hasn't followed yet: see duet status")
 }
 
 func (e env) wantsRestart(ctx context.Context, s api.Settings) bool {

@@ -261,6 +261,9 @@ func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant, alone bool
 		if name := d.refusedName(ctx, b, p.Live.Has("volume") && d.config().Volume != nil && !alone); name != "" {
 			return fmt.Errorf("the target refuses this CHAP secret for %s, and both hosts need the same one", name)
 		}
+		if was, now := d.config().Volume, cfg.Volume; was != nil && was.Portal == now.Portal && was.Target == now.Target && was.LUN == now.LUN {
+			return nil // the same unit, also if it is too full for a nonce
+		}
 		return d.sharing.mayUse(ctx, v)
 	})
 	if err != nil {

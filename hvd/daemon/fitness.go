@@ -157,7 +157,7 @@ func (d *instance) mayDrain(ctx context.Context) error {
 		if v.Live {
 			return api.Refusef(http.StatusConflict, api.ReasonPartnerUnfit,
 				"host %s isn't drained, as VM %s would move to host %s, which is unfit: %s; "+
-					"fix that, shut the VM down, or use duet host drain --force",
+					"fix that, shut the VM down, or use duet host drain %[1]s --force",
 				d.name, v.Name, d.link.Partner(), other.Why)
 		}
 	}

@@ -139,7 +139,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 		},
 	})
 	d.Definitions, d.Actions = vms.New(vms.Config{
-		Host: d.name, Certificate: &d.cert, Settings: d.config, Drained: d.drained, Status: d.Status,
+		Host: d.name, Certificate: &d.cert, Settings: d.config, Drained: d.drained, Status: d.Status, EndTrial: d.confirmForStart,
 		Memory:    func() int { hardware, _ := d.kvm.state(); return hardware.MemoryMiB },
 		CPUs:      d.kvm.cpus,
 		LacksOfV3: func() string { hardware, _ := d.kvm.state(); return hardware.LacksOfV3 },

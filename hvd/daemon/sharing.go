@@ -242,6 +242,7 @@ func (s *sharing) mayUse(ctx context.Context, next *volume.Volume) error {
 	defer s.proving.Unlock()
 	limited, cancel := context.WithTimeout(ctx, probeLimit/2)
 	defer cancel()
+	// A replica that follows at once passes here. The trial then proves the other direction.
 	if same, err := s.exchange(limited, next, false); same {
 		return nil
 	} else if refusal := s.partnerRuns(); err == nil && refusal != nil {

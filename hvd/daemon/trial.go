@@ -188,6 +188,15 @@ func (d *instance) confirm() error {
 	})
 }
 
+// confirmForStart ends a trial for a forced start while the partner is gone. The request shows that
+// users reach the host, and confirm checks the volume.
+func (d *instance) confirmForStart() error {
+	if d.link.State().Up() {
+		return api.Refusef(http.StatusServiceUnavailable, api.ReasonSettingsUnconfirmed, "%s: duet host confirm %s", fleet.Unconfirmed, d.name)
+	}
+	return d.confirm()
+}
+
 // undo goes back to the settings before the trial, or drops those that would go on trial.
 func (d *instance) undo() error {
 	return withStore(d, func(s *hostset.Store) error {

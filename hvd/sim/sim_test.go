@@ -75,7 +75,7 @@ func play(t *testing.T, n uint64, o Options) Counters {
 	t.Helper()
 	defer debug.SetGCPercent(debug.SetGCPercent(1600)) // little is alive at a time
 	o = withKind(t, o)
-	t.Logf("seeds %d to %d: make sim FROM=%[1]d", *fromFlag, *fromFlag+n-1)
+	t.Logf("seeds %d to %d: make sim FROM=%[1]d SEEDS=%[3]d", *fromFlag, *fromFlag+n-1, n)
 	start := time.Now()
 	var next atomic.Uint64
 	next.Store(*fromFlag)

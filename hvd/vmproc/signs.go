@@ -16,9 +16,9 @@ type signs struct {
 	unplugged func() bool   // asks the warden, so it may block
 	stall     time.Duration // pair.Config.Stall
 
-	sharedErrors func() uint64 // iscsi.Session.SharedErrors
-	toldErrors   uint64
-	toldAt       time.Time
+	sharedErrors     func() uint64 // iscsi.Session.SharedErrors
+	errors           uint64
+	failedAt, toldAt time.Time
 
 	lastServed uint64
 	asking     atomic.Bool
@@ -45,14 +45,16 @@ func (s *signs) checkCarrier(silence time.Duration, lost func()) {
 	}()
 }
 
-// newErrors reports write errors that haven't been told, at most once a minute: a full pool fails
-// each retry.
+// newErrors reports write errors that haven't been told. A full pool fails each retry, so they are
+// told once a minute, and when they have ended: the owner may have acknowledged the earlier ones.
 func (s *signs) newErrors(now time.Time) bool {
-	n := s.sharedErrors()
-	if n == s.toldErrors || now.Sub(s.toldAt) < time.Minute {
+	if n := s.sharedErrors(); n != s.errors {
+		s.errors, s.failedAt = n, now
+	}
+	if !s.failedAt.After(s.toldAt) || now.Sub(s.toldAt) < time.Minute && now.Sub(s.failedAt) < 5*time.Second {
 		return false
 	}
-	s.toldErrors, s.toldAt = n, now
+	s.toldAt = now
 	return true
 }
 

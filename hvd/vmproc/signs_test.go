@@ -38,7 +38,7 @@ func TestNoWriteErrorStaysUntold(t *testing.T) {
 		second time.Duration
 		count  uint64
 		told   bool
-	}{{0, 0, false}, {1, 1, true}, {2, 9, false}, {61, 9, true}, {200, 9, false}} {
+	}{{0, 0, false}, {1, 1, true}, {2, 9, false}, {30, 20, false}, {61, 30, true}, {62, 31, false}, {67, 31, true}, {200, 31, false}} {
 		if count = step.count; s.newErrors(begun.Add(step.second*time.Second)) != step.told {
 			t.Errorf("want %+v", step)
 		}

@@ -73,7 +73,7 @@ func (b *builder) extract(ctx context.Context, tree string) error {
 	for _, o := range aptOptions(ctx) {
 		cmd = append(cmd, "--aptopt="+o)
 	}
-	tell := step.Begin(b.log, b.Name+": downloading its packages of Debian "+b.release())
+	tell := step.Begin(b.log, "downloading Debian packages ("+b.Name+")")
 	defer tell.End()
 	var apt step.Apt
 	tell.Ask(apt.String)

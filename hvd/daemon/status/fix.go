@@ -40,6 +40,8 @@ func fixDrained(host string) string {
 	return fmt.Sprintf("After the maintenance: duet host undrain %s", host)
 }
 
+func fixUndrain(host string) string { return "To start it now: duet host undrain " + host }
+
 func fixNetwork(host string) string {
 	return fmt.Sprintf("Check the network cable and the switch port of host %s", host)
 }

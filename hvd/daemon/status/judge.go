@@ -193,6 +193,9 @@ func (v view) byRole() verdict {
 	case "standby":
 		return v.standby()
 	}
+	if c.ErrorReason == api.ReasonSettingsUnconfirmed {
+		return verdict{is: down, why: c.Error, fix: "End the trial: duet host confirm " + here + ", or duet host undo " + here}
+	}
 	return verdict{is: down, why: c.Error}
 }
 
@@ -256,9 +259,9 @@ func (v view) standby() verdict {
 		return verdict{is: unseen, why: fmt.Sprintf("its disk heartbeat shows that it runs on host %s, which %s", v.there.name, v.silent), since: v.since, on: v.there.name, fix: fixSilent(v.there.name)}
 	case v.here.drained && v.copy.Owner == api.OwnerOther && v.silent != "":
 		why := fmt.Sprintf("host %s doesn't start it while it is drained, and it ran on host %s, which %s", v.here.name, v.there.name, v.silent)
-		return verdict{is: unseen, why: why, since: v.since, fix: fixDrained(v.here.name)}
+		return verdict{is: unseen, why: why, since: v.since, fix: fixUndrain(v.here.name)}
 	case v.here.drained && v.copy.Owner == api.OwnerThis && (v.silent != "" || v.there.drained || v.there.name == ""):
-		return verdict{is: down, why: fmt.Sprintf("host %s doesn't start it while it is drained", v.here.name), fix: fixDrained(v.here.name)}
+		return verdict{is: down, why: fmt.Sprintf("host %s doesn't start it while it is drained", v.here.name), fix: fixUndrain(v.here.name)}
 	case v.copy.Heir && v.silent != "":
 		why := fmt.Sprintf("it is restarted on host %s in a few seconds, unless a disk heartbeat comes from host %s, which %s", v.here.name, v.there.name, v.silent)
 		return verdict{is: unseen, why: why, since: v.since, fix: fixRestarting(v.there.name)}

@@ -193,6 +193,9 @@ func (s *Actions) tellStart(ctx context.Context, l looked, action string, after 
 	}
 	partner := s.cfg.Partner().CPUs
 	if action == "force-start" { // the partner is gone
+		if blocked != nil && blocked.Reason == api.ReasonSettingsUnconfirmed {
+			return false, s.cfg.EndTrial()
+		}
 		partner = 0
 	}
 	if err := s.hasCPUs(def, partner); err != nil {

@@ -44,6 +44,8 @@ type Config struct {
 	LacksOfV3 func() string
 	// Partner is what the partner's release can do, as it told last.
 	Partner func() hostcfg.Abilities
+	// EndTrial confirms the settings on trial, which hold all VMs back, for a forced start.
+	EndTrial func() error
 	// Status is how the pair is, in words.
 	Status func(ctx context.Context) api.Status
 

@@ -34,7 +34,11 @@ func (s *Actions) ReadVM(ctx context.Context, name, mark string, rate int) (stre
 		return nil, err
 	}
 	if !s.look(ctx, v).Live {
-		return s.cfg.Disks.ReadStopped(ctx, name, rate)
+		from, err := s.cfg.Disks.ReadStopped(ctx, name, rate)
+		if e, ok := errors.AsType[*api.Error](err); ok && e.Reason == api.ReasonNotStopped {
+			err = api.Refusef(e.Status, e.Reason, "VM %s is starting, changing hosts or out of reach: try again when it runs", name)
+		}
+		return from, err
 	}
 	a, err := v.Socket.Stream(ctx, api.StreamPath(mark, rate))
 	if err != nil {

@@ -79,19 +79,21 @@ type Judge struct {
 	turns   []turn
 
 	views     [2]api.VMStatus
-	twoLive   time.Time // since when both hosts say that they run the VM
-	due       time.Time // since when clients have to be served
-	protected bool      // by a status that has had time to notice the last harm
-	covered   bool      // the last harm met a protected VM
-	killed    bool      // that harm was a kill, and no client was answered since
-	excused   bool      // the present outage is counted in Counts.Stranded
+	notGreen  [2]time.Time // when a host's status last wasn't green
+	twoLive   time.Time    // since when both hosts say that they run the VM
+	due       time.Time    // since when clients have to be served
+	protected bool         // by a status that has had time to notice the last harm
+	covered   bool         // the last harm met a protected VM
+	killed    bool         // that harm was a kill, and no client was answered since
+	safe      bool         // the guest must not restart: it was protected, and met at most one harm since
+	excused   bool         // the present outage is counted in Counts.Stranded
 
 	jobs map[string]ending
 }
 
 // New judges a healthy pair whose clients have written nothing yet.
 func New(now time.Time, clients int) *Judge {
-	return &Judge{changed: now, due: now, clients: make([]client, clients), jobs: map[string]ending{}}
+	return &Judge{changed: now, due: now, served: now, clients: make([]client, clients), jobs: map[string]ending{}}
 }
 
 // Err is the first Violation, or nil.
@@ -114,6 +116,7 @@ func (j *Judge) Harm(now time.Time, f Facts) {
 	was := j.facts.Hosts
 	j.covered = j.protected && was[0].Able() && was[1].Able()
 	j.killed = j.protected && f.Hosts[0].Off != f.Hosts[1].Off
+	j.safe = (j.covered || j.killed) && !f.Stopped
 	j.protected, j.harmed = false, now
 	j.Repair(now, f)
 }

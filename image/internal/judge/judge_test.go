@@ -43,6 +43,7 @@ func (s *story) rollBack(sure bool, next int) {
 	c := s.BeginCopy()
 	s.EndCopy(c)
 	s.write(2, "x")
+	s.Harm(s.now, Facts{Stopped: true})
 	s.Revert(c, sure)
 	s.write(next, "y")
 }
@@ -67,7 +68,7 @@ var (
 // stories are listed by the rule that they break, or 0.
 var stories = []map[string]func(*story){
 	0: {
-		"a write without an answer": func(s *story) { s.Ask(s.now, 0); s.Reset(0); s.write(3, "y") },
+		"a write without an answer": func(s *story) { s.Ask(s.now, 0); s.harm(off, off); s.Reset(0); s.write(3, "y") },
 		"a rollback":                func(s *story) { s.rollBack(true, 2) },
 		"a rollback in doubt":       func(s *story) { s.rollBack(false, 3) },
 		"a switchover and back":     func(s *story) { s.answers(0, 0, 1, 1, 0, 0) },
@@ -101,9 +102,11 @@ var stories = []map[string]func(*story){
 		},
 	},
 	3: {
-		"a protected VM reboots": func(s *story) { s.harm(off, Host{}); s.write(2, "y") },
-		"a connection breaks":    func(s *story) { s.Reset(0); s.write(2, "x") },
-		"a green outage":         func(s *story) { s.pass(GreenFor + time.Second); s.green() },
+		"a protected VM reboots":  func(s *story) { s.harm(off, Host{}); s.write(2, "y") },
+		"it reboots after a hang": func(s *story) { s.harm(Host{}, Host{Hangs: true}); s.write(2, "y") },
+		"it reboots for nothing":  func(s *story) { s.write(2, "y") },
+		"a connection breaks":     func(s *story) { s.Reset(0); s.write(2, "x") },
+		"a green outage":          func(s *story) { s.pass(GreenFor + time.Second); s.harm(Host{}, Host{}); s.green() },
 	},
 	4: {
 		"two endings":      func(s *story) { s.Job("a", api.Job{State: api.JobDone}); s.Job("b", api.Job{State: api.JobFailed}) },

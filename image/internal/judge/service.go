@@ -26,11 +26,13 @@ func (j *Judge) Status(asked time.Time, host int, s api.Status) {
 	a, b := j.facts.Hosts[0], j.facts.Hosts[1]
 	ending := j.facts.Stopped || a.Drained || a.Leaving || b.Drained || b.Leaving
 	j.protected = vm.Is == api.IsProtected && !ending && asked.Sub(j.harmed) > NoticedWithin && j.proven.After(j.changed)
+	j.safe = j.safe || j.protected
 	if s.Grade != api.Fine || j.facts.Stopped {
+		j.notGreen[host] = asked
 		return
 	}
 	j.Counts.Green++
-	if outage := asked.Sub(later(j.served, j.changed)); outage > GreenFor {
+	if outage := asked.Sub(later(j.served, j.notGreen[host])); outage > GreenFor {
 		j.broken(3, "no client was served for %v, and host %s says %q", outage, s.Host.Name, s.Sentence)
 	}
 }
@@ -64,6 +66,11 @@ func (j *Judge) Settled() bool { return !j.owed() || j.proven.After(j.changed) &
 
 // Tick checks the deadlines.
 func (j *Judge) Tick(now time.Time) {
+	for n, h := range j.facts.Hosts {
+		if !h.Up() {
+			j.notGreen[n] = now
+		}
+	}
 	a, b := j.facts.Hosts[0], j.facts.Hosts[1]
 	if !j.views[0].Live || !j.views[1].Live || !a.Able() || !b.Able() || j.twoLive.IsZero() {
 		j.twoLive = now

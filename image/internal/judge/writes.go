@@ -30,8 +30,8 @@ func (j *Judge) Answer(now time.Time, n, value int, boot string) {
 		j.broken(1, "the counter of client %d is %d, and must be %d to %d", n, value, c.least+1, c.most)
 	case c.reset && boot == c.boot:
 		j.broken(3, "the connection of client %d broke, although the guest hasn't restarted", n)
-	case j.killed && boot != j.boot:
-		j.broken(3, "the VM was called protected, and has restarted after one host's death")
+	case j.safe && boot != j.boot:
+		j.broken(3, "the VM was called protected, and has restarted")
 	case j.killed && c.asked.After(j.harmed.Add(time.Second/2)): // so the dying host hasn't answered
 		j.killed = false
 		j.Counts.Kills++

@@ -1,6 +1,7 @@
 package nativetest
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,21 +30,21 @@ const (
 	itsCables
 	itsPath
 	itsDrain
-	itsUPS
 	itsSettings
 	theNAS
 	theVM
+	theMains // if both hosts lose them, the pair shuts down
 
-	ofHost, ofPair = theNAS - 1, theNAS | theVM
+	ofHost, ofPair = theNAS - 1, theNAS | theVM | theMains
 )
 
 var slow = proxy.Mode{Delay: 100 * time.Millisecond}
 
+var kill = draw{"kill when protected", itsPower, isPrimary, (*episode).killWhenProtected}
+
 var draws = []draw{
 	{"power loss", itsPower, nil, (*episode).losePower},
-	{"kill when protected", itsPower, isPrimary, (*episode).killWhenProtected},
-	{"kill when protected", itsPower, isPrimary, (*episode).killWhenProtected},
-	{"kill when protected", itsPower, isPrimary, (*episode).killWhenProtected},
+	kill, kill, kill, // as it fits only one host, and not always
 	{"hang", itsPower, nil, func(e *episode) { e.while(func(w *world, on bool) { w.Hosts[e.host].Hangs = on }) }},
 	{"daemon killed", itsPower, nil, strike(native.KillDaemon)},
 	{"process killed", itsPower, nil, strike(native.KillVM)},
@@ -59,8 +60,8 @@ var draws = []draw{
 	{"restart", itsPower, reachable, func(e *episode) { e.proceed(); e.restart() }},
 	{"settings on trial", itsSettings | itsPower, reachable, (*episode).trySettings},
 	{"copy of the volume", ofHost | ofPair, healthy, (*episode).useCopy},
-	{"on battery", itsUPS, nil, (*episode).onBattery},
-	{"battery low", itsUPS | itsPower, nil, (*episode).batteryLow},
+	{"on battery", theMains, nil, (*episode).onBattery},
+	{"battery low", theMains | itsPower, nil, (*episode).batteryLow},
 	{"replacement", ofHost, canPair, (*episode).replace},
 	{"switchover", 0, isPrimary, (*episode).switchOver},
 	{"growth", theVM, reachable, (*episode).grow},
@@ -164,6 +165,13 @@ func (e *episode) report(what string, err error) bool {
 
 func errorOf[T any](_ T, err error) error { return err }
 
+func unless(holds bool, complaint string) error {
+	if holds {
+		return nil
+	}
+	return errors.New(complaint)
+}
+
 // insist repeats a request until it succeeds. The judge decides when that takes too long.
 func (e *episode) insist(what string, try func() error) {
 	for e.ctx.Err() == nil {
@@ -216,6 +224,10 @@ func (e *episode) onBattery() {
 	e.ups.Set(pairlab.Names[e.host], "OB")
 	e.hold()
 	e.ups.Set(pairlab.Names[e.host], "OL")
+	e.insist("mains", func() error {
+		h, err := e.api(e.host).Host(e.ctx)
+		return cmp.Or(err, unless(h.UPSReason == "", "the host hasn't noticed"))
+	})
 }
 
 func (e *episode) batteryLow() {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -41,9 +42,12 @@ func (e *episode) job(line string) (state string) {
 		status, out, notes := e.cli.run(strings.Replace(line, "VM", vm.Name, 1)+" --timeout 15s",
 			"DUET_HOST="+e.machine(host).IP(), "DUET_TOKEN="+e.Token())
 		e.log("  duet %s at host %d: exit status %d: %s", line, host, status, strings.TrimSpace(notes))
+		if status == 0 {
+			state = api.JobDone
+		}
 		var job api.Job
 		if json.Unmarshal([]byte(out), &job) == nil {
-			state = map[bool]string{true: api.JobDone, false: api.JobFailed}[status == 0]
+			state = cmp.Or(state, api.JobFailed)
 			job.State = state
 			e.tell(func(j *judge.Judge) { j.Job("the CLI", job) })
 		}
@@ -61,23 +65,35 @@ func (e *episode) grow() {
 		size = (*vm.Disks)[0].SizeBytes
 		return nil
 	})
-	e.job(fmt.Sprintf("disk grow VM root %dM", size>>20+2))
+	if e.job(fmt.Sprintf("disk grow VM root %dM", size>>20+2)) == api.JobDone {
+		e.onVM("new size", func(_ int, vm api.VMStatus) error {
+			return unless(vm.Disks != nil && (*vm.Disks)[0].SizeBytes > size, "the disk hasn't grown")
+		})
+	}
 }
 
-func (e *episode) makeCopy(line, name string) vmCopy {
+func (e *episode) makeCopy(line, name string) (_ vmCopy, state string) {
 	counts := ask(e.site, (*judge.Judge).BeginCopy)
-	if e.job(line+" --json "+name) != api.JobDone {
-		return vmCopy{}
+	if state = e.job(line + " --json " + name); state != api.JobDone {
+		return vmCopy{}, state
 	}
 	e.tell(func(j *judge.Judge) { j.EndCopy(counts) })
-	return vmCopy{name, counts}
+	return vmCopy{name, counts}, state
 }
 
 func (e *episode) takeSnapshot() {
-	e.snapshot = e.makeCopy("vm snapshot VM", fmt.Sprint("s", e.random.Uint32()))
+	name, state := fmt.Sprint("s", e.random.Uint32()), ""
+	if e.snapshot, state = e.makeCopy("vm snapshot VM", name); state == "" {
+		return
+	}
+	e.onVM("snapshots", func(host int, vm api.VMStatus) error {
+		list, err := e.api(host).Snapshots(e.ctx, vm.Name)
+		listed := slices.ContainsFunc(list, func(s api.Snapshot) bool { return s.Name == name })
+		return cmp.Or(err, unless(listed == (state == api.JobDone), "the list contradicts the job"))
+	})
 }
 
-func (e *episode) backUp() { e.backup = e.makeCopy("vm backup VM", "") }
+func (e *episode) backUp() { e.backup, _ = e.makeCopy("vm backup VM", "") }
 
 func (e *episode) rollBack() { e.revert(&e.snapshot, e.takeSnapshot, "vm rollback VM") }
 
@@ -99,7 +115,12 @@ func (e *episode) revert(to *vmCopy, take func(), line string) {
 
 func (e *episode) rename() {
 	e.backup = vmCopy{} // it is found by the old name
-	e.whileStopped(func() { e.job(fmt.Sprint("vm rename VM vm", e.random.Uint32N(1000))) })
+	name := fmt.Sprint("vm", e.random.Uint32N(1000))
+	e.whileStopped(func() {
+		if e.job("vm rename VM "+name) == api.JobDone {
+			e.onVM("new name", func(_ int, vm api.VMStatus) error { return unless(vm.Name == name, "it has its old name") })
+		}
+	})
 }
 
 func (e *episode) whileStopped(do func()) {

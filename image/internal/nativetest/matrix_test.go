@@ -21,6 +21,7 @@ var (
 	cellsFlag     = flag.String("cells", ".", "TestMatrix: run the cells whose names match")
 	referenceFlag = flag.String("reference", "^protected:(host-killed-primary|process-killed-secondary)$",
 		"TestReferenceVM: run the cells whose names match")
+	gibFlag  = flag.Int("gib", modelguest.Reference.Load.MemoryGiB, "TestReferenceVM: its modelled memory")
 	cpusFlag = flag.Int("cpus", 0, "TestMatrix, TestSoak, TestLargeFrames: protect the guests by checkpoints, with so many CPUs")
 )
 
@@ -100,7 +101,9 @@ func TestReferenceVM(t *testing.T) {
 	tier.In(t, "native-matrix", "reference")
 	cells, err := matrix.Select(slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !c.Native() }), *referenceFlag)
 	check(t, err)
+	profile := modelguest.Reference
+	profile.Load.MemoryGiB = *gibFlag
 	for _, cell := range cells {
-		t.Run(cell.Name(), func(t *testing.T) { runCell(t, cell, pairlab.Config{Profile: &modelguest.Reference}) })
+		t.Run(cell.Name(), func(t *testing.T) { runCell(t, cell, pairlab.Config{Profile: &profile}) })
 	}
 }

@@ -44,7 +44,8 @@ func (s *site) follow(script ...string) error {
 		d := draws[slices.IndexFunc(draws, func(d draw) bool { return d.name == name })]
 		s.await(func() bool { return ask(s, (*judge.Judge).Protected) && s.begin(d, host) })
 	}
-	return s.finish()
+	s.repairAll()
+	return s.verdict()
 }
 
 // TestJudgeFindsFaults plays the same draws with and without a cure.

@@ -18,11 +18,13 @@ import (
 	"github.com/duet-ft/duet/image/tier"
 )
 
-var drawsFlag = flag.Int("draws", 32, "TestOwnersAndFaults: how many actions and faults")
+var drawsFlag = flag.Int("draws", 40, "TestOwnersAndFaults: how many actions and faults")
 
 const (
 	// drawsPerPair keeps a history short enough to read, and to play again.
 	drawsPerPair = 40
+	// drawsPerRound come between two complete repairs. Else the VM would seldom be protected.
+	drawsPerRound = 5
 	// maxHeld is how many draws stay in effect while the next one is made.
 	maxHeld = 2
 )
@@ -42,8 +44,11 @@ func TestOwnersAndFaults(t *testing.T) {
 			defer func() { <-places }()
 			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 				s := newSite(t, seed, "")
-				s.play(min(each, left))
-				check(t, s.finish())
+				for n := min(each, left); n > 0; n -= drawsPerRound {
+					s.play(min(n, drawsPerRound))
+					s.repairAll()
+				}
+				check(t, s.verdict())
 			})
 		})
 	}
@@ -127,8 +132,8 @@ func (s *site) play(count int) {
 
 func (s *site) settle() { s.await(func() bool { return ask(s, (*judge.Judge).Settled) }) }
 
-// finish repairs everything, waits until the pair is clean, and returns the verdict.
-func (s *site) finish() error {
+// repairAll ends all draws, and waits until the pair is clean.
+func (s *site) repairAll() {
 	s.settle()
 	for _, e := range s.episodes {
 		e.release()
@@ -137,6 +142,9 @@ func (s *site) finish() error {
 		has := s.inventory()
 		s.tell(func(j *judge.Judge) { clean = j.Clean(time.Now(), has) })
 	}
+}
+
+func (s *site) verdict() error {
 	err, n := context.Cause(s.ctx), s.counts()
 	s.log("judged: %+v", n)
 	if err != nil {

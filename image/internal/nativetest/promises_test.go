@@ -193,21 +193,44 @@ func TestCopiedVolume(t *testing.T) {
 
 	stopGuest(ctx, t, pair)
 	refused()
-	check(t, setPortal(copyVolume(ctx, t, pair, unit)))
-	awaitThat(ctx, t, "the confirmation", func() (bool, any) { _, err := pair.API("b").ConfirmSettings(ctx, ""); return err == nil, err })
+	c, login := newComputer(ctx, t, pair), []string{"DUET_HOST=" + pair.Host("b").IP(), "DUET_TOKEN=" + pair.Token()}
+	c.duet(0, "host set volume.portal="+copyVolume(ctx, t, pair, unit), login...)
 	check(t, pair.Target.Kill())
+	c.duet(0, "vm start guest", login...)
 	serves(ctx, t, pair, "new")
 }
 
-// TestTrialGivesWay has the partner die while a host waits for the confirmation of new settings.
-func TestTrialGivesWay(t *testing.T) {
-	tier.In(t, "native")
-	t.Parallel()
+// aloneOnTrial is a pair whose host a has died while b waits for the confirmation of new settings.
+func aloneOnTrial(t *testing.T) (context.Context, *pairlab.Pair) {
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
+	for _, host := range pairlab.Names { // a volume that takes no nonce is no copy for that
+		pair.Proxy(host).Set(proxy.Mode{Refuse: proxy.Full})
+	}
 	_, err := pair.API("b").ChangeSettings(ctx, []byte(`{"volume": {"digests": true}}`), api.SettingsChange{})
+	for _, host := range pairlab.Names {
+		pair.Proxy(host).Set(proxy.Mode{})
+	}
 	check(t, err, pair.Kill("b"), pair.Restart(ctx, "b"))
 	until(ctx, t, pair, "b", "the trial", func(vm api.VM) bool { return vm.ErrorReason == api.ReasonSettingsUnconfirmed })
 	check(t, pair.Keep(ctx, "kept"), pair.Kill("a"))
+	return ctx, pair
+}
+
+func TestForcedStartOnTrial(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ctx, pair := aloneOnTrial(t)
+	awaitThat(ctx, t, "the session's end", func() (bool, any) { h, err := pair.API("b").Host(ctx); return err == nil && h.Session != "ok", err })
+	check(t, pair.API("b").ForceStart(ctx, pairlab.Guest))
+	if s, err := pair.API("b").Settings(ctx, ""); err != nil || s.Unconfirmed != nil || kept(ctx, t, pair) != "kept" {
+		t.Errorf("the VM lacks its data, or the trial goes on under it: %+v, %v", s.Unconfirmed, err)
+	}
+}
+
+func TestTrialGivesWay(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ctx, pair := aloneOnTrial(t)
 	if !runsOn(ctx, pair, "b", api.ConfirmWithin-10*time.Second) || kept(ctx, t, pair) != "kept" {
 		t.Errorf("the VM waits for the trial's end: %s", statusOf(ctx, pair, "b"))
 	}

@@ -131,6 +131,7 @@ func startS3(t *testing.T) hostcfg.Backup {
 	check(t, store.CreateBucket("duet"))
 	server := httptest.NewServer(gofakes3.New(store).Server())
 	t.Cleanup(server.Close)
+	t.Cleanup(server.CloseClientConnections) // Close would wait for the upload of a host that has died
 	url := fmt.Sprintf("s3://%s:%d/duet/clinic", lab.TargetIP, server.Listener.Addr().(*net.TCPAddr).Port)
 	return hostcfg.Backup{URL: url, PlainHTTP: true, AccessKey: "duet", SecretKey: s3Secret}
 }

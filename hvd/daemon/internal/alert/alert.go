@@ -267,7 +267,11 @@ func (c *Core) current(e Entry) api.Alert {
 		a.Text, a.Fix = w.last.Text, w.last.Fix
 	}
 	if w.gone > 0 && w.gone < e.settle() {
-		a.Text += ". It seems to be over, and counts as resolved after " + span(e.settle()) + " without it"
+		state := "It seems to be over"
+		if a.Reason == api.ReasonWritesInDoubt { // nothing else ends it
+			state, a.Fix = "It is acknowledged", ""
+		}
+		a.Text += ". " + state + ", and counts as resolved after " + span(e.settle()) + " without it"
 	}
 	return a
 }

@@ -53,7 +53,7 @@ func (m *Machine) endGuests(now time.Duration, f Facts, both bool, out *Output) 
 		}
 	}
 	slices.Sort(running)
-	out.Waits = "it waits for " + list(slices.Compact(running)) + " to shut down"
+	out.Waits = waitsFor(slices.Compact(running), "shut down")
 	return len(running) == 0
 }
 
@@ -117,4 +117,11 @@ func neededBy(names []string, vms []api.VM) map[string]bool {
 		}
 	}
 	return needed
+}
+
+func waitsFor(vms []string, to string) string {
+	if len(vms) == 0 {
+		return ""
+	}
+	return "it waits for " + list(vms) + " to " + to
 }

@@ -194,7 +194,7 @@ func (m *Machine) leave(now time.Duration, f Facts, out *Output) bool {
 	}
 	late := now-m.since > m.limit()
 	all := slices.Concat(guests, copies)
-	out.Waits = "it waits for " + list(all) + " to leave"
+	out.Waits = waitsFor(all, "leave")
 	switch {
 	case len(all) == 0:
 		return true
