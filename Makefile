@@ -257,7 +257,7 @@ soak-native: packages
 	$(call tier,soak-native) $(verbose) -failovers $(or $(NATIVE),1000) -seed $(or $(SEED),0)
 
 soak-owners: packages
-	$(side-by-side) $(call tier,soak-owners) $(verbose) $(only) -parallel 3 -draws $(or $(DRAWS),2000) -seed $(or $(SEED),0) $(if $(PAIRS),-pairs $(PAIRS))
+	$(side-by-side) $(call tier,soak-owners) $(verbose) $(only) -parallel 4 -draws $(or $(DRAWS),2000) -seed $(or $(SEED),0) $(if $(PAIRS),-pairs $(PAIRS))
 
 reference: packages
 	$(call tier,reference) $(verbose) -reference '$(or $(CELLS),.)' $(if $(GIB),-gib $(GIB))

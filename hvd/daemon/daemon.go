@@ -62,13 +62,13 @@ import (
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/define"
-	"github.com/duet-ft/duet/hvd/daemon/internal/sensors"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/hvd/internal/sensors"
 )
 
 // DefaultEvents is where a host keeps its events.

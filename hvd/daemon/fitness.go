@@ -12,9 +12,9 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
 const (

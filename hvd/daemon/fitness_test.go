@@ -12,8 +12,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/durable"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 	"github.com/duet-ft/duet/image/tier"
 )
 

@@ -19,7 +19,6 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
@@ -30,8 +29,10 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/survey"
 	"github.com/duet-ft/duet/hvd/daemon/vms"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/nexus"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -219,7 +220,9 @@ func (d *instance) run(ctx context.Context) {
 	})
 	all.Go(func() {
 		for supervise.Sleep(ctx, min(briefEvery, d.opt.Poll)) {
-			d.fleet.Brief(ctx, fitness.RankOf(d.link.OwnFitness()), func(vm string) *api.Copy { c, _ := d.link.Copy(vm); return c })
+			own, other := d.link.OwnFitness(), d.link.State().Fitness
+			host := upkeep.Brief{Rank: fitness.RankOf(own), Gateway: other.Answered > 0 && other.Gateway == own.Gateway}
+			d.fleet.Brief(ctx, host, func(vm string) *api.Copy { c, _ := d.link.Copy(vm); return c })
 		}
 	})
 	all.Wait()

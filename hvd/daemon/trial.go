@@ -13,12 +13,12 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
 const (

@@ -75,6 +75,7 @@ func (p *Process) serveBrief(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p.rank.Store(uint32(b.Rank))
+	p.signs.hasGateway.Store(b.Gateway)
 	c := &p.care
 	c.mu.Lock()
 	c.rules = b.Rules

@@ -7,6 +7,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
 // signs gives the protocol what tells a dead peer from a stalled one, and a lost volume from a
@@ -22,6 +23,10 @@ type signs struct {
 
 	lastServed uint64
 	asking     atomic.Bool
+
+	hasGateway atomic.Bool // upkeep.Brief.Gateway
+	probed     bool        // in the peer's present silence
+	unanswered atomic.Bool // the probe, so far
 }
 
 // volumeBusy reports whether the volume has completed a command since the last call.
@@ -41,6 +46,20 @@ func (s *signs) checkCarrier(silence time.Duration, lost func()) {
 		defer s.asking.Store(false)
 		if s.unplugged() {
 			lost()
+		}
+	}()
+}
+
+// checkGateway probes the gateway as the peer falls silent, so the answer is there before a race
+// for the VM begins. A card that hangs keeps its carrier.
+func (s *signs) checkGateway(silence time.Duration, silent func() bool) {
+	before := s.probed
+	if s.probed = silence >= 2*driver.Heartbeat; before || !s.probed || !s.hasGateway.Load() || s.unanswered.Swap(true) {
+		return
+	}
+	go func() {
+		defer s.unanswered.Store(false)
+		for begun := time.Now(); silent() && time.Since(begun) < s.stall+upkeep.CutOff.Handicap(); {
 		}
 	}()
 }
@@ -69,6 +88,7 @@ func (p *Process) tellSigns(d *driver.Driver) {
 	if p.signs.unplugged == nil {
 		return
 	}
+	p.signs.checkGateway(p.peerSilence(), func() bool { return p.warden.GatewaySilent(p.life) })
 	p.signs.checkCarrier(p.peerSilence(), func() { p.call(func(d *driver.Driver) { d.Step(pair.CarrierLost{}) }) })
 }
 

@@ -70,3 +70,20 @@ func TestWorseHostClaimsLater(t *testing.T) {
 		}
 	})
 }
+
+// TestSilentGatewayDelaysTheClaim, unless the partner didn't reach it either, or was running it.
+func TestSilentGatewayDelaysTheClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct{ had, silent bool }{{true, true}, {true, false}, {false, true}} {
+			p := &Process{}
+			p.signs.hasGateway.Store(c.had)
+			p.signs.checkGateway(time.Second/10, func() bool { time.Sleep(time.Millisecond); return c.silent })
+			if time.Sleep(time.Second / 20); (p.handicap() > 0) != (c.had && c.silent) {
+				t.Errorf("%+v: the claim waits %v", c, p.handicap())
+			}
+			if time.Sleep(time.Minute); p.handicap() > 0 {
+				t.Errorf("%+v: the probes never end", c)
+			}
+		}
+	})
+}

@@ -51,7 +51,8 @@ func (p *Process) giveWay(ctx context.Context, epoch uint64) {
 func (p *Process) handicap() time.Duration {
 	rank := upkeep.Rank(p.rank.Load())
 	switch {
-	case p.cutOff != nil && p.cutOff(): // a dead card starts the race before the daemon has noticed it
+	case p.signs.unanswered.Load(), p.cutOff != nil && p.cutOff():
+		// A dead card starts the race before the daemon has noticed it.
 		rank = upkeep.CutOff
 	case rank == upkeep.Ailing && p.peerSilence() < 2*driver.Heartbeat:
 		return 0 // hosts that hear each other hand the VM over afterwards

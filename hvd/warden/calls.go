@@ -50,6 +50,7 @@ const (
 	callUnplugged  call[none, bool]                         = cancel + 1 + iota
 	callLinkLocals call[string, []netip.Addr]               = cancel + 1 + iota
 	callCutOff     call[none, bool]                         = cancel + 1 + iota
+	callGateway    call[none, bool]                         = cancel + 1 + iota
 )
 
 // Hello is what the process starts with.

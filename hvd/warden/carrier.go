@@ -4,10 +4,9 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/internal/sensors"
 )
 
 // unplugged reports whether the direct cable's NIC has lost its carrier. It reads sysfs, since
@@ -23,16 +22,26 @@ func (c *Client) Unplugged() bool {
 	return yes && err == nil
 }
 
-// cutOff reports whether the VMs' bridge has no port with a carrier, but for their own taps.
+var thisHost = sensors.Host{Root: os.DirFS("/"), Bridge: hostcfg.Bridge}
+
 func cutOff(context.Context, none) (bool, error) {
-	ports, err := os.ReadDir(filepath.Join("/sys/class/net", hostcfg.Bridge, "brif"))
-	return !slices.ContainsFunc(ports, func(port os.DirEntry) bool {
-		if strings.HasPrefix(port.Name(), tapPrefix) {
-			return false
-		}
-		state, _ := os.ReadFile(filepath.Join("/sys/class/net", port.Name(), "carrier")) // none if down
-		return string(state) == "1\n"
-	}), err
+	up := thisHost.Uplink()
+	if up.Name == "" { // a dead card may vanish from its bridge
+		_, err := os.Stat(filepath.Join("/sys/class/net", hostcfg.Bridge))
+		return true, err
+	}
+	return !up.Carrier, nil
+}
+
+func gatewaySilent(ctx context.Context, _ none) (bool, error) {
+	gateway, answered := thisHost.Probe(ctx)
+	return gateway != "" && !answered, nil
+}
+
+// GatewaySilent reports whether the default gateway leaves a probe unanswered for a second.
+func (c *Client) GatewaySilent(ctx context.Context) bool {
+	yes, err := ask(ctx, c, callGateway, none{})
+	return yes && err == nil
 }
 
 // CutOff reports whether the host's port to the clients is known to have no carrier.

@@ -51,10 +51,7 @@ func awaitUplink(ctx context.Context, seen string) (string, error) {
 	}
 }
 
-// tapPrefix begins the names of the VMs' taps.
-const tapPrefix = "duet"
-
-func isVMTap(l netlink.Link) bool { return strings.HasPrefix(l.Attrs().Name, tapPrefix) }
+func isVMTap(l netlink.Link) bool { return strings.HasPrefix(l.Attrs().Name, "duet") }
 
 // uplinkOf describes what lies below the bridge: which interfaces have a carrier, and which NICs
 // of a bond are active.

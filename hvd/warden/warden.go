@@ -131,6 +131,7 @@ func New(cfg Config) *Warden {
 	handle(w, callUplink, awaitUplink)
 	handle(w, callUnplugged, w.unplugged)
 	handle(w, callCutOff, cutOff)
+	handle(w, callGateway, gatewaySilent)
 	w.handleProcess()
 	w.handleLink()
 	return w

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
 // Facts are what is known of a host. Lines that say what is wrong are empty when nothing is.

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
 // fitness adds the error counts, and why the host is unfit. No line is Broken: such a host works.

@@ -10,9 +10,9 @@ import (
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
-// Brief tells the VMs' processes what they can't know: the host's rank, what their definitions say by now, what the partner remembers of their guests, and, to
+// Brief tells the VMs' processes what they can't know: how the host is, what their definitions say by now, what the partner remembers of their guests, and, to
 // one that waits for its turn, how the VMs are that it waits for. partner returns the partner's copy of a VM, or nil.
-func (f *Fleet) Brief(ctx context.Context, rank upkeep.Rank, partner func(vm string) *api.Copy) {
+func (f *Fleet) Brief(ctx context.Context, host upkeep.Brief, partner func(vm string) *api.Copy) {
 	ordered := f.states(ctx, func(v *VM) bool { def, _ := v.Definition(); return len(def.After()) > 0 })
 	var names []string
 	for _, v := range f.List() {
@@ -23,7 +23,8 @@ func (f *Fleet) Brief(ctx context.Context, rank upkeep.Rank, partner func(vm str
 	awaited := f.states(ctx, func(v *VM) bool { return slices.Contains(names, v.Name) })
 	f.Each(func(v *VM) {
 		def, _ := v.Definition()
-		b := upkeep.Brief{Rank: rank, Rules: upkeep.RulesOf(def)}
+		b := host
+		b.Rules = upkeep.RulesOf(def)
 		if c := partner(v.Name); c != nil {
 			b.Record = c.Record
 		}

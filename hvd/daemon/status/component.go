@@ -7,7 +7,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
 // Probes are the facts that take time to gather, so they may be some seconds old.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
 // unfit adds to a status which hosts are unfit, why, and which VMs are still on them.

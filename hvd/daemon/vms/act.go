@@ -14,10 +14,10 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
 // What users have VMs do. Each action is answered with its outcome: it waits for what passes by itself, such as the start of a VM's

@@ -53,8 +53,10 @@ func RulesOf(def volume.Definition) Rules {
 
 // Brief is what the daemon tells a VM's process.
 type Brief struct {
-	Rank  Rank  `json:"rank,omitempty"` // of this host
-	Rules Rules `json:"rules"`
+	Rank Rank `json:"rank,omitempty"` // of this host
+	// Gateway says that the partner reaches this host's gateway, so this host should, too.
+	Gateway bool  `json:"gateway,omitempty"`
+	Rules   Rules `json:"rules"`
 	// Others are the VMs of Rules.After, while the process waits for them.
 	Others map[string]Other `json:"others,omitempty"`
 	// Record is the partner's, or nil.

@@ -33,9 +33,10 @@ const (
 	itsSettings
 	theNAS
 	theVM
-	theMains // if both hosts lose them, the pair shuts down
+	theGateway // if both hosts lose it, they take it to be down
+	theMains   // if both hosts lose them, the pair shuts down
 
-	ofHost, ofPair = theNAS - 1, theNAS | theVM | theMains
+	ofHost, ofPair = theNAS - 1, theNAS | theVM | theGateway | theMains
 )
 
 var slow = proxy.Mode{Delay: 100 * time.Millisecond}
@@ -51,6 +52,7 @@ var draws = []draw{
 	{"PCIe error", itsPower, nil, strike(native.PCIeError)},
 	pull("clients"), pull("direct"), pull("storage"),
 	pull("clients+direct"), pull("clients+storage"), pull("direct+storage"), pull("clients+direct+storage"),
+	deaden("switch port dead", false), deaden("card hangs", true),
 	troubledPath("slow path", slow), troubledPath("logins refused", proxy.Mode{Cut: true}),
 	troubledNAS("NAS slow", slow), troubledNAS("NAS stalls", proxy.Mode{Stall: true}),
 	troubledNAS("NAS full", proxy.Mode{Refuse: proxy.Full}),
@@ -131,6 +133,15 @@ func pull(cables string) draw {
 		e.while(func(w *world, on bool) {
 			h, has := &w.Hosts[e.host], func(cable string) bool { return on && strings.Contains(cables, cable) }
 			h.NoClients, h.NoCable, h.NoVolume = has("clients"), has("direct"), has("storage")
+		})
+	}}
+}
+
+// deaden has the port to the clients lose all frames, but not its carrier.
+func deaden(name string, alsoDirect bool) draw {
+	return draw{name, itsCables | theGateway, nil, func(e *episode) {
+		e.while(func(w *world, on bool) {
+			w.carrier[e.host], w.Hosts[e.host].NoClients, w.Hosts[e.host].NoCable = on, on, on && alsoDirect
 		})
 	}}
 }

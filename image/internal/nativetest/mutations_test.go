@@ -63,8 +63,11 @@ func TestJudgeFindsFaults(t *testing.T) {
 		"dead card": {2, []string{"slow path b", "clients+direct pulled a"}, []mutation{
 			{"hvd/vmproc/writer.go", "return rank.Handicap()", "return 0"},
 		}},
+		"hung card": {2, []string{"slow path b", "card hangs a"}, []mutation{
+			{"hvd/vmproc/writer.go", "p.signs.unanswered.Load(), ", ""},
+		}},
 		"two unfit hosts": {2, []string{"PCIe error b", "clients pulled a"}, []mutation{
-			{"hvd/daemon/internal/fitness/fitness.go", "toFit || toAiling", "toFit || toAiling && false"},
+			{"hvd/internal/fitness/fitness.go", "toFit || toAiling", "toFit || toAiling && false"},
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

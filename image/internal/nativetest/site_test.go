@@ -17,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/image/internal/judge"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/target/proxy"
 )
@@ -49,7 +50,8 @@ type site struct {
 
 // world is what the draws have done to a site.
 type world struct {
-	judge.Facts // NoVolume stands only for the cable
+	judge.Facts         // NoVolume stands only for the cable
+	carrier     [2]bool // the host's dead ports keep it
 	paths       [2]proxy.Mode
 	nas         proxy.Mode
 }
@@ -166,7 +168,12 @@ func (s *site) change(report func(*judge.Judge, time.Time, judge.Facts), edit fu
 	}
 	for n, h := range w.Hosts {
 		partner := w.Hosts[1-n]
-		for nic, pulled := range []bool{h.NoClients, h.NoCable || partner.NoCable || partner.Off, h.NoVolume} {
+		for _, d := range ether.Both {
+			s.machine(n).Port.Cut(d, h.NoClients)
+			s.Cable.A.Cut(d, h.NoCable || partner.NoCable)
+		}
+		direct := h.NoCable && !w.carrier[n] || partner.NoCable && !w.carrier[1-n] || partner.Off
+		for nic, pulled := range []bool{h.NoClients && !w.carrier[n], direct, h.NoVolume} {
 			if err := s.machine(n).Plug(s.ctx, nic, !pulled); !h.Off && !h.Leaving {
 				s.must(err)
 			}

@@ -28,7 +28,7 @@ type Mode struct {
 	Cut bool
 	// Stall lets nothing through, in either direction; what is held up goes on later.
 	Stall bool
-	// Delay holds each answer of the target back.
+	// Delay holds each answer of the target back, one after the other: 100 ms also means 10 IOPS.
 	Delay time.Duration
 	// Refuse is the answer that commands get instead of being executed.
 	Refuse Refusal

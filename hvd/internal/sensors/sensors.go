@@ -3,7 +3,8 @@
 //
 // # Place
 //
-// hvd/daemon passes the results to package fitness.
+// hvd/daemon passes the results to package fitness. hvd/warden reads them for a VM's process when
+// the hosts lose contact, since the daemon would notice too late.
 package sensors
 
 import (
@@ -12,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
 const (

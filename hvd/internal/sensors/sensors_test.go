@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/duet-ft/duet/ftlink/nic/nictest"
-	"github.com/duet-ft/duet/hvd/daemon/internal/fitness"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
 func hostWith(files map[string]string) Host {
