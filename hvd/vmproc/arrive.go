@@ -28,6 +28,9 @@ type arrival struct {
 	telling sync.WaitGroup // reads the guest's memory
 }
 
+// errUnknownGrowth is no driver.Unfit, which would last as long as this process: one look ends it.
+var errUnknownGrowth = errors.New("the guest has booted with a disk whose growth isn't known here yet")
+
 // Receive implements driver.Host. This process may have read an older definition than that of the
 // other host's guest, so it looks again, also if it refuses the transfer. While the guest runs, its
 // disks can only grow.
@@ -43,7 +46,7 @@ func (p guests) Receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival, e
 	if err != nil && p.renewing.TryLock() { // the other host may retry faster than a slow volume answers
 		go func() {
 			defer p.renewing.Unlock()
-			_ = current(p.life) // the next refusal looks again
+			_ = current(p.life) // the daemon asks for a look, too
 		}()
 	}
 	return a, err
@@ -52,6 +55,11 @@ func (p guests) Receive(b wire.SeedBegin, from driver.Stream) (driver.Arrival, e
 // receive makes the machine, and tells the hashes of all pages that are here, before the first page
 // is sent. It does so only if current returns nil, so no outdated process ever gets a copy.
 func (p *Process) receive(b wire.SeedBegin, from driver.Stream, current func(context.Context) error) (driver.Arrival, error) {
+	for i, d := range p.disks {
+		if i < len(b.Sectors) && b.Sectors[i] > d.Sectors() {
+			return nil, errUnknownGrowth
+		}
+	}
 	if line := p.unfit(b); line != "" {
 		return nil, p.refuseState(line)
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/duet-ft/duet/ftlink/wire"
+	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -66,7 +68,14 @@ func TestGrowthUnheardOf(t *testing.T) {
 		t.Errorf("for a guest that booted before: %q, was %q; for one that boots now: %q", p.places(booted), where, p.places(nil))
 	}
 	grow(5 << 20)
-	if _, err := p.unchanged(ctx); err != nil || disk.Sectors() != 5<<20/512 {
+	_, err = guests{p}.Receive(wire.SeedBegin{Sectors: []uint64{5 << 20 / 512}}, nil)
+	p.renewing.Lock() // its look
+	defer p.renewing.Unlock()
+	if err == nil || errors.As(err, new(driver.Unfit)) || disk.Sectors() != 5<<20/512 {
+		t.Errorf("a guest that has booted with the new size is refused for good: %d sectors, %v", disk.Sectors(), err)
+	}
+	grow(6 << 20)
+	if _, err := p.unchanged(ctx); err != nil || disk.Sectors() != 6<<20/512 {
 		t.Errorf("a guest boots with %d sectors: %v", disk.Sectors(), err)
 	}
 }

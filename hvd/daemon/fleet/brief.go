@@ -10,8 +10,9 @@ import (
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
-// Brief tells the VMs' processes what they can't know: how the host is, what their definitions say by now, what the partner remembers of their guests, and, to
-// one that waits for its turn, how the VMs are that it waits for. partner returns the partner's copy of a VM, or nil.
+// Brief tells the VMs' processes what they can't know: how the host is, what their definitions say
+// by now, what the partner remembers of their guests, and, to one that waits for its turn, how the
+// VMs are that it waits for. partner returns the partner's copy of a VM, or nil.
 func (f *Fleet) Brief(ctx context.Context, host upkeep.Brief, partner func(vm string) *api.Copy) {
 	ordered := f.states(ctx, func(v *VM) bool { def, _ := v.Definition(); return len(def.After()) > 0 })
 	var names []string

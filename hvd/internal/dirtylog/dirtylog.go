@@ -61,8 +61,9 @@ func (s *Switch) set(on bool) (err error) {
 	return err
 }
 
-// Read calls read, which takes pages from the log while the CPUs run, if the log is on and ctx hasn't
-// ended. So a state transfer that was given up takes no pages from the next one, which calls Now.
+// Read calls read, which takes pages from the log while the CPUs run, if the log is on and ctx
+// hasn't ended. So a state transfer that was given up takes no pages from the next one, which calls
+// Now.
 func (s *Switch) Read(ctx context.Context, read func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

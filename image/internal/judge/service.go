@@ -41,8 +41,9 @@ func (j *Judge) Status(asked time.Time, host int, s api.Status) {
 func (j *Judge) Protected() bool { return j.protected }
 
 // stranded reports whether a host may not run the VM, because its partner is alive with the only
-// copy of the memory and can't hand it over. Only the owner gives up that memory, by cutting the power.
-// That is no excuse if the partner got the only copy through the harm that keeps it from serving.
+// copy of the memory and can't hand it over. Only the owner gives up that memory, by cutting the
+// power. That is no excuse if the partner got the only copy through the harm that keeps it from
+// serving.
 func (j *Judge) stranded(host int) bool {
 	partner, has := j.facts.Hosts[1-host], j.views[1-host].Here() == api.HereGuest
 	stuck := partner.NoClients && !partner.NoVolume

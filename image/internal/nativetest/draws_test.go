@@ -207,8 +207,8 @@ func (e *episode) drain() {
 	e.repair(func(w *world) { w.Hosts[e.host].Drained = false })
 }
 
-// leave has start shut the host down, unless it returns false, and switches it on again. A host that
-// is still on after patience loses its power: the model guest ignores its power button.
+// leave has start shut the host down, unless it returns false, and switches it on again. A host
+// that is still on after patience loses its power: the model guest ignores its power button.
 func (e *episode) leave(start func() bool, whileOff func()) {
 	const patience = 15 * time.Second
 	e.harm(func(w *world) { w.Hosts[e.host].Leaving = true })

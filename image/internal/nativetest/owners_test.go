@@ -31,7 +31,8 @@ const (
 
 // TestOwnersAndFaults draws what owners do and what breaks (draws_test.go), on top of each other.
 // Package judge watches (site_test.go). Each pair has a seed of its own: an odd one protects by
-// lockstep, an even one by checkpoints. A seed repeats a history only as far as the timing is alike.
+// lockstep, an even one by checkpoints. A seed repeats a history only as far as the timing is
+// alike.
 func TestOwnersAndFaults(t *testing.T) {
 	tier.In(t, "native-matrix", "soak-owners")
 	seed, each := drawSeed(t), min(drawsPerPair, max(1, *drawsFlag / *pairsFlag))

@@ -63,12 +63,7 @@ func TestDeadCard(t *testing.T) {
 			pair.Proxy(well).Set(proxy.Mode{Delay: 200 * time.Millisecond}) // else chance decides the race
 			check(t, err, pair.WaitFit(ctx), sick.Plug(ctx, pairlab.ManagementNIC, false),
 				sick.Plug(ctx, pairlab.DirectNIC, false), pair.Host(well).Plug(ctx, pairlab.DirectNIC, false))
-			if !within(ctx, 45*time.Second, func(ctx context.Context) bool {
-				vm, err := pair.VM(ctx, well)
-				return err == nil && vm.Role == "solo"
-			}) {
-				t.Fatalf("after 45 s the VM is still on the host without a network; the other one says %q", statusOf(ctx, pair, well))
-			}
+			until(ctx, t, pair, well, "the healthy host to win", func(vm api.VM) bool { return vm.Role == "solo" })
 			_, err = pair.SameGuest(ctx, before)
 			check(t, err)
 		})
@@ -90,9 +85,7 @@ func TestCutOffBesideAilingHost(t *testing.T) {
 	t.Parallel()
 	ctx, pair := evacuated(t)
 	check(t, pair.Host("b").Plug(ctx, pairlab.ManagementNIC, false))
-	if !runsOn(ctx, pair, "a", 30*time.Second) {
-		t.Errorf("after 30 s the VM is still on the host without a network; host a says %q", statusOf(ctx, pair, "a"))
-	}
+	until(ctx, t, pair, "a", "the way back", func(vm api.VM) bool { return vm.Live })
 }
 
 // TestUpdateOntoFailingHost makes the request by which a scheduled update empties a host.
@@ -246,12 +239,15 @@ func TestStaleSecondary(t *testing.T) {
 	done, a := jobsOf(ctx, t, pair), pair.API("a")
 	done(a.TakeSnapshot(ctx, pairlab.Guest, api.SnapshotRequest{Name: "small"}))
 	_, err := a.GrowDisk(ctx, pairlab.Guest, "root", 32<<20)
-	check(t, err, pairlab.Sleep(ctx, 6*time.Second))
+	check(t, err)
 	stopGuest(ctx, t, pair)
-	check(t, pairlab.Sleep(ctx, 3*time.Second), pair.Host("b").Freeze(ctx))
+	until(ctx, t, pair, "b", "a process with the larger disk", func(vm api.VM) bool {
+		return vm.Role == "standby" && vm.Owner == api.OwnerNobody && (*vm.Disks)[0].SizeBytes == 32<<20
+	})
+	check(t, pair.Host("b").Freeze(ctx))
 	done(a.RollBack(ctx, pairlab.Guest, "small"))
 	done(a.RollBack(ctx, pairlab.Guest, "small"))
-	check(t, pair.StartGuest(ctx, "a"))
+	check(t, a.Start(ctx, pairlab.Guest))
 	alone, err := pair.VM(ctx, "a")
 	pair.Proxy("b").Set(proxy.Mode{Delay: 100 * time.Millisecond})
 	check(t, err, pair.Host("b").Thaw(ctx))
