@@ -104,7 +104,7 @@ func (d *instance) restarting() bool { return d.restartWanted.Load() }
 // partnerServes reports whether VMs can do without a host that is on trial.
 func partnerServes(session link.State) bool {
 	p := session.Partner
-	if !session.Up() || p == nil || fitness.CutOff(p.UnfitReason) {
+	if !session.Up() || p == nil || fitness.CutOff(api.Reason(session.Fitness.Reason)) {
 		return false
 	}
 	return !slices.ContainsFunc(p.VMs, func(c api.Copy) bool {

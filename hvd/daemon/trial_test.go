@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 )
@@ -20,7 +21,9 @@ func TestTrialWaitsOnlyForAPartnerThatServes(t *testing.T) {
 		},
 	} {
 		for _, p := range partners {
-			if partnerServes(link.State{Session: "ok", Partner: &p}) != want || partnerServes(link.State{Partner: &p}) {
+			told := wire.Fitness{Reason: string(p.UnfitReason)}
+			p.UnfitReason = "" // the link has it only in the report of fitness
+			if partnerServes(link.State{Session: "ok", Partner: &p, Fitness: told}) != want || partnerServes(link.State{Partner: &p}) {
 				t.Errorf("%+v: want %t, and false without a session", p, want)
 			}
 		}

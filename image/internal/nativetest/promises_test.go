@@ -193,8 +193,8 @@ func TestCopiedVolume(t *testing.T) {
 	serves(ctx, t, pair, "new")
 }
 
-// aloneOnTrial is a pair whose host a has died while b waits for the confirmation of new settings.
-func aloneOnTrial(t *testing.T) (context.Context, *pairlab.Pair) {
+// onTrial is a pair whose host b waits for the confirmation of new settings.
+func onTrial(t *testing.T) (context.Context, *pairlab.Pair) {
 	ctx, pair := startPair(t, pairlab.Config{HostConfig: patient})
 	for _, host := range pairlab.Names { // a volume that takes no nonce is no copy for that
 		pair.Proxy(host).Set(proxy.Mode{Refuse: proxy.Full})
@@ -205,14 +205,15 @@ func aloneOnTrial(t *testing.T) (context.Context, *pairlab.Pair) {
 	}
 	check(t, err, pair.Kill("b"), pair.Restart(ctx, "b"))
 	until(ctx, t, pair, "b", "the trial", func(vm api.VM) bool { return vm.ErrorReason == api.ReasonSettingsUnconfirmed })
-	check(t, pair.Keep(ctx, "kept"), pair.Kill("a"))
+	check(t, pair.Keep(ctx, "kept"))
 	return ctx, pair
 }
 
 func TestForcedStartOnTrial(t *testing.T) {
 	tier.In(t, "native")
 	t.Parallel()
-	ctx, pair := aloneOnTrial(t)
+	ctx, pair := onTrial(t)
+	check(t, pair.Kill("a"))
 	awaitThat(ctx, t, "the session's end", func() (bool, any) { h, err := pair.API("b").Host(ctx); return err == nil && h.Session != "ok", err })
 	check(t, pair.API("b").ForceStart(ctx, pairlab.Guest))
 	if s, err := pair.API("b").Settings(ctx, ""); err != nil || s.Unconfirmed != nil || kept(ctx, t, pair) != "kept" {
@@ -220,10 +221,23 @@ func TestForcedStartOnTrial(t *testing.T) {
 	}
 }
 
+func TestTrialGivesWayToCutOffPartner(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ctx, pair := onTrial(t)
+	before, err := pair.Info(ctx)
+	check(t, err, pair.Host("a").Plug(ctx, pairlab.ManagementNIC, false))
+	if !runsOn(ctx, pair, "b", api.ConfirmWithin-10*time.Second) {
+		t.Fatalf("the VM waits for the trial's end: %s", statusOf(ctx, pair, "b"))
+	}
+	check(t, errorOf(pair.SameGuest(ctx, before)))
+}
+
 func TestTrialGivesWay(t *testing.T) {
 	tier.In(t, "native")
 	t.Parallel()
-	ctx, pair := aloneOnTrial(t)
+	ctx, pair := onTrial(t)
+	check(t, pair.Kill("a"))
 	if !runsOn(ctx, pair, "b", api.ConfirmWithin-10*time.Second) || kept(ctx, t, pair) != "kept" {
 		t.Errorf("the VM waits for the trial's end: %s", statusOf(ctx, pair, "b"))
 	}
