@@ -102,6 +102,7 @@ func (h *host) script(t *testing.T, vm string, state api.VM) {
 // briefed waits until a VM's process is told that.
 func (h *host) briefed(t *testing.T, vm string, want upkeep.Brief) {
 	t.Helper()
+	want.Gateway = true // both hosts' fakeSensors reach it
 	h.eventually(t, fmt.Sprintf("VM %s is told %+v", vm, want), func() bool {
 		var got upkeep.Brief
 		b, _ := os.ReadFile(filepath.Join(h.opt.RunDir, vm+".brief"))

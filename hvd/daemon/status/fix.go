@@ -49,3 +49,11 @@ func fixNetwork(host string) string {
 func fixPath(host string) string {
 	return fmt.Sprintf("Check the storage and the network from host %s to it: duet volume check", host)
 }
+
+func fixTrial(host string) string {
+	return fmt.Sprintf("End the trial: duet host confirm %s, or duet host undo %[1]s", host)
+}
+
+func fixOrphaned(vm, host string) string {
+	return fmt.Sprintf("Make sure that the old host is off, then: duet vm force-start %s %s", vm, host)
+}

@@ -194,7 +194,7 @@ func (v view) byRole() verdict {
 		return v.standby()
 	}
 	if c.ErrorReason == api.ReasonSettingsUnconfirmed {
-		return verdict{is: down, why: c.Error, fix: "End the trial: duet host confirm " + here + ", or duet host undo " + here}
+		return verdict{is: down, why: c.Error, fix: fixTrial(here)}
 	}
 	return verdict{is: down, why: c.Error}
 }
@@ -250,8 +250,7 @@ func (v view) standby() verdict {
 	case v.copy.Owner == api.OwnerNobody:
 		return verdict{is: off}
 	case v.copy.Orphaned && v.silent == "":
-		fix := fmt.Sprintf("Make sure that that host is off, then: duet vm force-start %s %s", v.copy.Name, v.here.name)
-		return verdict{is: unseen, why: "it ran on a host that has left the pair", fix: fix}
+		return verdict{is: unseen, why: "it ran on a host that has left the pair", fix: fixOrphaned(v.copy.Name, v.here.name)}
 	case v.copy.Parked:
 		return verdict{is: parked}
 	case v.copy.OwnerLives && v.silent != "":
