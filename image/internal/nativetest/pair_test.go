@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -62,6 +63,13 @@ func startHosts(t testing.TB, cfg pairlab.Config) (context.Context, *pairlab.Pai
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, name := range pairlab.Names {
+		go func() { // a crash fails the test anyway, which needn't wait until it counts as hung
+			if _, err := pair.Host(name).Log().Wait(ctx, crashLine, 0); err == nil {
+				time.AfterFunc(time.Second, cancel) // when the trace is complete
+			}
+		}()
+	}
 	t.Cleanup(func() {
 		if err := pair.Close(); err != nil {
 			t.Error(err)
@@ -76,6 +84,8 @@ func startHosts(t testing.TB, cfg pairlab.Config) (context.Context, *pairlab.Pai
 	return ctx, pair
 }
 
+var crashLine = regexp.MustCompile(`DATA RACE|panic: |fatal error: `)
+
 // checkOutput looks for crashes and data races, which a pair hides from its clients.
 func checkOutput(t testing.TB, host, path string) {
 	b, err := os.ReadFile(path)
@@ -83,9 +93,7 @@ func checkOutput(t testing.TB, host, path string) {
 		t.Error(err)
 	}
 	lines := strings.Split(string(b), "\n")
-	crash := slices.IndexFunc(lines, func(l string) bool {
-		return strings.Contains(l, "DATA RACE") || strings.Contains(l, "panic: ") || strings.Contains(l, "fatal error: ")
-	})
+	crash := slices.IndexFunc(lines, crashLine.MatchString)
 	shown := *linesFlag
 	switch {
 	case crash >= 0:
