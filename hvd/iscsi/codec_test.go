@@ -278,6 +278,11 @@ func TestFullStatus(t *testing.T) {
 	if err != nil || gen != 9 || cmp.Diff(want, got) != "" {
 		t.Errorf("%v %d %s", err, gen, cmp.Diff(want, got))
 	}
+	for _, typ := range []byte{3, WriteExclusiveRegistrantsOnly} {
+		if b[8+13] = typ; holdsOtherType(b) != (typ == 3) {
+			t.Errorf("a holder of type %d is mistaken", typ)
+		}
+	}
 	for i := 8; i < len(b); i++ {
 		if _, _, err := parseFullStatus(b[:i]); err == nil {
 			t.Errorf("cut to %d bytes: taken", i)

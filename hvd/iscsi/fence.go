@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 )
 
 // Reservations are the commands by which a [Registrant] works. A Session has them, and so has a simulated volume. Errors
@@ -60,7 +62,11 @@ func (s *Session) Join(ctx context.Context) error {
 			return s.title(err)
 		}
 	}
-	return s.title(s.registrant().Join(ctx))
+	err := s.registrant().Join(ctx)
+	if err == nil {
+		s.joined.Store(new(time.Now()))
+	}
+	return s.title(err)
 }
 
 // Stay is Join for a session that has joined: it takes the reservation again where that has gone with its holder. It never registers, so it lets
@@ -81,7 +87,12 @@ func (s *Session) Leave(ctx context.Context) error {
 // Fence removes every registration of victim's port and returns when none is
 // left, and no write of it is executed any more. This session has to have joined.
 func (s *Session) Fence(ctx context.Context, victim Port) error {
-	err := s.registrant().Fence(ctx, victim)
+	return s.FenceListed(ctx, victim, nil)
+}
+
+// FenceListed is Fence for a caller that has just read the list of registrations.
+func (s *Session) FenceListed(ctx context.Context, victim Port, list []Registration) error {
+	err := s.registrant().fenceListed(ctx, victim, list)
 	if err == nil {
 		s.unsettled.Delete(victim)
 	} else if errors.Is(err, errUnsettled) {
@@ -120,8 +131,9 @@ func (r Registrant) Join(ctx context.Context) error {
 		if err := r.register(ctx, key); err != nil {
 			return err
 		}
+		list = nil // it is from before
 	}
-	return r.ensure(ctx)
+	return r.ensure(ctx, list)
 }
 
 // Stay is Session.Stay.
@@ -133,7 +145,7 @@ func (r Registrant) Stay(ctx context.Context) error {
 	if find(list, r.Port()) == nil {
 		return refusal("%w: our registration was removed", ErrFenced)
 	}
-	return r.ensure(ctx)
+	return r.ensure(ctx, list)
 }
 
 // register registers a key, or removes the port's with 0. Linux's target, as Debian installs it, does so and then fails the command, since
@@ -175,8 +187,13 @@ func (r Registrant) Leave(ctx context.Context) error {
 	return r.register(ctx, 0)
 }
 
-// ensure takes the reservation if nobody holds it.
-func (r Registrant) ensure(ctx context.Context) error {
+// ensure takes the reservation if nobody holds it. The list that the caller has just read, if any,
+// may show that somebody does.
+func (r Registrant) ensure(ctx context.Context, listed []Registration) error {
+	t, ok := r.Reservations.(onTarget)
+	if ok && !t.otherType.Load() && slices.ContainsFunc(listed, func(x Registration) bool { return x.Holder }) {
+		return nil
+	}
 	holder, typ, err := r.Reservation(ctx)
 	if err != nil {
 		return err
@@ -225,32 +242,42 @@ const maxFenceRounds = 16
 // is read again. Fresh keys (Join) keep the listed keys distinct, which is what
 // keeps others from being hit. On targets that do it right, this is one PREEMPT.
 func (r Registrant) Fence(ctx context.Context, victim Port) error {
+	return r.fenceListed(ctx, victim, nil)
+}
+
+func (r Registrant) fenceListed(ctx context.Context, victim Port, list []Registration) error {
 	if victim.Matches(r.Port()) {
 		return refusal("a session can't fence itself")
 	}
-	return r.fence(ctx, victim, func(list []Registration) (own, hit *Registration) {
+	return r.fence(ctx, victim, list, func(list []Registration) (own, hit *Registration) {
 		return find(list, r.Port()), find(list, victim)
 	})
 }
 
 // fence is Fence for the registration hit that parties finds, by the one that is this session's own.
-func (r Registrant) fence(ctx context.Context, victim Port, parties func([]Registration) (own, hit *Registration)) error {
-	separate, err := r.Separate(ctx)
-	if err != nil {
-		return err
+// Its first round goes by list, unless that is nil.
+func (r Registrant) fence(ctx context.Context, victim Port, list []Registration,
+	parties func([]Registration) (own, hit *Registration),
+) (err error) {
+	var separate bool
+	if own, _ := parties(list); own == nil || !own.Bare { // on istgt the answer changes nothing
+		if separate, err = r.Separate(ctx); err != nil {
+			return err
+		}
 	}
 	aborted, lingers := false, false // whether the newest preemption has ended what the victim had under way, or can't have
-	for range maxFenceRounds {
-		list, _, err := r.List(ctx)
-		if err != nil {
-			return err
+	for round := range maxFenceRounds {
+		if round > 0 || list == nil {
+			if list, _, err = r.List(ctx); err != nil {
+				return err
+			}
 		}
 		own, hit := parties(list)
 		if own == nil {
 			return refusal("%w: our own registration was removed", ErrFenced)
 		}
 		if hit == nil {
-			if err := r.ensure(ctx); err != nil { // else a late write could come behind
+			if err := r.ensure(ctx, list); err != nil { // else a late write could come behind
 				return err
 			}
 			if aborted || own.Bare {

@@ -137,7 +137,7 @@ func (r Registrant) succeed(ctx context.Context) error {
 	if err := r.register(ctx, key); err != nil {
 		return err
 	}
-	return r.fence(ctx, r.Port(), func(list []Registration) (own, hit *Registration) {
+	return r.fence(ctx, r.Port(), nil, func(list []Registration) (own, hit *Registration) {
 		for i, x := range list {
 			switch {
 			case x.Key == key:

@@ -21,6 +21,19 @@ func startTarget(t *testing.T, cfg target.Config) *target.Target {
 	return startBy(t, target.Start, cfg)
 }
 
+// FreshLook and Commands are for the tests in package iscsi_test.
+const FreshLook = freshLook
+
+// Commands counts those of the present connection.
+func (s *Session) Commands() uint32 {
+	s.mu.Lock()
+	c := s.cur
+	s.mu.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cmdSN
+}
+
 // StartBy is startBy for the tests in package iscsi_test.
 var StartBy = startBy
 

@@ -99,6 +99,9 @@ func (s *Session) registrations(ctx context.Context) (list []Registration, gener
 	if spansGroups(p[:t.got]) {
 		s.spans.Store(true)
 	}
+	if holdsOtherType(p[:t.got]) {
+		s.otherType.Store(true)
+	}
 	return list, generation, true, nil
 }
 
@@ -134,6 +137,17 @@ func parseFullStatus(b []byte) (list []Registration, generation uint32, err erro
 		b = b[24+m:]
 	}
 	return list, generation, nil
+}
+
+// holdsOtherType reports whether a list that parseFullStatus accepts has a holder of another type of
+// reservation than ours.
+func holdsOtherType(b []byte) bool {
+	for b = b[8:][:binary.BigEndian.Uint32(b[4:])]; len(b) > 0; b = b[24+binary.BigEndian.Uint32(b[20:]):] {
+		if b[12]&1 != 0 && b[13]&0x0f != WriteExclusiveRegistrantsOnly {
+			return true
+		}
+	}
+	return false
 }
 
 // spansGroups reports whether a list that parseFullStatus accepts has several target ports.

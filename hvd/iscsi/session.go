@@ -21,12 +21,14 @@ type Session struct {
 	blocks    atomic.Uint64 // of the unit; it may grow
 	wrote     atomic.Bool   // data have gone to the target
 	spans     atomic.Bool   // registrations in several portal groups were seen
+	otherType atomic.Bool   // a reservation of another type was seen
 	apart     atomic.Bool   // the target tells a port's registrations by portal group
 
 	noWriteSame atomic.Bool // the target has no WRITE SAME(16)
 	inOrder     atomic.Bool // the target is istgt; see lapse
 
-	unsettled sync.Map // its keys are the ports whose last Fence ended with errUnsettled
+	joined    atomic.Pointer[time.Time] // when Join has last succeeded, until a swap relies on that
+	unsettled sync.Map                  // its keys are the ports whose last Fence ended with errUnsettled
 
 	flushes               flushes
 	failedFlushes, served atomic.Uint64

@@ -83,7 +83,7 @@ func (c *Copy) executor() *arbiter.Executor {
 
 // drain ends the sessions of the VM's other copies, which waits for their swaps. They log in again.
 func (c *Copy) drain(ctx context.Context) error {
-	rivals, err := c.rivals(ctx, c.Peer)
+	rivals, _, err := c.rivals(ctx, c.Peer)
 	if err != nil {
 		return err
 	}
@@ -207,32 +207,33 @@ func (c *Copy) Fence(ctx context.Context, peer string) error {
 }
 
 func (c *Copy) shutOut(ctx context.Context, peer string) error {
-	rivals, err := c.rivals(ctx, peer)
+	rivals, list, err := c.rivals(ctx, peer)
 	if err != nil {
 		return err
 	}
 	for _, p := range rivals {
-		if err := c.exclude(ctx, p); err != nil {
+		if err := c.exclude(ctx, p, list); err != nil {
 			return err
 		}
+		list = nil // that fence has changed it
 	}
 	return nil
 }
 
-// rivals returns the ports of the VM's copies on other hosts.
-func (c *Copy) rivals(ctx context.Context, peer string) ([]iscsi.Port, error) {
+// rivals returns the ports of the VM's copies on other hosts, and the list that has them.
+func (c *Copy) rivals(ctx context.Context, peer string) ([]iscsi.Port, []iscsi.Registration, error) {
 	list, _, err := c.Session.Registrations(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	port := c.Session.Port()
 	slot, ok := nexus.Slot(port.ISID)
 	if !ok {
-		return nil, fmt.Errorf("the session of %s isn't a VM's", port.Initiator)
+		return nil, nil, fmt.Errorf("the session of %s isn't a VM's", port.Initiator)
 	}
 	own, _, _ := nexus.Holder(port.Initiator)
 	other, _, _ := nexus.Holder(peer)
-	return nexus.Copies(list, own, other, slot), nil
+	return nexus.Copies(list, own, other, slot), list, nil
 }
 
 // Succeed makes an end to what an earlier process of this host may have under way for the VM, if it had the other one of the two names by which a host
@@ -249,7 +250,7 @@ func (c *Copy) Succeed(ctx context.Context) error {
 		if host, _, _ := nexus.Holder(p.Initiator); host != own || strings.EqualFold(p.Initiator, port.Initiator) {
 			continue
 		}
-		if err := c.exclude(ctx, p); err != nil {
+		if err := c.exclude(ctx, p, nil); err != nil {
 			return err
 		}
 	}
@@ -258,13 +259,21 @@ func (c *Copy) Succeed(ctx context.Context) error {
 
 // exclude shuts one other copy out. One that shares its host's name logs in again when its session was ended, and finds out by the
 // block that it may not write any more; where nobody gets in by its name, it has to be preempted with all that the host has.
-func (c *Copy) exclude(ctx context.Context, p iscsi.Port) error {
+// list is nil, or the registrations as they were just read.
+func (c *Copy) exclude(ctx context.Context, p iscsi.Port, list []iscsi.Registration) error {
 	if nexus.Shares(p) && c.Oust != nil {
 		err := c.Oust(ctx, p)
 		if !iscsi.Barred(err) {
 			return err
 		}
 		c.Complain(fmt.Errorf("as %s: %w", p.Initiator, err))
+	} else if s, ok := c.Session.(listFencer); ok {
+		return s.FenceListed(ctx, p, list)
 	}
 	return c.Session.Fence(ctx, p)
+}
+
+// listFencer is a Session that can spare a takeover one command.
+type listFencer interface {
+	FenceListed(context.Context, iscsi.Port, []iscsi.Registration) error
 }
