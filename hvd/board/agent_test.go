@@ -94,6 +94,7 @@ func (d *portDriver) effects(want ...EffectKind) (data string) {
 // failOver continues on a board that was restored from the state.
 func (d *portDriver) failOver() {
 	state := stateOf(d.T, d.b)
+	binaryState(d.T, d.b)
 	b, err := New(d.b.cfg, d.m)
 	if err == nil {
 		err = b.Restore(state)

@@ -30,7 +30,7 @@ func failedOver(t *testing.T, b *Board) *Board {
 	}
 	other, m := newPC(t, func(c *Config) { *c = b.cfg })
 	copy(m.Bytes(), b.mem.Bytes())
-	if err := other.Restore(state); err != nil {
+	if err := other.Restore(binaryState(t, b)); err != nil {
 		t.Fatal(err)
 	}
 	if again, err := other.State(); err != nil || !bytes.Equal(again, state) || len(other.TakeMessages()) > 0 {

@@ -50,6 +50,7 @@ func moved(t *testing.T, b *Board) (*Board, *mem.Memory) {
 	}
 	c, m := newPC(t, nil)
 	copy(m.Bytes(), b.mem.Bytes())
+	binaryState(t, b)
 	if err := c.Restore(state); err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -113,7 +114,7 @@ func FuzzAccess(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := b.Restore(state); err != nil {
+		if err := errors.Join(b.Restore(state), b.Restore(binaryState(t, b))); err != nil {
 			t.Fatalf("%v\n%s", err, state)
 		}
 	})

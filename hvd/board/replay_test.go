@@ -282,6 +282,7 @@ func clone(t *testing.T, b *Board, m *mem.Memory) (*Board, *mem.Memory) {
 	}
 	c, cm := newBoard(t)
 	copy(cm.Bytes(), m.Bytes())
+	binaryState(t, b)
 	if err := c.Restore(state); err != nil {
 		t.Fatalf("%v\n%s", err, state)
 	}

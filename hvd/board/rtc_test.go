@@ -14,6 +14,7 @@ func travel(t *testing.T, b *Board) *Board {
 	}
 	c, m := newPC(t, func(c *Config) { *c = b.cfg })
 	copy(m.Bytes(), b.mem.Bytes())
+	binaryState(t, b)
 	if err := c.Restore(state); err != nil {
 		t.Fatal(err)
 	}

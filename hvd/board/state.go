@@ -14,7 +14,7 @@ import (
 const stateVersion = 4
 
 // document is the state of a board as JSON. S is a device's: the device itself when the document is
-// written, since the encoder would scan raw JSON once more, in the pause of each checkpoint.
+// written, since the encoder would scan raw JSON once more.
 type document[S any] struct {
 	Version int
 	Now     uint64 // guest time in ns
@@ -73,10 +73,17 @@ func (d *devices) parts() []part {
 // State returns the state of all devices as one JSON document, the same for
 // the same state. Effects aren't in it: take them first, or it is an error.
 func (b *Board) State() ([]byte, error) {
-	if len(b.d.effects) > 0 {
-		return nil, fmt.Errorf("state of a board with %d effects not taken", len(b.d.effects))
+	if err := b.effectsTaken(); err != nil {
+		return nil, err
 	}
 	return b.d.state()
+}
+
+func (b *Board) effectsTaken() error {
+	if len(b.d.effects) > 0 {
+		return fmt.Errorf("state of a board with %d effects not taken", len(b.d.effects))
+	}
+	return nil
 }
 
 func (d *devices) state() ([]byte, error) {
@@ -87,10 +94,14 @@ func (d *devices) state() ([]byte, error) {
 	return json.Marshal(doc)
 }
 
-// Restore sets the state of all devices from a document of State. Guest memory
-// must be restored first: the queues' addresses are checked against it. After an
-// error the board is as it was.
+// Restore sets the state of all devices from what State or AppendBinaryState has made. Guest memory
+// must be restored first: the queues' addresses are checked against it. After an error the board is
+// as it was.
 func (b *Board) Restore(state []byte) error {
+	state, err := b.document(state)
+	if err != nil {
+		return err
+	}
 	d, err := newDevices(b.cfg, b.mem)
 	if err != nil {
 		return err
