@@ -35,7 +35,7 @@ func acknowledgeAlerts(ctx context.Context, e env) error {
 	case err != nil:
 		return err
 	case !done.Any:
-		return e.say("nothing to acknowledge: all other alerts end with their cause")
+		return e.say("nothing to acknowledge: only the alert after a write error needs that")
 	}
 	return e.say("acknowledged; the next write error raises the alert again")
 }

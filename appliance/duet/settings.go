@@ -204,7 +204,8 @@ func (e env) awaitPartner(ctx context.Context) {
 	}
 	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < time.Minute; time.Sleep(lookEvery) {
 		s, err := bounded(ctx, hostLimit, e.client.Status)
-		followed := s.Host.Volume == "ok" && s.Host.TroubleReason != api.ReasonVolumeCopy && !slices.ContainsFunc(s.VMs, held)
+		followed := s.Host.Volume == "ok" && s.Host.TroubleReason != api.ReasonVolumeCopy && !slices.ContainsFunc(s.VMs, held) &&
+			!slices.ContainsFunc(s.Components, func(c api.Component) bool { return c.Reason == api.ReasonSettingsUnconfirmed })
 		if err == nil && (followed || s.Host.Peer == "") || errors.As(err, new(*api.Error)) {
 			return
 		}

@@ -211,7 +211,7 @@ func (s *sharing) run(ctx context.Context) {
 	}
 }
 
-const howToMove = "to move to a copy, stop all VMs first, then make the copy, and then change the setting"
+const howToMove = "to move to a copy, shut all VMs down first, then make the copy, and then change the setting"
 
 // partnerRuns refuses a copy of the volume while the partner runs a VM on the original.
 func (s *sharing) partnerRuns() error {

@@ -42,7 +42,7 @@ func (f Facts) unfit(s *api.Status) {
 		return
 	}
 	if len(lines) > 1 && fitness.CutOff(hosts[0].UnfitReason) == fitness.CutOff(hosts[1].UnfitReason) {
-		lines = append(lines, "Nothing moves while both are unfit")
+		lines = append(lines, "VMs move again once one host is better than the other")
 	}
 	if s.More != "" {
 		lines = append(lines, s.More)

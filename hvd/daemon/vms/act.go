@@ -166,7 +166,7 @@ func (s *Actions) startThere(ctx context.Context, name, action string) (api.Outc
 	refused := fmt.Sprintf("VM %s can't start here: host %s is drained", name, s.cfg.Host)
 	switch {
 	case p == nil || server.ByPartner(ctx) || action != "start":
-		return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonHostDrained, "%s; end that first: duet host undrain", refused)
+		return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonHostDrained, "%s; end that first: duet host undrain %s", refused, s.cfg.Host)
 	case p.Drained:
 		return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonHostDrained, "%s, and so is host %s; end that on one of them: duet host undrain", refused, p.Name)
 	}

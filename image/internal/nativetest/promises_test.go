@@ -188,6 +188,9 @@ func TestCopiedVolume(t *testing.T) {
 	refused()
 	c, login := newComputer(ctx, t, pair), []string{"DUET_HOST=" + pair.Host("b").IP(), "DUET_TOKEN=" + pair.Token()}
 	c.duet(0, "host set volume.portal="+copyVolume(ctx, t, pair, unit), login...)
+	if s, err := pair.API("a").Settings(ctx, ""); err != nil || s.Unconfirmed != nil {
+		t.Errorf("the command has returned before the partner has followed: %+v, %v", s.Unconfirmed, err)
+	}
 	check(t, pair.Target.Kill())
 	c.duet(0, "vm start guest", login...)
 	serves(ctx, t, pair, "new")
