@@ -17,6 +17,7 @@
 //	patches/       what is changed in the source, each explained in its header:
 //	  0001         KVM counts traps and derives time-stamps (record and replay)
 //	  0002         KVM under QEMU's interpreter: five of its bugs worked around
+//	  0003         KVM leaves hot pages writable, and tells when a guest is idle (checkpoints)
 //	build.sh       rebuilds vmlinuz
 //	firmware.tar   /lib/firmware of the image: what three drivers load into their
 //	               network cards, with its licences; firmware.sh makes it
@@ -47,4 +48,7 @@
 //	3112  tsc_cap
 //	3120  tsc_fresh  host TSC from which a read exits; 0 is never
 //	3128  n[4]       by kind: CR3, page fault, time-stamp, spurious
+//
+// Patch 0003 adds arch/x86/kvm/duet_checkpoint.h: capability 0x5253, the ioctl KVM_DUET_PROTECT,
+// the exit 0x54, and two words at offset 3584 of the run page.
 package kernel
