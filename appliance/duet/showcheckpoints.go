@@ -8,7 +8,7 @@ import (
 
 // showCheckpoints prints what a VM with checkpoints has in place of lockstep's figures.
 func showCheckpoints(w io.Writer, v api.VM) {
-	row(w, "lockstep only", "recordings and the comparison of the replicas")
+	row(w, "lockstep only", "recordings, which this VM therefore can't make")
 	c := v.Checkpoints
 	if c == nil {
 		return

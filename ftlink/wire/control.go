@@ -12,10 +12,19 @@ type Control struct {
 	// Resizes comes with Points: whether the sender can follow a guest whose disks grow (hvd/event's
 	// Resize). Hosts of the first two releases send none, and can't.
 	Resizes *bool `json:"resizes,omitempty"`
+	// Checkpoints comes with Points, for a guest that takes them. Hosts of the first two releases
+	// send none.
+	Checkpoints *CheckpointReader `json:"checkpoints,omitempty"`
 	// Recalled answers a Recall in the log, which only guests of machine version 5 have.
 	Recalled *Recalled `json:"recalled,omitempty"`
 	// Divergence is the last word of a copy.
 	Divergence *Divergence `json:"divergence,omitempty"`
+}
+
+// CheckpointReader says which checkpoints a host can read. The zero value is that of release 0.2.0.
+type CheckpointReader struct {
+	Format int    `json:"format"` // the newest version of their entries (hvd/internal/checkpoint)
+	Layout string `json:"layout"` // of the devices' binary state; with another one it needs JSON
 }
 
 // Recalled says how far a secondary has come in a run that its primary had promised (hvd/lockstep).

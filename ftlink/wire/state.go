@@ -35,6 +35,8 @@ type State[Snapshot any] struct {
 	// Changes is where the secondary's changed block tracking starts (hvd/internal/cbt). The same
 	// hosts send none, and skip it.
 	Changes string `json:"changes,omitempty"`
+	// Checkpoints is as in Control, were the sender the secondary.
+	Checkpoints CheckpointReader `json:"checkpoints,omitzero"`
 }
 
 // Station is a source address that switches have learned from a guest.

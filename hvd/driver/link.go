@@ -147,6 +147,9 @@ func (l *Link) toPrimary(t *Transfer, f wire.Frame) error {
 		if c.Resizes != nil && t != nil {
 			t.resizes.Store(*c.Resizes)
 		}
+		if c.Checkpoints != nil && t != nil {
+			t.reader.Store(c.Checkpoints)
+		}
 		if c.Recalled != nil && t != nil {
 			if p, ok := t.leader.(Promiser); ok {
 				p.Recalled(*c.Recalled)

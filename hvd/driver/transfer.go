@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,7 @@ type Transfer struct {
 	points  atomic.Bool // the peer finds points in the guest
 	answers atomic.Bool // the peer knows disks that answer at once
 	resizes atomic.Bool // the peer knows disks that grow
+	reader  atomic.Pointer[wire.CheckpointReader]
 	taken   atomic.Bool // the peer has taken the state
 
 	mu      sync.Mutex
@@ -56,6 +58,11 @@ func (t *Transfer) Answers() bool { return t.answers.Load() }
 
 // Resizes says that the peer can follow a guest whose disks grow. It is known before the state is sent.
 func (t *Transfer) Resizes() bool { return t.resizes.Load() }
+
+// Checkpoints says which of them the peer reads. It is known before the state is sent.
+func (t *Transfer) Checkpoints() wire.CheckpointReader {
+	return *cmp.Or(t.reader.Load(), new(wire.CheckpointReader))
+}
 
 // Known says that the peer has a page of memory with this content already. The first round asks
 // for the pages in rising order. After the last one the hashes are dropped, and no page is known.

@@ -15,7 +15,7 @@
 // patches add: time-stamps derived in the kernel and counted traps.
 //
 // For checkpoints: several CPUs with KVM's own local APICs and clocks (split_unsafe.go), and dirty
-// rings (ring_unsafe.go).
+// rings (ring_unsafe.go). A stock kernel has all of that; ours makes it faster (extension_unsafe.go).
 //
 //	run page (KVM's struct kvm_run; offsets in bytes)
 //	0     request_interrupt_window u8
@@ -29,6 +29,7 @@
 //	288   kvm_valid_regs           u64
 //	304   sync regs: struct kvm_regs
 //	3072  Duet's page part, see Counters
+//	3584  whether the CPU is busy, see AwaitIdle
 //
 // Sources: Documentation/virt/kvm/api.rst of Linux 6.12; image/kernel/patches.
 package kvm

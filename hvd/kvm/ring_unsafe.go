@@ -52,9 +52,10 @@ func (c *VCPU) RingHalfFull() bool {
 	return c.ring.entries[(c.ring.next+RingPages/2)%RingPages].flags.Load() == entryDirty
 }
 
-// Harvest marks the pages in the CPUs' rings as dirty in the VM's memory, and write-protects them
-// again. The CPUs may run, but then a ring lacks their latest pages. One caller at a time.
-func (v *VM) Harvest() error {
+// Collect marks the pages in the CPUs' rings as dirty in the VM's memory, and leaves them writable.
+// Protect has to follow. The CPUs may run, but then a ring lacks their latest pages. One caller at a
+// time.
+func (v *VM) Collect() {
 	for _, c := range v.cpus {
 		for r := &c.ring; r.entries[r.next%RingPages].flags.Load() == entryDirty; r.next++ {
 			e := &r.entries[r.next%RingPages]
@@ -62,6 +63,11 @@ func (v *VM) Harvest() error {
 			e.flags.Store(entryReset)
 		}
 	}
+}
+
+// Harvest is Collect, and write-protects those pages again.
+func (v *VM) Harvest() error {
+	v.Collect()
 	// Newer kernels stop at a signal, and the other pages would stay writable.
 	for slices.ContainsFunc(v.cpus, (*VCPU).awaitsReset) {
 		if _, err := ioctlInt(v.fd, resetDirtyRings, 0); err != nil && !errors.Is(err, unix.EINTR) {

@@ -39,6 +39,11 @@ func (s *System) NewSplitVM(m *mem.Memory) (*VM, error) {
 				return err
 			}
 		}
+		if v.extended = s.has(capCheckpoints); v.extended {
+			if err := v.enable(capCheckpoints, 0); err != nil {
+				return err
+			}
+		}
 		// Without a constant TSC, as in QEMU, KVM's default rate is from before Linux refined its own.
 		// If the two differ and it can't scale, its view of the guest's counter stands still, and
 		// timers come minutes late (set_tsc_khz in Linux). 0 asks for the present rate.

@@ -44,10 +44,11 @@ type checkpoints struct {
 // checkpointLog is one log of a primary.
 type checkpointLog struct {
 	*checkpoint.Primary
-	encoder checkpoint.Encoder
+	encoder *checkpoint.Encoder
 	lsn     uint64
 	wrote   [keyCount]record // since it began
 	dirty   [pageCount]bool
+	open    bool // the processors' page is writable, so that a write to it isn't logged
 	pages   int  // that count as written since the last checkpoint
 	damage  bool // a fault changes a bit of the next one
 }
@@ -60,7 +61,10 @@ type captured struct {
 
 // beginCheckpoints begins a log where the guest stands.
 func (e *engine) beginCheckpoints() {
-	e.cp.log = &checkpointLog{Primary: checkpoint.NewPrimary(e.p.w.wall(), maxLag)}
+	e.cp.log = &checkpointLog{
+		Primary: checkpoint.NewPrimary(e.p.w.wall(), maxLag),
+		encoder: checkpoint.NewEncoder(e.guest.ram, checkpoint.NewHashes(pageCount, 0), checkpoint.Format, true),
+	}
 }
 
 // wake arranges for a turn of the loop after d, unless one comes sooner.
@@ -118,8 +122,14 @@ func (e *engine) runToExit() {
 func (e *engine) writePage(page int, data []byte) {
 	g := e.guest
 	copy(g.page(page)[g.acc%mem.PageSize:], data)
-	if l := e.cp.log; l != nil && (page != devicePage || !e.p.w.bugs.missesDevicePage) {
-		l.dirty[page] = true
+	switch l := e.cp.log; {
+	case l == nil:
+	case page == devicePage:
+		l.dirty[page] = !e.p.w.bugs.missesDevicePage
+	case !l.open:
+		l.dirty[page], l.open = true, true
+	case !l.dirty[page]:
+		e.p.w.count.HotWrites++
 	}
 }
 
@@ -197,7 +207,7 @@ func (e *engine) checkpointIfDue() {
 	if e.guest.answers != blk.All && e.gate.Held() > 0 { // the cache drains only behind a checkpoint
 		l.Want()
 	}
-	if wait := l.Due(l.pages).Sub(e.p.w.wall()); wait > 0 {
+	if wait := l.Due(l.pages, !e.guest.busy()).Sub(e.p.w.wall()); wait > 0 {
 		e.wake(wait)
 		return
 	}
@@ -212,15 +222,10 @@ func (e *engine) takeCheckpoint() {
 	rest.ram = nil
 	c := checkpoint.Checkpoint{
 		State:   binary.LittleEndian.AppendUint64(nil, uint64(len(w.captured))),
-		Written: e.outlet.Written(), MemorySum: checkpoint.Sum(e.guest.ram), Content: w.content[:0],
+		Written: e.outlet.Written(), MemorySum: checkpoint.Sum(e.guest.ram),
 	}
 	w.captured = append(w.captured, captured{rest.clone(), l.wrote})
-	for page, dirty := range l.dirty {
-		if dirty {
-			c.Pages, c.Content = append(c.Pages, page), append(c.Content, e.guest.page(page)...)
-		}
-	}
-	clear(l.dirty[:])
+	c.Logged = e.comparePages()
 	l.pages = 0
 	stood := w.between(0, 500*time.Microsecond)
 	l.Take(&c, checkpoint.Pause{From: w.wall().Add(-stood), Until: w.wall(), Idle: !e.guest.busy()})
@@ -229,6 +234,7 @@ func (e *engine) takeCheckpoint() {
 	for entry := range l.encoder.Encode(&c) {
 		log = append(log, entry...)
 	}
+	l.encoder.HashAhead(checkpoint.Cycle(pageCount) / pageCount)
 	if l.damage {
 		log[len(log)-1] ^= 1
 	}
@@ -248,6 +254,24 @@ func (e *engine) takeCheckpoint() {
 		e.send(from+uint64(cut), log[cut:])
 		e.freeze()
 	})
+}
+
+// comparePages is the encoder's part of a pause, and returns how many pages were logged.
+func (e *engine) comparePages() int {
+	l := e.cp.log
+	var written []int
+	for page, dirty := range l.dirty {
+		if dirty {
+			written = append(written, page)
+		}
+	}
+	clear(l.dirty[:])
+	l.encoder.Plan(written, 1)
+	l.encoder.Compare(0)
+	if slices.Contains(l.encoder.Finish(), cpuPage) && !e.p.w.bugs.staysWritable {
+		l.open = false
+	}
+	return len(written)
 }
 
 // stayPaused is a turn of a guest that stands still for a switchover. Its log ends with a
@@ -304,7 +328,7 @@ func (e *engine) followCheckpoints() {
 	}
 }
 
-// applyCheckpoint takes all but the pages of a checkpoint, which are in memory by now.
+// applyCheckpoint takes all but the pages of a checkpoint.
 func (e *engine) applyCheckpoint(c *checkpoint.Checkpoint) {
 	state := e.p.w.captured[binary.LittleEndian.Uint64(c.State)]
 	state.guest.ram = e.guest.ram

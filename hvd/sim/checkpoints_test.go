@@ -11,7 +11,7 @@ import (
 func TestCheckpointsMeetAll(t *testing.T) {
 	const most = 2000
 	var c Counters
-	for seed := uint64(1); min(c.GoLives-c.TakeOvers, c.Switchovers, c.GivenUp, c.CutOff, c.Damaged, c.Stalls) <= 0; seed++ {
+	for seed := uint64(1); min(c.GoLives-c.TakeOvers, c.Switchovers, c.GivenUp, c.CutOff, c.Damaged, c.Stalls, c.HotWrites) <= 0; seed++ {
 		count, err := Run(seed, Options{Kind: Checkpoints})
 		if err != nil || seed == most {
 			t.Fatalf("after %d seeds: %v\n%v", seed, err, c)
@@ -27,6 +27,7 @@ func TestCheckpointMutations(t *testing.T) {
 		{name: "output leaves one checkpoint early", bugs: bugs{leavesEarly: true}, finds: "effect"},
 		{name: "a write that the guest was told is done isn't carried", bugs: bugs{dropsToldWrite: true}, finds: "its guest was told"},
 		{name: "a page written by a device is missed", bugs: bugs{missesDevicePage: true}, finds: "its memory"},
+		{name: "a page that stayed writable changes and isn't sent", bugs: bugs{staysWritable: true}, finds: "its memory"},
 		{name: "PAIR written before the checkpoint behind the open gate", bugs: bugs{gatedAtLast: true}, finds: "can't explain effect", seed: 252},
 		{name: "a switchover without a last checkpoint", bugs: bugs{noLastCheckpoint: true}, finds: "stood still"},
 		{name: "the guest gets its new host's time", bugs: bugs{hostsTime: true}, finds: "time goes back"},

@@ -46,6 +46,7 @@ type Counters struct {
 	Checkpoints int
 	CutOff      int // checkpoints of which a secondary had a part when its log was closed
 	Damaged     int // checkpoints that a secondary refused
+	HotWrites   int // to pages that had stayed writable, and so weren't logged
 	Stalls      int // times that a guest stood still because its next checkpoint was full
 
 	Coverage Coverage

@@ -39,7 +39,8 @@ func (e *engine) follow(f *driver.Follower) {
 	e.replay.log.Log.Resolve = e.resolve
 	e.p.load.busy = 0
 	if e.cp != nil {
-		e.cp.decoder, e.cp.sum = checkpoint.NewDecoder(e.guest.ram), checkpoint.Sum(e.guest.ram)
+		e.cp.decoder = checkpoint.NewDecoder(e.guest.ram, checkpoint.NewHashes(pageCount, 0))
+		e.cp.sum = checkpoint.Sum(e.guest.ram)
 	}
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/lockstep"
-	"github.com/duet-ft/duet/hvd/mem"
 )
 
 // For how long faults come, and for how long the repaired world runs then; in most histories, and with Options.Long.
@@ -155,6 +154,7 @@ type bugs struct {
 	leavesEarly      bool // an effect waits for the checkpoint before it, not the one behind it
 	dropsToldWrite   bool // a checkpoint doesn't carry the writes that the guest was told are done
 	missesDevicePage bool // a page that a device writes doesn't count as dirty
+	staysWritable    bool // a page stays writable, and isn't compared any more
 	gatedAtLast      bool // the last checkpoint counts for what has left since
 	noLastCheckpoint bool // a switchover's log ends without one
 	hostsTime        bool // the guest's time is that of the process which runs it
@@ -218,9 +218,8 @@ type World struct {
 	idle    pool[thread]
 	threads []func() // end all threads
 
-	captured []captured                     // by each checkpoint, but for the pages
-	content  [pageCount * mem.PageSize]byte // of the one that is being encoded
-	damaged  bool                           // a fault has damaged one
+	captured []captured // by each checkpoint, but for the pages
+	damaged  bool       // a fault has damaged one
 }
 
 // Run plays the history of a seed. The error says what broke and when.

@@ -52,7 +52,7 @@ func (noRim) Effect(board.Effect) {}
 
 // TestAddedCountsProtectedPackets also checks the counters of bytes.
 func TestAddedCountsProtectedPackets(t *testing.T) {
-	e := &Engine{rim: noRim{}}
+	e := bare(&engine{rim: noRim{}})
 	effects := []board.Effect{
 		{Kind: board.Frame, Data: make([]byte, 60)},
 		{Kind: board.Console, Data: make([]byte, 7)},

@@ -44,16 +44,16 @@ func newPC(t *testing.T, code []byte) *machine.Machine {
 // pcRecording is a primary, its log, and the machine that will replay it.
 type pcRecording struct {
 	*Engine
-	t      *testing.T
-	second *machine.Machine
-	base   event.Base
-	log    bytes.Buffer
+	t         *testing.T
+	m, second *machine.Machine
+	base      event.Base
+	log       bytes.Buffer
 }
 
 func startPC(t *testing.T, code []byte) *pcRecording {
 	t.Helper()
 	m := newPC(t, code)
-	r := &pcRecording{Engine: New(m, discard{}, tcgConfig()), t: t, second: newPC(t, code), base: m.Base()}
+	r := &pcRecording{Engine: New(m, discard{}, tcgConfig()), t: t, m: m, second: newPC(t, code), base: m.Base()}
 	startLog(t, r.Engine, m, &r.log)
 	return r
 }
@@ -81,7 +81,7 @@ func (r *pcRecording) runUntil(done func() bool) {
 	if err := r.Live(ctx); !errors.Is(err, ErrPowerOff) && !errors.Is(err, context.Canceled) {
 		r.check(err)
 	}
-	r.check(r.flush(time.Now(), true))
+	r.check(r.replaying().flush(time.Now(), true))
 }
 
 // replay executes the whole log on the second machine.
@@ -91,8 +91,8 @@ func (r *pcRecording) replay() *Engine {
 	r.check(e.Feed(0, r.log.Bytes()))
 	e.Consume()
 	r.check(e.Replay(r.t.Context(), r.base, func(_, _ uint64) {}))
-	if e.m.Fingerprint() != r.m.Fingerprint() {
-		r.t.Errorf("the replay ends at exit %d, the primary at %d", e.m.Position(), r.m.Position())
+	if e.replaying().m.Fingerprint() != r.m.Fingerprint() {
+		r.t.Errorf("the replay ends at exit %d, the primary at %d", e.replaying().m.Position(), r.m.Position())
 	}
 	return e
 }
@@ -157,7 +157,7 @@ func TestPCDigestInsideInstruction(t *testing.T) {
 	for name, access := range deviceAccesses {
 		t.Run(name, func(t *testing.T) {
 			r := startPC(t, slices.Concat(ticking, forever(access)))
-			r.runUntil(func() bool { return r.primary.Log.Entries[event.Digest] >= 4 })
+			r.runUntil(func() bool { return r.replaying().primary.Log.Entries[event.Digest] >= 4 })
 			r.replay()
 		})
 	}
@@ -198,7 +198,8 @@ func TestPCTransferInsideInstruction(t *testing.T) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var out consoleBytes
-	r := &pcRecording{t: t, Engine: New(newPC(t, toConsole), &out, tcgConfig()), second: newPC(t, toConsole)}
+	m := newPC(t, toConsole)
+	r := &pcRecording{t: t, m: m, Engine: New(m, &out, tcgConfig()), second: newPC(t, toConsole)}
 	_, err := r.Gate(lockstep.Open)
 	r.check(err)
 	_, err = r.m.Run(lockstep.Free)
@@ -252,7 +253,7 @@ func pollClock(t *testing.T, code []byte) {
 	stale := 0 // exits in a row at which the devices' clock was late and hardly moved
 	r.runUntil(func() bool {
 		now, window := r.m.Board.Now(), uint64(r.cfg.Window)
-		if stale++; now > last+window/8 || r.clock.now() < now+2*window {
+		if stale++; now > last+window/8 || r.replaying().clock.now() < now+2*window {
 			stale = 0
 		}
 		last = now
@@ -276,7 +277,7 @@ func TestPCClockRunsThroughFailover(t *testing.T) {
 	r.runUntil(func() bool { return r.m.Position() > 20 })
 	cfg := tcgConfig()
 	cfg.Emulated()
-	next := &pcRecording{t: t, Engine: New(r.second, discard{}, cfg)}
+	next := &pcRecording{t: t, m: r.second, Engine: New(r.second, discard{}, cfg)}
 	r.check(next.Feed(0, r.log.Bytes()))
 	died := time.Now().Add(-outage)
 	next.feed.came[0].at = died

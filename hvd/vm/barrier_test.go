@@ -14,7 +14,7 @@ func (r *countingRim) Effect(board.Effect) { r.effects++ }
 // A switchover waits until the gate is empty, and its paused guest makes no log to acknowledge.
 func TestBarrierHoldsNoSwitchoverUp(t *testing.T) {
 	rim := &countingRim{}
-	e := &Engine{rim: rim, paused: &paused{}}
+	e := bare(&engine{rim: rim, paused: &paused{}})
 	e.gate.Set(lockstep.Acked)
 	e.gate.Ack(1, 1)
 	if err := e.barrier(nil); err != nil || rim.effects != 1 {

@@ -72,7 +72,7 @@ func recordBoot(b *testing.B, sys *kvm.System, log *bytes.Buffer) (event.Base, s
 	}
 	took := guest.spent(b).since(before)
 	stop()
-	if err := e.flush(time.Now(), true); err != nil {
+	if err := e.replaying().flush(time.Now(), true); err != nil {
 		b.Fatal(err)
 	}
 	return base, took

@@ -13,7 +13,6 @@ const (
 	LiveBuffers = maxQueuedBytes + maxFrameBytes + maxHeldBytes + diskref.MaxKept + maxLastPages*mem.PageSize
 	// A replica unpacks a resync whole, to check it before it changes anything.
 	ReplicaBuffers = lockstep.MaxIntake + transfer.MaxDelta*mem.PageSize + diskref.MaxHeld
-	// With checkpoints a primary has a copy of the pages, their entries if the link is slow, and the
-	// cache. A replica has what a resync takes at most.
-	CheckpointBuffers = LiveBuffers - diskref.MaxKept + (2*checkpoint.MaxPages+checkpoint.CachePages)*mem.PageSize
+	// With checkpoints a replica has less than a primary.
+	CheckpointBuffers = LiveBuffers - diskref.MaxKept + checkpoint.MaxBuffers
 )

@@ -126,6 +126,7 @@ func (c *smpCopy) Effect(x board.Effect) {
 func (c *smpCopy) Pages(pages []int, page func(int) []byte) error {
 	for _, p := range pages {
 		copy(c.m.Memory.Page(p), page(p))
+		c.m.Hashes().Note(p, c.m.Memory.Page(p))
 	}
 	return nil
 }

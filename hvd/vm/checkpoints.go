@@ -21,16 +21,20 @@ import (
 //
 //	commands    the CPUs stop for what Inside has queued
 //	deliver     inputs go to the devices while the CPUs run; nothing is logged
-//	checkpoint  if one is due: the CPUs stop, the changed pages are copied, the CPUs run on
+//	checkpoint  if one is due: the CPUs stop, their threads find what has changed, they run on
 //	wait        for an input, an exit that needs the loop, an acknowledgement, or a timer
 
-// checkpoints is what an engine has for such a machine.
-type checkpoints struct {
-	*smp.Machine
+// checkpointing is the method of such a machine.
+type checkpointing struct {
+	*engine
+	noReplay
+	m       *smp.Machine
 	log     *checkpointLog // of a primary, else nil
-	inputs  []event.Entry  // taken from the inbox; they wait while a checkpoint is full
+	gated   *checkpointLog // whose numbers the gate counts in; guarded by gateMu
+	waits   bool           // the loop knows that the next checkpoint is wanted, and will wake for it
 	wakes   time.Time      // when the loop does by itself
 	stalled time.Time      // since when the guest waits for its secondary; zero: it doesn't
+	fedAt   time.Time      // when the guest last got an input
 	looked  time.Time
 	seen    *smp.Activity // at a checkpoint since then, if there was one
 	dead    int           // looks in a row at which no CPU could ever go on
@@ -39,31 +43,30 @@ type checkpoints struct {
 // checkLifeEvery is how often the CPUs are looked at for signs of life. Their timers make no exits.
 const checkLifeEvery = time.Second
 
-// ErrNotLockstep says that something is asked of a guest with checkpoints that needs a replay.
-var ErrNotLockstep = errors.New("that needs lockstep (cpus=1 protection=lockstep), and it is protected by checkpoints")
-
 // NewCheckpointing is New for a machine that takes checkpoints.
 func NewCheckpointing(m *smp.Machine, rim Rim, cfg Config) *Engine {
 	cfg.Level = lockstep.Verified // the secondary acknowledges only what it has applied
-	e := newEngine(m.Board, rim, cfg)
-	e.cp = &checkpoints{Machine: m}
+	e := newEngine(m, m.Board, m.Memory, rim, cfg)
+	e.use(&checkpointing{engine: &e.engine, m: m})
+	e.SecondaryReads(m.Reads())
 	return e
 }
 
-func (e *Engine) liveWithCheckpoints(ctx context.Context) error {
+func (e *checkpointing) live(ctx context.Context) error {
 	if err := e.bell.open(); err != nil {
 		return err
 	}
 	defer e.bell.close()
 	defer context.AfterFunc(ctx, e.wake)()
 	e.feed.discard()
-	m := e.cp
+	m := e.m
 	m.Lock()
 	defer m.Unlock()
 	defer m.End()
-	defer func() { m.log.close() }()
-	if m.log == nil { // a secondary's machine logs its pages, to be ready for a switchover
+	defer func() { e.log.close() }()
+	if e.log == nil { // a secondary's machine logs its pages, to be ready for a switchover
 		m.RequestLog(false)
+		m.SetHashes(nil)
 	}
 	if err := m.Start(smp.Hooks{Thread: e.Stats.onThread, Exited: e.exited}); err != nil {
 		return err
@@ -80,7 +83,7 @@ func (e *Engine) liveWithCheckpoints(ctx context.Context) error {
 		if err := m.Err(); err != nil && e.held() == 0 {
 			return err
 		}
-		wait := time.Until(m.wakes)
+		wait := time.Until(e.wakes)
 		m.Unlock()
 		e.bell.wait(wait)
 		m.Lock()
@@ -89,14 +92,14 @@ func (e *Engine) liveWithCheckpoints(ctx context.Context) error {
 }
 
 // turn does what is due, and lets the CPUs run if they may.
-func (e *Engine) turn() error {
-	m := e.cp
+func (e *checkpointing) turn() error {
+	m := e.m
 	if len(e.do) > 0 || e.paused != nil {
 		m.Stop()
 		e.commands()
 	}
 	now := time.Now()
-	m.wakes = now.Add(checkLifeEvery)
+	e.wakes = now.Add(checkLifeEvery)
 	if e.paused != nil {
 		return e.stayPaused(now)
 	}
@@ -110,41 +113,41 @@ func (e *Engine) turn() error {
 		return err
 	}
 	if due, ok := m.Due(); ok {
-		m.wakeBy(due)
+		e.wakeBy(due)
 	}
 	switch {
 	case e.checkpointFull():
-		if m.Hold(); m.stalled.IsZero() {
-			m.stalled = now
+		if m.Hold(); e.stalled.IsZero() {
+			e.stalled = now
 			e.Stats.Throttled.Add(1)
 		}
 	case e.full():
 		m.Hold()
-		m.wakeBy(now.Add(fullWait))
+		e.wakeBy(now.Add(fullWait))
 	default:
-		if m.Go(); len(m.inputs) > 0 {
-			m.wakeBy(now)
+		if m.Go(); len(e.inputs) > 0 {
+			e.wakeBy(now)
 		}
 	}
-	if !m.stalled.IsZero() {
-		e.Stats.Checkpoints.stalled(m.stalled, now)
-		if m.stalled = now; !e.checkpointFull() {
-			m.stalled = time.Time{}
+	if !e.stalled.IsZero() {
+		e.Stats.Checkpoints.stalled(e.stalled, now)
+		if e.stalled = now; !e.checkpointFull() {
+			e.stalled = time.Time{}
 		}
 	}
 	return nil
 }
 
-func (m *checkpoints) wakeBy(t time.Time) {
-	if t.Before(m.wakes) {
-		m.wakes = t
+func (e *checkpointing) wakeBy(t time.Time) {
+	if t.Before(e.wakes) {
+		e.wakes = t
 	}
 }
 
 // exited is called by a CPU after its exit. The loop is woken only if it has something to do, since
 // most exits need no more than their answer.
-func (e *Engine) exited() {
-	m := e.cp
+func (e *checkpointing) exited() {
+	m := e.m
 	e.Stats.Exits.Add(1)
 	effects := m.TakeEffects()
 	e.gateEffects(effects)
@@ -158,15 +161,15 @@ func (e *Engine) exited() {
 	}
 	due, armed := m.Due()
 	hasRoom := e.framesWait() || e.vsockHasRoom()
-	if mustStop || m.Err() != nil || armed && due.Before(m.wakes) || len(effects) > 0 && m.log != nil || hasRoom {
+	if mustStop || m.Err() != nil || armed && due.Before(e.wakes) || len(effects) > 0 && e.log != nil && !e.waits || hasRoom || m.TakeIdle() {
 		e.bell.ring()
 	}
 }
 
 // gateEffects sends what the guest did to the gate, behind the next checkpoint.
-func (e *Engine) gateEffects(effects []board.Effect) {
+func (e *checkpointing) gateEffects(effects []board.Effect) {
 	var next uint64
-	if log := e.cp.log; log != nil && len(effects) > 0 {
+	if log := e.log; log != nil && len(effects) > 0 {
 		next = log.note(effects)
 	}
 	if err := e.effects(effects, next); err != nil {
@@ -175,25 +178,25 @@ func (e *Engine) gateEffects(effects []board.Effect) {
 }
 
 // apply gives a device an input.
-func (e *Engine) apply(in event.Entry) error {
-	m := e.cp
+func (e *checkpointing) apply(in event.Entry) error {
+	m := e.m
 	if err := m.Apply(in); err != nil {
 		return err
 	}
 	e.Stats.Inputs.Add(1)
-	if in.Kind.IsFrame() && m.log != nil {
-		m.log.note([]board.Effect{{Kind: checkpoint.Received, Data: in.Data}})
+	if in.Kind.IsFrame() && e.log != nil {
+		e.log.note([]board.Effect{{Kind: checkpoint.Received, Data: in.Data}})
 	}
-	if in.Kind == event.Resize && m.log != nil {
-		m.log.note([]board.Effect{checkpoint.ResizedTo(in.Disk, in.ID)})
+	if in.Kind == event.Resize && e.log != nil {
+		e.log.note([]board.Effect{checkpoint.ResizedTo(in.Disk, in.ID)})
 	}
 	e.gateEffects(m.TakeEffects())
 	return nil
 }
 
 // deliverInputs applies the inputs that wait, as long as the next checkpoint has room for them.
-func (e *Engine) deliverInputs(now time.Time) error {
-	m := e.cp
+func (e *checkpointing) deliverInputs(now time.Time) error {
+	m := e.m
 	clock := m.Advance(now)
 	e.Stats.Clock.Store(clock)
 	e.Stats.ClockBehind.Store(now.UnixNano() - m.Board.Wall().UnixNano() - int64(clock))
@@ -201,12 +204,13 @@ func (e *Engine) deliverInputs(now time.Time) error {
 		return nil
 	}
 	e.answerDisks()
-	if len(m.inputs) == 0 {
-		m.inputs = e.inbox.take(m.Board.VsockRoom())
+	if len(e.inputs) == 0 {
+		e.inputs = e.inbox.take(m.Board.VsockRoom())
 	}
-	for len(m.inputs) > 0 && !e.checkpointFull() {
-		in := m.inputs[0]
-		m.inputs[0], m.inputs = event.Entry{}, m.inputs[1:]
+	for len(e.inputs) > 0 && !e.checkpointFull() {
+		in := e.inputs[0]
+		e.fedAt = now
+		e.inputs[0], e.inputs = event.Entry{}, e.inputs[1:]
 		if in.Kind.IsFrame() {
 			e.queueFrame(in, now)
 		} else if err := e.input(in); err != nil {
@@ -214,52 +218,51 @@ func (e *Engine) deliverInputs(now time.Time) error {
 		}
 	}
 	if _, more := e.inbox.waiting(); (more || e.vsockHasRoom()) && !e.checkpointFull() {
-		m.wakeBy(now)
+		e.wakeBy(now)
 	}
 	err := e.deliverFrames(now)
 	if e.framesWait() && m.Board.AwaitBuffers() {
-		m.wakeBy(now)
+		e.wakeBy(now)
 	}
 	e.answerDisks()
 	return err
 }
 
 // vsockHasRoom reports whether the device can take more than the inbox knows, whose sender may wait.
-func (e *Engine) vsockHasRoom() bool { return e.cp.Board.VsockRoom() > e.inbox.vsockRoom() }
+func (e *checkpointing) vsockHasRoom() bool { return e.m.Board.VsockRoom() > e.inbox.vsockRoom() }
 
 // answerDisks has the guest's disks answer as the rim says.
-func (e *Engine) answerDisks() {
-	if err := e.answer(time.Now()); err != nil {
+func (e *checkpointing) answerDisks() {
+	if _, err := e.changeAnswers(); err != nil {
 		e.end(err)
 	}
 }
 
 // look finds signs of life in a guest that says nothing, and one that has halted for good. A CPU
 // that waits for a spinlock halts with interrupts off, too, so once isn't enough.
-func (e *Engine) look(now time.Time) error {
-	m := e.cp
-	if now.Sub(m.looked) < checkLifeEvery {
+func (e *checkpointing) look(now time.Time) error {
+	m := e.m
+	if now.Sub(e.looked) < checkLifeEvery {
 		return nil
 	}
-	if m.seen == nil {
-		m.Stop()
+	if e.seen == nil {
 		activity, err := m.Look()
 		if err != nil {
 			return err
 		}
-		m.seen = &activity
+		e.seen = &activity
 	}
-	activity, faults := *m.seen, m.Board.Faults()
-	m.looked, m.seen = now, nil
+	activity, faults := *e.seen, m.Board.Faults()
+	e.looked, e.seen = now, nil
 	e.Stats.faults.Store(&faults)
 	switch {
 	case activity.Interruptible:
 		e.Stats.Ticks.Add(1)
 		fallthrough
 	case activity.Running:
-		m.dead = 0
+		e.dead = 0
 	default:
-		if m.dead++; m.dead > 1 && e.held() == 0 {
+		if e.dead++; e.dead > 1 && e.held() == 0 {
 			return fmt.Errorf("%w: HLT with interrupts off", lockstep.ErrStopped)
 		}
 	}
@@ -267,70 +270,70 @@ func (e *Engine) look(now time.Time) error {
 }
 
 // checkpointFull says that the guest has to wait for the next checkpoint to be taken.
-func (e *Engine) checkpointFull() bool { return e.cp.log != nil && e.cp.log.full(e.cp.Dirty()) }
+func (e *checkpointing) checkpointFull() bool { return e.log != nil && e.log.full(e.m.Dirty()) }
 
-func (e *Engine) checkpointIfDue(now time.Time) error {
-	m := e.cp
-	if m.log == nil {
+func (e *checkpointing) checkpointIfDue(now time.Time) error {
+	if e.log == nil {
 		return nil
 	}
 	// Writes that fill the cache leave it only behind a checkpoint.
-	if e.urgent || m.Board.DisksAnswer() != blk.All && e.held() > 0 {
-		m.log.want()
+	if e.waits = e.waits || e.urgent || e.board.DisksAnswer() != blk.All && e.held() > 0; e.waits {
+		e.log.want()
 	}
-	switch due, ok := m.log.due(m.Dirty()); {
-	case !ok:
-	case due.After(now):
-		m.wakeBy(due)
-	default:
-		return e.takeCheckpoint()
+	if !e.log.mayTake() {
+		return nil
 	}
-	return nil
+	var idle, known bool
+	if e.waits {
+		if d, ok := e.rim.(Disks); ok && d.Unsaid() > 0 {
+			e.fedAt = now // the last answers wait for a flush, so their clients have yet to ask again
+		}
+		idle, known = e.m.AwaitIdle()
+	}
+	if due := e.log.due(e.m.Dirty(), e.fedAt, idle, known); due.After(now) {
+		e.wakeBy(due)
+		return nil
+	}
+	return e.takeCheckpoint()
 }
 
 // takeCheckpoint stops the CPUs and takes a checkpoint. None is under way.
-func (e *Engine) takeCheckpoint() error {
-	m, from := e.cp, time.Now()
-	m.Stop()
-	if err := m.Failed(); err != nil {
-		return err
-	}
-	e.urgent = false
-	c := &m.log.taken
-	activity, err := m.Capture(c)
-	if errors.Is(err, smp.ErrTooLarge) {
-		m.log.abandon()
+func (e *checkpointing) takeCheckpoint() error {
+	e.log.packing.Wait() // the last one is acknowledged, so its packer is about to return
+	c, from := &e.log.taken, time.Now()
+	activity, err := e.m.Capture(c)
+	if e.urgent, e.waits = false, false; errors.Is(err, smp.ErrTooLarge) {
+		e.log.abandon()
 		return nil
 	} else if err != nil {
 		return err
 	}
-	m.seen = &activity
+	e.seen = &activity
 	if d, ok := e.rim.(Disks); ok {
 		c.Written = d.Written()
 	}
 	if e.cfg.CompareMemory {
-		c.MemorySum = checkpoint.Sum(m.Memory.Bytes())
+		c.MemorySum = checkpoint.Sum(e.memory.Bytes())
 	}
 	pause := checkpoint.Pause{From: from, Until: time.Now(), Idle: !activity.Running}
-	e.Stats.Checkpoints.took(len(c.Pages), pause.Until.Sub(from))
-	m.log.pack(pause)
+	e.Stats.Checkpoints.took(c.Logged, e.log.enc.Compared(), pause.Until.Sub(from))
+	e.log.pack(pause)
 	return nil
 }
 
 // stayPaused is a turn of a guest that is paused for a switchover. Its two rounds are standStill's.
-func (e *Engine) stayPaused(now time.Time) error {
-	m, p := e.cp, e.paused
-	if p.cut || m.log == nil {
+func (e *checkpointing) stayPaused(now time.Time) error {
+	p := e.paused
+	if p.cut || e.log == nil {
 		return nil
 	}
-	m.wakeBy(now.Add(pausedWait))
+	e.wakeBy(now.Add(pausedWait))
 	for range 2 {
 		if err := e.deliverInputs(now); err != nil {
 			return err
 		}
-		_, mayTake := m.log.due(0)
 		switch {
-		case !mayTake:
+		case !e.log.mayTake():
 			return nil
 		case e.held() > 0 || e.checkpointFull():
 			return e.takeCheckpoint()
@@ -341,7 +344,7 @@ func (e *Engine) stayPaused(now time.Time) error {
 	if err := e.takeCheckpoint(); err != nil {
 		return err
 	}
-	if lsn, ok := m.log.end(); ok {
+	if lsn, ok := e.log.end(); ok {
 		p.cut = true
 		p.done(lsn)
 	}

@@ -51,7 +51,13 @@ func (p *smpPair) moveUntil(each uint64, alone time.Duration, done func() bool) 
 
 // TestSMPSmallGuest moves a guest from its first instruction on, so also while it starts its other
 // processors. It checks its own memory and disk, and all memory is compared after each checkpoint.
-func TestSMPSmallGuest(t *testing.T) {
+func TestSMPSmallGuest(t *testing.T) { moveSmallGuest(t, 2, 0) }
+
+// TestSMPLongLog is the same with logs that are long enough for pages to become hot and cold again.
+func TestSMPLongLog(t *testing.T) { moveSmallGuest(t, 170, 1000) }
+
+// moveSmallGuest moves it after each so many checkpoints, until it has worked and taken at least so many.
+func moveSmallGuest(t *testing.T, each, least uint64) {
 	made := guestConfig(t)
 	made.MemoryBytes = exerciseMemory
 	kernel, errKernel := os.ReadFile(exerciseKernel)
@@ -69,11 +75,14 @@ func TestSMPSmallGuest(t *testing.T) {
 		defer p.world.mu.Unlock()
 		return string(p.world.console)
 	}
-	p.moveUntil(2, time.Second, func() bool {
+	if least > 0 { // under load, and not while it boots
+		p.until("work", func() bool { return strings.Contains(console(), "\nround ") })
+	}
+	p.moveUntil(each, time.Second, func() bool {
 		if text := console(); strings.Contains(text, "panic -") || strings.Contains(text, "exercise:") {
 			p.check(errors.New("the guest has failed"))
 		}
-		return strings.Count(console(), "\ndisk ") >= 3 && strings.Contains(console(), "\nround ")
+		return p.compared >= least && strings.Count(console(), "\ndisk ") >= 3 && strings.Contains(console(), "\nround ")
 	})
 	// A failover may lose output, but nothing is said twice.
 	last := 0

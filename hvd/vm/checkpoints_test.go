@@ -31,10 +31,15 @@ func TestPartOfACheckpointIsNotAcknowledged(t *testing.T) {
 	}
 	state = append(make([]byte, 13), state...) // a machine without CPUs
 	e := NewCheckpointing(&smp.Machine{Memory: memory, Board: devices}, discard{}, Config{})
-	var enc checkpoint.Encoder
+	primary := make([]byte, memory.Size())
+	enc := checkpoint.NewEncoder(primary, checkpoint.NewHashes(memory.Pages(), 0), checkpoint.Format, false)
 	var lsn, whole, acked uint64
 	for n := byte(1); n <= 2; n++ {
-		c := checkpoint.Checkpoint{State: state, Pages: []int{5}, Content: bytes.Repeat([]byte{n}, mem.PageSize)}
+		c := checkpoint.Checkpoint{State: state}
+		copy(primary[5*mem.PageSize:], bytes.Repeat([]byte{n}, mem.PageSize))
+		enc.Plan([]int{5}, 1)
+		enc.Compare(0)
+		enc.Finish()
 		whole = lsn
 		for entry, last := range enc.Encode(&c) {
 			if !last || n == 1 {

@@ -8,8 +8,11 @@ import (
 
 // CheckpointStats count the checkpoints that a copy has taken or applied.
 type CheckpointStats struct {
-	Count, Pages atomic.Uint64
-	Pauses       Times // of a primary
+	Count, Pages atomic.Uint64 // of pages, only those that were sent
+
+	// Of a primary: the pages that were logged as written, and those with the hot ones.
+	Logged, Compared atomic.Uint64
+	Pauses           Times
 
 	mu      sync.Mutex
 	seconds [stallWindow]struct { // a ring
@@ -21,12 +24,11 @@ type CheckpointStats struct {
 // stallWindow is over how many seconds Stalled is taken.
 const stallWindow = 10
 
-func (s *CheckpointStats) took(pages int, pause time.Duration) {
+func (s *CheckpointStats) took(logged, compared int, pause time.Duration) {
 	s.Count.Add(1)
-	s.Pages.Add(uint64(pages))
-	if pause > 0 {
-		s.Pauses.Note(pause)
-	}
+	s.Logged.Add(uint64(logged))
+	s.Compared.Add(uint64(compared))
+	s.Pauses.Note(pause)
 }
 
 // stalled notes a time in which the guest waited for the checkpoint before.

@@ -53,7 +53,7 @@ func (c *clock) host(t uint64) time.Time { return c.zero.Add(time.Duration(t)) }
 // startClock sets the clock of a guest that goes live. A former replica makes up for the time
 // in which nobody ran it: by late ticks if that was short, else by one jump, which catchup must
 // not take for the sign of a slow host.
-func (e *Engine) startClock() error {
+func (e *replaying) startClock() error {
 	if e.clock.heard.IsZero() || e.clock.now() < e.m.Clock() {
 		e.clock.start(e.m.Clock())
 	}

@@ -129,7 +129,7 @@ func (g *databases) protect(b *testing.B, m *machine.Machine, level lockstep.Lev
 			done = arrives
 		}
 		execute()
-		promised = e.promises.made
+		promised = e.replaying().promises.made
 		end, recalled := lsn+uint64(len(batch)), event.BeginsWithRecall(batch)
 		answer := Recalled{Position: m.Position(), Traps: m.TrapCount()}
 		g.secondary.answer(done.Add(linkTrip/2), func() {

@@ -29,7 +29,7 @@ type ScreenSink interface {
 }
 
 // tellScreen tells a sink what hasn't reached the rim's console yet. Inside Do.
-func (e *Engine) tellScreen(s Sink) {
+func (e *engine) tellScreen(s Sink) {
 	to, ok := s.(ScreenSink)
 	if !ok {
 		return
@@ -75,16 +75,17 @@ func (w watched) took(x board.Effect) {
 	}
 }
 
-func (e *Engine) watched() watched {
+// watched shows the rim what the guest does. Only lockstep has a machine to pass.
+func (e *engine) watched(m *machine.Machine) watched {
 	screen, _ := e.rim.(Screen)
 	disks, _ := e.rim.(Disks)
 	wire, _ := e.rim.(Wire)
-	return watched{e.m, screen, disks, wire, &e.display}
+	return watched{m, screen, disks, wire, &e.display}
 }
 
 // follower is the machine as a log's secondary.
-func (e *Engine) follower() lockstep.Machine[board.Effect] {
-	if w := e.watched(); w.screen != nil || w.disks != nil || w.wire != nil {
+func (e *replaying) follower() lockstep.Machine[board.Effect] {
+	if w := e.watched(e.m); w.screen != nil || w.disks != nil || w.wire != nil {
 		return w
 	}
 	return e.m
@@ -93,14 +94,14 @@ func (e *Engine) follower() lockstep.Machine[board.Effect] {
 // Type types at the serial console of a machine that is live: as much of p as
 // the UART has room for, which may be nothing. It returns how much, and how much
 // was ever typed after that (board.ConsoleRoom). It fails when ctx ends first.
-func (e *Engine) Type(ctx context.Context, p []byte) (n int, typed uint64, err error) {
+func (e *engine) Type(ctx context.Context, p []byte) (n int, typed uint64, err error) {
 	type result struct {
 		n     int
 		typed uint64
 	}
 	done := make(chan result, 1) // a call that was given up may still happen
 	err = e.Inside(ctx, func() error {
-		room, typed := e.board().ConsoleRoom()
+		room, typed := e.board.ConsoleRoom()
 		// What was queued before is applied already: the loop delivers right
 		// after its commands.
 		n := min(len(p), room)

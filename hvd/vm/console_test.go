@@ -19,7 +19,7 @@ func (s *screenSink) Screen(waiting []byte)                        { s.waiting =
 
 // TestScreenOfHeldOutput has a state transfer take along what the guest has written and nobody has seen: the other copy won't write it again.
 func TestScreenOfHeldOutput(t *testing.T) {
-	e := &Engine{}
+	e := bare(&engine{})
 	e.gate.Set(lockstep.Closed)
 	for _, x := range []board.Effect{
 		{Kind: board.Console, Data: []byte("log")}, {Kind: board.Frame, Data: []byte("a frame")}, {Kind: board.Console, Data: []byte("in: ")},
@@ -54,7 +54,8 @@ func TestFollowerKeepsConsole(t *testing.T) {
 		t.Fatal(err)
 	}
 	rim := &followed{}
-	e := &Engine{m: &machine.Machine{Board: b}, rim: rim}
+	e := bare(&engine{rim: rim})
+	e.m = &machine.Machine{Board: b}
 	log := lockstep.NewRecorder(event.Base{})
 	s := &lockstep.Secondary[board.Effect]{Machine: e.follower(), Log: lockstep.NewReplayer(event.Base{})}
 	for _, word := range []string{"login", ": "} {
@@ -73,7 +74,7 @@ func TestFollowerKeepsConsole(t *testing.T) {
 	if rim.text != "login: " {
 		t.Errorf("it keeps %q", rim.text)
 	}
-	if _, wrapped := (&Engine{m: e.m, rim: discard{}}).follower().(watched); wrapped {
+	if _, wrapped := bare(&engine{rim: discard{}}).follower().(watched); wrapped {
 		t.Error("a rim that keeps no console is told of it")
 	}
 }

@@ -32,6 +32,7 @@ type computingCPU struct {
 }
 
 func (c *computingCPU) Page() *kvm.RunPage    { return &c.page }
+func (c *computingCPU) ReadState() error      { return nil }
 func (c *computingCPU) Finish() (bool, error) { return false, nil }
 
 func (c *computingCPU) Enter() error {
@@ -60,6 +61,7 @@ func (c *computingCPU) runsWithin(d time.Duration) bool {
 func (l *largeCores) NewCores(*mem.Memory, *smp.Processors) (smp.Cores, error) { return l, nil }
 func (l *largeCores) CPU(int) smp.CPU                                          { return &l.cpu }
 func (l *largeCores) Harvest() error                                           { return nil }
+func (l *largeCores) Extension() smp.Extension                                 { return nil }
 func (l *largeCores) Close() error                                             { return nil }
 
 func (l *largeCores) Save(dst []byte) ([]byte, smp.Activity, error) {

@@ -31,17 +31,26 @@ type Disks interface {
 // tellWritten is how often a secondary hears what the volume has. Until then it keeps that, too.
 const tellWritten = 20 * time.Millisecond
 
-// answer has the guest's disks answer as the rim says, and tells the secondary what the volume has.
-func (e *Engine) answer(now time.Time) error {
+// changeAnswers has the guest's disks answer as the rim says, and reports whether that is news.
+func (e *engine) changeAnswers() (changed bool, err error) {
 	d, ok := e.rim.(Disks)
-	if !ok || !e.board().HasDisks() {
-		return nil
+	if !ok || !e.board.HasDisks() {
+		return false, nil
 	}
-	is := e.board().DisksAnswer()
+	is := e.board.DisksAnswer()
 	if want := d.Answers(is); want != is {
-		return e.input(event.Entry{Kind: event.Answers, ID: uint64(want)})
+		return true, e.input(event.Entry{Kind: event.Answers, ID: uint64(want)})
 	}
-	if e.send == nil || is == blk.Done || now.Sub(e.toldAt) < tellWritten {
+	return false, nil
+}
+
+// answer has the guest's disks answer as the rim says, and tells the secondary what the volume has.
+func (e *replaying) answer(now time.Time) error {
+	if changed, err := e.changeAnswers(); changed || e.send == nil || now.Sub(e.toldAt) < tellWritten {
+		return err
+	}
+	d, ok := e.rim.(Disks)
+	if !ok || !e.board.HasDisks() || e.board.DisksAnswer() == blk.Done {
 		return nil
 	}
 	e.toldAt = now
@@ -54,7 +63,7 @@ func (e *Engine) answer(now time.Time) error {
 }
 
 // LookAtDisks has the loop ask the rim how the disks should answer.
-func (e *Engine) LookAtDisks() { e.bell.ring() }
+func (e *engine) LookAtDisks() { e.bell.ring() }
 
 // Listener is a Wire that is also shown the frames that the guest receives.
 type Listener interface {
@@ -77,10 +86,10 @@ func (w watched) Apply(e event.Entry) error {
 
 // Resize grows a disk of a live machine, if may allows it at that moment. ok reports whether the
 // guest now sees at least that size. A paused guest takes no input, as its log may have ended.
-func (e *Engine) Resize(ctx context.Context, disk int, sectors uint64, may func() bool) (ok bool, err error) {
+func (e *engine) Resize(ctx context.Context, disk int, sectors uint64, may func() bool) (ok bool, err error) {
 	done := make(chan bool, 1) // a call that was given up may still happen
 	err = e.Inside(ctx, func() error {
-		disks := e.board().Disks()
+		disks := e.board.Disks()
 		if disk < 0 || disk >= len(disks) || disks[disk].CD || sectors > blk.MaxSectors {
 			return fmt.Errorf("disk %d can't grow to %d sectors", disk, sectors)
 		}

@@ -32,7 +32,7 @@ func (d *display) publish(b *board.Board) {
 }
 
 // Picture is what the guest's display shows. Its pixels change while they are read, and they are output: see Barrier. Any goroutine may call it.
-func (e *Engine) Picture() board.Picture {
+func (e *engine) Picture() board.Picture {
 	if p := e.display.picture.Load(); p != nil {
 		return *p
 	}
@@ -40,7 +40,7 @@ func (e *Engine) Picture() board.Picture {
 }
 
 // Kernel is what was done to the kernel that the guest has started; ok is false for a machine without firmware. Any goroutine may call it.
-func (e *Engine) Kernel() (k board.Kernel, ok bool) {
+func (e *engine) Kernel() (k board.Kernel, ok bool) {
 	if p := e.display.kernel.Load(); p != nil {
 		return *p, true
 	}
@@ -49,18 +49,12 @@ func (e *Engine) Kernel() (k board.Kernel, ok bool) {
 
 // Barrier sends an effect of the kind board.Barrier with that data after all that the guest has done so far. When the rim gets it, the secondary
 // has acknowledged all of that. So what was read from the guest's memory before the call may leave then, as a packet may.
-func (e *Engine) Barrier(ctx context.Context, data []byte) error {
+func (e *engine) Barrier(ctx context.Context, data []byte) error {
 	return e.Inside(ctx, func() error { return e.barrier(data) })
 }
 
-func (e *Engine) barrier(data []byte) error {
-	var lsn uint64
-	if e.primary != nil {
-		lsn = e.primary.Mark()
-	} else if e.cp != nil && e.cp.log != nil {
-		lsn = e.cp.log.note(nil)
-	}
-	err := e.effects([]board.Effect{{Kind: board.Barrier, Data: data}}, lsn)
+func (e *engine) barrier(data []byte) error {
+	err := e.effects([]board.Effect{{Kind: board.Barrier, Data: data}}, e.own.mark())
 	if err == nil && e.paused != nil && !e.paused.cut {
 		return e.release() // the last acknowledgement may have come already
 	}
@@ -77,11 +71,11 @@ const (
 
 // Key presses a key of a live machine or lets it go; see event.KeyOf. A press waits while the guest is behind with reading, so that pasted text
 // arrives whole. It fails when ctx ends first.
-func (e *Engine) Key(ctx context.Context, code uint8, down bool) error {
+func (e *engine) Key(ctx context.Context, code uint8, down bool) error {
 	for begun := time.Now(); ; {
 		var taken atomic.Bool // a call that was given up may still happen
 		err := e.Inside(ctx, func() error {
-			if !down || e.board().KeysWaiting() < keysAhead || time.Since(begun) > keysPatience {
+			if !down || e.board.KeysWaiting() < keysAhead || time.Since(begun) > keysPatience {
 				taken.Store(e.inbox.put(event.KeyOf(code, down)))
 			}
 			return nil
@@ -98,7 +92,7 @@ func (e *Engine) Key(ctx context.Context, code uint8, down bool) error {
 }
 
 // patchKernel changes a kernel that the guest has just started.
-func (e *Engine) patchKernel() error {
+func (e *replaying) patchKernel() error {
 	defer e.display.publish(e.m.Board)
 	if !e.m.Board.KernelIsNew() {
 		return nil

@@ -18,7 +18,7 @@ func (l *effectList) Effect(x board.Effect) { *l = append(*l, x) }
 func TestBarrier(t *testing.T) {
 	var left effectList
 	m := &machine.Machine{}
-	e := &Engine{m: m, rim: &left}
+	e := bare(&engine{rim: &left})
 	e.primary = &lockstep.Primary[board.Effect]{Machine: m, Log: lockstep.NewRecorder(event.Base{})}
 	e.gate.Level = lockstep.Verified
 	e.gate.Set(lockstep.Acked)

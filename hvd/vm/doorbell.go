@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/duet-ft/duet/hvd/kvm"
 )
 
 // doorbell wakes the loop. The loop is locked to its thread, so it waits in the
@@ -20,9 +22,13 @@ import (
 type doorbell struct {
 	mu     sync.Mutex
 	rung   bool
-	asleep bool // fd is waited for
-	fd     int  // eventfd; only while the loop runs
+	asleep bool          // fd is waited for
+	fd     int           // eventfd; only while the loop runs
+	slept  time.Duration // in the last wait; the loop's
 }
+
+// longWait is from what length on a wait shows that the guest is idle, so that the next is long, too.
+const longWait = 2 * time.Millisecond
 
 // open prepares for wait, close ends that. Ringing needs neither.
 func (d *doorbell) open() (err error) {
@@ -56,9 +62,15 @@ func (d *doorbell) wait(limit time.Duration) {
 	if !asleep {
 		return
 	}
-	timeout := unix.NsecToTimespec(max(0, limit.Nanoseconds()))
-	// An error is a signal, which Go's runtime sends now and then.
-	_, _ = unix.Ppoll([]unix.PollFd{{Fd: int32(d.fd), Events: unix.POLLIN}}, &timeout, nil)
+	begun := time.Now()
+	if min(d.slept, limit) >= longWait {
+		kvm.Sleep(d.fd, limit)
+	} else {
+		timeout := unix.NsecToTimespec(max(0, limit.Nanoseconds()))
+		// An error is a signal, which Go's runtime sends now and then.
+		_, _ = unix.Ppoll([]unix.PollFd{{Fd: int32(d.fd), Events: unix.POLLIN}}, &timeout, nil)
+	}
+	d.slept = time.Since(begun)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.rung {

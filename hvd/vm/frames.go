@@ -71,8 +71,8 @@ func (q *frameQueue) split() {
 }
 
 // queueFrame has a frame wait for its card.
-func (e *Engine) queueFrame(in event.Entry, now time.Time) {
-	card := e.board().CardOf(in.Data)
+func (e *engine) queueFrame(in event.Entry, now time.Time) {
+	card := e.board.CardOf(in.Data)
 	if card < 0 {
 		return
 	}
@@ -85,12 +85,12 @@ func (e *Engine) queueFrame(in event.Entry, now time.Time) {
 }
 
 // framesWait reports whether the guest has had no buffers for some.
-func (e *Engine) framesWait() bool {
+func (e *engine) framesWait() bool {
 	return slices.ContainsFunc(e.frames, func(q frameQueue) bool { return len(q.waiting) > 0 })
 }
 
 // deliverFrames gives the guest the frames that it has buffers for.
-func (e *Engine) deliverFrames(now time.Time) error {
+func (e *engine) deliverFrames(now time.Time) error {
 	for i := range e.frames {
 		if err := e.deliverQueue(&e.frames[i], now); err != nil {
 			return err
@@ -99,11 +99,11 @@ func (e *Engine) deliverFrames(now time.Time) error {
 	return nil
 }
 
-func (e *Engine) deliverQueue(q *frameQueue, now time.Time) error {
+func (e *engine) deliverQueue(q *frameQueue, now time.Time) error {
 	for len(q.waiting) > 0 {
 		f := &q.waiting[0]
 		h := offload.OfWord(f.ID)
-		switch fit := e.board().NetFits(h, f.Data); {
+		switch fit := e.board.NetFits(h, f.Data); {
 		case fit == net.Never:
 			q.pop()
 		case now.Sub(f.came) > maxFrameWait:
@@ -116,12 +116,6 @@ func (e *Engine) deliverQueue(q *frameQueue, now time.Time) error {
 		default:
 			if h.Large() {
 				e.Stats.LargeFrames.Add(1)
-			}
-			if e.primary != nil && e.primary.Log.Pending() >= longFrame {
-				e.markIfDue(now, false)
-				if err := e.sendLog(now); err != nil { // else the batch would be copied as it grows
-					return err
-				}
 			}
 			if err := e.input(q.pop().Entry); err != nil {
 				return err

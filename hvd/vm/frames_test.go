@@ -78,7 +78,7 @@ var remoteStation = offloadtest.Station{MAC: [6]byte{2, 9}, IP: netip.MustParseA
 
 func deliverAt(t testing.TB, e *Engine, now time.Time) {
 	t.Helper()
-	if err := e.deliver(now); err != nil {
+	if err := e.replaying().deliver(now); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -100,7 +100,7 @@ func TestFramesWaitForBuffers(t *testing.T) {
 	for round := 1; round <= 4; round++ {
 		deliverAt(t, e, now)
 		got = append(got, cards[0].refill()...)
-		if logged := e.primary.Log.Entries[event.Frame]; logged != 1+uint64(min(256*round, burst)) {
+		if logged := e.replaying().primary.Log.Entries[event.Frame]; logged != 1+uint64(min(256*round, burst)) {
 			t.Fatalf("%d frames are logged in round %d", logged, round)
 		}
 	}
@@ -117,7 +117,7 @@ func TestWaitingFramesAreBounded(t *testing.T) {
 		e.Input(FrameInput(offloadtest.TCP(remoteStation, cards[0].station, make([]byte, 60_000))))
 		deliverAt(t, e, now)
 	}
-	logged, waiting := e.primary.Log.Entries[event.Frame], uint64(len(e.frames[0].waiting))
+	logged, waiting := e.replaying().primary.Log.Entries[event.Frame], uint64(len(e.frames[0].waiting))
 	if e.frames[0].bytes > maxFrameBytes/2 || waiting == 0 || logged+waiting+e.Stats.FramesLost.Load() != sent {
 		t.Errorf("%d frames are logged, %d wait, %d are lost", logged, waiting, e.Stats.FramesLost.Load())
 	}
@@ -172,8 +172,8 @@ func TestLongFramesAreLoggedInPlace(t *testing.T) {
 		inputs = append(inputs, FrameInput(offloadtest.TCP(remoteStation, cards[0].station, bytes.Repeat([]byte{byte(size)}, size))))
 		e.Input(inputs[len(inputs)-1])
 	}
-	deliverAt(t, e, e.marked) // at a later time a mark may be due between the frames
-	if err := e.flush(time.Now(), true); err != nil || len(batches) != 3 {
+	deliverAt(t, e, e.replaying().marked) // at a later time a mark may be due between the frames
+	if err := e.replaying().flush(time.Now(), true); err != nil || len(batches) != 3 {
 		t.Fatalf("%d batches, %v", len(batches), err)
 	}
 	for i, in := range inputs[:2] {
@@ -220,13 +220,13 @@ func BenchmarkAtSizeReceive(b *testing.B) {
 	}
 	for b.Loop() {
 		bare := measure(func() {
-			_ = e.primary.Input(event.Entry{Kind: event.Offloaded, ID: h.Word(), Data: buf})
-			e.primary.Log.Take()
+			_ = e.replaying().primary.Input(event.Entry{Kind: event.Offloaded, ID: h.Word(), Data: buf})
+			e.replaying().primary.Log.Take()
 		})
 		whole := measure(func() {
 			e.Input(FrameInput(h, buf))
 			deliverAt(b, e, time.Now())
-			_ = e.flush(time.Now(), true)
+			_ = e.replaying().flush(time.Now(), true)
 		})
 		if got := e.Stats.LargeFrames.Load(); got == 0 || e.Stats.FramesLost.Load() > 0 || len(e.Left()) > 0 {
 			b.Fatalf("only %d frames have reached the guest", got)

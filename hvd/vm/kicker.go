@@ -44,7 +44,7 @@ type kicker struct {
 	done    chan struct{}
 }
 
-func (k *kicker) start(e *Engine) (err error) {
+func (k *kicker) start(e *replaying) (err error) {
 	k.timer, err = unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
 	if err != nil {
 		return fmt.Errorf("make the timer that stops the guest: %w", err)
@@ -107,7 +107,7 @@ func (k *kicker) tick(every time.Duration) {
 }
 
 // watch looks at the guest whenever the timer has expired.
-func (k *kicker) watch(e *Engine) {
+func (k *kicker) watch(e *replaying) {
 	defer close(k.done)
 	for expired := make([]byte, 8); ; {
 		if _, err := k.file.Read(expired); err != nil {

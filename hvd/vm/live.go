@@ -11,14 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
-// Live runs the machine as the one that does I/O, until ctx ends, the guest
-// ends (ErrPowerOff, ErrReset or machine.ErrStopped) or something breaks. It
-// starts alone, with the gate as it is; Record makes it a primary.
-func (e *Engine) Live(ctx context.Context) error {
-	defer close(e.over) // behind all else
-	if e.cp != nil {
-		return e.liveWithCheckpoints(ctx)
-	}
+func (e *replaying) live(ctx context.Context) error {
 	release, err := holdThread()
 	if err != nil {
 		return err
@@ -76,7 +69,7 @@ func (e *Engine) Live(ctx context.Context) error {
 }
 
 // round brings a live machine to its next exit, or waits for something.
-func (e *Engine) round(ctx context.Context) error {
+func (e *replaying) round(ctx context.Context) error {
 	e.commands()
 	if e.paused != nil {
 		return e.standStill()
@@ -120,7 +113,7 @@ func (e *Engine) round(ctx context.Context) error {
 const maxHeld, maxHeldBytes = 8192, 32 << 20
 
 // full says that too many effects wait: for the secondary, or behind a flush for the volume.
-func (e *Engine) full() bool {
+func (e *engine) full() bool {
 	n, bytes := e.held(), e.heldBytes.Load()
 	if d, ok := e.rim.(Disks); ok {
 		n, bytes = n+d.Unsaid(), bytes+d.UnsaidBytes()
@@ -132,7 +125,7 @@ func (e *Engine) full() bool {
 const fullWait = 20 * time.Millisecond
 
 // deliver applies the inputs that are due at this position.
-func (e *Engine) deliver(host time.Time) error {
+func (e *replaying) deliver(host time.Time) error {
 	now := e.clock.at(host)
 	e.Stats.ClockBehind.Store(host.UnixNano() - e.m.Board.Wall().UnixNano() - int64(now))
 	if err := e.chooseTraps(now); err != nil {
@@ -168,7 +161,7 @@ func (e *Engine) deliver(host time.Time) error {
 
 // digest logs a digest, unless the guest is inside an instruction that makes a further exit.
 // The guest then moves to that exit, and the caller tries again in its next round.
-func (e *Engine) digest() (logged bool, err error) {
+func (e *replaying) digest() (logged bool, err error) {
 	exited, err := e.m.Finish()
 	if err != nil {
 		return false, err
@@ -194,7 +187,7 @@ func (e *Engine) digest() (logged bool, err error) {
 // for what each read adds. It catches up later (see catchup), or jumps.
 // A guest that keeps polling a clock meanwhile waits for the time, not for the
 // interrupt: its clock goes on and its ticks merge, as on a real PC.
-func (e *Engine) clockInput(host time.Time, now uint64) (event.Entry, bool) {
+func (e *replaying) clockInput(host time.Time, now uint64) (event.Entry, bool) {
 	clock := e.m.Clock()
 	deadline, armed := e.m.Deadline()
 	due := armed && max(now, clock) >= deadline
@@ -221,23 +214,33 @@ func (e *Engine) clockInput(host time.Time, now uint64) (event.Entry, bool) {
 // behind says that a further timer is due when the interrupt that is taken at this
 // position has begun. A guest that ends its interrupts without an exit would come to
 // the next position late.
-func (e *Engine) behind() bool {
+func (e *replaying) behind() bool {
 	deadline, armed := e.m.Deadline()
 	return armed && !e.late.isSparse() && e.m.Board.Pending() && e.m.Board.NamesFlag() && max(e.clock.now(), e.m.Clock()) >= deadline
 }
 
 // input applies an input, through the log if there is one.
-func (e *Engine) input(in event.Entry) error {
+func (e *engine) input(in event.Entry) error {
 	if in.Kind.IsFrame() {
 		e.asked = time.Now()
 		e.Stats.NetIn.Add(uint64(len(in.Data)))
+	}
+	return e.own.apply(in)
+}
+
+func (e *replaying) apply(in event.Entry) error {
+	if in.Kind.IsFrame() {
 		if len(in.Data) > 0 && in.Data[0]&1 == 0 { // nobody waits for the answer to a broadcast
 			e.received = e.asked
 		}
+		if e.primary != nil && e.primary.Log.Pending() >= longFrame {
+			e.markIfDue(e.asked, false)
+			if err := e.sendLog(e.asked); err != nil { // else the batch would be copied as it grows
+				return err
+			}
+		}
 	}
-	if e.cp != nil {
-		return e.apply(in)
-	}
+	e.stirred = e.stirred || in.Kind != event.Deadline && in.Kind != event.Time
 	in.Pos = e.m.Position()
 	read, steady := e.reads.completed(in)
 	if e.primary != nil {
@@ -255,7 +258,7 @@ func (e *Engine) input(in event.Entry) error {
 }
 
 // run enters the guest once.
-func (e *Engine) run(ctx context.Context, now time.Time) error {
+func (e *replaying) run(ctx context.Context, now time.Time) error {
 	due := now.Add(time.Hour)
 	if deadline, armed := e.m.Deadline(); armed {
 		due = e.late.next(e.clock.host(deadline))
@@ -303,7 +306,7 @@ func (e *Engine) run(ctx context.Context, now time.Time) error {
 }
 
 // arrived notes how the guest has come to its position.
-func (e *Engine) arrived(kind lockstep.ExitKind) {
+func (e *replaying) arrived(kind lockstep.ExitKind) {
 	e.Stats.ran(e.m)
 	// A device that is told the time also looks for requests of which the guest hasn't notified it.
 	e.tell = kind == lockstep.Trapped || kind != lockstep.Sync && e.unheard.waiting(e.m.Memory) != 0
@@ -313,7 +316,7 @@ func (e *Engine) arrived(kind lockstep.ExitKind) {
 
 // final lets out what the guest did before it ended, which may take a
 // secondary's acknowledgement, and returns cause.
-func (e *Engine) final(ctx context.Context, cause error) error {
+func (e *replaying) final(ctx context.Context, cause error) error {
 	if e.stopped = true; e.primary != nil {
 		if err := e.effects(e.m.TakeEffects(), e.primary.Mark()); err != nil {
 			return errors.Join(cause, err)
@@ -332,17 +335,17 @@ func (e *Engine) final(ctx context.Context, cause error) error {
 }
 
 // HoldsBack says that effects wait to be let out. Any goroutine may ask.
-func (e *Engine) HoldsBack() bool { return e.held() > 0 }
+func (e *engine) HoldsBack() bool { return e.held() > 0 }
 
 // held is the number of effects that wait to be let out.
-func (e *Engine) held() int {
+func (e *engine) held() int {
 	e.gateMu.Lock()
 	defer e.gateMu.Unlock()
 	return e.gate.Held()
 }
 
 // interrupted makes a position of where the host stopped the guest.
-func (e *Engine) interrupted() error {
+func (e *replaying) interrupted() error {
 	if e.primary == nil {
 		e.kick.cost(0)
 		return e.m.Break()
@@ -363,16 +366,14 @@ func (e *Engine) interrupted() error {
 
 // effects sends what the guest did to the gate. Reads change nothing and leave at
 // once.
-func (e *Engine) effects(effects []board.Effect, lsn uint64) error {
+func (e *engine) effects(effects []board.Effect, lsn uint64) error {
 	if len(effects) == 0 {
 		return nil
 	}
 	disks, _ := e.rim.(Disks)
 	for _, x := range effects {
 		e.Stats.made(&x)
-		if unwritten := disks != nil && x.Kind == board.DiskRequest && disks.Made(x); e.cp == nil {
-			e.reads.issued(x, unwritten)
-		}
+		e.own.issued(x, disks != nil && x.Kind == board.DiskRequest && disks.Made(x))
 	}
 	now := time.Now()
 	e.gateMu.Lock()
@@ -414,18 +415,20 @@ func awaited(x board.Effect) bool {
 
 // halt waits until an input is due. An acknowledgement lets effects go without
 // the loop.
-func (e *Engine) halt() {
+func (e *replaying) halt() {
 	e.late.halted()
 	until := time.Now().Add(time.Hour)
 	if deadline, armed := e.m.Deadline(); armed {
 		until = e.late.next(e.clock.host(deadline))
 	}
 	e.kick.idle()
-	e.bell.wait(time.Until(until))
+	begun := time.Now()
+	e.bell.wait(until.Sub(begun))
+	e.halted += time.Since(begun)
 }
 
 // end makes Live return cause.
-func (e *Engine) end(cause error) {
+func (e *engine) end(cause error) {
 	select {
 	case e.ended <- cause:
 	default:

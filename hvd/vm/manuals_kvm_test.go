@@ -219,7 +219,7 @@ func TestManualsInLockstep(t *testing.T) {
 				return m
 			}
 			m := start()
-			r := &pcRecording{Engine: New(m, discard{}, tcgConfig()), t: t, second: start(), base: m.Base()}
+			r := &pcRecording{Engine: New(m, discard{}, tcgConfig()), t: t, m: m, second: start(), base: m.Base()}
 			startLog(t, r.Engine, m, &r.log)
 			defer time.AfterFunc(probeLimit, func() { panic(name + ": the guest waits in vain") }).Stop()
 			r.runUntil(func() bool { return false })

@@ -118,7 +118,7 @@ func typed(t *testing.T, sys *kvm.System, cfg Config, traps, keys uint64, blind 
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Fatalf("the guest ended: %v", err)
 	}
-	if err := e.flush(time.Now(), true); err != nil {
+	if err := e.replaying().flush(time.Now(), true); err != nil {
 		t.Fatal(err)
 	}
 	return buf.Bytes(), base, finalOf(t, m), e

@@ -50,10 +50,8 @@ const volumeRest = time.Second
 // Follow says where the log starts that Feed brings, and where what it refers to
 // comes from. It comes before the first Feed. Without it, a log
 // with references is an error. Reading ends with ctx or Replay.
-func (e *Engine) Follow(ctx context.Context, base event.Base, src Source) {
-	if e.cp == nil {
-		e.prefetch = newPrefetch(ctx, base, src, e.cfg.ReadPatience, &e.bell)
-	}
+func (e *replaying) Follow(ctx context.Context, base event.Base, src Source) {
+	e.prefetch = newPrefetch(ctx, base, src, e.cfg.ReadPatience, &e.bell)
 }
 
 func newPrefetch(ctx context.Context, base event.Base, src Source, patience time.Duration, bell *doorbell) *prefetch {
@@ -63,7 +61,7 @@ func newPrefetch(ctx context.Context, base event.Base, src Source, patience time
 }
 
 // Give takes what Source.Ask asked for.
-func (e *Engine) Give(disk int, id uint64, data []byte) error {
+func (e *replaying) Give(disk int, id uint64, data []byte) error {
 	if e.prefetch == nil {
 		return diskref.ErrUnasked
 	}
@@ -82,10 +80,7 @@ func (p *prefetch) give(disk int, id uint64, data []byte) error {
 
 // Held is the LSN up to which the log can be executed, whatever becomes of the
 // primary; received is how far it is here.
-func (e *Engine) Held(received uint64) uint64 {
-	if e.cp != nil { // a checkpoint counts only when it is whole
-		return e.Stats.Verified.Load()
-	}
+func (e *replaying) Held(received uint64) uint64 {
 	p := e.prefetch
 	if p == nil {
 		return received

@@ -52,7 +52,7 @@ type promises struct {
 }
 
 // mayPromise reports whether the next run is worth a message: a client probably waits for it.
-func (e *Engine) mayPromise(now time.Time) bool {
+func (e *replaying) mayPromise(now time.Time) bool {
 	if !e.cfg.Promises || e.send == nil || e.tape != nil || e.m.Waiting() || now.Before(e.promises.after) {
 		return false
 	}
@@ -74,7 +74,7 @@ func (e *Engine) mayPromise(now time.Time) bool {
 }
 
 // promise sends the log with a Promise at its end. The guest has to run next.
-func (e *Engine) promise(now time.Time) error {
+func (e *replaying) promise(now time.Time) error {
 	// In the run, a stale time-stamp can't ask for a new anchor.
 	guest := e.clock.at(now)
 	if e.tell = guest > e.m.Clock()+uint64(e.cfg.Window); e.tell {
@@ -95,7 +95,7 @@ func (e *Engine) promise(now time.Time) error {
 
 // recall ends a promised run that the host has interrupted, and returns as lockstep.Primary.Run.
 // After Async, the machine counts the secondary's pages as written.
-func (e *Engine) recall(ctx context.Context) (exit lockstep.Exit, effects []board.Effect, lsn uint64, err error) {
+func (e *replaying) recall(ctx context.Context) (exit lockstep.Exit, effects []board.Effect, lsn uint64, err error) {
 	e.Stats.Recalls.Add(1)
 	patient := e.patience(ctx)
 	answer, err := e.askSecondary(ctx, patient)
@@ -119,7 +119,7 @@ func (e *Engine) recall(ctx context.Context) (exit lockstep.Exit, effects []boar
 
 // patience returns a function that reports whether a recall may go on. To give it up may cost the
 // VM its secondary, so only the protocol sets a limit: it ends the log of a dead one by Do.
-func (e *Engine) patience(ctx context.Context) func() bool {
+func (e *replaying) patience(ctx context.Context) func() bool {
 	var wanted time.Time // since when a Do waits
 	return func() bool {
 		if wanted.IsZero() && len(e.do) > 0 {
@@ -130,7 +130,7 @@ func (e *Engine) patience(ctx context.Context) func() bool {
 }
 
 // askSecondary sends a Recall, and waits for the answer while it is patient.
-func (e *Engine) askSecondary(ctx context.Context, patient func() bool) (Recalled, error) {
+func (e *replaying) askSecondary(ctx context.Context, patient func() bool) (Recalled, error) {
 	begun, pos := time.Now(), e.m.Position()
 	e.primary.Log.Input(event.Entry{Pos: pos, Kind: event.Recall})
 	if err := e.sendLog(begun); err != nil {
@@ -171,7 +171,7 @@ func (p *promises) putOff(took time.Duration) {
 }
 
 // Recalled takes the secondary's answer. Any goroutine may call it.
-func (e *Engine) Recalled(r Recalled) {
+func (e *replaying) Recalled(r Recalled) {
 	select {
 	case e.promises.answers <- r:
 	default: // only an answer that nobody waits for finds no room
@@ -180,7 +180,7 @@ func (e *Engine) Recalled(r Recalled) {
 
 // recaller is the secondary's side of a recall.
 type recaller struct {
-	e  *Engine
+	e  *replaying
 	to Answerer
 }
 
@@ -201,7 +201,7 @@ func (c recaller) Recall(pos uint64) (err error) {
 
 // runAhead makes a promised run, unless the feed has news. News that can't wait kick the guest, and
 // so does a timer: if the Recall is late, the lead mustn't grow beyond what an answer can list.
-func (e *Engine) runAhead(s *lockstep.Secondary[board.Effect], seen uint64) error {
+func (e *replaying) runAhead(s *lockstep.Secondary[board.Effect], seen uint64) error {
 	f := &e.feed
 	f.mu.Lock()
 	quiet := f.news == seen

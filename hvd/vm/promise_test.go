@@ -49,7 +49,7 @@ func startPromised(t *testing.T, change func(*promisedPair, *Config)) *promisedP
 		cfg.PromiseFor = time.Millisecond
 	}
 	p.secondary = New(b, discard{}, cfg)
-	p.primary.received = time.Now().Add(time.Hour) // a client waits
+	p.primary.replaying().received = time.Now().Add(time.Hour) // a client waits
 	ctx, stop := context.WithCancel(t.Context())
 	p.stop = stop
 	base := b.Base()
@@ -92,7 +92,7 @@ func (p *promisedPair) equal(t *testing.T, recalls, resyncs uint64) {
 	for halted := false; !halted && err == nil; {
 		err = p.primary.Do(t.Context(), func(m *machine.Machine) error {
 			halted = m.Waiting()
-			return p.primary.flush(time.Now(), true)
+			return p.primary.replaying().flush(time.Now(), true)
 		})
 	}
 	p.secondary.Consume()
@@ -101,7 +101,7 @@ func (p *promisedPair) equal(t *testing.T, recalls, resyncs uint64) {
 	}
 	p.stop()
 	<-p.ended
-	a, b, s := p.primary.m, p.secondary.m, &p.primary.Stats
+	a, b, s := p.primary.replaying().m, p.secondary.replaying().m, &p.primary.Stats
 	if a.Position() != b.Position() || a.Fingerprint() != b.Fingerprint() || !bytes.Equal(a.Memory.Bytes(), b.Memory.Bytes()) {
 		t.Errorf("the copies differ, at exits %d and %d", a.Position(), b.Position())
 	}
@@ -140,7 +140,7 @@ func TestRecallStopsBeyondTheSecondary(t *testing.T) {
 	p.recall()
 	<-p.second.stopped
 	p.equal(t, 1, 0)
-	if exits := p.primary.m.Position(); exits != 2 {
+	if exits := p.primary.replaying().m.Position(); exits != 2 {
 		t.Errorf("%d exits, want the stop and the halt", exits)
 	}
 }
@@ -177,12 +177,12 @@ func TestBurstIsNotPromisedWithPoints(t *testing.T) {
 	if err := e.Lead(func(uint64, []byte) {}, false); err != nil {
 		t.Fatal(err)
 	}
-	e.received = time.Now()
+	e.replaying().received = time.Now()
 	for harvests, c := range []struct {
 		ran  time.Duration
 		want bool
 	}{{time.Millisecond, true}, {100 * time.Millisecond, false}, {150 * time.Millisecond, true}} {
-		if e.promises.running(c.ran, uint64(harvests)); e.mayPromise(e.received) != c.want {
+		if e.replaying().promises.running(c.ran, uint64(harvests)); e.replaying().mayPromise(e.replaying().received) != c.want {
 			t.Errorf("after %v of work: promised %t", c.ran, !c.want)
 		}
 	}
@@ -199,11 +199,11 @@ func TestOrdinaryResyncDelaysNoPromise(t *testing.T) {
 		core.Kick()
 		<-core.stopped
 	}()
-	if err := e.run(t.Context(), time.Now()); err != nil {
+	if err := e.replaying().run(t.Context(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	if resyncs := e.Stats.Resyncs.Load(); resyncs != 1 || !e.promises.after.IsZero() {
-		t.Errorf("after %d resyncs, promises wait until %v", resyncs, e.promises.after)
+	if resyncs := e.Stats.Resyncs.Load(); resyncs != 1 || !e.replaying().promises.after.IsZero() {
+		t.Errorf("after %d resyncs, promises wait until %v", resyncs, e.replaying().promises.after)
 	}
 }
 
@@ -235,8 +235,8 @@ func TestTakeoverInsideAPromisedRun(t *testing.T) {
 	p.secondary.AskConsumed(func(lsn uint64) { consumed <- lsn })
 	<-consumed
 	p.secondary.Consume()
-	if err := <-p.replayed; err != nil || p.secondary.m.Inside() {
-		t.Fatalf("%v; the machine can't take inputs: %t", err, p.secondary.m.Inside())
+	if err := <-p.replayed; err != nil || p.secondary.replaying().m.Inside() {
+		t.Fatalf("%v; the machine can't take inputs: %t", err, p.secondary.replaying().m.Inside())
 	}
 	if p.second.state.Regs.RAX != 3 {
 		t.Errorf("it goes on at step %d", p.second.state.Regs.RAX)

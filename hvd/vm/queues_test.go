@@ -102,7 +102,8 @@ func TestLag(t *testing.T) {
 
 // TestThrottle: acknowledgements that leave the secondary far behind don't end a stop, and something that is to be done does.
 func TestThrottle(t *testing.T) {
-	e := &Engine{primary: &lockstep.Primary[board.Effect]{}, do: make(chan func(), 1)}
+	e := bare(&engine{do: make(chan func(), 1)})
+	e.primary = &lockstep.Primary[board.Effect]{}
 	e.lag.bell = make(chan struct{}, 1)
 	e.lag.pace.MaxLag = 30 * time.Millisecond
 	e.lag.reset()
@@ -135,7 +136,7 @@ func TestDoAfterItsEnd(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 100 {
-		e := &Engine{do: make(chan func(), 1), over: make(chan struct{})}
+		e := bare(&engine{do: make(chan func(), 1), over: make(chan struct{})})
 		e.lag.bell = make(chan struct{}, 1)
 		err := e.Do(ctx, func(*machine.Machine) error {
 			t.Error("done all the same")
@@ -151,7 +152,7 @@ func TestDoAfterItsEnd(t *testing.T) {
 }
 
 func TestFeed(t *testing.T) {
-	e := &Engine{}
+	e := bare(&engine{})
 	e.feed.bell = &e.bell
 	var consumed []uint64
 	feed := func(lsn uint64) {
@@ -225,7 +226,7 @@ func TestDelays(t *testing.T) {
 // TestFullBehindFlush: a guest that goes on sending while its flush waits for the volume is stopped, and goes on when all has left.
 func TestFullBehindFlush(t *testing.T) {
 	rim := &testRim{Server: &vdisk.Server{}} // which isn't live, so that nothing is written
-	e := &Engine{rim: rim}
+	e := bare(&engine{rim: rim})
 	for _, r := range []blk.Request{{Op: blk.OpDiscard, Len: blk.SectorSize, Told: true}, {Op: blk.OpFlush, Told: true}} {
 		rim.Made(board.Effect{Kind: board.DiskRequest, Request: r})
 	}
@@ -248,7 +249,7 @@ func TestFullBehindFlush(t *testing.T) {
 // TestFullOfBytes: a few hundred large frames stop a guest, in the gate as behind a flush.
 func TestFullOfBytes(t *testing.T) {
 	rim := &testRim{Server: &vdisk.Server{}}
-	e := &Engine{rim: rim}
+	e := bare(&engine{rim: rim})
 	for _, r := range []blk.Request{{Op: blk.OpDiscard, Len: blk.SectorSize, Told: true}, {Op: blk.OpFlush, Told: true}} {
 		rim.Made(board.Effect{Kind: board.DiskRequest, Request: r})
 	}
@@ -276,10 +277,9 @@ func (c *counter) Fingerprint() uint64 { return c.exits }
 // TestBatches looks at which effects have their log sent at once.
 func TestBatches(t *testing.T) {
 	m, now, sent := &counter{}, time.Now(), false
-	e := &Engine{
-		primary: &lockstep.Primary[board.Effect]{Machine: m, Log: lockstep.NewRecorder(event.Base{})},
-		send:    func(uint64, []byte) { sent = true }, flushed: now, marked: now,
-	}
+	e := bare(&engine{})
+	e.primary = &lockstep.Primary[board.Effect]{Machine: m, Log: lockstep.NewRecorder(event.Base{})}
+	e.send, e.flushed, e.marked = func(uint64, []byte) { sent = true }, now, now
 	e.cfg.defaults()
 	e.gate.Set(lockstep.Acked)
 	disk := func(op blk.Op, told bool) board.Effect {
@@ -311,10 +311,9 @@ func TestEmulatedHostBatchesItsLog(t *testing.T) {
 	const exits, exitTakes, sendTakes = 1000, 200 * time.Microsecond, 5 * time.Millisecond
 	m, begun := &counter{}, time.Now()
 	now := begun
-	e := &Engine{
-		primary: &lockstep.Primary[board.Effect]{Machine: m, Log: lockstep.NewRecorder(event.Base{})},
-		send:    func(uint64, []byte) { now = now.Add(sendTakes) },
-	}
+	e := bare(&engine{})
+	e.primary = &lockstep.Primary[board.Effect]{Machine: m, Log: lockstep.NewRecorder(event.Base{})}
+	e.send = func(uint64, []byte) { now = now.Add(sendTakes) }
 	e.cfg.Emulated()
 	e.cfg.defaults()
 	for range exits {
@@ -327,5 +326,32 @@ func TestEmulatedHostBatchesItsLog(t *testing.T) {
 	}
 	if took, work := now.Sub(begun), exits*exitTakes; took == work || took > 2*work {
 		t.Errorf("%v of the guest's work take %v with the sends", work, took)
+	}
+}
+
+// TestIdleGuestBatchesItsTicks counts the batches of a second with 250 ticks.
+func TestIdleGuestBatchesItsTicks(t *testing.T) {
+	const tick = 4 * time.Millisecond
+	for name, c := range map[string]struct {
+		runs    time.Duration
+		stirred bool
+		batches int
+	}{"idle": {50 * time.Microsecond, false, 19}, "computing": {tick, false, 250}, "with inputs": {0, true, 250}} {
+		m, now, batches := &counter{}, time.Now(), 0
+		e := bare(&engine{})
+		e.primary = &lockstep.Primary[board.Effect]{Machine: m, Log: lockstep.NewRecorder(event.Base{})}
+		e.send, e.flushed = func(uint64, []byte) { batches++ }, now
+		e.cfg.defaults()
+		for range 250 {
+			m.exits++
+			e.primary.Mark()
+			now, e.halted, e.stirred = now.Add(tick), e.halted+tick-c.runs, c.stirred
+			if err := e.flush(now, false); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if batches != c.batches {
+			t.Errorf("%s: %d batches, want %d", name, batches, c.batches)
+		}
 	}
 }

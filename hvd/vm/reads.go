@@ -53,7 +53,7 @@ func (r *reads) acked(lsn uint64) {
 // logInput writes an input into the log and applies it. A read's data goes
 // into the log only if the secondary can't read it by itself: see hvd/diskref for
 // when it can. A recording has no disk to read from.
-func (e *Engine) logInput(in event.Entry, read diskref.Request, steady bool) error {
+func (e *replaying) logInput(in event.Entry, read diskref.Request, steady bool) error {
 	r := &e.reads
 	n := len(in.Data)
 	refer := e.cfg.SharedDisks && read.Refers(steady, e.gateMode() == lockstep.Acked, in.Status) &&
@@ -92,7 +92,7 @@ func (r *reads) completed(in event.Entry) (read diskref.Request, steady bool) {
 	return read, steady
 }
 
-func (e *Engine) gateMode() lockstep.GateMode {
+func (e *replaying) gateMode() lockstep.GateMode {
 	e.gateMu.Lock()
 	defer e.gateMu.Unlock()
 	return e.gate.Mode()
@@ -101,7 +101,7 @@ func (e *Engine) gateMode() lockstep.GateMode {
 // Referred is what a reference of this primary's log stands for, as long as its
 // secondary hasn't acknowledged it. The caller mustn't change it. Any goroutine
 // may call it.
-func (e *Engine) Referred(disk int, id uint64) ([]byte, bool) {
+func (e *replaying) Referred(disk int, id uint64) ([]byte, bool) {
 	e.reads.mu.Lock()
 	defer e.reads.mu.Unlock()
 	return e.reads.keeper.Data(disk, id)

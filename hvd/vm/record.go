@@ -27,10 +27,7 @@ const markAfter = 16 * time.Millisecond
 // caller runs it inside Do, or before Live. send gets the log, batch by batch;
 // it must not block for long, for the guest stands still meanwhile. The gate
 // stays as it is.
-func (e *Engine) Record(send func(lsn uint64, batch []byte)) error {
-	if e.cp != nil {
-		return e.recordCheckpoints(send)
-	}
+func (e *replaying) Record(send func(lsn uint64, batch []byte)) error {
 	if err := e.endTape("another log began"); err != nil {
 		return err
 	}
@@ -47,32 +44,26 @@ func (e *Engine) Record(send func(lsn uint64, batch []byte)) error {
 	e.send = send
 	e.flushed, e.marked = time.Now(), time.Now()
 	e.reads.restart()
-	e.beginLog(nil)
+	e.told = 0
+	e.beginLog(func() {})
 	return nil
 }
 
-// beginLog has the disks, the gate and the lag count from here on; see Engine.gated.
-func (e *Engine) beginLog(checkpoints *checkpointLog) {
+// beginLog has the disks, the gate and the lag count from here on. It calls also with gateMu held.
+func (e *engine) beginLog(also func()) {
 	e.lag.reset()
 	if d, ok := e.rim.(Disks); ok {
 		d.Began()
-		e.told = 0
 	}
 	e.gateMu.Lock()
+	defer e.gateMu.Unlock()
 	e.gate.Rebase()
-	e.sent, e.gated = nil, checkpoints
-	e.gateMu.Unlock()
+	e.sent = nil
+	also()
 }
 
 // EndLog ends the log: the machine goes on without a secondary. Inside Do.
-func (e *Engine) EndLog() error {
-	if m := e.cp; m != nil {
-		m.log.close()
-		m.log = nil
-		e.lag.reset()
-		m.RequestLog(false)
-		return nil
-	}
+func (e *replaying) EndLog() error {
 	e.send = nil
 	e.lag.reset()
 	if e.tape != nil {
@@ -92,14 +83,8 @@ func (e *Engine) EndLog() error {
 // Gate sets what effects wait for, and returns the length of the log at that
 // moment: all that left before is explained by the log up to there. Inside Do,
 // or before Live.
-func (e *Engine) Gate(m lockstep.GateMode) (lsn uint64, err error) {
-	if e.primary != nil {
-		lsn = e.primary.Mark()
-		e.urgent = true
-	} else if e.cp != nil && e.cp.log != nil {
-		lsn, _ = e.cp.log.end()
-		lsn, e.urgent = lsn+1, true // which only the next checkpoint reaches
-	}
+func (e *engine) Gate(m lockstep.GateMode) (lsn uint64, err error) {
+	lsn = e.own.markLSN()
 	e.gateMu.Lock()
 	e.gate.Set(m)
 	e.gateMu.Unlock()
@@ -109,19 +94,15 @@ func (e *Engine) Gate(m lockstep.GateMode) (lsn uint64, err error) {
 
 // Ack notes what the secondary holds and has executed, and lets go of what may
 // leave. Any goroutine may call it.
-func (e *Engine) Ack(received, executed uint64) error {
+func (e *engine) Ack(received, executed uint64) error {
 	e.lag.ack(executed)
-	e.reads.acked(received)
 	e.Stats.Verified.Store(executed)
 	e.gateMu.Lock()
-	if e.gated != nil {
-		received = e.gated.acked(executed)
-		executed = received
-	}
+	received, executed, wake := e.own.acked(received, executed)
 	e.gate.Ack(received, executed)
 	e.gateMu.Unlock()
 	err := e.release()
-	if e.wanting.Load() || e.cp != nil { // the next checkpoint may be due
+	if wake || e.wanting.Load() {
 		e.bell.ring()
 	}
 	return err
@@ -129,7 +110,7 @@ func (e *Engine) Ack(received, executed uint64) error {
 
 // release lets out what may leave. The lock is held throughout, so that
 // effects keep their order.
-func (e *Engine) release() error {
+func (e *engine) release() error {
 	e.gateMu.Lock()
 	defer e.gateMu.Unlock()
 	for _, x := range e.gate.AppendReleased(make([]timed, 0, 4)) {
@@ -161,19 +142,32 @@ func (e *Engine) release() error {
 }
 
 // flush hands the log to send when it is time to, or at once with all.
-func (e *Engine) flush(now time.Time, all bool) error {
+func (e *replaying) flush(now time.Time, all bool) error {
 	if e.primary == nil {
 		return nil
 	}
-	if !e.urgent && !all && e.primary.Log.Pending() < maxBatch && now.Sub(e.flushed) < e.cfg.FlushAfter {
+	if !e.urgent && !all && e.primary.Log.Pending() < maxBatch && now.Sub(e.flushed) < e.flushAfter(now) {
 		return nil
 	}
 	e.markIfDue(now, all)
 	return e.sendLog(now)
 }
 
+// flushTicksAfter is how long a log waits that has only the ticks of an idle guest. To send each
+// would be most of what such a guest costs both hosts.
+const flushTicksAfter = 50 * time.Millisecond
+
+// flushAfter is how long the log may wait. The secondary takes no longer to catch up with an idle
+// guest than with a busy one.
+func (e *replaying) flushAfter(now time.Time) time.Duration {
+	if e.stirred || e.unsent || now.Sub(e.flushed)-e.halted >= e.cfg.FlushAfter {
+		return e.cfg.FlushAfter
+	}
+	return max(e.cfg.FlushAfter, flushTicksAfter)
+}
+
 // markIfDue writes the fingerprint if an effect waits for one, or the last one is old.
-func (e *Engine) markIfDue(now time.Time, always bool) {
+func (e *replaying) markIfDue(now time.Time, always bool) {
 	if e.urgent || e.unsent || always || now.Sub(e.marked) >= markAfter {
 		e.primary.Mark()
 		e.marked = now
@@ -181,9 +175,9 @@ func (e *Engine) markIfDue(now time.Time, always bool) {
 }
 
 // sendLog hands on the log as it is.
-func (e *Engine) sendLog(now time.Time) error {
+func (e *replaying) sendLog(now time.Time) error {
 	lsn, batch := e.primary.Log.Take()
-	e.urgent, e.unsent, e.flushed = false, false, now
+	e.urgent, e.unsent, e.stirred, e.flushed, e.halted = false, false, false, now, 0
 	if len(batch) == 0 {
 		return nil
 	}
@@ -203,7 +197,7 @@ func (e *Engine) sendLog(now time.Time) error {
 // says. An acknowledgement ends it that shows the secondary near again, and so does
 // whoever has something done inside: the secondary may be dead, and the log about to
 // end. It says whether the guest stood.
-func (e *Engine) throttle(ctx context.Context, now time.Time) bool {
+func (e *replaying) throttle(ctx context.Context, now time.Time) bool {
 	if e.primary == nil {
 		return false
 	}
@@ -230,7 +224,7 @@ func (e *Engine) throttle(ctx context.Context, now time.Time) bool {
 }
 
 // standsOn says that the guest goes on standing still.
-func (e *Engine) standsOn() bool { return !e.lag.near() && len(e.do) == 0 }
+func (e *replaying) standsOn() bool { return !e.lag.near() && len(e.do) == 0 }
 
 // Lag is how long ago the primary made what the secondary hasn't executed yet.
-func (e *Engine) Lag() time.Duration { return e.lag.now() }
+func (e *engine) Lag() time.Duration { return e.lag.now() }

@@ -43,7 +43,7 @@ func (f *feed) told() uint64 {
 }
 
 // Feed adds a batch of the log; the engine keeps it.
-func (e *Engine) Feed(lsn uint64, batch []byte) error {
+func (e *engine) Feed(lsn uint64, batch []byte) error {
 	f := &e.feed
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -52,11 +52,8 @@ func (e *Engine) Feed(lsn uint64, batch []byte) error {
 		return err // or the primary is dead to this copy already
 	}
 	f.came.note(lsn+uint64(len(batch)), time.Now())
-	if p := e.prefetch; p != nil {
-		if err := p.scan(lsn, batch); err != nil {
-			return err
-		}
-		p.begin()
+	if err := e.own.fed(lsn, batch); err != nil {
+		return err
 	}
 	f.tell(event.BeginsWithRecall(batch))
 	return nil
@@ -65,7 +62,7 @@ func (e *Engine) Feed(lsn uint64, batch []byte) error {
 // Consume says that no more of the log will come: Replay executes what is here,
 // or what was when AskConsumed was called, and returns. It ends before the first
 // reference that can't be read here: nothing behind that was acknowledged.
-func (e *Engine) Consume() {
+func (e *engine) Consume() {
 	e.feed.mu.Lock()
 	e.feed.in.Close()
 	e.feed.tell(true)
@@ -75,7 +72,7 @@ func (e *Engine) Consume() {
 // AskConsumed has f called once, with the LSN, when all of the log that has
 // arrived is executed, as far as it can be without the primary. What comes later waits
 // for GoOn, and must not be acknowledged; see lockstep.Intake. f must not block.
-func (e *Engine) AskConsumed(f func(lsn uint64)) {
+func (e *engine) AskConsumed(f func(lsn uint64)) {
 	e.feed.mu.Lock()
 	lsn, over := e.feed.in.AskConsumed(f)
 	e.feed.tell(true)
@@ -86,7 +83,7 @@ func (e *Engine) AskConsumed(f func(lsn uint64)) {
 }
 
 // GoOn has the replay follow its primary again, which was only silent when AskConsumed was called.
-func (e *Engine) GoOn() {
+func (e *engine) GoOn() {
 	e.feed.mu.Lock()
 	e.feed.in.GoOn()
 	e.feed.tell(true)
@@ -94,7 +91,7 @@ func (e *Engine) GoOn() {
 }
 
 // Limit is the LSN up to which log may be acknowledged that has come.
-func (e *Engine) Limit() uint64 {
+func (e *engine) Limit() uint64 {
 	e.feed.mu.Lock()
 	defer e.feed.mu.Unlock()
 	return e.feed.in.Limit()
@@ -112,10 +109,7 @@ func (f *feed) finish(lsn uint64) {
 }
 
 // GiveUp ends a replay that doesn't get on, as one that diverged.
-func (e *Engine) GiveUp() {
-	if e.cp != nil { // it executes nothing
-		return
-	}
+func (e *replaying) GiveUp() {
 	e.stuck.Store(true)
 	e.m.Kick()
 	e.bell.ring()
@@ -150,10 +144,7 @@ const ackEvery = time.Millisecond
 // must not block. Replay returns nil after Consume, when all of the log has
 // been executed: the machine can go live. machine.ErrStopped is the end that the guest
 // came to on both hosts; ErrDiverged means that the log can't be followed further.
-func (e *Engine) Replay(ctx context.Context, base event.Base, ack func(received, verified uint64)) error {
-	if e.cp != nil {
-		return e.followCheckpoints(ctx, ack)
-	}
+func (e *replaying) Replay(ctx context.Context, base event.Base, ack func(received, verified uint64)) error {
 	release, err := holdThread()
 	if err != nil {
 		return err
@@ -188,7 +179,7 @@ func (e *Engine) Replay(ctx context.Context, base event.Base, ack func(received,
 }
 
 // execute is Replay's loop.
-func (e *Engine) execute(ctx context.Context, s *lockstep.Secondary[board.Effect], ack func(received, verified uint64)) error {
+func (e *replaying) execute(ctx context.Context, s *lockstep.Secondary[board.Effect], ack func(received, verified uint64)) error {
 	var acked time.Time
 	var told uint64 // the last verified LSN that was acknowledged
 	for ctx.Err() == nil {
@@ -243,7 +234,7 @@ func (e *Engine) execute(ctx context.Context, s *lockstep.Secondary[board.Effect
 }
 
 // executed notes how long the log took here up to an LSN, and returns by when it had arrived.
-func (e *Engine) executed(lsn uint64) time.Time {
+func (e *engine) executed(lsn uint64) time.Time {
 	e.feed.mu.Lock()
 	defer e.feed.mu.Unlock()
 	came, ok := e.feed.came.of(lsn)
@@ -256,7 +247,7 @@ func (e *Engine) executed(lsn uint64) time.Time {
 
 // replayEnds says with which error a replay ends, after one of its machine's or its
 // log's.
-func (e *Engine) replayEnds(s *lockstep.Secondary[board.Effect], err error, ack func(received, verified uint64)) error {
+func (e *replaying) replayEnds(s *lockstep.Secondary[board.Effect], err error, ack func(received, verified uint64)) error {
 	if errors.Is(err, machine.ErrStopped) {
 		err = s.Confirm(err)
 	}
@@ -274,12 +265,12 @@ func (e *Engine) replayEnds(s *lockstep.Secondary[board.Effect], err error, ack 
 // Diverged describes the error with which Replay has returned, if it is a
 // divergence: what differs, and the exits since both copies were known to be
 // equal, as this one made them.
-func (e *Engine) Diverged(err error) (*lockstep.Divergence, []machine.Crumb) {
+func (e *engine) Diverged(err error) (*lockstep.Divergence, []machine.Crumb) {
 	var d *lockstep.Divergence
 	if !errors.As(err, &d) {
 		return nil, nil
 	}
-	return d, e.m.Trail(e.since, maxSuspects)
+	return d, e.own.trail()
 }
 
 // maxSuspects bounds the exits that a divergence is reported with.
@@ -288,8 +279,8 @@ const maxSuspects = 256
 // Reissue sends the disk requests that the guest has made and that haven't
 // completed to the rim once more: the first thing that a copy does when it
 // goes live. Before Live.
-func (e *Engine) Reissue() int {
-	pending := e.board().PendingDisk()
+func (e *engine) Reissue() int {
+	pending := e.board.PendingDisk()
 	for _, x := range pending {
 		e.rim.Effect(x)
 	}

@@ -235,7 +235,7 @@ func recordReplayOf(t *testing.T, cfg Config, start func(*kvm.System) *machine.M
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Fatalf("the guest ended: %v\nconsole:\n%s", err, rim.tail())
 	}
-	if err := e.flush(time.Now(), true); err != nil {
+	if err := e.replaying().flush(time.Now(), true); err != nil {
 		t.Fatal(err)
 	}
 	report(t, "record", e, time.Since(begun))
@@ -326,7 +326,7 @@ func progress(ctx context.Context, e *Engine) {
 		err := e.Do(ctx, func(m *machine.Machine) error {
 			deadline, armed := m.Deadline()
 			fmt.Printf("progress: exit %d, clock %.3f s, real %.3f s, deadline %.3f %t, %d ticks, %d resyncs, log %d, by reason %v, pending %t\n",
-				m.Position(), float64(m.Clock())/1e9, float64(e.clock.now())/1e9, float64(deadline)/1e9, armed, e.Stats.Ticks.Load(), e.Stats.Resyncs.Load(), e.Stats.LogBytes.Load(), m.Exits, m.Board.Pending())
+				m.Position(), float64(m.Clock())/1e9, float64(e.replaying().clock.now())/1e9, float64(deadline)/1e9, armed, e.Stats.Ticks.Load(), e.Stats.Resyncs.Load(), e.Stats.LogBytes.Load(), m.Exits, m.Board.Pending())
 			return nil
 		})
 		if err != nil {
@@ -365,14 +365,14 @@ func report(t *testing.T, what string, e *Engine, took time.Duration) {
 	t.Logf("%s: %.1fs, %d exits, %d ticks, %.1f exits/tick, %d inputs, %d resyncs (%d bytes), log %d bytes",
 		what, took.Seconds(), s.Exits.Load(), s.Ticks.Load(), float64(s.Exits.Load())/float64(max(1, s.Ticks.Load())),
 		s.Inputs.Load(), s.Resyncs.Load(), s.ResyncBytes.Load(), s.LogBytes.Load())
-	t.Logf("%s: exits by reason: %v, traps by kind %v", what, e.m.Exits, e.m.Counted())
-	if e.primary != nil {
+	t.Logf("%s: exits by reason: %v, traps by kind %v", what, e.replaying().m.Exits, e.replaying().m.Counted())
+	if e.replaying().primary != nil {
 		t.Logf("%s: inputs at exits %d, traps %d (by kind %v), resyncs %d; %d bytes a resync; set %v, harvest each %d ticks", what,
 			s.AtExit.Load(), s.AtTrap.Load(), s.byTrap, s.AtResync.Load(), s.ResyncBytes.Load()/max(1, s.Resyncs.Load()),
-			TrapNames(e.m.Traps()), e.m.HarvestEvery())
+			TrapNames(e.replaying().m.Traps()), e.replaying().m.HarvestEvery())
 	}
-	if e.primary != nil {
-		t.Logf("%s: log entries by kind %v, bytes %v", what, e.primary.Log.Entries, e.primary.Log.Bytes)
+	if e.replaying().primary != nil {
+		t.Logf("%s: log entries by kind %v, bytes %v", what, e.replaying().primary.Log.Entries, e.replaying().primary.Log.Bytes)
 	}
 }
 

@@ -21,7 +21,7 @@ func (ended) Fingerprint() uint64 { return 7 }
 // whether all of the log is executed gets an answer, before the end or after.
 func TestGuestEndsOnBothHosts(t *testing.T) {
 	for _, same := range []bool{true, false} {
-		e := &Engine{}
+		e := bare(&engine{})
 		e.feed.bell = &e.bell
 		log := lockstep.NewReplayer(event.Base{})
 		mark := event.Entry{Pos: 1, Kind: event.Mark, Hash: 7}

@@ -53,16 +53,13 @@ const pageBatch = 256
 // known, if not nil, says that the other side has a page with this content
 // already; the first round leaves it out. What the guest writes to it meanwhile
 // goes with a later round.
-func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, content []byte) bool,
+func (e *engine) Seed(ctx context.Context, sink Sink, known func(page int, content []byte) bool,
 	send func(lsn uint64, batch []byte),
 ) (stats SeedStats, err error) {
 	begun := time.Now()
-	var m seedable = e.m
-	if e.cp != nil {
-		m = e.cp
-	}
+	m := e.machine
 	err = e.Inside(ctx, func() error {
-		if err := e.endTape("the VM's protection began, which takes a log of its own; record again once it is protected"); err != nil {
+		if err := e.own.endTape("the VM's protection began, which takes a log of its own; record again once it is protected"); err != nil {
 			return err
 		}
 		e.seeding = true
@@ -78,18 +75,13 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 		}
 	}()
 	m.AwaitLog()
-	err = e.pauseFor(ctx, &stats, func() error {
-		if e.cp == nil {
-			e.startTraps() // before the snapshot, which has them
-		}
-		return m.LogDirty(true)
-	})
-	if err != nil {
+	if err := e.pauseFor(ctx, &stats, e.own.logPages); err != nil {
 		return stats, err
 	}
-	set := firstRound(e.memory(), known, &stats)
+	set := firstRound(e.memory, known, &stats)
 	var l last
-	err = e.converge(ctx, sink, set, &stats, m.TakeDirty, func() error {
+	sent, done := e.own.sending()
+	err = e.converge(ctx, sink, sent, set, &stats, m.TakeDirty, func() error {
 		var err error
 		if l.snapshot, err = m.Snapshot(); err != nil {
 			return err
@@ -98,13 +90,14 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 		if err := m.TakeDirty(set); err != nil {
 			return err
 		}
-		if err := l.copyPages(e.memory(), set); err != nil {
+		if err := l.copyPages(e.memory, set); err != nil {
 			return err
 		}
+		done(&l)
 		l.base = m.Base()
 		e.tellScreen(sink)
 		e.seeding = false
-		return e.Record(send)
+		return e.own.Record(send)
 	})
 	if err != nil {
 		return stats, err
@@ -115,7 +108,7 @@ func (e *Engine) Seed(ctx context.Context, sink Sink, known func(page int, conte
 }
 
 // pauseFor is Inside for a step of a state transfer, whose time counts for stats.Pause.
-func (e *Engine) pauseFor(ctx context.Context, stats *SeedStats, f func() error) error {
+func (e *engine) pauseFor(ctx context.Context, stats *SeedStats, f func() error) error {
 	var took time.Duration
 	err := e.Inside(ctx, func() error {
 		stopped := time.Now()
@@ -132,7 +125,7 @@ func (e *Engine) pauseFor(ctx context.Context, stats *SeedStats, f func() error)
 // converge sends the pages of set, and those that take finds written meanwhile, as a plan says.
 // When few enough are left it calls finish, before the guest can write more. If that returns
 // ErrTooBusy, the rounds go on.
-func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *SeedStats,
+func (e *engine) converge(ctx context.Context, sink Sink, show func(int, []byte), set []uint64, stats *SeedStats,
 	take func(written []uint64) error, finish func() error,
 ) error {
 	b := e.newBrake(ctx)
@@ -141,9 +134,9 @@ func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *S
 	metered := newMetered(sink, count(set))
 	for done := false; !done; stats.Rounds++ {
 		begun := time.Now()
-		sent, err := todo.send(ctx, metered, e.memory(), p.pages, stats)
-		if err == nil && e.cp == nil { // dirty rings are emptied as they fill
-			err = e.m.TakeDirtyEarly(ctx, written)
+		sent, err := todo.send(ctx, shown{metered, show}, e.memory, p.pages, stats)
+		if err == nil {
+			err = e.own.takeDirtyEarly(ctx, written)
 		}
 		if err != nil {
 			return err
@@ -170,6 +163,22 @@ func (e *Engine) converge(ctx context.Context, sink Sink, set []uint64, stats *S
 		metered.expect(p.ahead)
 	}
 	return nil
+}
+
+// shown is a Sink that shows a function, if there is one, each page first. If the guest changes one in between, it is
+// sent again.
+type shown struct {
+	Sink
+	show func(page int, content []byte)
+}
+
+func (s shown) Pages(pages []int, page func(int) []byte) error {
+	if s.show != nil {
+		for _, n := range pages {
+			s.show(n, page(n))
+		}
+	}
+	return s.Sink.Pages(pages, page)
 }
 
 // backlog is the set of pages that are still to be sent. It goes round the memory, so that pages

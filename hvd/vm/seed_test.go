@@ -79,7 +79,7 @@ func (r *seedRun) take(written []uint64) error {
 }
 
 // loop stands for the engine's.
-func (r *seedRun) loop(e *Engine) {
+func (r *seedRun) loop(e *replaying) {
 	since := time.Now()
 	for f := range e.do {
 		if time.Since(since) > 0 {
@@ -101,11 +101,12 @@ func (c seedModel) run(t *testing.T) *seedRun {
 	set := slices.Repeat([]uint64{math.MaxUint64}, int(c.gib*(1<<12)))
 	r := &seedRun{seedModel: c, stale: slices.Clone(set)}
 	synctest.Test(t, func(t *testing.T) {
-		e := &Engine{m: &machine.Machine{Memory: &mem.Memory{}}, do: make(chan func(), 16), over: make(chan struct{})}
+		e := bare(&engine{memory: &mem.Memory{}, do: make(chan func(), 16), over: make(chan struct{})})
+		e.m = &machine.Machine{}
 		defer close(e.do)
 		r.begun = time.Now()
 		go r.loop(e)
-		r.err = e.converge(t.Context(), r, set, &r.stats, r.take, func() error {
+		r.err = e.converge(t.Context(), r, nil, set, &r.stats, r.take, func() error {
 			if r.refusals--; r.refusals >= 0 {
 				return ErrTooBusy
 			}

@@ -24,7 +24,7 @@ type brake struct {
 func (b *brake) set(share float64) { b.share.Store(math.Float64bits(share)) }
 
 // newBrake returns a brake that doesn't slow the guest down yet. The caller releases it.
-func (e *Engine) newBrake(ctx context.Context) *brake {
+func (e *engine) newBrake(ctx context.Context) *brake {
 	ctx, cancel := context.WithCancel(ctx)
 	var braking sync.WaitGroup
 	b := &brake{release: func() { cancel(); braking.Wait() }}

@@ -42,6 +42,8 @@ func (*cruncher) Kick()                    {}
 func (*cruncher) InjectExtINT(uint8) error { return nil }
 func (*cruncher) RingHalfFull() bool       { return false }
 func (*cruncher) LogDirty(bool) error      { return nil }
+func (*cruncher) Extension() smp.Extension { return nil }
+func (*cruncher) ReadState() error         { return nil }
 func (*cruncher) Close() error             { return nil }
 
 func (*cruncher) Save(dst []byte) ([]byte, smp.Activity, error) {
@@ -94,9 +96,9 @@ func TestInputsStarve(t *testing.T) {
 				for full := false; !full && !t.Failed(); {
 					time.Sleep(150 * time.Millisecond)
 					m.Lock()
-					_, idle := e.cp.log.due(0)
-					full = !idle && !e.cp.stalled.IsZero()
-					lsn, _ = e.cp.log.end()
+					cp := e.checkpointing()
+					full = !cp.log.mayTake() && !cp.stalled.IsZero()
+					lsn, _ = cp.log.end()
 					m.Unlock()
 				}
 				return lsn

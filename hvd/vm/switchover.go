@@ -2,6 +2,7 @@ package vm
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/event"
@@ -36,11 +37,11 @@ const pausedWait = time.Millisecond
 // taken there, until idle says that no disk request is under way and every effect
 // has left. Then the log ends, and done is told its length; later inputs wait.
 // Both functions are called by the loop and must not block. Inside Do.
-func (e *Engine) Pause(idle func() bool, done func(lsn uint64)) error {
-	if (e.primary == nil || e.send == nil) && (e.cp == nil || e.cp.log == nil) {
+func (e *engine) Pause(idle func() bool, done func(lsn uint64)) error {
+	if !e.own.hasSecondary() {
 		return errors.New("the guest has no secondary that could take over")
 	}
-	if err := e.endTape("the VM moves to the other host"); err != nil {
+	if err := e.own.endTape("the VM moves to the other host"); err != nil {
 		return err
 	}
 	e.paused = &paused{idle: idle, done: done}
@@ -49,13 +50,13 @@ func (e *Engine) Pause(idle func() bool, done func(lsn uint64)) error {
 }
 
 // Resume lets a paused guest go on. Inside Do.
-func (e *Engine) Resume() {
+func (e *engine) Resume() {
 	e.paused = nil
 	e.wanting.Store(false)
 }
 
 // standStill is a round of the loop while the guest is paused.
-func (e *Engine) standStill() error {
+func (e *replaying) standStill() error {
 	p := e.paused
 	e.kick.idle()
 	if p.cut || e.primary == nil { // without a log, the guest waits for its end: the VM is being switched off
@@ -82,7 +83,7 @@ func (e *Engine) standStill() error {
 
 // cutLog ends a paused guest's log. The digest has the secondary compare the CPU
 // and the devices once more before the guest is its own.
-func (e *Engine) cutLog() error {
+func (e *replaying) cutLog() error {
 	if logged, err := e.digest(); err != nil || !logged {
 		return err // the further exit may have effects, which the next round waits for
 	}
@@ -97,24 +98,21 @@ func (e *Engine) cutLog() error {
 
 // Left gives away the inputs that a paused guest didn't take, in their order:
 // once its loop has ended.
-func (e *Engine) Left() (left []event.Entry) {
+func (e *engine) Left() (left []event.Entry) {
 	for i := range e.frames {
 		for q := &e.frames[i]; len(q.waiting) > 0; {
 			left = append(left, q.pop().Entry)
 		}
 	}
-	if e.cp != nil {
-		left = append(left, e.cp.inputs...)
-	}
-	return append(left, e.inbox.take(0)...)
+	return slices.Concat(left, e.inputs, e.inbox.take(0))
 }
 
 // Lead makes a machine that has replayed all of a log the primary of a log that
 // begins here, as Record does, whose effects wait for acknowledgements; blind is
 // as in Blind. After Replay, before Live.
-func (e *Engine) Lead(send func(lsn uint64, batch []byte), blind bool) error {
+func (e *engine) Lead(send func(lsn uint64, batch []byte), blind bool) error {
 	e.blind = blind
-	if err := e.Record(send); err != nil {
+	if err := e.own.Record(send); err != nil {
 		return err
 	}
 	_, err := e.Gate(lockstep.Acked)

@@ -144,7 +144,7 @@ func (s *side) progress(t *testing.T, other *side, exits uint64) {
 
 // TestPauseNeedsSecondary: there is no switchover of a guest that runs alone.
 func TestPauseNeedsSecondary(t *testing.T) {
-	e := &Engine{}
+	e := bare(&engine{})
 	if err := e.Pause(nil, nil); err == nil {
 		t.Error("a guest without a log was paused")
 	}

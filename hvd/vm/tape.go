@@ -56,7 +56,7 @@ const looksPerKick = 64
 // Tape sends the running machine's state to out, as Seed does, and its log from
 // that position on. It returns when the state is sent. The guest goes on as if
 // nobody had looked.
-func (e *Engine) Tape(ctx context.Context, out TapeSink) (stats SeedStats, err error) {
+func (e *replaying) Tape(ctx context.Context, out TapeSink) (stats SeedStats, err error) {
 	begun := time.Now()
 	t := &tape{out: out}
 	if err := e.Do(ctx, e.prepareTape); err != nil {
@@ -100,7 +100,7 @@ func (e *Engine) Tape(ctx context.Context, out TapeSink) (stats SeedStats, err e
 }
 
 // prepareTape begins to switch the dirty log on, unless it is in use.
-func (e *Engine) prepareTape(m *machine.Machine) error {
+func (e *replaying) prepareTape(m *machine.Machine) error {
 	if e.primary == nil && e.tape == nil && !e.seeding {
 		m.RequestLog(true)
 	}
@@ -108,7 +108,7 @@ func (e *Engine) prepareTape(m *machine.Machine) error {
 }
 
 // beginTape has written pages noted. Inside Do.
-func (e *Engine) beginTape(t *tape) error {
+func (e *replaying) beginTape(t *tape) error {
 	switch {
 	case e.tape != nil:
 		return ErrTaped
@@ -131,7 +131,7 @@ func (e *Engine) beginTape(t *tape) error {
 
 // takeWatched takes what was written. Where there is a secondary, it harvests at
 // the same position, and both forget what resyncs brought.
-func (e *Engine) takeWatched(set []uint64) error {
+func (e *replaying) takeWatched(set []uint64) error {
 	if e.primary != nil && (!e.m.Harvested() || e.m.Remembers()) {
 		if err := e.input(event.Entry{Kind: event.Traps, Set: e.m.Traps(), Every: e.m.HarvestEvery()}); err != nil {
 			return err
@@ -142,7 +142,7 @@ func (e *Engine) takeWatched(set []uint64) error {
 
 // tapeSnapshot stops the guest for the end of the transfer, at the first position
 // where that leaves no trace. From there on its log goes to the tape.
-func (e *Engine) tapeSnapshot(ctx context.Context, t *tape, set []uint64, stats *SeedStats) (*last, error) {
+func (e *replaying) tapeSnapshot(ctx context.Context, t *tape, set []uint64, stats *SeedStats) (*last, error) {
 	done := make(chan error, 1)
 	var l last // the loop's until done
 	var pause time.Duration
@@ -179,7 +179,7 @@ func (e *Engine) tapeSnapshot(ctx context.Context, t *tape, set []uint64, stats 
 }
 
 // lastOf takes the snapshot and what changed last, and lets the log begin.
-func (e *Engine) lastOf(t *tape, set []uint64, l *last) (err error) {
+func (e *replaying) lastOf(t *tape, set []uint64, l *last) (err error) {
 	if _, err := e.m.Peek(); err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (e *Engine) lastOf(t *tape, set []uint64, l *last) (err error) {
 // lookTape takes the snapshot that a tape waits for, if it can be had at this
 // position. A guest that never comes to such a position by itself is kicked: where
 // it is stopped then is one.
-func (e *Engine) lookTape() {
+func (e *replaying) lookTape() {
 	t := e.tape
 	if t == nil || t.look == nil {
 		return
@@ -212,7 +212,7 @@ func (e *Engine) lookTape() {
 }
 
 // rollTape lets the log go to the tape, and says where it starts from.
-func (e *Engine) rollTape(t *tape) (event.Base, error) {
+func (e *replaying) rollTape(t *tape) (event.Base, error) {
 	e.m.Watch(false)
 	if e.primary == nil {
 		e.tape = nil
@@ -229,7 +229,7 @@ func (e *Engine) rollTape(t *tape) (event.Base, error) {
 }
 
 // tapeLog gives the tape a batch of the log.
-func (e *Engine) tapeLog(batch []byte) error {
+func (e *replaying) tapeLog(batch []byte) error {
 	t := e.tape
 	if t == nil || !t.live {
 		return nil
@@ -242,7 +242,7 @@ func (e *Engine) tapeLog(batch []byte) error {
 }
 
 // EndTape ends the recording to out, if it is still on.
-func (e *Engine) EndTape(ctx context.Context, out TapeSink, why string) error {
+func (e *replaying) EndTape(ctx context.Context, out TapeSink, why string) error {
 	return e.Do(ctx, func(*machine.Machine) error {
 		if e.tape == nil || e.tape.out != out {
 			return nil
@@ -252,7 +252,7 @@ func (e *Engine) EndTape(ctx context.Context, out TapeSink, why string) error {
 }
 
 // endTape ends the recording, with all of the log so far. Inside Do.
-func (e *Engine) endTape(why string) error {
+func (e *replaying) endTape(why string) error {
 	t := e.tape
 	if t == nil {
 		return nil
@@ -269,7 +269,7 @@ func (e *Engine) endTape(why string) error {
 }
 
 // stopTape ends the recording where its log ends now.
-func (e *Engine) stopTape(t *tape, why string) error {
+func (e *replaying) stopTape(t *tape, why string) error {
 	e.tape, t.why = nil, why
 	if t.look != nil {
 		t.look(why)
@@ -285,7 +285,7 @@ func (e *Engine) stopTape(t *tape, why string) error {
 }
 
 // dropTape gives a tape up that didn't get to its log. The engine may have ended.
-func (e *Engine) dropTape(t *tape) {
+func (e *replaying) dropTape(t *tape) {
 	e.later(func() error {
 		if e.tape != t {
 			return nil
@@ -295,7 +295,7 @@ func (e *Engine) dropTape(t *tape) {
 }
 
 // seedEnded notes that a state transfer has failed. The engine may have ended.
-func (e *Engine) seedEnded() {
+func (e *engine) seedEnded() {
 	e.later(func() error {
 		e.seeding = false
 		return nil
@@ -303,7 +303,7 @@ func (e *Engine) seedEnded() {
 }
 
 // later has f run by the loop, whatever has become of the caller's context.
-func (e *Engine) later(f func() error) {
+func (e *engine) later(f func() error) {
 	ctx, cancel := context.WithTimeout(context.Background(), laterLimit)
 	defer cancel()
 	_ = e.Inside(ctx, f) // a loop that has ended needs nothing undone
@@ -312,7 +312,7 @@ func (e *Engine) later(f func() error) {
 const laterLimit = 5 * time.Second
 
 // lastTape ends the recording of a machine that stops running here.
-func (e *Engine) lastTape() {
+func (e *replaying) lastTape() {
 	if t := e.tape; t != nil {
 		_ = e.endTape("the VM doesn't run here any more")
 	}

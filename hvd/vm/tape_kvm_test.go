@@ -357,7 +357,7 @@ func backAndForth(t *testing.T, d *playback.Debugger, trail []string, exits []bo
 func TestTapeOfPrimary(t *testing.T) {
 	var tape *tapeFile
 	recordReplay(t, tcgConfig(), func(ctx context.Context, _ *testRim, e *Engine) error {
-		tape = newTapeFile(t, e.m, guestConfig(t))
+		tape = newTapeFile(t, e.replaying().m, guestConfig(t))
 		return tapeAWhile(ctx, t, e, tape, 20)
 	})
 	if !t.Failed() {

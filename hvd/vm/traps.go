@@ -46,7 +46,7 @@ func (s *Stats) placed(at place, kind event.Kind) {
 
 // startTraps has a log begin with the initial set. Where a kick is as good as a trap, page faults are still counted: the kernel
 // hides a fault that the guest's tables permit only while it intercepts them all.
-func (e *Engine) startTraps() {
+func (e *replaying) startTraps() {
 	switch {
 	case e.points():
 		e.m.SetTraps(kvm.FlagPF)
@@ -58,14 +58,14 @@ func (e *Engine) startTraps() {
 
 // stopTraps counts nothing in a machine that runs alone: to stop it anywhere
 // costs no resync.
-func (e *Engine) stopTraps() {
+func (e *replaying) stopTraps() {
 	e.m.SetTraps(0)
 	e.Stats.Traps.Store(e.m.Traps())
 }
 
 // chooseTraps lets the primary's set of traps follow the load; now is the guest's
 // time, ns.
-func (e *Engine) chooseTraps(now uint64) error {
+func (e *replaying) chooseTraps(now uint64) error {
 	if e.primary == nil {
 		return nil
 	}

@@ -7,8 +7,9 @@
 // hvd/vmproc, the process of a VM, tells an Engine what to do. This package knows neither the link nor the volume: those are behind Rim,
 // Source, and the functions that take the log.
 //
-// What follows is about lockstep. A machine that takes checkpoints has two loops of its own
-// (checkpoints.go, checkpointreplica.go), and shares inbox, gate, feed and state transfer.
+// An Engine is a shared part (inbox, gate, feed and state transfer) and one of two methods behind
+// the interface of method.go: lockstep (replaying.go) or checkpoints (checkpoints.go). What follows
+// is about lockstep.
 //
 // # Threads
 //
@@ -81,9 +82,9 @@ import (
 
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/locate"
 	"github.com/duet-ft/duet/hvd/lockstep"
-	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/trapset"
 )
@@ -100,7 +101,7 @@ type Config struct {
 	Window     time.Duration // how long a clock anchor stays fresh; default 200 us
 	StopAfter  time.Duration // an overdue input asks for a trap; default 1 ms
 	KickAfter  time.Duration // then for a resync; default 5 ms
-	FlushAfter time.Duration // the log waits no longer; default 2 ms
+	FlushAfter time.Duration // the log of a guest that isn't idle waits no longer; default 2 ms
 	MaxLag     time.Duration // see lockstep.Pace; default 100 ms
 	// Promises lets a primary promise runs to its secondary, which must know them. PromiseFor is
 	// after how long it recalls one; default twice StopAfter.
@@ -168,79 +169,56 @@ var ErrEnded = errors.New("the guest runs here no more")
 
 // Engine drives one machine.
 type Engine struct {
-	m   *machine.Machine // in lockstep, else nil
-	cp  *checkpoints     // in the other case
-	rim Rim
-	cfg Config
+	engine
+	method
+}
+
+// engine is the part of an Engine that both methods share.
+type engine struct {
+	own     method // the Engine's
+	machine seedable
+	board   *board.Board
+	memory  *mem.Memory
+	rim     Rim
+	cfg     Config
 
 	bell   doorbell // of the loop: inputs, functions, log
 	inbox  inbox
-	frames []frameQueue // one for each card
-	clock  clock
-	late   catchup // the loop's
-	kick   kicker
+	inputs []event.Entry // taken from the inbox, and not yet applied; the loop's
+	frames []frameQueue  // one for each card
 
 	display display
-	unheard unheard // queues for the kicker
 	do      chan func()
 	over    chan struct{} // closed when Live has returned: nobody does any more
 
 	// Of a primary; owned by the loop but for what gateMu guards.
-	primary   *lockstep.Primary[board.Effect]
-	send      func(lsn uint64, batch []byte)
-	flushed   time.Time
-	marked    time.Time
-	unsent    bool   // an effect waits for the log
-	urgent    bool   // and somebody waits for the effect
-	tell      bool   // the guest is to be told the time, as it may want to know
-	polled    bool   // its last exit read a clock
-	polls     int    // such exits while an interrupt has been waiting
-	at        place  // how the present position was found
-	chosen    uint64 // guest time when the traps were last thought about, ns
+	unsent    bool // an effect waits for the log
+	urgent    bool // and somebody waits for the effect
 	gateMu    sync.Mutex
 	gate      lockstep.Gate[timed]
-	gated     *checkpointLog // whose numbers it counts in, or nil for LSNs; guarded by gateMu
-	heldBytes atomic.Int64   // of the effects in it
-	sent      passings       // the log; guarded by gateMu
-	asked     time.Time      // when a packet came that the guest hasn't answered; the loop's
-	received  time.Time      // when the last unicast frame came; the loop's
-	promises  promises
+	heldBytes atomic.Int64 // of the effects in it
+	sent      passings     // the log; guarded by gateMu
+	asked     time.Time    // when a packet came that the guest hasn't answered; the loop's
 	lag       lagMeter
 	wanting   atomic.Bool // the loop waits for an acknowledgement
-	tape      *tape       // a recording, or nil
-	reads     reads
-	told      uint64    // changes of which the secondary heard that the volume has them
-	toldAt    time.Time // when it was looked at
 	seeding   bool
-	blind     bool       // the log's reader can't find points
+	blind     bool // the log's reader can't find points
+	reader    atomic.Pointer[smp.Reader]
 	paused    *paused    // for a switchover, or nil
 	stopped   bool       // the guest has ended, and its last effects are leaving
 	ended     chan error // the guest's own end, once it was let out
 
-	// Of a secondary.
-	feed     feed
-	prefetch *prefetch   // what the log refers to; nil: it refers to nothing
-	since    uint64      // position of the last fingerprint found equal
-	stuck    atomic.Bool // the replay is to be given up
+	feed feed // of a secondary
 
 	Stats Stats
 }
 
-// New returns an engine for a machine that is booted or restored.
-func New(m *machine.Machine, rim Rim, cfg Config) *Engine {
-	e := newEngine(m.Board, rim, cfg)
-	if cfg.Choose == nil {
-		e.cfg.Choose = trapset.New(m.Countable(), e.cfg.Costs).Next
-	}
-	e.m, e.kick.m, e.late.gap = m, m, cfg.TickGap
-	e.clock.start(m.Clock())
-	return e
-}
-
-func newEngine(b *board.Board, rim Rim, cfg Config) *Engine {
+func newEngine(m seedable, b *board.Board, memory *mem.Memory, rim Rim, cfg Config) *Engine {
 	cfg.defaults()
-	e := &Engine{rim: rim, cfg: cfg, do: make(chan func(), 16), over: make(chan struct{}), ended: make(chan error, 1)}
-	e.promises.answers = make(chan Recalled, 4)
+	e := &Engine{engine: engine{
+		machine: m, board: b, memory: memory, rim: rim, cfg: cfg,
+		do: make(chan func(), 16), over: make(chan struct{}), ended: make(chan error, 1),
+	}}
 	e.lag.bell = make(chan struct{}, 1)
 	e.lag.pace.MaxLag = e.cfg.MaxLag
 	e.lag.reset()
@@ -252,24 +230,20 @@ func newEngine(b *board.Board, rim Rim, cfg Config) *Engine {
 	return e
 }
 
-func (e *Engine) board() *board.Board {
-	if e.cp != nil {
-		return e.cp.Board
-	}
-	return e.m.Board
-}
+func (e *Engine) use(m method) { e.method, e.own = m, m }
 
-func (e *Engine) memory() *mem.Memory {
-	if e.cp != nil {
-		return e.cp.Memory
-	}
-	return e.m.Memory
+// Live runs the machine as the one that does I/O, until ctx ends, the guest
+// ends (ErrPowerOff, ErrReset or machine.ErrStopped) or something breaks. It
+// starts alone, with the gate as it is; Record makes it a primary.
+func (e *engine) Live(ctx context.Context) error {
+	defer close(e.over) // behind all else
+	return e.own.live(ctx)
 }
 
 // Input hands in an input of any kind but Time, Deadline, Stop, Mark, Live and
 // Resync. It reports false when too many wait already; the input is lost then,
 // as a frame on a busy wire is. Disk completions are never refused.
-func (e *Engine) Input(in event.Entry) bool {
+func (e *engine) Input(in event.Entry) bool {
 	taken := e.inbox.put(in)
 	if !taken && in.Kind.IsFrame() {
 		e.Stats.FramesLost.Add(1)
@@ -280,22 +254,14 @@ func (e *Engine) Input(in event.Entry) bool {
 // Vsock hands in a vsock packet, which it owns. It waits while the guest's device
 // has no room: a stream must not get a hole. It reports false when ctx ends
 // first. One caller at a time.
-func (e *Engine) Vsock(ctx context.Context, pkt []byte) bool {
+func (e *engine) Vsock(ctx context.Context, pkt []byte) bool {
 	return e.inbox.offer(ctx, event.Entry{Kind: event.Vsock, Data: pkt})
-}
-
-// Do is Inside for a function that needs a machine in lockstep.
-func (e *Engine) Do(ctx context.Context, f func(*machine.Machine) error) error {
-	if e.cp != nil {
-		return ErrNotLockstep
-	}
-	return e.Inside(ctx, func() error { return f(e.m) })
 }
 
 // Inside runs f on the machine's goroutine, between two runs of the guest, and
 // waits for it. It fails when ctx ends first, and f isn't begun then. ErrEnded: Live
 // has returned, and f wasn't run.
-func (e *Engine) Inside(ctx context.Context, f func() error) error {
+func (e *engine) Inside(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	run := func() {
 		if err := ctx.Err(); err != nil { // whoever ended it has queued what comes after
@@ -328,21 +294,19 @@ func (e *Engine) Inside(ctx context.Context, f func() error) error {
 }
 
 // wake makes the loop look at what came, whatever it waits for.
-func (e *Engine) wake() {
+func (e *engine) wake() {
 	e.bell.ring()
 	e.lag.ring()
-	e.kick.ask()
+	e.own.interrupt()
 }
 
-// commands runs what Do has queued.
-func (e *Engine) commands() {
-	e.kick.asked.Store(0)
+// commands runs what Inside has queued.
+func (e *engine) commands() {
 	for {
 		select {
 		case f := <-e.do:
 			f()
 		default:
-			e.lookTape()
 			return
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // TestDoEnded asks for something to be done while the loop ends, and behind that.
 func TestDoEnded(t *testing.T) {
 	for range 100 { // which of several channels is looked at first is random
-		e := &Engine{do: make(chan func(), 1), over: make(chan struct{})}
+		e := bare(&engine{do: make(chan func(), 1), over: make(chan struct{})})
 		go func() {
 			(<-e.do)()
 			close(e.over)
@@ -35,10 +35,10 @@ func TestDoEnded(t *testing.T) {
 
 // TestPausedWithoutLog: a guest that is switched off while it stands still for a switchover has no log any more that could be cut.
 func TestPausedWithoutLog(t *testing.T) {
-	e := &Engine{paused: &paused{
+	e := bare(&engine{paused: &paused{
 		idle: func() bool { return true },
 		done: func(uint64) { t.Error("its log is said to have ended") },
-	}}
+	}})
 	if err := e.bell.open(); err != nil {
 		t.Fatal(err)
 	}

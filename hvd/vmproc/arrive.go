@@ -98,7 +98,7 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream, current func(con
 			return
 		}
 		if err == nil {
-			err = errors.Join(p.tellPoints(from), tellHave(from, g.memory(), b.Salt, old != nil))
+			err = errors.Join(g.tellAbilities(from), tellHave(from, g.memory(), b.Salt, old != nil))
 		}
 		if err != nil {
 			from.Abort(err)
@@ -175,6 +175,9 @@ func (a *arrival) Page(n int, content []byte) error {
 	if !wire.IsZero(content) || !wire.IsZero(m.Page(n)) {
 		copy(m.Page(n), content)
 	}
+	if a.g.smp != nil {
+		a.g.smp.Hashes().Note(n, content)
+	}
 	return nil
 }
 
@@ -209,6 +212,7 @@ func (g *guest) inherit(s wire.State[*machine.Snapshot]) {
 	g.accessed, g.booted = boot.Accessed(s.Accessed), s.Booted
 	g.blind.Store(!s.Points) // for when this copy leads
 	g.plain.Store(!s.Answers)
+	g.peerReads.Store(&s.Checkpoints)
 	g.rim.console.Continue(console.History(s.Screen))
 	g.p.stations.add(s.Stations...)
 	g.trackChanges(cbt.Parse(s.Changes))

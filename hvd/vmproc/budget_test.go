@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/confine"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/checkpoint"
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/transfer"
 	"github.com/duet-ft/duet/hvd/vdisk"
@@ -33,8 +34,9 @@ func TestBuffersFitBudget(t *testing.T) {
 		pages := guest / mem.PageSize
 		live := vm.LiveBuffers + driver.MaxWaiting + session.Buffers() + maxTape + pages*wire.SumSize
 		full := both + bitmaps*pages/8 + max(live, vm.ReplicaBuffers)
-		// A checkpoint's writes become those of the cache. It has no recordings and no resyncs.
-		checkpoints := vm.CheckpointBuffers + driver.MaxWaiting + session.Buffers() + pages*wire.SumSize
+		// A checkpoint's writes become those of the cache. It has no recordings and no resyncs, and
+		// its own hashes begin when a state transfer has dropped those of the peer.
+		checkpoints := vm.CheckpointBuffers + driver.MaxWaiting + session.Buffers() + pages*max(wire.SumSize, checkpoint.HashBytes)
 		full = max(full, writes+bitmaps*pages/8+checkpoints)
 		limitHeap(guest)
 		heap := uint64(debug.SetMemoryLimit(-1))

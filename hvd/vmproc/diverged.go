@@ -2,12 +2,14 @@ package vmproc
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/machine"
+	"github.com/duet-ft/duet/hvd/vm"
 )
 
 // tellDiverged sends the primary what differs, before the protocol drops this copy, and the exits that it made since both were known to be
@@ -58,7 +60,9 @@ func (p guests) Diverged(from driver.Stream, r wire.Divergence) {
 			}
 			return nil
 		})
-		p.complain(err)
+		if !errors.Is(err, vm.ErrNotLockstep) { // checkpoints have no exits to compare
+			p.complain(err)
+		}
 		p.noteDivergence(from.Peer().Host, d)
 	}()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
@@ -33,23 +34,24 @@ type guest struct {
 	rim        *rim
 	// accessed is what was done about accessed bits when the guest booted, here
 	// or on the host that it came from.
-	accessed boot.Accessed
-	booted   string // which kernel that was, and where its arguments come from
-	ctx      context.Context
-	cancel   context.CancelFunc
-	base     event.Base       // of the log that it follows
-	follower *driver.Follower // acknowledges that log; nil: the guest was booted here
-	blind    atomic.Bool      // the other host finds no points
-	missed   atomic.Bool      // it has missed one
-	ended    chan struct{}    // closed when the engine's present loop has returned; nil: none was started
-	running  bool             // that loop is Live
-	led      bool             // a switchover made this copy live
-	plain    atomic.Bool      // the other host knows only disks that answer when a request is done
-	fixed    atomic.Bool      // the other host knows no disks that grow
-	replayed error            // why Replay ended; once ended is closed
-	seeding  context.CancelFunc
-	sent     transferred   // of the state transfer under way
-	given    atomic.Uint64 // reads whose data a secondary asked for
+	accessed  boot.Accessed
+	booted    string // which kernel that was, and where its arguments come from
+	ctx       context.Context
+	cancel    context.CancelFunc
+	base      event.Base                            // of the log that it follows
+	follower  *driver.Follower                      // acknowledges that log; nil: the guest was booted here
+	blind     atomic.Bool                           // the other host finds no points
+	missed    atomic.Bool                           // it has missed one
+	ended     chan struct{}                         // closed when the engine's present loop has returned; nil: none was started
+	running   bool                                  // that loop is Live
+	led       bool                                  // a switchover made this copy live
+	plain     atomic.Bool                           // the other host knows only disks that answer when a request is done
+	fixed     atomic.Bool                           // the other host knows no disks that grow
+	peerReads atomic.Pointer[wire.CheckpointReader] // since a state transfer, either way
+	replayed  error                                 // why Replay ended; once ended is closed
+	seeding   context.CancelFunc
+	sent      transferred   // of the state transfer under way
+	given     atomic.Uint64 // reads whose data a secondary asked for
 }
 
 var (
@@ -61,6 +63,7 @@ var (
 // surround gives a guest its rim. It lives until it is stopped, also when the process is told to end.
 func (p *Process) surround(g *guest) *guest {
 	g.p = p
+	g.peerReads.Store(new(wire.CheckpointReader))
 	g.ctx, g.cancel = context.WithCancel(context.WithoutCancel(p.life))
 	g.rim = newRim(p, g)
 	g.rim.agents = g.newAgents()
@@ -148,6 +151,7 @@ func (g *guest) Reissue() {
 func (g *guest) Lead(log func(lsn uint64, batch []byte)) error {
 	g.led = true
 	g.rim.disks.Plain(g.plain.Load())
+	g.SecondaryReads(smp.Reader(*g.peerReads.Load()))
 	return g.Engine.Lead(log, g.blind.Load())
 }
 
@@ -228,6 +232,7 @@ func (g *guest) Yield(f *driver.Follower) driver.Replica {
 	next.blind.Store(g.blind.Load())
 	next.plain.Store(g.plain.Load())
 	next.fixed.Store(g.fixed.Load())
+	next.peerReads.Store(g.peerReads.Load())
 	next.rim.console.Continue(g.rim.console.History(nil)) // nothing waits: the guest stood still until all had left
 	next.rim.disks.Changes = g.rim.disks.Changes
 	next.join()

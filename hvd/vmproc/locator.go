@@ -39,10 +39,13 @@ func chooseLocator(sys *kvm.System, want string) (by locate.Locator, why string,
 	return by, "no pmu: " + err.Error(), nil
 }
 
-// tellPoints answers a state transfer's begin.
-func (p *Process) tellPoints(to driver.Stream) error {
-	can := p.by.Method != locate.None
-	f, err := wire.Control{Points: &can, Answers: new(true), Resizes: new(true)}.Frame()
+// tellAbilities answers a state transfer's begin.
+func (g *guest) tellAbilities(to driver.Stream) error {
+	c := wire.Control{Points: new(g.p.by.Method != locate.None), Answers: new(true), Resizes: new(true)}
+	if g.smp != nil {
+		c.Checkpoints = new(g.reads())
+	}
+	f, err := c.Frame()
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/checkpoint"
 	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
@@ -49,6 +50,14 @@ func (g *guest) memory() *mem.Memory {
 		return g.smp.Memory
 	}
 	return g.m.Memory
+}
+
+// reads says which checkpoints this copy would read as the secondary.
+func (g *guest) reads() wire.CheckpointReader {
+	if g.smp == nil {
+		return wire.CheckpointReader{}
+	}
+	return wire.CheckpointReader(g.smp.Reads())
 }
 
 // newMachine makes the guest's machine; with processors, one that takes checkpoints.
@@ -91,6 +100,7 @@ func processorsOf(b wire.SeedBegin) (processors *smp.Processors, err error) {
 
 // describeCheckpoints adds what a guest that takes them has in the place of lockstep's figures.
 func (g *guest) describeCheckpoints(s *api.VM) {
+	s.MemoryCycleSeconds = int(checkpoint.Cycle(int(g.made.MemoryBytes / mem.PageSize)).Seconds())
 	x := &g.Stats.Checkpoints
 	median, p99 := x.Pauses.Quantiles()
 	s.Checkpoints = &api.Checkpoints{

@@ -8,6 +8,8 @@ type (
 	Processors = smp.Processors
 	// Cores is smp.Cores.
 	Cores = smp.Cores
+	// Extension is smp.Extension.
+	Extension = smp.Extension
 	// CPU is smp.CPU.
 	CPU = smp.CPU
 	// Activity is smp.Activity.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/kvm"
 )
 
 const (
@@ -66,8 +67,7 @@ func (p *pulse) run(ctx context.Context) {
 	var told time.Time
 	for last := time.Now(); ctx.Err() == nil; {
 		sleep := max(pulseEvery, p.Due()-last.Sub(p.begun))
-		pause := unix.NsecToTimespec(sleep.Nanoseconds())
-		_ = unix.ClockNanosleep(unix.CLOCK_MONOTONIC, 0, &pause, nil) // a signal only makes it shorter
+		kvm.Sleep(-1, sleep) // a signal only makes it shorter
 		now := time.Now()
 		if err := p.repeat(now); err != nil {
 			go p.say("heartbeat: " + err.Error())

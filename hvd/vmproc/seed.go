@@ -18,6 +18,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api/console"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/locate"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
@@ -100,6 +101,8 @@ func (g *guest) send(ctx context.Context, t *driver.Transfer) (vm.SeedStats, err
 	if err := g.settleDisks(ctx, !t.Answers()); err != nil {
 		return vm.SeedStats{}, err
 	}
+	g.peerReads.Store(new(t.Checkpoints())) // for when this copy leads again, after two switchovers
+	g.SecondaryReads(smp.Reader(t.Checkpoints()))
 	return g.Engine.Seed(ctx, &sender{g: g, to: t}, t.Known, t.Log)
 }
 
@@ -112,7 +115,7 @@ func (g *guest) settleDisks(ctx context.Context, plain bool) error {
 	defer tick.Stop()
 	for plain {
 		var now blk.Answers
-		err := g.Do(ctx, func(m *machine.Machine) error { now = m.Board.DisksAnswer(); return nil })
+		err := g.Inside(ctx, func() error { now = g.board().DisksAnswer(); return nil })
 		if err != nil || now == blk.Done {
 			return err
 		}
@@ -147,6 +150,7 @@ type sender struct {
 	g       *guest
 	to      *driver.Transfer
 	payload []byte
+	reads   wire.CheckpointReader
 	screen  console.History // of the guest's console, where the state was taken
 }
 
@@ -174,8 +178,11 @@ func (s *sender) Pages(pages []int, page func(int) []byte) (err error) {
 // Progress implements vm.ProgressSink.
 func (s *sender) Progress(p vm.SeedProgress) { s.g.sent.Store(&p) }
 
-// Screen implements vm.ScreenSink: the console's last output goes along.
-func (s *sender) Screen(waiting []byte) { s.screen = s.g.rim.console.History(waiting) }
+// Screen implements vm.ScreenSink: the console's last output goes along. The guest stands still, so
+// its board may be looked at, too.
+func (s *sender) Screen(waiting []byte) {
+	s.screen, s.reads = s.g.rim.console.History(waiting), s.g.reads()
+}
 
 // Snapshot implements vm.Sink.
 func (s *sender) Snapshot(m *machine.Snapshot, base event.Base) error {
@@ -190,6 +197,6 @@ func (s *sender) state(m *machine.Snapshot, base event.Base) wire.State[*machine
 	return wire.State[*machine.Snapshot]{
 		Base: wire.Base(base), Snapshot: m, Accessed: wire.Accessed(s.g.accessed), Points: s.g.p.by.Method != locate.None, Answers: true,
 		Screen: wire.Screen(s.screen), Booted: s.g.booted, Stations: s.g.p.stations.all(),
-		Changes: s.g.rim.disks.BeganAt().String(),
+		Changes: s.g.rim.disks.BeganAt().String(), Checkpoints: s.reads,
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/duet-ft/duet/image/uefiguest"
 )
 
-var cpusFlag = flag.Int("cpus", 0, "TestPairOnIntel, TestUpdatePair: protect the guest by checkpoints, with so many processors")
+var cpusFlag = flag.Int("cpus", 0, "TestPairOnIntel, TestUpdatePair, TestReleasedPartner: protect the guest by checkpoints, with so many processors")
 
 // hasCheckpoints checks that a host runs the guest as pairlab.Config.CPUs asks.
 func hasCheckpoints(ctx context.Context, t *testing.T, pair *pairlab.Pair, host string) {

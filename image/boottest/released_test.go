@@ -41,7 +41,7 @@ func updateFrom(t *testing.T, old *disk.Image) {
 		t.Fatal(err)
 	}
 	update := buildUpdater(t, content)
-	p := startPair(t, pairlab.Config{UEFI: true, HostImage: map[string]*disk.Image{pairlab.Names[0]: old, pairlab.Names[1]: old}})
+	p := startPair(t, pairlab.Config{UEFI: true, CPUs: *cpusFlag, HostImage: map[string]*disk.Image{pairlab.Names[0]: old, pairlab.Names[1]: old}})
 	p.use(t)
 	for _, name := range pairlab.Names {
 		if u, err := p.pair.API(name).Update(p.ctx); err != nil || u.Number >= release.Number {
@@ -76,7 +76,7 @@ func updateFrom(t *testing.T, old *disk.Image) {
 // freezeBeside pairs a host of today's sources with one of a release. Each is frozen as the primary,
 // and resumes after the failover: it has to find that it is fenced.
 func freezeBeside(t *testing.T, old *disk.Image) {
-	p := startPair(t, pairlab.Config{HostImage: map[string]*disk.Image{pairlab.Names[1]: old}})
+	p := startPair(t, pairlab.Config{CPUs: *cpusFlag, HostImage: map[string]*disk.Image{pairlab.Names[1]: old}})
 	p.use(t)
 	for _, victim := range pairlab.Names {
 		if now := p.protected(t); now != victim {

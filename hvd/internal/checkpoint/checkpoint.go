@@ -5,17 +5,21 @@
 //
 // hvd/vm and hvd/sim use it; hvd/internal/smp is the machine that it is for. Pure.
 //
-//	primary.go  when a checkpoint is due, which one an effect waits for, when the guest must stop
-//	encode.go   a checkpoint as entries
-//	cache.go    the pages that were sent lately
-//	delta.go    what has changed in one of them
-//	decode.go   the entries as a checkpoint, checked before anything is changed
+//	primary.go   when a checkpoint is due, which one an effect waits for, when the guest must stop
+//	compare.go   the pause: pages are compared with their shadows; which of them stay writable
+//	changes.go   what has changed in one page
+//	hashes.go    pages that are logged as written, and haven't changed
+//	encode.go    a checkpoint as entries; records.go has those of its pages
+//	decode.go    the entries as a checkpoint, checked before anything is changed
+//	window.go    the comparison of all memory, bit by bit
+//	release2.go  the entries of pages for a host of release 0.2.0
 //
 // # The output rule
 //
-// The secondary executes nothing. It acknowledges only whole checkpoints that it has applied, and an
-// effect leaves when the first checkpoint behind it is acknowledged. So the secondary can always go
-// on from a state that explains all that the world has seen.
+// The secondary executes nothing. It acknowledges only checkpoints that it has whole and has
+// checked, and applies each before it does anything else. An effect leaves when the first checkpoint
+// behind it is acknowledged. So the secondary can always go on from a state that explains all that
+// the world has seen.
 //
 // # Layout
 //
@@ -23,14 +27,13 @@
 // unpacked at the same time. It counts with its last one. Each begins with a byte for its type, and
 // integers are varints.
 //
-//	1 pages    count; for each, (page less the page before) << 1, plus 1 if it is sent as a delta; the
-//	           length of the deltas, and these; an S2 block of the other pages. Pages rise through
-//	           the whole checkpoint.
+//	1 pages    see release2.go
 //	2 effects  for each: kind, disk, operation, sector, length, length of the data, data
 //	3 last     Written; MemorySum; a checksum, 8 bytes; an S2 block of State, XORed with the last one
+//	4 changes  see records.go
+//	5 window   its first page; how many; a hash of them, 8 bytes
 //
-// The checksum is xxh3 of all that the checkpoint has once it is decoded, beginning with the checksum
-// before it. So it also finds a page that was damaged in the secondary's memory, at its next delta.
+// The checksum is xxh3 of all that the checkpoint has, beginning with the checksum before it.
 package checkpoint
 
 import (
@@ -44,13 +47,23 @@ import (
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
+// Format is the version of the entries that this build reads and writes. Version 1 is that of
+// release 0.2.0, which has only the first three types, and doesn't name its version.
+const Format = 2
+
 // Bounds of one checkpoint. A primary stops its guest well before them (Primary.Full).
 const (
-	MaxPages = 32 << 10
+	MaxPages = 32 << 10 // that are logged as written; the hot ones come on top
 	MaxState = 16 << 20
 	// MaxEffectBytes has room for each disk to take a full batch of writes at the last moment.
 	MaxEffectBytes = 2*fullEffectBytes + board.MaxDisks*(blk.MaxBytes+8<<20)
-	MaxEntries     = MaxPages/partSize + MaxEffectBytes/(partSize*mem.PageSize) + 2
+	MaxEntries     = maxListed*(recordHeader+mem.PageSize)/entrySize + board.MaxCPUs +
+		MaxEffectBytes/(partSize*mem.PageSize) + 4
+	// MaxBuffers is what a primary holds for the pages: for each a shadow, and its entry if the link
+	// is slow; a delta is at most half of that, and is there twice. A secondary holds only the entries.
+	MaxBuffers = maxListed*(2*mem.PageSize+maxDelta/4+256) + board.MaxCPUs*keptRecords
+
+	maxListed = MaxPages + MaxHot
 )
 
 // Received is the kind of an effect that stands for a frame which the guest was given.
@@ -66,9 +79,10 @@ func ResizedTo(disk int, sectors uint64) board.Effect {
 
 // Checkpoint is what has changed in a machine since the one before.
 type Checkpoint struct {
-	State   []byte // all of the machine but its memory
-	Pages   []int  // that were written, in rising order
-	Content []byte // of these, mem.PageSize bytes each
+	State []byte // all of the machine but its memory
+	// Its pages are with the Encoder or the Decoder. So many of them were Logged as written, which
+	// only the primary knows, and so many are Sent, which Encode counts.
+	Logged, Sent int
 
 	// Effects are what the secondary can't tell from the machine, in the guest's order: the disk
 	// requests that the guest was told are done, console output, the headers of frames, and new sizes.
@@ -77,9 +91,6 @@ type Checkpoint struct {
 
 	MemorySum uint64 // Sum of the whole memory, in a test mode; else 0
 }
-
-// Page is the content of Pages[i].
-func (c *Checkpoint) Page(i int) []byte { return c.Content[i*mem.PageSize:][:mem.PageSize] }
 
 // Sum is a checksum of a machine's memory, and never 0. It is for emulated hosts, where the vector
 // instructions of xxh3 take several times as long.
@@ -101,10 +112,12 @@ const (
 	partPages = 1 + iota
 	partEffects
 	partLast
+	partChanges
+	partWindow
 )
 
 const (
-	// partSize is how many pages an entry has at most, and its bytes about as many effects.
+	// partSize is how many pages an entry of partPages has, and one of effects about as many bytes.
 	partSize = 256
 	// effectSize is what an effect counts beside its data, in bytes.
 	effectSize = 256

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,14 +24,20 @@ type guest struct {
 	memory  []byte
 	state   []byte
 	written uint64
-	enc     Encoder
+	enc     *Encoder
+
+	writable map[int]bool // as under KVM, a write to these isn't logged
+	pending  []int        // written for the next checkpoint
+	reserved int          // a page that run doesn't write
 }
 
 func newGuest(seed uint64, pages int) *guest {
-	return &guest{
+	g := &guest{
 		Rand: rand.New(rand.NewPCG(seed, 0)), noise: rand.NewChaCha8([32]byte{byte(seed)}),
-		memory: make([]byte, pages*mem.PageSize),
+		memory: make([]byte, pages*mem.PageSize), writable: map[int]bool{}, reserved: -1,
 	}
+	g.enc = NewEncoder(g.memory, NewHashes(pages, seed), Format, seed%4 != 0) // else a stock kernel
+	return g
 }
 
 func (g *guest) page(n int) []byte { return g.memory[n*mem.PageSize:][:mem.PageSize] }
@@ -41,13 +48,24 @@ func (g *guest) bytes(n int) []byte {
 	return b
 }
 
-// capture is a checkpoint of these pages as they are.
+// capture is a checkpoint after writes to these pages, taken by three threads.
 func (g *guest) capture(pages ...int) *Checkpoint {
-	c := &Checkpoint{State: slices.Clone(g.state), Pages: pages, Written: g.written}
-	for _, n := range pages {
-		c.Content = append(c.Content, g.page(n)...)
+	var logged []int
+	for _, n := range append(g.pending, pages...) {
+		if !g.writable[n] {
+			logged, g.writable[n] = append(logged, n), true
+		}
 	}
-	return c
+	g.pending = nil
+	var threads sync.WaitGroup
+	for i := range g.enc.Plan(logged, 3) {
+		threads.Go(func() { g.enc.Compare(i) })
+	}
+	threads.Wait()
+	for _, n := range g.enc.Finish() {
+		delete(g.writable, n)
+	}
+	return &Checkpoint{State: slices.Clone(g.state), Logged: len(logged), Written: g.written}
 }
 
 // run makes up to so many writes to memory, and has up to so many effects.
@@ -55,6 +73,9 @@ func (g *guest) run(writes, effects int) *Checkpoint {
 	dirty := map[int]bool{}
 	for range g.IntN(writes + 1) {
 		n := g.IntN(len(g.memory) / mem.PageSize)
+		if n == g.reserved {
+			continue
+		}
 		dirty[n] = true
 		switch g.IntN(5) {
 		case 0: // written with what it had
@@ -115,15 +136,12 @@ type secondary struct {
 }
 
 func newSecondary(memory []byte) *secondary {
-	s := &secondary{Decoder: NewDecoder(slices.Clone(memory))}
+	s := &secondary{Decoder: NewDecoder(slices.Clone(memory), NewHashes(len(memory)/mem.PageSize, 99))}
 	s.SetDisks(testDisks)
 	return s
 }
 
-// feed overwrites the piece afterwards, as a link does that uses its buffer again.
 func (s *secondary) feed(piece []byte) error {
-	piece = slices.Clone(piece)
-	defer clear(piece)
 	return s.Feed(s.Received(), piece, func(c *Checkpoint) { s.got = append(s.got, withoutPages(c)) })
 }
 
@@ -161,6 +179,7 @@ func TestAnySeriesCutAnywhere(t *testing.T) {
 				c.Effects = append(c.Effects, write(0, 0, g.bytes(g.IntN(3)<<19+blk.SectorSize)), g.effect())
 			}
 			log, want = append(log, g.enc.bytes(c)...), append(want, withoutPages(c))
+			g.enc.HashAhead(time.Duration(g.IntN(20)) * time.Second)
 			ends, sums = append(ends, uint64(len(log))), append(sums, Sum(g.memory))
 		}
 		for len(log) > 0 {
@@ -188,9 +207,9 @@ func upTo(from, to int) (pages []int) {
 }
 
 // TestCache: a page that is written again and again costs a few bytes while a stream passes through
-// the cache, and one that was evicted is sent whole.
+// the shadows, and one that was evicted is sent whole.
 func TestCache(t *testing.T) {
-	const hot, cold, stream = 0, 1, CachePages / 4
+	const hot, cold, stream = 0, 1, shadowPages / 4
 	g := newGuest(1, 2+6*stream)
 	s := newSecondary(g.memory)
 	copy(g.memory, g.bytes(2*mem.PageSize))
@@ -207,15 +226,15 @@ func TestCache(t *testing.T) {
 			g.page(n)[n%mem.PageSize] = 1
 		}
 		g.send(t, s, g.capture(pages...))
-		if size := touch(hot); size > 128 {
+		if size := touch(hot); size > 128+len(padding) {
 			t.Fatalf("two changed bytes take %d in the log", size)
 		}
 	}
 	if size := touch(cold); size < mem.PageSize {
 		t.Errorf("a page that should have been evicted takes %d bytes", size)
 	}
-	if c := &g.enc.cache; len(c.slots) != CachePages || len(c.index) != CachePages {
-		t.Errorf("the cache has %d slots for %d pages", len(c.slots), len(c.index))
+	if len(g.enc.all) != shadowPages {
+		t.Errorf("there are %d shadows", len(g.enc.all))
 	}
 	if size := g.send(t, s, g.capture(hot, cold)); size > 64 {
 		t.Errorf("pages that haven't changed take %d bytes", size)
@@ -227,18 +246,21 @@ func TestMaxEntries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: it copies a gigabyte")
 	}
-	c := &Checkpoint{Pages: upTo(0, MaxPages), Content: make([]byte, MaxPages*mem.PageSize)}
+	g := newGuest(1, maxListed)
+	copy(g.memory, bytes.Repeat([]byte{1}, len(g.memory)))
+	g.enc.HashAhead(time.Second)
+	c := g.capture(upTo(0, maxListed)...)
 	data := make([]byte, partSize*mem.PageSize)
 	for left := MaxEffectBytes - effectSize; left > 0; left -= effectSize + len(data) {
 		c.Effects = append(c.Effects, write(0, 0, data[:min(left, len(data))]))
 	}
 	entries, lasts := 0, 0
-	for _, last := range new(Encoder).Encode(c) {
+	for _, last := range g.enc.Encode(c) {
 		if entries++; last {
 			lasts += entries
 		}
 	}
-	if entries > MaxEntries || entries < MaxEntries-2 || lasts != entries {
+	if entries > MaxEntries || entries < MaxEntries-4-board.MaxCPUs || lasts != entries {
 		t.Errorf("%d entries, the last one at %d; MaxEntries is %d", entries, lasts, MaxEntries)
 	}
 }
@@ -251,7 +273,7 @@ func TestLargestEntry(t *testing.T) {
 	g.send(t, newSecondary(g.memory), c)
 }
 
-// TestLargestDeltas: pages that only seem alike still fit in an entry.
+// TestLargestDeltas: no page takes more than its size, also one that only seems sparse.
 func TestLargestDeltas(t *testing.T) {
 	g := newGuest(1, partSize)
 	s := newSecondary(g.memory)
@@ -259,11 +281,11 @@ func TestLargestDeltas(t *testing.T) {
 	for n := range partSize {
 		copy(g.page(n), bytes.Repeat([]byte{0xff}, mem.PageSize))
 		for sampled := range 9 {
-			clear(g.page(n)[248*sampled:][:8])
+			clear(g.page(n)[252*sampled:][:wordSize])
 		}
 	}
-	if size := g.send(t, s, g.capture(upTo(0, partSize)...)); size < len(g.memory) || size > 2*len(g.memory) {
-		t.Errorf("the deltas of %d bytes take %d", len(g.memory), size)
+	if size := g.send(t, s, g.capture(upTo(0, partSize)...)); size < len(g.memory) || size > len(g.memory)*101/100 {
+		t.Errorf("the changes of %d bytes take %d", len(g.memory), size)
 	}
 }
 

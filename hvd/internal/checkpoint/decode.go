@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/klauspost/compress/s2"
+	"github.com/zeebo/xxh3"
 
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
@@ -20,6 +21,8 @@ var ErrCorrupt = errors.New("a checkpoint is refused")
 
 func corrupt(why string) error { return fmt.Errorf("%w: %s", ErrCorrupt, why) }
 
+var errTooManyPages = corrupt(fmt.Sprintf("it has more than %d pages", maxListed))
+
 // maxEntry is above the size of any entry. The largest is one of effects that ends with a long write.
 const maxEntry = 2*partSize*mem.PageSize + blk.MaxBytes
 
@@ -27,6 +30,7 @@ const maxEntry = 2*partSize*mem.PageSize + blk.MaxBytes
 // one checkpoint within the bounds, the state before that, and maxEntry bytes of the log.
 type Decoder struct {
 	memory []byte
+	hashes *Hashes
 	disks  []board.Disk
 	failed error
 
@@ -35,14 +39,20 @@ type Decoder struct {
 	received, applied uint64
 
 	next        Checkpoint // as far as it has come
+	records     [][]byte   // its entries of pages
+	expected    expected
 	effectBytes int
 	state       []byte // of the last checkpoint
 	sum         checksum
+
+	// For entries of release 0.2.0.
+	above    int // the pages so far are below this one
+	unpacked []byte
 }
 
 // NewDecoder returns the decoder of a log that begins where the primary had this memory.
-func NewDecoder(memory []byte) *Decoder {
-	return &Decoder{memory: memory, disks: slices.Repeat([]board.Disk{{Sectors: 1 << 55}}, board.MaxDisks)}
+func NewDecoder(memory []byte, hashes *Hashes) *Decoder {
+	return &Decoder{memory: memory, hashes: hashes, disks: slices.Repeat([]board.Disk{{Sectors: 1 << 55}}, board.MaxDisks)}
 }
 
 // SetDisks has the decoder refuse requests that a machine with these disks can't make. Until then it
@@ -55,9 +65,10 @@ func (d *Decoder) Applied() uint64 { return d.applied }
 // Received is the LSN up to which the log has come.
 func (d *Decoder) Received() uint64 { return d.received }
 
-// Feed takes the next piece of the log, cut anywhere. For each checkpoint that is whole and intact,
-// it writes the pages to memory and calls apply. That may keep the data of the effects, and State
-// until the next call. After an error the decoder takes no more.
+// Feed takes the next piece of the log, cut anywhere, and keeps it. For each checkpoint that is whole
+// and intact it calls apply, and then writes the pages to memory: that can't fail any more, so an
+// acknowledgement needn't wait for it. apply may keep the data of the effects, and State until the
+// next call. After an error, ErrCorrupt or ErrDiffers, the decoder takes no more.
 func (d *Decoder) Feed(lsn uint64, log []byte, apply func(*Checkpoint)) error {
 	switch {
 	case d.failed != nil:
@@ -83,7 +94,7 @@ func (d *Decoder) split(log []byte, apply func(*Checkpoint)) error {
 			return corrupt("an entry is too large")
 		case partial:
 			if len(log) != len(d.partial) { // else it is there already
-				d.partial = append(d.partial[:0], log...)
+				d.partial = append([]byte(nil), log...) // records may lie in the old buffer
 			}
 			return nil
 		case err != nil:
@@ -104,61 +115,20 @@ func (d *Decoder) part(data []byte, end uint64, apply func(*Checkpoint)) error {
 	switch data[0] {
 	case partPages:
 		return d.pages(r)
+	case partChanges:
+		d.sum.add(nil, xxh3.Hash(r.b))
+		return d.changes(r.b)
+	case partWindow:
+		return d.readWindow(r)
 	case partEffects:
 		return d.effects(r)
 	case partLast:
 		if err := d.last(r); err != nil {
 			return err
 		}
-		d.commit(end, apply)
-		return nil
+		return d.commit(end, apply)
 	}
 	return corrupt("an entry of an unknown type")
-}
-
-func (d *Decoder) page(n int) []byte { return d.memory[n*mem.PageSize:][:mem.PageSize] }
-
-func (d *Decoder) pages(r *reader) error {
-	c := &d.next
-	first, count := len(c.Pages), int(r.number(partSize))
-	if first+count > MaxPages {
-		return corrupt(fmt.Sprintf("it has more than %d pages", MaxPages))
-	}
-	var isDelta [partSize]bool
-	whole := count
-	for i := range count {
-		before := -1
-		if len(c.Pages) > 0 {
-			before = c.Pages[len(c.Pages)-1]
-		}
-		word := r.number(uint64(len(d.memory)/mem.PageSize-1-before)<<1 | 1)
-		if word < 2 {
-			return corrupt("a page is out of order or beyond the memory")
-		}
-		c.Pages, isDelta[i] = append(c.Pages, before+int(word>>1)), word&1 != 0
-		whole -= int(word & 1)
-	}
-	c.Content = slices.Grow(c.Content, count*mem.PageSize)[:len(c.Pages)*mem.PageSize]
-	deltas := reader{b: r.take(int(r.number(maxEntry)))}
-	next := len(c.Pages) - whole // whole pages are unpacked at the end, and move forward to their places
-	if err := r.unpack(c.Content[next*mem.PageSize:]); err != nil {
-		return err
-	}
-	for i, page := range c.Pages[first:] {
-		content := c.Page(first + i)
-		if isDelta[i] {
-			copy(content, d.page(page))
-			deltas.applyDelta(content)
-		} else {
-			copy(content, c.Page(next))
-			next++
-		}
-		d.sum.add(content, uint64(page))
-	}
-	if deltas.bad || len(deltas.b) > 0 {
-		return corrupt("its deltas are malformed")
-	}
-	return nil
 }
 
 func (d *Decoder) effects(r *reader) error {
@@ -230,19 +200,18 @@ func (d *Decoder) last(r *reader) error {
 	}
 	subtle.XORBytes(c.State, c.State, d.state)
 	if d.sum.end(c) != binary.LittleEndian.Uint64(want) {
-		return corrupt("its checksum is wrong: the log or this host's memory is damaged")
+		return corrupt("its checksum is wrong")
 	}
 	return nil
 }
 
-func (d *Decoder) commit(lsn uint64, apply func(*Checkpoint)) {
-	c := &d.next
-	for i, page := range c.Pages {
-		copy(d.page(page), c.Page(i))
-	}
-	d.applied, d.effectBytes = lsn, 0
-	apply(c)
-	d.state, d.next = c.State, Checkpoint{State: d.state, Pages: c.Pages[:0], Content: c.Content[:0]}
+func (d *Decoder) commit(lsn uint64, apply func(*Checkpoint)) error {
+	c := d.next
+	d.applied, d.effectBytes, d.above = lsn, 0, 0
+	d.state, d.next = c.State, Checkpoint{State: d.state}
+	apply(&c)
+	d.applyRecords()
+	return d.verify(&c)
 }
 
 // reader takes values off the front of an entry. Once one is bad, all are zero.

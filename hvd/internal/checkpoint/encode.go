@@ -1,10 +1,12 @@
 package checkpoint
 
 import (
+	"bytes"
 	"crypto/subtle"
 	"encoding/binary"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/klauspost/compress/s2"
 
@@ -13,24 +15,50 @@ import (
 	"github.com/duet-ft/duet/hvd/mem"
 )
 
-// Encoder writes one log of checkpoints. The zero value begins one.
+// Encoder writes one log of checkpoints. For each of them the caller calls Plan, Compare and Finish
+// while the machine stands still, and then Encode and HashAhead.
 type Encoder struct {
-	entries event.Encoder
-	cache   cache
-	sum     checksum
-	state   []byte // of the last checkpoint
+	shadows
+	memory           []byte
+	hashes           *Hashes
+	maxHot, maxDelta int
+	forRelease2      bool
 
-	head, deltas, raw, packed []byte // scratch
+	window window
+	owed   time.Duration // for which the window hasn't moved yet
+
+	entries     event.Encoder
+	sum         checksum
+	state       []byte // of the last checkpoint
+	raw, packed []byte // scratch
 }
 
-// Encode yields the next checkpoint's entries, which the caller owns, and says which is the last. All
-// of them must reach the secondary.
+// NewEncoder begins a log whose secondary has this memory, and reads that Format. keepsHot says
+// that the caller can leave pages writable.
+func NewEncoder(memory []byte, hashes *Hashes, format int, keepsHot bool) *Encoder {
+	e := &Encoder{memory: memory, hashes: hashes, forRelease2: format < Format}
+	e.index = newTable[int32](len(memory) / mem.PageSize)
+	if !e.forRelease2 {
+		if e.maxDelta = maxDelta; keepsHot {
+			e.maxHot = MaxHot
+		}
+	}
+	return e
+}
+
+// Encode yields the entries of the checkpoint that was just taken, and says which is the last. The
+// caller owns them, and all of them must reach the secondary. It doesn't read the guest's memory.
 func (e *Encoder) Encode(c *Checkpoint) iter.Seq2[[]byte, bool] {
 	return func(yield func(entry []byte, last bool) bool) {
-		for from, before := 0, -1; from < len(c.Pages); from += partSize {
-			if entry := e.pages(c, from, &before); entry != nil && !yield(entry, false) {
-				return
-			}
+		pages := e.encodeChanges
+		if e.forRelease2 {
+			pages = e.encodePages
+		}
+		if c.Sent = 0; !pages(c, func(entry []byte) bool { return yield(entry, false) }) {
+			return
+		}
+		if len(e.window.sums) > 0 && !yield(e.encodeWindow(), false) {
+			return
 		}
 		for left := c.Effects; len(left) > 0; {
 			var entry []byte
@@ -40,34 +68,6 @@ func (e *Encoder) Encode(c *Checkpoint) iter.Seq2[[]byte, bool] {
 		}
 		yield(e.last(c), true)
 	}
-}
-
-// pages encodes up to partSize pages, or returns nil if the secondary has them all as they are.
-func (e *Encoder) pages(c *Checkpoint, from int, before *int) []byte {
-	e.head, e.deltas, e.raw = e.head[:0], e.deltas[:0], e.raw[:0]
-	var count uint64
-	for i := from; i < min(from+partSize, len(c.Pages)); i++ {
-		page, content := c.Pages[i], c.Page(i)
-		word := uint64(page-*before) << 1
-		if old, known := e.cache.place(page); known && alike(old, content) {
-			had := len(e.deltas)
-			if e.deltas = appendDelta(e.deltas, old, content); len(e.deltas) == had {
-				continue
-			}
-			word++
-		} else {
-			e.raw = append(e.raw, content...)
-			copy(old, content)
-		}
-		e.sum.add(content, uint64(page))
-		e.head, *before = binary.AppendUvarint(e.head, word), page
-		count++
-	}
-	if count == 0 {
-		return nil
-	}
-	e.head = binary.AppendUvarint(e.head, uint64(len(e.deltas)))
-	return e.entry(binary.AppendUvarint([]byte{partPages}, count), e.head, e.deltas, e.pack())
 }
 
 // effects encodes some effects. The link compresses their data.
@@ -102,14 +102,10 @@ func (e *Encoder) pack() []byte {
 }
 
 func (e *Encoder) entry(pieces ...[]byte) []byte {
-	const maxHeader = 2 + binary.MaxVarintLen32
 	size := 0
 	for _, p := range pieces {
 		size += len(p)
 	}
-	b := e.entries.AppendHeader(make([]byte, 0, maxHeader+size), event.Entry{Kind: event.Checkpoint}, size)
-	for _, p := range pieces {
-		b = append(b, p...)
-	}
-	return b
+	header := e.entries.AppendHeader(nil, event.Entry{Kind: event.Checkpoint}, size)
+	return bytes.Join(append([][]byte{header}, pieces...), nil) // which doesn't clear its buffer first
 }

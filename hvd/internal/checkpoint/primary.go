@@ -10,8 +10,13 @@ const (
 	// Period is the time between two checkpoints that nobody waits for, unless pauses are long. Nobody
 	// outside can tell it, since all output brings one about; it only keeps that one small.
 	Period = 200 * time.Millisecond
-	// runFactor is how many times as long as its last pause a busy guest runs before the next one.
-	runFactor = 9
+	// A busy guest runs runFactor times as long as its last pause before the next one. If output
+	// waits, it runs only shortFactor times as long for the first shortPause of that: else one busy
+	// processor would hold up the answers of all the others.
+	runFactor, shortFactor, shortPause = 9, 2, time.Millisecond
+	// A guest that has halted waits for more requests for this part of a pause, so that clients who
+	// were answered together are answered together again.
+	lingerShare = 8
 
 	// A guest stops when it has written some number of pages between these two. The rest of MaxPages
 	// is for what its processors and devices write until they have stopped.
@@ -39,6 +44,7 @@ type Primary struct {
 	bytes   int             // that they count
 	senders map[sender]bool // that they name
 	wanted  bool
+	fed     time.Time // when the guest last got something to do, or its clients did
 
 	last      Pause
 	pages     int // of the last one
@@ -106,17 +112,32 @@ func (p *Primary) Full(pages int) bool { return pages >= p.fullPages || p.bytes 
 // UnderWay reports whether the last checkpoint isn't acknowledged yet.
 func (p *Primary) UnderWay() bool { return p.acked < p.taken }
 
+// Fed notes that the guest has got an input, or that answers are about to leave.
+func (p *Primary) Fed(at time.Time) {
+	if at.After(p.fed) {
+		p.fed = at
+	}
+}
+
+// WasIdle reports whether the guest had halted at the last checkpoint. It is the best guess for a
+// machine that can't say whether it has halted now.
+func (p *Primary) WasIdle() bool { return p.last.Idle }
+
 // Due is the time for the next checkpoint, once none is UnderWay, of a guest that has written so
-// many pages.
-func (p *Primary) Due(pages int) time.Time {
-	switch pause := p.last.Until.Sub(p.last.From); {
-	case p.Full(pages), p.wanted && p.last.Idle:
+// many pages. One that is idle has given all the answers that it can, and loses nothing by a pause.
+func (p *Primary) Due(pages int, idle bool) time.Time {
+	pause := p.last.Until.Sub(p.last.From)
+	switch {
+	case p.Full(pages):
 		return p.last.Until
-	case p.wanted:
-		return p.last.Until.Add(min(runFactor*pause, Period))
-	default:
+	case !p.wanted:
 		return p.last.Until.Add(max(runFactor*pause, Period))
 	}
+	run := min(runFactor*pause-(runFactor-shortFactor)*min(pause, shortPause), Period)
+	if idle {
+		run = min(run, max(0, p.fed.Add(pause/lingerShare).Sub(p.last.Until)))
+	}
+	return p.last.Until.Add(run)
 }
 
 // Take completes the next checkpoint, whose machine was captured in a pause.
@@ -124,7 +145,7 @@ func (p *Primary) Take(c *Checkpoint, pause Pause) {
 	c.Effects, p.effects, p.bytes = p.effects, nil, 0
 	clear(p.senders)
 	p.taken++
-	p.packed, p.wanted, p.last, p.pages = false, false, pause, len(c.Pages)
+	p.packed, p.wanted, p.last, p.pages = false, false, pause, c.Logged
 }
 
 // Packed notes the LSN behind that checkpoint, before its last entry is sent. As only whole
@@ -135,7 +156,7 @@ func (p *Primary) Packed(end uint64) { p.end, p.packed = end, true }
 // last checkpoint that it has.
 func (p *Primary) Acked(now time.Time, lsn uint64) uint64 {
 	if p.UnderWay() && p.packed && lsn >= p.end {
-		p.acked = p.taken
+		p.acked, p.fed = p.taken, now
 		if took := now.Sub(p.last.Until); p.pages >= p.fullPages/2 { // a smaller one shows only latency
 			fit := int(float64(p.pages) * float64(p.maxLag) / float64(max(took, 1)))
 			p.fullPages = min(max(fit, leastFullPages), 2*p.fullPages, mostFullPages)

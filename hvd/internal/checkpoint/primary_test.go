@@ -20,16 +20,20 @@ func TestDue(t *testing.T) {
 		pause        time.Duration
 		idle, wanted bool
 		pages        int
+		fed          time.Duration // after the pause
 		after        time.Duration
 	}{
-		"nobody waits":               {pause: ms, after: Period},
-		"nobody waits, idle":         {pause: ms, idle: true, after: Period},
-		"nobody waits, a long pause": {pause: 100 * ms, after: 900 * ms},
-		"output waits":               {pause: ms, wanted: true, after: 9 * ms},
-		"output waits, idle":         {pause: ms, wanted: true, idle: true},
-		"output waits, a long pause": {pause: 100 * ms, wanted: true, after: Period},
-		"nearly full":                {pause: ms, pages: leastFullPages - 1, after: Period},
-		"full":                       {pause: ms, pages: leastFullPages},
+		"nobody waits":                {pause: ms, after: Period},
+		"nobody waits, idle":          {pause: ms, idle: true, after: Period},
+		"nobody waits, a long pause":  {pause: 100 * ms, after: 900 * ms},
+		"output waits, a short pause": {pause: ms, wanted: true, after: 2 * ms},
+		"output waits":                {pause: 8 * ms, wanted: true, after: 65 * ms},
+		"output waits, idle":          {pause: ms, wanted: true, idle: true, fed: -ms},
+		"idle, and just fed":          {pause: 8 * ms, wanted: true, idle: true, fed: 3 * ms, after: 4 * ms},
+		"idle, and fed all the time":  {pause: 8 * ms, wanted: true, idle: true, fed: 70 * ms, after: 65 * ms},
+		"output waits, a long pause":  {pause: 100 * ms, wanted: true, after: Period},
+		"nearly full":                 {pause: ms, pages: leastFullPages - 1, after: Period},
+		"full":                        {pause: ms, pages: leastFullPages},
 	} {
 		p := NewPrimary(epoch, time.Second)
 		p.Want() // for the one before
@@ -37,7 +41,8 @@ func TestDue(t *testing.T) {
 		if c.wanted {
 			p.Want()
 		}
-		if after := p.Due(c.pages).Sub(epoch) - c.pause; after != c.after {
+		p.Fed(epoch.Add(c.pause + c.fed))
+		if after := p.Due(c.pages, c.idle).Sub(epoch) - c.pause; after != c.after {
 			t.Errorf("%s: due after %v, want %v", name, after, c.after)
 		}
 	}
@@ -99,7 +104,7 @@ func TestEffectsFillACheckpoint(t *testing.T) {
 			}
 			p.Note(x)
 		}
-		if !p.Full(0) || p.Due(0).After(epoch) {
+		if !p.Full(0) || p.Due(0, false).After(epoch) {
 			t.Errorf("%v: not full, or not due", x.Request.Op)
 		}
 		if p.Take(&Checkpoint{}, Pause{}); p.Full(0) {
@@ -120,7 +125,7 @@ func TestLimitFollowsTheLink(t *testing.T) {
 		return pages
 	}
 	send := func(pages int, took time.Duration) {
-		p.Take(&Checkpoint{Pages: make([]int, pages)}, Pause{From: now, Until: now})
+		p.Take(&Checkpoint{Logged: pages}, Pause{From: now, Until: now})
 		now, lsn = now.Add(took), lsn+1
 		p.Packed(lsn)
 		p.Acked(now, lsn)

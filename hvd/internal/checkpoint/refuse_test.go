@@ -3,10 +3,12 @@ package checkpoint
 import (
 	"bytes"
 	"errors"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
@@ -33,6 +35,7 @@ func smallLog() (first, second []byte, c *Checkpoint, before, after []byte) {
 	copy(g.page(1), g.bytes(40))
 	g.state = g.bytes(30)
 	first, before = g.enc.bytes(g.capture(1)), slices.Clone(g.memory)
+	g.enc.HashAhead(time.Minute)
 	g.page(1)[7]++
 	copy(g.page(3)[50:], g.bytes(20))
 	g.state, g.written = append(g.state, "more"...), 300
@@ -80,16 +83,6 @@ func TestAnyBitFlipped(t *testing.T) {
 	}
 }
 
-func TestDamagedPageOnTheSecondary(t *testing.T) {
-	first, second, _, before, _ := smallLog()
-	s := newSecondary(make([]byte, len(before)))
-	if err := s.feed(first); err != nil {
-		t.Fatal(err)
-	}
-	s.page(1)[3000] ^= 4
-	s.refuses(t, second, "checksum")
-}
-
 func TestCheckpointsCountOnlyInOrder(t *testing.T) {
 	g := newGuest(1, 1)
 	first, second := g.enc.bytes(g.capture()), g.enc.bytes(g.capture())
@@ -99,19 +92,19 @@ func TestCheckpointsCountOnlyInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.refuses(t, first, "checksum")
-	if err := NewDecoder(g.memory).Feed(1, first, nil); !errors.Is(err, ErrCorrupt) {
+	if err := newSecondary(g.memory).Feed(1, first, nil); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("a gap in the log: %v", err)
 	}
 }
 
 func TestTooLarge(t *testing.T) {
-	g := newGuest(1, 2)
-	blank := slices.Clone(g.memory)
-	g.page(1)[0] = 1
+	blank := make([]byte, 2*mem.PageSize)
 	encode := func(change func(*Checkpoint)) []byte {
+		g := newGuest(1, 2)
+		g.page(1)[0] = 1
 		c := g.capture(1)
 		change(c)
-		return new(Encoder).bytes(c)
+		return g.enc.bytes(c)
 	}
 	newSecondary(blank).refuses(t, encode(func(c *Checkpoint) { c.State = make([]byte, MaxState+1) }), "state")
 	newSecondary(blank[:mem.PageSize]).refuses(t, encode(func(*Checkpoint) {}), "beyond the memory")
@@ -121,7 +114,7 @@ func TestTooLarge(t *testing.T) {
 	s.refuses(t, encode(func(c *Checkpoint) { c.Effects = []board.Effect{{Kind: board.Console, Data: []byte{1}}} }), "effects")
 
 	s = newSecondary(blank)
-	s.next.Pages = make([]int, MaxPages)
+	s.next.Sent = maxListed
 	s.refuses(t, encode(func(*Checkpoint) {}), "more than")
 
 	for _, kind := range []event.Kind{event.Checkpoint, event.Resync} {
@@ -167,14 +160,21 @@ func TestImpossibleEffects(t *testing.T) {
 // FuzzDecoder: memory changes only with a checkpoint, and where the log is cut makes no difference.
 func FuzzDecoder(f *testing.F) {
 	first, second, _, before, _ := smallLog()
+	release2, _ := os.ReadFile("testdata/release2.log") // TestReadsRelease2 tells of an error
+	f.Add(release2, uint16(9))
 	f.Add(first, uint16(3))
 	f.Add(slices.Concat(first, second), uint16(100))
 	f.Fuzz(func(t *testing.T, log []byte, cut uint16) {
 		blank := make([]byte, len(before))
-		whole, sum, applied := NewDecoder(slices.Clone(blank)), Sum(blank), 0
-		whole.SetDisks(testDisks)
-		err := whole.Feed(0, log, func(*Checkpoint) { sum, applied = Sum(whole.memory), applied+1 })
-		if err != nil && !errors.Is(err, ErrCorrupt) || Sum(whole.memory) != sum || whole.Applied() > whole.Received() {
+		whole, sum, applied := newSecondary(blank), Sum(blank), 0
+		err := whole.Feed(0, log, func(*Checkpoint) { applied++ })
+		if applied > 0 { // what those checkpoints make, without what follows them
+			intact := newSecondary(blank)
+			_ = intact.feed(log[:whole.Applied()]) // its memory may differ from the primary's
+			sum = Sum(intact.memory)
+		}
+		refused := errors.Is(err, ErrCorrupt) || errors.Is(err, ErrDiffers)
+		if err != nil && !refused || Sum(whole.memory) != sum || whole.Applied() > whole.Received() {
 			t.Fatalf("memory has changed without a checkpoint, or: %v", err)
 		}
 		pieces, at := newSecondary(blank), min(int(cut), len(log))

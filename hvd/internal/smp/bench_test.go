@@ -2,7 +2,6 @@ package smp
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -27,7 +26,9 @@ type writer struct {
 }
 
 func (w *writer) NewCores(*mem.Memory, *Processors) (Cores, error) { return w, nil }
-func (w *writer) CPU(int) CPU                                      { return nil }
+func (w *writer) CPU(int) CPU                                      { return stopped{} }
+func (w *writer) Extension() Extension                             { return nil }
+func (w *writer) LogDirty(bool) error                              { return nil }
 func (w *writer) Close() error                                     { return nil }
 
 func (w *writer) Save(dst []byte) ([]byte, Activity, error) {
@@ -52,6 +53,9 @@ func newWriter(b *testing.B, size uint64, pages int) *writer {
 	}
 	b.Cleanup(func() { m.Close() })
 	w.machine = m
+	if _, err := m.BeginCheckpoints(m.Reads()); err != nil {
+		b.Fatal(err)
+	}
 	noise, stride := rand.NewChaCha8([32]byte{}), m.Memory.Pages()/pages
 	for _, i := range random.Perm(pages) {
 		page := i*stride + random.IntN(stride)
@@ -62,8 +66,8 @@ func newWriter(b *testing.B, size uint64, pages int) *writer {
 }
 
 func (w *writer) capture(b *testing.B) {
-	if _, err := w.machine.Capture(&w.taken); err != nil || len(w.taken.Pages) != len(w.pages) {
-		b.Fatalf("%d of %d pages: %v", len(w.taken.Pages), len(w.pages), err)
+	if _, err := w.machine.Capture(&w.taken); err != nil || w.taken.Logged != len(w.pages) {
+		b.Fatalf("%d of %d pages: %v", w.taken.Logged, len(w.pages), err)
 	}
 }
 
@@ -111,44 +115,4 @@ func BenchmarkPauseAtSize(b *testing.B) {
 func BenchmarkSmallPauseAtSize(b *testing.B) {
 	large, small := newWriter(b, 16<<30, 250), newWriter(b, 1<<30, 250)
 	compare(b, "x-1GiB", func() { large.capture(b) }, func() { small.capture(b) })
-}
-
-// BenchmarkCodecAtSize encodes and decodes 2,500 pages in which so many bytes are new each time.
-// Rates are in bytes of pages, of the best run.
-func BenchmarkCodecAtSize(b *testing.B) {
-	for _, changed := range []int{64, mem.PageSize} {
-		b.Run(fmt.Sprint(changed, "bytes"), func(b *testing.B) {
-			w, noise := newWriter(b, 64<<20, 2500), rand.NewChaCha8([32]byte{1})
-			var enc checkpoint.Encoder
-			dec := checkpoint.NewDecoder(slices.Clone(w.machine.Memory.Bytes()))
-			encode, decode, size := time.Duration(math.MaxInt64), time.Duration(math.MaxInt64), uint64(0)
-			for b.Loop() {
-				for range 5 {
-					for _, page := range w.pages {
-						_, _ = noise.Read(w.machine.Memory.Page(page)[:changed])
-					}
-					w.capture(b)
-					var entries [][]byte
-					encode = min(encode, threadTime(func() {
-						for entry := range enc.Encode(&w.taken) {
-							entries = append(entries, entry)
-						}
-					}))
-					from := dec.Applied()
-					decode = min(decode, threadTime(func() {
-						for _, entry := range entries {
-							if err := dec.Feed(dec.Received(), entry, func(*checkpoint.Checkpoint) {}); err != nil {
-								b.Fatal(err)
-							}
-						}
-					}))
-					size = dec.Applied() - from
-				}
-			}
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(float64(len(w.taken.Content))/1e6/encode.Seconds(), "encode-MB/s")
-			b.ReportMetric(float64(len(w.taken.Content))/1e6/decode.Seconds(), "decode-MB/s")
-			b.ReportMetric(float64(size)/float64(len(w.pages)), "log-B/page")
-		})
-	}
 }

@@ -33,15 +33,27 @@ const (
 	msrHWCR         = 0xc0010015
 )
 
-type kvmCPU struct{ *vcpu.CPU }
+type kvmCPU struct {
+	*vcpu.CPU
+	all *kvmCores
 
-func (c kvmCPU) Page() *kvm.RunPage { return &c.RunPage }
+	// What ReadState has found.
+	state     kvm.State
+	apic      kvm.APIC
+	mp        kvm.MPState
+	tscOffset uint64
+	msrs      []uint64
+}
+
+func (c *kvmCPU) Page() *kvm.RunPage { return &c.RunPage }
 
 type kvmCores struct {
 	*kvm.VM
-	cpus []kvmCPU
+	cpus []*kvmCPU
 	khz  uint64
 	msrs []uint32 // beyond kvm.StateMSRs, in the order in which they are written
+
+	tsc, clock uint64 // as the first CPU's ReadState has found them
 }
 
 // NewCores implements Host.
@@ -76,7 +88,7 @@ func (k KVM) NewCores(m *mem.Memory, p *Processors) (_ Cores, err error) {
 		if err != nil {
 			return nil, err
 		}
-		c.cpus = append(c.cpus, kvmCPU{cpu})
+		c.cpus = append(c.cpus, &kvmCPU{CPU: cpu, all: c, msrs: make([]uint64, len(c.msrs))})
 		if err := enableFastStrings(cpu); err != nil {
 			return nil, err
 		}
@@ -111,6 +123,13 @@ func (k KVM) setRate(cpu *kvm.VCPU, p *Processors) error {
 
 func (c *kvmCores) CPU(i int) CPU { return c.cpus[i] }
 
+func (c *kvmCores) Extension() Extension {
+	if !c.Extended() {
+		return nil
+	}
+	return c.VM
+}
+
 func (c *kvmCores) Close() error {
 	var errs []error
 	for _, cpu := range c.cpus {
@@ -139,31 +158,29 @@ const (
 
 func (c *kvmCores) cpuSize() int { return kvm.StateSize + len(kvm.APIC{}) + 8*(cpuWords+len(c.msrs)) }
 
-func (c *kvmCores) Save(dst []byte) (_ []byte, activity Activity, err error) {
-	tsc, errTSC := c.cpus[0].ReadMSR(msrTSC)
-	clock, errClock := c.Clock()
-	base, errBase := c.cpus[0].TSCOffset()
-	if err := cmp.Or(errTSC, errClock, errBase); err != nil {
-		return nil, activity, err
+func (c *kvmCPU) ReadState() error {
+	var errTSC, errClock, errMP, errOffset error
+	if all := c.all; c == all.cpus[0] {
+		all.tsc, errTSC = c.ReadMSR(msrTSC)
+		all.clock, errClock = all.Clock()
 	}
-	dst = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(dst, tsc), clock)
-	var s kvm.State
-	var apic kvm.APIC
-	words := make([]uint64, cpuWords+len(c.msrs))
+	c.mp, errMP = c.MPState() // before the rest
+	c.tscOffset, errOffset = c.TSCOffset()
+	// The deadline before the APIC: a timer that fires in between then comes twice, and isn't lost.
+	return cmp.Or(errTSC, errClock, errMP, errOffset, c.State(&c.state), c.ReadMSRs(c.all.msrs, c.msrs), c.APIC(&c.apic))
+}
+
+func (c *kvmCores) Save(dst []byte) (_ []byte, activity Activity, _ error) {
+	le := binary.LittleEndian
+	dst = le.AppendUint64(le.AppendUint64(dst, c.tsc), c.clock)
 	for _, cpu := range c.cpus {
-		mp, errMP := cpu.MPState() // first
-		offset, errOffset := cpu.TSCOffset()
-		// The deadline before the APIC: a timer that fires in between then comes twice, and isn't lost.
-		if err := cmp.Or(errMP, errOffset, cpu.State(&s), cpu.ReadMSRs(c.msrs, words[cpuWords:]), cpu.APIC(&apic)); err != nil {
-			return nil, activity, err
+		dst = append(cpu.state.Append(dst), cpu.apic[:]...)
+		dst = le.AppendUint64(le.AppendUint64(dst, uint64(cpu.mp)), cpu.tscOffset-c.cpus[0].tscOffset)
+		for _, w := range cpu.msrs {
+			dst = le.AppendUint64(dst, w)
 		}
-		words[0], words[1] = uint64(mp), offset-base
-		dst = append(s.Append(dst), apic[:]...)
-		for _, w := range words {
-			dst = binary.LittleEndian.AppendUint64(dst, w)
-		}
-		activity.Running = activity.Running || mp == kvm.MPRunnable
-		activity.Interruptible = activity.Interruptible || interruptible(&s, &apic)
+		activity.Running = activity.Running || cpu.mp == kvm.MPRunnable
+		activity.Interruptible = activity.Interruptible || interruptible(&cpu.state, &cpu.apic)
 	}
 	return dst, activity, nil
 }

@@ -27,6 +27,8 @@ type thread struct {
 	CPU
 	inside  bool // in the guest, without the lock
 	stopped bool // between two instructions, until Go
+	did     *step
+	readErr error
 }
 
 // ending is how a guest has ended. The values are part of a checkpoint.
@@ -45,13 +47,13 @@ func (m *Machine) Start(hooks Hooks) error {
 	if err := m.resume(); err != nil {
 		return err
 	}
-	m.hooks, m.quit = hooks, false
+	m.hooks, m.started = hooks, true
 	for i, t := range m.threads {
 		m.running.Go(func() {
 			runtime.LockOSThread()
 			defer runtime.UnlockOSThread()
 			defer hooks.Thread(i)()
-			m.run(t)
+			m.run(i, t)
 		})
 	}
 	m.Board.Rescan()
@@ -61,7 +63,7 @@ func (m *Machine) Start(hooks Hooks) error {
 // End stops the CPUs and ends their threads. Start may follow.
 func (m *Machine) End() {
 	m.Stop()
-	m.quit = true
+	m.started = false
 	m.changed.Broadcast()
 	m.Unlock()
 	defer m.Lock()
@@ -92,9 +94,8 @@ func (m *Machine) Hold() {
 // Stop waits until every CPU stands between two instructions. It releases the lock meanwhile, and
 // Hooks.Exited is called for the exits that they still make.
 func (m *Machine) Stop() {
-	m.Hold()
-	for slices.ContainsFunc(m.threads, func(t *thread) bool { return !t.stopped }) {
-		m.changed.Wait()
+	for m.Hold(); !m.stands(); {
+		m.halted.Wait()
 	}
 }
 
@@ -124,10 +125,10 @@ func (m *Machine) end(how ending) {
 	m.Hold()
 }
 
-func (m *Machine) run(t *thread) {
+func (m *Machine) run(i int, t *thread) {
 	m.Lock()
 	defer m.Unlock()
-	for !m.quit {
+	for m.started {
 		var exited bool
 		var err error
 		switch {
@@ -135,11 +136,13 @@ func (m *Machine) run(t *thread) {
 			t.stopped = false
 			exited, err = m.enter(t)
 		case t.stopped:
-			m.changed.Wait()
+			if !m.work(i) {
+				m.changed.Wait()
+			}
 		default:
 			if exited, err = t.Finish(); !exited || m.failed != nil {
 				exited, t.stopped = false, true
-				m.changed.Broadcast()
+				m.tellStopped()
 			}
 		}
 		if exited {
@@ -197,15 +200,17 @@ func (m *Machine) answer(t *thread) error {
 	case kvm.ExitIOAPICEOI:
 		m.Board.EOI(page.EOIVector())
 	case kvm.ExitIRQWindowOpen, kvm.ExitHyperV:
+	case kvm.ExitIdle:
+		m.idled = true
 	case kvm.ExitDirtyRingFull:
-		return m.cores.Harvest()
+		return m.harvest()
 	case kvm.ExitShutdown:
 		m.end(tripleFault)
 	default:
 		return fmt.Errorf("KVM can't run the guest: exit %d, hardware reason %#x, at %#x", reason, page.HardwareReason(), page.Regs().RIP)
 	}
 	if t.RingHalfFull() {
-		return m.cores.Harvest()
+		return m.harvest()
 	}
 	return nil
 }

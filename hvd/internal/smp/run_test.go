@@ -15,6 +15,11 @@ import (
 	"github.com/duet-ft/duet/hvd/mem"
 )
 
+// stopped is a CPU that never runs.
+type stopped struct{ CPU }
+
+func (stopped) ReadState() error { return nil }
+
 // apics is a Host whose CPUs never run. It notes what its APICs and clocks are told.
 type apics struct {
 	Cores
@@ -23,7 +28,8 @@ type apics struct {
 }
 
 func (a *apics) NewCores(*mem.Memory, *Processors) (Cores, error) { return a, nil }
-func (a *apics) CPU(int) CPU                                      { return nil }
+func (a *apics) CPU(int) CPU                                      { return stopped{} }
+func (a *apics) Extension() Extension                             { return nil }
 func (a *apics) Close() error                                     { return nil }
 func (a *apics) Save(dst []byte) ([]byte, Activity, error)        { return dst, Activity{}, nil }
 func (a *apics) Load(_ []byte, later time.Duration) error         { a.later = later; return nil }
@@ -120,7 +126,7 @@ func TestMSRsOfEachCPUSurviveTakeover(t *testing.T) {
 	access := func(m *Machine, n int, reason uint32, v uint64) uint64 {
 		raw := make([]byte, mem.PageSize)
 		binary.LittleEndian.PutUint32(raw[44:], defaultType)
-		c := &msrCPU{page: kvm.NewRunPage(raw)}
+		c := &msrCPU{CPU: stopped{}, page: kvm.NewRunPage(raw)}
 		c.page.OverrideExitReason(reason)
 		c.page.AnswerMSR(v, false)
 		m.threads[n].CPU = c

@@ -7,7 +7,8 @@
 //
 //	smp.go       the machine, and what it needs of its host
 //	run.go       a thread for each CPU; how they are stopped; interrupts
-//	state.go     checkpoints and snapshots; time across a failover
+//	pause.go     a checkpoint, taken by those threads
+//	state.go     the state beside the memory; snapshots; time across a failover
 //	kvm.go       the state of KVM's CPUs, and the order in which it is read and written
 //	cpuid.go     what the guest sees of its processors
 //	hyperv.go    Hyper-V's leaves and MSRs, for Windows
@@ -29,6 +30,7 @@ import (
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/chipset"
+	"github.com/duet-ft/duet/hvd/internal/checkpoint"
 	"github.com/duet-ft/duet/hvd/internal/dirtylog"
 	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/machine"
@@ -59,14 +61,23 @@ type Cores interface {
 	SetRoutes([]kvm.Route) error
 	// Harvest marks the pages that the CPUs have written as dirty in the memory.
 	Harvest() error
+	// Extension is nil on a stock kernel.
+	Extension() Extension
 
 	// Boot puts the first CPU at a kernel's entry.
 	Boot(*boot.Entry) error
-	// Save appends the state of all CPUs and clocks to dst.
+	// Save appends the state of all CPUs and clocks to dst, as ReadState has found it.
 	Save(dst []byte) ([]byte, Activity, error)
 	// Load sets it, with the clocks as they are that much later.
 	Load(state []byte, later time.Duration) error
 	Close() error
+}
+
+// Extension is what Duet's kernel adds for checkpoints. Its methods are described at kvm.VM.
+type Extension interface {
+	Collect()
+	Protect(pages []int) error
+	AwaitIdle(wanted bool) (idle bool)
 }
 
 // CPU is one of them. Its methods are described at vcpu.CPU and kvm.VCPU. Enter is called without
@@ -78,6 +89,8 @@ type CPU interface {
 	Kick()
 	InjectExtINT(vector uint8) error
 	RingHalfFull() bool
+	// ReadState is called without the lock, too, while all CPUs stand.
+	ReadState() error
 }
 
 // Activity is what a machine's CPUs were doing.
@@ -93,14 +106,24 @@ type Machine struct {
 	Board      *board.Board
 	Processors Processors
 
-	cores   Cores
-	threads []*thread
-	hooks   Hooks
-	running sync.WaitGroup
-	changed sync.Cond // of the next three, and of each thread's stopped
-	held    bool
-	quit    bool
-	failed  error
+	cores     Cores
+	extension Extension // or nil
+	threads   []*thread
+	hooks     Hooks
+	running   sync.WaitGroup
+	changed   sync.Cond // the threads wait for it
+	halted    sync.Cond // and Stop for this: all threads stand, and have no step left
+	step      *step
+	started   bool
+	held      bool
+	idled     bool
+	failed    error
+
+	// Of a log of checkpoints.
+	encoder *checkpoint.Encoder
+	binary  bool  // its secondary reads the board's binary state
+	written []int // scratch
+	hashes  *checkpoint.Hashes
 
 	ended          ending
 	more           bool              // devices have work left
@@ -118,7 +141,7 @@ func New(host Host, cfg machine.Config, p Processors) (_ *Machine, err error) {
 		return nil, fmt.Errorf("%d processors on a board for %d: a machine has 1 to %d", p.Count, cfg.Board.CPUs, board.MaxCPUs)
 	}
 	m := &Machine{Processors: p, held: true}
-	m.changed.L = &m.Mutex
+	m.changed.L, m.halted.L = &m.Mutex, &m.Mutex
 	defer func() {
 		if err != nil {
 			m.Close()
@@ -133,7 +156,7 @@ func New(host Host, cfg machine.Config, p Processors) (_ *Machine, err error) {
 	if m.cores, err = host.NewCores(m.Memory, &m.Processors); err != nil {
 		return nil, err
 	}
-	m.log.Set = m.cores.LogDirty
+	m.log.Set, m.extension = m.cores.LogDirty, m.cores.Extension()
 	for i := range p.Count {
 		m.threads = append(m.threads, &thread{CPU: m.cores.CPU(i), stopped: true})
 	}

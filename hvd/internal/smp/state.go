@@ -4,14 +4,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
+	"math/rand/v2"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/internal/checkpoint"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
-	"github.com/duet-ft/duet/hvd/mem"
 )
 
 // A machine's state is all but its memory. What has a fixed size comes first, so that two states
@@ -21,7 +20,7 @@ import (
 //	u64  the guest's time in ns
 //	u32  length of the next, little endian
 //	     the CPUs and their clocks (Cores.Save)
-//	     the board, JSON
+//	     the board, as JSON or binary
 const stateHeader, clockAt, lengthAt = 13, 1, 9
 
 var errEnded = [endings]error{
@@ -29,14 +28,18 @@ var errEnded = [endings]error{
 	tripleFault: fmt.Errorf("%w: triple fault", lockstep.ErrStopped),
 }
 
-// save appends the state of a stopped machine whose effects are taken.
-func (m *Machine) save(dst []byte) ([]byte, Activity, error) {
+// save appends the state of a stopped machine whose effects are taken and whose CPUs are read.
+func (m *Machine) save(dst []byte, binaryBoard bool) ([]byte, Activity, error) {
 	dst = binary.LittleEndian.AppendUint64(append(dst[:0], byte(m.ended)), uint64(time.Since(m.zero)))
 	dst, activity, err := m.cores.Save(append(dst, 0, 0, 0, 0))
 	if err != nil {
 		return nil, activity, err
 	}
 	binary.LittleEndian.PutUint32(dst[lengthAt:], uint32(len(dst)-stateHeader))
+	if binaryBoard {
+		dst, err = m.Board.AppendBinaryState(dst)
+		return dst, activity, err
+	}
 	devices, err := m.Board.State()
 	return append(dst, devices...), activity, err
 }
@@ -49,16 +52,19 @@ func splitState(state []byte) (ended ending, cores, devices []byte, err error) {
 	return ending(state[0]), rest[:n], rest[n:], nil
 }
 
-// Look says what the CPUs of a stopped machine were doing.
+// Look stops the CPUs, and says what they were doing.
 func (m *Machine) Look() (Activity, error) {
+	if err := m.readCPUs(func() *step { return nil }); err != nil {
+		return Activity{}, err
+	}
 	_, activity, err := m.cores.Save(nil)
 	return activity, err
 }
 
 // LogDirty switches the tracking of written pages on or off, in a stopped machine. Either way no
-// page is dirty afterwards.
+// page is dirty afterwards, and a log of checkpoints has ended.
 func (m *Machine) LogDirty(on bool) error {
-	err := errors.Join(m.cores.Harvest(), m.log.Now(on))
+	err := errors.Join(m.EndCheckpoints(), m.cores.Harvest(), m.log.Now(on))
 	m.Memory.ForgetDirty()
 	return err
 }
@@ -76,36 +82,32 @@ func (m *Machine) TakeDirty(set []uint64) error {
 	return err
 }
 
-// Dirty is the number of pages written since the last checkpoint, but for those still in the rings.
+// Dirty is the number of pages logged since the last checkpoint, but for those still in the rings.
 func (m *Machine) Dirty() int { return int(m.Memory.Marked()) }
 
-// Capture fills in the state and the pages of a checkpoint, and reuses its buffers. The machine is
-// stopped, and its effects are taken.
-func (m *Machine) Capture(c *checkpoint.Checkpoint) (activity Activity, err error) {
-	if c.State, activity, err = m.save(c.State); err != nil {
-		return activity, err
-	}
-	if err := m.cores.Harvest(); err != nil { // last: KVM may write to memory when it is asked for a state
-		return activity, err
-	}
-	if m.Dirty() > checkpoint.MaxPages || len(c.State) > checkpoint.MaxState {
-		return activity, fmt.Errorf("%w: %d pages, and %d bytes of state", ErrTooLarge, m.Dirty(), len(c.State))
-	}
-	c.Pages = m.Memory.TakePages(c.Pages[:0])
-	c.Content = slices.Grow(c.Content[:0], len(c.Pages)*mem.PageSize)
-	for _, page := range c.Pages {
-		c.Content = append(c.Content, m.Memory.Page(page)...)
-	}
-	return activity, nil
+// NewHashes makes hashes for this machine's memory, which know no page.
+func (m *Machine) NewHashes() *checkpoint.Hashes {
+	return checkpoint.NewHashes(m.Memory.Pages(), rand.Uint64())
 }
 
-// ErrTooLarge says that no secondary would take the checkpoint. The machine is as it was.
-var ErrTooLarge = errors.New("the checkpoint is too large")
+// Hashes are those of the pages that both hosts have. They outlast a switchover.
+func (m *Machine) Hashes() *checkpoint.Hashes {
+	if m.hashes == nil {
+		m.hashes = m.NewHashes()
+	}
+	return m.hashes
+}
+
+// SetHashes replaces them by those of a state transfer, or by nil when no other host has the memory.
+func (m *Machine) SetHashes(h *checkpoint.Hashes) { m.hashes = h }
 
 // Snapshot captures all but the memory of a stopped machine whose effects are taken. The field CPU
 // has the whole state; the others are lockstep's.
 func (m *Machine) Snapshot() (*machine.Snapshot, error) {
-	state, _, err := m.save(nil)
+	if _, err := m.Look(); err != nil {
+		return nil, err
+	}
+	state, _, err := m.save(nil, false)
 	return &machine.Snapshot{CPU: state}, err
 }
 

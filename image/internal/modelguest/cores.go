@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,9 @@ type cores struct {
 	cpus    []*threadedCore
 	zero    time.Time // the host's time at guest time 0
 	logging atomic.Bool
+	// As under KVM, only the first write to a page is logged, until the page is protected again.
+	writable []atomic.Bool
+	wantIdle atomic.Bool
 }
 
 // threadedCore is one of them. It runs without the machine's lock, while the devices work.
@@ -31,6 +35,7 @@ type threadedCore struct {
 	all    *cores
 	wake   chan struct{}
 	halted bool
+	busy   atomic.Bool
 
 	mu   sync.Mutex
 	apic chipset.APIC
@@ -39,7 +44,7 @@ type threadedCore struct {
 
 // NewCores implements vmproc.Options.CPUs.
 func (Host) NewCores(m *mem.Memory, p *vmproc.Processors) (vmproc.Cores, error) {
-	all := &cores{memory: m, zero: time.Now()}
+	all := &cores{memory: m, zero: time.Now(), writable: make([]atomic.Bool, m.Pages())}
 	for id := range uint64(p.Count) {
 		c := &threadedCore{core: newCore(m), all: all, wake: make(chan struct{}, 1), apic: *chipset.NewAPIC(), ring: map[int]struct{}{}}
 		c.guest.id, c.guest.cpus, c.guest.concurrent, c.guest.mark = id, uint64(p.Count), true, c.mark
@@ -57,6 +62,7 @@ func (all *cores) SignalMSI(addr uint64, data uint32) error {
 	for _, c := range all.cpus {
 		c.with(func() {
 			if c.apic.MSI(addr, data); c.apic.Pending() {
+				c.busy.Store(true)
 				signal(c.wake)
 			}
 		})
@@ -67,15 +73,41 @@ func (all *cores) SignalMSI(addr uint64, data uint32) error {
 func (all *cores) SetRoutes([]kvm.Route) error { return nil } // the guest uses only MSI-X
 
 func (all *cores) Harvest() error {
+	all.collect(true)
+	return nil
+}
+
+func (all *cores) Extension() vmproc.Extension { return all }
+
+func (all *cores) Collect() { all.collect(false) }
+
+func (all *cores) collect(protect bool) {
 	for _, c := range all.cpus {
 		c.with(func() {
 			for page := range c.ring {
-				all.memory.Mark(page)
+				if all.memory.Mark(page); protect {
+					all.writable[page].Store(false)
+				}
 			}
 			clear(c.ring)
 		})
 	}
+}
+
+func (all *cores) Protect(pages []int) error {
+	for _, page := range pages {
+		all.writable[page].Store(false)
+	}
 	return nil
+}
+
+func (all *cores) AwaitIdle(wanted bool) bool {
+	all.wantIdle.Store(wanted)
+	return all.idle()
+}
+
+func (all *cores) idle() bool {
+	return !slices.ContainsFunc(all.cpus, func(c *threadedCore) bool { return c.busy.Load() })
 }
 
 func (all *cores) Boot(e *boot.Entry) error {
@@ -131,7 +163,8 @@ func (c *threadedCore) with(f func()) {
 }
 
 func (c *threadedCore) mark(page int) {
-	if c.all.logging.Load() {
+	if writable := &c.all.writable[page]; c.all.logging.Load() && !writable.Load() {
+		writable.Store(true)
 		c.with(func() { c.ring[page] = struct{}{} })
 	}
 }
@@ -142,6 +175,8 @@ func (c *threadedCore) logged() (pages int) {
 }
 
 func (c *threadedCore) RingHalfFull() bool { return c.logged() >= kvm.RingPages/2 }
+
+func (c *threadedCore) ReadState() error { return nil } // Save needs no system call
 
 func (c *threadedCore) Kick() {
 	c.core.Kick()
@@ -160,7 +195,12 @@ func (c *threadedCore) Enter() error {
 			return nil
 		}
 		now := c.all.now()
-		if wait := c.takeInterrupt(now); c.halted {
+		wait := c.takeInterrupt(now)
+		if c.busy.Store(!c.halted); c.halted {
+			if c.all.wantIdle.Load() && c.all.idle() && c.all.wantIdle.Swap(false) {
+				c.report(exit{reason: kvm.ExitIdle})
+				return nil
+			}
 			select {
 			case <-c.wake:
 			case <-time.After(wait):

@@ -76,6 +76,7 @@ const (
 	bulkDone
 	sectors     // of the disk, as last read from its device
 	sectorsOwed // not 0: that is to be read again
+	periodOwed  // not 0: the timer is to get this period, in ns
 	streamReceived
 	streamSent
 	streamLimit   // of the client's window
@@ -197,6 +198,10 @@ func (g guest) step() exit {
 	case g.get(notifyOwed) > 0:
 		g.set(notifyOwed, 0)
 		return receiveQueue.notification()
+	case g.get(periodOwed) > 0:
+		period := g.get(periodOwed)
+		g.set(periodOwed, 0)
+		return mmio(apicCount, 4, uint32(period))
 	case g.get(sectorsOwed) > 0:
 		g.set(sectorsOwed, 0)
 		return readSectors

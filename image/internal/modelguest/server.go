@@ -81,6 +81,7 @@ func (g guest) answer(d datagram) {
 //	ECHO                      from now on, what is typed at the console is sent back
 //	BULK op count size ...    see Bulk
 //	SECTORS                   the disk's size, as read after the last such command
+//	HZ n                      the first CPU ticks so often in a second, instead of each Tick
 //	MALFORMED                 an error with a wrong offload header, which the host must drop; then OK
 //	UNLOGGED                  changes a page without marking it as dirty, as a faulty host would
 //	POWEROFF, REBOOT
@@ -124,6 +125,10 @@ func (g guest) execute(request datagram, words []string) string {
 	case "SECTORS/0":
 		g.set(sectorsOwed, 1)
 		return fmt.Sprint(":", uint32(g.get(sectors)))
+	case "HZ/1":
+		hz, _ := strconv.ParseUint(words[1], 10, 16) // what is no number counts as 1
+		g.set(periodOwed, 1e9/max(1, hz))
+		return "+OK"
 	case "MALFORMED/0":
 		g.sendMalformed(request.reply([]byte("-ERR a malformed frame has passed\r\n")))
 		return "+OK"

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -42,4 +43,19 @@ func processorTime(path string) (own, children time.Duration, err error) {
 		t[i] = time.Duration(n) * tick
 	}
 	return t[0] + t[1], t[2] + t[3], nil
+}
+
+// Wakeups is how often the present threads of the host's programs have slept so far.
+func (m *Machine) Wakeups() (n int) {
+	proc := fmt.Sprintf("/proc/%d/root/proc/", m.cmd.Process.Pid)
+	all, _ := filepath.Glob(proc + "[0-9]*/task/*/status") // the pattern is well formed
+	for _, path := range all {
+		status, _ := os.ReadFile(path) // a thread may have ended
+		_, rest, _ := bytes.Cut(status, []byte("\nvoluntary_ctxt_switches:"))
+		var slept int
+		if _, err := fmt.Sscan(string(rest), &slept); err == nil && !strings.HasPrefix(path, proc+"1/") {
+			n += slept
+		}
+	}
+	return n
 }

@@ -78,6 +78,23 @@ func TestCheckpoints(t *testing.T) {
 	}
 }
 
+// TestMissedPageIsRepaired has no more comparison than users have: the window, which takes 50 s.
+func TestMissedPageIsRepaired(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	startCheckpointed(t, pairlab.Config{CPUs: 2}).missPage(t)
+}
+
+// TestForgottenHotPageIsFound builds hosts whose pages stay writable and aren't compared any more.
+func TestForgottenHotPageIsFound(t *testing.T) {
+	tier.In(t, "soak-owners")
+	program := mutant(t, []mutation{{"hvd/internal/checkpoint/compare.go", "append(e.list[:0], e.hot...)", "e.list[:0]"}})
+	ctx, pair := startHosts(t, pairlab.Config{CPUs: 2, CompareMemory: true, HostConfig: patient, Native: program})
+	check(t, pair.StartGuest(ctx, "a"))
+	p := &checkpointed{Pair: pair}
+	awaitThat(ctx, t, "a difference", func() (bool, any) { return p.differs(t), nil })
+}
+
 // TestCheckpointsWithOneCPU asks for checkpoints where lockstep is the default.
 func TestCheckpointsWithOneCPU(t *testing.T) {
 	tier.In(t, "native")
@@ -184,6 +201,9 @@ func (p *checkpointed) missPage(t *testing.T) {
 	until(p.ctx, t, p.Pair, host, "a new secondary", func(vm api.VM) bool { return vm.Protected && vm.Epoch > before.Epoch })
 	if !p.differs(t) {
 		t.Error("the secondary was dropped without a word about its memory")
+	}
+	if _, after := p.primary(t); after.Counters.Divergences != before.Counters.Divergences+1 || after.Seed.Known == 0 {
+		t.Errorf("want an event, and a repair that leaves out the equal pages: %d, %+v", after.Counters.Divergences, after.Seed)
 	}
 }
 

@@ -74,3 +74,22 @@ func BenchmarkAtSizeManyGuests(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 	checkNoDivergence(ctx, b, pair)
 }
+
+// BenchmarkAtSizeIdle counts how often each host's programs wake up in a second for a protected
+// guest that only ticks, as often as Debian does. The goal is 1,500.
+func BenchmarkAtSizeIdle(b *testing.B) {
+	ctx, pair := startPair(b, pairlab.Config{})
+	check(b, dial(ctx, b, pair.Dial).expect("HZ 250", "+OK"))
+	used, begun := usageOf(b, pair), time.Now()
+	before := map[string]int{}
+	for _, host := range pairlab.Names {
+		before[host] = pair.Host(host).Native().Wakeups()
+	}
+	check(b, pairlab.Sleep(ctx, 3**rowFlag))
+	for host, n := range before {
+		b.ReportMetric(float64(pair.Host(host).Native().Wakeups()-n)/time.Since(begun).Seconds(), host+"-wakeups/s")
+	}
+	usageOf(b, pair).since(used).report(b, float64(time.Since(begun))/100, "idle-%s-%%")
+	b.ReportMetric(0, "ns/op")
+	checkNoDivergence(ctx, b, pair)
+}

@@ -92,7 +92,7 @@ function hardware(vm) {
   return [
     ['Memory', vm.memory_mib && bytes(vm.memory_mib * 2 ** 20)],
     ['Processor', `${several(vm.cpus ?? 1, 'vCPU')}${vm.cpu ? `, ${vm.cpu}` : ''}`],
-    ['Protected by', vm.protection === 'checkpoints' ? 'Checkpoints: no recordings, and the replicas are not compared' : vm.protection && 'Lockstep'],
+    ['Protected by', vm.protection === 'checkpoints' ? 'Checkpoints: no recordings' : vm.protection && 'Lockstep'],
     ...nics.map(({ mac, vlan, mtu }, i) => /** @type {[string, string]} */ (
       [`Network card ${i + 1}`, `MAC ${mac}${vlan ? `, VLAN ${vlan}` : ''}${mtu ? `, MTU ${mtu}` : ''}`])),
     ['Boot', firmware || 'Direct kernel boot'],
