@@ -25,6 +25,7 @@ func (p *plan) giveCPUs(h api.Host) {
 	}
 	if n := min(p.cpus, most); n > 1 {
 		p.fields["cpus"] = n
-		p.notes = append(p.notes, fmt.Sprintf("with %d processors the VM is protected by checkpoints; for lockstep: duet vm set %s cpus=1 protection=lockstep", n, p.name))
+		p.notes = append(p.notes, fmt.Sprintf("with %d processors the VM is protected by checkpoints; "+
+			"a database with few clients is faster in lockstep: duet vm set %s cpus=1 protection=lockstep", n, p.name))
 	}
 }
