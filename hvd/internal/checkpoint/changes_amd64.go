@@ -34,6 +34,7 @@ type shuffleTables struct {
 	lanes  [8]byte      // undoes the interleaving of the pack instructions
 }
 
+//lint:ignore U1000 changes_amd64.s reads it.
 var shuffles = func() (t shuffleTables) {
 	t.lanes = [8]byte{0, 4, 1, 5, 2, 6, 3, 7}
 	for same := range 256 {
