@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 )
 
 // Reservations are the commands by which a [Registrant] works. A Session has them, and so has a simulated volume. Errors
@@ -62,11 +61,7 @@ func (s *Session) Join(ctx context.Context) error {
 			return s.title(err)
 		}
 	}
-	err := s.registrant().Join(ctx)
-	if err == nil {
-		s.joined.Store(new(time.Now()))
-	}
-	return s.title(err)
+	return s.title(s.registrant().Join(ctx))
 }
 
 // Stay is Join for a session that has joined: it takes the reservation again where that has gone with its holder. It never registers, so it lets

@@ -17,11 +17,7 @@ const (
 
 // worthSwapping says whether a COMPARE AND WRITE can succeed. Only then may a target get it.
 func (s *Session) worthSwapping(ctx context.Context, lba uint64, old []byte) (bool, error) {
-	read := func(now []byte) error { return s.Read(ctx, lba, now) }
-	if at := s.joined.Swap(nil); at != nil && time.Since(*at) < freshLook { // Join has just asked whether it may write
-		return stillHolds(old, read, time.Now)
-	}
-	worth, err := s.registrant().WorthSwapping(ctx, old, read, time.Now)
+	worth, err := s.registrant().WorthSwapping(ctx, old, func(now []byte) error { return s.Read(ctx, lba, now) }, time.Now)
 	return worth, s.title(err)
 }
 
@@ -43,11 +39,6 @@ func (r Registrant) WorthSwapping(ctx context.Context, old []byte, read func([]b
 	if err := r.permitted(ctx); err != nil {
 		return false, err
 	}
-	return stillHolds(old, read, clock)
-}
-
-// stillHolds reports whether a fresh read finds old.
-func stillHolds(old []byte, read func([]byte) error, clock func() time.Time) (bool, error) {
 	now := make([]byte, len(old))
 	for range maxLooks {
 		begun := clock()

@@ -27,8 +27,7 @@ type Session struct {
 	noWriteSame atomic.Bool // the target has no WRITE SAME(16)
 	inOrder     atomic.Bool // the target is istgt; see lapse
 
-	joined    atomic.Pointer[time.Time] // when Join has last succeeded, until a swap relies on that
-	unsettled sync.Map                  // its keys are the ports whose last Fence ended with errUnsettled
+	unsettled sync.Map // its keys are the ports whose last Fence ended with errUnsettled
 
 	flushes               flushes
 	failedFlushes, served atomic.Uint64

@@ -44,9 +44,9 @@ func TestTakeoverCommands(t *testing.T) {
 		t.Fatalf("the claim: %+v", done)
 	}
 	must(t, "fence", c.Fence(ctx, nexus.Initiator("a")))
-	again := 2 * uint32(time.Since(begun)/iscsi.FreshLook) // on a busy computer, list and block get stale
-	if n := b.Commands() - before; n > 9+again {
-		t.Errorf("a takeover has %d commands, want 9", n)
+	again := uint32(time.Since(begun)/iscsi.FreshLook) // on a busy computer, the block is read again
+	if n := b.Commands() - before; n > 10+again {
+		t.Errorf("a takeover has %d commands, want 10", n)
 	}
 	if err := a.Write(ctx, 1, make([]byte, 512)); !errors.Is(err, iscsi.ErrReservationConflict) {
 		t.Errorf("the fenced host writes: %v", err)
