@@ -103,11 +103,12 @@ func TestCheckpointsWithOneCPU(t *testing.T) {
 }
 
 // TestGuestOutrunsLink has each CPU write more than its dirty ring holds, as fast as it can. The
-// link's delay holds TCP to a fraction of that.
+// link's delay holds TCP to a fraction of that. The heap is larger than checkpoint.MaxHot, since
+// a guest that makes small changes to hot pages never has to wait.
 func TestGuestOutrunsLink(t *testing.T) {
 	tier.In(t, "native")
 	t.Parallel()
-	p := startCheckpointed(t, pairlab.Config{CPUs: 2, Define: func(d *volume.Definition) { d.MemoryMiB += 8 }})
+	p := startCheckpointed(t, pairlab.Config{CPUs: 2, Define: func(d *volume.Definition) { d.MemoryMiB += 48 }})
 	host, before := p.primary(t)
 	if before.Checkpoints.SlowedPercent != 0 {
 		t.Errorf("a guest that writes little: %+v", before.Checkpoints)
