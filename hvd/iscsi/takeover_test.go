@@ -44,7 +44,7 @@ func TestTakeoverCommands(t *testing.T) {
 		t.Fatalf("the claim: %+v", done)
 	}
 	must(t, "fence", c.Fence(ctx, nexus.Initiator("a")))
-	again := uint32(time.Since(begun)/iscsi.FreshLook) // on a busy computer, the block is read again
+	again := uint32(time.Since(begun) / iscsi.FreshLook) // on a busy computer, the block is read again
 	if n := b.Commands() - before; n > 10+again {
 		t.Errorf("a takeover has %d commands, want 10", n)
 	}
