@@ -29,7 +29,8 @@ func FrameInput(h offload.Header, frame []byte) event.Entry {
 	if len(frame) >= longFrame {
 		room = batchRoom
 	}
-	in.Buffer = append(make([]byte, room, room+len(frame)+room), frame...)
+	// Unlike make, append doesn't zero what it overwrites. It rounds up, which leaves room behind.
+	in.Buffer = append(make([]byte, room), frame...)
 	in.Data = slices.Clip(in.Buffer[room:])
 	return in
 }

@@ -140,6 +140,7 @@ type Process struct {
 // Main runs the process until ctx ends or the copy's life does.
 func Main(ctx context.Context, opt Options) error {
 	setProcs(1)
+	calmSysmon()
 	paceCollector(0)
 	debug.SetMemoryLimit(gcLimit)
 	p := newProcess(ctx, opt.Warden)

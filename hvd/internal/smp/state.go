@@ -104,7 +104,7 @@ func (m *Machine) SetHashes(h *checkpoint.Hashes) { m.hashes = h }
 // Snapshot captures all but the memory of a stopped machine whose effects are taken. The field CPU
 // has the whole state; the others are lockstep's.
 func (m *Machine) Snapshot() (*machine.Snapshot, error) {
-	if _, err := m.Look(); err != nil {
+	if err := m.readCPUs(func() *step { return nil }); err != nil {
 		return nil, err
 	}
 	state, _, err := m.save(nil, false)

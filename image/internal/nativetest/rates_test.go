@@ -37,6 +37,11 @@ func newRig(b *testing.B, define func(*volume.Definition)) rig {
 		d.Unprotected = true
 		define(d)
 	}})
+	// A guest gets offloads only if the partner is known to have them.
+	check(b, pair.Wait(ctx, 20*time.Millisecond, "host a to hear of its partner", func(ctx context.Context) (bool, string) {
+		s, err := pair.API("a").Status(ctx)
+		return err == nil && s.Partner != nil, fmt.Sprint(err)
+	}))
 	check(b, pair.StartGuest(ctx, "a"))
 	return rig{b, ctx, pair, newCard(pair)}
 }
