@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/recording"
 	"github.com/duet-ft/duet/image/nested"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -126,6 +127,12 @@ func (p *trial) shutDown(t *testing.T) {
 	primary := p.protected(t)
 	if err := p.pair.Alone(ctx); err != nil {
 		t.Fatal(err)
+	}
+	if vm, err := p.look(primary); err == nil && vm.Protection == api.ProtectionCheckpoints { // only lockstep records
+		if err := p.pair.PressButton(ctx); err != nil {
+			t.Fatal(err)
+		}
+		return
 	}
 	stream, err := p.pair.API(primary).Record(ctx, pairlab.Guest, time.Hour) // or until the guest has switched itself off
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/matrix"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -33,6 +34,9 @@ var bothKinds = []string{
 
 // runCell runs a cell on a pair of its own.
 func runCell(t *testing.T, cell matrix.Cell, cfg pairlab.Config) {
+	if cell.Slows && cfg.CPUs > 0 && cfg.Define == nil { // as in TestGuestOutrunsLink, hot pages alone slow nobody down
+		cfg.Define = func(d *volume.Definition) { d.MemoryMiB += 48 }
+	}
 	ctx, pair := startPair(t, cfg)
 	trial, err := matrix.New(ctx, pair, nil, func(line string) { t.Log(line) })
 	if err != nil {
