@@ -40,6 +40,8 @@ type limits struct {
 	probe  time.Duration // for Duet's agent to answer for the first time
 	answer time.Duration // for a request that takes no work
 	freeze time.Duration // the guest writes its page cache first
+	hook   time.Duration // the same with qemu-guest-agent, which runs hooks or waits for VSS
+	thaw   time.Duration // of that agent
 	hold   time.Duration // how long the guest stays frozen
 }
 
@@ -72,7 +74,7 @@ type Agents struct {
 // New returns the client for a guest that runs on this host until life ends.
 func New(life context.Context, cfg Config) *Agents {
 	second := time.Duration(max(1, cfg.Slowdown)) * time.Second
-	l := limits{probe: 2 * second, answer: 15 * second, freeze: 60 * second, hold: 10 * second}
+	l := limits{probe: 2 * second, answer: 15 * second, freeze: 60 * second, hook: 3600 * second, thaw: 180 * second, hold: 10 * second}
 	a := &Agents{life: life, limits: l, qemu: newQEMU(life, cfg.Send, l), duet: &duet{life: life, cfg: cfg, limits: l}}
 	a.status.Store(&Status{})
 	return a

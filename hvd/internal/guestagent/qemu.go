@@ -9,8 +9,14 @@ import (
 	"time"
 )
 
-// retryEvery is the pause between two attempts to thaw.
-const retryEvery = 2 * time.Second
+const (
+	// retryEvery is the pause between two attempts to thaw.
+	retryEvery = 2 * time.Second
+	// busyLimit is how long an agent that works on a command counts as a sign of life.
+	busyLimit = 10 * time.Minute
+)
+
+var errNoInput = errors.New("the guest takes no input at the moment")
 
 // qemu is the client of qemu-guest-agent. That handles one request after the other, and never thaws
 // by itself on Linux.
@@ -23,10 +29,13 @@ type qemu struct {
 	// the machine's state, so a new primary thaws exactly when the freeze may be Duet's.
 	owed atomic.Bool
 	wake chan struct{} // for keepThawed
+	// thawSent says that the thaw that is owed may have run. It belongs to the turn.
+	thawSent bool
 
 	mu      sync.Mutex
 	open    bool
 	pending *exchange // or nil
+	since   time.Time // of pending
 }
 
 func newQEMU(life context.Context, send func([]byte, bool) bool, l limits) *qemu {
@@ -76,11 +85,19 @@ func (q *qemu) unlock() { <-q.turn }
 func (q *qemu) expect(x *exchange) (open bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.pending = x
+	q.pending, q.since = x, time.Now()
 	return q.open
 }
 
-// run sends an exchange's request and waits for its end. The caller has the turn.
+// working reports whether the agent has taken a command within some time, and is still at it.
+func (q *qemu) working(within time.Duration) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.pending != nil && q.pending.stage == replying && time.Since(q.since) < within
+}
+
+// run sends an exchange's request and waits for its end: up to a limit, if the agent has taken the
+// command within the time for an answer. The caller has the turn.
 func (q *qemu) run(ctx context.Context, limit time.Duration, x *exchange) error {
 	ctx, cancel := within(ctx, limit)
 	defer cancel()
@@ -89,13 +106,23 @@ func (q *qemu) run(ctx context.Context, limit time.Duration, x *exchange) error 
 	case !q.expect(x):
 		return ErrAbsent
 	case !q.send(x.request, q.owed.Load()):
-		return errors.New("the guest takes no input at the moment")
+		return errNoInput
 	}
-	select {
-	case <-x.done:
-		return x.err
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	var silent <-chan time.Time
+	if limit > q.limits.answer {
+		silent = time.After(q.limits.answer)
+	}
+	for {
+		select {
+		case <-x.done:
+			return x.err
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-silent:
+			if !q.working(limit) {
+				return fmt.Errorf("no reply within %v", q.limits.answer)
+			}
+		}
 	}
 }
 
@@ -119,7 +146,12 @@ func (q *qemu) post(ctx context.Context, limit time.Duration, command string) er
 
 // ping doesn't use guest-ping, which writes a line to the guest's syslog. It leaves the caller
 // time to try the other agent.
-func (q *qemu) ping(ctx context.Context) error { return q.post(ctx, q.limits.answer/3, "") }
+func (q *qemu) ping(ctx context.Context) error {
+	if q.owed.Load() && q.working(busyLimit) { // a slow hook is no hang
+		return nil
+	}
+	return q.post(ctx, q.limits.answer/3, "")
+}
 
 func (q *qemu) shutdown(ctx context.Context) error {
 	return q.post(ctx, q.limits.answer, "guest-shutdown")
@@ -186,15 +218,26 @@ func (q *qemu) tryFreeze(ctx context.Context) (frozen int, err error) {
 		return 0, errors.New("somebody else has frozen the file systems")
 	}
 	q.owed.Store(true)
-	if err = q.call(ctx, q.limits.freeze, "guest-fsfreeze-freeze", &frozen); unknownCommand(err) {
+	if err = q.call(ctx, q.limits.hook, "guest-fsfreeze-freeze", &frozen); unknownCommand(err) {
 		q.settle()
 	}
 	return frozen, err
 }
 
-// thaw makes one attempt. The caller has the turn.
+// thaw makes one attempt. The agent runs its hooks for each, frozen or not, so it is asked before
+// one is repeated. The caller has the turn.
 func (q *qemu) thaw() (thawed int, err error) {
-	err = q.call(q.life, q.limits.answer, "guest-fsfreeze-thaw", &thawed)
+	if q.thawSent {
+		frozen, err := q.isFrozen(q.life)
+		if err == nil && !frozen {
+			q.settle()
+		}
+		if err != nil || !frozen {
+			return 0, err
+		}
+	}
+	err = q.call(q.life, q.limits.thaw, "guest-fsfreeze-thaw", &thawed)
+	q.thawSent = !errors.Is(err, ErrAbsent) && !errors.Is(err, errNoInput)
 	done := err == nil
 	if _, refused := errors.AsType[*refusal](err); refused { // such as a thaw hook that has failed
 		frozen, err := q.isFrozen(q.life)
@@ -209,6 +252,7 @@ func (q *qemu) thaw() (thawed int, err error) {
 // settle notes that no thaw is owed. If the input is lost, the next request carries the note.
 func (q *qemu) settle() {
 	q.owed.Store(false)
+	q.thawSent = false
 	q.send(nil, false)
 }
 
