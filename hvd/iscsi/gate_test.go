@@ -217,6 +217,7 @@ func TestInspector(t *testing.T) {
 		"an address that wraps":          {commandPDU(1, cdbBlocks(scsiWrite16, 1<<64-1, ownFirst+2), nil, 0)},
 		"more data than blocks":          {commandPDU(1, cdbBlocks(scsiWrite16, ownFirst+ownCount-1, 1), slices.Concat(block, block), 512)},
 		"WRITE(10)":                      {commandPDU(1, cdb{0x2a, 0, 0, 0, 8, 0, 0, 0, 1}, block, 512)},
+		"another VM's mapping":           {commandPDU(1, cdbLBAStatus(ownFirst), nil, 0), commandPDU(2, cdbLBAStatus(ownFirst+ownCount), nil, 0)},
 		"FORMAT UNIT":                    {commandPDU(1, cdb{0x04}, nil, 0)},
 		"another unit":                   {changed(read, 9, 1)},
 		"a longer CDB":                   {append(changed(read, 4, 1), 0, 0, 0, 0)},

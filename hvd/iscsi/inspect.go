@@ -206,6 +206,12 @@ func (s *inspector) outOf(c cdb) (uint64, error) {
 			return block, nil
 		}
 		return n * block, nil
+	case scsiServiceIn16:
+		if what, n = "a look at the mapping", 1; c != cdbLBAStatus(lba) {
+			return outOfOther(c)
+		} else if within(s.Own, lba, n) {
+			return 0, nil
+		}
 	default:
 		return outOfOther(c)
 	}

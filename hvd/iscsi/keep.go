@@ -14,7 +14,9 @@ func (t *task) lengthy() bool {
 	switch t.cdb[0] {
 	case scsiTestUnitReady:
 		return t.ordered
-	case scsiInquiry, scsiModeSense, scsiReadCapacity10, scsiServiceIn16, scsiReserveIn:
+	case scsiServiceIn16:
+		return t.cdb[1] == actionLBAStatus
+	case scsiInquiry, scsiModeSense, scsiReadCapacity10, scsiReserveIn:
 		return false
 	}
 	return true

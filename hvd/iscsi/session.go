@@ -24,6 +24,7 @@ type Session struct {
 	otherType atomic.Bool   // a reservation of another type was seen
 	apart     atomic.Bool   // the target tells a port's registrations by portal group
 
+	noLBAStatus atomic.Bool // the target has no GET LBA STATUS
 	noWriteSame atomic.Bool // the target has no WRITE SAME(16)
 	inOrder     atomic.Bool // the target is istgt; see lapse
 

@@ -3,6 +3,8 @@ package iscsi_test
 import (
 	"bytes"
 	"context"
+	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,7 +14,10 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/ftlink/tenfold"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/internal/backuptest"
+	"github.com/duet-ft/duet/hvd/internal/cbw"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/vdisk"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
@@ -284,4 +289,58 @@ func BenchmarkAtSizeWrites(b *testing.B) {
 			b.ReportMetric(took[0]/float64(b.N*c.size*c.n)*1e9, "bare-ns/B")
 		})
 	}
+}
+
+// TestTgtHoles reads a thin disk as a snapshot does.
+func TestTgtHoles(t *testing.T) {
+	const size = 64 << 30
+	s := realSession(t, target.StartTgt, target.Config{Size: 2 * size, Thin: true})
+	ctx, d, written := t.Context(), diskOn(t, s, size), []uint64{0, 5<<30 + 4096, size - 512}
+	for _, at := range written {
+		noError(t, d.Write(ctx, at/512, bytes.Repeat([]byte{7}, 512)))
+	}
+	served := s.Served()
+	v, err := cbw.New(ctx, cbw.Config{Header: backuptest.New(1, size).Header, Disks: []cbw.Disk{d}})
+	noError(t, err)
+	v.IncludeAll()
+	var found []uint64
+	for err == nil {
+		var r stream.Run
+		if r, err = v.Next(ctx); r.Data != nil {
+			found = append(found, r.Offset+uint64(bytes.IndexByte(r.Data, 7)))
+		}
+		if s.Served()-served > 1000 {
+			t.Fatal("it reads the holes")
+		}
+	}
+	if err != io.EOF || !slices.Equal(found, written) {
+		t.Errorf("data is at %v: %v", found, err)
+	}
+}
+
+// BenchmarkAtSizeThinDisk sends the stream of a thin disk of 4 TB that holds 1 GiB, as a snapshot
+// does. The ratio is to the time that its data alone takes at a snapshot's rate.
+func BenchmarkAtSizeThinDisk(b *testing.B) {
+	const size, pieces, piece = 4e12, 64, 16 << 20
+	s := realSession(b, target.StartTgt, target.Config{Size: 4 << 40, Thin: true})
+	ctx, d := b.Context(), diskOn(b, s, size)
+	for n := range uint64(pieces) {
+		noError(b, d.Write(ctx, n*57<<30/512, tenfold.Fill(b, make([]byte, piece), "rows")))
+	}
+	v, err := cbw.New(ctx, cbw.Config{Header: backuptest.New(1, size).Header, Disks: []cbw.Disk{d}, Rate: api.DefaultRate << 20})
+	noError(b, err)
+	v.IncludeAll()
+	r, w := io.Pipe()
+	go func() { w.CloseWithError(stream.Send(ctx, w, v)) }()
+	took := seconds(func() {
+		from, err := stream.Receive(ctx, r)
+		for err == nil {
+			_, err = from.Next(ctx)
+		}
+		if err != io.EOF {
+			b.Fatal(err)
+		}
+	})
+	b.ReportMetric(took/(pieces*piece/float64(api.DefaultRate<<20)), "time/data")
+	b.ReportMetric(0, "ns/op")
 }
