@@ -51,7 +51,7 @@ verbose := -v -count=1 -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-matrix ci-hosts \
 	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
-	reference soak-pair soak-native soak-owners soak-backups soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
+	reference soak-pair soak-native soak-owners soak-backups backup-servers soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
@@ -102,6 +102,7 @@ help-all: help
 	@echo 'make soak-owners [DRAWS=n] [SEED=s] [PAIRS=n]   2,000 actions of owners and faults on top of each other, under one judge'
 	@echo 'make reference [CELLS=regexp] [GIB=n]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
 	@echo 'make soak-backups [BACKUPS=n] [SEED=s]   200 backups on native pairs, under random writes and faults'
+	@echo 'make backup-servers   the manual'"'"'s recipe on MinIO, and backups to rclone; needs micromamba'
 	@echo 'make soak-postgres [FAILOVERS=n]   PostgreSQL on 4 processors through 25 emulated failovers and switchovers'
 	@echo 'make soak-netboot     new servers booted by PXE, HTTP and proxy DHCP, and from all kinds of disks'
 	@echo 'make soak-update [CUTS=n] [ONLY=regexp]   updates of an emulated host whose power fails, and one of a pair whose guest is in use'
@@ -265,6 +266,11 @@ reference: packages
 soak-backups: packages
 	$(call tier,soak-backups) $(verbose) -backups $(or $(BACKUPS),200) -seed $(or $(SEED),0)
 
+# Debian has no MinIO, so it comes from conda-forge.
+backup-servers: packages
+	@test -x .cache/minio/bin/minio || micromamba create -y -q -p '$(CURDIR)/.cache/minio' -c conda-forge minio-server minio-client
+	PATH='$(CURDIR)/.cache/minio/bin':"$$PATH" $(call tier,backup-servers) $(verbose)
+
 soak-emulated: packages
 	$(call tier,soak-emulated) $(verbose) -failovers $(or $(FAILOVERS),25) $(if $(LIGHT),-light) $(on)
 
@@ -311,7 +317,7 @@ endif
 # The pair's volume is in memory: else this computer's fsync is all that is measured.
 bench-sizes: packages
 	$(call tier,bench-sizes) -p 1 $(verbose)
-	go test -p 1 -run '^$$' -bench 'AtSize|AtWireSpeed' -benchtime 1x ./ftlink/session ./hvd/{daemon,driver,internal/checkpoint,internal/smp,iscsi,machine,mem,vm}
+	go test -p 1 -run '^$$' -bench 'AtSize|AtWireSpeed' -benchtime 1x ./ftlink/session ./hvd/{backup,daemon,driver,internal/checkpoint,internal/smp,iscsi,machine,mem,vm}
 	go test -run '^$$' -bench AtSize -benchtime 3x ./hvd/daemon/volumecmd
 	TMPDIR=/dev/shm go test -run '^$$' -bench AtSize -benchtime 1x -timeout 1h $(native)
 

@@ -54,5 +54,6 @@ const (
 	ReasonUpdateFailed        Reason = "update-failed"        // the host's last update failed or was rolled back
 	ReasonSettingsPending     Reason = "settings-pending"     // a change of the host's settings isn't applied yet
 	ReasonBackupMissed        Reason = "backup-missed"        // a scheduled backup of a VM didn't happen
+	ReasonBackupUnpruned      Reason = "backup-unpruned"      // old backups of a VM can't be deleted
 	ReasonBackupDamaged       Reason = "backup-damaged"       // a stored backup of a VM is damaged
 )

@@ -91,6 +91,8 @@ type Partner struct {
 	Features string `json:"features,omitempty"`
 	// Extents says that it reads a volume with snapshots and with disks in several pieces.
 	Extents bool `json:"extents,omitempty"`
+	// Definitions is the newest version of the volume's definitions that it reads, from 7 on.
+	Definitions int `json:"definitions,omitempty"`
 	// MAC and LinkLocal are its other addresses on the management network.
 	MAC       string   `json:"mac,omitempty"`
 	LinkLocal []string `json:"link_local,omitempty"`

@@ -23,6 +23,9 @@ type VMBackups struct {
 	// Next is when the schedule is due next; nil: there is none.
 	Next    *time.Time `json:"next,omitempty"`
 	Backups []VMBackup `json:"backups"` // by VM, oldest first
+	// Unusable are backups that are unreadable, or lack a file or a backup that they build on. They
+	// may have only ID, VM, Time and Problem. An entry without an ID is an unreadable folder.
+	Unusable []VMBackup `json:"unusable,omitempty"`
 }
 
 // VMBackup is a complete backup of a VM.
@@ -41,6 +44,10 @@ type VMBackup struct {
 	StoredBytes int64  `json:"stored_bytes"` // the size of its own files
 	// Damaged says that it, or a backup that it builds on, has failed a verification.
 	Damaged bool `json:"damaged,omitempty"`
+	// Problem says what is wrong with a damaged one.
+	Problem string `json:"problem,omitempty"`
+	// Verified is the day on which its own files were last found intact.
+	Verified time.Time `json:"verified,omitzero"`
 	// Foreign says that another pair has made it. This one never prunes it or builds on it.
 	Foreign bool `json:"foreign,omitempty"`
 }
@@ -65,6 +72,10 @@ type RestoreRequest struct {
 	Replace bool `json:"replace,omitempty"`
 	// Key is the text of the age key file, for an encrypted backup. The host doesn't store it.
 	Key string `json:"key,omitempty"`
+	// SkipDamaged replaces bad blocks by zeros. The job's outcome and the host's log name them.
+	SkipDamaged bool `json:"skip_damaged,omitempty"`
+	// MemoryMiB is the restored VM's memory; default: as in the backup.
+	MemoryMiB int `json:"memory_mib,omitempty"`
 }
 
 // Snapshot is a whole copy of a VM on the volume.
@@ -87,6 +98,8 @@ type SnapshotRequest struct {
 type CloneRequest struct {
 	Name     string `json:"name" example:"\"db-test\""`
 	Snapshot string `json:"snapshot,omitempty"` // default: the VM as it is now
+	// MemoryMiB is the clone's memory; default: the original's.
+	MemoryMiB int `json:"memory_mib,omitempty"`
 }
 
 // VMBackups lists the backups at the pair's destination: those of one VM, or of all for "".

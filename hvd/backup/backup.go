@@ -2,34 +2,45 @@
 //
 // # Place
 //
-// The CLI uses it with a folder, the daemon with SFTP or S3 (hvd/daemon/internal/remote).
+// The CLI and the daemon use it with a folder, or with SFTP or S3 (hvd/backup/remote).
 //
 // # Layout
 //
-// A backup is the folder VM/ID, with these files:
+// A backup is the folder VM/ID, with these files. None is ever changed, renamed or needs removal,
+// so the login of a writer may be one that can only add files.
 //
-//	in-progress      empty; the first to be written, and removed when the backup is complete
-//	files.txt        the names of the files below, so that nothing else is ever deleted
-//	DISK.qcow2       the disk; its backing file is ../PARENT/DISK.qcow2
-//	DISK.index       where each cluster is in DISK.qcow2, and its checksum (index.go)
+//	in-progress      empty; the first to be written
+//	inventory.txt    the names of the files below, so that nothing else is ever deleted
+//	DISK.N.qcow2     layer N of a large disk (layer.go); it builds on the layer before it
+//	DISK.qcow2       the last layer; the first one's backing file is ../PARENT/DISK.qcow2
+//	DISK[.N].index   where each cluster is in the layer, and its checksum (index.go)
+//	partial.N.json   a checkpoint: the manifest so far
 //	definition.json  the VM's definition
 //	variables.fd     the firmware variables, if there are any
 //	index.key        if encrypted: the key of the index's checksums
-//	manifest.json    the last to be written
+//	manifest.json    describes all of these
+//	finished         empty; the last to be written. in-progress and checkpoints may go then
+//	checked.DATE     empty; Verify has read it
 //	damaged          what Verify or a restore has found
 //
 // If the backup is encrypted, the qcow2 files, the definition, the variables and the key are age
-// files, with .age added to their names. A file that is too large for the destination continues in
-// NAME.0001 and so on.
+// files, with .age added to their names. A file that is too large for the destination, or whose
+// head can't be written last there, continues in NAME.0001 and so on.
+//
+// An interrupted backup leaves its finished layers. The next one lists them in its own manifest,
+// and stores what differs from them. parent.go decides what a backup builds on.
+//
+// Format 1 is read, too. It has one uncompressed layer a disk, files.txt for inventory.txt, and is
+// finished when in-progress is gone.
 //
 // # Concurrency
 //
-// There are no locks, which a dead host would keep. A writer removes the unfinished backups of its
-// origin, in-progress first, and spares one that has a manifest after that. Their writers look for
-// in-progress after they have written the manifest, and give up if it is gone. So a backup whose
-// files are being removed never succeeds.
+// There are no locks, which a dead host would keep. Who removes an unfinished backup removes
+// in-progress first, then lists again, and spares what has a manifest or is named in one. A writer
+// looks for in-progress after it has written the manifest, also in the folders whose layers it
+// uses, and gives up if one is gone. So a backup whose files are being removed never succeeds.
 //
-// An incremental backup also gives up if its parent is no longer the newest backup by then. Prune
+// A backup that builds on anything also gives up if another one was finished meanwhile. Prune
 // removes a backup only after it has seen a newer one, and lists again before it does. So it sees
 // each child that will succeed.
 package backup
@@ -37,6 +48,9 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
+	"syscall"
 )
 
 // Errors to test for with errors.Is.
@@ -45,7 +59,38 @@ var (
 	ErrDamaged  = errors.New("damaged")
 	ErrKey      = errors.New("the backup is encrypted") // and no key, or a wrong one, was given
 	ErrFull     = errors.New("the destination is full")
+	// ErrPlain says that a key was given for a backup that anybody may have written.
+	ErrPlain = errors.New("the backup is not encrypted, although a key was given")
 )
+
+// Errors that a Destination may wrap.
+var (
+	// ErrUnreadable says that it works, but won't give out that file or folder. fs.ErrPermission
+	// and EIO mean the same.
+	ErrUnreadable = errors.New("the server refuses to read it")
+	// ErrUnreachable says that the network or the server is down.
+	ErrUnreachable = errors.New("the destination can't be reached")
+	// ErrSequential says that Create can't leave room for a head.
+	ErrSequential = errors.New("the destination writes files only from front to back")
+)
+
+func unreadable(err error) bool {
+	return errors.Is(err, ErrUnreadable) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EIO)
+}
+
+// Probe fails unless a file can be written to a destination and read back. It may leave the file.
+func Probe(ctx context.Context, dest Destination) error {
+	const name, text = "duet-probe.txt", "Duet has tested this destination. You can delete this file.\n"
+	if err := dest.Put(ctx, name, []byte(text)); err != nil {
+		return err
+	}
+	back := make([]byte, len(text))
+	err := dest.Read(ctx, name, 0, back)
+	if _ = dest.Remove(ctx, name); err == nil && string(back) != text {
+		return fmt.Errorf("%s doesn't keep what is written there", dest)
+	}
+	return err
+}
 
 // Destination stores files. Names are relative to its root, with slashes. Folders appear with their
 // first file. Its methods may be called concurrently.

@@ -1,12 +1,19 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/internal/backuptest"
+	"github.com/duet-ft/duet/hvd/internal/cbt"
 )
 
 func opener(l backuptest.Large) Opener {
@@ -80,4 +87,50 @@ func BenchmarkMemory(b *testing.B) {
 		}
 		b.ReportMetric(float64(backuptest.PeakMiB()), "restore-peak-MiB")
 	})
+}
+
+// programs is a disk with this computer's programs, and a table.
+func programs(b *testing.B, n int) (disk rows) {
+	for _, name := range must(filepath.Glob("/usr/bin/*")) {
+		if info, err := os.Lstat(name); err == nil && info.Mode().IsRegular() && len(disk) < n/2 {
+			content, _ := os.ReadFile(name) // else it is left out
+			disk = append(disk, content...)
+		}
+	}
+	return append(disk, newRows(n)...)[:n]
+}
+
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+// BenchmarkAtSizeSpace has the goals 6 disks, 1.1 of qemu-img's size, and 70 KiB.
+func BenchmarkAtSizeSpace(b *testing.B) {
+	_, ratio := againstQEMU(b, programs(b, 256<<20))
+	b.ReportMetric(spaceOfAYear(b, 800), "disks/year")
+	b.ReportMetric(ratio, "size/qemu-img")
+	b.ReportMetric(storedForAPage(b, 1024), "KiB/page")
+	b.ReportMetric(0, "ns/op")
+}
+
+// BenchmarkAtSizeAgainstRestic compares the processor time of encrypted full backups of the same
+// data into a folder. The goal is 1. What restic takes for an empty file isn't counted.
+func BenchmarkAtSizeAgainstRestic(b *testing.B) {
+	disk, dir := programs(b, 512<<20), b.TempDir()
+	restic := func(input []byte, args ...string) time.Duration {
+		cmd := exec.Command("restic", append(args, "--no-cache", "-r", filepath.Join(dir, "restic"))...)
+		cmd.Env, cmd.Stdin = append(os.Environ(), "RESTIC_PASSWORD=x"), bytes.NewReader(input)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			b.Fatalf("%v: %s", err, out)
+		}
+		return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	}
+	restic(nil, "init")
+	theirs := -restic([]byte{1}, "backup", "--stdin") + restic(disk, "backup", "--stdin")
+	h, before := newHistory(b, nil, backuptest.New(1, cluster), true), cpuTime()
+	must(Write(b.Context(), Folder(dir), "db", disk.open(cbt.New(cbt.Mark{Series: 1}, 0)), h.Options))
+	b.ReportMetric(float64(cpuTime()-before)/float64(theirs), "cpu/restic")
+	b.ReportMetric(0, "ns/op")
 }

@@ -14,6 +14,7 @@ import (
 	"io"
 
 	"filippo.io/age"
+	"golang.org/x/crypto/chacha20"
 	"golang.org/x/crypto/chacha20poly1305"
 )
 
@@ -25,7 +26,11 @@ const (
 
 // payload seals and opens the chunks of an age file (age-encryption.org/v1) in any order. The
 // library writes them only in order, and a qcow2 file's first cluster is known last.
-type payload struct{ aead cipher.AEAD }
+type payload struct {
+	aead     cipher.AEAD
+	key      []byte
+	preamble int64 // its length
+}
 
 // keyTap learns the file key that the library has drawn.
 type keyTap struct{ key []byte }
@@ -71,7 +76,7 @@ func payloadOf(fileKey, preamble []byte) (*payload, error) {
 		return nil, err
 	}
 	aead, err := chacha20poly1305.New(key)
-	return &payload{aead}, err
+	return &payload{aead, key, int64(len(preamble))}, err
 }
 
 func chunkNonce(n uint32, last bool) []byte {
@@ -90,13 +95,36 @@ func (p *payload) seal(b, plain []byte, n uint32, last bool) []byte {
 	return p.aead.Seal(b, chunkNonce(n, last), plain, nil)
 }
 
-// open fills plain from chunk n, which isn't the last.
-func (p *payload) open(plain, stored []byte, n uint32) bool {
+// locate returns where a byte of the plain text is in the file.
+func (p *payload) locate(offset uint64) int64 {
 	if p == nil {
-		return copy(plain, stored) == cluster
+		return int64(offset)
 	}
-	_, err := p.aead.Open(plain[:0], chunkNonce(n, false), stored, nil)
-	return err == nil
+	return p.preamble + int64(offset/cluster*sealedCluster+offset%cluster)
+}
+
+// decrypt returns, in place, the plain text from an offset on, which isn't in the last chunk.
+//
+// It skips the chunks' tags. Each cluster has a keyed checksum of its own, and a tag would need its
+// whole chunk, which holds several: a restore would fetch more, and lose more to damage.
+func (p *payload) decrypt(stored []byte, offset uint64) []byte {
+	if p == nil {
+		return stored
+	}
+	const block = 64
+	plain := stored[:0]
+	for len(stored) > 0 {
+		at := offset % cluster
+		n := min(uint64(len(stored)), cluster-at)
+		c, _ := chacha20.NewUnauthenticatedCipher(p.key, chunkNonce(uint32(offset/cluster), false)) // the sizes are right
+		c.SetCounter(uint32(1 + at/block))                                                          // RFC 8439, section 2.8
+		skip := make([]byte, at%block)
+		c.XORKeyStream(skip, skip)
+		c.XORKeyStream(stored[:n], stored[:n])
+		plain, offset = append(plain, stored[:n]...), offset+n
+		stored = stored[min(uint64(len(stored)), n+chacha20poly1305.Overhead):]
+	}
+	return plain
 }
 
 // encrypt returns a small file as it is stored.

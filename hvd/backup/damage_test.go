@@ -33,7 +33,7 @@ func TestDamagedFiles(t *testing.T) {
 	for _, encrypted := range []bool{false, true} {
 		h, sound, chain := threeBackups(t, encrypted)
 		for _, name := range slices.Sorted(maps.Keys(sound.files)) {
-			if path.Dir(name) != chain[1].dir() {
+			if path.Dir(name) != chain[1].dir() || path.Base(name) == finishedName {
 				continue
 			}
 			bits := 8 * len(sound.files[name])
@@ -156,8 +156,8 @@ func FuzzStored(f *testing.F) {
 		Replace(seed[:len(seed)-len(trailer(nil))])
 	f.Add(seed, sound.files[index])
 	f.Add(seed, bytes.Repeat([]byte{0xff}, 2*recordSize))
-	f.Add(seed, zeroRecord(0, 1).append(record{start: 1, host: 1 << 31}.append(nil)))
-	f.Add(strings.Replace(seed, "files.txt", "../../x", 1), []byte{})
+	f.Add(seed, zeroRecord(0, 1).append(record{start: 1, length: 1, offset: 1 << 40}.append(nil)))
+	f.Add(strings.Replace(seed, inventoryName, "../../x", 1), []byte{})
 	f.Add(strings.Replace(seed, `"head_bytes"`, `"piece_bytes": 1, "head_bytes"`, 1), []byte{1})
 	f.Fuzz(func(t *testing.T, text string, records []byte) {
 		dest := sound.clone()
@@ -170,6 +170,12 @@ func FuzzStored(f *testing.F) {
 		body := []byte(strings.NewReplacer("KEY", m.KeyID, "SUM", hexSum(records)).Replace(ids.Replace(text)))
 		dest.files[manifest], dest.files[index] = append(body, trailer(body)...), records
 		if s, err := Open(t.Context(), dest, "db", m.ID, nil); err == nil {
+			for n := 0; err == nil && n < 100; n++ {
+				_, err = s.Next(t.Context())
+			}
+			s.Close()
+		}
+		if s, _, err := Salvage(t.Context(), dest, "db", m.ID, nil); err == nil {
 			for n := 0; err == nil && n < 100; n++ {
 				_, err = s.Next(t.Context())
 			}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +11,7 @@ import (
 )
 
 // cleanupLimit is how long work that was cancelled may clean up.
-const cleanupLimit = 15 * time.Second
+const cleanupLimit = 10 * time.Second
 
 // lingering returns a context that ends cleanupLimit after ctx.
 func lingering(ctx context.Context) (_ context.Context, stop func()) {
@@ -63,6 +64,11 @@ type source struct {
 
 func (m *Manifest) source(d Destination, name string) source { return source{m.file(name), d, m} }
 
+// folder is the ID of the folder that has it.
+func (s source) folder() string { return cmp.Or(s.From, s.of.ID) }
+
+func (s source) dir() string { return s.of.VM + "/" + s.folder() }
+
 func (s source) damage(text string) error { return &Damage{VM: s.of.VM, ID: s.of.ID, Text: text} }
 
 func (s source) readAt(ctx context.Context, p []byte, offset int64) error {
@@ -72,8 +78,11 @@ func (s source) readAt(ctx context.Context, p []byte, offset int64) error {
 	for len(p) > 0 {
 		name, at, left := s.locate(offset)
 		n := min(left, int64(len(p)))
-		if err := s.dest.Read(ctx, s.of.dir()+"/"+name, at, p[:n]); err != nil {
-			return s.explain(ctx, fmt.Errorf("%s/%s can't be read: %w", s.of.dir(), name, err))
+		switch err := s.dest.Read(ctx, s.dir()+"/"+name, at, p[:n]); {
+		case unreadable(err):
+			return s.damage(printable(fmt.Sprintf("%s can't be read: %v", name, err)))
+		case err != nil:
+			return s.explain(ctx, fmt.Errorf("%s/%s can't be read: %w", s.dir(), name, err))
 		}
 		p, offset = p[n:], offset+n
 	}
@@ -84,12 +93,13 @@ func (s source) readAt(ctx context.Context, p []byte, offset int64) error {
 // a destination that has failed.
 func (s source) explain(ctx context.Context, failure error) error {
 	files, err := listFiles(ctx, s.dest, s.of.dir())
-	switch {
-	case err != nil:
-		return failure
-	case !files.has(manifestName) && !files.has(progressName):
+	if err == nil && !files.has(manifestName) && !files.has(progressName) {
 		return fmt.Errorf("%w: %s has disappeared from %s", ErrNotFound, s.of.dir(), s.dest)
-	case files.lack(s.StoredFile) != "":
+	}
+	if err == nil && s.From != "" {
+		files, err = listFiles(ctx, s.dest, s.dir())
+	}
+	if err == nil && files.lack(s.StoredFile) != "" {
 		return s.damage(files.lack(s.StoredFile))
 	}
 	return failure
@@ -113,23 +123,27 @@ type input struct {
 	offset int64
 	buf    []byte
 	hash   *xxh3.Hasher
+	ended  bool
 }
 
 func newInput(s source, buffer int64) *input {
-	return &input{s, s.HeadBytes, make([]byte, min(buffer, s.Bytes)), xxh3.New()}
+	return &input{source: s, offset: s.HeadBytes, buf: make([]byte, min(buffer, s.Bytes)), hash: xxh3.New()}
 }
 
-// next returns the next bytes, or none at the end. It returns the last ones only if the file's
-// checksum is right.
+// next returns the next bytes, or none at the end. The last ones come with an error unless the
+// file's checksum is right.
 func (in *input) next(ctx context.Context) ([]byte, error) {
+	if in.ended {
+		return nil, nil
+	}
 	b := in.buf[:min(int64(len(in.buf)), in.Bytes-in.offset)]
 	if err := in.readAt(ctx, b, in.offset); err != nil {
 		return nil, err
 	}
 	in.hash.Write(b)
 	in.offset += int64(len(b))
-	if in.offset == in.Bytes && hexOf(in.hash.Sum128()) != in.Sum {
-		return nil, in.damage(mismatch(in.Name))
+	if in.ended = in.offset == in.Bytes; in.ended && hexOf(in.hash.Sum128()) != in.Sum {
+		return b, in.damage(mismatch(in.Name))
 	}
 	return b, nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,25 +18,34 @@ import (
 )
 
 const (
-	format = 1
-	// maxChain is how many backups a restore reads at most: a full one and a month of daily ones.
-	maxChain = 32
+	format = 2
+	// maxChain is how many backups a restore reads at most.
+	maxChain = 64
 
-	manifestName   = "manifest.json"
-	progressName   = "in-progress"
-	inventoryName  = "files.txt"
-	damagedName    = "damaged"
+	manifestName = "manifest.json"
+	progressName = "in-progress"
+	finishedName = "finished"
+	checkedName  = "checked" // and the date
+	damagedName  = "damaged"
+	// inventoryName isn't that of format 1, whose releases would remove layers that are still used.
+	inventoryName  = "inventory.txt"
+	inventoryName1 = "files.txt"
+	imageSuffix    = ".qcow2"
+	indexSuffix    = ".index"
 	definitionName = "definition.json"
 	variablesName  = "variables.fd"
 	keyName        = "index.key"
 	ageSuffix      = ".age"
 
-	maxManifest = 256 << 10
+	maxManifest = 4 << 20
 	maxSmall    = 4 << 20 // of the files that are read whole
 	maxHead     = 128 << 10
 	maxPieces   = 10000
 	idTime      = "20060102-150405"
+	checkedTime = "20060102"
 )
+
+func checkpointName(n int) string { return fmt.Sprintf("partial.%d.json", n) }
 
 var (
 	validVM   = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
@@ -59,10 +69,13 @@ type Manifest struct {
 	Time     time.Time `json:"time"`
 	// Chain has the IDs of the backups that this one builds on, from the full one to its parent.
 	Chain []string `json:"chain,omitempty"`
+	// Level is 1, 2 or 3 if it was expected to be the last backup of a day, a week or a month.
+	Level int `json:"level,omitempty"`
 
 	Consistency string        `json:"consistency"`
 	Note        string        `json:"note,omitempty"`
 	Mark        string        `json:"mark,omitempty"`
+	Since       string        `json:"since,omitempty"` // as of its stream
 	Disks       []stream.Disk `json:"disks"`
 	// ReadBytes is how much of the disks was read: all, or what had changed since the parent.
 	ReadBytes int64 `json:"read_bytes"`
@@ -72,6 +85,7 @@ type Manifest struct {
 	Salt  string `json:"salt"`
 	KeyID string `json:"key_id"`
 
+	// Files has each layer's index behind its qcow2 file, and a disk's layers from the first to the last.
 	Files []StoredFile `json:"files"`
 }
 
@@ -80,6 +94,10 @@ type Manifest struct {
 type StoredFile struct {
 	Name  string `json:"name"`
 	Bytes int64  `json:"bytes"`
+	// From is the ID of the interrupted backup in whose folder it is; empty: it is in its own.
+	From string `json:"from,omitempty"`
+	// HeadApart says that the first piece has only the head.
+	HeadApart bool `json:"head_apart,omitempty"`
 	// PieceBytes is the size of the pieces, if it has several: NAME, NAME.0001 and so on.
 	PieceBytes int64 `json:"piece_bytes,omitempty"`
 	// The head of a qcow2 file is written last, so it has a checksum of its own.
@@ -99,11 +117,30 @@ func pieceName(name string, n int64) string {
 // locate returns the piece that has a byte of the file, the byte's offset in it, and how many bytes
 // the piece has from there on.
 func (f StoredFile) locate(offset int64) (name string, at, left int64) {
+	first, size := int64(0), f.Bytes
+	if f.HeadApart {
+		if offset < f.HeadBytes {
+			return f.Name, offset, f.HeadBytes - offset
+		}
+		first, offset, size = 1, offset-f.HeadBytes, size-f.HeadBytes
+	}
 	if f.PieceBytes == 0 {
-		return f.Name, offset, f.Bytes - offset
+		return pieceName(f.Name, first), offset, size - offset
 	}
 	at = offset % f.PieceBytes
-	return pieceName(f.Name, offset/f.PieceBytes), at, min(f.PieceBytes-at, f.Bytes-offset)
+	return pieceName(f.Name, first+offset/f.PieceBytes), at, min(f.PieceBytes-at, size-offset)
+}
+
+// pieces yields their names and sizes.
+func (f StoredFile) pieces() iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		for offset := int64(0); ; {
+			name, _, size := f.locate(offset)
+			if offset += size; !yield(name, size) || offset >= f.Bytes {
+				return
+			}
+		}
+	}
 }
 
 // Parent is the ID of the backup that m builds on; empty: it is a full one.
@@ -120,13 +157,28 @@ func (m *Manifest) API() api.VMBackup {
 		ID: m.ID, VM: m.VM, UUID: m.UUID, Time: m.Time, Parent: m.Parent(),
 		Consistency: m.Consistency, Note: m.Note, Encrypted: m.Encrypted,
 	}
-	for _, d := range m.Disks {
-		b.DiskBytes += int64(d.Size)
-	}
+	b.DiskBytes = int64(m.diskBytes())
 	for _, f := range m.Files {
 		b.StoredBytes += f.Bytes
 	}
 	return b
+}
+
+// ResumedBytes is the size of the files that it has taken over from interrupted backups.
+func (m *Manifest) ResumedBytes() (n int64) {
+	for _, f := range m.Files {
+		if f.From != "" {
+			n += f.Bytes
+		}
+	}
+	return n
+}
+
+func (m *Manifest) diskBytes() (n uint64) {
+	for _, d := range m.Disks {
+		n += d.Size
+	}
+	return n
 }
 
 func (m *Manifest) dir() string { return m.VM + "/" + m.ID }
@@ -139,22 +191,43 @@ func (m *Manifest) secret(name string) string {
 	return name
 }
 
-func (m *Manifest) imageName(disk int) string { return m.secret(m.Disks[disk].Name + ".qcow2") }
-func (m *Manifest) indexName(disk int) string { return m.Disks[disk].Name + ".index" }
+func (m *Manifest) imageName(disk int) string { return m.secret(m.Disks[disk].Name + imageSuffix) }
+func (m *Manifest) indexName(disk int) string { return m.Disks[disk].Name + indexSuffix }
 
-// file returns the zero value if there is none of that name.
+// file returns the zero value if the backup's own folder has none of that name.
 func (m *Manifest) file(name string) StoredFile {
-	if i := slices.IndexFunc(m.Files, func(f StoredFile) bool { return f.Name == name }); i >= 0 {
+	if i := slices.IndexFunc(m.Files, func(f StoredFile) bool { return f.Name == name && f.From == "" }); i >= 0 {
 		return m.Files[i]
 	}
 	return StoredFile{}
+}
+
+type layerFiles struct{ image, index StoredFile }
+
+// layers returns those of a disk, from the first to the last.
+func (m *Manifest) layers(disk int) (list []layerFiles) {
+	prefix := m.Disks[disk].Name + "."
+	for i, f := range m.Files {
+		if stem, ok := strings.CutSuffix(f.Name, indexSuffix); ok && i > 0 && strings.HasPrefix(f.Name, prefix) {
+			if image := m.Files[i-1]; image.Name == m.secret(stem+imageSuffix) && image.From == f.From {
+				list = append(list, layerFiles{image, f})
+			}
+		}
+	}
+	return list
+}
+
+// hasTop reports whether a disk has its last layer.
+func (m *Manifest) hasTop(disk int) bool {
+	list := m.layers(disk)
+	return len(list) > 0 && list[len(list)-1].image == m.file(m.imageName(disk))
 }
 
 // header describes the whole VM, but for its definition and variables.
 func (m *Manifest) header() stream.Header {
 	return stream.Header{
 		VM: m.VM, UUID: m.UUID, Time: m.Time, Disks: m.Disks,
-		Consistency: m.Consistency, Note: m.Note, Bytes: uint64(m.API().DiskBytes),
+		Consistency: m.Consistency, Note: m.Note, Bytes: m.diskBytes(),
 	}
 }
 
@@ -188,6 +261,17 @@ func (m *Manifest) encode() ([]byte, error) {
 // parseManifest reads the manifest in the folder vm/id. The folder names the VM, so that it can be
 // renamed.
 func parseManifest(b []byte, vm, id string) (*Manifest, error) {
+	m, err := parseCheckpoint(b, vm, id)
+	for disk := 0; err == nil && disk < len(m.Disks); disk++ {
+		if !m.hasTop(disk) {
+			return nil, errors.New(manifestName + " is invalid")
+		}
+	}
+	return m, err
+}
+
+// parseCheckpoint is parseManifest for one that may lack files.
+func parseCheckpoint(b []byte, vm, id string) (*Manifest, error) {
 	n := len(b) - len(trailer(nil))
 	if n < 0 || !bytes.Equal(b[n:], trailer(b[:n])) {
 		return nil, errors.New(mismatch(manifestName))
@@ -207,17 +291,14 @@ func parseManifest(b []byte, vm, id string) (*Manifest, error) {
 func (m *Manifest) valid() bool {
 	h := m.header()
 	h.Mark = m.Mark
-	ok := h.Check() == nil && m.Format == format && len(m.Chain) < maxChain
+	ok := h.Check() == nil && m.Format > 0 && len(m.Chain) < maxChain
 	for _, id := range m.Chain {
 		ok = ok && validID.MatchString(id) && id != m.ID
 	}
 	for _, f := range m.Files {
 		ok = ok && validFile.MatchString(f.Name) && f.Bytes >= 0 && f.Bytes <= 2*stream.MaxBytes &&
 			f.HeadBytes >= 0 && f.HeadBytes <= min(f.Bytes, maxHead) &&
-			(f.PieceBytes == 0 || f.PieceBytes > f.Bytes/maxPieces)
-	}
-	for i := range m.Disks {
-		ok = ok && m.file(m.imageName(i)).HeadBytes >= cluster && m.file(m.indexName(i)).Name != ""
+			(f.PieceBytes == 0 || f.PieceBytes > f.Bytes/maxPieces) && (f.From == "" || validID.MatchString(f.From))
 	}
 	return ok
 }

@@ -22,6 +22,7 @@ type memory struct {
 	maxFile int64
 	// before and after are called around each operation. An error of after hides its success.
 	before, after func(op, name string) error
+	hangs         string // the operation that ends only with its context
 }
 
 // disk is what several users of a destination share. Files are replaced, never changed.
@@ -40,6 +41,9 @@ func (m *memory) clone() *memory {
 func (m *memory) do(ctx context.Context, op, name string, f func() error) (err error) {
 	if m.before != nil {
 		err = m.before(op, name)
+	}
+	if op == m.hangs {
+		<-ctx.Done()
 	}
 	if err = errors.Join(err, context.Cause(ctx)); err != nil {
 		return err
@@ -207,7 +211,7 @@ func (h *history) backUp() *Manifest {
 }
 
 func (h *history) restore(m *Manifest) error {
-	s, err := Open(context.Background(), h.dest, "db", m.ID, h.keys)
+	s, err := Open(context.Background(), h.dest, "db", m.ID, map[bool]Keys{true: h.keys}[m.Encrypted])
 	if err != nil {
 		return err
 	}
@@ -234,10 +238,17 @@ func (h *history) noLeftovers() {
 	m := h.dest.(*memory)
 	left := maps.Clone(m.files)
 	for _, b := range h.list() {
-		delete(left, path.Join(b.dir(), manifestName))
+		for _, name := range []string{manifestName, finishedName, checkedName + "." + b.Checked.Format(checkedTime)} {
+			delete(left, path.Join(b.dir(), name))
+		}
 		for _, f := range b.Files {
-			for n := range int64(20) {
-				delete(left, path.Join(b.dir(), pieceName(f.Name, n)))
+			dir := b.dir()
+			if f.From != "" {
+				dir = path.Join(b.VM, f.From)
+				delete(left, path.Join(dir, inventoryName))
+			}
+			for name := range f.pieces() {
+				delete(left, path.Join(dir, name))
 			}
 		}
 	}
@@ -250,4 +261,10 @@ func lowerMaxEarly(t *testing.T, n int) {
 	was := maxEarly
 	maxEarly = n
 	t.Cleanup(func() { maxEarly = was })
+}
+
+func lowerLayers(t *testing.T, bytes uint64) {
+	size, time := minLayer, minLayerTime
+	minLayer, minLayerTime = bytes, 0
+	t.Cleanup(func() { minLayer, minLayerTime = size, time })
 }

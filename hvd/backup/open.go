@@ -15,8 +15,19 @@ import (
 // Open returns a backup as a whole stream without early runs; for an empty id, the newest under
 // that name, whoever's it is: a restore asks Wanted.Newest first.
 // Every cluster is checked: damage ends the stream with an ErrDamaged. A missing or wrong key is
-// found at once. ctx bounds only the opening.
+// found at once, and so is a backup that needs none. ctx bounds only the opening.
 func Open(ctx context.Context, dest Destination, vm, id string, keys Keys) (stream.Source, error) {
+	return open(ctx, dest, vm, id, keys, nil)
+}
+
+// Salvage is Open for a damaged backup: its stream has zeros in the place of bad clusters.
+func Salvage(ctx context.Context, dest Destination, vm, id string, keys Keys) (stream.Source, *Losses, error) {
+	losses := &Losses{}
+	from, err := open(ctx, dest, vm, id, keys, losses)
+	return from, losses, err
+}
+
+func open(ctx context.Context, dest Destination, vm, id string, keys Keys, losses *Losses) (stream.Source, error) {
 	c, err := scan(ctx, dest, vm)
 	if err != nil {
 		return nil, err
@@ -33,20 +44,20 @@ func Open(ctx context.Context, dest Destination, vm, id string, keys Keys) (stre
 		return nil, c.advise(err)
 	}
 	r := &reader{
-		fetcher: fetcher{dest: dest, chain: chain, keys: keys}, header: s.m.header(), catalog: c,
-		full: make(chan *batch), free: make(chan *batch, 2),
+		fetcher: fetcher{dest: dest, catalog: c, chain: chain, keys: keys, losses: losses}, header: s.m.header(),
+		full: make(chan *batch, batches), free: make(chan *batch, batches),
 	}
 	if err := r.readSmallFiles(ctx); err != nil {
 		remember(ctx, dest, err)
 		return nil, c.advise(err)
 	}
-	r.free <- &batch{}
-	r.free <- &batch{}
+	for range batches {
+		r.free <- &batch{}
+	}
 	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
 		defer close(r.full)
-		r.err = cmp.Or(r.produce(ctx, r.free, r.full), ctx.Err()) // Close drops batches
-		remember(ctx, dest, r.err)
+		r.produced = cmp.Or(r.produce(ctx, r.free, r.full), ctx.Err()) // Close drops batches
 	}()
 	return r, nil
 }
@@ -74,39 +85,55 @@ func (c catalog) advise(err error) error {
 	return err
 }
 
-// reader hands out one batch while the next is fetched.
+// reader hands out one batch while the next ones are fetched.
 type reader struct {
 	fetcher
-	header  stream.Header
-	catalog catalog
+	header stream.Header
 
 	stop       context.CancelFunc
 	full, free chan *batch
-	err        error // set when full is closed
+	produced   error // set when full is closed
 
 	batch *batch
 	runs  []stream.Run // what is left of it
+	err   error        // that has ended the stream
 }
 
 func (r *reader) readSmallFiles(ctx context.Context) (err error) {
 	m := r.chain[len(r.chain)-1]
 	key := indexKey(m.Salt, nil)
-	if m.Encrypted {
-		if len(r.keys) == 0 {
-			return fmt.Errorf("%w: give its key file", ErrKey)
-		}
-		if key, err = r.readSmall(ctx, m, keyName); err != nil {
+	switch {
+	case m.Encrypted && len(r.keys) == 0:
+		return fmt.Errorf("%w: give its key file", ErrKey)
+	case m.Encrypted:
+		if key, err = r.readNewest(ctx, keyName); err != nil {
 			return err
 		}
+	case len(r.keys) > 0:
+		return fmt.Errorf("%w: if you trust backup %s, restore it without the key", ErrPlain, m.ID)
 	}
 	if r.sums, err = newSummer(key); err != nil {
 		return &Damage{VM: m.VM, ID: m.ID, Text: err.Error()}
 	}
-	if r.header.Definition, err = r.readSmall(ctx, m, definitionName); err != nil {
+	if r.header.Definition, err = r.readNewest(ctx, definitionName); err != nil {
 		return err
 	}
-	r.header.Variables, err = r.readSmall(ctx, m, variablesName)
+	r.header.Variables, err = r.readNewest(ctx, variablesName)
 	return err
+}
+
+// readNewest reads a small file of the backup. Where damage is skipped, an older backup's will do.
+func (r *reader) readNewest(ctx context.Context, name string) ([]byte, error) {
+	b, err := r.readSmall(ctx, r.chain[len(r.chain)-1], name)
+	if cause, damaged := errors.AsType[*Damage](err); damaged && r.losses != nil {
+		for _, m := range slices.Backward(r.chain[:len(r.chain)-1]) {
+			if b, err := r.readSmall(ctx, m, name); err == nil {
+				r.losses.doubt(cause, "that of backup "+m.ID+" was taken")
+				return b, nil
+			}
+		}
+	}
+	return b, err
 }
 
 // readSmall returns nil if the backup has no such file.
@@ -134,33 +161,43 @@ func (r *reader) readSmall(ctx context.Context, m *Manifest, name string) ([]byt
 func (r *reader) Header() *stream.Header { return &r.header }
 
 func (r *reader) Next(ctx context.Context) (stream.Run, error) {
-	for len(r.runs) == 0 {
-		if r.batch != nil {
-			r.free <- r.batch
-			r.batch = nil
-		}
-		select {
-		case r.batch = <-r.full:
-		case <-ctx.Done():
-			return stream.Run{}, context.Cause(ctx)
-		}
-		switch {
-		case r.batch != nil:
-			r.runs = r.batch.runs
-		case r.err == nil:
-			return stream.Run{}, io.EOF
-		default:
-			return stream.Run{}, r.catalog.advise(r.err)
-		}
+	for len(r.runs) == 0 && r.err == nil {
+		r.err = r.nextBatch(ctx)
+	}
+	if r.err != nil {
+		return stream.Run{}, r.err
 	}
 	run := r.runs[0]
 	r.runs = r.runs[1:]
 	return run, nil
 }
 
+func (r *reader) nextBatch(ctx context.Context) (err error) {
+	if r.batch != nil {
+		r.free <- r.batch
+	}
+	defer context.AfterFunc(ctx, r.stop)()
+	if r.batch = <-r.full; r.batch == nil {
+		err = cmp.Or(r.produced, io.EOF)
+	} else if err = r.settle(r.batch); err == nil {
+		r.runs = r.batch.runs
+		return nil
+	}
+	if r.stop(); ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if err == io.EOF && r.losses != nil {
+		remember(ctx, r.dest, r.losses.Damage())
+	}
+	remember(ctx, r.dest, err)
+	return r.catalog.advise(err)
+}
+
 func (r *reader) Close() error {
 	r.stop()
-	for range r.full {
+	for b := range r.full {
+		b.fetched.Wait()
 	}
+	r.runs, r.err = nil, cmp.Or(r.err, context.Canceled)
 	return nil
 }

@@ -1,8 +1,8 @@
 package backup
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/zeebo/xxh3"
@@ -11,7 +11,7 @@ import (
 const (
 	// outputBuffer is what a destination is given at once.
 	outputBuffer = 16 * sealedCluster
-	// smallBuffer is enough for an index, which grows by 24 bytes a cluster.
+	// smallBuffer is enough for an index, which grows by 32 bytes a cluster.
 	smallBuffer = 64 << 10
 )
 
@@ -23,15 +23,13 @@ type uploader struct {
 	dest Destination
 	dir  string
 
-	busy    sync.WaitGroup // with the buffer that was flushed last
-	commits sync.WaitGroup
-	slots   chan struct{}  // one for each commit under way
-	spare   map[int][]byte // by capacity: the buffer that was flushed last
-	outputs []*output
+	busy  sync.WaitGroup // with the buffer that was flushed last
+	spare map[int][]byte // by capacity: the buffer that was flushed last
+	open  map[*output]bool
 }
 
 func newUploader(ctx context.Context, dest Destination, dir string) *uploader {
-	u := &uploader{dest: dest, dir: dir, slots: make(chan struct{}, 2), spare: map[int][]byte{}}
+	u := &uploader{dest: dest, dir: dir, spare: map[int][]byte{}, open: map[*output]bool{}}
 	u.ctx, u.fail = context.WithCancelCause(ctx)
 	return u
 }
@@ -42,18 +40,13 @@ func (u *uploader) check(err error) {
 	}
 }
 
-// wait returns when all that was flushed or committed is stored.
-func (u *uploader) wait() error {
-	u.busy.Wait()
-	u.commits.Wait()
-	return context.Cause(u.ctx)
-}
+func (u *uploader) err() error { return context.Cause(u.ctx) }
 
 // close interrupts what is under way, and frees the files that weren't committed.
 func (u *uploader) close() {
 	u.fail(nil)
-	_ = u.wait()
-	for _, o := range u.outputs {
+	u.busy.Wait()
+	for o := range u.open {
 		o.close()
 	}
 }
@@ -62,18 +55,20 @@ func (u *uploader) close() {
 type output struct {
 	StoredFile
 	u    *uploader
-	size int // of buf
+	name func() string // is asked with the first buffer
+	size int           // of buf
 	buf  []byte
 	hash *xxh3.Hasher
-	// The first piece stays open for the head. The current one is nil while it is the first.
+	// first is the piece that stays open for the head, unless that is apart. The current one is nil
+	// while it is the first.
 	first, current File
 }
 
 // create begins a file, which the destination learns of with the first buffer.
-func (u *uploader) create(name string, head, buffer int) *output {
-	f := StoredFile{Name: name, Bytes: int64(head), HeadBytes: int64(head)}
-	o := &output{StoredFile: f, u: u, size: buffer, hash: xxh3.New()}
-	u.outputs = append(u.outputs, o)
+func (u *uploader) create(name func() string, head, buffer int) *output {
+	f := StoredFile{Bytes: int64(head), HeadBytes: int64(head)}
+	o := &output{StoredFile: f, u: u, name: name, size: buffer, hash: xxh3.New()}
+	u.open[o] = true
 	return o
 }
 
@@ -91,7 +86,7 @@ func (o *output) room(n int) []byte {
 func (o *output) flush() {
 	u, full := o.u, o.buf
 	u.busy.Wait()
-	o.buf, u.spare[o.size] = u.spare[o.size], full[:0]
+	o.buf, u.spare[o.size], o.Name = u.spare[o.size], full[:0], o.name()
 	if u.ctx.Err() == nil {
 		o.hash.Write(full)
 		u.busy.Go(func() { u.check(o.store(full)) })
@@ -100,27 +95,40 @@ func (o *output) flush() {
 
 // store appends to the file, and begins new pieces as needed.
 func (o *output) store(b []byte) (err error) {
-	u, limit := o.u, o.u.dest.MaxFile()
-	if o.first == nil {
-		if o.first, err = u.dest.Create(u.ctx, u.dir+"/"+o.Name, int(o.HeadBytes)); err != nil {
+	u := o.u
+	if o.first == nil && !o.HeadApart {
+		o.first, err = u.dest.Create(u.ctx, u.dir+"/"+o.Name, int(o.HeadBytes))
+		if o.HeadApart = errors.Is(err, ErrSequential); err != nil && !o.HeadApart {
 			return err
 		}
 	}
 	for len(b) > 0 {
-		n := int64(len(b))
-		if limit > 0 {
-			n = min(n, limit-o.Bytes%limit)
+		n, counted := int64(len(b)), o.Bytes
+		if o.HeadApart {
+			counted -= o.HeadBytes
 		}
-		if limit > 0 && o.Bytes > 0 && o.Bytes%limit == 0 {
+		limit := u.dest.MaxFile()
+		if limit > 0 {
+			n = min(n, limit-counted%limit)
+		}
+		full := limit > 0 && counted > 0 && counted%limit == 0
+		if full {
+			o.PieceBytes = limit
+		}
+		if full || o.HeadApart && counted == 0 {
 			if err := o.endPiece(); err != nil {
 				return err
 			}
-			o.PieceBytes = limit
-			if o.current, err = u.dest.Create(u.ctx, u.dir+"/"+pieceName(o.Name, o.Bytes/limit), 0); err != nil {
+			name, _, _ := o.locate(o.Bytes)
+			if o.current, err = u.dest.Create(u.ctx, u.dir+"/"+name, 0); err != nil {
 				return err
 			}
 		}
-		if err := cmp.Or(o.current, o.first).Write(b[:n]); err != nil {
+		piece := o.current
+		if piece == nil {
+			piece = o.first
+		}
+		if err := piece.Write(b[:n]); err != nil {
 			return err
 		}
 		b, o.Bytes = b[n:], o.Bytes+n
@@ -128,35 +136,31 @@ func (o *output) store(b []byte) (err error) {
 	return nil
 }
 
-// endPiece commits the current piece in the background, like commit.
 func (o *output) endPiece() error {
-	if piece := o.current; piece != nil {
-		o.current = nil
-		o.u.commit(piece, nil)
+	piece := o.current
+	if o.current = nil; piece == nil {
+		return nil
 	}
-	return context.Cause(o.u.ctx)
+	defer piece.Close()
+	return piece.Commit(nil)
 }
 
-// commit ends a file in the background: a destination may take long to make it durable, and the
-// source can't wait. A third file waits for its turn, since each may hold buffers.
-func (u *uploader) commit(f File, head []byte) {
-	u.slots <- struct{}{}
-	u.commits.Go(func() {
-		u.check(f.Commit(head))
-		f.Close()
-		<-u.slots
-	})
-}
-
-// commit ends the file. It is stored when the uploader's wait returns.
+// commit ends the file. It is stored unless the uploader has failed.
 func (o *output) commit(head []byte) StoredFile {
+	u := o.u
 	o.flush()
-	o.u.busy.Wait()
-	if o.endPiece() == nil {
-		o.u.commit(o.first, head)
-		o.first = nil
+	if u.busy.Wait(); u.err() == nil {
+		u.check(o.endPiece())
 	}
-	if o.buf, o.Sum = nil, hexOf(o.hash.Sum128()); len(head) > 0 {
+	switch {
+	case u.err() != nil:
+	case o.HeadApart:
+		u.check(u.dest.Put(u.ctx, u.dir+"/"+o.Name, head))
+	default:
+		u.check(o.first.Commit(head))
+	}
+	o.close()
+	if o.Sum = hexOf(o.hash.Sum128()); len(head) > 0 {
 		o.HeadSum = hexSum(head)
 	}
 	return o.StoredFile
@@ -168,4 +172,5 @@ func (o *output) close() {
 			f.Close()
 		}
 	}
+	delete(o.u.open, o)
 }

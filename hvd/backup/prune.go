@@ -14,6 +14,8 @@ import (
 // and keeps the newest of each; a backup stays if any rule keeps it. All 0: all stay.
 type Retention struct {
 	Last, Daily, Weekly, Monthly int
+	// After, unless it is zero, keeps all that are later. No number of forged backups displaces those.
+	After time.Time
 	// Location is where days begin; nil: UTC. Weeks begin on Monday.
 	Location *time.Location
 }
@@ -27,9 +29,9 @@ func (r Retention) Keep(times []time.Time) []bool {
 		period func(i int, t time.Time) int
 	}{
 		{max(1, r.Last), func(i int, _ time.Time) int { return i }},
-		{r.Daily, func(_ int, t time.Time) int { return t.Year()*1000 + t.YearDay() }},
-		{r.Weekly, func(_ int, t time.Time) int { year, week := t.ISOWeek(); return year*100 + week }},
-		{r.Monthly, func(_ int, t time.Time) int { return t.Year()*100 + int(t.Month()) }},
+		{r.Daily, func(_ int, t time.Time) int { return day(t) }},
+		{r.Weekly, func(_ int, t time.Time) int { return week(t) }},
+		{r.Monthly, func(_ int, t time.Time) int { return month(t) }},
 	}
 	if r.keepsAll() {
 		rules[0].count = len(times)
@@ -42,14 +44,28 @@ func (r Retention) Keep(times []time.Time) []bool {
 			}
 		}
 	}
+	for i, t := range times {
+		keep[i] = keep[i] || !r.After.IsZero() && t.After(r.After)
+	}
 	return keep
 }
 
-func (r Retention) keepsAll() bool { return max(r.Last, r.Daily, r.Weekly, r.Monthly) <= 0 }
+func day(t time.Time) int   { return t.Year()*1000 + t.YearDay() }
+func month(t time.Time) int { return t.Year()*100 + int(t.Month()) }
+
+func week(t time.Time) int {
+	year, week := t.ISOWeek()
+	return year*100 + week
+}
+
+func (r Retention) keepsAll() bool {
+	return max(r.Last, r.Daily, r.Weekly, r.Monthly) <= 0 && r.After.IsZero()
+}
 
 // Prune removes an origin's backups of a VM that the rules don't keep and no kept one builds on,
 // and returns their IDs, also with an error. VMs that had the same name are counted apart. A
-// damaged backup takes no sound one's place, and goes when it would have gone anyway.
+// damaged backup takes no sound one's place, and goes when it would have gone anyway. An unreadable
+// one stays, and so does all that it may build on.
 func Prune(ctx context.Context, dest Destination, vm, origin string, r Retention) (removed []string, err error) {
 	c, err := scan(ctx, dest, vm)
 	if err != nil {
@@ -64,9 +80,11 @@ func Prune(ctx context.Context, dest Destination, vm, origin string, r Retention
 	if c.hasNewer() {
 		return nil, fmt.Errorf("the backups of %s aren't pruned: a newer release of Duet has written some", vm)
 	}
-	needed := c.needed(expired)
+	doubt := c.doubt(origin)
+	maps.DeleteFunc(expired, func(id string, _ bool) bool { return id <= doubt })
+	needed, borrowed := c.parents(expired), c.borrowed()
 	for _, s := range slices.Backward(c) { // children first, so that an interruption leaves no orphan
-		if !expired[s.id] || needed[s.id] {
+		if !expired[s.id] || needed[s.id] || borrowed[s.id] != nil || c.mayBeBorrowed(s, needed) && s.files.has(checkpointName(1)) {
 			continue
 		}
 		var names []string
@@ -81,7 +99,17 @@ func Prune(ctx context.Context, dest Destination, vm, origin string, r Retention
 		removed = append(removed, s.id)
 	}
 	c = slices.DeleteFunc(c, func(s *stored) bool { return slices.Contains(removed, s.id) })
-	return removed, c.clean(ctx, dest, vm, origin, false)
+	return removed, c.clean(ctx, dest, vm, origin, false, nil)
+}
+
+// doubt returns the ID of an origin's newest unreadable backup, which may need any older one.
+func (c catalog) doubt(origin string) (id string) {
+	for _, s := range c {
+		if s.unreadable && hasOrigin(s.id, origin) {
+			id = max(id, s.id)
+		}
+	}
+	return id
 }
 
 // hasNewer reports whether there are backups whose needs are unknown.
@@ -134,8 +162,8 @@ func (c catalog) expired(origin string, r Retention) map[string]bool {
 	return expired
 }
 
-// needed returns the IDs of the backups that those which stay build on.
-func (c catalog) needed(expired map[string]bool) map[string]bool {
+// parents returns the IDs of the backups that those which stay build on.
+func (c catalog) parents(expired map[string]bool) map[string]bool {
 	needed := map[string]bool{}
 	for _, s := range c {
 		if s.m != nil && !expired[s.id] {
@@ -145,84 +173,4 @@ func (c catalog) needed(expired map[string]bool) map[string]bool {
 		}
 	}
 	return needed
-}
-
-// clean removes what an origin's interrupted work has left behind. Backups in progress are removed
-// only if overtake is set.
-func (c catalog) clean(ctx context.Context, dest Destination, vm, origin string, overtake bool) (err error) {
-	needed := c.needed(nil)
-	for _, s := range c {
-		switch dir := vm + "/" + s.id; {
-		case !hasOrigin(s.id, origin):
-		case s.m != nil && s.inProgress && !c.undecided(s):
-			err = cmp.Or(err, dest.Remove(ctx, dir+"/"+progressName))
-		case !s.hasManifest && !needed[s.id] && (overtake || !s.inProgress):
-			err = cmp.Or(err, removeUnfinished(ctx, dest, dir, s.inProgress))
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("an unfinished backup of %s can't be removed: %w", vm, err)
-	}
-	return nil
-}
-
-func removeUnfinished(ctx context.Context, dest Destination, dir string, inProgress bool) error {
-	list, err := listFiles(ctx, dest, dir)
-	if err == nil && inProgress && !list.has(manifestName) {
-		if err := dest.Remove(ctx, dir+"/"+progressName); err != nil {
-			return err
-		}
-		list, err = listFiles(ctx, dest, dir)
-	}
-	if err != nil || list.has(manifestName) || list.has(progressName) {
-		return err
-	}
-	return removeFiles(ctx, dest, dir, list, nil)
-}
-
-// remove removes a backup. Without its manifest, it is no longer listed.
-func remove(ctx context.Context, dest Destination, dir string, names []string) error {
-	for _, name := range []string{manifestName, progressName} {
-		if err := dest.Remove(ctx, dir+"/"+name); err != nil {
-			return err
-		}
-	}
-	list, err := listFiles(ctx, dest, dir)
-	if err != nil {
-		return err
-	}
-	return removeFiles(ctx, dest, dir, list, names)
-}
-
-// removeFiles removes the named files and those of the inventory, with their pieces. The folder
-// stays if the user has put anything else in it.
-func removeFiles(ctx context.Context, dest Destination, dir string, list files, names []string) error {
-	inventory, err := list.read(ctx, dest, dir, inventoryName, maxManifest)
-	if err != nil {
-		return err
-	}
-	names = slices.Concat(names, strings.Fields(string(inventory)),
-		[]string{manifestName, progressName, damagedName, inventoryName})
-	for _, name := range slices.Sorted(maps.Keys(list)) {
-		whole := strings.TrimSuffix(name, TempSuffix)
-		if i := strings.LastIndexByte(name, '.'); i > 0 && strings.Trim(name[i+1:], "0123456789") == "" {
-			whole = name[:i]
-		}
-		if name != inventoryName && slices.Contains(names, whole) {
-			if err := dest.Remove(ctx, dir+"/"+name); err != nil {
-				return err
-			}
-		}
-	}
-	if list.has(inventoryName) { // else it may be that of a writer who has only just begun
-		if err := dest.Remove(ctx, dir+"/"+inventoryName); err != nil {
-			return err
-		}
-	}
-	if err := dest.RemoveDir(ctx, dir); err != nil {
-		if left, _ := dest.List(ctx, dir); len(left) == 0 {
-			return err
-		}
-	}
-	return nil
 }

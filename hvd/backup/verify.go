@@ -1,13 +1,19 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+	"golang.org/x/sync/errgroup"
 )
 
-const verifyBuffer = 2 << 20
+// A file is verified in pieces of verifyBuffer, verifyAhead of which are under way.
+const verifyBuffer, verifyAhead = 1 << 20, 8
 
 // Report is the result of Verify.
 type Report struct {
@@ -20,11 +26,45 @@ type Report struct {
 // one VM's, or of one backup and what it builds on. If it finds damage, the error is an ErrDamaged
 // that names the first, and the report has all. It notes the result at the destination, where List,
 // Write and Prune see it. progress may be nil.
-func Verify(ctx context.Context, dest Destination, vm, id string, progress func(done, total int64)) (r Report, err error) {
+func Verify(ctx context.Context, dest Destination, vm, id string, progress func(done, total int64)) (Report, error) {
 	checks, err := plan(ctx, dest, vm, id)
 	if err != nil {
-		return r, err
+		return Report{}, err
 	}
+	return verify(ctx, dest, checks, id == "", progress)
+}
+
+// Due is backups that haven't been verified for some time.
+type Due struct{ checks []check }
+
+// FindDue returns an origin's backups of a VM that weren't verified within a period before now.
+func FindDue(ctx context.Context, dest Destination, vm, origin string, now time.Time, period time.Duration) (d Due, err error) {
+	c, err := scan(ctx, dest, vm)
+	seen := map[string]bool{}
+	for _, s := range slices.Backward(c) { // the newest matters most
+		fresh := s.checked.After(now.Add(-period)) && s.checked.Before(now.Add(period))
+		if !s.hasManifest || s.inProgress || s.newer || fresh || !hasOrigin(s.id, origin) {
+			continue
+		}
+		for _, k := range c.checks(vm, s) {
+			if !seen[k.id] && (k.id == s.id || !k.hasManifest) {
+				seen[k.id], d.checks = true, append(d.checks, k)
+			}
+		}
+	}
+	return d, err
+}
+
+// Len is their number.
+func (d Due) Len() int { return len(d.checks) }
+
+// Verify is the package's Verify for these backups alone.
+func (d Due) Verify(ctx context.Context, dest Destination, progress func(done, total int64)) (Report, error) {
+	return verify(ctx, dest, d.checks, true, progress)
+}
+
+// verify runs the checks. With mayGo, a backup that is pruned meanwhile is no error.
+func verify(ctx context.Context, dest Destination, checks []check, mayGo bool, progress func(done, total int64)) (r Report, err error) {
 	for _, k := range checks {
 		r.Bytes += k.bytes()
 	}
@@ -43,11 +83,12 @@ func Verify(ctx context.Context, dest Destination, vm, id string, progress func(
 		switch {
 		case damaged:
 			r.Damage = append(r.Damage, k.in.damage(d.VM, d.ID, d.Text))
-		case errors.Is(err, ErrNotFound) && id == "" && k.pruned(ctx, dest):
+		case errors.Is(err, ErrNotFound) && mayGo && k.pruned(ctx, dest):
 			continue
 		case err != nil:
 			return r, err
 		}
+		k.note(ctx, dest)
 		r.Backups++
 	}
 	report(done)
@@ -72,9 +113,9 @@ func plan(ctx context.Context, dest Destination, vm, id string) (checks []check,
 	if err != nil {
 		return nil, err
 	}
-	for _, vm := range vms {
-		c, err := scan(ctx, dest, vm)
-		if err != nil {
+	for _, name := range vms {
+		c, err := scan(ctx, dest, name)
+		if err != nil && (vm != "" || !unreadable(err)) {
 			return nil, err
 		}
 		seen := map[string]bool{}
@@ -82,17 +123,9 @@ func plan(ctx context.Context, dest Destination, vm, id string) (checks []check,
 			if !s.hasManifest || id != "" && s.id != id {
 				continue
 			}
-			ids := []string{s.id}
-			if s.m != nil {
-				ids = append(slices.Clip(s.m.Chain), s.id)
-			}
-			for _, id := range ids {
-				link := c.find(id)
-				if link == nil {
-					link = &stored{id: id}
-				}
-				if !seen[id] {
-					seen[id], checks = true, append(checks, check{vm, c, link})
+			for _, k := range c.checks(name, s) {
+				if !seen[k.id] {
+					seen[k.id], checks = true, append(checks, k)
 				}
 			}
 		}
@@ -101,6 +134,33 @@ func plan(ctx context.Context, dest Destination, vm, id string) (checks []check,
 		return nil, notFound(dest, vm, id)
 	}
 	return checks, nil
+}
+
+// checks returns one for each backup of a chain, also for those that are missing.
+func (c catalog) checks(vm string, s *stored) (list []check) {
+	if s.m != nil {
+		for _, id := range s.m.Chain {
+			list = append(list, check{vm, c, cmp.Or(c.find(id), &stored{id: id})})
+		}
+	}
+	return append(list, check{vm, c, s})
+}
+
+// note leaves today's date in the backup's folder. The destination may be read-only.
+func (k check) note(ctx context.Context, dest Destination) {
+	dir, today := k.vm+"/"+k.id+"/", checkedName+"."+time.Now().UTC().Format(checkedTime)
+	if !k.hasManifest || k.files.has(today) {
+		return
+	}
+	// Else the note would bring back the folder of a backup that was pruned meanwhile.
+	if list, _ := listFiles(ctx, dest, k.vm+"/"+k.id); !list.has(manifestName) || dest.Put(ctx, dir+today, nil) != nil {
+		return
+	}
+	for name := range k.files {
+		if kindOf(name) == checkedName {
+			_ = dest.Remove(ctx, dir+name)
+		}
+	}
 }
 
 func notFound(dest Destination, vm, id string) error {
@@ -154,11 +214,36 @@ func verifyFile(ctx context.Context, s source, count func(int)) error {
 		return err
 	}
 	count(len(head))
-	for in := newInput(s, verifyBuffer); ; {
-		b, err := in.next(ctx)
-		if len(b) == 0 {
-			return err
-		}
-		count(len(b))
+	type piece struct {
+		data []byte
+		read errgroup.Group
 	}
+	var ahead []*piece
+	ctx, cancel := context.WithCancel(ctx)
+	defer func() {
+		cancel()
+		for _, p := range ahead {
+			_ = p.read.Wait() // the first error is known
+		}
+	}()
+	hash, spare := xxh3.New(), []byte(nil)
+	for offset := s.HeadBytes; offset < s.Bytes || len(ahead) > 0; {
+		if n := int(min(verifyBuffer, s.Bytes-offset)); n > 0 && len(ahead) < verifyAhead {
+			p, at := &piece{data: slices.Grow(spare, n)[:n]}, offset
+			p.read.Go(func() error { return s.readAt(ctx, p.data, at) })
+			ahead, offset, spare = append(ahead, p), offset+int64(n), nil
+			continue
+		}
+		p := ahead[0]
+		if ahead = ahead[1:]; p.read.Wait() != nil {
+			return p.read.Wait()
+		}
+		hash.Write(p.data)
+		count(len(p.data))
+		spare = p.data[:0]
+	}
+	if hexOf(hash.Sum128()) != s.Sum {
+		return s.damage(mismatch(s.Name))
+	}
+	return nil
 }

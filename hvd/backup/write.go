@@ -1,14 +1,17 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/backup/stream"
 )
@@ -24,103 +27,138 @@ type Options struct {
 	Recipients Recipients
 	// Full makes a backup that builds on no other.
 	Full bool
+	// Distrust is the ID of a damaged backup. Nothing builds on it, whatever the destination says.
+	Distrust string
+	// Keep, the time and that of the next backup say how long this one is likely to be kept, and
+	// so what it should build on. Times that are zero follow from the last interval.
+	Keep      Retention
+	Now, Next time.Time
 }
 
 // Opener returns a VM as it is now. With a mark, it may leave out what hasn't changed since.
 type Opener func(ctx context.Context, mark string) (stream.Source, error)
 
-var errOvertaken = errors.New("another backup of the VM to the same destination has overtaken this one")
+var (
+	errOvertaken = errors.New("another backup of the VM to the same destination has overtaken this one")
+	errNotKept   = errors.New("the destination hasn't kept what was written")
+)
 
 // Write stores a backup of a VM, and removes what earlier ones have left unfinished. It builds on
-// the VM's newest backup, unless that is damaged, has other disks or recipients, or ends a chain of
-// 32. It calls open once, or twice if the first stream's changes turn out to be of no use, and
-// closes the stream. After an error it removes what it has written, if the destination lets it.
+// an earlier backup, unless the newest one is damaged or has other disks or recipients. It calls
+// open once, or twice if the first stream's changes turn out to be of no use, and closes the stream.
+//
+// If the stream or the network fails, what has arrived stays for the next call. So it does if ctx
+// ends with stream.ErrInterrupted as its cause. After any other cause, and if the destination is
+// full, Write removes what it has written, if the destination lets it.
 func Write(ctx context.Context, dest Destination, vm string, open Opener, o Options) (*Manifest, error) {
 	c, err := scan(ctx, dest, vm)
 	if err != nil {
 		return nil, err
 	}
-	from, parent, err := c.begin(ctx, open, o)
+	from, b, err := c.begin(ctx, open, c.attempts(ctx, dest, vm, o.Origin), o)
 	if err != nil {
 		return nil, err
 	}
-	// The source doesn't wait, and removing terabytes takes time. Prune reports failures.
+	w := &writer{dest: dest, to: o.Recipients, m: c.next(vm, from.Header(), b, o)}
+	used := map[string]bool{}
+	for _, f := range w.m.Files {
+		used[f.From] = true
+	}
+	// What follows a failure may take cleanupLimit in all.
+	failing, fail := context.WithCancel(ctx)
+	defer fail()
+	ending, stop := lingering(failing)
+	defer stop()
+	// Removing terabytes takes time. Prune reports failures.
 	var cleaning sync.WaitGroup
-	cleaning.Go(func() { _ = c.clean(ctx, dest, vm, o.Origin, true) })
+	cleaning.Go(func() { _ = c.clean(failing, dest, vm, o.Origin, true, used) })
 	defer cleaning.Wait()
 
-	w := &writer{dest: dest, to: o.Recipients, m: c.next(vm, from.Header(), parent, o)}
-	if parent != nil && from.Header().Since == "" {
-		w.base, err = c.chain(vm, parent)
+	if b.parent != nil {
+		w.base, err = c.chain(vm, b.parent)
+	}
+	if b.attempt != nil {
+		w.base = append(w.base, b.attempt)
 	}
 	if err == nil {
-		err = w.store(ctx, from)
+		err = w.store(ctx, ending, from, fail)
 	}
 	from.Close()
 	if err == nil {
 		err = w.publish(ctx)
 	}
 	if err != nil {
-		return nil, w.retract(ctx, err)
+		fail()
+		return nil, w.retract(ctx, ending, err, used)
 	}
-	// From here on others may rely on the backup, so it stays even if this fails.
-	if err := dest.Remove(ctx, w.m.dir()+"/"+progressName); err != nil {
+	// From here on others may rely on the backup, so it stays even if this fails. On a destination
+	// that has just become full, removing in-progress says the same.
+	if err := dest.Put(ctx, w.m.dir()+"/"+finishedName, nil); err != nil && dest.Remove(ctx, w.m.dir()+"/"+progressName) != nil {
 		return nil, err
+	}
+	cleaning.Wait()
+	if c, err := scan(ctx, dest, vm); err == nil {
+		_ = c.clean(ctx, dest, vm, o.Origin, false, nil) // the login may not be allowed to
 	}
 	return w.m, nil
 }
 
-// parent returns the backup that a new one can build on, or nil.
-func (c catalog) parent(uuid string, o Options) *stored {
-	p := c.newest(o.Origin, uuid)
-	if o.Full || p == nil || !p.sound() || len(p.m.Chain)+1 >= maxChain ||
-		p.m.KeyID != keyID(indexKey(p.m.Salt, o.Recipients)) {
-		return nil
+// resumable reports whether a failure leaves layers that are worth keeping.
+func resumable(ctx context.Context, failure error) bool {
+	if ctx.Err() != nil {
+		return errors.Is(context.Cause(ctx), stream.ErrInterrupted)
 	}
-	return p
+	return !slices.ContainsFunc([]error{ErrFull, ErrDamaged, errOvertaken, errNotKept, stream.ErrFormat}, func(e error) bool {
+		return errors.Is(failure, e)
+	})
 }
 
-// begin opens a stream that is whole, or has the changes since the parent.
-func (c catalog) begin(ctx context.Context, open Opener, o Options) (stream.Source, *stored, error) {
-	marks := []string{""}
-	if p := c.parent(o.UUID, o); p != nil && p.m.Mark != "" {
-		marks = []string{p.m.Mark, ""}
-	}
-	for _, mark := range marks {
+// begin opens a stream that is whole, or has the changes since the basis.
+func (c catalog) begin(ctx context.Context, open Opener, attempts []*Manifest, o Options) (stream.Source, basis, error) {
+	first := c.basis(attempts, o.UUID, o, func(*Manifest, bool) bool { return true })
+	for _, mark := range slices.Compact([]string{first.mark(), ""}) {
 		from, err := open(ctx, mark)
 		if err != nil {
-			return nil, nil, err
+			return nil, basis{}, err
 		}
 		h := from.Header()
-		p := c.parent(h.UUID, o)
-		if p != nil && !p.m.extends(h.Disks) {
-			p = nil
-		}
-		if err = h.Check(); err == nil && (h.Since == "" || p != nil && h.Since == p.m.Mark) {
-			return from, p, nil
+		b := c.basis(attempts, h.UUID, o, func(m *Manifest, exactly bool) bool {
+			return slices.Equal(m.Disks, h.Disks) || !exactly && m.extends(h.Disks)
+		})
+		if err = h.Check(); err == nil && (h.Since == "" || h.Since == b.mark()) {
+			return from, b, nil
 		}
 		if from.Close(); err != nil {
-			return nil, nil, err
+			return nil, basis{}, err
 		}
 	}
-	return nil, nil, fmt.Errorf("%w: it has only changes, and all was asked for", stream.ErrFormat)
+	return nil, basis{}, fmt.Errorf("%w: it has only changes, and all was asked for", stream.ErrFormat)
 }
 
-// next returns the manifest of a new backup, without its files.
-func (c catalog) next(vm string, h *stream.Header, parent *stored, o Options) *Manifest {
+// next returns the manifest of a new backup, without its own files.
+func (c catalog) next(vm string, h *stream.Header, b basis, o Options) *Manifest {
 	var random [3]byte
 	rand.Read(random[:])
 	m := &Manifest{
 		Format: format, VM: vm, UUID: h.UUID, Origin: o.Origin, Sequence: 1, Time: h.Time.UTC(),
 		ID:          h.Time.UTC().Format(idTime) + "-" + originTag(o.Origin) + hex.EncodeToString(random[:]),
-		Consistency: h.Consistency, Note: printable(h.Note), Mark: h.Mark, Disks: slices.Clone(h.Disks),
+		Consistency: h.Consistency, Level: b.level, Mark: h.Mark, Since: h.Since, Disks: slices.Clone(h.Disks),
 		Encrypted: len(o.Recipients) > 0, Salt: rand.Text(),
 	}
 	if len(c) > 0 {
 		m.Sequence = uint32(max(0, c[len(c)-1].sequence()) + 1)
 	}
-	if parent != nil {
-		m.Chain, m.Salt = append(slices.Clone(parent.m.Chain), parent.id), parent.m.Salt
+	if p := b.parent; p != nil {
+		m.Chain, m.Salt = append(slices.Clone(p.m.Chain), p.id), p.m.Salt
+	}
+	if a := b.attempt; a != nil {
+		m.Salt = a.Salt
+		for disk := range a.Disks {
+			for _, l := range a.layers(disk) {
+				l.image.From, l.index.From = cmp.Or(l.image.From, a.ID), cmp.Or(l.index.From, a.ID)
+				m.Files = append(m.Files, l.image, l.index)
+			}
+		}
 	}
 	m.KeyID = keyID(indexKey(m.Salt, o.Recipients))
 	return m
@@ -132,12 +170,14 @@ type writer struct {
 	to   Recipients
 	m    *Manifest
 	base []*Manifest // to compare with
+
+	checkpoints int
 }
 
 // names returns the files that the backup may have.
 func (w *writer) names() []string {
 	m := w.m
-	names := []string{m.secret(definitionName), m.secret(variablesName), m.secret(keyName), spillName}
+	names := []string{m.secret(definitionName), m.secret(variablesName), m.secret(keyName)}
 	for i := range m.Disks {
 		names = append(names, m.imageName(i), m.indexName(i))
 	}
@@ -160,8 +200,19 @@ func (w *writer) putSecret(ctx context.Context, name string, plain []byte) error
 	return w.put(ctx, w.m.secret(name), content)
 }
 
-// store writes all files but the manifest.
-func (w *writer) store(ctx context.Context, from stream.Source) error {
+// checkpoint notes the layers that are finished.
+func (w *writer) checkpoint(ctx context.Context) error {
+	b, err := w.m.encode()
+	if err != nil {
+		return err
+	}
+	w.checkpoints++
+	return w.dest.Put(ctx, w.m.dir()+"/"+checkpointName(w.checkpoints), b)
+}
+
+// store writes all files but the manifest. If the stream is interrupted, it calls lost, and stores
+// what it has until ending ends.
+func (w *writer) store(ctx, ending context.Context, from stream.Source, lost func()) error {
 	h, key := from.Header(), indexKey(w.m.Salt, w.to)
 	sums, err := newSummer(key)
 	if err != nil {
@@ -173,17 +224,17 @@ func (w *writer) store(ctx context.Context, from stream.Source) error {
 	if err := w.put(ctx, inventoryName, []byte(strings.Join(w.names(), "\n")+"\n")); err != nil {
 		return err
 	}
-	u := newUploader(ctx, w.dest, w.m.dir())
+	u := newUploader(ending, w.dest, w.m.dir())
 	defer u.close()
-	c := &copier{u: u, m: w.m, sums: sums, base: w.base, changes: h.Since != ""}
-	if err := c.copy(from, w.to); err != nil {
-		return err
-	}
-	for _, name := range c.spills {
-		if err := w.dest.Remove(ctx, w.m.dir()+"/"+name); err != nil {
-			return err
+	defer context.AfterFunc(ctx, func() {
+		if !resumable(ctx, nil) {
+			u.fail(context.Cause(ctx))
 		}
+	})()
+	if err := (&copier{writer: w, u: u, sums: sums}).copy(ctx, from, lost); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
 	}
+	w.m.Consistency, w.m.Note = h.Consistency, printable(h.Note) // as they are at the stream's end
 	if w.m.Encrypted {
 		err = w.putSecret(ctx, keyName, key)
 	}
@@ -218,26 +269,34 @@ func (w *writer) publish(ctx context.Context) error {
 		return err
 	}
 	switch s, p := c.find(m.ID), c.newest(m.Origin, m.UUID); {
-	case s == nil || !s.inProgress:
+	case s == nil || !s.inProgress || !c.stillOffers(m):
 		return errOvertaken
 	case s.fault != "":
-		return fmt.Errorf("the destination hasn't kept what was written: %s", s.fault)
-	case m.Parent() != "" && p != nil && p.m.Sequence >= m.Sequence:
+		return fmt.Errorf("%w: %s", errNotKept, s.fault)
+	case len(w.base) > 0 && p != nil && p.m.Sequence >= m.Sequence:
 		return errOvertaken
 	case !s.sound():
-		return fmt.Errorf("backup %s, which this one builds on, was damaged or removed meanwhile", m.Parent())
+		return fmt.Errorf("%w: backup %s, which this one builds on, was damaged or removed meanwhile", errNotKept, m.Parent())
 	}
 	return nil
 }
 
-// retract removes the backup after a failure, and returns that.
-func (w *writer) retract(ctx context.Context, failure error) error {
-	if d, ok := errors.AsType[*Damage](failure); ok && d.ID != w.m.ID {
-		remember(ctx, w.dest, d)
-		failure = fmt.Errorf("%w; the next backup will be a full one", failure)
+// retract removes the backup after a failure, unless it has layers to keep, and returns the failure.
+// It has time until ending ends. used are the folders of the attempts that it has resumed.
+func (w *writer) retract(ctx, ending context.Context, failure error, used map[string]bool) error {
+	keep, folders := resumable(ctx, failure), []string{w.m.ID}
+	if !keep && (ctx.Err() != nil || errors.Is(failure, ErrFull)) {
+		folders = slices.AppendSeq(folders, maps.Keys(used))
 	}
-	ctx, cancel := lingering(ctx)
-	defer cancel()
-	_ = remove(ctx, w.dest, w.m.dir(), w.names()) // or the next backup does
+	if d, ok := errors.AsType[*Damage](failure); ok && d.ID != w.m.ID {
+		remember(ending, w.dest, d)
+		failure = fmt.Errorf("%w; the next backup won't build on it", failure)
+	}
+	if keep && w.checkpoints > 0 {
+		return failure
+	}
+	if w.dest.Remove(ending, w.m.dir()+"/"+manifestName) == nil { // or the next backup does
+		_ = sweep(ending, w.dest, w.m.VM, folders, w.names())
+	}
 	return failure
 }

@@ -15,18 +15,18 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/backuptest"
 )
 
-// TestHistories mixes early runs, spilled records, split files, growth, encryption, and streams
+// TestHistories mixes early runs, layers, split files, growth, encryption, and streams
 // that are whole although there is a parent.
 func TestHistories(t *testing.T) {
 	lowerMaxEarly(t, 5)
-	spills, pieces := atomic.Int32{}, atomic.Int32{}
+	layers, pieces := atomic.Int32{}, atomic.Int32{}
 	for seed := range uint64(8) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		dest := newMemory()
-		dest.maxFile = int64(seed/2%2) * 700_000
+		dest.maxFile = int64(seed/2%2) * 200_000
 		dest.before = func(op, name string) error {
-			if op == "create" && strings.Contains(name, spillName) {
-				spills.Add(1)
+			if op == "create" && strings.Contains(name, ".2.qcow2") {
+				layers.Add(1)
 			} else if op == "create" && strings.HasSuffix(name, ".0002") {
 				pieces.Add(1)
 			}
@@ -50,13 +50,13 @@ func TestHistories(t *testing.T) {
 			t.Fatalf("seed %d: %+v, %v", seed, r, err)
 		}
 	}
-	if spills.Load() == 0 || pieces.Load() == 0 {
-		t.Errorf("%d spills and %d third pieces", spills.Load(), pieces.Load())
+	if layers.Load() == 0 || pieces.Load() == 0 {
+		t.Errorf("%d second layers and %d third pieces", layers.Load(), pieces.Load())
 	}
 }
 
 func TestOnlyChangesAreStored(t *testing.T) {
-	const tables = 5 // header, L2, L1, reference counts and their table
+	const tables = 6 // header, L2, L1, reference counts and their table, and zstd's frames
 	for _, forgot := range []bool{false, true} {
 		h := newHistory(t, newMemory(), backuptest.New(1, 200*cluster), forgot)
 		h.vm.Write(0, 0, 50)
@@ -106,6 +106,7 @@ func TestWhenAChainEnds(t *testing.T) {
 func TestLongChain(t *testing.T) {
 	dest := newMemory()
 	h := newHistory(t, dest, backuptest.New(1, 256*cluster), false)
+	h.Now, h.Next = h.vm.Time, h.vm.Time // no month ends
 	var last *Manifest
 	for i := range uint64(maxChain) {
 		for at := i; at < 256; at += maxChain {
@@ -123,7 +124,7 @@ func TestLongChain(t *testing.T) {
 	if err := h.restore(last); err != nil || len(last.Chain) != maxChain-1 || reads.Load() != maxChain {
 		t.Errorf("%v, with a chain of %d and %d reads", err, len(last.Chain), reads.Load())
 	}
-	if m := h.backUp(); m.Parent() != "" {
+	if m := h.backUp(); len(m.Chain) != 1 || h.restore(m) != nil {
 		t.Errorf("the chain goes on: %v", m.Chain)
 	}
 }

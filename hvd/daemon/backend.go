@@ -20,6 +20,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/usage"
+	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // Host implements server.Backend.
@@ -142,6 +143,9 @@ func (d *instance) Self(ctx context.Context) api.Partner {
 	h := d.Host(ctx)
 	p := api.Partner{Name: h.Name, Version: h.Version, Addresses: d.opt.Addresses(), Serves: d.credentials().token != "", Drained: h.Drained, Trouble: h.Trouble, Renews: true, Names: true, Machine: machine.Version}
 	p.Volume, p.Jails, p.Extents = d.volume.State().ID, true, d.releaseStays()
+	if d.releaseStays() {
+		p.Definitions = volume.DefinitionsVersion
+	}
 	hardware, _ := d.kvm.state()
 	p.CPUs, p.Features = d.kvm.cpus(), hardware.Features
 	p.MAC, p.LinkLocal = platform.Station()
@@ -179,9 +183,20 @@ func (d *instance) Learned(now api.Partner) {
 	}
 }
 
+// partnerAbilities is what both hosts can do for good: one whose update is on trial may return to
+// a release that can't read the newest definitions.
+func (d *instance) partnerAbilities() hostcfg.Abilities {
+	all := hostcfg.Abilities{Machine: machine.Version, Jails: true, CPUs: volume.MaxCPUs, Definitions: volume.DefinitionsVersion}
+	can := hostcfg.PartnerAbilities(d.opt.Config, d.config().Peer, all)
+	if !d.releaseStays() {
+		can.Definitions = 0
+	}
+	return can
+}
+
 // abilities are what the partner's release can do.
 func abilities(p api.Partner) hostcfg.Abilities {
-	return hostcfg.Abilities{Names: p.Names, Machine: p.Machine, Jails: p.Jails, CPUs: p.CPUs, Features: p.Features, Extents: p.Extents}
+	return hostcfg.Abilities{Names: p.Names, Machine: p.Machine, Jails: p.Jails, CPUs: p.CPUs, Features: p.Features, Extents: p.Extents, Definitions: p.Definitions}
 }
 
 // station is where the partner is on the management network.

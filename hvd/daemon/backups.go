@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup/remote"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/disks"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups/schedule"
-	"github.com/duet-ft/duet/hvd/daemon/internal/remote"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/remote/remotetest"
+	"github.com/duet-ft/duet/hvd/internal/remotetest"
 )
 
 // TestBackupsOutliveThePair has the schedule back a VM up to OpenSSH, and a new host with a new

@@ -241,6 +241,8 @@ func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant, alone bool
 	switch {
 	case (p.Stages() || p.Changed.Has("ups")) && d.updateOnTrial(ctx): // the release before may know neither
 		return api.Refusef(http.StatusConflict, api.ReasonBusy, "an update of this host is on trial: try again when that is over")
+	case p.Changed["backup.no_verify"] == "true" && d.partnerAbilities().Definitions == 0: // both came with one release
+		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "backup.no_verify needs both hosts updated, and no update on trial")
 	case renamed && (!vacant || len(d.fleet.List()) > 0 && !d.drained()):
 		return api.Refusef(http.StatusConflict, api.ReasonBusy, "VMs know their hosts by name, so they must leave before it changes: duet host drain %s", d.name)
 	case cfg.Volume == nil || !p.Changed.Has("volume") && !(renamed && d.volume.State().Line == "ok"):

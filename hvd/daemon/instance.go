@@ -28,9 +28,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/survey"
 	"github.com/duet-ft/duet/hvd/daemon/vms"
-	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/internal/fitness"
-	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -144,10 +142,8 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 		Memory:    func() int { hardware, _ := d.kvm.state(); return hardware.MemoryMiB },
 		CPUs:      d.kvm.cpus,
 		LacksOfV3: func() string { hardware, _ := d.kvm.state(); return hardware.LacksOfV3 },
-		Partner: func() hostcfg.Abilities {
-			return hostcfg.PartnerAbilities(o.Config, d.config().Peer, hostcfg.Abilities{Machine: machine.Version, Jails: true, CPUs: volume.MaxCPUs})
-		},
-		Report: d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.Jobs, Link: d.link,
+		Partner:   d.partnerAbilities,
+		Report:    d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.Jobs, Link: d.link,
 	})
 	d.pairer = &pairer{identity: &d.identity, settings: d.settings, report: d.report, fleet: d.fleet, volume: d.volume, link: d.link, nics: o.NICs}
 	d.power, d.snapshots = newPower(d), newSnapshots(d)

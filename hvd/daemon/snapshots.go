@@ -17,7 +17,7 @@ func newSnapshots(d *instance) *disks.Snapshots {
 		d.StopReading(vm)
 		return struct{}{}, nil
 	})
-	return &disks.Snapshots{Disks: d.Jobs, Read: d.ReadVM, Admit: d.Admit}
+	return &disks.Snapshots{Disks: d.Jobs, Read: d.ReadVMToVolume, Admit: d.Admit}
 }
 
 // stopPartnerReading needs no answer: the VM's arbiter block says whether it is free.

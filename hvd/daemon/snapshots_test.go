@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -557,8 +558,34 @@ func TestTrialKeepsTheFormat(t *testing.T) {
 	hears(false)
 	for _, c := range []*api.Client{ca, cb} {
 		refusedAs(t, "snapshot", errOf(c.TakeSnapshot(ctx, "db", api.SnapshotRequest{})), api.ReasonOlderPartner)
+		refusedAs(t, "no_freeze", errOf(c.Redefine(ctx, "db", []byte(`{"no_freeze": true}`))), api.ReasonOlderPartner)
+		unverified := []byte(`{"backup": {"url": "sftp://me@192.0.2.9/vms", "password": "x", "no_verify": true}}`)
+		refusedAs(t, "no_verify", errOf(c.ChangeSettings(ctx, unverified, api.SettingsChange{})), api.ReasonOlderPartner)
 	}
 	update.Store(&api.Update{Phase: api.UpdateIdle})
 	hears(true)
+	succeeds(t, errOf(ca.Redefine(ctx, "db", []byte(`{"no_freeze": true}`))))
 	a.ended(t, ca, api.JobDone)(ca.TakeSnapshot(ctx, "db", api.SnapshotRequest{}))
+}
+
+// TestCopyBesideALargeVM: the host has 1 GiB, and can't hold the VM twice.
+func TestCopyBesideALargeVM(t *testing.T) {
+	t.Parallel()
+	h := single(t, "a")
+	v, _ := h.used(t)
+	c, ctx := h.serving(t), deadline(t)
+	succeeds(t, errOf(c.Redefine(ctx, "db", []byte(`{"memory_mib": 512, "no_freeze": true}`))))
+	_, err := c.CloneVM(ctx, "db", api.CloneRequest{Name: "test"})
+	if refusedAs(t, "a whole clone", err, api.ReasonNoMemory); !strings.Contains(fmt.Sprint(err), "--memory") {
+		t.Errorf("no way on: %v", err)
+	}
+	h.ended(t, c, api.JobDone)(c.CloneVM(ctx, "db", api.CloneRequest{Name: "test", MemoryMiB: 33}))
+	from, err := c.ReadVM(ctx, "db", "", 0)
+	succeeds(t, err)
+	defer from.Close()
+	succeeds(t, from.Header().SetMemory(32))
+	succeeds(t, errOf(c.WriteVM(ctx, "restored", false, from)))
+	if a, b := holds(t, v, "test", "one"), holds(t, v, "restored", "one"); a.MemoryMiB != 33 || b.MemoryMiB != 32 || !a.NoFreeze {
+		t.Errorf("the copies have %d and %d MiB", a.MemoryMiB, b.MemoryMiB)
+	}
 }

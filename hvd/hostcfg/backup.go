@@ -57,6 +57,9 @@ type Backup struct {
 	KeepWeekly  int `json:"keep_weekly,omitempty" example:"4"`
 	KeepMonthly int `json:"keep_monthly,omitempty" example:"12"`
 
+	// NoVerify keeps the schedule from reading its backups back, for destinations that charge for it.
+	NoVerify bool `json:"no_verify,omitempty"`
+
 	// RateMiB limits the reading of each backup, in MiB/s; 0 means 100.
 	RateMiB int `json:"rate_mib,omitempty" example:"100"`
 }

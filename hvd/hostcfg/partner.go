@@ -26,6 +26,8 @@ type Abilities struct {
 	// Extents says that it reads definitions of version 6, and that its VMs' processes follow a
 	// disk that grows.
 	Extents bool `json:"extents,omitempty"`
+	// Definitions is the newest version of the volume's definitions that it reads, from 7 on.
+	Definitions int `json:"definitions,omitempty"`
 }
 
 // Station is where a host is on the management network. No guest may speak for it.

@@ -1,6 +1,7 @@
 package vmproc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,8 +22,10 @@ const (
 	// captureLimit bounds the wait for the secondary and the volume, at the start of a stream and
 	// at its end.
 	captureLimit = 45 * time.Second
-	// streamWrite is how long the destination may take nothing.
+	// streamWrite is how long the daemon may take nothing.
 	streamWrite = 5 * time.Minute
+	// thawWait is how long a stream's header waits for the guest to confirm its thaw.
+	thawWait = 10 * time.Second
 )
 
 var (
@@ -56,21 +59,41 @@ func (p *Process) serveStream(w http.ResponseWriter, r *http.Request) {
 	defer tightenHeap()()
 	control := http.NewResponseController(w)
 	_ = errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Time{})) // else the stream breaks, and says so
-	rate, _ := strconv.ParseInt(r.URL.Query().Get("rate"), 10, 32)                               // MiB/s
-	view, err := g.capture(r.Context(), cbt.Parse(r.URL.Query().Get("mark")), rate<<20)
+	query := r.URL.Query()
+	rate, _ := strconv.ParseInt(query.Get("rate"), 10, 32) // MiB/s
+	view, err := g.capture(r.Context(), cbt.Parse(query.Get("mark")), rate<<20, !query.Has("no_freeze"))
 	if err != nil {
 		refuse(w, http.StatusServiceUnavailable, api.ReasonUnavailable, fmt.Sprintf("VM %s: %v", p.def.Name, err))
 		return
 	}
 	defer view.Close()
+	p.streamed.Store(&streamed{query.Get("id"), view})
+	defer p.streamed.Store(nil)
 	w.Header().Set("Content-Type", "application/octet-stream")
 	_ = stream.Send(r.Context(), api.SlowWriter(w, streamWrite), view) // the receiver reports it
 }
 
+// streamed is the view that is being sent, under the name that the daemon has given it.
+type streamed struct {
+	id   string
+	view *cbw.View
+}
+
+// servePause has a stream carry only what the guest is about to overwrite, or go on.
+func (p *Process) servePause(w http.ResponseWriter, r *http.Request) {
+	if s := p.streamed.Load(); s != nil && s.id == r.URL.Query().Get("id") {
+		s.view.Pause(r.URL.Query().Get("on") == "true")
+	}
+	w.WriteHeader(http.StatusNoContent)
+}
+
 // capture starts a view of the VM with every write that the guest has made so far.
-func (g *guest) capture(ctx context.Context, since cbt.Mark, rate int64) (*cbw.View, error) {
+func (g *guest) capture(ctx context.Context, since cbt.Mark, rate int64, freeze bool) (*cbw.View, error) {
 	def := g.p.def
-	cfg := cbw.Config{Rate: rate, Confirm: g.confirmLive}
+	var awaitThaw func(context.Context) error
+	cfg := cbw.Config{Rate: rate, Confirm: func(ctx context.Context) error {
+		return cmp.Or(g.confirmLive(ctx), awaitThaw(ctx))
+	}}
 	cfg.Header = stream.Header{VM: def.Name, UUID: def.UUID, Consistency: stream.Crash}
 	for i, k := range def.Disks {
 		d := g.p.disks[i]
@@ -85,18 +108,46 @@ func (g *guest) capture(ctx context.Context, since cbt.Mark, rate int64) (*cbw.V
 		return nil, err
 	}
 	h := view.Header()
-	h.Note, err = g.whileFrozen(ctx, func(ctx context.Context) error {
-		return g.behindGate(ctx, func(ctx context.Context) error {
+	// The guest runs on during a slow thaw hook, so the stream can't wait for its end.
+	begun, thawed, unfrozen := make(chan error, 1), make(chan struct{}), "the VM has no_freeze set"
+	begin := func(ctx context.Context) error {
+		err := g.behindGate(ctx, func(ctx context.Context) error {
 			return g.rim.disks.Capture(ctx, view, since, func() { h.Variables = g.rim.variables.now() })
 		})
-	})
-	if err != nil {
+		begun <- err
+		return err
+	}
+	go func() {
+		defer close(thawed)
+		if freeze {
+			unfrozen, _ = g.whileFrozen(ctx, begin)
+		} else {
+			_ = begin(ctx)
+		}
+	}()
+	if err := <-begun; err != nil {
 		view.Close()
 		return nil, err
 	}
-	if h.Note == "" {
-		h.Consistency = stream.Frozen
+	awaitThaw = func(ctx context.Context) error {
+		select {
+		case <-thawed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		if h.Note = unfrozen; unfrozen == "" {
+			h.Consistency = stream.Frozen
+		}
+		return nil
 	}
+	select {
+	case <-thawed:
+		_ = awaitThaw(context.Background())
+		return view, nil
+	case <-view.Filling():
+	case <-time.After(thawWait):
+	}
+	h.Note = "the guest hadn't confirmed its thaw yet"
 	return view, nil
 }
 

@@ -130,6 +130,7 @@ type Process struct {
 	stations  stations
 	renewing  sync.Mutex // held for a look that the daemon has asked for
 	streaming sync.Mutex // held while a backup reads the disks
+	streamed  atomic.Pointer[streamed]
 	measuring sync.Mutex // so that a flood of questions for the status takes one call of the warden at a time
 	// volumeLost is what this copy told its peer last: that the volume doesn't answer it.
 	volumeLost atomic.Bool

@@ -31,6 +31,7 @@ func (p *Process) serve(ctx context.Context) (*http.Server, error) {
 	mux.HandleFunc("GET /v1/vm/console", p.serveConsole)
 	mux.HandleFunc("GET /v1/vm/recording", p.serveRecording)
 	mux.HandleFunc("GET /v1/vm/stream", p.serveStream)
+	mux.HandleFunc("POST /v1/vm/stream/pause", p.servePause)
 	for name := range commands {
 		mux.HandleFunc("POST /v1/vm/"+name, p.serveCommand(name))
 	}

@@ -115,6 +115,8 @@ type Definition struct {
 	UpAddress string `json:"up_address,omitempty" example:"\"192.0.2.20\""`
 	// RestartHung is for how long a guest may hang until it is restarted, from HungAfter on; empty: it never is.
 	RestartHung string `json:"restart_hung,omitempty" example:"\"2m\""`
+	// NoFreeze keeps backups, snapshots and clones from freezing the guest's file systems.
+	NoFreeze bool `json:"no_freeze,omitempty"`
 }
 
 // Processors is the number of the guest's processors.
@@ -128,14 +130,16 @@ func (d Definition) Checkpoints() bool { return d.CPUs > 1 || d.Protection == Pr
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
-	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors()
+	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors() || d.NoFreeze
 }
 
 // Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, 4 if it says which
-// frames the guest may send, and 5 if it has several processors, checkpoints, a BIOS or
-// large sectors.
+// frames the guest may send, 5 if it has several processors, checkpoints, a BIOS or
+// large sectors, and 7 with NoFreeze.
 func (d Definition) Version() uint32 {
 	switch {
+	case d.NoFreeze:
+		return DefinitionsVersion
 	case d.namesCPUs(), d.Boot == BootBIOS, d.HasLargeSectors():
 		return checkpointVersion
 	case d.filtered():

@@ -262,3 +262,29 @@ func (d *DiskIO) syncRest(ctx context.Context) error {
 	}
 	return d.Sync(ctx)
 }
+
+// Thin says that the volume stores nothing for blocks that were never written.
+func (d *DiskIO) Thin() bool {
+	t, ok := d.b.(thin)
+	return ok && t.Thin()
+}
+
+// Hole says how many bytes from an offset on are alike, and whether the volume says that they are
+// zeros. If it says nothing, the rest of the disk is no hole.
+func (d *DiskIO) Hole(ctx context.Context, offset uint64) (n uint64, hole bool) {
+	b, bs := d.b, uint64(d.blockSize)
+	if u, guarded := b.(interface{ Unwrap() Blocks }); guarded {
+		b = u.Unwrap()
+	}
+	rest := cut(d.layout.Load().extents, offset/bs, d.blocks())
+	if m, ok := b.(holed); ok && len(rest) > 0 {
+		if n, hole, err := m.Hole(ctx, rest[0].FirstLBA); err == nil {
+			return min(n, rest[0].Blocks) * bs, hole
+		}
+	}
+	return blocksOf(rest) * bs, false
+}
+
+type holed interface {
+	Hole(ctx context.Context, lba uint64) (n uint64, hole bool, err error)
+}

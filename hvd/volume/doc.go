@@ -42,7 +42,7 @@
 //	          0 random u64  8 percent done u8
 //	0x100000  definitions, slot 0, up to 4 MiB
 //	0x800000  definitions, slot 1, up to 4 MiB
-//	          0 "DUETDEFS"  8 version u32: 1 to 5, see Definition.Version, or 6
+//	          0 "DUETDEFS"  8 version u32: see Definition.Version, or 6 for extents
 //	          12 length of the JSON u32
 //	          16 generation u64  24 checksum of the JSON u32
 //	          28 number of the slot + 1 u32 (0: not said)
@@ -78,6 +78,8 @@
 // Snapshots, clones, restores, rollbacks and growths all fill new space, and then switch to it:
 //
 //	Reserve --> Draft.Zero --> Draft.Fill --> Commit --> Claim --> Drop
+//
+// A backup's scratch area is a draft that is never committed (ReserveScratch).
 //
 // So a failure at any step leaves what existed, and a draft. That names its keeper, who shows by
 // Beat that it is alive. Another host fences a dead keeper before it claims and drops the draft.

@@ -92,7 +92,7 @@ func FuzzRecords(f *testing.F) {
 			n := binary.LittleEndian.Uint32(b)
 			p := make([]byte, slotHeader+len(b)-4)
 			copy(p, slotMagic)
-			p[8] = newestVersion
+			p[8] = extentsVersion
 			binary.LittleEndian.PutUint32(p[12:], n)
 			seal(p)
 			copy(p[slotHeader:], b[4:])

@@ -47,8 +47,11 @@ const (
 	// checkpointVersion is that of a slot with a definition that is protected by checkpoints, or
 	// has a BIOS.
 	checkpointVersion = 5
-	// newestVersion is that of a slot that has the extents of all disks, snapshots and drafts.
-	newestVersion = 6
+	// extentsVersion is that of a slot that has the extents of all disks, snapshots and drafts.
+	extentsVersion = 6
+	// DefinitionsVersion is the newest: that of a slot with a definition that has NoFreeze. It may
+	// have extents or not.
+	DefinitionsVersion = 7
 )
 
 // errNewer says that a later software wrote a record.
@@ -147,7 +150,7 @@ func (d definitions) encode(slot int) ([]byte, error) {
 	}
 	j, version := slotJSON{VMs: d.vms}, uint32(layoutVersion)
 	if d.extended {
-		j, version = slotJSON{d.vms, d.places, d.snapshots, d.drafts}, newestVersion
+		j, version = slotJSON{d.vms, d.places, d.snapshots, d.drafts}, extentsVersion
 	}
 	text, err := json.MarshalIndent(j, "", " ")
 	if err != nil {
@@ -161,6 +164,9 @@ func (d definitions) encode(slot int) ([]byte, error) {
 	copy(b, slotMagic)
 	for _, vm := range d.vms {
 		version = max(version, vm.Version())
+	}
+	for _, s := range j.Snapshots {
+		version = max(version, s.Definition.Version())
 	}
 	binary.LittleEndian.PutUint32(b[8:], version)
 	binary.LittleEndian.PutUint32(b[12:], uint32(len(text)))
@@ -178,8 +184,8 @@ func slotLength(b []byte, slot int) (int, error) {
 	if len(b) < slotHeader || !sealed(b, slotMagic) || !isZero(b[recordLen:slotHeader]) {
 		return 0, fmt.Errorf("header of VM definitions is %w", ErrDamaged)
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v < layoutVersion || v > newestVersion {
-		return 0, fmt.Errorf("VM definitions have version %d, %w %d: update it on both hosts", v, errNewer, newestVersion)
+	if v := binary.LittleEndian.Uint32(b[8:]); v < layoutVersion || v > DefinitionsVersion {
+		return 0, fmt.Errorf("VM definitions have version %d, %w %d: update it on both hosts", v, errNewer, DefinitionsVersion)
 	}
 	n := binary.LittleEndian.Uint32(b[12:])
 	if n > slotMax-slotHeader {
@@ -222,7 +228,8 @@ func decodeSlot(b []byte, slot int) (d definitions, err error) {
 	}
 	decodeUndecided(b, j.VMs)
 	d = definitions{generation: binary.LittleEndian.Uint64(b[16:]), vms: j.VMs}
-	if d.extended = binary.LittleEndian.Uint32(b[8:]) == newestVersion; d.extended {
+	version := binary.LittleEndian.Uint32(b[8:])
+	if d.extended = version == extentsVersion || version > extentsVersion && len(j.Places)+len(j.Drafts) > 0; d.extended {
 		d.places, d.snapshots, d.drafts = j.Places, j.Snapshots, j.Drafts
 	}
 	return d, d.checkExtended()

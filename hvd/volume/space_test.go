@@ -98,7 +98,7 @@ func TestOlderPartner(t *testing.T) {
 		t.Errorf("a growth in place that failed keeps %d bytes", room-free(t, v))
 	}
 	must(t, extended(t, m.Session("b")).GrowDisk(ctx, db, "root", 2<<20, zero))
-	if _, err := v.Disk(ctx, "db", "root"); err == nil || slotVersion(t, v) != newestVersion {
+	if _, err := v.Disk(ctx, "db", "root"); err == nil || slotVersion(t, v) != extentsVersion {
 		t.Errorf("a disk in two pieces has one extent, or version %d", slotVersion(t, v))
 	}
 	must(t, v.RemoveDisk(ctx, db, "root"))

@@ -85,6 +85,8 @@ var LaterPackages = []Package{
 	{"gvncviewer", "a VNC viewer for guests' screens"},
 	{"isolinux", "a boot loader for CDs"},
 	{"openssh-client", "logs in to a guest that cloud-init has set up"},
+	{"rclone", "an SFTP server for backups"},
+	{"restic", "a baseline for the processor time of backups"},
 	{"seabios", "the guests' BIOS, for make firmware"},
 	{"syslinux-common", "modules of isolinux"},
 }

@@ -1,6 +1,8 @@
 package stream
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -21,6 +23,7 @@ var ErrInterrupted = errors.New("the transfer was interrupted")
 // receiver reads a stream from a sender that it doesn't trust.
 type receiver struct {
 	r      io.ReadCloser
+	in     *bufio.Reader
 	header Header
 	buf    []byte
 	disk   int // where the last run ended that wasn't early
@@ -32,7 +35,7 @@ type receiver struct {
 // Receive reads a stream's header. It takes r over, and closes it to interrupt a read. The Source
 // returns only runs that are aligned, inside their disk and in order.
 func Receive(ctx context.Context, r io.ReadCloser) (Source, error) {
-	s := &receiver{r: r}
+	s := &receiver{r: r, in: bufio.NewReaderSize(r, smallReads)}
 	if err := s.readHeader(ctx); err != nil {
 		r.Close()
 		return nil, err
@@ -64,10 +67,14 @@ func (s *receiver) read(ctx context.Context, n int) ([]byte, error) {
 	if cap(s.buf) < n {
 		s.buf = make([]byte, n)
 	}
+	if s.in.Buffered() >= n && ctx.Err() == nil {
+		_, err := io.ReadFull(s.in, s.buf[:n])
+		return s.buf[:n], err
+	}
 	interrupt := func() { s.r.Close() }
 	defer context.AfterFunc(ctx, interrupt)()
 	silence := time.AfterFunc(silenceLimit, interrupt)
-	_, err := io.ReadFull(s.r, s.buf[:n])
+	_, err := io.ReadFull(s.in, s.buf[:n])
 	switch silent := !silence.Stop(); {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
@@ -104,7 +111,7 @@ func (s *receiver) frame(ctx context.Context) (Run, error) {
 	case kind == kindKeepalive:
 		return Run{}, nil
 	case kind == kindEnd && s.bytes == s.header.Bytes:
-		return Run{}, io.EOF
+		return Run{}, cmp.Or(s.amend(ctx, r.Length), io.EOF)
 	case kind == kindEnd:
 		return Run{}, fmt.Errorf("%w: it ends after %d bytes of %d", ErrFormat, s.bytes, s.header.Bytes)
 	case kind == kindError:
@@ -123,6 +130,23 @@ func (s *receiver) frame(ctx context.Context) (Run, error) {
 		s.disk, s.offset = r.Disk, r.Offset+uint64(r.Length)
 	}
 	return r, nil
+}
+
+// amend reads the n bytes behind the last frame.
+func (s *receiver) amend(ctx context.Context, n int) error {
+	if n == 0 {
+		return nil
+	}
+	b, err := s.read(ctx, n)
+	if err != nil {
+		return err
+	}
+	var a amendment
+	if json.Unmarshal(b, &a) != nil || a.Consistency != Frozen && a.Consistency != Crash {
+		return fmt.Errorf("%w: its end is %.40q", ErrFormat, b)
+	}
+	s.header.Consistency, s.header.Note = a.Consistency, oneLine(a.Note)
+	return nil
 }
 
 // fits reports whether a run may come next.

@@ -15,6 +15,8 @@ const (
 	frameSize = 16
 	maxHeader = 4 << 20 // a definition and the firmware variables have 1 MiB each
 	maxError  = 1 << 10
+	// smallReads is the buffer for frames without data.
+	smallReads = 4 << 10
 	// keepaliveEvery lets a receiver tell a slow source from a dead host.
 	keepaliveEvery = 2 * time.Second
 )
@@ -28,10 +30,12 @@ const (
 	kindEnd
 )
 
-// sender writes frames whole.
+// sender writes frames whole. Those of zeros wait for each other, up to the next keepalive: an
+// empty terabyte has a million.
 type sender struct {
-	mu sync.Mutex
-	w  io.Writer
+	mu    sync.Mutex
+	w     io.Writer
+	heads []byte
 }
 
 func (s *sender) frame(kind byte, r Run) error {
@@ -43,8 +47,11 @@ func (s *sender) frame(kind byte, r Run) error {
 	binary.BigEndian.PutUint64(head[8:], r.Offset)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_, err := s.w.Write(head[:])
-	if err == nil && len(r.Data) > 0 {
+	if s.heads = append(s.heads, head[:]...); kind == kindZeros && len(s.heads) < smallReads {
+		return nil
+	}
+	_, err := s.w.Write(s.heads)
+	if s.heads = s.heads[:0]; err == nil && len(r.Data) > 0 {
 		_, err = s.w.Write(r.Data)
 	}
 	return err
@@ -72,7 +79,9 @@ func (s *sender) keepAlive() (stop func()) {
 
 // Send writes a stream to w, which must not buffer it. An error of the source is sent, too.
 func Send(ctx context.Context, w io.Writer, from Source) error {
-	header, err := json.Marshal(from.Header())
+	h := from.Header()
+	first := amendment{h.Consistency, h.Note}
+	header, err := json.Marshal(h)
 	if err != nil {
 		return err
 	}
@@ -100,8 +109,11 @@ func Send(ctx context.Context, w io.Writer, from Source) error {
 	switch {
 	case err != nil:
 		return err
-	case failed == io.EOF:
+	case failed == io.EOF && first == amendment{h.Consistency, h.Note}:
 		return s.frame(kindEnd, Run{})
+	case failed == io.EOF:
+		text, _ := json.Marshal(amendment{h.Consistency, oneLine(h.Note)}) // of strings
+		return s.frame(kindEnd, Run{Length: len(text), Data: text})
 	}
 	text := []byte(failed.Error())
 	text = text[:min(len(text), maxError)]

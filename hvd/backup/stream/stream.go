@@ -19,7 +19,8 @@
 //	  3 zeros
 //	  4 keepalive
 //	  5 error      then length bytes of text; the last frame of a stream that has failed
-//	  6 end        the last frame of a complete stream
+//	  6 end        the last frame of a complete stream; then length bytes of JSON, which amend
+//	               the header's consistency and note
 package stream
 
 import (
@@ -28,6 +29,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"time"
 )
 
@@ -59,6 +61,7 @@ type Header struct {
 	Variables  []byte          `json:"variables,omitempty"` // of the UEFI firmware
 	Disks      []Disk          `json:"disks"`
 
+	// Consistency and Note may change when the stream ends: a guest's thaw can take minutes.
 	Consistency string `json:"consistency"`
 	Note        string `json:"note,omitempty"` // why the file systems weren't frozen
 
@@ -70,6 +73,26 @@ type Header struct {
 	Since string `json:"since,omitempty"`
 	// Bytes is the length of all runs together.
 	Bytes uint64 `json:"bytes"`
+}
+
+// amendment is what the end of a stream may change.
+type amendment struct {
+	Consistency string `json:"consistency"`
+	Note        string `json:"note,omitempty"`
+}
+
+// SetMemory changes the memory in the VM's definition, unless mib is 0.
+func (h *Header) SetMemory(mib int) (err error) {
+	if mib == 0 {
+		return nil
+	}
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal(h.Definition, &fields); err != nil || fields == nil {
+		return fmt.Errorf("%w: its VM has no definition", ErrFormat)
+	}
+	fields["memory_mib"] = strconv.AppendInt(nil, int64(mib), 10)
+	h.Definition, err = json.Marshal(fields)
+	return err
 }
 
 // Disk is one of the VM's disks.

@@ -130,3 +130,31 @@ func FuzzReceive(f *testing.F) {
 		}
 	})
 }
+
+// thawing learns at its end that the guest was frozen.
+type thawing struct{ header Header }
+
+func (s *thawing) Header() *Header { return &s.header }
+func (s *thawing) Close() error    { return nil }
+
+func (s *thawing) Next(context.Context) (Run, error) {
+	s.header.Consistency, s.header.Note = Frozen, ""
+	return Run{}, io.EOF
+}
+
+func TestEndAmendsTheHeader(t *testing.T) {
+	var wire bytes.Buffer
+	from := &thawing{Header{
+		VM: "db", UUID: strings.Repeat("0", 36), Disks: []Disk{{"root", 4096}}, Since: "1", Consistency: Crash, Note: "not yet",
+	}}
+	if err := Send(t.Context(), &wire, from); err != nil {
+		t.Fatal(err)
+	}
+	to, err := Receive(t.Context(), io.NopCloser(&wire))
+	if err != nil || to.Header().Consistency != Crash {
+		t.Fatal(err)
+	}
+	if _, err := to.Next(t.Context()); err != io.EOF || to.Header().Consistency != Frozen || to.Header().Note != "" {
+		t.Errorf("%v, with %+v", err, to.Header())
+	}
+}

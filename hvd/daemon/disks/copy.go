@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
@@ -19,6 +20,7 @@ type copyJob struct {
 	*Snapshots
 	kind, vm string
 	goal     volume.Copy
+	memory   int // of the copy, in MiB; 0: as the original's
 	// open is called once the draft is zeroed: a running VM's source can't wait for that.
 	open func(context.Context) (stream.Source, error)
 
@@ -57,7 +59,11 @@ func (c *copyJob) admit() error {
 	if c.goal.Snapshot != nil {
 		return nil
 	}
-	return c.Admit(c.goal.Definition)
+	err := c.Admit(c.goal.Definition)
+	if hasReason(err, api.ReasonNoMemory) && c.kind != api.JobRollback {
+		return api.Refusef(http.StatusBadRequest, api.ReasonNoMemory, "%v; give the copy less, as by --memory 2G", err)
+	}
+	return err
 }
 
 // run is a jobs.Work.
@@ -115,6 +121,9 @@ func (c *copyJob) fill(ctx context.Context, b volume.Blocks, d volume.Draft, pro
 	}
 	defer from.Close()
 	c.header = *from.Header()
+	if err := c.header.SetMemory(c.memory); err != nil {
+		return err
+	}
 	def, err := definitionOf(&c.header, c.goal.Definition.Name)
 	if err != nil {
 		return err
@@ -123,10 +132,12 @@ func (c *copyJob) fill(ctx context.Context, b volume.Blocks, d volume.Draft, pro
 		return fmt.Errorf("VM %s %w", c.vm, volume.ErrChanged)
 	}
 	c.goal.Definition, c.ordered = def, def.Start != nil
+	err = d.Fill(ctx, b, stream.Counted(from, progress))
+	c.header.Consistency, c.header.Note = from.Header().Consistency, from.Header().Note // as they are at the end
 	if x := c.goal.Snapshot; x != nil {
 		x.Time, x.Consistency, x.Note = c.header.Time, c.header.Consistency, c.header.Note
 	}
-	return d.Fill(ctx, b, stream.Counted(from, progress))
+	return err
 }
 
 // outcome says in one line what a job that is done has made.

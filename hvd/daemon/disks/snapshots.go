@@ -111,6 +111,7 @@ func (s *Snapshots) Clone(ctx context.Context, vm string, r api.CloneRequest) (j
 		return job, err
 	}
 	c.goal.Clone, c.goal.Definition.Name = true, strings.TrimSpace(r.Name)
+	c.memory, c.goal.Definition.MemoryMiB = r.MemoryMiB, cmp.Or(r.MemoryMiB, c.goal.Definition.MemoryMiB)
 	return s.start(ctx, c, vm, c.goal.Definition.Name)
 }
 

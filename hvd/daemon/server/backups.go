@@ -41,8 +41,9 @@ type Snapshots interface {
 }
 
 const (
-	// streamWrite is how long a stream's receiver may take nothing.
-	streamWrite = 5 * time.Minute
+	// streamWrite is how long a stream's receiver may take nothing: longer than it waits for its
+	// destination.
+	streamWrite = 2 * time.Hour
 	maxRate     = 1 << 20 // MiB/s
 )
 

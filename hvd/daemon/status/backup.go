@@ -46,6 +46,9 @@ func (f Facts) schedule() api.Component {
 	case len(b.Missed) > 0:
 		return judged(failure, api.ReasonBackupMissed, problems("No scheduled backup of %s", b.Missed),
 			"Remove the cause. To retry at once: duet vm backup "+b.Missed[0].VM)
+	case len(b.Unpruned) > 0:
+		return judged(warning, api.ReasonBackupUnpruned, problems("Old backups of %s can't be deleted", b.Unpruned),
+			"Remove the cause or, if another computer prunes, the settings backup.keep_*")
 	case len(b.Stranded) > 0:
 		return judged(warning, api.ReasonOlderPartner,
 			fmt.Sprintf("The older release of host %s doesn't back up %s", f.Host.Peer, listUpTo(b.Stranded, maxBackupNames)),

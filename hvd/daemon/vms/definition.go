@@ -158,11 +158,13 @@ func (s *Definitions) Admit(def volume.Definition) error {
 // readable fails if the partner couldn't read a definition. It could read none on the volume then.
 func (s *Definitions) readable(def volume.Definition) error {
 	can := s.cfg.Partner()
-	if []bool{1: true, 2: can.Machine >= machine.OwnFirmware, 3: can.Machine >= machine.WholeProcessor, 4: can.Jails, 5: can.CPUs > 0}[def.Version()] {
+	if []bool{1: true, 2: can.Machine >= machine.OwnFirmware, 3: can.Machine >= machine.WholeProcessor, 4: can.Jails, 5: can.CPUs > 0, 7: can.Definitions >= 7}[def.Version()] {
 		return nil
 	}
 	lacks := "doesn't know all that this definition has"
-	if def.Checkpoints() {
+	if def.NoFreeze {
+		lacks = "has no no_freeze, or an update is still on trial"
+	} else if def.Checkpoints() {
 		lacks = "has no VMs with several processors or checkpoints"
 	} else if def.Boot == volume.BootBIOS {
 		lacks = "has no BIOS"

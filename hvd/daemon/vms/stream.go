@@ -2,20 +2,35 @@ package vms
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/internal/spool"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
+const pauseRetry, pauseTries = 100 * time.Millisecond, 10
+
 // ReadVM returns a VM as it is now, whether it runs on either host or is stopped. With the mark of
 // an earlier stream, it may leave out what hasn't changed since. rate is in MiB/s; 0: no limit.
-// ctx bounds the stream's life.
+// ctx bounds the stream's life. The consumer may stall for any time.
 func (s *Actions) ReadVM(ctx context.Context, name, mark string, rate int) (stream.Source, error) {
+	return s.readVM(ctx, name, mark, rate, true)
+}
+
+// ReadVMToVolume is ReadVM for a consumer that writes to the volume, and may hold up the guest.
+func (s *Actions) ReadVMToVolume(ctx context.Context, name, mark string, rate int) (stream.Source, error) {
+	return s.readVM(ctx, name, mark, rate, false)
+}
+
+func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spooled bool) (stream.Source, error) {
 	other, err := s.elsewhere(ctx, name)
 	if err != nil {
 		return nil, err
@@ -40,13 +55,32 @@ func (s *Actions) ReadVM(ctx context.Context, name, mark string, rate int) (stre
 		}
 		return from, err
 	}
-	a, err := v.Socket.Stream(ctx, api.StreamPath(mark, rate))
+	id := rand.Text()
+	path := api.StreamPath(mark, rate) + "&id=" + id
+	if def, _ := v.Definition(); def.NoFreeze {
+		path += "&no_freeze"
+	}
+	a, err := v.Socket.Stream(ctx, path)
 	if err != nil {
 		return nil, v.Unanswered(http.StatusServiceUnavailable, err)
 	}
 	from, err := api.ReadStream(ctx, a)
 	if err != nil {
 		return nil, err
+	}
+	if spooled {
+		from = spool.New(ctx, from, s.cfg.Disks.Scratch(name, from.Header().Bytes), func(ctx context.Context, on bool) {
+			// A stream that stayed paused would never end.
+			for try := 0; ctx.Err() == nil && (!on || try < pauseTries); try++ {
+				if _, err := v.Socket.Do(ctx, http.MethodPost, fmt.Sprintf("/stream/pause?id=%s&on=%t", id, on)); err == nil {
+					return
+				}
+				select {
+				case <-ctx.Done():
+				case <-time.After(pauseRetry):
+				}
+			}
+		})
 	}
 	// Read after the stream's moment, so that it shows a growth that the stream has missed.
 	def, err := s.cfg.Volume.Definition(ctx, name)

@@ -9,8 +9,9 @@
 // # How it works
 //
 // Each cluster is read once: in its turn, at a limited rate, or early because the guest is about to
-// overwrite it. The write waits for that read, and never for the consumer. What was read early
-// waits in memory, up to MaxSaved; then the view fails, and writes go on.
+// overwrite it. The write waits for that read. What was read early waits in memory, up to MaxSaved;
+// then writes wait for the consumer. That has to be one which waits for nothing but the volume
+// (hvd/internal/spool). If it takes nothing for MaxWait, the view fails, and writes go on.
 package cbw
 
 import (
@@ -28,7 +29,9 @@ import (
 
 const (
 	// MaxSaved is how many bytes that were read early may wait for the consumer.
-	MaxSaved = 48 << 20
+	MaxSaved = 16 << 20
+	// MaxWait is as long as a job's lease on the volume lasts.
+	MaxWait = 20 * time.Second
 	// readAhead is how many runs are read in their turn before the consumer takes them.
 	readAhead = 8
 	// pieceCost is what a piece counts towards MaxSaved beside its data, which zeros don't keep.
@@ -41,8 +44,8 @@ const (
 )
 
 var (
-	// ErrOverrun says that MaxSaved was reached.
-	ErrOverrun = errors.New("the guest overwrites its disks faster than the destination takes their old content")
+	// ErrOverrun says that MaxWait was reached.
+	ErrOverrun = fmt.Errorf("the volume took none of the disks' old content for %v", MaxWait)
 
 	errClosed = errors.New("the view of the disks is closed")
 )
@@ -50,6 +53,14 @@ var (
 // Disk is read in sectors of 512 bytes, by several goroutines.
 type Disk interface {
 	Read(ctx context.Context, sector uint64, p []byte) error
+}
+
+// ThinDisk is a Disk that may have holes. Those aren't read, and the zeros of a thin one don't count
+// towards the rate.
+type ThinDisk interface {
+	Thin() bool
+	// Hole says how many bytes from an offset on are alike, and whether they are zeros.
+	Hole(ctx context.Context, offset uint64) (n uint64, hole bool)
 }
 
 // Config describes a View.
@@ -62,7 +73,7 @@ type Config struct {
 	Confirm func(context.Context) error
 }
 
-// View is a stream.Source. Preserve, Needs and Close may be called by any goroutine.
+// View is a stream.Source. Preserve, Needs, Pause and Close may be called by any goroutine.
 type View struct {
 	cfg  Config
 	life context.Context // of the reads: giving one up may cost the session that the guest uses
@@ -74,13 +85,18 @@ type View struct {
 	pending []bitmap // by disk: clusters that nobody has begun to read; nil once closed
 	queue   []*piece // in the order in which they were claimed, which keeps the stream's order
 	reading []*piece
-	saved   int // bytes of early pieces
+	saved   int           // bytes of early pieces
+	freed   chan struct{} // is closed when they become fewer; nil: nobody waits for that
+	filling chan struct{} // is closed when they first reach half of MaxSaved
+	paused  bool
+	due     time.Time // of the next read
 
 	// The consumer's.
 	disk    int
-	cluster uint64    // nothing is pending before this one of that disk
-	due     time.Time // of the next read
-	ahead   int       // pieces in the queue that aren't early
+	cluster uint64 // nothing is pending before this one of that disk
+	known   uint64 // whether the clusters up to this one are a hole
+	hole    bool
+	ahead   int // pieces in the queue that aren't early
 	current *piece
 	spare   [][]byte
 }
@@ -103,7 +119,7 @@ func New(life context.Context, cfg Config) (*View, error) {
 	if err := whole.Check(); err != nil {
 		return nil, err
 	}
-	v := &View{cfg: cfg, life: life, bell: make(chan struct{}, 1)}
+	v := &View{cfg: cfg, life: life, bell: make(chan struct{}, 1), filling: make(chan struct{})}
 	v.ctx, v.fail = context.WithCancelCause(life)
 	for i := range cfg.Disks {
 		v.pending = append(v.pending, make(bitmap, (v.clusters(i)+63)/64))
@@ -187,11 +203,12 @@ func (v *View) Preserve(disk int, offset, n uint64) {
 	v.mu.Lock()
 	from, to := v.span(disk, offset, n)
 	for at := from; at < to && v.pending != nil; {
-		if at = v.pending[disk].find(at, to, true); at < to {
+		switch at = v.pending[disk].find(at, to, true); {
+		case at == to:
+		case v.saved >= MaxSaved:
+			v.awaitRoom()
+		default:
 			at = v.claim(disk, at, to, nil)
-		}
-		if v.saved > MaxSaved {
-			v.abort(ErrOverrun)
 		}
 	}
 	reads := v.overlapping(disk, from, to)
@@ -201,6 +218,52 @@ func (v *View) Preserve(disk int, offset, n uint64) {
 		case <-p.done:
 		case <-v.ctx.Done():
 		}
+	}
+}
+
+// awaitRoom waits until the consumer has taken a piece. With the lock, which it releases meanwhile.
+func (v *View) awaitRoom() {
+	if v.freed == nil {
+		v.freed = make(chan struct{})
+	}
+	freed := v.freed
+	v.mu.Unlock()
+	var cause error
+	select {
+	case <-freed:
+	case <-v.ctx.Done():
+		cause = v.Err()
+	case <-time.After(MaxWait):
+		cause = ErrOverrun
+	}
+	if v.mu.Lock(); cause != nil {
+		v.abort(cause)
+	}
+}
+
+// free notes that early pieces take fewer bytes. With the lock.
+func (v *View) free(bytes int) {
+	if v.saved -= bytes; v.freed != nil && bytes > 0 {
+		close(v.freed)
+		v.freed = nil
+	}
+}
+
+// Filling is closed when writes may soon have to wait for the consumer.
+func (v *View) Filling() <-chan struct{} { return v.filling }
+
+// Pause has the view read only what is about to be overwritten, or go on.
+func (v *View) Pause(on bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.paused = on
+	v.ring()
+}
+
+func (v *View) ring() {
+	select {
+	case v.bell <- struct{}{}:
+	default:
 	}
 }
 
@@ -216,6 +279,13 @@ func (v *View) claim(disk int, from, limit uint64, buf []byte) (to uint64) {
 		p.buf = buf[:n]
 	}
 	v.queue, v.reading, v.saved = append(v.queue, p), append(v.reading, p), v.saved+p.cost
+	select {
+	case <-v.filling:
+	default:
+		if v.saved >= MaxSaved/2 {
+			close(v.filling)
+		}
+	}
 	go v.read(p)
 	return to
 }
@@ -228,15 +298,50 @@ func (v *View) read(p *piece) {
 	if err != nil {
 		v.abort(fmt.Errorf("disk %s can't be read: %w", v.cfg.Header.Disks[p.disk].Name, err))
 	}
-	if p.runs = runs; p.early && len(runs) == 1 && runs[0].Data == nil {
-		v.saved -= len(p.buf)
+	p.runs = runs
+	switch zeros := len(runs) == 1 && runs[0].Data == nil; {
+	case zeros && p.early:
+		v.free(len(p.buf))
 		p.buf, p.cost = nil, pieceCost
+	case zeros && v.thin(p.disk) != nil:
+		v.due = v.due.Add(-v.timeFor(len(p.buf)))
 	}
 	v.reading = slices.DeleteFunc(v.reading, func(q *piece) bool { return q == p })
 	close(p.done)
-	select {
-	case v.bell <- struct{}{}:
-	default:
+	v.ring()
+}
+
+// thin returns nil for a disk that isn't.
+func (v *View) thin(disk int) ThinDisk {
+	if d, ok := v.cfg.Disks[disk].(ThinDisk); ok && d.Thin() {
+		return d
+	}
+	return nil
+}
+
+// timeFor is how long the rate allows for so many bytes.
+func (v *View) timeFor(bytes int) time.Duration {
+	if v.cfg.Rate == 0 {
+		return 0
+	}
+	return time.Duration(int64(bytes) * int64(time.Second) / v.cfg.Rate)
+}
+
+// look asks whether the next clusters are a hole. Those that are still pending afterwards haven't
+// been written or discarded since the view's moment, so the answer holds for that.
+func (v *View) look() {
+	const leastData = 256 // clusters, so that a scattered disk costs few questions
+	if v.disk >= len(v.cfg.Disks) || v.cluster < v.known {
+		return
+	}
+	v.known, v.hole = v.clusters(v.disk), false
+	if d := v.thin(v.disk); d != nil && v.cluster < v.known && v.cfg.Header.Since == "" {
+		n, hole := d.Hole(v.life, v.cluster*stream.Cluster)
+		if n /= stream.Cluster; hole && n >= runClusters {
+			v.known, v.hole = min(v.known, v.cluster+n), true
+		} else {
+			v.known = min(v.known, v.cluster+max(n, leastData))
+		}
 	}
 }
 
@@ -261,6 +366,7 @@ func (p *piece) split() (runs []stream.Run) {
 // Next implements stream.Source.
 func (v *View) Next(ctx context.Context) (stream.Run, error) {
 	for {
+		v.look()
 		r, wait, err := v.step(time.Now())
 		if err == io.EOF && v.cfg.Confirm != nil {
 			if err := v.cfg.Confirm(ctx); err != nil {
@@ -269,6 +375,9 @@ func (v *View) Next(ctx context.Context) (stream.Run, error) {
 		}
 		if r.Length > 0 || err != nil {
 			return r, err
+		}
+		if wait == 0 {
+			continue
 		}
 		select {
 		case <-v.bell:
@@ -288,8 +397,12 @@ func (v *View) step(now time.Time) (r stream.Run, wait time.Duration, err error)
 		return r, 0, err
 	}
 	if p := v.current; p != nil && len(p.runs) == 0 {
-		if v.current, v.saved = nil, v.saved-p.cost; !p.early {
-			v.ahead, v.spare = v.ahead-1, append(v.spare, p.buf)
+		v.free(p.cost)
+		if v.current = nil; !p.early {
+			v.ahead--
+		}
+		if !p.early && p.buf != nil {
+			v.spare = append(v.spare, p.buf)
 		}
 	}
 	wait = v.readOn(now)
@@ -305,14 +418,32 @@ func (v *View) step(now time.Time) (r stream.Run, wait time.Duration, err error)
 	return r, wait, err
 }
 
+// skipHole queues the zeros of a hole from a pending cluster on, a GiB at most. With the lock.
+func (v *View) skipHole(from uint64) {
+	v.cluster = v.pending[v.disk].find(from, min(v.known, from+1024*runClusters), false)
+	v.pending[v.disk].set(from, v.cluster, false)
+	p := &piece{}
+	for at := from; at < v.cluster; at += runClusters {
+		p.runs = append(p.runs, stream.Run{Disk: v.disk, Offset: at * stream.Cluster, Length: v.length(v.disk, at, min(v.cluster, at+runClusters))})
+	}
+	v.queue, v.ahead = append(v.queue, p), v.ahead+1
+}
+
 // readOn begins the reads that are due, and returns when the next one is. It leaves the consumer's
 // time to early pieces while those pile up. With the lock.
 func (v *View) readOn(now time.Time) time.Duration {
-	for v.disk < len(v.pending) && v.ahead < readAhead && v.saved < MaxSaved/8 {
+	for v.disk < len(v.pending) && v.ahead < readAhead && v.saved < MaxSaved/2 && !v.paused {
 		end := v.clusters(v.disk)
 		from := v.pending[v.disk].find(v.cluster, end, true)
 		if v.cluster = from; from == end {
-			v.disk, v.cluster = v.disk+1, 0
+			v.disk, v.cluster, v.known = v.disk+1, 0, 0
+			continue
+		}
+		if from >= v.known {
+			return 0 // it has to look first
+		}
+		if v.hole {
+			v.skipHole(from)
 			continue
 		}
 		if v.due.After(now) {
@@ -323,12 +454,10 @@ func (v *View) readOn(now time.Time) time.Duration {
 		}
 		v.cluster = v.claim(v.disk, from, end, v.spare[len(v.spare)-1])
 		v.ahead, v.spare = v.ahead+1, v.spare[:len(v.spare)-1]
-		if v.cfg.Rate > 0 {
-			if earliest := now.Add(-burst); v.due.Before(earliest) {
-				v.due = earliest
-			}
-			v.due = v.due.Add(time.Duration(int64(v.length(v.disk, from, v.cluster)) * int64(time.Second) / v.cfg.Rate))
+		if earliest := now.Add(-burst); v.due.Before(earliest) {
+			v.due = earliest
 		}
+		v.due = v.due.Add(v.timeFor(v.length(v.disk, from, v.cluster)))
 	}
 	return time.Hour
 }

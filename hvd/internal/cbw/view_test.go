@@ -57,23 +57,73 @@ func drain(ctx context.Context, v *View) (bytes int, err error) {
 	return bytes, err
 }
 
-func TestGuestNeverWaitsForTheDestination(t *testing.T) {
+// hvd/internal/spool tests that the guest never waits for a destination.
+func TestGuestWaitsForADeadConsumerOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := &uniform{value: 1}
+		disk, begun := &uniform{value: 1}, time.Now()
 		v := whole(t, disk, 1<<30, Config{})
-		for offset := uint64(0); offset < 2*MaxSaved; offset += 1 << 20 {
-			begun := time.Now()
-			if v.Preserve(0, offset, 1<<20); time.Since(begun) > readTime {
-				t.Fatalf("a write waits for %v", time.Since(begun))
-			}
+		for offset := uint64(0); offset < 3*MaxSaved; offset += 1 << 20 {
+			v.Preserve(0, offset, 1<<20)
 		}
-		if _, err := v.Next(t.Context()); !errors.Is(err, ErrOverrun) {
-			t.Errorf("the view ends with %v", err)
+		if _, err := v.Next(t.Context()); !errors.Is(err, ErrOverrun) || time.Since(begun).Round(time.Second) != MaxWait {
+			t.Errorf("the view ends with %v after %v", err, time.Since(begun))
 		}
 		if time.Sleep(readTime); disk.read.Load() > MaxSaved+stream.MaxRun {
 			t.Errorf("%d bytes were saved", disk.read.Load())
 		}
 	})
+}
+
+// sparse is a thin disk with data in the first MiB of each GiB.
+type sparse struct {
+	uniform
+	tells bool // of its holes
+}
+
+func (*sparse) Thin() bool { return true }
+
+func (d *sparse) Hole(_ context.Context, offset uint64) (uint64, bool) {
+	switch at := offset % (1 << 30); {
+	case !d.tells:
+		return 1 << 50, false
+	case at < 1<<20:
+		return 1<<20 - at, false
+	default:
+		return 1<<30 - at, true
+	}
+}
+
+func (d *sparse) Read(ctx context.Context, sector uint64, p []byte) error {
+	if err := d.uniform.Read(ctx, sector, p); sector*512%(1<<30) < 1<<20 {
+		p[0] = 1
+		return err
+	}
+	return nil
+}
+
+func TestThinDiskTakesTheTimeOfItsData(t *testing.T) {
+	for tells, size := range map[bool]uint64{true: 16<<30 + 4096, false: 256 << 20} {
+		synctest.Test(t, func(t *testing.T) {
+			disk, begun := &sparse{tells: tells}, time.Now()
+			v, next, data := whole(t, disk, size, Config{Rate: 10 << 20}), uint64(0), uint64(0)
+			v.Preserve(0, size/2+5<<20, 512)
+			for got := uint64(0); got < size; {
+				r, err := v.Next(t.Context())
+				if err != nil || r.Offset < next {
+					t.Fatalf("a run at %d after %d: %v", r.Offset, next, err)
+				}
+				if got += uint64(r.Length); !r.Early {
+					next = r.Offset + uint64(r.Length)
+				}
+				if r.Data != nil {
+					data++
+				}
+			}
+			if _, err := v.Next(t.Context()); err != io.EOF || data != size>>30+1 || time.Since(begun) > 5*time.Second || tells && disk.read.Load() > int64(size/50) {
+				t.Errorf("%v after %v, with %d runs of data, and %d bytes read", err, time.Since(begun), data, disk.read.Load())
+			}
+		})
+	}
 }
 
 func TestZerosTakeNoRoom(t *testing.T) {

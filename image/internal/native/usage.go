@@ -59,3 +59,17 @@ func (m *Machine) Wakeups() (n int) {
 	}
 	return n
 }
+
+// PeakBytes is the sum of the largest resident sizes that the host's present programs have had.
+func (m *Machine) PeakBytes() (n int) {
+	all, _ := filepath.Glob(fmt.Sprintf("/proc/%d/root/proc/[0-9]*/status", m.cmd.Process.Pid)) // the pattern is well formed
+	for _, path := range all {
+		status, _ := os.ReadFile(path) // a program may have ended
+		_, rest, _ := bytes.Cut(status, []byte("\nVmHWM:"))
+		var kib int
+		if _, err := fmt.Sscan(string(rest), &kib); err == nil {
+			n += kib << 10
+		}
+	}
+	return n
+}

@@ -113,30 +113,37 @@ func BenchmarkAtSizeBackupCommits(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// BenchmarkAtSizeBackupMemory writes all over a disk of 4 TiB, before and during its backup. It
-// reports by how much the VM's processes and the heap that stores the backup have grown. The goal
-// for their sum is 128 MiB.
+// BenchmarkAtSizeBackupMemory writes all over a disk of 4 TiB, and again as fast as it can while the
+// backup's destination stalls. It reports by how much the peak of the host's programs has grown, and
+// the heap that then stores the old content. The goal for their sum is 192 MiB.
 func BenchmarkAtSizeBackupMemory(b *testing.B) {
-	const size = 4 << 40
-	r := newRig(b, func(d *volume.Definition) { d.Disks[0].SizeBytes = size })
-	r.protect()
-	memory := func() (vm, heap float64) {
-		now, err := r.pair.VM(r.ctx, "a")
-		check(b, err)
+	ctx, pair := startPair(b, pairlab.Config{Fast: true, FreeMiB: 2048, Define: func(d *volume.Definition) { d.Disks[0].SizeBytes = 4 << 40 }})
+	r, host := rig{b, ctx, pair, newCard(pair)}, pair.Host("a").Native()
+	heap := func() float64 {
 		var stats runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&stats)
-		return float64(now.Usage.ResidentBytes) / (1 << 20), float64(stats.HeapAlloc) / (1 << 20)
+		return float64(stats.HeapAlloc) / (1 << 20)
 	}
-	guest, bulk := r.dial(), modelguest.Bulk{Count: 8000, Size: 512, Stride: 476 << 20}
-	vm, heap := memory()
+	guest, bulk := r.dial(), modelguest.Bulk{Count: 8000, Size: 64 << 10, Stride: 476 << 20}
+	peak, before := host.PeakBytes(), heap()
 	check(b, guest.expect(bulk.Write(), "+OK"))
-	r.during(func() {
-		bulk.Stride, bulk.Seed = 475<<20, 1
-		check(b, guest.expect(bulk.Write(), "+OK"))
-		vmAfter, heapAfter := memory()
-		b.ReportMetric(vmAfter-vm, "vm-MiB")
-		b.ReportMetric(heapAfter-heap, "store-MiB")
-	})
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	_, err := backup.Write(ctx, backup.Folder(b.TempDir()), pairlab.Guest, func(ctx context.Context, mark string) (stream.Source, error) {
+		from, err := pair.API("a").ReadVM(ctx, pairlab.Guest, mark, api.DefaultRate)
+		bulk.Seed++
+		check(b, err, guest.expect(bulk.Write(), "+OK"))
+		return stream.Counted(from, func(done, _ int64) {
+			if done > 1<<30 && ctx.Err() == nil {
+				b.ReportMetric(heap()-before, "store-MiB")
+				cancel()
+			}
+		}), nil
+	}, backup.Options{})
+	if !errors.Is(err, context.Canceled) {
+		b.Fatal(err)
+	}
+	b.ReportMetric(float64(host.PeakBytes()-peak)/(1<<20), "host-MiB")
 	b.ReportMetric(0, "ns/op")
 }

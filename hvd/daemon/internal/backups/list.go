@@ -24,7 +24,7 @@ const (
 
 // cached is the listing of one VM, or of all.
 type cached struct {
-	list  []api.VMBackup
+	list  api.VMBackups // with only the two lists
 	err   error
 	until time.Time
 }
@@ -50,11 +50,9 @@ func (s *Service) List(ctx context.Context, vm string) (api.VMBackups, error) {
 	if next := s.Facts().Next; !next.IsZero() {
 		out.Next = new(next.UTC())
 	}
-	for _, b := range list {
-		if vm == "" || b.VM == vm {
-			out.Backups = append(out.Backups, b)
-		}
-	}
+	other := func(b api.VMBackup) bool { return vm != "" && b.VM != vm }
+	out.Backups = slices.DeleteFunc(append(out.Backups, list.Backups...), other)
+	out.Unusable = slices.DeleteFunc(slices.Clone(list.Unusable), other)
 	if text, _ := json.Marshal(out); len(text) >= api.MaxBody { // about 50,000 backups
 		return api.VMBackups{}, api.Errorf(http.StatusBadRequest, "%d backups are too many for one answer: list those of one VM", len(out.Backups))
 	}
@@ -63,7 +61,7 @@ func (s *Service) List(ctx context.Context, vm string) (api.VMBackups, error) {
 
 // listed returns a recent listing that includes a VM's backups, or all for "". Viewers can ask for
 // it, so one is made at a time. It outlives a request that gives up, and serves the next one.
-func (s *Service) listed(ctx context.Context, t target, vm string) ([]api.VMBackup, error) {
+func (s *Service) listed(ctx context.Context, t target, vm string) (api.VMBackups, error) {
 	slow := api.Refusef(http.StatusGatewayTimeout, api.ReasonDestinationFailed, "%s is still being listed; try again", t.URL)
 	c, _, ok := s.recent(vm)
 	if ok {
@@ -72,7 +70,7 @@ func (s *Service) listed(ctx context.Context, t target, vm string) ([]api.VMBack
 	select {
 	case s.listing <- struct{}{}:
 	case <-ctx.Done():
-		return nil, slow
+		return api.VMBackups{}, slow
 	}
 	done := make(chan cached, 1)
 	go func() {
@@ -87,7 +85,7 @@ func (s *Service) listed(ctx context.Context, t target, vm string) ([]api.VMBack
 	case c := <-done:
 		return c.list, c.err
 	case <-ctx.Done():
-		return nil, slow
+		return api.VMBackups{}, slow
 	}
 }
 
@@ -115,14 +113,18 @@ func (s *Service) refresh(t target, key string) cached {
 	list, err := s.read(ctx, t, key)
 	origin, noVolume := s.cfg.Pair.Origin()
 	c := cached{err: err, until: time.Now().Add(minAge)}
-	for _, b := range list {
-		shown := b.API()
-		if note := []rune(shown.Note); len(note) > maxNote {
-			shown.Note = string(note[:maxNote])
+	show := func(list []backup.Backup) (all []api.VMBackup) {
+		for _, b := range list {
+			shown := b.API()
+			if note := []rune(shown.Note); len(note) > maxNote {
+				shown.Note = string(note[:maxNote])
+			}
+			shown.Foreign = noVolume == nil && b.UUID != "" && b.Origin != origin
+			all = append(all, shown)
 		}
-		shown.Foreign = noVolume == nil && b.Origin != origin
-		c.list = append(c.list, shown)
+		return all
 	}
+	c.list = api.VMBackups{Backups: show(list.Backups), Unusable: show(list.Unusable)}
 	s.note(t, func() {
 		if err == nil && changes == s.changes { // else it may lack a backup that has just been made
 			c.until = time.Now().Add(min(max(4*time.Since(began), minAge), maxAge))
@@ -137,30 +139,41 @@ func (s *Service) refresh(t target, key string) cached {
 	return c
 }
 
-func (s *Service) read(ctx context.Context, t target, vm string) ([]backup.Backup, error) {
+// read lists the destination. Where it finds nothing, it tries to write: a wrong path looks empty.
+func (s *Service) read(ctx context.Context, t target, vm string) (backup.Listing, error) {
 	dest, err := s.connect(ctx, t)
 	if err != nil {
-		return nil, err
+		return backup.Listing{}, err
 	}
 	defer dest.Close()
-	list, err := backup.List(ctx, dest, vm)
+	list, err := backup.ListAll(ctx, dest, vm)
+	if err == nil && vm == "" && len(list.Backups) == 0 && s.probed.Load() != t.Backup {
+		if err = backup.Probe(ctx, dest); err == nil {
+			s.probed.Store(t.Backup)
+		}
+	}
 	return list, ofDestination(err)
 }
 
 // learn tells the schedule what a listing has of one VM, or of all for "". With the lock.
-func (s *Service) learn(origin, vm string, list []backup.Backup) {
+func (s *Service) learn(origin, vm string, list backup.Listing) {
 	for _, v := range s.vms {
 		if vm != "" && v.Name != vm {
 			continue
 		}
 		last, damaged := time.Time{}, ""
-		for _, b := range list {
+		for _, b := range list.Backups {
 			switch {
 			case b.VM != v.Name || b.Origin != origin || !strings.EqualFold(b.UUID, v.UUID):
 			case b.Damage != "":
 				damaged = b.ID
 			default:
 				last, damaged = b.Time, ""
+			}
+		}
+		for _, b := range list.Unusable {
+			if b.VM == v.Name && b.Origin == origin && strings.EqualFold(b.UUID, v.UUID) && b.Time.After(last) {
+				damaged = b.ID
 			}
 		}
 		s.core.Listed(v.UUID, last, damaged)

@@ -17,14 +17,16 @@ import (
 
 // nas is a destination in memory.
 type nas struct {
-	mu      sync.Mutex
-	files   map[string][]byte
-	logins  int
-	open    int // connections
-	most    int // at a time
-	refusal error
-	delay   time.Duration // of each call
-	full    bool
+	mu       sync.Mutex
+	files    map[string][]byte
+	logins   int
+	open     int // connections
+	most     int // at a time
+	refusal  error
+	delay    time.Duration // of each call
+	full     bool
+	readOnly bool
+	removal  error
 	// changing is called before each change.
 	changing func()
 }
@@ -108,6 +110,9 @@ func (c connection) Read(ctx context.Context, name string, offset int64, p []byt
 
 func (c connection) Put(ctx context.Context, name string, content []byte) error {
 	return c.call(ctx, true, func() error {
+		if c.n.readOnly {
+			return fs.ErrPermission
+		}
 		if c.n.full && len(content) > 4096 {
 			return fmt.Errorf("%s: %w", name, backup.ErrFull)
 		}
@@ -122,7 +127,12 @@ func (c connection) Create(ctx context.Context, name string, head int) (backup.F
 }
 
 func (c connection) Remove(ctx context.Context, name string) error {
-	return c.call(ctx, true, func() error { delete(c.n.files, name); return nil })
+	return c.call(ctx, true, func() error {
+		if c.n.removal == nil {
+			delete(c.n.files, name)
+		}
+		return c.n.removal
+	})
 }
 
 func (c connection) RemoveDir(context.Context, string) error { return nil }

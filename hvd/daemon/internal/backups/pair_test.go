@@ -18,10 +18,10 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
+	"github.com/duet-ft/duet/hvd/backup/remote"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups/schedule"
 	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
-	"github.com/duet-ft/duet/hvd/daemon/internal/remote"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
@@ -259,7 +259,7 @@ func (f fake) AskPartner(context.Context) (schedule.Report, error) {
 	switch f.p.with(func() { peer = f.p.hosts[f.peer] }); {
 	case f.p.older:
 		return schedule.Report{}, api.Errorf(http.StatusNotImplemented, "an older release")
-	case peer == nil:
+	case peer == nil || peer.dead.Load():
 		return schedule.Report{}, errors.New("no session")
 	}
 	return peer.Report(), nil

@@ -39,16 +39,21 @@ func (s *Service) Verify(ctx context.Context, r api.VerifyRequest) (api.Job, err
 					s.core.Verified(v.UUID, "")
 				}
 			}
-			s.outdate(vm)
 		})
-		for _, d := range report.Damage {
-			s.suspect(t, d)
-		}
-		if len(report.Damage) > 0 { // so that the schedule replaces a VM's newest backup soon
-			_, _ = s.listed(ctx, t, vm)
-		}
-		return fmt.Sprintf("no damage; backups checked: %d, with %s", report.Backups, size(report.Bytes)), ofDestination(err)
+		return s.verified(ctx, t, vm, report, err)
 	}, dest.Close)
+}
+
+// verified notes the result of a verification, and returns its job's outcome.
+func (s *Service) verified(ctx context.Context, t target, vm string, report backup.Report, err error) (string, error) {
+	s.note(t, func() { s.outdate(vm) })
+	for _, d := range report.Damage {
+		s.suspect(t, d)
+	}
+	if len(report.Damage) > 0 { // so that the schedule replaces a VM's newest backup soon
+		_, _ = s.listed(ctx, t, vm)
+	}
+	return fmt.Sprintf("no damage; backups checked: %d, with %s", report.Backups, size(report.Bytes)), ofDestination(err)
 }
 
 // exists fails if there is nothing to verify. A listing would lack the backups that have lost a
@@ -116,14 +121,31 @@ func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, e
 			return api.Job{}, err
 		}
 	}
-	from, err := backup.Open(ctx, dest, vm, id, keys)
+	var from stream.Source
+	var losses *backup.Losses
+	if r.SkipDamaged {
+		from, losses, err = backup.Salvage(ctx, dest, vm, id, keys)
+	} else {
+		from, err = backup.Open(ctx, dest, vm, id, keys)
+	}
 	if err != nil {
 		dest.Close()
 		s.suspect(t, err)
 		return api.Job{}, ofDestination(err)
 	}
 	return s.start(api.JobRestore, name, id, func(ctx context.Context, progress func(done, total int64)) (string, error) {
-		return s.cfg.Pair.Restore(ctx, name, r.Replace, restoring{from, s, t}, progress)
+		if err := from.Header().SetMemory(r.MemoryMiB); err != nil {
+			return "", err
+		}
+		text, err := s.cfg.Pair.Restore(ctx, name, r.Replace, restoring{from, s, t}, progress)
+		if err != nil || losses == nil {
+			return text, err
+		}
+		s.suspect(t, losses.Damage())
+		for _, line := range losses.Lines() {
+			s.cfg.Log("restore "+name, fmt.Sprintf("the restore of VM %s from backup %s has skipped damage: %s", name, id, line))
+		}
+		return losses.Summary() + "; " + text, nil
 	}, func() error { return errors.Join(from.Close(), dest.Close()) })
 }
 
@@ -139,7 +161,9 @@ func (r restoring) Next(ctx context.Context) (stream.Run, error) {
 	if err == nil || err == io.EOF { // a wrapped one is a lost connection
 		return run, err
 	}
-	r.s.suspect(r.t, err)
+	if r.s.suspect(r.t, err); errors.Is(err, backup.ErrDamaged) {
+		err = fmt.Errorf("%w; to restore what is intact, give --skip-damaged", err)
+	}
 	return run, ofDestination(err)
 }
 

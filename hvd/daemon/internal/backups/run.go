@@ -31,11 +31,12 @@ func (s *Service) Observe(now api.Status, uuid func(vm string) string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.vms, s.observed = vms, true
+	s.noticeMoves()
 	s.core.Observe(schedule.Moment{Wall: s.cfg.Now().UTC(), Up: time.Since(s.born)}, schedule.Facts{
 		Destination: s.settings.URL, Times: s.times, Exclude: s.settings.Exclude, VMs: vms,
 		Host: now.Host.Name, Drained: now.Host.Drained || now.Host.ShuttingDown != "",
 	})
-	for _, wake := range []chan struct{}{s.ask, s.work} {
+	for _, wake := range []chan struct{}{s.ask, s.work, s.verify} {
 		select {
 		case wake <- struct{}{}:
 		default:
@@ -73,6 +74,7 @@ func (s *Service) Run(ctx context.Context) {
 	}
 	var asking sync.WaitGroup
 	asking.Go(func() { each(s.ask, func(t target) { s.hear(ctx, t) }) })
+	asking.Go(func() { each(s.verify, func(t target) { s.check(ctx, t) }) })
 	var first survey
 	each(s.work, func(t target) {
 		s.survey(ctx, t, &first)
@@ -159,7 +161,7 @@ func (s *Service) attempt(ctx context.Context, t target, dest backup.Destination
 	if err != nil {
 		return err
 	}
-	list, err := backup.List(ctx, dest, vm.Name)
+	list, err := backup.ListAll(ctx, dest, vm.Name)
 	if err != nil {
 		return err
 	}

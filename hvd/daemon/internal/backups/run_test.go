@@ -15,8 +15,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
+	"github.com/duet-ft/duet/hvd/backup/remote"
 	"github.com/duet-ft/duet/hvd/backup/stream"
-	"github.com/duet-ft/duet/hvd/daemon/internal/remote"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
@@ -51,11 +51,11 @@ func TestSchedule(t *testing.T) {
 		p.says("after three days", "")
 		p.clean("after three days", 3*4)
 		for _, j := range p.ended {
-			if want := map[string]string{"db": "a", "web": "b", "old": "a"}[j.VM]; j.Host != want || j.Started.UTC().Hour() != 2 {
+			if want := map[string]string{"db": "a", "web": "b", "old": "a"}[j.VM+j.Target]; j.Host != want || j.Started.UTC().Hour() != 2 {
 				t.Errorf("%+v", j)
 			}
 		}
-		if next := must(p.hosts["a"].List(t.Context(), "")).Next; p.nas.logins != 3*3+1 || next.Sub(p.now()) != time.Hour {
+		if next := must(p.hosts["a"].List(t.Context(), "")).Next; p.nas.logins != 2*3*3+1 || next.Sub(p.now()) != time.Hour {
 			t.Errorf("%d logins; next at %v", p.nas.logins, next)
 		}
 	})
@@ -174,7 +174,7 @@ func TestCancel(t *testing.T) {
 		p := nightly(t, hostcfg.Backup{}, "db@a")
 		p.run(time.Hour + tick)
 		table := p.hosts["a"].jobs
-		table.Cancel(t.Context(), table.List()[1].ID)
+		table.Cancel(t.Context(), table.List()[2].ID)
 		p.run(6 * time.Hour)
 		p.says("afterwards", "No scheduled backup of db: a user cancelled it")
 		p.clean("afterwards", 1)
@@ -185,7 +185,7 @@ func TestCancel(t *testing.T) {
 func TestClockChange(t *testing.T) {
 	for _, by := range []time.Duration{365 * day, -365 * day} {
 		synctest.Test(t, func(t *testing.T) {
-			p := nightly(t, hostcfg.Backup{KeepDaily: 3}, "db@a")
+			p := nightly(t, hostcfg.Backup{KeepDaily: 3, NoVerify: true}, "db@a")
 			for range 2 { // full ones, so that only the rule keeps them
 				p.run(day)
 				p.await(p.hosts["a"].BackUp(t.Context(), "db", api.BackupRequest{Full: true}))

@@ -5,7 +5,7 @@
 //
 // hvd/daemon gives it the status every few seconds. Package schedule decides, hvd/backup reads and
 // writes the destination, and all long work is a job of hvd/daemon/internal/jobs. A host makes one
-// scheduled backup at a time.
+// scheduled backup at a time, and verifies beside that (check.go).
 //
 // # Other pairs
 //
@@ -19,16 +19,17 @@ import (
 	"errors"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/crypto/ssh"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
+	"github.com/duet-ft/duet/hvd/backup/remote"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups/schedule"
 	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
-	"github.com/duet-ft/duet/hvd/daemon/internal/remote"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
@@ -63,12 +64,13 @@ type Config struct {
 
 // Service implements server.Backups. Its methods may be called concurrently.
 type Service struct {
-	cfg       Config
-	born      time.Time
-	ask, work chan struct{} // Observe wakes Run's goroutines
-	life      context.Context
-	end       context.CancelFunc
-	listing   chan struct{} // full while the destination is listed for the cache
+	cfg               Config
+	born              time.Time
+	ask, work, verify chan struct{} // Observe wakes Run's goroutines
+	life              context.Context
+	end               context.CancelFunc
+	listing           chan struct{}                  // full while the destination is listed for the cache
+	probed            atomic.Pointer[hostcfg.Backup] // the settings with which a file was last written as a test
 
 	mu       sync.Mutex
 	settings *hostcfg.Backup // replaced, never changed
@@ -76,7 +78,8 @@ type Service struct {
 	fault    error // why the settings can't be read
 	core     *schedule.Core
 	vms      []schedule.VM
-	observed bool // core has the VMs and the present settings
+	observed bool               // core has the VMs and the present settings
+	reading  map[string]reading // the VMs that are being backed up, by UUID
 	cache    map[string]cached
 	changes  uint64 // counts what has made the cache out of date
 }
@@ -85,7 +88,8 @@ type Service struct {
 func New(cfg Config) *Service {
 	s := &Service{
 		cfg: cfg, born: time.Now(), core: schedule.New(cfg.Pause),
-		ask: make(chan struct{}, 1), work: make(chan struct{}, 1), listing: make(chan struct{}, 1),
+		ask: make(chan struct{}, 1), work: make(chan struct{}, 1), verify: make(chan struct{}, 1),
+		listing: make(chan struct{}, 1), reading: map[string]reading{},
 	}
 	s.life, s.end = context.WithCancel(context.Background())
 	s.Reload()
@@ -178,7 +182,7 @@ func coded(err error) error {
 		return api.Refusef(http.StatusConflict, api.ReasonBackupDamaged, "%v", err)
 	case errors.Is(err, backup.ErrNotFound):
 		return api.Errorf(http.StatusNotFound, "%v", err)
-	case errors.Is(err, backup.ErrKey):
+	case errors.Is(err, backup.ErrKey), errors.Is(err, backup.ErrPlain):
 		return api.Refusef(http.StatusBadRequest, api.ReasonKeyNeeded, "%v", err)
 	case errors.Is(err, backup.ErrFull):
 		return api.Refusef(http.StatusBadGateway, api.ReasonDestinationFailed, "%v", err)

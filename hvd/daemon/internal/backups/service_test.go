@@ -125,14 +125,7 @@ func TestDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &nas{}, "one", hostcfg.Backup{At: []string{"02:00"}}, "db@a")
 		b, ctx := p.hosts["b"], t.Context()
-		flip := func(i int) string {
-			id := p.stored("db")[i].ID
-			p.nas.with(func() {
-				image := p.nas.files["db/"+id+"/root.qcow2"]
-				image[bytes.Index(image, bytes.Repeat([]byte{1}, 4096))] ^= 4
-			})
-			return id
-		}
+		flip := func(i int) string { return p.flip(i, "root.qcow2") }
 		p.run(time.Hour)
 		id := flip(0)
 		j := p.await(b.Restore(ctx, api.RestoreRequest{VM: "db", Name: "copy"}))
@@ -161,7 +154,7 @@ func TestDamage(t *testing.T) {
 		p.says("after damage in old backups", "backup-damaged")
 		p.run(day)
 		p.says("a day later", "")
-		if got := fmt.Sprint(p.shape("db")); got != "[damaged damaged full full]" {
+		if got := fmt.Sprint(p.shape("db")); got != "[damaged damaged full incremental]" {
 			t.Errorf("the backups are %s", got)
 		}
 	})
@@ -229,11 +222,11 @@ func TestLongListing(t *testing.T) {
 			ID: id, Parent: id, VM: strings.Repeat("v", 32), UUID: strings.Repeat("0", 36), Consistency: "crash", Note: strings.Repeat("語", maxNote),
 			Encrypted: true, Damaged: true, Foreign: true, DiskBytes: math.MaxInt64, StoredBytes: math.MaxInt64,
 		}
-		a.cache[""] = cached{list: slices.Repeat([]api.VMBackup{longest}, 64*200), until: time.Now().Add(minAge)}
+		a.cache[""] = cached{list: api.VMBackups{Backups: slices.Repeat([]api.VMBackup{longest}, 64*200)}, until: time.Now().Add(minAge)}
 		if list, err := a.List(t.Context(), ""); err != nil || len(list.Backups) != 64*200 {
 			t.Errorf("%d backups: %v", len(list.Backups), err)
 		}
-		a.cache[""] = cached{list: slices.Repeat([]api.VMBackup{longest}, 64*300), until: time.Now().Add(minAge)}
+		a.cache[""] = cached{list: api.VMBackups{Backups: slices.Repeat([]api.VMBackup{longest}, 64*300)}, until: time.Now().Add(minAge)}
 		refused(t, api.ReasonInvalid)(a.List(t.Context(), ""))
 	})
 }

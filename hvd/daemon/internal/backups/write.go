@@ -70,11 +70,16 @@ func (s *Service) backUp(t target, dest backup.Destination, vm schedule.VM, full
 				return "", fmt.Errorf("backup.encrypt: %w", err)
 			}
 		}
-		s.note(t, func() { o.Full = s.core.Distrusts(vm.UUID) })
-		o.Full = o.Full || full
-		m, err := backup.Write(ctx, dest, vm.Name, s.opener(vm.Name, cmp.Or(t.RateMiB, api.DefaultRate), progress), o)
+		s.note(t, func() { o.Distrust = s.core.Distrusted(vm.UUID) })
+		o.Full, o.Keep, o.Now, o.Next = full, t.retention(), s.cfg.Now(), s.Facts().Next
+		writing, stop := s.watch(ctx, vm)
+		m, err := backup.Write(writing, dest, vm.Name, s.opener(vm.Name, cmp.Or(t.RateMiB, api.DefaultRate), progress), o)
+		if err != nil {
+			err = cmp.Or(context.Cause(writing), err)
+		}
+		stop()
 		if errors.Is(err, backup.ErrFull) { // the user may have made room by keeping fewer
-			err = fmt.Errorf("%w%s", err, s.prune(ctx, t, dest, vm.Name, o.Origin))
+			err = fmt.Errorf("%w%s", err, s.prune(ctx, t, dest, vm, o.Origin))
 		}
 		if err != nil {
 			s.suspect(t, err)
@@ -84,7 +89,49 @@ func (s *Service) backUp(t target, dest backup.Destination, vm schedule.VM, full
 			s.core.Succeeded(vm.UUID, m.Time)
 			s.outdate(vm.Name)
 		})
-		return outcome(m) + s.prune(ctx, t, dest, vm.Name, o.Origin), nil
+		return outcome(m) + s.prune(ctx, t, dest, vm, o.Origin), nil
+	}
+}
+
+// reading is a backup under way.
+type reading struct {
+	place schedule.Place // where the VM was first seen
+	end   context.CancelCauseFunc
+}
+
+// watch returns the context for writing a backup. It ends when the VM moves, which a writer that
+// waits for its destination wouldn't notice. Only a user's cancel discards what has arrived.
+func (s *Service) watch(job context.Context, vm schedule.VM) (_ context.Context, stop func()) {
+	ctx, end := context.WithCancelCause(context.WithoutCancel(job))
+	forget := context.AfterFunc(job, func() {
+		cause := context.Cause(job)
+		if !errors.Is(cause, jobs.ErrCancelled) {
+			cause = fmt.Errorf("%w: %w", stream.ErrInterrupted, cause)
+		}
+		end(cause)
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reading[vm.UUID] = reading{end: end} // the place that was last observed may be seconds old
+	return ctx, func() {
+		forget()
+		end(nil)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.reading, vm.UUID)
+	}
+}
+
+// noticeMoves ends the backups of VMs that have stopped or changed hosts. With the lock.
+func (s *Service) noticeMoves() {
+	for _, vm := range s.vms {
+		switch r, ok := s.reading[vm.UUID]; {
+		case !ok || vm.Place == schedule.Between || vm.Place == r.place:
+		case r.place == schedule.Between || r.place == schedule.Off: // starting it ends the stream itself
+			s.reading[vm.UUID] = reading{vm.Place, r.end}
+		default:
+			r.end(fmt.Errorf("%w: the VM has stopped or changed hosts; the next backup uses what has arrived", stream.ErrInterrupted))
+		}
 	}
 }
 
@@ -104,8 +151,8 @@ func (s *Service) opener(vm string, rate int, progress func(done, total int64)) 
 }
 
 // prune returns what the job's outcome says of it. A failure doesn't fail the job: the backup is
-// there, and the next one prunes again.
-func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, vm, origin string) string {
+// there, and the next one prunes again. It raises an alert.
+func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, vm schedule.VM, origin string) string {
 	if slices.ContainsFunc(s.cfg.Pair.Jobs(ctx), func(j api.Job) bool { return j.Kind == api.JobRestore && j.State == api.JobRunning }) {
 		return "; not pruned while a restore runs"
 	}
@@ -113,9 +160,18 @@ func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, 
 	if now.URL != t.URL {
 		return ""
 	}
-	keep := backup.Retention{Last: now.KeepLast, Daily: now.KeepDaily, Weekly: now.KeepWeekly, Monthly: now.KeepMonthly, Location: now.zone}
-	removed, err := backup.Prune(ctx, dest, vm, origin, keep)
-	s.note(t, func() { s.outdate(vm) })
+	var removed []string
+	var err error
+	if keep := now.retention(); max(keep.Last, keep.Daily, keep.Weekly, keep.Monthly) > 0 { // else the login may not delete
+		removed, err = backup.Prune(ctx, dest, vm.Name, origin, keep)
+	}
+	s.note(t, func() {
+		if s.outdate(vm.Name); err == nil {
+			s.core.Pruned(vm.UUID, "")
+		} else if ctx.Err() == nil {
+			s.core.Pruned(vm.UUID, api.OneLine(err.Error()))
+		}
+	})
 	switch {
 	case err != nil:
 		return "; pruning failed: " + err.Error()
@@ -125,12 +181,19 @@ func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, 
 	return ""
 }
 
+func (t target) retention() backup.Retention {
+	return backup.Retention{Last: t.KeepLast, Daily: t.KeepDaily, Weekly: t.KeepWeekly, Monthly: t.KeepMonthly, Location: t.zone}
+}
+
 func outcome(m *backup.Manifest) string {
 	kind := "full"
 	if m.Parent() != "" {
 		kind = "incremental"
 	}
 	text := fmt.Sprintf("%s, %s: read %s, stored %s", m.ID, kind, size(m.ReadBytes), size(m.API().StoredBytes))
+	if n := m.ResumedBytes(); n > 0 {
+		text += fmt.Sprintf(", %s of it by an earlier attempt", size(n))
+	}
 	if m.Consistency == stream.Crash {
 		text += "; as after a power cut: " + cmp.Or(m.Note, "no agent froze the guest")
 	}

@@ -34,6 +34,8 @@ const (
 	// multiples of the first pause.
 	maxPauses  = 30
 	restPauses = 5
+	// checkAgain is how soon a VM's backups are looked at again for ones to verify, without a new one.
+	checkAgain = 24 * time.Hour
 )
 
 // Moment is a reading of both clocks.
@@ -77,6 +79,9 @@ type watched struct {
 	inherited bool
 	notBefore time.Duration
 	owedSince time.Duration // when it was last seen not to be due, or got a backup
+	// checkedLast is what Last was when its backups were last verified, at checkedAt.
+	checkedLast time.Time
+	checkedAt   time.Duration
 }
 
 // Core is one host's part. It isn't safe for concurrent use.
@@ -164,6 +169,30 @@ func (c *Core) Ready() (list []VM) {
 	return list
 }
 
+// Unchecked returns the VMs whose backups this host should verify now. Backups come first.
+func (c *Core) Unchecked() (list []VM) {
+	for _, vm := range c.facts.VMs {
+		w := c.vms[vm.UUID]
+		stale := !w.checkedLast.Equal(w.Last) || c.now.Up-w.checkedAt >= checkAgain
+		if w.mine && w.scheduled && !w.Last.IsZero() && stale && (!c.due(w) || w.Failures >= missedAfter) {
+			list = append(list, w.VM)
+		}
+	}
+	return list
+}
+
+// Checking notes that the verification of a VM's backups begins.
+func (c *Core) Checking(uuid string) {
+	if w := c.vms[uuid]; w != nil {
+		w.checkedLast, w.checkedAt = w.Last, c.now.Up
+	}
+}
+
+// Pruned notes why a VM's old backups can't be removed, or with "" that they can.
+func (c *Core) Pruned(uuid, cause string) {
+	c.update(uuid, func(_ *watched, r *Record) { r.Unpruned = cut(cause, maxUnpruned) })
+}
+
 // Retry ends the long pauses, as the settings have changed.
 func (c *Core) Retry() {
 	for _, w := range c.vms {
@@ -194,7 +223,7 @@ func (c *Core) Listed(uuid string, last time.Time, damaged string) {
 // Succeeded notes a backup of a VM as it was at that time, scheduled or not.
 func (c *Core) Succeeded(uuid string, at time.Time) {
 	c.update(uuid, func(w *watched, r *Record) {
-		*r = Record{Version: r.Version, Last: at}
+		*r = Record{Version: r.Version, Last: at, Unpruned: r.Unpruned}
 		w.inherited, w.owedSince, w.notBefore = false, c.now.Up, c.now.Up+restPauses*c.pause
 	})
 }
@@ -220,5 +249,5 @@ func (c *Core) Verified(uuid, damaged string) {
 	c.update(uuid, func(_ *watched, r *Record) { r.Damaged = damaged })
 }
 
-// Distrusts reports whether damage was found since a VM's last backup.
-func (c *Core) Distrusts(uuid string) bool { return c.vms[uuid] != nil && c.vms[uuid].Damaged != "" }
+// Distrusted returns the ID of a backup in which damage was found since the VM's last one, or "".
+func (c *Core) Distrusted(uuid string) string { return cmp.Or(c.vms[uuid], &watched{}).Damaged }

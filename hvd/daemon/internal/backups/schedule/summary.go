@@ -20,6 +20,8 @@ type Summary struct {
 
 	Missed  []Problem
 	Damaged []Problem // Detail is the backup's ID
+	// Unpruned have old backups that can't be removed.
+	Unpruned []Problem
 	// Stranded run on a partner whose release has no schedule.
 	Stranded []string
 	// Pending are due, and not missed yet.
@@ -41,6 +43,9 @@ func (c *Core) Summary() Summary {
 		}
 		if w.Damaged != "" {
 			s.Damaged = append(s.Damaged, Problem{w.Name, w.Damaged})
+		}
+		if w.Unpruned != "" {
+			s.Unpruned = append(s.Unpruned, Problem{w.Name, w.Unpruned})
 		}
 		switch {
 		case !w.scheduled:

@@ -11,6 +11,8 @@ const (
 	// fit into a call to the partner.
 	maxCause  = 400
 	maxCauses = 4 << 10
+	// maxUnpruned is short, since every VM may have one.
+	maxUnpruned = 160
 )
 
 // Record is what both hosts know of a VM's backups. They copy it from each other, so that either
@@ -23,13 +25,14 @@ type Record struct {
 	// Failures counts the scheduled attempts since the last backup; Cause is that of the latest.
 	Failures int    `json:"failures,omitempty"`
 	Cause    string `json:"cause,omitempty"`
-	Damaged  string `json:"damaged,omitempty"` // the ID of a backup, until there is a newer one
+	Damaged  string `json:"damaged,omitempty"`  // the ID of a backup, until there is a newer one
+	Unpruned string `json:"unpruned,omitempty"` // why the last pruning has failed
 }
 
 // compare leaves Cause out, which a Report may lack.
 func (r Record) compare(o Record) int {
 	return cmp.Or(cmp.Compare(r.Version, o.Version), r.Last.Compare(o.Last), r.From.Compare(o.From),
-		cmp.Compare(r.Failures, o.Failures), cmp.Compare(r.Damaged, o.Damaged))
+		cmp.Compare(r.Failures, o.Failures), cmp.Compare(r.Damaged, o.Damaged), cmp.Compare(min(1, len(r.Unpruned)), min(1, len(o.Unpruned))))
 }
 
 func (r *Record) change(do func(r *Record)) {
@@ -66,6 +69,9 @@ func (c *Core) Report() Report {
 		if room -= len(r.Cause); room < 0 { // a Summary's first cause matters most
 			r.Cause = ""
 		}
+		if room -= len(r.Unpruned); room < 0 && r.Unpruned != "" {
+			r.Unpruned = "..."
+		}
 		report.Records[vm.UUID] = r
 	}
 	return report
@@ -89,6 +95,7 @@ func (c *Core) Hear(report Report) (changed []string) {
 			changed = append(changed, w.Name)
 		}
 		r.Failures, r.Cause, r.Damaged = max(r.Failures, 0), cut(r.Cause, maxCause), cut(r.Damaged, maxCause)
+		r.Unpruned = cut(r.Unpruned, maxUnpruned)
 		w.Record = r
 	}
 	return changed

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/backup"
-	"github.com/duet-ft/duet/hvd/daemon/internal/remote/remotetest"
 	"github.com/duet-ft/duet/hvd/internal/backuptest"
+	"github.com/duet-ft/duet/hvd/internal/remotetest"
 	"github.com/pkg/sftp"
 	"golang.org/x/crypto/ssh"
 )

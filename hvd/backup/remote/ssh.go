@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -88,7 +89,7 @@ func (l *login) connect(ctx context.Context) (*ssh.Client, net.Conn, error) {
 func (l *login) try(ctx context.Context, algorithms []string) (_ *ssh.Client, _ net.Conn, trusted bool, _ error) {
 	conn, err := (&net.Dialer{Timeout: dialLimit}).DialContext(ctx, "tcp", l.address)
 	if err != nil {
-		return nil, nil, false, err
+		return nil, nil, false, outage(err)
 	}
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	var seen atomic.Bool // the callback runs again with each key exchange
@@ -104,7 +105,14 @@ func (l *login) try(ctx context.Context, algorithms []string) (_ *ssh.Client, _ 
 		User: l.user, Auth: l.auth, HostKeyCallback: check, HostKeyAlgorithms: algorithms,
 	})
 	if err != nil {
-		if conn.Close(); seen.Load() {
+		conn.Close()
+		_, unpinned := errors.AsType[*HostKeyError](err)
+		_, broken := errors.AsType[net.Error](err)
+		switch {
+		case unpinned:
+		case broken || errors.Is(err, io.EOF) || !seen.Load():
+			err = outage(err)
+		default: // which isn't repeated, as servers ban those who do
 			err = fmt.Errorf("the login as %s failed: check backup.password or backup.ssh_key (%w)", l.user, err)
 		}
 		return nil, nil, seen.Load(), err

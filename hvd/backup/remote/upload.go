@@ -10,7 +10,6 @@ import (
 
 	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/minio/minio-go/v7"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -21,15 +20,14 @@ const (
 	partsInFlight = 3
 )
 
-// part is a buffer outside Go's heap, where the collector would let it take twice its size. Only
-// the pages that are filled take memory.
+// part is a buffer of partSize.
 type part struct {
 	mu  sync.Mutex // the HTTP transport may still read when its request has ended
 	buf []byte     // nil once freed
 }
 
 func newPart(reserved int) (*part, error) {
-	buf, err := unix.Mmap(-1, 0, partSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
+	buf, err := allocate(partSize)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +52,7 @@ func (p *part) free() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.buf != nil {
-		_ = unix.Munmap(p.buf[:partSize])
+		release(p.buf)
 		p.buf = nil
 	}
 }
@@ -69,6 +67,7 @@ type upload struct {
 	id          string // of the multipart upload; empty once it is complete
 	first, last *part  // last is nil while first is being filled, and between parts
 	number      int    // of the last part that was begun
+	size        int64
 	sending     sync.WaitGroup
 
 	mu   sync.Mutex
@@ -80,12 +79,13 @@ func (d *s3Dest) Create(ctx context.Context, name string, head int) (backup.File
 	if err != nil {
 		return nil, err
 	}
-	u := &upload{d: d, name: name, first: first, number: 1}
+	u := &upload{d: d, name: name, first: first, number: 1, size: int64(head)}
 	u.ctx, u.fail = context.WithCancelCause(ctx)
 	return u, nil
 }
 
 func (u *upload) Write(b []byte) error {
+	u.size += int64(len(b))
 	for len(b) > 0 && u.ctx.Err() == nil {
 		p := u.first
 		if len(p.buf) == partSize {
@@ -104,8 +104,13 @@ func (u *upload) Write(b []byte) error {
 	return context.Cause(u.ctx)
 }
 
+// beginPart begins the upload, too. MinIO finds one only by its whole key, so an empty object tells
+// that key to who removes what a dead host has left.
 func (u *upload) beginPart() (err error) {
 	if u.id == "" {
+		if err := u.d.Put(u.ctx, u.name+backup.TempSuffix, nil); err != nil {
+			return err
+		}
 		err = u.d.call(u.ctx, u.d.limit, u.name, func(ctx context.Context, key string) (err error) {
 			u.id, err = u.d.core.NewMultipartUpload(ctx, u.d.bucket, key, minio.PutObjectOptions{})
 			return err
@@ -132,10 +137,13 @@ func (u *upload) send(p *part, number int) {
 		err := u.d.call(u.ctx, 5*u.d.limit, u.name, func(ctx context.Context, key string) error {
 			o := minio.PutObjectPartOptions{Md5Base64: contentMD5(p.buf), DisableContentSha256: true}
 			r, err := u.d.core.PutObjectPart(ctx, u.d.bucket, key, u.id, number, p.body(), int64(len(p.buf)), o)
+			if err != nil {
+				return err
+			}
 			u.mu.Lock()
 			defer u.mu.Unlock()
 			u.sent = append(u.sent, minio.CompletePart{PartNumber: number, ETag: r.ETag})
-			return err
+			return nil
 		})
 		if err != nil {
 			u.fail(err)
@@ -157,10 +165,12 @@ func (u *upload) Commit(head []byte) error {
 	slices.SortFunc(u.sent, func(a, b minio.CompletePart) int { return a.PartNumber - b.PartNumber })
 	return u.d.call(u.ctx, 5*u.d.limit, u.name, func(ctx context.Context, key string) error {
 		_, err := u.d.core.CompleteMultipartUpload(ctx, u.d.bucket, key, u.id, u.sent, minio.PutObjectOptions{})
-		if err == nil {
-			u.id = ""
+		if err != nil && !u.d.has(ctx, key, u.size) { // else only the answer was lost
+			return err
 		}
-		return err
+		u.id = ""
+		_ = u.d.core.RemoveObject(ctx, u.d.bucket, key+backup.TempSuffix, minio.RemoveObjectOptions{}) // if the login may
+		return nil
 	})
 }
 
@@ -173,7 +183,7 @@ func (u *upload) Close() {
 	u.last.free()
 	if u.id != "" {
 		ctx, limit := context.WithoutCancel(u.ctx), min(u.d.limit, 2*time.Second)
-		_ = u.d.call(ctx, limit, u.name, func(ctx context.Context, key string) error {
+		_ = u.d.try(ctx, limit, u.name, func(ctx context.Context, key string) error {
 			return u.d.core.AbortMultipartUpload(ctx, u.d.bucket, key, u.id)
 		})
 	}

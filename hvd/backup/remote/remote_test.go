@@ -7,6 +7,7 @@ import (
 	"flag"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,8 +15,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/duet-ft/duet/hvd/backup/stream"
-	"github.com/duet-ft/duet/hvd/daemon/internal/remote/remotetest"
 	"github.com/duet-ft/duet/hvd/internal/backuptest"
+	"github.com/duet-ft/duet/hvd/internal/remotetest"
 	"golang.org/x/crypto/ssh"
 )
 
@@ -60,16 +61,16 @@ var otherS3 = flag.String("s3", "", "URL,ACCESS-KEY,SECRET-KEY of an empty bucke
 
 func TestBackups(t *testing.T) {
 	if f := strings.Split(*otherS3, ","); len(f) == 3 {
-		lifeCycle(t, connect(t, Config{URL: f[0], AccessKey: f[1], SecretKey: f[2], PlainHTTP: true}))
+		lifeCycle(t, connect(t, Config{URL: f[0], AccessKey: f[1], SecretKey: f[2], PlainHTTP: true}), false)
 	}
-	eachKind(t, func(t *testing.T, c Config, _ string) { lifeCycle(t, connect(t, c)) })
+	eachKind(t, func(t *testing.T, c Config, _ string) { lifeCycle(t, connect(t, c), false) })
 }
 
 // lifeCycle writes, restores, damages, verifies and prunes backups.
-func lifeCycle(t *testing.T, d backup.Destination) {
+func lifeCycle(t *testing.T, d backup.Destination, versioned bool) {
 	ctx, clusters := t.Context(), uint64(40)
 	if s3, ok := d.(*s3Dest); ok {
-		s3.maxParts, clusters = 2, 250 // an object of two parts, and one of a part and a bit
+		s3.maxParts, clusters = 2, 250 // layers of two parts
 	}
 	key, recipient, _ := backup.NewKey(time.Now())
 	o := backup.Options{Recipients: must(backup.ParseRecipients(recipient))}
@@ -104,9 +105,16 @@ func lifeCycle(t *testing.T, d backup.Destination) {
 
 	third := must(backup.Write(ctx, d, "db", backuptest.New(2, 20<<20, 1<<20).Open, o))
 	removed := must(backup.Prune(ctx, d, "db", "", backup.Retention{Last: 1}))
-	if left := must(d.List(ctx, "db")); len(removed) != 2 || len(left) != 1 || left[0].Name != third.ID {
+	if left := folders(t, d, versioned); len(removed) != 2 || len(left) != 1 || left[0].Name != third.ID {
 		t.Errorf("%v are removed, and %v left", removed, left)
 	}
+}
+
+// folders lists the VM's folder, without those in which a versioned bucket has only old versions.
+func folders(t *testing.T, d backup.Destination, versioned bool) []backup.Entry {
+	return slices.DeleteFunc(must(d.List(t.Context(), "db")), func(e backup.Entry) bool {
+		return versioned && len(must(d.List(t.Context(), "db/"+e.Name))) == 0
+	})
 }
 
 // line is a network that fails when so many more bytes have gone to the server.
@@ -146,12 +154,13 @@ func newLine(t *testing.T, c *Config, address string) *line {
 	return l
 }
 
-// TestGone cuts the network during a backup. The next one removes what that has left.
+// TestGone cuts the network during a backup, for longer than that waits. The next one removes what that has left.
 func TestGone(t *testing.T) {
 	eachKind(t, func(t *testing.T, c Config, address string) {
 		direct := connect(t, c)
 		l := newLine(t, &c, address)
-		d := connect(t, c)
+		d := must(open(t.Context(), c, callLimit, 0))
+		defer d.Close()
 		l.cut.Store(true)
 		l.left.Store(1 << 20)
 		vm := backuptest.New(1, 6<<20)
@@ -178,9 +187,9 @@ func TestGone(t *testing.T) {
 func setLimit(d backup.Destination, limit time.Duration) {
 	switch d := d.(type) {
 	case *sftpDest:
-		d.limit = limit
+		d.limit, d.patience.limit = limit, 0
 	case *s3Dest:
-		d.limit = limit
+		d.limit, d.patience.limit = limit, 0
 	}
 }
 
@@ -208,7 +217,7 @@ func TestStalled(t *testing.T) {
 		}
 		setLimit(other, 20*time.Millisecond)
 		_, err1 := other.List(t.Context(), "db")
-		_, err2 := open(t.Context(), c, 20*time.Millisecond)
+		_, err2 := open(t.Context(), c, 20*time.Millisecond, Patience)
 		for _, err := range []error{err1, err2} {
 			if err == nil || !strings.HasSuffix(err.Error(), "no answer within 20ms") {
 				t.Error(err)

@@ -1,14 +1,15 @@
-// Package remote has the backup destinations that a host reaches over the network: SFTP and S3.
+// Package remote has the backup destinations that are reached over the network: SFTP and S3.
 //
 // # Place
 //
-// They implement hvd/backup's Destination for the daemon. Credentials come from Config alone, never
-// from the environment or a metadata service, and appear in no error.
+// They implement hvd/backup's Destination for the daemon and the CLI. Credentials come from Config
+// alone, never from the environment or a metadata service, and appear in no error.
 //
 // # Time limits
 //
 // Each call ends with its context, and after callLimit. Calls that may make the server work through
 // gigabytes (SFTP's fsync and remove, the end of an upload) and S3's parts get five times as long.
+// Once a destination is open, a call that fails for the network is repeated for up to Patience.
 package remote
 
 import (
@@ -24,6 +25,8 @@ import (
 )
 
 const (
+	// Patience is how long an open destination may be unreachable.
+	Patience  = time.Hour
 	callLimit = 2 * time.Minute
 	dialLimit = 20 * time.Second
 	// maxEntries bounds a folder's listing.
@@ -44,23 +47,23 @@ type Config struct {
 	AccessKey, SecretKey string
 	Region               string // empty: the server is asked
 	PlainHTTP            bool
-	CA                   string // PEM; empty: the system's authorities
+	CA                   string // PEM of authorities beside the system's
 }
 
 // Open connects to a destination and logs in. ctx bounds only that. Each job should open its own:
 // giving up an SFTP call closes the connection, which the next call opens again.
 func Open(ctx context.Context, c Config) (backup.Destination, error) {
-	return open(ctx, c, callLimit)
+	return open(ctx, c, callLimit, Patience)
 }
 
-func open(ctx context.Context, c Config, limit time.Duration) (backup.Destination, error) {
+func open(ctx context.Context, c Config, limit, patience time.Duration) (backup.Destination, error) {
 	u, err := url.Parse(c.URL)
 	switch {
 	case err != nil || u.Hostname() == "":
 	case u.Scheme == "sftp":
-		return openSFTP(ctx, u, c, limit)
+		return openSFTP(ctx, u, c, limit, patience)
 	case u.Scheme == "s3":
-		return openS3(ctx, u, c, limit)
+		return openS3(ctx, u, c, limit, patience)
 	}
 	return nil, errors.New("backup.url must be sftp://user@host/path or s3://host/bucket/prefix")
 }

@@ -12,8 +12,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/duet-ft/duet/hvd/backup/stream"
-	"github.com/duet-ft/duet/hvd/daemon/internal/remote/remotetest"
 	"github.com/duet-ft/duet/hvd/internal/backuptest"
+	"github.com/duet-ft/duet/hvd/internal/remotetest"
 	"github.com/minio/minio-go/v7"
 )
 
@@ -112,4 +112,20 @@ func BenchmarkMemory(b *testing.B) {
 	}
 	b.ReportMetric(float64(idle), "idle-MiB")
 	b.ReportMetric(float64(backuptest.PeakMiB()), "peak-MiB")
+}
+
+func TestS3DamageWithinAnObject(t *testing.T) {
+	d := connect(t, s3Config(remotetest.StartS3(t, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Header.Get("Range") == "" {
+			return false
+		}
+		w.Header().Set("Last-Modified", "Mon, 05 Jan 2026 02:00:00 GMT")
+		w.Header().Set("Content-Length", "5")
+		fmt.Fprint(w, "he")
+		return true
+	})))
+	must(0, d.Put(t.Context(), "db/a/b", []byte("hello")))
+	if err := d.Read(t.Context(), "db/a/b", 0, make([]byte, 5)); !errors.Is(err, backup.ErrUnreadable) {
+		t.Error(err)
+	}
 }

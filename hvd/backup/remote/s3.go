@@ -11,11 +11,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
 	"path"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -34,18 +36,19 @@ type s3Dest struct {
 	core           *minio.Core
 	transport      *http.Transport
 	limit          time.Duration
+	patience       patience
 	maxParts       int
 	uploading      chan struct{} // one for each part under way
 }
 
-func openS3(ctx context.Context, u *url.URL, c Config, limit time.Duration) (backup.Destination, error) {
+func openS3(ctx context.Context, u *url.URL, c Config, limit, patience time.Duration) (backup.Destination, error) {
 	d := &s3Dest{
 		name: "s3://" + u.Host + strings.TrimSuffix(u.Path, "/"), limit: limit,
 		maxParts: 10000, uploading: make(chan struct{}, partsInFlight),
 		transport: &http.Transport{
 			DialContext: (&net.Dialer{Timeout: dialLimit}).DialContext, TLSHandshakeTimeout: dialLimit,
 			TLSClientConfig: &tls.Config{}, DisableCompression: true,
-			MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute,
+			MaxIdleConnsPerHost: 128, IdleConnTimeout: time.Minute,
 		},
 	}
 	if d.bucket, d.prefix, _ = strings.Cut(strings.Trim(u.Path, "/"), "/"); d.bucket == "" {
@@ -55,14 +58,15 @@ func openS3(ctx context.Context, u *url.URL, c Config, limit time.Duration) (bac
 		return nil, errors.New("S3 needs backup.access_key and backup.secret_key")
 	}
 	if c.CA != "" {
-		d.transport.TLSClientConfig.RootCAs = x509.NewCertPool()
+		system, _ := x509.SystemCertPool() // a computer may have none
+		d.transport.TLSClientConfig.RootCAs = cmp.Or(system, x509.NewCertPool())
 		if !d.transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(c.CA)) {
 			return nil, errors.New("backup.ca has no certificate in PEM format")
 		}
 	}
 	var err error
 	d.core, err = minio.NewCore(u.Host, &minio.Options{
-		Creds: credentials.NewStaticV4(c.AccessKey, c.SecretKey, ""), Region: c.Region,
+		Creds: staticLogin(c), Region: c.Region,
 		Secure: !c.PlainHTTP, Transport: d.transport, MaxRetries: attempts,
 	})
 	if err != nil {
@@ -72,7 +76,12 @@ func openS3(ctx context.Context, u *url.URL, c Config, limit time.Duration) (bac
 		d.Close()
 		return nil, err
 	}
+	d.patience.limit = patience
 	return d, nil
+}
+
+func staticLogin(c Config) *credentials.Credentials {
+	return credentials.NewStaticV4(c.AccessKey, c.SecretKey, "")
 }
 
 func (d *s3Dest) String() string { return d.name }
@@ -88,27 +97,46 @@ func (d *s3Dest) key(name string) string { return path.Join(d.prefix, name) }
 // below is the prefix of the keys in a folder.
 func below(key string) string { return strings.TrimPrefix(key+"/", "/") }
 
-// call runs f within the limits, and explains its error.
+// call runs f within the limits, again and again during an outage.
 func (d *s3Dest) call(ctx context.Context, limit time.Duration, name string, f func(context.Context, string) error) error {
+	return d.patience.repeat(ctx, func() error { return d.try(ctx, limit, name, f) })
+}
+
+// try runs f once, and explains its error.
+func (d *s3Dest) try(ctx context.Context, limit time.Duration, name string, f func(context.Context, string) error) error {
+	caller := ctx
 	ctx, cancel := limited(ctx, limit)
 	defer cancel()
 	err := f(ctx, d.key(name))
 	if err == nil {
 		return nil
 	}
+	_, broken := errors.AsType[net.Error](err)
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		err = e.Err // without the URL once more
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	switch r := minio.ToErrorResponse(err); {
+	case caller.Err() != nil:
+		err = context.Cause(caller)
 	case ctx.Err() != nil:
-		err = context.Cause(ctx)
+		err = outage(context.Cause(ctx))
+	case errors.Is(err, backup.ErrUnreadable):
+	case errors.Is(err, http.ErrSchemeMismatch):
+		err = errors.New("the server has no TLS: set backup.plain_http=true if that is intended")
 	case untrusted:
 		err = fmt.Errorf("the server's certificate isn't trusted: set backup.ca to its authority's (%w)", err)
 	case r.StatusCode == http.StatusInsufficientStorage || slices.Contains(fullCodes, r.Code):
 		err = fmt.Errorf("%w: %w", backup.ErrFull, err)
 	case r.Code == minio.InvalidAccessKeyID || r.Code == minio.SignatureDoesNotMatch:
 		err = fmt.Errorf("the login failed: check backup.access_key and backup.secret_key (%s)", r.Code)
+	case r.Code == minio.AccessDenied:
+		err = marked{err, fs.ErrPermission}
+	case r.Code == "InvalidObjectState":
+		err = marked{errors.New("it is archived: have the server restore it first"), backup.ErrUnreadable}
+	case broken, errors.Is(err, io.ErrUnexpectedEOF), r.StatusCode == http.StatusTooManyRequests, r.Code == "RequestTimeout",
+		r.StatusCode >= http.StatusInternalServerError && r.StatusCode != http.StatusNotImplemented:
+		err = outage(err)
 	}
 	return &failure{d.name + "/" + name, err}
 }
@@ -119,6 +147,7 @@ var fullCodes = []string{"QuotaExceeded", "XMinioAdminBucketQuotaExceeded", "XMi
 func (d *s3Dest) List(ctx context.Context, dir string) (list []backup.Entry, err error) {
 	err = d.call(ctx, d.limit, dir, func(ctx context.Context, key string) error {
 		folders, prefix := map[string]bool{}, below(key)
+		list = nil
 		add := func(key string, size int64) {
 			name, _, isDir := strings.Cut(strings.TrimPrefix(key, prefix), "/")
 			if name != "" && !(isDir && folders[name]) {
@@ -162,26 +191,39 @@ func (d *s3Dest) uploads(ctx context.Context, prefix string) ([]minio.ObjectMult
 }
 
 func (d *s3Dest) Read(ctx context.Context, name string, offset int64, p []byte) error {
+	var breaks []int // where the body has broken off
 	return d.call(ctx, d.limit, name, func(ctx context.Context, key string) (err error) {
 		var o minio.GetObjectOptions
 		if err := o.SetRange(offset, offset+int64(len(p))-1); err != nil {
 			return err
 		}
-		for range attempts { // the library repeats requests, but not a body that breaks off
-			body, _, header, failed := d.core.GetObject(ctx, d.bucket, key, o)
-			if failed != nil {
-				return failed
-			}
-			if offset > 0 && header.Get("Content-Range") == "" {
-				body.Close()
-				return errors.New("the server ignores ranges")
-			}
-			_, err = io.ReadFull(body, p)
-			if body.Close(); err == nil {
-				break
+		body, _, header, err := d.core.GetObject(ctx, d.bucket, key, o)
+		if r := minio.ToErrorResponse(err); r.StatusCode == http.StatusInternalServerError || r.Code == "SlowDownRead" {
+			// So a server answers that has lost an object. If it answers the rest, it isn't down.
+			if d.has(ctx, key, -1) {
+				return marked{err, backup.ErrUnreadable}
 			}
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		if offset > 0 && header.Get("Content-Range") == "" {
+			return errors.New("the server ignores ranges")
+		}
+		if n, err := strconv.Atoi(header.Get("Content-Length")); err == nil && n < len(p) {
+			return errors.New("the file ends too early")
+		}
+		n, err := io.ReadFull(body, p)
+		if err == nil {
+			return nil
+		}
+		// A server that meets damage within an object has sent its status already.
+		if breaks = append(breaks, n); len(breaks) >= attempts && slices.Min(breaks[len(breaks)-attempts:]) == n &&
+			slices.Max(breaks[len(breaks)-attempts:]) == n && d.has(ctx, key, -1) {
+			return marked{fmt.Errorf("the server always breaks off at byte %d", offset+int64(n)), backup.ErrUnreadable}
+		}
+		return outage(err)
 	})
 }
 
@@ -198,13 +240,42 @@ func (d *s3Dest) Put(ctx context.Context, name string, content []byte) error {
 func (d *s3Dest) put(ctx context.Context, limit time.Duration, name string, body io.ReadSeeker, n int, sum string) error {
 	return d.call(ctx, limit, name, func(ctx context.Context, key string) error {
 		o := minio.PutObjectOptions{DisableContentSha256: true}
+		_, _ = body.Seek(0, io.SeekStart) // it is in memory
 		_, err := d.core.PutObject(ctx, d.bucket, key, body, int64(n), sum, "", o)
+		if minio.ToErrorResponse(err).Code == minio.AccessDenied && d.has(ctx, key, int64(n)) {
+			return nil // an earlier try's answer was lost, and nothing can be overwritten
+		}
 		return err
 	})
 }
 
+// has reports whether an object is listed, with that size unless it is negative.
+func (d *s3Dest) has(ctx context.Context, key string, size int64) bool {
+	for o := range d.core.ListObjectsIter(ctx, d.bucket, minio.ListObjectsOptions{Prefix: key, MaxKeys: 1}) {
+		return o.Err == nil && o.Key == key && (size < 0 || o.Size == size)
+	}
+	return false
+}
+
+// abort ends the unfinished uploads whose keys begin with a prefix.
+func (d *s3Dest) abort(ctx context.Context, prefix string) error {
+	uploads, err := d.uploads(ctx, prefix)
+	for _, u := range uploads {
+		failed := d.core.AbortMultipartUpload(ctx, d.bucket, u.Key, u.UploadID)
+		if minio.ToErrorResponse(failed).Code != minio.NoSuchUpload {
+			err = cmp.Or(err, failed)
+		}
+	}
+	return err
+}
+
 func (d *s3Dest) Remove(ctx context.Context, name string) error {
 	return d.call(ctx, d.limit, name, func(ctx context.Context, key string) error {
+		if upload, ok := strings.CutSuffix(key, backup.TempSuffix); ok { // see upload.beginPart
+			if err := d.abort(ctx, upload); err != nil {
+				return err
+			}
+		}
 		err := d.core.RemoveObject(ctx, d.bucket, key, minio.RemoveObjectOptions{})
 		if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 			return nil
@@ -219,13 +290,7 @@ func (d *s3Dest) RemoveDir(ctx context.Context, dir string) error {
 		return err
 	}
 	return d.call(ctx, d.limit, dir, func(ctx context.Context, key string) error {
-		uploads, err := d.uploads(ctx, below(key))
-		for _, u := range uploads {
-			failed := d.core.AbortMultipartUpload(ctx, d.bucket, u.Key, u.UploadID)
-			if minio.ToErrorResponse(failed).Code != minio.NoSuchUpload {
-				err = cmp.Or(err, failed)
-			}
-		}
+		err := d.abort(ctx, below(key))
 		if len(left) == 0 { // some servers, such as SeaweedFS, have real folders
 			_ = d.core.RemoveObject(ctx, d.bucket, below(key), minio.RemoveObjectOptions{})
 		}

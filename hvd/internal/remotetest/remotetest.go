@@ -72,7 +72,10 @@ type SFTP struct {
 }
 
 // StartSFTP needs OpenSSH's sshd on the PATH.
-func StartSFTP(t testing.TB) *SFTP {
+func StartSFTP(t testing.TB) *SFTP { return StartSFTPWith(t, "internal-sftp") }
+
+// StartSFTPWith is StartSFTP with another ForceCommand.
+func StartSFTPWith(t testing.TB, command string) *SFTP {
 	me, err := user.LookupId(fmt.Sprint(account))
 	check(t, err)
 	sshd, err := exec.LookPath("sshd")
@@ -90,7 +93,7 @@ func StartSFTP(t testing.TB) *SFTP {
 	config := fmt.Sprintf("AuthorizedKeysFile %q\nAllowUsers %s\n",
 		write("authorized", string(ssh.MarshalAuthorizedKey(public))), me.Username) +
 		"StrictModes no\nUsePAM no\nAuthenticationMethods publickey\nDisableForwarding yes\nLoginGraceTime 0\n" +
-		"Subsystem sftp internal-sftp\nForceCommand internal-sftp\n"
+		"Subsystem sftp internal-sftp\nForceCommand " + command + "\n"
 	for i := range 2 {
 		key, public := NewKey(t, i == 1)
 		config += fmt.Sprintf("HostKey %q\n", write(fmt.Sprint("host", i), key))

@@ -1,0 +1,170 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// clean removes what an origin's interrupted work has left behind, but for the folders of spare.
+// Backups in progress are removed if a later one is finished, or if overtake is set.
+func (c catalog) clean(ctx context.Context, dest Destination, vm, origin string, overtake bool, spare map[string]bool) (err error) {
+	if c.hasNewer() {
+		return nil
+	}
+	needed, borrowed := c.parents(nil), c.borrowed()
+	latest := c.newest(origin, "")
+	var unfinished []string
+	for _, s := range c {
+		switch {
+		case !hasOrigin(s.id, origin) || spare[s.id]:
+		case s.m != nil && !c.undecided(s):
+			err = cmp.Or(err, s.tidy(ctx, dest, vm))
+		case s.hasManifest || needed[s.id] || c.mayBeBorrowed(s, needed):
+		case borrowed[s.id] != nil && len(s.files) <= len(borrowed[s.id])+1: // and its inventory
+		case len(s.files) == 0:
+			// MinIO lists a pruned folder until its old versions expire. Removing files from it
+			// again would add delete markers every night, so it would never go.
+			err = cmp.Or(err, removeFiles(ctx, dest, vm+"/"+s.id, nil, nil, nil))
+		case overtake || !s.inProgress || latest != nil && s.id[:len(idTime)] < latest.id[:len(idTime)]:
+			unfinished = append(unfinished, s.id)
+		}
+	}
+	if err = cmp.Or(err, sweep(ctx, dest, vm, unfinished, nil)); err != nil {
+		return fmt.Errorf("an unfinished backup of %s can't be removed: %w", vm, err)
+	}
+	return nil
+}
+
+// tidy removes what a backup needed only while it was written.
+func (s *stored) tidy(ctx context.Context, dest Destination, vm string) error {
+	for name := range s.files {
+		if name == progressName || name == finishedName+TempSuffix || kindOf(name) == kindOf(checkpointName(1)) {
+			if err := dest.Remove(ctx, vm+"/"+s.id+"/"+name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// sweep removes unfinished backups, but for the layers that a backup has taken over. It spares one
+// that has a manifest once it can no longer succeed (see the package's comment).
+func sweep(ctx context.Context, dest Destination, vm string, ids, names []string) (err error) {
+	if len(ids) == 0 {
+		return nil
+	}
+	for _, id := range ids {
+		if err := dest.Remove(ctx, vm+"/"+id+"/"+progressName); err != nil {
+			return err
+		}
+	}
+	c, err := scan(ctx, dest, vm)
+	if err != nil {
+		return err
+	}
+	needed, borrowed := c.parents(nil), c.borrowed()
+	for _, id := range ids {
+		if s := cmp.Or(c.find(id), &stored{}); !s.hasManifest && !s.inProgress && !c.mayBeBorrowed(s, needed) {
+			err = cmp.Or(err, removeFiles(ctx, dest, vm+"/"+id, s.files, names, borrowed[id]))
+		}
+	}
+	return err
+}
+
+// mayBeBorrowed reports whether a folder has layers, and a later backup has no usable manifest that
+// would say whether it needs them.
+func (c catalog) mayBeBorrowed(s *stored, needed map[string]bool) bool {
+	for name := range s.files {
+		if strings.HasSuffix(name, indexSuffix) {
+			return slices.ContainsFunc(c, func(later *stored) bool {
+				return later != s && later.m == nil && (later.hasManifest || needed[later.id]) && later.id[:len(idTime)] >= s.id[:len(idTime)]
+			})
+		}
+	}
+	return false
+}
+
+// borrowed returns the files that backups have taken over from interrupted ones, by folder.
+func (c catalog) borrowed() map[string]map[string]bool {
+	folders := map[string]map[string]bool{}
+	for _, s := range c {
+		if s.m == nil {
+			continue
+		}
+		for _, f := range s.m.Files {
+			if f.From == "" {
+				continue
+			}
+			if folders[f.From] == nil {
+				folders[f.From] = map[string]bool{}
+			}
+			for name := range f.pieces() {
+				folders[f.From][name] = true
+			}
+		}
+	}
+	return folders
+}
+
+// remove removes a backup. Without its manifest, it is no longer listed.
+func remove(ctx context.Context, dest Destination, dir string, names []string) error {
+	for _, name := range []string{manifestName, progressName} {
+		if err := dest.Remove(ctx, dir+"/"+name); err != nil {
+			return err
+		}
+	}
+	list, err := listFiles(ctx, dest, dir)
+	if err != nil {
+		return err
+	}
+	return removeFiles(ctx, dest, dir, list, names, nil)
+}
+
+var numbers = regexp.MustCompile(`(\.\d+)+(\.|$)`)
+
+// kindOf is a file's name without the numbers of its layer and piece.
+func kindOf(name string) string {
+	return numbers.ReplaceAllString(strings.TrimSuffix(name, TempSuffix), "$2")
+}
+
+// removeFiles removes the named files and those of the inventory, with their layers and pieces.
+// The folder stays if some are to be kept, or if the user has put anything else in it.
+func removeFiles(ctx context.Context, dest Destination, dir string, list files, names []string, keep map[string]bool) error {
+	inventory := inventoryName
+	if list.has(inventoryName1) {
+		inventory = inventoryName1
+	}
+	text, err := list.read(ctx, dest, dir, inventory, maxManifest)
+	if err != nil {
+		return err
+	}
+	ours := map[string]bool{}
+	for _, name := range slices.Concat(names, strings.Fields(string(text)), []string{
+		manifestName, progressName, finishedName, damagedName, checkedName, checkpointName(1), inventoryName, inventoryName1,
+	}) {
+		ours[kindOf(name)] = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(list)) {
+		if name != inventory && !keep[name] && ours[kindOf(name)] {
+			if err := dest.Remove(ctx, dir+"/"+name); err != nil {
+				return err
+			}
+		}
+	}
+	if list.has(inventory) && len(keep) == 0 { // else it may be that of a writer who has only just begun
+		if err := dest.Remove(ctx, dir+"/"+inventory); err != nil {
+			return err
+		}
+	}
+	if err := dest.RemoveDir(ctx, dir); err != nil {
+		if left, _ := dest.List(ctx, dir); len(left) == 0 {
+			return err
+		}
+	}
+	return nil
+}
