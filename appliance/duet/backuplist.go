@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,16 +25,19 @@ var remotePath = regexp.MustCompile(`^([^/\\@]+@[^/\\]+:|[\w.-]{2,}:/)`)
 // backupFolderName matches a backup's ID, which begins with its date and time.
 var backupFolderName = regexp.MustCompile(`^\d{8}-\d{6}-`)
 
-// folder returns the destination that a FOLDER argument names.
-func (e env) folder(path string) (backup.Destination, error) {
+// folder returns the destination that a FOLDER argument names: a folder, or a server by its file.
+func (e env) folder(ctx context.Context, path string) (backup.Destination, error) {
 	switch {
 	case strings.TrimSpace(path) == "": // a script's variable that isn't set
 		return nil, e.misuse("FOLDER is empty")
 	case strings.Contains(path, "://") || remotePath.MatchString(path):
 		// The path isn't quoted: it may have a password.
-		return nil, e.misuse("FOLDER is on this computer; for a server, leave it out and use duet host set backup.url=URL")
+		return nil, e.misuse("FOLDER is on this computer; for a server, leave it out and use duet host set backup.url=URL, or give a file with that line")
 	case e.flags.Changed("no-wait"):
 		return nil, e.misuse("--no-wait doesn't go with a FOLDER")
+	}
+	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+		return openServer(ctx, path)
 	}
 	if top := enclosingFolder(path); top != "" {
 		return nil, fmt.Errorf("%s is inside a backup folder: give %s as FOLDER", path, top)
@@ -58,8 +62,8 @@ func enclosingFolder(path string) string {
 }
 
 // existingFolder is folder for the commands that read: a mistyped path isn't an empty list.
-func (e env) existingFolder(path string) (backup.Destination, error) {
-	dest, err := e.folder(path)
+func (e env) existingFolder(ctx context.Context, path string) (backup.Destination, error) {
+	dest, err := e.folder(ctx, path)
 	if err != nil {
 		return nil, err
 	}
@@ -70,25 +74,28 @@ func (e env) existingFolder(path string) (backup.Destination, error) {
 }
 
 // backups returns those in the FOLDER or, without one, at the pair's destination.
-func (e env) backups(ctx context.Context) (api.VMBackups, error) {
-	if len(e.args) == 0 {
-		return e.client.VMBackups(ctx, e.text("vm"))
+func (e env) backups(ctx context.Context, folder []string, vm string) (api.VMBackups, error) {
+	if len(folder) == 0 {
+		return e.client.VMBackups(ctx, vm)
 	}
-	dest, err := e.existingFolder(e.args[0])
+	dest, err := e.existingFolder(ctx, folder[0])
 	if err != nil {
 		return api.VMBackups{}, err
 	}
 	defer dest.Close()
-	list, err := backup.List(ctx, dest, e.text("vm"))
+	list, err := backup.ListAll(ctx, dest, vm)
 	all := api.VMBackups{Destination: dest.String(), Backups: []api.VMBackup{}}
-	for _, b := range list {
+	for _, b := range list.Backups {
 		all.Backups = append(all.Backups, b.API())
+	}
+	for _, b := range list.Unusable {
+		all.Unusable = append(all.Unusable, b.API())
 	}
 	return all, err
 }
 
 func listBackups(ctx context.Context, e env) error {
-	all, err := e.backups(ctx)
+	all, err := e.backups(ctx, e.args, e.text("vm"))
 	switch {
 	case err != nil:
 		return err
@@ -99,19 +106,40 @@ func listBackups(ctx context.Context, e env) error {
 	case all.Next != nil:
 		defer e.note("the next scheduled backup is at %s", moment(all.Next, ""))
 	}
-	if vm := e.text("vm"); len(all.Backups) == 0 && vm != "" {
+	for _, b := range all.Unusable {
+		if b.ID == "" {
+			e.note("the folder %s can't be read", b.VM)
+		}
+	}
+	rows := slices.DeleteFunc(slices.Concat(all.Backups, all.Unusable), func(b api.VMBackup) bool { return b.ID == "" })
+	if len(rows) > len(all.Backups) {
+		slices.SortStableFunc(rows, func(a, b api.VMBackup) int { return cmp.Or(cmp.Compare(a.VM, b.VM), a.Time.Compare(b.Time)) })
+	}
+	if vm := e.text("vm"); len(rows) == 0 && vm != "" {
 		return e.say("no backups of %s in %s", vm, all.Destination)
-	} else if len(all.Backups) == 0 {
+	} else if len(rows) == 0 {
 		return e.say("no backups in %s", all.Destination)
 	}
 	return table(e.out, func(w io.Writer) {
 		fmt.Fprintln(w, "VM\tBACKUP\tTAKEN\tKIND\tSTORED\tENCRYPTED\tSTATE")
-		for _, b := range all.Backups {
+		for _, b := range rows {
+			unusable := slices.Contains(all.Unusable, b)
+			if unusable && b.UUID == "" {
+				cells(w, b.VM, b.ID, moment(&b.Time, ""), "", "", "", "UNUSABLE: "+b.Problem)
+				continue
+			}
 			state := consistencyText(b.Consistency, b.Note)
+			if !b.Verified.IsZero() {
+				state += "; verified " + b.Verified.Format(time.DateOnly)
+			}
 			if b.Foreign {
 				state = "from another pair; " + state
 			}
-			if b.Damaged {
+			if unusable {
+				state = "UNUSABLE: " + b.Problem
+			} else if b.Problem != "" {
+				state = "DAMAGED: " + b.Problem
+			} else if b.Damaged { // an older host doesn't say why
 				state = "DAMAGED; " + state
 			}
 			cells(w, b.VM, b.ID, moment(&b.Time, ""), backupKind(b), bytesText(b.StoredBytes), yes(b.Encrypted), state)
@@ -131,7 +159,7 @@ func verifyBackups(ctx context.Context, e env) error {
 	if len(e.args) == 0 {
 		return e.runJob(ctx, func(ctx context.Context) (api.Job, error) { return e.client.VerifyBackups(ctx, r) })
 	}
-	dest, err := e.existingFolder(e.args[0])
+	dest, err := e.existingFolder(ctx, e.args[0])
 	if err != nil {
 		return err
 	}
@@ -169,10 +197,12 @@ func pruneBackups(ctx context.Context, e env) error {
 		Last: e.count("keep-last"), Daily: e.count("keep-daily"), Weekly: e.count("keep-weekly"), Monthly: e.count("keep-monthly"),
 		Location: time.Local,
 	}
-	if max(keep.Last, keep.Daily, keep.Weekly, keep.Monthly) == 0 {
-		return e.misuse("it needs --keep-last, --keep-daily, --keep-weekly or --keep-monthly")
+	if days := e.count("keep-within"); days > 0 {
+		keep.After = time.Now().AddDate(0, 0, -min(days, 1<<20))
+	} else if max(keep.Last, keep.Daily, keep.Weekly, keep.Monthly) == 0 {
+		return e.misuse("it needs --keep-last, --keep-daily, --keep-weekly, --keep-monthly or --keep-within")
 	}
-	dest, err := e.existingFolder(e.args[0])
+	dest, err := e.existingFolder(ctx, e.args[0])
 	if err != nil {
 		return err
 	}
@@ -182,8 +212,11 @@ func pruneBackups(ctx context.Context, e env) error {
 		return err
 	}
 	all := len(list)
-	if list = slices.DeleteFunc(list, func(b backup.Backup) bool { return b.Origin != "" }); len(list) < all {
-		e.note("a pair has written %s here, which only that pair prunes", backupCount(all-len(list)))
+	if all == 0 {
+		e.note("%s has no such backups", dest)
+	}
+	if list = slices.DeleteFunc(list, func(b backup.Backup) bool { return b.Origin != "" && !e.on("pairs") }); len(list) < all {
+		e.note("a pair has written %s here, which only that pair prunes, unless you give --pairs", backupCount(all-len(list)))
 	}
 	if len(list) > 0 && e.interactive() {
 		question := fmt.Sprintf("Of %s in %s, those that the rules don't keep will be deleted. Continue?", backupCount(len(list)), dest)
@@ -192,8 +225,9 @@ func pruneBackups(ctx context.Context, e env) error {
 		}
 	}
 	deleted := 0
-	for _, b := range slices.CompactFunc(list, func(a, b backup.Backup) bool { return a.VM == b.VM }) {
-		removed, failed := backup.Prune(ctx, dest, b.VM, "", keep)
+	slices.SortStableFunc(list, func(a, b backup.Backup) int { return cmp.Or(cmp.Compare(a.VM, b.VM), cmp.Compare(a.Origin, b.Origin)) })
+	for _, b := range slices.CompactFunc(list, func(a, b backup.Backup) bool { return a.VM == b.VM && a.Origin == b.Origin }) {
+		removed, failed := backup.Prune(ctx, dest, b.VM, b.Origin, keep)
 		for _, id := range removed {
 			err = errors.Join(err, e.say("backup %s of %s is deleted", id, b.VM))
 		}

@@ -5,7 +5,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-const withoutHost = "A FOLDER needs no host or login. Without one, the command uses the pair's destination."
+const withoutHost = "A FOLDER needs no host or login. Without one, the command uses the pair's destination. " + serverFile
+
+const serverFile = "For a server, FOLDER is a file with the lines backup.url=URL and those of its login."
 
 func vmFlag(f *pflag.FlagSet) { f.String("vm", "", "only the backups of this `VM`") }
 
@@ -13,7 +15,7 @@ func backupCommands() []command {
 	return []command{
 		{
 			name: "vm backup", args: "VM [FOLDER]", short: "Back up a running or stopped VM",
-			long: "FOLDER is on this computer. Without it, a host writes to the pair's destination, as set by backup.url, " +
+			long: "FOLDER is on this computer. " + serverFile + " Without it, a host writes to the pair's destination, as set by backup.url, " +
 				"backup.encrypt and backup.rate_mib in duet host set. The first backup is full, and later ones store only what has changed. " +
 				"Unless the guest's agent freezes its file systems, the backup is as after a power cut. Ctrl-C leaves nothing behind.",
 			example: "duet vm backup db /srv/backups",
@@ -36,12 +38,14 @@ func backupCommands() []command {
 				f.String("name", "", "restore it under this `NAME`")
 				f.Bool("replace", false, "take the place of the stopped VM with that name")
 				f.String("key", "", "the key `FILE`, for an encrypted backup")
+				f.Bool("skip-damaged", false, "restore zeros in the place of damaged blocks, and name them")
+				memoryFlag(f)
 				noWaitFlag(f)
 			},
 			json: true, jobs: true, loss: lossByRestore, endless: true, run: restoreVM,
 		},
 		{
-			name: "backup list", args: "[FOLDER]", short: "List the complete backups", long: withoutHost,
+			name: "backup list", args: "[FOLDER]", short: "List the backups", long: withoutHost,
 			example: "duet backup list --vm db", flags: vmFlag,
 			json: true, jobs: true, scope: unlessFolder, run: listBackups,
 		},
@@ -59,7 +63,8 @@ func backupCommands() []command {
 		{
 			name: "backup prune", args: "FOLDER", short: "Delete old backups",
 			long: "Each VM keeps the backups that any rule keeps, those that they build on, and always its newest. " +
-				"Days, weeks and months without a backup don't count. The pair's destination is pruned by the settings backup.keep_*.",
+				"Days, weeks and months without a backup don't count. The pair's destination is pruned by the settings backup.keep_*, " +
+				"or from another computer with --pairs. " + serverFile,
 			example: "duet backup prune /srv/backups --keep-daily 7 --keep-monthly 12",
 			flags: func(f *pflag.FlagSet) {
 				vmFlag(f)
@@ -67,6 +72,8 @@ func backupCommands() []command {
 				f.Uint("keep-daily", 0, "keep the newest backup of each of `N` days")
 				f.Uint("keep-weekly", 0, "keep the newest backup of each of `N` weeks")
 				f.Uint("keep-monthly", 0, "keep the newest backup of each of `N` months")
+				f.Uint("keep-within", 0, "keep all backups of the last `N` days, by this computer's clock")
+				f.Bool("pairs", false, "also prune the backups that pairs have made")
 			},
 			asks: true, scope: local, run: pruneBackups,
 		},

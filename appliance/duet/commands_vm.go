@@ -60,6 +60,7 @@ func definitionCommands() []command {
 				"are for cloud-init in the guest, and cloud_init= removes them all.\n\n" +
 				"These apply at once: start_after=db,dns, start_delay=30s and start_timeout=5m say when the VM starts after a power cut, " +
 				"up_port=5432 names the port that shows it is up, and restart_hung=2m restarts it when it hangs. " +
+				"no_freeze=yes keeps backups from freezing its file systems. " +
 				"addresses=192.0.2.20,192.0.2.32/28 lists those that the guest may send from, and router=yes lets it forward traffic for other addresses.",
 			example: `duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
 			flags:   func(f *pflag.FlagSet) { f.String("file", "", "read the fields from this JSON `FILE`; "+orInput) },

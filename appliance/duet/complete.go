@@ -17,14 +17,14 @@ const completeLimit = 3 * time.Second
 // The fields of duet vm set and duet host set. A test compares them with the host's types, which
 // don't build on every system that duet runs on.
 const (
-	vmFields = `addresses boot cd cloud_init cmdline cpu cpus hostname kernel mac memory mtu network nic nic2 output
+	vmFields = `addresses boot cd cloud_init cmdline cpu cpus hostname kernel mac memory mtu network nic nic2 no_freeze output
 		protection restart_hung router ssh_keys start_after start_delay start_timeout unprotected up_address up_port
 		user_data vlan`
 	hostFields = `alerts.after_minutes alerts.ca alerts.heartbeat.interval_s alerts.heartbeat.url
 		alerts.mail.from alerts.mail.password alerts.mail.security alerts.mail.server alerts.mail.to
 		alerts.mail.user alerts.syslog.server alerts.syslog.transport alerts.webhook.url
 		backup.access_key backup.at backup.ca backup.encrypt backup.exclude backup.host_key
-		backup.keep_daily backup.keep_last backup.keep_monthly backup.keep_weekly backup.password
+		backup.keep_daily backup.keep_last backup.keep_monthly backup.keep_weekly backup.no_verify backup.password
 		backup.plain_http backup.rate_mib backup.region backup.secret_key backup.ssh_key
 		backup.time_zone backup.url bond.lacp bond.nics certificate direct management mtu name ntp
 		password plain_http stall_limit_ms static.address static.address6 static.dns static.gateway

@@ -101,7 +101,7 @@ func countsFrom(patch []byte) string {
 	var fields map[string]any
 	_ = json.Unmarshal(patch, &fields) // the host has taken it
 	var atOnce []string
-	for _, name := range []string{"unprotected", "start", "up_port", "up_address", "restart_hung", "router", "addresses"} {
+	for _, name := range []string{"unprotected", "start", "up_port", "up_address", "restart_hung", "no_freeze", "router", "addresses"} {
 		if _, changed := fields[name]; changed {
 			atOnce = append(atOnce, name)
 		}
@@ -133,7 +133,7 @@ func assign(assignments []string) ([]byte, error) {
 			return nil, fmt.Errorf("%w: %s is given twice", errUsage, field)
 		}
 		patch[field] = fieldValue(field, value)
-		if _, text := patch[field].(string); text && (field == "unprotected" || field == "router") {
+		if _, text := patch[field].(string); text && (field == "unprotected" || field == "router" || field == "no_freeze") {
 			return nil, fmt.Errorf("%s=%.40s: expected yes or no", field, value)
 		}
 	}
@@ -148,7 +148,7 @@ func fieldValue(field, value string) any {
 	switch field {
 	case "addresses":
 		return strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(` ,;[]"`, r) })
-	case "unprotected", "router":
+	case "unprotected", "router", "no_freeze":
 		if yes, ok := map[string]bool{"yes": true, "on": true, "no": false, "off": false}[strings.ToLower(value)]; ok {
 			return yes
 		}

@@ -15,8 +15,14 @@ func snapshotCommands() []command {
 	return []command{
 		{
 			name: "vm snapshot", args: "VM [NAME]", short: "Take a snapshot: copy a VM onto the volume",
-			long:    "The VM may be running. The snapshot needs as much room as the VM's disks. Without NAME it is named by date and time.",
-			example: "duet vm snapshot db before-upgrade", flags: noWaitFlag, json: true, endless: true, jobs: true, run: takeSnapshot,
+			long: "The VM may be running. The snapshot needs as much room as the VM's disks. Without NAME it is named by date and time. " +
+				"For a VM that is named list or delete, write duet vm snapshot --vm list [NAME].",
+			example: "duet vm snapshot db before-upgrade",
+			flags: func(f *pflag.FlagSet) {
+				f.String("vm", "", "the `VM`, in the place of the first argument")
+				noWaitFlag(f)
+			},
+			json: true, endless: true, jobs: true, vmByFlag: true, run: takeSnapshot,
 		},
 		{
 			name: "vm snapshot list", args: "VM", short: "List a VM's snapshots",
@@ -38,6 +44,7 @@ func snapshotCommands() []command {
 			example: "duet vm clone db db-test",
 			flags: func(f *pflag.FlagSet) {
 				f.String("snapshot", "", "clone the snapshot with this `NAME`")
+				memoryFlag(f)
 				noWaitFlag(f)
 			},
 			json: true, endless: true, jobs: true, run: cloneVM,
@@ -112,7 +119,11 @@ func rollBack(ctx context.Context, e env) error {
 }
 
 func cloneVM(ctx context.Context, e env) error {
+	memory, err := e.memory()
+	if err != nil {
+		return err
+	}
 	return e.runJob(ctx, func(ctx context.Context) (api.Job, error) {
-		return e.client.CloneVM(ctx, e.args[0], api.CloneRequest{Name: e.args[1], Snapshot: e.text("snapshot")})
+		return e.client.CloneVM(ctx, e.args[0], api.CloneRequest{Name: e.args[1], Snapshot: e.text("snapshot"), MemoryMiB: memory})
 	})
 }

@@ -27,6 +27,8 @@ type command struct {
 	json bool // it has --json
 	asks bool // it has --yes, and asks by itself
 	jobs bool // a host without jobs lacks its routes
+	// vmByFlag says that --vm may stand for its first argument, which a subcommand could hide.
+	vmByFlag bool
 	// loss says what the command destroys, in sentences, or nothing. A person is asked first.
 	loss    func(ctx context.Context, e env) (string, error)
 	scope   scope
@@ -219,6 +221,9 @@ func (c command) check(e env) error {
 }
 
 func (c command) execute(ctx context.Context, e env) error {
+	if c.vmByFlag && e.flags.Changed("vm") {
+		e.args = append([]string{e.text("vm")}, e.args...)
+	}
 	if name := c.shadowedVM(ctx, e); name != "" {
 		c, e.args = showCommand, []string{name}
 	}

@@ -3,8 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
@@ -25,38 +32,77 @@ func backUpVM(ctx context.Context, e env) error {
 
 func backUpToFolder(ctx context.Context, e env) error {
 	vm := e.args[0]
-	dest, err := e.folder(e.args[1])
+	dest, err := e.folder(ctx, e.args[1])
 	if err != nil {
 		return err
 	}
 	defer dest.Close()
+	if at := unmounted(e.args[1]); at != "" {
+		return fmt.Errorf("%s looks as if its disk isn't mounted; if it is, make the folder %s yourself", at, e.args[1])
+	}
 	recipients, err := e.recipients(ctx, dest, vm)
 	if err != nil {
 		return err
 	}
-	live, stop := e.whileAnswering(ctx)
+	answering, stop := e.whileAnswering(ctx)
 	defer stop()
+	live, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
+	defer context.AfterFunc(answering, func() { // so that what has arrived is kept, unless a user ends it
+		if ctx.Err() == nil {
+			interrupt(fmt.Errorf("%w: %w", stream.ErrInterrupted, context.Cause(answering)))
+		}
+	})()
 	p := e.watch("VM " + vm + ": backup")
 	defer p.end()
+	begun := false
 	m, err := backup.Write(live, dest, vm, func(ctx context.Context, mark string) (stream.Source, error) {
 		from, err := e.client.ReadVM(ctx, vm, mark, e.count("rate"))
 		if err != nil {
 			return nil, err
 		}
+		begun = true
 		return stream.Counted(from, p.count), nil
-	}, backup.Options{Recipients: recipients, Full: e.on("full")})
+	}, backup.Options{Recipients: recipients, Full: e.on("full"), Keep: backup.Retention{Location: time.Local}})
 	p.end()
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("VM %s: backup was interrupted, and isn't kept", vm)
 	case err != nil:
+		if begun && !errors.Is(err, backup.ErrFull) {
+			e.note("run the command again to resume: it uses what has arrived")
+		}
 		return fmt.Errorf("VM %s: backup failed: %w", vm, cmp.Or(context.Cause(live), err))
 	case e.json:
 		return e.print(m.API())
 	}
+	if n := m.ResumedBytes(); n > 0 {
+		e.note("%s had arrived by an earlier attempt", bytesText(n))
+	}
 	b := m.API()
 	return e.say("VM %s: backup done: %s, %s, %s read, %s stored, %s; %s", vm, b.ID, backupKind(b), bytesText(m.ReadBytes),
 		bytesText(b.StoredBytes), map[bool]string{true: "encrypted", false: "not encrypted"}[b.Encrypted], consistencyText(b.Consistency, b.Note))
+}
+
+// mountRoots are where people mount disks. A test has its own.
+var mountRoots = []string{"/mnt", "/media", "/run/media", "/Volumes"}
+
+// unmounted returns the mount point that a new folder would be made in, if that is empty or missing.
+// The backup would fill the system's disk then.
+func unmounted(folder string) string {
+	dir, _ := filepath.Abs(folder) // if it fails, no root matches
+	for missing := 0; ; missing++ {
+		entries, err := os.ReadDir(dir)
+		below := slices.ContainsFunc(mountRoots, func(root string) bool { return strings.HasPrefix(dir, root+"/") })
+		switch parent := filepath.Dir(dir); {
+		case below && missing > 0 && (err == nil && len(entries) == 0 || errors.Is(err, fs.ErrNotExist) && slices.Contains(mountRoots, parent)):
+			return dir
+		case !below || !errors.Is(err, fs.ErrNotExist):
+			return ""
+		default:
+			dir = parent
+		}
+	}
 }
 
 // recipients returns those of --encrypt. Without any, it fails if the VM's last backup in the
@@ -74,12 +120,21 @@ func (e env) recipients(ctx context.Context, dest backup.Destination, vm string)
 	case plain:
 		return nil, nil
 	}
-	list, err := backup.List(ctx, dest, vm)
-	if err == nil && len(list) == 0 {
-		list, err = backup.List(ctx, dest, "")
+	all, err := backup.ListAll(ctx, dest, vm)
+	if err == nil && len(all.Backups)+len(all.Unusable) == 0 {
+		all, err = backup.ListAll(ctx, dest, "")
 	}
-	for i, b := range list {
-		if newest := i+1 == len(list) || list[i+1].VM != b.VM; newest && b.Encrypted {
+	newest := map[string]backup.Backup{}
+	for _, b := range all.Backups {
+		newest[b.VM] = b
+	}
+	for _, b := range all.Unusable { // damage must not end the encryption
+		if last, ok := newest[b.VM]; !ok || b.Time.After(last.Time) {
+			newest[b.VM] = b
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(newest)) {
+		if b := newest[name]; b.Encrypted {
 			return nil, fmt.Errorf("the last backup of %s in %s is encrypted: give --encrypt RECIPIENT, or --no-encrypt", b.VM, dest)
 		}
 	}

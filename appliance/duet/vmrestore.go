@@ -13,6 +13,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/settings"
+	"github.com/spf13/pflag"
 )
 
 // restoreTarget returns the name that the restored VM gets, and whether a VM has it now.
@@ -50,21 +52,12 @@ func lossByRestore(ctx context.Context, e env) (string, error) {
 
 // candidates lists the backups under the VM's name, in the folder or at the pair's destination.
 func (e env) candidates(ctx context.Context) (list []backup.Candidate, err error) {
-	if len(e.args) == 1 {
-		all, err := e.client.VMBackups(ctx, e.args[0])
-		for _, b := range all.Backups {
-			list = append(list, backup.Candidate{ID: b.ID, UUID: b.UUID, Own: !b.Foreign, Time: b.Time})
-		}
-		return list, err
+	all, err := e.backups(ctx, e.args[1:], e.args[0])
+	if e.on("skip-damaged") && e.backupID() != "" {
+		all.Backups = append(all.Backups, all.Unusable...)
 	}
-	dest, err := e.existingFolder(e.args[1])
-	if err != nil {
-		return nil, err
-	}
-	defer dest.Close()
-	all, err := backup.List(ctx, dest, e.args[0])
-	for _, b := range all {
-		list = append(list, backup.Candidate{ID: b.ID, UUID: b.UUID, Time: b.Time})
+	for _, b := range all.Backups {
+		list = append(list, backup.Candidate{ID: b.ID, UUID: b.UUID, Own: len(e.args) == 1 && !b.Foreign, Time: b.Time})
 	}
 	return list, err
 }
@@ -86,8 +79,31 @@ func (e env) wantedBackup(ctx context.Context, name string) (backup.Wanted, erro
 
 func (e env) backupID() string { return strings.ToLower(strings.TrimSpace(e.text("backup"))) }
 
+func memoryFlag(f *pflag.FlagSet) {
+	f.String("memory", "", "give it this `SIZE` of memory, such as 2G, if the hosts can't hold the original twice")
+}
+
+// memory is that flag in MiB, or 0.
+func (e env) memory() (int, error) {
+	if !e.flags.Changed("memory") {
+		return 0, nil
+	}
+	text, _ := json.Marshal(map[string]string{"memory_mib": e.text("memory")}) // of strings
+	var def struct {
+		MiB int `json:"memory_mib" settings:"mib"`
+	}
+	if settings.Decode(text, &def) != nil || def.MiB <= 0 {
+		return 0, e.misuse("--memory %.40q: expected a size such as 2G", e.text("memory"))
+	}
+	return def.MiB, nil
+}
+
 func restoreVM(ctx context.Context, e env) error {
 	keyText, keys, err := readKey(e.text("key"))
+	if err != nil {
+		return err
+	}
+	memory, err := e.memory()
 	if err != nil {
 		return err
 	}
@@ -98,15 +114,17 @@ func restoreVM(ctx context.Context, e env) error {
 	case exists && !e.on("replace"):
 		return fmt.Errorf("VM %s exists: give --name NAME for a new VM, or --replace to take its place", name)
 	case len(e.args) > 1:
-		return restoreFromFolder(ctx, e, name, exists, keys)
+		return restoreFromFolder(ctx, e, name, exists, keys, memory)
 	}
 	return e.runJob(ctx, func(ctx context.Context) (api.Job, error) {
-		return e.client.RestoreVM(ctx, api.RestoreRequest{VM: e.args[0], Backup: e.backupID(), Name: name, Replace: exists, Key: keyText})
+		return e.client.RestoreVM(ctx, api.RestoreRequest{
+			VM: e.args[0], Backup: e.backupID(), Name: name, Replace: exists, Key: keyText, SkipDamaged: e.on("skip-damaged"), MemoryMiB: memory,
+		})
 	})
 }
 
-func restoreFromFolder(ctx context.Context, e env, name string, replace bool, keys backup.Keys) error {
-	dest, err := e.existingFolder(e.args[1])
+func restoreFromFolder(ctx context.Context, e env, name string, replace bool, keys backup.Keys, memory int) error {
+	dest, err := e.existingFolder(ctx, e.args[1])
 	if err != nil {
 		return err
 	}
@@ -121,7 +139,13 @@ func restoreFromFolder(ctx context.Context, e env, name string, replace bool, ke
 			return err
 		}
 	}
-	from, err := backup.Open(ctx, dest, e.args[0], id, keys)
+	var from stream.Source
+	var losses *backup.Losses
+	if e.on("skip-damaged") {
+		from, losses, err = backup.Salvage(ctx, dest, e.args[0], id, keys)
+	} else {
+		from, err = backup.Open(ctx, dest, e.args[0], id, keys)
+	}
 	if errors.Is(err, backup.ErrKey) && len(keys) == 0 {
 		return fmt.Errorf("%w with --key FILE", err)
 	} else if err != nil {
@@ -129,17 +153,40 @@ func restoreFromFolder(ctx context.Context, e env, name string, replace bool, ke
 	}
 	defer from.Close()
 	h := from.Header()
+	if err := h.SetMemory(memory); err != nil {
+		return err
+	}
 	e.note("restoring the backup of %s; %s", moment(&h.Time, ""), consistencyText(h.Consistency, h.Note))
 	live, stop := e.whileAnswering(ctx)
 	defer stop()
 	p := e.watch("VM " + name + ": restore")
-	j, err := e.client.WriteVM(live, name, replace, stream.Counted(from, p.count))
+	read := &watched{Source: stream.Counted(from, p.count)}
+	j, err := e.client.WriteVM(live, name, replace, read)
 	p.end()
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("VM %s: restore was interrupted; duet job list shows how it has ended", name)
 	case err != nil:
+		if errors.Is(read.err, backup.ErrDamaged) {
+			e.note("--skip-damaged restores what is intact")
+		}
 		return fmt.Errorf("VM %s: restore failed: %w", name, cmp.Or(context.Cause(live), err))
+	case losses != nil:
+		for _, line := range losses.Lines() {
+			e.note("skipped: %s", line)
+		}
+		j.Text = losses.Summary() + "; " + j.Text
 	}
 	return e.tellJob(j)
+}
+
+// watched is a stream that remembers its error, of which a host passes on only the text.
+type watched struct {
+	stream.Source
+	err error
+}
+
+func (w *watched) Next(ctx context.Context) (r stream.Run, _ error) {
+	r, w.err = w.Source.Next(ctx)
+	return r, w.err
 }
