@@ -48,9 +48,10 @@ interface Job {
   phase?: string; done_bytes: number; total_bytes: number; seconds_left?: number; started: string; ended?: string; text?: string;
 }
 
-interface VMBackups { destination?: string; next?: string; backups: VMBackup[] | null }
+interface VMBackups { destination?: string; next?: string; backups: VMBackup[] | null; unusable?: VMBackup[] }
 
 interface VMBackup {
+  problem?: string;
   id: string; vm: string; time: string; parent?: string; consistency: string; note?: string; encrypted?: boolean;
   disk_bytes: number; stored_bytes: number; damaged?: boolean; foreign?: boolean;
 }
@@ -62,7 +63,7 @@ interface ImageCheck { what: string; note?: string }
 interface NIC { mac?: string; vlan?: number; mtu?: number }
 
 /** Upkeep is what a definition says of when a VM starts by itself, counts as up, and is restarted. */
-interface Upkeep { start?: { after?: string[]; delay?: string; timeout?: string }; up_port?: number; up_address?: string; restart_hung?: string }
+interface Upkeep { start?: { after?: string[]; delay?: string; timeout?: string }; up_port?: number; up_address?: string; restart_hung?: string; no_freeze?: boolean }
 
 /** Definition is volume.Definition, as far as the page's forms have it. */
 interface Definition extends NIC, Upkeep {

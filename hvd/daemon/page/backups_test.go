@@ -59,8 +59,8 @@ func TestDisasterRecovery(t *testing.T) {
 		"backup.region": "eu", "backup.plain_http": true, "backup.ca": "pem",
 	}, `{"access_key":"id","ca":"pem","plain_http":true,"region":"eu","secret_key":"hidden-1","url":"s3://s3.example.org/bucket"}`)
 	b.see("#backup-state", "not scheduled")
-	set("schedule", object{"backup.at": "Sun 02:00, 12:30 ", "backup.time_zone": "UTC", "backup.exclude": "a b", "backup.rate_mib": 50},
-		`{"at":["Sun 02:00","12:30"],"exclude":["a","b"],"rate_mib":50,"time_zone":"UTC"}`)
+	set("schedule", object{"backup.at": "Sun 02:00, 12:30 ", "backup.time_zone": "UTC", "backup.exclude": "a b", "backup.rate_mib": 50, "backup.no_verify": true},
+		`{"at":["Sun 02:00","12:30"],"exclude":["a","b"],"no_verify":true,"rate_mib":50,"time_zone":"UTC"}`)
 	b.see("#backup-state", "2 March 2099, 02:00")
 	set("retention", object{"backup.keep_last": 1, "backup.keep_daily": 2, "backup.keep_weekly": 3, "backup.keep_monthly": 4},
 		`{"keep_daily":2,"keep_last":1,"keep_monthly":4,"keep_weekly":3}`)

@@ -85,14 +85,25 @@ function acceptHostKey(url, { code, hostKey }, entry, look) {
 }
 
 /**
+ * rows are the backups with the unusable ones, oldest first.
+ * @param {VMBackups} listed
+ * @returns {VMBackup[]}
+ */
+const rows = ({ backups, unusable }) => (unusable
+  ? [...backups ?? [], ...unusable.filter(({ id }) => id)].sort((a, b) => a.vm.localeCompare(b.vm) || Date.parse(a.time) - Date.parse(b.time))
+  : backups ?? []);
+
+/**
  * @param {VMBackups} listed
  * @param {Look} look
  */
-function byVM({ destination, backups }, look) {
+function byVM(listed, look) {
+  const { destination } = listed;
+  const backups = rows(listed);
   if (!destination) {
     return hint("No destination is configured. To recover VMs on a new pair, enter the old pair's destination.");
   }
-  if (!backups?.length) {
+  if (backups.length === 0) {
     return hint('There is no backup at the destination.');
   }
   const names = [...new Set(backups.map(({ vm }) => vm))];
@@ -136,7 +147,7 @@ const backupTable = (backups, look) => table(['Time', 'Type', 'Size', 'Consisten
   el('span', {}, backup.parent ? 'Incremental' : 'Full',
     el('small', { class: 'line' }, [backup.encrypted && 'encrypted', backup.foreign && 'made by another pair'].filter(Boolean).join(', '))),
   el('span', {}, bytes(backup.stored_bytes), el('small', { class: 'line' }, `disks: ${bytes(backup.disk_bytes)}`)),
-  backup.damaged ? badge('failed', 'Damaged') : consistency(backup),
+  backup.damaged ? el('span', {}, badge('failed', 'Damaged'), el('small', { class: 'line' }, backup.problem)) : consistency(backup),
   el('span', { class: 'buttons operator' },
     verb('Verify', backup.id, () => verify({ vm: backup.vm, backup: backup.id }, look)),
     verb('Restore', backup.id, () => restore(backup, vms, look))),
@@ -155,8 +166,8 @@ export function showVMBackups(status, vm, look) {
     el('a', { href: '#/backups', onclick: () => unfolded.add(vm) }, 'All backups'),
     possible && el('button', { class: 'operator', onclick: () => backUp(vm, look) }, 'Back up now'),
   ]);
-  drawPolled($('#vm-backups'), answer, ({ destination, backups }) => (backups?.length ? backupTable(backups.slice(-few), look)
-    : hint(destination ? 'There is no backup of this VM.' : 'No backup destination is configured.')));
+  drawPolled($('#vm-backups'), answer, (listed) => (rows(listed).length > 0 ? backupTable(rows(listed).slice(-few), look)
+    : hint(listed.destination ? 'There is no backup of this VM.' : 'No backup destination is configured.')));
 }
 
 /**

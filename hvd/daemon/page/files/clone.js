@@ -1,4 +1,5 @@
 // The dialog that copies a VM, or one of its snapshots, to a new VM.
+import { el } from './dom.js';
 import { form, nameField } from './dialog.js';
 import { startJob } from './jobs.js';
 import { roomForCopy } from './room.js';
@@ -13,8 +14,12 @@ export async function cloneVM(vm, look, snapshot) {
     title: snapshot ? `Clone snapshot ${snapshot.name} of ${vm.name}` : `Clone ${vm.name}`,
     text: ["The clone is a full copy with its own UUID and MAC addresses. It is off until you start it. A static IP address in the guest is copied too.",
       await roomForCopy(vm, snapshot)],
-    fields: [nameField('Name of the clone', `${vm.name.slice(0, 26)}-clone`)],
+    fields: [nameField('Name of the clone', `${vm.name.slice(0, 26)}-clone`), memoryField()],
     yes: 'Clone',
-    act: ({ name }) => startJob(`/v1/vms/${vm.name}/clone`, { name, snapshot: snapshot?.name }, look),
+    act: ({ name, memory }) => startJob(`/v1/vms/${vm.name}/clone`, { name, snapshot: snapshot?.name, memory_mib: Number(memory) || undefined }, look),
   });
 }
+
+/** memoryField lets a copy have less memory than its original. */
+export const memoryField = () => el('label', {}, 'Memory in MiB', el('input', { name: 'memory', type: 'number', min: 32, placeholder: 'as the original' }),
+  el('span', { class: 'hint' }, 'Each host holds the memory of all VMs, so a copy of a large VM may need less.'));

@@ -193,6 +193,7 @@ export const backupGroups = {
       { path: 'backup.at', label: 'Times', kind: 'list', spaces: true, optional: true, hint: 'Such as 02:00, Sun 02:00 or Mon-Fri 22:30, separated by commas.' },
       { path: 'backup.time_zone', label: 'Time zone', empty: 'UTC', optional: true, hint: `This browser's is ${Intl.DateTimeFormat().resolvedOptions().timeZone}.` },
       { path: 'backup.exclude', label: 'Excluded VMs', kind: 'list', optional: true, hint: 'Names, separated by commas. All other VMs are backed up.' },
+      { path: 'backup.no_verify', label: "Don't verify scheduled backups", kind: 'flag', optional: true },
       { path: 'backup.rate_mib', label: 'Rate limit in MiB/s', kind: 'number', empty: '100', optional: true },
     ],
   },

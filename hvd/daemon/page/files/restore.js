@@ -1,6 +1,7 @@
 // The dialog that restores a backup: as a new VM, or in the place of a stopped one.
 import { el } from './dom.js';
 import { isOff } from './actions.js';
+import { memoryField } from './clone.js';
 import { certain, form, nameField, question } from './dialog.js';
 import { fileChooser } from './hostform.js';
 import { startJob } from './jobs.js';
@@ -25,11 +26,13 @@ export function restore(backup, vms, look) {
   form({
     title: `Restore ${backup.vm}`,
     text: [`Backup: ${moment(backup.time)}, with ${bytes(backup.disk_bytes)} of disks. The restored VM is off until you start it.`,
-      backup.damaged && el('p', { class: 'error' }, 'This backup has failed a verification, so the restore is likely to fail too.')],
+      backup.damaged && el('p', { class: 'error' }, 'This backup has failed a verification, so the restore is likely to fail unless it skips the damage.')],
     fields: [
       el('label', {}, 'Restore', place,
         exists && !stopped.includes(backup.vm) && el('span', { class: 'hint' }, `To replace ${backup.vm}, shut it down first.`)),
       name,
+      memoryField(),
+      backup.damaged && el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'skip' }), 'Restore zeros in the place of damaged blocks, and name them'),
       backup.encrypted && el('label', {}, 'Key', key, el('span', { class: 'hint' }, "The backup is encrypted. Paste the content of its key file; the hosts don't store it.")),
       backup.encrypted && fileChooser(key),
     ],
@@ -38,7 +41,10 @@ export function restore(backup, vms, look) {
       if (f.place && !await mayReplace(f.place, backup)) {
         throw new Error('Nothing was changed.');
       }
-      await startJob('/v1/backups/restore', { vm: backup.vm, backup: backup.id, name: f.place || f.name, replace: Boolean(f.place), key: f.key }, look);
+      await startJob('/v1/backups/restore', {
+        vm: backup.vm, backup: backup.id, name: f.place || f.name, replace: Boolean(f.place), key: f.key,
+        skip_damaged: f.skip ? true : undefined, memory_mib: Number(f.memory) || undefined,
+      }, look);
     },
   });
 }
