@@ -182,7 +182,13 @@ func busyDatabase(t *testing.T, size uint64, rates []int) {
 	}
 }
 
-func TestBusyDatabase(t *testing.T) { busyDatabase(t, 128<<20, []int{100, 200, 500, 2000, 5000}) }
+func TestBusyDatabase(t *testing.T) {
+	rates := []int{100, 200, 500, 2000, 5000}
+	if testing.Short() { // the race detector is slow, and make pure runs them all
+		rates = []int{2000}
+	}
+	busyDatabase(t, 128<<20, rates)
+}
 
 func TestBusyDatabaseAtSize(t *testing.T) {
 	tier.In(t, "soak-backups")
@@ -205,7 +211,11 @@ func TestNoRoom(t *testing.T) {
 
 func TestTargetLosesABlock(t *testing.T) {
 	l := load{size: 64 << 20, within: 64 << 20, perSecond: 2000, mbits: 1000, stall: 5 * time.Second, room: &room{most: 100}}
-	l.stalled = func() { l.room.blocks[1] = l.room.blocks[0] }
+	l.stalled = func() {
+		l.room.mu.Lock()
+		defer l.room.mu.Unlock()
+		l.room.blocks[1] = l.room.blocks[0]
+	}
 	if _, err := l.backUp(t); err == nil || !strings.Contains(err.Error(), "has lost it") {
 		t.Error(err)
 	}
