@@ -303,7 +303,7 @@ func TestMinIORecipe(t *testing.T) {
 
 // TestLineAtSize has a month's chain. Its time is virtual.
 func TestLineAtSize(t *testing.T) {
-	tier.In(t, "bench-sizes", "soak-backups")
+	tier.In(t, "bench-sizes", "rest-long")
 	written, restored := lineShares(t, 1024, 31)
 	if t.Logf("share of 1 Gbit/s at 20 ms: backup %.2f, restore %.2f", written, restored); min(written, restored) < 0.8 {
 		t.Error("the goal is 0.8")

@@ -191,7 +191,7 @@ func TestBusyDatabase(t *testing.T) {
 }
 
 func TestBusyDatabaseAtSize(t *testing.T) {
-	tier.In(t, "soak-backups")
+	tier.In(t, "rest-long")
 	busyDatabase(t, 2<<30, []int{100, 200, 500, 2000, 5000})
 }
 
