@@ -199,7 +199,8 @@ func pruneBackups(ctx context.Context, e env) error {
 	}
 	if days := e.count("keep-within"); days > 0 {
 		keep.After = time.Now().AddDate(0, 0, -min(days, 1<<20))
-	} else if max(keep.Last, keep.Daily, keep.Weekly, keep.Monthly) == 0 {
+	}
+	if keep.KeepsAll() {
 		return e.misuse("it needs --keep-last, --keep-daily, --keep-weekly, --keep-monthly or --keep-within")
 	}
 	dest, err := e.existingFolder(ctx, e.args[0])

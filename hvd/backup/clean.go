@@ -29,7 +29,7 @@ func (c catalog) clean(ctx context.Context, dest Destination, vm, origin string,
 		case len(s.files) == 0:
 			// MinIO lists a pruned folder until its old versions expire. Removing files from it
 			// again would add delete markers every night, so it would never go.
-			err = cmp.Or(err, removeFiles(ctx, dest, vm+"/"+s.id, nil, nil, nil))
+			err = cmp.Or(err, removeDir(ctx, dest, vm+"/"+s.id))
 		case overtake || !s.inProgress || latest != nil && s.id[:len(idTime)] < latest.id[:len(idTime)]:
 			unfinished = append(unfinished, s.id)
 		}
@@ -161,6 +161,11 @@ func removeFiles(ctx context.Context, dest Destination, dir string, list files, 
 			return err
 		}
 	}
+	return removeDir(ctx, dest, dir)
+}
+
+// removeDir removes a folder. One that stays because it isn't empty is no error.
+func removeDir(ctx context.Context, dest Destination, dir string) error {
 	if err := dest.RemoveDir(ctx, dir); err != nil {
 		if left, _ := dest.List(ctx, dir); len(left) == 0 {
 			return err

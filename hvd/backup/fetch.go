@@ -196,9 +196,10 @@ func (f *fetcher) read(ctx context.Context, file layerFile, first, end uint64) (
 	}
 	from, to := p.locate(first), p.locate(end-1)+1
 	// Asking the destination would take hours if much of a file is lost.
-	if s := f.catalog.find(file.folder()); s != nil && s.files.lack(file.StoredFile) != "" {
-		if name, at, _ := file.locate(to - 1); at >= s.files[name] {
-			return nil, file.damage(s.files.lack(file.StoredFile))
+	if s := f.catalog.find(file.folder()); s != nil {
+		lack := s.files.lack(file.StoredFile)
+		if name, at, _ := file.locate(to - 1); lack != "" && at >= s.files[name] {
+			return nil, file.damage(lack)
 		}
 	}
 	stored := make([]byte, to-from)

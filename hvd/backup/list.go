@@ -316,13 +316,17 @@ func (c catalog) newest(origin, uuid string) *stored {
 	return nil
 }
 
+// chainIDs returns those of the backups that s is known to build on, and then its own.
+func (s *stored) chainIDs() []string {
+	if s.m == nil {
+		return []string{s.id}
+	}
+	return append(slices.Clip(s.m.Chain), s.id)
+}
+
 // chain returns the manifests that a restore of s reads, the full backup's first.
 func (c catalog) chain(vm string, s *stored) (chain []*Manifest, err error) {
-	ids := []string{s.id}
-	if s.m != nil {
-		ids = append(slices.Clip(s.m.Chain), s.id)
-	}
-	for i, id := range ids {
+	for i, id := range s.chainIDs() {
 		switch link := c.find(id); {
 		case link == nil || len(link.files) == 0 && !link.hasManifest:
 			return nil, c.damage(vm, id, "its folder is missing")

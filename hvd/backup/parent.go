@@ -55,7 +55,7 @@ func (c catalog) basis(attempts []*Manifest, uuid string, o Options, fits func(m
 	}
 	var line []*stored // from a full backup to the newest
 	if !o.Full && newest != nil && newest.sound() && usable(newest.m, false) {
-		for _, id := range append(slices.Clip(newest.m.Chain), newest.id) {
+		for _, id := range newest.chainIDs() {
 			line = append(line, c.find(id))
 		}
 	}

@@ -33,7 +33,7 @@ func (r Retention) Keep(times []time.Time) []bool {
 		{r.Weekly, func(_ int, t time.Time) int { return week(t) }},
 		{r.Monthly, func(_ int, t time.Time) int { return month(t) }},
 	}
-	if r.keepsAll() {
+	if r.KeepsAll() {
 		rules[0].count = len(times)
 	}
 	for _, rule := range rules {
@@ -58,7 +58,8 @@ func week(t time.Time) int {
 	return year*100 + week
 }
 
-func (r Retention) keepsAll() bool {
+// KeepsAll reports whether it has no rule.
+func (r Retention) KeepsAll() bool {
 	return max(r.Last, r.Daily, r.Weekly, r.Monthly) <= 0 && r.After.IsZero()
 }
 
@@ -155,7 +156,7 @@ func (c catalog) expired(origin string, r Retention) map[string]bool {
 	// Where the manifest is damaged, only the ID tells the age.
 	for _, s := range c {
 		if s.hasManifest && s.m == nil && hasOrigin(s.id, origin) &&
-			!r.keepsAll() && len(kept) > 0 && s.id < slices.Min(kept) {
+			!r.KeepsAll() && len(kept) > 0 && s.id < slices.Min(kept) {
 			expired[s.id] = true
 		}
 	}

@@ -138,12 +138,10 @@ func plan(ctx context.Context, dest Destination, vm, id string) (checks []check,
 
 // checks returns one for each backup of a chain, also for those that are missing.
 func (c catalog) checks(vm string, s *stored) (list []check) {
-	if s.m != nil {
-		for _, id := range s.m.Chain {
-			list = append(list, check{vm, c, cmp.Or(c.find(id), &stored{id: id})})
-		}
+	for _, id := range s.chainIDs() {
+		list = append(list, check{vm, c, cmp.Or(c.find(id), &stored{id: id})})
 	}
-	return append(list, check{vm, c, s})
+	return list
 }
 
 // note leaves today's date in the backup's folder. The destination may be read-only.
@@ -235,8 +233,9 @@ func verifyFile(ctx context.Context, s source, count func(int)) error {
 			continue
 		}
 		p := ahead[0]
-		if ahead = ahead[1:]; p.read.Wait() != nil {
-			return p.read.Wait()
+		ahead = ahead[1:]
+		if err := p.read.Wait(); err != nil {
+			return err
 		}
 		hash.Write(p.data)
 		count(len(p.data))

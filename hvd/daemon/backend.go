@@ -143,7 +143,7 @@ func (d *instance) Self(ctx context.Context) api.Partner {
 	h := d.Host(ctx)
 	p := api.Partner{Name: h.Name, Version: h.Version, Addresses: d.opt.Addresses(), Serves: d.credentials().token != "", Drained: h.Drained, Trouble: h.Trouble, Renews: true, Names: true, Machine: machine.Version}
 	p.Volume, p.Jails, p.Extents = d.volume.State().ID, true, d.releaseStays()
-	if d.releaseStays() {
+	if p.Extents {
 		p.Definitions = volume.DefinitionsVersion
 	}
 	hardware, _ := d.kvm.state()

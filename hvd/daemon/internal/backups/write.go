@@ -162,7 +162,7 @@ func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, 
 	}
 	var removed []string
 	var err error
-	if keep := now.retention(); max(keep.Last, keep.Daily, keep.Weekly, keep.Monthly) > 0 { // else the login may not delete
+	if keep := now.retention(); !keep.KeepsAll() { // else the login may not delete
 		removed, err = backup.Prune(ctx, dest, vm.Name, origin, keep)
 	}
 	s.note(t, func() {
