@@ -5,7 +5,10 @@ import "github.com/duet-ft/duet/hvd/kvm"
 // Hyper-V's interface, which KVM implements and Windows takes its clock and timers from. Sources:
 // Microsoft's Hypervisor Top-Level Functional Specification; Linux's arch/x86/kvm/hyperv.c.
 
-const leafHyperV = 0x40000000
+const (
+	leafHyperV      = 0x40000000
+	msrReferenceTSC = 0x40000021
+)
 
 // withHyperV puts Hyper-V's leaves first, where Windows looks, and KVM's 100h higher. The vendor
 // isn't Microsoft, so Linux and FreeBSD go on to KVM's.
@@ -34,12 +37,12 @@ func withHyperV(leaves []kvm.CPUID) []kvm.CPUID {
 // assist page resets it.
 func hyperVMSRs() []uint32 {
 	const (
-		guestID, hypercallPage, referenceTSC, assistPage = 0x40000000, 0x40000001, 0x40000021, 0x40000073
-		synicControl, eventPage, messagePage             = 0x40000080, 0x40000082, 0x40000083
-		firstSource, sources                             = 0x40000090, 16
-		firstTimer, timers                               = 0x400000b0, 4 // a configuration and a count each
+		guestID, hypercallPage, assistPage   = 0x40000000, 0x40000001, 0x40000073
+		synicControl, eventPage, messagePage = 0x40000080, 0x40000082, 0x40000083
+		firstSource, sources                 = 0x40000090, 16
+		firstTimer, timers                   = 0x400000b0, 4 // a configuration and a count each
 	)
-	msrs := []uint32{guestID, hypercallPage, referenceTSC, assistPage, synicControl, eventPage, messagePage}
+	msrs := []uint32{guestID, hypercallPage, msrReferenceTSC, assistPage, synicControl, eventPage, messagePage}
 	for i := range uint32(sources) {
 		msrs = append(msrs, firstSource+i)
 	}

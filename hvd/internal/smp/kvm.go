@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/boot"
@@ -49,6 +50,7 @@ func (c *kvmCPU) Page() *kvm.RunPage { return &c.RunPage }
 
 type kvmCores struct {
 	*kvm.VM
+	mem  *mem.Memory
 	cpus []*kvmCPU
 	khz  uint64
 	msrs []uint32 // beyond kvm.StateMSRs, in the order in which they are written
@@ -62,7 +64,7 @@ func (k KVM) NewCores(m *mem.Memory, p *Processors) (_ Cores, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &kvmCores{VM: vm, msrs: append(hyperVMSRs(), msrMiscFeatures, msrMiscEnable, msrHWCR, msrSystemTime, msrEOIFlag, msrTSCDeadline)}
+	c := &kvmCores{VM: vm, mem: m, msrs: append(hyperVMSRs(), msrMiscFeatures, msrMiscEnable, msrHWCR, msrSystemTime, msrEOIFlag, msrTSCDeadline)}
 	defer func() {
 		if err != nil {
 			c.Close()
@@ -198,9 +200,16 @@ func (c *kvmCores) Load(state []byte, later time.Duration) error {
 		return fmt.Errorf("the state of %d processors has %d bytes, want %d", len(c.cpus), len(state), want)
 	}
 	word := func(b []byte, i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
+	pages := make([]clockPages, len(c.cpus))
+	for i := range pages {
+		words := state[clocksSize+i*c.cpuSize()+kvm.StateSize+len(kvm.APIC{}):]
+		msr := func(index uint32) uint64 { return word(words, cpuWords+slices.Index(c.msrs, index)) }
+		pages[i] = clockPages{word(state, 0) + word(words, 1), msr(msrSystemTime), msr(msrReferenceTSC)}
+	}
+	clock := latestTime(c.mem, word(state, 1), pages)
 	now, errTSC := c.cpus[0].ReadMSR(msrTSC)
 	base, errBase := c.cpus[0].TSCOffset()
-	if err := cmp.Or(errTSC, errBase, c.SetClock(word(state, 1)+uint64(later))); err != nil {
+	if err := cmp.Or(errTSC, errBase, c.SetClock(clock+uint64(later))); err != nil {
 		return err
 	}
 	base += word(state, 0) + uint64(later.Seconds()*1000*float64(c.khz)) - now
