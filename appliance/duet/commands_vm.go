@@ -55,6 +55,7 @@ func definitionCommands() []command {
 				"cpus=4 gives it four processors, of up to 8. Several are protected by checkpoints; " +
 				"a single one runs in lockstep, unless protection=checkpoints.\n\n" +
 				"boot=firmware starts the guest's own boot loader by UEFI, boot=bios by a BIOS. cpu=x86-64-v3 gives it AVX2. " +
+				"rtc=Europe/Berlin starts its clock in that local time, as Windows expects. " +
 				"nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, " +
 				"and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE " +
 				"are for cloud-init in the guest, and cloud_init= removes them all.\n\n" +

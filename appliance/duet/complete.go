@@ -7,8 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/duet-ft/duet/hvd/api"
 	"github.com/spf13/cobra"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
 
 // completeLimit is how long a shell waits for the hosts.
@@ -18,7 +19,7 @@ const completeLimit = 3 * time.Second
 // don't build on every system that duet runs on.
 const (
 	vmFields = `addresses boot cd cloud_init cmdline cpu cpus hostname kernel mac memory mtu network nic nic2 no_freeze output
-		protection restart_hung router ssh_keys start_after start_delay start_timeout unprotected up_address up_port
+		protection restart_hung router rtc ssh_keys start_after start_delay start_timeout unprotected up_address up_port
 		user_data vlan`
 	hostFields = `alerts.after_minutes alerts.ca alerts.heartbeat.interval_s alerts.heartbeat.url
 		alerts.mail.from alerts.mail.password alerts.mail.security alerts.mail.server alerts.mail.to

@@ -21,6 +21,8 @@ type SeedBegin struct {
 	Sectors []uint64 `json:"sectors,omitempty"`
 	// Features are what the guest's processor has beyond the basic ones, by Linux's names; from machine version 4 on.
 	Features []string `json:"features,omitempty"`
+	// CPUName is the brand string of the guest's processor; from machine version 6 on.
+	CPUName string `json:"cpu_name,omitempty"`
 	// Processors are those of a guest that takes checkpoints (hvd/internal/smp); from machine version 5 on.
 	Processors json.RawMessage `json:"processors,omitempty"`
 }

@@ -102,6 +102,8 @@ type Config struct {
 	// Offloads stands for version 5: the cards offer checksum and segmentation offload, there is an
 	// agent port, the RTC interrupts, and each processor has chipset.MSRs.
 	Offloads bool `json:",omitempty"`
+	// Indirect stands for version 6, and needs Offloads: the virtio devices take indirect descriptors.
+	Indirect bool `json:",omitempty"`
 	// CPUs is the number of processors of a machine that takes checkpoints, and 0 in lockstep: see
 	// concurrent.go. Such a machine always has the I/O APIC.
 	CPUs int `json:",omitempty"`
@@ -159,6 +161,7 @@ type devices struct {
 	vsock  *vsock.Device     // nil: none
 	agent  *agentport.Device // or nil
 
+	indirect  bool                // see Config
 	functions []*virtio.Transport // all virtio functions
 }
 
@@ -189,7 +192,7 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 		d.ioapic = chipset.NewIOAPIC(d.msi)
 		d.apic.OnLevelEOI(d.ioapic.EOI)
 	}
-	d.bios = cfg.BIOS
+	d.bios, d.indirect = cfg.BIOS, cfg.Indirect
 	if cfg.Firmware != nil || cfg.Screen {
 		d.ps2 = chipset.NewI8042(d.setIRQ)
 	}
@@ -230,7 +233,7 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 // spec is a slot's part of a function's description.
 func (d *devices) spec(slot int) virtio.Spec {
 	return virtio.Spec{
-		IRQ: uint8(d.slotIRQ(slot)), WideIO: d.bios,
+		IRQ: uint8(d.slotIRQ(slot)), WideIO: d.bios, Indirect: d.indirect,
 		Mem: memBase + uint32(slot)*virtio.MemSize,
 		IO:  ioBase + uint16(slot)*virtio.IOSize,
 	}

@@ -19,3 +19,10 @@ func (b *Board) Wall() time.Time { return time.Unix(0, b.d.rtc.Base) }
 
 // SetWall sets that date. It is no logged input, so it is only for a machine that hasn't run.
 func (b *Board) SetWall(t time.Time) { b.d.rtc.Base = t.UnixNano() }
+
+// SetZone has the RTC show a zone's local time, as it is at Wall. Like SetWall it is only for a
+// machine that hasn't run, and needs version 6.
+func (b *Board) SetZone(zone *time.Location) {
+	_, seconds := b.Wall().In(zone).Zone()
+	b.d.rtc.Local, b.d.rtc.Offset = true, time.Duration(seconds)*time.Second
+}

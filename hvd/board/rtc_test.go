@@ -1,6 +1,9 @@
 package board
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func version5(c *Config) { c.Offloads = true }
 
@@ -51,5 +54,20 @@ func TestRTCInterruptsAcrossHosts(t *testing.T) {
 			t.Fatalf("interrupt %d doesn't come", i)
 		}
 		last = at
+	}
+}
+
+// TestRTCInLocalTime has a guest in Berlin move to another host, and change to winter time there.
+func TestRTCInLocalTime(t *testing.T) {
+	b, _ := newPC(t, version5)
+	noon := time.Date(2027, 7, 1, 12, 0, 0, 0, time.UTC)
+	b.SetWall(noon)
+	b.SetZone(time.FixedZone("CEST", 2*60*60))
+	for _, want := range []uint32{0x14, 0x13} {
+		b = travel(t, b)
+		if outs(b, 0x70, 4); b.PortIn(0x71, 1) != want || !b.Wall().Equal(noon) {
+			t.Errorf("the hour is %x, want %x; kvmclock and the status go by %v", b.PortIn(0x71, 1), want, b.Wall())
+		}
+		outs(b, 0x71, 0x13)
 	}
 }

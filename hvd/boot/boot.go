@@ -17,7 +17,7 @@
 //	0x9000 .. 0xefff  page tables: the first 4 GiB mapped to themselves
 //	0x20000           command line, ends with a zero byte
 //	0x30000           setup data: the seed of the guest's random numbers
-//	0xf0000 .. 1 MiB  ACPI tables
+//	0xf0000 .. 1 MiB  ACPI tables, and SMBIOS from 0xf8000
 //	as linked         the kernel's segments; Debian's start at 16 MiB
 //	end of low memory the initrd, its end rounded down to a page
 //

@@ -60,8 +60,8 @@ func firmwareFiles(cpus int, bios bool, ram uint64, uuid [16]byte, disks []board
 		{Name: fileTables, Data: tables},
 		{Name: fileRoot, Data: root},
 		{Name: fileScript, Data: script},
-		{Name: "etc/smbios/smbios-anchor", Data: anchor},
-		{Name: "etc/smbios/smbios-tables", Data: structures},
+		{Name: fileAnchor, Data: anchor},
+		{Name: fileStructures, Data: structures},
 		// A guest whose disk doesn't boot shouldn't start whatever the network offers.
 		{Name: "opt/org.tianocore/IPv4PXESupport", Data: []byte("n")},
 		{Name: "opt/org.tianocore/IPv6PXESupport", Data: []byte("n")},

@@ -37,6 +37,8 @@ type Options struct {
 	CPUs int
 	// Screen is as in board.Config. The kernel is told of the text screen, and prints there too.
 	Screen bool
+	// Computer is what SMBIOS tells; nil: the machine has none.
+	Computer *Computer
 }
 
 // Entry is the state in which the virtual CPU starts: 64-bit mode, CS 10h, all
@@ -124,6 +126,9 @@ func Load(m *mem.Memory, img *Image, o Options) (*Entry, error) {
 	write(cmdlineAddr, append([]byte(cmdline), 0))
 	write(seedAddr, setupData(o.Seed))
 	write(acpiBase, acpiTables(o.CPUs, o.Screen))
+	if o.Computer != nil {
+		write(smbiosAddr, o.Computer.withoutFirmware(smbiosAddr))
+	}
 	write(tablesAddr, pageTables())
 	write(gdtAddr, gdt())
 	if err != nil {

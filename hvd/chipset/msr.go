@@ -6,6 +6,9 @@ import "slices"
 type CPU struct {
 	Intel       bool
 	AddressBits uint8 // physical
+	// ArchCapabilities is the value of that MSR, which exists only with HasArchCapabilities.
+	ArchCapabilities    uint64
+	HasArchCapabilities bool
 }
 
 // MSRs are the registers that systems other than Linux expect of any processor: machine check
@@ -22,6 +25,7 @@ type MSRs struct {
 const (
 	msrFeatureControl = 0x3a
 	msrMTRRCap        = 0xfe
+	msrArchCap        = 0x10a
 	msrCheckCap       = 0x179
 	msrCheckStatus    = 0x17a
 	msrVariable       = 0x200
@@ -38,7 +42,7 @@ var fixedMTRRs = []uint32{0x250, 0x258, 0x259, 0x268, 0x269, 0x26a, 0x26b, 0x26c
 // OwnMSRs are the indices that a hypervisor with registers of its own has to leave to MSRs, in
 // rising order. The 32 banks that KVM would have are among them.
 func OwnMSRs() []uint32 {
-	all := append([]uint32{msrFeatureControl, msrMTRRCap, msrCheckCap, msrCheckStatus, msrDefaultType, msrVMControl}, fixedMTRRs...)
+	all := append([]uint32{msrFeatureControl, msrMTRRCap, msrArchCap, msrCheckCap, msrCheckStatus, msrDefaultType, msrVMControl}, fixedMTRRs...)
 	for i := range uint32(len(MSRs{}.Variable)) {
 		all = append(all, msrVariable+i)
 	}
@@ -115,6 +119,10 @@ func constantMSR(cpu CPU, index uint32) (value uint64, onWrite MSROutcome) {
 	case msrMTRRCap:
 		const fixed, writeCombining = 1 << 8, 1 << 10
 		return fixed | writeCombining | uint64(len(MSRs{}.Variable)/2), MSRRefused
+	case msrArchCap:
+		if cpu.HasArchCapabilities {
+			return cpu.ArchCapabilities, MSRRefused
+		}
 	case msrFeatureControl:
 		const locked = 1
 		return locked, MSRRefused

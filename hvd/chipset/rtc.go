@@ -26,6 +26,10 @@ type RTC struct {
 	RAM   []byte // 128 bytes; the time's registers hold what was set while SET is on
 	Seen  uint64 `json:",omitempty"` // the guest time up to which register C has its flags
 
+	// Local says that it shows local time, which is ahead of UTC by Offset.
+	Local  bool          `json:",omitempty"`
+	Offset time.Duration `json:",omitempty"`
+
 	interrupts bool
 }
 
@@ -108,7 +112,7 @@ func (r *RTC) writeB(v uint8, now uint64) {
 
 // show puts the current time into the registers.
 func (r *RTC) show(now uint64) {
-	t := time.Unix(0, r.Base+int64(now)).UTC()
+	t := time.Unix(0, r.Base+int64(now)).Add(r.Offset).UTC()
 	r.RAM[rtcSeconds] = r.encode(t.Second())
 	r.RAM[rtcMinutes] = r.encode(t.Minute())
 	r.RAM[rtcHours] = r.encodeHour(t.Hour())
@@ -127,7 +131,11 @@ func (r *RTC) adopt(now uint64) {
 	year = min(max(year, rtcMinYear), rtcMaxYear)
 	t := time.Date(year, time.Month(r.decode(r.RAM[rtcMonth])), r.decode(r.RAM[rtcDay]),
 		hour, r.decode(r.RAM[rtcMinutes]), r.decode(r.RAM[rtcSeconds]), 0, time.UTC)
-	r.Base = t.UnixNano() - int64(now)
+	base := t.UnixNano() - int64(now)
+	if r.Local { // a guest that changes to summer time or to another zone doesn't move UTC
+		r.Offset = time.Duration(base - r.Base).Round(15 * time.Minute)
+	}
+	r.Base = base - int64(r.Offset)
 }
 
 func (r *RTC) encode(v int) uint8 {

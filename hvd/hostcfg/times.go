@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/internal/timezone"
 )
 
 const maxTimes = 48
@@ -116,16 +118,10 @@ func (b *Backup) checkTimes() error {
 			all = append(all, r.String())
 		}
 	}
-	b.At, b.TimeZone = all, strings.ReplaceAll(pasted(b.TimeZone), " ", "_")
-	// Names are case-sensitive, and most are written as words are.
-	title := zoneWord.ReplaceAllStringFunc(strings.ToLower(b.TimeZone), strings.ToUpper)
-	for _, name := range []string{b.TimeZone, title, strings.ToUpper(b.TimeZone)} {
-		if _, err := time.LoadLocation(name); err == nil && name != "Local" { // which may differ between the hosts
-			b.TimeZone = name
-			return nil
-		}
+	zone, err := timezone.Name(pasted(b.TimeZone))
+	if err != nil {
+		return fmt.Errorf("backup.time_zone %w", err)
 	}
-	return fmt.Errorf("backup.time_zone %.40q isn't a name such as UTC, Europe/Berlin or America/New_York", b.TimeZone)
+	b.At, b.TimeZone = all, zone
+	return nil
 }
-
-var zoneWord = regexp.MustCompile(`(^|[/_])[a-z]`)

@@ -116,6 +116,7 @@ var errRefused = errors.New("KVM refuses it")
 
 // SetCPUID fixes the leaves that the guest sees.
 func (c *VCPU) SetCPUID(leaves []CPUID) error {
+	leaves = slices.DeleteFunc(slices.Clone(leaves), isImmunities)
 	if len(leaves) > maxCPUID {
 		return fmt.Errorf("%d CPUID leaves, at most %d", len(leaves), maxCPUID)
 	}

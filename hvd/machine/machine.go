@@ -212,6 +212,9 @@ func (c Config) leaves(host []kvm.CPUID) []kvm.CPUID {
 		const tscKHz = 1_000_000
 		leaves = vcpu.WithRates(vcpu.WithMTRRs(leaves), tscKHz)
 	}
+	if c.Version() >= CompletePC {
+		leaves = vcpu.WithTopology(leaves, 0, 1, true)
+	}
 	return leaves
 }
 

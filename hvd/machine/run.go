@@ -260,7 +260,9 @@ func AnswerMMIO(b *board.Board, x kvm.MMIO) {
 
 // KindOf is what a board's MSRs need to know of a processor with these leaves.
 func KindOf(leaves []kvm.CPUID) chipset.CPU {
-	return chipset.CPU{Intel: vcpu.IsIntel(leaves), AddressBits: vcpu.AddressBits(leaves)}
+	c := chipset.CPU{Intel: vcpu.IsIntel(leaves), AddressBits: vcpu.AddressBits(leaves)}
+	c.ArchCapabilities, c.HasArchCapabilities = kvm.ArchCapabilities(leaves)
+	return c
 }
 
 // The MSRs that are answered here; every other one is the board's.

@@ -20,6 +20,8 @@ import (
 //	   epochs (hvd/writecache); an RTC that interrupts, CR8, machine check, MTRRs and the clocks'
 //	   rates in CPUID; a BIOS, or a screen for direct boot; or, in place of lockstep, it has up
 //	   to 8 processors and takes checkpoints (hvd/internal/smp)
+//	6  has indirect descriptors, a full SMBIOS, and maybe an RTC in local time; its processor has a
+//	   name, a consistent topology, and tells its immunities
 //
 // It grows when an older build could not go on with a guest of this one: a device that
 // a guest sees differently, another field in Snapshot, another thing that makes an
@@ -28,7 +30,7 @@ import (
 // (hvd/hostcfg.Abilities). A release that raises Oldest, or event.Version, asks users
 // to shut their guests down for the update.
 const (
-	Version = 5
+	Version = 6
 	Oldest  = 1
 )
 
@@ -48,10 +50,15 @@ const (
 	WholeProcessor = 4
 	// WireSpeed is the first version with board.Config.Offloads, which stands for all that it adds.
 	WireSpeed = 5
+	// CompletePC is the first version with board.Config.Indirect, which stands for all that it adds.
+	CompletePC = 6
 )
 
 // Version is that of the machine which the configuration describes.
 func (c Config) Version() int {
+	if c.Board.Indirect {
+		return CompletePC
+	}
 	if c.Board.Offloads {
 		return WireSpeed
 	}

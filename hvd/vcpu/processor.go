@@ -23,6 +23,8 @@ const (
 // whose microcode has brought further features runs the guest without them.
 type Processor struct {
 	Features []string `json:",omitempty"` // by Linux's names for them
+	// Name is its brand string, from machine version 6 on.
+	Name string `json:",omitempty"`
 }
 
 // ErrLacks says that a host's processor lacks what a guest's has.
@@ -32,12 +34,15 @@ var ErrLacks = errors.New("this host's processor lacks")
 type feature struct {
 	name     string
 	leaf     uint32
+	index    uint32
 	register func(*kvm.CPUID) *uint32
 	bit      uint
 	v3       bool   // x86-64-v3 has it
 	msr      uint32 // comes with it, or 0
+	needs    string // the feature without which it is useless, or empty
 }
 
+func eax(l *kvm.CPUID) *uint32 { return &l.EAX }
 func ebx(l *kvm.CPUID) *uint32 { return &l.EBX }
 func ecx(l *kvm.CPUID) *uint32 { return &l.ECX }
 func edx(l *kvm.CPUID) *uint32 { return &l.EDX }
@@ -46,6 +51,8 @@ const (
 	msrPredCmd = 0x49 // is only written, and has no state
 	xsaveName  = "xsave"
 	xsaveLeaf  = 0xd
+
+	significantIndex = 1 // a flag of leaves that have sub-leaves
 )
 
 // features are deterministic, and their MSRs hold only what the guest has put there.
@@ -81,7 +88,7 @@ func find(leaves []kvm.CPUID, function, index uint32) *kvm.CPUID {
 }
 
 func (f feature) in(leaves []kvm.CPUID) bool {
-	l := find(leaves, f.leaf, 0)
+	l := find(leaves, f.leaf, f.index)
 	return l != nil && *f.register(l)>>f.bit&1 != 0
 }
 
@@ -103,7 +110,7 @@ func Choose(model string, host []kvm.CPUID) (*Processor, error) {
 func (p *Processor) Fits(host []kvm.CPUID) error {
 	var lacks []string
 	for _, name := range p.Names() {
-		if !slices.ContainsFunc(features, func(f feature) bool { return f.name == name && f.in(host) }) {
+		if !slices.ContainsFunc(known, func(f feature) bool { return f.name == name && f.in(host) }) {
 			lacks = append(lacks, name)
 		}
 	}
@@ -122,7 +129,7 @@ func (p *Processor) Names() []string {
 }
 
 // XSAVE says that the guest has that instruction, and with it the registers of AVX.
-func (p *Processor) XSAVE() bool { return slices.Contains(p.Names(), xsaveName) }
+func (p *Processor) XSAVE() bool { return p.has(xsaveName) }
 
 // SpecCtrl says that the guest has the MSR of that name, which is a part of its state then.
 func (p *Processor) SpecCtrl() bool { return slices.Contains(p.MSRs(), kvm.MSRSpecCtrl) }
@@ -134,8 +141,10 @@ func HasSpecCtrl(leaves []kvm.CPUID) bool {
 
 // own are the features that it has.
 func (p *Processor) own() []feature {
-	return slices.DeleteFunc(slices.Clone(features), func(f feature) bool { return !slices.Contains(p.Names(), f.name) })
+	return slices.DeleteFunc(slices.Clone(known), func(f feature) bool { return !p.has(f.name) })
 }
+
+func (p *Processor) has(name string) bool { return slices.Contains(p.Names(), name) }
 
 // MSRs are AllowedMSRs and those of its features, in rising order. KVM refuses those that the guest's leaves don't name.
 func (p *Processor) MSRs() []uint32 {
@@ -149,20 +158,40 @@ func (p *Processor) MSRs() []uint32 {
 	return slices.Compact(all)
 }
 
-// Leaves is the package's Leaves with its features, on a host that it Fits.
+// Leaves is the package's Leaves with its features and name, on a host that it Fits.
 func (p *Processor) Leaves(host []kvm.CPUID) []kvm.CPUID {
 	leaves := Leaves(host)
 	for _, f := range p.own() {
-		if l := find(leaves, f.leaf, 0); l != nil {
-			*f.register(l) |= 1 << f.bit
-		}
+		leaves = withLeaf(leaves, f.leaf, f.index)
+		*f.register(find(leaves, f.leaf, f.index)) |= 1 << f.bit
+	}
+	if p.has(archCapabilities) {
+		leaves = withLeaf(leaves, kvm.LeafImmunities, 0)
+	}
+	if p != nil && p.Name != "" {
+		leaves = withName(leaves, p.Name)
 	}
 	if l := find(leaves, xsaveLeaf, 0); l != nil && p.XSAVE() {
 		// Sub-leaf 1 is empty: XSAVEOPT, XSAVEC and XSAVES leave out what they take for unchanged, which isn't reproducible.
-		const components, withoutAVX, avxSize, significantIndex = 7, 576, 256, 1
+		const components, withoutAVX, avxSize = 7, 576, 256
 		l.EAX, l.EBX, l.ECX = components, withoutAVX, withoutAVX+avxSize
 		leaves = append(leaves, kvm.CPUID{Function: xsaveLeaf, Index: 1, Flags: significantIndex},
 			kvm.CPUID{Function: xsaveLeaf, Index: 2, Flags: significantIndex, EAX: avxSize, EBX: withoutAVX})
 	}
 	return leaves
+}
+
+// withLeaf adds an empty leaf unless it is there, and raises the maximum by which a guest finds it.
+func withLeaf(leaves []kvm.CPUID, function, index uint32) []kvm.CPUID {
+	const extended = 0x80000000
+	if find(leaves, function, index) != nil {
+		return leaves
+	}
+	added := kvm.CPUID{Function: function, Index: index}
+	if l := find(leaves, function, 0); l != nil {
+		l.EAX, l.Flags, added.Flags = max(l.EAX, index), significantIndex, significantIndex
+	} else if l := find(leaves, extended, 0); l != nil {
+		l.EAX = max(l.EAX, function)
+	}
+	return append(leaves, added)
 }

@@ -104,15 +104,15 @@ func (q *Queue) available(m *mem.Memory) (int, error) {
 
 // next takes the next available chain; ok is false when there is none. A chain
 // of more than limit bytes, or one that breaks a rule, is an error.
-func (q *Queue) next(m *mem.Memory, limit uint64) (c Chain, ok bool, err error) {
-	if ok, err = q.take(m, limit, &c); !ok {
+func (q *Queue) next(m *mem.Memory, limit uint64, indirect bool) (c Chain, ok bool, err error) {
+	if ok, err = q.take(m, limit, indirect, &c); !ok {
 		return Chain{}, false, err
 	}
 	return c, true, nil
 }
 
 // take is next into a chain whose room is used again.
-func (q *Queue) take(m *mem.Memory, limit uint64, c *Chain) (ok bool, err error) {
+func (q *Queue) take(m *mem.Memory, limit uint64, indirect bool, c *Chain) (ok bool, err error) {
 	n, err := q.available(m)
 	if n == 0 || err != nil {
 		return false, err
@@ -122,22 +122,23 @@ func (q *Queue) take(m *mem.Memory, limit uint64, c *Chain) (ok bool, err error)
 		return false, err
 	}
 	*c = Chain{head, c.Readable[:0], c.Writable[:0]}
-	if err := q.walk(m, c, limit); err != nil {
+	if err := q.walk(m, c, limit, indirect); err != nil {
 		return false, err
 	}
 	q.NextAvail++
 	return true, nil
 }
 
-// walk follows a chain from its head.
-func (q *Queue) walk(m *mem.Memory, c *Chain, limit uint64) error {
+// walk follows a chain from its head. With indirect, its last descriptor may name a table in which
+// it goes on (section 2.7.5.3).
+func (q *Queue) walk(m *mem.Memory, c *Chain, limit uint64, indirect bool) error {
 	total := uint64(0)
-	at := c.Head
-	for range q.Size {
-		if at >= q.Size {
-			return fmt.Errorf("descriptor %d in a queue of %d", at, q.Size)
+	table, size, at, inTable := q.Desc, uint32(q.Size), c.Head, false
+	for n, most := uint16(0), q.Size; n < most; n++ {
+		if uint32(at) >= size {
+			return fmt.Errorf("descriptor %d in a queue of %d", at, size)
 		}
-		d := q.Desc + descSize*uint64(at)
+		d := table + descSize*uint64(at)
 		addr, err := m.Uint64(d)
 		if err != nil {
 			return err
@@ -148,6 +149,14 @@ func (q *Queue) walk(m *mem.Memory, c *Chain, limit uint64) error {
 		}
 		seg := Segment{Addr: addr, Len: uint32(rest)}
 		flags, next := uint16(rest>>32), uint16(rest>>48)
+		if flags&descIndirect != 0 && indirect {
+			if inTable || flags&descNext != 0 || seg.Len%descSize != 0 {
+				return errors.New("indirect descriptor that is nested, chained, or of an odd length")
+			}
+			// A driver that has shrunk its queue still fills tables up to the device's seg_max.
+			table, size, at, inTable, most = seg.Addr, seg.Len/descSize, 0, true, MaxQueueSize+1
+			continue
+		}
 		if total += uint64(seg.Len); total > limit {
 			return errChainBig
 		}

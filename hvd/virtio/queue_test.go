@@ -29,7 +29,9 @@ type echo struct {
 func (e *echo) Notify(q int) { e.notified = append(e.notified, q) }
 func (e *echo) Reset()       { e.resets++ }
 
-func newEcho(t testing.TB) (*echo, *mem.Memory) {
+func newEcho(t testing.TB) (*echo, *mem.Memory) { return newEchoWith(t, false) }
+
+func newEchoWith(t testing.TB, indirect bool) (*echo, *mem.Memory) {
 	t.Helper()
 	m, err := mem.New(memSize)
 	if err != nil {
@@ -37,7 +39,7 @@ func newEcho(t testing.TB) (*echo, *mem.Memory) {
 	}
 	t.Cleanup(func() { m.Close() })
 	e := &echo{}
-	e.Init(virtio.Spec{DeviceID: 4, Class: 0xff0000, Queues: 2, Features: 1 << 3, Config: []byte{1, 2, 3, 4}, IRQ: 5}, virtio.Bus{
+	e.Init(virtio.Spec{DeviceID: 4, Class: 0xff0000, Queues: 2, Features: 1 << 3, Config: []byte{1, 2, 3, 4}, IRQ: 5, Indirect: indirect}, virtio.Bus{
 		Mem:  m,
 		MSI:  func(_ uint64, data uint32) { e.msgs = append(e.msgs, data) },
 		INTx: func(high bool) { e.pin = high },
@@ -48,7 +50,7 @@ func newEcho(t testing.TB) (*echo, *mem.Memory) {
 // start brings an echo up with two queues of 8 entries.
 func start(t testing.TB, features uint64) (*echo, *virtiotest.Ring) {
 	t.Helper()
-	e, m := newEcho(t)
+	e, m := newEchoWith(t, features&virtio.FeatureIndirect != 0)
 	e.ConfigWrite(0x42, 2, 0x8000)
 	r := virtiotest.NewRing(t, m, ringAt, 8)
 	virtiotest.Start(t, &e.Transport, features, 0x30, r, virtiotest.NewRing(t, m, ringAt+0x4000, 8))
@@ -250,8 +252,9 @@ func TestNotifySuppression(t *testing.T) {
 func FuzzQueue(f *testing.F) {
 	f.Add([]byte{1, 0, 0, 0, 0, 8, 0, 0, 1, 0, 0, 0, 1, 0, 1, 0}, []byte{0, 0, 1, 0, 0, 0}, uint64(100))
 	f.Add(make([]byte, 128), []byte{0, 0, 8, 0, 0, 0, 1, 0, 2, 0, 3, 0}, uint64(1<<40))
+	f.Add([]byte{16, 0, 1, 0, 0, 0, 0, 0, 32, 0, 0, 0, 4, 0, 0, 0}, []byte{0, 0, 1, 0, 0, 0}, uint64(101))
 	f.Fuzz(func(t *testing.T, table, ring []byte, limit uint64) {
-		e, r := start(t, all)
+		e, r := start(t, all|limit&1*virtio.FeatureIndirect)
 		if r.M.Write(r.Desc, table[:min(len(table), 128)]) != nil || r.M.Write(r.Avail, ring[:min(len(ring), 22)]) != nil {
 			t.Fatal("the rings aren't in memory")
 		}

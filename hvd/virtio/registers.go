@@ -28,7 +28,13 @@ const (
 )
 
 // features is what the device offers.
-func (t *Transport) features() uint64 { return t.spec.Features | FeatureVersion1 | FeatureEventIdx }
+func (t *Transport) features() uint64 {
+	features := t.spec.Features | FeatureVersion1 | FeatureEventIdx
+	if t.spec.Indirect {
+		features |= FeatureIndirect
+	}
+	return features
+}
 
 // ReadMem returns size bytes of BAR0.
 func (t *Transport) ReadMem(off uint32, size int) uint64 {

@@ -23,6 +23,9 @@ const (
 	FeatureVersion1 = 1 << 32
 )
 
+// FeatureIndirect is offered with Spec.Indirect.
+const FeatureIndirect = 1 << 28
+
 const (
 	isrQueue  = 1
 	isrConfig = 2
@@ -76,6 +79,7 @@ type Spec struct {
 	Mem      uint32 // where the firmware put BAR0
 	IO       uint16 // and BAR1
 	WideIO   bool   // all 32 bits of BAR1 can be written, by which SeaBIOS finds its size
+	Indirect bool   // chains may end in a table of descriptors; Windows' drivers need it for deep queues
 }
 
 // Transport is a virtio device's PCI function and its queues. The exported
@@ -137,6 +141,8 @@ func (t *Transport) Ready(q int) bool { return t.Live() && t.Queues[q].Enabled }
 
 func (t *Transport) eventIdx() bool { return t.Has(FeatureEventIdx) }
 
+func (t *Transport) indirect() bool { return t.spec.Indirect && t.Has(FeatureIndirect) }
+
 // clear is a device reset: everything but PCI's own state.
 func (t *Transport) clear() {
 	t.DeviceFeaturesSelect, t.DriverFeaturesSelect, t.DriverFeatures = 0, 0, 0
@@ -192,7 +198,7 @@ func (t *Transport) Next(q int, limit uint64) (c Chain, ok bool) {
 	if !t.Ready(q) || t.Concurrent() && t.exhausted(q) {
 		return Chain{}, false
 	}
-	c, ok, err := t.Queues[q].next(t.bus.Mem, limit)
+	c, ok, err := t.Queues[q].next(t.bus.Mem, limit, t.indirect())
 	if err != nil {
 		t.Break(fmt.Errorf("queue %d: %w", q, err))
 	}
@@ -218,7 +224,7 @@ func (t *Transport) Room(q, most, need int, limit uint64) (found int, enough boo
 	peek := t.Queues[q]
 	var c Chain
 	for ; need > 0 && found < most; found++ {
-		if ok, err := peek.take(t.bus.Mem, limit, &c); !ok {
+		if ok, err := peek.take(t.bus.Mem, limit, t.indirect(), &c); !ok {
 			return found, err != nil
 		}
 		need -= Bytes(c.Writable)

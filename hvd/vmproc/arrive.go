@@ -19,7 +19,6 @@ import (
 	"github.com/duet-ft/duet/hvd/mem"
 	"github.com/duet-ft/duet/hvd/transfer"
 	"github.com/duet-ft/duet/hvd/vcpu"
-	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
 // arrival is a machine whose state arrives; driver.Arrival.
@@ -66,13 +65,8 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream, current func(con
 	if len(b.Processors) == 0 {
 		p.tellMicrocode(b.Host)
 	}
-	var shapes []blk.Shape
-	for _, s := range b.Shapes {
-		shapes = append(shapes, blk.Shape(s))
-	}
 	old := p.spare.take(b.Memory)
-	processors, _ := processorsOf(b) // unfit has checked them
-	g, err := p.newGuest(old, hardware{shapes, processorOf(b), b.Host.Machine >= machine.WireSpeed, processors}, p.def)
+	g, err := p.newGuest(old, hardwareOf(b), p.def)
 	if errors.Is(err, vcpu.ErrLacks) {
 		return nil, p.refuseState(fmt.Sprintf("host %s can't protect the VM: %v", p.host.Name, err))
 	}

@@ -57,9 +57,18 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 	if err != nil {
 		return nil, err
 	}
+	return p.loadAs(ctx, def)
+}
+
+func (p *Process) loadAs(ctx context.Context, def volume.Definition) (*guest, error) {
 	if err := p.writeSeed(ctx, def); err != nil {
 		return nil, err
 	}
+	zone, err := time.LoadLocation(def.RTC)
+	if err != nil {
+		return nil, unbootable(fmt.Errorf("it has rtc=%s: %w", def.RTC, err))
+	}
+	var hw hardware
 	fill := func(g *guest) error { return p.loadFirmware(ctx, g) }
 	if def.Boot == volume.BootBIOS {
 		fill = loadBIOS
@@ -68,10 +77,9 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 		if err != nil {
 			return nil, err
 		}
-		fill = func(g *guest) error { return loadKernel(g, image, def) }
+		fill = func(g *guest) error { return loadKernel(g, image, def, p.computer(hw, def)) }
 	}
-	hw, err := p.hardware(ctx, def)
-	if err != nil {
+	if hw, err = p.hardware(ctx, def); err != nil {
 		return nil, err
 	}
 	p.spare.take(0) // no state transfer will come to what boots
@@ -85,6 +93,9 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 		return nil, err
 	}
 	g.board().SetWall(time.Now()) // guest time starts now, however long memory and kernel took
+	if def.RTC != "" && hw.complete {
+		g.board().SetZone(zone)
+	}
 	g.trackChanges(cbt.Mark{})
 	g.join()
 	if g.smp != nil {
@@ -96,14 +107,14 @@ func (p *Process) load(ctx context.Context) (*guest, error) {
 }
 
 // loadKernel puts a kernel into a new machine.
-func loadKernel(g *guest, image *boot.Image, def volume.Definition) error {
+func loadKernel(g *guest, image *boot.Image, def volume.Definition, c *boot.Computer) error {
 	var seed [32]byte
 	if _, err := rand.Read(seed[:]); err != nil {
 		return err
 	}
 	entry, err := boot.Load(g.memory(), image, boot.Options{
 		Cmdline: def.Cmdline, Seed: seed, Quiet: true, Untouched: def.Kernel == volume.KernelUntouched, CPUs: g.made.Board.CPUs,
-		Screen: g.made.Board.Screen,
+		Screen: g.made.Board.Screen, Computer: c,
 	})
 	if err != nil {
 		return unbootable(err)

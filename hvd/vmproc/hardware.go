@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/internal/smp"
@@ -23,22 +24,61 @@ type hardware struct {
 	shapes    []blk.Shape // of its disks
 	processor *vcpu.Processor
 	offloads  bool // and all else of machine.WireSpeed
+	complete  bool // it has all of machine.CompletePC
 	// processors are those of a guest that takes checkpoints; nil: it runs in lockstep.
 	processors *smp.Processors
 }
 
 // hardware is that of a guest that starts now: the newest that the partner can run, too.
 func (p *Process) hardware(ctx context.Context, def volume.Definition) (hardware, error) {
-	if def.Checkpoints() {
-		processor, processors, err := p.checkpointHardware(def)
-		return hardware{p.shapes(ctx), processor, true, processors}, err
-	}
 	processor, err := p.processor(def)
 	if err != nil {
 		return hardware{}, err
 	}
-	offloads := def.Boot == volume.BootBIOS || def.HasLargeSectors() || processor != nil && p.outside().Partner.Machine >= machine.WireSpeed
-	return hardware{p.shapes(ctx), processor, offloads, nil}, nil
+	partner := p.outside().Partner
+	common := smp.Common(p.leaves, partner.Features)
+	hw := hardware{shapes: p.shapes(ctx), processor: processor}
+	hw.offloads = def.Checkpoints() || def.Boot == volume.BootBIOS || def.HasLargeSectors() ||
+		processor != nil && partner.Machine >= machine.WireSpeed
+	if hw.complete = processor != nil && partner.Machine >= machine.CompletePC; hw.complete {
+		processor.Complete(common)
+	}
+	if def.Checkpoints() {
+		hw.processors = &smp.Processors{Count: def.Processors(), Leaves: smp.Leaves(processor, common)}
+	}
+	return hw, nil
+}
+
+// hardwareOf is that of a guest whose state arrives.
+func hardwareOf(b wire.SeedBegin) hardware {
+	var shapes []blk.Shape
+	for _, s := range b.Shapes {
+		shapes = append(shapes, blk.Shape(s))
+	}
+	processors, _ := processorsOf(b) // unfit has checked them
+	return hardware{shapes, processorOf(b), b.Host.Machine >= machine.WireSpeed, b.Host.Machine >= machine.CompletePC, processors}
+}
+
+// computer is what SMBIOS tells a guest, or nil before machine.CompletePC. Both hosts make the same.
+func (p *Process) computer(hw hardware, def volume.Definition) *boot.Computer {
+	if !hw.complete {
+		return nil
+	}
+	leaves := hw.processor.Leaves(p.leaves)
+	if hw.processors != nil {
+		leaves = hw.processors.Leaves
+	}
+	id, _ := volume.ParseGUID(def.UUID) // the volume has checked it
+	c := &boot.Computer{
+		UUID: id, RAM: uint64(def.MemoryMiB) << 20, CPUs: def.Processors(),
+		CPUMaker: smp.FeaturesOf(leaves).Maker, CPUName: hw.processor.Name,
+	}
+	for _, l := range leaves {
+		if l.Function == 1 {
+			c.CPUID = uint64(l.EDX)<<32 | uint64(l.EAX)
+		}
+	}
+	return c
 }
 
 // newGuest makes a machine with that memory, or with empty memory for nil. def is the newest
@@ -78,7 +118,7 @@ func (p *Process) flashBytes() uint64 {
 
 // board says which devices the machine has.
 func (p *Process) board(hw hardware, def volume.Definition) (board.Config, error) {
-	cfg := board.Config{CID: uint64(def.CID), Wall: time.Now(), Offloads: hw.offloads}
+	cfg := board.Config{CID: uint64(def.CID), Wall: time.Now(), Offloads: hw.offloads, Indirect: hw.complete}
 	if hw.processors != nil {
 		cfg.CPUs = hw.processors.Count
 	}
@@ -111,6 +151,9 @@ func (p *Process) board(hw hardware, def volume.Definition) (board.Config, error
 		files = boot.BIOSFiles
 	}
 	cfg.Firmware = files(max(1, cfg.CPUs), uint64(def.MemoryMiB)<<20, id, cfg.Disks)
+	if c := p.computer(hw, def); c != nil {
+		c.Describe(cfg.Firmware)
+	}
 	cfg.Untouched = def.Kernel == volume.KernelUntouched
 	_, err = rand.Read(cfg.Seed[:])
 	return cfg, err

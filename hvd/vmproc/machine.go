@@ -1,9 +1,7 @@
 package vmproc
 
 import (
-	"cmp"
 	"encoding/json"
-	"fmt"
 	"runtime"
 	"time"
 
@@ -16,8 +14,6 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
-	"github.com/duet-ft/duet/hvd/vcpu"
-	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // eitherMachine is what a guest's machine can do, in lockstep or with checkpoints.
@@ -75,20 +71,6 @@ func (p *Process) newMachine(g *guest, processors *smp.Processors) (err error) {
 // it is in the kernel, until the runtime's monitor takes it away, up to 10 ms later. On a small host
 // there would be none left to answer the peer with.
 func setProcs(cpus int) { runtime.GOMAXPROCS(max(minProcs, runtime.NumCPU()+1) + cpus - 1) }
-
-// checkpointHardware is that of a guest that starts now and takes checkpoints. It gets the features
-// that both hosts have, and without a model in its definition the best one of them.
-func (p *Process) checkpointHardware(def volume.Definition) (*vcpu.Processor, *smp.Processors, error) {
-	common := smp.Common(p.leaves, p.outside().Partner.Features)
-	chosen, err := vcpu.Choose(cmp.Or(def.CPU, vcpu.V3), common)
-	if err != nil && def.CPU == "" {
-		chosen, err = vcpu.Choose(vcpu.V2, common)
-	}
-	if err != nil {
-		return nil, nil, unbootable(fmt.Errorf("it has cpu=%s, and on one of the hosts %w", def.CPU, err))
-	}
-	return chosen, &smp.Processors{Count: def.Processors(), Leaves: smp.Leaves(chosen, common)}, nil
-}
 
 // processorsOf are those of a guest whose state arrives, or nil for one in lockstep.
 func processorsOf(b wire.SeedBegin) (processors *smp.Processors, err error) {

@@ -6,20 +6,31 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// processor is that of a guest that starts now. It is nil, as in the releases before, if the partner would run no other one and the
-// definition names none. A host that lacks what the definition wants can't boot the guest.
+// processor is that of a guest that starts now. It gets the features that both hosts have. It is
+// nil, as in the first releases, if the partner would run no other one and the definition names none.
 func (p *Process) processor(def volume.Definition) (*vcpu.Processor, error) {
-	if def.CPU == "" && p.outside().Partner.Machine < machine.WholeProcessor {
+	partner := p.outside().Partner
+	model, common := cmp.Or(def.CPU, vcpu.Basic), smp.Common(p.leaves, partner.Features)
+	_, lacksV3 := vcpu.Choose(vcpu.V3, common)
+	switch {
+	case def.CPU == "" && def.Checkpoints():
+		if model = vcpu.V3; lacksV3 != nil {
+			model = vcpu.V2
+		}
+	case def.CPU == "" && partner.Machine < machine.WholeProcessor:
 		return nil, nil
+	case model == vcpu.V3 && lacksV3 != nil && !def.Checkpoints():
+		common = p.leaves // between such unlike hosts, lockstep leaves it unprotected anyway
 	}
-	chosen, err := vcpu.Choose(cmp.Or(def.CPU, vcpu.Basic), p.leaves)
+	chosen, err := vcpu.Choose(model, common)
 	if err != nil {
-		return nil, unbootable(fmt.Errorf("it has cpu=%s, and %w", def.CPU, err))
+		return nil, unbootable(fmt.Errorf("it has cpu=%s, and on one of the hosts %w", def.CPU, err))
 	}
 	return chosen, nil
 }
@@ -29,7 +40,7 @@ func processorOf(b wire.SeedBegin) *vcpu.Processor {
 	if b.Host.Machine < machine.WholeProcessor {
 		return nil
 	}
-	return &vcpu.Processor{Features: b.Features}
+	return &vcpu.Processor{Features: b.Features, Name: b.CPUName}
 }
 
 // tellMicrocode says once that the hosts' microcode differs, and why this host takes the guest all the same.

@@ -51,6 +51,9 @@ func (g *guest) Begin() wire.SeedBegin {
 	for _, shape := range g.shapes() {
 		b.Shapes = append(b.Shapes, wire.DiskShape(shape))
 	}
+	if p := g.made.Processor; p != nil {
+		b.CPUName = p.Name
+	}
 	if g.smp != nil {
 		b.Processors, _ = json.Marshal(g.smp.Processors) // numbers never fail
 	}

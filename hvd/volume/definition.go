@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	_ "time/tzdata" // for RTC: a host has no zone files
 
+	"github.com/duet-ft/duet/hvd/internal/timezone"
 	"github.com/duet-ft/duet/hvd/nocloud"
 	"github.com/duet-ft/duet/hvd/settings"
 )
@@ -117,6 +119,8 @@ type Definition struct {
 	RestartHung string `json:"restart_hung,omitempty" example:"\"2m\""`
 	// NoFreeze keeps backups, snapshots and clones from freezing the guest's file systems.
 	NoFreeze bool `json:"no_freeze,omitempty"`
+	// RTC is the time zone whose local time the real-time clock starts with; empty means UTC.
+	RTC string `json:"rtc,omitempty" example:"\"Europe/Berlin\""`
 }
 
 // Processors is the number of the guest's processors.
@@ -130,15 +134,15 @@ func (d Definition) Checkpoints() bool { return d.CPUs > 1 || d.Protection == Pr
 
 // Newer says that releases before machine version 3 can't read the definition. They read no other one on its volume either.
 func (d Definition) Newer() bool {
-	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors() || d.NoFreeze
+	return d.NewerHardware() || d.CPU != "" || d.Start != nil || d.UpPort != 0 || d.UpAddress != "" || d.RestartHung != "" || d.filtered() || d.namesCPUs() || d.HasLargeSectors() || d.NoFreeze || d.RTC != ""
 }
 
 // Version is the oldest version of the volume's definitions that can hold it: 2 if it is Newer, 3 if it names a processor, 4 if it says which
 // frames the guest may send, 5 if it has several processors, checkpoints, a BIOS or
-// large sectors, and 7 with NoFreeze.
+// large sectors, and 7 with NoFreeze or RTC.
 func (d Definition) Version() uint32 {
 	switch {
-	case d.NoFreeze:
+	case d.NoFreeze, d.RTC != "":
 		return DefinitionsVersion
 	case d.namesCPUs(), d.Boot == BootBIOS, d.HasLargeSectors():
 		return checkpointVersion
@@ -236,6 +240,13 @@ func ParseDefinition(text []byte) (Definition, error) {
 	}
 	if err := d.parseCPUs(); err != nil {
 		return Definition{}, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	zone, err := timezone.Name(d.RTC)
+	if err != nil {
+		return Definition{}, fmt.Errorf("%w: rtc takes the guest's time zone: %w", ErrInvalid, err)
+	}
+	if d.RTC = zone; zone == "UTC" {
+		d.RTC = ""
 	}
 	d.tidyStart()
 	d.tidyAddresses()

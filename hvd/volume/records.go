@@ -49,8 +49,8 @@ const (
 	checkpointVersion = 5
 	// extentsVersion is that of a slot that has the extents of all disks, snapshots and drafts.
 	extentsVersion = 6
-	// DefinitionsVersion is the newest: that of a slot with a definition that has NoFreeze. It may
-	// have extents or not.
+	// DefinitionsVersion is the newest: that of a slot with a definition that has NoFreeze or RTC.
+	// It may have extents or not.
 	DefinitionsVersion = 7
 )
 

@@ -46,6 +46,8 @@ var TestPackages = []Package{
 	{"bzip2", "packs kernels"},
 	{"curl", "asks the hosts' interface as the manual does"},
 	{"cpio", "packs an initrd"},
+	{"cpuid", "decodes the guest's processor"},
+	{"dmidecode", "decodes the guest's SMBIOS"},
 	{"dosfstools", "makes EFI system partitions"},
 	{"fdisk", "makes partition tables"},
 	{"gdb", "debugs recordings"},

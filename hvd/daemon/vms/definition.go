@@ -162,8 +162,8 @@ func (s *Definitions) readable(def volume.Definition) error {
 		return nil
 	}
 	lacks := "doesn't know all that this definition has"
-	if def.NoFreeze {
-		lacks = "has no no_freeze, or an update is still on trial"
+	if def.NoFreeze || def.RTC != "" {
+		lacks = "has neither no_freeze nor rtc, or an update is still on trial"
 	} else if def.Checkpoints() {
 		lacks = "has no VMs with several processors or checkpoints"
 	} else if def.Boot == volume.BootBIOS {

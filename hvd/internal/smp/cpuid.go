@@ -1,7 +1,6 @@
 package smp
 
 import (
-	"math/bits"
 	"slices"
 
 	"github.com/duet-ft/duet/hvd/kvm"
@@ -16,7 +15,7 @@ const (
 	leafPower    = 0x80000007
 	leafSizes    = 0x80000008
 	leafKVM      = 0x40000001
-	leafTopology = 0xb
+	leafMore     = 0x80000021
 
 	erms = 1 << 9 // leaf 7, EBX: enhanced REP MOVSB
 	fsrm = 1 << 4 // leaf 7, EDX: fast short REP MOVSB
@@ -39,8 +38,10 @@ var unreplayed = Features{Words: [wordCount]uint32{
 }}
 
 // find is a leaf, or a blank one that is in no list.
-func find(leaves []kvm.CPUID, function uint32) *kvm.CPUID {
-	if i := slices.IndexFunc(leaves, func(l kvm.CPUID) bool { return l.Function == function && l.Index == 0 }); i >= 0 {
+func find(leaves []kvm.CPUID, function uint32) *kvm.CPUID { return findSub(leaves, function, 0) }
+
+func findSub(leaves []kvm.CPUID, function, index uint32) *kvm.CPUID {
+	if i := slices.IndexFunc(leaves, func(l kvm.CPUID) bool { return l.Function == function && l.Index == index }); i >= 0 {
 		return &leaves[i]
 	}
 	return &kvm.CPUID{}
@@ -68,34 +69,6 @@ func Leaves(p *vcpu.Processor, host []kvm.CPUID) []kvm.CPUID {
 
 // leavesOf are those of one CPU. What is added here needs nothing of the host's processor.
 func (p Processors) leavesOf(id int) []kvm.CPUID {
-	return vcpu.WithRates(vcpu.WithMTRRs(withHyperV(withTopology(p.Leaves, id, p.Count))), uint32(p.TSCKHz))
-}
-
-// withTopology makes the leaves of one of count cores in one socket, which is what licences count.
-func withTopology(leaves []kvm.CPUID, id, count int) []kvm.CPUID {
-	const significantIndex, thread, core = 1, 1 << 8, 2 << 8
-	apic, n, shift := uint32(id), uint32(count), uint32(bits.Len(uint(count-1)))
-	leaves = slices.DeleteFunc(slices.Clone(leaves), func(l kvm.CPUID) bool { return l.Function == leafTopology })
-	first := find(leaves, 1)
-	first.EBX = first.EBX&0xffff | apic<<24 | 1<<shift<<16
-	if count > 1 {
-		const severalIDs, coresNotThreads = 1 << 28, 1 << 1
-		first.EDX |= severalIDs
-		if FeaturesOf(leaves).Maker != "GenuineIntel" {
-			find(leaves, leafExtended).ECX |= coresNotThreads
-			find(leaves, leafSizes).ECX = shift<<12 | (n - 1)
-		}
-	}
-	for i := range leaves {
-		if l := &leaves[i]; l.Function == 4 && l.EAX&0x1f != 0 { // a cache; the cores share the third level
-			l.EAX = l.EAX&0x3fff | (1<<shift-1)<<26
-			if l.EAX>>5&7 >= 3 {
-				l.EAX |= (1<<shift - 1) << 14
-			}
-		}
-	}
-	return append(leaves,
-		kvm.CPUID{Function: leafTopology, Index: 0, Flags: significantIndex, EBX: 1, ECX: thread, EDX: apic},
-		kvm.CPUID{Function: leafTopology, Index: 1, Flags: significantIndex, EAX: shift, EBX: n, ECX: core | 1, EDX: apic},
-		kvm.CPUID{Function: leafTopology, Index: 2, Flags: significantIndex, ECX: 2, EDX: apic})
+	leaves := vcpu.WithTopology(p.Leaves, id, p.Count, p.exactTopology)
+	return vcpu.WithRates(vcpu.WithMTRRs(withHyperV(leaves)), uint32(p.TSCKHz))
 }

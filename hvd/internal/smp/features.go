@@ -27,21 +27,36 @@ const (
 	wordExtendedECX
 	wordExtendedEDX
 	wordSizesEBX
-	wordCount
+	wordsOfVersion5 // hosts with no newer machine send only those above
+
+	wordCount = wordsOfVersion5 + 5
 )
 
 // word is a register of CPUID whose bits are features.
 type word struct {
-	leaf     uint32
-	register string
+	leaf, index uint32
+	register    string
 }
 
 var words = [wordCount]word{
-	{1, "ECX"}, {1, "EDX"}, {7, "EBX"}, {7, "EDX"}, {leafExtended, "ECX"}, {leafExtended, "EDX"}, {leafSizes, "EBX"},
+	{1, 0, "ECX"},
+	{1, 0, "EDX"},
+	{7, 0, "EBX"},
+	{7, 0, "EDX"},
+	{leafExtended, 0, "ECX"},
+	{leafExtended, 0, "EDX"},
+	{leafSizes, 0, "EBX"},
+	{7, 2, "EDX"},
+	{leafMore, 0, "EAX"},
+	{leafMore, 0, "ECX"},
+	{kvm.LeafImmunities, 0, "EAX"},
+	{kvm.LeafImmunities, 0, "EDX"},
 }
 
 func (w word) in(leaves []kvm.CPUID) *uint32 {
-	switch l := find(leaves, w.leaf); w.register {
+	switch l := findSub(leaves, w.leaf, w.index); w.register {
+	case "EAX":
+		return &l.EAX
 	case "EBX":
 		return &l.EBX
 	case "ECX":
@@ -83,7 +98,7 @@ func Common(host []kvm.CPUID, partner string) []kvm.CPUID {
 	var f Features
 	text := strings.NewReader(partner)
 	_, err := fmt.Fscanf(text, "%q %d", &f.Maker, &f.AddressBits)
-	for i := 0; i < wordCount && err == nil; i++ {
+	for i := 0; i < wordCount && err == nil && (i != wordsOfVersion5 || text.Len() > 0); i++ {
 		_, err = fmt.Fscanf(text, " %x", &f.Words[i])
 	}
 	possible := f.AddressBits >= leastAddressBits && f.Words[wordExtendedEDX]&longMode != 0

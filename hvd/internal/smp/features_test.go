@@ -13,6 +13,8 @@ import (
 
 const intel, amd = "GenuineIntel", "AuthenticAMD"
 
+const leafTopology = 0xb
+
 // Bits that tell the test's models apart.
 const (
 	bitAES, bitAVX, bitRDRAND = 1 << 25, 1 << 28, 1 << 30 // leaf 1, ECX
@@ -29,6 +31,9 @@ func fullHost(maker string) []kvm.CPUID {
 		{Function: 1, EAX: 0x50654, EBX: 0x2a400800, ECX: all, EDX: all},
 		{Function: 6, EAX: all},
 		{Function: 7, EBX: all, ECX: all, EDX: all},
+		{Function: 7, Index: 2, EDX: all},
+		{Function: leafMore, EAX: all, ECX: all},
+		{Function: kvm.LeafImmunities, EAX: all, EDX: all},
 		{Function: leafTopology, EAX: 1, EBX: 2, EDX: 42},
 		{Function: 0xd, EAX: all},
 		{Function: leafKVM, EAX: all},
@@ -59,7 +64,8 @@ func guestOn(t *testing.T, model string, host []kvm.CPUID) Processors {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Processors{Count: 1, Leaves: Leaves(p, host)}
+	p.Complete(host)
+	return Processors{Count: 1, Leaves: Leaves(p, host), exactTopology: true}
 }
 
 func TestUnlikeHosts(t *testing.T) {
@@ -137,6 +143,10 @@ func TestPartnerSaysNonsense(t *testing.T) {
 			t.Errorf("%q has changed the leaves", text)
 		}
 	}
+	earlier := FeaturesOf(Common(host, strings.Join(strings.Fields(good)[:2+wordsOfVersion5], " ")))
+	if earlier.Words[word1ECX]&bitAVX != 0 || slices.Max(earlier.Words[wordsOfVersion5:]) != 0 {
+		t.Errorf("beside a host of 0.2.0, which has fewer words: %v", earlier)
+	}
 	if later := Common(host, good+" 1f 2e"); !slices.Equal(later, Common(host, good)) || slices.Equal(later, host) {
 		t.Error("the features of a later release, which has more words, are misread")
 	}
@@ -182,7 +192,7 @@ func TestTopology(t *testing.T) {
 		for i, shift := range []uint32{0, 1, 2, 2, 3, 3, 3, 3} {
 			count := uint32(i + 1)
 			for id := range count {
-				leaves := withTopology(guest, int(id), int(count))
+				leaves := vcpu.WithTopology(guest, int(id), int(count), false)
 				sub := func(function, index uint32) kvm.CPUID {
 					return leaves[slices.IndexFunc(leaves, func(l kvm.CPUID) bool { return l.Function == function && l.Index == index })]
 				}

@@ -10,6 +10,7 @@
 //	pause.go     a checkpoint, taken by those threads
 //	state.go     the state beside the memory; snapshots; time across a failover
 //	kvm.go       the state of KVM's CPUs, and the order in which it is read and written
+//	clock.go     the time as the guest computes it
 //	cpuid.go     what the guest sees of its processors
 //	hyperv.go    Hyper-V's leaves and MSRs, for Windows
 //	features.go  what two hosts' processors have in common
@@ -42,6 +43,8 @@ type Processors struct {
 	Count  int         `json:"count"`
 	Leaves []kvm.CPUID `json:"leaves"`  // of Leaves, without the topology
 	TSCKHz uint64      `json:"tsc_khz"` // 0: this host's, which New fills in
+
+	exactTopology bool // by the machine's version
 }
 
 // Host makes the processors of machines: KVM, or a model in tests.
@@ -140,6 +143,7 @@ func New(host Host, cfg machine.Config, p Processors) (_ *Machine, err error) {
 	if p.Count < 1 || p.Count > board.MaxCPUs || p.Count != cfg.Board.CPUs {
 		return nil, fmt.Errorf("%d processors on a board for %d: a machine has 1 to %d", p.Count, cfg.Board.CPUs, board.MaxCPUs)
 	}
+	p.exactTopology = cfg.Version() >= machine.CompletePC
 	m := &Machine{Processors: p, held: true}
 	m.changed.L, m.halted.L = &m.Mutex, &m.Mutex
 	defer func() {
