@@ -56,8 +56,7 @@ var errEndedEarly = errors.New("the test has ended early")
 
 // untried are the parts of a test that have no result.
 func untried(test api.HostTest) []string {
-	all := []string{api.TestLink, api.TestVolume, api.TestCounter, api.TestTorture, api.TestReplay, api.TestMemory, api.TestReplayLoaded}
-	return slices.DeleteFunc(all, func(part string) bool {
+	return slices.DeleteFunc(api.HostTestParts(), func(part string) bool {
 		return slices.ContainsFunc(test.Results, func(f api.Finding) bool { return f.What == part })
 	})
 }

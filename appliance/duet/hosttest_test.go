@@ -66,7 +66,7 @@ func TestHostTestUntried(t *testing.T) {
 	}
 	var out, notes bytes.Buffer
 	err := reportHostTest(env{out: &out, notes: &notes}, test, os.DevNull)
-	if err == nil || !strings.Contains(notes.String(), "no result: replay, memory, replay under load.") {
+	if err == nil || !strings.Contains(notes.String(), "no result: replay, memory, replay under load, checkpoints, dirty log, clock, vulnerabilities.") {
 		t.Errorf("%v, %q", err, &notes)
 	}
 }

@@ -28,14 +28,23 @@ const (
 	guestDir = "/run/duet-hosttest"
 )
 
-// runHVD runs "hvd test".
+// runHVD runs "hvd test" on a host.
 func runHVD(ctx context.Context, length time.Duration, tell func(api.Finding)) error {
 	defer os.RemoveAll(guestDir)
-	kernel, initrd := filepath.Join(guestDir, "vmlinuz"), filepath.Join(guestDir, "initrd")
-	if err := errors.Join(os.MkdirAll(guestDir, 0o700), writeKernel(kernel), writeInitrd(initrd)); err != nil {
+	kernel := filepath.Join(guestDir, "vmlinuz")
+	if err := errors.Join(os.MkdirAll(guestDir, 0o700), writeKernel(kernel)); err != nil {
 		return fmt.Errorf("the test's guest can't be made: %w", err)
 	}
-	return follow(exec.CommandContext(ctx, hvdPath, "test", "--for", length.String(), "--kernel", kernel, "--initrd", initrd), tell)
+	return runTest(ctx, hvdPath, kernel, guestDir, length, tell)
+}
+
+// runTest runs "hvd test" with an initramfs that it writes into dir.
+func runTest(ctx context.Context, hvd, kernel, dir string, length time.Duration, tell func(api.Finding)) error {
+	initrd := filepath.Join(dir, "initrd")
+	if err := writeInitrd(initrd); err != nil {
+		return fmt.Errorf("the test's guest can't be made: %w", err)
+	}
+	return follow(exec.CommandContext(ctx, hvd, "test", "--for", length.String(), "--kernel", kernel, "--initrd", initrd), tell)
 }
 
 // maxSaid is how much of a process' last words is told, in bytes.

@@ -8,6 +8,11 @@
 //	the guest for that               this host's own kernel, with this very program as its first one: then it is package exercise
 //
 // No VM is at stake. The test doesn't begin on a host that runs or follows one, and it ends when one arrives.
+//
+// With arguments it makes one test on any computer with /dev/kvm, and writes the report. It must be
+// built without cgo. The exit status is 1 if the test fails, and 2 for wrong arguments.
+//
+//	hosttest --hvd PROGRAM --kernel image/kernel/vmlinuz --out FILE [--for 1m]
 package main
 
 import (
@@ -18,6 +23,8 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/duet-ft/duet/appliance/hosttest/exercise"
@@ -31,9 +38,20 @@ func main() {
 		exercise.Main()
 		return
 	}
-	printed.Keep("hosttest")
 	log.SetFlags(0)
 	log.SetPrefix("hosttest: ")
+	if len(os.Args) > 1 {
+		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+		err := once(ctx, os.Args[1:])
+		if stop(); errors.Is(err, errUsage) {
+			log.Print(err)
+			os.Exit(2)
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
+	printed.Keep("hosttest")
 	t := &tester{host: service.Dial(service.Dir), hardware: runHVD, root: "/", lookEvery: time.Second}
 	service.Serve(context.Background(), service.Dir, "hosttest", handler(t), func(err error) {
 		log.Printf("duet host test doesn't work: %v", err)

@@ -17,7 +17,20 @@ const (
 	TestReplay       = "replay"
 	TestMemory       = "memory"
 	TestReplayLoaded = "replay under load"
+
+	TestCheckpoints     = "checkpoints"
+	TestDirtyLog        = "dirty log"
+	TestClock           = "clock"
+	TestVulnerabilities = "vulnerabilities"
 )
+
+// HostTestParts lists them in the order of their results.
+func HostTestParts() []string {
+	return []string{
+		TestLink, TestVolume, TestCounter, TestTorture, TestReplay, TestMemory, TestReplayLoaded,
+		TestCheckpoints, TestDirtyLog, TestClock, TestVulnerabilities,
+	}
+}
 
 // HostTestStopped is HostTest.Error of a test that a user has stopped.
 const HostTestStopped = "somebody has stopped it"
@@ -33,7 +46,7 @@ type HostTest struct {
 	Doing   string     `json:"doing,omitempty"` // the part that is under way
 	// Error says in one line why it has ended before its last part.
 	Error   string    `json:"error,omitempty"`
-	Results []Finding `json:"results"` // one for each part that is over; the line of a broken one may be many lines
+	Results []Finding `json:"results"` // one for each part that is over; its line may be many lines
 	// Computer names the release, the server's model, its firmware and its processor. Devices are its PCI cards, with their drivers.
 	Computer map[string]string `json:"computer,omitempty"`
 	Devices  []string          `json:"devices,omitempty"`

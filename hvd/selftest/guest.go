@@ -46,7 +46,12 @@ type guest struct {
 
 // execution is a machine whose engine runs, live or as a secondary.
 type execution struct {
-	m     *machine.Machine
+	loop
+	m *machine.Machine
+}
+
+// loop is an engine of either kind, with the goroutine that runs it.
+type loop struct {
 	e     *vm.Engine
 	stop  context.CancelFunc
 	ended chan struct{}
@@ -54,17 +59,17 @@ type execution struct {
 }
 
 // run has the engine do one of its loops.
-func (x *execution) run(loop func(context.Context) error) {
+func (x *loop) run(f func(context.Context) error) {
 	ctx, stop := context.WithCancel(context.Background())
 	x.stop, x.ended = stop, make(chan struct{})
 	go func() {
 		defer close(x.ended)
-		x.err = loop(ctx)
+		x.err = f(ctx)
 	}()
 }
 
 // halt ends the loop, if one was begun.
-func (x *execution) halt() {
+func (x *loop) halt() {
 	if x.ended != nil {
 		x.stop()
 		<-x.ended
@@ -112,22 +117,21 @@ func (g *guest) boot(ctx context.Context) error {
 	if g.live != nil {
 		return nil
 	}
-	image := boot.Image{Root: "root=/dev/ram0"}
-	var errs [3]error
-	image.Kernel, errs[0] = os.ReadFile(g.kernel)
-	image.Initrd, errs[1] = os.ReadFile(g.initrd)
+	image, err := readImage(g.kernel, g.initrd)
+	if err != nil {
+		return err
+	}
 	g.made = machine.Config{
 		MemoryBytes: guestMemory, Traps: trapset.Initial, Board: board.Config{Wall: time.Now(), NoNet: true, NoVsock: true},
 	}
-	g.model, g.made.Processor, errs[2] = bestProcessor(g.sys)
-	if err := errors.Join(errs[:]...); err != nil {
+	if g.model, g.made.Processor, err = bestProcessor(g.sys); err != nil {
 		return err
 	}
 	m, err := machine.New(g.sys, g.made)
 	if err != nil {
 		return err
 	}
-	entry, err := boot.Load(m.Memory, &image, boot.Options{Quiet: true})
+	entry, err := boot.Load(m.Memory, image, boot.Options{Quiet: true})
 	if err == nil {
 		err = m.Boot(entry)
 	}
@@ -135,9 +139,17 @@ func (g *guest) boot(ctx context.Context) error {
 		return errors.Join(err, m.Close())
 	}
 	g.console = &console{}
-	g.live = &execution{m: m, e: g.engine(m)}
+	g.live = &execution{loop{e: g.engine(m)}, m}
 	g.live.run(g.live.e.Live)
 	return g.work(ctx, 0, nil)
+}
+
+func readImage(kernel, initrd string) (*boot.Image, error) {
+	image := &boot.Image{Root: "root=/dev/ram0"}
+	var errs [2]error
+	image.Kernel, errs[0] = os.ReadFile(kernel)
+	image.Initrd, errs[1] = os.ReadFile(initrd)
+	return image, errors.Join(errs[:]...)
 }
 
 func bestProcessor(sys *kvm.System) (model string, p *vcpu.Processor, err error) {
@@ -169,32 +181,37 @@ func (g *guest) close() {
 }
 
 // work waits until the guest has worked for so long, and has done leastRounds. secondary follows it meanwhile, or is nil.
-func (g *guest) work(ctx context.Context, length time.Duration, secondary *execution) error {
-	want, end := g.console.rounds()+leastRounds, time.Now().Add(length)
-	return g.await(ctx, secondary, func() bool { return g.console.rounds() >= want && !time.Now().Before(end) })
+func (g *guest) work(ctx context.Context, length time.Duration, secondary *loop) error {
+	return g.console.await(ctx, &g.live.loop, secondary, g.console.worked(length))
+}
+
+// worked is the condition that so much time has passed from now on, and leastRounds are done.
+func (c *console) worked(length time.Duration) func() bool {
+	want, end := c.rounds()+leastRounds, time.Now().Add(length)
+	return func() bool { return c.rounds() >= want && !time.Now().Before(end) }
 }
 
 // await waits for a condition. It fails if the guest or its secondary ends, or the guest is stuck.
-func (g *guest) await(ctx context.Context, secondary *execution, done func() bool) error {
+func (c *console) await(ctx context.Context, live, secondary *loop, done func() bool) error {
 	var dropped chan struct{}
 	if secondary != nil {
 		dropped = secondary.ended
 	}
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()
-	for rounds, since := g.console.rounds(), time.Now(); !done(); {
+	for rounds, since := c.rounds(), time.Now(); !done(); {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-g.live.ended:
-			return fmt.Errorf("the guest has ended: %w\nits console:\n%s", g.live.err, g.console.tail())
+		case <-live.ended:
+			return fmt.Errorf("the guest has ended: %w\nits console:\n%s", live.err, c.tail())
 		case <-dropped:
 			return fmt.Errorf("the secondary has ended: %w", secondary.err)
 		case now := <-look.C:
-			if n := g.console.rounds(); n != rounds {
+			if n := c.rounds(); n != rounds {
 				rounds, since = n, now
 			} else if now.Sub(since) > patience {
-				return fmt.Errorf("the guest has done no work for %v\nits console:\n%s", patience, g.console.tail())
+				return fmt.Errorf("the guest has done no work for %v\nits console:\n%s", patience, c.tail())
 			}
 		}
 	}
@@ -207,6 +224,10 @@ type console struct {
 	text []byte // the last that was printed
 	line int    // where the present line begins in it
 	done int
+
+	// endsRound, if set, reads the lines in place of the count of "round N". It is called with mu held.
+	endsRound func(line string, began time.Time) bool
+	began     time.Time // of the present line
 }
 
 // maxTail is how much of the console is kept at least, in bytes.
@@ -220,11 +241,13 @@ func (c *console) Effect(x board.Effect) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, b := range x.Data {
+		if c.line == len(c.text) {
+			c.began = time.Now()
+		}
 		if c.text = append(c.text, b); b != '\n' {
 			continue
 		}
-		// Only the next number counts: a guest that has gone back or ahead gets stuck.
-		if bytes.Contains(c.text[c.line:], fmt.Appendf(nil, "round %d ", c.done+1)) {
+		if c.counts(c.text[c.line:]) {
 			c.done++
 		}
 		c.line = len(c.text)
@@ -232,6 +255,14 @@ func (c *console) Effect(x board.Effect) {
 	if cut := len(c.text) - maxTail; cut > maxTail {
 		c.text, c.line = c.text[cut:], max(0, c.line-cut)
 	}
+}
+
+func (c *console) counts(line []byte) bool {
+	if c.endsRound != nil {
+		return c.endsRound(string(line), c.began)
+	}
+	// Only the next number counts: a guest that has gone back or ahead gets stuck.
+	return bytes.Contains(line, fmt.Appendf(nil, "round %d ", c.done+1))
 }
 
 func (c *console) rounds() int {

@@ -35,7 +35,7 @@ func (g *guest) follow(ctx context.Context, length time.Duration, points bool, t
 	if err := s.seed(ctx, primary.e, g.engine); err != nil {
 		return err
 	}
-	if err := g.work(ctx, length, &s.execution); err != nil {
+	if err := g.work(ctx, length, &s.loop); err != nil {
 		return err
 	}
 	if err := g.pause(ctx, s); err != nil {
@@ -64,13 +64,13 @@ func (g *guest) pause(ctx context.Context, s *secondary) error {
 		return e.Pause(func() bool { return true }, func(uint64) { cut.Store(true) })
 	})
 	if err == nil {
-		err = g.await(ctx, &s.execution, cut.Load)
+		err = g.console.await(ctx, &g.live.loop, &s.loop, cut.Load)
 	}
 	if err != nil {
 		return err
 	}
 	s.e.Consume()
-	err = g.await(ctx, nil, func() bool {
+	err = g.console.await(ctx, &g.live.loop, nil, func() bool {
 		select {
 		case <-s.ended:
 			return true
@@ -91,17 +91,21 @@ func sameMemory(a, b *mem.Memory, xsave bool) error {
 		hash = (*mem.Memory).HashPageOfXSAVE
 	}
 	for p := range a.Pages() {
-		if hash(a, p) == hash(b, p) {
-			continue
+		if hash(a, p) != hash(b, p) {
+			return difference(a, b, p)
 		}
-		x, y, at := a.Page(p), b.Page(p), 0
-		for x[at] == y[at] {
-			at++
-		}
-		at &^= 15
-		return fmt.Errorf("the secondary's memory differs at %#x: % x instead of % x", p*mem.PageSize+at, y[at:at+16], x[at:at+16])
 	}
 	return nil
+}
+
+// difference says where a page differs.
+func difference(a, b *mem.Memory, p int) error {
+	x, y, at := a.Page(p), b.Page(p), 0
+	for x[at] == y[at] {
+		at++
+	}
+	at &^= 15
+	return fmt.Errorf("the secondary's memory differs at %#x: % x instead of % x", p*mem.PageSize+at, y[at:at+16], x[at:at+16])
 }
 
 // secondary is a copy of the guest in this process; vm.Sink.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -53,6 +54,10 @@ func testsItself(ctx context.Context, t *testing.T, pair *pairlab.Pair, host str
 			t.Fatal(errors.Join(err, off))
 		}
 	}
+	lacks = append(lacks, api.TestCheckpoints) // the host is too small for memory above 4 GiB
+	if !strings.Contains(test.Computer["vmx flags"]+test.Computer["flags"], "tsc_scal") {
+		lacks = append(lacks, api.TestClock)
+	}
 	var parts []string
 	for _, f := range test.Results {
 		t.Logf("%s, %s: %s", f.What, f.Grade, f.Line)
@@ -61,8 +66,7 @@ func testsItself(ctx context.Context, t *testing.T, pair *pairlab.Pair, host str
 		}
 		parts = append(parts, f.What)
 	}
-	want := []string{api.TestLink, api.TestVolume, api.TestCounter, api.TestTorture, api.TestReplay, api.TestMemory, api.TestReplayLoaded}
-	if !test.Passed() || !slices.Equal(parts, want) || test.Computer["model name"] == "" || len(test.Devices) == 0 {
+	if !test.Passed() || !slices.Equal(parts, api.HostTestParts()) || test.Computer["model name"] == "" || len(test.Devices) == 0 {
 		t.Errorf("%+v", test)
 	}
 }

@@ -10,6 +10,12 @@
 //
 // Each round prints "round N SUM": SUM depends on all that the rounds before
 // computed, so a machine that is wrong somewhere says so sooner or later.
+//
+// With FILL_MIB=N on the kernel's command line it is the guest that takes checkpoints instead. All
+// CPUs then work on N MiB, and print these lines, each behind its CRC-32:
+//
+//	vulnerability NAME: STATE   once, as Linux lists them
+//	cpu N TSC KVMCLOCK          after each round of a CPU
 package exercise
 
 import (
@@ -19,6 +25,7 @@ import (
 	"math"
 	"os"
 	"os/exec"
+	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -47,6 +54,9 @@ func Main() {
 		if err := unix.Mount(m.kind, m.at, m.kind, 0, ""); err != nil {
 			fail(err)
 		}
+	}
+	if mib, err := strconv.Atoi(os.Getenv(fillVariable)); err == nil {
+		exerciseCPUs(mib << 20)
 	}
 	if err := exerciseDisk(); err != nil {
 		fail(err)
