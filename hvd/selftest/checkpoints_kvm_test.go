@@ -1,6 +1,7 @@
 package selftest
 
 import (
+	"fmt"
 	"runtime"
 	"strings"
 	"testing"
@@ -21,16 +22,18 @@ func TestCheckpoints(t *testing.T) {
 	small := shapeFor(3, 0, true, true)
 	small.populate = true
 	for _, s := range []shape{small, shapeFor(2, 2<<30, false, true)} {
-		lacks := map[string]bool{api.TestCheckpoints: s == small, api.TestClock: !sys.ScalesTSC()}
-		for _, f := range testCheckpoints(t.Context(), sys, cfg, s, time.Time{}) {
-			t.Logf("%s, %s: %s", f.What, f.Grade, f.Line)
-			if f.Grade == api.Broken || (f.Grade == api.Missing) != lacks[f.What] {
-				t.Fatalf("%s is %s", f.What, f.Grade)
+		t.Run(fmt.Sprint(s.memory>>20, "MiB"), func(t *testing.T) {
+			lacks := map[string]bool{api.TestCheckpoints: s == small, api.TestClock: !sys.ScalesTSC()}
+			for _, f := range testCheckpoints(t.Context(), sys, cfg, s, time.Time{}) {
+				t.Logf("%s, %s: %s", f.What, f.Grade, f.Line)
+				if f.Grade == api.Broken || (f.Grade == api.Missing) != lacks[f.What] {
+					t.Fatalf("%s is %s", f.What, f.Grade)
+				}
+				if f.What != api.TestClock && strings.Contains(f.Line, " 0.000 ms") {
+					t.Errorf("%s has measured nothing", f.What)
+				}
 			}
-			if f.What != api.TestClock && strings.Contains(f.Line, " 0.000 ms") {
-				t.Errorf("%s has measured nothing", f.What)
-			}
-		}
+		})
 	}
 	var used unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &used); err != nil || used.Maxrss > 1<<20 {

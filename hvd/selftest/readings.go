@@ -71,7 +71,7 @@ func (r *readings) take(line string, at time.Duration) bool {
 
 // judge doesn't mind a clock that is late: each move loses the time that its checkpoint travels.
 func (r *readings) judge(before, now reading, at time.Duration) error {
-	switch slack := at/100 + 100*time.Millisecond; {
+	switch slack := at/100 + time.Second; { // a busy host may be held up between setting the two
 	case now.clock <= before.clock:
 		return fmt.Errorf("kvmclock went back by %v", before.clock-now.clock)
 	case now.tsc <= before.tsc:

@@ -76,6 +76,9 @@ func TestSameMemory(t *testing.T) {
 	if err := sameMemory(m[0], m[1], true); err == nil || !strings.Contains(err.Error(), "at 0x3ff0") {
 		t.Errorf("a changed byte: %v", err)
 	}
+	if _, err := identical(m[0], m[1]); err == nil || !strings.Contains(err.Error(), "at 0x3ff0") {
+		t.Errorf("a changed byte, with checkpoints: %v", err)
+	}
 }
 
 func TestNth(t *testing.T) {
