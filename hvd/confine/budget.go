@@ -5,6 +5,9 @@ package confine
 // the bitmaps and page hashes of a state transfer.
 func Budget(guest uint64) uint64 { return Headroom + guest/64 }
 
+// guestOf is the guest that has this limit with its Budget.
+func guestOf(limit uint64) uint64 { return (max(limit, Headroom) - Headroom) / 65 * 64 }
+
 // Reserve is how much of the Budget a host sets aside when it admits a VM: all of it for a guest
 // of 15 GiB or more. Smaller guests get less, down to what the processes take with empty buffers,
 // or their reserves would outweigh them.

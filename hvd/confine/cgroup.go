@@ -49,7 +49,7 @@ func keepProgram() {
 }
 
 // Cgroup is the control group of one VM.
-type Cgroup struct{ memory, weight *os.File }
+type Cgroup struct{ memory, weight, cpus *os.File }
 
 // Join moves this process, and so those that it starts, into the VM's cgroup. A system without cgroups of version 2, which isn't ours, has no limits.
 func Join(vm string) (*Cgroup, error) {
@@ -57,14 +57,11 @@ func Join(vm string) (*Cgroup, error) {
 	if err := unix.Statfs(cgroups, &mounted); err != nil || mounted.Type != unix.CGROUP2_SUPER_MAGIC {
 		return &Cgroup{}, nil
 	}
-	root, err := os.Open(cgroups)
+	root, err := lockGroups() // else another VM's process removes the group before this one is in it
 	if err != nil {
 		return nil, err
 	}
 	defer root.Close()
-	if err := unix.Flock(int(root.Fd()), unix.LOCK_EX); err != nil { // else another VM's process removes the group before this one is in it
-		return nil, err
-	}
 	old, _ := filepath.Glob(filepath.Join(cgroups, "vm-*")) // the pattern is well formed
 	for _, dir := range old {
 		_ = unix.Rmdir(dir) // it fails for those with processes
@@ -90,7 +87,23 @@ func Join(vm string) (*Cgroup, error) {
 		return nil, err
 	}
 	share, err := os.OpenFile(dir+"/cpu.weight", os.O_WRONLY, 0)
-	return &Cgroup{memory, share}, err
+	if err != nil {
+		return nil, err
+	}
+	c := &Cgroup{memory: memory, weight: share}
+	return c, c.openCPUs(dir)
+}
+
+// lockGroups keeps other VMs' processes from changing the groups, until the result is closed.
+func lockGroups() (*os.File, error) {
+	root, err := os.Open(cgroups)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(root.Fd()), unix.LOCK_EX); err != nil {
+		return nil, errors.Join(err, root.Close())
+	}
+	return root, nil
 }
 
 // MaxThreads is how many threads a VM's processes may have. Go's runtime starts some for each processor.

@@ -11,12 +11,12 @@
 //	namespaces     its own for mounts, processes, network, IPC, host name and cgroups
 //	files          none: the root directory is empty. It has descriptors that the warden has handed over, and /dev/kvm
 //	system calls   those of syscalls.go, some of them only with certain arguments
-//	cgroup         limits for memory and threads, and a share of the processors: cgroup.go
+//	cgroup         limits for memory and threads, and a share of the processors: cgroup.go; a NUMA node: numa.go
 //
 // # What is left to the warden
 //
 //	capabilities   those of keptCapabilities
-//	files          to read: what Paths names, the program, /etc, /tmp, /proc and /sys; to write: the VM's own directory, and /dev/net/tun (Landlock)
+//	files          to read: what Paths names, the program, /etc, /tmp, /proc and /sys; to write: the VM's own directory, /dev/net/tun and LatencyDevice (Landlock)
 //	system calls   all but those of refused (seccomp): no program is started, no process looked into, nothing mounted or loaded
 //
 // # Tests of the threat model
@@ -56,6 +56,9 @@ type Paths struct {
 // nameServers is the directory of the file to which /etc/resolv.conf points on a host, and which is replaced when they change.
 const nameServers = "/tmp"
 
+// LatencyDevice limits the idle states of all CPUs.
+const LatencyDevice = "/dev/cpu_dma_latency"
+
 var keptCapabilities = []cap.Value{
 	cap.NET_ADMIN, // makes the tap, and puts it into the bridge
 	cap.NET_RAW,   // keeps a path of the link to its NIC
@@ -91,6 +94,7 @@ func Process(p Paths) error {
 		landlock.RODirs(filepath.Dir(p.Config), filepath.Dir(p.Key), "/etc", nameServers, "/proc", "/sys").IgnoreIfMissing(),
 		landlock.ROFiles(program).IgnoreIfMissing(),
 		landlock.RWDirs(p.Run),
+		landlock.RWFiles(LatencyDevice).IgnoreIfMissing(),
 		landlock.RWFiles("/dev/net/tun", "/dev/null").WithIoctlDev().IgnoreIfMissing(),
 	)
 	if err != nil {

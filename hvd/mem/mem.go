@@ -65,6 +65,7 @@ type Memory struct {
 	marked  uint64         // how many those are
 	bare    [PageSize]byte // scratch of HashPage
 	loose   error          // why it isn't locked
+	closed  func()         // or nil
 }
 
 // Region is one contiguous piece of guest memory.
@@ -144,8 +145,14 @@ const populatePiece = 4 << 20
 func (m *Memory) Close() error {
 	b := m.b
 	m.b = nil
+	if b != nil && m.closed != nil {
+		defer m.closed()
+	}
 	return unix.Munmap(b)
 }
+
+// OnClose has Close call f once the memory is freed.
+func (m *Memory) OnClose(f func()) { m.closed = f }
 
 // Size is the number of bytes of the mapping: memory and flash.
 func (m *Memory) Size() uint64 { return uint64(len(m.b)) }

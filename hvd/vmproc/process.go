@@ -136,6 +136,8 @@ type Process struct {
 	volumeLost atomic.Bool
 	// address is what the guest says that it has, or nil.
 	address atomic.Pointer[netip.Addr]
+	// allowIdle ends stayAwake's request, or is nil. It is the loop's.
+	allowIdle context.CancelFunc
 }
 
 // Main runs the process until ctx ends or the copy's life does.
@@ -358,6 +360,7 @@ func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 			f(d)
 		}
 		p.keepPlace(d)
+		p.stayAwake(p.copy.Get().Role)
 	}
 }
 

@@ -51,6 +51,9 @@ const (
 	callLinkLocals call[string, []netip.Addr]               = cancel + 1 + iota
 	callCutOff     call[none, bool]                         = cancel + 1 + iota
 	callGateway    call[none, bool]                         = cancel + 1 + iota
+
+	callStayAwake call[none, none] = cancel + 1 + iota // it is answered when it is cancelled
+	callPlace     call[bool, none] = cancel + 1 + iota // is a guest's memory about to be allocated, or freed?
 )
 
 // Hello is what the process starts with.

@@ -31,6 +31,8 @@ func (w *Warden) handleProcess() {
 		}
 		return handOver(c.(*net.UnixConn))
 	})
+	handle(w, callStayAwake, w.stayAwake)
+	handle(w, callPlace, w.place)
 	handle(w, callKnock, w.knock)
 	handleSocket(w, callCounter, w.counter)
 }

@@ -63,7 +63,7 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return fmt.Errorf("can't start the VM's process: %w", err)
 	}
-	cfg.Inmate = p.Inmate
+	cfg.Inmate, cfg.Placer, cfg.LatencyDevice = p.Inmate, group, confine.LatencyDevice
 	w := New(cfg)
 	if err = confine.Process(confine.Paths{Config: o.HostConfig, Key: o.KeyFile, Run: o.RunDir}); err != nil {
 		err = fmt.Errorf("can't confine the VM's warden: %w", err)

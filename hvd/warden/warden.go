@@ -52,6 +52,9 @@ type Config struct {
 	Inmate     Inmate
 	// Knock tries a TCP port of the guest; nil: the warden does, unless the address is a host's or the storage's.
 	Knock func(context.Context, netip.AddrPort) error
+
+	Placer        Placer // nil: the VM runs on all NUMA nodes
+	LatencyDevice string // empty: idle states are left alone
 }
 
 // Inmate is the jailed process.
@@ -81,6 +84,8 @@ type Warden struct {
 	def      atomic.Pointer[volume.Definition] // the newest that was seen of this VM
 	network  network
 	told     told
+
+	placement placement
 }
 
 // handler answers a question in JSON.
