@@ -100,7 +100,7 @@ func (p *Process) newGuest(memory *mem.Memory, hw hardware, def volume.Definitio
 	}
 	limitHeap(made.MemoryBytes)
 	g := &guest{made: made}
-	if err := p.newMachine(g, hw.processors); err != nil {
+	if err := p.newPlacedMachine(g, hw.processors); err != nil {
 		return nil, err
 	}
 	g.board().OnUnknownMSR(func(index uint32) {
