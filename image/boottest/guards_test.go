@@ -73,7 +73,8 @@ type guardedPair struct {
 	ready map[string]bool // by host: that program runs
 }
 
-func startGuarded(t *testing.T) *guardedPair {
+// guardedConfig describes such a pair, with the small guest.
+func guardedConfig(t *testing.T) pairlab.Config {
 	needPair(t)
 	b, err := disk.NewLabBuilder(".")
 	if err != nil {
@@ -90,14 +91,19 @@ func startGuarded(t *testing.T) *guardedPair {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, pair := startHosts(t, pairlab.Config{Images: images, Shell: troubles, Define: func(d *volume.Definition) {
+	return pairlab.Config{Images: images, Shell: troubles, Define: func(d *volume.Definition) {
 		d.MemoryMiB, d.Cmdline = smallguest.MemoryMiB, smallguest.Cmdline
-	}})
+	}}
+}
+
+func startGuarded(t *testing.T) *guardedPair {
+	ctx, pair := startHosts(t, guardedConfig(t))
 	p := &trial{ctx: ctx, pair: pair, primary: pairlab.Names[0], found: map[string]error{}}
 	if err := pair.StartAlone(ctx, p.primary); err != nil {
 		t.Fatal(err)
 	}
 	p.protected(t)
+	var err error
 	if p.load, err = load.Start(ctx, load.Config{Dial: p.dial, Clients: 2, Slots: 10, Pause: time.Second}); err != nil {
 		t.Fatal(err)
 	}

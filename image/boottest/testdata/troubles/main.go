@@ -35,7 +35,7 @@ func main() {
 
 // parts each run in a process of their own.
 var parts = map[string]func(args []string) error{
-	"intrude": intrude, "jailed": jailed, "shares": shares,
+	"intrude": intrude, "jailed": jailed, "shares": shares, "placed": placed, "spill": spill,
 	"fill": fill, "empty": func([]string) error { return os.Remove("/perm/filler") },
 	"eat": eat, "files": files, "clock": clock, "storm": storm, "overhead": overhead,
 }
