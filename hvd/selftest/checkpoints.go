@@ -83,6 +83,7 @@ func (g *smpGuest) chooseHardware() error {
 		return err
 	}
 	g.made = machine.Config{MemoryBytes: g.memory, Board: board.Config{Wall: time.Now(), NoNet: true, NoVsock: true, CPUs: g.cpus}}
+	g.made.Board.Offloads, g.made.Board.Indirect = true, true
 	if g.model, g.made.Processor, err = bestProcessor(g.host.System); err != nil {
 		return err
 	}

@@ -159,6 +159,7 @@ func bestProcessor(sys *kvm.System) (model string, p *vcpu.Processor, err error)
 	}
 	for _, model = range []string{vcpu.V3, vcpu.V2, vcpu.Basic} {
 		if p, err = vcpu.Choose(model, leaves); err == nil {
+			p.Complete(leaves)
 			break
 		}
 	}

@@ -66,11 +66,12 @@ func guestConfig(t testing.TB) machine.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
+	processor.Complete(host)
 	return machine.Config{
 		MemoryBytes: guestMemory, Processor: processor,
 		Board: board.Config{
 			Disks: []board.Disk{{Sectors: uint64(size / 512), Serial: "guest", Shape: blk.Shape{Block: 4096, Discard: 4096}}},
-			MAC:   guestMAC, Offloads: true, CID: 3, Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
+			MAC:   guestMAC, Offloads: true, Indirect: true, CID: 3, Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC),
 		},
 		Traps: trapset.Initial,
 	}
