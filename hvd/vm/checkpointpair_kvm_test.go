@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/vdisk"
 )
 
@@ -48,10 +49,10 @@ type smpCopy struct {
 // newSMPPair starts a guest alone. load fills its memory.
 func newSMPPair(t testing.TB, made machine.Config, cpus int, compare bool, load func(*smp.Machine) error) *smpPair {
 	t.Helper()
-	p := &smpPair{t: t, host: smp.KVM{System: kvmtest.Open(t)}, made: made, world: newTestRim(t), cfg: Config{CompareMemory: compare}}
+	p := &smpPair{t: t, host: smp.KVM{System: kvmtest.OpenStock(t)}, made: made, world: newTestRim(t), cfg: Config{CompareMemory: compare}}
 	host, err := p.host.SupportedCPUID()
 	p.check(err)
-	if !*counted {
+	if vcpu.Emulated() && !*counted {
 		p.cfg.Emulated()
 	}
 	p.made.Board.CPUs, p.processors = cpus, smp.Processors{Count: cpus, Leaves: smp.Leaves(made.Processor, host)}

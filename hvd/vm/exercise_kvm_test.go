@@ -19,8 +19,6 @@ import (
 // The small guest of some tests: our kernel with image/exercise as its initramfs.
 const (
 	exerciseMemory = 96 << 20
-	exerciseKernel = "/guest.vmlinuz"
-	exerciseInitrd = "/guest.initrd"
 
 	// The first two are longer on a real host; a test has no minute for each flip.
 	flipCycle  = 2 * time.Second

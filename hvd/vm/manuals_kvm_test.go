@@ -3,7 +3,9 @@ package vm
 import (
 	"encoding/binary"
 	"errors"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,6 +45,8 @@ const (
 	idtrAt, idtAt, handlersAt  = 0x2f00, 0x3000, 0x4000
 	generalProtection, nothing = 13, 0
 )
+
+const tprAfterExit = "the TPR after an MSR"
 
 // probeLimit is how long a guest may wait for its interrupts, which take two seconds.
 const probeLimit = 3 * time.Minute
@@ -102,7 +106,7 @@ var manualProbes = map[string][]reading{
 	"task priority": {
 		is("CR8 after a port", 13, setCR8(13), outb(0x80, 0), readCR8),
 		is("CR8 in the TPR", 0xe0, setCR8(14), load(apicAt+0x80)),
-		is("the TPR after an MSR", 0x41, store(apicAt+0x80, 0x41), rdmsr(0xfe), load(apicAt+0x80)),
+		is(tprAfterExit, 0x41, store(apicAt+0x80, 0x41), rdmsr(0xfe), load(apicAt+0x80)),
 		is("the TPR in CR8", 4, readCR8),
 		is("a vector of that class", nothing, setCR8(5), selfIPI(0x5f), anyVector),
 		is("that vector below it", 0x5f, setCR8(4), nextVector),
@@ -232,7 +236,7 @@ func TestManualsInLockstep(t *testing.T) {
 // TestManualsFastStrings checks bit 0 of IA32_MISC_ENABLE, which is set after a reset (Intel SDM
 // volume 4, table 2-2), on each vCPU as firmware finds it.
 func TestManualsFastStrings(t *testing.T) {
-	host := smp.KVM{System: kvmtest.Open(t)}
+	host := smp.KVM{System: kvmtest.OpenStock(t)}
 	leaves, errLeaves := host.SupportedCPUID()
 	memory, errMemory := mem.New(16 << 20)
 	if err := errors.Join(errLeaves, errMemory); err != nil {
@@ -256,7 +260,7 @@ func TestManualsFastStrings(t *testing.T) {
 func TestManualsWithCheckpoints(t *testing.T) {
 	for name, probes := range manualProbes {
 		t.Run(name, func(t *testing.T) {
-			host := smp.KVM{System: kvmtest.Open(t)}
+			host := smp.KVM{System: kvmtest.OpenStock(t)}
 			check := func(err error) {
 				t.Helper()
 				if err != nil {
@@ -281,9 +285,24 @@ func TestManualsWithCheckpoints(t *testing.T) {
 				m, next = next, m
 				check(errors.Join(next.Close(), m.Restore(state)))
 			}
-			checkProbes(t, m.Memory, probes)
+			checkProbes(t, m.Memory, withKernelAPIC(host, probes))
 		})
 	}
+}
+
+// withKernelAPIC allows for KVM's APIC on AMD, which sets the TPR from CR8 after each exit and so
+// loses its low four bits (sync_cr8_to_lapic in Linux). Only under QEMU does patch 0002 hide that.
+func withKernelAPIC(host smp.KVM, probes []reading) []reading {
+	at := slices.IndexFunc(probes, func(r reading) bool { return r.what == tprAfterExit })
+	cpuinfo, _ := os.ReadFile("/proc/cpuinfo") // without it, nothing is allowed for
+	amd := slices.Contains(strings.Fields(string(cpuinfo)), "svm")
+	if at < 0 || !amd || vcpu.UnderTCG() && host.Supported() != 0 {
+		return probes
+	}
+	probes = slices.Clone(probes)
+	probes[at].mask &^= 0xf
+	probes[at].want &^= 0xf
+	return probes
 }
 
 // runAlone runs a machine for a while without an engine, and returns its state.

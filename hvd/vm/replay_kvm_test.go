@@ -29,8 +29,12 @@ import (
 
 var loud = flag.Bool("loud", false, "let the guest's kernel print all it has to say")
 
-// guestDisk is where image/boottest puts a guest's disk.
-const guestDisk = "/dev/vda"
+// The guest's disk, and the small guest: our kernel with image/exercise as its initramfs.
+var (
+	guestDisk      = kvmtest.GuestDisk()
+	exerciseKernel = kvmtest.File("guest.vmlinuz")
+	exerciseInitrd = kvmtest.File("guest.initrd")
+)
 
 const guestMemory = 384 << 20
 
@@ -49,7 +53,7 @@ var guestCPU = flag.String("guest.cpu", vcpu.Basic, "the processor of guests tha
 // guestConfig is the machine that a guest boots on.
 func guestConfig(t testing.TB) machine.Config {
 	t.Helper()
-	host, err := kvmtest.Open(t).SupportedCPUID() // first: elsewhere the disk may be the computer's own
+	host, err := kvmtest.OpenStock(t).SupportedCPUID() // first: elsewhere the disk may be the computer's own
 	if err != nil {
 		t.Fatal(err)
 	}

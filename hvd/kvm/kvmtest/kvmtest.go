@@ -3,10 +3,12 @@
 // # Place
 //
 // The tests of hvd/{locate,machine,playback,torture,vm} use it, in the host that
-// image/boottest builds around them. It imports hvd/{boot,kvm,mem}.
+// image/boottest builds around them, and in make kvm. It imports hvd/{boot,kvm,mem}.
 package kvmtest
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/boot"
@@ -27,6 +29,36 @@ func Open(tb testing.TB) *kvm.System {
 		tb.Skip("needs a host with Duet's kernel (image/boottest runs this test in one)")
 	}
 	return sys
+}
+
+// FilesVariable is set by make kvm to a temporary directory that has the tests' files.
+const FilesVariable = "DUET_TEST_KVM_FILES"
+
+// OpenStock is Open for a test that needs none of the kernel's patches. In make kvm, which has found
+// that this computer's KVM runs guests, it accepts any kernel and never skips.
+func OpenStock(tb testing.TB) *kvm.System {
+	tb.Helper()
+	if os.Getenv(FilesVariable) == "" {
+		return Open(tb)
+	}
+	sys, err := kvm.Open()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(func() { sys.Close() })
+	return sys
+}
+
+// File is the path of a file that comes with the tests. An emulated host has them in its root.
+func File(name string) string { return filepath.Join("/", os.Getenv(FilesVariable), name) }
+
+// GuestDisk is the path of the guest's disk: a file in make kvm, and else the emulated host's first
+// disk. Open it only after Open or OpenStock, which skip where that disk is somebody's own.
+func GuestDisk() string {
+	if os.Getenv(FilesVariable) != "" {
+		return File("guest.img")
+	}
+	return "/dev/vda"
 }
 
 // Text is where a test's guest may put its code: above what Flat uses.
