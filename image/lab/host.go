@@ -52,9 +52,11 @@ type HostConfig struct {
 	// only be booted and killed, and forgets then what it has written to its disk.
 	Bochs string
 	// Native is the program of image/internal/native, which then is the host, without an emulator or
-	// a disk. Of the other fields, only Name, Number, Direct, Storage, Perm and Fast count; with
+	// a disk. Of the other fields, only Name, Number, Direct, Storage, Perm, KVM and Fast count; with
 	// Processors 1 it is pinned to Core, and else it may use all.
 	Native string
+	// KVM uses this computer's /dev/kvm: QEMU runs the host on it, and a native host its guests.
+	KVM bool
 	// Fast has a native host bypass the switches.
 	Fast *native.Fast
 	// Direct is its end of a cable; nil means that it has one NIC only.
@@ -158,7 +160,10 @@ func (h *Host) Boot() error {
 	cfg := qemu.Config{
 		Name: "host " + h.cfg.Name, Dir: h.dir, MemoryMiB: h.cfg.MemoryMiB, Processors: h.cfg.Processors, Core: h.lab.Core + h.cfg.Core, Disk: h.disk, Bus: h.cfg.Bus,
 		NICs:  []qemu.NIC{{MAC: MAC(h.cfg.Number), Socket: h.Port.Path(), Boot: h.netboot == PXELAN}},
-		Extra: slices.Concat(fastTLS, h.cfg.Extra), Ahead: h.cfg.Ahead, Report: h.lab.Report, Progress: h.progress, Sockets: h.lab.sockets,
+		Extra: h.cfg.Extra, KVM: h.cfg.KVM, Ahead: h.cfg.Ahead, Report: h.lab.Report, Progress: h.progress, Sockets: h.lab.sockets,
+	}
+	if !cfg.KVM {
+		cfg.Extra = slices.Concat(fastTLS, cfg.Extra)
 	}
 	if !h.cfg.UEFI {
 		cfg.Kernel, cfg.Cmdline = h.lab.kernel, h.lab.Image.Cmdline+" "+h.cfg.Cmdline

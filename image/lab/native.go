@@ -31,7 +31,7 @@ func (h *Host) makePerm() error {
 // bootNative is Boot for a host with HostConfig.Native. h.mu is held.
 func (h *Host) bootNative() error {
 	cfg := native.Config{
-		Program: h.cfg.Native, Perm: h.permDir(), Gateway: netip.MustParseAddr(GatewayIP), Fast: h.cfg.Fast,
+		Program: h.cfg.Native, Perm: h.permDir(), Gateway: netip.MustParseAddr(GatewayIP), Fast: h.cfg.Fast, KVM: h.cfg.KVM,
 		Output: io.MultiWriter(h.syslog.log, h.syslog.file),
 		NICs:   []native.NIC{{MAC: MAC(h.cfg.Number), Socket: h.Port.Path(), Address: netip.MustParsePrefix(h.IP() + "/24")}},
 	}

@@ -83,7 +83,7 @@ func (p *Pair) images(ctx context.Context) (*Images, error) {
 	if p.cfg.Images != nil {
 		return p.cfg.Images, nil
 	}
-	if p.Native() {
+	if p.cfg.modelled() {
 		path, err := modelguest.MakeDisk(ctx, p.cfg.Dir, p.Profile().Load.DataMiB)
 		return &Images{Guest: path}, err
 	}

@@ -13,6 +13,9 @@ import (
 // Native reports whether the hosts are native ones; see Config.Native.
 func (p *Pair) Native() bool { return p.cfg.Native != "" }
 
+// modelled reports whether the guests are the model guest.
+func (c Config) modelled() bool { return c.Native != "" && !c.KVM }
+
 // Profile is Config.Profile, or the zero value.
 func (p *Pair) Profile() modelguest.Profile { return *cmp.Or(p.cfg.Profile, &modelguest.Profile{}) }
 

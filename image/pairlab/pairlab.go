@@ -122,6 +122,9 @@ type Config struct {
 	Guests int
 	// Native is the program of native hosts, from native.Build. They run the model guest.
 	Native string
+	// KVM uses this computer's /dev/kvm. QEMU runs the hosts on it, by nested virtualization.
+	// Native hosts run the guest of Images on it, in place of the model.
+	KVM bool
 	// Fast has the cable, volume and API of native hosts bypass the switches: see native.Fast.
 	// It excludes StorageNetwork and Proxied, and a host that was killed stays off.
 	Fast bool

@@ -75,7 +75,7 @@ func defineGuest(g station, diskBytes int64, cfg Config) volume.Definition {
 	if cfg.Images != nil && cfg.Images.Minimal {
 		def.MemoryMiB, def.Cmdline = guest.MinimalMemoryMiB, guest.MinimalCmdline
 	}
-	if cfg.Native != "" {
+	if cfg.modelled() {
 		def.MemoryMiB, def.Cmdline = modelguest.MemoryMiB, modelguest.Cmdline(lab.IP(g.number))
 	}
 	if cfg.Profile != nil {

@@ -50,7 +50,7 @@ func (p *Pair) Wait(ctx context.Context, every time.Duration, what string, look 
 }
 
 func (p *Pair) wait(ctx context.Context, what string, look func(ctx context.Context) (ok bool, detail string)) error {
-	if p.Native() {
+	if p.cfg.modelled() {
 		return p.Wait(ctx, nativePollEvery, what, look)
 	}
 	return p.Wait(ctx, pollEvery, what, look)
@@ -231,7 +231,7 @@ func (p *Pair) Dial(ctx context.Context) (net.Conn, error) {
 	if p.cfg.Profile != nil {
 		return p.Lab.Net.DialModelPaced(ctx, p.guest.number, modelguest.BackOff)
 	}
-	if p.Native() {
+	if p.cfg.modelled() {
 		return p.Lab.Net.DialModel(ctx, p.guest.number)
 	}
 	return p.Lab.Net.Dial(ctx, net.JoinHostPort(p.GuestIP(), fmt.Sprint(RedisPort)))
@@ -268,7 +268,7 @@ func (p *Pair) command(ctx context.Context, command string) (answer string, err 
 
 // Agent sends a command to the guest's agent through the host that the guest is live on; args and out may be nil.
 func (p *Pair) Agent(ctx context.Context, command string, args, out any) error {
-	if p.Native() {
+	if p.cfg.modelled() {
 		return p.modelAgent(ctx, command, args, out)
 	}
 	name, detail := p.find(ctx, func(vm api.VM) bool { return vm.Live })

@@ -1,5 +1,6 @@
 // Package native runs a host without an emulator: hvd's daemon, wardens and jailed VM processes in
-// namespaces of their own, with the timings of a real server. Its VMs run the model guest.
+// namespaces of their own, with the timings of a real server. Its VMs run the model guest,
+// or with Config.KVM real ones.
 //
 // # Place
 //
@@ -60,6 +61,8 @@ type Config struct {
 	// Core is the one processor that its programs get, counted among this process'; nil: all.
 	Core *int
 	Fast *Fast
+	// KVM gives the host this computer's /dev/kvm. On a stock kernel, its VMs need checkpoints.
+	KVM bool
 	// Output gets what the host's programs print.
 	Output io.Writer `json:"-"`
 }

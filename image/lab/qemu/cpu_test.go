@@ -40,7 +40,7 @@ func TestCMPXCHG16B(t *testing.T) {
 		if err := m.qmp.execute(t.Context(), "qom-get", property, &has); err != nil {
 			t.Fatal(err)
 		}
-		if want := cpuQuirks(installedVersion()) == nil; has != want {
+		if want := cpuQuirks(versionOf(binary)) == nil; has != want {
 			t.Errorf("with %q: cx16 is %v, want %v", extra, has, want)
 		}
 	}

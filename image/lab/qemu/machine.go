@@ -1,10 +1,11 @@
 // Package qemu runs one emulated server: QEMU without acceleration by the CPU (TCG), which gives the host on it a
-// /dev/kvm by nested SVM. Start, console, QMP, kill; no root.
+// /dev/kvm by nested SVM. Start, console, QMP, kill; no root. With Config.KVM it runs on
+// this computer's processor instead.
 //
 // Used by image/lab for hosts with the image, and by image/nested for those that run one test. Imports
 // image/lab/transcript and image/progress.
 //
-// Work-arounds that are always on, because QEMU's SVM loses interrupts when its threads race (seen with 7.2 and 10.0):
+// Work-arounds that are always on with TCG, because QEMU's SVM loses interrupts when its threads race (seen with 7.2 and 10.0):
 // each QEMU is pinned to one core, and the host's kernel is told highres=off nohz=off, so that its periodic timer
 // heals a lost interrupt at the next tick. Should one get lost all the same, a watchdog says so. And no_timer_check: on a
 // busy computer ticks come too late for the kernel's test of its timer, which ends in a panic.
@@ -69,6 +70,10 @@ type Config struct {
 	Dir string
 	// Sockets is where its QMP socket is made, a short path; empty means Dir.
 	Sockets string
+	// Program is another QEMU than the installed one.
+	Program string
+	// KVM runs the machine on this computer's /dev/kvm, on any of its cores.
+	KVM bool
 	// MemoryMiB is the machine's memory.
 	MemoryMiB int
 	// Processors is how many the machine has; 0 means 1. One thread emulates them in turn: with a thread for each, virtual machines inside
@@ -135,7 +140,7 @@ func Start(cfg Config) (*Machine, error) {
 	if m.log, err = os.OpenFile(filepath.Join(cfg.Dir, "console.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644); err != nil {
 		return nil, err
 	}
-	m.cmd = exec.Command(binary, args...)
+	m.cmd = exec.Command(cmp.Or(cfg.Program, binary), args...)
 	// Pdeathsig: no QEMU outlives a test that was killed.
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL, Setpgid: true}
 	if m.stdin, err = m.cmd.StdinPipe(); err != nil {
@@ -154,7 +159,9 @@ func Start(cfg Config) (*Machine, error) {
 		}
 		return nil, err
 	}
-	go m.watch()
+	if !cfg.KVM { // on KVM, an idle machine uses no CPU time
+		go m.watch()
+	}
 	return m, nil
 }
 
@@ -164,9 +171,11 @@ func (m *Machine) own(out io.Reader, started chan<- error) {
 	runtime.LockOSThread() // never unlocked: the thread ends with this function, and its affinity with it
 	var stderr strings.Builder
 	m.cmd.Stderr = &stderr
-	if err := child.Pin(m.cfg.Core); err != nil {
-		started <- err
-		return
+	if !m.cfg.KVM {
+		if err := child.Pin(m.cfg.Core); err != nil {
+			started <- err
+			return
+		}
 	}
 	if err := m.cmd.Start(); err != nil {
 		started <- err
@@ -190,18 +199,19 @@ func (m *Machine) own(out io.Reader, started chan<- error) {
 // arguments makes QEMU's command line.
 func arguments(cfg Config, qmpPath string) ([]string, error) {
 	args := []string{
-		"-machine", "q35", "-accel", "tcg,thread=single", "-cpu", "max", "-smp", strconv.Itoa(max(1, cfg.Processors)), "-m", strconv.Itoa(cfg.MemoryMiB),
+		"-machine", "q35", "-smp", strconv.Itoa(max(1, cfg.Processors)), "-m", strconv.Itoa(cfg.MemoryMiB),
 		"-nodefaults", "-no-user-config", "-display", "none",
 		"-chardev", "stdio,id=console,signal=off", "-serial", "chardev:console",
 		"-qmp", "unix:" + qmpPath + ",server=on,wait=off",
 		"-device", "virtio-rng-pci",
 	}
-	args = append(args, cpuQuirks(installedVersion())...)
+	cpu, quirks := processor(cfg)
+	args = append(args, cpu...)
 	if cfg.CountInstructions {
 		args = append(args, "-icount", "shift=0,sleep=off")
 	}
 	if cfg.Kernel != "" {
-		cmdline := strings.TrimSpace(cfg.Cmdline + " " + KernelQuirks)
+		cmdline := strings.TrimSpace(cfg.Cmdline + " " + quirks)
 		if cfg.PreciseTimers {
 			cmdline += " highres=on" // the last one counts
 		}

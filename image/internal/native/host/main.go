@@ -1,6 +1,6 @@
 // Command host is all programs of a native host (see package native): its init, and hvd's daemon,
 // warden and jailed process, as hvd's main starts them but with the model guest in the place of
-// KVM.
+// KVM, unless the host has that.
 package main
 
 import (
@@ -17,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/vmproc"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -63,7 +64,10 @@ func run(ctx context.Context, args []string) error {
 }
 
 func hardware() (platform.Hardware, error) {
-	h, _ := platform.Measure() // it fails for lack of KVM, and has measured the rest
+	h, err := platform.Measure() // without KVM it fails, and has measured the rest
+	if hasKVM() {
+		return h, err
+	}
 	h.Locator, h.LocatorWhy = "trap", "the model guest has no counters"
 	h.CPUs = volume.MaxCPUs // the model guest's CPUs mostly wait, so they can share this computer's
 	return h, nil
@@ -78,9 +82,11 @@ func runJailed(ctx context.Context, compareMemory bool) error {
 		<-w.Gone()
 		os.Exit(1)
 	}()
-	return vmproc.Main(ctx, vmproc.Options{
-		Warden: w, CPU: modelguest.Host{}, CPUs: modelguest.Host{}, CompareMemory: compareMemory, Locator: "none", Jail: jail,
-	})
+	opt := vmproc.Options{Warden: w, CompareMemory: compareMemory, Locator: "none", Jail: jail}
+	if !hasKVM() {
+		opt.CPU, opt.CPUs = modelguest.Host{}, modelguest.Host{}
+	}
+	return vmproc.Main(ctx, opt)
 }
 
 // jail is the product's, as far as the build and the user namespace allow.
@@ -91,5 +97,5 @@ func jail(user int) error {
 	if rule, _ := os.ReadFile("/proc/self/setgroups"); string(rule) == "deny\n" { // started without root
 		user = confine.SameUser
 	}
-	return confine.Jail(user, nil)
+	return confine.Jail(user, kvm.Requests())
 }

@@ -14,6 +14,11 @@ import (
 // kernelSys is sysfs once more, without what is laid over parts of /sys.
 const kernelSys = "/kernel-sys"
 
+const kvmDevice = "/dev/kvm"
+
+// hasKVM reports whether the host was started with native.Config.KVM.
+func hasKVM() bool { return unix.Access(kvmDevice, unix.F_OK) == nil }
+
 // makeRoot gives the namespace a root file system like the image's. Of this computer's files it has
 // only the program, /perm, a few devices, and the C library for the race detector.
 func makeRoot(cfg native.Config) error {
@@ -36,6 +41,9 @@ func makeRoot(cfg native.Config) error {
 	mount(cfg.Perm, "/perm", "", unix.MS_BIND)
 	for _, path := range []string{"/dev/null", "/dev/urandom", "/dev/net/tun", "/lib", "/lib64"} {
 		mount(path, path, "", unix.MS_BIND|unix.MS_REC)
+	}
+	if cfg.KVM {
+		mount(kvmDevice, kvmDevice, "", unix.MS_BIND)
 	}
 	mount("tmpfs", "/run", "tmpfs", 0)
 	mount("tmpfs", "/tmp", "tmpfs", 0)
