@@ -50,12 +50,14 @@ emulated := -p 1 -timeout 6h
 verbose := -v -count=1 -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-matrix ci-hosts \
-	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
+	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
 	reference soak-pair soak-native soak-owners soak-backups backup-servers soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
 	@echo 'make demo [KEEP=1]    a pair in QEMU whose hosts are killed under load; KEEP=1 leaves it running, V=1 adds figures'
+	@echo 'make demo KVM=1       the same on this processor, by nested virtualization, and not emulated'
+	@echo 'make kvm [OUT=FILE]   checkpoints on this processor, with /dev/kvm: tests, failovers, and the report duet-host-test.json'
 	@echo 'make test             after a change: pure tests, native failovers of both methods, an emulated failover'
 	@echo 'make test-ci          what CI adds to check and test: slow tests, the web UI, native pairs, the race detector, emulated hosts'
 	@echo 'make release-check    before a release: all tests, for hours; it repeats only the steps whose inputs have changed'
@@ -87,6 +89,8 @@ help-all: help
 	@echo 'make demo [SEED=n] [PROCESSORS=n] [TARGET=lio]   with other draws, processors for each host, Linux'"'"'s own target'
 	@echo '                      GUEST=debian: the guest is a whole Debian; KEEP=1 OFFLINE=1: the pair that stays reaches no network;'
 	@echo '                      CPUS=n, also for native-matrix, soak-update and vmx: a guest with that many processors, protected by checkpoints'
+	@echo 'make kvm [ONLY=regexp] [T=1m]   some of its parts (ONLY=list names them); T is the length of the host test'
+	@echo 'make kvm-emulated [ONLY=regexp]   make kvm in an emulated computer with Debian'"'"'s own kernel'
 	@echo 'make screenshots [FAILOVER=1]   the pictures of the web UI, from the pair of make demo KEEP=1; FAILOVER=1 freezes its primary for one more;'
 	@echo '                      ADDRESS=host takes them from another pair, whose password is in DUET_PASSWORD'
 	@echo 'make sim SEED=n [VARY=n KEEP=steps]   a history, cut down; HOURS=1000 plays heartbeats that come late, and wants no suspicion'
@@ -227,7 +231,14 @@ test-packages:
 demo:
 	@test -x .cache/bin/launch || echo "building the demo"
 	@go build -buildvcs=false -o .cache/bin/launch ./image/launch
-	@.cache/bin/launch ./image/demo $(if $(V),-v) $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(OFFLINE),-offline) $(if $(GUEST),-guest '$(GUEST)') $(if $(PROCESSORS),-processors $(PROCESSORS)) $(cpus) $(on)
+	@.cache/bin/launch ./image/demo $(if $(V),-v) $(if $(SEED),-seed $(SEED)) $(if $(KEEP),-keep) $(if $(OFFLINE),-offline) $(if $(GUEST),-guest '$(GUEST)') $(if $(PROCESSORS),-processors $(PROCESSORS)) $(if $(filter-out 0,$(KVM)),-kvm) $(cpus) $(on)
+
+kvm:
+	@go build -buildvcs=false -o .cache/bin/launch ./image/launch
+	@.cache/bin/launch ./image/internal/kvmcheck $(if $(OUT),-o '$(OUT)') $(if $(T),-for '$(T)') -only '$(ONLY)'
+
+kvm-emulated: packages
+	$(call tier,kvm-emulated) $(verbose) $(if $(ONLY),-only '$(ONLY)')
 
 screenshots:
 	@go run ./image/internal/screenshots $(if $(FAILOVER),-failover) $(if $(ADDRESS),-host '$(ADDRESS)')

@@ -34,3 +34,29 @@ jobs:
         with:
           go-version-file: go.mod
       - run: .ci/run
+
+  kvm:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: debian:12
+      # A privileged container has the runner's /dev/kvm, and may make namespaces and taps.
+      options: --privileged --init
+    steps:
+      - name: Install git and make
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends ca-certificates git make
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: make kvm
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: duet-host-test
+          path: duet-host-test.json

@@ -4,7 +4,7 @@
 // killed and then the other. At last the primary's network cable is pulled.
 //
 //	go run ./image/demo [-v] [-seed N] [-keep [-offline]] [-guest KIND] [-dir DIR]
-//		[-target KIND] [-processors N] [-cpus N]
+//		[-target KIND] [-processors N] [-cpus N] [-kvm]
 //
 // It prints what happens line by line, then a summary, and as the last line RESULT with a JSON
 // object. The exit code is 0 only if no connection was reset, no acknowledged write lost and no
@@ -25,6 +25,7 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/guest"
+	"github.com/duet-ft/duet/image/internal/kvmprobe"
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
@@ -47,6 +48,8 @@ type options struct {
 	processors int
 	// cpus is how many the VM has.
 	cpus int
+	// kvm runs the hosts on this computer's processor, by nested virtualization.
+	kvm bool
 }
 
 func main() {
@@ -56,7 +59,8 @@ func main() {
 	flag.BoolVar(&o.keep, "keep", false, "leave the pair running until Ctrl-C")
 	flag.StringVar(&o.dir, "dir", "", "keep all files in `DIR`, also afterwards")
 	flag.StringVar(&o.target, "target", pairlab.Istgt, "the `KIND` of target that the volume is on: "+strings.Join(pairlab.Targets, ", "))
-	flag.IntVar(&o.processors, "processors", 1, "emulate `N` processors in each host")
+	flag.IntVar(&o.processors, "processors", 1, "give each host `N` processors; with -kvm, at least one more than the VM has")
+	flag.BoolVar(&o.kvm, "kvm", false, "run the hosts on /dev/kvm, by nested virtualization, instead of emulating them")
 	flag.IntVar(&o.cpus, "cpus", 1, "give the VM `N` processors; more than one are protected by checkpoints")
 	flag.BoolVar(&o.offline, "offline", false, "with -keep: don't let the pair reach this computer's network")
 	kind := flag.String("guest", "minimal", "the `KIND` of guest: minimal, which boots only Redis, or debian")
@@ -66,7 +70,7 @@ func main() {
 		os.Exit(2)
 	}
 	if flag.NArg() > 0 {
-		fmt.Fprintln(os.Stderr, "usage: go run ./image/demo [-v] [-seed N] [-keep [-offline]] [-guest KIND] [-dir DIR] [-target KIND] [-processors N] [-cpus N]")
+		fmt.Fprintln(os.Stderr, "usage: go run ./image/demo [-v] [-seed N] [-keep [-offline]] [-guest KIND] [-dir DIR] [-target KIND] [-processors N] [-cpus N] [-kvm]")
 		os.Exit(2)
 	}
 	if err := pairlab.CheckTarget(o.target); err != nil {
@@ -85,10 +89,19 @@ func run(o options) int {
 	// The signals stay caught: what cleaning up takes is bounded, and a second Ctrl-C would leave something behind.
 	ctx, stop := child.UntilEnded()
 	defer stop()
-	out := story{newProgress(os.Stdout, time.Now, o.verbose)}
+	out := story{progress: newProgress(os.Stdout, time.Now, o.verbose)}
 	defer context.AfterFunc(ctx, func() { out.say("interrupted; cleaning up") })()
 	if o.seed == 0 {
 		o.seed = uint64(time.Now().UnixNano())%1_000_000 + 1
+	}
+	if o.kvm {
+		out.kvm = true
+		if err := kvmprobe.Check(ctx, func(line string) { fmt.Println(line) }); ctx.Err() != nil {
+			return interrupted
+		} else if err != nil {
+			fmt.Fprintln(os.Stderr, "demo:", err)
+			return 1
+		}
 	}
 	out.intro(o.seed)
 	out.stage("building")
@@ -113,6 +126,7 @@ func run(o options) int {
 	defer remove()
 
 	s := &scenario{out: out, opt: o, dir: dir, images: images, result: newResult(o.seed)}
+	s.result.KVM = o.kvm
 	defer s.close()
 	err = s.run(ctx)
 	if ctx.Err() != nil {

@@ -33,6 +33,9 @@ type Delays struct {
 
 // Result is what the last line tells. Lists have one number for each failover, those of seedings one for each seeding.
 type Result struct {
+	// KVM says that the hosts ran by nested virtualization, and weren't emulated.
+	KVM bool `json:"kvm,omitempty"`
+
 	Seed         uint64 `json:"seed"`
 	Failovers    int    `json:"failovers"`
 	Connections  int    `json:"connections"`
@@ -152,7 +155,7 @@ func (r Result) summary() string {
 			row("longest wait, cable pulled", "%s; the VM had moved after %s", seconds(r.HandoverOutageMS), seconds(r.HandoverMS))
 		}
 		if d := r.OutputDelayMS.Verified; d != (Delay{}) {
-			row("protection delays an answer", "by %.1f ms (median) on these emulated hosts", d.Median)
+			row("protection delays an answer", "by %.1f ms (median) on these %s hosts", d.Median, hostKind(r.KVM))
 		}
 	})
 }

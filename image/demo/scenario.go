@@ -95,19 +95,26 @@ func (s *scenario) run(ctx context.Context) error {
 	return nil
 }
 
-func (s *scenario) startHosts(ctx context.Context) (err error) {
-	s.await("the volume", func() string { return "its iSCSI target starts" })
-	cfg := pairlab.Config{
-		Dir: s.dir, Images: s.images, Target: s.opt.target, Processors: s.opt.processors,
-		StorageNetwork: true, Log: func(line string) { s.out.detail("%s", line) },
+// pair is the part of the pair's configuration that the options decide.
+func (o options) pair() pairlab.Config {
+	cfg := pairlab.Config{Target: o.target, Processors: o.processors, KVM: o.kvm, StorageNetwork: true}
+	if o.cpus > 1 {
+		cfg.CPUs = o.cpus
 	}
-	cfg.Booting = func(stages func() string) { s.await("the hosts to boot", stages) }
-	if s.opt.cpus > 1 {
-		cfg.CPUs = s.opt.cpus
+	if o.kvm { // such hosts need a CPU for each vCPU, and one more keeps heartbeats on time
+		cfg.Processors = max(o.processors, o.cpus+1)
 	}
-	if s.opt.keep {
+	if o.keep {
 		cfg.MemoryMiB, cfg.FreeMiB = keptHostMiB, ownDisksGiB<<10
 	}
+	return cfg
+}
+
+func (s *scenario) startHosts(ctx context.Context) (err error) {
+	s.await("the volume", func() string { return "its iSCSI target starts" })
+	cfg := s.opt.pair()
+	cfg.Dir, cfg.Images, cfg.Log = s.dir, s.images, func(line string) { s.out.detail("%s", line) }
+	cfg.Booting = func(stages func() string) { s.await("the hosts to boot", stages) }
 	if s.pair, err = pairlab.Start(ctx, cfg); err != nil {
 		return err
 	}

@@ -14,13 +14,24 @@ const backedOffMS = 1000
 
 // story has the demo's sentences: who runs the VM, what is killed, and what the clients saw. It is
 // pure. Engineers' figures are details, which only -v prints.
-type story struct{ *progress }
+type story struct {
+	*progress
+	kvm bool
+}
+
+// hostKind is what the story calls the hosts.
+func hostKind(kvm bool) string {
+	if kvm {
+		return "nested KVM"
+	}
+	return "emulated"
+}
 
 func (s story) intro(seed uint64) {
-	s.print(fmt.Sprintf(`This demo runs a VM on two emulated hosts while clients write to it. It kills one host, then the
+	s.print(fmt.Sprintf(`This demo runs a VM on two %s hosts while clients write to it. It kills one host, then the
 other, and then pulls a network cable. The clients should notice nothing but a pause.
 It takes some minutes. "make demo V=1" adds engineers' figures; SEED=%d repeats the kill times.
-`, seed))
+`, hostKind(s.kvm), seed))
 	s.chapter("Build the hosts' image and the VM's disk")
 }
 
@@ -97,8 +108,8 @@ func (s story) tookOver(survivor, dead string, f *api.Failover) {
 func (s story) answered(waitedMS, movedMS float64) {
 	s.say("All %d clients get answers again. The longest wait was %s.", clients, seconds(waitedMS))
 	if movedMS > 0 && waitedMS > movedMS+backedOffMS {
-		s.say("That is longer than the VM was away. TCP resends lost packets only after a timeout that\n" +
-			"doubles with each try, and emulated hosts answer slowly.")
+		s.say("That is longer than the VM was away. TCP resends lost packets only after a timeout that\n"+
+			"doubles with each try, and %s hosts answer slowly.", hostKind(s.kvm))
 	}
 }
 

@@ -41,7 +41,7 @@ func golden(t *testing.T, name, got string) {
 func narrate(verbose bool) string {
 	var out strings.Builder
 	now := time.Unix(0, 0)
-	s := story{newProgress(&out, func() time.Time { return now }, verbose)}
+	s := story{progress: newProgress(&out, func() time.Time { return now }, verbose)}
 	info := wire.Info{Kernel: "6.1.0", BootID: "5eed", Uptime: 20}
 	vm := api.VM{
 		Epoch: 2, Output: "verified", LagMS: 12, LinkMS: 2, EchoMS: 10,
@@ -131,7 +131,7 @@ func TestStory(t *testing.T) {
 
 func TestStoryOfCheckpoints(t *testing.T) {
 	var out strings.Builder
-	s := story{newProgress(&out, func() time.Time { return time.Unix(0, 0) }, true)}
+	s := story{progress: newProgress(&out, func() time.Time { return time.Unix(0, 0) }, true)}
 	r := good()
 	r.Checkpoints, r.RequestsPerSecond = &api.Checkpoints{CPUs: 4, Count: 70, Pages: 9000, PauseMedianMS: 8, PauseP99MS: 30}, 10
 	var vm api.VM
@@ -148,7 +148,7 @@ func TestStoryOfCheckpoints(t *testing.T) {
 // TestStoryOfAFailure has a run that measured nothing, and in which all went wrong.
 func TestStoryOfAFailure(t *testing.T) {
 	var out strings.Builder
-	s := story{newProgress(&out, func() time.Time { return time.Unix(0, 0) }, true)}
+	s := story{progress: newProgress(&out, func() time.Time { return time.Unix(0, 0) }, true)}
 	r := newResult(7)
 	s.underLoad(r)
 	s.outputDelay(api.VM{Output: "received", LagMS: 4000})
