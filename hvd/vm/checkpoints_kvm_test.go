@@ -110,7 +110,7 @@ func TestSMPFirmware(t *testing.T) {
 		}
 		return boot.LoadFirmware(m.Memory, chip, nil)
 	})
-	p.moveUntil(2, 2*time.Second, func() bool { return strings.Contains(p.world.tail(), "BdsDxe: ") })
+	p.moveUntil(2, 2*time.Second, func() bool { return strings.Contains(p.world.from(0), "BdsDxe: ") })
 }
 
 // startDebian boots the guest's disk, and connects to its Redis.

@@ -23,7 +23,7 @@ func TestSMPClockGoesOn(t *testing.T) {
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	host := KVM{kvmtest.Open(t)}
+	host := KVM{kvmtest.OpenStock(t)}
 	for _, msr := range []uint32{msrSystemTime, msrReferenceTSC} {
 		leaves, errLeaves := host.SupportedCPUID()
 		m, err := mem.New(4 << 20)

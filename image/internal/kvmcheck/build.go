@@ -19,6 +19,7 @@ const (
 	guestDisk   = "guest.img"
 	guestInitrd = "guest.initrd"
 	vmTests     = "vm.test"
+	smpTests    = "smp.test"
 	nativeHost  = "host"
 	hvd         = "hvd"
 	hostTest    = "hosttest"
@@ -41,12 +42,14 @@ func build(ctx context.Context, dir string, say func(line string)) error {
 			return err
 		}
 	}
-	tests, err := compile.Go(ctx, "test", "-c", "-ldflags=-w", module+"hvd/vm")
-	if err != nil {
-		return err
-	}
-	if err := os.WriteFile(filepath.Join(dir, vmTests), tests, 0o755); err != nil {
-		return err
+	for name, pkg := range map[string]string{vmTests: "hvd/vm", smpTests: "hvd/internal/smp"} {
+		tests, err := compile.Go(ctx, "test", "-c", "-ldflags=-w", module+pkg)
+		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), tests, 0o755); err != nil {
+			return err
+		}
 	}
 	if err := kvmprobe.Build(ctx, dir); err != nil {
 		return err

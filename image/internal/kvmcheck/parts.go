@@ -27,12 +27,15 @@ var parts = []part{
 	vmTest("TestManualsFastStrings"),
 	vmTest("TestManualsWithCheckpoints"),
 	vmTest("TestHyperV"),
+	goTest(smpTests, "TestSMPClockGoesOn"),
+	vmTest("TestVersionSixWithCheckpoints"),
+	vmTest("TestVersionSixSMBIOS"),
+	vmTest("TestSMPFirmware"),
 	{"failover", failOver},
 	{"host-test", testHost},
 	vmTest("TestSMPSmallGuest"),
-	vmTest("TestSMPLongLog"),
 	vmTest("TestSMPDebian"),
-	vmTest("TestSMPFirmware"),
+	vmTest("TestSMPLongLog"),
 }
 
 func choose(pattern *regexp.Regexp) (chosen []part, err error) {
@@ -68,11 +71,13 @@ func runParts(ctx context.Context, out io.Writer, dir string, chosen []part) err
 	return nil
 }
 
-// vmTest is a test of hvd/vm. It fails if it is skipped, or if there is none of that name.
-func vmTest(name string) part {
+func vmTest(name string) part { return goTest(vmTests, name) }
+
+// goTest is a test in a test binary. It fails if it is skipped, or if there is none of that name.
+func goTest(binary, name string) part {
 	return part{name, func(ctx context.Context, dir string) error {
 		var out bytes.Buffer
-		cmd := child.Command(ctx, filepath.Join(dir, vmTests), "-test.v", "-test.timeout=1h", "-test.run=^"+name+"$")
+		cmd := child.Command(ctx, filepath.Join(dir, binary), "-test.v", "-test.timeout=1h", "-test.run=^"+name+"$")
 		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), kvmtest.FilesVariable+"="+dir), &out, &out
 		if err := child.Run(ctx, cmd); err != nil {
 			return fmt.Errorf("%w\n%s", err, &out)

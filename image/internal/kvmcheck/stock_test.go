@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,6 +37,10 @@ const modules = "netfs 9pnet 9pnet_virtio 9p virtio_blk failover net_failover vi
 // its one emulated CPU does little but the ticks and heartbeats of two hosts and a guest.
 const slowClock = " tsc=reliable tsc_early_khz=10000000"
 
+// emulatedParts leaves out the two tests with UEFI, whose writes of CR8 can abort QEMU unless KVM has
+// patch 0002, and TestSMPLongLog, a much longer TestSMPSmallGuest. TestInHost runs all three.
+const emulatedParts = "Manuals|HyperV|Clock|SixWith|failover|host-test|SmallGuest|Debian"
+
 // qemuLauncher starts that QEMU, here and in the emulated computer.
 const qemuLauncher = `#!/bin/sh
 usr='%s/usr'
@@ -55,6 +60,7 @@ func check(t *testing.T, errs ...error) {
 // kernel. Only the build happens outside. -only is passed on.
 func TestOnStockKernel(t *testing.T) {
 	tier.In(t, "kvm-emulated")
+	*only = cmp.Or(*only, emulatedParts)
 	shared := runComputer(t)
 	read := func(name string) string {
 		b, err := os.ReadFile(filepath.Join(shared, name))
@@ -104,7 +110,7 @@ func runComputer(t *testing.T) (shared string) {
 		t.Fatal("want one kernel:", kernels, err)
 	}
 	m, err := qemu.Start(qemu.Config{
-		Name: "computer", Program: launcher, Dir: t.TempDir(), MemoryMiB: 3000, Core: 1, Console: t.Output(),
+		Name: "computer", Program: launcher, Dir: t.TempDir(), MemoryMiB: 3000, Console: t.Output(),
 		Kernel: kernels[0], Initrd: stockInitrd(t, files), Cmdline: nested.Cmdline + " loglevel=3" + slowClock,
 		Extra: []string{
 			"-no-reboot", "-global", "x86_64-cpu.pclmulqdq=off", // emulated AES-GCM is slow
