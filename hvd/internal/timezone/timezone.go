@@ -9,15 +9,22 @@ import (
 	"time"
 )
 
-var wordStart = regexp.MustCompile(`(^|[/_])[a-z]`)
+var (
+	wordStart = regexp.MustCompile(`^us/[a-z]|(^|[/_])[a-z]`)
+	// onlyAFile matches what only a computer with zone files can load, such as "localtime".
+	onlyAFile = regexp.MustCompile(`^[a-z]|//|\.`)
+)
 
 // Name returns the name under which time.LoadLocation knows a zone.
 func Name(typed string) (string, error) {
-	typed = strings.ReplaceAll(strings.TrimSpace(typed), " ", "_")
+	joined := strings.ReplaceAll(strings.TrimSpace(typed), " ", "_")
 	// Names are case-sensitive, and most are written as words are.
-	title := wordStart.ReplaceAllStringFunc(strings.ToLower(typed), strings.ToUpper)
-	for _, name := range []string{typed, title, strings.ToUpper(typed)} {
-		if _, err := time.LoadLocation(name); err == nil && name != "Local" { // which may differ between the hosts
+	title := wordStart.ReplaceAllStringFunc(strings.ToLower(joined), strings.ToUpper)
+	for _, name := range []string{joined, title, strings.ToUpper(joined)} {
+		if name == "Local" || onlyAFile.MatchString(name) { // these differ between computers
+			continue
+		}
+		if _, err := time.LoadLocation(name); err == nil {
 			return name, nil
 		}
 	}
