@@ -90,11 +90,18 @@ func openDevice() error {
 		return errors.New("there is no /dev/kvm: enable VT-x or AMD-V in the firmware; " +
 			"a VM needs nested virtualization, and a container --device /dev/kvm")
 	case errors.Is(err, fs.ErrPermission):
-		return errors.New("you may not open /dev/kvm: join the group kvm (as root: adduser NAME kvm), and log in again")
+		return fmt.Errorf("you may not open /dev/kvm: %s", howToGetAccess(os.DirFS("/dev")))
 	case err != nil:
 		return err
 	}
 	return f.Close()
+}
+
+func howToGetAccess(dev fs.FS) string {
+	if info, err := fs.Stat(dev, "kvm"); err == nil && info.Mode()&0o060 != 0o060 { // as without udev
+		return "only its owner may (as root: setfacl -m u:NAME:rw /dev/kvm)"
+	}
+	return "join the group kvm (as root: adduser NAME kvm), and log in again"
 }
 
 var (

@@ -3,6 +3,7 @@ package kvmprobe
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -27,6 +28,14 @@ func TestVerdict(t *testing.T) {
 		}
 		if err != nil && errors.Is(err, ErrNotNested) != c.booted {
 			t.Errorf("%+v: make kvm must go on exactly if the guest has booted: %v", c, err)
+		}
+	}
+}
+
+func TestHowToGetAccess(t *testing.T) {
+	for mode, want := range map[fs.FileMode]string{0o660: "adduser", 0o600: "setfacl"} {
+		if got := howToGetAccess(fstest.MapFS{"kvm": {Mode: mode}}); !strings.Contains(got, want) {
+			t.Errorf("mode %o: %q, want %s", mode, got, want)
 		}
 	}
 }
