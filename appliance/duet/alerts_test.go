@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
@@ -49,7 +50,7 @@ func TestAlertCommands(t *testing.T) {
 	} {
 		l := must(net.Listen("tcp", "127.0.0.1:0"))
 		go server.Serve(t.Context(), l, server.Config{
-			Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Backend: &host{}, Alerts: c.alerts, Log: func(string) {},
+			Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Operations: opstest.Table(&host{}, c.alerts), Log: func(string) {},
 		})
 		var out, notes bytes.Buffer
 		err := run(t.Context(), append(strings.Fields(c.line), "--host", l.Addr().String(), "--token", "tok"), nil, &out, &notes)

@@ -44,7 +44,8 @@ func (h *host) Disks(context.Context) ([]api.Disk, error) {
 	}, nil
 }
 
-func (h *host) AddDisk(_ context.Context, vm, disk string, n uint64) (api.Disk, error) {
+func (h *host) AddDisk(_ context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
+	n := size.SizeBytes
 	h.note(fmt.Sprintf("add disk %s of %s, %d bytes", disk, vm, n))
 	return api.Disk{VM: vm, Name: disk, SizeBytes: n, State: "new"}, nil
 }
@@ -60,7 +61,8 @@ func (h *host) DeleteDisk(_ context.Context, vm, disk string) error {
 	return nil
 }
 
-func (h *host) GrowDisk(_ context.Context, vm, disk string, n uint64) (api.Disk, error) {
+func (h *host) GrowDisk(_ context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
+	n := size.SizeBytes
 	if err := missing(vm); err != nil {
 		return api.Disk{}, err
 	}
@@ -110,7 +112,7 @@ func (h *host) Sums(context.Context, string, string, int64) (api.DiskSums, error
 	return api.DiskSums{}, api.Errorf(http.StatusNotFound, "no such resource")
 }
 
-func (h *host) ImportRest(context.Context, string, string, int64, io.Reader) (api.Disk, error) {
+func (h *host) ResumeImport(context.Context, string, string, int64, io.Reader) (api.Disk, error) {
 	return api.Disk{}, api.Errorf(http.StatusNotFound, "no such resource")
 }
 

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -20,14 +21,16 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
+	"golang.org/x/sys/unix"
+
 	"github.com/duet-ft/duet/appliance/agent/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/login"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/daemon/server"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/image/offline"
-	"golang.org/x/sys/unix"
 )
 
 // host is a host with one VM, "db", whose guest has an agent, and an echo on port 7.
@@ -230,7 +233,7 @@ func (h *host) Definition(context.Context, string) (json.RawMessage, error) {
 	return json.RawMessage(`{"name":"db","memory_mib":2048}`), nil
 }
 
-func (h *host) Redefine(_ context.Context, name string, patch []byte) (json.RawMessage, error) {
+func (h *host) ChangeDefinition(_ context.Context, name string, patch []byte) (json.RawMessage, error) {
 	h.note("change " + name + " " + string(patch))
 	if strings.Contains(string(patch), "memry") {
 		return nil, api.Errorf(400, "invalid VM definition: line 1, column 2: memry: there is no such field; did you mean memory_mib?")
@@ -238,7 +241,8 @@ func (h *host) Redefine(_ context.Context, name string, patch []byte) (json.RawM
 	return json.RawMessage(`{"name":"db"}`), nil
 }
 
-func (h *host) Rename(_ context.Context, name, to string) (api.VM, error) {
+func (h *host) Rename(_ context.Context, name string, r api.Rename) (api.VM, error) {
+	to := r.Name
 	h.note("rename " + name + " " + to)
 	return api.VM{Name: to}, missing(name)
 }
@@ -248,43 +252,51 @@ func (h *host) Delete(_ context.Context, name string) error {
 	return nil
 }
 
-func (h *host) Forward(_ context.Context, name, method, path string) (vmsock.Reply, error) {
+func (h *host) Act(_ context.Context, name, action string) (api.Outcome, error) {
+	path := "/" + action
 	if err := missing(name); err != nil {
-		return vmsock.Reply{}, err
+		return api.Outcome{}, err
 	}
-	h.note(method + " " + name + path)
+	h.note("POST " + name + path)
 	if h.acting != nil {
 		h.acting()
 	}
 	if path == "/force-start" {
-		return vmsock.Reply{}, api.Errorf(409, "the peer is alive")
+		return api.Outcome{}, api.Errorf(409, "the peer is alive")
 	}
 	if path == "/switchover" && name == "solo" {
-		body := `{"error": "VM \"solo\" can't change hosts: it isn't protected: no other host has a copy that could go on"}`
-		return vmsock.Reply{Status: 409, Type: "application/json", Body: []byte(body)}, nil
+		return api.Outcome{}, api.Errorf(409, `VM "solo" can't change hosts: it isn't protected: no other host has a copy that could go on`)
 	}
-	if method == http.MethodPost {
-		line := map[string]string{
-			"/start": "runs on host a now", "/stop": "is switched off", "/shutdown": "was told to shut down",
-			"/switchover": "runs on host b now, and host a has its copy", "/test-failover": "was dropped on host a, and goes on at host b",
-		}[path]
-		if path == "/shutdown" {
-			h.become(api.VMStatus{Is: api.IsProtected, Line: "is protected"}, api.VMStatus{Is: api.IsStopping, Line: "is being switched off"},
-				api.VMStatus{Is: api.IsStarting, Line: "is starting"}, api.VMStatus{Is: api.IsOff, Line: "is switched off"})
-			if h.deaf {
-				since := time.Date(2026, 1, 2, 14, 2, 0, 0, time.Local)
-				h.become(api.VMStatus{Is: api.IsDeaf, Line: "doesn't shut down: its system hasn't reacted", Since: &since})
-			}
+	line := map[string]string{
+		"/start": "runs on host a now", "/stop": "is switched off", "/shutdown": "was told to shut down",
+		"/switchover": "runs on host b now, and host a has its copy", "/test-failover": "was dropped on host a, and goes on at host b",
+	}[path]
+	if path == "/shutdown" {
+		h.become(api.VMStatus{Is: api.IsProtected, Line: "is protected"}, api.VMStatus{Is: api.IsStopping, Line: "is being switched off"},
+			api.VMStatus{Is: api.IsStarting, Line: "is starting"}, api.VMStatus{Is: api.IsOff, Line: "is switched off"})
+		if h.deaf {
+			since := time.Date(2026, 1, 2, 14, 2, 0, 0, time.Local)
+			h.become(api.VMStatus{Is: api.IsDeaf, Line: "doesn't shut down: its system hasn't reacted", Since: &since})
 		}
-		if h.older {
-			line = ""
-		}
-		return vmsock.Reply{Status: 200, Body: fmt.Appendf(nil, `{"name": %q, "line": %q, "runs_on": "a"}`, name, line)}, nil
 	}
-	return vmsock.Reply{Status: 200, Body: []byte("line 1\r\n\x1b[31mline 2\tred\n")}, nil
+	if h.older {
+		line = ""
+	}
+	return api.Outcome{Line: line, RunsOn: "a", VM: api.VM{Name: name}}, nil
 }
 
-func (h *host) Stream(_ context.Context, name, path string) (*http.Response, error) {
+func (h *host) ConsoleText(_ context.Context, name string) ([]byte, error) {
+	if err := missing(name); err != nil {
+		return nil, err
+	}
+	h.note("GET " + name + "/console")
+	if h.acting != nil {
+		h.acting()
+	}
+	return []byte("line 1\r\n\x1b[31mline 2\tred\n"), nil
+}
+
+func (h *host) Record(_ context.Context, name, path string) (*http.Response, error) {
 	h.asked = append(h.asked, "stream "+name+path)
 	body := h.tape
 	if strings.Contains(path, "for=2m") { // cut
@@ -296,7 +308,11 @@ func (h *host) Stream(_ context.Context, name, path string) (*http.Response, err
 	}, nil
 }
 
-func (h *host) Events(context.Context) []api.Event {
+func (h *host) Events(_ context.Context, since time.Time, vm string, _ bool) []api.Event {
+	return slices.DeleteFunc(slices.Clone(h.allEvents()), func(e api.Event) bool { return e.At.Before(since) || vm != "" && e.VM != vm })
+}
+
+func (h *host) allEvents() []api.Event {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.events != nil {
@@ -405,9 +421,9 @@ func serve(t *testing.T, h *host) served {
 	done := make(chan struct{})
 	services := serveServices(t, h)
 	users, token := cmp.Or(h.users, someUsers(t)), cmp.Or(h.token, "tok")
-	cfg := server.Config{Certificate: cert, Token: token, Password: func() string { return h.password }, Users: users, Backend: h, Services: services, Log: func(string) {}}
-	if !h.older {
-		cfg.Jobs, cfg.Backups, cfg.Snapshots = h, destination{h}, snapshots{h}
+	cfg := server.Config{Certificate: cert, Token: token, Password: func() string { return h.password }, Users: users, Operations: opstest.Table(h, destination{h}, snapshots{h}), Services: services, Log: func(string) {}}
+	if h.older {
+		maps.DeleteFunc(cfg.Operations, func(op *ops.Op, _ any) bool { return op.Section == "backups" })
 	}
 	go func() {
 		server.Serve(ctx, l, cfg)

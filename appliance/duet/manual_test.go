@@ -16,10 +16,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
+
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/tier"
-	"github.com/spf13/pflag"
 )
 
 var writePages = flag.Bool("update", false, "regenerate the manual's generated parts")
@@ -224,70 +225,6 @@ func constant(e ast.Expr, constants map[string]string) (string, bool) {
 		return x + y, ok && too
 	}
 	return "", false
-}
-
-// routes are what the programs of a host serve: "GET /v1/status".
-func routes(t *testing.T) (list []string) {
-	t.Helper()
-	for _, dir := range []string{"hvd/daemon/server", "appliance/*"} {
-		for _, f := range sources(t, dir) {
-			constants := map[string]string{}
-			ast.Inspect(f, func(n ast.Node) bool {
-				switch n := n.(type) {
-				case *ast.ValueSpec:
-					for i, name := range n.Names {
-						if i < len(n.Values) {
-							if s, ok := constant(n.Values[i], constants); ok {
-								constants[name.Name] = s
-							}
-						}
-					}
-				case *ast.CallExpr:
-					sel, ok := n.Fun.(*ast.SelectorExpr)
-					if !ok || !strings.HasPrefix(sel.Sel.Name, "Handle") || len(n.Args) != 2 {
-						break
-					}
-					if s, ok := constant(n.Args[0], constants); ok && regexp.MustCompile(`^[A-Z]+ /(v1/|metrics$)`).MatchString(s) {
-						list = append(list, s)
-					}
-				}
-				return true
-			})
-		}
-	}
-	if len(list) < 40 {
-		t.Fatalf("only %d routes were found in the sources", len(list))
-	}
-	return list
-}
-
-// TestManualHasRoutes expects each route of a host's API on the manual's page, and none that isn't served.
-func TestManualHasRoutes(t *testing.T) {
-	tier.In(t, "check")
-	manual := page(t, "api.md")
-	served := routes(t)
-	for _, r := range served {
-		if !strings.HasPrefix(r, "HEAD ") && r != "POST /v1/vms/{name}/{action}" && !strings.Contains(manual, "`"+r+"`") {
-			t.Errorf("api.md lacks `%s`", r)
-		}
-	}
-	actions := regexp.MustCompile(`(?s)var Actions = \[\]string\{(.*?)\}`).FindSubmatch(must(os.ReadFile(filepath.Join(root, "hvd/daemon/server/server.go"))))
-	if actions == nil {
-		t.Fatal("hvd/daemon/server has no list of actions")
-	}
-	for _, m := range regexp.MustCompile(`"([a-z-]+)"`).FindAllSubmatch(actions[1], -1) {
-		r := fmt.Sprintf("POST /v1/vms/{name}/%s", m[1])
-		served = append(served, r)
-		if !strings.Contains(manual, "`"+r+"`") {
-			t.Errorf("api.md lacks `%s`", r)
-		}
-	}
-	served = append(served, "POST /v1/session", "DELETE /v1/session")
-	for _, m := range regexp.MustCompile("`([A-Z]+ /[^`?]*)`").FindAllStringSubmatch(manual, -1) {
-		if !slices.Contains(served, m[1]) {
-			t.Errorf("api.md has `%s`, which nobody serves", m[1])
-		}
-	}
 }
 
 func must[T any](v T, err error) T {

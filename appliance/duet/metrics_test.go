@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
@@ -53,7 +54,7 @@ func TestCostAndHistory(t *testing.T) {
 	go func() {
 		done <- server.Serve(t.Context(), l, server.Config{
 			Certificate: cert, Token: "tok", Password: func() string { return "" }, Users: someUsers(t),
-			Backend: &host{}, Metrics: meters{http.NotFoundHandler()}, Log: func(string) {},
+			Operations: opstest.Table(&host{}, meters{http.NotFoundHandler()}), Log: func(string) {},
 		})
 	}()
 	t.Cleanup(func() { <-done })

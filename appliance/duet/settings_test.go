@@ -16,6 +16,8 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
@@ -65,7 +67,7 @@ func (c *configured) note(what string, body []byte) {
 	c.asked = append(c.asked, strings.TrimSpace(what+" "+string(body)))
 }
 
-func (c *configured) Configure(_ context.Context, r server.SettingsRequest) (s api.Settings, err error) {
+func (c *configured) Configure(_ context.Context, r ops.SettingsRequest) (s api.Settings, err error) {
 	if r.Action != "get" {
 		c.note(r.Action, r.Patch)
 	}
@@ -80,16 +82,16 @@ func (c *configured) Configure(_ context.Context, r server.SettingsRequest) (s a
 	return s, err
 }
 
-func (c *configured) DiscoverUnits(context.Context, []byte) ([]api.Unit, error) {
+func (c *configured) DiscoverUnits(context.Context, json.RawMessage) ([]api.Unit, error) {
 	return []api.Unit{{Target: "iqn.t", LUN: 1, SizeBytes: 1 << 30}}, nil
 }
 
-func (c *configured) CheckUnit(_ context.Context, unit []byte) (api.UnitCheck, error) {
+func (c *configured) CheckUnit(_ context.Context, unit json.RawMessage) (api.UnitCheck, error) {
 	c.note("check", unit)
 	return api.UnitCheck{Report: api.Report{Verdict: "it isn't formatted"}}, nil
 }
 
-func (c *configured) FormatUnit(_ context.Context, unit []byte) (api.UnitCheck, error) {
+func (c *configured) FormatUnit(_ context.Context, unit json.RawMessage) (api.UnitCheck, error) {
 	c.note("format", unit)
 	return api.UnitCheck{Report: api.Report{OK: true, Verdict: "fine"}}, nil
 }
@@ -170,10 +172,10 @@ func TestScheduleKeepsItsBlanks(t *testing.T) {
 }
 
 // serveSettings serves a host with these settings, and returns the flags that reach it.
-func serveSettings(t *testing.T, s server.Settings) []string {
+func serveSettings(t *testing.T, s any) []string {
 	l := must(net.Listen("tcp", "127.0.0.1:0"))
 	go server.Serve(t.Context(), l, server.Config{
-		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Backend: &host{}, Settings: s, Log: func(string) {},
+		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Operations: opstest.Table(&host{}, s), Log: func(string) {},
 	})
 	return []string{"--host", l.Addr().String(), "--token", "tok"}
 }

@@ -43,7 +43,7 @@ func (h *host) scribble(cluster int) []byte {
 	return slices.Clone(h.guest.content)
 }
 
-func (h *host) SendVM(ctx context.Context, vm, mark string, rate int, send func(context.Context, stream.Source) error) error {
+func (h *host) ReadVM(ctx context.Context, vm, mark string, rate int, send func(context.Context, stream.Source) error) error {
 	if err := missing(vm); err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (s *clusters) Next(ctx context.Context) (stream.Run, error) {
 	return stream.Run{Offset: uint64(offset), Length: stream.Cluster, Data: s.content[offset:][:stream.Cluster]}, nil
 }
 
-func (s snapshots) Receive(ctx context.Context, name string, replace bool, from stream.Source) (api.Job, error) {
+func (s snapshots) WriteVM(ctx context.Context, name string, replace bool, from stream.Source) (api.Job, error) {
 	disk := make([]byte, from.Header().Disks[0].Size)
 	for {
 		r, err := from.Next(ctx)

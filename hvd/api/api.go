@@ -13,86 +13,8 @@
 //
 // All bodies are JSON; an error is {"error": "one line", "reason": "a Reason"}
 // with a status of 4xx (the caller's fault) or 5xx. The token travels as "Authorization: Bearer". The
-// host's page has a session instead, see hvd/daemon/server:
-//
-//	POST   /v1/session                    {"password": "..."} -> a cookie
-//	DELETE /v1/session                    its end
-//
-//	GET    /v1/status                     Status: the pair in words, and what its page shows
-//	GET    /v1/host                       Host
-//	POST   /v1/host/drain                 have all VMs leave, and keep them off; Host
-//	POST   /v1/host/undrain               the end of that; Host
-//	POST   /v1/host/pair                  {"code": "..."} -> pair with the host that shows
-//	                                      that code; {} -> show a new code here; Host
-//	POST   /v1/host/unpair                forget the partner; Host
-//	POST   /v1/host/shutdown?host=NAME    ShutdownRequest: its VMs leave, and it powers off; Shutdown
-//	POST   /v1/pair/shutdown              the same: all guests shut down, and both hosts power off
-//	GET    /v1/host/check                 []Finding
-//	POST   /v1/partner/vms/{name}/{action}   have the partner shutdown, stop or switchover
-//	                                      a VM that runs there
-//	GET    /v1/clock                      Clock: how the host's clock is kept
-//	GET    /v1/logs?since=TIME&program=NAME&last=N&follow=1
-//	                                      LogLine, one a line, oldest first; all of them, or as
-//	                                      LogQuery says
-//	GET    /v1/logs/panics                []Panic: what its kernel said when it died
-//	GET    /v1/backup                     what makes the host this host, a tar file
-//	PUT    /v1/backup                     the same -> Backup: become that host; it restarts
-//	POST   /v1/backup/sealed, /restore    the same for the host's page, encrypted with a passphrase (appliance/backup)
-//	GET    /v1/vms                        []VM, in the order of their names
-//	GET    /v1/vms/{name}                 VM
-//	POST   /v1/vms                        a definition (volume.Definition) -> VM
-//	DELETE /v1/vms/{name}                 a VM that is stopped
-//	GET    /v1/vms/{name}/definition      its definition, as POST /v1/vms takes it back
-//	PATCH  /v1/vms/{name}/definition      a JSON merge patch (RFC 7396) -> the new definition. What both copies
-//	                                      of a guest have in common changes only while the VM is stopped
-//	POST   /v1/vms/{name}/start           start a VM that is stopped; answers when it runs,
-//	                                      here or on the other host, or says why it
-//	                                      doesn't; Outcome, as for all that follow
-//	POST   /v1/vms/{name}/stop            switch it off, now; answers when that is done
-//	POST   /v1/vms/{name}/shutdown        press its power button, once its guest can hear it
-//	POST   /v1/vms/{name}/force-start     start it here although it was the peer's,
-//	                                      which the caller knows to be off
-//	POST   /v1/vms/{name}/switchover      exchange the roles of the hosts, with
-//	                                      nothing lost; answers when that is done
-//	POST   /v1/vms/{name}/unprotect       have it run without a secondary, also after a
-//	                                      restart of both hosts; VM. Both hosts follow
-//	                                      within seconds
-//	POST   /v1/vms/{name}/protect         the end of that; VM
-//	POST   /v1/vms/{name}/test-failover   drop this host's copy, which runs, so that
-//	                                      the other one takes over
-//	GET    /v1/vms/{name}/console         its last console output, text
-//	                                      Upgrade: console; then the stream of
-//	                                      hvd/api/console, to the host where it runs.
-//	                                      Upgrade: websocket; the same for browsers, in
-//	                                      binary messages
-//	GET    /v1/vms/{name}/screen          Upgrade: rfb, or websocket; then the stream of
-//	                                      hvd/screen, to the host where it runs
-//	GET    /v1/vms/{name}/recording?for=60s
-//	                                      its state and its log from now on, as a
-//	                                      stream (hvd/recording)
-//	GET    /v1/vms/{name}/vsock/{port}    Upgrade: vsock; then a raw stream to that
-//	                                      port of the guest
-//	GET    /v1/events?since=TIME&vm=NAME  []Event, oldest first; since that time (RFC
-//	                                      3339), and of that VM, if they are given
-//	GET    /v1/outages                    []Outage, oldest first: when VMs were down or had no
-//	                                      protection, as the events of both hosts show it
-//	GET    /v1/volume                     Report: what the volume and its target are like
-//	GET    /v1/disks                      []Disk, by VM, in the order of the guest's
-//	POST   /v1/vms/{name}/disks/{disk}    DiskSize: add a disk to a VM that is stopped; Disk
-//	DELETE /v1/vms/{name}/disks/{disk}    remove it
-//	POST   /v1/vms/{name}/disks/{disk}/grow      DiskSize; Disk
-//	POST   /v1/vms/{name}/disks/{disk}/copy      DiskName: copy it onto another one, which
-//	                                      is made if it isn't there; Disk
-//	POST   /v1/vms/{name}/disks/{disk}/check?size=BYTES
-//	                                      the first 65,536 bytes of an image and, if it has
-//	                                      more, its last 512 -> ImageCheck: the disk takes it;
-//	                                      else the error that its import would end with
-//	PUT    /v1/vms/{name}/disks/{disk}/content   a raw image becomes its content, and zeros
-//	                                      behind it; Disk. With ?as-is=true any file does;
-//	                                      ?sector_bytes=4096 names the image's sector size
-//	GET    /v1/vms/{name}/disks/{disk}/content   its content
-//
-//	/v1/{service}/...                     what another program of the host answers: hvd/api/service
+// host's page has a session instead. hvd/daemon/ops declares the routes, and api.md of the manual
+// lists them.
 //
 // What is asked of a VM that runs on the other host is passed on to that host:
 // console, screen, recording, vsock, and actions but for switchover and

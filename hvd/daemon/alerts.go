@@ -10,6 +10,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/alert"
 	"github.com/duet-ft/duet/hvd/daemon/internal/notify"
 	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 
 // The calls between the hosts about alerts.
@@ -22,13 +23,14 @@ const (
 // alertCallLimit bounds a call that the partner answers from memory.
 const alertCallLimit = 4 * time.Second
 
-// alerter joins the alerts to the partner and the API. It implements server.Alerts.
+// alerter joins the alerts to the partner and the API.
 type alerter struct {
 	*notify.Service
-	d *instance
+	d    *core
+	host func(context.Context) api.Host
 }
 
-func newAlerter(d *instance) *alerter {
+func newAlerter(d *core, host func(context.Context) api.Host) *alerter {
 	s := notify.New(notify.Config{
 		Host: d.name, HostJSON: d.opt.Config, Log: d.report.LogChange,
 		Tell: func(ctx context.Context, r alert.Report) error {
@@ -46,29 +48,30 @@ func newAlerter(d *instance) *alerter {
 		return s.List().Channels, nil
 	})
 	link.Serve(d.link, callAlertTest, func(ctx context.Context, _ struct{}) ([]api.AlertChannel, error) {
-		return s.Test(ctx, d.Host(ctx)), nil
+		return s.Test(ctx, host(ctx)), nil
 	})
-	return &alerter{s, d}
+	a := &alerter{s, d, host}
+	ops.ListAlerts.Register(d.ops, a.List)
+	ops.TestAlerts.Register(d.ops, a.Test)
+	return a
 }
-
-func (a *alerter) run(ctx context.Context) { a.Run(ctx) }
 
 // observe doesn't take the status's time, which has no monotonic reading.
 func (a *alerter) observe(s api.Status) { a.Observe(time.Now(), s, a.d.report.Events()...) }
 
-// List implements server.Alerts.
+// List implements ops.ListAlerts.
 func (a *alerter) List(ctx context.Context) (api.Alerts, error) {
 	list := a.Service.List()
 	list.Channels = append(list.Channels, a.partnerChannels(ctx, callAlertChannels, alertCallLimit)...)
 	return list, nil
 }
 
-// Test implements server.Alerts. Both hosts try, since either may be the one that is left.
+// Test implements ops.TestAlerts. Both hosts try, since either may be the one that is left.
 func (a *alerter) Test(ctx context.Context) ([]api.AlertChannel, error) {
 	var theirs []api.AlertChannel
 	var partner sync.WaitGroup
 	partner.Go(func() { theirs = a.partnerChannels(ctx, callAlertTest, notify.TestLimit+alertCallLimit) })
-	own := a.Service.Test(ctx, a.d.Host(ctx))
+	own := a.Service.Test(ctx, a.host(ctx))
 	if partner.Wait(); len(own)+len(theirs) == 0 {
 		return nil, api.Refusef(http.StatusConflict, api.ReasonBadSettings,
 			"no channel for alerts is configured: set alerts.mail, alerts.webhook, alerts.syslog or alerts.heartbeat")

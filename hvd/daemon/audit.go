@@ -10,7 +10,6 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/link"
-	"github.com/duet-ft/duet/hvd/daemon/server"
 )
 
 const (
@@ -27,12 +26,6 @@ type auditRange struct {
 	From uint64 `json:"from,omitempty"`
 }
 
-// auditor connects the audit log to the servers and to the partner.
-type auditor struct {
-	d   *instance
-	log *audit.Log
-}
-
 // openAudit opens the log in a directory of its own, which backups of any release leave out.
 func openAudit(o Options) *audit.Log {
 	return audit.Open(filepath.Join(filepath.Dir(o.Events), "audit"), func(line string) { o.Log(api.OneLine(line)) })
@@ -44,41 +37,31 @@ func (l *lasting) closeAudit() {
 	}
 }
 
-func newAuditor(d *instance) *auditor {
-	a := &auditor{d, d.audit}
+func (d *core) serveAuditCalls() {
 	link.Serve(d.link, readAudit, func(_ context.Context, r auditRange) (audit.Page, error) {
-		return a.log.Page(r.AuditQuery, r.From, auditPage), nil
+		return d.audit.Page(r.AuditQuery, r.From, auditPage), nil
 	})
-	return a
 }
 
-// configure connects a server to the audit log.
-func (a *auditor) configure(cfg *server.Config) {
-	cfg.Audit, cfg.PairAudit = a.log, a.ofPair
-	cfg.UserAdded = func(name, role string) { // a change of the pair, so it is an event too
-		a.d.report.Emit(api.EventUser, api.ReasonUserAdded, "", "user", name, "role", role)
-	}
-}
-
-func (a *auditor) ofPair(ctx context.Context, q api.AuditQuery) (both api.AuditLog) {
+func (d *core) auditOfPair(ctx context.Context, q api.AuditQuery) (both api.AuditLog) {
 	byHost := map[string][]api.AuditEntry{}
-	if partner := a.d.link.Partner(); partner != "" {
+	if partner := d.link.Partner(); partner != "" {
 		var err error
-		if byHost[partner], err = a.ofPartner(ctx, q); err != nil {
+		if byHost[partner], err = d.auditOfPartner(ctx, q); err != nil {
 			both.Missing = api.OneLine(fmt.Sprintf("the entries of host %s are missing: %v", partner, err))
 		}
 	}
-	byHost[a.d.name] = a.log.List(q)
+	byHost[d.name] = d.audit.List(q)
 	both.Entries = audit.Merge(q, byHost)
 	return both
 }
 
-func (a *auditor) ofPartner(ctx context.Context, q api.AuditQuery) (list []api.AuditEntry, err error) {
+func (d *core) auditOfPartner(ctx context.Context, q api.AuditQuery) (list []api.AuditEntry, err error) {
 	ctx, cancel := context.WithTimeout(ctx, auditLimit)
 	defer cancel()
 	ask := auditRange{AuditQuery: q}
 	for range maxAuditPages {
-		page, err := link.Call[audit.Page](ctx, a.d.link, readAudit, ask)
+		page, err := link.Call[audit.Page](ctx, d.link, readAudit, ask)
 		var refusal *api.Error
 		switch list = append(list, page.Entries...); {
 		case ctx.Err() != nil, errors.As(err, &refusal) && refusal.Reason == api.ReasonPartnerDown:

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 
 	"github.com/duet-ft/duet/ftlink/pair"
@@ -23,7 +24,22 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// Host implements server.Backend.
+// registerHost adds the operations on the host as a whole.
+func (d *instance) registerHost() {
+	ops.GetStatus.Register(d.ops, d.Status)
+	ops.GetHost.Register(d.ops, d.Host)
+	ops.CheckHost.Register(d.ops, d.Check)
+	ops.PairHost.Register(d.ops, d.Pair)
+	ops.UnpairHost.Register(d.ops, d.Unpair)
+	ops.DrainHost.Register(d.ops, func(ctx context.Context, force bool) (api.Host, error) { return d.Drain(ctx, true, force) })
+	ops.UndrainHost.Register(d.ops, func(ctx context.Context) (api.Host, error) { return d.Drain(ctx, false, false) })
+	ops.GetVolume.Register(d.ops, d.Volume)
+	ops.MeasureSpeed.Register(d.ops, d.speed)
+	ops.ListVMs.Register(d.ops, d.VMs)
+	ops.OrderPartner.Register(d.ops, d.Order)
+}
+
+// Host implements ops.GetHost.
 func (d *instance) Host(context.Context) api.Host {
 	volume, link, known := d.volume.State(), d.link.State(), d.config().Peer
 	hardware, kvm := d.kvm.state()
@@ -91,8 +107,8 @@ func apart(own string, partner *api.Partner) string {
 		partner.Name, partner.Volume, own)
 }
 
-// Volume implements server.Backend.
-func (d *instance) Volume(ctx context.Context) (api.Report, error) {
+// Volume implements ops.GetVolume.
+func (d *core) Volume(ctx context.Context) (api.Report, error) {
 	blocks, err := d.volume.Blocks()
 	if err != nil {
 		return api.Report{}, err
@@ -109,30 +125,30 @@ func (d *instance) Volume(ctx context.Context) (api.Report, error) {
 	return r, storage.Refusal(err)
 }
 
-// Outages implements server.Backend: those that this host's events show, and those that its partner told last. A VM's outage is
+// Outages implements ops.ListOutages: those that this host's events show, and those that its partner told last. A VM's outage is
 // only in the events of the host that ran it.
-func (d *instance) Outages(ctx context.Context) []api.Outage {
+func (d *core) Outages(ctx context.Context) []api.Outage {
 	d.fleet.Collect(ctx)
 	return eventtext.Join(d.OwnOutages(), d.link.State().Outages)
 }
 
-// Order implements server.Backend.
-func (d *instance) Order(ctx context.Context, vm, action string) error {
+// Order implements ops.OrderPartner.
+func (d *core) Order(ctx context.Context, vm, action string) error {
 	_, err := d.link.Order(ctx, vm, action)
 	return err
 }
 
-// Pair implements server.Backend.
+// Pair implements ops.PairHost.
 func (d *instance) Pair(ctx context.Context, code string) (api.Host, error) {
-	if err := d.pair(ctx, code); err != nil {
+	if err := d.pairer.pair(ctx, code); err != nil {
 		return api.Host{}, err
 	}
 	return d.Host(ctx), nil
 }
 
-// Unpair implements server.Backend.
+// Unpair implements ops.UnpairHost.
 func (d *instance) Unpair(ctx context.Context) (api.Host, error) {
-	if err := d.unpair(); err != nil {
+	if err := d.pairer.unpair(); err != nil {
 		return api.Host{}, err
 	}
 	return d.Host(ctx), nil
@@ -157,12 +173,12 @@ func (d *instance) Self(ctx context.Context) api.Partner {
 }
 
 // OwnOutages implements link.Host.
-func (d *instance) OwnOutages() []api.Outage {
+func (d *core) OwnOutages() []api.Outage {
 	return eventtext.Outages(d.report.Events(), d.link.Partner())
 }
 
 // Learned implements link.Host. The VMs' processes know what the partner's release can do.
-func (d *instance) Learned(now api.Partner) {
+func (d *core) Learned(now api.Partner) {
 	for _, c := range now.VMs {
 		if own := d.fleet.Find(c.Name); own != nil && c.Live {
 			own.Pressed(c.PowerButton) // for when the VM goes on here
@@ -185,7 +201,7 @@ func (d *instance) Learned(now api.Partner) {
 
 // partnerAbilities is what both hosts can do for good: one whose update is on trial may return to
 // a release that can't read the newest definitions.
-func (d *instance) partnerAbilities() hostcfg.Abilities {
+func (d *core) partnerAbilities() hostcfg.Abilities {
 	all := hostcfg.Abilities{Machine: machine.Version, Jails: true, CPUs: volume.MaxCPUs, Definitions: volume.DefinitionsVersion}
 	can := hostcfg.PartnerAbilities(d.opt.Config, d.config().Peer, all)
 	if !d.releaseStays() {
@@ -205,7 +221,7 @@ func station(p api.Partner) hostcfg.Station {
 }
 
 // Obey implements link.Host.
-func (d *instance) Obey(ctx context.Context, vm, action string) error {
+func (d *core) Obey(ctx context.Context, vm, action string) error {
 	_, err := d.Act(server.FromPartner(ctx), vm, action)
 	return err
 }

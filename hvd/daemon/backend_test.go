@@ -28,7 +28,7 @@ func TestSilentVM(t *testing.T) {
 	}
 	d := h.startInstance(t)
 	h.eventually(t, "VM silent is silent", func() bool { v, err := d.VM(t.Context(), "silent"); return err == nil && v.Silent })
-	if err := d.guarded(); err == nil || !strings.Contains(err.Error(), "VM silent may be in lockstep") {
+	if err := d.pairer.guarded(); err == nil || !strings.Contains(err.Error(), "VM silent may be in lockstep") {
 		t.Errorf("its host may get another partner: %v", err)
 	}
 }
@@ -45,9 +45,10 @@ func TestStartWaits(t *testing.T) {
 	h.ready(t, h.client(t, "s3cret"), "db", "root")
 	done := make(chan error, 1)
 	go func() {
-		r, err := d.Forward(t.Context(), "db", "POST", "/start")
-		if want := `{"line":"runs on host a now","runs_on":"a","name":"db"`; err == nil && !strings.HasPrefix(string(r.Body), want) {
-			err = fmt.Errorf("%s, want %s", r.Body, want)
+		r, err := d.Act(t.Context(), "db", "start")
+		body, _ := json.Marshal(r)
+		if want := `{"line":"runs on host a now","runs_on":"a","name":"db"`; err == nil && !strings.HasPrefix(string(body), want) {
+			err = fmt.Errorf("%s, want %s", body, want)
 		}
 		done <- err
 	}()

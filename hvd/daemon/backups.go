@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups/schedule"
 	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
@@ -24,20 +25,24 @@ const backupPolls = 40
 // backupPair implements backups.Pair.
 type backupPair struct {
 	*disks.Snapshots
-	d *instance
+	d *core
 }
 
-func newBackups(d *instance) *backups.Service {
+func newBackups(d *core, snapshots *disks.Snapshots) *backups.Service {
 	s := backups.New(backups.Config{
-		Pair: backupPair{d.snapshots, d}, Jobs: d.jobs.Table, Open: remote.Open,
+		Pair: backupPair{snapshots, d}, Jobs: d.jobs.Table, Open: remote.Open,
 		Settings: func() (*hostcfg.Backup, error) { return hostcfg.LoadBackup(d.opt.Config) },
 		Pause:    backupPolls * d.opt.Poll, Now: time.Now, Log: d.report.LogChange,
 	})
 	link.Serve(d.link, callBackupReport, func(context.Context, struct{}) (schedule.Report, error) { return s.Report(), nil })
+	ops.ListVMBackups.Register(d.ops, s.List)
+	ops.BackUpVM.Register(d.ops, s.BackUp)
+	ops.VerifyBackups.Register(d.ops, s.Verify)
+	ops.RestoreVM.Register(d.ops, s.Restore)
 	return s
 }
 
-func (d *instance) observeBackups(s api.Status) { d.backups.Observe(s, d.meter.idOf) }
+func (d *instance) observeBackups(s api.Status) { d.backups.Observe(s, d.idOf) }
 
 func (p backupPair) Origin() (string, error) {
 	v, err := p.d.volume.Volume()
@@ -51,7 +56,7 @@ func (p backupPair) UUID(ctx context.Context, vm string) (string, error) {
 	if _, err := p.d.VM(ctx, vm); err != nil {
 		return "", err
 	}
-	if id := p.d.meter.idOf(vm); id != "" {
+	if id := p.d.idOf(vm); id != "" {
 		return id, nil
 	}
 	return "", api.Errorf(http.StatusNotFound, "VM %s was deleted a moment ago", vm)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/alive"
 	"github.com/duet-ft/duet/hvd/api"
@@ -19,7 +21,6 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/hostcfg"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -55,7 +56,7 @@ func (d *instance) facts() checkup.Facts {
 	if beside := d.beside.Load(); beside != nil {
 		f.Beside = *beside
 	}
-	if u := d.components.update.Load(); u != nil && u.Failed {
+	if u := d.update.Load(); u != nil && u.Failed {
 		f.Update = u.Last
 	}
 	f.Beside = append(d.power.findings(), f.Beside...)
@@ -104,7 +105,7 @@ func (d *instance) facts() checkup.Facts {
 	return f
 }
 
-// Check implements server.Backend.
+// Check implements ops.CheckHost.
 func (d *instance) Check(ctx context.Context) []api.Finding {
 	f := d.facts()
 	if server.ByViewer(ctx) {
@@ -170,7 +171,7 @@ func (d *instance) keepBeside(ctx context.Context) {
 		ask, cancel := context.WithTimeout(ctx, besideLimit)
 		list := service.Check(ask, d.opt.Services)
 		if u, err := service.Update(ask, d.opt.Services); err == nil { // else the last answer holds
-			d.components.update.Store(&u)
+			d.update.Store(&u)
 		}
 		cancel()
 		d.beside.Store(&list)

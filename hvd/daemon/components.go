@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -31,9 +30,9 @@ const (
 // components caches what the status needs and can't wait for. Each source has its own goroutine,
 // so that a hung /perm, target or partner holds up only its own facts.
 type components struct {
-	d       *instance
-	update  atomic.Pointer[api.Update] // the update service's last answer
-	reading chan struct{}              // full while switchedOff reads the volume
+	d       *core
+	facts   func() checkup.Facts
+	reading chan struct{} // full while switchedOff reads the volume
 
 	mu         sync.Mutex // guards what follows; slices and maps are replaced, never changed
 	checked    []api.Component
@@ -47,10 +46,10 @@ type components struct {
 	session    *time.Time // link.State.Since of the session that brought the report
 }
 
-func newComponents(d *instance) *components {
-	c := &components{d: d, reading: make(chan struct{}, 1)}
+func newComponents(d *core, host func(context.Context) api.Host, facts func() checkup.Facts) *components {
+	c := &components{d: d, facts: facts, reading: make(chan struct{}, 1)}
 	link.Serve(d.link, componentsCall, func(ctx context.Context, _ struct{}) ([]api.Component, error) {
-		f := status.Facts{Host: d.Host(ctx)}
+		f := status.Facts{Host: host(ctx)}
 		c.fill(&f)
 		return f.Own(), nil
 	})
@@ -71,7 +70,7 @@ func (c *components) run(ctx context.Context) {
 }
 
 func (c *components) check(context.Context) int {
-	checked := checkup.Components(c.d.facts())
+	checked := checkup.Components(c.facts())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.checked = checked

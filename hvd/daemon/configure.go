@@ -3,18 +3,22 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/link"
-	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -31,7 +35,24 @@ const probeLimit = 20 * time.Second
 
 func invalid(err error) error { return api.Errorf(http.StatusBadRequest, "%v", err) }
 
-func (d *instance) serveSettingsCalls() {
+// configurer changes the host's settings, and keeps those of the pair alike on both hosts.
+type configurer struct {
+	*core
+	sharing *sharing
+	pairer  *pairer
+	facts   func() checkup.Facts
+	reloads map[string]func() // by the part of the settings that has changed
+
+	restart       chan struct{} // see restartSoon
+	restartWanted atomic.Bool
+	visiting      sync.Mutex // see visit
+}
+
+func (d *configurer) register() {
+	ops.RegisterSettings(d.ops, d.Configure)
+	ops.DiscoverUnits.Register(d.ops, d.DiscoverUnits)
+	ops.CheckUnit.Register(d.ops, d.CheckUnit)
+	ops.FormatUnit.Register(d.ops, d.FormatUnit)
 	link.Serve(d.link, callSettings, d.configureHere)
 	link.Serve(d.link, callShared, func(ctx context.Context, theirs map[string]hostset.Entry) (sharedReply, error) {
 		reply := sharedReply{Note: d.adoptShared(ctx, theirs)}
@@ -39,16 +60,16 @@ func (d *instance) serveSettingsCalls() {
 		return reply, nil
 	})
 	link.Serve(d.link, callRename, func(_ context.Context, name string) (struct{}, error) {
-		err := d.renamePeer(name)
+		err := d.pairer.renamePeer(name)
 		if err == nil { // adopting it ends the session that carries the answer
-			time.AfterFunc(answerGrace, func() { d.adopt(true) })
+			time.AfterFunc(answerGrace, func() { d.pairer.adopt(true) })
 		}
 		return struct{}{}, err
 	})
 }
 
-// Configure implements server.Settings.
-func (d *instance) Configure(ctx context.Context, r server.SettingsRequest) (api.Settings, error) {
+// Configure carries out a request, here or on the partner.
+func (d *configurer) Configure(ctx context.Context, r ops.SettingsRequest) (api.Settings, error) {
 	switch host := strings.ToLower(strings.TrimSpace(r.Host)); {
 	case host == "" || host == d.name:
 		return d.configureHere(ctx, r)
@@ -64,12 +85,13 @@ func (d *instance) Configure(ctx context.Context, r server.SettingsRequest) (api
 
 // reachPartner tries the partner's API over the management network. The direct cable carries a
 // confirmation also to a host that is cut off.
-func (d *instance) reachPartner(ctx context.Context) error {
-	theirs, err := link.Call[api.Settings](ctx, d.link, callSettings, server.SettingsRequest{Action: "get"})
+func (d *configurer) reachPartner(ctx context.Context) error {
+	theirs, err := link.Call[api.Settings](ctx, d.link, callSettings, ops.SettingsRequest{Action: "get"})
 	if err != nil {
 		return err
 	}
-	fingerprint := d.Host(ctx).PeerFingerprint
+	key, _ := hex.DecodeString(d.peerKey()) // hostcfg has checked it
+	fingerprint := api.Fingerprint(key)
 	ctx, cancel := context.WithTimeout(ctx, probeLimit)
 	defer cancel()
 	for _, address := range theirs.Addresses {
@@ -84,7 +106,7 @@ func (d *instance) reachPartner(ctx context.Context) error {
 		d.name, theirs.Host, cmp.Or(strings.Join(theirs.Addresses, ", "), "no address"))
 }
 
-func (d *instance) configureHere(ctx context.Context, r server.SettingsRequest) (api.Settings, error) {
+func (d *configurer) configureHere(ctx context.Context, r ops.SettingsRequest) (api.Settings, error) {
 	var err error
 	switch r.Action {
 	case "get":
@@ -111,7 +133,7 @@ func (d *instance) configureHere(ctx context.Context, r server.SettingsRequest) 
 }
 
 // withStore runs do with the store locked.
-func withStore[T any](d *instance, do func(s *hostset.Store) T) T {
+func withStore[T any](d *configurer, do func(s *hostset.Store) T) T {
 	d.storeMu.Lock()
 	defer d.storeMu.Unlock()
 	defer d.publish()
@@ -119,7 +141,7 @@ func withStore[T any](d *instance, do func(s *hostset.Store) T) T {
 }
 
 // described tells the settings; with a plan, as they are after it.
-func (d *instance) described(p *hostset.Plan, note string) api.Settings {
+func (d *configurer) described(p *hostset.Plan, note string) api.Settings {
 	out := withStore(d, func(s *hostset.Store) api.Settings { return s.Describe(p, time.Now()) })
 	out.Host, out.Ports, out.Addresses, out.Note = d.name, d.ports(), append([]string{}, d.opt.Addresses()...), note
 	if d.restarting() {
@@ -135,7 +157,7 @@ func appliesNow(s *api.Settings) {
 	}
 }
 
-func (d *instance) ports() []api.NetworkPort {
+func (d *configurer) ports() []api.NetworkPort {
 	ports := []api.NetworkPort{}
 	for _, n := range d.facts().NICs {
 		ports = append(ports, api.NetworkPort{Name: n.Name, MAC: n.MAC, Carrier: n.Carrier, Use: n.Use})
@@ -143,7 +165,7 @@ func (d *instance) ports() []api.NetworkPort {
 	return ports
 }
 
-func (d *instance) checkFacts() hostset.Facts {
+func (d *configurer) checkFacts() hostset.Facts {
 	f := hostset.Facts{Now: time.Now(), Ports: d.ports()}
 	if peer := d.config().Peer; peer != nil { // also of a partner that is off
 		f.Taken = hostcfg.PartnerStation(d.opt.Config, peer).Addresses
@@ -152,7 +174,7 @@ func (d *instance) checkFacts() hostset.Facts {
 }
 
 // vacant reports whether no VM runs on this host, or has a replica here.
-func (d *instance) vacant(ctx context.Context) bool {
+func (d *core) vacant(ctx context.Context) bool {
 	for _, v := range d.fleet.List() {
 		if v.State(ctx).Here() != api.HereNothing {
 			return false
@@ -161,7 +183,7 @@ func (d *instance) vacant(ctx context.Context) bool {
 	return true
 }
 
-func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) (api.Settings, error) {
+func (d *configurer) patchSettings(ctx context.Context, r ops.SettingsRequest) (api.Settings, error) {
 	facts, vacant := d.checkFacts(), d.vacant(ctx)
 	var p hostset.Plan
 	plan := func(s *hostset.Store) error {
@@ -232,7 +254,7 @@ func (d *instance) patchSettings(ctx context.Context, r server.SettingsRequest) 
 }
 
 // probe refuses a change that is well formed, and can be seen not to work.
-func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant, alone bool) error {
+func (d *configurer) probe(ctx context.Context, p hostset.Plan, vacant, alone bool) error {
 	cfg, err := p.Next.Config()
 	if err != nil {
 		return err
@@ -274,7 +296,7 @@ func (d *instance) probe(ctx context.Context, p hostset.Plan, vacant, alone bool
 	return nil
 }
 
-func (d *instance) updateOnTrial(ctx context.Context) bool {
+func (d *configurer) updateOnTrial(ctx context.Context) bool {
 	host := service.Dial(d.opt.Services)
 	defer host.Close()
 	u, err := host.Update(ctx)
@@ -282,7 +304,7 @@ func (d *instance) updateOnTrial(ctx context.Context) bool {
 }
 
 // changed makes the live settings count. The store is locked.
-func (d *instance) changed(diff hostset.Values) {
+func (d *configurer) changed(diff hostset.Values) {
 	if len(diff) == 0 {
 		return
 	}
@@ -290,18 +312,17 @@ func (d *instance) changed(diff hostset.Values) {
 	if err := errors.Join(d.reload(), d.loadCredentials(d.opt, d.config(), d.report.Log)); err != nil {
 		d.report.Log(err.Error())
 	}
-	if diff.Has(hostset.Alerts) {
-		d.alerter.Reload()
-	}
-	if diff.Has(hostset.Backup) {
-		d.backups.Reload()
+	for part, reload := range d.reloads {
+		if diff.Has(part) {
+			reload()
+		}
 	}
 	d.volume.Wake()
 }
 
 // restartWithStaged applies the staged settings: at once if no VM is here, else by the restart that
 // has the VMs leave first.
-func (d *instance) restartWithStaged(ctx context.Context) error {
+func (d *configurer) restartWithStaged(ctx context.Context) error {
 	if withStore(d, func(s *hostset.Store) bool { return len(s.Staged) > 0 }) && d.vacant(ctx) {
 		d.restartSoon()
 		return nil
@@ -316,7 +337,7 @@ func (d *instance) restartWithStaged(ctx context.Context) error {
 }
 
 // shownPassword is the password for the console: only one that the host has made itself.
-func (d *instance) shownPassword() string {
+func (d *core) shownPassword() string {
 	if d.passwordChosen.Load() {
 		return ""
 	}
@@ -324,4 +345,4 @@ func (d *instance) shownPassword() string {
 }
 
 // settingsWarnings tell of changes that aren't complete.
-func (d *instance) settingsWarnings() []string { return slices.Clone(*d.unfinished.Load()) }
+func (d *core) settingsWarnings() []string { return slices.Clone(*d.unfinished.Load()) }

@@ -220,8 +220,8 @@ func Run(ctx context.Context, o Options) error {
 		}
 		life, end := context.WithCancel(ctx)
 		var both sync.WaitGroup
-		both.Go(func() { d.watchConfig(life, end) })
-		both.Go(func() { d.keepSettings(life, end) })
+		both.Go(func() { d.configurer.watchConfig(life, end) })
+		both.Go(func() { d.configurer.keepSettings(life, end) })
 		d.run(life)
 		end()
 		both.Wait()

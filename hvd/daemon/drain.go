@@ -8,14 +8,15 @@ import (
 	"os"
 	"strings"
 
+	"github.com/google/renameio/v2"
+
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/hostcfg"
-	"github.com/google/renameio/v2"
 )
 
-// Drain implements server.Backend. What is asked for is kept in a file beside host.json, which the VMs' processes read
+// Drain implements ops.DrainHost and ops.UndrainHost. What is asked for is kept in a file beside host.json, which the VMs' processes read
 // when they start; those that run are told.
 func (d *instance) Drain(ctx context.Context, on, force bool) (api.Host, error) {
 	if err := d.power.mayChangeDrain(); err != nil {
@@ -53,11 +54,11 @@ func (d *instance) Drain(ctx context.Context, on, force bool) (api.Host, error) 
 }
 
 // drained reports whether the host is: for a user, or until it has powered off.
-func (d *instance) drained() bool { return d.settings.drained() || d.power.state().Drained }
+func (d *core) drained() bool { return d.settings.drained() || d.drainedToShutDown.Load() }
 
 // stuck says which VMs can't leave this host, as things are; empty if all can. The host is drained all the same: what can leave does,
 // and what stays is to be shut down.
-func (d *instance) stuck(ctx context.Context) string {
+func (d *core) stuck(ctx context.Context) string {
 	var chosen, alone []string
 	vms, _ := d.VMs(ctx) // if they aren't known, none runs
 	for _, now := range vms {
@@ -83,7 +84,7 @@ func (d *instance) stuck(ctx context.Context) string {
 }
 
 // noRefuge says why no VM gets a copy on another host now; empty if it does.
-func (d *instance) noRefuge() string {
+func (d *core) noRefuge() string {
 	peer, link := d.config().Peer, d.link.State()
 	switch {
 	case peer == nil:

@@ -9,6 +9,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 
 const (
@@ -32,17 +33,23 @@ type eventPage struct {
 	More   bool        `json:"more,omitempty"`
 }
 
-// Events implements server.Backend.
-func (d *instance) Events(ctx context.Context) []api.Event {
+// Events implements ops.ListEvents.
+func (d *core) Events(ctx context.Context, since time.Time, vm string, pair bool) []api.Event {
 	d.fleet.Collect(ctx)
 	partner, list := d.link.Partner(), d.report.Events()
 	for i, e := range list {
 		list[i] = eventtext.Explain(e, partner)
 	}
-	return list
+	if pair {
+		list = append(list, d.partnerEvents(ctx, since)...)
+		slices.SortStableFunc(list, func(a, b api.Event) int { return a.At.Compare(b.At) })
+	}
+	return slices.DeleteFunc(list, func(e api.Event) bool { return e.At.Before(since) || vm != "" && e.VM != vm })
 }
 
-func (d *instance) serveEventCalls() {
+func (d *core) registerEvents() {
+	ops.ListEvents.Register(d.ops, d.Events)
+	ops.ListOutages.Register(d.ops, d.Outages)
 	link.Serve(d.link, readEvents, func(_ context.Context, r eventRange) (page eventPage, _ error) {
 		room := link.MaxCall - 100
 		for _, e := range slices.Backward(d.report.Events()) {
@@ -65,7 +72,7 @@ func (d *instance) serveEventCalls() {
 
 // partnerEvents returns the partner's events since a time, oldest first. Of a partner that is slow
 // it returns the newest, and of one that is down or has an older release none.
-func (d *instance) partnerEvents(ctx context.Context, since time.Time) (list []api.Event) {
+func (d *core) partnerEvents(ctx context.Context, since time.Time) (list []api.Event) {
 	ctx, cancel := context.WithTimeout(ctx, eventsLimit)
 	defer cancel()
 	ask := eventRange{Since: since}

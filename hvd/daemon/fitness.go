@@ -119,7 +119,7 @@ func (d *instance) judgeFitness(start time.Time) (report wire.Fitness, leave boo
 }
 
 // handOver switches a VM over if it runs here with a replica, and returns when to look at it again.
-func (d *instance) handOver(ctx context.Context, v *fleet.VM, report wire.Fitness) (pause time.Duration) {
+func (d *core) handOver(ctx context.Context, v *fleet.VM, report wire.Fitness) (pause time.Duration) {
 	if s := v.State(ctx); !s.Live || !s.Protected {
 		return min(time.Second, d.opt.Poll)
 	}
@@ -140,14 +140,14 @@ func (d *instance) handOver(ctx context.Context, v *fleet.VM, report wire.Fitnes
 }
 
 // hasStoragePort reports whether there is a way to the volume beside the VMs' network.
-func (d *instance) hasStoragePort() bool {
+func (d *core) hasStoragePort() bool {
 	nics, _ := platform.UsedNICs(d.config(), d.opt.NICs())
 	return slices.ContainsFunc(nics, func(n checkup.NIC) bool { return n.Use == platform.Storage && n.Carrier })
 }
 
 // mayDrain refuses a drain that would move VMs to a worse host. Updates drain with nobody watching;
 // they retry.
-func (d *instance) mayDrain(ctx context.Context) error {
+func (d *core) mayDrain(ctx context.Context) error {
 	other := d.link.State().Fitness
 	if !fitness.Worse(d.link.OwnFitness(), other) || d.drained() {
 		return nil

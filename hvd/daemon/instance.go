@@ -23,6 +23,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/login"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
@@ -40,9 +41,10 @@ const collectEvery = 2 * time.Second
 // briefEvery is how often they are told what is new to them, unless Options.Poll is shorter.
 const briefEvery = time.Second
 
-// instance is the daemon with one host.json. It implements server.Backend.
-type instance struct {
+// core is what the parts of the daemon share. A part gets anything else as an argument.
+type core struct {
 	opt Options
+	ops ops.Table // each part registers its own
 	identity
 	*settings
 	report *journal.Reporter
@@ -51,26 +53,31 @@ type instance struct {
 	fleet       *fleet.Fleet
 	volume      *storage.Session
 	*disks.Jobs // on the VMs' disks
+	jobs        *pairJobs
 	surveyor    survey.Surveyor
 	link        *link.Link
 	*vms.Definitions
 	*vms.Actions
-	*pairer
-	health        health
-	sharing       *sharing
-	writeErrors   *writeErrors
-	power         *power
-	jobs          *pairJobs
-	snapshots     *disks.Snapshots
-	backups       *backups.Service
-	components    *components
-	alerter       *alerter
-	meter         *meter
-	auditor       *auditor
-	restart       chan struct{} // see restartSoon
-	restartWanted atomic.Bool
-	visiting      sync.Mutex                    // see visit
-	beside        atomic.Pointer[[]api.Finding] // by the programs beside the daemon
+
+	listed            atomic.Pointer[listing]    // the latest
+	update            atomic.Pointer[api.Update] // the update service's last answer
+	drainedToShutDown atomic.Bool
+}
+
+// instance is the daemon with one host.json. It makes and runs the parts, and sums up their state.
+type instance struct {
+	*core
+	pairer      *pairer
+	configurer  *configurer
+	health      health
+	sharing     *sharing
+	writeErrors *writeErrors
+	power       *power
+	backups     *backups.Service
+	components  *components
+	alerter     *alerter
+	meter       *meter
+	beside      atomic.Pointer[[]api.Finding] // by the programs beside the daemon
 }
 
 // lasting is what outlives an instance, so that a change of the settings logs nobody out.
@@ -87,16 +94,17 @@ type lasting struct {
 }
 
 func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, error) {
-	d := &instance{opt: o, lasting: kept, restart: make(chan struct{}, 1)}
+	d := &instance{core: &core{opt: o, ops: ops.Table{}, lasting: kept}}
+	d.configurer = &configurer{core: d.core, facts: d.facts, restart: make(chan struct{}, 1)}
 	log := func(line string) { o.Log(api.OneLine(line)) }
 	d.loadKey(o, log)
-	undone := d.applyStaged(log)
+	undone := d.configurer.applyStaged(log)
 	d.settings = readSettings(o.Config)
 	if err := d.identify(o, d.config(), log); err != nil {
 		return nil, err
 	}
 	d.report = journal.NewReporter(d.name, events, o.Log)
-	d.reportUndone(undone)
+	d.configurer.reportUndone(undone)
 	if kept.users == nil {
 		kept.users = loadUsers(o.Key, d.report.Log)
 		kept.sessions = login.New(func() string { return readPassword(o.Password) })
@@ -118,17 +126,17 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	var tender disks.Tender
 	d.volume = storage.New(storage.Config{
 		Settings: d.config, Open: o.Open, Report: d.report, Poll: o.Poll, Retry: o.Retry,
-		Unnamed: func() { d.takeOffer() }, GiveUp: func(final bool) { d.Cancel(final) }, Extents: d.extentsAllowed,
+		Unnamed: func() { d.pairer.takeOffer() }, GiveUp: func(final bool) { d.Cancel(final) }, Extents: d.extentsAllowed,
 		Defined: func(ctx context.Context, v *volume.Volume, c volume.Contents) {
 			hardware, kvm := d.kvm.state()
-			if d.onTrial() || d.restarting() { // so that the change can be undone at any time
+			if d.onTrial() || d.configurer.restarting() { // so that the change can be undone at any time
 				kvm = fleet.Unconfirmed
 			}
 			d.fleet.Follow(c, kvm, hardware.MemoryMiB)
 			tender.Tend(ctx, d.Jobs, v, c)
 		},
 	})
-	d.jobs = newPairJobs(d)
+	d.jobs = newPairJobs(d.core)
 	d.Jobs = disks.New(disks.Config{
 		Jobs: d.jobs.Table, Extents: d.extentsAllowed, Publish: d.publishDisks, StopPartnerReading: d.stopPartnerReading,
 		Volume: d.volume, Partner: d.link, Report: d.report, Keeper: define.Keeper(nexus.Initiator(d.name)), StaleAfter: o.StaleAfter,
@@ -138,7 +146,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 		},
 	})
 	d.Definitions, d.Actions = vms.New(vms.Config{
-		Host: d.name, Certificate: &d.cert, Settings: d.config, Drained: d.drained, Status: d.Status, EndTrial: d.confirmForStart,
+		Host: d.name, Certificate: &d.cert, Settings: d.config, Drained: d.drained, Status: d.Status, EndTrial: d.configurer.confirmForStart,
 		Memory:    func() int { hardware, _ := d.kvm.state(); return hardware.MemoryMiB },
 		CPUs:      d.kvm.cpus,
 		LacksOfV3: func() string { hardware, _ := d.kvm.state(); return hardware.LacksOfV3 },
@@ -146,14 +154,23 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 		Report:    d.report, Fleet: d.fleet, Volume: d.volume, Disks: d.Jobs, Link: d.link,
 	})
 	d.pairer = &pairer{identity: &d.identity, settings: d.settings, report: d.report, fleet: d.fleet, volume: d.volume, link: d.link, nics: o.NICs}
-	d.power, d.snapshots = newPower(d), newSnapshots(d)
-	d.backups = newBackups(d)
-	d.components, d.alerter, d.meter, d.auditor = newComponents(d), newAlerter(d), newMeter(d), newAuditor(d)
-	d.sharing, d.writeErrors = newSharing(d), newWriteErrors(d)
+	d.addParts()
+	return d, d.pairer.search()
+}
+
+func (d *instance) addParts() {
+	d.components, d.alerter, d.meter = newComponents(d.core, d.Host, d.facts), newAlerter(d.core, d.Host), newMeter(d.core, d.Status)
+	d.power, d.backups = newPower(d.core, d.meter.close), newBackups(d.core, newSnapshots(d.core))
+	d.sharing, d.writeErrors = newSharing(d.core), newWriteErrors(d.core)
+	d.configurer.sharing, d.configurer.pairer = d.sharing, d.pairer
+	d.configurer.reloads = map[string]func(){hostset.Alerts: d.alerter.Reload, hostset.Backup: d.backups.Reload}
+	d.configurer.register()
+	d.Jobs.Register(d.ops)
+	d.Actions.Register(d.ops)
+	d.registerHost()
+	d.serveAuditCalls()
+	d.registerEvents()
 	d.serveUserCalls()
-	d.serveSettingsCalls()
-	d.serveEventCalls()
-	return d, d.search()
 }
 
 // run serves until ctx ends; then all VM processes are gone.
@@ -190,11 +207,11 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.keepFit(ctx) })
 	all.Go(func() { d.power.run(ctx) })
 	all.Go(func() { d.syncUsers(ctx) })
-	all.Go(func() { d.keepShared(ctx) })
+	all.Go(func() { d.configurer.keepShared(ctx) })
 	all.Go(func() { d.keepBeside(ctx) })
 	all.Go(func() { d.keepScreen(ctx) })
 	all.Go(func() { d.components.run(ctx) })
-	all.Go(func() { d.alerter.run(ctx) })
+	all.Go(func() { d.alerter.Run(ctx) })
 	all.Go(func() { d.meter.run(ctx) })
 	all.Go(func() { d.backups.Run(ctx) })
 	all.Go(func() { d.monitor(ctx, d.alerter.observe, d.meter.observe, d.observeBackups) })
@@ -261,12 +278,13 @@ func (d *instance) serve(ctx context.Context, name, token string, listen func() 
 }
 
 func (d *instance) serverConfig(token string) server.Config {
-	cfg := server.Config{
-		Current:  func() (string, *tls.Certificate) { c := d.credentials(); return c.token, &c.browsers },
-		Sessions: d.sessions, Settings: d,
-		Certificate: d.cert, Token: token, Password: d.password, Backend: d, Services: d.opt.Services, Log: d.report.Log,
-		Users: d.users, Speed: d.speed, Power: d.power, Alerts: d.alerter, Metrics: d.meter,
-		PartnerEvents: d.partnerEvents, Jobs: d.jobs, Snapshots: d.snapshots, Backups: d.backups,
+	return server.Config{
+		Current:     func() (string, *tls.Certificate) { c := d.credentials(); return c.token, &c.browsers },
+		Certificate: d.cert, Token: token, Password: d.password, Sessions: d.sessions, Users: d.users, Audit: d.audit,
+		Operations: d.ops, PairAudit: d.auditOfPair, Services: d.opt.Services, Log: d.report.Log,
+		UserAdded: func(name, role string) {
+			d.report.Emit(api.EventUser, api.ReasonUserAdded, "", "user", name, "role", role)
+		},
 		Partner: func() ed25519.PublicKey {
 			if peer := d.config().Peer; peer != nil {
 				return link.Key(peer)
@@ -274,6 +292,4 @@ func (d *instance) serverConfig(token string) server.Config {
 			return nil
 		},
 	}
-	d.auditor.configure(&cfg)
-	return cfg
 }

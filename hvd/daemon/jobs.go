@@ -10,6 +10,7 @@ import (
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 )
 
@@ -22,13 +23,13 @@ const (
 // jobsCallLimit bounds the question for the partner's jobs, which it answers from memory.
 const jobsCallLimit = 2 * time.Second
 
-// pairJobs joins this host's jobs to the partner's. It implements server.Jobs.
+// pairJobs joins this host's jobs to the partner's.
 type pairJobs struct {
 	*jobs.Table
-	d *instance
+	d *core
 }
 
-func newPairJobs(d *instance) *pairJobs {
+func newPairJobs(d *core) *pairJobs {
 	t := jobs.New(d.name, func(j api.Job) {
 		reason := api.ReasonJobDone
 		if j.State == api.JobFailed {
@@ -43,10 +44,14 @@ func newPairJobs(d *instance) *pairJobs {
 		}
 		return nil, nil
 	})
-	return &pairJobs{t, d}
+	p := &pairJobs{t, d}
+	ops.ListJobs.Register(d.ops, p.Jobs)
+	ops.CancelJob.Register(d.ops, p.CancelJob)
+	ops.ReadVM.Register(d.ops, p.SendVM)
+	return p
 }
 
-// Jobs implements server.Jobs. A partner that is down, or has an older release, has none.
+// Jobs implements ops.ListJobs. A partner that is down, or has an older release, has none.
 func (p *pairJobs) Jobs(ctx context.Context) []api.Job {
 	ctx, cancel := context.WithTimeout(ctx, jobsCallLimit)
 	defer cancel()
@@ -56,7 +61,7 @@ func (p *pairJobs) Jobs(ctx context.Context) []api.Job {
 	return list
 }
 
-// CancelJob implements server.Jobs.
+// CancelJob implements ops.CancelJob.
 func (p *pairJobs) CancelJob(ctx context.Context, id string) (api.Job, error) {
 	if j, ok := p.Cancel(ctx, id); ok {
 		return j, nil
@@ -67,7 +72,7 @@ func (p *pairJobs) CancelJob(ctx context.Context, id string) (api.Job, error) {
 	return api.Job{}, api.Errorf(http.StatusNotFound, "there is no job %.40q; duet job list shows them", id)
 }
 
-// SendVM implements server.Jobs. What the partner reads is a part of a job of its own.
+// SendVM implements ops.ReadVM. What the partner reads is a part of a job of its own.
 func (p *pairJobs) SendVM(ctx context.Context, vm, mark string, rate int, send func(context.Context, stream.Source) error) error {
 	work := func(ctx context.Context, progress func(done, total int64)) (string, error) {
 		from, err := p.d.ReadVM(ctx, vm, mark, rate)

@@ -1,13 +1,13 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net/http"
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/history"
 	"github.com/duet-ft/duet/hvd/daemon/internal/historyfile"
 	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/writebehind"
 )
@@ -29,15 +30,14 @@ const (
 // historyLimit leaves room in a call for JSON's escapes of the line feeds.
 const historyLimit = link.MaxCall * 7 / 8
 
-// meter keeps the VMs' history, and answers scrapes. It implements server.Metrics.
+// meter keeps the VMs' history, and answers scrapes.
 type meter struct {
-	http.Handler
-	d     *instance
-	store history.Store
-	born  int64 // tells this meter from an earlier one, for the partner
+	status func(context.Context) api.Status
+	d      *core
+	store  history.Store
+	born   int64 // tells this meter from an earlier one, for the partner
 
-	listed  atomic.Pointer[listing] // the latest
-	sampled time.Time               // when the VMs of the status for observe were listed; the monitor's
+	sampled time.Time // when the VMs of the status for observe were listed; the monitor's
 
 	mu       sync.Mutex
 	file     *writebehind.Writer
@@ -53,9 +53,11 @@ type metered struct {
 	load    history.Sample
 }
 
-func newMeter(d *instance) *meter {
-	m := &meter{d: d, born: time.Now().UnixNano()}
-	m.Handler = exporter.New(m.facts)
+func newMeter(d *core, status func(context.Context) api.Status) *meter {
+	m := &meter{d: d, status: status, born: time.Now().UnixNano()}
+	ops.GetMetrics.Register(d.ops, exporter.New(m.facts).ServeHTTP)
+	ops.GetHistory.Register(d.ops, m.History)
+	ops.GetCost.Register(d.ops, m.Cost)
 	link.Serve(d.link, callHistory, func(_ context.Context, q history.Query) (history.Reply, error) {
 		generation := m.born + int64(m.store.Loads())
 		records, n := m.store.Share(q, time.Now(), historyLimit)
@@ -108,22 +110,12 @@ func (m *meter) close() {
 	}
 }
 
-// idOf is the UUID of a VM, or empty.
-func (m *meter) idOf(name string) string {
-	v := m.d.fleet.Find(name)
-	if v == nil {
-		return ""
-	}
-	def, _ := v.Definition()
-	return strings.ToLower(def.UUID)
-}
-
 func (m *meter) observe(s api.Status) {
 	now, arrivals := m.sampled, history.Arrivals(s, m.d.report.Events())
 	var ids []string
 	named := map[string]string{}
 	for _, v := range s.VMs {
-		if id := m.idOf(v.Name); id != "" {
+		if id := m.d.idOf(v.Name); id != "" {
 			ids, named[v.Name] = append(ids, id), id
 		}
 	}
@@ -159,19 +151,19 @@ func (m *meter) facts(ctx context.Context) exporter.Facts {
 	f, stale := m.latest, time.Since(m.observed) > 3*monitorEvery
 	m.mu.Unlock()
 	if stale {
-		f.Status = m.d.Status(ctx)
+		f.Status = m.status(ctx)
 	}
 	return f
 }
 
 func (m *meter) History(ctx context.Context, name, span string) (api.History, error) {
-	id := m.idOf(name)
+	id := m.d.idOf(name)
 	if id == "" {
 		if _, err := m.d.VM(ctx, name); err != nil { // which says why
 			return api.History{}, err
 		}
 	}
-	h, err := m.store.History(id, strings.ToLower(strings.TrimSpace(span)), time.Now())
+	h, err := m.store.History(id, strings.ToLower(strings.TrimSpace(cmp.Or(span, api.SpanHour))), time.Now())
 	if err != nil { // an unknown span
 		return h, api.Errorf(http.StatusBadRequest, "%v", err)
 	}
@@ -200,7 +192,7 @@ func (m *meter) Cost(ctx context.Context, name string) (api.Cost, error) {
 }
 
 func (m *meter) costHere(v api.VM) api.Cost {
-	id := m.idOf(v.Name)
+	id := m.d.idOf(v.Name)
 	m.mu.Lock()
 	load := m.vms[id].load
 	m.mu.Unlock()

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -13,7 +14,7 @@ import (
 const monitorEvery = 5 * time.Second
 
 // monitorPause is monitorEvery, or less for a daemon that polls more often than by default.
-func (d *instance) monitorPause() time.Duration { return min(monitorEvery, 10*d.opt.Poll) }
+func (d *core) monitorPause() time.Duration { return min(monitorEvery, 10*d.opt.Poll) }
 
 // listing is a result of VMs.
 type listing struct {
@@ -22,25 +23,25 @@ type listing struct {
 	err error
 }
 
-// VMs implements server.Backend, and keeps the result for the monitor.
-func (d *instance) VMs(ctx context.Context) ([]api.VM, error) {
+// VMs implements ops.ListVMs, and keeps the result for the monitor.
+func (d *core) VMs(ctx context.Context) ([]api.VM, error) {
 	vms, err := d.Definitions.VMs(ctx)
 	if ctx.Err() == nil { // else the VMs would seem not to answer
-		d.meter.listed.Store(&listing{time.Now(), slices.Clone(vms), err})
+		d.listed.Store(&listing{time.Now(), slices.Clone(vms), err})
 	}
 	return vms, err
 }
 
 // recentVMs returns a listing of the last half of a pause; nil if ctx has ended. A request to each
 // VM's process would be most of what monitoring costs, and the link makes these every 2 s anyway.
-func (d *instance) recentVMs(ctx context.Context) *listing {
-	if l := d.meter.listed.Load(); l == nil || time.Since(l.at) > d.monitorPause()/2 {
+func (d *core) recentVMs(ctx context.Context) *listing {
+	if l := d.listed.Load(); l == nil || time.Since(l.at) > d.monitorPause()/2 {
 		_, _ = d.VMs(ctx) // the listing has the error
 	}
 	if ctx.Err() != nil {
 		return nil
 	}
-	return d.meter.listed.Load()
+	return d.listed.Load()
 }
 
 // monitor passes the status to the observers until ctx ends. An observer must not block.
@@ -56,4 +57,14 @@ func (d *instance) monitor(ctx context.Context, observers ...func(api.Status)) {
 			observe(s)
 		}
 	}
+}
+
+// idOf is the UUID of a VM, or empty.
+func (d *core) idOf(name string) string {
+	v := d.fleet.Find(name)
+	if v == nil {
+		return ""
+	}
+	def, _ := v.Definition()
+	return strings.ToLower(def.UUID)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/alert"
 	"github.com/duet-ft/duet/hvd/daemon/internal/history"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -113,7 +114,7 @@ func BenchmarkAtSizeMonitor(b *testing.B) {
 		if i%3 == 0 {
 			r := httptest.NewRequest("GET", "/metrics", nil)
 			r.Header.Set("Accept-Encoding", "gzip")
-			m.ServeHTTP(httptest.NewRecorder(), r)
+			ops.GetMetrics.From(m.d.ops)(httptest.NewRecorder(), r)
 		}
 		if i%(rounds/2) == 0 {
 			m.store.Unsaved(false)

@@ -107,10 +107,10 @@ func TestFreshHost(t *testing.T) {
 
 	peer := side("duet-other")
 	volume := `{"volume": {"portal": "192.0.2.1", "target": "iqn.2026-01.example:duet", "lun": 0}}`
-	if err := d.pin(peer, "eth2", nil); err != nil {
+	if err := d.pairer.pin(peer, "eth2", nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.pin(peer, "eth2", []byte(volume)); err != nil {
+	if err := d.pairer.pin(peer, "eth2", []byte(volume)); err != nil {
 		t.Fatal(err)
 	}
 	h.eventually(t, "a session with the partner is made", func() bool { l := h.linked(); return l.Name == peer.Name && peer.Key.Equal(l.Key) })
@@ -125,7 +125,7 @@ func TestFreshHost(t *testing.T) {
 
 	h.connect(t)
 	for what, err := range map[string]error{
-		"another partner": d.pin(side("duet-third"), "eth2", nil),
+		"another partner": d.pairer.pin(side("duet-third"), "eth2", nil),
 		"a code":          func() error { _, err := c.ShowCode(ctx); return err }(),
 		"joining":         func() error { _, err := c.Pair(ctx, "4711-0815"); return err }(),
 	} {
@@ -138,7 +138,7 @@ func TestFreshHost(t *testing.T) {
 		t.Errorf("a code while the partner is dead: %v", err)
 	}
 	third := side("duet-third")
-	if err := d.pin(third, "eth3", []byte(`{"volume": {"portal": "192.0.2.2", "target": "iqn.other", "lun": 0}}`)); err != nil {
+	if err := d.pairer.pin(third, "eth3", []byte(`{"volume": {"portal": "192.0.2.2", "target": "iqn.other", "lun": 0}}`)); err != nil {
 		t.Errorf("another partner while the partner is dead: %v", err)
 	}
 	h.eventually(t, "a session with the new partner is made", func() bool { return h.linked().Name == third.Name })
@@ -191,7 +191,7 @@ func TestRePaired(t *testing.T) {
 		}
 		h.eventually(t, name+" runs", func() bool { v, err := c.VM(ctx, name); return err == nil && v.Live })
 	}
-	if err := d.pin(side("c"), "eth1", nil); err == nil || !strings.Contains(err.Error(), "VM protected is in lockstep") {
+	if err := d.pairer.pin(side("c"), "eth1", nil); err == nil || !strings.Contains(err.Error(), "VM protected is in lockstep") {
 		t.Errorf("another partner: %v", err)
 	}
 	if _, err := c.Unpair(ctx); err == nil || !strings.Contains(err.Error(), "VM protected is in lockstep") {
@@ -205,7 +205,7 @@ func TestRePaired(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := d.pin(side("c"), "eth1", nil); err != nil {
+	if err := d.pairer.pin(side("c"), "eth1", nil); err != nil {
 		t.Fatal(err)
 	}
 	h.eventually(t, "the VM is told", func() bool { return h.count("vm db: told of the peer") == 1 })

@@ -13,14 +13,16 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/renameio/v2"
+	"golang.org/x/sys/unix"
+
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/internal/shutdown"
 	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
-	"github.com/google/renameio/v2"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -34,8 +36,9 @@ const (
 
 // power switches the host or the pair off, for a user or for the UPS. Package shutdown decides.
 type power struct {
-	d     *instance
+	d     *core
 	off   func() error // nil: this computer can't be powered off
+	flush func()       // saves what other parts would lose with the power
 	begun time.Time
 
 	mu      sync.Mutex
@@ -49,8 +52,8 @@ type power struct {
 	session *time.Time // and in which session: link.State.Since
 }
 
-func newPower(d *instance) *power {
-	p := &power{d: d, off: d.opt.PowerOff, begun: time.Now()}
+func newPower(d *core, flush func()) *power {
+	p := &power{d: d, flush: flush, off: d.opt.PowerOff, begun: time.Now()}
 	if _, err := os.Stat("/gokrazy/init"); p.off == nil && err == nil && os.Getppid() == 1 {
 		p.off = powerOff
 	}
@@ -59,6 +62,8 @@ func newPower(d *instance) *power {
 	p.write()
 	link.Serve(d.link, reportCall, p.serveReport)
 	link.Serve(d.link, shutdownCall, p.begin)
+	ops.ShutDownHost.Register(d.ops, p.ShutdownHost)
+	ops.ShutDownPair.Register(d.ops, p.ShutdownPair)
 	return p
 }
 
@@ -143,6 +148,7 @@ func (p *power) save() {
 
 func (p *power) write() {
 	p.saved = p.machine.State
+	p.d.drainedToShutDown.Store(p.saved.Drained)
 	b, _ := json.Marshal(p.saved) // it has only booleans
 	dir := p.d.opt.RunDir
 	err := errors.Join(renameio.WriteFile(filepath.Join(dir, shutdownFile), b, 0o600), vmsock.SaveHold(dir, vmsock.Hold(p.saved.Hold)))
@@ -214,7 +220,7 @@ func (p *power) finish(ctx context.Context) {
 	last := p.report()
 	last.Off = true
 	p.exchange(ctx, last)
-	p.d.meter.close()
+	p.flush()
 	p.d.report.Close()
 	p.d.closeAudit()
 	for err := p.off(); err != nil; err = p.off() {

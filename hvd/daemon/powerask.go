@@ -25,20 +25,20 @@ type shutdownOrder struct {
 	Force bool `json:"force,omitempty"`
 }
 
-// ShutdownHost implements server.Power.
-func (p *power) ShutdownHost(ctx context.Context, host string, force bool) (api.Shutdown, error) {
+// ShutdownHost implements ops.ShutDownHost.
+func (p *power) ShutdownHost(ctx context.Context, host string, r api.ShutdownRequest) (api.Shutdown, error) {
 	switch host = strings.TrimSpace(host); {
 	case host == "" || strings.EqualFold(host, p.d.name):
-		return p.begin(ctx, shutdownOrder{Force: force})
+		return p.begin(ctx, shutdownOrder{Force: r.Force})
 	case strings.EqualFold(host, p.d.link.Partner()):
-		return link.Call[api.Shutdown](ctx, p.d.link, shutdownCall, shutdownOrder{Force: force})
+		return link.Call[api.Shutdown](ctx, p.d.link, shutdownCall, shutdownOrder{Force: r.Force})
 	}
 	return api.Shutdown{}, api.Errorf(http.StatusNotFound, "host %.60q is neither this host, %s, nor its partner", host, p.d.name)
 }
 
-// ShutdownPair implements server.Power.
-func (p *power) ShutdownPair(ctx context.Context, force bool) (api.Shutdown, error) {
-	order, peer := shutdownOrder{Pair: true, Force: force}, p.d.link.Partner()
+// ShutdownPair implements ops.ShutDownPair.
+func (p *power) ShutdownPair(ctx context.Context, r api.ShutdownRequest) (api.Shutdown, error) {
+	order, peer := shutdownOrder{Pair: true, Force: r.Force}, p.d.link.Partner()
 	if err := p.check(ctx, order); err != nil {
 		return api.Shutdown{}, err
 	}
@@ -54,14 +54,14 @@ func (p *power) ShutdownPair(ctx context.Context, force bool) (api.Shutdown, err
 		s.Line = "the guests shut down in reverse start order, and then both hosts power off"
 		return s, nil
 	case refusal.Reason == api.ReasonPartnerDown || refusal.Reason == api.ReasonUndecided:
-		if name := p.runsOnPartner(ctx); name != "" && !force {
+		if name := p.runsOnPartner(ctx); name != "" && !r.Force {
 			return api.Shutdown{}, api.Refusef(http.StatusConflict, api.ReasonMayRunElsewhere,
 				"host %s doesn't answer, but has VM %s: it would stay on, and start the VMs of host %s; mend the link, or force it", peer, name, p.d.name)
 		}
 		s := p.accept(order)
 		s.Line += fmt.Sprintf("; host %s doesn't answer: if it is on, it starts them again", peer)
 		return s, nil
-	case force: // the partner would start whatever is parked here, so VMs may as well move there
+	case r.Force: // the partner would start whatever is parked here, so VMs may as well move there
 		s := p.accept(shutdownOrder{Force: true})
 		s.Line += fmt.Sprintf("; host %s stays on: %v", peer, err)
 		return s, nil

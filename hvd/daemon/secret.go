@@ -21,7 +21,7 @@ type admitter interface {
 // refusedName returns an initiator name of the partner for which the target refuses the CHAP secret
 // of b, if there is one. On LIO a failover logs in under those names; other targets are tried only
 // with anyTarget.
-func (d *instance) refusedName(ctx context.Context, b volume.Blocks, anyTarget bool) string {
+func (d *core) refusedName(ctx context.Context, b volume.Blocks, anyTarget bool) string {
 	s, ok := b.(admitter)
 	peer := d.link.Partner()
 	if !ok || peer == "" || !anyTarget && !s.SplitsSwaps() {

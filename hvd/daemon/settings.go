@@ -87,7 +87,7 @@ func (s *settings) drained() bool {
 }
 
 // watchConfig ends the instance when a host.json that was bad or missing has changed, unless there are VMs.
-func (d *instance) watchConfig(ctx context.Context, end func()) {
+func (d *configurer) watchConfig(ctx context.Context, end func()) {
 	for supervise.Sleep(ctx, d.opt.Poll) {
 		if !d.edited() {
 			continue
@@ -101,7 +101,7 @@ func (d *instance) watchConfig(ctx context.Context, end func()) {
 }
 
 // edited reports, once for each change, that something other than the API has changed host.json.
-func (d *instance) edited() bool {
+func (d *configurer) edited() bool {
 	d.storeMu.Lock() // the API writes and reloads the file under it
 	defer d.storeMu.Unlock()
 	s := d.settings

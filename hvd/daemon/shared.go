@@ -23,7 +23,7 @@ type sharedReply struct {
 }
 
 // keepShared exchanges the pair's settings at the start of each session, and then now and again.
-func (d *instance) keepShared(ctx context.Context) {
+func (d *configurer) keepShared(ctx context.Context) {
 	var since *time.Time
 	var last time.Time
 	for supervise.Sleep(ctx, min(d.opt.Poll, time.Second/4)) {
@@ -35,7 +35,7 @@ func (d *instance) keepShared(ctx context.Context) {
 }
 
 // shareNow exchanges the pair's settings, and returns what the user should know of the partner.
-func (d *instance) shareNow(ctx context.Context) (note string) {
+func (d *configurer) shareNow(ctx context.Context) (note string) {
 	peer := d.link.Partner()
 	if peer == "" {
 		return ""
@@ -50,14 +50,14 @@ func (d *instance) shareNow(ctx context.Context) (note string) {
 	return api.OneLine(reply.Note)
 }
 
-func (d *instance) peerKey() string {
+func (d *core) peerKey() string {
 	if peer := d.config().Peer; peer != nil {
 		return peer.Key
 	}
 	return ""
 }
 
-func (d *instance) sharedEntries() map[string]hostset.Entry {
+func (d *configurer) sharedEntries() map[string]hostset.Entry {
 	return withStore(d, func(s *hostset.Store) map[string]hostset.Entry {
 		if s.Meet(d.peerKey()) != nil {
 			return nil
@@ -67,7 +67,7 @@ func (d *instance) sharedEntries() map[string]hostset.Entry {
 }
 
 // adoptShared takes over the partner's newer settings, and returns what its user should know.
-func (d *instance) adoptShared(ctx context.Context, theirs map[string]hostset.Entry) (note string) {
+func (d *configurer) adoptShared(ctx context.Context, theirs map[string]hostset.Entry) (note string) {
 	facts := d.checkFacts()
 	var waits []string
 	err := withStore(d, func(s *hostset.Store) error {

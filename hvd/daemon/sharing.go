@@ -50,14 +50,14 @@ type split struct {
 
 // sharing knows whether the partner has this host's volume.
 type sharing struct {
-	d       *instance
+	d       *core
 	path    string
 	proving sync.Mutex  // guards this host's two slots, and the file
 	doubted atomic.Bool // a nonce of the partner's was missing
 	split   atomic.Pointer[split]
 }
 
-func newSharing(d *instance) *sharing {
+func newSharing(d *core) *sharing {
 	s := &sharing{d: d, path: filepath.Join(filepath.Dir(d.opt.Config), "volume-copy.json")}
 	if b, err := os.ReadFile(s.path); err == nil {
 		found := &split{Setup: s.setup()}

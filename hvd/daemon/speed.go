@@ -10,8 +10,8 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/speed"
 )
 
-// speed measures the link or the volume; server.Config.Speed.
-func (d *instance) speed(ctx context.Context, part string) (api.Finding, error) {
+// speed measures the link or the volume.
+func (d *core) speed(ctx context.Context, part string) (api.Finding, error) {
 	m := speed.Meter{Now: time.Now}
 	switch part {
 	case api.TestLink:

@@ -10,7 +10,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/status"
 )
 
-// Status implements server.Backend.
+// Status implements ops.GetStatus.
 func (d *instance) Status(ctx context.Context) api.Status {
 	vms, err := d.VMs(ctx)
 	return d.statusOf(ctx, vms, err)

@@ -39,7 +39,7 @@ func (o Options) files() hostset.Files {
 
 // applyStaged runs before an instance reads host.json, when no VM has a process. It returns the
 // paths of a trial that the last process left, and that are undone now.
-func (d *instance) applyStaged(log func(line string)) (undone []string) {
+func (d *configurer) applyStaged(log func(line string)) (undone []string) {
 	d.storeMu.Lock()
 	defer d.storeMu.Unlock()
 	var err error
@@ -66,7 +66,7 @@ func (d *instance) applyStaged(log func(line string)) (undone []string) {
 }
 
 // networkApplied reports whether netcfg runs with what host.json says now, or hasn't started.
-func (d *instance) networkApplied() bool {
+func (d *configurer) networkApplied() bool {
 	applied, err := os.ReadFile(filepath.Join(d.opt.Services, hostcfg.NetworkFile))
 	wanted, read := hostcfg.NetworkID(d.opt.Config)
 	return err != nil || !read || string(applied) == wanted
@@ -74,7 +74,7 @@ func (d *instance) networkApplied() bool {
 
 // publish copies what others read without the store's lock, which is held while the disk is
 // written.
-func (d *instance) publish() {
+func (d *configurer) publish() {
 	var lines []string
 	if staged := d.store.Staged; len(staged) > 0 {
 		lines = append(lines, "changes of "+strings.Join(staged.Paths(), ", ")+" apply from the next restart on: duet host restart")
@@ -90,16 +90,16 @@ func (d *instance) publish() {
 	d.passwordChosen.Store(d.store.Chosen)
 }
 
-func (d *instance) onTrial() bool { return d.trial.Load() }
+func (d *core) onTrial() bool { return d.trial.Load() }
 
 // restartSoon has another instance take this one's place, unless a VM has come meanwhile.
-func (d *instance) restartSoon() {
+func (d *configurer) restartSoon() {
 	if !d.restartWanted.Swap(true) {
 		d.restart <- struct{}{}
 	}
 }
 
-func (d *instance) restarting() bool { return d.restartWanted.Load() }
+func (d *configurer) restarting() bool { return d.restartWanted.Load() }
 
 // partnerServes reports whether VMs can do without a host that is on trial.
 func partnerServes(session link.State) bool {
@@ -116,7 +116,7 @@ func partnerServes(session link.State) bool {
 // neededByVMs reports whether VMs should run, and this host could run them with its settings before
 // the trial. Those that were shut down with the whole pair wait, so that its hosts can start at a
 // new site one after the other: they count only once the partner has gone again.
-func (d *instance) neededByVMs(ctx context.Context, partnerLeft bool) bool {
+func (d *configurer) neededByVMs(ctx context.Context, partnerLeft bool) bool {
 	if d.drained() || !withStore(d, func(s *hostset.Store) bool { return s.Worked }) {
 		return false
 	}
@@ -136,7 +136,7 @@ func (d *instance) neededByVMs(ctx context.Context, partnerLeft bool) bool {
 
 // keepSettings ends a trial whose time is over or that keeps VMs down, and ends the instance when it
 // is to restart.
-func (d *instance) keepSettings(ctx context.Context, end func()) {
+func (d *configurer) keepSettings(ctx context.Context, end func()) {
 	tick := time.NewTicker(min(time.Second, d.opt.Poll))
 	defer tick.Stop()
 	for served, met := time.Now().Add(networkLimit), false; ; {
@@ -169,7 +169,7 @@ func (d *instance) keepSettings(ctx context.Context, end func()) {
 }
 
 // confirm keeps the change on trial, if the host has what it needs.
-func (d *instance) confirm() error {
+func (d *configurer) confirm() error {
 	return withStore(d, func(s *hostset.Store) error {
 		switch line := d.volume.State().Line; {
 		case d.restarting() || s.Expired(time.Now()):
@@ -190,7 +190,7 @@ func (d *instance) confirm() error {
 
 // confirmForStart ends a trial for a forced start while the partner is gone. The request shows that
 // users reach the host, and confirm checks the volume.
-func (d *instance) confirmForStart() error {
+func (d *configurer) confirmForStart() error {
 	if d.link.State().Up() {
 		return api.Refusef(http.StatusServiceUnavailable, api.ReasonSettingsUnconfirmed, "%s: duet host confirm %s", fleet.Unconfirmed, d.name)
 	}
@@ -198,7 +198,7 @@ func (d *instance) confirmForStart() error {
 }
 
 // undo goes back to the settings before the trial, or drops those that would go on trial.
-func (d *instance) undo() error {
+func (d *configurer) undo() error {
 	return withStore(d, func(s *hostset.Store) error {
 		if d.restarting() {
 			return errApplying
@@ -212,7 +212,7 @@ func (d *instance) undo() error {
 	})
 }
 
-func (d *instance) reportUndone(paths []string) {
+func (d *configurer) reportUndone(paths []string) {
 	if len(paths) > 0 {
 		d.report.Emit(api.EventCommand, api.ReasonSettingsUndone, "", "settings", strings.Join(paths, ", "))
 	}

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -34,8 +35,8 @@ func parseVolume(defaults hostset.Values, text []byte) (*hostcfg.Volume, error) 
 	return cfg.Volume, nil
 }
 
-// DiscoverUnits implements server.Settings.
-func (d *instance) DiscoverUnits(ctx context.Context, text []byte) ([]api.Unit, error) {
+// DiscoverUnits implements ops.DiscoverUnits.
+func (d *configurer) DiscoverUnits(ctx context.Context, text json.RawMessage) ([]api.Unit, error) {
 	v, err := parseVolume(hostset.Values{"volume.target": `"iqn.any"`}, text)
 	if err != nil {
 		return nil, err
@@ -49,7 +50,7 @@ func (d *instance) DiscoverUnits(ctx context.Context, text []byte) ([]api.Unit, 
 }
 
 // visit logs in to a unit as the host of that name, beside the daemon's own session.
-func (d *instance) visit(ctx context.Context, v *hostcfg.Volume, host string, do func(volume.Blocks) error) error {
+func (d *configurer) visit(ctx context.Context, v *hostcfg.Volume, host string, do func(volume.Blocks) error) error {
 	d.visiting.Lock() // all visits use one port
 	defer d.visiting.Unlock()
 	store, err := d.opt.Open(ctx, storage.Login{Volume: *v, Host: host, Aside: true})
@@ -60,17 +61,17 @@ func (d *instance) visit(ctx context.Context, v *hostcfg.Volume, host string, do
 	return storage.Refusal(do(store.Blocks))
 }
 
-// CheckUnit implements server.Settings.
-func (d *instance) CheckUnit(ctx context.Context, text []byte) (api.UnitCheck, error) {
+// CheckUnit implements ops.CheckUnit.
+func (d *configurer) CheckUnit(ctx context.Context, text json.RawMessage) (api.UnitCheck, error) {
 	return d.checkUnit(ctx, text, false)
 }
 
-// FormatUnit implements server.Settings.
-func (d *instance) FormatUnit(ctx context.Context, text []byte) (api.UnitCheck, error) {
+// FormatUnit implements ops.FormatUnit.
+func (d *configurer) FormatUnit(ctx context.Context, text json.RawMessage) (api.UnitCheck, error) {
 	return d.checkUnit(ctx, text, true)
 }
 
-func (d *instance) checkUnit(ctx context.Context, text []byte, format bool) (check api.UnitCheck, err error) {
+func (d *configurer) checkUnit(ctx context.Context, text []byte, format bool) (check api.UnitCheck, err error) {
 	v, err := parseVolume(nil, text)
 	if err != nil {
 		return check, err

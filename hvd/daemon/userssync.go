@@ -61,7 +61,7 @@ type userSync struct {
 }
 
 // serveUserCalls answers the partner's calls about users.
-func (d *instance) serveUserCalls() {
+func (d *core) serveUserCalls() {
 	s := &userSync{users: d.users, link: d.link, log: d.report.Log}
 	s.recent, s.heard = context.WithTimeout(context.Background(), startLimit)
 	d.users.SetPartner(s)
@@ -73,7 +73,7 @@ func (d *instance) serveUserCalls() {
 }
 
 // syncUsers keeps the users of both hosts the same, until ctx ends.
-func (d *instance) syncUsers(ctx context.Context) {
+func (d *core) syncUsers(ctx context.Context) {
 	s := d.users.Partner().(*userSync)
 	defer s.heard()
 	for pause := time.Duration(0); supervise.Sleep(ctx, pause); {

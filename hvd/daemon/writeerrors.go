@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/doubt"
 	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/durable"
 )
@@ -25,7 +26,7 @@ type errorCounter interface{ SharedErrors() uint64 }
 
 // writeErrors joins a doubt.Ledger to this host's sessions, to /perm and to the partner.
 type writeErrors struct {
-	d        *instance
+	d        *core
 	path     string
 	unlisted atomic.Bool // there was an error since the VMs were listed
 
@@ -36,7 +37,7 @@ type writeErrors struct {
 	saved  doubt.Ledger
 }
 
-func newWriteErrors(d *instance) *writeErrors {
+func newWriteErrors(d *core) *writeErrors {
 	w := &writeErrors{d: d, path: filepath.Join(filepath.Dir(d.opt.Config), "write-errors.json")}
 	if b, err := os.ReadFile(w.path); err == nil && json.Unmarshal(b, &w.saved) == nil {
 		w.ledger = w.saved // else the partner has a copy
@@ -45,6 +46,7 @@ func newWriteErrors(d *instance) *writeErrors {
 		w.change(theirs.Merge)
 		return struct{}{}, nil
 	})
+	ops.AcknowledgeAlerts.Register(d.ops, w.Acknowledge)
 	return w
 }
 
@@ -63,7 +65,7 @@ func (w *writeErrors) change(f func(doubt.Ledger) doubt.Ledger) {
 // hear takes an event. It must not wait for the VMs' processes, so run asks which others write.
 func (w *writeErrors) hear(e api.Event) {
 	if e.Reason == api.ReasonWritesInDoubt {
-		w.raise(w.d.meter.listed.Load(), e.VM)
+		w.raise(w.d.listed.Load(), e.VM)
 		w.unlisted.Store(true)
 	}
 }
@@ -94,7 +96,7 @@ func (w *writeErrors) run(ctx context.Context) {
 		}
 		if w.unlisted.Swap(false) {
 			_, _ = w.d.VMs(ctx) // it renews the listing
-			w.raise(w.d.meter.listed.Load())
+			w.raise(w.d.listed.Load())
 		}
 		blocks, _ := w.d.volume.Blocks() // nil without a volume
 		if now, ok := blocks.(errorCounter); ok && now != session {
@@ -120,9 +122,8 @@ func (w *writeErrors) spread(ctx context.Context) {
 	}
 }
 
-// Acknowledge implements server.Alerts.
-func (a *alerter) Acknowledge(ctx context.Context) (done api.Acknowledged, err error) {
-	w := a.d.writeErrors
+// Acknowledge implements ops.AcknowledgeAlerts.
+func (w *writeErrors) Acknowledge(ctx context.Context) (done api.Acknowledged, err error) {
 	w.change(func(l doubt.Ledger) doubt.Ledger {
 		_, _, done.Any = l.Open()
 		return l.Acknowledge()

@@ -31,6 +31,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -73,7 +74,7 @@ type Partner interface {
 	GiveWay(ctx context.Context, vm string) bool
 }
 
-// Jobs are what this host does to VMs' disks. They implement server.Disks, and may be used concurrently.
+// Jobs are what this host does to VMs' disks. They may be used concurrently.
 type Jobs struct {
 	cfg Config
 	*table
@@ -82,7 +83,7 @@ type Jobs struct {
 // New makes Jobs, of which none is under way.
 func New(cfg Config) *Jobs { return &Jobs{cfg, newTable()} }
 
-// Disks implements server.Disks.
+// Disks implements ops.ListDisks.
 func (s *Jobs) Disks(ctx context.Context) ([]api.Disk, error) {
 	v, err := s.cfg.Volume.Volume()
 	if err != nil {
@@ -156,8 +157,9 @@ func (s *Jobs) changedDisk(ctx context.Context, vm, disk string) (api.Disk, erro
 	return s.disk(ctx, vm, disk)
 }
 
-// AddDisk implements server.Disks.
-func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, n uint64) (api.Disk, error) {
+// AddDisk implements ops.AddDisk.
+func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
+	n := size.SizeBytes
 	return s.changeDisk(ctx, vm, disk, changing, func(ctx context.Context, h held) error {
 		err := h.vol.AddDisk(ctx, h.def, volume.DiskDef{Name: disk, SizeBytes: n})
 		if err == nil {
@@ -167,7 +169,7 @@ func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, n uint64) (api.Disk
 	})
 }
 
-// DeleteDisk implements server.Disks.
+// DeleteDisk implements ops.DeleteDisk.
 func (s *Jobs) DeleteDisk(ctx context.Context, vm, disk string) error {
 	j, err := s.start(ctx, vm, disk, changing, func(ctx context.Context, h held) error {
 		return h.vol.RemoveDisk(ctx, h.def, disk)
@@ -223,4 +225,18 @@ func (s *Jobs) Startable(ctx context.Context, name string) (patience time.Durati
 		patience = zeroPatience
 	}
 	return patience, api.Refusef(http.StatusConflict, why, "VM %s can't start yet: %s", name, line)
+}
+
+// Register adds the operations on disks.
+func (s *Jobs) Register(t ops.Table) {
+	ops.ListDisks.Register(t, s.Disks)
+	ops.AddDisk.Register(t, s.AddDisk)
+	ops.DeleteDisk.Register(t, s.DeleteDisk)
+	ops.GrowDisk.Register(t, s.GrowDisk)
+	ops.CopyDisk.Register(t, s.CopyDisk)
+	ops.CheckImage.Register(t, s.CheckImage)
+	ops.ImportDisk.Register(t, s)
+	ops.ResumeImport.Register(t, s.ImportRest)
+	ops.GetDiskSums.Register(t, s.Sums)
+	ops.ExportDisk.Register(t, s.ExportDisk)
 }

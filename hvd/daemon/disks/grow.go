@@ -15,8 +15,9 @@ import (
 // diskOf names a VM's disk.
 type diskOf struct{ vm, disk string }
 
-// GrowDisk implements server.Disks. It doesn't hold the VM, which may run, start or stop meanwhile.
-func (s *Jobs) GrowDisk(ctx context.Context, vm, disk string, n uint64) (api.Disk, error) {
+// GrowDisk implements ops.GrowDisk. It doesn't hold the VM, which may run, start or stop meanwhile.
+func (s *Jobs) GrowDisk(ctx context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
+	n := size.SizeBytes
 	if !s.cfg.Extents() {
 		return s.growInPlace(ctx, vm, disk, n)
 	}

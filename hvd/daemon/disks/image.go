@@ -16,7 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// CheckImage implements server.Disks.
+// CheckImage implements ops.CheckImage.
 func (s *Jobs) CheckImage(ctx context.Context, vm, disk string, sample diskimage.Sample) (api.ImageCheck, error) {
 	v, err := s.cfg.Volume.Volume()
 	if err != nil {
@@ -39,7 +39,7 @@ func (s *Jobs) CheckImage(ctx context.Context, vm, disk string, sample diskimage
 	return api.ImageCheck{What: what, Note: note}, nil
 }
 
-// ImportDisk implements server.Disks. The image is looked at first: one that is too large, or no disk, must not cost the disk's content.
+// ImportDisk implements ops.Importer. The image is looked at first: one that is too large, or no disk, must not cost the disk's content.
 func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader, size int64, sectorBytes int) (api.Disk, error) {
 	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, int, error) {
 		if err := def.Takes(disk, size); err != nil {
@@ -60,7 +60,7 @@ func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader,
 	})
 }
 
-// ImportAsIs implements server.Disks.
+// ImportAsIs implements ops.Importer.
 func (s *Jobs) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, size int64, sectorBytes int) (api.Disk, error) {
 	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, int, error) { return file, sectorBytes, def.Takes(disk, size) })
 }
@@ -172,7 +172,7 @@ func (s *Jobs) lacks(ctx context.Context, h held) []api.DiskFinding {
 // exportPiece is how much of a disk is read at a time.
 const exportPiece = 1 << 20
 
-// ExportDisk implements server.Disks. The last piece is written once the VM is free again: a client that has all bytes goes on with its next command.
+// ExportDisk implements ops.ExportDisk. The last piece is written once the VM is free again: a client that has all bytes goes on with its next command.
 func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int64), w io.Writer) error {
 	var last []byte
 	j, err := s.start(ctx, vm, disk, exporting, func(ctx context.Context, h held) error {
@@ -208,7 +208,7 @@ func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int6
 	return err
 }
 
-// CopyDisk implements server.Disks. The copy's VM is held as the original's is.
+// CopyDisk implements ops.CopyDisk. The copy's VM is held as the original's is.
 func (s *Jobs) CopyDisk(ctx context.Context, vm, disk string, to api.DiskName) (api.Disk, error) {
 	if to.VM == vm {
 		if to.Disk == disk {

@@ -16,7 +16,7 @@ const (
 	sumFor, maxSums = 3 * time.Second, 1024
 )
 
-// Sums implements server.Disks. The host remembers nothing of an import that broke off: what the disk holds is compared with the image.
+// Sums implements ops.GetDiskSums. The host remembers nothing of an import that broke off: what the disk holds is compared with the image.
 func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskSums, error) {
 	sums := api.DiskSums{PieceBytes: sumPiece}
 	j, err := s.start(ctx, vm, disk, exporting, func(ctx context.Context, h held) error {
@@ -42,7 +42,7 @@ func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskS
 	return sums, err
 }
 
-// ImportRest implements server.Disks.
+// ImportRest implements ops.ResumeImport.
 func (s *Jobs) ImportRest(ctx context.Context, vm, disk string, from int64, rest io.Reader) (api.Disk, error) {
 	return s.importDisk(ctx, vm, disk, from, func(def volume.Definition) (io.Reader, int, error) { return rest, 0, def.Resumable(disk) })
 }

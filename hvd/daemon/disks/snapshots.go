@@ -10,11 +10,12 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// Snapshots copies whole VMs onto the volume. It implements server.Snapshots.
+// Snapshots copies whole VMs onto the volume.
 type Snapshots struct {
 	Disks *Jobs
 	// Read returns a VM as it is now, wherever it runs. rate is in MiB/s.
@@ -36,7 +37,7 @@ func (s *Snapshots) find(ctx context.Context, vm string) (*volume.Volume, volume
 	return v, def, storage.Refusal(err)
 }
 
-// List implements server.Snapshots.
+// List implements ops.ListSnapshots.
 func (s *Snapshots) List(ctx context.Context, vm string) (list []api.Snapshot, err error) {
 	v, def, err := s.find(ctx, vm)
 	if err != nil {
@@ -58,7 +59,7 @@ func diskBytes(def volume.Definition) (n int64) {
 	return n
 }
 
-// Take implements server.Snapshots.
+// Take implements ops.TakeSnapshot.
 func (s *Snapshots) Take(ctx context.Context, vm string, r api.SnapshotRequest) (api.Job, error) {
 	c, err := s.ofVM(ctx, api.JobSnapshot, vm)
 	if err != nil {
@@ -69,7 +70,7 @@ func (s *Snapshots) Take(ctx context.Context, vm string, r api.SnapshotRequest) 
 	return s.start(ctx, c, vm, name)
 }
 
-// Delete implements server.Snapshots.
+// Delete implements ops.DeleteSnapshot.
 func (s *Snapshots) Delete(ctx context.Context, vm, snapshot string) error {
 	v, def, err := s.find(ctx, vm)
 	if err != nil {
@@ -89,7 +90,7 @@ func (s *Snapshots) Delete(ctx context.Context, vm, snapshot string) error {
 	return nil
 }
 
-// RollBack implements server.Snapshots.
+// RollBack implements ops.RollBack.
 func (s *Snapshots) RollBack(ctx context.Context, vm, snapshot string) (api.Job, error) {
 	c, err := s.ofSnapshot(ctx, api.JobRollback, vm, snapshot, 0) // no limit, as the VM is down
 	if err != nil {
@@ -99,7 +100,7 @@ func (s *Snapshots) RollBack(ctx context.Context, vm, snapshot string) (api.Job,
 	return s.start(ctx, c, vm, tidy(snapshot))
 }
 
-// Clone implements server.Snapshots.
+// Clone implements ops.CloneVM.
 func (s *Snapshots) Clone(ctx context.Context, vm string, r api.CloneRequest) (job api.Job, err error) {
 	var c *copyJob
 	if tidy(r.Snapshot) == "" {
@@ -115,7 +116,7 @@ func (s *Snapshots) Clone(ctx context.Context, vm string, r api.CloneRequest) (j
 	return s.start(ctx, c, vm, c.goal.Definition.Name)
 }
 
-// Receive implements server.Snapshots.
+// Receive implements ops.WriteVM.
 func (s *Snapshots) Receive(ctx context.Context, name string, replace bool, from stream.Source) (api.Job, error) {
 	c, err := s.ofStream(ctx, name, replace, from)
 	if err != nil {
@@ -226,4 +227,14 @@ func definitionOf(h *stream.Header, name string) (volume.Definition, error) {
 		def.Disks = append(def.Disks, volume.DiskDef{Name: k.Name, SizeBytes: k.Size, SectorBytes: sectors[k.Name]})
 	}
 	return def, nil
+}
+
+// Register adds the operations that copy whole VMs onto the volume.
+func (s *Snapshots) Register(t ops.Table) {
+	ops.ListSnapshots.Register(t, s.List)
+	ops.TakeSnapshot.Register(t, s.Take)
+	ops.DeleteSnapshot.Register(t, s.Delete)
+	ops.RollBack.Register(t, s.RollBack)
+	ops.CloneVM.Register(t, s.Clone)
+	ops.WriteVM.Register(t, s.Receive)
 }

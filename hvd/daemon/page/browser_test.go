@@ -21,6 +21,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
@@ -64,8 +65,8 @@ func serve(t *testing.T, c *clinic, with ...func(*server.Config)) (addr string, 
 	t.Cleanup(log.Close)
 	cfg := server.Config{
 		Certificate: own, Browsers: &cert, Token: "for programs", Password: func() string { return password },
-		Backend: c, Services: c.services, Log: func(string) {}, Users: c.users,
-		Alerts: monitor{clinic: c}, Metrics: monitor{clinic: c}, Audit: log,
+		Operations: opstest.Table(c, monitor{clinic: c}), Services: c.services, Log: func(string) {}, Users: c.users,
+		Audit: log,
 	}
 	for _, change := range with {
 		change(&cfg)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,17 +14,13 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/daemon/login"
-	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/status"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // clinic is a host of a pair with three VMs. Its words are made as a real host's are.
 type clinic struct {
-	server.Backend // what the page never asks for
-
 	users *login.Users
 
 	services string // where other programs of the host listen, or empty
@@ -126,7 +123,11 @@ func (c *clinic) Check(context.Context) []api.Finding {
 	}
 }
 
-func (c *clinic) Events(context.Context) []api.Event {
+func (c *clinic) Events(_ context.Context, since time.Time, vm string, _ bool) []api.Event {
+	return slices.DeleteFunc(c.allEvents(), func(e api.Event) bool { return e.At.Before(since) || vm != "" && e.VM != vm })
+}
+
+func (c *clinic) allEvents() []api.Event {
 	at := func(hours, minutes int) time.Time {
 		return c.begun.Add(-time.Duration(hours)*time.Hour - time.Duration(minutes)*time.Minute)
 	}
@@ -154,16 +155,18 @@ func (c *clinic) Events(context.Context) []api.Event {
 }
 
 func (c *clinic) Outages(ctx context.Context) []api.Outage {
-	return eventtext.Join(eventtext.Outages(c.Events(ctx), "bert"))
+	return eventtext.Join(eventtext.Outages(c.allEvents(), "bert"))
 }
 
-func (c *clinic) Forward(_ context.Context, name, method, path string) (vmsock.Reply, error) {
-	c.note("%s %s%s", method, name, path)
+func (c *clinic) Act(_ context.Context, name, action string) (api.Outcome, error) {
+	c.note("POST %s/%s", name, action)
 	if name == "training" {
-		return vmsock.Reply{}, api.Errorf(http.StatusConflict, "disk root of VM training isn't ready: it is being filled with zeros")
+		return api.Outcome{}, api.Errorf(http.StatusConflict, "disk root of VM training isn't ready: it is being filled with zeros")
 	}
-	return vmsock.Reply{Status: http.StatusOK, Type: "application/json", Body: []byte("{}")}, nil
+	return api.Outcome{}, nil
 }
+
+func (c *clinic) ConsoleText(context.Context, string) ([]byte, error) { return nil, nil }
 
 func (c *clinic) Order(_ context.Context, name, action string) error {
 	c.note("have bert %s %s", action, name)
@@ -175,7 +178,7 @@ func (c *clinic) Create(_ context.Context, definition []byte) (api.VM, error) {
 	return api.VM{Name: "lab"}, nil
 }
 
-func (c *clinic) Redefine(_ context.Context, name string, patch []byte) (json.RawMessage, error) {
+func (c *clinic) ChangeDefinition(_ context.Context, name string, patch []byte) (json.RawMessage, error) {
 	c.note("change %s by %s", name, patch)
 	if strings.Contains(string(patch), "999999") {
 		return nil, api.Errorf(http.StatusBadRequest, "memory_mib 999999 is more than this host has (16384 MiB)")
@@ -228,12 +231,14 @@ func (c *clinic) Volume(context.Context) (api.Report, error) {
 	return api.Report{OK: true, Verdict: "a pair can work with it", Rows: []api.ReportRow{{Name: "persistent reservations", Value: "supported"}}, SizeBytes: 1 << 40, FreeBytes: 300 << 30, LargestBytes: 120 << 30}, nil
 }
 
-func (c *clinic) AddDisk(_ context.Context, vm, disk string, n uint64) (api.Disk, error) {
+func (c *clinic) AddDisk(_ context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
+	n := size.SizeBytes
 	c.note("add disk %s of %d bytes to %s", disk, n, vm)
 	return api.Disk{VM: vm, Name: disk, SizeBytes: n}, nil
 }
 
-func (c *clinic) GrowDisk(_ context.Context, vm, disk string, n uint64) (api.Disk, error) {
+func (c *clinic) GrowDisk(_ context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
+	n := size.SizeBytes
 	c.note("disk %s of %s gets %d bytes", disk, vm, n)
 	return api.Disk{VM: vm, Name: disk, SizeBytes: n}, nil
 }

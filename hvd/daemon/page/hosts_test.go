@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/hostcfg"
@@ -70,8 +72,8 @@ func withHosts(t *testing.T, c *clinic, hostJSON string) (*hosts, *browser) {
 	h.password.Store(password)
 	h.vault = newVault(h)
 	addr, cert, end := serve(t, c, func(cfg *server.Config) {
-		cfg.Settings, cfg.Power, cfg.Password = h, h, h.checkPassword
-		cfg.Jobs, cfg.Backups, cfg.Snapshots = h.vault, h.vault, vaultSnapshots{v: h.vault}
+		cfg.Password = h.checkPassword
+		maps.Copy(cfg.Operations, opstest.Table(h, h.vault, vaultSnapshots{v: h.vault}))
 	})
 	h.url, h.end = "https://"+strings.Replace(addr, "127.0.0.1", "localhost", 1), end
 	return h, start(t, c, addr, cert)
@@ -124,8 +126,8 @@ func (h *hosts) change(f func()) {
 	f()
 }
 
-// Configure implements server.Settings.
-func (h *hosts) Configure(ctx context.Context, r server.SettingsRequest) (api.Settings, error) {
+// Configure implements ops.RegisterSettings.
+func (h *hosts) Configure(ctx context.Context, r ops.SettingsRequest) (api.Settings, error) {
 	s, err := h.configure(cmp.Or(r.Host, "anna"), r)
 	if r.DryRun || !slices.Contains(s.Changed, "password") {
 		return s, err
@@ -143,7 +145,7 @@ func (h *hosts) Configure(ctx context.Context, r server.SettingsRequest) (api.Se
 	return s, err
 }
 
-func (h *hosts) configure(host string, r server.SettingsRequest) (api.Settings, error) {
+func (h *hosts) configure(host string, r ops.SettingsRequest) (api.Settings, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s := h.state[host]
@@ -175,18 +177,18 @@ func objectOf(b []byte) (o object) {
 	return o
 }
 
-// ShutdownHost implements server.Power.
-func (h *hosts) ShutdownHost(_ context.Context, host string, force bool) (api.Shutdown, error) {
-	h.clinic.note("shut down %s, force %t", host, force)
-	if !force {
+// ShutdownHost implements ops.ShutDownHost.
+func (h *hosts) ShutdownHost(_ context.Context, host string, r api.ShutdownRequest) (api.Shutdown, error) {
+	h.clinic.note("shut down %s, force %t", host, r.Force)
+	if !r.Force {
 		return api.Shutdown{}, api.Errorf(http.StatusConflict, "x-ray can't leave host %s", host)
 	}
 	return api.Shutdown{Line: "the power goes off soon"}, nil
 }
 
-// ShutdownPair implements server.Power.
-func (h *hosts) ShutdownPair(_ context.Context, force bool) (api.Shutdown, error) {
-	h.clinic.note("shut down both, force %t", force)
+// ShutdownPair implements ops.ShutDownPair.
+func (h *hosts) ShutdownPair(_ context.Context, r api.ShutdownRequest) (api.Shutdown, error) {
+	h.clinic.note("shut down both, force %t", r.Force)
 	return api.Shutdown{Line: "the power goes off soon"}, nil
 }
 
@@ -251,8 +253,8 @@ func (h *hosts) patch(host string, patch object, dryRun bool) (api.Settings, err
 	return shown(s, next), nil
 }
 
-// DiscoverUnits implements server.Settings.
-func (h *hosts) DiscoverUnits(_ context.Context, volume []byte) ([]api.Unit, error) {
+// DiscoverUnits implements ops.DiscoverUnits.
+func (h *hosts) DiscoverUnits(_ context.Context, volume json.RawMessage) ([]api.Unit, error) {
 	if portal := objectOf(volume)["portal"]; portal != "192.0.2.5" {
 		return nil, api.Errorf(http.StatusBadGateway, "%v doesn't answer", portal)
 	}
@@ -263,16 +265,16 @@ func (h *hosts) DiscoverUnits(_ context.Context, volume []byte) ([]api.Unit, err
 	return units, nil
 }
 
-// CheckUnit implements server.Settings.
-func (h *hosts) CheckUnit(_ context.Context, volume []byte) (api.UnitCheck, error) {
+// CheckUnit implements ops.CheckUnit.
+func (h *hosts) CheckUnit(_ context.Context, volume json.RawMessage) (api.UnitCheck, error) {
 	lun, _ := objectOf(volume)["lun"].(float64)
 	return api.UnitCheck{Content: contents[int(lun)], Report: api.Report{OK: true, Verdict: "a pair can work with it", Rows: []api.ReportRow{
 		{Name: "size", Value: "1 TiB"}, {Name: "write cache", Value: "on", Trouble: "a power cut at the target may lose writes"},
 	}}}, nil
 }
 
-// FormatUnit implements server.Settings.
-func (h *hosts) FormatUnit(_ context.Context, volume []byte) (api.UnitCheck, error) {
+// FormatUnit implements ops.FormatUnit.
+func (h *hosts) FormatUnit(_ context.Context, volume json.RawMessage) (api.UnitCheck, error) {
 	h.clinic.note("format %s", text(objectOf(volume)))
 	return api.UnitCheck{Content: api.ContentDuet}, nil
 }

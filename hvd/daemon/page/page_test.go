@@ -23,7 +23,7 @@ func TestDay(t *testing.T) {
 	b.logIn()
 	b.see("#sentence", "Everything that runs is protected.")
 	b.open("#/events")
-	log := c.Events(t.Context())
+	log := c.allEvents()
 	b.see("#outages", c.Outages(t.Context())[0].Text)
 	b.see("#events", log[2].Text)
 	b.holds("details are left out", `!document.querySelector('#events').innerText.includes('later release')`)

@@ -3,7 +3,6 @@ package page_test
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -11,8 +10,6 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/backup/stream"
-	"github.com/duet-ft/duet/hvd/daemon/server"
 )
 
 const (
@@ -72,11 +69,6 @@ func (v *vault) end(state, text string) {
 	})
 }
 
-// SendVM implements server.Jobs.
-func (*vault) SendVM(context.Context, string, string, int, func(context.Context, stream.Source) error) error {
-	return errors.New("the web UI reads no VM")
-}
-
 func (v *vault) Jobs(context.Context) (list []api.Job) {
 	v.h.change(func() { list = append([]api.Job{}, v.jobs...) })
 	return list
@@ -88,7 +80,7 @@ func (v *vault) CancelJob(_ context.Context, id string) (api.Job, error) {
 	return api.Job{}, nil
 }
 
-// List implements server.Backups.
+// List implements ops.ListVMBackups.
 func (v *vault) List(_ context.Context, vm string) (api.VMBackups, error) {
 	v.h.mu.Lock()
 	defer v.h.mu.Unlock()
@@ -128,10 +120,9 @@ func (v *vault) Restore(_ context.Context, r api.RestoreRequest) (api.Job, error
 	return v.start(api.JobRestore, r.Name, r)
 }
 
-// vaultSnapshots implements server.Snapshots. Those of x-ray are refused, as with an older partner.
+// vaultSnapshots implements ops.vaultSnapshots. Those of x-ray are refused, as with an older partner.
 type vaultSnapshots struct {
-	server.Snapshots // what the web UI never asks for
-	v                *vault
+	v *vault
 }
 
 func (s vaultSnapshots) List(_ context.Context, vm string) (list []api.Snapshot, err error) {

@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,38 +13,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/login"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
-
-// viewable are the routes that a viewer may ask for. All others are an operator's, so a new route is, too, until it stands here.
-// A definition is missing since it may have passwords for cloud-init.
-var viewable = routesOf(
-	"GET /v1/status", "GET /v1/host", "GET /v1/host/check", "GET /v1/vms", "GET /v1/vms/{name}", "GET /v1/events", "GET /v1/outages",
-	"GET /v1/volume", "GET /v1/disks", "GET /v1/update", "GET /v1/clock", "GET /v1/clock/check", "GET /v1/logs", "GET /v1/logs/panics",
-	"GET /v1/logs/check", "GET /v1/install", "GET /v1/netboot", "GET /v1/hosttest", "GET /v1/openapi.json",
-	"GET /v1/alerts", "GET /v1/vms/{name}/history", "GET /v1/vms/{name}/cost", "GET /metrics",
-	"GET /v1/jobs", "GET /v1/backups", "GET /v1/vms/{name}/snapshots",
-)
-
-// sockets are the routes that the page opens as a WebSocket. A browser can add no header to these, so socket checks their Origin.
-var sockets = routesOf("GET /v1/vms/{name}/console", "GET /v1/vms/{name}/screen", "GET /v1/import")
-
-// routesOf returns a test of whether a request has one of the patterns of http.ServeMux.
-func routesOf(patterns ...string) func(*http.Request) bool {
-	patternOf := matcher(patterns)
-	return func(r *http.Request) bool { return slices.Contains(patterns, patternOf(r)) }
-}
-
-// matcher returns what finds a request's pattern among these, as http.ServeMux.Handler does.
-func matcher(patterns []string) func(*http.Request) string {
-	mux := http.NewServeMux()
-	for _, p := range patterns {
-		mux.Handle(p, http.NotFoundHandler())
-	}
-	return func(r *http.Request) string {
-		_, pattern := mux.Handler(r)
-		return pattern
-	}
-}
 
 // access decides who asks, and whether that one may.
 type access struct {
@@ -89,18 +58,18 @@ func addressOf(r *http.Request) netip.Addr {
 
 // serve authenticates a request, checks the caller's role, and passes the request on to next with
 // the user in its context.
-func (a *access) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
+func (a *access) serve(w http.ResponseWriter, r *http.Request, op *ops.Op, next http.Handler) {
 	var who caller
 	switch {
-	case byPartner(r, a.partner):
+	case op.Partner && r.Method != http.MethodHead && byPartner(r, a.partner):
 		r = r.WithContext(FromPartner(r.Context()))
 	case !a.open:
 		var err *api.Error
-		if who, err = a.authenticate(w, r); err == nil && who.Role != api.RoleOperator && !viewable(r) {
+		if who, err = a.authenticate(w, r, op); err == nil && who.Role != api.RoleOperator && op.Role != api.RoleViewer {
 			err = api.Errorf(http.StatusForbidden, "user %s is a viewer, and this needs an operator", who.Name)
 		}
 		if err != nil {
-			deny(a.cfg.Audit, w, r, who, err)
+			deny(a.cfg.Audit, w, r, op, who, err)
 			return
 		}
 		r = r.WithContext(context.WithValue(r.Context(), userKey{}, who.User))
@@ -109,12 +78,12 @@ func (a *access) serve(w http.ResponseWriter, r *http.Request, next http.Handler
 	if r.Method != http.MethodPut { // an image may have any size
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 	}
-	audited(a.cfg.Audit, w, r, who, next)
+	audited(a.cfg.Audit, w, r, op, who, next)
 }
 
 // authenticate checks a request's session or token. It sets the headers that go with an error.
-func (a *access) authenticate(w http.ResponseWriter, r *http.Request) (caller, *api.Error) {
-	if user, ok := a.people.user(r); ok {
+func (a *access) authenticate(w http.ResponseWriter, r *http.Request, op *ops.Op) (caller, *api.Error) {
+	if user, ok := a.people.user(r, op); ok {
 		return caller{user, api.ViaWebUI}, nil
 	}
 	scheme, given, _ := strings.Cut(r.Header.Get("Authorization"), " ")
@@ -169,10 +138,20 @@ func userOf(ctx context.Context) api.User {
 // ByViewer says that a viewer has asked. A viewer isn't told the pairing code: with that, any computer could become the host's partner.
 func ByViewer(ctx context.Context) bool { return userOf(ctx).Role == api.RoleViewer }
 
-// shown is the host as the one who has asked may see it.
-func shown(ctx context.Context, h api.Host) api.Host {
-	if ByViewer(ctx) {
-		h.Code, h.CodeUntil = "", nil
+// shown is a response as the one who has asked may see it.
+func shown(ctx context.Context, response any) any {
+	switch v := response.(type) {
+	case api.Status:
+		if user := userOf(ctx); user.Name != "" {
+			v.User = &user
+		}
+		v.Host = shown(ctx, v.Host).(api.Host)
+		return v
+	case api.Host:
+		if ByViewer(ctx) {
+			v.Code, v.CodeUntil = "", nil
+		}
+		return v
 	}
-	return h
+	return response
 }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/login"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
 const viewerToken, operatorToken = "the-token-of-a-viewer", "the-token-of-an-operator"
@@ -44,39 +46,31 @@ func twoUsers(t *testing.T) *login.Users {
 func withUsers(t *testing.T, f *fake) *visitor {
 	t.Helper()
 	return &visitor{t: t, h: Handler(Config{
-		Backend: unpaired{f}, Token: token, Password: func() string { return "abcd" }, Users: twoUsers(t), Services: t.TempDir(), Log: func(string) {},
+		Operations: opstest.Table(unpaired{f}), Token: token, Password: func() string { return "abcd" }, Users: twoUsers(t), Services: t.TempDir(), Log: func(string) {},
 	})}
 }
 
-// manualRoutes are all routes of a host, about VM db. A test of appliance/duet sees to it that the manual lacks none.
-func manualRoutes(t *testing.T) (routes [][2]string) {
-	t.Helper()
-	manual, err := os.ReadFile("../../../appliance/manual/api.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+// allRoutes are all routes that need a login, about VM db.
+func allRoutes() (routes [][2]string) {
 	names := strings.NewReplacer("{part}", "link", "{name}", "db", "{disk}", "root", "{port}", "7", "{action}", "stop", "{id}", "7", "{snapshot}", "old")
-	for _, m := range regexp.MustCompile("`([A-Z]+) (/[^`?]*)`").FindAllStringSubmatch(string(manual), -1) {
-		if m[2] != "/v1/session" {
-			routes = append(routes, [2]string{m[1], names.Replace(m[2])})
+	for _, op := range ops.All {
+		if op.Role != ops.Anybody {
+			routes = append(routes, [2]string(strings.Fields(names.Replace(op.Route))))
 		}
-	}
-	if len(routes) < 50 {
-		t.Fatalf("only %d routes were found", len(routes))
 	}
 	return routes
 }
 
 // TestViewer asks for every route as a viewer, by its token and at the page.
 func TestViewer(t *testing.T) {
-	inside := regexp.MustCompile(`/(console|screen|recording|stream|vsock|content|sums|definition|backup|import|users|settings|audit)\b`)
+	inside := regexp.MustCompile(`/(console|screen|recording|stream|vsock|content|sums|definition|backup|import|users|settings|audit|netcfg)\b`)
 	for _, how := range [][]string{{"Authorization", "Bearer " + viewerToken}, {pageHeader, "1"}} {
 		f := &fake{}
 		v := withUsers(t, f)
 		if how[0] == pageHeader {
 			v.do("POST", "/v1/session", `{"password": "`+viewerToken+`"}`, how...)
 		}
-		for _, r := range manualRoutes(t) {
+		for _, r := range allRoutes() {
 			f.asked = nil
 			status, answer := v.do(r[0], r[1], "{}", how...)
 			refused := r[0] != "GET" || inside.MatchString(r[1])
@@ -116,7 +110,7 @@ func TestOwnUser(t *testing.T) {
 func TestRemovalEndsConsole(t *testing.T) {
 	here, guest := pipe(t)
 	users := twoUsers(t)
-	addr, _ := serveConfig(t, Config{Token: token, Users: users, Backend: &fake{guest: func() (net.Conn, error) { return here, nil }}})
+	addr, _ := serveConfig(t, Config{Token: token, Users: users, Operations: opstest.Table(&fake{guest: func() (net.Conn, error) { return here, nil }})})
 	console, err := api.Dial(api.Config{Address: addr, Token: operatorToken}).OpenConsole(deadline(t), "db")
 	if err != nil {
 		t.Fatal(err)

@@ -5,62 +5,73 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 
 // maxErrorBody is how much of an error response is kept for the audit log, in bytes.
 const maxErrorBody = 8 << 10
 
-func serveAudit(mux *http.ServeMux, cfg Config) {
-	mux.HandleFunc("GET /v1/audit", within(readLimit, func(ctx context.Context, r *http.Request) (api.AuditLog, error) {
-		q, err := auditQuery(r)
-		switch {
-		case err != nil:
-			return api.AuditLog{}, err
-		case cfg.PairAudit != nil:
-			return cfg.PairAudit(ctx, q), nil
-		case cfg.Audit != nil:
-			return api.AuditLog{Entries: cfg.Audit.List(q)}, nil
+func (c Config) listAudit(ctx context.Context, since time.Time, vm, user string, last int) api.AuditLog {
+	q := api.AuditQuery{Since: since, VM: strings.TrimSpace(vm), User: strings.ToLower(strings.TrimSpace(user)), Last: last}
+	switch {
+	case c.PairAudit != nil:
+		return c.PairAudit(ctx, q)
+	case c.Audit != nil:
+		return api.AuditLog{Entries: c.Audit.List(q)}
+	}
+	return api.AuditLog{Entries: []api.AuditEntry{}}
+}
+
+// entryOf describes a request for the audit log. It leaves the query out, which might hold a secret.
+func entryOf(r *http.Request, op *ops.Op, who caller) api.AuditEntry {
+	e := api.AuditEntry{At: time.Now(), User: who.Name, Via: who.via, Address: addressOf(r).String()}
+	e.Request = fmt.Sprintf("%.10s %.100s", r.Method, r.URL.EscapedPath())
+	names, values := strings.Split(op.Route, "/"), strings.Split(r.URL.Path, "/")
+	if op.Audit == "" || op.Audit == op.Route || len(names) != len(values) {
+		return e
+	}
+	var words []string
+	for i, name := range names {
+		if value := fmt.Sprintf("%.40s", values[i]); strings.HasPrefix(name, "{") {
+			if words = append(words, name, value); names[i-1] == "vms" {
+				e.VM = value
+			}
 		}
-		return api.AuditLog{Entries: []api.AuditEntry{}}, nil
-	}))
-}
-
-func auditQuery(r *http.Request) (q api.AuditQuery, err error) {
-	values := r.URL.Query()
-	if q.Since, q.VM, err = wanted(values); err != nil {
-		return q, err
 	}
-	q.VM, q.User = strings.TrimSpace(q.VM), strings.ToLower(strings.TrimSpace(values.Get("user")))
-	if q.Last, err = strconv.Atoi(cmp.Or(values.Get("last"), "0")); err != nil || q.Last < 0 {
-		return q, api.Errorf(http.StatusBadRequest, "last=%.40q: expected a number of entries", values.Get("last"))
-	}
-	return q, nil
-}
-
-// entryOf describes a request for the audit log.
-func entryOf(r *http.Request, who caller) api.AuditEntry {
-	e := api.AuditEntry{At: time.Now(), User: who.Name, Via: who.via, Address: addressOf(r).String(), Request: requestLine(r)}
-	if e.VM, e.Action = describe(r); e.Action == e.Request {
-		e.Action = ""
+	if op.Audit != ops.Unrecorded {
+		e.Action = strings.NewReplacer(words...).Replace(op.Audit)
+		if host := r.URL.Query().Get("host"); host != "" && op.Runs == ops.AtNamedHost {
+			e.Action += fmt.Sprintf(" (host %.40s)", host)
+		}
 	}
 	return e
 }
 
+// auditResult adds the names that only a response has.
+func auditResult(e *api.AuditEntry, op *ops.Op, response any) {
+	switch vm, _ := response.(api.VM); op {
+	case ops.CreateVM.Op:
+		e.VM, e.Action = vm.Name, "create VM "+vm.Name
+	case ops.RenameVM.Op:
+		e.Action += " to " + vm.Name
+	}
+}
+
 // deny answers a request that the caller may not make, and records it.
-func deny(log *audit.Log, w http.ResponseWriter, r *http.Request, who caller, err *api.Error) {
+func deny(log *audit.Log, w http.ResponseWriter, r *http.Request, op *ops.Op, who caller, err *api.Error) {
 	// The web UI and duet login find out like this that they have to log in.
-	probe := who.via == "" && r.Header.Get("Authorization") == "" && viewable(r)
+	probe := who.via == "" && r.Header.Get("Authorization") == "" && op.Role == api.RoleViewer
 	if log != nil && !probe {
-		e := entryOf(r, who)
+		e := entryOf(r, op, who)
 		e.Status, e.Reason = err.Status, err.Reason
 		log.Deny(e)
 	}
@@ -68,19 +79,16 @@ func deny(log *audit.Log, w http.ResponseWriter, r *http.Request, who caller, er
 }
 
 // audited has next serve a request, and records that if it needs an operator.
-func audited(log *audit.Log, w http.ResponseWriter, r *http.Request, who caller, next http.Handler) {
-	if log == nil || who.via == "" || viewable(r) || dryRun(r) { // the partner has recorded its own
+func audited(log *audit.Log, w http.ResponseWriter, r *http.Request, op *ops.Op, who caller, next http.Handler) {
+	dryRun := strings.Contains(op.Query, "dry_run") && queryFlag(r, "dry_run")
+	if log == nil || who.via == "" || op.Role == api.RoleViewer || op.Audit == ops.Unrecorded || dryRun { // the partner has recorded its own
 		next.ServeHTTP(w, r)
 		return
 	}
-	if _, deed := describe(r); deed == "" {
-		next.ServeHTTP(w, r)
-		return
-	}
-	e, kind := entryOf(r, who), audit.Change
+	e, kind := entryOf(r, op, who), audit.Change
 	hasBody := r.ContentLength < 0 || r.ContentLength > int64(len("{}"))
 	switch {
-	case hasBody, r.URL.Path == "/v1/import": // which gets its request by the WebSocket
+	case hasBody, op == ops.OpenImport.Op: // which gets its request by the WebSocket
 		kind = audit.Unique
 	case r.Method == http.MethodGet, r.Method == http.MethodHead:
 		kind = audit.Read

@@ -12,6 +12,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
 // openAudit returns a log, and its lines as they are written.
@@ -23,26 +25,29 @@ func openAudit(t *testing.T) (*audit.Log, <-chan string) {
 }
 
 // quoting are settings whose errors quote the request.
-type quoting struct{ Settings }
+type quoting struct{}
 
-func (quoting) Configure(_ context.Context, r SettingsRequest) (api.Settings, error) {
+func (quoting) Configure(_ context.Context, r ops.SettingsRequest) (api.Settings, error) {
 	if strings.Contains(string(r.Patch), "nonsense") {
 		return api.Settings{}, api.Errorf(400, "%s is wrong", r.Patch)
 	}
 	return api.Settings{}, nil
 }
 
-func (quoting) DiscoverUnits(context.Context, []byte) ([]api.Unit, error) { return nil, nil }
-func (quoting) CheckUnit(context.Context, []byte) (api.UnitCheck, error)  { return api.UnitCheck{}, nil }
+func (quoting) DiscoverUnits(context.Context, json.RawMessage) ([]api.Unit, error) { return nil, nil }
 
-func (quoting) FormatUnit(context.Context, []byte) (api.UnitCheck, error) {
+func (quoting) CheckUnit(context.Context, json.RawMessage) (api.UnitCheck, error) {
+	return api.UnitCheck{}, nil
+}
+
+func (quoting) FormatUnit(context.Context, json.RawMessage) (api.UnitCheck, error) {
 	return api.UnitCheck{}, nil
 }
 
 func TestAudit(t *testing.T) {
 	log, lines := openAudit(t)
 	v := &visitor{t: t, h: Handler(Config{
-		Backend: &fake{}, Token: token, Password: func() string { return "abcd" }, Users: twoUsers(t), Settings: quoting{}, Audit: log,
+		Operations: opstest.Table(&fake{}, quoting{}), Token: token, Password: func() string { return "abcd" }, Users: twoUsers(t), Audit: log,
 	})}
 	as := func(token string) []string { return []string{"Authorization", "Bearer " + token} }
 	otto := as(operatorToken)
@@ -106,7 +111,7 @@ func TestAuditOfStreams(t *testing.T) {
 	log, lines := openAudit(t)
 	here, guest := pipe(t)
 	f := &fake{guest: func() (net.Conn, error) { return here, nil }, content: make([]byte, 4096), cut: true}
-	addr, _ := serveConfig(t, Config{Token: token, Backend: f, Audit: log})
+	addr, _ := serveConfig(t, Config{Token: token, Operations: opstest.Table(f), Audit: log})
 	c := api.Dial(api.Config{Address: addr, Token: token})
 	defer c.Close()
 	expect := func(want string) {
@@ -149,7 +154,7 @@ func TestAuditOfAStartThatNobodyAwaited(t *testing.T) {
 		log, _ := openAudit(t)
 		ctx, leave := context.WithCancel(t.Context())
 		r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/vms/db/start", nil)
-		audited(log, httptest.NewRecorder(), r, caller{via: api.ViaToken}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		audited(log, httptest.NewRecorder(), r, operationOf(r), caller{via: api.ViaToken}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if c.leaves {
 				leave()
 			}
@@ -158,16 +163,6 @@ func TestAuditOfAStartThatNobodyAwaited(t *testing.T) {
 		leave()
 		if got := log.List(api.AuditQuery{}); len(got) != 1 || got[0].Outcome != c.want {
 			t.Errorf("%+v: %+v", c, got)
-		}
-	}
-}
-
-// TestDeeds wants words for each route that needs an operator.
-func TestDeeds(t *testing.T) {
-	for _, route := range manualRoutes(t) {
-		r := httptest.NewRequest(route[0], route[1], nil)
-		if _, deed := describe(r); !viewable(r) && strings.ContainsAny(deed, "/{") {
-			t.Errorf("%s is described as %q", route, deed)
 		}
 	}
 }

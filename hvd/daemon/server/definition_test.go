@@ -5,11 +5,13 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
 // TestTypedRequests sends what people type behind curl -d, and what programs of any release send.
 func TestTypedRequests(t *testing.T) {
-	h := Handler(Config{Backend: &fake{}, Log: func(string) {}})
+	h := Handler(Config{Operations: opstest.Table(&fake{}), Log: func(string) {}})
 	for body, want := range map[string]string{
 		`{"size_bytes": 4096}`:              `"doing":"add 4096"`,
 		`{"size_bytes": 4096, "later": 1}`:  `"doing":"add 4096"`,

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/diskimage"
 )
 
@@ -34,7 +35,8 @@ func (f *fake) disk(vm, disk, doing string) (api.Disk, error) {
 	return api.Disk{VM: vm, Name: disk, Doing: doing}, nil
 }
 
-func (f *fake) AddDisk(_ context.Context, vm, disk string, n uint64) (api.Disk, error) {
+func (f *fake) AddDisk(_ context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
+	n := size.SizeBytes
 	return f.disk(vm, disk, fmt.Sprint("add ", n))
 }
 
@@ -43,7 +45,8 @@ func (f *fake) DeleteDisk(_ context.Context, vm, disk string) error {
 	return err
 }
 
-func (f *fake) GrowDisk(_ context.Context, vm, disk string, n uint64) (api.Disk, error) {
+func (f *fake) GrowDisk(_ context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
+	n := size.SizeBytes
 	return f.disk(vm, disk, fmt.Sprint("grow ", n))
 }
 
@@ -80,7 +83,7 @@ func (f *fake) Sums(context.Context, string, string, int64) (api.DiskSums, error
 	return api.DiskSums{}, errors.ErrUnsupported
 }
 
-func (f *fake) ImportRest(context.Context, string, string, int64, io.Reader) (api.Disk, error) {
+func (f *fake) ResumeImport(context.Context, string, string, int64, io.Reader) (api.Disk, error) {
 	return api.Disk{}, errors.ErrUnsupported
 }
 
@@ -204,7 +207,7 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 // TestRefusedImage sends images as browsers do, which look for an answer when they have sent all, or before: they must hear why the
 // image is refused.
 func TestRefusedImage(t *testing.T) {
-	s := httptest.NewServer(Handler(Config{Backend: &fake{}, Log: func(string) {}}))
+	s := httptest.NewServer(Handler(Config{Operations: opstest.Table(&fake{}), Log: func(string) {}}))
 	defer s.Close()
 	const size = 32 << 20 // more than sockets hold
 	for _, sent := range []int{size, 1} {
@@ -233,7 +236,7 @@ func TestRefusedImage(t *testing.T) {
 // TestHead asks for the header of what is long: no disk is read for that, and no recording made.
 func TestHead(t *testing.T) {
 	f := &fake{stream: io.NopCloser(strings.NewReader("recording")), content: []byte("disk")}
-	s := httptest.NewServer(Handler(Config{Backend: f, Log: func(string) {}}))
+	s := httptest.NewServer(Handler(Config{Operations: opstest.Table(f), Log: func(string) {}}))
 	defer s.Close()
 	for _, path := range []string{"/v1/vms/db/disks/root/content", "/v1/vms/db/recording?for=1s"} {
 		a, err := http.Head(s.URL + path)

@@ -10,9 +10,9 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 )
 
 // fake is a backend with one VM, "db".
@@ -54,7 +54,7 @@ func (f *fake) Definition(_ context.Context, name string) (json.RawMessage, erro
 	return json.RawMessage(`{"name":"db"}`), nil
 }
 
-func (f *fake) Redefine(_ context.Context, name string, patch []byte) (json.RawMessage, error) {
+func (f *fake) ChangeDefinition(_ context.Context, name string, patch []byte) (json.RawMessage, error) {
 	f.note("redefine %s %s", name, patch)
 	return json.RawMessage(`{"name":"db","memory_mib":4096}`), nil
 }
@@ -100,15 +100,20 @@ func (f *fake) Delete(_ context.Context, name string) error {
 	return errors.New("the disk\nis on fire")
 }
 
-func (f *fake) Forward(_ context.Context, name, method, path string) (vmsock.Reply, error) {
-	f.note("%s %s %s", method, name, path)
-	if path == "/stop" {
-		return vmsock.Reply{Status: http.StatusConflict, Type: "application/json", Body: []byte(`{"error":"it is off already"}`)}, nil
+func (f *fake) Act(_ context.Context, name, action string) (api.Outcome, error) {
+	f.note("POST %s /%s", name, action)
+	if action == "stop" {
+		return api.Outcome{}, api.Errorf(http.StatusConflict, "it is off already")
 	}
-	return vmsock.Reply{Status: 200, Type: "text/plain; charset=utf-8", Body: []byte("login: ")}, nil
+	return api.Outcome{}, nil
 }
 
-func (f *fake) Stream(_ context.Context, name, path string) (*http.Response, error) {
+func (f *fake) ConsoleText(_ context.Context, name string) ([]byte, error) {
+	f.note("GET %s /console", name)
+	return []byte("login: "), nil
+}
+
+func (f *fake) Record(_ context.Context, name, path string) (*http.Response, error) {
 	f.note("stream %s %s", name, path)
 	if name != "db" {
 		return nil, api.Errorf(http.StatusNotFound, "there is no VM %q", name)
@@ -139,7 +144,7 @@ func (f *fake) Screen(_ context.Context, name string) (net.Conn, error) {
 	return f.guest()
 }
 
-func (f *fake) Events(context.Context) []api.Event { return nil }
+func (f *fake) Events(context.Context, time.Time, string, bool) []api.Event { return nil }
 
 func (f *fake) Outages(context.Context) []api.Outage { return nil }
 

@@ -10,6 +10,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
 // FuzzRequest gives the API any path, query and body. Without the token no request gets further than the page and the login; with it, each
@@ -39,7 +41,7 @@ func FuzzRequest(f *testing.F) {
 			}
 			r.Header.Set("Authorization", "Bearer "+given)
 			backend, w := &fake{services: "/nowhere"}, httptest.NewRecorder()
-			Handler(Config{Token: token, Backend: backend, Services: backend.services, Password: func() string { return "" }}).ServeHTTP(w, r)
+			Handler(Config{Token: token, Operations: opstest.Table(backend), Services: backend.services, Password: func() string { return "" }}).ServeHTTP(w, r)
 			if given == "" && len(backend.asked) > 0 {
 				t.Fatalf("without a token: %v", backend.asked)
 			}

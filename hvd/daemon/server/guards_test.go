@@ -10,11 +10,12 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/daemon/login"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
 func TestGuessingTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := Handler(Config{Token: token, Backend: &fake{}})
+		h := Handler(Config{Token: token, Operations: opstest.Table(&fake{})})
 		ask := func(given string) *httptest.ResponseRecorder {
 			r, w := httptest.NewRequest(http.MethodGet, "/v1/host", nil), httptest.NewRecorder()
 			r.Header.Set("Authorization", "Bearer "+given)

@@ -1,57 +1,50 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
+
+// pair insists on {} for showing a code: whoever has forgotten the code doesn't ask for one here.
+func (h *handler) pair(ctx context.Context, body []byte) (api.Host, error) {
+	var r ops.PairRequest
+	d := json.NewDecoder(io.LimitReader(bytes.NewReader(body), maxPair))
+	d.DisallowUnknownFields()
+	switch err := d.Decode(&r); {
+	case err != nil:
+		return api.Host{}, api.Errorf(http.StatusBadRequest, `the body must be {"code": "4711-0815"}, or {} to show a code here: %v`, err)
+	case r.Code == nil:
+		r.Code = new("")
+	case strings.TrimSpace(*r.Code) == "":
+		return api.Host{}, api.Errorf(http.StatusBadRequest, "the pairing code is empty: the other host's screen shows it")
+	}
+	return ops.PairHost.From(h.Table)(ctx, strings.TrimSpace(*r.Code))
+}
 
 // maxPair bounds the body of a request to pair, in bytes.
 const maxPair = 1 << 10
 
-func (h *handler) pair(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), changeLimit)
-	defer cancel()
-	var body struct {
-		Code *string `json:"code"`
-	}
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxPair))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&body); err != nil {
-		api.WriteError(w, api.Errorf(http.StatusBadRequest, `the body must be {"code": "4711-0815"}, or {} to show a code here: %v`, err))
-		return
-	}
-	code := ""
-	if body.Code != nil {
-		if code = strings.TrimSpace(*body.Code); code == "" { // who has forgotten it doesn't ask for one here
-			api.WriteError(w, api.Errorf(http.StatusBadRequest, "the pairing code is empty: the other host's screen shows it"))
-			return
+// changeSettings also keeps the session of a browser that changes the password.
+func (h *handler) changeSettings(w http.ResponseWriter, r *http.Request) {
+	call(ops.ChangeSettings.Op, func(ctx context.Context, host string, dryRun, alone bool, patch json.RawMessage) (api.Settings, error) {
+		now, err := ops.ChangeSettings.From(h.Table)(ctx, host, dryRun, alone, patch)
+		var fields map[string]json.RawMessage
+		if err == nil && json.Unmarshal(patch, &fields) == nil { // their values may be secrets
+			auditEntry(ctx).Action += ": " + strings.Join(slices.Sorted(maps.Keys(fields)), ", ")
 		}
-	}
-	host, err := h.b.Pair(ctx, code)
-	answer(w, host, err)
-}
-
-func (h *handler) unpair(ctx context.Context, _ *http.Request) (api.Host, error) {
-	return h.b.Unpair(ctx)
-}
-
-func (h *handler) check(ctx context.Context, _ *http.Request) ([]api.Finding, error) {
-	return h.b.Check(ctx), nil
-}
-
-func (h *handler) order(ctx context.Context, r *http.Request) (struct{}, error) {
-	return struct{}{}, h.b.Order(ctx, r.PathValue("name"), r.PathValue("action"))
-}
-
-func serveSpeed(mux *http.ServeMux, cfg Config) {
-	if cfg.Speed == nil {
-		return
-	}
-	mux.HandleFunc("POST /v1/host/speed/{part}", within(changeLimit, func(ctx context.Context, r *http.Request) (api.Finding, error) {
-		return cfg.Speed(ctx, r.PathValue("part"))
-	}))
+		var given struct{ Password string }
+		if err == nil && json.Unmarshal(patch, &given) == nil && given.Password != "" {
+			h.people.renew(w, r, strings.TrimSpace(given.Password))
+		}
+		return now, err
+	})(w, r)
 }

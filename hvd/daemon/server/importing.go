@@ -16,6 +16,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
@@ -35,14 +36,15 @@ const (
 type importer struct {
 	api.ImportRequest
 	ctx      context.Context // ends when the client leaves
-	disks    Disks
+	disks    ops.Importer
+	table    ops.Table
 	socket   *websocket.Conn
 	messages chan []byte
 	far      formats.Far
 }
 
 // imports serves /v1/import. Pages of other sites are refused by their Origin.
-func imports(disks Disks) http.HandlerFunc {
+func (h *handler) imports() http.HandlerFunc {
 	running := make(chan struct{}, maxImports)
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") == "" {
@@ -57,7 +59,7 @@ func imports(disks Disks) http.HandlerFunc {
 		c.SetReadLimit(formats.MostFetched)
 		ctx, cancel := context.WithCancel(r.Context())
 		defer cancel()
-		im := &importer{ctx: ctx, disks: disks, socket: c, messages: make(chan []byte, 1)}
+		im := &importer{ctx: ctx, disks: ops.ImportDisk.From(h.Table), table: h.Table, socket: c, messages: make(chan []byte, 1)}
 		go func() { im.listen(); cancel() }()
 		var last api.ImportStep
 		select {
@@ -240,7 +242,7 @@ func (im *importer) put(disk string, image *formats.Image, about int64) error {
 	}
 	take := im.disks.ImportDisk
 	if image.Decoded() && !diskimage.HasHeader(s.Head) { // ImportDisk can't tell that it is a disk
-		if _, err := im.disks.CheckImage(im.ctx, im.VM, disk, s); err != nil {
+		if _, err := ops.CheckImage.From(im.table)(im.ctx, im.VM, disk, s); err != nil {
 			return err
 		}
 		take = im.disks.ImportAsIs

@@ -8,20 +8,18 @@ import (
 	"net/http"
 )
 
-// openAPI is appliance/manual/openapi.json. TestOpenAPI writes both with -update.
+// openAPI is appliance/manual/openapi.json. TestGeneratedOpenAPI writes both with -update.
 //
 //go:embed openapi.json.gz
 var openAPI []byte
 
-func serveOpenAPI(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
-		document, err := gzip.NewReader(bytes.NewReader(openAPI))
-		if err != nil {
-			answer(w, nil, err)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set("X-Content-Type-Options", "nosniff")
-		_, _ = io.Copy(w, document) // a client that is gone misses nothing
-	})
+func serveOpenAPI(w http.ResponseWriter, _ *http.Request) {
+	document, err := gzip.NewReader(bytes.NewReader(openAPI))
+	if err != nil {
+		answer(w, nil, err)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	_, _ = io.Copy(w, document) // a client that is gone misses nothing
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/nocloud"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -131,7 +132,7 @@ func (s *schemas) of(t reflect.Type, patch bool) *openapi3.SchemaRef {
 	case reflect.TypeFor[api.Values]():
 		return s.of(reflect.TypeFor[map[string]string](), patch)
 	case reflect.TypeFor[json.RawMessage](): // only api.Settings has one
-		return s.of(reflect.TypeFor[hostSettings](), patch)
+		return s.of(reflect.TypeFor[ops.HostSettings](), patch)
 	}
 	if t.Kind() != reflect.Pointer && t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
 		return openapi3.NewStringSchema().NewRef()
@@ -191,7 +192,7 @@ func (s *schemas) component(t reflect.Type, patch bool) *openapi3.SchemaRef {
 
 func (s *schemas) addFields(object *openapi3.Schema, t reflect.Type, patch bool) {
 	// Definitions and settings are written by people, who may leave out most of them.
-	complete := !patch && (t.PkgPath() == reflect.TypeFor[api.VM]().PkgPath() || t.PkgPath() == reflect.TypeFor[apiError]().PkgPath())
+	complete := !patch && (t.PkgPath() == reflect.TypeFor[api.VM]().PkgPath() || t.PkgPath() == reflect.TypeFor[ops.Op]().PkgPath() || t == reflect.TypeFor[apiError]())
 	for f := range t.Fields() {
 		name := jsonName(f)
 		if name == "" || object.Properties[name] != nil { // an outer field hides an embedded one
@@ -219,4 +220,12 @@ func (s *schemas) addFields(object *openapi3.Schema, t reflect.Type, patch bool)
 			s.addFields(object, f.Type, patch)
 		}
 	}
+}
+
+// apiError says why a request wasn't carried out.
+type apiError struct {
+	Line string `json:"error"`  // one line, for people
+	Code string `json:"reason"` // for programs; reasons.md of the manual lists them
+	// HostKey is the fingerprint that an SFTP server has shown, if its key is the reason.
+	HostKey string `json:"host_key,omitempty"`
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"maps"
 	"net"
 	"net/http"
@@ -24,14 +25,16 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/apitest"
 	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
-var updateOpenAPI = flag.Bool("update", false, "write the OpenAPI document")
+var updateOpenAPI = flag.Bool("update", false, "write the files that follow from hvd/daemon/ops")
 
 const documentPath = moduleRoot + "/appliance/manual/openapi.json"
 
-// TestOpenAPI compares the manual's document and the served one with what the sources give.
-func TestOpenAPI(t *testing.T) {
+// TestGeneratedOpenAPI compares the manual's document and the served one with what the sources give.
+func TestGeneratedOpenAPI(t *testing.T) {
 	want, err := json.MarshalIndent(generateOpenAPI(t), "", " ")
 	if err != nil {
 		t.Fatal(err)
@@ -46,50 +49,82 @@ func TestOpenAPI(t *testing.T) {
 		}
 		openAPI = packed.Bytes()
 	}
-	served := apitest.Load(t, documentPath).Of(t, Handler(Config{Backend: &fake{}})).Want(http.StatusOK, "GET /v1/openapi.json", "")
+	served := apitest.Load(t, documentPath).Of(t, Handler(Config{Operations: opstest.Table(&fake{})})).Want(http.StatusOK, "GET /v1/openapi.json", "")
 	if kept, err := os.ReadFile(documentPath); err != nil || !bytes.Equal(kept, want) || !bytes.Equal(served, want) {
-		t.Errorf("the OpenAPI document is out of date (%v): go test ./hvd/daemon/server -run 'TestOpenAPI$' -update", err)
+		t.Errorf("the OpenAPI document is out of date (%v): go test ./hvd/daemon/server -run Generated -update", err)
 	}
 }
 
-// TestOpenAPIHasRoutes looks in the document for each route of the manual, which a test of
-// appliance/duet compares with the handlers, and for each that the servers' sources spell out.
-func TestOpenAPIHasRoutes(t *testing.T) {
-	routes := manualRoutes(t)
-	for _, action := range Actions {
-		routes = append(routes, [2]string{"POST", "/v1/vms/db/" + action})
-	}
-	dirs := []string{"."}
-	for _, name := range service.Names {
-		dirs = append(dirs, filepath.Join(moduleRoot, "appliance", name))
-	}
+// TestServicesAreDeclared compares the routes in the sources of the programs beside the daemon with
+// those that are declared for them.
+func TestServicesAreDeclared(t *testing.T) {
+	served, want := map[string]bool{}, map[string]bool{}
 	literal := regexp.MustCompile(`"(GET|PUT|POST|PATCH|DELETE) (/v1/[^"]+)"|MethodGet .*Path != "(/v1/[^"]+)"`)
-	for _, dir := range dirs {
-		files, _ := filepath.Glob(filepath.Join(dir, "*.go"))
+	for _, name := range service.Names {
+		files, _ := filepath.Glob(filepath.Join(moduleRoot, "appliance", name, "*.go"))
 		for _, path := range slices.DeleteFunc(files, func(path string) bool { return strings.HasSuffix(path, "_test.go") }) {
 			source, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
 			for _, m := range literal.FindAllStringSubmatch(string(source), -1) {
-				routes = append(routes, [2]string{cmp.Or(m[1], "GET"), strings.ReplaceAll(m[2]+m[3], "{action}", "stop")})
+				served[cmp.Or(m[1], "GET")+" "+m[2]+m[3]] = true
 			}
 		}
 	}
-	d := apitest.Load(t, documentPath)
-	for _, r := range routes {
-		if d.Route(httptest.NewRequest(r[0], r[1], nil)) == "" {
-			t.Errorf("the OpenAPI document lacks %s %s: add it to operations", r[0], r[1])
+	for _, op := range ops.All {
+		if op.Runs == ops.InService {
+			want[op.Route] = true
 		}
 	}
+	if !maps.Equal(served, want) {
+		t.Errorf("they serve\n%v\nand hvd/daemon/ops has\n%v", served, want)
+	}
+}
+
+// TestOpenAPIOnlyGrows compares the document with that of 0.2.0, apart from its prose.
+func TestOpenAPIOnlyGrows(t *testing.T) {
+	read := func(path string) (doc any) {
+		packed, _ := os.ReadFile(path)
+		r, err := gzip.NewReader(bytes.NewReader(packed))
+		if err != nil || json.NewDecoder(r).Decode(&doc) != nil {
+			t.Fatalf("%s can't be read: %v", path, err)
+		}
+		return doc
+	}
+	if lost := lostOf(read("testdata/openapi-0.2.0.json.gz"), read("openapi.json.gz"), ""); lost != nil {
+		t.Errorf("changed or removed:\n%s", strings.Join(lost, "\n"))
+	}
+}
+
+func lostOf(was, is any, at string) (lost []string) {
+	switch was := was.(type) {
+	case map[string]any:
+		now, _ := is.(map[string]any)
+		for key, v := range was {
+			lost = append(lost, lostOf(v, now[key], at+"."+key)...)
+		}
+	case []any:
+		now, _ := is.([]any)
+		for _, v := range was {
+			if !slices.ContainsFunc(now, func(x any) bool { return lostOf(v, x, at) == nil }) {
+				lost = append(lost, fmt.Sprint(at, " ", v))
+			}
+		}
+	default:
+		if was != is && !strings.HasSuffix(at, ".description") {
+			return []string{at}
+		}
+	}
+	return lost
 }
 
 // TestOpenAPIStreams asks for the streams that the guest of a native pair lacks.
 func TestOpenAPIStreams(t *testing.T) {
-	web := httptest.NewServer(Handler(Config{Backend: &fake{guest: func() (net.Conn, error) {
+	web := httptest.NewServer(Handler(Config{Operations: opstest.Table(&fake{guest: func() (net.Conn, error) {
 		here, guest := net.Pipe()
 		return here, guest.Close()
-	}}}))
+	}})}))
 	defer web.Close()
 	c := apitest.Client{T: t, Document: apitest.Load(t, documentPath), URL: web.URL, Do: web.Client().Do}
 	c.Want(http.StatusSwitchingProtocols, "GET /v1/vms/db/screen", "", "Connection", "Upgrade", "Upgrade", "rfb")
@@ -151,40 +186,21 @@ func generateOpenAPI(t *testing.T) *openapi3.T {
 			},
 		},
 	}
-	manual := manualTexts(t)
-	for _, route := range slices.Sorted(maps.Keys(operations)) {
-		o := operations[route]
-		if o.text = cmp.Or(o.text, manual[route]); o.text == "" {
-			t.Errorf("api.md has no row for %s", route)
-		}
-		method, path, _ := strings.Cut(route, " ")
-		doc.AddOperation(path, method, s.operation(method, path, o))
+	for _, o := range slices.SortedFunc(slices.Values(ops.All), func(a, b *ops.Op) int { return cmp.Compare(a.Route, b.Route) }) {
+		method, path, _ := strings.Cut(o.Route, " ")
+		doc.AddOperation(path, method, s.operation(path, withBodies(*o)))
 	}
 	s.content(api.ImportRequest{}) // the messages on the WebSocket of /v1/import
 	s.content(api.ImportStep{})
 	return doc
 }
 
-// manualTexts are the rows of api.md's tables by their routes, without links.
-func manualTexts(t *testing.T) map[string]string {
-	manual, err := os.ReadFile(moduleRoot + "/appliance/manual/api.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	texts, link := map[string]string{}, regexp.MustCompile(`\[([^]]*)\]\([^)]*\)`)
-	for _, row := range regexp.MustCompile("(?m)^\\| (`[A-Z]+ /.*?`) \\| (.*) \\|$").FindAllStringSubmatch(string(manual), -1) {
-		for route := range strings.SplitSeq(row[1], ", ") {
-			texts[strings.Trim(route, "`")] = link.ReplaceAllString(row[2], "$1")
-		}
-	}
-	return texts
-}
-
-func (s *schemas) operation(method, path string, o operation) *openapi3.Operation {
+func (s *schemas) operation(path string, o ops.Op) *openapi3.Operation {
 	op := &openapi3.Operation{
-		OperationID: o.id, Description: o.text, Tags: []string{strings.TrimSuffix(strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1], ".json")},
+		OperationID: o.ID, Description: markdownLink.ReplaceAllString(o.Text, "$1"),
+		Tags:       []string{strings.TrimSuffix(strings.Split(strings.TrimPrefix(path, "/v1"), "/")[1], ".json")},
 		Responses:  openapi3.NewResponses(),
-		Extensions: map[string]any{"x-role": api.RoleOperator},
+		Extensions: map[string]any{"x-role": o.Role},
 	}
 	header := func(name string, required bool, values ...string) {
 		schema := openapi3.NewStringSchema()
@@ -193,29 +209,29 @@ func (s *schemas) operation(method, path string, o operation) *openapi3.Operatio
 		}
 		op.AddParameter(openapi3.NewHeaderParameter(name).WithRequired(required).WithSchema(schema))
 	}
-	if path == "/v1/session" {
+	if o.Role == ops.Anybody {
 		op.Security, op.Extensions = &openapi3.SecurityRequirements{}, nil
 		header(pageHeader, true, "1")
-	} else if viewable(httptest.NewRequest(method, path, nil)) {
-		op.Extensions["x-role"] = api.RoleViewer
+	} else if o.Job != "" {
+		op.Extensions["x-job"] = o.Job
 	}
-	for _, m := range regexp.MustCompile(`\{(\w+)\}`).FindAllStringSubmatch(path, -1) {
-		op.AddParameter(openapi3.NewPathParameter(m[1]).WithSchema(openapi3.NewStringSchema()))
+	for _, name := range o.Wildcards() {
+		op.AddParameter(openapi3.NewPathParameter(name).WithSchema(openapi3.NewStringSchema()))
 	}
-	for name := range strings.FieldsSeq(o.query) {
-		q := queryParameters[name]
-		op.AddParameter(openapi3.NewQueryParameter(name).WithDescription(q.text).WithRequired(q.required).WithSchema(s.of(reflect.TypeOf(q.of), false).Value))
+	for name := range strings.FieldsSeq(o.Query) {
+		q := ops.Parameters[name]
+		op.AddParameter(openapi3.NewQueryParameter(name).WithDescription(q.Text).WithRequired(q.Required).WithSchema(s.of(reflect.TypeOf(q.Of), false).Value))
 	}
-	if o.in != nil {
-		op.RequestBody = &openapi3.RequestBodyRef{Value: openapi3.NewRequestBody().WithContent(s.content(o.in)).WithRequired(true)}
+	if o.In != nil {
+		op.RequestBody = &openapi3.RequestBodyRef{Value: openapi3.NewRequestBody().WithContent(s.content(o.In)).WithRequired(true)}
 	}
 	op.Responses.Set("default", &openapi3.ResponseRef{Ref: "#/components/responses/Error"})
-	if o.out != nil {
-		op.AddResponse(http.StatusOK, openapi3.NewResponse().WithDescription("Done.").WithContent(s.content(o.out)))
+	if o.Out != nil {
+		op.AddResponse(http.StatusOK, openapi3.NewResponse().WithDescription("Done.").WithContent(s.content(o.Out)))
 	}
-	if o.upgrade != "" {
-		header("Connection", o.out == nil, "Upgrade")
-		header("Upgrade", o.out == nil, strings.Fields(o.upgrade)...)
+	if o.Upgrade != "" {
+		header("Connection", o.Out == nil, "Upgrade")
+		header("Upgrade", o.Out == nil, strings.Fields(o.Upgrade)...)
 		op.AddResponse(http.StatusSwitchingProtocols, openapi3.NewResponse().WithDescription("The connection is a stream from here on."))
 	}
 	return op
@@ -224,17 +240,36 @@ func (s *schemas) operation(method, path string, o operation) *openapi3.Operatio
 func (s *schemas) content(body any) openapi3.Content {
 	file := openapi3.NewStringSchema().WithFormat("binary")
 	switch body := body.(type) {
-	case media:
+	case ops.Media:
 		if body == "application/json" {
 			return openapi3.NewContentWithJSONSchema(openapi3.NewObjectSchema())
 		}
 		return openapi3.NewContentWithSchema(file, []string{string(body)})
-	case form:
+	case ops.Form:
 		return openapi3.NewContentWithFormDataSchema(openapi3.NewObjectSchema().WithProperty("backup", file).WithProperty("passphrase", openapi3.NewStringSchema()))
-	case ndjson:
-		return openapi3.NewContentWithSchemaRef(s.of(reflect.TypeOf(body.of), false), []string{"application/x-ndjson"})
-	case mergePatch:
-		return openapi3.NewContentWithJSONSchemaRef(s.of(reflect.TypeOf(body.of), true))
+	case ops.Lines:
+		return openapi3.NewContentWithSchemaRef(s.of(reflect.TypeOf(body.Of), false), []string{"application/x-ndjson"})
+	case ops.MergePatch:
+		return openapi3.NewContentWithJSONSchemaRef(s.of(reflect.TypeOf(body.Of), true))
 	}
 	return openapi3.NewContentWithJSONSchemaRef(s.of(reflect.TypeOf(body), false))
+}
+
+var markdownLink = regexp.MustCompile(`\[([^]]*)\]\([^)]*\)`)
+
+// withBodies fills in In and Out from the type of the operation's function.
+func withBodies(o ops.Op) ops.Op {
+	f := o.Type
+	if f.Kind() != reflect.Func || f.NumOut() == 0 || o.Upgrade != "" {
+		return o
+	}
+	if last := f.In(f.NumIn() - 1); o.In == nil && last.Kind() == reflect.Struct {
+		o.In = reflect.Zero(last).Interface()
+	}
+	if o.Out == nil {
+		if o.Out = reflect.Zero(f.Out(0)).Interface(); o.Out == nil { // only an error
+			o.Out = struct{}{}
+		}
+	}
+	return o
 }

@@ -5,8 +5,6 @@ import (
 	"crypto/ed25519"
 	"crypto/tls"
 	"net/http"
-	"slices"
-	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
 )
@@ -26,25 +24,13 @@ func askCertificate(c *tls.Config) {
 	}
 }
 
-// byPartner says that a request is the partner's, and one that it may make. What else a host can do, and what it keeps, is its
-// own users' alone.
+// byPartner reports whether a request is the partner's.
 func byPartner(r *http.Request, key func() ed25519.PublicKey) bool {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 || key == nil {
 		return false
 	}
 	shown, ok := r.TLS.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
-	if want := key(); !ok || want == nil || !shown.Equal(want) {
-		return false
-	}
-	path := r.URL.EscapedPath()                                      // as the routes are found
-	part := strings.Split(strings.TrimPrefix(path, "/v1/vms/"), "/") // the VM, and what about it
-	switch {
-	case !strings.HasPrefix(path, "/v1/vms/") || len(part) < 2:
-		return false
-	case r.Method == http.MethodPost:
-		return len(part) == 2 && slices.Contains(Actions, part[1]) && part[1] != "force-start" // which says that the partner is off
-	}
-	return r.Method == http.MethodGet && slices.Contains([]string{"console", "screen", "recording", "vsock", "stream"}, part[1])
+	return ok && shown.Equal(key())
 }
 
 type partnerKey struct{}

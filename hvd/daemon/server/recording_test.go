@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
 // broken is a stream that breaks off.
@@ -74,7 +75,7 @@ const readTimeoutOfTest = 100 * time.Millisecond
 // TestRecordingLasts longer than a request may take to be read.
 func TestRecordingLasts(t *testing.T) {
 	f := &contextual{fake: &fake{stream: io.NopCloser(&slow{left: 8})}}
-	s := httptest.NewUnstartedServer(Handler(Config{Backend: f, Log: func(line string) { t.Log(line) }}))
+	s := httptest.NewUnstartedServer(Handler(Config{Operations: opstest.Table(f), Log: func(line string) { t.Log(line) }}))
 	s.Config.ReadTimeout = readTimeoutOfTest
 	s.Start()
 	defer s.Close()
@@ -99,9 +100,9 @@ type contextual struct {
 	early bool
 }
 
-func (c *contextual) Stream(ctx context.Context, name, path string) (*http.Response, error) {
+func (c *contextual) Record(ctx context.Context, name, path string) (*http.Response, error) {
 	c.ctx = ctx
-	a, err := c.fake.Stream(ctx, name, path)
+	a, err := c.fake.Record(ctx, name, path)
 	if err == nil {
 		a.Body = io.NopCloser(&until{c, a.Body})
 	}

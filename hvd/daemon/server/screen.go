@@ -6,15 +6,17 @@ import (
 	"net/http"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 
 // screen turns the connection into a stream to a guest's screen. A request for no stream learns why there would be none, if
 // that is so: a browser isn't told why its WebSocket was refused.
 func (h *handler) screen(w http.ResponseWriter, r *http.Request) {
-	connect := func(ctx context.Context) (net.Conn, error) { return h.b.Screen(ctx, r.PathValue("name")) }
+	open := ops.OpenScreen.From(h.Table)
+	connect := func(ctx context.Context) (net.Conn, error) { return open(ctx, r.PathValue("name")) }
 	switch r.Header.Get("Upgrade") {
 	case "websocket":
-		socket(w, r, h.b.Screen)
+		socket(w, r, open)
 		return
 	case "":
 		ctx, cancel := context.WithTimeout(r.Context(), streamLimit)

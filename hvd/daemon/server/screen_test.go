@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
 func TestScreenStream(t *testing.T) {
@@ -38,7 +39,7 @@ func TestScreenSaysWhyNot(t *testing.T) {
 	ask := func(guest net.Conn, err error) *httptest.ResponseRecorder {
 		w := httptest.NewRecorder()
 		f := &fake{guest: func() (net.Conn, error) { return guest, err }}
-		Handler(Config{Backend: f}).ServeHTTP(w, httptest.NewRequest("GET", "/v1/vms/db/screen", nil))
+		Handler(Config{Operations: opstest.Table(f)}).ServeHTTP(w, httptest.NewRequest("GET", "/v1/vms/db/screen", nil))
 		return w
 	}
 	if w := ask(nil, api.Refusef(http.StatusConflict, api.ReasonNoScreen, "none")); w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), "no-screen") {

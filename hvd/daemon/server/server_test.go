@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
@@ -25,9 +26,9 @@ func serve(t *testing.T, f *fake, token string) (addr string, key ed25519.Privat
 	return serveBackend(t, f, f.services, token)
 }
 
-func serveBackend(t *testing.T, b Backend, services, token string) (addr string, key ed25519.PrivateKey) {
+func serveBackend(t *testing.T, b any, services, token string) (addr string, key ed25519.PrivateKey) {
 	t.Helper()
-	return serveConfig(t, Config{Token: token, Backend: b, Services: services})
+	return serveConfig(t, Config{Token: token, Operations: opstest.Table(b), Services: services})
 }
 
 func serveConfig(t *testing.T, cfg Config) (addr string, key ed25519.PrivateKey) {
@@ -152,7 +153,7 @@ func TestAuthorization(t *testing.T) {
 	}
 	r.Header.Set("Authorization", "Basic "+token)
 	w := &recorder{head: http.Header{}}
-	Handler(Config{Token: token, Backend: f}).ServeHTTP(w, r)
+	Handler(Config{Token: token, Operations: opstest.Table(f)}).ServeHTTP(w, r)
 	if w.status != http.StatusUnauthorized {
 		t.Errorf("another scheme: status %d", w.status)
 	}
@@ -169,7 +170,7 @@ func (r *recorder) WriteHeader(status int)      { r.status = status }
 func (r *recorder) Write(p []byte) (int, error) { return r.body.Write(p) }
 
 func TestBadRequests(t *testing.T) {
-	h := Handler(Config{Backend: &fake{}})
+	h := Handler(Config{Operations: opstest.Table(&fake{})})
 	for _, c := range []struct {
 		method, path, body string
 		status             int
@@ -179,11 +180,11 @@ func TestBadRequests(t *testing.T) {
 		{"GET", "/nothing.js", "", 404, "there is no /nothing.js here: the web UI is at /, and the API below /v1"},
 		{"POST", "/", "", 405, "/ can only be read"},
 		{"PUT", "/v1/host", "", 404, "there is no PUT /v1/host"},
-		{"POST", "/v1/vms/db/explode", "", 404, `a VM can be told to start, stop, shutdown, force-start, switchover, test-failover, and not to "explode"`},
+		{"POST", "/v1/vms/db/explode", "", 404, `a VM can be told to force-start, shutdown, start, stop, switchover, test-failover, and not to "explode"`},
 		{"GET", "/v1/vms/db/vsock/x", "", 400, `vsock port "x": expected 0 to 4294967295`},
 		{"GET", "/v1/vms/db/vsock/4294967296", "", 400, `vsock port "4294967296": expected 0 to 4294967295`},
 		{"GET", "/v1/vms/db/vsock/1", "", 426, "this is a stream: ask with Connection: Upgrade and Upgrade: vsock"},
-		{"POST", "/v1/vms", strings.Repeat("x", maxBody+1), 400, "VM definition: http: request body too large"},
+		{"POST", "/v1/vms", strings.Repeat("x", maxBody+1), 400, "request: http: request body too large"},
 	} {
 		r, err := http.NewRequest(c.method, "http://x"+c.path, strings.NewReader(c.body))
 		if err != nil {
@@ -279,7 +280,7 @@ func TestConsoleStream(t *testing.T) {
 	r.Header.Set("Upgrade", "vsock")
 	r.Header.Set("Connection", "upgrade")
 	w := &recorder{head: http.Header{}}
-	Handler(Config{Backend: f}).ServeHTTP(w, r)
+	Handler(Config{Operations: opstest.Table(f)}).ServeHTTP(w, r)
 	if w.status != http.StatusUpgradeRequired {
 		t.Errorf("another protocol: status %d", w.status)
 	}
@@ -315,7 +316,7 @@ func TestStreamEndsWithServer(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	f := &fake{guest: func() (net.Conn, error) { return here, nil }}
-	go Serve(ctx, l, Config{Certificate: cert, Backend: f, Log: func(string) {}})
+	go Serve(ctx, l, Config{Certificate: cert, Operations: opstest.Table(f), Log: func(string) {}})
 	conn, err := api.Dial(api.Config{Address: l.Addr().String()}).Vsock(deadline(t), "db", 1)
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
 // TestServices has another program of the host answer: the path, the body and the answer pass unchanged, while they come,
@@ -103,7 +104,7 @@ func TestServiceLasts(t *testing.T) {
 	})}
 	go program.Serve(l)
 	defer program.Close()
-	s := httptest.NewUnstartedServer(Handler(Config{Backend: &fake{}, Services: dir, Log: func(line string) { t.Log(line) }}))
+	s := httptest.NewUnstartedServer(Handler(Config{Operations: opstest.Table(&fake{}), Services: dir, Log: func(line string) { t.Log(line) }}))
 	s.Config.ReadTimeout = readTimeoutOfTest
 	s.Start()
 	defer s.Close()
@@ -119,7 +120,7 @@ func TestServiceLasts(t *testing.T) {
 
 // TestServiceUnread has nobody read what is sent to a program, as while that is restarted. The connection must bear more requests.
 func TestServiceUnread(t *testing.T) {
-	s := httptest.NewServer(Handler(Config{Backend: &fake{}, Services: t.TempDir(), Log: func(string) {}}))
+	s := httptest.NewServer(Handler(Config{Operations: opstest.Table(&fake{}), Services: t.TempDir(), Log: func(string) {}}))
 	defer s.Close()
 	conn, err := net.Dial("tcp", s.Listener.Addr().String())
 	if err != nil {

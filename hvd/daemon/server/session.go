@@ -5,11 +5,13 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/login"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 
 const (
@@ -23,10 +25,7 @@ const (
 	maxLogin = 4 << 10
 )
 
-// sessions are those of the page:
-//
-//	POST   /v1/session  {"password": "..."} -> 200 and the cookie; 403: it is wrong; 429: too many were
-//	DELETE /v1/session  log out
+// sessions are those of the web UI.
 type sessions struct {
 	door  *login.Door
 	audit *audit.Log
@@ -46,8 +45,10 @@ func newSessions(cfg Config) *sessions {
 }
 
 // user says who has logged in at the page that a request comes from.
-func (s *sessions) user(r *http.Request) (api.User, bool) {
-	if r.Header.Get(pageHeader) == "" && !viewable(r) && !(sockets(r) && r.Header.Get("Upgrade") == "websocket") {
+func (s *sessions) user(r *http.Request, op *ops.Op) (api.User, bool) {
+	// A browser can add no header to a WebSocket, so socket checks its Origin instead.
+	isSocket := strings.Contains(op.Upgrade, "websocket") && r.Header.Get("Upgrade") == "websocket"
+	if r.Header.Get(pageHeader) == "" && op.Role != api.RoleViewer && !isSocket {
 		return api.User{}, false
 	}
 	return s.door.Inside(time.Now(), session(r))
@@ -89,7 +90,7 @@ func (s *sessions) serve(w http.ResponseWriter, r *http.Request) {
 	case r.Method == http.MethodPost:
 		name, err := s.enter(w, r)
 		if err != nil {
-			deny(s.audit, w, r, caller{}, asError(err))
+			deny(s.audit, w, r, ops.LogIn.Op, caller{}, asError(err))
 			return
 		}
 		s.recordLogin(r, name)
@@ -104,9 +105,7 @@ func (s *sessions) serve(w http.ResponseWriter, r *http.Request) {
 
 // enter checks a login's password, and returns the name of the new session.
 func (s *sessions) enter(w http.ResponseWriter, r *http.Request) (string, error) {
-	var body struct {
-		Password string `json:"password"`
-	}
+	var body ops.LoginRequest
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxLogin)).Decode(&body); err != nil {
 		return "", api.Errorf(http.StatusBadRequest, `the body must be {"password": "..."}: %v`, err)
 	}
@@ -129,7 +128,7 @@ func (s *sessions) recordLogin(r *http.Request, name string) {
 		return
 	}
 	user, _ := s.door.Inside(time.Now(), name)
-	e := entryOf(r, caller{user, api.ViaWebUI})
+	e := entryOf(r, ops.LogIn.Op, caller{user, api.ViaWebUI})
 	end := s.audit.Begin(e, audit.Read)
 	e.Outcome, e.Status = api.AuditDone, http.StatusOK
 	end(e)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/login"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )
 
 // visitor is a browser that keeps the session's cookie.
@@ -43,7 +44,7 @@ func TestSession(t *testing.T) {
 		t.Cleanup(func() { there.Close() })
 		return here, nil
 	}
-	v := &visitor{t: t, h: Handler(Config{Backend: f, Token: token, Password: func() string { return password }})}
+	v := &visitor{t: t, h: Handler(Config{Operations: opstest.Table(f), Token: token, Password: func() string { return password }})}
 	if status, _ := v.do("GET", "/v1/status", ""); status != http.StatusUnauthorized {
 		t.Errorf("without a session: status %d", status)
 	}
@@ -104,7 +105,7 @@ func TestSession(t *testing.T) {
 func TestGuessing(t *testing.T) {
 	password := ""
 	log, _ := openAudit(t)
-	v := &visitor{t: t, h: Handler(Config{Backend: &fake{}, Token: token, Password: func() string { return password }, Audit: log})}
+	v := &visitor{t: t, h: Handler(Config{Operations: opstest.Table(&fake{}), Token: token, Password: func() string { return password }, Audit: log})}
 	if status, answer := v.do("POST", "/v1/session", `{"password": ""}`, pageHeader, "1"); status != http.StatusServiceUnavailable || !strings.Contains(answer, "has no password") {
 		t.Errorf("without a password: status %d, %s", status, answer)
 	}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/console"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 
 // vsock turns the connection into a stream to a port of the guest.
@@ -22,8 +24,29 @@ func (h *handler) vsock(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	stream(w, r, api.Protocol, func(ctx context.Context) (net.Conn, error) {
-		return h.b.Vsock(ctx, r.PathValue("name"), uint32(port))
+		return ops.OpenVsock.From(h.Table)(ctx, r.PathValue("name"), uint32(port))
 	})
+}
+
+// console answers with the last output, or with a stream where one is asked for.
+func (h *handler) console(w http.ResponseWriter, r *http.Request) {
+	switch c, vm := ops.OpenConsole.From(h.Table), r.PathValue("name"); r.Header.Get("Upgrade") {
+	case "websocket":
+		socket(w, r, c.Console)
+	case "":
+		ctx, cancel := context.WithTimeout(r.Context(), ops.OpenConsole.Limit)
+		defer cancel()
+		text, err := c.ConsoleText(ctx, vm)
+		if err != nil {
+			answer(w, nil, err)
+			return
+		}
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		_, _ = w.Write(text) // a client that is gone misses nothing
+	default:
+		stream(w, r, console.Protocol, func(ctx context.Context) (net.Conn, error) { return c.Console(ctx, vm) })
+	}
 }
 
 // stream turns the connection into one to the guest.

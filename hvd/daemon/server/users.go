@@ -2,30 +2,23 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 
-// serveUsers adds the routes by which users are listed, added and removed.
-func serveUsers(mux *http.ServeMux, cfg Config) {
-	mux.HandleFunc("GET /v1/users", func(w http.ResponseWriter, _ *http.Request) { answer(w, cfg.Users.List(), nil) })
-	mux.HandleFunc("POST /v1/users", within(changeLimit, func(ctx context.Context, r *http.Request) (api.User, error) {
-		return addUser(ctx, cfg, r)
-	}))
-	mux.HandleFunc("DELETE /v1/users/{name}", within(changeLimit, func(ctx context.Context, r *http.Request) (api.UserRemoved, error) {
-		pending, err := changeUsers(ctx, cfg, func() error { return cfg.Users.Remove(r.PathValue("name")) })
+func registerUsers(t ops.Table, cfg Config) {
+	ops.ListUsers.Register(t, func(context.Context) []api.User { return cfg.Users.List() })
+	ops.AddUser.Register(t, func(ctx context.Context, user api.User) (api.User, error) { return addUser(ctx, cfg, user) })
+	ops.RemoveUser.Register(t, func(ctx context.Context, name string) (api.UserRemoved, error) {
+		pending, err := changeUsers(ctx, cfg, func() error { return cfg.Users.Remove(name) })
 		return api.UserRemoved{Pending: pending}, err
-	}))
+	})
 }
 
-func addUser(ctx context.Context, cfg Config, r *http.Request) (user api.User, err error) {
-	if err := json.NewDecoder(r.Body).Decode(&user); err != nil {
-		return user, api.Errorf(http.StatusBadRequest, `the body must be such as {"name": "anna", "role": "viewer"}: %v`, err)
-	}
+func addUser(ctx context.Context, cfg Config, user api.User) (api.User, error) {
 	pending, err := changeUsers(ctx, cfg, func() (err error) {
 		user, err = cfg.Users.Add(time.Now(), user)
 		return err

@@ -18,6 +18,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/login"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
@@ -35,7 +36,7 @@ func TestVerdicts(t *testing.T) {
 		}
 		got.WriteString(line)
 	}
-	for _, r := range manualRoutes(t) {
+	for _, r := range allRoutes() {
 		if !strings.Contains(got.String(), "\n"+r[0]+" "+r[1]+" ") {
 			got.WriteString(verdicts(t, r[0], r[1]))
 		}
@@ -50,7 +51,7 @@ func verdicts(t *testing.T, method, target string) string {
 	log, partner := audit.Open(t.TempDir(), func(string) {}), public(hostkey.New())
 	defer log.Close()
 	cfg := Config{
-		Backend: &fake{}, Token: token, Users: twoUsers(t), Sessions: login.New(func() string { return "abcd" }),
+		Operations: opstest.Table(&fake{}), Token: token, Users: twoUsers(t), Sessions: login.New(func() string { return "abcd" }),
 		Partner: func() ed25519.PublicKey { return partner }, Services: t.TempDir(), Log: func(string) {},
 	}
 	cfg.Sessions.Users = cfg.Users

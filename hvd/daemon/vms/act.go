@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
@@ -38,7 +39,7 @@ const (
 	relayLimit = 5 * time.Second
 )
 
-// Actions are what users have VMs do, on whichever host they run. They implement a part of server.Backend, and may be used concurrently.
+// Actions are what users have VMs do, on whichever host they run. They may be used concurrently.
 type Actions struct{ *Definitions }
 
 // Act has a VM do what a user wants, on whichever host it runs, and says how it is then.
@@ -370,4 +371,21 @@ func (s *Actions) done(ctx context.Context, l looked, action string, reply vmsoc
 		}
 	}
 	return result(v, fmt.Sprintf("was dropped on host %s; host %s hasn't told yet that it goes on there", s.cfg.Host, peer), "")
+}
+
+// Register adds the operations on single VMs.
+func (s *Actions) Register(t ops.Table) {
+	ops.GetVM.Register(t, s.VM)
+	ops.CreateVM.Register(t, s.Create)
+	ops.DeleteVM.Register(t, s.Delete)
+	ops.RenameVM.Register(t, s.Rename)
+	ops.GetDefinition.Register(t, s.Definition)
+	ops.ChangeDefinition.Register(t, s.Redefine)
+	ops.ProtectVM.Register(t, func(ctx context.Context, vm string) (api.VM, error) { return s.Protect(ctx, vm, true) })
+	ops.UnprotectVM.Register(t, func(ctx context.Context, vm string) (api.VM, error) { return s.Protect(ctx, vm, false) })
+	ops.OpenConsole.Register(t, s)
+	ops.OpenScreen.Register(t, s.Screen)
+	ops.OpenVsock.Register(t, s.Vsock)
+	ops.RecordVM.Register(t, s.Stream)
+	ops.RegisterActions(t, s.Act)
 }

@@ -56,7 +56,7 @@ type Config struct {
 	Link   *link.Link
 }
 
-// Definitions are the VMs of the volume. They implement a part of server.Backend, and may be used concurrently.
+// Definitions are the VMs of the volume. They may be used concurrently.
 type Definitions struct{ cfg Config }
 
 // New makes the definitions, and the actions on them.
@@ -65,7 +65,7 @@ func New(cfg Config) (*Definitions, *Actions) {
 	return s, &Actions{s}
 }
 
-// VMs implements server.Backend.
+// VMs implements ops.ListVMs.
 func (s *Definitions) VMs(ctx context.Context) ([]api.VM, error) {
 	unknown := s.cfg.Volume.Known() // asked first: the fleet gets all its VMs at once, before they count as known
 	vms := s.cfg.Fleet.List()
@@ -81,7 +81,7 @@ func (s *Definitions) VMs(ctx context.Context) ([]api.VM, error) {
 	return list, nil
 }
 
-// VM implements server.Backend.
+// VM implements ops.GetVM.
 func (s *Definitions) VM(ctx context.Context, name string) (api.VM, error) {
 	v, err := s.find(name)
 	if err != nil {
@@ -127,7 +127,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	return state
 }
 
-// Create implements server.Backend.
+// Create implements ops.CreateVM.
 func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, error) {
 	if _, err := s.cfg.Volume.Volume(); err != nil {
 		return api.VM{}, err
@@ -217,7 +217,7 @@ func admit(def volume.Definition, others []int, has int) error {
 	return api.Refusef(http.StatusBadRequest, api.ReasonNoMemory, "%s): it needs %d itself, so %d are left", line, kept+reserveMiB(left), left)
 }
 
-// Delete implements server.Backend.
+// Delete implements ops.DeleteVM.
 func (s *Definitions) Delete(ctx context.Context, name string) error {
 	if err := s.cfg.Disks.DeleteVM(ctx, name); err != nil {
 		return err
@@ -239,7 +239,7 @@ func (s *Definitions) unblocked(name string) (*fleet.VM, error) {
 	return v, nil
 }
 
-// Definition implements server.Backend.
+// Definition implements ops.GetDefinition.
 func (s *Definitions) Definition(ctx context.Context, name string) (json.RawMessage, error) {
 	def, err := s.cfg.Volume.Definition(ctx, name)
 	if err != nil {
@@ -248,7 +248,7 @@ func (s *Definitions) Definition(ctx context.Context, name string) (json.RawMess
 	return define.Text(def)
 }
 
-// Redefine implements server.Backend. What both copies of a VM have in common changes while the VM is held, so that neither host
+// Redefine implements ops.ChangeDefinition. What both copies of a VM have in common changes while the VM is held, so that neither host
 // has a guest of it, nor starts one by the old definition: their processes read it anew (fleet.VM.TellHardware, hvd/vmproc).
 func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (json.RawMessage, error) {
 	was, err := s.cfg.Volume.Definition(ctx, name)
@@ -340,7 +340,7 @@ func (s *Definitions) whileStopped(ctx context.Context, name, why string, write 
 	return err
 }
 
-// Protect implements server.Backend. What is asked for is kept in the VM's definition, where both hosts read it and a VM's
+// Protect implements ops.ProtectVM and ops.UnprotectVM. What is asked for is kept in the VM's definition, where both hosts read it and a VM's
 // process finds it when it starts; those that run are told.
 func (s *Definitions) Protect(ctx context.Context, name string, on bool) (api.VM, error) {
 	err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) error {

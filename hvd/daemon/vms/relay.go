@@ -2,16 +2,13 @@ package vms
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +17,6 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/server"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 )
 
 // What a user asks of a VM that runs on the other host goes there, to its API. The hosts know each other by their keys: each
@@ -109,28 +105,23 @@ func (s *Actions) passOn(ctx context.Context, name, action string) (api.Outcome,
 	return api.Outcome{Line: done, VM: api.VM{Name: name}}, nil
 }
 
-// Forward implements server.Backend.
-func (s *Actions) Forward(ctx context.Context, name, method, path string) (vmsock.Reply, error) {
-	if method == http.MethodPost {
-		o, err := s.Act(ctx, name, strings.TrimPrefix(path, "/"))
-		if err != nil {
-			return vmsock.Reply{}, err
-		}
-		body, err := json.Marshal(o)
-		return vmsock.Reply{Status: http.StatusOK, Type: "application/json", Body: body}, err
-	}
+// ConsoleText is the last output of a guest.
+func (s *Actions) ConsoleText(ctx context.Context, name string) ([]byte, error) {
 	if other, err := s.elsewhere(ctx, name); err == nil && other != nil {
 		defer other.Close()
-		if reply, err := relay(other.Send(ctx, method, vmPath(name)+path)); err == nil && reply.Status == http.StatusOK {
-			return reply, nil
+		if text, err := other.Console(ctx, name); err == nil {
+			return text, nil
 		} // else the copy here knows something, too
 	}
 	v, err := s.unblocked(name)
 	if err != nil {
-		return vmsock.Reply{}, err
+		return nil, err
 	}
-	reply, err := v.Socket.Do(ctx, method, path)
-	return reply, v.Unanswered(http.StatusServiceUnavailable, err)
+	reply, err := v.Socket.Do(ctx, http.MethodGet, "/console")
+	if err == nil && reply.Status != http.StatusOK {
+		return nil, refusal(reply)
+	}
+	return reply.Body, v.Unanswered(http.StatusServiceUnavailable, err)
 }
 
 // open opens a stream to a VM: by the partner's API where the VM runs there, else to its process here.
@@ -149,7 +140,7 @@ func open[T any](ctx context.Context, s *Actions, name string, there func(*api.C
 	return here(v)
 }
 
-// Stream implements server.Backend.
+// Stream implements ops.RecordVM.
 func (s *Actions) Stream(ctx context.Context, name, path string) (*http.Response, error) {
 	return open(ctx, s, name, func(other *api.Client) (*http.Response, error) {
 		return other.Send(ctx, http.MethodGet, vmPath(name)+path)
@@ -159,7 +150,7 @@ func (s *Actions) Stream(ctx context.Context, name, path string) (*http.Response
 	})
 }
 
-// Vsock implements server.Backend.
+// Vsock implements ops.OpenVsock.
 func (s *Actions) Vsock(ctx context.Context, name string, port uint32) (net.Conn, error) {
 	return open(ctx, s, name, func(other *api.Client) (net.Conn, error) { return other.Vsock(ctx, name, port) }, func(v *fleet.VM) (net.Conn, error) {
 		conn, err := v.Socket.Vsock(ctx, port)
@@ -167,7 +158,7 @@ func (s *Actions) Vsock(ctx context.Context, name string, port uint32) (net.Conn
 	})
 }
 
-// Console implements server.Backend.
+// Console implements ops.OpenConsole.
 func (s *Actions) Console(ctx context.Context, name string) (net.Conn, error) {
 	return open(ctx, s, name, func(other *api.Client) (net.Conn, error) { return other.OpenConsole(ctx, name) }, func(v *fleet.VM) (net.Conn, error) {
 		conn, err := v.Socket.Console(ctx)
@@ -175,7 +166,7 @@ func (s *Actions) Console(ctx context.Context, name string) (net.Conn, error) {
 	})
 }
 
-// Screen implements server.Backend.
+// Screen implements ops.OpenScreen.
 func (s *Actions) Screen(ctx context.Context, name string) (net.Conn, error) {
 	return open(ctx, s, name, func(other *api.Client) (net.Conn, error) {
 		conn, err := other.OpenScreen(ctx, name)
@@ -228,16 +219,6 @@ type watched struct {
 func (w watched) Close() error {
 	w.end()
 	return nil
-}
-
-// relay makes the answer of the other host one of this host's.
-func relay(a *http.Response, err error) (vmsock.Reply, error) {
-	if err != nil {
-		return vmsock.Reply{}, api.Errorf(http.StatusBadGateway, "%v", err)
-	}
-	defer a.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(a.Body, api.MaxBody))
-	return vmsock.Reply{Status: a.StatusCode, Type: a.Header.Get("Content-Type"), Body: body}, err
 }
 
 func vmPath(name string) string { return "/v1/vms/" + url.PathEscape(name) }

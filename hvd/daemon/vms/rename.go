@@ -8,9 +8,10 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// Rename implements server.Renamer. To both hosts' fleets one VM goes and another comes, so a
+// Rename implements ops.RenameVM. To both hosts' fleets one VM goes and another comes, so a
 // partner follows when it next reads the volume, whatever its release.
-func (s *Definitions) Rename(ctx context.Context, old, name string) (api.VM, error) {
+func (s *Definitions) Rename(ctx context.Context, old string, to api.Rename) (api.VM, error) {
+	name := to.Name
 	if _, err := s.cfg.Volume.Definition(ctx, old); err != nil {
 		return api.VM{}, err
 	}

@@ -32,7 +32,7 @@ type cached struct {
 // tidy makes a name or an ID of what a user has typed.
 func tidy(s string) string { return strings.ToLower(strings.TrimSpace(s)) }
 
-// List implements server.Backups.
+// List implements ops.ListVMBackups.
 func (s *Service) List(ctx context.Context, vm string) (api.VMBackups, error) {
 	out, vm := api.VMBackups{Backups: []api.VMBackup{}}, tidy(vm)
 	t, err := s.target()

@@ -14,7 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/backup/stream"
 )
 
-// Verify implements server.Backups.
+// Verify implements ops.VerifyBackups.
 func (s *Service) Verify(ctx context.Context, r api.VerifyRequest) (api.Job, error) {
 	vm, id := tidy(r.VM), tidy(r.Backup)
 	t, err := s.target()
@@ -90,7 +90,7 @@ func (s *Service) suspect(t target, err error) {
 
 var vmName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,31}$`)
 
-// Restore implements server.Backups.
+// Restore implements ops.RestoreVM.
 func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, error) {
 	vm, id := tidy(r.VM), tidy(r.Backup)
 	name := cmp.Or(tidy(r.Name), vm)

@@ -62,7 +62,7 @@ type Config struct {
 	Log func(topic, line string)
 }
 
-// Service implements server.Backups. Its methods may be called concurrently.
+// Service implements ops.Service. Its methods may be called concurrently.
 type Service struct {
 	cfg               Config
 	born              time.Time

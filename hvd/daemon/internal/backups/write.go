@@ -15,7 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 )
 
-// BackUp implements server.Backups.
+// BackUp implements ops.BackUpVM.
 func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (api.Job, error) {
 	t, err := s.target()
 	if err != nil {

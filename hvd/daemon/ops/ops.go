@@ -1,0 +1,130 @@
+// Package ops declares each operation of a host's API once. Routing, access control, the audit log,
+// forwarding to the partner, the OpenAPI document, the manual and the web UI's types follow from it.
+//
+// A declaration names the type of the function that carries the operation out. Its parameters are
+// a context, the wildcards of the route, the parameters in Op.Query, and the body if there is one.
+// It returns a response, an error, or both. The part of the daemon that has such a function puts it
+// into a Table, which hvd/daemon/server serves. For streams, that package has code of its own.
+package ops
+
+import (
+	"cmp"
+	"net/http"
+	"path"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// Op describes an operation.
+type Op struct {
+	ID    string // OpenAPI's operationId
+	Route string // a pattern of http.ServeMux
+	Text  string // for the manual, in Markdown
+	Query string // names of Parameters
+
+	Role    string // the least that a caller needs
+	Partner bool   // the partner may ask for it over the network, for its own users
+	Audit   string // for the audit log, with the route's wildcards; what viewers may ask has none
+
+	Runs  Place
+	Limit time.Duration // default: readLimit for GET, else changeLimit; streams limit each piece instead
+	Job   string        // the kind of job that it starts, if any
+
+	// In and Out describe the bodies where the function's types don't: by a value of their type.
+	In, Out any
+	Lenient bool   // unknown fields of the body are ignored
+	Upgrade string // the protocols of its stream
+
+	Section string // of the manual's page
+	Type    reflect.Type
+}
+
+// Place is where an operation runs.
+type Place int
+
+// The places.
+const (
+	Here        Place = iota // on the host that is asked
+	InService                // there, in a program beside the daemon: see hvd/api/service
+	AtVM                     // on the host where the VM runs
+	AtNamedHost              // on the host that ?host= names
+	OnBoth
+)
+
+const (
+	// Anybody is the role for logging in and out.
+	Anybody          = "anybody"
+	viewer, operator = api.RoleViewer, api.RoleOperator
+
+	// Unrecorded is Op.Audit of a step of another operation, or of one that reveals little. It is
+	// recorded only when it is denied.
+	Unrecorded = "-"
+
+	readLimit, changeLimit = 10 * time.Second, 90 * time.Second
+)
+
+// Typed is an operation that an F carries out.
+type Typed[F any] struct{ *Op }
+
+var (
+	// All are the operations.
+	All []*Op
+	// Actions are what a VM can be told to do, by the last word of their routes.
+	Actions = map[string]Typed[Action]{}
+)
+
+func declare[F any](section string, op Op) Typed[F] {
+	if !slices.Contains([]string{Anybody, viewer, operator}, op.Role) || (op.Audit == "") != (op.Role == viewer) {
+		panic(op.Route + " needs a role, and an audit text unless it is for viewers")
+	}
+	if strings.HasPrefix(op.Route, "GET ") {
+		op.Limit = cmp.Or(op.Limit, readLimit)
+	}
+	op.Section, op.Type, op.Limit = section, reflect.TypeFor[F](), cmp.Or(op.Limit, changeLimit)
+	All = append(All, &op)
+	return Typed[F]{&op}
+}
+
+func service(section string, op Op) *Op {
+	op.Runs = InService
+	return declare[http.HandlerFunc](section, op).Op
+}
+
+func action(section string, op Op) *Op {
+	typed := declare[Action](section, op)
+	Actions[path.Base(op.Route)] = typed
+	return typed.Op
+}
+
+// Wildcards are the names in its route.
+func (op *Op) Wildcards() (names []string) {
+	for part := range strings.SplitSeq(op.Route, "/") {
+		if strings.HasPrefix(part, "{") {
+			names = append(names, strings.Trim(part, "{}"))
+		}
+	}
+	return names
+}
+
+// Table has what carries out a host's operations. Only those in All are served.
+type Table map[*Op]any
+
+// Register has f carry the operation out.
+func (op Typed[F]) Register(t Table, f F) { t[op.Op] = f }
+
+// From returns what is registered for the operation, or nil.
+func (op Typed[F]) From(t Table) F {
+	f, _ := t[op.Op].(F)
+	return f
+}
+
+// RegisterActions has act carry out all Actions.
+func RegisterActions(t Table, act func(_ ctx, vm, action string) (api.Outcome, error)) {
+	for action, op := range Actions {
+		op.Register(t, func(ctx ctx, vm string) (api.Outcome, error) { return act(ctx, vm, action) })
+	}
+}
