@@ -125,6 +125,7 @@ func settle(ctx context.Context, e env, d api.Disk) (api.Disk, error) {
 	defer tick.Stop()
 	p := e.watch(fmt.Sprintf("disk %s of VM %s", d.Name, d.VM))
 	defer p.end()
+	wasNew := d.State == "new"
 	for d.Doing != "" || d.State == "new" {
 		if d.Error != "" && d.Doing == "" {
 			break
@@ -140,18 +141,17 @@ func settle(ctx context.Context, e env, d api.Disk) (api.Disk, error) {
 		if err != nil {
 			return d, err
 		}
-		found := false
-		for _, x := range list {
-			if x.VM == d.VM && x.Name == d.Name {
-				d, found = x, true
-			}
-		}
-		if !found {
+		i := slices.IndexFunc(list, func(x api.Disk) bool { return x.VM == d.VM && x.Name == d.Name })
+		if i < 0 {
 			return d, fmt.Errorf("disk %s of VM %s isn't there any more", d.Name, d.VM)
 		}
+		d = list[i]
 	}
 	if d.Error != "" {
 		return d, errors.New(d.Error)
+	}
+	if wasNew && d.State == "partial" { // only the host that ran the job has its error
+		return d, fmt.Errorf("disk %s of VM %s is incomplete; duet job list shows why", d.Name, d.VM)
 	}
 	return d, nil
 }

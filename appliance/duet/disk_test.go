@@ -36,6 +36,9 @@ func (h *host) Disks(context.Context) ([]api.Disk, error) {
 	data := api.Disk{VM: "db", Name: "data", SizeBytes: 3 << 20, State: "new", Doing: cmp.Or(h.doing, "zeroing"), Percent: 41.6, CD: h.cd}
 	if h.looks > 2 || len(h.asked) == 0 && h.looks > 1 {
 		data.State, data.Doing = "ready", ""
+		if h.doing == cancelledZeroing {
+			data.State = "partial"
+		}
 	}
 	return []api.Disk{
 		{VM: "db", Name: "root", SizeBytes: 20 << 30, State: "ready"},
@@ -236,5 +239,15 @@ func TestImportVMWaits(t *testing.T) {
 	err := run(t.Context(), append(serve(t, h).flags(), "vm", "import", "-", "db", "size=1M"), strings.NewReader("\xeb\x00"), io.Discard, io.Discard)
 	if !errors.Is(err, errOtherVM) || h.looks != 3 {
 		t.Errorf("%v, after %d looks", err, h.looks)
+	}
+}
+
+const cancelledZeroing = "zeroing until the partner's job is cancelled"
+
+func TestCreateDiskCancelled(t *testing.T) {
+	h := &host{doing: cancelledZeroing, looks: 2}
+	err := run(t.Context(), append(serve(t, h).flags(), "disk", "create", "db", "data", "3M"), strings.NewReader(""), io.Discard, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "disk data of VM db is incomplete") {
+		t.Error(err)
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/duet-ft/duet/hvd/api"
 	"github.com/spf13/pflag"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
 
 // jobMisses is how many answers in a row may lack a job. A host lists its partner's jobs only if
@@ -27,7 +28,8 @@ func jobCommands() []command {
 			example: "duet job list", json: true, jobs: true, run: listJobs,
 		},
 		{
-			name: "job cancel", args: "JOB", short: "Cancel a job", long: "What it has written so far is removed.",
+			name: "job cancel", args: "JOB", short: "Cancel a job",
+			long:    "An import, a disk copy or zeroing leaves its disk incomplete. What other jobs have written so far is removed.",
 			example: "duet job cancel k3vq7m2xab", json: true, jobs: true, run: cancelJob,
 		},
 	}

@@ -13,7 +13,7 @@ import (
 // its host.
 type Job struct {
 	ID   string `json:"id"`
-	Kind string `json:"kind"` // backup, verify, restore, snapshot, rollback, clone or grow
+	Kind string `json:"kind"` // backup, verify, restore, snapshot, rollback, clone, grow, import, export, copy or zero
 	Host string `json:"host"` // that does it
 	VM   string `json:"vm,omitempty"`
 	// Target is the backup, snapshot, clone or disk that it is about, if that is known.
@@ -43,6 +43,10 @@ const (
 	JobRollback = "rollback"
 	JobClone    = "clone"
 	JobGrow     = "grow"
+	JobImport   = "import"
+	JobExport   = "export"
+	JobCopy     = "copy"
+	JobZero     = "zero"
 )
 
 // The values of Job.State.

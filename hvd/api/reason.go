@@ -207,7 +207,7 @@ const (
 const (
 	ReasonNotStopped       Reason = "not-stopped"       // stop the VM first
 	ReasonDisksBusy        Reason = "disks-busy"        // a disk operation is running
-	ReasonGaveWay          Reason = "gave-way"          // a user has started the stopped VM that was being copied
+	ReasonGaveWay          Reason = "gave-way"          // a user has started the stopped VM that was being copied, or changed one whose disk was being zeroed
 	ReasonDisksUnready     Reason = "disks-unready"     // a disk is incomplete
 	ReasonExists           Reason = "exists"            // it already exists
 	ReasonVolumeFull       Reason = "volume-full"       // no space on the volume

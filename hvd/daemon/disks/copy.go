@@ -11,6 +11,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -67,12 +69,13 @@ func (c *copyJob) admit() error {
 }
 
 // run is a jobs.Work.
-func (c *copyJob) run(ctx context.Context, progress func(done, total int64)) (string, error) {
-	var err error
+func (c *copyJob) run(ctx context.Context, progress func(done, total int64)) (_ string, err error) {
 	if c.goal.Replaces == "" {
 		err = c.build(ctx, nil, progress)
-	} else {
-		err = c.replace(ctx, progress)
+	} else { // the VM is held, so that nobody starts it on the disks that are about to go
+		err = c.Disks.run(ctx, jobs.Spec{VM: c.vm, Lock: status.Replacing}, func(ctx context.Context, h held) error {
+			return c.build(ctx, h.vol, h.job.Progress)
+		})
 	}
 	if err != nil {
 		return "", storage.Refusal(err)
@@ -81,20 +84,6 @@ func (c *copyJob) run(ctx context.Context, progress func(done, total int64)) (st
 		c.Disks.cfg.Publish(ctx, c.goal.Definition.Name)
 	}
 	return c.outcome(), nil
-}
-
-// replace holds the VM all the while, so that nobody starts it on the disks that are about to go.
-func (c *copyJob) replace(ctx context.Context, progress func(done, total int64)) error {
-	j, err := c.Disks.start(ctx, c.vm, "", replacing, func(ctx context.Context, h held) error {
-		return c.build(ctx, h.vol, func(done, total int64) {
-			h.job.progress(done, total)
-			progress(done, total)
-		})
-	})
-	if err != nil {
-		return err
-	}
-	return j.finish(ctx)
 }
 
 // build makes the copy. held, if not nil, is the volume under the hold on the VM that is replaced.

@@ -25,6 +25,7 @@ package disks
 import (
 	"context"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -42,6 +43,8 @@ const (
 	changePatience = 3 * time.Second
 	// zeroPatience is how long it waits for a disk that is zeroed.
 	zeroPatience = time.Minute
+	// promptly is how long a request waits for its job's end before it says that it is under way.
+	promptly = 3 * time.Second
 )
 
 // Config is what Jobs need.
@@ -55,7 +58,7 @@ type Config struct {
 	StaleAfter time.Duration
 	// Halted says that both hosts are heard to have halted their copies of a VM.
 	Halted func(ctx context.Context, vm string) bool
-	// Jobs has the long work that users see.
+	// Jobs is the host's table of jobs, which has the VMs' locks.
 	Jobs *jobs.Table
 	// Extents says that the partner reads a volume with drafts, snapshots and disks in several
 	// pieces.
@@ -76,12 +79,23 @@ type Partner interface {
 
 // Jobs are what this host does to VMs' disks. They may be used concurrently.
 type Jobs struct {
-	cfg Config
-	*table
+	cfg  Config
+	life context.Context // ends with the host
+	end  context.CancelFunc
+	wg   sync.WaitGroup // counts drafts
+
+	mu         sync.Mutex
+	failed     map[diskOf]error     // why a disk's last job failed
+	held       map[string]bool      // VMs that another keeper held at the last look
+	drafts     map[string]*drafting // by their IDs
+	growsThere map[diskOf]float64   // the partner's growths, in percent
 }
 
 // New makes Jobs, of which none is under way.
-func New(cfg Config) *Jobs { return &Jobs{cfg, newTable()} }
+func New(cfg Config) *Jobs {
+	life, end := context.WithCancel(context.Background())
+	return &Jobs{cfg: cfg, life: life, end: end, failed: map[diskOf]error{}, held: map[string]bool{}, drafts: map[string]*drafting{}}
+}
 
 // Disks implements ops.ListDisks.
 func (s *Jobs) Disks(ctx context.Context) ([]api.Disk, error) {
@@ -138,15 +152,26 @@ func (s *Jobs) disk(ctx context.Context, vm, name string) (api.Disk, error) {
 }
 
 // changeDisk runs a job on a disk and answers with the disk, as it is by then.
-func (s *Jobs) changeDisk(ctx context.Context, vm, disk, what string, do func(ctx context.Context, h held) error) (api.Disk, error) {
-	j, err := s.start(ctx, vm, disk, what, do)
+func (s *Jobs) changeDisk(ctx context.Context, spec jobs.Spec, do work) (api.Disk, error) {
+	j, err := s.start(ctx, spec, do)
 	if err != nil {
 		return api.Disk{}, err
 	}
-	if err := j.await(ctx, promptly); err != nil {
-		return api.Disk{}, storage.Refusal(err)
+	return s.awaitDisk(ctx, j)
+}
+
+// awaitDisk answers with a job's disk when the job has ended, or turns out to take long.
+func (s *Jobs) awaitDisk(ctx context.Context, j *jobs.Job) (api.Disk, error) {
+	select {
+	case <-j.Done():
+		if err := j.Wait(ctx); err != nil {
+			return api.Disk{}, storage.Refusal(err)
+		}
+	case <-time.After(promptly):
+	case <-ctx.Done():
+		return api.Disk{}, storage.Refusal(ctx.Err())
 	}
-	return s.changedDisk(ctx, vm, disk)
+	return s.changedDisk(ctx, j.VM, j.Target)
 }
 
 // changedDisk has the VMs follow a change, and answers with the disk.
@@ -160,7 +185,7 @@ func (s *Jobs) changedDisk(ctx context.Context, vm, disk string) (api.Disk, erro
 // AddDisk implements ops.AddDisk.
 func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
 	n := size.SizeBytes
-	return s.changeDisk(ctx, vm, disk, changing, func(ctx context.Context, h held) error {
+	return s.changeDisk(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Changing}, func(ctx context.Context, h held) error {
 		err := h.vol.AddDisk(ctx, h.def, volume.DiskDef{Name: disk, SizeBytes: n})
 		if err == nil {
 			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskAdded, vm, "disk", disk, "bytes", n)
@@ -171,13 +196,10 @@ func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, size api.DiskSize) 
 
 // DeleteDisk implements ops.DeleteDisk.
 func (s *Jobs) DeleteDisk(ctx context.Context, vm, disk string) error {
-	j, err := s.start(ctx, vm, disk, changing, func(ctx context.Context, h held) error {
+	err := s.run(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Changing}, func(ctx context.Context, h held) error {
 		return h.vol.RemoveDisk(ctx, h.def, disk)
 	})
 	if err != nil {
-		return err
-	}
-	if err := j.finish(ctx); err != nil {
 		return err
 	}
 	s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskDeleted, vm, "disk", disk)
@@ -219,9 +241,9 @@ func (s *Jobs) Startable(ctx context.Context, name string) (patience time.Durati
 		why = api.ReasonDisksUnready
 	}
 	switch {
-	case w.Doing == changing, w.Doing == reading:
+	case w.Doing == status.Changing, w.Doing == status.Reading:
 		patience = changePatience
-	case w.Doing == zeroing, w.Doing == "" && w.State == volume.DiskNew:
+	case w.Doing == status.Zeroing, w.Doing == "" && w.State == volume.DiskNew:
 		patience = zeroPatience
 	}
 	return patience, api.Refusef(http.StatusConflict, why, "VM %s can't start yet: %s", name, line)

@@ -34,10 +34,10 @@ func (w *drafting) newLease() *define.Lease {
 }
 
 // enterDraft registers work on a draft; nil if there is some already, or the host is ending.
-func (s *table) enterDraft(id string) *drafting {
+func (s *Jobs) enterDraft(id string) *drafting {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || s.drafts[id] != nil {
+	if s.life.Err() != nil || s.drafts[id] != nil {
 		return nil
 	}
 	w := &drafting{}
@@ -47,7 +47,7 @@ func (s *table) enterDraft(id string) *drafting {
 	return w
 }
 
-func (s *table) leaveDraft(id string) {
+func (s *Jobs) leaveDraft(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.drafts, id)
@@ -56,7 +56,7 @@ func (s *table) leaveDraft(id string) {
 
 // revokeDrafts returns when this host writes to no draft any more. It doesn't wait for the jobs:
 // one of them may be the caller.
-func (s *table) revokeDrafts() {
+func (s *Jobs) revokeDrafts() {
 	s.mu.Lock()
 	list := slices.Collect(maps.Values(s.drafts))
 	s.mu.Unlock()
@@ -90,12 +90,12 @@ func (s *Jobs) build(ctx context.Context, d volume.Draft, goal volume.Goal, prog
 	}
 	lease := w.lease.Load()
 	err = lease.Keep(ctx, v, d, func(ctx context.Context, b volume.Blocks) error {
-		end := jobs.InPhase(ctx, api.PhaseZeroing)
+		jobs.SetPhase(ctx, api.PhaseZeroing)
 		err := d.Zero(ctx, b, func(done, total int64) {
 			lease.Percent.Store(int32(100 * float64(done) / float64(total)))
 			progress(done, total)
 		})
-		if end(); err != nil {
+		if jobs.SetPhase(ctx, ""); err != nil {
 			return err
 		}
 		return finish(ctx, v, b, d)

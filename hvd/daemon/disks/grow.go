@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -32,36 +34,20 @@ func (s *Jobs) GrowDisk(ctx context.Context, vm, disk string, size api.DiskSize)
 	if err := s.canReserve(ctx, draft, goal); err != nil {
 		return api.Disk{}, err
 	}
-	j := s.startGrowth(context.WithoutCancel(ctx), draft, goal)
-	if err := j.await(ctx, promptly); err != nil {
-		return api.Disk{}, storage.Refusal(err)
-	}
-	return s.disk(ctx, vm, disk)
-}
-
-// startGrowth returns once the job runs or was refused. The disk is busy for as long as the job is
-// listed as running, so that a client can start the next one when it is idle.
-func (s *Jobs) startGrowth(ctx context.Context, d volume.Draft, goal volume.Growth) *job {
-	k, j := diskOf{d.VM, goal.Disk}, &job{what: growing, disk: goal.Disk, done: make(chan struct{})}
-	running := make(chan struct{})
-	go func() {
-		defer close(j.done)
-		defer s.leaveGrowth(k, j)
-		_, j.err = s.cfg.Jobs.Run(ctx, api.JobGrow, d.VM, goal.Disk, func(ctx context.Context, progress func(done, total int64)) (string, error) {
-			s.enterGrowth(k, j)
-			close(running)
-			err := s.grow(ctx, d, goal, func(done, total int64) {
-				j.progress(done, total)
-				progress(done, total)
-			})
-			return fmt.Sprintf("disk %s has %d MiB now", goal.Disk, goal.Bytes>>20), storage.Refusal(err)
+	j, err := s.cfg.Jobs.Go(api.JobGrow, vm, disk, func(ctx context.Context, progress func(done, total int64)) (string, error) {
+		err := s.build(ctx, draft, goal, progress, func(ctx context.Context, v *volume.Volume, _ volume.Blocks, d volume.Draft) error {
+			return v.Commit(ctx, d, goal)
 		})
-	}()
-	select {
-	case <-running:
-	case <-j.done:
+		if err == nil {
+			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskGrown, vm, "disk", disk, "bytes", n)
+			s.cfg.Publish(ctx, vm)
+		}
+		return fmt.Sprintf("disk %s has %d MiB now", disk, n>>20), storage.Refusal(err)
+	})
+	if err != nil {
+		return api.Disk{}, err
 	}
-	return j
+	return s.awaitDisk(ctx, j)
 }
 
 func (s *Jobs) canReserve(ctx context.Context, d volume.Draft, goal volume.Goal) error {
@@ -72,36 +58,11 @@ func (s *Jobs) canReserve(ctx context.Context, d volume.Draft, goal volume.Goal)
 	return storage.Refusal(v.CanReserve(ctx, d, goal))
 }
 
-func (s *Jobs) grow(ctx context.Context, d volume.Draft, goal volume.Growth, progress func(done, total int64)) error {
-	err := s.build(ctx, d, goal, progress, func(ctx context.Context, v *volume.Volume, _ volume.Blocks, d volume.Draft) error {
-		return v.Commit(ctx, d, goal)
-	})
-	if err == nil {
-		s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskGrown, d.VM, "disk", goal.Disk, "bytes", goal.Bytes)
-		s.cfg.Publish(ctx, d.VM)
-	}
-	return err
-}
-
-func (s *table) enterGrowth(k diskOf, j *job) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.growsHere[k] = j
-}
-
-func (s *table) leaveGrowth(k diskOf, j *job) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.growsHere[k] == j {
-		delete(s.growsHere, k)
-	}
-}
-
 // growInPlace is what an older partner allows: the VM is stopped, and the disk keeps one extent.
 func (s *Jobs) growInPlace(ctx context.Context, vm, disk string, n uint64) (api.Disk, error) {
-	d, err := s.changeDisk(ctx, vm, disk, growing, func(ctx context.Context, h held) error {
+	d, err := s.changeDisk(ctx, jobs.Spec{Kind: api.JobGrow, VM: vm, Target: disk, Lock: status.Growing}, func(ctx context.Context, h held) error {
 		err := h.vol.GrowDisk(ctx, h.def, disk, n, func(ctx context.Context, added *volume.DiskIO) error {
-			if err := volume.Zero(ctx, added, h.job.progress); err != nil {
+			if err := volume.Zero(ctx, added, h.job.Progress); err != nil {
 				return err
 			}
 			return h.hold.Renew(ctx)

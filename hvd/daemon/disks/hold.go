@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -18,23 +21,24 @@ type held struct {
 	def  volume.Definition
 	vol  *volume.Volume
 	hold *define.Hold
-	job  *job
+	job  *jobs.Job
 }
 
+type work func(ctx context.Context, h held) error
+
 // begin starts a job: it holds the VM, runs do, and lets go of the VM. What is wrong before do runs is an error at once.
-func (s *Jobs) begin(ctx context.Context, v *volume.Volume, vm, disk, what string, do func(ctx context.Context, h held) error) (*job, error) {
-	life, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	j := &job{what: what, disk: disk, cancel: func() { cancel(nil) }, abort: cancel, done: make(chan struct{})}
-	if err := s.enter(vm, j); err != nil {
-		j.cancel()
+func (s *Jobs) begin(ctx context.Context, v *volume.Volume, spec jobs.Spec, do work) (*jobs.Job, error) {
+	j, err := s.cfg.Jobs.Lock(ctx, spec)
+	if err != nil {
 		return nil, err
 	}
-	h := held{job: j}
-	err := func() (err error) {
+	s.noteError(spec, nil)
+	h, vm, disk := held{job: j}, spec.VM, spec.Target
+	err = func() (err error) {
 		if h.def, err = v.Definition(ctx, vm); err != nil {
 			return err
 		}
-		if disk != "" && what != changing && what != copying { // those may make it
+		if disk != "" && spec.Lock != status.Changing && spec.Lock != status.Copying { // those may make it
 			if _, err = v.Extents(ctx, vm, disk); err != nil {
 				return err
 			}
@@ -53,17 +57,26 @@ func (s *Jobs) begin(ctx context.Context, v *volume.Volume, vm, disk, what strin
 	}()
 	if err != nil {
 		if h.hold != nil {
-			err = errors.Join(err, release(life, h.hold))
+			err = errors.Join(err, release(ctx, h.hold))
 		}
-		s.leave(vm, j, err)
+		if !errors.Is(err, define.ErrHeld) { // that would outlast the other host's job
+			s.noteError(spec, err)
+		}
+		j.End("", err)
 		return nil, err
 	}
 	go func() {
-		err := h.hold.Keep(life, func(ctx context.Context) error { return do(ctx, h) })
-		if e := release(life, h.hold); e != nil && err == nil && !errors.Is(e, define.ErrLost) {
-			s.cfg.Report.Log(fmt.Sprintf("VM %s: its hold couldn't be given back: %v", vm, e))
-		}
-		s.leave(vm, j, err)
+		j.Do(func(ctx context.Context, _ func(done, total int64)) (string, error) {
+			err := h.hold.Keep(ctx, func(ctx context.Context) error { return do(ctx, h) })
+			if e := release(ctx, h.hold); e != nil && err == nil && !errors.Is(e, define.ErrLost) {
+				s.cfg.Report.Log(fmt.Sprintf("VM %s: its hold couldn't be given back: %v", vm, e))
+			}
+			if err != nil && errors.Is(context.Cause(ctx), jobs.ErrCancelled) {
+				err = fmt.Errorf("%s disk %s of VM %s: %w", spec.Lock, disk, vm, jobs.ErrCancelled)
+			}
+			s.noteError(spec, err)
+			return fmt.Sprintf("finished %s disk %s", spec.Lock, disk), storage.Refusal(err)
+		})
 		s.cfg.Volume.Wake()
 	}()
 	return j, nil
@@ -89,9 +102,9 @@ func (s *Jobs) settle(ctx context.Context, def volume.Definition) error {
 }
 
 // beginFor is begin for a user, to whose change the partner's zeroing gives way.
-func (s *Jobs) beginFor(ctx context.Context, v *volume.Volume, vm, disk, what string, do func(ctx context.Context, h held) error) (j *job, err error) {
-	err = s.hasWay(ctx, vm, func() (err error) {
-		j, err = s.begin(ctx, v, vm, disk, what, do)
+func (s *Jobs) beginFor(ctx context.Context, v *volume.Volume, spec jobs.Spec, do work) (j *jobs.Job, err error) {
+	err = s.hasWay(ctx, spec.VM, func() (err error) {
+		j, err = s.begin(ctx, v, spec, do)
 		return err
 	})
 	return j, err
@@ -107,51 +120,51 @@ func (s *Jobs) hasWay(ctx context.Context, vm string, do func() error) error {
 }
 
 // start is beginFor, once more if this host was shut out of the volume meanwhile.
-func (s *Jobs) start(ctx context.Context, vm, disk, what string, do func(ctx context.Context, h held) error) (*job, error) {
-	var j *job
+func (s *Jobs) start(ctx context.Context, spec jobs.Spec, do work) (*jobs.Job, error) {
+	var j *jobs.Job
 	err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) (err error) {
-		j, err = s.beginFor(ctx, v, vm, disk, what, do)
+		j, err = s.beginFor(ctx, v, spec, do)
 		return err
 	})
 	return j, err
 }
 
-// WhileStopped holds a VM, so that no host starts it, and changes it.
-func (s *Jobs) WhileStopped(ctx context.Context, vm string, change func(ctx context.Context, v *volume.Volume) error) error {
-	j, err := s.start(ctx, vm, "", changing, func(ctx context.Context, h held) error { return change(ctx, h.vol) })
+// run is start for a job that ends with the request.
+func (s *Jobs) run(ctx context.Context, spec jobs.Spec, do work) error {
+	j, err := s.start(ctx, spec, do)
 	if err != nil {
 		return err
 	}
-	return j.finish(ctx)
+	return storage.Refusal(j.Wait(ctx))
+}
+
+// WhileStopped holds a VM, so that no host starts it, and changes it.
+func (s *Jobs) WhileStopped(ctx context.Context, vm string, change func(ctx context.Context, v *volume.Volume) error) error {
+	return s.run(ctx, jobs.Spec{VM: vm, Lock: status.Changing}, func(ctx context.Context, h held) error { return change(ctx, h.vol) })
 }
 
 // DeleteVM removes a VM that is stopped, with its disks and snapshots. It settles the VM, as a
 // draft may reuse its space.
 func (s *Jobs) DeleteVM(ctx context.Context, vm string) error {
-	j := &job{what: changing, cancel: func() {}, done: make(chan struct{})} // it ends with the request
-	if err := s.enter(vm, j); err != nil {
+	j, err := s.cfg.Jobs.Lock(ctx, jobs.Spec{VM: vm, Lock: status.Changing})
+	if err != nil {
 		return err
 	}
-	err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) error {
+	defer j.End("", nil)
+	return s.cfg.Volume.Change(ctx, func(v *volume.Volume) error {
 		return s.hasWay(ctx, vm, func() error { return define.DeleteAfter(ctx, v, s.cfg.Keeper, vm, s.settle) })
 	})
-	s.leave(vm, j, err)
-	return err
 }
 
 // RenameVM gives a VM that is stopped a new name.
 func (s *Jobs) RenameVM(ctx context.Context, vm, name string) error {
 	// Without a job under the new name, a Tender would take the hold for one that a crash has left.
-	alias := &job{what: changing, cancel: func() {}, done: make(chan struct{})}
-	if err := s.enter(name, alias); err != nil {
-		return err
-	}
-	defer s.leave(name, alias, nil)
-	j, err := s.start(ctx, vm, "", changing, func(ctx context.Context, h held) error {
-		return h.vol.Rename(ctx, vm, h.def.UUID, name)
-	})
+	alias, err := s.cfg.Jobs.Lock(ctx, jobs.Spec{VM: name, Lock: status.Changing})
 	if err != nil {
 		return err
 	}
-	return j.finish(ctx)
+	defer alias.End("", nil)
+	return s.run(ctx, jobs.Spec{VM: vm, Lock: status.Changing}, func(ctx context.Context, h held) error {
+		return h.vol.Rename(ctx, vm, h.def.UUID, name)
+	})
 }

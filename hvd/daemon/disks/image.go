@@ -11,6 +11,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/boot"
 	"github.com/duet-ft/duet/hvd/boot/moving"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -70,14 +72,14 @@ func (s *Jobs) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, 
 func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begin func(def volume.Definition) (io.Reader, int, error)) (api.Disk, error) {
 	note := ""
 	var findings []api.DiskFinding
-	j, err := s.start(ctx, vm, disk, importing, func(ctx context.Context, h held) error {
+	err := s.run(ctx, jobs.Spec{Kind: api.JobImport, VM: vm, Target: disk, Lock: status.Importing}, func(ctx context.Context, h held) error {
 		whole, sectorBytes, err := begin(h.def)
 		if err != nil {
 			return err
 		}
 		var written int64
 		err = h.vol.FillWithImage(ctx, h.def, disk, sectorBytes, func(ctx context.Context, to *volume.DiskIO) error {
-			if written, err = volume.CopyRest(ctx, to, from, whole, h.job.progress); err != nil {
+			if written, err = volume.CopyRest(ctx, to, from, whole, h.job.Progress); err != nil {
 				return err
 			}
 			return h.hold.Renew(ctx)
@@ -96,9 +98,6 @@ func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begi
 		return nil
 	})
 	if err != nil {
-		return api.Disk{}, err
-	}
-	if err := j.finish(ctx); err != nil {
 		return api.Disk{}, err
 	}
 	changed, err := s.changedDisk(ctx, vm, disk)
@@ -175,7 +174,7 @@ const exportPiece = 1 << 20
 // ExportDisk implements ops.ExportDisk. The last piece is written once the VM is free again: a client that has all bytes goes on with its next command.
 func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int64), w io.Writer) error {
 	var last []byte
-	j, err := s.start(ctx, vm, disk, exporting, func(ctx context.Context, h held) error {
+	err := s.run(ctx, jobs.Spec{Kind: api.JobExport, VM: vm, Target: disk, Lock: status.Exporting}, func(ctx context.Context, h held) error {
 		from, err := h.vol.OpenDisk(ctx, vm, disk)
 		if err != nil {
 			return err
@@ -195,13 +194,10 @@ func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int6
 			if _, err := w.Write(p); err != nil {
 				return err
 			}
-			h.job.progress(at+int64(len(p)), total)
+			h.job.Progress(at+int64(len(p)), total)
 		}
 		return nil
 	})
-	if err == nil {
-		err = j.finish(ctx)
-	}
 	if err == nil {
 		_, err = w.Write(last)
 	}
@@ -210,24 +206,24 @@ func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int6
 
 // CopyDisk implements ops.CopyDisk. The copy's VM is held as the original's is.
 func (s *Jobs) CopyDisk(ctx context.Context, vm, disk string, to api.DiskName) (api.Disk, error) {
-	if to.VM == vm {
-		if to.Disk == disk {
-			return api.Disk{}, api.Errorf(http.StatusBadRequest, "disk %s of VM %s can't be copied onto itself", disk, vm)
-		}
-		return s.changeDisk(ctx, vm, to.Disk, copying, func(ctx context.Context, h held) error { return s.copyDisk(ctx, h, h, disk, to.Disk) })
+	if to.VM == vm && to.Disk == disk {
+		return api.Disk{}, api.Errorf(http.StatusBadRequest, "disk %s of VM %s can't be copied onto itself", disk, vm)
 	}
-	return s.changeDisk(ctx, to.VM, to.Disk, copying, func(ctx context.Context, target held) error {
+	return s.changeDisk(ctx, jobs.Spec{Kind: api.JobCopy, VM: to.VM, Target: to.Disk, Lock: status.Copying}, func(ctx context.Context, target held) error {
+		if to.VM == vm {
+			return s.copyDisk(ctx, target, target, disk, to.Disk)
+		}
 		v, err := s.cfg.Volume.Volume()
 		if err != nil {
 			return err
 		}
-		j, err := s.beginFor(ctx, v, vm, disk, exporting, func(ctx context.Context, source held) error {
+		j, err := s.beginFor(ctx, v, jobs.Spec{VM: vm, Target: disk, Lock: status.Exporting}, func(ctx context.Context, source held) error {
 			return s.copyDisk(ctx, source, target, disk, to.Disk)
 		})
 		if err != nil {
 			return err
 		}
-		return j.finish(ctx)
+		return j.Wait(ctx)
 	})
 }
 
@@ -253,10 +249,7 @@ func (s *Jobs) copyDisk(ctx context.Context, source, target held, disk, to strin
 		}
 	}
 	err = target.vol.FillWithImage(ctx, target.def, to, source.def.SectorBytes(disk), func(ctx context.Context, io *volume.DiskIO) error {
-		_, err := volume.CopyImage(ctx, io, readerAt{ctx, from}, int64(n), false, func(done, total int64) {
-			target.job.progress(done, total)
-			source.job.progress(done, total)
-		})
+		_, err := volume.CopyImage(ctx, io, readerAt{ctx, from}, int64(n), false, source.job.Progress) // the target's job, or a step of it
 		if err != nil {
 			return err
 		}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -19,7 +21,7 @@ const (
 // Sums implements ops.GetDiskSums. The host remembers nothing of an import that broke off: what the disk holds is compared with the image.
 func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskSums, error) {
 	sums := api.DiskSums{PieceBytes: sumPiece}
-	j, err := s.start(ctx, vm, disk, exporting, func(ctx context.Context, h held) error {
+	err := s.run(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Exporting}, func(ctx context.Context, h held) error {
 		d, err := h.vol.OpenAnyDisk(ctx, vm, disk)
 		if err != nil {
 			return err
@@ -32,13 +34,10 @@ func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskS
 				return err
 			}
 			sums.SHA256 = append(sums.SHA256, sum)
-			h.job.progress(min(at+sumPiece, total), total)
+			h.job.Progress(min(at+sumPiece, total), total)
 		}
 		return nil
 	})
-	if err == nil {
-		err = j.finish(ctx)
-	}
 	return sums, err
 }
 

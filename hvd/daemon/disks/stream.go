@@ -10,6 +10,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/internal/cbw"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -19,7 +21,7 @@ import (
 // stream fails if a user starts the VM: see StopReading. rate is in MiB/s; 0: no limit.
 func (s *Jobs) ReadStopped(ctx context.Context, vm string, rate int) (stream.Source, error) {
 	opened := make(chan stream.Source, 1)
-	j, err := s.start(ctx, vm, "", reading, func(ctx context.Context, h held) error {
+	j, err := s.start(ctx, jobs.Spec{VM: vm, Lock: status.Reading}, func(ctx context.Context, h held) error {
 		share, err := h.vol.ShareOf(ctx, vm)
 		if err != nil {
 			return err
@@ -48,16 +50,15 @@ func (s *Jobs) ReadStopped(ctx context.Context, vm string, rate int) (stream.Sou
 	select {
 	case view := <-opened:
 		return heldStream{view, j}, nil
-	case <-j.done:
-		return nil, storage.Refusal(cmp.Or(j.err, context.Canceled))
+	case <-j.Done():
+		return nil, storage.Refusal(cmp.Or(j.Wait(ctx), context.Canceled))
 	}
 }
 
 // StopReading fails the stream of a stopped VM, if this host has one, and releases the VM.
-func (s *table) StopReading(vm string) {
-	if j := s.jobOf(vm); j != nil && j.what == reading {
-		j.abort(api.Refusef(http.StatusConflict, api.ReasonGaveWay, "a user has started VM %s while it was being read; try again, it can run meanwhile", vm))
-		<-j.done
+func (s *Jobs) StopReading(vm string) {
+	if j := s.cfg.Jobs.Holder(vm); j != nil && j.Lock == status.Reading {
+		jobs.Stop(api.Refusef(http.StatusConflict, api.ReasonGaveWay, "a user has started VM %s while it was being read; try again, it can run meanwhile", vm), j)
 	}
 }
 
@@ -91,12 +92,11 @@ func viewOf(ctx context.Context, head stream.Header, def volume.Definition, disk
 // heldStream releases its VM when it is closed.
 type heldStream struct {
 	stream.Source
-	job *job
+	job *jobs.Job
 }
 
 func (s heldStream) Close() error {
 	s.Source.Close()
-	s.job.cancel()
-	<-s.job.done
+	jobs.Stop(nil, s.job)
 	return nil
 }

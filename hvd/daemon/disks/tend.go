@@ -10,6 +10,8 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -39,7 +41,7 @@ func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.C
 		}
 	}
 	for _, def := range list {
-		if s.jobOf(def.Name) != nil {
+		if s.cfg.Jobs.Holder(def.Name) != nil {
 			continue
 		}
 		drafted := slices.ContainsFunc(c.Drafts, func(d volume.Draft) bool { return d.VM == def.Name && d.Disk == "" })
@@ -50,11 +52,11 @@ func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.C
 			if k.State != volume.DiskNew {
 				continue
 			}
-			_, err := s.begin(ctx, v, def.Name, k.Name, zeroing, s.zeroNew(k.Name))
+			_, err := s.begin(ctx, v, jobs.Spec{Kind: api.JobZero, VM: def.Name, Target: k.Name, Lock: status.Zeroing}, s.zeroNew(k.Name))
 			if errors.Is(err, iscsi.ErrReservationConflict) {
 				err = s.cfg.Volume.Rejoin(ctx) // and try again at the next look
 			}
-			if err != nil && !errors.Is(err, define.ErrHeld) {
+			if err != nil && !errors.Is(err, define.ErrHeld) && !errors.Is(err, jobs.ErrGaveWay) {
 				s.cfg.Report.LogChange("zeroing "+def.Name, fmt.Sprintf("disk %s of VM %s can't be zeroed: %s", k.Name, def.Name, api.OneLine(err.Error())))
 			}
 			break // the next one follows
@@ -63,7 +65,7 @@ func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.C
 }
 
 // zeroNew is the job that makes a new disk ready.
-func (s *Jobs) zeroNew(disk string) func(context.Context, held) error {
+func (s *Jobs) zeroNew(disk string) work {
 	return func(ctx context.Context, h held) error {
 		for _, k := range h.def.Disks {
 			if k.Name == disk && k.State != volume.DiskNew {
@@ -71,11 +73,17 @@ func (s *Jobs) zeroNew(disk string) func(context.Context, held) error {
 			}
 		}
 		err := h.vol.Fill(ctx, h.def, disk, volume.DiskNew, func(ctx context.Context, io *volume.DiskIO) error {
-			if err := volume.Zero(ctx, io, h.job.progress); err != nil {
+			if err := volume.Zero(ctx, io, h.job.Progress); err != nil {
 				return err
 			}
 			return h.hold.Renew(ctx) // nobody else had the VM meanwhile
 		})
+		if err != nil && errors.Is(context.Cause(ctx), jobs.ErrCancelled) {
+			// No host zeroes a partial disk, and no guest gets it.
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseLimit)
+			defer cancel()
+			err = h.vol.Fill(ctx, h.def, disk, volume.DiskPartial, func(context.Context, *volume.DiskIO) error { return context.Canceled })
+		}
 		switch {
 		case err == nil:
 			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskReady, h.def.Name, "disk", disk)
@@ -130,7 +138,7 @@ func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def vo
 // leftBehind says whether this host's hold b, which was just read, belongs to no job. A user's job may have begun or ended since Tend looked. A job is
 // in the table for longer than it holds its VM, so if there is no job and the block is still the same afterwards, no job owns the hold.
 func (s *Jobs) leftBehind(ctx context.Context, v *volume.Volume, def volume.Definition, b pair.Block) (bool, error) {
-	if s.jobOf(def.Name) != nil {
+	if s.cfg.Jobs.Holder(def.Name) != nil {
 		return false, nil
 	}
 	now, err := define.Block(ctx, v, def)

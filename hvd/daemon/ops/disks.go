@@ -14,7 +14,7 @@ var (
 		ID: "listDisks", Route: "GET /v1/disks", Role: viewer, Text: "all disks, with a job's progress in `doing` and `percent`",
 	})
 	AddDisk = declare[func(_ ctx, vm, disk string, _ api.DiskSize) (api.Disk, error)]("disks", Op{
-		ID: "addDisk", Route: "POST /v1/vms/{name}/disks/{disk}", Role: operator,
+		ID: "addDisk", Route: "POST /v1/vms/{name}/disks/{disk}", Role: operator, Job: api.JobZero,
 		Audit: "add disk {disk} to VM {name}", Lenient: true, Text: "`{\"size_bytes\": 107374182400}` adds a disk",
 	})
 	DeleteDisk = declare[func(_ ctx, vm, disk string) error]("disks", Op{
@@ -26,7 +26,7 @@ var (
 		Audit: "grow disk {disk} of VM {name}", Lenient: true, Job: api.JobGrow, Text: "grows it to `size_bytes`",
 	})
 	CopyDisk = declare[func(_ ctx, vm, disk string, to api.DiskName) (api.Disk, error)]("disks", Op{
-		ID: "copyDisk", Route: "POST /v1/vms/{name}/disks/{disk}/copy", Role: operator,
+		ID: "copyDisk", Route: "POST /v1/vms/{name}/disks/{disk}/copy", Role: operator, Job: api.JobCopy,
 		Audit: "copy disk {disk} of VM {name}", Lenient: true, Text: "`{\"vm\": \"db2\", \"disk\": \"root\"}` clones it there",
 	})
 	CheckImage = declare[func(_ ctx, vm, disk string, _ diskimage.Sample) (api.ImageCheck, error)]("disks", Op{
@@ -35,13 +35,13 @@ var (
 		Text: "checks whether an import would accept an image, given the image's first 65,536 and last 512 bytes",
 	})
 	ImportDisk = declare[Importer]("disks", Op{
-		ID: "importDisk", Route: "PUT /v1/vms/{name}/disks/{disk}/content", Role: operator,
+		ID: "importDisk", Route: "PUT /v1/vms/{name}/disks/{disk}/content", Role: operator, Job: api.JobImport,
 		Audit: "import an image onto disk {disk} of VM {name}", Query: "as-is sector_bytes", In: Binary, Out: api.Disk{},
 		Text: "imports a raw image; add `?sector_bytes=4096` if it has 4096-byte sectors. If a change of the VM's " +
 			"definition fixes a finding, the finding has that patch in `mend`",
 	})
 	ExportDisk = declare[func(_ ctx, vm, disk string, size func(int64), _ io.Writer) error]("disks", Op{
-		ID: "exportDisk", Route: "GET /v1/vms/{name}/disks/{disk}/content", Role: operator,
+		ID: "exportDisk", Route: "GET /v1/vms/{name}/disks/{disk}/content", Role: operator, Job: api.JobExport,
 		Audit: "export disk {disk} of VM {name}", Out: Binary, Text: "exports it",
 	})
 	GetDiskSums = declare[func(_ ctx, vm, disk string, from int64) (api.DiskSums, error)]("disks", Op{
@@ -51,12 +51,12 @@ var (
 			"interrupted import got",
 	})
 	ResumeImport = declare[func(_ ctx, vm, disk string, from int64, rest io.Reader) (api.Disk, error)]("disks", Op{
-		ID: "resumeImport", Route: "PUT /v1/vms/{name}/disks/{disk}/rest", Role: operator,
+		ID: "resumeImport", Route: "PUT /v1/vms/{name}/disks/{disk}/rest", Role: operator, Job: api.JobImport,
 		Audit: "import an image onto disk {disk} of VM {name}", Query: "from", In: Binary,
 		Text: "resumes the import of a `partial` disk; the body is the image from the given offset on",
 	})
 	OpenImport = declare[http.HandlerFunc]("disks", Op{
-		ID: "openImport", Route: "GET /v1/import", Role: operator, Audit: "import an image", Upgrade: "websocket",
+		ID: "openImport", Route: "GET /v1/import", Role: operator, Audit: "import an image", Upgrade: "websocket", Job: api.JobImport,
 		Text: "the web UI's WebSocket for importing an OVA, a disk image or an ISO. Its messages are the OpenAPI schemas " +
 			"`ImportRequest` and `ImportStep`",
 	})

@@ -27,7 +27,7 @@ func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (a
 	}
 	if j, ok := busy(s.cfg.Pair.Jobs(ctx), vm); ok { // the table knows only this host's
 		return api.Job{}, api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
-			"VM %s has a %s job under way; wait for its end, or cancel it: duet job cancel %s", vm, j.Kind, j.ID)
+			"VM %s: its %s job is under way; wait for its end, or cancel it: duet job cancel %s", vm, j.Kind, j.ID)
 	}
 	dest, err := s.connect(ctx, t)
 	if err != nil {
@@ -39,7 +39,7 @@ func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (a
 // busy returns a job that keeps a VM from being backed up.
 func busy(all []api.Job, vm string) (api.Job, bool) {
 	for _, j := range all {
-		if j.VM == vm && j.State == api.JobRunning && j.Kind != api.JobGrow {
+		if j.VM == vm && j.State == api.JobRunning && j.Kind != api.JobGrow && j.Kind != api.JobZero { // zeroing gives way
 			return j, true
 		}
 	}

@@ -1,4 +1,5 @@
-// Package jobs runs a host's long work on VMs' data, such as backups, and remembers how it ended.
+// Package jobs runs a host's long work on VMs' data, such as backups and imports, and remembers
+// how it ended.
 //
 // Nothing here outlives the host. So work has to leave nothing behind that a later run, on either
 // host, can't clean up.
@@ -7,12 +8,14 @@ package jobs
 import (
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"math"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -22,6 +25,10 @@ const (
 	// maxRunning bounds the memory that jobs take together, and maxEnded the list.
 	maxRunning = 8
 	maxEnded   = 24
+	// maxListBytes bounds the list as JSON: a partner with release 0.2.0 takes no more.
+	maxListBytes = 30 << 10
+	// unblockAfter is how long a cancelled job may wait for its client.
+	unblockAfter = 2 * time.Second
 	// estimateAfter is how long a job has to make progress before its end is estimated.
 	estimateAfter = 2 * time.Second
 )
@@ -41,16 +48,21 @@ func (interruptedError) Unwrap() error { return context.Canceled }
 // Work does a job, and returns its outcome in one line. It has cleaned up when it returns.
 type Work func(ctx context.Context, progress func(done, total int64)) (text string, err error)
 
-type phaseKey struct{}
+type (
+	jobKey     struct{}
+	unblockKey struct{}
+)
 
-// InPhase names a phase of the job that ctx belongs to, if any, until end is called.
-func InPhase(ctx context.Context, phase string) (end func()) {
-	set, ok := ctx.Value(phaseKey{}).(func(string))
-	if !ok {
-		return func() {}
-	}
-	set(phase)
-	return func() { set("") }
+// SetPhase names the phase of the job that ctx belongs to, if any.
+func SetPhase(ctx context.Context, phase string) {
+	j, _ := ctx.Value(jobKey{}).(*Job)
+	j.update(func(j *Job) { j.state.Phase = phase })
+}
+
+// WithUnblock returns the context for a request whose job reads from its client or writes to it.
+// unblock fails such a call, which no context ends.
+func WithUnblock(ctx context.Context, unblock func()) context.Context {
+	return context.WithValue(ctx, unblockKey{}, unblock)
 }
 
 // Table is the jobs of one host. Its methods may be called concurrently.
@@ -58,165 +70,247 @@ type Table struct {
 	host  string
 	ended func(api.Job)
 
-	mu     sync.Mutex
-	list   []*job // oldest first
-	closed bool
+	mu      sync.Mutex // taken before a Job's
+	running []*Job
+	recent  []*Job               // in the order of their ends
+	ways    map[string]time.Time // until when VMs are left to the partner
+	closed  bool
 }
 
-type job struct {
-	api.Job
+// Spec says what a job is. Short changes, and steps of another job, have no Kind and aren't listed.
+type Spec struct {
+	Kind, VM, Target string
+	// Lock is set if the job keeps its VM stopped, and says why, as api.DiskWork.Doing does.
+	Lock string
+}
+
+// competes reports whether one VM can't have both jobs. A growth, which a full disk may need at
+// once, doesn't wait for other kinds.
+func (s Spec) competes(other Spec) bool {
+	if s.Lock != "" || other.Lock != "" {
+		return s.Lock != "" && other.Lock != ""
+	}
+	return (s.Kind == api.JobGrow) == (other.Kind == api.JobGrow)
+}
+
+// Job is an entry of a Table.
+type Job struct {
+	Spec
+	table  *Table
+	parent *Job // of which it is a step
+	ctx    context.Context
 	cancel context.CancelCauseFunc
 	done   chan struct{}
-	err    error
-	since  time.Time // of the present TotalBytes
+	err    error // once done
+	listed atomic.Bool
+
+	mu    sync.Mutex
+	state api.Job
+	since time.Time // of the present TotalBytes
+	base  int64     // DoneBytes at that time: a resumed import doesn't start at 0
 }
 
-// New returns an empty table. ended is told of each job's end.
-func New(host string, ended func(api.Job)) *Table { return &Table{host: host, ended: ended} }
+// New returns an empty table. ended is told of the end of each job without a lock; the others have
+// events of their own.
+func New(host string, ended func(api.Job)) *Table {
+	return &Table{host: host, ended: ended, ways: map[string]time.Time{}}
+}
 
-// Start starts a job that outlives its request. A VM has one job at a time on a host, and a growth.
+// Start starts a job that outlives its request.
 func (t *Table) Start(kind, vm, target string, work Work) (api.Job, error) {
-	j, err := t.start(kind, vm, target, work)
+	j, err := t.Go(kind, vm, target, work)
 	if err != nil {
 		return api.Job{}, err
 	}
-	return t.describe(j), nil
+	return j.Describe(), nil
 }
 
 // Run is Start for a job that ends with ctx. It returns the job at its end, with its error.
 func (t *Table) Run(ctx context.Context, kind, vm, target string, work Work) (api.Job, error) {
-	j, err := t.start(kind, vm, target, work)
+	j, err := t.Go(kind, vm, target, work)
 	if err != nil {
 		return api.Job{}, err
 	}
-	defer context.AfterFunc(ctx, func() {
-		cause := context.Cause(ctx)
-		if cause == context.Canceled { // no reason was given, as when a client hangs up
-			cause = interruptedError{}
-		}
-		j.cancel(cause)
-	})()
-	<-j.done
-	return t.describe(j), j.err
+	err = j.Wait(ctx)
+	return j.Describe(), err
 }
 
-func (t *Table) start(kind, vm, target string, work Work) (*job, error) {
+// Go is Start for a caller that follows the job.
+func (t *Table) Go(kind, vm, target string, work Work) (*Job, error) {
+	j, _, err := t.add(context.Background(), Spec{Kind: kind, VM: vm, Target: target})
+	if err == nil {
+		j.listed.Store(true)
+		go j.Do(work)
+	}
+	return j, err
+}
+
+// add fails if a VM can't have the job now. rival is the job that is in the way, if one is.
+func (t *Table) add(ctx context.Context, s Spec) (j, rival *Job, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err := t.admit(kind, vm); err != nil {
-		return nil, err
+	others := slices.DeleteFunc(slices.Clone(t.running), func(j *Job) bool { return !s.competes(j.Spec) })
+	switch i := slices.IndexFunc(others, func(j *Job) bool { return s.VM != "" && j.VM == s.VM }); {
+	case t.closed:
+		return nil, nil, api.Errorf(http.StatusServiceUnavailable, "%v", errClosed)
+	case s.Kind == api.JobZero && time.Now().Before(t.ways[s.VM]):
+		return nil, nil, ErrGaveWay
+	case i >= 0:
+		return nil, others[i], others[i].busy()
+	case s.Lock == "" && len(others) >= maxRunning:
+		return nil, nil, api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
+			"host %s runs %d jobs, which is the limit; wait for the end of one", t.host, len(others))
 	}
-	ctx, cancel := context.WithCancelCause(context.Background())
-	j := &job{cancel: cancel, done: make(chan struct{}), Job: api.Job{
-		ID: strings.ToLower(rand.Text()[:10]), Kind: kind, Host: t.host, VM: vm, Target: target,
+	j = &Job{Spec: s, table: t, done: make(chan struct{}), state: api.Job{
+		ID: strings.ToLower(rand.Text()[:10]), Kind: s.Kind, Host: t.host, VM: s.VM, Target: s.Target,
 		State: api.JobRunning, Started: time.Now().UTC(),
 	}}
-	t.list = append(t.list, j)
-	ctx = context.WithValue(ctx, phaseKey{}, func(phase string) {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		j.Phase = phase
-	})
-	go func() {
-		text, err := work(ctx, func(done, total int64) { t.progress(j, done, total) })
-		if err != nil && ctx.Err() != nil {
-			err = context.Cause(ctx)
-		}
-		cancel(nil)
-		t.end(j, text, err)
-		t.ended(t.describe(j))
-		close(j.done)
-	}()
-	return j, nil
+	if s.Kind == "" {
+		j.parent, _ = ctx.Value(jobKey{}).(*Job)
+	}
+	j.ctx, j.cancel = context.WithCancelCause(context.WithValue(ctx, jobKey{}, j))
+	t.running = append(t.running, j)
+	return j, nil, nil
 }
 
-// admit fails if a VM can't have a job now. A growth, which a full disk may need at once, doesn't
-// wait for other kinds. With the lock.
-func (t *Table) admit(kind, vm string) error {
-	if t.closed {
-		return api.Errorf(http.StatusServiceUnavailable, "%v", errClosed)
-	}
-	running := 0
-	for _, j := range t.list {
-		if j.State != api.JobRunning || (j.Kind == api.JobGrow) != (kind == api.JobGrow) {
-			continue
-		}
-		if running++; vm != "" && j.VM == vm {
-			return api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
-				"VM %s has a %s job under way; wait for its end, or cancel it: duet job cancel %s", vm, j.Kind, j.ID)
+// Do lists the job, does its work, and ends it.
+func (j *Job) Do(work Work) {
+	j.listed.Store(j.Kind != "")
+	text, err := work(j.ctx, j.Progress)
+	if err != nil && j.ctx.Err() != nil {
+		if err = context.Cause(j.ctx); err == context.Canceled { // as when a client hangs up
+			err = interruptedError{}
 		}
 	}
-	if running >= maxRunning {
-		return api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
-			"host %s runs %d jobs, which is the limit; wait for the end of one", t.host, running)
-	}
-	return nil
+	j.End(text, err)
 }
 
-func (t *Table) progress(j *job, done, total int64) {
+// End records the job's outcome, and frees its lock.
+func (j *Job) End(text string, err error) {
+	j.cancel(nil)
+	t := j.table
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	if total != j.TotalBytes || done < j.DoneBytes { // the work's next phase
-		j.since = time.Now()
-	}
-	j.DoneBytes, j.TotalBytes = done, total
-}
-
-func (t *Table) end(j *job, text string, err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	j.State, j.Ended, j.err = api.JobDone, new(time.Now().UTC()), err
+	j.mu.Lock()
+	j.state.State, j.state.Ended, j.err = api.JobDone, new(time.Now().UTC()), err
 	if err != nil {
-		j.State, text = api.JobFailed, err.Error()
+		j.state.State, text = api.JobFailed, err.Error()
 		if refusal, ok := errors.AsType[*api.Error](err); ok {
-			j.Reason = refusal.Reason
+			j.state.Reason = refusal.Reason
 		}
 	}
-	j.Text = api.OneLine(text)
-	ended := slices.DeleteFunc(slices.Clone(t.list), func(j *job) bool { return j.Ended == nil })
-	if len(ended) > maxEnded {
-		first := slices.MinFunc(ended, func(a, b *job) int { return a.Ended.Compare(*b.Ended) })
-		t.list = slices.DeleteFunc(t.list, func(other *job) bool { return other == first && other != j })
+	j.state.Text = api.OneLine(text)
+	j.mu.Unlock()
+	t.running = slices.DeleteFunc(t.running, func(other *Job) bool { return other == j })
+	if j.listed.Load() {
+		if len(t.recent) == maxEnded { // zeroing is retried without end, and must not displace the rest
+			i := max(0, slices.IndexFunc(t.recent, func(old *Job) bool { return old.Kind == api.JobZero }))
+			t.recent = slices.Delete(t.recent, i, i+1)
+		}
+		t.recent = append(t.recent, j)
+	}
+	t.mu.Unlock()
+	if j.Lock == "" {
+		t.ended(j.Describe())
+	}
+	close(j.done)
+}
+
+// update changes a job, and those of which it is a step.
+func (j *Job) update(change func(*Job)) {
+	for ; j != nil; j = j.parent {
+		j.mu.Lock()
+		change(j)
+		j.mu.Unlock()
 	}
 }
 
-func (t *Table) describe(j *job) api.Job {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	d := j.Job
-	if took := time.Since(j.since); d.State == api.JobRunning && d.DoneBytes > 0 && took >= estimateAfter {
-		d.SecondsLeft = int(math.Ceil(took.Seconds() * float64(d.TotalBytes-d.DoneBytes) / float64(d.DoneBytes)))
+// Progress notes how far the job is.
+func (j *Job) Progress(done, total int64) {
+	j.update(func(j *Job) {
+		if total != j.state.TotalBytes || done < j.state.DoneBytes { // the work's next phase
+			j.since, j.base = time.Now(), done
+		}
+		j.state.DoneBytes, j.state.TotalBytes = done, total
+	})
+}
+
+// Describe returns the job as it is now.
+func (j *Job) Describe() api.Job {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	d := j.state
+	if took := time.Since(j.since); d.State == api.JobRunning && d.DoneBytes > j.base && took >= estimateAfter {
+		d.SecondsLeft = int(math.Ceil(took.Seconds() * float64(d.TotalBytes-d.DoneBytes) / float64(d.DoneBytes-j.base)))
 	}
 	return d
 }
 
-func (t *Table) all() []*job {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.Clone(t.list)
+// Done is closed when the job has ended.
+func (j *Job) Done() <-chan struct{} { return j.done }
+
+// Wait returns the job's error at its end. It cancels the job when ctx ends.
+func (j *Job) Wait(ctx context.Context) error {
+	defer context.AfterFunc(ctx, func() { j.cancel(context.Cause(ctx)) })()
+	<-j.ctx.Done()
+	for {
+		select {
+		case <-j.done:
+			return j.err
+		case <-time.After(unblockAfter):
+			if unblock, ok := ctx.Value(unblockKey{}).(func()); ok {
+				unblock()
+			}
+		}
+	}
 }
 
-// List returns the running and the recent jobs, oldest first.
+// Stop cancels jobs, and waits for them.
+func Stop(cause error, list ...*Job) {
+	for _, j := range list {
+		j.cancel(cause)
+	}
+	for _, j := range list {
+		<-j.done
+	}
+}
+
+// Running returns the running jobs that match, listed or not.
+func (t *Table) Running(match func(Spec) bool) []*Job {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(t.running), func(j *Job) bool { return !match(j.Spec) })
+}
+
+func (t *Table) listed() []*Job {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.DeleteFunc(slices.Concat(t.recent, t.running), func(j *Job) bool { return !j.listed.Load() })
+}
+
+// List returns the recent jobs, as far as there is room, and then the running ones.
 func (t *Table) List() []api.Job {
 	list := []api.Job{}
-	for _, j := range t.all() {
-		list = append(list, t.describe(j))
+	for _, j := range t.listed() {
+		list = append(list, j.Describe())
 	}
-	return list
+	for ; ; list = list[1:] {
+		if b, _ := json.Marshal(list); len(b) <= maxListBytes {
+			return list
+		}
+	}
 }
 
 // Cancel ends a job, and waits for that until ctx ends. It reports whether there is such a job.
 func (t *Table) Cancel(ctx context.Context, id string) (api.Job, bool) {
-	for _, j := range t.all() {
-		if j.ID != id {
-			continue
+	for _, j := range t.listed() {
+		if j.Describe().ID == id {
+			j.cancel(ErrCancelled)
+			select {
+			case <-j.done:
+			case <-ctx.Done():
+			}
+			return j.Describe(), true
 		}
-		j.cancel(ErrCancelled)
-		select {
-		case <-j.done:
-		case <-ctx.Done():
-		}
-		return t.describe(j), true
 	}
 	return api.Job{}, false
 }
@@ -225,11 +319,7 @@ func (t *Table) Cancel(ctx context.Context, id string) (api.Job, bool) {
 func (t *Table) Close() {
 	t.mu.Lock()
 	t.closed = true
+	all := slices.Clone(t.running)
 	t.mu.Unlock()
-	for _, j := range t.all() {
-		j.cancel(errClosed)
-	}
-	for _, j := range t.all() {
-		<-j.done
-	}
+	Stop(errClosed, all...)
 }

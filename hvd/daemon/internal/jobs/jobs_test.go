@@ -13,7 +13,8 @@ import (
 
 // tenSeconds does 100 bytes a second.
 func tenSeconds(ctx context.Context, progress func(done, total int64)) (string, error) {
-	defer InPhase(ctx, api.PhaseZeroing)()
+	SetPhase(ctx, api.PhaseZeroing)
+	defer SetPhase(ctx, "")
 	for done := int64(0); done < 1000; done += 100 {
 		progress(done, 1000)
 		select {

@@ -13,7 +13,14 @@ const maxFinished = 5; // rows; the event log has all
 const maxLost = 32;
 
 /** @type {Record<string, string>} */
-const kinds = { verify: 'verification', grow: 'disk resize' };
+const kinds = { verify: 'verification', grow: 'disk resize', import: 'disk import', export: 'disk export', copy: 'disk copy', zero: 'disk zeroing' };
+
+/** @type {Record<string, string>} what a cancelled job leaves behind */
+const leaves = {
+  import: 'The disk stays incomplete, and the VM cannot start. Repeat the import to resume it.',
+  copy: 'The target disk stays incomplete, and its VM cannot start until you repeat the copy or delete that disk.',
+  zero: 'The disk stays incomplete, and the VM cannot start until you delete the disk or import an image onto it.',
+};
 
 /** @type {Record<string, State>} */
 const states = { done: 'ok', failed: 'failed', lost: 'warning' };
@@ -90,11 +97,11 @@ export function showJobs(look, vm) {
 
 /**
  * isNews says whether a finished job deserves a row. A scheduled backup that went well doesn't,
- * nor does one that has failed and was repeated.
+ * nor does one that has failed and was repeated, nor zeroing that gave way to an import.
  * @param {Seen} job
  */
 function isNews(job) {
-  if (job.state === 'running') {
+  if (job.state === 'running' || (job.kind === 'zero' && job.reason === 'gave-way')) {
     return false;
   }
   const repeated = job.kind === 'backup' && jobs.slice(jobs.indexOf(job) + 1).some(({ kind, vm, state }) => kind === 'backup' && vm === job.vm && state === 'done');
@@ -145,7 +152,7 @@ function showProgress(li, { phase, done_bytes: done, total_bytes: total, seconds
 function cancel(job, look) {
   form({
     title: `Cancel the ${nameOf(job)}?`,
-    text: 'Its progress is lost. Nothing that existed before it is changed.',
+    text: leaves[job.kind] ?? 'Its progress is lost. Nothing that existed before it is changed.',
     yes: 'Cancel job',
     no: 'Keep running',
     danger: true,
