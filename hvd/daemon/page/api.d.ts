@@ -45,7 +45,7 @@ interface Disk {
 /** Job's state 'lost' is the web UI's own, for one that has vanished while it ran. */
 interface Job {
   id: string; kind: string; host: string; vm?: string; target?: string; state: 'running' | 'done' | 'failed' | 'lost';
-  phase?: string; done_bytes: number; total_bytes: number; seconds_left?: number; started: string; ended?: string; text?: string;
+  phase?: string; done_bytes: number; total_bytes: number; seconds_left?: number; started: string; ended?: string; text?: string; reason?: string;
 }
 
 interface VMBackups { destination?: string; next?: string; backups: VMBackup[] | null; unusable?: VMBackup[] }
