@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/diskimage"
 )
@@ -36,6 +37,11 @@ func (s slowReader) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	return s.r.Read(p)
+}
+
+// unblocking lets a request's cancelled job end although the client has stalled.
+func unblocking(r *http.Request, setDeadline func(time.Time) error) context.Context {
+	return jobs.WithUnblock(r.Context(), func() { _ = setDeadline(time.Unix(1, 0)) })
 }
 
 // maxRefused is how much is read of an image that is refused, in bytes.
@@ -77,7 +83,7 @@ func receive(w http.ResponseWriter, r *http.Request, take taker) {
 		answerUpload(w, r, nil, api.Errorf(http.StatusBadRequest, "sector_bytes=%.40q: expected 512 or 4096", sectors))
 		return
 	}
-	d, err := take(r.Context(), r.PathValue("name"), r.PathValue("disk"), slowReader{r.Body, control}, r.ContentLength, sectorBytes)
+	d, err := take(unblocking(r, control.SetReadDeadline), r.PathValue("name"), r.PathValue("disk"), slowReader{r.Body, control}, r.ContentLength, sectorBytes)
 	answerUpload(w, r, d, err)
 }
 
@@ -117,7 +123,8 @@ func onlyGet(w http.ResponseWriter, r *http.Request) {
 // exportDisk sends a disk. What breaks off is shorter than it said that it would be.
 func (h *handler) exportDisk(w http.ResponseWriter, r *http.Request) {
 	begun := false
-	err := ops.ExportDisk.From(h.Table)(r.Context(), r.PathValue("name"), r.PathValue("disk"), func(n int64) {
+	ctx := unblocking(r, http.NewResponseController(w).SetWriteDeadline)
+	err := ops.ExportDisk.From(h.Table)(ctx, r.PathValue("name"), r.PathValue("disk"), func(n int64) {
 		begun = true
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Content-Length", strconv.FormatInt(n, 10))

@@ -16,6 +16,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
@@ -58,6 +59,7 @@ func (h *handler) imports() http.HandlerFunc {
 		defer c.CloseNow()
 		c.SetReadLimit(formats.MostFetched)
 		ctx, cancel := context.WithCancel(r.Context())
+		ctx = jobs.WithUnblock(ctx, cancel)
 		defer cancel()
 		im := &importer{ctx: ctx, disks: ops.ImportDisk.From(h.Table), table: h.Table, socket: c, messages: make(chan []byte, 1)}
 		go func() { im.listen(); cancel() }()
