@@ -20,6 +20,9 @@ type HostControl[State, Outage any] struct {
 	Outcome *Outcome `json:"outcome,omitempty"` // how an order went
 	Outages []Outage `json:"outages,omitempty"` // of VMs on the sender, as its events show them; the last 50
 	Fitness *Fitness `json:"fitness,omitempty"` // of the sender; older releases send none
+	// Part is a piece of a Body that is too large for a frame. The last one comes with the Order or
+	// Outcome. Other messages may come in between, but no parts of another Body.
+	Part []byte `json:"part,omitempty"`
 }
 
 // Fitness says whether a host is fit to run VMs. One that doesn't know yet is not Fit, and has no
@@ -53,6 +56,8 @@ type Outcome struct {
 	Error  string `json:"error,omitempty"`
 	// Reason is why, for programs: hvd/api.Reason. Hosts of the first release tell none.
 	Reason string `json:"reason,omitempty"`
+	// Known tells a call's own status 404 from that for an unknown Action.
+	Known bool `json:"known,omitempty"`
 	// Body is the result of a call, as JSON.
 	Body string `json:"body,omitempty"`
 }

@@ -79,7 +79,7 @@ func (a *alerter) Test(ctx context.Context) ([]api.AlertChannel, error) {
 	return append(own, theirs...), nil
 }
 
-// partnerChannels returns none of a partner that is down or has an older release.
+// partnerChannels returns none of a partner that is down.
 func (a *alerter) partnerChannels(ctx context.Context, call string, limit time.Duration) []api.AlertChannel {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -12,7 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 )
 
-// TestAuditOfPair asks one host for the entries of both, of which the partner's need many calls.
+// TestAuditOfPair asks one host for the entries of both, of which the partner's need many frames.
 func TestAuditOfPair(t *testing.T) {
 	const stored = 3000
 	a, b := pairOf(t)
@@ -21,7 +21,7 @@ func TestAuditOfPair(t *testing.T) {
 		log.Begin(api.AuditEntry{At: time.Unix(int64(i), 0), Request: fmt.Sprint("POST /", i)}, audit.Unique)
 	}
 	log.Close()
-	a.start(t)
+	d := a.startInstance(t)
 	endB := b.start(t)
 	onA, onB, ctx := inSession(t, a), inSession(t, b), deadline(t)
 	anna, err := onA.AddUser(ctx, api.User{Name: "anna", Role: api.RoleOperator})
@@ -46,6 +46,9 @@ func TestAuditOfPair(t *testing.T) {
 	events = slices.DeleteFunc(events, func(e api.Event) bool { return e.Kind != api.EventUser })
 	if err != nil || len(events) != 1 || events[0].What != "user anna was added, as operator" {
 		t.Errorf("only the new user should be an event, and no request: %+v, %v", events, err)
+	}
+	if paged, err := audit020(ctx, d.link, api.AuditQuery{}); err != nil || len(paged) != stored+1 {
+		t.Errorf("in the pages of 0.2.0: %d entries, %v", len(paged), err)
 	}
 	endB()
 	if log, text := read(api.AuditQuery{}); len(log.Entries) != 1 || !strings.HasPrefix(log.Missing, "the entries of host b are missing: ") {

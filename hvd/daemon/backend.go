@@ -16,7 +16,6 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/eventtext"
-	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/machine"
@@ -36,7 +35,6 @@ func (d *instance) registerHost() {
 	ops.GetVolume.Register(d.ops, d.Volume)
 	ops.MeasureSpeed.Register(d.ops, d.speed)
 	ops.ListVMs.Register(d.ops, d.VMs)
-	ops.OrderPartner.Register(d.ops, d.Order)
 }
 
 // Host implements ops.GetHost.
@@ -132,12 +130,6 @@ func (d *core) Outages(ctx context.Context) []api.Outage {
 	return eventtext.Join(d.OwnOutages(), d.link.State().Outages)
 }
 
-// Order implements ops.OrderPartner.
-func (d *core) Order(ctx context.Context, vm, action string) error {
-	_, err := d.link.Order(ctx, vm, action)
-	return err
-}
-
 // Pair implements ops.PairHost.
 func (d *instance) Pair(ctx context.Context, code string) (api.Host, error) {
 	if err := d.pairer.pair(ctx, code); err != nil {
@@ -218,10 +210,4 @@ func abilities(p api.Partner) hostcfg.Abilities {
 // station is where the partner is on the management network.
 func station(p api.Partner) hostcfg.Station {
 	return hostcfg.Station{MAC: p.MAC, Addresses: slices.Concat(p.Addresses, p.LinkLocal)}
-}
-
-// Obey implements link.Host.
-func (d *core) Obey(ctx context.Context, vm, action string) error {
-	_, err := d.Act(server.FromPartner(ctx), vm, action)
-	return err
 }

@@ -25,9 +25,8 @@ import (
 
 // The calls between the hosts about settings.
 const (
-	callSettings = "settings"
-	callShared   = "shared settings"
-	callRename   = "rename partner"
+	callShared = "shared settings"
+	callRename = "rename partner"
 )
 
 // probeLimit bounds a look at whether the volume or the partner can be reached.
@@ -49,11 +48,10 @@ type configurer struct {
 }
 
 func (d *configurer) register() {
-	ops.RegisterSettings(d.ops, d.Configure)
+	ops.RegisterSettings(d.ops, d.configureHere)
 	ops.DiscoverUnits.Register(d.ops, d.DiscoverUnits)
 	ops.CheckUnit.Register(d.ops, d.CheckUnit)
 	ops.FormatUnit.Register(d.ops, d.FormatUnit)
-	link.Serve(d.link, callSettings, d.configureHere)
 	link.Serve(d.link, callShared, func(ctx context.Context, theirs map[string]hostset.Entry) (sharedReply, error) {
 		reply := sharedReply{Note: d.adoptShared(ctx, theirs)}
 		reply.Entries = d.sharedEntries()
@@ -68,25 +66,10 @@ func (d *configurer) register() {
 	})
 }
 
-// Configure carries out a request, here or on the partner.
-func (d *configurer) Configure(ctx context.Context, r ops.SettingsRequest) (api.Settings, error) {
-	switch host := strings.ToLower(strings.TrimSpace(r.Host)); {
-	case host == "" || host == d.name:
-		return d.configureHere(ctx, r)
-	case host != d.link.Partner():
-		return api.Settings{}, api.Errorf(http.StatusNotFound, "the pair has no host %.63q", host)
-	case r.Action == "confirm":
-		if err := d.reachPartner(ctx); err != nil {
-			return api.Settings{}, err
-		}
-	}
-	return link.Call[api.Settings](ctx, d.link, callSettings, r)
-}
-
 // reachPartner tries the partner's API over the management network. The direct cable carries a
 // confirmation also to a host that is cut off.
 func (d *configurer) reachPartner(ctx context.Context) error {
-	theirs, err := link.Call[api.Settings](ctx, d.link, callSettings, ops.SettingsRequest{Action: "get"})
+	theirs, err := ops.GetSettings.From(d.ops)(ctx, d.link.Partner())
 	if err != nil {
 		return err
 	}

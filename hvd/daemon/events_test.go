@@ -13,7 +13,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 )
 
-// TestEventsOfPair asks one host for the events of both, of which the partner's need many calls.
+// TestEventsOfPair asks one host for the events of both, of which the partner's need many frames.
 func TestEventsOfPair(t *testing.T) {
 	const stored = 600
 	a, b := pairOf(t)
@@ -24,7 +24,7 @@ func TestEventsOfPair(t *testing.T) {
 		log.Add(api.Event{At: from.Add(time.Duration(i/50) * time.Second), Host: "b", VM: "old", What: want[i]})
 	}
 	log.Close()
-	a.start(t)
+	d := a.startInstance(t)
 	endB := b.start(t)
 	onA := inSession(t, a)
 	read := func(query string) (lines []string, hosts map[string]bool) {
@@ -53,6 +53,10 @@ func TestEventsOfPair(t *testing.T) {
 	})
 	if _, hosts := read(""); len(hosts) != 1 || !hosts["a"] {
 		t.Errorf("without pair=true: events of %v", hosts)
+	}
+	paged, err := events020(deadline(t), d.link, time.Time{})
+	if err != nil || len(paged) < stored || !slices.EqualFunc(paged[:stored], want, func(e api.Event, what string) bool { return e.What == what }) {
+		t.Errorf("in the pages of 0.2.0: %d events, %v", len(paged), err)
 	}
 	endB()
 	if _, hosts := read("pair=true"); len(hosts) != 1 || !hosts["a"] {

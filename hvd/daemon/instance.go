@@ -171,6 +171,8 @@ func (d *instance) addParts() {
 	d.serveAuditCalls()
 	d.registerEvents()
 	d.serveUserCalls()
+	d.serve020()
+	d.forwardOperations(d.operations020())
 }
 
 // run serves until ctx ends; then all VM processes are gone.

@@ -68,7 +68,7 @@ func both(t *testing.T) (a, b *host) {
 	return a, b
 }
 
-// TestPartnerThatTakesNothing passes things on to a host whose API takes nothing from its partner, as of the first release: it obeys orders, and for
+// TestPartnerThatTakesNothing passes things on to a host whose API takes nothing from its partner: actions go by the session, and for
 // the rest people are told where to go.
 func TestPartnerThatTakesNothing(t *testing.T) {
 	a, b := both(t)

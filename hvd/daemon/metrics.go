@@ -23,12 +23,9 @@ import (
 
 // The partner's calls.
 const (
-	callHistory = "history"
+	callHistory = "whole history"
 	callCost    = "cost"
 )
-
-// historyLimit leaves room in a call for JSON's escapes of the line feeds.
-const historyLimit = link.MaxCall * 7 / 8
 
 // meter keeps the VMs' history, and answers scrapes.
 type meter struct {
@@ -58,11 +55,7 @@ func newMeter(d *core, status func(context.Context) api.Status) *meter {
 	ops.GetMetrics.Register(d.ops, exporter.New(m.facts).ServeHTTP)
 	ops.GetHistory.Register(d.ops, m.History)
 	ops.GetCost.Register(d.ops, m.Cost)
-	link.Serve(d.link, callHistory, func(_ context.Context, q history.Query) (history.Reply, error) {
-		generation := m.born + int64(m.store.Loads())
-		records, n := m.store.Share(q, time.Now(), historyLimit)
-		return history.Reply{Records: string(records), VMs: n, Generation: generation}, nil
-	})
+	link.Serve(d.link, callHistory, func(_ context.Context, q history.Query) (history.Reply, error) { return m.share(q), nil })
 	link.Serve(d.link, callCost, func(ctx context.Context, name string) (api.Cost, error) {
 		if v, err := d.VM(ctx, name); err == nil && v.Live {
 			return m.costHere(v), nil
@@ -70,6 +63,10 @@ func newMeter(d *core, status func(context.Context) api.Status) *meter {
 		return cost.None("%.40s isn't running", name), nil
 	})
 	return m
+}
+
+func (m *meter) share(q history.Query) history.Reply {
+	return history.Reply{Generation: m.born + int64(m.store.Loads()), Records: string(m.store.Share(q, time.Now()))}
 }
 
 // run keeps the history on disk, and up to date with the partner's, until ctx ends.
@@ -91,11 +88,11 @@ func (m *meter) run(ctx context.Context) {
 		m.mu.Lock()
 		ids := m.ids
 		m.mu.Unlock()
-		// An error is a partner that is down or older. What it has is fetched when that ends.
+		// An error is a partner that is down. What it has is fetched when that ends.
 		_ = puller.Pull(&m.store, ids, time.Now(), func(q history.Query) (history.Reply, error) {
 			ctx, cancel := context.WithTimeout(ctx, probeLimit)
 			defer cancel()
-			return link.Call[history.Reply](ctx, m.d.link, callHistory, q)
+			return callOr(ctx, m.d.link, callHistory, q, history020)
 		})
 	}
 }

@@ -10,12 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
-	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
-	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/image/tier"
 )
 
@@ -93,20 +90,8 @@ func TestHistoryFollowsVM(t *testing.T) {
 
 func TestMetricsWithOlderPartner(t *testing.T) {
 	a, b := both(t)
-	key, err := hostkey.Load(a.opt.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	events := journal.Open(a.opt.Events, func(error) {})
-	defer events.Close()
-	older := link.New(link.Config{
-		Self: session.Identity{Name: "a", Key: key}, Settings: readSettings(a.opt.Config).config, Dial: a.opt.Link,
-		Report: journal.NewReporter("a", events, a.log), Host: silentHost{},
-	})
-	ctx, end := context.WithCancel(deadline(t))
-	ended := make(chan struct{})
-	go func() { older.Run(ctx); close(ended) }()
-	defer func() { end(); <-ended }()
+	a.bareLink(t, "a", func(*link.Link) {})
+	ctx := deadline(t)
 	if _, err := define.Create(ctx, b.format(t), definition("db", 64)); err != nil {
 		t.Fatal(err)
 	}

@@ -84,8 +84,8 @@ func BenchmarkAtSizeMonitor(b *testing.B) {
 	}
 	now := time.Now()
 	ask := func(q history.Query) (r history.Reply, err error) {
-		records, n := m.store.Share(q, now, historyLimit)
-		text, err := json.Marshal(history.Reply{Records: string(records), VMs: n})
+		records := m.store.Share(q, now)
+		text, err := json.Marshal(history.Reply{Records: string(records)})
 		must(json.Marshal(string(text))) // the link's frame
 		must(nil, err)
 		return r, json.Unmarshal(text, &r)

@@ -26,14 +26,8 @@ type shutdownOrder struct {
 }
 
 // ShutdownHost implements ops.ShutDownHost.
-func (p *power) ShutdownHost(ctx context.Context, host string, r api.ShutdownRequest) (api.Shutdown, error) {
-	switch host = strings.TrimSpace(host); {
-	case host == "" || strings.EqualFold(host, p.d.name):
-		return p.begin(ctx, shutdownOrder{Force: r.Force})
-	case strings.EqualFold(host, p.d.link.Partner()):
-		return link.Call[api.Shutdown](ctx, p.d.link, shutdownCall, shutdownOrder{Force: r.Force})
-	}
-	return api.Shutdown{}, api.Errorf(http.StatusNotFound, "host %.60q is neither this host, %s, nor its partner", host, p.d.name)
+func (p *power) ShutdownHost(ctx context.Context, _ string, r api.ShutdownRequest) (api.Shutdown, error) {
+	return p.begin(ctx, shutdownOrder{Force: r.Force})
 }
 
 // ShutdownPair implements ops.ShutDownPair.
@@ -65,9 +59,6 @@ func (p *power) ShutdownPair(ctx context.Context, r api.ShutdownRequest) (api.Sh
 		s := p.accept(shutdownOrder{Force: true})
 		s.Line += fmt.Sprintf("; host %s stays on: %v", peer, err)
 		return s, nil
-	case refusal.Status == http.StatusNotImplemented:
-		return api.Shutdown{}, api.Refusef(http.StatusConflict, api.ReasonOlderPartner,
-			"host %s has an older release, which can't shut down: update it first", peer)
 	}
 	return api.Shutdown{}, err
 }

@@ -52,7 +52,7 @@ func (p *power) keepReporting(ctx context.Context) {
 	}
 }
 
-// exchange reports whether the partner has answered. One of an older release never does.
+// exchange reports whether the partner has answered.
 func (p *power) exchange(ctx context.Context, own powerReport) bool {
 	ctx, cancel := context.WithTimeout(ctx, reportLimit)
 	defer cancel()

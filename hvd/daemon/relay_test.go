@@ -16,7 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
-// TestAnswerIsLost passes an action on to a host that takes it and doesn't answer. It must not be told a second time, by the hosts' session.
+// TestAnswerIsLost passes an action on to the API of a 0.2.0 host that takes it and doesn't answer. It must not be told a second time, by the hosts' session.
 func TestAnswerIsLost(t *testing.T) {
 	a, b := both(t)
 	if _, err := define.Create(deadline(t), a.format(t), definition("db", 64)); err != nil {
@@ -44,13 +44,13 @@ func TestAnswerIsLost(t *testing.T) {
 	t.Cleanup(func() { server.Close() })
 	a.opt.Addresses = func() []string { return []string{deaf} }
 	a.start(t)
-	b.start(t)
+	d := b.startInstance(t)
 	onB, ctx := b.client(t, "s3cret"), deadline(t)
 	b.eventually(t, "b knows that VM db runs on a", func() bool {
 		s, err := onB.Status(ctx)
 		return err == nil && len(s.VMs) == 1 && slices.Contains(s.VMs[0].Can, "console")
 	})
-	_, err = onB.Act(ctx, "db", "stop")
+	_, err = d.act020(ctx, "db", "stop")
 	if err == nil || !strings.HasPrefix(err.Error(), "VM db: host a was asked, and its answer was lost") || asked.Load() != 1 {
 		t.Errorf("asked %d times: %v", asked.Load(), err)
 	}

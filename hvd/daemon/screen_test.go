@@ -1,15 +1,12 @@
 package daemon
 
 import (
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +14,6 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
-	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
 // follower starts both hosts with VM db, and returns a client of b once that knows that the VM runs on a.
@@ -70,33 +66,5 @@ func TestScreenPassedOn(t *testing.T) {
 	}
 	if _, err := io.ReadAll(conn); errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error("the stream to the other host outlasts the takeover")
-	}
-}
-
-// TestScreenOfOlderPartner: its 401 must not reach the user, whose token is right.
-func TestScreenOfOlderPartner(t *testing.T) {
-	a, b := both(t)
-	key, err := hostkey.Load(a.opt.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := hostkey.Certificate(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	older := strings.TrimSuffix(a.at, "10") + "12" // beside the two hosts' own addresses
-	l, err := tls.Listen("tcp", net.JoinHostPort(older, strconv.Itoa(api.Port)), &tls.Config{Certificates: []tls.Certificate{cert}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		api.WriteError(w, api.Errorf(http.StatusUnauthorized, "wrong or missing token"))
-	})}
-	go server.Serve(l)
-	t.Cleanup(func() { server.Close() })
-	a.opt.Addresses = func() []string { return []string{older} }
-	var refused *api.Error
-	if _, err := follower(t, a, b).OpenScreen(deadline(t), "db"); !errors.As(err, &refused) || refused.Reason != api.ReasonOlderPartner || refused.Status != http.StatusConflict {
-		t.Error(err)
 	}
 }

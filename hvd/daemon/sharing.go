@@ -203,8 +203,7 @@ func (s *sharing) run(ctx context.Context) {
 			continue
 		}
 		err = s.prove(ctx)
-		refused, _ := errors.AsType[*api.Error](err)
-		if proven = now; s.apart() != nil || err != nil && (refused == nil || refused.Status != http.StatusNotImplemented) {
+		if proven = now; s.apart() != nil || err != nil && !unknownCall(err) {
 			proven = occasion{}
 			supervise.Sleep(ctx, s.d.opt.Poll)
 		}

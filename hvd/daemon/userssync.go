@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -19,13 +18,11 @@ import (
 
 // Calls between the hosts. Users travel only by readUsers; pullUsers has the partner call that.
 const (
-	readUsers = "read users"
+	readUsers = "users"
 	pullUsers = "pull users"
 )
 
 const (
-	// usersPiece is how much of the file one call carries; base64 makes it a third larger.
-	usersPiece = link.MaxCall * 2 / 3
 	// syncLimit bounds one synchronization.
 	syncLimit = 5 * time.Second
 	// syncEvery is how often the hosts compare their users, and syncSoon how often a host looks
@@ -36,18 +33,6 @@ const (
 	// the network is up, and not beyond startLimit after the start.
 	awaitLimit, startLimit = 10 * time.Second, 2 * time.Minute
 )
-
-// usersRange asks for a piece of the partner's login.Users.File.
-type usersRange struct {
-	From int `json:"from"`
-	// Unless is the hash of the caller's file. If the partner's is the same, no data comes.
-	Unless string `json:"unless"`
-}
-
-type usersAnswer struct {
-	SHA256 string `json:"sha256"` // of the whole file
-	Data   []byte `json:"data"`   // empty behind its end
-}
 
 // userSync keeps the users of both hosts the same. It implements login.Partner.
 type userSync struct {
@@ -109,22 +94,21 @@ func (s *userSync) Sync(ctx context.Context) error {
 		_, pushErr := link.Call[struct{}](ctx, s.link, pullUsers, struct{}{})
 		err = cmp.Or(pushErr, err)
 	}
-	var refusal *api.Error
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
+	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("host %s doesn't answer", partner)
-	case errors.As(err, &refusal) && refusal.Status == http.StatusNotImplemented:
-		s.heard()
-		return fmt.Errorf("host %s has an older release, and keeps its own users until it is updated", partner)
 	}
 	return err
 }
 
 // pull merges the partner's users into this host's. It returns their hash if it could read them.
 func (s *userSync) pull(ctx context.Context) (string, error) {
-	file, err := s.fetch(ctx)
+	own := s.users.File()
+	file, err := callOr(ctx, s.link, readUsers, hashOf(own), users020)
 	if err != nil {
 		return "", err
+	}
+	if file == nil {
+		file = own // Merge also retries a save that has failed
 	}
 	before := s.users.List()
 	err = s.users.Merge(file)
@@ -135,35 +119,12 @@ func (s *userSync) pull(ctx context.Context) (string, error) {
 	return hashOf(file), err
 }
 
-// fetch reads the partner's file. It starts over if that changes between two pieces.
-func (s *userSync) fetch(ctx context.Context) ([]byte, error) {
-	own := s.users.File()
-	ask := usersRange{Unless: hashOf(own)}
-	var file []byte
-	for len(file) <= login.MaxUsersFile {
-		ask.From = len(file)
-		piece, err := link.Call[usersAnswer](ctx, s.link, readUsers, ask)
-		switch file = append(file, piece.Data...); {
-		case err != nil:
-			return nil, err
-		case piece.SHA256 == ask.Unless:
-			return own, nil
-		case piece.SHA256 == hashOf(file):
-			return file, nil
-		case len(piece.Data) == 0:
-			file = nil
-		}
+// read returns this host's login.Users.File, or nothing if it has the hash of the caller's.
+func (s *userSync) read(_ context.Context, unless string) ([]byte, error) {
+	if file := s.users.File(); hashOf(file) != unless {
+		return file, nil
 	}
-	return nil, fmt.Errorf("the users of host %s have more than %d bytes", s.link.Partner(), login.MaxUsersFile)
-}
-
-func (s *userSync) read(_ context.Context, r usersRange) (usersAnswer, error) {
-	file := s.users.File()
-	a := usersAnswer{SHA256: hashOf(file)}
-	if a.SHA256 != r.Unless && r.From >= 0 && r.From < len(file) {
-		a.Data = file[r.From:min(len(file), r.From+usersPiece)]
-	}
-	return a, nil
+	return nil, nil
 }
 
 func hashOf(file []byte) string { return fmt.Sprintf("%x", sha256.Sum256(file)) }

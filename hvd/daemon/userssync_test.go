@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,12 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/login"
-	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
 func usersPath(h *host) string { return filepath.Join(h.dir, "users.json") }
@@ -44,20 +42,26 @@ func inSession(t *testing.T, h *host) *api.Client {
 	return c
 }
 
-// TestMostUsers merges two full lists, which takes several calls, without anybody asking.
+// TestMostUsers merges two full lists, which takes several frames, without anybody asking.
 func TestMostUsers(t *testing.T) {
 	a, b := pairOf(t)
+	var d *instance
 	for i, h := range []*host{a, b} {
 		var names []string
 		for n := range login.MaxUsers {
 			names = append(names, fmt.Sprintf("%d%031d", i, n))
 		}
 		storeUsers(t, h, names)
-		h.start(t)
+		d = h.startInstance(t)
 	}
 	for _, h := range []*host{a, b} {
 		c := h.client(t, "s3cret")
 		h.eventually(t, "all users", func() bool { list, _ := c.Users(deadline(t)); return len(list) == 2*login.MaxUsers })
+	}
+	for unless, want := range map[string][]byte{"other": d.users.File(), hashOf(d.users.File()): nil} {
+		if file, err := users020(deadline(t), d.link, unless); err != nil || !bytes.Equal(file, want) {
+			t.Errorf("in the pages of 0.2.0: %d of %d bytes, %v", len(file), len(want), err)
+		}
 	}
 }
 
@@ -122,27 +126,3 @@ type silentHost struct{ link.Host }
 func (silentHost) Self(context.Context) api.Partner { return api.Partner{} }
 func (silentHost) OwnOutages() []api.Outage         { return nil }
 func (silentHost) Learned(api.Partner)              {}
-
-// TestUsersWithOlderPartner has a partner that serves no calls.
-func TestUsersWithOlderPartner(t *testing.T) {
-	a, b := pairOf(t)
-	key, err := hostkey.Load(b.opt.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	events := journal.Open(b.opt.Events, func(error) {})
-	defer events.Close()
-	older := link.New(link.Config{
-		Self: session.Identity{Name: "b", Key: key}, Settings: readSettings(b.opt.Config).config, Dial: b.opt.Link,
-		Report: journal.NewReporter("b", events, b.log), Host: silentHost{},
-	})
-	ctx, end := context.WithCancel(deadline(t))
-	ended := make(chan struct{})
-	go func() { older.Run(ctx); close(ended) }()
-	defer func() { end(); <-ended }()
-	a.start(t)
-	anna, err := inSession(t, a).AddUser(ctx, api.User{Name: "anna", Role: api.RoleViewer})
-	if err != nil || !strings.Contains(anna.Pending, "host b has an older release") {
-		t.Errorf("%+v, %v", anna, err)
-	}
-}

@@ -1,28 +1,62 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
 
+	"golang.org/x/sync/semaphore"
+
+	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// MaxCall bounds a call's argument and its result, in bytes of JSON. Escaping doubles them at
-// most, and a control frame has 64 KiB.
-const MaxCall = 30 << 10
+const (
+	// MaxCall bounds the memory that an argument or a result takes, in bytes of JSON. The largest, a
+	// full audit log, has a third of that.
+	MaxCall = 8 << 20
+	// MaxPart is how much of it one frame carries. Escaping doubles that at most; a frame has 64 KiB.
+	MaxPart = 30 << 10
+	// callLimit bounds the work for a call, and the sending of its parts.
+	callLimit = 90 * time.Second
+)
 
-// served handles one kind of call, from JSON to JSON.
-type served func(ctx context.Context, body string) (string, error)
+// Message is what the hosts say to each other on their own session.
+type Message = wire.HostControl[api.Partner, api.Outage]
 
-// Serve handles the partner's calls of that name. It must be called before Run. do gets a minute,
-// and should not fail with status 404, by which Call recognizes an older release.
+// VM is the argument of a call that takes only a VM's name, in wire.Order.VM. It is only for
+// calls that every release knows: their status 404 is about the VM.
+type VM string
+
+// served handles the calls of one name. Each name has its own slots, so that slow calls never
+// crowd out a report.
+type served struct {
+	do    func(context.Context, wire.Order) (string, error)
+	slots *semaphore.Weighted
+}
+
+// caller has the calls of one session. None is sent again, so none is carried out twice.
+type caller struct {
+	conn    *session.Conn
+	ended   <-chan struct{}
+	last    atomic.Uint64
+	waiting sync.Map   // the channel for each call's outcome, by its number
+	sending sync.Mutex // for a body in parts
+}
+
+// Serve handles the partner's calls of that name. It must be called before Run.
 func Serve[In, Out any](l *Link, name string, do func(context.Context, In) (Out, error)) {
-	l.calls[name] = func(ctx context.Context, body string) (string, error) {
-		var in In
-		if err := json.Unmarshal([]byte(body), &in); err != nil {
+	l.calls[name] = served{func(ctx context.Context, o wire.Order) (string, error) {
+		in, isVM := any(VM(o.VM)).(In)
+		if err := json.Unmarshal([]byte(o.Body), &in); err != nil && !isVM {
 			return "", api.Errorf(http.StatusBadRequest, "%s: %v", name, err)
 		}
 		out, err := do(ctx, in)
@@ -30,41 +64,130 @@ func Serve[In, Out any](l *Link, name string, do func(context.Context, In) (Out,
 			return "", err
 		}
 		return encode(out)
-	}
+	}, semaphore.NewWeighted(volume.MaxVMs)}
 }
 
 // Call runs what the partner serves under that name. If the partner's release doesn't know it, the
-// error has status 501; if there is no session, api.ReasonPartnerDown.
+// error has status 501. Without a session it has api.ReasonPartnerDown, and if that ends before the
+// answer, api.ReasonUndecided.
 func Call[Out any](ctx context.Context, l *Link, name string, in any) (out Out, err error) {
-	body, err := encode(in)
-	if err != nil {
+	peer, c := l.Partner(), l.caller.Load()
+	if peer == "" {
+		return out, api.Refusef(http.StatusConflict, api.ReasonNoPartner, "host %s has no partner", l.cfg.Self.Name)
+	}
+	vm, isVM := in.(VM)
+	o, outcome := wire.Order{VM: string(vm), Action: name}, make(chan wire.Outcome, 1)
+	if o.Body, err = encode(in); err != nil {
 		return out, err
 	}
-	body, err = l.exchange(ctx, wire.Order{Action: name, Body: body})
-	if e := (*api.Error)(nil); errors.As(err, &e) && e.Status == http.StatusNotFound {
-		return out, api.Errorf(http.StatusNotImplemented, "host %s has an older release: update it first", l.Partner())
+	if c != nil {
+		o.N = c.last.Add(1)
+		c.waiting.Store(o.N, outcome)
+		defer c.waiting.Delete(o.N)
 	}
-	if err != nil {
-		return out, err
+	if c == nil || c.send(Message{Order: &o}, &o.Body) != nil {
+		return out, api.Refusef(http.StatusServiceUnavailable, api.ReasonPartnerDown, "host %s can't be told: it isn't in session with this one", peer)
 	}
-	return out, json.Unmarshal([]byte(body), &out)
+	var r wire.Outcome
+	select {
+	case <-ctx.Done():
+		return out, ctx.Err()
+	case r = <-outcome:
+	case <-c.ended:
+		if len(outcome) == 0 {
+			return out, api.Refusef(http.StatusServiceUnavailable, api.ReasonUndecided, "host %s fell silent; it may have done it", peer)
+		}
+		r = <-outcome
+	}
+	switch {
+	case r.Status == http.StatusNotFound && !r.Known && !isVM:
+		return out, api.Refusef(http.StatusNotImplemented, api.ReasonOlderPartner, "host %s has an older release: update it first", peer)
+	case r.Status/100 != 2:
+		e := api.Errorf(min(max(r.Status, 400), 599), "host %s: %s", peer, r.Error)
+		e.Reason = cmp.Or(api.Reason(short(r.Reason)), e.Reason)
+		return out, e
+	case isVM && r.Body == "":
+		return out, nil
+	}
+	return out, json.Unmarshal([]byte(r.Body), &out)
 }
 
 func encode(v any) (string, error) {
 	b, err := json.Marshal(v)
-	if err == nil && len(b) > MaxCall {
-		err = api.Errorf(http.StatusRequestEntityTooLarge, "%d bytes are too many for the link between the hosts: the limit is %d", len(b), MaxCall)
+	if len(b) > MaxCall {
+		return "", api.Errorf(http.StatusRequestEntityTooLarge, "%d bytes are too many for the link between the hosts: the limit is %d", len(b), MaxCall)
 	}
 	return string(b), err
 }
 
-// answer runs a call of the partner's, within the bounds of an order.
-func (l *Link) answer(serve served, body string) (string, error) {
-	if !l.orders.take() {
-		return "", api.Errorf(http.StatusServiceUnavailable, "too much is under way; try again")
+// answer carries out a call of the partner's, and says how it went.
+func (c *caller) answer(s served, o wire.Order) {
+	r := wire.Outcome{N: o.N, Status: http.StatusOK, Known: s.do != nil}
+	var err error
+	switch {
+	case s.do == nil:
+		err = api.Errorf(http.StatusNotFound, "there is no call %.40q", o.Action)
+	case !s.slots.TryAcquire(1):
+		err = api.Errorf(http.StatusServiceUnavailable, "too much is under way; try again")
+	default:
+		defer s.slots.Release(1)
+		ctx, cancel := context.WithTimeout(context.Background(), callLimit)
+		defer cancel()
+		r.Body, err = s.do(ctx, o)
 	}
-	defer l.orders.finish()
-	ctx, cancel := context.WithTimeout(context.Background(), orderLimit)
-	defer cancel()
-	return serve(ctx, body)
+	if err != nil {
+		r.Status, r.Error = http.StatusInternalServerError, short(err.Error())
+		if known, ok := errors.AsType[*api.Error](err); ok {
+			r.Status, r.Reason = known.Status, string(known.Reason)
+		}
+	}
+	_ = c.send(Message{Outcome: &r}, &r.Body) // without a session nobody waits
+}
+
+// send sends a message with its body. Of a large one, only a part is queued at a time, so that
+// other messages get in between.
+func (c *caller) send(m Message, body *string) error {
+	if len(*body) > MaxPart {
+		c.sending.Lock()
+		defer c.sending.Unlock()
+		defer time.AfterFunc(callLimit, func() { c.conn.Abort(session.ErrLost) }).Stop()
+		for m.Part, *body = []byte(*body), ""; len(m.Part) > MaxPart; m.Part = m.Part[MaxPart:] {
+			if err := cmp.Or(say(c.conn, Message{Part: m.Part[:MaxPart]}), c.conn.Flush()); err != nil {
+				return err
+			}
+		}
+	}
+	return say(c.conn, m)
+}
+
+// hearCall takes what a message has of a call or of its outcome.
+func (l *Link) hearCall(m Message) error {
+	if l.parts = append(l.parts, m.Part...); len(l.parts) > MaxCall {
+		return fmt.Errorf("%w: a call of more than %d bytes", wire.ErrFrame, MaxCall)
+	}
+	join := func(body *string) {
+		if len(m.Part) > 0 {
+			*body, l.parts = string(l.parts), nil
+		}
+	}
+	switch c := l.caller.Load(); {
+	case c == nil:
+	case m.Order != nil:
+		join(&m.Order.Body)
+		go c.answer(l.calls[m.Order.Action], *m.Order)
+	case m.Outcome != nil:
+		join(&m.Outcome.Body)
+		if w, ok := c.waiting.LoadAndDelete(m.Outcome.N); ok {
+			w.(chan wire.Outcome) <- *m.Outcome
+		}
+	}
+	return nil
+}
+
+func say(c *session.Conn, m Message) error {
+	f, err := m.Frame()
+	if err != nil {
+		return err
+	}
+	return c.Send(f)
 }

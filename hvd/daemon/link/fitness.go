@@ -27,7 +27,7 @@ func (l *Link) SetFitness(f wire.Fitness) {
 func (l *Link) OwnFitness() wire.Fitness { return *cmp.Or(l.fitness.Load(), &wire.Fitness{}) }
 
 // tellFitness runs until ctx ends. The report isn't part of the host's state, which waits for an
-// answer from each VM's process. An older partner ignores it.
+// answer from each VM's process.
 func (l *Link) tellFitness(ctx context.Context, c *session.Conn) {
 	for tick := time.Tick(fitnessEvery); say(c, Message{Fitness: l.fitness.Load()}) == nil; {
 		select {

@@ -14,13 +14,15 @@ func FuzzHear(f *testing.F) {
 	f.Add([]byte(`{"state":{"name":"b","addresses":["192.0.2.2","x"],"link_local":["fe80::1"],"mac":"m","vms":[{"name":"db","error":"e","waits":{},"record":{},"disk_work":{}}]}}`))
 	f.Add([]byte(`{"outages":[{"vms":["db","web"],"importance":"x"}],"outcome":{"n":1,"status":409}}`))
 	f.Add([]byte(`{"fitness":{"reason":"no-carrier","why":"two\nlines","missed":-1}}`))
+	f.Add([]byte(`{"part":"e30=","outcome":{"n":1,"status":200}}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		frame := wire.Frame{Type: wire.TypeControl, Payload: b}
 		if w, err := wire.ParseHostControl[api.Partner, api.Outage](frame); err == nil && w.Order != nil {
 			return // it takes a session to answer on
 		}
 		l := testLink()
-		if l.hear(nil, "b", frame) != nil {
+		l.caller.Store(&caller{})
+		if l.hear("b", frame) != nil {
 			return
 		}
 		s := l.State()

@@ -4,11 +4,12 @@
 // # Place
 //
 // hvd/daemon has one Link, and is the Host that the link tells the partner of. ftlink/wire has the messages.
+// There, forward.go turns operations into calls, and partner020.go has what that release needs.
 //
 // # Threads
 //
 //	Run: for each partner a session --> Up --> tell: how this host is, each 2 s; its outages, each 20 s; its fitness
-//	                                --> Frame: state and outages are kept; an outcome is handed over; an order is obeyed aside
+//	                                --> Frame: state and outages are kept; an outcome is handed over; a call is answered aside
 //	                                --> Down
 package link
 
@@ -35,8 +36,8 @@ const (
 	silence = 2 * time.Second
 	// tellEvery is how often a host tells its partner how it is.
 	tellEvery = 2 * time.Second
-	// outagesEvery is how often it tells its outages, and maxOutages how many, the last ones.
-	outagesEvery = 20 * time.Second
+	// outagesEvery is with which of those it tells its outages, and maxOutages how many, the last ones.
+	outagesEvery = 10
 	maxOutages   = 50
 )
 
@@ -59,20 +60,15 @@ type Host interface {
 	OwnOutages() []api.Outage
 	// Learned is told how the partner is, before State shows that.
 	Learned(now api.Partner)
-	// GiveWay ends what this host does by itself to a VM's disks, which a user of the partner changes.
-	GiveWay(vm string) error
-	// Reread reads a VM's definition, which a user of the partner has changed, and acts on it.
-	Reread(ctx context.Context, vm string) error
-	// Obey has a VM do what a user of the partner wants.
-	Obey(ctx context.Context, vm, action string) error
 }
 
 // Link is the hosts' own session. Its methods may be called concurrently.
 type Link struct {
 	cfg    Config
-	orders orders
-	calls  map[string]served // by name; fixed before Run
-	relink chan struct{}     // the partner is another
+	caller atomic.Pointer[caller] // nil without a session
+	parts  []byte                 // of the body that is arriving; the handler's
+	calls  map[string]served      // by name; fixed before Run
+	relink chan struct{}          // the partner is another
 
 	fitness        atomic.Pointer[wire.Fitness] // this host's
 	fitnessChanged chan struct{}
@@ -112,7 +108,9 @@ func (s *State) set(state string, why api.Reason) {
 
 // New makes a link without a session: Run makes it.
 func New(cfg Config) *Link {
-	return &Link{cfg: cfg, calls: map[string]served{}, relink: make(chan struct{}, 1), fitnessChanged: make(chan struct{}, 1)}
+	l := &Link{cfg: cfg, calls: map[string]served{}, relink: make(chan struct{}, 1), fitnessChanged: make(chan struct{}, 1)}
+	Serve(l, echo, func(context.Context, VM) (any, error) { return nil, nil })
+	return l
 }
 
 // State returns what is known now.
@@ -223,24 +221,21 @@ type handler struct {
 	*Link
 	peer string
 	key  string             // its fingerprint
-	end  context.CancelFunc // of telling; nil: nothing is told
+	end  context.CancelFunc // ends telling and calls; nil without a session
 }
 
 // Up implements session.Handler.
 func (h *handler) Up(c *session.Conn) {
 	h.change(func(s *State) { s.Protocol = c.Peer().Version })
 	if c.Peer().Role == wire.HostRole {
-		h.orders.begin(c) // first, so that a host which shows the session can give orders
+		var ctx context.Context
+		ctx, h.end = context.WithCancel(context.Background())
+		h.caller.Store(&caller{conn: c, ended: ctx.Done()}) // first, so that a host which shows the session can call
+		go h.tell(ctx, c)
+		go h.tellFitness(ctx, c)
 	}
 	h.set("ok", "")
 	h.cfg.Report.Emit(api.EventPartner, api.ReasonPartnerUp, "", "peer", h.peer, "key", h.key)
-	if c.Peer().Role == wire.HostRole {
-		var ctx context.Context
-		ctx, h.end = context.WithCancel(context.Background())
-		go h.tell(ctx, c)
-		go h.tellOutages(ctx, c)
-		go h.tellFitness(ctx, c)
-	}
 }
 
 // Via implements session.Handler.
@@ -257,7 +252,7 @@ func (h *handler) Via(_ *session.Conn, p session.Path) {
 
 // Frame implements session.Handler.
 func (h *handler) Frame(c *session.Conn, f wire.Frame) {
-	if err := h.hear(c, h.peer, f); err != nil {
+	if err := h.hear(h.peer, f); err != nil {
 		c.Abort(err)
 	}
 }
@@ -266,9 +261,9 @@ func (h *handler) Frame(c *session.Conn, f wire.Frame) {
 func (h *handler) Down(_ *session.Conn, err error) {
 	h.change(func(s *State) { s.Fitness, s.FitnessAt = wire.Fitness{}, time.Time{} })
 	if h.end != nil {
+		h.caller.Store(nil)
 		h.end()
-		h.end = nil
-		h.orders.begin(nil)
+		h.end, h.parts = nil, nil
 	}
 	if errors.Is(err, session.ErrClosed) {
 		return

@@ -80,31 +80,17 @@ func TestHostsUnderstandEachOther(t *testing.T) {
 func TestHear(t *testing.T) {
 	l := testLink()
 	for _, f := range []wire.Frame{{Type: wire.TypeLog, Payload: []byte("{}")}, {Type: wire.TypeControl, Payload: []byte("{")}} {
-		if err := l.hear(nil, "b", f); !errors.Is(err, wire.ErrFrame) {
+		if err := l.hear("b", f); !errors.Is(err, wire.ErrFrame) {
 			t.Errorf("%v %s: %v", f.Type, f.Payload, err)
 		}
 	}
 	vms := strings.TrimSuffix(strings.Repeat(`{"name": "x"},`, 500), ",")
 	text := `{"state": {"name": "lies", "addresses": ["192.0.2.1", "javascript:alert(1)", "2001:db8::1"], "trouble": "` + strings.Repeat("a", 5000) + `", "vms": [` + vms + `]}}`
-	if err := l.hear(nil, "b", wire.Frame{Type: wire.TypeControl, Payload: []byte(text)}); err != nil {
+	if err := l.hear("b", wire.Frame{Type: wire.TypeControl, Payload: []byte(text)}); err != nil {
 		t.Fatal(err)
 	}
 	if p := l.State().Partner; p.Name != "b" || fmt.Sprint(p.Addresses) != "[192.0.2.1 2001:db8::1]" || len(p.Trouble) > 600 || len(p.VMs) != 64 {
 		t.Errorf("%s at %v, %d bytes of trouble, %d VMs", p.Name, p.Addresses, len(p.Trouble), len(p.VMs))
-	}
-}
-
-// TestReleasedPartner: a partner of the first release tells no reason of a VM that can't be booted, so its line gives it.
-func TestReleasedPartner(t *testing.T) {
-	l := testLink()
-	text := `{"state": {"vms": [{"name": "db", "error": "the VM can't start: no kernel"}, {"name": "web", "error": "no partner"}, {"name": "x", "error": "y", "error_reason": "z"}]}}`
-	if err := l.hear(nil, "b", wire.Frame{Type: wire.TypeControl, Payload: []byte(text)}); err != nil {
-		t.Fatal(err)
-	}
-	for i, want := range []api.Reason{"guest-unbootable", "", "z"} {
-		if c := l.State().Partner.VMs[i]; c.ErrorReason != want {
-			t.Errorf("%+v, want reason %q", c, want)
-		}
 	}
 }
 
@@ -192,5 +178,12 @@ func TestTroubleMeetsUp(t *testing.T) {
 	h.Trouble(meanwhile(func() { l.set("ok", "") }))
 	if s := l.State(); !s.Up() {
 		t.Errorf("in session, the state is %q", s.Session)
+	}
+}
+
+func TestPartsAreBounded(t *testing.T) {
+	l := testLink()
+	if first, more := l.hearCall(Message{Part: make([]byte, MaxCall)}), l.hearCall(Message{Part: []byte{0}}); first != nil || !errors.Is(more, wire.ErrFrame) {
+		t.Errorf("up to the limit: %v; beyond it: %v", first, more)
 	}
 }

@@ -1,7 +1,6 @@
 package link
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -11,40 +10,26 @@ import (
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/api/eventtext"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
 // maxAddresses is how many of a partner's addresses are kept.
 const maxAddresses = 16
 
-// tell tells the partner how this host is until ctx ends.
+// tell tells the partner how this host is, and its outages, until ctx ends.
 func (l *Link) tell(ctx context.Context, c *session.Conn) {
-	each(ctx, tellEvery, func() bool {
+	for n, next := 0, time.Now(); supervise.Sleep(ctx, time.Until(next)); n++ {
+		next = time.Now().Add(tellEvery)
 		state := l.cfg.Host.Self(ctx)
 		for i, v := range state.VMs {
 			state.VMs[i].Error = short(v.Error)
 		}
-		return say(c, Message{State: &state}) == nil
-	})
-}
-
-// tellOutages tells the partner of this host's outages until ctx ends. An older partner ignores it.
-func (l *Link) tellOutages(ctx context.Context, c *session.Conn) {
-	each(ctx, outagesEvery, func() bool {
-		list := l.cfg.Host.OwnOutages()
-		return say(c, Message{Outages: list[max(0, len(list)-maxOutages):]}) == nil
-	})
-}
-
-// each calls do at once and after each pause, until ctx ends or do returns false.
-func each(ctx context.Context, pause time.Duration, do func() bool) {
-	for tick := time.Tick(pause); do(); {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick:
+		_ = say(c, Message{State: &state}) // ctx ends with the session
+		if n%outagesEvery == 0 {
+			list := l.cfg.Host.OwnOutages()
+			_ = say(c, Message{Outages: list[max(0, len(list)-maxOutages):]})
 		}
 	}
 }
@@ -59,7 +44,7 @@ func short(line string) string {
 }
 
 // hear takes a message from the partner.
-func (l *Link) hear(c *session.Conn, peer string, f wire.Frame) error {
+func (l *Link) hear(peer string, f wire.Frame) error {
 	if f.Type == wire.TypePages { // of an echo
 		return nil
 	}
@@ -73,16 +58,10 @@ func (l *Link) hear(c *session.Conn, peer string, f wire.Frame) error {
 	if w.Fitness != nil {
 		l.learnFitness(*w.Fitness)
 	}
-	if w.Order != nil {
-		go l.obey(c, peer, *w.Order)
-	}
-	if w.Outcome != nil {
-		l.orders.ended(*w.Outcome)
-	}
 	if w.Outages != nil {
 		l.learnOutages(w.Outages)
 	}
-	return nil
+	return l.hearCall(w)
 }
 
 // learn keeps how the partner is. What it tells is bounded, as it is shown to people.
@@ -93,7 +72,7 @@ func (l *Link) learn(peer string, p api.Partner) {
 	p.VMs = p.VMs[:min(len(p.VMs), volume.MaxVMs)]
 	for i, v := range p.VMs {
 		p.VMs[i].Error, p.VMs[i].Address = short(v.Error), short(v.Address)
-		p.VMs[i].ErrorReason = cmp.Or(api.Reason(short(string(v.ErrorReason))), eventtext.ErrorReason(v.Error))
+		p.VMs[i].ErrorReason = api.Reason(short(string(v.ErrorReason)))
 		p.VMs[i].NotUpReason = api.Reason(short(string(v.NotUpReason)))
 		if w := v.Waits; w != nil {
 			w.For, w.Reason = short(w.For), api.Reason(short(string(w.Reason)))

@@ -8,11 +8,11 @@ import (
 // VM backups and snapshots.
 var (
 	ListJobs = declare[func(ctx) []api.Job]("backups", Op{
-		ID: "listJobs", Route: "GET /v1/jobs", Role: viewer, Runs: OnBoth,
+		ID: "listJobs", Route: "GET /v1/jobs", Role: viewer,
 		Text: "running and recent jobs of both hosts, with progress and time left",
 	})
 	CancelJob = declare[func(_ ctx, id string) (api.Job, error)]("backups", Op{
-		ID: "cancelJob", Route: "DELETE /v1/jobs/{id}", Role: operator, Audit: "cancel job {id}", Runs: OnBoth,
+		ID: "cancelJob", Route: "DELETE /v1/jobs/{id}", Role: operator, Audit: "cancel job {id}",
 		Text: "cancels one",
 	})
 	ListVMBackups = declare[func(_ ctx, vm string) (api.VMBackups, error)]("backups", Op{
@@ -33,7 +33,7 @@ var (
 	})
 	ReadVM = declare[func(_ ctx, vm, mark string, rate int, send func(ctx, stream.Source) error) error]("backups", Op{
 		ID: "readVM", Route: "GET /v1/vms/{name}/stream", Role: operator,
-		Audit: "download a backup of VM {name}", Query: "mark rate", Out: Binary, Runs: AtVM, Partner: true, Job: api.JobBackup,
+		Audit: "download a backup of VM {name}", Query: "mark rate", Out: Binary, Runs: AtVM, Job: api.JobBackup,
 		Text: "the VM as it is now, for a backup on the caller's computer. The format is described in " +
 			"[hvd/backup/stream](../../hvd/backup/stream/stream.go)",
 	})

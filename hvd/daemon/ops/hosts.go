@@ -45,7 +45,7 @@ var (
 		Text: "moves the VMs off the host, and [powers it off](power.md). `{\"force\": true}` shuts down those that can't leave",
 	})
 	ShutDownPair = declare[func(ctx, api.ShutdownRequest) (api.Shutdown, error)]("hosts", Op{
-		ID: "shutDownPair", Route: "POST /v1/pair/shutdown", Role: operator, Audit: "shut both hosts down", Runs: OnBoth,
+		ID: "shutDownPair", Route: "POST /v1/pair/shutdown", Role: operator, Audit: "shut both hosts down",
 		Text: "shuts the guests down in reverse start order, and powers both hosts off. `{\"force\": true}` proceeds without the partner",
 	})
 	GetSettings = declare[func(_ ctx, host string) (api.Settings, error)]("hosts", Op{
@@ -92,12 +92,12 @@ var (
 		ID: "listUsers", Route: "GET /v1/users", Role: operator, Audit: Unrecorded, Text: "the pair's [users](users.md)",
 	})
 	AddUser = declare[func(ctx, api.User) (api.User, error)]("hosts", Op{
-		ID: "addUser", Route: "POST /v1/users", Role: operator, Audit: "add a user", Lenient: true, Runs: OnBoth,
+		ID: "addUser", Route: "POST /v1/users", Role: operator, Audit: "add a user", Lenient: true,
 		Text: "`{\"name\": \"anna\", \"role\": \"viewer\"}` adds a user to both hosts, and returns its `token`. If the " +
 			"partner doesn't have the user yet, `pending` says why",
 	})
 	RemoveUser = declare[func(_ ctx, name string) (api.UserRemoved, error)]("hosts", Op{
-		ID: "removeUser", Route: "DELETE /v1/users/{name}", Role: operator, Audit: "remove user {name}", Runs: OnBoth,
+		ID: "removeUser", Route: "DELETE /v1/users/{name}", Role: operator, Audit: "remove user {name}",
 		Text: "removes a user from both hosts",
 	})
 	_ = service("hosts", Op{

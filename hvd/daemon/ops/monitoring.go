@@ -15,7 +15,7 @@ var (
 			"`unknown`), and for a problem a `reason` and a `fix`",
 	})
 	ListEvents = declare[func(_ ctx, since time.Time, vm string, pair bool) []api.Event]("monitoring", Op{
-		ID: "listEvents", Route: "GET /v1/events", Role: viewer, Query: "since vm pair", Runs: OnBoth,
+		ID: "listEvents", Route: "GET /v1/events", Role: viewer, Query: "since vm pair",
 		Text: "this host's [events](events.md), with `?pair=true` also its partner's, oldest first, each with a `reason` " +
 			"code and named `values`",
 	})
@@ -24,20 +24,20 @@ var (
 		Text: "when VMs were down or unprotected, as far back as both hosts' events reach",
 	})
 	ListAudit = declare[func(_ ctx, since time.Time, vm, user string, last int) api.AuditLog]("monitoring", Op{
-		ID: "listAudit", Route: "GET /v1/audit", Role: operator, Audit: Unrecorded, Query: "since vm user last", Runs: OnBoth,
+		ID: "listAudit", Route: "GET /v1/audit", Role: operator, Audit: Unrecorded, Query: "since vm user last",
 		Text: "the [audit log](users.md#audit-log) of both hosts",
 	})
 	ListAlerts = declare[func(ctx) (api.Alerts, error)]("monitoring", Op{
-		ID: "listAlerts", Route: "GET /v1/alerts", Role: viewer, Runs: OnBoth,
+		ID: "listAlerts", Route: "GET /v1/alerts", Role: viewer,
 		Text: "active and recently resolved [alerts](alerts.md), and the state of both hosts' channels",
 	})
 	AcknowledgeAlerts = declare[func(ctx) (api.Acknowledged, error)]("monitoring", Op{
 		ID: "acknowledgeAlerts", Route: "POST /v1/alerts/acknowledge", Role: operator,
-		Audit: "acknowledge that writes may be lost", In: struct{}{}, Runs: OnBoth, Text: "ends the alert `writes-in-doubt`",
+		Audit: "acknowledge that writes may be lost", In: struct{}{}, Text: "ends the alert `writes-in-doubt`",
 	})
 	TestAlerts = declare[func(ctx) ([]api.AlertChannel, error)]("monitoring", Op{
 		ID: "testAlerts", Route: "POST /v1/alerts/test", Role: operator,
-		Audit: "send a test alert", In: struct{}{}, Runs: OnBoth,
+		Audit: "send a test alert", In: struct{}{},
 		Text: "sends a test message from each host through each channel, and returns the results; 409 without a channel",
 	})
 	GetMetrics = declare[http.HandlerFunc]("monitoring", Op{
@@ -49,7 +49,7 @@ var (
 		Text: "a VM's load over an hour, a day or a month, with its failovers",
 	})
 	GetCost = declare[func(_ ctx, vm string) (api.Cost, error)]("monitoring", Op{
-		ID: "getCost", Route: "GET /v1/vms/{name}/cost", Role: viewer, Runs: AtVM,
+		ID: "getCost", Route: "GET /v1/vms/{name}/cost", Role: viewer,
 		Text: "the delay that protection adds to a VM's answers, its parts, and what would shorten it",
 	})
 	_ = service("monitoring", Op{

@@ -9,6 +9,7 @@ package ops
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 	"path"
 	"reflect"
@@ -27,7 +28,7 @@ type Op struct {
 	Query string // names of Parameters
 
 	Role    string // the least that a caller needs
-	Partner bool   // the partner may ask for it over the network, for its own users
+	Partner bool   // the partner may ask the API for it, although it isn't Relayed
 	Audit   string // for the audit log, with the route's wildcards; what viewers may ask has none
 
 	Runs  Place
@@ -43,17 +44,23 @@ type Op struct {
 	Type    reflect.Type
 }
 
-// Place is where an operation runs.
+// Place is where an operation runs. One that can be forwarded returns a response and an error.
 type Place int
 
 // The places.
 const (
-	Here        Place = iota // on the host that is asked
+	Here        Place = iota // on the host that is asked, which may call its partner
 	InService                // there, in a program beside the daemon: see hvd/api/service
 	AtVM                     // on the host where the VM runs
 	AtNamedHost              // on the host that ?host= names
-	OnBoth
 )
+
+// ErrElsewhere is how the function of an operation AtVM has it forwarded, before it has done anything.
+var ErrElsewhere = errors.New("the VM is on the other host")
+
+// Relayed reports whether the operation is a stream that a host opens at its partner's API. There
+// it has a connection of its own, and can't hold up the hosts' session.
+func (op *Op) Relayed() bool { return op.Runs == AtVM && (op.Upgrade != "" || op.Out == Binary) }
 
 const (
 	// Anybody is the role for logging in and out.

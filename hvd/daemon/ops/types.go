@@ -114,7 +114,7 @@ type netbootRequest struct {
 	LAN bool `json:"lan,omitempty"` // on the management network, and not on the direct cable
 }
 
-// SettingsRequest is any of the operations on settings, as the hosts pass it to each other.
+// SettingsRequest is any of the operations on settings.
 type SettingsRequest struct {
 	Host   string          `json:"-"`      // empty: the one that is asked
 	Action string          `json:"action"` // "get", "patch", "confirm", "undo" or "restart"

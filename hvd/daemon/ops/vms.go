@@ -81,24 +81,24 @@ var (
 	})
 	OpenConsole = declare[Consoles]("vms", Op{
 		ID: "openConsole", Route: "GET /v1/vms/{name}/console", Role: operator,
-		Audit: "open the console of VM {name}", Out: Media("text/plain"), Upgrade: "console websocket", Runs: AtVM, Partner: true,
+		Audit: "open the console of VM {name}", Out: Media("text/plain"), Upgrade: "console websocket", Runs: AtVM,
 		Text: "its last console output. With `Upgrade: console` or `Upgrade: websocket`, a two-way stream, whose format is " +
 			"described in [hvd/api/console](../../hvd/api/console/frame.go)",
 	})
 	OpenScreen = declare[func(_ ctx, vm string) (net.Conn, error)]("vms", Op{
 		ID: "openScreen", Route: "GET /v1/vms/{name}/screen", Role: operator,
-		Audit: "open the screen of VM {name}", Upgrade: "rfb websocket", Runs: AtVM, Partner: true,
+		Audit: "open the screen of VM {name}", Upgrade: "rfb websocket", Runs: AtVM,
 		Text: "with `Upgrade: rfb` or `Upgrade: websocket`, its [screen](screen.md) as RFB 3.8 without authentication. A VM " +
 			"that has none answers `no-screen`",
 	})
 	OpenVsock = declare[func(_ ctx, vm string, port uint32) (net.Conn, error)]("vms", Op{
 		ID: "openVsock", Route: "GET /v1/vms/{name}/vsock/{port}", Role: operator,
-		Audit: "connect to vsock port {port} of VM {name}", Upgrade: "vsock", Runs: AtVM, Partner: true,
+		Audit: "connect to vsock port {port} of VM {name}", Upgrade: "vsock", Runs: AtVM,
 		Text: "with `Upgrade: vsock`, a stream to that port of the guest. Give reads a timeout: a kexec in the guest doesn't close it",
 	})
 	RecordVM = declare[func(_ ctx, vm, path string) (*http.Response, error)]("vms", Op{
 		ID: "recordVM", Route: "GET /v1/vms/{name}/recording", Role: operator,
-		Audit: "record VM {name}", Query: "for", Out: Binary, Runs: AtVM, Partner: true,
+		Audit: "record VM {name}", Query: "for", Out: Binary, Runs: AtVM,
 		Text: "its memory and its log from now on, for `hvd replay`",
 	})
 )

@@ -61,7 +61,7 @@ func addressOf(r *http.Request) netip.Addr {
 func (a *access) serve(w http.ResponseWriter, r *http.Request, op *ops.Op, next http.Handler) {
 	var who caller
 	switch {
-	case op.Partner && r.Method != http.MethodHead && byPartner(r, a.partner):
+	case (op.Relayed() || op.Partner) && r.Method != http.MethodHead && byPartner(r, a.partner):
 		r = r.WithContext(FromPartner(r.Context()))
 	case !a.open:
 		var err *api.Error

@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
@@ -42,7 +43,7 @@ const (
 // Actions are what users have VMs do, on whichever host they run. They may be used concurrently.
 type Actions struct{ *Definitions }
 
-// Act has a VM do what a user wants, on whichever host it runs, and says how it is then.
+// Act has a VM do what a user wants and says how it is then, or fails with ops.ErrElsewhere.
 func (s *Actions) Act(ctx context.Context, name, action string) (o api.Outcome, err error) {
 	switch action {
 	case "start", "force-start":
@@ -117,7 +118,7 @@ func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome
 				return result(l.own, runs(peer, !told.IsZero()), peer), nil
 			}
 		case told.IsZero() && l.other.Waits != nil && !l.own.Live: // that host has it, and ends its wait
-			return s.passOn(limit, name, "start")
+			return api.Outcome{}, ops.ErrElsewhere
 		case told.IsZero():
 			if s.cfg.Drained() && l.own.Waits == nil {
 				return s.startThere(limit, name, action)
@@ -171,12 +172,7 @@ func (s *Actions) startThere(ctx context.Context, name, action string) (api.Outc
 	case p.Drained:
 		return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonHostDrained, "%s, and so is host %s; end that on one of them: duet host undrain", refused, p.Name)
 	}
-	other, err := s.partnerAPI(name)
-	if err != nil {
-		return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonHostDrained, "%s; start it on host %s%s, or end that here: duet host undrain", refused, p.Name, at(p))
-	}
-	defer other.Close()
-	return other.Act(ctx, name, action)
+	return api.Outcome{}, ops.ErrElsewhere
 }
 
 // tellStart has the VM's process start the VM. The caller tries again if told is false and err is nil; after is for how long it has tried.
@@ -282,7 +278,7 @@ func (s *Actions) command(ctx context.Context, name, action string) (api.Outcome
 				_, p := s.cfg.Link.Copy(name)
 				return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonRunsElsewhere, "VM %s runs on host %s: ask that host%s", name, s.cfg.Link.Partner(), at(p))
 			}
-			return s.passOn(ctx, name, action)
+			return api.Outcome{}, ops.ErrElsewhere
 		}
 		if other := s.cfg.Link.State().Fitness; leaves[action] && l.own.Live && fitness.Worse(s.cfg.Link.OwnFitness(), other) {
 			return api.Outcome{}, api.Refusef(http.StatusConflict, api.ReasonPartnerUnfit,
@@ -313,7 +309,7 @@ func (s *Actions) shutDown(ctx context.Context, name string) (api.Outcome, error
 		case l.own.Waits != nil: // there is no guest yet that could be told
 			return s.command(ctx, name, "stop")
 		case (l.elsewhere() || l.other.Waits != nil) && !server.ByPartner(ctx):
-			return s.passOn(ctx, name, "shutdown")
+			return api.Outcome{}, ops.ErrElsewhere
 		case l.off() && waited:
 			return result(l.own, "is switched off", ""), nil
 		case l.off():
@@ -387,5 +383,37 @@ func (s *Actions) Register(t ops.Table) {
 	ops.OpenScreen.Register(t, s.Screen)
 	ops.OpenVsock.Register(t, s.Vsock)
 	ops.RecordVM.Register(t, s.Stream)
-	ops.RegisterActions(t, s.Act)
+	s.registerOrders(t)
+	ops.RegisterActions(t, func(ctx context.Context, vm, action string) (api.Outcome, error) {
+		o, err := s.Act(ctx, vm, action)
+		if action == "force-start" && errors.Is(err, ops.ErrElsewhere) { // it waits there: nobody is fenced
+			return ops.Actions["start"].From(t)(ctx, vm)
+		}
+		return o, err
+	})
+}
+
+// registerOrders adds ops.OrderPartner, and serves the partner's calls about single VMs.
+func (s *Actions) registerOrders(t ops.Table) {
+	l := s.cfg.Link
+	told := map[string]api.Reason{"shutdown": api.ReasonToldToShutdown, "stop": api.ReasonToldToStop, "switchover": api.ReasonToldToSwitchover}
+	ops.OrderPartner.Register(t, func(ctx context.Context, vm, action string) error {
+		if told[action] == "" && l.Partner() != "" {
+			return api.Errorf(http.StatusNotFound, "a partner can't be told to %.40s a VM", action)
+		}
+		return l.Order(ctx, vm, action)
+	})
+	for action, reason := range told {
+		link.Serve(l, action, func(ctx context.Context, vm link.VM) (_ any, err error) {
+			if _, err = s.Act(server.FromPartner(ctx), string(vm), action); err == nil {
+				s.cfg.Report.Emit(api.EventCommand, reason, string(vm), "peer", l.Partner())
+			}
+			return nil, err
+		})
+	}
+	link.Serve(l, link.CallReread, func(ctx context.Context, vm link.VM) (any, error) { return nil, s.Reread(ctx, string(vm)) })
+	link.Serve(l, link.CallGiveWay, func(_ context.Context, vm link.VM) (any, error) {
+		s.cfg.Report.Log(fmt.Sprintf("VM %s: host %s changes its disks for a user, so this host doesn't zero them meanwhile", vm, l.Partner()))
+		return nil, s.cfg.Disks.GiveWay(string(vm))
+	})
 }

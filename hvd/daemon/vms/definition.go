@@ -306,7 +306,7 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 	return define.Text(next)
 }
 
-// Reread implements link.Host: it reads the definitions, and tells a VM's process what has changed.
+// Reread reads the definitions, and tells a VM's process what has changed.
 func (s *Definitions) Reread(ctx context.Context, name string) error {
 	if err := s.cfg.Volume.Changed(ctx); err != nil {
 		return err

@@ -2,14 +2,11 @@ package vms
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"net/url"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/pair"
@@ -17,9 +14,10 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/daemon/supervise"
 )
 
-// What a user asks of a VM that runs on the other host goes there, to its API. The hosts know each other by their keys: each
+// A stream of a VM that runs on the other host goes there, to its API. The hosts know each other by their keys: each
 // shows the certificate of its own, and the server lets a partner do no more than this (server.Config.Partner).
 
 // follows says that a copy in this role follows one that runs on the other host.
@@ -40,11 +38,11 @@ func (s *Actions) elsewhere(ctx context.Context, name string) (*api.Client, erro
 	if own := s.look(ctx, v); own.Live || !follows(own.Role) && (other == nil || !other.Live) {
 		return nil, nil
 	}
-	return s.partnerAPI(name)
+	return s.PartnerAPI(name)
 }
 
-// partnerAPI is the partner's API, for a VM that runs there. It fails where the partner takes no requests from this host.
-func (s *Actions) partnerAPI(vm string) (*api.Client, error) {
+// PartnerAPI is the partner's API, for a VM that runs there. It fails where the partner takes no requests from this host.
+func (s *Actions) PartnerAPI(vm string) (*api.Client, error) {
 	peer := s.cfg.Settings().Peer
 	_, p := s.cfg.Link.Copy(vm)
 	switch {
@@ -76,33 +74,6 @@ func at(p *api.Partner) string {
 		return ""
 	}
 	return fmt.Sprintf(" (duet --host %s, with its token)", p.Addresses[0])
-}
-
-// passOn has the partner carry an action out, and returns how the VM is then. A partner of an older release obeys some actions by the hosts'
-// own session; so does one whose API can't be reached. One that was asked, and whose answer is lost, isn't asked again: it would do it twice.
-func (s *Actions) passOn(ctx context.Context, name, action string) (api.Outcome, error) {
-	other, err := s.partnerAPI(name)
-	if err == nil {
-		defer other.Close()
-		var o api.Outcome
-		var refused *api.Error
-		var asked atomic.Bool
-		trace := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { asked.Store(true) }})
-		switch o, err = other.Act(trace, name, action); {
-		case err == nil || errors.As(err, &refused) || ctx.Err() != nil:
-			return o, err
-		case asked.Load():
-			return o, api.Errorf(http.StatusGatewayTimeout, "VM %s: host %s was asked, and its answer was lost: it may have happened; duet status says how the VM is", name, s.cfg.Link.Partner())
-		}
-	}
-	if !s.cfg.Link.Takes(action) {
-		return api.Outcome{}, err
-	}
-	done, err := s.cfg.Link.Order(ctx, name, action)
-	if err != nil {
-		return api.Outcome{}, err
-	}
-	return api.Outcome{Line: done, VM: api.VM{Name: name}}, nil
 }
 
 // ConsoleText is the last output of a guest.
@@ -170,14 +141,10 @@ func (s *Actions) Console(ctx context.Context, name string) (net.Conn, error) {
 func (s *Actions) Screen(ctx context.Context, name string) (net.Conn, error) {
 	return open(ctx, s, name, func(other *api.Client) (net.Conn, error) {
 		conn, err := other.OpenScreen(ctx, name)
-		var refused *api.Error
-		switch {
-		case err == nil:
-			return s.untilTakeover(name, conn), nil
-		case errors.As(err, &refused) && refused.Status == http.StatusUnauthorized: // what a host says to all that it doesn't let its partner do
-			return nil, api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %s runs on host %s, whose release shows no screens: update that host", name, s.cfg.Link.Partner())
+		if err != nil {
+			return nil, err
 		}
-		return nil, err
+		return s.untilTakeover(name, conn), nil
 	}, func(v *fleet.VM) (net.Conn, error) {
 		conn, err := v.Socket.Screen(ctx)
 		if err != nil && !s.look(ctx, v).Screen {
@@ -196,12 +163,7 @@ func (s *Actions) untilTakeover(name string, conn net.Conn) net.Conn {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer conn.Close()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(takeoverEvery):
-			}
+		for supervise.Sleep(ctx, takeoverEvery) {
 			if v := s.cfg.Fleet.Find(name); v == nil || v.State(ctx).Live {
 				return
 			}

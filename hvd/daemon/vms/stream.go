@@ -37,12 +37,7 @@ func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spool
 	}
 	if other != nil {
 		defer other.Close() // which leaves a connection in use alone
-		from, err := other.ReadVM(ctx, name, mark, rate)
-		if e, ok := errors.AsType[*api.Error](err); ok && e.Status == http.StatusUnauthorized {
-			err = api.Refusef(http.StatusConflict, api.ReasonOlderPartner,
-				"VM %s runs on host %s, whose release can't back up a running VM: update that host", name, s.cfg.Link.Partner())
-		}
-		return from, err
+		return other.ReadVM(ctx, name, mark, rate)
 	}
 	v, err := s.find(name)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 const (
 	tick  = 5 * time.Second
 	after = 5 * time.Minute
-	// maxCall is link.MaxCall.
+	// maxCall is link.MaxPart.
 	maxCall = 30 << 10
 )
 

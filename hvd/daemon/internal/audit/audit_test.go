@@ -179,14 +179,7 @@ func TestFull(t *testing.T) {
 		}
 		l = Open(dir, quiet)
 		defer l.Close()
-		const limit = 30_000
-		var got []api.AuditEntry
-		for p := (Page{Next: 1}); p.Next != 0; got = append(got, p.Entries...) {
-			p = l.Page(api.AuditQuery{}, p.Next, limit)
-			if b, _ := json.Marshal(p.Entries); len(b) > limit+len("[") || len(p.Entries) == 0 {
-				t.Fatalf("a page has %d entries in %d bytes", len(p.Entries), len(b))
-			}
-		}
+		got := l.List(api.AuditQuery{})
 		if !reflect.DeepEqual(got, want) || !strings.HasPrefix(got[len(got)-1].Request, "499  <") || strings.HasPrefix(got[0].Request, "0 ") {
 			t.Errorf("%d entries after a restart, and %d before", len(got), len(want))
 		}

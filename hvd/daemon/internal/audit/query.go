@@ -2,45 +2,20 @@ package audit
 
 import (
 	"cmp"
-	"encoding/json"
 	"slices"
 
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// Page is a part of the entries that a query selects.
-type Page struct {
-	Entries []api.AuditEntry `json:"entries"`
-	// Next continues the query; 0: there are no more.
-	Next uint64 `json:"next,omitempty"`
-}
-
 // List returns the entries that a query selects, in the order in which they were made.
 func (l *Log) List(q api.AuditQuery) []api.AuditEntry {
-	list := []api.AuditEntry{}
-	for _, r := range l.selected(q) {
-		list = append(list, r.AuditEntry)
-	}
+	list, _ := l.Numbered(q)
 	return list
 }
 
-// Page is List in parts of about limit bytes of JSON. from is 0, or Next of the part before.
-func (l *Log) Page(q api.AuditQuery, from uint64, limit int) (p Page) {
-	for _, r := range l.selected(q) {
-		if r.ID < from {
-			continue
-		}
-		text, _ := json.Marshal(r.AuditEntry) // put has done that before
-		if limit -= len(text) + len(","); limit < 0 {
-			p.Next = r.ID
-			break
-		}
-		p.Entries = append(p.Entries, r.AuditEntry)
-	}
-	return p
-}
-
-func (l *Log) selected(q api.AuditQuery) (list []record) {
+// Numbered is List with each entry's number. They ascend, and stay when older entries are dropped.
+func (l *Log) Numbered(q api.AuditQuery) (entries []api.AuditEntry, ids []uint64) {
+	list, entries := []record{}, []api.AuditEntry{}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, r := range slices.Concat(l.requests.records, l.denied.records) {
@@ -50,7 +25,10 @@ func (l *Log) selected(q api.AuditQuery) (list []record) {
 		}
 	}
 	slices.SortFunc(list, func(a, b record) int { return cmp.Compare(a.ID, b.ID) })
-	return newest(list, q)
+	for _, r := range newest(list, q) {
+		entries, ids = append(entries, r.AuditEntry), append(ids, r.ID)
+	}
+	return entries, ids
 }
 
 // Merge joins what a query has selected on each host, oldest first.

@@ -213,17 +213,17 @@ func TestVMsComeAndGo(t *testing.T) {
 	}
 }
 
+// limit is what fits into an answer to a partner of release 0.2.0.
 const limit = 26 << 10
 
 // asking is a partner, which counts its calls.
 func asking(t *testing.T, s *Store, now time.Time, calls *int) func(Query) (Reply, error) {
 	return func(q Query) (Reply, error) {
 		*calls++
-		records, n := s.Share(q, now, limit)
-		if len(records) > limit {
-			t.Errorf("%d bytes in a reply", len(records))
+		if one := s.Share(Query{VMs: q.VMs[:1], Span: q.Span}, now); len(one) > limit {
+			t.Errorf("%d bytes for one VM", len(one))
 		}
-		return Reply{string(records), n, int64(s.Loads())}, nil
+		return Reply{string(s.Share(q, now)), int64(s.Loads())}, nil
 	}
 }
 
@@ -281,14 +281,8 @@ func TestPullAtSize(t *testing.T) {
 	if pull(&late); calls != 1 {
 		t.Errorf("%d calls when nothing is missing", calls)
 	}
-	for _, ask := range []func(Query) (Reply, error){
-		func(Query) (Reply, error) { return Reply{}, nil },
-		func(Query) (Reply, error) { return Reply{VMs: 65}, nil },
-		func(Query) (Reply, error) { return Reply{}, errors.New("older release") },
-	} {
-		if p.Pull(&empty, ids, now, ask) == nil {
-			t.Error("a bad reply is no error")
-		}
+	if p.Pull(&empty, ids, now, func(Query) (Reply, error) { return Reply{}, errors.New("down") }) == nil {
+		t.Error("a failed call is no error")
 	}
 }
 

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"errors"
 	"slices"
 	"time"
 )
@@ -9,7 +8,6 @@ import (
 // Reply answers a Query.
 type Reply struct {
 	Records string `json:"records"`
-	VMs     int    `json:"vms"` // how many of the query's it covers
 	// Generation changes when the host has gained older history, as after a restart.
 	Generation int64 `json:"generation"`
 }
@@ -28,19 +26,15 @@ func (p *Puller) Pull(s *Store, ids []string, now time.Time, ask func(Query) (Re
 		p.whole = nil
 	}
 	fetch := func(q Query) error {
-		for len(q.VMs) > 0 {
+		if len(q.VMs) > 0 {
 			r, err := ask(q)
 			if err != nil {
 				return err
-			}
-			if r.VMs < 1 || r.VMs > len(q.VMs) {
-				return errors.New("the partner's history covers other VMs than were asked for")
 			}
 			if q.Recent && r.Generation != p.generation {
 				p.whole, p.generation = nil, r.Generation
 			}
 			s.Merge([]byte(r.Records), now)
-			q.VMs = q.VMs[r.VMs:]
 		}
 		return nil
 	}

@@ -206,10 +206,10 @@ type Query struct {
 // was late.
 const RecentWithin = 30 * time.Second
 
-// Share returns the records of the first n VMs of a query: as many as fit into limit bytes.
-func (s *Store) Share(q Query, now time.Time, limit int) (records []byte, n int) {
+// Share returns the records that a query asks for.
+func (s *Store) Share(q Query, now time.Time) (records []byte) {
 	if q.Span < 0 || q.Span >= Spans {
-		return nil, len(q.VMs)
+		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -220,8 +220,8 @@ func (s *Store) Share(q Query, now time.Time, limit int) (records []byte, n int)
 		first, moved = last-int64(2*RecentWithin/time.Second)/sp.step, now.Add(-2*movesWithin)
 	}
 	var cells []*cell
-	for n, id := range q.VMs {
-		v, before := s.vms[id], len(records)
+	for _, id := range q.VMs[:min(len(q.VMs), MaxVMs)] {
+		v := s.vms[id]
 		if v == nil {
 			continue
 		}
@@ -237,14 +237,8 @@ func (s *Store) Share(q Query, now time.Time, limit int) (records []byte, n int)
 				records = appendMove(records, id, m.Move)
 			}
 		}
-		if len(records) > limit {
-			if n == 0 { // so that the asker gets on
-				return records[:bytes.LastIndexByte(records[:limit], '\n')+1], 1
-			}
-			return records[:before], n
-		}
 	}
-	return records, len(q.VMs)
+	return records
 }
 
 // Merge takes in the partner's records. Points that are outside of their span by this host's clock

@@ -228,7 +228,7 @@ func (w *world) checkWarnings(seed uint64, warned map[string]int) {
 }
 
 func TestReportFitsIntoACall(t *testing.T) {
-	const maxCall = 30 << 10 // link.MaxCall
+	const maxCall = 30 << 10 // link.MaxPart
 	a, b, now := New(pause), New(pause), time.Date(2026, 3, 25, 10, 0, 0, 123456789, time.UTC)
 	f := Facts{Host: strings.Repeat("h", 63), Destination: strings.Repeat("d", 64), Times: daily("", "02:00")}
 	for i := range 64 {

@@ -1,0 +1,127 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/session"
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/history"
+	"github.com/duet-ft/duet/hvd/daemon/journal"
+	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/hostkey"
+)
+
+// bareLink runs only a host's link, with the calls that serve adds.
+func (h *host) bareLink(t *testing.T, name string, serve func(*link.Link)) *link.Link {
+	key, err := hostkey.Load(h.opt.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := link.New(link.Config{
+		Self: session.Identity{Name: name, Key: key}, Settings: readSettings(h.opt.Config).config, Dial: h.opt.Link,
+		Report: journal.NewReporter(name, journal.Memory(), h.log), Host: silentHost{},
+	})
+	serve(l)
+	var running sync.WaitGroup
+	running.Go(func() { l.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+	return l
+}
+
+func statusOfError(err error) int {
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		return e.Status
+	}
+	return 0
+}
+
+// TestCallsOfAnySize mixes sizes in both directions, while slow calls have taken all their slots.
+func TestCallsOfAnySize(t *testing.T) {
+	a, b := pairOf(t)
+	ctx, release := deadline(t), make(chan struct{})
+	defer close(release)
+	serve := func(l *link.Link) {
+		link.Serve(l, "same", func(_ context.Context, s string) (string, error) { return s, nil })
+		link.Serve(l, "slow", func(context.Context, link.VM) (any, error) { return <-release, nil })
+	}
+	la, lb := a.bareLink(t, "a", serve), b.bareLink(t, "b", serve)
+	a.eventually(t, "a session", func() bool { return la.State().Up() && lb.State().Up() })
+	ended := make(chan error, 100)
+	for range cap(ended) {
+		go func() { ended <- la.Order(ctx, "db", "slow") }()
+	}
+	if err := <-ended; statusOfError(err) != 503 {
+		t.Errorf("too many at once: %v", err)
+	}
+	var all sync.WaitGroup
+	for i, size := range []int{4, link.MaxPart, link.MaxPart + 2, 2 * link.MaxPart, 1 << 20, link.MaxCall} {
+		for _, l := range []*link.Link{la, lb} {
+			all.Go(func() {
+				text := strings.Repeat(string('ä'+rune(i)), size/2-1) // parts end within a character
+				if got, err := link.Call[string](ctx, l, "same", text); err != nil || got != text {
+					t.Errorf("%d of %d bytes: %v", len(got), len(text), err)
+				}
+			})
+		}
+	}
+	all.Wait()
+	if _, err := link.Call[string](ctx, la, "same", strings.Repeat("x", link.MaxCall)); statusOfError(err) != 413 {
+		t.Errorf("beyond the limit: %v", err)
+	}
+}
+
+// TestForwardedOnce: only a partner that doesn't know an operation's call is asked as 0.2.0 is.
+func TestForwardedOnce(t *testing.T) {
+	a, b := both(t)
+	var orders atomic.Int32
+	a.bareLink(t, "a", func(l *link.Link) {
+		link.Serve(l, "stopVM", func(context.Context, []string) (any, error) { l.Relink(); return <-t.Context().Done(), nil })
+		link.Serve(l, "getSettings", func(context.Context, []string) (any, error) { return nil, api.Errorf(404, "none") })
+		link.Serve(l, "settings", func(_ context.Context, r ops.SettingsRequest) (api.Settings, error) {
+			return api.Settings{Note: r.Action}, nil
+		})
+		for _, action := range []string{"stop", "shutdown"} {
+			link.Serve(l, action, func(context.Context, link.VM) (int32, error) { return orders.Add(1), nil })
+		}
+	})
+	ctx := deadline(t)
+	if _, err := define.Create(ctx, b.format(t), definition("db", 64)); err != nil {
+		t.Fatal(err)
+	}
+	d := b.startInstance(t)
+	c := inSession(t, b)
+	b.eventually(t, "b follows db", func() bool { v, _ := d.VM(ctx, "db"); return v.Role == "secondary" })
+	if _, err := ops.GetSettings.From(d.ops)(ctx, "a"); statusOfError(err) != 404 {
+		t.Errorf("a refusal: %v", err)
+	}
+	if s, err := ops.UndoSettings.From(d.ops)(ctx, "a"); err != nil || s.Note != "undo" {
+		t.Errorf("undo: %+v, %v", s, err)
+	}
+	if o, err := c.Act(ctx, "db", "shutdown"); err != nil || o.Line != "was told to shut down" {
+		t.Errorf("shutdown: %+v, %v", o, err)
+	}
+	if _, err := c.Act(ctx, "db", "stop"); statusOfError(err) != 504 || orders.Load() != 1 {
+		t.Errorf("a lost answer: %v, after %d orders", err, orders.Load())
+	}
+}
+
+func TestHistoryInPages(t *testing.T) {
+	a, b := pairOf(t)
+	da, db := a.startInstance(t), b.startInstance(t)
+	inSession(t, a)
+	q := history.Query{VMs: []string{"00000000-0000-4000-8000-000000000001", "00000000-0000-4000-8000-000000000002"}}
+	for _, id := range q.VMs {
+		db.meter.store.Move(id, api.Move{At: time.Now(), Kind: api.MoveFailover, To: "b"})
+	}
+	if got, err := history020(deadline(t), da.link, q); err != nil || strings.Count(got.Records, "\n") != 2 || got.Records != db.meter.share(q).Records {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
