@@ -18,35 +18,40 @@ import { openScreen } from './screen.js';
  * @property {(vm: VM, other: string) => string[]} [text] what is said before; without it nobody is asked. other is the host that doesn't
  *   run the VM, or that did.
  * @property {(vm: VM, other: string) => HTMLElement[]} [fields]
- * @property {(vm: VM) => [string, string]} [request] method and path, if they aren't those of the name
+ * @property {Operation} [operation]
  * @property {(vm: VM, look: Look) => void} [open] shows the action's own dialog
  */
 
 /** @type {Record<string, Action>} */
 const actions = {
-  start: { label: 'Start', main: true },
+  start: { label: 'Start', operation: 'startVM', main: true },
   shutdown: {
     label: 'Shut down',
+    operation: 'shutDownVM',
     text: (vm) => [`${vm.name} is asked to shut down, as by its power button. Its clients are disconnected.`, 'It stays off until it is started again.'],
   },
   stop: {
     label: 'Power off',
+    operation: 'stopVM',
     danger: true,
     text: (vm) => [`${vm.name} stops at once, as in a power cut. Unsaved data is lost.`, "Do this only if it doesn't shut down."],
   },
   switchover: {
     label: 'Switch over',
+    operation: 'switchOverVM',
     text: (vm, other) => [`Host ${other} becomes the primary of ${vm.name}. Nothing is lost, connections stay open, and the VM stays protected.`],
   },
   unprotect: {
     label: 'Disable protection',
+    operation: 'unprotectVM',
     danger: true,
     text: (vm) => [`${vm.name} then runs without a secondary. If its host fails, ${vm.name} goes down and unsaved data is lost.`,
       'It stays unprotected until you enable protection again.'],
   },
-  protect: { label: 'Enable protection', main: true },
+  protect: { label: 'Enable protection', operation: 'protectVM', main: true },
   'force-start': {
     label: 'Force start',
+    operation: 'forceStartVM',
     danger: true,
     text: (vm, other) => [`${vm.name} ran on host ${other}, which doesn't answer. It may still be running there.`,
       `Check host ${other}. Only if it is off, start ${vm.name} on this host: it boots from its disk, as after a power cut.`],
@@ -54,10 +59,10 @@ const actions = {
   },
   delete: {
     label: 'Delete VM',
+    operation: 'deleteVM',
     danger: true,
     text: (vm) => [`${vm.name} and all its disks and snapshots are deleted. This can't be undone. Its backups stay.`],
     fields: (vm) => [field(`Type ${vm.name} to confirm`, 'name', { required: true, pattern: vm.name, autocomplete: 'off' })],
-    request: (vm) => ['DELETE', `/v1/vms/${vm.name}`],
   },
   console: { label: 'Open console', open: (vm) => openConsole(vm.name) },
   screen: { label: 'Open screen', open: (vm) => openScreen(vm.name) },
@@ -122,9 +127,8 @@ async function act(name, vm, other, look) {
     return;
   }
   const there = !vm.live && ['shutdown', 'stop', 'switchover'].includes(name); // it runs on the other host, which is told
-  const [method, path] = a.request?.(vm) ?? ['POST', `/v1/${there ? 'partner/' : ''}vms/${vm.name}/${name}`];
   const go = async () => {
-    await ask(method, path);
+    await (there ? ask('orderPartner', { name: vm.name, action: name }) : a.operation && ask(a.operation, { name: vm.name }));
     if (name === 'delete') {
       location.replace('#/vms');
     }

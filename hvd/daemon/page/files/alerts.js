@@ -9,7 +9,7 @@ import { capital, sentence, several, span } from './words.js';
 const every = 3000; // ms between requests
 
 /** @returns {import('./polled.js').Polled<Alerts>} */
-const alerts = () => polled('/v1/alerts', every);
+const alerts = () => polled('listAlerts', {}, every);
 
 const unsent = 'No channel is configured, so nobody is notified of a failure.';
 
@@ -32,7 +32,7 @@ function acknowledge() {
     text: 'Check the VMs that the alert names first. The next write error raises it again.',
     yes: 'Acknowledge',
     act: async () => {
-      await ask('POST', '/v1/alerts/acknowledge', {});
+      await ask('acknowledgeAlerts', {}, {});
       return [hint('Acknowledged. The alert ends shortly.')];
     },
   });
@@ -67,8 +67,7 @@ export function testAlert(look) {
     text: 'Each host sends a test message through each channel.',
     yes: 'Send',
     act: async () => {
-      /** @type {AlertChannel[]} */
-      const results = await ask('POST', '/v1/alerts/test', {});
+      const results = await ask('testAlerts', {}, {});
       look();
       return [findings(results.map(({ kind, host, target, error }) => ({
         state: error ? 'failed' : 'ok',

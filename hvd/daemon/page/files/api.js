@@ -1,5 +1,6 @@
 // Talks to the host's API with the session's cookie. The header Duet-Page shows that a request comes from this page and not
 // from another site.
+import { routes } from './operations.js';
 
 const header = { 'Duet-Page': '1' };
 
@@ -29,17 +30,37 @@ export const reason = (failure) => (failure instanceof Error ? failure.message :
 const patience = 100_000;
 
 /**
+ * pathOf fills in the wildcards of an operation's route. The other parameters become its query.
+ * @template {Operation} K
+ * @param {K} id
+ * @param {Params<K>} [params]
+ */
+export function pathOf(id, params) {
+  const query = new URLSearchParams(Object.entries(params ?? {}).flatMap(([name, value]) => (value === undefined ? [] : [[name, String(value)]])));
+  const path = routes[id][1].replace(/{(\w+)}/g, (_, name) => {
+    const value = query.get(name) ?? '';
+    query.delete(name);
+    return encodeURIComponent(value);
+  });
+  return String(query) ? `${path}?${query}` : path;
+}
+
+/** @type {<K extends Operation>(id: K, params?: Params<K>) => WebSocket} */
+export const connect = (id, params) => new WebSocket(`wss://${location.host}${pathOf(id, params)}`);
+
+/**
  * request makes a request, with a form, bytes or JSON as its body if there is one, and returns the answer.
- * @param {string} method
- * @param {string} path
- * @param {unknown} [body]
+ * @template {Operation} K
+ * @param {K} id
+ * @param {Params<K>} [params]
+ * @param {In<K>} [body]
  * @param {AbortSignal} [signal]
  */
-export async function request(method, path, body, signal = AbortSignal.timeout(patience)) {
+export async function request(id, params, body, signal = AbortSignal.timeout(patience)) {
   /** @type {Record<string, string>} */
   const headers = { ...header };
   /** @type {RequestInit} */
-  const options = { method, headers, signal, cache: 'no-store' };
+  const options = { method: routes[id][0], headers, signal, cache: 'no-store' };
   if (body instanceof FormData || body instanceof Blob) {
     options.body = body;
   } else if (body !== undefined) {
@@ -48,7 +69,7 @@ export async function request(method, path, body, signal = AbortSignal.timeout(p
   }
   let answer;
   try {
-    answer = await fetch(path, options);
+    answer = await fetch(pathOf(id, params), options);
   } catch {
     throw new Failure(0, "This host doesn't answer.");
   }
@@ -60,16 +81,17 @@ export async function request(method, path, body, signal = AbortSignal.timeout(p
 
 /**
  * ask makes a request and returns the JSON of the answer.
- * @param {string} method
- * @param {string} path
- * @param {unknown} [body]
+ * @template {Operation} K
+ * @param {K} id
+ * @param {Params<K>} [params]
+ * @param {In<K>} [body]
  * @param {number} [limit] ms
- * @returns {Promise<any>} as the API says
+ * @returns {Promise<Out<K>>}
  */
-export async function ask(method, path, body, limit = patience) {
-  const answer = await request(method, path, body, AbortSignal.timeout(limit));
+export async function ask(id, params, body, limit = patience) {
+  const answer = await request(id, params, body, AbortSignal.timeout(limit));
   const text = await answer.text().catch(() => '');
-  return text === '' ? {} : JSON.parse(text);
+  return JSON.parse(text || '{}');
 }
 
 /**
@@ -88,16 +110,18 @@ function refusal(text, status) {
 
 /**
  * upload sends a file until signal ends that, and tells progress from 0 to 1 meanwhile. It returns the answer's JSON.
- * @param {string} method
- * @param {string} path
+ * @template {Operation} K
+ * @param {K} id
+ * @param {Params<K>} params
  * @param {Blob} file
  * @param {(part: number) => void} progress
  * @param {AbortSignal} signal
+ * @returns {Promise<Out<K>>}
  */
-export function upload(method, path, file, progress, signal) {
+export function upload(id, params, file, progress, signal) {
   return new Promise((resolve, reject) => {
     const r = new XMLHttpRequest(); // fetch tells no progress of what it sends
-    r.open(method, path);
+    r.open(routes[id][0], pathOf(id, params));
     r.setRequestHeader('Duet-Page', '1');
     r.upload.addEventListener('progress', (e) => progress(e.loaded / Math.max(1, e.total)));
     r.addEventListener('error', () => reject(new Failure(0, 'The connection broke off while the file was sent.')));

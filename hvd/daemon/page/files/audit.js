@@ -2,7 +2,7 @@
 import { $, el } from './dom.js';
 import { ask } from './api.js';
 import { badge, drawPolled, hint, table } from './parts.js';
-import { polled } from './polled.js';
+import { cached } from './polled.js';
 import { capital, sentence, stamp } from './words.js';
 
 const every = 5000; // ms between requests
@@ -21,7 +21,7 @@ export function showAudit(_, look) {
     shown *= 5;
     look();
   };
-  drawPolled($('#audit'), polled('/v1/audit', every, () => ask('GET', `/v1/audit?last=${shown}`)), (/** @type {AuditLog} */ { entries, missing }) => [
+  drawPolled($('#audit'), cached('audit', every, () => ask('listAudit', { last: shown })), (/** @type {AuditLog} */ { entries, missing }) => [
     missing && el('p', { class: 'trouble' }, sentence(capital(missing))),
     entries?.length ? table(['Time', 'User', 'From', 'Host', 'Request', 'Outcome'], entries.map(row).reverse()) : hint('The audit log is empty.'),
     entries?.length === shown && el('button', { class: 'quiet', onclick: older }, 'Show older entries'),

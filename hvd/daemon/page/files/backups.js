@@ -1,5 +1,6 @@
 // Backups at the pair's destination: the view of all, and the last ones of a VM.
 import { $, draw, el } from './dom.js';
+import { ask } from './api.js';
 import { componentsOf, listComponents } from './components.js';
 import { certain, form } from './dialog.js';
 import { showBackupSettings } from './hostsettings.js';
@@ -26,7 +27,7 @@ let vms = [];
  * @param {string} [vm]
  * @returns {import('./polled.js').Polled<VMBackups>}
  */
-const listing = (vm) => polled(vm ? `/v1/backups?vm=${vm}` : '/v1/backups', every, undefined, every);
+const listing = (vm) => polled('listVMBackups', { vm }, every, every);
 
 /**
  * @param {Status} status
@@ -180,7 +181,7 @@ function backUp(vm, look) {
     text: "Its definition and disks are saved to the pair's destination as they are now. A running VM keeps running.",
     fields: [el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'full' }), 'Full backup, instead of only the changes')],
     yes: 'Back up',
-    act: ({ full }) => startJob(`/v1/vms/${vm}/backups`, { full: Boolean(full) }, look),
+    act: ({ full }) => startJob(ask('backUpVM', { name: vm }, { full: Boolean(full) }), look),
   });
 }
 
@@ -193,6 +194,6 @@ function verify(which, look) {
     title: which.vm ? `Verify backup ${which.backup} of ${which.vm}` : 'Verify all backups',
     text: 'The files are read back from the destination and compared with their checksums.',
     yes: 'Verify',
-    act: () => startJob('/v1/backups/verify', which, look),
+    act: () => startJob(ask('verifyBackups', {}, which), look),
   });
 }

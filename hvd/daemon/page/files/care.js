@@ -1,7 +1,7 @@
 // @ts-nocheck
 // A host's clock, logs and backup.
 import { $, draw, el } from './dom.js';
-import { request } from './api.js';
+import { pathOf, request } from './api.js';
 import { certain, field, form, open } from './dialog.js';
 import { polled } from './polled.js';
 import { stamp } from './words.js';
@@ -11,7 +11,7 @@ const few = 300; // lines of the logs that are shown at first
 const many = 2000; // and that are kept while the dialog is open
 
 export function showCare({ name }) {
-  const { data, error } = polled('/v1/clock', every);
+  const { data, error } = polled('getClock', {}, every);
   const clock = data ?? { line: error?.message };
   $('#care').hidden = !clock.line || error?.status === 404; // a host without these programs
   const wasOpen = $('#clock details')?.open;
@@ -41,12 +41,12 @@ async function openLogs(name) {
   const error = el('p', { class: 'error', role: 'alert' });
   const end = new AbortController();
   const d = open(`Logs of host ${name}`, text, error, el('div', { class: 'buttons' },
-    el('a', { href: '/v1/logs', download: `${name}-logs.json` }, 'Download all'),
+    el('a', { href: pathOf('getLogs'), download: `${name}-logs.json` }, 'Download all'),
     el('button', { class: 'main', onclick: () => d.close() }, 'Close')));
   d.classList.add('wide');
   d.addEventListener('close', () => end.abort());
   try {
-    const answer = await request('GET', `/v1/logs?last=${few}&follow=1`, undefined, end.signal);
+    const answer = await request('getLogs', { last: few, follow: 1 }, undefined, end.signal);
     const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
     let rest = '';
     for (;;) {
@@ -85,7 +85,7 @@ function backUp(name) {
       if (passphrase !== again) {
         throw new Error('These are two different passphrases.');
       }
-      const answer = await request('POST', '/v1/backup/sealed', { passphrase });
+      const answer = await request('getSealedBackup', {}, { passphrase });
       const file = URL.createObjectURL(await answer.blob());
       el('a', { href: file, download: `${name}.backup` }).click();
       setTimeout(() => URL.revokeObjectURL(file), every); // the browser reads it after the click
@@ -105,7 +105,7 @@ function restore(name) {
     act: async (fields) => {
       const body = new FormData();
       Object.entries(fields).forEach(([key, value]) => body.append(key, value));
-      const old = await (await request('POST', '/v1/backup/restore', body)).json();
+      const old = await (await request('restoreSealedBackup', {}, body)).json();
       return `This host restarts, and is then host ${old.host}, as it was on ${stamp(old.at)}.`;
     },
   });

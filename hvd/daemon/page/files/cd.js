@@ -39,24 +39,24 @@ export function insertCD(vm, look) {
  */
 async function makeDrive(vm, size) {
   /** @type {Disk[]} */
-  const disks = (await ask('GET', '/v1/disks')).filter((/** @type {Disk} */ disk) => disk.vm === vm);
+  const disks = (await ask('listDisks')).filter((/** @type {Disk} */ disk) => disk.vm === vm);
   const former = disks.find((disk) => disk.cd);
   if (former?.size_bytes === size) {
     return former.name;
   }
   if (former) {
-    await ask('DELETE', `/v1/vms/${vm}/disks/${former.name}`);
+    await ask('deleteDisk', { name: vm, disk: former.name });
   }
   const taken = new Set(disks.filter((disk) => !disk.cd).map((disk) => disk.name));
   let name = 'cd';
   for (let n = 2; taken.has(name); n++) {
     name = `cd${n}`;
   }
-  await ask('POST', `/v1/vms/${vm}/disks/${name}`, { size_bytes: size });
+  await ask('addDisk', { name: vm, disk: name }, { size_bytes: size });
   try {
-    await ask('PATCH', `/v1/vms/${vm}/definition`, { cd: name });
+    await ask('changeDefinition', { name: vm }, { cd: name });
   } catch (failure) {
-    await ask('DELETE', `/v1/vms/${vm}/disks/${name}`).catch(() => {}); // else it shows among the disks
+    await ask('deleteDisk', { name: vm, disk: name }).catch(() => {}); // else it shows among the disks
     throw failure;
   }
   return name;
@@ -72,12 +72,11 @@ export function ejectCD(vm, look) {
     text: [`Its image on the volume, disk ${vm.cd}, is deleted.`],
     yes: 'Eject',
     act: async () => {
-      /** @type {Definition} */
-      const now = await ask('GET', `/v1/vms/${vm.name}/definition`);
+      const now = await ask('getDefinition', { name: vm.name });
       if (now.cd !== vm.cd) {
         throw new Error('Somebody has changed the CD meanwhile. Nothing is deleted.');
       }
-      await ask('DELETE', `/v1/vms/${vm.name}/disks/${vm.cd}`);
+      await ask('deleteDisk', { name: vm.name, disk: vm.cd ?? '' });
       await look();
     },
   });

@@ -14,7 +14,7 @@ export async function changeVM(vm, look) {
   /** @type {Definition} */
   let definition;
   try {
-    definition = await ask('GET', `/v1/vms/${vm.name}/definition`);
+    definition = await ask('getDefinition', { name: vm.name });
   } catch (failure) {
     tell(title, reason(failure));
     return;
@@ -43,7 +43,7 @@ export async function changeVM(vm, look) {
         changes.cmdline = cmdline.trim();
       }
       if (Object.keys(changes).length > 0) {
-        await ask('PATCH', `/v1/vms/${vm.name}/definition`, changes);
+        await ask('changeDefinition', { name: vm.name }, changes);
         await look();
       }
     },

@@ -11,8 +11,7 @@ const [problems, all] = [el('div'), el('div')];
 $('#check').append(problems, el('details', {}, el('summary', {}, 'All checks'), all));
 
 export function showCheck() {
-  /** @type {import('./polled.js').Polled<Finding[]>} */
-  const { data, error } = polled('/v1/host/check', every);
+  const { data, error } = polled('checkHost', {}, every);
   const bad = data?.filter((f) => f.grade !== 'ok');
   draw(problems, [bad, error?.message], () => (bad?.length ? rows(bad) : el('p', {}, error?.message ?? (bad ? 'All checks passed.' : 'Loading …'))));
   draw(all, data, () => rows(data ?? []));

@@ -1,5 +1,6 @@
 // The dialog that copies a VM, or one of its snapshots, to a new VM.
 import { el } from './dom.js';
+import { ask } from './api.js';
 import { form, nameField } from './dialog.js';
 import { startJob } from './jobs.js';
 import { roomForCopy } from './room.js';
@@ -16,7 +17,7 @@ export async function cloneVM(vm, look, snapshot) {
       await roomForCopy(vm, snapshot)],
     fields: [nameField('Name of the clone', `${vm.name.slice(0, 26)}-clone`), memoryField()],
     yes: 'Clone',
-    act: ({ name, memory }) => startJob(`/v1/vms/${vm.name}/clone`, { name, snapshot: snapshot?.name, memory_mib: Number(memory) || undefined }, look),
+    act: ({ name, memory }) => startJob(ask('cloneVM', { name: vm.name }, { name, snapshot: snapshot?.name, memory_mib: Number(memory) || undefined }), look),
   });
 }
 

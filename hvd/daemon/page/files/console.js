@@ -2,6 +2,7 @@
 // The serial console of a virtual machine: its screen, and a keyboard. What goes over the WebSocket are the frames of
 // hvd/api/console, cut anywhere; for a VM on the other host, this host passes them on.
 import { el } from './dom.js';
+import { connect } from './api.js';
 import { open } from './dialog.js';
 import { Terminal, typed } from './terminal.js';
 
@@ -18,7 +19,7 @@ export function openConsole(name) {
   const d = open(`Console of ${name}`, screen, form, el('div', { class: 'buttons' }, state, leave));
   d.classList.add('wide');
 
-  const socket = new WebSocket(`wss://${location.host}/v1/vms/${name}/console`);
+  const socket = connect('openConsole', { name });
   socket.binaryType = 'arraybuffer';
   const terminal = new Terminal((text) => send(text));
   const decoder = new TextDecoder();

@@ -11,7 +11,7 @@ const every = 5000; // ms between requests
  * @param {string} vm
  */
 export function showCost(root, vm) {
-  drawPolled(root, polled(`/v1/vms/${vm}/cost`, every), (/** @type {Cost} */ cost) => {
+  drawPolled(root, polled('getCost', { name: vm }, every), (/** @type {Cost} */ cost) => {
     const note = cost.note && hint(sentence(cost.note.startsWith(vm) ? cost.note : capital(cost.note)));
     if (cost.samples === 0) {
       return note || hint('There are no measurements yet.');

@@ -30,7 +30,7 @@ export async function createVM(look, stay = false) {
       const definition = f.json.trim() || {
         name: f.name, memory_mib: Number(f.memory), disks: [{ name: 'root', size_bytes: Number(f.disk) * GiB }], ...hardware.all(),
       };
-      const vm = await ask('POST', '/v1/vms', definition);
+      const vm = await ask('createVM', {}, definition);
       await look();
       if (!stay) {
         location.hash = vmLink(vm.name);

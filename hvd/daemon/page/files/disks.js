@@ -12,7 +12,7 @@ const GiB = 2 ** 30;
 const every = 2000; // ms between requests
 
 /** @returns {import('./polled.js').Polled<Disk[]>} */
-export const allDisks = () => polled('/v1/disks', every);
+export const allDisks = () => polled('listDisks', {}, every);
 
 /**
  * @param {HTMLElement} root
@@ -71,7 +71,7 @@ async function addDisk(vm, look) {
       field('Size in GiB', 'size', { type: 'number', min: 1, required: true, value: 20 }, free(r))],
     yes: 'Add disk',
     act: async ({ name, size }) => {
-      await ask('POST', `/v1/vms/${vm}/disks/${name}`, { size_bytes: Number(size) * GiB });
+      await ask('addDisk', { name: vm, disk: name }, { size_bytes: Number(size) * GiB });
       await look();
     },
   });
@@ -91,7 +91,7 @@ async function growDisk(disk, runs, look) {
     fields: [field('Size in GiB', 'size', { type: 'number', min: now + 1, required: true, value: now + 10, autofocus: true }, `It has ${bytes(disk.size_bytes)} now. ${free(r)}`)],
     yes: 'Resize',
     act: async ({ size }) => {
-      await ask('POST', `/v1/vms/${disk.vm}/disks/${disk.name}/grow`, { size_bytes: Number(size) * GiB });
+      await ask('growDisk', { name: disk.vm, disk: disk.name }, { size_bytes: Number(size) * GiB });
       await look();
       return runs ? nextSteps(disk, Number(size) * GiB) : undefined;
     },
@@ -126,7 +126,7 @@ function deleteDisk(disk, look) {
     yes: 'Delete',
     danger: true,
     act: async () => {
-      await ask('DELETE', `/v1/vms/${disk.vm}/disks/${disk.name}`);
+      await ask('deleteDisk', { name: disk.vm, disk: disk.name });
       await look();
     },
   });

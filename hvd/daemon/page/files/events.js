@@ -3,7 +3,7 @@
 import { $, draw, el } from './dom.js';
 import { ask } from './api.js';
 import { drawPolled, findings, fixLine, hint, sign } from './parts.js';
-import { polled } from './polled.js';
+import { cached, polled } from './polled.js';
 import { lasting, span, stamp } from './words.js';
 
 const every = 5000; // ms between requests
@@ -15,7 +15,7 @@ let shown = 25;
 let allOutages = false;
 
 /** @returns {import('./polled.js').Polled<HostEvent[]>} */
-const eventLog = () => polled('/v1/events', every, newer);
+const eventLog = () => cached('events', every, newer);
 
 /**
  * newer asks for what isn't known yet, and appends it.
@@ -25,17 +25,17 @@ const eventLog = () => polled('/v1/events', every, newer);
 async function newer(events = []) {
   const last = events.at(-1);
   if (!last) {
-    return ask('GET', '/v1/events?pair=true');
+    return ask('listEvents', { pair: true });
   }
   const since = Date.parse(last.at) - lateness;
-  const recent = await ask('GET', `/v1/events?pair=true&since=${new Date(since).toISOString()}`);
+  const recent = await ask('listEvents', { pair: true, since: new Date(since).toISOString() });
   return [...events.filter((e) => Date.parse(e.at) < since), ...recent].slice(-most);
 }
 
 export function showEvents() {
   const log = eventLog();
   const events = log.data ?? [];
-  const outages = polled('/v1/outages', every);
+  const outages = polled('listOutages', {}, every);
   const since = events[0] ? span(events[0].at, undefined).replace('Since', ' since') : '';
   drawPolled($('#outages'), outages, (/** @type {Outage[]} */ list) => (list.length === 0 ? hint(`No VM was down or unprotected${since}.`)
     : findings(list.slice(allOutages ? 0 : -few).reverse().map(outage))), [since, allOutages]);

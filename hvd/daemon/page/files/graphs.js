@@ -1,7 +1,7 @@
 // A VM's graphs over an hour, a day or a month, with its failovers and switchovers.
 import { $, draw, el, say } from './dom.js';
 import { Graph, loadUPlot } from './graph.js';
-import { polled } from './polled.js';
+import { cached, polled } from './polled.js';
 import { spans, vmLink } from './route.js';
 import { bytes, capital, milliseconds, sentence, span as during } from './words.js';
 
@@ -30,9 +30,8 @@ let graphs = [];
  */
 export function showGraphs(vm, span) {
   draw($('#spans'), [vm, span], () => spans.map((s) => el('a', { href: vmLink(vm, s), 'aria-current': s === span && 'page' }, capital(s))));
-  /** @type {import('./polled.js').Polled<VMHistory>} */
-  const { data, error } = polled(`/v1/vms/${vm}/history?span=${span}`, every);
-  const library = polled('uPlot', Infinity, () => loadUPlot());
+  const { data, error } = polled('getHistory', { name: vm, span }, every);
+  const library = cached('uPlot', Infinity, () => loadUPlot());
   const root = $('#graphs');
   if (library.data && graphs.length === 0) {
     graphs = specs.map((spec) => new Graph(library.data, root, spec));

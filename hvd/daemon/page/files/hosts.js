@@ -92,7 +92,7 @@ function enterMaintenance({ name, peer }, look) {
         'No VM starts here until the host exits maintenance mode, which outlasts a restart.'],
     yes: 'Enter maintenance mode',
     act: async () => {
-      const now = await ask('POST', '/v1/host/drain');
+      const now = await ask('drainHost');
       await look();
       return now.stuck;
     },
@@ -105,6 +105,6 @@ function exitMaintenance(look) {
     title: 'Exit maintenance mode?',
     text: ['The VMs get a secondary on this host, and are protected again.'],
     yes: 'Exit maintenance mode',
-    act: async () => { await ask('POST', '/v1/host/undrain'); await look(); },
+    act: async () => { await ask('undrainHost'); await look(); },
   });
 }

@@ -57,7 +57,7 @@ async function refresh(entry) {
   const { at } = entry;
   entry.asked = Infinity;
   try {
-    const settings = await ask('GET', pathOf(entry), undefined, patience);
+    const settings = await ask('getSettings', hostOf(entry), undefined, patience);
     if (entry.at === at) { // else the answer to a change is newer
       keep(entry, settings);
     }
@@ -69,21 +69,17 @@ async function refresh(entry) {
 
 /**
  * @param {Entry} entry
- * @param {Settings} settings
+ * @param {API.Settings} settings
  */
 function keep(entry, settings) {
   Object.assign(entry, { settings, at: Date.now(), error: undefined });
   return settings;
 }
 
-/**
- * @param {Entry} entry
- * @param {string} [rest]
- * @param {Record<string, string>} [query]
- */
-function pathOf(entry, rest = '', query = {}) {
-  return `/v1/host/settings${rest}?${new URLSearchParams(entry.own ? query : { ...query, host: entry.name })}`;
-}
+/** @param {Entry} entry */
+const hostOf = (entry) => (entry.own ? {} : { host: entry.name });
+
+const orders = /** @type {const} */ ({ confirm: 'confirmSettings', undo: 'undoSettings', restart: 'restartForSettings' });
 
 /**
  * order confirms or undoes a host's unconfirmed change, or restarts the host.
@@ -93,7 +89,7 @@ function pathOf(entry, rest = '', query = {}) {
 export async function order(entry, what) {
   for (const until = Date.now() + busyPatience; ; await new Promise((resolve) => { setTimeout(resolve, busyPause); })) {
     try {
-      return keep(entry, await ask('POST', pathOf(entry, `/${what}`)));
+      return keep(entry, await ask(orders[what], hostOf(entry)));
     } catch (failure) {
       // The API restarts after a change. A restart isn't repeated: it may have been carried out.
       const passing = failure instanceof Failure && (['busy', 'partner-down', 'undecided'].includes(failure.code ?? '') || failure.status === 0);
@@ -114,8 +110,7 @@ export async function save(entry, patch) {
   if (Object.keys(patch).length === 0) {
     return undefined;
   }
-  /** @type {Settings} */
-  const plan = await ask('PATCH', pathOf(entry, '', { dry_run: 'true' }), patch);
+  const plan = await ask('changeSettings', { ...hostOf(entry), dry_run: true }, patch);
   const text = consequences(entry.name, plan);
   if (text.length > 0 && !await question({ title: `Apply this to host ${entry.name}?`, text, yes: 'Apply' })) {
     throw new Error('Nothing was changed.');
@@ -123,7 +118,7 @@ export async function save(entry, patch) {
   const cuts = plan.unconfirmed?.seconds_left !== undefined;
   passwordSaved = 'password' in patch ? Infinity : passwordSaved;
   try {
-    return keep(entry, await ask('PATCH', pathOf(entry), patch, cuts ? applyPatience : undefined)).note;
+    return keep(entry, await ask('changeSettings', hostOf(entry), patch, cuts ? applyPatience : undefined)).note;
   } catch (failure) {
     if (!cuts || !(failure instanceof Failure) || (failure.status !== 0 && failure.code !== 'undecided')) {
       throw failure;
@@ -137,7 +132,7 @@ export async function save(entry, patch) {
 
 /**
  * @param {string} host
- * @param {Settings} plan
+ * @param {API.Settings} plan
  */
 function consequences(host, { changed, restart, unconfirmed }) {
   const later = (restart ?? []).filter((name) => covers(changed, name));
@@ -145,7 +140,7 @@ function consequences(host, { changed, restart, unconfirmed }) {
   if (later.length > 0) {
     text.push(`This needs a restart of host ${host}: ${list(titlesOf(later))}. You choose when, and its virtual machines move to the other host first.`);
   }
-  if (unconfirmed?.fields.some((name) => covers(changed, name))) {
+  if (unconfirmed?.fields?.some((name) => covers(changed, name))) {
     const from = unconfirmed.seconds_left === undefined ? ' of the restart' : '';
     text.push(`A mistake here can cut the host off. So the change is undone by itself unless you confirm it within two minutes${from}.`);
   }

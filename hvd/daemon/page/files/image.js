@@ -19,7 +19,7 @@ export async function copyImage(vm, look) {
   /** @type {Disk[]} */
   let disks;
   try {
-    disks = (await ask('GET', '/v1/disks')).filter((/** @type {Disk} */ disk) => disk.vm === vm && !disk.cd);
+    disks = (await ask('listDisks')).filter((/** @type {Disk} */ disk) => disk.vm === vm && !disk.cd);
   } catch (failure) {
     tell(`Disks of ${vm}`, reason(failure));
     return;
@@ -56,7 +56,7 @@ export async function copyImage(vm, look) {
       /** @type {Disk} */
       let filled;
       try {
-        filled = raw ? await upload('PUT', `/v1/vms/${vm}/disks/${fields.disk}/content`, fields.image, progress, closed)
+        filled = raw ? await upload('importDisk', { name: vm, disk: fields.disk }, fields.image, progress, closed)
           : (await read({ files: [fields.image] }, { vm, disks: [fields.disk] }, say, closed)).filled[0];
       } catch (failure) {
         if (failure instanceof Failure && failure.status > 0) {
@@ -91,7 +91,7 @@ async function judge(vm, disk, image) {
   }
   const sample = new Blob([image.slice(0, head), image.size > head ? image.slice(-end) : '']);
   try {
-    const answer = await request('POST', `/v1/vms/${vm}/disks/${disk}/check?size=${image.size}`, sample);
+    const answer = await request('checkImage', { name: vm, disk, size: image.size }, sample);
     /** @type {ImageCheck} */
     const { what, note } = await answer.json();
     return { line: `It is ${what}.${note ? ` ${note}` : ''}`, raw: true };
@@ -133,7 +133,7 @@ function pace(size, say) {
  */
 async function left(vm, name, why = false) {
   /** @returns {Promise<Disk | undefined>} */
-  const find = async () => (await ask('GET', '/v1/disks').catch(() => [])).find((/** @type {Disk} */ disk) => disk.vm === vm && disk.name === name);
+  const find = async () => (await ask('listDisks').catch(() => [])).find((/** @type {Disk} */ disk) => disk.vm === vm && disk.name === name);
   let disk = await find();
   for (const until = Date.now() + patience; disk?.doing === 'importing' && Date.now() < until; disk = await find()) {
     await new Promise((resolve) => { setTimeout(resolve, every); });

@@ -25,7 +25,7 @@ export function importVM(look) {
     act: async (_, say, closed) => {
       const source = from.read();
       say('Inspecting …');
-      const [found, r, host] = await Promise.all([read(source, {}, say, closed), room(), ask('GET', '/v1/host')]);
+      const [found, r, host] = await Promise.all([read(source, {}, say, closed), room(), ask('getHost')]);
       settle(source, found, r, host, look);
     },
   });
@@ -91,7 +91,7 @@ function settle(source, found, r, host, look) {
         size_bytes: diskSize(Math.max(d.size_bytes, i === 0 ? Number(size) * GiB : 0)),
         state: d.empty ? undefined : 'to-import', // so that it can't start without its image
       }));
-      await ask('POST', '/v1/vms', { name, memory_mib: Number(memory), disks, ...hardware.all() }).catch((failure) => {
+      await ask('createVM', {}, { name, memory_mib: Number(memory), disks, ...hardware.all() }).catch((failure) => {
         throw failure.code === 'older-partner' ? new Error(`${sentence(reason(failure))} Or let it boot directly, in lockstep, with one plain network card.`) : failure;
       });
       try {
@@ -116,7 +116,7 @@ function settle(source, found, r, host, look) {
  * @param {NonNullable<Disk['findings']>[number]} finding
  */
 async function mended(vm, { mend, cure }) {
-  return !mend ? cure : ask('PATCH', `/v1/vms/${vm}/definition`, mend).then(
+  return !mend ? cure : ask('changeDefinition', { name: vm }, mend).then(
     () => `Fixed: ${Object.entries(mend).map(([key, value]) => `${key}="${value}"`).join(' ')}.${mend.mac ? ' Leave the old server off.' : ''}`,
     (failure) => `The fix failed. ${sentence(reason(failure))} ${cure}`);
 }
@@ -128,12 +128,11 @@ async function mended(vm, { mend, cure }) {
 async function undo(vm) {
   for (const until = Date.now() + patience; Date.now() < until; await new Promise((resolve) => { setTimeout(resolve, every); })) {
     try {
-      /** @type {Disk[]} */
-      const disks = await ask('GET', '/v1/disks');
+      const disks = await ask('listDisks');
       if (!disks.some((disk) => disk.vm === vm && disk.state === 'partial')) {
         return `All images had arrived, though: ${vm} is there.`;
       }
-      await ask('DELETE', `/v1/vms/${vm}`);
+      await ask('deleteVM', { name: vm });
       return `Nothing of ${vm} is left.`;
     } catch (failure) {
       if (!(failure instanceof Failure) || failure.status !== 409) { // else the host still copies

@@ -3,7 +3,7 @@ import { $, draw, el, say } from './dom.js';
 import { ask } from './api.js';
 import { form } from './dialog.js';
 import { hint, sign } from './parts.js';
-import { expire, polled } from './polled.js';
+import { cached, expire } from './polled.js';
 import { recall, remember } from './remember.js';
 import { bytes, capital, moment, sentence, several, span, timeLeft } from './words.js';
 
@@ -37,14 +37,12 @@ let jobs = [];
 let shownVM;
 
 /**
- * startJob posts a request that starts a job, and shows that job.
- * @param {string} path
- * @param {object} request
+ * startJob awaits a request that starts a job, and shows that job.
+ * @param {Promise<Job>} request
  * @param {Look} look
  */
-export async function startJob(path, request, look) {
-  /** @type {Job} */
-  const job = await ask('POST', path, request);
+export async function startJob(request, look) {
+  const job = await request;
   jobs = [...jobs.filter(({ id }) => id !== job.id), { ...job, watched: true, origin: shownVM }];
   await look();
   // After the dialog has closed, which scrolls back to its button.
@@ -53,8 +51,7 @@ export async function startJob(path, request, look) {
 
 async function refresh() {
   const before = new Set(jobs.map(({ id }) => id));
-  /** @type {Job[]} */
-  const listed = await ask('GET', '/v1/jobs');
+  const listed = await ask('listJobs');
   const known = new Map(jobs.map((job) => [job.id, job]));
   if (listed.some((job) => job.ended && known.has(job.id) && !known.get(job.id)?.ended)) {
     expire(); // there may be a new backup, snapshot or disk
@@ -73,7 +70,7 @@ async function refresh() {
  */
 export function showJobs(look, vm) {
   shownVM = vm;
-  polled('/v1/jobs', jobs.some(({ state }) => state === 'running') ? busy : idle, refresh);
+  cached('jobs', jobs.some(({ state }) => state === 'running') ? busy : idle, refresh);
   const own = jobs.filter((job) => !vm || job.vm === vm || job.origin === vm);
   const running = own.filter(({ state }) => state === 'running');
   /** @type {string[]} */
@@ -157,7 +154,7 @@ function cancel(job, look) {
     no: 'Keep running',
     danger: true,
     act: async () => {
-      await ask('DELETE', `/v1/jobs/${encodeURIComponent(job.id)}`);
+      await ask('cancelJob', { id: job.id });
       await look();
     },
   });

@@ -71,7 +71,7 @@ async function look() {
     return; // visibilitychange resumes
   }
   const asked = Date.now();
-  const status = await ask('GET', '/v1/status', undefined, patience).catch((failure) => failure);
+  const status = await ask('getStatus', {}, undefined, patience).catch((failure) => failure);
   if (status.status === 401 && !sessionRenewed(asked)) {
     login();
     return;
@@ -221,7 +221,7 @@ $('#login form').addEventListener('submit', async (/** @type {Event} */ e) => {
   const button = $('#login button');
   button.disabled = true;
   try {
-    await ask('POST', '/v1/session', { password: $('#password').value.trim() });
+    await ask('logIn', {}, { password: $('#password').value.trim() });
     $('#password').value = '';
     await look();
   } catch (failure) {
@@ -234,7 +234,7 @@ $('#login form').addEventListener('submit', async (/** @type {Event} */ e) => {
 
 $('#logout').addEventListener('click', async () => {
   clearTimeout(timer);
-  await ask('DELETE', '/v1/session').catch(() => {}); // then it ends by itself
+  await ask('logOut').catch(() => {}); // then it ends by itself
   ['#audit', '#users', '#settings', '#alert-settings', '#backup-settings', '#setup'].forEach((id) => draw($(id), null, () => [])); // a viewer may be next
   login();
 });

@@ -17,18 +17,18 @@ export async function newServer() {
   const show = (n) => draw(state, n, () => (n.until ? invited(n, act) : [
     el('p', {}, 'For 15 minutes, each server that asks for it gets the system. Nothing is written to its disks.'),
     el('div', { class: 'buttons' },
-      el('button', { class: 'main', onclick: () => act('POST', {}) }, 'Over the direct cable'),
-      el('button', { onclick: () => act('POST', { lan: true }) }, 'Over the network too')),
+      el('button', { class: 'main', onclick: () => act('beginNetboot', {}) }, 'Over the direct cable'),
+      el('button', { onclick: () => act('beginNetboot', { lan: true }) }, 'Over the network too')),
   ]));
-  const act = async (method, body) => {
+  const act = async (id, body) => {
     try {
-      show(await ask(method, '/v1/netboot', body));
+      show(await ask(id, {}, body));
     } catch (failure) {
       draw(state, failure.message, () => el('p', { class: 'error', role: 'alert' }, failure.message));
     }
   };
   while (d.isConnected) {
-    await act('GET');
+    await act('getNetboot');
     await new Promise((resolve) => { setTimeout(resolve, every); });
   }
 }
@@ -38,7 +38,7 @@ function invited(n, act) {
     el('p', {}, `Until ${time(n.until)}, power the new server on, and choose network boot in its firmware.`),
     el('ul', { class: 'machines' }, ...(n.machines ?? []).map((m) => el('li', {},
       el('b', {}, m.mac || m.address), m.percent < 100 ? ` has loaded ${m.percent} %` : ' is booting. Pair it with this host by the code on its screen.'))),
-    el('div', { class: 'buttons' }, el('button', { onclick: () => act('DELETE') }, 'Stop network boot')),
+    el('div', { class: 'buttons' }, el('button', { onclick: () => act('endNetboot') }, 'Stop network boot')),
   ];
 }
 
@@ -49,7 +49,7 @@ const seldom = 15_000; // ms between questions
 let busy = false;
 
 export function showLocalDisks(look) {
-  const disks = polled('/v1/install', busy ? every : seldom).data ?? [];
+  const disks = polled('listHostDisks', {}, busy ? every : seldom).data ?? [];
   busy = disks.some((disk) => disk.doing && disk.doing !== 'installed');
   $('#install').hidden = disks.length === 0;
   draw($('#disks'), disks, () => disks.map((disk) => el('li', {},
@@ -71,6 +71,6 @@ function install(disk, look) {
     fields: [certain('Nothing on that disk is needed any more.')],
     yes: 'Install',
     danger: true,
-    act: async () => { await ask('POST', `/v1/install/${disk.name}`); await look(); },
+    act: async () => { await ask('install', { disk: disk.name }); await look(); },
   });
 }

@@ -6,7 +6,7 @@ import { field, form, open, tell } from './dialog.js';
 import { time } from './words.js';
 
 export async function pair(look) {
-  const host = await ask('GET', '/v1/host').catch((failure) => failure);
+  const host = await ask('getHost').catch((failure) => failure);
   if (host instanceof Error) {
     tell('Pair with another host', host.message);
     return;
@@ -32,7 +32,7 @@ function type(look) {
     })],
     yes: 'Pair',
     act: async ({ code }) => {
-      const host = await ask('POST', '/v1/host/pair', { code: code.trim() });
+      const host = await ask('pairHost', {}, { code: code.trim() });
       await look();
       return `Host ${host.name} and host ${host.peer} are a pair now.`;
     },
@@ -45,7 +45,7 @@ function showCode(look) {
     text: ['For some minutes, whoever knows the code can make a server this one\'s partner.'],
     yes: 'Show code',
     act: async () => {
-      const host = await ask('POST', '/v1/host/pair', {});
+      const host = await ask('pairHost', {}, {});
       await look();
       return `The code is ${host.code} until ${time(host.code_until)}. Enter it in the other host's web UI.`;
     },
@@ -58,6 +58,6 @@ export function unpair(host, look) {
     text: [`No virtual machine is protected any more, until host ${host.name} is paired again. Host ${host.peer} doesn't learn of it: do the same there.`],
     yes: 'Unpair',
     danger: true,
-    act: async () => { await ask('POST', '/v1/host/unpair'); await look(); },
+    act: async () => { await ask('unpairHost'); await look(); },
   });
 }

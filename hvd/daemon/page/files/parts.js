@@ -22,10 +22,10 @@ export const rank = (state) => Object.keys(stateNames).indexOf(state);
 export const worst = (states) => [...states].sort((a, b) => rank(a) - rank(b))[0] ?? 'unknown';
 
 /**
- * @param {Grade} grade
+ * @param {string} grade
  * @returns {State}
  */
-export const stateOfGrade = (grade) => /** @type {const} */ ({ ok: 'ok', missing: 'warning', broken: 'failed' })[grade];
+export const stateOfGrade = (grade) => ({ missing: 'warning', broken: 'failed' })[grade] ?? grade;
 
 /**
  * stateOfVM tells a VM that is off apart: green is for protected ones.
@@ -73,7 +73,7 @@ export function consistency({ consistency: kind, note }) {
 
 /**
  * findings lists what was checked.
- * @param {{ state: State, name: Child, text: string, fix?: string }[]} rows
+ * @param {{ state: State, name: Child, text?: string, fix?: string }[]} rows
  */
 export const findings = (rows) => el('ul', { class: 'findings' }, ...rows.map(({ state, name, text, fix }) => el('li', {},
   sign(state), el('b', {}, name), el('span', {}, text, fixLine(fix)))));

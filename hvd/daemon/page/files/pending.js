@@ -104,7 +104,7 @@ function trialBanner(entry, again) {
   const running = trial.seconds_left !== undefined;
   const address = newAddress(entry);
   return banner([
-    el('b', { role: 'alert' }, `Host ${entry.name} has an unconfirmed change: ${list(titlesOf(trial.fields))}. `),
+    el('b', { role: 'alert' }, `Host ${entry.name} has an unconfirmed change: ${list(titlesOf(trial.fields ?? []))}. `),
     running ? el('span', { role: 'timer', 'data-host': entry.name }) : 'Confirm it within two minutes of the restart.',
     address === '' && " If the host's address changes, its screen shows the new one.",
     ...(address ? [running ? ' Log in at ' : ' Then log in at ', el('a', { href: pageOf(address) }, new URL(pageOf(address)).origin), ' and confirm it there.'] : []),

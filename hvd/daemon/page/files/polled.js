@@ -1,5 +1,5 @@
 // Resources that a view shows beside the status. One is fetched only while a view asks for it.
-import { ask, Failure, reason } from './api.js';
+import { ask, Failure, pathOf, reason } from './api.js';
 
 const keep = 10_000; // ms that an answer outlasts its last use: a view never opens with an old one
 
@@ -20,17 +20,27 @@ export function onAnswer(redraw) {
 
 /**
  * polled returns the last answer to a GET, and asks again if that is due.
- * @param {string} path
+ * @template {Operation} K
+ * @param {K} id
+ * @param {Params<K>} params
  * @param {number} every ms between requests
- * @param {(last: any) => Promise<unknown>} [load] replaces the plain request
  * @param {number} [retry] ms between requests while the host refuses them
- * @returns {Polled<any>}
  */
-export function polled(path, every, load = () => ask('GET', path), retry = keep) {
+export const polled = (id, params, every, retry) => cached(pathOf(id, params), every, () => ask(id, params), retry);
+
+/**
+ * cached is polled for what takes more than a plain request.
+ * @template T
+ * @param {string} name
+ * @param {number} every
+ * @param {(last?: T) => Promise<T>} load
+ * @returns {Polled<T>}
+ */
+export function cached(name, every, load, retry = keep) {
   const now = Date.now();
   known.forEach((old, key) => old.used < now - keep && known.delete(key));
-  const entry = known.get(path) ?? { used: now, came: -Infinity };
-  known.set(path, Object.assign(entry, { used: now }));
+  const entry = known.get(name) ?? { used: now, came: -Infinity };
+  known.set(name, Object.assign(entry, { used: now }));
   if (!entry.busy && now - entry.came >= (entry.error ? Math.min(every, entry.error.status ? retry : keep) : every)) {
     Object.assign(entry, { busy: true, came: Infinity });
     load(entry.data).then(

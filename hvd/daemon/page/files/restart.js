@@ -14,7 +14,7 @@ export function restartHost(host) {
     yes: 'Restart',
     danger: true,
     act: async ({ force }) => {
-      await ask('POST', `/v1/update/restart${force ? '?force=1' : ''}`, {});
+      await ask('restartHost', force ? { force: 1 } : {});
       return `Host ${host.name} restarts as soon as it can.`;
     },
   });

@@ -1,6 +1,7 @@
 // The dialog that restores a backup: as a new VM, or in the place of a stopped one.
 import { el } from './dom.js';
 import { isOff } from './actions.js';
+import { ask } from './api.js';
 import { memoryField } from './clone.js';
 import { certain, form, nameField, question } from './dialog.js';
 import { fileChooser } from './hostform.js';
@@ -41,10 +42,10 @@ export function restore(backup, vms, look) {
       if (f.place && !await mayReplace(f.place, backup)) {
         throw new Error('Nothing was changed.');
       }
-      await startJob('/v1/backups/restore', {
+      await startJob(ask('restoreVM', {}, {
         vm: backup.vm, backup: backup.id, name: f.place || f.name, replace: Boolean(f.place), key: f.key,
         skip_damaged: f.skip ? true : undefined, memory_mib: Number(f.memory) || undefined,
-      }, look);
+      }), look);
     },
   });
 }

@@ -6,7 +6,7 @@ import { bytes } from './words.js';
  * room asks how much space there is; {} if that isn't known.
  * @returns {Promise<Room>}
  */
-export const room = () => ask('GET', '/v1/volume').catch(() => ({}));
+export const room = () => ask('getVolume').catch(() => ({}));
 
 /**
  * free says how much space a new disk can take, or nothing.

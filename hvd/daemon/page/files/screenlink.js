@@ -1,6 +1,6 @@
 // The connection to a virtual machine's screen, which comes back by itself: noVNC draws the picture and sends the pointer, over
 // a WebSocket to hvd/screen. For a VM on the other host, this host passes it on.
-import { Failure, ask } from './api.js';
+import { Failure, ask, connect } from './api.js';
 
 /**
  * Viewer is what is used of noVNC's class RFB.
@@ -50,18 +50,18 @@ export class Link {
    */
   constructor(novnc, name, stage, changed) {
     this.novnc = novnc;
-    this.path = `/v1/vms/${name}/screen`;
+    this.name = name;
     this.stage = stage;
     this.changed = changed;
     this.#connect();
   }
 
   #connect() {
-    const socket = new WebSocket(`wss://${location.host}${this.path}`);
+    const socket = connect('openScreen', { name: this.name });
     this.#socket = socket;
     socket.onopen = () => this.#view(socket);
     socket.onclose = async () => { // refused; once it is open, noVNC puts its own handler here
-      const failure = await ask('GET', this.path, undefined, late).catch((e) => e);
+      const failure = await ask('openScreen', { name: this.name }, undefined, late).catch((e) => e);
       if (this.#socket === socket) {
         this.again(failure instanceof Failure && failure.status !== 426 ? failure.message : '');
       }

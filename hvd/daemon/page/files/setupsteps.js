@@ -61,7 +61,7 @@ export const steps = [
       fields: [field('Pairing code', 'code', { required: true, pattern: '.*\\S.*', inputmode: 'numeric', placeholder: '1234-5678', autocomplete: 'off' })],
       yes: 'Pair',
       act: async ({ code }) => {
-        await ask('POST', '/v1/host/pair', { code: code.trim() });
+        await ask('pairHost', {}, { code: code.trim() });
         await s.look();
       },
     })],

@@ -12,9 +12,6 @@ import { bytes, moment } from './words.js';
 
 const every = 10_000; // ms between requests
 
-/** @param {Snapshot} snapshot */
-const pathOf = ({ vm, name }) => `/v1/vms/${vm}/snapshots/${encodeURIComponent(name)}`;
-
 /**
  * @param {VM} vm
  * @param {Look} look
@@ -22,7 +19,7 @@ const pathOf = ({ vm, name }) => `/v1/vms/${vm}/snapshots/${encodeURIComponent(n
 export function showSnapshots(vm, look) {
   const off = isOff(vm);
   draw($('#snapshot-actions'), [vm.name, vm.disks], () => el('button', { onclick: () => take(vm, look) }, 'Take snapshot'));
-  drawPolled($('#snapshots'), polled(`/v1/vms/${vm.name}/snapshots`, every), (/** @type {Snapshot[]} */ snapshots) => {
+  drawPolled($('#snapshots'), polled('listSnapshots', { name: vm.name }, every), (/** @type {Snapshot[]} */ snapshots) => {
     if (snapshots.length === 0) {
       return hint('There is no snapshot of this VM.');
     }
@@ -50,7 +47,7 @@ async function take(vm, look) {
       await roomForCopy(vm)],
     fields: [field('Name', 'name', { placeholder: 'from date and time', autocomplete: 'off', autocapitalize: 'off', autofocus: true }, 'Lower-case letters, digits and hyphens')],
     yes: 'Take snapshot',
-    act: ({ name }) => startJob(`/v1/vms/${vm.name}/snapshots`, { name: name.trim().toLowerCase() }, look),
+    act: ({ name }) => startJob(ask('takeSnapshot', { name: vm.name }, { name: name.trim().toLowerCase() }), look),
   });
 }
 
@@ -66,7 +63,7 @@ function rollBack(snapshot, look) {
     fields: [certain(`The current data of ${snapshot.vm} is no longer needed.`)],
     yes: 'Roll back',
     danger: true,
-    act: () => startJob(`${pathOf(snapshot)}/rollback`, {}, look),
+    act: () => startJob(ask('rollBack', { name: snapshot.vm, snapshot: snapshot.name }), look),
   });
 }
 
@@ -81,7 +78,7 @@ function remove(snapshot, look) {
     yes: 'Delete',
     danger: true,
     act: async () => {
-      await ask('DELETE', pathOf(snapshot));
+      await ask('deleteSnapshot', { name: snapshot.vm, snapshot: snapshot.name });
       await look();
     },
   });

@@ -1,6 +1,7 @@
 // Files that the host reads where they are, in this browser or on a web server, since it is the host that knows their formats.
 // What goes over the WebSocket is api.ImportRequest and api.ImportStep.
 import { $, el } from './dom.js';
+import { connect } from './api.js';
 import { field } from './dialog.js';
 import { bytes, lasting } from './words.js';
 
@@ -54,7 +55,7 @@ function leading(files) {
 export function read({ files, url }, request, say, signal) {
   return new Promise((resolve, reject) => {
     signal.throwIfAborted();
-    const socket = new WebSocket(`wss://${location.host}/v1/import`);
+    const socket = connect('openImport');
     const fail = (/** @type {unknown} */ why) => {
       reject(why);
       socket.close();

@@ -10,8 +10,7 @@ const every = 60_000; // ms between checks of the volume, which send commands to
 
 /** @param {Status} status */
 export function showStorage(status) {
-  /** @type {import('./polled.js').Polled<Report>} */
-  const report = polled('/v1/volume', every);
+  const report = polled('getVolume', {}, every);
   const { size_bytes: size, free_bytes: free = 0, largest_bytes: largest = 0 } = report.data ?? {};
   const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', '')];
   draw($('#space'), [size, free, largest, volume], () => [

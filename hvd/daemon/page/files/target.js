@@ -39,7 +39,7 @@ export function chooseVolume(entry, settings, done) {
   const check = async (volume) => {
     report.replaceChildren();
     const before = edits;
-    const result = await ask('POST', '/v1/volume/check', volume);
+    const result = await ask('checkUnit', {}, volume);
     if (edits === before) {
       report.replaceChildren(...reportOf(volume, result, use));
     }
@@ -48,8 +48,7 @@ export function chooseVolume(entry, settings, done) {
     clear();
     const before = edits;
     const { volume: portal = {} } = inputs.patch();
-    /** @type {Unit[]} */
-    const found = await ask('POST', '/v1/volume/discover', portal) ?? [];
+    const found = await ask('discoverUnits', {}, portal) ?? [];
     if (found.length === 0) {
       throw new Error(`${portal.portal} offers this host no LUN. Allow both hosts at the target.`);
     }
@@ -106,7 +105,7 @@ function format(unit, volume, use) {
     danger: true,
     act: async () => {
       if (!formatted) {
-        await ask('POST', '/v1/volume/format', volume);
+        await ask('formatUnit', {}, volume);
         formatted = true;
       }
       await use(volume);

@@ -20,7 +20,7 @@ const phases = {
 };
 
 export function showUpdate(host, look) {
-  const { data: update, error } = polled('/v1/update', every);
+  const { data: update, error } = polled('getUpdate', {}, every);
   $('#updates').hidden = error ? error.status === 404 : !update; // a host that takes none
   const { phase, next, waits, last, failed, trouble = error?.message, schedule } = update ?? {};
   draw($('#update'), { phase, next, waits, last, failed, trouble, schedule, peer: host.peer }, () => [
@@ -43,7 +43,7 @@ function send(look) {
       el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'again' }), 'Accept it even if this host has rolled it back before')],
     yes: 'Upload',
     act: async ({ bundle, again }, say, closed) => {
-      await upload('PUT', `/v1/update${again ? '?again=1' : ''}`, bundle, (part) => {
+      await upload('sendUpdate', again ? { again: 1 } : {}, bundle, (part) => {
         say(part < 1 ? `${Math.floor(100 * part)} % of ${bytes(bundle.size)}` : 'Verifying …', part);
       }, closed);
       await look();
@@ -61,6 +61,6 @@ function restart(host, update, look) {
     host.peer && `Update host ${host.peer} afterwards, in its own web UI.`].filter(Boolean),
     yes: 'Restart',
     danger: !host.peer,
-    act: async () => { await ask('POST', '/v1/update/try', {}); await look(); },
+    act: async () => { await ask('tryUpdate'); await look(); },
   });
 }

@@ -13,7 +13,7 @@ const every = 5000; // ms between requests
  * @param {Look} look
  */
 export function showUsers({ user: me }, look) {
-  drawPolled($('#users'), polled('/v1/users', every), (/** @type {User[] | null} */ users) => [
+  drawPolled($('#users'), polled('listUsers', {}, every), (/** @type {User[] | null} */ users) => [
     el('div', { class: 'title' }, el('h2', {}, 'Users'), el('button', { class: 'main', onclick: () => add(look) }, 'Add user')),
     users?.length ? table(['Name', 'Role', 'Added', ''], users.map(({ name, role, added }) => [
       el('b', {}, name), capital(role), added && dayOf(added),
@@ -36,8 +36,7 @@ function add(look) {
     ],
     yes: 'Add user',
     act: async ({ name, role }) => {
-      /** @type {User} */
-      const user = await ask('POST', '/v1/users', { name: name.trim().toLowerCase(), role });
+      const user = await ask('addUser', {}, { name: name.trim().toLowerCase(), role });
       look();
       return [
         `This is the token of ${user.name}, for the web UI and the API. Copy it now: it is shown only once.`,
@@ -60,7 +59,7 @@ function remove(name, self, look) {
     yes: 'Remove user',
     danger: true,
     act: async () => {
-      const answer = await ask('DELETE', `/v1/users/${encodeURIComponent(name)}`);
+      const answer = await ask('removeUser', { name });
       await look();
       return pending(answer.pending);
     },
