@@ -167,6 +167,7 @@ func (d *instance) addParts() {
 	d.configurer.register()
 	d.Jobs.Register(d.ops)
 	d.Actions.Register(d.ops)
+	d.registerReboot(d.Status)
 	d.registerHost()
 	d.serveAuditCalls()
 	d.registerEvents()

@@ -59,6 +59,10 @@ var (
 		Audit: "switchover VM {name}", Partner: true,
 		Text: "migrates it from this host to the partner: primary and secondary swap roles",
 	})
+	RebootVM = declare[func(_ ctx, vm string) (api.Job, error)]("vms", Op{
+		ID: "rebootVM", Route: "POST /v1/vms/{name}/reboot", Role: operator, Audit: "reboot VM {name}", Job: "reboot",
+		Text: "has Duet's guest agent reboot it. Without one, the VM is shut down and started",
+	})
 	ProtectVM = declare[func(_ ctx, vm string) (api.VM, error)]("vms", Op{
 		ID: "protectVM", Route: "POST /v1/vms/{name}/protect", Role: operator, Audit: "protect VM {name}",
 		Text: "gives it a secondary on the other host",

@@ -74,6 +74,7 @@ declare namespace API {
     pairHost: { params: Record<string, never>; request: PairRequest; response: Host };
     protectVM: { params: { name: string }; request: undefined; response: VM };
     readVM: { params: { mark?: string; name: string; rate?: number }; request: undefined; response: unknown };
+    rebootVM: { params: { name: string }; request: undefined; response: Job };
     recordVM: { params: { for: string; name: string }; request: undefined; response: unknown };
     removeUser: { params: { name: string }; request: undefined; response: UserRemoved };
     renameVM: { params: { name: string }; request: Rename; response: VM };

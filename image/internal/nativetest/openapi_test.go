@@ -173,6 +173,9 @@ func (a apiTour) guest() {
 	a.soon(a.pair.Peer(a.primary()), "POST /v1/partner/vms/"+pairlab.Guest+"/switchover", "")
 	a.soon(a.primary(), "POST "+vm+"/test-failover", "")
 	a.look()
+	var reboot api.Job
+	err := json.Unmarshal(a.soon(a.pair.Peer(a.primary()), "POST "+vm+"/reboot", ""), &reboot)
+	jobsOf(a.ctx, a.t, a.pair)(reboot, err)
 	a.primary()
 	c.Want(200, "POST "+vm+"/unprotect", "")
 	c.Want(200, "POST "+vm+"/protect", "")

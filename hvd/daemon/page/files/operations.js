@@ -73,6 +73,7 @@ export const routes = {
   pairHost: ['POST', '/v1/host/pair'],
   protectVM: ['POST', '/v1/vms/{name}/protect'],
   readVM: ['GET', '/v1/vms/{name}/stream'],
+  rebootVM: ['POST', '/v1/vms/{name}/reboot'],
   recordVM: ['GET', '/v1/vms/{name}/recording'],
   removeUser: ['DELETE', '/v1/users/{name}'],
   renameVM: ['POST', '/v1/vms/{name}/rename'],

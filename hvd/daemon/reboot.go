@@ -1,0 +1,45 @@
+package daemon
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/reboot"
+	"github.com/duet-ft/duet/hvd/daemon/supervise"
+)
+
+// agentLimit is how long a guest's agent may take to accept a reboot.
+const agentLimit = 30 * time.Second
+
+// registerReboot makes it a job, so that a guest starts again even if its user has left by then.
+func (d *core) registerReboot(status func(context.Context) api.Status) {
+	await := func(ctx context.Context, vm string, wanted func(api.VMStatus) bool) (api.VMStatus, error) {
+		for again := true; again; again = supervise.Sleep(ctx, time.Second) {
+			for _, v := range status(ctx).VMs {
+				if v.Name == vm && wanted(v) {
+					return v, nil
+				}
+			}
+		}
+		return api.VMStatus{}, api.Errorf(http.StatusGatewayTimeout, "it takes too long")
+	}
+	act := func(ctx context.Context, vm, action string) (api.Outcome, error) {
+		return ops.Actions[action].From(d.ops)(ctx, vm)
+	}
+	ops.RebootVM.Register(d.ops, func(ctx context.Context, vm string) (api.Job, error) {
+		if _, err := d.VM(ctx, vm); err != nil {
+			return api.Job{}, err
+		}
+		return d.jobs.Start(ops.RebootVM.Job, vm, "", func(ctx context.Context, _ func(_, _ int64)) (string, error) {
+			outcome, err := reboot.Host{
+				Act: act, Await: await, Vsock: d.Vsock, Timeout: agentLimit,
+				NoAgent: func() { jobs.InPhase(ctx, "restarting") },
+			}.Reboot(ctx, vm)
+			return "it " + outcome, err
+		})
+	})
+}
