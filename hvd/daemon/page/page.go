@@ -11,6 +11,7 @@
 //	index.html   the login, the navigation, and the frames of all views
 //	style.css    colours, controls and dialogs, light and dark; views.css lays out the views
 //	main.js      asks for the status each second and hands it to the current view
+//	api.js       calls operations by ID; operations.js has their routes, and is generated
 //	route.js     the views' addresses
 //	polled.js    fetches what else the current view shows
 //	parts.js     signs, lists and tables that all views use
@@ -43,7 +44,7 @@
 // # How the scripts are checked
 //
 // By ESLint and TypeScript, which a test runs in the versions of package-lock.json ("npm ci && npm test" does the same by hand). Types
-// stand in JSDoc, those of the API in api.d.ts. A script that begins with @ts-nocheck is older than that: it gets types when it is
+// stand in JSDoc, the API's in operations.d.ts. A script that begins with @ts-nocheck is older than that: it gets types when it is
 // reworked. Only what is in files/ reaches the host.
 //
 // # What a browser is told

@@ -5,8 +5,10 @@ import { ejectCD, insertCD } from './cd.js';
 import { changeVM } from './change.js';
 import { cloneVM } from './clone.js';
 import { openConsole } from './console.js';
-import { certain, field, form, tell } from './dialog.js';
+import { certain, field, form, nameField, tell } from './dialog.js';
 import { copyImage } from './image.js';
+import { startJob } from './jobs.js';
+import { vmLink } from './route.js';
 import { openScreen } from './screen.js';
 
 /**
@@ -41,6 +43,13 @@ const actions = {
     operation: 'switchOverVM',
     text: (vm, other) => [`Host ${other} becomes the primary of ${vm.name}. Nothing is lost, connections stay open, and the VM stays protected.`],
   },
+  'test-failover': {
+    label: 'Test failover',
+    operation: 'testFailover',
+    danger: true,
+    text: (vm, other) => [`The primary of ${vm.name} is killed, as if its host had failed, and host ${other} takes over. Clients notice a short pause.`,
+      'The VM is then unprotected until its memory is copied to a new secondary.'],
+  },
   unprotect: {
     label: 'Disable protection',
     operation: 'unprotectVM',
@@ -71,7 +80,34 @@ const actions = {
   eject: { label: 'Eject CD', open: ejectCD },
   change: { label: 'Edit settings', open: changeVM },
   clone: { label: 'Clone', open: cloneVM },
+  reboot: { label: 'Reboot', open: reboot },
+  rename: { label: 'Rename', open: rename },
 };
+
+/** @type {(vm: VM, look: Look) => void} */
+function reboot({ name }, look) {
+  form({
+    title: `Reboot: ${name}`,
+    text: `Duet's guest agent reboots ${name}. Without one, the VM is shut down and started again. Its clients are disconnected.`,
+    yes: 'Reboot',
+    act: () => startJob(ask('rebootVM', { name }), look),
+  });
+}
+
+/** @type {(vm: VM, look: Look) => void} */
+function rename(vm, look) {
+  form({
+    title: `Rename: ${vm.name}`,
+    text: 'Its disks and MAC addresses stay the same.',
+    fields: [nameField('New name', vm.name)],
+    yes: 'Rename',
+    act: async ({ name }) => {
+      await ask('renameVM', { name: vm.name }, { name });
+      await look();
+      location.replace(vmLink(name));
+    },
+  });
+}
 
 /**
  * isOff says that a VM's disks can be changed.
@@ -86,7 +122,8 @@ export const isOff = (vm) => Boolean(vm.can?.includes('delete'));
 function possible(vm) {
   const can = vm.can ?? [];
   const drive = isOff(vm) && Boolean(vm.boot);
-  return [...can, vm.screen && can.includes('console') && 'screen', vm.memory_mib && 'change', vm.memory_mib && 'clone', isOff(vm) && 'import', drive && 'cd', drive && vm.cd && 'eject'];
+  return [...can, vm.screen && can.includes('console') && 'screen', vm.memory_mib && 'change', vm.memory_mib && 'clone', isOff(vm) && 'import', drive && 'cd', drive && vm.cd && 'eject',
+    isOff(vm) && 'rename', vm.runs_on && can.includes('shutdown') && 'reboot', can.includes('switchover') && 'test-failover'];
 }
 
 /**
@@ -126,7 +163,7 @@ async function act(name, vm, other, look) {
     a.open(vm, look);
     return;
   }
-  const there = !vm.live && ['shutdown', 'stop', 'switchover'].includes(name); // it runs on the other host, which is told
+  const there = !vm.live && ['shutdown', 'stop', 'switchover', 'test-failover'].includes(name); // it runs on the other host, which is told
   const go = async () => {
     await (there ? ask('orderPartner', { name: vm.name, action: name }) : a.operation && ask(a.operation, { name: vm.name }));
     if (name === 'delete') {

@@ -17,19 +17,31 @@ export function insertCD(vm, look) {
     fields: [from.element],
     yes: 'Insert',
     act: async (_, say, closed) => {
-      const source = from.read();
-      const found = await read(source, { cd: true }, say, closed); // a wrong file doesn't cost the CD that is there
-      const disk = await makeDrive(vm.name, diskSize(found.disks[0].size_bytes));
-      try {
-        await read(source, { cd: true, vm: vm.name, disks: [disk] }, say, closed);
-      } catch (failure) {
-        const why = closed.aborted ? 'You cancelled the import.' : sentence(reason(failure));
-        throw new Error(`${why} The CD isn't complete: insert one again, or eject it, before you start ${vm.name}.`, { cause: failure });
-      }
+      const insert = await checkCD(from.read(), say, closed);
+      await insert(vm.name);
       await look();
       return `${vm.name} has the CD in its drive.`;
     },
   });
+}
+
+/**
+ * checkCD refuses a wrong file before anything is changed, and returns what inserts a right one.
+ * @param {import('./source.js').Source} source
+ * @param {import('./dialog.js').Progress} say
+ * @param {AbortSignal} closed
+ */
+export async function checkCD(source, say, closed) {
+  const found = await read(source, { cd: true }, say, closed);
+  return async (/** @type {string} */ vm) => {
+    const disk = await makeDrive(vm, diskSize(found.disks[0].size_bytes));
+    try {
+      await read(source, { cd: true, vm, disks: [disk] }, say, closed);
+    } catch (failure) {
+      const why = closed.aborted ? 'You cancelled the import.' : sentence(reason(failure));
+      throw new Error(`${why} The CD isn't complete: insert one again, or eject it, before you start ${vm}.`, { cause: failure });
+    }
+  };
 }
 
 /**

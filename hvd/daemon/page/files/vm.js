@@ -22,7 +22,7 @@ export function showVM(status, look, { vm: name, span = 'hour' }) {
   const state = stateOfVM(vm);
   draw($('#vm-state'), [state, vm.label], () => badge(state, vm.label));
   const { key, make } = actionButtons(vm, status.host, look,
-    ['start', 'force-start', 'protect', 'console', 'screen', 'switchover', 'shutdown', 'change', 'clone', 'unprotect', 'stop', 'delete']);
+    ['start', 'force-start', 'protect', 'console', 'screen', 'switchover', 'reboot', 'shutdown', 'change', 'rename', 'clone', 'test-failover', 'unprotect', 'stop', 'delete']);
   draw($('#vm-actions'), key, make);
   showLine(vm, status);
   showFacts($('#vm-summary'), summary(vm));
