@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/reboot"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
@@ -37,7 +36,7 @@ func (d *core) registerReboot(status func(context.Context) api.Status) {
 		return d.jobs.Start(ops.RebootVM.Job, vm, "", func(ctx context.Context, _ func(_, _ int64)) (string, error) {
 			outcome, err := reboot.Host{
 				Act: act, Await: await, Vsock: d.Vsock, Timeout: agentLimit,
-				NoAgent: func() { jobs.InPhase(ctx, "restarting") },
+				NoAgent: func() { d.report.Log("VM " + vm + ": no agent answers, so it is shut down and started") },
 			}.Reboot(ctx, vm)
 			return "it " + outcome, err
 		})
