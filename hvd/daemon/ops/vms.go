@@ -81,7 +81,7 @@ var (
 	})
 	OrderPartner = declare[func(_ ctx, vm, action string) error]("vms", Op{
 		ID: "orderPartner", Route: "POST /v1/partner/vms/{name}/{action}", Role: operator, Audit: "{action} VM {name}",
-		Text: "has the partner `shutdown`, `stop` or `switchover` a VM that runs there",
+		Text: "has the partner `shutdown`, `stop`, `switchover` or `test-failover` a VM that runs there",
 	})
 	OpenConsole = declare[Consoles]("vms", Op{
 		ID: "openConsole", Route: "GET /v1/vms/{name}/console", Role: operator,
