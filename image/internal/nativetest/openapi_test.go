@@ -174,7 +174,9 @@ func (a apiTour) guest() {
 	a.soon(a.primary(), "POST "+vm+"/test-failover", "")
 	a.look()
 	var reboot api.Job
-	err := json.Unmarshal(a.soon(a.pair.Peer(a.primary()), "POST "+vm+"/reboot", ""), &reboot)
+	primary := a.primary()
+	err := json.Unmarshal(a.soon(a.pair.Peer(primary), "POST "+vm+"/reboot", ""), &reboot)
+	obeyPowerButton(a.ctx, a.t, a.pair, primary)
 	jobsOf(a.ctx, a.t, a.pair)(reboot, err)
 	a.primary()
 	c.Want(200, "POST "+vm+"/unprotect", "")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -22,6 +23,9 @@ type webUI struct {
 }
 
 func startChromium(ctx context.Context, t *testing.T, pair *pairlab.Pair) webUI {
+	if _, err := exec.LookPath("chromium"); err != nil {
+		t.Skip("Chromium is missing: install the package chromium")
+	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"),
 		chromedp.UserDataDir(t.TempDir()), chromedp.IgnoreCertErrors, chromedp.WindowSize(1280, 900),
 		chromedp.WSURLReadTimeout(hangs))
@@ -66,9 +70,6 @@ func (w webUI) until(expression string) {
 // TestWebUI has a viewer watch a VM under load while its host is killed, and go on at the other.
 func TestWebUI(t *testing.T) {
 	tier.In(t, "native")
-	if _, err := exec.LookPath("chromium"); err != nil {
-		t.Skip("Chromium is missing: install the package chromium")
-	}
 	t.Parallel()
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))
@@ -94,4 +95,57 @@ func TestWebUI(t *testing.T) {
 	w.until(`[...document.querySelectorAll('#graphs canvas')].filter((c) => c.getContext('2d').getImageData(0, 0, c.width, c.height).data
 		.some((red, i, p) => i % 4 === 0 && red > 150 && p[i + 1] < 50 && p[i + 3] > 200)).length === 6`)
 	w.until(fmt.Sprintf(`(location.hash = '#/') && says('#diagram .node[data-state=failed]', /Host %s/)`, primary))
+}
+
+// press clicks a button as soon as it is there.
+func (w webUI) press(within, text string) {
+	w.t.Helper()
+	w.until(fmt.Sprintf(`[...document.querySelectorAll('%s button')].some((b) => b.checkVisibility() && b.innerText === %q && !b.click())`, within, text))
+}
+
+// obeyPowerButton stops the model guest, which ignores its power button, once that is pressed.
+func obeyPowerButton(ctx context.Context, t *testing.T, pair *pairlab.Pair, primary string) {
+	awaitThat(ctx, t, "the power button is pressed", func() (bool, any) {
+		v, err := pair.API(primary).VM(ctx, pair.GuestName())
+		return v.PowerButton != nil, err
+	})
+	_, err := pair.API(primary).Act(ctx, pair.GuestName(), "stop")
+	check(t, err)
+}
+
+// TestWebUIActions has an operator work on the host that doesn't run the VM.
+func TestWebUIActions(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ctx, pair := startPair(t, pairlab.Config{})
+	check(t, awaitSession(ctx, pair))
+	primary, err := pair.WaitProtected(ctx)
+	check(t, err)
+	here := pair.Peer(primary)
+	olga, err := pair.API(here).AddUser(ctx, api.User{Name: "olga", Role: api.RoleOperator})
+	check(t, err)
+	w := startChromium(ctx, t, pair)
+	w.logIn(here, "#/vms/"+pair.GuestName(), olga.Token)
+	w.press("#views", "Test failover")
+	w.press("dialog", "Test failover")
+	w.until(fmt.Sprintf(`!says('dialog', /./) && says('#vm-state', /Protected/) && says('#moves', /to host %s/)`, here))
+	w.press("#views", "Reboot")
+	w.press("dialog", "Reboot")
+	obeyPowerButton(ctx, t, pair, here)
+	w.until(`says('#jobs', /Done: it runs on host . now/) && (location.hash = '#/vms')`)
+
+	iso, path := make([]byte, 1<<20), filepath.Join(t.TempDir(), "install.iso")
+	copy(iso[16*2048:], "\x01CD001")
+	check(t, os.WriteFile(path, iso, 0o644))
+	w.press("#views", "Create VM")
+	check(t, chromedp.Do(w.ctx, chromedp.SetUploadFiles(chromedp.CSS("dialog [name=files]"), []string{path})))
+	w.until(`document.querySelector('dialog [name=json]').value =
+		'{"name": "lab", "memory_mib": 256, "boot": "firmware", "disks": [{"name": "root", "size_bytes": "8M"}]}'`)
+	w.press("dialog", "Create")
+	w.until(`says('dialog', /with the CD in its drive/)`)
+	w.press("dialog", "Close")
+	w.press("#views", "Rename")
+	w.until(`document.querySelector('dialog [name=name]').value = 'school'`)
+	w.press("dialog", "Rename")
+	w.until(`says('#heading', /school/) && says('#vm-disks', /cd \(CD\)/)`)
 }
