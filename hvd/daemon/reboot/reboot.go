@@ -10,8 +10,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/duet-ft/duet/appliance/agent/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/internal/guestagent"
 )
 
 // offLimit is how long a guest may take to shut down, unless Host.Timeout gives more.
@@ -40,7 +40,7 @@ func (h Host) Reboot(ctx context.Context, vm string) (outcome string, err error)
 	}
 	limited, cancel := context.WithTimeout(ctx, h.Timeout)
 	defer cancel()
-	conn, err := h.Vsock(limited, vm, wire.Port)
+	conn, err := h.Vsock(limited, vm, guestagent.DuetPort)
 	if refused, ok := errors.AsType[*api.Error](err); ok && refused.Status/100 == 5 {
 		h.NoAgent()
 		return h.powerCycle(ctx, vm)
@@ -48,12 +48,11 @@ func (h Host) Reboot(ctx context.Context, vm string) (outcome string, err error)
 	if err != nil {
 		return "", err
 	}
-	context.AfterFunc(limited, func() { conn.Close() })
-	err = wire.Call(conn, wire.Shutdown, wire.ShutdownArguments{Mode: wire.Reboot}, nil)
-	if err != nil && limited.Err() != nil {
-		err = errors.New("the guest agent doesn't answer in time")
+	defer conn.Close()
+	if err := guestagent.Reboot(ctx, conn, h.Timeout); err != nil {
+		return "", fmt.Errorf("the guest agent of VM %s: %w", vm, err)
 	}
-	return "reboots", err
+	return "reboots", nil
 }
 
 func (h Host) powerCycle(ctx context.Context, vm string) (string, error) {

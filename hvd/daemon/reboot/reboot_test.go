@@ -54,7 +54,7 @@ func TestReboot(t *testing.T) {
 		steps, want string
 	}{
 		{guest{now: runs, reply: `{"return":{}}` + "\n"}, command, "reboots"},
-		{guest{now: runs}, command, "doesn't answer in time"},
+		{guest{now: runs}, command, "the guest agent of VM db"},
 		{guest{now: runs, refusal: noAgent, afterButton: off}, "shutdown start", "starts"},
 		{guest{now: runs, refusal: noAgent, afterButton: api.VMStatus{Is: api.IsDeaf}}, "shutdown", "isn't started again"},
 		{guest{now: runs, refusal: noAgent, afterButton: runs}, "shutdown", "isn't started again"},

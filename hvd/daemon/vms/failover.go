@@ -15,7 +15,7 @@ func (s *Actions) TestFailoverThere(ctx context.Context, name string) error {
 		return err
 	}
 	if other == nil {
-		return api.Errorf(http.StatusConflict, "VM %s doesn't run on the other host", name)
+		return api.Refusef(http.StatusConflict, api.ReasonChangedMeanwhile, "VM %s doesn't run on the other host", name)
 	}
 	defer other.Close()
 	return other.TestFailover(ctx, name)

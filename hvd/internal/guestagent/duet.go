@@ -87,6 +87,15 @@ func (d *duet) shutdown(ctx context.Context) error {
 	return d.once(ctx, `{"execute":"shutdown","arguments":{"mode":"poweroff"}}`, nil)
 }
 
+// DuetPort is the vsock port of Duet's agent.
+const DuetPort = duetPort
+
+// Reboot tells Duet's agent to reboot its guest, on a connection to DuetPort.
+func Reboot(ctx context.Context, conn net.Conn, limit time.Duration) error {
+	s := session{conn, bufio.NewReaderSize(conn, duetLine)}
+	return s.call(ctx, limit, `{"execute":"shutdown","arguments":{"mode":"reboot"}}`, nil)
+}
+
 func (d *duet) addresses(ctx context.Context) ([]string, error) {
 	var info struct{ Addresses []struct{ Address string } }
 	err := d.once(ctx, `{"execute":"info"}`, &info)
