@@ -397,15 +397,16 @@ func (s *Actions) Register(t ops.Table) {
 func (s *Actions) registerOrders(t ops.Table) {
 	l := s.cfg.Link
 	told := map[string]api.Reason{"shutdown": api.ReasonToldToShutdown, "stop": api.ReasonToldToStop, "switchover": api.ReasonToldToSwitchover}
+	told["test-failover"] = "" // it has an event of its own
 	ops.OrderPartner.Register(t, func(ctx context.Context, vm, action string) error {
-		if told[action] == "" && l.Partner() != "" {
+		if _, known := told[action]; !known && l.Partner() != "" {
 			return api.Errorf(http.StatusNotFound, "a partner can't be told to %.40s a VM", action)
 		}
 		return l.Order(ctx, vm, action)
 	})
 	for action, reason := range told {
 		link.Serve(l, action, func(ctx context.Context, vm link.VM) (_ any, err error) {
-			if _, err = s.Act(server.FromPartner(ctx), string(vm), action); err == nil {
+			if _, err = s.Act(server.FromPartner(ctx), string(vm), action); err == nil && reason != "" {
 				s.cfg.Report.Emit(api.EventCommand, reason, string(vm), "peer", l.Partner())
 			}
 			return nil, err

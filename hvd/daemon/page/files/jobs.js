@@ -17,6 +17,7 @@ const kinds = { verify: 'verification', grow: 'disk resize', import: 'disk impor
 
 /** @type {Record<string, string>} what a cancelled job leaves behind */
 const leaves = {
+  reboot: 'A VM that is shutting down stays off.',
   import: 'The disk stays incomplete, and the VM cannot start. Repeat the import to resume it.',
   copy: 'The target disk stays incomplete, and its VM cannot start until you repeat the copy or delete that disk.',
   zero: 'The disk stays incomplete, and the VM cannot start until you delete the disk or import an image onto it.',
