@@ -49,7 +49,7 @@ race: export GORACE := atexit_sleep_ms=0
 emulated := -p 1 -timeout 6h
 verbose := -v -count=1 -timeout 24h
 
-.PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-matrix ci-hosts \
+.PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-released native-matrix ci-hosts \
 	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
 	reference soak-pair soak-native soak-owners soak-backups backup-servers soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
@@ -105,6 +105,7 @@ help-all: help
 	@echo '                      TARGET=lio-listed: the same, with an ACL that lists only the two hosts'
 	@echo 'make soak-owners [DRAWS=n] [SEED=s] [PAIRS=n]   2,000 actions of owners and faults on top of each other, under one judge'
 	@echo 'make reference [CELLS=regexp] [GIB=n]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
+	@echo 'make native-released  the last release beside this one: its duet, its hosts, and pairs of both; needs the git history'
 	@echo 'make soak-backups [BACKUPS=n] [SEED=s]   200 backups on native pairs, under random writes and faults'
 	@echo 'make backup-servers   the manual'"'"'s recipe on MinIO, and backups to rclone; needs micromamba'
 	@echo 'make soak-postgres [FAILOVERS=n]   PostgreSQL on 4 processors through 25 emulated failovers and switchovers'
@@ -190,6 +191,9 @@ delays: packages delays-overlay
 
 delays-overlay:
 	go run ./image/internal/delays .cache/delays hvd/daemon
+
+native-released: packages
+	$(side-by-side) $(call tier,native-released) -parallel 3 -timeout 1h
 
 native-matrix: packages
 	$(side-by-side) $(call tier,native-matrix) -v -timeout 1h $(if $(CELLS),-run 'TestMatrix$$') -cells '$(or $(CELLS),.)' $(cpus)

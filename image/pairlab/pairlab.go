@@ -122,6 +122,8 @@ type Config struct {
 	Guests int
 	// Native is the program of native hosts, from native.Build. They run the model guest.
 	Native string
+	// HostNative is the program of one host, by its name, in place of Native.
+	HostNative map[string]string
 	// KVM uses this computer's /dev/kvm. QEMU runs the hosts on it, by nested virtualization.
 	// Native hosts run the guest of Images on it, in place of the model.
 	KVM bool

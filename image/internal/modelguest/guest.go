@@ -58,9 +58,6 @@ const (
 	pagesPerTick
 	blocksPerTick
 	spinning
-	dataMiB
-	memoryGiB
-	blocksOwed
 	pagesOwed // of this tick
 	pagesWritten
 	pagesGoal // that each CPU writes up to at once, whatever its load
@@ -76,11 +73,19 @@ const (
 	bulkDone
 	sectors     // of the disk, as last read from its device
 	sectorsOwed // not 0: that is to be read again
-	periodOwed  // not 0: the timer is to get this period, in ns
 	streamReceived
 	streamSent
 	streamLimit   // of the client's window
-	streamHeaders // of its last segment; the last variable, as it has dataAt bytes
+	streamHeaders // of its last segment; the last of these, as it has dataAt bytes
+)
+
+// Add new variables at the end of these. The others must keep their addresses, because a guest
+// moves between this model and that of the last release.
+const (
+	dataMiB variable = variablesAt + mem.PageSize/2 + 8*iota
+	memoryGiB
+	blocksOwed
+	periodOwed // not 0: the timer is to get this period, in ns
 )
 
 // The phases of the main loop. Each begins when the disk has completed the one before.

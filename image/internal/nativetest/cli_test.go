@@ -149,11 +149,18 @@ func (c *computer) duet(status int, line string, env ...string) string {
 func startOwned(t *testing.T) (context.Context, *pairlab.Pair, *computer) {
 	t.Helper()
 	ctx, pair := startPair(t, pairlab.Config{})
-	h, err := pair.API("b").Host(ctx)
+	c := newComputer(ctx, t, pair)
+	c.logIn(pair)
+	return ctx, pair, c
+}
+
+func (c *computer) logIn(pair *pairlab.Pair) {
+	t := c.t
+	t.Helper()
+	h, err := pair.API("b").Host(c.ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newComputer(ctx, t, pair)
 	password := filepath.Join(filepath.Dir(pair.Host("a").ProgramsLog()), "perm", "gokr-pw.txt")
 	if err := os.WriteFile(password, []byte("only-on-a\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -162,7 +169,6 @@ func startOwned(t *testing.T) (context.Context, *pairlab.Pair, *computer) {
 	if !strings.Contains(out, "host a and host b") {
 		t.Fatal("the login hasn't learned host b")
 	}
-	return ctx, pair, c
 }
 
 // TestCLIWithoutHost logs in by host a's password, loses host a, and goes on with the same

@@ -1,0 +1,182 @@
+package nativetest
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/image/compile"
+	"github.com/duet-ft/duet/image/internal/released"
+	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
+)
+
+// buildReleased returns a directory with the programs "duet" and "host" of the last release.
+var buildReleased = sync.OnceValues(func() (string, error) {
+	ctx := context.Background()
+	root, err := released.Extract(ctx, "../../..", released.Last(), buildDir)
+	if err != nil {
+		return "", err
+	}
+	for _, pkg := range []string{"./appliance/duet", "./image/internal/native/host"} {
+		b, err := compile.With(ctx, root, nil, "build", "-trimpath", "-buildvcs=false", "-ldflags=-w", pkg)
+		if err == nil {
+			err = os.WriteFile(filepath.Join(root, filepath.Base(pkg)), b, 0o755)
+		}
+		if err != nil {
+			return "", err
+		}
+	}
+	return root, nil
+})
+
+func releasedProgram(t *testing.T, name string) string {
+	dir, err := buildReleased()
+	check(t, err)
+	return filepath.Join(dir, name)
+}
+
+// startReleased starts a protected pair, of which the named hosts run the last release.
+func startReleased(t *testing.T, cpus int, old ...string) powerRig {
+	cfg := pairlab.Config{CPUs: cpus, HostConfig: patient, HostNative: map[string]string{}}
+	versions := map[string]string{"a": api.Release, "b": api.Release}
+	for _, host := range old {
+		cfg.HostNative[host], versions[host] = releasedProgram(t, "host"), released.All[len(released.All)-1].Version
+	}
+	ctx, pair := startPair(t, cfg)
+	for host, want := range versions {
+		if h, err := pair.API(host).Host(ctx); err != nil || h.Version != want {
+			t.Fatalf("host %s runs %q, want %q: %v", host, h.Version, want, err)
+		}
+	}
+	r := powerRig{pair, t, ctx}
+	r.protectedOn("a")
+	return r
+}
+
+// protectedOn waits until both hosts say that the guest is protected, and runs on primary.
+func (r powerRig) protectedOn(primary string) {
+	r.t.Helper()
+	for _, host := range pairlab.Names {
+		r.await("a protected VM on host "+primary, func() (bool, any) {
+			s, err := r.API(host).Status(r.ctx)
+			for _, v := range s.VMs {
+				if v.Name == pairlab.Guest && s.Host.Session == "ok" && s.Partner != nil {
+					return v.Is == api.IsProtected && v.RunsOn == primary, s.Sentence
+				}
+			}
+			return false, err
+		})
+	}
+}
+
+// diskImage is a small raw image with a boot signature.
+func diskImage() []byte {
+	image := []byte(strings.Repeat("contents", 1<<17))
+	clear(image[:512])
+	copy(image[510:], "\x55\xaa")
+	return image
+}
+
+// TestReleasedCLI does a day's work with duet of one release on hosts of the other.
+func TestReleasedCLI(t *testing.T) {
+	tier.In(t, "native-released")
+	t.Parallel()
+	for name, oldHosts := range map[string][]string{"old-duet": nil, "old-hosts": {"a", "b"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			oldCLI := releasedProgram(t, "duet")
+			check(t, buildCLI())
+			r := startReleased(t, 1, oldHosts...)
+			d := workday{r, newComputer(r.ctx, t, r.Pair)}
+			if oldHosts == nil {
+				d.c.program = oldCLI
+			}
+			d.c.logIn(r.Pair)
+			d.makeVMs()
+			d.runGuest()
+			d.administer()
+		})
+	}
+}
+
+type workday struct {
+	powerRig
+	c *computer
+}
+
+// do runs commands, which must succeed and print what follows " => ". GUEST is the running VM.
+func (d workday) do(lines ...string) {
+	d.t.Helper()
+	for _, line := range lines {
+		line, want, _ := strings.Cut(strings.ReplaceAll(line, "GUEST", pairlab.Guest), " => ")
+		if out := d.c.duet(0, line); !strings.Contains(out, want) {
+			d.t.Errorf("duet %s lacks %.40q", line, want)
+		}
+	}
+}
+
+func (d workday) makeVMs() {
+	image, iso := diskImage(), make([]byte, 1<<20)
+	copy(iso[16*2048:], "\x01CD001\x01")
+	vmx := `config.version = "8"
+		displayName = "mail"
+		memsize = "128"
+		firmware = "efi"
+		scsi0.present = "TRUE"
+		scsi0:0.present = "TRUE"
+		scsi0:0.fileName = "mail.vmdk"`
+	vmdk := "# Disk DescriptorFile\nversion=1\nCID=fffffffe\nparentCID=ffffffff\n" +
+		"createType=\"monolithicFlat\"\nRW 2048 FLAT \"disk.img\" 0\n"
+	for name, b := range map[string][]byte{"disk.img": image, "cd.iso": iso, "mail.vmx": []byte(vmx), "mail.vmdk": []byte(vmdk)} {
+		check(d.t, os.WriteFile(filepath.Join(d.c.dir, name), b, 0o600))
+	}
+	d.do("vm create db --memory 128M --disk 2M --cd cd.iso", "disk export db cd - => "+string(iso),
+		"vm cd db --eject", "vm set db memory_mib=192", "vm rename db orders", "vm show orders => 192",
+		"disk create orders data 1M", "disk import orders data disk.img", "disk grow orders data 3M",
+		"disk copy orders data orders spare", "disk delete orders data", "disk list orders => spare",
+		"vm clone orders twin", "disk export twin spare - => "+string(image), "vm delete twin", "vm delete orders",
+		"vm import mail.vmx --dry-run => mail", "vm import mail.vmx", "disk export mail root - => "+string(image),
+		"vm import disk.img web memory_mib=128 boot=firmware", "vm list => web", "vm delete web", "vm delete mail")
+}
+
+func (d workday) runGuest() {
+	check(d.t, d.Keep(d.ctx, "backed-up"))
+	d.do("vm switchover GUEST")
+	d.protectedOn("b")
+	check(d.t, dial(d.ctx, d.t, d.Dial).expect("ECHO", "+OK"))
+	d.do("vm console GUEST <<< typed\n", "vm backup GUEST backups", "backup verify backups", "backup list backups => GUEST")
+	check(d.t, d.Keep(d.ctx, "in-the-snapshot"))
+	d.do("vm snapshot GUEST noon", "vm snapshot list GUEST => noon", "job list => snapshot",
+		"vm logs GUEST => typed", "vm cost GUEST", "vm history GUEST", "vm test-failover GUEST")
+	d.protectedOn("a")
+	check(d.t, d.Keep(d.ctx, "discarded"))
+	d.do("vm unprotect GUEST", "vm protect GUEST")
+	for _, step := range []struct{ line, want string }{
+		{"vm rollback GUEST noon", "in-the-snapshot"}, {"vm restore GUEST backups --replace", "backed-up"},
+	} {
+		d.do("vm stop GUEST")
+		awaitOnBoth(d.ctx, d.t, d.Pair, pairlab.Guest, "off")
+		d.do(step.line, "--host a vm start GUEST")
+		d.comesBack(d.Pair, "a", step.want)
+	}
+	d.protectedOn("a")
+}
+
+func (d workday) administer() {
+	d.do("user add anna viewer", "--host b user list => anna", "user remove anna", "audit => anna",
+		"events GUEST => GUEST", "outages => GUEST", "host show b", "host set ntp=192.0.2.1", "host set b => 192.0.2.1",
+		"host drain a", "host undrain a")
+	d.protectedOn("b")
+	if _, out, _ := d.c.run("status"); !strings.Contains(out, "protected") {
+		d.t.Errorf("duet status: %s", out)
+	}
+	d.c.duet(1, "vm show missing")
+	d.c.duet(1, "vm delete "+pairlab.Guest)
+	d.do("vm stop GUEST", "pair shutdown")
+	d.awaitOff("a", "b")
+}
