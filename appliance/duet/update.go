@@ -170,15 +170,16 @@ func scheduleUpdates(ctx context.Context, e env) error {
 
 // rollout brings one bundle onto hosts.
 type rollout struct {
-	file  *os.File
-	size  int64
-	id    string
-	name  string
-	again bool
-	out   io.Writer
-	every time.Duration // between two looks at a host
-	host  string
-	told  string // the last line, without its digits
+	file   *os.File
+	size   int64
+	id     string
+	name   string
+	number uint64
+	again  bool
+	out    io.Writer
+	every  time.Duration // between two looks at a host
+	host   string
+	told   string // the last line, without its digits
 
 	notes    io.Writer // for progress
 	progress *progress // of the present host
@@ -199,7 +200,7 @@ func newRollout(path string, again bool, out io.Writer) (*rollout, error) {
 	if err == nil {
 		var m *bundle.Manifest
 		if m, err = bundle.Peek(f); err == nil {
-			return &rollout{file: f, size: info.Size(), id: m.ID(), name: "Duet " + m.Version, again: again, out: out, notes: io.Discard, every: lookEvery}, nil
+			return &rollout{file: f, size: info.Size(), id: m.ID(), name: "Duet " + m.Version, number: m.Number, again: again, out: out, notes: io.Discard, every: lookEvery}, nil
 		}
 	}
 	f.Close()
@@ -231,6 +232,8 @@ func (r *rollout) next(u api.Update, asked bool) (step, error) {
 	switch {
 	case u.Trouble != "":
 		return 0, fmt.Errorf("host %s takes no updates: %s", r.host, u.Trouble)
+	case u.Version == "0.1.0" && r.number > 2:
+		return 0, fmt.Errorf("host %s runs Duet 0.1.0: update it to 0.2.0 first", r.host)
 	case u.Phase == api.UpdateIdle && u.Runs == r.id:
 		return done, nil
 	case u.Phase == api.UpdateStaged && ours && u.Again:

@@ -198,3 +198,15 @@ func TestResumeWaitsForDaemon(t *testing.T) {
 		t.Error("no error from an idle host without its daemon")
 	}
 }
+
+func TestRolloutFromFirstRelease(t *testing.T) {
+	path, _ := bundleFile(t)
+	r, u := quickRollout(t, path, io.Discard), api.Update{Version: "0.1.0", Number: 1, Phase: api.UpdateIdle}
+	if s, err := r.next(u, false); s != send || err != nil {
+		t.Errorf("to release 2: step %d, %v", s, err)
+	}
+	r.number++
+	if _, err := r.next(u, false); err == nil || !strings.Contains(err.Error(), "update it to 0.2.0 first") {
+		t.Errorf("to release 3: %v", err)
+	}
+}

@@ -32,6 +32,9 @@ func look(ctx context.Context, d daemon) (trial.Health, api.Host) {
 	if h.Partner {
 		h.Is[trial.Link+host.Peer] = wrong(host.Session)
 	}
+	if host.TroubleReason == api.ReasonOlderPartner {
+		h.Incompatible = host.Trouble
+	}
 	list, err := d.VMs(ctx)
 	h.Is["the list of VMs"] = ""
 	if err != nil {

@@ -478,3 +478,23 @@ func TestSchedule(t *testing.T) {
 }
 
 var _ io.ReaderAt = (*memory)(nil)
+
+// TestTrialBesideTooOldPartner: a host that was updated straight from 0.1.0 goes back for good,
+// but not at the cost of a guest.
+func TestTrialBesideTooOldPartner(t *testing.T) {
+	_, f, _ := newProgram(t)
+	f.host.Trouble, f.host.TroubleReason = "update it to 0.2.0 first", api.ReasonOlderPartner
+	f.vms = []api.VM{{Name: "db", Role: "solo", Live: true}}
+	m := trial.New(trial.State{Phase: trial.Restarting, Slot: 1, Tries: 1}, trial.Boot{Running: 1})
+	for _, want := range []trial.Do{trial.Nothing, trial.Drain, trial.Restart} {
+		health, _ := look(t.Context(), f)
+		if got := m.Tick(health, time.Second); got != want {
+			t.Fatalf("step %d, want %d", got, want)
+		} else if got == trial.Drain {
+			f.vms = nil
+		}
+	}
+	if back := trial.New(m.State, trial.Boot{}); back.Phase != trial.Idle || !strings.Contains(back.Last, f.host.Trouble) {
+		t.Errorf("after the restart: %+v", back.State)
+	}
+}

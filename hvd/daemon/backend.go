@@ -58,7 +58,10 @@ func (d *instance) Host(context.Context) api.Host {
 	if h.Drained {
 		drained = "this host is drained; duet host undrain lets VMs come back"
 	}
-	peer := ""
+	peer, tooOld := "", ""
+	if p := link.Partner; p != nil && p.CPUs == 0 { // every release since 0.2.0 tells them
+		tooOld = "host " + p.Name + " runs Duet 0.1.0: update it to 0.2.0 first"
+	}
 	if known != nil {
 		h.Peer, h.Session, h.SessionReason, h.SessionSince, h.PeerProtocol = known.Name, link.Session, link.Reason, link.Since, link.Protocol
 		if key, err := known.PublicKey(); err == nil {
@@ -80,6 +83,7 @@ func (d *instance) Host(context.Context) api.Host {
 		{host, api.ReasonBadSettings},
 		{d.keyProblem, api.ReasonNoKey},
 		{pairing, api.ReasonBadSettings},
+		{tooOld, api.ReasonOlderPartner}, // before what may last: the trial of an update looks for it
 		{state(kvm), api.ReasonNoKVM},
 		{state(volume.Line), pair.ReasonVolumeLost},
 		{d.sharing.trouble(), api.ReasonVolumeCopy},
@@ -194,7 +198,7 @@ func (d *core) Learned(now api.Partner) {
 // partnerAbilities is what both hosts can do for good: one whose update is on trial may return to
 // a release that can't read the newest definitions.
 func (d *core) partnerAbilities() hostcfg.Abilities {
-	all := hostcfg.Abilities{Machine: machine.Version, Jails: true, CPUs: volume.MaxCPUs, Definitions: volume.DefinitionsVersion}
+	all := hostcfg.Abilities{CPUs: volume.MaxCPUs, Definitions: volume.DefinitionsVersion}
 	can := hostcfg.PartnerAbilities(d.opt.Config, d.config().Peer, all)
 	if !d.releaseStays() {
 		can.Definitions = 0

@@ -28,8 +28,8 @@ func (x *importing) cpus(t *testing.T) {
 	}
 	partnerHas(0) // an older release
 	x.run(t, "duet vm import twelve.ovf db", 0, "had 12 processors, and has 1 here: the other host's release")
-	x.run(t, "duet vm set db protection=checkpoints", 1, "has no VMs with several processors or checkpoints: update that host first")
-	x.run(t, "duet vm set db boot=bios", 1, "has no BIOS: update that host first")
+	x.run(t, "duet vm set db protection=checkpoints", 1, "older than 0.2.0: update that host first")
+	x.run(t, "duet vm set db boot=bios", 1, "older than 0.2.0: update that host first")
 	x.run(t, "duet vm create web --memory 64M --disk 1M cpus=2", 1, "update that host first")
 	x.run(t, "duet vm set db cpus=1 protection=lockstep && duet delete db", 0)
 

@@ -78,9 +78,15 @@ func TestOlderPartner(t *testing.T) {
 	if _, err := d.Redefine(t.Context(), "db", []byte(`{"memory_mib": 96}`)); err == nil || !strings.Contains(err.Error(), "host b has an older release") {
 		t.Errorf("%v", err)
 	}
+	const advice = "host b runs Duet 0.1.0: update it to 0.2.0 first"
+	if s := d.Status(t.Context()); s.Host.TroubleReason != api.ReasonOlderPartner || d.Self(t.Context()).Trouble != advice {
+		t.Errorf("the hosts aren't told: %+v", s.Host)
+	}
+	h.hear(t, link.Message{State: &api.Partner{CPUs: 1}})
+	h.eventually(t, "the advice is gone", func() bool { return d.Host(t.Context()).Trouble != advice })
 }
 
-// TestNewerDefinition: a partner of the release before couldn't read any definition on a volume that has one with firmware.
+// TestNewerDefinition: a partner with 0.1.0 couldn't read any definition on a volume that has one with firmware.
 func TestNewerDefinition(t *testing.T) {
 	h := newHost(t, goodConfig)
 	h.format(t)
@@ -94,7 +100,7 @@ func TestNewerDefinition(t *testing.T) {
 	if err := create(); err == nil || !strings.Contains(err.Error(), "update that host first") {
 		t.Errorf("%v", err)
 	}
-	h.hear(t, link.Message{State: &api.Partner{Renews: true, Machine: 3}})
+	h.hear(t, link.Message{State: &api.Partner{Renews: true, Machine: 5, CPUs: 1}})
 	h.eventually(t, "it is taken", func() bool { return create() == nil })
 	if v, err := d.VM(t.Context(), "db"); err != nil || !v.Screen || v.Boot != volume.BootFirmware {
 		t.Errorf("%+v, %v", v, err)

@@ -17,7 +17,6 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/diskimage/imagetest"
 	"github.com/duet-ft/duet/hvd/hostcfg"
-	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/image/tier"
 )
 
@@ -53,18 +52,10 @@ func TestHardware(t *testing.T) {
 	// The partner has never told what it can do, as one of an older release doesn't.
 	x.run(t, "duet vm import two.ovf db", 0, "has only its first network card", "VM db boots directly, though its first disk has an EFI system partition")
 	x.run(t, "duet delete db && duet vm import efi.raw db memory=64M boot=firmware", 1, "update that host first")
-	partner := func(version int) {
-		if err := hostcfg.StorePartner(x.opt.Config, hostcfg.Peer{Key: peerKey}, hostcfg.Abilities{Machine: version}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	partner(machine.OwnFirmware)
-	x.run(t, "duet vm import efi.raw db memory=64M boot=firmware && duet vm set db cpu=x86-64-v3", 1, "update that host first")
-	partner(machine.Version)
-	x.run(t, "duet vm set db router=yes", 1, "update that host first")
-	if err := hostcfg.StorePartner(x.opt.Config, hostcfg.Peer{Key: peerKey}, hostcfg.Abilities{Machine: machine.Version, Jails: true}); err != nil {
+	if err := hostcfg.StorePartner(x.opt.Config, hostcfg.Peer{Key: peerKey}, hostcfg.Abilities{CPUs: 1}); err != nil {
 		t.Fatal(err)
 	}
+	x.run(t, "duet vm import efi.raw db memory=64M boot=firmware", 0)
 	x.run(t, "duet vm set db addresses=192.0.2.20/24", 1, "write 192.0.2.20 for that address alone")
 	x.run(t, "duet vm set db router=on 'addresses=192.0.2.20, 2001:DB8::20' && duet vm db | grep addresses", 0, "192.0.2.20, 2001:db8::20")
 	x.run(t, "duet vm set db cpu=host", 1, `expected "basic", "x86-64-v2" or "x86-64-v3"`)

@@ -235,7 +235,7 @@ func TestApart(t *testing.T) {
 	d := h.startInstance(t)
 	h.eventually(t, "the volume is there", func() bool { return d.Host(t.Context()).Volume == "ok" })
 	for _, volume := range []string{"", own, "another"} {
-		h.hear(t, link.Message{State: &api.Partner{Volume: volume}})
+		h.hear(t, link.Message{State: &api.Partner{Volume: volume, CPUs: 1}})
 		if got := d.Host(t.Context()).Trouble; strings.HasPrefix(got, "host b uses another volume (another) than this host ("+own) != (volume == "another") {
 			t.Errorf("volume %q: %q", volume, got)
 		}

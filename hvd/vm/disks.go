@@ -84,16 +84,16 @@ func (w watched) Apply(e event.Entry) error {
 	return w.Machine.Apply(e)
 }
 
-// Resize grows a disk of a live machine, if may allows it at that moment. ok reports whether the
-// guest now sees at least that size. A paused guest takes no input, as its log may have ended.
-func (e *engine) Resize(ctx context.Context, disk int, sectors uint64, may func() bool) (ok bool, err error) {
+// Resize grows a disk of a live machine. ok reports whether the guest now sees at least that size.
+// A paused guest takes no input, as its log may have ended.
+func (e *engine) Resize(ctx context.Context, disk int, sectors uint64) (ok bool, err error) {
 	done := make(chan bool, 1) // a call that was given up may still happen
 	err = e.Inside(ctx, func() error {
 		disks := e.board.Disks()
 		if disk < 0 || disk >= len(disks) || disks[disk].CD || sectors > blk.MaxSectors {
 			return fmt.Errorf("disk %d can't grow to %d sectors", disk, sectors)
 		}
-		if has := disks[disk].Sectors >= sectors; has || e.paused != nil || e.stopped || !may() {
+		if has := disks[disk].Sectors >= sectors; has || e.paused != nil || e.stopped {
 			done <- has
 			return nil
 		}

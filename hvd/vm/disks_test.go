@@ -22,16 +22,15 @@ func TestResizeReachesTheSecondary(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	go func() { _ = primary.Live(ctx) }()
 	defer func() { stop(); <-primary.over }()
-	resize := func(sectors uint64, may, want bool) {
+	resize := func(sectors uint64, want bool) {
 		t.Helper()
-		if ok, err := primary.Resize(ctx, 1, sectors, func() bool { return may }); ok != want || err != nil {
+		if ok, err := primary.Resize(ctx, 1, sectors); ok != want || err != nil {
 			t.Fatalf("to %d sectors: %t, %v", sectors, ok, err)
 		}
 	}
-	resize(100, false, false)
-	resize(64, true, true)
-	resize(64, false, true)
-	if _, err := primary.Resize(ctx, 2, 64, nil); err == nil {
+	resize(64, true)
+	resize(64, true)
+	if _, err := primary.Resize(ctx, 2, 64); err == nil {
 		t.Error("a disk that isn't there has grown")
 	}
 	cut := make(chan struct{})
@@ -45,7 +44,7 @@ func TestResizeReachesTheSecondary(t *testing.T) {
 	case <-time.After(5 * time.Minute):
 		t.Fatal("the log doesn't end")
 	}
-	resize(128, true, false)
+	resize(128, false)
 	secondary.Consume()
 	err := secondary.Replay(ctx, b.Base(), func(uint64, uint64) {}) // it compares the digest at the log's end
 	stop()

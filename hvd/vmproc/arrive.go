@@ -101,7 +101,7 @@ func (p *Process) receive(b wire.SeedBegin, from driver.Stream, current func(con
 	return a, nil
 }
 
-// refuseState says why this host can't take a state transfer, once.
+// refuseState says why this host refuses a state transfer, once.
 func (p *Process) refuseState(line string) error {
 	if p.news.first(line) {
 		p.trouble(driver.Unfit(line))
@@ -109,8 +109,14 @@ func (p *Process) refuseState(line string) error {
 	return driver.Unfit(line)
 }
 
+// tooOld refuses a state transfer to or from 0.1.0, which couldn't follow this release's log.
+const tooOld = "the VM can't be protected while a host runs Duet 0.1.0: update that host to 0.2.0 first"
+
 // unfit says in one line why this host can't take a state transfer, "" if it can.
 func (p *Process) unfit(s wire.SeedBegin) string {
+	if len(s.Sectors) == 0 && len(p.disks) > 0 { // every release since 0.2.0 sends them
+		return tooOld
+	}
 	peer := ""
 	if other := p.peer.Load().cfg; other != nil {
 		peer = other.Name
@@ -205,7 +211,6 @@ func (a *arrival) Restore(state []byte, f *driver.Follower) (driver.Replica, err
 func (g *guest) inherit(s wire.State[*machine.Snapshot]) {
 	g.accessed, g.booted = boot.Accessed(s.Accessed), s.Booted
 	g.blind.Store(!s.Points) // for when this copy leads
-	g.plain.Store(!s.Answers)
 	g.peerReads.Store(&s.Checkpoints)
 	g.rim.console.Continue(console.History(s.Screen))
 	g.p.stations.add(s.Stations...)

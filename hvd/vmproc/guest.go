@@ -45,8 +45,6 @@ type guest struct {
 	ended     chan struct{}                         // closed when the engine's present loop has returned; nil: none was started
 	running   bool                                  // that loop is Live
 	led       bool                                  // a switchover made this copy live
-	plain     atomic.Bool                           // the other host knows only disks that answer when a request is done
-	fixed     atomic.Bool                           // the other host knows no disks that grow
 	peerReads atomic.Pointer[wire.CheckpointReader] // since a state transfer, either way
 	replayed  error                                 // why Replay ended; once ended is closed
 	seeding   context.CancelFunc
@@ -150,7 +148,6 @@ func (g *guest) Reissue() {
 // Lead implements driver.Live.
 func (g *guest) Lead(log func(lsn uint64, batch []byte)) error {
 	g.led = true
-	g.rim.disks.Plain(g.plain.Load())
 	g.SecondaryReads(smp.Reader(*g.peerReads.Load()))
 	return g.Engine.Lead(log, g.blind.Load())
 }
@@ -202,7 +199,6 @@ func (g *guest) Saved(f func()) { g.rim.disks.Saved(func() { go f() }) }
 // EndLog implements driver.Live.
 func (g *guest) EndLog() error {
 	g.stopSeed()
-	g.rim.disks.Plain(false)
 	return g.inside(g.Engine.EndLog)
 }
 
@@ -230,8 +226,6 @@ func (g *guest) Yield(f *driver.Follower) driver.Replica {
 	}
 	next := p.surround(&guest{m: g.m, smp: g.smp, made: g.made, accessed: g.accessed, booted: g.booted})
 	next.blind.Store(g.blind.Load())
-	next.plain.Store(g.plain.Load())
-	next.fixed.Store(g.fixed.Load())
 	next.peerReads.Store(g.peerReads.Load())
 	next.rim.console.Continue(g.rim.console.History(nil)) // nothing waits: the guest stood still until all had left
 	next.rim.disks.Changes = g.rim.disks.Changes

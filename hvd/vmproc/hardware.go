@@ -37,10 +37,8 @@ func (p *Process) hardware(ctx context.Context, def volume.Definition) (hardware
 	}
 	partner := p.outside().Partner
 	common := smp.Common(p.leaves, partner.Features)
-	hw := hardware{shapes: p.shapes(ctx), processor: processor}
-	hw.offloads = def.Checkpoints() || def.Boot == volume.BootBIOS || def.HasLargeSectors() ||
-		processor != nil && partner.Machine >= machine.WireSpeed
-	if hw.complete = processor != nil && partner.Machine >= machine.CompletePC; hw.complete {
+	hw := hardware{shapes: p.shapes(ctx), processor: processor, offloads: true}
+	if hw.complete = partner.Machine >= machine.CompletePC; hw.complete {
 		processor.Complete(common)
 	}
 	if def.Checkpoints() {

@@ -12,19 +12,15 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// processor is that of a guest that starts now. It gets the features that both hosts have. It is
-// nil, as in the first releases, if the partner would run no other one and the definition names none.
+// processor is that of a guest that starts now. It gets the features that both hosts have.
 func (p *Process) processor(def volume.Definition) (*vcpu.Processor, error) {
-	partner := p.outside().Partner
-	model, common := cmp.Or(def.CPU, vcpu.Basic), smp.Common(p.leaves, partner.Features)
+	model, common := cmp.Or(def.CPU, vcpu.Basic), smp.Common(p.leaves, p.outside().Partner.Features)
 	_, lacksV3 := vcpu.Choose(vcpu.V3, common)
 	switch {
 	case def.CPU == "" && def.Checkpoints():
 		if model = vcpu.V3; lacksV3 != nil {
 			model = vcpu.V2
 		}
-	case def.CPU == "" && partner.Machine < machine.WholeProcessor:
-		return nil, nil
 	case model == vcpu.V3 && lacksV3 != nil && !def.Checkpoints():
 		common = p.leaves // between such unlike hosts, lockstep leaves it unprotected anyway
 	}

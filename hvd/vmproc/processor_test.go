@@ -28,13 +28,8 @@ func withAES(t *testing.T) *Process {
 
 func TestProcessorAtBoot(t *testing.T) {
 	p := withAES(t)
-	for partner, whole := range map[int]bool{machine.OwnFirmware: false, machine.WholeProcessor: true} {
-		if err := hostcfg.StorePartner(wardenOf(p).HostConfig, *p.host.Peer, hostcfg.Abilities{Machine: partner}); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := p.processor(p.def); err != nil || got != nil != whole || len(got.Names()) > 0 {
-			t.Errorf("beside a partner of version %d: %+v, %v", partner, got, err)
-		}
+	if got, err := p.processor(p.def); err != nil || got == nil || len(got.Names()) > 0 {
+		t.Errorf("by default: %+v, %v", got, err)
 	}
 	if got, err := p.processor(volume.Definition{CPU: volume.CPUV2}); err != nil || !slices.Equal(got.Names(), []string{"aes"}) {
 		t.Errorf("%+v, %v", got, err)
@@ -100,14 +95,10 @@ func TestLongEpochsComeWithVersion5(t *testing.T) {
 	}
 }
 
-func TestOffloadsNeedThePartner(t *testing.T) {
+// TestHardwareBesideUnknownPartner: a partner that has told nothing yet may run 0.2.0.
+func TestHardwareBesideUnknownPartner(t *testing.T) {
 	p := withAES(t)
-	for partner, want := range map[int]bool{machine.WholeProcessor: false, machine.WireSpeed: true} {
-		if err := hostcfg.StorePartner(wardenOf(p).HostConfig, *p.host.Peer, hostcfg.Abilities{Machine: partner}); err != nil {
-			t.Fatal(err)
-		}
-		if hw, err := p.hardware(t.Context(), p.def); err != nil || hw.offloads != want {
-			t.Errorf("beside a partner of version %d: %+v, %v", partner, hw, err)
-		}
+	if hw, err := p.hardware(t.Context(), p.def); err != nil || !hw.offloads || hw.complete {
+		t.Errorf("%+v, %v", hw, err)
 	}
 }

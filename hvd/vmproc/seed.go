@@ -21,7 +21,6 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/locate"
 	"github.com/duet-ft/duet/hvd/machine"
-	"github.com/duet-ft/duet/hvd/virtio/blk"
 	"github.com/duet-ft/duet/hvd/vm"
 )
 
@@ -94,45 +93,17 @@ func (p *Process) seedFailed(err error) error {
 
 // send sends a guest's state, without the pages that the peer has already.
 func (g *guest) send(ctx context.Context, t *driver.Transfer) (vm.SeedStats, error) {
+	if !t.Resizes() { // every release since 0.2.0 says so
+		return vm.SeedStats{}, g.p.refuseState(tooOld)
+	}
 	g.blind.Store(!g.makesPoints(t.Points()))
 	if err := g.Blind(ctx, g.blind.Load()); err != nil {
-		return vm.SeedStats{}, err
-	}
-	if err := g.settleSizes(ctx, t.Resizes()); err != nil {
-		return vm.SeedStats{}, err
-	}
-	if err := g.settleDisks(ctx, !t.Answers()); err != nil {
 		return vm.SeedStats{}, err
 	}
 	g.peerReads.Store(new(t.Checkpoints())) // for when this copy leads again, after two switchovers
 	g.SecondaryReads(smp.Reader(t.Checkpoints()))
 	return g.Engine.Seed(ctx, &sender{g: g, to: t}, t.Known, t.Log)
 }
-
-// settleDisks readies the guest's disks for a secondary. plain: it is of the release before, and knows only disks that answer when a request is
-// done. The guest's disks do so once the volume has all that the guest was told of.
-func (g *guest) settleDisks(ctx context.Context, plain bool) error {
-	g.plain.Store(plain) // for when this copy leads again, after two switchovers
-	g.rim.disks.Plain(plain)
-	tick := time.NewTicker(settleTick)
-	defer tick.Stop()
-	for plain {
-		var now blk.Answers
-		err := g.Inside(ctx, func() error { now = g.board().DisksAnswer(); return nil })
-		if err != nil || now == blk.Done {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-tick.C:
-		}
-	}
-	return nil
-}
-
-// settleTick is how often settleDisks looks.
-const settleTick = 10 * time.Millisecond
 
 // seeded tells that a state transfer is over.
 func (p *Process) seeded(stats vm.SeedStats, bytes uint64) {

@@ -10,11 +10,8 @@ import (
 // A guest is told how its disks want to be used when it starts. It goes by that as long as it runs, on whichever host, so a state transfer
 // and a recording have it.
 
-// shapes are what a guest is told that starts now: nothing if the partner's release would run no such machine.
+// shapes are what a guest is told that starts now.
 func (p *Process) shapes(ctx context.Context) (out []blk.Shape) {
-	if p.outside().Partner.Machine < machine.ShapedDisks {
-		return nil
-	}
 	takesBack := p.takesBack != nil && p.takesBack(ctx)
 	for _, d := range p.disks {
 		s := blk.Shape(d.Shape())

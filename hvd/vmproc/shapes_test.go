@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/board"
-	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
@@ -14,47 +13,23 @@ import (
 	"github.com/duet-ft/duet/hvd/warden"
 )
 
-// TestShapes: a guest gets the newest machine that both hosts run.
+// TestShapes: a new guest gets them, and one of the first machine version stays without.
 func TestShapes(t *testing.T) {
 	disk, err := volume.NewDiskIO(volume.NewMemory(1000, 4096).Session("a"), volume.Extent{FirstLBA: 100, Blocks: 10})
 	if err != nil {
 		t.Fatal(err)
 	}
-	peer := hostcfg.Peer{Name: "b", Key: "its key"}
-	shaped := []blk.Shape{{Block: 4096}}
-	for _, c := range []struct {
-		name string
-		peer *hostcfg.Peer
-		can  *hostcfg.Abilities // what the partner told; nil: nothing
-		want []blk.Shape
-	}{
-		{"no partner", nil, nil, shaped},
-		{"a partner that is silent", &peer, nil, nil},
-		{"one of the first release", &peer, &hostcfg.Abilities{}, nil},
-		{"one that runs the first machine", &peer, &hostcfg.Abilities{Names: true, Machine: machine.Oldest}, nil},
-		{"one of this release", &peer, &hostcfg.Abilities{Machine: machine.Version}, shaped},
-	} {
-		p := guarded(t, warden.Config{Host: &hostcfg.Config{Name: "a", Peer: c.peer}})
-		p.disks = []*volume.DiskIO{disk}
-		if c.can != nil {
-			if err := hostcfg.StorePartner(wardenOf(p).HostConfig, peer, *c.can); err != nil {
-				t.Fatal(err)
-			}
-		}
-		got := p.shapes(t.Context())
-		if !reflect.DeepEqual(got, c.want) {
-			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
-		}
-		// What a copy of the guest is made of, there.
-		g := &guest{}
-		g.made.Board.Disks = make([]board.Disk, 1)
-		version := machine.Oldest
-		if len(got) > 0 {
-			g.made.Board.Disks[0].Shape, version = got[0], machine.ShapedDisks
-		}
-		if !reflect.DeepEqual(g.shapes(), c.want) || g.made.Version() != version {
-			t.Errorf("%s: a guest of version %d tells shapes %+v", c.name, g.made.Version(), g.shapes())
-		}
+	p, want := &Process{}, []blk.Shape{{Block: 4096}}
+	p.disks = []*volume.DiskIO{disk}
+	if got := p.shapes(t.Context()); !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+	g := &guest{}
+	if g.made.Board.Disks = make([]board.Disk, 1); g.shapes() != nil || g.made.Version() != machine.Oldest {
+		t.Errorf("a guest of version %d tells shapes %+v", g.made.Version(), g.shapes())
+	}
+	if g.made.Board.Disks[0].Shape = want[0]; !reflect.DeepEqual(g.shapes(), want) || g.made.Version() != machine.ShapedDisks {
+		t.Errorf("a guest of version %d tells shapes %+v", g.made.Version(), g.shapes())
 	}
 }
 

@@ -1,19 +1,19 @@
 package vmproc
 
 import (
-	"errors"
+	"reflect"
 	"testing"
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/board"
-	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/internal/smp"
+	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/mem"
-	"github.com/duet-ft/duet/hvd/vm"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-func TestOlderSecondaryGetsNoResize(t *testing.T) {
+func TestAdoptSizes(t *testing.T) {
 	memory, err := mem.New(1 << 20)
 	if err != nil {
 		t.Fatal(err)
@@ -26,28 +26,29 @@ func TestOlderSecondaryGetsNoResize(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.smp = &smp.Machine{Memory: memory, Board: b}
-	g.Engine = vm.NewCheckpointing(g.smp, g.rim, vm.Config{})
+	if g.adoptSizes(wire.SeedBegin{Sectors: []uint64{32}}); g.bootSizes()[0] != 32 {
+		t.Errorf("sizes %v", g.bootSizes())
+	}
+}
 
-	if g.adoptSizes(wire.SeedBegin{Sectors: []uint64{32}}); g.fixed.Load() || g.bootSizes()[0] != 32 {
-		t.Errorf("from a primary of this release: sizes %v, fixed: %t", g.bootSizes(), g.fixed.Load())
+// TestNoTransferWithFirstRelease: 0.1.0 gets no guest and gives none, but a guest that has run
+// since then arrives from 0.2.0.
+func TestNoTransferWithFirstRelease(t *testing.T) {
+	p := withAES(t)
+	if _, err := (&guest{p: p}).send(t.Context(), &driver.Transfer{}); err == nil || p.news.trouble != tooOld {
+		t.Errorf("to 0.1.0: %v; users see %q", err, p.news.trouble)
 	}
-	g.adoptSizes(wire.SeedBegin{})
-	// This loop runs what Inside queues, and needs no processors. As in a secondary, it
-	// starts when the sizes are adopted.
-	go func() { _ = g.Engine.Replay(g.ctx, event.Base{}, func(uint64, uint64) {}) }()
-	if g.tellSize(0, 128) {
-		t.Error("an older primary, which follows after a switchover, would get a resize")
-	}
-	if err := errors.Join(g.settleSizes(t.Context(), true), g.settleSizes(t.Context(), false)); err != nil || g.tellSize(0, 128) {
-		t.Errorf("an older secondary would get a resize: %v", err)
-	}
-	if err := g.Inside(t.Context(), func() error { return b.GrowDisk(0, 128) }); err != nil {
+	disk, err := volume.NewDiskIO(volume.NewMemory(1000, 512).Session("a"), volume.Extent{FirstLBA: 100, Blocks: 10})
+	if err != nil {
 		t.Fatal(err)
 	}
-	if err := g.settleSizes(t.Context(), false); !errors.Is(err, errGrown) || g.p.news.first(errGrown.Error()) {
-		t.Errorf("an older secondary would get a disk that has grown, or nobody is told: %v", err)
+	p.disks = []*volume.DiskIO{disk}
+	b := wire.SeedBegin{Memory: 64 << 20, Host: good, Disks: p.places(nil)}
+	b.Host.Machine = machine.Oldest
+	if line := p.unfit(b); line != tooOld {
+		t.Errorf("from 0.1.0: %q", line)
 	}
-	if err := g.settleSizes(t.Context(), true); err != nil || g.fixed.Load() {
-		t.Errorf("after the partner's update: %v", err)
+	if b.Sectors = []uint64{10}; p.unfit(b) != "" || !reflect.DeepEqual(hardwareOf(b), hardware{}) {
+		t.Errorf("its guest from 0.2.0: %q, %+v", p.unfit(b), hardwareOf(b))
 	}
 }

@@ -28,6 +28,8 @@ type Health struct {
 	// Partner says that there is another host for the guests, and Peer is its name.
 	Partner bool
 	Peer    string
+	// Incompatible says why this release can't work with the partner's. It ends a trial.
+	Incompatible string
 	// VMs are those that Is has.
 	VMs []string
 }

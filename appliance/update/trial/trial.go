@@ -396,6 +396,10 @@ func (m *Machine) isWell(h Health, now time.Duration) bool {
 
 // judge looks whether a trial is over.
 func (m *Machine) judge(h Health, now time.Duration) Do {
+	if h.Incompatible != "" { // neither waiting nor another try would help
+		m.Failed, m.Last, m.Tries = true, h.Incompatible, MaxTries
+		return Nothing
+	}
 	if m.isWell(h, now) {
 		return Keep
 	}

@@ -81,7 +81,7 @@ func (f Facts) Own() []api.Component {
 func (f Facts) ownHost() api.Component {
 	h := f.Host
 	switch h.TroubleReason {
-	case api.ReasonNoKVM, api.ReasonNoKey, api.ReasonBadSettings:
+	case api.ReasonOlderPartner, api.ReasonNoKVM, api.ReasonNoKey, api.ReasonBadSettings:
 		c := judged(failure, h.TroubleReason, fmt.Sprintf("Host %s: %s", h.Name, h.Trouble), "See duet host check "+h.Name)
 		if h.Peer == "" && h.TroubleReason == api.ReasonBadSettings { // as on each new host
 			c.State = warning

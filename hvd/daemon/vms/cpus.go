@@ -12,7 +12,7 @@ import (
 func (s *Definitions) MaxCPUs() (most int, why string) {
 	partner := s.cfg.Partner().CPUs
 	if partner <= 0 {
-		return 1, "the other host's release has no VMs with several"
+		return 1, "the other host's release isn't known yet, or is older than 0.2.0"
 	}
 	return s.cpuLimit(partner)
 }

@@ -26,7 +26,6 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/hostcfg"
-	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -157,19 +156,14 @@ func (s *Definitions) Admit(def volume.Definition) error {
 
 // readable fails if the partner couldn't read a definition. It could read none on the volume then.
 func (s *Definitions) readable(def volume.Definition) error {
-	can := s.cfg.Partner()
-	if []bool{1: true, 2: can.Machine >= machine.OwnFirmware, 3: can.Machine >= machine.WholeProcessor, 4: can.Jails, 5: can.CPUs > 0, 7: can.Definitions >= 7}[def.Version()] {
-		return nil
-	}
-	lacks := "doesn't know all that this definition has"
-	if def.NoFreeze || def.RTC != "" {
+	var lacks string
+	switch can := s.cfg.Partner(); {
+	case def.Version() > 1 && can.CPUs == 0:
+		lacks = "isn't known yet, or is older than 0.2.0"
+	case def.Version() >= 7 && can.Definitions < int(def.Version()):
 		lacks = "has neither no_freeze nor rtc, or an update is still on trial"
-	} else if def.Checkpoints() {
-		lacks = "has no VMs with several processors or checkpoints"
-	} else if def.Boot == volume.BootBIOS {
-		lacks = "has no BIOS"
-	} else if def.HasLargeSectors() {
-		lacks = "has no disks with 4096-byte sectors"
+	default:
+		return nil
 	}
 	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %.40q: the other host's release %s: update that host first", def.Name, lacks)
 }
@@ -331,7 +325,7 @@ func (s *Definitions) publish(ctx context.Context, name string) error {
 // whileStopped holds a VM, so that no host starts it, and changes it. why says what it has to be stopped for.
 func (s *Definitions) whileStopped(ctx context.Context, name, why string, write func(ctx context.Context, v *volume.Volume) error) error {
 	if partner := s.cfg.Link.State().Partner; partner != nil && !partner.Renews {
-		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %s: host %s has an older release, and would go on with the old definition: update it first", name, partner.Name)
+		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %s: host %s has an older release, and would go on with the old definition: update it to 0.2.0 first", name, partner.Name)
 	}
 	err := s.cfg.Disks.WhileStopped(ctx, name, write)
 	if e := (*api.Error)(nil); errors.As(err, &e) && e.Reason == api.ReasonNotStopped {
