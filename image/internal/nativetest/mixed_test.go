@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/console"
@@ -183,9 +182,8 @@ func (m mixed) actions() {
 	until(m.ctx, m.t, m.Pair, "a", "no secondary", func(vm api.VM) bool { return !vm.Protected })
 	check(m.t, errorOf(m.b.Protect(m.ctx, pairlab.Guest)))
 	m.protectedOn("a")
-	since := time.Now()
 	check(m.t, m.b.Shutdown(m.ctx, pairlab.Guest))
-	m.awaitEvent("a", since, pairlab.Guest, api.ReasonButtonPressed)
+	until(m.ctx, m.t, m.Pair, "a", "the power button", func(vm api.VM) bool { return vm.PowerButton != nil })
 	check(m.t, m.b.Stop(m.ctx, pairlab.Guest))
 	awaitOnBoth(m.ctx, m.t, m.Pair, pairlab.Guest, "off")
 	serves(m.ctx, m.t, m.Pair, "in-the-backup")

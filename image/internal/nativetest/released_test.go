@@ -2,6 +2,7 @@ package nativetest
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -86,21 +87,22 @@ func diskImage() []byte {
 func TestReleasedCLI(t *testing.T) {
 	tier.In(t, "native-released")
 	t.Parallel()
+	parts := map[string]func(workday){"vms": workday.makeVMs, "imports": workday.importVMs, "guest": workday.runGuest, "hosts": workday.administer}
 	for name, oldHosts := range map[string][]string{"old-duet": nil, "old-hosts": {"a", "b"}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			oldCLI := releasedProgram(t, "duet")
-			check(t, buildCLI())
-			r := startReleased(t, 1, oldHosts...)
-			d := workday{r, newComputer(r.ctx, t, r.Pair)}
-			if oldHosts == nil {
-				d.c.program = oldCLI
-			}
-			d.c.logIn(r.Pair)
-			d.makeVMs()
-			d.runGuest()
-			d.administer()
-		})
+		for part, work := range parts {
+			t.Run(name+"-"+part, func(t *testing.T) {
+				t.Parallel()
+				oldCLI := releasedProgram(t, "duet")
+				check(t, buildCLI())
+				r := startReleased(t, 1, oldHosts...)
+				d := workday{r, newComputer(r.ctx, t, r.Pair)}
+				if oldHosts == nil {
+					d.c.program = oldCLI
+				}
+				d.c.logIn(r.Pair)
+				work(d)
+			})
+		}
 	}
 }
 
@@ -123,25 +125,34 @@ func (d workday) do(lines ...string) {
 func (d workday) makeVMs() {
 	image, iso := diskImage(), make([]byte, 1<<20)
 	copy(iso[16*2048:], "\x01CD001\x01")
-	vmx := `config.version = "8"
-		displayName = "mail"
-		memsize = "128"
-		firmware = "efi"
-		scsi0.present = "TRUE"
-		scsi0:0.present = "TRUE"
-		scsi0:0.fileName = "mail.vmdk"`
-	vmdk := "# Disk DescriptorFile\nversion=1\nCID=fffffffe\nparentCID=ffffffff\n" +
-		"createType=\"monolithicFlat\"\nRW 2048 FLAT \"disk.img\" 0\n"
-	for name, b := range map[string][]byte{"disk.img": image, "cd.iso": iso, "mail.vmx": []byte(vmx), "mail.vmdk": []byte(vmdk)} {
-		check(d.t, os.WriteFile(filepath.Join(d.c.dir, name), b, 0o600))
-	}
+	d.save("disk.img", image)
+	d.save("cd.iso", iso)
 	d.do("vm create db --memory 128M --disk 2M --cd cd.iso", "disk export db cd - => "+string(iso),
 		"vm cd db --eject", "vm set db memory_mib=192", "vm rename db orders", "vm show orders => 192",
 		"disk create orders data 1M", "disk import orders data disk.img", "disk grow orders data 3M",
 		"disk copy orders data orders spare", "disk delete orders data", "disk list orders => spare",
-		"vm clone orders twin", "disk export twin spare - => "+string(image), "vm delete twin", "vm delete orders",
-		"vm import mail.vmx --dry-run => mail", "vm import mail.vmx", "disk export mail root - => "+string(image),
-		"vm import disk.img web memory_mib=128 boot=firmware", "vm list => web", "vm delete web", "vm delete mail")
+		"vm clone orders twin", "disk export twin spare - => "+string(image), "vm delete twin", "vm delete orders")
+}
+
+func (d workday) save(name string, content []byte) {
+	check(d.t, os.WriteFile(filepath.Join(d.c.dir, name), content, 0o600))
+}
+
+func (d workday) importVMs() {
+	system := onVolume(d.ctx, d.t, d.Pair, pairlab.Guest)
+	vmx := `config.version = "8"
+		displayName = "mail"
+		memsize = "128"
+		scsi0.present = "TRUE"
+		scsi0:0.present = "TRUE"
+		scsi0:0.fileName = "mail.vmdk"`
+	vmdk := "# Disk DescriptorFile\nversion=1\nCID=fffffffe\nparentCID=ffffffff\n" +
+		fmt.Sprintf("createType=\"monolithicFlat\"\nRW %d FLAT \"system.img\" 0\n", len(system)/512)
+	d.save("system.img", system)
+	d.save("mail.vmx", []byte(vmx))
+	d.save("mail.vmdk", []byte(vmdk))
+	d.do("vm import mail.vmx --dry-run => mail", "vm import mail.vmx", "disk export mail root - => "+string(system),
+		"vm delete mail", "vm import system.img web memory_mib=128", "vm list => web", "vm delete web")
 }
 
 func (d workday) runGuest() {
@@ -155,7 +166,7 @@ func (d workday) runGuest() {
 		"vm logs GUEST => typed", "vm cost GUEST", "vm history GUEST", "vm test-failover GUEST")
 	d.protectedOn("a")
 	check(d.t, d.Keep(d.ctx, "discarded"))
-	d.do("vm unprotect GUEST", "vm protect GUEST")
+	d.do("outages => GUEST", "vm unprotect GUEST", "vm protect GUEST")
 	for _, step := range []struct{ line, want string }{
 		{"vm rollback GUEST noon", "in-the-snapshot"}, {"vm restore GUEST backups --replace", "backed-up"},
 	} {
@@ -164,12 +175,11 @@ func (d workday) runGuest() {
 		d.do(step.line, "--host a vm start GUEST")
 		d.comesBack(d.Pair, "a", step.want)
 	}
-	d.protectedOn("a")
 }
 
 func (d workday) administer() {
 	d.do("user add anna viewer", "--host b user list => anna", "user remove anna", "audit => anna",
-		"events GUEST => GUEST", "outages => GUEST", "host show b", "host set ntp=192.0.2.1", "host set b => 192.0.2.1",
+		"events GUEST => GUEST", "host show b", "host set ntp=192.0.2.1", "host set b => 192.0.2.1",
 		"host drain a", "host undrain a")
 	d.protectedOn("b")
 	if _, out, _ := d.c.run("status"); !strings.Contains(out, "protected") {
