@@ -81,7 +81,7 @@ func (x *importing) asTheyWere(t *testing.T) {
 }
 
 func (x *importing) set(t *testing.T) {
-	x.run(t, "duet vm import disk.raw db memory=64M hostname=db.example", 0, "VM db boots directly")
+	x.run(t, "duet vm import disk.raw db memory=64M hostname=db.example", 0, "VM db boots by a BIOS")
 	x.run(t, "duet vm set db vlan=20 nic=mtu=9000 nic2=mac=02:00:00:00:00:02 nic3=new ssh_keys=@keys user_data=@db.yaml", 0, "VM db is changed")
 	x.run(t, "duet vm set db nic2=vlan=30", 0)
 	x.run(t, "duet vm db", 0, ", VLAN 20, MTU 9000", "02:00:00:00:00:02, VLAN 30", "network card 3", "cloud-init")
