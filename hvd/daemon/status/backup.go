@@ -49,10 +49,6 @@ func (f Facts) schedule() api.Component {
 	case len(b.Unpruned) > 0:
 		return judged(warning, api.ReasonBackupUnpruned, problems("Old backups of %s can't be deleted", b.Unpruned),
 			"Remove the cause or, if another computer prunes, the settings backup.keep_*")
-	case len(b.Stranded) > 0:
-		return judged(warning, api.ReasonOlderPartner,
-			fmt.Sprintf("The older release of host %s doesn't back up %s", f.Host.Peer, listUpTo(b.Stranded, maxBackupNames)),
-			"Update host "+f.Host.Peer)
 	case b.Unsure:
 		return judged(api.StateUnknown, "", "Catching up on backups", "")
 	case len(b.Pending) > 0:

@@ -47,7 +47,6 @@ type pair struct {
 	mu       sync.Mutex
 	settings hostcfg.Backup
 	hosts    map[string]*host
-	older    bool // the partner of a
 	vms      map[string]*guest
 	takes    time.Duration // to read a cluster
 	skew     time.Duration // of the wall clock
@@ -257,8 +256,6 @@ func (f fake) Jobs(context.Context) (list []api.Job) {
 func (f fake) AskPartner(context.Context) (schedule.Report, error) {
 	var peer *host
 	switch f.p.with(func() { peer = f.p.hosts[f.peer] }); {
-	case f.p.older:
-		return schedule.Report{}, api.Errorf(http.StatusNotImplemented, "an older release")
 	case peer == nil || peer.dead.Load():
 		return schedule.Report{}, errors.New("no session")
 	}

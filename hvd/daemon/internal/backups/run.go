@@ -3,7 +3,6 @@ package backups
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -85,10 +84,9 @@ func (s *Service) Run(ctx context.Context) {
 
 func (s *Service) hear(ctx context.Context, t target) {
 	report, err := s.cfg.Pair.AskPartner(ctx)
-	refusal, _ := errors.AsType[*api.Error](err)
 	s.note(t, func() {
 		if err != nil {
-			s.core.Miss(refusal != nil && refusal.Status == http.StatusNotImplemented)
+			s.core.Miss()
 			return
 		}
 		for _, vm := range s.core.Hear(report) {

@@ -158,17 +158,6 @@ func TestUpdate(t *testing.T) {
 	})
 }
 
-func TestOlderPartner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := nightly(t, hostcfg.Backup{}, "db@a", "web@b", "old")
-		p.down("b")
-		p.older, p.vms["web"].on = true, "b"
-		p.run(2 * time.Hour)
-		p.says("with an older partner", "warning older-partner: The older release of host b doesn't back up web")
-		p.clean("with an older partner", 5)
-	})
-}
-
 func TestCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := nightly(t, hostcfg.Backup{}, "db@a")

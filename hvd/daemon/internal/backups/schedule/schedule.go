@@ -94,8 +94,7 @@ type Core struct {
 	started    time.Duration // of the first Observe
 	vms        map[string]*watched
 
-	partner      *Report
-	olderPartner bool
+	partner *Report
 }
 
 // New returns a Core. pause is how long a VM that has arrived is left alone, and the first wait for

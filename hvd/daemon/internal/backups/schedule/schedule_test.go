@@ -133,16 +133,6 @@ func TestCancelledBackupWaitsForTheNextTime(t *testing.T) {
 	w.missed("the next day", "[]")
 }
 
-func TestOlderPartner(t *testing.T) {
-	w := newWorld(t, 1)
-	w.older, w.hosts[0].drained = true, true
-	w.run(2 * day)
-	w.want("after two days", 3, 1, 3)
-	if s := w.hosts[0].core.Summary(); !slices.Equal(s.Stranded, []string{"vm1"}) || len(s.Missed) > 0 {
-		t.Errorf("%+v", s)
-	}
-}
-
 func TestClockChanges(t *testing.T) {
 	for _, by := range []time.Duration{30 * time.Minute, 11 * time.Hour, 3 * day, 3650 * day} {
 		for _, jump := range []time.Duration{by, -by} {

@@ -22,8 +22,6 @@ type Summary struct {
 	Damaged []Problem // Detail is the backup's ID
 	// Unpruned have old backups that can't be removed.
 	Unpruned []Problem
-	// Stranded run on a partner whose release has no schedule.
-	Stranded []string
 	// Pending are due, and not missed yet.
 	Pending []string
 	// Unsure says that backups may have been missed before this host started.
@@ -51,8 +49,6 @@ func (c *Core) Summary() Summary {
 		case !w.scheduled:
 		case w.Failures >= missedAfter:
 			s.Missed = append(s.Missed, Problem{w.Name, w.Cause})
-		case w.Place == There && c.olderPartner:
-			s.Stranded = append(s.Stranded, w.Name)
 		case !c.due(w):
 		case c.now.Up-w.owedSince >= lateAfter:
 			s.Missed = append(s.Missed, Problem{w.Name, cmp.Or(w.Cause, c.delay(w))})

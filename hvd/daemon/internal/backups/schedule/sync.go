@@ -79,7 +79,7 @@ func (c *Core) Report() Report {
 
 // Hear takes the partner's report, and returns the names of the VMs whose backups have changed.
 func (c *Core) Hear(report Report) (changed []string) {
-	if c.Miss(false); report.Destination != c.facts.Destination {
+	if c.Miss(); report.Destination != c.facts.Destination {
 		return nil
 	}
 	c.partner = &report
@@ -101,6 +101,5 @@ func (c *Core) Hear(report Report) (changed []string) {
 	return changed
 }
 
-// Miss notes that there is no report. older says that the partner answers, and has a release
-// without a schedule.
-func (c *Core) Miss(older bool) { c.partner, c.olderPartner = nil, older }
+// Miss notes that there is no report.
+func (c *Core) Miss() { c.partner = nil }

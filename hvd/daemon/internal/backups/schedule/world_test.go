@@ -39,7 +39,6 @@ type world struct {
 	r     *rand.Rand
 	wall  time.Time
 	hosts [2]host
-	older bool // host 1 has no schedule
 
 	times   hostcfg.Times
 	exclude []string
@@ -119,8 +118,8 @@ func (w *world) observe(i int) {
 func (w *world) step(i int) {
 	h, other := &w.hosts[i], &w.hosts[1-i]
 	h.up += tick
-	if w.observe(i); other.core == nil || w.older {
-		h.core.Miss(w.older)
+	if w.observe(i); other.core == nil {
+		h.core.Miss()
 	} else {
 		h.core.Hear(other.core.Report())
 	}
@@ -155,7 +154,7 @@ func (w *world) run(d time.Duration) {
 	for range d / tick {
 		w.wall = w.wall.Add(tick)
 		for _, i := range w.r.Perm(2) {
-			if w.hosts[i].core != nil && (i == 0 || !w.older) {
+			if w.hosts[i].core != nil {
 				w.step(i)
 			}
 		}
