@@ -182,16 +182,17 @@ func (s *Jobs) changedDisk(ctx context.Context, vm, disk string) (api.Disk, erro
 	return s.disk(ctx, vm, disk)
 }
 
-// AddDisk implements ops.AddDisk.
+// AddDisk implements ops.AddDisk. It waits for its end however slow the volume is: until then there
+// is no disk to answer with.
 func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
-	n := size.SizeBytes
-	return s.changeDisk(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Changing}, func(ctx context.Context, h held) error {
-		err := h.vol.AddDisk(ctx, h.def, volume.DiskDef{Name: disk, SizeBytes: n})
-		if err == nil {
-			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskAdded, vm, "disk", disk, "bytes", n)
-		}
-		return err
+	err := s.run(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Changing}, func(ctx context.Context, h held) error {
+		return h.vol.AddDisk(ctx, h.def, volume.DiskDef{Name: disk, SizeBytes: size.SizeBytes})
 	})
+	if err != nil {
+		return api.Disk{}, err
+	}
+	s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskAdded, vm, "disk", disk, "bytes", size.SizeBytes)
+	return s.changedDisk(ctx, vm, disk)
 }
 
 // DeleteDisk implements ops.DeleteDisk.
