@@ -159,6 +159,8 @@ func (s *schemas) of(t reflect.Type, patch bool) *openapi3.SchemaRef {
 		if schema.Items.Value != nil && t.Elem().Kind() == reflect.Pointer { // a gap in a series
 			schema.Items.Value.Nullable = true
 		}
+	case reflect.Interface:
+		schema = openapi3.NewSchema().WithNullable() // any JSON
 	case reflect.Map:
 		schema = openapi3.NewObjectSchema()
 		schema.AdditionalProperties.Schema = s.of(t.Elem(), patch)

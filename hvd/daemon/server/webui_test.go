@@ -75,6 +75,8 @@ func scriptType(ref *openapi3.SchemaRef) (text string) {
 	switch {
 	case ref.Ref != "":
 		return path.Base(ref.Ref)
+	case s.Type == nil && s.AllOf == nil:
+		return "unknown"
 	case s.AllOf != nil:
 		text = scriptType(s.AllOf[0])
 	case s.Items != nil:
