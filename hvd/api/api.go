@@ -253,6 +253,9 @@ type VM struct {
 	UpPort      int    `json:"up_port,omitempty"`
 	UpAddress   string `json:"up_address,omitempty"`
 	RestartHung string `json:"restart_hung,omitempty"`
+	// NoFreeze and RTC are as in its definition.
+	NoFreeze bool   `json:"no_freeze,omitempty"`
+	RTC      string `json:"rtc,omitempty"`
 	// Disks are in the order in which the guest sees them. They are behind a pointer so that two VMs can be compared with ==.
 	Disks *[]Disk `json:"disks,omitempty"`
 

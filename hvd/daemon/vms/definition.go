@@ -111,7 +111,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	if state.Router, state.RouterUndecided = def.Router, def.RouterUndecided; len(def.Addresses) > 0 {
 		state.Addresses = &def.Addresses
 	}
-	state.CD, state.CloudInit = def.CD, def.CloudInit != nil
+	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.CD, def.CloudInit != nil, def.NoFreeze, def.RTC
 	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
 	if len(def.Disks) > 0 { // else there is no definition yet
 		disks, cards := s.cfg.Disks.Of(def), []api.NIC{}
