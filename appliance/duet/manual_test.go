@@ -132,7 +132,7 @@ func TestManualHasSettings(t *testing.T) {
 	}{{host, hostcfg.Config{}}, {vm, volume.Definition{}}} {
 		for _, name := range fields(reflect.TypeOf(part.of), "") {
 			last := name[strings.LastIndexByte(name, '.')+1:]
-			if !regexp.MustCompile("(?m)^\\|[^|]*`" + regexp.QuoteMeta(name) + "`").MatchString(part.text) {
+			if !regexp.MustCompile("(?m)^\\|[^|]*`" + regexp.QuoteMeta(strings.TrimPrefix(name, "more_nics.")) + "`").MatchString(part.text) {
 				t.Errorf("settings.md has no row for %s", name)
 			}
 			if !strings.Contains(part.text, `"`+last+`": `) && name != "disks.state" { // which is Duet's

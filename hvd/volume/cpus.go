@@ -1,9 +1,12 @@
 package volume
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 // parseCPUs tidies what a person wrote of the processors. It refuses mistakes already, so that
@@ -41,14 +44,10 @@ func (d Definition) namesCPUs() bool { return d.CPUs != 0 || d.Protection != "" 
 
 func (d Definition) checkCPUs() error {
 	switch {
-	case d.CPUs < 0 || d.CPUs > MaxCPUs:
-		return fmt.Errorf("cpus %d: expected 1 to %d", d.CPUs, MaxCPUs)
-	case d.Protection != "" && d.Protection != ProtectionLockstep && d.Protection != ProtectionCheckpoints:
-		return fmt.Errorf("protection %.40q: expected %q or %q", d.Protection, ProtectionLockstep, ProtectionCheckpoints)
 	case d.Protection == ProtectionLockstep && d.CPUs > 1:
 		return fmt.Errorf("lockstep works with one processor, not %d: set cpus=1 or protection=%s", d.CPUs, ProtectionCheckpoints)
 	case d.Checkpoints() && d.Output == OutputReceived:
 		return fmt.Errorf("output=%s is only for lockstep, not for several processors or checkpoints: set output=%s", OutputReceived, OutputVerified)
 	}
-	return nil
+	return cmp.Or(vmfield.CheckNumber("cpus", cmp.Or(d.CPUs, 1)), vmfield.CheckChoice("protection", d.Protection))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/timezone"
 	"github.com/duet-ft/duet/hvd/nocloud"
 	"github.com/duet-ft/duet/hvd/settings"
+	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 // AutoSlot lets Create choose a free slot.
@@ -48,7 +49,7 @@ const (
 )
 
 // MaxCPUs is how many processors a guest may have.
-const MaxCPUs = 8
+const MaxCPUs = vmfield.MaxCPUs
 
 // Ways to protect a guest.
 const (
@@ -206,7 +207,7 @@ func (d Definition) Ready() error {
 	return nil
 }
 
-const maxDisks = 16
+const maxDisks = vmfield.MaxDisks
 
 // MaxDefinition is the size of the longest definition that is read, in bytes.
 const MaxDefinition = 1 << 20
@@ -299,34 +300,17 @@ func (d Definition) check() error {
 	if _, err := ParseGUID(d.UUID); err != nil {
 		return bad("uuid: %v", err)
 	}
-	if d.Slot < 0 || d.Slot >= MaxVMs {
-		return bad("slot %d: expected 0 to %d", d.Slot, MaxVMs-1)
+	if len(d.Cmdline) > vmfield.MaxCmdline || strings.ContainsFunc(d.Cmdline, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return bad("cmdline: expected up to %d printable characters", vmfield.MaxCmdline)
 	}
-	if d.MemoryMiB < 32 || d.MemoryMiB > 1<<20 {
-		return bad("memory_mib %d: expected 32 to %d", d.MemoryMiB, 1<<20)
+	if d.CPU == CPUBasic || d.Boot == BootDirect || d.Output == "" {
+		return bad("cpu %q and boot %q are stored as empty texts, and output never is", CPUBasic, BootDirect)
 	}
-	if d.CPU != "" && d.CPU != CPUV2 && d.CPU != CPUV3 {
-		return bad("cpu %.40q: expected %q, %q or %q", d.CPU, CPUBasic, CPUV2, CPUV3)
-	}
-	if err := cmp.Or(d.checkCPUs(), d.checkNICs(), d.checkAddresses()); err != nil {
-		return bad("%v", err)
-	}
-	if d.CID < 3 || d.CID == 0xffffffff {
-		return bad("cid %d: expected 3 to 4294967294", d.CID)
-	}
-	if d.Output != OutputVerified && d.Output != OutputReceived {
-		return bad("output %.40q: expected %q or %q", d.Output, OutputVerified, OutputReceived)
-	}
-	if d.Kernel != "" && d.Kernel != KernelUntouched {
-		return bad("kernel %.40q: expected %q, or nothing", d.Kernel, KernelUntouched)
-	}
-	if len(d.Cmdline) > 2048 || strings.ContainsFunc(d.Cmdline, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return bad("cmdline: expected up to 2048 printable characters")
-	}
-	if err := d.checkBoot(); err != nil {
-		return bad("%v", err)
-	}
-	if err := d.checkStart(); err != nil {
+	if err := cmp.Or(
+		vmfield.CheckNumber("slot", d.Slot), vmfield.CheckNumber("memory_mib", d.MemoryMiB), vmfield.CheckChoice("cpu", d.CPU),
+		d.checkCPUs(), d.checkNICs(), d.checkAddresses(), vmfield.CheckNumber("cid", d.CID), vmfield.CheckChoice("output", d.Output),
+		vmfield.CheckChoice("kernel", d.Kernel), vmfield.CheckChoice("boot", d.Boot), d.checkBoot(), d.checkStart(),
+	); err != nil {
 		return bad("%v", err)
 	}
 	if len(d.Disks) < 1 || len(d.Disks) > maxDisks {
@@ -339,9 +323,9 @@ func (d Definition) check() error {
 			return bad("disk %.40q: name: expected 1 to 32 of a-z, 0-9 and '-'", k.Name)
 		case names[k.Name]:
 			return bad("two disks are called %q", k.Name)
-		case k.SizeBytes < 1<<20 || k.SizeBytes > 1<<60:
+		case k.SizeBytes < vmfield.MinDisk || k.SizeBytes > vmfield.MaxDisk:
 			return bad("disk %q: size_bytes %d: expected a multiple of 4096, at least 1 MiB", k.Name, k.SizeBytes)
-		case k.SizeBytes%4096 != 0:
+		case k.SizeBytes%vmfield.DiskUnit != 0:
 			return bad("disk %q: size_bytes %d: expected a multiple of 4096, such as %d", k.Name, k.SizeBytes, roundUp(k.SizeBytes, 4096))
 		case k.SectorBytes != 0 && k.SectorBytes != LargeSectors:
 			return bad("disk %q: sector_bytes %d: expected %d or %d", k.Name, k.SectorBytes, SectorSize, LargeSectors)
@@ -356,8 +340,6 @@ func (d Definition) check() error {
 // checkBoot says what is wrong with what the guest boots by and from.
 func (d Definition) checkBoot() error {
 	switch {
-	case d.Boot != "" && !d.OwnLoader():
-		return fmt.Errorf("boot %.40q: expected %q, %q or %q", d.Boot, BootDirect, BootFirmware, BootBIOS)
 	case d.CD != "" && !d.OwnLoader():
 		return fmt.Errorf("cd: only a VM with boot=%s or boot=%s has a drive", BootFirmware, BootBIOS)
 	case d.CD != "" && d.find(d.CD) < 0:
@@ -399,7 +381,7 @@ func (d Definition) conflict(o Definition) error {
 }
 
 func validName(s string) bool {
-	return len(s) >= 1 && len(s) <= 32 && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
+	return len(s) >= 1 && len(s) <= vmfield.MaxName && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }
 
 // partitionID derives the GUID of a disk's partition (in the form of UUID

@@ -7,13 +7,12 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 // maxNICs is how many network cards a VM has at most.
-const maxNICs = 8
-
-// Limits of a card's MTU, in bytes: the least that IPv6 takes, and jumbo frames.
-const minMTU, maxMTU = 1280, 9000
+const maxNICs = vmfield.MaxNICs
 
 // NICDef is a network card.
 type NICDef struct {
@@ -71,22 +70,23 @@ func (d Definition) checkNICs() error {
 		if i > 0 {
 			which = fmt.Sprintf("network card %d: ", i+1)
 		}
+		badVLAN, badMTU := vmfield.CheckNumber("vlan", n.VLAN), vmfield.CheckNumber("mtu", n.MTU)
 		switch mac, err := net.ParseMAC(n.MAC); {
 		case err != nil || len(mac) != 6 || mac[0]&1 != 0 || isZero(mac):
 			return fmt.Errorf("%smac %.40q: expected a unicast address such as 02:12:34:56:78:9a", which, n.MAC)
 		case i > 0 && (Definition{MAC: d.MAC, MoreNICs: d.MoreNICs[:i-1]}).hasMAC(n.MAC):
 			return fmt.Errorf("%smac %s: another card of the VM has it", which, n.MAC)
-		case n.VLAN < 0 || n.VLAN > 4094:
-			return fmt.Errorf("%svlan %d: expected 1 to 4094, or none", which, n.VLAN)
-		case n.MTU != 0 && (n.MTU < minMTU || n.MTU > maxMTU):
-			return fmt.Errorf("%smtu %d: expected %d to %d, or none", which, n.MTU, minMTU, maxMTU)
+		case n.VLAN != 0 && badVLAN != nil:
+			return fmt.Errorf("%s%w, or none", which, badVLAN)
+		case n.MTU != 0 && badMTU != nil:
+			return fmt.Errorf("%s%w, or none", which, badMTU)
 		}
 	}
 	return nil
 }
 
 // maxAddresses is how many entries Definition.Addresses has at most.
-const maxAddresses = 64
+const maxAddresses = vmfield.MaxAddresses
 
 // filtered says that the definition has a field for the filter of the guest's frames.
 func (d Definition) filtered() bool { return d.Router || len(d.Addresses) > 0 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/iscsi"
+	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 // Offsets inside of the partition "duet", in bytes; see the package comment.
@@ -31,7 +32,7 @@ const (
 var slotAt = [2]uint64{1 << 20, 8 << 20}
 
 // MaxVMs is how many virtual machines a volume holds: each has an arbiter block.
-const MaxVMs = 64
+const MaxVMs = vmfield.Slots
 
 const (
 	superblockMagic = "DUETVOL\x00"

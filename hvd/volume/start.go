@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 // Start says when a VM starts that comes back by itself, as after a power cut. Times are texts such as "30s" or "5m".
@@ -20,13 +22,11 @@ type Start struct {
 
 const (
 	// MaxAfter is how many VMs one may wait for.
-	MaxAfter = 16
+	MaxAfter = vmfield.MaxAfter
 	// DefaultTimeout is Start.Timeout where none is given.
 	DefaultTimeout = 5 * time.Minute
 	// HungAfter is for how long a guest shows no sign of life until it counts as hung, and so the least RestartHung.
-	HungAfter = time.Minute
-
-	longestTime = 24 * time.Hour // of all times in a definition
+	HungAfter = vmfield.HungSeconds * time.Second
 )
 
 // After names the VMs that are to be up before this one.
@@ -97,20 +97,18 @@ func (d Definition) checkStart() error {
 			return fmt.Errorf("start.after: %s can't start after itself", name)
 		}
 	}
-	for _, t := range []struct {
-		field, text, example string
-		least                time.Duration
-	}{
-		{"start.delay", s.Delay, "30s", 0}, {"start.timeout", s.Timeout, "5m", time.Second}, {"restart_hung", d.RestartHung, "2m", HungAfter},
+	for _, t := range []struct{ field, text, example string }{
+		{"start.delay", s.Delay, "30s"}, {"start.timeout", s.Timeout, "5m"}, {"restart_hung", d.RestartHung, "2m"},
 	} {
-		if is, err := time.ParseDuration(t.text); t.text != "" && (err != nil || is < t.least || is > longestTime) {
-			return fmt.Errorf("%s %.40q: expected a time with its unit, from %.0fs to %.0fh, such as %s", t.field, t.text, t.least.Seconds(), longestTime.Hours(), t.example)
+		f := vmfield.Find(t.field)
+		if is, err := time.ParseDuration(t.text); t.text != "" && (err != nil || is.Seconds() < float64(f.Min) || is.Seconds() > float64(f.Max)) {
+			return fmt.Errorf("%s %.40q: expected a time with its unit, from %s, such as %s", t.field, t.text, f.Values(), t.example)
 		}
 	}
 	address, err := netip.ParseAddr(d.UpAddress)
 	switch {
-	case d.UpPort < 0 || d.UpPort > 65535:
-		return fmt.Errorf("up_port %d: expected a TCP port, 1 to 65535", d.UpPort)
+	case d.UpPort != 0 && vmfield.CheckNumber("up_port", d.UpPort) != nil:
+		return fmt.Errorf("up_port %d: expected a TCP port, %s", d.UpPort, vmfield.Find("up_port").Values())
 	case d.UpAddress == "":
 	case err != nil || !address.IsGlobalUnicast() || address.Zone() != "":
 		return fmt.Errorf("up_address %.60q: expected the guest's IP address, such as 192.0.2.20", d.UpAddress)
