@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/vmimport"
 	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
 )
@@ -73,18 +74,13 @@ func insertCD(ctx context.Context, e env, vm, what string, checked func() error)
 	if err := checked(); err != nil {
 		return err
 	}
-	disk, err := makeDrive(ctx, e, vm, diskSize(uint64(s.Size)))
+	disk, err := makeDrive(ctx, e, vm, vmimport.DiskSize(uint64(s.Size)))
 	if err != nil {
 		return err
 	}
-	in := &source{Reader: whole, ctx: ctx}
-	p := e.watch("the CD of VM " + vm)
-	_, err = sendMissing(ctx, e, vm, disk, &counter{Reader: in, size: s.Size, progress: p, after: "all is sent, and the host writes the rest"}, 0, true)
-	p.end()
-	if own := in.err.Load(); err != nil && own != nil {
-		err = fmt.Errorf("%s: %w", path, *own)
-	}
-	if err != nil {
+	im := e.importer(vm, path)
+	im.Filled = func(api.Disk, int64) {}
+	if err := im.Send(ctx, disk, whole, s.Size); err != nil {
 		return fmt.Errorf("%w; the CD isn't complete: duet vm cd with the same file resumes, and duet vm cd %s --eject removes it", err, vm)
 	}
 	_, err = fmt.Fprintf(e.out, "VM %s has the CD in its drive, as disk %s; it starts from it if none of its other disks boots\n", vm, api.OneLine(disk))
@@ -143,7 +139,7 @@ func discard(f *os.File) {
 func makeDrive(ctx context.Context, e env, vm string, size uint64) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.timeout)
 	defer cancel()
-	disks, err := disksOf(ctx, e, vm)
+	disks, err := e.importHost().DisksOf(ctx, vm)
 	if err != nil {
 		return "", err
 	}
@@ -177,7 +173,7 @@ var ownCD = regexp.MustCompile(`^cd[0-9]*$`)
 
 // lossOfCD has a question only for a disk that somebody made the CD by cd=NAME: there may be no file of it.
 func lossOfCD(ctx context.Context, e env) (string, error) {
-	disks, err := disksOf(ctx, e, e.args[0])
+	disks, err := e.importHost().DisksOf(ctx, e.args[0])
 	for _, d := range disks {
 		if d.CD && !ownCD.MatchString(d.Name) {
 			return fmt.Sprintf("Disk %s of VM %s (%s) is its CD: its content will be lost.", d.Name, d.VM, sizeText(d.SizeBytes)), nil

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/duet-ft/duet/hvd/daemon/vmimport"
+	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 // object is one of JSON: a definition, a part of one, or a merge patch, in which nil returns a field to what Duet chooses. The host may know
@@ -24,62 +28,64 @@ type changes struct {
 }
 
 var (
-	cardFields  = []string{"mac", "vlan", "mtu"}
-	cloudFields = []string{"hostname", "ssh_keys", "user_data", "network"}
-	cardName    = regexp.MustCompile(`^nic([1-9][0-9]?)?$`)
+	cardFields = []string{"mac", "vlan", "mtu"}
+	cardName   = regexp.MustCompile(`^nic([1-9][0-9]?)?$`)
 )
 
 // parseChanges reads FIELD=VALUE, and the files that they name.
 func parseChanges(assignments []string) (c changes, err error) {
-	c = changes{cloud: object{}, start: object{}, cards: map[int]object{}}
-	var plain []string
+	c = changes{fields: object{}, cloud: object{}, start: object{}, cards: map[int]object{}}
 	for _, a := range assignments {
-		field, value, assigned := strings.Cut(a, "=")
-		field = strings.ToLower(strings.TrimSpace(field))
-		twice := false
-		switch card := cardName.FindStringSubmatch(field); {
-		case assigned && card != nil:
+		word, value, assigned := strings.Cut(a, "=")
+		if word = strings.ToLower(strings.TrimSpace(word)); word == "ram" {
+			word = "memory"
+		}
+		f, twice := vmfield.Find(word), false
+		parent, inner, nested := strings.Cut(f.Name, ".")
+		switch card := cardName.FindStringSubmatch(word); {
+		case !assigned || word == "":
+			err = fmt.Errorf("%w: %.60q: expected FIELD=VALUE, such as memory=4G", errUsage, a)
+		case card != nil:
 			n, _ := strconv.Atoi(card[1]) // 0 for "nic"
 			_, twice = c.cards[max(n, 1)]
-			c.cards[max(n, 1)], err = parseCard(field, value)
-		case assigned && slices.Contains(cloudFields, field):
-			_, twice = c.cloud[field]
-			c.cloud[field], err = cloudValue(field, value)
-		case assigned && startFields[field] != "":
-			_, twice = c.start[startFields[field]]
-			c.start[startFields[field]] = startValue(startFields[field], value)
+			c.cards[max(n, 1)], err = parseCard(word, value)
+		case nested && parent == "cloud_init":
+			_, twice = c.cloud[inner]
+			c.cloud[inner], err = cloudValue(inner, value)
+		case nested && parent == "start":
+			_, twice = c.start[inner]
+			c.start[inner] = typedValue(f, value)
 		default:
-			plain = append(plain, a)
+			_, twice = c.fields[f.Name]
+			word, c.fields[f.Name] = f.Name, typedValue(f, value)
+			if _, text := c.fields[f.Name].(string); text && f.Type == vmfield.Bool {
+				err = fmt.Errorf("%s=%.40s: expected yes or no", word, value)
+			}
 		}
 		if twice {
-			err = fmt.Errorf("%w: %s is given twice", errUsage, field)
+			err = fmt.Errorf("%w: %s is given twice", errUsage, word)
 		}
 		if err != nil {
 			return c, err
 		}
 	}
-	patch, err := assign(plain)
-	if err != nil {
-		return c, err
-	}
-	if err := json.Unmarshal(patch, &c.fields); err != nil {
-		return c, err
-	}
-	for field, value := range c.fields {
-		if text, ok := value.(string); ok {
-			c.fields[field] = typedValue(field, text)
-		}
-	}
 	return c, c.contradiction()
 }
 
-// typedValue is a value of a field that isn't a text. What is no such value stays a text, and the host says what it expects.
-func typedValue(field, text string) any {
-	var v any
+// typedValue is a field's value in JSON. What isn't of its type stays a text, and the host says
+// what it expects.
+func typedValue(f vmfield.Field, text string) (v any) {
+	if lower := strings.ToLower(text); f.Type == vmfield.Bool {
+		text = cmp.Or(map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}[lower], lower)
+	}
 	switch n, err := strconv.Atoi(strings.TrimSpace(text)); {
-	case (field == "vlan" || field == "mtu" || field == "up_port" || field == "cpus") && err == nil:
+	case text == "":
+		return nil
+	case f.Type == vmfield.List:
+		return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(` ,;[]"`, r) })
+	case f.Type == vmfield.Number && err == nil:
 		return n
-	case (field == "more_nics" || field == "cloud_init" || field == "start") && json.Unmarshal([]byte(text), &v) == nil:
+	case slices.Contains([]string{vmfield.Number, vmfield.Bool, vmfield.Object}, f.Type) && json.Unmarshal([]byte(text), &v) == nil:
 		return v
 	}
 	return text
@@ -124,9 +130,7 @@ func parseCard(name, text string) (object, error) {
 		if !ok || !slices.Contains(cardFields, field) {
 			return nil, fmt.Errorf("%w: %s: %.40q: expected new, nothing, or some of mac, vlan and mtu, such as %[2]s=vlan=30,mtu=9000", errUsage, name, part)
 		}
-		if card[field] = nil; value != "" {
-			card[field] = typedValue(field, value)
-		}
+		card[field] = typedValue(vmfield.Find(field), value)
 	}
 	return card, nil
 }
@@ -154,10 +158,10 @@ func (c changes) patchFor(ctx context.Context, e env, name string) ([]byte, erro
 func (c changes) patch(now object) (object, error) {
 	patch := object{}
 	maps.Copy(patch, c.fields)
-	if _, anew := c.fields["cloud_init"]; len(withoutNil(c.cloud)) > 0 || len(c.cloud) > 0 && now["cloud_init"] != nil && !anew {
+	if _, anew := c.fields["cloud_init"]; len(vmimport.WithoutNil(c.cloud)) > 0 || len(c.cloud) > 0 && now["cloud_init"] != nil && !anew {
 		cloud := maps.Clone(c.cloud) // which isn't made only to take something out of it: it would give the guest a further disk
-		for _, field := range cloudFields {
-			if anew && cloud[field] == nil {
+		for _, f := range vmfield.All {
+			if field, inCloud := strings.CutPrefix(f.Name, "cloud_init."); inCloud && anew && cloud[field] == nil {
 				cloud[field] = nil
 			}
 		}
@@ -188,11 +192,11 @@ func (c changes) patch(now object) (object, error) {
 
 // cardsOf are all network cards of a definition.
 func cardsOf(def object) []object {
-	cards := []object{withoutNil(object{"mac": def["mac"], "vlan": def["vlan"], "mtu": def["mtu"]})}
+	cards := []object{vmimport.WithoutNil(object{"mac": def["mac"], "vlan": def["vlan"], "mtu": def["mtu"]})}
 	more, _ := def["more_nics"].([]any)
 	for _, card := range more {
 		fields, _ := card.(object)
-		cards = append(cards, withoutNil(fields))
+		cards = append(cards, vmimport.WithoutNil(fields))
 	}
 	return cards
 }
@@ -211,25 +215,14 @@ func (c changes) changeCards(cards []object) ([]object, error) {
 		case n > len(cards)+1:
 			return nil, fmt.Errorf("nic%d: the VM's next network card is nic%d", n, len(cards)+1)
 		case n > had:
-			cards = append(cards, withoutNil(change))
+			cards = append(cards, vmimport.WithoutNil(change))
 		default:
 			maps.Copy(cards[n-1], change)
-			cards[n-1] = withoutNil(cards[n-1])
+			cards[n-1] = vmimport.WithoutNil(cards[n-1])
 		}
 	}
 	if cards = slices.DeleteFunc(cards, func(card object) bool { return card == nil }); len(cards) == 0 {
 		return nil, fmt.Errorf("a VM keeps one network card, and this would remove all %d", had)
 	}
 	return cards, nil
-}
-
-// withoutNil is a copy that has only the fields with a value.
-func withoutNil(o object) object {
-	kept := object{}
-	for field, value := range o {
-		if value != nil {
-			kept[field] = value
-		}
-	}
-	return kept
 }

@@ -51,6 +51,8 @@ func TestChanges(t *testing.T) {
 		{one, `start={"delay":"1s"}`, `{"start":{"delay":"1s"}}`},
 		{one, "start= start_delay=1s", "give start= or its single fields, not both"},
 		{one, "start_delay=1s start.delay=2s", "start.delay is given twice"},
+		{one, "no_freeze=On router=FALSE rtc=1 cid=7 later=1", `{"cid":7,"later":"1","no_freeze":true,"router":false,"rtc":"1"}`},
+		{one, "no_freeze=maybe", "expected yes or no"},
 		{one, "hostname=", `{}`},
 		{three, "hostname=", `{"cloud_init":{"hostname":null}}`},
 		{three, "cloud_init= hostname=", `{"cloud_init":null}`},
@@ -93,8 +95,8 @@ func TestCloudFiles(t *testing.T) {
 
 func TestNamesOfMemory(t *testing.T) {
 	for _, typed := range []string{"memory=4G", "RAM=4G", "memory_mib=4G"} {
-		if patch, err := assign([]string{typed}); err != nil || string(patch) != `{"memory_mib":"4G"}` {
-			t.Errorf("%s: %s, %v", typed, patch, err)
+		if patch := patchOf(t, "{}", typed); patch != `{"memory_mib":"4G"}` {
+			t.Errorf("%s: %s", typed, patch)
 		}
 	}
 }

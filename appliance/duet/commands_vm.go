@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+
+	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 func vmCommands() []command {
@@ -50,16 +52,17 @@ func definitionCommands() []command {
 		{
 			name: "vm set", args: "VM [FIELD=VALUE...]", short: "Change a VM's memory, processors, network cards, boot method and other settings",
 			long: "Without a FIELD it prints the VM's definition, in the form that duet vm create accepts. " +
-				"FIELD= without a value resets it to the default. Kernel arguments may change at any time, " +
-				"and apply at the guest's next start; the rest changes only while the VM is stopped.\n\n" +
-				"cpus=4 gives it four processors, of up to 8. Several are protected by checkpoints; " +
-				"a single one runs in lockstep, unless protection=checkpoints.\n\n" +
+				"FIELD= without a value resets it to the default. Lists have commas, and yes and no stand for true and false.\n\n" +
+				"These change only while the VM is stopped: " + settable(vmfield.WhileOff) +
+				"These apply at its next start: " + settable(vmfield.NextStart) +
+				"These apply at once: " + settable(vmfield.AtOnce) +
+				"memory counts MiB unless it has a unit. Several cpus are protected by checkpoints. " +
 				"boot=firmware starts the guest's own boot loader by UEFI, boot=bios by a BIOS. cpu=x86-64-v3 gives it AVX2. " +
 				"rtc=Europe/Berlin starts its clock in that local time, as Windows expects. " +
 				"nic2=vlan=30,mtu=9000,mac=ADDRESS changes the second network card or adds it, nic2=new adds a plain one, " +
 				"and nic2= removes it; nic is the first one. hostname=NAME, ssh_keys=@FILE, user_data=@FILE and network=@FILE " +
 				"are for cloud-init in the guest, and cloud_init= removes them all.\n\n" +
-				"These apply at once: start_after=db,dns, start_delay=30s and start_timeout=5m say when the VM starts after a power cut, " +
+				"start_after=db,dns, start_delay=30s and start_timeout=5m say when the VM starts after a power cut, " +
 				"up_port=5432 names the port that shows it is up, and restart_hung=2m restarts it when it hangs. " +
 				"no_freeze=yes keeps backups from freezing its file systems. " +
 				"addresses=192.0.2.20,192.0.2.32/28 lists those that the guest may send from, and router=yes lets it forward traffic for other addresses.",

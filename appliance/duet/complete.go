@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -10,18 +11,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 // completeLimit is how long a shell waits for the hosts.
 const completeLimit = 3 * time.Second
 
-// The fields of duet vm set and duet host set. A test compares them with the host's types, which
-// don't build on every system that duet runs on.
-const (
-	vmFields = `addresses boot cd cloud_init cmdline cpu cpus hostname kernel mac memory mtu network nic nic2 no_freeze output
-		protection restart_hung router rtc ssh_keys start_after start_delay start_timeout unprotected up_address up_port
-		user_data vlan`
-	hostFields = `alerts.after_minutes alerts.ca alerts.heartbeat.interval_s alerts.heartbeat.url
+// hostFields are those of duet host set. A test compares them with the host's types, which don't
+// build on every system that duet runs on.
+const hostFields = `alerts.after_minutes alerts.ca alerts.heartbeat.interval_s alerts.heartbeat.url
 		alerts.mail.from alerts.mail.password alerts.mail.security alerts.mail.server alerts.mail.to
 		alerts.mail.user alerts.syslog.server alerts.syslog.transport alerts.webhook.url
 		backup.access_key backup.at backup.ca backup.encrypt backup.exclude backup.host_key
@@ -32,13 +30,18 @@ const (
 		static.gateway6 storage syslog.fingerprint syslog.server token update_key ups.name
 		ups.password ups.server ups.user vlan volume.digests volume.lun volume.portal volume.portal2
 		volume.secret volume.target volume.target_secret volume.target_user volume.user`
-)
 
 // fieldWords returns a command's fields, each with its "=". A secret has none, so that duet asks
 // for
 // it, and it stays out of the shell's history.
 func fieldWords(path string) []string {
-	words := strings.Fields(vmFields)
+	words := []string{"nic", "nic2"}
+	for _, f := range vmfield.All {
+		if f.Change != vmfield.Never {
+			words = append(words, cmp.Or(f.Word, f.Name))
+		}
+	}
+	slices.Sort(words)
 	if path == "duet host set" {
 		words = strings.Fields(hostFields)
 	}

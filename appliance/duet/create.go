@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/vmimport"
 )
 
 // create defines a VM by flags and fields, or without any from a file.
@@ -27,7 +27,7 @@ func create(ctx context.Context, e env) error {
 		defer cancel()
 		v, err := e.client.Create(ctx, def)
 		if err != nil {
-			return withoutPlace(err)
+			return vmimport.WithoutPlace(err)
 		}
 		return e.created(v)
 	}
@@ -56,7 +56,7 @@ func create(ctx context.Context, e env) error {
 
 func createFromFile(ctx context.Context, e env) error {
 	text, err := readDefinition(e, e.args[0])
-	if errors.Is(err, os.ErrNotExist) && vmName(e.args[0]) == e.args[0] {
+	if errors.Is(err, os.ErrNotExist) && vmimport.Name(e.args[0]) == e.args[0] {
 		return fmt.Errorf("%w; without a file it is duet vm create %s --disk SIZE", err, e.args[0])
 	}
 	if err != nil {
@@ -84,17 +84,17 @@ func definitionOf(e env, name string) (object, error) {
 	if len(specs) == 0 {
 		return nil, e.misuse("--disk SIZE is missing")
 	}
-	var disks []plannedDisk
+	var disks []vmimport.Disk
 	for i, spec := range specs {
 		disk, size, named := strings.Cut(spec, "=")
 		if !named {
-			disk, size = cmp.Or(map[int]string{0: "root"}[i], fmt.Sprint("disk", i+1)), spec
+			disk, size = vmimport.DiskName(i), spec
 		}
 		n, err := parseSize(size)
 		if err != nil {
 			return nil, err
 		}
-		disks = append(disks, plannedDisk{Name: strings.TrimSpace(disk), SizeBytes: n})
+		disks = append(disks, vmimport.Disk{Name: strings.TrimSpace(disk), SizeBytes: n})
 	}
 	c, err := parseChanges(e.args[1:])
 	if err != nil {
@@ -113,18 +113,8 @@ func definitionOf(e env, name string) (object, error) {
 		fields["boot"] = firmware
 	}
 	def := object{"name": name, "memory_mib": e.text("memory"), "disks": disks}
-	maps.Copy(def, withoutNil(fields))
+	maps.Copy(def, vmimport.WithoutNil(fields))
 	return def, nil
-}
-
-// withoutPlace takes the line and column out of a refusal: the user has written no JSON.
-func withoutPlace(err error) error {
-	if refused := (*api.Error)(nil); errors.As(err, &refused) {
-		plain := *refused
-		plain.Line = place.ReplaceAllString(refused.Line, "")
-		return &plain
-	}
-	return err
 }
 
 func rename(ctx context.Context, e env) error {

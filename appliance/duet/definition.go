@@ -1,16 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/vmimport"
 	"github.com/duet-ft/duet/hvd/settings"
+	"github.com/duet-ft/duet/hvd/volume/vmfield"
 )
 
 // maxDefinition is the size of the largest definition, in bytes; the host takes no larger one.
@@ -72,7 +74,7 @@ func set(ctx context.Context, e env) error {
 	def, err := e.client.Redefine(ctx, name, patch)
 	if err != nil {
 		if file == "" {
-			return withoutPlace(err)
+			return vmimport.WithoutPlace(err)
 		}
 		return err
 	}
@@ -101,9 +103,9 @@ func countsFrom(patch []byte) string {
 	var fields map[string]any
 	_ = json.Unmarshal(patch, &fields) // the host has taken it
 	var atOnce []string
-	for _, name := range []string{"unprotected", "start", "up_port", "up_address", "restart_hung", "no_freeze", "router", "addresses"} {
-		if _, changed := fields[name]; changed {
-			atOnce = append(atOnce, name)
+	for _, f := range vmfield.All {
+		if _, changed := fields[f.Name]; changed && f.Change == vmfield.AtOnce {
+			atOnce = append(atOnce, f.Name)
 		}
 	}
 	switch len(atOnce) {
@@ -113,53 +115,6 @@ func countsFrom(patch []byte) string {
 		return ""
 	}
 	return ": the new value of " + strings.Join(atOnce, " and ") + " counts at once, and the rest from the VM's next start on"
-}
-
-// place is where in a file a mistake is.
-var place = regexp.MustCompile(`invalid VM definition: (line \d+, column \d+: )?`)
-
-// assign makes a JSON merge patch of FIELD=VALUE.
-func assign(assignments []string) ([]byte, error) {
-	patch := map[string]any{}
-	for _, a := range assignments {
-		field, value, ok := strings.Cut(a, "=")
-		if field = strings.ToLower(strings.TrimSpace(field)); field == "memory" || field == "ram" {
-			field = "memory_mib"
-		}
-		if !ok || field == "" {
-			return nil, fmt.Errorf("%w: %.60q: expected FIELD=VALUE, such as memory=4G", errUsage, a)
-		}
-		if _, twice := patch[field]; twice {
-			return nil, fmt.Errorf("%w: %s is given twice", errUsage, field)
-		}
-		patch[field] = fieldValue(field, value)
-		if _, text := patch[field].(string); text && (field == "unprotected" || field == "router" || field == "no_freeze") {
-			return nil, fmt.Errorf("%s=%.40s: expected yes or no", field, value)
-		}
-	}
-	return json.Marshal(patch)
-}
-
-// fieldValue is a field's value in JSON. Sizes may be texts there.
-func fieldValue(field, value string) any {
-	if value == "" {
-		return nil
-	}
-	switch field {
-	case "addresses":
-		return strings.FieldsFunc(value, func(r rune) bool { return strings.ContainsRune(` ,;[]"`, r) })
-	case "unprotected", "router", "no_freeze":
-		if yes, ok := map[string]bool{"yes": true, "on": true, "no": false, "off": false}[strings.ToLower(value)]; ok {
-			return yes
-		}
-		value = strings.ToLower(value)
-		fallthrough
-	case "cid", "slot", "disks":
-		if json.Valid([]byte(value)) {
-			return json.RawMessage(value)
-		}
-	}
-	return value
 }
 
 // showMachine prints what a VM is made of.
@@ -173,23 +128,39 @@ func showMachine(w io.Writer, v api.VM) {
 			row(w, "virtual disk "+api.OneLine(d.Name), "%s, %s", sizeText(d.SizeBytes), diskState(d))
 		}
 	}
-	row(w, "processor", "%s", v.CPU)
-	if v.CPUs > 0 { // an older host doesn't tell
-		row(w, "vCPUs", "%d", v.CPUs)
+	var fields object
+	text, _ := json.Marshal(v) // it came from JSON
+	_ = json.Unmarshal(text, &fields)
+	if v.RouterUndecided && !v.Router {
+		fields["router"] = fmt.Sprintf("undecided, which counts as yes: duet vm set %s router=yes, or router=no", v.Name)
 	}
-	row(w, "protection", "%s", v.Protection)
-	row(w, "MAC address", "%s", v.MAC)
-	if v.Router {
-		row(w, "router", "yes")
-	} else if v.RouterUndecided {
-		row(w, "router", "undecided, which counts as yes: duet vm set %s router=yes, or router=no", v.Name)
+	for _, f := range vmfield.All {
+		name, inner, _ := strings.Cut(f.Name, ".")
+		value := fields[name]
+		if parent, ok := value.(object); ok {
+			value = parent[inner]
+		}
+		switch {
+		case value == nil || f.Row == "":
+		case value == true:
+			row(w, f.Row, "yes")
+		case f.Type == vmfield.List:
+			row(w, f.Row, "%s", strings.ReplaceAll(strings.Trim(fmt.Sprint(value), "[]"), " ", ", "))
+		default:
+			row(w, f.Row, "%v", value)
+		}
 	}
-	if v.Addresses != nil {
-		row(w, "own IP addresses", "%s", strings.Join(*v.Addresses, ", "))
+}
+
+// settable lists the fields with that kind of change, for the help.
+func settable(change string) string {
+	var list []string
+	for _, f := range vmfield.All {
+		if f.Change == change {
+			list = append(list, fmt.Sprintf("%s (%s)", cmp.Or(f.Word, f.Name), f.Values()))
+		}
 	}
-	row(w, "boots by", "%s", v.Boot)
-	row(w, "kernel arguments", "%s", v.Cmdline)
-	row(w, "kernel", "%s", v.Kernel)
+	return listed(list) + ".\n\n"
 }
 
 // diskState is a disk's state, the progress of its job, and its kind unless that is the usual one.

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -34,18 +33,7 @@ func showDisks(ctx context.Context, e env) error {
 	})
 }
 
-// sizeText is a size as parseSize takes it, in the largest unit that it is a multiple of.
-func sizeText(n uint64) string {
-	for _, u := range []struct {
-		name  string
-		shift int
-	}{{"T", 40}, {"G", 30}, {"M", 20}, {"K", 10}} {
-		if n>>u.shift > 0 && n&(1<<u.shift-1) == 0 {
-			return fmt.Sprintf("%d%s", n>>u.shift, u.name)
-		}
-	}
-	return strconv.FormatUint(n, 10)
-}
+var sizeText = settings.SizeText
 
 // parseSize takes a number of bytes, or of KiB to TiB with K, M, G or T behind it.
 func parseSize(s string) (uint64, error) {

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/vmimport"
 	"github.com/duet-ft/duet/hvd/diskimage"
 )
 
@@ -237,7 +238,7 @@ func TestImport(t *testing.T) {
 func TestImportVMWaits(t *testing.T) {
 	h := &host{doing: "importing"}
 	err := run(t.Context(), append(serve(t, h).flags(), "vm", "import", "-", "db", "size=1M"), strings.NewReader("\xeb\x00"), io.Discard, io.Discard)
-	if !errors.Is(err, errOtherVM) || h.looks != 3 {
+	if !errors.Is(err, vmimport.ErrOtherVM) || h.looks != 2 {
 		t.Errorf("%v, after %d looks", err, h.looks)
 	}
 }

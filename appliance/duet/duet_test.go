@@ -222,9 +222,6 @@ func (h *host) VM(_ context.Context, name string) (api.VM, error) {
 }
 
 func (h *host) Create(_ context.Context, definition []byte) (api.VM, error) {
-	if h.older && bytes.Contains(definition, []byte(`"state"`)) {
-		return api.VM{}, api.Errorf(http.StatusBadRequest, "invalid VM definition: a state is not known")
-	}
 	h.note("create " + string(definition))
 	return api.VM{Name: "new"}, nil
 }

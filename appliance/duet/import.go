@@ -1,25 +1,18 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"net/http"
-	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 
 	"github.com/spf13/pflag"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/diskimage"
+	"github.com/duet-ft/duet/hvd/daemon/vmimport"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
-	"github.com/duet-ft/duet/hvd/diskimage/pieces"
 )
 
 func importDisk(ctx context.Context, e env) error {
@@ -46,108 +39,60 @@ func importDisk(ctx context.Context, e env) error {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 	}
-	return putImage(ctx, e, vm, disk, path, image)
-}
-
-// putImage makes an image that is open a disk's content. path names the image in errors.
-func putImage(ctx context.Context, e env, vm, disk, path string, image *formats.Image) error {
-	if image.Note != "" {
-		fmt.Fprintln(e.notes, api.OneLine(image.Note))
-	}
-	s, err := image.Sample()
-	if err == nil {
-		if err := checkImage(ctx, e, vm, disk, s); err != nil {
-			return err
-		}
-		err = verifyImage(ctx, e, image)
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	in := &source{Reader: image.Reader(), ctx: ctx}
-	// The host gets raw bytes, and can't tell that these came out of a disk's file.
-	vouched := image.Decoded() && !diskimage.HasHeader(s.Head)
-	if err := sendImage(ctx, e, vm, disk, in, image.Size, image.SectorSize(), vouched); err != nil {
-		if own := in.err.Load(); own != nil {
-			return fmt.Errorf("%s: %w; disk %s has only a part of what belongs on it now", path, *own, disk)
-		}
-		return err
-	}
-	image.Finish()
-	return nil
-}
-
-// verifyImage checks an image before it is sent. With a manifest that reads all of its files.
-func verifyImage(ctx context.Context, e env, image *formats.Image) error {
-	p := e.watch("the image's checksum")
-	defer p.end()
-	if err := image.Verify(func(done, total int64) error {
-		p.count(done, total)
-		return ctx.Err()
-	}); err != nil {
-		return err
-	}
-	return image.Check()
-}
-
-// source is an image that is being sent. It keeps its own error, which the client would blame the host for.
-type source struct {
-	io.Reader
-	ctx context.Context
-	err atomic.Pointer[error]
-}
-
-// Read implements io.Reader.
-func (s *source) Read(p []byte) (int, error) {
-	n, err := s.Reader.Read(p)
-	if errors.Is(err, io.EOF) && s.ctx.Err() != nil { // Ctrl-C ends the writer of a pipe, too
-		return n, s.ctx.Err()
-	}
-	if errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, pieces.ErrDamaged) {
-		err = pieces.Damaged("it ends too early")
-	}
-	if err != nil && !errors.Is(err, io.EOF) {
-		s.err.Store(&err)
-	}
-	return n, err
+	return e.importer(vm, path).Put(ctx, disk, image, image.Size)
 }
 
 // importAsIs sends a file without a look at what it is.
 func importAsIs(ctx context.Context, e env, vm, disk, path string) error {
 	if path == "-" {
-		return sendImage(ctx, e, vm, disk, e.in, -1, 0, true)
+		return e.importer(vm, fromInput).Send(ctx, disk, e.in, -1)
 	}
 	image, err := formats.OpenAsIs(path)
 	if err != nil {
 		return err
 	}
 	defer image.Close()
-	return sendImage(ctx, e, vm, disk, image.Reader(), image.Size, 0, true)
+	return e.importer(vm, path).Send(ctx, disk, image.Reader(), image.Size)
 }
 
-// sendImage makes an image of size bytes, or -1, the content of a disk. sectorBytes is what the
-// image tells of its sectors, or 0.
-func sendImage(ctx context.Context, e env, vm, disk string, image io.Reader, size int64, sectorBytes int, anyFile bool) error {
-	p := e.watch(fmt.Sprintf("disk %s of VM %s", disk, vm))
-	c := &counter{Reader: image, size: size, progress: p, after: "all is sent, and the host writes the rest"}
-	d, err := sendMissing(ctx, e, vm, disk, c, cmp.Or(e.sectorBytes(), sectorBytes), anyFile)
-	p.end()
-	if err != nil {
-		return err
+func (e env) importHost() vmimport.Host {
+	c := e.client
+	return vmimport.Host{
+		Create: c.CreateText, Redefine: c.Redefine, Disks: c.Disks, GrowDisk: c.GrowDisk, CheckImage: c.CheckImage,
+		Import: c.ImportWithSectors, ImportRest: c.ImportRest, Sums: c.Sums, Timeout: e.timeout,
 	}
-	if d.Note != "" {
-		fmt.Fprintln(e.notes, api.OneLine(d.Note))
+}
+
+// importer fills disks of a VM from the file at path, and reports on the terminal.
+func (e env) importer(vm, path string) vmimport.Import {
+	im := vmimport.Import{Host: e.importHost(), Note: e.note}
+	im.Name, im.Path, im.SectorBytes = vm, path, e.sectorBytes()
+	im.Watch = func(disk, doing string) (func(done, total int64), func()) {
+		p := e.watch(fmt.Sprintf("disk %s of VM %s", disk, vm))
+		p.say(doing)
+		return func(done, total int64) {
+			if p.count(done, total); doing == "" && done == total {
+				p.say("all is sent, and the host writes the rest")
+			}
+		}, p.end
 	}
-	if _, err = fmt.Fprintf(e.out, "disk %s of VM %s holds the image, %d bytes\n", disk, vm, c.n); err != nil {
-		return err
+	im.Filled = func(d api.Disk, n int64) {
+		if n < 0 {
+			fmt.Fprintf(e.out, "disk %s of VM %s holds the image already\n", d.Name, vm)
+			return
+		}
+		if d.Note != "" {
+			e.note("%s", d.Note)
+		}
+		fmt.Fprintf(e.out, "disk %s of VM %s holds the image, %d bytes\n", api.OneLine(d.Name), vm, n)
+		if d.SectorBytes > 512 {
+			e.note("disk %s has sectors of %d bytes", d.Name, d.SectorBytes)
+		}
+		for _, f := range d.Findings {
+			e.note("%s. %s", f.Text, f.Cure)
+		}
 	}
-	if d.SectorBytes > 512 {
-		e.note("disk %s has sectors of %d bytes", disk, d.SectorBytes)
-	}
-	for _, f := range d.Findings {
-		fmt.Fprintln(e.notes, api.OneLine(f.Text+". "+mended(ctx, e, vm, f)))
-	}
-	return nil
+	return im
 }
 
 // sectorFlag is the value of --sector-size.
@@ -170,42 +115,8 @@ func (s *sectorFlag) Set(text string) error {
 
 // sectorBytes is what --sector-size says, or 0.
 func (e env) sectorBytes() int {
-	n, _ := strconv.Atoi(e.text("sector-size")) // it is a sectorFlag
+	n, _ := e.flags.GetInt("sector-size") // 0 for a command without it
 	return n
-}
-
-// mended cures a finding if the user has said so, and returns what is to be said of its cure.
-func mended(ctx context.Context, e env, vm string, f api.DiskFinding) string {
-	if len(f.Mend) == 0 || e.mends == nil || !e.mends(f) {
-		return f.Cure
-	}
-	ctx, cancel := context.WithTimeout(ctx, e.timeout)
-	defer cancel()
-	patch, _ := json.Marshal(f.Mend) // texts
-	if _, err := e.client.Redefine(ctx, vm, patch); err != nil {
-		return fmt.Sprintf("The fix failed: %s. %s", place.ReplaceAllString(err.Error(), ""), f.Cure)
-	}
-	line := "Fixed:"
-	for _, field := range slices.Sorted(maps.Keys(f.Mend)) {
-		line += fmt.Sprintf(" %s=%q", field, f.Mend[field])
-	}
-	if f.Mend["mac"] != "" {
-		line += ". Leave the old server off"
-	}
-	return line
-}
-
-// checkImage asks the host whether a disk takes an image, before that is sent.
-func checkImage(ctx context.Context, e env, vm, disk string, s diskimage.Sample) error {
-	found, err := e.client.CheckImage(ctx, vm, disk, s)
-	var refused *api.Error
-	if errors.As(err, &refused) && refused.Status == http.StatusNotFound {
-		return nil // a host of an older release can't tell; of what isn't there the import tells
-	}
-	if found.Note != "" {
-		fmt.Fprintln(e.notes, api.OneLine(found.Note))
-	}
-	return err
 }
 
 // spool copies what comes by a pipe into a file, and shows how far that is. When ctx ends, the copying goes on: the program is about to end then, too.

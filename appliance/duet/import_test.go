@@ -74,13 +74,3 @@ func TestImportOfDamagedImage(t *testing.T) {
 		t.Error(err)
 	}
 }
-
-// TestImportVMOnOlderHost has a host that knows no disks which wait for an image.
-func TestImportVMOnOlderHost(t *testing.T) {
-	h := &host{older: true}
-	err := run(t.Context(), append(serve(t, h).flags(), "vm", "import", "-", "mail", "size=1M"), strings.NewReader("\xeb\x00"), io.Discard, io.Discard)
-	want := `create {"disks":[{"name":"root","size_bytes":1048576}],"memory_mib":2048,"name":"mail"}; import disk root of mail, -1 bytes: "\xeb\x00"`
-	if got := strings.Join(h.asked, "; "); err != nil || got != want {
-		t.Errorf("%v; the host was asked for %s", err, got)
-	}
-}

@@ -30,14 +30,12 @@ func TestImportedCPUs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, err := makePlan(ovf.Machine{Processors: c.had}, "db.ova", w)
+		p, err := w.plan(ovf.Machine{Processors: c.had}, c.host, "db.ova")
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.notes = nil
-		p.giveCPUs(c.host)
-		notes := strings.Join(p.notes, "\n")
-		if got := fmt.Sprint(p.definition(true)["cpus"]); got != c.cpus || !strings.Contains(notes, c.note) || (notes == "") != (c.note == "") {
+		notes := strings.Join(p.Notes[2:], "\n") // after those on memory and MAC address
+		if got := fmt.Sprint(p.Definition()["cpus"]); got != c.cpus || !strings.Contains(notes, c.note) || (notes == "") != (c.note == "") {
 			t.Errorf("%d processors, %q: cpus %s, notes %q", c.had, c.args, got, notes)
 		}
 	}

@@ -25,8 +25,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/duet-ft/duet/hvd/api"
 	"github.com/spf13/pflag"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
 
 func main() {
@@ -63,8 +64,6 @@ type env struct {
 	timeout  time.Duration
 	json     bool // print what the API has answered
 	yes      bool // don't ask
-
-	mends func(api.DiskFinding) bool // whether an import is to cure a finding; nil: none
 }
 
 // arg returns an optional argument, or "".

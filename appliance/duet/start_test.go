@@ -23,8 +23,12 @@ func TestSaysWhatItWaitsFor(t *testing.T) {
 		}
 	}
 	var out strings.Builder
-	showStart(&out, api.VM{Start: &api.Start{After: []string{"dns", "mail"}, Delay: "30s"}, UpPort: 22, Address: "192.0.2.20", RestartHung: "2m"})
-	if want := "starts after\tdns, mail\nstart delay\t30s\ncounts as up\tby port 22 at 192.0.2.20\nif it hangs\tit is restarted after 2m\n"; out.String() != want {
+	v := api.VM{Start: &api.Start{After: []string{"dns", "mail"}, Delay: "30s"}, UpPort: 22, Address: "192.0.2.20", RestartHung: "2m"}
+	v.RTC, v.NoFreeze = "Europe/Berlin", true
+	showMachine(&out, v)
+	showStart(&out, v)
+	if want := "RTC time zone\tEurope/Berlin\nstarts after\tdns, mail\nstart delay\t30s\nno freeze for backups\tyes\n" +
+		"counts as up\tby port 22 at 192.0.2.20\nif it hangs\tit is restarted after 2m\n"; out.String() != want {
 		t.Errorf("%q", out.String())
 	}
 }

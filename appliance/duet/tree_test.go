@@ -13,12 +13,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/tier"
-	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 )
 
 // duet runs a command line, and returns its standard output.
@@ -202,8 +203,8 @@ func TestCompletedFields(t *testing.T) {
 			t.Errorf("%s: %v", word, err)
 		}
 	}
-	if got := strings.Join(left, " "); got != "name uuid slot more_nics cid disks start" { // fixed, or set by other words
-		t.Errorf("vmFields lacks %s", got)
+	if got := strings.Join(left, " "); got != "name uuid slot disks" { // fixed, or set by other words
+		t.Errorf("completion lacks %s", got)
 	}
 }
 

@@ -12,6 +12,15 @@ type ImportRequest struct {
 	// VM, which is stopped, gets the images on these of its Disks, in their order. Without it the host only looks at them.
 	VM    string   `json:"vm,omitempty"`
 	Disks []string `json:"disks,omitempty"`
+	// Create has the host define VM and fill all its disks, or resume such an import.
+	Create *ImportOptions `json:"create,omitempty"`
+}
+
+// ImportOptions are the user's changes to the plan of an import.
+type ImportOptions struct {
+	Patch     map[string]any `json:"patch,omitempty"`      // a merge patch of the definition
+	SizeBytes uint64         `json:"size_bytes,omitempty"` // of the first disk
+	Fix       bool           `json:"fix,omitempty"`        // apply the patches of findings
 }
 
 // ImportFile is a file of the client's.
@@ -61,6 +70,9 @@ type ImportFound struct {
 	BIOS bool `json:"bios,omitempty"`
 	// LeftOut names what the VM had and the import doesn't take, a phrase for each.
 	LeftOut []string `json:"left_out,omitempty"`
+	// Plan is the definition that an import would give it, and Notes explain that.
+	Plan  map[string]any `json:"plan,omitempty"`
+	Notes []string       `json:"notes,omitempty"`
 }
 
 // ImportDisk is a disk of such a VM.

@@ -148,6 +148,8 @@ func (x *importing) talk(t *testing.T, r api.ImportRequest, names ...string) (st
 		step = api.ImportStep{}
 		if err = wsjson.Read(ctx, c, &step); step.Read != nil {
 			err = c.Write(ctx, websocket.MessageBinary, files[step.Read.File][step.Read.At:][:step.Read.Bytes])
+		} else if step.Filled != nil {
+			x.filled = *step.Filled
 		}
 	}
 	if err != nil {

@@ -46,6 +46,7 @@ type importing struct {
 	address    string
 	env        []string
 	root, data []byte
+	filled     api.Disk // the last one that talk has heard of
 }
 
 func newImporting(t *testing.T) *importing {
@@ -268,4 +269,29 @@ func TestResumeRefused(t *testing.T) {
 	if root, data := h.ready(t, c, "db", "root"), h.ready(t, c, "db", "data"); root.State != "ready" || data.State != volume.DiskPartial {
 		t.Errorf("the disks are %+v and %+v", root, data)
 	}
+}
+
+// TestWebImportResumes has an import on /v1/import stop before its second disk and the CLI's within
+// it. /v1/import then completes the VM.
+func TestWebImportResumes(t *testing.T) {
+	tier.In(t, "slow")
+	x := newImporting(t)
+	if f := x.talk(t, api.ImportRequest{}, "vm.ova").Found; f == nil || f.Plan["name"] != "mail-server" || f.Plan["boot"] != "bios" {
+		t.Fatalf("found %+v", f)
+	}
+	imagetest.Run(t, x.dir, "gzip -1 lacking.ova")
+	r := api.ImportRequest{VM: "mail-server", Create: &api.ImportOptions{}}
+	if step := x.talk(t, r, "lacking.ova.gz"); !strings.Contains(step.Error, "data.raw.gz") || x.atRest(t, r.VM) {
+		t.Fatalf("without the second disk: %+v", step)
+	}
+	x.run(t, "duet vm import - <cut.ova", 1, "disk root of VM mail-server holds the image already")
+	r.Create.Patch = map[string]any{"memory_mib": 80}
+	if step := x.talk(t, r, "vm.ova"); step.Found == nil || !strings.Contains(x.filled.Note, "has the image's first 16M already") {
+		t.Fatalf("%+v after %+v", step, x.filled)
+	}
+	x.run(t, "duet vm set mail-server", 0, `"memory_mib": 80`, "00:50:56:01:02:03")
+	if step := x.talk(t, r, "vm.ova"); !strings.Contains(step.Error, "there is a VM mail-server already") {
+		t.Errorf("onto a complete VM: %+v", step)
+	}
+	x.holds(t, r.VM, x.root, x.data, nil)
 }

@@ -58,3 +58,16 @@ func size(s string, unit uint64) (uint64, error) {
 func notSize(s string) error {
 	return fmt.Errorf("%q is no size: write a whole number, or one with K, M, G or T behind it, such as 20G", short(s))
 }
+
+// SizeText writes a number of bytes as Size reads it.
+func SizeText(n uint64) string {
+	for _, u := range []struct {
+		name  string
+		shift int
+	}{{"T", 40}, {"G", 30}, {"M", 20}, {"K", 10}} {
+		if n>>u.shift > 0 && n&(1<<u.shift-1) == 0 {
+			return fmt.Sprintf("%d%s", n>>u.shift, u.name)
+		}
+	}
+	return strconv.FormatUint(n, 10)
+}

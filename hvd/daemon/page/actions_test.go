@@ -85,7 +85,7 @@ func TestCreateWithISO(t *testing.T) {
 	b.picture("create-iso")
 	b.press("dialog", "Create")
 	b.see("dialog", "lab is created, with the CD in its drive.")
-	b.tells(`create {"name":"lab","memory_mib":2048,"disks":[{"name":"root","size_bytes":21474836480}],"boot":"firmware"}, ` +
+	b.tells(`create {"name":"lab","disks":[{"name":"root","size_bytes":21474836480}],"memory_mib":2048,"boot":"firmware"}, ` +
 		`add disk cd of 3145728 bytes to lab, change lab by {"cd":"cd"}, image of 3145728 bytes for disk cd of lab, <nil>`)
 	b.press("dialog", "Close")
 

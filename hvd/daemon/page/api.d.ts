@@ -39,7 +39,6 @@ type VMBackups = API.VMBackups;
 type VMHistory = API.History;
 type Room = Partial<API.Report>;
 type Settings = Omit<API.Settings, 'fields'> & { fields: Fields };
-type Upkeep = Pick<Definition, 'start' | 'up_port' | 'up_address' | 'restart_hung' | 'no_freeze'>;
 
 /** State is one of api.State..., or 'off' for a VM that is meant to be. */
 type State = string;

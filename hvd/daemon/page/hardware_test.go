@@ -3,6 +3,7 @@ package page_test
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -79,19 +80,22 @@ func TestHardware(t *testing.T) {
 	b.logIn()
 	b.press("#page", "Create VM")
 	b.write("dialog [name=name]", "lab")
-	b.run("choose firmware", chromedp.SendKeys(chromedp.CSS("dialog [name=boot]"), "B"))
+	b.run("choose firmware", chromedp.SendKeys(chromedp.CSS("dialog [name=boot]"), "f"))
 	b.write("dialog [name=cpus]", "2")
 	b.holds("several vCPUs mean checkpoints", `document.querySelector("dialog [name=protection]:disabled")?.value === "checkpoints"`)
+	b.holds("limits are the table's", fmt.Sprintf(`document.querySelector("dialog [name=cpus]").max === "%d"`, volume.MaxCPUs))
+	b.write("dialog [name=rtc]", "Europe/Berlin")
 	b.press("dialog", "Network card")
 	b.press("dialog", "Add a network card")
-	b.write("dialog .nic:last-child [data-field=mtu]", "9000")
+	b.write("dialog .nic:last-child [name=mtu]", "9000")
 	b.press("dialog", "cloud-init")
 	b.tick()
 	b.write("dialog [name=ssh_keys]", "# mine\r\r ssh-a A\r")
 	b.picture("hardware")
 	b.press("dialog", "Create")
 	b.press("dialog", "Close")
-	b.tells(`create {"name":"lab","memory_mib":2048,"disks":[{"name":"root","size_bytes":21474836480}],"boot":"firmware","cpus":2,"more_nics":[{"mtu":9000}],"cloud_init":{"ssh_keys":["ssh-a A"]}}`)
+	b.tells(`create {"name":"lab","disks":[{"name":"root","size_bytes":21474836480}],"memory_mib":2048,"cpus":2,"boot":"firmware","rtc":"Europe/Berlin",` +
+		`"more_nics":[{"mtu":9000}],"cloud_init":{"ssh_keys":["ssh-a A"]}}`)
 
 	b.open("#/vms/training")
 	b.see("#vm", "MAC 02:00:00:00:00:02, VLAN 30")
@@ -114,7 +118,7 @@ func TestHardware(t *testing.T) {
 	b.run("choose checkpoints", chromedp.SendKeys(chromedp.CSS("dialog [name=protection]"), "C"))
 	b.press("dialog", "Save")
 	b.closed()
-	b.tells(`change training by {"cpus":null,"protection":"checkpoints"}`)
+	b.tells(`change training by {"cpus":1,"protection":"checkpoints"}`)
 	b.clean()
 }
 
@@ -186,7 +190,8 @@ func TestImport(t *testing.T) {
 		b.press("#page", "Import VM")
 		give()
 		b.press("dialog", "Inspect")
-		b.see("dialog", "It has one disk: 4 MiB. It can start by UEFI, so it gets firmware.")
+		b.see("dialog", "It has one disk: 4 MiB. The file doesn't tell the VM's memory. The")
+		b.see("dialog", "It boots by UEFI firmware, as its first disk has an EFI system partition.")
 		b.picture("bring")
 		cure, change := "Call its card eth0", ""
 		if name == "file" {
@@ -198,14 +203,14 @@ func TestImport(t *testing.T) {
 		b.see("dialog", "The guest starts without its network. "+cure)
 		b.press("dialog", "Close")
 		b.closed()
-		b.tells(fmt.Sprintf(`create {"name":%q,"memory_mib":2048,"disks":[{"name":"root","size_bytes":4194304,"state":"to-import"}],"boot":"firmware"}, `+
+		b.tells(fmt.Sprintf(`create {"boot":"firmware","disks":[{"name":"root","size_bytes":4194304,"state":"to-import"}],"memory_mib":2048,"name":%q}, `+
 			`image of 4194304 bytes for disk root of %[1]s, <nil>%s`, name, change))
 	}
 	c.change(func(f *status.Facts) { f.Host.MaxCPUs, f.Host.MaxCPUsWhy = 4, "host b has 4" })
 	b.press("#page", "Import VM")
 	b.write("dialog [name=url]", web.URL+"/db.ovf")
 	b.press("dialog", "Inspect")
-	b.see("dialog", "It had 6 processors, and has 4 here: host b has 4.")
+	b.see("dialog", "The VM had 6 processors, and has 4 here: host b has 4.")
 	b.holds("the form has them", `document.querySelector("dialog [name=cpus]").value === "4"`)
 	b.press("dialog", "Cancel")
 	b.closed()
@@ -220,7 +225,7 @@ func TestImport(t *testing.T) {
 	b.clean()
 }
 
-// TestImportBrokenOff: the host stops when the dialog is closed, and the VM that was begun goes.
+// TestImportBrokenOff: the host stops when the dialog is closed, and the same import resumes.
 func TestImportBrokenOff(t *testing.T) {
 	tier.In(t, "web-ui")
 	c := newClinic()
@@ -229,12 +234,38 @@ func TestImportBrokenOff(t *testing.T) {
 	b := start(t, c, addr, cert)
 	b.logIn()
 	b.press("#page", "Import VM")
-	b.choose("dialog [name=files]", 2<<20)
+	b.chooseFile("dialog [name=files]", halfImported)
 	b.press("dialog", "Inspect")
-	b.write("dialog [name=name]", "training")
+	b.see("dialog", "It has one disk")
 	b.press("dialog", "Import")
 	b.see("dialog .progress", "Disk root: 100 % of 2 MiB")
+	c.change(func(*status.Facts) {
+		c.cds = []api.Disk{{VM: "file", Name: "root", SizeBytes: 2 << 20, State: "partial"}}
+	})
 	b.press("dialog", "Cancel")
-	b.see("dialog", "You cancelled the import. Nothing of training is left.")
-	b.tells(`create {"name":"training","memory_mib":2048,"disks":[{"name":"root","size_bytes":2097152,"state":"to-import"}]}, the image was broken off, delete training`)
+	b.see("dialog", "You cancelled the import. file isn't complete: import the same files under that name to resume")
+	b.press("dialog", "Close")
+	b.closed()
+	b.press("#page", "Import VM")
+	b.chooseFile("dialog [name=files]", halfImported)
+	b.press("dialog", "Inspect")
+	b.see("dialog", "It has one disk")
+	b.press("dialog", "Import")
+	b.see("dialog", "file is imported.")
+	if told := c.told(); strings.Count(told, "create ") != 1 || !strings.Contains(told, "broken off") || !strings.HasSuffix(told, "1048576 bytes from 1048576 on") {
+		t.Errorf("the host was told: %s", told)
+	}
+}
+
+// halfImported is an image whose first half the clinic's partial disks hold.
+var halfImported = bytes.Repeat([]byte{0xeb, 1}, 1<<20)
+
+func (c *clinic) Sums(context.Context, string, string, int64) (api.DiskSums, error) {
+	return api.DiskSums{PieceBytes: 1 << 20, SHA256: []string{fmt.Sprintf("%x", sha256.Sum256(halfImported[:1<<20])), "another"}}, nil
+}
+
+func (c *clinic) ResumeImport(_ context.Context, vm, disk string, from int64, rest io.Reader) (api.Disk, error) {
+	n, err := io.Copy(io.Discard, rest)
+	c.note("%d bytes from %d on", n, from)
+	return api.Disk{VM: vm, Name: disk}, err
 }

@@ -271,7 +271,7 @@ func TestSetUp(t *testing.T) {
 	b.see("dialog", "lab is created")
 	b.holds("its view is open", `location.hash === '#/vms/lab'`)
 	b.press("dialog", "Close")
-	b.tells(`create {"name":"lab","memory_mib":2048,"disks":[{"name":"root","size_bytes":8589934592}]}`)
+	b.tells(`create {"name":"lab","disks":[{"name":"root","size_bytes":8589934592}],"memory_mib":2048}`)
 
 	b.open("#/hosts")
 	b.press("#update", "Upload update")

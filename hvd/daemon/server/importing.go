@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/vmimport"
 	"github.com/duet-ft/duet/hvd/diskimage"
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
@@ -37,7 +39,6 @@ const (
 type importer struct {
 	api.ImportRequest
 	ctx      context.Context // ends when the client leaves
-	disks    ops.Importer
 	table    ops.Table
 	socket   *websocket.Conn
 	messages chan []byte
@@ -61,7 +62,7 @@ func (h *handler) imports() http.HandlerFunc {
 		ctx, cancel := context.WithCancel(r.Context())
 		ctx = jobs.WithUnblock(ctx, cancel)
 		defer cancel()
-		im := &importer{ctx: ctx, disks: ops.ImportDisk.From(h.Table), table: h.Table, socket: c, messages: make(chan []byte, 1)}
+		im := &importer{ctx: ctx, table: h.Table, socket: c, messages: make(chan []byte, 1)}
 		go func() { im.listen(); cancel() }()
 		var last api.ImportStep
 		select {
@@ -184,17 +185,23 @@ func (im *importer) cd(name string, file pieces.File) (*api.ImportFound, error) 
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	if im.VM != "" && len(im.Disks) > 0 {
-		err = im.fill(im.disks.ImportAsIs, im.Disks[0], io.NewSectionReader(file, 0, s.Size), &formats.Image{Size: s.Size}, s.Size)
+		err = im.filler(name).Send(im.ctx, im.Disks[0], io.NewSectionReader(file, 0, s.Size), s.Size)
 	}
 	return &api.ImportFound{Disks: []api.ImportDisk{{SizeBytes: s.Size}}}, err
 }
 
-// machine describes a VM, and fills the disks that are named.
+// machine describes a VM, and imports it or fills the disks that are named.
 func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, error) {
 	found := &api.ImportFound{Name: m.Name, MemoryMiB: m.MemoryMiB, Processors: m.Processors, UEFI: m.UEFI, BIOS: m.BIOS, MACs: m.MACs, LeftOut: m.LeftOut}
-	if im.VM == "" { // to fill a disk, the host needs no size
+	// To fill a disk, the host needs no size.
+	if im.VM == "" || im.Create != nil && (im.Create.SizeBytes == 0 || len(m.Disks) > 1) {
 		if err := m.Measure(maxUnpacked, func(_, _ int64) error { return im.ctx.Err() }); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	if im.Create != nil {
+		if err := im.create(name, m); err != nil {
+			return nil, err
 		}
 	}
 	for {
@@ -209,7 +216,7 @@ func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, 
 			found.UEFI, found.BIOS = m.Firmware(image)
 		}
 		if im.VM != "" && i < len(im.Disks) {
-			if err := im.put(im.Disks[i], image, m.Disks[i].Size); err != nil {
+			if err := im.filler(name).Put(im.ctx, im.Disks[i], image, m.Disks[i].Size); err != nil {
 				return nil, err
 			}
 		}
@@ -223,72 +230,63 @@ func (im *importer) machine(name string, m *formats.Machine) (*api.ImportFound, 
 	if len(found.Disks) == 0 {
 		return nil, fmt.Errorf("%s describes a VM without disks", name)
 	}
+	if im.VM == "" {
+		p := vmimport.NewPlan(m.Machine, ops.GetHost.From(im.table)(im.ctx), vmimport.Options{Path: name}, nil)
+		boot, why := p.Boot(found.UEFI, found.BIOS)
+		p.Fields["boot"] = boot
+		found.Plan, found.Notes = p.Definition(), append(p.Notes, "it boots by "+cmp.Or(vmimport.Loaders[boot], "its Linux kernel")+", as "+why)
+	}
 	return found, nil
 }
 
-// put verifies an image of about so many bytes, and puts it onto a disk.
-func (im *importer) put(disk string, image *formats.Image, about int64) error {
-	var told time.Time
-	if err := image.Verify(func(done, total int64) error {
-		if time.Since(told) < progressEvery {
-			return nil
-		}
-		told = time.Now()
-		return im.say(api.ImportStep{Progress: &api.ImportProgress{Disk: disk, DoneBytes: done, SizeBytes: total, Verifying: true}})
-	}); err != nil {
+func (im *importer) create(name string, m *formats.Machine) error {
+	f, c := im.filler(name), im.Create
+	f.Plan = vmimport.NewPlan(m.Machine, ops.GetHost.From(im.table)(im.ctx), vmimport.Options{Name: im.VM, Path: name, Size: c.SizeBytes, Fix: c.Fix}, c.Patch)
+	im.VM, auditEntry(im.ctx).Action = f.Name, fmt.Sprintf("import VM %.40s", f.Name)
+	if err := f.Check(); err != nil {
 		return err
 	}
-	s, err := image.Sample()
+	_, before, err := f.Begin(im.ctx)
 	if err != nil {
 		return err
 	}
-	take := im.disks.ImportDisk
-	if image.Decoded() && !diskimage.HasHeader(s.Head) { // ImportDisk can't tell that it is a disk
-		if _, err := ops.CheckImage.From(im.table)(im.ctx, im.VM, disk, s); err != nil {
-			return err
-		}
-		take = im.disks.ImportAsIs
-	}
-	return im.fill(take, disk, image.Reader(), image, about)
+	return f.Fill(im.ctx, m, before)
 }
 
-// fill has take put the content of an image onto a disk. That has about so many bytes.
-func (im *importer) fill(take taker, disk string, content io.Reader, image *formats.Image, about int64) error {
-	r := &reported{Reader: content, im: im, progress: api.ImportProgress{Disk: disk, SizeBytes: about}}
-	d, err := take(im.ctx, im.VM, disk, r, image.Size, image.SectorSize())
-	if err != nil {
-		return err
+// filler reports to the client. If a message fails, the socket closes, and that ends the import.
+func (im *importer) filler(name string) vmimport.Import {
+	f, notes := vmimport.Import{Host: ImportHost(im.table)}, ""
+	f.Name, f.Path = im.VM, name
+	f.Note = func(format string, args ...any) { notes += api.OneLine(fmt.Sprintf(format, args...)) + ". " }
+	f.Filled = func(d api.Disk, _ int64) {
+		d.Note, notes = strings.TrimSuffix(notes+d.Note, ". "), ""
+		_ = im.say(api.ImportStep{Filled: &d})
 	}
-	if image.Note != "" {
-		d.Note = strings.TrimSuffix(api.OneLine(image.Note)+". "+d.Note, ". ")
+	f.Watch = func(disk, doing string) (func(done, total int64), func()) {
+		var told time.Time
+		return func(done, total int64) {
+			if time.Since(told) >= progressEvery || done == total {
+				told = time.Now()
+				_ = im.say(api.ImportStep{Progress: &api.ImportProgress{Disk: disk, DoneBytes: done, SizeBytes: total, Verifying: doing != ""}})
+			}
+		}, func() {}
 	}
-	return im.say(api.ImportStep{Filled: &d})
+	return f
 }
 
-// reported is an image that tells the client how far it was read.
-type reported struct {
-	io.Reader
-	im       *importer
-	progress api.ImportProgress
-	told     time.Time
-}
-
-// Read implements io.Reader. A disk's job calls it, where a format's slip over a strange file would end the daemon, and not only this request.
-func (r *reported) Read(p []byte) (n int, err error) {
-	defer func() {
-		if slip := recover(); slip != nil {
-			n, err = 0, pieces.Damaged("%v", slip)
-		}
-	}()
-	n, err = r.Reader.Read(p)
-	if errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, pieces.ErrDamaged) {
-		err = pieces.Damaged("it ends too early")
+// ImportHost lets an import run in the daemon, by its own operations.
+func ImportHost(t ops.Table) vmimport.Host {
+	return vmimport.Host{
+		Create: ops.CreateVM.From(t), Redefine: ops.ChangeDefinition.From(t), Disks: ops.ListDisks.From(t), Timeout: ops.CreateVM.Limit,
+		CheckImage: ops.CheckImage.From(t), ImportRest: ops.ResumeImport.From(t), Sums: ops.GetDiskSums.From(t),
+		GrowDisk: func(ctx context.Context, vm, disk string, n uint64) (api.Disk, error) {
+			return ops.GrowDisk.From(t)(ctx, vm, disk, api.DiskSize{SizeBytes: n})
+		},
+		Import: func(ctx context.Context, vm, disk string, image io.Reader, size int64, asIs bool, sectorBytes int) (api.Disk, error) {
+			if asIs {
+				return ops.ImportDisk.From(t).ImportAsIs(ctx, vm, disk, image, size, sectorBytes)
+			}
+			return ops.ImportDisk.From(t).ImportDisk(ctx, vm, disk, image, size, sectorBytes)
+		},
 	}
-	if r.progress.DoneBytes += int64(n); time.Since(r.told) >= progressEvery || err == io.EOF {
-		r.told = time.Now()
-		if err := r.im.say(api.ImportStep{Progress: &r.progress}); err != nil {
-			return n, err
-		}
-	}
-	return n, err
 }

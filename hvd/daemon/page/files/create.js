@@ -29,7 +29,6 @@ export async function createVM(look, stay = false) {
     title: 'Create VM',
     fields: [
       nameField('Name'),
-      field('Memory in MiB', 'memory', { type: 'number', min: 32, value: 2048 }),
       field('Disk in GiB', 'disk', { type: 'number', min: 1, value: 20 }, free(r)),
       iso.element,
       hardware.element,
@@ -39,7 +38,7 @@ export async function createVM(look, stay = false) {
     act: async (f, say, closed) => {
       const insert = hasISO() && await checkCD(iso.read(), say, closed);
       const definition = f.json.trim() || {
-        name: f.name, memory_mib: Number(f.memory), disks: [{ name: 'root', size_bytes: Number(f.disk) * GiB }], ...hardware.all(),
+        name: f.name, disks: [{ name: 'root', size_bytes: Number(f.disk) * GiB }], ...hardware.all(),
       };
       const vm = await ask('createVM', {}, definition);
       // The VM exists now, so the form must not offer to create it again.

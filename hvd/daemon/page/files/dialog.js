@@ -1,6 +1,7 @@
 // Dialogs: a question before anything that can't be taken back, and forms.
 import { el, say } from './dom.js';
 import { reason } from './api.js';
+import { fields as vmFields } from './vmfields.js';
 
 /** @typedef {import('./dom.js').Child} Child */
 
@@ -151,7 +152,7 @@ export function field(label, name, properties = {}, hint = '') {
  * @param {string} [value] the default; with one, the field can't be left empty
  */
 export const nameField = (label, value) => field(label, 'name', {
-  value, required: Boolean(value), pattern: '[a-z][a-z0-9\\-]{0,31}', autocomplete: 'off', autocapitalize: 'off', autofocus: true,
+  value, required: Boolean(value), pattern: `[a-z][a-z0-9\\-]{0,${vmFields.name.max - 1}}`, autocomplete: 'off', autocapitalize: 'off', autofocus: true,
 }, 'Lower-case letters, digits and hyphens');
 
 /**

@@ -1,174 +1,122 @@
-// The part of a form that says how a virtual machine boots, which processors and network cards it has, and what cloud-init in it is told.
-import { el } from './dom.js';
-
-const mostCards = 8;
-const mostCPUs = 8;
+// The part of a form that edits a VM's definition. Its controls come from the table of fields.
+import { $, el } from './dom.js';
+import { fields } from './vmfields.js';
 
 /**
- * Part is one such part. read returns its fields of a definition as the form has them now, with null for what Duet is to choose.
+ * Part is a part of the form. read returns its fields of a definition, with null for a default.
  * @typedef {{ element: HTMLElement, read: () => Record<string, any> }} Part
+ * @typedef {Record<string, any>} Values
  */
 
+const ofCard = ['mac', 'vlan', 'mtu'];
+const labelled = Object.keys(fields).filter((name) => fields[name].label && !ofCard.includes(name));
+const ofCloud = labelled.filter((name) => name.startsWith('cloud_init.'));
+const ofUpkeep = labelled.filter((name) => fields[name].change === 'at once');
+
 /**
- * hardwareFields are all parts, filled in from a definition. With locked they can only be looked at. changes returns a JSON merge patch
- * of what somebody has changed, and all what a new definition needs.
- * @param {Definition} definition
- * @param {boolean} [locked]
+ * hardwareFields edit a definition. changes returns a JSON merge patch, and all what a new VM needs.
+ * @param {Values} definition
  */
-export function hardwareFields(definition, locked = false) {
-  const parts = [boot(definition), processors(definition), processor(definition), cards(definition), cloudInit(definition)];
-  const read = () => Object.assign({}, ...parts.map((p) => p.read()));
-  const before = read();
-  const element = el('fieldset', { class: 'hardware', disabled: locked }, ...parts.map((p) => p.element));
+export function hardwareFields(definition, runs = false) {
+  const main = controls(labelled.filter((name) => ![...ofCloud, ...ofUpkeep].includes(name)), { memory_mib: 2048, ...definition }, runs);
+  const [nics, cloud, upkeep] = [cards(definition), controls(ofCloud, definition), controls(ofUpkeep, definition)];
+  const useCloud = el('input', { type: 'checkbox', name: 'cloud_init', checked: Boolean(definition.cloud_init) });
+  const element = el('div', { class: 'hardware' }, main.element,
+    el('fieldset', { class: 'stack', disabled: runs }, nics.element, el('details', {}, el('summary', {}, 'cloud-init'), el('div', { class: 'stack' },
+      el('label', { class: 'tick' }, useCloud, 'Give settings to cloud-init in the guest, as cloud images have it'), cloud.element,
+      el('span', { class: 'hint' }, 'After a change cloud-init takes the system for a new one, and makes new SSH host keys.')))),
+    el('details', {}, el('summary', {}, 'Start order and restart'), upkeep.element));
+  const method = $('[name=protection]', element);
+  let chosen = method.value; // it applies again when the count goes back to 1
+  const show = (/** @type {Event?} */ e = null) => {
+    chosen = e?.target === method ? method.value : chosen;
+    method.disabled = runs || main.read().cpus > 1;
+    method.value = main.read().cpus > 1 ? 'checkpoints' : chosen;
+    cloud.element.hidden = !useCloud.checked;
+  };
+  element.addEventListener('input', show);
+  show();
   // A browser can't point at a mistake in what is folded away.
   element.addEventListener('invalid', (e) => /** @type {Element} */ (e.target).closest('details')?.setAttribute('open', ''), true);
+  /** @returns {Values} */
+  const read = () => ({
+    ...main.read(), ...nics.read(), ...(useCloud.checked ? cloud.read() : { cloud_init: null }), ...upkeep.read(),
+    protection: chosen || null, output: method.value && definition.output === 'received' ? null : definition.output, // not for checkpoints
+  });
+  const before = read();
   return {
     element,
     changes: () => Object.fromEntries(Object.entries(read()).filter(([name, value]) => JSON.stringify(value) !== JSON.stringify(before[name]))),
-    all: () => JSON.parse(JSON.stringify(read(), (_, value) => value ?? undefined)),
+    all: () => withoutNull(read()),
   };
 }
 
+const withoutNull = (/** @type {Values} */ values) => JSON.parse(JSON.stringify(values, (name, value) => (
+  name === 'start' && !Object.values(value).some(Boolean) ? undefined : value ?? undefined)));
+
 /**
- * @param {Definition} definition
+ * controls has one for each of the named fields.
+ * @param {string[]} names
+ * @param {Values} values
  * @returns {Part}
  */
-function boot(definition) {
-  const select = el('select', { name: 'boot' },
-    el('option', { value: '' }, 'Directly, by its Linux kernel'),
-    el('option', { value: 'firmware', selected: definition.boot === 'firmware' }, 'By UEFI firmware'),
-    el('option', { value: 'bios', selected: definition.boot === 'bios' }, 'By a BIOS'));
+function controls(names, values, runs = false) {
+  const list = names.map((name) => control(name, name.split('.').reduce((within, key) => within?.[key], values), runs));
   return {
-    element: el('label', {}, 'How it boots', select,
-      el('span', { class: 'hint' }, 'With UEFI or a BIOS its own boot loader starts it, and it has a CD drive. UEFI needs an EFI system partition, a BIOS a boot sector.')),
-    read: () => ({ boot: select.value || null }),
+    element: el('div', { class: 'stack' }, ...list.map((c) => c.element)),
+    read: () => names.reduce((/** @type {Values} */ all, name, i) => {
+      const [outer, inner] = name.split('.');
+      return { ...all, [outer]: inner ? { ...all[outer], [inner]: list[i].read() } : list[i].read() };
+    }, {}),
   };
 }
 
 /**
- * @param {Definition} definition
- * @returns {Part}
+ * @param {string} name
+ * @param {any} value
+ * @param {boolean} runs
  */
-function processors({ cpus = 1, protection = '', output }) {
-  const count = el('input', { name: 'cpus', type: 'number', min: 1, max: mostCPUs, required: true, value: cpus });
-  const method = el('select', { name: 'protection' }, el('option', { value: '' }, 'Lockstep'), el('option', { value: 'checkpoints' }, 'Checkpoints'));
-  let chosen = protection; // it applies again when the count goes back to 1
-  const several = () => Number(count.value) > 1;
-  const show = () => {
-    method.disabled = several();
-    method.value = several() ? 'checkpoints' : chosen;
+function control(name, value, runs) {
+  const { word, type, min, max, choices, change, label, hint, default: usual } = fields[name];
+  const [numeric, tick, lines] = [type === 'number' || type === 'size', type === 'bool', ofCloud.includes(name) && !usual];
+  const common = { name: word || name, disabled: runs && change === 'while off', placeholder: usual, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
+  const others = choices?.filter((choice) => !usual.startsWith(choice)).map((choice) => el('option', {}, choice));
+  const input = others ? el('select', common, el('option', { value: '' }, usual), ...others)
+    : el(lines ? 'textarea' : 'input', { ...common, ...(numeric && { type: 'number', min, max, required: !usual }), ...(tick && { type: 'checkbox', checked: value }) });
+  input.value = others && value === usual ? '' : [value].flat().join(lines ? '\n' : ', ');
+  const read = () => {
+    const text = input.value.trim();
+    if (tick || !text) {
+      return input.matches(':checked') || null;
+    }
+    if (type === 'list') {
+      return text.split(lines ? /\s*\n\s*/ : /[\s,;]+/).filter((item) => item && !item.startsWith('#'));
+    }
+    return numeric ? Number(text) : (lines && input.value) || text;
   };
-  count.addEventListener('input', show);
-  method.addEventListener('change', () => { chosen = method.value; });
-  show();
-  return {
-    element: el('div', { class: 'stack' }, el('label', {}, 'vCPUs', count), el('label', {}, 'Protected by', method,
-      el('span', { class: 'hint' }, 'Lockstep sends little and compares the replicas, but needs one vCPU and hosts of one CPU model. Checkpoints send the memory that changes, and reset the output level to verified.'))),
-    // Checkpoints have only the default output level.
-    read: () => ({ cpus: several() ? Number(count.value) : null, protection: chosen || null, output: method.value && output === 'received' ? null : output }),
-  };
+  return { read, element: tick ? el('label', { class: 'tick' }, input, label) : el('label', {}, label, input, hint && el('span', { class: 'hint' }, hint)) };
 }
 
 /**
- * @param {Definition} definition
+ * @param {Values} definition
  * @returns {Part}
  */
-function processor({ cpu = '' }) {
-  const models = [['', 'Default'], ['x86-64-v2', 'x86-64-v2: with AES'], ['x86-64-v3', 'x86-64-v3: with AES and AVX2']];
-  const select = el('select', { name: 'cpu' }, ...models.map(([value, text]) => el('option', { value, selected: cpu === value }, text)));
-  return {
-    element: el('label', {}, 'CPU type', select,
-      el('span', { class: 'hint' }, 'RHEL 10 and MongoDB need x86-64-v3. In lockstep the default has no defences against Spectre; with checkpoints it is the best that both hosts have.')),
-    read: () => ({ cpu: select.value || null }),
-  };
-}
-
-/**
- * @param {Definition} definition
- * @returns {Part}
- */
-function cards({ mac, vlan, mtu, more_nics: more = [] }) {
-  /** @type {ReturnType<typeof card>[]} */
-  const rows = [];
-  const list = el('div', { class: 'stack' });
-  const summary = el('summary');
-  const add = el('button', { type: 'button', class: 'quiet', onclick: () => append({}).focus() }, 'Add a network card');
-  const count = () => {
-    list.replaceChildren(...rows.map((row) => row.element));
-    rows.forEach((row, i) => row.number(i + 1, rows.length > 1));
+function cards(definition) {
+  let rows = [definition, ...definition.more_nics ?? []].map((nic) => controls(ofCard, nic));
+  const [list, summary] = [el('div', { class: 'stack' }), el('summary')];
+  const button = (/** @type {string} */ text, /** @type {() => void} */ onclick) => el('button', { type: 'button', class: 'quiet', onclick }, text);
+  const add = button('Add a network card', () => { draw([...rows, controls(ofCard, {})]); $('.nic:last-child [name=vlan]', list).focus(); });
+  const draw = (/** @type {Part[]} */ next) => {
+    rows = next;
+    list.replaceChildren(...rows.map((row, i) => el('fieldset', { class: 'nic' }, el('legend', {}, `Card ${i + 1}`), row.element,
+      rows.length > 1 && button(`Remove card ${i + 1}`, () => { draw(rows.filter((r) => r !== row)); add.focus(); }))));
     summary.textContent = rows.length === 1 ? 'Network card' : `${rows.length} network cards`;
-    add.disabled = rows.length >= mostCards;
+    add.disabled = rows.length > fields.more_nics.max;
   };
-  const append = (/** @type {NIC} */ nic) => {
-    const row = card(nic, () => {
-      rows.splice(rows.indexOf(row), 1);
-      count();
-      add.focus();
-    });
-    rows.push(row);
-    count();
-    return row;
-  };
-  [{ mac, vlan, mtu }, ...more].forEach((nic) => append(nic));
+  draw(rows);
   return {
-    element: el('details', { open: more.length > 0 }, summary, el('div', { class: 'stack' }, list,
+    element: el('details', { open: rows.length > 1 }, summary, el('div', { class: 'stack' }, list,
       el('span', { class: 'hint' }, 'The switch has to carry each VLAN to both hosts. An MTU above 1500 needs the same in their host.json.'), add)),
-    read: () => {
-      const [first, ...rest] = rows.map((row) => row.read());
-      return { mac: first.mac ?? null, vlan: first.vlan ?? null, mtu: first.mtu ?? null, more_nics: rest.length > 0 ? rest : null };
-    },
-  };
-}
-
-/**
- * @param {NIC} nic
- * @param {() => void} remove
- */
-function card(nic, remove) {
-  const mac = el('input', { 'data-field': 'mac', value: nic.mac, placeholder: 'a new one', autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' });
-  const vlan = el('input', { 'data-field': 'vlan', type: 'number', min: 1, max: 4094, value: nic.vlan, placeholder: 'none' });
-  const mtu = el('input', { 'data-field': 'mtu', type: 'number', min: 1280, max: 9000, value: nic.mtu, placeholder: '1500' });
-  const legend = el('legend');
-  const button = el('button', { type: 'button', class: 'quiet', onclick: remove });
-  return {
-    element: el('fieldset', { class: 'nic' }, legend, el('label', {}, 'MAC address', mac), el('label', {}, 'VLAN', vlan), el('label', {}, 'MTU', mtu), button),
-    focus: () => vlan.focus(),
-    number: (/** @type {number} */ n, /** @type {boolean} */ spare) => {
-      legend.textContent = `Card ${n}`;
-      button.textContent = `Remove card ${n}`;
-      button.hidden = !spare;
-    },
-    read: () => ({ mac: mac.value.trim() || undefined, vlan: Number(vlan.value) || undefined, mtu: Number(mtu.value) || undefined }),
-  };
-}
-
-/**
- * @param {Definition} definition
- * @returns {Part}
- */
-function cloudInit({ cloud_init: told }) {
-  const text = (/** @type {string} */ name, /** @type {string} */ placeholder, value = '') => {
-    const area = el('textarea', { name, rows: 3, placeholder, spellcheck: 'false', autocapitalize: 'off' });
-    area.value = value;
-    return area;
-  };
-  const on = el('input', { type: 'checkbox', name: 'cloud_init', checked: Boolean(told) });
-  const hostname = el('input', { name: 'hostname', value: told?.hostname, placeholder: "the virtual machine's name", autocomplete: 'off', autocapitalize: 'off' });
-  const keys = text('ssh_keys', 'ssh-ed25519 AAAA… me@laptop', told?.ssh_keys?.join('\n'));
-  const userData = text('user_data', '#cloud-config', told?.user_data);
-  const network = text('network', 'version: 2', told?.network);
-  const fields = el('div', { class: 'stack', hidden: !told }, el('label', {}, 'Host name', hostname), el('label', {}, 'Public SSH keys, one a line', keys),
-    el('label', {}, 'User data', userData), el('label', {}, 'Network configuration', network),
-    el('span', { class: 'hint' }, 'After a change cloud-init takes the system for a new one, and makes new SSH host keys.'));
-  on.addEventListener('change', () => { fields.hidden = !on.checked; });
-  const filled = (/** @type {HTMLTextAreaElement} */ area) => (area.value.trim() ? area.value : null);
-  return {
-    element: el('details', {}, el('summary', {}, 'cloud-init'),
-      el('div', { class: 'stack' }, el('label', { class: 'tick' }, on, 'Give settings to cloud-init in the guest, as cloud images have it'), fields)),
-    read: () => {
-      const lines = keys.value.split('\n').map((line) => line.trim()).filter((line) => line && !line.startsWith('#'));
-      const all = { hostname: hostname.value.trim() || null, ssh_keys: lines.length > 0 ? lines : null, user_data: filled(userData), network: filled(network) };
-      return { cloud_init: on.checked ? all : null };
-    },
+    read: () => ({ ...rows[0].read(), more_nics: rows.length > 1 ? rows.slice(1).map((row) => withoutNull(row.read())) : null }),
   };
 }

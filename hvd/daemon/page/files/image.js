@@ -2,8 +2,8 @@
 import { el } from './dom.js';
 import { ask, Failure, reason, request, upload } from './api.js';
 import { certain, field, form, tell } from './dialog.js';
-import { read } from './source.js';
-import { bytes, capital, lasting, sentence } from './words.js';
+import { pace, read } from './source.js';
+import { bytes, capital, sentence } from './words.js';
 
 const every = 500; // ms between questions for a disk
 const patience = 10_000; // ms until the host must have heard that an image was broken off
@@ -52,7 +52,8 @@ export async function copyImage(vm, look) {
     act: async (fields, say, closed) => {
       found.textContent = '';
       const { raw } = await judge(vm, fields.disk, fields.image);
-      const progress = pace(fields.image.size, say);
+      const [show, { size }] = [pace(say), fields.image];
+      const progress = (/** @type {number} */ part) => show({ disk: fields.disk, done_bytes: part * size, size_bytes: size });
       /** @type {Disk} */
       let filled;
       try {
@@ -76,7 +77,7 @@ export async function copyImage(vm, look) {
  * @param {Disk} filled
  */
 export function verdict({ name, note, findings = [] }) {
-  return [`Disk ${name} holds the image.${note ? ` ${sentence(note)}` : ''}`, ...findings.map((f) => `${sentence(f.text)} ${f.cure}`)];
+  return [`Disk ${name} holds the image.${note ? ` ${sentence(note)}` : ''}`, ...findings.map((f) => `${sentence(f.text)} ${f.cure.startsWith('Fixed') ? sentence(f.cure) : f.cure}`)];
 }
 
 /**
@@ -109,20 +110,6 @@ async function judge(vm, disk, image) {
     const others = disks.length > 1 ? ` That is the first of ${disks.length}: to get all, import it as a virtual machine.` : '';
     return { line: `It has a disk of ${bytes(disks[0].size_bytes)} in it.${others}`, raw: false };
   }
-}
-
-/**
- * pace says how far a file is on its way and, by the speed so far, how long the rest takes.
- * @param {number} size in bytes
- * @param {import('./dialog.js').Progress} say
- */
-function pace(size, say) {
-  const begun = Date.now();
-  return (/** @type {number} */ part) => {
-    const took = (Date.now() - begun) / 1000;
-    const rest = part > 0.01 && part < 1 && took > 3 ? `, ${lasting(took / part * (1 - part))} left` : '';
-    say(`${Math.floor(100 * part)} % of ${bytes(size)}${rest}${part === 1 ? '. The host finishes it …' : ''}`, part);
-  };
 }
 
 /**

@@ -47,7 +47,7 @@ function leading(files) {
 /**
  * read has the host read a source, and returns what it has found. With vm and disks these get the images, and are returned as filled.
  * @param {Source} source
- * @param {{ cd?: boolean, vm?: string, disks?: string[] }} request
+ * @param {API.ImportRequest} request
  * @param {import('./dialog.js').Progress} say
  * @param {AbortSignal} signal breaks it off
  * @returns {Promise<Found & { filled: Disk[] }>}
@@ -90,7 +90,7 @@ export function read({ files, url }, request, say, signal) {
  * pace says how far a disk is and, by the speed so far, how long its rest takes.
  * @param {import('./dialog.js').Progress} say
  */
-function pace(say) {
+export function pace(say) {
   let [current, begun] = ['', 0];
   return (/** @type {NonNullable<ImportStep['progress']>} */ { disk, done_bytes: done, size_bytes: size, verifying }) => {
     const what = verifying ? `Checksum of disk ${disk}` : `Disk ${disk}`;
