@@ -229,12 +229,8 @@ func (c *Client) Undrain(ctx context.Context) (h Host, err error) {
 }
 
 // Pair has the host pair with the one that shows code. It returns once both have each other's key.
-func (c *Client) Pair(ctx context.Context, code string) (h Host, err error) {
-	body, err := json.Marshal(map[string]string{"code": code})
-	if err != nil {
-		return h, err
-	}
-	return h, c.call(ctx, http.MethodPost, "/v1/host/pair", body, &h)
+func (c *Client) Pair(ctx context.Context, code string) (Host, error) {
+	return post[Host](ctx, c, "/v1/host/pair", map[string]string{"code": code})
 }
 
 // ShowCode has the host show a new pairing code, which is in the answer.
@@ -263,12 +259,8 @@ func (c *Client) VM(ctx context.Context, name string) (v VM, err error) {
 }
 
 // Create makes a VM of its definition: whatever encodes as one (volume.Definition), or its JSON as json.RawMessage.
-func (c *Client) Create(ctx context.Context, definition any) (v VM, err error) {
-	body, err := json.Marshal(definition)
-	if err != nil {
-		return v, fmt.Errorf("VM definition: %w", err)
-	}
-	return v, c.call(ctx, http.MethodPost, "/v1/vms", body, &v)
+func (c *Client) Create(ctx context.Context, definition any) (VM, error) {
+	return post[VM](ctx, c, "/v1/vms", definition)
 }
 
 // Delete removes a VM that is stopped, and its disks.
@@ -355,20 +347,44 @@ func (c *Client) request(ctx context.Context, method, path string, body []byte) 
 	return r, nil
 }
 
+// do sends a request. An answer that is no success becomes the error.
+func (c *Client) do(r *http.Request) (*http.Response, error) {
+	a, err := c.http.Do(r)
+	if err != nil {
+		return nil, c.failure(err)
+	}
+	if a.StatusCode/100 != 2 {
+		defer a.Body.Close()
+		return nil, ReadError(a)
+	}
+	return a, nil
+}
+
+// open is request and do.
+func (c *Client) open(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	r, err := c.request(ctx, method, path, body)
+	if err != nil {
+		return nil, err
+	}
+	return c.do(r)
+}
+
+// post is call with a value as JSON.
+func post[Out any](ctx context.Context, c *Client, path string, in any) (out Out, err error) {
+	body, err := json.Marshal(in)
+	if err != nil {
+		return out, fmt.Errorf("request: %w", err)
+	}
+	return out, c.call(ctx, http.MethodPost, path, body, &out)
+}
+
 // call makes a request and decodes its answer's JSON into out; into a *[]byte goes the body as it is.
 func (c *Client) call(ctx context.Context, method, path string, body []byte, out any) error {
-	r, err := c.request(ctx, method, path, body)
+	a, err := c.open(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
-	a, err := c.http.Do(r)
-	if err != nil {
-		return c.failure(err)
-	}
 	defer a.Body.Close()
-	if a.StatusCode/100 != 2 {
-		return ReadError(a)
-	}
 	b, err := io.ReadAll(io.LimitReader(a.Body, MaxBody+1))
 	switch {
 	case err != nil:

@@ -37,10 +37,6 @@ type Rename struct {
 
 // Rename gives a stopped VM a new name, and returns the VM. Its disks, MAC addresses and UUID stay,
 // and VMs that start after it follow. The error has ReasonExists if the name is in use.
-func (c *Client) Rename(ctx context.Context, old, name string) (v VM, err error) {
-	body, err := json.Marshal(Rename{Name: name})
-	if err != nil {
-		return v, err
-	}
-	return v, c.call(ctx, http.MethodPost, vmPath(old)+"/rename", body, &v)
+func (c *Client) Rename(ctx context.Context, old, name string) (VM, error) {
+	return post[VM](ctx, c, vmPath(old)+"/rename", Rename{Name: name})
 }

@@ -25,29 +25,20 @@ func (c *Client) Disks(ctx context.Context) (list []Disk, err error) {
 
 func diskPath(vm, disk string) string { return vmPath(vm) + "/disks/" + url.PathEscape(disk) }
 
-// post sends a value as JSON.
-func (c *Client) post(ctx context.Context, path string, v any) (d Disk, err error) {
-	body, err := json.Marshal(v)
-	if err != nil {
-		return d, fmt.Errorf("request: %w", err)
-	}
-	return d, c.call(ctx, http.MethodPost, path, body, &d)
-}
-
 // AddDisk adds a disk of n bytes to a VM that is stopped. It may be zeroed still when this returns.
 func (c *Client) AddDisk(ctx context.Context, vm, disk string, n uint64) (Disk, error) {
-	return c.post(ctx, diskPath(vm, disk), DiskSize{n})
+	return post[Disk](ctx, c, diskPath(vm, disk), DiskSize{n})
 }
 
 // GrowDisk makes a disk of a running or stopped VM larger: n bytes in all. It may be under way
 // still when this returns.
 func (c *Client) GrowDisk(ctx context.Context, vm, disk string, n uint64) (Disk, error) {
-	return c.post(ctx, diskPath(vm, disk)+"/grow", DiskSize{n})
+	return post[Disk](ctx, c, diskPath(vm, disk)+"/grow", DiskSize{n})
 }
 
 // CopyDisk copies a disk onto another one; both VMs are stopped. It may be under way still when this returns.
 func (c *Client) CopyDisk(ctx context.Context, vm, disk string, to DiskName) (Disk, error) {
-	return c.post(ctx, diskPath(vm, disk)+"/copy", to)
+	return post[Disk](ctx, c, diskPath(vm, disk)+"/copy", to)
 }
 
 // DeleteDisk removes a disk of a VM that is stopped.
@@ -117,14 +108,11 @@ func (c *Client) send(ctx context.Context, path string, image io.Reader, size in
 	r.Header.Set("Content-Type", "application/octet-stream")
 	// What the host refuses it refuses before it takes the image.
 	r.Header.Set("Expect", "100-continue")
-	a, err := c.http.Do(r)
+	a, err := c.do(r)
 	if err != nil {
-		return d, c.failure(err)
+		return d, err
 	}
 	defer a.Body.Close()
-	if a.StatusCode/100 != 2 {
-		return d, ReadError(a)
-	}
 	if err := json.NewDecoder(io.LimitReader(a.Body, MaxBody)).Decode(&d); err != nil {
 		return d, c.failure(fmt.Errorf("the image is on the disk, and the answer broke off: %w", err))
 	}
@@ -133,17 +121,9 @@ func (c *Client) send(ctx context.Context, path string, image io.Reader, size in
 
 // ExportDisk returns the content of a disk of a VM that is stopped, and its size in bytes. ctx bounds the stream's life.
 func (c *Client) ExportDisk(ctx context.Context, vm, disk string) (io.ReadCloser, int64, error) {
-	r, err := c.request(ctx, http.MethodGet, diskPath(vm, disk)+"/content", nil)
+	a, err := c.open(ctx, http.MethodGet, diskPath(vm, disk)+"/content", nil)
 	if err != nil {
 		return nil, 0, err
-	}
-	a, err := c.http.Do(r)
-	if err != nil {
-		return nil, 0, c.failure(err)
-	}
-	if a.StatusCode != http.StatusOK {
-		defer a.Body.Close()
-		return nil, 0, ReadError(a)
 	}
 	return a.Body, a.ContentLength, nil
 }

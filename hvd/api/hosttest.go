@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"time"
@@ -66,12 +65,8 @@ func (c *Client) HostTest(ctx context.Context) (t HostTest, err error) {
 }
 
 // BeginHostTest begins a test that takes so many seconds. A host that runs or follows a VM refuses with [ReasonHostInUse].
-func (c *Client) BeginHostTest(ctx context.Context, seconds int) (t HostTest, err error) {
-	body, err := json.Marshal(map[string]int{"seconds": seconds})
-	if err != nil {
-		return t, err
-	}
-	return t, c.call(ctx, http.MethodPost, "/v1/hosttest", body, &t)
+func (c *Client) BeginHostTest(ctx context.Context, seconds int) (HostTest, error) {
+	return post[HostTest](ctx, c, "/v1/hosttest", map[string]int{"seconds": seconds})
 }
 
 // EndHostTest ends a test that is under way, and returns it.

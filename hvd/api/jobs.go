@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/url"
 	"time"
@@ -67,13 +65,4 @@ func (c *Client) Jobs(ctx context.Context) (list []Job, err error) {
 // CancelJob ends a job of either host, and returns it as it is then.
 func (c *Client) CancelJob(ctx context.Context, id string) (j Job, err error) {
 	return j, c.call(ctx, http.MethodDelete, "/v1/jobs/"+url.PathEscape(id), nil, &j)
-}
-
-// startJob posts a request that starts a job.
-func (c *Client) startJob(ctx context.Context, path string, request any) (j Job, err error) {
-	body, err := json.Marshal(request)
-	if err != nil {
-		return j, fmt.Errorf("request: %w", err)
-	}
-	return j, c.call(ctx, http.MethodPost, path, body, &j)
 }

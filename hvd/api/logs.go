@@ -68,18 +68,11 @@ func ParseLogQuery(v url.Values) (q LogQuery, err error) {
 // Logs gives take what the host's programs printed, line by line, until there is no more or take fails. With Follow it
 // ends with ctx only, or when the host is gone.
 func (c *Client) Logs(ctx context.Context, q LogQuery, take func(LogLine) error) error {
-	r, err := c.request(ctx, http.MethodGet, "/v1/logs?"+q.Encode(), nil)
+	a, err := c.open(ctx, http.MethodGet, "/v1/logs?"+q.Encode(), nil)
 	if err != nil {
 		return err
 	}
-	a, err := c.http.Do(r)
-	if err != nil {
-		return c.failure(err)
-	}
 	defer a.Body.Close()
-	if a.StatusCode != http.StatusOK {
-		return ReadError(a)
-	}
 	lines := bufio.NewScanner(a.Body)
 	lines.Buffer(nil, maxLogLine)
 	for lines.Scan() {

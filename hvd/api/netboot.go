@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"time"
 )
@@ -34,12 +32,8 @@ func (c *Client) Netboot(ctx context.Context) (n Netboot, err error) {
 
 // Invite lets new servers boot from the host for a while: over the direct cable, and over the management network as well if
 // lan says so.
-func (c *Client) Invite(ctx context.Context, lan bool) (n Netboot, err error) {
-	body, err := json.Marshal(map[string]bool{"lan": lan})
-	if err != nil {
-		return n, fmt.Errorf("request: %w", err)
-	}
-	return n, c.call(ctx, http.MethodPost, "/v1/netboot", body, &n)
+func (c *Client) Invite(ctx context.Context, lan bool) (Netboot, error) {
+	return post[Netboot](ctx, c, "/v1/netboot", map[string]bool{"lan": lan})
 }
 
 // Disinvite ends that now.

@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"net/http"
 	"net/url"
 )
 
@@ -40,11 +38,6 @@ func (c *Client) ShutdownPair(ctx context.Context, force bool) (Shutdown, error)
 	return c.shutDown(ctx, "/v1/pair/shutdown", force)
 }
 
-func (c *Client) shutDown(ctx context.Context, path string, force bool) (s Shutdown, err error) {
-	body, err := json.Marshal(ShutdownRequest{Force: force})
-	if err != nil {
-		return s, err
-	}
-	err = c.call(ctx, http.MethodPost, path, body, &s)
-	return s, err
+func (c *Client) shutDown(ctx context.Context, path string, force bool) (Shutdown, error) {
+	return post[Shutdown](ctx, c, path, ShutdownRequest{Force: force})
 }

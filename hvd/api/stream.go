@@ -99,17 +99,9 @@ func (c *Client) upgrade(ctx context.Context, conn *tls.Conn, path, protocol str
 // Record begins a recording of a VM's next time, d, and returns it as a stream, in the format of hvd/recording. ctx
 // bounds the stream's life.
 func (c *Client) Record(ctx context.Context, name string, d time.Duration) (io.ReadCloser, error) {
-	r, err := c.request(ctx, http.MethodGet, vmPath(name)+"/recording?for="+url.QueryEscape(d.String()), nil)
+	a, err := c.open(ctx, http.MethodGet, vmPath(name)+"/recording?for="+url.QueryEscape(d.String()), nil)
 	if err != nil {
 		return nil, err
-	}
-	a, err := c.http.Do(r)
-	if err != nil {
-		return nil, c.failure(err)
-	}
-	if a.StatusCode != http.StatusOK {
-		defer a.Body.Close()
-		return nil, ReadError(a)
 	}
 	return a.Body, nil
 }

@@ -71,14 +71,11 @@ func (c *Client) SendUpdate(ctx context.Context, bundle io.Reader, size int64, a
 	}
 	r.Body, r.ContentLength, r.GetBody = io.NopCloser(bundle), size, nil
 	r.Header.Set("Content-Type", "application/zip")
-	a, err := c.http.Do(r)
+	a, err := c.do(r)
 	if err != nil {
-		return u, c.failure(err)
+		return u, err
 	}
 	defer a.Body.Close()
-	if a.StatusCode/100 != 2 {
-		return u, ReadError(a)
-	}
 	if err := json.NewDecoder(io.LimitReader(a.Body, MaxBody)).Decode(&u); err != nil {
 		return u, fmt.Errorf("host %s: unexpected answer: %w", c.cfg.Address, err)
 	}

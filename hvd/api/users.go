@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/url"
 	"time"
@@ -42,12 +41,8 @@ func (c *Client) Users(ctx context.Context) (list []User, err error) {
 // AddUser adds a user to the pair, and returns it with its token. The host makes the token if u has
 // none; one that is given has 20 to 256 characters. The error has ReasonExists if the name or the
 // token is in use.
-func (c *Client) AddUser(ctx context.Context, u User) (added User, err error) {
-	body, err := json.Marshal(u)
-	if err != nil {
-		return added, err
-	}
-	return added, c.call(ctx, http.MethodPost, "/v1/users", body, &added)
+func (c *Client) AddUser(ctx context.Context, u User) (User, error) {
+	return post[User](ctx, c, "/v1/users", u)
 }
 
 // RemoveUser removes a user from the pair. Its token and its sessions end at once. The error has

@@ -109,17 +109,17 @@ func (c *Client) VMBackups(ctx context.Context, vm string) (b VMBackups, err err
 
 // BackUpVM starts a backup to the pair's destination.
 func (c *Client) BackUpVM(ctx context.Context, vm string, r BackupRequest) (Job, error) {
-	return c.startJob(ctx, vmPath(vm)+"/backups", r)
+	return post[Job](ctx, c, vmPath(vm)+"/backups", r)
 }
 
 // VerifyBackups starts a check of backups at the pair's destination.
 func (c *Client) VerifyBackups(ctx context.Context, r VerifyRequest) (Job, error) {
-	return c.startJob(ctx, "/v1/backups/verify", r)
+	return post[Job](ctx, c, "/v1/backups/verify", r)
 }
 
 // RestoreVM starts a restore from the pair's destination.
 func (c *Client) RestoreVM(ctx context.Context, r RestoreRequest) (Job, error) {
-	return c.startJob(ctx, "/v1/backups/restore", r)
+	return post[Job](ctx, c, "/v1/backups/restore", r)
 }
 
 // Snapshots returns a VM's snapshots, oldest first.
@@ -129,7 +129,7 @@ func (c *Client) Snapshots(ctx context.Context, vm string) (list []Snapshot, err
 
 // TakeSnapshot starts a snapshot of a running or stopped VM.
 func (c *Client) TakeSnapshot(ctx context.Context, vm string, r SnapshotRequest) (Job, error) {
-	return c.startJob(ctx, vmPath(vm)+"/snapshots", r)
+	return post[Job](ctx, c, vmPath(vm)+"/snapshots", r)
 }
 
 // DeleteSnapshot deletes a snapshot.
@@ -139,12 +139,12 @@ func (c *Client) DeleteSnapshot(ctx context.Context, vm, snapshot string) error 
 
 // RollBack starts to return a stopped VM to a snapshot.
 func (c *Client) RollBack(ctx context.Context, vm, snapshot string) (Job, error) {
-	return c.startJob(ctx, vmPath(vm)+"/snapshots/"+url.PathEscape(snapshot)+"/rollback", struct{}{})
+	return post[Job](ctx, c, vmPath(vm)+"/snapshots/"+url.PathEscape(snapshot)+"/rollback", struct{}{})
 }
 
 // CloneVM starts a clone of a running or stopped VM.
 func (c *Client) CloneVM(ctx context.Context, vm string, r CloneRequest) (Job, error) {
-	return c.startJob(ctx, vmPath(vm)+"/clone", r)
+	return post[Job](ctx, c, vmPath(vm)+"/clone", r)
 }
 
 // StreamPath is the route of a VM's stream, below the VM's own.
@@ -194,14 +194,11 @@ func (c *Client) WriteVM(ctx context.Context, name string, replace bool, from st
 	}()
 	r.Body, r.ContentLength, r.GetBody = body, -1, nil
 	r.Header.Set("Content-Type", "application/octet-stream")
-	a, err := c.http.Do(r)
+	a, err := c.do(r)
 	if err != nil {
-		return j, c.failure(err)
+		return j, err
 	}
 	defer a.Body.Close()
-	if a.StatusCode != http.StatusOK {
-		return j, ReadError(a)
-	}
 	if err := json.NewDecoder(io.LimitReader(a.Body, MaxBody)).Decode(&j); err != nil {
 		return j, c.failure(fmt.Errorf("the VM is restored, and the answer broke off: %w", err))
 	}
