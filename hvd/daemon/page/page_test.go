@@ -116,6 +116,20 @@ func TestBreakOff(t *testing.T) {
 		b.press("dialog", "Close")
 		b.run("the dialog is gone", chromedp.WaitNotPresent(chromedp.CSS("dialog")))
 	}
+	b.press("#views", "Import disk image")
+	b.chooseFile("dialog [name=image]", halfImported)
+	b.tick()
+	b.press("dialog", "Import")
+	b.see("dialog", "Disk data holds the image.")
+	b.tells("1048576 bytes from 1048576 on")
+	b.holds("resume at 80 %, and send 10 % in ten minutes", `!!import('./source.js').then(({ pace }) => {
+		const show = pace((line) => { document.querySelector('dialog').append(line); }), { now } = Date;
+		show({ disk: 'data', done_bytes: 80, size_bytes: 100 });
+		Date.now = () => now() + 600_000;
+		show({ disk: 'data', done_bytes: 90, size_bytes: 100 });
+		Date.now = now;
+	})`)
+	b.see("dialog", "10 minutes left")
 	b.clean()
 }
 

@@ -50,7 +50,6 @@ export async function checkCD(source, say, closed) {
  * @param {number} size in bytes
  */
 async function makeDrive(vm, size) {
-  /** @type {Disk[]} */
   const disks = (await ask('listDisks')).filter((/** @type {Disk} */ disk) => disk.vm === vm);
   const former = disks.find((disk) => disk.cd);
   if (former?.size_bytes === size) {

@@ -1,8 +1,8 @@
 // An image that becomes the content of a disk: looked at when it is chosen, and sent only if the disk takes it.
 import { el } from './dom.js';
-import { ask, Failure, reason, request, upload } from './api.js';
+import { ask, Failure, reason } from './api.js';
 import { certain, field, form, tell } from './dialog.js';
-import { pace, read } from './source.js';
+import { read } from './source.js';
 import { bytes, capital, sentence } from './words.js';
 
 const every = 500; // ms between questions for a disk
@@ -16,7 +16,6 @@ const end = 512;
  * @param {Look} look
  */
 export async function copyImage(vm, look) {
-  /** @type {Disk[]} */
   let disks;
   try {
     disks = (await ask('listDisks')).filter((/** @type {Disk} */ disk) => disk.vm === vm && !disk.cd);
@@ -35,7 +34,7 @@ export async function copyImage(vm, look) {
     }
     found.className = 'hint';
     found.textContent = 'Inspecting …';
-    const line = await judge(vm, disk.value, image).then((judged) => judged.line, (failure) => failure);
+    const line = await judge(vm, disk.value, image).catch((failure) => failure);
     if (input.files?.[0] === image) { // else another one is being looked at
       found.className = line instanceof Error ? 'error' : 'hint';
       found.textContent = line instanceof Error ? sentence(capital(line.message)) : line;
@@ -51,23 +50,12 @@ export async function copyImage(vm, look) {
     danger: true,
     act: async (fields, say, closed) => {
       found.textContent = '';
-      const { raw } = await judge(vm, fields.disk, fields.image);
-      const [show, { size }] = [pace(say), fields.image];
-      const progress = (/** @type {number} */ part) => show({ disk: fields.disk, done_bytes: part * size, size_bytes: size });
-      /** @type {Disk} */
-      let filled;
-      try {
-        filled = raw ? await upload('importDisk', { name: vm, disk: fields.disk }, fields.image, progress, closed)
-          : (await read({ files: [fields.image] }, { vm, disks: [fields.disk] }, say, closed)).filled[0];
-      } catch (failure) {
-        if (failure instanceof Failure && failure.status > 0) {
-          throw failure; // the host has said why
-        }
-        throw new Error(closed.aborted ? `You cancelled the import. ${await left(vm, fields.disk)}`
-          : `${sentence(reason(failure))} ${await left(vm, fields.disk, raw)}`, { cause: failure });
-      }
+      await judge(vm, fields.disk, fields.image);
+      const { filled } = await read({ files: [fields.image] }, { vm, disks: [fields.disk] }, say, closed).catch(async (failure) => {
+        throw new Error(`${closed.aborted ? 'You cancelled the import.' : sentence(reason(failure))} ${await left(vm, fields.disk)}`, { cause: failure });
+      });
       await look();
-      return verdict(filled);
+      return verdict(filled[0]);
     },
   });
 }
@@ -81,7 +69,7 @@ export function verdict({ name, note, findings = [] }) {
 }
 
 /**
- * judge has the host look at an image's beginning, end and size, and returns what it is, and whether it is sent as it is. It fails if the disk doesn't take it.
+ * judge has the host look at an image's beginning, end and size, and returns what it is. It fails if the disk doesn't take it.
  * @param {string} vm
  * @param {string} disk
  * @param {File} image
@@ -92,10 +80,8 @@ async function judge(vm, disk, image) {
   }
   const sample = new Blob([image.slice(0, head), image.size > head ? image.slice(-end) : '']);
   try {
-    const answer = await request('checkImage', { name: vm, disk, size: image.size }, sample);
-    /** @type {ImageCheck} */
-    const { what, note } = await answer.json();
-    return { line: `It is ${what}.${note ? ` ${note}` : ''}`, raw: true };
+    const { what, note } = await ask('checkImage', { name: vm, disk, size: image.size }, sample);
+    return `It is ${what}.${note ? ` ${note}` : ''}`;
   } catch (failure) {
     if (!(failure instanceof Failure) || failure.status !== 400) {
       throw failure;
@@ -108,30 +94,27 @@ async function judge(vm, disk, image) {
       throw new Error('Its first disk is empty.', { cause: failure });
     }
     const others = disks.length > 1 ? ` That is the first of ${disks.length}: to get all, import it as a virtual machine.` : '';
-    return { line: `It has a disk of ${bytes(disks[0].size_bytes)} in it.${others}`, raw: false };
+    return `It has a disk of ${bytes(disks[0].size_bytes)} in it.${others}`;
   }
 }
 
 /**
- * left says what a disk holds when an image was broken off. The host hears of that a moment later. With why it also says what the
- * host has against the image: not every browser reads an answer that comes before it has sent all.
+ * left says what a disk holds when an image was broken off. The host hears of that a moment later.
  * @param {string} vm
  * @param {string} name
  */
-async function left(vm, name, why = false) {
-  /** @returns {Promise<Disk | undefined>} */
+async function left(vm, name) {
   const find = async () => (await ask('listDisks').catch(() => [])).find((/** @type {Disk} */ disk) => disk.vm === vm && disk.name === name);
   let disk = await find();
   for (const until = Date.now() + patience; disk?.doing === 'importing' && Date.now() < until; disk = await find()) {
     await new Promise((resolve) => { setTimeout(resolve, every); });
   }
-  const said = why && disk?.error ? `The host says: ${disk.error}. ` : '';
   switch (disk?.state) {
     case 'partial':
-      return `${said}Disk ${name} holds a part of the image only, and ${vm} can't be started until a whole one is imported.`;
+      return `Disk ${name} holds a part of the image only, and ${vm} can't be started until a whole one is imported. Import the same file to resume.`;
     case 'ready':
-      return said ? `${said}Disk ${name} is as it was.` : `Disk ${name} holds what it held before or, if all of it had arrived, the image.`;
+      return `Disk ${name} holds what it held before or, if all of it had arrived, the image.`;
     default:
-      return `${said}Import an image into disk ${name} before you start ${vm}.`;
+      return `Import an image into disk ${name} before you start ${vm}.`;
   }
 }

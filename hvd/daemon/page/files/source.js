@@ -91,14 +91,14 @@ export function read({ files, url }, request, say, signal) {
  * @param {import('./dialog.js').Progress} say
  */
 export function pace(say) {
-  let [current, begun] = ['', 0];
+  let [current, begun, first] = ['', 0, 0];
   return (/** @type {NonNullable<ImportStep['progress']>} */ { disk, done_bytes: done, size_bytes: size, verifying }) => {
     const what = verifying ? `Checksum of disk ${disk}` : `Disk ${disk}`;
     if (what !== current) {
-      [current, begun] = [what, Date.now()];
+      [current, begun, first] = [what, Date.now(), done]; // a resumed import doesn't start at 0
     }
     const [part, took] = [Math.min(1, done / Math.max(1, size)), (Date.now() - begun) / 1000];
-    const rest = part > 0.01 && part < 1 && took > 3 ? `, ${lasting(took / part * (1 - part))} left` : '';
+    const rest = done - first > size / 100 && part < 1 && took > 3 ? `, ${lasting(took * (size - done) / (done - first))} left` : '';
     say(`${what}: ${Math.floor(100 * part)} % of ${bytes(size)}${rest}${part === 1 ? '. The host finishes it …' : ''}`, part);
   };
 }
