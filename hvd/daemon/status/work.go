@@ -54,7 +54,7 @@ func Work(vm string, w api.DiskWork) (line string, waits bool) {
 	case w.Doing != "":
 		return "its disks are being changed", false
 	case w.State == "partial":
-		return fmt.Sprintf("its disk %s is incomplete after an interrupted import, copy or deletion: repeat it, for example with duet disk import %s %s FILE",
+		return fmt.Sprintf("its disk %s is incomplete after an interrupted import, copy, zeroing or deletion: delete it, or fill it with duet disk import %s %s FILE",
 			w.Disk, vm, w.Disk), true
 	}
 	return fmt.Sprintf("its new disk %s is about to be filled with zeros", w.Disk), false
