@@ -7,12 +7,12 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/remote"
-	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/disks"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups/schedule"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/vms"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
@@ -25,12 +25,13 @@ const backupPolls = 40
 // backupPair implements backups.Pair.
 type backupPair struct {
 	*disks.Snapshots
-	d *core
+	*vms.Actions
+	*pairJobs
 }
 
 func newBackups(d *core, snapshots *disks.Snapshots) *backups.Service {
 	s := backups.New(backups.Config{
-		Pair: backupPair{snapshots, d}, Jobs: d.jobs.Table, Open: remote.Open,
+		Pair: backupPair{snapshots, d.Actions, d.jobs}, Jobs: d.jobs.Table, Open: remote.Open,
 		Settings: func() (*hostcfg.Backup, error) { return hostcfg.LoadBackup(d.opt.Config) },
 		Pause:    backupPolls * d.opt.Poll, Now: time.Now, Log: d.report.LogChange,
 	})
@@ -61,12 +62,6 @@ func (p backupPair) UUID(ctx context.Context, vm string) (string, error) {
 	}
 	return "", api.Errorf(http.StatusNotFound, "VM %s was deleted a moment ago", vm)
 }
-
-func (p backupPair) ReadVM(ctx context.Context, vm, mark string, rate int) (stream.Source, error) {
-	return p.d.ReadVM(ctx, vm, mark, rate)
-}
-
-func (p backupPair) Jobs(ctx context.Context) []api.Job { return p.d.jobs.Jobs(ctx) }
 
 func (p backupPair) AskPartner(ctx context.Context) (schedule.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, componentsLimit)

@@ -56,12 +56,7 @@ func FirstBlock(ctx context.Context, v *volume.Volume) func(volume.Definition) (
 	}
 }
 
-// Delete removes a VM and its disks, if it is stopped. No host can start it from the moment on that this was found out.
-func Delete(ctx context.Context, v *volume.Volume, keeper Keeper, name string) error {
-	return DeleteAfter(ctx, v, keeper, name, func(context.Context, volume.Definition) error { return nil })
-}
-
-// DeleteAfter is Delete, and calls first as soon as it holds the VM.
+// DeleteAfter removes a stopped VM and its disks. It calls first once no host can start the VM.
 func DeleteAfter(ctx context.Context, v *volume.Volume, keeper Keeper, name string, first func(context.Context, volume.Definition) error) error {
 	def, err := v.Definition(ctx, name)
 	if err != nil {

@@ -157,3 +157,7 @@ func TestCreateCut(t *testing.T) {
 		}
 	}
 }
+
+func Delete(ctx context.Context, v *volume.Volume, keeper Keeper, name string) error {
+	return DeleteAfter(ctx, v, keeper, name, func(context.Context, volume.Definition) error { return nil })
+}

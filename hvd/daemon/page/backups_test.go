@@ -258,17 +258,14 @@ func changeVMs(b *browser, v *vault) {
 	v.end(api.JobDone, "")
 }
 
-// cancelImport cancels an import to which zeroing has given way.
 func cancelImport(b *browser, v *vault) {
 	now := time.Now()
 	v.h.change(func() {
 		v.jobs = append(v.jobs,
-			api.Job{ID: "zero", Kind: api.JobZero, VM: "training", State: api.JobFailed, Reason: api.ReasonGaveWay, Started: now, Ended: &now},
 			api.Job{ID: "import", Kind: api.JobImport, VM: "training", Target: "root", State: api.JobRunning, Started: now})
 	})
 	b.open("#/")
 	b.see("#jobs", "Disk import of training (root)")
-	b.holds("giving way is no failure", `!document.querySelector('[data-job="zero"]')`)
 	b.press(`[data-job="import"]`, "Cancel")
 	b.see("dialog[open]", "Repeat the import to resume it.")
 	b.submit("Cancel job", "cancel import")

@@ -201,7 +201,7 @@ func (j *Job) End(text string, err error) {
 	j.state.Text = api.OneLine(text)
 	j.mu.Unlock()
 	t.running = slices.DeleteFunc(t.running, func(other *Job) bool { return other == j })
-	if j.listed.Load() {
+	if j.listed.Load() && !errors.Is(err, ErrGaveWay) { // that is no failure: it starts again
 		if len(t.recent) == maxEnded { // zeroing is retried without end, and must not displace the rest
 			i := max(0, slices.IndexFunc(t.recent, func(old *Job) bool { return old.Kind == api.JobZero }))
 			t.recent = slices.Delete(t.recent, i, i+1)

@@ -53,7 +53,7 @@ func TestOnlyZeroingGivesWay(t *testing.T) {
 		if s.GiveWay("db") == nil || start(api.JobExport, "db") == nil {
 			t.Error("an import has given way")
 		}
-		if list := s.List(); len(list) != 2 || list[0].Reason != api.ReasonGaveWay || list[1].State != api.JobRunning {
+		if list := s.List(); len(list) != 1 || list[0].State != api.JobRunning {
 			t.Errorf("listed: %+v", list)
 		}
 	})

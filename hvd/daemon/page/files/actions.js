@@ -130,7 +130,7 @@ function possible(vm) {
  * actionButtons makes buttons for those of some actions that are possible now. They have to be made
  * again when key changes.
  * @param {VM} vm
- * @param {Host} host
+ * @param {API.Host} host
  * @param {Look} look
  * @param {string[]} wanted
  */

@@ -8,13 +8,13 @@ import { capital, sentence, several, span } from './words.js';
 
 const every = 3000; // ms between requests
 
-/** @returns {import('./polled.js').Polled<Alerts>} */
+/** @returns {import('./polled.js').Polled<API.Alerts>} */
 const alerts = () => polled('listAlerts', {}, every);
 
 const unsent = 'No channel is configured, so nobody is notified of a failure.';
 
 export function showAlerts() {
-  const card = (/** @type {string} */ title, /** @type {Alert[] | null} */ list, /** @type {string} */ none) => el('section', { class: 'card' },
+  const card = (/** @type {string} */ title, /** @type {API.Alert[] | null} */ list, /** @type {string} */ none) => el('section', { class: 'card' },
     el('h2', {}, title), list?.length ? findings(list.map(row)) : hint(none),
     ...list?.some(({ reason, until }) => reason === 'writes-in-doubt' && !until)
       ? [el('button', { class: 'operator', onclick: acknowledge }, 'Acknowledge write errors')] : []);
@@ -38,7 +38,7 @@ function acknowledge() {
   });
 }
 
-/** @param {Alert} alert */
+/** @param {API.Alert} alert */
 const row = ({ severity, text, fix, since, until }) => ({
   state: until ? /** @type {const} */ ('ok') : severity, name: span(since, until), text: sentence(text), fix: until ? undefined : fix,
 });
@@ -47,7 +47,7 @@ export function showChannels() {
   drawPolled($('#channels'), alerts(), ({ channels }) => deliveries(channels));
 }
 
-/** @param {AlertChannel[] | null} channels */
+/** @param {API.AlertChannel[] | null} channels */
 function deliveries(channels) {
   if (!channels?.length) {
     return el('p', { class: 'trouble' }, unsent);

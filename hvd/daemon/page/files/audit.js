@@ -21,14 +21,14 @@ export function showAudit(_, look) {
     shown *= 5;
     look();
   };
-  drawPolled($('#audit'), cached('audit', every, () => ask('listAudit', { last: shown })), (/** @type {AuditLog} */ { entries, missing }) => [
+  drawPolled($('#audit'), cached('audit', every, () => ask('listAudit', { last: shown })), (/** @type {API.AuditLog} */ { entries, missing }) => [
     missing && el('p', { class: 'trouble' }, sentence(capital(missing))),
     entries?.length ? table(['Time', 'User', 'From', 'Host', 'Request', 'Outcome'], entries.map(row).reverse()) : hint('The audit log is empty.'),
     entries?.length === shown && el('button', { class: 'quiet', onclick: older }, 'Show older entries'),
   ]);
 }
 
-/** @param {AuditEntry} entry */
+/** @param {API.AuditEntry} entry */
 function row({ at, user, via, address, host, action, request, outcome, error, reason, count = 1, until = at }) {
   const caller = via ? { token: '(host token)', 'web-ui': '(host password)' }[via] : '(unknown)';
   const detail = (/** @type {string | false | undefined} */ text) => text && el('small', { class: 'line' }, text);

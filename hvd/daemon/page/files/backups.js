@@ -25,7 +25,7 @@ let vms = [];
  * listing is what the destination holds. A failure isn't retried any sooner than a success: servers
  * ban clients that fail to authenticate again and again.
  * @param {string} [vm]
- * @returns {import('./polled.js').Polled<VMBackups>}
+ * @returns {import('./polled.js').Polled<API.VMBackups>}
  */
 const listing = (vm) => polled('listVMBackups', { vm }, every, every);
 
@@ -87,15 +87,15 @@ function acceptHostKey(url, { code, hostKey }, entry, look) {
 
 /**
  * rows are the backups with the unusable ones, oldest first.
- * @param {VMBackups} listed
- * @returns {VMBackup[]}
+ * @param {API.VMBackups} listed
+ * @returns {API.VMBackup[]}
  */
 const rows = ({ backups, unusable }) => (unusable
   ? [...backups ?? [], ...unusable.filter(({ id }) => id)].sort((a, b) => a.vm.localeCompare(b.vm) || Date.parse(a.time) - Date.parse(b.time))
   : backups ?? []);
 
 /**
- * @param {VMBackups} listed
+ * @param {API.VMBackups} listed
  * @param {Look} look
  */
 function byVM(listed, look) {
@@ -118,7 +118,7 @@ function byVM(listed, look) {
 /**
  * group has a VM's backups. Its table is made when it is unfolded: there may be thousands of rows.
  * @param {string} name
- * @param {VMBackup[]} backups oldest first
+ * @param {API.VMBackup[]} backups oldest first
  * @param {Look} look
  */
 function group(name, backups, look) {
@@ -140,7 +140,7 @@ function group(name, backups, look) {
 }
 
 /**
- * @param {VMBackup[]} backups oldest first
+ * @param {API.VMBackup[]} backups oldest first
  * @param {Look} look
  */
 const backupTable = (backups, look) => table(['Time', 'Type', 'Size', 'Consistency', ''], [...backups].reverse().map((backup) => [

@@ -50,7 +50,7 @@ export async function checkCD(source, say, closed) {
  * @param {number} size in bytes
  */
 async function makeDrive(vm, size) {
-  const disks = (await ask('listDisks')).filter((/** @type {Disk} */ disk) => disk.vm === vm);
+  const disks = (await ask('listDisks')).filter((/** @type {API.Disk} */ disk) => disk.vm === vm);
   const former = disks.find((disk) => disk.cd);
   if (former?.size_bytes === size) {
     return former.name;

@@ -9,7 +9,7 @@ import { hardwareFields } from './hardware.js';
  */
 export async function changeVM(vm, look) {
   const title = `Settings of ${vm.name}`;
-  /** @type {Definition} */
+  /** @type {API.Definition} */
   let definition;
   try {
     definition = await ask('getDefinition', { name: vm.name });

@@ -5,7 +5,7 @@ import { polled } from './polled.js';
 
 const every = 15_000; // ms between requests
 
-const rows = (/** @type {Finding[]} */ list) => findings(list.map(({ grade, what, line }) => ({ state: stateOfGrade(grade), name: what, text: line })));
+const rows = (/** @type {API.Finding[]} */ list) => findings(list.map(({ grade, what, line }) => ({ state: stateOfGrade(grade), name: what, text: line })));
 
 const [problems, all] = [el('div'), el('div')];
 $('#check').append(problems, el('details', {}, el('summary', {}, 'All checks'), all));

@@ -8,7 +8,7 @@ import { roomForCopy } from './room.js';
 /**
  * @param {VM} vm
  * @param {Look} look
- * @param {Snapshot} [snapshot]
+ * @param {API.Snapshot} [snapshot]
  */
 export async function cloneVM(vm, look, snapshot) {
   form({

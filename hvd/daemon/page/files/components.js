@@ -17,7 +17,7 @@ const kinds = {
 export const componentsOf = ({ components = [] }, kind, host) => components.filter((c) => c.kind === kind && (host === undefined || (c.host ?? '') === host));
 
 /**
- * @param {Component} component
+ * @param {API.Component} component
  * @param {boolean} [withHost]
  */
 export function nameOf({ kind, host }, withHost = true) {
@@ -29,13 +29,13 @@ export function nameOf({ kind, host }, withHost = true) {
 }
 
 /**
- * @param {Component} component
+ * @param {API.Component} component
  * @param {boolean} [withHost]
  */
 export const findingOf = (component, withHost) => ({ ...component, name: nameOf(component, withHost), text: sentence(capital(component.text)) });
 
 /**
- * @param {Component[]} components
+ * @param {API.Component[]} components
  * @param {boolean} [withHost]
  */
 export const listComponents = (components, withHost) => findings(components.map((c) => findingOf(c, withHost)));

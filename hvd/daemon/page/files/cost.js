@@ -11,7 +11,7 @@ const every = 5000; // ms between requests
  * @param {string} vm
  */
 export function showCost(root, vm) {
-  drawPolled(root, polled('getCost', { name: vm }, every), (/** @type {Cost} */ cost) => {
+  drawPolled(root, polled('getCost', { name: vm }, every), (/** @type {API.Cost} */ cost) => {
     const note = cost.note && hint(sentence(cost.note.startsWith(vm) ? cost.note : capital(cost.note)));
     if (cost.samples === 0) {
       return note || hint('There are no measurements yet.');
@@ -37,7 +37,7 @@ export function showCost(root, vm) {
  */
 const figure = (ms, label) => el('p', { class: 'figure' }, el('b', {}, milliseconds(ms)), el('small', {}, label));
 
-/** @param {NonNullable<Cost['parts']>} list */
+/** @param {NonNullable<API.Cost['parts']>} list */
 function parts(list) {
   const sum = list.reduce((ms, part) => ms + part.ms, 0);
   return sum === 0 ? [] : [

@@ -32,15 +32,15 @@ export function showDiagram(root, status) {
 }
 
 /** A storage path is named by its portal's address, or by its port. */
-const isPort = (/** @type {Component} */ { kind, name }) => kind === 'path' && name !== undefined && !/[.:]/.test(name);
+const isPort = (/** @type {API.Component} */ { kind, name }) => kind === 'path' && name !== undefined && !/[.:]/.test(name);
 
 /** A port carries a portal's path, and would look like a second one: it shows only in trouble. */
-const drawn = (/** @type {Component} */ c) => !isPort(c) || c.state === 'failed' || c.state === 'warning';
+const drawn = (/** @type {API.Component} */ c) => !isPort(c) || c.state === 'failed' || c.state === 'warning';
 
 /**
- * @param {Component} c
+ * @param {API.Component} c
  * @param {number} _
- * @param {Component[]} all between the same two nodes
+ * @param {API.Component[]} all between the same two nodes
  */
 function wire(c, _, all) {
   const portals = all.filter((other) => !isPort(other));

@@ -11,13 +11,13 @@ import { bytes, capital } from './words.js';
 const GiB = 2 ** 30;
 const every = 2000; // ms between requests
 
-/** @returns {import('./polled.js').Polled<Disk[]>} */
+/** @returns {import('./polled.js').Polled<API.Disk[]>} */
 export const allDisks = () => polled('listDisks', {}, every);
 
 /**
  * @param {HTMLElement} root
  * @param {VM} vm
- * @param {Host} host
+ * @param {API.Host} host
  * @param {Look} look
  */
 export function showVMDisks(root, vm, host, look) {
@@ -35,7 +35,7 @@ export function showVMDisks(root, vm, host, look) {
 }
 
 /**
- * @param {Disk} disk
+ * @param {API.Disk} disk
  * @param {boolean} deletable
  * @param {boolean} runs
  * @param {Look} look
@@ -47,12 +47,12 @@ function buttons(disk, deletable, runs, look) {
     deletable && el('button', { class: 'quiet danger', disabled, 'aria-label': `Delete ${disk.name}`, onclick: () => deleteDisk(disk, look) }, 'Delete'));
 }
 
-/** @param {Disk} disk */
+/** @param {API.Disk} disk */
 export const diskName = (disk) => `${disk.name}${disk.cd ? ' (CD)' : ''}`;
 
 /**
  * diskState says what is being done to a disk, or what it lacks.
- * @param {Disk} disk
+ * @param {API.Disk} disk
  */
 export function diskState({ doing, percent = 0, error, state }) {
   const text = doing ? `${doing}, ${Math.floor(percent)} %` : error ?? { new: 'waits to be zeroed', partial: 'incomplete image' }[state] ?? state;
@@ -78,7 +78,7 @@ async function addDisk(vm, look) {
 }
 
 /**
- * @param {Disk} disk
+ * @param {API.Disk} disk
  * @param {boolean} runs
  * @param {Look} look
  */
@@ -100,7 +100,7 @@ async function growDisk(disk, runs, look) {
 
 /**
  * nextSteps says how a running guest gets to use a larger disk.
- * @param {Disk} disk
+ * @param {API.Disk} disk
  * @param {number} size bytes
  */
 function nextSteps({ name }, size) {
@@ -115,7 +115,7 @@ function nextSteps({ name }, size) {
 }
 
 /**
- * @param {Disk} disk
+ * @param {API.Disk} disk
  * @param {Look} look
  */
 function deleteDisk(disk, look) {

@@ -14,13 +14,13 @@ const few = 5; // outages that are shown at first, and events of a VM
 let shown = 25;
 let allOutages = false;
 
-/** @returns {import('./polled.js').Polled<HostEvent[]>} */
+/** @returns {import('./polled.js').Polled<API.Event[]>} */
 const eventLog = () => cached('events', every, newer);
 
 /**
  * newer asks for what isn't known yet, and appends it.
- * @param {HostEvent[]} [events]
- * @returns {Promise<HostEvent[]>}
+ * @param {API.Event[]} [events]
+ * @returns {Promise<API.Event[]>}
  */
 async function newer(events = []) {
   const last = events.at(-1);
@@ -37,13 +37,13 @@ export function showEvents() {
   const events = log.data ?? [];
   const outages = polled('listOutages', {}, every);
   const since = events[0] ? span(events[0].at, undefined).replace('Since', ' since') : '';
-  drawPolled($('#outages'), outages, (/** @type {Outage[]} */ list) => (list.length === 0 ? hint(`No VM was down or unprotected${since}.`)
+  drawPolled($('#outages'), outages, (/** @type {API.Outage[]} */ list) => (list.length === 0 ? hint(`No VM was down or unprotected${since}.`)
     : findings(list.slice(allOutages ? 0 : -few).reverse().map(outage))), [since, allOutages]);
   $('#more-outages').hidden = allOutages || (outages.data ?? []).length <= few;
 
   /** @type {string[]} */
   const words = $('#event-filter').value.toLowerCase().split(/\s+/);
-  const found = (/** @type {HostEvent} */ e) => words.every((word) => `${e.vm} ${e.text} ${e.what}`.toLowerCase().includes(word));
+  const found = (/** @type {API.Event} */ e) => words.every((word) => `${e.vm} ${e.text} ${e.what}`.toLowerCase().includes(word));
   const wanted = ($('#steps').checked ? events : events.filter(matters)).filter(found);
   listEvents($('#events'), log, wanted.slice(-shown));
   $('#older').hidden = wanted.length <= shown;
@@ -61,7 +61,7 @@ export function showVMEvents(root, vm) {
 /** @param {string | undefined} importance */
 const stateOf = (importance) => (importance === 'outage' ? 'failed' : 'warning');
 
-/** @param {Outage} o */
+/** @param {API.Outage} o */
 function outage(o) {
   const length = o.from && o.to ? ` (${lasting((Date.parse(o.to) - Date.parse(o.from)) / 1000)})` : '';
   return { state: /** @type {State} */ (stateOf(o.importance)), name: span(o.from, o.to) + length, text: o.text };
@@ -70,9 +70,9 @@ function outage(o) {
 /**
  * matters says that an event is more than a step in between, and says something that the one
  * before it didn't.
- * @param {HostEvent} e
+ * @param {API.Event} e
  * @param {number} i
- * @param {HostEvent[]} list
+ * @param {API.Event[]} list
  */
 function matters(e, i, list) {
   return e.importance !== 'detail' && (i === 0 || e.text === undefined || e.text !== list[i - 1].text);
@@ -81,7 +81,7 @@ function matters(e, i, list) {
 /**
  * @param {HTMLElement} root
  * @param {import('./polled.js').Polled<unknown>} log
- * @param {HostEvent[]} events oldest first
+ * @param {API.Event[]} events oldest first
  */
 function listEvents(root, { data, error }, events) {
   const open = new Set([...root.querySelectorAll('[open] > summary')].map((e) => /** @type {HTMLElement} */ (e).dataset.key));
@@ -91,7 +91,7 @@ function listEvents(root, { data, error }, events) {
 
 /**
  * event is a line that unfolds to its meaning, its fix, and the log message for support.
- * @param {HostEvent} e
+ * @param {API.Event} e
  * @param {Set<string | undefined>} open those that were unfolded
  */
 function event(e, open) {

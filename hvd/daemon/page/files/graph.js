@@ -31,7 +31,7 @@ export const loadUPlot = async (file = 'uPlot.esm.js') => (await import(`./uplot
 const colour = (name) => () => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
 
 export class Graph {
-  /** @type {VMHistory | undefined} */
+  /** @type {API.History | undefined} */
   #history;
 
   /**
@@ -51,7 +51,7 @@ export class Graph {
     matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => this.plot.redraw(false, true));
   }
 
-  /** @param {VMHistory | undefined} history */
+  /** @param {API.History | undefined} history */
   show(history) {
     if (history === this.#history) {
       return;

@@ -159,7 +159,7 @@ function newPassword(input, label) {
  * @param {string} name
  * @param {string | undefined} value a port's name or its MAC address
  * @param {string | undefined} empty
- * @param {NetworkPort[]} ports
+ * @param {API.NetworkPort[]} ports
  */
 function portSelect(name, value, empty, ports) {
   const options = ports.map((p) => el('option', { value: p.mac === value ? p.mac : p.name }, `${p.name}, ${p.mac}${p.carrier ? '' : ', no cable'}`));

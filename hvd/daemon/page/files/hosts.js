@@ -79,7 +79,7 @@ function noPartner(heard, look) {
 }
 
 /**
- * @param {Host} host
+ * @param {API.Host} host
  * @param {Look} look
  */
 function enterMaintenance({ name, peer }, look) {

@@ -18,7 +18,7 @@ const end = 512;
 export async function copyImage(vm, look) {
   let disks;
   try {
-    disks = (await ask('listDisks')).filter((/** @type {Disk} */ disk) => disk.vm === vm && !disk.cd);
+    disks = (await ask('listDisks')).filter((/** @type {API.Disk} */ disk) => disk.vm === vm && !disk.cd);
   } catch (failure) {
     tell(`Disks of ${vm}`, reason(failure));
     return;
@@ -62,7 +62,7 @@ export async function copyImage(vm, look) {
 
 /**
  * verdict is what the host says of a disk that has got an image, in paragraphs.
- * @param {Disk} filled
+ * @param {API.Disk} filled
  */
 export function verdict({ name, note, findings = [] }) {
   return [`Disk ${name} holds the image.${note ? ` ${sentence(note)}` : ''}`, ...findings.map((f) => `${sentence(f.text)} ${f.cure.startsWith('Fixed') ? sentence(f.cure) : f.cure}`)];
@@ -104,7 +104,7 @@ async function judge(vm, disk, image) {
  * @param {string} name
  */
 async function left(vm, name) {
-  const find = async () => (await ask('listDisks').catch(() => [])).find((/** @type {Disk} */ disk) => disk.vm === vm && disk.name === name);
+  const find = async () => (await ask('listDisks').catch(() => [])).find((/** @type {API.Disk} */ disk) => disk.vm === vm && disk.name === name);
   let disk = await find();
   for (const until = Date.now() + patience; disk?.doing === 'importing' && Date.now() < until; disk = await find()) {
     await new Promise((resolve) => { setTimeout(resolve, every); });

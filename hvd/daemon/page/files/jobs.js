@@ -29,7 +29,7 @@ const states = { done: 'ok', failed: 'failed', lost: 'warning' };
 /**
  * Seen is a job that is watched if this page has seen it run. origin is the VM in whose view it was
  * started, which may not be the VM that it makes.
- * @typedef {Job & { watched?: boolean, origin?: string }} Seen
+ * @typedef {API.Job & { watched?: boolean, origin?: string }} Seen
  */
 
 /** @type {Seen[]} the hosts' jobs, oldest first, and those that vanished while they ran */
@@ -39,7 +39,7 @@ let shownVM;
 
 /**
  * startJob awaits a request that starts a job, and shows that job.
- * @param {Promise<Job>} request
+ * @param {Promise<API.Job>} request
  * @param {Look} look
  */
 export async function startJob(request, look) {
@@ -60,7 +60,7 @@ async function refresh() {
   // A job that was started during the request may be missing from the answer.
   const missing = jobs.filter((job) => !job.ended && !listed.some(({ id }) => id === job.id))
     .map((job) => (before.has(job.id) ? { ...job, state: /** @type {const} */ ('lost') } : job));
-  const seen = (/** @type {Job} */ job) => ({ ...job, watched: !job.ended || known.get(job.id)?.watched, origin: known.get(job.id)?.origin });
+  const seen = (/** @type {API.Job} */ job) => ({ ...job, watched: !job.ended || known.get(job.id)?.watched, origin: known.get(job.id)?.origin });
   jobs = [...missing.slice(-maxLost), ...listed.map(seen)].sort((a, b) => Date.parse(a.started) - Date.parse(b.started));
 }
 
@@ -99,18 +99,18 @@ export function showJobs(look, vm) {
  * @param {Seen} job
  */
 function isNews(job) {
-  if (job.state === 'running' || (job.kind === 'zero' && job.reason === 'gave-way')) {
+  if (job.state === 'running') {
     return false;
   }
   const repeated = job.kind === 'backup' && jobs.slice(jobs.indexOf(job) + 1).some(({ kind, vm, state }) => kind === 'backup' && vm === job.vm && state === 'done');
   return job.state === 'done' ? job.watched || job.kind === 'verify' : !repeated;
 }
 
-/** @param {Job} job */
+/** @param {API.Job} job */
 const nameOf = ({ kind, vm, target }) => `${kinds[kind] ?? kind}${vm ? ` of ${vm}` : ''}${target ? ` (${target})` : ''}`;
 
 /**
- * @param {Job} job
+ * @param {API.Job} job
  * @param {Look} look
  */
 function row(job, look) {
@@ -123,7 +123,7 @@ function row(job, look) {
     el('button', { class: 'quiet operator', 'aria-label': `Cancel ${nameOf(job)}`, onclick: () => cancel(job, look) }, 'Cancel'));
 }
 
-/** @param {Job} job */
+/** @param {API.Job} job */
 function outcome({ state, host, text }) {
   if (state === 'lost') {
     return `Outcome unknown: host ${host} no longer reports this job. A job ends when its host fails or restarts.`;
@@ -133,7 +133,7 @@ function outcome({ state, host, text }) {
 
 /**
  * @param {Element} li
- * @param {Job} job
+ * @param {API.Job} job
  */
 function showProgress(li, { phase, done_bytes: done, total_bytes: total, seconds_left: left }) {
   if (total > 0) {
@@ -144,7 +144,7 @@ function showProgress(li, { phase, done_bytes: done, total_bytes: total, seconds
 }
 
 /**
- * @param {Job} job
+ * @param {API.Job} job
  * @param {Look} look
  */
 function cancel(job, look) {

@@ -6,7 +6,7 @@ import { capital, sentence } from './words.js';
 
 /**
  * @param {string} name
- * @param {Host} host the one that serves this page
+ * @param {API.Host} host the one that serves this page
  */
 export function shutDownHost(name, host) {
   const other = name === host.name ? host.peer : host.name;

@@ -9,7 +9,7 @@ import { startJob } from './jobs.js';
 import { bytes, moment } from './words.js';
 
 /**
- * @param {VMBackup} backup
+ * @param {API.VMBackup} backup
  * @param {VM[]} vms
  * @param {Look} look
  */
@@ -52,7 +52,7 @@ export function restore(backup, vms, look) {
 
 /**
  * @param {string} vm
- * @param {VMBackup} backup
+ * @param {API.VMBackup} backup
  */
 const mayReplace = (vm, backup) => question({
   title: `Replace ${vm}?`,

@@ -23,7 +23,7 @@ export function free({ size_bytes: size, free_bytes: all = 0, largest_bytes: lar
 /**
  * roomForCopy says how much space a copy of a VM, or of its snapshot, takes, and how much is free.
  * @param {VM} vm
- * @param {Snapshot} [snapshot]
+ * @param {API.Snapshot} [snapshot]
  */
 export async function roomForCopy({ disks = [] }, snapshot) {
   const size = snapshot?.disk_bytes ?? disks.reduce((sum, disk) => sum + disk.size_bytes, 0);

@@ -136,7 +136,7 @@ function networksOf(entry, look) {
   const { name, settings, error } = entry;
   /** @type {Record<string, string>} */
   const uses = { management: 'your network', direct: 'the other host', storage: 'storage' };
-  const port = (/** @type {NetworkPort} */ p) => el('li', {}, `${p.name}: ${uses[p.use ?? ''] ?? 'unused'}`, !p.carrier && ', no cable');
+  const port = (/** @type {API.NetworkPort} */ p) => el('li', {}, `${p.name}: ${uses[p.use ?? ''] ?? 'unused'}`, !p.carrier && ', no cable');
   return el('li', { class: 'stack', 'data-host': name }, el('h4', {}, `Host ${name}`), ...(error || !settings ? [el('p', { class: 'trouble' }, error)] : [
     el('div', {}, el('p', {}, el('b', {}, (settings.addresses ?? []).join(', '))), el('p', {}, summary(groups.network, settings)),
       el('ul', { class: 'hint' }, ...(settings.ports ?? []).map(port))),

@@ -19,7 +19,7 @@ const every = 10_000; // ms between requests
 export function showSnapshots(vm, look) {
   const off = isOff(vm);
   draw($('#snapshot-actions'), [vm.name, vm.disks], () => el('button', { onclick: () => take(vm, look) }, 'Take snapshot'));
-  drawPolled($('#snapshots'), polled('listSnapshots', { name: vm.name }, every), (/** @type {Snapshot[]} */ snapshots) => {
+  drawPolled($('#snapshots'), polled('listSnapshots', { name: vm.name }, every), (/** @type {API.Snapshot[]} */ snapshots) => {
     if (snapshots.length === 0) {
       return hint('There is no snapshot of this VM.');
     }
@@ -52,7 +52,7 @@ async function take(vm, look) {
 }
 
 /**
- * @param {Snapshot} snapshot
+ * @param {API.Snapshot} snapshot
  * @param {Look} look
  */
 function rollBack(snapshot, look) {
@@ -68,7 +68,7 @@ function rollBack(snapshot, look) {
 }
 
 /**
- * @param {Snapshot} snapshot
+ * @param {API.Snapshot} snapshot
  * @param {Look} look
  */
 function remove(snapshot, look) {

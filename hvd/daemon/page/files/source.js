@@ -50,7 +50,7 @@ function leading(files) {
  * @param {API.ImportRequest} request
  * @param {import('./dialog.js').Progress} say
  * @param {AbortSignal} signal breaks it off
- * @returns {Promise<Found & { filled: Disk[] }>}
+ * @returns {Promise<Found & { filled: API.Disk[] }>}
  */
 export function read({ files, url }, request, say, signal) {
   return new Promise((resolve, reject) => {
@@ -60,7 +60,7 @@ export function read({ files, url }, request, say, signal) {
       reject(why);
       socket.close();
     };
-    /** @type {Disk[]} */
+    /** @type {API.Disk[]} */
     const filled = [];
     const progress = pace(say);
     signal.addEventListener('abort', () => fail(signal.reason));

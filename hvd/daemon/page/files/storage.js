@@ -31,7 +31,7 @@ export function showStorage(status) {
  */
 const figure = (n, label) => el('p', { class: 'figure' }, el('b', {}, bytes(n)), el('small', {}, label));
 
-/** @param {ReportRow[]} rows */
+/** @param {API.ReportRow[]} rows */
 export const reportRows = (rows) => findings(rows.map(({ name, value, trouble }) => ({
   state: trouble ? 'warning' : 'ok', name, text: trouble ? `${value} – ${trouble}` : value,
 })));

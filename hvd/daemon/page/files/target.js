@@ -68,7 +68,7 @@ export function chooseVolume(entry, settings, done) {
 /**
  * reportOf shows a check's result, and offers what can be done with the unit.
  * @param {Fields} volume
- * @param {UnitCheck} result
+ * @param {API.UnitCheck} result
  * @param {(volume: Fields) => Promise<void>} use
  */
 function reportOf(volume, { rows, verdict, ok, content }, use) {

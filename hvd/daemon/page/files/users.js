@@ -13,7 +13,7 @@ const every = 5000; // ms between requests
  * @param {Look} look
  */
 export function showUsers({ user: me }, look) {
-  drawPolled($('#users'), polled('listUsers', {}, every), (/** @type {User[] | null} */ users) => [
+  drawPolled($('#users'), polled('listUsers', {}, every), (/** @type {API.User[] | null} */ users) => [
     el('div', { class: 'title' }, el('h2', {}, 'Users'), el('button', { class: 'main', onclick: () => add(look) }, 'Add user')),
     users?.length ? table(['Name', 'Role', 'Added', ''], users.map(({ name, role, added }) => [
       el('b', {}, name), capital(role), added && dayOf(added),
