@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -259,8 +260,12 @@ func (c *Client) VM(ctx context.Context, name string) (v VM, err error) {
 }
 
 // Create makes a VM of its definition: whatever encodes as one (volume.Definition), or its JSON as json.RawMessage.
-func (c *Client) Create(ctx context.Context, definition any) (VM, error) {
-	return post[VM](ctx, c, "/v1/vms", definition)
+func (c *Client) Create(ctx context.Context, definition any) (v VM, err error) {
+	body, err := json.Marshal(definition)
+	if err != nil {
+		return v, fmt.Errorf("VM definition: %w", err)
+	}
+	return v, c.call(ctx, http.MethodPost, "/v1/vms", body, &v)
 }
 
 // Delete removes a VM that is stopped, and its disks.
@@ -376,6 +381,25 @@ func post[Out any](ctx context.Context, c *Client, path string, in any) (out Out
 		return out, fmt.Errorf("request: %w", err)
 	}
 	return out, c.call(ctx, http.MethodPost, path, body, &out)
+}
+
+// upload puts size bytes, or -1 if that isn't known.
+func upload[Out any](ctx context.Context, c *Client, path string, body io.ReadCloser, size int64, h http.Header) (out Out, err error) {
+	r, err := c.request(ctx, http.MethodPut, path, nil)
+	if err != nil {
+		return out, err
+	}
+	r.Body, r.ContentLength, r.GetBody = body, size, nil
+	maps.Copy(r.Header, h)
+	a, err := c.do(r)
+	if err != nil {
+		return out, err
+	}
+	defer a.Body.Close()
+	if err := json.NewDecoder(io.LimitReader(a.Body, MaxBody)).Decode(&out); err != nil {
+		return out, c.failure(fmt.Errorf("it has taken the upload, and its answer broke off: %w", err))
+	}
+	return out, nil
 }
 
 // call makes a request and decodes its answer's JSON into out; into a *[]byte goes the body as it is.

@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -100,23 +98,9 @@ func (c *Client) ImportRest(ctx context.Context, vm, disk string, from int64, re
 
 // send puts an image of size bytes, or of unknown size: -1.
 func (c *Client) send(ctx context.Context, path string, image io.Reader, size int64) (d Disk, err error) {
-	r, err := c.request(ctx, http.MethodPut, path, nil)
-	if err != nil {
-		return d, err
-	}
-	r.Body, r.ContentLength, r.GetBody = io.NopCloser(image), size, nil
-	r.Header.Set("Content-Type", "application/octet-stream")
 	// What the host refuses it refuses before it takes the image.
-	r.Header.Set("Expect", "100-continue")
-	a, err := c.do(r)
-	if err != nil {
-		return d, err
-	}
-	defer a.Body.Close()
-	if err := json.NewDecoder(io.LimitReader(a.Body, MaxBody)).Decode(&d); err != nil {
-		return d, c.failure(fmt.Errorf("the image is on the disk, and the answer broke off: %w", err))
-	}
-	return d, nil
+	header := http.Header{"Content-Type": {"application/octet-stream"}, "Expect": {"100-continue"}}
+	return upload[Disk](ctx, c, path, io.NopCloser(image), size, header)
 }
 
 // ExportDisk returns the content of a disk of a VM that is stopped, and its size in bytes. ctx bounds the stream's life.

@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 )
@@ -65,21 +63,7 @@ func (c *Client) SendUpdate(ctx context.Context, bundle io.Reader, size int64, a
 	if again {
 		path += "?again=1"
 	}
-	r, err := c.request(ctx, http.MethodPut, path, nil)
-	if err != nil {
-		return u, err
-	}
-	r.Body, r.ContentLength, r.GetBody = io.NopCloser(bundle), size, nil
-	r.Header.Set("Content-Type", "application/zip")
-	a, err := c.do(r)
-	if err != nil {
-		return u, err
-	}
-	defer a.Body.Close()
-	if err := json.NewDecoder(io.LimitReader(a.Body, MaxBody)).Decode(&u); err != nil {
-		return u, fmt.Errorf("host %s: unexpected answer: %w", c.cfg.Address, err)
-	}
-	return u, nil
+	return upload[Update](ctx, c, path, io.NopCloser(bundle), size, http.Header{"Content-Type": {"application/zip"}})
 }
 
 // ScheduleUpdates has the host look for updates by itself: schedule is a file of appliance/update/schedule; empty ends it.

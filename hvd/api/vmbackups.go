@@ -2,8 +2,6 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -176,10 +174,7 @@ func ReadStream(ctx context.Context, a *http.Response) (stream.Source, error) {
 func (c *Client) WriteVM(ctx context.Context, name string, replace bool, from stream.Source) (j Job, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r, err := c.request(ctx, http.MethodPut, vmPath(name)+"/stream?replace="+strconv.FormatBool(replace), nil)
-	if err != nil {
-		return j, err
-	}
+	path := vmPath(name) + "/stream?replace=" + strconv.FormatBool(replace)
 	body, w := io.Pipe()
 	sent := make(chan struct{})
 	go func() {
@@ -192,15 +187,5 @@ func (c *Client) WriteVM(ctx context.Context, name string, replace bool, from st
 		body.Close()
 		<-sent
 	}()
-	r.Body, r.ContentLength, r.GetBody = body, -1, nil
-	r.Header.Set("Content-Type", "application/octet-stream")
-	a, err := c.do(r)
-	if err != nil {
-		return j, err
-	}
-	defer a.Body.Close()
-	if err := json.NewDecoder(io.LimitReader(a.Body, MaxBody)).Decode(&j); err != nil {
-		return j, c.failure(fmt.Errorf("the VM is restored, and the answer broke off: %w", err))
-	}
-	return j, nil
+	return upload[Job](ctx, c, path, body, -1, http.Header{"Content-Type": {"application/octet-stream"}})
 }
