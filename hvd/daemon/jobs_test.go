@@ -235,6 +235,11 @@ func TestOperationsShowTheirJobs(t *testing.T) {
 	defer from.Close()
 	shows(ops.WriteVM.Op, errOf(c.WriteVM(ctx, "uploaded", false, from)))
 	shows(ops.ReadVM.Op, nil)
+	answer, err := c.Send(ctx, http.MethodPost, "/v1/vms/db/reboot") // it fails, since the VM is off
+	succeeds(t, err)
+	answer.Body.Close()
+	h.listed(t, c, ops.RebootVM.Job, func(j api.Job) bool { return j.VM == "db" })
+	tried[ops.RebootVM.Op] = true
 	for _, op := range ops.All {
 		if op.Job != "" && !tried[op] {
 			t.Errorf("%s wasn't tried", op.ID)
