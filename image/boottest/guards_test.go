@@ -124,6 +124,10 @@ func (g *guardedPair) command(t *testing.T, line, outcome string) (lines []strin
 		if err == nil {
 			text, err = m.Wait(ctx, regexp.MustCompile(answer), from)
 		}
+		// Wait also matches an unfinished line, which the next command would take for its own answer.
+		for err == nil && !slices.ContainsFunc(m.Console().Lines(from), regexp.MustCompile(answer).MatchString) {
+			err = pairlab.Sleep(ctx, 10*time.Millisecond)
+		}
 		if err != nil {
 			t.Fatal(err)
 		}

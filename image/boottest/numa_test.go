@@ -3,6 +3,7 @@ package boottest
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,7 +40,7 @@ func TestNodesAndIdleStates(t *testing.T) {
 	const first, second = `CPUs 0-1; pages \d{4,} 0; `, `CPUs 2-3; pages 0 \d{4,}; `
 	both(func(vm *pairlab.Pair) error { return vm.Alone(ctx) })
 	both(func(vm *pairlab.Pair) error { return vm.StartGuest(ctx, primary) })
-	g.awaitPlaces(t, primary, first, second, unlimited)
+	before := g.awaitPlaces(t, primary, first, second, unlimited)
 
 	both(func(vm *pairlab.Pair) error {
 		_, err := pair.API(primary).Protect(ctx, vm.GuestName())
@@ -53,15 +54,17 @@ func TestNodesAndIdleStates(t *testing.T) {
 
 	both(func(vm *pairlab.Pair) error { return vm.Alone(ctx) })
 	g.awaitPlaces(t, secondary, `(?s)CPUs 0-3;.*CPUs 0-3;`, unlimited)
-	g.awaitPlaces(t, primary, first, second, unlimited)
+	if now := g.awaitPlaces(t, primary, first, second, unlimited); !slices.Equal(now, before) {
+		t.Errorf("the VMs had %q, and have %q", before, now)
+	}
 
 	// A VM's processes are killed together, so this one ends well only if the VM survives a full node.
 	g.command(t, fmt.Sprint("spill ", pairlab.Guest, " ", nodeMiB), "<nil>")
 }
 
-// awaitPlaces waits until what a host says of both VMs matches each pattern. Further commands go
-// to that host.
-func (g *guardedPair) awaitPlaces(t *testing.T, host string, patterns ...string) {
+// awaitPlaces waits until what a host says of both VMs matches each pattern. It returns their
+// CPUs. Further commands go to that host.
+func (g *guardedPair) awaitPlaces(t *testing.T, host string, patterns ...string) (cpus []string) {
 	t.Helper()
 	g.primary = host
 	g.until(t, fmt.Sprintf("host %s to show %q", host, patterns), func() (bool, string) {
@@ -75,6 +78,8 @@ func (g *guardedPair) awaitPlaces(t *testing.T, host string, patterns ...string)
 			}
 		}
 		t.Logf("host %s: %s", host, said)
+		cpus = regexp.MustCompile(`CPUs [^;]*`).FindAllString(said, -1)
 		return true, ""
 	})
+	return cpus
 }
