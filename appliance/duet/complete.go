@@ -28,7 +28,7 @@ const hostFields = `alerts.after_minutes alerts.ca alerts.heartbeat.interval_s a
 		backup.time_zone backup.url bond.lacp bond.nics certificate direct management mtu name ntp
 		password plain_http stall_limit_ms static.address static.address6 static.dns static.gateway
 		static.gateway6 storage syslog.fingerprint syslog.server token update_key ups.name
-		ups.password ups.server ups.user vlan volume.digests volume.lun volume.portal volume.portal2
+		ups.password ups.server ups.shutdown_after_minutes ups.user vlan volume.digests volume.lun volume.portal volume.portal2
 		volume.secret volume.target volume.target_secret volume.target_user volume.user`
 
 // fieldWords returns a command's fields, each with its "=". A secret has none, so that duet asks

@@ -16,7 +16,7 @@ import (
 var (
 	numberSettings = []string{
 		"alerts.after_minutes", "alerts.heartbeat.interval_s", "backup.keep_daily", "backup.keep_last", "backup.keep_monthly",
-		"backup.keep_weekly", "backup.rate_mib", "mtu", "stall_limit_ms", "vlan", "volume.lun",
+		"backup.keep_weekly", "backup.rate_mib", "mtu", "stall_limit_ms", "ups.shutdown_after_minutes", "vlan", "volume.lun",
 	}
 	switchSettings = []string{"backup.no_verify", "backup.plain_http", "bond.lacp", "plain_http", "volume.digests"}
 	listSettings   = []string{"alerts.mail.to", "backup.at", "backup.encrypt", "backup.exclude", "bond.nics", "ntp", "static.dns"}

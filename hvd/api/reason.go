@@ -125,6 +125,7 @@ const (
 	ReasonBatteryLow    Reason = "battery-low"    // power is about to be cut
 	ReasonUPSUnreadable Reason = "ups-unreadable" // no fresh data from NUT
 	ReasonUPSLogin      Reason = "ups-login"      // NUT refuses the login
+	ReasonUPSFault      Reason = "ups-fault"      // a worn battery, an overload or another fault
 )
 
 // Why a host is unhealthy.

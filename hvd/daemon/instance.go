@@ -165,6 +165,9 @@ func (d *instance) addParts() {
 	d.configurer.sharing, d.configurer.pairer = d.sharing, d.pairer
 	d.configurer.reloads = map[string]func(){hostset.Alerts: d.alerter.Reload, hostset.Backup: d.backups.Reload}
 	d.configurer.register()
+	d.power.warn = func(ctx context.Context) {
+		d.alerter.Flush(ctx, func(ctx context.Context) { d.alerter.observe(d.Status(ctx)) })
+	}
 	d.Jobs.Register(d.ops)
 	d.Actions.Register(d.ops)
 	d.registerReboot(d.Status)

@@ -37,8 +37,10 @@ const (
 // power switches the host or the pair off, for a user or for the UPS. Package shutdown decides.
 type power struct {
 	d     *core
-	off   func() error // nil: this computer can't be powered off
-	flush func()       // saves what other parts would lose with the power
+	off   func() error          // nil: this computer can't be powered off
+	flush func()                // saves what other parts would lose with the power
+	warn  func(context.Context) // waits, within a limit, until the owner knows of the shutdown
+	news  chan struct{}         // the UPS's status has changed
 	begun time.Time
 
 	mu      sync.Mutex
@@ -46,6 +48,7 @@ type power struct {
 	saved   shutdown.State
 	out     shutdown.Output // of the last step
 	told    shutdown.Hold   // to the VMs' processes
+	poll    upsPoll
 	ups     upsState
 	partner powerReport
 	heard   time.Time  // when that came,
@@ -53,7 +56,7 @@ type power struct {
 }
 
 func newPower(d *core, flush func()) *power {
-	p := &power{d: d, flush: flush, off: d.opt.PowerOff, begun: time.Now()}
+	p := &power{d: d, flush: flush, off: d.opt.PowerOff, begun: time.Now(), news: make(chan struct{}, 1)}
 	if _, err := os.Stat("/gokrazy/init"); p.off == nil && err == nil && os.Getppid() == 1 {
 		p.off = powerOff
 	}
@@ -89,7 +92,12 @@ func (p *power) run(ctx context.Context) {
 	all.Go(func() { p.watchUPS(watching) })
 	all.Go(func() { p.keepReporting(watching) })
 	pressed := map[string]bool{}
-	for !p.step(ctx, pressed) && supervise.Sleep(ctx, min(powerEvery, p.d.opt.Poll)) {
+	for ctx.Err() == nil && !(p.step(ctx, pressed) && p.lastStep(ctx, pressed)) {
+		select {
+		case <-ctx.Done():
+		case <-p.news: // after a boot, VMs are about to start
+		case <-time.After(min(powerEvery, p.d.opt.Poll)):
+		}
 	}
 	stop()
 	all.Wait() // the UPS's server now knows that this host is done
@@ -98,11 +106,21 @@ func (p *power) run(ctx context.Context) {
 	}
 }
 
+// lastStep lets the alert of a UPS's shutdown leave while the NUT server still waits for this
+// host, and reports whether the host is still to power off: mains may have returned meanwhile.
+func (p *power) lastStep(ctx context.Context, pressed map[string]bool) bool {
+	if !shutdown.ByUPS(p.state().Cause()) {
+		return true
+	}
+	p.warn(ctx)
+	return p.step(ctx, pressed)
+}
+
 // step takes one, and reports whether the host may power off. pressed has the VMs whose events
 // tell of their power button already.
 func (p *power) step(ctx context.Context, pressed map[string]bool) bool {
 	p.mu.Lock()
-	hold, busy := p.machine.Hold, p.busy()
+	hold, busy := p.machine.Held(), p.busy()
 	p.mu.Unlock()
 	f := shutdown.Facts{Told: hold, Paired: p.d.link.Partner() != "", Refuge: p.d.noRefuge() == ""}
 	if busy {
@@ -117,11 +135,13 @@ func (p *power) step(ctx context.Context, pressed map[string]bool) bool {
 	if session.Up() && !p.inSession(session) {
 		p.partner.Off = false // it is back
 	}
-	if f.UPS, f.Partner = p.ups.UPS, p.recent(session); p.off == nil {
-		f.UPS, f.Partner = shutdown.UPS{}, nil
+	if p.off != nil {
+		p.poll.addTo(&f)
+		f.Partner = p.recent(session)
 	}
 	out := p.machine.Step(time.Since(p.begun), f)
 	p.out = out
+	p.noteUPS()
 	p.save()
 	p.mu.Unlock()
 
@@ -134,7 +154,9 @@ func (p *power) step(ctx context.Context, pressed map[string]bool) bool {
 }
 
 // busy reports whether a shutdown decides how the VMs' processes are held. With the lock held.
-func (p *power) busy() bool { return p.machine.Going() || p.told != shutdown.Hold{} }
+func (p *power) busy() bool {
+	return p.machine.Going() || p.machine.Delayed || p.told != shutdown.Hold{}
+}
 
 // save keeps the state if it has changed. With the lock held: the run directory is in memory.
 func (p *power) save() {
@@ -149,9 +171,9 @@ func (p *power) save() {
 func (p *power) write() {
 	p.saved = p.machine.State
 	p.d.drainedToShutDown.Store(p.saved.Drained)
-	b, _ := json.Marshal(p.saved) // it has only booleans
+	b, _ := json.Marshal(p.saved) // it has only booleans and a string
 	dir := p.d.opt.RunDir
-	err := errors.Join(renameio.WriteFile(filepath.Join(dir, shutdownFile), b, 0o600), vmsock.SaveHold(dir, vmsock.Hold(p.saved.Hold)))
+	err := errors.Join(renameio.WriteFile(filepath.Join(dir, shutdownFile), b, 0o600), vmsock.SaveHold(dir, vmsock.Hold(p.saved.Held())))
 	if err != nil { // processes are told at each step, too
 		p.d.report.Log("the state of the shutdown isn't kept: " + err.Error())
 	}

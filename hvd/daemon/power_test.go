@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
@@ -166,6 +167,7 @@ func TestUPSIsSetAtRunTime(t *testing.T) {
 	tier.In(t, "slow")
 	server := upstest.Start(t, "full", "empty")
 	server.Set("empty", "OB LB")
+	server.ForceShutdown("empty")
 	h := newHost(t, `{"name": "a", "token": "s3cret"}`)
 	canPowerOff(t, h)
 	h.start(t)
@@ -183,12 +185,12 @@ func TestUPSIsSetAtRunTime(t *testing.T) {
 	if h.count("the host shuts down") > 0 {
 		t.Fatal("it shuts down on mains")
 	}
-	set(`{"server": "`+at+`", "name": "empty"}`, "empty@"+at+" is about to cut the power (OB LB), charged to 80 %")
+	set(`{"server": "`+at+`", "name": "empty"}`, "empty@"+at+" is about to cut the power (FSD OB LB), charged to 80 %")
 	h.eventually(t, "the host powers off", func() bool { return h.count(poweredOff) == 1 })
 }
 
 func TestJudgeUPS(t *testing.T) {
-	ups := &hostcfg.UPS{Server: "NAS", Name: "ups"}
+	ups := &hostcfg.UPS{Server: "NAS", Name: "ups", ShutdownAfterMinutes: 3}
 	for _, c := range []struct {
 		nut.Reading
 		supply shutdown.Supply
@@ -196,12 +198,16 @@ func TestJudgeUPS(t *testing.T) {
 		line   string
 	}{
 		{nut.Reading{Status: "OL", Charge: -1}, shutdown.Mains, "", "ups@NAS is on mains"},
+		{nut.Reading{Status: "ALARM OL RB"}, shutdown.Mains, api.ReasonUPSFault, "must be replaced; it reports an alarm"},
+		{nut.Reading{Status: "FSD OL"}, shutdown.Mains, api.ReasonUPSFault, "in case it cuts the power"},
 		{nut.Reading{Status: "WAIT"}, shutdown.Unknown, api.ReasonUPSUnreadable, `shuts nothing down: its status is "WAIT"`},
 		{nut.Reading{Status: "OL", Login: nut.Error("ACCESS-DENIED")}, shutdown.Mains, api.ReasonUPSLogin, "the server denies access (ACCESS-DENIED)"},
 		{nut.Reading{Status: "OB\x1b LB OB", Charge: 9, Login: nut.Error("X")}, shutdown.Low, api.ReasonBatteryLow, "(OB  LB OB), charged to 9 %"},
 	} {
-		got := judgeUPS(ups, c.Reading, nil)
-		if got.ID != "ups@nas:3493" || got.Supply != c.supply || got.reason != c.reason || !strings.HasSuffix(got.line, c.line) {
+		poll, f := upsPoll{ups: ups, Reading: c.Reading}, shutdown.Facts{}
+		poll.addTo(&f)
+		got := poll.judge(new(shutdown.Machine).Step(0, f))
+		if f.Limit != 3*time.Minute || f.UPS.ID != "ups@nas:3493" || f.UPS.Supply != c.supply || got.reason != c.reason || !strings.HasSuffix(got.line, c.line) {
 			t.Errorf("%+v: %+v", c, got)
 		}
 	}

@@ -178,6 +178,9 @@ func (p *power) interrupts(ctx context.Context, vms []api.VM) error {
 func (p *power) mayChangeDrain() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.machine.Delayed {
+		return api.Refusef(http.StatusConflict, api.ReasonBusy, "host %s waits to see whether its UPS cuts the power: try again in some minutes", p.d.name)
+	}
 	if p.busy() {
 		return api.Refusef(http.StatusConflict, pair.ReasonShuttingDown, "host %s is shutting down", p.d.name)
 	}

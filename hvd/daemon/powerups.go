@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -20,9 +21,15 @@ const (
 	upsLimit = 5 * time.Second
 )
 
-// upsState is the last reading; the zero value is that of a host without a UPS.
+// upsPoll is the last reading, or why there is none. The zero value is a host's without a UPS.
+type upsPoll struct {
+	ups *hostcfg.UPS
+	nut.Reading
+	err error
+}
+
+// upsState is a poll in words.
 type upsState struct {
-	shutdown.UPS
 	line   string
 	reason api.Reason // empty: all is well
 }
@@ -31,13 +38,12 @@ type upsState struct {
 func (p *power) watchUPS(ctx context.Context) {
 	var client nut.Client
 	defer client.Close()
-	for last := (upsState{}); ; {
-		var now upsState
-		if ups := p.d.config().UPS; ups != nil {
+	for {
+		now := upsPoll{ups: p.d.config().UPS}
+		if now.ups != nil {
 			limit, cancel := context.WithTimeout(ctx, upsLimit)
-			r, err := client.Read(limit, *ups)
+			now.Reading, now.err = client.Read(limit, *now.ups)
 			cancel()
-			now = judgeUPS(ups, r, err)
 		} else {
 			client.Close()
 		}
@@ -45,42 +51,76 @@ func (p *power) watchUPS(ctx context.Context) {
 			return
 		}
 		p.mu.Lock()
-		p.ups = now
-		p.mu.Unlock()
-		switch {
-		case now.reason == last.reason || now.ID == "":
-		case now.reason == "":
-			p.d.report.Emit(api.EventHardware, api.ReasonUPSFine, "", "detail", now.line)
-		default:
-			p.d.report.Emit(api.EventHardware, api.ReasonUPSAlarm, "", "detail", now.line)
+		if now.Status != p.poll.Status {
+			select {
+			case p.news <- struct{}{}:
+			default:
+			}
 		}
-		if last = now; !supervise.Sleep(ctx, min(upsEvery, p.d.opt.Poll)) {
+		p.poll = now
+		p.mu.Unlock()
+		if !supervise.Sleep(ctx, min(upsEvery, p.d.opt.Poll)) {
 			return
 		}
 	}
 }
 
-// judgeUPS puts a reading, or why there is none, into words.
-func judgeUPS(ups *hostcfg.UPS, r nut.Reading, err error) upsState {
-	s := upsState{UPS: shutdown.UPS{ID: strings.ToLower(ups.Name + "@" + ups.Address()), Supply: shutdown.SupplyOf(r.Status)}}
-	if err == nil && s.Supply == shutdown.Unknown {
-		err = fmt.Errorf("its status is %.40q", r.Status)
+func (u upsPoll) addTo(f *shutdown.Facts) {
+	if u.ups != nil {
+		s := shutdown.ParseStatus(u.Status)
+		f.UPS = shutdown.UPS{ID: strings.ToLower(u.ups.Name + "@" + u.ups.Address()), Supply: s.Supply}
+		f.Forced, f.Limit = s.Forced, time.Duration(u.ups.ShutdownAfterMinutes)*time.Minute
+	}
+}
+
+// noteUPS updates the UPS's line after a step, and tells of a change. With the lock held.
+func (p *power) noteUPS() {
+	last := p.ups
+	switch p.ups = p.poll.judge(p.out); {
+	case p.ups.reason == last.reason || p.ups.line == "":
+	case p.ups.reason == "":
+		p.d.report.Emit(api.EventHardware, api.ReasonUPSFine, "", "detail", p.ups.line)
+	default:
+		p.d.report.Emit(api.EventHardware, api.ReasonUPSAlarm, "", "detail", p.ups.line)
+	}
+}
+
+// judge puts a poll, and what a step has made of it, into words.
+func (u upsPoll) judge(out shutdown.Output) (s upsState) {
+	if u.ups == nil {
+		return s
+	}
+	status, err := shutdown.ParseStatus(u.Status), u.err
+	forced := status.Forced && !out.StaleFSD
+	if err == nil && status.Supply == shutdown.Unknown && !forced {
+		err = fmt.Errorf("its status is %.40q", u.Status)
 	}
 	switch s.line = "is on mains"; {
+	case err != nil && out.SilentOnBattery:
+		s = upsState{fmt.Sprintf("was on battery and can't be read, which counts as a low battery: %v", err), api.ReasonUPSUnreadable}
 	case err != nil:
-		s.line, s.reason = fmt.Sprintf("can't be read, so a power failure shuts nothing down: %v", err), api.ReasonUPSUnreadable
-	case s.Supply == shutdown.Low:
-		s.line, s.reason = fmt.Sprintf("is about to cut the power (%.40s)", r.Status), api.ReasonBatteryLow
-	case s.Supply == shutdown.Battery:
-		s.line, s.reason = "is on battery", api.ReasonOnBattery
+		s = upsState{fmt.Sprintf("can't be read, so a power failure shuts nothing down: %v", err), api.ReasonUPSUnreadable}
+	case status.Supply == shutdown.Low || forced:
+		s = upsState{fmt.Sprintf("is about to cut the power (%.40s)", u.Status), api.ReasonBatteryLow}
+	case status.Supply == shutdown.Battery:
+		s = upsState{"is on battery", api.ReasonOnBattery}
 	}
-	if err == nil && r.Charge >= 0 {
-		s.line += fmt.Sprintf(", charged to %d %%", r.Charge)
+	if err == nil && u.Charge >= 0 {
+		s.line += fmt.Sprintf(", charged to %d %%", u.Charge)
 	}
-	if s.reason == "" && r.Login != nil {
-		s.line, s.reason = fmt.Sprintf("%s; the login failed, so its server won't wait for this host: %v", s.line, r.Login), api.ReasonUPSLogin
+	if out.StaleFSD {
+		status.Faults = append(status.Faults, "its server reports an old forced shutdown (FSD) until you restart it")
 	}
-	s.line = api.OneLine(ups.Name + "@" + ups.Server + " " + s.line)
+	if out.Report.Delayed {
+		status.Faults = append(status.Faults, "VMs wait some minutes before they start, in case it cuts the power")
+	}
+	for _, fault := range status.Faults {
+		s = upsState{s.line + "; " + fault, cmp.Or(s.reason, api.ReasonUPSFault)}
+	}
+	if s.reason == "" && u.Login != nil {
+		s = upsState{fmt.Sprintf("%s; the login failed, so its server won't wait for this host: %v", s.line, u.Login), api.ReasonUPSLogin}
+	}
+	s.line = api.OneLine(u.ups.Name + "@" + u.ups.Server + " " + s.line)
 	return s
 }
 

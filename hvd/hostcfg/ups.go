@@ -21,6 +21,8 @@ type UPS struct {
 	// User and Password log in, so that the server waits for this host before it cuts the power.
 	User     string `json:"user,omitempty" example:"\"duet\""`
 	Password string `json:"password,omitempty" settings:"secret"`
+	// ShutdownAfterMinutes is the longest time on battery; 0 means until the battery is low.
+	ShutdownAfterMinutes int `json:"shutdown_after_minutes,omitempty" example:"5"`
 }
 
 var (
@@ -54,6 +56,8 @@ func (u *UPS) check() error {
 		return fmt.Errorf("ups.server %.60q is neither a name nor an IP address, with an optional port, such as 192.0.2.7", u.Server)
 	case !upsName.MatchString(u.Name):
 		return fmt.Errorf("ups.name %.60q isn't the name of a UPS: upsc -l %s lists them", u.Name, u.Server)
+	case u.ShutdownAfterMinutes < 0 || u.ShutdownAfterMinutes > 24*60:
+		return fmt.Errorf("ups.shutdown_after_minutes is %d: give 1 to 1440, or 0 to wait for a low battery", u.ShutdownAfterMinutes)
 	case (u.User == "") != (u.Password == ""):
 		return errors.New("ups.user and ups.password go together: give both, or neither")
 	case !upsWord.MatchString(u.User) || !upsWord.MatchString(u.Password):

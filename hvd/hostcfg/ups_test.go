@@ -14,9 +14,10 @@ func TestUPS(t *testing.T) {
 
 		{Server: "nas", Name: "u", User: "duet", Password: `a "b" #c`}: "nas:3493",
 
-		{Name: "ups"}:                     "ups.server",
-		{Server: "nas:0", Name: "u"}:      "ups.server",
-		{Server: "ups@nas"}:               "as two fields",
+		{Name: "ups"}:                "ups.server",
+		{Server: "nas:0", Name: "u"}: "ups.server",
+		{Server: "ups@nas"}:          "as two fields",
+		{Server: "nas", Name: "u", ShutdownAfterMinutes: -1}: "ups.shutdown_after_minutes",
 		{Server: "nas"}:                   "ups.name",
 		{Server: "nas", Name: "u\nFSD u"}: "ups.name",
 

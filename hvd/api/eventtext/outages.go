@@ -34,6 +34,7 @@ type history struct {
 	still   *period   // it stands still, since the volume doesn't answer
 	down    *period   // it was down, and starts again
 	idle    *period   // it waits for its turn to start, or hangs
+	parked  *period   // it was shut down with this host
 	list    *[]api.Outage
 }
 
@@ -48,6 +49,7 @@ type period struct {
 func Outages(events []api.Event, partner string) []api.Outage {
 	list := []api.Outage{}
 	vms := map[string]*history{}
+	shutdown := "" // the cause of the last one
 	for _, e := range events {
 		e = Recognize(e)
 		if e.VM == "" {
@@ -56,6 +58,8 @@ func Outages(events []api.Event, partner string) []api.Outage {
 				for _, h := range vms {
 					h.restarted(e.At)
 				}
+			case api.ReasonShutdownBegins:
+				shutdown = e.Values.Get("detail")
 			case api.ReasonPartnerDown:
 				for _, h := range vms {
 					h.watched = true
@@ -69,12 +73,14 @@ func Outages(events []api.Event, partner string) []api.Outage {
 			vms[e.VM] = h
 		}
 		h.words = wording(e, partner, api.Values{})
+		h.park(e, shutdown)
 		h.take(e)
 	}
 	for _, h := range vms {
 		h.lasts(h.alone, api.ImportantRisk)
 		h.lasts(h.still, api.ImportantOutage)
 		h.lasts(h.down, api.ImportantOutage)
+		h.lasts(h.parked, api.ImportantOutage)
 		h.lasts(h.idle, api.ImportantOutage)
 	}
 	slices.SortStableFunc(list, order)
@@ -225,7 +231,7 @@ func (h *history) lasts(p *period, importance string) {
 // Join merges the outages of both hosts. Those of several VMs that have one reason become one, with a Text. The lists are
 // those of journals, which keep 1,000 events.
 func Join(lists ...[]api.Outage) []api.Outage {
-	all := slices.Concat(lists...)
+	all := joinParked(slices.Concat(lists...))
 	slices.SortStableFunc(all, order)
 	joined := []api.Outage{}
 	recent := 0 // those before it began too early for all that are still to come
@@ -265,7 +271,7 @@ func plural(predicate string) string {
 	if more, ok := map[string]string{"is": "are", "was": "were", "runs": "run", "waits": "wait", "hangs": "hang"}[verb]; ok {
 		verb = more
 	}
-	their := strings.NewReplacer("and starts again", "and start again", "after its start", "after their start", "its turn", "their turn")
+	their := strings.NewReplacer("and starts again", "and start again", "after its start", "after their start", "its turn", "their turn", "with its host", "with their host")
 	return strings.TrimSpace(verb + " " + their.Replace(rest))
 }
 

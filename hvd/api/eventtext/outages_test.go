@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 )
 
@@ -106,5 +107,39 @@ func TestIdleOutages(t *testing.T) {
 	const want = "0 true db and web waited for their turn to start.|3 true db and web hung.|5 true db and web hung.|7 false db and web hang."
 	if strings.Join(got, "|") != want {
 		t.Errorf("%q", got)
+	}
+}
+
+func TestShutdownOutages(t *testing.T) {
+	at := func(hour int) time.Time { return time.Date(2026, 3, 4, hour, 0, 0, 0, time.UTC) }
+	begins := api.Event{At: at(1), Reason: api.ReasonShutdownBegins, Values: api.Values{}.With("detail", "no power")}
+	parked := api.Event{At: at(2), VM: "db", Reason: pair.ReasonParked, From: "stopping", Role: "standby"}
+	boots := api.Event{At: at(3), Reason: api.ReasonHostStarted}
+	starts := api.Event{At: at(4), VM: "db", Reason: pair.ReasonStarting, CauseReason: pair.ReasonParked, From: "standby", Role: "starting"}
+	follows := api.Event{At: at(5), VM: "db", From: "standby", Role: "secondary"}
+	hour := func(t *time.Time) any {
+		if t == nil {
+			return "?"
+		}
+		return t.Hour()
+	}
+	const text = " db was shut down with its host: no power."
+	for name, c := range map[string]struct {
+		a, b []api.Event
+		want string
+	}{
+		"still down":         {[]api.Event{begins, parked, boots}, nil, "2-?" + text},
+		"same host":          {[]api.Event{begins, parked, boots, starts}, nil, "2-4" + text},
+		"other host":         {[]api.Event{begins, parked}, []api.Event{starts}, "2-4" + text},
+		"first host returns": {[]api.Event{begins, parked, follows}, []api.Event{starts}, "2-4" + text},
+		"first host is off":  {nil, []api.Event{starts}, "?-4 db was shut down with its host."},
+	} {
+		got := ""
+		for _, o := range Join(Outages(c.a, "b"), Outages(c.b, "a")) {
+			got += fmt.Sprintf("%v-%v %s", hour(o.From), hour(o.To), o.Text)
+		}
+		if got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
 	}
 }

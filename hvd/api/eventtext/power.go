@@ -1,6 +1,10 @@
 package eventtext
 
 import (
+	"slices"
+	"strings"
+	"time"
+
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 )
@@ -51,4 +55,52 @@ var power = []Sentence{
 		Line: "the UPS is well again: {detail}",
 		Text: "The UPS of {here} is OK again: {detail}.",
 	},
+}
+
+const (
+	wasParked = "was shut down with its host"
+	// skew is how far the hosts' clocks may differ for their events to be matched.
+	skew = 5 * time.Second
+)
+
+// park follows a VM from its host's shutdown to its next start. If that is on the other host, each
+// host knows one end of the outage: see joinParked.
+func (h *history) park(e api.Event, cause string) {
+	if h.parked == nil && e.Reason == pair.ReasonStarting && e.CauseReason == pair.ReasonParked {
+		h.parked = &period{nil, wasParked, wasParked}
+	}
+	switch {
+	case e.Reason == pair.ReasonParked:
+		h.parked = &period{&e.At, because(wasParked, cause), because(wasParked, cause)}
+	case e.From != "" && e.Role != "standby", e.Reason == pair.ReasonOwnerLives:
+		h.end(&h.parked, e.At, api.ImportantOutage)
+	}
+}
+
+// joinParked ends the outage of a VM that one host has shut down when the other has started it.
+func joinParked(all []api.Outage) []api.Outage {
+	slices.SortStableFunc(all, order)
+	var rest, starts []api.Outage
+	for _, o := range all {
+		if o.Predicate == wasParked && o.From == nil && o.To != nil {
+			starts = append(starts, o)
+		} else {
+			rest = append(rest, o)
+		}
+	}
+	for _, start := range starts {
+		i := slices.IndexFunc(rest, func(o api.Outage) bool {
+			return strings.HasPrefix(o.Predicate, wasParked) && slices.Equal(o.VMs, start.VMs) &&
+				o.From != nil && o.From.Sub(*start.To) < skew && (o.To == nil || start.To.Sub(*o.To) < skew)
+		})
+		switch {
+		case i < 0:
+			rest = append(rest, start)
+		case start.To.Before(*rest[i].From):
+			rest[i].To = rest[i].From
+		default:
+			rest[i].To = start.To
+		}
+	}
+	return rest
 }

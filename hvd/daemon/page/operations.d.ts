@@ -209,8 +209,8 @@ declare namespace API {
   type Storage = { address?: string; mtu?: number; nic?: string };
   type Syslog = { fingerprint?: string; server?: string };
   type SyslogPatch = { fingerprint?: string | null; server?: string | null } | null;
-  type UPS = { name?: string; password?: string; server?: string; user?: string };
-  type UPSPatch = { name?: string | null; password?: string | null; server?: string | null; user?: string | null } | null;
+  type UPS = { name?: string; password?: string; server?: string; shutdown_after_minutes?: number; user?: string };
+  type UPSPatch = { name?: string | null; password?: string | null; server?: string | null; shutdown_after_minutes?: number | null; user?: string | null } | null;
   type Unconfirmed = { fields: Array<string> | null; seconds_left?: number };
   type Unit = { error?: string; lun: number; size_bytes?: number; target: string };
   type UnitCheck = { content: string; free_bytes?: number; largest_bytes?: number; ok: boolean; rows: Array<ReportRow> | null; size_bytes?: number; verdict: string };

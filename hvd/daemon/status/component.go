@@ -116,6 +116,8 @@ func ups(h api.Host) api.Component {
 		c.State, c.Fix = fine, ""
 	case api.ReasonBatteryLow:
 		c.State = failure
+	case api.ReasonUPSFault:
+		c.Fix = "Check the UPS and its NUT server: they may not protect the host in a power failure"
 	case api.ReasonUPSUnreadable, api.ReasonUPSLogin:
 		c.Fix = "Check the NUT server, and \"ups\" in the host's settings"
 	}

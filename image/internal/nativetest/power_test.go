@@ -2,6 +2,7 @@ package nativetest
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -99,6 +100,15 @@ func (r powerRig) says(host, text string) {
 	r.await("host "+host+" to say "+text, func() (bool, any) {
 		s, err := r.API(host).Status(r.ctx)
 		return err == nil && s.Grade != api.Fine && strings.Contains(s.Text(s.At), text), s.Text(s.At)
+	})
+}
+
+func (r powerRig) upsIs(reason api.Reason) {
+	r.t.Helper()
+	r.await(fmt.Sprintf("both hosts to see the UPS as %q", reason), func() (bool, any) {
+		s, _ := r.API("a").Status(r.ctx)
+		found := slices.DeleteFunc(s.Components, func(c api.Component) bool { return c.Kind != api.ComponentUPS })
+		return len(found) == 2 && found[0].Reason == reason && found[1].Reason == reason, found
 	})
 }
 
@@ -236,6 +246,8 @@ func TestSharedUPS(t *testing.T) {
 	})
 	ups.Set("ups", "OB")
 	r.says("a", "is on battery, charged to 80 %")
+	ups.Set("ups", "OL")
+	r.upsIs("")
 	ups.Stall("ups")
 	r.says("a", "can't be read, so a power failure shuts nothing down: the server has lost contact")
 	ups.Kill()
@@ -259,9 +271,7 @@ func TestSharedUPS(t *testing.T) {
 	ups.Set("ups", "OB LB")
 	r.awaitEvent("a", since, pairlab.Guest, api.ReasonButtonPressed)
 	ups.Set("ups", "OL LB")
-	for _, host := range pairlab.Names {
-		r.awaitEvent(host, since, "", api.ReasonUPSFine)
-	}
+	r.upsIs(api.ReasonUPSFault)
 	r.obey(r.Pair, "a", since)
 	for _, host := range pairlab.Names {
 		r.awaitEvent(host, since, "", api.ReasonShutdownCalledOff)
@@ -276,9 +286,10 @@ func TestSharedUPS(t *testing.T) {
 	r.awaitEvent(primary, since, pairlab.Guest, api.ReasonButtonPressed)
 	check(t, r.Keep(r.ctx, "two"))
 	r.awaitOff("a", "b")
+	check(t, r.Restart(r.ctx, primary))
+	r.says(primary, "VMs wait some minutes before they start")
 	ups.Kill() // FSD lasts until then
 	ups.Restart()
-	check(t, r.Restart(r.ctx, primary))
 	r.comesBack(r.Pair, primary, "two")
 	r.awaitEvent(primary, since, pairlab.Guest, protocol.ReasonShuttingDown)
 }
@@ -301,4 +312,34 @@ func TestUPSOfOneHost(t *testing.T) {
 	if e, found := r.event("b", time.Time{}, "", api.ReasonShutdownBegins); found {
 		t.Errorf("%+v", e)
 	}
+}
+
+// TestUPSShutdownSendsAlert has a worn battery, and a NUT server that dies soon after mains.
+func TestUPSShutdownSendsAlert(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ups, to := upstest.Start(t, "ups"), startReceivers(t)
+	r, since := newPowerRig(t, 1, ups, map[string]string{"a": "ups", "b": "ups"}), time.Now()
+	patch, jsonErr := json.Marshal(map[string]any{
+		"alerts": map[string]any{"ca": string(to.ca), "webhook": map[string]any{"url": "https://" + to.web + "/hush-webhook"}},
+	})
+	_, err := r.API("a").ChangeSettings(r.ctx, patch, api.SettingsChange{})
+	check(t, jsonErr, err)
+	ups.Set("ups", "OL RB")
+	r.upsIs(api.ReasonUPSFault)
+	ups.Set("ups", "OB")
+	r.upsIs(api.ReasonOnBattery)
+	ups.Kill()
+	r.says("a", "was on battery and can't be read")
+	r.obey(r.Pair, "a", since)
+	r.awaitOff("a", "b")
+	const cause = "a UPS stopped answering while on battery"
+	if got := to.all("webhook"); !strings.Contains(strings.Join(got, ""), "is shutting down: "+cause) {
+		t.Errorf("both hosts are off, and the owner has got %q", got)
+	}
+	check(t, r.Boot("a"), r.Boot("b"))
+	r.await("the outage to be listed", func() (bool, any) {
+		list, _ := r.API("a").Outages(r.ctx)
+		return slices.ContainsFunc(list, func(o api.Outage) bool { return o.From != nil && o.To != nil && strings.Contains(o.Text, cause) }), list
+	})
 }

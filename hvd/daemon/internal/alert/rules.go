@@ -8,6 +8,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/shutdown"
 )
 
 // How long a problem may last until it is reported. The owner sets that for VMs.
@@ -57,7 +58,7 @@ func (f *findings) unknown(a api.Alert) bool {
 	c, troubled := f.troubled[strings.TrimSuffix(a.Key, "/"+string(a.Reason))]
 	return c.State == api.StateUnknown || c.Reason == api.ReasonUPSUnreadable ||
 		c.State == api.StateFailed && a.Severity != api.StateFailed ||
-		troubled && a.Reason == api.ReasonUPSLogin
+		troubled && a.Reason == api.ReasonUPSLogin || a.Reason == api.ReasonUPSFault && c.Reason == api.ReasonOnBattery
 }
 
 func sentence(s string) string { return strings.TrimSuffix(cut(api.OneLine(s), maxText), ".") }
@@ -87,18 +88,23 @@ func judge(s api.Status, after time.Duration) *findings {
 		}
 		f.add(a, patience(c, s, away, after))
 	}
+	f.judgeShutdown(s.Host.Name, s.Host.ShuttingDown)
+	if s.Partner != nil {
+		f.judgeShutdown(s.Host.Peer, s.Partner.ShuttingDown)
+	}
 	for _, v := range s.VMs {
 		f.judgeVM(v, after, covered, len(away) > 0)
 	}
 	return f
 }
 
-// inMaintenance names the hosts that a user, an update or a UPS has taken out of service.
+// inMaintenance names the hosts that a user or an update has taken out of service.
 func inMaintenance(s api.Status) (hosts []string) {
-	if s.Host.Drained || s.Host.ShuttingDown != "" {
+	meant := func(drained bool, cause string) bool { return (drained || cause != "") && !shutdown.ByUPS(cause) }
+	if meant(s.Host.Drained, s.Host.ShuttingDown) {
 		hosts = append(hosts, s.Host.Name)
 	}
-	if p := s.Partner; p != nil && (p.Drained || p.ShuttingDown != "" || p.PoweredOff != "") {
+	if p := s.Partner; p != nil && meant(p.Drained, cmp.Or(p.ShuttingDown, p.PoweredOff)) {
 		hosts = append(hosts, s.Host.Peer)
 	}
 	return hosts

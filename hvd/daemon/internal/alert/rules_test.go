@@ -92,6 +92,8 @@ func TestWhenWhatIsReported(t *testing.T) {
 		"host drained":       {all(drained, alone, component("host", "b", warning, pair.ReasonHostDrained)), planned, "host/b"},
 		"update's restart":   {all(drained, dead), planned, "host/b"},
 		"host shut down":     {all(dead, func(s *api.Status) { s.Partner.PoweredOff = "a user asked" }), planned, "host/b"},
+		"UPS shut it down":   {all(drained, dead, func(s *api.Status) { s.Partner.PoweredOff = "the battery of a UPS is low" }), briefly, "host/b"},
+		"UPS shuts it down":  {func(s *api.Status) { s.Partner.ShuttingDown = "the battery of a UPS is low; it waits" }, 0, "host/b"},
 		"recabling":          {all(drained, component("path", "b", failed, api.ReasonPathDown)), planned, "path/b"},
 		"other host's path":  {all(drained, component("path", "a", failed, api.ReasonPathDown)), briefly, "path/a"},
 		"update failed":      {all(drained, component("update", "b", warning, api.ReasonUpdateFailed)), briefly, "update/b"},

@@ -80,7 +80,7 @@ func (m *Machine) track(now time.Duration, v api.VM, there bool) bool {
 // end takes the next step with a guest whose turn has come.
 func (m *Machine) end(now time.Duration, v api.VM, g *guest, joined bool, out *Output) {
 	if !g.due {
-		g.due, g.since = true, now
+		g.due, g.since, m.Pressed = true, now, true
 	}
 	over := now - g.since - m.limit()
 	cut := over >= 0 || v.Booting || v.Hung != nil

@@ -14,8 +14,8 @@
 // A parked host starts nothing, and shuts its guests down in reverse start order. What ran is
 // kept nowhere here: the arbiter block of a parked VM says that it is to run (ftlink/pair).
 //
-// A battery's shutdown is called off when mains returns, but only once the guests are down: one
-// that powered off after its host was unparked would stay off.
+// A battery's shutdown is called off when mains returns. If a button may have been pressed, that
+// waits until the guests are down: one that powered off after its host was unparked would stay off.
 package shutdown
 
 import (
@@ -41,10 +41,15 @@ const (
 
 // State is a shutdown in progress. It outlives the daemon, and not the boot.
 type State struct {
-	Host    bool `json:"host,omitempty"` // a user shuts this host down
-	Pair    bool `json:"pair,omitempty"` // or both
-	Force   bool `json:"force,omitempty"`
-	Battery bool `json:"battery,omitempty"` // a low battery does
+	Host    bool    `json:"host,omitempty"` // a user shuts this host down
+	Pair    bool    `json:"pair,omitempty"` // or both
+	Force   bool    `json:"force,omitempty"`
+	Battery bool    `json:"battery,omitempty"` // a UPS does
+	Trigger Trigger `json:"trigger,omitempty"`
+	// Pressed says that either host may have begun to end a guest.
+	Pressed bool `json:"pressed,omitempty"`
+	// Delayed says that the host stays on, and starts no VM yet: see startDelay.
+	Delayed bool `json:"delayed,omitempty"`
 	Hold
 }
 
@@ -53,6 +58,9 @@ type Hold struct {
 	Drained bool `json:"drained,omitempty"`
 	Parked  bool `json:"parked,omitempty"`
 }
+
+// Held is the Hold of the shutdown, or of a delayed start.
+func (s State) Held() Hold { return Hold{Drained: s.Drained, Parked: s.Parked || s.Delayed} }
 
 // Going reports whether the host is shutting down.
 func (s State) Going() bool { return s.Host || s.Pair || s.Battery }
@@ -65,7 +73,7 @@ func (s State) Cause() string {
 	if s.Host || s.Pair {
 		return "a user asked for it"
 	}
-	return "the battery of a UPS is low"
+	return cmp.Or(causes[s.Trigger], causes[lowBattery])
 }
 
 // Report is what a host tells its partner.
@@ -79,6 +87,8 @@ type Report struct {
 // Facts are what a host sees.
 type Facts struct {
 	UPS     UPS
+	Forced  bool          // as in Status
+	Limit   time.Duration // on battery; 0: until that is low
 	Paired  bool
 	Partner *Report // nil: there is no recent one
 	// Refuge says that the partner can take VMs.
@@ -99,14 +109,18 @@ type Output struct {
 	// Waits says what the shutdown waits for.
 	Waits string
 	// Unfit says that only this host is on battery.
-	Unfit  bool
-	Report Report
+	Unfit bool
+	// StaleFSD says that FSD is ignored, and SilentOnBattery that no host can read a UPS that was
+	// last on battery.
+	StaleFSD, SilentOnBattery bool
+	Report                    Report
 }
 
 // Machine is one host's. The zero value is a host that stays on. Times never go back.
 type Machine struct {
 	State
 
+	history      history
 	phase        Hold
 	since        time.Duration // of the phase
 	onlyHere     bool          // on battery
@@ -116,18 +130,21 @@ type Machine struct {
 
 // Step looks at the facts, at least once a second.
 func (m *Machine) Step(now time.Duration, f Facts) (out Output) {
-	here, there := supplies(f.UPS, f.Partner)
+	partner := *cmp.Or(f.Partner, &Report{})
+	here, there, why := m.supplies(now, f, partner, &out)
 	if only := here.onBattery() && !there.onBattery(); only != m.onlyHere {
 		m.onlyHere, m.onlyHereFrom = only, now
 	}
 	out.Unfit = m.onlyHere && now-m.onlyHereFrom >= unfitAfter
 
-	partner := *cmp.Or(f.Partner, &Report{})
-	m.Battery = m.Battery || here == Low || here == Battery && there == Low
+	if !m.Battery && (here == Low || here == Battery && there == Low) {
+		m.Battery, m.Trigger = true, why
+	}
 	m.Pair = m.Pair || partner.Pair
 	// Only a reading calls it off: the UPS's server may well die before the hosts.
 	back := here == Mains || here == Battery && there == Mains
-	if back && !m.Parked {
+	m.Pressed = m.Pressed || m.Parked && partner.Going()
+	if back && !m.Pressed {
 		m.powerIsBack(&out)
 	}
 	if m.Going() {
@@ -143,7 +160,8 @@ func (m *Machine) Step(now time.Duration, f Facts) (out Output) {
 	if !m.Going() {
 		m.State, m.phase, m.guests, out.Waits = State{}, Hold{}, nil, ""
 	}
-	out.Report.State, out.Report.UPS = m.State, f.UPS
+	m.Delayed = !m.Going() && out.StaleFSD && now < startDelay
+	out.Report.State = m.State
 	out.Report.Parked = m.Parked && f.Told.Parked
 	return out
 }

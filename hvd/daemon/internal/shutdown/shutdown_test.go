@@ -10,17 +10,6 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-func TestSupplyOf(t *testing.T) {
-	for status, want := range map[string]Supply{
-		"OL": Mains, "OL CHRG LB": Mains, "OB DISCHRG": Battery, "OL OB": Battery, "OB LB": Low, " lb  ob ": Low,
-		"FSD OL": Low, "OB LB CAL": Mains, "": Unknown, "WAIT": Unknown, "LB": Unknown, "NOBLB": Unknown,
-	} {
-		if got := SupplyOf(status); got != want {
-			t.Errorf("%q is %q, want %q", status, got, want)
-		}
-	}
-}
-
 func TestStories(t *testing.T) {
 	const inOrder = "press web, web down, press db, db down, "
 	a := func(w *world) *host { return &w.hosts[0] }
@@ -76,35 +65,48 @@ func TestStories(t *testing.T) {
 			inOrder + "a off, b off",
 		},
 		"on battery":          {func(w *world) { w.share(Battery, Battery) }, ""},
-		"unreadable":          {func(w *world) { w.share(Battery, Battery); w.run(time.Minute); w.share(Unknown, Unknown) }, ""},
+		"unreadable":          {func(w *world) { w.share(Mains, Mains); w.run(time.Minute); w.share(Unknown, Unknown) }, ""},
 		"low":                 {func(w *world) { w.share(Low, Low) }, inOrder + "a off, b off"},
 		"low, seen by one":    {func(w *world) { w.share(Unknown, Mains); w.run(tick); w.share(Unknown, Low) }, inOrder + "a off, b off"},
 		"low, and on battery": {func(w *world) { w.supply(Battery, Battery); w.run(tick); w.supply(Battery, Low) }, inOrder + "a off, b off"},
 		"low, and on mains":   {func(w *world) { w.supply(Low, Mains) }, "db moves, a off"},
 		"low, and no UPS":     {func(w *world) { a(w).ups = UPS{"a", Low} }, "db moves, a off"},
 		"low, then the server dies": {
-			func(w *world) { w.share(Low, Low); w.run(5 * time.Second); w.share(Unknown, Unknown) },
+			func(w *world) { w.share(Low, Low); w.run(lowLimit + 5*time.Second); w.share(Unknown, Unknown) },
 			inOrder + "a off, b off",
 		},
 		"power returns": {
-			func(w *world) { w.share(Low, Low); w.run(5 * time.Second); w.share(Mains, Mains) },
+			func(w *world) { w.share(Low, Low); w.run(lowLimit + 5*time.Second); w.share(Mains, Mains) },
 			inOrder + "a stays: the power is back, b stays: the power is back, db starts on a, web starts on a",
 		},
+		"power returns before a button is pressed": {
+			func(w *world) { w.kill(1); w.share(Low, Low); w.run(lowLimit + 2*tick); w.share(Mains, Mains) },
+			"web fails over, a stays: the power is back",
+		},
+		"on battery, and one host can still read it": {
+			func(w *world) { w.share(Battery, Battery); w.run(time.Minute); w.share(Unknown, Battery) }, "",
+		},
+		"removed on battery": {func(w *world) { w.supply(Battery, Mains); w.run(time.Minute); a(w).ups = UPS{} }, ""},
 		"power returns to one": {
-			func(w *world) { w.supply(Low, Low); w.run(5 * time.Second); w.supply(Low, Mains) },
+			func(w *world) { w.supply(Low, Low); w.run(lowLimit + 5*time.Second); w.supply(Low, Mains) },
 			inOrder + "a off, b stays: the power is back, db starts on b, web starts on b",
 		},
 		"power returns before a VM has left": {
 			func(w *world) {
 				w.find("db").stuck = true
 				w.supply(Low, Mains)
-				w.run(5 * time.Second)
+				w.run(lowLimit + 5*time.Second)
 				w.supply(Mains, Mains)
 			},
 			"a stays: the power is back",
 		},
 		"power returns, and a user wants the pair off": {
-			func(w *world) { w.share(Low, Low); w.run(5 * time.Second); w.share(Mains, Mains); a(w).Pair = true },
+			func(w *world) {
+				w.share(Low, Low)
+				w.run(lowLimit + 5*time.Second)
+				w.share(Mains, Mains)
+				a(w).Pair = true
+			},
 			inOrder + "a off, b off",
 		},
 	} {
@@ -123,7 +125,7 @@ func TestStories(t *testing.T) {
 func TestDeafGuestLimit(t *testing.T) {
 	for limit, begin := range map[time.Duration]func(*world){
 		usualLimit:   func(w *world) { w.hosts[0].Pair = true },
-		batteryLimit: func(w *world) { w.share(Low, Low) },
+		batteryLimit: func(w *world) { w.share(Low, Low); w.run(lowLimit) },
 	} {
 		w := newWorld(t)
 		w.find("web").takes = never

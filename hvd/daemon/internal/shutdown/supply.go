@@ -1,8 +1,10 @@
 package shutdown
 
 import (
+	"cmp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Supply is where a host's power comes from. The values cross the link between the hosts.
@@ -10,29 +12,52 @@ type Supply string
 
 // The supplies.
 const (
-	Unknown Supply = "" // no UPS, or one that can't be read: it decides nothing
+	Unknown Supply = "" // no UPS, or one that can't be read
 	Mains   Supply = "mains"
 	Battery Supply = "battery"
 	Low     Supply = "low" // the power is about to end
 )
 
-// SupplyOf reads NUT's ups.status as upsmon does. FSD says that the UPS is going to cut the power,
-// even if mains is back. A low battery matters only while it is in use, and not in a calibration.
-func SupplyOf(status string) Supply {
-	has := func(flag string) bool { return slices.Contains(strings.Fields(strings.ToUpper(status)), flag) }
+// Status is what NUT's ups.status says.
+type Status struct {
+	Supply Supply
+	// Forced is FSD: the UPS is going to cut the power, even if mains is back.
+	Forced bool
+	// Faults need the owner, and shut nothing down.
+	Faults []string
+}
+
+// ParseStatus judges the words of RFC 9271. BOOST, TRIM, CHRG, COMM, TICK and TOCK are normal
+// operation, and so are words that a driver adds.
+func ParseStatus(status string) Status {
+	words := strings.Fields(strings.ToUpper(status))
+	has := func(word string) bool { return slices.Contains(words, word) }
+	s, testing := Status{Forced: has("FSD")}, has("CAL") || has("TEST")
 	switch {
-	case has("FSD"):
-		return Low
-	case has("CAL"):
-		return Mains
+	case has("NOCOMM"): // the other words are old
+	case testing:
+		s.Supply = Mains
 	case has("OB") && has("LB"):
-		return Low
+		s.Supply = Low
 	case has("OB"):
-		return Battery
-	case has("OL"):
-		return Mains
+		s.Supply = Battery
+	case has("OL"), has("BYPASS"), has("OFF"): // this host has power, and not from the battery
+		s.Supply = Mains
 	}
-	return Unknown
+	idle := s.Supply == Mains && !testing
+	fault := func(word string, counts bool, text string) {
+		if counts && has(word) {
+			s.Faults = append(s.Faults, text)
+		}
+	}
+	fault("RB", true, "its battery must be replaced")
+	fault("OVER", true, "it is overloaded")
+	fault("BYPASS", !testing, "its battery is bypassed")
+	fault("OFF", !testing, "its outlets are off")
+	fault("LB", idle, "its battery is low")
+	fault("DISCHRG", idle, "its battery is discharging")
+	fault("ALARM", true, "it reports an alarm")
+	return s
 }
 
 func (s Supply) onBattery() bool { return s == Battery || s == Low }
@@ -43,16 +68,106 @@ type UPS struct {
 	Supply Supply `json:"supply,omitempty"`
 }
 
-// supplies returns this host's and its partner's. Hosts that share a UPS poll it at different
-// times, and one may not reach it: they have one supply all the same.
-func supplies(own UPS, partner *Report) (here, there Supply) {
-	switch {
-	case partner == nil:
-		return own.Supply, Unknown
-	case own.ID == "" || own.ID != partner.UPS.ID:
-		return own.Supply, partner.UPS.Supply
-	case own.Supply == Unknown:
-		return partner.UPS.Supply, partner.UPS.Supply
+const (
+	// lowLimit rides out a self-test with a worn battery, and silenceLimit a restart of the server.
+	// They are the defaults of a secondary upsmon: HOSTSYNC and DEADTIME.
+	lowLimit     = 15 * time.Second
+	silenceLimit = 15 * time.Second
+	// startDelay is how long a host that starts into FSD expects the UPS to cut the power after all.
+	startDelay = 5 * time.Minute
+)
+
+// Trigger is why a UPS shuts a host down. The values cross the link between the hosts.
+type Trigger string
+
+const (
+	lowBattery Trigger = ""
+	forced     Trigger = "forced"
+	silence    Trigger = "silence"
+	timeLimit  Trigger = "time"
+)
+
+var causes = map[Trigger]string{
+	lowBattery: "the battery of a UPS is low",
+	forced:     "the server of a UPS forces a shutdown",
+	silence:    "a UPS stopped answering while on battery",
+	timeLimit:  "a UPS has reached its time limit on battery",
+}
+
+// ByUPS reports whether a text begins with the Cause of a shutdown that no user asked for.
+func ByUPS(text string) bool {
+	for _, cause := range causes {
+		if strings.HasPrefix(text, cause) {
+			return true
+		}
 	}
-	return own.Supply, own.Supply
+	return false
+}
+
+// history is what a host remembers of the readings of one UPS.
+type history struct {
+	id   string
+	read bool // by this host, at least once
+	// staleFSD says that FSD has been set since the first reading, which was on mains. upsd keeps
+	// the flag until it restarts, so obeying it would power the host off after each start.
+	staleFSD bool
+	last     Supply // that was known
+	lastAt   time.Duration
+	// The first readings of their kind since mains failed; nil: there was none.
+	batteryAt, lowAt *time.Duration
+}
+
+// judge takes a reading, and returns the supply to act on.
+func (h *history) judge(now time.Duration, s Supply, limit time.Duration) (Supply, Trigger) {
+	if s != Unknown {
+		h.last, h.lastAt = s, now
+	}
+	if !h.last.onBattery() {
+		h.batteryAt, h.lowAt = nil, nil
+		return s, ""
+	}
+	if h.batteryAt = cmp.Or(h.batteryAt, &now); s == Low {
+		h.lowAt = cmp.Or(h.lowAt, &now)
+	}
+	switch {
+	case h.last == Low && now-*h.lowAt >= lowLimit:
+		return Low, lowBattery
+	case now-h.lastAt >= silenceLimit:
+		return Low, silence
+	case limit > 0 && now-*h.batteryAt >= limit:
+		return Low, timeLimit
+	}
+	return Battery, ""
+}
+
+// supplies returns this host's and its partner's, and why one is Low. Hosts that share a UPS poll
+// it at different times, and one may not reach it: they have one supply all the same.
+func (m *Machine) supplies(now time.Duration, f Facts, partner Report, out *Output) (here, there Supply, why Trigger) {
+	h, reading := &m.history, f.UPS.Supply
+	if h.id != f.UPS.ID {
+		*h = history{id: f.UPS.ID}
+	}
+	if reading != Unknown {
+		h.staleFSD = f.Forced && (h.staleFSD || !h.read && reading == Mains && !m.Battery)
+		h.read = true
+	}
+	there = partner.UPS.Supply
+	shared := h.id != "" && h.id == partner.UPS.ID
+	borrowed := shared && reading == Unknown
+	if borrowed {
+		reading = there
+	}
+	if here, why = h.judge(now, reading, f.Limit); f.Forced && !h.staleFSD {
+		here, why = Low, forced
+	}
+	out.StaleFSD, out.SilentOnBattery = h.staleFSD, reading == Unknown && h.last.onBattery()
+	if out.Report.UPS = f.UPS; !borrowed || here == Low { // else each would take its echo for a reading
+		out.Report.UPS.Supply = here
+	}
+	if here == Battery && there == Low {
+		why = partner.Trigger
+	} else if shared {
+		there = here
+	}
+	return here, there, why
 }

@@ -33,6 +33,7 @@ type host struct {
 	Machine
 	on     bool
 	ups    UPS
+	after  time.Duration
 	told   Hold
 	report *Report
 	unfit  bool
@@ -40,11 +41,12 @@ type host struct {
 
 // world is two hosts that hear each other's reports one step late.
 type world struct {
-	t     *testing.T
-	now   time.Duration
-	hosts [2]host
-	vms   []*vm
-	story []string
+	t      *testing.T
+	now    time.Duration
+	hosts  [2]host
+	vms    []*vm
+	story  []string
+	forced bool // FSD
 }
 
 // newWorld has db on host a, and web, which starts after it by way of a VM that is off, on host b.
@@ -85,8 +87,8 @@ func (w *world) run(d time.Duration) {
 
 func (w *world) step(n int, partner *Report) {
 	h, other := &w.hosts[n], &w.hosts[1-n]
-	h.told = h.Hold
-	f := Facts{UPS: h.ups, Paired: true, Partner: partner, Told: h.told, Refuge: other.on && !other.told.Drained}
+	h.told = h.Held()
+	f := Facts{UPS: h.ups, Forced: w.forced, Limit: h.after, Paired: true, Partner: partner, Told: h.told, Refuge: other.on && !other.told.Drained}
 	for _, v := range w.vms {
 		s := api.VM{Name: v.name, Role: "standby", Start: &api.Start{After: v.after}, Unprotected: v.unprotected, ClockNS: uint64(time.Hour)}
 		switch {

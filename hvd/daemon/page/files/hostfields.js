@@ -73,6 +73,7 @@ export const groups = {
       { path: 'ups.name', label: 'UPS name', hint: 'As that server calls it.' },
       { path: 'ups.user', label: 'NUT user', hint: 'With a login, the server waits for this host before it cuts the power.' },
       { path: 'ups.password', label: 'NUT password', secret: true },
+      { path: 'ups.shutdown_after_minutes', label: 'Minutes on battery', kind: 'number', optional: true, hint: 'Shut down after this time, before your NAS does. Empty: when the battery is low.' },
     ],
   },
   time: {
