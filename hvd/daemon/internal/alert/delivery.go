@@ -74,7 +74,7 @@ func (c *Core) Next(ch Channel) (m Message, ok bool) {
 		return m, false
 	}
 	able := o.configured && c.clock >= o.retryAt
-	if !c.alone() {
+	if !c.alone() && (!urgent(news) || alarmed < urgentTurn) {
 		first := c.status.Host.Name < c.status.Host.Peer
 		if !c.partner.synced || c.partner.sending[ch] || first != (o.turn%2 == 0) {
 			return m, false
@@ -84,6 +84,7 @@ func (c *Core) Next(ch Channel) (m Message, ok bool) {
 		}
 	}
 	switch {
+	case able && urgent(news):
 	case !able, alarm && (alarmed < gather || c.imminent && alarmed < gatherLimit),
 		!alarm && (waited < gather || (c.imminent || c.recovering) && waited < recoveryLimit):
 		return m, false
