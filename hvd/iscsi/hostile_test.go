@@ -339,7 +339,7 @@ func offline(t *testing.T, f *fakeTarget) {
 	s := dialTest(t, cfg)
 	f.ln.Close()
 	f.dropAll()
-	if err := s.Read(t.Context(), 0, make([]byte, 512)); !errors.Is(err, ErrOffline) {
+	if err := s.Read(t.Context(), 0, make([]byte, 512)); !errors.Is(err, ErrOffline) || strings.Contains(err.Error(), "unreachable for") {
 		t.Errorf("got %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

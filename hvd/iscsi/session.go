@@ -344,7 +344,8 @@ func (s *Session) online(ctx context.Context) (c *conn, pinned bool, err error) 
 		}
 		left := s.cfg.MaxOffline - time.Since(since)
 		if left <= 0 {
-			return nil, false, fmt.Errorf("%w for %v (%w)", ErrOffline, s.cfg.MaxOffline, why)
+			// No duration: the status shows this text throughout, and each change of it is logged.
+			return nil, false, fmt.Errorf("%w (%w)", ErrOffline, why)
 		}
 		timer := time.NewTimer(left)
 		select {
