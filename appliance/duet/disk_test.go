@@ -199,7 +199,7 @@ func TestSizes(t *testing.T) {
 			t.Errorf("%d as text is %s, which is %d, %v", want, sizeText(want), again, err)
 		}
 	}
-	for _, text := range []string{"", "0", "G", "-1", "1.5G", "17179869184G", "20GB", strings.Repeat("9", 40)} {
+	for _, text := range []string{"", "0", "G", "-1", "1.5", "17179869184G", "20Gbit", strings.Repeat("9", 40)} {
 		if n, err := parseSize(text); !errors.Is(err, errUsage) {
 			t.Errorf("%q: %d, %v", text, n, err)
 		}

@@ -125,7 +125,7 @@ func TestRefused(t *testing.T) {
 		{"{\"disks\": {}}", "line 1, column 11: disks is an object, and must be a list in brackets, [...]"},
 		{"{\"memory_mib\": 1.5}", "line 1, column 16: memory_mib is 1.5, and must be a whole number, without quotes, for example 2048"},
 		{"{\"memory_mib\": 99999999999999999999}", "line 1, column 16: memory_mib is 99999999999999999999, and must be a whole number, without quotes, for example 2048"},
-		{"{\"memory_mib\": \"4GB\"}", "line 1, column 16: memory_mib: 4GB is 4000000000 bytes to some and 4294967296 to others: write 4G for 4294967296"},
+		{"{\"memory_mib\": \"99999999TB\"}", "line 1, column 16: memory_mib: 99999999TB is too large"},
 		{"{\"memory_mib\": \"100K\"}", "line 1, column 16: memory_mib: 100K is no whole number of MiB"},
 		{"{\"disks\": [{\"size_bytes\": \"much\"}]}", `line 1, column 27: disks.size_bytes: "much" is no size: write a whole number, or one with K, M, G or T behind it, such as 20G`},
 		{"{\"disks\": [{\"size_bytes\": \"99999999999T\"}]}", "line 1, column 27: disks.size_bytes: 99999999999T is too large"},
@@ -167,16 +167,33 @@ func TestSecretsStandInNoMessage(t *testing.T) {
 func TestSize(t *testing.T) {
 	for in, want := range map[string]uint64{
 		"0": 0, "512": 512, "20G": 20 << 30, "20g": 20 << 30, "20GiB": 20 << 30, " 20 Gi ": 20 << 30, "3K": 3 << 10, "7M": 7 << 20, "1T": 1 << 40,
+		"4GB": 4 << 30, "512 mb": 512 << 20, "1.5G": 1536 << 20, ".5TB": 512 << 30, "2.0G": 2 << 30, "1.3G": 340788 * 4096,
 	} {
 		if got, err := Size(in); got != want || err != nil {
 			t.Errorf("%q: %d, %v", in, got, err)
 		}
 	}
-	for _, in := range []string{"", "G", "-1", "1.5G", "20GB", "20Gbit", "1P", "99999999999T", "99999999999999999999", "1 2"} {
+	for _, in := range []string{"", "G", "-1", "1.5", "1,5G", "1.G", "1e3G", "16777215.9999999999T", "20Gbit", "1P", "99999999999T", "99999999999999999999", "1 2"} {
 		if got, err := Size(in); err == nil {
 			t.Errorf("%q: %d", in, got)
 		}
 	}
+}
+
+// FuzzSize wants memory to be what a disk of that size would be, rounded up to MiB.
+func FuzzSize(f *testing.F) {
+	for _, seed := range []string{"4", "1.3", ".001", "17179869183.9999"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, number string) {
+		n, err := Size(number + "GB")
+		if err != nil || n > 1<<63 {
+			return
+		}
+		if mib, err := size(number+"G", 1<<20); err != nil || n%4096 != 0 || mib != (n+1<<20-1)>>20 {
+			t.Errorf("%qG: %d bytes, but %d MiB, %v", number, n, mib, err)
+		}
+	})
 }
 
 // FuzzDecode has encoding/json as its measure: what that accepts, and neither has a field twice nor isn't UTF-8, gives the same

@@ -1,9 +1,10 @@
 package settings
 
 import (
-	"errors"
 	"fmt"
+	"math"
 	"math/bits"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -11,45 +12,37 @@ import (
 // units are the bytes that a number without a unit counts, by the tag of its field.
 var units = map[string]uint64{"bytes": 1, "mib": 1 << 20}
 
-// Size reads a size in bytes: a number, with K, M, G or T behind it for KiB to TiB, which may be written out: "20G", "20 GiB".
-// 20GB is refused, since it is 20,000,000,000 bytes to one and 21,474,836,480 to another.
+// sizeForm matches a whole number, or any number with a unit, in lower case.
+var sizeForm = regexp.MustCompile(`^(?:(\d+)|(\d*\.\d{1,20}|\d+)\s*([kmgt])i?b?)$`)
+
+// Size reads a size in bytes: a number, with K, M, G or T behind it for KiB to TiB. "20G", "20 GiB"
+// and "20GB" are the same, as in VMware and Windows. A fraction such as "1.3G" is rounded up to
+// 4 KiB, so that a disk can have it.
 func Size(s string) (bytes uint64, err error) { return size(s, 1) }
 
 // size is Size in a unit of so many bytes, which is also that of a number without one.
 func size(s string, unit uint64) (uint64, error) {
 	s = strings.TrimSpace(s)
-	digits := s[:len(s)-len(strings.TrimLeft(s, "0123456789"))]
-	letters := strings.ToLower(strings.TrimSpace(s[len(digits):]))
-	number, err := strconv.ParseUint(digits, 10, 64)
-	if errors.Is(err, strconv.ErrRange) {
-		return 0, fmt.Errorf("%s is too large", short(s))
-	}
-	if err != nil {
+	m := sizeForm.FindStringSubmatch(strings.ToLower(s))
+	if m == nil {
 		return 0, notSize(s)
 	}
-	if letters == "" {
+	whole, decimals, _ := strings.Cut(m[1]+m[2], ".")
+	number, err := strconv.ParseUint("0"+whole, 10, 64)
+	if err == nil && m[3] == "" {
 		return number, nil
 	}
-	i := strings.IndexByte("kmgt", letters[0])
-	if i < 0 {
-		return 0, notSize(s)
-	}
-	factor, decimal := uint64(1)<<(10*(i+1)), uint64(1)
-	for range i + 1 {
-		decimal *= 1000
-	}
+	factor, step := uint64(1)<<(10*(strings.Index("kmgt", m[3])+1)), max(unit, 4096)
+	fraction, _ := strconv.ParseFloat("0."+decimals, 64) // only digits
 	high, n := bits.Mul64(number, factor)
-	if high != 0 {
+	n, carry := bits.Add64(n, uint64(math.Ceil(fraction*float64(factor))), 0)
+	if fraction > 0 && carry == 0 {
+		n, carry = bits.Add64(n, (step-n%step)%step, 0)
+	}
+	switch {
+	case err != nil || high != 0 || carry != 0:
 		return 0, fmt.Errorf("%s is too large", short(s))
-	}
-	switch letters[1:] {
-	case "", "i", "ib":
-	case "b":
-		return 0, fmt.Errorf("%s is %d bytes to some and %d to others: write %s%c for %[3]d", short(s), number*decimal, n, digits, letters[0]&^0x20)
-	default:
-		return 0, notSize(s)
-	}
-	if n%unit != 0 {
+	case n%unit != 0:
 		return 0, fmt.Errorf("%s is no whole number of MiB", short(s))
 	}
 	return n / unit, nil

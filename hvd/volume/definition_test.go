@@ -31,7 +31,7 @@ func TestParseDefinition(t *testing.T) {
 		"{\"name\":\"web\",\n\"name\":\"db\"}":            "line 2, column 1: name is given twice, here and in line 1",
 		`{"name":"web"} {}`:                               "something after the closing bracket",
 		`{"name":3}`:                                      `name is 3, and must be a text in quotes, for example "db"`,
-		`{"name":"web","disks":[{"size_bytes":"20GB"}]}`:  "disks.size_bytes: 20GB is 20000000000 bytes to some and 21474836480 to others: write 20G",
+		`{"name":"web","disks":[{"size_bytes":"1,5G"}]}`:  `disks.size_bytes: "1,5G" is no size`,
 		`{"name":"web","disks":[{"size_bytes":"large"}]}`: `disks.size_bytes: "large" is no size: write a whole number, or one with K, M, G or T behind it, such as 20G`,
 		`[]`:                         "it must be an object in braces, {...}, and is a list",
 		`{"name":`:                   "ends too early",

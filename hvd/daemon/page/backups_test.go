@@ -105,7 +105,8 @@ func restoreAll(h *hosts, b *browser) {
 	b.poll("the key is read", `(key) => document.querySelector('dialog [name=key]').value.includes(key)`, ageKey)
 	b.readable("restore")
 	b.picture("restore")
-	b.submit("Restore", `restore gone {"vm":"gone","backup":"g1","name":"gone","key":"`+ageKey+`\n"}`)
+	b.write("dialog [name=memory]", "4 GB")
+	b.submit("Restore", `restore gone {"vm":"gone","backup":"g1","name":"gone","key":"`+ageKey+`\n","memory_mib":4096}`)
 	b.see("#jobs", "Restore of gone")
 
 	b.unfold("#all-backups", "patients")
@@ -235,7 +236,8 @@ func changeVMs(b *browser, v *vault) {
 	b.submit("Clone", `clone patients {"name":"patients-clone"}`)
 	b.press("#snapshots", "Clone")
 	b.write("dialog [name=name]", "old")
-	b.submit("Clone", `clone patients {"name":"old","snapshot":"before-upgrade"}`)
+	b.write("dialog [name=memory]", "1.5G")
+	b.submit("Clone", `clone patients {"name":"old","snapshot":"before-upgrade","memory_mib":1536}`)
 
 	b.press("#vm-disks", "Resize")
 	b.write("dialog [name=size]", "80\r")

@@ -16,7 +16,7 @@ func TestTypedRequests(t *testing.T) {
 		`{"size_bytes": 4096}`:              `"doing":"add 4096"`,
 		`{"size_bytes": 4096, "later": 1}`:  `"doing":"add 4096"`,
 		`{"size_bytes": "20G"}`:             `"doing":"add 21474836480"`,
-		`{"size_bytes": "20GB"}`:            "20GB is 20000000000 bytes to some",
+		`{"size_bytes": "20GB"}`:            `"doing":"add 21474836480"`,
 		`{"size_bytes": 4096,}`:             "request: line 1, column 20: there is a comma before the closing bracket: remove it",
 		`{"size_bytes": true}`:              "size_bytes is true, and must be a whole number, without quotes, for example 21474836480",
 		"\xff\xfe{\x00}\x00":                `"doing":"add 0"`,

@@ -4,6 +4,7 @@ import { ask } from './api.js';
 import { form, nameField } from './dialog.js';
 import { startJob } from './jobs.js';
 import { roomForCopy } from './room.js';
+import { MiB, sized, sizeOf } from './size.js';
 
 /**
  * @param {VM} vm
@@ -17,10 +18,10 @@ export async function cloneVM(vm, look, snapshot) {
       await roomForCopy(vm, snapshot)],
     fields: [nameField('Name of the clone', `${vm.name.slice(0, 26)}-clone`), memoryField()],
     yes: 'Clone',
-    act: ({ name, memory }) => startJob(ask('cloneVM', { name: vm.name }, { name, snapshot: snapshot?.name, memory_mib: Number(memory) || undefined }), look),
+    act: ({ name, memory }) => startJob(ask('cloneVM', { name: vm.name }, { name, snapshot: snapshot?.name, memory_mib: sizeOf(memory, MiB) / MiB || undefined }), look),
   });
 }
 
 /** memoryField lets a copy have less memory than its original. */
-export const memoryField = () => el('label', {}, 'Memory in MiB', el('input', { name: 'memory', type: 'number', min: 32, placeholder: 'as the original' }),
+export const memoryField = () => el('label', {}, 'Memory in MiB', el('input', { name: 'memory', ...sized(MiB, 32 * MiB), placeholder: 'as the original' }),
   el('span', { class: 'hint' }, 'Each host holds the memory of all VMs, so a copy of a large VM may need less.'));

@@ -6,9 +6,8 @@ import { field, form, nameField } from './dialog.js';
 import { hardwareFields } from './hardware.js';
 import { free, room } from './room.js';
 import { vmLink } from './route.js';
+import { GiB, sized, sizeOf } from './size.js';
 import { chooser } from './source.js';
-
-const GiB = 2 ** 30;
 
 /**
  * @param {Look} look
@@ -29,7 +28,7 @@ export async function createVM(look, stay = false) {
     title: 'Create VM',
     fields: [
       nameField('Name'),
-      field('Disk in GiB', 'disk', { type: 'number', min: 1, value: 20 }, free(r)),
+      field('Disk in GiB', 'disk', { ...sized(GiB), value: 20 }, free(r)),
       iso.element,
       hardware.element,
       el('details', {}, el('summary', {}, 'Or by its definition in JSON'), el('label', {}, 'Definition', json)),
@@ -38,7 +37,7 @@ export async function createVM(look, stay = false) {
     act: async (f, say, closed) => {
       const insert = hasISO() && await checkCD(iso.read(), say, closed);
       const definition = f.json.trim() || {
-        name: f.name, disks: [{ name: 'root', size_bytes: Number(f.disk) * GiB }], ...hardware.all(),
+        name: f.name, disks: [{ name: 'root', size_bytes: sizeOf(f.disk, GiB) }], ...hardware.all(),
       };
       const vm = await ask('createVM', {}, definition);
       // The VM exists now, so the form must not offer to create it again.

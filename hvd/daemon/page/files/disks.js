@@ -6,9 +6,9 @@ import { certain, field, form } from './dialog.js';
 import { hint } from './parts.js';
 import { polled } from './polled.js';
 import { free, room } from './room.js';
+import { GiB, sized, sizeOf } from './size.js';
 import { bytes, capital } from './words.js';
 
-const GiB = 2 ** 30;
 const every = 2000; // ms between requests
 
 /** @returns {import('./polled.js').Polled<API.Disk[]>} */
@@ -68,10 +68,10 @@ async function addDisk(vm, look) {
   form({
     title: `Add a disk to ${vm}`,
     fields: [field('Name', 'name', { required: true, pattern: '[a-z0-9\\-]{1,32}', autocomplete: 'off', autocapitalize: 'off', autofocus: true }, 'Lower-case letters, digits and hyphens'),
-      field('Size in GiB', 'size', { type: 'number', min: 1, required: true, value: 20 }, free(r))],
+      field('Size in GiB', 'size', { ...sized(GiB), required: true, value: 20 }, free(r))],
     yes: 'Add disk',
     act: async ({ name, size }) => {
-      await ask('addDisk', { name: vm, disk: name }, { size_bytes: Number(size) * GiB });
+      await ask('addDisk', { name: vm, disk: name }, { size_bytes: sizeOf(size, GiB) });
       await look();
     },
   });
@@ -88,12 +88,12 @@ async function growDisk(disk, runs, look) {
   form({
     title: `Resize disk ${disk.name} of ${disk.vm}`,
     text: ['A disk can only grow, and its data stays.', runs ? 'The VM keeps running.' : 'Extend the file system afterwards: on Linux with growpart and resize2fs.'],
-    fields: [field('Size in GiB', 'size', { type: 'number', min: now + 1, required: true, value: now + 10, autofocus: true }, `It has ${bytes(disk.size_bytes)} now. ${free(r)}`)],
+    fields: [field('Size in GiB', 'size', { ...sized(GiB, disk.size_bytes + 1), required: true, value: now + 10, autofocus: true }, `It has ${bytes(disk.size_bytes)} now. ${free(r)}`)],
     yes: 'Resize',
     act: async ({ size }) => {
-      await ask('growDisk', { name: disk.vm, disk: disk.name }, { size_bytes: Number(size) * GiB });
+      await ask('growDisk', { name: disk.vm, disk: disk.name }, { size_bytes: sizeOf(size, GiB) });
       await look();
-      return runs ? nextSteps(disk, Number(size) * GiB) : undefined;
+      return runs ? nextSteps(disk, sizeOf(size, GiB)) : undefined;
     },
   });
 }

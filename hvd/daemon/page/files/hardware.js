@@ -1,5 +1,6 @@
 // The part of a form that edits a VM's definition. Its controls come from the table of fields.
 import { $, el } from './dom.js';
+import { MiB, sized, sizeOf } from './size.js';
 import { fields } from './vmfields.js';
 
 /**
@@ -80,17 +81,21 @@ function control(name, value, runs) {
   const { word, type, min, max, choices, change, label, hint, default: usual } = fields[name];
   const [numeric, tick, lines] = [type === 'number' || type === 'size', type === 'bool', ofCloud.includes(name) && !usual];
   const common = { name: word || name, disabled: runs && change === 'while off', placeholder: usual, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
+  const limits = type === 'size' ? sized(MiB, min * MiB, max * MiB) : { type: 'number', min, max };
   const others = choices?.filter((choice) => !usual.startsWith(choice)).map((choice) => el('option', {}, choice));
   const input = others ? el('select', common, el('option', { value: '' }, usual), ...others)
-    : el(lines ? 'textarea' : 'input', { ...common, ...(numeric && { type: 'number', min, max, required: !usual }), ...(tick && { type: 'checkbox', checked: value }) });
+    : el(lines ? 'textarea' : 'input', { ...common, ...(numeric && { ...limits, required: !usual }), ...(tick && { type: 'checkbox', checked: value }) });
   input.value = others && value === usual ? '' : [value].flat().join(lines ? '\n' : ', ');
   const read = () => {
-    const text = input.value.trim();
+    const text = (name === 'start.after' ? input.value.toLowerCase() : input.value).trim();
     if (tick || !text) {
       return input.matches(':checked') || null;
     }
     if (type === 'list') {
       return text.split(lines ? /\s*\n\s*/ : /[\s,;]+/).filter((item) => item && !item.startsWith('#'));
+    }
+    if (type === 'size') {
+      return sizeOf(text, MiB) / MiB;
     }
     return numeric ? Number(text) : (lines && input.value) || text;
   };

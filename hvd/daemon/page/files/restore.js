@@ -6,6 +6,7 @@ import { memoryField } from './clone.js';
 import { certain, form, nameField, question } from './dialog.js';
 import { fileChooser } from './hostform.js';
 import { startJob } from './jobs.js';
+import { MiB, sizeOf } from './size.js';
 import { bytes, moment } from './words.js';
 
 /**
@@ -44,7 +45,7 @@ export function restore(backup, vms, look) {
       }
       await startJob(ask('restoreVM', {}, {
         vm: backup.vm, backup: backup.id, name: f.place || f.name, replace: Boolean(f.place), key: f.key,
-        skip_damaged: f.skip ? true : undefined, memory_mib: Number(f.memory) || undefined,
+        skip_damaged: f.skip ? true : undefined, memory_mib: sizeOf(f.memory, MiB) / MiB || undefined,
       }), look);
     },
   });
