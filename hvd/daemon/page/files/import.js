@@ -5,10 +5,9 @@ import { el } from './dom.js';
 import { hardwareFields } from './hardware.js';
 import { verdict } from './image.js';
 import { free, room } from './room.js';
+import { GiB, sized, sizeOf } from './size.js';
 import { chooser, read } from './source.js';
 import { bytes, capital, sentence } from './words.js';
-
-const GiB = 2 ** 30;
 
 /** @param {Look} look */
 export function importVM(look) {
@@ -47,7 +46,7 @@ function settle(source, { plan, notes, disks, left_out: left }, r, look) {
     text: [facts.map((fact) => sentence(fact)).join(' '), 'Keep this page open until the end.'],
     fields: [
       nameField('Name', String(plan?.name || 'imported')),
-      field('First disk in GiB', 'size', { type: 'number', min: Math.ceil(least / GiB), placeholder: 'as it was' }, free(r)),
+      field('First disk in GiB', 'size', { ...sized(GiB, least), placeholder: 'as it was' }, free(r)),
       hardware.element,
       el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'mend' }), 'Fix boot and network problems, where kernel arguments or its old MAC address can'),
     ],
@@ -56,7 +55,7 @@ function settle(source, { plan, notes, disks, left_out: left }, r, look) {
       // The VM gets what the form shows. A MAC address that the user hasn't changed may be fixed.
       const patch = { ...hardware.all(), mac: undefined, ...hardware.changes(), boot: boot || 'direct' };
       try {
-        const { filled } = await read(source, { vm: name, create: { patch, size_bytes: Number(size) * GiB || least, fix: Boolean(mend) } }, say, closed);
+        const { filled } = await read(source, { vm: name, create: { patch, size_bytes: sizeOf(size, GiB) || least, fix: Boolean(mend) } }, say, closed);
         return [`${name} is imported.`, ...filled.flatMap(verdict)];
       } catch (failure) {
         const begun = await ask('listDisks').then((all) => all.some((d) => d.vm === name && d.state === 'partial'), () => true);
