@@ -77,6 +77,8 @@ func parseChanges(assignments []string) (c changes, err error) {
 func typedValue(f vmfield.Field, text string) (v any) {
 	if lower := strings.ToLower(text); f.Type == vmfield.Bool {
 		text = cmp.Or(map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}[lower], lower)
+	} else if slices.Contains(f.Choices, lower) || f.Name == "start.after" {
+		text = lower
 	}
 	switch n, err := strconv.Atoi(strings.TrimSpace(text)); {
 	case text == "":

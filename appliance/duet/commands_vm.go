@@ -24,13 +24,13 @@ func definitionCommands() []command {
 			name: "vm create", old: "create", args: "NAME|FILE [FIELD=VALUE...]", short: "Create a VM",
 			long: "It needs --disk. FIELD=VALUE is as in duet vm set. Without flags and fields, the argument is a JSON file " +
 				"with the whole definition; " + orInput,
-			example: "duet vm create db --memory 4G --disk 40G --cd debian.iso cpus=2",
+			example: "duet vm create db --memory 4G --disk 40G --cd debian.iso --cpus 2",
 			flags: func(f *pflag.FlagSet) {
 				f.String("memory", "2G", "the `SIZE` of its memory")
 				f.StringArray("disk", nil, "add a disk of this `SIZE`, or NAME=SIZE; the first one is called root")
 				f.String("cd", "", "boot by firmware, with the ISO from this `FILE` or URL in the CD drive")
 			},
-			json: true, endless: true, run: create,
+			json: true, endless: true, vmFields: true, run: create,
 		},
 		{
 			name: "vm import", args: "FILE [NAME] [FIELD=VALUE...]", short: "Import a VM from an OVA, OVF or .vmx, or a disk image",
@@ -47,11 +47,12 @@ func definitionCommands() []command {
 				f.Bool("mend", false, "") // the released name of --fix
 				f.Lookup("mend").Hidden = true
 			},
-			offline: "dry-run", endless: true, run: importVM,
+			offline: "dry-run", endless: true, vmFields: true, run: importVM,
 		},
 		{
 			name: "vm set", args: "VM [FIELD=VALUE...]", short: "Change a VM's memory, processors, network cards, boot method and other settings",
 			long: "Without a FIELD it prints the VM's definition, in the form that duet vm create accepts. " +
+				"A field may also be a flag, such as --cpus 2, --start-after db or --router=no. " +
 				"FIELD= without a value resets it to the default. Lists have commas, and yes and no stand for true and false.\n\n" +
 				"These change only while the VM is stopped: " + settable(vmfield.WhileOff) +
 				"These apply at its next start: " + settable(vmfield.NextStart) +
@@ -66,9 +67,9 @@ func definitionCommands() []command {
 				"up_port=5432 names the port that shows it is up, and restart_hung=2m restarts it when it hangs. " +
 				"no_freeze=yes keeps backups from freezing its file systems. " +
 				"addresses=192.0.2.20,192.0.2.32/28 lists those that the guest may send from, and router=yes lets it forward traffic for other addresses.",
-			example: `duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
-			flags:   func(f *pflag.FlagSet) { f.String("file", "", "read the fields from this JSON `FILE`; "+orInput) },
-			run:     set,
+			example:  `duet vm set db memory=4G cmdline="quiet root=/dev/vda2"`,
+			flags:    func(f *pflag.FlagSet) { f.String("file", "", "read the fields from this JSON `FILE`; "+orInput) },
+			vmFields: true, run: set,
 		},
 		{name: "vm rename", args: "VM NEW-NAME", short: "Rename a stopped VM", example: "duet vm rename db orders", run: rename},
 		{

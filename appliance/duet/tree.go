@@ -29,6 +29,8 @@ type command struct {
 	jobs bool // a host without jobs lacks its routes
 	// vmByFlag says that --vm may stand for its first argument, which a subcommand could hide.
 	vmByFlag bool
+	// vmFields says that its FIELD=VALUE are a VM's, and may be given as flags.
+	vmFields bool
 	// loss says what the command destroys, in sentences, or nothing. A person is asked first.
 	loss    func(ctx context.Context, e env) (string, error)
 	scope   scope
@@ -148,6 +150,9 @@ func (t *tree) declare(name string, c command) {
 	if c.flags != nil {
 		c.flags(f)
 	}
+	if c.vmFields {
+		addFieldFlags(f)
+	}
 	// Scripts pass these two to any command.
 	f.Bool("json", false, "print the API's answer as JSON")
 	f.Bool("yes", false, "don't ask for confirmation")
@@ -220,7 +225,21 @@ func (c command) check(e env) error {
 	return nil
 }
 
-func (c command) execute(ctx context.Context, e env) error {
+// lowerNames takes DB for db: the names of VMs, their disks and snapshots have no capitals.
+func (c command) lowerNames(e env) {
+	for i, word := range strings.Fields(c.args) {
+		if i < len(e.args) && slices.Contains([]string{"VM", "[VM]", "TO-VM", "DISK", "TO-DISK", "SNAPSHOT"}, word) {
+			e.args[i] = strings.ToLower(e.args[i])
+		}
+	}
+	for _, flag := range []string{"vm", "snapshot"} {
+		if e.flags.Changed(flag) {
+			_ = e.flags.Set(flag, strings.ToLower(e.text(flag))) // it takes any text
+		}
+	}
+}
+
+func (c command) execute(ctx context.Context, e env) (err error) {
 	if c.vmByFlag && e.flags.Changed("vm") {
 		e.args = append([]string{e.text("vm")}, e.args...)
 	}
@@ -230,10 +249,14 @@ func (c command) execute(ctx context.Context, e env) error {
 	if err := c.check(e); err != nil {
 		return err
 	}
+	c.lowerNames(e)
+	if e.args, err = e.withFieldFlags(); err != nil {
+		return err
+	}
 	if c.scope == local || c.scope == unlessFolder && len(e.args) > 0 || c.offline != "" && e.on(c.offline) {
 		return c.run(ctx, e)
 	}
-	e, err := c.connect(ctx, e)
+	e, err = c.connect(ctx, e)
 	defer e.target.close()
 	if err == nil {
 		err = confirm(ctx, e, c.loss)
