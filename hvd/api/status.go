@@ -33,9 +33,24 @@ type Status struct {
 	VMs     []VMStatus `json:"vms"`
 	// Components are the parts of both hosts and of the pair, in a stable order.
 	Components []Component `json:"components,omitempty"`
+	// Loads has an entry for each host that answers, from release 0.3.0 on.
+	Loads []HostLoad `json:"loads,omitempty"`
+	// VolumeBytes is the volume's size as last read, and VolumeFreeBytes what is left for new disks.
+	VolumeBytes     uint64 `json:"volume_bytes,omitempty"`
+	VolumeFreeBytes uint64 `json:"volume_free_bytes,omitempty"`
 
 	// User is who has asked; nil: somebody with the host's own token or password.
 	User *User `json:"user,omitempty"`
+}
+
+// HostLoad is how busy a host is.
+type HostLoad struct {
+	Host string `json:"host"`
+	// CPUPercent covers the last few seconds; 100 means that all processors were busy.
+	CPUPercent int `json:"cpu_percent"`
+	// MemoryBytes is the host's memory, and AvailableBytes what is left of it.
+	MemoryBytes    uint64 `json:"memory_bytes"`
+	AvailableBytes uint64 `json:"available_bytes"`
 }
 
 // VMStatus is a VM as both hosts know it, in words.

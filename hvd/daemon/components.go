@@ -33,6 +33,7 @@ type components struct {
 	d       *core
 	facts   func() checkup.Facts
 	reading chan struct{} // full while switchedOff reads the volume
+	loads   loads
 
 	mu         sync.Mutex // guards what follows; slices and maps are replaced, never changed
 	checked    []api.Component
@@ -53,6 +54,7 @@ func newComponents(d *core, host func(context.Context) api.Host, facts func() ch
 		c.fill(&f)
 		return f.Own(), nil
 	})
+	link.Serve(d.link, loadCall, c.loads.tell)
 	return c
 }
 
@@ -60,7 +62,7 @@ func newComponents(d *core, host func(context.Context) api.Host, facts func() ch
 func (c *components) run(ctx context.Context) {
 	var all sync.WaitGroup
 	// A probe returns the number of polls until its next run.
-	for _, probe := range []func(context.Context) int{c.check, c.probePortals, c.probeSpace, c.probeSecret, c.askPartner} {
+	for _, probe := range []func(context.Context) int{c.check, c.probePortals, c.probeSpace, c.probeSecret, c.probeLoads, c.askPartner} {
 		all.Go(func() {
 			for supervise.Sleep(ctx, time.Duration(probe(ctx))*max(c.d.opt.Poll, leastPause)) {
 			}

@@ -31,6 +31,7 @@ func (d *instance) statusOf(ctx context.Context, vms []api.VM, err error) api.St
 	d.components.fill(&f)
 	f.Off, f.Backups = d.switchedOff(vms), d.backups.Facts()
 	f.Lags, f.Slowed = d.components.sampleLags(f)
+	f.Probes.Loads = d.components.loads.of(f.Host)
 	return status.Of(f)
 }
 

@@ -10,6 +10,7 @@
 //	/proc/self/statm     "size resident shared ...", in pages
 //	/proc/self/fd        a link for each open file
 //	/proc/meminfo        "MemAvailable:    1234 kB"
+//	/proc/stat           "cpu user nice system idle iowait irq softirq steal ...", in ticks
 //	/proc/sys/fs/file-nr "allocated free limit"
 //
 // A field that can't be read stays 0: the figures are for people and for tests, and nothing needs them.
@@ -82,10 +83,12 @@ func field(b []byte, n int) uint64 {
 }
 
 // available finds MemAvailable in /proc/meminfo, in bytes.
-func available(meminfo []byte) uint64 {
+func available(meminfo []byte) uint64 { return amount(meminfo, "MemAvailable:") }
+
+func amount(meminfo []byte, label string) uint64 {
 	lines := bufio.NewScanner(bytes.NewReader(meminfo))
 	for lines.Scan() {
-		if rest, ok := bytes.CutPrefix(lines.Bytes(), []byte("MemAvailable:")); ok {
+		if rest, ok := bytes.CutPrefix(lines.Bytes(), []byte(label)); ok {
 			return field(rest, 0) << 10
 		}
 	}

@@ -41,3 +41,22 @@ func TestForeignText(t *testing.T) {
 		t.Errorf("a field that isn't there is %d", got)
 	}
 }
+
+func TestMeter(t *testing.T) {
+	var m Meter
+	for _, c := range []struct {
+		stat    string
+		percent int
+	}{
+		{"cpu  10 0 0 90 0 0 0 0 0 0\ncpu0 1 1 1 1", 10},
+		{"cpu  60 5 5 100 15 5 5 5 50 0", 75},
+		{"cpu  60 5 5 100 15 5 5 5 50 0", 0},
+		{"cpu  70 5 5 100 14 5 5 5 50 0", 100},
+		{"", 0},
+	} {
+		got := m.next([]byte(c.stat), []byte("MemTotal: 9 kB\nMemFree: 1 kB\nMemAvailable: 4 kB\n"))
+		if got.CPUPercent != c.percent || got.MemoryBytes != 9<<10 || got.AvailableBytes != 4<<10 {
+			t.Errorf("%q: %+v, want %d %%", c.stat, got, c.percent)
+		}
+	}
+}

@@ -18,6 +18,8 @@ type Probes struct {
 	Portals []Portal
 	// VolumeBytes is the volume's size, 0 if unknown. FreeBytes is what no disk takes.
 	VolumeBytes, FreeBytes uint64
+	// Loads are those of the hosts that answer.
+	Loads []api.HostLoad
 	// RefusedName is an initiator name of the partner for which this host's CHAP secret is refused.
 	RefusedName string
 }

@@ -133,6 +133,7 @@ type verdict struct {
 // Of puts the facts into words.
 func Of(f Facts) api.Status {
 	s := api.Status{At: f.Now, Host: f.Host, Partner: f.Partner, VMs: []api.VMStatus{}}
+	s.Loads, s.VolumeBytes, s.VolumeFreeBytes = f.Probes.Loads, f.Probes.VolumeBytes, f.Probes.FreeBytes
 	verdicts := make([]verdict, len(f.VMs))
 	for i, v := range f.VMs {
 		verdicts[i] = f.Slowed.judge(v, f.Lags.judge(v, f.judge(v)))

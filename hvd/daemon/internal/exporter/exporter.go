@@ -64,6 +64,9 @@ var (
 	component = define("component_state", "1 for the state of a part of the pair.",
 		"kind", "host", "name", "state")
 
+	volumeSize = define("volume_size_bytes", "Size of the shared volume.")
+	volumeFree = define("volume_free_bytes", "Space on the shared volume that is left for new disks.")
+
 	vmInfo = define("vm_info", "A VM's condition, and the hosts of its primary and secondary.",
 		"vm", "condition", "primary", "secondary")
 	vmState   = define("vm_state", "1 for the VM's state.", "vm", "state")
@@ -104,6 +107,10 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 	out.put(hostInfo, 1, h.Name, h.Version, h.Peer)
 	out.put(partnerUp, one(h.Session == "ok"))
 	out.put(memory, float64(h.AvailableBytes))
+	if f.Status.VolumeBytes > 0 { // else it isn't read yet, and would look full
+		out.put(volumeSize, float64(f.Status.VolumeBytes))
+		out.put(volumeFree, float64(f.Status.VolumeFreeBytes))
+	}
 	out.states(pairState, f.Status.State)
 	for _, c := range f.Status.Components {
 		out.states(component, c.State, c.Kind, c.Host, c.Name)

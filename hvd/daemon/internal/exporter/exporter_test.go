@@ -27,7 +27,8 @@ func clinic() Facts {
 	db.Checkpoints = &api.Checkpoints{Count: 7, Pages: 70, PauseP99MS: 4, SlowedPercent: 25}
 	return Facts{Moves: map[Arrival]int{{"db", api.MoveFailover}: 2, {"db", api.MoveRestart}: 1}, Status: api.Status{
 		State: api.StateWarning, Host: api.Host{Name: "a", Version: "1", Peer: "b", Session: "ok"},
-		Components: []api.Component{{Kind: api.ComponentCable, State: api.StateFailed}},
+		Components:  []api.Component{{Kind: api.ComponentCable, State: api.StateFailed}},
+		VolumeBytes: 900, VolumeFreeBytes: 300,
 		VMs: []api.VMStatus{
 			{VM: db, Is: api.IsProtected, State: api.StateOK, RunsOn: "a", CopyOn: "b", LastBackup: new(time.Unix(2e9, 0))},
 			{VM: api.VM{Name: "web", Role: "secondary"}, Is: api.IsProtected, State: api.StateOK},
@@ -69,6 +70,12 @@ func promtool(t *testing.T, in string, args ...string) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("promtool %s: %v\n%s", args, err, out)
 	}
+}
+
+func TestVolumeSpace(t *testing.T) {
+	expect(t, scrape(t, clinic()), "duet_volume_size_bytes 900\nduet_volume_free_bytes 300")
+	expect(t, scrape(t, Facts{Status: api.Status{VolumeBytes: 900}}), "duet_volume_free_bytes 0")
+	expect(t, scrape(t, Facts{}), "-duet_volume_")
 }
 
 func TestScrape(t *testing.T) {
