@@ -228,7 +228,8 @@ func (c *clinic) CheckImage(_ context.Context, vm, disk string, s diskimage.Samp
 
 // Volume has room for more.
 func (c *clinic) Volume(context.Context) (api.Report, error) {
-	return api.Report{OK: true, Verdict: "a pair can work with it", Rows: []api.ReportRow{{Name: "persistent reservations", Value: "supported"}}, SizeBytes: 1 << 40, FreeBytes: 300 << 30, LargestBytes: 120 << 30}, nil
+	rows := []api.ReportRow{{Name: "persistent reservations", Value: "supported"}, {Name: "second portal", Value: "down", Trouble: "no route"}}
+	return api.Report{OK: true, Verdict: "a pair can work with it", Rows: rows, SizeBytes: 1 << 40, FreeBytes: 300 << 30, LargestBytes: 120 << 30}, nil
 }
 
 func (c *clinic) AddDisk(_ context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {

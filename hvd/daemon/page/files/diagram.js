@@ -1,8 +1,8 @@
 // The drawing of the pair: client network, hosts, cables, storage paths and volume.
-import { draw, el } from './dom.js';
+import { $, draw, el, say } from './dom.js';
 import { componentsOf } from './components.js';
 import { badge, sign, worst } from './parts.js';
-import { capital, several } from './words.js';
+import { bytes, capital, several } from './words.js';
 
 /**
  * @param {HTMLElement} root
@@ -29,6 +29,12 @@ export function showDiagram(root, status) {
       el('b', {}, 'Shared volume'), badge(worst(volume.map((c) => c.state))),
       ...componentsOf(status, 'space', '').map((c) => el('small', {}, capital(c.text)))),
   ]);
+  // Only the text changes: a click on a node that is redrawn meanwhile would be lost.
+  for (const node of root.querySelectorAll('[data-kind=host]')) {
+    const load = status.loads?.find((l) => l.host === node.getAttribute('data-host'));
+    say($('[data-load=cpu]', node), load ? `CPU load: ${load.cpu_percent} %` : '');
+    say($('[data-load=memory]', node), load ? `Memory: ${bytes(load.available_bytes)} of ${bytes(load.memory_bytes)} free` : '');
+  }
 }
 
 /** A storage path is named by its portal's address, or by its port. */
@@ -59,5 +65,6 @@ function hostNode(name, status) {
   const count = (/** @type {'runs_on' | 'copy_on'} */ role) => several(status.vms.filter((vm) => vm[role] === name).length, 'VM');
   return el('a', { class: 'node', href: '#/hosts', 'data-key': name, 'data-kind': 'host', 'data-host': name, 'data-state': state },
     el('b', {}, `Host ${name}`), badge(state),
-    el('small', {}, `Primary: ${count('runs_on')}`), el('small', {}, `Secondary: ${count('copy_on')}`));
+    el('small', {}, `Primary: ${count('runs_on')}`), el('small', {}, `Secondary: ${count('copy_on')}`),
+    el('small', { 'data-load': 'cpu' }), el('small', { 'data-load': 'memory' }));
 }

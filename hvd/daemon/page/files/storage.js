@@ -4,7 +4,7 @@ import { componentsOf, listComponents } from './components.js';
 import { allDisks, diskName, diskState } from './disks.js';
 import { drawPolled, findings, hint, linkToVM, table } from './parts.js';
 import { polled } from './polled.js';
-import { bytes, capital, sentence } from './words.js';
+import { bytes, capital, sentence, several } from './words.js';
 
 const every = 60_000; // ms between checks of the volume, which send commands to the target
 
@@ -22,7 +22,20 @@ export function showStorage(status) {
   draw($('#paths'), paths, () => (paths.length > 0 ? listComponents(paths) : hint('No volume is configured.')));
   drawPolled($('#all-disks'), allDisks(), (disks) => (disks.length === 0 ? hint('There is no virtual disk.')
     : table(['VM', 'Disk', 'Size', 'State'], disks.map((d) => [linkToVM(d.vm), diskName(d), bytes(d.size_bytes), diskState(d)]))));
-  drawPolled($('#survey'), report, ({ rows, verdict }) => [el('p', {}, sentence(capital(verdict))), reportRows(rows ?? [])]);
+  drawPolled($('#survey'), report, ({ rows, verdict }) => [el('p', {}, sentence(capital(verdict))), ...folded(rows ?? [])]);
+}
+
+/**
+ * folded shows the rows with trouble, and the others on request.
+ * @param {API.ReportRow[]} rows
+ */
+function folded(rows) {
+  const [bad, good] = [rows.filter((row) => row.trouble), rows.filter((row) => !row.trouble)];
+  return [
+    bad.length > 0 && reportRows(bad),
+    good.length > 0 && el('details', { open: Boolean($('#survey details[open]')) },
+      el('summary', {}, `${several(good.length, 'check')} passed`), reportRows(good)),
+  ];
 }
 
 /**
