@@ -8,7 +8,7 @@ const title = 'Software and licences';
 
 /** showComponents shows the list in a dialog. */
 export async function showComponents() {
-  /** @type {{components: API.Component[]} | null} */
+  /** @type {{components: Component[]} | null} */
   const list = await fetch('/sbom.json').then((answer) => answer.json()).catch(() => null);
   if (list === null) {
     tell(title, "The host doesn't answer.");
