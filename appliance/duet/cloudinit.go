@@ -56,6 +56,15 @@ func publicKeys(text string) (keys []string, err error) {
 
 // readText reads a file that an editor of any system may have saved, and returns it in UTF-8 with the line ends of Unix.
 func readText(path string) (string, error) {
+	b, err := readSmallFile(path)
+	if err != nil {
+		return "", err
+	}
+	return fileText(path, b)
+}
+
+// readSmallFile reads at most one byte more than maxDefinition.
+func readSmallFile(path string) ([]byte, error) {
 	if rest, ok := strings.CutPrefix(path, "~/"); ok { // shells leave it as it is behind an @
 		if home, err := os.UserHomeDir(); err == nil {
 			path = filepath.Join(home, rest)
@@ -63,13 +72,13 @@ func readText(path string) (string, error) {
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxDefinition+1))
-	if err != nil {
-		return "", err
-	}
+	return io.ReadAll(io.LimitReader(f, maxDefinition+1))
+}
+
+func fileText(path string, b []byte) (string, error) {
 	switch text := strings.TrimPrefix(fromUTF16(b), "\ufeff"); {
 	case len(b) > maxDefinition:
 		return "", fmt.Errorf("%s is larger than %d bytes", path, maxDefinition)

@@ -26,7 +26,8 @@ const hostFields = `alerts.after_minutes alerts.ca alerts.heartbeat.interval_s a
 		backup.keep_daily backup.keep_last backup.keep_monthly backup.keep_weekly backup.no_verify backup.password
 		backup.plain_http backup.rate_mib backup.region backup.secret_key backup.ssh_key
 		backup.time_zone backup.url bond.lacp bond.nics certificate direct management mtu name ntp
-		password plain_http stall_limit_ms static.address static.address6 static.dns static.gateway
+		password plain_http proxy.bypass proxy.password proxy.url proxy.user
+		stall_limit_ms static.address static.address6 static.dns static.gateway
 		static.gateway6 storage syslog.fingerprint syslog.server token update_key ups.name
 		ups.password ups.server ups.shutdown_after_minutes ups.user vlan volume.digests volume.lun volume.portal volume.portal2
 		volume.secret volume.target volume.target_secret volume.target_user volume.user`

@@ -12,8 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/duet-ft/duet/hvd/api"
 	"github.com/spf13/pflag"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/settings"
 )
 
 // bootLimit is how long a server may take to restart, with its firmware's tests.
@@ -24,7 +26,7 @@ func settingsCommands() []command {
 	return append([]command{
 		{
 			name: "host set", args: "[HOST] [FIELD=VALUE...]", short: "Change a host's settings, or show them",
-			long: "The fields are those of host.json, such as static.address, and password, certificate, update_key, alerts and backup. " +
+			long: "The fields are those of host.json, such as static.address, and password, certificate, update_key, alerts, backup and proxy. " +
 				"A list has commas. FIELD= returns to the default, FIELD=@FILE reads the value from a file, " +
 				"and a secret FIELD alone asks for it. HOST isn't needed for fields that belong to the pair.\n\n" +
 				"A change of network or storage is confirmed as soon as this computer reaches the host again. " +
@@ -104,6 +106,9 @@ func setHost(ctx context.Context, e env) error {
 	for name := range fields {
 		if e.host != "" || !how.Alone && slices.Contains(now.Shared, strings.ToLower(name)) {
 			continue
+		}
+		if e.guessed() && !isSetting(name) {
+			return e.misuse("a host has no setting %.40q", name)
 		}
 		if e.guessed() {
 			return e.misuse("%.40s is set for one host, and HOST is missing: one of %s", name, listed(e.target.names(ctx)))
@@ -233,7 +238,7 @@ func (t *target) expect(s api.Settings, patch []byte) {
 		Token  string
 		Static struct{ Address, Address6 netip.Prefix }
 	}
-	_ = json.Unmarshal(patch, &given) // the host has taken it
+	_ = json.Unmarshal([]byte(settings.WithPrefixLengths(string(patch))), &given) // the host has taken it
 	for _, m := range t.hosts {
 		m.token = cmp.Or(strings.TrimSpace(given.Token), m.token)
 		if m.Name != s.Host && len(t.hosts) > 1 {

@@ -19,10 +19,10 @@ var (
 		"backup.keep_weekly", "backup.rate_mib", "mtu", "stall_limit_ms", "ups.shutdown_after_minutes", "vlan", "volume.lun",
 	}
 	switchSettings = []string{"backup.no_verify", "backup.plain_http", "bond.lacp", "plain_http", "volume.digests"}
-	listSettings   = []string{"alerts.mail.to", "backup.at", "backup.encrypt", "backup.exclude", "bond.nics", "ntp", "static.dns"}
+	listSettings   = []string{"alerts.mail.to", "backup.at", "backup.encrypt", "backup.exclude", "bond.nics", "ntp", "proxy.bypass", "static.dns"}
 	objectSettings = []string{
 		"alerts", "alerts.heartbeat", "alerts.mail", "alerts.syslog", "alerts.webhook",
-		"backup", "bond", "peer", "static", "storage", "syslog", "ups", "volume",
+		"backup", "bond", "peer", "proxy", "static", "storage", "syslog", "ups", "volume",
 	}
 	// secretSetting matches those that duet asks for. A private key has many lines: it is a file.
 	secretSetting = regexp.MustCompile(`(password|secret|secret_key|token|^alerts\..*\.url)$`)
@@ -52,6 +52,8 @@ func (e env) parseSettings(ctx context.Context, words []string) ([]byte, error) 
 			text = text[strings.LastIndexByte(text, '=')+1:]
 		case path == "backup.encrypt" && strings.TrimSpace(text) != "":
 			text, err = encryptSetting(text)
+		case slices.Contains(certificateSettings, path) && (strings.HasPrefix(text, "@") || isFile(text)):
+			text, err = e.readCertificates(ctx, strings.TrimPrefix(text, "@"))
 		case strings.HasPrefix(text, "@"), slices.Contains(fileSettings, path) && isFile(text):
 			text, err = readText(strings.TrimPrefix(text, "@"))
 			text = strings.TrimSpace(text)
@@ -77,6 +79,11 @@ func (e env) parseSettings(ctx context.Context, words []string) ([]byte, error) 
 		to[name] = value
 	}
 	return json.Marshal(patch)
+}
+
+// isSetting reports whether a host has a setting, or a group of them, with that name.
+func isSetting(name string) bool {
+	return slices.Contains(append(strings.Fields(hostFields), objectSettings...), strings.ToLower(name))
 }
 
 func isFile(path string) bool {
@@ -132,6 +139,8 @@ func settingValue(path, text string) (any, error) {
 			return nil, fmt.Errorf("the value of %s isn't JSON: put it in single quotes, so that the shell leaves it alone", path)
 		}
 		return json.RawMessage(text), nil
+	case path == "proxy":
+		return map[string]any{"url": text}, nil
 	case path == "storage": // PORT=ADDRESS or PORT, for each
 		var ports []map[string]string
 		for _, item := range items {

@@ -21,6 +21,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/server"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/hvd/proxy"
 )
 
 func TestSettingsHaveTheirTypes(t *testing.T) {
@@ -51,6 +52,7 @@ func TestSettingsHaveTheirTypes(t *testing.T) {
 	visit("", reflect.TypeFor[hostcfg.Config]())
 	visit("alerts.", reflect.TypeFor[hostcfg.Alerts]())
 	visit("backup.", reflect.TypeFor[hostcfg.Backup]())
+	visit("proxy.", reflect.TypeFor[proxy.Settings]())
 }
 
 // configured is a host's settings, with one unit at its portal. It notes what it is asked.
@@ -131,6 +133,7 @@ func TestHostSetAndVolume(t *testing.T) {
 			says:  "already",
 		},
 		{line: "host set backup.encrypt= backup.ssh_key=" + key, asked: `patch {"backup":{"encrypt":null,"ssh_key":"ab"}}`, says: "already"},
+		{line: "host set proxy=gate:3128 proxy.user=u proxy.password", asked: `patch {"proxy":{"password":"typed","url":"gate:3128","user":"u"}}`, says: "already"},
 		{line: "host set backup.ssh_key", says: "backup.ssh_key=@FILE"},
 		{line: "host set backup.encrypt=" + key, says: "age public key"},
 		{line: "host set alerts= alerts.mail.user=u", says: "given twice"},

@@ -18,6 +18,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/proxy"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/tier"
 )
@@ -151,7 +152,7 @@ func TestCompletion(t *testing.T) {
 		"events --vm ": "db web", "host drain ": "a b", "host test ": "a b show stop", "vm force-start db ": "a b",
 		"vm agent db p": "ping", "pair use ": "clinic", "--login ": "clinic", "vm sh": "show shutdown", "st": "status",
 		"user remove mon": "monitor", "audit --user mon": "monitor", "vm set db start_": "start_after= start_delay= start_timeout=",
-		"vm create db me": "memory=", "host set b static.g": "static.gateway= static.gateway6=", "host set p": "password plain_http=",
+		"vm create db me": "memory=", "host set b static.g": "static.gateway= static.gateway6=", "host set p": "password plain_http= proxy.bypass= proxy.password proxy.url= proxy.user=",
 		"vm rollback db ": "monday", "vm clone db db2 --snapshot ": "monday", "job cancel ": "long", "host set backup.s": "backup.secret_key backup.ssh_key=",
 		"--host " + refusing(t) + " vm start ": "",
 	} {
@@ -178,7 +179,7 @@ func TestCompletion(t *testing.T) {
 // TestCompletedFields compares the fields that are completed with the host's.
 func TestCompletedFields(t *testing.T) {
 	all := slices.Concat(fields(reflect.TypeFor[hostcfg.Config](), ""), fields(reflect.TypeFor[hostcfg.Alerts](), "alerts."),
-		fields(reflect.TypeFor[hostcfg.Backup](), "backup."))
+		fields(reflect.TypeFor[hostcfg.Backup](), "backup."), fields(reflect.TypeFor[proxy.Settings](), "proxy."))
 	offered := strings.Fields(hostFields)
 	want := []string{"certificate", "password", "storage", "update_key"}
 	for _, name := range all {

@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/appliance/release"
 	"github.com/duet-ft/duet/appliance/update/schedule"
 	"github.com/duet-ft/duet/appliance/update/trial"
+	"github.com/duet-ft/duet/hvd/proxy"
 )
 
 // fetchLimit is how long a bundle may take to arrive.
@@ -91,7 +92,7 @@ func (p *program) fetch(ctx context.Context, from string) error {
 	if err != nil {
 		return err
 	}
-	a, err := http.DefaultClient.Do(r)
+	a, err := proxy.Client.Do(r)
 	if err != nil {
 		return err
 	}

@@ -55,6 +55,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/printed"
+	"github.com/duet-ft/duet/hvd/proxy"
 )
 
 const (
@@ -74,6 +75,7 @@ func main() {
 
 func run(ctx context.Context) error {
 	p := &program{dir: dir, daemon: service.Dial(service.Dir), restart: restart, uptime: uptime, say: func(line string) { log.Print(line) }}
+	proxy.Use(hostcfg.DefaultPath)
 	keyPath := hostcfg.UpdateKeyPath(hostcfg.DefaultPath)
 	image, _ := release.RootKey()
 	key, err := chooseKey(image, keyPath)

@@ -21,6 +21,7 @@ import (
 	"github.com/duet-ft/duet/appliance/release"
 	"github.com/duet-ft/duet/appliance/update/trial"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/proxy/proxytest"
 )
 
 const guid = "60c24cc1-f3f9-427a-8199-5eed12340001"
@@ -458,6 +459,7 @@ func TestSchedule(t *testing.T) {
 	if from := p.due(at.AddDate(-20, 0, 0), at.Add(time.Second)); from != "" {
 		t.Errorf("when the clock was set: %q", from)
 	}
+	proxytest.Expect(t, func(host string) error { return p.fetch(t.Context(), "https://"+host+"/duet.gaf") })
 	var logged string
 	p.say = func(line string) { logged = line }
 	p.fetchScheduled(t.Context(), s.URL)

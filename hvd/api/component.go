@@ -53,6 +53,7 @@ const (
 	ReasonCertificateExpired  Reason = "certificate-expired"  // the web UI's certificate has expired
 	ReasonUpdateFailed        Reason = "update-failed"        // the host's last update failed or was rolled back
 	ReasonSettingsPending     Reason = "settings-pending"     // a change of the host's settings isn't applied yet
+	ReasonSettingsDiffer      Reason = "settings-differ"      // the hosts differ in settings that should be alike
 	ReasonBackupMissed        Reason = "backup-missed"        // a scheduled backup of a VM didn't happen
 	ReasonBackupUnpruned      Reason = "backup-unpruned"      // old backups of a VM can't be deleted
 	ReasonBackupDamaged       Reason = "backup-damaged"       // a stored backup of a VM is damaged

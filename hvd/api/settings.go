@@ -14,13 +14,13 @@ const ConfirmWithin = 2 * time.Minute
 // Settings are a host's host.json, its credentials, and what a change of them still waits for.
 type Settings struct {
 	Host string `json:"host"`
-	// Fields is host.json with what pairing added, "update_key", "alerts" and "backup". Secrets are
-	// left out.
+	// Fields is host.json with what pairing added, "update_key", "alerts", "backup" and "proxy".
+	// Secrets are left out.
 	Fields json.RawMessage `json:"fields"`
 	// Secrets name the secrets that a user has set: "password", "token", "certificate",
 	// "volume.secret", "volume.target_secret", "ups.password", "alerts.mail.password",
 	// "alerts.webhook.url", "alerts.heartbeat.url", "backup.password", "backup.ssh_key",
-	// "backup.secret_key".
+	// "backup.secret_key", "proxy.password".
 	Secrets []string `json:"secrets"`
 	// Shared name the fields that belong to the pair: a change on one host applies to both.
 	Shared []string `json:"shared"`
@@ -84,8 +84,8 @@ func (c *Client) Settings(ctx context.Context, host string) (s Settings, err err
 }
 
 // ChangeSettings applies a JSON merge patch (RFC 7396) to host.json. More fields may be in it:
-// "password", "update_key" (the text of root.pub), "certificate" (PEM: chain and key), "alerts"
-// and "backup".
+// "password", "update_key" (the text of root.pub), "certificate" (PEM: chain and key), "alerts",
+// "backup" and "proxy".
 func (c *Client) ChangeSettings(ctx context.Context, patch json.RawMessage, how SettingsChange) (s Settings, err error) {
 	return s, c.call(ctx, http.MethodPatch, settingsPath("", how), patch, &s)
 }

@@ -45,6 +45,8 @@ type configurer struct {
 	restart       chan struct{} // see restartSoon
 	restartWanted atomic.Bool
 	visiting      sync.Mutex // see visit
+
+	differences atomic.Pointer[[]string] // see compare
 }
 
 func (d *configurer) register() {
@@ -57,6 +59,8 @@ func (d *configurer) register() {
 		reply.Entries = d.sharedEntries()
 		return reply, nil
 	})
+	link.Serve(d.link, callProfile, func(_ context.Context, offer bool) (hostset.Profile, error) { return d.profile(offer), nil })
+	d.pairer.markNew = func() error { return withStore(d, (*hostset.Store).MarkNew) }
 	link.Serve(d.link, callRename, func(_ context.Context, name string) (struct{}, error) {
 		err := d.pairer.renamePeer(name)
 		if err == nil { // adopting it ends the session that carries the answer
@@ -250,6 +254,8 @@ func (d *configurer) probe(ctx context.Context, p hostset.Plan, vacant, alone bo
 		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "backup.no_verify needs both hosts updated, and no update on trial")
 	case renamed && (!vacant || len(d.fleet.List()) > 0 && !d.drained()):
 		return api.Refusef(http.StatusConflict, api.ReasonBusy, "VMs know their hosts by name, so they must leave before it changes: duet host drain %s", d.name)
+	case p.Changed.Has(hostset.Proxy) && p.Next.Has(hostset.Proxy) && d.partnerAbilities().Definitions == 0:
+		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "proxy needs both hosts updated, and no update on trial")
 	case cfg.Volume == nil || !p.Changed.Has("volume") && !(renamed && d.volume.State().Line == "ok"):
 		return nil
 	case p.Staged.HasNetwork(): // the way to the volume may not be there yet: the trial will tell

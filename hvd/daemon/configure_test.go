@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -332,8 +331,8 @@ func TestPasswordAndCertificateChangeAtOnce(t *testing.T) {
 	a.eventually(t, "the session outlives the instance", func() bool { return owner("POST", "host/settings/confirm", "") == 200 })
 
 	own := shown
-	cert, err := hostkey.Certificate(hostkey.New())
-	key, keyErr := x509.MarshalPKCS8PrivateKey(cert.PrivateKey.(ed25519.PrivateKey))
+	cert, err := hostkey.BrowserCertificate(hostkey.New())
+	key, keyErr := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
 	if err := errors.Join(err, keyErr); err != nil {
 		t.Fatal(err)
 	}

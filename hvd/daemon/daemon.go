@@ -35,6 +35,7 @@
 //	/perm/duet/users.json     see login
 //	/perm/duet/events.log     see journal
 //	/perm/duet/alerts.json    see hvd/hostcfg; .alerts-ledger.json: see internal/notify
+//	/perm/duet/proxy.json     see hvd/proxy
 //	/perm/duet/audit/         see internal/audit
 //	/perm/duet/history/       see internal/historyfile
 //	/perm/duet-secrets/       backup.json, see hvd/hostcfg: VMs' processes can't read it
@@ -69,6 +70,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/internal/sensors"
+	"github.com/duet-ft/duet/hvd/proxy"
 )
 
 // DefaultEvents is where a host keeps its events.
@@ -202,6 +204,7 @@ func Run(ctx context.Context, o Options) error {
 		return fmt.Errorf("no directory for sockets: %w", err)
 	}
 	o.RunDir = run
+	proxy.Use(o.Config)
 	_ = os.Mkdir(filepath.Dir(o.Events), 0o700) // Open says what is wrong; a machine without /perm gets none
 	events := journal.Open(o.Events, func(err error) {
 		if err == nil {

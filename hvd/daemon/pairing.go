@@ -35,6 +35,8 @@ type pairer struct {
 	link   *link.Link
 	nics   func() []checkup.NIC
 	host   *partner.Host
+	// markNew has the host take the settings that it lacks from the partner that it is getting.
+	markNew func() error
 
 	keeping sync.Mutex // held while a partner is kept or forgotten
 }
@@ -128,6 +130,10 @@ func (p *pairer) pin(peer pairing.Side, nic string, raw []byte) error {
 	}
 	if old, err := hostcfg.LoadPairing(path); err == nil && old != nil {
 		keep.Volume = old.Volume // a damaged file tells none
+	} else if err == nil && cfg.Peer == nil {
+		if err := p.markNew(); err != nil {
+			return fmt.Errorf("host %s can't keep its partner: %w", p.name, err)
+		}
 	}
 	var theirs given
 	if len(raw) > 0 && (cfg.Volume == nil || cfg.Offered) {

@@ -118,6 +118,9 @@ func TestFreshHost(t *testing.T) {
 		got, err := c.Host(ctx)
 		return err == nil && got.Peer == peer.Name && strings.HasPrefix(got.Volume, "no volume: volume is not formatted") && !strings.HasPrefix(got.Trouble, noConfig)
 	})
+	if !d.configurer.profile(false).New {
+		t.Error("the host won't take its first partner's settings")
+	}
 	kept, err := hostcfg.Load(h.opt.Config)
 	if err != nil || kept.Name != fresh.Name || kept.Peer.Key != hex.EncodeToString(peer.Key) || kept.Direct != "eth2" || kept.Volume == nil {
 		t.Errorf("what is kept: %+v, %v", kept, err)

@@ -23,13 +23,18 @@ type sharedReply struct {
 }
 
 // keepShared exchanges the pair's settings at the start of each session, and then now and again.
+// It also compares the hosts.
 func (d *configurer) keepShared(ctx context.Context) {
 	var since *time.Time
-	var last time.Time
+	var last, compared time.Time
 	for supervise.Sleep(ctx, min(d.opt.Poll, time.Second/4)) {
 		if now := d.link.State(); now.Up() && (now.Since != since || time.Since(last) > shareEvery*d.opt.Poll) {
 			since, last = now.Since, time.Now()
 			d.shareNow(ctx)
+		}
+		if d.link.State().Up() && time.Since(compared) > max(d.opt.Poll, leastPause) {
+			compared = time.Now()
+			d.differences.Store(new(d.compare(ctx)))
 		}
 	}
 }
@@ -68,13 +73,18 @@ func (d *configurer) sharedEntries() map[string]hostset.Entry {
 
 // adoptShared takes over the partner's newer settings, and returns what its user should know.
 func (d *configurer) adoptShared(ctx context.Context, theirs map[string]hostset.Entry) (note string) {
+	return d.takeOver(ctx, func(s *hostset.Store, f hostset.Facts) (hostset.Values, error) { return s.Adopt(theirs, f) })
+}
+
+// takeOver applies the partner's settings that take stores.
+func (d *configurer) takeOver(ctx context.Context, take func(*hostset.Store, hostset.Facts) (hostset.Values, error)) (note string) {
 	facts := d.checkFacts()
 	var waits []string
 	err := withStore(d, func(s *hostset.Store) error {
 		if err := s.Meet(d.peerKey()); err != nil || d.restarting() {
 			return err
 		}
-		changed, err := s.Adopt(theirs, facts)
+		changed, err := take(s, facts)
 		d.changed(changed)
 		for _, path := range changed.Paths() {
 			if _, staged := s.Staged[path]; staged {

@@ -559,6 +559,7 @@ func TestTrialKeepsTheFormat(t *testing.T) {
 	for _, c := range []*api.Client{ca, cb} {
 		refusedAs(t, "snapshot", errOf(c.TakeSnapshot(ctx, "db", api.SnapshotRequest{})), api.ReasonOlderPartner)
 		refusedAs(t, "no_freeze", errOf(c.Redefine(ctx, "db", []byte(`{"no_freeze": true}`))), api.ReasonOlderPartner)
+		refusedAs(t, "proxy", errOf(c.ChangeSettings(ctx, []byte(`{"proxy": {"url": "gate:3128"}}`), api.SettingsChange{DryRun: true})), api.ReasonOlderPartner)
 		unverified := []byte(`{"backup": {"url": "sftp://me@192.0.2.9/vms", "password": "x", "no_verify": true}}`)
 		refusedAs(t, "no_verify", errOf(c.ChangeSettings(ctx, unverified, api.SettingsChange{})), api.ReasonOlderPartner)
 	}

@@ -21,9 +21,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/duet-ft/duet/hvd/backup"
+	"github.com/duet-ft/duet/hvd/proxy"
 )
 
 // attempts is how often a request is made before its error counts.
@@ -47,7 +49,7 @@ func openS3(ctx context.Context, u *url.URL, c Config, limit, patience time.Dura
 		maxParts: 10000, uploading: make(chan struct{}, partsInFlight),
 		transport: &http.Transport{
 			DialContext: (&net.Dialer{Timeout: dialLimit}).DialContext, TLSHandshakeTimeout: dialLimit,
-			TLSClientConfig: &tls.Config{}, DisableCompression: true,
+			TLSClientConfig: &tls.Config{}, DisableCompression: true, Proxy: proxy.For,
 			MaxIdleConnsPerHost: 128, IdleConnTimeout: time.Minute,
 		},
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/proxy"
 )
 
 type ctx = context.Context
@@ -81,6 +82,9 @@ type HostSettings struct {
 	Password    string          `json:"password,omitempty"`    // of the web UI
 	UpdateKey   string          `json:"update_key,omitempty"`  // the text of root.pub
 	Certificate string          `json:"certificate,omitempty"` // for browsers, as PEM: the chain and the key
+	// CertificatePassword opens a PFX file, which is sent as a PEM block of the type DER. It isn't stored.
+	CertificatePassword string          `json:"certificate_password,omitempty"`
+	Proxy               *proxy.Settings `json:"proxy,omitempty"`
 }
 
 // LoginRequest opens a session.

@@ -109,6 +109,7 @@ func start(t *testing.T, c *clinic, addr string, shown tls.Certificate) *browser
 	pin := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.UserDataDir(t.TempDir()),
 		chromedp.Flag("ignore-certificate-errors-spki-list", base64.StdEncoding.EncodeToString(pin[:])),
+		chromedp.Flag("host-resolver-rules", "MAP duet 127.0.0.1"),
 		chromedp.WindowSize(1280, 900), chromedp.WSURLReadTimeout(patience))
 	if os.Geteuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // Chromium's needs a user of its own

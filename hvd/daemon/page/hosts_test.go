@@ -27,9 +27,9 @@ var (
 	secrets = []string{
 		"password", "token", "certificate", "volume.secret", "volume.target_secret", "ups.password",
 		"alerts.mail.password", "alerts.webhook.url", "alerts.heartbeat.url",
-		"backup.password", "backup.ssh_key", "backup.secret_key",
+		"backup.password", "backup.ssh_key", "backup.secret_key", "proxy.password", "certificate_password",
 	}
-	shared = []string{"volume", "password", "update_key", "ntp", "syslog", "stall_limit_ms", "alerts", "backup"}
+	shared = []string{"volume", "password", "update_key", "ntp", "syslog", "stall_limit_ms", "alerts", "backup", "proxy"}
 	// contents are those of the target's units, by LUN.
 	contents = []string{api.ContentEmpty, api.ContentForeign, api.ContentDuet}
 )
@@ -220,7 +220,7 @@ func without(o object, path string) (rest object, had bool) {
 // patch has a new address confirmed, and a new name wait for a restart.
 func (h *hosts) patch(host string, patch object, dryRun bool) (api.Settings, error) {
 	next, s := merged(h.stored[host], patch), *h.state[host]
-	if _, err := hostcfg.ParseNew([]byte(text(merged(next, object{"password": nil, "certificate": nil, "update_key": nil, "alerts": nil, "backup": nil})))); err != nil {
+	if _, err := hostcfg.ParseNew([]byte(text(merged(next, object{"password": nil, "certificate": nil, "update_key": nil, "alerts": nil, "backup": nil, "proxy": nil, "certificate_password": nil})))); err != nil {
 		return api.Settings{}, api.ErrorOf(http.StatusBadRequest, err)
 	}
 	alerts, _ := next["alerts"].(object)

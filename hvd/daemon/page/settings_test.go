@@ -15,7 +15,7 @@ import (
 	"github.com/duet-ft/duet/image/tier"
 )
 
-// everything has a value for each field of host.json, and for the three more that a patch takes.
+// everything has a value for each field of host.json, and for the others that a patch takes.
 const everything = `{
 	"name": "anna", "peer": {"name": "bert", "key": "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a"},
 	"volume": {"portal": "192.0.2.5", "target": "iqn.2026-01.example:duet", "lun": 3, "user": "duet", "secret": "hidden-secret-1",
@@ -31,6 +31,7 @@ const everything = `{
 		"mail": {"server": "smtp.example.org", "security": "tls", "from": "duet@example.org", "to": ["a@example.org", "b@example.org"],
 			"user": "duet", "password": "hidden-secret-4"},
 		"syslog": {"server": "192.0.2.9", "transport": "tcp"}, "heartbeat": {"url": "https://ping.example.org/hidden", "interval_s": 120}},
+	"proxy": {"url": "http://192.0.2.8:3128", "user": "duet", "password": "hidden-proxy", "bypass": ["example.org"]}, "certificate_password": "hidden-pfx",
 	"password": "hidden-password", "certificate": "hidden-pem", "update_key": "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
 }`
 
@@ -78,6 +79,18 @@ func (b *browser) openGroup(id string) {
 func (b *browser) reload() {
 	b.t.Helper()
 	b.run("reload", chromedp.Reload(), chromedp.WaitVisible(chromedp.CSS("#page")))
+}
+
+func TestBinaryFileAndHostNamedDuet(t *testing.T) {
+	tier.In(t, "web-ui")
+	h, b := withHosts(t, newClinic(), `{}`)
+	b.run("open it by that name", chromedp.Navigate(strings.Replace(h.url, "localhost", "duet", 1)), chromedp.WaitVisible(chromedp.CSS("#password")))
+	b.logIn()
+	b.open("#/settings")
+	b.openGroup("certificate")
+	b.chooseFile("dialog [type=file]", []byte{0x30, 0x82, 0x01, 0xff})
+	b.poll("the file is a PEM block", `(want) => document.querySelector('dialog textarea').value === want`,
+		"-----BEGIN DER-----\nMIIB/w==\n-----END DER-----")
 }
 
 // TestEverySetting enters each field of host.json, and compares what the host has then.

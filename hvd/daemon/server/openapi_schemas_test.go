@@ -21,6 +21,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/nocloud"
+	"github.com/duet-ft/duet/hvd/proxy"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -33,6 +34,7 @@ var schemaNames = map[reflect.Type]string{
 	reflect.TypeFor[hostcfg.Volume](): "VolumeSettings",
 	reflect.TypeFor[hostcfg.Alerts](): "AlertSettings",
 	reflect.TypeFor[hostcfg.Backup](): "BackupSettings",
+	reflect.TypeFor[proxy.Settings](): "ProxySettings",
 	reflect.TypeFor[apiError]():       "Error",
 }
 

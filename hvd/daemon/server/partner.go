@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/tls"
 	"net/http"
+	"slices"
 
 	"github.com/duet-ft/duet/hvd/api"
 )
@@ -12,12 +13,18 @@ import (
 // A host passes on what its users ask of a VM that runs on its partner. It has no token of the partner's, but a key that the
 // partner knows, and shows the certificate of that.
 
+// wantsHostKey tells Duet's programs from browsers. A browser sends the same server name to a host
+// that is called "duet", but can't use an Ed25519 key.
+func wantsHostKey(hello *tls.ClientHelloInfo) bool {
+	return hello.ServerName == api.ServerName && slices.Contains(hello.SignatureSchemes, tls.Ed25519)
+}
+
 // askCertificate has programs asked for a certificate, which they needn't have. Browsers aren't: they would ask their users for one.
 func askCertificate(c *tls.Config) {
 	asking := c.Clone()
 	asking.ClientAuth = tls.RequestClientCert
 	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if hello.ServerName == api.ServerName {
+		if wantsHostKey(hello) {
 			return asking, nil
 		}
 		return nil, nil

@@ -107,7 +107,7 @@ func Serve(ctx context.Context, l net.Listener, cfg Config) error {
 		MinVersion: tls.VersionTLS13,
 		NextProtos: []string{"http/1.1"},
 		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-			if _, browsers := cfg.current(); browsers != nil && hello.ServerName != api.ServerName {
+			if _, browsers := cfg.current(); browsers != nil && !wantsHostKey(hello) {
 				return browsers, nil
 			}
 			return &cfg.Certificate, nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/diskimage/formats"
 	"github.com/duet-ft/duet/hvd/diskimage/pieces"
+	"github.com/duet-ft/duet/hvd/proxy"
 )
 
 // A range whose answer breaks off is asked for so often, with a pause that grows by so much.
@@ -82,7 +83,7 @@ func (f *webFile) ask(ctx context.Context, at int64, n int) (b []byte, passing b
 	span := fmt.Sprintf("%d-%d", at, at+int64(n)-1)
 	r.Header.Set("Range", "bytes="+span)
 	r.Header.Set("Accept-Encoding", "identity") // ranges count the bytes that are sent
-	a, err := http.DefaultClient.Do(r)
+	a, err := proxy.Client.Do(r)
 	if err != nil {
 		return nil, true, fmt.Errorf("this host can't get it: %v", cmp.Or(errors.Unwrap(err), err)) // without the URL, and never as the end of a file
 	}

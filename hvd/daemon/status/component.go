@@ -22,6 +22,8 @@ type Probes struct {
 	Loads []api.HostLoad
 	// RefusedName is an initiator name of the partner for which this host's CHAP secret is refused.
 	RefusedName string
+	// Unlike is the warning that the hosts' settings differ, if they do.
+	Unlike []api.Component
 }
 
 // Portal is an address of the volume's target.
@@ -52,6 +54,7 @@ func (f Facts) components(vms []api.VMStatus) []api.Component {
 	list := f.Own()
 	if f.Host.Peer != "" {
 		list = append(list, f.partners(list)...)
+		list = append(list, f.Probes.Unlike...)
 		list = append(list, named(api.ComponentCable, "", "", f.cable()))
 	}
 	list = append(list, named(api.ComponentVolume, "", "", f.volume(list, vms)), named(api.ComponentSpace, "", "", f.space(vms)))

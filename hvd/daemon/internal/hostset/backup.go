@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,16 +19,6 @@ import (
 
 // The keys of the backup settings are checked here, since small programs import hostcfg. No error
 // quotes one: a private key may have been pasted into any field.
-
-// backupPaths change their version together, so that changes made on both hosts can't add up to
-// one server's password with another's address.
-var backupPaths = func() (paths []string) {
-	for f := range reflect.TypeFor[hostcfg.Backup]().Fields() {
-		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		paths = append(paths, Backup+"."+name)
-	}
-	return paths
-}()
 
 func parseBackup(text []byte) (*hostcfg.Backup, error) {
 	b, err := hostcfg.ParseBackup(text)

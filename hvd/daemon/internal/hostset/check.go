@@ -18,6 +18,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
 const (
@@ -109,7 +110,7 @@ func checkCertificate(s string, now time.Time) (string, error) {
 	case chain == "":
 		return "", errors.New("certificate must be PEM text that begins with -----BEGIN CERTIFICATE-----")
 	case key == "":
-		return "", errors.New("certificate lacks its private key: append the key's PEM text")
+		return "", errors.New("certificate lacks its private key: append the key's PEM text, or give its file, too")
 	case strings.Contains(key, "ENCRYPTED"):
 		return "", errors.New("the certificate's key has a passphrase: remove it with openssl pkey")
 	}
@@ -121,7 +122,7 @@ func checkCertificate(s string, now time.Time) (string, error) {
 	if now.After(pair.Leaf.NotAfter) {
 		return "", fmt.Errorf("certificate expired on %s", pair.Leaf.NotAfter.Format(time.DateOnly))
 	}
-	return chain + key, nil
+	return chain + key, hostkey.CheckForBrowsers(pair)
 }
 
 // splitPEM separates certificates from keys, and drops the text around them.

@@ -3,8 +3,11 @@ package hostset
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
+	"strings"
 
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/proxy"
 )
 
 // maxSections bounds all sections together, in bytes of JSON within JSON: with the other fields of
@@ -23,6 +26,19 @@ type section struct {
 var sections = map[string]section{
 	Alerts: newSection(hostcfg.AlertsPath, hostcfg.LoadAlerts, hostcfg.ParseAlerts),
 	Backup: newSection(hostcfg.BackupPath, hostcfg.LoadBackup, parseBackup),
+	Proxy:  newSection(proxy.Path, proxy.Load, proxy.Parse),
+}
+
+// The paths of these sections change their version together, so that changes made on both hosts
+// can't add up to one server's password with another's address.
+var jointPaths = append(pathsOf[hostcfg.Backup](Backup), pathsOf[proxy.Settings](Proxy)...)
+
+func pathsOf[T any](section string) (paths []string) {
+	for f := range reflect.TypeFor[T]().Fields() {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		paths = append(paths, section+"."+name)
+	}
+	return paths
 }
 
 func newSection[T any](path func(string) string, load func(string) (*T, error), parse func([]byte) (*T, error)) section {
@@ -51,8 +67,8 @@ func (v Values) checkedSections() (Values, error) {
 		}
 		checked = checked.with(sectionValues(name, content))
 	}
-	if b, _ := json.Marshal(checked); len(b) > maxSections && checked.Has(Backup) {
-		return nil, fmt.Errorf("backup and alerts have %d bytes together, and may have %d: give fewer certificates or keys", len(b), maxSections)
+	if b, _ := json.Marshal(checked); len(b) > maxSections && checked.Has(Backup, Proxy) {
+		return nil, fmt.Errorf("backup, alerts and proxy have %d bytes together, and may have %d: give fewer certificates or keys", len(b), maxSections)
 	}
 	return checked, nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/settings"
 )
 
 // state is the content of settings.json.
@@ -32,6 +33,13 @@ type state struct {
 	Versions map[string]Version `json:"versions,omitempty"`
 	// Partner is the key of the host for which the volume's versions hold.
 	Partner string `json:"partner,omitempty"`
+
+	// New says that the host has yet to take over what it lacks from its first partner.
+	New bool `json:"new,omitempty"`
+	// Deliberate are the fields that were last set for this host only.
+	Deliberate []string `json:"deliberate,omitempty"`
+	// PartnerUPS is kept for the host that replaces the partner.
+	PartnerUPS Values `json:"partner_ups,omitempty"`
 }
 
 // Terms are those of the change that is staged or on trial.
@@ -98,6 +106,8 @@ type Plan struct {
 	Changed, Live, Staged Values
 	// Given is Changed with what was set to the value it has, which the partner may lack.
 	Given Values
+	// named are the fields of the patch, also those that it removes and the host lacks anyway.
+	named []string
 }
 
 // Stages reports whether the change leaves something for Apply that wasn't staged before.
@@ -116,6 +126,12 @@ func (s *Store) Plan(patch []byte, f Facts) (Plan, error) {
 	given, _ := Values{}.Patched(patch) // it was read just now
 	maps.Copy(given, p.Changed)
 	p.Given = given
+	var fields map[string]any
+	text, _ := settings.Clean(patch) // likewise
+	_ = json.Unmarshal(text, &fields)
+	for name := range fields {
+		p.named = append(p.named, strings.ToLower(name))
+	}
 	return p, err
 }
 
@@ -149,6 +165,12 @@ func (s *Store) Commit(p Plan, t Terms, now time.Time) error {
 		if s.Staged.Has("volume") && !t.Adopted { // what was private, or came from the partner, stays here
 			next.Alone = s.Alone || s.Adopted || t.Alone && p.Changed.Has("volume")
 		}
+	}
+	next.Deliberate = slices.DeleteFunc(slices.Clone(s.Deliberate), func(name string) bool {
+		return slices.Contains(p.named, name) || p.Changed.Has(name)
+	})
+	if t.Alone {
+		next.Deliberate = append(next.Deliberate, p.named...)
 	}
 	next.Missed = s.Missed && !p.Given.Has("volume") && !p.Changed.Has("volume")
 	next.Chosen = s.Chosen || p.Changed.Has(Password) || p.Given.Has(Password)
@@ -286,8 +308,8 @@ func (s *Store) bumped(diff Values, now time.Time) map[string]Version {
 	for path := range diff.only(Shared...) {
 		versions[path] = v
 	}
-	if diff.Has(Backup) {
-		for _, path := range backupPaths {
+	for _, path := range jointPaths {
+		if diff.Has(field(path)) {
 			versions[path] = v
 		}
 	}

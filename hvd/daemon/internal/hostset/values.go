@@ -20,12 +20,13 @@
 //
 // Each of their paths has a version. The hosts exchange versions and values, and the later version
 // wins, so a host that was off catches up. A path that was never changed through the API has no
-// version, and each host keeps its own value.
+// version, and each host keeps its own value. Only a new host takes those, too: see alike.go.
 //
 // # Files
 //
 //	/perm/duet/settings.json    staged values, the old values of a trial, and the versions
 //	/perm/duet/alerts.json      hostcfg.Alerts
+//	/perm/duet/proxy.json       proxy.Settings
 //	/perm/duet-secrets/backup.json    hostcfg.Backup
 package hostset
 
@@ -38,6 +39,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/proxy"
 	"github.com/duet-ft/duet/hvd/settings"
 )
 
@@ -48,15 +50,16 @@ const (
 	UpdateKey   = "update_key"
 	Alerts      = "alerts"
 	Backup      = "backup"
+	Proxy       = "proxy"
 )
 
 var (
-	ownFiles = []string{Password, Certificate, UpdateKey, Alerts, Backup}
+	ownFiles = []string{Password, Certificate, UpdateKey, Alerts, Backup, Proxy}
 	// Shared are the fields that belong to the pair.
-	Shared = []string{Alerts, Backup, "ntp", Password, "plain_http", "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
+	Shared = []string{Alerts, Backup, "ntp", Password, "plain_http", Proxy, "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
 	// live are the fields that apply at once. A new field of host.json needs a restart until it is
 	// here.
-	live = []string{Alerts, Backup, Certificate, "ntp", Password, "plain_http", "syslog", "token", UpdateKey, "ups"}
+	live = []string{Alerts, Backup, Certificate, "ntp", Password, "plain_http", Proxy, "syslog", "token", UpdateKey, "ups"}
 	// network are the fields that appliance/netcfg applies.
 	network = []string{"bond", "direct", "management", "mtu", "static", "storage", "vlan"}
 )
@@ -219,6 +222,9 @@ type patchable struct {
 	hostcfg.Config
 	Alerts *hostcfg.Alerts `json:"alerts"`
 	Backup *hostcfg.Backup `json:"backup"`
+	Proxy  *proxy.Settings `json:"proxy"`
+
+	CertificatePassword string `json:"certificate_password" settings:"secret"`
 }
 
 // Patched applies a merge patch that a person may have written. Check judges the result.
@@ -233,6 +239,10 @@ func (v Values) Patched(patch []byte) (Values, error) {
 	}
 	rest := map[string]json.RawMessage{}
 	for name, value := range fields {
+		if slices.Contains(network, strings.ToLower(name)) {
+			value = []byte(settings.WithPrefixLengths(string(value)))
+			fields[name] = value
+		}
 		if lower := strings.ToLower(name); sections[lower].path != nil || !slices.Contains(ownFiles, lower) {
 			rest[name] = value
 		} else if json.Unmarshal(value, new(string)) != nil {
@@ -243,7 +253,8 @@ func (v Values) Patched(patch []byte) (Values, error) {
 	if err := settings.Decode(text, new(patchable)); err != nil {
 		return nil, withoutPlace(err)
 	}
-	return v.merged(fields), nil
+	next := v.merged(fields)
+	return next, next.convertBinary()
 }
 
 // secrets are the paths whose values are never shown.

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/daemon/internal/alert"
+	"github.com/duet-ft/duet/hvd/proxy"
 )
 
 // maxChat bounds the text for a chat, in bytes: Slack splits messages of more than 4,000.
@@ -67,7 +68,7 @@ func request(ctx context.Context, t trust, method, address string, body []byte) 
 		r.SetBasicAuth(user.Username(), password)
 	}
 	// Unlike a client, a transport follows no redirect, and keeps the URL out of its errors.
-	transport := &http.Transport{TLSClientConfig: t.config(r.URL.Hostname()), DisableKeepAlives: true, MaxResponseHeaderBytes: maxReplies}
+	transport := &http.Transport{Proxy: proxy.For, TLSClientConfig: t.config(r.URL.Hostname()), DisableKeepAlives: true, MaxResponseHeaderBytes: maxReplies}
 	defer transport.CloseIdleConnections()
 	answer, err := transport.RoundTrip(r)
 	if err != nil {

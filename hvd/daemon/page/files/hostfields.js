@@ -89,6 +89,16 @@ export const groups = {
       { path: 'syslog.fingerprint', label: 'Certificate fingerprint', hint: 'SHA-256. Not needed if a public authority has signed the certificate.' },
     ],
   },
+  proxy: {
+    title: 'Proxy',
+    empty: 'None',
+    fields: [
+      { path: 'proxy.url', label: 'HTTP proxy', hint: 'For webhooks, the heartbeat, updates, imports and S3, such as http://192.0.2.8:3128.' },
+      { path: 'proxy.user', label: 'Proxy user' },
+      { path: 'proxy.password', label: 'Proxy password', secret: true },
+      { path: 'proxy.bypass', label: 'No proxy for', kind: 'list', hint: 'Domains and networks. Private addresses are always reached directly.' },
+    ],
+  },
   password: {
     title: 'Password',
     empty: 'The one from the installation',
@@ -102,7 +112,10 @@ export const groups = {
   certificate: {
     title: 'Certificate',
     empty: 'Self-signed',
-    fields: [{ path: 'certificate', label: 'Certificate and private key', kind: 'file', secret: true, hint: 'In PEM format, in one file or several.' }],
+    fields: [
+      { path: 'certificate', label: 'Certificate and private key', kind: 'file', secret: true, hint: 'PEM, DER or PFX, in one file or several.' },
+      { path: 'certificate_password', label: 'Password of the PFX file', secret: true },
+    ],
   },
   updateKey: {
     title: 'Update key',

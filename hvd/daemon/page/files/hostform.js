@@ -191,15 +191,20 @@ export function fileChooser(text) {
 }
 
 /**
- * readText uses a FileReader since that, unlike File.text, recognises UTF-16.
+ * readText uses a FileReader since that, unlike File.text, recognises UTF-16. A DER or PFX file
+ * becomes a PEM block, which the host converts.
  * @param {File} file
  * @returns {Promise<string>}
  */
-function readText(file) {
+async function readText(file) {
+  if (file.size > maxFile) {
+    throw new Error(`${file.name} is too large for a key or a certificate.`);
+  }
+  const bytes = new Uint8Array(await file.arrayBuffer());
+  if (bytes[0] === 0x30 && bytes.some((b) => b < 9)) { // an ASN.1 sequence, and not text
+    return `-----BEGIN DER-----\n${btoa(String.fromCharCode(...bytes))}\n-----END DER-----`;
+  }
   return new Promise((resolve, reject) => {
-    if (file.size > maxFile) {
-      throw new Error(`${file.name} is too large for a key or a certificate.`);
-    }
     const reader = new FileReader();
     reader.onload = () => resolve(String(reader.result));
     reader.onerror = () => reject(new Error(`${file.name} can't be read.`));

@@ -1,0 +1,14 @@
+package server
+
+import (
+	"testing"
+
+	"github.com/duet-ft/duet/hvd/proxy/proxytest"
+)
+
+func TestImportsUseProxy(t *testing.T) {
+	proxytest.Expect(t, func(host string) error {
+		_, _, _, err := openWeb(t.Context(), nil, "https://"+host+"/vm.ova")
+		return err
+	})
+}
