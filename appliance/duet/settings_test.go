@@ -14,6 +14,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"github.com/spf13/pflag"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
@@ -181,4 +184,19 @@ func serveSettings(t *testing.T, s any) []string {
 		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Operations: opstest.Table(&host{}, s), Log: func(string) {},
 	})
 	return []string{"--host", l.Addr().String(), "--token", "tok"}
+}
+
+func TestUnknownSettingIsNamed(t *testing.T) {
+	e := env{
+		client: api.Dial(api.Config{Address: serveSettings(t, &configured{})[1], Token: "tok"}), timeout: time.Minute,
+		target: &target{saved: &savedLogin{}, hosts: []*member{{Name: "a"}, {Name: "b"}}}, flags: new(pflag.FlagSet),
+	}
+	defer e.client.Close()
+	settingsCommands()[0].flags(e.flags)
+	for word, want := range map[string]string{"timezone=UTC": `no setting "timezone"`, "vlan=7": "HOST is missing"} {
+		e.args = []string{word}
+		if err := setHost(t.Context(), e); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v, want %s", word, err, want)
+		}
+	}
 }
