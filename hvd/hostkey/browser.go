@@ -34,9 +34,6 @@ func GivenCertificate(dirs ...string) (cert tls.Certificate, err error) {
 			break
 		}
 	}
-	if err == nil {
-		err = CheckForBrowsers(cert)
-	}
 	return cert, err
 }
 

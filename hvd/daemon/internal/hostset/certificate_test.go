@@ -57,9 +57,9 @@ func TestCertificateThatBrowsersRefuse(t *testing.T) {
 		cert, private := selfSigned(t, c.key, c.template)
 		text, f := pemOf("CERTIFICATE", cert.Raw)+pemOf("PRIVATE KEY", private), newFiles(t, first)
 		_, err := checkCertificate(text, facts.Now)
-		must(t, f.storeCertificate(text)) // as an earlier release did
+		must(t, f.storeCertificate(text)) // as an earlier release did: scripts may rely on it
 		_, loadErr := hostkey.GivenCertificate(f.Certificates)
-		if !strings.Contains(fmt.Sprint(err), c.want) || !strings.Contains(fmt.Sprint(loadErr), c.want) {
+		if !strings.Contains(fmt.Sprint(err), c.want) || loadErr != nil {
 			t.Errorf("set: %v; loaded: %v; want %s", err, loadErr, c.want)
 		}
 	}
