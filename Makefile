@@ -51,7 +51,7 @@ verbose := -v -count=1 -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-released native-matrix ci-hosts \
 	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
-	reference soak-pair soak-native soak-owners soak-backups backup-servers soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
+	reference soak-pair soak-native soak-owners soak-backups backup-servers vcsim soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
 help:
@@ -107,6 +107,7 @@ help-all: help
 	@echo 'make reference [CELLS=regexp] [GIB=n]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
 	@echo 'make native-released  the last release beside this one: its duet, its hosts, and pairs of both; needs the git history'
 	@echo 'make soak-backups [BACKUPS=n] [SEED=s]   200 backups on native pairs, under random writes and faults'
+	@echo 'make vcsim            reads a VM from the simulator of ESXi in govmomi'
 	@echo 'make backup-servers   the manual'"'"'s recipe on MinIO, and backups to rclone; needs micromamba'
 	@echo 'make soak-postgres [FAILOVERS=n]   PostgreSQL on 4 processors through 25 emulated failovers and switchovers'
 	@echo 'make soak-netboot     new servers booted by PXE, HTTP and proxy DHCP, and from all kinds of disks'
@@ -285,6 +286,9 @@ soak-backups: packages
 backup-servers: packages
 	@test -x .cache/minio/bin/minio || micromamba create -y -q -p '$(CURDIR)/.cache/minio' -c conda-forge minio-server minio-client
 	PATH='$(CURDIR)/.cache/minio/bin':"$$PATH" $(call tier,backup-servers) $(verbose)
+
+vcsim:
+	$(call tier,vcsim) $(verbose)
 
 soak-emulated: packages
 	$(call tier,soak-emulated) $(verbose) -failovers $(or $(FAILOVERS),25) $(if $(LIGHT),-light) $(on)

@@ -42,10 +42,15 @@ func parseWishes(args []string) (w wishes, err error) {
 	return w, err
 }
 
+// patchFor returns the command line's changes to the definition of a VM.
+func (w wishes) patchFor(m ovf.Machine) (object, error) {
+	mac, told := w.fields["mac"]
+	return w.patch(vmimport.Cards(m, !told || mac != nil))
+}
+
 // plan applies the command line to the VM in the file at path.
 func (w wishes) plan(m ovf.Machine, h api.Host, path string) (vmimport.Plan, error) {
-	mac, told := w.fields["mac"]
-	patch, err := w.patch(vmimport.Cards(m, !told || mac != nil))
+	patch, err := w.patchFor(m)
 	w.Path = path
 	p := vmimport.NewPlan(m, h, w.Options, patch)
 	if p.Name == "" {

@@ -17,6 +17,14 @@ import (
 
 // importVM makes a VM of an export or a disk image, or goes on with such an import.
 func importVM(ctx context.Context, e env) error {
+	if onESXi(e.args[0]) {
+		return importESXi(ctx, e)
+	}
+	for _, flag := range []string{"esxi-user", "esxi-fingerprint", "no-wait"} {
+		if e.flags.Changed(flag) {
+			return e.misuse("--%s is for a VM on ESXi, such as https://esxi.example/folder/db/db.vmx?dsName=datastore1", flag)
+		}
+	}
 	return interruptible(ctx, func() error { return importMachine(ctx, e) })
 }
 

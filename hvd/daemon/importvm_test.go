@@ -129,6 +129,7 @@ func TestImportVM(t *testing.T) {
 	web := httptest.NewServer(files)
 	defer web.Close()
 	t.Run("resumed", x.resumed) // first: a deleted VM leaves its images on the volume, and they would count as imported
+	t.Run("ESXi", x.fromESXi)
 	t.Run("exports", func(t *testing.T) {
 		for _, from := range []string{"vm.ova", "vm.ovf", "folder.ova", "- <turned.ova", web.URL + "/vm.ova", web.URL + "/latest.ovf"} {
 			x.run(t, "duet vm import "+from, 0, "VM mail-server is imported", "the release of the other host lacks a BIOS",

@@ -48,6 +48,7 @@ func newPairJobs(d *core) *pairJobs {
 	ops.ListJobs.Register(d.ops, p.Jobs)
 	ops.CancelJob.Register(d.ops, p.CancelJob)
 	ops.ReadVM.Register(d.ops, p.SendVM)
+	server.RegisterESXi(d.ops, t)
 	return p
 }
 

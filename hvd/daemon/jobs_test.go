@@ -21,6 +21,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/esxitest"
 	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/internal/remotetest"
@@ -235,6 +236,9 @@ func TestOperationsShowTheirJobs(t *testing.T) {
 	defer from.Close()
 	shows(ops.WriteVM.Op, errOf(c.WriteVM(ctx, "uploaded", false, from)))
 	shows(ops.ReadVM.Op, nil)
+	esxi := esxitest.Start(t)
+	esxi.Files[esxitest.Descriptor] = []byte("# Disk DescriptorFile\nRW 2048 ZERO") // the volume is nearly full
+	shows(ops.ImportESXi.Op, errOf(c.ImportESXi(ctx, api.ESXiImport{From: esxi.Source})))
 	answer, err := c.Send(ctx, http.MethodPost, "/v1/vms/db/reboot") // it fails, since the VM is off
 	succeeds(t, err)
 	answer.Body.Close()

@@ -60,4 +60,12 @@ var (
 		Text: "the web UI's WebSocket for importing an OVA, a disk image or an ISO. Its messages are the OpenAPI schemas " +
 			"`ImportRequest` and `ImportStep`",
 	})
+	InspectESXi = declare[func(ctx, api.ESXiSource) (api.ImportFound, error)]("disks", Op{
+		ID: "inspectESXi", Route: "POST /v1/import/esxi/inspect", Role: operator, Audit: "inspect a VM on ESXi",
+		Text: "describes a VM [on ESXi](guests.md#import-from-esxi)",
+	})
+	ImportESXi = declare[func(ctx, api.ESXiImport) (api.Job, error)]("disks", Op{
+		ID: "importESXi", Route: "POST /v1/import/esxi", Role: operator, Audit: "import a VM from ESXi", Job: api.JobImport,
+		Text: "imports it, or resumes that",
+	})
 )

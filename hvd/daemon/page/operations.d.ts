@@ -50,6 +50,8 @@ declare namespace API {
     getVolume: { params: Record<string, never>; request: undefined; response: Report };
     growDisk: { params: { disk: string; name: string }; request: DiskSize; response: Disk };
     importDisk: { params: { 'as-is'?: boolean; disk: string; name: string; sector_bytes?: number }; request: Blob | FormData; response: Disk };
+    importESXi: { params: Record<string, never>; request: ESXiImport; response: Job };
+    inspectESXi: { params: Record<string, never>; request: ESXiSource; response: ImportFound };
     install: { params: { disk: string }; request: undefined; response: Record<string, never> };
     listAlerts: { params: Record<string, never>; request: undefined; response: Alerts };
     listAudit: { params: { last?: number; since?: string; user?: string; vm?: string }; request: undefined; response: AuditLog };
@@ -149,6 +151,8 @@ declare namespace API {
   type DiskSums = { piece_bytes: number; sha256: Array<string> | null };
   type DiskWork = { disk?: string; doing?: string; percent?: number; state?: string };
   type Divergence = { detail: string; exit?: number; here?: string; kind: string; position: number; there?: string };
+  type ESXiImport = { from: ESXiSource; options?: ImportOptions; sector_bytes?: number; vm?: string };
+  type ESXiSource = { fingerprint?: string; password?: string; url: string; user?: string };
   type Error = { error: string; host_key?: string; reason: string };
   type Event = { address?: string; at: string; cause?: string; cause_reason?: string; cure?: string; divergence?: Divergence; epoch?: number; from?: string; host?: string; importance?: string; kind?: string; meaning?: string; position?: number; reason?: string; role?: string; text?: string; user?: string; values?: Record<string, string>; vm?: string; what: string };
   type Failover = { at: string; cause: string; cause_reason?: string; claim_ms: number; detection_ms: number; live_ms: number; reissued: number };

@@ -26,7 +26,8 @@ const (
 // webFile is a file of a web server's, read in ranges (RFC 9110, section 14). A host has no room to keep it.
 type webFile struct {
 	url     *url.URL
-	found   *url.URL // behind all redirections
+	client  *http.Client // nil: the usual one
+	found   *url.URL     // behind all redirections
 	size    int64
 	version string // by which it is known to be the same still
 }
@@ -83,7 +84,7 @@ func (f *webFile) ask(ctx context.Context, at int64, n int) (b []byte, passing b
 	span := fmt.Sprintf("%d-%d", at, at+int64(n)-1)
 	r.Header.Set("Range", "bytes="+span)
 	r.Header.Set("Accept-Encoding", "identity") // ranges count the bytes that are sent
-	a, err := proxy.Client.Do(r)
+	a, err := cmp.Or(f.client, proxy.Client).Do(r)
 	if err != nil {
 		return nil, true, fmt.Errorf("this host can't get it: %v", cmp.Or(errors.Unwrap(err), err)) // without the URL, and never as the end of a file
 	}

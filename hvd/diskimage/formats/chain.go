@@ -97,6 +97,9 @@ func (c *chain) parent(child ova.File, delta *pieces.DeltaError) (ova.File, erro
 	if len(c.names) > maxSnapshots {
 		return ova.File{}, fmt.Errorf("the disk has more than %d snapshots: remove some where the VM ran", maxSnapshots)
 	}
+	if c.inPlace {
+		return c.parentInPlace(child, delta.Parent)
+	}
 	dir, hint := path.Dir(child.Name), path.Clean(strings.ReplaceAll(delta.Parent, `\`, "/"))
 	exact := path.Join(dir, hint)
 	if path.IsAbs(hint) || strings.Contains(hint, ":") {

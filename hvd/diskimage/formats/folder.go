@@ -32,6 +32,7 @@ type folder struct {
 	manifest manifest
 	note     string // for each of its disks
 	spool    Spool
+	inPlace  bool // see OpenInPlace
 
 	// These are nil until they are needed.
 	disks   []neighbour

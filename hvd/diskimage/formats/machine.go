@@ -30,6 +30,7 @@ type Machine struct {
 	given []bool                       // by Next
 	last  *Image                       // the disk that Next has returned
 	dir   string                       // of the description, in an archive
+	home  string                       // of the description, for OpenInPlace
 	spool Spool
 	own   Image // holds the files
 
@@ -166,8 +167,10 @@ func (m *Machine) keep(i int, im *Image) error {
 	m.ready[i] = im
 	im.hasSectors(m.Disks[i].SectorSize)
 	m.Disks[i].Size = max(m.Disks[i].Size, im.Size)
-	if err := im.checkTables(); err != nil {
-		return err
+	if m.home == "" {
+		if err := im.checkTables(); err != nil {
+			return err
+		}
 	}
 	s, err := im.Sample()
 	if err != nil {
@@ -198,7 +201,7 @@ func (m *Machine) describe(in io.Reader) error {
 	}
 	parse := ovf.Parse
 	if !ovf.Is(b) && ovf.IsVMX(b) {
-		parse = ovf.ParseVMX
+		parse = func(b []byte) (ovf.Machine, error) { return ovf.ParseVMXIn(m.home, b) }
 	}
 	described, err := parse(b)
 	if err != nil {

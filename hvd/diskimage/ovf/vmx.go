@@ -40,7 +40,19 @@ type device struct {
 }
 
 // ParseVMX reads the configuration of a VMware VM, of at most MaxSize bytes.
-func ParseVMX(b []byte) (Machine, error) {
+func ParseVMX(b []byte) (Machine, error) { return ParseVMXIn("", b) }
+
+// Resolve returns the path that a file in dir means by a name.
+func Resolve(dir, name string) string {
+	if path.IsAbs(name) {
+		dir = ""
+	}
+	return path.Join(dir, name)
+}
+
+// ParseVMXIn is ParseVMX for a file that is still in the directory home of its VM's host, unless
+// that is "". Each Disk.File then is a path on that host.
+func ParseVMXIn(home string, b []byte) (Machine, error) {
 	if len(b) > MaxSize {
 		return Machine{}, errTooLarge
 	}
@@ -79,7 +91,7 @@ func ParseVMX(b []byte) (Machine, error) {
 		}
 	}
 	v.noteLeftOut(&m)
-	err := v.addDisks(drives, &m)
+	err := v.addDisks(home, drives, &m)
 	return m, err
 }
 
@@ -158,7 +170,7 @@ func (v vmx) isDisk(d device, m *Machine) bool {
 	return false
 }
 
-func (v vmx) addDisks(drives []device, m *Machine) error {
+func (v vmx) addDisks(home string, drives []device, m *Machine) error {
 	switch {
 	case len(drives) == 0 && v["encryption.keysafe"] != "":
 		return errors.New("the VM is encrypted: remove the encryption in VMware, and import it then")
@@ -176,6 +188,10 @@ func (v vmx) addDisks(drives []device, m *Machine) error {
 	}
 	for _, d := range drives {
 		file := path.Clean(strings.ReplaceAll(v[d.name+".filename"], `\`, "/"))
+		if home != "" {
+			m.Disks = append(m.Disks, Disk{File: Resolve(home, file)})
+			continue
+		}
 		if !fs.ValidPath(file) || strings.Contains(file, ":") { // a path of the old host is never followed
 			file = path.Base(file)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/apitest"
 	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/daemon/esxitest"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/target"
@@ -53,6 +54,7 @@ func TestOpenAPI(t *testing.T) {
 	tour.users()
 	tour.alerts()
 	tour.disks()
+	tour.esxi()
 	tour.guest()
 	tour.backups()
 	tour.units()
@@ -118,6 +120,18 @@ func (a apiTour) alerts() {
 	if !strings.Contains(log, "change settings: alerts") || strings.Contains(log, "s3cret") {
 		a.t.Errorf("the audit log on the other host: %s", log)
 	}
+}
+
+func (a apiTour) esxi() {
+	c, from := a.on["a"], esxitest.Start(a.t).Source
+	from.URL = strings.Replace(from.URL, "127.0.0.1", lab.TargetIP, 1)
+	source, _ := json.Marshal(from)
+	c.Want(409, "POST /v1/import/esxi/inspect", `{"url": "`+from.URL+`"}`)
+	c.Want(200, "POST /v1/import/esxi/inspect", string(source))
+	var j api.Job
+	check(a.t, json.Unmarshal(a.soon("a", "POST /v1/import/esxi", `{"vm": "fetched", "from": `+string(source)+`}`), &j))
+	c.Want(200, "DELETE /v1/jobs/"+j.ID, "")
+	a.soon("a", "DELETE /v1/vms/fetched", "")
 }
 
 func (a apiTour) disks() {

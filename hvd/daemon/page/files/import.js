@@ -2,8 +2,10 @@
 import { ask, reason } from './api.js';
 import { field, form, nameField } from './dialog.js';
 import { el } from './dom.js';
+import { logInToESXi, onESXi } from './esxi.js';
 import { hardwareFields } from './hardware.js';
 import { verdict } from './image.js';
+import { startJob } from './jobs.js';
 import { free, room } from './room.js';
 import { GiB, sized, sizeOf } from './size.js';
 import { chooser, read } from './source.js';
@@ -14,12 +16,17 @@ export function importVM(look) {
   const from = chooser('Files', 'An OVA; an OVF or .vmx together with its disks and manifest (.mf); or one disk: raw, qcow2, VMDK, VHD, VHDX or VDI.', true);
   form({
     title: 'Import VM',
-    text: ['Shut it down where it runs now, and export it or copy its folder.'],
+    text: ['Shut it down where it runs now, and export it or copy its folder.',
+      'To take it straight from ESXi, give its URL: https://HOST/folder/db/db.vmx?dsName=datastore1'],
     fields: [from.element],
     yes: 'Inspect',
     act: async (_, say, closed) => {
       const source = from.read();
       say('Inspecting …');
+      if (source.url && onESXi(source.url)) {
+        await logInToESXi(source.url, closed, async (esxi, vm) => settle(esxi, vm, await room(), look));
+        return;
+      }
       const [found, r] = await Promise.all([read(source, {}, say, closed), room()]);
       settle(source, found, r, look);
     },
@@ -28,7 +35,7 @@ export function importVM(look) {
 
 /**
  * settle shows the host's plan, and has the host carry it out with the user's changes.
- * @param {import('./source.js').Source} source
+ * @param {import('./source.js').Source | API.ESXiSource} source
  * @param {Found} found
  * @param {Room} r
  * @param {Look} look
@@ -43,7 +50,7 @@ function settle(source, { plan, notes, disks, left_out: left }, r, look) {
   ];
   form({
     title: 'Import VM',
-    text: [facts.map((fact) => sentence(fact)).join(' '), 'Keep this page open until the end.'],
+    text: [facts.map((fact) => sentence(fact)).join(' '), 'files' in source ? 'Keep this page open until the end.' : 'The host fetches it as a job, so you can close this page.'],
     fields: [
       nameField('Name', String(plan?.name || 'imported')),
       field('First disk in GiB', 'size', { ...sized(GiB, least), placeholder: 'as it was' }, free(r)),
@@ -54,8 +61,12 @@ function settle(source, { plan, notes, disks, left_out: left }, r, look) {
     act: async ({ name, size, boot, mend }, say, closed) => {
       // The VM gets what the form shows. A MAC address that the user hasn't changed may be fixed.
       const patch = { ...hardware.all(), mac: undefined, ...hardware.changes(), boot: boot || 'direct' };
+      const options = { patch, size_bytes: sizeOf(size, GiB) || least, fix: Boolean(mend) };
+      if (!('files' in source)) {
+        return startJob(ask('importESXi', {}, { from: source, vm: name, options }), look);
+      }
       try {
-        const { filled } = await read(source, { vm: name, create: { patch, size_bytes: sizeOf(size, GiB) || least, fix: Boolean(mend) } }, say, closed);
+        const { filled } = await read(source, { vm: name, create: options }, say, closed);
         return [`${name} is imported.`, ...filled.flatMap(verdict)];
       } catch (failure) {
         const begun = await ask('listDisks').then((all) => all.some((d) => d.vm === name && d.state === 'partial'), () => true);

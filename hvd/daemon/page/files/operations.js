@@ -49,6 +49,8 @@ export const routes = {
   getVolume: ['GET', '/v1/volume'],
   growDisk: ['POST', '/v1/vms/{name}/disks/{disk}/grow'],
   importDisk: ['PUT', '/v1/vms/{name}/disks/{disk}/content'],
+  importESXi: ['POST', '/v1/import/esxi'],
+  inspectESXi: ['POST', '/v1/import/esxi/inspect'],
   install: ['POST', '/v1/install/{disk}'],
   listAlerts: ['GET', '/v1/alerts'],
   listAudit: ['GET', '/v1/audit'],
