@@ -6,11 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 
-	"github.com/duet-ft/duet/hvd/api"
 	"github.com/spf13/pflag"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
+
+const noAlerts = "alerts are sent nowhere: duet host set alerts.mail.server=... alerts.mail.from=... alerts.mail.to=..."
+
+// listItem matches an item of a list with blanks. A comma within quotes is part of the item.
+var listItem = regexp.MustCompile(`(?:"(?:\\.|[^"\\])*"|[^\r\n,;])+`)
 
 func alertCommands() []command {
 	return []command{
@@ -66,7 +73,7 @@ func listAlerts(ctx context.Context, e env) error {
 		})
 	}
 	if len(all.Channels) == 0 {
-		e.note("alerts are sent nowhere: duet host set alerts.mail.server=... alerts.mail.from=... alerts.mail.to=...")
+		e.note(noAlerts)
 		return err
 	}
 	return cmp.Or(err, e.say(""), printChannels(e.out, all.Channels))

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"io"
 	"net"
 	"reflect"
 	"strings"
@@ -68,4 +69,32 @@ func TestAlertCommands(t *testing.T) {
 
 func (a fixedAlerts) Acknowledge(context.Context) (api.Acknowledged, error) {
 	return api.Acknowledged{Any: len(a.Active) > 0}, nil
+}
+
+func TestRecipientWithComma(t *testing.T) {
+	want := []string{`"Lee, Ann" <ann@example.org>`, "it@example.org"}
+	if got, err := settingValue("alerts.mail.to", strings.Join(want, ",")); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+type hostWithoutAlerts struct{ *host }
+
+func (hostWithoutAlerts) Status(context.Context) api.Status {
+	return api.Status{Grade: api.Fine, NoAlerts: true}
+}
+
+func TestStatusWithoutAlerts(t *testing.T) {
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	go server.Serve(t.Context(), l, server.Config{
+		Certificate: must(hostkey.Certificate(hostkey.New())), Token: "tok", Operations: opstest.Table(hostWithoutAlerts{&host{}}), Log: func(string) {},
+	})
+	_, screen := openTerminal(t)
+	for out, told := range map[io.Writer]bool{screen: true, io.Discard: false} {
+		var notes bytes.Buffer
+		err := run(t.Context(), []string{"status", "--host", l.Addr().String(), "--token", "tok"}, nil, out, &notes)
+		if err != nil || strings.Contains(notes.String(), noAlerts) != told {
+			t.Errorf("at a terminal: %v; %v, %q", told, err, &notes)
+		}
+	}
 }

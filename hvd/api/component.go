@@ -28,6 +28,7 @@ const (
 	ComponentUpdate      = "update"      // a host's last update
 	ComponentSettings    = "settings"    // whether a host runs with the settings that it was given
 	ComponentBackup      = "backup"      // the schedule of VMs' backups or, with the name "integrity", what it has stored
+	ComponentAlerts      = "alerts"      // a host's delivery of alerts, named as AlertChannel.Kind
 )
 
 // The states of a component or a VM.
@@ -57,4 +58,5 @@ const (
 	ReasonBackupMissed        Reason = "backup-missed"        // a scheduled backup of a VM didn't happen
 	ReasonBackupUnpruned      Reason = "backup-unpruned"      // old backups of a VM can't be deleted
 	ReasonBackupDamaged       Reason = "backup-damaged"       // a stored backup of a VM is damaged
+	ReasonAlertsUndelivered   Reason = "alerts-undelivered"   // a host can't deliver alerts or its heartbeat
 )

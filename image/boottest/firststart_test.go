@@ -97,6 +97,8 @@ func TestFirstStart(t *testing.T) {
 	o.do(t, chromedp.SetUploadFiles(chromedp.CSS("#setup [type=file]"), []string{rootPub}))
 	o.wait("the key to be read", `() => document.querySelector('#setup textarea').value !== ''`)
 	o.press("#setup", "Save key")
+	o.at("Alerts")
+	o.press("#setup", "Skip this step")
 
 	o.firstVM(guest)
 	o.open("#/vms/tiny")
@@ -175,7 +177,7 @@ func (o owner) firstVM(image string) {
 	o.press("dialog", "Save")
 	o.wait("the dialog to close", `() => !document.querySelector('dialog')`)
 	o.press("#setup", "Start")
-	o.at("Setup is complete")
+	o.at("Setup is done, but for the skipped steps")
 	o.press("#setup", "Finish")
 }
 

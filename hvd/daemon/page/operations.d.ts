@@ -211,7 +211,7 @@ declare namespace API {
   type StartDefPatch = { after?: Array<string> | null; delay?: string | null; timeout?: string | null } | null;
   type Static = { address?: string; address6?: string; dns?: Array<string>; gateway?: string; gateway6?: string };
   type StaticPatch = { address?: string | null; address6?: string | null; dns?: Array<string> | null; gateway?: string | null; gateway6?: string | null } | null;
-  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; more?: string; partner?: Partner; sentence: string; since?: string; state?: string; user?: User; vms: Array<VMStatus> | null };
+  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; more?: string; no_alerts?: boolean; partner?: Partner; sentence: string; since?: string; state?: string; user?: User; vms: Array<VMStatus> | null };
   type Storage = { address?: string; mtu?: number; nic?: string };
   type Syslog = { fingerprint?: string; server?: string };
   type SyslogPatch = { fingerprint?: string | null; server?: string | null } | null;

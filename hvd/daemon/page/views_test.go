@@ -97,6 +97,10 @@ func TestDiagram(t *testing.T) {
 	}
 	b.see(`#now[data-state="ok"]`, "protected")
 	b.see("#attention", "Nothing needs attention.")
+	c.change(func(f *status.Facts) { f.Probes.NoAlerts = true })
+	b.see("#attention", "Nobody is notified of a failure.")
+	b.see(`#now[data-state="ok"]`, "protected")
+	c.change(func(f *status.Facts) { f.Probes.NoAlerts = false })
 	b.see(`#tally [data-state="ok"]`, "2")
 	red("")
 	b.holds("a port and its portal are one path", `document.querySelectorAll('#diagram [data-kind=path]').length === 2`)
@@ -318,6 +322,7 @@ func TestAlertsAndAudit(t *testing.T) {
 	b.see("#alerts section:nth-child(1)", "The UPS "+markup+" is on battery.\nFix: Restore the power.")
 	b.see("#alerts section:nth-child(2)", "The direct cable is down.")
 	b.see("#alerts section:nth-child(3)", "503 "+markup+". 2 alerts queued.")
+	b.holds("a channel's name isn't broken", `getComputedStyle(document.querySelector('#alerts td')).overflowWrap === 'normal'`)
 	b.press("#alerts", "Acknowledge write errors")
 	b.press("dialog", "Acknowledge")
 	b.see("dialog", "Acknowledged.")

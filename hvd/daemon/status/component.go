@@ -14,6 +14,9 @@ import (
 type Probes struct {
 	// Checked are the components that the host's check of itself covers: checkup.Components.
 	Checked []api.Component
+	// Alerts are the components for the host's delivery of alerts. NoAlerts: it has no channel.
+	Alerts   []api.Component
+	NoAlerts bool
 	// Portals are those in the host's settings; none if it has no volume.
 	Portals []Portal
 	// VolumeBytes is the volume's size, 0 if unknown. FreeBytes is what no disk takes.
@@ -36,7 +39,7 @@ type Portal struct {
 var kinds = []string{
 	api.ComponentHost, api.ComponentCable, api.ComponentNetwork, api.ComponentPath, api.ComponentVolume, api.ComponentSpace,
 	api.ComponentClock, api.ComponentUPS, api.ComponentCertificate, api.ComponentUpdate, api.ComponentSettings,
-	api.ComponentBackup,
+	api.ComponentBackup, api.ComponentAlerts,
 }
 
 // judged is a component without its identity.
@@ -68,7 +71,7 @@ func (f Facts) components(vms []api.VMStatus) []api.Component {
 // Own returns this host's components, which it reports to its partner. It needs Host and Probes.
 func (f Facts) Own() []api.Component {
 	h := f.Host
-	list := slices.Concat([]api.Component{named(api.ComponentHost, h.Name, "", f.ownHost())}, f.paths(), f.Probes.Checked)
+	list := slices.Concat([]api.Component{named(api.ComponentHost, h.Name, "", f.ownHost())}, f.paths(), f.Probes.Checked, f.Probes.Alerts)
 	if fitness.CutOff(h.UnfitReason) || h.UnfitReason == api.ReasonNetworkUnsteady {
 		c := judged(warning, h.UnfitReason, fmt.Sprintf("Host %s: %s", h.Name, h.Unfit), fixNetwork(h.Name))
 		if fitness.CutOff(h.UnfitReason) {

@@ -153,6 +153,7 @@ func Of(f Facts) api.Status {
 	}
 	s.Components = f.components(s.VMs)
 	endangered(&s)
+	f.alerts(&s)
 	s.State = overall(s)
 	return s
 }

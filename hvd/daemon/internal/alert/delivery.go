@@ -31,6 +31,8 @@ const (
 	firstRetry, lastRetry = 10 * time.Second, 10 * time.Minute
 	// stale is after how long a resolved alert that couldn't be delivered is given up.
 	stale = 7 * 24 * time.Hour
+	// remindAfter is when a failure that lasts is sent again.
+	remindAfter = 24 * time.Hour
 )
 
 // outlet is this host's state of a channel. Its times are on Core.clock.
@@ -54,11 +56,17 @@ func (c *Core) Configure(ch Channel, configured bool) {
 // news returns the entries that a channel has yet to deliver.
 func (c *Core) news(ch Channel) (list []Entry) {
 	for _, e := range c.ledger {
-		if e.Sent[ch].Phase < e.Phase && (e.active() || c.now.Sub(*e.Until) < stale) {
+		if e.Sent[ch].Phase < e.Phase && (e.active() || c.now.Sub(*e.Until) < stale) || e.reminds(ch, c.now) {
 			list = append(list, e)
 		}
 	}
 	return list
+}
+
+// reminds reports whether a failure is due again. Most warnings aren't: an owner may live with them.
+func (e Entry) reminds(ch Channel, now time.Time) bool {
+	failure := e.Severity == api.StateFailed || e.Reason == api.AlertVMUnprotected || e.Reason == api.ReasonAlertsUndelivered
+	return e.active() && failure && now.Sub(time.Unix(e.Sent[ch].At, 0)) >= remindAfter
 }
 
 // Queued is how many alerts a channel has yet to deliver.
@@ -94,7 +102,14 @@ func (c *Core) Next(ch Channel) (m Message, ok bool) {
 	for i, e := range news {
 		alerts[i] = c.current(e)
 	}
-	return compose(c.status, c.now, alerts, flapping(news)), true
+	m = compose(c.status, c.now, alerts, flapping(news))
+	m.Active, _ = c.List()
+	for _, e := range news {
+		if !e.active() && e.Sent[ch].Phase < e.Phase-1 {
+			m.Missed = append(m.Missed, e.Key)
+		}
+	}
+	return m, true
 }
 
 // waited returns for how long a condition has held.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 )
 
@@ -34,6 +35,13 @@ type Message struct {
 	Subject  string      `json:"subject"`
 	Body     string      `json:"body"`
 	Alerts   []api.Alert `json:"alerts"`
+
+	// The rest is for services that keep incidents. Active are all active alerts, news or not.
+	Active []api.Alert `json:"-"`
+	// Missed are the keys of the Alerts that were over before the channel had told of them.
+	Missed []string `json:"-"`
+	// Unasked marks a test that no user has asked for. It should wake nobody.
+	Unasked bool `json:"-"`
 }
 
 // Test is the message of duet alert test.
@@ -58,10 +66,14 @@ func label(a api.Alert) string {
 	return strings.ToUpper(api.OneLine(a.Severity))
 }
 
-// worstFirst puts causes before their effects, too: hosts before other components before VMs.
+// worstFirst puts causes before their effects, too: hosts, the volume, other components, VMs.
+// A channel's fault comes after the news that it has failed to deliver.
 func worstFirst(a, b api.Alert) int {
 	rank := func(a api.Alert) (n int) {
-		for _, later := range []bool{a.Until != nil, a.Severity != api.StateFailed, a.VM != "", !strings.HasPrefix(a.Key, api.ComponentHost+"/")} {
+		for _, later := range []bool{
+			a.Until != nil, a.Severity != api.StateFailed, a.Reason == api.ReasonAlertsUndelivered, a.VM != "",
+			!strings.HasPrefix(a.Key, api.ComponentHost+"/"), !strings.HasPrefix(a.Key, api.ComponentVolume+"/"),
+		} {
 			if n *= 2; later {
 				n++
 			}
@@ -79,7 +91,9 @@ func compose(s api.Status, now time.Time, alerts []api.Alert, flapping time.Dura
 		m.Kind, m.Severity = KindResolved, api.StateOK
 	}
 	headline, _, _ := strings.Cut(first.Text, ". ")
-	if len(alerts) > 1 {
+	if first.Reason == pair.ReasonVolumeLost && first.Until == nil && s.Grade == api.Broken {
+		headline = s.Sentence // it has the effect on the VMs, where the alert has addresses
+	} else if len(alerts) > 1 {
 		headline = fmt.Sprintf("%s (and %d more)", cut(headline, maxSubject/2), len(alerts)-1)
 	}
 	m.Subject = subject(s.Host, label(first), headline)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 )
 
@@ -188,7 +189,9 @@ func TestMailServerIsDown(t *testing.T) {
 	w.boot(1)
 	w.hosts[1].noMail = false
 	w.run(lastRetry)
-	w.expect("it was, and is over", KindResolved)
+	if m := w.expect("it was, and is over", KindResolved)[0]; len(m.Missed) != 1 {
+		t.Errorf("missed: %v", m.Missed)
+	}
 }
 
 func TestChannelThatIsAddedGetsWhatIsActive(t *testing.T) {
@@ -206,6 +209,33 @@ func TestChannelThatIsAddedGetsWhatIsActive(t *testing.T) {
 	w.run(2 * time.Minute)
 	if m := w.expect("only b has mail", KindAlert)[0]; len(m.Alerts) != 1 {
 		t.Errorf("it has %v", m.Alerts)
+	}
+}
+
+func TestFailureIsRepeatedDaily(t *testing.T) {
+	w := newWorld(t, 1, 0)
+	w.cableDown, w.edit = true, component("space", "", api.StateWarning, api.ReasonVolumeFull)
+	w.run(time.Hour)
+	w.expect("the cable is down", KindAlert)
+	for i := range 2 {
+		w.boot(i)
+		w.now = w.now.Add(22 * time.Hour)
+		w.run(time.Hour)
+		w.expect("within a day")
+		w.run(time.Hour)
+		if m := w.expect("after a day", KindAlert)[0]; len(m.Alerts) != 1 || m.Alerts[0].Reason != api.ReasonCableDown || len(m.Active) != 2 {
+			t.Errorf("%+v", m)
+		}
+	}
+}
+
+func TestSubjectWhenTheTargetIsDown(t *testing.T) {
+	w := newWorld(t, 1, 0)
+	w.edit = all(component("path", "a", api.StateFailed, pair.ReasonVolumeLost), component("volume", "", api.StateFailed, pair.ReasonVolumeLost),
+		func(s *api.Status) { s.Grade, s.Sentence = api.Broken, "The storage is unreachable" })
+	w.run(5 * time.Minute)
+	if m := w.expect("the target is down", KindAlert)[0]; m.Subject != "[Duet a+b] FAILED: The storage is unreachable" || m.Alerts[0].Host != "" {
+		t.Errorf("%+v", m)
 	}
 }
 

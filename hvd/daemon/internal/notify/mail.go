@@ -4,9 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"net/textproto"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,9 +21,8 @@ import (
 )
 
 func mailSender(cfg *hostcfg.AlertMail, t trust) *sender {
-	return &sender{
-		target: strings.Join(cfg.To, ", ") + " via " + cfg.Address(),
-		send: func(ctx context.Context, m alert.Message) error {
+	session := func(then func(*smtp.Client, *mail.Msg, alert.Message) error) *sender {
+		return &sender{target: strings.Join(cfg.To, ", ") + " via " + cfg.Address(), send: func(ctx context.Context, m alert.Message) error {
 			msg, err := newMail(cfg, m)
 			if err != nil {
 				return err
@@ -29,9 +31,13 @@ func mailSender(cfg *hostcfg.AlertMail, t trust) *sender {
 			if err != nil {
 				return err
 			}
-			return submit(client, msg)
-		},
+			defer client.Quit() // the outcome is known by then
+			return then(client, msg, m)
+		}}
 	}
+	s := session(new(progress).submit)
+	s.probe = session(probeMail)
+	return s
 }
 
 func newMail(cfg *hostcfg.AlertMail, m alert.Message) (*mail.Msg, error) {
@@ -52,6 +58,12 @@ func newMail(cfg *hostcfg.AlertMail, m alert.Message) (*mail.Msg, error) {
 // connect returns a client that has TLS and is authenticated, as far as the settings ask for that.
 func connect(ctx context.Context, cfg *hostcfg.AlertMail, t trust) (*smtp.Client, error) {
 	conn, err := t.dial(ctx, "tcp", cfg.Address(), cfg.Security == "tls")
+	if errors.As(err, new(tls.RecordHeaderError)) { // many providers say "TLS" for STARTTLS on port 587
+		conn.Close()
+		upgraded := *cfg
+		upgraded.Server, upgraded.Security = cfg.Address(), "starttls"
+		return connect(ctx, &upgraded, t)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -86,42 +98,98 @@ func addressLiteral(conn net.Conn) string {
 	return "[" + ip.String() + "]"
 }
 
-// submit sends to the recipients that the server takes. The library's Send gives up if it refuses
-// one, so that a mailbox that was deleted would silence all alerts.
-func submit(client *smtp.Client, msg *mail.Msg) error {
+// envelope is what a server has said to the recipients.
+type envelope struct {
+	accepted          []string
+	refused, deferred error // the first of each
+}
+
+// offer names the sender, and the recipients but for those to skip. The library's Send gives up if
+// the server refuses one, so that a mailbox that was deleted would silence all alerts.
+func offer(client *smtp.Client, msg *mail.Msg, skip []string) (e envelope, err error) {
 	from, fromErr := msg.GetSender(false)
 	to, err := msg.GetRecipients()
 	if err = cmp.Or(fromErr, err); err != nil {
-		return err
+		return e, err
 	}
 	if err := client.Mail(from); err != nil {
-		return fmt.Errorf("the server refuses the sender %s: %w", from, err)
+		return e, fmt.Errorf("the server refuses the sender %s: %w", from, err)
 	}
-	var refused error
-	accepted := false
 	for _, recipient := range to {
-		if err := client.Rcpt(recipient); err != nil {
-			refused = cmp.Or(refused, fmt.Errorf("the server refuses the recipient %s: %w", recipient, err))
-		} else {
-			accepted = true
+		if slices.Contains(skip, recipient) {
+			continue
+		}
+		var reply *textproto.Error
+		switch err := client.Rcpt(recipient); {
+		case err == nil:
+			e.accepted = append(e.accepted, recipient)
+		case !errors.As(err, &reply):
+			return e, err
+		case reply.Code/100 == 4:
+			e.deferred = cmp.Or(e.deferred, fmt.Errorf("the server defers the recipient %s: %w", recipient, err))
+		default:
+			e.refused = cmp.Or(e.refused, fmt.Errorf("the server refuses the recipient %s: %w", recipient, err))
 		}
 	}
-	if !accepted {
-		return refused
-	}
-	w, err := client.Data()
-	if err == nil {
-		_, err = msg.WriteTo(w)
-	}
-	if err == nil {
-		err = w.Close()
-	}
-	if err != nil {
-		return fmt.Errorf("the server refuses the message: %w", err)
-	}
-	_ = client.Quit() // the server has the message
-	if refused != nil {
-		return fmt.Errorf("%w: %w", errPartly, refused)
+	return e, nil
+}
+
+// verdict is the outcome of a message that has reached so many recipients.
+func (e envelope) verdict(reached int) error {
+	switch {
+	case reached == 0:
+		return cmp.Or(e.refused, e.deferred)
+	case e.deferred != nil:
+		return fmt.Errorf("%w: %w", errDeferred, e.deferred)
+	case e.refused != nil:
+		return fmt.Errorf("%w: %w", errPartly, e.refused)
 	}
 	return nil
+}
+
+func probeMail(client *smtp.Client, msg *mail.Msg, _ alert.Message) error {
+	e, err := offer(client, msg, nil)
+	e.deferred = nil // greylisting is no fault
+	return cmp.Or(err, e.verdict(len(e.accepted)))
+}
+
+// progress is who has got the news that is repeated for a deferred recipient. It needs no lock, as
+// a channel has one delivery of alerts under way at most.
+type progress struct {
+	news    string
+	reached []string
+}
+
+func (p *progress) submit(client *smtp.Client, msg *mail.Msg, m alert.Message) error {
+	news := m.At.Format(time.DateOnly) // the next day's reminder is for all
+	for _, a := range m.Alerts {
+		news += fmt.Sprintln(a.Key, a.Since.Unix(), a.Until != nil)
+	}
+	if m.Kind == alert.KindTest {
+		p = new(progress)
+	} else if news != p.news {
+		*p = progress{news: news}
+	}
+	e, err := offer(client, msg, p.reached)
+	if err != nil {
+		return err
+	}
+	if len(e.accepted) > 0 {
+		w, err := client.Data()
+		if err == nil {
+			_, err = msg.WriteTo(w)
+		}
+		if err == nil {
+			err = w.Close()
+		}
+		if err != nil {
+			return fmt.Errorf("the server refuses the message: %w", err)
+		}
+	}
+	p.reached = append(p.reached, e.accepted...)
+	err = e.verdict(len(p.reached))
+	if e.deferred == nil {
+		*p = progress{}
+	}
+	return err
 }

@@ -18,9 +18,11 @@
 package notify
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"io"
 	"net"
@@ -34,10 +36,15 @@ import (
 type sender struct {
 	target string // for people
 	send   func(ctx context.Context, m alert.Message) error
+	// probe tries the destination without a message; nil: that can't be done.
+	probe *sender
 }
 
 // errPartly wraps the error of a message that some of its recipients have got. It isn't repeated.
 var errPartly = errors.New("delivered, but not to all")
+
+// errDeferred is errPartly for a message that is repeated for the other recipients.
+var errDeferred = errors.New("not yet delivered to all")
 
 // senders returns a sender for each channel and for the heartbeat, or nil where none is configured.
 func senders(a *hostcfg.Alerts) (all [beat + 1]*sender) {
@@ -83,8 +90,26 @@ func (t trust) config(host string) *tls.Config {
 			cfg.RootCAs = x509.NewCertPool()
 		}
 		cfg.RootCAs.AppendCertsFromPEM([]byte(t))
+		// The standard verification can't leave out the name, so verify takes its place.
+		cfg.InsecureSkipVerify = true
+		cfg.VerifyConnection = func(s tls.ConnectionState) error { return t.verify(host, cfg.RootCAs, s.PeerCertificates) }
 	}
 	return cfg
+}
+
+// verify takes a certificate that the owner has given as a pin: its names don't matter.
+func (t trust) verify(host string, roots *x509.CertPool, chain []*x509.Certificate) error {
+	options := x509.VerifyOptions{DNSName: host, Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		options.Intermediates.AddCert(c)
+	}
+	for block, rest := pem.Decode([]byte(t)); block != nil; block, rest = pem.Decode(rest) {
+		if bytes.Equal(block.Bytes, chain[0].Raw) {
+			options.DNSName = ""
+		}
+	}
+	_, err := chain[0].Verify(options)
+	return err
 }
 
 // dial makes a connection that is closed when ctx ends, which ends any read or write, too.

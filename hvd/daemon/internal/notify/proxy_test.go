@@ -8,6 +8,6 @@ import (
 
 func TestAlertsUseProxy(t *testing.T) {
 	proxytest.Expect(t, func(host string) error {
-		return request(t.Context(), "", "GET", "https://"+host, nil)
+		return request(t.Context(), "", "GET", "https://"+host, call{})
 	})
 }

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
@@ -54,6 +53,7 @@ type Service struct {
 	damaged  error // why alerts.json can't be used
 	senders  [beat + 1]*sender
 	states   [beat + 1]api.AlertChannel
+	health   [beat + 1]health
 	beating  bool
 	nextBeat time.Time
 }
@@ -73,6 +73,7 @@ func New(cfg Config) *Service {
 	}
 	s.core = alert.New(rand.Uint64()|1, ledger)
 	s.Reload()
+	s.recallFaults()
 	return s
 }
 
@@ -89,6 +90,7 @@ func (s *Service) Reload() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	before := s.settings
 	s.settings, s.damaged, s.senders, s.nextBeat = settings, err, senders(settings), time.Time{}
 	for ch, to := range s.senders {
 		kind := "heartbeat"
@@ -96,6 +98,10 @@ func (s *Service) Reload() {
 			kind = ch.String()
 			s.core.Configure(ch, to != nil)
 		}
+		if before != nil && sameChannel(before, settings, ch) {
+			continue
+		}
+		s.health[ch] = health{}
 		if s.states[ch] = (api.AlertChannel{Host: s.cfg.Host, Kind: kind}); to != nil {
 			s.states[ch].Target = to.target
 		}
@@ -129,20 +135,15 @@ func (s *Service) Run(ctx context.Context) {
 func (s *Service) step(ctx context.Context, now time.Time, status api.Status, events ...api.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.damaged != nil { // the partner can send that
-		status.Components = append(slices.Clip(status.Components), api.Component{
-			Kind: "alerts", Host: s.cfg.Host, State: api.StateWarning, Reason: api.ReasonBadSettings,
-			Text: s.damaged.Error(), Fix: "Set the alerts again, with duet host set or in the web UI",
-		})
-	}
 	s.core.Observe(now, status, s.settings.After(), events...)
 	for ch := range alert.Channels {
 		if m, ok := s.core.Next(ch); ok {
 			s.start(ctx, ch, m, func(delivered bool) { s.core.Done(ch, delivered) })
 		}
+		s.check(ctx, ch, now, status.Host)
 	}
 	// Statuses drive the heartbeat, so it stops with them: a host that is stuck sends no alert.
-	if h := s.settings.Heartbeat; h != nil && !s.beating && !now.Before(s.nextBeat) {
+	if h := s.settings.Heartbeat; h != nil && !s.beating && !now.Before(s.nextBeat) && !s.silenced() {
 		s.beating, s.nextBeat = true, now.Add(h.Interval())
 		s.start(ctx, beat, alert.Message{}, func(delivered bool) {
 			if s.beating = false; !delivered && s.nextBeat.Sub(now) > beatRetry {
@@ -177,6 +178,7 @@ func (s *Service) note(ch alert.Channel, to *sender, err error) {
 	state := &s.states[ch]
 	failed := state.Error != ""
 	*state = outcome(*state, err)
+	s.health[ch].note(err)
 	switch topic := "alerts by " + state.Kind; {
 	case err != nil && !failed: // once: the text may differ at each attempt
 		s.cfg.Log(topic, topic+": "+state.Error)
@@ -285,6 +287,8 @@ func (s *Service) List() (list api.Alerts) {
 		}
 		if ch := alert.Channel(ch); ch != beat {
 			state.Queued = s.core.Queued(ch)
+		} else if s.silenced() {
+			state.Error = "withheld while this host can't deliver alerts"
 		}
 		list.Channels = append(list.Channels, state)
 	}

@@ -23,6 +23,7 @@ type rig struct {
 	*Service
 	now    time.Time
 	status api.Status
+	own    bool // the status has the service's components
 	stop   func()
 }
 
@@ -43,6 +44,9 @@ func start(t *testing.T, dir string) *rig {
 func (r *rig) until(done func() bool) {
 	for !done() {
 		r.now = r.now.Add(5 * time.Second)
+		if r.own {
+			r.status.Components, _ = r.Components()
+		}
 		r.samples <- sample{at: r.now, status: r.status}
 		time.Sleep(time.Millisecond)
 	}
@@ -112,6 +116,7 @@ func TestDamagedFiles(t *testing.T) {
 		}
 	}
 	r := start(t, dir)
+	r.own = true
 	r.until(func() bool { return len(r.List().Active) > 0 })
 	if list := r.List(); !strings.Contains(list.Active[0].Text, "did you mean mail") || len(list.Resolved) > 0 {
 		t.Errorf("%+v", list)

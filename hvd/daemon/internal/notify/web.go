@@ -3,44 +3,41 @@ package notify
 import (
 	"bytes"
 	"context"
-	"encoding/json"
+	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/url"
+	"regexp"
+	"slices"
 	"strings"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/alert"
 	"github.com/duet-ft/duet/hvd/proxy"
 )
 
-// maxChat bounds the text for a chat, in bytes: Slack splits messages of more than 4,000.
-const maxChat = 3800
+// How much of an answer is read, and how much of a refusal is shown, in bytes.
+const maxAnswer, maxReason = 64 << 10, 300
 
-// inert replaces what would end a code block, and what Slack reads as a link or a mention even
-// within one. Entities won't do, as Mattermost shows them there as they are.
-var inert = strings.NewReplacer("`", "'", "<", "‹", ">", "›")
+// dialWeb is replaced by tests, which route the services' names to their own servers.
+var dialWeb = new(net.Dialer).DialContext
 
 func webhookSender(address string, t trust) *sender {
 	return &sender{target: origin(address), send: func(ctx context.Context, m alert.Message) error {
-		text := inert.Replace(m.Subject + "\n\n" + m.Body)
-		if len(text) > maxChat {
-			text = strings.ToValidUTF8(text[:maxChat], "") + "...\n"
+		calls, err := callsFor(address, m)
+		for i := 0; err == nil && i < len(calls); i++ {
+			err = request(ctx, t, http.MethodPost, address, calls[i])
 		}
-		body, err := json.Marshal(struct {
-			Text string `json:"text"`
-			alert.Message
-		}{"Duet " + m.Kind + "\n```\n" + text + "```", m})
-		if err != nil {
-			return err
-		}
-		return request(ctx, t, http.MethodPost, address, body)
+		return err
 	}}
 }
 
 func heartbeatSender(address string, t trust) *sender {
 	return &sender{target: origin(address), send: func(ctx context.Context, _ alert.Message) error {
-		return request(ctx, t, http.MethodGet, address, nil)
+		return request(ctx, t, http.MethodGet, address, call{})
 	}}
 }
 
@@ -53,15 +50,21 @@ func origin(address string) string {
 	return u.Scheme + "://" + u.Host
 }
 
-// request tells only the status of an answer: its body and headers may repeat the URL.
-func request(ctx context.Context, t trust, method, address string, body []byte) error {
+func request(ctx context.Context, t trust, method, address string, c call) error {
+	body, contentType, err := c.encode()
+	if err != nil {
+		return err
+	}
 	r, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
 		return errors.New("the URL can't be used")
 	}
+	if c.url != nil {
+		r.URL = c.url
+	}
 	r.Header.Set("User-Agent", "Duet")
 	if body != nil {
-		r.Header.Set("Content-Type", "application/json")
+		r.Header.Set("Content-Type", contentType)
 	}
 	if user := r.URL.User; user != nil {
 		password, _ := user.Password()
@@ -70,17 +73,60 @@ func request(ctx context.Context, t trust, method, address string, body []byte) 
 	// Unlike a client, a transport follows no redirect, and keeps the URL out of its errors.
 	transport := &http.Transport{Proxy: proxy.For, TLSClientConfig: t.config(r.URL.Hostname()), DisableKeepAlives: true, MaxResponseHeaderBytes: maxReplies}
 	defer transport.CloseIdleConnections()
+	transport.DialContext = dialWeb
 	answer, err := transport.RoundTrip(r)
 	if err != nil {
 		return err
 	}
 	defer answer.Body.Close()
-	switch code := answer.StatusCode; code / 100 {
-	case 2:
-		return nil
-	case 3:
+	b, _ := io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // what has come is judged
+	code, text := answer.StatusCode, strings.TrimSpace(string(b))
+	status := fmt.Sprint(code, " ", http.StatusText(code))
+	switch {
+	case code/100 == 3:
 		return fmt.Errorf("the server redirects (%d), which isn't followed: set the final URL", code)
-	default:
-		return fmt.Errorf("the server answers %d %s", code, http.StatusText(code))
+	case code/100 == 2 && c.confirmed(text):
+		return nil
+	case code/100 == 2:
+		status += ", but hasn't taken it"
 	}
+	if why := reason(text, address); why != "" {
+		status += ": " + why
+	}
+	return errors.New("the server answers " + status)
+}
+
+var (
+	// urlWord matches the parts of a secret that stay the same however a server escapes it.
+	urlWord = regexp.MustCompile(`[\pL\d_-]{4,}`)
+	htmlTag = regexp.MustCompile(`(?is)<(?:head|script|style)\b.*?</(?:head|script|style)>|<[^>]*>`)
+)
+
+// reason is an answer's body as one line, without what it repeats of the URL, which is a secret.
+func reason(text, address string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		return ""
+	}
+	parts := []string{u.Path, u.EscapedPath(), u.User.Username()}
+	for field := range strings.SplitSeq(u.RawQuery, "&") {
+		value := field[strings.IndexByte(field, '=')+1:]
+		plain, _ := url.QueryUnescape(value) // else the server can't either
+		parts = append(parts, value, plain)
+	}
+	password, _ := u.User.Password()
+	if u.User != nil {
+		parts = append(parts, password, base64.StdEncoding.EncodeToString([]byte(u.User.Username()+":"+password)))
+	}
+	secrets := append(urlWord.FindAllString(strings.Join(parts, " "), -1), strings.Fields(password)...)
+	slices.SortFunc(secrets, func(a, b string) int { return len(b) - len(a) })
+	var pairs []string
+	for _, secret := range secrets {
+		pairs = append(pairs, secret, "***")
+	}
+	if strings.HasPrefix(text, "<") {
+		text = htmlTag.ReplaceAllString(text, " ")
+	}
+	text = strings.NewReplacer(pairs...).Replace(text)
+	return shorten(api.OneLine(strings.Join(strings.Fields(text), " ")), maxReason)
 }

@@ -152,7 +152,7 @@ export const alertGroups = {
   webhook: {
     title: 'Webhook',
     empty: 'None',
-    fields: [{ path: 'alerts.webhook.url', label: 'URL', secret: true, hint: 'It gets each alert as JSON, by POST.' }],
+    fields: [{ path: 'alerts.webhook.url', label: 'URL', secret: true, hint: 'Of Slack, Teams, Discord, Google Chat, ntfy, Telegram (with ?chat_id=) or PagerDuty (with ?routing_key=). Any other gets JSON, by POST.' }],
   },
   alertSyslog: {
     title: 'Syslog',

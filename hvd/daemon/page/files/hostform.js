@@ -88,7 +88,7 @@ function control(f, value, settings, name = f.path) {
       return { element: labelled(input), read: () => Number(input.value) || null };
     case 'list':
       input.value = (value ?? []).join(', ');
-      return { element: labelled(input), read: () => orNull(input.value.split(f.spaces ? /[,;]/ : /[\s,;]+/).map((item) => item.trim()).filter(Boolean)) };
+      return { element: labelled(input), read: () => orNull(itemsOf(input.value, f)) };
     case 'choice': {
       const select = el('select', { name }, ...Object.entries({ '': f.empty, ...f.choices }).map(([v, label]) => el('option', { value: v, selected: v === value }, label)));
       return { element: labelled(select), read: () => select.value || null };
@@ -112,6 +112,16 @@ function control(f, value, settings, name = f.path) {
       c = { element: labelled(input), read: () => (f.secret ? input.value : input.value.trim()) || null };
   }
   return f.secret ? secret(c, name, covers(settings.secrets, name)) : c;
+}
+
+/**
+ * itemsOf splits a list. "Lee, Ann" <ann@example.org> is one item.
+ * @param {string} text
+ * @param {Field} f
+ */
+function itemsOf(text, f) {
+  const item = f.spaces || text.includes('<') ? /(?:"(?:\\.|[^"\\])*"|[^,;])+/g : /[^\s,;]+/g;
+  return [...text.matchAll(item)].map(([found]) => found.trim()).filter(Boolean);
 }
 
 /** @param {unknown[]} items */

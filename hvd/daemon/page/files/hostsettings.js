@@ -56,7 +56,7 @@ const factsOf = (/** @type {Entry} */ { name, error, settings }) => [name, error
  * @param {Entry} entry
  * @param {Look} look
  */
-function groupRows(list, entry, look) {
+export function groupRows(list, entry, look) {
   const { settings, error } = entry;
   if (error || !settings) {
     return el('p', { class: error ? 'trouble' : 'hint' }, error ?? 'Loading …');

@@ -71,7 +71,7 @@ export function showSetup(root, status, entries, look) {
     look();
   };
   /** @type {Wizard} */
-  const state = { status, entries, settings, look, next: () => go(undefined) };
+  const state = { status, entries, settings, look, next: () => go(undefined), stay: () => { reopened = step; } };
   const { passed } = progress();
   const isDone = (/** @type {Step} */ s) => Boolean(s.done(state) || (s.optional && passed.includes(s.id)));
   const step = reopened ?? steps.find((s) => !isDone(s) && !passed.includes(s.id));

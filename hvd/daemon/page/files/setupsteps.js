@@ -1,12 +1,13 @@
 // The steps of the first start. Whether one is done follows from the hosts' state.
 import { el } from './dom.js';
 import { actionButtons, isOff } from './actions.js';
+import { testAlert } from './alerts.js';
 import { ask } from './api.js';
 import { createVM } from './create.js';
 import { field, inlineForm } from './dialog.js';
-import { covers, groups } from './hostfields.js';
+import { alertGroups, covers, groups } from './hostfields.js';
 import { hostForm } from './hostform.js';
-import { changeGroup, summary } from './hostsettings.js';
+import { changeGroup, groupRows, summary } from './hostsettings.js';
 import { save } from './hoststore.js';
 import { importVM } from './import.js';
 import { chooseVolume } from './target.js';
@@ -22,6 +23,7 @@ import { list, sentence } from './words.js';
  * @property {Settings} settings of this host
  * @property {Look} look
  * @property {() => void} next leaves the step
+ * @property {() => void} stay keeps the step open after it is done
  */
 
 /**
@@ -94,6 +96,17 @@ export const steps = [
     body: (s) => [!s.settings.fields.update_key && groupForm(s, groups.updateKey, 'Save key')],
   },
   {
+    id: 'alerts',
+    title: 'Alerts',
+    done: hasChannel,
+    text: () => 'Clients do not notice the first failure, so make sure that you do. Set up mail or a webhook, and a heartbeat in case both hosts fail. Then send a test.',
+    facts: (s) => [s.entries[0].error, s.settings.fields.alerts, s.settings.secrets],
+    body: (s) => [
+      el('div', { onclick: s.stay }, groupRows(alertGroups, s.entries[0], s.look)),
+      hasChannel(s) && el('p', {}, el('button', { onclick: () => testAlert(s.look) }, 'Send test alert')),
+    ],
+  },
+  {
     id: 'vm',
     title: 'First VM',
     done: (s) => s.status.vms.some((vm) => vm.runs_on),
@@ -153,4 +166,9 @@ function vmButtons({ status: { vms: [vm], host }, look }) {
     ];
   }
   return actionButtons(vm, host, look, isOff(vm) ? ['import', 'cd', 'change', 'start'] : ['start']).make();
+}
+
+/** @param {Wizard} s */
+function hasChannel({ settings: { fields, secrets } }) {
+  return Boolean(fields.alerts?.mail || fields.alerts?.syslog || covers(secrets, 'alerts.webhook.url'));
 }
