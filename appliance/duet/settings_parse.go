@@ -129,7 +129,7 @@ func settingValue(path, text string) (any, error) {
 		}
 		return on, nil
 	case path == "backup.at", path == "alerts.mail.to" && strings.Contains(text, "<"): // Sun 02:00 and Ann Lee <ann@example.org> have blanks
-		return strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune("\r\n,;", r) }), nil
+		return listItem.FindAllString(text, -1), nil
 	case slices.Contains(listSettings, path):
 		return items, nil
 	case !slices.Contains(objectSettings, path):

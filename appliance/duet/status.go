@@ -30,6 +30,9 @@ func showStatus(ctx context.Context, e env) error {
 	default:
 		err = errors.Join(printStates(e.out, s, time.Now()), printProblems(e.out, s))
 	}
+	if s.NoAlerts && !e.json && !e.literal() { // cron would mail it at each run
+		e.note(noAlerts)
+	}
 	if err == nil && s.Grade != api.Fine {
 		err = errLook
 	}

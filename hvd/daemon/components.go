@@ -32,6 +32,7 @@ const (
 type components struct {
 	d       *core
 	facts   func() checkup.Facts
+	alerts  func() (list []api.Component, none bool)
 	reading chan struct{} // full while switchedOff reads the volume
 	loads   loads
 
@@ -133,9 +134,11 @@ func (c *components) askPartner(ctx context.Context) int {
 // fill adds the cached facts.
 func (c *components) fill(f *status.Facts) {
 	session, cfg := c.d.link.State(), c.d.config()
+	alerts, none := c.alerts()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f.Probes = status.Probes{Checked: c.checked, VolumeBytes: c.size, FreeBytes: c.free, RefusedName: c.refused}
+	f.Probes.Alerts, f.Probes.NoAlerts = alerts, none
 	if v := cfg.Volume; v != nil {
 		for _, portal := range []string{v.Portal, v.Portal2} {
 			if portal != "" {

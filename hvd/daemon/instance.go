@@ -168,6 +168,7 @@ func (d *instance) addParts() {
 	d.power.warn = func(ctx context.Context) {
 		d.alerter.Flush(ctx, func(ctx context.Context) { d.alerter.observe(d.Status(ctx)) })
 	}
+	d.components.alerts = d.alerter.Components
 	d.Jobs.Register(d.ops)
 	d.Actions.Register(d.ops)
 	d.registerReboot(d.Status)

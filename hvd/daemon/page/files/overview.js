@@ -27,7 +27,7 @@ function showTally(vms) {
 }
 
 /** @param {Status} status */
-function showAttention({ components = [], vms }) {
+function showAttention({ components = [], vms, no_alerts: noAlerts }) {
   const bad = (/** @type {{ state: State }} */ { state }) => state === 'failed' || state === 'warning';
   /** @type {Map<string, VM[]>} VMs with the same problem share a row */
   const alike = new Map();
@@ -36,6 +36,9 @@ function showAttention({ components = [], vms }) {
     alike.set(key, [...alike.get(key) ?? [], vm]);
   }
   const rows = [...components.filter(bad).map((c) => findingOf(c)), ...[...alike.values()].map(findingOfVMs)].sort((a, b) => rank(a.state) - rank(b.state));
+  if (noAlerts) {
+    rows.push({ state: 'warning', name: 'Alerts', text: 'Nobody is notified of a failure.', fix: 'Set up mail or a webhook under Settings' });
+  }
   draw($('#attention'), rows, () => (rows.length > 0 ? findings(rows) : hint('Nothing needs attention.')));
 }
 
