@@ -55,6 +55,9 @@ func (c call) confirmed(answer string) bool {
 	if c.receipt == "" { // Healthchecks, which may run under any name, refuses with 200
 		return answer != "OK (not found)" && answer != "OK (rate limited)"
 	}
+	if c.receipt == "ok" { // Slack's whole answer; "invalid_token" contains it, too
+		return answer == c.receipt
+	}
 	return !strings.HasPrefix(answer, "<") && strings.Contains(answer, c.receipt)
 }
 
@@ -129,7 +132,8 @@ func teamsCard(g generic) any {
 		Attachments []object `json:"attachments"`
 	}{g, "message", []object{{
 		"contentType": "application/vnd.microsoft.card.adaptive",
-		"content":     object{"type": "AdaptiveCard", "version": "1.2", "body": blocks},
+		"contentUrl":  nil,
+		"content":     object{"$schema": "http://adaptivecards.io/schemas/adaptive-card.json", "type": "AdaptiveCard", "version": "1.2", "body": blocks},
 	}}}
 }
 

@@ -59,6 +59,7 @@ func slack(p posted) (int, string, string) {
 
 func teams(p posted) (int, string, string) {
 	if p.at("type") != "message" || p.at("attachments.contentType") != "application/vnd.microsoft.card.adaptive" ||
+		!strings.Contains(p.raw, `"contentUrl":null`) || p.at("attachments.content.$schema") == nil ||
 		p.at("attachments.content.type") != "AdaptiveCard" || len(must(json.Marshal(p.at("attachments")))) > 28000 {
 		return 202, "", ""
 	}
@@ -158,6 +159,8 @@ func TestWebhookFormats(t *testing.T) {
 			if !strings.Contains(address, "workflows") { // Teams confirms nothing
 				_, err = through(t, answers(200, "<p>Blocked, <b>ok</b>"), alert.Webhook, address, m)
 				wantError(t, err, "hasn't taken it: Blocked, ok")
+				_, err = through(t, answers(200, "invalid_token"), alert.Webhook, address, m)
+				wantError(t, err, "taken it: invalid_token")
 			}
 		})
 	}
