@@ -31,7 +31,7 @@ var nouns = []struct{ name, short string }{
 }
 
 func commands() []command {
-	return slices.Concat(loginCommands(), topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), settingsCommands(),
+	return slices.Concat(loginCommands(), topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), accountCommands(), settingsCommands(),
 		alertCommands(), metricsCommands(), backupCommands(), snapshotCommands(), jobCommands())
 }
 
@@ -63,6 +63,7 @@ func loginCommands() []command {
 			example: "duet login 192.0.2.10 --name clinic",
 			flags: func(f *pflag.FlagSet) {
 				f.String("name", "", "save the login under this `NAME`, and not the address")
+				f.String("user", "", "log in with this `NAME`, its password and, on a second line, its code")
 				f.String("partner", "", "reach the partner at this `ADDRESS`, such as a forwarded port, and ignore the addresses that the hosts advertise")
 			},
 			asks: true, scope: local, run: logIn,

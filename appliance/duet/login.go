@@ -38,7 +38,11 @@ func logIn(ctx context.Context, e env) error {
 	m.placePartner(t.other(m))
 	s := &loggingIn{env: e, login: l, host: m}
 	s.target = t
-	if s.secret = e.forAddress("token", address); s.secret != "" || s.status(ctx, m, l.Token) == nil {
+	if name := strings.TrimSpace(e.text("user")); name != "" {
+		if err := s.authenticateAs(ctx, name); err != nil {
+			return err
+		}
+	} else if s.secret = e.forAddress("token", address); s.secret != "" || s.status(ctx, m, l.Token) == nil {
 		inherited := s.secret != "" && !e.flags.Changed("token")
 		if err := s.authenticate(ctx); inherited && refusedWith(err, http.StatusForbidden) {
 			return errors.New("the host doesn't accept the token in DUET_TOKEN: unset it, and duet login asks for the password")
@@ -168,6 +172,7 @@ type loggingIn struct {
 	login  *savedLogin
 	host   *member
 	secret string // the password or token that the user has given
+	typed  bool   // it was asked for, so it is probably a password
 }
 
 func (s *loggingIn) dial(m *member, token string) *api.Client {
@@ -191,7 +196,7 @@ func (s *loggingIn) status(ctx context.Context, m *member, token string) *api.St
 // may be wrong on the partner, so with those a user is added, whom both hosts know.
 func (s *loggingIn) authenticate(ctx context.Context) (err error) {
 	l := s.login
-	if s.secret == "" {
+	if s.typed = s.secret == ""; s.typed {
 		if s.secret, err = s.readSecret(ctx, "The host's password, or a token: "); err != nil {
 			return err
 		}
@@ -201,22 +206,31 @@ func (s *loggingIn) authenticate(ctx context.Context) (err error) {
 	if token == "" || strings.ContainsFunc(token, unicode.IsControl) {
 		return errors.New("the password or token is empty, or isn't plain text in UTF-8")
 	}
-	status := s.status(ctx, s.host, token)
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	client, status, leave, err := s.enter(ctx, s.host)
+	if err != nil {
+		return err
+	}
+	defer leave()
 	switch {
-	case status != nil && status.User != nil:
+	case status.User != nil:
 		if l.Token != token {
 			l.User, l.Token = "", token
 		}
 		return nil
-	case status != nil && l.User != "" && s.status(ctx, s.host, l.Token) != nil:
+	case l.User != "" && s.status(ctx, s.host, l.Token) != nil:
 		return nil // logging in again adds no second user
 	}
-	u := api.User{Name: computerUser(), Role: api.RoleOperator}
+	u := api.User{Name: computerUser(), Role: api.RoleOperator, MadeWith: api.MadeWithHost}
 	if l.User != "" && s.status(ctx, s.target.other(s.host), l.Token) != nil { // older hosts share no users
 		u.Name, u.Token = l.User, l.Token
 	}
-	switch u, err = s.addUser(ctx, s.host, u); {
-	case status != nil && refusedWith(err, http.StatusNotFound): // the first release has no users
+	switch u, err = client.AddUser(ctx, u); {
+	case refusedWith(err, http.StatusNotFound): // the first release has no users
+		if s.status(ctx, s.host, token) == nil { // a password is never saved
+			return err
+		}
 		l.User, l.Token = "", token
 	case err != nil:
 		return err
@@ -230,20 +244,36 @@ func (s *loggingIn) authenticate(ctx context.Context) (err error) {
 func (s *loggingIn) addUser(ctx context.Context, m *member, u api.User) (api.User, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	token := strings.TrimSpace(s.secret)
-	added, err := s.dial(m, token).AddUser(ctx, u)
-	if !refusedWith(err, http.StatusUnauthorized) {
-		return added, err
-	}
-	session, err := s.dial(m, "").OpenSession(ctx, s.secret)
-	if refusedWith(err, http.StatusForbidden) && token != s.secret { // pasted with spaces
-		session, err = s.dial(m, "").OpenSession(ctx, token)
-	}
+	client, _, leave, err := s.enter(ctx, m)
 	if err != nil {
-		return added, err
+		return api.User{}, err
 	}
-	defer session.CloseSession(ctx) // else it expires
-	return session.AddUser(ctx, u)
+	defer leave()
+	return client.AddUser(ctx, u)
+}
+
+// enter returns a client that the secret lets in. It tries the likelier kind of secret first,
+// because the audit log records each miss as denied.
+func (s *loggingIn) enter(ctx context.Context, m *member) (_ *api.Client, _ api.Status, leave func(), err error) {
+	token := strings.TrimSpace(s.secret)
+	for _, asPassword := range []bool{s.typed, !s.typed} {
+		if !asPassword {
+			if status := s.status(ctx, m, token); status != nil {
+				return s.dial(m, token), *status, func() {}, nil
+			}
+			continue
+		}
+		var session *api.Client
+		session, err = s.dial(m, "").OpenSession(ctx, token)
+		if refusedWith(err, http.StatusForbidden) && token != s.secret { // the spaces may be meant
+			session, err = s.dial(m, "").OpenSession(ctx, s.secret)
+		}
+		if err == nil {
+			status, err := session.Status(ctx)
+			return session, status, func() { _ = session.CloseSession(ctx) }, err // else it expires
+		}
+	}
+	return nil, api.Status{}, nil, err
 }
 
 func refusedWith(err error, status int) bool {
@@ -304,7 +334,9 @@ func logOut(ctx context.Context, e env) error {
 		ctx, cancel := context.WithTimeout(ctx, e.timeout)
 		defer cancel()
 		c, err := e.target.race(ctx, l.Hosts[0], true)
-		if err == nil {
+		if err == nil && c.status.User != nil && c.status.User.Role == api.RoleViewer {
+			_, err = c.client.EndLogin(ctx, l.User)
+		} else if err == nil {
 			e.use(c)
 			_, err = deleteUser(ctx, e, l.User)
 		}

@@ -37,6 +37,7 @@ func settingsCommands() []command {
 				f.Bool("dry-run", false, "only check the changes")
 				f.Bool("this-host-only", false, "keep a change of the pair's fields from the other host")
 				f.Bool("no-confirm", false, "leave the confirmation to duet host confirm")
+				endLoginsFlag(f)
 				restartFlags(f)
 			},
 			json: true, asks: true, endless: true, scope: relayedAny, run: setHost,
@@ -188,6 +189,11 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 			e.note("%s", s.Note)
 		} else if where == "for the pair" {
 			e.awaitPartner(ctx)
+		}
+	}
+	if !how.DryRun {
+		if err := e.offerToEndHostLogins(ctx, changed); err != nil {
+			return err
 		}
 	}
 	line := "changed " + where + ": " + strings.Join(changed, ", ")

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
 )
@@ -22,9 +24,15 @@ func showUsers(ctx context.Context, e env) error {
 		return err
 	}
 	return table(e.out, func(w io.Writer) {
-		fmt.Fprintln(w, "NAME\tROLE\tADDED")
+		// With tokens alone, the table is the one that scripts know.
+		columns := 3
+		if slices.ContainsFunc(list, func(u api.User) bool { return u.HasPassword || u.MadeWith != "" }) {
+			columns++
+		}
+		line := func(cells ...string) { fmt.Fprintln(w, strings.Join(cells[:columns], "\t")) }
+		line("NAME", "ROLE", "ADDED", "LOGS IN BY")
 		for _, u := range list {
-			fmt.Fprintf(w, "%s\t%s\t%s\n", api.OneLine(u.Name), api.OneLine(u.Role), moment(&u.Added, ""))
+			line(api.OneLine(u.Name), api.OneLine(u.Role), moment(&u.Added, ""), logsInBy(u))
 		}
 	})
 }

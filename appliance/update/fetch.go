@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"github.com/duet-ft/duet/appliance/internal/redact"
 	"github.com/duet-ft/duet/appliance/release"
 	"github.com/duet-ft/duet/appliance/update/schedule"
 	"github.com/duet-ft/duet/appliance/update/trial"
@@ -77,7 +78,7 @@ func (p *program) scheduled() bool {
 // fetchScheduled is fetch, and logs why a bundle isn't tried.
 func (p *program) fetchScheduled(ctx context.Context, from string) {
 	if err := p.fetch(ctx, from); err != nil {
-		p.say(fmt.Sprintf("the update of the schedule: %v", err))
+		p.say(fmt.Sprintf("the update of the schedule: %v", redact.Error(err)))
 	}
 }
 
@@ -98,7 +99,7 @@ func (p *program) fetch(ctx context.Context, from string) error {
 	}
 	defer a.Body.Close()
 	if a.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", from, a.Status)
+		return fmt.Errorf("%s: %s", redact.URL(from), a.Status)
 	}
 	b, err := p.accept(a.Body, func(next trial.Bundle) error {
 		if next.Number <= release.Number {

@@ -168,7 +168,13 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 // OpenSession logs in with the host's password, as the web UI does, and returns a client that uses
 // the session. A wrong password is refused with status 403.
 func (c *Client) OpenSession(ctx context.Context, password string) (*Client, error) {
-	body, err := json.Marshal(map[string]string{"password": password})
+	return c.OpenUserSession(ctx, "", password, "")
+}
+
+// OpenUserSession is OpenSession with a user's name and password. The error has status 401 if the
+// code of a second factor is missing.
+func (c *Client) OpenUserSession(ctx context.Context, name, password, code string) (*Client, error) {
+	body, err := json.Marshal(map[string]string{"name": name, "password": password, "code": code})
 	if err != nil {
 		return nil, err
 	}

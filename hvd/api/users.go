@@ -25,6 +25,12 @@ type User struct {
 	// Pending is only in the answer to AddUser: why the partner doesn't have the user yet. It gets it
 	// when it can.
 	Pending string `json:"pending,omitempty"`
+	// MadeWith marks a user that duet login has added: the name of the user whose password was
+	// given, or MadeWithHost. AddUser takes only the latter.
+	MadeWith string `json:"made_with,omitempty"`
+	// HasPassword and HasTOTP tell how the user, or the one in MadeWith, logs in by name.
+	HasPassword bool `json:"has_password,omitempty"`
+	HasTOTP     bool `json:"has_totp,omitempty"`
 }
 
 // UserRemoved is the answer to the removal of a user.

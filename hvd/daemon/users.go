@@ -23,5 +23,13 @@ func loadUsers(keyPath string, log func(line string)) *login.Users {
 	if err = errors.Join(err, damage); err != nil {
 		log(fmt.Sprintf("no user can log in, because %s can't be read: %v; they come back from the partner, or add them again: duet user add", path, err))
 	}
+	accounts := filepath.Join(filepath.Dir(keyPath), "accounts.json")
+	if file, err = os.ReadFile(accounts); errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	damage = users.LoadAccounts(file, func(file []byte) error { return durable.WriteFile(accounts, file) })
+	if err = errors.Join(err, damage); err != nil {
+		log(fmt.Sprintf("%s: %v; users' passwords come back from the partner, or set them again: duet user password", accounts, err))
+	}
 	return users
 }

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -16,10 +17,12 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 )
 
-// Calls between the hosts. Users travel only by readUsers; pullUsers has the partner call that.
+// Calls between the hosts. Users travel by readUsers and readAccounts; pullUsers has the partner
+// call those.
 const (
-	readUsers = "users"
-	pullUsers = "pull users"
+	readUsers    = "users"
+	readAccounts = "accounts"
+	pullUsers    = "pull users"
 )
 
 const (
@@ -51,6 +54,9 @@ func (d *core) serveUserCalls() {
 	s.recent, s.heard = context.WithTimeout(context.Background(), startLimit)
 	d.users.SetPartner(s)
 	link.Serve(d.link, readUsers, s.read)
+	link.Serve(d.link, readAccounts, func(_ context.Context, unless string) ([]byte, error) {
+		return unlessHash(d.users.Accounts(), unless), nil
+	})
 	link.Serve(d.link, pullUsers, func(ctx context.Context, _ struct{}) (struct{}, error) {
 		_, err := s.pull(ctx)
 		return struct{}{}, err
@@ -89,8 +95,8 @@ func (s *userSync) Sync(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, syncLimit)
 	defer cancel()
-	theirs, err := s.pull(ctx)
-	if theirs != "" && theirs != hashOf(s.users.File()) {
+	behind, err := s.pull(ctx)
+	if behind {
 		_, pushErr := link.Call[struct{}](ctx, s.link, pullUsers, struct{}{})
 		err = cmp.Or(pushErr, err)
 	}
@@ -100,31 +106,53 @@ func (s *userSync) Sync(ctx context.Context) error {
 	return err
 }
 
-// pull merges the partner's users into this host's. It returns their hash if it could read them.
-func (s *userSync) pull(ctx context.Context) (string, error) {
+// pull merges the partner's users into this host's. It reports whether the partner lacks anything.
+func (s *userSync) pull(ctx context.Context) (behind bool, err error) {
 	own := s.users.File()
 	file, err := callOr(ctx, s.link, readUsers, hashOf(own), users020)
 	if err != nil {
-		return "", err
+		return false, err
 	}
 	if file == nil {
 		file = own // Merge also retries a save that has failed
 	}
 	before := s.users.List()
 	err = s.users.Merge(file)
+	behind, accountsErr := s.pullAccounts(ctx)
 	s.heard()
 	if now := s.users.List(); !slices.Equal(before, now) {
 		s.log(fmt.Sprintf("took over changes of users from host %s: there were %d, and are %d", s.link.Partner(), len(before), len(now)))
 	}
-	return hashOf(file), err
+	return behind || !bytes.Equal(file, s.users.File()), cmp.Or(err, accountsErr)
+}
+
+func (s *userSync) pullAccounts(ctx context.Context) (behind bool, err error) {
+	own, old := s.users.Accounts(), false
+	file, err := callOr(ctx, s.link, readAccounts, hashOf(own), func(context.Context, *link.Link, string) ([]byte, error) {
+		old = true
+		return nil, nil
+	})
+	if err != nil {
+		return false, err
+	}
+	s.users.PartnerLacksAccounts.Store(old)
+	if file == nil {
+		file = own
+	}
+	err = s.users.MergeAccounts(file)
+	return !old && !bytes.Equal(file, s.users.Accounts()), err
 }
 
 // read returns this host's login.Users.File, or nothing if it has the hash of the caller's.
 func (s *userSync) read(_ context.Context, unless string) ([]byte, error) {
-	if file := s.users.File(); hashOf(file) != unless {
-		return file, nil
+	return unlessHash(s.users.File(), unless), nil
+}
+
+func unlessHash(file []byte, hash string) []byte {
+	if hashOf(file) == hash {
+		return nil
 	}
-	return nil, nil
+	return file
 }
 
 func hashOf(file []byte) string { return fmt.Sprintf("%x", sha256.Sum256(file)) }

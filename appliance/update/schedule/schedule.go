@@ -19,6 +19,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/duet-ft/duet/appliance/internal/redact"
 )
 
 // later is how much later the second host of a pair begins.
@@ -47,7 +49,7 @@ func Parse(b []byte) (s Schedule, err error) {
 	}
 	u, err := url.Parse(s.URL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return s, fmt.Errorf("the schedule of updates: %.100q is no address such as http://192.0.2.9/duet.gaf", s.URL)
+		return s, fmt.Errorf("the schedule of updates: %.100q is no address such as http://192.0.2.9/duet.gaf", redact.URL(s.URL))
 	}
 	_, _, err = s.parse()
 	return s, err
@@ -92,4 +94,4 @@ func (s Schedule) Next(t time.Time, second bool) time.Time {
 }
 
 // String is the schedule for people.
-func (s Schedule) String() string { return s.URL + ", " + s.At }
+func (s Schedule) String() string { return redact.URL(s.URL) + ", " + s.At }

@@ -11,7 +11,8 @@
 // Each host has a replica, and hvd/daemon exchanges them. A removal leaves a tombstone. For each
 // name the higher generation wins, and equal generations keep the tokens of both (roster.go).
 // The last 400 tombstones are kept. If only a returning host has a user, and that user is older
-// than a tombstone that was dropped, it counts as removed.
+// than a tombstone that was dropped, it counts as removed. Passwords and second factors are merged
+// separately (accounts.go), so changing one never brings a removed user back.
 //
 // # A session's life
 //
@@ -63,6 +64,10 @@ type session struct {
 	used     time.Time
 	password sum  // that it was opened with
 	ofUser   bool // that is a user's token
+
+	// With a name and a password: the user, and its account at that time.
+	person  entry
+	account account
 }
 
 // Door holds the sessions. Its methods may be called concurrently.
@@ -72,6 +77,8 @@ type Door struct {
 
 	// password returns the host's as of now, or nothing if there is none or it can't be read.
 	password func() string
+
+	adding sync.Mutex // held by AddLogin, for its limit
 
 	mu      sync.Mutex
 	limiter Limiter
@@ -101,10 +108,15 @@ func (d *Door) Enter(now time.Time, from netip.Addr, password string) (name stri
 	if !ofUser || user.Role == api.RoleOperator { // a viewer would get new tries at the host's password by each login
 		d.limiter.Forget(from)
 	}
-	d.makeRoom(now)
+	return d.open(session{used: now, password: given, ofUser: ofUser}), nil
+}
+
+// open names a new session. The caller holds mu.
+func (d *Door) open(s session) (name string) {
+	d.makeRoom(s.used)
 	name = rand.Text()
-	d.all[sha256.Sum256([]byte(name))] = session{now, given, ofUser}
-	return name, nil
+	d.all[sha256.Sum256([]byte(name))] = s
+	return name
 }
 
 // makeRoom removes what is over, and then the session that was idle longest if there are MaxSessions.
@@ -139,6 +151,8 @@ func (d *Door) Inside(now time.Time, name string) (api.User, bool) {
 	user, valid := Owner, password == "" || sha256.Sum256([]byte(password)) == s.password
 	if s.ofUser {
 		user, valid = d.Users.find(s.password)
+	} else if s.person.Name != "" {
+		user, valid = d.Users.personOf(s, name)
 	}
 	if now.Sub(s.used) > Idle || !valid {
 		delete(d.all, id)

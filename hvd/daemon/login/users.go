@@ -13,7 +13,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/duet-ft/duet/hvd/api"
 )
@@ -42,16 +45,23 @@ type Partner interface {
 // Users are this host's replica of the pair's users. Its methods may be called concurrently. A nil
 // *Users finds nobody.
 type Users struct {
-	save func(file []byte) error
+	// PartnerLacksAccounts is set while the partner's release knows no passwords of users.
+	PartnerLacksAccounts atomic.Bool
 
-	changing sync.Mutex // held while a file is saved, so that a stuck disk holds up no login
-	unsaved  bool       // a merge is only in memory
+	save, saveAccounts func(file []byte) error
+	hasher             hasher
 
-	mu      sync.Mutex
-	partner Partner // or nil
-	roster  roster
-	file    []byte        // the roster, encoded
-	changed chan struct{} // closed at the next change; nil while nobody waits for one
+	changing        sync.Mutex // held while a file is saved, so that a stuck disk holds up no login
+	unsaved         bool       // a merge is only in memory
+	accountsUnsaved bool
+	wrongCodes      map[string]*rate.Limiter // by entry.key
+
+	mu       sync.Mutex
+	partner  Partner // or nil
+	roster   roster
+	accounts accounts      // replaced, never changed
+	file     []byte        // the roster, encoded
+	changed  chan struct{} // closed at the next change; nil while nobody waits for one
 }
 
 // NewUsers reads the file of users, which may be empty. save keeps a changed file. If the file is damaged, the error says so and the result has no users.
@@ -105,7 +115,7 @@ func (u *Users) find(token sum) (user api.User, found bool) {
 	want := hex.EncodeToString(token[:])
 	for _, e := range u.now().entries {
 		if e.SHA256 == want && user.Role != api.RoleViewer {
-			user, found = e.user(), true
+			user, found = u.describe(e), true
 		}
 	}
 	return user, found
@@ -115,7 +125,7 @@ func (u *Users) find(token sum) (user api.User, found bool) {
 func (u *Users) List() []api.User {
 	list := []api.User{}
 	for _, e := range u.now().tokens() {
-		list = append(list, e.user())
+		list = append(list, u.describe(e))
 	}
 	return list
 }
@@ -124,6 +134,13 @@ func (u *Users) List() []api.User {
 // same name, role and token again succeeds, because older clients ask both hosts in turn. Errors
 // for people are *api.Error.
 func (u *Users) Add(now time.Time, user api.User) (api.User, error) {
+	if user.MadeWith != api.MadeWithHost {
+		user.MadeWith = ""
+	}
+	return u.add(now, user, user.MadeWith)
+}
+
+func (u *Users) add(now time.Time, user api.User, madeWith string) (api.User, error) {
 	token := strings.TrimSpace(user.Token)
 	added := entry{Name: tidy(user.Name), Role: tidy(user.Role), Added: now}
 	if err := cmp.Or(checkName(added.Name), checkRole(added.Role)); err != nil {
@@ -151,17 +168,24 @@ func (u *Users) Add(now time.Time, user api.User) (api.User, error) {
 			r = r.with(added)
 		}
 		at, _ := slices.BinarySearchFunc(r.entries, added, byNameAndToken)
-		user = r.entries[at].user()
+		added = r.entries[at]
 		return r, nil
 	})
+	if err == nil && madeWith != "" {
+		err = u.changeAccounts(false, func(all accounts) error {
+			all[added.key()] = all[added.key()].merge(account{MadeWith: madeWith})
+			return nil
+		})
+	}
 	if err != nil {
 		return api.User{}, err
 	}
+	user = u.describe(added)
 	user.Token = token
 	return user, nil
 }
 
-// Remove removes a user with all its tokens. Errors for people are *api.Error.
+// Remove removes a user with all its tokens and logins. Errors for people are *api.Error.
 func (u *Users) Remove(name string) error { return u.removeAt(time.Now(), name) }
 
 func (u *Users) removeAt(now time.Time, name string) error {
@@ -169,7 +193,7 @@ func (u *Users) removeAt(now time.Time, name string) error {
 		if !r.knows(tidy(name)) {
 			return r, api.Errorf(http.StatusNotFound, "there is no user %.40q; duet user list shows them", name)
 		}
-		return r.with(entry{Name: tidy(name), Added: now}), nil
+		return u.withoutOrphans(r.with(entry{Name: tidy(name), Added: now})), nil
 	})
 }
 

@@ -100,6 +100,26 @@ var (
 		ID: "removeUser", Route: "DELETE /v1/users/{name}", Role: operator, Audit: "remove user {name}",
 		Text: "removes a user from both hosts",
 	})
+	ResetAccount = declare[func(_ ctx, name string, _ api.AccountChange) (api.AccountChanged, error)]("hosts", Op{
+		ID: "resetAccount", Route: "POST /v1/users/{name}/account", Role: operator, Audit: "reset user {name}",
+		Text: "resets a password or second factor",
+	})
+	ChangeAccount = declare[func(ctx, api.AccountChange) (api.AccountChanged, error)]("hosts", Op{
+		ID: "changeAccount", Route: "POST /v1/account", Role: viewer, Audit: "change own account",
+		Text: "changes your password or second factor",
+	})
+	NewTOTPKey = declare[func(ctx) (api.TOTPKey, error)]("hosts", Op{
+		ID: "newTOTPKey", Route: "POST /v1/account/totp", Role: viewer, Audit: Unrecorded,
+		Text: "makes a key for a second factor",
+	})
+	AddLogin = declare[func(ctx, api.NewLogin) (api.User, error)]("hosts", Op{
+		ID: "addLogin", Route: "POST /v1/account/logins", Role: viewer, Audit: "add a login",
+		Text: "makes a token with your role",
+	})
+	EndLogin = declare[func(_ ctx, name string) (api.UserRemoved, error)]("hosts", Op{
+		ID: "endLogin", Route: "DELETE /v1/account/logins/{name}", Role: viewer, Audit: "end login {name}",
+		Text: "ends one of your logins",
+	})
 	_ = service("hosts", Op{
 		ID: "checkNetwork", Route: "GET /v1/netcfg/check", Role: operator, Audit: "GET /v1/netcfg/check", Out: []api.Finding{},
 		Text: "what the network's configuration adds to the host's check",

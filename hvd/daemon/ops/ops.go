@@ -29,7 +29,7 @@ type Op struct {
 
 	Role    string // the least that a caller needs
 	Partner bool   // the partner may ask the API for it, although it isn't Relayed
-	Audit   string // for the audit log, with the route's wildcards; what viewers may ask has none
+	Audit   string // for the audit log, with the route's wildcards; what viewers may read has none
 
 	Runs  Place
 	Limit time.Duration // default: readLimit for GET, else changeLimit; streams limit each piece instead
@@ -58,6 +58,10 @@ const (
 // ErrElsewhere is how the function of an operation AtVM has it forwarded, before it has done anything.
 var ErrElsewhere = errors.New("the VM is on the other host")
 
+// Viewing reports whether the operation only reads what viewers may see. All others are audited,
+// and need the web UI's header with a session.
+func (op *Op) Viewing() bool { return op.Role == viewer && strings.HasPrefix(op.Route, "GET ") }
+
 // Relayed reports whether the operation is a stream that a host opens at its partner's API. There
 // it has a connection of its own, and can't hold up the hosts' session.
 func (op *Op) Relayed() bool { return op.Runs == AtVM && (op.Upgrade != "" || op.Out == Binary) }
@@ -85,8 +89,8 @@ var (
 )
 
 func declare[F any](section string, op Op) Typed[F] {
-	if !slices.Contains([]string{Anybody, viewer, operator}, op.Role) || (op.Audit == "") != (op.Role == viewer) {
-		panic(op.Route + " needs a role, and an audit text unless it is for viewers")
+	if !slices.Contains([]string{Anybody, viewer, operator}, op.Role) || (op.Audit == "") != op.Viewing() {
+		panic(op.Route + " needs a role, and an audit text unless viewers may read it")
 	}
 	if strings.HasPrefix(op.Route, "GET ") {
 		op.Limit = cmp.Or(op.Limit, readLimit)

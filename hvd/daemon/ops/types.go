@@ -89,7 +89,9 @@ type HostSettings struct {
 
 // LoginRequest opens a session.
 type LoginRequest struct {
-	Password string `json:"password"` // the host's password, or a user's token
+	Password string `json:"password"` // the host's password, or a user's token; with a name, that user's password
+	Name     string `json:"name,omitempty"`
+	Code     string `json:"code,omitempty"` // of the user's second factor; if it is missing, the answer is 401
 }
 
 // PairRequest pairs the host.

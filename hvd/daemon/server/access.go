@@ -74,6 +74,7 @@ func (a *access) serve(w http.ResponseWriter, r *http.Request, op *ops.Op, next 
 		}
 		r = r.WithContext(context.WithValue(r.Context(), userKey{}, who.User))
 	}
+	r = r.WithContext(context.WithValue(r.Context(), requestKey{}, loginRequest(r)))
 	defer a.endAtRemoval(r)()
 	if r.Method != http.MethodPut { // an image may have any size
 		r.Body = http.MaxBytesReader(w, r.Body, maxBody)

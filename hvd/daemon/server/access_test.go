@@ -73,7 +73,7 @@ func TestViewer(t *testing.T) {
 		for _, r := range allRoutes() {
 			f.asked = nil
 			status, answer := v.do(r[0], r[1], "{}", how...)
-			refused := r[0] != "GET" || inside.MatchString(r[1])
+			refused := r[0] != "GET" && !strings.HasPrefix(r[1], "/v1/account") || inside.MatchString(r[1])
 			if refused != (status == http.StatusForbidden) || status == http.StatusUnauthorized || refused && len(f.asked) > 0 {
 				t.Errorf("%s by %s: status %d, and the host was asked %q", r, how[0], status, f.asked)
 			}

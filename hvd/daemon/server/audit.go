@@ -69,7 +69,7 @@ func auditResult(e *api.AuditEntry, op *ops.Op, response any) {
 // deny answers a request that the caller may not make, and records it.
 func deny(log *audit.Log, w http.ResponseWriter, r *http.Request, op *ops.Op, who caller, err *api.Error) {
 	// The web UI and duet login find out like this that they have to log in.
-	probe := who.via == "" && r.Header.Get("Authorization") == "" && op.Role == api.RoleViewer
+	probe := who.via == "" && r.Header.Get("Authorization") == "" && op.Viewing()
 	if log != nil && !probe {
 		e := entryOf(r, op, who)
 		e.Status, e.Reason = err.Status, err.Reason
@@ -78,10 +78,10 @@ func deny(log *audit.Log, w http.ResponseWriter, r *http.Request, op *ops.Op, wh
 	api.WriteError(w, err)
 }
 
-// audited has next serve a request, and records that if it needs an operator.
+// audited has next serve a request, and records that unless it only views.
 func audited(log *audit.Log, w http.ResponseWriter, r *http.Request, op *ops.Op, who caller, next http.Handler) {
 	dryRun := strings.Contains(op.Query, "dry_run") && queryFlag(r, "dry_run")
-	if log == nil || who.via == "" || op.Role == api.RoleViewer || op.Audit == ops.Unrecorded || dryRun { // the partner has recorded its own
+	if log == nil || who.via == "" || op.Viewing() || op.Audit == ops.Unrecorded || dryRun { // the partner has recorded its own
 		next.ServeHTTP(w, r)
 		return
 	}

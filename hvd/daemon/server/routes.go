@@ -18,6 +18,7 @@ func Handler(cfg Config) http.Handler {
 	files, access := page.Handler(), newAccess(cfg)
 	h := &handler{ops.Table{}, access.people}
 	registerUsers(h.Table, cfg)
+	accounts{cfg, access.people.door}.register(h.Table)
 	ops.ListAudit.Register(h.Table, cfg.listAudit)
 	ops.GetOpenAPI.Register(h.Table, serveOpenAPI)
 	ops.OpenImport.Register(h.Table, h.imports())

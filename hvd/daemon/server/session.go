@@ -18,7 +18,7 @@ const (
 	// cookieName is the cookie that carries a session's name. The prefix has browsers insist that it came over TLS, for
 	// this host and all its paths (RFC 6265bis, section 4.1.3.2).
 	cookieName = "__Host-duet"
-	// pageHeader must come with what takes an operator: no other site can have a browser send it, as this one
+	// pageHeader must come with all but viewing: no other site can have a browser send it, as this one
 	// answers no preflight requests (Fetch standard, "CORS-preflight").
 	pageHeader = "Duet-Page"
 	// maxLogin bounds the body of a login, in bytes.
@@ -48,7 +48,7 @@ func newSessions(cfg Config) *sessions {
 func (s *sessions) user(r *http.Request, op *ops.Op) (api.User, bool) {
 	// A browser can add no header to a WebSocket, so socket checks its Origin instead.
 	isSocket := strings.Contains(op.Upgrade, "websocket") && r.Header.Get("Upgrade") == "websocket"
-	if r.Header.Get(pageHeader) == "" && op.Role != api.RoleViewer && !isSocket {
+	if r.Header.Get(pageHeader) == "" && !op.Viewing() && !isSocket {
 		return api.User{}, false
 	}
 	return s.door.Inside(time.Now(), session(r))
@@ -61,6 +61,10 @@ func session(r *http.Request) string {
 		return ""
 	}
 	return c.Value
+}
+
+func loginRequest(r *http.Request) login.Request {
+	return login.Request{Now: time.Now(), From: addressOf(r), Session: session(r)}
 }
 
 func newCookie() http.Cookie {
@@ -89,6 +93,10 @@ func (s *sessions) serve(w http.ResponseWriter, r *http.Request) {
 		cookie.MaxAge = -1
 	case r.Method == http.MethodPost:
 		name, err := s.enter(w, r)
+		if errors.Is(err, login.ErrCodeNeeded) { // a step of a correct login
+			answer(w, nil, err)
+			return
+		}
 		if err != nil {
 			deny(s.audit, w, r, ops.LogIn.Op, caller{}, asError(err))
 			return
@@ -109,7 +117,7 @@ func (s *sessions) enter(w http.ResponseWriter, r *http.Request) (string, error)
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxLogin)).Decode(&body); err != nil {
 		return "", api.Errorf(http.StatusBadRequest, `the body must be {"password": "..."}: %v`, err)
 	}
-	name, err := s.door.Enter(time.Now(), addressOf(r), body.Password)
+	name, err := s.door.EnterAs(r.Context(), loginRequest(r), body.Name, body.Password, body.Code)
 	var wait login.WaitError
 	switch {
 	case errors.As(err, &wait):
@@ -117,6 +125,8 @@ func (s *sessions) enter(w http.ResponseWriter, r *http.Request) (string, error)
 		return "", api.Errorf(http.StatusTooManyRequests, "%v", err)
 	case errors.Is(err, login.ErrNone):
 		return "", api.Errorf(http.StatusServiceUnavailable, "%v", err)
+	case errors.As(err, new(*api.Error)):
+		return "", err
 	case err != nil:
 		return "", api.Errorf(http.StatusForbidden, "%v", err)
 	}

@@ -11,16 +11,19 @@ import (
 
 func registerUsers(t ops.Table, cfg Config) {
 	ops.ListUsers.Register(t, func(context.Context) []api.User { return cfg.Users.List() })
-	ops.AddUser.Register(t, func(ctx context.Context, user api.User) (api.User, error) { return addUser(ctx, cfg, user) })
+	ops.AddUser.Register(t, func(ctx context.Context, user api.User) (api.User, error) {
+		return addUser(ctx, cfg, func() (api.User, error) { return cfg.Users.Add(time.Now(), user) })
+	})
 	ops.RemoveUser.Register(t, func(ctx context.Context, name string) (api.UserRemoved, error) {
 		pending, err := changeUsers(ctx, cfg, func() error { return cfg.Users.Remove(name) })
 		return api.UserRemoved{Pending: pending}, err
 	})
 }
 
-func addUser(ctx context.Context, cfg Config, user api.User) (api.User, error) {
+func addUser(ctx context.Context, cfg Config, add func() (api.User, error)) (api.User, error) {
+	var user api.User
 	pending, err := changeUsers(ctx, cfg, func() (err error) {
-		user, err = cfg.Users.Add(time.Now(), user)
+		user, err = add()
 		return err
 	})
 	if err == nil {

@@ -100,6 +100,15 @@ func (a apiTour) users() {
 	c.Want(403, "GET /v1/users", "", "Authorization", "Bearer "+token)
 	c.Want(200, "POST /v1/session", `{"password": "`+token+`"}`, "Duet-Page", "1")
 	c.Want(200, "DELETE /v1/session", "", "Duet-Page", "1")
+	c.Want(200, "POST /v1/account", `{"new_password": "her first one"}`, "Authorization", "Bearer "+token)
+	c.Want(200, "POST /v1/account/totp", "", "Authorization", "Bearer "+token)
+	c.Want(200, "POST /v1/users/vera/account", `{"new_password": "her second one"}`)
+	inSession := c
+	inSession.Do = browser(a.t, a.pair).Do // keeps the cookie
+	inSession.Want(200, "POST /v1/session", `{"name": "vera", "password": "her second one"}`, "Duet-Page", "1")
+	var desk api.User
+	check(a.t, json.Unmarshal(inSession.Want(200, "POST /v1/account/logins", `{"computer": "desk"}`, "Duet-Page", "1"), &desk))
+	c.Want(200, "DELETE /v1/account/logins/"+desk.Name, "", "Authorization", "Bearer "+token)
 	c.Want(200, "DELETE /v1/users/vera", "")
 	c.Want(404, "DELETE /v1/users/vera", "")
 	c.Want(401, "GET /v1/status", "", "Authorization", "Bearer "+token)

@@ -1,4 +1,5 @@
 // The settings of both hosts as they were last read, and the requests that change them.
+import { offerToEndHostLogins } from './account.js';
 import { ask, Failure, reason } from './api.js';
 import { question } from './dialog.js';
 import { covers, titlesOf } from './hostfields.js';
@@ -118,7 +119,11 @@ export async function save(entry, patch) {
   const cuts = plan.unconfirmed?.seconds_left !== undefined;
   passwordSaved = 'password' in patch ? Infinity : passwordSaved;
   try {
-    return keep(entry, await ask('changeSettings', hostOf(entry), patch, cuts ? applyPatience : undefined)).note;
+    const { note } = keep(entry, await ask('changeSettings', hostOf(entry), patch, cuts ? applyPatience : undefined));
+    if ('password' in patch || 'token' in patch) {
+      offerToEndHostLogins();
+    }
+    return note;
   } catch (failure) {
     if (!cuts || !(failure instanceof Failure) || (failure.status !== 0 && failure.code !== 'undecided')) {
       throw failure;

@@ -1,6 +1,7 @@
 // The frame: login, the request for the status each second, the headline, and the current view.
 import { $, draw, el, say } from './dom.js';
-import { ask, reason } from './api.js';
+import { madeWithHost, showAccount } from './account.js';
+import { Failure, ask, reason } from './api.js';
 import { showAlerts, showChannels, testAlert } from './alerts.js';
 import { showAudit } from './audit.js';
 import { showBackups } from './backups.js';
@@ -125,6 +126,7 @@ function render() {
   say($('#pair'), `Host ${host.name}`);
   document.querySelectorAll('.own').forEach((e) => say(e, `of host ${host.name}`));
   say($('#logout'), user ? `Log out ${user.name} (${user.role})` : 'Log out');
+  $('#account').hidden = !user || user.made_with === madeWithHost;
   const entries = poll(last, render);
   showPending($('#pending'), entries);
   let to = route(last);
@@ -221,13 +223,17 @@ $('#login form').addEventListener('submit', async (/** @type {Event} */ e) => {
   const button = $('#login button');
   button.disabled = true;
   try {
-    await ask('logIn', {}, { password: $('#password').value.trim() });
+    await ask('logIn', {}, { name: $('#username').value, password: $('#password').value.trim(), code: $('#login-code').value });
+    $('#second-factor').hidden = true;
+    $('#username').value = '';
     $('#password').value = '';
     await look();
   } catch (failure) {
     login(reason(failure));
-    $('#password').select();
+    $('#second-factor').hidden &&= !(failure instanceof Failure && failure.status === 401);
+    $($('#second-factor').hidden ? '#password' : '#login-code').select();
   } finally {
+    $('#login-code').value = '';
     button.disabled = false;
   }
 });
@@ -238,6 +244,7 @@ $('#logout').addEventListener('click', async () => {
   ['#audit', '#users', '#settings', '#alert-settings', '#backup-settings', '#setup'].forEach((id) => draw($(id), null, () => [])); // a viewer may be next
   login();
 });
+$('#account').addEventListener('click', () => last?.user && showAccount(last.user, changed));
 $('#create').addEventListener('click', () => createVM(changed));
 $('#import').addEventListener('click', () => importVM(changed));
 $('#test-alert').addEventListener('click', () => testAlert(changed));

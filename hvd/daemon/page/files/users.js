@@ -1,10 +1,11 @@
 // The pair's users. A token is shown once, when its user is added: the hosts keep only its hash.
 import { $, el } from './dom.js';
+import { madeWithHost, pending, resetAccount } from './account.js';
 import { ask } from './api.js';
 import { field, form } from './dialog.js';
 import { drawPolled, hint, table } from './parts.js';
 import { polled } from './polled.js';
-import { capital, dayOf, sentence } from './words.js';
+import { capital, dayOf } from './words.js';
 
 const every = 5000; // ms between requests
 
@@ -15,15 +16,21 @@ const every = 5000; // ms between requests
 export function showUsers({ user: me }, look) {
   drawPolled($('#users'), polled('listUsers', {}, every), (/** @type {API.User[] | null} */ users) => [
     el('div', { class: 'title' }, el('h2', {}, 'Users'), el('button', { class: 'main', onclick: () => add(look) }, 'Add user')),
-    users?.length ? table(['Name', 'Role', 'Added', ''], users.map(({ name, role, added }) => [
-      el('b', {}, name), capital(role), added && dayOf(added),
-      el('button', { class: 'quiet danger', 'aria-label': `Remove ${name}`, onclick: () => remove(name, name === me?.name, look) }, 'Remove'),
+    users?.length ? table(['Name', 'Role', 'Added', 'Logs in by', '', ''], users.map((u) => [
+      el('b', {}, u.name), capital(u.role), u.added && dayOf(u.added), logsInBy(u),
+      !u.made_with && el('button', { class: 'quiet', 'aria-label': `Set password of ${u.name}`, onclick: () => resetAccount(u, look) }, 'Set password'),
+      el('button', { class: 'quiet danger', 'aria-label': `Remove ${u.name}`, onclick: () => remove(u.name, u.name === me?.name, look) }, 'Remove'),
     ])) : hint("There are no users. Everybody logs in with the host's password, and the audit log can't tell them apart."),
   ], me?.name);
 }
 
-/** @param {string | undefined} why */
-const pending = (why) => why && sentence(`The other host gets this change later: ${why}`);
+/** @param {API.User} u */
+function logsInBy(u) {
+  if (u.made_with) {
+    return u.made_with === madeWithHost ? "duet login with the host's password" : `duet login of ${u.made_with}`;
+  }
+  return u.has_password ? `Token, or password${u.has_totp ? ' and code' : ''}` : 'Token';
+}
 
 /** @param {Look} look */
 function add(look) {

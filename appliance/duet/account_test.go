@@ -1,0 +1,93 @@
+package main
+
+import (
+	"crypto/tls"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pquerna/otp/totp"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
+	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/hostkey"
+)
+
+// TestOwnPassword follows users.md: a viewer gets a password and a second factor, and loses both.
+func TestOwnPassword(t *testing.T) {
+	p := newPair(t)
+	do := func(in, line, refusal string) {
+		t.Helper()
+		if _, err := duet(t, in, strings.Fields(line)...); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+			t.Fatalf("%s: %v, want %q", line, err, refusal)
+		}
+	}
+	logIn := "login --yes --user monitor " + p.a.front.address + " --name "
+	p.logIn(t, "--name", "admin")
+	do("short", "user password monitor", "at least 8")
+	do("the first one\r\n", "user password monitor", "")
+	do("the first one", logIn+"desk", "")
+	do("", "vm start db", "is a viewer")
+	do("another one", "user password monitor", "is a viewer")
+
+	in, keyboard := io.Pipe()
+	shown, done := &text{}, make(chan error, 1)
+	go func() { done <- run(t.Context(), []string{"user", "totp", "on"}, in, shown, shown) }()
+	io.WriteString(keyboard, "the first one\n")
+	shown.await(t, "Enter this key")
+	key := regexp.MustCompile(`[A-Z2-7]{32}`).FindString(shown.String())
+	io.WriteString(keyboard, must(totp.GenerateCode(key, time.Now()))+"\n")
+	if err := wait(t, done); err != nil {
+		t.Fatal(err)
+	}
+	do("the first one\n"+must(totp.GenerateCode(key, time.Now().Add(30*time.Second))), logIn+"laptop", "")
+	if do("", "logout laptop", ""); len(p.a.users.Logins("monitor")) != 1 {
+		t.Errorf("after the logout: %v", p.a.users.List())
+	}
+
+	do("", "--login admin user totp off monitor", "")
+	do("", "--login desk vm list", "")
+	do("the second one", "--login admin user password monitor --end-logins", "")
+	do("", "--login desk vm list", "token")
+	do("the first one", logIn+"desk", "wrong name or password")
+	do("the second one", logIn+"desk", "")
+	if logins := p.a.users.Logins(api.MadeWithHost); len(logins) != 1 {
+		t.Errorf("logins by the host's password: %v", logins)
+	}
+}
+
+// TestNewHostPasswordNamesLogins also wants that a right password is never tried as a token, which
+// the audit log would record as denied.
+func TestNewHostPasswordNamesLogins(t *testing.T) {
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	users, settings := someUsers(t), &configured{answer: api.Settings{Changed: []string{"password"}}}
+	table := opstest.Table(&host{})
+	ops.RegisterSettings(table, settings.Configure)
+	h := server.Handler(server.Config{Token: "tok", Password: func() string { return "shared" }, Users: users, Operations: table})
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") == "Bearer shared" {
+			t.Errorf("%s has the password as its token", r.URL)
+		}
+		h.ServeHTTP(w, r)
+	}))
+	s.TLS = &tls.Config{Certificates: []tls.Certificate{must(hostkey.Certificate(hostkey.New()))}}
+	s.StartTLS()
+	defer s.Close()
+	for _, name := range []string{"former", "mine"} {
+		must(duet(t, "shared", "login", s.URL, "--yes", "--name", name))
+	}
+	for i, line := range []string{"host set a password", "host set a password --end-logins"} {
+		shown := &text{}
+		err := run(t.Context(), strings.Fields(line), strings.NewReader("another one"), shown, shown)
+		if left := users.Logins(api.MadeWithHost); err != nil || len(left) != 2-i || !strings.Contains(shown.String(), must(loadLogin("former")).User) {
+			t.Errorf("%s: %v, %s; left: %v", line, err, shown, left)
+		}
+	}
+	must(duet(t, "", "vm", "list"))
+}

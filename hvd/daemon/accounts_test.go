@@ -1,0 +1,47 @@
+package daemon
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pquerna/otp/totp"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// TestAccountOnBothHosts has a viewer set a password and a second factor on one host, and use them
+// on the other.
+func TestAccountOnBothHosts(t *testing.T) {
+	const name, password = "vera-with-a-long-name", "her own password"
+	ok := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	a, b := pairOf(t)
+	storeUsers(t, a, []string{name})
+	d := a.startInstance(t)
+	b.startInstance(t)
+	inSession(t, a)
+	inSession(t, b)
+	key, err := a.client(t, name).NewTOTPKey(deadline(t))
+	ok(key, err)
+	code, _ := totp.GenerateCode(key.Secret, time.Now())
+	ok(a.client(t, name).ChangeAccount(deadline(t), api.AccountChange{NewPassword: password, NewTOTP: key.Secret, NewCode: code}))
+	code, _ = totp.GenerateCode(key.Secret, time.Now().Add(30*time.Second))
+	ok(b.client(t, "").OpenUserSession(deadline(t), name, password, code))
+	if _, err := a.client(t, "").OpenUserSession(deadline(t), name, password, code); err == nil || !strings.Contains(err.Error(), "used already") {
+		t.Errorf("the same code on the other host: %v", err)
+	}
+	stored := string(loadUsers(usersPath(b), func(line string) { t.Error(line) }).Accounts())
+	if stored != string(d.users.Accounts()) || strings.Contains(stored, password) {
+		t.Errorf("host b has stored %s", stored)
+	}
+	log := fmt.Sprint(d.audit.List(api.AuditQuery{}))
+	if !strings.Contains(log, "set its second factor") || strings.Contains(log, password) || strings.Contains(log, key.Secret) {
+		t.Errorf("the audit log: %s", log)
+	}
+}
