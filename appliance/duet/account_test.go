@@ -82,7 +82,7 @@ func TestNewHostPasswordNamesLogins(t *testing.T) {
 	for _, name := range []string{"former", "mine"} {
 		must(duet(t, "shared", "login", s.URL, "--yes", "--name", name))
 	}
-	for i, line := range []string{"host set a password", "host set a password --end-logins"} {
+	for i, line := range []string{"host set password", "host set password --end-logins"} {
 		shown := &text{}
 		err := run(t.Context(), strings.Fields(line), strings.NewReader("another one"), shown, shown)
 		if left := users.Logins(api.MadeWithHost); err != nil || len(left) != 2-i || !strings.Contains(shown.String(), must(loadLogin("former")).User) {

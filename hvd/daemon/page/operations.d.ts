@@ -3,11 +3,13 @@ declare namespace API {
   interface Operations {
     acknowledgeAlerts: { params: Record<string, never>; request: Record<string, never>; response: Acknowledged };
     addDisk: { params: { disk: string; name: string }; request: DiskSize; response: Disk };
+    addLogin: { params: Record<string, never>; request: NewLogin; response: User };
     addUser: { params: Record<string, never>; request: User; response: User };
     backUpVM: { params: { name: string }; request: BackupRequest; response: Job };
     beginHostTest: { params: Record<string, never>; request: HostTestRequest; response: HostTest };
     beginNetboot: { params: Record<string, never>; request: NetbootRequest; response: Netboot };
     cancelJob: { params: { id: string }; request: undefined; response: Job };
+    changeAccount: { params: Record<string, never>; request: AccountChange; response: AccountChanged };
     changeDefinition: { params: { name: string }; request: DefinitionPatch; response: Definition };
     changeSettings: { params: { alone?: boolean; dry_run?: boolean; host?: string }; request: HostSettingsPatch; response: Settings };
     checkClock: { params: Record<string, never>; request: undefined; response: Array<Finding> };
@@ -26,6 +28,7 @@ declare namespace API {
     discoverUnits: { params: Record<string, never>; request: VolumeSettings; response: Array<Unit> };
     drainHost: { params: { force?: number }; request: undefined; response: Host };
     endHostTest: { params: Record<string, never>; request: undefined; response: HostTest };
+    endLogin: { params: { name: string }; request: undefined; response: UserRemoved };
     endNetboot: { params: Record<string, never>; request: undefined; response: Netboot };
     exportDisk: { params: { disk: string; name: string }; request: undefined; response: unknown };
     forceStartVM: { params: { name: string }; request: undefined; response: Outcome };
@@ -68,6 +71,7 @@ declare namespace API {
     logIn: { params: Record<string, never>; request: LoginRequest; response: Record<string, never> };
     logOut: { params: Record<string, never>; request: undefined; response: Record<string, never> };
     measureSpeed: { params: { part: string }; request: undefined; response: Finding };
+    newTOTPKey: { params: Record<string, never>; request: undefined; response: TOTPKey };
     openConsole: { params: { name: string }; request: undefined; response: unknown };
     openImport: { params: Record<string, never>; request: undefined; response: unknown };
     openScreen: { params: { name: string }; request: undefined; response: unknown };
@@ -80,6 +84,7 @@ declare namespace API {
     recordVM: { params: { for: string; name: string }; request: undefined; response: unknown };
     removeUser: { params: { name: string }; request: undefined; response: UserRemoved };
     renameVM: { params: { name: string }; request: Rename; response: VM };
+    resetAccount: { params: { name: string }; request: AccountChange; response: AccountChanged };
     restartForSettings: { params: { host?: string }; request: undefined; response: Settings };
     restartHost: { params: { force?: number }; request: undefined; response: Update };
     restoreBackup: { params: Record<string, never>; request: Blob | FormData; response: Backup };
@@ -107,6 +112,8 @@ declare namespace API {
     writeVM: { params: { name: string; replace?: boolean }; request: Blob | FormData; response: Job };
   }
 
+  type AccountChange = { code?: string; new_code?: string; new_password?: string; new_totp?: string; password?: string; remove_totp?: boolean };
+  type AccountChanged = { logins?: Array<string>; pending?: string };
   type Acknowledged = { any: boolean };
   type AddedDelay = { log_ms: number; median_ms: number; p99_ms: number; samples: number; volume_median_ms: number; volume_p99_ms: number };
   type Alert = { fix?: string; host?: string; key: string; reason: string; severity: string; since: string; text: string; until?: string; vm?: string };
@@ -178,7 +185,7 @@ declare namespace API {
   type ImportStep = { error?: string; filled?: Disk; found?: ImportFound; progress?: ImportProgress; read?: ImportRange };
   type Job = { done_bytes: number; ended?: string; host: string; id: string; kind: string; phase?: string; reason?: string; seconds_left?: number; started: string; state: string; target?: string; text?: string; total_bytes: number; vm?: string };
   type LogLine = { at: string; level: number; n: number; program: string; text: string };
-  type LoginRequest = { password: string };
+  type LoginRequest = { code?: string; name?: string; password: string };
   type Machine = { address: string; by: string; mac?: string; percent: number };
   type Move = { at: string; kind: string; to: string };
   type NIC = { mac: string; mtu?: number; vlan?: number };
@@ -186,6 +193,7 @@ declare namespace API {
   type Netboot = { machines?: Array<Machine>; nics?: Array<string>; until?: string };
   type NetbootRequest = { lan?: boolean };
   type NetworkPort = { carrier: boolean; mac: string; name: string; use?: string };
+  type NewLogin = { computer: string };
   type Outage = { from?: string; importance: string; predicate: string; text?: string; to?: string; vms: Array<string> | null };
   type Outcome = { accessed?: string; address?: string; addresses?: Array<string>; boot?: string; booted?: string; booting?: boolean; cd?: string; checkpoints?: Checkpoints; cid?: number; clock_behind_seconds?: number; clock_ns: number; cloud_init?: boolean; cmdline?: string; copy_pending?: boolean; copy_percent?: number; copy_queued?: boolean; copy_seconds_left?: number; counters: Counters; cpu?: string; cpus?: number; disk_work?: DiskWork; disks?: Array<Disk>; echo_ms: number; epoch: number; error?: string; error_reason?: string; failover?: Failover; guest_addresses?: Array<string>; guest_agent?: string; heir?: boolean; hung?: Hang; kernel?: string; lag_ms: number; line?: string; link_ms: number; live: boolean; locator?: string; locator_why?: string; lsn: number; mac?: string; memory_cycle_seconds?: number; memory_mib?: number; name: string; nics?: Array<NIC>; no_freeze?: boolean; not_up_reason?: string; offloads?: boolean; orphaned?: boolean; output: string; owner?: string; owner_lives?: boolean; parked?: boolean; path?: string; position: number; power_button?: string; protected: boolean; protection?: string; record?: GuestRecord; restart_hung?: string; role: string; router?: boolean; router_undecided?: boolean; rtc?: string; runs_on?: string; screen?: boolean; seed?: Seed; silent?: boolean; start?: Start; unprotected?: boolean; up?: boolean; up_address?: string; up_port?: number; up_seconds?: number; usage?: Usage; verified: number; waits?: Wait };
   type PairRequest = { code?: string };
@@ -215,6 +223,7 @@ declare namespace API {
   type Storage = { address?: string; mtu?: number; nic?: string };
   type Syslog = { fingerprint?: string; server?: string };
   type SyslogPatch = { fingerprint?: string | null; server?: string | null } | null;
+  type TOTPKey = { qr: string; secret: string };
   type UPS = { name?: string; password?: string; server?: string; user?: string };
   type UPSPatch = { name?: string | null; password?: string | null; server?: string | null; user?: string | null } | null;
   type Unconfirmed = { fields: Array<string> | null; seconds_left?: number };
@@ -223,7 +232,7 @@ declare namespace API {
   type Update = { again?: boolean; failed?: boolean; last?: string; next?: string; next_id?: string; number: number; phase: string; runs?: string; schedule?: string; slot: string; tries?: number; trouble?: string; version: string; waits?: string };
   type UpdateSchedule = { at?: string; url?: string };
   type Usage = { files: number; goroutines: number; pid: number; resident_bytes: number };
-  type User = { added?: string; name: string; pending?: string; role: string; token?: string };
+  type User = { added?: string; has_password?: boolean; has_totp?: boolean; made_with?: string; name: string; pending?: string; role: string; token?: string };
   type UserRemoved = { pending?: string };
   type VM = { accessed?: string; address?: string; addresses?: Array<string>; boot?: string; booted?: string; booting?: boolean; cd?: string; checkpoints?: Checkpoints; cid?: number; clock_behind_seconds?: number; clock_ns: number; cloud_init?: boolean; cmdline?: string; copy_pending?: boolean; copy_percent?: number; copy_queued?: boolean; copy_seconds_left?: number; counters: Counters; cpu?: string; cpus?: number; disk_work?: DiskWork; disks?: Array<Disk>; echo_ms: number; epoch: number; error?: string; error_reason?: string; failover?: Failover; guest_addresses?: Array<string>; guest_agent?: string; heir?: boolean; hung?: Hang; kernel?: string; lag_ms: number; link_ms: number; live: boolean; locator?: string; locator_why?: string; lsn: number; mac?: string; memory_cycle_seconds?: number; memory_mib?: number; name: string; nics?: Array<NIC>; no_freeze?: boolean; not_up_reason?: string; offloads?: boolean; orphaned?: boolean; output: string; owner?: string; owner_lives?: boolean; parked?: boolean; path?: string; position: number; power_button?: string; protected: boolean; protection?: string; record?: GuestRecord; restart_hung?: string; role: string; router?: boolean; router_undecided?: boolean; rtc?: string; screen?: boolean; seed?: Seed; silent?: boolean; start?: Start; unprotected?: boolean; up?: boolean; up_address?: string; up_port?: number; up_seconds?: number; usage?: Usage; verified: number; waits?: Wait };
   type VMBackup = { consistency: string; damaged?: boolean; disk_bytes: number; encrypted?: boolean; foreign?: boolean; id: string; note?: string; parent?: string; problem?: string; stored_bytes: number; time: string; uuid: string; verified?: string; vm: string };
