@@ -25,15 +25,16 @@ func TestAccountOnBothHosts(t *testing.T) {
 	storeUsers(t, a, []string{name})
 	d := a.startInstance(t)
 	b.startInstance(t)
-	inSession(t, a)
-	inSession(t, b)
-	key, err := a.client(t, name).NewTOTPKey(deadline(t))
+	onA, onB := inSession(t, a), inSession(t, b)
+	vera, err := onA.OpenSession(deadline(t), name)
+	ok(vera, err)
+	key, err := vera.NewTOTPKey(deadline(t))
 	ok(key, err)
 	code, _ := totp.GenerateCode(key.Secret, time.Now())
-	ok(a.client(t, name).ChangeAccount(deadline(t), api.AccountChange{NewPassword: password, NewTOTP: key.Secret, NewCode: code}))
+	ok(vera.ChangeAccount(deadline(t), api.AccountChange{NewPassword: password, NewTOTP: key.Secret, NewCode: code}))
 	code, _ = totp.GenerateCode(key.Secret, time.Now().Add(30*time.Second))
-	ok(b.client(t, "").OpenUserSession(deadline(t), name, password, code))
-	if _, err := a.client(t, "").OpenUserSession(deadline(t), name, password, code); err == nil || !strings.Contains(err.Error(), "used already") {
+	ok(onB.OpenUserSession(deadline(t), name, password, code))
+	if _, err := onA.OpenUserSession(deadline(t), name, password, code); err == nil || !strings.Contains(err.Error(), "used already") {
 		t.Errorf("the same code on the other host: %v", err)
 	}
 	stored := string(loadUsers(usersPath(b), func(line string) { t.Error(line) }).Accounts())

@@ -60,6 +60,7 @@ func TestAccount(t *testing.T) {
 	if _, err := c.users.Add(time.Now(), api.User{Name: "laptop", Role: api.RoleOperator, MadeWith: api.MadeWithHost}); err != nil {
 		t.Fatal(err)
 	}
+	b.open("#/settings")
 	b.openGroup("password")
 	b.fill(object{"password": own, "again": own})
 	b.press("dialog", "Save")
