@@ -52,6 +52,10 @@ func TestCertificateThatBrowsersRefuse(t *testing.T) {
 		{key, x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, "serverAuth"},
 		{key, x509.Certificate{ExtraExtensions: []pkix.Extension{{Id: []int{1, 2, 3}, Critical: true}}}, "1.2.3"},
 		{key, x509.Certificate{}, "<nil>"},
+		{key, x509.Certificate{
+			ExtKeyUsage:     []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+			ExtraExtensions: []pkix.Extension{{Id: []int{1, 3, 6, 1, 4, 1, 311, 21, 10}, Critical: true}},
+		}, "<nil>"},
 		{ecKey(t, elliptic.P384()), x509.Certificate{KeyUsage: x509.KeyUsageDigitalSignature}, "<nil>"},
 	} {
 		cert, private := selfSigned(t, c.key, c.template)
@@ -62,6 +66,18 @@ func TestCertificateThatBrowsersRefuse(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), c.want) || loadErr != nil {
 			t.Errorf("set: %v; loaded: %v; want %s", err, loadErr, c.want)
 		}
+	}
+}
+
+func TestIntermediateThatBrowsersRefuse(t *testing.T) {
+	key := ecKey(t, elliptic.P256())
+	cert, private := selfSigned(t, key, x509.Certificate{})
+	root := &x509.Certificate{Subject: pkix.Name{CommonName: "root"}}
+	middle, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, root, key.Public(), hostkey.New())
+	must(t, err)
+	_, err = checkCertificate(pemOf("CERTIFICATE", cert.Raw)+pemOf("CERTIFICATE", middle)+pemOf("PRIVATE KEY", private), facts.Now)
+	if !strings.Contains(fmt.Sprint(err), "authorities must sign") {
+		t.Errorf("got %v", err)
 	}
 }
 
