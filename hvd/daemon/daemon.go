@@ -32,7 +32,7 @@
 //	/perm/duet/settings.json  see internal/hostset
 //	/perm/duet/host.key       see hvd/hostkey
 //	/perm/duet/token          the same: the API's, if host.json names none
-//	/perm/duet/users.json     see login
+//	/perm/duet/users.json     see login; accounts.json has the passwords and second factors
 //	/perm/duet/events.log     see journal
 //	/perm/duet/alerts.json    see hvd/hostcfg; .alerts-ledger.json: see internal/notify
 //	/perm/duet/proxy.json     see hvd/proxy

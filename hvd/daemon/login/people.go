@@ -96,7 +96,7 @@ func (u *Users) person(name string) (entry, error) {
 	case len(named) == 0:
 		return entry{}, api.Errorf(http.StatusNotFound, "there is no user %.40q; duet user list shows them", name)
 	case len(named) > 1:
-		return entry{}, api.Errorf(http.StatusConflict, "each host has added a user %s: remove it, and add it again", named[0].Name)
+		return entry{}, api.Refusef(http.StatusConflict, api.ReasonExists, "each host has added a user %s: remove it, and add it again", named[0].Name)
 	case u.describe(named[0]).MadeWith != "":
 		return entry{}, api.Errorf(http.StatusBadRequest, "%s is a saved login, which has no password", named[0].Name)
 	}
@@ -156,7 +156,7 @@ func (u *Users) ChangeAccount(r Request, name string, c api.AccountChange, reset
 	return u.changeAccounts(true, func(all accounts) error {
 		a := all[e.key()]
 		if !reset && (a.Password != was.Password || a.TOTP != was.TOTP) {
-			return api.Errorf(http.StatusConflict, "somebody else has just changed this account")
+			return api.Refusef(http.StatusConflict, api.ReasonChangedMeanwhile, "somebody else has just changed this account")
 		}
 		if hash != nil {
 			a.Password = credential{string(hash), a.Password.Version + 1, sessionHash(r.Session)}

@@ -170,6 +170,7 @@ declare namespace API {
   type History = { moves: Array<Move> | null; series: Record<string, Array<number | null>> | null; span: string; step_seconds: number; times: Array<number> | null };
   type Host = { available_bytes?: number; build?: string; code?: string; code_until?: string; drained?: boolean; guests: string; heard?: Array<Heard>; in_memory?: boolean; key: string; kvm: string; locator: string; locator_why?: string; max_cpus?: number; max_cpus_why?: string; name: string; open_files?: number; path?: string; peer?: string; peer_fingerprint?: string; peer_protocol?: number; session?: string; session_reason?: string; session_since?: string; shutting_down?: string; stuck?: string; trouble?: string; trouble_reason?: string; unfit?: string; unfit_reason?: string; ups?: string; ups_reason?: string; usage?: Usage; version: string; volume: string; volume_risk?: string };
   type HostDisk = { doing?: string; error?: string; model?: string; name: string; percent?: number; refused?: string; size_bytes: number };
+  type HostLoad = { available_bytes: number; cpu_percent: number; host: string; memory_bytes: number };
   type HostSettings = { alerts?: AlertSettings; backup?: BackupSettings; bond?: Bond; certificate?: string; certificate_password?: string; direct?: string; management?: string; mtu?: number; name?: string; ntp?: Array<string>; password?: string; peer?: Peer; plain_http?: boolean; proxy?: ProxySettings; stall_limit_ms?: number; static?: Static; storage?: Array<Storage>; syslog?: Syslog; token?: string; update_key?: string; ups?: UPS; vlan?: number; volume?: VolumeSettings };
   type HostSettingsPatch = { alerts?: AlertSettingsPatch | null; backup?: BackupSettingsPatch | null; bond?: BondPatch | null; certificate?: string | null; certificate_password?: string | null; direct?: string | null; management?: string | null; mtu?: number | null; name?: string | null; ntp?: Array<string> | null; password?: string | null; peer?: PeerPatch | null; plain_http?: boolean | null; proxy?: ProxySettingsPatch | null; stall_limit_ms?: number | null; static?: StaticPatch | null; storage?: Array<Storage> | null; syslog?: SyslogPatch | null; token?: string | null; update_key?: string | null; ups?: UPSPatch | null; vlan?: number | null; volume?: VolumeSettingsPatch | null } | null;
   type HostTest = { began?: string; computer?: Record<string, string>; devices?: Array<string>; doing?: string; ended?: string; error?: string; results: Array<Finding> | null; seconds: number };
@@ -219,13 +220,13 @@ declare namespace API {
   type StartDefPatch = { after?: Array<string> | null; delay?: string | null; timeout?: string | null } | null;
   type Static = { address?: string; address6?: string; dns?: Array<string>; gateway?: string; gateway6?: string };
   type StaticPatch = { address?: string | null; address6?: string | null; dns?: Array<string> | null; gateway?: string | null; gateway6?: string | null } | null;
-  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; more?: string; no_alerts?: boolean; partner?: Partner; sentence: string; since?: string; state?: string; user?: User; vms: Array<VMStatus> | null };
+  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; loads?: Array<HostLoad>; more?: string; no_alerts?: boolean; partner?: Partner; sentence: string; since?: string; state?: string; user?: User; vms: Array<VMStatus> | null; volume_bytes?: number; volume_free_bytes?: number };
   type Storage = { address?: string; mtu?: number; nic?: string };
   type Syslog = { fingerprint?: string; server?: string };
   type SyslogPatch = { fingerprint?: string | null; server?: string | null } | null;
   type TOTPKey = { qr: string; secret: string };
-  type UPS = { name?: string; password?: string; server?: string; user?: string };
-  type UPSPatch = { name?: string | null; password?: string | null; server?: string | null; user?: string | null } | null;
+  type UPS = { name?: string; password?: string; server?: string; shutdown_after_minutes?: number; user?: string };
+  type UPSPatch = { name?: string | null; password?: string | null; server?: string | null; shutdown_after_minutes?: number | null; user?: string | null } | null;
   type Unconfirmed = { fields: Array<string> | null; seconds_left?: number };
   type Unit = { error?: string; lun: number; size_bytes?: number; target: string };
   type UnitCheck = { content: string; free_bytes?: number; largest_bytes?: number; ok: boolean; rows: Array<ReportRow> | null; size_bytes?: number; verdict: string };

@@ -93,7 +93,7 @@ func pinned(base *http.Transport, fingerprint string) (*http.Client, error) {
 		case len(want) == 0:
 			return &api.Error{Status: http.StatusConflict, HostKey: has, Line: "confirm the fingerprint of ESXi's certificate: " + has}
 		case sum != [sha256.Size]byte(want):
-			return api.Errorf(http.StatusConflict, "the server's certificate isn't the confirmed one: its fingerprint is %s", has)
+			return api.Refusef(http.StatusConflict, api.ReasonInvalid, "the server's certificate isn't the confirmed one: its fingerprint is %s", has)
 		}
 		return nil
 	}}
