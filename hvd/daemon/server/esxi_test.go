@@ -122,11 +122,11 @@ func TestESXiPatience(t *testing.T) {
 	})
 }
 
-// TestVcsim reads a VM from VMware's own simulator, which is a module of its own in testdata.
+// TestVcsim reads a VM from VMware's own simulator. vcsim.mod keeps govmomi out of go.mod.
 func TestVcsim(t *testing.T) {
 	tier.In(t, "vcsim")
 	mock := esxitest.Start(t) // only for its files: those of vcsim are empty
-	cmd := exec.Command("go", "run", ".", mock.Source.Password)
+	cmd := exec.Command("go", "run", "-modfile=vcsim.mod", ".", mock.Source.Password)
 	cmd.Dir, cmd.Stderr = "testdata/vcsim", os.Stderr
 	in, _ := cmd.StdinPipe()
 	out, _ := cmd.StdoutPipe()
