@@ -130,3 +130,33 @@ func TestUsersOfPair(t *testing.T) {
 	want("b", again, true)
 	want("b", carl, false)
 }
+
+// TestLostHostPassword follows users.md: an operator replaces the host's password, and when nobody
+// can log in, the owner edits one boot disk. The partner must not undo that edit.
+func TestLostHostPassword(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ctx, pair := startHosts(t, pairlab.Config{})
+	check(t, awaitSession(ctx, pair))
+	c := newComputer(ctx, t, pair)
+	try := func(status int, password string, hosts ...string) {
+		t.Helper()
+		for _, host := range hosts {
+			check(t, os.RemoveAll(filepath.Join(c.dir, ".config"))) // a saved login needs no password
+			c.duet(status, "login --yes "+pair.Host(host).IP()+" <<< "+password)
+		}
+	}
+	anna, err := pair.API("a").AddUser(ctx, api.User{Name: "anna", Role: api.RoleOperator})
+	check(t, err)
+	c.duet(0, "host set password <<< set by anna", "DUET_HOST="+pair.Host("a").IP(), "DUET_TOKEN="+anna.Token)
+	try(0, "set by anna", "a", "b")
+
+	file := filepath.Join(filepath.Dir(pair.Host("b").ProgramsLog()), "perm/gokr-pw.txt")
+	check(t, pair.Kill("b"), os.WriteFile(file, []byte("from the disk\n"), 0o600))
+	check(t, pair.Restart(ctx, "b"), awaitSession(ctx, pair))
+	try(0, "from the disk", "b")
+	c.duet(0, "host set password <<< the same again")
+	try(0, "the same again", "a", "b")
+	try(1, "set by anna", "a")
+	try(1, "from the disk", "b")
+}
