@@ -208,3 +208,11 @@ func FuzzRead(f *testing.F) {
 		})
 	})
 }
+
+func TestAccountsAndProxyBelong(t *testing.T) {
+	for _, name := range []string{"duet/users.json", "duet/accounts.json", "duet/proxy.json"} {
+		if !belongs(name) {
+			t.Errorf("a backup lacks %s", name)
+		}
+	}
+}
