@@ -91,3 +91,13 @@ func TestNewHostPasswordNamesLogins(t *testing.T) {
 	}
 	must(duet(t, "", "vm", "list"))
 }
+
+// TestNewUserNeedsPassword wants the next step named, since a name with a token is refused.
+func TestNewUserNeedsPassword(t *testing.T) {
+	newPair(t).logIn(t)
+	shown := &text{}
+	err := run(t.Context(), strings.Fields("user add anna viewer"), strings.NewReader(""), shown, shown)
+	if err != nil || !strings.Contains(shown.String(), "duet user password anna") {
+		t.Errorf("%v, %s", err, shown)
+	}
+}

@@ -282,7 +282,7 @@ func userCommands() []command {
 		{name: "user list", old: "users", short: "List the users and their roles", example: "duet user list", json: true, run: showUsers},
 		{
 			name: "user add", args: "NAME viewer|operator", short: "Add a user, and print its token",
-			long:    "The token is also its password in the web UI. A viewer changes nothing, and sees nothing inside a VM.",
+			long:    "The token also opens the web UI, without a name. A viewer changes nothing, and sees nothing inside a VM.",
 			example: "duet user add anna operator", json: true, run: addUser,
 		},
 		{name: "user remove", args: "USER", short: "Remove a user", example: "duet user remove anna", run: removeUser},

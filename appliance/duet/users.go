@@ -62,7 +62,7 @@ func addUser(ctx context.Context, e env) error {
 	if err != nil {
 		return fmt.Errorf("user %s is on this host only, so remove it and add it again later. The other host: %w", user.Name, err)
 	}
-	e.note("user %s is on %s. Its token, which is also its password in the web UI, isn't shown again", user.Name, where)
+	e.note("user %s is on %s. Its token isn't shown again. To let it log in by name: duet user password %[1]s", user.Name, where)
 	return nil
 }
 
