@@ -31,3 +31,14 @@ func TestLoadAndFoldedChecks(t *testing.T) {
 	b.see("#survey", "reservations")
 	b.clean()
 }
+
+func TestDiagramShowsUPS(t *testing.T) {
+	tier.In(t, "web-ui")
+	c := newClinic()
+	_, b := withAll(t, c)
+	b.logIn()
+	b.see("#diagram .node[data-host=anna]", "OK")
+	c.change(func(f *status.Facts) { f.Host.UPS, f.Host.UPSReason = "rack is overloaded", api.ReasonUPSFault })
+	b.see("#diagram .node[data-host=anna][data-state=warning]", "Host anna")
+	b.see("#diagram .node[data-host=bert]", "OK")
+}

@@ -61,7 +61,7 @@ function wire(c, _, all) {
  * @param {Status} status
  */
 function hostNode(name, status) {
-  const state = worst(componentsOf(status, 'host', name).map((c) => c.state));
+  const state = worst(['host', 'ups'].flatMap((kind) => componentsOf(status, kind, name)).map((c) => c.state));
   const count = (/** @type {'runs_on' | 'copy_on'} */ role) => several(status.vms.filter((vm) => vm[role] === name).length, 'VM');
   return el('a', { class: 'node', href: '#/hosts', 'data-key': name, 'data-kind': 'host', 'data-host': name, 'data-state': state },
     el('b', {}, `Host ${name}`), badge(state),
