@@ -3,7 +3,7 @@
 // this computer's processor instead.
 //
 // Used by image/lab for hosts with the image, and by image/nested for those that run one test. Imports
-// image/lab/transcript and image/progress.
+// hvd/kvm, image/lab/transcript and image/progress.
 //
 // Work-arounds that are always on with TCG, because QEMU's SVM loses interrupts when its threads race (seen with 7.2 and 10.0):
 // each QEMU is pinned to one core, and the host's kernel is told highres=off nohz=off, so that its periodic timer
@@ -28,11 +28,12 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/duet-ft/duet/image/child"
 	"github.com/duet-ft/duet/image/inputs"
 	"github.com/duet-ft/duet/image/lab/transcript"
 	"github.com/duet-ft/duet/image/progress"
-	"golang.org/x/sys/unix"
 )
 
 const (
@@ -212,6 +213,9 @@ func arguments(cfg Config, qmpPath string) ([]string, error) {
 	}
 	if cfg.Kernel != "" {
 		cmdline := strings.TrimSpace(cfg.Cmdline + " " + quirks)
+		if !cfg.KVM && !cfg.CountInstructions { // first, so that the caller's own rate counts
+			cmdline = emulatedTSCRate() + " " + cmdline
+		}
 		if cfg.PreciseTimers {
 			cmdline += " highres=on" // the last one counts
 		}

@@ -129,7 +129,7 @@ func TestArguments(t *testing.T) {
 		t.Errorf("not one processor: %q", args)
 	}
 	for _, want := range []string{
-		"ro highres=off nohz=off no_timer_check",
+		emulatedTSCRate() + " ro highres=off nohz=off no_timer_check",
 		"stream,id=net1,server=off,addr.type=unix,addr.path=/n1",
 		"virtio-net-pci,netdev=net0,mac=52:54:00:00:00:01,romfile=",
 	} {
