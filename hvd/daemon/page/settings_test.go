@@ -26,12 +26,12 @@ const everything = `{
 	"storage": [{"nic": "eth3", "address": "198.51.100.10/24", "mtu": 9000}],
 	"ntp": ["192.0.2.1", "time.example.org"],
 	"syslog": {"server": "192.0.2.9:6514", "fingerprint": "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"},
-	"ups": {"server": "192.0.2.7", "name": "ups", "user": "duet", "password": "hidden-secret-3"},
+	"ups": {"server": "192.0.2.7", "name": "ups", "user": "duet", "password": "hidden-secret-3", "shutdown_after_minutes": 5},
 	"alerts": {"after_minutes": 3, "ca": "a-pem", "webhook": {"url": "https://hooks.example.org/hidden"},
 		"mail": {"server": "smtp.example.org", "security": "tls", "from": "duet@example.org", "to": ["a@example.org", "b@example.org"],
 			"user": "duet", "password": "hidden-secret-4"},
 		"syslog": {"server": "192.0.2.9", "transport": "tcp"}, "heartbeat": {"url": "https://ping.example.org/hidden", "interval_s": 120}},
-	"proxy": {"url": "http://192.0.2.8:3128", "user": "duet", "password": "hidden-proxy", "bypass": ["example.org"]}, "certificate_password": "hidden-pfx",
+	"proxy": {"url": "http://192.0.2.8:3128", "user": "duet", "password": "hidden-proxy", "bypass": ["example.org"]},
 	"password": "hidden-password", "certificate": "hidden-pem", "update_key": "3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
 }`
 
@@ -97,6 +97,7 @@ func TestBinaryFileAndHostNamedDuet(t *testing.T) {
 func TestEverySetting(t *testing.T) {
 	tier.In(t, "web-ui")
 	want, values := parse(t, everything), map[string]string{}
+	want["certificate_password"] = "hidden-pfx" // is sent, but no host stores it
 	typed(values, "", want)
 	for _, path := range append(leaves(reflect.TypeFor[hostcfg.Config](), ""), leaves(reflect.TypeFor[hostcfg.Alerts](), ".alerts")...) {
 		if values[path] == "" {
@@ -188,7 +189,7 @@ func TestChangeSettings(t *testing.T) {
 	saved(`bert {"ups":{"name":"rack"}}`)
 	b.see(`[data-group="ups"]`, "UPS name: rack")
 	b.openGroup("ups")
-	for _, name := range []string{"server", "name", "user"} {
+	for _, name := range []string{"server", "name", "user", "shutdown_after_minutes"} {
 		b.write(`dialog [name="ups.`+name+`"]`, "\b")
 	}
 	saved(`bert {"ups":null}`)
