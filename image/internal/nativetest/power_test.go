@@ -325,8 +325,6 @@ func TestUPSShutdownSendsAlert(t *testing.T) {
 	})
 	_, err := r.API("a").ChangeSettings(r.ctx, patch, api.SettingsChange{})
 	check(t, jsonErr, err)
-	ups.Set("ups", "OL RB")
-	r.upsIs(api.ReasonUPSFault)
 	ups.Set("ups", "OB")
 	r.upsIs(api.ReasonOnBattery)
 	ups.Kill()
@@ -342,4 +340,13 @@ func TestUPSShutdownSendsAlert(t *testing.T) {
 		list, _ := r.API("a").Outages(r.ctx)
 		return slices.ContainsFunc(list, func(o api.Outage) bool { return o.From != nil && o.To != nil && strings.Contains(o.Text, cause) }), list
 	})
+}
+
+func TestWornBattery(t *testing.T) {
+	tier.In(t, "native")
+	t.Parallel()
+	ups := upstest.Start(t, "ups")
+	r := newPowerRig(t, 1, ups, map[string]string{"a": "ups", "b": "ups"})
+	ups.Set("ups", "OL RB")
+	r.upsIs(api.ReasonUPSFault)
 }
