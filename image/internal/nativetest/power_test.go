@@ -314,7 +314,7 @@ func TestUPSOfOneHost(t *testing.T) {
 	}
 }
 
-// TestUPSShutdownSendsAlert has a worn battery, and a NUT server that dies soon after mains.
+// TestUPSShutdownSendsAlert has a NUT server that dies soon after mains.
 func TestUPSShutdownSendsAlert(t *testing.T) {
 	tier.In(t, "native")
 	t.Parallel()
