@@ -21,6 +21,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/disks"
 	"github.com/duet-ft/duet/hvd/daemon/esxitest"
 	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
@@ -152,6 +153,8 @@ func TestCancelZeroingAndCopy(t *testing.T) {
 	succeeds(t, errOf(define.Create(ctx, v, def)))
 	e, err := v.Disk(ctx, "web", "root")
 	succeeds(t, err)
+	stale, err := v.Definition(ctx, "web")
+	succeeds(t, err)
 	var passes atomic.Bool
 	writes := make(chan struct{})
 	h.fault = func(op volume.Op, lba uint64, _ int) volume.Fault {
@@ -172,6 +175,7 @@ func TestCancelZeroingAndCopy(t *testing.T) {
 		d.jobs.Cancel(noWait, j.ID)
 		writes <- struct{}{}
 		wantCancelled(t, v, h.ended(t, c, api.JobFailed)(j, nil))
+		new(disks.Tender).Tend(ctx, d.Jobs, v, volume.Contents{VMs: []volume.Definition{stale}})
 		// The state is on the volume, so it keeps the partner from zeroing as well.
 		if disk := h.ready(t, c, "web", "root"); disk.State != volume.DiskPartial || !strings.Contains(disk.Error, "cancelled") {
 			t.Errorf("after the %s job: %+v", kind, disk)

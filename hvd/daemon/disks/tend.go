@@ -49,7 +49,7 @@ func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.C
 			s.cfg.Report.LogChange("hold "+def.Name, api.OneLine(err.Error()))
 		}
 		for _, k := range def.Disks {
-			if k.State != volume.DiskNew {
+			if k.State != volume.DiskNew || noLongerNew(ctx, v, def.Name, k.Name) {
 				continue
 			}
 			_, err := s.begin(ctx, v, jobs.Spec{Kind: api.JobZero, VM: def.Name, Target: k.Name, Lock: status.Zeroing}, s.zeroNew(k.Name))
@@ -62,6 +62,15 @@ func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.C
 			break // the next one follows
 		}
 	}
+}
+
+// noLongerNew reads a disk's state again. Its job may have ended since the definitions were read,
+// and a needless second one would clear the error of the first.
+func noLongerNew(ctx context.Context, v *volume.Volume, vm, disk string) bool {
+	def, err := v.Definition(ctx, vm)
+	return err == nil && !slices.ContainsFunc(def.Disks, func(k volume.DiskDef) bool {
+		return k.Name == disk && k.State == volume.DiskNew
+	})
 }
 
 // zeroNew is the job that makes a new disk ready.
