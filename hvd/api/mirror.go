@@ -1,0 +1,136 @@
+package api
+
+import "time"
+
+// MirrorState sums up a volume that is mirrored on the hosts' own disks.
+type MirrorState string
+
+// The states of a mirror.
+const (
+	// MirrorMirrored means that both disks hold every acknowledged write.
+	MirrorMirrored MirrorState = "mirrored"
+	// MirrorResyncing means that one disk serves while the other one catches up.
+	MirrorResyncing MirrorState = "resyncing"
+	// MirrorDegraded means that one disk serves, and the other one is missing or has failed.
+	MirrorDegraded MirrorState = "degraded"
+	// MirrorWaiting means that this host has no volume: see Mirror.WaitsFor.
+	MirrorWaiting MirrorState = "waiting"
+	// MirrorConflict means that both disks were used alone, after a forced start.
+	MirrorConflict MirrorState = "conflict"
+)
+
+// MirrorWait is what a mirror that doesn't serve waits for.
+type MirrorWait string
+
+// What a mirror waits for.
+const (
+	// WaitPartnerOrWitness means that this disk may be current, and either could confirm that.
+	WaitPartnerOrWitness MirrorWait = "partner-or-witness"
+	// WaitPartner means that only the partner has the current data, or holds the vote.
+	WaitPartner MirrorWait = "partner"
+	// WaitDisk means that the disk with the current data is missing or has failed.
+	WaitDisk MirrorWait = "disk"
+)
+
+// MirrorDiskState is the state of one host's disk.
+type MirrorDiskState string
+
+// The states of a mirror's disk.
+const (
+	DiskPaired  MirrorDiskState = "paired"  // it was current when the hosts last met
+	DiskSole    MirrorDiskState = "sole"    // it has the only current data
+	DiskBehind  MirrorDiskState = "behind"  // it needs a resync
+	DiskMissing MirrorDiskState = "missing" // the host has no disk of this volume
+	DiskUnknown MirrorDiskState = "unknown" // the host doesn't answer
+)
+
+// Mirror is a mirrored volume, as one host sees it.
+type Mirror struct {
+	State    MirrorState `json:"state"`
+	WaitsFor MirrorWait  `json:"waits_for,omitempty"`
+	// Leader is the host that serves the volume, or empty.
+	Leader string `json:"leader,omitempty"`
+	// Bytes is the volume's size.
+	Bytes     int64 `json:"bytes,omitempty"`
+	BlockSize int   `json:"block_size,omitempty"`
+	// Disks are this host's disk and the partner's, in that order.
+	Disks   []MirrorDisk  `json:"disks"`
+	Witness MirrorWitness `json:"witness"`
+	// Resync and Scrub are set while one runs.
+	Resync *MirrorProgress `json:"resync,omitempty"`
+	Scrub  *MirrorProgress `json:"scrub,omitempty"`
+	// LastScrub is the result of the last complete comparison of both disks.
+	LastScrub *MirrorScrub `json:"last_scrub,omitempty"`
+	// Unreadable are the first ranges of the volume that keep a resync from ending.
+	Unreadable []MirrorRange `json:"unreadable,omitempty"`
+}
+
+// MirrorDisk is one host's half of a mirror.
+type MirrorDisk struct {
+	Host  string          `json:"host"`
+	State MirrorDiskState `json:"state"`
+	// Device is the disk's path on that host, such as /dev/nvme0n1.
+	Device string `json:"device,omitempty"`
+	// Fault says why the disk isn't used: it has failed, or is too slow.
+	Fault string `json:"fault,omitempty"`
+	// Partial says that a resync to this disk is unfinished, so its data is unusable.
+	Partial bool `json:"partial,omitempty"`
+	// Repaired counts the unreadable ranges that were rewritten since the host started.
+	Repaired int64 `json:"repaired,omitempty"`
+}
+
+// MirrorWitness is the third vote of a mirror.
+type MirrorWitness struct {
+	// Address names the witness for people. It is empty if there is none.
+	Address string `json:"address,omitempty"`
+	// OK says that both hosts reach the witness, as far as they answer, and that it can vote.
+	OK bool `json:"ok"`
+	// Fault says why not.
+	Fault string `json:"fault,omitempty"`
+	// Holder is the host that votes instead of a witness. Its death needs a forced start.
+	Holder string `json:"holder,omitempty"`
+}
+
+// MirrorProgress is how far a resync or scrub is.
+type MirrorProgress struct {
+	Bytes     int64 `json:"bytes"`
+	LeftBytes int64 `json:"left_bytes"`
+	// SentBytes is how much of what was compared has differed.
+	SentBytes int64 `json:"sent_bytes"`
+	// LeftSeconds is an estimate; 0 means that there is none yet.
+	LeftSeconds int64 `json:"left_seconds,omitempty"`
+}
+
+// MirrorScrub is the result of a scrub.
+type MirrorScrub struct {
+	At time.Time `json:"at"`
+	// Mismatches are the first ranges in which both disks are readable and differ.
+	Mismatches []MirrorRange `json:"mismatches,omitempty"`
+	// Unreadable are the first ranges that neither disk could read.
+	Unreadable []MirrorRange `json:"unreadable,omitempty"`
+}
+
+// MirrorRange is a part of the volume.
+type MirrorRange struct {
+	// Offset counts bytes from the volume's start. It is negative in the target's own records.
+	Offset int64 `json:"offset"`
+	Bytes  int64 `json:"bytes"`
+	// VM, Disk and DiskOffset say what is stored there, if anything.
+	VM         string `json:"vm,omitempty"`
+	Disk       string `json:"disk,omitempty"`
+	DiskOffset int64  `json:"disk_offset,omitempty"`
+}
+
+// LocalDisk is a disk in a host, as a candidate for a mirror.
+type LocalDisk struct {
+	Host      string `json:"host,omitempty"`
+	Device    string `json:"device"`
+	Model     string `json:"model,omitempty"`
+	Serial    string `json:"serial,omitempty"`
+	Bytes     int64  `json:"bytes"`
+	BlockSize int    `json:"block_size"`
+	// Boot says that the host runs from this disk or keeps /perm on it. It is never erased.
+	Boot bool `json:"boot,omitempty"`
+	// Holds says what is on the disk, such as "a GPT partition table". Empty: it looks blank.
+	Holds string `json:"holds,omitempty"`
+}
