@@ -3,10 +3,10 @@ package volume
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 
+	"github.com/duet-ft/duet/hvd/internal/signature"
 	"github.com/duet-ft/duet/hvd/iscsi"
 )
 
@@ -192,7 +192,7 @@ func foreign(head, tail []byte, blockSize int) string {
 		}
 		return fmt.Sprintf("a GPT with %d partitions that aren't Duet's", n)
 	}
-	if name := fileSystem(head); name != "" {
+	if name := signature.FileSystem(head); name != "" {
 		return name
 	}
 	if head[510] == 0x55 && head[511] == 0xaa {
@@ -211,45 +211,4 @@ func foreign(head, tail []byte, blockSize int) string {
 		return "data at its end"
 	}
 	return "data that isn't Duet's"
-}
-
-// fileSystem recognises what begins a volume by its magic number.
-func fileSystem(head []byte) string {
-	for _, f := range []struct {
-		at    int
-		magic string
-		name  string
-	}{
-		{1080, "\x53\xef", "an ext2, ext3 or ext4 file system"},
-		{0, "XFSB", "an XFS file system"},
-		{65536 + 64, "_BHRfS_M", "a Btrfs file system"},
-		{3, "NTFS    ", "an NTFS file system"},
-		{54, "FAT", "a FAT file system"},
-		{82, "FAT32", "a FAT32 file system"},
-		{3, "EXFAT   ", "an exFAT file system"},
-		{32769, "CD001", "an ISO 9660 file system"},
-		{1024, "\xe2\xe1\xf5\xe0", "an EROFS file system"},
-		{1024, "\x10\x20\xf5\xf2", "an F2FS file system"},
-		{0, "LUKS\xba\xbe", "an encrypted (LUKS) volume"},
-		{512, "LABELONE", "an LVM physical volume"},
-		{4086, "SWAPSPACE2", "swap space"},
-		{0, "QFI\xfb", "a qcow2 image"},
-		{4096, "\xfc\x4e\x2b\xa9", "a member of a Linux RAID"},
-		{0, "\xfc\x4e\x2b\xa9", "a member of a Linux RAID"},
-		{0, "hsqs", "a SquashFS file system"},
-	} {
-		if bytes.HasPrefix(head[f.at:], []byte(f.magic)) {
-			return f.name
-		}
-	}
-	// VMFS (magic at 1 MiB) and old ZFS labels (big or little endian at 128 KiB).
-	if binary.LittleEndian.Uint32(head[1<<20:]) == 0xc001d00d {
-		return "a VMFS datastore"
-	}
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if order.Uint64(head[128<<10:]) == 0x00bab10c {
-			return "a ZFS pool"
-		}
-	}
-	return ""
 }

@@ -1,0 +1,157 @@
+package localdisk
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"reflect"
+
+	"golang.org/x/sys/unix"
+)
+
+// page is an alignment that satisfies O_DIRECT on every disk.
+const page = 4096
+
+// disk is an open block device or file.
+type disk struct {
+	*os.File
+	size int64
+	// Two pools, so that a resync's large transfers don't hold up small ones. They limit the
+	// buffers to 24 MiB. An entry is nil until its first use.
+	small, large pool
+}
+
+type pool struct {
+	size int
+	free chan []byte
+}
+
+func newPool(count, size int) pool {
+	p := pool{size, make(chan []byte, count)}
+	for range count {
+		p.free <- nil
+	}
+	return p
+}
+
+func newDisk(f *os.File, size int64) *disk {
+	return &disk{File: f, size: size, small: newPool(128, 64<<10), large: newPool(16, 1<<20)}
+}
+
+// misalignment is how far b starts behind a page boundary. It is stable: b escapes to the heap,
+// which Go doesn't move.
+func misalignment(b []byte) int { return int(reflect.ValueOf(b).Pointer() % page) }
+
+func aligned(n int) []byte {
+	b := make([]byte, n+page)
+	return b[page-misalignment(b):][:n]
+}
+
+func (d *disk) ReadAt(b []byte, off int64) (int, error) {
+	return d.transfer(b, off, false, d.File.ReadAt)
+}
+
+func (d *disk) WriteAt(b []byte, off int64) (int, error) {
+	return d.transfer(b, off, true, d.File.WriteAt)
+}
+
+func (d *disk) WriteDurably(data []byte, off int64) error {
+	_, err := d.transfer(data, off, true, func(b []byte, off int64) (n int, err error) {
+		err = d.call("write", func(fd int) (err error) {
+			n, err = unix.Pwritev2(fd, [][]byte{b}, off, unix.RWF_DSYNC)
+			return err
+		})
+		if err == nil && n < len(b) {
+			err = io.ErrShortWrite
+		}
+		return max(n, 0), err
+	})
+	return err
+}
+
+// transfer calls do with aligned memory: b itself, or a pooled buffer for each piece of it.
+func (d *disk) transfer(b []byte, off int64, write bool, do func([]byte, int64) (int, error)) (int, error) {
+	if err := d.within(off, int64(len(b))); err != nil || len(b) == 0 {
+		return 0, err
+	}
+	if misalignment(b) == 0 {
+		return do(b, off)
+	}
+	p := d.small
+	if len(b) > p.size {
+		p = d.large
+	}
+	buf := <-p.free
+	if buf == nil {
+		buf = aligned(p.size)
+	}
+	defer func() { p.free <- buf }()
+	for done := 0; done < len(b); done += len(buf) {
+		piece := buf[:min(len(buf), len(b)-done)]
+		if write {
+			copy(piece, b[done:])
+		}
+		n, err := do(piece, off+int64(done))
+		if !write {
+			copy(b[done:], piece[:n])
+		}
+		if err != nil {
+			return done + n, err
+		}
+	}
+	return len(b), nil
+}
+
+// Zero prefers to deallocate. Unlike a discard, both modes guarantee zeros (fallocate(2)).
+func (d *disk) Zero(off, n int64) error {
+	if err := d.within(off, n); err != nil || n == 0 {
+		return err
+	}
+	for _, mode := range []uint32{unix.FALLOC_FL_PUNCH_HOLE, unix.FALLOC_FL_ZERO_RANGE} {
+		err := d.call("zero", func(fd int) error {
+			return unix.Fallocate(fd, mode|unix.FALLOC_FL_KEEP_SIZE, off, n)
+		})
+		if err == nil {
+			return nil
+		}
+	}
+	// A disk that rejects the command may report any error. One that has failed fails here too.
+	return d.writeZeros(off, n)
+}
+
+func (d *disk) writeZeros(off, n int64) error {
+	zeros := aligned(int(min(n, 1<<20)))
+	for end := off + n; off < end; off += int64(len(zeros)) {
+		if _, err := d.WriteAt(zeros[:min(int64(len(zeros)), end-off)], off); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *disk) Flush() error { return d.call("flush", unix.Fdatasync) }
+
+func (d *disk) within(off, n int64) error {
+	if off < 0 || n < 0 || n > d.size-off {
+		return fmt.Errorf("%s has %d bytes, and no %d at offset %d", d.Name(), d.size, n, off)
+	}
+	return nil
+}
+
+// call runs a system call while Close can't give the descriptor to another file.
+func (d *disk) call(op string, f func(fd int) error) error {
+	raw, err := d.SyscallConn()
+	if err != nil {
+		return err
+	}
+	closed := raw.Control(func(fd uintptr) {
+		for err = unix.EINTR; err == unix.EINTR; {
+			err = f(int(fd))
+		}
+	})
+	if err = errors.Join(closed, err); err != nil {
+		return &os.PathError{Op: op, Path: d.Name(), Err: err}
+	}
+	return nil
+}

@@ -1,0 +1,189 @@
+package localdisk
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/internal/signature"
+)
+
+// Unreadable is api.LocalDisk.Holds for a disk that fails or doesn't answer.
+const Unreadable = "data that can't be read"
+
+// Host is this computer's writable whole disks.
+type Host struct {
+	root string // in tests: the directory with sys, proc and dev
+}
+
+// List implements [Disks]. It waits at most two seconds for a disk that hangs, and only once.
+func (h Host) List() ([]api.LocalDisk, error) {
+	list, err := h.scan()
+	started := make([]*probe, len(list))
+	for i, d := range list {
+		started[i] = h.probe(d)
+	}
+	for i, p := range started {
+		select {
+		case <-p.done:
+		case <-time.After(time.Until(p.at.Add(2 * time.Second))):
+		}
+		list[i].Holds = Unreadable
+		if p.finished() {
+			list[i].Serial, list[i].Holds = p.serial, p.holds
+		}
+	}
+	return list, err
+}
+
+// Open implements [Disks]. O_EXCL also fails if a partition is mounted or used for swap.
+func (h Host) Open(device string) (Disk, error) {
+	d, err := open(h.scan, device, unix.O_DIRECT|unix.O_EXCL)
+	if err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+// scan lists the disks without sending them a command.
+func (h Host) scan() (list []api.LocalDisk, err error) {
+	mounts, err := os.ReadFile(h.root + "/proc/self/mountinfo")
+	if err != nil {
+		return nil, err
+	}
+	entries, err := os.ReadDir(h.root + "/sys/block")
+	for _, e := range entries {
+		dir := h.root + "/sys/block/" + e.Name()
+		sectors, _ := strconv.ParseInt(read(dir, "size"), 10, 64) // always of 512 bytes
+		blockSize, _ := strconv.Atoi(read(dir, "queue/logical_block_size"))
+		// Only hardware has "device". The loop device of a network boot doesn't.
+		if _, err := os.Stat(dir + "/device"); err != nil || sectors == 0 || blockSize == 0 ||
+			strings.HasPrefix(e.Name(), "sr") || read(dir, "ro") == "1" || read(dir, "hidden") == "1" {
+			continue
+		}
+		model := strings.Fields(read(dir, "device/vendor") + " " + read(dir, "device/model"))
+		model = slices.DeleteFunc(model, func(s string) bool { return strings.HasPrefix(s, "0x") })
+		list = append(list, api.LocalDisk{
+			Device: h.root + "/dev/" + strings.ReplaceAll(e.Name(), "!", "/"), Model: strings.Join(model, " "),
+			Bytes: sectors * 512, BlockSize: blockSize, Boot: mounted(dir, string(mounts)),
+		})
+	}
+	return list, err
+}
+
+// mounted says whether a disk, a partition of it or a device on top of them is mounted. The root
+// file system is found by its number, as its source is "/dev/root"; Btrfs only by its source.
+func mounted(dir, mountinfo string) bool {
+	number := read(dir, "dev")
+	for line := range strings.Lines(mountinfo) {
+		f := strings.Fields(line)
+		if len(f) > 2 && f[2] == number || slices.Contains(f, "/dev/"+filepath.Base(dir)) {
+			return true
+		}
+	}
+	above, _ := filepath.Glob(dir + "/holders/*")
+	partitions, _ := filepath.Glob(dir + "/" + filepath.Base(dir) + "*")
+	return slices.ContainsFunc(append(above, partitions...), func(d string) bool { return mounted(d, mountinfo) })
+}
+
+// read returns the printable text of a file in sysfs, or "".
+func read(dir, name string) string {
+	b, _ := os.ReadFile(filepath.Join(dir, name))
+	if name == "device/vpd_pg80" { // a SCSI page, with a header
+		b = b[min(4, len(b)):]
+	}
+	return strings.TrimSpace(string(slices.DeleteFunc(b, func(c byte) bool { return c < ' ' || c > '~' })))
+}
+
+// probe is what only the disk itself can say, so that asking may hang.
+type probe struct {
+	at            time.Time
+	version       string // changes when the disk is written to or replaced
+	done          chan struct{}
+	serial, holds string
+}
+
+func (p *probe) finished() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// probes has the latest probe of each device.
+var probes = struct {
+	sync.Mutex
+	of map[string]*probe
+}{of: map[string]*probe{}}
+
+// probe starts to read a disk, unless that is under way or a recent result still holds.
+func (h Host) probe(d api.LocalDisk) *probe {
+	dir := h.root + "/sys/block/" + strings.ReplaceAll(strings.TrimPrefix(d.Device, h.root+"/dev/"), "/", "!")
+	version := ""
+	if stat := strings.Fields(read(dir, "stat")); len(stat) > 11 && read(dir, "queue/iostats") == "1" {
+		version = fmt.Sprintln(read(dir, "diskseq"), d.Bytes, stat[4], stat[11]) // writes, discards
+	}
+	probes.Lock()
+	defer probes.Unlock()
+	p := probes.of[d.Device]
+	if p != nil && (!p.finished() ||
+		version != "" && p.version == version && p.holds != Unreadable && time.Since(p.at) < time.Minute) {
+		return p
+	}
+	p = &probe{at: time.Now(), version: version, done: make(chan struct{})}
+	probes.of[d.Device] = p
+	go func() {
+		defer close(p.done)
+		p.serial = cmp.Or(read(dir, "device/serial"), read(dir, "device/vpd_pg80"), read(dir, "serial"))
+		p.holds = holds(d, unix.O_DIRECT)
+	}()
+	return p
+}
+
+func holds(d api.LocalDisk, flags int) string {
+	f, err := os.OpenFile(d.Device, os.O_RDONLY|flags, 0)
+	if err != nil {
+		return Unreadable
+	}
+	defer f.Close()
+	name, err := signature.Holds(newDisk(f, d.Bytes), d.Bytes)
+	if err != nil {
+		return Unreadable
+	}
+	return name
+}
+
+// open opens a device if scan lists it and it isn't the boot disk.
+func open(scan func() ([]api.LocalDisk, error), device string, flags int) (*disk, error) {
+	list, err := scan()
+	i := slices.IndexFunc(list, func(d api.LocalDisk) bool { return d.Device == device })
+	switch {
+	case err != nil:
+		return nil, err
+	case i < 0:
+		return nil, fmt.Errorf("this host has no disk %.200q", device)
+	case list[i].Boot:
+		return nil, fmt.Errorf("%s is the boot disk, which is never erased", device)
+	}
+	f, err := os.OpenFile(device, os.O_RDWR|flags, 0)
+	if errors.Is(err, unix.EBUSY) {
+		return nil, inUse(device)
+	} else if err != nil {
+		return nil, err
+	}
+	return newDisk(f, list[i].Bytes), nil
+}
+
+func inUse(device string) error { return fmt.Errorf("%s is in use", device) }
