@@ -86,6 +86,8 @@ type Host struct {
 	UPSReason Reason `json:"ups_reason,omitempty"`
 	// VolumeRisk names a setting of the target that can lose acknowledged writes, one line.
 	VolumeRisk string `json:"volume_risk,omitempty"`
+	// OnMirror says that its volume is the mirror on the hosts' own disks.
+	OnMirror bool `json:"on_mirror,omitempty"`
 	// InMemory says that all that the host keeps is gone with its next start, such as its name and its partner.
 	InMemory bool `json:"in_memory,omitempty"`
 

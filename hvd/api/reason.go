@@ -257,3 +257,30 @@ const (
 	ReasonHostKeyChanged    Reason = "host-key-changed"   // the server's key isn't in backup.host_key; the error's host_key is the new one
 	ReasonKeyNeeded         Reason = "key-needed"         // the backup is encrypted, and the key is missing or wrong
 )
+
+// What events and components tell of a mirrored volume.
+const (
+	ReasonMirrored         Reason = "mirrored"          // both disks hold the volume
+	ReasonMirrorResyncing  Reason = "mirror-resyncing"  // one disk catches up with the other
+	ReasonMirrorDegraded   Reason = "mirror-degraded"   // only one disk holds the volume
+	ReasonMirrorWaiting    Reason = "mirror-waiting"    // the volume waits for a host, a disk or the witness
+	ReasonMirrorConflict   Reason = "mirror-conflict"   // both disks were used alone
+	ReasonMirrorForced     Reason = "mirror-forced"     // a user started the volume without a vote
+	ReasonMirrorDiskFailed Reason = "mirror-disk-fault" // a host's disk is missing, has failed or is too slow
+	ReasonMirrorRepaired   Reason = "mirror-repaired"   // unreadable blocks were rewritten from the other disk
+	ReasonMirrorUnreadable Reason = "mirror-unreadable" // a part of the volume has no readable copy
+	ReasonScrubMismatch    Reason = "scrub-mismatch"    // the last scrub found that the disks differ
+	ReasonScrubClean       Reason = "scrub-clean"       // a scrub found both disks equal
+	ReasonWitnessDown      Reason = "witness-down"      // the witness can't vote
+	ReasonWitnessUp        Reason = "witness-up"        // the witness can vote
+	ReasonNoWitness        Reason = "no-witness"        // the mirror has no witness
+)
+
+// Why a request about a mirrored volume is refused.
+const (
+	ReasonHoldsData        Reason = "holds-data"         // the disk or LUN isn't blank; repeat with erase
+	ReasonWitnessHoldsData Reason = "witness-holds-data" // the witness's LUN isn't blank; repeat with erase
+	ReasonBootDisk         Reason = "boot-disk"          // the host runs from that disk
+	ReasonNoMirror         Reason = "no-mirror"          // the pair has no mirror
+	ReasonOnlyCopy         Reason = "only-copy"          // running VMs need this host's disk
+)

@@ -21,6 +21,7 @@ declare namespace API {
     cloneVM: { params: { name: string }; request: CloneRequest; response: Job };
     confirmSettings: { params: { host?: string }; request: undefined; response: Settings };
     copyDisk: { params: { disk: string; name: string }; request: DiskName; response: Disk };
+    createMirror: { params: Record<string, never>; request: MirrorSetup; response: Mirror };
     createVM: { params: Record<string, never>; request: Definition; response: VM };
     deleteDisk: { params: { disk: string; name: string }; request: undefined; response: Record<string, never> };
     deleteSnapshot: { params: { name: string; snapshot: string }; request: undefined; response: Record<string, never> };
@@ -31,6 +32,7 @@ declare namespace API {
     endLogin: { params: { name: string }; request: undefined; response: UserRemoved };
     endNetboot: { params: Record<string, never>; request: undefined; response: Netboot };
     exportDisk: { params: { disk: string; name: string }; request: undefined; response: unknown };
+    forceMirror: { params: Record<string, never>; request: MirrorForce; response: Mirror };
     forceStartVM: { params: { name: string }; request: undefined; response: Outcome };
     formatUnit: { params: Record<string, never>; request: VolumeSettings; response: UnitCheck };
     getBackup: { params: Record<string, never>; request: undefined; response: unknown };
@@ -62,6 +64,7 @@ declare namespace API {
     listEvents: { params: { pair?: boolean; since?: string; vm?: string }; request: undefined; response: Array<Event> };
     listHostDisks: { params: Record<string, never>; request: undefined; response: Array<HostDisk> };
     listJobs: { params: Record<string, never>; request: undefined; response: Array<Job> };
+    listLocalDisks: { params: Record<string, never>; request: undefined; response: Array<LocalDisk> };
     listOutages: { params: Record<string, never>; request: undefined; response: Array<Outage> };
     listPanics: { params: Record<string, never>; request: undefined; response: Array<Panic> };
     listSnapshots: { params: { name: string }; request: undefined; response: Array<Snapshot> };
@@ -71,6 +74,7 @@ declare namespace API {
     logIn: { params: Record<string, never>; request: LoginRequest; response: Record<string, never> };
     logOut: { params: Record<string, never>; request: undefined; response: Record<string, never> };
     measureSpeed: { params: { part: string }; request: undefined; response: Finding };
+    moveVolume: { params: Record<string, never>; request: VolumeMove; response: Job };
     newTOTPKey: { params: Record<string, never>; request: undefined; response: TOTPKey };
     openConsole: { params: { name: string }; request: undefined; response: unknown };
     openImport: { params: Record<string, never>; request: undefined; response: unknown };
@@ -84,6 +88,7 @@ declare namespace API {
     recordVM: { params: { for: string; name: string }; request: undefined; response: unknown };
     removeUser: { params: { name: string }; request: undefined; response: UserRemoved };
     renameVM: { params: { name: string }; request: Rename; response: VM };
+    replaceMirrorDisk: { params: { host?: string }; request: MirrorChoice; response: Mirror };
     resetAccount: { params: { name: string }; request: AccountChange; response: AccountChanged };
     restartForSettings: { params: { host?: string }; request: undefined; response: Settings };
     restartHost: { params: { force?: number }; request: undefined; response: Update };
@@ -93,7 +98,9 @@ declare namespace API {
     resumeImport: { params: { disk: string; from: number; name: string }; request: Blob | FormData; response: Disk };
     rollBack: { params: { name: string; snapshot: string }; request: undefined; response: Job };
     scheduleUpdates: { params: Record<string, never>; request: UpdateSchedule; response: Update };
+    scrubMirror: { params: Record<string, never>; request: undefined; response: Mirror };
     sendUpdate: { params: { again?: number }; request: Blob | FormData; response: Update };
+    setWitness: { params: Record<string, never>; request: MirrorWitnessChange; response: Mirror };
     shutDownHost: { params: { host?: string }; request: ShutdownRequest; response: Shutdown };
     shutDownPair: { params: Record<string, never>; request: ShutdownRequest; response: Shutdown };
     shutDownVM: { params: { name: string }; request: undefined; response: Outcome };
@@ -168,7 +175,7 @@ declare namespace API {
   type Hang = { restart_seconds?: number; since: string };
   type Heard = { name: string; nic: string; shows?: boolean };
   type History = { moves: Array<Move> | null; series: Record<string, Array<number | null>> | null; span: string; step_seconds: number; times: Array<number> | null };
-  type Host = { available_bytes?: number; build?: string; code?: string; code_until?: string; drained?: boolean; guests: string; heard?: Array<Heard>; in_memory?: boolean; key: string; kvm: string; locator: string; locator_why?: string; max_cpus?: number; max_cpus_why?: string; name: string; open_files?: number; path?: string; peer?: string; peer_fingerprint?: string; peer_protocol?: number; session?: string; session_reason?: string; session_since?: string; shutting_down?: string; stuck?: string; trouble?: string; trouble_reason?: string; unfit?: string; unfit_reason?: string; ups?: string; ups_reason?: string; usage?: Usage; version: string; volume: string; volume_risk?: string };
+  type Host = { available_bytes?: number; build?: string; code?: string; code_until?: string; drained?: boolean; guests: string; heard?: Array<Heard>; in_memory?: boolean; key: string; kvm: string; locator: string; locator_why?: string; max_cpus?: number; max_cpus_why?: string; name: string; on_mirror?: boolean; open_files?: number; path?: string; peer?: string; peer_fingerprint?: string; peer_protocol?: number; session?: string; session_reason?: string; session_since?: string; shutting_down?: string; stuck?: string; trouble?: string; trouble_reason?: string; unfit?: string; unfit_reason?: string; ups?: string; ups_reason?: string; usage?: Usage; version: string; volume: string; volume_risk?: string };
   type HostDisk = { doing?: string; error?: string; model?: string; name: string; percent?: number; refused?: string; size_bytes: number };
   type HostLoad = { available_bytes: number; cpu_percent: number; host: string; memory_bytes: number };
   type HostSettings = { alerts?: AlertSettings; backup?: BackupSettings; bond?: Bond; certificate?: string; certificate_password?: string; direct?: string; management?: string; mtu?: number; name?: string; ntp?: Array<string>; password?: string; peer?: Peer; plain_http?: boolean; proxy?: ProxySettings; stall_limit_ms?: number; static?: Static; storage?: Array<Storage>; syslog?: Syslog; token?: string; update_key?: string; ups?: UPS; vlan?: number; volume?: VolumeSettings };
@@ -185,9 +192,20 @@ declare namespace API {
   type ImportRequest = { cd?: boolean; create?: ImportOptions; disks?: Array<string>; files?: Array<ImportFile>; url?: string; vm?: string };
   type ImportStep = { error?: string; filled?: Disk; found?: ImportFound; progress?: ImportProgress; read?: ImportRange };
   type Job = { done_bytes: number; ended?: string; host: string; id: string; kind: string; phase?: string; reason?: string; seconds_left?: number; started: string; state: string; target?: string; text?: string; total_bytes: number; vm?: string };
+  type LocalDisk = { block_size: number; boot?: boolean; bytes: number; device: string; holds?: string; host?: string; model?: string; serial?: string };
   type LogLine = { at: string; level: number; n: number; program: string; text: string };
   type LoginRequest = { code?: string; name?: string; password: string };
   type Machine = { address: string; by: string; mac?: string; percent: number };
+  type Mirror = { block_size?: number; bytes?: number; disks: Array<MirrorDisk> | null; last_scrub?: MirrorScrub; leader?: string; resync?: MirrorProgress; scrub?: MirrorProgress; state: string; unreadable?: Array<MirrorRange>; waits_for?: string; witness: MirrorWitness };
+  type MirrorChoice = { device: string; erase?: boolean; host?: string };
+  type MirrorDisk = { device?: string; fault?: string; host: string; partial?: boolean; repaired?: number; state: string };
+  type MirrorForce = { off: string };
+  type MirrorProgress = { bytes: number; left_bytes: number; left_seconds?: number; sent_bytes: number };
+  type MirrorRange = { bytes: number; disk?: string; disk_offset?: number; offset: number; vm?: string };
+  type MirrorScrub = { at: string; mismatches?: Array<MirrorRange>; unreadable?: Array<MirrorRange> };
+  type MirrorSetup = { disks: Array<MirrorChoice> | null; erase_witness?: boolean; witness?: WitnessSettings };
+  type MirrorWitness = { address?: string; fault?: string; holder?: string; ok: boolean };
+  type MirrorWitnessChange = { erase?: boolean; witness?: WitnessSettings };
   type Move = { at: string; kind: string; to: string };
   type NIC = { mac: string; mtu?: number; vlan?: number };
   type NICDef = { mac?: string; mtu?: number; vlan?: number };
@@ -220,7 +238,7 @@ declare namespace API {
   type StartDefPatch = { after?: Array<string> | null; delay?: string | null; timeout?: string | null } | null;
   type Static = { address?: string; address6?: string; dns?: Array<string>; gateway?: string; gateway6?: string };
   type StaticPatch = { address?: string | null; address6?: string | null; dns?: Array<string> | null; gateway?: string | null; gateway6?: string | null } | null;
-  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; loads?: Array<HostLoad>; more?: string; no_alerts?: boolean; partner?: Partner; sentence: string; since?: string; state?: string; user?: User; vms: Array<VMStatus> | null; volume_bytes?: number; volume_free_bytes?: number };
+  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; loads?: Array<HostLoad>; mirror?: Mirror; more?: string; no_alerts?: boolean; partner?: Partner; sentence: string; since?: string; state?: string; user?: User; vms: Array<VMStatus> | null; volume_bytes?: number; volume_free_bytes?: number };
   type Storage = { address?: string; mtu?: number; nic?: string };
   type Syslog = { fingerprint?: string; server?: string };
   type SyslogPatch = { fingerprint?: string | null; server?: string | null } | null;
@@ -240,8 +258,10 @@ declare namespace API {
   type VMBackups = { backups: Array<VMBackup> | null; destination?: string; next?: string; unusable?: Array<VMBackup> };
   type VMStatus = { accessed?: string; address?: string; addresses?: Array<string>; boot?: string; booted?: string; booting?: boolean; can?: Array<string>; cd?: string; checkpoints?: Checkpoints; cid?: number; clock_behind_seconds?: number; clock_ns: number; cloud_init?: boolean; cmdline?: string; condition: string; copy_lag_ms?: number; copy_on?: string; copy_pending?: boolean; copy_percent?: number; copy_queued?: boolean; copy_seconds_left?: number; counters: Counters; cpu?: string; cpus?: number; disk_work?: DiskWork; disks?: Array<Disk>; echo_ms: number; epoch: number; error?: string; error_reason?: string; failover?: Failover; fix?: string; grade: string; guest_addresses?: Array<string>; guest_agent?: string; heir?: boolean; hung?: Hang; kernel?: string; label?: string; lag_ms: number; last_backup?: string; line: string; link_ms: number; live: boolean; locator?: string; locator_why?: string; lsn: number; mac?: string; memory_cycle_seconds?: number; memory_mib?: number; name: string; nics?: Array<NIC>; no_freeze?: boolean; not_up_reason?: string; offloads?: boolean; orphaned?: boolean; output: string; owner?: string; owner_lives?: boolean; parked?: boolean; path?: string; position: number; power_button?: string; protected: boolean; protection?: string; reason?: string; record?: GuestRecord; restart_hung?: string; role: string; router?: boolean; router_undecided?: boolean; rtc?: string; runs_on?: string; screen?: boolean; seed?: Seed; silent?: boolean; since?: string; start?: Start; state?: string; unprotected?: boolean; up?: boolean; up_address?: string; up_port?: number; up_seconds?: number; usage?: Usage; verified: number; waits?: Wait };
   type VerifyRequest = { backup?: string; vm?: string };
+  type VolumeMove = { erase?: boolean; to?: VolumeSettings };
   type VolumeSettings = { digests?: boolean; lun?: number; portal?: string; portal2?: string; secret?: string; target?: string; target_secret?: string; target_user?: string; user?: string };
   type VolumeSettingsPatch = { digests?: boolean | null; lun?: number | null; portal?: string | null; portal2?: string | null; secret?: string | null; target?: string | null; target_secret?: string | null; target_user?: string | null; user?: string | null } | null;
   type Wait = { for?: string; port?: number; reason: string; seconds?: number };
   type Way = { away_ms: number; executed_ms: number; guest_ms: number; log_ms: number; out_ms: number; volume_ms: number };
+  type WitnessSettings = { address?: string; code?: string; lun?: VolumeSettings };
 }

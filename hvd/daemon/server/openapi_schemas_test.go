@@ -29,13 +29,15 @@ const moduleRoot = "../../.."
 
 // schemaNames are for types whose Go name says too little without their package.
 var schemaNames = map[reflect.Type]string{
-	reflect.TypeFor[nocloud.Config](): "CloudInit",
-	reflect.TypeFor[volume.Start]():   "StartDef",
-	reflect.TypeFor[hostcfg.Volume](): "VolumeSettings",
-	reflect.TypeFor[hostcfg.Alerts](): "AlertSettings",
-	reflect.TypeFor[hostcfg.Backup](): "BackupSettings",
-	reflect.TypeFor[proxy.Settings](): "ProxySettings",
-	reflect.TypeFor[apiError]():       "Error",
+	reflect.TypeFor[nocloud.Config]():  "CloudInit",
+	reflect.TypeFor[volume.Start]():    "StartDef",
+	reflect.TypeFor[hostcfg.Volume]():  "VolumeSettings",
+	reflect.TypeFor[hostcfg.Alerts]():  "AlertSettings",
+	reflect.TypeFor[hostcfg.Backup]():  "BackupSettings",
+	reflect.TypeFor[hostcfg.Mirror]():  "MirrorSettings",
+	reflect.TypeFor[hostcfg.Witness](): "WitnessSettings",
+	reflect.TypeFor[proxy.Settings]():  "ProxySettings",
+	reflect.TypeFor[apiError]():        "Error",
 }
 
 // schemas derives JSON schemas from Go types, with their comments as descriptions.

@@ -1,0 +1,98 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/duet-ft/duet/hvd/hostcfg"
+)
+
+// MirrorSetup makes a mirror of one disk in each host.
+type MirrorSetup struct {
+	// Disks names one disk in each host of the pair.
+	Disks []MirrorChoice `json:"disks"`
+	// Witness casts the third vote; nil means none.
+	Witness *hostcfg.Witness `json:"witness,omitempty"`
+	// EraseWitness allows a LUN that holds data as the witness. That data is lost.
+	EraseWitness bool `json:"erase_witness,omitempty"`
+}
+
+// MirrorChoice is a disk for a mirror.
+type MirrorChoice struct {
+	// Host is the name of the disk's host. Only a new mirror needs it.
+	Host   string `json:"host,omitempty" example:"\"a\""`
+	Device string `json:"device" example:"\"/dev/nvme0n1\""`
+	// Erase allows a disk that holds data. That data is lost.
+	Erase bool `json:"erase,omitempty"`
+}
+
+// MirrorWitnessChange gives a mirror another witness, or none.
+type MirrorWitnessChange struct {
+	// Witness is the new one; nil removes the witness.
+	Witness *hostcfg.Witness `json:"witness,omitempty"`
+	// Erase allows a LUN that holds data. That data is lost.
+	Erase bool `json:"erase,omitempty"`
+}
+
+// MirrorForce starts a mirror from the disk of the host that is asked, without a vote.
+type MirrorForce struct {
+	// Off names the other host, to confirm that it is powered off.
+	Off string `json:"off" example:"\"b\""`
+}
+
+// VolumeMove copies the volume between an iSCSI target and the mirror.
+type VolumeMove struct {
+	// To is the LUN to move to; nil means the mirror.
+	To *hostcfg.Volume `json:"to,omitempty"`
+	// Erase allows a destination that holds data. That data is lost.
+	Erase bool `json:"erase,omitempty"`
+}
+
+// The kinds of components of a mirror.
+const (
+	ComponentMirror  = "mirror"  // whether the volume has two copies or, with the name "scrub", whether they are equal
+	ComponentDisk    = "disk"    // a host's disk of the mirror
+	ComponentWitness = "witness" // the mirror's third vote
+)
+
+// JobMove is the Job.Kind of a VolumeMove.
+const JobMove = "move"
+
+// LocalDisks lists the disks of both hosts, or of this one if the partner doesn't answer.
+func (c *Client) LocalDisks(ctx context.Context) (list []LocalDisk, err error) {
+	return list, c.call(ctx, http.MethodGet, "/v1/volume/disks", nil, &list)
+}
+
+// CreateMirror sets a mirror up on both hosts. It becomes the volume of a pair that has none.
+func (c *Client) CreateMirror(ctx context.Context, s MirrorSetup) (Mirror, error) {
+	return post[Mirror](ctx, c, "/v1/volume/mirror", s)
+}
+
+// SetWitness sets, changes or removes the mirror's witness.
+func (c *Client) SetWitness(ctx context.Context, w MirrorWitnessChange) (Mirror, error) {
+	return post[Mirror](ctx, c, "/v1/volume/mirror/witness", w)
+}
+
+// ReplaceMirrorDisk gives a host another disk, or erases its present one, and starts a resync. An
+// empty disk.Host means the host that is asked.
+func (c *Client) ReplaceMirrorDisk(ctx context.Context, disk MirrorChoice) (Mirror, error) {
+	return post[Mirror](ctx, c, "/v1/volume/mirror/disk?host="+url.QueryEscape(disk.Host), disk)
+}
+
+// ForceMirror serves the volume from the disk of the host that is asked. off names the other host,
+// which must be powered off. What only that host has written is lost.
+func (c *Client) ForceMirror(ctx context.Context, off string) (Mirror, error) {
+	return post[Mirror](ctx, c, "/v1/volume/mirror/force", MirrorForce{Off: off})
+}
+
+// ScrubMirror starts a comparison of both disks. Status.Mirror shows its progress and result.
+func (c *Client) ScrubMirror(ctx context.Context) (m Mirror, err error) {
+	return m, c.call(ctx, http.MethodPost, "/v1/volume/mirror/scrub", nil, &m)
+}
+
+// MoveVolume starts a job that copies the volume, and then has both hosts use the copy. All VMs
+// must be off.
+func (c *Client) MoveVolume(ctx context.Context, m VolumeMove) (Job, error) {
+	return post[Job](ctx, c, "/v1/volume/move", m)
+}

@@ -1,0 +1,36 @@
+package ops
+
+import "github.com/duet-ft/duet/hvd/api"
+
+// The volume that is mirrored on the hosts' own disks.
+var (
+	ListLocalDisks = declare[func(ctx) ([]api.LocalDisk, error)]("hosts", Op{
+		ID: "listLocalDisks", Route: "GET /v1/volume/disks", Role: operator, Audit: Unrecorded, Limit: changeLimit,
+		Text: "both hosts' local disks",
+	})
+	CreateMirror = declare[func(ctx, api.MirrorSetup) (api.Mirror, error)]("hosts", Op{
+		ID: "createMirror", Route: "POST /v1/volume/mirror", Role: operator, Audit: "create a mirror",
+		Text: "mirrors a disk of each host. It becomes the volume if the pair has none",
+	})
+	SetWitness = declare[func(ctx, api.MirrorWitnessChange) (api.Mirror, error)]("hosts", Op{
+		ID: "setWitness", Route: "POST /v1/volume/mirror/witness", Role: operator, Audit: "change the mirror's witness",
+		Text: "sets the mirror's witness; `{}` removes it",
+	})
+	ReplaceMirrorDisk = declare[func(_ ctx, host string, _ api.MirrorChoice) (api.Mirror, error)]("hosts", Op{
+		ID: "replaceMirrorDisk", Route: "POST /v1/volume/mirror/disk", Role: operator,
+		Audit: "replace a disk of the mirror", Query: "host", Runs: AtNamedHost,
+		Text: "replaces a host's disk, and starts a resync",
+	})
+	ForceMirror = declare[func(ctx, api.MirrorForce) (api.Mirror, error)]("hosts", Op{
+		ID: "forceMirror", Route: "POST /v1/volume/mirror/force", Role: operator, Audit: "force the mirror to start",
+		Text: "`{\"off\": \"b\"}` serves from this host's disk without a vote. Host b must be off",
+	})
+	ScrubMirror = declare[func(ctx) (api.Mirror, error)]("hosts", Op{
+		ID: "scrubMirror", Route: "POST /v1/volume/mirror/scrub", Role: operator, Audit: "scrub the mirror",
+		Text: "starts a comparison of both disks",
+	})
+	MoveVolume = declare[func(ctx, api.VolumeMove) (api.Job, error)]("hosts", Op{
+		ID: "moveVolume", Route: "POST /v1/volume/move", Role: operator, Audit: "move the volume", Job: api.JobMove,
+		Text: "moves the volume to the mirror, or `to` a LUN. All VMs must be off",
+	})
+)
