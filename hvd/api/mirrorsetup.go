@@ -4,16 +4,35 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-
-	"github.com/duet-ft/duet/hvd/hostcfg"
 )
+
+// LUN says how to reach a logical unit. Its fields are those of "volume" in host.json.
+type LUN struct {
+	Portal       string `json:"portal" example:"\"192.0.2.1:3260\""`
+	Target       string `json:"target" example:"\"iqn.2026-01.example:duet\""`
+	LUN          int    `json:"lun,omitempty"`
+	User         string `json:"user,omitempty"`
+	Secret       string `json:"secret,omitempty" settings:"secret"`
+	Portal2      string `json:"portal2,omitempty"`
+	TargetUser   string `json:"target_user,omitempty"`
+	TargetSecret string `json:"target_secret,omitempty" settings:"secret"`
+	Digests      bool   `json:"digests,omitempty"`
+}
+
+// WitnessChoice is either a small LUN that serves no other purpose, or the address and the code
+// that duet witness prints.
+type WitnessChoice struct {
+	LUN     *LUN   `json:"lun,omitempty"`
+	Address string `json:"address,omitempty" example:"\"192.0.2.7:7444\""`
+	Code    string `json:"code,omitempty" settings:"secret"`
+}
 
 // MirrorSetup makes a mirror of one disk in each host.
 type MirrorSetup struct {
 	// Disks names one disk in each host of the pair.
 	Disks []MirrorChoice `json:"disks"`
 	// Witness casts the third vote; nil means none.
-	Witness *hostcfg.Witness `json:"witness,omitempty"`
+	Witness *WitnessChoice `json:"witness,omitempty"`
 	// EraseWitness allows a LUN that holds data as the witness. That data is lost.
 	EraseWitness bool `json:"erase_witness,omitempty"`
 }
@@ -30,7 +49,7 @@ type MirrorChoice struct {
 // MirrorWitnessChange gives a mirror another witness, or none.
 type MirrorWitnessChange struct {
 	// Witness is the new one; nil removes the witness.
-	Witness *hostcfg.Witness `json:"witness,omitempty"`
+	Witness *WitnessChoice `json:"witness,omitempty"`
 	// Erase allows a LUN that holds data. That data is lost.
 	Erase bool `json:"erase,omitempty"`
 }
@@ -44,7 +63,7 @@ type MirrorForce struct {
 // VolumeMove copies the volume between an iSCSI target and the mirror.
 type VolumeMove struct {
 	// To is the LUN to move to; nil means the mirror.
-	To *hostcfg.Volume `json:"to,omitempty"`
+	To *LUN `json:"to,omitempty"`
 	// Erase allows a destination that holds data. That data is lost.
 	Erase bool `json:"erase,omitempty"`
 }

@@ -204,6 +204,11 @@ func Run(ctx context.Context, o Options) error {
 		return fmt.Errorf("no directory for sockets: %w", err)
 	}
 	o.RunDir = run
+	open := o.Open
+	o.Open = func(ctx context.Context, l storage.Login) (storage.Store, error) {
+		l.RunDir = run
+		return open(ctx, l)
+	}
 	proxy.Use(o.Config)
 	_ = os.Mkdir(filepath.Dir(o.Events), 0o700) // Open says what is wrong; a machine without /perm gets none
 	events := journal.Open(o.Events, func(err error) {

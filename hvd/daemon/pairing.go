@@ -23,7 +23,10 @@ import (
 )
 
 // given are what a host gives its new partner, as JSON.
-type given = wire.PairingSettings[hostcfg.Volume]
+type given struct {
+	wire.PairingSettings[hostcfg.Volume]
+	Mirror *hostcfg.Mirror `json:"mirror,omitempty"`
+}
 
 // pairer finds a partner for this host, and keeps or forgets it.
 type pairer struct {
@@ -62,7 +65,8 @@ func (p *pairer) cabled() (list []partner.NIC) {
 }
 
 func (p *pairer) given() []byte {
-	b, err := json.Marshal(given{Volume: p.config().Volume})
+	cfg := p.config()
+	b, err := json.Marshal(given{wire.PairingSettings[hostcfg.Volume]{Volume: cfg.Volume}, cfg.Mirror})
 	if err != nil || len(b) > pairing.MaxPayload {
 		return nil // then the partner's user names the volume
 	}
@@ -129,7 +133,7 @@ func (p *pairer) pin(peer pairing.Side, nic string, raw []byte) error {
 		}
 	}
 	if old, err := hostcfg.LoadPairing(path); err == nil && old != nil {
-		keep.Volume = old.Volume // a damaged file tells none
+		keep.Volume, keep.Mirror = old.Volume, old.Mirror // a damaged file tells none
 	} else if err == nil && cfg.Peer == nil {
 		if err := p.markNew(); err != nil {
 			return fmt.Errorf("host %s can't keep its partner: %w", p.name, err)
@@ -140,7 +144,7 @@ func (p *pairer) pin(peer pairing.Side, nic string, raw []byte) error {
 		if err := json.Unmarshal(raw, &theirs); err != nil {
 			return errors.New("the partner's settings can't be read: give both hosts the same image")
 		}
-		keep.Volume = theirs.Volume
+		keep.Volume, keep.Mirror = theirs.Volume, theirs.Mirror
 	}
 	if err := keep.Store(path); err != nil {
 		return fmt.Errorf("host %s can't keep its partner: %w", p.name, err)
@@ -226,7 +230,7 @@ func (p *pairer) unpair() error {
 	path := hostcfg.PairingPath(p.path)
 	keep := hostcfg.Pairing{Name: p.name}
 	if old, err := hostcfg.LoadPairing(path); err == nil && old != nil {
-		keep.Volume = old.Volume
+		keep.Volume, keep.Mirror = old.Volume, old.Mirror
 	}
 	if err := keep.Store(path); err != nil {
 		return api.Errorf(http.StatusInternalServerError, "host %s can't forget its partner: %v", p.name, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pairing"
 	"github.com/duet-ft/duet/ftlink/session"
+	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
@@ -233,10 +234,10 @@ func TestDamagedPairing(t *testing.T) {
 
 // TestPartnerUnderstandsSettings pins what a host gives its new partner.
 func TestPartnerUnderstandsSettings(t *testing.T) {
-	b, err := json.Marshal(given{Volume: &hostcfg.Volume{
+	b, err := json.Marshal(given{PairingSettings: wire.PairingSettings[hostcfg.Volume]{Volume: &hostcfg.Volume{
 		Portal: "192.0.2.1:3260", Target: "iqn.2026-01.example:duet", LUN: 1, User: "duet", Secret: "s", Portal2: "192.0.2.129:3260",
 		TargetUser: "box", TargetSecret: "t", Digests: true,
-	}})
+	}}})
 	want := `{"volume":{"portal":"192.0.2.1:3260","target":"iqn.2026-01.example:duet","lun":1,"user":"duet","secret":"s",` +
 		`"portal2":"192.0.2.129:3260","target_user":"box","target_secret":"t","digests":true}}`
 	if err != nil || string(b) != want {

@@ -70,6 +70,8 @@ type Config struct {
 	Peer *Peer `json:"peer,omitempty"`
 	// Volume is the shared iSCSI logical unit; nil for a host that has none yet.
 	Volume *Volume `json:"volume,omitempty"`
+	// Mirror has the hosts mirror a disk each; nil means none. A Volume with the portal "mirror" uses it.
+	Mirror *Mirror `json:"mirror,omitempty"`
 	// Offered says that only a DHCP server has named the volume (see StoreOffer).
 	Offered bool `json:"-"`
 	// Management is the interface that carries the management network and the VMs' traffic, by its name or its hardware
@@ -124,6 +126,7 @@ func (p *Peer) PublicKey() (ed25519.PublicKey, error) {
 // Volume tells how to reach the shared logical unit.
 type Volume struct {
 	// Portal is the target's "address:port"; port 3260 is added when it is missing.
+	// "mirror" means the hosts' own disks.
 	Portal string `json:"portal" example:"\"192.0.2.1:3260\""`
 	// Target is the iSCSI name of the target (RFC 7143, section 4.2.7: iqn., eui. or naa.).
 	Target string `json:"target" example:"\"iqn.2026-01.example:duet\""`
@@ -202,10 +205,8 @@ func (c *Config) check() error {
 	if err := c.checkPeer(); err != nil {
 		return err
 	}
-	if c.Volume != nil {
-		if err := c.Volume.check(); err != nil {
-			return err
-		}
+	if err := c.checkVolume(); err != nil {
+		return err
 	}
 	if err := c.UPS.check(); err != nil {
 		return err

@@ -37,6 +37,8 @@ type Pairing struct {
 	DirectMAC string `json:"direct_mac,omitempty"`
 	// Volume is the peer's, if this host had none.
 	Volume *Volume `json:"volume,omitempty"`
+	// Mirror is the peer's, if this host had none.
+	Mirror *Mirror `json:"mirror,omitempty"`
 }
 
 // PairingPath is where the pairing of the host of a host.json is kept.
@@ -91,6 +93,9 @@ func (c *Config) with(p *Pairing) *Config {
 	}
 	if c.Volume == nil {
 		merged.Volume = p.Volume
+	}
+	if c.Mirror == nil {
+		merged.Mirror = p.Mirror
 	}
 	return &merged
 }

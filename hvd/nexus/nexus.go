@@ -59,6 +59,9 @@ func ISID(slot int) [6]byte {
 
 // Config is how to log in to a host's volume as host.json says, with the port of an initiator name and an ISID.
 func Config(v hostcfg.Volume, initiator string, isid [6]byte) iscsi.Config {
+	if v.IsMirror() { // see OnHost
+		return iscsi.Config{Portal: mirrorPortal, Target: v.Target, Initiator: initiator, ISID: isid, Dial: offHost}
+	}
 	return iscsi.Config{
 		Portal: v.Portal, Second: v.Portal2, Target: v.Target, LUN: uint64(v.LUN), Initiator: initiator, ISID: isid,
 		User: v.User, Secret: v.Secret, TargetUser: v.TargetUser, TargetSecret: v.TargetSecret,

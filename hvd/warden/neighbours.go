@@ -87,12 +87,13 @@ func addNeighbours(r *filter.Rules, routes []netlink.Route, neighbours []netlink
 	}
 }
 
-// portals are the target's addresses. One that host.json gives by a name is known while the gate uses it.
+// portals are the addresses of the target and of a mirror's witness.
+// One that host.json gives by a name is known while the gate uses it.
 func (w *Warden) portals() (list []netip.Addr) {
 	if w.gate == nil {
 		return nil
 	}
-	for _, portal := range []string{w.cfg.Host.Volume.Portal, w.cfg.Host.Volume.Portal2} {
+	for _, portal := range append(w.host.Load().Mirror.Addresses(), w.cfg.Host.Volume.Portal, w.cfg.Host.Volume.Portal2) {
 		if at, err := netip.ParseAddrPort(portal); err == nil {
 			list = append(list, at.Addr().Unmap().WithZone(""))
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -65,7 +66,7 @@ func (w *Warden) Open(ctx context.Context) (err error) {
 
 // login is how to log in to the volume, with the CHAP secret that host.json has at the time.
 func (w *Warden) login(initiator string, isid [6]byte) iscsi.Config {
-	cfg := nexus.Config(*w.cfg.Host.Volume, initiator, isid)
+	cfg := nexus.OnHost(nexus.Config(*w.cfg.Host.Volume, initiator, isid), filepath.Dir(w.cfg.RunDir))
 	cfg.Refresh = nexus.Refresh(*w.cfg.Host.Volume, func() *hostcfg.Volume {
 		// A fence logs in, too, and must not wait for a /perm that hangs.
 		read := w.reading.DoChan("", func() (any, error) {

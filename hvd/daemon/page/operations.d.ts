@@ -178,8 +178,8 @@ declare namespace API {
   type Host = { available_bytes?: number; build?: string; code?: string; code_until?: string; drained?: boolean; guests: string; heard?: Array<Heard>; in_memory?: boolean; key: string; kvm: string; locator: string; locator_why?: string; max_cpus?: number; max_cpus_why?: string; name: string; on_mirror?: boolean; open_files?: number; path?: string; peer?: string; peer_fingerprint?: string; peer_protocol?: number; session?: string; session_reason?: string; session_since?: string; shutting_down?: string; stuck?: string; trouble?: string; trouble_reason?: string; unfit?: string; unfit_reason?: string; ups?: string; ups_reason?: string; usage?: Usage; version: string; volume: string; volume_risk?: string };
   type HostDisk = { doing?: string; error?: string; model?: string; name: string; percent?: number; refused?: string; size_bytes: number };
   type HostLoad = { available_bytes: number; cpu_percent: number; host: string; memory_bytes: number };
-  type HostSettings = { alerts?: AlertSettings; backup?: BackupSettings; bond?: Bond; certificate?: string; certificate_password?: string; direct?: string; management?: string; mtu?: number; name?: string; ntp?: Array<string>; password?: string; peer?: Peer; plain_http?: boolean; proxy?: ProxySettings; stall_limit_ms?: number; static?: Static; storage?: Array<Storage>; syslog?: Syslog; token?: string; update_key?: string; ups?: UPS; vlan?: number; volume?: VolumeSettings };
-  type HostSettingsPatch = { alerts?: AlertSettingsPatch | null; backup?: BackupSettingsPatch | null; bond?: BondPatch | null; certificate?: string | null; certificate_password?: string | null; direct?: string | null; management?: string | null; mtu?: number | null; name?: string | null; ntp?: Array<string> | null; password?: string | null; peer?: PeerPatch | null; plain_http?: boolean | null; proxy?: ProxySettingsPatch | null; stall_limit_ms?: number | null; static?: StaticPatch | null; storage?: Array<Storage> | null; syslog?: SyslogPatch | null; token?: string | null; update_key?: string | null; ups?: UPSPatch | null; vlan?: number | null; volume?: VolumeSettingsPatch | null } | null;
+  type HostSettings = { alerts?: AlertSettings; backup?: BackupSettings; bond?: Bond; certificate?: string; certificate_password?: string; direct?: string; management?: string; mirror?: MirrorSettings; mtu?: number; name?: string; ntp?: Array<string>; password?: string; peer?: Peer; plain_http?: boolean; proxy?: ProxySettings; stall_limit_ms?: number; static?: Static; storage?: Array<Storage>; syslog?: Syslog; token?: string; update_key?: string; ups?: UPS; vlan?: number; volume?: VolumeSettings };
+  type HostSettingsPatch = { alerts?: AlertSettingsPatch | null; backup?: BackupSettingsPatch | null; bond?: BondPatch | null; certificate?: string | null; certificate_password?: string | null; direct?: string | null; management?: string | null; mirror?: MirrorSettingsPatch | null; mtu?: number | null; name?: string | null; ntp?: Array<string> | null; password?: string | null; peer?: PeerPatch | null; plain_http?: boolean | null; proxy?: ProxySettingsPatch | null; stall_limit_ms?: number | null; static?: StaticPatch | null; storage?: Array<Storage> | null; syslog?: SyslogPatch | null; token?: string | null; update_key?: string | null; ups?: UPSPatch | null; vlan?: number | null; volume?: VolumeSettingsPatch | null } | null;
   type HostTest = { began?: string; computer?: Record<string, string>; devices?: Array<string>; doing?: string; ended?: string; error?: string; results: Array<Finding> | null; seconds: number };
   type HostTestRequest = { seconds?: number };
   type ImageCheck = { note?: string; what: string };
@@ -192,6 +192,7 @@ declare namespace API {
   type ImportRequest = { cd?: boolean; create?: ImportOptions; disks?: Array<string>; files?: Array<ImportFile>; url?: string; vm?: string };
   type ImportStep = { error?: string; filled?: Disk; found?: ImportFound; progress?: ImportProgress; read?: ImportRange };
   type Job = { done_bytes: number; ended?: string; host: string; id: string; kind: string; phase?: string; reason?: string; seconds_left?: number; started: string; state: string; target?: string; text?: string; total_bytes: number; vm?: string };
+  type LUN = { digests?: boolean; lun?: number; portal: string; portal2?: string; secret?: string; target: string; target_secret?: string; target_user?: string; user?: string };
   type LocalDisk = { block_size: number; boot?: boolean; bytes: number; device: string; holds?: string; host?: string; model?: string; serial?: string };
   type LogLine = { at: string; level: number; n: number; program: string; text: string };
   type LoginRequest = { code?: string; name?: string; password: string };
@@ -203,9 +204,11 @@ declare namespace API {
   type MirrorProgress = { bytes: number; left_bytes: number; left_seconds?: number; sent_bytes: number };
   type MirrorRange = { bytes: number; disk?: string; disk_offset?: number; offset: number; vm?: string };
   type MirrorScrub = { at: string; mismatches?: Array<MirrorRange>; unreadable?: Array<MirrorRange> };
-  type MirrorSetup = { disks: Array<MirrorChoice> | null; erase_witness?: boolean; witness?: WitnessSettings };
+  type MirrorSettings = { id?: string; witness?: WitnessSettings };
+  type MirrorSettingsPatch = { id?: string | null; witness?: WitnessSettingsPatch | null } | null;
+  type MirrorSetup = { disks: Array<MirrorChoice> | null; erase_witness?: boolean; witness?: WitnessChoice };
   type MirrorWitness = { address?: string; fault?: string; holder?: string; ok: boolean };
-  type MirrorWitnessChange = { erase?: boolean; witness?: WitnessSettings };
+  type MirrorWitnessChange = { erase?: boolean; witness?: WitnessChoice };
   type Move = { at: string; kind: string; to: string };
   type NIC = { mac: string; mtu?: number; vlan?: number };
   type NICDef = { mac?: string; mtu?: number; vlan?: number };
@@ -258,10 +261,12 @@ declare namespace API {
   type VMBackups = { backups: Array<VMBackup> | null; destination?: string; next?: string; unusable?: Array<VMBackup> };
   type VMStatus = { accessed?: string; address?: string; addresses?: Array<string>; boot?: string; booted?: string; booting?: boolean; can?: Array<string>; cd?: string; checkpoints?: Checkpoints; cid?: number; clock_behind_seconds?: number; clock_ns: number; cloud_init?: boolean; cmdline?: string; condition: string; copy_lag_ms?: number; copy_on?: string; copy_pending?: boolean; copy_percent?: number; copy_queued?: boolean; copy_seconds_left?: number; counters: Counters; cpu?: string; cpus?: number; disk_work?: DiskWork; disks?: Array<Disk>; echo_ms: number; epoch: number; error?: string; error_reason?: string; failover?: Failover; fix?: string; grade: string; guest_addresses?: Array<string>; guest_agent?: string; heir?: boolean; hung?: Hang; kernel?: string; label?: string; lag_ms: number; last_backup?: string; line: string; link_ms: number; live: boolean; locator?: string; locator_why?: string; lsn: number; mac?: string; memory_cycle_seconds?: number; memory_mib?: number; name: string; nics?: Array<NIC>; no_freeze?: boolean; not_up_reason?: string; offloads?: boolean; orphaned?: boolean; output: string; owner?: string; owner_lives?: boolean; parked?: boolean; path?: string; position: number; power_button?: string; protected: boolean; protection?: string; reason?: string; record?: GuestRecord; restart_hung?: string; role: string; router?: boolean; router_undecided?: boolean; rtc?: string; runs_on?: string; screen?: boolean; seed?: Seed; silent?: boolean; since?: string; start?: Start; state?: string; unprotected?: boolean; up?: boolean; up_address?: string; up_port?: number; up_seconds?: number; usage?: Usage; verified: number; waits?: Wait };
   type VerifyRequest = { backup?: string; vm?: string };
-  type VolumeMove = { erase?: boolean; to?: VolumeSettings };
+  type VolumeMove = { erase?: boolean; to?: LUN };
   type VolumeSettings = { digests?: boolean; lun?: number; portal?: string; portal2?: string; secret?: string; target?: string; target_secret?: string; target_user?: string; user?: string };
   type VolumeSettingsPatch = { digests?: boolean | null; lun?: number | null; portal?: string | null; portal2?: string | null; secret?: string | null; target?: string | null; target_secret?: string | null; target_user?: string | null; user?: string | null } | null;
   type Wait = { for?: string; port?: number; reason: string; seconds?: number };
   type Way = { away_ms: number; executed_ms: number; guest_ms: number; log_ms: number; out_ms: number; volume_ms: number };
+  type WitnessChoice = { address?: string; code?: string; lun?: LUN };
   type WitnessSettings = { address?: string; code?: string; lun?: VolumeSettings };
+  type WitnessSettingsPatch = { address?: string | null; code?: string | null; lun?: VolumeSettingsPatch | null } | null;
 }

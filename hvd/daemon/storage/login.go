@@ -20,6 +20,7 @@ type Login struct {
 	Volume hostcfg.Volume
 	Host   string // its name
 	Peer   string // the other host's, or empty
+	RunDir string // the daemon's, where the mirror has its socket
 	// Notify is told when the connection is lost and when it is back.
 	Notify func(line string)
 	// Current returns the volume's settings as of now, for a new CHAP secret. It may be nil.
@@ -30,7 +31,7 @@ type Login struct {
 
 // config is how to log in.
 func (l Login) config() iscsi.Config {
-	cfg := nexus.Config(l.Volume, nexus.Initiator(l.Host), nexus.ISID(nexus.Daemon))
+	cfg := nexus.OnHost(nexus.Config(l.Volume, nexus.Initiator(l.Host), nexus.ISID(nexus.Daemon)), l.RunDir)
 	cfg.HeaderDigest, cfg.DataDigest, cfg.MaxOffline, cfg.Notify = true, true, maxOffline, l.Notify
 	if l.Current != nil {
 		cfg.Refresh = nexus.Refresh(l.Volume, l.Current)

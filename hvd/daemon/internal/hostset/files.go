@@ -54,7 +54,8 @@ func (f Files) written() (v Values, damaged []byte, err error) {
 
 // render returns host.json with the fields of next that diff names.
 func render(written, next, diff Values) []byte {
-	fields := []string{"name"} // a host without one doesn't log in to the volume
+	// A host without a name doesn't log in to the volume, and "volume" may refer to "mirror".
+	fields := []string{"name", "mirror"}
 	for path := range diff {
 		fields = append(fields, field(path))
 	}
@@ -68,7 +69,7 @@ func (f Files) read() Values {
 		written, _, _ := f.written()
 		v = valuesOf(cfg).with(written.only("direct")) // Load turns a hardware address into a name
 	} else if p, _ := hostcfg.LoadPairing(hostcfg.PairingPath(f.Config)); p != nil {
-		v = valuesOf(&hostcfg.Config{Name: p.Name, Peer: p.Peer, Volume: p.Volume})
+		v = valuesOf(&hostcfg.Config{Name: p.Name, Peer: p.Peer, Volume: p.Volume, Mirror: p.Mirror})
 	}
 	for name, s := range sections {
 		if content, err := s.load(f.Config); err == nil { // the daemon reports a damaged file
@@ -125,12 +126,15 @@ func (f Files) storePairing(next, diff Values) error {
 	path := hostcfg.PairingPath(f.Config)
 	p, _ := hostcfg.LoadPairing(path) // a damaged one overrides only the peer, and pairing replaces it
 	cfg, err := next.Config()
-	if p == nil || err != nil || !diff.Has("name", "peer", "volume", "direct") {
+	if p == nil || err != nil || !diff.Has("name", "peer", "volume", "mirror", "direct") {
 		return err
 	}
 	p.Name, p.Peer = cfg.Name, cfg.Peer
 	if diff.Has("volume") {
 		p.Volume = nil
+	}
+	if p.Mirror != nil {
+		p.Mirror = cfg.Mirror
 	}
 	if diff.Has("direct") {
 		p.Direct, p.DirectMAC = "", ""

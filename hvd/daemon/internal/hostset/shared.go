@@ -24,7 +24,7 @@ type Entry struct {
 	Value string `json:"value,omitempty"` // empty: the path was removed
 }
 
-// Meet notes the partner's key. A new partner doesn't get this host's changes of the volume:
+// Meet notes the partner's key. A new partner doesn't get this host's changes of volume and mirror:
 // pairing gives it the volume if it has none, and must not take away one that it has.
 func (s *Store) Meet(key string) error {
 	if key == s.Partner {
@@ -32,7 +32,7 @@ func (s *Store) Meet(key string) error {
 	}
 	next := s.state
 	next.Partner, next.Versions = key, maps.Clone(s.Versions)
-	maps.DeleteFunc(next.Versions, func(path string, _ Version) bool { return field(path) == "volume" })
+	maps.DeleteFunc(next.Versions, func(path string, _ Version) bool { return field(path) == "volume" || field(path) == "mirror" })
 	if len(s.Versions) == 0 { // nothing to forget: spare the disk of a host that never changes
 		s.state = next
 		return nil

@@ -31,8 +31,10 @@
 package hostset
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -56,10 +58,10 @@ const (
 var (
 	ownFiles = []string{Password, Certificate, UpdateKey, Alerts, Backup, Proxy}
 	// Shared are the fields that belong to the pair.
-	Shared = []string{Alerts, Backup, "ntp", Password, "plain_http", Proxy, "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
+	Shared = []string{Alerts, Backup, "mirror", "ntp", Password, "plain_http", Proxy, "stall_limit_ms", "syslog", "token", UpdateKey, "volume"}
 	// live are the fields that apply at once. A new field of host.json needs a restart until it is
 	// here.
-	live = []string{Alerts, Backup, Certificate, "ntp", Password, "plain_http", Proxy, "syslog", "token", UpdateKey, "ups"}
+	live = []string{Alerts, Backup, Certificate, "mirror", "ntp", Password, "plain_http", Proxy, "syslog", "token", UpdateKey, "ups"}
 	// network are the fields that appliance/netcfg applies.
 	network = []string{"bond", "direct", "management", "mtu", "static", "storage", "vlan"}
 )
@@ -275,18 +277,28 @@ func secretsOf(prefix string, t reflect.Type) (paths []string) {
 
 // redacted returns the values without their secrets, and the paths of the secrets that are set.
 func (v Values) redacted() (shown Values, set []string) {
-	hidden := Values{}
+	shown = v.with(nil)
 	for _, path := range secrets {
-		outer, patch := path, "null"
-		if parts := strings.Split(path, "."); len(parts) == 3 { // within a channel of the alerts
-			outer, patch = parts[0]+"."+parts[1], `{"`+parts[2]+`": null}`
-		}
-		if rest := mergedValue(v[outer], []byte(patch)); rest != v[outer] {
-			hidden[outer], set = rest, append(set, path)
+		parts := strings.Split(path, ".")
+		n := min(len(parts), 2) // further parts are within the value
+		outer := strings.Join(parts[:n], ".")
+		if rest, found := withoutMember(shown[outer], parts[n:]); found {
+			shown, set = shown.with(Values{outer: rest}), append(set, path)
 		}
 	}
 	slices.Sort(set)
-	return v.with(hidden), set
+	return shown, set
+}
+
+// withoutMember removes what keys lead to in a JSON value. "" means that nothing is left.
+func withoutMember(value string, keys []string) (rest string, found bool) {
+	if len(keys) == 0 || value == "" {
+		return "", value != ""
+	}
+	var members map[string]json.RawMessage
+	_ = json.Unmarshal([]byte(value), &members) // what is no object has none
+	rest, found = withoutMember(string(members[keys[0]]), keys[1:])
+	return mergedValue(value, fmt.Appendf(nil, "{%q: %s}", keys[0], cmp.Or(rest, "null"))), found
 }
 
 func isCHAP(path string) bool {
