@@ -145,6 +145,7 @@ func topCommands() []command {
 			name: "update schedule", args: "[HOST] URL|off [TIME]", short: "Schedule automatic updates of a host",
 			example: `duet update schedule a https://example.org/duet "Sun 03:00"`, scope: oneHost, run: scheduleUpdates,
 		},
+		witnessCommand,
 		{
 			name: "version", short: "Print the version of this program",
 			long: "duet host show prints a host's version.", example: "duet version", scope: local, run: showVersion,
