@@ -25,14 +25,14 @@ var nouns = []struct{ name, short string }{
 	{"job", "Long operations, such as backups and clones"},
 	{"host", "One host: status, settings and maintenance"},
 	{"pair", "Both hosts at once, and the saved logins"},
-	{"volume", "The iSCSI volume that holds the disks"},
+	{"volume", "The volume that holds the disks: an iSCSI target, or a mirror"},
 	{"user", "Users and their roles"},
 	{"alert", "Alerts by mail, webhook and syslog"},
 }
 
 func commands() []command {
 	return slices.Concat(loginCommands(), topCommands(), vmCommands(), diskCommands(), hostCommands(), userCommands(), accountCommands(), settingsCommands(),
-		alertCommands(), metricsCommands(), backupCommands(), snapshotCommands(), jobCommands())
+		mirrorCommands(), alertCommands(), metricsCommands(), backupCommands(), snapshotCommands(), jobCommands())
 }
 
 const (

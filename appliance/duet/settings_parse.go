@@ -16,16 +16,16 @@ import (
 var (
 	numberSettings = []string{
 		"alerts.after_minutes", "alerts.heartbeat.interval_s", "backup.keep_daily", "backup.keep_last", "backup.keep_monthly",
-		"backup.keep_weekly", "backup.rate_mib", "mtu", "stall_limit_ms", "ups.shutdown_after_minutes", "vlan", "volume.lun",
+		"backup.keep_weekly", "backup.rate_mib", "mirror.witness.lun.lun", "mtu", "stall_limit_ms", "ups.shutdown_after_minutes", "vlan", "volume.lun",
 	}
-	switchSettings = []string{"backup.no_verify", "backup.plain_http", "bond.lacp", "plain_http", "volume.digests"}
+	switchSettings = []string{"backup.no_verify", "backup.plain_http", "bond.lacp", "mirror.witness.lun.digests", "plain_http", "volume.digests"}
 	listSettings   = []string{"alerts.mail.to", "backup.at", "backup.encrypt", "backup.exclude", "bond.nics", "ntp", "proxy.bypass", "static.dns"}
 	objectSettings = []string{
 		"alerts", "alerts.heartbeat", "alerts.mail", "alerts.syslog", "alerts.webhook",
-		"backup", "bond", "peer", "proxy", "static", "storage", "syslog", "ups", "volume",
+		"backup", "bond", "mirror", "mirror.witness", "mirror.witness.lun", "peer", "proxy", "static", "storage", "syslog", "ups", "volume",
 	}
 	// secretSetting matches those that duet asks for. A private key has many lines: it is a file.
-	secretSetting = regexp.MustCompile(`(password|secret|secret_key|token|^alerts\..*\.url)$`)
+	secretSetting = regexp.MustCompile(`(password|secret|secret_key|token|witness\.code|^alerts\..*\.url)$`)
 	// fileSettings take a file's name without @, too.
 	fileSettings = []string{"alerts.ca", "backup.ca", "backup.host_key", "backup.ssh_key", "certificate", "update_key"}
 )

@@ -28,7 +28,7 @@ func showStatus(ctx context.Context, e env) error {
 	case e.literal(): // released scripts take each line after the first for a VM
 		err = errors.Join(printGrades(e.out, s, time.Now()), printProblems(e.notes, s))
 	default:
-		err = errors.Join(printStates(e.out, s, time.Now()), printProblems(e.out, s))
+		err = errors.Join(printStates(e.out, s, time.Now()), printMirror(e.out, s), printProblems(e.out, s))
 	}
 	if s.NoAlerts && !e.json && !e.literal() { // cron would mail it at each run
 		e.note(noAlerts)

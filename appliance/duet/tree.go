@@ -24,9 +24,10 @@ type command struct {
 	example     string
 	flags       func(f *pflag.FlagSet)
 
-	json bool // it has --json
-	asks bool // it has --yes, and asks by itself
-	jobs bool // a host without jobs lacks its routes
+	alone bool // its noun alone stands for it
+	json  bool // it has --json
+	asks  bool // it has --yes, and asks by itself
+	jobs  bool // a host without jobs lacks its routes
 	// vmByFlag says that --vm may stand for its first argument, which a subcommand could hide.
 	vmByFlag bool
 	// vmFields says that its FIELD=VALUE are a VM's, and may be given as flags.
@@ -88,6 +89,10 @@ func newTree(base env) *tree {
 		t.declare(c.name, c)
 		if c.old != "" {
 			c.long = fmt.Sprintf("%s\n\nThis is an older spelling of duet %s.", c.long, c.name)
+			t.declare(c.old, c)
+		}
+		if c.alone {
+			c.old, _, _ = strings.Cut(c.name, " ")
 			t.declare(c.old, c)
 		}
 	}

@@ -184,7 +184,7 @@ func TestCompletedFields(t *testing.T) {
 	want := []string{"certificate", "password", "storage", "update_key"}
 	for _, name := range all {
 		group := slices.ContainsFunc(all, func(other string) bool { return strings.HasPrefix(other, name+".") })
-		if !group && !strings.HasPrefix(name, "peer.") && !strings.HasPrefix(name, "storage.") {
+		if field, _, _ := strings.Cut(name, "."); !group && !slices.Contains([]string{"peer", "storage", "mirror"}, field) {
 			want = append(want, name)
 		}
 	}

@@ -1,0 +1,283 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+const (
+	deviceHelp = "DEVICE is a device or serial number from duet volume disks. " +
+		"Data on it is erased only after a question, or with --yes. "
+	witnessHelp = "The witness is a computer that runs duet witness (--address), or a small LUN (--portal). " +
+		"Secrets are asked for, or taken from DUET_WITNESS_CODE, DUET_SECRET and DUET_TARGET_SECRET."
+)
+
+func mirrorCommands() []command {
+	return []command{
+		{
+			name: "volume show", short: "Show the state of the volume, and of a mirror's disks and witness",
+			example: "duet volume show", alone: true, json: true, run: showVolume,
+		},
+		{
+			name: "volume disks", short: "List both hosts' own disks",
+			example: "duet volume disks", json: true, run: showLocalDisks,
+		},
+		{
+			name: "volume mirror", args: "HOST=DEVICE HOST=DEVICE", short: "Mirror a disk of each host, and use that if the pair has no volume",
+			long:    deviceHelp + witnessHelp,
+			example: "duet volume mirror a=nvme0n1 b=nvme0n1 --address 192.0.2.7",
+			flags:   witnessFlags("no-witness"), json: true, asks: true, endless: true, run: createMirror,
+		},
+		{
+			name: "volume witness", short: "Set, change or remove the mirror's witness",
+			long:    witnessHelp + " The old witness isn't needed.",
+			example: "duet volume witness --portal 192.0.2.5 --target iqn.2026-01.example:witness",
+			flags:   witnessFlags("remove"), json: true, asks: true, endless: true, run: setWitness,
+		},
+		{
+			name: "volume replace", args: "HOST DEVICE", short: "Replace a host's disk of the mirror, while the VMs run",
+			long:    deviceHelp + "A full resync follows. DEVICE may be the present disk, which discards its data.",
+			example: "duet volume replace b nvme1n1", json: true, asks: true, endless: true, run: replaceDisk,
+		},
+		{
+			name: "volume force", args: "HOST", short: "Start the mirror without a vote, while HOST is off",
+			long:    "HOST must be powered off. " + fmt.Sprintf(atStake, "HOST"),
+			example: "duet volume force b", json: true, loss: lossByForce, run: forceMirror,
+		},
+		{
+			name: "volume scrub", short: "Start a comparison of the mirror's disks",
+			long: "The hosts also do that monthly.", example: "duet volume scrub", json: true,
+			run: func(ctx context.Context, e env) error {
+				m, err := e.client.ScrubMirror(ctx)
+				return e.tellMirror(m, err, "the scrub has started; duet volume shows its progress and result")
+			},
+		},
+		{
+			name: "volume move", args: "mirror|PORTAL [TARGET]", short: "Move the volume to the mirror, or from there to a unit",
+			long:    "All VMs must be off. duet volume mirror makes the mirror first. " + unitHelp,
+			example: "duet volume move mirror",
+			flags:   func(f *pflag.FlagSet) { unitFlags(f); noWaitFlag(f) },
+			json:    true, asks: true, endless: true, run: moveVolume,
+		},
+	}
+}
+
+// witnessFlags are the ways to name a witness. none is the flag for having none.
+func witnessFlags(none string) func(*pflag.FlagSet) {
+	return func(f *pflag.FlagSet) {
+		f.String("address", "", "the `ADDRESS` of duet witness")
+		f.String("code", "", "the `CODE` that duet witness prints")
+		f.String("portal", "", "the `PORTAL` of the witness's LUN")
+		f.String("target", "", "its `TARGET`, if the portal has several")
+		unitFlags(f)
+		f.Bool(none, false, "have no witness: the death of one of the hosts then needs duet volume force")
+	}
+}
+
+// findLUN is findUnit for the mirror's requests.
+func (e env) findLUN(ctx context.Context) (*api.LUN, error) {
+	u, err := e.findUnit(ctx)
+	return &api.LUN{
+		Portal: u.Portal, Portal2: u.Portal2, Target: u.Target, LUN: u.LUN,
+		User: u.User, Secret: u.Secret, TargetUser: u.TargetUser, TargetSecret: u.TargetSecret,
+	}, err
+}
+
+// chooseWitness returns the witness that the flags name, or nil for none.
+func (e env) chooseWitness(ctx context.Context, none string) (_ *api.WitnessChoice, err error) {
+	address, portal := e.text("address"), e.text("portal")
+	ways := []bool{address != "", portal != "", e.on(none)}
+	switch {
+	case len(slices.DeleteFunc(ways, func(given bool) bool { return !given })) != 1:
+		return nil, e.misuse("give one of --address, --portal and --%s", none)
+	case e.on(none):
+		return nil, nil
+	case portal != "":
+		e.args = []string{portal, e.text("target")}
+		lun, err := e.findLUN(ctx)
+		return &api.WitnessChoice{LUN: lun}, err
+	}
+	code := cmp.Or(e.text("code"), os.Getenv("DUET_WITNESS_CODE"))
+	if code == "" {
+		code, err = e.readSecret(ctx, "Code of the witness: ")
+	}
+	return &api.WitnessChoice{Address: address, Code: code}, err
+}
+
+// mayErase asks before data is erased. Unlike with older commands, a script has to say --yes.
+func (e env) mayErase(ctx context.Context, what string) error {
+	switch {
+	case e.yes:
+		return nil
+	case e.interactive():
+		return e.ask(ctx, what+". Erase it?")
+	}
+	return fmt.Errorf("nothing is changed: %s; --yes erases it", what)
+}
+
+// erasing makes a request. If that is refused since it would erase data, it asks and repeats it.
+func erasing[T any](ctx context.Context, e env, do func(ctx context.Context, erase bool) (T, error)) (T, error) {
+	answer, err := bounded(ctx, e.timeout, func(ctx context.Context) (T, error) { return do(ctx, false) })
+	refused := (*api.Error)(nil)
+	if !errors.As(err, &refused) || !slices.Contains([]api.Reason{api.ReasonHoldsData, api.ReasonWitnessHoldsData}, refused.Reason) {
+		return answer, err
+	}
+	if err := e.mayErase(ctx, refused.Line); err != nil {
+		return answer, err
+	}
+	return bounded(ctx, e.timeout, func(ctx context.Context) (T, error) { return do(ctx, true) })
+}
+
+// findDisk finds a host's disk by its device, with or without the directory, or its serial number.
+func findDisk(all []api.LocalDisk, host, name string) (api.LocalDisk, error) {
+	host = strings.ToLower(host)
+	found := slices.DeleteFunc(slices.Clone(all), func(d api.LocalDisk) bool { return d.Host != host })
+	if len(found) == 0 {
+		return api.LocalDisk{}, fmt.Errorf("no host %.40q lists any disks: see duet volume disks", host)
+	}
+	found = slices.DeleteFunc(found, func(d api.LocalDisk) bool {
+		return d.Device != name && !strings.HasSuffix(d.Device, "/"+name) && (name == "" || !strings.EqualFold(d.Serial, name))
+	})
+	switch {
+	case len(found) == 0:
+		return api.LocalDisk{}, fmt.Errorf("host %s has no disk %.60q: see duet volume disks", host, name)
+	case len(found) > 1:
+		return api.LocalDisk{}, fmt.Errorf("host %s has %d disks with the serial number %.60q: name the device", host, len(found), name)
+	case found[0].Boot:
+		return api.LocalDisk{}, fmt.Errorf("%s is the boot disk of host %s, which is never erased", found[0].Device, host)
+	}
+	return found[0], nil
+}
+
+// chooseDisks finds the disk of each HOST=DEVICE, and then asks about those that hold data.
+func (e env) chooseDisks(ctx context.Context, words ...string) (chosen []api.MirrorChoice, err error) {
+	all, err := bounded(ctx, e.timeout, e.client.LocalDisks)
+	if err != nil {
+		return nil, err
+	}
+	var used []string
+	for _, word := range words {
+		host, name, ok := strings.Cut(word, "=")
+		if !ok {
+			return nil, e.misuse("%.60q lacks its host, as in a=nvme0n1", word)
+		}
+		d, err := findDisk(all, host, name)
+		if err != nil {
+			return nil, err
+		}
+		if len(chosen) > 0 && chosen[0].Host == d.Host {
+			return nil, e.misuse("a mirror needs one disk in each host")
+		}
+		chosen = append(chosen, api.MirrorChoice{Host: d.Host, Device: d.Device, Erase: d.Holds != ""})
+		if d.Holds != "" {
+			about := strings.TrimPrefix(d.Model+", "+bytesText(d.Bytes), ", ")
+			used = append(used, fmt.Sprintf("%s of host %s (%s) holds %s", d.Device, d.Host, about, d.Holds))
+		}
+	}
+	for _, what := range used {
+		if err := e.mayErase(ctx, what); err != nil {
+			return nil, err
+		}
+	}
+	return chosen, nil
+}
+
+func createMirror(ctx context.Context, e env) (err error) {
+	var setup api.MirrorSetup
+	if setup.Witness, err = e.chooseWitness(ctx, "no-witness"); err != nil {
+		return err
+	}
+	if setup.Disks, err = e.chooseDisks(ctx, e.args...); err != nil {
+		return err
+	}
+	m, err := erasing(ctx, e, func(ctx context.Context, erase bool) (api.Mirror, error) {
+		setup.EraseWitness = erase
+		return e.client.CreateMirror(ctx, setup)
+	})
+	if err != nil {
+		return err
+	}
+	if e.awaitPartner(ctx); setup.Witness == nil {
+		defer e.warnOfHolder(m)
+	}
+	if s, err := bounded(ctx, e.timeout, e.client.Status); err == nil && !s.Host.OnMirror {
+		return e.tellMirror(m, nil, "the mirror is set up; duet volume move mirror moves the volume there")
+	}
+	return e.tellMirror(m, nil, "the mirror is the pair's volume now; duet volume shows its first resync")
+}
+
+func (e env) warnOfHolder(m api.Mirror) {
+	e.note("without a witness, the volume waits for duet volume force if host %s dies", m.Witness.Holder)
+}
+
+func setWitness(ctx context.Context, e env) error {
+	w, err := e.chooseWitness(ctx, "remove")
+	if err != nil {
+		return err
+	}
+	m, err := erasing(ctx, e, func(ctx context.Context, erase bool) (api.Mirror, error) {
+		return e.client.SetWitness(ctx, api.MirrorWitnessChange{Witness: w, Erase: erase})
+	})
+	if err == nil && w == nil {
+		defer e.warnOfHolder(m)
+		return e.tellMirror(m, nil, "the mirror has no witness now")
+	}
+	return e.tellMirror(m, err, "the mirror's witness is "+m.Witness.Address+" now")
+}
+
+func replaceDisk(ctx context.Context, e env) error {
+	chosen, err := e.chooseDisks(ctx, e.args[0]+"="+e.args[1])
+	if err != nil {
+		return err
+	}
+	d := chosen[0]
+	m, err := bounded(ctx, e.timeout, func(ctx context.Context) (api.Mirror, error) { return e.client.ReplaceMirrorDisk(ctx, d) })
+	return e.tellMirror(m, err, fmt.Sprintf("host %s uses %s now; duet volume shows the resync", d.Host, d.Device))
+}
+
+const atStake = "Writes that only %s has are lost. " +
+	"If it still runs, both disks change independently, and you will have to erase one of them."
+
+func lossByForce(_ context.Context, e env) (string, error) {
+	return fmt.Sprintf("Make sure that host %s is powered off. "+atStake, e.args[0], "that host"), nil
+}
+
+func forceMirror(ctx context.Context, e env) error {
+	m, err := e.client.ForceMirror(ctx, strings.ToLower(e.args[0]))
+	return e.tellMirror(m, err, "the volume runs on one disk now, without host "+e.args[0])
+}
+
+func moveVolume(ctx context.Context, e env) (err error) {
+	var move api.VolumeMove
+	if e.args[0] != "mirror" {
+		if move.To, err = e.findLUN(ctx); err != nil {
+			return err
+		}
+	}
+	// Not within runJob, whose timeout would also cover the question.
+	j, err := erasing(ctx, e, func(ctx context.Context, erase bool) (api.Job, error) {
+		move.Erase = erase
+		return e.client.MoveVolume(ctx, move)
+	})
+	return e.runJob(ctx, func(context.Context) (api.Job, error) { return j, err })
+}
+
+// tellMirror prints the outcome of a request about the mirror.
+func (e env) tellMirror(m api.Mirror, err error, done string) error {
+	switch {
+	case err != nil:
+		return err
+	case e.json:
+		return e.print(m)
+	}
+	return e.say("%s", done)
+}

@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// mirrored is a pair with disks of its own. The one unit at its portal holds data.
+type mirrored struct {
+	configured
+	external bool // its volume is on a target
+}
+
+func (m *mirrored) ListLocalDisks(context.Context) ([]api.LocalDisk, error) {
+	return []api.LocalDisk{
+		{Host: "a", Device: "/dev/sda", Serial: "S0", Bytes: 8 << 30, Boot: true, Holds: "a GPT partition table"},
+		{Host: "a", Device: "/dev/sdb", Serial: "Z1x", Bytes: 1 << 40},
+		{Host: "b", Device: "/dev/sdb", Serial: "twin", Bytes: 1 << 40},
+		{Host: "b", Device: "/dev/sdc", Serial: "twin", Model: "Old\x1b[2J", Bytes: 1 << 40, Holds: "an ext4 file system"},
+	}, nil
+}
+
+func (m *mirrored) Status(context.Context) api.Status {
+	return api.Status{
+		Grade: api.Fine, Sentence: "Everything is protected", Mirror: &api.Mirror{State: api.MirrorResyncing},
+		Host: api.Host{Name: "a", Peer: "b", Volume: "ok", OnMirror: !m.external},
+		Components: []api.Component{
+			{Kind: api.ComponentClock, State: api.StateOK, Text: "The clock is right"},
+			{Kind: api.ComponentMirror, State: api.StateWarning, Text: "The resync has 5 minutes left", Fix: "Wait"},
+			{Kind: api.ComponentWitness, State: api.StateOK, Text: "The witness answers"},
+		},
+	}
+}
+
+func (m *mirrored) take(what string, request any, refusal api.Reason, refused bool) (api.Mirror, error) {
+	if refused {
+		return api.Mirror{}, api.Refusef(http.StatusConflict, refusal, "the LUN holds an XFS file system")
+	}
+	m.note(what, must(json.Marshal(request)))
+	return api.Mirror{State: api.MirrorResyncing, Witness: api.MirrorWitness{Holder: "a"}}, nil
+}
+
+func (m *mirrored) CreateMirror(_ context.Context, s api.MirrorSetup) (api.Mirror, error) {
+	return m.take("create", s, api.ReasonWitnessHoldsData, s.Witness != nil && s.Witness.LUN != nil && !s.EraseWitness)
+}
+
+func (m *mirrored) SetWitness(_ context.Context, w api.MirrorWitnessChange) (api.Mirror, error) {
+	return m.take("witness", w, api.ReasonWitnessHoldsData, w.Witness != nil && w.Witness.LUN != nil && !w.Erase)
+}
+
+func (m *mirrored) ReplaceMirrorDisk(_ context.Context, host string, d api.MirrorChoice) (api.Mirror, error) {
+	return m.take("replace at "+host, d, "", false)
+}
+
+func (m *mirrored) ForceMirror(_ context.Context, f api.MirrorForce) (api.Mirror, error) {
+	return m.take("force", f, "", false)
+}
+
+func (m *mirrored) ScrubMirror(context.Context) (api.Mirror, error) {
+	return m.take("scrub", nil, "", false)
+}
+
+func (m *mirrored) MoveVolume(_ context.Context, v api.VolumeMove) (api.Job, error) {
+	_, err := m.take("move", v, api.ReasonHoldsData, v.To != nil && !v.Erase)
+	return api.Job{Kind: api.JobMove, State: api.JobDone, Text: "1 TiB copied"}, err
+}
+
+func TestMirrorCommands(t *testing.T) {
+	const (
+		blank = `create {"disks":[{"host":"a","device":"/dev/sdb"},{"host":"b","device":"/dev/sdb"}]`
+		used  = `create {"disks":[{"host":"a","device":"/dev/sdb"},{"host":"b","device":"/dev/sdc","erase":true}]}`
+		lun   = `{"portal":"192.0.2.5","target":"iqn.t","lun":1}`
+	)
+	for _, c := range []struct {
+		line, typed string // typed: at a terminal
+		external    bool
+		asked, says string
+	}{
+		{line: "volume disks", says: "a     /dev/sda  -"},
+		{line: "volume disks --json", says: `"holds": "an ext4 file system"`},
+		{line: "volume", says: "warning  The resync has 5 minutes left.\n         Fix: Wait\nok       The witness answers.\n<nil>"},
+		{line: "volume show --json", says: `"state": "resyncing"`},
+		{line: "volume mirorr", says: "but duet volume mirror"},
+		{line: "volume mirror A=z1X b=sdb --address 192.0.2.7", asked: blank + `,"witness":{"address":"192.0.2.7","code":"piped"}}`, says: "the pair's volume now"},
+		{line: "volume mirror a=sdb b=/dev/sdb --no-witness", external: true, asked: blank + "}", says: "moves the volume there\nwithout a witness, the volume waits for duet volume force if host a dies"},
+		{line: "volume mirror a=sdb b=sdb --no-witness --json", asked: blank + "}", says: `"holder": "a"`},
+		{line: "volume mirror a=sdb b=sdb", says: "give one of --address, --portal and --no-witness"},
+		{line: "volume mirror a=sdb b=sdb --no-witness --address 192.0.2.7", says: "give one of"},
+		{line: "volume mirror sdb sdb --no-witness", says: "lacks its host"},
+		{line: "volume mirror b=sdc b=sdb --no-witness", says: "one disk in each host"},
+		{line: "volume mirror a=sdb c=sdb --no-witness", says: `no host "c"`},
+		{line: "volume mirror a= b=sdb --no-witness", says: `host a has no disk ""`},
+		{line: "volume mirror a=sdb b=twin --no-witness", says: "has 2 disks with the serial number"},
+		{line: "volume mirror a=sda b=sdb --no-witness --yes", says: "boot disk of host a"},
+		{line: "volume mirror a=sdb b=sdc --no-witness", says: "holds an ext4 file system; --yes erases it"},
+		{line: "volume mirror a=sdb b=sdc --no-witness", typed: "n\n", says: "nothing is changed"},
+		{line: "volume mirror a=sdb b=sdc --no-witness", typed: "y\n", asked: used, says: "holds an ext4 file system. Erase it? [y/N]"},
+		{line: "volume mirror a=sdb b=sdc --no-witness --yes", asked: used},
+		{line: "volume mirror a=sdb b=sdb --portal 192.0.2.5", says: "XFS file system; --yes erases it"},
+		{line: "volume mirror a=sdb b=sdb --portal 192.0.2.5", typed: "y\n", asked: blank + `,"witness":{"lun":` + lun + `},"erase_witness":true}`},
+		{line: "volume witness --address 192.0.2.7 --code given", asked: `witness {"witness":{"address":"192.0.2.7","code":"given"}}`},
+		{line: "volume witness --portal 192.0.2.5 --user u --yes", asked: `witness {"witness":{"lun":` + lun[:len(lun)-1] + `,"user":"u","secret":"piped"}},"erase":true}`},
+		{line: "volume witness --remove", asked: "witness {}", says: "if host a dies"},
+		{line: "volume witness", says: "give one of --address, --portal and --remove"},
+		{line: "volume replace b sdb", asked: `replace at b {"host":"b","device":"/dev/sdb"}`, says: "host b uses /dev/sdb now"},
+		{line: "volume replace b sdc", says: "--yes erases it"},
+		{line: "volume force b", typed: "\n", says: "Make sure that host b is powered off. Writes that only that host has are lost."},
+		{line: "volume force B", typed: "y\n", asked: `force {"off":"b"}`},
+		{line: "volume scrub", asked: "scrub null", says: "has started"},
+		{line: "volume move mirror", asked: "move {}", says: "move done: 1 TiB copied"},
+		{line: "volume move 192.0.2.5", says: "--yes erases it"},
+		{line: "volume move 192.0.2.5", typed: "y\n", asked: `move {"to":` + lun + `,"erase":true}`},
+	} {
+		var in io.Reader = strings.NewReader("piped\n")
+		if c.typed != "" {
+			keyboard, terminal := openTerminal(t)
+			must(io.WriteString(keyboard, c.typed))
+			in = terminal
+		}
+		pair := &mirrored{external: c.external}
+		var out strings.Builder
+		err := run(t.Context(), append(strings.Fields(c.line), serveSettings(t, pair)...), in, &out, &out)
+		asked, says := strings.Join(pair.asked, "; "), out.String()+fmt.Sprint(err)
+		if asked != c.asked || !strings.Contains(says, c.says) || asked != "" && err != nil || strings.Contains(out.String(), "\x1b[2J") {
+			t.Errorf("duet %s\nasks %s\nwant %s\nsays %s\nwant %s", c.line, asked, c.asked, says, c.says)
+		}
+	}
+}
+
+func TestStatusShowsMirror(t *testing.T) {
+	var out strings.Builder
+	s := new(mirrored).Status(t.Context())
+	const want = "\nok  The witness answers.\n\nwarning  The resync has 5 minutes left.\n         Fix: Wait\n"
+	if err := errors.Join(printMirror(&out, s), printProblems(&out, s)); err != nil || out.String() != want {
+		t.Errorf("%v, %q, want %q", err, &out, want)
+	}
+}

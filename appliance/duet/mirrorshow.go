@@ -1,0 +1,77 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/api"
+)
+
+// mirrorKinds are the components that a mirror adds to the status.
+var mirrorKinds = []string{api.ComponentMirror, api.ComponentDisk, api.ComponentWitness}
+
+// showVolume prints the part of the status that is about the volume.
+func showVolume(ctx context.Context, e env) error {
+	s, err := e.client.Status(ctx)
+	if err != nil {
+		return err
+	}
+	kinds := append([]string{api.ComponentVolume, api.ComponentSpace, api.ComponentPath}, mirrorKinds...)
+	s.Components = slices.DeleteFunc(s.Components, func(c api.Component) bool { return !slices.Contains(kinds, c.Kind) })
+	if e.json {
+		err = e.print(struct {
+			Components []api.Component `json:"components"`
+			Mirror     *api.Mirror     `json:"mirror,omitempty"`
+		}{s.Components, s.Mirror})
+	} else {
+		err = printComponents(e.out, s.Components)
+	}
+	if err == nil && slices.ContainsFunc(s.Components, func(c api.Component) bool { return c.State == api.StateFailed }) {
+		return errLook
+	}
+	return err
+}
+
+func printComponents(out io.Writer, list []api.Component) error {
+	return table(out, func(w io.Writer) {
+		for _, c := range list {
+			if cells(w, c.State, c.Text+"."); c.Fix != "" {
+				cells(w, "", "Fix: "+c.Fix)
+			}
+		}
+	})
+}
+
+// printMirror prints the mirror's parts that are well. The others are among the status's problems.
+func printMirror(out io.Writer, s api.Status) error {
+	well := slices.DeleteFunc(slices.Clone(s.Components), func(c api.Component) bool {
+		return c.State != api.StateOK || !slices.Contains(mirrorKinds, c.Kind)
+	})
+	if len(well) > 0 {
+		fmt.Fprintln(out)
+	}
+	return printComponents(out, well)
+}
+
+func showLocalDisks(ctx context.Context, e env) error {
+	list, err := e.client.LocalDisks(ctx)
+	switch {
+	case err != nil:
+		return err
+	case e.json:
+		return e.print(list)
+	}
+	return table(e.out, func(w io.Writer) {
+		fmt.Fprintln(w, "HOST\tDEVICE\tMODEL\tSERIAL\tSIZE\tCONTENT")
+		for _, d := range list {
+			content := cmp.Or(d.Holds, "blank")
+			if d.Boot {
+				content = "boot disk"
+			}
+			cells(w, d.Host, d.Device, cmp.Or(d.Model, "-"), cmp.Or(d.Serial, "-"), bytesText(d.Bytes), content)
+		}
+	})
+}
