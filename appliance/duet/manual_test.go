@@ -131,6 +131,7 @@ func TestManualHasSettings(t *testing.T) {
 		of   any
 	}{{host, hostcfg.Config{}}, {vm, volume.Definition{}}} {
 		for _, name := range fields(reflect.TypeOf(part.of), "") {
+			name = strings.Replace(name, "mirror.witness.lun.", "volume.", 1)
 			last := name[strings.LastIndexByte(name, '.')+1:]
 			if !regexp.MustCompile("(?m)^\\|[^|]*`" + regexp.QuoteMeta(strings.TrimPrefix(name, "more_nics.")) + "`").MatchString(part.text) {
 				t.Errorf("settings.md has no row for %s", name)
