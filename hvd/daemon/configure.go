@@ -59,6 +59,7 @@ func (d *configurer) register() {
 		reply.Entries = d.sharedEntries()
 		return reply, nil
 	})
+	link.Serve(d.link, callImpose, d.impose)
 	link.Serve(d.link, callProfile, func(_ context.Context, offer bool) (hostset.Profile, error) { return d.profile(offer), nil })
 	d.pairer.markNew = func() error { return withStore(d, (*hostset.Store).MarkNew) }
 	link.Serve(d.link, callRename, func(_ context.Context, name string) (struct{}, error) {

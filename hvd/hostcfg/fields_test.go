@@ -32,7 +32,7 @@ func TestEveryField(t *testing.T) {
 		t.Fatalf("only %d fields: %q", len(all), all)
 	}
 	for _, path := range all {
-		refused, secret := 0, strings.Contains(path, "secret") || path == "token" || path == "ups.password"
+		refused, secret := 0, strings.Contains(path, "secret") || path == "token" || path == "ups.password" || path == "mirror.witness.code"
 		for _, value := range []string{"4711.5", "true", `{"a": 1}`, `[[1]]`, strange, `"192.0.2.1:99999"`} {
 			text := value
 			parts := strings.Split(path, ".")

@@ -143,6 +143,9 @@ func (s *Store) plan(next Values, f Facts) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
+	if !next.Has("mirror") && (active.usesMirror() || s.Old.usesMirror()) { // its removal would apply first
+		return Plan{}, errors.New("the mirror is the volume: move that elsewhere first")
+	}
 	diff := active.to(next)
 	p := Plan{Next: next, Changed: wanted.to(next), Live: diff.only(live...), Staged: diff.without(live...)}
 	if !active.Has("volume") && len(p.Staged.without("volume")) == 0 { // no VM depends on a first volume

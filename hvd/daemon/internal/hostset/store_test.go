@@ -63,6 +63,7 @@ const everything = `{"name": "c", "peer": {"name": "d", "key": "` + someKey + `"
 	"management": "eth0", "direct": "eth1", "bond": {"nics": ["52:54:00:00:00:02"], "lacp": true}, "vlan": 4, "mtu": 9000,
 	"static": {"address": "192.0.2.12/24", "gateway": "192.0.2.1"}, "storage": [{"nic": "eth3"}], "ntp": ["192.0.2.1"],
 	"syslog": {"server": "192.0.2.9:6514"}, "stall_limit_ms": 500,
+	"mirror": {"id": "8f14e45fceea167a5a36dedd4bea2543", "witness": {"address": "192.0.2.7:7444", "code": "secret-four"}},
 	"ups": {"server": "192.0.2.7:3493", "name": "ups", "user": "u", "password": "secret-three"}}`
 
 func TestEveryFieldChanges(t *testing.T) {
@@ -83,7 +84,7 @@ func TestEveryFieldChanges(t *testing.T) {
 		}
 	}
 	shown := s.Describe(nil, facts.Now)
-	if text := string(shown.Fields); strings.Contains(text, "secret-") || strings.Contains(text, "0123456789") || len(shown.Secrets) != 4 {
+	if text := string(shown.Fields); strings.Contains(text, "secret-") || strings.Contains(text, "0123456789") || len(shown.Secrets) != 5 {
 		t.Errorf("it shows %s and %v", text, shown.Secrets)
 	}
 }
