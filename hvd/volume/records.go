@@ -185,6 +185,9 @@ func slotLength(b []byte, slot int) (int, error) {
 	if len(b) < slotHeader || !sealed(b, slotMagic) || !isZero(b[recordLen:slotHeader]) {
 		return 0, fmt.Errorf("header of VM definitions is %w", ErrDamaged)
 	}
+	if err := header(b).refusal(); err != nil {
+		return 0, err
+	}
 	if v := binary.LittleEndian.Uint32(b[8:]); v < layoutVersion || v > DefinitionsVersion {
 		return 0, fmt.Errorf("VM definitions have version %d, %w %d: update it on both hosts", v, errNewer, DefinitionsVersion)
 	}

@@ -15,7 +15,6 @@ const Head = 1<<20 + 4096
 const (
 	Mirror  = "a disk of a Duet mirror"
 	Volume  = "a Duet volume"
-	Moved   = "a Duet volume that was moved elsewhere"
 	Witness = "a Duet witness"
 )
 
@@ -38,8 +37,6 @@ func Holds(r io.ReaderAt, size int64) (string, error) {
 		return "", err
 	}
 	switch name := FileSystem(head); {
-	case has(1<<20, "DUETVOL\x00GONE"):
-		return Moved, nil
 	case has(1<<20, "DUETVOL\x00"):
 		return Volume, nil
 	case has(0, "DUETWITN"):

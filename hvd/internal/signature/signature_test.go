@@ -17,7 +17,6 @@ func TestHolds(t *testing.T) {
 		{0, "DUETMIRR", Mirror},
 		{4096, "DUETMIRR", Mirror},
 		{1 << 20, "DUETVOL\x00\x01", Volume},
-		{1 << 20, "DUETVOL\x00GONE", Moved},
 		{0, "DUETWITN", Witness},
 		{510, "\x55\xaaEFI PART", "a GPT partition table"},
 		{4096, "EFI PART", "a GPT partition table"},

@@ -218,7 +218,9 @@ func (l *lun) vacate(ctx context.Context, erase bool) error {
 			return err
 		}
 		// A volume also opens without its superblock.
-		if v, _ := volume.Open(ctx, in.s); v != nil || holds == signature.Volume {
+		if v, err := volume.Open(ctx, in.s); errors.Is(err, volume.ErrMoved) {
+			holds += " that was moved elsewhere"
+		} else if v != nil || holds == signature.Volume {
 			return errors.New("it holds a Duet volume, which is never erased: use another LUN")
 		}
 		if !erase {

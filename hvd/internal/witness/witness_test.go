@@ -212,11 +212,19 @@ func besideVolume(t *testing.T) {
 			t.Errorf("%q: %v", superblock, err)
 		}
 	}
-	_, err = volume.Open(ctx, s)
-	must(t, err)
 	if list, _, err := s.Registrations(ctx); len(list) > 0 || err != nil || s.Logins() != 1 {
 		t.Errorf("the volume was disturbed: %v, %v, %d logins", list, err, s.Logins())
 	}
+	v, err := volume.Open(ctx, s)
+	must(t, err)
+	must(t, volume.Move{
+		From: v, To: volume.NewMemory(64<<20/512, 512).Session("a"),
+		Idle: func(context.Context, *volume.Volume) error { return nil }, Progress: func(bool, int64, int64) {},
+	}.Run(ctx))
+	if err := Prepare(ctx, r.Witness, "a", ours, false); !errors.Is(err, ErrHoldsData) || !strings.Contains(err.Error(), "moved") {
+		t.Errorf("a volume that was moved: %v", err)
+	}
+	must(t, Prepare(ctx, r.Witness, "a", ours, true))
 }
 
 func TestProgram(t *testing.T) {
