@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"sync"
@@ -164,6 +165,19 @@ func (c *Conn) SendAck(received, verified uint64) error {
 	})
 }
 
+// SendMirror queues a Mirror frame whose payload is head and data. It never blocks, so a handler
+// may call it in Frame. The caller has to bound how much it sends ahead of the peer's answers.
+func (c *Conn) SendMirror(head, data []byte) error {
+	const t = inline | credited
+	n := len(head) + len(data)
+	if n > wire.TypeMirror.Limit() {
+		return fmt.Errorf("%w: %d bytes in a frame of type %v", wire.ErrFrame, n, wire.TypeMirror)
+	}
+	return c.enqueue(t, func() {
+		c.push(t, wire.HeaderSize+n, func(dst []byte) []byte { return wire.AppendMirror(dst, head, data) })
+	})
+}
+
 // SendPages queues a Pages frame; see wire.AppendPages.
 func (c *Conn) SendPages(pages []int, page func(int) []byte) error {
 	b := scratch.Get().(*[]byte)
@@ -206,6 +220,8 @@ func (c *Conn) enqueue(t traits, add func()) error {
 // limit is how many bytes may wait before a frame with these traits does.
 func (c *Conn) limit(t traits) uint64 {
 	switch {
+	case t&credited != 0:
+		return math.MaxUint64
 	case t&bulk == 0:
 		return maxQueue
 	case c.packing && t&packable != 0:

@@ -14,6 +14,7 @@ const (
 	inline   traits = 1 << iota // the sender writes it, if it is small and the writer idle
 	packable                    // plain log or pages that no packer has tried yet
 	bulk                        // pages or state: the short queue and the pace apply
+	credited                    // the sender bounds what it has under way, so it never waits
 )
 
 // chunk is a run of whole frames. It moves from the queue to the tail without being copied.

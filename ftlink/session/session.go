@@ -5,8 +5,8 @@
 //
 // # Place
 //
-// hvd runs one Link for each VM, and one for the hosts themselves. It knows
-// nothing of VMs or roles. It imports ftlink/nic and wire.
+// hvd runs one Link for each VM, one for the hosts themselves, and one for a mirrored volume. It
+// knows nothing of VMs or roles. It imports ftlink/nic and wire.
 //
 // # The stream
 //
@@ -85,6 +85,8 @@ const (
 	MaxSlot = wire.MaxSlot
 	// HostSlot is the slot of the link between the hosts themselves.
 	HostSlot = -1
+	// MirrorSlot is the slot of a mirrored volume's link.
+	MirrorSlot = wire.MirrorSlot
 	// DefaultStall is how long a peer may take no data, or acknowledge none,
 	// before its stream ends.
 	DefaultStall = 5 * time.Second
@@ -166,7 +168,7 @@ func (c PathConfig) exists() bool { return c.Interface != "" || c.Local.IsValid(
 type Config struct {
 	Self Identity
 	Peer Peer
-	Slot int    // 0 to MaxSlot, or HostSlot
+	Slot int    // 0 to MaxSlot, HostSlot or MirrorSlot
 	VM   string // UUID; both sides must name the same
 	// Incarnation is larger for each process that serves this VM on this
 	// host; the time in nanoseconds by default.
@@ -265,7 +267,7 @@ func (c *Config) check() error {
 		return fmt.Errorf("hosts %q and %q: a pair needs two different names", c.Self.Name, c.Peer.Name)
 	case len(c.Self.Name) > wire.MaxName || len(c.Peer.Name) > wire.MaxName || len(c.VM) > wire.MaxName:
 		return fmt.Errorf("name of host or VM above %d bytes", wire.MaxName)
-	case c.Slot < HostSlot || c.Slot > MaxSlot:
+	case c.Slot < HostSlot || c.Slot > MaxSlot && c.Slot != MirrorSlot:
 		return fmt.Errorf("slot %d: want 0 to %d", c.Slot, MaxSlot)
 	case !c.Direct.exists():
 		return errors.New("no direct path between the hosts is configured")

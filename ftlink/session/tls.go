@@ -78,7 +78,7 @@ func pinned(cfg *Config) func(tls.ConnectionState) error {
 		switch {
 		case !ok:
 			return ErrPeerKey
-		case cfg.Slot != HostSlot && deputizes(s.PeerCertificates[0], want, cfg.VM):
+		case cfg.Slot != HostSlot && cfg.Slot != MirrorSlot && deputizes(s.PeerCertificates[0], want, cfg.VM):
 		case !want.Equal(key):
 			return fmt.Errorf("%w (%s instead of %s)", ErrPeerKey, Fingerprint(key), Fingerprint(want))
 		}

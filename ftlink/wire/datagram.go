@@ -48,6 +48,8 @@ const (
 	// MaxSlot is the largest slot of a VM, and HostSlot that of the hosts' own link.
 	MaxSlot  = 63
 	HostSlot = 255
+	// MirrorSlot is that of a mirrored volume's link. A VM's slot that is off by one stays invalid.
+	MirrorSlot = 65
 	// DatagramPurpose begins the info from which the tag's key is made.
 	DatagramPurpose = "duet datagram 1"
 
@@ -108,7 +110,7 @@ func ParseDatagram(b []byte) (Datagram, error) {
 	case d.Kind < KindHeartbeat || d.Kind > KindAnswer,
 		d.Kind >= KindEcho && len(d.Payload) != EchoSize,
 		d.Path != Direct && d.Path != Management,
-		d.Slot > MaxSlot && d.Slot != HostSlot,
+		d.Slot > MaxSlot && d.Slot != HostSlot && d.Slot != MirrorSlot,
 		len(d.Payload) > MaxHeartbeat:
 		return Datagram{}, ErrDatagram
 	}

@@ -35,6 +35,8 @@ import (
 //	13 Packet     an Ethernet frame that came in for the VM at the host that it
 //	              has left by a switchover; at most 64 KiB
 //	14 Taken      how much of the stream has been taken (taken.go)
+//	15 Mirror     only on the link of a mirrored volume, which has its own formats
+//	              (hvd/internal/mirror); at most 4 MiB
 
 // Version is the version of the frames and their payloads, and of all else that hosts
 // send each other: datagrams, and the messages of ftlink/pair. Hello carries it.
@@ -78,6 +80,7 @@ const (
 	TypeBlocks         // what it has read
 	TypePacket         // a packet that is sent after the VM
 	TypeTaken          // how much of the stream has been taken
+	TypeMirror         // a message of the mirrored volume
 	types
 )
 
@@ -101,6 +104,7 @@ var rules = [types]struct {
 	TypeBlocks:    {"blocks", wantSize + MaxBlocks, 0},
 	TypePacket:    {"packet", 64 << 10, 0},
 	TypeTaken:     {"taken", takenSize, 0},
+	TypeMirror:    {"mirror", MaxPayload, 0},
 }
 
 // String is the type's name.
@@ -147,6 +151,11 @@ func check(t Type, flags uint8, length int) error {
 func Append(dst []byte, f Frame) []byte {
 	dst = appendHeader(dst, f.Type, f.Flags, len(f.Payload))
 	return append(dst, f.Payload...)
+}
+
+// AppendMirror encodes a Mirror frame whose payload is head and data.
+func AppendMirror(dst, head, data []byte) []byte {
+	return append(append(appendHeader(dst, TypeMirror, 0, len(head)+len(data)), head...), data...)
 }
 
 func appendHeader(dst []byte, t Type, flags uint8, length int) []byte {
