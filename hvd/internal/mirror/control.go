@@ -1,0 +1,213 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"path/filepath"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+	"github.com/duet-ft/duet/hvd/internal/target"
+)
+
+// controlSocket takes one call for each connection, in JSON. Both ends are the same program.
+const controlSocket = "control.sock"
+
+type call struct {
+	Name   string
+	Device string
+}
+
+type answer struct {
+	Status api.Mirror
+	Error  string
+}
+
+// Client controls the process whose Config.Dir is Dir. Its errors are lines for people.
+type Client struct{ Dir string }
+
+// Status returns the mirror's state. It leaves a range's VM and disk to the caller.
+func (c Client) Status(ctx context.Context) (api.Mirror, error) {
+	return c.call(ctx, call{Name: "status"})
+}
+
+// Force makes this host's disk Sole, on a person's word that the partner or its disk is gone.
+func (c Client) Force(ctx context.Context) error { return c.do(ctx, call{Name: "force"}) }
+
+// Replace erases a device and uses it instead of this host's disk, which it may be. The partner
+// must have the current data. In a conflict, the partner's data wins.
+func (c Client) Replace(ctx context.Context, device string) error {
+	return c.do(ctx, call{Name: "replace", Device: device})
+}
+
+// Scrub starts a comparison of both disks.
+func (c Client) Scrub(ctx context.Context) error { return c.do(ctx, call{Name: "scrub"}) }
+
+// ZeroUnreadable overwrites the sectors that keep a resync from ending with zeros. It is for the
+// leader's host.
+func (c Client) ZeroUnreadable(ctx context.Context) error { return c.do(ctx, call{Name: "zero"}) }
+
+// Leave hands the volume over to the partner, just before a reboot. If the host is still up after
+// two minutes, its disk rejoins.
+func (c Client) Leave(ctx context.Context) error { return c.do(ctx, call{Name: "leave"}) }
+
+// Park says that both hosts are about to stop, so that both disks stay Paired: for two minutes,
+// the process neither hands over nor claims. The volume stalls once either host has stopped.
+func (c Client) Park(ctx context.Context, on bool) error {
+	if on {
+		return c.do(ctx, call{Name: "park"})
+	}
+	return c.do(ctx, call{Name: "unpark"})
+}
+
+func (c Client) do(ctx context.Context, request call) error {
+	_, err := c.call(ctx, request)
+	return err
+}
+
+func (c Client) call(ctx context.Context, request call) (api.Mirror, error) {
+	var a answer
+	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(c.Dir, controlSocket))
+	if err == nil {
+		defer conn.Close()
+		defer context.AfterFunc(ctx, func() { conn.Close() })()
+		if err = json.NewEncoder(conn).Encode(request); err == nil {
+			err = json.NewDecoder(conn).Decode(&a)
+		}
+	}
+	switch {
+	case err != nil:
+		return api.Mirror{}, fmt.Errorf("the mirror's process doesn't answer: %w", err)
+	case a.Error != "":
+		return api.Mirror{}, errors.New(a.Error)
+	}
+	return a.Status, nil
+}
+
+func (p *process) serveControl(ctx context.Context, l net.Listener) {
+	for ctx.Err() == nil {
+		conn, err := l.Accept()
+		if err != nil {
+			sleep(ctx, p.Heartbeat)
+			continue
+		}
+		go func() {
+			defer conn.Close()
+			var c call
+			var a answer
+			if json.NewDecoder(io.LimitReader(conn, 64<<10)).Decode(&c) != nil {
+				return
+			}
+			ctx, cancel := context.WithTimeout(ctx, handOverLimit)
+			defer cancel()
+			if err := p.control(ctx, c); err != nil {
+				a.Error = api.OneLine(err.Error())
+			}
+			p.do(func(*core.Node) { a.Status = p.status() })
+			_ = json.NewEncoder(conn).Encode(a) // the caller may have given up
+		}()
+	}
+}
+
+func (p *process) control(ctx context.Context, c call) (err error) {
+	switch c.Name {
+	case "force":
+		return p.force(ctx)
+	case "replace":
+		return p.replace(ctx, c.Device)
+	case "leave":
+		return p.leave(ctx)
+	case "zero":
+		return p.zeroUnreadable()
+	case "scrub":
+		p.do(func(*core.Node) { err = p.askForScrub() })
+	case "park":
+		p.do(func(n *core.Node) {
+			if p.parkedUntil = time.Now().Add(stopLasts); n != nil {
+				n.Clean(true)
+			}
+		})
+	case "unpark":
+		p.do(func(*core.Node) { p.parkedUntil = time.Time{} })
+	}
+	return err
+}
+
+func (p *process) askForScrub() error {
+	switch p.view().Role {
+	case core.Leading:
+		p.scrubWanted = true
+		p.wake()
+	case core.Following:
+		p.stream.Load().send([]byte{kindScrub}, nil)
+	default:
+		return errors.New("a scrub needs both disks in the mirror")
+	}
+	return nil
+}
+
+func (p *process) force(ctx context.Context) (err error) {
+	p.do(func(n *core.Node) {
+		other := p.partnerReport()
+		switch {
+		case n == nil:
+			err = errors.New("it has no disk of this volume")
+		case other.usable(api.DiskPaired, api.DiskSole), other.usable(api.DiskBehind) && other.Header.Term > n.View().Term:
+			err = fmt.Errorf("host %s is up, and its disk may have newer data", p.partner)
+		default:
+			err = n.Force()
+		}
+	})
+	if err == nil && !p.await(ctx, func(*core.Node) bool { return p.leads() }) {
+		err = errors.New("its disk doesn't answer")
+	}
+	if err != nil {
+		return fmt.Errorf("host %s can't start the volume alone: %w", p.self, err)
+	}
+	return nil
+}
+
+// leave returns once the partner serves without this host's disk.
+func (p *process) leave(ctx context.Context) (err error) {
+	if !p.await(ctx, func(n *core.Node) bool {
+		v, s := p.view(), p.stream.Load()
+		if s == nil || v.State == core.Sole || v.State == core.Behind && !p.partnerReport().usable(api.DiskSole, api.DiskPaired) {
+			err = fmt.Errorf("host %s can't take the volume over from host %s now", p.partner, p.self)
+			return true
+		}
+		if p.leavingUntil = time.Now().Add(stopLasts); n != nil && !v.Leaving {
+			n.Leave(true)
+		}
+		return s.serving && s.report.Disk.State == api.DiskSole
+	}) {
+		err = fmt.Errorf("host %s hasn't taken the volume over within %v", p.partner, handOverLimit)
+	}
+	if err != nil {
+		p.do(func(*core.Node) { p.leavingUntil = time.Time{} })
+	}
+	return err
+}
+
+// zeroUnreadable gives up those sectors of the reported blocks that are still unreadable.
+func (p *process) zeroUnreadable() error {
+	var s *service
+	var r report
+	if p.do(func(*core.Node) { s, r = p.service, p.ownReport() }); s == nil || len(r.Unreadable) == 0 {
+		return fmt.Errorf("host %s has no unreadable blocks that hold up a resync", p.self)
+	}
+	const sector = 4096 // a drive can't rewrite a part of a bad physical sector
+	for _, bad := range r.Unreadable {
+		for off := target.Reserved + bad.Offset; off < target.Reserved+bad.Offset+bad.Bytes; off += sector {
+			if _, err := s.submit(core.Request{Kind: core.Swap, Off: off, Len: sector, Data: make([]byte, sector)}); err != nil {
+				return err
+			}
+		}
+	}
+	p.do(func(*core.Node) { p.pace.rewound = time.Time{} })
+	return s.Flush()
+}

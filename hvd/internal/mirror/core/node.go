@@ -1,0 +1,267 @@
+package core
+
+import "crypto/sha256"
+
+// Env carries out what a Node decides. No method blocks or calls the node.
+type Env interface {
+	// Start begins a job at the disk, which ends with Node.Done. Jobs may overtake each other.
+	Start(*Job)
+	// Send queues a message on the present stream. It doesn't keep the message's data.
+	Send(Message)
+	// HangUp ends the stream. The node has forgotten it already.
+	HangUp()
+	// Answer completes a request.
+	Answer(*Request)
+	// Serve starts or stops the target. To initiators, that is a target's restart.
+	Serve(on bool)
+}
+
+// Job is a Read, Sum, Write, Zero or Flush of the disk. Off counts from the disk's start.
+type Job struct {
+	Kind     Kind
+	Durable  bool // a write of the header or the map, which must have reached the medium
+	Off, Len int64
+	Data     []byte // what to write, or what was read
+	Sums     []byte // for Sum, what Geometry.Sums makes of Data
+
+	op   *op    // the leader's request that it serves, or
+	link *link  // the stream on which the leader has asked for it,
+	tag  uint32 // under this tag
+}
+
+// Sums hashes each block. Guests choose the data, so collisions must be infeasible.
+func (g Geometry) Sums(data []byte) (sums []byte) {
+	for ; len(data) > 0; data = data[min(int(g.Block), len(data)):] {
+		sum := sha256.Sum256(data[:min(int(g.Block), len(data))])
+		sums = append(sums, sum[:]...)
+	}
+	return sums
+}
+
+// Role is a node's part on the present stream.
+type Role uint8
+
+// The roles. A leader goes through the first six in order, and a follower through the rest.
+const (
+	Detached  Role = iota
+	inviting       // Sole; the follower is recording that its data will be inconsistent
+	Resyncing      // Sole; writes go to both
+	pairing        // requests wait for R7
+	Leading
+	parting // the follower was told to become Behind
+	Receiving
+	Following
+)
+
+// Mirrored reports whether both disks are Paired and in step.
+func (r Role) Mirrored() bool { return r == Leading || r == Following }
+
+// link is what a node forgets when its stream ends.
+type link struct {
+	role    Role
+	peer    *Message // its last state, until a resync begins
+	partner ID       // the disk that is being resynced
+	parting bool     // the follower's planned stop was asked for
+	pass    *pass    // the resync or scrub
+}
+
+// Node is one host's half of a mirror. Its methods must not be called concurrently.
+type Node struct {
+	env   Env
+	h     Header  // as it is on the disk
+	next  *Header // as it is to become; meanwhile nothing is decided, announced or started
+	step  int     // of saving next: 0 before the flush, 1 and 2 before each copy, then 3
+	link  *link   // without a stream, an idle one
+	up    bool
+	marks marks
+	ops   []*op // in the order of their arrival
+	tags  []*op // by tag - 1
+	jobs  int   // reads, writes and flushes of data that are under way
+
+	serving  bool
+	faulty   bool // the disk has failed or is slow
+	stalled  bool // a write of the header or the map has failed
+	leaving  bool
+	conflict bool // it has met another Sole disk, which serves instead
+
+	stats Stats
+}
+
+// Stats count since the node's start.
+type Stats struct {
+	Repaired, RepairedPartner int64 // unreadable ranges that were rewritten, on each disk
+	Compared, Sent            int64 // bytes, by resyncs and scrubs
+}
+
+// New starts a node on a disk with this header and stored map. It first flushes the disk and
+// rewrites the header, since a crash may have left either unfinished.
+func New(env Env, g Geometry, h Header, stored []byte) *Node {
+	n := &Node{env: env, h: h, link: new(link), marks: newMarks(g, h.Size, stored)}
+	n.save(h)
+	n.advance()
+	return n
+}
+
+// View is a node's state, for the status and for the timers that drive it.
+type View struct {
+	Header
+	Role     Role
+	Serving  bool
+	Saving   bool // the header is about to change
+	Faulty   bool
+	Leaving  bool
+	Conflict bool
+	Marked   int64 // bytes
+	Stats
+}
+
+// View returns the node's state.
+func (n *Node) View() View {
+	return View{
+		Header: n.h, Role: n.link.role, Serving: n.serving, Saving: n.next != nil, Faulty: n.faulty,
+		Leaving: n.leaving, Conflict: n.conflict, Marked: n.marks.count * n.marks.Chunk(), Stats: n.stats,
+	}
+}
+
+// advance does whatever has become due. Each input ends with it.
+func (n *Node) advance() {
+	if n.next == nil {
+		n.decide()
+	}
+	n.startOps()
+	if n.stalled {
+		return
+	}
+	for _, j := range n.marks.jobs() {
+		n.env.Start(j)
+	}
+	// Old jobs must not land after the new state has been used, so they are waited for.
+	if n.next != nil && n.step == 0 && n.jobs == 0 && n.marks.settled() {
+		n.step = 1
+		n.env.Start(&Job{Kind: Flush})
+	}
+}
+
+// save makes h the header: it flushes the disk, writes both copies, and calls entered.
+func (n *Node) save(h Header) { n.next, n.stalled = &h, false }
+
+// Done takes the result of a job.
+func (n *Node) Done(j *Job, ok bool) {
+	switch {
+	case j.op != nil || j.link != nil:
+		n.jobs--
+		if !ok && j.Kind != Read && j.Kind != Sum {
+			n.fail()
+		}
+		if j.op != nil {
+			n.executed(j, ok)
+		} else {
+			n.acknowledge(j, ok)
+		}
+	case j.Off >= MapOffset:
+		n.marks.saved(j, ok)
+		if !ok {
+			n.fail()
+			n.stalled = true
+		}
+	case !ok: // either header may be on the disk now, so no other one may be decided on
+		n.fail()
+		n.stalled = true
+	case n.step < 3:
+		n.env.Start(&Job{Kind: Write, Durable: true, Off: int64(n.step-1) * HeaderBlock, Len: HeaderBlock, Data: n.next.Block()})
+		n.step++
+	default:
+		n.h, n.next, n.step = *n.next, nil, 0
+		n.entered()
+	}
+	n.advance()
+}
+
+// Fail takes the disk out of service: it is too slow, or is being replaced.
+func (n *Node) Fail() {
+	n.fail()
+	n.advance()
+}
+
+func (n *Node) fail() {
+	n.stop()
+	if !n.faulty { // a disk never gets worse within a stream, so only one side loses a tie
+		n.hangUp()
+	}
+	n.faulty = true
+}
+
+// Connected says that there is a new stream.
+func (n *Node) Connected() {
+	n.detach()
+	n.up = true
+	n.tell()
+	n.advance()
+}
+
+// Disconnected says that the stream has ended, or is given up for its silence.
+func (n *Node) Disconnected() {
+	n.detach()
+	n.advance()
+}
+
+func (n *Node) hangUp() {
+	if n.up {
+		n.env.HangUp()
+	}
+	n.detach()
+}
+
+func (n *Node) detach() {
+	n.up, n.link = false, new(link)
+	if n.h.State == Sole {
+		n.release()
+	}
+}
+
+// Receive takes a message of the present stream. The node keeps its data.
+func (n *Node) Receive(m Message) {
+	l := n.link
+	switch {
+	case !n.up:
+	case m.Kind == state:
+		l.peer = &m
+	case m.Kind == ack && m.Tag == 0:
+		n.accepted()
+	case m.Kind == ack:
+		n.acknowledged(m)
+	case m.Kind == invite, m.Kind == pair:
+		n.accept(m)
+	case m.Kind == leave:
+		l.parting = l.role == Leading
+	case m.Kind == dismiss && l.role == Following:
+		n.yield()
+	case l.role == Receiving || l.role == Following:
+		n.follow(m)
+	}
+	n.advance()
+}
+
+// follow executes a command of the leader, which sends none that overlaps an unanswered write.
+func (n *Node) follow(m Message) {
+	switch {
+	case m.Kind == ping:
+		n.env.Send(Message{Kind: ack, Tag: m.Tag})
+	case m.Kind == dismiss || m.Off+m.Len > n.h.Size:
+		n.hangUp()
+	default:
+		n.jobs++
+		n.env.Start(&Job{Kind: m.Kind, Off: StoreOffset + m.Off, Len: m.Len, Data: m.Data, link: n.link, tag: m.Tag})
+	}
+}
+
+func (n *Node) acknowledge(j *Job, ok bool) {
+	if j.link != n.link || n.link.role == Detached {
+		return
+	}
+	m := Message{Kind: ack, Tag: j.tag, Failed: !ok, Data: j.Sums}
+	if ok && j.Kind == Read {
+		m.Data = j.Data
+	}
+	n.env.Send(m)
+}

@@ -1,0 +1,299 @@
+package core
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+)
+
+// Errors of a Request.
+var (
+	// ErrStopped means that the node doesn't serve any more. The request may have been executed.
+	ErrStopped = errors.New("this host doesn't serve the volume any more")
+	// ErrUnreadable means that no disk with current data could read the range.
+	ErrUnreadable = errors.New("unreadable")
+)
+
+// Request is a Read, Write, Zero, Flush or Swap. It is atomic with respect to those that overlap
+// it. A Read of no bytes only confirms that the node still serves.
+type Request struct {
+	Kind     Kind
+	Off, Len int64
+	Data     []byte // to write
+	Old      []byte // what a Swap expects; nil expects a range that a Sole disk can't read
+	Caller   any    // the caller's own
+
+	Found []byte // what a Read or a Swap has read
+	Err   error
+}
+
+func (r *Request) writes() bool { return r.Kind == Write || r.Kind == Zero || r.Kind == Swap }
+
+// phase is what an op is waiting for, on one disk or both.
+type phase uint8
+
+const (
+	queued phase = iota
+	reading
+	fetching  // the follower's data, since the leader's is unreadable
+	repairing // the write of that data
+	finishing
+	stopped
+)
+
+// op is a request, or the leader's own Sum or clean, while it is executed.
+type op struct {
+	*Request
+	phase         phase
+	tag           uint32
+	blockers      int // earlier ops that hold its range
+	local, remote int // answers that it waits for
+	unreadable    bool
+	reply         *Message // the follower's to a Read or Sum; nil if it has gone
+	sums          []byte
+	pass          *pass // of a Sum
+	all           bool  // of a clean: see marks.sweep
+}
+
+// blocks is the range lock. It also gives both disks the same order of overlapping writes.
+func (o *op) blocks(other *op) bool {
+	return (o.writes() || other.writes()) && o.Off < other.Off+other.Len && other.Off < o.Off+o.Len
+}
+
+// Submit takes a request of the target. The caller bounds their number.
+func (n *Node) Submit(r *Request) {
+	if !n.serving {
+		r.Err = ErrStopped
+		n.env.Answer(r)
+		return
+	}
+	if r.writes() {
+		n.marks.add(r.Off, r.Len)
+	}
+	n.enqueue(&op{Request: r})
+	n.advance()
+}
+
+// Clean flushes both disks and, while they are Paired, clears marks: see marks.sweep.
+func (n *Node) Clean(all bool) {
+	if n.link.role == Leading || n.link.role == Resyncing {
+		n.clean(all)
+		n.advance()
+	}
+}
+
+// Cleaning reports whether that is under way.
+func (n *Node) Cleaning() bool {
+	return slices.ContainsFunc(n.ops, func(o *op) bool { return o.Kind == clean })
+}
+
+func (n *Node) clean(all bool) {
+	if !n.Cleaning() {
+		n.enqueue(&op{Request: &Request{Kind: clean}, all: all})
+	}
+}
+
+func (n *Node) enqueue(o *op) {
+	for _, earlier := range n.ops {
+		if earlier.blocks(o) {
+			o.blockers++
+		}
+	}
+	n.ops = append(n.ops, o)
+}
+
+func (n *Node) startOps() {
+	role := n.link.role
+	if n.next != nil || role == pairing || n.h.State == Paired && role != Leading {
+		return
+	}
+	for i := 0; i < len(n.ops); i++ {
+		o := n.ops[i]
+		if o.phase != queued || o.blockers > 0 || o.writes() && !n.marks.durable(o.Off, o.Len) {
+			continue
+		}
+		n.start(o)
+		if o.local+o.remote == 0 {
+			n.proceed(o)
+			i--
+		}
+	}
+}
+
+func (n *Node) start(o *op) {
+	slot := slices.Index(n.tags, nil)
+	if slot < 0 {
+		slot, n.tags = len(n.tags), append(n.tags, nil)
+	}
+	n.tags[slot], o.tag, o.phase = o, uint32(slot+1), finishing
+	switch o.Kind {
+	case Write, Zero:
+		n.onBoth(o, o.Kind, o.Data)
+	case Flush:
+		n.onDisk(o, Flush, nil)
+		n.confirm(o, Flush)
+	case clean:
+		n.marks.touched = map[int64]uint64{}
+		for _, w := range n.ops {
+			if w.writes() {
+				n.marks.add(w.Off, w.Len)
+			}
+		}
+		n.onBoth(o, Flush, nil)
+	case Read:
+		if o.Len > 0 {
+			o.phase = reading
+			n.onDisk(o, Read, nil)
+		}
+		n.confirm(o, ping)
+	case Swap:
+		o.phase = reading
+		n.onDisk(o, Read, nil)
+	case Sum:
+		if o.pass == n.link.pass {
+			o.phase = reading
+			n.onBoth(o, Sum, nil)
+		}
+	}
+}
+
+func (n *Node) onDisk(o *op, k Kind, data []byte) {
+	o.local++
+	n.jobs++
+	n.env.Start(&Job{Kind: k, Off: StoreOffset + o.Off, Len: o.Len, Data: data, op: o})
+}
+
+// onPartner has o wait for the follower. A Paired leader that has lost it waits until it is Sole.
+func (n *Node) onPartner(o *op, m Message) {
+	role := n.link.role
+	following := role == Leading || role == Resyncing || role == pairing
+	if following || n.h.State == Paired {
+		o.remote++
+	}
+	if m.Tag, o.reply = o.tag, nil; following {
+		n.env.Send(m)
+	}
+}
+
+func (n *Node) onBoth(o *op, k Kind, data []byte) {
+	n.onPartner(o, Message{Kind: k, Off: o.Off, Len: o.Len, Data: data})
+	n.onDisk(o, k, data)
+}
+
+// confirm is rule R1 for what a disk that is being resynced needn't see.
+func (n *Node) confirm(o *op, k Kind) {
+	if n.h.State == Paired {
+		n.onPartner(o, Message{Kind: k})
+	}
+}
+
+func (n *Node) executed(j *Job, ok bool) {
+	o := j.op
+	if j.Kind == Read || j.Kind == Sum {
+		o.Found, o.sums, o.unreadable = j.Data, j.Sums, !ok
+	}
+	if o.local--; o.local+o.remote == 0 {
+		n.proceed(o)
+	}
+}
+
+func (n *Node) acknowledged(m Message) {
+	if int(m.Tag) > len(n.tags) || n.tags[m.Tag-1] == nil || n.tags[m.Tag-1].remote == 0 {
+		return // for a request of before this node yielded
+	}
+	o := n.tags[m.Tag-1]
+	if o.reply, o.remote = &m, o.remote-1; o.local+o.remote == 0 {
+		n.proceed(o)
+	}
+}
+
+// release ends the waits for a follower that a Sole disk doesn't need.
+func (n *Node) release() {
+	for _, o := range slices.Clone(n.ops) {
+		if o.remote > 0 {
+			if o.remote, o.reply = 0, nil; o.local == 0 {
+				n.proceed(o)
+			}
+		}
+	}
+}
+
+// proceed takes an op that waits for nothing through its phases, until it does or is over.
+func (n *Node) proceed(o *op) {
+	for o.local+o.remote == 0 {
+		switch {
+		case o.phase == finishing || o.phase == stopped:
+			n.finish(o)
+			return
+		case o.phase == reading && o.Kind == Sum:
+			n.compared(o)
+		case o.phase == reading && o.unreadable && o.Kind == Swap && o.Old == nil && n.h.State == Sole:
+			o.phase = finishing
+			n.onBoth(o, Write, o.Data)
+		case o.phase == reading && o.unreadable:
+			n.fetch(o)
+		case o.phase == fetching && (o.reply == nil || o.reply.Failed || int64(len(o.reply.Data)) != o.Len):
+			o.phase, o.Err = finishing, ErrUnreadable
+		case o.phase == fetching: // this restores what the range held, so it needs no mark
+			o.phase, o.Found = repairing, o.reply.Data
+			n.stats.Repaired++
+			n.onDisk(o, Write, o.Found)
+		case o.Kind == Swap && bytes.Equal(o.Found, o.Old):
+			o.phase = finishing
+			n.onBoth(o, Write, o.Data)
+		case o.Kind == Swap:
+			o.phase = finishing
+			n.confirm(o, ping)
+		default:
+			o.phase = finishing
+		}
+	}
+}
+
+// fetch asks for the follower's data, which is current only while the disks are Paired.
+func (n *Node) fetch(o *op) {
+	if o.phase, o.reply = fetching, nil; n.h.State == Paired {
+		n.onPartner(o, Message{Kind: Read, Off: o.Off, Len: o.Len})
+	}
+}
+
+func (n *Node) finish(o *op) {
+	if o.phase != stopped {
+		i := slices.Index(n.ops, o)
+		n.ops, n.tags[o.tag-1] = slices.Delete(n.ops, i, i+1), nil
+		for _, later := range n.ops[i:] {
+			if o.blocks(later) {
+				later.blockers--
+			}
+		}
+	}
+	switch {
+	case o.Kind == Sum:
+		n.summed(o)
+	case o.Kind != clean:
+		n.env.Answer(o.Request)
+	case o.phase != stopped:
+		cleared := n.link.role == Leading
+		if cleared {
+			n.marks.sweep(o.all)
+		}
+		if n.marks.touched = nil; cleared && o.all {
+			n.handOver()
+		}
+	}
+}
+
+// stop ends the service. A request is answered only when the disk is done with its buffers.
+func (n *Node) stop() {
+	if n.serving {
+		n.serving = false
+		n.env.Serve(false)
+	}
+	ops := n.ops
+	n.ops, n.tags, n.marks.touched = nil, nil, nil
+	for _, o := range ops {
+		if o.phase, o.remote, o.Err = stopped, 0, ErrStopped; o.local == 0 {
+			n.finish(o)
+		}
+	}
+}

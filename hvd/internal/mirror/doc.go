@@ -1,0 +1,45 @@
+// Package mirror is the process that keeps the volume on the hosts' own disks: `hvd mirror`.
+//
+//	VMs' brokers, daemon --Unix socket--> leader <==== ftlink/session ====> follower <-- its own
+//	                                        |  \...... witness ......../      |
+//	                                       disk                              disk
+//
+// The leader runs an iSCSI target (hvd/internal/target) on the replicated disk. The other host
+// tunnels its initiators' connections there. A change of leader closes them all, which looks like
+// a target's restart: initiators log in again and rewrite what they hadn't flushed. So the failover
+// protocol, the write cache and the volume's format know nothing of the mirror. Nothing listens for
+// iSCSI on the network.
+//
+// Package core has the protocol and its rules. This package gives it a disk (disk.go, attach.go),
+// a link (link.go, tunnel.go), a witness (vote.go), timers (steer.go) and initiators (service.go).
+// The daemon uses format.go and control.go.
+//
+// # Why not DRBD or raft
+//
+// DRBD 8.4, the kernel's version, has a proven data path, and with LIO would take about as much
+// code. But it has no quorum and no TLS, and one address for each peer, so the vote, a tunnel and
+// the configuration by netlink, drbdmeta and configfs would be ours. md knows no hosts at all.
+// LIO's hangs (see hvd/iscsi/settle.go) would move into the kernel that runs the guests. And neither
+// the simulator nor a native pair could test any of it.
+//
+// Raft, as etcd-io/raft has it, knows no witness without data, and data in its log is written
+// twice. For membership alone it would replace about 300 lines by its storage and transport, and a
+// LUN can't vote in it.
+//
+// Having each replica of a VM write its own disk would load the link least. But unprotected VMs,
+// imports, snapshots and definitions have no secondary and would need this package as well. And
+// initiators can't write to two targets, since COMPARE AND WRITE isn't atomic across them.
+//
+// # A disk
+//
+//	0, 4 KiB   the header, twice (core/header.go)
+//	1 MiB      the dirty map, a bit for each 4 MiB
+//	15 MiB     the target's registrations
+//	16 MiB     the volume, as it is on an external target
+//
+// # The link
+//
+// Each Mirror frame is a core.Message, or begins with one of the kinds in link.go. A heartbeat is
+// one byte, which says whether the sender's disk lags. A receiver skips the kinds from 0x80 on that
+// it doesn't know, and further bytes of a heartbeat.
+package mirror

@@ -1,0 +1,231 @@
+package mirror
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/session"
+	"github.com/duet-ft/duet/ftlink/wire"
+	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+)
+
+// The kinds of Mirror frame beside core's.
+const (
+	kindReport  = 0x80 + iota // a report, in JSON
+	kindServing               // one byte: whether the sender's target takes connections
+	kindScrub                 // asks the leader for a scrub
+	kindOpen                  // the rest are a tunnel's, and begin with its number: see tunnel.go
+	kindData
+	kindCredit
+	kindClose
+)
+
+const (
+	// slowAfter is how far a disk may fall behind the other one. VMs give up on the volume at 3 s.
+	slowAfter = 2 * time.Second
+	// lagsAfter is when a disk counts as lagging, so that the other one isn't slow in comparison.
+	lagsAfter = slowAfter / 4
+)
+
+var errHungUp = errors.New("this host's disk has left the mirror")
+
+// stream is one connection to the partner's process.
+type stream struct {
+	conn    *session.Conn
+	tunnels tunnels
+
+	// These are guarded by process.mu.
+	state   *core.Message // the partner's latest
+	report  report
+	serving bool
+	told    []byte // this host's latest report
+}
+
+func (s *stream) send(head, data []byte) {
+	_ = s.conn.SendMirror(head, data) // it fails when the stream has ended, and Down follows
+}
+
+func (p *process) sessionConfig() session.Config {
+	cfg := p.Session
+	cfg.Slot, cfg.VM, cfg.Handler = session.MirrorSlot, p.Volume.String(), &handler{process: p}
+	cfg.Silence = max(session.DefaultSilence, time.Duration(p.SuspectAfter)*p.Heartbeat)
+	return cfg
+}
+
+// handler is the session.Handler.
+type handler struct {
+	*process
+	current *stream // from Up to Down; process.stream forgets it as soon as it is given up
+}
+
+// Up implements session.Handler.
+func (h *handler) Up(c *session.Conn) {
+	s := &stream{conn: c}
+	s.tunnels.init(s.send, h.self < h.partner)
+	h.current = s
+	h.stamp(&h.heard)
+	h.do(func(n *core.Node) {
+		h.stream.Store(s)
+		if n != nil {
+			n.Connected()
+		}
+		h.tellServing()
+		h.wake()
+	})
+}
+
+// Down implements session.Handler.
+func (h *handler) Down(_ *session.Conn, err error) {
+	h.do(func(*core.Node) {
+		if h.stream.Load() == h.current {
+			h.disconnect(err)
+		}
+	})
+}
+
+// hangUp gives up the stream, if there is one. p.mu is held.
+func (p *process) hangUp(why error) {
+	if s := p.stream.Swap(nil); s != nil {
+		p.say(fmt.Sprintf("no link to host %s: %v", p.partner, why))
+		s.conn.Abort(why)
+		s.tunnels.closeAll()
+		p.wake()
+	}
+}
+
+// disconnect is hangUp, and tells the node.
+func (p *process) disconnect(why error) {
+	p.hangUp(why)
+	if n := p.node(); n != nil {
+		n.Disconnected()
+	}
+}
+
+// Frame implements session.Handler. It never waits for a disk or an initiator.
+func (h *handler) Frame(c *session.Conn, f wire.Frame) {
+	var err error
+	switch s, b := h.current, f.Payload; {
+	case f.Type != wire.TypeMirror || len(b) == 0:
+		err = fmt.Errorf("%w: %v", wire.ErrFrame, f.Type)
+	case b[0] < kindReport:
+		err = h.receive(s, bytes.Clone(b))
+	case b[0] >= kindOpen && b[0] <= kindClose:
+		err = s.tunnels.receive(b, h.serveTunnel)
+	default:
+		h.do(func(*core.Node) { err = h.hear(s, b[0], b[1:]) })
+	}
+	if err != nil {
+		c.Abort(err)
+	}
+}
+
+func (p *process) receive(s *stream, b []byte) error {
+	m, err := core.ParseMessage(b)
+	if err != nil {
+		return err
+	}
+	p.do(func(n *core.Node) {
+		if m.IsState() {
+			s.state = &m
+		}
+		switch {
+		case p.stream.Load() != s:
+		case n != nil:
+			n.Receive(m)
+		case !m.IsState():
+			p.hangUp(errHungUp)
+		}
+	})
+	return nil
+}
+
+func (p *process) hear(s *stream, kind byte, b []byte) error {
+	defer p.wake()
+	switch kind {
+	case kindReport:
+		var r report
+		if err := json.Unmarshal(b, &r); err != nil {
+			return err
+		}
+		s.report, p.met = r, p.met || r.Header != nil
+		p.noteScrub(r.LastScrub)
+	case kindServing:
+		s.serving = bytes.Equal(b, []byte{1})
+	case kindScrub:
+		p.scrubWanted = true
+	}
+	return nil
+}
+
+// Via implements session.Handler.
+func (*handler) Via(*session.Conn, session.Path) {}
+
+// Trouble implements session.Handler.
+func (h *handler) Trouble(err error) { h.say("link: " + err.Error()) }
+
+// Heartbeat implements session.Handler.
+func (h *handler) Heartbeat(_ session.Path, payload []byte) {
+	h.stamp(&h.heard)
+	if len(payload) > 0 && payload[0] != 0 {
+		h.stamp(&h.partnerLagged)
+	}
+}
+
+func (p *process) stamp(t *atomic.Int64) { t.Store(int64(time.Since(p.started))) }
+
+func (p *process) since(t *atomic.Int64) time.Duration {
+	return time.Since(p.started) - time.Duration(t.Load())
+}
+
+// beat sends heartbeats, and watches the partner's silence and this host's disk.
+func (p *process) beat(ctx context.Context, link *session.Link) {
+	var sent time.Time
+	for last, step := time.Now(), p.Heartbeat/2; sleep(ctx, step); last = time.Now() {
+		if time.Since(last) > step+2*p.Heartbeat { // what has come in meanwhile may be unread
+			p.stamp(&p.awake)
+		}
+		var lag time.Duration
+		if d := p.disk.Load(); d != nil {
+			lag = d.lag()
+		}
+		if time.Since(sent) >= p.Heartbeat {
+			sent = time.Now()
+			_ = link.SendHeartbeat([]byte{byte(min(1, lag/lagsAfter))}) // only its size could be wrong
+		}
+		if s := p.stream.Load(); s != nil && p.suspects(s) {
+			p.do(func(*core.Node) {
+				if p.stream.Load() == s {
+					p.disconnect(errors.New("it is silent"))
+				}
+			})
+		}
+		if lag > slowAfter && p.since(&p.partnerLagged) > slowAfter {
+			p.do(p.dropSlowDisk)
+		}
+	}
+}
+
+// suspects applies the limits of ftlink/pair, so that the volume is back when a VM needs it.
+func (p *process) suspects(s *stream) bool {
+	silence, short := p.since(&p.heard), time.Duration(p.SuspectAfter)*p.Heartbeat
+	switch {
+	case min(silence, p.since(&p.awake)) <= short:
+		return false
+	case silence > p.Stall+2*p.Heartbeat:
+		return true
+	}
+	return p.Unplugged != nil && s.conn.Path() == session.Direct && p.Unplugged()
+}
+
+// dropSlowDisk takes this host's disk out of service if the partner's can do without it.
+func (p *process) dropSlowDisk(n *core.Node) {
+	if role := p.view().Role; role.Mirrored() || role == core.Receiving {
+		p.noteFault(fmt.Sprintf("it is more than %v behind the other disk", slowAfter))
+		n.Fail()
+	}
+}

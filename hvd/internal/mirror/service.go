@@ -1,0 +1,226 @@
+package mirror
+
+import (
+	"context"
+	"io"
+	"net"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+	"golang.org/x/sys/unix"
+
+	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+	"github.com/duet-ft/duet/hvd/internal/target"
+)
+
+const (
+	// maxConnections bounds a host's initiators. 64 VMs and a daemon need about a quarter of it.
+	maxConnections = 256
+	// The node gets at most so many bytes of requests at a time, each counted as at least
+	// leastRequest. That also bounds what the link and the follower queue.
+	maxInFlight  = 32 << 20
+	leastRequest = maxInFlight / 256
+)
+
+// service is the target during one period in which this host leads, and its target.Store.
+type service struct {
+	p        *process
+	ctx      context.Context
+	end      context.CancelFunc
+	inFlight *semaphore.Weighted
+
+	// These are guarded by p.mu.
+	target *target.Target // nil until it has read its registrations
+	fault  string         // why it hasn't
+}
+
+// startService begins to serve. p.mu is held.
+func (p *process) startService() {
+	s := &service{p: p, inFlight: semaphore.NewWeighted(maxInFlight)}
+	s.ctx, s.end = context.WithCancel(context.Background())
+	p.service = s
+	go s.open()
+}
+
+func (s *service) open() {
+	p := s.p
+	var h core.Header
+	// After a forced start, the partner may be Sole as well. That must show before anyone logs in.
+	for ok := p.await(s.ctx, func(*core.Node) bool { h = p.view().Header; return p.met }); ok; ok = sleep(s.ctx, time.Second) {
+		t, err := target.New(target.Config{
+			Store: s, Bytes: h.Size - target.Reserved, BlockSize: int(h.BlockSize),
+			Name: TargetName(p.Volume), Serial: p.Volume.String(),
+		})
+		if err == nil {
+			p.do(func(*core.Node) {
+				s.target, s.fault = t, ""
+				p.tellServing()
+				p.wake()
+			})
+			<-s.ctx.Done()
+			t.Close()
+			return
+		}
+		p.do(func(*core.Node) { s.fault = "the target doesn't start: " + err.Error() })
+	}
+}
+
+// stopService ends all sessions. The partner hears of it first, so that it holds their next logins.
+func (p *process) stopService() {
+	s := p.service
+	p.service = nil
+	p.tellServing()
+	s.end()
+}
+
+// target returns the target if this host serves. p.mu is held.
+func (p *process) target() *target.Target {
+	if p.service == nil {
+		return nil
+	}
+	return p.service.target
+}
+
+// leads reports whether this host's target can answer: a Paired one can't without its follower.
+func (p *process) leads() bool {
+	v := p.view()
+	return p.target() != nil && (v.State == core.Sole || v.Role != core.Detached)
+}
+
+func (p *process) tellServing() {
+	head := []byte{kindServing, 0}
+	if p.target() != nil {
+		head[1] = 1
+	}
+	if s := p.stream.Load(); s != nil {
+		s.send(head, nil)
+	}
+}
+
+// submit executes a request. One of an earlier service must not reach a node that serves again.
+func (s *service) submit(r core.Request) ([]byte, error) {
+	weight := max(leastRequest, min(r.Len, target.MaxTransfer))
+	if s.inFlight.Acquire(s.ctx, weight) != nil {
+		return nil, core.ErrStopped
+	}
+	defer s.inFlight.Release(weight)
+	done := make(chan struct{})
+	r.Caller = done
+	s.p.requests.Add(1)
+	s.p.do(func(n *core.Node) {
+		if s.p.service == s {
+			n.Submit(&r)
+			return
+		}
+		r.Err = core.ErrStopped
+		close(done)
+	})
+	<-done
+	if r.Err == core.ErrUnreadable {
+		return nil, target.ErrMedium
+	}
+	return r.Found, r.Err
+}
+
+// Read implements target.Store.
+func (s *service) Read(off int64, n int) ([]byte, error) {
+	return s.submit(core.Request{Kind: core.Read, Off: off, Len: int64(n)})
+}
+
+// Write implements target.Store.
+func (s *service) Write(off int64, data []byte) error {
+	_, err := s.submit(core.Request{Kind: core.Write, Off: off, Len: int64(len(data)), Data: data})
+	return err
+}
+
+// Zero implements target.Store.
+func (s *service) Zero(off, n int64) error {
+	_, err := s.submit(core.Request{Kind: core.Zero, Off: off, Len: n})
+	return err
+}
+
+// Swap implements target.Store.
+func (s *service) Swap(off int64, old, data []byte) ([]byte, error) {
+	return s.submit(core.Request{Kind: core.Swap, Off: off, Len: int64(len(data)), Old: old, Data: data})
+}
+
+// Flush implements target.Store.
+func (s *service) Flush() error {
+	_, err := s.submit(core.Request{Kind: core.Flush})
+	return err
+}
+
+// accept takes this host's initiators.
+func (p *process) accept(ctx context.Context, l *net.UnixListener) {
+	for slots := make(chan struct{}, maxConnections); ctx.Err() == nil; {
+		slots <- struct{}{}
+		c, err := l.AcceptUnix()
+		go func() {
+			if err == nil {
+				p.route(ctx, c)
+			}
+			<-slots
+		}()
+		if err != nil {
+			sleep(ctx, p.Heartbeat)
+		}
+	}
+}
+
+// route takes a connection to the leader. It holds it while there is none, since a refused
+// initiator would back off for up to 2 s.
+func (p *process) route(ctx context.Context, c *net.UnixConn) {
+	defer c.Close()
+	var t *target.Target
+	var s *stream
+	p.await(ctx, func(*core.Node) bool {
+		t, s = nil, nil
+		if abandoned(c) { // its login would replace the session that its initiator has made since
+			return true
+		}
+		if own := p.stream.Load(); own != nil && own.serving && p.view().State != core.Sole {
+			s = own
+		} else if p.leads() {
+			t = p.target()
+		}
+		return t != nil || s != nil
+	})
+	switch {
+	case t != nil:
+		t.Serve(c)
+	case s != nil:
+		far := s.tunnels.dial()
+		go relay(c, far)
+		relay(far, c)
+	}
+}
+
+func abandoned(c *net.UnixConn) bool {
+	fds := []unix.PollFd{{Events: unix.POLLRDHUP}}
+	raw, err := c.SyscallConn()
+	if err == nil {
+		err = raw.Control(func(fd uintptr) {
+			fds[0].Fd = int32(fd)
+			_, _ = unix.Poll(fds, 0) // after an error Revents is empty
+		})
+	}
+	return err != nil || fds[0].Revents != 0
+}
+
+// relay copies until either side ends, and closes both.
+func relay(to, from io.ReadWriteCloser) {
+	// Hiding ReadFrom and WriteTo makes it use this buffer, and not one of 32 KiB.
+	_, _ = io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from}, make([]byte, tunnelFrame))
+	to.Close()
+	from.Close()
+}
+
+// serveTunnel serves an initiator of the other host.
+func (p *process) serveTunnel(c io.ReadWriteCloser) {
+	var t *target.Target
+	if p.do(func(*core.Node) { t = p.target() }); t == nil {
+		c.Close()
+		return
+	}
+	t.Serve(c)
+}

@@ -1,0 +1,186 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/session"
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/durable"
+	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+)
+
+const (
+	// meetWithin is how long a process that starts waits for its partner before it acts alone.
+	meetWithin = 2 * time.Second
+	// A mark is cleared after its chunk has rested for cleanEvery. All are above maxMarked, which
+	// bounds what a leader's crash adds to the next resync.
+	cleanEvery = time.Minute
+	maxMarked  = 64 << 30
+
+	scrubEvery  = 30 * 24 * time.Hour
+	rewindAfter = 10 * time.Second // until a resync tries its unreadable blocks again
+
+	// A resync or scrub has idleDepth comparisons under way. Above busyRate requests a second it
+	// has one, and rests for as long as that took.
+	idleDepth = 8
+	busyRate  = 200
+	rateOver  = 200 * time.Millisecond
+)
+
+// pace is the state of the leader's resync or scrub.
+type pace struct {
+	began    time.Time // zero without one
+	issued   time.Time // the last comparison, if a rest is to follow it
+	next     time.Time // the end of the rest
+	rewound  time.Time
+	flushed  bool // the flush before pairing has been started
+	counted  time.Time
+	requests int64 // at that time
+	busy     bool
+}
+
+// steer gives the node what depends on time.
+func (p *process) steer(ctx context.Context) {
+	var told time.Time
+	var before summary
+	p.await(ctx, func(n *core.Node) bool {
+		now := time.Now()
+		p.met = p.met || now.Sub(p.started) > meetWithin+10*p.Heartbeat
+		if n != nil {
+			p.steerNode(n, now)
+		}
+		current := p.summary
+		if current.comparing = 0; current != before || now.Sub(told) >= p.Heartbeat/2 {
+			before, told = current, now
+			p.tellPartner()
+		}
+		return false
+	})
+}
+
+func (p *process) steerNode(n *core.Node, now time.Time) {
+	v := n.View()
+	if leaving := now.Before(p.leavingUntil); leaving != v.Leaving {
+		n.Leave(leaving)
+	}
+	if !v.Faulty && !v.Saving {
+		p.fault.why = ""
+	}
+	switch {
+	case v.Role != core.Leading:
+		p.cleaned = time.Time{}
+	case p.nextVoter(v.Header) != v.Voter:
+		n.NewTerm()
+	case p.cleaned.IsZero() || v.Marked > maxMarked || now.Sub(p.cleaned) > cleanEvery:
+		n.Clean(p.cleaned.IsZero() || v.Marked > maxMarked)
+		p.cleaned = now
+	}
+	progress, running := n.Progress()
+	switch {
+	case running:
+		p.steerPass(n, progress, now)
+	case v.Role == core.Leading && (p.scrubWanted || now.Sub(p.scrubbed(v.Header)) > scrubEvery):
+		p.pace = pace{}
+		n.Scrub(true)
+	default:
+		p.pace = pace{}
+	}
+}
+
+// steerPass keeps a resync or scrub going, and ends it.
+func (p *process) steerPass(n *core.Node, progress core.Progress, now time.Time) {
+	pc := &p.pace
+	if pc.began.IsZero() {
+		pc.began, pc.rewound = now, now
+	}
+	switch {
+	case !progress.Exhausted:
+		p.compare(n, progress.Running, now)
+	case progress.Running > 0:
+	case progress.Scrub:
+		n.Scrub(false)
+		p.scrubWanted = false
+		size := n.View().Size
+		p.noteScrub(&api.MirrorScrub{
+			At: now.UTC(), Mismatches: ranges(progress.Mismatches, size), Unreadable: ranges(progress.Unreadable, size),
+		})
+	case progress.Left > 0:
+		if now.Sub(pc.rewound) > rewindAfter {
+			pc.rewound = now
+			n.Rewind()
+		}
+	case !pc.flushed:
+		pc.flushed = true
+		n.Clean(false)
+	case !n.Cleaning():
+		n.Pair(p.nextVoter(n.View().Header))
+	}
+}
+
+// compare starts as many comparisons as the initiators leave room for.
+func (p *process) compare(n *core.Node, running int, now time.Time) {
+	pc := &p.pace
+	if elapsed, requests := now.Sub(pc.counted), p.requests.Load(); elapsed >= rateOver {
+		pc.busy = float64(requests-pc.requests) > busyRate*elapsed.Seconds()
+		pc.counted, pc.requests = now, requests
+	}
+	depth, rest := idleDepth, time.Duration(0)
+	if s := p.stream.Load(); s != nil && s.conn.Path() == session.Management {
+		depth, rest = 1, 3 // users are on that network
+	} else if pc.busy {
+		depth, rest = 1, 1
+	}
+	if running == 0 && !pc.issued.IsZero() {
+		pause := min(rest*now.Sub(pc.issued), time.Second)
+		pc.issued, pc.next = time.Time{}, now.Add(pause)
+		time.AfterFunc(pause, func() { p.do(func(*core.Node) { p.wake() }) })
+	}
+	for ; running < depth && !now.Before(pc.next); running++ {
+		if n.Compare(); rest > 0 {
+			pc.issued = now
+		}
+	}
+	if progress, _ := n.Progress(); progress.Exhausted {
+		p.wake()
+	}
+}
+
+// scrubbed is when the disks were last compared in full.
+func (p *process) scrubbed(h core.Header) time.Time {
+	if p.lastScrub != nil {
+		return p.lastScrub.At
+	}
+	return time.Unix(h.Formatted, 0)
+}
+
+// noteScrub keeps the result of a scrub, this host's or the partner's, if it is the latest.
+func (p *process) noteScrub(s *api.MirrorScrub) {
+	if s == nil || p.lastScrub != nil && !s.At.After(p.lastScrub.At) {
+		return
+	}
+	p.lastScrub = s
+	go func() {
+		b, _ := json.Marshal(storedScrub{p.Volume.String(), s}) // nothing in it can fail
+		if err := durable.WriteFile(p.ScrubFile, b); err != nil {
+			p.say("the scrub's result isn't saved: " + err.Error())
+		}
+	}()
+}
+
+// storedScrub is the content of Config.ScrubFile.
+type storedScrub struct {
+	Volume string           `json:"volume"`
+	Last   *api.MirrorScrub `json:"last"`
+}
+
+// loadScrub returns nil for a file that is missing or damaged, which costs at most an early scrub.
+func loadScrub(path string, volume ID) *api.MirrorScrub {
+	var s storedScrub
+	if b, err := os.ReadFile(path); err != nil || json.Unmarshal(b, &s) != nil || s.Volume != volume.String() {
+		return nil
+	}
+	return s.Last
+}
