@@ -100,7 +100,7 @@ func TestEverySetting(t *testing.T) {
 	want["certificate_password"] = "hidden-pfx" // is sent, but no host stores it
 	typed(values, "", want)
 	for _, path := range append(leaves(reflect.TypeFor[hostcfg.Config](), ""), leaves(reflect.TypeFor[hostcfg.Alerts](), ".alerts")...) {
-		if values[path] == "" {
+		if values[path] == "" && !strings.HasPrefix(path, "mirror.") { // TestMirror enters those
 			t.Fatalf("host.json has the field %s: add it to files/hostfields.js, and to this test", path)
 		}
 	}

@@ -6,6 +6,7 @@ import { capital, sentence } from './words.js';
 const kinds = {
   host: 'Host', cable: 'Cable', network: 'Client network', path: 'Storage path', volume: 'Volume', space: 'Free space',
   clock: 'Clock', ups: 'UPS', certificate: 'Certificate', update: 'Update', settings: 'Settings', backup: 'Backups',
+  mirror: 'Mirror', disk: 'Disk', witness: 'Witness',
 };
 
 /**
@@ -20,8 +21,8 @@ export const componentsOf = ({ components = [] }, kind, host) => components.filt
  * @param {API.Component} component
  * @param {boolean} [withHost]
  */
-export function nameOf({ kind, host }, withHost = true) {
-  const what = kinds[kind] ?? capital(kind);
+export function nameOf({ kind, host, name }, withHost = true) {
+  const what = kind === 'mirror' && name ? capital(name) : kinds[kind] ?? capital(kind);
   if (!host || !withHost) {
     return what;
   }

@@ -1,6 +1,8 @@
-// The drawing of the pair: client network, hosts, cables, storage paths and volume.
+// The drawing of the pair: client network, hosts, cables, storage paths and volume, with a
+// mirror's disks and witness.
 import { $, draw, el, say } from './dom.js';
 import { componentsOf } from './components.js';
+import { progressOf } from './mirror.js';
 import { badge, sign, worst } from './parts.js';
 import { bytes, capital, several } from './words.js';
 
@@ -13,9 +15,12 @@ export function showDiagram(root, status) {
   const names = [host.name, host.peer].sort(); // the same picture on either host
   const wires = (/** @type {string} */ kind, /** @type {string | undefined} */ of) => el('div', { class: 'wires down' },
     ...(of ? componentsOf(status, kind, of) : []).filter(drawn).map(wire));
-  const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', '')];
+  const mirror = host.on_mirror ? status.mirror : undefined;
+  const mirrored = mirror ? componentsOf(status, 'mirror') : [];
+  const below = mirror ? 'disk' : 'path';
+  const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', ''), ...mirrored];
   const networks = componentsOf(status, 'network');
-  draw(root, [names, status.components, vms.map((vm) => [vm.runs_on, vm.copy_on])], () => [
+  draw(root, [names, status.components, mirror?.disks, mirror?.witness, vms.map((vm) => [vm.runs_on, vm.copy_on])], () => [
     // Nothing is known of the network itself but that a host reaches it, or that none does.
     el('a', { class: 'node bar', href: '#/hosts', 'data-state': networks.length > 0 && networks.every((c) => c.state === 'failed') && 'failed' },
       el('b', {}, 'Client network')),
@@ -24,11 +29,17 @@ export function showDiagram(root, status) {
     el('div', { class: 'wires across' }, ...componentsOf(status, 'cable').map(wire)),
     names[1] ? hostNode(names[1], status)
       : el('a', { class: 'node absent', href: '#/hosts' }, el('b', {}, 'No second host'), el('small', {}, 'Pair one under Hosts')),
-    wires('path', names[0]), el('div'), wires('path', names[1]),
+    wires(below, names[0]), el('div'), wires(below, names[1]),
+    ...(mirror ? [diskNode(names[0], status), el('div', { class: 'wires across' }, ...mirrored.filter((c) => !c.name).map(wire)), diskNode(names[1], status)] : []),
     el('a', { class: 'node bar', href: '#/storage', 'data-key': 'the volume', 'data-kind': 'volume', 'data-state': worst(volume.map((c) => c.state)) },
-      el('b', {}, 'Shared volume'), badge(worst(volume.map((c) => c.state))),
-      ...componentsOf(status, 'space', '').map((c) => el('small', {}, capital(c.text)))),
+      el('b', {}, mirror ? 'Mirrored volume' : 'Shared volume'), badge(worst(volume.map((c) => c.state))),
+      ...componentsOf(status, 'space', '').map((c) => el('small', {}, capital(c.text))), mirror && el('small', { 'data-load': 'resync' })),
+    mirror && witnessNode(mirror.witness, status),
   ]);
+  root.classList.toggle('mirrored', Boolean(mirror));
+  if (mirror) {
+    say($('[data-load=resync]', root), progressOf(mirror));
+  }
   // Only the text changes: a click on a node that is redrawn meanwhile would be lost.
   for (const node of root.querySelectorAll('[data-kind=host]')) {
     const load = status.loads?.find((l) => l.host === node.getAttribute('data-host'));
@@ -51,7 +62,7 @@ const drawn = (/** @type {API.Component} */ c) => !isPort(c) || c.state === 'fai
 function wire(c, _, all) {
   const portals = all.filter((other) => !isPort(other));
   const path = portals.length > 1 ? `iSCSI ${portals.indexOf(c) + 1}` : 'iSCSI';
-  const label = isPort(c) ? c.name : { network: 'Uplink', cable: 'Cable', path }[c.kind];
+  const label = isPort(c) ? c.name : { network: 'Uplink', cable: 'Cable', mirror: 'Mirror', disk: 'Local', path }[c.kind];
   return el('div', { class: 'wire', 'data-kind': c.kind, 'data-host': c.host, 'data-state': c.state, title: c.text },
     el('span', {}, sign(c.state), el('span', {}, label)));
 }
@@ -67,4 +78,28 @@ function hostNode(name, status) {
     el('b', {}, `Host ${name}`), badge(state),
     el('small', {}, `Primary: ${count('runs_on')}`), el('small', {}, `Secondary: ${count('copy_on')}`),
     el('small', { 'data-load': 'cpu' }), el('small', { 'data-load': 'memory' }));
+}
+
+/** @type {Record<string, string>} */
+const diskStates = { paired: 'Current', sole: 'The only current disk', behind: 'Behind', missing: 'Missing' };
+
+/**
+ * @param {string | undefined} name of its host
+ * @param {Status} status
+ */
+function diskNode(name, status) {
+  const disk = status.mirror?.disks?.find((d) => d.host === name);
+  const state = worst(componentsOf(status, 'disk', name ?? '').map((c) => c.state));
+  return el('a', { class: 'node', href: '#/storage', 'data-key': `disk ${name}`, 'data-kind': 'disk', 'data-host': name, 'data-state': state },
+    el('b', {}, 'Disk'), badge(state), el('small', {}, disk?.device), el('small', {}, disk?.fault ? capital(disk.fault) : diskStates[disk?.state ?? '']));
+}
+
+/**
+ * @param {API.MirrorWitness} witness
+ * @param {Status} status
+ */
+function witnessNode({ address, holder }, status) {
+  const state = worst(componentsOf(status, 'witness').map((c) => c.state));
+  return el('a', { class: 'node bar', href: '#/storage', 'data-key': 'the witness', 'data-kind': 'witness', 'data-state': state },
+    el('b', {}, 'Witness'), badge(state), el('small', {}, address ?? `None: host ${holder} holds the vote`));
 }

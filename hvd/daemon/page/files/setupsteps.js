@@ -2,7 +2,7 @@
 import { el } from './dom.js';
 import { actionButtons, isOff } from './actions.js';
 import { testAlert } from './alerts.js';
-import { ask } from './api.js';
+import { ask, reason } from './api.js';
 import { createVM } from './create.js';
 import { field, inlineForm } from './dialog.js';
 import { alertGroups, covers, groups } from './hostfields.js';
@@ -10,6 +10,8 @@ import { hostForm } from './hostform.js';
 import { changeGroup, groupRows, summary } from './hostsettings.js';
 import { save } from './hoststore.js';
 import { importVM } from './import.js';
+import { mirrorForm } from './mirrorforms.js';
+import { hint } from './parts.js';
 import { chooseVolume } from './target.js';
 import { list, sentence } from './words.js';
 
@@ -80,11 +82,16 @@ export const steps = [
   {
     id: 'storage',
     title: 'Storage',
-    done: (s) => s.settings.fields.volume,
-    text: ({ settings: { fields: { volume } } }) => (volume
-      ? `The volume is LUN ${volume.lun ?? 0} of ${volume.target} at ${volume.portal}. Virtual machines don't move to another one.`
-      : 'The disks of all virtual machines are on one LUN of an iSCSI target, which both hosts have to reach.'),
-    body: (s) => [chooseVolume(s.entries[0], s.settings, s.next)],
+    done: (s) => s.settings.fields.volume || s.status.host.on_mirror,
+    text: ({ status: { host }, settings: { fields: { volume } } }) => {
+      if (host.on_mirror) {
+        return "The volume is mirrored on the hosts' own disks. Change disks or witness under Storage.";
+      }
+      return volume ? `The volume is LUN ${volume.lun ?? 0} of ${volume.target} at ${volume.portal}. Virtual machines don't move to another one.`
+        : 'The disks of all virtual machines are on one volume: a LUN that both hosts reach, or a mirror of one disk in each host.';
+    },
+    facts: ({ status: { host } }) => [host.on_mirror, host.peer],
+    body: (s) => (s.status.host.on_mirror ? [] : storageForms(s)),
   },
   {
     id: 'key',
@@ -139,6 +146,25 @@ function groupForm(s, group, yes) {
       s.next();
     },
   });
+}
+
+/** @param {Wizard} s */
+function storageForms(s) {
+  const target = chooseVolume(s.entries[0], s.settings, s.next);
+  if (s.settings.fields.volume) { // a volume in use gets to the mirror by a move
+    return [target];
+  }
+  const own = el('div', { hidden: true });
+  const tabs = ['An iSCSI target', "The hosts' own disks"].map((label, i) => el('button', { 'aria-pressed': String(i === 0), onclick: () => show(i) }, label));
+  const show = async (/** @type {number} */ chosen) => {
+    tabs.forEach((tab, i) => tab.setAttribute('aria-pressed', String(i === chosen)));
+    [target.hidden, own.hidden] = [chosen !== 0, chosen !== 1];
+    if (chosen === 1) {
+      own.replaceChildren(hint('Looking for disks …'));
+      own.replaceChildren(await mirrorForm(s.status.host, s.next).then(inlineForm, (failure) => el('p', { class: 'error', role: 'alert' }, reason(failure))));
+    }
+  };
+  return [el('div', { class: 'tabs' }, ...tabs), target, own];
 }
 
 /**

@@ -2,14 +2,19 @@
 import { $, draw, el } from './dom.js';
 import { componentsOf, listComponents } from './components.js';
 import { allDisks, diskName, diskState } from './disks.js';
+import { showMirror } from './mirror.js';
 import { drawPolled, findings, hint, linkToVM, table } from './parts.js';
 import { polled } from './polled.js';
 import { bytes, capital, sentence, several } from './words.js';
 
 const every = 60_000; // ms between checks of the volume, which send commands to the target
 
-/** @param {Status} status */
-export function showStorage(status) {
+/**
+ * @param {Status} status
+ * @param {Look} look
+ */
+export function showStorage(status, look) {
+  showMirror(status, look);
   const report = polled('getVolume', {}, every);
   const { size_bytes: size, free_bytes: free = 0, largest_bytes: largest = 0 } = report.data ?? {};
   const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', '')];
