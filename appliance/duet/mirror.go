@@ -25,7 +25,8 @@ func mirrorCommands() []command {
 	return []command{
 		{
 			name: "volume show", short: "Show the state of the volume, and of a mirror's disks and witness",
-			example: "duet volume show", alone: true, json: true, run: showVolume,
+			long: "duet volume alone does the same. Its exit status is 1 if a part has failed.", example: "duet volume show",
+			alone: true, json: true, run: showVolume,
 		},
 		{
 			name: "volume disks", short: "List both hosts' own disks",

@@ -30,8 +30,9 @@ func (m *mirrored) ListLocalDisks(context.Context) ([]api.LocalDisk, error) {
 
 func (m *mirrored) Status(context.Context) api.Status {
 	return api.Status{
-		Grade: api.Fine, Sentence: "Everything is protected", Mirror: &api.Mirror{State: api.MirrorResyncing},
-		Host: api.Host{Name: "a", Peer: "b", Volume: "ok", OnMirror: !m.external},
+		Grade: api.Fine, Sentence: "Everything is protected",
+		Mirror: &api.Mirror{State: api.MirrorResyncing, Resync: &api.MirrorProgress{Bytes: 4 << 30, LeftBytes: 1 << 30, LeftSeconds: 300}},
+		Host:   api.Host{Name: "a", Peer: "b", Volume: "ok", OnMirror: !m.external},
 		Components: []api.Component{
 			{Kind: api.ComponentClock, State: api.StateOK, Text: "The clock is right"},
 			{Kind: api.ComponentMirror, State: api.StateWarning, Text: "The resync has 5 minutes left", Fix: "Wait"},
@@ -86,7 +87,7 @@ func TestMirrorCommands(t *testing.T) {
 	}{
 		{line: "volume disks", says: "a     /dev/sda  -"},
 		{line: "volume disks --json", says: `"holds": "an ext4 file system"`},
-		{line: "volume", says: "warning  The resync has 5 minutes left.\n         Fix: Wait\nok       The witness answers.\n<nil>"},
+		{line: "volume", says: "warning  The resync has 5 minutes left.\n         Fix: Wait\nok       The witness answers.\nresync: 75 % of 4.0 GiB, 5 min left\n<nil>"},
 		{line: "volume show --json", says: `"state": "resyncing"`},
 		{line: "volume mirorr", says: "but duet volume mirror"},
 		{line: "volume mirror A=z1X b=sdb --address 192.0.2.7", asked: blank + `,"witness":{"address":"192.0.2.7","code":"piped"}}`, says: "the pair's volume now"},

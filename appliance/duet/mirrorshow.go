@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -27,12 +28,26 @@ func showVolume(ctx context.Context, e env) error {
 			Mirror     *api.Mirror     `json:"mirror,omitempty"`
 		}{s.Components, s.Mirror})
 	} else {
-		err = printComponents(e.out, s.Components)
+		err = errors.Join(printComponents(e.out, s.Components), e.printProgress(s.Mirror))
 	}
 	if err == nil && slices.ContainsFunc(s.Components, func(c api.Component) bool { return c.State == api.StateFailed }) {
 		return errLook
 	}
 	return err
+}
+
+// printProgress prints how far a resync or scrub is.
+func (e env) printProgress(m *api.Mirror) error {
+	if m == nil || m.Resync == nil && m.Scrub == nil {
+		return nil
+	}
+	p, what := m.Resync, "resync"
+	if p == nil {
+		p, what = m.Scrub, "scrub"
+	}
+	return e.say("%s", jobDetails(api.Job{
+		State: api.JobRunning, Phase: what, DoneBytes: p.Bytes - p.LeftBytes, TotalBytes: p.Bytes, SecondsLeft: int(p.LeftSeconds),
+	}))
 }
 
 func printComponents(out io.Writer, list []api.Component) error {
