@@ -12,6 +12,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -33,6 +34,8 @@ const usage = `usage:
   hvd                                       the daemon of a host
   hvd vm [--config FILE] [--key FILE] --run DIR NAME
                                             the process of one VM; the daemon starts it
+  hvd mirror [--config FILE] [--key FILE] --run DIR
+                                            serves the mirrored volume; the daemon starts it
   hvd test --for TIME --kernel FILE --initrd FILE
                                             tests this host's processor and memory; duet host test starts it
   hvd version
@@ -75,6 +78,8 @@ func run(ctx context.Context, args []string) error {
 	switch args[0] {
 	case "vm":
 		return runVM(ctx, args[1:])
+	case "mirror":
+		return runMirror(ctx, args[1:])
 	case "test":
 		return runTest(ctx, args[1:])
 	case "version":
@@ -113,6 +118,24 @@ func runVM(ctx context.Context, args []string) error {
 	}
 	o.Name, o.Args = f.Arg(0), []string{"vm", "--jailed", "--locator", *locator, f.Arg(0)}
 	return warden.Run(ctx, o)
+}
+
+func runMirror(ctx context.Context, args []string) error {
+	var o daemon.MirrorOptions
+	f := flag.NewFlagSet("mirror", flag.ContinueOnError)
+	f.SetOutput(io.Discard) // the error says it
+	f.StringVar(&o.Config, "config", hostcfg.DefaultPath, "host.json")
+	f.StringVar(&o.Key, "key", hostkey.DefaultPath, "the host's key")
+	f.StringVar(&o.RunDir, "run", "", "the daemon's directory for sockets")
+	if err := f.Parse(args); err != nil {
+		return fmt.Errorf("%w: %w", volumecmd.ErrUsage, err)
+	}
+	if f.NArg() > 0 || o.RunDir == "" {
+		return fmt.Errorf("%w: the mirror's process takes --run", volumecmd.ErrUsage)
+	}
+	_, _ = confine.Spare(), confine.Favour() // they fail where this isn't a host
+	debug.SetMemoryLimit(daemon.MirrorMiB << 20)
+	return daemon.RunMirror(ctx, o)
 }
 
 // runJailed runs the guest.

@@ -15,6 +15,8 @@ type daemon interface {
 	VMs(ctx context.Context) ([]api.VM, error)
 	Drain(ctx context.Context) (api.Host, error)
 	Undrain(ctx context.Context) (api.Host, error)
+	Status(ctx context.Context) (api.Status, error)
+	LeaveMirror(ctx context.Context) error
 	HostDisks(ctx context.Context) ([]api.HostDisk, error)
 }
 
@@ -59,7 +61,7 @@ func look(ctx context.Context, d daemon) (trial.Health, api.Host) {
 		switch {
 		case here == api.HereUnknown:
 			h.Is[what] = "its process doesn't answer"
-		case v.Protected || v.Role == "secondary" && !v.CopyPending:
+		case v.Protected || v.Replicated || v.Role == "secondary" && !v.CopyPending:
 			h.Is[what] = ""
 		case v.Live:
 			h.Is[what] = "it runs unprotected"

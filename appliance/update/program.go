@@ -54,6 +54,7 @@ type program struct {
 	speaks   int  // the highest version of the link that the partner speaks; 0: not known
 	second   bool // the partner's name comes first
 	schedule *schedule.Schedule
+	resync   resync
 	wrong    string // what was complained of last
 }
 
@@ -136,8 +137,18 @@ func (p *program) look(ctx context.Context) trial.Health {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
 	health, host := look(ctx, p.daemon)
+	var status api.Status
+	if host.OnMirror {
+		var err error
+		if status, err = p.daemon.Status(ctx); err != nil {
+			health.Is[trial.Daemon] = api.OneLine(err.Error())
+		}
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if status.Mirror != nil {
+		p.resync.addMirror(&health, status, p.uptime())
+	}
 	if health.Is[trial.Daemon] == "" {
 		p.speaks, p.second = host.PeerProtocol, host.Peer != "" && host.Peer < host.Name
 	}
@@ -161,6 +172,12 @@ func (p *program) tick(ctx context.Context) {
 		if err := p.takes(ctx); err != nil { // it may be a host by now whose next boot is from another disk
 			p.m.Untried(err.Error())
 			p.complain(p.keep())
+			return
+		}
+	}
+	if do == trial.Try || do == trial.Restart {
+		if err := p.leaveMirror(ctx, health); err != nil {
+			p.complain(err)
 			return
 		}
 	}

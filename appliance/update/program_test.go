@@ -95,6 +95,10 @@ type fake struct {
 	mute   bool // the list of VMs doesn't come
 	boots  int
 
+	status api.Status
+	stays  error // the answer to LeaveMirror
+	left   int
+
 	unheard bool // the daemon does what it is told, but its answer is lost
 }
 

@@ -216,6 +216,9 @@ type VM struct {
 	Silent    bool   `json:"silent,omitempty"` // its process runs and doesn't answer, so that it isn't known what the guest does
 	Protected bool   `json:"protected"`        // primary with a secondary that can take over
 	Owner     string `json:"owner,omitempty"`  // Owner...; empty: this copy hasn't read the volume yet
+	// Replicated says that both replicas are in step, but that the VM isn't protected: its mirrored
+	// volume has one copy, or no witness that can vote.
+	Replicated bool `json:"replicated,omitempty"`
 	// Unprotected says that a user wants it to run without a secondary.
 	Unprotected bool   `json:"unprotected,omitempty"`
 	Epoch       uint64 `json:"epoch"`

@@ -110,6 +110,18 @@ func (c *Client) ScrubMirror(ctx context.Context) (m Mirror, err error) {
 	return m, c.call(ctx, http.MethodPost, "/v1/volume/mirror/scrub", nil, &m)
 }
 
+// ZeroUnreadable gives up the sectors of Mirror.Unreadable, so that the resync can end. leader is
+// Mirror.Leader.
+func (c *Client) ZeroUnreadable(ctx context.Context, leader string) (m Mirror, err error) {
+	return m, c.call(ctx, http.MethodPost, "/v1/volume/mirror/zero?host="+url.QueryEscape(leader), nil, &m)
+}
+
+// LeaveMirror has the partner serve the volume alone, just before this host reboots. It is refused
+// while running VMs need this host's disk.
+func (c *Client) LeaveMirror(ctx context.Context) error {
+	return c.call(ctx, http.MethodPost, "/v1/volume/mirror/leave", nil, nil)
+}
+
 // MoveVolume starts a job that copies the volume, and then has both hosts use the copy. All VMs
 // must be off.
 func (c *Client) MoveVolume(ctx context.Context, m VolumeMove) (Job, error) {

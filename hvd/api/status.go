@@ -40,6 +40,8 @@ type Status struct {
 	VolumeFreeBytes uint64 `json:"volume_free_bytes,omitempty"`
 	// Mirror is set if the hosts keep a volume on their own disks. Host.OnMirror says whether VMs use it.
 	Mirror *Mirror `json:"mirror,omitempty"`
+	// OnlyCopy says why this host must stay on: running VMs need its disk of the mirror.
+	OnlyCopy string `json:"only_copy,omitempty"`
 	// NoAlerts says that no channel for alerts is configured. Grade and State don't count that.
 	NoAlerts bool `json:"no_alerts,omitempty"`
 
@@ -112,6 +114,8 @@ type Partner struct {
 	Extents bool `json:"extents,omitempty"`
 	// Definitions is the newest version of the volume's definitions that it reads, from 7 on.
 	Definitions int `json:"definitions,omitempty"`
+	// Mirrors says that it has kept a release that can mirror the volume.
+	Mirrors bool `json:"mirrors,omitempty"`
 	// MAC and LinkLocal are its other addresses on the management network.
 	MAC       string   `json:"mac,omitempty"`
 	LinkLocal []string `json:"link_local,omitempty"`

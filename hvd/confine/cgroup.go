@@ -34,6 +34,17 @@ func Spare() error {
 	return os.WriteFile(oomScore, []byte("-900"), 0)
 }
 
+// Favour gives this process the scheduler's weight of a VM with several processors, in each of its
+// threads. The mirror calls it, since all VMs wait for it. Later threads inherit the setting.
+func Favour() (err error) {
+	threads, _ := os.ReadDir("/proc/self/task") // without /proc this is no host
+	for _, t := range threads {
+		id, _ := strconv.Atoi(t.Name())
+		err = errors.Join(err, unix.Setpriority(unix.PRIO_PROCESS, id, -10))
+	}
+	return err
+}
+
 // keepProgram locks those pages of this program's file that it uses. A host that is short of memory would drop them first, and heartbeats would
 // wait for its disk. A process that may not lock memory does without.
 func keepProgram() {

@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/eventtext"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/machine"
@@ -38,8 +39,14 @@ func (d *instance) registerHost() {
 }
 
 // Host implements ops.GetHost.
-func (d *instance) Host(context.Context) api.Host {
+func (d *instance) Host(ctx context.Context) api.Host {
 	volume, link, known := d.volume.State(), d.link.State(), d.config().Peer
+	onMirror := d.config().Volume.IsMirror()
+	if onMirror && volume.Line != "ok" { // the session only knows that nobody answers
+		if m := d.mirrorStatus(ctx); m != nil && m.State == api.MirrorWaiting {
+			volume.Line = "no volume: " + status.Lower(status.MirrorState(*m).Text)
+		}
+	}
 	hardware, kvm := d.kvm.state()
 	host, pairing := d.problems()
 	h := api.Host{
@@ -51,7 +58,7 @@ func (d *instance) Host(context.Context) api.Host {
 	h.AvailableBytes, h.OpenFiles = usage.OfHost()
 	h.Drained, h.InMemory = d.drained(), platform.InMemory(filepath.Dir(d.opt.Config))
 	h.MaxCPUs, h.MaxCPUsWhy = d.MaxCPUs()
-	h.VolumeRisk = volume.Risk
+	h.VolumeRisk, h.OnMirror = volume.Risk, onMirror
 	fit, _ := d.health.state()
 	h.Unfit, h.UnfitReason = fit.Why, api.Reason(fit.Reason)
 	drained := ""
@@ -155,7 +162,7 @@ func (d *instance) Self(ctx context.Context) api.Partner {
 	h := d.Host(ctx)
 	p := api.Partner{Name: h.Name, Version: h.Version, Addresses: d.opt.Addresses(), Serves: d.credentials().token != "", Drained: h.Drained, Trouble: h.Trouble, Renews: true, Names: true, Machine: machine.Version}
 	p.Volume, p.Jails, p.Extents = d.volume.State().ID, true, d.releaseStays()
-	if p.Extents {
+	if p.Mirrors = p.Extents; p.Extents {
 		p.Definitions = volume.DefinitionsVersion
 	}
 	hardware, _ := d.kvm.state()

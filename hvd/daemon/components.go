@@ -139,7 +139,7 @@ func (c *components) fill(f *status.Facts) {
 	defer c.mu.Unlock()
 	f.Probes = status.Probes{Checked: c.checked, VolumeBytes: c.size, FreeBytes: c.free, RefusedName: c.refused}
 	f.Probes.Alerts, f.Probes.NoAlerts = alerts, none
-	if v := cfg.Volume; v != nil {
+	if v := cfg.Volume; v != nil && !v.IsMirror() {
 		for _, portal := range []string{v.Portal, v.Portal2} {
 			if portal != "" {
 				f.Probes.Portals = append(f.Probes.Portals, status.Portal{Address: portal, Fault: c.faults[portal]})

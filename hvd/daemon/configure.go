@@ -45,6 +45,7 @@ type configurer struct {
 	restart       chan struct{} // see restartSoon
 	restartWanted atomic.Bool
 	visiting      sync.Mutex // see visit
+	mirroring     sync.Mutex // see alone
 
 	differences atomic.Pointer[[]string] // see compare
 }
@@ -54,6 +55,7 @@ func (d *configurer) register() {
 	ops.DiscoverUnits.Register(d.ops, d.DiscoverUnits)
 	ops.CheckUnit.Register(d.ops, d.CheckUnit)
 	ops.FormatUnit.Register(d.ops, d.FormatUnit)
+	d.registerMirror()
 	link.Serve(d.link, callShared, func(ctx context.Context, theirs map[string]hostset.Entry) (sharedReply, error) {
 		reply := sharedReply{Note: d.adoptShared(ctx, theirs)}
 		reply.Entries = d.sharedEntries()
@@ -161,8 +163,11 @@ func (d *configurer) checkFacts() hostset.Facts {
 	return f
 }
 
-// vacant reports whether no VM runs on this host, or has a replica here.
-func (d *core) vacant(ctx context.Context) bool {
+// vacant reports whether VMs can do without this host, so that it may apply any setting.
+func (d *core) vacant(ctx context.Context) bool { return d.idle(ctx) && d.onlyCopy(ctx) == "" }
+
+// idle reports whether no VM runs on this host, or has a replica here.
+func (d *core) idle(ctx context.Context) bool {
 	for _, v := range d.fleet.List() {
 		if v.State(ctx).Here() != api.HereNothing {
 			return false
@@ -253,6 +258,10 @@ func (d *configurer) probe(ctx context.Context, p hostset.Plan, vacant, alone bo
 		return api.Refusef(http.StatusConflict, api.ReasonBusy, "an update of this host is on trial: try again when that is over")
 	case p.Changed["backup.no_verify"] == "true" && d.partnerAbilities().Definitions == 0: // both came with one release
 		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "backup.no_verify needs both hosts updated, and no update on trial")
+	case p.Changed.Has("mirror") && cfg.Mirror != nil: // one that isn't the volume may be removed
+		return invalid(errors.New("mirror is set by duet volume mirror and duet volume witness"))
+	case renamed && d.config().Volume.IsMirror() && d.sharing.partnerRuns() != nil:
+		return api.Refusef(http.StatusConflict, api.ReasonBusy, "the mirror restarts on both hosts for a new name: shut all VMs down first")
 	case renamed && (!vacant || len(d.fleet.List()) > 0 && !d.drained()):
 		return api.Refusef(http.StatusConflict, api.ReasonBusy, "VMs know their hosts by name, so they must leave before it changes: duet host drain %s", d.name)
 	case p.Changed.Has(hostset.Proxy) && p.Next.Has(hostset.Proxy) && d.partnerAbilities().Definitions == 0:

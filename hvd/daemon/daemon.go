@@ -40,6 +40,8 @@
 //	/perm/duet/history/       see internal/historyfile
 //	/perm/duet-secrets/       backup.json, see hvd/hostcfg: VMs' processes can't read it
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
+//	/perm/duet/scrub.json     the mirror's last scrub
+//	/run/duet/mirror.d/       the sockets of "hvd mirror", see mirrorproc.go
 //	/run/duet/<vm>/           the VM's sockets, see vmsock
 //	/run/duet/shutdown.*      a shutdown in progress, see power.go and vmsock.Hold
 //	/run/duet-services/       sockets of the programs beside the daemon, see hvd/api/service
@@ -69,6 +71,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/hvd/internal/localdisk"
 	"github.com/duet-ft/duet/hvd/internal/sensors"
 	"github.com/duet-ft/duet/hvd/proxy"
 )
@@ -99,6 +102,10 @@ type Options struct {
 	Log func(line string)
 	// Command is the program that runs a VM; this program with "vm NAME".
 	Command func(c Child) (path string, args []string)
+	// MirrorCommand is the program that calls RunMirror; this program with "mirror".
+	MirrorCommand func() (path string, args []string)
+	// Disks are the host's own, for a mirror; those of this machine.
+	Disks Disks
 	// Listen opens the API's listener, on this host only if local; TCP port api.Port.
 	Listen func(local bool) (net.Listener, error)
 	// Hardware looks at the host; it opens /dev/kvm.
@@ -150,6 +157,9 @@ func (o *Options) defaults() {
 	if o.Command == nil {
 		o.Command = ownCommand
 	}
+	if o.Disks == nil {
+		o.Disks = localdisk.Host{}
+	}
 	if o.Listen == nil {
 		o.Listen = listen
 	}
@@ -181,11 +191,15 @@ func (o *Options) defaults() {
 
 // ownCommand runs a VM by this very program.
 func ownCommand(c Child) (string, []string) {
-	path, err := os.Executable()
-	if err != nil {
-		path = os.Args[0]
+	return self(), []string{"vm", "--config", c.Config, "--key", c.Key, "--run", c.RunDir, c.Name}
+}
+
+// self is the path of this program.
+func self() string {
+	if path, err := os.Executable(); err == nil {
+		return path
 	}
-	return path, []string{"vm", "--config", c.Config, "--key", c.Key, "--run", c.RunDir, c.Name}
+	return os.Args[0]
 }
 
 func listen(local bool) (net.Listener, error) {
@@ -221,6 +235,7 @@ func Run(ctx context.Context, o Options) error {
 	defer events.Close()
 	kept := new(lasting)
 	defer kept.closeAudit()
+	defer kept.mirrorProcess.close()
 	for ctx.Err() == nil {
 		d, err := newInstance(o, events, kept)
 		if err != nil {

@@ -78,7 +78,7 @@ func (d *core) stuck(ctx context.Context) string {
 		lines = append(lines, strings.Join(alone, ", ")+" can't leave, as "+why)
 	}
 	if len(lines) == 0 {
-		return ""
+		return d.onlyCopy(ctx)
 	}
 	return strings.Join(lines, "; ") + ": shut down what stays"
 }

@@ -44,6 +44,9 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	if len(os.Args) > 4 && os.Args[1] == "real-mirror" {
+		os.Exit(realMirror(os.Args[2], os.Args[3], os.Args[4]))
+	}
 	offline.Enter() // some tests run the CLI
 	os.Exit(m.Run())
 }

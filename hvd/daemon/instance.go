@@ -86,6 +86,9 @@ type lasting struct {
 	sessions *login.Door
 	audit    *audit.Log
 
+	mirrorProcess mirrorProcess
+	mirrorView    mirrorView
+
 	storeMu sync.Mutex // guards store
 	store   *hostset.Store
 	// These are copies of the store's state: see publish.
@@ -132,6 +135,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 			if d.onTrial() || d.configurer.restarting() { // so that the change can be undone at any time
 				kvm = fleet.Unconfirmed
 			}
+			d.mirrorView.setContents(c, v.Blocks())
 			d.fleet.Follow(c, kvm, hardware.MemoryMiB)
 			tender.Tend(ctx, d.Jobs, v, c)
 		},
@@ -147,7 +151,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	})
 	d.Definitions, d.Actions = vms.New(vms.Config{
 		Host: d.name, Certificate: &d.cert, Settings: d.config, Drained: d.drained, Status: d.Status, EndTrial: d.configurer.confirmForStart,
-		Memory:    func() int { hardware, _ := d.kvm.state(); return hardware.MemoryMiB },
+		Memory:    d.memoryForVMs,
 		CPUs:      d.kvm.cpus,
 		LacksOfV3: func() string { hardware, _ := d.kvm.state(); return hardware.LacksOfV3 },
 		Partner:   d.partnerAbilities,
@@ -178,6 +182,7 @@ func (d *instance) addParts() {
 	d.serveUserCalls()
 	d.serve020()
 	d.forwardOperations(d.operations020())
+	d.qualifyProtection()
 }
 
 // run serves until ctx ends; then all VM processes are gone.
@@ -194,7 +199,9 @@ func (d *instance) run(ctx context.Context) {
 		d.report.Log("host.json: " + w)
 	}
 	d.report.Emit(api.EventProcess, api.ReasonHostStarted, "", "version", d.opt.Version)
+	d.mirrorProcess.follow(d.core)
 	var all sync.WaitGroup
+	all.Go(func() { d.configurer.watchMirror(ctx) })
 	all.Go(func() { d.serveUsers(ctx) })
 	all.Go(func() {
 		d.serve(ctx, "API for this host's other programs", "", func() (net.Listener, error) { return service.Listen(d.opt.Services, service.Host) })
@@ -242,6 +249,7 @@ func (d *instance) run(ctx context.Context) {
 		for supervise.Sleep(ctx, min(briefEvery, d.opt.Poll)) {
 			own, other := d.link.OwnFitness(), d.link.State().Fitness
 			host := upkeep.Brief{Rank: fitness.RankOf(own), Gateway: other.Answered > 0 && other.Gateway == own.Gateway}
+			d.briefMirror(host)
 			d.fleet.Brief(ctx, host, func(vm string) *api.Copy { c, _ := d.link.Copy(vm); return c })
 		}
 	})

@@ -53,3 +53,12 @@ func (k *kvm) look() bool {
 	k.report.LogChange("kvm", line)
 	return err == nil
 }
+
+// memoryForVMs is the host's memory in MiB, less what a mirror needs.
+func (d *core) memoryForVMs() int {
+	hardware, _ := d.kvm.state()
+	if d.config().Mirror != nil {
+		return max(0, hardware.MemoryMiB-MirrorMiB)
+	}
+	return hardware.MemoryMiB
+}

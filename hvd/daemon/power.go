@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/renameio/v2"
@@ -42,6 +43,8 @@ type power struct {
 	warn  func(context.Context) // waits, within a limit, until the owner knows of the shutdown
 	news  chan struct{}         // the UPS's status has changed
 	begun time.Time
+
+	parked atomic.Bool // the mirror is: see leaveMirror
 
 	mu      sync.Mutex
 	machine shutdown.Machine
@@ -92,7 +95,7 @@ func (p *power) run(ctx context.Context) {
 	all.Go(func() { p.watchUPS(watching) })
 	all.Go(func() { p.keepReporting(watching) })
 	pressed := map[string]bool{}
-	for ctx.Err() == nil && !(p.step(ctx, pressed) && p.lastStep(ctx, pressed)) {
+	for ctx.Err() == nil && !(p.step(ctx, pressed) && p.lastStep(ctx, pressed) && p.leaveMirror(ctx)) {
 		select {
 		case <-ctx.Done():
 		case <-p.news: // after a boot, VMs are about to start
@@ -124,7 +127,7 @@ func (p *power) step(ctx context.Context, pressed map[string]bool) bool {
 	p.mu.Unlock()
 	f := shutdown.Facts{Told: hold, Paired: p.d.link.Partner() != "", Refuge: p.d.noRefuge() == ""}
 	if busy {
-		f.VMs = p.tell(ctx, hold)
+		f.VMs, f.OnlyCopy = p.tell(ctx, hold), p.d.onlyCopy(ctx) != ""
 	}
 	session := p.d.link.State()
 
@@ -149,13 +152,16 @@ func (p *power) step(ctx context.Context, pressed map[string]bool) bool {
 		p.d.report.Emit(api.EventCommand, api.ReasonShutdownCalledOff, "", "detail", out.CalledOff)
 		clear(pressed)
 	}
+	if !out.Report.Going() {
+		p.parkMirror(ctx, false)
+	}
 	p.act(ctx, out, pressed)
 	return out.PowerOff
 }
 
 // busy reports whether a shutdown decides how the VMs' processes are held. With the lock held.
 func (p *power) busy() bool {
-	return p.machine.Going() || p.machine.Delayed || p.told != shutdown.Hold{}
+	return p.machine.Going() || p.machine.Delayed || p.machine.Evicts || p.told != shutdown.Hold{}
 }
 
 // save keeps the state if it has changed. With the lock held: the run directory is in memory.
@@ -240,7 +246,7 @@ func (p *power) finish(ctx context.Context) {
 	p.d.fleet.Collect(ctx)
 	p.d.report.Emit(api.EventCommand, api.ReasonPoweredOff, "", "detail", p.state().Cause())
 	last := p.report()
-	last.Off = true
+	last.Off, last.MirrorParked = true, p.parked.Load()
 	p.exchange(ctx, last)
 	p.flush()
 	p.d.report.Close()

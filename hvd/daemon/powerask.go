@@ -109,6 +109,9 @@ func (p *power) check(ctx context.Context, o shutdownOrder) error {
 	if err := p.interrupts(ctx, vms); err != nil || o.Pair {
 		return err
 	}
+	if why := p.d.onlyCopy(ctx); why != "" {
+		return api.Refusef(http.StatusConflict, api.ReasonOnlyCopy, "%s", why)
+	}
 	var guests, alone []string
 	for _, v := range vms {
 		if here := v.Here(); here == api.HereGuest || here == api.HereUnknown {

@@ -24,6 +24,8 @@ const (
 type powerReport struct {
 	shutdown.Report
 	Off bool `json:"off,omitempty"` // it is the host's last one
+	// MirrorParked asks the partner, which is shutting down too, to park its mirror.
+	MirrorParked bool `json:"mirror_parked,omitempty"`
 	// For people, as in api.Host.
 	ShuttingDown string     `json:"shutting_down,omitempty"`
 	UPSLine      string     `json:"ups_line,omitempty"`
@@ -64,8 +66,11 @@ func (p *power) exchange(ctx context.Context, own powerReport) bool {
 	return err == nil
 }
 
-func (p *power) serveReport(_ context.Context, r powerReport) (powerReport, error) {
+func (p *power) serveReport(ctx context.Context, r powerReport) (powerReport, error) {
 	p.learn(r, time.Now())
+	if r.MirrorParked && p.state().Going() {
+		p.parkMirror(ctx, true)
+	}
 	if r.Off {
 		p.d.report.Emit(api.EventPartner, api.ReasonPartnerOff, "", "peer", p.d.link.Partner(), "detail", r.Cause())
 	}

@@ -29,6 +29,7 @@ func (d *instance) statusOf(ctx context.Context, vms []api.VM, err error) api.St
 		f.Partner = &p
 	}
 	d.components.fill(&f)
+	f.Mirror = d.mirrorStatus(ctx)
 	f.Probes.Unlike = d.configurer.unlike()
 	f.Off, f.Backups = d.switchedOff(vms), d.backups.Facts()
 	f.Lags, f.Slowed = d.components.sampleLags(f)

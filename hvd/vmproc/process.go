@@ -87,6 +87,15 @@ const (
 	emulatedSilence   = time.Second     // of the direct link alone, until the log changes its path
 )
 
+// EmulatedTimes returns these for the mirror, which must be as patient as the VMs. On a real host
+// they are zero.
+func EmulatedTimes() (heartbeat time.Duration, suspectAfter int, silence time.Duration) {
+	if !vcpu.Emulated() {
+		return 0, 0, 0
+	}
+	return emulatedHeartbeat, emulatedSuspect, emulatedSilence
+}
+
 const (
 	// maxStall is how old the oldest of the log may be that the secondary hasn't
 	// executed. A primary slows down long before; what is so late comes from a

@@ -21,6 +21,10 @@ type Health struct {
 	Silent []string
 	// Copying says that a VM is being copied to this host.
 	Copying bool
+	// OnlyCopy says why running VMs of either host need this host's disk of a mirror, and
+	// Resyncing that a resync advances, which will end that.
+	OnlyCopy  string
+	Resyncing bool
 	// Drained says that the host is drained.
 	Drained bool
 	// Kind is the kind of virtual machine that the host runs.

@@ -18,6 +18,9 @@ func (m *Machine) AskRestart(h Health, now time.Duration, force bool) error {
 		if err := h.unclear(); err != nil {
 			return err
 		}
+		if h.OnlyCopy != "" {
+			return api.Refusef(http.StatusConflict, api.ReasonOnlyCopy, "%s", h.OnlyCopy)
+		}
 		if alone := h.alone(); len(alone) > 0 {
 			return api.Refusef(http.StatusConflict, api.ReasonEndsVMs, "a restart would end %s, which no other host protects: shut it down first, or wait until it is protected", list(alone))
 		}
@@ -39,6 +42,9 @@ func (m *Machine) Stay(why string) {
 // Restarts says that the host is about to restart as it is.
 func (m *Machine) Restarts() bool { return m.asIs }
 
+// Forced says that this restart waits for nothing.
+func (m *Machine) Forced() bool { return m.asIs && m.force }
+
 // restartAsIs waits until the host can restart.
 func (m *Machine) restartAsIs(h Health, now time.Duration) Do {
 	switch {
@@ -47,6 +53,9 @@ func (m *Machine) restartAsIs(h Health, now time.Duration) Do {
 		return Nothing
 	case m.force:
 		return Restart
+	case m.onlyCopy != "":
+		m.Stay(m.onlyCopy)
+		return Nothing
 	case now-m.since > Patience && len(m.guests) > 0:
 		m.Stay(list(m.guests) + " can't leave it")
 		return Nothing

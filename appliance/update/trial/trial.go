@@ -26,6 +26,8 @@
 // A guest that runs here alone is never ended: neither a trial nor a restart begins before it has left. So a host whose
 // partner dies during the trial stays on the new release, not yet the default, for as long as it carries guests alone.
 //
+// Nor does a host restart while VMs need its disk of a mirrored volume.
+//
 // # What is kept
 //
 // The state is on the medium before anything is done, so a bad try counts also when the host's power fails. If /perm was
@@ -144,16 +146,17 @@ const (
 // Machine is an update's course while the host runs.
 type Machine struct {
 	State
-	running int           // slot
-	since   time.Duration // when the present wait began, less the time that copying took
-	well    time.Duration // since when the host is well; negative: it isn't
-	copying time.Duration // how long VMs were copied to it, in all
-	last    time.Duration // time of the last tick
-	missing string        // what is waited for
-	guests  []string      // as the daemon said last
-	known   bool          // it has said so
-	asIs    bool          // a user has the host restart as it is: see restart.go
-	force   bool          // and waits for no guest
+	running  int           // slot
+	since    time.Duration // when the present wait began, less the time that copying took
+	well     time.Duration // since when the host is well; negative: it isn't
+	copying  time.Duration // how long VMs were copied to it, in all
+	last     time.Duration // time of the last tick
+	missing  string        // what is waited for
+	guests   []string      // as the daemon said last
+	known    bool          // it has said so
+	onlyCopy string        // Health.OnlyCopy, as the daemon said last
+	asIs     bool          // a user has the host restart as it is: see restart.go
+	force    bool          // and waits for no guest
 }
 
 // Boot says what came of a restart: which slot runs, which one is the default, whether the firmware forgot what it was
@@ -289,6 +292,9 @@ func (m *Machine) Ask(h Health, now time.Duration) error {
 	if err := h.stuck(); err != nil {
 		return err
 	}
+	if h.OnlyCopy != "" && !h.Resyncing { // else the try waits for the resync
+		return api.Refusef(http.StatusConflict, api.ReasonOnlyCopy, "%s", h.OnlyCopy)
+	}
 	well := func(name string) bool { return h.Is[VM+name] == "" }
 	if h.Kind != m.Bundle.Guests && slices.ContainsFunc(h.VMs, well) {
 		return api.Refusef(http.StatusConflict, api.ReasonOtherGuests, "running guests can't move to %s, which has another kind of virtual machine: shut them down, update both hosts, and start them again", m.Bundle)
@@ -323,14 +329,14 @@ func (m *Machine) Waits() string { return m.missing }
 
 // Tick is called every second or so, with the time since the host's start.
 func (m *Machine) Tick(h Health, now time.Duration) Do {
-	if h.Copying && m.copying < MaxCopy {
+	if (h.Copying || h.Resyncing && h.OnlyCopy != "") && m.copying < MaxCopy {
 		m.copying += now - m.last
 		m.since += now - m.last
 	}
 	m.last, m.missing = now, ""
 	up, bad := h.Is[Daemon] == "", m.Phase == Trial && m.Failed
 	if up {
-		m.guests, m.known = stillHere(m.guests, h), true
+		m.guests, m.known, m.onlyCopy = stillHere(m.guests, h), true, h.OnlyCopy
 		if bad { // with a release that fails, a VM may never get beyond its boot
 			m.guests = slices.DeleteFunc(m.guests, func(name string) bool { return slices.Contains(h.Booting, name) })
 		}
@@ -412,6 +418,10 @@ func (m *Machine) judge(h Health, now time.Duration) Do {
 // leaving waits until no guest is here that a restart would end.
 func (m *Machine) leaving(h Health, now time.Duration, then Do) Do {
 	switch {
+	case m.onlyCopy != "" && then == Try && now-m.since > Patience:
+		m.Untried(m.onlyCopy)
+	case m.onlyCopy != "":
+		m.missing = m.onlyCopy
 	case then == Try && now-m.since < Grace && len(m.guests) == 0:
 		m.missing = "a moment"
 	case len(m.guests) == 0 && (m.known || then == Restart):

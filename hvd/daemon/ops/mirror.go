@@ -29,6 +29,15 @@ var (
 		ID: "scrubMirror", Route: "POST /v1/volume/mirror/scrub", Role: operator, Audit: "scrub the mirror",
 		Text: "starts a comparison of both disks",
 	})
+	ZeroUnreadable = declare[func(_ ctx, host string) (api.Mirror, error)]("hosts", Op{
+		ID: "zeroUnreadable", Route: "POST /v1/volume/mirror/zero", Role: operator,
+		Audit: "zero unreadable sectors", Query: "host", Runs: AtNamedHost,
+		Text: "zeroes the leader's unreadable sectors that hold up a resync",
+	})
+	LeaveMirror = declare[func(ctx) error]("hosts", Op{
+		ID: "leaveMirror", Route: "POST /v1/volume/mirror/leave", Role: operator, Audit: "hand the mirror over",
+		Text: "hands the volume over for two minutes, as restarts do",
+	})
 	MoveVolume = declare[func(ctx, api.VolumeMove) (api.Job, error)]("hosts", Op{
 		ID: "moveVolume", Route: "POST /v1/volume/move", Role: operator, Audit: "move the volume", Job: api.JobMove,
 		Text: "moves the volume to the mirror, or `to` a LUN. All VMs must be off",

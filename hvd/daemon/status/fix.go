@@ -18,6 +18,7 @@ var fixes = map[condition]string{
 	mute:       "If this lasts for more than a minute, find the cause with duet logs",
 	waiting:    "Wait, or start it now: duet vm start {vm}",
 	alone:      "If this lasts, run duet host check on both hosts",
+	unmirrored: "See the state of the mirror: duet volume",
 	deaf:       "Shut it down from within, or cut its power: duet vm stop {vm}",
 	taken:      fixEvents,
 	stopping:   fixEvents,

@@ -2,6 +2,7 @@ package status
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -312,7 +313,7 @@ func (f Facts) actions(v api.VM, d verdict) (can []string) {
 	}
 	if v.Live || f.there(v.Name) != nil {
 		can = append(can, "shutdown", "stop")
-		if d.is == protected || d.is == lagging || d.is == slowed {
+		if slices.Contains([]condition{protected, lagging, slowed, unmirrored, resyncing}, d.is) {
 			can = append(can, "switchover")
 		}
 	}

@@ -40,6 +40,9 @@ type Facts struct {
 	// Slowed are the guests that have lately waited for their checkpoints.
 	Slowed Slowed
 
+	// Mirror is nil if the pair has none.
+	Mirror *api.Mirror
+
 	Backups Backups
 	// WriteErrors are those that may have cost data.
 	WriteErrors doubt.Ledger
@@ -64,12 +67,14 @@ const (
 	mute
 	waiting
 	alone
+	unmirrored
 	deaf
 	taken
 	stopping
 	starting
 	parked
 	copying
+	resyncing
 	chosen
 	unfinished
 	lagging
@@ -99,12 +104,14 @@ var conditions = [...]struct {
 	mute:       {api.IsMute, api.Missing, warning, "not responding", "may run, but doesn't respond", "may run, but don't respond"},
 	waiting:    {api.IsWaiting, api.Missing, warning, "waiting", "waits for its turn to start", "wait for their turn to start"},
 	alone:      {api.IsAlone, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
+	unmirrored: {api.IsAlone, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
 	deaf:       {api.IsDeaf, api.Missing, warning, "not shutting down", "doesn't shut down", "don't shut down"},
 	taken:      {api.IsTaken, api.Missing, warning, "failover", "is failing over", "are failing over"},
 	stopping:   {api.IsStopping, api.Missing, warning, "stopping", "is being switched off", "are being switched off"},
 	starting:   {api.IsStarting, api.Missing, warning, "starting", "is starting", "are starting"},
 	parked:     {api.IsWaiting, api.Missing, warning, "waiting", "is shut down until a host can run it", "are shut down until a host can run them"},
 	copying:    {api.IsCopying, api.Missing, warning, "state transfer", "isn't protected yet", "aren't protected yet"},
+	resyncing:  {api.IsCopying, api.Missing, warning, "resync", "isn't protected yet", "aren't protected yet"},
 	chosen:     {api.IsChosen, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
 	unfinished: {api.IsUnfinished, api.Missing, warning, "incomplete", "can't start yet", "can't start yet"},
 	lagging:    {api.IsProtected, api.Fine, warning, "lagging", "has a lagging secondary", "have lagging secondaries"},
@@ -136,7 +143,7 @@ func Of(f Facts) api.Status {
 	s.Loads, s.VolumeBytes, s.VolumeFreeBytes = f.Probes.Loads, f.Probes.VolumeBytes, f.Probes.FreeBytes
 	verdicts := make([]verdict, len(f.VMs))
 	for i, v := range f.VMs {
-		verdicts[i] = f.Slowed.judge(v, f.Lags.judge(v, f.judge(v)))
+		verdicts[i] = f.onMirror(f.Slowed.judge(v, f.Lags.judge(v, f.judge(v))))
 		s.VMs = append(s.VMs, f.describe(v, verdicts[i]))
 	}
 	s.Grade, s.Sentence, s.Since, s.More = f.hosts(verdicts)
@@ -152,6 +159,7 @@ func Of(f Facts) api.Status {
 		s.More = strings.TrimPrefix(s.More+". "+because(unsafeStorage, risk), ". ")
 	}
 	s.Components = f.components(s.VMs)
+	f.mirror(&s)
 	endangered(&s)
 	f.alerts(&s)
 	s.State = overall(s)

@@ -59,6 +59,8 @@ func (f Facts) volume(all []api.Component, vms []api.VMStatus) api.Component {
 		}
 	}
 	switch fault := f.volumeFault(); {
+	case fault != "" && h.OnMirror:
+		return judged(failure, pair.ReasonVolumeLost, because("The volume can't be used", fault), "See the state of the mirror: duet volume")
 	case fault != "" && len(f.Probes.Portals) == 0:
 		return judged(warning, api.ReasonNoVolume, "No volume is set up", "Choose one in the web UI's setup, or by duet volume format")
 	case fault != "" && partnerHas:

@@ -34,6 +34,8 @@ type Spec struct {
 	Env  []string // nil: as the daemon's
 	// Grace is how long the process has to end after SIGTERM. Default: 5 s.
 	Grace time.Duration
+	// MaxPause shortens the pause before another start; 0 leaves it to Backoff.
+	MaxPause time.Duration
 	// Prepare runs before each start, if it isn't nil; an error counts as a process that ended at once.
 	Prepare func() error
 	// Line is told each line that the process writes, to standard output or standard error.
@@ -67,6 +69,9 @@ func Run(ctx context.Context, s Spec) {
 			next = backoff.Done
 		}
 		again := next(time.Since(start))
+		if s.MaxPause > 0 {
+			again = min(again, s.MaxPause)
+		}
 		final := ctx.Err() != nil
 		s.Changed(Change{Reason: reason, Last: last, Done: done, Again: again, Final: final})
 		if final {

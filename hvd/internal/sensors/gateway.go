@@ -90,7 +90,7 @@ func askARP(ctx context.Context, bridge netlink.Link, to netip.Addr) (net.Hardwa
 	if err != nil {
 		return nil, err
 	}
-	defer c.Close()
+	defer func() { go c.Close() }() // the kernel takes an RCU grace period, and a failover may wait
 	request := slices.Concat[[]byte](arpRequest, a.HardwareAddr, own[0].IP.To4(), make([]byte, 6), to.AsSlice())
 	if _, err := c.WriteTo(request, &packet.Addr{HardwareAddr: bytes.Repeat([]byte{0xff}, 6)}); err != nil {
 		return nil, err

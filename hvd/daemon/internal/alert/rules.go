@@ -113,7 +113,8 @@ func inMaintenance(s api.Status) (hosts []string) {
 func patience(c api.Component, s api.Status, away []string, after time.Duration) time.Duration {
 	switch {
 	case c.Reason == api.ReasonNoPartner, c.Reason == api.ReasonNoVolume, c.Reason == pair.ReasonHostDrained,
-		c.Kind == api.ComponentCable && len(away) > 0,
+		c.Reason == api.ReasonMirrorResyncing, c.Reason == api.ReasonNoWitness,
+		(c.Kind == api.ComponentCable || c.Reason == api.ReasonMirrorDegraded) && len(away) > 0,
 		slices.Contains(away, c.Host) && slices.Contains([]string{api.ComponentHost, api.ComponentNetwork, api.ComponentPath}, c.Kind):
 		return planned
 	case c.Reason == api.ReasonWritesInDoubt:
@@ -159,7 +160,7 @@ func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered, mainten
 	}
 	f.recovering = f.recovering || v.Is == api.IsCopying || v.Is == api.IsStarting || v.Is == api.IsWaiting
 	if v.State != api.StateFailed && (v.Is == api.IsAlone || v.Is == api.IsCopying) {
-		if covered {
+		if covered || v.Replicated { // then the mirror or its witness has the alert
 			return
 		}
 		a.Severity, a.Reason = api.StateWarning, api.AlertVMUnprotected

@@ -67,6 +67,15 @@ var (
 	volumeSize = define("volume_size_bytes", "Size of the shared volume.")
 	volumeFree = define("volume_free_bytes", "Space on the shared volume that is left for new disks.")
 
+	mirrored   = define("mirror_in_sync", "1 if both disks of the mirror hold the volume.")
+	witnessUp  = define("mirror_witness_up", "1 if the mirror has a witness that can vote.")
+	mirrorDisk = define("mirror_disk_info", "The state of a host's disk.", "host", "device", "state")
+	repaired   = define("mirror_repaired_total", "Unreadable ranges of a disk that were rewritten.", "host")
+	resyncLeft = define("mirror_resync_left_bytes", "What the resync has yet to compare.")
+	resyncTime = define("mirror_resync_left_seconds", "Estimate of the resync's time left.")
+	scrubbed   = define("mirror_last_scrub_timestamp_seconds", "Unix time of the last scrub.")
+	mismatches = define("mirror_scrub_mismatches", "Ranges in which that scrub found the disks to differ.")
+
 	vmInfo = define("vm_info", "A VM's condition, and the hosts of its primary and secondary.",
 		"vm", "condition", "primary", "secondary")
 	vmState   = define("vm_state", "1 for the VM's state.", "vm", "state")
@@ -111,6 +120,9 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 		out.put(volumeSize, float64(f.Status.VolumeBytes))
 		out.put(volumeFree, float64(f.Status.VolumeFreeBytes))
 	}
+	if m := f.Status.Mirror; m != nil {
+		out.mirror(*m)
+	}
 	out.states(pairState, f.Status.State)
 	for _, c := range f.Status.Components {
 		out.states(component, c.State, c.Kind, c.Host, c.Name)
@@ -118,7 +130,7 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 	for _, v := range f.Status.VMs {
 		out.put(vmInfo, 1, v.Name, string(v.Is), v.RunsOn, v.CopyOn)
 		out.states(vmState, v.State, v.Name)
-		out.put(protected, one(v.Is == api.IsProtected || v.Protected || v.Role == "secondary" && !v.CopyPending), v.Name)
+		out.put(protected, one(!v.Replicated && (v.Is == api.IsProtected || v.Protected || v.Role == "secondary" && !v.CopyPending)), v.Name)
 		off := v.Is == api.IsOff || v.Is == api.IsPreparing || v.Is == api.IsUnfinished
 		out.put(wanted, one(!off && !v.Unprotected), v.Name)
 		out.put(live, one(v.Live), v.Name)
@@ -141,6 +153,25 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 
 type output chan<- prometheus.Metric
 
+func (out output) mirror(m api.Mirror) {
+	out.put(mirrored, one(m.State == api.MirrorMirrored))
+	out.put(witnessUp, one(m.Witness.Address != "" && m.Witness.OK))
+	for _, d := range m.Disks {
+		out.put(mirrorDisk, 1, d.Host, d.Device, string(d.State))
+		if d.State != api.DiskUnknown {
+			out.put(repaired, float64(d.Repaired), d.Host)
+		}
+	}
+	if r := m.Resync; r != nil {
+		out.put(resyncLeft, float64(r.LeftBytes))
+		out.put(resyncTime, float64(r.LeftSeconds))
+	}
+	if s := m.LastScrub; s != nil {
+		out.put(scrubbed, float64(s.At.Unix()))
+		out.put(mismatches, float64(len(s.Mismatches)))
+	}
+}
+
 // load is only of the host that runs a VM, so that a sum over both hosts counts it once.
 func (out output) load(v api.VM) {
 	c := v.Counters
@@ -157,7 +188,7 @@ func (out output) load(v api.VM) {
 		out.put(pause, x.PauseP99MS/1000, v.Name)
 		out.put(slowed, float64(x.SlowedPercent)/100, v.Name)
 	}
-	if !v.Protected {
+	if !v.Protected && !v.Replicated {
 		return
 	}
 	out.put(lag, v.LagMS/1000, v.Name)

@@ -29,6 +29,12 @@ func clinic() Facts {
 		State: api.StateWarning, Host: api.Host{Name: "a", Version: "1", Peer: "b", Session: "ok"},
 		Components:  []api.Component{{Kind: api.ComponentCable, State: api.StateFailed}},
 		VolumeBytes: 900, VolumeFreeBytes: 300,
+		Mirror: &api.Mirror{
+			State: api.MirrorResyncing, Resync: &api.MirrorProgress{LeftBytes: 500, LeftSeconds: 42},
+			Disks:     []api.MirrorDisk{{Host: "a", Device: "/dev/sdb", State: api.DiskSole, Repaired: 3}, {Host: "b", State: api.DiskUnknown}},
+			Witness:   api.MirrorWitness{OK: true, Holder: "a"},
+			LastScrub: &api.MirrorScrub{At: time.Unix(2e9, 0), Mismatches: make([]api.MirrorRange, 2)},
+		},
 		VMs: []api.VMStatus{
 			{VM: db, Is: api.IsProtected, State: api.StateOK, RunsOn: "a", CopyOn: "b", LastBackup: new(time.Unix(2e9, 0))},
 			{VM: api.VM{Name: "web", Role: "secondary"}, Is: api.IsProtected, State: api.StateOK},
@@ -135,6 +141,27 @@ func TestBadFactsCostOnlyThemselves(t *testing.T) {
 		-up 0
 		duet_component_state{host="",kind="path",name="\"} 1\nup 0",state="ok"} 1
 		duet_vm_log_bytes_total{vm="db"} 15`)
+}
+
+func TestMirror(t *testing.T) {
+	f := clinic()
+	f.Status.VMs = []api.VMStatus{
+		{VM: api.VM{Name: "db", Live: true, Replicated: true, LagMS: 3}, Is: api.IsCopying},
+		{VM: api.VM{Name: "web", Role: "secondary", Replicated: true}, Is: api.IsCopying},
+	}
+	expect(t, scrape(t, f), `
+		duet_mirror_in_sync 0
+		duet_mirror_witness_up 0
+		duet_mirror_disk_info{device="/dev/sdb",host="a",state="sole"} 1
+		duet_mirror_repaired_total{host="a"} 3
+		-duet_mirror_repaired_total{host="b"}
+		duet_mirror_resync_left_bytes 500
+		duet_mirror_resync_left_seconds 42
+		duet_mirror_scrub_mismatches 2
+		duet_vm_protected{vm="db"} 0
+		duet_vm_protected{vm="web"} 0
+		duet_vm_lag_seconds{vm="db"} 0.003`)
+	expect(t, scrape(t, Facts{}), "-duet_mirror_")
 }
 
 func TestRules(t *testing.T) {

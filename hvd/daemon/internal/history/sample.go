@@ -49,7 +49,7 @@ func Between(before, now Reading) (x Sample, ok bool) {
 		NetOut:    rate(a.NetOutBytes, b.NetOutBytes),
 		Lag:       math.NaN(), Log: math.NaN(), DelayMedian: math.NaN(), DelayP99: math.NaN(),
 	}
-	if now.VM.Protected {
+	if now.VM.Protected || now.VM.Replicated {
 		x.Values[Lag], x.Values[Log] = now.VM.LagMS, rate(a.LogBytes, b.LogBytes)
 		x.Resyncs, x.Throttled = rate(a.Resyncs, b.Resyncs), rate(a.Throttled, b.Throttled)
 		if b.Added.Samples > 0 {

@@ -50,6 +50,10 @@ type State struct {
 	Pressed bool `json:"pressed,omitempty"`
 	// Delayed says that the host stays on, and starts no VM yet: see startDelay.
 	Delayed bool `json:"delayed,omitempty"`
+	// TakesVolume says that the mirrored volume ends with this host, and Evicts that it ends with
+	// the partner: see mirror.go.
+	TakesVolume bool `json:"takes_volume,omitempty"`
+	Evicts      bool `json:"evicts,omitempty"`
 	Hold
 }
 
@@ -93,6 +97,8 @@ type Facts struct {
 	Partner *Report // nil: there is no recent one
 	// Refuge says that the partner can take VMs.
 	Refuge bool
+	// OnlyCopy says that running VMs of either host need this host's disk.
+	OnlyCopy bool
 	// VMs were looked at after their processes were Told. One that didn't hear it is Silent.
 	VMs  []api.VM
 	Told Hold
@@ -143,12 +149,13 @@ func (m *Machine) Step(now time.Duration, f Facts) (out Output) {
 	m.Pair = m.Pair || partner.Pair
 	// Only a reading calls it off: the UPS's server may well die before the hosts.
 	back := here == Mains || here == Battery && there == Mains
-	m.Pressed = m.Pressed || m.Parked && partner.Going()
+	m.Pressed = m.Pressed || m.Parked && (partner.Going() || partner.Evicts)
 	if back && !m.Pressed {
 		m.powerIsBack(&out)
 	}
-	if m.Going() {
-		both := m.Pair || m.committed() && partner.committed() || m.Battery && there.onBattery()
+	if m.guardVolume(f, &out); m.Going() {
+		m.Evicts = false
+		both := m.Pair || m.TakesVolume || m.committed() && partner.committed() || m.Battery && there.onBattery()
 		m.Hold = Hold{Drained: !both, Parked: m.Parked || both}
 		if m.advance(now, f, both, &out) {
 			if back {
@@ -156,8 +163,10 @@ func (m *Machine) Step(now time.Duration, f Facts) (out Output) {
 			}
 			out.PowerOff = m.Going()
 		}
+	} else {
+		m.evict(now, f, &out)
 	}
-	if !m.Going() {
+	if !m.Going() && !m.Evicts {
 		m.State, m.phase, m.guests, out.Waits = State{}, Hold{}, nil, ""
 	}
 	m.Delayed = !m.Going() && out.StaleFSD && now < startDelay

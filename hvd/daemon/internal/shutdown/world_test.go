@@ -47,6 +47,7 @@ type world struct {
 	vms    []*vm
 	story  []string
 	forced bool // FSD
+	sole   bool // host a has the only copy of a mirrored volume
 }
 
 // newWorld has db on host a, and web, which starts after it by way of a VM that is off, on host b.
@@ -100,6 +101,7 @@ func (w *world) step(n int, partner *Report) {
 			s.Role = "secondary"
 		}
 		f.VMs = append(f.VMs, s)
+		f.OnlyCopy = f.OnlyCopy || w.sole && n == 0 && v.on != nowhere
 	}
 	out := h.Step(w.now, f)
 	h.report, h.unfit = &out.Report, out.Unfit
@@ -138,6 +140,13 @@ func (w *world) kill(n int) {
 }
 
 func (w *world) move(v *vm) {
+	if w.sole && !w.hosts[0].on {
+		if v.on != nowhere {
+			w.tell("%s loses its disks", v.name)
+			v.on = nowhere
+		}
+		return
+	}
 	if v.on == nowhere {
 		if h := slices.IndexFunc([]int{0, 1}, w.takes); v.toRun && h >= 0 {
 			w.tell("%s starts on %c", v.name, 'a'+h)

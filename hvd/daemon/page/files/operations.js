@@ -57,6 +57,7 @@ export const routes = {
   importESXi: ['POST', '/v1/import/esxi'],
   inspectESXi: ['POST', '/v1/import/esxi/inspect'],
   install: ['POST', '/v1/install/{disk}'],
+  leaveMirror: ['POST', '/v1/volume/mirror/leave'],
   listAlerts: ['GET', '/v1/alerts'],
   listAudit: ['GET', '/v1/audit'],
   listDisks: ['GET', '/v1/disks'],
@@ -116,4 +117,5 @@ export const routes = {
   unprotectVM: ['POST', '/v1/vms/{name}/unprotect'],
   verifyBackups: ['POST', '/v1/backups/verify'],
   writeVM: ['PUT', '/v1/vms/{name}/stream'],
+  zeroUnreadable: ['POST', '/v1/volume/mirror/zero'],
 };

@@ -1,0 +1,344 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
+	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/internal/mirror"
+	"github.com/duet-ft/duet/hvd/internal/witness"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// The calls between the hosts that set a mirror up.
+const (
+	callDisks  = "local disks"
+	callFormat = "format mirror disk"
+)
+
+// volumeTail is how much of its end must be zeros for volume.Format to take a volume.
+const volumeTail = 2 << 20
+
+// formatOrder makes a disk one half of a new mirror.
+type formatOrder struct {
+	Disk  api.MirrorChoice `json:"disk"`
+	Spec  mirror.Spec      `json:"spec"`
+	First bool             `json:"first,omitempty"`
+}
+
+func conflictf(why api.Reason, format string, args ...any) error {
+	return api.Refusef(http.StatusConflict, why, format, args...)
+}
+
+func (d *configurer) registerMirror() {
+	ops.ListLocalDisks.Register(d.ops, d.LocalDisks)
+	ops.CreateMirror.Register(d.ops, d.CreateMirror)
+	ops.SetWitness.Register(d.ops, d.SetWitness)
+	ops.ReplaceMirrorDisk.Register(d.ops, d.ReplaceMirrorDisk)
+	ops.ForceMirror.Register(d.ops, d.ForceMirror)
+	ops.LeaveMirror.Register(d.ops, d.LeaveMirror)
+	ops.ScrubMirror.Register(d.ops, func(ctx context.Context) (api.Mirror, error) {
+		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().Scrub(ctx)) })
+	})
+	ops.ZeroUnreadable.Register(d.ops, func(ctx context.Context, _ string) (api.Mirror, error) {
+		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().ZeroUnreadable(ctx)) })
+	})
+	link.Serve(d.link, callDisks, func(context.Context, struct{}) ([]api.LocalDisk, error) { return d.ownDisks() })
+	link.Serve(d.link, callFormat, func(_ context.Context, o formatOrder) (struct{}, error) {
+		return struct{}{}, d.alone(func() error { return cmp.Or(d.mayCreate(), d.formatDisk(o)) })
+	})
+}
+
+// refusal gives an error of the mirror's process or of a disk a reason.
+func refusal(why api.Reason, err error) error {
+	if err == nil {
+		return nil
+	}
+	return conflictf(why, "%v", err)
+}
+
+// alone runs do unless another change of the mirror is under way on this host.
+func (d *configurer) alone(do func() error) error {
+	if !d.mirroring.TryLock() {
+		return conflictf(api.ReasonBusy, "another change of the mirror is under way")
+	}
+	defer d.mirroring.Unlock()
+	return do()
+}
+
+// onMirror changes the mirror that there is, and returns its state after that.
+func (d *configurer) onMirror(ctx context.Context, do func() error) (api.Mirror, error) {
+	err := d.alone(func() error {
+		if d.config().Mirror == nil {
+			return conflictf(api.ReasonNoMirror, "this pair has no mirror: duet volume mirror creates one")
+		}
+		return do()
+	})
+	if err != nil {
+		return api.Mirror{}, err
+	}
+	return *cmp.Or(d.mirrorStatus(ctx), &api.Mirror{}), nil
+}
+
+func (d *core) ownDisks() ([]api.LocalDisk, error) {
+	list, err := d.opt.Disks.List()
+	for i := range list {
+		list[i].Host = d.name
+	}
+	return list, err
+}
+
+// LocalDisks implements ops.ListLocalDisks.
+func (d *core) LocalDisks(ctx context.Context) ([]api.LocalDisk, error) {
+	list, err := d.ownDisks()
+	theirs, _ := link.Call[[]api.LocalDisk](ctx, d.link, callDisks, struct{}{}) // it may be off, or older
+	list = append(list, theirs...)
+	slices.SortStableFunc(list, func(a, b api.LocalDisk) int { return strings.Compare(a.Host, b.Host) })
+	return list, err
+}
+
+// choose returns the disk that a user has named, unless it must not be erased.
+func choose(list []api.LocalDisk, host string, c api.MirrorChoice) (api.LocalDisk, error) {
+	i := slices.IndexFunc(list, func(d api.LocalDisk) bool { return d.Host == host && d.Device == strings.TrimSpace(c.Device) })
+	switch {
+	case i < 0:
+		return api.LocalDisk{}, api.Errorf(http.StatusNotFound, "host %s has no disk %.80q: duet volume disks lists them", host, c.Device)
+	case list[i].Boot:
+		return list[i], conflictf(api.ReasonBootDisk, "host %s runs from %s, so that disk is never erased", host, list[i].Device)
+	case list[i].Holds != "" && !c.Erase:
+		return list[i], conflictf(api.ReasonHoldsData, "%s of host %s holds %s, which would be erased", list[i].Device, host, list[i].Holds)
+	}
+	return list[i], nil
+}
+
+func (d *core) chooseOwn(c api.MirrorChoice) (api.LocalDisk, error) {
+	list, err := d.ownDisks()
+	if err != nil {
+		return api.LocalDisk{}, err
+	}
+	return choose(list, d.name, c)
+}
+
+func (d *core) formatDisk(o formatOrder) error {
+	chosen, err := d.chooseOwn(o.Disk)
+	if err != nil {
+		return err
+	}
+	disk, err := d.opt.Disks.Open(chosen.Device)
+	if err != nil {
+		return refusal(api.ReasonDiskRefused, err)
+	}
+	if o.First {
+		err = cmp.Or(disk.Zero(mirror.DataOffset+o.Spec.Bytes-volumeTail, volumeTail), disk.Flush())
+	}
+	if err == nil {
+		err = mirror.Format(disk, o.Spec, o.First)
+	}
+	return refusal(api.ReasonDiskRefused, errors.Join(err, disk.Close()))
+}
+
+// mayCreate says why this host can't begin a mirror. The release before an update on trial
+// couldn't read the settings.
+func (d *configurer) mayCreate() error {
+	switch session := d.link.State(); {
+	case d.config().Mirror != nil:
+		return conflictf(api.ReasonExists, "host %s has a mirror already: duet volume replace changes a disk", d.name)
+	case d.link.Partner() == "":
+		return conflictf(api.ReasonNoPartner, "a mirror needs two hosts: pair them first")
+	case !session.Up() || session.Partner == nil:
+		return conflictf(api.ReasonPartnerDown, "a mirror needs both hosts, and host %s doesn't answer", d.link.Partner())
+	case !d.releaseStays() || !session.Partner.Mirrors:
+		return conflictf(api.ReasonOlderPartner, "a mirror needs both hosts updated, and no update on trial")
+	case d.onTrial():
+		return conflictf(api.ReasonBusy, "%v", hostset.ErrOnTrial)
+	}
+	return nil
+}
+
+// CreateMirror implements ops.CreateMirror. It writes nothing until all that was chosen is checked.
+func (d *configurer) CreateMirror(ctx context.Context, s api.MirrorSetup) (api.Mirror, error) {
+	err := d.alone(func() error {
+		own, theirs, err := d.planMirror(ctx, s)
+		if err != nil {
+			return err
+		}
+		settings, err := d.prepareWitness(ctx, own.Spec.Volume, s.Witness, s.EraseWitness)
+		if err != nil {
+			return err
+		}
+		if _, err := link.Call[struct{}](ctx, d.link, callFormat, theirs); err != nil {
+			return err
+		}
+		if err := d.formatDisk(own); err != nil {
+			return err
+		}
+		if err = d.imposeOnBoth(ctx, imposing("mirror", settings)); err != nil {
+			return err
+		}
+		if d.mirrorProcess.follow(d.core); !d.lacksVolume() {
+			return nil
+		}
+		if err = d.adoptMirror(ctx); err != nil { // without the mirror it can be tried again
+			err = errors.Join(err, d.imposeOnBoth(context.WithoutCancel(ctx), imposing("mirror", nil)))
+		}
+		return err
+	})
+	if err != nil {
+		return api.Mirror{}, err
+	}
+	return d.onMirror(ctx, func() error { return nil })
+}
+
+func (d *configurer) planMirror(ctx context.Context, s api.MirrorSetup) (own, theirs formatOrder, err error) {
+	if err := d.mayCreate(); err != nil {
+		return own, theirs, err
+	}
+	if d.updateOnTrial(ctx) {
+		return own, theirs, conflictf(api.ReasonOlderPartner, "an update of this host is on trial: try again when that is over")
+	}
+	list, err := d.LocalDisks(ctx)
+	if err != nil {
+		return own, theirs, err
+	}
+	var disks [2]api.LocalDisk
+	orders := [2]*formatOrder{&own, &theirs}
+	for k, host := range []string{d.name, d.link.Partner()} {
+		i := slices.IndexFunc(s.Disks, func(c api.MirrorChoice) bool { return strings.EqualFold(strings.TrimSpace(c.Host), host) })
+		if i < 0 || len(s.Disks) != 2 {
+			return own, theirs, invalid(fmt.Errorf("disks must name one disk of host %s and one of host %s", d.name, d.link.Partner()))
+		}
+		orders[k].Disk = s.Disks[i]
+		if disks[k], err = choose(list, host, s.Disks[i]); err != nil {
+			return own, theirs, err
+		}
+	}
+	own.Spec, err = mirror.Plan(disks[0], disks[1])
+	own.First, theirs.Spec = true, own.Spec
+	return own, theirs, refusal(api.ReasonDiskRefused, err)
+}
+
+// lacksVolume reports whether a new mirror is to become the volume. A DHCP server's offer that
+// nobody has formatted doesn't count.
+func (d *core) lacksVolume() bool {
+	cfg, partner := d.config(), d.link.State().Partner
+	return (cfg.Volume == nil || cfg.Offered && d.volume.State().ID == "") && (partner == nil || partner.Volume == "")
+}
+
+func (d *configurer) adoptMirror(ctx context.Context) error {
+	v := d.config().MirrorVolume()
+	if err := d.visit(ctx, v, d.name, func(b volume.Blocks) error { return volume.Format(ctx, b) }); err != nil {
+		return err
+	}
+	return d.useVolume(ctx, v)
+}
+
+// prepareWitness returns the settings of the mirror id with that witness, which is ready to vote.
+func (d *configurer) prepareWitness(ctx context.Context, id mirror.ID, w *api.WitnessChoice, erase bool) (*hostcfg.Mirror, error) {
+	facts, m := d.checkFacts(), &hostcfg.Mirror{ID: id.String()}
+	if w != nil {
+		if m.Witness = (&hostcfg.Witness{LUN: (*hostcfg.Volume)(w.LUN), Address: w.Address, Code: w.Code}); *w == (api.WitnessChoice{}) {
+			return nil, invalid(errors.New("witness is empty: give lun, or address and code, or leave it out"))
+		}
+	}
+	var cfg *hostcfg.Config
+	if err := withStore(d, func(s *hostset.Store) error {
+		values, err := s.Replaced("mirror", m, facts)
+		if err == nil {
+			cfg, err = values.Config()
+		}
+		return err
+	}); err != nil {
+		return nil, invalid(err)
+	}
+	if w == nil {
+		return cfg.Mirror, nil
+	}
+	if name := d.witnessOnPair(ctx, cfg.Mirror); name != "" {
+		return nil, invalid(fmt.Errorf("that is the address of %s, and the witness must not run on the pair", name))
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
+	switch err := witness.Prepare(ctx, *cfg.Mirror.Witness, d.name, id, erase); {
+	case errors.Is(err, witness.ErrHoldsData):
+		return nil, refusal(api.ReasonWitnessHoldsData, err)
+	case err != nil:
+		return nil, conflictf(api.ReasonWitnessDown, "the witness can't be used: %v", err)
+	}
+	return cfg.Mirror, nil
+}
+
+// witnessOnPair names the VM that has the witness's address, if one is known to.
+func (d *core) witnessOnPair(ctx context.Context, m *hostcfg.Mirror) string {
+	vms, _ := d.VMs(ctx) // without a volume there are none
+	var copies []api.Copy
+	for _, v := range vms {
+		copies = append(copies, v.Copy())
+	}
+	if p := d.link.State().Partner; p != nil {
+		copies = append(copies, p.VMs...)
+	}
+	for _, c := range copies {
+		if c.Address != "" && slices.ContainsFunc(m.Addresses(), func(a string) bool { return strings.HasPrefix(a, c.Address+":") }) {
+			return "VM " + c.Name
+		}
+	}
+	return ""
+}
+
+// SetWitness implements ops.SetWitness. A partner that is off adopts the setting when it is back.
+func (d *configurer) SetWitness(ctx context.Context, c api.MirrorWitnessChange) (api.Mirror, error) {
+	return d.onMirror(ctx, func() error {
+		id, err := mirror.ParseID(d.config().Mirror.ID)
+		if err != nil {
+			return err
+		}
+		settings, err := d.prepareWitness(ctx, id, c.Witness, c.Erase)
+		if err != nil {
+			return err
+		}
+		return d.imposeOnBoth(ctx, imposing("mirror", settings))
+	})
+}
+
+// ReplaceMirrorDisk implements ops.ReplaceMirrorDisk.
+func (d *configurer) ReplaceMirrorDisk(ctx context.Context, _ string, c api.MirrorChoice) (api.Mirror, error) {
+	return d.onMirror(ctx, func() error {
+		if c.Host != "" && !strings.EqualFold(strings.TrimSpace(c.Host), d.name) {
+			return invalid(fmt.Errorf("the body names host %.63q, and the request is for host %s: add ?host=", c.Host, d.name))
+		}
+		disk, err := d.chooseOwn(c)
+		if err != nil {
+			return err
+		}
+		if m := d.mirrorStatus(ctx); m != nil && m.State == api.MirrorConflict && d.config().Volume.IsMirror() && !d.idle(ctx) {
+			return conflictf(api.ReasonNotStopped, "VMs run on the disk of host %s: shut them down first", d.name)
+		}
+		return refusal(api.ReasonDiskRefused, d.mirror().Replace(ctx, disk.Device))
+	})
+}
+
+// ForceMirror implements ops.ForceMirror.
+func (d *configurer) ForceMirror(ctx context.Context, f api.MirrorForce) (api.Mirror, error) {
+	return d.onMirror(ctx, func() error {
+		switch off, peer := strings.TrimSpace(f.Off), d.link.Partner(); {
+		case off == "" || strings.EqualFold(off, d.name) || peer != "" && !strings.EqualFold(off, peer):
+			return invalid(fmt.Errorf("name the other host, %s, to confirm that it is powered off", cmp.Or(peer, "the former partner")))
+		case d.link.State().Up() && d.mirrorStatus(ctx).Disks[1].State == api.DiskUnknown: // else the mirror judges its disk
+			return conflictf(api.ReasonConflict, "host %s isn't off: it answers", peer)
+		}
+		if err := d.mirror().Force(ctx); err != nil {
+			return refusal(api.ReasonConflict, err)
+		}
+		d.report.Emit(api.EventVolume, api.ReasonMirrorForced, "", "peer", f.Off)
+		return nil
+	})
+}
