@@ -8,17 +8,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 	"github.com/google/go-cmp/cmp"
 )
 
 func encodePDU(t testing.TB, f framing, h header, data []byte) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	w := newSender(&b)
+	w := pdu.NewSender(&b)
 	if err := f.write(w, &h, data); err != nil {
 		t.Fatal(err)
 	}
-	if err := w.flush(); err != nil {
+	if err := w.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()
@@ -75,7 +76,7 @@ func TestPDURoundTrip(t *testing.T) {
 func decodePDU(f framing, p []byte) (data, rest []byte, err error) {
 	r := bytes.NewReader(p)
 	var h header
-	in := newReceiver(r) // reads from such a stream what it's asked for, and no more
+	in := pdu.NewReceiver(r) // reads from such a stream what it's asked for, and no more
 	if err := f.readHeader(in, &h); err != nil {
 		return nil, nil, err
 	}
@@ -98,7 +99,7 @@ func TestSerialNumbers(t *testing.T) {
 func TestKeys(t *testing.T) {
 	l := keyList{{"A", "1"}, {"B", "x=y"}, {"C", ""}}
 	got, err := parseKeys(l.encode())
-	if err != nil || cmp.Diff(l, got, cmp.AllowUnexported(keyValue{})) != "" {
+	if err != nil || cmp.Diff(l, got) != "" {
 		t.Errorf("%v %v", got, err)
 	}
 	for _, bad := range []string{"A=1", "A\x00", "=1\x00", "A=1\x00A=2\x00", strings.Repeat("k", 64) + "=1\x00"} {

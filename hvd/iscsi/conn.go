@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
 
 // conn runs commands on a logged-in stream: a writer that keeps the order of
@@ -233,7 +235,7 @@ func (c *conn) sendAlone(t *task) {
 	c.writing = true
 	err := c.sendTask(t) // unlocks
 	if err == nil {
-		err = c.bw.flush()
+		err = c.bw.Flush()
 	}
 	if err != nil {
 		c.fail(err)
@@ -261,7 +263,7 @@ func (c *conn) collect() (err error) {
 		return nil
 	}
 	c.writing = true
-	for c.err == nil && err == nil && len(c.control) == 0 && c.mayIssue() && len(c.queue[0].out) <= aloneData && c.bw.waiting() < gatherSize/2 {
+	for c.err == nil && err == nil && len(c.control) == 0 && c.mayIssue() && len(c.queue[0].out) <= aloneData && c.bw.Waiting() < pdu.GatherSize/2 {
 		t := c.queue[0]
 		c.queue = c.queue[1:]
 		err = c.sendTask(t) // unlocks
@@ -269,11 +271,11 @@ func (c *conn) collect() (err error) {
 	}
 	c.mu.Unlock()
 	if err == nil {
-		err = c.bw.try()
+		err = c.bw.Try()
 	}
 	c.mu.Lock()
 	c.writing = false
-	if len(c.queue)+len(c.control)+c.bw.waiting() > 0 {
+	if len(c.queue)+len(c.control)+c.bw.Waiting() > 0 {
 		c.wake.Signal()
 	}
 	c.mu.Unlock()
@@ -288,7 +290,7 @@ func (c *conn) writeLoop() error {
 		c.mu.Lock()
 		yielded := false
 		for c.err == nil && (c.writing && !mine || len(c.control) == 0 && !c.mayIssue()) {
-			if (mine || !c.writing) && c.bw.waiting() > 0 {
+			if (mine || !c.writing) && c.bw.Waiting() > 0 {
 				c.writing, mine = true, true
 				// Callers that the last answers woke may have more for the same call
 				// of the kernel, which costs as much as all the rest.
@@ -297,7 +299,7 @@ func (c *conn) writeLoop() error {
 				if many {
 					yielded = true
 					runtime.Gosched()
-				} else if err := c.bw.flush(); err != nil {
+				} else if err := c.bw.Flush(); err != nil {
 					return err
 				}
 				c.mu.Lock()

@@ -11,13 +11,15 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
 
 // stream is a logged-in TCP connection, before anything runs on it.
 type stream struct {
 	nc                         net.Conn
-	br                         *receiver
-	bw                         *sender
+	br                         *pdu.Receiver
+	bw                         *pdu.Sender
 	framing                    framing
 	p                          params
 	cmdSN, expStatSN, maxCmdSN uint32
@@ -123,7 +125,7 @@ func connectTo(ctx context.Context, cfg Config, portal string, discovery bool) (
 		}
 	}
 	st = &stream{
-		nc: nc, br: newReceiver(nc), bw: newSender(nc),
+		nc: nc, br: pdu.NewReceiver(nc), bw: pdu.NewSender(nc),
 		framing: framing{maxData: ourMaxRecv}, cmdSN: 1, expStatSN: 0,
 	}
 	challenge, err := newChallenge()
@@ -155,7 +157,7 @@ func (st *stream) login(m *loginMachine, isid [6]byte) (redirect string, err err
 		if err := st.framing.write(st.bw, &h, req.text); err != nil {
 			return "", shortNetError(err)
 		}
-		if err := st.bw.flush(); err != nil {
+		if err := st.bw.Flush(); err != nil {
 			return "", shortNetError(err)
 		}
 		var rh header
@@ -197,7 +199,7 @@ func loginHeader(s loginStep, isid [6]byte, cmdSN, expStatSN uint32) (h header) 
 }
 
 // readLogin reads a Login Response.
-func readLogin(f framing, r *receiver, h *header) (loginStep, error) {
+func readLogin(f framing, r *pdu.Receiver, h *header) (loginStep, error) {
 	err := f.readHeader(r, h)
 	switch op := h.op(); {
 	case op == opReject:

@@ -85,7 +85,7 @@ func discover(ctx context.Context, cfg Config) ([]Found, error) {
 	h.put32(24, st.cmdSN)
 	h.put32(28, st.expStatSN)
 	if st.framing.write(st.bw, &h, nil) == nil {
-		_ = st.bw.flush()
+		_ = st.bw.Flush()
 	}
 	return list, nil
 }
@@ -105,7 +105,7 @@ func (st *stream) sendTargets() ([]byte, error) {
 		if err := st.framing.write(st.bw, &h, request); err != nil {
 			return nil, err
 		}
-		if err := st.bw.flush(); err != nil {
+		if err := st.bw.Flush(); err != nil {
 			return nil, err
 		}
 		part, next, err := st.readText()
@@ -166,15 +166,15 @@ func parseTargets(text []byte, asked string) ([]Found, error) {
 	}
 	var list []Found
 	for _, kv := range pairs {
-		switch kv.key {
+		switch kv.Key {
 		case "TargetName":
-			if err := checkName("target", kv.value); err != nil {
+			if err := checkName("target", kv.Value); err != nil {
 				return nil, err
 			}
 			if len(list) == maxFound {
 				return nil, fmt.Errorf("more than %d targets are listed", maxFound)
 			}
-			list = append(list, Found{Target: kv.value})
+			list = append(list, Found{Target: kv.Value})
 		case "TargetAddress":
 			if len(list) == 0 {
 				return nil, errors.New("target's list begins with an address instead of a name")
@@ -183,12 +183,12 @@ func parseTargets(text []byte, asked string) ([]Found, error) {
 			if len(t.Portals) == maxFoundPortals {
 				return nil, fmt.Errorf("more than %d portals of %s are listed", maxFoundPortals, t.Target)
 			}
-			_, group, _ := strings.Cut(kv.value, ",")
+			_, group, _ := strings.Cut(kv.Value, ",")
 			tag, err := strconv.ParseUint(group, 10, 16)
 			if err != nil {
-				return nil, fmt.Errorf("target's address %.60q has no portal group", kv.value)
+				return nil, fmt.Errorf("target's address %.60q has no portal group", kv.Value)
 			}
-			t.Portals = append(t.Portals, FoundPortal{targetAddress(kv.value), int(tag)})
+			t.Portals = append(t.Portals, FoundPortal{targetAddress(kv.Value), int(tag)})
 		}
 	}
 	for i := range list {

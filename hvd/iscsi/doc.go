@@ -5,7 +5,7 @@
 //
 // hvd/volume lays VM definitions and virtual disks out on a Session; the
 // arbiter and fencing use its COMPARE AND WRITE and its reservations. The
-// package imports hvd/mem of ours, for its way to read and write sockets. Sources: RFC 7143 (iSCSI), RFC 1994 (CHAP),
+// package imports hvd/internal/pdu of ours, which reads and writes PDUs. Sources: RFC 7143 (iSCSI), RFC 1994 (CHAP),
 // SPC-4 (primary commands, reservations, sense data) and SBC-3 (block commands).
 //
 // # PDU layout (RFC 7143, section 11.2)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"syscall"
+
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
 
 // Entrance is the way to the target for a process that has no network and no password. A [Gate] in another process does what it is asked for.
@@ -72,7 +74,7 @@ func enter(ctx context.Context, cfg Config, portal string) (*stream, error) {
 	}
 	t := p.Terms
 	return &stream{
-		nc: p, br: newReceiver(p), bw: newSender(p),
+		nc: p, br: pdu.NewReceiver(p.UnixConn), bw: pdu.NewSender(p.UnixConn),
 		framing: framing{t.HeaderDigest, t.DataDigest, ourMaxRecv},
 		p:       params{t.HeaderDigest, t.DataDigest, t.ImmediateData, t.TargetMaxRecv, t.MaxBurst, t.FirstBurst, t.PortalGroup},
 		cmdSN:   t.CmdSN, expStatSN: t.ExpStatSN, maxCmdSN: t.MaxCmdSN,

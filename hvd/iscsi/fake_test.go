@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
 
 // fakeTarget is a small target in memory, whose answers a test can bend.
@@ -60,7 +62,7 @@ type fakeConn struct {
 	f       *fakeTarget
 	n       int // 1 for the first login
 	nc      net.Conn
-	br      *receiver
+	br      *pdu.Receiver
 	framing framing
 	statSN  uint32
 	expCmd  uint32
@@ -133,7 +135,7 @@ func (f *fakeTarget) acceptOn(ln net.Listener) {
 		f.conns[nc] = true
 		f.mu.Unlock()
 		f.wg.Go(func() {
-			c := &fakeConn{f: f, nc: nc, br: newReceiver(nc), framing: framing{maxData: 1 << 24}, writes: map[uint32]*fakeWrite{}, over: make(chan struct{})}
+			c := &fakeConn{f: f, nc: nc, br: pdu.NewReceiver(nc), framing: framing{maxData: 1 << 24}, writes: map[uint32]*fakeWrite{}, over: make(chan struct{})}
 			c.serve()
 			nc.Close()
 			close(c.over)
@@ -186,9 +188,9 @@ func (c *fakeConn) send(h header, data []byte, status bool) {
 	if c.shut {
 		h.put32(32, c.expCmd-1)
 	}
-	w := newSender(c.nc)
+	w := pdu.NewSender(c.nc)
 	if c.framing.write(w, &h, data) == nil {
-		w.flush()
+		w.Flush()
 	}
 }
 

@@ -132,15 +132,17 @@ func (s *Session) lookPages(ctx context.Context, f *Features) error {
 	} else if err := refused(err); err != nil {
 		return err
 	}
+	backed := false // resource provisioned: it takes blocks back, but has space for all of them
 	b, err = s.vital(ctx, 0xb2)
 	if err == nil && len(b) >= 2 { // SBC-3 section 6.5.4
 		f.Unmap, f.UnmappedZero = answerOf(b[1]&0x80 != 0), answerOf(b[1]&0x04 != 0)
+		backed = len(b) >= 3 && b[2]&7 == 1
 	} else if err := refused(err); err != nil {
 		return err
 	}
 	b, err = s.ask(ctx, "READ CAPACITY(16)", cdbReadCapacity16(), 32)
 	if err == nil && len(b) >= 16 { // SBC-3 section 5.16.2
-		f.Thin = answerOf(b[14]&0x80 != 0)
+		f.Thin = answerOf(b[14]&0x80 != 0 && !backed)
 		if b[14]&0x40 != 0 {
 			f.UnmappedZero = Yes
 		}

@@ -79,7 +79,7 @@ func rawLogin(t *testing.T, cfg Config) *stream {
 func holdUnit(t *testing.T, st *stream) (resume func()) {
 	t.Helper()
 	send := func(h header, data []byte) {
-		mustDo(t, "send", errors.Join(st.framing.write(st.bw, &h, data), st.bw.flush()))
+		mustDo(t, "send", errors.Join(st.framing.write(st.bw, &h, data), st.bw.Flush()))
 	}
 	write := task{itt: 1, command: command{cdb: cdbBlocks(scsiWrite16, 1, 1), out: make([]byte, 512)}}
 	send(write.header(0, st.cmdSN, st.expStatSN), nil)

@@ -6,6 +6,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
 
 // fuzzConn is a connection with a read (tag 1), a write (2), an ABORT TASK (3) and a
@@ -13,7 +15,7 @@ import (
 func fuzzConn(p []byte) (c *conn, read, write *task) {
 	c = newTestConn()
 	c.nc = silence{}
-	c.br, c.bw = newReceiver(bytes.NewReader(p)), newSender(io.Discard)
+	c.br, c.bw = pdu.NewReceiver(bytes.NewReader(p)), pdu.NewSender(io.Discard)
 	c.framing.maxData = ourMaxRecv
 	c.maxCmdSN = 32
 	read = &task{command: command{op: "READ", in: make([]byte, 4096)}, itt: 1, since: time.Now(), done: make(chan struct{})}
@@ -30,7 +32,7 @@ func (silence) Close() error { return nil }
 
 // FuzzConn lets a target say anything while commands are under way.
 func FuzzConn(f *testing.F) {
-	pdu := func(h header, tag uint32, data []byte) []byte {
+	reply := func(h header, tag uint32, data []byte) []byte {
 		h[1] |= flagFinal
 		h.put32(16, tag)
 		return encodePDU(f, framing{}, h, data)
@@ -39,14 +41,14 @@ func FuzzConn(f *testing.F) {
 	more.put32(44, 4096)
 	rest := header{0: byte(opDataIn), 1: flagStatus}
 	rest.put32(40, 100)
-	f.Add(bytes.Join([][]byte{pdu(header{0: byte(opDataIn)}, 1, make([]byte, 100)), pdu(rest, 1, make([]byte, 3996))}, nil))
-	f.Add(bytes.Join([][]byte{pdu(more, 2, nil), pdu(header{0: byte(opSCSIResponse)}, 2, nil)}, nil))
-	f.Add(bytes.Join([][]byte{pdu(header{0: byte(opTaskResponse)}, 3, nil), pdu(header{0: byte(opTaskResponse)}, 4, nil)}, nil))
-	f.Add(pdu(header{0: byte(opAsync), 36: 1}, noTag, nil))
-	f.Add(bytes.Repeat(pdu(header{0: byte(opNopIn), 20: 1}, noTag, []byte("ping")), maxPongs+2))
-	f.Add(pdu(header{0: byte(opSCSIResponse), 3: statusCheckCondition}, 1, append([]byte{0, 18}, fixedSense(6, 0x2a, 9)...)))
+	f.Add(bytes.Join([][]byte{reply(header{0: byte(opDataIn)}, 1, make([]byte, 100)), reply(rest, 1, make([]byte, 3996))}, nil))
+	f.Add(bytes.Join([][]byte{reply(more, 2, nil), reply(header{0: byte(opSCSIResponse)}, 2, nil)}, nil))
+	f.Add(bytes.Join([][]byte{reply(header{0: byte(opTaskResponse)}, 3, nil), reply(header{0: byte(opTaskResponse)}, 4, nil)}, nil))
+	f.Add(reply(header{0: byte(opAsync), 36: 1}, noTag, nil))
+	f.Add(bytes.Repeat(reply(header{0: byte(opNopIn), 20: 1}, noTag, []byte("ping")), maxPongs+2))
+	f.Add(reply(header{0: byte(opSCSIResponse), 3: statusCheckCondition}, 1, append([]byte{0, 18}, fixedSense(6, 0x2a, 9)...)))
 	for op := range byte(0x40) {
-		f.Add(pdu(header{0: op}, uint32(op%5), []byte{0, 1, 2}))
+		f.Add(reply(header{0: op}, uint32(op%5), []byte{0, 1, 2}))
 	}
 	f.Fuzz(func(t *testing.T, p []byte) {
 		c, read, write := fuzzConn(p)

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
 
 // Gate stands between the target and an initiator that isn't trusted, such as the process of a VM. It logs in for that initiator, so the
@@ -213,7 +215,7 @@ func (r *conduit) cut() {
 
 func (r *conduit) outward() {
 	defer r.cut()
-	err := r.carry(sinkOf(r.target.nc), sourceOf(r.inside), nil, func(b []byte) (int, error) { return r.check.outward(b, time.Now()) })
+	err := r.carry(pdu.SinkOf(r.target.nc), pdu.SourceOf(r.inside), nil, func(b []byte) (int, error) { return r.check.outward(b, time.Now()) })
 	if errors.Is(err, ErrNotGranted) {
 		r.gate.refused(err)
 	}
@@ -221,21 +223,22 @@ func (r *conduit) outward() {
 
 func (r *conduit) inward() {
 	defer r.cut()
-	_ = r.carry(sinkOf(r.inside), r.target.br.from, r.target.br.kept, r.check.inward) // the initiator sees the end, and logs in again
+	kept, from := r.target.br.Rest()
+	_ = r.carry(pdu.SinkOf(r.inside), from, kept, r.check.inward) // the initiator sees the end, and logs in again
 }
 
 // conduitSize is how many bytes a conduit reads at once. The largest PDU that is inspected whole is a list of registrations.
 const conduitSize = 128 << 10
 
 // carry copies a stream that begins with read, as far as pass lets it: pass says how many bytes at the beginning of its argument may go on.
-func (r *conduit) carry(to sink, from source, read []byte, pass func([]byte) (int, error)) error {
+func (r *conduit) carry(to pdu.Sink, from pdu.Source, read []byte, pass func([]byte) (int, error)) error {
 	buf := make([]byte, conduitSize)
 	for held := copy(buf, read); ; {
 		r.gate.mu.Lock()
 		n, refusal := pass(buf[:held])
 		r.gate.mu.Unlock()
 		if n > 0 {
-			if err := to.write(buf[:n], nil, nil); err != nil {
+			if err := to.Write(buf[:n], nil, nil); err != nil {
 				return err
 			}
 		}
@@ -245,7 +248,7 @@ func (r *conduit) carry(to sink, from source, read []byte, pass func([]byte) (in
 		if held = copy(buf, buf[n:held]); held == len(buf) {
 			return io.ErrShortBuffer
 		}
-		n, err := from.read(buf[held:], nil)
+		n, err := from.Read(buf[held:], nil)
 		if err != nil {
 			return err
 		}

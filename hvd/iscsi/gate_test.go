@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 	"github.com/duet-ft/duet/image/target"
 )
 
@@ -178,22 +179,22 @@ func TestGateLogins(t *testing.T) {
 	mustDo(t, "write", s.Write(t.Context(), ownFirst, make([]byte, 512)))
 }
 
-// pdu is one without digests.
-func pdu(h header, data []byte) []byte {
+// rawPDU is one without digests.
+func rawPDU(h header, data []byte) []byte {
 	h.setDataLen(len(data))
-	return slices.Concat(h[:], data, make([]byte, padding(len(data))))
+	return slices.Concat(h[:], data, make([]byte, pdu.Padding(len(data))))
 }
 
 // commandPDU has all data that fit as immediate ones.
 func commandPDU(tag uint32, c cdb, out []byte, immediate int) []byte {
-	return pdu((&task{command: command{cdb: c, out: out}, itt: tag}).header(0, 0, 0), out[:immediate])
+	return rawPDU((&task{command: command{cdb: c, out: out}, itt: tag}).header(0, 0, 0), out[:immediate])
 }
 
 func answerPDU(op opcode, flags byte, tag, transfer uint32, data []byte) []byte {
 	h := header{0: byte(op), 1: flags}
 	h.put32(16, tag)
 	h.put32(20, transfer)
-	return pdu(h, data)
+	return rawPDU(h, data)
 }
 
 func testInspector(rivals ...Port) *inspector {
@@ -211,7 +212,7 @@ func TestInspector(t *testing.T) {
 	changed := func(b []byte, at int, v byte) []byte { b = slices.Clone(b); b[at] = v; return b }
 	keys := answerPDU(opDataIn, flagStatus, 1, 0, binary.BigEndian.AppendUint64([]byte{7: 8}, portKey(rival)))
 	read := commandPDU(1, cdbBlocks(scsiRead16, ownFirst, 1), nil, 0)
-	reset := pdu(header{0: byte(opTaskRequest), 1: flagFinal | functionResetUnit}, nil)
+	reset := rawPDU(header{0: byte(opTaskRequest), 1: flagFinal | functionResetUnit}, nil)
 	for name, pdus := range map[string][][]byte{
 		"zeros to the unit's end":        {commandPDU(1, cdbBlocks(scsiWriteSame16, ownFirst, 0), block, 512)},
 		"an address that wraps":          {commandPDU(1, cdbBlocks(scsiWrite16, 1<<64-1, ownFirst+2), nil, 0)},
@@ -225,9 +226,9 @@ func TestInspector(t *testing.T) {
 		"a discard in two parts":         {commandPDU(1, unmap, unmapParameters(0, 1), 8)},
 		"a discard by R2T":               {commandPDU(1, unmap, make([]byte, 24), 0), answerPDU(opR2T, 0, 1, 7, nil), answerPDU(opDataOut, 0, 1, 7, unmapParameters(0, 1))},
 		"data by another command's tag":  {commandPDU(1, cdbBlocks(scsiWrite16, ownFirst, 1), block, 0), answerPDU(opR2T, 0, 1, 7, nil), answerPDU(opDataOut, 0, 1, 8, block)},
-		"a PDU within a function's data": {pdu(header{0: byte(opTaskRequest), 1: flagFinal | functionAbortTask}, read)},
-		"a PDU within a ping":            {pdu(header{}, read)},
-		"a login":                        {pdu(header{0: byte(opLoginRequest)}, nil)},
+		"a PDU within a function's data": {rawPDU(header{0: byte(opTaskRequest), 1: flagFinal | functionAbortTask}, read)},
+		"a PDU within a ping":            {rawPDU(header{}, read)},
+		"a login":                        {rawPDU(header{0: byte(opLoginRequest)}, nil)},
 		"a reset of the target":          {changed(reset, 1, flagFinal|7)},
 		"resets without end":             slices.Repeat([][]byte{reset}, maxFenceRounds+1),
 		"CLEAR":                          {reserve(3, 5, reserveParameters(1, 0, false))},
@@ -290,7 +291,7 @@ func FuzzInspector(f *testing.F) {
 			if h.op() == opSCSICommand && writes && (lba < ownFirst || lba > ownFirst+ownCount || n == 0 || lba+n > ownFirst+ownCount) {
 				t.Fatalf("a write of %d blocks at %d passes", n, lba)
 			}
-			b = b[min(len(b), headerLen+h.dataLen()+padding(h.dataLen())):]
+			b = b[min(len(b), headerLen+h.dataLen()+pdu.Padding(h.dataLen())):]
 		}
 	})
 }

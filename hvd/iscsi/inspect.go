@@ -3,9 +3,10 @@ package iscsi
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
 
 // What a Gate lets pass is decided here, without I/O. The inspector knows the PDUs that this package's initiator sends, and refuses all others.
@@ -83,7 +84,7 @@ func (s *inspector) sizes(h *header) (head, all int) {
 	if s.p.headerDigest {
 		head += 4
 	}
-	all = head + h.dataLen() + padding(h.dataLen())
+	all = head + h.dataLen() + pdu.Padding(h.dataLen())
 	if s.p.dataDigest && h.dataLen() > 0 {
 		all += 4
 	}
@@ -122,7 +123,7 @@ func (s *inspector) outward(b []byte, now time.Time) (int, error) {
 		switch {
 		case h.ahsLen() > 0 || h.dataLen() > s.p.targetMaxRecv:
 			return notGranted("a PDU with additional headers, or too many data")
-		case s.p.headerDigest && binary.LittleEndian.Uint32(head[headerLen:]) != crc32.Checksum(h[:], castagnoli):
+		case s.p.headerDigest && binary.LittleEndian.Uint32(head[headerLen:]) != h.raw().Digest():
 			return notGranted("a PDU with a wrong digest") // the target may look for the next PDU within this one's data
 		}
 		switch op := h.op(); {

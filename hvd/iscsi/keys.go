@@ -1,82 +1,30 @@
 package iscsi
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"strconv"
-	"strings"
+
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
 
-// maxText limits the text of one negotiation step, over all continued PDUs.
-const maxText = 64 << 10
+const maxText = pdu.MaxText
 
-// keyValue is one "key=value" of a text negotiation (RFC 7143, section 6.1).
-type keyValue struct{ key, value string }
+type (
+	keyValue = pdu.KeyValue
+	keyList  pdu.Keys
+)
 
-type keyList []keyValue
+func (l keyList) get(key string) (string, bool) { return pdu.Keys(l).Get(key) }
+func (l keyList) encode() []byte                { return pdu.Keys(l).Encode() }
 
-func (l keyList) get(key string) (string, bool) {
-	for _, kv := range l {
-		if kv.key == key {
-			return kv.value, true
-		}
-	}
-	return "", false
-}
-
-// encode joins the pairs, each closed by a zero byte.
-func (l keyList) encode() []byte {
-	var b bytes.Buffer
-	for _, kv := range l {
-		b.WriteString(kv.key)
-		b.WriteByte('=')
-		b.WriteString(kv.value)
-		b.WriteByte(0)
-	}
-	return b.Bytes()
-}
-
-// parseKeys is the inverse of encode. It refuses what RFC 7143 section 6.1
-// refuses, except for values longer than 255 bytes, which CHAP needs.
 func parseKeys(text []byte) (keyList, error) {
-	l, err := parsePairs(text)
-	if err != nil {
-		return nil, err
-	}
-	seen := make(map[string]bool, len(l))
-	for _, kv := range l {
-		if seen[kv.key] {
-			return nil, fmt.Errorf("negotiation text holds %s twice", kv.key)
-		}
-		seen[kv.key] = true
-	}
-	return l, nil
+	l, err := pdu.ParseKeys(text)
+	return keyList(l), err
 }
 
-// parsePairs is parseKeys for texts in which keys may come again: answers to
-// SendTargets (RFC 7143, appendix C).
 func parsePairs(text []byte) (keyList, error) {
-	if len(text) > maxText {
-		return nil, fmt.Errorf("negotiation text of %d bytes, at most %d", len(text), maxText)
-	}
-	var l keyList
-	for len(text) > 0 {
-		item, rest, closed := bytes.Cut(text, []byte{0})
-		text = rest
-		if len(item) == 0 { // some targets pad with zero bytes
-			continue
-		}
-		if !closed {
-			return nil, errors.New("negotiation text isn't closed by a zero byte")
-		}
-		k, v, ok := strings.Cut(string(item), "=")
-		if !ok || k == "" || len(k) > 63 {
-			return nil, fmt.Errorf("negotiation text holds %.40q instead of key=value", item)
-		}
-		l = append(l, keyValue{k, v})
-	}
-	return l, nil
+	l, err := pdu.ParsePairs(text)
+	return keyList(l), err
 }
 
 // irrelevant is a target's answer to a key that means nothing beside others (RFC 7143, section 6.2): FirstBurstLength

@@ -299,8 +299,8 @@ func (m *loginMachine) negotiated(keys keyList, r loginStep) (loginStep, bool, e
 	}
 	var reply keyList
 	for _, kv := range keys {
-		if !known(kv.key) {
-			reply = append(reply, keyValue{kv.key, "NotUnderstood"})
+		if !known(kv.Key) {
+			reply = append(reply, keyValue{kv.Key, "NotUnderstood"})
 		}
 	}
 	return loginStep{current: stageOperational, next: stageFull, transit: true, text: reply.encode()}, false, nil

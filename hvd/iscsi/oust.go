@@ -81,7 +81,7 @@ func replace(ctx context.Context, cfg Config, portal string) (group int, err err
 	h.put32(24, st.cmdSN)
 	h.put32(28, st.expStatSN)
 	if st.framing.write(st.bw, &h, nil) == nil {
-		_ = st.bw.flush()
+		_ = st.bw.Flush()
 	}
 	st.nc.Close()
 	return st.p.portalGroup, nil

@@ -11,7 +11,7 @@ import (
 func (c *conn) readLoop() error {
 	var h header
 	for {
-		if c.br.buffered() == 0 {
+		if c.br.Buffered() == 0 {
 			if err := c.collect(); err != nil {
 				return err
 			}

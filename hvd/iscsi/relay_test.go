@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
 
 // relay stands between an initiator and a target, and sees PDU after PDU. Its
@@ -85,8 +87,8 @@ func (r *relay) serve(from net.Conn) {
 func (r *relay) pass(dst, src net.Conn, fromTarget bool, full *atomic.Bool) {
 	in := bufio.NewReaderSize(src, 1<<20)
 	for {
-		var pdu bytes.Buffer
-		tee := io.TeeReader(in, &pdu)
+		var raw bytes.Buffer
+		tee := io.TeeReader(in, &raw)
 		var h header
 		f := framing{maxData: 1 << 24}
 		if _, err := io.ReadFull(tee, h[:]); err != nil {
@@ -96,7 +98,7 @@ func (r *relay) pass(dst, src net.Conn, fromTarget bool, full *atomic.Bool) {
 		if r.digests && !login {
 			f.headerDigest, f.dataDigest = true, true
 		}
-		rest := h.ahsLen() + h.dataLen() + padding(h.dataLen())
+		rest := h.ahsLen() + h.dataLen() + pdu.Padding(h.dataLen())
 		if f.headerDigest {
 			rest += 4
 		}
@@ -109,7 +111,7 @@ func (r *relay) pass(dst, src net.Conn, fromTarget bool, full *atomic.Bool) {
 		if h.op() == opLoginResponse && h.has(flagTransit) && h[1]&3 == stageFull && h[36] == 0 {
 			full.Store(true)
 		}
-		out, cut := pdu.Bytes(), false
+		out, cut := raw.Bytes(), false
 		if n := int(r.count.Add(1)); r.meddle != nil {
 			out, cut = r.meddle(n, fromTarget, login, out)
 		}

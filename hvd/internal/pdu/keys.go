@@ -11,7 +11,7 @@ import (
 const MaxText = 64 << 10
 
 // KeyValue is one "key=value" of a text negotiation (RFC 7143, section 6.1).
-type KeyValue struct{ Key, Value string }
+type KeyValue = struct{ Key, Value string }
 
 // Keys is a negotiation text.
 type Keys []KeyValue

@@ -75,11 +75,14 @@ func (h *Header) U32(at int) uint32 { return binary.BigEndian.Uint32(h[at:]) }
 // Put32 sets the field of four bytes at an offset.
 func (h *Header) Put32(at int, v uint32) { binary.BigEndian.PutUint32(h[at:], v) }
 
+// Digest returns the CRC32C of a header without additional segments.
+func (h *Header) Digest() uint32 { return crc32.Checksum(h[:], castagnoli) }
+
 // ITT returns the initiator task tag.
 func (h *Header) ITT() uint32 { return h.U32(16) }
 
-// ErrDigest says that a CRC32C was wrong: the bytes were damaged on the way.
-var ErrDigest = errors.New("damaged on the way (CRC32C digest is wrong)")
+// errDigest says that a CRC32C was wrong: the bytes were damaged on the way.
+var errDigest = errors.New("damaged on the way (CRC32C digest is wrong)")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -105,7 +108,7 @@ func (f Framing) ReadHeader(r *Receiver, h *Header) error {
 		}
 	}
 	if f.HeaderDigest {
-		sum := crc32.Update(crc32.Checksum(h[:], castagnoli), castagnoli, ahs)
+		sum := crc32.Update(h.Digest(), castagnoli, ahs)
 		if err := checkDigest(r, sum); err != nil {
 			return fmt.Errorf("PDU header: %w", err)
 		}
@@ -149,7 +152,7 @@ func (f Framing) Write(w *Sender, h *Header, data []byte) error {
 	var tail [3 + 4]byte
 	n, k := copy(head[:], h[:]), Padding(len(data))
 	if f.HeaderDigest {
-		binary.LittleEndian.PutUint32(head[n:], crc32.Checksum(h[:], castagnoli))
+		binary.LittleEndian.PutUint32(head[n:], h.Digest())
 		n += 4
 	}
 	if f.DataDigest && len(data) > 0 {
@@ -169,7 +172,7 @@ func checkDigest(r *Receiver, want uint32) error {
 		return noEOF(err)
 	}
 	if binary.LittleEndian.Uint32(d) != want {
-		return ErrDigest
+		return errDigest
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package iscsi
+package pdu
 
 import (
 	"bytes"
@@ -30,31 +30,31 @@ func TestSocketOrder(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 2))
 		return func() int { return r.IntN(1 << r.IntN(19)) }
 	}
-	f := framing{headerDigest: true, dataDigest: true, maxData: 1 << 19}
+	f := Framing{HeaderDigest: true, DataDigest: true, MaxData: 1 << 19}
 	sent := make(chan error, 1)
 	go func() {
-		size, w := sizes(), newSender(ours)
+		size, w := sizes(), NewSender(ours)
 		for i := range pdus {
 			p := make([]byte, size())
 			fillRandom(p, uint64(i))
-			if err := f.write(w, &header{0: byte(opNopOut), 20: byte(i)}, p); err != nil {
+			if err := f.Write(w, &Header{0: OpNopOut, 20: byte(i)}, p); err != nil {
 				sent <- err
 				return
 			}
 			clear(p) // it is the caller's again
 			if i%3 == 0 {
-				_ = w.try() // an error stays
+				_ = w.Try() // an error stays
 			}
 		}
-		sent <- w.flush()
+		sent <- w.Flush()
 	}()
-	size, r := sizes(), newReceiver(theirs)
+	size, r := sizes(), NewReceiver(theirs)
 	for i := range pdus {
-		var h header
-		mustDo(t, "header", f.readHeader(r, &h))
-		want, got := make([]byte, size()), make([]byte, h.dataLen())
+		var h Header
+		mustDo(t, "header", f.ReadHeader(r, &h))
+		want, got := make([]byte, size()), make([]byte, h.DataLen())
 		fillRandom(want, uint64(i))
-		mustDo(t, "data", f.readData(r, &h, got))
+		mustDo(t, "data", f.ReadData(r, &h, got))
 		if h[20] != byte(i) || !bytes.Equal(got, want) {
 			t.Fatalf("PDU %d: %d bytes of %d; right: %v", i, len(got), len(want), bytes.Equal(got, want))
 		}
@@ -65,13 +65,13 @@ func TestSocketOrder(t *testing.T) {
 // TestSocketTry: try doesn't wait for a target that reads nothing, and loses no bytes.
 func TestSocketTry(t *testing.T) {
 	ours, theirs := pipeTCP(t)
-	w := newSender(ours)
+	w := NewSender(ours)
 	p := make([]byte, copyLimit)
 	all := 0
-	for w.waiting() == 0 {
+	for w.Waiting() == 0 {
 		fillRandom(p, uint64(all))
 		mustDo(t, "put", w.put(nil, p, nil))
-		mustDo(t, "try", w.try())
+		mustDo(t, "try", w.Try())
 		all++
 	}
 	got := make(chan []byte)
@@ -79,7 +79,7 @@ func TestSocketTry(t *testing.T) {
 		b, _ := io.ReadAll(theirs)
 		got <- b
 	}()
-	mustDo(t, "flush", w.flush())
+	mustDo(t, "flush", w.Flush())
 	ours.Close()
 	b := <-got
 	for i := range all {
@@ -88,4 +88,15 @@ func TestSocketTry(t *testing.T) {
 			t.Fatalf("piece %d of %d is wrong; %d bytes came", i, all, len(b))
 		}
 	}
+}
+
+func mustDo(t *testing.T, what string, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatalf("%s: %v", what, err)
+	}
+}
+
+func fillRandom(p []byte, seed uint64) {
+	_, _ = rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)}).Read(p)
 }
