@@ -14,6 +14,8 @@ const (
 	maxUnmapRanges = 256
 
 	flagFUA = 0x08 // byte 1 of READ, WRITE and COMPARE AND WRITE
+
+	flagAnchor, flagUnmap, flagNoData = 0x10, 0x08, 0x01 // byte 1 of WRITE SAME
 )
 
 // extent returns the address and the number of blocks in a CDB of 10 or 16 bytes.
@@ -66,11 +68,7 @@ func (k *task) readBlocks() ([]byte, error) {
 	if blocks == 0 {
 		return nil, nil
 	}
-	data, err := k.store().Read(k.offset(lba), int(blocks)*k.cfg.BlockSize)
-	if err != nil {
-		return nil, err
-	}
-	return data, nil
+	return k.store().Read(k.offset(lba), int(blocks)*k.cfg.BlockSize)
 }
 
 func (k *task) writeSize() (out, more int, err error) {
@@ -129,24 +127,34 @@ func (k *task) swap() ([]byte, error) {
 	return nil, k.force()
 }
 
+// sameExtent is extent for WRITE SAME, where no blocks mean all up to the end.
+func (k *task) sameExtent() (lba, blocks uint64) {
+	if lba, blocks = k.extent(); blocks == 0 {
+		blocks = max(k.blocks-lba, 1)
+	}
+	return lba, blocks
+}
+
 func (k *task) sameSize() (out, more int, err error) {
-	lba, blocks := k.extent()
-	const anchor, unmap = 0x10, 0x08
+	lba, blocks := k.sameExtent()
 	if _, err = k.span(lba, blocks, MaxZero); err != nil {
 		return 0, 0, err
 	}
-	if blocks == 0 || k.cdb()[1]&(anchor|unmap) == anchor { // page B0h has WSNZ
-		return 0, 0, senseBadCDB
+	if k.cdb()[1]&(flagAnchor|flagUnmap) == flagAnchor {
+		return 0, 0, badField(1)
 	}
-	out, err = k.exactly(k.cfg.BlockSize)
+	if k.cdb()[1]&flagNoData == 0 {
+		out = k.cfg.BlockSize
+	}
+	out, err = k.exactly(out)
 	return out, patternSize, err
 }
 
-// writeSame ignores the UNMAP bit, as it may: blocks are always written.
+// writeSame with the UNMAP bit zeroes the blocks whatever the data, as Linux's target does.
 func (k *task) writeSame() ([]byte, error) {
-	lba, blocks := k.extent()
+	lba, blocks := k.sameExtent()
 	at, end := k.offset(lba), k.offset(lba+blocks)
-	if slices.Max(k.data) == 0 {
+	if k.cdb()[1]&flagUnmap != 0 || len(k.data) == 0 || slices.Max(k.data) == 0 {
 		return nil, k.store().Zero(at, end-at)
 	}
 	pattern := bytes.Repeat(k.data, int(min(end-at, patternSize))/len(k.data))

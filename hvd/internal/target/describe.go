@@ -61,7 +61,7 @@ func (t *Target) vitalPage(page byte) []byte {
 		return slices.Concat([]byte{1, 3, 0, 8}, sum[:8], []byte{2, 1, 0, byte(len(name))}, []byte(name))
 	case 0xb0: // block limits (SBC-3, section 6.5.3)
 		b := make([]byte, 60)
-		b[0], b[1] = 1, byte(maxSwap/bs) // WSNZ
+		b[1] = byte(maxSwap / bs)
 		be.PutUint16(b[2:], uint16(physicalBlock/bs))
 		be.PutUint32(b[4:], MaxTransfer/bs)
 		be.PutUint32(b[16:], MaxZero/bs)
@@ -156,7 +156,7 @@ func (k *task) reportOperations() ([]byte, error) {
 		}
 		be.PutUint32(b, uint32(len(b)-4))
 	case option > 3, option == 1 && hasActions, option == 2 && known && !hasActions:
-		return nil, senseBadCDB
+		return nil, badField(2)
 	case op == nil:
 		b[1] = 1 // not supported
 	default:

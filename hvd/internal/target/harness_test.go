@@ -21,6 +21,7 @@ const testName = "iqn.2026-01.test.duet:mirror"
 type memStore struct {
 	t         testing.TB
 	blockSize int
+	forgetful bool // it keeps nothing for afterPowerCut, which is faster
 
 	mu    sync.Mutex
 	data  []byte
@@ -70,7 +71,7 @@ func (m *memStore) do(call string, off int64, n, limit int, f func()) error {
 }
 
 func (m *memStore) put(off int64, data []byte) {
-	for at := off; at < off+int64(len(data)); at += 512 {
+	for at := off; !m.forgetful && at < off+int64(len(data)); at += 512 {
 		if m.undo[at] == nil {
 			m.undo[at] = bytes.Clone(m.data[at : at+512])
 		}

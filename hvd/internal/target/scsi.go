@@ -40,6 +40,7 @@ const (
 	attentionCleared    sense = 0x062a03 // RESERVATIONS PREEMPTED
 	attentionReleased   sense = 0x062a04
 	attentionPreempted  sense = 0x062a05
+	senseDataLost       sense = 0x0b4705 // PROTOCOL SERVICE CRC ERROR
 	senseMiscompare     sense = 0x0e1d00
 )
 
@@ -48,6 +49,18 @@ func (s sense) Error() string { return fmt.Sprintf("sense %06x", uint32(s)) }
 // data returns the data segment of a SCSI response: a length, then sense data in fixed format.
 func (s sense) data() []byte {
 	return []byte{1: 18, 2: 0x70, 4: byte(s >> 16), 9: 10, 14: byte(s >> 8), 15: byte(s), 19: 0}
+}
+
+// badField is INVALID FIELD IN CDB with the number of the byte. That tells an unknown service
+// action, in byte 1, from a wrong argument.
+type badField byte
+
+func (f badField) Error() string { return senseBadCDB.Error() }
+
+func (f badField) data() []byte {
+	b := senseBadCDB.data()
+	b[17], b[19] = 0xc0, byte(f)
+	return b
 }
 
 // miscompare is the offset of the first byte that differs in a COMPARE AND WRITE.
@@ -112,7 +125,7 @@ func init() { // not an initializer, since reportOperations refers to the table
 		{usage: "\x89\x18" + ff4 + ff4 + "\x00\x00\x00\xff\x1f\x00", access: writes, size: (*task).swapSize, run: (*task).swap},
 		{usage: "\x8a\x18" + range16, access: writes, size: (*task).writeSize, run: (*task).writeBlocks},
 		{usage: "\x91\x06" + range16, access: writes, run: (*task).synchronize},
-		{usage: "\x93\x18" + range16, access: writes, size: (*task).sameSize, run: (*task).writeSame},
+		{usage: "\x93\x19" + range16, access: writes, size: (*task).sameSize, run: (*task).writeSame},
 		{usage: "\x9e\x10" + ff4 + ff4 + ff4 + "\x01\x00", action: true, run: (*task).capacity16},
 		{usage: "\xa0\x00\xff\x00\x00\x00" + ff4 + "\x00\x00", always: true, run: (*task).reportLUNs},
 		{usage: "\xa3\x0c\x87\xff" + ff2 + ff4 + "\x00\x00", action: true, run: (*task).reportOperations},
@@ -164,11 +177,11 @@ func (k *task) decode() (out, more int, err error) {
 	case !known:
 		return 0, 0, senseUnknownCommand
 	case op == nil:
-		return 0, 0, senseBadCDB
+		return 0, 0, badField(1)
 	}
 	for i := range len(op.usage) {
 		if cdb[i]&^op.usage[i] != 0 {
-			return 0, 0, senseBadCDB
+			return 0, 0, badField(i)
 		}
 	}
 	if op.size == nil {

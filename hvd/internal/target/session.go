@@ -52,7 +52,7 @@ func (s *session) end() {
 
 // forget frees the session's place if nothing is left of it; Target.mu is held.
 func (s *session) forget() {
-	if s.left && len(s.tasks) == 0 {
+	if s.left && len(s.tasks) == 0 && s.ownBytes == 0 {
 		delete(s.sessions, s)
 	}
 }
@@ -202,11 +202,14 @@ func (s *session) dataOut(h *pdu.Header) error {
 		return err
 	}
 	k, n := s.intake[i], h.DataLen()
-	if h.U32(20) != h.ITT() || h.U32(36) != k.dataSN || h.U32(40) != uint32(k.got) || n > k.asked-k.got {
+	if h.U32(20) != h.ITT() || h.U32(40) != uint32(k.got) || n > k.asked-k.got {
 		return errProtocol
 	}
 	if err := s.framing.ReadData(s.in, h, k.data[k.got:k.got+n]); err != nil {
 		return err
+	}
+	if h.U32(36) != k.dataSN { // counts as a lost PDU (RFC 7143, section 7.9)
+		k.refusal = senseDataLost
 	}
 	k.dataSN++
 	if k.got += n; k.got < k.asked {

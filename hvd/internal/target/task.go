@@ -130,8 +130,8 @@ func (k *task) run() {
 
 	r := replyTo(&k.h, pdu.OpSCSIResponse)
 	var senseData []byte
-	if errors.Is(err, ErrMedium) && k.op.access == reads {
-		err = senseUnreadable
+	if errors.Is(err, ErrMedium) && k.op.access != unrestricted {
+		in, err, k.confirmed = nil, senseUnreadable, false
 	}
 	switch e := err.(type) {
 	case status:
