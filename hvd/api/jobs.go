@@ -57,6 +57,9 @@ const (
 // PhaseZeroing is a value of Job.Phase.
 const PhaseZeroing = "zeroing"
 
+// PhaseVerifying is the Job.Phase of a move that reads its copy back.
+const PhaseVerifying = "verifying"
+
 // Jobs returns the running and the recent jobs of both hosts, oldest first.
 func (c *Client) Jobs(ctx context.Context) (list []Job, err error) {
 	return list, c.call(ctx, http.MethodGet, "/v1/jobs", nil, &list)

@@ -38,7 +38,7 @@
 //	/perm/duet/proxy.json     see hvd/proxy
 //	/perm/duet/audit/         see internal/audit
 //	/perm/duet/history/       see internal/historyfile
-//	/perm/duet-secrets/       backup.json, see hvd/hostcfg: VMs' processes can't read it
+//	/perm/duet-secrets/       backup.json, see hvd/hostcfg, and move.json: VMs' processes can't read it
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
 //	/perm/duet/scrub.json     the mirror's last scrub
 //	/run/duet/mirror.d/       the sockets of "hvd mirror", see mirrorproc.go

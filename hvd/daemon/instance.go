@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/tls"
@@ -62,6 +63,7 @@ type core struct {
 	listed            atomic.Pointer[listing]    // the latest
 	update            atomic.Pointer[api.Update] // the update service's last answer
 	drainedToShutDown atomic.Bool
+	bar               atomic.Pointer[bar]
 }
 
 // instance is the daemon with one host.json. It makes and runs the parts, and sums up their state.
@@ -72,6 +74,7 @@ type instance struct {
 	health      health
 	sharing     *sharing
 	writeErrors *writeErrors
+	mover       *mover
 	power       *power
 	backups     *backups.Service
 	components  *components
@@ -117,7 +120,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	d.kvm = newKVM(o.Hardware, d.report)
 	d.fleet = fleet.New(fleet.Config{
 		RunDir: o.RunDir, Log: o.Log, Report: d.report, Ended: func() { d.volume.Wake() },
-		Barred: func(vm string) *api.Error { return d.sharing.bars(vm) },
+		Barred: func(vm string) *api.Error { return cmp.Or(d.barred(), d.sharing.bars(vm)) },
 		Event:  func(e api.Event) { d.writeErrors.hear(e) },
 		Command: func(name, dir string) (string, []string) {
 			return o.Command(Child{Name: name, Config: o.Config, Key: d.keyPath, RunDir: dir})
@@ -128,7 +131,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	})
 	var tender disks.Tender
 	d.volume = storage.New(storage.Config{
-		Settings: d.config, Open: o.Open, Report: d.report, Poll: o.Poll, Retry: o.Retry,
+		Settings: d.config, Open: o.Open, Report: d.report, Poll: o.Poll, Retry: o.Retry, Barred: d.unbarred,
 		Unnamed: func() { d.pairer.takeOffer() }, GiveUp: func(final bool) { d.Cancel(final) }, Extents: d.extentsAllowed,
 		Defined: func(ctx context.Context, v *volume.Volume, c volume.Contents) {
 			hardware, kvm := d.kvm.state()
@@ -141,6 +144,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 		},
 	})
 	d.jobs = newPairJobs(d.core)
+	d.jobs.Barred = d.unbarred
 	d.Jobs = disks.New(disks.Config{
 		Jobs: d.jobs.Table, Extents: d.extentsAllowed, Publish: d.publishDisks, StopPartnerReading: d.stopPartnerReading,
 		Volume: d.volume, Partner: d.link, Report: d.report, Keeper: define.Keeper(nexus.Initiator(d.name)), StaleAfter: o.StaleAfter,
@@ -169,6 +173,7 @@ func (d *instance) addParts() {
 	d.configurer.sharing, d.configurer.pairer = d.sharing, d.pairer
 	d.configurer.reloads = map[string]func(){hostset.Alerts: d.alerter.Reload, hostset.Backup: d.backups.Reload}
 	d.configurer.register()
+	d.mover = newMover(d.configurer)
 	d.power.warn = func(ctx context.Context) {
 		d.alerter.Flush(ctx, func(ctx context.Context) { d.alerter.observe(d.Status(ctx)) })
 	}
@@ -218,6 +223,7 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.keepAlive(ctx) })
 	all.Go(func() { d.sharing.run(ctx) })
 	all.Go(func() { d.writeErrors.run(ctx) })
+	all.Go(func() { d.mover.run(ctx) })
 	all.Go(func() { d.keepFit(ctx) })
 	all.Go(func() { d.power.run(ctx) })
 	all.Go(func() { d.syncUsers(ctx) })

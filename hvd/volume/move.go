@@ -49,7 +49,7 @@ func (m Move) plan(ctx context.Context) (d definitions, t *table, list []piece, 
 	blocks, bs := m.To.Capacity()
 	switch {
 	case bs != t.blockSize:
-		return d, nil, nil, fmt.Errorf("the volume has blocks of %d bytes, and the destination of %d: back the VMs up and restore them instead", t.blockSize, bs)
+		return d, nil, nil, fmt.Errorf("%w: the volume has blocks of %d bytes, and the destination of %d; back the VMs up and restore them instead", ErrBlockSize, t.blockSize, bs)
 	case len(d.drafts) > 0:
 		return d, nil, nil, fmt.Errorf("VM %s: %w", d.drafts[0].VM, ErrDrafted)
 	}

@@ -115,9 +115,9 @@ func unusable(t *testing.T, s *MemorySession) {
 }
 
 // TestMoveCrash cuts the power of the host and of both units at each write and flush. In half of
-// the runs the units survive, and lose their caches only after the next attempt has begun.
+// the runs the units survive, and lose their caches only near the end of the recovery.
 func TestMoveCrash(t *testing.T) {
-	tier.In(t, "slow")
+	tier.In(t, "rest-long")
 	r := rand.New(rand.NewPCG(1, 2))
 	source, old := scattered(t, 4096, true), unitOf(t, 64, 4096)
 	want := describe(t, extended(t, source.Session("a")))
@@ -146,6 +146,13 @@ func TestMoveCrash(t *testing.T) {
 				cut()
 			}
 			from, to = units[0].Session("b"), units[1].Session("b")
+			if unitsSurvive {
+				interrupted := units[0].Session("b")
+				interrupted.Fault = func(op Op, _ uint64, _ int) Fault { return Fault{Err: map[Op]error{OpWrite: errPowerCut}[op]} }
+				if errors.Is(FinishMove(t.Context(), interrupted, to, "there"), errPowerCut) {
+					cut()
+				}
+			}
 			oneUsable(t, n, from, to, want, cut)
 			must(t, moveAll(t, from, to))
 			cut()

@@ -11,6 +11,8 @@ import (
 var (
 	// ErrMoved says that a volume was left behind by a move, and must not be used.
 	ErrMoved = errors.New("the volume was moved")
+	// ErrBlockSize says that a volume can't move to a unit with another block size.
+	ErrBlockSize = errors.New("a move needs equal block sizes")
 	// ErrIncoming says that a volume is the destination of a move that isn't finished.
 	ErrIncoming = errors.New("a move to this volume is unfinished: repeat duet volume move")
 )

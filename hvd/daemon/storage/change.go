@@ -79,6 +79,9 @@ func (s *Session) Blocks() (volume.Blocks, error) {
 // Change makes a change of the volume, once more if this host was shut out of it meanwhile.
 func (s *Session) Change(ctx context.Context, do func(v *volume.Volume) error) error {
 	v, err := s.Volume()
+	if err == nil && s.cfg.Barred != nil {
+		err = s.cfg.Barred()
+	}
 	if err != nil {
 		return err
 	}

@@ -53,6 +53,8 @@ type Config struct {
 	Extents func() bool
 	// GiveUp breaks off this host's changes of disks: it may not write any more, or can't. With final, no others may begin.
 	GiveUp func(final bool)
+	// Barred says why Change must change nothing now, or returns nil. It may be nil.
+	Barred func() error
 }
 
 // Session is the daemon's session to the volume. Its methods may be called concurrently.
@@ -175,6 +177,8 @@ func (s *Session) open(ctx context.Context, cfg *hostcfg.Config, last *vacancy) 
 	s.mu.Unlock()
 	if v, err = volume.Open(ctx, store.Blocks); errors.Is(err, volume.ErrNotDuet) {
 		err = last.explain(ctx, store.Blocks, err)
+	} else if errors.Is(err, volume.ErrMoved) {
+		err = nil // its definitions can't be read, but finishing the move needs the session
 	}
 	if err == nil {
 		v.AllowExtents(s.cfg.Extents)

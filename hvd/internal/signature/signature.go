@@ -3,6 +3,7 @@ package signature
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"io"
 	"slices"
@@ -21,11 +22,15 @@ const (
 // Holds names what is on a disk of size bytes, a multiple of its block size. It returns "" if the
 // first and the last MiB and 15 samples between them are zero. It reads a mirror's disk only once.
 func Holds(r io.ReaderAt, size int64) (string, error) {
-	head := make([]byte, Head)
-	read := func(b []byte, at int64) error {
-		_, err := r.ReadAt(b[:min(int64(len(b)), size-at)], at)
+	return holds(func(p []byte, at int64) error {
+		_, err := r.ReadAt(p, at)
 		return err
-	}
+	}, size)
+}
+
+func holds(readAt func(p []byte, at int64) error, size int64) (string, error) {
+	head := make([]byte, Head)
+	read := func(b []byte, at int64) error { return readAt(b[:min(int64(len(b)), size-at)], at) }
 	has := func(at int, magic string) bool { return bytes.HasPrefix(head[at:], []byte(magic)) }
 	if err := read(head[:8192], 0); err != nil {
 		return "", err
@@ -63,6 +68,18 @@ func Holds(r io.ReaderAt, size int64) (string, error) {
 		return "unknown data", nil
 	}
 	return "", nil
+}
+
+// Blocks is a logical unit.
+type Blocks interface {
+	Read(ctx context.Context, lba uint64, p []byte) error
+	Capacity() (blocks uint64, blockSize int)
+}
+
+// UnitHolds is Holds for a logical unit.
+func UnitHolds(ctx context.Context, b Blocks) (string, error) {
+	blocks, size := b.Capacity()
+	return holds(func(p []byte, at int64) error { return b.Read(ctx, uint64(at)/uint64(size), p) }, int64(blocks)*int64(size))
 }
 
 func zero(b []byte) bool { return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) }

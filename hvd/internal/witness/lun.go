@@ -213,7 +213,7 @@ func (u unit) Settle(ctx context.Context) error {
 func (l *lun) vacate(ctx context.Context, erase bool) error {
 	return l.use(ctx, func(in *login) error {
 		blocks, size := in.s.Capacity()
-		holds, err := signature.Holds(reader{ctx, in.s}, int64(blocks)*int64(size))
+		holds, err := signature.UnitHolds(ctx, in.s)
 		if err != nil || holds == "" {
 			return err
 		}
@@ -233,14 +233,4 @@ func (l *lun) vacate(ctx context.Context, erase bool) error {
 		n := min(blocks-1, uint64(signature.Head/size))
 		return cmp.Or(in.s.Zero(ctx, blocks-n, n), in.s.Zero(ctx, 1, n))
 	})
-}
-
-type reader struct {
-	ctx context.Context
-	s   *iscsi.Session
-}
-
-func (r reader) ReadAt(b []byte, off int64) (int, error) {
-	_, size := r.s.Capacity()
-	return len(b), r.s.Read(r.ctx, uint64(off)/uint64(size), b)
 }

@@ -67,6 +67,9 @@ func WithUnblock(ctx context.Context, unblock func()) context.Context {
 
 // Table is the jobs of one host. Its methods may be called concurrently.
 type Table struct {
+	// Barred says why no job but a move may start, or returns nil. It may be nil. Set it before use.
+	Barred func() error
+
 	host  string
 	ended func(api.Job)
 
@@ -149,6 +152,11 @@ func (t *Table) Go(kind, vm, target string, work Work) (*Job, error) {
 func (t *Table) add(ctx context.Context, s Spec) (j, rival *Job, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.Barred != nil && s.Kind != api.JobMove {
+		if err := t.Barred(); err != nil {
+			return nil, nil, err
+		}
+	}
 	others := slices.DeleteFunc(slices.Clone(t.running), func(j *Job) bool { return !s.competes(j.Spec) })
 	switch i := slices.IndexFunc(others, func(j *Job) bool { return s.VM != "" && j.VM == s.VM }); {
 	case t.closed:
