@@ -189,7 +189,7 @@ func define(ctx context.Context, json []byte) error {
 }
 
 // selfExplaining are the files whose texts come with their fix.
-var selfExplaining = regexp.MustCompile(`daemon/status/(component|partner|storage|fix)\.go$`)
+var selfExplaining = regexp.MustCompile(`daemon/status/(component|partner|storage|mirror|fix)\.go$`)
 
 // sources parses the Go files of a package, without its tests.
 func sources(t *testing.T, dir string) (files []*ast.File) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -56,11 +57,11 @@ func mirrorCommands() []command {
 		},
 		{
 			name: "volume scrub", short: "Start a comparison of the mirror's disks",
-			long: "The hosts also do that monthly.", example: "duet volume scrub", json: true,
-			run: func(ctx context.Context, e env) error {
-				m, err := e.client.ScrubMirror(ctx)
-				return e.tellMirror(m, err, "the scrub has started; duet volume shows its progress and result")
+			long: "The hosts also do that monthly.", example: "duet volume scrub",
+			flags: func(f *pflag.FlagSet) {
+				f.Bool("zero-unreadable", false, "instead, overwrite the unreadable sectors that hold up a resync with zeros")
 			},
+			json: true, asks: true, endless: true, run: scrubMirror,
 		},
 		{
 			name: "volume move", args: "mirror|PORTAL [TARGET]", short: "Move the volume to the mirror, or from there to a unit",
@@ -257,6 +258,26 @@ func forceMirror(ctx context.Context, e env) error {
 	return e.tellMirror(m, err, "the volume runs on one disk now, without host "+e.args[0])
 }
 
+func scrubMirror(ctx context.Context, e env) error {
+	if !e.on("zero-unreadable") {
+		m, err := bounded(ctx, e.timeout, e.client.ScrubMirror)
+		return e.tellMirror(m, err, "the scrub has started; duet volume shows its progress and result")
+	}
+	s, err := bounded(ctx, e.timeout, e.client.Status)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(s.Components, func(c api.Component) bool { return c.Reason == api.ReasonMirrorUnreadable && c.Name == "" })
+	if i < 0 || s.Mirror == nil {
+		return errors.New("no unreadable sectors hold up a resync")
+	}
+	if err := e.mayErase(ctx, s.Components[i].Text+". That data is lost"); err != nil {
+		return err
+	}
+	m, err := bounded(ctx, e.timeout, func(ctx context.Context) (api.Mirror, error) { return e.client.ZeroUnreadable(ctx, s.Mirror.Leader) })
+	return e.tellMirror(m, err, "the sectors are zeroed; check the guest's files, and restore those that are damaged")
+}
+
 func moveVolume(ctx context.Context, e env) (err error) {
 	var move api.VolumeMove
 	if e.args[0] != "mirror" {
@@ -269,7 +290,17 @@ func moveVolume(ctx context.Context, e env) (err error) {
 		move.Erase = erase
 		return e.client.MoveVolume(ctx, move)
 	})
-	return e.runJob(ctx, func(context.Context) (api.Job, error) { return j, err })
+	if err := e.runJob(ctx, func(context.Context) (api.Job, error) { return j, err }); err != nil || e.on("no-wait") {
+		return err
+	}
+	// The job ends a moment before the hosts switch to the new volume.
+	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < e.timeout; time.Sleep(lookEvery) {
+		if s, err := bounded(ctx, hostLimit, e.client.Status); err == nil && s.Host.OnMirror == (move.To == nil) {
+			e.awaitPartner(ctx)
+			return nil
+		}
+	}
+	return errors.New("the hosts don't use the new volume yet: see duet status")
 }
 
 // tellMirror prints the outcome of a request about the mirror.

@@ -31,11 +31,11 @@ func (m *mirrored) ListLocalDisks(context.Context) ([]api.LocalDisk, error) {
 func (m *mirrored) Status(context.Context) api.Status {
 	return api.Status{
 		Grade: api.Fine, Sentence: "Everything is protected",
-		Mirror: &api.Mirror{State: api.MirrorResyncing, Resync: &api.MirrorProgress{Bytes: 4 << 30, LeftBytes: 1 << 30, LeftSeconds: 300}},
+		Mirror: &api.Mirror{State: api.MirrorResyncing, Leader: "b", Resync: &api.MirrorProgress{Bytes: 4 << 30, LeftBytes: 1 << 30, LeftSeconds: 300}},
 		Host:   api.Host{Name: "a", Peer: "b", Volume: "ok", OnMirror: !m.external},
 		Components: []api.Component{
 			{Kind: api.ComponentClock, State: api.StateOK, Text: "The clock is right"},
-			{Kind: api.ComponentMirror, State: api.StateWarning, Text: "The resync has 5 minutes left", Fix: "Wait"},
+			{Kind: api.ComponentMirror, State: api.StateWarning, Text: "The resync has 5 minutes left", Fix: "Wait", Reason: api.ReasonMirrorUnreadable},
 			{Kind: api.ComponentWitness, State: api.StateOK, Text: "The witness answers"},
 		},
 	}
@@ -67,6 +67,10 @@ func (m *mirrored) ForceMirror(_ context.Context, f api.MirrorForce) (api.Mirror
 
 func (m *mirrored) ScrubMirror(context.Context) (api.Mirror, error) {
 	return m.take("scrub", nil, "", false)
+}
+
+func (m *mirrored) ZeroUnreadable(_ context.Context, host string) (api.Mirror, error) {
+	return m.take("zero at", host, "", false)
 }
 
 func (m *mirrored) MoveVolume(_ context.Context, v api.VolumeMove) (api.Job, error) {
@@ -116,9 +120,12 @@ func TestMirrorCommands(t *testing.T) {
 		{line: "volume force b", typed: "\n", says: "Make sure that host b is powered off. Writes that only that host has are lost."},
 		{line: "volume force B", typed: "y\n", asked: `force {"off":"b"}`},
 		{line: "volume scrub", asked: "scrub null", says: "has started"},
+		{line: "volume scrub --zero-unreadable", says: "That data is lost; --yes erases it"},
+		{line: "volume scrub --zero-unreadable --yes", asked: `zero at "b"`},
 		{line: "volume move mirror", asked: "move {}", says: "move done: 1 TiB copied"},
 		{line: "volume move 192.0.2.5", says: "--yes erases it"},
-		{line: "volume move 192.0.2.5", typed: "y\n", asked: `move {"to":` + lun + `,"erase":true}`},
+		{line: "volume move mirror --no-wait", external: true, asked: "move {}"},
+		{line: "volume move 192.0.2.5", typed: "y\n", external: true, asked: `move {"to":` + lun + `,"erase":true}`},
 	} {
 		var in io.Reader = strings.NewReader("piped\n")
 		if c.typed != "" {
@@ -141,6 +148,21 @@ func TestStatusShowsMirror(t *testing.T) {
 	s := new(mirrored).Status(t.Context())
 	const want = "\nok  The witness answers.\n\nwarning  The resync has 5 minutes left.\n         Fix: Wait\n"
 	if err := errors.Join(printMirror(&out, s), printProblems(&out, s)); err != nil || out.String() != want {
+		t.Errorf("%v, %q, want %q", err, &out, want)
+	}
+}
+
+func TestReplicatedIsNotProtected(t *testing.T) {
+	v := api.VM{Name: "db", Role: "secondary", Replicated: true}
+	if got := protection(v); !strings.HasPrefix(got, "no") {
+		t.Errorf("the secondary's host says %q", got)
+	}
+	h := &host{describe: func(s *api.Status) {
+		s.VMs[0] = api.VMStatus{VM: v, Is: api.IsCopying, Line: "waits for the resync"}
+	}}
+	var out strings.Builder
+	err := run(t.Context(), append(serve(t, h).flags(), "vm", "protect", "db"), nil, &out, io.Discard)
+	if want := "VM db has a secondary, but waits for the resync\n"; err != nil || out.String() != want {
 		t.Errorf("%v, %q, want %q", err, &out, want)
 	}
 }

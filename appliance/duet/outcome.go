@@ -169,7 +169,7 @@ func protect(ctx context.Context, e env) error {
 	now, err := e.await(ctx, name, func(v api.VMStatus) bool {
 		switch v.Is {
 		case api.IsCopying, api.IsStarting, api.IsTaken:
-			return false
+			return v.Replicated // a mirror's resync can take hours
 		case api.IsChosen, api.IsAlone: // the hosts follow in a moment, if they can
 			return time.Since(begun) > followLimit
 		}
@@ -185,6 +185,8 @@ func protect(ctx context.Context, e env) error {
 		return e.tell(name, fmt.Sprintf("is protected: it runs on host %s, and host %s has its copy", now.RunsOn, now.CopyOn))
 	case now.Is == api.IsProtected:
 		return e.tell(name, fmt.Sprintf("is protected: its primary is on host %s, its secondary on host %s", now.RunsOn, now.CopyOn))
+	case now.Replicated:
+		return e.tell(name, "has a secondary, but "+api.Sentence(now.Line, now.Since, time.Now()))
 	case now.Is == api.IsOff:
 		return e.tell(name, "is switched off, and gets a secondary on the other host when it runs")
 	}

@@ -142,6 +142,8 @@ func protection(v api.VM) string {
 		return "yes, until it knows"
 	case v.Unprotected:
 		return "no, as told"
+	case v.Replicated:
+		return "no, see duet volume"
 	case v.Role == "secondary" && !v.CopyPending: // Protected is the primary's word
 		return "by this host"
 	case v.Protected && v.Path == api.PathManagement:

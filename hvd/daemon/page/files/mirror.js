@@ -1,7 +1,7 @@
 // The mirror in the storage view: its disks, its witness, and what can be done with them.
 import { $, draw, el, say } from './dom.js';
 import { componentsOf, listComponents } from './components.js';
-import { changeWitness, createMirror, forceMirror, moveVolume, removeMirror, replaceDisk, scrub } from './mirrorforms.js';
+import { changeWitness, createMirror, forceMirror, moveVolume, removeMirror, replaceDisk, scrub, zeroUnreadable } from './mirrorforms.js';
 import { hint } from './parts.js';
 import { timeLeft } from './words.js';
 
@@ -34,8 +34,9 @@ export function showMirror(status, look) {
   }
   const button = (/** @type {string} */ label, /** @type {import('./mirrorforms.js').Action} */ act) => el('button',
     { class: act === forceMirror && 'danger', onclick: () => act(host, look) }, label);
-  draw($('#mirror-actions'), [host.name, host.peer, host.on_mirror, mirror?.state], () => (!mirror ? button('Set up mirror', createMirror) : [
+  draw($('#mirror-actions'), [host.name, host.peer, host.on_mirror, mirror?.state, mirror?.leader, mirror?.unreadable], () => (!mirror ? button('Set up mirror', createMirror) : [
     mirror.state === 'waiting' && button('Force start', forceMirror),
+    mirror.unreadable && button('Zero unreadable sectors', zeroUnreadable(mirror)),
     button('Change witness', changeWitness),
     button('Replace disk', replaceDisk),
     mirror.state === 'mirrored' && button('Scrub', scrub),

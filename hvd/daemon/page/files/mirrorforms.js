@@ -208,3 +208,15 @@ export const removeMirror = (_, look) => form({
   danger: true,
   act: () => ask('changeSettings', {}, { mirror: null }).then(look),
 });
+
+/**
+ * @param {API.Mirror} mirror
+ * @returns {Action}
+ */
+export const zeroUnreadable = ({ leader }) => (_, look) => form({
+  title: 'Zero the unreadable sectors?',
+  text: "Their data is lost, and the resync can finish. Note which VM's disk they are in: check its files afterwards, and restore those that are damaged.",
+  yes: 'Zero sectors',
+  danger: true,
+  act: () => ask('zeroUnreadable', { host: leader }).then(look),
+});
