@@ -16,6 +16,7 @@ import (
 
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/internal/native"
+	"github.com/duet-ft/duet/image/lab/drive"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/lab/qemu"
 	"github.com/duet-ft/duet/image/lab/transcript"
@@ -52,8 +53,8 @@ type HostConfig struct {
 	// only be booted and killed, and forgets then what it has written to its disk.
 	Bochs string
 	// Native is the program of image/internal/native, which then is the host, without an emulator or
-	// a disk. Of the other fields, only Name, Number, Direct, Storage, Perm, KVM and Fast count; with
-	// Processors 1 it is pinned to Core, and else it may use all.
+	// a disk. Of the other fields, only Name, Number, Direct, Storage, Drives, Perm, KVM and Fast
+	// count; with Processors 1 it is pinned to Core, and else it may use all.
 	Native string
 	// KVM uses this computer's /dev/kvm: QEMU runs the host on it, and a native host its guests.
 	KVM bool
@@ -63,6 +64,8 @@ type HostConfig struct {
 	Direct *ether.Port
 	// Storage are where its further NICs are plugged in: eth2, eth3 and so on, if it has a direct cable.
 	Storage []*ether.Port
+	// Drives are its data disks, from [Lab.NewDrives]. They lose their power with it.
+	Drives []*drive.Drive
 	// Perm are the files on /perm, by path, such as "duet/host.json".
 	Perm map[string][]byte
 	// Flashed makes its disk that many bytes large, with the image on it as `dd` leaves it: /perm is empty, so Perm is
@@ -96,6 +99,7 @@ type Host struct {
 	mu       sync.Mutex
 	emulator emulator // nil before the first Boot
 	netboot  string
+	nodes    int // how many block nodes QEMU has been given
 }
 
 // emulator is what QEMU's, Bochs' and native machines have in common.
@@ -151,6 +155,9 @@ func (h *Host) Boot() error {
 	if off(h.emulator) == nil {
 		return fmt.Errorf("host %s is on already", h.cfg.Name)
 	}
+	if err := h.eachDrive((*drive.Drive).PowerCut); err != nil { // it may have switched itself off
+		return err
+	}
 	if h.cfg.Bochs != "" {
 		return h.bootInBochs()
 	}
@@ -160,7 +167,7 @@ func (h *Host) Boot() error {
 	cfg := qemu.Config{
 		Name: "host " + h.cfg.Name, Dir: h.dir, MemoryMiB: h.cfg.MemoryMiB, Processors: h.cfg.Processors, Core: h.lab.Core + h.cfg.Core, Disk: h.disk, Bus: h.cfg.Bus,
 		NICs:  []qemu.NIC{{MAC: MAC(h.cfg.Number), Socket: h.Port.Path(), Boot: h.netboot == PXELAN}},
-		Extra: h.cfg.Extra, KVM: h.cfg.KVM, Ahead: h.cfg.Ahead, Report: h.lab.Report, Progress: h.progress, Sockets: h.lab.sockets,
+		Extra: slices.Concat(h.cfg.Extra, h.driveArguments()), KVM: h.cfg.KVM, Ahead: h.cfg.Ahead, Report: h.lab.Report, Progress: h.progress, Sockets: h.lab.sockets,
 	}
 	if !cfg.KVM {
 		cfg.Extra = slices.Concat(fastTLS, cfg.Extra)
@@ -204,6 +211,9 @@ func (h *Host) progress() uint64 {
 // chatter is how much traffic is no progress, in bytes a second: heartbeats, the log of an idle guest, and the looks of tests.
 const chatter = 50_000
 
+// diskChatter is the same for a data disk: heartbeats, and the daemon's looks at the volume.
+const diskChatter = 5_000_000
+
 // carried is how much a port has carried, both ways, in bytes.
 func carried(p *ether.Port) uint64 {
 	return p.Counters(ether.FromMachine).Bytes + p.Counters(ether.ToMachine).Bytes
@@ -218,6 +228,10 @@ func (h *Host) Watch() progress.Sample {
 	s, name := m.Watch(), "host "+h.cfg.Name
 	s.Counts[name+"'s programs"] = progress.Count{N: uint64(h.Log().Now())} // print a line
 	s.Counts[name+"'s network"] = progress.Count{N: carried(h.Port), Idle: chatter}
+	for n, d := range h.cfg.Drives {
+		done := d.Counts()
+		s.Counts[name+"'s disk "+driveName(n)] = progress.Count{N: uint64(done.ReadBytes + done.WrittenBytes), Idle: diskChatter}
+	}
 	if h.cfg.Direct != nil {
 		s.Counts[name+"'s direct link"] = progress.Count{N: carried(h.cfg.Direct), Idle: chatter}
 	}
@@ -295,7 +309,7 @@ func (h *Host) WaitLog(ctx context.Context, re *regexp.Regexp, from transcript.M
 // Kill ends the host by SIGKILL to its emulator, as a power failure would. A host that is off stays so.
 func (h *Host) Kill() error {
 	if m := h.lastBooted(); m != nil {
-		return m.Kill()
+		return errors.Join(m.Kill(), h.eachDrive((*drive.Drive).PowerCut))
 	}
 	return nil
 }

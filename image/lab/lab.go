@@ -27,6 +27,7 @@ import (
 
 	"github.com/containers/gvisor-tap-vsock/pkg/types"
 	"github.com/duet-ft/duet/image/disk"
+	"github.com/duet-ft/duet/image/lab/drive"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/lab/qemu"
 	"github.com/duet-ft/duet/image/progress"
@@ -57,6 +58,7 @@ type Lab struct {
 	hosts  []*Host
 	cables []*Cable
 	stores []*Network
+	drives []*drive.Drive
 }
 
 // New makes a lab that keeps disks and consoles in dir and boots img, which native hosts don't
@@ -103,11 +105,14 @@ func copyFile(dst, src string) error {
 // Close kills all hosts and takes the networks down. Disks and consoles stay.
 func (l *Lab) Close() error {
 	l.mu.Lock()
-	hosts, cables, stores := l.hosts, l.cables, l.stores
+	hosts, cables, stores, drives := l.hosts, l.cables, l.stores, l.drives
 	l.mu.Unlock()
 	var errs []error
 	for _, h := range hosts {
 		errs = append(errs, h.Kill(), h.syslog.close())
+	}
+	for _, d := range drives {
+		errs = append(errs, d.Close())
 	}
 	for _, c := range cables {
 		errs = append(errs, c.A.Close(), c.B.Close())

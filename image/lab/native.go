@@ -32,8 +32,8 @@ func (h *Host) makePerm() error {
 func (h *Host) bootNative() error {
 	cfg := native.Config{
 		Program: h.cfg.Native, Perm: h.permDir(), Gateway: netip.MustParseAddr(GatewayIP), Fast: h.cfg.Fast, KVM: h.cfg.KVM,
-		Output: io.MultiWriter(h.syslog.log, h.syslog.file),
-		NICs:   []native.NIC{{MAC: MAC(h.cfg.Number), Socket: h.Port.Path(), Address: netip.MustParsePrefix(h.IP() + "/24")}},
+		Output: io.MultiWriter(h.syslog.log, h.syslog.file), Drives: h.nativeDrives(),
+		NICs: []native.NIC{{MAC: MAC(h.cfg.Number), Socket: h.Port.Path(), Address: netip.MustParsePrefix(h.IP() + "/24")}},
 	}
 	if h.cfg.Processors == 1 {
 		cfg.Core = new(h.lab.Core + h.cfg.Core)

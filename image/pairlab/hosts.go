@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -60,42 +61,48 @@ func peerOf(name string) string {
 // Peer is the name of the other host.
 func (p *Pair) Peer(name string) string { return peerOf(name) }
 
-// hostConfig is a host's host.json.
-func (p *Pair) hostConfig(name string) (hostcfg.Config, error) {
-	peer := peerOf(name)
-	_, port, err := net.SplitHostPort(p.Target.Portal())
-	if err != nil {
-		return hostcfg.Config{}, err
-	}
-	if x := p.proxies[name]; x != nil {
+// unit is how a host reaches the LUN of a target.
+func (p *Pair) unit(t Target, name string) *hostcfg.Volume {
+	address, port := lab.TargetIP, fmt.Sprint(netip.MustParseAddrPort(t.Portal()).Port())
+	if x := p.proxies[name]; x != nil && t == p.Target {
 		port = fmt.Sprint(x.Port())
 	}
+	if p.cfg.StorageNetwork {
+		address = lab.StorageIP1
+	}
+	return &hostcfg.Volume{Portal: net.JoinHostPort(address, port), Target: t.IQN(), User: chapUser, Secret: p.keys.secret}
+}
+
+// hostConfig is a host's host.json.
+func (p *Pair) hostConfig(name string) hostcfg.Config {
+	peer := peerOf(name)
 	cfg := hostcfg.Config{
-		Name: name,
-		Peer: &hostcfg.Peer{Name: peer, Key: hex.EncodeToString(public(p.keys.host[peer]))},
-		Volume: &hostcfg.Volume{
-			Portal: net.JoinHostPort(lab.TargetIP, port), Target: p.Target.IQN(),
-			User: chapUser, Secret: p.keys.secret,
-		},
-		Token: p.keys.token,
+		Name:   name,
+		Peer:   &hostcfg.Peer{Name: peer, Key: hex.EncodeToString(public(p.keys.host[peer]))},
+		Volume: p.unit(p.Target, name),
+		Token:  p.keys.token,
+	}
+	if p.Mirrored() {
+		cfg.Volume, cfg.Mirror = &hostcfg.Volume{Portal: hostcfg.MirrorPortal}, &hostcfg.Mirror{ID: p.mirrorID}
+		if !p.cfg.NoWitness {
+			cfg.Mirror.Witness = &hostcfg.Witness{LUN: p.WitnessLUN(name)}
+		}
+	}
+	if p.cfg.NoVolume {
+		cfg.Volume = nil
 	}
 	if p.cfg.StorageNetwork {
-		cfg.Volume.Portal = net.JoinHostPort(lab.StorageIP1, port)
 		cfg.Storage = []hostcfg.Storage{{NIC: fmt.Sprint("eth", StorageNIC), Address: lab.StorageAddress(numbers[name])}}
 	}
 	if p.cfg.HostConfig != nil {
 		p.cfg.HostConfig(&cfg)
 	}
-	return cfg, nil
+	return cfg
 }
 
 // perm makes the files of a host's /perm.
 func (p *Pair) perm(name string) (map[string][]byte, error) {
-	cfg, err := p.hostConfig(name)
-	if err != nil {
-		return nil, err
-	}
-	b, err := json.MarshalIndent(cfg, "", "  ")
+	b, err := json.MarshalIndent(p.hostConfig(name), "", "  ")
 	if err != nil {
 		return nil, err
 	}
@@ -112,6 +119,26 @@ func (p *Pair) perm(name string) (map[string][]byte, error) {
 	return files, nil
 }
 
+// newHosts makes both hosts. A mirror's disks come first, since the hosts' settings name them.
+func (p *Pair) newHosts(ctx context.Context) (err error) {
+	for _, name := range Names {
+		if p.drives[name], err = p.Lab.NewDrives(name, p.driveSizes()); err != nil {
+			return err
+		}
+	}
+	if p.Mirrored() {
+		if err := p.makeMirror(ctx); err != nil {
+			return fmt.Errorf("mirror: %w", err)
+		}
+	}
+	for core, name := range Names {
+		if err := p.newHost(ctx, core, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (p *Pair) newHost(ctx context.Context, core int, name string) error {
 	perm, err := p.perm(name)
 	if err != nil {
@@ -120,7 +147,7 @@ func (p *Pair) newHost(ctx context.Context, core int, name string) error {
 	direct := map[string]*ether.Port{Names[0]: p.Cable.A, Names[1]: p.Cable.B}[name]
 	p.hosts[name], err = p.Lab.NewHost(ctx, lab.HostConfig{
 		Name: name, Number: numbers[name], MemoryMiB: p.cfg.MemoryMiB, Processors: p.cfg.Processors, Core: core, Direct: direct, Perm: perm,
-		Storage: p.storagePorts[name], Native: cmp.Or(p.cfg.HostNative[name], p.cfg.Native), Fast: p.fast(), KVM: p.cfg.KVM,
+		Drives: p.drives[name], Storage: p.storagePorts[name], Native: cmp.Or(p.cfg.HostNative[name], p.cfg.Native), Fast: p.fast(), KVM: p.cfg.KVM,
 		Bochs: p.cfg.Bochs, Image: p.cfg.HostImage[name], UEFI: p.cfg.UEFI, Cmdline: p.cfg.Cmdline, Extra: slices.Concat(p.cfg.Extra, p.cfg.HostExtra[name]),
 	})
 	return err
@@ -222,6 +249,6 @@ func (p *Pair) WaitHost(ctx context.Context, name string) error {
 		if err != nil {
 			return false, err.Error()
 		}
-		return h.KVM == "ok" && h.Volume == "ok", fmt.Sprintf("KVM: %s; volume: %s", h.KVM, h.Volume)
+		return h.KVM == "ok" && (h.Volume == "ok" || p.cfg.NoVolume), fmt.Sprintf("KVM: %s; volume: %s", h.KVM, h.Volume)
 	})
 }

@@ -12,6 +12,8 @@
 //	guest, station 50, on either
 //	a === direct cable === b
 //
+// With the target Mirror the volume is on a data disk in each host instead (mirror.go).
+//
 // # Life
 //
 //	Start       volume, target, hosts that have booted and found the volume   (no guest yet)
@@ -41,6 +43,7 @@ import (
 	"github.com/duet-ft/duet/image/disk"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/lab/drive"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/target/proxy"
 )
@@ -138,6 +141,12 @@ type Config struct {
 	HostConfig func(*hostcfg.Config)
 	// Target is the kind of target that the volume is on, one of Targets; empty means the first one.
 	Target string
+	// NoWitness leaves a Mirror without one.
+	NoWitness bool
+	// BlankDisksMiB gives each host blank data disks of these sizes: see Pair.Disks.
+	BlankDisksMiB []int
+	// NoVolume leaves the volume out of the hosts' settings, as before a pair's setup.
+	NoVolume bool
 	// StorageNetwork has the hosts reach the volume by a third NIC, not by the clients' network.
 	StorageNetwork bool
 	// Proxied puts a proxy between each host and the volume, which can lose it to one host: see Proxy.
@@ -161,8 +170,10 @@ type Pair struct {
 	Lab *lab.Lab
 	// Cable is the direct link.
 	Cable *lab.Cable
-	// Target serves the volume.
+	// Target serves the volume, or the witness of a Mirror.
 	Target Target
+	// Witness serves a tiny LUN, if the hosts have data disks: see WitnessLUN.
+	Witness Target
 
 	cfg     Config
 	guest   station
@@ -170,9 +181,12 @@ type Pair struct {
 	volume  string // the file
 	hosts   map[string]*lab.Host
 	proxies map[string]*proxy.Proxy
+	drives  map[string][]*drive.Drive
 	clients *clients
 	closed  func() error // closes it, once
 
+	volumeBytes  int64
+	mirrorID     string
 	storagePorts map[string][]*ether.Port // by host
 }
 
@@ -187,6 +201,7 @@ type clients struct {
 func newPair(cfg Config) *Pair {
 	p := &Pair{
 		cfg: cfg, guest: guestAt(0), hosts: map[string]*lab.Host{}, proxies: map[string]*proxy.Proxy{},
+		drives:  map[string][]*drive.Drive{},
 		clients: &clients{byHost: map[string]*api.Client{}, conns: map[string][]net.Conn{}},
 	}
 	p.closed = sync.OnceValue(p.close)
@@ -252,10 +267,13 @@ func (p *Pair) start(ctx context.Context) error {
 	p.cfg.Images = images
 	begin := time.Now()
 	p.volume = filepath.Join(p.cfg.Dir, "volume.img")
-	if err := makeVolume(ctx, p.volume, images.Guest, p.cfg); err != nil {
+	if p.volumeBytes, err = makeVolume(ctx, p.volume, images.Guest, p.cfg); err != nil {
 		return fmt.Errorf("volume: %w", err)
 	}
 	p.keys = makeKeys()
+	if err := p.startWitness(ctx); err != nil {
+		return err
+	}
 	if p.Target, err = p.startTarget(ctx, images.Guest); err != nil {
 		return err
 	}
@@ -280,10 +298,8 @@ func (p *Pair) start(ctx context.Context) error {
 	if err := p.cableStorage(); err != nil {
 		return err
 	}
-	for i, name := range Names {
-		if err := p.newHost(ctx, i, name); err != nil {
-			return err
-		}
+	if err := p.newHosts(ctx); err != nil {
+		return err
 	}
 	if p.cfg.Booting != nil {
 		p.cfg.Booting(func() string { return "a: " + p.BootStage("a") + "; b: " + p.BootStage("b") })
@@ -321,6 +337,9 @@ func (p *Pair) close() (err error) {
 	}
 	if p.Target != nil {
 		p.Target.Stop()
+	}
+	if p.Witness != nil && p.Witness != p.Target {
+		p.Witness.Stop()
 	}
 	p.clients.mu.Lock()
 	defer p.clients.mu.Unlock()

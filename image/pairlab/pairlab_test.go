@@ -33,7 +33,7 @@ func withVolume(t *testing.T) *Pair {
 	}
 	p := newPair(Config{Dir: dir})
 	p.volume, p.keys = filepath.Join(dir, "volume.img"), makeKeys()
-	if err := makeVolume(t.Context(), p.volume, image, p.cfg); err != nil {
+	if _, err := makeVolume(t.Context(), p.volume, image, p.cfg); err != nil {
 		t.Fatal(err)
 	}
 	p.Target, err = p.startTarget(t.Context(), image)
@@ -66,7 +66,7 @@ func TestFreeRoom(t *testing.T) {
 	if err := os.WriteFile(image, make([]byte, 1<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := makeVolume(t.Context(), path, image, Config{FreeMiB: 4 << 10}); err != nil {
+	if _, err := makeVolume(t.Context(), path, image, Config{FreeMiB: 4 << 10}); err != nil {
 		t.Fatal(err)
 	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)

@@ -14,10 +14,7 @@ import (
 // A native host keeps its settings, since each has a way of its own to the volume.
 func (p *Pair) Replace(ctx context.Context, name string) error {
 	key := hostkey.New()
-	cfg, err := p.hostConfig(name)
-	if err != nil {
-		return err
-	}
+	cfg := p.hostConfig(name)
 	if cfg.Peer = nil; !p.Native() {
 		cfg = hostcfg.Config{Name: name, Token: p.keys.token}
 	}

@@ -2,7 +2,6 @@ package pairlab
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -24,10 +23,12 @@ const (
 	// ListedLIO is LIO with a list of the initiators that it lets in, as it was set up for the first releases of Duet: the hosts' names are
 	// in it, and no VM's.
 	ListedLIO = "lio-listed"
+	// Mirror is the hosts' own disks. Pair.Target is then its witness, a tiny LUN on istgt.
+	Mirror = "mirror"
 )
 
 // Targets are all kinds, the usual one first.
-var Targets = []string{Istgt, LIO, ListedLIO}
+var Targets = []string{Istgt, LIO, ListedLIO, Mirror}
 
 // CheckTarget says whether there is such a kind of target; "" is the usual one.
 func CheckTarget(kind string) error {
@@ -64,6 +65,9 @@ type Target interface {
 
 // startTarget serves the pair's volume.
 func (p *Pair) startTarget(ctx context.Context, guestImage string) (Target, error) {
+	if p.Mirrored() {
+		return p.Witness, nil
+	}
 	dir := filepath.Join(p.cfg.Dir, "target")
 	if p.cfg.Target == "" || p.cfg.Target == Istgt {
 		t, err := target.Start(ctx, target.Config{Dir: dir, File: p.volume, User: chapUser, Secret: p.keys.secret, QuickLogins: true})
@@ -72,12 +76,11 @@ func (p *Pair) startTarget(ctx context.Context, guestImage string) (Target, erro
 		}
 		return &program{t}, nil
 	}
-	info, err := os.Stat(p.volume)
-	if err := errors.Join(err, os.MkdirAll(dir, 0o755)); err != nil {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
 	cfg := lio.Config{
-		Dir: dir, Guest: guestImage, File: p.volume, Size: info.Size(), User: chapUser, Secret: p.keys.secret, Core: targetCore,
+		Dir: dir, Guest: guestImage, File: p.volume, Size: p.volumeBytes, User: chapUser, Secret: p.keys.secret, Core: targetCore,
 	}
 	if p.cfg.Target == ListedLIO {
 		for _, name := range append(Names[:], toolName) {

@@ -14,7 +14,7 @@ import (
 func TestUnknownTarget(t *testing.T) {
 	tier.In(t, "check")
 	refusals := map[string]string{"CheckTarget": fmt.Sprint(CheckTarget("floppy"))}
-	for _, goal := range []string{"demo", "matrix", "soak-pair"} {
+	for _, goal := range []string{"demo", "matrix", "soak-pair", "native-matrix", "soak-owners"} {
 		cmd := exec.Command("make", "-C", "../..", "--no-print-directory", "--dry-run", goal, "TARGET=floppy")
 		cmd.Env = append(os.Environ(), "MAKEFLAGS=", "MFLAGS=") // this test may run under make
 		out, err := cmd.CombinedOutput()

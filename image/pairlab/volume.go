@@ -12,7 +12,6 @@ import (
 
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/iscsi"
-	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/internal/modelguest"
@@ -31,40 +30,45 @@ const (
 
 // makeVolume makes the volume's file: formatted, with the guests' definitions and disks. Only what isn't zero is
 // written, so a copy in a cache wouldn't be faster.
-func makeVolume(ctx context.Context, path, guestImage string, cfg Config) error {
+func makeVolume(ctx context.Context, path, guestImage string, cfg Config) (size int64, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer f.Close()
 	info, err := os.Stat(guestImage)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	size := int64(metadataMiB+cfg.FreeMiB) << 20
+	size = int64(metadataMiB+cfg.FreeMiB) << 20
 	for n := range cfg.guests() {
-		size += int64(max(defineGuest(guestAt(n), info.Size(), cfg).Disks[0].SizeBytes, guest.SizeMiB<<20))
+		disk := int64(defineGuest(guestAt(n), info.Size(), cfg).Disks[0].SizeBytes)
+		if cfg.Target == Mirror { // a resync or scrub reads all of it
+			size += (disk>>20 + 1) << 20
+		} else {
+			size += max(disk, guest.SizeMiB<<20)
+		}
 	}
 	if err := f.Truncate(size); err != nil {
-		return err
+		return 0, err
 	}
 	blocks, err := volume.NewFile(f, blockSize)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if err := volume.Format(ctx, blocks); err != nil {
-		return err
+		return 0, err
 	}
 	v, err := volume.Open(ctx, blocks)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	for n := range cfg.guests() {
 		if err := addGuest(ctx, v, guestAt(n), guestImage, cfg); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return f.Close()
+	return size, f.Close()
 }
 
 func defineGuest(g station, diskBytes int64, cfg Config) volume.Definition {
@@ -113,10 +117,11 @@ func addGuest(ctx context.Context, v *volume.Volume, g station, guestImage strin
 
 // OnVolume runs do on the volume while the hosts use it, as another host of the pair's storage network would.
 func (p *Pair) OnVolume(ctx context.Context, do func(v *volume.Volume) error) error {
-	s, err := iscsi.Dial(ctx, iscsi.Config{
-		Portal: p.Target.Portal(), Target: p.Target.IQN(), Initiator: nexus.Initiator(toolName),
-		ISID: nexus.ISID(nexus.Daemon), User: chapUser, Secret: p.keys.secret,
-	})
+	cfg, err := p.login()
+	if err != nil {
+		return err
+	}
+	s, err := iscsi.Dial(ctx, cfg)
 	if err != nil {
 		return err
 	}
@@ -146,7 +151,7 @@ func (p *Pair) Fsck(ctx context.Context) error {
 	if err := p.Close(); err != nil {
 		return err
 	}
-	f, err := os.Open(p.volume)
+	f, err := p.openVolume()
 	if err != nil {
 		return err
 	}

@@ -166,13 +166,16 @@ func (p *Pair) WaitLive(ctx context.Context) (name string, err error) {
 	return name, err
 }
 
+// protects reports whether the guest is as well protected as this pair can have it.
+func (p *Pair) protects(vm api.VM) bool { return vm.Protected || p.cfg.NoWitness && vm.Replicated }
+
 // WaitProtected waits until one host is the primary and the other its secondary in lockstep, and returns the primary's
 // name.
 func (p *Pair) WaitProtected(ctx context.Context) (primary string, err error) {
 	err = p.wait(ctx, "the guest to be protected", func(ctx context.Context) (bool, string) {
 		var detail string
 		var epoch uint64
-		primary, detail = p.find(ctx, func(vm api.VM) bool { epoch = vm.Epoch; return vm.Live && vm.Protected })
+		primary, detail = p.find(ctx, func(vm api.VM) bool { epoch = vm.Epoch; return vm.Live && p.protects(vm) })
 		if primary == "" {
 			return false, detail
 		}

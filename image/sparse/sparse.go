@@ -42,15 +42,33 @@ func Write(to string, in io.Reader, size int64, perm os.FileMode) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(transfer(out, in, size), out.Close()); err != nil {
+	if err := errors.Join(transfer(out, in, size), out.Truncate(size), out.Close()); err != nil {
 		os.Remove(to)
 		return err
 	}
 	return nil
 }
 
+// CopyInto copies the file from into the file to, at off. That range must hold zeros.
+func CopyInto(to string, off int64, from string) error {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	info, err := in.Stat()
+	if err != nil {
+		return err
+	}
+	out, err := os.OpenFile(to, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(transfer(io.NewOffsetWriter(out, off), wholeFile{in}, info.Size()), out.Close())
+}
+
 // transfer copies size bytes piece by piece, and leaves out pieces of zeros.
-func transfer(out *os.File, in io.Reader, size int64) error {
+func transfer(out io.WriterAt, in io.Reader, size int64) error {
 	buf := make([]byte, piece)
 	zero := make([]byte, piece)
 	for at := int64(0); at < size; at += piece {
@@ -68,7 +86,7 @@ func transfer(out *os.File, in io.Reader, size int64) error {
 			return err
 		}
 	}
-	return out.Truncate(size)
+	return nil
 }
 
 // wholeFile is read from its start, so its holes needn't be.

@@ -61,10 +61,18 @@ type Config struct {
 	// Core is the one processor that its programs get, counted among this process'; nil: all.
 	Core *int
 	Fast *Fast
+	// Drives are its data disks; nil: it has none.
+	Drives *Drives
 	// KVM gives the host this computer's /dev/kvm. On a stock kernel, its VMs need checkpoints.
 	KVM bool
 	// Output gets what the host's programs print.
 	Output io.Writer `json:"-"`
+}
+
+// Drives are two directories with an entry for each data disk, under the same name.
+type Drives struct {
+	Files   string
+	Sockets string // of package drive; empty: the host uses the files themselves
 }
 
 // NIC is a network interface.
@@ -80,6 +88,7 @@ const (
 	Freeze     = "freeze"
 	Thaw       = "thaw"
 	KillDaemon = "kill-daemon"
+	KillMirror = "kill-mirror"
 	KillVM     = "kill-vm"    // its name, or none for any
 	Plug       = "plug"       // a NIC's number
 	Unplug     = "unplug"     // the same
@@ -88,6 +97,9 @@ const (
 
 // CompareMemoryFile in a host's /perm sets vmproc.Options.CompareMemory.
 const CompareMemoryFile = "compare-memory"
+
+// RunDir is the run directory of a host's daemon.
+const RunDir = "/run/duet"
 
 // ControlFile is init's descriptor of the control socket. Those of the NICs' sockets follow.
 const ControlFile = 3
@@ -206,6 +218,11 @@ func (m *Machine) Kill() error {
 	}
 	<-m.done
 	return nil
+}
+
+// Path is where this process finds a file of the host.
+func (m *Machine) Path(inside string) string {
+	return fmt.Sprint("/proc/", m.cmd.Process.Pid, "/root", inside)
 }
 
 // Console has what init has printed.

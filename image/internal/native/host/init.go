@@ -114,7 +114,9 @@ func (h *host) do(request, argument string) error {
 	case native.KillDaemon:
 		return h.daemon.Load().Kill()
 	case native.KillVM:
-		return killVM(argument)
+		return kill("jailed", argument)
+	case native.KillMirror:
+		return kill("mirror", "")
 	case native.Plug, native.Unplug:
 		nic, err := strconv.Atoi(argument)
 		if err != nil {
@@ -127,16 +129,16 @@ func (h *host) do(request, argument string) error {
 	return fmt.Errorf("unknown request %q", request)
 }
 
-// killVM kills the jailed process of the VM with that name, or of any VM for "".
-func killVM(name string) error {
+// kill kills a process by its first two arguments. The name "" matches any.
+func kill(command, name string) error {
 	all, _ := filepath.Glob("/proc/[0-9]*/cmdline") // the pattern is well formed
 	for _, path := range all {
 		text, _ := os.ReadFile(path) // its process may have ended
 		args := strings.Split(string(text), "\x00")
-		if len(args) > 2 && args[1] == "jailed" && (name == "" || args[2] == name) {
+		if len(args) > 2 && args[1] == command && (name == "" || args[2] == name) {
 			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(path)))
 			return unix.Kill(pid, unix.SIGKILL)
 		}
 	}
-	return fmt.Errorf("VM %q has no process", name)
+	return fmt.Errorf("there is no process %s %q", command, name)
 }

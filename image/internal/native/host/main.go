@@ -50,6 +50,11 @@ func run(ctx context.Context, args []string) error {
 		return daemon.Run(ctx, daemon.Options{
 			Version: api.Release, Guests: machine.Kind(), Hardware: hardware, PowerOff: powerOff,
 			Command: func(c daemon.Child) (string, []string) { return program, []string{"warden", c.Name, c.RunDir} },
+			Disks:   disks(), MirrorCommand: func() (string, []string) { return program, []string{"mirror"} },
+		})
+	case len(args) == 1 && args[0] == "mirror":
+		return daemon.RunMirror(ctx, daemon.MirrorOptions{
+			Config: hostcfg.DefaultPath, Key: hostkey.DefaultPath, RunDir: native.RunDir, Disks: disks(),
 		})
 	case len(args) == 3 && args[0] == "warden":
 		_, absent := os.Stat("/perm/" + native.CompareMemoryFile)

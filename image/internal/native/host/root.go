@@ -20,7 +20,7 @@ const kvmDevice = "/dev/kvm"
 func hasKVM() bool { return unix.Access(kvmDevice, unix.F_OK) == nil }
 
 // makeRoot gives the namespace a root file system like the image's. Of this computer's files it has
-// only the program, /perm, a few devices, and the C library for the race detector.
+// only the program, /perm, its data disks, a few devices, and the race detector's C library.
 func makeRoot(cfg native.Config) error {
 	root := filepath.Join(filepath.Dir(cfg.Perm), "root")
 	var err error
@@ -44,6 +44,12 @@ func makeRoot(cfg native.Config) error {
 	}
 	if cfg.KVM {
 		mount(kvmDevice, kvmDevice, "", unix.MS_BIND)
+	}
+	mount("tmpfs", driveFiles, "tmpfs", 0)
+	if d := cfg.Drives; d != nil {
+		if mount(d.Files, driveFiles, "", unix.MS_BIND); d.Sockets != "" {
+			mount(d.Sockets, driveSockets, "", unix.MS_BIND)
+		}
 	}
 	mount("tmpfs", "/run", "tmpfs", 0)
 	mount("tmpfs", "/tmp", "tmpfs", 0)

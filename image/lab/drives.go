@@ -1,0 +1,116 @@
+package lab
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/duet-ft/duet/image/internal/native"
+	"github.com/duet-ft/duet/image/lab/drive"
+)
+
+// bayDir has a link to each drive that is in a host, and socketDir has their sockets.
+func (l *Lab) bayDir(host string) string    { return filepath.Join(l.dir, host, "bays") }
+func (l *Lab) socketDir(host string) string { return filepath.Join(l.sockets, host) }
+
+func driveName(n int) string { return fmt.Sprint("data", n) }
+
+// NewDrives makes blank data disks for the host of that name. sizes are in bytes.
+func (l *Lab) NewDrives(host string, sizes []int64) (drives []*drive.Drive, err error) {
+	if len(sizes) == 0 {
+		return nil, nil
+	}
+	bays := l.bayDir(host)
+	if err := errors.Join(os.RemoveAll(bays), os.MkdirAll(bays, 0o755), os.Mkdir(l.socketDir(host), 0o755)); err != nil {
+		return nil, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for n, size := range sizes {
+		d, err := drive.New(filepath.Join(l.dir, host, driveName(n)+".img"), filepath.Join(l.socketDir(host), driveName(n)), size)
+		if err != nil {
+			return nil, err
+		}
+		drives, l.drives = append(drives, d), append(l.drives, d)
+		if err := os.Link(d.Path(), filepath.Join(bays, driveName(n))); err != nil {
+			return nil, err
+		}
+	}
+	return drives, nil
+}
+
+func (h *Host) eachDrive(do func(*drive.Drive) error) (err error) {
+	for _, d := range h.cfg.Drives {
+		err = errors.Join(err, do(d))
+	}
+	return err
+}
+
+// nativeDrives is native.Config.Drives.
+func (h *Host) nativeDrives() *native.Drives {
+	switch {
+	case len(h.cfg.Drives) == 0:
+		return nil
+	case h.cfg.Fast != nil:
+		return &native.Drives{Files: h.lab.bayDir(h.cfg.Name)}
+	}
+	return &native.Drives{Files: h.lab.bayDir(h.cfg.Name), Sockets: h.lab.socketDir(h.cfg.Name)}
+}
+
+// scsiDisk describes drive n to QEMU. Each call names a new block node, since the one of a pulled
+// disk stays. h.mu is held.
+func (h *Host) scsiDisk(n int) (node, device map[string]any) {
+	h.nodes++
+	name := fmt.Sprint("node", h.nodes)
+	node = map[string]any{"driver": "nbd", "node-name": name, "server": map[string]any{"type": "unix", "path": h.cfg.Drives[n].Socket()}}
+	return node, map[string]any{
+		"driver": "scsi-hd", "id": driveName(n), "drive": name, "bus": "bays.0", "scsi-id": n,
+		"serial": h.cfg.Name + "-" + driveName(n), "werror": "report",
+	}
+}
+
+// driveArguments put the drives on a SCSI controller, where they can be pulled. h.mu is held.
+func (h *Host) driveArguments() []string {
+	if len(h.cfg.Drives) == 0 {
+		return nil
+	}
+	args := []string{"-device", "virtio-scsi-pci,id=bays"}
+	for n, d := range h.cfg.Drives {
+		if !d.Pulled() {
+			node, device := h.scsiDisk(n)
+			nodeJSON, _ := json.Marshal(node) // strings and numbers can't fail
+			deviceJSON, _ := json.Marshal(device)
+			args = append(args, "-blockdev", string(nodeJSON), "-device", string(deviceJSON))
+		}
+	}
+	return args
+}
+
+// PullDrive takes drive n out of the host, which may be running.
+func (h *Host) PullDrive(ctx context.Context, n int) error {
+	err := errors.Join(os.Remove(filepath.Join(h.lab.bayDir(h.cfg.Name), driveName(n))), h.cfg.Drives[n].SetPulled(true))
+	if m := h.Machine(); err == nil && m.On() {
+		return m.Query(ctx, "device_del", map[string]any{"id": driveName(n)}, nil)
+	}
+	return err
+}
+
+// InsertDrive undoes PullDrive. After the drive's Renew, it is a replacement.
+func (h *Host) InsertDrive(ctx context.Context, n int) error {
+	d := h.cfg.Drives[n]
+	err := errors.Join(d.SetPulled(false), os.Link(d.Path(), filepath.Join(h.lab.bayDir(h.cfg.Name), driveName(n))))
+	m := h.Machine()
+	if err != nil || !m.On() {
+		return err
+	}
+	h.mu.Lock()
+	node, device := h.scsiDisk(n)
+	h.mu.Unlock()
+	if err := m.Query(ctx, "blockdev-add", node, nil); err != nil {
+		return err
+	}
+	return m.Query(ctx, "device_add", device, nil)
+}
