@@ -22,9 +22,9 @@ delayed = $(filter-out $(one-thread),$(shell go list ./hvd/daemon/...))
 longest := ./hvd/volume ./appliance/duet
 native := ./image/internal/nativetest
 
-# What demo, matrix and soak-pair can have the volume on: pairlab.Targets. The first one is the usual.
-targets := istgt lio lio-listed
-ifneq ($(filter demo matrix soak-pair,$(MAKECMDGOALS)),)
+# What the demo, the matrices and the soaks can have the volume on: pairlab.Targets. The first one is the usual.
+targets := istgt lio lio-listed mirror
+ifneq ($(filter demo matrix native-matrix soak-pair soak-native soak-owners,$(MAKECMDGOALS)),)
 ifneq ($(filter-out $(targets),$(TARGET)),)
 $(error there is no TARGET=$(TARGET); there are $(targets))
 endif
@@ -102,7 +102,8 @@ help-all: help
 	@echo 'make soak-pair [FAILOVERS=n] 1,000 native failovers of 8 VMs (soak-native NATIVE=n SEED=s), then 25 emulated ones (soak-emulated)'
 	@echo '                      LIGHT=1: clients rest during state transfers, for a slow computer; make matrix takes FAILOVERS=n, too;'
 	@echo '                      TARGET=lio: the volume of these three is on Linux'"'"'s own target in the place of istgt;'
-	@echo '                      TARGET=lio-listed: the same, with an ACL that lists only the two hosts'
+	@echo '                      TARGET=lio-listed: the same, with an ACL that lists only the two hosts;'
+	@echo '                      TARGET=mirror, also for demo, native-matrix and soak-owners: on the hosts'"'"' own disks'
 	@echo 'make soak-owners [DRAWS=n] [SEED=s] [PAIRS=n]   2,000 actions of owners and faults on top of each other, under one judge'
 	@echo 'make reference [CELLS=regexp] [GIB=n]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
 	@echo 'make native-released  the last release beside this one: its duet, its hosts, and pairs of both; needs the git history'
@@ -197,7 +198,7 @@ native-released: packages
 	$(side-by-side) $(call tier,native-released) -parallel 3 -timeout 1h
 
 native-matrix: packages
-	$(side-by-side) $(call tier,native-matrix) -v -timeout 1h $(if $(CELLS),-run 'TestMatrix$$') -cells '$(or $(CELLS),.)' $(cpus)
+	$(side-by-side) $(call tier,native-matrix) -v -timeout 1h $(if $(CELLS)$(TARGET),-run 'TestMatrix$$') -cells '$(or $(CELLS),.)' $(cpus) $(on)
 
 # The tests share out the cores themselves, so go test needn't hold any of them back.
 ci-hosts: packages
@@ -271,10 +272,10 @@ matrix: packages
 soak-pair: soak-native soak-emulated
 
 soak-native: packages
-	$(call tier,soak-native) $(verbose) -failovers $(or $(NATIVE),1000) -seed $(or $(SEED),0)
+	$(call tier,soak-native) $(verbose) -failovers $(or $(NATIVE),1000) -seed $(or $(SEED),0) $(on)
 
 soak-owners: packages
-	$(side-by-side) $(call tier,soak-owners) $(verbose) $(only) -parallel 4 -draws $(or $(DRAWS),2000) -seed $(or $(SEED),0) $(if $(PAIRS),-pairs $(PAIRS))
+	$(side-by-side) $(call tier,soak-owners) $(verbose) $(or $(only),$(if $(TARGET),-run Owners)) -parallel 4 -draws $(or $(DRAWS),2000) -seed $(or $(SEED),0) $(if $(PAIRS),-pairs $(PAIRS)) $(on)
 
 reference: packages
 	$(call tier,reference) $(verbose) -reference '$(or $(CELLS),.)' $(if $(GIB),-gib $(GIB))

@@ -80,7 +80,9 @@ func endTrial(t *testing.T, ctx context.Context, pair *pairlab.Pair, m *matrix.T
 // is protected again.
 func TestMatrix(t *testing.T) {
 	tier.In(t, "matrix")
-	cells, err := matrix.Select(slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return *restFlag && c.Native() }), *cellsFlag)
+	cells, err := matrix.Select(slices.DeleteFunc(matrix.CellsOn(*targetFlag), func(c matrix.Cell) bool {
+		return !c.Emulated() || c.NoWitness || *restFlag && c.Native()
+	}), *cellsFlag)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,6 +26,19 @@ var updateFlag = flag.Int("updates", 100, "TestUpdateCuts: how often the power f
 // with. No connection may break and no write be lost, and the guest stay the same machine. In between the two hosts run two releases.
 func TestUpdatePair(t *testing.T) {
 	tier.In(t, "soak-update")
+	updatePair(t, "")
+}
+
+// TestUpdateOnMirror is the same on the hosts' own disks, of which each is away in turn.
+func TestUpdateOnMirror(t *testing.T) {
+	tier.In(t, "soak-update")
+	p := updatePair(t, pairlab.Mirror)
+	if err := p.pair.CompareDisks(p.ctx); err != nil {
+		t.Error(err)
+	}
+}
+
+func updatePair(t *testing.T, target string) *trial {
 	needPair(t)
 	ctx := t.Context()
 	next, err := updates.NextImage(ctx, t.TempDir(), "")
@@ -37,7 +50,7 @@ func TestUpdatePair(t *testing.T) {
 		t.Fatal(err)
 	}
 	updater := buildUpdater(t, content)
-	p := startPair(t, pairlab.Config{UEFI: true, CPUs: *cpusFlag})
+	p := startPair(t, pairlab.Config{UEFI: true, CPUs: *cpusFlag, Target: target})
 	p.use(t)
 	pair := p.pair
 	run := func(ctx context.Context) (string, error) { return updater(ctx, pair) }
@@ -71,6 +84,7 @@ func TestUpdatePair(t *testing.T) {
 	p.protected(t)
 	p.alive(t)
 	p.intact(t)
+	return p
 }
 
 // buildUpdater returns what runs duet update --pair with a bundle. It compiles, so call it before hosts run.

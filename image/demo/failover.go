@@ -35,6 +35,9 @@ func (s *scenario) failover(ctx context.Context, number int) error {
 			return err
 		}
 	}
+	if _, err := s.mirrored(ctx); err != nil {
+		return err
+	}
 	s.load.Window()
 	if err := s.pair.Kill(victim); err != nil {
 		return err
@@ -118,7 +121,7 @@ func (s *scenario) note(r load.Result) {
 
 // powerOn lets the killed host boot while the failover is checked.
 func (s *scenario) powerOn(ctx context.Context, dead string) error {
-	if s.opt.cpus == 1 && s.result.Failovers == 0 {
+	if s.opt.changesOutput() && s.result.Failovers == 0 {
 		// The new secondary takes the other output rule, which is measured once it is the primary.
 		if err := s.pair.SetOutput(ctx, volume.OutputReceived); err != nil {
 			return err
@@ -145,6 +148,9 @@ func (s *scenario) finish(ctx context.Context) error {
 		return err
 	}
 	if err := s.sameBoot(ctx); err != nil {
+		return err
+	}
+	if err := s.compareDisks(ctx); err != nil {
 		return err
 	}
 	s.tally.look(ctx, s.pair)

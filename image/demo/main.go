@@ -2,6 +2,7 @@
 // an iSCSI target, and a VM with Debian's kernel and Redis that
 // eight clients write to while first one host is
 // killed and then the other. At last the primary's network cable is pulled.
+// With -target mirror the volume is on the hosts' own disks, and one of those is pulled, too.
 //
 //	go run ./image/demo [-v] [-seed N] [-keep [-offline]] [-guest KIND] [-dir DIR]
 //		[-target KIND] [-processors N] [-cpus N] [-kvm]
@@ -89,7 +90,7 @@ func run(o options) int {
 	// The signals stay caught: what cleaning up takes is bounded, and a second Ctrl-C would leave something behind.
 	ctx, stop := child.UntilEnded()
 	defer stop()
-	out := story{progress: newProgress(os.Stdout, time.Now, o.verbose)}
+	out := story{progress: newProgress(os.Stdout, time.Now, o.verbose), mirror: o.target == pairlab.Mirror}
 	defer context.AfterFunc(ctx, func() { out.say("interrupted; cleaning up") })()
 	if o.seed == 0 {
 		o.seed = uint64(time.Now().UnixNano())%1_000_000 + 1

@@ -58,6 +58,9 @@ type Result struct {
 	HandoverMS       float64 `json:"handover_ms"`        // until the other host was seen to run the guest
 	HandoverOutageMS float64 `json:"handover_outage_ms"` // as OutageMS
 
+	// DiskPull is there if the volume was on a mirror.
+	DiskPull *DiskPull `json:"disk_pull,omitempty"`
+
 	OutputDelayMS Delays `json:"output_delay_ms"`
 
 	// The direct link's round trip without the programs at its ends, and the same delays as multiples of it.
@@ -153,6 +156,9 @@ func (r Result) summary() string {
 		}
 		if r.Handovers > 0 {
 			row("longest wait, cable pulled", "%s; the VM had moved after %s", seconds(r.HandoverOutageMS), seconds(r.HandoverMS))
+		}
+		if p := r.DiskPull; p != nil {
+			row("longest wait, disk pulled", "%s; the resync took %s", seconds(p.OutageMS), seconds(p.ResyncMS))
 		}
 		if d := r.OutputDelayMS.Verified; d != (Delay{}) {
 			row("protection delays an answer", "by %.1f ms (median) on these %s hosts", d.Median, hostKind(r.KVM))

@@ -63,7 +63,7 @@ func (s *scenario) acts() []act {
 	failover := func(number int) func(context.Context) error {
 		return func(ctx context.Context) error { return s.failover(ctx, number) }
 	}
-	return []act{
+	acts := []act{
 		{"Start two hosts and a protected VM", "hosts", s.startHosts},
 		{"", "guest", s.startGuest},
 		{"", "state transfer", s.protected},
@@ -74,8 +74,11 @@ func (s *scenario) acts() []act {
 		{"", "back again", s.comeBack},
 		{"", "measuring", s.measureLockstep},
 		{"Pull the primary's network cable", "cable", s.pullCable},
-		{"Check everything once more", "the end", s.finish},
 	}
+	if s.opt.target == pairlab.Mirror {
+		acts = append(acts, act{"Pull a disk", "disk", s.pullDisk})
+	}
+	return append(acts, act{"Check everything once more", "the end", s.finish})
 }
 
 // run goes through all steps; the result has what came of them, up to an error.
@@ -109,6 +112,10 @@ func (o options) pair() pairlab.Config {
 	}
 	return cfg
 }
+
+// changesOutput says that the demo also measures the other output rule. For that it writes to the
+// volume, which it can't reach on a mirror.
+func (o options) changesOutput() bool { return o.cpus == 1 && o.target != pairlab.Mirror }
 
 func (s *scenario) startHosts(ctx context.Context) (err error) {
 	s.await("the volume", func() string { return "its iSCSI target starts" })
@@ -160,6 +167,9 @@ func (s *scenario) protected(ctx context.Context) error {
 // lockstep waits until the primary is protected. Another primary than the last one means a failover that nobody asked
 // for: the demo has failed then.
 func (s *scenario) lockstep(ctx context.Context) (api.VM, error) {
+	if _, err := s.mirrored(ctx); err != nil {
+		return api.VM{}, err
+	}
 	s.await("the state transfer", s.pair.Status)
 	primary, err := s.pair.WaitProtected(ctx)
 	if err != nil {
@@ -230,8 +240,10 @@ func (s *scenario) measureLockstep(ctx context.Context) error {
 	if s.opt.cpus > 1 {
 		return nil
 	}
-	if err := s.measureReceived(ctx); err != nil {
-		return err
+	if s.opt.changesOutput() {
+		if err := s.measureReceived(ctx); err != nil {
+			return err
+		}
 	}
 	s.await("the clients to pause", s.pair.Status)
 	resume, err := s.load.Pause(ctx)

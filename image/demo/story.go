@@ -16,7 +16,7 @@ const backedOffMS = 1000
 // pure. Engineers' figures are details, which only -v prints.
 type story struct {
 	*progress
-	kvm bool
+	kvm, mirror bool
 }
 
 // hostKind is what the story calls the hosts.
@@ -36,6 +36,10 @@ It takes some minutes. "make demo V=1" adds engineers' figures; SEED=%d repeats 
 }
 
 func (s story) hostsUp() {
+	if s.mirror {
+		s.say("Hosts a and b are up. The volume is mirrored on their own disks over a direct cable.\nA tiny iSCSI LUN is the witness.")
+		return
+	}
 	s.say("Hosts a and b are up. They share an iSCSI volume, and a direct cable joins them.")
 }
 
@@ -145,11 +149,29 @@ func (s story) cableBack(primary, secondary string) {
 		primary, secondary)
 }
 
+func (s story) diskPulled(host string) {
+	s.say("PULLED the disk out of host %s, which served the volume.", host)
+}
+
+func (s story) degraded(leader, status string) {
+	s.say("Host %s serves the volume from its own disk. The status says:\n%s.", leader, status)
+}
+
+func (s story) diskBack(host string) { s.say("The disk is back in host %s.", host) }
+
+func (s story) resynced(host string, p DiskPull) {
+	s.say("RESYNC: the disk of host %s got what it had missed, %.1f MB of the volume's %.0f MB, in %s.\nThe volume has two copies again.",
+		host, float64(p.WrittenBytes)/1e6, float64(p.VolumeBytes)/1e6, seconds(p.ResyncMS))
+}
+
 func (s story) shutDown() { s.say("The VM has shut down, and its file system is clean (e2fsck).") }
 
 // end prints the summary, and RESULT as the last line.
 func (s story) end(r Result, kept bool) {
 	verdict := "PASSED: the VM survived the loss of each host and of a network cable."
+	if r.DiskPull != nil {
+		verdict = "PASSED: the VM survived the loss of each host, of a network cable and of a disk."
+	}
 	if !r.ok(kept) {
 		verdict = "FAILED: see above for the cause."
 	}

@@ -2,6 +2,7 @@ package matrix
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -41,7 +42,7 @@ func (c *course) runAlone(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := c.says(ctx); err != nil {
+	if err := errors.Join(c.says(ctx), c.reported(c.out.To, c.cell.reports)(ctx)); err != nil {
 		return err
 	}
 	healed := time.Now()
@@ -151,7 +152,7 @@ func (c *course) inherits(ctx context.Context, start time.Time) error {
 	}
 	c.out.To, c.out.Started = c.second, time.Since(start)
 	n := c.rig.Proxy(c.first).Watch()
-	c.written, c.refused, c.watched = n.Written, n.Refused, true
+	c.written, c.refused, c.watched = n.Written, n.Refused, !c.cell.Mirror
 	if err := c.rig.StartGuest(ctx, c.second); err != nil || !c.cell.Silent {
 		return err
 	}

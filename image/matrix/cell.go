@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/duet-ft/duet/image/pairlab"
 )
 
 // When is what the pair does at the moment.
@@ -83,20 +85,31 @@ type Cell struct {
 	Says string
 	// Sees is what the user sees, beside Serves and Wait.
 	Sees string
+
+	OnMirror
 }
 
-// Name is unique, and has no blanks: when:what-whom[+what-whom].
+// Name is unique, and has no blanks: when:what-whom[+what-whom][,side-leads].
 func (c Cell) Name() string {
 	var harm []string
 	for _, h := range c.Harm {
 		harm = append(harm, h.Name+"-"+h.On.String())
 	}
-	return c.When.String() + ":" + strings.Join(harm, "+")
+	name := c.When.String() + ":" + strings.Join(harm, "+")
+	if c.Mirror {
+		name += "," + c.Leader.String() + "-leads"
+	}
+	return name
 }
 
 // Native reports whether a native pair can run the cell.
 func (c Cell) Native() bool {
 	return !slices.ContainsFunc(c.Harm, func(h Harm) bool { return h.emulated })
+}
+
+// Emulated reports whether an emulated pair can run the cell.
+func (c Cell) Emulated() bool {
+	return !slices.ContainsFunc(c.Harm, func(h Harm) bool { return h.native })
 }
 
 // Breaks says what breaks, in words.
@@ -136,6 +149,21 @@ func Table(cells []Cell) string {
 		b.WriteString("\n")
 	}
 	return b.String()
+}
+
+// MirrorTable is the README's text for the cells on a mirror. It lists those that only a mirror has.
+func MirrorTable() string {
+	var b strings.Builder
+	all := CellsOn(pairlab.Mirror)
+	native := slices.DeleteFunc(slices.Clone(all), func(c Cell) bool { return !c.Native() })
+	fmt.Fprintf(&b, "### On a mirror\n\nEach fault runs with the leader on the primary and on the secondary: %d cells, %d of them native. ", len(all), len(native))
+	fmt.Fprintf(&b, "%d faults are those of hosts, processes and links above, with the same results. The others:\n\n", len(unchangedByMirror()))
+	b.WriteString("| Fault | VM runs on | Max. wait | Result |\n| --- | --- | --- | --- |\n")
+	for _, c := range slices.Concat(mirrorFaults(), badDays(), mirrorAlones()) {
+		when := map[When]string{Alone: "unprotected VM: "}[c.When]
+		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", when+c.Breaks(), c.Serves, c.wait(), c.sees())
+	}
+	return b.String() + "\n"
 }
 
 func (c Cell) wait() string {

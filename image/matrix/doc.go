@@ -33,6 +33,10 @@
 //   - Neither host tells of a divergence, nor of a program that hung.
 //   - At the end, the guest's file system is checked (pairlab.Fsck).
 //
+// On a mirror (CellsOn) a cell also says which host serves the volume. mirror_cells.go has single
+// faults, mirror_days.go those that come in an order, and mirror_check.go the further checks.
+// No proxy stands before a mirror, so late writes aren't counted there.
+//
 // A cell is run again if a host says that it stood still by itself: the computer may be busy. That excuses no lost write, no restart,
 // no divergence, and no late write.
 //

@@ -25,6 +25,8 @@ type Fault struct {
 	reboots, freezes bool
 	// emulated says that it needs a host with a kernel, a clock or memory chips of its own.
 	emulated bool
+	// native says that it needs a native host, and ofTarget that it is a fault of an external volume.
+	native, ofTarget bool
 
 	apply func(ctx context.Context, r *rig, host string) error
 	heal  func(ctx context.Context, r *rig, host string) error
@@ -33,8 +35,9 @@ type Fault struct {
 // rig is a pair under faults.
 type rig struct {
 	*pairlab.Pair
-	mu        sync.Mutex
-	throttled map[string]func() // ends it
+	mu         sync.Mutex
+	throttled  map[string]func() // ends it
+	witnessOff bool              // by a script
 }
 
 // port is a host's end of the direct link.
@@ -190,7 +193,7 @@ var (
 		heal: func(_ context.Context, r *rig, host string) error { return r.passOnly(host, nil) },
 	}
 	networkCut = Fault{
-		Name: "network-cut", Text: "%s loses clients and volume",
+		Name: "network-cut", Text: "%s loses clients and volume", ofTarget: true,
 		apply: func(_ context.Context, r *rig, host string) error { return cutNetwork(r, host, true) },
 		heal:  func(_ context.Context, r *rig, host string) error { return cutNetwork(r, host, false) },
 	}
@@ -246,12 +249,12 @@ func volume(name, text string, m proxy.Mode) Fault {
 			return nil
 		}
 	}
-	return Fault{Name: name, Text: text, apply: set(m), heal: set(proxy.Mode{})}
+	return Fault{Name: name, Text: text, ofTarget: true, apply: set(m), heal: set(proxy.Mode{})}
 }
 
 // targetRestarted is a fault of both hosts: the volume's server loses its power, and with it who may write.
 var targetRestarted = Fault{
-	Name: "target-restarted", Text: "target loses power for 5 s, and its reservations", lasts: 5 * time.Second,
+	Name: "target-restarted", Text: "target loses power for 5 s, and its reservations", lasts: 5 * time.Second, ofTarget: true,
 	apply: func(_ context.Context, r *rig, host string) error {
 		if host != pairlab.Names[0] {
 			return nil

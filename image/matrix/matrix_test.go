@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/tier"
 )
 
@@ -29,7 +30,7 @@ func TestReadme(t *testing.T) {
 	if !found || !closed {
 		t.Fatalf("%s lacks the marks %q and %q", readme, begin, ended)
 	}
-	want := "\n" + Table(Cells())
+	want := "\n" + Table(Cells()) + MirrorTable()
 	if got == want {
 		return
 	}
@@ -45,7 +46,7 @@ func TestReadme(t *testing.T) {
 func TestCells(t *testing.T) {
 	names := map[string]bool{}
 	moments := map[When]int{}
-	for _, c := range Cells() {
+	for _, c := range append(Cells(), CellsOn(pairlab.Mirror)...) {
 		name := c.Name()
 		switch {
 		case names[name]:

@@ -106,7 +106,10 @@ func SoakRandomly(ctx context.Context, pair *pairlab.Pair, seed uint64, failover
 		}
 		log(fmt.Sprintf("%d failovers: %s%s", s.count, story, lines))
 	}
-	return s.report(), used.err()
+	if pair.Mirrored() {
+		err = pair.CompareDisks(ctx)
+	}
+	return s.report(), errors.Join(err, used.err())
 }
 
 // round has the host with the most VMs lose them, and waits until all are protected again. primary
@@ -167,6 +170,11 @@ func (s *randomSoak) shuffle(ctx context.Context) (map[string][]*Trial, error) {
 
 // protected waits until all guests are, and returns them by their primaries.
 func (s *randomSoak) protected(ctx context.Context) (map[string][]*Trial, error) {
+	if s.rig.Mirrored() {
+		if _, err := s.rig.WaitMirrored(ctx); err != nil {
+			return nil, err
+		}
+	}
 	runs := map[string][]*Trial{}
 	for _, t := range s.guests {
 		primary, err := t.rig.WaitProtected(ctx)

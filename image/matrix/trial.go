@@ -176,7 +176,11 @@ var ErrHeldUp = errors.New("not judged, as this computer held a host up each tim
 func (t *Trial) Run(ctx context.Context, cell Cell) (Outcome, error) {
 	for try := 1; ; try++ {
 		c := &course{Trial: t, cell: cell, out: Outcome{Cell: cell}}
-		err := c.run(ctx)
+		run := c.run
+		if cell.Mirror {
+			run = c.runOnMirror
+		}
+		err := run(ctx)
 		if err == nil {
 			return c.out, nil
 		}
@@ -208,11 +212,18 @@ func (c *course) run(ctx context.Context) error {
 	}
 	// What nobody notices is over before anything can be seen of it.
 	brief := c.cell.lasts() > 0 && c.cell.lasts() < suspicion
-	if !brief {
+	if c.cell.script != nil {
+		if err := c.cell.script(c, ctx); err != nil {
+			return err
+		}
+	} else if !brief {
 		if err := c.outcome(ctx, start); err != nil {
 			return err
 		}
 		defer c.spare()()
+	}
+	if err := c.reported(c.out.To, c.cell.reports)(ctx); err != nil {
+		return err
 	}
 	if err := c.last(ctx, start); err != nil {
 		return err
@@ -405,13 +416,16 @@ func (c *course) outcome(ctx context.Context, start time.Time) error {
 			return nil
 		}
 		n := c.rig.Proxy(c.first).Watch()
-		c.written, c.refused, c.watched = n.Written, n.Refused, !switched
+		c.written, c.refused, c.watched = n.Written, n.Refused, !switched && !c.cell.Mirror // its proxies lead to the witness
 	}
 	return c.answered(ctx)
 }
 
 // last lets the fault stay for its time.
 func (c *course) last(ctx context.Context, start time.Time) error {
+	if c.cell.script != nil {
+		return nil
+	}
 	d := c.cell.lasts() - time.Since(start)
 	if c.cell.lasts() == 0 {
 		d = held

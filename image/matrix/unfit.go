@@ -52,7 +52,7 @@ var (
 		apply: plug(false, pairlab.ManagementNIC), heal: plug(true, pairlab.ManagementNIC),
 	}
 	cablesPulled = Fault{
-		Name: "cables-pulled", Text: "no carrier to clients and volume on %s",
+		Name: "cables-pulled", Text: "no carrier to clients and volume on %s", ofTarget: true,
 		apply: plug(false, pairlab.ManagementNIC, pairlab.StorageNIC), heal: plug(true, pairlab.ManagementNIC, pairlab.StorageNIC),
 	}
 	cableFlaps = Fault{

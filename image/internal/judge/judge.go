@@ -7,6 +7,8 @@
 //  3. The status is true: "protected" survives a kill, and an outage isn't green (service.go).
 //  4. Every job ends, all agree on how, and it leaves nothing behind (jobs.go).
 //
+// On a mirror, what a host reaches follows from both disks, the witness and the past (mirror.go).
+//
 // # Place
 //
 // It is pure. TestOwnersAndFaults in image/internal/nativetest feeds it.
@@ -23,6 +25,8 @@ import (
 type Host struct {
 	Off, Hangs                   bool
 	NoClients, NoVolume, NoCable bool // NoCable: the direct one
+	// BadDisk and NoWitness are for a mirror: see [Judge.OnMirror].
+	BadDisk, NoWitness bool
 	// Drained and Leaving are the owner's decisions. Leaving: it is being shut down or replaced.
 	Drained, Leaving bool
 }
@@ -31,7 +35,9 @@ type Host struct {
 func (h Host) Up() bool { return !h.Off && !h.Hangs }
 
 // Able reports whether the host could serve clients, and its owner lets it.
-func (h Host) Able() bool { return h == Host{NoCable: h.NoCable} }
+func (h Host) Able() bool {
+	return h == Host{NoCable: h.NoCable, BadDisk: h.BadDisk, NoWitness: h.NoWitness}
+}
 
 // Facts are the circumstances of a pair. The zero value is a healthy one.
 type Facts struct {
@@ -88,7 +94,8 @@ type Judge struct {
 	safe      bool         // the guest must not restart: it was protected, and met at most one harm since
 	excused   bool         // the present outage is counted in Counts.Stranded
 
-	jobs map[string]ending
+	jobs   map[string]ending
+	mirror *mirror // nil on an external target
 }
 
 // New judges a healthy pair whose clients have written nothing yet.
@@ -109,7 +116,13 @@ func (j *Judge) broken(rule int, format string, args ...any) {
 func (j *Judge) Facts() Facts { return j.facts }
 
 // Repair takes facts that are no worse than those before.
-func (j *Judge) Repair(now time.Time, f Facts) { j.facts, j.changed, j.due = f, now, now }
+func (j *Judge) Repair(now time.Time, f Facts) {
+	if j.mirror != nil {
+		j.mirror.change(f, j.covered)
+		f = j.mirror.derive(f)
+	}
+	j.facts, j.changed, j.due = f, now, now
+}
 
 // Harm takes facts that are worse, or the same ones after a program was killed.
 func (j *Judge) Harm(now time.Time, f Facts) {
@@ -118,5 +131,8 @@ func (j *Judge) Harm(now time.Time, f Facts) {
 	j.killed = j.protected && f.Hosts[0].Off != f.Hosts[1].Off
 	j.safe = (j.covered || j.killed) && !f.Stopped
 	j.protected, j.harmed = false, now
+	if j.mirror != nil && f == j.facts && f.whole() && j.mirror.stale == [2]bool{} {
+		j.mirror.stale = [2]bool{true, true} // either may have lost its mirror's process
+	}
 	j.Repair(now, f)
 }

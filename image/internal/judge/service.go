@@ -23,6 +23,9 @@ func (j *Judge) Status(asked time.Time, host int, s api.Status) {
 		vm = s.VMs[0]
 	}
 	j.views[host] = vm
+	if j.mirror != nil {
+		j.mirrorStatus(asked, host, s, vm.Is == api.IsProtected)
+	}
 	a, b := j.facts.Hosts[0], j.facts.Hosts[1]
 	ending := j.facts.Stopped || a.Drained || a.Leaving || b.Drained || b.Leaving
 	j.protected = vm.Is == api.IsProtected && !ending && asked.Sub(j.harmed) > NoticedWithin && j.proven.After(j.changed)

@@ -31,12 +31,14 @@ const (
 	itsPath
 	itsDrain
 	itsSettings
+	itsDisk
 	theNAS
 	theVM
-	theGateway // if both hosts lose it, they take it to be down
-	theMains   // if both hosts lose them, the pair shuts down
+	theGateway    // if both hosts lose it, they take it to be down
+	theMains      // if both hosts lose them, the pair shuts down
+	theSecondCopy // of a mirror: one disk loses data
 
-	ofHost, ofPair = theNAS - 1, theNAS | theVM | theGateway | theMains
+	ofHost, ofPair = theNAS - 1, theNAS | theVM | theGateway | theMains | theSecondCopy
 )
 
 var slow = proxy.Mode{Delay: 100 * time.Millisecond}

@@ -22,8 +22,9 @@ var (
 	cellsFlag     = flag.String("cells", ".", "TestMatrix: run the cells whose names match")
 	referenceFlag = flag.String("reference", "^protected:(host-killed-primary|process-killed-secondary)$",
 		"TestReferenceVM: run the cells whose names match")
-	gibFlag  = flag.Int("gib", modelguest.Reference.Load.MemoryGiB, "TestReferenceVM: its modelled memory")
-	cpusFlag = flag.Int("cpus", 0, "TestMatrix, TestSoak, TestLargeFrames: protect the guests by checkpoints, with so many CPUs")
+	gibFlag    = flag.Int("gib", modelguest.Reference.Load.MemoryGiB, "TestReferenceVM: its modelled memory")
+	targetFlag = flag.String("target", "", "TestMatrix, TestSoak, TestOwnersAndFaults: what the volume is on, one of pairlab.Targets")
+	cpusFlag   = flag.Int("cpus", 0, "TestMatrix, TestSoak, TestLargeFrames: protect the guests by checkpoints, with so many CPUs")
 )
 
 // bothKinds are the cells that run a second time without -cpus, for a guest with 4 CPUs.
@@ -32,10 +33,20 @@ var bothKinds = []string{
 	"seeding:process-killed-secondary", "switching-over:process-killed-primary",
 }
 
+// onMirror are the cells of the mirror's matrix that run without -target, too.
+var onMirror = []string{
+	"protected:host-killed-primary,primary-leads", "protected:host-killed-primary,secondary-leads",
+	"protected:flushes-fail-secondary,secondary-leads", "protected:disk-replaced-primary,primary-leads",
+	"protected:witness-off-killed-forced-secondary,secondary-leads",
+}
+
 // runCell runs a cell on a pair of its own.
 func runCell(t *testing.T, cell matrix.Cell, cfg pairlab.Config) {
 	if cell.Slows && cfg.CPUs > 0 && cfg.Define == nil { // as in TestGuestOutrunsLink, hot pages alone slow nobody down
 		cfg.Define = func(d *volume.Definition) { d.MemoryMiB += 48 }
+	}
+	if cell.Mirror {
+		cfg.Target, cfg.NoWitness = pairlab.Mirror, cell.NoWitness
 	}
 	ctx, pair := startPair(t, cfg)
 	trial, err := matrix.New(ctx, pair, nil, func(line string) { t.Log(line) })
@@ -69,13 +80,19 @@ func TestFailover(t *testing.T) {
 // TestMatrix runs all cells that need no emulated host, or those of them that -cells names.
 func TestMatrix(t *testing.T) {
 	tier.In(t, "native-matrix", "race")
-	cells := slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !c.Native() })
+	cells := slices.DeleteFunc(matrix.CellsOn(*targetFlag), func(c matrix.Cell) bool { return !c.Native() })
 	if len(cells) < 75 {
 		t.Errorf("only %d cells run on a native pair", len(cells))
 	}
 	for _, name := range bothKinds {
-		if _, err := matrix.Select(cells, name); err != nil {
+		if _, err := matrix.Select(matrix.Cells(), name); err != nil {
 			t.Error(err)
+		}
+	}
+	for _, name := range onMirror {
+		cell, err := matrix.Select(matrix.CellsOn(pairlab.Mirror), name)
+		if check(t, err); *targetFlag == "" {
+			cells = append(cells, cell...)
 		}
 	}
 	cells, err := matrix.Select(cells, *cellsFlag)
@@ -88,7 +105,7 @@ func TestMatrix(t *testing.T) {
 		places <- struct{}{}
 		all.Go(func() {
 			defer func() { <-places }()
-			t.Run(name, func(t *testing.T) { runCell(t, cell, pairlab.Config{CPUs: cpus}) })
+			t.Run(name, func(t *testing.T) { runCell(t, cell, pairlab.Config{CPUs: cpus, Target: *targetFlag}) })
 		})
 	}
 	for _, cell := range cells {

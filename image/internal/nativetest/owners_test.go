@@ -104,6 +104,7 @@ func (s *site) begin(d draw, host int) bool {
 
 // play makes so many draws.
 func (s *site) play(count int) {
+	draws := s.draws()
 	for count > 0 && s.ctx.Err() == nil {
 		held := slices.DeleteFunc(slices.Clone(s.episodes), func(e *episode) bool { return e.released.Err() != nil })
 		if len(held) > s.random.IntN(maxHeld+1) {
@@ -150,6 +151,11 @@ func (s *site) verdict() error {
 	s.log("judged: %+v", n)
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, s.describe())
+	}
+	if s.Mirrored() {
+		if err := s.CompareDisks(s.ctx); err != nil {
+			return err
+		}
 	}
 	if n.Writes == 0 || n.Probes == 0 || n.Green == 0 {
 		return errors.New("the judge had nothing to judge")

@@ -17,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/image/internal/judge"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab"
+	"github.com/duet-ft/duet/image/lab/drive"
 	"github.com/duet-ft/duet/image/lab/ether"
 	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/target/proxy"
@@ -54,6 +55,9 @@ type world struct {
 	carrier     [2]bool // the host's dead ports keep it
 	paths       [2]proxy.Mode
 	nas         proxy.Mode
+	// Of a mirror. A blank disk is a new one that the host hasn't been told to use.
+	disks         [2]drive.Faults
+	pulled, blank [2]bool
 }
 
 // newSite starts the reference VM, with so little data and work that jobs take seconds and several
@@ -66,7 +70,7 @@ func newSite(t *testing.T, seed uint64, program string) *site {
 	}
 	s := &site{t: t, ups: upstest.Start(t, pairlab.Names[:]...), random: rand.New(rand.NewPCG(seed, 0))}
 	_, s.Pair = startPair(t, pairlab.Config{
-		Native: program, Profile: &profile, DirectAPI: true, Processors: 1,
+		Native: program, Profile: &profile, DirectAPI: true, Processors: 1, Target: *targetFlag,
 		HostConfig: func(c *hostcfg.Config) {
 			patient(c)
 			s.unit = *c.Volume
@@ -78,6 +82,9 @@ func newSite(t *testing.T, seed uint64, program string) *site {
 	s.cli = newComputer(s.ctx, t, s.Pair)
 	t.Cleanup(s.running.Wait)
 	s.judge = judge.New(time.Now(), profile.Clients)
+	if s.Mirrored() {
+		s.judge.OnMirror()
+	}
 	s.every(statusEvery, func() { s.tell(func(j *judge.Judge) { j.Tick(time.Now()) }) })
 	for n := range profile.Clients {
 		s.every(writeEvery, func() { s.write(n) })
@@ -154,7 +161,13 @@ func (s *site) change(report func(*judge.Judge, time.Time, judge.Facts), edit fu
 		modes[n] = cmp.Or(w.nas, modes[n])
 		facts.Hosts[n].NoVolume = w.Hosts[n].NoVolume || modes[n] != proxy.Mode{Delay: modes[n].Delay}
 	}
+	if s.Mirrored() {
+		facts = w.mirrorFacts(facts)
+	}
 	s.tell(func(j *judge.Judge) { report(j, time.Now(), facts) })
+	if s.Mirrored() {
+		s.setDisks(w)
+	}
 	for n, h := range w.Hosts {
 		s.Proxy(pairlab.Names[n]).Set(modes[n])
 		switch m := s.machine(n); {

@@ -20,7 +20,7 @@ var (
 func TestSoak(t *testing.T) {
 	tier.In(t, "native-matrix", "soak-native")
 	seed := drawSeed(t)
-	_, pair := startPair(t, pairlab.Config{Guests: 8, Processors: 1, CPUs: *cpusFlag})
+	_, pair := startPair(t, pairlab.Config{Guests: 8, Processors: 1, CPUs: *cpusFlag, Target: *targetFlag})
 	report, err := matrix.SoakRandomly(t.Context(), pair, seed, *failoversFlag, func(line string) { t.Log(line) })
 	if t.Logf("seed %d: %s", seed, report); err != nil {
 		t.Error(err)

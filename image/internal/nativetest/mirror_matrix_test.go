@@ -1,0 +1,43 @@
+package nativetest
+
+import (
+	"testing"
+
+	"github.com/duet-ft/duet/image/lab/drive"
+	"github.com/duet-ft/duet/image/load"
+	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/tier"
+)
+
+// TestMirrorPowerCut shows that the lab can see a missing flush: the same power cut of both hosts
+// loses no acknowledged write on honest disks, and some on disks that ignore flushes.
+func TestMirrorPowerCut(t *testing.T) {
+	tier.In(t, "native-matrix")
+	for name, lie := range map[string]bool{"honest disks": false, "disks that ignore flushes": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, pair := startPair(t, pairlab.Config{Target: pairlab.Mirror})
+			check(t, errorOf(pair.WaitMirrored(ctx)))
+			for _, host := range pairlab.Names {
+				pair.Disks(host)[0].Set(drive.Faults{IgnoreFlushes: lie})
+			}
+			clients, err := load.Start(ctx, load.Config{Dial: pair.Dial, Clients: 4, Slots: 200})
+			check(t, err)
+			defer clients.Close()
+			for range 50 {
+				check(t, clients.Answered(ctx))
+			}
+			for _, do := range []func(string) error{pair.Kill, pair.Boot} {
+				check(t, do("a"), do("b"))
+			}
+			check(t, pair.WaitHost(ctx, "a"))
+			check(t, pair.StartGuest(ctx, "a"))
+			clients.Cut()
+			r, err := clients.Check(ctx)
+			t.Logf("%d acknowledged writes, %d lost; %+v", r.Acknowledged, r.Lost, pair.Disks("a")[0].Counts())
+			if check(t, err); r.Acknowledged == 0 || r.OK() == lie || (r.Lost+r.Backwards > 0) != lie {
+				t.Errorf("findings: %v", r.Findings)
+			}
+		})
+	}
+}
