@@ -50,7 +50,7 @@ emulated := -p 1 -timeout 6h
 verbose := -v -count=1 -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-released native-matrix ci-hosts \
-	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots bench bench-sizes fuzz fuzz-briefly sim fences flips matrix \
+	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots bench bench-sizes fuzz fuzz-briefly sim mirror-proof fences flips matrix \
 	reference soak-pair soak-native soak-owners soak-backups backup-servers vcsim soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
@@ -95,6 +95,7 @@ help-all: help
 	@echo '                      ADDRESS=host takes them from another pair, whose password is in DUET_PASSWORD'
 	@echo 'make sim SEED=n [VARY=n KEEP=steps]   a history, cut down; HOURS=1000 plays heartbeats that come late, and wants no suspicion'
 	@echo '                      KIND=lockstep or KIND=checkpoints: only guests of that kind'
+	@echo 'make mirror-proof [ONLY=regexp] [FROM=n SEEDS=n]   the mirror'"'"'s protocol: the exhaustive search, its mutations, 100,000 simulated histories'
 	@echo 'make fences           virtio queues raced on two cores, also without each fence, which must fail'
 	@echo 'make fuzz [T=1h] [ONLY=regexp]   all parsers of foreign bytes, which share that time'
 	@echo 'make flips [N=n] [SEED=s]    bits flipped in a simulated secondary: each must be harmless, or be found and repaired'
@@ -256,6 +257,9 @@ sim:
 
 fuzz:
 	go run ./image/fuzz -for $(or $(T),1h) -only '$(ONLY)'
+
+mirror-proof:
+	$(call tier,mirror-proof) $(verbose) $(only) -from $(or $(FROM),$(new-seed)) $(if $(SEEDS),-seeds $(SEEDS))
 
 fences:
 	$(call tier,fences) $(verbose) -mutations 5m

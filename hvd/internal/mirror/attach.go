@@ -66,7 +66,7 @@ func (p *process) keepDisk(ctx context.Context) {
 func (p *process) search(ctx context.Context) {
 	var found localdisk.Disk
 	var device string
-	var newest core.Header
+	var newest core.Stored
 	list, _ := p.Disks.List() // without a list the disk is missing, which the status says
 	for _, c := range list {
 		if c.Boot || c.Holds != signature.Mirror && c.Holds != localdisk.Unreadable {
@@ -92,7 +92,7 @@ func (p *process) search(ctx context.Context) {
 }
 
 // attach starts a node on a disk, or closes it.
-func (p *process) attach(ctx context.Context, dev localdisk.Disk, device string, h core.Header) error {
+func (p *process) attach(ctx context.Context, dev localdisk.Disk, device string, h core.Stored) error {
 	stored, err := readMap(dev, h)
 	p.do(func(*core.Node) {
 		if err = errors.Join(err, ctx.Err()); err != nil {
@@ -186,7 +186,7 @@ func (p *process) replace(ctx context.Context, device string) error {
 		}
 		return err
 	}
-	return p.attach(context.WithoutCancel(ctx), dev, device, h)
+	return p.attach(context.WithoutCancel(ctx), dev, device, core.Stored{Header: h})
 }
 
 // replacement returns the header for a device that is to replace this host's disk.

@@ -131,7 +131,7 @@ func format(d localdisk.Disk, h core.Header, zero int64) error {
 }
 
 // readHeader reads the copies one by one, so that a bad sector costs only one.
-func readHeader(d localdisk.Disk) (core.Header, error) {
+func readHeader(d localdisk.Disk) (core.Stored, error) {
 	b := make([]byte, 2*core.HeaderBlock)
 	for at := 0; at < len(b); at += core.HeaderBlock {
 		if _, err := d.ReadAt(b[at:][:core.HeaderBlock], int64(at)); err != nil {
@@ -142,7 +142,7 @@ func readHeader(d localdisk.Disk) (core.Header, error) {
 }
 
 // readMap reads the dirty map. What is unreadable counts as marked, and is rewritten so.
-func readMap(d localdisk.Disk, h core.Header) ([]byte, error) {
+func readMap(d localdisk.Disk, h core.Stored) ([]byte, error) {
 	stored, page := make([]byte, core.Usual.MapSize(h.Size)), core.Usual.Page
 	for at := int64(0); at < int64(len(stored)); at += page {
 		b := stored[at:][:page]

@@ -67,16 +67,23 @@ func (h Header) Block() []byte {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))[:HeaderBlock]
 }
 
+// Stored is a header as it was found on a disk.
+type Stored struct {
+	Header
+	Copy int64 // the first intact one, 0 or 1
+}
+
 // ParseHeader reads the first intact copy in a disk's first two header blocks.
-func ParseHeader(start []byte) (Header, error) {
+func ParseHeader(start []byte) (Stored, error) {
 	end := len(magic) + headerSize
 	for at := 0; at <= HeaderBlock && at+end+4 <= len(start); at += HeaderBlock {
 		b := start[at:]
 		if string(b[:len(magic)]) == magic && binary.LittleEndian.Uint32(b[end:]) == crc32.Checksum(b[:end], castagnoli) {
-			return parseFields(b[len(magic):])
+			h, err := parseFields(b[len(magic):])
+			return Stored{h, int64(at / HeaderBlock)}, err
 		}
 	}
-	return Header{}, ErrNoHeader
+	return Stored{}, ErrNoHeader
 }
 
 func parseFields(b []byte) (h Header, err error) {

@@ -71,6 +71,7 @@ type Node struct {
 	h     Header  // as it is on the disk
 	next  *Header // as it is to become; meanwhile nothing is decided, announced or started
 	step  int     // of saving next: 0 before the flush, 1 and 2 before each copy, then 3
+	copy  int64   // the one to write next
 	link  *link   // without a stream, an idle one
 	up    bool
 	marks marks
@@ -95,9 +96,10 @@ type Stats struct {
 
 // New starts a node on a disk with this header and stored map. It first flushes the disk and
 // rewrites the header, since a crash may have left either unfinished.
-func New(env Env, g Geometry, h Header, stored []byte) *Node {
-	n := &Node{env: env, h: h, link: new(link), marks: newMarks(g, h.Size, stored)}
-	n.save(h)
+func New(env Env, g Geometry, h Stored, stored []byte) *Node {
+	n := &Node{env: env, h: h.Header, link: new(link), marks: newMarks(g, h.Size, stored)}
+	n.save(h.Header)
+	n.copy = 1 - h.Copy // it may be torn, so the intact one must not be at risk yet
 	n.advance()
 	return n
 }
@@ -168,10 +170,10 @@ func (n *Node) Done(j *Job, ok bool) {
 		n.fail()
 		n.stalled = true
 	case n.step < 3:
-		n.env.Start(&Job{Kind: Write, Durable: true, Off: int64(n.step-1) * HeaderBlock, Len: HeaderBlock, Data: n.next.Block()})
-		n.step++
+		n.env.Start(&Job{Kind: Write, Durable: true, Off: n.copy * HeaderBlock, Len: HeaderBlock, Data: n.next.Block()})
+		n.step, n.copy = n.step+1, 1-n.copy
 	default:
-		n.h, n.next, n.step = *n.next, nil, 0
+		n.h, n.next, n.step, n.copy = *n.next, nil, 0, 0
 		n.entered()
 	}
 	n.advance()

@@ -1,0 +1,110 @@
+package core
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/duet-ft/duet/image/tier"
+)
+
+// mutation breaks a rule by editing the source. Two edit the search instead: a host that acts on a
+// refusal, and a witness that is restored.
+type mutation struct {
+	name, search, file string
+	edits              []string // pairs of old and new text
+}
+
+var mutations = []mutation{
+	{"silence is enough", "votes", "node.go", []string{
+		"n.up, n.link = false, new(link)\n", "n.up, n.link = false, new(link)\nif n.h.State == Paired && n.next == nil { n.becomeSole() }\n",
+	}},
+	{"a grant counts after yielding", "votes", "roles.go", []string{"c.Term == n.h.Term && n.h.State == Paired", "c.Term == n.h.Term"}},
+	{"a grant counts in a later term", "votes", "roles.go", []string{"c.Term == n.h.Term && ", ""}},
+	{"a refused host writes Behind", "votes", "automaton_test.go", []string{
+		"case inRefused:", "case inRefused:\nif _, needed := n.Claim(); needed { n.yield(); n.advance() }",
+	}},
+	{"Behind is announced before it is durable", "saves", "roles.go", []string{
+		"n.become(Behind)", "n.become(Behind)\nh := *n.next\nn.env.Send(Message{Kind: state, Header: &h, Data: n.marks.want})",
+	}},
+	{"either host may yield unasked", "saves", "roles.go", []string{"n.env.Send(Message{Kind: leave})", "n.yield()"}},
+	{"the leader yields before the follower is Paired", "saves", "roles.go", []string{
+		"case l.role == Leading && (", "case l.role == pairing && n.leaving:\nn.yield()\ncase l.role == Leading && (",
+	}},
+	{"the witness accepts an older term", "votes", "vote.go", []string{"c.Term > w.Term", "c.Term != w.Term"}},
+	{"a pairing keeps the term", "votes", "resync.go", []string{"h.Term++", ""}},
+	{"the follower is Paired before the leader", "saves", "resync.go", []string{
+		"voter, false\n", "voter, false\nn.env.Send(Message{Kind: pair, Header: &h})\n",
+	}},
+	{"a reinstalled witness votes", "votes", "vote.go", []string{"c.Voter != w.ID", "false"}},
+	{"the witness is restored from a backup", "votes", "search_test.go", []string{"s.witness+1, 0, 0", "s.witness, 0, 0"}},
+	{"a blank disk's consent counts", "swaps", "roles.go", []string{"p.Disk == n.h.Partner && ", ""}},
+	{"consent from a later term counts", "swaps", "roles.go", []string{"p.Disk == n.h.Partner && p.Term <= n.h.Term", "p.Disk == n.h.Partner"}},
+	{"reads don't wait for the follower", "flush", "requests.go", []string{
+		"\t\tn.confirm(o, ping)\n\tcase Swap:", "\tcase Swap:",
+		"n.h.State == Paired && role != Leading {", "n.h.State == Paired && role != Leading && role != Detached {",
+	}},
+	{"the follower doesn't flush", "flush", "node.go", []string{"case m.Kind == ping:", "case m.Kind == ping || m.Kind == Flush:"}},
+	{"the follower pairs without a flush", "flush", "node.go", []string{
+		"n.env.Start(&Job{Kind: Flush})", "if n.link.role == Receiving { n.Done(&Job{}, true) } else { n.env.Start(&Job{Kind: Flush}) }",
+	}},
+	{"a flush clears the marks of later writes", "queue", "marks.go", []string{"m.fine[c] = m.touched[c];", "m.fine[c] = 0;"}},
+	{"no mirroring during a resync", "queue", "requests.go", []string{"role == Resyncing || role == pairing", "o.Kind != Write && (role == Resyncing || role == pairing)"}},
+	{"the resync takes no range lock", "queue", "requests.go", []string{"return (o.writes() || other.writes())", "return o.writes() && other.writes()"}},
+	{"another disk gets only the marked chunks", "shelf", "resync.go", []string{"l.peer.Header.Disk != n.h.Partner", "false"}},
+	{"the resync set is kept in memory only", "shelf", "resync.go", []string{"n.marks.add(0, n.h.Size)", "for c := range n.marks.fine { n.marks.fine[c] = 1 }"}},
+	{"only a Sole disk marks", "chunks", "requests.go", []string{
+		"if r.writes() {", "if r.writes() && n.h.State == Sole {",
+		"o.writes() && !n.marks.durable(o.Off, o.Len)", "false",
+	}},
+	{"marks are cleared while Sole", "chunks", "requests.go", []string{"cleared := n.link.role == Leading", "cleared := true"}},
+	{"the returning disk's marks are ignored", "chunks", "resync.go", []string{"n.marks.merge(l.peer.Data)", ""}},
+}
+
+func (m mutation) apply(t *testing.T) string {
+	t.Helper()
+	source, err := os.ReadFile(m.file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := 0; i < len(m.edits); i += 2 {
+		if n := strings.Count(string(source), m.edits[i]); n != 1 {
+			t.Errorf("%s: %s has %q %d times", m.name, m.file, m.edits[i], n)
+		}
+	}
+	return strings.NewReplacer(m.edits...).Replace(string(source))
+}
+
+// TestMutationsApply notices at once when a change of the source outdates a mutation.
+func TestMutationsApply(t *testing.T) {
+	for _, m := range mutations {
+		m.apply(t)
+	}
+}
+
+// TestMutations shows that each rule is needed, and that the search would notice its loss.
+func TestMutations(t *testing.T) {
+	tier.In(t, "mirror-proof")
+	violation := regexp.MustCompile(`violates ".*`)
+	for _, m := range mutations {
+		t.Run(m.name, func(t *testing.T) {
+			dir := t.TempDir()
+			mutant, overlay := filepath.Join(dir, m.file), filepath.Join(dir, "overlay.json")
+			list, _ := json.Marshal(map[string]any{"Replace": map[string]string{m.file: mutant}})
+			for path, content := range map[string]string{mutant: m.apply(t), overlay: string(list)} {
+				if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-run", "^TestSearch$/^"+m.search+"$").CombinedOutput()
+			if !violation.Match(out) {
+				t.Fatalf("not found:\n%s", out)
+			}
+			t.Logf("%s", violation.Find(out))
+		})
+	}
+}
