@@ -163,17 +163,14 @@ func (d *configurer) checkFacts() hostset.Facts {
 	return f
 }
 
-// vacant reports whether VMs can do without this host, so that it may apply any setting.
-func (d *core) vacant(ctx context.Context) bool { return d.idle(ctx) && d.onlyCopy(ctx) == "" }
-
-// idle reports whether no VM runs on this host, or has a replica here.
-func (d *core) idle(ctx context.Context) bool {
+// vacant reports whether no VM runs on this host, has a replica here, or needs its disk.
+func (d *core) vacant(ctx context.Context) bool {
 	for _, v := range d.fleet.List() {
 		if v.State(ctx).Here() != api.HereNothing {
 			return false
 		}
 	}
-	return true
+	return d.onlyCopy(ctx) == ""
 }
 
 func (d *configurer) patchSettings(ctx context.Context, r ops.SettingsRequest) (api.Settings, error) {

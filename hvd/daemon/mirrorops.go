@@ -319,8 +319,8 @@ func (d *configurer) ReplaceMirrorDisk(ctx context.Context, _ string, c api.Mirr
 		if err != nil {
 			return err
 		}
-		if m := d.mirrorStatus(ctx); m != nil && m.State == api.MirrorConflict && d.config().Volume.IsMirror() && !d.idle(ctx) {
-			return conflictf(api.ReasonNotStopped, "VMs run on the disk of host %s: shut them down first", d.name)
+		if m := d.mirrorStatus(ctx); m != nil && m.State == api.MirrorConflict && m.Leader == d.name && d.onlyCopy(ctx) != "" {
+			return conflictf(api.ReasonNotStopped, "VMs may be using the disk of host %s: shut all of them down first", d.name)
 		}
 		return refusal(api.ReasonDiskRefused, d.mirror().Replace(ctx, disk.Device))
 	})

@@ -116,7 +116,7 @@ func MirrorState(m api.Mirror) api.Component {
 		return judged(failure, api.ReasonMirrorWaiting, text, fix)
 	case len(m.Unreadable) > 0:
 		return judged(failure, api.ReasonMirrorUnreadable, fmt.Sprintf("%s, which can't read %s", one, places(m.Unreadable)),
-			"Restore that data from a backup, or give it up: duet volume zero-unreadable. The resync then finishes")
+			"Restore that data from a backup, or give it up: duet volume scrub --zero-unreadable. The resync then finishes")
 	case m.State == api.MirrorResyncing:
 		return judged(warning, api.ReasonMirrorResyncing, fmt.Sprintf("%s, until the resync to host %s ends%s", one, behind.Host, left(m.Resync)),
 			fmt.Sprintf("Wait for the resync, and keep host %s on", source.Host))
