@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,10 +22,13 @@ import (
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/durable"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/internal/mirror"
+	"github.com/duet-ft/duet/hvd/machine"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -179,6 +183,7 @@ func TestMirrorNames(t *testing.T) {
 }
 
 func TestMirrorSetupRefused(t *testing.T) {
+	tier.In(t, "slow")
 	a, b := withDisks(t, true)
 	ctx := t.Context()
 	list, err := b.LocalDisks(ctx)
@@ -376,3 +381,28 @@ func TestMirrorHandicap(t *testing.T) {
 	}
 }
 
+// TestReplacementGetsTheMirror pairs a new host with one whose volume is a mirror.
+func TestReplacementGetsTheMirror(t *testing.T) {
+	old, err := hostcfg.Parse(fmt.Appendf(nil,
+		`{"volume": {"portal": "mirror"}, "mirror": {"id": %q, "witness": {"address": "192.0.2.7", "code": "x"}}}`, mirror.NewID()))
+	must(t, err)
+	h := newHost(t, "")
+	h.opt.MirrorCommand = func() (string, []string) { return os.Args[0], []string{"fake-vm", "broken", h.dir} }
+	h.opt.Hardware = func() (platform.Hardware, error) { return platform.Hardware{MemoryMiB: 1024, CPUs: 4}, nil }
+	h.format(t)
+	d := h.startInstance(t)
+	must(t, d.pairer.pin(side("b"), "eth1", (&pairer{settings: &settings{cfg: old}}).given()))
+	if cfg := d.config(); *cfg.Volume != *old.Volume || !reflect.DeepEqual(cfg.Mirror, old.Mirror) {
+		t.Fatalf("%+v, %+v", cfg.Volume, cfg.Mirror)
+	}
+	h.eventually(t, "its process is started again", func() bool { return h.count("mirror: its process has ended") > 1 })
+	if s := d.Status(t.Context()); !strings.HasSuffix(s.Sentence, "the mirror's process doesn't answer") {
+		t.Errorf("%+v", s)
+	}
+
+	h.eventually(t, "its link", func() bool { return h.linked().Name == "b" })
+	h.hear(t, link.Message{State: &api.Partner{Machine: machine.Version, Jails: true, CPUs: 8}})
+	big := definition("db", 64)
+	big.CPUs = 4
+	refusedWith(t, api.ReasonTooFewCPUs, "the mirror needs one of a host's 4: set cpus=3")(nil, d.Admit(big))
+}

@@ -42,7 +42,7 @@ func (h *host) startInstance(t *testing.T) *instance {
 		defer close(done)
 		d.run(ctx)
 	}()
-	t.Cleanup(func() { cancel(); <-done; events.Close(); d.closeAudit() })
+	t.Cleanup(func() { cancel(); <-done; d.mirrorProcess.close(); events.Close(); d.closeAudit() })
 	return d
 }
 

@@ -214,3 +214,22 @@ func FuzzCalls(f *testing.F) {
 		}
 	})
 }
+
+// TestMirrorStaysOutside: the jailed process learns neither the mirror's socket nor its witness, and
+// its guest can't speak for the witness.
+func TestMirrorStaysOutside(t *testing.T) {
+	w := lonely(t)
+	host := w.cfg.Host
+	host.Mirror = &hostcfg.Mirror{ID: "8f14e45fceea167a5a36dedd4bea2543", Witness: &hostcfg.Witness{Address: "192.0.2.7:7444", Code: "hidden"}}
+	host.Volume = host.MirrorVolume()
+	hello, err := clientOf(t, w).Hello(t.Context())
+	if b, _ := json.Marshal(hello); err != nil || bytes.Contains(b, []byte("hidden")) || bytes.Contains(b, []byte("mirror.d")) {
+		t.Errorf("%s, %v", b, err)
+	}
+	if w.gate, err = iscsi.NewGate(w.login("", [6]byte{}), iscsi.Grant{Ports: []iscsi.Port{{Initiator: "iqn.a"}}}, w.refused); err != nil {
+		t.Fatal(err)
+	}
+	if got := w.portals(); got[0].String() != "192.0.2.7" {
+		t.Errorf("guarded addresses: %v", got)
+	}
+}

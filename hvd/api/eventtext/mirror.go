@@ -4,7 +4,7 @@ import "github.com/duet-ft/duet/hvd/api"
 
 // mirror has the events of a mirrored volume. Their detail is the text of a component.
 var mirror = []Sentence{
-	{Reason: api.ReasonMirrored, Importance: change, Line: "mirror: {detail}", Text: "The volume has two copies."},
+	{Reason: api.ReasonMirrored, Importance: change, Line: "mirror: {detail}", Text: "Both disks hold the volume."},
 	{Reason: api.ReasonWitnessUp, Importance: change, Line: "mirror: {detail}", Text: "The witness can vote."},
 	{Reason: api.ReasonScrubClean, Importance: change, Line: "mirror: {detail}", Text: "A scrub found both disks equal."},
 	{Reason: api.ReasonMirrorResyncing, Importance: change, Line: "mirror: {detail}", Text: "Resync: {detail}."},

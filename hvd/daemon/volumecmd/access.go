@@ -100,7 +100,7 @@ func (a *access) open(ctx context.Context, write bool) (*store, error) {
 		if err != nil {
 			return nil, err
 		}
-		b, err := volume.NewFile(f, a.blockSize)
+		b, err := fileBlocks(f, a.blockSize, write)
 		if err != nil {
 			f.Close()
 			return nil, fmt.Errorf("%s: %w", a.file, err)

@@ -40,7 +40,7 @@ VOLUME is one of
   --portal ADDRESS[:PORT] --target NAME [--lun N] [--user NAME --secret SECRET] [--portal2 ADDRESS[:PORT]]
         [--target-user NAME --target-secret SECRET] [--digests]
         (the secrets can be in the environment, as DUET_SECRET and DUET_TARGET_SECRET)
-  --file IMAGE [--block-size 512|4096]      a file or block device that no target serves meanwhile
+  --file IMAGE [--block-size 512|4096]      a file or block device that no target serves meanwhile; a mirror's disk is only read
 `
 
 // Run carries out "volume ..." or "disk ..."; args come after that word. What it finds goes to out, and how far it is
