@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -133,6 +134,9 @@ func (p *process) detach() *disk {
 func (d *disk) close() {
 	d.jobs.Wait()
 	_ = d.Flush() // nothing that was promised depends on it
+	if d.retired != nil {
+		_ = d.WriteDurably(bytes.Repeat(d.retired.Block(), 2), 0) // it may be dead
+	}
 	d.Close()
 }
 
@@ -222,7 +226,10 @@ func (p *process) giveUpDisk(ctx context.Context) (old *disk, err error) {
 			err = fmt.Errorf("host %s doesn't serve the volume, so this host's disk may have the only current data", p.partner)
 			return
 		}
-		old, p.fault = p.detach(), fault{}
+		if old, p.fault = p.detach(), (fault{}); old != nil {
+			h := old.node.View().Header
+			h.State, old.retired = core.Behind, &h
+		}
 	})
 	return old, err
 }

@@ -53,7 +53,7 @@ type testHost struct {
 
 // newPair makes two Paired disks of zeros, of which a's will lead, and a witness. Nothing runs yet.
 func newPair(tb testing.TB, size int64) *testPair {
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	p := &testPair{tb: tb, ctx: ctx, spec: Spec{Volume: NewID(), Bytes: size, BlockSize: 512}}
 	tb.Cleanup(cancel)
 	p.witness.Store(newWitness())

@@ -212,12 +212,44 @@ func TestForceAndConflict(t *testing.T) {
 	p.want(b.login("b"), 0, old)
 }
 
+// TestReplacedDiskComesBack: a disk that held the vote has died, and answers again at a later boot.
+func TestReplacedDiskComesBack(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, 16*mib)
+	p.witness.Store(nil)
+	a, b := p.hosts[0], p.hosts[1]
+	a.start()
+	b.start()
+	p.awaitMirrored()
+	a.kill()
+	old, err := os.ReadFile(a.device)
+	p.must(errors.Join(err, os.Remove(a.device)))
+	a.start()
+	b.await("the missing disk", func(m api.Mirror) bool { return m.Disks[1].State == api.DiskMissing })
+	p.must(b.Force(p.ctx))
+	a.device = a.addDisk("second")
+	p.must(a.Replace(p.ctx, a.device))
+	data := p.write(b.login("b"), 0, 8192)
+	p.wantEqualDisks()
+
+	a.kill()
+	p.must(os.WriteFile(a.device, old, 0o600))
+	a.start()
+	a.await("its old disk to yield", func(m api.Mirror) bool { return m.Disks[0].State != api.DiskPaired && m.Disks[0].Device != "" })
+	if state := a.status().Disks[0].State; state != api.DiskBehind {
+		t.Fatalf("the old disk is %s", state)
+	}
+	b.await("the old disk", func(m api.Mirror) bool { return m.Disks[1].State == api.DiskBehind })
+	p.must(b.Force(p.ctx))
+	p.want(a.login("a"), 0, data)
+}
+
 func TestForceTakesTheTermWhenTheWitnessReturns(t *testing.T) {
 	t.Parallel()
 	p, a, b := startPair(t, 16*mib)
 	w := p.witness.Load()
 	w.down.Store(true)
-	b.await("the witness's absence", func(m api.Mirror) bool { return !m.Witness.OK })
+	b.await("its own poll to fail", func(m api.Mirror) bool { return strings.HasPrefix(m.Witness.Fault, "host b") })
 	a.kill()
 	b.awaitState(api.MirrorWaiting, api.WaitPartnerOrWitness)
 	p.must(b.Force(p.ctx))

@@ -99,7 +99,7 @@ func (p *process) tellServing() {
 
 // submit executes a request. One of an earlier service must not reach a node that serves again.
 func (s *service) submit(r core.Request) ([]byte, error) {
-	weight := max(leastRequest, min(r.Len, target.MaxTransfer))
+	weight := max(leastRequest, r.Len)
 	if s.inFlight.Acquire(s.ctx, weight) != nil {
 		return nil, core.ErrStopped
 	}

@@ -19,6 +19,7 @@ import (
 type report struct {
 	Header          *core.Header        `json:"header,omitempty"` // nil without a disk
 	Disk            api.MirrorDisk      `json:"disk"`
+	Conflict        bool                `json:"conflict,omitempty"`
 	RepairedPartner int64               `json:"repaired_partner,omitempty"`
 	Witness         core.ID             `json:"witness"` // zero unless it answers
 	WitnessFault    string              `json:"witness_fault,omitempty"`
@@ -42,7 +43,7 @@ func (p *process) ownReport() report {
 	r := report{
 		Disk:    api.MirrorDisk{Host: p.self, State: api.DiskMissing, Fault: p.fault.why, Repaired: p.repaired[0] + v.Repaired},
 		Witness: p.vote.stored.ID, WitnessFault: p.vote.fault,
-		RepairedPartner: p.repaired[1] + v.RepairedPartner, LastScrub: p.lastScrub,
+		RepairedPartner: p.repaired[1] + v.RepairedPartner, LastScrub: p.lastScrub, Conflict: v.Conflict,
 	}
 	d := p.disk.Load()
 	if d == nil {
@@ -109,7 +110,7 @@ func (p *process) status() api.Mirror {
 		m.Leader = p.partner
 	}
 	switch {
-	case v.Conflict || v.Role == core.Detached && (diverged(own, other) || diverged(other, own)):
+	case own.Conflict || other.Conflict:
 		m.State = api.MirrorConflict
 	case m.Leader == "":
 		m.State, m.WaitsFor = api.MirrorWaiting, waitsFor(own, other)
@@ -121,12 +122,6 @@ func (p *process) status() api.Mirror {
 		m.State = api.MirrorDegraded
 	}
 	return m
-}
-
-// diverged reports whether a is Sole although b is Sole, too, or newer. Only force does that.
-func diverged(a, b report) bool {
-	return a.Disk.State == api.DiskSole && b.Header != nil && (a.Header.Forced || b.Header.Forced) &&
-		(b.Header.State == core.Sole || b.Header.Term > a.Header.Term)
 }
 
 func waitsFor(own, other report) api.MirrorWait {

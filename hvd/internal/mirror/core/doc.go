@@ -13,9 +13,9 @@
 //     witness's grant for t, or if its partner says on the present stream that it is Behind, with a
 //     term of at most t. A grant counts only while the disk is still Paired(t). A refusal changes
 //     nothing.
-//   - R3 (roles.go). A Paired disk becomes Behind when it meets a Sole one, when it loses the tie
-//     with one of its term, or for a planned stop. The leader decides such stops, and leaves only
-//     once the follower is Paired.
+//   - R3 (roles.go). A Paired disk becomes Behind when it meets a Sole one or a newer one, when
+//     it loses the tie with one of its term, or for a planned stop. The leader decides such stops,
+//     and leaves only once the follower is Paired.
 //   - R4 (vote.go). The witness grants a higher term, or the same one to the same disk, if the
 //     claim names its ID. A reinstalled witness has a new ID.
 //   - R5 (marks.go, requests.go). The leader marks a chunk durably before writing it anywhere. It

@@ -35,20 +35,39 @@ func (n *Node) decide() {
 	if l.peer == nil || l.peer.Header.Volume != n.h.Volume {
 		return
 	}
-	switch p := l.peer.Header; {
-	case n.h.State == Paired && p.State == Sole && p.Term >= n.h.Term,
-		n.h.State == Paired && p.State == Paired && p.Term == n.h.Term && losesTie(n.faulty, l.peer.Failed, n.h.Disk, p.Disk):
-		n.yield()
-	case n.h.State == Paired && p.State == Behind && p.Disk == n.h.Partner && p.Term <= n.h.Term:
+	switch n.h.State {
+	case Paired:
+		n.meetPaired(l.peer.Header, l.peer.Failed)
+	case Sole:
+		n.meetSole(l.peer.Header, l.peer.Failed)
+	}
+}
+
+// meetPaired is rules R2 and R3 for a Paired disk.
+func (n *Node) meetPaired(p *Header, failed bool) {
+	switch {
+	case p.State == Behind && p.Disk == n.h.Partner && p.Term <= n.h.Term:
 		n.becomeSole()
-	case n.h.State == Sole && p.State == Sole && losesTie(!n.h.Forced, !p.Forced, n.h.Disk, p.Disk):
+	case p.Term > n.h.Term, // this disk has been replaced, and has come back
+		p.Term == n.h.Term && p.State == Sole,
+		p.Term == n.h.Term && p.State == Paired && losesTie(n.faulty, failed, n.h.Disk, p.Disk):
+		n.yield()
+	}
+}
+
+// meetSole starts a resync. Only after a forced start can the other disk be newer, or Sole as well.
+// Such disks never merge: one stops serving, until a person has erased either.
+func (n *Node) meetSole(p *Header, failed bool) {
+	switch {
+	case p.Term > n.h.Term,
+		p.Term == n.h.Term && p.State == Sole && losesTie(!n.h.Forced, !p.Forced, n.h.Disk, p.Disk):
 		n.conflict = true
 		n.stop()
-	case n.h.State != Sole || p.State != Behind || p.Term > n.h.Term:
-	case n.conflict: // the other disk has been erased
+	case p.State != Behind:
+	case n.conflict:
 		n.conflict = false
 		n.becomeSole()
-	case n.serving && l.role == Detached && !l.peer.Failed:
+	case n.serving && n.link.role == Detached && !failed:
 		n.invite()
 	}
 }
