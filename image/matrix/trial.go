@@ -35,6 +35,8 @@ const (
 	switchoverTakes = 40 * time.Millisecond
 	// held is how long a fault stays after its outcome was seen, if it has no time of its own.
 	held = time.Second
+	// scriptRest is the clients' pause between two requests in a cell with a script, which is long.
+	scriptRest = 30 * time.Millisecond
 )
 
 // Trial is a protected pair with a guest under load, on which cells are run.
@@ -213,6 +215,7 @@ func (c *course) run(ctx context.Context) error {
 	// What nobody notices is over before anything can be seen of it.
 	brief := c.cell.lasts() > 0 && c.cell.lasts() < suspicion
 	if c.cell.script != nil {
+		defer c.load.Rest(scriptRest)()
 		if err := c.cell.script(c, ctx); err != nil {
 			return err
 		}

@@ -54,6 +54,9 @@ func runCell(t *testing.T, cell matrix.Cell, cfg pairlab.Config) {
 		t.Fatal(err)
 	}
 	defer trial.Close()
+	if cell.Mirror { // a resync and a state transfer follow each other, and both need the time
+		trial.Rest = 100 * time.Millisecond
+	}
 	begun := time.Now()
 	out, err := trial.Run(ctx, cell)
 	if err != nil {
