@@ -133,7 +133,6 @@ func mirrorFaults() (cells []Cell) {
 			single(mirrorKilled, on, Stays, soon, "resync"),
 			single(diskSlow, on, Stays, soon, "").calm(),
 			single(witnessStalled, on, Stays, soon, "no failover until it is back").reporting(witnessDown),
-			single(witnessCut, on, moves, lost, "the volume stays mirrored over the direct link"),
 			double(witnessCut, on, linkCut, on, moves, soon, alone).reporting(degraded),
 			double(clientsCut, on, linkCut, on, moves, lost, "the host that has clients gets the volume").reporting(degraded),
 			double(linkCut, Both, hostsParted, Both, moves, soon, alone).and(witnessStalled, on).reporting(degraded),
@@ -143,6 +142,8 @@ func mirrorFaults() (cells []Cell) {
 		}
 	}
 	return append(cells,
+		single(witnessCut, Primary, Moves, lost, "the disks stay mirrored").handsOver().reporting(witnessDown),
+		single(witnessCut, Secondary, Stays, soon, "the disks stay mirrored").reporting(witnessDown),
 		single(witnessOff, Both, Stays, soon, "I/O goes on; no failover until it is back").reporting(witnessDown),
 		double(linkCut, Both, hostsParted, Both, Either, soon, "one host has the volume"),
 	)
