@@ -453,3 +453,15 @@ func TestBadBlockInResyncSource(t *testing.T) {
 	clear(data[mib+8192:][:4096])
 	p.want(s, 0, data)
 }
+
+func TestResyncShowsTimeLeft(t *testing.T) {
+	t.Parallel()
+	p, a, b := startPair(t, 4<<40)
+	p.must(b.Replace(p.ctx, b.device))
+	for _, h := range []*testHost{a, b} {
+		m := h.await("an estimate", func(m api.Mirror) bool { return m.Resync != nil && m.Resync.LeftSeconds > 0 })
+		if r := m.Resync; m.State != api.MirrorResyncing || r.Bytes <= m.Bytes || r.LeftBytes >= r.Bytes || r.SentBytes > mib {
+			t.Errorf("host %s: %s, %+v", h.name, m.State, r)
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"math/bits"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+)
+
+func TestPlan(t *testing.T) {
+	disk := func(bytes int64, blockSize int) api.LocalDisk {
+		return api.LocalDisk{Host: "b", Device: "/dev/sdb", Bytes: bytes, BlockSize: blockSize}
+	}
+	boot := disk(1<<30, 512)
+	boot.Boot = true
+	for other, want := range map[api.LocalDisk]string{
+		disk(1<<30+512, 512): "1056964608 512 <nil>",
+		disk(1<<30, 4096):    "1056964608 4096 <nil>",
+		disk(100<<40, 512):   "70368744177664 512 <nil>",
+		disk(20<<20, 512):    "disk /dev/sdb of host b has 20971520 bytes",
+		disk(1<<30, 8192):    "has sectors of 8192 bytes",
+		boot:                 "is the boot disk",
+	} {
+		s, err := Plan(disk(80<<40, 512), other)
+		if got := fmt.Sprint(s.Bytes, s.BlockSize, " ", err); !strings.Contains(got, want) {
+			t.Errorf("with %+v: got %s, want %s", other, got, want)
+		}
+	}
+}
+
+// TestUnreadableRecords: a bad sector in the first header and one in the map lose nothing.
+func TestUnreadableRecords(t *testing.T) {
+	t.Parallel()
+	p, a, b := startPair(t, 16*mib)
+	s := b.login("b")
+	a.stop()
+	data := p.write(s, 0, mib)
+	b.stop()
+	b.bad.Store(int64(0), true)
+	b.bad.Store(int64(core.MapOffset), true)
+	b.start()
+	a.start()
+	p.wantEqualDisks()
+	p.want(s, 0, data)
+}
+
+// TestMarksAreBounded writes to more chunks than a leader's crash may cost.
+func TestMarksAreBounded(t *testing.T) {
+	t.Parallel()
+	p, a, _ := startPair(t, 4<<40)
+	s := a.login("a")
+	const step = 16 * mib // the most that one command zeroes
+	for off := int64(0); off < maxMarked+step; off += 256 * step {
+		p.must(s.Zero(p.ctx, uint64(off/512), 256*step/512))
+	}
+	a.await("marks to be cleared", func(api.Mirror) bool {
+		stored, marked := make([]byte, core.Usual.MapSize(4<<40)), 0
+		f, err := os.Open(a.device)
+		p.must(err)
+		_, err = f.ReadAt(stored, core.MapOffset)
+		p.must(errors.Join(err, f.Close()))
+		for _, b := range stored {
+			marked += bits.OnesCount8(b)
+		}
+		return int64(marked)*core.Usual.Chunk() < maxMarked/2
+	})
+}

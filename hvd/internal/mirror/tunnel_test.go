@@ -1,0 +1,88 @@
+package mirror
+
+import (
+	"bytes"
+	"io"
+	"slices"
+	"testing"
+	"testing/synctest"
+)
+
+// joinTunnels connects two sides by queues. It returns the tunnels that a opens at b.
+func joinTunnels(t *testing.T) (a *tunnels, opened chan io.ReadWriteCloser) {
+	a, b := new(tunnels), new(tunnels)
+	opened = make(chan io.ReadWriteCloser, 2)
+	for from, to := range map[*tunnels]*tunnels{a: b, b: a} {
+		frames := make(chan []byte, 1000)
+		from.init(func(head, data []byte) { frames <- slices.Concat(head, data) }, from == a)
+		t.Cleanup(func() { close(frames) })
+		go func() {
+			for f := range frames {
+				if err := to.receive(f, func(c io.ReadWriteCloser) { opened <- c }); err != nil {
+					t.Error(err)
+				}
+			}
+		}()
+	}
+	return a, opened
+}
+
+func TestStalledTunnelHoldsUpNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, opened := joinTunnels(t)
+		data := random(3*tunnelWindow + 5)
+		send := func() (far *tunnel) {
+			near := a.dial()
+			go func() {
+				if _, err := near.Write(data); err != nil {
+					t.Error(err)
+				}
+				near.Close()
+			}()
+			return (<-opened).(*tunnel)
+		}
+		stalled, other := send(), send()
+		for _, far := range []*tunnel{other, stalled} {
+			if synctest.Wait(); far.unacked != tunnelWindow {
+				t.Errorf("%d bytes wait for the reader", far.unacked)
+			}
+			if got, err := io.ReadAll(far); err != nil || !bytes.Equal(got, data) {
+				t.Errorf("got %d bytes, %v", len(got), err)
+			}
+		}
+	})
+}
+
+func TestTunnelsEndWithTheStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _ := joinTunnels(t)
+		near, ended := a.dial(), make(chan error, 2)
+		go func() { _, err := near.Write(make([]byte, 2*tunnelWindow)); ended <- err }()
+		go func() { _, err := near.Read(make([]byte, 1)); ended <- err }()
+		synctest.Wait()
+		a.closeAll()
+		_, late := a.dial().Write([]byte{1})
+		if <-ended == nil || <-ended == nil || late == nil {
+			t.Error("a tunnel has outlived its stream")
+		}
+		synctest.Wait()
+	})
+}
+
+func FuzzTunnelFrames(f *testing.F) {
+	f.Add([]byte{kindOpen, 2, 0, 0, 0, 0xff, kindData, 2, 0, 0, 0, 7, 0xff, kindCredit, 2, 0, 0, 0, 1, 0, 0, 0, 0xff, kindClose, 2, 0, 0, 0})
+	f.Fuzz(func(t *testing.T, frames []byte) {
+		var ts tunnels
+		ts.init(func(_, _ []byte) {}, true)
+		for frame := range bytes.SplitSeq(frames, []byte{0xff}) {
+			if ts.receive(frame, func(io.ReadWriteCloser) {}) != nil {
+				break
+			}
+		}
+		for _, c := range ts.open {
+			if c.unacked > tunnelWindow || c.closed {
+				t.Errorf("an open tunnel is %+v", c)
+			}
+		}
+	})
+}
