@@ -41,6 +41,8 @@ func (t *Target) span(lba, blocks uint64, limit int) (int, error) {
 // offset returns where a block is in the store.
 func (t *Target) offset(lba uint64) int64 { return Reserved + int64(lba)*int64(t.cfg.BlockSize) }
 
+func zeros(b []byte) bool { return bytes.Count(b, []byte{0}) == len(b) }
+
 // store returns the store for a call whose success confirms the command's answer.
 func (k *task) store() Store {
 	k.confirmed = true
@@ -154,7 +156,7 @@ func (k *task) sameSize() (out, more int, err error) {
 func (k *task) writeSame() ([]byte, error) {
 	lba, blocks := k.sameExtent()
 	at, end := k.offset(lba), k.offset(lba+blocks)
-	if k.cdb()[1]&flagUnmap != 0 || len(k.data) == 0 || slices.Max(k.data) == 0 {
+	if k.cdb()[1]&flagUnmap != 0 || zeros(k.data) {
 		return nil, k.store().Zero(at, end-at)
 	}
 	pattern := bytes.Repeat(k.data, int(min(end-at, patternSize))/len(k.data))

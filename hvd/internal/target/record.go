@@ -74,7 +74,7 @@ func (t *Target) load() error {
 		if err != nil && !errors.Is(err, ErrMedium) {
 			return err
 		}
-		blank = blank && err == nil && slices.Max(b) == 0
+		blank = blank && err == nil && zeros(b)
 		if s, sequence := decodeRecord(b); s != nil && sequence > r.sequence {
 			r.saved, r.sequence = s, sequence
 		}
