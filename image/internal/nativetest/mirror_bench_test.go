@@ -1,0 +1,179 @@
+package nativetest
+
+import (
+	"bytes"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/pairlab"
+)
+
+// These compare a pair on the mirror with one on istgt. The files of both are in TMPDIR. The
+// figures and their goals are in image/bench/README.md.
+
+var turnsFlag = flag.Int("turns", 5, "BenchmarkAtSizeMirror: how many samples each side gets")
+
+// resyncMiB is how much of the volume differs in a resync.
+const resyncMiB = 512
+
+func middle(list []float64) float64 {
+	slices.Sort(list)
+	return list[len(list)/2]
+}
+
+// committer is a protected guest on host a, with clients that commit.
+type committer struct {
+	rig
+	work
+}
+
+func newCommitter(b *testing.B, target string, clients int) committer {
+	ctx, pair := startHosts(b, pairlab.Config{
+		Fast: true, Target: target, FreeMiB: resyncMiB,
+		Define: func(d *volume.Definition) { d.Output = volume.OutputVerified },
+	})
+	check(b, pair.StartGuest(ctx, "a"))
+	_, err := pair.WaitProtected(ctx)
+	check(b, err)
+	r := rig{b, ctx, pair, newCard(pair)}
+	return committer{r, commits(r, clients)}
+}
+
+// rateWhile returns the commits a second of at least one round.
+func (c committer) rateWhile(more func() bool) float64 {
+	units, begun := 0.0, time.Now()
+	for ok := true; ok; ok = more() {
+		n, err := c.round()
+		check(c, err)
+		units += n
+	}
+	return units / time.Since(begun).Seconds()
+}
+
+func (c committer) rate() float64 {
+	end := time.Now().Add(*rowFlag / 2)
+	return c.rateWhile(func() bool { return time.Now().Before(end) })
+}
+
+// rateInResync erases a host's disk, which makes the other host the leader, and commits until the
+// resync is nearly over. It ends in time, so that no commit after it counts.
+func (c committer) rateInResync(host, leader string) float64 {
+	disk := c.pair.Disks(host)[0]
+	f, err := os.OpenFile(disk.Path(), os.O_WRONLY, 0)
+	check(c, err)
+	_, err = f.WriteAt(bytes.Repeat([]byte{1}, resyncMiB<<20), disk.Size()-resyncMiB<<20) // free space
+	check(c, errors.Join(err, f.Sync(), f.Close()), c.pair.UseDisk(c.ctx, host, true))
+	_, err = c.pair.WaitMirror(c.ctx, leader, "a resync", func(m api.Mirror) bool { return m.Resync != nil })
+	check(c, err)
+	rate := c.rateWhile(func() bool {
+		m, err := c.pair.Mirror(c.ctx, leader)
+		check(c, err)
+		return m.Resync != nil && m.Resync.LeftBytes > m.Resync.Bytes/10
+	})
+	check(c, c.pair.CompareDisks(c.ctx))
+	return rate
+}
+
+// BenchmarkAtSizeMirrorCommits has the guest on the mirror's leader, and then on its follower. Each
+// sample of the mirror lies between two of the external target. Those aren't taken during a resync,
+// which would slow them down too.
+func BenchmarkAtSizeMirrorCommits(b *testing.B) {
+	for _, clients := range []int{1, 32} {
+		b.Run(fmt.Sprint(clients), func(b *testing.B) {
+			external, mirror := newCommitter(b, "", clients), newCommitter(b, pairlab.Mirror, clients)
+			rates := []float64{external.rate()}
+			compare := func(unit string, turns int, sample func() float64) {
+				var ratios []float64
+				for range turns {
+					rate, before, after := sample(), rates[len(rates)-1], external.rate()
+					rates, ratios = append(rates, after), append(ratios, 2*rate/(before+after))
+				}
+				b.ReportMetric(middle(ratios), unit+"/external")
+			}
+			for _, side := range []struct{ name, leader, follower string }{{"leader", "a", "b"}, {"follower", "b", "a"}} {
+				compare(side.name+"-resync", 3, func() float64 { return mirror.rateInResync(side.follower, side.leader) })
+				compare(side.name, *turnsFlag, mirror.rate)
+			}
+			for _, c := range []committer{external, mirror} {
+				if primary, err := c.pair.WaitProtected(c.ctx); err != nil || primary != "a" {
+					b.Fatalf("the guest has moved to host %s: %v", primary, err)
+				}
+				checkNoDivergence(c.ctx, b, c.pair)
+			}
+			b.ReportMetric(middle(rates), "external-commit/s")
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}
+
+// BenchmarkAtSizeMirrorFailover cuts the power of the host that has all primaries, and times until
+// each guest has committed a write in a session from before. That host is the mirror's leader or its
+// follower. Each sample has a new pair.
+func BenchmarkAtSizeMirrorFailover(b *testing.B) {
+	for _, guests := range []int{1, *manyFlag} {
+		b.Run(fmt.Sprint(guests), func(b *testing.B) {
+			var external, leader, follower []float64
+			for range *turnsFlag {
+				external = append(external, waitAtFailover(b, "", guests, false))
+				leader = append(leader, waitAtFailover(b, pairlab.Mirror, guests, true))
+				follower = append(follower, waitAtFailover(b, pairlab.Mirror, guests, false))
+			}
+			b.Logf("ms: external %.0f, leader %.0f, follower %.0f", external, leader, follower)
+			b.ReportMetric(middle(external), "external-ms")
+			b.ReportMetric(middle(leader)/middle(external), "leader/external")
+			b.ReportMetric(middle(follower)/middle(external), "follower/external")
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}
+
+// waitAtFailover returns the longest wait of a client, in milliseconds.
+func waitAtFailover(b *testing.B, target string, guests int, onLeader bool) float64 {
+	ctx, pair := startHosts(b, pairlab.Config{Fast: true, Target: target, Guests: guests})
+	defer pair.Close()
+	victim := "a"
+	if pair.Mirrored() {
+		leader, err := pair.WaitMirrored(ctx)
+		if check(b, err); (leader == victim) != onLeader {
+			victim = "b"
+		}
+	}
+	var starts, answers errgroup.Group
+	starts.SetLimit(4)
+	for _, guest := range pair.Guests() {
+		starts.Go(func() error { return guest.StartGuest(ctx, victim) })
+	}
+	check(b, starts.Wait())
+	var sessions []session
+	for _, guest := range pair.Guests() {
+		s := dial(ctx, b, guest.Dial)
+		check(b, s.expect("INCR n", ":1"))
+		sessions = append(sessions, s)
+	}
+	for _, guest := range pair.Guests() {
+		if primary, err := guest.WaitProtected(ctx); err != nil || primary != victim {
+			b.Fatalf("%s is on host %s: %v", guest.GuestName(), primary, err)
+		}
+	}
+	if pair.Mirrored() {
+		if leader, err := pair.WaitMirrored(ctx); err != nil || (leader == victim) != onLeader {
+			b.Fatalf("the lead has moved to host %s: %v", leader, err)
+		}
+	}
+	killed := time.Now()
+	check(b, pair.Kill(victim))
+	for _, s := range sessions {
+		answers.Go(func() error { return s.expect("INCR n", ":2") })
+	}
+	check(b, answers.Wait())
+	return time.Since(killed).Seconds() * 1000
+}
