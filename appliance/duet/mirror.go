@@ -52,7 +52,7 @@ func mirrorCommands() []command {
 		},
 		{
 			name: "volume force", args: "HOST", short: "Start the mirror without a vote, while HOST is off",
-			long:    "HOST must be powered off. " + fmt.Sprintf(atStake, "HOST"),
+			long:    "HOST must be powered off. " + atStake,
 			example: "duet volume force b", json: true, loss: lossByForce, run: forceMirror,
 		},
 		{
@@ -139,58 +139,31 @@ func erasing[T any](ctx context.Context, e env, do func(ctx context.Context, era
 	return bounded(ctx, e.timeout, func(ctx context.Context) (T, error) { return do(ctx, true) })
 }
 
-// findDisk finds a host's disk by its device, with or without the directory, or its serial number.
-func findDisk(all []api.LocalDisk, host, name string) (api.LocalDisk, error) {
-	host = strings.ToLower(host)
-	found := slices.DeleteFunc(slices.Clone(all), func(d api.LocalDisk) bool { return d.Host != host })
-	if len(found) == 0 {
-		return api.LocalDisk{}, fmt.Errorf("no host %.40q lists any disks: see duet volume disks", host)
-	}
-	found = slices.DeleteFunc(found, func(d api.LocalDisk) bool {
-		return d.Device != name && !strings.HasSuffix(d.Device, "/"+name) && (name == "" || !strings.EqualFold(d.Serial, name))
+// chooseDisk finds a host's disk by its serial number or its device, with or without the directory.
+// It asks if the disk holds data.
+func (e env) chooseDisk(ctx context.Context, host, name string) (c api.MirrorChoice, err error) {
+	all, err := bounded(ctx, e.timeout, e.client.LocalDisks)
+	found := slices.DeleteFunc(all, func(d api.LocalDisk) bool {
+		named := d.Device == name || strings.HasSuffix(d.Device, "/"+name) || name != "" && strings.EqualFold(d.Serial, name)
+		return !named || !strings.EqualFold(d.Host, host)
 	})
 	switch {
+	case err != nil:
+		return c, err
 	case len(found) == 0:
-		return api.LocalDisk{}, fmt.Errorf("host %s has no disk %.60q: see duet volume disks", host, name)
+		return c, fmt.Errorf("duet volume disks lists no disk %.60q in host %.40q", name, host)
 	case len(found) > 1:
-		return api.LocalDisk{}, fmt.Errorf("host %s has %d disks with the serial number %.60q: name the device", host, len(found), name)
-	case found[0].Boot:
-		return api.LocalDisk{}, fmt.Errorf("%s is the boot disk of host %s, which is never erased", found[0].Device, host)
+		return c, fmt.Errorf("host %s has %d disks with the serial number %.60q: name the device", host, len(found), name)
 	}
-	return found[0], nil
-}
-
-// chooseDisks finds the disk of each HOST=DEVICE, and then asks about those that hold data.
-func (e env) chooseDisks(ctx context.Context, words ...string) (chosen []api.MirrorChoice, err error) {
-	all, err := bounded(ctx, e.timeout, e.client.LocalDisks)
-	if err != nil {
-		return nil, err
+	d := found[0]
+	if d.Boot {
+		return c, fmt.Errorf("%s is the boot disk of host %s, which is never erased", d.Device, d.Host)
 	}
-	var used []string
-	for _, word := range words {
-		host, name, ok := strings.Cut(word, "=")
-		if !ok {
-			return nil, e.misuse("%.60q lacks its host, as in a=nvme0n1", word)
-		}
-		d, err := findDisk(all, host, name)
-		if err != nil {
-			return nil, err
-		}
-		if len(chosen) > 0 && chosen[0].Host == d.Host {
-			return nil, e.misuse("a mirror needs one disk in each host")
-		}
-		chosen = append(chosen, api.MirrorChoice{Host: d.Host, Device: d.Device, Erase: d.Holds != ""})
-		if d.Holds != "" {
-			about := strings.TrimPrefix(d.Model+", "+bytesText(d.Bytes), ", ")
-			used = append(used, fmt.Sprintf("%s of host %s (%s) holds %s", d.Device, d.Host, about, d.Holds))
-		}
+	if d.Holds != "" {
+		about := strings.TrimPrefix(d.Model+", "+bytesText(d.Bytes), ", ")
+		err = e.mayErase(ctx, fmt.Sprintf("%s of host %s (%s) holds %s", d.Device, d.Host, about, d.Holds))
 	}
-	for _, what := range used {
-		if err := e.mayErase(ctx, what); err != nil {
-			return nil, err
-		}
-	}
-	return chosen, nil
+	return api.MirrorChoice{Host: d.Host, Device: d.Device, Erase: d.Holds != ""}, err
 }
 
 func createMirror(ctx context.Context, e env) (err error) {
@@ -198,8 +171,16 @@ func createMirror(ctx context.Context, e env) (err error) {
 	if setup.Witness, err = e.chooseWitness(ctx, "no-witness"); err != nil {
 		return err
 	}
-	if setup.Disks, err = e.chooseDisks(ctx, e.args...); err != nil {
-		return err
+	for _, word := range e.args {
+		host, name, ok := strings.Cut(word, "=")
+		if !ok {
+			return e.misuse("%.60q lacks its host, as in a=nvme0n1", word)
+		}
+		d, err := e.chooseDisk(ctx, host, name)
+		if err != nil {
+			return err
+		}
+		setup.Disks = append(setup.Disks, d)
 	}
 	m, err := erasing(ctx, e, func(ctx context.Context, erase bool) (api.Mirror, error) {
 		setup.EraseWitness = erase
@@ -208,17 +189,22 @@ func createMirror(ctx context.Context, e env) (err error) {
 	if err != nil {
 		return err
 	}
-	if e.awaitPartner(ctx); setup.Witness == nil {
-		defer e.warnOfHolder(m)
-	}
+	e.awaitPartner(ctx)
+	done := "the mirror is the pair's volume now, and duet volume shows its first resync"
 	if s, err := bounded(ctx, e.timeout, e.client.Status); err == nil && !s.Host.OnMirror {
-		return e.tellMirror(m, nil, "the mirror is set up; duet volume move mirror moves the volume there")
+		done = "the mirror is set up, and duet volume move mirror moves the volume there"
 	}
-	return e.tellMirror(m, nil, "the mirror is the pair's volume now; duet volume shows its first resync")
+	return e.tellMirror(m, nil, done+"; "+witnessText(setup.Witness))
 }
 
-func (e env) warnOfHolder(m api.Mirror) {
-	e.note("without a witness, the volume waits for duet volume force if host %s dies", m.Witness.Holder)
+func witnessText(w *api.WitnessChoice) string {
+	switch {
+	case w == nil:
+		return "without a witness no VM counts as protected: duet volume says which host must not fail"
+	case w.LUN != nil:
+		return fmt.Sprintf("the witness is unit %d of %s", w.LUN.LUN, w.LUN.Target)
+	}
+	return "the witness is " + w.Address
 }
 
 func setWitness(ctx context.Context, e env) error {
@@ -229,33 +215,33 @@ func setWitness(ctx context.Context, e env) error {
 	m, err := erasing(ctx, e, func(ctx context.Context, erase bool) (api.Mirror, error) {
 		return e.client.SetWitness(ctx, api.MirrorWitnessChange{Witness: w, Erase: erase})
 	})
-	if err == nil && w == nil {
-		defer e.warnOfHolder(m)
-		return e.tellMirror(m, nil, "the mirror has no witness now")
-	}
-	return e.tellMirror(m, err, "the mirror's witness is "+m.Witness.Address+" now")
+	return e.tellMirror(m, err, witnessText(w))
 }
 
 func replaceDisk(ctx context.Context, e env) error {
-	chosen, err := e.chooseDisks(ctx, e.args[0]+"="+e.args[1])
+	d, err := e.chooseDisk(ctx, e.args[0], e.args[1])
 	if err != nil {
 		return err
 	}
-	d := chosen[0]
 	m, err := bounded(ctx, e.timeout, func(ctx context.Context) (api.Mirror, error) { return e.client.ReplaceMirrorDisk(ctx, d) })
 	return e.tellMirror(m, err, fmt.Sprintf("host %s uses %s now; duet volume shows the resync", d.Host, d.Device))
 }
 
-const atStake = "Writes that only %s has are lost. " +
+const atStake = "Writes that only that host has are lost. " +
 	"If it still runs, both disks change independently, and you will have to erase one of them."
 
 func lossByForce(_ context.Context, e env) (string, error) {
-	return fmt.Sprintf("Make sure that host %s is powered off. "+atStake, e.args[0], "that host"), nil
+	return "Make sure that host " + e.args[0] + " is powered off. " + atStake, nil
 }
 
 func forceMirror(ctx context.Context, e env) error {
-	m, err := e.client.ForceMirror(ctx, strings.ToLower(e.args[0]))
-	return e.tellMirror(m, err, "the volume runs on one disk now, without host "+e.args[0])
+	off := strings.ToLower(e.args[0])
+	// A host that has lost its disk may still answer, and the request is for its partner.
+	if h, err := e.client.Host(ctx); err == nil && h.Name == off && e.peer != nil {
+		e.client = e.peer
+	}
+	m, err := e.client.ForceMirror(ctx, off)
+	return e.tellMirror(m, err, "the volume runs without the disk of host "+off+" now")
 }
 
 func scrubMirror(ctx context.Context, e env) error {

@@ -21,7 +21,9 @@ func showVolume(ctx context.Context, e env) error {
 		return err
 	}
 	kinds := append([]string{api.ComponentVolume, api.ComponentSpace, api.ComponentPath}, mirrorKinds...)
-	s.Components = slices.DeleteFunc(s.Components, func(c api.Component) bool { return !slices.Contains(kinds, c.Kind) })
+	s.Components = slices.DeleteFunc(s.Components, func(c api.Component) bool {
+		return !slices.Contains(kinds, c.Kind) || c.Kind == api.ComponentSpace && c.Host != "" // that is /perm
+	})
 	if e.json {
 		err = e.print(struct {
 			Components []api.Component `json:"components"`

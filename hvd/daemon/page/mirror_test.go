@@ -173,7 +173,5 @@ func TestMirror(t *testing.T) {
 	c.change(func(f *status.Facts) { f.Host.OnMirror = false })
 	b.press("#mirror-actions", "Move to the mirror")
 	done("Move", "move {}")
-	b.press("#mirror-actions", "Remove mirror")
-	done("Remove", `anna {"mirror":null}`)
 	b.clean()
 }

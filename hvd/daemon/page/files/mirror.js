@@ -1,7 +1,7 @@
 // The mirror in the storage view: its disks, its witness, and what can be done with them.
 import { $, draw, el, say } from './dom.js';
 import { componentsOf, listComponents } from './components.js';
-import { changeWitness, createMirror, forceMirror, moveVolume, removeMirror, replaceDisk, scrub, zeroUnreadable } from './mirrorforms.js';
+import { changeWitness, createMirror, forceMirror, moveVolume, replaceDisk, scrub, zeroUnreadable } from './mirrorforms.js';
 import { hint } from './parts.js';
 import { timeLeft } from './words.js';
 
@@ -41,6 +41,5 @@ export function showMirror(status, look) {
     button('Replace disk', replaceDisk),
     mirror.state === 'mirrored' && button('Scrub', scrub),
     button(host.on_mirror ? 'Move to an iSCSI target' : 'Move to the mirror', moveVolume),
-    !host.on_mirror && button('Remove mirror', removeMirror),
   ]));
 }

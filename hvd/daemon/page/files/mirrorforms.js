@@ -200,15 +200,6 @@ export function moveVolume({ on_mirror: back }, look) {
   });
 }
 
-/** @type {Action} */
-export const removeMirror = (_, look) => form({
-  title: 'Remove the mirror?',
-  text: 'The hosts stop using its disks and its witness. The volume stays on the iSCSI target.',
-  yes: 'Remove',
-  danger: true,
-  act: () => ask('changeSettings', {}, { mirror: null }).then(look),
-});
-
 /**
  * @param {API.Mirror} mirror
  * @returns {Action}
