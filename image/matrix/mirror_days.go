@@ -128,10 +128,13 @@ func (c *course) undo(f Fault, host string) step {
 	return func(ctx context.Context) error { return f.heal(ctx, c.rig, host) }
 }
 
+// force repeats its request, which is refused until the daemon has noticed its partner's death.
 func (c *course) force(host string) step {
 	return func(ctx context.Context) error {
-		_, err := c.rig.API(host).ForceMirror(ctx, c.rig.Peer(host))
-		return err
+		return c.until(ctx, "a forced start of host "+host, func(ctx context.Context) (bool, string) {
+			_, err := c.rig.API(host).ForceMirror(ctx, c.rig.Peer(host))
+			return err == nil, fmt.Sprint(err)
+		})
 	}
 }
 
@@ -390,10 +393,15 @@ func (c *course) sourceDies(ctx context.Context, host string) error {
 	other := c.rig.Peer(host)
 	partial := &report{"a resync", func(m api.Mirror) bool { return m.State == api.MirrorResyncing && m.Disks[0].Partial }}
 	refused := func(ctx context.Context) error {
-		if err := c.force(other)(ctx); !errors.As(err, new(*api.Error)) {
-			return fmt.Errorf("%w: a forced start of a half-resynced disk isn't refused: %v", errUnsafe, err)
+		var refusal error
+		err := c.until(ctx, "a refusal that names the resync", func(ctx context.Context) (bool, string) {
+			_, refusal = c.rig.API(other).ForceMirror(ctx, host)
+			return refusal == nil || strings.Contains(refusal.Error(), "resync"), fmt.Sprint(refusal)
+		})
+		if refusal == nil {
+			return fmt.Errorf("%w: a half-resynced disk was forced", errUnsafe)
 		}
-		return nil
+		return err
 	}
 	return inTurn(ctx, c.swapDisk(other, drive.Faults{Delay: 100 * time.Millisecond}), c.replace(other, false), c.reported(other, partial),
 		c.kill(host), c.stalls(other, api.WaitPartner), c.names(other), refused)
