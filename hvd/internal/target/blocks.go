@@ -121,10 +121,8 @@ func (k *task) swap() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for i := range old {
-		if old[i] != found[i] {
-			return nil, miscompare(i)
-		}
+	if !bytes.Equal(found, old) {
+		return nil, senseMiscompare
 	}
 	return nil, k.force()
 }
@@ -170,7 +168,7 @@ func (k *task) writeSame() ([]byte, error) {
 
 func (k *task) unmapSize() (out, more int, err error) {
 	if out = int(be.Uint16(k.cdb()[7:])); out > 0 && out < 8 {
-		return 0, 0, senseListLength
+		return 0, 0, senseBadCDB
 	}
 	out, err = k.exactly(out)
 	return out, 0, err

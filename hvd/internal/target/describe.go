@@ -4,27 +4,12 @@ import (
 	"crypto/sha256"
 	"math"
 	"math/bits"
-	"slices"
 )
 
 // The commands by which the logical unit describes itself.
 
-const (
-	vendor = "DUET    "
-	// physicalBlock is what disks and the store's cache write without reading first.
-	physicalBlock = 4096
-)
-
-func (k *task) requestSense() ([]byte, error) {
-	if !k.forUnit() {
-		return cut(senseNoUnit.data()[2:], k.cdb()[4])
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	b := k.attention.data()[2:]
-	k.attention = 0
-	return cut(b, k.cdb()[4])
-}
+// physicalBlock is what disks write without reading first.
+const physicalBlock = 4096
 
 // inquiry is SPC-4, section 6.6.
 func (k *task) inquiry() ([]byte, error) {
@@ -33,15 +18,12 @@ func (k *task) inquiry() ([]byte, error) {
 	if cdb[1] == 0 && cdb[2] == 0 {
 		b = make([]byte, 96)
 		copy(b, []byte{2: 6, 3: 0x12, 4: 96 - 5, 7: 0x02}) // SPC-4, HISUP, CMDQUE
-		copy(b[8:], vendor+"Mirror          1   ")
+		copy(b[8:], "DUET    Mirror          1   ")
 		copy(b[58:], "\x00\xa0\x09\x60\x04\x60\x04\xc0") // SAM-5, iSCSI, SPC-4, SBC-3
 	} else if page := k.vitalPage(cdb[2]); cdb[1] != 0 && page != nil {
 		b = append([]byte{0, cdb[2], 0, byte(len(page))}, page...)
 	} else {
 		return nil, senseBadCDB
-	}
-	if !k.forUnit() {
-		b[0] = 0x7f
 	}
 	return cut(b, be.Uint16(cdb[3:]))
 }
@@ -54,11 +36,10 @@ func (t *Target) vitalPage(page byte) []byte {
 		return []byte{0x00, 0x80, 0x83, 0xb0, 0xb1, 0xb2}
 	case 0x80:
 		return []byte(t.cfg.Serial)
-	case 0x83: // a locally assigned NAA name, and one of vendor and serial number
+	case 0x83: // a locally assigned NAA name
 		sum := sha256.Sum256([]byte(t.cfg.Serial))
 		sum[0] = 0x30 | sum[0]&0x0f
-		name := vendor + t.cfg.Serial
-		return slices.Concat([]byte{1, 3, 0, 8}, sum[:8], []byte{2, 1, 0, byte(len(name))}, []byte(name))
+		return append([]byte{1, 3, 0, 8}, sum[:8]...)
 	case 0xb0: // block limits (SBC-3, section 6.5.3)
 		b := make([]byte, 60)
 		b[1] = byte(maxSwap / bs)
@@ -91,9 +72,6 @@ func (k *task) modeSense() ([]byte, error) {
 	const changeable, saved, allPages = 1, 3, 0x3f
 	cdb := k.cdb()
 	control, code := cdb[2]>>6, cdb[2]&allPages
-	if control == saved {
-		return nil, senseNoSavedPages
-	}
 	b := []byte{0, 0, 0x10, 0} // DPOFUA
 	for _, page := range modePages {
 		if code == page[0] || code == allPages {
@@ -102,7 +80,7 @@ func (k *task) modeSense() ([]byte, error) {
 			}
 		}
 	}
-	if len(b) == 4 || cdb[3] != 0 && cdb[3] != 0xff {
+	if len(b) == 4 || control == saved || cdb[3] != 0 && cdb[3] != 0xff {
 		return nil, senseBadCDB
 	}
 	b[0] = byte(len(b) - 1)
@@ -124,15 +102,7 @@ func (k *task) capacity16() ([]byte, error) {
 }
 
 func (k *task) reportLUNs() ([]byte, error) {
-	b := []byte{3: 8, 15: 0}
-	switch k.cdb()[2] {
-	case 0, 2:
-	case 1: // only well-known units
-		b = make([]byte, 8)
-	default:
-		return nil, senseBadCDB
-	}
-	return cut(b, be.Uint32(k.cdb()[6:]))
+	return cut([]byte{3: 8, 15: 0}, be.Uint32(k.cdb()[6:]))
 }
 
 // reportOperations is REPORT SUPPORTED OPERATION CODES (SPC-4, section 6.35).

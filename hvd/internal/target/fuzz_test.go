@@ -63,7 +63,7 @@ func FuzzConnection(f *testing.F) {
 		dataOut(1, 0, 512, make([]byte, 512)), c.encode(read(0, 1024)),
 		c.encode(reserveOut(actionRegister, 0, 1)), c.encode(solicited(1, 512)),
 		c.function(functionAbortTask, c.tag), c.function(functionResetUnit, pdu.NoTag),
-		encode(c.number(pdu.Header{pdu.OpNopOut}), []byte("ping")), encode(c.number(pdu.Header{pdu.OpTextRequest}), nil),
+		encode(c.number(pdu.Header{pdu.OpNopOut}), []byte("ping")),
 		encode(c.number(pdu.Header{pdu.OpLogoutRequest}), nil),
 	))
 	f.Add(slices.Concat(encode(pdu.Header{pdu.OpLoginRequest, pdu.FlagContinue}, []byte("A=")), loginRequest("a")))

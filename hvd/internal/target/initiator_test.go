@@ -90,7 +90,7 @@ func TestSurveyWarnsOfNothing(t *testing.T) {
 			f.UnmappedZero, f.WriteCache, f.SyncCache, f.ForceAccess,
 		}
 		if !report.OK || slices.Min(yes) != iscsi.Yes || f.Separate != iscsi.No || f.Thin != iscsi.No ||
-			f.Immediate != 256<<10 || f.Queue != window || f.Serial != "0123abcd" || len(f.Names) != 2 {
+			f.Immediate != 256<<10 || f.Queue != window || f.Serial != "0123abcd" || len(f.Names) != 1 {
 			t.Errorf("%s: %+v", report.Verdict, f)
 		}
 	})

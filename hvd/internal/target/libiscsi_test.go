@@ -13,9 +13,9 @@ import (
 )
 
 // suitesOf names the suites of iscsi-test-cu for each operation code that the target offers. It has
-// none for REQUEST SENSE, SYNCHRONIZE CACHE and REPORT LUNS: see TestCommandsWithoutSuite.
+// none for SYNCHRONIZE CACHE and REPORT LUNS: see TestCommandsWithoutSuite.
 var suitesOf = map[byte]string{
-	0x00: "TestUnitReady", 0x03: "", 0x12: "Inquiry", 0x1a: "ModeSense6", 0x25: "ReadCapacity10",
+	0x00: "TestUnitReady", 0x12: "Inquiry", 0x1a: "ModeSense6", 0x25: "ReadCapacity10",
 	0x28: "Read10", 0x2a: "Write10", 0x35: "", 0x41: "WriteSame10", 0x42: "Unmap",
 	0x5e: "PrinReadKeys PrinServiceactionRange PrinReportCapabilities",
 	0x5f: "ProutRegister ProutReserve ProutClear ProutPreempt",

@@ -137,28 +137,26 @@ func (s *session) login() error {
 	defer time.AfterFunc(loginTimeout, s.end).Stop()
 	s.terms = terms{maxSend: 8192, maxBurst: 256 << 10}
 	s.framing = pdu.Framing{MaxData: pdu.MaxText}
-	var text []byte
 	for range maxLoginSteps {
 		var h pdu.Header
 		if err := s.framing.ReadHeader(s.in, &h); err != nil {
 			return err
 		}
-		if h.Op() != pdu.OpLoginRequest || len(text)+h.DataLen() > pdu.MaxText {
+		if h.Op() != pdu.OpLoginRequest {
 			return errProtocol
 		}
-		data, err := s.readData(&h)
+		text, err := s.readData(&h)
 		if err != nil {
 			return err
 		}
-		text, s.expCmdSN = append(text, data...), h.U32(24)
+		s.expCmdSN = h.U32(24)
 		r := replyTo(&h, pdu.OpLoginResponse)
 		copy(r[8:14], h[8:14])
 		r[1] = h[1] & 0x0c
 		var reply pdu.Keys
 		status := checkLogin(&h)
-		if status == 0 && !h.Has(pdu.FlagContinue) {
+		if status == 0 {
 			reply, status = s.negotiate(s.cfg.Name, h[1]>>2&3, text)
-			text = nil
 		}
 		if status == 0 && h.Has(pdu.FlagTransit) {
 			r[1] = h[1] & 0x8f
@@ -189,7 +187,7 @@ func checkLogin(h *pdu.Header) uint16 {
 		return loginBadVersion
 	case h[14] != 0 || h[15] != 0: // a second connection of a session
 		return loginNoSession
-	case stage > 1, h.Has(pdu.FlagTransit) && (h.Has(pdu.FlagContinue) || next <= stage || next == 2):
+	case stage > 1, h.Has(pdu.FlagContinue), h.Has(pdu.FlagTransit) && (next <= stage || next == 2):
 		return loginBadRequest
 	}
 	return 0

@@ -8,13 +8,11 @@ import (
 
 // Task management functions and their responses (RFC 7143, sections 11.5.1 and 11.6.1).
 const (
-	functionAbortTask    = 1
-	functionAbortTaskSet = 2
-	functionResetUnit    = 5
+	functionAbortTask = 1
+	functionResetUnit = 5
 
 	functionComplete     = 0
 	functionNoTask       = 1
-	functionNoUnit       = 2
 	functionNotSupported = 5
 )
 
@@ -30,10 +28,8 @@ func (s *session) manage(h *pdu.Header) error {
 	var own []*task
 	r, function := replyTo(h, pdu.OpTaskResponse), h[1]&^pdu.FlagFinal
 	switch {
-	case function != functionAbortTask && function != functionAbortTaskSet && function != functionResetUnit:
+	case !k.forUnit() || function != functionAbortTask && function != functionResetUnit:
 		r[2] = functionNotSupported
-	case !k.forUnit():
-		r[2] = functionNoUnit
 	default:
 		own = s.abort(func(o *task) bool { return function != functionAbortTask || o.h.ITT() == h.U32(20) })
 		if function == functionAbortTask && len(own) == 0 {
@@ -44,7 +40,7 @@ func (s *session) manage(h *pdu.Header) error {
 	if reset {
 		for o := range s.sessions {
 			o.cancel()
-			o.attention = attentionReset
+			o.reset = true
 		}
 	}
 	go func() {

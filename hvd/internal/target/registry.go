@@ -92,7 +92,7 @@ func (k *task) reserveSize() (out, more int, err error) {
 	cdb := k.cdb()
 	switch action, scope := cdb[1], cdb[2]>>4; {
 	case be.Uint32(cdb[5:]) != listSize:
-		return 0, 0, senseListLength
+		return 0, 0, senseBadCDB
 	case action == actionRegister, action == actionRegisterIgnore, action == actionClear:
 	case scope != 0, action == actionReserve && !kind(cdb[2]).valid():
 		return 0, 0, senseBadCDB
@@ -118,18 +118,13 @@ func (k *task) reserveOut() ([]byte, error) {
 	if err := k.saveAside(); err != nil {
 		return nil, err
 	}
-	if after == before {
+	if after == before || r.action != actionPreemptAndAbort {
 		return nil, refusal
 	}
-	aborts := func(port string) bool {
-		return r.action == actionPreemptAndAbort && before.keys[port] != 0 && after.keys[port] == 0
-	}
+	aborts := func(port string) bool { return before.keys[port] != 0 && after.keys[port] == 0 }
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for s := range k.sessions {
-		if a := before.attention(after, r, s.port); a != 0 {
-			s.attention = a
-		}
 		if aborts(s.port) {
 			s.cancel()
 		}

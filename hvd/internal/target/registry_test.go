@@ -19,7 +19,7 @@ func TestWaitingWriteIsFenced(t *testing.T) {
 	b.do(reserveOut(actionPreempt, 2, 1), nil)
 	b.do(barrier, nil)
 	a.put(dataOut(r2t.ITT(), 0, 0, random(512)))
-	a.expect(attentionPreempted)
+	a.expect(statusConflict)
 	for _, cmd := range []command{
 		write(0, random(512)),
 		{cdb: cdb16(0x89, 0, 0, 1), out: append(make([]byte, 512), random(512)...)},
@@ -58,7 +58,7 @@ func TestPreemptAndAbortWaits(t *testing.T) {
 	<-entered
 	b.start(reserveOut(actionPreemptAndAbort, 2, 1))
 	r.until(func(t *Target) bool {
-		return slices.ContainsFunc(slices.Collect(maps.Keys(t.sessions)), func(s *session) bool { return s.attention != 0 })
+		return slices.ContainsFunc(slices.Collect(maps.Keys(t.set.active)), func(k *task) bool { return k.aborted })
 	})
 	if keys := b.do(readKeys, nil); len(keys) != 16 {
 		t.Errorf("PREEMPT AND ABORT was answered during the victim's write, or the keys are % x", keys)

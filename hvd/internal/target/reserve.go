@@ -6,7 +6,8 @@ import (
 )
 
 // Persistent reservations (SPC-4, section 5.13), without I/O. They always persist, whatever APTPL
-// says, since a change of leader must not look like a power loss.
+// says, since a change of leader must not look like a power loss. Other ports get no unit attention
+// for a change: Duet's initiator goes by conflicts and by the list.
 
 // Service actions of PERSISTENT RESERVE OUT.
 const (
@@ -124,21 +125,6 @@ func (s *state) preempt(r request) error {
 		s.reserve(r.port, r.kind)
 	}
 	return nil
-}
-
-// attention returns the unit attention that another port gets when r turns s into next, or 0.
-func (s *state) attention(next *state, r request, port string) sense {
-	switch {
-	case port == r.port || s.keys[port] == 0:
-		return 0
-	case r.action == actionClear:
-		return attentionCleared
-	case next.keys[port] == 0:
-		return attentionPreempted
-	case s.kind != 0 && next.kind != s.kind && (next.kind != 0 || s.kind.forRegistrants()):
-		return attentionReleased
-	}
-	return 0
 }
 
 // report returns the answer to a service action of PERSISTENT RESERVE IN (SPC-4, section 6.15).

@@ -27,19 +27,14 @@ type sense uint32
 const (
 	senseUnreadable     sense = 0x031100
 	senseShortData      sense = 0x050e03 // INVALID FIELD IN COMMAND INFORMATION UNIT
-	senseListLength     sense = 0x051a00
 	senseUnknownCommand sense = 0x052000
 	senseOutOfRange     sense = 0x052100
 	senseBadCDB         sense = 0x052400
 	senseNoUnit         sense = 0x052500
 	senseBadParameter   sense = 0x052600
 	senseBadRelease     sense = 0x052604
-	senseNoSavedPages   sense = 0x053900
 	senseNoRoom         sense = 0x055504 // INSUFFICIENT REGISTRATION RESOURCES
 	attentionReset      sense = 0x062903
-	attentionCleared    sense = 0x062a03 // RESERVATIONS PREEMPTED
-	attentionReleased   sense = 0x062a04
-	attentionPreempted  sense = 0x062a05
 	senseDataLost       sense = 0x0b4705 // PROTOCOL SERVICE CRC ERROR
 	senseMiscompare     sense = 0x0e1d00
 )
@@ -63,18 +58,6 @@ func (f badField) data() []byte {
 	return b
 }
 
-// miscompare is the offset of the first byte that differs in a COMPARE AND WRITE.
-type miscompare uint32
-
-func (m miscompare) Error() string { return senseMiscompare.Error() }
-
-func (m miscompare) data() []byte {
-	b := senseMiscompare.data()
-	b[2] |= 0x80 // the INFORMATION field is valid
-	be.PutUint32(b[5:], uint32(m))
-	return b
-}
-
 // access is what a reservation has to allow for a command (SPC-4 table 66, SBC-3 table 13).
 type access byte
 
@@ -91,7 +74,6 @@ type operation struct {
 	usage  string
 	action bool
 	access access
-	always bool // it runs despite a unit attention, and for any LUN
 	// size checks the CDB. It returns the bytes to take from the initiator, and how many more the
 	// command needs in memory. Without it, both are 0.
 	size func(*task) (out, more int, err error)
@@ -107,13 +89,13 @@ const (
 	range16 = ff4 + ff4 + ff4 + "\x1f\x00"
 )
 
+// operations has what Duet's initiator sends, and what libiscsi's suite needs to test that.
 var operations []operation
 
 func init() { // not an initializer, since reportOperations refers to the table
 	operations = []operation{
 		{usage: "\x00\x00\x00\x00\x00\x00", run: func(*task) ([]byte, error) { return nil, nil }},
-		{usage: "\x03\x00\x00\x00\xff\x00", always: true, run: (*task).requestSense},
-		{usage: "\x12\x01\xff" + ff2 + "\x00", always: true, run: (*task).inquiry},
+		{usage: "\x12\x01\xff" + ff2 + "\x00", run: (*task).inquiry},
 		{usage: "\x1a\x08\xff\xff\xff\x00", access: reads, run: (*task).modeSense},
 		{usage: "\x25\x00" + ff4 + "\x00\x00\x01\x00", run: (*task).capacity10},
 		{usage: "\x28\x18" + range10, access: reads, size: (*task).readSize, run: (*task).readBlocks},
@@ -127,7 +109,7 @@ func init() { // not an initializer, since reportOperations refers to the table
 		{usage: "\x91\x06" + range16, access: writes, run: (*task).synchronize},
 		{usage: "\x93\x19" + range16, access: writes, size: (*task).sameSize, run: (*task).writeSame},
 		{usage: "\x9e\x10" + ff4 + ff4 + ff4 + "\x01\x00", action: true, run: (*task).capacity16},
-		{usage: "\xa0\x00\xff\x00\x00\x00" + ff4 + "\x00\x00", always: true, run: (*task).reportLUNs},
+		{usage: "\xa0\x00\x02\x00\x00\x00" + ff4 + "\x00\x00", run: (*task).reportLUNs},
 		{usage: "\xa3\x0c\x87\xff" + ff2 + ff4 + "\x00\x00", action: true, run: (*task).reportOperations},
 	}
 	for action := range byte(4) {
@@ -172,7 +154,7 @@ func (k *task) decode() (out, more int, err error) {
 	cdb := k.cdb()
 	op, known := lookup(cdb[0], uint16(cdb[1]&0x1f))
 	switch k.op = op; {
-	case !k.forUnit() && (op == nil || !op.always):
+	case !k.forUnit():
 		return 0, 0, senseNoUnit
 	case !known:
 		return 0, 0, senseUnknownCommand

@@ -30,15 +30,15 @@ type session struct {
 	statSN  uint32
 
 	// Guarded by Target.mu.
-	port      string // name,i,0xISID; empty before the login
-	number    uint64 // of the login
-	tasks     map[uint32]*task
-	expCmdSN  uint32
-	queued    uint32 // tasks that count in the window
-	ownBytes  int    // this session's part of Target.memory
-	attention sense  // a unit attention to report
-	ended     bool   // no more of its commands start
-	left      bool   // Serve has returned
+	port     string // name,i,0xISID; empty before the login
+	number   uint64 // of the login
+	tasks    map[uint32]*task
+	expCmdSN uint32
+	queued   uint32 // tasks that count in the window
+	ownBytes int    // this session's part of Target.memory
+	reset    bool   // its next command is told of a LOGICAL UNIT RESET
+	ended    bool   // no more of its commands start
+	left     bool   // Serve has returned
 }
 
 // end closes the connection. It must be called without Target.mu.
@@ -79,7 +79,7 @@ func (s *session) receive() error {
 		return s.dataOut(&h)
 	case pdu.OpSCSICommand:
 		return s.command(&h)
-	case pdu.OpNopOut, pdu.OpTaskRequest, pdu.OpLogoutRequest, pdu.OpTextRequest:
+	case pdu.OpNopOut, pdu.OpTaskRequest, pdu.OpLogoutRequest:
 	default:
 		return errProtocol
 	}
@@ -98,11 +98,6 @@ func (s *session) receive() error {
 		return nil
 	case h.Op() == pdu.OpLogoutRequest:
 		return s.logout(&h)
-	case h.Op() == pdu.OpTextRequest:
-		const notSupported = 5
-		r := pdu.Header{pdu.OpReject, pdu.FlagFinal, notSupported}
-		r.Put32(16, pdu.NoTag)
-		return s.send(&r, h[:])
 	}
 	r := replyTo(&h, pdu.OpNopIn)
 	r.Put32(20, pdu.NoTag)

@@ -326,14 +326,6 @@ func TestCommandsWithoutSuite(t *testing.T) {
 	if got := c.do(command{cdb: []byte{0xa0, 9: 64}, length: 64, read: true}, nil); !bytes.Equal(got, []byte{3: 8, 15: 0}) {
 		t.Errorf("REPORT LUNS: % x", got)
 	}
-	c.put(c.function(functionResetUnit, pdu.NoTag))
-	c.expectFunction(functionComplete)
-	for _, want := range []sense{attentionReset, 0} {
-		got := c.do(command{cdb: []byte{0x03, 4: 64}, length: 64, read: true}, nil)
-		if len(got) != 18 || got[0] != 0x70 || sense(got[2])<<16|sense(be.Uint16(got[12:])) != want {
-			t.Errorf("REQUEST SENSE: % x, want %v", got, want)
-		}
-	}
 	otherUnit := c.encode(write(0, random(512)))
 	otherUnit[9] = 1
 	c.put(otherUnit)

@@ -148,21 +148,17 @@ func (k *task) run() {
 // execute checks what may keep a command from running, at the last moment, and runs it.
 func (k *task) execute() ([]byte, error) {
 	k.mu.Lock()
-	attention := k.attention
-	switch {
-	case k.ended || k.aborted:
-		k.mu.Unlock()
-		return nil, statusTaskAborted
-	case attention != 0 && k.forUnit() && (k.op == nil || !k.op.always):
-		k.attention = 0
-		k.mu.Unlock()
-		return nil, attention
-	case k.refusal != nil:
-		k.mu.Unlock()
-		return nil, k.refusal
+	err := k.refusal
+	if k.ended || k.aborted {
+		err = statusTaskAborted
+	} else if k.reset {
+		err, k.reset = attentionReset, false
 	}
 	k.mu.Unlock()
-	if err := k.checkAccess(); err != nil {
+	if err == nil {
+		err = k.checkAccess()
+	}
+	if err != nil {
 		return nil, err
 	}
 	return k.op.run(k)
