@@ -105,10 +105,12 @@ func TestTornRecord(t *testing.T) {
 		r.store.setHook(func(call string, _ int64) error {
 			for i := 0; call == "flush" && i < 20; i++ {
 				next, err := New(configOf(r.store.afterPowerCut(float64(i*i) / 400)))
-				must(t, err)
+				if err != nil {
+					return err
+				}
 				s := next.registry.saved
 				if g := s.generation; g+1 < generation || g > 0 && !maps.Equal(s.keys, crowd(g).keys) {
-					t.Fatalf("while saving generation %d: %d keys of generation %d", generation, len(s.keys), g)
+					return fmt.Errorf("while saving generation %d: %d keys of generation %d", generation, len(s.keys), g)
 				}
 			}
 			return nil

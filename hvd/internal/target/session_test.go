@@ -82,6 +82,22 @@ func TestPingAndReadDuringFlush(t *testing.T) {
 	c.expect(nil)
 }
 
+func TestOrderedCommandRunsAlone(t *testing.T) {
+	r := newRig(t, 1<<20, 512)
+	a, b, cmd := r.login("a"), r.login("b"), write(0, random(512))
+	entered, release := r.store.hold(unitWrites)
+	cmd.ordered = true
+	a.start(cmd)
+	<-entered
+	b.start(read(0, 512))
+	b.ping()
+	r.until(func(t *Target) bool { return len(t.set.active) == 1 })
+	release()
+	if !bytes.Equal(b.expect(nil), cmd.out) {
+		t.Error("another session's read has overtaken an ORDERED write")
+	}
+}
+
 func TestWindow(t *testing.T) {
 	r := newRig(t, 1<<20, 512)
 	c := r.login("a")
