@@ -13,8 +13,8 @@ func TestDiskOfAMirror(t *testing.T) {
 	const size = 64 << 20
 	b := newBench(t)
 	b.write("plain", make([]byte, size))
-	b.ok("volume format --file plain", "")
-	want, err := b.run("volume list --file plain")
+	b.ok("volume format --file /plain", "")
+	want, err := b.run("volume list --file /plain")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,8 +32,8 @@ func TestDiskOfAMirror(t *testing.T) {
 	if err := errors.Join(mirror.FormatEqual(disks[0], disks[1], spec), mirror.Format(disks[2], spec, false)); err != nil {
 		t.Fatal(err)
 	}
-	b.ok("volume list --file a", want)
-	b.ok("volume check --file a", "64 MiB")
-	b.fails("volume repair --file a", "can only be read")
-	b.fails("volume list --file new", "resync is unfinished")
+	b.ok("volume list --file /a", want)
+	b.ok("volume check --file /a", "64 MiB")
+	b.fails("volume repair --file /a", "can only be read")
+	b.fails("volume list --file /new", "resync is unfinished")
 }

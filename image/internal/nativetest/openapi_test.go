@@ -38,18 +38,7 @@ func TestOpenAPI(t *testing.T) {
 	ctx, pair := startPair(t, pairlab.Config{})
 	check(t, awaitSession(ctx, pair))
 	document := apitest.Load(t, "../../../appliance/manual/openapi.json")
-	tour := apiTour{ctx, t, pair, map[string]apitest.Client{}}
-	for _, host := range pairlab.Names {
-		c := browser(t, pair)
-		c.Jar = nil
-		tour.on[host] = apitest.Client{T: t, Document: document, URL: urlOf(pair, host, ""), Do: func(r *http.Request) (*http.Response, error) {
-			if r.Header.Get("Authorization") == "" {
-				r.Header.Set("Authorization", "Bearer "+pair.Token())
-			}
-			r.Close = r.Header.Get("Upgrade") == "" // the API restarts on the way
-			return c.Do(r.WithContext(ctx))
-		}}
-	}
+	tour := newTour(ctx, t, pair, document)
 	tour.look()
 	tour.users()
 	tour.alerts()
@@ -63,10 +52,26 @@ func TestOpenAPI(t *testing.T) {
 	for _, route := range document.Untried() {
 		// The model guest has neither screen nor vsock: see TestOpenAPIStreams of hvd/daemon/server.
 		lacking := strings.HasSuffix(route, "/screen") || strings.Contains(route, "/vsock/")
-		if !lacking && !slices.Contains(service.Names, strings.Split(route+"/", "/")[2]) {
+		if !lacking && !ofMirror(route) && !slices.Contains(service.Names, strings.Split(route+"/", "/")[2]) {
 			t.Errorf("%s has never succeeded", route)
 		}
 	}
+}
+
+func newTour(ctx context.Context, t *testing.T, pair *pairlab.Pair, document *apitest.Document) apiTour {
+	tour := apiTour{ctx, t, pair, map[string]apitest.Client{}}
+	for _, host := range pairlab.Names {
+		c := browser(t, pair)
+		c.Jar = nil
+		tour.on[host] = apitest.Client{T: t, Document: document, URL: urlOf(pair, host, ""), Do: func(r *http.Request) (*http.Response, error) {
+			if r.Header.Get("Authorization") == "" {
+				r.Header.Set("Authorization", "Bearer "+pair.Token())
+			}
+			r.Close = r.Header.Get("Upgrade") == "" // the API restarts on the way
+			return c.Do(r.WithContext(ctx))
+		}}
+	}
+	return tour
 }
 
 // look reads all that tells how the pair is.
