@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"net/http"
 	"reflect"
 	"slices"
 	"sync"
@@ -132,13 +131,13 @@ func (d *core) onlyCopy(ctx context.Context) string {
 // LeaveMirror implements ops.LeaveMirror.
 func (d *core) LeaveMirror(ctx context.Context) error {
 	if why := d.onlyCopy(ctx); why != "" {
-		return api.Refusef(http.StatusConflict, api.ReasonOnlyCopy, "%s", why)
+		return conflictf(api.ReasonOnlyCopy, "%s", why)
 	}
 	if m := d.mirrorStatus(ctx); m == nil || m.State != api.MirrorMirrored {
 		return nil
 	}
 	if err := d.mirror().Leave(ctx); err != nil {
-		return api.Refusef(http.StatusConflict, api.ReasonBusy, "host %s can't hand the volume over now: %v", d.name, err)
+		return conflictf(api.ReasonBusy, "host %s can't hand the volume over now: %v", d.name, err)
 	}
 	return nil
 }

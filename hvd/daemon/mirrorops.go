@@ -262,9 +262,6 @@ func (d *configurer) prepareWitness(ctx context.Context, id mirror.ID, w *api.Wi
 	if w == nil {
 		return cfg.Mirror, nil
 	}
-	if name := d.witnessOnPair(ctx, cfg.Mirror); name != "" {
-		return nil, invalid(fmt.Errorf("that is the address of %s, and the witness must not run on the pair", name))
-	}
 	ctx, cancel := context.WithTimeout(ctx, probeLimit)
 	defer cancel()
 	switch err := witness.Prepare(ctx, *cfg.Mirror.Witness, d.name, id, erase); {
@@ -274,24 +271,6 @@ func (d *configurer) prepareWitness(ctx context.Context, id mirror.ID, w *api.Wi
 		return nil, conflictf(api.ReasonWitnessDown, "the witness can't be used: %v", err)
 	}
 	return cfg.Mirror, nil
-}
-
-// witnessOnPair names the VM that has the witness's address, if one is known to.
-func (d *core) witnessOnPair(ctx context.Context, m *hostcfg.Mirror) string {
-	vms, _ := d.VMs(ctx) // without a volume there are none
-	var copies []api.Copy
-	for _, v := range vms {
-		copies = append(copies, v.Copy())
-	}
-	if p := d.link.State().Partner; p != nil {
-		copies = append(copies, p.VMs...)
-	}
-	for _, c := range copies {
-		if c.Address != "" && slices.ContainsFunc(m.Addresses(), func(a string) bool { return strings.HasPrefix(a, c.Address+":") }) {
-			return "VM " + c.Name
-		}
-	}
-	return ""
 }
 
 // SetWitness implements ops.SetWitness. A partner that is off adopts the setting when it is back.

@@ -110,7 +110,7 @@ func (p *power) check(ctx context.Context, o shutdownOrder) error {
 		return err
 	}
 	if why := p.d.onlyCopy(ctx); why != "" {
-		return api.Refusef(http.StatusConflict, api.ReasonOnlyCopy, "%s", why)
+		return conflictf(api.ReasonOnlyCopy, "%s", why)
 	}
 	var guests, alone []string
 	for _, v := range vms {

@@ -195,7 +195,7 @@ func (s *Actions) tellStart(ctx context.Context, l looked, action string, after 
 		}
 		partner = 0
 	}
-	if err := s.hasCPUs(def, partner); err != nil {
+	if err := s.hasCPUs(def, partner, false); err != nil {
 		return false, err
 	}
 	reply, err := s.tell(ctx, l.v, action, after)

@@ -151,7 +151,7 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 // Admit fails if the pair can't have a VM beside the others, or in the place of the one of its
 // name.
 func (s *Definitions) Admit(def volume.Definition) error {
-	return cmp.Or(s.readable(def), s.fits(def), s.hasProcessor(def), s.leavesCPU(def))
+	return cmp.Or(s.readable(def), s.fits(def), s.hasProcessor(def), s.hasCPUs(def, s.cfg.Partner().CPUs, true))
 }
 
 // readable fails if the partner couldn't read a definition. It could read none on the volume then.
@@ -263,7 +263,7 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 	if err := s.hasProcessor(next); err != nil && next.CPU != was.CPU {
 		return nil, err
 	}
-	if err := s.leavesCPU(next); err != nil && next.CPUs > was.CPUs {
+	if err := s.hasCPUs(next, s.cfg.Partner().CPUs, true); err != nil && next.CPUs > was.CPUs {
 		return nil, err
 	}
 	if next.MemoryMiB > was.MemoryMiB {

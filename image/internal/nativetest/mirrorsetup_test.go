@@ -108,7 +108,7 @@ func moveAndBack(r powerRig, tour apiTour) {
 	nas, err := target.Start(r.ctx, target.Config{Dir: dir, Size: 96 << 20, QuickLogins: true})
 	check(r.t, err)
 	defer nas.Stop()
-	tour.soon("a", "POST /v1/volume/move", fmt.Sprintf(`{"to": {"portal": "%s:%d", "target": %q}}`, lab.TargetIP, nas.Port(), nas.IQN()))
+	tour.on["a"].Want(200, "POST /v1/volume/move", fmt.Sprintf(`{"to": {"portal": "%s:%d", "target": %q}}`, lab.TargetIP, nas.Port(), nas.IQN()))
 	for _, host := range pairlab.Names {
 		r.statusIs(host, "on the target", func(s api.Status) bool {
 			return s.Mirror == nil && s.Host.Volume == "ok" && s.Host.Session == "ok" && len(s.VMs) == 1
