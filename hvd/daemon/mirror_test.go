@@ -202,8 +202,6 @@ func TestMirrorSetupRefused(t *testing.T) {
 	refusedWith(t, api.ReasonInvalid, "witness is empty")(create(own, theirs, &api.WitnessChoice{}))
 	refusedWith(t, api.ReasonInvalid, "not an IP address")(create(own, theirs, &api.WitnessChoice{Address: "nas", Code: "x"}))
 	refusedWith(t, api.ReasonWitnessDown, "can't be used")(create(own, theirs, &api.WitnessChoice{Address: a.at, Code: api.NewWitnessCode()}))
-	same := &api.LUN{Portal: a.at, Target: "iqn.2026-01.example:duet"}
-	refusedWith(t, api.ReasonInvalid, "is the volume's LUN")(create(own, theirs, &api.WitnessChoice{LUN: same}))
 	refusedWith(t, api.ReasonNoMirror, "no mirror")(a.ScrubMirror(ctx))
 	refusedWith(t, api.ReasonNoMirror, "no mirror")(a.SetWitness(ctx, api.MirrorWitnessChange{}))
 

@@ -59,10 +59,6 @@ func (c *Config) checkVolume() error {
 	case c.Volume.IsMirror():
 		c.Volume = c.MirrorVolume()
 		return nil
-	case c.Mirror != nil && c.Mirror.Witness != nil:
-		if lun := c.Mirror.Witness.LUN; lun != nil && strings.EqualFold(lun.Target, c.Volume.Target) && lun.LUN == c.Volume.LUN {
-			return errors.New("mirror.witness.lun is the volume's LUN: the witness needs one of its own")
-		}
 	}
 	return c.Volume.check()
 }

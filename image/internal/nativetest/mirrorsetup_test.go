@@ -77,6 +77,8 @@ func TestMirrorSetup(t *testing.T) {
 	a.Want(200, "GET /v1/status", "")
 
 	replaceDisk(r, a)
+	a.Want(200, "POST /v1/volume/mirror/witness", `{}`)
+	r.tolerant("")
 	moveAndBack(r, tour)
 	check(t, pair.Kill("a"))
 	r.says("b", "The volume waits for host a, which holds the vote")
@@ -108,7 +110,7 @@ func moveAndBack(r powerRig, tour apiTour) {
 	nas, err := target.Start(r.ctx, target.Config{Dir: dir, Size: 96 << 20, QuickLogins: true})
 	check(r.t, err)
 	defer nas.Stop()
-	tour.on["a"].Want(200, "POST /v1/volume/move", fmt.Sprintf(`{"to": {"portal": "%s:%d", "target": %q}}`, lab.TargetIP, nas.Port(), nas.IQN()))
+	tour.soon("a", "POST /v1/volume/move", fmt.Sprintf(`{"to": {"portal": "%s:%d", "target": %q}}`, lab.TargetIP, nas.Port(), nas.IQN()))
 	for _, host := range pairlab.Names {
 		r.statusIs(host, "on the target", func(s api.Status) bool {
 			return s.Mirror == nil && s.Host.Volume == "ok" && s.Host.Session == "ok" && len(s.VMs) == 1
