@@ -66,6 +66,7 @@ type process struct {
 	disk          atomic.Pointer[disk]
 	stream        atomic.Pointer[stream] // nil without one
 	requests      atomic.Int64           // of initiators, so far
+	open          atomic.Int64           // those of them that are under way
 
 	// mu guards the rest, and the node. Changes of disk and stream hold it, too.
 	mu      sync.Mutex

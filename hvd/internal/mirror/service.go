@@ -107,6 +107,8 @@ func (s *service) submit(r core.Request) ([]byte, error) {
 	done := make(chan struct{})
 	r.Caller = done
 	s.p.requests.Add(1)
+	s.p.open.Add(1)
+	defer s.p.open.Add(-1)
 	s.p.do(func(n *core.Node) {
 		if s.p.service == s {
 			n.Submit(&r)

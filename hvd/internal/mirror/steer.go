@@ -23,8 +23,8 @@ const (
 	scrubEvery  = 30 * 24 * time.Hour
 	rewindAfter = 10 * time.Second // until a resync tries its unreadable blocks again
 
-	// A resync or scrub has idleDepth comparisons under way. Above busyRate requests a second it
-	// has one, and rests for as long as that took.
+	// A resync or scrub has idleDepth comparisons under way. While initiators are busy it has one,
+	// and rests for as long as that took: see observe.
 	idleDepth = 8
 	busyRate  = 200
 	rateOver  = 200 * time.Millisecond
@@ -39,7 +39,24 @@ type pace struct {
 	flushed  bool // the flush before pairing has been started
 	counted  time.Time
 	requests int64 // at that time
+	observed time.Time
+	waited   time.Duration // since counted, with a request under way
 	busy     bool
+}
+
+// observe judges whether initiators are busy: they make over busyRate requests a second, or wait
+// for one half of the time. The rate alone would miss those that the comparisons slow down.
+func (pc *pace) observe(now time.Time, requests int64, waiting bool) {
+	if pc.observed.IsZero() {
+		pc.counted, pc.requests = now, requests
+	} else if waiting {
+		pc.waited += now.Sub(pc.observed)
+	}
+	pc.observed = now
+	if elapsed := now.Sub(pc.counted); elapsed >= rateOver {
+		pc.busy = float64(requests-pc.requests) > busyRate*elapsed.Seconds() || pc.waited > elapsed/2
+		pc.counted, pc.requests, pc.waited = now, requests, 0
+	}
 }
 
 // steer gives the node what depends on time.
@@ -123,10 +140,7 @@ func (p *process) steerPass(n *core.Node, progress core.Progress, now time.Time)
 // compare starts as many comparisons as the initiators leave room for.
 func (p *process) compare(n *core.Node, running int, now time.Time) {
 	pc := &p.pace
-	if elapsed, requests := now.Sub(pc.counted), p.requests.Load(); elapsed >= rateOver {
-		pc.busy = float64(requests-pc.requests) > busyRate*elapsed.Seconds()
-		pc.counted, pc.requests = now, requests
-	}
+	pc.observe(now, p.requests.Load(), p.open.Load() > 0)
 	depth, rest := idleDepth, time.Duration(0)
 	if s := p.stream.Load(); s != nil && s.conn.Path() == session.Management {
 		depth, rest = 1, 3 // users are on that network
