@@ -110,6 +110,8 @@ func withDisks(t *testing.T, external bool) (a, b *mirrorHost) {
 	t.Helper()
 	x, y := both(t)
 	if a, b = (&mirrorHost{host: x, name: "a"}), (&mirrorHost{host: y, name: "b"}); external {
+		x.mem = volume.NewMemory(1<<14, 4096)
+		y.mem = x.mem
 		x.format(t)
 	}
 	for h, other := range map[*mirrorHost]*mirrorHost{a: b, b: a} {
@@ -137,7 +139,7 @@ func withDisks(t *testing.T, external bool) (a, b *mirrorHost) {
 		h.boot(t)
 	}
 	for _, h := range []*mirrorHost{a, b} {
-		h.await(t, "in session", func(s api.Status) bool { return s.Partner != nil && s.Partner.Mirrors })
+		h.await(t, "in session", func(s api.Status) bool { return s.Partner != nil && s.Partner.Mirrors && (!external || s.Host.Volume == "ok") })
 	}
 	return a, b
 }
@@ -228,7 +230,7 @@ func TestMirrorBesideATarget(t *testing.T) {
 	setup := api.MirrorSetup{Disks: []api.MirrorChoice{a.choice("used", true), b.choice("blank", false)}}
 	_, err := b.CreateMirror(t.Context(), setup)
 	must(t, err)
-	if s := a.awaitState(t, api.MirrorMirrored); s.Host.OnMirror || s.Grade != api.Fine {
+	if s := a.awaitState(t, api.MirrorMirrored); s.Host.OnMirror || s.Mirror.BlockSize != 4096 {
 		t.Errorf("%+v", s)
 	}
 	refusedWith(t, api.ReasonExists, "has a mirror already")(a.CreateMirror(t.Context(), setup))

@@ -222,6 +222,10 @@ func (d *configurer) planMirror(ctx context.Context, s api.MirrorSetup) (own, th
 		}
 	}
 	own.Spec, err = mirror.Plan(disks[0], disks[1])
+	if present, unknown := d.volume.Blocks(); unknown == nil { // a move needs equal block sizes
+		_, size := present.Capacity()
+		own.Spec.BlockSize = max(own.Spec.BlockSize, size)
+	}
 	own.First, theirs.Spec = true, own.Spec
 	return own, theirs, refusal(api.ReasonDiskRefused, err)
 }
