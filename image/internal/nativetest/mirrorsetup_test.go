@@ -133,8 +133,8 @@ func TestMirrorOnlyCopy(t *testing.T) {
 		c.UPS = &hostcfg.UPS{Server: fmt.Sprint(lab.TargetIP, ":", ups.Port), Name: c.Name, User: upstest.User, Password: upstest.Password}
 	}})
 	r, a := powerRig{pair, t, ctx}, pair.API("a")
-	check(t, r.Keep(ctx, "one"))
 	pair.Disks("b")[0].Set(drive.Faults{FailWrites: true})
+	check(t, r.Keep(ctx, "one"))
 	r.says("a", "guest runs without protection: the volume has one copy, on host a")
 	check(t, a.Switchover(ctx, pairlab.Guest))
 	until(ctx, t, pair, "b", "the guest to run on host b", func(vm api.VM) bool { return vm.Live && vm.Replicated && !vm.Protected })
