@@ -125,7 +125,8 @@ func (d *core) handOver(ctx context.Context, v *fleet.VM, report wire.Fitness) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverLimit)
 	defer cancel()
-	if api.Reason(report.Reason) == api.ReasonNoCarrier && !d.hasStoragePort() {
+	// A mirror is reached over the direct link, whatever becomes of the other ports.
+	if api.Reason(report.Reason) == api.ReasonNoCarrier && !d.config().Volume.IsMirror() && !d.hasStoragePort() {
 		// A switchover needs the volume. The partner takes over once it hears that this host has none.
 		_, _ = v.Socket.Do(ctx, http.MethodPost, "/volume-cut") // else the process finds out by itself
 		return time.Second

@@ -122,6 +122,7 @@ var (
 	witnessOff     = worded("witness-off", "the witness loses power", targetRestarted)
 	witnessStalled = volume("witness-stalled", "the witness stalls for %s", proxy.Mode{Stall: true})
 	witnessCut     = worded("network-cut", "%s loses clients and witness", networkCut)
+	witnessPulled  = worded("cables-pulled", "no carrier to clients and witness on %s", cablesPulled)
 )
 
 // mirrorFaults are faults of the mirror's own parts. Each alone leaves the VM where it is.
@@ -143,6 +144,7 @@ func mirrorFaults() (cells []Cell) {
 	}
 	return append(cells,
 		single(witnessCut, Primary, Moves, lost, "the disks stay mirrored").handsOver().reporting(witnessDown),
+		single(witnessPulled, Primary, Moves, soon, "the disks stay mirrored").handsOver().shows("has no carrier"),
 		single(witnessCut, Secondary, Stays, soon, "the disks stay mirrored").reporting(witnessDown),
 		single(witnessOff, Both, Stays, soon, "I/O goes on; no failover until it is back").reporting(witnessDown),
 		double(linkCut, Both, hostsParted, Both, Either, soon, "one host has the volume"),

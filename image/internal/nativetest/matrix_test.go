@@ -35,7 +35,7 @@ var bothKinds = []string{
 
 // onMirror are the cells of the mirror's matrix that run without -target, too.
 var onMirror = []string{
-	"protected:host-killed-primary,primary-leads", "protected:host-killed-primary,secondary-leads",
+	"protected:host-killed-primary,primary-leads", "protected:cables-pulled-primary,secondary-leads",
 	"protected:flushes-fail-secondary,secondary-leads", "protected:disk-replaced-primary,primary-leads",
 	"protected:witness-off-killed-forced-secondary,secondary-leads",
 }
