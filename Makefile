@@ -49,7 +49,7 @@ race: export GORACE := atexit_sleep_ms=0
 emulated := -p 1 -timeout 6h
 verbose := -v -count=1 -timeout 24h
 
-.PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-released native-matrix ci-hosts \
+.PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-released native-mirror native-matrix ci-hosts \
 	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots bench bench-sizes fuzz fuzz-briefly sim mirror-proof fences flips matrix \
 	reference soak-pair soak-native soak-owners soak-backups backup-servers vcsim soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
@@ -108,6 +108,7 @@ help-all: help
 	@echo 'make soak-owners [DRAWS=n] [SEED=s] [PAIRS=n]   2,000 actions of owners and faults on top of each other, under one judge'
 	@echo 'make reference [CELLS=regexp] [GIB=n]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
 	@echo 'make native-released  the last release beside this one: its duet, its hosts, and pairs of both; needs the git history'
+	@echo 'make native-mirror    a mirror on native pairs: the move and back, the only copy under shutdowns and a UPS'
 	@echo 'make soak-backups [BACKUPS=n] [SEED=s]   200 backups on native pairs, under random writes and faults'
 	@echo 'make vcsim            reads a VM from the simulator of ESXi in govmomi'
 	@echo 'make backup-servers   the manual'"'"'s recipe on MinIO, and backups to rclone; needs micromamba'
@@ -197,6 +198,9 @@ delays-overlay:
 
 native-released: packages
 	$(side-by-side) $(call tier,native-released) -parallel 3 -timeout 1h
+
+native-mirror: packages
+	$(side-by-side) $(call tier,native-mirror) -p 1 -parallel 3 -timeout 1h
 
 native-matrix: packages
 	$(side-by-side) $(call tier,native-matrix) -v -timeout 1h $(if $(CELLS)$(TARGET),-run 'TestMatrix$$') -cells '$(or $(CELLS),.)' $(cpus) $(on)

@@ -130,7 +130,7 @@ func RunMirror(ctx context.Context, o MirrorOptions) error {
 func (o MirrorOptions) configure(s mirrorSetup, key ed25519.PrivateKey) (cfg mirror.Config, err error) {
 	cfg = mirror.Config{
 		Dir: nexus.MirrorDir(o.RunDir), Disks: o.Disks, Stall: s.stall,
-		ScrubFile: filepath.Join(filepath.Dir(o.Config), "scrub.json"),
+		StateFile: filepath.Join(filepath.Dir(o.Config), "mirror.json"),
 		Log:       func(line string) { fmt.Fprintln(os.Stderr, line) },
 		Handicap: func() time.Duration {
 			return handicap(o.RunDir, sensors.Host{Root: os.DirFS("/"), Bridge: hostcfg.Bridge})

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +77,8 @@ func (p *process) search(ctx context.Context) {
 			continue
 		}
 		h, err := readHeader(d)
-		if err == nil && h.Volume == p.Volume && c.Bytes >= core.StoreOffset+h.Size && (found == nil || h.Formatted > newest.Formatted) {
+		usable := err == nil && h.Volume == p.Volume && c.Bytes >= core.StoreOffset+h.Size && !p.wasReplaced(h.Disk)
+		if usable && (found == nil || h.Formatted > newest.Formatted) {
 			found, d, device, newest = d, found, c.Device, h
 		}
 		if d != nil {
@@ -134,9 +134,6 @@ func (p *process) detach() *disk {
 func (d *disk) close() {
 	d.jobs.Wait()
 	_ = d.Flush() // nothing that was promised depends on it
-	if d.retired != nil {
-		_ = d.WriteDurably(bytes.Repeat(d.retired.Block(), 2), 0) // it may be dead
-	}
 	d.Close()
 }
 
@@ -175,7 +172,7 @@ func (p *process) replace(ctx context.Context, device string) error {
 		}
 	}
 	old, err := p.giveUpDisk(ctx)
-	if old != nil {
+	if p.save(); old != nil {
 		old.closeSoon()
 	}
 	if err == nil && dev == nil {
@@ -195,12 +192,11 @@ func (p *process) replace(ctx context.Context, device string) error {
 
 // replacement returns the header for a device that is to replace this host's disk.
 func (p *process) replacement(ctx context.Context, device string) (core.Header, error) {
-	var own core.Header
 	var other *core.Header
 	ctx, cancel := context.WithTimeout(ctx, meetWithin) // a failing disk has just ended the stream
 	defer cancel()
 	p.await(ctx, func(*core.Node) bool {
-		own, other = p.view().Header, p.partnerReport().Header
+		other = p.partnerReport().Header
 		return other != nil
 	})
 	if other == nil || other.Partial {
@@ -212,9 +208,7 @@ func (p *process) replacement(ctx context.Context, device string) (core.Header, 
 		return core.Header{}, errors.Join(fmt.Errorf("host %s has no disk %q", p.self, device), err)
 	}
 	s := Spec{p.Volume, other.Size - target.Reserved, int(other.BlockSize)}
-	h := s.header()
-	h.Formatted = max(h.Formatted, own.Formatted+1)
-	return h, s.fits(list[i])
+	return s.header(), s.fits(list[i])
 }
 
 // giveUpDisk detaches this host's disk, if the partner's is Sole or can become so.
@@ -226,10 +220,9 @@ func (p *process) giveUpDisk(ctx context.Context) (old *disk, err error) {
 			err = fmt.Errorf("host %s doesn't serve the volume, so this host's disk may have the only current data", p.partner)
 			return
 		}
-		if old, p.fault = p.detach(), (fault{}); old != nil {
-			h := old.node.View().Header
-			h.State, old.retired = core.Behind, &h
-		}
+		p.noteReplaced(p.view().Disk)
+		p.noteReplaced(other.Header.Partner)
+		old, p.fault = p.detach(), fault{}
 	})
 	return old, err
 }

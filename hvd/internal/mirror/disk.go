@@ -21,8 +21,6 @@ type disk struct {
 	node   *core.Node
 	slots  chan struct{}
 	jobs   sync.WaitGroup
-	// retired is the header that a replaced disk is left with, so that it never serves again.
-	retired *core.Header
 
 	// These are guarded by p.mu.
 	flushes  []*core.Job // that wait for the next flush

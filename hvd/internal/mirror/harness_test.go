@@ -48,7 +48,8 @@ type testHost struct {
 	failWrites  atomic.Bool
 	hang        sync.RWMutex // writes wait while it is locked
 	read, wrote atomic.Int64 // bytes of the volume
-	bad         sync.Map     // offsets of the disk that are unreadable until they are written
+	searches    atomic.Int64
+	bad         sync.Map // offsets of the disk that are unreadable until they are written
 }
 
 // newPair makes two Paired disks of zeros, of which a's will lead, and a witness. Nothing runs yet.
@@ -72,7 +73,7 @@ func newPair(tb testing.TB, size int64) *testPair {
 		h := &testHost{Client: Client{dir}, pair: p, name: name, files: localdisk.Files{Dir: tb.TempDir()}}
 		h.device = h.addDisk("first")
 		h.cfg = Config{
-			Volume: p.spec.Volume, Dir: dir, Disks: h, ScrubFile: filepath.Join(dir, "scrub.json"),
+			Volume: p.spec.Volume, Dir: dir, Disks: h, StateFile: filepath.Join(dir, "mirror.json"),
 			Stall: time.Minute, // other tests load this computer
 			Session: session.Config{
 				Self: session.Identity{Name: name, Key: keys[i]}, Sockets: sockets{h: h},
@@ -233,7 +234,10 @@ func (h *testHost) login(name string) *iscsi.Session {
 }
 
 // List implements localdisk.Disks.
-func (h *testHost) List() ([]api.LocalDisk, error) { return h.files.List() }
+func (h *testHost) List() ([]api.LocalDisk, error) {
+	h.searches.Add(1)
+	return h.files.List()
+}
 
 // Open implements localdisk.Disks. Only a host's first disk has faults.
 func (h *testHost) Open(device string) (localdisk.Disk, error) {

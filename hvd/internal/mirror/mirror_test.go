@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -232,15 +233,18 @@ func TestReplacedDiskComesBack(t *testing.T) {
 	data := p.write(b.login("b"), 0, 8192)
 	p.wantEqualDisks()
 
+	b.kill()
 	a.kill()
-	p.must(os.WriteFile(a.device, old, 0o600))
+	p.must(errors.Join(os.Remove(a.device), os.WriteFile(filepath.Join(a.files.Dir, "old"), old, 0o600)))
+	searches := a.searches.Load()
 	a.start()
-	a.await("its old disk to yield", func(m api.Mirror) bool { return m.Disks[0].State != api.DiskPaired && m.Disks[0].Device != "" })
-	if state := a.status().Disks[0].State; state != api.DiskBehind {
-		t.Fatalf("the old disk is %s", state)
+	m := a.await("a search", func(api.Mirror) bool { return a.searches.Load() > searches+1 })
+	if m.Disks[0].State != api.DiskMissing {
+		t.Fatalf("it uses %+v", m.Disks[0])
 	}
-	b.await("the old disk", func(m api.Mirror) bool { return m.Disks[1].State == api.DiskBehind })
-	p.must(b.Force(p.ctx))
+	b.start()
+	b.await("the missing disk", func(m api.Mirror) bool { return m.Disks[1].State == api.DiskMissing })
+	b.await("a forced start", func(api.Mirror) bool { return b.Force(p.ctx) == nil })
 	p.want(a.login("a"), 0, data)
 }
 
@@ -411,16 +415,16 @@ func TestBadBlocksAndScrub(t *testing.T) {
 			t.Errorf("host %s still can't read at %d", h.name, at)
 		}
 	}
-	b.await("the result's file", func(api.Mirror) bool { return loadScrub(b.cfg.ScrubFile, p.spec.Volume) != nil })
+	b.await("the result's file", func(api.Mirror) bool { return load(b.cfg.StateFile, p.spec.Volume).LastScrub != nil })
 }
 
 func TestScrubIsMonthly(t *testing.T) {
 	t.Parallel()
 	p := newPair(t, 16*mib)
 	then := time.Now().Add(-scrubEvery - time.Hour).UTC()
-	stored := `{"volume":"` + p.spec.Volume.String() + `","last":{"at":"` + then.Format(time.RFC3339) + `"}}`
+	stored := `{"volume":"` + p.spec.Volume.String() + `","last_scrub":{"at":"` + then.Format(time.RFC3339) + `"}}`
 	for _, h := range p.hosts {
-		p.must(os.WriteFile(h.cfg.ScrubFile, []byte(stored), 0o600))
+		p.must(os.WriteFile(h.cfg.StateFile, []byte(stored), 0o600))
 		h.start()
 	}
 	p.hosts[1].await("a scrub", func(m api.Mirror) bool { return m.LastScrub != nil && m.LastScrub.At.After(then) })

@@ -47,8 +47,8 @@ type Config struct {
 	Disks localdisk.Disks
 	// Witness returns the current one, or nil for none.
 	Witness func() Witness
-	// ScrubFile keeps the result of the last scrub.
-	ScrubFile string
+	// StateFile keeps the result of the last scrub, and which disks have been replaced.
+	StateFile string
 	Log       func(line string)
 }
 
@@ -63,6 +63,7 @@ type process struct {
 	partnerLagged atomic.Int64 // the last one that said that its disk lags
 	awake         atomic.Int64 // when this process last woke from a stall
 	attaching     sync.Mutex   // held while a disk is searched or replaced
+	saving        sync.Mutex   // held while StateFile is written
 	disk          atomic.Pointer[disk]
 	stream        atomic.Pointer[stream] // nil without one
 	requests      atomic.Int64           // of initiators, so far
@@ -81,7 +82,7 @@ type process struct {
 	parkedUntil, leavingUntil time.Time
 	cleaned                   time.Time
 	scrubWanted               bool
-	lastScrub                 *api.MirrorScrub
+	saved                     saved
 	repaired                  [2]int64 // by earlier nodes: on this disk, and on the partner's
 }
 
@@ -103,7 +104,7 @@ func Run(ctx context.Context, cfg Config) error {
 	p := &process{
 		Config: cfg, self: cfg.Session.Self.Name, partner: cfg.Session.Peer.Name, started: time.Now(),
 		log: make(chan string, 64), changed: make(chan struct{}),
-		lastScrub: loadScrub(cfg.ScrubFile, cfg.Volume),
+		saved: load(cfg.StateFile, cfg.Volume),
 	}
 	link, err := session.New(p.sessionConfig())
 	if err != nil {

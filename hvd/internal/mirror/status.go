@@ -43,7 +43,7 @@ func (p *process) ownReport() report {
 	r := report{
 		Disk:    api.MirrorDisk{Host: p.self, State: api.DiskMissing, Fault: p.fault.why, Repaired: p.repaired[0] + v.Repaired},
 		Witness: p.vote.stored.ID, WitnessFault: p.vote.fault,
-		RepairedPartner: p.repaired[1] + v.RepairedPartner, LastScrub: p.lastScrub, Conflict: v.Conflict,
+		RepairedPartner: p.repaired[1] + v.RepairedPartner, LastScrub: p.saved.LastScrub, Conflict: v.Conflict,
 	}
 	d := p.disk.Load()
 	if d == nil {
@@ -94,7 +94,7 @@ func (p *process) tellPartner() {
 func (p *process) status() api.Mirror {
 	v, own, other, s := p.view(), p.ownReport(), p.partnerReport(), p.stream.Load()
 	m := api.Mirror{
-		Disks: []api.MirrorDisk{own.Disk, other.Disk}, Witness: p.witnessStatus(own, other), LastScrub: p.lastScrub,
+		Disks: []api.MirrorDisk{own.Disk, other.Disk}, Witness: p.witnessStatus(own, other), LastScrub: p.saved.LastScrub,
 		Resync: cmp.Or(own.Resync, other.Resync), Scrub: cmp.Or(own.Scrub, other.Scrub),
 		Unreadable: append(own.Unreadable, other.Unreadable...),
 	}

@@ -2,13 +2,10 @@ package mirror
 
 import (
 	"context"
-	"encoding/json"
-	"os"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/durable"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
 )
 
@@ -164,37 +161,8 @@ func (p *process) compare(n *core.Node, running int, now time.Time) {
 
 // scrubbed is when the disks were last compared in full.
 func (p *process) scrubbed(h core.Header) time.Time {
-	if p.lastScrub != nil {
-		return p.lastScrub.At
+	if p.saved.LastScrub != nil {
+		return p.saved.LastScrub.At
 	}
 	return time.Unix(h.Formatted, 0)
-}
-
-// noteScrub keeps the result of a scrub, this host's or the partner's, if it is the latest.
-func (p *process) noteScrub(s *api.MirrorScrub) {
-	if s == nil || p.lastScrub != nil && !s.At.After(p.lastScrub.At) {
-		return
-	}
-	p.lastScrub = s
-	go func() {
-		b, _ := json.Marshal(storedScrub{p.Volume.String(), s}) // nothing in it can fail
-		if err := durable.WriteFile(p.ScrubFile, b); err != nil {
-			p.say("the scrub's result isn't saved: " + err.Error())
-		}
-	}()
-}
-
-// storedScrub is the content of Config.ScrubFile.
-type storedScrub struct {
-	Volume string           `json:"volume"`
-	Last   *api.MirrorScrub `json:"last"`
-}
-
-// loadScrub returns nil for a file that is missing or damaged, which costs at most an early scrub.
-func loadScrub(path string, volume ID) *api.MirrorScrub {
-	var s storedScrub
-	if b, err := os.ReadFile(path); err != nil || json.Unmarshal(b, &s) != nil || s.Volume != volume.String() {
-		return nil
-	}
-	return s.Last
 }

@@ -125,7 +125,7 @@ func moveAndBack(r powerRig, tour apiTour) {
 
 // TestMirrorOnlyCopy runs the guest on host b, whose disk has failed.
 func TestMirrorOnlyCopy(t *testing.T) {
-	tier.In(t, "mirror-proof")
+	tier.In(t, "native-mirror")
 	t.Parallel()
 	ups := upstest.Start(t, "a", "b")
 	ctx, pair := startPair(t, pairlab.Config{Target: pairlab.Mirror, HostConfig: func(c *hostcfg.Config) {

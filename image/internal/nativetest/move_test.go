@@ -17,7 +17,7 @@ import (
 
 // TestMoveRoundTrip moves a VM and its snapshot from istgt to a mirror that is smaller, and back.
 func TestMoveRoundTrip(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "native-mirror")
 	t.Parallel()
 	var lun api.LUN
 	ctx, pair := startPair(t, pairlab.Config{FreeMiB: 64, BlankDisksMiB: []int{96}, HostConfig: func(c *hostcfg.Config) {

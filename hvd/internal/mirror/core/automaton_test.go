@@ -76,7 +76,7 @@ type nodeState struct {
 	claim    bool
 	cleaning bool
 	pass     Progress
-	passing  bool
+	summing  bool // also for a resync that has ended
 	jobs     []pendingJob
 }
 
@@ -193,7 +193,8 @@ func (r *replay) give(in input) {
 func (r *replay) describe(parent uint32, by input) *nodeState {
 	s := &nodeState{parent: parent, by: by, view: r.node.View(), cleaning: r.node.Cleaning()}
 	_, s.claim = r.node.Claim()
-	s.pass, s.passing = r.node.Progress()
+	s.pass, _ = r.node.Progress()
+	s.summing = slices.ContainsFunc(r.node.ops, func(o *op) bool { return o.Kind == Sum })
 	for _, j := range r.jobs {
 		p := pendingJob{kind: j.Kind, chunk: u8(j.Off - StoreOffset), meta: j.Durable, isMap: j.Off == MapOffset}
 		if h, err := ParseHeader(j.Data); err == nil {

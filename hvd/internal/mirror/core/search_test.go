@@ -267,7 +267,7 @@ func (s *search) duties(i, terms u8, step stepper) {
 		step(!j.isMap, i, "writes its header", func() { s.finishSaves(i, false) })
 	}
 	resyncing := n.view.Role == Resyncing
-	step(resyncing && n.pass.Left > 0 && n.pass.Running == 0, i, "compares a chunk", func() { s.give(i, input{kind: inCompare}) })
+	step(resyncing && n.pass.Left > 0 && !n.summing, i, "compares a chunk", func() { s.give(i, input{kind: inCompare}) })
 	ready := resyncing && n.pass.Left == 0 && u8(n.view.Term) < terms
 	step(ready, i, "pairs", func() { s.give(i, input{kind: inPair, value: s.witness}) })
 	for k := range s.h {
