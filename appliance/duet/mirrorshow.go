@@ -55,6 +55,9 @@ func (e env) printProgress(m *api.Mirror) error {
 func printComponents(out io.Writer, list []api.Component) error {
 	return table(out, func(w io.Writer) {
 		for _, c := range list {
+			if c.State == api.StateUnknown { // its text may not say what it is about
+				c.Text = c.Kind + ": " + c.Text
+			}
 			if cells(w, c.State, c.Text+"."); c.Fix != "" {
 				cells(w, "", "Fix: "+c.Fix)
 			}
