@@ -151,7 +151,7 @@ func Table(cells []Cell) string {
 	return b.String()
 }
 
-// MirrorTable is the README's text for the cells on a mirror. It lists those that only a mirror has.
+// MirrorTable is the README's text for the cells that only a mirror has.
 func MirrorTable() string {
 	var b strings.Builder
 	all := CellsOn(pairlab.Mirror)

@@ -66,7 +66,7 @@ func (d *Drive) accept() {
 	}
 }
 
-// serve answers a connection's requests, in any order. Those that still wait at its end are dropped.
+// serve answers a connection's requests, in any order. Those that wait at its end are dropped.
 func (d *Drive) serve(conn net.Conn) {
 	defer func() {
 		d.mu.Lock()
