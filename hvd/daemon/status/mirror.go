@@ -149,7 +149,7 @@ func awaited(m api.Mirror) (text, fix string) {
 			host = own.Host + " or " + other.Host
 		}
 		return "The volume waits for the disk of host " + host + ", which is missing or has failed",
-			"Reconnect that disk. If it is dead, create a new mirror and restore the VMs from backups"
+			"Reconnect that disk. If it is dead, use the other one, which may be older (duet volume force), or restore backups"
 	}
 	return fmt.Sprintf("The volume waits for host %s: %s", own.Host, cmp.Or(own.Fault, "its mirror is starting")), "If this lasts, see duet logs"
 }

@@ -62,7 +62,7 @@ func (f Facts) volume(all []api.Component, vms []api.VMStatus) api.Component {
 	case fault != "" && h.OnMirror:
 		return judged(failure, pair.ReasonVolumeLost, because("The volume can't be used", fault), "See the state of the mirror: duet volume")
 	case fault != "" && len(f.Probes.Portals) == 0:
-		return judged(warning, api.ReasonNoVolume, "No volume is set up", "Choose one in the web UI's setup, or by duet volume format")
+		return judged(warning, api.ReasonNoVolume, "No volume is set up", "Choose one in the web UI's setup, or by duet volume format or duet volume mirror")
 	case fault != "" && partnerHas:
 		return judged(fine, "", fmt.Sprintf("The volume is online for host %s", h.Peer), "")
 	case fault != "":

@@ -152,7 +152,7 @@ func unnamed(cfg *hostcfg.Config) string {
 		return fmt.Sprintf("no volume: the DHCP server offers %s at %s, which this host takes when it is paired, or has a \"name\" in host.json",
 			cfg.Volume.Target, cfg.Volume.Portal)
 	case cfg.Volume == nil:
-		return "no volume: host.json names none; choose one under Setup in the web UI, or by duet volume format"
+		return "no volume: host.json names none; choose one under Setup in the web UI, or by duet volume format or duet volume mirror"
 	case cfg.Name == "":
 		return "no volume: host.json has no name, and the peer would log in by the same one; add a \"name\""
 	}

@@ -77,14 +77,16 @@ func (c *Client) Close() error {
 func Prepare(ctx context.Context, w hostcfg.Witness, host string, volume core.ID, erase bool) error {
 	c := open(w, host, volume, setupPort)
 	defer c.Close()
-	_, err := c.establish(ctx, true, erase)
-	return c.named(err)
+	if _, err := c.establish(ctx, true, erase); err != nil {
+		return fmt.Errorf("witness %s: %w", c, err)
+	}
+	return nil
 }
 
 // Poll returns what the witness stores. It gives a blank one an ID.
 func (c *Client) Poll(ctx context.Context) (core.Witness, error) {
 	r, err := c.establish(ctx, false, false)
-	return r.Witness, c.named(err)
+	return r.Witness, err
 }
 
 // establish returns this volume's record, and writes one if there is none.
@@ -148,12 +150,7 @@ func (c *Client) own(block []byte) (record, error) {
 
 // Claim asks for a vote, and reports true once the grant is durable. After an error the claim may
 // have been stored, and can be repeated.
-func (c *Client) Claim(ctx context.Context, claim core.Claim) (bool, error) {
-	granted, err := c.claim(ctx, claim)
-	return granted, c.named(err)
-}
-
-func (c *Client) claim(ctx context.Context, claim core.Claim) (granted bool, err error) {
+func (c *Client) Claim(ctx context.Context, claim core.Claim) (granted bool, err error) {
 	var block []byte
 	if last := c.last.Load(); last != nil {
 		r, _ := decode(*last)
@@ -183,11 +180,4 @@ func (c *Client) claim(ctx context.Context, claim core.Claim) (granted bool, err
 		}
 	}
 	return false, cmp.Or(err, errContended)
-}
-
-func (c *Client) named(err error) error {
-	if err != nil {
-		return fmt.Errorf("witness %s: %w", c, err)
-	}
-	return nil
 }

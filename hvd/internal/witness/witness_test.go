@@ -277,12 +277,12 @@ func FuzzRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte, bit uint16) {
 		r, ok := decode(b)
 		if ok && !bytes.Equal(b, r.encode(len(b))) {
-			t.Fatalf("%x isn't what was decoded", r)
+			t.Fatalf("%+v isn't what was decoded", r)
 		}
 		r.ID[0] |= 1
 		b = r.encode(4096)
 		if again, ok := decode(b); !ok || again != r {
-			t.Fatalf("%x comes back as %x", r, again)
+			t.Fatalf("%+v comes back as %x", r, again)
 		}
 		b[bit/8%4096] ^= 1 << (bit % 8)
 		if _, ok := decode(b); ok {
