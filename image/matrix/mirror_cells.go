@@ -146,7 +146,7 @@ func mirrorFaults() (cells []Cell) {
 		single(witnessCut, Primary, Moves, lost, "the disks stay mirrored").handsOver().reporting(witnessDown),
 		single(witnessPulled, Primary, Moves, soon, "the disks stay mirrored").handsOver().shows("has no carrier"),
 		single(witnessCut, Secondary, Stays, soon, "the disks stay mirrored").reporting(witnessDown),
-		single(witnessOff, Both, Stays, soon, "I/O goes on; no failover until it is back").reporting(witnessDown),
+		single(witnessOff, Both, Stays, soon, "I/O continues; no failover until it is back").reporting(witnessDown),
 		double(linkCut, Both, hostsParted, Both, Either, soon, "one host has the volume"),
 	)
 }

@@ -60,13 +60,13 @@ func badDays() (cells []Cell) {
 	for _, on := range []Side{Primary, Secondary} {
 		moves := map[Side]Serves{Primary: Moves, Secondary: Stays}[on]
 		cells = append(cells,
-			scripted("killed-then-witness-off", "power loss on %s, then on the witness", on, moves, "the survivor goes on", (*course).hostThenWitness),
+			scripted("killed-then-witness-off", "power loss on %s, then on the witness", on, moves, "the survivor continues", (*course).hostThenWitness),
 			scripted("witness-off-killed-witness-back", "the witness is down, then power loss on %s; the witness returns", on, Waits,
 				"failover once it is back", (*course).witnessReturns),
 			scripted("witness-off-killed-host-back", "the witness is down, then power loss on %s; that host returns", on, Waits,
-				"goes on without the witness", (*course).hostReturns),
+				"continues without the witness", (*course).hostReturns),
 			scripted("witness-off-killed-forced", "the witness is down, then power loss on %s; forced start", on, Waits,
-				"goes on when forced", (*course).forced),
+				"continues when forced", (*course).forced),
 			scripted("disk-replaced", "the disk of %s is replaced", on, Stays, "used only on request; full resync", (*course).diskReplaced).copyingAll(),
 			scripted("bad-block", "a bad block on %s", on, Stays, "rewritten from the other disk", (*course).badBlock).nativeOnly(),
 			scripted("bad-block-in-source", "a bad block on %s while the other disk is replaced", on, Stays,
@@ -80,7 +80,7 @@ func badDays() (cells []Cell) {
 	cells = append(cells,
 		scripted("scrub", "the disks differ, and a scrub runs", Both, Stays, "names VM and offset", (*course).scrub).nativeOnly(),
 		scripted("no-witness-other-killed", "no witness; power loss on the host without the vote", Both, Either, alone, (*course).voterSurvives).withoutWitness(),
-		scripted("no-witness-voter-killed", "no witness; power loss on the host with the vote", Both, Waits, "goes on when forced", (*course).voterDies).withoutWitness(),
+		scripted("no-witness-voter-killed", "no witness; power loss on the host with the vote", Both, Waits, "continues when forced", (*course).voterDies).withoutWitness(),
 		scripted("power-cut", "power loss on both and on the witness; both hosts return", Both, Waits, "needs no witness", (*course).bothReturn).restarts(),
 	)
 	for _, on := range []Side{Primary, Secondary} {
