@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -165,6 +166,9 @@ type modelPair struct {
 
 // startModel returns a running pair that host a leads.
 func startModel(b *testing.B, hw hardware) *modelPair {
+	// Two hosts share this runtime, and a thread that waits for a disk keeps its P for a while.
+	before := runtime.GOMAXPROCS(max(8, runtime.NumCPU()))
+	b.Cleanup(func() { runtime.GOMAXPROCS(before) })
 	p := &modelPair{testPair: newPair(b, 16<<20)}
 	p.ctx, p.spec.Bytes = context.WithoutCancel(b.Context()), hw.size
 	for i, h := range p.hosts {

@@ -24,7 +24,10 @@ import (
 // Both hosts' processes, the initiator and TLS are the product's. Disks and the link's delay are
 // modelled. The figures and their goals are in image/bench/README.md.
 
-var changedFlag = flag.Float64("changed", 1, "BenchmarkAtSizeReturn: the percentage of 4 TB that changes")
+var (
+	changedFlag = flag.Float64("changed", 1, "BenchmarkAtSizeReturn: the percentage of 4 TB that changes")
+	tripFlag    = flag.Duration("trip", 100*time.Microsecond, "BenchmarkAtSizeLatency: what the link adds to loopback's round trip")
+)
 
 func median[T ~int64 | ~float64](list []T) float64 {
 	slices.Sort(list)
@@ -47,7 +50,7 @@ func processorTime() time.Duration {
 func BenchmarkAtSizeLatency(b *testing.B) {
 	const rounds = 1000
 	chunk := uint64(core.Usual.Chunk() / 512)
-	hw := hardware{size: (rounds + 1) * core.Usual.Chunk(), flush: time.Millisecond, roundTrip: 100 * time.Microsecond}
+	hw := hardware{size: (rounds + 1) * core.Usual.Chunk(), flush: time.Millisecond, roundTrip: *tripFlag}
 	p := startModel(b, hw)
 	leader := dial(b, p.hosts[0].initiator("a"))
 	sides := []struct {
@@ -114,17 +117,17 @@ func linkRate(p *modelPair) float64 {
 // BenchmarkAtSizeRates has disks of 500 MB/s. It compares a stream of writes at each host, and the
 // resync of a new disk, with the slower of disk and link.
 func BenchmarkAtSizeRates(b *testing.B) {
-	const rounds = 5
-	hw := hardware{size: 1 << 30, flush: time.Millisecond, rate: 500e6}
+	const rounds = 3
+	hw := hardware{size: 512 << 20, flush: time.Millisecond, rate: 500e6}
 	p := startModel(b, hw)
 	a, follower := dial(b, p.hosts[0].initiator("a")), p.hosts[1]
-	var limits []float64
-	ratios, costs := map[string][]float64{}, map[string][]float64{}
+	var limit float64 // the best sample counts, so that a disturbed one flatters nothing
+	rates, costs := map[string][]float64{}, map[string][]float64{}
 	measure := func(name string, f func()) {
-		limit, used := min(hw.rate, linkRate(p)), processorTime()
-		ratios[name] = append(ratios[name], float64(hw.size)/timed(f).Seconds()/limit)
+		used := processorTime()
+		rates[name] = append(rates[name], float64(hw.size)/timed(f).Seconds())
 		costs[name] = append(costs[name], float64(processorTime()-used)/float64(hw.size))
-		limits = append(limits, limit)
+		limit = max(limit, min(hw.rate, linkRate(p)))
 	}
 	for round := range byte(rounds) {
 		measure("leader", func() { p.stream(a, hw.size, 2*round+1) })
@@ -142,9 +145,9 @@ func BenchmarkAtSizeRates(b *testing.B) {
 		measure("resync", p.awaitMirrored)
 		p.wantEqual()
 	}
-	b.ReportMetric(median(limits)/1e6, "limit-MB/s")
-	for name := range ratios {
-		b.ReportMetric(median(ratios[name]), name+"/limit")
+	b.ReportMetric(limit/1e6, "limit-MB/s")
+	for name := range rates {
+		b.ReportMetric(median(rates[name])/limit, name+"/limit")
 		b.ReportMetric(median(costs[name]), name+"-CPU-ns/B")
 	}
 	b.ReportMetric(0, "ns/op")

@@ -23,7 +23,7 @@ import (
 var turnsFlag = flag.Int("turns", 5, "BenchmarkAtSizeMirror: how many samples each side gets")
 
 // resyncMiB is how much of the volume differs in a resync.
-const resyncMiB = 512
+const resyncMiB = 128
 
 func middle(list []float64) float64 {
 	slices.Sort(list)
