@@ -40,7 +40,7 @@ func (d *disk) Start(j *core.Job) {
 			err := d.execute(j)
 			<-d.slots
 			if j.Kind == core.Sum && err == nil {
-				j.Sums = core.Usual.Sums(j.Data)
+				j.Sums = core.Usual.Sums(j.Key, j.Data)
 			}
 			d.done(err, j)
 		})

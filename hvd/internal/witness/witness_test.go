@@ -282,7 +282,7 @@ func FuzzRecord(f *testing.F) {
 		r.ID[0] |= 1
 		b = r.encode(4096)
 		if again, ok := decode(b); !ok || again != r {
-			t.Fatalf("%+v comes back as %x", r, again)
+			t.Fatalf("%+v comes back as %+v", r, again)
 		}
 		b[bit/8%4096] ^= 1 << (bit % 8)
 		if _, ok := decode(b); ok {

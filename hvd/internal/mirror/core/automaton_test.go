@@ -163,7 +163,7 @@ func (r *replay) give(in input) {
 		r.jobs = slices.Delete(r.jobs, int(in.index), int(in.index)+1)
 		if j.Kind == Sum {
 			j.Data = []byte{in.value}
-			j.Sums = tiny.Sums(j.Data)
+			j.Sums = tiny.Sums(j.Key, j.Data)
 		}
 		n.Done(j, true)
 	case inSubmit:

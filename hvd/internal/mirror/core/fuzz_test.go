@@ -19,10 +19,14 @@ func TestGoldenFormats(t *testing.T) {
 			"01000000000000000000000000000000" + "02000000000000000000000000000000" +
 			"03000000000000000000000000000000" + "04000000000000000000000000000000" +
 			"0500000000000000" + "0000600000000000" + "0700000000000000" + "00020000" + "020001" + "cd462489"
+		sum     = "be70fdb0190bf22a98eba0195c4586e2"
 		message = "01020304060708090a0b0c0d" + "0801" + "02000000" + "0300000000000000" + "0400000000000000"
 	)
 	if got := hex.EncodeToString(bytes.TrimRight(sample.Block(), "\x00")); got != header {
 		t.Errorf("header: got %s", got)
+	}
+	if got := hex.EncodeToString(tiny.Sums(ID{}, []byte{0})); got != sum {
+		t.Errorf("sum: got %s", got)
 	}
 	var all []byte
 	for _, k := range []Kind{Read, Write, Zero, Flush, Sum, ping, ack, state, invite, pair, leave, dismiss} {

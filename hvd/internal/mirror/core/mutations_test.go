@@ -21,7 +21,7 @@ type mutation struct {
 
 var mutations = []mutation{
 	{"silence is enough", "votes", "node.go", []string{
-		"n.up, n.link = false, new(link)\n", "n.up, n.link = false, new(link)\nif n.h.State == Paired && n.next == nil { n.becomeSole() }\n",
+		"func (n *Node) Disconnected() {", "func (n *Node) Disconnected() {\nif n.h.State == Paired && n.next == nil { n.becomeSole() }",
 	}},
 	{"a grant counts after yielding", "votes", "roles.go", []string{"c.Term == n.h.Term && n.h.State == Paired", "c.Term == n.h.Term"}},
 	{"a grant counts in a later term", "votes", "roles.go", []string{"c.Term == n.h.Term && ", ""}},

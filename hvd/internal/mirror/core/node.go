@@ -1,6 +1,10 @@
 package core
 
-import "crypto/sha256"
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"slices"
+)
 
 // Env carries out what a Node decides. No method blocks or calls the node.
 type Env interface {
@@ -22,18 +26,25 @@ type Job struct {
 	Durable  bool // a write of the header or the map, which must have reached the medium
 	Off, Len int64
 	Data     []byte // what to write, or what was read
-	Sums     []byte // for Sum, what Geometry.Sums makes of Data
+	Key      ID     // for Sum: the ID of the leader's disk
+	Sums     []byte // for Sum: what Geometry.Sums makes of Key and Data
 
 	op   *op    // the leader's request that it serves, or
 	link *link  // the stream on which the leader has asked for it,
 	tag  uint32 // under this tag
 }
 
-// Sums hashes each block. Guests choose the data, so collisions must be infeasible.
-func (g Geometry) Sums(data []byte) (sums []byte) {
-	for ; len(data) > 0; data = data[min(int(g.Block), len(data)):] {
-		sum := sha256.Sum256(data[:min(int(g.Block), len(data))])
-		sums = append(sums, sum[:]...)
+// sumSize is the size of a block's hash.
+const sumSize = 16
+
+// Sums hashes each block by GMAC. Guests choose the data, but never see the key or a sum, so they
+// can't make blocks collide. SHA-256 would be the resync's bottleneck on older processors.
+func (g Geometry) Sums(key ID, data []byte) (sums []byte) {
+	block, _ := aes.NewCipher(key[:]) // both fail only for other sizes
+	mac, _ := cipher.NewGCM(block)
+	nonce := make([]byte, mac.NonceSize())
+	for part := range slices.Chunk(data, int(g.Block)) {
+		sums = mac.Seal(sums, nonce, nil, part)
 	}
 	return sums
 }
@@ -60,7 +71,7 @@ func (r Role) Mirrored() bool { return r == Leading || r == Following }
 type link struct {
 	role    Role
 	peer    *Message // its last state, until a resync begins
-	partner ID       // the disk that is being resynced
+	partner ID       // the other disk, from the start of a resync on
 	parting bool     // the follower's planned stop was asked for
 	pass    *pass    // the resync or scrub
 }
@@ -253,7 +264,7 @@ func (n *Node) follow(m Message) {
 		n.hangUp()
 	default:
 		n.jobs++
-		n.env.Start(&Job{Kind: m.Kind, Off: StoreOffset + m.Off, Len: m.Len, Data: m.Data, link: n.link, tag: m.Tag})
+		n.env.Start(&Job{Kind: m.Kind, Off: StoreOffset + m.Off, Len: m.Len, Data: m.Data, Key: n.link.partner, link: n.link, tag: m.Tag})
 	}
 }
 

@@ -160,7 +160,7 @@ func (n *Node) start(o *op) {
 func (n *Node) onDisk(o *op, k Kind, data []byte) {
 	o.local++
 	n.jobs++
-	n.env.Start(&Job{Kind: k, Off: StoreOffset + o.Off, Len: o.Len, Data: data, op: o})
+	n.env.Start(&Job{Kind: k, Off: StoreOffset + o.Off, Len: o.Len, Data: data, Key: n.h.Disk, op: o})
 }
 
 // onPartner has o wait for the follower. A Paired leader that has lost it waits until it is Sole.
@@ -176,8 +176,8 @@ func (n *Node) onPartner(o *op, m Message) {
 }
 
 func (n *Node) onBoth(o *op, k Kind, data []byte) {
+	n.onDisk(o, k, data) // first, so that the disk works while the message is encrypted
 	n.onPartner(o, Message{Kind: k, Off: o.Off, Len: o.Len, Data: data})
-	n.onDisk(o, k, data)
 }
 
 // confirm is rule R1 for what a disk that is being resynced needn't see.

@@ -2,7 +2,6 @@ package core
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"math/bits"
 	"slices"
 )
@@ -65,11 +64,11 @@ func (n *Node) invite() {
 func (n *Node) accept(m Message) {
 	h := n.h
 	switch l := n.link; {
-	case h.State != Behind || n.next != nil || n.faulty || (m.Kind == pair) != (l.role == Receiving):
+	case h.State != Behind || n.next != nil || n.faulty || (m.Kind == pair) != (l.role == Receiving), m.Kind == invite && l.peer == nil:
 		n.hangUp()
 		return
 	case m.Kind == invite:
-		l.role, l.peer, h.Partial = Receiving, nil, true
+		l.role, l.partner, l.peer, h.Partial = Receiving, l.peer.Header.Disk, nil, true
 	default:
 		h.State, h.Partial, h.Forced = Paired, false, false
 		h.Term, h.Partner, h.Voter = m.Header.Term, m.Header.Disk, m.Header.Voter
@@ -148,9 +147,9 @@ func (n *Node) compared(o *op) {
 		n.stats.RepairedPartner++
 		n.send(o, 0)
 	default:
-		for i := 0; i < len(o.sums); i += sha256.Size {
-			switch at := int64(i/sha256.Size) * block; {
-			case bytes.Equal(o.sums[i:][:sha256.Size], theirs.Data[i:][:sha256.Size]):
+		for i := 0; i < len(o.sums); i += sumSize {
+			switch at := int64(i/sumSize) * block; {
+			case bytes.Equal(o.sums[i:][:sumSize], theirs.Data[i:][:sumSize]):
 			case p.Scrub:
 				p.Mismatches = report(p.Mismatches, o.Off+at)
 			default:

@@ -75,7 +75,7 @@ func (d *simDisk) execute(g Geometry, j *simJob, torn *rand.Rand) {
 	case j.Kind == Read || j.Kind == Sum:
 		j.Data, j.ok = slices.Clone(d.cache[at:at+j.Len]), j.ok && !slices.Contains(d.bad[at:at+j.Len], true)
 		if j.Kind == Sum && j.ok {
-			j.Sums = g.Sums(j.Data)
+			j.Sums = g.Sums(j.Key, j.Data)
 		}
 	default:
 		for i := range j.Len {
