@@ -139,7 +139,9 @@ func withDisks(t *testing.T, external bool) (a, b *mirrorHost) {
 		h.boot(t)
 	}
 	for _, h := range []*mirrorHost{a, b} {
-		h.await(t, "in session", func(s api.Status) bool { return s.Partner != nil && s.Partner.Mirrors && (!external || s.Host.Volume == "ok") })
+		h.await(t, "in session", func(s api.Status) bool {
+			return s.Partner != nil && s.Partner.Mirrors && (!external || s.Host.Volume == "ok")
+		})
 	}
 	return a, b
 }

@@ -112,12 +112,12 @@
 // A move to another unit packs the extents there, and keeps the volume's UUID. Its marks replace
 // the version in the header of slot 0, which every release takes for a newer format:
 //
-//	8 "COME", "GONE" or "STOP"  64 the version  68 volume UUID  96 the destination, as text
+//		8 "COME", "GONE" or "STOP"  64 the version  68 volume UUID  96 the destination, as text
 //
-//  1. The destination gets COME, then the data and the rest of the metadata. All is read back.
-//  2. The source gets GONE, under the lock, if its definitions are unchanged. That is the commit.
-//  3. The destination's mark is removed, if the arbiter blocks of both are equal. If they aren't,
-//     it becomes STOP, and the source's mark is removed.
+//	 1. The destination gets COME, then the data and the rest of the metadata. All is read back.
+//	 2. The source gets GONE, under the lock, if its definitions are unchanged. That is the commit.
+//	 3. The destination's mark is removed, if the arbiter blocks of both are equal. If they aren't,
+//	    it becomes STOP, and the source's mark is removed.
 //
 // So both are never usable at once. After a crash between 2 and 3, FinishMove makes one usable.
 //
