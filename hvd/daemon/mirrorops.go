@@ -319,6 +319,9 @@ func (d *configurer) ForceMirror(ctx context.Context, f api.MirrorForce) (api.Mi
 			return conflictf(api.ReasonConflict, "host %s isn't off: it answers", peer)
 		}
 		if err := d.mirror().Force(ctx); err != nil {
+			if d.mirrorStatus(ctx).Disks[0].Partial {
+				return refusal(api.ReasonMirrorResyncing, err)
+			}
 			return refusal(api.ReasonConflict, err)
 		}
 		d.report.Emit(api.EventVolume, api.ReasonMirrorForced, "", "peer", f.Off)

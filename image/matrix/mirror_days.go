@@ -396,7 +396,8 @@ func (c *course) sourceDies(ctx context.Context, host string) error {
 		var refusal error
 		err := c.until(ctx, "a refusal that names the resync", func(ctx context.Context) (bool, string) {
 			_, refusal = c.rig.API(other).ForceMirror(ctx, host)
-			return refusal == nil || strings.Contains(refusal.Error(), "resync"), fmt.Sprint(refusal)
+			e, _ := errors.AsType[*api.Error](refusal)
+			return refusal == nil || e != nil && e.Reason == api.ReasonMirrorResyncing, fmt.Sprint(refusal)
 		})
 		if refusal == nil {
 			return fmt.Errorf("%w: a half-resynced disk was forced", errUnsafe)

@@ -62,7 +62,7 @@ func TestTunnelsEndWithTheStream(t *testing.T) {
 		synctest.Wait()
 		a.closeAll()
 		_, late := a.dial().Write([]byte{1})
-		if <-ended == nil || <-ended == nil || late == nil {
+		if first, second := <-ended, <-ended; first == nil || second == nil || late == nil {
 			t.Error("a tunnel has outlived its stream")
 		}
 		synctest.Wait()
