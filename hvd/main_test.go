@@ -64,7 +64,7 @@ func TestCommandLines(t *testing.T) {
 		{"vm --run " + dir + " a b", "", "hvd: wrong use: a VM's process takes --run and the VM's name:", 2},
 		{"vm --explode", "", "hvd: wrong use: flag provided but not defined: -explode:", 2},
 		// The daemon shows a VM's errors with the VM's name in front.
-		{"vm --config " + bad + " --key " + key + " --run " + dir + " db", "", bad + `: line 1, column 2: nmae: there is no such field; did you mean name? The others are vlan, mtu, ntp, peer, bond, token, ups, volume, direct, static, storage, syslog, management, plain_http, stall_limit_ms`, 1},
+		{"vm --config " + bad + " --key " + key + " --run " + dir + " db", "", bad + `: line 1, column 2: nmae: there is no such field; did you mean name? The others are vlan, mtu, ntp, peer, bond, token, ups, volume, direct, static, storage, mirror, syslog, management, plain_http, stall_limit_ms`, 1},
 		{"vm --config " + nowhere + " --key " + key + " --run " + dir + " db", "", "this host has no key: open " + key + ": no such file or directory", 1},
 		{"volume", "", "hvd: wrong use: hvd volume does what? It can format, check, list, repair, rollback, release, discover, create:", 2},
 		{"volume list", "", "hvd: wrong use: which volume? Give --portal and --target, or --file:", 2},
