@@ -11,6 +11,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/tier"
@@ -104,7 +105,7 @@ func (m *moving) start(h *host, r api.VolumeMove) api.Job {
 	m.t.Helper()
 	j, err := m.api(h).MoveVolume(m.t.Context(), r)
 	m.must(err)
-	return j
+	return h.listed(m.t, m.api(h), ops.MoveVolume.Job, func(o api.Job) bool { return o.ID == j.ID })
 }
 
 func (m *moving) ended(j api.Job) api.Job {
