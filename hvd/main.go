@@ -73,7 +73,8 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		printed.Keep("hvd")
 		_ = confine.Spare() // it fails where this isn't a host
-		return daemon.Run(ctx, daemon.Options{Version: api.Release, Build: build(), Guests: machine.Kind()})
+		// The mirror is withheld until all of its steps in .ci/release-steps have passed.
+		return daemon.Run(ctx, daemon.Options{Version: api.Release, Build: build(), Guests: machine.Kind(), WithholdMirror: true})
 	}
 	switch args[0] {
 	case "vm":
