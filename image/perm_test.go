@@ -92,7 +92,7 @@ func TestHostFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for given, want := range map[string]string{
-		filepath.Join(dir, "b"): bad + `: line 1, column 2: nmae: there is no such field; did you mean name? The others are vlan, mtu, ntp, peer, bond, token, ups, volume, direct, static, storage, syslog, management, plain_http, stall_limit_ms`,
+		filepath.Join(dir, "b"): bad + `: line 1, column 2: nmae: there is no such field; did you mean name? The others are vlan, mtu, ntp, peer, bond, token, ups, volume, direct, static, storage, mirror, syslog, management, plain_http, stall_limit_ms`,
 		dir:                     dir + " has the files of several hosts: name one's, such as " + filepath.Join(dir, "a"),
 		filepath.Join(dir, "c"): "open " + filepath.Join(dir, "c") + ": no such file or directory",
 	} {
