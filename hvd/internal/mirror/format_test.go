@@ -10,6 +10,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 func TestPlan(t *testing.T) {
@@ -51,6 +52,7 @@ func TestUnreadableRecords(t *testing.T) {
 
 // TestMarksAreBounded writes to more chunks than a leader's crash may cost.
 func TestMarksAreBounded(t *testing.T) {
+	tier.In(t, "slow")
 	t.Parallel()
 	p, a, _ := startPair(t, 4<<40)
 	s := a.login("a")
