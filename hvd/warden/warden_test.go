@@ -222,14 +222,16 @@ func TestMirrorStaysOutside(t *testing.T) {
 	host := w.cfg.Host
 	host.Mirror = &hostcfg.Mirror{ID: "8f14e45fceea167a5a36dedd4bea2543", Witness: &hostcfg.Witness{Address: "192.0.2.7:7444", Code: "hidden"}}
 	host.Volume = host.MirrorVolume()
+	gate, err := iscsi.NewGate(w.login("", [6]byte{}), iscsi.Grant{Ports: []iscsi.Port{{Initiator: "iqn.a"}}}, w.refused)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.gate = gate
+	if got := w.portals(); got[0].String() != "192.0.2.7" {
+		t.Errorf("guarded addresses: %v", got)
+	}
 	hello, err := clientOf(t, w).Hello(t.Context())
 	if b, _ := json.Marshal(hello); err != nil || bytes.Contains(b, []byte("hidden")) || bytes.Contains(b, []byte("mirror.d")) {
 		t.Errorf("%s, %v", b, err)
-	}
-	if w.gate, err = iscsi.NewGate(w.login("", [6]byte{}), iscsi.Grant{Ports: []iscsi.Port{{Initiator: "iqn.a"}}}, w.refused); err != nil {
-		t.Fatal(err)
-	}
-	if got := w.portals(); got[0].String() != "192.0.2.7" {
-		t.Errorf("guarded addresses: %v", got)
 	}
 }
