@@ -151,7 +151,10 @@ func (p *process) askForScrub() error {
 	return nil
 }
 
+// force makes the disk Sole, unless the partner is there and may know better.
 func (p *process) force(ctx context.Context) (err error) {
+	// A process that has just started is still rewriting the header, and may yet meet its partner.
+	p.await(ctx, func(*core.Node) bool { v := p.view(); return p.met && (!v.Saving || v.Faulty) })
 	p.do(func(n *core.Node) {
 		other := p.partnerReport()
 		switch {
