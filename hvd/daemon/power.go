@@ -141,6 +141,7 @@ func (p *power) step(ctx context.Context, pressed map[string]bool) bool {
 	if p.off != nil {
 		p.poll.addTo(&f)
 		f.Partner = p.recent(session)
+		f.VolumeEnds = p.partner.Off && p.partner.TakesVolume && p.inSession(session)
 	}
 	out := p.machine.Step(time.Since(p.begun), f)
 	p.out = out
@@ -150,10 +151,12 @@ func (p *power) step(ctx context.Context, pressed map[string]bool) bool {
 
 	if out.CalledOff != "" {
 		p.d.report.Emit(api.EventCommand, api.ReasonShutdownCalledOff, "", "detail", out.CalledOff)
-		clear(pressed)
 	}
 	if !out.Report.Going() {
 		p.parkMirror(ctx, false)
+		if !out.Report.Evicts {
+			clear(pressed)
+		}
 	}
 	p.act(ctx, out, pressed)
 	return out.PowerOff

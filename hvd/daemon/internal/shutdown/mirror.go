@@ -20,7 +20,7 @@ func (m *Machine) guardVolume(f Facts, out *Output) {
 // evict shuts the guests of a host that stays on down, for as long as its partner wants that. A
 // guest whose button is pressed is waited for: it would stay off if its host were unparked first.
 func (m *Machine) evict(now time.Duration, f Facts, out *Output) {
-	wanted := f.Partner != nil && f.Partner.Going() && f.Partner.TakesVolume
+	wanted := f.VolumeEnds || f.Partner != nil && f.Partner.Going() && f.Partner.TakesVolume
 	if wanted && !m.Evicts {
 		m.State, m.phase, m.since, m.guests = State{Evicts: true, Hold: Hold{Parked: true}}, Hold{}, now, nil
 	}

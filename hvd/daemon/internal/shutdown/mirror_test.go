@@ -47,3 +47,15 @@ func TestOnlyCopy(t *testing.T) {
 		})
 	}
 }
+
+// TestParkedUntilTheVolumeHasEnded covers the time in which the partner syncs its file systems.
+func TestParkedUntilTheVolumeHasEnded(t *testing.T) {
+	var m Machine
+	m.Step(0, Facts{Paired: true, Partner: &Report{State: State{Battery: true, TakesVolume: true}}})
+	if m.Step(time.Second, Facts{Paired: true, Told: m.Held(), VolumeEnds: true}); !m.Held().Parked {
+		t.Error("VMs may start on a volume that is about to end")
+	}
+	if m.Step(2*time.Second, Facts{Paired: true, Told: m.Held()}); m.State != (State{}) {
+		t.Errorf("after the partner's end: %+v", m.State)
+	}
+}

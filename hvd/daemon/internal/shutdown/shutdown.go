@@ -99,6 +99,9 @@ type Facts struct {
 	Refuge bool
 	// OnlyCopy says that running VMs of either host need this host's disk.
 	OnlyCopy bool
+	// VolumeEnds says that the partner, which has that copy, has sent its last report and isn't off
+	// yet. A VM that started now would lose its disks.
+	VolumeEnds bool
 	// VMs were looked at after their processes were Told. One that didn't hear it is Silent.
 	VMs  []api.VM
 	Told Hold
