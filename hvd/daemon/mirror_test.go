@@ -413,3 +413,33 @@ func TestReplacementGetsTheMirror(t *testing.T) {
 	big.CPUs = 4
 	refusedWith(t, api.ReasonTooFewCPUs, "the mirror needs one of a host's 4: set cpus=3")(nil, d.Admit(big))
 }
+
+// TestMirrorAfterBothDisksDied follows the manual to a new, empty volume for the backups.
+func TestMirrorAfterBothDisksDied(t *testing.T) {
+	tier.In(t, "slow")
+	a, b := mirroredPair(t)
+	ctx, both := t.Context(), []*mirrorHost{a, b}
+	lost := a.await(t, "b has the volume", func(s api.Status) bool { return s.Partner != nil && s.Partner.Volume != "" }).Partner.Volume
+	for _, h := range both {
+		h.end()
+		must(t, os.Remove(h.disk("blank")))
+	}
+	for _, h := range both {
+		h.boot(t)
+	}
+	a.await(t, "it says why", func(s api.Status) bool { return strings.Contains(s.Sentence, "waits for the disk of host a or b") })
+	_, err := a.ChangeSettings(ctx, []byte(`{"volume": null}`), api.SettingsChange{})
+	must(t, err)
+	a.eventually(t, "the confirmation", func() bool { _, err := a.ConfirmSettings(ctx, ""); return err == nil })
+	for _, h := range both {
+		h.await(t, "no volume", func(s api.Status) bool { return !s.Host.OnMirror && s.Host.Session == "ok" })
+	}
+	_, err = a.ChangeSettings(ctx, []byte(`{"mirror": null}`), api.SettingsChange{})
+	must(t, err)
+	_, err = a.CreateMirror(ctx, api.MirrorSetup{Disks: []api.MirrorChoice{a.choice("used", true), b.choice("used", true)}})
+	must(t, err)
+	for _, h := range both {
+		h.awaitState(t, api.MirrorMirrored)
+		h.await(t, "a new volume", func(s api.Status) bool { return s.Partner != nil && s.Partner.Volume != "" && s.Partner.Volume != lost })
+	}
+}
