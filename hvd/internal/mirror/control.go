@@ -177,16 +177,21 @@ func (p *process) force(ctx context.Context) (err error) {
 
 // leave returns once the partner serves without this host's disk.
 func (p *process) leave(ctx context.Context) (err error) {
+	var begun bool
 	if !p.await(ctx, func(n *core.Node) bool {
-		v, s := p.view(), p.stream.Load()
-		if s == nil || v.State == core.Sole || v.State == core.Behind && !p.partnerReport().usable(api.DiskSole, api.DiskPaired) {
+		v := p.view()
+		switch behind := v.State == core.Behind; {
+		case behind && begun: // leaving a resync ends the stream, and the next one has the answer
+		case p.stream.Load() == nil, v.State == core.Sole, behind && !p.partnerReport().usable(api.DiskSole, api.DiskPaired):
 			err = fmt.Errorf("host %s can't take the volume over from host %s now", p.partner, p.self)
 			return true
 		}
 		if p.leavingUntil = time.Now().Add(stopLasts); n != nil && !v.Leaving {
 			n.Leave(true)
 		}
-		return s.serving && s.report.Disk.State == api.DiskSole
+		begun = true
+		s := p.stream.Load()
+		return s != nil && s.serving && s.report.Disk.State == api.DiskSole
 	}) {
 		err = fmt.Errorf("host %s hasn't taken the volume over within %v", p.partner, handOverLimit)
 	}

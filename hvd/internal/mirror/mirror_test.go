@@ -469,3 +469,12 @@ func TestResyncShowsTimeLeft(t *testing.T) {
 		}
 	}
 }
+
+func TestDiskReplacedDuringResync(t *testing.T) {
+	t.Parallel()
+	p, _, b := startPair(t, 4<<40)
+	for range 2 {
+		p.must(b.Replace(p.ctx, b.device))
+		b.await("the resync", func(m api.Mirror) bool { return m.State == api.MirrorResyncing })
+	}
+}
