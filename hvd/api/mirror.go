@@ -95,7 +95,7 @@ type MirrorWitness struct {
 type MirrorProgress struct {
 	Bytes     int64 `json:"bytes"`
 	LeftBytes int64 `json:"left_bytes"`
-	// SentBytes is how much of what was compared has differed.
+	// SentBytes is how much data has crossed the link so far.
 	SentBytes int64 `json:"sent_bytes"`
 	// LeftSeconds is an estimate; 0 means that there is none yet.
 	LeftSeconds int64 `json:"left_seconds,omitempty"`

@@ -351,8 +351,12 @@ func TestHealthyDiskIsReplaced(t *testing.T) {
 	s := a.login("a")
 	data := p.write(s, 0, mib)
 	a.device = a.addDisk("second")
+	p.must(os.WriteFile(a.device, random(DataOffset+16*mib), 0o600)) // also where the volume has zeros
+	read := a.read.Load()
 	p.must(a.Replace(p.ctx, a.device))
-	p.wantEqualDisks()
+	if p.wantEqualDisks(); a.read.Load() != read {
+		t.Errorf("the resync has read %d bytes of the new disk", a.read.Load()-read)
+	}
 	p.want(s, 0, data)
 }
 

@@ -161,7 +161,7 @@ func (r *replay) give(in input) {
 	case inDone:
 		j := r.jobs[in.index]
 		r.jobs = slices.Delete(r.jobs, int(in.index), int(in.index)+1)
-		if j.Kind == Sum {
+		if j.Kind == Sum || j.Kind == Read {
 			j.Data = []byte{in.value}
 			j.Sums = tiny.Sums(j.Key, j.Data)
 		}
@@ -201,6 +201,8 @@ func (r *replay) describe(parent uint32, by input) *nodeState {
 			p.header = small(h.Header)
 		} else if j.Kind == Write {
 			p.value = j.Data[0]
+		} else if j.Kind == Zero {
+			p.kind = Write
 		}
 		s.jobs = append(s.jobs, p)
 	}

@@ -22,6 +22,7 @@
 //     clears a mark only while Paired, after a flush of both disks that covers the last write.
 //   - R6 (resync.go). A resync durably adds the returning disk's marks to the leader's, or all
 //     chunks if it isn't the partner. It copies under a range lock while new writes go to both.
+//     The partner gets only blocks whose hashes differ.
 //   - R7 (resync.go). Then the leader flushes and writes Paired(t+1). After it the follower does the
 //     same, and clears its marks. This needs no witness.
 //

@@ -150,7 +150,12 @@ func (n *Node) start(o *op) {
 		o.phase = reading
 		n.onDisk(o, Read, nil)
 	case Sum:
-		if o.pass == n.link.pass {
+		switch {
+		case o.pass != n.link.pass:
+		case o.pass.copies:
+			o.phase, o.reply = reading, new(Message)
+			n.onDisk(o, Read, nil)
+		default:
 			o.phase = reading
 			n.onBoth(o, Sum, nil)
 		}

@@ -26,6 +26,8 @@ type pass struct {
 	todo   []uint64 // like marks.fine
 	cursor int64    // the block at which to continue
 	voter  ID       // of the term that follows a resync
+	// copies says that the follower's disk is new. Reading it first would halve the rate.
+	copies bool
 }
 
 func (n *Node) newPass(scrub bool) {
@@ -82,6 +84,7 @@ func (n *Node) accepted() {
 	case inviting:
 		l.role, l.peer = Resyncing, nil
 		n.newPass(false)
+		l.pass.copies = l.partner != n.h.Partner
 	case pairing:
 		l.role, l.pass = Leading, nil
 	}
@@ -129,7 +132,7 @@ func (n *Node) sum(p *pass, off, length int64) {
 	n.enqueue(&op{Request: &Request{Kind: Sum, Off: off, Len: min(length, n.h.Size-off)}, pass: p})
 }
 
-// compared decides what to do about a run, once both disks have read it.
+// compared decides what to do about a run, once it has been read.
 func (n *Node) compared(o *op) {
 	p, theirs, block := o.pass, o.reply, n.marks.Block
 	o.phase = finishing
@@ -143,9 +146,11 @@ func (n *Node) compared(o *op) {
 		}
 	case o.unreadable:
 		n.fetch(o)
+	case p.copies:
+		n.send(o, 0, o.Len)
 	case theirs.Failed || len(theirs.Data) != len(o.sums):
 		n.stats.RepairedPartner++
-		n.send(o, 0)
+		n.send(o, 0, block)
 	default:
 		for i := 0; i < len(o.sums); i += sumSize {
 			switch at := int64(i/sumSize) * block; {
@@ -153,18 +158,22 @@ func (n *Node) compared(o *op) {
 			case p.Scrub:
 				p.Mismatches = report(p.Mismatches, o.Off+at)
 			default:
-				n.send(o, at)
+				n.send(o, at, block)
 			}
 		}
 	}
 }
 
-// send copies one block of a run to the follower.
-func (n *Node) send(o *op, at int64) {
-	data := o.Found[at:min(at+n.marks.Block, o.Len)]
-	o.pass.Sent += int64(len(data))
-	n.stats.Sent += int64(len(data))
-	n.onPartner(o, Message{Kind: Write, Off: o.Off + at, Len: int64(len(data)), Data: data})
+// send copies a part of a run to the follower. Zeros don't cross the link.
+func (n *Node) send(o *op, at, length int64) {
+	data := o.Found[at:min(at+length, o.Len)]
+	m := Message{Kind: Write, Off: o.Off + at, Len: int64(len(data)), Data: data}
+	if data[0] == 0 && bytes.Equal(data[1:], data[:len(data)-1]) {
+		m.Kind, m.Data = Zero, nil
+	}
+	o.pass.Sent += int64(len(m.Data))
+	n.stats.Sent += int64(len(m.Data))
+	n.onPartner(o, m)
 }
 
 func report(list []int64, off int64) []int64 {
