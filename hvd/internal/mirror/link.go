@@ -113,7 +113,7 @@ func (h *handler) Frame(c *session.Conn, f wire.Frame) {
 	case f.Type != wire.TypeMirror || len(b) == 0:
 		err = fmt.Errorf("%w: %v", wire.ErrFrame, f.Type)
 	case b[0] < kindReport:
-		err = h.receive(s, bytes.Clone(b))
+		err = h.receive(s, b)
 	case b[0] >= kindOpen && b[0] <= kindClose:
 		err = s.tunnels.receive(b, h.serveTunnel)
 	default:
@@ -124,11 +124,13 @@ func (h *handler) Frame(c *session.Conn, f wire.Frame) {
 	}
 }
 
+// receive gives the node a message. The copy of its data is mostly aligned as the disk needs it.
 func (p *process) receive(s *stream, b []byte) error {
 	m, err := core.ParseMessage(b)
 	if err != nil {
 		return err
 	}
+	m.Data = bytes.Clone(m.Data)
 	p.do(func(n *core.Node) {
 		if m.IsState() {
 			s.state = &m

@@ -33,13 +33,16 @@ type tunnels struct {
 type tunnel struct {
 	all     *tunnels
 	number  uint32
-	changed sync.Cond // the rest is guarded by all.mu
-	in      [][]byte
-	unacked int // bytes received that no credit has been sent for
-	read    int // of them, those that were read
+	changed sync.Cond     // the rest is guarded by all.mu
+	in      *bytes.Buffer // from inboxes; nil while it would be empty
+	unacked int           // bytes received that no credit has been sent for
+	read    int           // of them, those that were read
 	credit  int
 	closed  bool
 }
+
+// inboxes are shared, so that a busy tunnel allocates nothing and an idle one holds no memory.
+var inboxes = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 func (ts *tunnels) init(send func(head, data []byte), odd bool) {
 	if ts.send, ts.open = send, map[uint32]*tunnel{}; odd {
@@ -74,7 +77,7 @@ func (ts *tunnels) receive(b []byte, serve func(io.ReadWriteCloser)) error {
 	if len(b) < 5 {
 		return errTunnel
 	}
-	kind, number, data := b[0], binary.LittleEndian.Uint32(b[1:]), bytes.Clone(b[5:])
+	kind, number, data := b[0], binary.LittleEndian.Uint32(b[1:]), b[5:]
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	switch t := ts.open[number]; {
@@ -82,7 +85,11 @@ func (ts *tunnels) receive(b []byte, serve func(io.ReadWriteCloser)) error {
 		go serve(ts.add(number))
 	case kind != kindOpen && t == nil: // this side has closed it
 	case kind == kindData && len(data) > 0 && t.unacked+len(data) <= tunnelWindow:
-		t.in, t.unacked = append(t.in, data), t.unacked+len(data)
+		if t.in == nil {
+			t.in = inboxes.Get().(*bytes.Buffer)
+		}
+		t.in.Write(data)
+		t.unacked += len(data)
 		t.changed.Broadcast()
 	case kind == kindCredit && len(data) == 4:
 		t.credit += int(binary.LittleEndian.Uint32(data))
@@ -113,17 +120,15 @@ func (ts *tunnels) closeAll() {
 
 func (t *tunnel) Read(p []byte) (n int, err error) {
 	t.all.mu.Lock()
-	for len(t.in) == 0 && !t.closed {
+	for t.in == nil && !t.closed {
 		t.changed.Wait()
 	}
-	if len(t.in) == 0 {
+	if t.in == nil {
 		err = io.EOF
-	}
-	for n < len(p) && len(t.in) > 0 {
-		copied := copy(p[n:], t.in[0])
-		if n, t.in[0] = n+copied, t.in[0][copied:]; len(t.in[0]) == 0 {
-			t.in[0], t.in = nil, t.in[1:]
-		}
+	} else if n, err = t.in.Read(p); t.in.Len() == 0 {
+		t.in.Reset()
+		inboxes.Put(t.in)
+		t.in = nil
 	}
 	credit := 0
 	if t.read += n; t.read >= tunnelWindow/4 {
