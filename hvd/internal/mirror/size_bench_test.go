@@ -22,7 +22,7 @@ import (
 )
 
 // Both hosts' processes, the initiator and TLS are the product's. Disks and the link's delay are
-// modelled. The figures and their goals are in image/bench/README.md.
+// modelled. The figures and their goals are in image/bench/mirror.md.
 
 var (
 	changedFlag = flag.Float64("changed", 1, "BenchmarkAtSizeReturn: the percentage of 4 TB that changes")

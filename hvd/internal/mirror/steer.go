@@ -20,9 +20,10 @@ const (
 	scrubEvery  = 30 * 24 * time.Hour
 	rewindAfter = 10 * time.Second // until a resync tries its unreadable blocks again
 
-	// A resync or scrub has idleDepth comparisons under way. While initiators are busy it has one,
-	// and rests for as long as that took: see observe.
+	// A resync or scrub has idleDepth comparisons under way. While initiators are busy (see
+	// observe) it has one, and then rests busyRest times as long as that took.
 	idleDepth = 8
+	busyRest  = 3
 	busyRate  = 200
 	rateOver  = 200 * time.Millisecond
 )
@@ -139,10 +140,8 @@ func (p *process) compare(n *core.Node, running int, now time.Time) {
 	pc := &p.pace
 	pc.observe(now, p.requests.Load(), p.open.Load() > 0)
 	depth, rest := idleDepth, time.Duration(0)
-	if s := p.stream.Load(); s != nil && s.conn.Path() == session.Management {
-		depth, rest = 1, 3 // users are on that network
-	} else if pc.busy {
-		depth, rest = 1, 1
+	if s := p.stream.Load(); pc.busy || s != nil && s.conn.Path() == session.Management { // users are on that network
+		depth, rest = 1, busyRest
 	}
 	if running == 0 && !pc.issued.IsZero() {
 		pause := min(rest*now.Sub(pc.issued), time.Second)

@@ -2,7 +2,6 @@ package nativetest
 
 import (
 	"bytes"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -18,12 +17,12 @@ import (
 )
 
 // These compare a pair on the mirror with one on istgt. The files of both are in TMPDIR. The
-// figures and their goals are in image/bench/README.md.
+// figures and their goals are in image/bench/mirror.md.
 
 var turnsFlag = flag.Int("turns", 5, "BenchmarkAtSizeMirror: how many samples each side gets")
 
-// resyncMiB is how much of the volume differs in a resync.
-const resyncMiB = 128
+// resyncMiB is how much data a resync copies. Its first 200 ms, at full speed, must be a small part.
+const resyncMiB = 512
 
 func middle(list []float64) float64 {
 	slices.Sort(list)
@@ -38,9 +37,19 @@ type committer struct {
 
 func newCommitter(b *testing.B, target string, clients int) committer {
 	ctx, pair := startHosts(b, pairlab.Config{
-		Fast: true, Target: target, FreeMiB: resyncMiB,
+		Fast: true, Target: target, FreeMiB: resyncMiB, HostConfig: patient,
 		Define: func(d *volume.Definition) { d.Output = volume.OutputVerified },
 	})
+	for _, host := range pairlab.Names {
+		for _, disk := range pair.Disks(host) { // a resync doesn't send zeros
+			f, err := os.OpenFile(disk.Path(), os.O_WRONLY, 0)
+			check(b, err)
+			for mib := range int64(resyncMiB) { // of the free space
+				check(b, errorOf(f.WriteAt(bytes.Repeat([]byte{1}, 1<<20), disk.Size()-(mib+2)<<20)))
+			}
+			check(b, f.Sync(), f.Close())
+		}
+	}
 	check(b, pair.StartGuest(ctx, "a"))
 	_, err := pair.WaitProtected(ctx)
 	check(b, err)
@@ -67,12 +76,8 @@ func (c committer) rate() float64 {
 // rateInResync erases a host's disk, which makes the other host the leader, and commits until the
 // resync is nearly over. It ends in time, so that no commit after it counts.
 func (c committer) rateInResync(host, leader string) float64 {
-	disk := c.pair.Disks(host)[0]
-	f, err := os.OpenFile(disk.Path(), os.O_WRONLY, 0)
-	check(c, err)
-	_, err = f.WriteAt(bytes.Repeat([]byte{1}, resyncMiB<<20), disk.Size()-resyncMiB<<20) // free space
-	check(c, errors.Join(err, f.Sync(), f.Close()), c.pair.UseDisk(c.ctx, host, true))
-	_, err = c.pair.WaitMirror(c.ctx, leader, "a resync", func(m api.Mirror) bool { return m.Resync != nil })
+	check(c, c.pair.UseDisk(c.ctx, host, true))
+	_, err := c.pair.WaitMirror(c.ctx, leader, "a resync", func(m api.Mirror) bool { return m.Resync != nil })
 	check(c, err)
 	rate := c.rateWhile(func() bool {
 		m, err := c.pair.Mirror(c.ctx, leader)
