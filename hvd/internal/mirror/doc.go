@@ -11,7 +11,8 @@
 // iSCSI on the network.
 //
 // Package core has the protocol and its rules. This package gives it a disk (disk.go, attach.go),
-// a link (link.go, tunnel.go), a witness (vote.go), timers (steer.go) and initiators (service.go).
+// a link (link.go, tunnel.go), a witness (vote.go), timers (steer.go, pace.go) and initiators
+// (service.go).
 // The daemon uses format.go and control.go.
 //
 // # Why not DRBD or raft

@@ -19,43 +19,7 @@ const (
 
 	scrubEvery  = 30 * 24 * time.Hour
 	rewindAfter = 10 * time.Second // until a resync tries its unreadable blocks again
-
-	// A resync or scrub has idleDepth comparisons under way. While initiators are busy (see
-	// observe) it has one, and then rests busyRest times as long as that took.
-	idleDepth = 8
-	busyRest  = 3
-	busyRate  = 200
-	rateOver  = 200 * time.Millisecond
 )
-
-// pace is the state of the leader's resync or scrub.
-type pace struct {
-	began    time.Time // zero without one
-	issued   time.Time // the last comparison, if a rest is to follow it
-	next     time.Time // the end of the rest
-	rewound  time.Time
-	flushed  bool // the flush before pairing has been started
-	counted  time.Time
-	requests int64 // at that time
-	observed time.Time
-	waited   time.Duration // since counted, with a request under way
-	busy     bool
-}
-
-// observe judges whether initiators are busy: they make over busyRate requests a second, or wait
-// for one half of the time. The rate alone would miss those that the comparisons slow down.
-func (pc *pace) observe(now time.Time, requests int64, waiting bool) {
-	if pc.observed.IsZero() {
-		pc.counted, pc.requests = now, requests
-	} else if waiting {
-		pc.waited += now.Sub(pc.observed)
-	}
-	pc.observed = now
-	if elapsed := now.Sub(pc.counted); elapsed >= rateOver {
-		pc.busy = float64(requests-pc.requests) > busyRate*elapsed.Seconds() || pc.waited > elapsed/2
-		pc.counted, pc.requests, pc.waited = now, requests, 0
-	}
-}
 
 // steer gives the node what depends on time.
 func (p *process) steer(ctx context.Context) {
@@ -113,7 +77,7 @@ func (p *process) steerPass(n *core.Node, progress core.Progress, now time.Time)
 	}
 	switch {
 	case !progress.Exhausted:
-		p.compare(n, progress.Running, now)
+		p.compare(n, progress, now)
 	case progress.Running > 0:
 	case progress.Scrub:
 		n.Scrub(false)
@@ -136,22 +100,12 @@ func (p *process) steerPass(n *core.Node, progress core.Progress, now time.Time)
 }
 
 // compare starts as many comparisons as the initiators leave room for.
-func (p *process) compare(n *core.Node, running int, now time.Time) {
-	pc := &p.pace
-	pc.observe(now, p.requests.Load(), p.open.Load() > 0)
-	depth, rest := idleDepth, time.Duration(0)
-	if s := p.stream.Load(); pc.busy || s != nil && s.conn.Path() == session.Management { // users are on that network
-		depth, rest = 1, busyRest
-	}
-	if running == 0 && !pc.issued.IsZero() {
-		pause := min(rest*now.Sub(pc.issued), time.Second)
-		pc.issued, pc.next = time.Time{}, now.Add(pause)
-		time.AfterFunc(pause, func() { p.do(func(*core.Node) { p.wake() }) })
-	}
-	for ; running < depth && !now.Before(pc.next); running++ {
-		if n.Compare(); rest > 0 {
-			pc.issued = now
-		}
+func (p *process) compare(n *core.Node, progress core.Progress, now time.Time) {
+	s := p.stream.Load()
+	shared := s != nil && s.conn.Path() == session.Management // users are on that network
+	p.pace.observe(now, p.requests.Load(), p.open.Load() > 0)
+	if rest := p.pace.start(now, progress, shared, n.Compare); rest > 0 {
+		time.AfterFunc(rest, func() { p.do(func(*core.Node) { p.wake() }) })
 	}
 	if progress, _ := n.Progress(); progress.Exhausted {
 		p.wake()

@@ -101,11 +101,12 @@ func (n *Node) Scrub(on bool) {
 	}
 }
 
-// Compare starts on the next run of blocks of the resync or scrub. The caller sets the pace.
-func (n *Node) Compare() {
+// Compare starts on the next run of blocks of the resync or scrub, and returns their number. The
+// caller sets the pace.
+func (n *Node) Compare() int64 {
 	p, g := n.link.pass, n.marks.Geometry
 	if p == nil {
-		return
+		return 0
 	}
 	for c := p.cursor / g.Blocks; c < int64(len(p.todo)); c, p.cursor = c+1, (c+1)*g.Blocks {
 		if rest := p.todo[c] >> (p.cursor % g.Blocks); rest != 0 {
@@ -114,10 +115,11 @@ func (n *Node) Compare() {
 			p.cursor = first + count
 			n.sum(p, first*g.Block, count*g.Block)
 			n.advance()
-			return
+			return count
 		}
 	}
 	p.Exhausted = true
+	return 0
 }
 
 // Rewind has an exhausted resync try its unreadable blocks again.

@@ -1,0 +1,78 @@
+package mirror
+
+import (
+	"time"
+
+	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+)
+
+const (
+	// A resync or scrub has idleDepth comparisons under way. While initiators are busy it has one,
+	// and then rests busyRest times as long as that took.
+	idleDepth = 8
+	busyRest  = 3
+	busyRate  = 200
+	rateOver  = 200 * time.Millisecond
+
+	// That would starve a resync on a saturated disk. So it may also compare one block for each
+	// request of an initiator, and thus catches up about as fast as small writes had got ahead. It
+	// saves up at most maxEarned.
+	maxEarned = 256
+)
+
+// pace is the state of the leader's resync or scrub.
+type pace struct {
+	began   time.Time // zero without one
+	rewound time.Time
+	flushed bool // the flush before pairing has been started
+
+	issued time.Time // the last comparison, if a rest is to follow it
+	next   time.Time // the end of the rest
+	earned int64     // blocks
+
+	observed time.Time
+	requests int64         // by then
+	counted  time.Time     // the start of the period over which busy is judged
+	recent   int64         // requests since then
+	waited   time.Duration // since then, with a request under way
+	busy     bool
+}
+
+// observe judges whether initiators are busy: they make over busyRate requests a second, or wait
+// for one half of the time. The rate alone would miss those that the comparisons slow down.
+func (pc *pace) observe(now time.Time, requests int64, waiting bool) {
+	if pc.observed.IsZero() {
+		pc.observed, pc.counted, pc.requests = now, now, requests
+	}
+	if waiting {
+		pc.waited += now.Sub(pc.observed)
+	}
+	pc.recent += requests - pc.requests
+	pc.earned = min(pc.earned+requests-pc.requests, maxEarned)
+	pc.observed, pc.requests = now, requests
+	if elapsed := now.Sub(pc.counted); elapsed >= rateOver {
+		pc.busy = float64(pc.recent) > busyRate*elapsed.Seconds() || pc.waited > elapsed/2
+		pc.counted, pc.recent, pc.waited = now, 0, 0
+	}
+}
+
+// start calls compare, which is core.Node.Compare, as often as the pace allows. It returns the
+// length of a rest that begins now. On a shared network the pace is the slowest.
+func (pc *pace) start(now time.Time, p core.Progress, shared bool, compare func() int64) (rest time.Duration) {
+	if p.Running == 0 && !pc.issued.IsZero() {
+		rest = min(busyRest*now.Sub(pc.issued), time.Second)
+		pc.issued, pc.next = time.Time{}, now.Add(rest)
+	}
+	slow, urgent := pc.busy || shared, !p.Scrub && !shared
+	for running := p.Running; running < idleDepth; running++ {
+		due := !slow || running == 0 && !now.Before(pc.next)
+		if !due && !(urgent && pc.earned > 0) {
+			break
+		}
+		pc.earned = max(pc.earned-compare(), -core.Usual.Run)
+		if slow {
+			pc.issued = now
+		}
+	}
+	return rest
+}
