@@ -187,7 +187,7 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 		}
 		if s.Note != "" && s.Note != noted {
 			e.note("%s", s.Note)
-		} else if where == "for the pair" {
+		} else if where == "for the pair" && hasVolume(s) {
 			e.awaitPartner(ctx)
 		}
 	}
@@ -206,6 +206,11 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 		line = "would be " + line
 	}
 	return e.say("%s", strings.TrimSuffix(line+"; "+pending(s), "; "))
+}
+
+func hasVolume(s api.Settings) bool {
+	var fields struct{ Volume *struct{} }
+	return json.Unmarshal(s.Fields, &fields) != nil || fields.Volume != nil
 }
 
 // awaitPartner gives the partner a minute to follow to another volume. No VM starts until then.
