@@ -24,7 +24,7 @@ native := ./image/internal/nativetest
 
 # What the demo, the matrices and the soaks can have the volume on: pairlab.Targets. The first one is the usual.
 targets := istgt lio lio-listed mirror
-ifneq ($(filter demo matrix native-matrix soak-pair soak-native soak-owners,$(MAKECMDGOALS)),)
+ifneq ($(filter demo matrix native-matrix reference soak-pair soak-native soak-owners,$(MAKECMDGOALS)),)
 ifneq ($(filter-out $(targets),$(TARGET)),)
 $(error there is no TARGET=$(TARGET); there are $(targets))
 endif
@@ -104,11 +104,11 @@ help-all: help
 	@echo '                      LIGHT=1: clients rest during state transfers, for a slow computer; make matrix takes FAILOVERS=n, too;'
 	@echo '                      TARGET=lio: the volume of these three is on Linux'"'"'s own target in the place of istgt;'
 	@echo '                      TARGET=lio-listed: the same, with an ACL that lists only the two hosts;'
-	@echo '                      TARGET=mirror, also for demo, native-matrix and soak-owners: on the hosts'"'"' own disks'
+	@echo '                      TARGET=mirror, also for demo, native-matrix, reference and soak-owners: on the hosts'"'"' own disks'
 	@echo 'make soak-owners [DRAWS=n] [SEED=s] [PAIRS=n]   2,000 actions of owners and faults on top of each other, under one judge'
 	@echo 'make reference [CELLS=regexp] [GIB=n]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
 	@echo 'make native-released  the last release beside this one: its duet, its hosts, and pairs of both; needs the git history'
-	@echo 'make native-mirror    a mirror on native pairs: the move and back, the only copy under shutdowns and a UPS'
+	@echo 'make native-mirror    a mirror on native pairs: the wizard, the move and back, the only copy under shutdowns and a UPS'
 	@echo 'make soak-backups [BACKUPS=n] [SEED=s]   200 backups on native pairs, under random writes and faults'
 	@echo 'make vcsim            reads a VM from the simulator of ESXi in govmomi'
 	@echo 'make backup-servers   the manual'"'"'s recipe on MinIO, and backups to rclone; needs micromamba'
@@ -286,7 +286,7 @@ soak-owners: packages
 	$(side-by-side) $(call tier,soak-owners) $(verbose) $(or $(only),$(if $(TARGET),-run Owners)) -parallel 4 -draws $(or $(DRAWS),2000) -seed $(or $(SEED),0) $(if $(PAIRS),-pairs $(PAIRS)) $(on)
 
 reference: packages
-	$(call tier,reference) $(verbose) -reference '$(or $(CELLS),.)' $(if $(GIB),-gib $(GIB))
+	$(call tier,reference) $(verbose) -reference '$(or $(CELLS),.)' $(if $(GIB),-gib $(GIB)) $(on)
 
 soak-backups: packages
 	$(call tier,soak-backups) $(verbose) -backups $(or $(BACKUPS),200) -seed $(or $(SEED),0)

@@ -23,7 +23,7 @@ var (
 	referenceFlag = flag.String("reference", "^protected:(host-killed-primary|process-killed-secondary)$",
 		"TestReferenceVM: run the cells whose names match")
 	gibFlag    = flag.Int("gib", modelguest.Reference.Load.MemoryGiB, "TestReferenceVM: its modelled memory")
-	targetFlag = flag.String("target", "", "TestMatrix, TestSoak, TestOwnersAndFaults: what the volume is on, one of pairlab.Targets")
+	targetFlag = flag.String("target", "", "TestMatrix, TestReferenceVM, TestSoak, TestOwnersAndFaults: what the volume is on, one of pairlab.Targets")
 	cpusFlag   = flag.Int("cpus", 0, "TestMatrix, TestSoak, TestLargeFrames: protect the guests by checkpoints, with so many CPUs")
 )
 
@@ -123,7 +123,7 @@ func TestMatrix(t *testing.T) {
 // TestReferenceVM runs cells with the reference VM, one at a time: its writes take both cores.
 func TestReferenceVM(t *testing.T) {
 	tier.In(t, "native-matrix", "reference")
-	cells, err := matrix.Select(slices.DeleteFunc(matrix.Cells(), func(c matrix.Cell) bool { return !c.Native() }), *referenceFlag)
+	cells, err := matrix.Select(slices.DeleteFunc(matrix.CellsOn(*targetFlag), func(c matrix.Cell) bool { return !c.Native() }), *referenceFlag)
 	check(t, err)
 	profile := modelguest.Reference
 	profile.Load.MemoryGiB = *gibFlag

@@ -125,7 +125,7 @@ func TestMoveByCLI(t *testing.T) {
 
 // TestMirrorByWizard picks two disks and a witness in the browser.
 func TestMirrorByWizard(t *testing.T) {
-	tier.In(t, "native")
+	tier.In(t, "native-mirror")
 	t.Parallel()
 	ctx, pair := startHosts(t, pairlab.Config{NoVolume: true, BlankDisksMiB: []int{128}})
 	check(t, awaitSession(ctx, pair))

@@ -57,7 +57,11 @@ func startHosts(t testing.TB, cfg pairlab.Config) (context.Context, *pairlab.Pai
 		t.Fatal(err)
 	}
 	cfg.Proxied, cfg.StorageNetwork = !cfg.Fast, !cfg.Fast
-	ctx, cancel := context.WithTimeout(t.Context(), hangs)
+	limit := hangs
+	if cfg.Profile != nil && cfg.Target == pairlab.Mirror { // a resync then compares gigabytes, beside the VM
+		limit *= 4
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	t.Cleanup(cancel)
 	pair, err := pairlab.Start(ctx, cfg)
 	if err != nil {
