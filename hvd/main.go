@@ -73,8 +73,7 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		printed.Keep("hvd")
 		_ = confine.Spare() // it fails where this isn't a host
-		// The mirror is withheld until all of its steps in .ci/release-steps have passed.
-		return daemon.Run(ctx, daemon.Options{Version: api.Release, Build: build(), Guests: machine.Kind(), WithholdMirror: true})
+		return daemon.Run(ctx, daemon.Options{Version: api.Release, Build: build(), Guests: machine.Kind()})
 	}
 	switch args[0] {
 	case "vm":

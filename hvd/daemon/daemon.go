@@ -106,8 +106,6 @@ type Options struct {
 	MirrorCommand func() (path string, args []string)
 	// Disks are the host's own, for a mirror; those of this machine.
 	Disks Disks
-	// WithholdMirror refuses to set a mirror up. One that host.json names still runs.
-	WithholdMirror bool
 	// Listen opens the API's listener, on this host only if local; TCP port api.Port.
 	Listen func(local bool) (net.Listener, error)
 	// Hardware looks at the host; it opens /dev/kvm.

@@ -225,11 +225,6 @@ func TestMirrorSetupRefused(t *testing.T) {
 	}
 }
 
-func TestMirrorWithheld(t *testing.T) {
-	d := &configurer{core: &core{opt: Options{WithholdMirror: true}, link: link.New(link.Config{})}}
-	refusedWith(t, api.ReasonNoMirror, "doesn't offer the mirror")(d.CreateMirror(t.Context(), api.MirrorSetup{}))
-}
-
 // TestMirrorBesideATarget makes the mirror for a later move, and gives it up again.
 func TestMirrorBesideATarget(t *testing.T) {
 	tier.In(t, "slow")

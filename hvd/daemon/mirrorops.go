@@ -150,8 +150,6 @@ func (d *core) formatDisk(o formatOrder) error {
 // couldn't read the settings.
 func (d *configurer) mayCreate() error {
 	switch session := d.link.State(); {
-	case d.opt.WithholdMirror:
-		return conflictf(api.ReasonNoMirror, "this release doesn't offer the mirror yet: use an iSCSI target")
 	case d.config().Mirror != nil:
 		return conflictf(api.ReasonExists, "host %s has a mirror already: duet volume replace changes a disk", d.name)
 	case d.link.Partner() == "":
