@@ -37,6 +37,7 @@ type Counters struct {
 	DiskErrors            int // reads and writes that the medium failed
 	TornWrites            int // writes that changed a part of their block
 	LostSwaps, LostWrites int // that a loss of the volume's power undid
+	NewLeaders            int // of a mirrored volume
 	Overtaken             int // heartbeats that came behind a later one
 
 	RefReads, DataReads int // reads in the log, by reference and with their data

@@ -75,6 +75,9 @@ func (w *World) fault() {
 				}
 			}
 			w.did(faultFreeze, host, "%v freezes for %v", p, d)
+			if d > pair.DefaultStall {
+				w.loseLeader()
+			}
 		}
 	case 4, 5, 6:
 		w.cutPaths()
@@ -194,12 +197,34 @@ func (w *World) end(host int, whole bool) {
 	w.count.Kills++
 	p := w.hosts[host]
 	w.did(faultKill, host, "%v is killed%s", p, map[bool]string{true: ", and its host with it"}[whole])
-	p.kill(whole)
+	if p.kill(whole); whole {
+		w.loseLeader()
+	}
 	w.after(w.lasts(w.between(10*time.Millisecond, 3*time.Second)), func() {
 		if w.hosts[host] == nil {
 			w.startProcess(host)
 		}
 	})
+}
+
+// loseLeader follows the death or freeze of a host, which has led a mirrored volume in half of the
+// cases. Once the other host has the vote, it serves without what wasn't flushed, and with all
+// registrations.
+func (w *World) loseLeader() {
+	if !w.Mirror || w.chance(50) {
+		return
+	}
+	d := w.lasts(w.between(150*time.Millisecond, time.Second))
+	w.did(faultRestart, both, "volume    gets a new leader within %v", d)
+	w.count.NewLeaders++
+	w.restartFor(d, false, true)
+}
+
+// restartFor restarts the volume, which is down for d.
+func (w *World) restartFor(d time.Duration, forgets, power bool) {
+	w.volume.restart(forgets, power)
+	starts := w.volume.starts
+	w.after(d, func() { w.volume.down = w.volume.down && starts != w.volume.starts })
 }
 
 // cutPaths breaks one or both paths, in one direction or both.
@@ -263,9 +288,7 @@ func (w *World) restartVolume() {
 	}
 	restart := func() {
 		w.did(kind, both, "volume    restarts within %v%s", w.lasts(d), more)
-		w.volume.restart(forgets, power)
-		starts := w.volume.starts
-		w.after(d, func() { w.volume.down = w.volume.down && starts != w.volume.starts })
+		w.restartFor(d, forgets, power)
 	}
 	if w.OneAtATime || w.chance(50) {
 		restart()

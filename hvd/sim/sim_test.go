@@ -21,6 +21,7 @@ var (
 	longFlag    = flag.Bool("sim.long", false, "with -sim.seed: the product's times, and outages of minutes")
 	siliconFlag = flag.Bool("sim.silicon", false, "with -sim.seed: what real processors do, too")
 	offFlag     = flag.Bool("sim.shutdowns", false, "with -sim.seed: hosts shut down, too")
+	mirrorFlag  = flag.Bool("sim.mirror", false, "with -sim.seed: the volume is a mirror")
 	varyFlag    = flag.Uint64("sim.vary", 0, "with -sim.seed: another draw of all that isn't a step")
 	keepFlag    = flag.String("sim.keep", "", "with -sim.seed: the only steps that take place, as in f3,u1,w0")
 	kindFlag    = flag.String("sim.kind", "", "lockstep or checkpoints; by default each seed draws its VM's kind")
@@ -47,7 +48,7 @@ func TestSeed(t *testing.T) {
 	if *seedFlag == 0 {
 		t.Skip("no -sim.seed")
 	}
-	o := Options{Trace: os.Stdout, OneAtATime: *singleFlag, Long: *longFlag, Silicon: *siliconFlag, Shutdowns: *offFlag, Vary: *varyFlag}
+	o := Options{Trace: os.Stdout, OneAtATime: *singleFlag, Long: *longFlag, Silicon: *siliconFlag, Shutdowns: *offFlag, Mirror: *mirrorFlag, Vary: *varyFlag}
 	if *keepFlag != "" {
 		var err error
 		if o.Keep, err = ParseSteps(*keepFlag); err != nil {
@@ -107,6 +108,9 @@ func play(t *testing.T, n uint64, o Options) Counters {
 	if failed != 0 {
 		_, err := Run(failed, o)
 		single := map[bool]string{true: " SINGLE=1"}[o.OneAtATime] + map[bool]string{true: " LONG=1"}[o.Long] + map[bool]string{true: " SILICON=1"}[o.Silicon]
+		if o.Mirror {
+			single += " TARGET=mirror"
+		}
 		if *kindFlag != "" {
 			single += " KIND=" + *kindFlag
 		}
@@ -151,6 +155,19 @@ func TestOneFaultAtATime(t *testing.T) {
 	total := play(t, n, Options{OneAtATime: true})
 	if total.Boots != int(n) || total.GoLives == 0 {
 		t.Errorf("%d boots and %d takeovers in %d histories", total.Boots, total.GoLives, n)
+	}
+}
+
+// TestMirrorLosesItsLeader has hosts take the volume's server along when they die or freeze. That
+// is still one fault, which the guest survives.
+func TestMirrorLosesItsLeader(t *testing.T) {
+	tier.In(t, "slow", "sim")
+	for _, single := range []bool{true, false} {
+		n := max(50, *seedsFlag/50)
+		total := play(t, n, Options{Mirror: true, OneAtATime: single})
+		if total.NewLeaders == 0 || single && total.Boots != int(n) {
+			t.Errorf("%d new leaders and %d boots in %d histories", total.NewLeaders, total.Boots, n)
+		}
 	}
 }
 

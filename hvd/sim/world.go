@@ -69,6 +69,9 @@ type Options struct {
 	// Shutdowns has hosts shut down, too; see shutdown.go.
 	Shutdowns bool
 
+	// Mirror has the volume on the hosts' own disks: see World.loseLeader.
+	Mirror bool
+
 	// Tell is told of each event of the hosts' role machines; nil: nobody is.
 	Tell func(host int, e pair.Event)
 
