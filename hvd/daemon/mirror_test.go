@@ -237,7 +237,16 @@ func TestMirrorBesideATarget(t *testing.T) {
 	}
 	refusedWith(t, api.ReasonExists, "has a mirror already")(a.CreateMirror(t.Context(), setup))
 	refusedWith(t, api.ReasonNoMemory, "this host has (768 MiB")(a.Create(t.Context(), definition("db", 800)))
-	_, err = a.ChangeSettings(t.Context(), []byte(`{"mirror": null}`), api.SettingsChange{})
+
+	// Only the partner refuses, as it still has the mirror.
+	_, err = a.ChangeSettings(t.Context(), []byte(`{"mirror": null}`), api.SettingsChange{Alone: true})
+	must(t, err)
+	setup.Disks[1] = b.choice("used", true)
+	refusedWith(t, api.ReasonExists, "host b has a mirror already")(a.CreateMirror(t.Context(), setup))
+	if !bytes.HasPrefix(content(b.disk("used")), []byte("somebody's data")) {
+		t.Error("a refused setup has erased a disk")
+	}
+	_, err = b.ChangeSettings(t.Context(), []byte(`{"mirror": null}`), api.SettingsChange{})
 	must(t, err)
 	for _, h := range []*mirrorHost{a, b} {
 		h.eventually(t, "the mirror ends", func() bool { return h.count("mirror: its process has ended: exit status 0") == 1 })

@@ -54,7 +54,12 @@ func (d *configurer) registerMirror() {
 	})
 	link.Serve(d.link, callDisks, func(context.Context, struct{}) ([]api.LocalDisk, error) { return d.ownDisks() })
 	link.Serve(d.link, callFormat, func(_ context.Context, o formatOrder) (struct{}, error) {
-		return struct{}{}, d.alone(func() error { return cmp.Or(d.mayCreate(), d.formatDisk(o)) })
+		return struct{}{}, d.alone(func() error {
+			if err := d.mayCreate(); err != nil {
+				return err
+			}
+			return d.formatDisk(o)
+		})
 	})
 }
 
