@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"container/list"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -12,6 +13,8 @@ import (
 
 // queueDepth is how many reads and writes a disk gets at a time.
 const queueDepth = 32
+
+var errDead = errors.New("it can't be read at all")
 
 // disk is an open disk with its node, for which it is the core.Env.
 type disk struct {
@@ -82,7 +85,11 @@ func (d *disk) execute(j *core.Job) (err error) {
 		_, err = d.WriteAt(j.Data, j.Off)
 	default:
 		j.Data = make([]byte, j.Len)
-		_, err = d.ReadAt(j.Data, j.Off)
+		if _, err = d.ReadAt(j.Data, j.Off); err != nil {
+			if _, noHeader := readHeader(d); noHeader != nil { // so this is no bad block
+				err = fmt.Errorf("%w: %w", errDead, err)
+			}
+		}
 	}
 	d.mu.Lock()
 	d.running.Remove(e)
@@ -94,6 +101,9 @@ func (d *disk) done(err error, jobs ...*core.Job) {
 	d.p.do(func(*core.Node) {
 		switch j := jobs[0]; {
 		case err == nil || d.node.View().Faulty:
+		case errors.Is(err, errDead):
+			d.p.noteFault(err.Error())
+			d.node.Fail()
 		case j.Kind == core.Read || j.Kind == core.Sum:
 			d.p.say(fmt.Sprintf("disk %s can't read %d bytes at %d: %v", d.device, j.Len, j.Off, err))
 		default:

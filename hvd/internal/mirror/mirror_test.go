@@ -482,3 +482,17 @@ func TestDiskReplacedDuringResync(t *testing.T) {
 		b.await("the resync", func(m api.Mirror) bool { return m.State == api.MirrorResyncing })
 	}
 }
+
+func TestDisksThatCantBeReadAreDropped(t *testing.T) {
+	t.Parallel()
+	p, a, _ := startPair(t, 16*mib)
+	s := a.login("a")
+	for _, h := range p.hosts {
+		for _, off := range []int64{0, core.HeaderBlock, DataOffset} {
+			h.bad.Store(off, true)
+		}
+	}
+	a.failWrites.Store(true)
+	go s.Read(p.ctx, 0, make([]byte, 512)) // it waits for a leader
+	a.await("the fault", func(m api.Mirror) bool { return strings.Contains(m.Disks[0].Fault, errDead.Error()) })
+}
