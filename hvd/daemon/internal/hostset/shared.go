@@ -95,7 +95,11 @@ func (s *Store) Adopt(theirs map[string]Entry, f Facts) (changed Values, errs er
 	return changed, errs
 }
 
+// adopt takes over one field, or stages it.
 func (s *Store) adopt(diff Values, versions map[string]Version, f Facts) (Values, error) {
+	if diff.Has("volume") && s.Old.Has("volume") { // also after its removal, when one would apply at once
+		return nil, ErrOnTrial
+	}
 	p, err := s.plan(s.Wanted().with(diff), f)
 	if err != nil {
 		return nil, err
