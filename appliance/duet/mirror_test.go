@@ -31,8 +31,11 @@ func (m *mirrored) ListLocalDisks(context.Context) ([]api.LocalDisk, error) {
 func (m *mirrored) Status(context.Context) api.Status {
 	return api.Status{
 		Grade: api.Fine, Sentence: "Everything is protected",
-		Mirror: &api.Mirror{State: api.MirrorResyncing, Leader: "b", Resync: &api.MirrorProgress{Bytes: 4 << 30, LeftBytes: 1 << 30, LeftSeconds: 300}},
-		Host:   api.Host{Name: "a", Peer: "b", Volume: "ok", OnMirror: !m.external},
+		Mirror: &api.Mirror{
+			State: api.MirrorResyncing, Leader: "b", Disks: []api.MirrorDisk{{Host: "a", Device: "/dev/sdb"}},
+			Resync: &api.MirrorProgress{Bytes: 4 << 30, LeftBytes: 1 << 30, LeftSeconds: 300},
+		},
+		Host: api.Host{Name: "a", Peer: "b", Volume: "ok", OnMirror: !m.external},
 		Components: []api.Component{
 			{Kind: api.ComponentClock, State: api.StateOK, Text: "The clock is right"},
 			{Kind: api.ComponentMirror, State: api.StateWarning, Text: "The resync has 5 minutes left", Fix: "Wait", Reason: api.ReasonMirrorUnreadable},
@@ -91,8 +94,9 @@ func TestMirrorCommands(t *testing.T) {
 		asked, says string
 	}{
 		{line: "volume disks", says: "a     /dev/sda  -"},
+		{line: "volume disks", says: "this pair's mirror\nb "},
 		{line: "volume disks --json", says: `"holds": "an ext4 file system"`},
-		{line: "volume", says: "warning  The resync has 5 minutes left.\n         Fix: Wait\nok       The witness answers.\nresync: 75 % of 4.0 GiB, 5 min left\n<nil>"},
+		{line: "volume", says: "warning  The resync has 5 minutes left.\n         Fix: Wait\nok       The witness answers.\nleader: host b\nresync: 75 % of 4.0 GiB, 5 min left\n<nil>"},
 		{line: "volume show --json", says: `"state": "resyncing"`},
 		{line: "volume mirorr", says: "but duet volume mirror"},
 		{line: "volume mirror A=z1X b=sdb --address 192.0.2.7", asked: blank + `,"witness":{"address":"192.0.2.7","code":"piped"}}`, says: "the pair's volume now"},

@@ -30,12 +30,19 @@ func showVolume(ctx context.Context, e env) error {
 			Mirror     *api.Mirror     `json:"mirror,omitempty"`
 		}{s.Components, s.Mirror})
 	} else {
-		err = errors.Join(printComponents(e.out, s.Components), e.printProgress(s.Mirror))
+		err = errors.Join(printComponents(e.out, s.Components), e.printLeader(s.Mirror), e.printProgress(s.Mirror))
 	}
 	if err == nil && slices.ContainsFunc(s.Components, func(c api.Component) bool { return c.State == api.StateFailed }) {
 		return errLook
 	}
 	return err
+}
+
+func (e env) printLeader(m *api.Mirror) error {
+	if m == nil || m.Leader == "" {
+		return nil
+	}
+	return e.say("leader: host %s", m.Leader)
 }
 
 // printProgress prints how far a resync or scrub is.
@@ -84,12 +91,18 @@ func showLocalDisks(ctx context.Context, e env) error {
 	case e.json:
 		return e.print(list)
 	}
+	var used []api.MirrorDisk
+	if s, err := e.client.Status(ctx); err == nil && s.Mirror != nil {
+		used = s.Mirror.Disks
+	}
 	return table(e.out, func(w io.Writer) {
 		fmt.Fprintln(w, "HOST\tDEVICE\tMODEL\tSERIAL\tSIZE\tCONTENT")
 		for _, d := range list {
 			content := cmp.Or(d.Holds, "blank")
 			if d.Boot {
 				content = "boot disk"
+			} else if slices.ContainsFunc(used, func(u api.MirrorDisk) bool { return u.Host == d.Host && u.Device == d.Device }) {
+				content = "this pair's mirror"
 			}
 			cells(w, d.Host, d.Device, cmp.Or(d.Model, "-"), cmp.Or(d.Serial, "-"), bytesText(d.Bytes), content)
 		}
