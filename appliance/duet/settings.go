@@ -189,6 +189,8 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 			e.note("%s", s.Note)
 		} else if where == "for the pair" && hasVolume(s) {
 			e.awaitPartner(ctx)
+		} else if where == "for the pair" {
+			e.awaitNoVolume(ctx)
 		}
 	}
 	if !how.DryRun {
@@ -218,11 +220,31 @@ func (e env) awaitPartner(ctx context.Context) {
 	held := func(v api.VMStatus) bool {
 		return v.ErrorReason == api.ReasonVolumeCopy || v.ErrorReason == api.ReasonSettingsUnconfirmed
 	}
-	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < time.Minute; time.Sleep(lookEvery) {
-		s, err := bounded(ctx, hostLimit, e.client.Status)
+	e.awaitFollowed(ctx, func(ctx context.Context) (bool, error) {
+		s, err := e.client.Status(ctx)
 		followed := s.Host.Volume == "ok" && s.Host.TroubleReason != api.ReasonVolumeCopy && !slices.ContainsFunc(s.VMs, held) &&
 			!slices.ContainsFunc(s.Components, func(c api.Component) bool { return c.Reason == api.ReasonSettingsUnconfirmed })
-		if err == nil && (followed || s.Host.Peer == "") || errors.As(err, new(*api.Error)) {
+		return err == nil && (followed || s.Host.Peer == "") || errors.As(err, new(*api.Error)), err
+	})
+}
+
+// awaitNoVolume gives both hosts a minute to give their volume up.
+func (e env) awaitNoVolume(ctx context.Context) {
+	e.awaitFollowed(ctx, func(ctx context.Context) (bool, error) {
+		h, err := e.client.Host(ctx)
+		for _, name := range []string{h.Name, h.Peer} {
+			if s, err := e.client.Settings(ctx, name); err != nil || hasVolume(s) || s.Unconfirmed != nil {
+				return false, err
+			}
+		}
+		return err == nil, err
+	})
+}
+
+// awaitFollowed asks again after an error, since the partner's daemon restarts meanwhile.
+func (e env) awaitFollowed(ctx context.Context, followed func(context.Context) (bool, error)) {
+	for begun := time.Now(); ctx.Err() == nil && time.Since(begun) < time.Minute; time.Sleep(lookEvery) {
+		if done, _ := bounded(ctx, hostLimit, followed); done {
 			return
 		}
 	}

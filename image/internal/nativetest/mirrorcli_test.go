@@ -96,6 +96,27 @@ func TestMirrorByCLI(t *testing.T) {
 	c.awaitOutput("volume --host a", lun.Portal)
 }
 
+// TestBothDisksDieByCLI types the manual's commands one after the other, as a script would.
+func TestBothDisksDieByCLI(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	ctx, pair := startHosts(t, pairlab.Config{NoVolume: true, BlankDisksMiB: []int{96, 96}, HostConfig: patient})
+	check(t, awaitSession(ctx, pair))
+	c := newComputer(ctx, t, pair)
+	c.logIn(pair)
+	address, code, _ := runWitness(ctx, t)
+	witness, create := " --address "+address+" --code "+code, "vm create db --memory 256M --disk 8M"
+	c.awaitOutput("volume disks", "b     /disks/data1")
+	c.duet(0, "volume mirror a=data0 b=data0"+witness)
+	c.duet(0, create)
+	check(t, pair.CompareDisks(ctx), pair.Disks("a")[0].SetPulled(true), pair.Disks("b")[0].SetPulled(true))
+	c.awaitOutput("volume", "waits for the disk of host")
+	for _, line := range []string{"host set volume=", "host set mirror=", "volume mirror a=data1 b=data1" + witness, create} {
+		c.duet(0, line)
+	}
+	c.awaitOutput("volume", "The volume is mirrored on both hosts")
+}
+
 // TestMoveByCLI moves a VM's volume from an iSCSI target to a new mirror, and back.
 func TestMoveByCLI(t *testing.T) {
 	tier.In(t, "rest-others")
