@@ -29,13 +29,20 @@ type fault struct {
 	pause time.Duration
 }
 
+// next returns the fault that follows f.
+func (f fault) next(why string, now time.Time) fault {
+	switch since := now.Sub(f.at); {
+	case since > f.pause+lastRetry:
+		f.pause = firstRetry
+	case since > f.pause: // else it was tried early, since no host served
+		f.pause = min(2*f.pause, lastRetry)
+	}
+	return fault{why, now, f.pause}
+}
+
 // noteFault records why the node is about to become faulty. p.mu is held.
 func (p *process) noteFault(why string) {
-	pause := min(2*p.fault.pause, lastRetry)
-	if time.Since(p.fault.at) > p.fault.pause+lastRetry {
-		pause = firstRetry
-	}
-	p.fault = fault{why, time.Now(), pause}
+	p.fault = p.fault.next(why, time.Now())
 	p.say("this host's disk is out of service: " + why)
 }
 
