@@ -121,6 +121,7 @@ var (
 
 	witnessOff     = worded("witness-off", "the witness loses power", targetRestarted)
 	witnessStalled = volume("witness-stalled", "the witness stalls for %s", proxy.Mode{Stall: true})
+	witnessFull    = volume("witness-full", "the witness's NAS is full for %s", proxy.Mode{Refuse: proxy.Full})
 	witnessCut     = worded("network-cut", "%s loses clients and witness", networkCut)
 	witnessPulled  = worded("cables-pulled", "no carrier to clients and witness on %s", cablesPulled)
 )
@@ -146,6 +147,7 @@ func mirrorFaults() (cells []Cell) {
 		single(witnessCut, Primary, Moves, lost, "the disks stay mirrored").handsOver().reporting(witnessDown),
 		single(witnessPulled, Primary, Moves, soon, "the disks stay mirrored").handsOver().shows("has no carrier"),
 		single(witnessCut, Secondary, Stays, soon, "the disks stay mirrored").reporting(witnessDown),
+		single(witnessFull, Both, Stays, soon, "no failover until it has space").reporting(witnessDown),
 		single(witnessOff, Both, Stays, soon, "I/O continues; no failover until it is back").reporting(witnessDown),
 		double(linkCut, Both, hostsParted, Both, Either, soon, "one host has the volume"),
 	)

@@ -180,6 +180,23 @@ func (l *lun) swap(ctx context.Context, old, new []byte) (swapped bool, found []
 	return false, found, err
 }
 
+// probe rewrites the zeros behind the register. A swap would, on LIO, end the other host's session.
+func (l *lun) probe(ctx context.Context, block []byte) (time.Duration, error) {
+	return 3 * time.Second, l.use(ctx, func(in *login) error {
+		if blocks, size := in.s.Capacity(); blocks == 1 || size != len(block) {
+			return nil
+		}
+		err := in.s.Write(ctx, 1, make([]byte, len(block)))
+		if errors.Is(err, iscsi.ErrReservationConflict) { // somebody has removed the registration
+			return enroll(ctx, in.s)
+		}
+		if err != nil {
+			return err
+		}
+		return in.s.Sync(ctx)
+	})
+}
+
 // unit is a session for volume.SwapDurably. It hides what volume.Drain needs, as that would end the
 // daemons' sessions, and drains the voters' in Settle.
 type unit struct {

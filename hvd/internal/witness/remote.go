@@ -56,6 +56,12 @@ func (r *remote) swap(ctx context.Context, old, new []byte) (bool, []byte, error
 	return r.call(ctx, http.MethodPost, slices.Concat(old, new), 10*time.Second)
 }
 
+// probe is rare, since that computer may write to an SD card.
+func (r *remote) probe(ctx context.Context, block []byte) (time.Duration, error) {
+	_, _, err := r.swap(ctx, block, block)
+	return time.Minute, err
+}
+
 func (r *remote) call(ctx context.Context, method string, body []byte, limit time.Duration) (ok bool, block []byte, err error) {
 	if r.err != nil {
 		return false, nil, r.err

@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
@@ -38,6 +39,8 @@ type register interface {
 	// swap replaces old with new, and reports true once that is durable. Otherwise it returns the
 	// present block. That is new if the swap may have worked, and isn't known to be durable.
 	swap(ctx context.Context, old, new []byte) (swapped bool, found []byte, err error)
+	// probe fails if a swap couldn't be stored. It changes nothing, and returns when to repeat it.
+	probe(ctx context.Context, block []byte) (again time.Duration, err error)
 	// vacate fails if there is data around a block that isn't a record, or erases that.
 	vacate(ctx context.Context, erase bool) error
 	close()
@@ -47,7 +50,8 @@ type register interface {
 type Client struct {
 	reg    register
 	volume core.ID
-	last   atomic.Pointer[[]byte] // the latest record seen, which saves Claim a read
+	last   atomic.Pointer[[]byte]    // the latest record seen, which saves Claim a read
+	due    atomic.Pointer[time.Time] // the next probe
 }
 
 // Open returns the client of a host for a volume's witness. It connects at the first call, and
@@ -83,10 +87,19 @@ func Prepare(ctx context.Context, w hostcfg.Witness, host string, volume core.ID
 	return nil
 }
 
-// Poll returns what the witness stores. It gives a blank one an ID.
+// Poll returns what the witness stores. It gives a blank one an ID. It also fails for one that
+// can only be read, such as a LUN on a full NAS.
 func (c *Client) Poll(ctx context.Context) (core.Witness, error) {
 	r, err := c.establish(ctx, false, false)
-	return r.Witness, err
+	if due := c.due.Load(); err != nil || due != nil && time.Now().Before(*due) {
+		return r.Witness, err
+	}
+	again, err := c.reg.probe(ctx, *c.last.Load())
+	if err != nil {
+		return r.Witness, fmt.Errorf("it can't store a vote: %w", err)
+	}
+	c.due.Store(new(time.Now().Add(again)))
+	return r.Witness, nil
 }
 
 // establish returns this volume's record, and writes one if there is none.

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"sync"
@@ -247,6 +249,28 @@ func TestProgram(t *testing.T) {
 		}
 	})
 	t.Run("codes", func(t *testing.T) { codes(t, startProgram(t, duet).Witness) })
+}
+
+func TestWitnessThatCantWrite(t *testing.T) {
+	code := api.NewWitnessCode()
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			http.Error(w, "read-only file system", http.StatusInternalServerError)
+			return
+		}
+		w.Write(record{core.Witness{ID: core.ID{7}}, ours}.encode(api.WitnessBlockBytes))
+	}))
+	var err error
+	server.TLS, err = api.WitnessTLS(code, true)
+	must(t, err)
+	server.StartTLS()
+	defer server.Close()
+	c := connect(t, hostcfg.Witness{Address: server.Listener.Addr().String(), Code: code})[0]
+	for range 2 { // it isn't trusted until the next probe is due
+		if _, err := c.Poll(t.Context()); err == nil || !strings.Contains(err.Error(), "can't store a vote: it answers 500: read-only") {
+			t.Error(err)
+		}
+	}
 }
 
 func codes(t *testing.T, w hostcfg.Witness) {
