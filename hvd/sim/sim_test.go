@@ -131,7 +131,9 @@ func TestSeeds(t *testing.T) {
 	if testing.Short() {
 		n /= 10
 	}
-	if missing := play(t, n, Options{}).Missing(); len(missing) > 0 && n >= 10000 && *kindFlag == "" {
+	// Only a mirror has leaders: TestMirrorLosesItsLeader requires those.
+	missing := slices.DeleteFunc(play(t, n, Options{}).Missing(), func(name string) bool { return name == "NewLeaders" })
+	if len(missing) > 0 && n >= 10000 && *kindFlag == "" {
 		t.Errorf("the histories never met: %v", missing)
 	}
 }
