@@ -429,6 +429,7 @@ func TestMirrorAfterBothDisksDied(t *testing.T) {
 		must(t, os.Remove(h.disk("blank")))
 	}
 	for _, h := range both {
+		h.opt.Poll = time.Second // so the old mirror's process still runs when the new one is made
 		h.boot(t)
 	}
 	a.await(t, "it says why", func(s api.Status) bool { return strings.Contains(s.Sentence, "waits for the disk of host a or b") })
@@ -437,9 +438,11 @@ func TestMirrorAfterBothDisksDied(t *testing.T) {
 	a.eventually(t, "the confirmation", func() bool { _, err := a.ConfirmSettings(ctx, ""); return err == nil })
 	for _, h := range both {
 		h.await(t, "no volume", func(s api.Status) bool { return !s.Host.OnMirror && s.Host.Session == "ok" })
+		h.eventually(t, "the trial's end", func() bool { s, err := h.Settings(ctx, ""); return err == nil && s.Unconfirmed == nil })
 	}
-	_, err = a.ChangeSettings(ctx, []byte(`{"mirror": null}`), api.SettingsChange{})
-	must(t, err)
+	if s, err := a.ChangeSettings(ctx, []byte(`{"mirror": null}`), api.SettingsChange{}); err != nil || s.Note != "" {
+		t.Fatal(s.Note, err)
+	}
 	_, err = a.CreateMirror(ctx, api.MirrorSetup{Disks: []api.MirrorChoice{a.choice("used", true), b.choice("used", true)}})
 	must(t, err)
 	for _, h := range both {

@@ -133,7 +133,10 @@ func (d *core) chooseOwn(c api.MirrorChoice) (api.LocalDisk, error) {
 	return choose(list, d.name, c)
 }
 
-func (d *core) formatDisk(o formatOrder) error {
+// formatDisk first ends the process of a mirror that was just removed, which may hold the disk and
+// would take the new one's logins.
+func (d *configurer) formatDisk(o formatOrder) error {
+	d.mirrorProcess.follow(d.core)
 	chosen, err := d.chooseOwn(o.Disk)
 	if err != nil {
 		return err
