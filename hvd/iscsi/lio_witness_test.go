@@ -66,3 +66,19 @@ func TestLIOWitness(t *testing.T) {
 		t.Errorf("%x, and before the power cut %x", state, before)
 	}
 }
+
+// TestLIOWitnessRefusesHost has the reservation held under a's name, by an ISID that isn't Duet's.
+// LIO then refuses a's writes although a is registered, which a must notice before it needs a vote.
+func TestLIOWitnessRefusesHost(t *testing.T) {
+	ctx, lun, volume := t.Context(), hostVolume(iscsi.StartLIO(t, lio.Config{})), core.ID{1}
+	must(t, "join", dial(t, nexus.Config(lun, nexus.Initiator("a"), [6]byte{0x80, 1, 2, 3})).Join(ctx))
+	w := hostcfg.Witness{LUN: &lun}
+	must(t, "prepare", witness.Prepare(ctx, w, "b", volume, false))
+	for name, want := range map[string]error{"a": iscsi.ErrReservationConflict, "b": nil} {
+		host := witness.Open(w, name, volume)
+		defer host.Close()
+		if _, err := host.Poll(ctx); !errors.Is(err, want) {
+			t.Errorf("host %s: %v, want %v", name, err, want)
+		}
+	}
+}

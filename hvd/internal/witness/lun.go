@@ -21,16 +21,14 @@ import (
 
 // A host logs in under its daemon's name, which the target's ACL has, but with another ISID. The
 // same one would end the daemon's session with a volume on that target, as during a move.
+//
+// These are slots for nexus.ISID that no VM has. The ISIDs must agree in their first four bytes:
+// LIO compares those with the reservation holder's, and refuses the writes of a registered port
+// that has the holder's name and differs there (target_scsi3_pr_reservation_check).
 const (
-	voterPort = 'W'
-	setupPort = 'P' // Prepare runs beside the voter
+	voterPort = 0x100
+	setupPort = 0x101 // Prepare runs beside the voter
 )
-
-func isid(port byte) [6]byte {
-	id := nexus.ISID(nexus.Daemon)
-	id[3] = port
-	return id
-}
 
 // lun is a register in the first block of a logical unit.
 type lun struct {
@@ -51,8 +49,8 @@ type login struct {
 	member, joined atomic.Bool
 }
 
-func newLUN(v hostcfg.Volume, host string, port byte) *lun {
-	l := &lun{cfg: nexus.Config(v, nexus.Initiator(host), isid(port))}
+func newLUN(v hostcfg.Volume, host string, port int) *lun {
+	l := &lun{cfg: nexus.Config(v, nexus.Initiator(host), nexus.ISID(port))}
 	l.cfg.Dial, l.cfg.Timeout, l.cfg.MaxOffline = dialer.DialContext, 5*time.Second, 2*time.Second
 	l.life, l.cancel = context.WithCancel(context.Background())
 	return l
@@ -138,6 +136,21 @@ func (in *login) join(ctx context.Context) error {
 	return err
 }
 
+// write calls f as a registered port. If the target refuses it, somebody may have removed the
+// registration: it registers again, and repeats f once.
+func (in *login) write(ctx context.Context, f func() error) error {
+	if err := in.join(ctx); err != nil {
+		return err
+	}
+	if err := f(); !errors.Is(err, iscsi.ErrReservationConflict) {
+		return err
+	}
+	if err := enroll(ctx, in.s); err != nil {
+		return err
+	}
+	return f()
+}
+
 func enroll(ctx context.Context, s *iscsi.Session) error {
 	if err := s.Join(ctx); !errors.Is(err, iscsi.ErrUnsupported) {
 		return err
@@ -161,17 +174,14 @@ func (l *lun) read(ctx context.Context) (block []byte, err error) {
 }
 
 func (l *lun) swap(ctx context.Context, old, new []byte) (swapped bool, found []byte, err error) {
-	err = l.use(ctx, func(in *login) (err error) {
+	err = l.use(ctx, func(in *login) error {
 		if _, size := in.s.Capacity(); size != len(old) {
 			return nil // another unit
 		}
-		if err = in.join(ctx); err == nil {
+		return in.write(ctx, func() (err error) {
 			swapped, err = volume.SwapDurably(ctx, unit{in.s, in.s}, 0, old, new)
-		}
-		if errors.Is(err, iscsi.ErrReservationConflict) { // somebody has removed the registration
-			return enroll(ctx, in.s)
-		}
-		return err
+			return err
+		})
 	})
 	if swapped || err != nil && !errors.Is(err, iscsi.ErrUnknownOutcome) && !errors.Is(err, persist.ErrLost) {
 		return swapped, nil, err
@@ -186,11 +196,8 @@ func (l *lun) probe(ctx context.Context, block []byte) (time.Duration, error) {
 		if blocks, size := in.s.Capacity(); blocks == 1 || size != len(block) {
 			return nil
 		}
-		err := in.s.Write(ctx, 1, make([]byte, len(block)))
-		if errors.Is(err, iscsi.ErrReservationConflict) { // somebody has removed the registration
-			return enroll(ctx, in.s)
-		}
-		if err != nil {
+		zeros := make([]byte, len(block))
+		if err := in.write(ctx, func() error { return in.s.Write(ctx, 1, zeros) }); err != nil {
 			return err
 		}
 		return in.s.Sync(ctx)
@@ -219,7 +226,7 @@ func (u unit) Settle(ctx context.Context) error {
 	var rivals []iscsi.Port
 	for _, r := range list {
 		host, slot, known := nexus.Holder(r.Port.Initiator)
-		p := iscsi.Port{Initiator: nexus.Initiator(host), ISID: isid(voterPort)}
+		p := iscsi.Port{Initiator: nexus.Initiator(host), ISID: nexus.ISID(voterPort)}
 		if known && slot == nexus.Daemon && !strings.EqualFold(p.Initiator, u.s.Port().Initiator) && !slices.Contains(rivals, p) {
 			rivals = append(rivals, p)
 		}

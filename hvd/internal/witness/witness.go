@@ -60,7 +60,7 @@ func Open(w hostcfg.Witness, host string, volume core.ID) *Client {
 	return open(w, host, volume, voterPort)
 }
 
-func open(w hostcfg.Witness, host string, volume core.ID, port byte) *Client {
+func open(w hostcfg.Witness, host string, volume core.ID, port int) *Client {
 	if w.LUN != nil {
 		return &Client{reg: newLUN(*w.LUN, host, port), volume: volume}
 	}
