@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/nexus"
+	"github.com/duet-ft/duet/image/guest"
 	"github.com/duet-ft/duet/image/lio"
 	"github.com/duet-ft/duet/image/target"
 )
@@ -78,6 +79,12 @@ func (p *Pair) startTarget(ctx context.Context, guestImage string) (Target, erro
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
+	}
+	if p.cfg.modelled() { // whose disk has no kernel
+		var err error
+		if guestImage, err = guest.BuildMinimal(ctx, p.cfg.Log); err != nil {
+			return nil, err
+		}
 	}
 	cfg := lio.Config{
 		Dir: dir, Guest: guestImage, File: p.volume, Size: p.volumeBytes, User: chapUser, Secret: p.keys.secret, Core: targetCore,

@@ -30,18 +30,7 @@ func TestMoveRoundTrip(t *testing.T) {
 	done(a.TakeSnapshot(ctx, pairlab.Guest, api.SnapshotRequest{Name: "old"}))
 	check(t, pair.Keep(ctx, "lun"))
 
-	disks, err := a.LocalDisks(ctx)
-	check(t, err)
-	var setup api.MirrorSetup
-	for _, d := range disks {
-		if !d.Boot {
-			setup.Disks = append(setup.Disks, api.MirrorChoice{Host: d.Host, Device: d.Device})
-		}
-	}
-	_, err = a.CreateMirror(ctx, setup)
-	check(t, err)
-	_, err = pair.WaitMirrored(ctx)
-	check(t, err)
+	mirrorBlankDisks(ctx, t, pair)
 	if _, err := a.MoveVolume(ctx, api.VolumeMove{}); refusalReason(err) != api.ReasonNotStopped {
 		t.Errorf("while the VM runs: %v", err)
 	}
@@ -54,7 +43,7 @@ func TestMoveRoundTrip(t *testing.T) {
 	}
 	check(t, pair.Target.Kill())
 	// The lab's two targets have the same name, so the witness is there only while the LUN isn't.
-	_, err = a.SetWitness(ctx, api.MirrorWitnessChange{Witness: &api.WitnessChoice{LUN: (*api.LUN)(pair.WitnessLUN("a"))}})
+	_, err := a.SetWitness(ctx, api.MirrorWitnessChange{Witness: &api.WitnessChoice{LUN: (*api.LUN)(pair.WitnessLUN("a"))}})
 	check(t, err)
 	serves(ctx, t, pair, "lun")
 	check(t, pair.Keep(ctx, "mirror"))
@@ -73,9 +62,65 @@ func TestMoveRoundTrip(t *testing.T) {
 	stopGuest(ctx, t, pair)
 	done(a.RollBack(ctx, pairlab.Guest, "old"))
 	serves(ctx, t, pair, "snapshot")
-	if disks, err = a.LocalDisks(ctx); err != nil || disks[len(disks)-1].Holds != "a disk of a Duet mirror" {
+	if disks, err := a.LocalDisks(ctx); err != nil || disks[len(disks)-1].Holds != "a disk of a Duet mirror" {
 		t.Errorf("the disks: %+v, %v", disks, err)
 	}
+}
+
+// TestMoveOnLIO is the way of an owner whose NAS runs Linux's target. The volume's old LUN becomes
+// the witness, with the reservation that it has, decides the death of each host, and is then the
+// volume again.
+func TestMoveOnLIO(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	var lun api.LUN
+	ctx, pair := startPair(t, pairlab.Config{
+		Target: pairlab.ListedLIO, FreeMiB: 64, BlankDisksMiB: []int{96},
+		HostConfig: func(c *hostcfg.Config) {
+			if patient(c); c.Name == "a" {
+				lun = api.LUN(*c.Volume)
+			}
+		},
+	})
+	done, a := jobsOf(ctx, t, pair), pair.API("a")
+	check(t, pair.Keep(ctx, "lun"))
+	mirrorBlankDisks(ctx, t, pair)
+	stopGuest(ctx, t, pair)
+	done(a.MoveVolume(ctx, api.VolumeMove{}))
+	awaitVolume(ctx, t, pair, true)
+	witness := api.MirrorWitnessChange{Witness: &api.WitnessChoice{LUN: &lun}, Erase: true}
+	check(t, errorOf(a.SetWitness(ctx, witness)))
+	serves(ctx, t, pair, "lun")
+
+	for _, victim := range pairlab.Names {
+		check(t, errorOf(pair.WaitMirrored(ctx)), errorOf(pair.WaitProtected(ctx)))
+		s := dial(ctx, t, pair.Dial)
+		check(t, s.expect("INCR "+victim, ":1"), pair.Kill(victim), s.expect("INCR "+victim, ":2"))
+		check(t, pair.Keep(ctx, "without-"+victim), pair.Boot(victim), pair.WaitHost(ctx, victim))
+	}
+	check(t, errorOf(pair.WaitProtected(ctx)))
+	stopGuest(ctx, t, pair)
+	check(t, pair.CompareDisks(ctx))
+
+	check(t, errorOf(a.SetWitness(ctx, api.MirrorWitnessChange{})))
+	done(a.MoveVolume(ctx, api.VolumeMove{To: &lun, Erase: true}))
+	awaitVolume(ctx, t, pair, false)
+	serves(ctx, t, pair, "without-b")
+}
+
+// mirrorBlankDisks makes a mirror without a witness, beside the volume in use.
+func mirrorBlankDisks(ctx context.Context, t *testing.T, pair *pairlab.Pair) {
+	t.Helper()
+	disks, err := pair.API("a").LocalDisks(ctx)
+	check(t, err)
+	var setup api.MirrorSetup
+	for _, d := range disks {
+		if !d.Boot {
+			setup.Disks = append(setup.Disks, api.MirrorChoice{Host: d.Host, Device: d.Device})
+		}
+	}
+	check(t, errorOf(pair.API("a").CreateMirror(ctx, setup)))
+	check(t, errorOf(pair.WaitMirrored(ctx)))
 }
 
 // TestReleasedRefusesMovedVolume marks the volume under two hosts of the last release.
