@@ -103,6 +103,7 @@ func (d *configurer) configureHere(ctx context.Context, r ops.SettingsRequest) (
 	case "patch":
 		return d.patchSettings(ctx, r)
 	case "confirm":
+		d.awaitSession(ctx)
 		if err = d.sharing.mayConfirm(ctx); err != nil {
 			break
 		}

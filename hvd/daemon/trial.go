@@ -168,6 +168,19 @@ func (d *configurer) keepSettings(ctx context.Context, end func()) {
 	}
 }
 
+// awaitSession gives the partner time to reconnect after the restart that began a volume's trial.
+// If the trial were confirmed first, a VM could start here before the partner has followed, and
+// its secondary would keep the partner on the old volume.
+func (d *configurer) awaitSession(ctx context.Context) {
+	if !withStore(d, func(s *hostset.Store) bool { return s.Worked && s.Old.Has("volume") }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, partnerLimit)
+	defer cancel()
+	for !d.link.State().Up() && supervise.Sleep(ctx, answerGrace/10) {
+	}
+}
+
 // confirm keeps the change on trial, if the host has what it needs.
 func (d *configurer) confirm() error {
 	return withStore(d, func(s *hostset.Store) error {

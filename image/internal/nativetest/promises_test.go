@@ -187,9 +187,11 @@ func TestCopiedVolume(t *testing.T) {
 	stopGuest(ctx, t, pair)
 	refused()
 	c, login := newComputer(ctx, t, pair), []string{"DUET_HOST=" + pair.Host("b").IP(), "DUET_TOKEN=" + pair.Token()}
-	c.duet(0, "host set volume.portal="+copyVolume(ctx, t, pair, unit), login...)
-	if s, err := pair.API("a").Settings(ctx, ""); err != nil || s.Unconfirmed != nil {
-		t.Errorf("the command has returned before the partner has followed: %+v, %v", s.Unconfirmed, err)
+	fresh := copyVolume(ctx, t, pair, unit)
+	c.duet(0, "host set volume.portal="+fresh, login...)
+	s, err := pair.API("a").Settings(ctx, "")
+	if err != nil || s.Unconfirmed != nil || len(s.Restart) > 0 || !bytes.Contains(s.Fields, []byte(fresh)) {
+		t.Fatalf("the command has returned before the partner has followed: %s, %+v, %v", s.Fields, s.Unconfirmed, err)
 	}
 	check(t, pair.Target.Kill())
 	c.duet(0, "vm start guest", login...)
