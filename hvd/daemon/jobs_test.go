@@ -104,9 +104,9 @@ func TestCancelStalledTransfers(t *testing.T) {
 	a.ready(t, onA, "db", "root")
 	b.start(t)
 	onB, ended := b.client(t, "s3cret"), make(chan error, 1)
-	cancel := func(kind string) {
+	cancel := func(kind string, after int64) {
 		t.Helper()
-		j := b.listed(t, onB, kind, func(j api.Job) bool { return j.SecondsLeft > 0 })
+		j := b.listed(t, onB, kind, func(j api.Job) bool { return j.SecondsLeft > 0 && j.DoneBytes >= after })
 		j, err := onB.CancelJob(ctx, j.ID)
 		succeeds(t, err)
 		wantCancelled(t, v, j)
@@ -117,7 +117,7 @@ func TestCancelStalledTransfers(t *testing.T) {
 	go func() {
 		ended <- onA.ImportDisk(ctx, "db", "root", io.MultiReader(bytes.NewReader(image[:24<<20]), stalled), -1)
 	}()
-	cancel(api.JobImport)
+	cancel(api.JobImport, 8<<20) // where it is resumed
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "cancelled") {
 		t.Errorf("the upload: %v", err)
 	}
@@ -130,7 +130,7 @@ func TestCancelStalledTransfers(t *testing.T) {
 	succeeds(t, err)
 	defer download.Close()
 	succeeds(t, errOf(io.CopyN(io.Discard, download, 3<<20)))
-	cancel(api.JobExport)
+	cancel(api.JobExport, 0)
 	if _, err := io.Copy(io.Discard, download); err == nil {
 		t.Error("the download looks complete")
 	}
@@ -138,7 +138,7 @@ func TestCancelStalledTransfers(t *testing.T) {
 	go func() {
 		ended <- uploadBySocket(ctx, address, image, func(at int64) bool { return at >= 16<<20 && at < 24<<20 })
 	}()
-	cancel(api.JobImport)
+	cancel(api.JobImport, 0)
 	if <-ended == nil {
 		t.Error("the browser's upload looks complete")
 	}
