@@ -198,6 +198,22 @@ func TestLUN(t *testing.T) {
 		}
 	})
 	t.Run("volume", besideVolume)
+	t.Run("unregistered", unregistered)
+}
+
+// unregistered has another initiator remove a host's registration just before the host's claim.
+func unregistered(t *testing.T) {
+	ctx, r := t.Context(), startLUN(t, 1<<20, 512)
+	c := connect(t, r.Witness)[0]
+	id := persistently(t, c.Poll).ID
+	s, err := iscsi.Dial(ctx, nexus.Config(*r.LUN, nexus.Initiator("c"), nexus.ISID(nexus.Daemon)))
+	must(t, err)
+	defer s.Close()
+	must(t, s.Join(ctx))
+	must(t, s.Fence(ctx, iscsi.Port{Initiator: nexus.Initiator("a"), ISID: nexus.ISID(voterPort)}))
+	if granted, err := c.Claim(ctx, core.Claim{Disk: disks[0], Voter: id, Term: 1}); !granted {
+		t.Errorf("no vote: %v", err)
+	}
 }
 
 // besideVolume names a daemon's volume as the witness.
