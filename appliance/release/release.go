@@ -12,7 +12,7 @@ import (
 
 const (
 	// Number orders releases. Each one that is published has a greater one than those before.
-	Number = 3
+	Number = 4
 	// Floor is the lowest number that a host with this release still accepts: raise it when an older release must not
 	// come back, as after a fix of a hole.
 	Floor = 1

@@ -14,7 +14,9 @@ import (
 type Release struct{ Commit, Version string }
 
 // All are the releases, oldest first. Add each one after it is published.
-var All = []Release{{"fcf4b15", "0.1.0"}, {"d9dcef3f", "0.1.0"}, {"d6d012f6", "0.2.0"}}
+var All = []Release{
+	{"fcf4b15", "0.1.0"}, {"d9dcef3f", "0.1.0"}, {"d6d012f6", "0.2.0"}, {"dd07b055", "0.3.0"},
+}
 
 // Last is the commit of the newest release.
 func Last() string { return All[len(All)-1].Commit }
