@@ -77,6 +77,12 @@ type MirrorDisk struct {
 	Partial bool `json:"partial,omitempty"`
 	// Repaired counts the unreadable ranges that were rewritten since the host started.
 	Repaired int64 `json:"repaired,omitempty"`
+	// Stale says that the disk has gone back to an earlier state, as a restored image has. It
+	// doesn't serve until a resync has compared all of it, or a person has forced its start.
+	Stale bool `json:"stale,omitempty"`
+	// LastWrite is when the volume was last written on this disk, to within a few seconds. It is
+	// zero if that is unknown.
+	LastWrite time.Time `json:"last_write,omitzero"`
 }
 
 // MirrorWitness is the third vote of a mirror.

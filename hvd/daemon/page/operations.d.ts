@@ -201,7 +201,7 @@ declare namespace API {
   type Machine = { address: string; by: string; mac?: string; percent: number };
   type Mirror = { block_size?: number; bytes?: number; disks: Array<MirrorDisk> | null; last_scrub?: MirrorScrub; leader?: string; resync?: MirrorProgress; scrub?: MirrorProgress; state: string; unreadable?: Array<MirrorRange>; waits_for?: string; witness: MirrorWitness };
   type MirrorChoice = { device: string; erase?: boolean; host?: string };
-  type MirrorDisk = { device?: string; fault?: string; host: string; partial?: boolean; repaired?: number; state: string };
+  type MirrorDisk = { device?: string; fault?: string; host: string; last_write?: string; partial?: boolean; repaired?: number; stale?: boolean; state: string };
   type MirrorForce = { off: string };
   type MirrorProgress = { bytes: number; left_bytes: number; left_seconds?: number; sent_bytes: number };
   type MirrorRange = { bytes: number; disk?: string; disk_offset?: number; offset: number; vm?: string };

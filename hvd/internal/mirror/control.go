@@ -19,13 +19,16 @@ import (
 const controlSocket = "control.sock"
 
 type call struct {
-	Name   string
-	Device string
+	Name     string
+	Device   string
+	Off, Len int64 // of a read, in the volume
 }
 
 type answer struct {
-	Status api.Mirror
-	Error  string
+	Status     api.Mirror
+	Error      string
+	Data       []byte // of a read
+	Unreadable bool
 }
 
 // Client controls the process whose Config.Dir is Dir. Its errors are lines for people.
@@ -33,11 +36,15 @@ type Client struct{ Dir string }
 
 // Status returns the mirror's state. It leaves a range's VM and disk to the caller.
 func (c Client) Status(ctx context.Context) (api.Mirror, error) {
-	return c.call(ctx, call{Name: "status"})
+	a, err := c.call(ctx, call{Name: "status"})
+	return a.Status, err
 }
 
 // Force makes this host's disk Sole, on a person's word that the partner or its disk is gone.
 func (c Client) Force(ctx context.Context) error { return c.do(ctx, call{Name: "force"}) }
+
+// CanForce returns the error with which Force would refuse now, and changes nothing.
+func (c Client) CanForce(ctx context.Context) error { return c.do(ctx, call{Name: "can-force"}) }
 
 // Replace erases a device and uses it instead of this host's disk, which it may be. The partner
 // must have the current data. In a conflict, the partner's data wins.
@@ -70,7 +77,7 @@ func (c Client) do(ctx context.Context, request call) error {
 	return err
 }
 
-func (c Client) call(ctx context.Context, request call) (api.Mirror, error) {
+func (c Client) call(ctx context.Context, request call) (answer, error) {
 	var a answer
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(c.Dir, controlSocket))
 	if err == nil {
@@ -82,11 +89,11 @@ func (c Client) call(ctx context.Context, request call) (api.Mirror, error) {
 	}
 	switch {
 	case err != nil:
-		return api.Mirror{}, fmt.Errorf("the mirror's process doesn't answer: %w", err)
+		return answer{}, fmt.Errorf("the mirror's process doesn't answer: %w", err)
 	case a.Error != "":
-		return api.Mirror{}, errors.New(a.Error)
+		return answer{Unreadable: a.Unreadable}, errors.New(a.Error)
 	}
-	return a.Status, nil
+	return a, nil
 }
 
 func (p *process) serveControl(ctx context.Context, l net.Listener) {
@@ -105,6 +112,10 @@ func (p *process) serveControl(ctx context.Context, l net.Listener) {
 			}
 			ctx, cancel := context.WithTimeout(ctx, handOverLimit)
 			defer cancel()
+			if c.Name == "read" {
+				p.serveRead(ctx, c, conn)
+				return
+			}
 			if err := p.control(ctx, c); err != nil {
 				a.Error = api.OneLine(err.Error())
 			}
@@ -117,7 +128,9 @@ func (p *process) serveControl(ctx context.Context, l net.Listener) {
 func (p *process) control(ctx context.Context, c call) (err error) {
 	switch c.Name {
 	case "force":
-		return p.force(ctx)
+		return p.force(ctx, true)
+	case "can-force":
+		return p.force(ctx, false)
 	case "replace":
 		return p.replace(ctx, c.Device)
 	case "leave":
@@ -151,22 +164,25 @@ func (p *process) askForScrub() error {
 	return nil
 }
 
-// force makes the disk Sole, unless the partner is there and may know better.
-func (p *process) force(ctx context.Context) (err error) {
+// force makes the disk Sole, unless the partner is there and may know better. Without really, it
+// only returns the refusal.
+func (p *process) force(ctx context.Context, really bool) (err error) {
 	// A process that has just started is still rewriting the header, and may yet meet its partner.
 	p.await(ctx, func(*core.Node) bool { v := p.view(); return p.met && (!v.Saving || v.Faulty) })
 	p.do(func(n *core.Node) {
 		other := p.partnerReport()
 		switch {
 		case n == nil:
-			err = errors.New("it has no disk of this volume")
+			err = errNoDisk
 		case other.usable(api.DiskPaired, api.DiskSole), other.usable(api.DiskBehind) && other.Header.Term > n.View().Term:
 			err = fmt.Errorf("host %s is up, and its disk may have newer data", p.partner)
-		default:
+		case really:
 			err = n.Force()
+		default:
+			err = n.CanForce()
 		}
 	})
-	if err == nil && !p.await(ctx, func(*core.Node) bool { return p.leads() }) {
+	if err == nil && really && !p.await(ctx, func(*core.Node) bool { return p.leads() }) {
 		err = errors.New("its disk doesn't answer")
 	}
 	if err != nil {

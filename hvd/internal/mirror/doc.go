@@ -13,7 +13,7 @@
 // Package core has the protocol and its rules. This package gives it a disk (disk.go, attach.go),
 // a link (link.go, tunnel.go), a witness (vote.go), timers (steer.go, pace.go) and initiators
 // (service.go).
-// The daemon uses format.go and control.go.
+// The daemon uses format.go, control.go and owndisk.go.
 //
 // # Why not DRBD or raft
 //

@@ -58,6 +58,7 @@ type process struct {
 	self, partner string
 	started       time.Time
 	log           chan string
+	reads         chan struct{} // has an element for each read of an OwnDisk
 
 	heard         atomic.Int64 // the partner's last heartbeat, as time since started
 	partnerLagged atomic.Int64 // the last one that said that its disk lags
@@ -103,7 +104,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	p := &process{
 		Config: cfg, self: cfg.Session.Self.Name, partner: cfg.Session.Peer.Name, started: time.Now(),
-		log: make(chan string, 64), changed: make(chan struct{}),
+		log: make(chan string, 64), reads: make(chan struct{}, maxOwnReads), changed: make(chan struct{}),
 		saved: load(cfg.StateFile, cfg.Volume),
 	}
 	link, err := session.New(p.sessionConfig())

@@ -160,8 +160,8 @@ func (n *Node) NewTerm() {
 	n.advance()
 }
 
-// Force makes the disk Sole on a person's word that the other host is off.
-func (n *Node) Force() error {
+// CanForce returns the error with which Force would refuse.
+func (n *Node) CanForce() error {
 	switch {
 	case n.h.Partial:
 		return errors.New("its disk is in the middle of a resync, so its data is inconsistent: start the other host, or restore a backup")
@@ -169,8 +169,14 @@ func (n *Node) Force() error {
 		return errors.New("its disk has failed or doesn't answer")
 	case n.link.role != Detached:
 		return errors.New("the mirror is working")
-	case n.h.State == Sole && n.serving:
-		return nil
+	}
+	return nil
+}
+
+// Force makes the disk Sole on a person's word that the other host is off.
+func (n *Node) Force() error {
+	if err := n.CanForce(); err != nil || n.h.State == Sole && n.serving {
+		return err
 	}
 	n.conflict = false
 	n.becomeSole()
