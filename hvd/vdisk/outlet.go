@@ -86,8 +86,24 @@ func (s *Server) Made(x board.Effect) (unwritten bool) {
 			s.outlet.Limits.LongWrite = longWrite
 		}
 		s.outlet.Made(commandOf(x))
+	case r.Op != blk.OpFlush:
+		s.outlet.Bypassed()
 	}
 	return false
+}
+
+// Samples is writecache.Cache.Samples.
+func (s *Server) Samples() []writecache.Sample {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.outlet.Samples()
+}
+
+// Progress changes whenever more of the guest's changes are durable.
+func (s *Server) Progress() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.outlet.Durable() + s.bypassed
 }
 
 // Left says that the gate has let the oldest change or flush go that the guest was told of.
@@ -158,7 +174,10 @@ func (s *Server) Trim(n uint64) { s.change(func(o *writecache.Outlet) { o.Trim(n
 func (s *Server) direct(ctx context.Context, x board.Effect, done func(event.Entry), end func()) {
 	s.change(func(o *writecache.Outlet) { o.Direct(1) })
 	s.begin(ctx, x, done, func() {
-		s.ended(func(o *writecache.Outlet) { o.Direct(-1) })
+		s.ended(func(o *writecache.Outlet) {
+			o.Direct(-1)
+			s.bypassed++
+		})
 		end()
 	})
 }

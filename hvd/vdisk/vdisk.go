@@ -121,6 +121,8 @@ type Server struct {
 	began   time.Time       // of the outlet's clock
 	beganAt cbt.Mark        // see BeganAt
 	rewrite *waiter         // from a failed flush until its data is durable; else nil
+
+	bypassed uint64 // changes past the cache that have ended
 }
 
 // Begin serves a request for which the guest waits. done gets its completion, unless ctx ends first.

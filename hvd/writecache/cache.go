@@ -88,7 +88,8 @@ type epoch struct {
 	unsent   int     // sectors
 	discards []extent
 	undone   []extent // of these, what has yet to be sent
-	notes    int      // discards, and sectors that were written again
+	newest   newest
+	notes    int // discards, and sectors that were written again
 	memory   memory
 	under    load
 	first    uint64 // changes that came before it
@@ -107,8 +108,9 @@ type Cache struct {
 	known   uint64   // changes that the volume has, as the live copy says, which may be ahead of this one
 	written int      // bytes since the last end of an epoch that both copies know
 	syncing bool
-	memory  memory // of all epochs
-	notes   int    // of all epochs
+	memory  memory        // of all epochs
+	notes   int           // of all epochs
+	samples []durablePage // the oldest first
 	spare   spare
 	pace    pace
 }
@@ -226,6 +228,7 @@ func (c *Cache) dropDiscards() {
 		return
 	}
 	n := int(c.known - e.first)
+	c.forgetDiscarded(e.discards[:n])
 	e.first, e.discards, e.undone = c.known, e.discards[n:], e.undone[n:] // a secondary has sent none of them
 	c.note(e, -n)
 }
@@ -237,7 +240,13 @@ func (c *Cache) drop() {
 	}
 }
 
+// dropFirst forgets the oldest epoch, which is durable.
 func (c *Cache) dropFirst() {
+	c.sample(c.epochs[0])
+	c.removeFirst()
+}
+
+func (c *Cache) removeFirst() {
 	e := pop(&c.epochs)
 	c.memory = memory{c.memory.copied - e.memory.copied, c.memory.shared - e.memory.shared}
 	c.notes -= e.notes
@@ -268,6 +277,7 @@ func (c *Cache) Write(disk int, sector uint64, data []byte) {
 		if p == nil && n == pageSectors && len(shared) > 0 {
 			p, shared = &shared[0], shared[1:]
 			p.data, p.shared, e.pages[at] = data[:PageSize:len(data)], true, p
+			e.newest.add(at)
 		} else {
 			p = c.own(e, at, p)
 			c.note(e, p.write(first, data[:n*SectorSize]))
@@ -284,6 +294,7 @@ func (c *Cache) own(e *epoch, at Place, p *page) *page {
 	case p == nil:
 		p = c.spare.page()
 		e.pages[at] = p
+		e.newest.add(at)
 	case p.shared:
 		p.data, p.shared = slices.Clone(p.data), false
 	default:

@@ -203,6 +203,7 @@ func (w *world) step(t *testing.T) {
 		w.live.Answers(blk.All)
 	}
 	w.checkRead(t)
+	w.checkSamples(t)
 }
 
 // checkRead compares what a guest reads with what it wrote.

@@ -50,6 +50,11 @@
 // 8 MiB, or every 64 MiB of long writes (128 KiB or more). A VM with more than 14 disks always
 // syncs at 8 MiB.
 //
+// # Samples
+//
+// A Cache keeps the hashes of the newest durable pages. A replica reads these back at each login and
+// takeover, and so notices a volume that has lost even its last commit (hvd/internal/stamp).
+//
 // # A secondary's copy
 //
 // A secondary that is seeded knows no write from before. So it counts as one only when the volume has all of these (Outlet.Saved). A switchover

@@ -159,7 +159,8 @@ func (c *Cache) merge(complete int, found func(Place) *Found) {
 			into.lay(p, sectors(now.Unread))
 			into.have |= p.have
 		}
-		c.dropFirst()
+		c.unsample(c.epochs[0])
+		c.removeFirst()
 	}
 	c.epochs = slices.Insert(c.epochs, 0, merged)
 }
