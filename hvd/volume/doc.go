@@ -35,12 +35,14 @@
 //	          508 checksum u32, zeros up to the block's end
 //	0x002000  nonces by which two hosts prove that they share the volume, 4096 bytes apart,
 //	          4 of them; they may hold anything
+//	0x006000  the era, 4096 bytes (hvd/internal/stamp)
 //	0x010000  arbiter blocks, one block each, 4096 bytes apart, 64 of them.
 //	          Their content is the arbiter's; zeros: never used
 //	0x080000  counters, 4096 bytes each, 64 of them; they may hold anything (ftlink/arbiter)
 //	0x0c0000  heartbeats of drafts, 4096 bytes apart, 64 of them; they may hold anything
 //	          0 random u64  8 percent done u8
 //	0x100000  definitions, slot 0, up to 4 MiB
+//	0x500000  stamps, 8192 bytes for each of the 64 arbiter blocks (hvd/internal/stamp)
 //	0x800000  definitions, slot 1, up to 4 MiB
 //	          0 "DUETDEFS"  8 version u32: see Definition.Version, or 6 for extents
 //	          12 length of the JSON u32

@@ -21,10 +21,13 @@ const (
 	superblockAt  = 0
 	lockAt        = 4096
 	nonceAt       = 8 << 10
+	eraAt         = 24 << 10
 	arbiterAt     = 64 << 10
 	arbiterStride = 4096
 	counterAt     = 512 << 10
 	beatAt        = 768 << 10
+	stampsAt      = 5 << 20
+	stampsSize    = 2 * 4096
 	slotHeader    = 4096
 	slotMax       = 4 << 20 // header and JSON
 )
@@ -128,6 +131,7 @@ func decodeLock(b []byte) (l lockRecord, err error) {
 // definitions is the content of a slot.
 type definitions struct {
 	generation uint64
+	durable    bool // the lock block names the generation, which it does only after the flush
 	vms        []Definition
 	// extended says that the slot has the following, and that the GPT only shows them.
 	extended  bool

@@ -17,6 +17,8 @@ type Share struct {
 	Superblock uint64 // its block
 	// Arbiter and Counter are as Volume.ArbiterLBA and Volume.CounterLBA.
 	Arbiter, Counter uint64
+	// Stamps and Era are as Volume.StampsLBA and Volume.EraLBA.
+	Stamps, Era uint64
 	// Disks are those of the definition; nil while one of them isn't ready. More has the
 	// further extents of each: see Extents.
 	Disks []Extent
@@ -35,11 +37,15 @@ func (v *Volume) ShareOf(ctx context.Context, name string) (s Share, err error) 
 	if err != nil {
 		return s, err
 	}
-	s.Definition = d.vms[i]
-	def := s.Definition
+	return v.shareOf(d, d.vms[i])
+}
+
+func (v *Volume) shareOf(d definitions, def Definition) (s Share, err error) {
+	s.Definition = def
 	_, s.BlockSize = v.b.Capacity()
 	s.Volume, s.Superblock, s.Trial = v.id, v.lba(superblockAt), v.trial(def.Slot)
 	s.Arbiter, s.Counter = v.ArbiterLBA(def.Slot), v.CounterLBA(def.Slot)
+	s.Stamps, s.Era = v.StampsLBA(def.Slot), v.EraLBA()
 	if def.Ready() != nil {
 		return s, nil
 	}
@@ -79,13 +85,14 @@ func (s Share) Extends(was Share) bool {
 
 // Blocks returns those that the VM's process reads and writes, and those that it only reads.
 func (s Share) Blocks() (own, public []iscsi.Blocks) {
-	fixed := []Extent{{s.Arbiter, 1}, {s.Counter, arbiterStride / uint64(s.BlockSize)}, s.Extras, s.Trial}
+	page := arbiterStride / uint64(s.BlockSize)
+	fixed := []Extent{{s.Arbiter, 1}, {s.Counter, page}, {s.Stamps, 2 * page}, s.Extras, s.Trial}
 	for _, e := range slices.Concat(append(s.Extents(), fixed)...) {
 		if e.Blocks > 0 {
 			own = append(own, iscsi.Blocks{First: e.FirstLBA, Count: e.Blocks})
 		}
 	}
-	return own, []iscsi.Blocks{{First: gptHeaderLBA, Count: 1}, {First: s.Superblock, Count: 1}}
+	return own, []iscsi.Blocks{{First: gptHeaderLBA, Count: 1}, {First: s.Superblock, Count: 1}, {First: s.Era, Count: page}}
 }
 
 // gptHeaderLBA is the block of the primary GPT's header.

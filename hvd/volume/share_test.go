@@ -46,11 +46,14 @@ func shared(t *testing.T) (Blocks, []Share) {
 func TestShares(t *testing.T) {
 	_, shares := shared(t)
 	first := shares[0].Superblock
-	all := []iscsi.Blocks{{First: 0, Count: first + arbiterAt/SectorSize}, {First: first + 1<<20/SectorSize, Count: 11 << 20 / SectorSize}}
+	all := []iscsi.Blocks{{First: 0, Count: first + arbiterAt/SectorSize}}
+	for _, definitions := range []uint64{1 << 20, 8 << 20} {
+		all = append(all, iscsi.Blocks{First: first + definitions/SectorSize, Count: slotMax / SectorSize})
+	}
 	for _, s := range shares {
 		own, _ := s.Blocks()
-		if all = append(all, own...); len(own) != 4 {
-			t.Errorf("a disk, arbiter, counter and extras: %v", own)
+		if all = append(all, own...); len(own) != 5 {
+			t.Errorf("a disk, arbiter, counter, stamps and extras: %v", own)
 		}
 	}
 	slices.SortFunc(all, func(a, b iscsi.Blocks) int { return int(a.First) - int(b.First) })

@@ -75,6 +75,7 @@ func (v *Volume) load(ctx context.Context) (d definitions, slot int, err error) 
 		}
 		if slot, err = s.newest(); err == nil {
 			d = s.copies[slot]
+			d.durable = s.lockErr == nil && s.lock.generation == d.generation
 			if err = s.settled(slot); err == nil {
 				return d, slot, nil
 			}

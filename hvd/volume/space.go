@@ -253,18 +253,36 @@ type Contents struct {
 	Places map[string][][]Extent
 }
 
+// Inventory is the contents with their place in the volume's history.
+type Inventory struct {
+	Contents
+	// Generation counts the updates of the definitions. Unless Durable, a power cut may undo the last.
+	Generation uint64
+	Durable    bool
+	// Shares has one for each VM. It has no disks if the VM's partitions are damaged.
+	Shares []Share
+}
+
 // Contents reads them. It also notices that the volume was enlarged.
 func (v *Volume) Contents(ctx context.Context) (Contents, error) {
+	i, err := v.Inventory(ctx)
+	return i.Contents, err
+}
+
+// Inventory is Contents with more detail.
+func (v *Volume) Inventory(ctx context.Context) (Inventory, error) {
 	d, _, err := v.state(ctx)
 	if err != nil && (d.generation == 0 || isIOError(err)) { // else only the GPT is damaged
-		return Contents{}, err
+		return Inventory{}, err
 	}
-	c := Contents{d.vms, d.snapshots, d.drafts, map[string][][]Extent{}}
+	c := Inventory{Contents: Contents{d.vms, d.snapshots, d.drafts, map[string][][]Extent{}}, Generation: d.generation, Durable: d.durable}
 	_, bs := v.b.Capacity()
 	for _, vm := range d.vms {
 		if disks, err := d.areasOf(vm).placeAll(vm, bs); err == nil {
 			c.Places[vm.Name] = disks
 		}
+		share, _ := v.shareOf(d, vm)
+		c.Shares = append(c.Shares, share)
 	}
 	return c, nil
 }

@@ -127,6 +127,33 @@ func (v *Volume) CounterLBA(slot int) uint64 {
 	return v.ArbiterLBA(slot) + v.lba(counterAt) - v.lba(arbiterAt)
 }
 
+// StampsLBA is the first block of a slot's two stamps, which show how far its VM has written.
+func (v *Volume) StampsLBA(slot int) uint64 { return v.lba(stampsAt + uint64(slot)*stampsSize) }
+
+// EraLBA is the first block of the count of older states that the owner has accepted.
+func (v *Volume) EraLBA() uint64 { return v.lba(eraAt) }
+
+// HasEnd reports whether the GPT's backup is where the GPT expects it. A copy that broke off lacks
+// it, also on a larger unit.
+func (v *Volume) HasEnd(ctx context.Context) (bool, error) {
+	blocks, bs := v.b.Capacity()
+	head := make([]byte, bs)
+	if err := v.b.Read(ctx, gptHeaderLBA, head); err != nil {
+		return false, err
+	}
+	h, err := decodeHeader(head, gptHeaderLBA, blocks)
+	if err != nil { // then the volume was opened by the backup
+		return true, nil
+	}
+	if h.other >= blocks {
+		return false, nil
+	}
+	if _, err = readTableAt(ctx, v.b, h.other); err != nil && isIOError(err) {
+		return false, err
+	}
+	return err == nil, nil
+}
+
 // Definitions returns the VMs, sorted by name.
 func (v *Volume) Definitions(ctx context.Context) ([]Definition, error) {
 	d, _, err := v.load(ctx)
