@@ -257,7 +257,7 @@ screenshots:
 sim:
 	$(if $(if $(SEED),$(shell echo '$(SEED)' | grep -vx '[1-9][0-9]*'),$(KEEP)$(VARY)),$(error to play one history, give SEED=n with a number from 1 on))
 	$(if $(shell echo '$(FROM)$(SEEDS)' | tr -d 0-9),$(error FROM and SEEDS are numbers))
-	$(call tier,sim) $(verbose) $(if $(KIND),-sim.kind $(KIND)) $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon) $(if $(SHUTDOWNS),-sim.shutdowns) $(if $(filter mirror,$(TARGET)),-sim.mirror),-sim.from $(or $(FROM),$(new-seed)) $(if $(SEEDS),-sim.seeds $(SEEDS))))
+	$(call tier,sim) $(verbose) $(if $(KIND),-sim.kind $(KIND)) $(if $(HOURS),-run TestNoFalse -sim.hours $(HOURS),$(if $(SEED),-run 'TestSeed$$' -sim.seed $(SEED) $(if $(KEEP),-sim.keep $(KEEP)) $(if $(VARY),-sim.vary $(VARY)) $(if $(SINGLE),-sim.single) $(if $(LONG),-sim.long) $(if $(SILICON),-sim.silicon) $(if $(SHUTDOWNS),-sim.shutdowns) $(if $(ROLLBACKS),-sim.rollbacks) $(if $(filter mirror,$(TARGET)),-sim.mirror),-sim.from $(or $(FROM),$(new-seed)) $(if $(SEEDS),-sim.seeds $(SEEDS))))
 
 fuzz:
 	go run ./image/fuzz -for $(or $(T),1h) -only '$(ONLY)'
@@ -336,7 +336,7 @@ ifdef PROFILE
 else ifdef AGAINST
 	$(call tier,against) $(verbose) -against $(AGAINST) -rounds $(or $(ROUNDS),6)
 else
-	go test -run '^$$' -bench . -skip AtSize -benchmem ./hvd/event ./ftlink/session ./ftlink/wire ./hvd/iscsi
+	go test -run '^$$' -bench . -skip AtSize -benchmem ./hvd/event ./ftlink/session ./ftlink/wire ./hvd/iscsi ./hvd/internal/stamp
 	$(MAKE) bench-sizes
 	go run ./image/initiators
 	go run ./image/bench

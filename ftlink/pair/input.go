@@ -157,13 +157,14 @@ const (
 	Unbootable                  // live: the guest's disk has nothing to boot, as long as nobody changes it
 	Reset                       // live: the guest asked to be started anew, and all its effects have left
 	TooBusy                     // live: the guest writes to its memory faster than a state transfer sends it
+	WentBack                    // the volume lacks writes that it had acknowledged
 )
 
 var faultNames = [...]string{
 	Crashed: "the copy crashed", Diverge: "the secondary's execution diverged", Shutdown: "the guest switched itself off",
 	SeedFailed: "the state transfer failed", Lagging: "the secondary is too far behind", Refused: "the volume refused a write",
 	Unbootable: "the guest can't be booted from its disk", Reset: "the guest asked for a reset",
-	TooBusy: "the guest writes to its memory faster than it can be sent",
+	TooBusy: "the guest writes to its memory faster than it can be sent", WentBack: "the volume has gone back in time",
 }
 
 // String says what is wrong, as part of a sentence.

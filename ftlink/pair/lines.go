@@ -50,6 +50,7 @@ var lines = map[Reason]string{
 	ReasonCopyComplete:    "holds the full state of seeding {seed}",
 	ReasonCopyDropped:     "{why}",
 	ReasonCopyCrashed:     Crashed.String(),
+	ReasonVolumeWentBack:  WentBack.String(),
 	ReasonCopyDiverged:    Diverge.String() + "; waits for the primary to drop this copy",
 	ReasonDivergedLate:    "{why} while executing the rest of the log; goes on from there",
 	ReasonCopyUnusable:    "{why}, and this copy can't follow its log",

@@ -198,12 +198,12 @@ func (m *Machine) stop() {
 // fault takes a fault of the local copy in.
 func (m *Machine) fault(f Fault) {
 	switch f {
-	case Crashed:
+	case Crashed, WentBack:
 		if m.role == Standby || m.role == Starting {
 			return
 		}
 		m.hold = m.now + m.cfg.Grace
-		m.halt(AboutRole, ReasonCopyCrashed, cause{})
+		m.halt(AboutRole, f.cause().code, cause{})
 	case Diverge:
 		m.diverged()
 	case Shutdown, Unbootable, Reset:

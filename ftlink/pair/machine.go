@@ -128,6 +128,7 @@ type Machine struct {
 	swapping uint64        // op of the swap under way, also of one from before a halt
 	learned  uint64        // the last op that was issued before block was learned
 	durable  uint64        // epoch of the last block that this copy has won
+	agreed   uint64        // the newest epoch that both this copy and its peer have acted on
 	askedAt  time.Duration // when the last operation was issued
 	busyAt   time.Duration // when the volume last showed that it is only slow
 	probe    probe
@@ -207,6 +208,10 @@ func (m *Machine) Role() Role { return m.role }
 
 // Block is the newest arbiter block that the machine knows; Epoch 0: none yet.
 func (m *Machine) Block() Block { return m.block }
+
+// DurableEpoch is an epoch that the block has reached for good: this copy or its peer has won it. A
+// read that begins later and finds an earlier one shows that the volume has gone back in time.
+func (m *Machine) DurableEpoch() uint64 { return max(m.durable, m.agreed) }
 
 // CurrentSeed is the present or last seeding.
 func (m *Machine) CurrentSeed() Seed { return m.seed }

@@ -43,6 +43,9 @@ func (m *Machine) receive(in Received) {
 	p.known, p.msg, p.heard = true, msg, m.now
 	m.hearEcho(msg)
 	m.witness.hear(msg, m.ops)
+	if msg.Role.Live() || msg.Role == Secondary && m.role == Primary && msg.Seed == m.seed {
+		m.agreed = max(m.agreed, min(msg.Epoch, m.block.Epoch))
+	}
 	if msg.Role.holds() {
 		m.endVigil()
 	}

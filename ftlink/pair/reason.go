@@ -10,6 +10,8 @@ const (
 	ReasonVolumeLost   Reason = "volume-lost"    // the volume can't be used
 	ReasonVolumeBack   Reason = "volume-back"    // the volume answers again
 
+	ReasonVolumeWentBack Reason = "volume-went-back" // the replica has ended, because the volume lacks writes that it had acknowledged
+
 	ReasonStarting            Reason = "starting"              // the VM is to start from its disks here
 	ReasonStoppingFirst       Reason = "stopping-first"        // a user stops a VM that was about to start by itself
 	ReasonStartOvertaken      Reason = "start-overtaken"       // the VM isn't started here, because the other host was faster
@@ -160,7 +162,8 @@ func (c cause) none() bool { return c == cause{} }
 func because(err error) cause { return cause{values: ValuesOf("error", err)} }
 
 var faultReasons = [...]Reason{
-	Crashed: ReasonCopyCrashed, Diverge: ReasonCopyDiverged, Shutdown: ReasonGuestShutdown, SeedFailed: ReasonTransferFailed,
+	WentBack: ReasonVolumeWentBack,
+	Crashed:  ReasonCopyCrashed, Diverge: ReasonCopyDiverged, Shutdown: ReasonGuestShutdown, SeedFailed: ReasonTransferFailed,
 	Lagging: ReasonSecondarySlow, Refused: ReasonWriteRefused, Unbootable: ReasonGuestUnbootable, Reset: ReasonGuestReset,
 	TooBusy: ReasonGuestTooBusy,
 }

@@ -53,7 +53,10 @@ type Status struct {
 	OwnerLives bool // see pair.Machine.OwnerLives
 	Pending    bool // see pair.Machine.Pending
 	Orphaned   bool // see pair.Machine.Orphaned
-	Guest      any  // as Host made it: a Live or a Replica, whose methods are the loop's; nil: there is none
+	// Durable and Seed are pair.Machine's DurableEpoch and CurrentSeed.
+	Durable uint64
+	Seed    pair.Seed
+	Guest   any // as Host made it: a Live or a Replica, whose methods are the loop's; nil: there is none
 }
 
 // Published is the newest status.
@@ -80,6 +83,13 @@ func New(cfg Config) *Driver {
 	return d
 }
 
+// wholeMachine has the methods of a pair.Machine that came after Machine was released.
+type wholeMachine interface {
+	Pending() bool
+	Orphaned() bool
+	DurableEpoch() uint64
+}
+
 // publish tells the other goroutines what this copy is.
 func (d *Driver) publish() {
 	m, was := d.cfg.Machine, d.cfg.Status.Load()
@@ -94,8 +104,9 @@ func (d *Driver) publish() {
 	if d.heir != nil {
 		now.OwnerLives = d.heir.OwnerLives()
 	}
-	if whole, ok := m.(*pair.Machine); ok { // Machine is released, and can't get more methods
+	if whole, ok := m.(wholeMachine); ok {
 		now.Pending, now.Orphaned = whole.Pending(), whole.Orphaned()
+		now.Durable, now.Seed = whole.DurableEpoch(), m.CurrentSeed()
 	}
 	if was == nil || *was != now {
 		d.cfg.Status.Store(new(now))

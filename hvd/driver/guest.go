@@ -225,6 +225,12 @@ func (d *Driver) Lost(b pair.Block) {
 	d.End()                                   // also one that has given the VM away since: the next process logs in anew
 }
 
+// WentBack ends a copy whose volume lacks writes that it had acknowledged, whatever its role.
+func (d *Driver) WentBack() {
+	d.Step(pair.Faulted{Fault: pair.WentBack})
+	d.End()
+}
+
 // Meet gives a copy whose guest runs alone another peer. The caller then ends the link to the former peer, and makes one to the new peer
 // with NewLink.
 func (d *Driver) Meet(peer pair.HostID) error { return d.cfg.Machine.Replace(peer) }

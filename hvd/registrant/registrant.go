@@ -60,6 +60,23 @@ type Copy struct {
 	Peer string
 	// Atomic says that swaps need no Oust on this target; see iscsi.Session.SplitsSwaps.
 	Atomic bool
+	// Guard keeps the copy off a volume that has gone back in time; nil: nothing does.
+	Guard Guard
+}
+
+// Guard is hvd/internal/stamp's.
+type Guard interface {
+	// Verify fails unless the volume has all that it has acknowledged to this copy.
+	Verify(context.Context) error
+	// Arbitrate runs do, which carries out the operation.
+	Arbitrate(_ context.Context, _ pair.Arbiter, do func() pair.ArbiterDone) pair.ArbiterDone
+}
+
+func (c *Copy) verify(ctx context.Context) error {
+	if c.Guard == nil {
+		return nil
+	}
+	return c.Guard.Verify(ctx)
 }
 
 // bound says that this copy may not register without a look at the block: its guest's writes may be under way, or it has won the block and may begin
@@ -92,6 +109,9 @@ func (c *Copy) drain(ctx context.Context) error {
 
 // Rejoin lets the copy write again after a new login, if it still may: iscsi.Config.OnReconnect. With ErrFenced, it may not.
 func (c *Copy) Rejoin(ctx context.Context) error {
+	if err := c.verify(ctx); err != nil {
+		return err
+	}
 	if !c.bound() {
 		return retried(c.Session.Join(ctx)) // nothing of it waits to be written
 	}
@@ -150,6 +170,13 @@ func retried(err error) error {
 // Arbitrate carries out an operation on the arbiter block. A copy that was never live has sent no write that could still
 // land, so it may register anew, should a fence have taken its key; a live one may not.
 func (c *Copy) Arbitrate(ctx context.Context, op pair.Arbiter) pair.ArbiterDone {
+	if c.Guard == nil {
+		return c.arbitrate(ctx, op)
+	}
+	return c.Guard.Arbitrate(ctx, op, func() pair.ArbiterDone { return c.arbitrate(ctx, op) })
+}
+
+func (c *Copy) arbitrate(ctx context.Context, op pair.Arbiter) pair.ArbiterDone {
 	if op.Kind == pair.Swap && !c.State().Wrote {
 		c.Complain(c.Session.Join(ctx))
 	}
@@ -196,6 +223,7 @@ func (c *Copy) lasting(ctx context.Context, b pair.Block) (pair.Block, error) {
 
 // Fence shuts every other copy of this VM out of the volume: that of the peer, an initiator's name ("": there is none), and
 // those of hosts that aren't the peer any more. Of these, one may be live that a user takes for dead.
+// Each boot and takeover passes here before its first write, so this also verifies the volume.
 func (c *Copy) Fence(ctx context.Context, peer string) error {
 	err := c.shutOut(ctx, peer)
 	if errors.Is(err, iscsi.ErrFenced) { // a preemption that came late; nothing of this copy waits to be written
@@ -203,7 +231,10 @@ func (c *Copy) Fence(ctx context.Context, peer string) error {
 			err = errors.Join(c.Session.Join(ctx), c.shutOut(ctx, peer))
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return c.verify(ctx)
 }
 
 func (c *Copy) shutOut(ctx context.Context, peer string) error {

@@ -358,7 +358,7 @@ func (e *engine) keepTime() {
 func (w *World) checkCarried(e *engine) {
 	for key, wrote := range e.wrote {
 		b := w.volume.medium.data[key]
-		if !b.newest().behind(wrote) {
+		if !b.newest().behind(wrote) || w.rollback.happened {
 			continue
 		}
 		data := b.sectors()

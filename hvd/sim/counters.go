@@ -38,6 +38,7 @@ type Counters struct {
 	TornWrites            int // writes that changed a part of their block
 	LostSwaps, LostWrites int // that a loss of the volume's power undid
 	NewLeaders            int // of a mirrored volume
+	Reported              int // volumes that had gone back
 	Overtaken             int // heartbeats that came behind a later one
 
 	RefReads, DataReads int // reads in the log, by reference and with their data

@@ -30,6 +30,7 @@
 // comparison looks (silicon.go).
 //
 // With Options.Shutdowns, one host or both are shut down with their guest meanwhile (shutdown.go).
+// With Options.Rollbacks, the volume goes back to an earlier state (rollback.go).
 // With Options.Mirror, a host that dies or freezes may take the volume's server with it.
 //
 // Outages (outage.go) meet the host that runs the VM, mostly alone: it dies, freezes or hangs, or loses its partner, one way or both, and the

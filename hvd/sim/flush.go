@@ -13,7 +13,7 @@ import (
 // Here the error always reaches the session that wrote the page. Linux may report it to another
 // one, which no initiator can make up for: the volume check warns of such targets.
 type pageCache struct {
-	pages [keyCount + 1]cachedPage // the keys, then the arbiter block
+	pages [keyCount + 3]cachedPage // the keys, the arbiter block and the two stamps
 
 	fullUntil  time.Duration // flushes may fail until then
 	flushTakes time.Duration
@@ -26,13 +26,16 @@ type cachedPage struct {
 	dropped bool     // it is clean, and not on the disk
 }
 
-const arbiterPage = keyCount
+const arbiterPage, stampPage = keyCount, keyCount + 1
 
 // copyPage copies one page of the volume.
 func copyPage(to, from *contents, page int) {
-	if page == arbiterPage {
+	switch {
+	case page >= stampPage:
+		to.stamps[page-stampPage] = from.stamps[page-stampPage]
+	case page == arbiterPage:
 		to.block = from.block
-	} else {
+	default:
 		to.data[page] = from.data[page]
 	}
 }
@@ -75,6 +78,9 @@ func (v *volume) evict(n int) {
 	copyPage(&v.contents, &v.medium, n)
 	w.count.EvictedPages++
 	w.log("volume    evicts page %d", n)
+	if n >= stampPage {
+		return
+	}
 	if n != arbiterPage {
 		if r := v.data[n].newest(); r.behind(record{writes: w.truth.acked[n]}) {
 			w.fail("a failed flush leaves %v of key %d, but clients were told that %v are done", r, n, w.truth.acked[n])

@@ -15,7 +15,7 @@ const counterBytes = 40
 
 // hostWays are what the two hosts do differently.
 type hostWays struct {
-	older     [2]bool          // its release knows no counter
+	older     [2]bool          // its release knows neither counter nor stamps
 	impatient bool             // both suspect after three heartbeats, as earlier releases do
 	drift     [2]time.Duration // of its clock, in percent: -1, 0 or 1
 }
@@ -27,6 +27,9 @@ func newHostWays(seed uint64, o Options) hostWays {
 	r := rand.New(rand.NewPCG(seed, 'h'))
 	n := r.IntN(20)
 	h := hostWays{older: [2]bool{n == 0, n == 1}, impatient: r.IntN(2) == 0}
+	if o.Rollbacks {
+		h.older = [2]bool{}
+	}
 	for i := range h.drift {
 		h.drift[i] = time.Duration(r.IntN(3) - 1)
 	}

@@ -73,17 +73,17 @@ var mutations = []mutation{
 // leaseMutations are mistakes in how a VM that runs alone changes hosts.
 var leaseMutations = []mutation{
 	{"no read-back: a write of the counter counts that may not have arrived", bugs{renewsBlindly: true}, "still lets effects out", false, 543},
-	{"the counter trusted over a stale read", bugs{staleCounter: true}, "is robbed", false, 63},
-	{"the heir's fence after the start", bugs{fenceAfterBoot: true}, "lands", false, 3799},
-	{"only the loop looks at the lease", bugs{leaseByLoop: true}, "its heir has the VM", false, 395},
-	{"a lease by a link that works one way", bugs{echoUnheard: true}, "still lets effects out", false, 2819},
+	{"the counter trusted over a stale read", bugs{staleCounter: true}, "is robbed", false, 1942},
+	{"the heir's fence after the start", bugs{fenceAfterBoot: true}, "lands", false, 3588},
+	{"only the loop looks at the lease", bugs{leaseByLoop: true}, "its heir has the VM", false, 3616},
+	{"a lease by a link that works one way", bugs{echoUnheard: true}, "still lets effects out", false, 4303},
 }
 
 // badDayMutations are mistakes that only a full pool, a slow volume, a stall or a busy guest shows.
 var badDayMutations = []mutation{
 	{"a failed flush is repeated without its writes", bugs{trustsFlush: true}, "clients were told", false, 0},
-	{"a takeover trusts what it finds in the target's cache", bugs{trustsFound: true}, "clients were told", false, 8733},
-	{"a repeated swap trusts the block that it finds", bugs{trustsOwnBlock: true}, "", false, 26},
+	{"a takeover trusts what it finds in the target's cache", bugs{trustsFound: true}, "clients were told", false, 3819},
+	{"a repeated swap trusts the block that it finds", bugs{trustsOwnBlock: true}, "", false, 7},
 	{"a secondary takes over without trying a flush", bugs{neverProbes: true}, "only slow", true, 41},
 	{"a stall is taken for death", bugs{impatient: true}, "only stalled", true, 80},
 	{"a transfer that the guest has outrun is repeated at once", bugs{retriesOutrun: true}, "just outrun", true, 0},

@@ -51,7 +51,13 @@ func (f following) Apply(in event.Entry) error {
 
 // made takes what the guest was told is written.
 func (e *engine) made(x *effect) {
-	if x.kind != write || !x.request.told {
+	if x.kind != write {
+		return
+	}
+	if !x.request.told {
+		if !x.request.flush && !x.request.read {
+			e.outlet.Bypassed()
+		}
 		return
 	}
 	e.outlet.Made(e.p.w.commandOf(&x.request))

@@ -10,6 +10,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/internal/checkpoint"
+	"github.com/duet-ft/duet/hvd/internal/stamp"
 	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/mem"
 )
@@ -17,6 +18,7 @@ import (
 // process is what runs on a host for the VM: the driver that ships, and around it what is simulated.
 type process struct {
 	parked bool // its machine was told so
+	guarding
 
 	w             *World
 	host          int
@@ -73,6 +75,9 @@ func hostID(host int) pair.HostID { return pair.HostID(0xa1 + 0x10*host) }
 
 // startProcess runs a new process on a host that has none.
 func (w *World) startProcess(h int) {
+	if w.rollback.reported {
+		return
+	}
 	w.order++
 	cfg := w.timing()
 	cfg.Self, cfg.Peer, cfg.VM, cfg.Level, cfg.Counter = hostID(h), hostID(1-h), vmID, w.level, !w.older[h]
@@ -86,6 +91,10 @@ func (w *World) startProcess(h int) {
 	}
 	p := &process{w: w, host: h, incarnation: w.order, machine: m, alive: true, begun: w.now}
 	p.ticks, p.clocks, p.turns, p.times = p.tick, p.clock, p.turn, p.time
+	p.memory = stamp.NewMemory(w.rollback.remembered[h])
+	if w.bugs.hostsForget {
+		p.memory = stamp.NewMemory(stamp.Proof{})
+	}
 	w.idleSince = [2]time.Duration{w.now, w.now}
 	var counts driver.Counter
 	if cfg.Counter {
@@ -100,6 +109,9 @@ func (w *World) startProcess(h int) {
 	w.log("%v starts", p)
 	p.logIn()
 	p.tick()
+	if !w.older[h] {
+		p.watchVolume()
+	}
 	if w.drained[h] {
 		p.command(pair.Drain)
 	}

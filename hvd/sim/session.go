@@ -75,6 +75,9 @@ func (p *process) registrant(s *session) *registrant.Copy {
 	if p.w.bugs.oneName {
 		c.Oust = nil
 	}
+	if !p.w.older[p.host] {
+		c.Guard = p.guard(s)
+	}
 	return c
 }
 

@@ -22,6 +22,7 @@ var (
 	siliconFlag = flag.Bool("sim.silicon", false, "with -sim.seed: what real processors do, too")
 	offFlag     = flag.Bool("sim.shutdowns", false, "with -sim.seed: hosts shut down, too")
 	mirrorFlag  = flag.Bool("sim.mirror", false, "with -sim.seed: the volume is a mirror")
+	backFlag    = flag.Bool("sim.rollbacks", false, "with -sim.seed: the volume goes back to an earlier state")
 	varyFlag    = flag.Uint64("sim.vary", 0, "with -sim.seed: another draw of all that isn't a step")
 	keepFlag    = flag.String("sim.keep", "", "with -sim.seed: the only steps that take place, as in f3,u1,w0")
 	kindFlag    = flag.String("sim.kind", "", "lockstep or checkpoints; by default each seed draws its VM's kind")
@@ -48,7 +49,7 @@ func TestSeed(t *testing.T) {
 	if *seedFlag == 0 {
 		t.Skip("no -sim.seed")
 	}
-	o := Options{Trace: os.Stdout, OneAtATime: *singleFlag, Long: *longFlag, Silicon: *siliconFlag, Shutdowns: *offFlag, Mirror: *mirrorFlag, Vary: *varyFlag}
+	o := Options{Trace: os.Stdout, OneAtATime: *singleFlag, Long: *longFlag, Silicon: *siliconFlag, Shutdowns: *offFlag, Mirror: *mirrorFlag, Rollbacks: *backFlag, Vary: *varyFlag}
 	if *keepFlag != "" {
 		var err error
 		if o.Keep, err = ParseSteps(*keepFlag); err != nil {
@@ -111,6 +112,9 @@ func play(t *testing.T, n uint64, o Options) Counters {
 		if o.Mirror {
 			single += " TARGET=mirror"
 		}
+		if o.Rollbacks {
+			single += " ROLLBACKS=1"
+		}
 		if *kindFlag != "" {
 			single += " KIND=" + *kindFlag
 		}
@@ -131,8 +135,8 @@ func TestSeeds(t *testing.T) {
 	if testing.Short() {
 		n /= 10
 	}
-	// Only a mirror has leaders: TestMirrorLosesItsLeader requires those.
-	missing := slices.DeleteFunc(play(t, n, Options{}).Missing(), func(name string) bool { return name == "NewLeaders" })
+	// TestMirrorLosesItsLeader and TestRollbacks require what only their options bring about.
+	missing := slices.DeleteFunc(play(t, n, Options{}).Missing(), func(name string) bool { return name == "NewLeaders" || name == "Reported" })
 	if len(missing) > 0 && n >= 10000 && *kindFlag == "" {
 		t.Errorf("the histories never met: %v", missing)
 	}

@@ -167,7 +167,9 @@ func (w *World) checkBoot(e *engine) {
 	if w.OneAtATime && w.count.Boots > 1 {
 		w.fail("%v boots the VM anew: one fault at a time lost its state", p)
 	}
-	w.checkAcked(p, func(key int) record { return w.volume.data[key].newest() })
+	if !w.bootsStale(e) {
+		w.checkAcked(p, func(key int) record { return w.volume.data[key].newest() })
+	}
 	w.truth.owner, w.truth.guest, w.truth.boot, w.truth.history = e, e.guest, e.guest.boot, nil
 }
 
@@ -181,6 +183,7 @@ func (w *World) checkAcked(p *process, has func(key int) record) {
 
 // checkLanding follows a write that takes effect on the disk.
 func (w *World) checkLanding(e *engine, key int, r record) {
+	w.checkStale(e)
 	if e != w.truth.owner {
 		w.fail("a write of %v lands (key %d, %v) while %v is live", e.p, key, r, w.truth.speaker())
 	}

@@ -47,6 +47,7 @@ type volume struct {
 type contents struct {
 	block   []byte
 	counter [counterBytes]byte
+	stamps  [2][]byte
 	data    [keyCount]block
 }
 
@@ -79,6 +80,11 @@ func (v *volume) restart(forgets, power bool) {
 			if v.data[key] != v.medium.data[key] && v.w.chance(50) {
 				v.w.count.LostWrites++
 				v.data[key] = v.medium.data[key]
+			}
+		}
+		for n := range v.stamps {
+			if !bytes.Equal(v.stamps[n], v.medium.stamps[n]) && v.w.chance(50) {
+				v.stamps[n] = v.medium.stamps[n]
 			}
 		}
 		if v.counter != v.medium.counter && v.w.chance(50) {

@@ -72,6 +72,9 @@ type Options struct {
 	// Mirror has the volume on the hosts' own disks: see World.loseLeader.
 	Mirror bool
 
+	// Rollbacks has the volume go back to an earlier state once; see rollback.go.
+	Rollbacks bool
+
 	// Tell is told of each event of the hosts' role machines; nil: nobody is.
 	Tell func(host int, e pair.Event)
 
@@ -161,6 +164,8 @@ type bugs struct {
 	gatedAtLast      bool // the last checkpoint counts for what has left since
 	noLastCheckpoint bool // a switchover's log ends without one
 	hostsTime        bool // the guest's time is that of the process which runs it
+	noSamples        bool // a replica doesn't read its last writes back
+	hostsForget      bool // a new process doesn't get the stamp that its host remembers
 }
 
 // World is one history.
@@ -169,6 +174,7 @@ type World struct {
 	hostWays
 	faultTime, repairTime time.Duration
 	silicon               silicon
+	rollback              rollback
 
 	sound   time.Duration // when the last fault is over
 	stalled time.Duration // until then, nothing is wrong but a stall that the hosts must outlast
@@ -239,7 +245,7 @@ func run(seed uint64, o Options) (*World, error) {
 
 // outcome looks at a world whose history is over.
 func (w *World) outcome(seed uint64) error {
-	if w.err == nil {
+	if w.err == nil && !w.rollback.over {
 		w.checkEnd()
 	}
 	w.close()
@@ -294,6 +300,9 @@ func newWorld(seed uint64, o Options) *World {
 		return w
 	}
 	w.beginImporting()
+	if w.Rollbacks {
+		w.planRollback()
+	}
 	if w.Shutdowns {
 		w.after(time.Second, w.nextShutdown)
 	}
@@ -388,7 +397,7 @@ func (w *World) lastWish() {
 
 // play lets events happen until a time or until something breaks.
 func (w *World) play(until time.Duration) {
-	for w.err == nil && len(w.queue) > 0 && w.queue.next().at <= until {
+	for w.err == nil && !w.rollback.over && len(w.queue) > 0 && w.queue.next().at <= until {
 		e := w.queue.next()
 		w.queue, w.now = w.queue[:len(w.queue)-1], e.at
 		w.count.Events++

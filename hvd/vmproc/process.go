@@ -165,6 +165,7 @@ func Main(ctx context.Context, opt Options) error {
 		return err
 	}
 	d := driver.New(p.around(roles))
+	p.guardVolume()
 	first, err := p.newPeerLink(p.host, d.NewLink())
 	if err != nil {
 		return err

@@ -28,6 +28,7 @@ func (p *Process) serve(ctx context.Context) (*http.Server, error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/vm", func(w http.ResponseWriter, _ *http.Request) { api.WriteJSON(w, p.status()) })
 	mux.HandleFunc("GET /v1/vm/events", func(w http.ResponseWriter, _ *http.Request) { api.WriteJSON(w, p.news.list()) })
+	mux.HandleFunc("GET /v1/vm/proof", p.serveProof)
 	mux.HandleFunc("GET /v1/vm/console", p.serveConsole)
 	mux.HandleFunc("GET /v1/vm/recording", p.serveRecording)
 	mux.HandleFunc("GET /v1/vm/stream", p.serveStream)

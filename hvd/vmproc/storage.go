@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/arbiter"
+	"github.com/duet-ft/duet/hvd/internal/stamp"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -30,6 +31,9 @@ type storage struct {
 	regaining   sync.Mutex // see regain
 	splitsSwaps bool       // see iscsi.Session.SplitsSwaps
 
+	remembered stamp.Proof                 // by the host, when the process began
+	guard      atomic.Pointer[stamp.Guard] // nil until the protocol is set up
+
 	rank   atomic.Uint32 // the host's upkeep.Rank, as the daemon told it
 	cutOff func() bool   // asks the warden for the carrier; nil: it isn't known
 	raced  atomic.Uint64 // the last epoch for which giveWay has waited
@@ -42,7 +46,7 @@ const arbiterTimeout = 5 * time.Second
 // touches no other, and lets it write: this process has sent nothing yet, so
 // nothing old can land. A fenced copy never comes back here; its process ends.
 func (p *Process) openVolume(ctx context.Context, hello warden.Hello) (err error) {
-	p.share, p.cutOff = hello.Share, p.warden.CutOff
+	p.share, p.remembered, p.cutOff = hello.Share, hello.Proof, p.warden.CutOff
 	if err := p.logIn(ctx, hello.Shared); err != nil {
 		return err
 	}

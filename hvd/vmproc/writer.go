@@ -89,7 +89,7 @@ func (p *Process) registrant(s *iscsi.Session) *registrant.Copy {
 	if link := p.peer.Load(); link != nil && link.cfg != nil {
 		other = nexus.Initiator(link.cfg.Name)
 	}
-	return &registrant.Copy{
+	c := &registrant.Copy{
 		Peer: other, Atomic: !p.splitsSwaps,
 		Session: s, Arbiter: p.arbiter, Self: p.self(), Incarnation: p.incarnation,
 		State: func() registrant.State {
@@ -105,6 +105,10 @@ func (p *Process) registrant(s *iscsi.Session) *registrant.Copy {
 		Complain: p.complain,
 		Oust:     s.Oust,
 	}
+	if g := p.guard.Load(); g != nil {
+		c.Guard = g
+	}
+	return c
 }
 
 // rejoin lets this copy write again after a new login, if it still may; iscsi.Config.OnReconnect.

@@ -8,6 +8,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/internal/stamp"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -64,6 +65,7 @@ type Hello struct {
 	// Shared says that its session has to go by the host's initiator name: the partner's release would not find another one on this target.
 	Shared bool
 	Record *api.GuestRecord // of the process before it, or nil
+	Proof  stamp.Proof      // what the host remembers of the VM's part of the volume
 }
 
 // Host is what the process may know of host.json and of the pairing.

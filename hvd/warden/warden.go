@@ -145,7 +145,7 @@ func New(cfg Config) *Warden {
 func (w *Warden) hello(context.Context, none) (Hello, error) {
 	return Hello{
 		User: confine.UserOf(w.share.Definition.Slot), Host: w.public(w.cfg.Host), Share: w.share, Shared: w.shared,
-		Record: vmsock.LoadRecord(w.cfg.RunDir),
+		Record: vmsock.LoadRecord(w.cfg.RunDir), Proof: vmsock.LoadProof(w.cfg.RunDir),
 	}, nil
 }
 

@@ -27,7 +27,7 @@ func EventLine(e api.Event) string {
 
 // TextLine is the line for any other text. That may hold what a guest has written, such as a file's name, and is never taken for an event.
 func TextLine(text string) string {
-	if text = api.OneLine(text); strings.HasPrefix(text, eventPrefix) {
+	if text = api.OneLine(text); strings.HasPrefix(text, eventPrefix) || strings.HasPrefix(text, lacksPrefix) {
 		return " " + text
 	}
 	return text

@@ -31,7 +31,11 @@ func FuzzParseLine(f *testing.F) {
 	f.Add("solo: live")
 	f.Add(`event {"at":"2026-01-02T03:04:05Z","what":"a","role":"solo"}`)
 	f.Add(`event {"at":17}`)
+	f.Add(LacksLine(someProof))
 	f.Fuzz(func(t *testing.T, line string) {
+		if _, ok := ParseLacks(TextLine(line)); ok {
+			t.Fatalf("the text %q is taken for a report", line)
+		}
 		e, text := ParseLine(line)
 		if e == nil && text != line {
 			t.Fatalf("%q says %q", line, text)

@@ -54,19 +54,24 @@ func SaveRecord(dir string, r api.GuestRecord) error {
 
 // LoadRecord returns what was kept; nil if there is nothing that can be read.
 func LoadRecord(dir string) *api.GuestRecord {
-	// The daemon reads what a confined process may write: it follows no link, and waits for no pipe.
-	f, err := os.OpenFile(filepath.Join(dir, recordName), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil
-	}
 	var r api.GuestRecord
-	b, err := io.ReadAll(io.LimitReader(f, maxRecord))
-	if errors.Join(err, json.Unmarshal(b, &r)) != nil {
+	if !load(dir, recordName, &r) {
 		return nil
 	}
 	return &r
+}
+
+// load decodes a small file of a VM's directory.
+func load(dir, name string, into any) bool {
+	// The daemon reads what a confined process may write: it follows no link, and waits for no pipe.
+	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	b, err := io.ReadAll(io.LimitReader(f, maxRecord))
+	return errors.Join(err, json.Unmarshal(b, into)) == nil
 }

@@ -3,7 +3,7 @@
 // # Place
 //
 // hvd/vmproc listens on the sockets and writes the lines; hvd/daemon asks for the VM's state and events, passes commands on, and connects
-// to ports of the guest. It imports hvd/api and hvd/vmproc/upkeep.
+// to ports of the guest. It imports hvd/api, hvd/internal/stamp and hvd/vmproc/upkeep.
 //
 // # Sockets
 //
@@ -17,6 +17,7 @@
 // Beside that the process tells of its events by lines on its standard error (EventLine): the last one before it dies must
 // not be lost. And it keeps an api.GuestRecord in the file guest.json, which outlives it.
 // GET /v1/vm/queue is a stream of its places in the queue of state transfers (Places).
+// proof.go has what both exchange about a volume that may have gone back in time.
 package vmsock
 
 import (
