@@ -52,8 +52,13 @@ func mirrorCommands() []command {
 		},
 		{
 			name: "volume force", args: "HOST", short: "Start the mirror without a vote, while HOST is off",
-			long:    "HOST must be powered off. " + atStake,
+			long:    "HOST must be powered off. " + atStake + " VMs that lose writes reboot; the command names them first.",
 			example: "duet volume force b", json: true, loss: lossByForce, run: forceMirror,
+		},
+		{
+			name: "volume accept", short: "Continue on a volume that has gone back in time",
+			long:    "No VM starts on a volume that was rolled back, or on an old or incomplete copy. This gives up the data that it lacks.",
+			example: "duet volume accept", json: true, loss: lossByAccepting, run: acceptVolume,
 		},
 		{
 			name: "volume scrub", short: "Start a comparison of the mirror's disks",
@@ -230,18 +235,31 @@ func replaceDisk(ctx context.Context, e env) error {
 const atStake = "Writes that only that host has are lost. " +
 	"If it still runs, both disks change independently, and you will have to erase one of them."
 
-func lossByForce(_ context.Context, e env) (string, error) {
-	return "Make sure that host " + e.args[0] + " is powered off. " + atStake, nil
-}
-
-func forceMirror(ctx context.Context, e env) error {
-	off := strings.ToLower(e.args[0])
-	// A host that has lost its disk may still answer, and the request is for its partner.
+// atForced directs the request to the host whose disk is to be used. A host that has lost its disk
+// may still answer.
+func (e env) atForced(ctx context.Context) (at env, off string) {
+	off = strings.ToLower(e.args[0])
 	if h, err := e.client.Host(ctx); err == nil && h.Name == off && e.peer != nil {
 		e.client = e.peer
 	}
+	return e, off
+}
+
+func lossByForce(ctx context.Context, e env) (string, error) {
+	e, off := e.atForced(ctx)
+	// A refusal comes again from the command itself, and a host of 0.3.0 makes no plan.
+	plan, _ := e.client.PlanForce(ctx, off)
+	return strings.TrimSpace("Make sure that host " + e.args[0] + " is powered off. " + atStake + " " + plan.Text), nil
+}
+
+func forceMirror(ctx context.Context, e env) error {
+	e, off := e.atForced(ctx)
 	m, err := e.client.ForceMirror(ctx, off)
-	return e.tellMirror(m, err, "the volume runs without the disk of host "+off+" now")
+	err = e.tellMirror(m, err, "the volume runs without the disk of host "+off+" now")
+	if err == nil && !e.json && m.Forced != nil && m.Forced.Outdated != nil {
+		return e.say("%s", m.Forced.Text)
+	}
+	return err
 }
 
 func scrubMirror(ctx context.Context, e env) error {

@@ -30,7 +30,7 @@ func (m *mirrored) ListLocalDisks(context.Context) ([]api.LocalDisk, error) {
 
 func (m *mirrored) Status(context.Context) api.Status {
 	return api.Status{
-		Grade: api.Fine, Sentence: "Everything is protected",
+		Grade: api.Fine, Sentence: "Everything is protected", Outdated: lossyPlan.Outdated,
 		Mirror: &api.Mirror{
 			State: api.MirrorResyncing, Leader: "b", Disks: []api.MirrorDisk{{Host: "a", Device: "/dev/sdb"}},
 			Resync: &api.MirrorProgress{Bytes: 4 << 30, LeftBytes: 1 << 30, LeftSeconds: 300},
@@ -66,7 +66,23 @@ func (m *mirrored) ReplaceMirrorDisk(_ context.Context, host string, d api.Mirro
 }
 
 func (m *mirrored) ForceMirror(_ context.Context, f api.MirrorForce) (api.Mirror, error) {
-	return m.take("force", f, "", false)
+	forced, err := m.take("force", f, "", false)
+	forced.Forced = &lossyPlan
+	return forced, err
+}
+
+var lossyPlan = api.ForcePlan{
+	Text:     "It is a week old, and db reboots.",
+	Accepted: api.Accepted{Outdated: &api.Outdated{Text: "The volume has gone back"}, Restarts: []string{"db"}},
+}
+
+func (m *mirrored) PlanForce(context.Context, api.MirrorForce) (api.ForcePlan, error) {
+	return lossyPlan, nil
+}
+
+func (m *mirrored) AcceptVolume(context.Context) (api.Accepted, error) {
+	_, err := m.take("accept", nil, "", false)
+	return lossyPlan.Accepted, err
 }
 
 func (m *mirrored) ScrubMirror(context.Context) (api.Mirror, error) {
@@ -123,6 +139,10 @@ func TestMirrorCommands(t *testing.T) {
 		{line: "volume replace b sdc", says: "--yes erases it"},
 		{line: "volume force b", typed: "\n", says: "Make sure that host b is powered off. Writes that only that host has are lost."},
 		{line: "volume force B", typed: "y\n", asked: `force {"off":"b"}`},
+		{line: "volume force b", typed: "n\n", says: "It is a week old, and db reboots. Continue? [y/N]"},
+		{line: "volume force b", asked: `force {"off":"b"}`, says: "host b now\nIt is a week old"},
+		{line: "volume accept", typed: "n\n", says: "The volume has gone back. If the newer data still exists"},
+		{line: "volume accept", typed: "y\n", asked: "accept null", says: "Restarting: db"},
 		{line: "volume scrub", asked: "scrub null", says: "has started"},
 		{line: "volume scrub --zero-unreadable", says: "That data is lost; --yes erases it"},
 		{line: "volume scrub --zero-unreadable --yes", asked: `zero at "b"`},

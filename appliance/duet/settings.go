@@ -159,8 +159,10 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 		return err
 	}
 	changed, limit := s.Changed, api.ConfirmWithin+time.Minute
-	if s.Note != "" {
-		e.note("%s", s.Note)
+	for _, note := range []string{s.Note, s.VolumeNote} {
+		if note != "" {
+			e.note("%s", note)
+		}
 	}
 	if !how.DryRun {
 		e.target.expect(s, patch)
@@ -307,8 +309,11 @@ func (e env) confirmWhenReached(ctx context.Context, host string) (api.Settings,
 			}
 			return s, err
 		})
-		if refused := (*api.Error)(nil); err == nil || errors.As(err, &refused) && refused.Reason == api.ReasonSettingsUndone {
+		switch refused, _ := errors.AsType[*api.Error](err); {
+		case err == nil, refused != nil && refused.Reason == api.ReasonSettingsUndone:
 			return s, err
+		case refused != nil && refused.Reason == api.ReasonVolumeOutdated:
+			return s, fmt.Errorf("the change isn't confirmed, as %w. It is undone in two minutes, or at once by duet host undo %s", err, host)
 		}
 		p.say("waiting until it is back with the new settings; duet host undo " + host + " goes back")
 		select {

@@ -63,6 +63,8 @@ type Mirror struct {
 	LastScrub *MirrorScrub `json:"last_scrub,omitempty"`
 	// Unreadable are the first ranges of the volume that keep a resync from ending.
 	Unreadable []MirrorRange `json:"unreadable,omitempty"`
+	// Forced is set only in the answer to a forced start.
+	Forced *ForcePlan `json:"forced,omitempty"`
 }
 
 // MirrorDisk is one host's half of a mirror.

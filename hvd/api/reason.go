@@ -43,6 +43,10 @@ const (
 	ReasonStorageRestarted Reason = "storage-restarted" // the storage had forgotten who may write, and was told again
 	ReasonShutOut          Reason = "shut-out"          // the other host had shut this one out of the volume; what this one was changing there is given up
 	ReasonWritesInDoubt    Reason = "writes-in-doubt"   // the storage failed a write, and may have lost acknowledged ones
+	ReasonVolumeOutdated   Reason = "volume-outdated"   // the volume lacks data that the pair had stored on it
+	ReasonVolumeAccepted   Reason = "volume-accepted"   // a user has given up what the volume lacked
+	ReasonVolumeCurrent    Reason = "volume-current"    // the volume has all data again
+	ReasonVolumeUnchecked  Reason = "volume-unchecked"  // neither host remembers the volume, so nothing could be compared
 
 	ReasonDiskWaits       Reason = "disk-waits"       // a VM waits for its disk
 	ReasonDisksGoOn       Reason = "disks-go-on"      // a VM's disks answer again

@@ -39,6 +39,8 @@ type Settings struct {
 	// Note says, in one line, what else the user should know, such as that the partner is off and
 	// gets the change later.
 	Note string `json:"note,omitempty"`
+	// VolumeNote is one line about a new volume that is outdated, or that couldn't be compared.
+	VolumeNote string `json:"volume_note,omitempty"`
 }
 
 // Unconfirmed is a change of network or storage on trial.

@@ -40,6 +40,8 @@ type Status struct {
 	VolumeFreeBytes uint64 `json:"volume_free_bytes,omitempty"`
 	// Mirror is set if the hosts keep a volume on their own disks. Host.OnMirror says whether VMs use it.
 	Mirror *Mirror `json:"mirror,omitempty"`
+	// Outdated is set while the volume lacks data that the pair had stored on it.
+	Outdated *Outdated `json:"outdated,omitempty"`
 	// OnlyCopy says why this host must stay on: running VMs need its disk of the mirror.
 	OnlyCopy string `json:"only_copy,omitempty"`
 	// NoAlerts says that no channel for alerts is configured. Grade and State don't count that.

@@ -80,6 +80,10 @@ func (d *instance) Host(ctx context.Context) api.Host {
 	} else {
 		peer = "no peer: host.json names none, and the host isn't paired; see duet host pair"
 	}
+	outdated := ""
+	if o := d.ledger.Verdict().Outdated; o != nil {
+		outdated = status.Lower(o.Text)
+	}
 	d.power.describe(&h)
 	d.pairer.describe(&h)
 	state := func(s string) string { return strings.TrimSuffix(s, "ok") }
@@ -94,6 +98,7 @@ func (d *instance) Host(ctx context.Context) api.Host {
 		{state(kvm), api.ReasonNoKVM},
 		{state(volume.Line), pair.ReasonVolumeLost},
 		{d.sharing.trouble(), api.ReasonVolumeCopy},
+		{outdated, api.ReasonVolumeOutdated},
 		{volume.Warning, api.ReasonVolumeLacks},
 		{peer, api.ReasonNoPartner},
 		{apart(volume.ID, link.Partner), api.ReasonOtherVolume},

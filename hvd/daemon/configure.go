@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/daemon/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/continuity"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
@@ -194,11 +195,13 @@ func (d *configurer) patchSettings(ctx context.Context, r ops.SettingsRequest) (
 	if err := withStore(d, plan); err != nil {
 		return api.Settings{}, err
 	}
-	if err := d.probe(ctx, p, vacant, r.Alone); err != nil {
+	volumeNote, err := d.probe(ctx, p, vacant, r.Alone)
+	if err != nil {
 		return api.Settings{}, err
 	}
 	if r.DryRun {
 		out := d.described(&p, "")
+		out.VolumeNote = volumeNote
 		if vacant && p.Stages() {
 			appliesNow(&out)
 		}
@@ -240,16 +243,12 @@ func (d *configurer) patchSettings(ctx context.Context, r ops.SettingsRequest) (
 		d.restartSoon()
 	}
 	out := d.described(nil, note)
-	out.Changed = p.Changed.Paths()
+	out.Changed, out.VolumeNote = p.Changed.Paths(), volumeNote
 	return out, nil
 }
 
-// probe refuses a change that is well formed, and can be seen not to work.
-func (d *configurer) probe(ctx context.Context, p hostset.Plan, vacant, alone bool) error {
-	cfg, err := p.Next.Config()
-	if err != nil {
-		return err
-	}
+// mayChange refuses a change that the state of the pair rules out.
+func (d *configurer) mayChange(ctx context.Context, p hostset.Plan, cfg *hostcfg.Config, vacant bool) error {
 	renamed := p.Changed.Has("name")
 	switch {
 	case (p.Stages() || p.Changed.Has("ups")) && d.updateOnTrial(ctx): // the release before may know neither
@@ -264,10 +263,24 @@ func (d *configurer) probe(ctx context.Context, p hostset.Plan, vacant, alone bo
 		return api.Refusef(http.StatusConflict, api.ReasonBusy, "VMs know their hosts by name, so they must leave before it changes: duet host drain %s", d.name)
 	case p.Changed.Has(hostset.Proxy) && p.Next.Has(hostset.Proxy) && d.partnerAbilities().Definitions == 0:
 		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "proxy needs both hosts updated, and no update on trial")
-	case cfg.Volume == nil || !p.Changed.Has("volume") && !(renamed && d.volume.State().Line == "ok"):
-		return nil
+	}
+	return nil
+}
+
+// probe refuses a change that is well formed, and can be seen not to work. note is what the user
+// should know of the volume that it leads to.
+func (d *configurer) probe(ctx context.Context, p hostset.Plan, vacant, alone bool) (note string, err error) {
+	cfg, err := p.Next.Config()
+	if err == nil {
+		err = d.mayChange(ctx, p, cfg, vacant)
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case cfg.Volume == nil || !p.Changed.Has("volume") && !(p.Changed.Has("name") && d.volume.State().Line == "ok"):
+		return "", nil
 	case p.Staged.HasNetwork(): // the way to the volume may not be there yet: the trial will tell
-		return nil
+		return "", nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeLimit)
 	defer cancel()
@@ -285,12 +298,16 @@ func (d *configurer) probe(ctx context.Context, p hostset.Plan, vacant, alone bo
 		if was, now := d.config().Volume, cfg.Volume; was != nil && was.Portal == now.Portal && was.Target == now.Target && was.LUN == now.LUN {
 			return nil // the same unit, also if it is too full for a nonce
 		}
-		return d.sharing.mayUse(ctx, v)
+		var verdict continuity.Verdict
+		if verdict, note, err = d.preview(ctx, v, cfg.Volume); err != nil {
+			return err
+		}
+		return d.sharing.mayUse(ctx, v, verdict)
 	})
 	if err != nil {
-		return api.Refusef(http.StatusConflict, api.ReasonInvalid, "nothing is changed, as the host couldn't use the volume: %v", err)
+		return "", api.Refusef(http.StatusConflict, api.ReasonInvalid, "nothing is changed, as the host couldn't use the volume: %v", err)
 	}
-	return nil
+	return note, nil
 }
 
 func (d *configurer) updateOnTrial(ctx context.Context) bool {

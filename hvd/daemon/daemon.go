@@ -36,6 +36,7 @@
 //	/perm/duet/events.log     see journal
 //	/perm/duet/alerts.json    see hvd/hostcfg; .alerts-ledger.json: see internal/notify
 //	/perm/duet/proxy.json     see hvd/proxy
+//	/perm/duet/continuity.json  see internal/continuity
 //	/perm/duet/audit/         see internal/audit
 //	/perm/duet/history/       see internal/historyfile
 //	/perm/duet-secrets/       backup.json, see hvd/hostcfg, and move.json: VMs' processes can't read it

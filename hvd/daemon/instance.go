@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
@@ -20,6 +21,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/backups"
+	"github.com/duet-ft/duet/hvd/daemon/internal/continuity"
 	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/link"
@@ -31,6 +33,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/survey"
 	"github.com/duet-ft/duet/hvd/daemon/vms"
 	"github.com/duet-ft/duet/hvd/internal/fitness"
+	"github.com/duet-ft/duet/hvd/internal/stamp"
 	"github.com/duet-ft/duet/hvd/nexus"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -53,6 +56,7 @@ type core struct {
 	kvm         *kvm
 	fleet       *fleet.Fleet
 	volume      *storage.Session
+	ledger      *continuity.Ledger
 	*disks.Jobs // on the VMs' disks
 	jobs        *pairJobs
 	surveyor    survey.Surveyor
@@ -64,6 +68,7 @@ type core struct {
 	update            atomic.Pointer[api.Update] // the update service's last answer
 	drainedToShutDown atomic.Bool
 	bar               atomic.Pointer[bar]
+	spared            atomic.Pointer[sync.Map] // see readVolume
 }
 
 // instance is the daemon with one host.json. It makes and runs the parts, and sums up their state.
@@ -120,8 +125,15 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	d.kvm = newKVM(o.Hardware, d.report)
 	d.fleet = fleet.New(fleet.Config{
 		RunDir: o.RunDir, Log: o.Log, Report: d.report, Ended: func() { d.volume.Wake() },
-		Barred: func(vm string) *api.Error { return cmp.Or(d.barred(), d.sharing.bars(vm)) },
-		Event:  func(e api.Event) { d.writeErrors.hear(e) },
+		Barred:   func(vm string) *api.Error { return cmp.Or(d.barred(), d.sharing.bars(vm), d.outdatedFor(vm)) },
+		Proof:    func(def volume.Definition) stamp.Proof { return d.ledger.Proof(def) },
+		WentBack: func(def volume.Definition, lacks stamp.Proof) { d.ledger.Report(def, lacks) },
+		Event: func(e api.Event) {
+			d.writeErrors.hear(e)
+			if e.Reason == pair.ReasonOff { // so that its last stamp is remembered at once
+				d.volume.Wake()
+			}
+		},
 		Command: func(name, dir string) (string, []string) {
 			return o.Command(Child{Name: name, Config: o.Config, Key: d.keyPath, RunDir: dir})
 		},
@@ -129,9 +141,10 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	d.link = link.New(link.Config{
 		Self: session.Identity{Name: d.name, Key: d.key}, Settings: d.config, Dial: o.Link, Report: d.report, Host: d,
 	})
+	d.ledger = d.newLedger()
 	var tender disks.Tender
 	d.volume = storage.New(storage.Config{
-		Settings: d.config, Open: o.Open, Report: d.report, Poll: o.Poll, Retry: o.Retry, Barred: d.unbarred,
+		Settings: d.config, Open: o.Open, Report: d.report, Poll: o.Poll, Retry: o.Retry, Barred: d.unbarred, Read: d.readVolume,
 		Unnamed: func() { d.pairer.takeOffer() }, GiveUp: func(final bool) { d.Cancel(final) }, Extents: d.extentsAllowed,
 		Defined: func(ctx context.Context, v *volume.Volume, c volume.Contents) {
 			hardware, kvm := d.kvm.state()
@@ -140,7 +153,9 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 			}
 			d.mirrorView.setContents(c, v.Blocks())
 			d.fleet.Follow(c, kvm, hardware.MemoryMiB)
-			tender.Tend(ctx, d.Jobs, v, c)
+			if d.ledger.Refusal() == nil {
+				tender.Tend(ctx, d.Jobs, v, c)
+			}
 		},
 	})
 	d.jobs = newPairJobs(d.core)
@@ -155,6 +170,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 	})
 	d.Definitions, d.Actions = vms.New(vms.Config{
 		Host: d.name, Certificate: &d.cert, Settings: d.config, Drained: d.drained, Status: d.Status, EndTrial: d.configurer.confirmForStart,
+		Refresh:   d.refresh,
 		Memory:    d.memoryForVMs,
 		CPUs:      d.kvm.cpus,
 		LacksOfV3: func() string { hardware, _ := d.kvm.state(); return hardware.LacksOfV3 },
@@ -168,7 +184,7 @@ func newInstance(o Options, events *journal.Journal, kept *lasting) (*instance, 
 
 func (d *instance) addParts() {
 	d.components, d.alerter, d.meter = newComponents(d.core, d.Host, d.facts), newAlerter(d.core, d.Host), newMeter(d.core, d.Status)
-	d.power, d.backups = newPower(d.core, d.meter.close), newBackups(d.core, newSnapshots(d.core))
+	d.power, d.backups = newPower(d.core, d.flush), newBackups(d.core, newSnapshots(d.core))
 	d.sharing, d.writeErrors = newSharing(d.core), newWriteErrors(d.core)
 	d.configurer.sharing, d.configurer.pairer = d.sharing, d.pairer
 	d.configurer.reloads = map[string]func(){hostset.Alerts: d.alerter.Reload, hostset.Backup: d.backups.Reload}
@@ -188,6 +204,15 @@ func (d *instance) addParts() {
 	d.serve020()
 	d.forwardOperations(d.operations020())
 	d.qualifyProtection()
+}
+
+// flush saves what the host would lose with the power.
+func (d *instance) flush() {
+	d.meter.close()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*refreshLimit)
+	defer cancel()
+	d.refresh(ctx)
+	d.ledger.Flush(ctx)
 }
 
 // run serves until ctx ends; then all VM processes are gone.
@@ -223,6 +248,7 @@ func (d *instance) run(ctx context.Context) {
 	all.Go(func() { d.keepAlive(ctx) })
 	all.Go(func() { d.sharing.run(ctx) })
 	all.Go(func() { d.writeErrors.run(ctx) })
+	all.Go(func() { d.ledger.Run(ctx) })
 	all.Go(func() { d.mover.run(ctx) })
 	all.Go(func() { d.keepFit(ctx) })
 	all.Go(func() { d.power.run(ctx) })

@@ -44,7 +44,7 @@ func (d *configurer) registerMirror() {
 	ops.CreateMirror.Register(d.ops, d.CreateMirror)
 	ops.SetWitness.Register(d.ops, d.SetWitness)
 	ops.ReplaceMirrorDisk.Register(d.ops, d.ReplaceMirrorDisk)
-	ops.ForceMirror.Register(d.ops, d.ForceMirror)
+	d.registerForce()
 	ops.LeaveMirror.Register(d.ops, d.LeaveMirror)
 	ops.ScrubMirror.Register(d.ops, func(ctx context.Context) (api.Mirror, error) {
 		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().Scrub(ctx)) })
@@ -314,25 +314,5 @@ func (d *configurer) ReplaceMirrorDisk(ctx context.Context, _ string, c api.Mirr
 			return conflictf(api.ReasonNotStopped, "VMs may be using the disk of host %s: shut all of them down first", d.name)
 		}
 		return refusal(api.ReasonDiskRefused, d.mirror().Replace(ctx, disk.Device))
-	})
-}
-
-// ForceMirror implements ops.ForceMirror.
-func (d *configurer) ForceMirror(ctx context.Context, f api.MirrorForce) (api.Mirror, error) {
-	return d.onMirror(ctx, func() error {
-		switch off, peer := strings.TrimSpace(f.Off), d.link.Partner(); {
-		case off == "" || strings.EqualFold(off, d.name) || peer != "" && !strings.EqualFold(off, peer):
-			return invalid(fmt.Errorf("name the other host, %s, to confirm that it is powered off", cmp.Or(peer, "the former partner")))
-		case d.link.State().Up() && d.mirrorStatus(ctx).Disks[1].State == api.DiskUnknown: // else the mirror judges its disk
-			return conflictf(api.ReasonConflict, "host %s isn't off: it answers", peer)
-		}
-		if err := d.mirror().Force(ctx); err != nil {
-			if d.mirrorStatus(ctx).Disks[0].Partial {
-				return refusal(api.ReasonMirrorResyncing, err)
-			}
-			return refusal(api.ReasonConflict, err)
-		}
-		d.report.Emit(api.EventVolume, api.ReasonMirrorForced, "", "peer", f.Off)
-		return nil
 	})
 }

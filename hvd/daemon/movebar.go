@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -35,9 +36,9 @@ func (d *core) barred() *api.Error {
 	return nil
 }
 
-// unbarred is barred as an error.
+// unbarred fails while nothing may be changed on the volume: it is being moved, or it is outdated.
 func (d *core) unbarred() error {
-	if why := d.barred(); why != nil {
+	if why := cmp.Or(d.barred(), d.ledger.Refusal()); why != nil {
 		return why
 	}
 	return nil
@@ -52,6 +53,8 @@ func (m *mover) setBar(ctx context.Context, own bool) error {
 	err := m.volume.Changed(ctx)
 	if running := m.jobs.Running(func(jobs.Spec) bool { return true }); len(running) > 0 {
 		err = conflictf(api.ReasonDisksBusy, "host %s runs a job: wait for its end, see duet job list", m.name)
+	} else if why := m.ledger.Refusal(); why != nil {
+		err = why
 	} else if m.onTrial() || m.restarting() {
 		err = conflictf(api.ReasonBusy, "host %s has a change of its settings that isn't confirmed", m.name)
 	}

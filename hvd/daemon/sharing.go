@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,7 +15,9 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/continuity"
 	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/durable"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -223,7 +224,15 @@ func (s *sharing) partnerRuns() error {
 	return nil
 }
 
-// mayConfirm refuses settings on trial that lead to such a copy.
+// outdatedCopy refuses to leave a volume that works for one that lacks some of its data.
+func outdatedCopy(o *api.Outdated) error {
+	if o == nil {
+		return nil
+	}
+	return api.Refusef(http.StatusConflict, api.ReasonVolumeOutdated, "it is an outdated copy of the volume (%s); %s", status.Lower(o.Text), howToMove)
+}
+
+// mayConfirm refuses settings on trial that lead to a copy on whose original the partner runs a VM.
 func (s *sharing) mayConfirm(ctx context.Context) error {
 	if !s.d.onTrial() || !s.d.link.State().Up() {
 		return nil
@@ -234,9 +243,9 @@ func (s *sharing) mayConfirm(ctx context.Context) error {
 	return s.partnerRuns()
 }
 
-// mayUse refuses a volume that is a copy of the present one, unless all VMs are off and the copy has
-// their last state. If neither host reaches the original, the owner decides.
-func (s *sharing) mayUse(ctx context.Context, next *volume.Volume) error {
+// mayUse refuses a copy of the volume while a VM runs on the original, or if it is outdated. If
+// neither host reaches the original, the owner decides: see continuity.Ledger.Accept.
+func (s *sharing) mayUse(ctx context.Context, next *volume.Volume, verdict continuity.Verdict) error {
 	s.proving.Lock()
 	defer s.proving.Unlock()
 	limited, cancel := context.WithTimeout(ctx, probeLimit/2)
@@ -248,7 +257,7 @@ func (s *sharing) mayUse(ctx context.Context, next *volume.Volume) error {
 		return refusal
 	}
 	own, err := s.d.volume.Volume()
-	if err != nil || s.d.volume.State().Line != "ok" || own.ID() != next.ID() {
+	if err != nil || s.d.volume.State().Line != "ok" || own.ID() != next.ID() || s.d.ledger.Refusal() != nil {
 		return nil
 	}
 	if nonce, err := own.WriteNonce(ctx, s.slot()); err == nil { // a full NAS is a reason to move
@@ -256,27 +265,19 @@ func (s *sharing) mayUse(ctx context.Context, next *volume.Volume) error {
 			return err
 		}
 	}
-	return upToDate(ctx, own, next)
-}
-
-// upToDate compares a copy with its original. Each start of a VM, and each change of its disks,
-// changes its arbiter block.
-func upToDate(ctx context.Context, original, copied *volume.Volume) error {
-	want, err := original.Contents(ctx)
-	if err != nil {
+	if err := allOff(ctx, own); err != nil {
 		return err
 	}
-	if got, err := copied.Contents(ctx); err != nil || !reflect.DeepEqual(got, want) {
-		return errors.Join(err, errors.New("it is a copy of the volume with other VMs, disks or snapshots; "+howToMove))
-	}
-	for _, def := range want.VMs {
-		block, err := define.Block(ctx, original, def)
-		if err != nil {
-			return err
-		}
-		if got, err := define.Block(ctx, copied, def); err != nil || got != block || !block.Off() {
+	return outdatedCopy(verdict.Outdated)
+}
+
+// allOff fails while a VM runs, which would outdate any copy in a moment.
+func allOff(ctx context.Context, v *volume.Volume) error {
+	vms, err := v.Definitions(ctx)
+	for _, def := range vms {
+		if block, err := define.Block(ctx, v, def); err != nil || !block.Off() {
 			return errors.Join(err, fmt.Errorf("it is a copy of the volume that lacks the last writes of VM %s; %s", def.Name, howToMove))
 		}
 	}
-	return nil
+	return err
 }

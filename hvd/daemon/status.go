@@ -19,6 +19,7 @@ func (d *instance) Status(ctx context.Context) api.Status {
 // statusOf is Status for what VMs has returned.
 func (d *instance) statusOf(ctx context.Context, vms []api.VM, err error) api.Status {
 	f := status.Facts{Now: time.Now().UTC(), Host: d.Host(ctx), VMs: vms, WriteErrors: d.writeErrors.get()}
+	f.Outdated = d.ledger.Verdict().Outdated
 	if err != nil {
 		f.Unknown = api.OneLine(err.Error())
 	}

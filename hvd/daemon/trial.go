@@ -184,7 +184,8 @@ func (d *configurer) awaitSession(ctx context.Context) {
 // confirm keeps the change on trial, if the host has what it needs.
 func (d *configurer) confirm() error {
 	return withStore(d, func(s *hostset.Store) error {
-		switch line := d.volume.State().Line; {
+		line := d.volume.State().Line
+		switch outdated := outdatedCopy(d.ledger.Verdict().Outdated); {
 		case d.restarting() || s.Expired(time.Now()):
 			return errApplying
 		case !s.OnTrial() && len(s.Staged) > 0:
@@ -195,6 +196,8 @@ func (d *configurer) confirm() error {
 			return nil
 		case s.NeedsVolume && line != "ok":
 			return api.Refusef(http.StatusConflict, api.ReasonBusy, "with the new settings the host has %s", line)
+		case s.Worked && !s.Adopted && s.Old.Has("volume") && outdated != nil:
+			return outdated
 		}
 		defer d.volume.Wake() // the VMs get their processes
 		return s.Confirm(time.Now())

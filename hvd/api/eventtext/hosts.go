@@ -144,6 +144,16 @@ var hosts = []Sentence{
 		Meaning: "LIO's fileio can report one error for several writes, of any VM.",
 		Cure:    "Run duet alert list, which names the VMs and what to check.",
 	},
+	{
+		Reason: api.ReasonVolumeOutdated, Importance: outage, Line: "the volume is outdated: {detail}", Text: "{detail}.",
+		Meaning: "It was rolled back, or is an old or incomplete copy. No VM starts on it.", Cure: bringBack,
+	},
+	{Reason: api.ReasonVolumeAccepted, Importance: change, Line: "a user accepts the volume as it is: {detail}", Text: "A user has accepted the volume's older state."},
+	{Reason: api.ReasonVolumeCurrent, Importance: change, Line: "the volume has all data again", Text: "The volume has all data again."},
+	{
+		Reason: api.ReasonVolumeUnchecked, Importance: change, Line: "neither host remembers the volume, so nothing could be compared",
+		Text: "{here} can't check that the volume is current, as neither host remembers it.",
+	},
 	{Reason: pair.ReasonWriteAwaited, Importance: detail, Text: "{here} can't write to the disks of {vm} yet: {why}."},
 	{
 		Reason: api.ReasonVolumeNamed, Importance: change,
@@ -252,3 +262,5 @@ var disks = []Sentence{
 }
 
 const diskWaits = "{vm} is stalled on disk {disk}: {why}."
+
+const bringBack = "Bring the newer data back, or give it up: duet volume accept."

@@ -150,7 +150,7 @@ func (h *history) take(e api.Event) {
 		h.end(&h.alone, e.At, api.ImportantRisk)
 		h.end(&h.still, e.At, api.ImportantOutage)
 		h.ended = time.Time{}
-		if e.Reason == pair.ReasonCopyCrashed && slices.Contains(unprotected, before) {
+		if e.Reason == pair.ReasonVolumeWentBack || e.Reason == pair.ReasonCopyCrashed && slices.Contains(unprotected, before) {
 			h.ended = e.At
 		}
 	}

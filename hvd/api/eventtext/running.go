@@ -61,6 +61,10 @@ var running = []Sentence{
 		Meaning: "The VM continues on the other host. If it has no replica there, it restarts from its disks.",
 		Cure:    "If it recurs, save the logs and report it.",
 	},
+	{
+		Reason: pair.ReasonVolumeWentBack, Importance: outage,
+		Text: "The replica of {vm} on {here} has ended, because the volume lacks its writes.", Cure: bringBack,
+	},
 	{Reason: pair.ReasonStartWithheld, Importance: change, Text: "{vm} does not restart on {here}, which is drained.", Cure: startThere},
 	{Reason: pair.ReasonStartOvertaken, Importance: detail, Text: "{there} started {vm} first."},
 	{Reason: pair.ReasonStopOvertaken, Importance: detail, Text: "{vm} was not stopped: it runs on {there}."},

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/status"
 	"github.com/duet-ft/duet/hvd/daemon/storage"
+	"github.com/duet-ft/duet/hvd/internal/stamp"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -67,7 +69,12 @@ func (s *Jobs) begin(ctx context.Context, v *volume.Volume, spec jobs.Spec, do w
 	}
 	go func() {
 		j.Do(func(ctx context.Context, _ func(done, total int64)) (string, error) {
-			err := h.hold.Keep(ctx, func(ctx context.Context) error { return do(ctx, h) })
+			err := h.hold.Keep(ctx, func(ctx context.Context) error {
+				if spec.Lock != status.Reading && spec.Lock != status.Exporting {
+					defer s.stamp(ctx, h)
+				}
+				return do(ctx, h)
+			})
 			if e := release(ctx, h.hold); e != nil && err == nil && !errors.Is(e, define.ErrLost) {
 				s.cfg.Report.Log(fmt.Sprintf("VM %s: its hold couldn't be given back: %v", vm, e))
 			}
@@ -80,6 +87,14 @@ func (s *Jobs) begin(ctx context.Context, v *volume.Volume, spec jobs.Spec, do w
 		s.cfg.Volume.Wake()
 	}()
 	return j, nil
+}
+
+// stamp makes the volume's earlier states count as outdated, after a job that may have changed disks.
+func (s *Jobs) stamp(ctx context.Context, h held) {
+	err := stamp.Advance(ctx, h.vol, h.def.Slot, rand.Uint64(), time.Now)
+	if err != nil && ctx.Err() == nil { // then only samples of the disks show an earlier state
+		s.cfg.Report.Log(fmt.Sprintf("VM %s: its change couldn't be stamped: %v", h.def.Name, err))
+	}
 }
 
 // release gives a VM back, also if its job was cancelled.

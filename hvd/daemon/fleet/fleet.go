@@ -23,6 +23,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/journal"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/vmsock"
+	"github.com/duet-ft/duet/hvd/internal/stamp"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -40,6 +41,10 @@ type Config struct {
 	Barred func(vm string) *api.Error
 	// Event is told the events of the VMs' processes as they happen. It may be nil.
 	Event func(api.Event)
+	// Proof returns what a VM's new process must find on the volume. WentBack gets what one has missed
+	// there; Follow then decides about the next process. Both may be nil.
+	Proof    func(volume.Definition) stamp.Proof
+	WentBack func(def volume.Definition, lacks stamp.Proof)
 }
 
 // Fleet is the VMs that are defined, each with its process. Its methods may be called concurrently.
@@ -57,6 +62,7 @@ type Fleet struct {
 type member struct {
 	*VM
 	cancel  func()            // nil: no process is run
+	gone    chan struct{}     // closed when its process has ended for good
 	leaving bool              // its definition is gone, or other disks are
 	returns bool              // another process follows then
 	places  [][]volume.Extent // of its disks, as they were read last; nil: not known
@@ -66,6 +72,9 @@ type member struct {
 func New(cfg Config) *Fleet {
 	if cfg.Barred == nil {
 		cfg.Barred = func(string) *api.Error { return nil }
+	}
+	if cfg.Proof == nil {
+		cfg.Proof = func(volume.Definition) stamp.Proof { return stamp.Proof{} }
 	}
 	return &Fleet{cfg: cfg, queue: newQueue(), vms: map[string]*member{}}
 }
@@ -176,12 +185,24 @@ func (f *Fleet) replace(v *VM) {
 // start runs a VM's process. With the lock held.
 func (f *Fleet) start(m *member) {
 	ctx, cancel := context.WithCancel(context.Background())
-	m.cancel = cancel
+	m.cancel, m.gone = cancel, make(chan struct{})
 	path, args := f.cfg.Command(m.Name, m.dir)
 	spec := supervise.Spec{
 		Path: path, Args: args,
-		Prepare: func() error { return prepare(m.dir) },
+		Prepare: func() error {
+			if err := prepare(m.dir); err != nil {
+				return err
+			}
+			def, _ := m.Definition()
+			return vmsock.SaveProof(m.dir, f.cfg.Proof(def))
+		},
 		Line: func(line string) { // its events come this way, too: what a process said last counts most
+			if lacks, ok := vmsock.ParseLacks(line); ok && f.cfg.WentBack != nil {
+				def, _ := m.Definition()
+				f.cfg.WentBack(def, lacks)
+				f.replace(m.VM)
+				return
+			}
 			e, text := vmsock.ParseLine(line)
 			if e != nil {
 				e.VM = m.Name
@@ -205,6 +226,7 @@ func (f *Fleet) start(m *member) {
 			f.add(m.Name).define(def, nil)
 		}
 		f.mu.Unlock()
+		close(m.gone)
 		f.cfg.Ended()
 	})
 }
@@ -220,6 +242,25 @@ func prepare(dir string) error {
 		}
 	}
 	return nil
+}
+
+// End ends a VM's process and waits for that. Follow starts the next one.
+func (f *Fleet) End(ctx context.Context, name string) error {
+	f.mu.Lock()
+	m := f.vms[name]
+	if m == nil || m.cancel == nil {
+		f.mu.Unlock()
+		return nil
+	}
+	f.dismiss(m)
+	m.returns = true
+	f.mu.Unlock()
+	select {
+	case <-m.gone:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // List returns the VMs that are defined, by name.

@@ -25,6 +25,14 @@ var (
 		ID: "forceMirror", Route: "POST /v1/volume/mirror/force", Role: operator, Audit: "force the mirror to start",
 		Text: "`{\"off\": \"b\"}` serves from this host's disk without a vote. Host b must be off",
 	})
+	PlanForce = declare[func(ctx, api.MirrorForce) (api.ForcePlan, error)]("hosts", Op{
+		ID: "planForce", Route: "POST /v1/volume/mirror/force/plan", Role: operator, Audit: "plan a forced start",
+		Text: "reports what a forced start would lose, and changes nothing",
+	})
+	AcceptVolume = declare[func(ctx) (api.Accepted, error)]("hosts", Op{
+		ID: "acceptVolume", Route: "POST /v1/volume/accept", Role: operator, Audit: "accept the volume's older state",
+		Text: "gives up what an outdated volume lacks, so that VMs can start",
+	})
 	ScrubMirror = declare[func(ctx) (api.Mirror, error)]("hosts", Op{
 		ID: "scrubMirror", Route: "POST /v1/volume/mirror/scrub", Role: operator, Audit: "scrub the mirror",
 		Text: "starts a comparison of both disks",

@@ -44,6 +44,16 @@ func (h *hosts) ForceMirror(_ context.Context, f api.MirrorForce) (api.Mirror, e
 	return api.Mirror{}, nil
 }
 
+func (h *hosts) PlanForce(context.Context, api.MirrorForce) (api.ForcePlan, error) {
+	return api.ForcePlan{Text: "The disk is a week old, and <b>patients reboots."}, nil
+}
+
+func (h *hosts) AcceptVolume(context.Context) (api.Accepted, error) {
+	h.clinic.note("accept")
+	h.clinic.change(func(f *status.Facts) { f.Outdated = nil })
+	return api.Accepted{}, nil
+}
+
 func (h *hosts) ScrubMirror(context.Context) (api.Mirror, error) {
 	h.clinic.note("scrub")
 	return api.Mirror{}, nil
@@ -161,8 +171,17 @@ func TestMirror(t *testing.T) {
 
 	c.mirrorIs(api.MirrorWaiting, api.DiskPaired, api.DiskUnknown, nil)
 	b.press("#mirror-actions", "Force start")
+	b.see("dialog", "The disk is a week old, and <b>patients reboots.")
 	b.tick()
 	done("Force start", "force without bert")
+	c.change(func(f *status.Facts) {
+		f.Outdated = &api.Outdated{Text: "The volume has gone back in time by up to 3 hours"}
+	})
+	b.see("#sentence", "by up to 3 hours")
+	look("outdated")
+	b.press("#more", "Accept the older state")
+	b.tick()
+	done("Accept", "accept")
 	c.mirrorIs(api.MirrorMirrored, api.DiskPaired, api.DiskPaired, nil)
 	b.press("#mirror-actions", "Scrub")
 	done("Scrub", "scrub")

@@ -1,6 +1,7 @@
 // Code generated from hvd/daemon/ops by "go test ./hvd/daemon/server -run Generated -update". DO NOT EDIT.
 declare namespace API {
   interface Operations {
+    acceptVolume: { params: Record<string, never>; request: undefined; response: Accepted };
     acknowledgeAlerts: { params: Record<string, never>; request: Record<string, never>; response: Acknowledged };
     addDisk: { params: { disk: string; name: string }; request: DiskSize; response: Disk };
     addLogin: { params: Record<string, never>; request: NewLogin; response: User };
@@ -83,6 +84,7 @@ declare namespace API {
     openVsock: { params: { name: string; port: string }; request: undefined; response: unknown };
     orderPartner: { params: { action: string; name: string }; request: undefined; response: Record<string, never> };
     pairHost: { params: Record<string, never>; request: PairRequest; response: Host };
+    planForce: { params: Record<string, never>; request: MirrorForce; response: ForcePlan };
     protectVM: { params: { name: string }; request: undefined; response: VM };
     readVM: { params: { mark?: string; name: string; rate?: number }; request: undefined; response: unknown };
     rebootVM: { params: { name: string }; request: undefined; response: Job };
@@ -121,6 +123,7 @@ declare namespace API {
     zeroUnreadable: { params: { host?: string }; request: undefined; response: Mirror };
   }
 
+  type Accepted = { outdated?: Outdated; restarts?: Array<string> };
   type AccountChange = { code?: string; new_code?: string; new_password?: string; new_totp?: string; password?: string; remove_totp?: boolean };
   type AccountChanged = { logins?: Array<string>; pending?: string };
   type Acknowledged = { any: boolean };
@@ -173,6 +176,7 @@ declare namespace API {
   type Event = { address?: string; at: string; cause?: string; cause_reason?: string; cure?: string; divergence?: Divergence; epoch?: number; from?: string; host?: string; importance?: string; kind?: string; meaning?: string; position?: number; reason?: string; role?: string; text?: string; user?: string; values?: Record<string, string>; vm?: string; what: string };
   type Failover = { at: string; cause: string; cause_reason?: string; claim_ms: number; detection_ms: number; live_ms: number; reissued: number };
   type Finding = { grade: string; line: string; what: string };
+  type ForcePlan = { last_write?: string; outdated?: Outdated; restarts?: Array<string>; text: string };
   type GuestRecord = { agent?: boolean; due?: boolean; epoch: number; failed_boots?: number; given_up?: boolean; hung?: boolean; last_words?: string; serial: number; settled?: boolean; up_at_ns?: number; uuid: string };
   type Hang = { restart_seconds?: number; since: string };
   type Heard = { name: string; nic: string; shows?: boolean };
@@ -199,7 +203,7 @@ declare namespace API {
   type LogLine = { at: string; level: number; n: number; program: string; text: string };
   type LoginRequest = { code?: string; name?: string; password: string };
   type Machine = { address: string; by: string; mac?: string; percent: number };
-  type Mirror = { block_size?: number; bytes?: number; disks: Array<MirrorDisk> | null; last_scrub?: MirrorScrub; leader?: string; resync?: MirrorProgress; scrub?: MirrorProgress; state: string; unreadable?: Array<MirrorRange>; waits_for?: string; witness: MirrorWitness };
+  type Mirror = { block_size?: number; bytes?: number; disks: Array<MirrorDisk> | null; forced?: ForcePlan; last_scrub?: MirrorScrub; leader?: string; resync?: MirrorProgress; scrub?: MirrorProgress; state: string; unreadable?: Array<MirrorRange>; waits_for?: string; witness: MirrorWitness };
   type MirrorChoice = { device: string; erase?: boolean; host?: string };
   type MirrorDisk = { device?: string; fault?: string; host: string; last_write?: string; partial?: boolean; repaired?: number; stale?: boolean; state: string };
   type MirrorForce = { off: string };
@@ -220,6 +224,7 @@ declare namespace API {
   type NewLogin = { computer: string };
   type Outage = { from?: string; importance: string; predicate: string; text?: string; to?: string; vms: Array<string> | null };
   type Outcome = { accessed?: string; address?: string; addresses?: Array<string>; boot?: string; booted?: string; booting?: boolean; cd?: string; checkpoints?: Checkpoints; cid?: number; clock_behind_seconds?: number; clock_ns: number; cloud_init?: boolean; cmdline?: string; copy_pending?: boolean; copy_percent?: number; copy_queued?: boolean; copy_seconds_left?: number; counters: Counters; cpu?: string; cpus?: number; disk_work?: DiskWork; disks?: Array<Disk>; echo_ms: number; epoch: number; error?: string; error_reason?: string; failover?: Failover; guest_addresses?: Array<string>; guest_agent?: string; heir?: boolean; hung?: Hang; kernel?: string; lag_ms: number; line?: string; link_ms: number; live: boolean; locator?: string; locator_why?: string; lsn: number; mac?: string; memory_cycle_seconds?: number; memory_mib?: number; name: string; nics?: Array<NIC>; no_freeze?: boolean; not_up_reason?: string; offloads?: boolean; orphaned?: boolean; output: string; owner?: string; owner_lives?: boolean; parked?: boolean; path?: string; position: number; power_button?: string; protected: boolean; protection?: string; record?: GuestRecord; replicated?: boolean; restart_hung?: string; role: string; router?: boolean; router_undecided?: boolean; rtc?: string; runs_on?: string; screen?: boolean; seed?: Seed; silent?: boolean; start?: Start; unprotected?: boolean; up?: boolean; up_address?: string; up_port?: number; up_seconds?: number; usage?: Usage; verified: number; waits?: Wait };
+  type Outdated = { had?: string; has?: string; incomplete?: boolean; text: string; vms?: Array<string> };
   type PairRequest = { code?: string };
   type Panic = { at: string; text: string };
   type Partner = { addresses?: Array<string>; at?: string; cpus?: number; definitions?: number; drained?: boolean; extents?: boolean; features?: string; jails?: boolean; link_local?: Array<string>; mac?: string; machine?: number; mirrors?: boolean; name: string; names?: boolean; powered_off?: string; renews?: boolean; serves?: boolean; shutting_down?: string; trouble?: string; unfit?: string; unfit_reason?: string; ups?: string; ups_reason?: string; version: string; vms?: Array<Copy>; volume?: string };
@@ -233,7 +238,7 @@ declare namespace API {
   type RestoreRequest = { backup?: string; key?: string; memory_mib?: number; name?: string; replace?: boolean; skip_damaged?: boolean; vm: string };
   type SealRequest = { passphrase: string };
   type Seed = { bytes: number; known: number; pages: number; pause_ms: number; rounds: number; total_ms: number; used: number };
-  type Settings = { addresses: Array<string> | null; changed?: Array<string>; fields: HostSettings | null; host: string; note?: string; ports: Array<NetworkPort> | null; restart?: Array<string>; secrets: Array<string> | null; shared: Array<string> | null; unconfirmed?: Unconfirmed; undone?: string };
+  type Settings = { addresses: Array<string> | null; changed?: Array<string>; fields: HostSettings | null; host: string; note?: string; ports: Array<NetworkPort> | null; restart?: Array<string>; secrets: Array<string> | null; shared: Array<string> | null; unconfirmed?: Unconfirmed; undone?: string; volume_note?: string };
   type Shutdown = { hosts: Array<string> | null; line: string };
   type ShutdownRequest = { force?: boolean };
   type Snapshot = { consistency: string; disk_bytes: number; name: string; note?: string; time: string; vm: string };
@@ -243,7 +248,7 @@ declare namespace API {
   type StartDefPatch = { after?: Array<string> | null; delay?: string | null; timeout?: string | null } | null;
   type Static = { address?: string; address6?: string; dns?: Array<string>; gateway?: string; gateway6?: string };
   type StaticPatch = { address?: string | null; address6?: string | null; dns?: Array<string> | null; gateway?: string | null; gateway6?: string | null } | null;
-  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; loads?: Array<HostLoad>; mirror?: Mirror; more?: string; no_alerts?: boolean; only_copy?: string; partner?: Partner; sentence: string; since?: string; state?: string; user?: User; vms: Array<VMStatus> | null; volume_bytes?: number; volume_free_bytes?: number };
+  type Status = { at: string; components?: Array<Component>; grade: string; host: Host; loads?: Array<HostLoad>; mirror?: Mirror; more?: string; no_alerts?: boolean; only_copy?: string; outdated?: Outdated; partner?: Partner; sentence: string; since?: string; state?: string; user?: User; vms: Array<VMStatus> | null; volume_bytes?: number; volume_free_bytes?: number };
   type Storage = { address?: string; mtu?: number; nic?: string };
   type Syslog = { fingerprint?: string; server?: string };
   type SyslogPatch = { fingerprint?: string | null; server?: string | null } | null;

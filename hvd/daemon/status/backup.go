@@ -68,5 +68,5 @@ func problems(format string, all []schedule.Problem) string {
 	if slices.ContainsFunc(all, func(p schedule.Problem) bool { return p.Detail != detail }) {
 		detail = because(all[0].VM, detail)
 	}
-	return api.OneLine(because(fmt.Sprintf(format, listUpTo(names, maxBackupNames)), detail))
+	return api.OneLine(because(fmt.Sprintf(format, ListUpTo(names, maxBackupNames)), detail))
 }

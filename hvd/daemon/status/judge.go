@@ -197,6 +197,9 @@ func (v view) byRole() verdict {
 	if c.ErrorReason == api.ReasonSettingsUnconfirmed {
 		return verdict{is: down, why: c.Error, fix: fixTrial(here)}
 	}
+	if c.ErrorReason == api.ReasonVolumeOutdated {
+		return verdict{is: down, why: "the volume is outdated", fix: fixOutdated}
+	}
 	return verdict{is: down, why: c.Error}
 }
 

@@ -46,6 +46,8 @@ type Facts struct {
 	Backups Backups
 	// WriteErrors are those that may have cost data.
 	WriteErrors doubt.Ledger
+	// Outdated is nil unless the volume lacks data.
+	Outdated *api.Outdated
 
 	Probes Probes
 	// Reported are the partner's components as it last reported them. Current says that the report
@@ -139,7 +141,7 @@ type verdict struct {
 
 // Of puts the facts into words.
 func Of(f Facts) api.Status {
-	s := api.Status{At: f.Now, Host: f.Host, Partner: f.Partner, VMs: []api.VMStatus{}}
+	s := api.Status{At: f.Now, Host: f.Host, Partner: f.Partner, VMs: []api.VMStatus{}, Outdated: f.Outdated}
 	s.Loads, s.VolumeBytes, s.VolumeFreeBytes = f.Probes.Loads, f.Probes.VolumeBytes, f.Probes.FreeBytes
 	verdicts := make([]verdict, len(f.VMs))
 	for i, v := range f.VMs {
@@ -311,9 +313,10 @@ var singular = regexp.MustCompile(`^its? `)
 const maxNames = 3
 
 // list joins names as people do.
-func list(names []string) string { return listUpTo(names, maxNames) }
+func list(names []string) string { return ListUpTo(names, maxNames) }
 
-func listUpTo(names []string, limit int) string {
+// ListUpTo is list with another limit of names.
+func ListUpTo(names []string, limit int) string {
 	if n := len(names); n > limit {
 		names = append(names[:limit-1:limit-1], fmt.Sprintf("%d others", n-limit+1))
 	}

@@ -103,19 +103,32 @@ func (f Facts) writeErrors() []api.Component {
 	}
 	text := "The storage failed a write at " + since.UTC().Format("2006-01-02 15:04 MST") + ", and may have lost other writes"
 	if len(vms) > 0 {
-		text += " of " + listUpTo(vms, 10)
+		text += " of " + ListUpTo(vms, 10)
 	}
 	fix := "Repair the storage, and back up these VMs before it restarts: its cache may still have the data. " +
 		"Then restart it, check the VMs' file systems and databases, and run duet alert acknowledge"
 	return []api.Component{named(api.ComponentVolume, "", "writes", judged(failure, api.ReasonWritesInDoubt, text, fix))}
 }
 
+// outdated is a component of its own for the same reason.
+func (f Facts) outdated() []api.Component {
+	if f.Outdated == nil {
+		return nil
+	}
+	return []api.Component{named(api.ComponentVolume, "", "state", judged(failure, api.ReasonVolumeOutdated, f.Outdated.Text, fixOutdated))}
+}
+
+// grave are the faults that endangered looks for.
+var grave = []api.Reason{api.ReasonVolumeCopy, api.ReasonSecretRefused, api.ReasonWritesInDoubt, api.ReasonVolumeOutdated}
+
 // endangered fails a status for what can cost data although the VMs run.
 func endangered(s *api.Status) {
 	for _, c := range s.Components {
-		grave := c.Reason == api.ReasonVolumeCopy || c.Reason == api.ReasonSecretRefused || c.Reason == api.ReasonWritesInDoubt
-		if grave && c.State == failure {
+		if slices.Contains(grave, c.Reason) && c.State == failure {
 			s.Grade, s.More = api.Broken, strings.TrimSuffix(s.Sentence+". "+s.More, ". ")
+			if c.Reason == api.ReasonVolumeOutdated { // the VMs' sentence would repeat the cause
+				s.More = c.Fix
+			}
 			s.Sentence, s.Since = c.Text, nil
 			return
 		}

@@ -17,7 +17,7 @@ const repairEvery = time.Minute
 func (s *Session) repair(ctx context.Context, v *volume.Volume) {
 	for {
 		pause := s.cfg.Poll
-		if h := settled(ctx, v); h != nil {
+		if h := settled(ctx, v); h != nil && (s.cfg.Barred == nil || s.cfg.Barred() == nil) {
 			pause = repairEvery
 			if s.repairable(h) {
 				if err := v.Repair(ctx); err != nil && ctx.Err() == nil {

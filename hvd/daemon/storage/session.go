@@ -47,6 +47,8 @@ type Config struct {
 	Poll, Retry time.Duration
 	// Unnamed is called each Retry while the settings name no volume, or no host.
 	Unnamed func()
+	// Read reads the definitions; nil: volume.Volume.Contents.
+	Read func(ctx context.Context, v *volume.Volume) (volume.Contents, error)
 	// Defined is told the definitions each time they were read. Its calls don't overlap.
 	Defined func(ctx context.Context, v *volume.Volume, c volume.Contents)
 	// Extents is for volume.Volume.AllowExtents.
@@ -82,6 +84,9 @@ type State struct {
 
 // New makes a session that isn't logged in yet: Run does so.
 func New(cfg Config) *Session {
+	if cfg.Read == nil {
+		cfg.Read = func(ctx context.Context, v *volume.Volume) (volume.Contents, error) { return v.Contents(ctx) }
+	}
 	return &Session{cfg: cfg, wake: make(chan struct{}, 1), state: State{Line: "no volume: not logged in yet"}}
 }
 
@@ -217,8 +222,7 @@ func (s *Session) watch(ctx context.Context, store Store, v *volume.Volume, warn
 	var repairing sync.WaitGroup
 	defer repairing.Wait()
 	defer end()
-	repairing.Go(func() { s.repair(life, v) }) // a repair may have to wait for a minute
-	for {
+	for first := true; ; first = false {
 		state := "ok"
 		if err := s.read(ctx, v); err != nil {
 			state = "no volume: " + api.OneLine(err.Error())
@@ -227,6 +231,9 @@ func (s *Session) watch(ctx context.Context, store Store, v *volume.Volume, warn
 		}
 		if ctx.Err() != nil || errors.Is(store.Err(), iscsi.ErrClosed) {
 			return
+		}
+		if first { // an earlier repair would hide that the volume is an incomplete copy
+			repairing.Go(func() { s.repair(life, v) }) // it may have to wait for a minute
 		}
 		s.set(v, state, warning)
 		if !s.sleep(ctx, s.cfg.Poll, s.wake) {
@@ -241,7 +248,7 @@ func (s *Session) read(ctx context.Context, v *volume.Volume) error {
 	defer cancel()
 	s.reading.Lock()
 	defer s.reading.Unlock()
-	c, err := v.Contents(ctx)
+	c, err := s.cfg.Read(ctx, v)
 	if err != nil {
 		return err
 	}

@@ -101,6 +101,9 @@ func (l looked) off() bool {
 func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome, error) {
 	limit, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
+	if s.cfg.Refresh != nil {
+		s.cfg.Refresh(limit)
+	}
 	var told time.Time
 	begun := time.Now()
 	for {

@@ -45,6 +45,8 @@ type Config struct {
 	Partner func() hostcfg.Abilities
 	// EndTrial confirms the settings on trial, which hold all VMs back, for a forced start.
 	EndTrial func() error
+	// Refresh compares the volume with what the pair remembers, before a start. It may be nil.
+	Refresh func(context.Context)
 	// Status is how the pair is, in words.
 	Status func(ctx context.Context) api.Status
 

@@ -3,7 +3,7 @@ import { offerToEndHostLogins } from './account.js';
 import { ask, Failure, reason } from './api.js';
 import { question } from './dialog.js';
 import { covers, titlesOf } from './hostfields.js';
-import { list } from './words.js';
+import { capital, list, sentence } from './words.js';
 
 const every = 3000; // ms between polls
 const patience = 8000; // ms for a poll's answer
@@ -112,7 +112,7 @@ export async function save(entry, patch) {
     return undefined;
   }
   const plan = await ask('changeSettings', { ...hostOf(entry), dry_run: true }, patch);
-  const text = consequences(entry.name, plan);
+  const text = [...consequences(entry.name, plan), ...plan.volume_note ? [sentence(capital(plan.volume_note))] : []];
   if (text.length > 0 && !await question({ title: `Apply this to host ${entry.name}?`, text, yes: 'Apply' })) {
     throw new Error('Nothing was changed.');
   }

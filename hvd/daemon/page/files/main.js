@@ -13,6 +13,7 @@ import { showAlertSettings, showSettings } from './hostsettings.js';
 import { poll, sessionRenewed } from './hoststore.js';
 import { importVM } from './import.js';
 import { showJobs } from './jobs.js';
+import { acceptButton } from './outdated.js';
 import { showOverview } from './overview.js';
 import { showPending } from './pending.js';
 import { expire, forget, onAnswer } from './polled.js';
@@ -146,12 +147,14 @@ function render() {
 }
 
 /** @param {Status} status */
-function showHeadline({ state, grade, sentence: text, since, more, components = [] }) {
+function showHeadline({ state, grade, sentence: text, since, more, outdated, components = [] }) {
   headline(state, sentence(text, since));
   // The sentence is about the VMs. If they are well, this says why the headline isn't green.
   const cause = grade === 'ok' && state !== 'ok' && components.find((c) => c.state === state)?.text;
   const below = more || cause;
-  draw($('#more'), below, () => below && sentence(below));
+  draw($('#more'), [below, outdated], () => (outdated
+    ? [el('p', {}, 'No virtual machine starts until the newer data is back, or you give it up.'), acceptButton(outdated, look)]
+    : below && sentence(below)));
 }
 
 /**

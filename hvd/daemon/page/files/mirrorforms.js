@@ -175,15 +175,18 @@ export const scrub = (_, look) => form({
 });
 
 /** @type {Action} */
-export const forceMirror = ({ name, peer = '' }, look) => form({
-  title: `Start the volume without host ${peer}?`,
-  text: [`Host ${name} continues with its own disk, without a vote. Writes that only host ${peer} has are lost.`,
-    `If host ${peer} still runs, both disks change independently, and you will have to erase one of them.`],
-  fields: [certain(`Host ${peer} is powered off.`)],
-  yes: 'Force start',
-  danger: true,
-  act: () => ask('forceMirror', {}, { off: peer }).then(look),
-});
+export async function forceMirror({ name, peer = '' }, look) {
+  const plan = await ask('planForce', {}, { off: peer }).then(({ text }) => [text], () => []); // the start itself repeats a refusal
+  form({
+    title: `Start the volume without host ${peer}?`,
+    text: [`Host ${name} continues with its own disk, without a vote. Writes that only host ${peer} has are lost.`, ...plan,
+      `If host ${peer} still runs, both disks change independently, and you will have to erase one of them.`],
+    fields: [certain(`Host ${peer} is powered off.`)],
+    yes: 'Force start',
+    danger: true,
+    act: () => ask('forceMirror', {}, { off: peer }).then(look),
+  });
+}
 
 /** @type {Action} */
 export function moveVolume({ on_mirror: back }, look) {

@@ -1,5 +1,6 @@
 // Code generated from hvd/daemon/ops by "go test ./hvd/daemon/server -run Generated -update". DO NOT EDIT.
 export const routes = {
+  acceptVolume: ['POST', '/v1/volume/accept'],
   acknowledgeAlerts: ['POST', '/v1/alerts/acknowledge'],
   addDisk: ['POST', '/v1/vms/{name}/disks/{disk}'],
   addLogin: ['POST', '/v1/account/logins'],
@@ -82,6 +83,7 @@ export const routes = {
   openVsock: ['GET', '/v1/vms/{name}/vsock/{port}'],
   orderPartner: ['POST', '/v1/partner/vms/{name}/{action}'],
   pairHost: ['POST', '/v1/host/pair'],
+  planForce: ['POST', '/v1/volume/mirror/force/plan'],
   protectVM: ['POST', '/v1/vms/{name}/protect'],
   readVM: ['GET', '/v1/vms/{name}/stream'],
   rebootVM: ['POST', '/v1/vms/{name}/reboot'],

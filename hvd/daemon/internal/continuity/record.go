@@ -1,0 +1,139 @@
+// Package continuity keeps a host from using a volume that is older than the one the pair has left.
+// hvd/DESIGN.md has the whole design.
+//
+// # Place
+//
+// hvd/daemon reads the definitions only through Ledger.Check, so no command, setting or restart leads
+// to a volume that wasn't compared. A running VM checks for itself (hvd/internal/stamp), and reports
+// here what it misses.
+//
+//	record.go   what a host remembers of a volume
+//	compare.go  whether a volume has all of that
+//	rest.go     samples of stopped VMs' disks
+//	ledger.go   the daemon's use of these
+//	keep.go     /perm and the partner
+//
+// # File
+//
+// continuity.json is Records as JSON. The hosts send each other the same.
+package continuity
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/duet-ft/duet/hvd/internal/stamp"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// Records are by the volume's GUID.
+type Records map[string]Record
+
+// Record is what a volume is known to hold durably. Its maps and slices are never changed.
+type Record struct {
+	// Era is the volume's. A record of an earlier era is void.
+	Era uint64 `json:"era,omitempty"`
+	// Unit is the address at which this host has found the volume whole, and Since is when.
+	Unit        string       `json:"unit,omitempty"`
+	Since       time.Time    `json:"since,omitzero"`
+	Definitions Definitions  `json:"definitions,omitzero"`
+	Slots       map[int]Slot `json:"slots,omitempty"`
+}
+
+// Definitions identifies the VMs, disks and snapshots that are defined.
+type Definitions struct {
+	Digest uint64 `json:"digest"`
+	// Generation is the first that was seen with this digest, and Time is when. A backup raises the
+	// generation without a change that matters.
+	Generation uint64    `json:"generation"`
+	Time       time.Time `json:"time"`
+}
+
+// Slot is what is known of one VM.
+type Slot struct {
+	VM   string     `json:"vm"`
+	UUID string     `json:"uuid"`
+	Mark stamp.Mark `json:"mark,omitzero"`
+	// Runs is set while the arbiter block gives the VM to a host.
+	Runs bool `json:"runs,omitempty"`
+	// Ran is the last epoch in which it did so. That epoch may not have been durable.
+	Ran  uint64 `json:"ran,omitempty"`
+	Rest Rest   `json:"rest,omitzero"`
+	// Lacks is what a VM's process has missed on the volume.
+	Lacks *stamp.Proof `json:"lacks,omitempty"`
+}
+
+// digestOf leaves out drafts and the places of disks, which a backup or a move changes.
+func digestOf(c volume.Contents) uint64 {
+	h := xxh3.New()
+	for _, vm := range c.VMs {
+		_ = json.NewEncoder(h).Encode(vm) // it was read from JSON
+	}
+	for _, s := range c.Snapshots {
+		_, _ = h.WriteString(s.ID)
+	}
+	return h.Sum64()
+}
+
+// with returns the record with other slots in place of its own.
+func (r Record) with(slots map[int]Slot) Record {
+	all := map[int]Slot{}
+	maps.Copy(all, r.Slots)
+	maps.Copy(all, slots)
+	r.Slots = all
+	return r
+}
+
+// adopt adds what the volume lacks of the partner's record, so that either host remembers the loss.
+// own is what it lacks of r.
+func (r Record) adopt(own, theirs loss) Record {
+	if theirs.era > r.Era {
+		r.Era = theirs.era
+	}
+	if theirs.definitions.Generation > own.definitions.Generation {
+		r.Definitions = theirs.definitions
+	}
+	newer := map[int]Slot{}
+	for n, s := range theirs.slots {
+		mine, lacks := own.slots[n]
+		if !lacks || s.Mark.Number > mine.Mark.Number {
+			mine, mine.Lacks = s, cmp.Or(s.Lacks, mine.Lacks)
+		}
+		mine.Lacks = cmp.Or(mine.Lacks, s.Lacks)
+		newer[n] = mine
+	}
+	return r.with(newer)
+}
+
+// next returns the record of a volume that has all of r.
+func (r Record) next(s *survey, unit string, now time.Time) Record {
+	next := Record{Era: max(r.Era, s.era), Unit: unit, Since: r.Since, Definitions: r.Definitions, Slots: map[int]Slot{}}
+	if r.Unit != unit {
+		next.Since = now
+	}
+	if s.Durable && (s.digest != r.Definitions.Digest || s.Generation < r.Definitions.Generation) {
+		next.Definitions = Definitions{s.digest, s.Generation, now}
+	}
+	for n, vm := range s.vms {
+		slot := r.Slots[n]
+		if slot.UUID != vm.def.UUID {
+			slot = Slot{}
+		}
+		slot.VM, slot.UUID, slot.Lacks = vm.def.Name, vm.def.UUID, nil
+		if mark := vm.Durable.Mark(); mark.Number > slot.Mark.Number {
+			slot.Mark = mark
+		}
+		if slot.Runs = vm.runs(); slot.Runs {
+			slot.Ran = vm.Block.Epoch
+		}
+		if vm.restless {
+			slot.Rest = Rest{}
+		}
+		next.Slots[n] = slot
+	}
+	return next
+}
