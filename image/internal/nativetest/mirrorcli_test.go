@@ -39,16 +39,18 @@ func runWitness(ctx context.Context, t *testing.T) (address, code string, stop f
 }
 
 // awaitOutput repeats a command until its output has a text.
-func (c *computer) awaitOutput(line, want string) {
+func (c *computer) awaitOutput(line, want string) (out string) {
 	c.t.Helper()
 	awaitThat(c.ctx, c.t, "duet "+line+" says "+want, func() (bool, any) {
-		_, out, notes := c.run(line)
+		var notes string
+		_, out, notes = c.run(line)
 		if strings.Contains(out, want) {
 			c.t.Logf("duet %s\n%s%s", line, out, notes)
 			return true, nil
 		}
 		return false, out + notes
 	})
+	return out
 }
 
 // TestMirrorByCLI follows the manual's page from two blank disks to a forced start.

@@ -82,6 +82,7 @@ func TestMirrorSetup(t *testing.T) {
 	moveAndBack(r, tour)
 	check(t, pair.Kill("a"))
 	r.says("b", "The volume waits for host a, which holds the vote")
+	tour.soon("b", "POST /v1/volume/mirror/force/plan", `{"off": "a"}`)
 	tour.soon("b", "POST /v1/volume/mirror/force", `{"off": "a"}`)
 	r.statusIs("b", "the volume", func(s api.Status) bool { return s.Host.Volume == "ok" && s.Mirror.Leader == "b" })
 	b.Want(200, "POST /v1/volume/mirror/leave", "")
