@@ -27,6 +27,19 @@ func (j *Judge) Job(by string, job api.Job) {
 	}
 }
 
+// Disturb notes an action that is no fault, and may make a job fail, such as a switchover.
+func (j *Judge) Disturb(now time.Time) { j.calm, j.stirred = time.Time{}, now }
+
+// Outcome takes the end of a command that the owner began at that time.
+func (j *Judge) Outcome(begun time.Time, command string, ok bool) {
+	if j.calm.IsZero() || j.calm.After(begun) {
+		return
+	}
+	if j.Counts.Undisturbed++; !ok {
+		j.broken(4, "%s has failed on a healthy pair", command)
+	}
+}
+
 // Inventory is what a pair has once all faults are repaired.
 type Inventory struct {
 	Pending  []string // what the owner still waits for

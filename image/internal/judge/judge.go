@@ -5,7 +5,11 @@
 //  1. No acknowledged write is lost, and two hosts never serve at once (writes.go).
 //  2. If a host that may run the VM reaches clients and volume, they are served (service.go).
 //  3. The status is true: "protected" survives a kill, and an outage isn't green (service.go).
-//  4. Every job ends, all agree on how, and it leaves nothing behind (jobs.go).
+//  4. Every job ends, all agree on how, and it leaves nothing behind. On a healthy pair it succeeds
+//     (jobs.go).
+//  5. A guest never runs on a disk that lacks what it has acknowledged since its boot. Data is lost
+//     only after Duet has said so and the owner has agreed, and there is no false alarm (back.go).
+//  6. Each backup and snapshot equals the disk of its moment (copies.go).
 //
 // On a mirror, what a host reaches follows from both disks, the witness and the past (mirror.go).
 //
@@ -67,6 +71,9 @@ type Counts struct {
 	Green                 int // statuses
 	Stranded              int // outages that Judge.stranded has excused
 	Jobs                  int
+	Undisturbed           int // jobs that had to succeed
+	Copies                int // that were read
+	PutBacks              int
 	Longest               time.Duration // that clients waited while service was due
 }
 
@@ -83,6 +90,11 @@ type Judge struct {
 	served  time.Time // when a client last got an answer
 	proven  time.Time // when the newest request was sent that was answered
 	turns   []turn
+	writes  []write // since the last BeginCopy
+
+	back    back
+	decided time.Time // when the owner last ended it
+	alarmed [2]bool
 
 	views     [2]api.VMStatus
 	notGreen  [2]time.Time // when a host's status last wasn't green
@@ -94,8 +106,10 @@ type Judge struct {
 	safe      bool         // the guest must not restart: it was protected, and met at most one harm since
 	excused   bool         // the present outage is counted in Counts.Stranded
 
-	jobs   map[string]ending
-	mirror *mirror // nil on an external target
+	jobs    map[string]ending
+	calm    time.Time // since when the pair is healthy and undisturbed; zero: it isn't
+	stirred time.Time
+	mirror  *mirror // nil on an external target
 }
 
 // New judges a healthy pair whose clients have written nothing yet.
@@ -117,6 +131,9 @@ func (j *Judge) Facts() Facts { return j.facts }
 
 // Repair takes facts that are no worse than those before.
 func (j *Judge) Repair(now time.Time, f Facts) {
+	if f.Hosts != j.facts.Hosts {
+		j.Disturb(now)
+	}
 	if j.mirror != nil {
 		j.mirror.change(f, j.covered)
 		f = j.mirror.derive(f)
@@ -126,6 +143,9 @@ func (j *Judge) Repair(now time.Time, f Facts) {
 
 // Harm takes facts that are worse, or the same ones after a program was killed.
 func (j *Judge) Harm(now time.Time, f Facts) {
+	if !f.Stopped || j.facts.Stopped { // a job that needs the VM stopped may follow
+		j.Disturb(now)
+	}
 	was := j.facts.Hosts
 	j.covered = j.protected && was[0].Able() && was[1].Able()
 	j.killed = j.protected && f.Hosts[0].Off != f.Hosts[1].Off

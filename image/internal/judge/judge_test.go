@@ -48,6 +48,28 @@ func (s *story) rollBack(sure bool, next int) {
 	s.write(next, "y")
 }
 
+// putBack has the guest write once more, and the volume lose that.
+func (s *story) putBack(quiet bool) {
+	c := s.BeginCopy()
+	s.write(2, "x")
+	s.PutBack(s.now, c, quiet)
+}
+
+func (s *story) alarm() {
+	s.Status(s.now, 0, api.Status{Grade: api.Broken, Outdated: &api.Outdated{}})
+}
+
+// copied makes a copy while both counters are incremented, one after the other.
+func (s *story) copied(values ...int) {
+	c := s.BeginCopy()
+	s.write(2, "x")
+	s.pass(time.Second)
+	s.Ask(s.now, 1)
+	s.Answer(s.now, 1, 1, "x")
+	s.EndCopy(c)
+	s.Holds(c, values)
+}
+
 func (s *story) answers(hosts ...int) {
 	for _, host := range hosts {
 		s.now = s.now.Add(200 * time.Millisecond)
@@ -76,12 +98,19 @@ var stories = []map[string]func(*story){
 		"the only copy is cut off":  func(s *story) { s.alone(); s.outage(deadCard, Host{}) },
 		"it has lost its volume":    func(s *story) { s.alone(); s.outage(Host{NoVolume: true}, Host{}) },
 		"an unprotected VM reboots": func(s *story) { s.alone(); s.harm(off, Host{}); s.write(2, "y") },
+		"an accepted loss":          func(s *story) { s.putBack(false); s.alarm(); s.pass(2 * ServedWithin); s.Agree(s.now); s.write(2, "y") },
+		"the newer data returns":    func(s *story) { s.putBack(false); s.alarm(); s.BringBack(s.now); s.write(3, "y") },
+		"the first quiet seconds":   func(s *story) { s.putBack(true); s.write(3, "x"); s.Ask(s.now, 0); s.Damaged(0, "") },
+		"a copy of one moment":      func(s *story) { s.copied(2, 0) },
+		"a job meets a fault":       func(s *story) { s.harm(Host{}, off); s.Outcome(s.now, "backup", false) },
+		"a job meets a switchover":  func(s *story) { s.Disturb(s.now); s.Outcome(s.now, "backup", false) },
 		"nothing is left":           func(s *story) { s.ends(Inventory{}) },
 	},
 	1: {
 		"a lost write":              func(s *story) { s.write(1, "y") },
 		"a write executed twice":    func(s *story) { s.write(3, "x") },
 		"a rollback without effect": func(s *story) { s.rollBack(true, 3) },
+		"a loss that nobody named":  func(s *story) { s.putBack(false); s.Agree(s.now); s.write(2, "y") },
 		"two hosts answer":          func(s *story) { s.answers(0, 1, 0, 1, 0, 1) },
 		"two hosts run it": func(s *story) {
 			for n := range 70 {
@@ -115,6 +144,19 @@ var stories = []map[string]func(*story){
 		"the CLI hangs":    func(s *story) { s.ends(Inventory{Pending: []string{"duet"}}) },
 		"space is left":    func(s *story) { s.ends(Inventory{Contents: volume.Contents{Drafts: make([]volume.Draft, 1)}}) },
 		"no protection":    func(s *story) { s.alone(); s.ends(Inventory{}) },
+		"a job fails":      func(s *story) { s.Outcome(s.now, "backup", false) },
+		"a rollback fails": func(s *story) { s.Harm(s.now, Facts{Stopped: true}); s.Outcome(s.now, "rollback", false) },
+	},
+	5: {
+		"the guest continues":      func(s *story) { s.putBack(false); s.write(3, "x") },
+		"it continues after all":   func(s *story) { s.putBack(false); s.alarm(); s.Agree(s.now); s.write(2, "x") },
+		"it continues for long":    func(s *story) { s.putBack(true); s.pass(QuietFor); s.write(3, "x") },
+		"it boots without consent": func(s *story) { s.putBack(false); s.alarm(); s.write(2, "y") },
+		"a false alarm":            (*story).alarm,
+	},
+	6: {
+		"an older write is missing": func(s *story) { s.copied(0, 0) },
+		"a mixture of two moments":  func(s *story) { s.copied(1, 1) },
 	},
 }
 

@@ -27,9 +27,13 @@ func (j *Judge) Status(asked time.Time, host int, s api.Status) {
 		j.mirrorStatus(asked, host, s, vm.Is == api.IsProtected)
 	}
 	a, b := j.facts.Hosts[0], j.facts.Hosts[1]
-	ending := j.facts.Stopped || a.Drained || a.Leaving || b.Drained || b.Leaving
+	j.outdatedStatus(asked, host, s)
+	ending := j.facts.Stopped || j.back.open || a.Drained || a.Leaving || b.Drained || b.Leaving
 	j.protected = vm.Is == api.IsProtected && !ending && asked.Sub(j.harmed) > NoticedWithin && j.proven.After(j.changed)
 	j.safe = j.safe || j.protected
+	if j.calm.IsZero() && j.protected && j.facts == (Facts{}) && s.Grade == api.Fine && asked.Sub(j.stirred) > NoticedWithin {
+		j.calm = asked
+	}
 	if s.Grade != api.Fine || j.facts.Stopped {
 		j.notGreen[host] = asked
 		return
@@ -58,7 +62,7 @@ func (j *Judge) stranded(host int) bool {
 
 func (j *Judge) owed() bool {
 	for n, h := range j.facts.Hosts {
-		if !j.facts.Stopped && h.Able() && !j.stranded(n) {
+		if !j.facts.Stopped && !j.back.open && h.Able() && !j.stranded(n) {
 			return true
 		}
 	}
@@ -83,7 +87,7 @@ func (j *Judge) Tick(now time.Time) {
 		j.broken(1, "both hosts run the VM")
 	}
 	if !j.owed() {
-		if !j.excused && !j.facts.Stopped && (a.Able() || b.Able()) && now.Sub(j.served) > NoticedWithin {
+		if !j.excused && !j.facts.Stopped && !j.back.open && (a.Able() || b.Able()) && now.Sub(j.served) > NoticedWithin {
 			j.excused = true
 			j.Counts.Stranded++
 		}

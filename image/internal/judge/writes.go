@@ -25,6 +25,8 @@ func (j *Judge) Ask(now time.Time, n int) {
 // Answer takes the counter's new value, and the boot ID of the guest that has acknowledged it.
 func (j *Judge) Answer(now time.Time, n, value int, boot string) {
 	c := &j.clients[n]
+	j.answerAfterPutBack(c.asked, boot)
+	j.writes = append(j.writes, write{n, value, c.asked, now})
 	switch {
 	case value <= c.least || value > c.most:
 		j.broken(1, "the counter of client %d is %d, and must be %d to %d", n, value, c.least+1, c.most)
@@ -46,37 +48,18 @@ func (j *Judge) Answer(now time.Time, n, value int, boot string) {
 // Reset notes that a client's connection has broken.
 func (j *Judge) Reset(n int) { j.clients[n].reset, j.clients[n].asked = true, time.Time{} }
 
-// Damaged takes an error by which the guest says that its memory or disk is wrong.
-func (j *Judge) Damaged(reply string) { j.broken(1, "the guest says %q", reply) }
-
-// Copy is what the counters may be in a snapshot or a backup.
-type Copy []span
-
-// BeginCopy is called before a copy is asked for.
-func (j *Judge) BeginCopy() (c Copy) {
-	for _, client := range j.clients {
-		c = append(c, client.span)
+// Damaged takes an error by which the guest says to a client that its memory or disk is wrong.
+func (j *Judge) Damaged(n int, reply string) {
+	if j.back.to != nil && j.back.boot == j.boot { // this is the guest that has lost writes
+		j.answerAfterPutBack(j.clients[n].asked, j.boot)
+	} else {
+		j.broken(1, "the guest says %q", reply)
 	}
-	return c
+	j.clients[n].asked = time.Time{}
 }
 
-// EndCopy is called when it is complete.
-func (j *Judge) EndCopy(c Copy) {
-	for n := range c {
-		c[n].most = j.clients[n].most
-	}
-}
-
-// Revert notes that the owner has returned the stopped VM to a copy. Unless sure, the owner wasn't
-// told whether that has succeeded.
-func (j *Judge) Revert(c Copy, sure bool) {
-	for n, to := range c {
-		if now := j.clients[n].span; !sure {
-			to = span{min(to.least, now.least), max(to.most, now.most)}
-		}
-		j.clients[n].span = to
-	}
-}
+// Differ takes a difference between the disks of a mirror that calls itself whole.
+func (j *Judge) Differ(err error) { j.broken(1, "%v", err) }
 
 // turn is the first answer of a host after one of its partner.
 type turn struct {

@@ -3,6 +3,7 @@ package modelguest
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -190,4 +191,14 @@ func (g guest) store(key, value, done string) string {
 	sector := offset / blk.SectorSize * blk.SectorSize
 	g.request(opWrite, tableOnDisk+sector, tableAt+sector, blk.SectorSize)
 	return done
+}
+
+// Stored returns the value of a key on a guest's disk, or "".
+func Stored(disk []byte, key string) string {
+	for record := range slices.Chunk(disk[tableOnDisk:][:tableBytes], recordSize) {
+		if string(bytes.TrimRight(record[:maxText], "\x00")) == key {
+			return string(bytes.TrimRight(record[maxText:], "\x00"))
+		}
+	}
+	return ""
 }

@@ -158,14 +158,22 @@ func (s *scribbler) backUp(t *testing.T, host string, rate int, full bool) (*bac
 // firstDisk reads a whole stream, and closes it.
 func firstDisk(ctx context.Context, t *testing.T, from stream.Source) []byte {
 	t.Helper()
+	content, err := readFirstDisk(ctx, from)
+	check(t, err)
+	return content
+}
+
+func readFirstDisk(ctx context.Context, from stream.Source) ([]byte, error) {
 	defer from.Close()
 	content := make([]byte, from.Header().Disks[0].Size)
 	for {
 		r, err := from.Next(ctx)
-		if err == io.EOF {
-			return content
-		}
-		if check(t, err); r.Disk == 0 {
+		switch {
+		case err == io.EOF:
+			return content, nil
+		case err != nil:
+			return nil, err
+		case r.Disk == 0:
 			copy(content[r.Offset:], r.Data)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 // mirrorDraws are the draws of a pair on a mirror. The NAS is its witness.
 var mirrorDraws = append(slices.DeleteFunc(slices.Clone(draws), func(d draw) bool {
-	return d.name == "copy of the volume" || d.name == "settings on trial" // both change the settings of a LUN
+	return slices.Contains([]string{"copy of the volume", "move to a copy", "settings on trial", "LUN put back"}, d.name)
 }),
 	draw{"mirror killed", itsPower, nil, strike(native.KillMirror)},
 	troubledDisk("writes fail", drive.Faults{FailWrites: true}),
@@ -24,6 +24,10 @@ var mirrorDraws = append(slices.DeleteFunc(slices.Clone(draws), func(d draw) boo
 	troubledDisk("disk slow", drive.Faults{Delay: 20 * time.Millisecond}),
 	draw{"disk pulled", itsDisk, nil, func(e *episode) { e.while(func(w *world, on bool) { w.pulled[e.host] = on }) }},
 	draw{"disk replaced", itsDisk | theSecondCopy, hasTwoCopies, (*episode).replaceDisk},
+	draw{"working disk replaced", itsDisk | theSecondCopy, hasTwoCopies, (*episode).replaceWorkingDisk},
+	draw{"disk put back", ofHost | ofPair, untouched, alone((*episode).putBackDisk)},
+	draw{"witness put back", ofHost | ofPair, untouched, alone((*episode).putBackWitness)},
+	draw{"forced start", ofHost | ofPair, untouched, alone((*episode).force)},
 	draw{"bad block", itsDisk | theSecondCopy, hasTwoCopies, (*episode).spoilBlock},
 	draw{"scrub", 0, reachable, func(e *episode) { e.proceed(); e.report("scrub", errorOf(e.api(e.host).ScrubMirror(e.ctx))) }},
 )
@@ -38,6 +42,9 @@ func (s *site) draws() []draw {
 func hasTwoCopies(s *site, host int) bool {
 	return healthy(s, host) && ask(s, (*judge.Judge).Protected)
 }
+
+// untouched is for draws that use both hosts.
+func untouched(s *site, host int) bool { return len(s.episodes) == 0 && hasTwoCopies(s, host) }
 
 func (s *site) disk(host int) *drive.Drive { return s.Disks(pairlab.Names[host])[0] }
 
@@ -73,10 +80,7 @@ func troubledDisk(name string, f drive.Faults) draw {
 // replaceDisk throws a disk away, once the other host says that its own has gone on alone.
 func (e *episode) replaceDisk() {
 	e.harm(func(w *world) { w.pulled[e.host], w.blank[e.host] = true, true })
-	e.insist("the other disk", func() error {
-		m, err := e.Mirror(e.ctx, pairlab.Names[1-e.host])
-		return cmp.Or(err, unless(err == nil && m.Disks[0].State == api.DiskSole, "it isn't sole"))
-	})
+	e.awaitSole(1 - e.host)
 	e.must(e.disk(e.host).Renew())
 	e.repair(func(w *world) { w.pulled[e.host] = false })
 	e.hold()

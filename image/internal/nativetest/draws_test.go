@@ -45,6 +45,8 @@ var slow = proxy.Mode{Delay: 100 * time.Millisecond}
 
 var kill = draw{"kill when protected", itsPower, isPrimary, (*episode).killWhenProtected}
 
+var putBackLUN = draw{"LUN put back", itsSettings | theNAS | theVM, hasTwoCopies, (*episode).putBackLUN}
+
 var draws = []draw{
 	{"power loss", itsPower, nil, (*episode).losePower},
 	kill, kill, kill, // as it fits only one host, and not always
@@ -64,6 +66,8 @@ var draws = []draw{
 	{"restart", itsPower, reachable, func(e *episode) { e.proceed(); e.restart() }},
 	{"settings on trial", itsSettings | itsPower, reachable, (*episode).trySettings},
 	{"copy of the volume", ofHost | ofPair, healthy, (*episode).useCopy},
+	{"move to a copy", ofHost | ofPair, untouched, alone((*episode).moveToCopy)},
+	putBackLUN, putBackLUN,
 	{"on battery", theMains, nil, (*episode).onBattery},
 	{"battery low", theMains | itsPower, nil, (*episode).batteryLow},
 	{"replacement", ofHost, canPair, (*episode).replace},
@@ -273,6 +277,7 @@ func (e *episode) decide(confirm bool) {
 }
 
 func (e *episode) trySettings() {
+	e.tell(func(j *judge.Judge) { j.Disturb(time.Now()) })
 	e.proceed()
 	now, _ := e.api(e.host).Settings(e.ctx, "") // the change then fails, too
 	if e.setVolume("digests", !strings.Contains(strings.ReplaceAll(string(now.Fields), " ", ""), `"digests":true`)) {
@@ -283,12 +288,13 @@ func (e *episode) trySettings() {
 
 // useCopy is the mistake of moving one host to a replica of the LUN while the VM runs.
 func (e *episode) useCopy() {
-	if e.setVolume("portal", copyVolume(e.ctx, e.t, e.Pair, e.unit)) {
+	if e.setVolume("portal", copyVolume(e.ctx, e.t, e.Pair, e.units[e.host])) {
 		e.decide(true)
 	}
 }
 
 func (e *episode) replace() {
+	e.replaced.Add(1)
 	e.harm(func(w *world) { w.Hosts[e.host].Off = true })
 	e.repair(func(w *world) {
 		ctx, cancel := context.WithTimeout(e.ctx, judge.CleanWithin)
@@ -299,6 +305,9 @@ func (e *episode) replace() {
 }
 
 func (e *episode) switchOver() {
+	disturb := func(j *judge.Judge) { j.Disturb(time.Now()) }
+	e.tell(disturb)
+	defer e.tell(disturb)
 	e.proceed()
 	e.report("switchover", e.api(e.host).Switchover(e.ctx, e.status(e.host).Name))
 }

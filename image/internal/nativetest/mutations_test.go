@@ -1,6 +1,7 @@
 package nativetest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,9 +10,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/internal/judge"
 	"github.com/duet-ft/duet/image/internal/native"
+	"github.com/duet-ft/duet/image/pairlab"
 	"github.com/duet-ft/duet/image/tier"
 )
 
@@ -23,7 +27,7 @@ func mutant(t *testing.T, mutations []mutation) string {
 	dir, replace := t.TempDir(), map[string]string{}
 	for i, m := range mutations {
 		path, pathErr := filepath.Abs("../../../" + m.file)
-		text, err := os.ReadFile(path)
+		text, err := os.ReadFile(cmp.Or(replace[path], path))
 		if check(t, pathErr, err); strings.Count(string(text), m.old) != 1 {
 			t.Fatalf("%s doesn't have %q once", m.file, m.old)
 		}
@@ -37,20 +41,40 @@ func mutant(t *testing.T, mutations []mutation) string {
 }
 
 // follow makes the named draws, such as "hang a", each when the VM is protected, and returns the
-// verdict. Host a runs the VM at first.
+// verdict. A duration is a pause, and "progress" lasts until a job has read data.
+// Host a runs the VM at first.
 func (s *site) follow(script ...string) error {
 	for _, step := range script {
+		if pause, err := time.ParseDuration(step); err == nil {
+			s.sleep(pause)
+			continue
+		}
+		if step == "progress" {
+			s.await(func() bool {
+				jobs, _ := s.api(0).Jobs(s.ctx) // then it tries again
+				return slices.ContainsFunc(jobs, func(j api.Job) bool { return j.DoneBytes > 0 })
+			})
+			continue
+		}
 		name, host := step[:len(step)-2], int(step[len(step)-1]-'a')
-		d := draws[slices.IndexFunc(draws, func(d draw) bool { return d.name == name })]
+		d := s.draws()[slices.IndexFunc(s.draws(), func(d draw) bool { return d.name == name })]
 		s.await(func() bool { return ask(s, (*judge.Judge).Protected) && s.begin(d, host) })
 	}
 	s.repairAll()
 	return s.verdict()
 }
 
+// mutantTries allows for a fault that does harm only if it wins a race, as a fenced primary's backup.
+const mutantTries = 3
+
 // TestJudgeFindsFaults plays the same draws with and without a cure.
 func TestJudgeFindsFaults(t *testing.T) {
 	tier.In(t, "soak-owners")
+	unguarded := []mutation{
+		{"hvd/internal/stamp/guard.go", "case f.Lacks != nil:", "case false:"},
+		{"hvd/internal/stamp/guard.go", "f.Durable.Runs[0].ID == g.Run &&", "false &&"},
+		{"hvd/daemon/internal/continuity/compare.go", "!mine.any() && !other.any()", "true"},
+	}
 	for name, c := range map[string]struct {
 		rule    int
 		script  []string
@@ -59,6 +83,20 @@ func TestJudgeFindsFaults(t *testing.T) {
 		"copied volume": {1, []string{"copy of the volume b", "hang a"}, []mutation{
 			{"hvd/daemon/sharing.go", "	return same, err\n", "	return true, nil\n"},
 			{"ftlink/pair/apart.go", "b.Epoch < w.epoch", "false"},
+			unguarded[0], unguarded[2],
+		}},
+		"LUN rolled back": {5, []string{"LUN put back a"}, unguarded},
+		"mirror: force under a running VM": {5, []string{"forced start b"}, append(unguarded,
+			mutation{"hvd/daemon/internal/continuity/ledger.go", "if carries {", "if carries || true {"},
+		)},
+		"every stream fails": {4, []string{"5s", "snapshot a"}, []mutation{
+			{"hvd/vmproc/capture.go", "if !p.streaming.TryLock() {", "if true {"},
+		}},
+		"backup by a fenced primary": {6, []string{"backup a", "progress", "clients+direct pulled a", "6s"}, []mutation{
+			{"hvd/vmproc/capture.go", "cmp.Or(g.confirmLive(ctx), awaitThaw(ctx))", "cmp.Or(awaitThaw(ctx))"},
+		}},
+		"tracking series repeats": {6, []string{"backup a", "rollback a", "12s", "backup a"}, []mutation{
+			{"hvd/vmproc/capture.go", "rand.Uint64() | 1", "rand.Uint64()&0 | 1"},
 		}},
 		"dead card": {2, []string{"slow path b", "clients+direct pulled a"}, []mutation{
 			{"hvd/vmproc/writer.go", "return rank.Handicap()", "return 0"},
@@ -72,8 +110,13 @@ func TestJudgeFindsFaults(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			t.Run("cured", func(t *testing.T) { check(t, newSite(t, 1, "").follow(c.script...)) })
-			err := newSite(t, 1, mutant(t, c.without)).follow(c.script...)
+			target := map[bool]string{true: pairlab.Mirror}[strings.HasPrefix(name, "mirror: ")]
+			t.Run("cured", func(t *testing.T) { check(t, newSite(t, 1, target, "").follow(c.script...)) })
+			program := mutant(t, c.without)
+			var err error
+			for try := 0; try < mutantTries && err == nil; try++ {
+				t.Run("mutant", func(t *testing.T) { err = newSite(t, 1, target, program).follow(c.script...) })
+			}
 			if v, ok := errors.AsType[*judge.Violation](err); !ok || v.Rule != c.rule {
 				t.Errorf("want a violation of rule %d", c.rule)
 			}

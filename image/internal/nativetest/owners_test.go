@@ -44,7 +44,7 @@ func TestOwnersAndFaults(t *testing.T) {
 		all.Go(func() {
 			defer func() { <-places }()
 			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-				s := newSite(t, seed, "")
+				s := newSite(t, seed, *targetFlag, "")
 				for n := min(each, left); n > 0; n -= drawsPerRound {
 					s.play(min(n, drawsPerRound))
 					s.repairAll()
@@ -147,15 +147,13 @@ func (s *site) repairAll() {
 }
 
 func (s *site) verdict() error {
+	if s.Mirrored() {
+		s.compareDisks()
+	}
 	err, n := context.Cause(s.ctx), s.counts()
 	s.log("judged: %+v", n)
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, s.describe())
-	}
-	if s.Mirrored() {
-		if err := s.CompareDisks(s.ctx); err != nil {
-			return err
-		}
 	}
 	if n.Writes == 0 || n.Probes == 0 || n.Green == 0 {
 		return errors.New("the judge had nothing to judge")

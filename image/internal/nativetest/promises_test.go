@@ -133,15 +133,20 @@ func TestNewSecret(t *testing.T) {
 
 // copyVolume serves a copy of the volume as a second NAS would, and returns its portal.
 func copyVolume(ctx context.Context, t *testing.T, pair *pairlab.Pair, unit hostcfg.Volume) string {
+	portal, _ := copyVolumeTo(ctx, t, pair, unit)
+	return portal
+}
+
+func copyVolumeTo(ctx context.Context, t *testing.T, pair *pairlab.Pair, unit hostcfg.Volume) (portal, file string) {
 	dir := dirOf(pair)
 	second, err := os.MkdirTemp(dir, "")
-	file := filepath.Join(second, "copy.img")
+	file = filepath.Join(second, "copy.img")
 	check(t, err, exec.CommandContext(ctx, "cp", "--sparse=always", filepath.Join(dir, "volume.img"), file).Run())
 	nas, err := target.Start(ctx, target.Config{Dir: second, File: file, User: unit.User, Secret: unit.Secret, QuickLogins: true})
 	check(t, err)
 	t.Cleanup(nas.Stop)
 	_, port, _ := net.SplitHostPort(nas.Portal())
-	return net.JoinHostPort(lab.StorageIP1, port)
+	return net.JoinHostPort(lab.StorageIP1, port), file
 }
 
 // TestCopiedVolume points host b at a copy of the volume. The setting is refused; with host.json

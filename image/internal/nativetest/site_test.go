@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,6 +29,20 @@ import (
 // The pauses between two requests for a host's status, and between two of a client.
 const statusEvery, writeEvery = time.Second, 200 * time.Millisecond
 
+// Each busy counter has a client. One more client shares its writes among the others, so that a
+// copy of the disk has blocks that were written seconds ago, and others that haven't been for long.
+const (
+	busyCounters, slowCounters, rareCounters = 3, 7, 8
+	counters                                 = busyCounters + slowCounters + rareCounters
+)
+
+func rareCounter(turn int) int {
+	if turn%16 == 0 {
+		return busyCounters + slowCounters + turn/16%rareCounters
+	}
+	return busyCounters + turn%slowCounters
+}
+
 // site is a pair with its UPSes, its backup server, its owner's computer, clients and a judge.
 type site struct {
 	*pairlab.Pair
@@ -35,12 +52,18 @@ type site struct {
 	running sync.WaitGroup
 	ups     *upstest.Server
 	cli     *computer
-	unit    hostcfg.Volume
+	units   [2]hostcfg.Volume
+	backups hostcfg.Backup
 
 	random   *rand.Rand
 	episodes []*episode
 	// The newest copies of the VM, for the episode that uses the VM.
 	snapshot, backup vmCopy
+	backupsRead      map[string]bool
+	// Old images, for the same episode.
+	lun      image
+	disks    [2]image
+	replaced atomic.Int32 // hosts
 
 	changing sync.Mutex
 	world    world
@@ -62,33 +85,38 @@ type world struct {
 
 // newSite starts the reference VM, with so little data and work that jobs take seconds and several
 // pairs share a core. program is the hosts', or empty for the usual one.
-func newSite(t *testing.T, seed uint64, program string) *site {
+func newSite(t *testing.T, seed uint64, target, program string) *site {
 	profile := modelguest.Reference
-	profile.Clients, profile.Load.Pages, profile.Load.Blocks, profile.Load.DataMiB = 3, 1, 1, 2
+	profile.Clients, profile.Load.Pages, profile.Load.Blocks, profile.Load.DataMiB = busyCounters, 1, 1, 2
 	if seed%2 == 1 {
 		profile.CPUs = 0
 	}
-	s := &site{t: t, ups: upstest.Start(t, pairlab.Names[:]...), random: rand.New(rand.NewPCG(seed, 0))}
+	s := &site{t: t, ups: upstest.Start(t, pairlab.Names[:]...), random: rand.New(rand.NewPCG(seed, 0)), backupsRead: map[string]bool{}}
 	_, s.Pair = startPair(t, pairlab.Config{
-		Native: program, Profile: &profile, DirectAPI: true, Processors: 1, Target: *targetFlag,
+		Native: program, Profile: &profile, DirectAPI: true, Processors: 1, Target: target,
 		HostConfig: func(c *hostcfg.Config) {
 			patient(c)
-			s.unit = *c.Volume
+			s.units[slices.Index(pairlab.Names[:], c.Name)] = *c.Volume
 			c.UPS = &hostcfg.UPS{Server: fmt.Sprint(lab.TargetIP, ":", s.ups.Port), Name: c.Name}
 		},
 	})
 	s.ctx, s.fail = context.WithCancelCause(t.Context())
-	setBackup(s.ctx, t, s.Pair, startS3(t))
+	s.backups = startS3(t)
+	// Backups are slow, so that faults meet them, and a host that has lost its clients can finish one.
+	s.backups.RateMiB, s.backups.URL = 4, strings.Replace(s.backups.URL, lab.TargetIP, lab.StorageIP1, 1)
+	setBackup(s.ctx, t, s.Pair, s.backups)
 	s.cli = newComputer(s.ctx, t, s.Pair)
 	t.Cleanup(s.running.Wait)
-	s.judge = judge.New(time.Now(), profile.Clients)
+	s.judge = judge.New(time.Now(), counters)
 	if s.Mirrored() {
 		s.judge.OnMirror()
 	}
 	s.every(statusEvery, func() { s.tell(func(j *judge.Judge) { j.Tick(time.Now()) }) })
-	for n := range profile.Clients {
-		s.every(writeEvery, func() { s.write(n) })
+	for n := range busyCounters {
+		s.every(writeEvery, func() { s.write(n == 0, func() int { return n }) })
 	}
+	turn := 0
+	s.every(writeEvery, func() { s.write(false, func() int { turn++; return rareCounter(turn) }) })
 	for host := range pairlab.Names {
 		s.watch(host)
 	}
@@ -195,11 +223,11 @@ func (s *site) change(report func(*judge.Judge, time.Time, judge.Facts), edit fu
 	s.tell(func(j *judge.Judge) { j.Repair(time.Now(), facts) }) // answers count from now on
 }
 
-// write is client n for the life of one connection. The first one doesn't back off, so it shows
+// write is a client for the life of one connection. An eager one doesn't back off, so it shows
 // when an outage ends.
-func (s *site) write(n int) {
+func (s *site) write(eager bool, counter func() int) {
 	dial := s.Dial
-	if n == 0 {
+	if eager {
 		dial = func(ctx context.Context) (net.Conn, error) {
 			return s.Lab.Net.DialModelPaced(ctx, pairlab.GuestNumber, func(time.Duration) time.Duration { return writeEvery })
 		}
@@ -211,6 +239,7 @@ func (s *site) write(n int) {
 	defer conn.Close()
 	defer context.AfterFunc(s.ctx, func() { conn.Close() })()
 	for in := bufio.NewScanner(conn); s.sleep(writeEvery); {
+		n := counter()
 		s.tell(func(j *judge.Judge) { j.Ask(time.Now(), n) })
 		fmt.Fprintf(conn, "%s\nINCR %d\nINFO\n", s.Profile().Load.Command(), n)
 		var reply, boot string
@@ -223,7 +252,8 @@ func (s *site) write(n int) {
 		}
 		var value int
 		if _, err := fmt.Sscanf(reply, "+OK :%d +%s", &value, &boot); err != nil {
-			s.tell(func(j *judge.Judge) { j.Damaged(reply) })
+			s.tell(func(j *judge.Judge) { j.Damaged(n, reply) })
+			continue
 		}
 		s.tell(func(j *judge.Judge) { j.Answer(time.Now(), n, value, boot) })
 	}
