@@ -49,7 +49,7 @@ func TestOwnersAndFaults(t *testing.T) {
 					s.play(min(n, drawsPerRound))
 					s.repairAll()
 				}
-				check(t, s.verdict())
+				check(t, s.follow("5s", "snapshot a", "backup b")) // after all that, jobs must still succeed
 			})
 		})
 	}
