@@ -97,6 +97,9 @@ type MirrorWitness struct {
 	Fault string `json:"fault,omitempty"`
 	// Holder is the host that votes instead of a witness. Its death needs a forced start.
 	Holder string `json:"holder,omitempty"`
+	// Forgot is when this host last found that the witness had lost its vote, as a restored one has.
+	// The host then stores the vote again, and OK is false until that has worked.
+	Forgot time.Time `json:"forgot,omitzero"`
 }
 
 // MirrorProgress is how far a resync or scrub is.

@@ -271,12 +271,14 @@ const (
 	ReasonMirrorConflict   Reason = "mirror-conflict"   // both disks were used alone
 	ReasonMirrorForced     Reason = "mirror-forced"     // a user started the volume without a vote
 	ReasonMirrorDiskFailed Reason = "mirror-disk-fault" // a host's disk is missing, has failed or is too slow
+	ReasonMirrorDiskStale  Reason = "mirror-disk-stale" // a host's disk has gone back to an earlier state
 	ReasonMirrorRepaired   Reason = "mirror-repaired"   // unreadable blocks were rewritten from the other disk
 	ReasonMirrorUnreadable Reason = "mirror-unreadable" // a part of the volume has no readable copy
 	ReasonScrubMismatch    Reason = "scrub-mismatch"    // the last scrub found that the disks differ
 	ReasonScrubClean       Reason = "scrub-clean"       // a scrub found both disks equal
 	ReasonWitnessDown      Reason = "witness-down"      // the witness can't vote
 	ReasonWitnessUp        Reason = "witness-up"        // the witness can vote
+	ReasonWitnessForgot    Reason = "witness-forgot"    // the witness had lost a vote
 	ReasonNoWitness        Reason = "no-witness"        // the mirror has no witness
 )
 

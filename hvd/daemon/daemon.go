@@ -41,7 +41,7 @@
 //	/perm/duet/history/       see internal/historyfile
 //	/perm/duet-secrets/       backup.json, see hvd/hostcfg, and move.json: VMs' processes can't read it
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
-//	/perm/duet/mirror.json    the mirror's last scrub, and its replaced disks
+//	/perm/duet/mirror.json    the mirror's last scrub, replaced disks, generation and vote
 //	/run/duet/mirror.d/       the sockets of "hvd mirror", see mirrorproc.go
 //	/run/duet/<vm>/           the VM's sockets, see vmsock
 //	/run/duet/shutdown.*      a shutdown in progress, see power.go and vmsock.Hold

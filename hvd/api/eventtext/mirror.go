@@ -12,10 +12,12 @@ var mirror = []Sentence{
 	{Reason: api.ReasonMirrorWaiting, Importance: risk, Line: "mirror: {detail}", Text: "Volume stopped: {detail}.", Cure: "Restore what it waits for."},
 	{Reason: api.ReasonMirrorConflict, Importance: risk, Line: "mirror: {detail}", Text: "Both disks were used alone.", Cure: "Give one up: duet volume replace."},
 	{Reason: api.ReasonMirrorDiskFailed, Importance: risk, Line: "mirror: {detail}", Text: "Disk fault: {detail}.", Cure: "Check or replace it."},
+	{Reason: api.ReasonMirrorDiskStale, Importance: risk, Line: "mirror: {detail}", Text: "Old disk: {detail}.", Cure: "Find out what put it back."},
 	{Reason: api.ReasonMirrorRepaired, Importance: risk, Line: "mirror: {detail}", Text: "Bad blocks: {detail}.", Cure: "Check or replace the disk."},
 	{Reason: api.ReasonMirrorUnreadable, Importance: risk, Line: "mirror: {detail}", Text: "Data lost: {detail}.", Cure: "Restore it from a backup."},
 	{Reason: api.ReasonScrubMismatch, Importance: risk, Line: "mirror: {detail}", Text: "Mismatch: {detail}.", Cure: "Check that data."},
 	{Reason: api.ReasonWitnessDown, Importance: risk, Line: "mirror: {detail}", Text: "No vote: {detail}.", Cure: "Restore or change the witness."},
+	{Reason: api.ReasonWitnessForgot, Importance: risk, Line: "mirror: {detail}", Text: "Lost vote: {detail}.", Cure: "Keep it out of restores."},
 	{Reason: api.ReasonNoWitness, Importance: risk, Line: "mirror: {detail}", Text: "No vote: {detail}.", Cure: "Add a witness."},
 	{
 		Reason: api.ReasonMirrorForced, Importance: risk, Line: "the volume is forced to start without host {peer}",

@@ -213,7 +213,7 @@ declare namespace API {
   type MirrorSettings = { id?: string; witness?: WitnessSettings };
   type MirrorSettingsPatch = { id?: string | null; witness?: WitnessSettingsPatch | null } | null;
   type MirrorSetup = { disks: Array<MirrorChoice> | null; erase_witness?: boolean; witness?: WitnessChoice };
-  type MirrorWitness = { address?: string; fault?: string; holder?: string; ok: boolean };
+  type MirrorWitness = { address?: string; fault?: string; forgot?: string; holder?: string; ok: boolean };
   type MirrorWitnessChange = { erase?: boolean; witness?: WitnessChoice };
   type Move = { at: string; kind: string; to: string };
   type NIC = { mac: string; mtu?: number; vlan?: number };

@@ -9,6 +9,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
+const minute = "2006-01-02 15:04 MST"
+
 // Tolerant reports whether a mirror survives the failure of any one host or disk by itself.
 func Tolerant(m *api.Mirror) bool {
 	return m != nil && m.State == api.MirrorMirrored && m.Witness.Address != "" && m.Witness.OK
@@ -130,7 +132,11 @@ func MirrorState(m api.Mirror) api.Component {
 func awaited(m api.Mirror) (text, fix string) {
 	own, other := m.Disks[0], m.Disks[1]
 	force := fmt.Sprintf(". If it is off for good: duet volume force %s", other.Host)
+	stale := slices.IndexFunc(m.Disks, func(d api.MirrorDisk) bool { return d.Stale })
 	switch {
+	case stale >= 0:
+		return fmt.Sprintf("The volume waits, since the disk of host %s has gone back to an earlier state", m.Disks[stale].Host),
+			"Put the current disk back, or bring back the other host and the witness. To accept older data: duet volume force"
 	case m.WaitsFor == api.WaitPartnerOrWitness && own.State != api.DiskPaired:
 		return fmt.Sprintf("The volume waits for the witness to let host %s continue", other.Host),
 			fmt.Sprintf("Bring back the witness or the disk of host %s. Else, at host %s: duet volume force %[1]s", own.Host, other.Host)
@@ -153,6 +159,8 @@ func awaited(m api.Mirror) (text, fix string) {
 	}
 	return fmt.Sprintf("The volume waits for host %s: %s", own.Host, cmp.Or(own.Fault, "its mirror is starting")), "If this lasts, see duet logs"
 }
+
+const fixStale = "Find out what has put it back: a restored image, or a RAID controller"
 
 func fixDisk(host string) string {
 	return fmt.Sprintf("Check the disk of host %s, or replace it: duet volume replace %[1]s DEVICE", host)
@@ -206,6 +214,10 @@ func mirrorDisk(d api.MirrorDisk) api.Component {
 		return judged(api.StateUnknown, "", because(subject+" is in an unknown state", d.Fault), "")
 	case d.State == api.DiskMissing:
 		return judged(failure, api.ReasonMirrorDiskFailed, because(subject+" is missing", d.Fault), fixDisk(d.Host))
+	case d.Stale && d.Fault == "":
+		return judged(warning, api.ReasonMirrorDiskStale, subject+" had gone back to an earlier state, so all of it is compared", fixStale)
+	case d.Stale:
+		return judged(failure, api.ReasonMirrorDiskStale, because(subject+" isn't used", d.Fault), fixStale)
 	case d.Fault != "":
 		return judged(failure, api.ReasonMirrorDiskFailed, because(subject+" isn't used", d.Fault), fixDisk(d.Host))
 	case d.Repaired > 0:
@@ -217,7 +229,7 @@ func mirrorDisk(d api.MirrorDisk) api.Component {
 }
 
 func scrub(s api.MirrorScrub) api.Component {
-	subject := "The scrub of " + s.At.UTC().Format("2006-01-02 15:04 MST")
+	subject := "The scrub of " + s.At.UTC().Format(minute)
 	const fix = "Check the data there, or restore it from a backup. Then: duet volume scrub"
 	switch {
 	case len(s.Mismatches) > 0:
@@ -268,6 +280,10 @@ func MirrorChanges(last, now *api.Mirror) (changes []api.Component) {
 			continue
 		}
 		changes = append(changes, c)
+	}
+	if now != nil && !now.Witness.Forgot.IsZero() && (last == nil || !last.Witness.Forgot.Equal(now.Witness.Forgot)) {
+		text := fmt.Sprintf("The witness %s had forgotten a vote at %s, as after a restore", now.Witness.Address, now.Witness.Forgot.UTC().Format(minute))
+		changes = append(changes, named(api.ComponentWitness, "", "", judged(warning, api.ReasonWitnessForgot, text, "")))
 	}
 	return changes
 }

@@ -104,6 +104,20 @@ func TestMirrorWaits(t *testing.T) {
 	}
 }
 
+func TestMirrorWaitsForAStaleDisk(t *testing.T) {
+	f := mirrored()
+	f.VMs, f.Unknown, f.Host.Volume = nil, "no volume: timeout", "no volume: timeout"
+	set(f.Mirror, api.MirrorWaiting, api.DiskBehind, api.DiskBehind)
+	f.Mirror.WaitsFor, f.Mirror.Disks[1].Stale, f.Mirror.Disks[1].Fault = api.WaitDisk, true, "it is old"
+	s := Of(f)
+	if !strings.Contains(s.Sentence, "the disk of host b has gone back") || !strings.Contains(s.More, "duet volume force") || s.State != failure {
+		t.Errorf("%s: %s", s.State, s.Text(f.Now))
+	}
+	if c := mirrorDisk(f.Mirror.Disks[1]); c.Reason != api.ReasonMirrorDiskStale || c.State != failure {
+		t.Errorf("%+v", c)
+	}
+}
+
 func TestOnlyCopy(t *testing.T) {
 	const paired, sole, behind, unknown = api.DiskPaired, api.DiskSole, api.DiskBehind, api.DiskUnknown
 	for states, want := range map[[2]api.MirrorDiskState]bool{
@@ -141,6 +155,9 @@ func TestMirrorChanges(t *testing.T) {
 		{func(m *api.Mirror) { set(m, api.MirrorResyncing, api.DiskSole, api.DiskBehind) }, []api.Reason{api.ReasonMirrorResyncing}},
 		{func(m *api.Mirror) { m.Resync = &api.MirrorProgress{LeftSeconds: 5} }, nil},
 		{func(m *api.Mirror) { set(m, api.MirrorMirrored, api.DiskPaired, api.DiskPaired) }, []api.Reason{api.ReasonMirrored}},
+		{func(m *api.Mirror) { m.Witness.Forgot = at }, []api.Reason{api.ReasonWitnessForgot}},
+		{func(m *api.Mirror) { m.Disks[1].Stale = true }, []api.Reason{api.ReasonMirrorDiskStale}},
+		{func(m *api.Mirror) { m.Disks[1].Stale = false }, nil},
 		{func(m *api.Mirror) { m.LastScrub = &api.MirrorScrub{At: at} }, []api.Reason{api.ReasonScrubClean}},
 		{
 			func(m *api.Mirror) { m.LastScrub = &api.MirrorScrub{At: at, Mismatches: make([]api.MirrorRange, 1)} },

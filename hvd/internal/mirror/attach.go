@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,7 +86,7 @@ func (p *process) search(ctx context.Context) {
 		}
 		h, err := readHeader(d)
 		usable := err == nil && h.Volume == p.Volume && c.Bytes >= core.StoreOffset+h.Size && !p.wasReplaced(h.Disk)
-		if usable && (found == nil || h.Formatted > newest.Formatted) {
+		if usable && (found == nil || newer(h, newest)) {
 			found, d, device, newest = d, found, c.Device, h
 		}
 		if d != nil {
@@ -99,6 +100,14 @@ func (p *process) search(ctx context.Context) {
 	}
 }
 
+// newer chooses between two disks of the volume, which may be clones of one.
+func newer(a, b core.Stored) bool {
+	if a.Disk == b.Disk && a.Stale != b.Stale { // a stale disk has been given the host's generation
+		return b.Stale
+	}
+	return cmp.Or(cmp.Compare(a.Formatted, b.Formatted), cmp.Compare(a.Gen, b.Gen)) > 0
+}
+
 // attach starts a node on a disk, or closes it.
 func (p *process) attach(ctx context.Context, dev localdisk.Disk, device string, h core.Stored) error {
 	stored, err := readMap(dev, h)
@@ -107,7 +116,7 @@ func (p *process) attach(ctx context.Context, dev localdisk.Disk, device string,
 			return
 		}
 		d := &disk{Disk: dev, p: p, device: device, slots: make(chan struct{}, queueDepth)}
-		d.node = core.New(d, core.Usual, h, stored)
+		d.node = core.New(d, core.Usual, h, stored, p.saved.generation(h.Disk))
 		d.node.Leave(time.Now().Before(p.leavingUntil))
 		p.disk.Store(d)
 		if s := p.stream.Load(); s != nil {
@@ -127,6 +136,7 @@ func (p *process) attach(ctx context.Context, dev localdisk.Disk, device string,
 func (p *process) detach() *disk {
 	d := p.disk.Load()
 	if d != nil {
+		p.noteGeneration()
 		d.node.Fail()
 		d.node.Disconnected()
 		stats := d.node.View().Stats

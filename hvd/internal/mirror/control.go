@@ -196,7 +196,7 @@ func (p *process) leave(ctx context.Context) (err error) {
 	var begun bool
 	if !p.await(ctx, func(n *core.Node) bool {
 		v := p.view()
-		switch behind := v.State == core.Behind; {
+		switch behind := v.State == core.Behind || v.Stale; {
 		case behind && begun: // leaving a resync ends the stream, and the next one has the answer
 		case p.stream.Load() == nil, v.State == core.Sole, behind && !p.partnerReport().usable(api.DiskSole, api.DiskPaired):
 			err = fmt.Errorf("host %s can't take the volume over from host %s now", p.partner, p.self)

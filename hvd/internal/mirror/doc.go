@@ -34,9 +34,16 @@
 // # A disk
 //
 //	0, 4 KiB   the header, twice (core/header.go)
+//	8, 12 KiB  the record of generations, twice (core/generations.go)
 //	1 MiB      the dirty map, a bit for each 4 MiB
 //	15 MiB     the target's registrations
 //	16 MiB     the volume, as it is on an external target
+//
+// # The host's memory
+//
+// Config.StateFile is on the boot disk, which isn't put back with the mirror's. It has a recent
+// generation of the disk and the last vote (saved.go), so that a host which boots alone notices an
+// image, and a witness that has forgotten the vote.
 //
 // # The link
 //

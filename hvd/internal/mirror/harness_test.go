@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -32,6 +33,7 @@ type testPair struct {
 	witness atomic.Pointer[testWitness] // nil: none
 
 	partitioned atomic.Bool  // both hosts reach the witness, but not each other
+	restored    atomic.Bool  // a disk or the witness has been put back, so alarms aren't false
 	cable       atomic.Value // the latest net.Conn
 }
 
@@ -86,7 +88,7 @@ func newPair(tb testing.TB, size int64) *testPair {
 				}
 				return nil
 			},
-			Log: func(line string) { tb.Log(name + ": " + line) },
+			Log: func(line string) { p.log(name + ": " + line) },
 		}
 		p.hosts[i] = h
 		tb.Cleanup(func() { os.RemoveAll(dir) })
@@ -114,6 +116,14 @@ func startPair(tb testing.TB, size int64) (p *testPair, a, b *testHost) {
 		p.awaitMirrored()
 	}
 	return p, p.hosts[0], p.hosts[1]
+}
+
+// log also fails each test in which a host raises a false alarm.
+func (p *testPair) log(line string) {
+	p.tb.Log(line)
+	if !p.restored.Load() && (strings.Contains(line, wentBack) || strings.Contains(line, "forgotten")) {
+		p.tb.Error("that is a false alarm")
+	}
 }
 
 func (p *testPair) must(err error) {
@@ -333,6 +343,7 @@ func (c cable) Write(b []byte) (int, error) {
 
 type testWitness struct {
 	down atomic.Bool
+	full atomic.Bool // claims fail
 	mu   sync.Mutex
 	core.Witness
 }
@@ -359,6 +370,9 @@ func (w witnessOf) Poll(context.Context) (core.Witness, error) {
 func (w witnessOf) Claim(ctx context.Context, c core.Claim) (granted bool, err error) {
 	if _, err := w.Poll(ctx); err != nil {
 		return false, err
+	}
+	if w.w.full.Load() {
+		return false, errBroken
 	}
 	w.w.mu.Lock()
 	defer w.w.mu.Unlock()

@@ -134,6 +134,7 @@ func (p *process) receive(s *stream, b []byte) error {
 	p.do(func(n *core.Node) {
 		if m.IsState() {
 			s.state = &m
+			p.noteMeeting(s)
 		}
 		switch {
 		case p.stream.Load() != s:
@@ -154,7 +155,8 @@ func (p *process) hear(s *stream, kind byte, b []byte) error {
 		if err := json.Unmarshal(b, &r); err != nil {
 			return err
 		}
-		s.report, p.met = r, p.met || r.Header != nil
+		s.report = r
+		p.noteMeeting(s)
 		p.noteScrub(r.LastScrub)
 	case kindServing:
 		s.serving = bytes.Equal(b, []byte{1})
@@ -162,6 +164,12 @@ func (p *process) hear(s *stream, kind byte, b []byte) error {
 		p.scrubWanted = true
 	}
 	return nil
+}
+
+// noteMeeting ends the wait for the partner once the node has its state, which may prove this
+// host's disk stale. A stale partner announces none. p.mu is held.
+func (p *process) noteMeeting(s *stream) {
+	p.met = p.met || s.report.Header != nil && (s.state != nil || s.report.Disk.Stale)
 }
 
 // Via implements session.Handler.

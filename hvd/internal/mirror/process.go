@@ -47,7 +47,8 @@ type Config struct {
 	Disks localdisk.Disks
 	// Witness returns the current one, or nil for none.
 	Witness func() Witness
-	// StateFile keeps the result of the last scrub, and which disks have been replaced.
+	// StateFile keeps the result of the last scrub, which disks have been replaced, the disk's
+	// generation and the last vote.
 	StateFile string
 	Log       func(line string)
 }
@@ -75,13 +76,15 @@ type process struct {
 	changed chan struct{} // closed and replaced when summary changes
 	summary summary
 	service *service // nil unless this host leads
-	met     bool     // the partner has reported since the start, or the wait for that is over
+	met     bool     // the partner has announced its state since the start, or the wait for that is over
 	fault   fault
 	vote    vote
+	forgot  forgetting
 	pace    pace
 
 	parkedUntil, leavingUntil time.Time
-	cleaned                   time.Time
+	cleaned, ticked           time.Time
+	wrote                     time.Time // the last write of an initiator, until a generation has it
 	scrubWanted               bool
 	saved                     saved
 	repaired                  [2]int64 // by earlier nodes: on this disk, and on the partner's
@@ -123,11 +126,12 @@ func Run(ctx context.Context, cfg Config) error {
 	defer control.Close()
 
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
-	var all sync.WaitGroup
+	var all, remembering sync.WaitGroup
 	for _, run := range []func(context.Context){link.Run, p.steer, p.pollWitness, p.claim, p.writeLog} {
 		all.Go(func() { run(life) })
 	}
 	all.Go(func() { p.beat(life, link) })
+	remembering.Go(func() { p.remember(life) })
 	go p.keepDisk(life) // not waited for, since a disk can hang
 	go p.accept(life, initiators)
 	go p.serveControl(life, control)
@@ -136,6 +140,8 @@ func Run(ctx context.Context, cfg Config) error {
 	end()
 	all.Wait()
 	p.closeDisk()
+	remembering.Wait() // last, since the boot disk can hang
+	p.save()
 	return nil
 }
 
@@ -158,10 +164,11 @@ func (p *process) shutDown(ctx context.Context) {
 	}
 	p.do(func(n *core.Node) {
 		if p.parkedUntil = time.Now().Add(stopLasts); n != nil {
+			p.tick(n)
 			n.Clean(true)
 		}
 	})
-	p.await(ctx, func(n *core.Node) bool { return n == nil || !n.Cleaning() || n.View().Role == core.Detached })
+	p.await(ctx, func(n *core.Node) bool { return n == nil || !n.Cleaning() || !p.leads() })
 }
 
 // node is the node of the present disk, or nil. p.mu is held.

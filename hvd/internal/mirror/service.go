@@ -111,6 +111,9 @@ func (s *service) submit(r core.Request) ([]byte, error) {
 	defer s.p.open.Add(-1)
 	s.p.do(func(n *core.Node) {
 		if s.p.service == s {
+			if r.Kind != core.Read && r.Kind != core.Flush {
+				s.p.wrote = time.Now()
+			}
 			n.Submit(&r)
 			return
 		}

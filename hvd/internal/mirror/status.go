@@ -30,6 +30,8 @@ type report struct {
 	LastScrub       *api.MirrorScrub    `json:"last_scrub,omitempty"`
 }
 
+const wentBack = "it has gone back to an earlier state, as a restored image or the old half of a RAID 1 does"
+
 var diskStates = [...]api.MirrorDiskState{core.Behind: api.DiskBehind, core.Paired: api.DiskPaired, core.Sole: api.DiskSole}
 
 // usable reports whether the disk works, and is in one of these states.
@@ -51,6 +53,15 @@ func (p *process) ownReport() report {
 	}
 	r.Header, r.Refused = &v.Header, p.vote.refused == core.Claim{Disk: v.Disk, Voter: v.Voter, Term: v.Term}
 	r.Disk.State, r.Disk.Device, r.Disk.Partial = diskStates[v.State], d.device, v.Partial
+	if v.At != 0 {
+		r.Disk.LastWrite = time.UnixMilli(v.At).UTC()
+	}
+	if v.Stale {
+		r.Disk.State, r.Disk.Stale = api.DiskBehind, true
+	}
+	if v.Stale && v.Role == core.Detached {
+		r.Disk.Fault = cmp.Or(r.Disk.Fault, wentBack)
+	}
 	if p.service != nil {
 		r.Disk.Fault = cmp.Or(r.Disk.Fault, p.service.fault)
 	}
@@ -110,7 +121,8 @@ func (p *process) status() api.Mirror {
 		m.Leader = p.partner
 	}
 	switch {
-	case own.Conflict || other.Conflict:
+	// While no disk serves, a stale one needs a forced start before either can be replaced.
+	case (own.Conflict || other.Conflict) && (m.Leader != "" || !own.Disk.Stale && !other.Disk.Stale):
 		m.State = api.MirrorConflict
 	case m.Leader == "":
 		m.State, m.WaitsFor = api.MirrorWaiting, waitsFor(own, other)
@@ -136,7 +148,7 @@ func waitsFor(own, other report) api.MirrorWait {
 }
 
 func (p *process) witnessStatus(own, other report) api.MirrorWitness {
-	w := api.MirrorWitness{Address: p.vote.address}
+	w := api.MirrorWitness{Address: p.vote.address, Forgot: p.forgot.at}
 	h := cmp.Or(own.Header, other.Header, &core.Header{})
 	switch {
 	case !p.vote.polled:
@@ -161,6 +173,10 @@ func (p *process) witnessStatus(own, other report) api.MirrorWitness {
 func (p *process) logChange(before, now summary) {
 	switch {
 	case now.Header == core.Header{} || now.faulty:
+	case now.Stale && !before.Stale:
+		p.say(fmt.Sprintf("disk %s is stale: %s", p.disk.Load().device, wentBack))
+	case now.Conflict && !before.Conflict:
+		p.say(fmt.Sprintf("disk %s is in conflict with that of host %s, and doesn't serve", p.disk.Load().device, p.partner))
 	case now.State != before.State || now.Term != before.Term || now.Disk != before.Disk:
 		p.say(fmt.Sprintf("disk %s is %s in term %d", p.disk.Load().device, diskStates[now.State], now.Term))
 	case now.role == core.Resyncing && before.role != core.Resyncing:

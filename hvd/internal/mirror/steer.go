@@ -17,6 +17,10 @@ const (
 	cleanEvery = time.Minute
 	maxMarked  = 64 << 30
 
+	// tickEvery is the length of a generation while the volume is written. It costs each disk one
+	// small write.
+	tickEvery = 2 * time.Second
+
 	scrubEvery  = 30 * 24 * time.Hour
 	rewindAfter = 10 * time.Second // until a resync tries its unreadable blocks again
 )
@@ -48,12 +52,15 @@ func (p *process) steerNode(n *core.Node, now time.Time) {
 	if !v.Faulty && !v.Saving {
 		p.fault.why = ""
 	}
+	if now.Sub(p.ticked) >= tickEvery {
+		p.tick(n)
+	}
 	switch {
 	case v.Role != core.Leading:
 		p.cleaned = time.Time{}
-	case p.nextVoter(v.Header) != v.Voter:
+	case p.nextVoter(v.Header) != v.Voter || p.voted(v.Voter) >= v.Term:
 		n.NewTerm()
-	case p.cleaned.IsZero() || v.Marked > maxMarked || now.Sub(p.cleaned) > cleanEvery:
+	case p.cleaned.IsZero() || v.Marked > maxMarked || v.Marked > 0 && now.Sub(p.cleaned) > cleanEvery:
 		n.Clean(p.cleaned.IsZero() || v.Marked > maxMarked)
 		p.cleaned = now
 	}
@@ -67,6 +74,19 @@ func (p *process) steerNode(n *core.Node, now time.Time) {
 	default:
 		p.pace = pace{}
 	}
+}
+
+// tick begins a generation if a disk has been written since the last one.
+func (p *process) tick(n *core.Node) {
+	switch v := n.View(); {
+	case !p.wrote.IsZero():
+		n.Tick(p.wrote.UnixMilli())
+	case v.Role == core.Resyncing:
+		n.Tick(v.At)
+	default:
+		return
+	}
+	p.wrote, p.ticked = time.Time{}, time.Now()
 }
 
 // steerPass keeps a resync or scrub going, and ends it.
@@ -95,7 +115,8 @@ func (p *process) steerPass(n *core.Node, progress core.Progress, now time.Time)
 		pc.flushed = true
 		n.Clean(false)
 	case !n.Cleaning():
-		n.Pair(p.nextVoter(n.View().Header))
+		voter := p.nextVoter(n.View().Header)
+		n.Pair(voter, p.voted(voter))
 	}
 }
 

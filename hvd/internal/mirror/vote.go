@@ -2,6 +2,8 @@ package mirror
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
@@ -31,6 +33,14 @@ type vote struct {
 	refused core.Claim // the last one that was
 }
 
+// forgetting is the last time that the witness was found to have lost this host's vote.
+type forgetting struct {
+	at    time.Time
+	lasts bool
+}
+
+var errGivenAway = errors.New("it has forgotten this host's vote, and has granted it to the other disk as well")
+
 // pollWitness keeps looking at the witness, so that its absence shows before it is needed.
 func (p *process) pollWitness(ctx context.Context) {
 	for ok := true; ok; ok = sleep(ctx, pollEvery) {
@@ -50,17 +60,53 @@ func (p *process) pollWitness(ctx context.Context) {
 	}
 }
 
+// poll also has the witness store the votes that it lacks: rule R11.
 func (p *process) poll(ctx context.Context, w Witness) (core.Witness, error) {
 	ctx, cancel := context.WithTimeout(ctx, witnessLimit)
 	defer cancel()
+	var granted, held core.Claim // from before the poll, which may be older than a new grant
+	p.do(func(n *core.Node) {
+		if granted = p.saved.Vote; n != nil {
+			held = n.Holds()
+		}
+	})
 	stored, err := w.Poll(ctx)
-	var h core.Header
-	p.do(func(*core.Node) { h = p.view().Header })
-	if err == nil && h.Forced && h.State == core.Sole && h.Voter == stored.ID && stored.Term < h.Term {
-		// Otherwise the host that was off could still get this term.
-		_, err = w.Claim(ctx, core.Claim{Disk: h.Disk, Voter: h.Voter, Term: h.Term})
+	if err != nil {
+		return stored, err
 	}
-	return stored, err
+	_, kept := stored.Vote(granted)
+	givenAway := granted == held && granted.Voter == stored.ID && granted.Term == stored.Term && !kept
+	p.do(func(*core.Node) { p.noteForgetting(stored.Lacks(granted) || givenAway) })
+	if givenAway {
+		return stored, errGivenAway
+	}
+	for _, c := range []core.Claim{granted, held} {
+		if !stored.Lacks(c) {
+			continue
+		}
+		if _, err := p.ask(ctx, c); err != nil {
+			return stored, fmt.Errorf("it lacks this host's vote, and can't store it: %w", err)
+		}
+		stored, _ = stored.Vote(c)
+	}
+	return stored, nil
+}
+
+// noteForgetting takes what a poll has found. p.mu is held.
+func (p *process) noteForgetting(forgotten bool) {
+	if forgotten && !p.forgot.lasts {
+		p.forgot.at = time.Now().UTC()
+		p.say(fmt.Sprintf("the witness has forgotten its vote for term %d", p.saved.Vote.Term))
+	}
+	p.forgot.lasts = forgotten
+}
+
+// voted returns the latest term that a voter is known to have granted. p.mu is held.
+func (p *process) voted(voter core.ID) uint64 {
+	if p.vote.stored.ID != voter {
+		return 0
+	}
+	return p.vote.stored.Term
 }
 
 // claim asks for the vote whenever the disk needs it.
@@ -119,7 +165,11 @@ func (p *process) ask(ctx context.Context, c core.Claim) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, witnessLimit)
 	defer cancel()
 	granted, err := w.Claim(ctx, c)
-	return granted && err == nil, err
+	if !granted || err != nil {
+		return false, err
+	}
+	p.do(func(*core.Node) { p.saved.Vote = c })
+	return true, nil
 }
 
 // nextVoter returns who is to vote in the next term: a witness once both hosts reach it, or without

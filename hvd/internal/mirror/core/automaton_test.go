@@ -14,21 +14,38 @@ var tiny = Geometry{Block: 1, Blocks: 1, Run: 1, Page: 1}
 
 type u8 = uint8
 
-// header is a Header with small IDs, and the dirty map.
+// header is a Header with small IDs, the record and the dirty map.
 type header struct {
-	disk, partner, voter, term, marks u8
-	state                             State
-	partial                           bool
+	disk, partner, voter, term, lead, marks u8
+	state                                   State
+	partial, forced, stale, conflict        bool
+	record
 }
 
+// record leaves Gen out, which would grow with each boot. A node always boots with 0.
+type record struct{ shared, seenDisk, seenTerm, seenShared u8 }
+
 func small(h Header) header {
-	return header{disk: h.Disk[0], partner: h.Partner[0], voter: h.Voter[0], term: u8(h.Term), state: h.State, partial: h.Partial}
+	return header{
+		disk: h.Disk[0], partner: h.Partner[0], voter: h.Voter[0], term: u8(h.Term), lead: u8(h.Lead),
+		state: h.State, partial: h.Partial, forced: h.Forced, stale: h.Stale, conflict: h.Conflict,
+	}
+}
+
+func (h header) stored(size int64) Stored {
+	return Stored{
+		Header: Header{
+			Disk: ID{h.disk}, Partner: ID{h.partner}, Voter: ID{h.voter}, Term: uint64(h.term), Size: size, BlockSize: 512,
+			State: h.state, Partial: h.partial, Forced: h.forced, Trailer: Trailer{uint64(h.lead), h.stale, h.conflict},
+		},
+		Record: Record{Shared: uint64(h.shared), Seen: Position{ID{h.seenDisk}, uint64(h.seenTerm), uint64(h.seenShared)}},
+	}
 }
 
 type inputKind u8
 
 const (
-	inBoot inputKind = iota
+	inBoot inputKind = iota // with the generation that the host remembers in value
 	inConnected
 	inDisconnected
 	inReceive
@@ -37,6 +54,8 @@ const (
 	inCompare
 	inPair // with the voter in value
 	inClean
+	inTick
+	inForce
 	inLeave
 	inNewTerm
 	inFail
@@ -63,21 +82,23 @@ type output struct {
 
 // pendingJob is a Job as the disk sees it.
 type pendingJob struct {
-	kind         Kind
-	chunk, value u8
-	meta, isMap  bool
-	header       header
+	kind                  Kind
+	chunk, value          u8
+	meta, isMap, isRecord bool
+	header                header
 }
 
 type nodeState struct {
-	parent   uint32
-	by       input
-	view     View
-	claim    bool
-	cleaning bool
-	pass     Progress
-	summing  bool // also for a resync that has ended
-	jobs     []pendingJob
+	parent    uint32
+	by        input
+	view      View
+	claim     bool
+	holds     Claim
+	uncovered bool // its resync compares everything
+	cleaning  bool
+	pass      Progress
+	summing   bool // also for a resync that has ended
+	jobs      []pendingJob
 }
 
 type transition struct {
@@ -92,6 +113,7 @@ type edge struct {
 
 type automaton struct {
 	chunks      u8
+	frozen      bool         // nodes keep no evidence of put-backs, so that cleans can be unlimited
 	states      []*nodeState // 0 is before the boot
 	numbers     map[string]uint32
 	transitions map[edge]transition
@@ -99,9 +121,9 @@ type automaton struct {
 	messageIDs  map[string]uint16
 }
 
-func newAutomaton(chunks u8) *automaton {
+func newAutomaton(chunks u8, frozen bool) *automaton {
 	return &automaton{
-		chunks: chunks, states: []*nodeState{{}}, numbers: map[string]uint32{}, transitions: map[edge]transition{},
+		chunks: chunks, frozen: frozen, states: []*nodeState{{}}, numbers: map[string]uint32{}, transitions: map[edge]transition{},
 		messages: []string{""}, messageIDs: map[string]uint16{},
 	}
 }
@@ -118,6 +140,7 @@ func (a *automaton) step(from uint32, in input) transition {
 	for i, in := range slices.Backward(path) {
 		r.last = i == 0
 		r.give(in)
+		r.forget()
 	}
 	f := fingerprint{seen: map[uintptr]int{}}
 	f.add(reflect.ValueOf(r.node))
@@ -144,10 +167,7 @@ type replay struct {
 func (r *replay) give(in input) {
 	switch n := r.node; in.kind {
 	case inBoot:
-		r.node = New(r, tiny, Stored{Header: Header{
-			Disk: ID{in.disk}, Partner: ID{in.partner}, Voter: ID{in.voter}, Term: uint64(in.term),
-			State: in.state, Partial: in.partial, Size: int64(r.a.chunks), BlockSize: 512,
-		}}, []byte{in.marks})
+		r.node = New(r, tiny, in.stored(int64(r.a.chunks)), []byte{in.marks}, uint64(in.value))
 	case inConnected:
 		n.Connected()
 	case inDisconnected:
@@ -175,9 +195,13 @@ func (r *replay) give(in input) {
 	case inCompare:
 		n.Compare()
 	case inPair:
-		n.Pair(ID{in.value})
+		n.Pair(ID{in.value}, 0)
 	case inClean:
 		n.Clean(true)
+	case inTick:
+		n.Tick(0)
+	case inForce:
+		_ = n.Force() // a refusal changes nothing
 	case inLeave:
 		n.Leave(in.value == 1)
 	case inNewTerm:
@@ -190,14 +214,30 @@ func (r *replay) give(in input) {
 	}
 }
 
+// forget erases what only multiplies the states.
+func (r *replay) forget() {
+	n, l := r.node, r.node.link
+	if l.role == Detached {
+		l.partner, l.term, l.modern, l.covered = ID{}, 0, false, false
+	}
+	if r.a.frozen {
+		n.record, n.unbroken = Record{}, false
+		clear(l.recent[0])
+	}
+}
+
 func (r *replay) describe(parent uint32, by input) *nodeState {
 	s := &nodeState{parent: parent, by: by, view: r.node.View(), cleaning: r.node.Cleaning()}
 	_, s.claim = r.node.Claim()
+	s.holds = r.node.Holds()
+	s.uncovered = s.view.Role == inviting && !r.node.link.covered
 	s.pass, _ = r.node.Progress()
 	s.summing = slices.ContainsFunc(r.node.ops, func(o *op) bool { return o.Kind == Sum })
 	for _, j := range r.jobs {
 		p := pendingJob{kind: j.Kind, chunk: u8(j.Off - StoreOffset), meta: j.Durable, isMap: j.Off == MapOffset}
-		if h, err := ParseHeader(j.Data); err == nil {
+		if c := j.record; c != nil {
+			p.isRecord, p.header.record = true, record{u8(c.Shared), c.Seen.Disk[0], u8(c.Seen.Term), u8(c.Seen.Shared)}
+		} else if h, err := ParseHeader(j.Data); err == nil {
 			p.header = small(h.Header)
 		} else if j.Kind == Write {
 			p.value = j.Data[0]
@@ -215,7 +255,16 @@ func (r *replay) emit(o output) {
 	}
 }
 
-func (r *replay) Start(j *Job)  { r.jobs = append(r.jobs, j) }
+func (r *replay) Start(j *Job) {
+	if j.record != nil {
+		j.record.Gen = 0
+	}
+	if j.record != nil && r.a.frozen {
+		*j.record = Record{}
+	}
+	r.jobs = append(r.jobs, j)
+}
+
 func (r *replay) HangUp()       { r.emit(output{hangUp: true}) }
 func (r *replay) Serve(on bool) { r.emit(output{serve: true, ok: on}) }
 
@@ -280,7 +329,7 @@ func (f *fingerprint) add(v reflect.Value) {
 		f.add(v.Index(0))
 	case reflect.Slice:
 		n := v.Len()
-		if n == HeaderBlock { // the same as Node.next
+		if n >= HeaderBlock { // the same as Node.next or Job.record
 			n = 0
 		}
 		f.number(uint64(n))

@@ -21,16 +21,40 @@
 //   - R5 (marks.go, requests.go). The leader marks a chunk durably before writing it anywhere. It
 //     clears a mark only while Paired, after a flush of both disks that covers the last write.
 //   - R6 (resync.go). A resync durably adds the returning disk's marks to the leader's, or all
-//     chunks if it isn't the partner. It copies under a range lock while new writes go to both.
-//     The partner gets only blocks whose hashes differ.
+//     chunks unless they provably cover it: it is the partner, its term is recent enough, and R9
+//     holds for neither disk. It copies under a range lock while new writes go to both. The
+//     partner gets only blocks whose hashes differ.
 //   - R7 (resync.go). Then the leader flushes and writes Paired(t+1). After it the follower does the
-//     same, and clears its marks. This needs no witness.
+//     same, and clears its marks. This needs no witness. The term also exceeds the witness's.
+//   - R8 (generations.go). Each disk counts generations in its record, and notes the partner's. No
+//     mark is cleared before the leader has durably noted a generation that the follower began
+//     after the flush. So an image of the follower is either covered by the marks, or falls to R9.
+//   - R9 (generations.go, roles.go). A disk is stale if its host or its partner knows of a later
+//     state of it. It durably marks all chunks, and doesn't serve, claim or consent until it has
+//     been resynced or forced. In a tie, a disk that can't be an image wins.
+//   - R10 (generations.go). A follower remembers the chunks of the last two generations, and marks
+//     them when it stops following. That covers an image of the leader that is too young for R9.
+//   - R11 (roles.go, vote.go). A Sole disk keeps its vote stored, however it became Sole. Of two
+//     Sole disks, the loser durably stops until it is forced or the other one is replaced.
 //
 // # Why it is safe
 //
 // Both Paired disks of a term hold every flushed write. At most one leaves the term as Sole, and
 // only a Sole disk begins the next. A deposed leader gets no acknowledgement, so it answers nothing
 // and extends no VM's lease. No clock is involved: any suspicion may be false.
+//
+// # Disks that are put back
+//
+// An image has the disk's ID, so only others can tell that it is old. Nobody can if the image is
+// younger than about two generations and the partner has restarted too, or if the disk was Sole
+// and its host has forgotten it. An image that starts without its partner and without its host's
+// memory may get the vote and serve. When the hosts meet, it stops as the loser of a conflict.
+//
+// # Release 0.3.0
+//
+// It sends no proof with its state, and so gets no ticks. It leaves the record alone, and each of
+// its pairings begins a term, which outranks any generation. So nothing that it does makes a disk
+// stale. With that release on either host, only terms show that an image is old.
 //
 // # Disks that fail
 //

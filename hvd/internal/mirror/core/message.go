@@ -23,12 +23,16 @@ const (
 	pair    // the resync is over; Header is the leader's new one
 	leave   // the follower asks for a planned stop
 	dismiss // the leader tells the follower to become Behind
-	clean   // no message: a flush of both disks, after which marks are cleared
+	tick    // a generation: Off is the leader's Shared, Len its At. The ack's Off is the follower's Shared
+	clean   // no message: a flush of both disks and two generations, after which marks are cleared
 )
 
 // Message is what nodes send each other, in order, on one stream. In little endian:
 //
 //	kind u8, failed u8, tag u32, offset u64, length u64; the header for state and pair; data
+//
+// The last Tag bytes of a state's data are its proof. To release 0.3.0 they are bits beyond the end
+// of the map, and it gets no tick.
 type Message struct {
 	Kind     Kind
 	Failed   bool
@@ -45,6 +49,14 @@ var errMessage = errors.New("malformed message from the partner's mirror")
 // IsState reports whether the message announces a disk's state. A node that starts during a
 // stream needs the latest such message, and can't make sense of any other.
 func (m Message) IsState() bool { return m.Kind == state }
+
+// side returns the disk that a state message describes.
+func (m Message) side() *side {
+	end := len(m.Data) - int(m.Tag)
+	s := &side{Header: *m.Header, failed: m.Failed, marks: m.Data[:end]}
+	decode(m.Data[end:], &s.proof)
+	return s
+}
 
 // AppendHead appends all of the message but its Data, which follows as it is.
 func (m Message) AppendHead(b []byte) []byte {
@@ -80,7 +92,8 @@ func ParseMessage(b []byte) (Message, error) {
 	}
 	const maxRead = 1 << 20
 	switch {
-	case m.Kind < Read || m.Kind > dismiss || m.Kind == Swap,
+	case m.Kind < Read || m.Kind > tick || m.Kind == Swap,
+		m.Kind == state && uint64(m.Tag) > uint64(len(m.Data)),
 		m.Off < 0 || m.Off > MaxSize || m.Len < 0 || m.Len > MaxSize,
 		m.Kind == Write && m.Len != int64(len(m.Data)),
 		(m.Kind == Read || m.Kind == Sum) && m.Len > maxRead:

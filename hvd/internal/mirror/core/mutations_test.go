@@ -13,7 +13,8 @@ import (
 )
 
 // mutation breaks a rule by editing the source. Two edit the search instead: a host that acts on a
-// refusal, and a witness that is restored.
+// refusal, and a witness that is restored and not polled. Search names a set of bounds, or is the
+// name of a test for what the search doesn't model: generations at the host, and release 0.3.0.
 type mutation struct {
 	name, search, file string
 	edits              []string // pairs of old and new text
@@ -36,7 +37,7 @@ var mutations = []mutation{
 		"case l.role == Leading && (", "case l.role == pairing && n.leaving:\nn.yield()\ncase l.role == Leading && (",
 	}},
 	{"the witness accepts an older term", "votes", "vote.go", []string{"c.Term > w.Term", "c.Term != w.Term"}},
-	{"a pairing keeps the term", "votes", "resync.go", []string{"h.Term++", ""}},
+	{"a pairing keeps the term", "votes", "resync.go", []string{"h.Term = max(h.Term, n.link.pass.voted) + 1", ""}},
 	{"the follower is Paired before the leader", "saves", "resync.go", []string{
 		"voter, false\n", "voter, false\nn.env.Send(Message{Kind: pair, Header: &h})\n",
 	}},
@@ -55,14 +56,47 @@ var mutations = []mutation{
 	{"a flush clears the marks of later writes", "queue", "marks.go", []string{"m.fine[c] = m.touched[c];", "m.fine[c] = 0;"}},
 	{"no mirroring during a resync", "queue", "requests.go", []string{"role == Resyncing || role == pairing", "o.Kind != Write && (role == Resyncing || role == pairing)"}},
 	{"the resync takes no range lock", "queue", "requests.go", []string{"return (o.writes() || other.writes())", "return o.writes() && other.writes()"}},
-	{"another disk gets only the marked chunks", "shelf", "resync.go", []string{"l.peer.Header.Disk != n.h.Partner", "false"}},
+	{"another disk gets only the marked chunks", "shelf", "generations.go", []string{"return other.Disk == s.Partner &&", "return other.Disk != s.Partner ||"}},
 	{"the resync set is kept in memory only", "shelf", "resync.go", []string{"n.marks.add(0, n.h.Size)", "for c := range n.marks.fine { n.marks.fine[c] = 1 }"}},
 	{"only a Sole disk marks", "chunks", "requests.go", []string{
 		"if r.writes() {", "if r.writes() && n.h.State == Sole {",
 		"o.writes() && !n.marks.durable(o.Off, o.Len)", "false",
 	}},
 	{"marks are cleared while Sole", "chunks", "requests.go", []string{"cleared := n.link.role == Leading", "cleared := true"}},
-	{"the returning disk's marks are ignored", "chunks", "resync.go", []string{"n.marks.merge(l.peer.Data)", ""}},
+	{"the returning disk's marks are ignored", "chunks", "resync.go", []string{"n.marks.merge(l.peer.marks)", ""}},
+	{"the host's memory is ignored", "host", "node.go", []string{"h.Gen < remembered", "false"}},
+	{"a stale disk announces its state", "host", "roles.go", []string{" || h.Stale && (h.State != Behind || p == nil || p.State != Sole)", " || p != p"}},
+	{"a stale disk gets the vote", "host", "roles.go", []string{"!n.leaving && !n.h.Stale", "!n.leaving", "n.next == nil && !n.h.Stale", "n.next == nil"}},
+	{"a stale Sole disk serves", "host", "roles.go", []string{"!n.h.Conflict && !n.h.Stale", "!n.h.Conflict"}},
+	{"a stale disk isn't marked whole", "host", "generations.go", []string{"n.marks.add(0, h.Size)", ""}},
+	{"being stale isn't durable", "host", "header.go", []string{"decode(trailer, &s.Trailer)", "decode(trailer, &s.Trailer)\ns.Stale = false"}},
+	{"generations aren't compared", "disk", "generations.go", []string{"s.Shared < seen.Shared", "false"}},
+	{"a disk doesn't heed its partner's evidence", "disk", "roles.go", []string{"case own.stale(p):", "case false:"}},
+	{"a stale disk's state counts", "disk", "roles.go", []string{"own.State == Paired && !p.stale(own)", "own.State == Paired"}},
+	{"marks go before the follower's generation is durable", "disk", "requests.go", []string{"rounds: 2", "rounds: 1"}},
+	{"the follower doesn't note the leader's generation", "disk", "generations.go", []string{"n.see(uint64(m.Off))", ""}},
+	{"a resync has no generations", "disk", "resync.go", []string{"l.modern && l.covered", "false"}},
+	{"a disk catches up by itself", "disk", "node.go", []string{"n.recordJob(false)", "n.recordJob(true)"}},
+	{"the follower forgets recent writes", "partner", "generations.go", []string{"n.marks.merge(recent)", "_ = recent"}},
+	{"the follower keeps only one generation of writes", "partner", "generations.go", []string{"l.recent[0], l.recent[1] = l.recent[1], l.recent[0]", ""}},
+	{"an image may win the tie", "partner", "roles.go", []string{"other.Counts && s.Unbroken != other.Unbroken", "false"}},
+	{"a generation counts before it is durable", "counts", "generations.go", []string{"n.see(uint64(m.Off))", "n.see(uint64(m.Off) + 1)"}},
+	{"a missed pairing means a whole comparison", "counts", "resync.go", []string{"h.Lead = h.Term - n.link.term", ""}},
+	{"a conflict is forgotten", "owner", "header.go", []string{"decode(trailer, &s.Trailer)", "decode(trailer, &s.Trailer)\ns.Conflict = false"}},
+	{"a Sole disk doesn't keep its vote stored", "owner", "roles.go", []string{"if n.h.State == Sole && !n.h.Stale", "if n.h.Forced && !n.h.Stale"}},
+	{"a tick doesn't reach the host's memory", "TestSeeds", "generations.go", []string{"Kind: tick}, rounds: 1", "Kind: tick}, rounds: 0"}},
+	{"a forced disk stays stale", "TestSeeds", "generations.go", []string{"!s.Forced && s.lags(other)", "s.lags(other)"}},
+	{"a new term ignores the witness's", "TestSeeds", "resync.go", []string{"max(h.Term, n.link.pass.voted)", "h.Term"}},
+	{"release 0.3.0 gets ticks", "TestSeeds", "resync.go", []string{"Leading, nil, l.modern,", "Leading, nil, true,"}},
+	{"release 0.3.0 counts as generation 0", "TestSeeds", "generations.go", []string{" && s.Counts", ""}},
+	{"a tie with release 0.3.0 has the new rule", "TestSeeds", "roles.go", []string{"other.Counts && ", ""}},
+	{"an older term is covered", "TestMeetings", "generations.go", []string{" && other.Term+s.Lead >= s.Term", ""}},
+	{"an older term is no evidence", "TestMeetings", "generations.go", []string{"s.Term < other.Term && !s.Partial", "false"}},
+	{"a term that was seen is no evidence", "TestMeetings", "generations.go", []string{"s.Term < seen.Term || ", ""}},
+	{"a forced image is covered", "TestMeetings", "generations.go", []string{" && !s.lags(other)", ""}},
+	{"a Sole image's writes are overwritten", "TestMeetings", "roles.go", []string{"n.discredit(own.State == Sole)", "n.discredit(false)"}},
+	{"a stale disk wins a conflict", "TestMeetings", "roles.go", []string{"p.State == Sole && !p.stale(own)", "p.State == Sole"}},
+	{"the winner's image ends a conflict", "TestMeetings", "roles.go", []string{" && p.Disk != n.h.Partner:", ":"}},
 }
 
 func (m mutation) apply(t *testing.T) string {
@@ -89,7 +123,7 @@ func TestMutationsApply(t *testing.T) {
 // TestMutations shows that each rule is needed, and that the search would notice its loss.
 func TestMutations(t *testing.T) {
 	tier.In(t, "mirror-proof")
-	violation := regexp.MustCompile(`violates ".*`)
+	violation := regexp.MustCompile(`violates ".*|seed \d+: .*|meets .*, want .*`)
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -100,7 +134,11 @@ func TestMutations(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			out, _ := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-run", "^TestSearch$/^"+m.search+"$").CombinedOutput()
+			run := "^TestSearch$/^" + m.search + "$"
+			if strings.HasPrefix(m.search, "Test") {
+				run = "^" + m.search + "$"
+			}
+			out, _ := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-run", run).CombinedOutput()
 			if !violation.Match(out) {
 				t.Fatalf("not found:\n%s", out)
 			}

@@ -23,7 +23,7 @@ type Env interface {
 // Job is a Read, Sum, Write, Zero or Flush of the disk. Off counts from the disk's start.
 type Job struct {
 	Kind     Kind
-	Durable  bool // a write of the header or the map, which must have reached the medium
+	Durable  bool // a write of the header, the record or the map, which must have reached the medium
 	Off, Len int64
 	Data     []byte // what to write, or what was read
 	Key      ID     // for Sum: the ID of the leader's disk
@@ -32,6 +32,8 @@ type Job struct {
 	op   *op    // the leader's request that it serves, or
 	link *link  // the stream on which the leader has asked for it,
 	tag  uint32 // under this tag
+
+	record *Record // what it writes, if that is the record
 }
 
 // sumSize is the size of a block's hash.
@@ -70,31 +72,39 @@ func (r Role) Mirrored() bool { return r == Leading || r == Following }
 // link is what a node forgets when its stream ends.
 type link struct {
 	role    Role
-	peer    *Message // its last state, until a resync begins
-	partner ID       // the other disk, from the start of a resync on
-	parting bool     // the follower's planned stop was asked for
-	pass    *pass    // the resync or scrub
+	peer    *side  // its last state, until a resync begins
+	partner ID     // the other disk, from the start of a resync on,
+	term    uint64 // and that disk's term
+	modern  bool   // the partner's release has generations
+	covered bool   // the marks held all differences when the resync began
+	counts  bool   // the follower gets ticks
+	// recent has the chunks that the leader has written since its last tick, and those of the tick
+	// before, like the map. They are nil unless this node follows one that sends ticks.
+	recent  [2][]byte
+	parting bool  // the follower's planned stop was asked for
+	pass    *pass // the resync or scrub
 }
 
 // Node is one host's half of a mirror. Its methods must not be called concurrently.
 type Node struct {
-	env   Env
-	h     Header  // as it is on the disk
-	next  *Header // as it is to become; meanwhile nothing is decided, announced or started
-	step  int     // of saving next: 0 before the flush, 1 and 2 before each copy, then 3
-	copy  int64   // the one to write next
-	link  *link   // without a stream, an idle one
-	up    bool
-	marks marks
-	ops   []*op // in the order of their arrival
-	tags  []*op // by tag - 1
-	jobs  int   // reads, writes and flushes of data that are under way
+	env    Env
+	h      Header  // as it is on the disk
+	next   *Header // as it is to become; meanwhile nothing is decided, announced or started
+	record Record  // Gen and Shared are as on the disk; the rest may be newer
+	step   int     // of saving next: 0 before the flush, 1 and 2 before each copy, 3 before the record, then 4
+	copy   int64   // the one to write next
+	link   *link   // without a stream, an idle one
+	up     bool
+	marks  marks
+	ops    []*op // in the order of their arrival
+	tags   []*op // by tag - 1
+	jobs   int   // reads, writes and flushes of data that are under way
 
 	serving  bool
 	faulty   bool // the disk has failed or is slow
 	stalled  bool // a write of the header or the map has failed
 	leaving  bool
-	conflict bool // it has met another Sole disk, which serves instead
+	unbroken bool // see proof
 
 	stats Stats
 }
@@ -106,10 +116,15 @@ type Stats struct {
 }
 
 // New starts a node on a disk with this header and stored map. It first flushes the disk and
-// rewrites the header, since a crash may have left either unfinished.
-func New(env Env, g Geometry, h Stored, stored []byte) *Node {
-	n := &Node{env: env, h: h.Header, link: new(link), marks: newMarks(g, h.Size, stored)}
+// rewrites the header, since a crash may have left either unfinished. Remembered is a generation
+// that the host knows this disk to have reached, or 0.
+func New(env Env, g Geometry, h Stored, stored []byte, remembered uint64) *Node {
+	n := &Node{env: env, h: h.Header, record: h.Record, link: new(link), marks: newMarks(g, h.Size, stored)}
 	n.save(h.Header)
+	if h.Gen < remembered {
+		n.record.Gen = remembered // the header is written first, and keeps the finding
+		n.discredit(false)
+	}
 	n.copy = 1 - h.Copy // it may be torn, so the intact one must not be at risk yet
 	n.advance()
 	return n
@@ -118,21 +133,21 @@ func New(env Env, g Geometry, h Stored, stored []byte) *Node {
 // View is a node's state, for the status and for the timers that drive it.
 type View struct {
 	Header
-	Role     Role
-	Serving  bool
-	Saving   bool // the header is about to change
-	Faulty   bool
-	Leaving  bool
-	Conflict bool
-	Marked   int64 // bytes
+	Record
+	Role    Role
+	Serving bool
+	Saving  bool // the header is about to change
+	Faulty  bool
+	Leaving bool
+	Marked  int64 // bytes
 	Stats
 }
 
 // View returns the node's state.
 func (n *Node) View() View {
 	return View{
-		Header: n.h, Role: n.link.role, Serving: n.serving, Saving: n.next != nil, Faulty: n.faulty,
-		Leaving: n.leaving, Conflict: n.conflict, Marked: n.marks.count * n.marks.Chunk(), Stats: n.stats,
+		Header: n.h, Record: n.record, Role: n.link.role, Serving: n.serving, Saving: n.next != nil, Faulty: n.faulty,
+		Leaving: n.leaving, Marked: n.marks.count * n.marks.Chunk(), Stats: n.stats,
 	}
 }
 
@@ -155,11 +170,14 @@ func (n *Node) advance() {
 	}
 }
 
-// save makes h the header: it flushes the disk, writes both copies, and calls entered.
+// save makes h the header: it flushes the disk, writes both copies and the record, and calls entered.
 func (n *Node) save(h Header) { n.next, n.stalled = &h, false }
 
 // Done takes the result of a job.
 func (n *Node) Done(j *Job, ok bool) {
+	if ok && j.record != nil {
+		n.record.Gen, n.record.Shared = j.record.Gen, j.record.Shared
+	}
 	switch {
 	case j.op != nil || j.link != nil:
 		n.jobs--
@@ -183,6 +201,9 @@ func (n *Node) Done(j *Job, ok bool) {
 	case n.step < 3:
 		n.env.Start(&Job{Kind: Write, Durable: true, Off: n.copy * HeaderBlock, Len: HeaderBlock, Data: n.next.Block()})
 		n.step, n.copy = n.step+1, 1-n.copy
+	case n.step == 3:
+		n.step++
+		n.env.Start(n.recordJob(false))
 	default:
 		n.h, n.next, n.step, n.copy = *n.next, nil, 0, 0
 		n.entered()
@@ -226,6 +247,7 @@ func (n *Node) hangUp() {
 }
 
 func (n *Node) detach() {
+	n.markRecent()
 	n.up, n.link = false, new(link)
 	if n.h.State == Sole {
 		n.release()
@@ -238,7 +260,10 @@ func (n *Node) Receive(m Message) {
 	switch {
 	case !n.up:
 	case m.Kind == state:
-		l.peer = &m
+		l.peer = m.side()
+		if n.h.Stale {
+			n.tell()
+		}
 	case m.Kind == ack && m.Tag == 0:
 		n.accepted()
 	case m.Kind == ack:
@@ -260,9 +285,14 @@ func (n *Node) follow(m Message) {
 	switch {
 	case m.Kind == ping:
 		n.env.Send(Message{Kind: ack, Tag: m.Tag})
+	case m.Kind == tick:
+		n.followTick(m)
 	case m.Kind == dismiss || m.Off+m.Len > n.h.Size:
 		n.hangUp()
 	default:
+		if m.Kind == Write || m.Kind == Zero {
+			n.noteRecent(m.Off, m.Len)
+		}
 		n.jobs++
 		n.env.Start(&Job{Kind: m.Kind, Off: StoreOffset + m.Off, Len: m.Len, Data: m.Data, Key: n.link.partner, link: n.link, tag: m.Tag})
 	}
@@ -275,6 +305,9 @@ func (n *Node) acknowledge(j *Job, ok bool) {
 	m := Message{Kind: ack, Tag: j.tag, Failed: !ok, Data: j.Sums}
 	if ok && j.Kind == Read {
 		m.Data = j.Data
+	}
+	if j.record != nil {
+		m.Off = int64(j.record.Shared)
 	}
 	n.env.Send(m)
 }

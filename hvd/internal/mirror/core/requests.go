@@ -37,11 +37,14 @@ const (
 	reading
 	fetching  // the follower's data, since the leader's is unreadable
 	repairing // the write of that data
+	starting  // a tick or clean before its first round; a clean waits for its flush
+	recording // the leader's record of a generation
+	sharing   // the follower's
 	finishing
 	stopped
 )
 
-// op is a request, or the leader's own Sum or clean, while it is executed.
+// op is a request, or the leader's own Sum, tick or clean, while it is executed.
 type op struct {
 	*Request
 	phase         phase
@@ -53,10 +56,18 @@ type op struct {
 	sums          []byte
 	pass          *pass // of a Sum
 	all           bool  // of a clean: see marks.sweep
+	rounds        int   // of a tick or clean: the generations that it has yet to begin
+	shared        bool  // its present one advances Shared
 }
 
-// blocks is the range lock. It also gives both disks the same order of overlapping writes.
+func (o *op) counts() bool { return o.Kind == tick || o.Kind == clean }
+
+// blocks is the range lock. It also gives both disks the same order of overlapping writes, and
+// keeps one write of the record from overtaking another.
 func (o *op) blocks(other *op) bool {
+	if o.counts() && other.counts() {
+		return true
+	}
 	return (o.writes() || other.writes()) && o.Off < other.Off+other.Len && other.Off < o.Off+o.Len
 }
 
@@ -82,14 +93,17 @@ func (n *Node) Clean(all bool) {
 	}
 }
 
-// Cleaning reports whether that is under way.
-func (n *Node) Cleaning() bool {
-	return slices.ContainsFunc(n.ops, func(o *op) bool { return o.Kind == clean })
+// Cleaning reports whether that or a Tick is under way.
+func (n *Node) Cleaning() bool { return slices.ContainsFunc(n.ops, (*op).counts) }
+
+func (n *Node) has(k Kind) bool {
+	return slices.ContainsFunc(n.ops, func(o *op) bool { return o.Kind == k })
 }
 
+// clean has two rounds, so that the leader's disk has the follower's generation before marks go.
 func (n *Node) clean(all bool) {
-	if !n.Cleaning() {
-		n.enqueue(&op{Request: &Request{Kind: clean}, all: all})
+	if !n.has(clean) {
+		n.enqueue(&op{Request: &Request{Kind: clean}, all: all, rounds: 2})
 	}
 }
 
@@ -115,7 +129,7 @@ func (n *Node) startOps() {
 		n.start(o)
 		if o.local+o.remote == 0 {
 			n.proceed(o)
-			i--
+			i-- // it may be over
 		}
 	}
 }
@@ -132,7 +146,10 @@ func (n *Node) start(o *op) {
 	case Flush:
 		n.onDisk(o, Flush, nil)
 		n.confirm(o, Flush)
+	case tick:
+		o.phase = starting
 	case clean:
+		o.phase = starting
 		n.marks.touched = map[int64]uint64{}
 		for _, w := range n.ops {
 			if w.writes() {
@@ -230,6 +247,8 @@ func (n *Node) proceed(o *op) {
 		case o.phase == finishing || o.phase == stopped:
 			n.finish(o)
 			return
+		case o.counts():
+			n.count(o)
 		case o.phase == reading && o.Kind == Sum:
 			n.compared(o)
 		case o.phase == reading && o.unreadable && o.Kind == Swap && o.Old == nil && n.h.State == Sole:
@@ -275,9 +294,9 @@ func (n *Node) finish(o *op) {
 	switch {
 	case o.Kind == Sum:
 		n.summed(o)
-	case o.Kind != clean:
+	case !o.counts():
 		n.env.Answer(o.Request)
-	case o.phase != stopped:
+	case o.Kind == clean && o.phase != stopped:
 		cleared := n.link.role == Leading
 		if cleared {
 			n.marks.sweep(o.all)

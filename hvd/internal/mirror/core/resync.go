@@ -26,6 +26,7 @@ type pass struct {
 	todo   []uint64 // like marks.fine
 	cursor int64    // the block at which to continue
 	voter  ID       // of the term that follows a resync
+	voted  uint64   // the latest term that this voter has granted
 	// copies says that the follower's disk is new. Reading it first would halve the rate.
 	copies bool
 }
@@ -54,12 +55,18 @@ func (n *Node) Progress() (Progress, bool) {
 // invite begins rule R6.
 func (n *Node) invite() {
 	l := n.link
-	n.marks.merge(l.peer.Data)
-	if l.peer.Header.Disk != n.h.Partner {
+	n.marks.merge(l.peer.marks)
+	l.covered = n.own().covers(l.peer)
+	if !l.covered {
 		n.marks.add(0, n.h.Size)
 	}
-	l.role, l.partner, l.peer = inviting, l.peer.Header.Disk, nil
+	l.begin(inviting)
 	n.env.Send(Message{Kind: invite})
+}
+
+// begin keeps what a resync needs of the partner's state.
+func (l *link) begin(r Role) {
+	l.role, l.partner, l.term, l.modern, l.peer = r, l.peer.Disk, l.peer.Term, l.peer.Counts, nil
 }
 
 // accept is the follower's side of invite and pair. It answers once its header is durable.
@@ -70,11 +77,15 @@ func (n *Node) accept(m Message) {
 		n.hangUp()
 		return
 	case m.Kind == invite:
-		l.role, l.partner, l.peer, h.Partial = Receiving, l.peer.Header.Disk, nil, true
+		l.begin(Receiving)
+		h.Partial, n.record.At = true, 0
 	default:
-		h.State, h.Partial, h.Forced = Paired, false, false
+		h.State, h.Partial, h.Forced, h.Trailer = Paired, false, false, Trailer{}
 		h.Term, h.Partner, h.Voter = m.Header.Term, m.Header.Disk, m.Header.Voter
+		l.term = h.Term
+		n.see(0)
 	}
+	n.resetRecent()
 	n.save(h)
 }
 
@@ -82,11 +93,13 @@ func (n *Node) accept(m Message) {
 func (n *Node) accepted() {
 	switch l := n.link; l.role {
 	case inviting:
-		l.role, l.peer = Resyncing, nil
+		// Generations would hide the reason for a whole comparison, whose marks may not be durable yet.
+		l.role, l.peer, l.counts = Resyncing, nil, l.modern && l.covered
 		n.newPass(false)
 		l.pass.copies = l.partner != n.h.Partner
 	case pairing:
-		l.role, l.pass = Leading, nil
+		l.role, l.pass, l.counts, l.term = Leading, nil, l.modern, n.h.Term
+		n.see(0)
 	}
 }
 
@@ -202,10 +215,11 @@ func (n *Node) summed(o *op) {
 }
 
 // Pair begins rule R7, if the resync is complete. Requests wait meanwhile, for a flush of each
-// disk: a Clean beforehand keeps that short.
-func (n *Node) Pair(voter ID) {
+// disk: a Clean beforehand keeps that short. Voted is the latest term that the voter has granted.
+// After a forced start with an old disk that may be above the disk's, and the new term must exceed it.
+func (n *Node) Pair(voter ID, voted uint64) {
 	if l := n.link; l.role == Resyncing && l.pass.Left == 0 {
-		l.role, l.pass.voter = pairing, voter
+		l.role, l.pass.voter, l.pass.voted = pairing, voter, voted
 		n.advance()
 	}
 }
@@ -216,7 +230,8 @@ func (n *Node) pairUp() {
 		return
 	}
 	h := n.h
-	h.Term++
+	h.Term = max(h.Term, n.link.pass.voted) + 1
+	h.Lead = h.Term - n.link.term
 	h.State, h.Partner, h.Voter, h.Forced = Paired, n.link.partner, n.link.pass.voter, false
 	n.save(h)
 }

@@ -3,17 +3,20 @@ package core
 import (
 	"bytes"
 	"errors"
+	"slices"
 )
 
-// tell announces the disk's state, once that is durable.
+// tell announces the disk's state, once that is durable. A stale disk is silent until it can
+// follow a Sole one, since a Paired one would take its state for consent.
 func (n *Node) tell() {
-	if !n.up || n.next != nil {
+	h, p := n.h, n.link.peer
+	if !n.up || n.next != nil || h.Stale && (h.State != Behind || p == nil || p.State != Sole) {
 		return
 	}
-	h := n.h
-	m := Message{Kind: state, Header: &h, Failed: n.faulty}
+	m := Message{Kind: state, Header: &h, Failed: n.faulty, Data: encode(nil, n.own().proof)}
+	m.Tag = uint32(len(m.Data))
 	if h.State == Behind {
-		m.Failed, m.Data = n.faulty || n.leaving, n.marks.want
+		m.Failed, m.Data = n.faulty || n.leaving, slices.Concat(n.marks.want, m.Data)
 	}
 	n.env.Send(m)
 }
@@ -32,52 +35,85 @@ func (n *Node) decide() {
 	case l.role == Receiving && n.leaving:
 		n.hangUp()
 	}
-	if l.peer == nil || l.peer.Header.Volume != n.h.Volume {
-		return
+	if l.peer != nil && l.peer.Volume == n.h.Volume {
+		n.meet(n.own(), l.peer)
 	}
-	switch n.h.State {
-	case Paired:
-		n.meetPaired(l.peer.Header, l.peer.Failed)
-	case Sole:
-		n.meetSole(l.peer.Header, l.peer.Failed)
+}
+
+// meet is rule R9, and then what the disk's state calls for.
+func (n *Node) meet(own, p *side) {
+	switch {
+	case own.Stale:
+		n.meetStale(p)
+	case own.stale(p):
+		n.discredit(own.State == Sole) // it may have served since it was put back
+	case own.State == Sole:
+		n.meetSole(own, p)
+	case own.State == Paired && !p.stale(own): // a stale disk may have been Sole since its image
+		n.meetPaired(own, p)
+	}
+}
+
+// meetStale has a stale disk follow a Sole one. If it is Sole itself, it may have data that the
+// other one lacks, unless that one has gone on from it to a later term.
+func (n *Node) meetStale(p *side) {
+	switch {
+	case p.State != Sole || n.h.State == Behind || n.h.Conflict:
+	case n.h.State == Paired || p.Term > n.h.Term && p.Partner == n.h.Disk:
+		n.yield()
+	default:
+		n.loseConflict()
 	}
 }
 
 // meetPaired is rules R2 and R3 for a Paired disk.
-func (n *Node) meetPaired(p *Header, failed bool) {
+func (n *Node) meetPaired(own, p *side) {
 	switch {
 	case p.State == Behind && p.Disk == n.h.Partner && p.Term <= n.h.Term:
 		n.becomeSole()
 	case p.Term > n.h.Term, // this disk has been replaced, and has come back
 		p.Term == n.h.Term && p.State == Sole,
-		p.Term == n.h.Term && p.State == Paired && losesTie(n.faulty, failed, n.h.Disk, p.Disk):
+		p.Term == n.h.Term && p.State == Paired && own.losesTie(p):
 		n.yield()
 	}
 }
 
 // meetSole starts a resync. Only after a forced start can the other disk be newer, or Sole as well.
 // Such disks never merge: one stops serving, until a person has erased either.
-func (n *Node) meetSole(p *Header, failed bool) {
+func (n *Node) meetSole(own, p *side) {
 	switch {
-	case p.Term > n.h.Term,
-		p.Term == n.h.Term && p.State == Sole && losesTie(!n.h.Forced, !p.Forced, n.h.Disk, p.Disk):
-		n.conflict = true
-		n.stop()
+	case p.Term > n.h.Term, p.Term == n.h.Term && p.State == Sole && !p.stale(own) && own.losesTie(p):
+		n.loseConflict()
 	case p.State != Behind:
-	case n.conflict:
-		n.conflict = false
+	case n.h.Conflict && p.Disk != n.h.Partner:
 		n.becomeSole()
-	case n.serving && n.link.role == Detached && !failed:
+	case n.serving && n.link.role == Detached && !p.failed:
 		n.invite()
 	}
 }
 
-// losesTie prefers the disk without a handicap, and then the one with the lower ID.
-func losesTie(handicap, otherHandicap bool, id, other ID) bool {
-	if handicap != otherHandicap {
-		return handicap
+// losesTie decides between two disks of one state and term. Of Sole ones it prefers the forced
+// one. Of Paired ones it prefers one that works, and then one that can't be an image. Release 0.3.0
+// doesn't know the latter rule. The lower ID decides the rest.
+func (s *side) losesTie(other *side) bool {
+	switch {
+	case s.State == Sole && s.Forced != other.Forced:
+		return other.Forced
+	case s.State == Paired && s.failed != other.failed:
+		return s.failed
+	case s.State == Paired && other.Counts && s.Unbroken != other.Unbroken:
+		return other.Unbroken
 	}
-	return bytes.Compare(other[:], id[:]) < 0
+	return bytes.Compare(other.Disk[:], s.Disk[:]) < 0
+}
+
+// loseConflict stops the disk's service, also for later starts.
+func (n *Node) loseConflict() {
+	if h := n.h; !h.Conflict {
+		h.Conflict = true
+		n.stop()
+		n.change(h)
+	}
 }
 
 // yield is rule R3.
@@ -90,8 +126,16 @@ func (n *Node) becomeSole() { n.become(Sole) }
 
 func (n *Node) become(s State) {
 	h := n.h
-	h.State = s
-	n.link.role, n.link.parting, n.link.pass = Detached, false, nil
+	h.State, h.Conflict = s, false
+	n.change(h)
+}
+
+// change ends the node's part on the stream, and saves a new state.
+func (n *Node) change(h Header) {
+	n.markRecent()
+	l := n.link
+	l.role, l.parting, l.counts, l.pass = Detached, false, false, nil
+	n.unbroken = false
 	n.save(h)
 }
 
@@ -100,10 +144,11 @@ func (n *Node) entered() {
 	switch l := n.link; l.role {
 	case pairing:
 		h := n.h
+		n.unbroken = true
 		n.env.Send(Message{Kind: pair, Header: &h})
 	case Receiving:
 		if n.h.State == Paired {
-			l.role = Following
+			l.role, n.unbroken = Following, true
 			n.marks.sweep(true)
 		}
 		n.env.Send(Message{Kind: ack})
@@ -114,7 +159,7 @@ func (n *Node) entered() {
 		return
 	}
 	n.release()
-	if !n.serving && !n.faulty && !n.conflict {
+	if !n.serving && !n.faulty && !n.h.Conflict && !n.h.Stale {
 		n.serving = true
 		n.env.Serve(true)
 	}
@@ -133,13 +178,21 @@ func (n *Node) handOver() {
 
 // Claim returns what to ask the witness for, if the disk needs a grant to continue.
 func (n *Node) Claim() (c Claim, needed bool) {
-	needed = n.h.State == Paired && n.link.role == Detached && n.next == nil && !n.faulty && !n.leaving
+	needed = n.h.State == Paired && n.link.role == Detached && n.next == nil && !n.faulty && !n.leaving && !n.h.Stale
 	return Claim{Disk: n.h.Disk, Voter: n.h.Voter, Term: n.h.Term}, needed
+}
+
+// Holds returns the vote that the witness must keep for this disk, by rule R11, or the zero Claim.
+func (n *Node) Holds() (c Claim) {
+	if n.h.State == Sole && !n.h.Stale && !n.h.Conflict {
+		c, _ = n.Claim()
+	}
+	return c
 }
 
 // Granted takes the witness's grant, however old that is.
 func (n *Node) Granted(c Claim) {
-	if c.Disk == n.h.Disk && c.Term == n.h.Term && n.h.State == Paired && n.next == nil {
+	if c.Disk == n.h.Disk && c.Term == n.h.Term && n.h.State == Paired && n.next == nil && !n.h.Stale {
 		n.becomeSole()
 	}
 	n.advance()
@@ -178,9 +231,8 @@ func (n *Node) Force() error {
 	if err := n.CanForce(); err != nil || n.h.State == Sole && n.serving {
 		return err
 	}
-	n.conflict = false
 	n.becomeSole()
-	n.next.Forced = true
+	n.next.Forced, n.next.Stale = true, false
 	n.advance()
 	return nil
 }

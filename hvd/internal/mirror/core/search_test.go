@@ -31,6 +31,9 @@ import (
 
 type bounds struct {
 	chunks, writes, depth, terms, swaps, wipes u8
+	generations, restores, forces              u8 // see search_repairs_test.go
+	streams                                    u8 // new ones before and after a put-back; 0 is unlimited
+	images                                     evidence
 
 	ownVote    bool // terms may have a disk as their voter
 	lateVotes  bool // otherwise a vote is over, or lost, before anything else happens
@@ -42,16 +45,21 @@ type bounds struct {
 
 // searches are the sets of bounds. Those of mutations_test.go refer to them.
 var searches = map[string]bounds{
-	"votes":  {chunks: 1, terms: 3, wipes: 1, ownVote: true, lateVotes: true, stops: true},
-	"saves":  {chunks: 1, terms: 2, lateVotes: true, slowHeader: true, stops: true, faults: true},
-	"swaps":  {chunks: 1, terms: 3, swaps: 2},
-	"flush":  {chunks: 1, writes: 1, depth: 1, terms: 2, lateVotes: true},
-	"slow":   {chunks: 1, writes: 1, depth: 1, terms: 2, slowHeader: true, slowMap: true},
-	"queue":  {chunks: 1, writes: 2, depth: 2, terms: 2},
-	"shelf":  {chunks: 1, writes: 1, depth: 1, terms: 3, swaps: 1},
-	"chunks": {chunks: 2, writes: 2, depth: 1, terms: 2},
-	"stops":  {chunks: 1, writes: 1, depth: 1, terms: 2, stops: true},
-	"quick":  {chunks: 1, writes: 1, depth: 1, terms: 2},
+	"votes":   {chunks: 1, terms: 3, wipes: 1, ownVote: true, lateVotes: true, stops: true},
+	"saves":   {chunks: 1, terms: 2, lateVotes: true, slowHeader: true, stops: true, faults: true},
+	"swaps":   {chunks: 1, terms: 3, swaps: 2},
+	"flush":   {chunks: 1, writes: 1, depth: 1, terms: 2, lateVotes: true},
+	"slow":    {chunks: 1, writes: 1, depth: 1, terms: 2, slowHeader: true, slowMap: true},
+	"queue":   {chunks: 1, writes: 2, depth: 2, terms: 2},
+	"shelf":   {chunks: 1, writes: 1, depth: 1, terms: 3, swaps: 1},
+	"chunks":  {chunks: 2, writes: 2, depth: 1, terms: 2},
+	"stops":   {chunks: 1, writes: 1, depth: 1, terms: 2, stops: true},
+	"host":    {chunks: 1, writes: 1, depth: 1, terms: 2, streams: 1, images: byHost},
+	"disk":    {chunks: 1, writes: 1, depth: 1, terms: 2, generations: 2, streams: 1, images: byDisk},
+	"partner": {chunks: 1, writes: 1, depth: 1, terms: 2, generations: 2, streams: 1, images: byPartner},
+	"counts":  {chunks: 1, terms: 2, generations: 3, slowHeader: true},
+	"owner":   {chunks: 1, terms: 3, lateVotes: true, restores: 1, forces: 1},
+	"quick":   {chunks: 1, writes: 1, depth: 1, terms: 2},
 }
 
 // Disks have the IDs 1 to 3, and witnesses those from firstWitness on.
@@ -91,6 +99,7 @@ type world struct {
 	writes, swaps, wipes u8
 	server               u8    // the host that started to serve last
 	allowed              [2]u8 // the values that a restart may show, as bits
+	repairs
 }
 
 type search struct {
@@ -129,8 +138,11 @@ func (s *search) execute(i u8, k int) input {
 	switch {
 	case j.isMap:
 		h.marks = j.value
+	case j.isRecord:
+		h.record = j.header.record
+		s.proven = s.proven || s.images == byHost && s.imaged == i+1
 	case j.meta:
-		j.header.marks = h.marks
+		j.header.marks, j.header.record = h.marks, h.record
 		h.header = j.header
 	case j.kind == Write:
 		h.cache[j.chunk] = j.value
@@ -160,11 +172,12 @@ func (s *search) apply(i u8, in input) {
 	h, other := &s.h[i], &s.h[1-i]
 	t := s.step(h.node, in)
 	h.node = t.to
+	s.watch(i, in)
 	for _, o := range t.out {
 		switch {
 		case o.hangUp:
 			h.up, h.inbox = false, [8]uint16{}
-		case o.serve && o.ok:
+		case o.serve && o.ok && !s.holdsBack(i):
 			s.serve(i)
 		case o.answer:
 			s.answer(i, o)
@@ -177,12 +190,13 @@ func (s *search) apply(i u8, in input) {
 	}
 }
 
-// serve is a restart of the target, as initiators see it.
+// serve is a restart of the target, as initiators see it. In a lossy world it may show any data.
 func (s *search) serve(i u8) {
 	h, other := &s.h[i], &s.h[1-i]
+	s.check(s.beaten != i+1, "outlasts")
 	s.server, h.acked = i, h.cache
 	for c, v := range h.cache {
-		s.check(s.allowed[c]>>v&1 == 1, "durable")
+		s.check(s.lossy || s.allowed[c]>>v&1 == 1, "durable")
 		s.allowed[c] = 1 << v
 		for k, x := range other.pending {
 			other.pending[k].stale = x.stale || x.covers[c] > v
@@ -213,7 +227,7 @@ func (s *search) answer(i u8, o output) {
 	if h.pending[o.slot] = (command{}); !o.ok {
 		return
 	}
-	s.check(!x.stale, "deposed")
+	s.check(s.lossy || !x.stale, "deposed")
 	if x.kind == Write {
 		h.acked[x.chunk] = x.value
 	}
@@ -245,12 +259,15 @@ func (s *search) receive(i u8) {
 	s.give(i, input{kind: inReceive, message: m})
 }
 
+func (s *search) stored() Witness {
+	return Witness{ID: ID{s.witness}, Disk: ID{s.owner}, Term: uint64(s.term)}
+}
+
 func (s *search) vote(c claim) bool {
 	if c.voter < firstWitness {
 		return c.voter == c.disk
 	}
-	w := Witness{ID: ID{s.witness}, Disk: ID{s.owner}, Term: uint64(s.term)}
-	w, granted := w.Vote(Claim{Disk: ID{c.disk}, Voter: ID{c.voter}, Term: uint64(c.term)})
+	w, granted := s.stored().Vote(Claim{Disk: ID{c.disk}, Voter: ID{c.voter}, Term: uint64(c.term)})
 	s.term, s.owner = u8(w.Term), w.Disk[0]
 	return granted
 }
@@ -299,16 +316,21 @@ func (s *search) steps(step stepper) {
 	if s.votes(step) {
 		return
 	}
-	step(!s.h[0].up && !s.h[1].up, 0, "connects", s.connect)
+	step(!s.h[0].up && !s.h[1].up && (s.bounds.streams == 0 || s.world.streams < s.bounds.streams), 0, "connects", func() {
+		s.world.streams += min(1, s.bounds.streams)
+		s.connect()
+	})
 	step(s.world.wipes < s.bounds.wipes, 0, "(the witness is reinstalled)", func() {
 		s.world.wipes++
 		s.witness, s.term, s.owner = s.witness+1, 0, 0
 	})
+	s.repairSteps(step)
 	for i := range u8(2) {
 		h, n := &s.h[i], s.node(i)
+		mortal := !s.spares || s.putBack == i+1
 		give := func(in input) func() { return func() { s.give(i, in) } }
 		s.duties(i, s.terms, step)
-		open := n.view.Serving && slices.Contains(h.pending[:s.depth], command{})
+		open := n.view.Serving && !s.holdsBack(i) && slices.Contains(h.pending[:s.depth], command{})
 		for c := range s.chunks {
 			step(open && s.world.writes < s.bounds.writes, i, "gets a write", func() { s.request(i, Write, c) })
 			step(h.cache[c] != h.medium[c], i, "destages", func() { h.medium[c] = h.cache[c] })
@@ -316,9 +338,14 @@ func (s *search) steps(step stepper) {
 		step(open, i, "gets a flush", func() { s.request(i, Flush, 0) })
 		// A read changes nothing, so only those of a deposed leader matter.
 		step(open && s.server != i, i, "gets a read", func() { s.request(i, Read, 0) })
-		step(n.view.Marked > 0 && !n.cleaning, i, "cleans", give(input{kind: inClean}))
+		step(n.view.Marked > 0 && s.mayCount(i, 2), i, "cleans", func() {
+			if s.images == byDisk && s.imaged != 0 {
+				s.cleaner = i + 1
+			}
+			s.give(i, input{kind: inClean})
+		})
 
-		step(n.claim && h.claim.disk == 0, i, "claims", func() {
+		step(n.claim && h.claim.disk == 0 && !s.holdsBack(i), i, "claims", func() {
 			h.claim = claim{disk: n.view.Disk[0], term: u8(n.view.Term), voter: n.view.Voter[0]}
 		})
 		step(s.stops && !n.view.Leaving, i, "wants to stop", give(input{kind: inLeave, value: 1}))
@@ -329,8 +356,8 @@ func (s *search) steps(step stepper) {
 			h.up, h.inbox = false, [8]uint16{}
 			s.give(i, input{kind: inDisconnected})
 		})
-		step(true, i, "crashes", func() { s.crash(i) })
-		step(h.cache != h.medium, i, "loses power", func() {
+		step(mortal, i, "crashes", func() { s.crash(i) })
+		step(mortal && h.cache != h.medium, i, "loses power", func() {
 			h.cache = h.medium
 			s.crash(i)
 		})
@@ -352,12 +379,13 @@ func (s *search) idlePair() bool {
 // have.
 func (s *search) verify() {
 	a, b := &s.h[0], &s.h[1]
-	s.check(a.state/Sole+b.state/Sole+s.shelf.state/Sole <= 1, "single")
+	whole := s.putBack+s.world.forces == 0 // no owner has interfered
+	s.check(!whole || a.state/Sole+b.state/Sole+s.shelf.state/Sole <= 1, "single")
 	s.check(!s.idlePair() || a.cache == b.cache, "equal")
 	if a.up || b.up {
 		return
 	}
-	if a.state == Paired && b.state == Paired && a.term == b.term && a.voter == s.witness {
+	if whole && a.state == Paired && b.state == Paired && a.term == b.term && a.voter == s.witness {
 		for i, before := 0, s.world; i < 2; i, s.world = i+1, before {
 			if id := s.h[i].disk.disk; s.term < a.term || s.owner == id {
 				s.check(s.vote(claim{disk: id, term: a.term, voter: a.voter}), "survives")
@@ -366,8 +394,8 @@ func (s *search) verify() {
 	}
 	if s.world.swaps == 0 {
 		s.heal()
-		s.check(s.idlePair(), "heals")
-		s.check(a.cache == b.cache, "equal")
+		s.check(!whole || s.idlePair(), "heals")
+		s.check(!s.idlePair() || a.cache == b.cache, "equal")
 	}
 }
 
@@ -395,7 +423,7 @@ func (s *search) heal() {
 
 // explore returns the number of states and, after a failure, a shortest counterexample.
 func explore(b bounds) (states int, failure string, trace []string) {
-	s := &search{bounds: b, automaton: newAutomaton(b.chunks), chunks: b.chunks}
+	s := &search{bounds: b, automaton: newAutomaton(b.chunks, b.generations == 0), chunks: b.chunks}
 	s.world = world{witness: firstWitness, allowed: [2]u8{1, 1}, shelf: disk{header: header{disk: 3, partial: true}}}
 	for i := range u8(2) {
 		s.h[i].header = header{disk: i + 1, state: Paired, partner: 2 - i, voter: firstWitness}

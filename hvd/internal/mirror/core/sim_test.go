@@ -26,6 +26,7 @@ type simulation struct {
 	*rand.Rand
 	Geometry
 	history
+	badDay
 	size    int64
 	hosts   [2]*simHost
 	witness Witness
@@ -49,23 +50,37 @@ type simHost struct {
 	grants []Claim  // on their way back
 	period int
 	open   int // calls
+
+	memory   uint64 // the generation of its disk that it has noted
+	old      bool   // it runs release 0.3.0
+	met      bool   // it has got the partner's state since its start
+	starting bool   // it has begun to serve while it holds back
+	beaten   bool   // its disk has lost a conflict
 }
 
-func (h *simHost) Start(j *Job) { h.jobs = append(h.jobs, h.disk.start(j)) }
+func (h *simHost) Start(j *Job) { h.jobs = append(h.jobs, h.disk.start(j, h.old)) }
 func (h *simHost) HangUp()      { h.up, h.inbox, h.state = false, nil, nil }
 
 func (h *simHost) Send(m Message) {
-	if h.up && h.other.up {
-		h.other.inbox = append(h.other.inbox, append(m.AppendHead(nil), m.Data...))
+	if !h.up || !h.other.up {
+		return
 	}
+	if h.old || h.other.old {
+		m = withoutProof(m)
+	}
+	h.other.inbox = append(h.other.inbox, append(m.AppendHead(nil), m.Data...))
 }
 
 func (h *simHost) Serve(on bool) {
-	if on {
-		h.counts["restarts"]++
-		h.restarts, h.contents = append(h.restarts, h.tick()), append(h.contents, slices.Clone(h.disk.cache))
-		h.period = len(h.restarts)
+	if h.starting = on && h.putBack == h; on && !h.starting {
+		h.restart()
 	}
+}
+
+func (h *simHost) restart() {
+	h.counts["restarts"]++
+	h.restarts, h.contents = append(h.restarts, h.tick()), append(h.contents, slices.Clone(h.disk.cache))
+	h.period = len(h.restarts)
 }
 
 func (h *simHost) Answer(r *Request) {
@@ -74,7 +89,7 @@ func (h *simHost) Answer(r *Request) {
 	c.ended = h.tick()
 	h.trace("    %s answers call %d: %v %v", h.name, c.began, r.Found, r.Err)
 	switch v := h.node.View(); {
-	case r.Err == ErrStopped:
+	case r.Err == ErrStopped || h.lossy:
 	case c.period < len(h.restarts) && c.began > h.restarts[c.period]:
 		panic("a deposed leader has answered")
 	case r.Err == ErrUnreadable && v.Role == Leading && v.Term == c.term && !h.other.disk.wasBad:
@@ -105,11 +120,16 @@ func (h *simHost) request(kind Kind, off, n int64) {
 
 // boot starts a node, as after a crash or for a disk that was out of service.
 func (h *simHost) boot() {
-	h.open = 0
-	h.node = New(h, h.Geometry, h.disk.header(), h.disk.marks)
+	h.open, h.met, h.starting = 0, false, false
+	stored, memory := h.disk.header(), h.memory
+	if h.old {
+		stored.Record, stored.Trailer, memory = Record{}, Trailer{}, 0
+	}
+	h.node = New(h, h.Geometry, stored, h.disk.marks, memory)
 	if h.up {
 		h.node.Connected()
 		if h.state != nil {
+			h.met = true
 			h.node.Receive(*h.state)
 		}
 	}
@@ -145,7 +165,7 @@ func (h *simHost) work(fail bool) {
 		}
 	}
 	h.jobs = slices.Delete(h.jobs, i, i+1)
-	h.node.Done(j.Job, j.ok)
+	h.node.Done(j.asked, j.ok)
 }
 
 func (h *simHost) receive() {
@@ -154,7 +174,7 @@ func (h *simHost) receive() {
 		panic(err)
 	}
 	if m.IsState() {
-		h.state = &m
+		h.state, h.met = &m, true
 	}
 	h.node.Receive(m)
 }
@@ -162,7 +182,7 @@ func (h *simHost) receive() {
 // pass is the timers' part in a resync or scrub.
 func (h *simHost) pass() {
 	switch p, _ := h.node.Progress(); {
-	case len(p.Mismatches) > 0:
+	case len(p.Mismatches) > 0 && !h.blind:
 		panic("a scrub has found a difference")
 	case !p.Exhausted:
 		h.node.Compare()
@@ -174,7 +194,7 @@ func (h *simHost) pass() {
 		h.node.Rewind()
 	default:
 		h.counts["resyncs"]++
-		h.node.Pair(h.witness.ID)
+		h.node.Pair(h.witness.ID, h.witness.Term)
 	}
 }
 
@@ -185,6 +205,7 @@ func (h *simHost) replaceDisk() {
 	}
 	h.crash(false)
 	h.disks++
+	h.memory, h.image, h.beaten, h.other.beaten, h.lossy = 0, nil, false, false, h.lossy || h.repaired
 	h.jobs, h.disk = nil, newSimDisk(h.Geometry, Header{Disk: ID{h.disks}, Size: h.size, BlockSize: 512, Partial: true}, garbage)
 	h.boot()
 }
@@ -223,15 +244,20 @@ func loseStream(h *simHost) {
 	h.node.Disconnected()
 }
 
-var actions = append([]action{
-	{"gets a request", 8, false, func(h *simHost, v View) bool { return v.Serving && h.open < 5 }, func(h *simHost) {
+var actions = slices.Concat([]action{
+	{"gets a request", 8, false, func(h *simHost, v View) bool { return v.Serving && h.open < 5 && !h.starting }, func(h *simHost) {
 		off := h.Int64N(h.size)
 		h.request([]Kind{Read, Read, Write, Write, Write, Zero, Swap, Flush}[h.IntN(8)], off, 1+h.Int64N(min(6, h.size-off)))
 	}},
 	{"destages", 1, false, always, func(h *simHost) { i := h.Int64N(h.size); h.disk.medium[i] = h.disk.cache[i] }},
-	{"cleans", 1, false, func(_ *simHost, v View) bool { return v.Serving }, func(h *simHost) { h.node.Clean(h.IntN(2) == 0) }},
+	{"cleans", 1, false, func(_ *simHost, v View) bool { return v.Serving }, func(h *simHost) {
+		h.prove(func() { h.node.Clean(h.IntN(2) == 0) })
+	}},
 	{"scrubs", 0.1, false, func(_ *simHost, v View) bool { return v.Role == Leading }, func(h *simHost) { h.node.Scrub(true) }},
-	{"claims", 2, false, func(h *simHost, _ View) bool { _, needed := h.node.Claim(); return needed && len(h.claims) < 2 }, func(h *simHost) {
+	{"claims", 2, false, func(h *simHost, _ View) bool {
+		_, needed := h.node.Claim()
+		return needed && len(h.claims) < 2 && !h.holdsBack()
+	}, func(h *simHost) {
 		c, _ := h.node.Claim()
 		h.claims = append(h.claims, c)
 	}},
@@ -260,7 +286,7 @@ var actions = append([]action{
 		v := h.other.node.View()
 		return v.State == Sole && v.Role == Detached && !v.Saving && h.disks < 255
 	}, (*simHost).replaceDisk},
-}, duties...)
+}, repairActions, duties)
 
 // step takes one of the enabled actions, each host at its own speed. It reports whether there is one.
 func (s *simulation) step(list []action, speeds [2]float64, faults float64) bool {
@@ -289,22 +315,28 @@ func (s *simulation) step(list []action, speeds [2]float64, faults float64) bool
 	}
 	s.trace("%s %s", by.name, chosen.name)
 	chosen.do(by)
-	if by.node.View().State == Sole && by.other.node.View().State == Sole {
+	s.observe()
+	if !s.lossy && s.putBack == nil && by.node.View().State == Sole && by.other.node.View().State == Sole {
 		panic("both disks are Sole")
 	}
 	return true
 }
 
-// heal runs without faults until nothing is left to do, and returns the leader.
-func (s *simulation) heal() *simHost {
+// rest runs without faults until nothing is left to do.
+func (s *simulation) rest() {
 	for steps := 0; s.step(duties, [2]float64{1, 1}, 0); steps++ {
 		if steps > 100_000 {
 			panic("the pair doesn't come to rest")
 		}
 	}
+}
+
+// heal is rest, and returns the leader.
+func (s *simulation) heal() *simHost {
+	s.rest()
 	for _, h := range s.hosts {
 		if h.node.View().Role == Leading && h.other.node.View().Role == Following && h.open == 0 {
-			if !bytes.Equal(h.disk.cache, h.other.disk.cache) {
+			if !s.blind && !bytes.Equal(h.disk.cache, h.other.disk.cache) {
 				panic("the disks differ")
 			}
 			return h
@@ -332,6 +364,7 @@ func simulate(seed uint64, trace func(string, ...any), counts map[string]int) (e
 		}
 	}()
 	s := newSimulation(seed, trace, counts)
+	s.enabled = seed%2 == 0
 	for range 8 {
 		speeds := [2]float64{1, 1}
 		speeds[s.IntN(2)] = []float64{1, 1, 0.2, 0}[s.IntN(4)] // at 0 it is frozen
@@ -342,6 +375,9 @@ func simulate(seed uint64, trace func(string, ...any), counts map[string]int) (e
 	for _, h := range s.hosts {
 		clear(h.disk.bad)
 	}
+	if s.repaired && !s.mend() {
+		return nil
+	}
 	s.heal().request(Read, 0, s.size)
 	s.heal().node.Clean(true)
 	for _, h := range s.hosts {
@@ -351,7 +387,13 @@ func simulate(seed uint64, trace func(string, ...any), counts map[string]int) (e
 	}
 	s.hosts[0].crash(true)
 	s.hosts[1].crash(true)
-	s.heal()
+	if c, _ := s.heal().node.Claim(); !s.witness.Lacks(c) {
+		panic("the witness can't vote in the pair's term")
+	}
+	if s.lossy {
+		return nil
+	}
+	s.counts["checked histories"]++
 	if at := s.violation(s.size); at >= 0 {
 		return fmt.Errorf("seed %d: the history of sector %d is not linearizable", seed, at)
 	}
@@ -392,7 +434,7 @@ func runSeeds(t *testing.T, from, count uint64) {
 	}
 }
 
-func TestSeeds(t *testing.T) { runSeeds(t, 1, 200) }
+func TestSeeds(t *testing.T) { runSeeds(t, 1, 400) }
 
 func TestManySeeds(t *testing.T) {
 	tier.In(t, "mirror-proof")

@@ -10,7 +10,7 @@ import (
 // order, so a power cut tears and reorders writes. A torn header is garbage.
 type simDisk struct {
 	headers       [2][]byte
-	marks         []byte
+	record, marks []byte
 	cache, medium []byte
 	bad           []bool // unreadable until written
 	wasBad        bool
@@ -18,13 +18,13 @@ type simDisk struct {
 
 func newSimDisk(g Geometry, h Header, content []byte) *simDisk {
 	return &simDisk{
-		headers: [2][]byte{h.Block(), h.Block()}, marks: make([]byte, g.MapSize(h.Size)),
+		headers: [2][]byte{h.Block(), h.Block()}, record: make([]byte, 2*HeaderBlock), marks: make([]byte, g.MapSize(h.Size)),
 		cache: slices.Clone(content), medium: slices.Clone(content), bad: make([]bool, len(content)),
 	}
 }
 
 func (d *simDisk) header() Stored {
-	h, err := ParseHeader(slices.Concat(d.headers[0], d.headers[1]))
+	h, err := ParseHeader(slices.Concat(d.headers[0], d.headers[1], d.record))
 	if err != nil {
 		panic("both headers are lost")
 	}
@@ -34,12 +34,16 @@ func (d *simDisk) header() Stored {
 // simJob is a job at a disk. It takes effect at one moment, and is reported at a later one.
 type simJob struct {
 	*Job
+	asked        *Job  // the same, unless release 0.3.0 does something else
 	dirty        []int // a flush: the sectors that it covers
 	executed, ok bool
 }
 
-func (d *simDisk) start(j *Job) *simJob {
-	s := &simJob{Job: j}
+func (d *simDisk) start(j *Job, old bool) *simJob {
+	s := &simJob{Job: j, asked: j}
+	if old && j.Durable {
+		s.Job = release030(j)
+	}
 	for i := 0; j.Kind == Flush && i < len(d.cache); i++ {
 		if d.cache[i] != d.medium[i] {
 			s.dirty = append(s.dirty, i)
@@ -58,6 +62,15 @@ func (d *simDisk) execute(g Geometry, j *simJob, torn *rand.Rand) {
 		for _, i := range j.dirty {
 			if !skips() {
 				d.medium[i] = d.cache[i]
+			}
+		}
+	case j.Off == RecordOffset:
+		for i := range 2 {
+			block, other := d.record[i*HeaderBlock:][:HeaderBlock], d.record[(1-i)*HeaderBlock:][:HeaderBlock]
+			if !skips() {
+				copy(block, j.Data)
+			} else if skips() && parseRecord(other) != (Record{}) { // a drive tears one sector, not both
+				block[torn.IntN(50)] = 0x55
 			}
 		}
 	case j.Off < MapOffset:

@@ -25,3 +25,6 @@ func (w Witness) Vote(c Claim) (next Witness, granted bool) {
 	}
 	return w, c.Term == w.Term && c.Disk == w.Disk
 }
+
+// Lacks reports whether the witness could still grant the claim's term to another disk.
+func (w Witness) Lacks(c Claim) bool { return c.Voter == w.ID && w.Term < c.Term }
