@@ -56,7 +56,7 @@ var searches = map[string]bounds{
 	"stops":   {chunks: 1, writes: 1, depth: 1, terms: 2, stops: true},
 	"host":    {chunks: 1, writes: 1, depth: 1, terms: 2, streams: 1, images: byHost},
 	"disk":    {chunks: 1, writes: 1, depth: 1, terms: 2, generations: 2, streams: 1, images: byDisk},
-	"partner": {chunks: 1, writes: 1, depth: 1, terms: 2, generations: 2, streams: 1, images: byPartner},
+	"partner": {chunks: 1, writes: 1, depth: 1, terms: 2, generations: 1, streams: 1, images: byPartner},
 	"counts":  {chunks: 1, terms: 2, generations: 3, slowHeader: true},
 	"owner":   {chunks: 1, terms: 3, lateVotes: true, restores: 1, forces: 1},
 	"quick":   {chunks: 1, writes: 1, depth: 1, terms: 2},

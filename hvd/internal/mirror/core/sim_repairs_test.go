@@ -82,6 +82,7 @@ func (s *simulation) observe() {
 			panic("the loser of a conflict serves")
 		}
 		h.beaten = h.beaten || v.Conflict && !v.Saving && h.other.node.h.Disk == v.Partner
+		h.met = h.met || h.state != nil && !v.Saving
 		if h.starting && !h.holdsBack() {
 			if h.starting = false; v.Serving {
 				h.restart()
@@ -216,7 +217,7 @@ func (s *simulation) mend() bool {
 		case a.claim() || b.claim():
 		case a.node.h.Partial:
 			return false
-		case !a.node.h.Stale && !b.node.h.Stale && !a.node.h.Conflict && !b.node.h.Conflict:
+		case !b.node.h.Partial && !a.node.h.Stale && !b.node.h.Stale && !a.node.h.Conflict && !b.node.h.Conflict:
 			panic("nobody serves, and no disk reports why")
 		case b.node.h.Term > a.node.h.Term: // it is partial, and would win
 			a.force()

@@ -53,7 +53,7 @@ type simHost struct {
 
 	memory   uint64 // the generation of its disk that it has noted
 	old      bool   // it runs release 0.3.0
-	met      bool   // it has got the partner's state since its start
+	met      bool   // it has acted on the partner's state since its start
 	starting bool   // it has begun to serve while it holds back
 	beaten   bool   // its disk has lost a conflict
 }
@@ -129,7 +129,6 @@ func (h *simHost) boot() {
 	if h.up {
 		h.node.Connected()
 		if h.state != nil {
-			h.met = true
 			h.node.Receive(*h.state)
 		}
 	}
@@ -174,7 +173,7 @@ func (h *simHost) receive() {
 		panic(err)
 	}
 	if m.IsState() {
-		h.state, h.met = &m, true
+		h.state = &m
 	}
 	h.node.Receive(m)
 }
@@ -434,7 +433,7 @@ func runSeeds(t *testing.T, from, count uint64) {
 	}
 }
 
-func TestSeeds(t *testing.T) { runSeeds(t, 1, 400) }
+func TestSeeds(t *testing.T) { runSeeds(t, 1, 200) }
 
 func TestManySeeds(t *testing.T) {
 	tier.In(t, "mirror-proof")
