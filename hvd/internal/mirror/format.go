@@ -130,7 +130,8 @@ func format(d localdisk.Disk, h core.Header, zero int64) error {
 	return err
 }
 
-// readHeader reads the copies of the header and the record one by one, so that a bad sector costs only one.
+// readHeader reads the copies of the header and the record one by one, so that a bad sector costs
+// only one.
 func readHeader(d localdisk.Disk) (core.Stored, error) {
 	b := make([]byte, core.StartSize)
 	for at := 0; at < len(b); at += core.HeaderBlock {

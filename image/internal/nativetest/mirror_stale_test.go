@@ -15,9 +15,9 @@ import (
 	"github.com/duet-ft/duet/image/tier"
 )
 
-// TestReleasedMirror updates both hosts of a mirror and rolls them back, under a running guest. Each
-// release leads the other, and takes the disk over from it. In the end a disk is put back to an
-// image that the last release has left.
+// TestReleasedMirror updates both hosts of a mirror and rolls them back, under a running guest.
+// Each release leads the other, and takes the disk over from it. In the end a disk is put back to
+// an image that the last release has left.
 func TestReleasedMirror(t *testing.T) {
 	tier.In(t, "native-released")
 	t.Parallel()

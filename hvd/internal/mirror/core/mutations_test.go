@@ -77,7 +77,7 @@ var mutations = []mutation{
 	{"the follower doesn't note the leader's generation", "disk", "generations.go", []string{"n.see(uint64(m.Off))", ""}},
 	{"a resync has no generations", "disk", "resync.go", []string{"l.modern && l.covered", "false"}},
 	{"the follower forgets recent writes", "partner", "generations.go", []string{"n.marks.merge(recent)", "_ = recent"}},
-	{"the follower keeps only one generation of writes", "TestManySeeds", "generations.go", []string{"l.recent[0], l.recent[1] = l.recent[1], l.recent[0]", ""}},
+	{"the follower keeps only one generation of writes", "TestYoungestImage", "generations.go", []string{"l.recent[0], l.recent[1] = l.recent[1], l.recent[0]", ""}},
 	{"an image may win the tie", "partner", "roles.go", []string{"other.Counts && s.Unbroken != other.Unbroken", "false"}},
 	{"a generation counts before it is durable", "counts", "generations.go", []string{"n.see(uint64(m.Off))", "n.see(uint64(m.Off) + 1)"}},
 	{"a missed pairing means a whole comparison", "counts", "resync.go", []string{"h.Lead = h.Term - n.link.term", ""}},
@@ -123,7 +123,7 @@ func TestMutationsApply(t *testing.T) {
 // TestMutations shows that each rule is needed, and that the search would notice its loss.
 func TestMutations(t *testing.T) {
 	tier.In(t, "mirror-proof")
-	violation := regexp.MustCompile(`violates ".*|seed \d+: .*|meets .*, want .*`)
+	violation := regexp.MustCompile(`violates ".*|seed \d+: .*|meets .*, want .*|panic: the disks differ`)
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
 			dir := t.TempDir()

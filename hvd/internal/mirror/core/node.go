@@ -91,7 +91,7 @@ type Node struct {
 	h      Header  // as it is on the disk
 	next   *Header // as it is to become; meanwhile nothing is decided, announced or started
 	record Record  // Gen and Shared are as on the disk; the rest may be newer
-	step   int     // of saving next: 0 before the flush, 1 and 2 before each copy, 3 before the record, then 4
+	step   int     // of saving next: the jobs begun of the flush, both copies and the record
 	copy   int64   // the one to write next
 	link   *link   // without a stream, an idle one
 	up     bool
@@ -170,7 +170,8 @@ func (n *Node) advance() {
 	}
 }
 
-// save makes h the header: it flushes the disk, writes both copies and the record, and calls entered.
+// save makes h the header: it flushes the disk, writes both copies and the record, then calls
+// entered.
 func (n *Node) save(h Header) { n.next, n.stalled = &h, false }
 
 // Done takes the result of a job.

@@ -93,7 +93,7 @@ func (n *Node) accept(m Message) {
 func (n *Node) accepted() {
 	switch l := n.link; l.role {
 	case inviting:
-		// Generations would hide the reason for a whole comparison, whose marks may not be durable yet.
+		// Generations would erase the reason for a whole comparison before its marks are durable.
 		l.role, l.peer, l.counts = Resyncing, nil, l.modern && l.covered
 		n.newPass(false)
 		l.pass.copies = l.partner != n.h.Partner
@@ -216,7 +216,7 @@ func (n *Node) summed(o *op) {
 
 // Pair begins rule R7, if the resync is complete. Requests wait meanwhile, for a flush of each
 // disk: a Clean beforehand keeps that short. Voted is the latest term that the voter has granted.
-// After a forced start with an old disk that may be above the disk's, and the new term must exceed it.
+// The new term exceeds it, since it may be above the disk's after a forced start with an old one.
 func (n *Node) Pair(voter ID, voted uint64) {
 	if l := n.link; l.role == Resyncing && l.pass.Left == 0 {
 		l.role, l.pass.voter, l.pass.voted = pairing, voter, voted

@@ -28,7 +28,9 @@ type repairs struct {
 	proven                   bool
 	putBack                  u8 // whose disk was put back
 	unmet                    bool
-	waits, spares, lossy     bool // until it has met the partner; the partner from crashes; see serve
+	waits                    bool // that host meets its partner before it acts, after each start
+	spares                   bool // the partner doesn't crash any more
+	lossy                    bool // acknowledged data may be lost
 	restores, forces, beaten u8
 	streams                  u8 // since the start or the put-back
 }
@@ -49,13 +51,14 @@ func (s *search) watch(i u8, in input) {
 			s.serve(i)
 		}
 	}
-	if in.kind == inReceive && s.h[i].state == Sole && !n.view.Serving && n.view.Saving {
+	if s.world.forces > 0 && in.kind == inReceive && s.h[i].state == Sole && !n.view.Serving && n.view.Saving {
 		s.beaten = i + 1
 	}
+	s.check(!n.view.Stale || !n.claim, "survives") // the vote would be lost to the current disk
 	s.check(s.putBack != 0 || !n.view.Stale && (!n.uncovered || s.world.swaps+s.world.forces > 0), "calm")
 }
 
-// holdsBack reports whether a host still waits for its partner, as the process does after its start.
+// holdsBack reports whether a host still waits for its partner, as a new process does.
 func (s *search) holdsBack(i u8) bool { return s.putBack == i+1 && s.unmet }
 
 func (s *search) repairSteps(step stepper) {

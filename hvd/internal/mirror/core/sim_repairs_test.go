@@ -2,6 +2,7 @@ package core
 
 import (
 	"slices"
+	"testing"
 )
 
 // These are the simulator's updates and rollbacks, and what owners do on a bad day. An image may be
@@ -243,4 +244,23 @@ func (h *simHost) claim() (granted bool) {
 		h.node.Granted(c)
 	}
 	return granted
+}
+
+// TestYoungestImage takes the leader's image when its record is on the medium, and the node hasn't
+// heard so yet. A write that follows is sent before the tick, and the image has no mark for it.
+func TestYoungestImage(t *testing.T) {
+	s := newSimulation(1, func(string, ...any) {}, map[string]int{})
+	h := s.heal()
+	h.node.Tick(0)
+	record := h.jobs[0]
+	h.jobs = nil
+	h.disk.execute(h.Geometry, record, nil)
+	h.takeImage()
+	h.request(Write, 0, 1)
+	s.rest()
+	h.jobs = append(h.jobs, record)
+	s.rest()
+	h.disk, h.memory = &h.image.simDisk, 0
+	h.crash(false)
+	s.heal() // it compares the disks
 }
