@@ -16,6 +16,8 @@ import (
 
 // The draws of a bad day: storage that goes back in time, and what owners then do.
 
+var badDays = []string{"LUN put back", "move to a copy", "disk put back", "witness put back", "forced start"}
+
 // forgetsWithin is how much of a running VM's progress hosts may forget if both lose power.
 const forgetsWithin = 70 * time.Second
 
@@ -199,7 +201,10 @@ func (e *episode) putBackDisk() {
 		e.repair(func(w *world) { w.pulled[e.host] = false })
 		e.awaitTwoCopies()
 		alone((*episode).takeSnapshot)(&episode{site: e.site, draw: e.draw, random: e.random}) // data that isn't written again
-		e.outdate(e.disks[e.host], sweptWithin)
+		e.outdate(e.disks[e.host], 0)
+		e.pullDisk(e.host) // a resync clears the marks, which otherwise takes two minutes
+		e.repair(func(w *world) { w.pulled[e.host] = false })
+		e.awaitTwoCopies()
 	}
 	if e.random.IntN(2) == 0 {
 		e.harm(func(w *world) { w.Hosts[0].Off, w.Hosts[1].Off = true, true })
@@ -213,9 +218,6 @@ func (e *episode) putBackDisk() {
 	e.awaitTwoCopies()
 	e.compareDisks()
 }
-
-// sweptWithin is when the mirror has cleared the marks of blocks that aren't written any more.
-const sweptWithin = 12 * time.Second
 
 func (s *site) compareDisks() {
 	if err := s.CompareDisks(s.ctx); err != nil && s.ctx.Err() == nil {

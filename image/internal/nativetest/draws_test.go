@@ -45,8 +45,6 @@ var slow = proxy.Mode{Delay: 100 * time.Millisecond}
 
 var kill = draw{"kill when protected", itsPower, isPrimary, (*episode).killWhenProtected}
 
-var putBackLUN = draw{"LUN put back", itsSettings | theNAS | theVM, hasTwoCopies, (*episode).putBackLUN}
-
 var draws = []draw{
 	{"power loss", itsPower, nil, (*episode).losePower},
 	kill, kill, kill, // as it fits only one host, and not always
@@ -67,7 +65,7 @@ var draws = []draw{
 	{"settings on trial", itsSettings | itsPower, reachable, (*episode).trySettings},
 	{"copy of the volume", ofHost | ofPair, healthy, (*episode).useCopy},
 	{"move to a copy", ofHost | ofPair, untouched, alone((*episode).moveToCopy)},
-	putBackLUN, putBackLUN,
+	{"LUN put back", itsSettings | theNAS | theVM, hasTwoCopies, (*episode).putBackLUN},
 	{"on battery", theMains, nil, (*episode).onBattery},
 	{"battery low", theMains | itsPower, nil, (*episode).batteryLow},
 	{"replacement", ofHost, canPair, (*episode).replace},

@@ -89,6 +89,11 @@ func TestJudgeFindsFaults(t *testing.T) {
 		"mirror: force under a running VM": {5, []string{"forced start b"}, append(unguarded,
 			mutation{"hvd/daemon/internal/continuity/ledger.go", "if carries {", "if carries || true {"},
 		)},
+		"mirror: an old clone counts as current": {1, []string{"disk put back b"}, []mutation{
+			{"hvd/internal/mirror/core/generations.go", "(other *side) bool {\n	// A follower", "(other *side) bool {\n	return false\n	// A follower"},
+			{"hvd/internal/mirror/core/generations.go", " && other.Term+s.Lead >= s.Term", ""},
+			{"hvd/internal/mirror/core/node.go", "h.Gen < remembered", "false"},
+		}},
 		"every stream fails": {4, []string{"5s", "snapshot a"}, []mutation{
 			{"hvd/vmproc/capture.go", "if !p.streaming.TryLock() {", "if true {"},
 		}},

@@ -105,6 +105,12 @@ func (s *site) begin(d draw, host int) bool {
 // play makes so many draws.
 func (s *site) play(count int) {
 	draws := s.draws()
+	if s.random.IntN(3) == 0 { // these need a healthy pair, and would seldom be drawn otherwise
+		bad := slices.DeleteFunc(slices.Clone(draws), func(d draw) bool { return !slices.Contains(badDays, d.name) })
+		d, host := bad[s.random.IntN(len(bad))], s.random.IntN(2)
+		s.await(func() bool { return s.begin(d, host) })
+		count--
+	}
 	for count > 0 && s.ctx.Err() == nil {
 		held := slices.DeleteFunc(slices.Clone(s.episodes), func(e *episode) bool { return e.released.Err() != nil })
 		if len(held) > s.random.IntN(maxHeld+1) {
