@@ -174,7 +174,10 @@ export const scrub = (_, look) => form({
   act: () => ask('scrubMirror').then(look),
 });
 
-/** @type {Action} */
+/**
+ * @param {API.Host} host
+ * @param {Look} look
+ */
 export async function forceMirror({ name, peer = '' }, look) {
   const plan = await ask('planForce', {}, { off: peer }).then(({ text }) => [text], () => []); // the start itself repeats a refusal
   form({

@@ -16,6 +16,6 @@ export const acceptButton = ({ text }, look) => el('button', {
     fields: [certain('I give up the data that the volume lacks.')],
     yes: 'Accept',
     danger: true,
-    act: () => ask('acceptVolume', {}, {}).then(look),
+    act: () => ask('acceptVolume').then(look),
   }),
 }, 'Accept the older state');
