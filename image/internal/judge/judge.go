@@ -149,7 +149,7 @@ func (j *Judge) Harm(now time.Time, f Facts) {
 	was := j.facts.Hosts
 	j.covered = j.protected && was[0].Able() && was[1].Able()
 	j.killed = j.protected && f.Hosts[0].Off != f.Hosts[1].Off
-	j.safe = (j.covered || j.killed) && !f.Stopped
+	j.safe = (j.covered || j.killed) && !f.Stopped && !(f.Hosts[0].Off && f.Hosts[1].Off)
 	j.protected, j.harmed = false, now
 	if j.mirror != nil && f == j.facts && f.whole() && j.mirror.stale == [2]bool{} {
 		j.mirror.stale = [2]bool{true, true} // either may have lost its mirror's process

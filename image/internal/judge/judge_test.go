@@ -91,6 +91,7 @@ var (
 var stories = []map[string]func(*story){
 	0: {
 		"a write without an answer": func(s *story) { s.Ask(s.now, 0); s.alone(); s.harm(off, off); s.Reset(0); s.write(3, "y") },
+		"both hosts lose power":     func(s *story) { s.harm(off, off); s.write(2, "y") },
 		"a rollback":                func(s *story) { s.rollBack(true, 2) },
 		"a rollback in doubt":       func(s *story) { s.rollBack(false, 3) },
 		"a switchover and back":     func(s *story) { s.answers(0, 0, 1, 1, 0, 0) },

@@ -191,20 +191,24 @@ func (e *episode) awaitTwoCopies() {
 	e.insist("the resync", func() error { return unless(hasTwoCopies(e.site, e.host), "the VM isn't protected") })
 }
 
+// whileOff runs do while the episode's host is off, and waits for the resync after that.
+func (e *episode) whileOff(do func()) {
+	e.harm(func(w *world) { w.Hosts[e.host].Off = true })
+	e.awaitSole(1 - e.host)
+	do()
+	e.repair(func(w *world) { w.Hosts[e.host].Off = false })
+	e.awaitTwoCopies()
+}
+
 // putBackDisk gives a host an old image of its disk, as a RAID controller does that comes up with
 // the stale half. Nothing may be lost.
 func (e *episode) putBackDisk() {
 	path := e.disk(e.host).Path()
 	if e.disks[e.host].counts == nil || e.random.IntN(2) == 0 {
-		e.pullDisk(e.host)
-		e.disks[e.host] = e.imageOf(path)
-		e.repair(func(w *world) { w.pulled[e.host] = false })
-		e.awaitTwoCopies()
-		alone((*episode).takeSnapshot)(&episode{site: e.site, draw: e.draw, random: e.random}) // data that isn't written again
+		e.whileOff(func() { e.disks[e.host] = e.imageOf(path) })
+		e.takeSnapshot() // data that isn't written again
 		e.outdate(e.disks[e.host], 0)
-		e.pullDisk(e.host) // a resync clears the marks, which otherwise takes two minutes
-		e.repair(func(w *world) { w.pulled[e.host] = false })
-		e.awaitTwoCopies()
+		e.whileOff(func() {}) // a resync clears the marks, which otherwise takes two minutes
 	}
 	if e.random.IntN(2) == 0 {
 		e.harm(func(w *world) { w.Hosts[0].Off, w.Hosts[1].Off = true, true })

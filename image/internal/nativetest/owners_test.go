@@ -159,7 +159,7 @@ func (s *site) verdict() error {
 	err, n := context.Cause(s.ctx), s.counts()
 	s.log("judged: %+v", n)
 	if err != nil {
-		return fmt.Errorf("%w\n%s", err, s.describe())
+		return fmt.Errorf("seed %d: %w\n%s", s.seed, err, s.describe())
 	}
 	if n.Writes == 0 || n.Probes == 0 || n.Green == 0 {
 		return errors.New("the judge had nothing to judge")

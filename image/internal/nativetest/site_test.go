@@ -55,6 +55,7 @@ type site struct {
 	units   [2]hostcfg.Volume
 	backups hostcfg.Backup
 
+	seed     uint64
 	random   *rand.Rand
 	episodes []*episode
 	// The newest copies of the VM, for the episode that uses the VM.
@@ -91,7 +92,7 @@ func newSite(t *testing.T, seed uint64, target, program string) *site {
 	if seed%2 == 1 {
 		profile.CPUs = 0
 	}
-	s := &site{t: t, ups: upstest.Start(t, pairlab.Names[:]...), random: rand.New(rand.NewPCG(seed, 0)), backupsRead: map[string]bool{}}
+	s := &site{t: t, seed: seed, ups: upstest.Start(t, pairlab.Names[:]...), random: rand.New(rand.NewPCG(seed, 0)), backupsRead: map[string]bool{}}
 	_, s.Pair = startPair(t, pairlab.Config{
 		Native: program, Profile: &profile, DirectAPI: true, Processors: 1, Target: target,
 		HostConfig: func(c *hostcfg.Config) {
@@ -125,7 +126,8 @@ func newSite(t *testing.T, seed uint64, target, program string) *site {
 }
 
 func (s *site) log(format string, args ...any) {
-	s.t.Log(time.Now().UTC().Format("15:04:05.000 ") + fmt.Sprintf(format, args...))
+	// Pairs run side by side, so each line names its own.
+	s.t.Logf("%s [%d] %s", time.Now().UTC().Format("15:04:05.000"), s.seed, fmt.Sprintf(format, args...))
 }
 
 // must is for the lab's own errors.
