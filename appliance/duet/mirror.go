@@ -256,7 +256,7 @@ func forceMirror(ctx context.Context, e env) error {
 	e, off := e.atForced(ctx)
 	m, err := e.client.ForceMirror(ctx, off)
 	err = e.tellMirror(m, err, "the volume runs without the disk of host "+off+" now")
-	if err == nil && !e.json && m.Forced != nil && m.Forced.Outdated != nil {
+	if err == nil && !e.json && m.Forced != nil && (m.Forced.Outdated != nil || m.Forced.Behind) {
 		return e.say("%s", m.Forced.Text)
 	}
 	return err

@@ -175,8 +175,11 @@ func (m *Machine) learn(b Block, fresh bool) {
 			m.beginLease(p)
 			m.won()
 		default:
+			// A job may have held the stopped VM since the last read. The user's start still stands.
+			again := m.role == Starting && p.old.Kind == Free && b.Kind == Free && m.wantStop.none()
 			m.pending = nil
 			m.beaten(b)
+			m.wantStart = m.wantStart || again
 		}
 		return
 	}

@@ -23,7 +23,7 @@ type Outdated struct {
 type Accepted struct {
 	// Outdated is what was given up. It is nil if the volume lacked nothing.
 	Outdated *Outdated `json:"outdated,omitempty"`
-	// Restarts are the VMs that were running when the volume went back. They boot from their disks.
+	// Restarts are the VMs that boot from their disks then.
 	Restarts []string `json:"restarts,omitempty"`
 }
 
@@ -33,6 +33,8 @@ type ForcePlan struct {
 	Text string `json:"text"`
 	// LastWrite is that of the disk that would be used, if it is known.
 	LastWrite time.Time `json:"last_write,omitzero"`
+	// Behind means that the other disk was used alone after that.
+	Behind bool `json:"behind,omitempty"`
 	Accepted
 }
 

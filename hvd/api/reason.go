@@ -44,6 +44,7 @@ const (
 	ReasonShutOut          Reason = "shut-out"          // the other host had shut this one out of the volume; what this one was changing there is given up
 	ReasonWritesInDoubt    Reason = "writes-in-doubt"   // the storage failed a write, and may have lost acknowledged ones
 	ReasonVolumeOutdated   Reason = "volume-outdated"   // the volume lacks data that the pair had stored on it
+	ReasonVMEnded          Reason = "vm-ended"          // a running VM was ended, because the volume has gone back in time
 	ReasonVolumeAccepted   Reason = "volume-accepted"   // a user has given up what the volume lacked
 	ReasonVolumeCurrent    Reason = "volume-current"    // the volume has all data again
 	ReasonVolumeUnchecked  Reason = "volume-unchecked"  // neither host remembers the volume, so nothing could be compared

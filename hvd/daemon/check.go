@@ -45,7 +45,7 @@ func (d *instance) facts() checkup.Facts {
 		Name: d.name, Version: d.opt.Version, Port: api.Port, Local: credentials.token == "", Fingerprint: api.Fingerprint(d.publicKey()),
 		Certificate: credentials.shown, Password: d.shownPassword(),
 		CPU: h.CPU, Virtual: h.Virtual, Nested: h.Nested, Microcode: h.Microcode, KVM: kvm, Locator: h.Locator, Why: h.LocatorWhy,
-		MemoryMiB: h.MemoryMiB, Volume: d.volume.State().Line, Perm: d.keyProblem, Now: now, Session: link.Session,
+		MemoryMiB: h.MemoryMiB, Volume: d.volumeLine(), Perm: d.keyProblem, Now: now, Session: link.Session,
 		Undriven: h.Undriven,
 		Detour:   link.Path == session.Management,
 		Code:     p.Code.String(), CodeUntil: p.Until, CodeWhy: p.Why,
@@ -204,4 +204,13 @@ func (d *instance) keepAlive(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// volumeLine is "ok", or why VMs can't start on the volume.
+func (d *core) volumeLine() string {
+	line, outdated := d.volume.State().Line, d.ledger.Refusal()
+	if line == "ok" && outdated != nil {
+		return outdated.Line
+	}
+	return line
 }

@@ -69,6 +69,7 @@ type core struct {
 	drainedToShutDown atomic.Bool
 	bar               atomic.Pointer[bar]
 	spared            atomic.Pointer[sync.Map] // see readVolume
+	forcedAt          atomic.Pointer[time.Time]
 }
 
 // instance is the daemon with one host.json. It makes and runs the parts, and sums up their state.

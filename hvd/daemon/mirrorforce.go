@@ -56,8 +56,11 @@ func (d *configurer) ForceMirror(ctx context.Context, f api.MirrorForce) (api.Mi
 		if plan, err = d.planForce(ctx, f); err != nil {
 			return err
 		}
-		if len(plan.Restarts) > 0 && d.link.State().Up() {
+		if d.link.State().Up() {
 			_, err = link.Call[struct{}](ctx, d.link, callEndReplicas, plan.Restarts)
+		}
+		if unknownCall(err) { // planForce has seen that it runs no VM
+			err = nil
 		}
 		if err = cmp.Or(err, d.endReplicas(ctx, plan.Restarts)); err != nil {
 			return err
@@ -90,8 +93,14 @@ func (d *configurer) acceptForced(ended []string) {
 	defer cancel()
 	for {
 		d.volume.Wake()
-		_, err := d.accept(ctx, true, ended...)
+		verdict, err := d.accept(ctx, true)
+		if err == nil && d.link.State().Up() {
+			d.startAll(ctx, "start", slices.DeleteFunc(verdict.Stopped, func(vm string) bool { return !slices.Contains(ended, vm) }))
+		} else if err == nil { // the older state may give them to the host that is off
+			d.startAll(ctx, "force-start", ended)
+		}
 		if err == nil {
+			d.forcedAt.Store(nil)
 			return
 		}
 		if !supervise.Sleep(ctx, leastPause) {
@@ -111,7 +120,11 @@ func (d *configurer) planForce(ctx context.Context, f api.MirrorForce) (plan api
 	if err := d.mirror().CanForce(ctx); err != nil {
 		return plan, d.notForced(ctx, err)
 	}
-	plan.LastWrite = d.mirrorStatus(ctx).Disks[0].LastWrite
+	m := d.mirrorStatus(ctx)
+	own := m.Disks[0]
+	plan.LastWrite = own.LastWrite
+	// With a witness, a disk waits for its partner alone only if that has got the vote.
+	plan.Behind = own.State == api.DiskBehind || own.Stale || m.WaitsFor == api.WaitPartner && m.Witness.Holder == ""
 	if d.config().Volume.IsMirror() {
 		replicas, err := d.replicasOfPair(ctx)
 		if err != nil {
@@ -138,13 +151,13 @@ func (d *configurer) lossOnOwnDisk(ctx context.Context, replicas []continuity.Re
 		return d.ledger.Compare(ctx, v, unitAddress(d.config().Volume), replicas)
 	}()
 	if err == nil {
-		return verdict.Accepted()
+		return verdict.Accepted(verdict.Interrupted)
 	}
 	verdict.Outdated = &api.Outdated{Text: "The disk's state can't be compared: " + api.OneLine(err.Error())}
 	for _, r := range replicas {
 		verdict.Interrupted = append(verdict.Interrupted, r.Definition.Name)
 	}
-	return verdict.Accepted()
+	return verdict.Accepted(verdict.Interrupted)
 }
 
 func describeForce(host string, plan api.ForcePlan, now time.Time) string {
@@ -154,6 +167,8 @@ func describeForce(host string, plan api.ForcePlan, now time.Time) string {
 			continuity.Span(max(time.Second, now.Sub(at))), at.UTC().Format(continuity.TimeLayout))
 	}
 	switch o := plan.Outdated; {
+	case o == nil && plan.Behind:
+		return text + " The other disk was used alone after that. This host can't tell what was written there, and all of it is lost."
 	case o == nil:
 		return text + " It has all data that this host knows of, and the VMs that run keep running."
 	case len(o.VMs) > 0:
@@ -205,8 +220,16 @@ func (d *core) replicasOfPair(ctx context.Context) ([]continuity.Replica, error)
 	return append(own, theirs...), err
 }
 
-// endReplicas ends these VMs' processes. The next ones start when the volume has been compared.
+// forced reports whether a forced start is under way.
+func (d *core) forced() bool {
+	at := d.forcedAt.Load()
+	return at != nil && time.Since(*at) < forcedLimit
+}
+
+// endReplicas prepares a forced start, and ends these VMs' processes. The next ones start when the
+// volume has been compared.
 func (d *core) endReplicas(ctx context.Context, vms []string) error {
+	d.forcedAt.Store(new(time.Now()))
 	var all errgroup.Group
 	for _, vm := range vms {
 		all.Go(func() error { return d.fleet.End(ctx, vm) })

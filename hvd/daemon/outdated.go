@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -42,6 +43,12 @@ func (d *instance) newLedger() *continuity.Ledger {
 			v := d.fleet.Find(vm)
 			return (v == nil || v.State(ctx).Here() == api.HereNothing) && (d.link.Halted(vm) || !d.link.State().Up())
 		},
+		Stalled: func(ctx context.Context) []continuity.Replica {
+			if d.volume.State().Line == "ok" {
+				return nil
+			}
+			return d.replicas(ctx)
+		},
 		Exchange: func(ctx context.Context, own continuity.Message) (continuity.Message, error) {
 			theirs, err := link.Call[continuity.Message](ctx, d.link, callContinuity, own)
 			return ours(theirs), err
@@ -53,7 +60,7 @@ func (d *instance) newLedger() *continuity.Ledger {
 	link.Serve(d.link, callContinuity, func(_ context.Context, theirs continuity.Message) (continuity.Message, error) {
 		return l.Exchange(ours(theirs)), nil
 	})
-	ops.AcceptVolume.Register(d.ops, func(ctx context.Context) (api.Accepted, error) { return d.accept(ctx, false) })
+	ops.AcceptVolume.Register(d.ops, d.AcceptVolume)
 	return l
 }
 
@@ -65,15 +72,24 @@ func unitAddress(v *hostcfg.Volume) string {
 	return v.Portal + " " + unitName(v)
 }
 
-// readVolume is storage.Config.Read.
+// readVolume is storage.Config.Read. It decides which replicas keep running on an outdated volume.
+// If that has gone back under them, none does: what even an idle VM wrote from then on would be lost
+// when the owner brings the newer data back. After a forced start the owner has decided already.
 func (d *core) readVolume(ctx context.Context, v *volume.Volume) (volume.Contents, error) {
+	was := d.ledger.Verdict()
 	c, err := d.ledger.Check(ctx, v)
+	now := d.ledger.Verdict()
 	var spared sync.Map
-	if d.ledger.Refusal() != nil {
-		// A replica that runs checks the volume for itself, and may have lost nothing.
+	if now.Outdated != nil {
+		endsAll := now.Sudden && !d.forced()
 		d.fleet.Each(func(vm *fleet.VM) {
-			if now := vm.State(ctx); now.Here() != api.HereNothing && !now.Booting && now.Role != "starting" {
+			state := vm.State(ctx)
+			runs := state.Here() != api.HereNothing
+			switch {
+			case runs && !endsAll && !state.Booting && state.Role != "starting":
 				spared.Store(vm.Name, true)
+			case was.Outdated == nil && endsAll && (runs || slices.Contains(now.Interrupted, vm.Name)):
+				d.report.Emit(api.EventVolume, api.ReasonVMEnded, vm.Name)
 			}
 		})
 	}
@@ -115,30 +131,41 @@ func (d *core) refresh(ctx context.Context) {
 	}
 }
 
-// accept gives up what the volume lacks, and restarts the VMs that this has ended. After a forced
-// start it also gives up what only the other host may know of.
-func (d *core) accept(ctx context.Context, forced bool, ended ...string) (api.Accepted, error) {
-	v, err := d.volume.Volume()
+// AcceptVolume implements ops.AcceptVolume.
+func (d *core) AcceptVolume(ctx context.Context) (api.Accepted, error) {
+	spared := cmp.Or(d.spared.Load(), new(sync.Map))
+	verdict, err := d.accept(ctx, false)
 	if err != nil {
 		return api.Accepted{}, err
 	}
-	verdict, err := d.ledger.Accept(ctx, v, forced)
+	runs := func(vm string) bool {
+		_, here := spared.Load(vm)
+		return here
+	}
+	d.startAll(ctx, "start", verdict.Stopped)
+	return verdict.Accepted(verdict.Stopped, slices.DeleteFunc(slices.Clone(verdict.Resumes), runs)), nil
+}
+
+// accept is continuity.Ledger.Accept.
+func (d *core) accept(ctx context.Context, always bool) (continuity.Verdict, error) {
+	v, err := d.volume.Volume()
 	if err != nil {
-		return api.Accepted{}, storage.Refusal(err)
+		return continuity.Verdict{}, err
 	}
-	_ = d.volume.Changed(ctx) // the next poll does the same
-	action := "start"
-	if forced && !d.link.State().Up() {
-		action = "force-start"
+	verdict, err := d.ledger.Accept(ctx, v, always)
+	if err == nil {
+		_ = d.volume.Changed(ctx) // the next poll does the same
 	}
-	done := verdict.Accepted(ended...)
-	for _, vm := range done.Restarts {
+	return verdict, storage.Refusal(err)
+}
+
+// startAll starts VMs in the background.
+func (d *core) startAll(ctx context.Context, action string, vms []string) {
+	for _, vm := range vms {
 		go func() {
-			// A VM that ran in the older state, too, restarts by itself even if this is refused.
 			if _, err := d.Act(context.WithoutCancel(ctx), vm, action); err != nil {
 				d.report.Log(err.Error())
 			}
 		}()
 	}
-	return done, nil
 }

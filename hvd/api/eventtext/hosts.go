@@ -148,6 +148,10 @@ var hosts = []Sentence{
 		Reason: api.ReasonVolumeOutdated, Importance: outage, Line: "the volume is outdated: {detail}", Text: "{detail}.",
 		Meaning: "It was rolled back, or is an old or incomplete copy. No VM starts on it.", Cure: bringBack,
 	},
+	{
+		Reason: api.ReasonVMEnded, Importance: outage, Line: "is ended, because the volume is outdated",
+		Text: "{vm} was ended, because the volume has gone back in time.", Cure: bringBack,
+	},
 	{Reason: api.ReasonVolumeAccepted, Importance: change, Line: "a user accepts the volume as it is: {detail}", Text: "A user has accepted the volume's older state."},
 	{Reason: api.ReasonVolumeCurrent, Importance: change, Line: "the volume has all data again", Text: "The volume has all data again."},
 	{

@@ -176,7 +176,7 @@ declare namespace API {
   type Event = { address?: string; at: string; cause?: string; cause_reason?: string; cure?: string; divergence?: Divergence; epoch?: number; from?: string; host?: string; importance?: string; kind?: string; meaning?: string; position?: number; reason?: string; role?: string; text?: string; user?: string; values?: Record<string, string>; vm?: string; what: string };
   type Failover = { at: string; cause: string; cause_reason?: string; claim_ms: number; detection_ms: number; live_ms: number; reissued: number };
   type Finding = { grade: string; line: string; what: string };
-  type ForcePlan = { last_write?: string; outdated?: Outdated; restarts?: Array<string>; text: string };
+  type ForcePlan = { behind?: boolean; last_write?: string; outdated?: Outdated; restarts?: Array<string>; text: string };
   type GuestRecord = { agent?: boolean; due?: boolean; epoch: number; failed_boots?: number; given_up?: boolean; hung?: boolean; last_words?: string; serial: number; settled?: boolean; up_at_ns?: number; uuid: string };
   type Hang = { restart_seconds?: number; since: string };
   type Heard = { name: string; nic: string; shows?: boolean };

@@ -128,7 +128,7 @@ func (s *Session) Run(ctx context.Context) {
 		}
 		s.cfg.GiveUp(ctx.Err() != nil) // VMs are given back while there is a session
 		s.leave(store)
-		s.sleep(ctx, s.cfg.Retry, nil)
+		s.sleep(ctx, s.cfg.Retry, s.wake) // a VM may report that the volume has gone back
 	}
 }
 

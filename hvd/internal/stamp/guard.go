@@ -42,6 +42,9 @@ func (r Replica) knowsAllWrites() bool {
 	return r.Samples != nil && (r.Role.Live() || r.Role == pair.Claiming || r.Role == pair.Fencing)
 }
 
+// position is how far a live replica has come.
+type position struct{ epoch, progress uint64 }
+
 // Memory is what a process has learned of the volume.
 type Memory struct {
 	mu    sync.Mutex
@@ -52,7 +55,7 @@ type Memory struct {
 	progress uint64
 
 	// These are guarded by Guard.Stamping.
-	stamped struct{ epoch, progress uint64 }
+	stamped position
 	losses  uint64     // persist.Losses before the last stamp's second block was written
 	leaving pair.Nonce // of the last swap that gives the VM away
 }
@@ -174,6 +177,7 @@ func (g Guard) Arbitrate(ctx context.Context, op pair.Arbiter, do func() pair.Ar
 		g.Stamping.Lock()
 		// After an attempt whose outcome is unknown, the VM may be another host's already.
 		if r.Role == pair.Stopping && g.leaving != op.New.Nonce {
+			g.stamped = position{} // also if it was idle: else a state in which it still ran would pass
 			err = g.advance(ctx, r, true)
 		}
 		g.leaving = op.New.Nonce
@@ -194,7 +198,7 @@ func (g Guard) Arbitrate(ctx context.Context, op pair.Arbiter, do func() pair.Ar
 func (g Guard) advance(ctx context.Context, r Replica, write bool) error {
 	p := g.proof(r)
 	f, err := g.check(ctx, p)
-	now := struct{ epoch, progress uint64 }{r.Epoch, r.Progress}
+	now := position{r.Epoch, r.Progress}
 	if err != nil || !write || now == g.stamped {
 		return err
 	}

@@ -196,7 +196,7 @@ func TestRollbackJustBeforeAStamp(t *testing.T) {
 
 func TestStoppingVMGetsALastStamp(t *testing.T) {
 	r := newRig(t)
-	r.commit(1)
+	r.must(r.tick())
 	r.replica.Role = pair.Stopping
 	var atSwap uint64
 	for range 2 { // the first outcome was unknown
@@ -206,8 +206,8 @@ func TestStoppingVMGetsALastStamp(t *testing.T) {
 		})
 		r.replica.Progress++
 	}
-	if atSwap != 1 {
-		t.Errorf("stamp %d at the swap, want 1", atSwap)
+	if atSwap != 2 {
+		t.Errorf("stamp %d at the swap, want 2", atSwap)
 	}
 }
 

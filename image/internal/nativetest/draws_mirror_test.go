@@ -85,7 +85,7 @@ func (e *episode) replaceDisk() {
 	e.repair(func(w *world) { w.pulled[e.host] = false })
 	e.hold()
 	e.insist("replacement", func() error {
-		if m, err := e.Mirror(e.ctx, pairlab.Names[e.host]); err != nil || m.Disks[0].State != api.DiskMissing {
+		if m, err := e.Mirror(e.ctx, pairlab.Names[e.host]); err != nil || m.Disks[0].State != api.DiskMissing && m.Disks[0].Fault == "" {
 			return err // the answer to the last request may have been lost
 		}
 		return e.UseDisk(e.ctx, pairlab.Names[e.host], true)

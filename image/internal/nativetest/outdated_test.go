@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/duet-ft/duet/hvd/backup/stream"
@@ -108,7 +109,7 @@ func (d *badDay) alarmed(text string) {
 	for _, host := range pairlab.Names {
 		d.statusIs(host, text, func(s api.Status) bool {
 			return s.State == api.StateFailed && s.Outdated != nil && strings.Contains(s.Sentence, text) &&
-				len(s.VMs) == 1 && s.VMs[0].ErrorReason == api.ReasonVolumeOutdated
+				len(s.VMs) > 0 && !slices.ContainsFunc(s.VMs, func(v api.VMStatus) bool { return v.ErrorReason != api.ReasonVolumeOutdated })
 		})
 	}
 	if status, _, notes := d.c.run("vm start guest"); status == 0 || !strings.Contains(notes, "duet volume accept") {
@@ -156,17 +157,21 @@ func TestRolledBackLUNEndsTheGuest(t *testing.T) {
 	}
 }
 
-// No connection breaks. The alert outlasts a power cut of both hosts, and ends with the newer data.
+// No connection breaks. The idle twin must end as well. The alert outlasts a power cut of both hosts,
+// and ends with the newer data.
 func TestQuietRollbackIsNoticed(t *testing.T) {
 	tier.In(t, "native-mirror")
 	t.Parallel()
-	d := startBadDay(t, pairlab.Config{})
+	d := startBadDay(t, pairlab.Config{Twin: true})
+	d.keepStamped(d.Twin(), "first")
+	d.keepStamped(d.Twin(), "last")
 	rollBack := d.snapshot()
 	d.keepStamped(d.Pair, "newer")
 	d.keepStamped(d.Pair, "new")
 	undo := d.snapshot()
 	rollBack(false)
 	d.alarmed("gone back in time")
+	d.awaitEvent("a", time.Time{}, d.Twin().GuestName(), api.ReasonVMEnded)
 	d.await("an alert", func() (bool, any) {
 		list, err := d.API("a").Alerts(d.ctx)
 		return slices.ContainsFunc(list.Active, func(a api.Alert) bool { return a.Reason == api.ReasonVolumeOutdated }), err
@@ -248,6 +253,64 @@ func TestForcedStartWithoutLossKeepsTheGuest(t *testing.T) {
 		t.Errorf("duet volume force: %s", out)
 	}
 	check(t, client.expect("SET one more", "+OK"))
+}
+
+// Host b was off while a ran alone, so it knows of no write that it lacks.
+func TestForcedStartWarnsOfWritesThatItMissed(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror})
+	check(t, d.Keep(d.ctx, "old"), errorOf(d.WaitMirrored(d.ctx)), d.Kill("b"), d.Keep(d.ctx, "new"), d.Kill("a"), d.Boot("b"))
+	check(t, errorOf(d.WaitMirror(d.ctx, "b", "a wait for a", func(m api.Mirror) bool { return m.WaitsFor == api.WaitPartner && m.Witness.OK })))
+	if out := d.c.duet(0, "volume force a"); !strings.Contains(out, "was used alone after that") {
+		t.Errorf("duet volume force: %s", out)
+	}
+	d.rebooted("old")
+}
+
+// The owner returns to a snapshot of the NAS on purpose. The guest ran in it, and wrote nothing since.
+func TestStoppedVMStaysOffOnAnOlderVolume(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	d := startBadDay(t, pairlab.Config{})
+	d.keepStamped(d.Pair, "first")
+	d.keepStamped(d.Pair, "old")
+	rollBack := d.snapshot()
+	d.c.duet(0, "vm stop guest")
+	d.c.duet(0, "disk export guest root disk.img") // its hold must not make the next start fail
+	d.c.duet(0, "vm start guest")
+	stopGuest(d.ctx, t, d.Pair)
+	begun := time.Now()
+	rollBack(true)
+	d.alarmed("gone back in time by up to")
+	for _, host := range pairlab.Names {
+		if e, found := d.event(host, begun, pairlab.Guest, pair.ReasonRunsHere); found {
+			t.Errorf("host %s: %s", host, e.What)
+		}
+	}
+	d.c.duet(0, "volume accept")
+	d.rebooted("old")
+}
+
+// The NAS dies under the guest, and its replica lacks the last writes.
+func TestMoveToAReplicaAfterTheNASDied(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	d := startBadDay(t, pairlab.Config{})
+	d.keepStamped(d.Pair, "monday")
+	patch := "{" + d.copied() + "}"
+	check(t, d.Keep(d.ctx, "friday"), d.Target.Kill())
+	d.statusIs("b", "no volume", func(s api.Status) bool { return s.Host.Volume != "ok" })
+	if ok, _ := d.move(patch); !ok {
+		t.Fatal("the replica is refused")
+	}
+	for _, host := range []string{"b", "a"} { // native hosts restart by their power
+		check(t, d.Kill(host), d.Restart(d.ctx, host))
+		d.c.awaitOutput("host confirm "+host, "keeps its settings")
+	}
+	d.alarmed("lacks data of guest")
+	d.c.duet(0, "volume accept")
+	d.rebooted("monday")
 }
 
 // move runs the manual's step 3 with these changes.

@@ -14,6 +14,8 @@ import (
 // How long a problem may last until it is reported. The owner sets that for VMs.
 const (
 	briefly = 30 * time.Second
+	// accepting is longer than a forced start of a mirror leaves the volume outdated.
+	accepting = 5 * time.Second
 	// syncing lets a host that has just started find its time server.
 	syncing = 10 * time.Minute
 	// planned is for maintenance, for state transfers that are under way, and for a new pair.
@@ -119,6 +121,8 @@ func patience(c api.Component, s api.Status, away []string, after time.Duration)
 		return planned
 	case c.Reason == api.ReasonWritesInDoubt:
 		return 0
+	case c.Reason == api.ReasonVolumeOutdated:
+		return accepting
 	case c.Kind == api.ComponentClock:
 		return syncing
 	case c.Kind == api.ComponentHost && c.Host == s.Host.Peer && s.Partner == nil: // one server boots faster than the other

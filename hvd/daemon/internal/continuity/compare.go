@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -78,6 +79,9 @@ type loss struct {
 	definitions Definitions
 	slots       map[int]Slot
 	incomplete  bool
+	// undone means that it lacks more than samples of stopped VMs show, and reported that a VM's
+	// process has found so.
+	undone, reported bool
 }
 
 func (l loss) any() bool {
@@ -97,6 +101,7 @@ func (s *survey) lacks(ctx context.Context, r Record) (l loss, err error) {
 	if older {
 		l.definitions = r.Definitions
 	}
+	l.undone = older || l.era != 0
 	// After a change of the definitions the VM may be one that was deleted and restored.
 	redefined := s.Generation > r.Definitions.Generation && s.digest != r.Definitions.Digest
 	for n, slot := range r.Slots {
@@ -105,6 +110,8 @@ func (s *survey) lacks(ctx context.Context, r Record) (l loss, err error) {
 			if lacks, err = s.lacksOf(ctx, vm, slot, redefined); err != nil {
 				return l, err
 			}
+			l.reported = l.reported || lacks && slot.Lacks != nil
+			l.undone = l.undone || l.reported || !vm.Reaches(stamp.Proof{Mark: slot.Mark})
 		}
 		if lacks {
 			l.slots[n] = slot
@@ -133,19 +140,41 @@ type Verdict struct {
 	Outdated *api.Outdated
 	// Known is false if the volume has VMs, and neither host remembers it.
 	Known bool
+	// Sudden means that the volume has gone back while this host used it, so that no VM may keep
+	// running. It isn't set for what only samples show, or only the memory of a partner that returns.
+	Sudden bool
 	// Interrupted are the VMs that were running, and whose data the volume lacks.
 	Interrupted []string
+	// Resumes are the VMs that run in the volume's state, and so boot by themselves. Stopped are those
+	// that are off in it, and were running. Both have their names in that state.
+	Resumes, Stopped []string
 }
 
-// Accepted describes the acceptance of the verdict. ended are VMs that restart in any case.
-func (v Verdict) Accepted(ended ...string) api.Accepted {
-	all := slices.Concat(v.Interrupted, ended)
+// Accepted describes the acceptance of the verdict, after which these VMs boot.
+func (v Verdict) Accepted(restarts ...[]string) api.Accepted {
+	all := slices.Concat(restarts...)
 	slices.Sort(all)
 	return api.Accepted{Outdated: v.Outdated, Restarts: slices.Compact(all)}
 }
 
+// withLast has the processes' last knowledge compared, where the VM hasn't come further since.
+func (s *survey) withLast(r Record) Record {
+	slots := map[int]Slot{}
+	for n, slot := range r.Slots {
+		vm, last := s.vms[n], slot.Last
+		if vm != nil && last != nil && slot.Lacks == nil && vm.Newest.Number <= last.Mark.Number && vm.Block.Epoch <= last.Epoch {
+			slot.Lacks = last
+			slots[n] = slot
+		}
+	}
+	return r.with(slots)
+}
+
 // judge compares the volume with both hosts' records, and returns the own one with all that it lacks.
 func (s *survey) judge(ctx context.Context, own, theirs Record, unit string) (Record, Verdict, error) {
+	if own.Unit != unit {
+		own = s.withLast(own)
+	}
 	mine, err := s.lacks(ctx, own)
 	if err != nil {
 		return own, Verdict{}, err
@@ -183,6 +212,14 @@ func (s *survey) judge(ctx context.Context, own, theirs Record, unit string) (Re
 			verdict.Interrupted = append(verdict.Interrupted, slot.VM)
 		}
 	}
+	verdict.Sudden = mine.undone || other.reported
+	for n, vm := range s.vms {
+		if was := own.Slots[n]; vm.runs() || vm.Block.Parked() {
+			verdict.Resumes = append(verdict.Resumes, vm.def.Name)
+		} else if was.Runs && was.UUID == vm.def.UUID {
+			verdict.Stopped = append(verdict.Stopped, vm.def.Name)
+		}
+	}
 	return own, verdict, nil
 }
 
@@ -194,14 +231,17 @@ func (s *survey) describe(slots map[int]Slot, definitions Definitions, incomplet
 			*t = other
 		}
 	}
-	for _, vm := range s.vms {
-		later(&o.Has, vm.Newest.Mark().Time)
-	}
 	for _, slot := range slots {
 		o.VMs = append(o.VMs, slot.VM)
 		later(&o.Had, slot.Mark.Time)
 		later(&o.Had, cmp.Or(slot.Lacks, &stamp.Proof{}).Mark.Time)
 	}
+	for _, vm := range s.vms {
+		if at := vm.Newest.Mark().Time; !at.After(o.Had) { // else it was written after the loss
+			later(&o.Has, at)
+		}
+	}
+	stamped := slices.ContainsFunc(slices.Collect(maps.Values(s.vms)), func(vm *surveyed) bool { return vm.Newest.Number > 0 })
 	slices.Sort(o.VMs)
 	var lacks []string
 	if len(o.VMs) > 0 {
@@ -216,7 +256,7 @@ func (s *survey) describe(slots map[int]Slot, definitions Definitions, incomplet
 		return o
 	case o.Had.After(o.Has) && !o.Has.IsZero():
 		o.Text += fmt.Sprintf(" by up to %s, from %s to %s", Span(o.Had.Sub(o.Has)), o.Had.Format(TimeLayout), o.Has.Format(TimeLayout))
-	case o.Had.After(o.Has):
+	case !o.Had.IsZero() && !stamped:
 		o.Text += fmt.Sprintf(", from %s to before its first recorded write", o.Had.Format(TimeLayout))
 	case len(o.VMs) > 0:
 		o.Text = "The volume isn't as the pair left it"

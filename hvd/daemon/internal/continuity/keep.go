@@ -57,6 +57,7 @@ func (l *Ledger) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
+			l.recall(context.WithoutCancel(ctx))
 			l.save(true)
 			return
 		case <-tick.C:
@@ -69,8 +70,19 @@ func (l *Ledger) Run(ctx context.Context) {
 				l.save(false)
 			})
 		}
-		l.exchange(ctx)
+		l.recall(ctx)
 		l.save(false)
+		l.exchange(ctx)
+	}
+}
+
+// recall keeps what the VMs' processes know of a volume that is lost, since they may not outlive that.
+func (l *Ledger) recall(ctx context.Context) {
+	replicas := l.cfg.Stalled(ctx)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if r, known := l.own[l.id]; known && len(replicas) > 0 {
+		l.put(l.id, r.withReplicas(replicas))
 	}
 }
 
@@ -101,7 +113,7 @@ func (l *Ledger) save(now bool) {
 	defer l.keeping.Unlock()
 	l.mu.Lock()
 	own := l.own
-	now = now || l.last == nil || differ(own[l.id], l.saved[l.id]) || l.cfg.Now().Sub(l.savedAt).Abs() >= savePolls*l.cfg.Poll
+	now = now || l.last == nil || l.verdict.Outdated != nil || differ(own[l.id], l.saved[l.id]) || l.cfg.Now().Sub(l.savedAt).Abs() >= savePolls*l.cfg.Poll
 	l.mu.Unlock()
 	if !now || reflect.DeepEqual(own, l.saved) {
 		return

@@ -25,6 +25,8 @@ type Config struct {
 	Unit func() string
 	// Halted reports whether no process of a VM can write.
 	Halted func(ctx context.Context, vm string) bool
+	// Stalled returns this host's replicas while it has lost the volume, and else none.
+	Stalled func(context.Context) []Replica
 	// Exchange sends the records to the partner's Ledger.Exchange, and returns its answer.
 	Exchange func(context.Context, Message) (Message, error)
 	// Wake has Check called soon.
@@ -119,6 +121,9 @@ func (l *Ledger) check(ctx context.Context, v *volume.Volume) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
+	if was.Outdated != nil { // by now the own record has the partner's loss, too
+		verdict.Sudden = verdict.Outdated != nil && was.Sudden
+	}
 	if verdict.Outdated == nil {
 		own = own.next(s, unit, l.cfg.Now().UTC())
 	}
@@ -167,6 +172,11 @@ func (l *Ledger) announce(was, now Verdict, accepted bool) {
 func (l *Ledger) store(id string, r Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.put(id, r)
+}
+
+// put is store with l.mu held.
+func (l *Ledger) put(id string, r Record) {
 	all := Records{}
 	maps.Copy(all, l.own)
 	delete(all, id)
@@ -186,6 +196,7 @@ type Replica struct {
 
 // Compare judges a volume without using it, also by what the replicas know. It only reads.
 func (l *Ledger) Compare(ctx context.Context, v *volume.Volume, unit string, replicas []Replica) (Verdict, error) {
+	l.recall(ctx)
 	own, theirs := l.known(v)
 	s, err := read(ctx, v, max(own.Era, theirs.Era))
 	if err != nil {

@@ -30,6 +30,8 @@ type site struct {
 	now    time.Time
 	runs   uint64
 	a, b   *host
+	// stalled are the replicas that wait for a lost volume.
+	stalled []Replica
 }
 
 type host struct {
@@ -48,7 +50,8 @@ func newSite(t *testing.T) *site {
 		h.Ledger = New(Config{
 			Path: filepath.Join(dir, name), Poll: 3 * time.Second, Now: func() time.Time { return s.now },
 			Unit: func() string { return s.unit }, Halted: func(context.Context, string) bool { return true }, Wake: func() {},
-			Emit: func(r api.Reason, _ ...any) { h.events = append(h.events, r) }, Log: func(line string) { t.Log(line) },
+			Stalled: func(context.Context) []Replica { return s.stalled },
+			Emit:    func(r api.Reason, _ ...any) { h.events = append(h.events, r) }, Log: func(line string) { t.Log(line) },
 			Exchange: func(_ context.Context, m Message) (Message, error) {
 				if other.off {
 					return Message{}, errors.New("it is off")
@@ -188,7 +191,7 @@ func TestRollbackLastsUntilItIsAccepted(t *testing.T) {
 	s.b.reboot()
 	s.poll()
 	s.want(text)
-	if got := s.accept(s.b).Accepted(); !slices.Equal(got.Restarts, []string{"db"}) || got.Outdated.Text != text {
+	if got := s.accept(s.b); !slices.Equal(got.Stopped, []string{"db"}) || got.Outdated.Text != text || !got.Sudden {
 		t.Errorf("accepted: %+v", got)
 	}
 	s.want("")
@@ -228,6 +231,32 @@ func TestEitherHostsMemoryCounts(t *testing.T) {
 	s.a.reboot()
 	s.poll()
 	s.want("")
+}
+
+// A VM that runs must not end for the memory of a host that may have used another copy, nor for a
+// damaged block of another VM.
+func TestWhatIsNotSudden(t *testing.T) {
+	s := newSite(t)
+	old := s.copy(volumeBlocks)
+	s.b.off = true
+	s.run(1)
+	s.a.off = true
+	s.b.reboot()
+	s.use(old, "nas")
+	s.want("")
+	s.a.off = false
+	s.poll()
+	s.poll()
+	if s.want("lacks data of db"); s.b.Verdict().Sudden {
+		t.Error("a partner's memory ends all VMs")
+	}
+	s.accept(s.a)
+	s.poll()
+	s.write(255, 9)
+	s.poll()
+	if s.want("lacks data of db"); s.a.Verdict().Sudden {
+		t.Error("a sample ends all VMs")
+	}
 }
 
 // After an acceptance, the state that was given up is outdated itself.
@@ -350,6 +379,44 @@ func TestReportOfAProcess(t *testing.T) {
 	if s.want(""); s.a.Reported("db") || s.a.Proof(share.Definition).Era != 1 {
 		t.Errorf("the next process gets %+v", s.a.Proof(share.Definition))
 	}
+}
+
+// The NAS dies, and its replica has the last stamp but not the last write. The host restarts.
+func TestStalledProcessIsRemembered(t *testing.T) {
+	for unit, want := range map[string]string{"replica": "lacks data of db", "nas": ""} {
+		s := newSite(t)
+		s.start()
+		s.write(77, 1)
+		s.poll()
+		share, _, _ := s.share()
+		last := lastWrite(2)
+		last.Epoch = 2
+		s.stalled = []Replica{{share.Definition, &last}}
+		s.a.recall(t.Context())
+		s.a.save(false)
+		s.a.reboot()
+		s.stalled = nil
+		s.use(s.memory, unit)
+		s.want(want)
+	}
+}
+
+func TestLossIsSavedAtOnce(t *testing.T) {
+	s := newSite(t)
+	s.b.off = true
+	s.start()
+	s.poll()
+	old := s.copy(volumeBlocks)
+	s.stamp(time.Second)
+	for _, m := range []*volume.Memory{s.memory, old} {
+		s.memory = m
+		_, err := s.a.Check(t.Context(), s.open())
+		s.must(err)
+		s.a.save(false)
+	}
+	s.a.reboot()
+	s.poll()
+	s.want("lacks data of db")
 }
 
 func TestReplicasThatCanContinue(t *testing.T) {

@@ -63,6 +63,9 @@ type Slot struct {
 	// Ran is the last epoch in which it did so. That epoch may not have been durable.
 	Ran  uint64 `json:"ran,omitempty"`
 	Rest Rest   `json:"rest,omitzero"`
+	// Last is what a VM's process knew when this host lost the volume. The process may write more if
+	// the volume returns, so this counts only for a copy at another address.
+	Last *stamp.Proof `json:"last,omitempty"`
 	// Lacks is what a VM's process has missed on the volume.
 	Lacks *stamp.Proof `json:"lacks,omitempty"`
 }
@@ -86,6 +89,20 @@ func (r Record) with(slots map[int]Slot) Record {
 	maps.Copy(all, slots)
 	r.Slots = all
 	return r
+}
+
+// withReplicas adds what processes know beyond the last look at the volume.
+func (r Record) withReplicas(replicas []Replica) Record {
+	slots := map[int]Slot{}
+	for _, x := range replicas {
+		slot := r.Slots[x.Definition.Slot]
+		if x.Proof == nil || x.Proof.Era != r.Era || slot.UUID != x.Definition.UUID || x.Proof.Mark.Number < slot.Mark.Number {
+			continue
+		}
+		slot.Mark, slot.Last = x.Proof.Mark, x.Proof
+		slots[x.Definition.Slot] = slot
+	}
+	return r.with(slots)
 }
 
 // adopt adds what the volume lacks of the partner's record, so that either host remembers the loss.
@@ -123,7 +140,7 @@ func (r Record) next(s *survey, unit string, now time.Time) Record {
 		if slot.UUID != vm.def.UUID {
 			slot = Slot{}
 		}
-		slot.VM, slot.UUID, slot.Lacks = vm.def.Name, vm.def.UUID, nil
+		slot.VM, slot.UUID, slot.Last, slot.Lacks = vm.def.Name, vm.def.UUID, nil, nil
 		if mark := vm.Durable.Mark(); mark.Number > slot.Mark.Number {
 			slot.Mark = mark
 		}
