@@ -52,7 +52,7 @@
 //
 // # Samples
 //
-// A Cache keeps the hashes of the newest durable pages. A replica reads these back at each login and
+// A Cache keeps the newest durable pages. A replica reads these back at each login and
 // takeover, and so notices a volume that has lost even its last commit (hvd/internal/stamp).
 //
 // # A secondary's copy

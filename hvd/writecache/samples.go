@@ -26,18 +26,22 @@ type Sample struct {
 // Allows reports whether the sector may hold data.
 func (s Sample) Allows(data []byte) bool { return slices.Contains(s.Sums, xxh3.Hash128(data).Lo) }
 
-// durablePage has the hashes of some sectors of a page.
+// durablePage has some sectors of a page. Copying them costs a commit less than hashing them.
 type durablePage struct {
 	at   Place
 	have sectors
-	sums [pageSectors]uint64
+	data *[PageSize]byte
 }
 
 func (d *durablePage) update(p *page) {
 	d.have |= p.have
+	if p.have == span(0, pageSectors) {
+		copy(d.data[:], p.data)
+		return
+	}
 	for s := range pageSectors {
 		if p.have&(1<<s) != 0 {
-			d.sums[s] = sumOf(p.sector(s)).Lo
+			copy(d.data[s*SectorSize:], p.sector(s))
 		}
 	}
 }
@@ -60,22 +64,26 @@ func (x extent) touches(at Place) bool {
 // sample remembers the newest pages of an epoch that has become durable.
 func (c *Cache) sample(e *epoch) {
 	c.forgetDiscarded(e.discards)
-	for i := range c.samples {
-		if p := e.pages[c.samples[i].at]; p != nil {
-			c.samples[i].update(p)
+	if e.newest.added != len(e.pages) || e.newest.added > sampledPages { // else the loop below has them all
+		for i := range c.samples {
+			if p := e.pages[c.samples[i].at]; p != nil {
+				c.samples[i].update(p)
+			}
 		}
 	}
 	for n := max(0, e.newest.added-sampledPages); n < e.newest.added; n++ {
 		d := durablePage{at: e.newest.places[n%sampledPages]}
-		if i := slices.IndexFunc(c.samples, func(old durablePage) bool { return old.at == d.at }); i >= 0 {
+		switch i := slices.IndexFunc(c.samples, func(old durablePage) bool { return old.at == d.at }); {
+		case i >= 0:
 			d = c.samples[i]
 			c.samples = slices.Delete(c.samples, i, i+1)
-		} else {
-			d.update(e.pages[d.at])
-		}
-		if len(c.samples) == sampledPages {
+		case len(c.samples) == sampledPages:
+			d.data = c.samples[0].data
 			c.samples = slices.Delete(c.samples, 0, 1)
+		default:
+			d.data = new([PageSize]byte)
 		}
+		d.update(e.pages[d.at])
 		c.samples = append(c.samples, d)
 	}
 }
@@ -120,7 +128,7 @@ func (c *Cache) Samples() (list []Sample) {
 
 // versionSums returns the hashes of all that a sector may hold on the volume.
 func (c *Cache) versionSums(d durablePage, s int) []uint64 {
-	sums := []uint64{d.sums[s]}
+	sums := []uint64{sumOf(d.data[s*SectorSize:][:SectorSize]).Lo}
 	for _, e := range c.epochs {
 		p := e.pages[d.at]
 		if p == nil || p.have&(1<<s) == 0 {

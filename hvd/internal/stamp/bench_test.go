@@ -15,7 +15,8 @@ import (
 
 // BenchmarkCommitCost has a guest commit random blocks of 8 KiB to istgt as fast as it can. A
 // comparison of two rates couldn't resolve one percent, so it reports an upper bound: the guest
-// stands still while both replicas' guards work, which the product doesn't. The goal is under 1 %.
+// stands still while both replicas' guards work, which the product doesn't. The samples cost
+// what a write cache takes more than one that keeps none. The goal for the sum is under 1 %.
 func BenchmarkCommitCost(b *testing.B) {
 	const size, rounds, commitBytes = 64 << 20, 5, 8 << 10
 	ctx := b.Context()
@@ -29,7 +30,7 @@ func BenchmarkCommitCost(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer s.Close()
-	var cache writecache.Cache
+	var cache, plain writecache.Cache
 	var commits uint64
 	guard := func(role pair.Role) Guard {
 		return Guard{
@@ -45,12 +46,16 @@ func BenchmarkCommitCost(b *testing.B) {
 			for begun := time.Now(); time.Since(begun) < Every; commits++ {
 				sector := (diskAt + rand.Uint64N(size/commitBytes-diskAt)) * commitBytes / 512
 				cache.Write(0, sector, data)
+				plain.Write(0, sector, data)
+				plain.Bypassed()
 				if err := errors.Join(s.Write(ctx, sector, data), s.Sync(ctx)); err != nil {
 					b.Fatal(err)
 				}
-				durable := time.Now()
-				cache.Trim(cache.Flush())
-				sampling += time.Since(durable)
+				if commits%2 == 0 { // whichever comes first finds the code cold
+					sampling += timeFlush(&cache) - timeFlush(&plain)
+				} else {
+					sampling += -timeFlush(&plain) + timeFlush(&cache)
+				}
 			}
 			begun := time.Now()
 			if err := errors.Join(primary.Tick(ctx), secondary.Tick(ctx)); err != nil {
@@ -62,4 +67,10 @@ func BenchmarkCommitCost(b *testing.B) {
 	b.ReportMetric(float64(commits)/b.Elapsed().Seconds(), "commits/s")
 	b.ReportMetric(100*stamping.Seconds()/b.Elapsed().Seconds(), "%stamps")
 	b.ReportMetric(100*sampling.Seconds()/b.Elapsed().Seconds(), "%samples")
+}
+
+func timeFlush(c *writecache.Cache) time.Duration {
+	begun := time.Now()
+	c.Trim(c.Flush())
+	return time.Since(begun)
 }
