@@ -9,7 +9,8 @@ type MirrorState string
 const (
 	// MirrorMirrored means that both disks hold every acknowledged write.
 	MirrorMirrored MirrorState = "mirrored"
-	// MirrorResyncing means that one disk serves while the other one catches up.
+	// MirrorResyncing means that a disk is catching up. The other one serves alone meanwhile, unless
+	// the new disk is a MirrorDisk.Replacement beside two paired ones.
 	MirrorResyncing MirrorState = "resyncing"
 	// MirrorDegraded means that one disk serves, and the other one is missing or has failed.
 	MirrorDegraded MirrorState = "degraded"
@@ -63,6 +64,15 @@ type Mirror struct {
 	LastScrub *MirrorScrub `json:"last_scrub,omitempty"`
 	// Unreadable are the first ranges of the volume that keep a resync from ending.
 	Unreadable []MirrorRange `json:"unreadable,omitempty"`
+	// Disputed are the first of a scrub's mismatches that keep a resync from ending, since it would
+	// overwrite a copy before the owner has chosen one.
+	Disputed []MirrorRange `json:"disputed,omitempty"`
+	// ScrubOverdue says that no scrub has ended for 45 days.
+	ScrubOverdue bool `json:"scrub_overdue,omitempty"`
+	// MaxBytes is the size to which the volume can grow on both disks, if that is more than Bytes.
+	MaxBytes int64 `json:"max_bytes,omitempty"`
+	// Growth is set while the disks' new space is zeroed. Bytes changes when that has ended.
+	Growth *MirrorProgress `json:"growth,omitempty"`
 	// Forced is set only in the answer to a forced start.
 	Forced *ForcePlan `json:"forced,omitempty"`
 }
@@ -85,6 +95,18 @@ type MirrorDisk struct {
 	// LastWrite is when the volume was last written on this disk, to within a few seconds. It is
 	// zero if that is unknown.
 	LastWrite time.Time `json:"last_write,omitzero"`
+	// Replacement is a device that is being filled beside this disk, and then takes its place.
+	Replacement string `json:"replacement,omitempty"`
+	// ReplacementFault says why the last replacement was given up. This disk stays in use.
+	ReplacementFault string `json:"replacement_fault,omitempty"`
+	// Slow says that the disk answers much later than its partner. It is dropped if that gets worse.
+	Slow bool `json:"slow,omitempty"`
+	// LatencySeconds is the mean time of its requests in the last seconds, with that in the queue.
+	LatencySeconds float64 `json:"latency_seconds,omitempty"`
+	// Errors counts its requests that have failed since the host started.
+	Errors int64 `json:"errors,omitempty"`
+	// Health is the disk's own warning: see LocalDisk.Health.
+	Health string `json:"health,omitempty"`
 }
 
 // MirrorWitness is the third vote of a mirror.
@@ -119,6 +141,9 @@ type MirrorScrub struct {
 	Mismatches []MirrorRange `json:"mismatches,omitempty"`
 	// Unreadable are the first ranges that neither disk could read.
 	Unreadable []MirrorRange `json:"unreadable,omitempty"`
+	// Kept is the host whose copy of the mismatches the owner has chosen. Mismatches is empty once
+	// the other disk has that copy as well.
+	Kept string `json:"kept,omitempty"`
 }
 
 // MirrorRange is a part of the volume.
@@ -130,6 +155,9 @@ type MirrorRange struct {
 	VM         string `json:"vm,omitempty"`
 	Disk       string `json:"disk,omitempty"`
 	DiskOffset int64  `json:"disk_offset,omitempty"`
+	// OlderCopy is set in Mirror.Unreadable if another disk can read the range, but may lack its
+	// latest write. It is that disk's host.
+	OlderCopy string `json:"older_copy,omitempty"`
 }
 
 // LocalDisk is a disk in a host, as a candidate for a mirror.
@@ -144,4 +172,24 @@ type LocalDisk struct {
 	Boot bool `json:"boot,omitempty"`
 	// Holds says what is on the disk, such as "a GPT partition table". Empty: it looks blank.
 	Holds string `json:"holds,omitempty"`
+	// Mirror is set if the disk holds a mirrored volume.
+	Mirror *MirrorLabel `json:"mirror,omitempty"`
+	// Health is a warning from the disk's NVMe health log or SMART verdict. Empty: it reports none.
+	Health string `json:"health,omitempty"`
+}
+
+// MirrorLabel is what a disk's own header records of its mirror.
+type MirrorLabel struct {
+	// Volume is the mirror's ID, and Bytes its size.
+	Volume string          `json:"volume"`
+	Bytes  int64           `json:"bytes"`
+	State  MirrorDiskState `json:"state"`
+	// Partial, Stale and LastWrite are as in MirrorDisk.
+	Partial   bool      `json:"partial,omitempty"`
+	Stale     bool      `json:"stale,omitempty"`
+	LastWrite time.Time `json:"last_write,omitzero"`
+	// Conflict says that it has data which the other disk's history lacks.
+	Conflict bool `json:"conflict,omitempty"`
+	// Replaced says that another disk has taken its place. Only a forced start uses it again.
+	Replaced bool `json:"replaced,omitempty"`
 }

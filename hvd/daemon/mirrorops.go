@@ -229,7 +229,7 @@ func (d *configurer) planMirror(ctx context.Context, s api.MirrorSetup) (own, th
 			return own, theirs, err
 		}
 	}
-	own.Spec, err = mirror.Plan(disks[0], disks[1])
+	own.Spec, err = mirror.Plan(disks[0], disks[1], 0)
 	if present, unknown := d.volume.Blocks(); unknown == nil { // a move needs equal block sizes
 		_, size := present.Capacity()
 		own.Spec.BlockSize = max(own.Spec.BlockSize, size)

@@ -21,12 +21,15 @@ const controlSocket = "control.sock"
 type call struct {
 	Name     string
 	Device   string
-	Off, Len int64 // of a read, in the volume
+	Host     string
+	Partial  bool  // a forced start may use a partial disk
+	Off, Len int64 // of a read, in the volume; Len is also the size to grow to
 }
 
 type answer struct {
 	Status     api.Mirror
 	Error      string
+	Disk       api.MirrorDisk // the one that a forced start would use
 	Data       []byte // of a read
 	Unreadable bool
 }
@@ -40,11 +43,33 @@ func (c Client) Status(ctx context.Context) (api.Mirror, error) {
 	return a.Status, err
 }
 
-// Force makes this host's disk Sole, on a person's word that the partner or its disk is gone.
-func (c Client) Force(ctx context.Context) error { return c.do(ctx, call{Name: "force"}) }
+// Force makes this host's disk Sole, on a person's word that the partner or its disk is gone. If
+// that disk is partial or missing, it prefers a complete one that the host has used before. A
+// partial disk needs the person's consent.
+func (c Client) Force(ctx context.Context, partial bool) error {
+	return c.do(ctx, call{Name: "force", Partial: partial})
+}
 
-// CanForce returns the error with which Force would refuse now, and changes nothing.
-func (c Client) CanForce(ctx context.Context) error { return c.do(ctx, call{Name: "can-force"}) }
+// CanForce returns the disk that Force would use and the error with which it would refuse now, and
+// changes nothing.
+func (c Client) CanForce(ctx context.Context, partial bool) (api.MirrorDisk, error) {
+	a, err := c.call(ctx, call{Name: "can-force", Partial: partial})
+	return a.Disk, err
+}
+
+// Grow begins to enlarge the volume to size, or for 0 to api.Mirror.MaxBytes.
+func (c Client) Grow(ctx context.Context, size int64) error {
+	return c.do(ctx, call{Name: "grow", Len: size})
+}
+
+// Keep has that host's copy of the last scrub's mismatches written to the other disk.
+func (c Client) Keep(ctx context.Context, host string) error {
+	return c.do(ctx, call{Name: "keep", Host: host})
+}
+
+// UseOlderCopy overwrites the sectors that keep a resync from ending with what another disk has
+// there: see api.MirrorRange.OlderCopy. It is for the leader's host.
+func (c Client) UseOlderCopy(ctx context.Context) error { return c.do(ctx, call{Name: "older"}) }
 
 // Replace erases a device and uses it instead of this host's disk, which it may be. The partner
 // must have the current data. In a conflict, the partner's data wins.
@@ -91,7 +116,7 @@ func (c Client) call(ctx context.Context, request call) (answer, error) {
 	case err != nil:
 		return answer{}, fmt.Errorf("the mirror's process doesn't answer: %w", err)
 	case a.Error != "":
-		return answer{Unreadable: a.Unreadable}, errors.New(a.Error)
+		return answer{Unreadable: a.Unreadable, Disk: a.Disk}, errors.New(a.Error)
 	}
 	return a, nil
 }

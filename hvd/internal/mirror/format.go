@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -21,6 +22,7 @@ const (
 	MaxBytes = 64 << 40
 	// minBytes is the smallest. That much of a new volume is zeroed, so that it looks blank.
 	minBytes = 16 << 20
+	sizeUnit = 1 << 20
 )
 
 // ID names a volume.
@@ -57,11 +59,26 @@ type Spec struct {
 	BlockSize int
 }
 
-// Plan returns a new volume of the largest size that fits both disks.
-func Plan(a, b api.LocalDisk) (Spec, error) {
-	const mib = 1 << 20
-	s := Spec{Volume: NewID(), BlockSize: 512}
-	s.Bytes = max(minBytes, min(min(a.Bytes, b.Bytes)-DataOffset, MaxBytes)/mib*mib)
+// room returns the size of a volume for a disk. It leaves 0.5 % unused, since disks of one nominal
+// size differ by up to about 0.1 %, and RAID controllers keep a part for themselves.
+func room(diskBytes int64) int64 {
+	return min(diskBytes-diskBytes/200-DataOffset, MaxBytes) / sizeUnit * sizeUnit
+}
+
+// checkSize returns a volume's size that a person has asked for, rounded up.
+func checkSize(size int64) (int64, error) {
+	if size < minBytes || size > MaxBytes {
+		return 0, fmt.Errorf("a mirror holds from %d MiB to %d TiB", minBytes>>20, MaxBytes>>40)
+	}
+	return (size + sizeUnit - 1) / sizeUnit * sizeUnit, nil
+}
+
+// Plan returns a new volume on two disks. A size of 0 means the largest that leaves slack.
+func Plan(a, b api.LocalDisk, size int64) (s Spec, err error) {
+	s = Spec{Volume: NewID(), BlockSize: 512}
+	if s.Bytes, err = checkSize(cmp.Or(size, max(minBytes, room(min(a.Bytes, b.Bytes))))); err != nil {
+		return s, err
+	}
 	if max(a.BlockSize, b.BlockSize) > 512 {
 		s.BlockSize = 4096
 	}

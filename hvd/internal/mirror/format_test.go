@@ -20,16 +20,30 @@ func TestPlan(t *testing.T) {
 	boot := disk(1<<30, 512)
 	boot.Boot = true
 	for other, want := range map[api.LocalDisk]string{
-		disk(1<<30+512, 512): "1056964608 512 <nil>",
-		disk(1<<30, 4096):    "1056964608 4096 <nil>",
+		disk(1<<30+512, 512): "1050673152 512 <nil>",
+		disk(1<<30, 4096):    "1050673152 4096 <nil>",
 		disk(100<<40, 512):   "70368744177664 512 <nil>",
 		disk(20<<20, 512):    "disk /dev/sdb of host b has 20971520 bytes",
 		disk(1<<30, 8192):    "has sectors of 8192 bytes",
 		boot:                 "is the boot disk",
 	} {
-		s, err := Plan(disk(80<<40, 512), other)
+		s, err := Plan(disk(80<<40, 512), other, 0)
 		if got := fmt.Sprint(s.Bytes, s.BlockSize, " ", err); !strings.Contains(got, want) {
 			t.Errorf("with %+v: got %s, want %s", other, got, want)
+		}
+	}
+	// A disk of 960 GB fits another maker's, also behind a RAID controller.
+	s, err := Plan(disk(960_197_124_096, 512), disk(960_197_124_096, 512), 0)
+	if err := errors.Join(err, s.fits(disk(959_656_755_200, 512))); err != nil {
+		t.Error(err)
+	}
+	for size, want := range map[int64]string{
+		500<<20 - 1: "524288000 <nil>", 1008 << 20: "1056964608 <nil>", 1009 << 20: "and the mirror needs",
+		-1: "from 16 MiB to 64 TiB", 65 << 40: "from 16 MiB to 64 TiB",
+	} {
+		s, err := Plan(disk(1<<30, 512), disk(2<<30, 512), size)
+		if got := fmt.Sprint(s.Bytes, " ", err); !strings.Contains(got, want) {
+			t.Errorf("for %d bytes: got %s, want %s", size, got, want)
 		}
 	}
 }

@@ -189,14 +189,14 @@ func TestParkedPairStaysPaired(t *testing.T) {
 func TestForceAndConflict(t *testing.T) {
 	t.Parallel()
 	p, a, b := startPair(t, 16*mib)
-	p.wantError(a.Force(p.ctx), "host b is up")
+	p.wantError(a.Force(p.ctx, false), "host b is up")
 	old := p.write(a.login("a"), 0, 8192)
 	a.kill()
 	p.write(b.login("b"), 0, 8192)
 	b.kill()
 	a.start()
 	a.awaitState(api.MirrorWaiting, api.WaitPartner)
-	p.must(a.Force(p.ctx))
+	p.must(a.Force(p.ctx, false))
 	s := a.login("a")
 	p.want(s, 0, old)
 
@@ -227,7 +227,7 @@ func TestReplacedDiskComesBack(t *testing.T) {
 	p.must(errors.Join(err, os.Remove(a.device)))
 	a.start()
 	b.await("the missing disk", func(m api.Mirror) bool { return m.Disks[1].State == api.DiskMissing })
-	p.must(b.Force(p.ctx))
+	p.must(b.Force(p.ctx, false))
 	a.device = a.addDisk("second")
 	p.must(a.Replace(p.ctx, a.device))
 	data := p.write(b.login("b"), 0, 8192)
@@ -244,7 +244,7 @@ func TestReplacedDiskComesBack(t *testing.T) {
 	}
 	b.start()
 	b.await("the missing disk", func(m api.Mirror) bool { return m.Disks[1].State == api.DiskMissing })
-	b.await("a forced start", func(api.Mirror) bool { return b.Force(p.ctx) == nil })
+	b.await("a forced start", func(api.Mirror) bool { return b.Force(p.ctx, false) == nil })
 	p.want(a.login("a"), 0, data)
 }
 
@@ -256,7 +256,7 @@ func TestForceTakesTheTermWhenTheWitnessReturns(t *testing.T) {
 	b.await("its own poll to fail", func(m api.Mirror) bool { return strings.HasPrefix(m.Witness.Fault, "host b") })
 	a.kill()
 	b.awaitState(api.MirrorWaiting, api.WaitPartnerOrWitness)
-	p.must(b.Force(p.ctx))
+	p.must(b.Force(p.ctx, false))
 	w.down.Store(false)
 	b.await("the witness", func(m api.Mirror) bool { return m.Witness.OK })
 	b.kill()
@@ -453,7 +453,7 @@ func TestBadBlockInResyncSource(t *testing.T) {
 	// The Sole host dies before the resync has ended.
 	a.kill()
 	b.awaitState(api.MirrorWaiting, api.WaitPartner)
-	p.wantError(b.Force(p.ctx), "inconsistent")
+	p.wantError(b.Force(p.ctx, false), "inconsistent")
 	a.start()
 	a.await("the bad block", func(m api.Mirror) bool { return len(m.Unreadable) > 0 })
 	p.must(a.ZeroUnreadable(p.ctx))

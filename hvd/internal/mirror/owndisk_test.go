@@ -16,12 +16,14 @@ func TestLookBeforeForce(t *testing.T) {
 	p, a, b := startPair(t, 16*mib)
 	s := a.login("a")
 	old := p.write(s, mib, 5*mib)
-	p.wantError(b.CanForce(p.ctx), "host a is up")
+	_, err := b.CanForce(p.ctx, false)
+	p.wantError(err, "host a is up")
 	b.stop()
 	p.write(s, mib, 8192)
 	a.kill()
 	b.start()
-	p.must(b.CanForce(p.ctx))
+	_, err = b.CanForce(p.ctx, false)
+	p.must(err)
 	if m := b.status(); m.Disks[0].State != api.DiskBehind {
 		t.Errorf("the question has changed the disk: %+v", m.Disks[0])
 	}

@@ -41,7 +41,7 @@ func (h *testHost) stored() core.Stored {
 // waiting for its partner.
 func (h *testHost) awaitStale() api.MirrorDisk {
 	h.pair.tb.Helper()
-	_ = h.CanForce(h.pair.ctx) // it returns after that wait
+	_, _ = h.CanForce(h.pair.ctx, false) // it returns after that wait
 	m := h.await("a stale disk", func(m api.Mirror) bool { return m.Disks[0].Stale })
 	if m.State != api.MirrorWaiting || m.Disks[0].State != api.DiskBehind || !strings.Contains(m.Disks[0].Fault, "earlier state") {
 		h.pair.tb.Fatalf("got %+v", m)
@@ -131,7 +131,7 @@ func TestImageOfASoleDiskNeedsForce(t *testing.T) {
 	if d := a.awaitStale(); d.LastWrite.Before(began.Truncate(time.Millisecond)) || d.LastWrite.After(ended) {
 		t.Errorf("the last write was at %v, and not between %v and %v", d.LastWrite, began, ended)
 	}
-	p.must(a.Force(p.ctx))
+	p.must(a.Force(p.ctx, false))
 	p.want(a.login("a"), 0, old)
 	b.start()
 	p.wantEqualDisks()
@@ -171,7 +171,7 @@ func TestConflictOutlastsReboots(t *testing.T) {
 	b.kill()
 	a.start()
 	a.awaitState(api.MirrorWaiting, api.WaitPartner)
-	p.must(a.Force(p.ctx))
+	p.must(a.Force(p.ctx, false))
 	data := p.write(a.login("a"), 0, 8192)
 	b.start()
 	b.await("its stop", func(m api.Mirror) bool { return m.State == api.MirrorConflict && m.Leader == "a" })

@@ -53,6 +53,7 @@ type Trailer struct {
 	Lead     uint64
 	Stale    bool // the disk is an earlier image of itself, until it is paired or forced
 	Conflict bool // it is Sole, and has data that the partner's history lacks
+	Retired  bool // a copy has taken its place, so only a forced start uses it again
 }
 
 // magic ends with the format's version.
