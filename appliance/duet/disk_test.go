@@ -120,7 +120,7 @@ func (h *host) ResumeImport(context.Context, string, string, int64, io.Reader) (
 	return api.Disk{}, api.Errorf(http.StatusNotFound, "no such resource")
 }
 
-func (h *host) ExportDisk(_ context.Context, vm, disk string, size func(n int64), w io.Writer) error {
+func (h *host) ExportDisk(_ context.Context, vm, disk, _ string, size func(n int64), w io.Writer) error {
 	h.note("export disk " + disk + " of " + vm)
 	if disk != "root" {
 		return api.Errorf(http.StatusNotFound, "VM %s has no disk %s", vm, disk)

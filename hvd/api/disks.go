@@ -112,6 +112,24 @@ func (c *Client) ExportDisk(ctx context.Context, vm, disk string) (io.ReadCloser
 	return a.Body, a.ContentLength, nil
 }
 
+// CopyHeader names the host in the answer to an export with ?copy=. Release 0.3.0 ignores that
+// parameter, and sends no such header.
+const CopyHeader = "Duet-Copy"
+
+// ExportCopy is ExportDisk from one host's disk of the mirror, whatever the state of that disk and
+// of the VM.
+func (c *Client) ExportCopy(ctx context.Context, vm, disk, host string) (io.ReadCloser, int64, error) {
+	a, err := c.open(ctx, http.MethodGet, diskPath(vm, disk)+"/content?copy="+url.QueryEscape(host), nil)
+	if err != nil {
+		return nil, 0, err
+	}
+	if a.Header.Get(CopyHeader) == "" {
+		a.Body.Close()
+		return nil, 0, Errorf(http.StatusNotImplemented, "the host's release can't read one copy of a disk: update it first")
+	}
+	return a.Body, a.ContentLength, nil
+}
+
 // Mark is what a printed table has behind the value of a row in trouble: an exclamation mark, and the trouble, unless the verdict below
 // the table says the same.
 func (r Report) Mark(row ReportRow) string {

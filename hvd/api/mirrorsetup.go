@@ -35,6 +35,30 @@ type MirrorSetup struct {
 	Witness *WitnessChoice `json:"witness,omitempty"`
 	// EraseWitness allows a LUN that holds data as the witness. That data is lost.
 	EraseWitness bool `json:"erase_witness,omitempty"`
+	// Bytes is the volume's size. 0 means that of the smaller disk, less 0.5 % for a smaller spare.
+	Bytes int64 `json:"bytes,omitempty"`
+}
+
+// MirrorAdoption has a pair use the disks of an earlier mirror, with their data.
+type MirrorAdoption struct {
+	// Volume is a MirrorLabel.Volume, or its beginning. It may be empty if the disks hold only one.
+	Volume string `json:"volume,omitempty" example:"\"8f14e45f\""`
+	// Witness casts the third vote, and may be the former one; nil means none.
+	Witness *WitnessChoice `json:"witness,omitempty"`
+	// EraseWitness allows a LUN that holds other data as the witness. That data is lost.
+	EraseWitness bool `json:"erase_witness,omitempty"`
+}
+
+// MirrorGrowth enlarges a mirror.
+type MirrorGrowth struct {
+	// Bytes is the new size; 0 means Mirror.MaxBytes.
+	Bytes int64 `json:"bytes,omitempty"`
+}
+
+// MirrorKeep settles a scrub's mismatches.
+type MirrorKeep struct {
+	// Host is the one whose copy is kept. The other copy is overwritten.
+	Host string `json:"host" example:"\"a\""`
 }
 
 // MirrorChoice is a disk for a mirror.
@@ -58,6 +82,8 @@ type MirrorWitnessChange struct {
 type MirrorForce struct {
 	// Off names the other host, to confirm that it is powered off.
 	Off string `json:"off" example:"\"b\""`
+	// Partial allows a disk whose resync is unfinished. It holds a mixture of old and new data.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // VolumeMove copies the volume between an iSCSI target and the mirror.
@@ -88,6 +114,22 @@ func (c *Client) CreateMirror(ctx context.Context, s MirrorSetup) (Mirror, error
 	return post[Mirror](ctx, c, "/v1/volume/mirror", s)
 }
 
+// AdoptMirror has both hosts use the disks of an earlier mirror, and erases none. It becomes the
+// volume of a pair that has none. The result may be waiting for a forced start.
+func (c *Client) AdoptMirror(ctx context.Context, a MirrorAdoption) (Mirror, error) {
+	return post[Mirror](ctx, c, "/v1/volume/mirror/adopt", a)
+}
+
+// GrowMirror begins to enlarge the volume to size bytes, or for 0 to Mirror.MaxBytes.
+func (c *Client) GrowMirror(ctx context.Context, size int64) (Mirror, error) {
+	return post[Mirror](ctx, c, "/v1/volume/mirror/grow", MirrorGrowth{size})
+}
+
+// KeepCopy has a host's copy of the last scrub's mismatches written to the other disk.
+func (c *Client) KeepCopy(ctx context.Context, host string) (Mirror, error) {
+	return post[Mirror](ctx, c, "/v1/volume/mirror/keep", MirrorKeep{host})
+}
+
 // SetWitness sets, changes or removes the mirror's witness.
 func (c *Client) SetWitness(ctx context.Context, w MirrorWitnessChange) (Mirror, error) {
 	return post[Mirror](ctx, c, "/v1/volume/mirror/witness", w)
@@ -102,7 +144,12 @@ func (c *Client) ReplaceMirrorDisk(ctx context.Context, disk MirrorChoice) (Mirr
 // ForceMirror serves the volume from the disk of the host that is asked. off names the other host,
 // which must be powered off. What only that host has written is lost.
 func (c *Client) ForceMirror(ctx context.Context, off string) (Mirror, error) {
-	return post[Mirror](ctx, c, "/v1/volume/mirror/force", MirrorForce{Off: off})
+	return c.ForceMirrorWith(ctx, MirrorForce{Off: off})
+}
+
+// ForceMirrorWith is ForceMirror with all options.
+func (c *Client) ForceMirrorWith(ctx context.Context, f MirrorForce) (Mirror, error) {
+	return post[Mirror](ctx, c, "/v1/volume/mirror/force", f)
 }
 
 // ScrubMirror starts a comparison of both disks. Status.Mirror shows its progress and result.
@@ -114,6 +161,12 @@ func (c *Client) ScrubMirror(ctx context.Context) (m Mirror, err error) {
 // Mirror.Leader.
 func (c *Client) ZeroUnreadable(ctx context.Context, leader string) (m Mirror, err error) {
 	return m, c.call(ctx, http.MethodPost, "/v1/volume/mirror/zero?host="+url.QueryEscape(leader), nil, &m)
+}
+
+// UseOlderCopy fills the sectors of Mirror.Unreadable that have an OlderCopy from that, so that the
+// resync can end. leader is Mirror.Leader.
+func (c *Client) UseOlderCopy(ctx context.Context, leader string) (m Mirror, err error) {
+	return m, c.call(ctx, http.MethodPost, "/v1/volume/mirror/older?host="+url.QueryEscape(leader), nil, &m)
 }
 
 // LeaveMirror has the partner serve the volume alone, just before this host reboots. It is refused

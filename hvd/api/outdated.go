@@ -35,6 +35,10 @@ type ForcePlan struct {
 	LastWrite time.Time `json:"last_write,omitzero"`
 	// Behind means that the other disk was used alone after that.
 	Behind bool `json:"behind,omitempty"`
+	// Device is the disk that would be used. It may be one that the host has used before.
+	Device string `json:"device,omitempty"`
+	// Partial means that a resync to it is unfinished, so that it holds a mixture of old and new data.
+	Partial bool `json:"partial,omitempty"`
 	Accepted
 }
 
@@ -45,5 +49,10 @@ func (c *Client) AcceptVolume(ctx context.Context) (Accepted, error) {
 
 // PlanForce returns what ForceMirror would do, or its refusal.
 func (c *Client) PlanForce(ctx context.Context, off string) (ForcePlan, error) {
-	return post[ForcePlan](ctx, c, "/v1/volume/mirror/force/plan", MirrorForce{Off: off})
+	return c.PlanForceWith(ctx, MirrorForce{Off: off})
+}
+
+// PlanForceWith returns what ForceMirrorWith would do, or its refusal.
+func (c *Client) PlanForceWith(ctx context.Context, f MirrorForce) (ForcePlan, error) {
+	return post[ForcePlan](ctx, c, "/v1/volume/mirror/force/plan", f)
 }

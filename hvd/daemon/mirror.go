@@ -58,6 +58,7 @@ func (d *core) mirrorStatus(ctx context.Context) *api.Mirror {
 	}
 	if d.config().Volume.IsMirror() {
 		view.locate(m.Unreadable)
+		view.locate(m.Disputed)
 		if s := m.LastScrub; s != nil {
 			view.locate(s.Mismatches)
 			view.locate(s.Unreadable)

@@ -65,7 +65,7 @@ func (d *configurer) ForceMirror(ctx context.Context, f api.MirrorForce) (api.Mi
 		if err = cmp.Or(err, d.endReplicas(ctx, plan.Restarts)); err != nil {
 			return err
 		}
-		if err := d.mirror().Force(ctx, false); err != nil {
+		if err := d.mirror().Force(ctx, f.Partial); err != nil {
 			return d.notForced(ctx, err)
 		}
 		d.report.Emit(api.EventVolume, api.ReasonMirrorForced, "", "peer", f.Off)
@@ -117,7 +117,7 @@ func (d *configurer) planForce(ctx context.Context, f api.MirrorForce) (plan api
 	case d.link.State().Up() && d.mirrorStatus(ctx).Disks[1].State == api.DiskUnknown: // else the mirror judges its disk
 		return plan, conflictf(api.ReasonConflict, "host %s isn't off: it answers", peer)
 	}
-	if _, err := d.mirror().CanForce(ctx, false); err != nil {
+	if _, err := d.mirror().CanForce(ctx, f.Partial); err != nil {
 		return plan, d.notForced(ctx, err)
 	}
 	m := d.mirrorStatus(ctx)

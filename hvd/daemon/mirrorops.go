@@ -44,6 +44,8 @@ func (d *configurer) registerMirror() {
 	ops.CreateMirror.Register(d.ops, d.CreateMirror)
 	ops.SetWitness.Register(d.ops, d.SetWitness)
 	ops.ReplaceMirrorDisk.Register(d.ops, d.ReplaceMirrorDisk)
+	ops.AdoptMirror.Register(d.ops, d.AdoptMirror)
+	ops.ExportDisk.Register(d.ops, d.exportDisk)
 	d.registerForce()
 	ops.LeaveMirror.Register(d.ops, d.LeaveMirror)
 	ops.ScrubMirror.Register(d.ops, func(ctx context.Context) (api.Mirror, error) {
@@ -51,6 +53,15 @@ func (d *configurer) registerMirror() {
 	})
 	ops.ZeroUnreadable.Register(d.ops, func(ctx context.Context, _ string) (api.Mirror, error) {
 		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().ZeroUnreadable(ctx)) })
+	})
+	ops.UseOlderCopy.Register(d.ops, func(ctx context.Context, _ string) (api.Mirror, error) {
+		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().UseOlderCopy(ctx)) })
+	})
+	ops.GrowMirror.Register(d.ops, func(ctx context.Context, g api.MirrorGrowth) (api.Mirror, error) {
+		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().Grow(ctx, g.Bytes)) })
+	})
+	ops.KeepCopy.Register(d.ops, func(ctx context.Context, k api.MirrorKeep) (api.Mirror, error) {
+		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().Keep(ctx, k.Host)) })
 	})
 	link.Serve(d.link, callDisks, func(context.Context, struct{}) ([]api.LocalDisk, error) { return d.ownDisks() })
 	link.Serve(d.link, callFormat, func(_ context.Context, o formatOrder) (struct{}, error) {
@@ -195,7 +206,7 @@ func (d *configurer) CreateMirror(ctx context.Context, s api.MirrorSetup) (api.M
 		if d.mirrorProcess.follow(d.core); !d.lacksVolume() {
 			return nil
 		}
-		if err = d.adoptMirror(ctx); err != nil { // without the mirror it can be tried again
+		if err = d.formatMirror(ctx); err != nil { // without the mirror it can be tried again
 			err = errors.Join(err, d.imposeOnBoth(context.WithoutCancel(ctx), imposing("mirror", nil)))
 		}
 		return err
@@ -229,7 +240,7 @@ func (d *configurer) planMirror(ctx context.Context, s api.MirrorSetup) (own, th
 			return own, theirs, err
 		}
 	}
-	own.Spec, err = mirror.Plan(disks[0], disks[1], 0)
+	own.Spec, err = mirror.Plan(disks[0], disks[1], s.Bytes)
 	if present, unknown := d.volume.Blocks(); unknown == nil { // a move needs equal block sizes
 		_, size := present.Capacity()
 		own.Spec.BlockSize = max(own.Spec.BlockSize, size)
@@ -245,7 +256,7 @@ func (d *core) lacksVolume() bool {
 	return (cfg.Volume == nil || cfg.Offered && d.volume.State().ID == "") && (partner == nil || partner.Volume == "")
 }
 
-func (d *configurer) adoptMirror(ctx context.Context) error {
+func (d *configurer) formatMirror(ctx context.Context) error {
 	v := d.config().MirrorVolume()
 	if err := d.visit(ctx, v, d.name, func(b volume.Blocks) error { return volume.Format(ctx, b) }); err != nil {
 		return err

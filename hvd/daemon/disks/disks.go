@@ -261,5 +261,4 @@ func (s *Jobs) Register(t ops.Table) {
 	ops.ImportDisk.Register(t, s)
 	ops.ResumeImport.Register(t, s.ImportRest)
 	ops.GetDiskSums.Register(t, s.Sums)
-	ops.ExportDisk.Register(t, s.ExportDisk)
 }

@@ -40,9 +40,10 @@ var (
 		Text: "imports a raw image; add `?sector_bytes=4096` if it has 4096-byte sectors. If a change of the VM's " +
 			"definition fixes a finding, the finding has that patch in `mend`",
 	})
-	ExportDisk = declare[func(_ ctx, vm, disk string, size func(int64), _ io.Writer) error]("disks", Op{
+	ExportDisk = declare[func(_ ctx, vm, disk, copyOf string, size func(int64), _ io.Writer) error]("disks", Op{
 		ID: "exportDisk", Route: "GET /v1/vms/{name}/disks/{disk}/content", Role: operator, Job: api.JobExport,
-		Audit: "export disk {disk} of VM {name}", Out: Binary, Text: "exports it",
+		Audit: "export disk {disk} of VM {name}", Query: "copy", Out: Binary,
+		Text: "exports it; with `?copy=b`, from host b's disk of the mirror",
 	})
 	GetDiskSums = declare[func(_ ctx, vm, disk string, from int64) (api.DiskSums, error)]("disks", Op{
 		ID: "getDiskSums", Route: "GET /v1/vms/{name}/disks/{disk}/sums", Role: operator,

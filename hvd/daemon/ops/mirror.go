@@ -12,6 +12,18 @@ var (
 		ID: "createMirror", Route: "POST /v1/volume/mirror", Role: operator, Audit: "create a mirror",
 		Text: "mirrors a disk of each host. It becomes the volume if the pair has none",
 	})
+	AdoptMirror = declare[func(ctx, api.MirrorAdoption) (api.Mirror, error)]("hosts", Op{
+		ID: "adoptMirror", Route: "POST /v1/volume/mirror/adopt", Role: operator, Audit: "adopt a mirror",
+		Text: "uses the disks of an earlier mirror with their data",
+	})
+	GrowMirror = declare[func(ctx, api.MirrorGrowth) (api.Mirror, error)]("hosts", Op{
+		ID: "growMirror", Route: "POST /v1/volume/mirror/grow", Role: operator, Audit: "grow the mirror",
+		Text: "grows the mirror to `bytes`; `{}` takes all room",
+	})
+	KeepCopy = declare[func(ctx, api.MirrorKeep) (api.Mirror, error)]("hosts", Op{
+		ID: "keepCopy", Route: "POST /v1/volume/mirror/keep", Role: operator, Audit: "choose a copy of the mirror",
+		Text: "keeps the copy that `host` has of a scrub's mismatches",
+	})
 	SetWitness = declare[func(ctx, api.MirrorWitnessChange) (api.Mirror, error)]("hosts", Op{
 		ID: "setWitness", Route: "POST /v1/volume/mirror/witness", Role: operator, Audit: "change the mirror's witness",
 		Text: "sets the mirror's witness; `{}` removes it",
@@ -41,6 +53,11 @@ var (
 		ID: "zeroUnreadable", Route: "POST /v1/volume/mirror/zero", Role: operator,
 		Audit: "zero unreadable sectors", Query: "host", Runs: AtNamedHost,
 		Text: "zeroes the leader's unreadable sectors that hold up a resync",
+	})
+	UseOlderCopy = declare[func(_ ctx, host string) (api.Mirror, error)]("hosts", Op{
+		ID: "useOlderCopy", Route: "POST /v1/volume/mirror/older", Role: operator,
+		Audit: "use an older copy of unreadable sectors", Query: "host", Runs: AtNamedHost,
+		Text: "fills those sectors from their `older_copy` instead",
 	})
 	LeaveMirror = declare[func(ctx) error]("hosts", Op{
 		ID: "leaveMirror", Route: "POST /v1/volume/mirror/leave", Role: operator, Audit: "hand the mirror over",

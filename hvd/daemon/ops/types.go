@@ -69,6 +69,7 @@ var Parameters = map[string]struct {
 	"follow":  {0, "1 keeps sending new lines.", false},
 	"mark":    {"", "The mark of an earlier stream: what hasn't changed since may be left out.", false},
 	"rate":    {0, "The rate limit in MiB/s, or 0 for none. Default: 100.", false},
+	"copy":    {"", "Read this host's disk of the mirror, also while the VM runs or the volume waits.", false},
 	"replace": {false, "Take the place of the stopped VM of that name.", false},
 
 	"sector_bytes": {0, "The image's sector size, 512 or 4096. Default: its GPT's, else the disk's.", false},

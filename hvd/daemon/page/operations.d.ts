@@ -6,6 +6,7 @@ declare namespace API {
     addDisk: { params: { disk: string; name: string }; request: DiskSize; response: Disk };
     addLogin: { params: Record<string, never>; request: NewLogin; response: User };
     addUser: { params: Record<string, never>; request: User; response: User };
+    adoptMirror: { params: Record<string, never>; request: MirrorAdoption; response: Mirror };
     backUpVM: { params: { name: string }; request: BackupRequest; response: Job };
     beginHostTest: { params: Record<string, never>; request: HostTestRequest; response: HostTest };
     beginNetboot: { params: Record<string, never>; request: NetbootRequest; response: Netboot };
@@ -32,7 +33,7 @@ declare namespace API {
     endHostTest: { params: Record<string, never>; request: undefined; response: HostTest };
     endLogin: { params: { name: string }; request: undefined; response: UserRemoved };
     endNetboot: { params: Record<string, never>; request: undefined; response: Netboot };
-    exportDisk: { params: { disk: string; name: string }; request: undefined; response: unknown };
+    exportDisk: { params: { copy?: string; disk: string; name: string }; request: undefined; response: unknown };
     forceMirror: { params: Record<string, never>; request: MirrorForce; response: Mirror };
     forceStartVM: { params: { name: string }; request: undefined; response: Outcome };
     formatUnit: { params: Record<string, never>; request: VolumeSettings; response: UnitCheck };
@@ -55,10 +56,12 @@ declare namespace API {
     getVM: { params: { name: string }; request: undefined; response: VM };
     getVolume: { params: Record<string, never>; request: undefined; response: Report };
     growDisk: { params: { disk: string; name: string }; request: DiskSize; response: Disk };
+    growMirror: { params: Record<string, never>; request: MirrorGrowth; response: Mirror };
     importDisk: { params: { 'as-is'?: boolean; disk: string; name: string; sector_bytes?: number }; request: Blob | FormData; response: Disk };
     importESXi: { params: Record<string, never>; request: ESXiImport; response: Job };
     inspectESXi: { params: Record<string, never>; request: ESXiSource; response: ImportFound };
     install: { params: { disk: string }; request: undefined; response: Record<string, never> };
+    keepCopy: { params: Record<string, never>; request: MirrorKeep; response: Mirror };
     leaveMirror: { params: Record<string, never>; request: undefined; response: Record<string, never> };
     listAlerts: { params: Record<string, never>; request: undefined; response: Alerts };
     listAudit: { params: { last?: number; since?: string; user?: string; vm?: string }; request: undefined; response: AuditLog };
@@ -118,6 +121,7 @@ declare namespace API {
     undrainHost: { params: Record<string, never>; request: undefined; response: Host };
     unpairHost: { params: Record<string, never>; request: undefined; response: Host };
     unprotectVM: { params: { name: string }; request: undefined; response: VM };
+    useOlderCopy: { params: { host?: string }; request: undefined; response: Mirror };
     verifyBackups: { params: Record<string, never>; request: VerifyRequest; response: Job };
     writeVM: { params: { name: string; replace?: boolean }; request: Blob | FormData; response: Job };
     zeroUnreadable: { params: { host?: string }; request: undefined; response: Mirror };
@@ -176,7 +180,7 @@ declare namespace API {
   type Event = { address?: string; at: string; cause?: string; cause_reason?: string; cure?: string; divergence?: Divergence; epoch?: number; from?: string; host?: string; importance?: string; kind?: string; meaning?: string; position?: number; reason?: string; role?: string; text?: string; user?: string; values?: Record<string, string>; vm?: string; what: string };
   type Failover = { at: string; cause: string; cause_reason?: string; claim_ms: number; detection_ms: number; live_ms: number; reissued: number };
   type Finding = { grade: string; line: string; what: string };
-  type ForcePlan = { behind?: boolean; last_write?: string; outdated?: Outdated; restarts?: Array<string>; text: string };
+  type ForcePlan = { behind?: boolean; device?: string; last_write?: string; outdated?: Outdated; partial?: boolean; restarts?: Array<string>; text: string };
   type GuestRecord = { agent?: boolean; due?: boolean; epoch: number; failed_boots?: number; given_up?: boolean; hung?: boolean; last_words?: string; serial: number; settled?: boolean; up_at_ns?: number; uuid: string };
   type Hang = { restart_seconds?: number; since: string };
   type Heard = { name: string; nic: string; shows?: boolean };
@@ -204,16 +208,19 @@ declare namespace API {
   type LoginRequest = { code?: string; name?: string; password: string };
   type Machine = { address: string; by: string; mac?: string; percent: number };
   type Mirror = { block_size?: number; bytes?: number; disks: Array<MirrorDisk> | null; disputed?: Array<MirrorRange>; forced?: ForcePlan; growth?: MirrorProgress; last_scrub?: MirrorScrub; leader?: string; max_bytes?: number; resync?: MirrorProgress; scrub?: MirrorProgress; scrub_overdue?: boolean; state: string; unreadable?: Array<MirrorRange>; waits_for?: string; witness: MirrorWitness };
+  type MirrorAdoption = { erase_witness?: boolean; volume?: string; witness?: WitnessChoice };
   type MirrorChoice = { device: string; erase?: boolean; host?: string };
   type MirrorDisk = { device?: string; errors?: number; fault?: string; health?: string; host: string; last_write?: string; latency_seconds?: number; partial?: boolean; repaired?: number; replacement?: string; replacement_fault?: string; slow?: boolean; stale?: boolean; state: string };
-  type MirrorForce = { off: string };
+  type MirrorForce = { off: string; partial?: boolean };
+  type MirrorGrowth = { bytes?: number };
+  type MirrorKeep = { host: string };
   type MirrorLabel = { bytes: number; conflict?: boolean; last_write?: string; partial?: boolean; replaced?: boolean; stale?: boolean; state: string; volume: string };
   type MirrorProgress = { bytes: number; left_bytes: number; left_seconds?: number; sent_bytes: number };
   type MirrorRange = { bytes: number; disk?: string; disk_offset?: number; offset: number; older_copy?: string; vm?: string };
   type MirrorScrub = { at: string; kept?: string; mismatches?: Array<MirrorRange>; unreadable?: Array<MirrorRange> };
   type MirrorSettings = { id?: string; witness?: WitnessSettings };
   type MirrorSettingsPatch = { id?: string | null; witness?: WitnessSettingsPatch | null } | null;
-  type MirrorSetup = { disks: Array<MirrorChoice> | null; erase_witness?: boolean; witness?: WitnessChoice };
+  type MirrorSetup = { bytes?: number; disks: Array<MirrorChoice> | null; erase_witness?: boolean; witness?: WitnessChoice };
   type MirrorWitness = { address?: string; fault?: string; forgot?: string; holder?: string; ok: boolean };
   type MirrorWitnessChange = { erase?: boolean; witness?: WitnessChoice };
   type Move = { at: string; kind: string; to: string };

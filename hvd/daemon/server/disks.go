@@ -122,10 +122,13 @@ func onlyGet(w http.ResponseWriter, r *http.Request) {
 
 // exportDisk sends a disk. What breaks off is shorter than it said that it would be.
 func (h *handler) exportDisk(w http.ResponseWriter, r *http.Request) {
-	begun := false
+	begun, copyOf := false, r.URL.Query().Get("copy")
 	ctx := unblocking(r, http.NewResponseController(w).SetWriteDeadline)
-	err := ops.ExportDisk.From(h.Table)(ctx, r.PathValue("name"), r.PathValue("disk"), func(n int64) {
+	err := ops.ExportDisk.From(h.Table)(ctx, r.PathValue("name"), r.PathValue("disk"), copyOf, func(n int64) {
 		begun = true
+		if copyOf != "" {
+			w.Header().Set(api.CopyHeader, copyOf)
+		}
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.Header().Set("Content-Length", strconv.FormatInt(n, 10))
 		w.Header().Set("X-Content-Type-Options", "nosniff")

@@ -87,7 +87,7 @@ func (f *fake) ResumeImport(context.Context, string, string, int64, io.Reader) (
 	return api.Disk{}, errors.ErrUnsupported
 }
 
-func (f *fake) ExportDisk(_ context.Context, vm, disk string, size func(n int64), w io.Writer) error {
+func (f *fake) ExportDisk(_ context.Context, vm, disk, _ string, size func(n int64), w io.Writer) error {
 	f.note("export %s %s", vm, disk)
 	if _, err := f.disk(vm, disk, ""); err != nil {
 		return err
