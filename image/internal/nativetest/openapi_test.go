@@ -125,7 +125,7 @@ func (a apiTour) alerts() {
 	defer hook.Close()
 	c, url := a.on["a"], strings.Replace(hook.URL, "127.0.0.1", lab.TargetIP, 1)
 	c.Want(200, "POST /v1/alerts/acknowledge", "{}")
-	c.Want(200, "POST /v1/volume/accept", "{}")
+	c.Want(200, "POST /v1/volume/accept", "")
 	c.Want(409, "POST /v1/alerts/test", "{}")
 	c.Want(200, "PATCH /v1/host/settings", `{"alerts": {"webhook": {"url": "`+url+`/s3cret"}}}`)
 	c.Want(200, "POST /v1/alerts/test", "{}")
