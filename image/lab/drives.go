@@ -27,24 +27,53 @@ func (l *Lab) NewDrives(host string, sizes []int64) (drives []*drive.Drive, err 
 	if err := errors.Join(os.RemoveAll(bays), os.MkdirAll(bays, 0o755), os.Mkdir(l.socketDir(host), 0o755)); err != nil {
 		return nil, err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	for n, size := range sizes {
-		d, err := drive.New(filepath.Join(l.dir, host, driveName(n)+".img"), filepath.Join(l.socketDir(host), driveName(n)), size)
+		d, err := l.newDrive(host, n, size)
 		if err != nil {
 			return nil, err
 		}
-		drives, l.drives = append(drives, d), append(l.drives, d)
-		if err := os.Link(d.Path(), filepath.Join(bays, driveName(n))); err != nil {
-			return nil, err
-		}
+		drives = append(drives, d)
 	}
 	return drives, nil
 }
 
-func (h *Host) eachDrive(do func(*drive.Drive) error) (err error) {
-	for _, d := range h.cfg.Drives {
-		err = errors.Join(err, do(d))
+// newDrive makes a blank drive in a host's bay n.
+func (l *Lab) newDrive(host string, n int, size int64) (*drive.Drive, error) {
+	d, err := drive.New(filepath.Join(l.dir, host, driveName(n)+".img"), filepath.Join(l.socketDir(host), driveName(n)), size)
+	if err != nil {
+		return nil, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.drives = append(l.drives, d)
+	return d, os.Link(d.Path(), filepath.Join(l.bayDir(host), driveName(n)))
+}
+
+// Drives are the host's data disks, including those that are pulled.
+func (h *Host) Drives() []*drive.Drive {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.cfg.Drives
+}
+
+// AddDrive puts a blank drive of size bytes beside the other ones of a native host, which may be
+// running.
+func (h *Host) AddDrive(size int64) (*drive.Drive, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.cfg.Native == "" || len(h.cfg.Drives) == 0 {
+		return nil, errors.New("only a native host with data disks takes a further one")
+	}
+	d, err := h.lab.newDrive(h.cfg.Name, len(h.cfg.Drives), size)
+	if err == nil {
+		h.cfg.Drives = append(h.cfg.Drives, d)
+	}
+	return d, err
+}
+
+func cutPower(drives []*drive.Drive) (err error) {
+	for _, d := range drives {
+		err = errors.Join(err, d.PowerCut())
 	}
 	return err
 }
@@ -91,7 +120,7 @@ func (h *Host) driveArguments() []string {
 
 // PullDrive takes drive n out of the host, which may be running.
 func (h *Host) PullDrive(ctx context.Context, n int) error {
-	err := errors.Join(os.Remove(filepath.Join(h.lab.bayDir(h.cfg.Name), driveName(n))), h.cfg.Drives[n].SetPulled(true))
+	err := errors.Join(os.Remove(filepath.Join(h.lab.bayDir(h.cfg.Name), driveName(n))), h.Drives()[n].SetPulled(true))
 	if m := h.Machine(); err == nil && m.On() {
 		return m.Query(ctx, "device_del", map[string]any{"id": driveName(n)}, nil)
 	}
@@ -100,7 +129,7 @@ func (h *Host) PullDrive(ctx context.Context, n int) error {
 
 // InsertDrive undoes PullDrive. After the drive's Renew, it is a replacement.
 func (h *Host) InsertDrive(ctx context.Context, n int) error {
-	d := h.cfg.Drives[n]
+	d := h.Drives()[n]
 	err := errors.Join(d.SetPulled(false), os.Link(d.Path(), filepath.Join(h.lab.bayDir(h.cfg.Name), driveName(n))))
 	m := h.Machine()
 	if err != nil || !m.On() {

@@ -155,7 +155,7 @@ func (h *Host) Boot() error {
 	if off(h.emulator) == nil {
 		return fmt.Errorf("host %s is on already", h.cfg.Name)
 	}
-	if err := h.eachDrive((*drive.Drive).PowerCut); err != nil { // it may have switched itself off
+	if err := cutPower(h.cfg.Drives); err != nil { // it may have switched itself off
 		return err
 	}
 	if h.cfg.Bochs != "" {
@@ -228,7 +228,7 @@ func (h *Host) Watch() progress.Sample {
 	s, name := m.Watch(), "host "+h.cfg.Name
 	s.Counts[name+"'s programs"] = progress.Count{N: uint64(h.Log().Now())} // print a line
 	s.Counts[name+"'s network"] = progress.Count{N: carried(h.Port), Idle: chatter}
-	for n, d := range h.cfg.Drives {
+	for n, d := range h.Drives() {
 		done := d.Counts()
 		s.Counts[name+"'s disk "+driveName(n)] = progress.Count{N: uint64(done.ReadBytes + done.WrittenBytes), Idle: diskChatter}
 	}
@@ -309,7 +309,7 @@ func (h *Host) WaitLog(ctx context.Context, re *regexp.Regexp, from transcript.M
 // Kill ends the host by SIGKILL to its emulator, as a power failure would. A host that is off stays so.
 func (h *Host) Kill() error {
 	if m := h.lastBooted(); m != nil {
-		return errors.Join(m.Kill(), h.eachDrive((*drive.Drive).PowerCut))
+		return errors.Join(m.Kill(), cutPower(h.Drives()))
 	}
 	return nil
 }

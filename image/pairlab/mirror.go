@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -32,8 +33,30 @@ const (
 // Mirrored reports whether the pair was started with its volume on the hosts' own disks.
 func (p *Pair) Mirrored() bool { return p.cfg.Target == Mirror }
 
-// Disks are a host's data disks: the mirror's, if the pair is Mirrored, and Config.BlankDisksMiB.
-func (p *Pair) Disks(name string) []*drive.Drive { return p.drives[name] }
+// Disks are a host's data disks: the mirror's, if the pair is Mirrored, Config.BlankDisksMiB, and
+// those from AddDisk.
+func (p *Pair) Disks(name string) []*drive.Drive {
+	if h := p.hosts[name]; h != nil {
+		return h.Drives()
+	}
+	return p.drives[name]
+}
+
+// AddDisk puts a blank disk of size bytes into a native host, beside those that it has.
+func (p *Pair) AddDisk(name string, size int64) (*drive.Drive, error) {
+	return p.hosts[name].AddDrive(size)
+}
+
+// Device is the name under which a native host lists a disk.
+func Device(d *drive.Drive) string { return filepath.Join(native.DriveDir, filepath.Base(d.Socket())) }
+
+// MirrorDisk is the disk that a host has in the mirror, by its own view m. It is the first one if
+// the host is emulated, or has none.
+func (p *Pair) MirrorDisk(name string, m api.Mirror) *drive.Drive {
+	disks := p.Disks(name)
+	used := func(d *drive.Drive) bool { return len(m.Disks) > 0 && Device(d) == m.Disks[0].Device }
+	return disks[max(0, slices.IndexFunc(disks, used))]
+}
 
 // driveSizes are those of each host's data disks, in bytes.
 func (p *Pair) driveSizes() (sizes []int64) {
@@ -166,7 +189,7 @@ func (p *Pair) WaitMirrored(ctx context.Context) (leader string, err error) {
 	return leader, err
 }
 
-// CompareDisks waits until the disks are mirrored, and compares the files behind each host's first
+// CompareDisks waits until the disks are mirrored, and compares the files behind each host's
 // disk: the volume and the target's registrations. The product has no part in that.
 //
 // The hosts go on writing, and a write reaches one disk before the other. So a piece that differs
@@ -175,8 +198,15 @@ func (p *Pair) CompareDisks(ctx context.Context) error {
 	if _, err := p.WaitMirrored(ctx); err != nil {
 		return err
 	}
-	a, b := p.Disks(Names[0])[0], p.Disks(Names[1])[0]
-	for from, end := int64(daemon.MirrorDataOffset-registrationBytes), min(a.Size(), b.Size()); ; from += drive.SectorSize {
+	var views [2]api.Mirror
+	for i, name := range Names {
+		var err error
+		if views[i], err = p.WaitMirror(ctx, name, "its disk", func(api.Mirror) bool { return true }); err != nil {
+			return err
+		}
+	}
+	a, b := p.MirrorDisk(Names[0], views[0]), p.MirrorDisk(Names[1], views[1])
+	for from, end := int64(daemon.MirrorDataOffset-registrationBytes), daemon.MirrorDataOffset+views[0].Bytes; ; from += drive.SectorSize {
 		var err error
 		if from, err = drive.FirstDifference(a.Path(), b.Path(), from, end); err != nil || from == end {
 			return err

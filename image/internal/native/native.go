@@ -69,6 +69,9 @@ type Config struct {
 	Output io.Writer `json:"-"`
 }
 
+// DriveDir is where a host has Drives.Files. The paths in it are its disks' devices.
+const DriveDir = "/disks"
+
 // Drives are two directories with an entry for each data disk, under the same name.
 type Drives struct {
 	Files   string

@@ -10,9 +10,11 @@ package drive
 
 import (
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 )
@@ -32,6 +34,14 @@ type Faults struct {
 	Hang bool
 	// Delay is added to each request.
 	Delay time.Duration
+	// ErrorAfter is how long the read of a bad sector takes to fail. Real drives try for about 7 s.
+	ErrorAfter time.Duration
+	// ErrorBlocks holds all other requests meanwhile, as the recovery of a SATA disk does.
+	ErrorBlocks bool
+	// Pause holds all requests for that long: whenever the drive has worked for PauseEvery, and
+	// whenever it has written PauseEveryBytes, as with a full SLC cache. Either may be zero.
+	Pause, PauseEvery time.Duration
+	PauseEveryBytes   int64
 }
 
 // Counts are what a drive has done so far.
@@ -47,17 +57,20 @@ type Counts struct {
 // Drive is one disk. Its methods may be called concurrently.
 type Drive struct {
 	path     string
-	size     int64
 	listener net.Listener
 
 	mu      sync.Mutex
 	changed *sync.Cond // of faults and conns
+	size    int64
 	cache   cache
 	faults  Faults
 	pulled  bool
 	bad     map[int64]bool // sectors that can't be read
 	conns   map[net.Conn]bool
 	counts  Counts
+	// No request is served before resumes. unpaused counts the bytes written since the last pause.
+	resumes  time.Time
+	unpaused int64
 }
 
 var errFault = errors.New("input/output error")
@@ -88,13 +101,29 @@ func (d *Drive) Path() string { return d.path }
 func (d *Drive) Socket() string { return d.listener.Addr().String() }
 
 // Size is in bytes.
-func (d *Drive) Size() int64 { return d.size }
+func (d *Drive) Size() int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.size
+}
 
-// Set replaces the drive's faults.
+// Grow enlarges the drive to size bytes while it works, as a RAID controller does. An emulated host
+// sees that only when it has booted again, or the drive was pulled and inserted.
+func (d *Drive) Grow(size int64) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if size < d.size {
+		return errors.New("a drive can't shrink")
+	}
+	d.size = size
+	return d.cache.file.Truncate(size)
+}
+
+// Set replaces the drive's faults, and ends a pause.
 func (d *Drive) Set(f Faults) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.faults = f
+	d.faults, d.resumes, d.unpaused = f, time.Now(), 0
 	d.changed.Broadcast()
 }
 
@@ -119,6 +148,17 @@ func (d *Drive) Spoiled() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.bad)
+}
+
+// BadSectors returns the offsets of the unreadable sectors, in ascending order.
+func (d *Drive) BadSectors() []int64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	offsets := slices.Sorted(maps.Keys(d.bad))
+	for i := range offsets {
+		offsets[i] *= SectorSize
+	}
+	return offsets
 }
 
 // Mend makes all sectors readable again, with the data that they had.
@@ -152,6 +192,7 @@ func (d *Drive) powerCut() error {
 		conn.Close()
 	}
 	clear(d.conns)
+	d.resumes = time.Now()
 	d.changed.Broadcast()
 	return d.cache.drop()
 }
@@ -195,11 +236,12 @@ func (d *Drive) execute(conn net.Conn, r request, data []byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if delay := d.faults.Delay; delay > 0 {
-		d.mu.Unlock()
-		time.Sleep(delay)
-		d.mu.Lock()
+		d.sleep(delay)
 	}
-	for d.faults.Hang && d.conns[conn] {
+	if every := d.faults.PauseEvery; every > 0 && time.Since(d.resumes) >= every {
+		d.pause(d.faults.Pause)
+	}
+	for (d.faults.Hang || time.Now().Before(d.resumes)) && d.conns[conn] {
 		d.changed.Wait()
 	}
 	off, n := int64(r.Offset), int64(r.Length)
@@ -223,15 +265,37 @@ func (d *Drive) execute(conn net.Conn, r request, data []byte) error {
 	return err
 }
 
+// sleep lets other requests pass meanwhile. d.mu is held.
+func (d *Drive) sleep(length time.Duration) {
+	d.mu.Unlock()
+	defer d.mu.Lock()
+	time.Sleep(length)
+}
+
+// pause holds the requests that haven't begun. d.mu is held.
+func (d *Drive) pause(length time.Duration) {
+	d.resumes, d.unpaused = time.Now().Add(length), 0
+	time.AfterFunc(length, func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.changed.Broadcast()
+	})
+}
+
 func within(sector, off int64, data []byte) bool {
 	return sector*SectorSize >= off && sector*SectorSize < off+int64(len(data))
 }
 
 func (d *Drive) read(data []byte, off int64) error {
 	for sector := range d.bad {
-		if within(sector, off, data) {
-			return errFault
+		if !within(sector, off, data) {
+			continue
 		}
+		if d.faults.ErrorBlocks {
+			d.pause(d.faults.ErrorAfter)
+		}
+		d.sleep(d.faults.ErrorAfter)
+		return errFault
 	}
 	d.counts.ReadBytes += int64(len(data))
 	_, err := d.cache.file.ReadAt(data, off)
@@ -247,6 +311,10 @@ func (d *Drive) write(data []byte, off int64, durably bool) error {
 		return err
 	}
 	d.counts.WrittenBytes += int64(len(data))
+	d.unpaused += int64(len(data))
+	if every := d.faults.PauseEveryBytes; every > 0 && d.unpaused >= every {
+		d.pause(d.faults.Pause)
+	}
 	for sector := range d.bad {
 		if within(sector, off, data) {
 			delete(d.bad, sector)

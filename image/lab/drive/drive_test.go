@@ -5,8 +5,10 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 const testBytes = 4 << 20
@@ -116,6 +118,70 @@ func TestFaults(t *testing.T) {
 	}
 	if must(t, d.Renew(), d.SetPulled(false)); found(t, connect(t, d), 0) != "0" {
 		t.Error("a new drive isn't blank")
+	}
+}
+
+// lasts fails the test unless a request takes at least that long since begin.
+func lasts(t *testing.T, what string, begin time.Time, least time.Duration) {
+	t.Helper()
+	if took := time.Since(begin); took < least {
+		t.Errorf("%s took %v, want at least %v", what, took, least)
+	}
+}
+
+func TestSlowErrors(t *testing.T) {
+	const recovery = 100 * time.Millisecond
+	d, disk := start(t)
+	d.Spoil(1<<20 + 1)
+	d.Spoil(SectorSize)
+	if got := d.BadSectors(); !slices.Equal(got, []int64{SectorSize, 1 << 20}) {
+		t.Errorf("the bad sectors are %v", got)
+	}
+	for blocks, reads := range map[bool]time.Duration{false: 1, true: 2} {
+		d.Set(Faults{ErrorAfter: recovery, ErrorBlocks: blocks})
+		begin, failed := time.Now(), make(chan error)
+		for _, off := range d.BadSectors() {
+			go func() {
+				_, err := disk.ReadAt(run(0), off)
+				failed <- err
+			}()
+		}
+		if first, second := <-failed, <-failed; first == nil || second == nil {
+			t.Error("a bad sector was read")
+		}
+		lasts(t, "reading two bad sectors", begin, reads*recovery)
+	}
+}
+
+func TestPauses(t *testing.T) {
+	const pause = 100 * time.Millisecond
+	d, disk := start(t)
+	begin := time.Now()
+	d.Set(Faults{Pause: pause, PauseEveryBytes: 2 * int64(len(run(0)))})
+	for range 5 {
+		must(t, write(disk, 'a', 0))
+	}
+	lasts(t, "writing through two pauses", begin, 2*pause)
+	begin = time.Now()
+	d.Set(Faults{Pause: pause, PauseEvery: time.Nanosecond})
+	must(t, disk.Flush(), disk.Flush())
+	lasts(t, "flushing through two pauses", begin, 2*pause)
+	d.Set(Faults{Pause: time.Hour, PauseEveryBytes: 1})
+	must(t, write(disk, 'b', 0))
+	d.Set(Faults{})
+	must(t, disk.Flush()) // The pause has ended with the fault.
+}
+
+func TestGrow(t *testing.T) {
+	d, disk := start(t)
+	if write(disk, 'a', testBytes) == nil || d.Grow(testBytes-SectorSize) == nil {
+		t.Error("a drive was written beyond its end, or has shrunk")
+	}
+	must(t, d.Grow(2*testBytes), write(disk, 'a', testBytes))
+	info, err := os.Stat(d.Path())
+	must(t, err)
+	if info.Size() != 2*testBytes || d.Size() != 2*testBytes || found(t, disk, testBytes) != "a" {
+		t.Errorf("the file has %d bytes, and the drive %d", info.Size(), d.Size())
 	}
 }
 

@@ -75,7 +75,7 @@ func (d *Drive) serve(conn net.Conn) {
 		delete(d.conns, conn)
 		d.changed.Broadcast()
 	}()
-	if send(conn, greeting{Magic: serverMagic, Style: oldstyleMagic, Size: uint64(d.size), Features: features}, nil) != nil {
+	if send(conn, greeting{Magic: serverMagic, Style: oldstyleMagic, Size: uint64(d.Size()), Features: features}, nil) != nil {
 		return
 	}
 	var sending sync.Mutex

@@ -7,11 +7,12 @@ import (
 	"path/filepath"
 
 	"github.com/duet-ft/duet/hvd/daemon"
+	"github.com/duet-ft/duet/image/internal/native"
 	"github.com/duet-ft/duet/image/lab/drive"
 )
 
 // Where a host has the directories of native.Drives.
-const driveFiles, driveSockets = "/disks", "/disk-sockets"
+const driveFiles, driveSockets = native.DriveDir, "/disk-sockets"
 
 // disks are the host's data disks.
 func disks() daemon.Disks {
