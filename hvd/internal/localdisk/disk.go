@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"reflect"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -16,7 +17,7 @@ const page = 4096
 // disk is an open block device or file.
 type disk struct {
 	*os.File
-	size int64
+	size atomic.Int64
 	// Two pools, so that a resync's large transfers don't hold up small ones. They limit the
 	// buffers to 24 MiB. An entry is nil until its first use.
 	small, large pool
@@ -36,7 +37,9 @@ func newPool(count, size int) pool {
 }
 
 func newDisk(f *os.File, size int64) *disk {
-	return &disk{File: f, size: size, small: newPool(128, 64<<10), large: newPool(16, 1<<20)}
+	d := &disk{File: f, small: newPool(128, 64<<10), large: newPool(16, 1<<20)}
+	d.size.Store(size)
+	return d
 }
 
 // misalignment is how far b starts behind a page boundary. It is stable: b escapes to the heap,
@@ -133,8 +136,15 @@ func (d *disk) writeZeros(off, n int64) error {
 func (d *disk) Flush() error { return d.call("flush", unix.Fdatasync) }
 
 func (d *disk) within(off, n int64) error {
-	if off < 0 || n < 0 || n > d.size-off {
-		return fmt.Errorf("%s has %d bytes, and no %d at offset %d", d.Name(), d.size, n, off)
+	size := d.size.Load()
+	if n > size-off { // The disk may have been enlarged while it was open.
+		if now, err := d.Seek(0, io.SeekEnd); err == nil {
+			size = now
+			d.size.Store(now)
+		}
+	}
+	if off < 0 || n < 0 || n > size-off {
+		return fmt.Errorf("%s has %d bytes, and no %d at offset %d", d.Name(), size, n, off)
 	}
 	return nil
 }

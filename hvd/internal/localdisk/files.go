@@ -18,7 +18,7 @@ type Files struct{ Dir string }
 func (f Files) List() ([]api.LocalDisk, error) {
 	list, err := f.scan()
 	for i, d := range list {
-		list[i].Holds = holds(d, 0)
+		list[i].Holds, list[i].Mirror = content(d, 0)
 	}
 	return list, err
 }

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/internal/signature"
 )
 
 // Unreadable is api.LocalDisk.Holds for a disk that fails or doesn't answer.
@@ -29,21 +28,29 @@ type Host struct {
 // List implements [Disks]. It waits at most two seconds for a disk that hangs, and only once.
 func (h Host) List() ([]api.LocalDisk, error) {
 	list, err := h.scan()
-	started := make([]*probe, len(list))
+	probed, checked := make([]*probe, len(list)), make([]*checkup, len(list))
 	for i, d := range list {
-		started[i] = h.probe(d)
+		probed[i], checked[i] = h.probe(d), h.checkup(d)
 	}
-	for i, p := range started {
-		select {
-		case <-p.done:
-		case <-time.After(time.Until(p.at.Add(2 * time.Second))):
-		}
-		list[i].Holds = Unreadable
-		if p.finished() {
-			list[i].Serial, list[i].Holds = p.serial, p.holds
+	for i, p := range probed {
+		d := &list[i]
+		d.Holds, d.Health = Unreadable, checked[i].health()
+		d.Bytes = max(d.Bytes, sizeOf(h.dirOf(*d))) // The checkup may have found it enlarged.
+		if p.wait() {
+			d.Serial, d.Holds, d.Mirror = p.serial, p.holds, p.label
 		}
 	}
 	return list, err
+}
+
+// dirOf returns a disk's directory in sysfs.
+func (h Host) dirOf(d api.LocalDisk) string {
+	return h.root + "/sys/block/" + strings.ReplaceAll(strings.TrimPrefix(d.Device, h.root+"/dev/"), "/", "!")
+}
+
+func sizeOf(dir string) int64 {
+	sectors, _ := strconv.ParseInt(read(dir, "size"), 10, 64) // always of 512 bytes
+	return sectors * 512
 }
 
 // Open implements [Disks]. O_EXCL also fails if a partition is mounted or used for swap.
@@ -64,10 +71,10 @@ func (h Host) scan() (list []api.LocalDisk, err error) {
 	entries, err := os.ReadDir(h.root + "/sys/block")
 	for _, e := range entries {
 		dir := h.root + "/sys/block/" + e.Name()
-		sectors, _ := strconv.ParseInt(read(dir, "size"), 10, 64) // always of 512 bytes
+		size := sizeOf(dir)
 		blockSize, _ := strconv.Atoi(read(dir, "queue/logical_block_size"))
 		// Only hardware has "device". The loop device of a network boot doesn't.
-		if _, err := os.Stat(dir + "/device"); err != nil || sectors == 0 || blockSize == 0 ||
+		if _, err := os.Stat(dir + "/device"); err != nil || size == 0 || blockSize == 0 ||
 			strings.HasPrefix(e.Name(), "sr") || read(dir, "ro") == "1" || read(dir, "hidden") == "1" {
 			continue
 		}
@@ -75,7 +82,7 @@ func (h Host) scan() (list []api.LocalDisk, err error) {
 		model = slices.DeleteFunc(model, func(s string) bool { return strings.HasPrefix(s, "0x") })
 		list = append(list, api.LocalDisk{
 			Device: h.root + "/dev/" + strings.ReplaceAll(e.Name(), "!", "/"), Model: strings.Join(model, " "),
-			Bytes: sectors * 512, BlockSize: blockSize, Boot: mounted(dir, string(mounts)),
+			Bytes: size, BlockSize: blockSize, Boot: mounted(dir, string(mounts)),
 		})
 	}
 	return list, err
@@ -105,21 +112,45 @@ func read(dir, name string) string {
 	return strings.TrimSpace(string(slices.DeleteFunc(b, func(c byte) bool { return c < ' ' || c > '~' })))
 }
 
-// probe is what only the disk itself can say, so that asking may hang.
-type probe struct {
-	at            time.Time
-	version       string // changes when the disk is written to or replaced
-	done          chan struct{}
-	serial, holds string
+// task is a question to a disk, which may hang.
+type task struct {
+	at   time.Time
+	done chan struct{}
 }
 
-func (p *probe) finished() bool {
+func start(ask func()) task {
+	t := task{time.Now(), make(chan struct{})}
+	go func() {
+		defer close(t.done)
+		ask()
+	}()
+	return t
+}
+
+func (t task) finished() bool {
 	select {
-	case <-p.done:
+	case <-t.done:
 		return true
 	default:
 		return false
 	}
+}
+
+// wait reports whether the task has finished, at most two seconds after its start.
+func (t task) wait() bool {
+	select {
+	case <-t.done:
+	case <-time.After(time.Until(t.at.Add(2 * time.Second))):
+	}
+	return t.finished()
+}
+
+// probe reads a disk's serial number and content.
+type probe struct {
+	task
+	version       string // changes when the disk is written to or replaced
+	serial, holds string
+	label         *api.MirrorLabel
 }
 
 // probes has the latest probe of each device.
@@ -130,7 +161,7 @@ var probes = struct {
 
 // probe starts to read a disk, unless that is under way or a recent result still holds.
 func (h Host) probe(d api.LocalDisk) *probe {
-	dir := h.root + "/sys/block/" + strings.ReplaceAll(strings.TrimPrefix(d.Device, h.root+"/dev/"), "/", "!")
+	dir := h.dirOf(d)
 	version := ""
 	if stat := strings.Fields(read(dir, "stat")); len(stat) > 11 && read(dir, "queue/iostats") == "1" {
 		version = fmt.Sprintln(read(dir, "diskseq"), d.Bytes, stat[4], stat[11]) // writes, discards
@@ -142,27 +173,13 @@ func (h Host) probe(d api.LocalDisk) *probe {
 		version != "" && p.version == version && p.holds != Unreadable && time.Since(p.at) < time.Minute) {
 		return p
 	}
-	p = &probe{at: time.Now(), version: version, done: make(chan struct{})}
+	p = &probe{version: version}
 	probes.of[d.Device] = p
-	go func() {
-		defer close(p.done)
+	p.task = start(func() {
 		p.serial = cmp.Or(read(dir, "device/serial"), read(dir, "device/vpd_pg80"), read(dir, "serial"))
-		p.holds = holds(d, unix.O_DIRECT)
-	}()
+		p.holds, p.label = content(d, unix.O_DIRECT)
+	})
 	return p
-}
-
-func holds(d api.LocalDisk, flags int) string {
-	f, err := os.OpenFile(d.Device, os.O_RDONLY|flags, 0)
-	if err != nil {
-		return Unreadable
-	}
-	defer f.Close()
-	name, err := signature.Holds(newDisk(f, d.Bytes), d.Bytes)
-	if err != nil {
-		return Unreadable
-	}
-	return name
 }
 
 // open opens a device if scan lists it and it isn't the boot disk.

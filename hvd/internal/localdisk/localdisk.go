@@ -15,7 +15,8 @@ type Disks interface {
 }
 
 // Disk is a disk with a volatile write cache. Its methods may be called concurrently. Offsets and
-// lengths are multiples of its block size; buffers need no alignment.
+// lengths are multiples of its block size; buffers need no alignment. If List has found
+// it enlarged, the new space can be used at once.
 type Disk interface {
 	io.ReaderAt
 	io.WriterAt

@@ -15,9 +15,13 @@ const Head = 1<<20 + 4096
 // What Holds says of Duet's own data.
 const (
 	Mirror  = "a disk of a Duet mirror"
+	Fill    = "an unfinished copy of a mirror's disk"
 	Volume  = "a Duet volume"
 	Witness = "a Duet witness"
 )
+
+// FillMagic begins a disk while it is filled to replace a mirror's disk.
+const FillMagic = "DUETFILL"
 
 // Holds names what is on a disk of size bytes, a multiple of its block size. It returns "" if the
 // first and the last MiB and 15 samples between them are zero. It reads a mirror's disk only once.
@@ -34,6 +38,9 @@ func holds(readAt func(p []byte, at int64) error, size int64) (string, error) {
 	has := func(at int, magic string) bool { return bytes.HasPrefix(head[at:], []byte(magic)) }
 	if err := read(head[:8192], 0); err != nil {
 		return "", err
+	}
+	if has(0, FillMagic) {
+		return Fill, nil
 	}
 	if has(0, "DUETMIRR") || has(4096, "DUETMIRR") {
 		return Mirror, nil

@@ -16,6 +16,7 @@ func TestHolds(t *testing.T) {
 		{0, "", ""},
 		{0, "DUETMIRR", Mirror},
 		{4096, "DUETMIRR", Mirror},
+		{0, FillMagic + string(make([]byte, 4088)) + "DUETMIRR", Fill},
 		{1 << 20, "DUETVOL\x00\x01", Volume},
 		{0, "DUETWITN", Witness},
 		{510, "\x55\xaaEFI PART", "a GPT partition table"},
