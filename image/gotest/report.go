@@ -94,7 +94,7 @@ func (r *report) line(b []byte) string {
 	case e.Action == "fail":
 		text := r.said[t]
 		delete(r.said, t)
-		r.Failed = append(r.Failed, fmt.Sprintf("%s %s: %s", e.Package, e.Test, lastMessage(text)))
+		r.Failed = append(r.Failed, fmt.Sprintf("%s %s: %s", e.Package, e.Test, messages(text)))
 		if !r.verbose {
 			return text
 		}
@@ -162,15 +162,22 @@ func reason(said string) string {
 	return last
 }
 
-// lastMessage is the first line of the last message that a failed test logged. The heading of a
-// host's log, which ends in a colon, doesn't replace the message that names the cause.
-func lastMessage(said string) string {
-	const nothing = "it logged nothing"
-	last := nothing
+// messages returns the first lines of the first and the last message that a failed test logged. The
+// events of Go 1.26 don't distinguish an error from a log line, and a test goes on after t.Error.
+// The heading of a host's log, which ends in a colon, doesn't replace the message that names the
+// cause.
+func messages(said string) string {
+	var all []string
 	for line := range strings.Lines(said) {
-		if line = strings.TrimSpace(line); source.MatchString(line) && (last == nothing || !strings.HasSuffix(line, ":")) {
-			last = line
+		if line = strings.TrimSpace(line); source.MatchString(line) && (all == nil || !strings.HasSuffix(line, ":")) {
+			all = append(all, line)
 		}
 	}
-	return last
+	switch len(all) {
+	case 0:
+		return "it logged nothing"
+	case 1:
+		return all[0]
+	}
+	return fmt.Sprintf("%s (the last of %d messages; the first: %s)", all[len(all)-1], len(all), all[0])
 }

@@ -132,7 +132,9 @@ func TestReportEndsWithFailures(t *testing.T) {
 	} {
 		r.line([]byte(line))
 	}
-	if d := cmp.Diff("failed (2):\n  p TestA/b: a_test.go:9: the guest is gone\n  p TestA: it logged nothing\n", r.failures()); d != "" {
+	const want = "failed (2):\n  p TestA/b: a_test.go:9: the guest is gone (the last of 2 messages; the first: a_test.go:3: all is well so far)\n" +
+		"  p TestA: it logged nothing\n"
+	if d := cmp.Diff(want, r.failures()); d != "" {
 		t.Error(d)
 	}
 }
