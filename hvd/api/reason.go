@@ -265,22 +265,27 @@ const (
 
 // What events and components tell of a mirrored volume.
 const (
-	ReasonMirrored         Reason = "mirrored"          // both disks hold the volume
-	ReasonMirrorResyncing  Reason = "mirror-resyncing"  // one disk catches up with the other
-	ReasonMirrorDegraded   Reason = "mirror-degraded"   // only one disk holds the volume
-	ReasonMirrorWaiting    Reason = "mirror-waiting"    // the volume waits for a host, a disk or the witness
-	ReasonMirrorConflict   Reason = "mirror-conflict"   // both disks were used alone
-	ReasonMirrorForced     Reason = "mirror-forced"     // a user started the volume without a vote
-	ReasonMirrorDiskFailed Reason = "mirror-disk-fault" // a host's disk is missing, has failed or is too slow
-	ReasonMirrorDiskStale  Reason = "mirror-disk-stale" // a host's disk has gone back to an earlier state
-	ReasonMirrorRepaired   Reason = "mirror-repaired"   // unreadable blocks were rewritten from the other disk
-	ReasonMirrorUnreadable Reason = "mirror-unreadable" // a part of the volume has no readable copy
-	ReasonScrubMismatch    Reason = "scrub-mismatch"    // the last scrub found that the disks differ
-	ReasonScrubClean       Reason = "scrub-clean"       // a scrub found both disks equal
-	ReasonWitnessDown      Reason = "witness-down"      // the witness can't vote
-	ReasonWitnessUp        Reason = "witness-up"        // the witness can vote
-	ReasonWitnessForgot    Reason = "witness-forgot"    // the witness had lost a vote
-	ReasonNoWitness        Reason = "no-witness"        // the mirror has no witness
+	ReasonMirrored          Reason = "mirrored"           // both disks hold the volume
+	ReasonMirrorResyncing   Reason = "mirror-resyncing"   // one disk catches up with the other
+	ReasonMirrorDegraded    Reason = "mirror-degraded"    // only one disk holds the volume
+	ReasonMirrorWaiting     Reason = "mirror-waiting"     // the volume waits for a host, a disk or the witness
+	ReasonMirrorConflict    Reason = "mirror-conflict"    // both disks were used alone
+	ReasonMirrorForced      Reason = "mirror-forced"      // a user started the volume without a vote
+	ReasonMirrorDiskFailed  Reason = "mirror-disk-fault"  // a host's disk is missing, has failed or is too slow
+	ReasonMirrorDiskStale   Reason = "mirror-disk-stale"  // a host's disk has gone back to an earlier state
+	ReasonMirrorRepaired    Reason = "mirror-repaired"    // unreadable blocks were rewritten from the other disk
+	ReasonMirrorUnreadable  Reason = "mirror-unreadable"  // a part of the volume has no readable copy
+	ReasonMirrorDiskSlow    Reason = "mirror-disk-slow"   // a host's disk is much slower than the other
+	ReasonMirrorDiskHealth  Reason = "mirror-disk-health" // a host's disk warns of wear or failure
+	ReasonReplacementFailed Reason = "replacement-failed" // the copy to a new disk was given up; the old one stays in use
+	ReasonMirrorDisputed    Reason = "mirror-disputed"    // a resync waits until a user has chosen between differing copies
+	ReasonScrubOverdue      Reason = "scrub-overdue"      // no scrub has ended for 45 days
+	ReasonScrubMismatch     Reason = "scrub-mismatch"     // the last scrub found that the disks differ
+	ReasonScrubClean        Reason = "scrub-clean"        // a scrub found both disks equal
+	ReasonWitnessDown       Reason = "witness-down"       // the witness can't vote
+	ReasonWitnessUp         Reason = "witness-up"         // the witness can vote
+	ReasonWitnessForgot     Reason = "witness-forgot"     // the witness had lost a vote
+	ReasonNoWitness         Reason = "no-witness"         // the mirror has no witness
 )
 
 // Why a request about a mirrored volume is refused.

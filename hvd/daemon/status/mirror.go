@@ -11,9 +11,23 @@ import (
 
 const minute = "2006-01-02 15:04 MST"
 
+// TwoCopies reports whether both hosts' disks are current. They stay so while a replacement is
+// filled beside one of them, although the state is api.MirrorResyncing then.
+func TwoCopies(m api.Mirror) bool { return m.State == api.MirrorMirrored || replacing(m) != nil }
+
+// replacing returns a disk whose replacement is being filled while both disks are current, or nil.
+func replacing(m api.Mirror) *api.MirrorDisk {
+	i := slices.IndexFunc(m.Disks, func(d api.MirrorDisk) bool { return d.Replacement != "" })
+	notCurrent := func(d api.MirrorDisk) bool { return d.State != api.DiskPaired || d.Fault != "" }
+	if i < 0 || m.State != api.MirrorResyncing || slices.ContainsFunc(m.Disks, notCurrent) {
+		return nil
+	}
+	return &m.Disks[i]
+}
+
 // Tolerant reports whether a mirror survives the failure of any one host or disk by itself.
 func Tolerant(m *api.Mirror) bool {
-	return m != nil && m.State == api.MirrorMirrored && m.Witness.Address != "" && m.Witness.OK
+	return m != nil && TwoCopies(*m) && m.Witness.Address != "" && m.Witness.OK
 }
 
 // Qualify is how to show a VM on a mirror that isn't Tolerant.
@@ -28,7 +42,7 @@ func (f Facts) exposure() (c api.Component, exposed bool) {
 	switch m := f.Mirror; {
 	case !f.Host.OnMirror || m == nil || Tolerant(m):
 		return c, false
-	case m.State == api.MirrorMirrored:
+	case TwoCopies(*m):
 		return witness(*m), true
 	}
 	return MirrorState(*f.Mirror), true
@@ -52,6 +66,10 @@ func (f Facts) mirror(s *api.Status) {
 	s.Mirror, s.OnlyCopy = f.Mirror, f.OnlyCopy()
 	c, exposed := f.exposure()
 	if !exposed {
+		// Scripts wait for the grade before they pull the old disk.
+		if f.Host.OnMirror && f.Mirror != nil && replacing(*f.Mirror) != nil {
+			lower(s, MirrorState(*f.Mirror))
+		}
 		return
 	}
 	for i := range s.VMs {
@@ -68,8 +86,15 @@ func (f Facts) mirror(s *api.Status) {
 	switch {
 	case c.Reason == api.ReasonMirrorWaiting, c.Reason == api.ReasonMirrorConflict:
 		s.Grade, s.Sentence, s.Since, s.More = api.Broken, c.Text, nil, c.Fix
-	case s.Grade == api.Fine:
-		s.Grade, s.More = api.Missing, strings.TrimPrefix(s.More+". "+c.Text, ". ")
+	default:
+		lower(s, c)
+	}
+}
+
+// lower takes the best grade from a status, and adds the cause.
+func lower(s *api.Status, cause api.Component) {
+	if s.Grade == api.Fine {
+		s.Grade, s.More = api.Missing, strings.TrimPrefix(s.More+". "+cause.Text, ". ")
 	}
 }
 
@@ -107,18 +132,31 @@ func MirrorState(m api.Mirror) api.Component {
 		source, behind = other, own
 	}
 	one := fmt.Sprintf("The volume has one copy, on host %s", source.Host)
+	old := replacing(m)
 	switch {
+	case m.State == api.MirrorMirrored && m.Growth != nil:
+		return judged(fine, "", "The volume is mirrored on both hosts, and gets more space"+left(m.Growth), "")
 	case m.State == api.MirrorMirrored:
 		return judged(fine, "", "The volume is mirrored on both hosts", "")
 	case m.State == api.MirrorConflict:
 		return judged(failure, api.ReasonMirrorConflict, "Both disks of the mirror were used alone, and differ",
-			"Choose the host whose data you give up, shut its VMs down, and erase its disk: duet volume replace HOST DEVICE")
+			fmt.Sprintf("%s. %s. %s. Then choose the host whose data you give up, shut its VMs down, and erase its disk: "+
+				"duet volume replace HOST DEVICE", lastWrite(own), lastWrite(other), fixCompare))
 	case m.State == api.MirrorWaiting:
 		text, fix := awaited(m)
 		return judged(failure, api.ReasonMirrorWaiting, text, fix)
+	case len(m.Unreadable) > 0 && old != nil:
+		return judged(failure, api.ReasonMirrorUnreadable, "The new disk can't be filled, since neither disk can read "+places(m.Unreadable),
+			fixUnreadable(m.Unreadable, behind))
 	case len(m.Unreadable) > 0:
 		return judged(failure, api.ReasonMirrorUnreadable, fmt.Sprintf("%s, which can't read %s", one, places(m.Unreadable)),
-			"Restore that data from a backup, or give it up: duet volume scrub --zero-unreadable. The resync then finishes")
+			fixUnreadable(m.Unreadable, behind))
+	case len(m.Disputed) > 0:
+		return judged(warning, api.ReasonMirrorDisputed, "The resync waits for your choice, since the disks differ in "+places(m.Disputed), fixMismatch)
+	case old != nil:
+		return judged(warning, api.ReasonMirrorResyncing,
+			fmt.Sprintf("%s must stay in until its copy to %s ends%s", diskName(*old), old.Replacement, left(m.Resync)),
+			"Wait for the copy. The volume is mirrored on both hosts meanwhile")
 	case m.State == api.MirrorResyncing:
 		return judged(warning, api.ReasonMirrorResyncing, fmt.Sprintf("%s, until the resync to host %s ends%s", one, behind.Host, left(m.Resync)),
 			fmt.Sprintf("Wait for the resync, and keep host %s on", source.Host))
@@ -126,6 +164,44 @@ func MirrorState(m api.Mirror) api.Component {
 		return judged(warning, api.ReasonMirrorDegraded, one, fixSilent(behind.Host))
 	}
 	return judged(warning, api.ReasonMirrorDegraded, one, fixDisk(behind.Host))
+}
+
+const (
+	fixCompare  = "Read both copies first: duet disk export VM DISK FILE --copy HOST"
+	fixMismatch = fixCompare + ". Then keep the right one: duet volume keep HOST"
+)
+
+// fixUnreadable names a backup only when no other disk can have the data.
+func fixUnreadable(ranges []api.MirrorRange, other api.MirrorDisk) string {
+	older := slices.IndexFunc(ranges, func(r api.MirrorRange) bool { return r.OlderCopy != "" })
+	switch {
+	case older >= 0:
+		return fmt.Sprintf("Host %s has a copy of that data, which may lack the latest writes. Use it: duet volume scrub --use-older-copy. "+
+			"Then check the files there", ranges[older].OlderCopy)
+	case other.State == api.DiskUnknown:
+		return fmt.Sprintf("Bring back host %s first: its disk may have that data", other.Host)
+	case other.State == api.DiskMissing, other.Fault != "":
+		return fmt.Sprintf("Bring back the disk of host %s first: it may have that data. If it is dead: duet volume replace %[1]s DEVICE", other.Host)
+	}
+	return "Restore that data from a backup, or give it up: duet volume scrub --zero-unreadable. The resync then finishes"
+}
+
+func lastWrite(d api.MirrorDisk) string {
+	if d.LastWrite.IsZero() {
+		return fmt.Sprintf("The last write on host %s isn't known", d.Host)
+	}
+	return fmt.Sprintf("The last write on host %s was at %s", d.Host, d.LastWrite.UTC().Format(minute))
+}
+
+// forcePartial offers the forced start of a disk whose resync is unfinished, if there is one.
+func forcePartial(m api.Mirror) string {
+	for i, d := range m.Disks {
+		if d.Partial && d.Fault == "" {
+			return fmt.Sprintf(". The last resort is the disk of host %s, which holds a mixture of old and new data. "+
+				"At that host: duet volume force %s --partial", d.Host, m.Disks[1-i].Host)
+		}
+	}
+	return ""
 }
 
 // awaited says what a mirror that doesn't serve waits for, and what to do.
@@ -146,16 +222,18 @@ func awaited(m api.Mirror) (text, fix string) {
 		return fmt.Sprintf("The volume waits for host %s or the witness %s", other.Host, m.Witness.Address),
 			fmt.Sprintf("Bring back the witness or host %s", other.Host) + force
 	case m.WaitsFor == api.WaitPartner:
-		return fmt.Sprintf("The volume waits for host %s, which has the current data", other.Host), fixSilent(other.Host)
+		return fmt.Sprintf("The volume waits for host %s, which has the current data", other.Host), fixSilent(other.Host) + forcePartial(m)
 	case m.WaitsFor == api.WaitDisk:
 		// A disk that works and is behind isn't the one.
 		lost := slices.DeleteFunc(slices.Clone(m.Disks), func(d api.MirrorDisk) bool { return d.State == api.DiskBehind || d.State == api.DiskUnknown })
 		host := append(lost, own)[0].Host
+		fix = "Reconnect that disk" + cmp.Or(forcePartial(m), ". If it is dead, use the other one, which may be older: duet volume force")
 		if len(lost) == 2 {
-			host = own.Host + " or " + other.Host
+			host, fix = own.Host+" or "+other.Host, "Reconnect either disk. If both are dead, restore backups"
+		} else if other.State == api.DiskUnknown {
+			fix = fmt.Sprintf("Reconnect that disk. If it is dead, bring back host %s, whose disk may be older, and use that: duet volume force", other.Host)
 		}
-		return "The volume waits for the disk of host " + host + ", which is missing or has failed",
-			"Reconnect that disk. If it is dead, use the other one, which may be older (duet volume force), or restore backups"
+		return "The volume waits for the disk of host " + host + ", which is missing or has failed", fix
 	}
 	return fmt.Sprintf("The volume waits for host %s: %s", own.Host, cmp.Or(own.Fault, "its mirror is starting")), "If this lasts, see duet logs"
 }
@@ -207,8 +285,12 @@ func witness(m api.Mirror) api.Component {
 	return judged(fine, "", "The witness "+m.Witness.Address+" can vote", "")
 }
 
+func diskName(d api.MirrorDisk) string {
+	return strings.TrimSpace("The disk "+d.Device) + " of host " + d.Host
+}
+
 func mirrorDisk(d api.MirrorDisk) api.Component {
-	subject := strings.TrimSpace("The disk "+d.Device) + " of host " + d.Host
+	subject := diskName(d)
 	switch {
 	case d.State == api.DiskUnknown:
 		return judged(api.StateUnknown, "", because(subject+" is in an unknown state", d.Fault), "")
@@ -220,6 +302,8 @@ func mirrorDisk(d api.MirrorDisk) api.Component {
 		return judged(failure, api.ReasonMirrorDiskStale, because(subject+" isn't used", d.Fault), fixStale)
 	case d.Fault != "":
 		return judged(failure, api.ReasonMirrorDiskFailed, because(subject+" isn't used", d.Fault), fixDisk(d.Host))
+	case d.Slow:
+		return judged(warning, api.ReasonMirrorDiskSlow, subject+" is much slower than the other one, and is dropped if that gets worse", fixDisk(d.Host))
 	case d.Repaired > 0:
 		return judged(warning, api.ReasonMirrorRepaired, fmt.Sprintf("%s had unreadable ranges, which were repaired: %d", subject, d.Repaired), fixDisk(d.Host))
 	case d.State == api.DiskBehind: // the mirror's own component warns of that
@@ -228,16 +312,58 @@ func mirrorDisk(d api.MirrorDisk) api.Component {
 	return judged(fine, "", subject+" works", "")
 }
 
-func scrub(s api.MirrorScrub) api.Component {
+// diskWarnings are components of their own, so that they and the disk's state don't hide each other.
+func diskWarnings(d api.MirrorDisk) (list []api.Component) {
+	if d.Health != "" {
+		fix := fmt.Sprintf("Unless it only needs cooling, replace it while it still works: duet volume replace %s DEVICE", d.Host)
+		list = append(list, named(api.ComponentDisk, d.Host, "health",
+			judged(warning, api.ReasonMirrorDiskHealth, because(diskName(d)+" reports a problem", d.Health), fix)))
+	}
+	if d.ReplacementFault != "" {
+		fix := fmt.Sprintf("Leave it in. Check the new disk or take another one, and repeat: duet volume replace %s DEVICE", d.Host)
+		list = append(list, named(api.ComponentDisk, d.Host, "replacement",
+			judged(warning, api.ReasonReplacementFailed, because(diskName(d)+" wasn't replaced", d.ReplacementFault), fix)))
+	}
+	return list
+}
+
+func scrub(m api.Mirror) api.Component {
+	s := cmp.Or(m.LastScrub, &api.MirrorScrub{})
 	subject := "The scrub of " + s.At.UTC().Format(minute)
-	const fix = "Check the data there, or restore it from a backup. Then: duet volume scrub"
 	switch {
 	case len(s.Mismatches) > 0:
-		return judged(failure, api.ReasonScrubMismatch, subject+" found that the disks differ in "+places(s.Mismatches), fix)
+		c := judged(failure, api.ReasonScrubMismatch, subject+" found that the disks differ in "+places(s.Mismatches), fixMismatch)
+		if s.Kept != "" {
+			c.State, c.Fix = warning, "Wait until both disks have the copy of host "+s.Kept
+		}
+		return c
 	case len(s.Unreadable) > 0:
-		return judged(failure, api.ReasonMirrorUnreadable, subject+" found that neither disk can read "+places(s.Unreadable), fix)
+		return judged(failure, api.ReasonMirrorUnreadable, subject+" found that neither disk can read "+places(s.Unreadable),
+			"Check the data there, or restore it from a backup. Then: duet volume scrub")
+	case m.ScrubOverdue:
+		fix := "Start one while both disks are current: duet volume scrub"
+		if m.Scrub != nil {
+			fix = "Wait for the one that runs"
+		}
+		return judged(warning, api.ReasonScrubOverdue, "The monthly scrub is overdue, so bad blocks may go unnoticed", fix)
+	case s.Kept != "":
+		return judged(fine, "", fmt.Sprintf("%s found differences, and both disks now have the copy of host %s", subject, s.Kept), "")
 	}
 	return judged(fine, "", subject+" found both disks equal", "")
+}
+
+// moreSpace is what to do about a volume that is nearly full.
+func (f Facts) moreSpace() string {
+	const free = "Delete disks that aren't needed, or "
+	switch m := f.Mirror; {
+	case !f.Host.OnMirror || m == nil:
+		return free + "grow the LUN"
+	case m.Growth != nil:
+		return "Wait: the volume gets more space" + left(m.Growth)
+	case m.MaxBytes > m.Bytes:
+		return free + fmt.Sprintf("grow the volume to %.1f GiB: duet volume grow", float64(m.MaxBytes)/(1<<30))
+	}
+	return free + "replace both of the mirror's disks with larger ones, and then: duet volume grow"
 }
 
 func mirrorComponents(m *api.Mirror) []api.Component {
@@ -247,9 +373,10 @@ func mirrorComponents(m *api.Mirror) []api.Component {
 	list := []api.Component{named(api.ComponentMirror, "", "", MirrorState(*m)), named(api.ComponentWitness, "", "", witness(*m))}
 	for _, d := range m.Disks {
 		list = append(list, named(api.ComponentDisk, d.Host, "", mirrorDisk(d)))
+		list = append(list, diskWarnings(d)...)
 	}
-	if m.LastScrub != nil {
-		list = append(list, named(api.ComponentMirror, "", "scrub", scrub(*m.LastScrub)))
+	if m.LastScrub != nil || m.ScrubOverdue {
+		list = append(list, named(api.ComponentMirror, "", "scrub", scrub(*m)))
 	}
 	return list
 }
@@ -262,8 +389,8 @@ func MirrorChanges(last, now *api.Mirror) (changes []api.Component) {
 		if i := slices.IndexFunc(before, func(o api.Component) bool { return o.Kind == c.Kind && o.Host == c.Host && o.Name == c.Name }); i >= 0 {
 			was = before[i]
 		}
-		// These texts change only with news: another scrub, another repair, another wait.
-		byText := c.Name == "scrub" || c.Reason == api.ReasonMirrorRepaired || c.Reason == api.ReasonMirrorWaiting
+		// These texts change only with news: another scrub, warning, repair or wait.
+		byText := c.Name != "" || c.Reason == api.ReasonMirrorRepaired || c.Reason == api.ReasonMirrorWaiting
 		switch {
 		case c.State == api.StateUnknown, c.Name == "scrub" && (last == nil || last.State == api.MirrorWaiting):
 			continue

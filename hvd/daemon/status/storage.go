@@ -90,7 +90,7 @@ func (f Facts) space(vms []api.VMStatus) api.Component {
 	case size == 0:
 		return judged(api.StateUnknown, "", "The volume's free space hasn't been read", "")
 	case free < size/100*lowSpace:
-		return judged(warning, api.ReasonVolumeFull, because("The volume is nearly full", room), "Delete disks that aren't needed, or grow the LUN")
+		return judged(warning, api.ReasonVolumeFull, because("The volume is nearly full", room), f.moreSpace())
 	}
 	return judged(fine, "", room, "")
 }

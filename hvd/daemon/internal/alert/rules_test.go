@@ -1,6 +1,7 @@
 package alert
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 )
 
 type edit = func(*api.Status)
@@ -125,6 +127,21 @@ func TestWhenWhatIsReported(t *testing.T) {
 				t.Errorf("resolved after %v", took)
 			}
 		})
+	}
+}
+
+// TestMirrorWarnings has all of them at once, so none may hide another.
+func TestMirrorWarnings(t *testing.T) {
+	s := status.Of(status.Facts{Mirror: &api.Mirror{
+		State: api.MirrorResyncing, ScrubOverdue: true, Disputed: make([]api.MirrorRange, 1),
+		Disks: []api.MirrorDisk{{Host: "a"}, {Host: "b", Slow: true, Health: "it is worn", ReplacementFault: "it failed"}},
+	}})
+	s.Components = slices.DeleteFunc(s.Components, func(c api.Component) bool {
+		return c.Kind != api.ComponentMirror && c.Kind != api.ComponentDisk
+	})
+	took, active := newWatcher(t).until(func(all *api.Status) { all.Components = append(all.Components, s.Components...) }, 5)
+	if took != briefly || slices.ContainsFunc(active, func(a api.Alert) bool { return a.Fix == "" }) {
+		t.Errorf("after %v: %+v", took, active)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/status"
 )
 
 // Facts are what a scrape tells.
@@ -71,6 +72,8 @@ var (
 	witnessUp  = define("mirror_witness_up", "1 if the mirror has a witness that can vote.")
 	mirrorDisk = define("mirror_disk_info", "The state of a host's disk.", "host", "device", "state")
 	repaired   = define("mirror_repaired_total", "Unreadable ranges of a disk that were rewritten.", "host")
+	diskErrors = define("mirror_disk_errors_total", "Requests that a disk has failed.", "host")
+	latency    = define("mirror_disk_latency_seconds", "Mean time of a disk's recent requests, with that in its queue.", "host")
 	resyncLeft = define("mirror_resync_left_bytes", "What the resync has yet to compare.")
 	resyncTime = define("mirror_resync_left_seconds", "Estimate of the resync's time left.")
 	scrubbed   = define("mirror_last_scrub_timestamp_seconds", "Unix time of the last scrub.")
@@ -154,12 +157,14 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 type output chan<- prometheus.Metric
 
 func (out output) mirror(m api.Mirror) {
-	out.put(mirrored, one(m.State == api.MirrorMirrored))
+	out.put(mirrored, one(status.TwoCopies(m)))
 	out.put(witnessUp, one(m.Witness.Address != "" && m.Witness.OK))
 	for _, d := range m.Disks {
 		out.put(mirrorDisk, 1, d.Host, d.Device, string(d.State))
 		if d.State != api.DiskUnknown {
 			out.put(repaired, float64(d.Repaired), d.Host)
+			out.put(diskErrors, float64(d.Errors), d.Host)
+			out.put(latency, d.LatencySeconds, d.Host)
 		}
 	}
 	if r := m.Resync; r != nil {

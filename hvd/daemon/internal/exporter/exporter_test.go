@@ -31,7 +31,7 @@ func clinic() Facts {
 		VolumeBytes: 900, VolumeFreeBytes: 300,
 		Mirror: &api.Mirror{
 			State: api.MirrorResyncing, Resync: &api.MirrorProgress{LeftBytes: 500, LeftSeconds: 42},
-			Disks:     []api.MirrorDisk{{Host: "a", Device: "/dev/sdb", State: api.DiskSole, Repaired: 3}, {Host: "b", State: api.DiskUnknown}},
+			Disks:     []api.MirrorDisk{{Host: "a", Device: "/dev/sdb", State: api.DiskSole, Repaired: 3, Errors: 4, LatencySeconds: 0.25}, {Host: "b", State: api.DiskUnknown}},
 			Witness:   api.MirrorWitness{OK: true, Holder: "a"},
 			LastScrub: &api.MirrorScrub{At: time.Unix(2e9, 0), Mismatches: make([]api.MirrorRange, 2)},
 		},
@@ -155,12 +155,17 @@ func TestMirror(t *testing.T) {
 		duet_mirror_disk_info{device="/dev/sdb",host="a",state="sole"} 1
 		duet_mirror_repaired_total{host="a"} 3
 		-duet_mirror_repaired_total{host="b"}
+		duet_mirror_disk_errors_total{host="a"} 4
+		duet_mirror_disk_latency_seconds{host="a"} 0.25
+		-duet_mirror_disk_latency_seconds{host="b"}
 		duet_mirror_resync_left_bytes 500
 		duet_mirror_resync_left_seconds 42
 		duet_mirror_scrub_mismatches 2
 		duet_vm_protected{vm="db"} 0
 		duet_vm_protected{vm="web"} 0
 		duet_vm_lag_seconds{vm="db"} 0.003`)
+	f.Status.Mirror.Disks = []api.MirrorDisk{{Host: "a", State: api.DiskPaired, Replacement: "/dev/sdd"}, {Host: "b", State: api.DiskPaired}}
+	expect(t, scrape(t, f), "duet_mirror_in_sync 1")
 	expect(t, scrape(t, Facts{}), "-duet_mirror_")
 }
 
