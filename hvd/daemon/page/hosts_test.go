@@ -49,8 +49,9 @@ type hosts struct {
 	stored map[string]object // by host, with secrets
 	state  map[string]*api.Settings
 	undo   object
-	busy   int  // how many confirmations are refused
-	cut    bool // the answer to a change is lost
+	busy   int             // how many confirmations are refused
+	cut    bool            // the answer to a change is lost
+	disks  []api.LocalDisk // besides the usual ones
 }
 
 // withHosts logs in at host anna, whose host.json and bert's is that.

@@ -13,11 +13,13 @@ import (
 )
 
 func (h *hosts) ListLocalDisks(context.Context) ([]api.LocalDisk, error) {
-	return []api.LocalDisk{
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return append([]api.LocalDisk{
 		{Host: "anna", Device: "/dev/sda", Bytes: 8 << 30, Boot: true},
 		{Host: "anna", Device: "/dev/sdb", Bytes: 2 << 40, Model: "PERC H755", Serial: "S1"},
 		{Host: "bert", Device: "/dev/sdc", Bytes: 2 << 40, Model: "<b>PERC", Holds: "an ext4 file system"},
-	}, nil
+	}, h.disks...), nil
 }
 
 func (h *hosts) CreateMirror(_ context.Context, s api.MirrorSetup) (api.Mirror, error) {
@@ -40,12 +42,17 @@ func (h *hosts) ReplaceMirrorDisk(_ context.Context, host string, d api.MirrorCh
 }
 
 func (h *hosts) ForceMirror(_ context.Context, f api.MirrorForce) (api.Mirror, error) {
-	h.clinic.note("force without %s", f.Off)
+	h.clinic.note("force without %s, partial: %t", f.Off, f.Partial)
 	return api.Mirror{}, nil
 }
 
-func (h *hosts) PlanForce(context.Context, api.MirrorForce) (api.ForcePlan, error) {
-	return api.ForcePlan{Text: "The disk is a week old, and <b>patients reboots."}, nil
+func (h *hosts) PlanForce(_ context.Context, f api.MirrorForce) (api.ForcePlan, error) {
+	var partial bool
+	h.clinic.change(func(f *status.Facts) { partial = f.Mirror.Disks[0].Partial })
+	if partial && !f.Partial {
+		return api.ForcePlan{}, api.Refusef(http.StatusConflict, api.ReasonMirrorResyncing, "the disk is partial")
+	}
+	return api.ForcePlan{Text: "The disk is a week old, and <b>patients reboots.", Partial: partial}, nil
 }
 
 func (h *hosts) AcceptVolume(context.Context) (api.Accepted, error) {
@@ -100,22 +107,26 @@ func (c *clinic) mirrorIs(state api.MirrorState, annas, berts api.MirrorDiskStat
 	})
 }
 
+func (b *browser) lookAtMirror(name string) {
+	b.t.Helper()
+	b.readable(name)
+	b.picture("mirror-" + name)
+}
+
+// finish presses a dialog's button, and compares what the host was asked to do.
+func (b *browser) finish(button, want string) {
+	b.t.Helper()
+	b.press("dialog", button)
+	b.closed()
+	b.tells(want)
+}
+
 func TestMirror(t *testing.T) {
 	tier.In(t, "web-ui")
 	c := newClinic()
 	_, b := withHosts(t, c, `{}`)
 	b.logIn()
-	look := func(name string) {
-		t.Helper()
-		b.readable(name)
-		b.picture("mirror-" + name)
-	}
-	done := func(button, want string) {
-		t.Helper()
-		b.press("dialog", button)
-		b.closed()
-		b.tells(want)
-	}
+	look, done := b.lookAtMirror, b.finish
 
 	b.open("#/settings")
 	b.press("#views", "Run setup wizard")
@@ -131,12 +142,13 @@ func TestMirror(t *testing.T) {
 	b.pick("[name=kind]", "duet witness")
 	b.write(`[name="witness.address"]`, "192.0.2.7")
 	b.write(`[name="witness.code"]`, "the-code")
+	b.write("#setup [name=size]", "1.5T")
 	look("setup")
 	b.press("#setup", "Create mirror")
 	b.erase("/dev/sdc of host bert (<b>PERC, 2 TiB) holds an ext4 file system.")
 	b.at("Password")
 	b.tells(`create {"disks":[{"host":"anna","device":"/dev/sdb"},{"host":"bert","device":"/dev/sdc","erase":true}],` +
-		`"witness":{"address":"192.0.2.7","code":"the-code"}}`)
+		`"witness":{"address":"192.0.2.7","code":"the-code"},"bytes":1649267441664}`)
 	b.press("#setup", "Close setup")
 
 	c.mirrorIs(api.MirrorResyncing, api.DiskSole, api.DiskBehind, &api.MirrorProgress{Bytes: 2 << 40, LeftBytes: 1 << 39, LeftSeconds: 1100})
@@ -162,10 +174,7 @@ func TestMirror(t *testing.T) {
 	b.press("#mirror-actions", "Replace disk")
 	b.pick("dialog [name=disk]", "Host anna: /dev/sdb")
 	done("Replace", `replace at anna {"host":"anna","device":"/dev/sdb"}`)
-	c.change(func(f *status.Facts) {
-		m := *f.Mirror
-		m.Unreadable, f.Mirror = []api.MirrorRange{{VM: "patients", Disk: "root", Bytes: 512}}, &m
-	})
+	c.changeMirror(func(m *api.Mirror) { m.Unreadable = []api.MirrorRange{{VM: "patients", Disk: "root", Bytes: 512}} })
 	b.press("#mirror-actions", "Zero unreadable sectors")
 	done("Zero sectors", "zero at anna")
 
@@ -173,7 +182,7 @@ func TestMirror(t *testing.T) {
 	b.press("#mirror-actions", "Force start")
 	b.see("dialog", "The disk is a week old, and <b>patients reboots.")
 	b.tick()
-	done("Force start", "force without bert")
+	done("Force start", "force without bert, partial: false")
 	c.change(func(f *status.Facts) {
 		f.Outdated = &api.Outdated{Text: "The volume has gone back in time by up to 3 hours"}
 	})

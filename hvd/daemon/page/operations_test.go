@@ -15,7 +15,7 @@ var lacking = map[string]string{
 	"for other programs":                                "getMetrics getOpenAPI openVsock addLogin leaveMirror",
 	"parts of the health check":                         "checkLogs checkClock checkNetwork",
 	"a browser gets only encrypted host backups":        "getBackup restoreBackup",
-	"the CLI keeps these large files on its computer":   "readVM writeVM exportDisk",
+	"the CLI keeps these large files on its computer":   "readVM writeVM",
 	"the CLI's steps of an import; see openImport":      "importDisk getDiskSums resumeImport",
 	"the web UI clones whole VMs":                       "copyDisk",
 	"for bug reports":                                   "recordVM listPanics",

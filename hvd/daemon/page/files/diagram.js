@@ -20,7 +20,7 @@ export function showDiagram(root, status) {
   const below = mirror ? 'disk' : 'path';
   const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', ''), ...mirrored];
   const networks = componentsOf(status, 'network');
-  draw(root, [names, status.components, mirror?.disks, mirror?.witness, vms.map((vm) => [vm.runs_on, vm.copy_on])], () => [
+  draw(root, [names, status.components, mirror?.disks?.map(diskLines), mirror?.witness, vms.map((vm) => [vm.runs_on, vm.copy_on])], () => [
     // Nothing is known of the network itself but that a host reaches it, or that none does.
     el('a', { class: 'node bar', href: '#/hosts', 'data-state': networks.length > 0 && networks.every((c) => c.state === 'failed') && 'failed' },
       el('b', {}, 'Client network')),
@@ -51,8 +51,11 @@ export function showDiagram(root, status) {
 /** A storage path is named by its portal's address, or by its port. */
 const isPort = (/** @type {API.Component} */ { kind, name }) => kind === 'path' && name !== undefined && !/[.:]/.test(name);
 
-/** A port carries a portal's path, and would look like a second one: it shows only in trouble. */
-const drawn = (/** @type {API.Component} */ c) => !isPort(c) || c.state === 'failed' || c.state === 'warning';
+/**
+ * A port carries a portal's path, and would look like a second one: it shows only in trouble. A
+ * disk's further warnings are in its node.
+ */
+const drawn = (/** @type {API.Component} */ c) => (c.kind === 'disk' ? !c.name : !isPort(c) || c.state === 'failed' || c.state === 'warning');
 
 /**
  * @param {API.Component} c
@@ -83,6 +86,11 @@ function hostNode(name, status) {
 /** @type {Record<string, string>} */
 const diskStates = { paired: 'Current', sole: 'The only current disk', behind: 'Behind', missing: 'Missing' };
 
+/** @param {API.MirrorDisk} disk */
+const diskLines = ({ device, state, fault, slow, health, replacement }) => [
+  device, fault ? capital(fault) : diskStates[state], slow && 'Slow', health && 'Health warning', replacement && `Being copied to ${replacement}`,
+].filter(Boolean);
+
 /**
  * @param {string | undefined} name of its host
  * @param {Status} status
@@ -91,7 +99,7 @@ function diskNode(name, status) {
   const disk = status.mirror?.disks?.find((d) => d.host === name);
   const state = worst(componentsOf(status, 'disk', name ?? '').map((c) => c.state));
   return el('a', { class: 'node', href: '#/storage', 'data-key': `disk ${name}`, 'data-kind': 'disk', 'data-host': name, 'data-state': state },
-    el('b', {}, 'Disk'), badge(state), el('small', {}, disk?.device), el('small', {}, disk?.fault ? capital(disk.fault) : diskStates[disk?.state ?? '']));
+    el('b', {}, 'Disk'), badge(state), ...(disk ? diskLines(disk) : []).map((line) => el('small', {}, line)));
 }
 
 /**

@@ -1,10 +1,12 @@
-// The forms of a mirror: its setup, the witness, a replacement disk, a forced start and the move.
+// The forms of a mirror: its setup, the witness, a replacement disk, growth, a forced start and the move.
 import { el } from './dom.js';
 import { ask, Failure, reason } from './api.js';
-import { certain, form, question, tell } from './dialog.js';
+import { certain, field, form, question, tell } from './dialog.js';
 import { groups } from './hostfields.js';
 import { hostForm } from './hostform.js';
 import { startJob } from './jobs.js';
+import { adoptionChoice, describe, diskSelect, earlierMirrors } from './mirrordisks.js';
+import { GiB, MiB, sized, sizeOf } from './size.js';
 import { bytes, capital, list, sentence } from './words.js';
 
 /** @typedef {import('./hostfields.js').Field} Field */
@@ -83,24 +85,11 @@ const erasing = (send) => send(false).catch(async (failure) => {
 });
 
 /**
- * diskSelect offers disks by their index in all. None is chosen in advance, and no boot disk offered.
- * @param {string} label
- * @param {API.LocalDisk[]} all
- * @param {string} [host] only its disks
- */
-function diskSelect(label, all, host) {
-  const options = all.flatMap((d, i) => (d.boot || (host && d.host !== host) ? [] : el('option', { value: i },
-    [host ? d.device : `Host ${d.host}: ${d.device}`, bytes(d.bytes), d.holds ? `holds ${d.holds}` : 'blank', d.model, d.serial].filter(Boolean).join(', '))));
-  return el('label', {}, label, el('select', { name: `disk ${host ?? ''}`.trim(), required: true },
-    el('option', { value: '' }, options.length > 0 ? 'Choose a disk' : 'None found besides the boot disk'), ...options));
-}
-
-/**
  * choose asks about the disks that hold data, and returns them all as a request has them.
  * @param {API.LocalDisk[]} disks
  */
 async function choose(disks) {
-  const used = disks.filter((d) => d.holds).map((d) => `${d.device} of host ${d.host} (${[d.model, bytes(d.bytes)].filter(Boolean).join(', ')}) holds ${d.holds}.`);
+  const used = disks.filter((d) => d.holds).map(describe);
   if (used.length > 0) {
     await confirmErase(used);
   }
@@ -108,23 +97,42 @@ async function choose(disks) {
 }
 
 /**
- * mirrorForm is the form that sets a mirror up, for a dialog or the wizard.
+ * @param {string} text of an input that may be empty
+ * @returns {number | undefined} bytes
+ */
+const optionalSize = (text) => (text ? sizeOf(text, GiB) : undefined);
+
+/**
+ * mirrorForm is the form that sets a mirror up or adopts an earlier one, for a dialog or the wizard.
  * @param {API.Host} host
  * @param {() => unknown} done
  */
 export async function mirrorForm(host, done) {
-  if (!host.peer) {
-    throw new Error('A mirror needs both hosts: pair them first.');
-  }
   const all = await ask('listLocalDisks') ?? [];
-  const names = [host.name, host.peer].sort();
+  const adoptable = earlierMirrors(all).length > 0;
+  const unpaired = 'A mirror needs both hosts: pair them first.';
+  if (!host.peer && !adoptable) {
+    throw new Error(unpaired);
+  }
+  const names = host.peer ? [host.name, host.peer].sort() : [];
   const witness = witnessInputs(host);
+  const fresh = el('fieldset', { class: 'stack' }, ...names.map((name) => diskSelect(`Disk of host ${name}`, all, name)),
+    field('Size in GiB', 'size', { ...sized(GiB, 16 * MiB), placeholder: 'as large as fits' }, 'By default, 0.5 % stays unused, so that a slightly smaller spare disk fits.'));
   return {
-    fields: [...names.map((name) => diskSelect(`Disk of host ${name}`, all, name)), ...witness.elements],
-    yes: 'Create mirror',
+    fields: [...adoptable ? adoptionChoice(all, fresh) : [], fresh, ...witness.elements],
+    yes: adoptable ? 'Use these disks' : 'Create mirror',
     act: async (/** @type {Fields} */ chosen) => {
-      const setup = { witness: await witness.read(), disks: await choose(names.map((name) => all[chosen[`disk ${name}`]])) };
-      await erasing((erase) => ask('createMirror', {}, { ...setup, erase_witness: erase }));
+      const { volume, size } = chosen;
+      if (!volume && !host.peer) {
+        throw new Error(unpaired);
+      }
+      const common = { witness: await witness.read() };
+      if (volume) {
+        await erasing((erase) => ask('adoptMirror', {}, { ...common, volume, erase_witness: erase }));
+      } else {
+        const setup = { ...common, bytes: optionalSize(size), disks: await choose(names.map((name) => all[chosen[`disk ${name}`]])) };
+        await erasing((erase) => ask('createMirror', {}, { ...setup, erase_witness: erase }));
+      }
       await done();
     },
   };
@@ -156,7 +164,7 @@ export function changeWitness(host, look) {
 /** @type {Action} */
 export const replaceDisk = (_, look) => ask('listLocalDisks').then((all) => form({
   title: 'Replace a disk',
-  text: "The host uses this disk instead of its present one, and copies the whole volume from its partner's. The VMs keep running.",
+  text: "The whole volume is copied to this disk, which then takes the place of the host's present one. The VMs keep running. If the present disk still works, leave it in until the copy has ended.",
   fields: [diskSelect('New disk', all ?? [])],
   yes: 'Replace',
   act: async ({ disk }) => {
@@ -179,17 +187,33 @@ export const scrub = (_, look) => form({
  * @param {Look} look
  */
 export async function forceMirror({ name, peer = '' }, look) {
-  const plan = await ask('planForce', {}, { off: peer }).then(({ text }) => [text], () => []); // the start itself repeats a refusal
+  const plan = await ask('planForce', {}, { off: peer })
+    .catch((failure) => (failure.code === 'mirror-resyncing' ? ask('planForce', {}, { off: peer, partial: true }) : undefined))
+    .catch(() => undefined); // the start itself repeats a refusal
+  const partial = plan?.partial;
   form({
     title: `Start the volume without host ${peer}?`,
-    text: [`Host ${name} continues with its own disk, without a vote. Writes that only host ${peer} has are lost.`, ...plan,
-      `If host ${peer} still runs, both disks change independently, and you will have to erase one of them.`],
-    fields: [certain(`Host ${peer} is powered off.`)],
+    text: [`Host ${name} continues with its own disk, without a vote. Writes that only host ${peer} has are lost.`, plan?.text,
+      partial && el('p', { class: 'trouble' }, 'This is a last resort: the resync to this disk is unfinished, so file systems and databases on it may be corrupt.'),
+      `If host ${peer} still runs, both disks change independently, and you will have to erase one of them.`].filter(Boolean),
+    fields: [certain(`Host ${peer} is powered off.`), partial && certain('I accept that the data may be corrupt.')],
     yes: 'Force start',
     danger: true,
-    act: () => ask('forceMirror', {}, { off: peer }).then(look),
+    act: () => ask('forceMirror', {}, { off: peer, partial }).then(look),
   });
 }
+
+/**
+ * @param {API.Mirror} mirror
+ * @returns {Action}
+ */
+export const growMirror = ({ bytes: now = 0, max_bytes: most = 0 }) => (_, look) => form({
+  title: 'Grow the volume',
+  text: "The VMs keep running, and the new space is free once both disks have zeroed it. The volume can't shrink again.",
+  fields: [field('Size in GiB', 'size', { ...sized(GiB, now + 1), placeholder: 'as large as fits' }, `It has ${bytes(now)} now, and there is room for ${bytes(most)}.`)],
+  yes: 'Grow',
+  act: ({ size }) => ask('growMirror', {}, { bytes: optionalSize(size) }).then(look),
+});
 
 /** @type {Action} */
 export function moveVolume({ on_mirror: back }, look) {
@@ -210,9 +234,10 @@ export function moveVolume({ on_mirror: back }, look) {
  * @param {API.Mirror} mirror
  * @returns {Action}
  */
-export const zeroUnreadable = ({ leader }) => (_, look) => form({
+export const zeroUnreadable = ({ leader, unreadable = [] }) => (_, look) => form({
   title: 'Zero the unreadable sectors?',
-  text: "Their data is lost, and the resync can finish. Note which VM's disk they are in: check its files afterwards, and restore those that are damaged.",
+  text: unreadable.some((range) => range.older_copy) ? 'Their data is lost. Another disk still has an older copy of it: consider Use older copy first.'
+    : "Their data is lost, and the resync can finish. Note which VM's disk they are in: check its files afterwards, and restore those that are damaged.",
   yes: 'Zero sectors',
   danger: true,
   act: () => ask('zeroUnreadable', { host: leader }).then(look),

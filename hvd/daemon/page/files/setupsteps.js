@@ -10,6 +10,7 @@ import { hostForm } from './hostform.js';
 import { changeGroup, groupRows, summary } from './hostsettings.js';
 import { save } from './hoststore.js';
 import { importVM } from './import.js';
+import { earlierMirrors } from './mirrordisks.js';
 import { mirrorForm } from './mirrorforms.js';
 import { hint } from './parts.js';
 import { chooseVolume } from './target.js';
@@ -164,7 +165,9 @@ function storageForms(s) {
       own.replaceChildren(await mirrorForm(s.status.host, s.next).then(inlineForm, (failure) => el('p', { class: 'error', role: 'alert' }, reason(failure))));
     }
   };
-  return [el('div', { class: 'tabs' }, ...tabs), target, own];
+  const found = el('p', { hidden: true, role: 'status' }, el('b', {}, 'The disks hold an earlier mirror.'), " To keep its VMs, choose The hosts' own disks.");
+  ask('listLocalDisks').then((all) => { found.hidden = earlierMirrors(all ?? []).length === 0; }, () => {}); // that tab shows a failure
+  return [found, el('div', { class: 'tabs' }, ...tabs), target, own];
 }
 
 /**
