@@ -312,7 +312,7 @@ func mirrorDisk(d api.MirrorDisk) api.Component {
 	return judged(fine, "", subject+" works", "")
 }
 
-// diskWarnings are components of their own, so that they and the disk's state don't hide each other.
+// diskWarnings are separate components, so that they and the disk's state don't hide each other.
 func diskWarnings(d api.MirrorDisk) (list []api.Component) {
 	if d.Health != "" {
 		fix := fmt.Sprintf("Unless it only needs cooling, replace it while it still works: duet volume replace %s DEVICE", d.Host)

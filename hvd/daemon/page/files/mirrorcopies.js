@@ -1,4 +1,4 @@
-// The forms for a mirror whose disks differ: read either copy, keep one, or fall back on an older one.
+// The forms for a mirror whose disks differ: read either copy, keep one, or use an older one.
 import { el } from './dom.js';
 import { ask, request } from './api.js';
 import { certain, field, form } from './dialog.js';
@@ -28,7 +28,7 @@ const hostSelect = (label, { disks }) => el('label', {}, label, el('select', { n
   el('option', { value: '' }, 'Choose a host'), ...(disks ?? []).map((d) => el('option', { value: d.host }, `Host ${d.host}, ${lastWrite(d)}`))));
 
 /**
- * diskInputs ask for a VM's disk. Its name has to be typed while the volume waits and hides its VMs.
+ * diskInputs ask for a VM's disk. Its name must be typed while a waiting volume hides its VMs.
  * @param {API.Mirror} mirror
  * @param {VM[]} vms
  */

@@ -28,7 +28,7 @@ export const describe = (d) => `${d.device} of host ${d.host} (${[d.model, bytes
 export const warningOf = ({ health }) => (health ? `Health warning: ${sentence(health)}` : '');
 
 /**
- * diskSelect offers disks by their index in all. None is chosen in advance, and no boot disk offered.
+ * diskSelect offers disks by their index in all, except boot disks. None is chosen in advance.
  * @param {string} label
  * @param {API.LocalDisk[]} all
  * @param {string} [host] only its disks
@@ -51,7 +51,7 @@ export function diskSelect(label, all, host) {
 }
 
 /**
- * earlierMirrors returns the IDs of the mirrors on these disks. The one that was written last is first.
+ * earlierMirrors returns the IDs of the mirrors on these disks, the last written one first.
  * @param {API.LocalDisk[]} all
  */
 export function earlierMirrors(all) {
@@ -61,8 +61,8 @@ export function earlierMirrors(all) {
 }
 
 /**
- * adoptionChoice offers the earlier mirrors ahead of a new one, whose inputs it hides meanwhile. Its
- * field "volume" is empty for a new mirror.
+ * adoptionChoice offers the earlier mirrors ahead of a new one, whose inputs it hides meanwhile.
+ * Its field "volume" is empty for a new mirror.
  * @param {API.LocalDisk[]} all
  * @param {HTMLFieldSetElement} fresh the inputs of a new mirror
  */

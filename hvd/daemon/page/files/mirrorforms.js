@@ -1,4 +1,4 @@
-// The forms of a mirror: its setup, the witness, a replacement disk, growth, a forced start and the move.
+// The forms of a mirror: setup, witness, replacement disk, growth, forced start and move.
 import { el } from './dom.js';
 import { ask, Failure, reason } from './api.js';
 import { certain, field, form, question, tell } from './dialog.js';
@@ -103,7 +103,7 @@ async function choose(disks) {
 const optionalSize = (text) => (text ? sizeOf(text, GiB) : undefined);
 
 /**
- * mirrorForm is the form that sets a mirror up or adopts an earlier one, for a dialog or the wizard.
+ * mirrorForm sets a mirror up or adopts an earlier one, for a dialog or the wizard.
  * @param {API.Host} host
  * @param {() => unknown} done
  */

@@ -1,4 +1,4 @@
-// Saves an answer as a file. A link can't fetch it, since an audited request needs the page's header.
+// Saves an answer as a file. A link can't fetch it, since audited requests need the page's header.
 import { el } from './dom.js';
 import { bytes } from './words.js';
 
