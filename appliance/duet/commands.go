@@ -183,7 +183,10 @@ func diskCommands() []command {
 		},
 		{
 			name: "disk export", args: "VM DISK FILE", short: "Export a disk to a new raw image file",
-			long: `"-" is standard output.`, example: "duet disk export db root db.raw", endless: true, run: exportDisk,
+			long: `"-" is standard output. --copy also works while the mirror waits or the VM runs, ` +
+				"but the image of a running VM is not consistent.",
+			example: "duet disk export db root db.raw", endless: true, run: exportDisk,
+			flags: func(f *pflag.FlagSet) { f.String("copy", "", "read the copy on this `HOST`'s disk of the mirror") },
 		},
 		{
 			name: "disk copy", args: "VM DISK TO-VM TO-DISK", short: "Clone a disk",

@@ -153,7 +153,7 @@ func deleteDisk(ctx context.Context, e env) error {
 }
 
 func exportDisk(ctx context.Context, e env) error {
-	image, size, err := e.client.ExportDisk(ctx, e.args[0], e.args[1])
+	image, size, err := e.openExport(ctx, e.args[0], e.args[1])
 	if err != nil {
 		return err
 	}

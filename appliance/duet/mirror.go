@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -31,13 +32,19 @@ func mirrorCommands() []command {
 		},
 		{
 			name: "volume disks", short: "List both hosts' own disks",
+			long:    "At a terminal, a second table has each mirror disk's volume, state and last write, and any disk's health warning.",
 			example: "duet volume disks", json: true, run: showLocalDisks,
+			flags: func(f *pflag.FlagSet) { f.Bool("long", false, "print the second table to a pipe or file, too") },
 		},
 		{
 			name: "volume mirror", args: "HOST=DEVICE HOST=DEVICE", short: "Mirror a disk of each host, and use that if the pair has no volume",
 			long:    deviceHelp + witnessHelp,
 			example: "duet volume mirror a=nvme0n1 b=nvme0n1 --address 192.0.2.7",
-			flags:   witnessFlags("no-witness"), json: true, asks: true, endless: true, run: createMirror,
+			flags: func(f *pflag.FlagSet) {
+				witnessFlags("no-witness")(f)
+				f.String("size", "", "the volume's `SIZE`, such as 900G; by default 0.5 % less than the smaller disk")
+			},
+			json: true, asks: true, endless: true, run: createMirror,
 		},
 		{
 			name: "volume witness", short: "Set, change or remove the mirror's witness",
@@ -47,13 +54,30 @@ func mirrorCommands() []command {
 		},
 		{
 			name: "volume replace", args: "HOST DEVICE", short: "Replace a host's disk of the mirror, while the VMs run",
-			long:    deviceHelp + "A full resync follows. DEVICE may be the present disk, which discards its data.",
+			long: deviceHelp + "A working old disk stays in use until the new one is filled. " +
+				"DEVICE may be the present disk, which then gets the other disk's data.",
 			example: "duet volume replace b nvme1n1", json: true, asks: true, endless: true, run: replaceDisk,
+		},
+		{
+			name: "volume grow", short: "Grow the mirror into the room that both disks have, while the VMs run",
+			long: "Replace or enlarge both disks first. A mirror never shrinks.", example: "duet volume grow",
+			flags: func(f *pflag.FlagSet) {
+				f.String("size", "", "the new `SIZE`, such as 3.5T; by default 0.5 % less than the smaller disk")
+			},
+			json: true, run: growMirror,
+		},
+		{
+			name: "volume keep", args: "HOST", short: "Keep a host's copy where a scrub has found that the disks differ",
+			long:    "The other copy is overwritten, after a question or with --yes. duet disk export --copy reads either copy.",
+			example: "duet volume keep a", json: true, asks: true, endless: true, run: keepCopy,
 		},
 		{
 			name: "volume force", args: "HOST", short: "Start the mirror without a vote, while HOST is off",
 			long:    "HOST must be powered off. " + atStake + " VMs that lose writes reboot; the command names them first.",
 			example: "duet volume force b", json: true, loss: lossByForce, run: forceMirror,
+			flags: func(f *pflag.FlagSet) {
+				f.Bool("partial", false, "also from a disk whose resync is unfinished, and whose data may be corrupt")
+			},
 		},
 		{
 			name: "volume accept", short: "Continue on a volume that has gone back in time",
@@ -65,6 +89,7 @@ func mirrorCommands() []command {
 			long: "The hosts also do that monthly.", example: "duet volume scrub",
 			flags: func(f *pflag.FlagSet) {
 				f.Bool("zero-unreadable", false, "instead, overwrite the unreadable sectors that hold up a resync with zeros")
+				f.Bool("use-older-copy", false, "instead, fill those sectors from a disk that may lack their last write")
 			},
 			json: true, asks: true, endless: true, run: scrubMirror,
 		},
@@ -122,13 +147,18 @@ func (e env) chooseWitness(ctx context.Context, none string) (_ *api.WitnessChoi
 
 // mayErase asks before data is erased. Unlike with older commands, a script has to say --yes.
 func (e env) mayErase(ctx context.Context, what string) error {
+	return e.consent(ctx, what, "Erase it?", "erases it")
+}
+
+// consent needs a person's answer, or --yes. effect is what that flag then does.
+func (e env) consent(ctx context.Context, what, question, effect string) error {
 	switch {
 	case e.yes:
 		return nil
 	case e.interactive():
-		return e.ask(ctx, what+". Erase it?")
+		return e.ask(ctx, what+". "+question)
 	}
-	return fmt.Errorf("nothing is changed: %s; --yes erases it", what)
+	return fmt.Errorf("nothing is changed: %s; --yes %s", what, effect)
 }
 
 // erasing makes a request. If that is refused since it would erase data, it asks and repeats it.
@@ -144,9 +174,8 @@ func erasing[T any](ctx context.Context, e env, do func(ctx context.Context, era
 	return bounded(ctx, e.timeout, func(ctx context.Context) (T, error) { return do(ctx, true) })
 }
 
-// chooseDisk finds a host's disk by its serial number or its device, with or without the directory.
-// It asks if the disk holds data.
-func (e env) chooseDisk(ctx context.Context, host, name string) (c api.MirrorChoice, err error) {
+// findDisk finds a host's disk by its serial number or its device, with or without the directory.
+func (e env) findDisk(ctx context.Context, host, name string) (d api.LocalDisk, err error) {
 	all, err := bounded(ctx, e.timeout, e.client.LocalDisks)
 	found := slices.DeleteFunc(all, func(d api.LocalDisk) bool {
 		named := d.Device == name || strings.HasSuffix(d.Device, "/"+name) || name != "" && strings.EqualFold(d.Serial, name)
@@ -154,25 +183,40 @@ func (e env) chooseDisk(ctx context.Context, host, name string) (c api.MirrorCho
 	})
 	switch {
 	case err != nil:
-		return c, err
+		return d, err
 	case len(found) == 0:
-		return c, fmt.Errorf("duet volume disks lists no disk %.60q in host %.40q", name, host)
+		return d, fmt.Errorf("duet volume disks lists no disk %.60q in host %.40q", name, host)
 	case len(found) > 1:
-		return c, fmt.Errorf("host %s has %d disks with the serial number %.60q: name the device", host, len(found), name)
+		return d, fmt.Errorf("host %s has %d disks with the serial number %.60q: name the device", host, len(found), name)
+	case found[0].Boot:
+		return d, fmt.Errorf("%s is the boot disk of host %s, which is never erased", found[0].Device, found[0].Host)
 	}
-	d := found[0]
-	if d.Boot {
-		return c, fmt.Errorf("%s is the boot disk of host %s, which is never erased", d.Device, d.Host)
-	}
+	return found[0], nil
+}
+
+// takeDisk asks if a disk holds data. more continues the sentence that describes it.
+func (e env) takeDisk(ctx context.Context, d api.LocalDisk, more string) (c api.MirrorChoice, err error) {
 	if d.Holds != "" {
 		about := strings.TrimPrefix(d.Model+", "+bytesText(d.Bytes), ", ")
-		err = e.mayErase(ctx, fmt.Sprintf("%s of host %s (%s) holds %s", d.Device, d.Host, about, d.Holds))
+		err = e.mayErase(ctx, fmt.Sprintf("%s of host %s (%s) holds %s%s", d.Device, d.Host, about, d.Holds, more))
 	}
 	return api.MirrorChoice{Host: d.Host, Device: d.Device, Erase: d.Holds != ""}, err
 }
 
+// size is the value of --size, or 0 without that flag.
+func (e env) size() (int64, error) {
+	if !e.flags.Changed("size") {
+		return 0, nil
+	}
+	n, err := parseSize(e.text("size"))
+	return int64(min(n, math.MaxInt64)), err
+}
+
 func createMirror(ctx context.Context, e env) (err error) {
 	var setup api.MirrorSetup
+	if setup.Bytes, err = e.size(); err != nil {
+		return err
+	}
 	if setup.Witness, err = e.chooseWitness(ctx, "no-witness"); err != nil {
 		return err
 	}
@@ -181,11 +225,19 @@ func createMirror(ctx context.Context, e env) (err error) {
 		if !ok {
 			return e.misuse("%.60q lacks its host, as in a=nvme0n1", word)
 		}
-		d, err := e.chooseDisk(ctx, host, name)
+		d, err := e.findDisk(ctx, host, name)
 		if err != nil {
 			return err
 		}
-		setup.Disks = append(setup.Disks, d)
+		adoption := ""
+		if d.Mirror != nil {
+			adoption = ", which duet volume use mirror adopts with its data"
+		}
+		choice, err := e.takeDisk(ctx, d, adoption)
+		if err != nil {
+			return err
+		}
+		setup.Disks = append(setup.Disks, choice)
 	}
 	m, err := erasing(ctx, e, func(ctx context.Context, erase bool) (api.Mirror, error) {
 		setup.EraseWitness = erase
@@ -200,6 +252,58 @@ func createMirror(ctx context.Context, e env) (err error) {
 		done = "the mirror is set up, and duet volume move mirror moves the volume there"
 	}
 	return e.tellMirror(m, nil, done+"; "+witnessText(setup.Witness))
+}
+
+// useMirror adopts a mirror's disks, unless the pair has a mirror and no flag asks for another one.
+func useMirror(ctx context.Context, e env, flagged bool) error {
+	s, err := bounded(ctx, e.timeout, e.client.Status)
+	if err != nil {
+		return err
+	}
+	if s.Mirror == nil || flagged {
+		m, w, err := e.adoptMirror(ctx)
+		if err != nil {
+			return err
+		}
+		if s, err = bounded(ctx, e.timeout, e.client.Status); err != nil {
+			return err
+		}
+		if s.Host.OnMirror {
+			return e.tellMirror(m, nil, e.awaitAdopted(ctx, m)+"; "+witnessText(w))
+		}
+	}
+	return e.changeSettings(ctx, unit{Portal: "mirror"}.patch(), api.SettingsChange{}, true)
+}
+
+func (e env) adoptMirror(ctx context.Context) (m api.Mirror, w *api.WitnessChoice, err error) {
+	if len(e.args) > 1 {
+		return m, nil, e.misuse("a mirror has no TARGET: --id chooses one of several")
+	}
+	if w, err = e.chooseWitness(ctx, "no-witness"); err != nil {
+		return m, nil, err
+	}
+	m, err = erasing(ctx, e, func(ctx context.Context, erase bool) (api.Mirror, error) {
+		return e.client.AdoptMirror(ctx, api.MirrorAdoption{Volume: e.text("id"), Witness: w, EraseWitness: erase})
+	})
+	return m, w, err
+}
+
+// awaitAdopted waits for a mirror that can serve, and returns what is left to do.
+func (e env) awaitAdopted(ctx context.Context, m api.Mirror) string {
+	const adopted = "the mirror is the pair's volume now, with its data"
+	lacking := slices.IndexFunc(m.Disks, func(d api.MirrorDisk) bool { return d.State == api.DiskMissing })
+	if m.Leader != "" {
+		e.awaitPartner(ctx)
+	}
+	switch {
+	case lacking >= 0 && m.Leader == "":
+		return fmt.Sprintf("%s, but waits for the disk of host %s: put that in, or run duet volume force %[2]s", adopted, m.Disks[lacking].Host)
+	case lacking >= 0:
+		return fmt.Sprintf("%s, but has one copy until duet volume replace %s DEVICE", adopted, m.Disks[lacking].Host)
+	case m.Leader == "" || m.State == api.MirrorConflict:
+		return adopted + ", but isn't ready: see duet volume"
+	}
+	return adopted
 }
 
 func witnessText(w *api.WitnessChoice) string {
@@ -223,15 +327,6 @@ func setWitness(ctx context.Context, e env) error {
 	return e.tellMirror(m, err, witnessText(w))
 }
 
-func replaceDisk(ctx context.Context, e env) error {
-	d, err := e.chooseDisk(ctx, e.args[0], e.args[1])
-	if err != nil {
-		return err
-	}
-	m, err := bounded(ctx, e.timeout, func(ctx context.Context) (api.Mirror, error) { return e.client.ReplaceMirrorDisk(ctx, d) })
-	return e.tellMirror(m, err, fmt.Sprintf("host %s uses %s now; duet volume shows the resync", d.Host, d.Device))
-}
-
 const atStake = "Writes that only that host has are lost. " +
 	"If it still runs, both disks change independently, and you will have to erase one of them."
 
@@ -248,38 +343,18 @@ func (e env) atForced(ctx context.Context) (at env, off string) {
 func lossByForce(ctx context.Context, e env) (string, error) {
 	e, off := e.atForced(ctx)
 	// A refusal comes again from the command itself, and a host of 0.3.0 makes no plan.
-	plan, _ := e.client.PlanForce(ctx, off)
+	plan, _ := e.client.PlanForceWith(ctx, api.MirrorForce{Off: off, Partial: e.on("partial")})
 	return strings.TrimSpace("Make sure that host " + e.args[0] + " is powered off. " + atStake + " " + plan.Text), nil
 }
 
 func forceMirror(ctx context.Context, e env) error {
 	e, off := e.atForced(ctx)
-	m, err := e.client.ForceMirror(ctx, off)
+	m, err := e.client.ForceMirrorWith(ctx, api.MirrorForce{Off: off, Partial: e.on("partial")})
 	err = e.tellMirror(m, err, "the volume runs without the disk of host "+off+" now")
 	if err == nil && !e.json && m.Forced != nil && (m.Forced.Outdated != nil || m.Forced.Behind) {
 		return e.say("%s", m.Forced.Text)
 	}
 	return err
-}
-
-func scrubMirror(ctx context.Context, e env) error {
-	if !e.on("zero-unreadable") {
-		m, err := bounded(ctx, e.timeout, e.client.ScrubMirror)
-		return e.tellMirror(m, err, "the scrub has started; duet volume shows its progress and result")
-	}
-	s, err := bounded(ctx, e.timeout, e.client.Status)
-	if err != nil {
-		return err
-	}
-	i := slices.IndexFunc(s.Components, func(c api.Component) bool { return c.Reason == api.ReasonMirrorUnreadable && c.Name == "" })
-	if i < 0 || s.Mirror == nil {
-		return errors.New("no unreadable sectors hold up a resync")
-	}
-	if err := e.mayErase(ctx, s.Components[i].Text+". That data is lost"); err != nil {
-		return err
-	}
-	m, err := bounded(ctx, e.timeout, func(ctx context.Context) (api.Mirror, error) { return e.client.ZeroUnreadable(ctx, s.Mirror.Leader) })
-	return e.tellMirror(m, err, "the sectors are zeroed; check the guest's files, and restore those that are damaged")
 }
 
 func moveVolume(ctx context.Context, e env) (err error) {

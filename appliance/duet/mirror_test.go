@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 )
@@ -16,7 +17,8 @@ import (
 // mirrored is a pair with disks of its own. The one unit at its portal holds data.
 type mirrored struct {
 	configured
-	external bool // its volume is on a target
+	external bool              // its volume is on a target
+	change   func(*api.Status) // may be nil
 }
 
 func (m *mirrored) ListLocalDisks(context.Context) ([]api.LocalDisk, error) {
@@ -25,11 +27,16 @@ func (m *mirrored) ListLocalDisks(context.Context) ([]api.LocalDisk, error) {
 		{Host: "a", Device: "/dev/sdb", Serial: "Z1x", Bytes: 1 << 40},
 		{Host: "b", Device: "/dev/sdb", Serial: "twin", Bytes: 1 << 40},
 		{Host: "b", Device: "/dev/sdc", Serial: "twin", Model: "Old\x1b[2J", Bytes: 1 << 40, Holds: "an ext4 file system"},
+		{Host: "b", Device: "/dev/sdd", Bytes: 1 << 40, Holds: "a mirror", Health: "it is worn out", Mirror: &api.MirrorLabel{
+			Volume: "8f14e45fceea167a5a36dedd4bea2543", Bytes: 900 << 30, State: api.DiskPaired, Replaced: true, LastWrite: monday,
+		}},
 	}, nil
 }
 
+var monday = time.Date(2026, 1, 5, 3, 4, 5, 0, time.UTC)
+
 func (m *mirrored) Status(context.Context) api.Status {
-	return api.Status{
+	s := api.Status{
 		Grade: api.Fine, Sentence: "Everything is protected", Outdated: lossyPlan.Outdated,
 		Mirror: &api.Mirror{
 			State: api.MirrorResyncing, Leader: "b", Disks: []api.MirrorDisk{{Host: "a", Device: "/dev/sdb"}},
@@ -43,6 +50,10 @@ func (m *mirrored) Status(context.Context) api.Status {
 			{Kind: api.ComponentSpace, Host: "a", State: api.StateOK, Text: "/perm has room"},
 		},
 	}
+	if m.change != nil {
+		m.change(&s)
+	}
+	return s
 }
 
 func (m *mirrored) take(what string, request any, refusal api.Reason, refused bool) (api.Mirror, error) {
@@ -151,19 +162,24 @@ func TestMirrorCommands(t *testing.T) {
 		{line: "volume move mirror --no-wait", external: true, asked: "move {}"},
 		{line: "volume move 192.0.2.5", typed: "y\n", external: true, asked: `move {"to":` + lun + `,"erase":true}`},
 	} {
-		var in io.Reader = strings.NewReader("piped\n")
-		if c.typed != "" {
-			keyboard, terminal := openTerminal(t)
-			must(io.WriteString(keyboard, c.typed))
-			in = terminal
-		}
-		pair := &mirrored{external: c.external}
-		var out strings.Builder
-		err := run(t.Context(), append(strings.Fields(c.line), serveSettings(t, pair)...), in, &out, &out)
-		asked, says := strings.Join(pair.asked, "; "), out.String()+fmt.Sprint(err)
-		if asked != c.asked || !strings.Contains(says, c.says) || asked != "" && err != nil || strings.Contains(out.String(), "\x1b[2J") {
-			t.Errorf("duet %s\nasks %s\nwant %s\nsays %s\nwant %s", c.line, asked, c.asked, says, c.says)
-		}
+		(&mirrored{external: c.external}).expect(t, c.line, c.typed, c.asked, c.says)
+	}
+}
+
+// expect runs a command line, and checks the requests and a part of the output or error.
+func (m *mirrored) expect(t *testing.T, line, typed, wantAsked, wantSays string) {
+	t.Helper()
+	var in io.Reader = strings.NewReader("piped\n")
+	if typed != "" {
+		keyboard, terminal := openTerminal(t)
+		must(io.WriteString(keyboard, typed))
+		in = terminal
+	}
+	var out strings.Builder
+	err := run(t.Context(), append(strings.Fields(line), serveSettings(t, m)...), in, &out, &out)
+	asked, says := strings.Join(m.asked, "; "), out.String()+fmt.Sprint(err)
+	if asked != wantAsked || !strings.Contains(says, wantSays) || asked != "" && err != nil || strings.Contains(out.String(), "\x1b[2J") {
+		t.Errorf("duet %s\nasks %s\nwant %s\nsays %s\nwant %s", line, asked, wantAsked, says, wantSays)
 	}
 }
 

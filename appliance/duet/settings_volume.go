@@ -34,18 +34,32 @@ func volumeCommands() []command {
 			flags: unitFlags, json: true, asks: true, endless: true, run: formatUnit,
 		},
 		{
-			name: "volume use", args: "PORTAL [TARGET]", short: "Make a formatted unit the pair's volume",
-			long: unitHelp, example: "duet volume use 192.0.2.5 iqn.2026-01.example:duet",
-			flags: func(f *pflag.FlagSet) { unitFlags(f); restartFlags(f) }, json: true, asks: true, endless: true,
-			run: func(ctx context.Context, e env) error {
-				u, err := e.findUnit(ctx)
-				if err != nil {
-					return err
-				}
-				return e.changeSettings(ctx, u.patch(), api.SettingsChange{}, true)
+			name: "volume use", args: "PORTAL [TARGET]", short: "Make a formatted unit the pair's volume; the PORTAL mirror adopts a mirror's disks",
+			long:    unitHelp + " duet volume use mirror erases no disk, and needs a witness or --no-witness. " + witnessHelp,
+			example: "duet volume use 192.0.2.5 iqn.2026-01.example:duet",
+			flags: func(f *pflag.FlagSet) {
+				witnessFlags("no-witness")(f)
+				restartFlags(f)
+				f.String("id", "", "the `ID` of the mirror, if the disks hold several")
 			},
+			json: true, asks: true, endless: true, run: useVolume,
 		},
 	}
+}
+
+func useVolume(ctx context.Context, e env) error {
+	forMirror := slices.ContainsFunc([]string{"address", "code", "portal", "target", "no-witness", "id"}, e.flags.Changed)
+	switch {
+	case e.args[0] == "mirror":
+		return useMirror(ctx, e, forMirror)
+	case forMirror:
+		return e.misuse("a witness and --id are only for duet volume use mirror")
+	}
+	u, err := e.findUnit(ctx)
+	if err != nil {
+		return err
+	}
+	return e.changeSettings(ctx, u.patch(), api.SettingsChange{}, true)
 }
 
 func chapFlags(f *pflag.FlagSet) {

@@ -256,7 +256,7 @@ func (d *configurer) mayChange(ctx context.Context, p hostset.Plan, cfg *hostcfg
 	case p.Changed["backup.no_verify"] == "true" && d.partnerAbilities().Definitions == 0: // both came with one release
 		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "backup.no_verify needs both hosts updated, and no update on trial")
 	case p.Changed.Has("mirror") && cfg.Mirror != nil: // one that isn't the volume may be removed
-		return invalid(errors.New("mirror is set by duet volume mirror and duet volume witness"))
+		return invalid(errors.New("mirror is set by duet volume mirror and duet volume witness, or adopted by duet volume use mirror"))
 	case renamed && d.config().Volume.IsMirror() && d.sharing.partnerRuns() != nil:
 		return api.Refusef(http.StatusConflict, api.ReasonBusy, "the mirror restarts on both hosts for a new name: shut all VMs down first")
 	case renamed && (!vacant || len(d.fleet.List()) > 0 && !d.drained()):

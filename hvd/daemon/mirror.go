@@ -134,7 +134,7 @@ func (d *core) LeaveMirror(ctx context.Context) error {
 	if why := d.onlyCopy(ctx); why != "" {
 		return conflictf(api.ReasonOnlyCopy, "%s", why)
 	}
-	if m := d.mirrorStatus(ctx); m == nil || m.State != api.MirrorMirrored {
+	if m := d.mirrorStatus(ctx); m == nil || !status.TwoCopies(*m) {
 		return nil
 	}
 	if err := d.mirror().Leave(ctx); err != nil {

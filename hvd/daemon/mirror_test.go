@@ -206,6 +206,11 @@ func TestMirrorSetupRefused(t *testing.T) {
 	refusedWith(t, api.ReasonInvalid, "witness is empty")(create(own, theirs, &api.WitnessChoice{}))
 	refusedWith(t, api.ReasonInvalid, "not an IP address")(create(own, theirs, &api.WitnessChoice{Address: "nas", Code: "x"}))
 	refusedWith(t, api.ReasonWitnessDown, "can't be used")(create(own, theirs, &api.WitnessChoice{Address: a.at, Code: api.NewWitnessCode()}))
+	refusedWith(t, api.ReasonInvalid, "at least 64 MiB")(a.CreateMirror(ctx, api.MirrorSetup{Disks: []api.MirrorChoice{own, theirs}, Bytes: 32 << 20}))
+	refusedWith(t, api.ReasonDiskRefused, "the mirror needs")(a.CreateMirror(ctx, api.MirrorSetup{Disks: []api.MirrorChoice{own, theirs}, Bytes: diskBytes}))
+	refusedWith(t, api.ReasonNotFound, "no disk holds a mirror")(a.AdoptMirror(ctx, api.MirrorAdoption{}))
+	refusedWith(t, api.ReasonNoMirror, "no mirror")(a.GrowMirror(ctx, 0))
+	refusedWith(t, api.ReasonNoMirror, "no mirror")(a.KeepCopy(ctx, "a"))
 	refusedWith(t, api.ReasonNoMirror, "no mirror")(a.ScrubMirror(ctx))
 	refusedWith(t, api.ReasonNoMirror, "no mirror")(a.SetWitness(ctx, api.MirrorWitnessChange{}))
 
@@ -251,6 +256,9 @@ func TestMirrorBesideATarget(t *testing.T) {
 	for _, h := range []*mirrorHost{a, b} {
 		h.eventually(t, "the mirror ends", func() bool { return h.count("mirror: its process has ended: exit status 0") == 1 })
 	}
+	refusedWith(t, api.ReasonHoldsData, "duet volume use mirror adopts it")(a.CreateMirror(t.Context(), api.MirrorSetup{
+		Disks: []api.MirrorChoice{a.choice("used", false), b.choice("blank", true)},
+	}))
 }
 
 // TestMirrorLife has a mirror without a witness, whose vote is host a's.

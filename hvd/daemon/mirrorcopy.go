@@ -2,16 +2,134 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/daemon/storage"
+	"github.com/duet-ft/duet/hvd/internal/mirror"
+	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// exportDisk implements ops.ExportDisk.
+// copyPiece is how much of a mirror's disk an export reads at once.
+const copyPiece = 4 << 20
+
+// exportDisk implements ops.ExportDisk. An export of one copy is no job and doesn't hold the VM,
+// since a hold is a write to a volume that may be waiting, or in conflict.
 func (d *core) exportDisk(ctx context.Context, vm, disk, copyOf string, size func(int64), w io.Writer) error {
 	if copyOf == "" {
 		return d.ExportDisk(ctx, vm, disk, size, w)
 	}
-	return api.Errorf(http.StatusNotImplemented, "this host can't read one copy of a disk")
+	host, err := d.mirrorHost(copyOf)
+	switch {
+	case err != nil:
+		return err
+	case host != d.name && !server.ByPartner(ctx):
+		return d.exportPartnersCopy(ctx, vm, disk, size, w)
+	case host != d.name:
+		return api.Errorf(http.StatusNotFound, "this is host %s, not host %s", d.name, host)
+	}
+	v, err := d.ownCopy(ctx)
+	if err != nil {
+		return conflictf(api.ReasonDiskRefused, "the copy of host %s can't be read: %v", d.name, err)
+	}
+	from, err := v.OpenAnyDisk(ctx, vm, disk)
+	if err != nil {
+		return storage.Refusal(err)
+	}
+	size(int64(from.Sectors()) * volume.SectorSize)
+	if err = streamDisk(ctx, from, w); err != nil { // the client only sees the stream break off
+		d.report.Log("the export of this host's copy of disk " + disk + " of VM " + vm + " has failed: " + api.OneLine(err.Error()))
+	}
+	return err
+}
+
+// exportPartnersCopy uses the partner's API, since such a stream would hold up the hosts' session.
+func (d *core) exportPartnersCopy(ctx context.Context, vm, disk string, size func(int64), w io.Writer) error {
+	if err := d.partnerCan(ctx, "export its copy"); err != nil {
+		return err
+	}
+	other, err := d.PartnerAPI(vm)
+	if err != nil {
+		return err
+	}
+	defer other.Close()
+	image, n, err := other.ExportCopy(ctx, vm, disk, d.link.Partner())
+	if err != nil {
+		return err
+	}
+	defer image.Close()
+	size(n)
+	_, err = io.Copy(w, image)
+	return err
+}
+
+// streamDisk reads the next piece while it writes one.
+func streamDisk(ctx context.Context, from *volume.DiskIO, w io.Writer) error {
+	total := int64(from.Sectors()) * volume.SectorSize
+	pieces := make(chan []byte) // unbuffered, so the writer has finished a buffer before it is filled again
+	both, ctx := errgroup.WithContext(ctx)
+	both.Go(func() error {
+		defer close(pieces)
+		buffers := [2][]byte{make([]byte, copyPiece), make([]byte, copyPiece)}
+		for at := int64(0); at < total; at += copyPiece {
+			p := buffers[at/copyPiece%2][:min(copyPiece, total-at)]
+			if err := from.Read(ctx, uint64(at/volume.SectorSize), p); err != nil {
+				return err
+			}
+			select {
+			case pieces <- p:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		return nil
+	})
+	both.Go(func() error {
+		for p := range pieces {
+			if _, err := w.Write(p); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return both.Wait()
+}
+
+// mirrorHost returns the name of the mirror's host that a user has named.
+func (d *core) mirrorHost(name string) (string, error) {
+	if d.config().Mirror == nil {
+		return "", errNoMirror
+	}
+	for _, host := range []string{d.name, d.link.Partner()} {
+		if host != "" && strings.EqualFold(strings.TrimSpace(name), host) {
+			return host, nil
+		}
+	}
+	return "", api.Errorf(http.StatusNotFound, "host %.63q is neither this host, %s, nor its partner", name, d.name)
+}
+
+// ownCopy opens the volume as this host's disk has it.
+func (d *core) ownCopy(ctx context.Context) (*volume.Volume, error) {
+	disk, err := d.mirror().OwnDisk(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return volume.Open(ctx, readOnly{disk})
+}
+
+// readOnly is a mirror's disk as a volume.
+type readOnly struct{ *mirror.OwnDisk }
+
+func (readOnly) Write(context.Context, uint64, []byte) error { return errors.ErrUnsupported }
+func (readOnly) Sync(context.Context) error                  { return errors.ErrUnsupported }
+func (readOnly) Measure(context.Context) error               { return nil }
+
+func (readOnly) CompareAndWrite(context.Context, uint64, []byte, []byte) (bool, error) {
+	return false, errors.ErrUnsupported
 }

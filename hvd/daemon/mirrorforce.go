@@ -3,7 +3,6 @@ package daemon
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -19,8 +18,6 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/link"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/supervise"
-	"github.com/duet-ft/duet/hvd/internal/mirror"
-	"github.com/duet-ft/duet/hvd/volume"
 )
 
 const (
@@ -66,7 +63,7 @@ func (d *configurer) ForceMirror(ctx context.Context, f api.MirrorForce) (api.Mi
 			return err
 		}
 		if err := d.mirror().Force(ctx, f.Partial); err != nil {
-			return d.notForced(ctx, err)
+			return d.notForced(ctx, f, err)
 		}
 		d.report.Emit(api.EventVolume, api.ReasonMirrorForced, "", "peer", f.Off)
 		if d.config().Volume.IsMirror() {
@@ -80,11 +77,14 @@ func (d *configurer) ForceMirror(ctx context.Context, f api.MirrorForce) (api.Mi
 	return m, err
 }
 
-func (d *configurer) notForced(ctx context.Context, err error) error {
-	if d.mirrorStatus(ctx).Disks[0].Partial {
-		return refusal(api.ReasonMirrorResyncing, err)
+func (d *configurer) notForced(ctx context.Context, f api.MirrorForce, err error) error {
+	if f.Partial || !d.mirrorStatus(ctx).Disks[0].Partial {
+		return refusal(api.ReasonConflict, err)
 	}
-	return refusal(api.ReasonConflict, err)
+	if _, other := d.mirror().CanForce(ctx, true); other == nil {
+		err = fmt.Errorf("%w; as a last resort, --partial starts it with that data", err)
+	}
+	return refusal(api.ReasonMirrorResyncing, err)
 }
 
 // acceptForced accepts the volume's state as soon as the daemon has it. The owner has agreed already.
@@ -117,54 +117,63 @@ func (d *configurer) planForce(ctx context.Context, f api.MirrorForce) (plan api
 	case d.link.State().Up() && d.mirrorStatus(ctx).Disks[1].State == api.DiskUnknown: // else the mirror judges its disk
 		return plan, conflictf(api.ReasonConflict, "host %s isn't off: it answers", peer)
 	}
-	if _, err := d.mirror().CanForce(ctx, f.Partial); err != nil {
-		return plan, d.notForced(ctx, err)
+	own, err := d.mirror().CanForce(ctx, f.Partial)
+	if err != nil {
+		return plan, d.notForced(ctx, f, err)
 	}
 	m := d.mirrorStatus(ctx)
-	own := m.Disks[0]
-	plan.LastWrite = own.LastWrite
+	own = cmp.Or(own, m.Disks[0])
+	plan.Device, plan.Partial, plan.LastWrite = own.Device, own.Partial, own.LastWrite
+	former := own.Device != m.Disks[0].Device
 	// With a witness, a disk waits for its partner alone only if that has got the vote.
-	plan.Behind = own.State == api.DiskBehind || own.Stale || m.WaitsFor == api.WaitPartner && m.Witness.Holder == ""
+	plan.Behind = former || own.State == api.DiskBehind || own.Stale || m.WaitsFor == api.WaitPartner && m.Witness.Holder == ""
 	if d.config().Volume.IsMirror() {
 		replicas, err := d.replicasOfPair(ctx)
 		if err != nil {
 			return plan, err
 		}
-		plan.Accepted = d.lossOnOwnDisk(ctx, replicas)
+		plan.Accepted = d.lossOnOwnDisk(ctx, replicas, own.Partial)
 	}
-	plan.Text = describeForce(d.name, plan, time.Now())
+	disk := "The disk of host " + d.name
+	if former {
+		disk = fmt.Sprintf("The former disk %s of host %s", own.Device, d.name)
+	}
+	plan.Text = describeForce(disk, plan, time.Now())
 	return plan, nil
 }
 
 // lossOnOwnDisk compares this host's disk with what the pair knows. If that fails, nothing proves
-// that a VM may keep running.
-func (d *configurer) lossOnOwnDisk(ctx context.Context, replicas []continuity.Replica) api.Accepted {
+// that a VM may keep running. Nor does a partial disk, whose stamps may be newer than its data.
+func (d *configurer) lossOnOwnDisk(ctx context.Context, replicas []continuity.Replica, partial bool) api.Accepted {
 	verdict, err := func() (continuity.Verdict, error) {
-		disk, err := d.mirror().OwnDisk(ctx)
-		if err != nil {
-			return continuity.Verdict{}, err
-		}
-		v, err := volume.Open(ctx, readOnly{disk})
+		v, err := d.ownCopy(ctx)
 		if err != nil {
 			return continuity.Verdict{}, err
 		}
 		return d.ledger.Compare(ctx, v, unitAddress(d.config().Volume), replicas)
 	}()
-	if err == nil {
+	switch {
+	case err != nil:
+		verdict.Outdated = &api.Outdated{Text: "The disk's state can't be compared: " + api.OneLine(err.Error())}
+	case partial:
+		verdict.Outdated = &api.Outdated{Text: "Check all file systems and databases before you rely on them"}
+	default:
 		return verdict.Accepted(verdict.Interrupted)
 	}
-	verdict.Outdated = &api.Outdated{Text: "The disk's state can't be compared: " + api.OneLine(err.Error())}
 	for _, r := range replicas {
 		verdict.Interrupted = append(verdict.Interrupted, r.Definition.Name)
 	}
 	return verdict.Accepted(verdict.Interrupted)
 }
 
-func describeForce(host string, plan api.ForcePlan, now time.Time) string {
-	text := fmt.Sprintf("The disk of host %s has no record of its last write.", host)
+func describeForce(disk string, plan api.ForcePlan, now time.Time) string {
+	text := disk + " has no record of its last write."
 	if at := plan.LastWrite; !at.IsZero() {
-		text = fmt.Sprintf("The disk of host %s was last written %s ago, at %s.", host,
+		text = fmt.Sprintf("%s was last written %s ago, at %s.", disk,
 			continuity.Span(max(time.Second, now.Sub(at))), at.UTC().Format(continuity.TimeLayout))
+	}
+	if plan.Partial {
+		text += " Its resync is unfinished, so it mixes new data with old data or none, and any VM's disk may be corrupt."
 	}
 	switch o := plan.Outdated; {
 	case o == nil && plan.Behind:
@@ -235,15 +244,4 @@ func (d *core) endReplicas(ctx context.Context, vms []string) error {
 		all.Go(func() error { return d.fleet.End(ctx, vm) })
 	}
 	return all.Wait()
-}
-
-// readOnly is a mirror's disk as a volume.
-type readOnly struct{ *mirror.OwnDisk }
-
-func (readOnly) Write(context.Context, uint64, []byte) error { return errors.ErrUnsupported }
-func (readOnly) Sync(context.Context) error                  { return errors.ErrUnsupported }
-func (readOnly) Measure(context.Context) error               { return nil }
-
-func (readOnly) CompareAndWrite(context.Context, uint64, []byte, []byte) (bool, error) {
-	return false, errors.ErrUnsupported
 }

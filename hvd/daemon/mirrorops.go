@@ -23,7 +23,10 @@ import (
 const (
 	callDisks  = "local disks"
 	callFormat = "format mirror disk"
+	callCare   = "mirror care" // it does nothing, and release 0.3.0 doesn't know it
 )
+
+var errNoMirror = conflictf(api.ReasonNoMirror, "this pair has no mirror: duet volume mirror creates one")
 
 // volumeTail is how much of its end must be zeros for volume.Format to take a volume.
 const volumeTail = 2 << 20
@@ -55,14 +58,19 @@ func (d *configurer) registerMirror() {
 		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().ZeroUnreadable(ctx)) })
 	})
 	ops.UseOlderCopy.Register(d.ops, func(ctx context.Context, _ string) (api.Mirror, error) {
-		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().UseOlderCopy(ctx)) })
+		return d.withPartner(ctx, "use an older copy", func() error { return d.mirror().UseOlderCopy(ctx) })
 	})
 	ops.GrowMirror.Register(d.ops, func(ctx context.Context, g api.MirrorGrowth) (api.Mirror, error) {
-		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().Grow(ctx, g.Bytes)) })
+		return d.withPartner(ctx, "grow the mirror", func() error { return d.mirror().Grow(ctx, g.Bytes) })
 	})
 	ops.KeepCopy.Register(d.ops, func(ctx context.Context, k api.MirrorKeep) (api.Mirror, error) {
-		return d.onMirror(ctx, func() error { return refusal(api.ReasonConflict, d.mirror().Keep(ctx, k.Host)) })
+		host, err := d.mirrorHost(k.Host)
+		if err != nil {
+			return api.Mirror{}, err
+		}
+		return d.withPartner(ctx, "keep one copy", func() error { return d.mirror().Keep(ctx, host) })
 	})
+	link.Serve(d.link, callCare, func(context.Context, struct{}) (struct{}, error) { return struct{}{}, nil })
 	link.Serve(d.link, callDisks, func(context.Context, struct{}) ([]api.LocalDisk, error) { return d.ownDisks() })
 	link.Serve(d.link, callFormat, func(_ context.Context, o formatOrder) (struct{}, error) {
 		return struct{}{}, d.alone(func() error {
@@ -95,7 +103,7 @@ func (d *configurer) alone(do func() error) error {
 func (d *configurer) onMirror(ctx context.Context, do func() error) (api.Mirror, error) {
 	err := d.alone(func() error {
 		if d.config().Mirror == nil {
-			return conflictf(api.ReasonNoMirror, "this pair has no mirror: duet volume mirror creates one")
+			return errNoMirror
 		}
 		return do()
 	})
@@ -103,6 +111,31 @@ func (d *configurer) onMirror(ctx context.Context, do func() error) (api.Mirror,
 		return api.Mirror{}, err
 	}
 	return *cmp.Or(d.mirrorStatus(ctx), &api.Mirror{}), nil
+}
+
+// withPartner is onMirror for a request to the mirror's process in which the partner takes part.
+func (d *configurer) withPartner(ctx context.Context, what string, do func() error) (api.Mirror, error) {
+	return d.onMirror(ctx, func() error {
+		if err := d.partnerCan(ctx, what); err != nil {
+			return err
+		}
+		return refusal(api.ReasonConflict, do())
+	})
+}
+
+// partnerCan refuses what needs a partner that is up, and newer than release 0.3.0.
+func (d *core) partnerCan(ctx context.Context, what string) error {
+	switch _, err := link.Call[struct{}](ctx, d.link, callCare, struct{}{}); {
+	case unknownCall(err):
+		return olderPartner(d.link.Partner(), what)
+	case err != nil:
+		return conflictf(api.ReasonPartnerDown, "the other host is needed to %s: %v", what, err)
+	}
+	return nil
+}
+
+func olderPartner(host, what string) error {
+	return conflictf(api.ReasonOlderPartner, "host %s has an older release, which can't %s: update it first", host, what)
 }
 
 func (d *core) ownDisks() ([]api.LocalDisk, error) {
@@ -200,16 +233,9 @@ func (d *configurer) CreateMirror(ctx context.Context, s api.MirrorSetup) (api.M
 		if err := d.formatDisk(own); err != nil {
 			return err
 		}
-		if err = d.imposeOnBoth(ctx, imposing("mirror", settings)); err != nil {
-			return err
-		}
-		if d.mirrorProcess.follow(d.core); !d.lacksVolume() {
-			return nil
-		}
-		if err = d.formatMirror(ctx); err != nil { // without the mirror it can be tried again
-			err = errors.Join(err, d.imposeOnBoth(context.WithoutCancel(ctx), imposing("mirror", nil)))
-		}
-		return err
+		return d.beginMirror(ctx, settings, func(ctx context.Context) error {
+			return d.visit(ctx, d.config().MirrorVolume(), d.name, func(b volume.Blocks) error { return volume.Format(ctx, b) })
+		})
 	})
 	if err != nil {
 		return api.Mirror{}, err
@@ -237,8 +263,14 @@ func (d *configurer) planMirror(ctx context.Context, s api.MirrorSetup) (own, th
 		}
 		orders[k].Disk = s.Disks[i]
 		if disks[k], err = choose(list, host, s.Disks[i]); err != nil {
+			if disks[k].Mirror != nil && !disks[k].Boot {
+				err = conflictf(api.ReasonHoldsData, "%v: duet volume use mirror adopts it with its data instead", err)
+			}
 			return own, theirs, err
 		}
+	}
+	if s.Bytes != 0 && s.Bytes < volume.MinBytes { // formatting would fail only when the disks are erased
+		return own, theirs, invalid(fmt.Errorf("a volume needs at least %d MiB", volume.MinBytes>>20))
 	}
 	own.Spec, err = mirror.Plan(disks[0], disks[1], s.Bytes)
 	if present, unknown := d.volume.Blocks(); unknown == nil { // a move needs equal block sizes
@@ -256,12 +288,22 @@ func (d *core) lacksVolume() bool {
 	return (cfg.Volume == nil || cfg.Offered && d.volume.State().ID == "") && (partner == nil || partner.Volume == "")
 }
 
-func (d *configurer) formatMirror(ctx context.Context) error {
-	v := d.config().MirrorVolume()
-	if err := d.visit(ctx, v, d.name, func(b volume.Blocks) error { return volume.Format(ctx, b) }); err != nil {
+// beginMirror has both hosts run a mirror. If they lack a volume, it is prepared and becomes that.
+func (d *configurer) beginMirror(ctx context.Context, settings *hostcfg.Mirror, prepare func(context.Context) error) error {
+	if err := d.imposeOnBoth(ctx, imposing("mirror", settings)); err != nil {
 		return err
 	}
-	return d.useVolume(ctx, v)
+	if d.mirrorProcess.follow(d.core); !d.lacksVolume() {
+		return nil
+	}
+	err := prepare(ctx)
+	if err == nil {
+		err = d.useVolume(ctx, d.config().MirrorVolume())
+	}
+	if err != nil { // without the mirror it can be tried again
+		err = errors.Join(err, d.imposeOnBoth(context.WithoutCancel(ctx), imposing("mirror", nil)))
+	}
+	return err
 }
 
 // prepareWitness returns the settings of the mirror id with that witness, which is ready to vote.

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// minVolume is the smallest volume worth formatting, in bytes.
-	minVolume = 64 << 20
+	// MinBytes is the smallest volume worth formatting, in bytes.
+	MinBytes = 64 << 20
 	// mustBeEmptyHead and mustBeEmptyTail are the parts of a volume in which
 	// whoever owns it leaves traces, and which Format writes to.
 	mustBeEmptyHead = alignment + metadataSize
@@ -81,8 +81,8 @@ func blank(b Blocks) superblock {
 // fits checks a volume's capacity.
 func fits(b Blocks) error {
 	blocks, bs := b.Capacity()
-	if n := blocks * uint64(bs); n < minVolume {
-		return fmt.Errorf("volume has %s; at least %s are needed", size(n), size(minVolume))
+	if n := blocks * uint64(bs); n < MinBytes {
+		return fmt.Errorf("volume has %s; at least %s are needed", size(n), size(MinBytes))
 	}
 	if bs != 512 && bs != 4096 {
 		return fmt.Errorf("volume has blocks of %d bytes; 512 or 4096 are supported", bs)

@@ -83,7 +83,7 @@ func (m Move) plan(ctx context.Context) (d definitions, t *table, list []piece, 
 			q.last = q.first + p.blocks() - 1
 		}
 	}
-	if need := max((next+1+arrayBlocks(bs))*uint64(bs), minVolume); need > blocks*uint64(bs) {
+	if need := max((next+1+arrayBlocks(bs))*uint64(bs), MinBytes); need > blocks*uint64(bs) {
 		return d, nil, nil, fmt.Errorf("%w: its disks and snapshots need %s, and the destination has %s", ErrFull, size(roundUp(need, alignment)), size(blocks*uint64(bs)))
 	}
 	t.blocks = blocks

@@ -19,7 +19,7 @@ import (
 // refuses anything, and each disk keeps its content.
 func TestFragments(t *testing.T) {
 	ctx, r := t.Context(), rand.New(rand.NewPCG(3, 4))
-	m := NewMemory(minVolume/4096, 4096)
+	m := NewMemory(MinBytes/4096, 4096)
 	must(t, Format(ctx, m.Session("format")))
 	v := extended(t, m.Session("a"))
 	empty, model, pieces, refused := free(t, v), map[string][]byte{}, 0, 0

@@ -60,8 +60,9 @@ func addressOf(r *http.Request) netip.Addr {
 // the user in its context.
 func (a *access) serve(w http.ResponseWriter, r *http.Request, op *ops.Op, next http.Handler) {
 	var who caller
+	relaysCopy := op == ops.ExportDisk.Op && r.URL.Query().Get("copy") != ""
 	switch {
-	case (op.Relayed() || op.Partner) && r.Method != http.MethodHead && byPartner(r, a.partner):
+	case (op.Relayed() || op.Partner || relaysCopy) && r.Method != http.MethodHead && byPartner(r, a.partner):
 		r = r.WithContext(FromPartner(r.Context()))
 	case !a.open:
 		var err *api.Error
