@@ -2,6 +2,7 @@ package target
 
 import (
 	"bytes"
+	"math"
 	"slices"
 )
 
@@ -30,7 +31,7 @@ func (k *task) extent() (lba, blocks uint64) {
 // span returns the bytes of a range of blocks, which may be at most limit.
 func (t *Target) span(lba, blocks uint64, limit int) (int, error) {
 	switch {
-	case lba > t.blocks || blocks > t.blocks-lba:
+	case lba > t.blocks.Load() || blocks > t.blocks.Load()-lba:
 		return 0, senseOutOfRange
 	case blocks > uint64(limit/t.cfg.BlockSize):
 		return 0, senseBadCDB
@@ -96,7 +97,7 @@ func (k *task) writeBlocks() ([]byte, error) {
 
 func (k *task) synchronize() ([]byte, error) {
 	lba, blocks := k.extent()
-	if _, err := k.span(lba, blocks, int(k.cfg.Bytes)); err != nil {
+	if _, err := k.span(lba, blocks, math.MaxInt); err != nil {
 		return nil, err
 	}
 	return nil, k.store().Flush()
@@ -130,7 +131,7 @@ func (k *task) swap() ([]byte, error) {
 // sameExtent is extent for WRITE SAME, where no blocks mean all up to the end.
 func (k *task) sameExtent() (lba, blocks uint64) {
 	if lba, blocks = k.extent(); blocks == 0 {
-		blocks = max(k.blocks-lba, 1)
+		blocks = max(k.blocks.Load()-lba, 1)
 	}
 	return lba, blocks
 }
@@ -183,7 +184,7 @@ func (k *task) unmap() ([]byte, error) {
 	list = list[:min(len(list), int(be.Uint16(k.data[2:])))&^15]
 	total := 0
 	for d := range slices.Chunk(list, 16) {
-		n, err := k.span(be.Uint64(d), uint64(be.Uint32(d[8:])), int(k.cfg.Bytes))
+		n, err := k.span(be.Uint64(d), uint64(be.Uint32(d[8:])), math.MaxInt)
 		if err != nil {
 			return nil, err
 		}

@@ -88,13 +88,13 @@ func (k *task) modeSense() ([]byte, error) {
 }
 
 func (k *task) capacity10() ([]byte, error) {
-	b := be.AppendUint32(nil, uint32(min(k.blocks-1, math.MaxUint32)))
+	b := be.AppendUint32(nil, uint32(min(k.blocks.Load()-1, math.MaxUint32)))
 	return be.AppendUint32(b, uint32(k.cfg.BlockSize)), nil
 }
 
 func (k *task) capacity16() ([]byte, error) {
 	b := make([]byte, 32)
-	be.PutUint64(b, k.blocks-1)
+	be.PutUint64(b, k.blocks.Load()-1)
 	be.PutUint32(b[8:], uint32(k.cfg.BlockSize))
 	b[13] = byte(bits.TrailingZeros(uint(physicalBlock / k.cfg.BlockSize)))
 	b[14] = 0xc0 // LBPME, LBPRZ

@@ -35,6 +35,7 @@ const (
 	senseBadRelease     sense = 0x052604
 	senseNoRoom         sense = 0x055504 // INSUFFICIENT REGISTRATION RESOURCES
 	attentionReset      sense = 0x062903
+	attentionCapacity   sense = 0x062a09
 	senseDataLost       sense = 0x0b4705 // PROTOCOL SERVICE CRC ERROR
 	senseMiscompare     sense = 0x0e1d00
 )

@@ -37,6 +37,7 @@ type session struct {
 	queued   uint32 // tasks that count in the window
 	ownBytes int    // this session's part of Target.memory
 	reset    bool   // its next command is told of a LOGICAL UNIT RESET
+	grown    bool   // its next command reports that the capacity has changed
 	ended    bool   // no more of its commands start
 	left     bool   // Serve has returned
 }

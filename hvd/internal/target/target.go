@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
@@ -40,7 +41,7 @@ type Config struct {
 // Target serves a logical unit. Its methods may be called concurrently.
 type Target struct {
 	cfg    Config
-	blocks uint64
+	blocks atomic.Uint64
 
 	// mu guards all that follows, and the marked fields of sessions and tasks. It is never held
 	// during a call of the store or of a connection.
@@ -65,7 +66,8 @@ func New(cfg Config) (*Target, error) {
 		return nil, fmt.Errorf("target %q, serial number %q: expected a name and 1 to 64 characters",
 			cfg.Name, cfg.Serial)
 	}
-	t := &Target{cfg: cfg, blocks: uint64(cfg.Bytes) / uint64(cfg.BlockSize)}
+	t := &Target{cfg: cfg}
+	t.blocks.Store(uint64(cfg.Bytes) / uint64(cfg.BlockSize))
 	t.changed.L = &t.mu
 	t.sessions, t.set.active = map[*session]struct{}{}, map[*task]struct{}{}
 	if err := t.load(); err != nil {
@@ -99,6 +101,19 @@ func (t *Target) Serve(c io.ReadWriteCloser) {
 	s.abort(func(*task) bool { return true })
 	s.left = true
 	s.forget()
+}
+
+// Grow enlarges the logical unit, and reports that to each session's next command. It ignores a
+// size that is no larger.
+func (t *Target) Grow(bytes int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if blocks := uint64(bytes) / uint64(t.cfg.BlockSize); blocks > t.blocks.Load() {
+		t.blocks.Store(blocks)
+		for s := range t.sessions {
+			s.grown = true
+		}
+	}
 }
 
 // Close closes all connections. It doesn't wait for commands that are in the store.

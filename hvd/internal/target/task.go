@@ -153,6 +153,8 @@ func (k *task) execute() ([]byte, error) {
 		err = statusTaskAborted
 	} else if k.reset {
 		err, k.reset = attentionReset, false
+	} else if k.grown {
+		err, k.grown = attentionCapacity, false
 	}
 	k.mu.Unlock()
 	if err == nil {
