@@ -4,15 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/internal/localdisk"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
 	"github.com/duet-ft/duet/hvd/internal/signature"
-	"github.com/duet-ft/duet/hvd/internal/target"
 )
 
 // A disk that has failed is tried again after a pause, which doubles while it keeps failing: each
@@ -21,6 +18,8 @@ const (
 	searchEvery = time.Second
 	firstRetry  = 2 * time.Second
 	lastRetry   = 10 * time.Minute
+	// progressBytes is how much a resync must have written to count as progress.
+	progressBytes = 16 << 20
 )
 
 // fault is the disk's latest failure.
@@ -30,12 +29,13 @@ type fault struct {
 	pause time.Duration
 }
 
-// next returns the fault that follows f.
-func (f fault) next(why string, now time.Time) fault {
+// next returns the fault that follows f. The pause doesn't grow for a disk that has got on with
+// its resync, which would otherwise take ever longer.
+func (f fault) next(why string, now time.Time, progress bool) fault {
 	switch since := now.Sub(f.at); {
 	case since > f.pause+lastRetry:
 		f.pause = firstRetry
-	case since > f.pause: // else it was tried early, since no host served
+	case since > f.pause && !progress: // else it was tried early, since no host served
 		f.pause = min(2*f.pause, lastRetry)
 	}
 	return fault{why, now, f.pause}
@@ -43,7 +43,8 @@ func (f fault) next(why string, now time.Time) fault {
 
 // noteFault records why the node is about to become faulty. p.mu is held.
 func (p *process) noteFault(why string) {
-	p.fault = p.fault.next(why, time.Now())
+	d := p.disk.Load()
+	p.fault = p.fault.next(why, time.Now(), d != nil && d.written >= progressBytes && p.view().Role == core.Receiving)
 	p.say("this host's disk is out of service: " + why)
 }
 
@@ -55,48 +56,78 @@ func (p *process) keepDisk(ctx context.Context) {
 		var old *disk
 		p.do(func(*core.Node) {
 			d, s := p.disk.Load(), p.stream.Load()
-			needed := s == nil || !s.serving
-			if d != nil && d.node.View().Faulty && d.pending == 0 && (needed || time.Since(p.fault.at) > p.fault.pause) {
+			switch needed := s == nil || !s.serving; {
+			case d == nil || !d.node.View().Faulty || d.pending > 0:
+			case needed, !d.sluggish && time.Since(p.fault.at) > p.fault.pause:
 				old = p.detach()
+			case d.sluggish:
+				d.probe()
 			}
 		})
 		if old != nil {
-			old.close()
+			old.closeSoon(false)
 		}
 		if p.disk.Load() == nil {
 			p.search(ctx)
 		}
+		p.refillUnfinished(ctx)
 		p.attaching.Unlock()
 	}
 }
 
-// search attaches the volume's disk. Of several, the newest has replaced the others.
-func (p *process) search(ctx context.Context) {
-	var found localdisk.Disk
-	var device string
-	var newest core.Stored
-	list, _ := p.Disks.List() // without a list the disk is missing, which the status says
+// found is an open disk of the volume.
+type found struct {
+	localdisk.Disk
+	listed api.LocalDisk
+	core.Stored
+}
+
+// otherDisks opens the volume's disks that aren't in use. p.attaching is held.
+func (p *process) otherDisks() (all []found) {
+	list, _ := p.Disks.List() // without a list the disks are missing, which the status says
+	var used string
+	if d, device, release := p.hold(); d != nil {
+		used = device
+		release()
+	}
 	for _, c := range list {
-		if c.Boot || c.Holds != signature.Mirror && c.Holds != localdisk.Unreadable {
+		if c.Boot || c.Device == used || c.Holds != signature.Mirror && c.Holds != localdisk.Unreadable {
 			continue
 		}
 		d, err := p.Disks.Open(c.Device)
 		if err != nil {
 			continue
 		}
-		h, err := readHeader(d)
-		usable := err == nil && h.Volume == p.Volume && c.Bytes >= core.StoreOffset+h.Size && !p.wasReplaced(h.Disk)
-		if usable && (found == nil || newer(h, newest)) {
-			found, d, device, newest = d, found, c.Device, h
-		}
-		if d != nil {
+		if h, err := localdisk.ReadHeader(d); err == nil && h.Volume == p.Volume && c.Bytes >= core.StoreOffset+h.Size {
+			all = append(all, found{d, c, h})
+		} else {
 			d.Close()
 		}
 	}
-	if found != nil {
-		if err := p.attach(ctx, found, device, newest); err != nil {
-			p.do(func(*core.Node) { p.fault.why = err.Error() })
+	return all
+}
+
+// choose returns the newest of the usable disks, or the zero value, and closes the others.
+func choose(all []found, usable func(found) bool) (best found) {
+	for _, f := range all {
+		if usable(f) && (best.Disk == nil || newer(f.Stored, best.Stored)) {
+			best, f = f, best
 		}
+		if f.Disk != nil {
+			f.Close()
+		}
+	}
+	return best
+}
+
+// search attaches the volume's disk. Of several, the newest has replaced the others.
+func (p *process) search(ctx context.Context) {
+	f := choose(p.otherDisks(), func(f found) bool { return !f.Retired && !p.wasReplaced(f.Header.Disk) })
+	if f.Disk == nil {
+		return
+	}
+	if err := p.attach(ctx, f); err != nil {
+		p.do(func(*core.Node) { p.fault.why = err.Error() })
 	}
 }
 
@@ -108,26 +139,41 @@ func newer(a, b core.Stored) bool {
 	return cmp.Or(cmp.Compare(a.Formatted, b.Formatted), cmp.Compare(a.Gen, b.Gen)) > 0
 }
 
-// attach starts a node on a disk, or closes it.
-func (p *process) attach(ctx context.Context, dev localdisk.Disk, device string, h core.Stored) error {
-	stored, err := readMap(dev, h)
+// attach starts a node on a disk, or closes it. It resumes the fill of a replacement, which must
+// see each write from the first one on.
+func (p *process) attach(ctx context.Context, f found) error {
+	d := &disk{twin: newTwin(f.Disk), p: p, device: f.listed.Device, slots: make(chan struct{}, queueDepth)}
+	stored, err := readMap(f.Disk, f.Stored)
+	var resumed *fill
+	if to, listed, m := p.unfinished(); to != nil {
+		resumed = newFill(d.twin, to, listed, m.Token, f.Size)
+		resumed.resume(m, f.Stored, stored)
+	}
 	p.do(func(*core.Node) {
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return
 		}
-		d := &disk{Disk: dev, p: p, device: device, slots: make(chan struct{}, queueDepth)}
-		d.node = core.New(d, core.Usual, h, stored, p.saved.generation(h.Disk))
+		if resumed != nil {
+			p.startFill(d, resumed)
+		} else if p.saved.Replacement != (core.ID{}) {
+			p.replacementFault = "it is missing"
+		}
+		d.node = core.New(d, core.Usual, f.Stored, stored, p.saved.generation(f.Header.Disk))
 		d.node.Leave(time.Now().Before(p.leavingUntil))
+		p.survey.LocalDisk = f.listed
 		p.disk.Store(d)
 		if s := p.stream.Load(); s != nil {
 			d.node.Connected()
 			if s.state != nil {
-				d.node.Receive(*s.state)
+				p.deliver(d.node, *s.state)
 			}
 		}
 	})
 	if err != nil {
-		dev.Close()
+		f.Close()
+	}
+	if err != nil && resumed != nil {
+		resumed.to.Close()
 	}
 	return err
 }
@@ -147,22 +193,32 @@ func (p *process) detach() *disk {
 	return d
 }
 
-// close waits for the disk's jobs, and flushes what they have written.
-func (d *disk) close() {
-	d.jobs.Wait()
-	_ = d.Flush() // nothing that was promised depends on it
-	d.Close()
+// closeSoon waits for the disk's jobs, flushes what they have written, and closes it. It retires a
+// disk that has been replaced.
+func (d *disk) closeSoon(replaced bool) {
+	soon(func() {
+		d.jobs.Wait()
+		_ = d.Flush() // nothing that was promised depends on it
+		var run *filling
+		if d.p.do(func(*core.Node) { run = d.filling }); run != nil {
+			run.stop()
+		}
+		if replaced {
+			retire(d, false)
+		}
+		d.Close()
+	})
 }
 
-// closeSoon is close, but doesn't wait long for a disk that hangs.
-func (d *disk) closeSoon() {
-	closed := make(chan struct{})
+// soon calls do, but doesn't wait long for a disk that hangs.
+func soon(do func()) {
+	done := make(chan struct{})
 	go func() {
-		d.close()
-		close(closed)
+		do()
+		close(done)
 	}()
 	select {
-	case <-closed:
+	case <-done:
 	case <-time.After(slowAfter):
 	}
 }
@@ -170,76 +226,6 @@ func (d *disk) closeSoon() {
 func (p *process) closeDisk() {
 	var d *disk
 	if p.do(func(*core.Node) { d = p.detach() }); d != nil {
-		d.closeSoon()
+		d.closeSoon(false)
 	}
-}
-
-// replace erases a device, and uses it instead of this host's disk.
-func (p *process) replace(ctx context.Context, device string) error {
-	p.attaching.Lock()
-	defer p.attaching.Unlock()
-	h, err := p.replacement(ctx, device)
-	if err != nil {
-		return err
-	}
-	var dev localdisk.Disk
-	if d := p.disk.Load(); d == nil || d.device != device { // first, so that a failure changes nothing
-		if dev, err = p.Disks.Open(device); err != nil {
-			return err
-		}
-	}
-	old, err := p.giveUpDisk(ctx)
-	if p.save(); old != nil {
-		old.closeSoon()
-	}
-	if err == nil && dev == nil {
-		dev, err = p.Disks.Open(device)
-	}
-	if err == nil {
-		err = format(dev, h, core.StoreOffset)
-	}
-	if err != nil {
-		if dev != nil {
-			dev.Close()
-		}
-		return err
-	}
-	return p.attach(context.WithoutCancel(ctx), dev, device, core.Stored{Header: h})
-}
-
-// replacement returns the header for a device that is to replace this host's disk.
-func (p *process) replacement(ctx context.Context, device string) (core.Header, error) {
-	var other *core.Header
-	ctx, cancel := context.WithTimeout(ctx, meetWithin) // a failing disk has just ended the stream
-	defer cancel()
-	p.await(ctx, func(*core.Node) bool {
-		other = p.partnerReport().Header
-		return other != nil
-	})
-	if other == nil || other.Partial {
-		return core.Header{}, fmt.Errorf("host %s must be up with the volume's data before this host's disk is replaced", p.partner)
-	}
-	list, err := p.Disks.List()
-	i := slices.IndexFunc(list, func(d api.LocalDisk) bool { return d.Device == device })
-	if err != nil || i < 0 {
-		return core.Header{}, errors.Join(fmt.Errorf("host %s has no disk %q", p.self, device), err)
-	}
-	s := Spec{p.Volume, other.Size - target.Reserved, int(other.BlockSize)}
-	return s.header(), s.fits(list[i])
-}
-
-// giveUpDisk detaches this host's disk, if the partner's is Sole or can become so.
-func (p *process) giveUpDisk(ctx context.Context) (old *disk, err error) {
-	_ = p.leave(ctx) // whether that has worked or was needless shows below
-	p.do(func(n *core.Node) {
-		other := p.partnerReport()
-		if p.leavingUntil = (time.Time{}); other.Disk.State != api.DiskSole || other.Disk.Fault != "" {
-			err = fmt.Errorf("host %s doesn't serve the volume, so this host's disk may have the only current data", p.partner)
-			return
-		}
-		p.noteReplaced(p.view().Disk)
-		p.noteReplaced(other.Header.Partner)
-		old, p.fault = p.detach(), fault{}
-	})
-	return old, err
 }

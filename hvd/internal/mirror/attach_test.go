@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -15,12 +16,13 @@ func TestFailedDiskBacksOff(t *testing.T) {
 	}{
 		{"tried each second while no host serves", 20, time.Second, firstRetry},
 		{"failing again after its pause", 3, time.Minute, 8 * firstRetry},
+		{"after progress in its resync", 5, time.Minute, 8 * firstRetry},
 		{"for hours", 20, lastRetry + time.Second, lastRetry},
 		{"after a day without a fault", 1, 24 * time.Hour, firstRetry},
 	} {
 		for range c.times {
 			now = now.Add(c.apart)
-			f = f.next(c.name, now)
+			f = f.next(c.name, now, strings.Contains(c.name, "progress"))
 		}
 		if f.pause != c.want {
 			t.Errorf("%s: a pause of %v, want %v", c.name, f.pause, c.want)

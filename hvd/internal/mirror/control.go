@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,10 +13,10 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
-	"github.com/duet-ft/duet/hvd/internal/target"
 )
 
-// controlSocket takes one call for each connection, in JSON. Both ends are the same program.
+// controlSocket takes one call for each connection, in JSON. A read's data follows its answer.
+// Both ends are the same program.
 const controlSocket = "control.sock"
 
 type call struct {
@@ -29,8 +30,9 @@ type call struct {
 type answer struct {
 	Status     api.Mirror
 	Error      string
-	Disk       api.MirrorDisk // the one that a forced start would use
-	Data       []byte // of a read
+	Disk       api.MirrorDisk // the one that a forced start or an OwnDisk would use
+	Bytes      int64          // of the volume on that disk
+	BlockSize  int
 	Unreadable bool
 }
 
@@ -72,7 +74,7 @@ func (c Client) Keep(ctx context.Context, host string) error {
 func (c Client) UseOlderCopy(ctx context.Context) error { return c.do(ctx, call{Name: "older"}) }
 
 // Replace erases a device and uses it instead of this host's disk, which it may be. The partner
-// must have the current data. In a conflict, the partner's data wins.
+// must have the current data. In a conflict or after a scrub's mismatch, the partner's data wins.
 func (c Client) Replace(ctx context.Context, device string) error {
 	return c.do(ctx, call{Name: "replace", Device: device})
 }
@@ -103,13 +105,18 @@ func (c Client) do(ctx context.Context, request call) error {
 }
 
 func (c Client) call(ctx context.Context, request call) (answer, error) {
+	return c.read(ctx, request, nil)
+}
+
+// read is a call whose answer is followed by data, unless it is an error.
+func (c Client) read(ctx context.Context, request call, data []byte) (answer, error) {
 	var a answer
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", filepath.Join(c.Dir, controlSocket))
 	if err == nil {
 		defer conn.Close()
 		defer context.AfterFunc(ctx, func() { conn.Close() })()
 		if err = json.NewEncoder(conn).Encode(request); err == nil {
-			err = json.NewDecoder(conn).Decode(&a)
+			a, err = readAnswer(bufio.NewReader(conn), data)
 		}
 	}
 	switch {
@@ -119,6 +126,17 @@ func (c Client) call(ctx context.Context, request call) (answer, error) {
 		return answer{Unreadable: a.Unreadable, Disk: a.Disk}, errors.New(a.Error)
 	}
 	return a, nil
+}
+
+func readAnswer(r *bufio.Reader, data []byte) (a answer, err error) {
+	line, err := r.ReadBytes('\n')
+	if err == nil {
+		err = json.Unmarshal(line, &a)
+	}
+	if err == nil && a.Error == "" {
+		_, err = io.ReadFull(r, data)
+	}
+	return a, err
 }
 
 func (p *process) serveControl(ctx context.Context, l net.Listener) {
@@ -141,7 +159,7 @@ func (p *process) serveControl(ctx context.Context, l net.Listener) {
 				p.serveRead(ctx, c, conn)
 				return
 			}
-			if err := p.control(ctx, c); err != nil {
+			if err := p.control(ctx, c, &a); err != nil {
 				a.Error = api.OneLine(err.Error())
 			}
 			p.do(func(*core.Node) { a.Status = p.status() })
@@ -150,18 +168,22 @@ func (p *process) serveControl(ctx context.Context, l net.Listener) {
 	}
 }
 
-func (p *process) control(ctx context.Context, c call) (err error) {
+func (p *process) control(ctx context.Context, c call, a *answer) (err error) {
 	switch c.Name {
-	case "force":
-		return p.force(ctx, true)
-	case "can-force":
-		return p.force(ctx, false)
+	case "force", "can-force":
+		a.Disk, err = p.force(ctx, c.Partial, c.Name == "force")
+	case "own-disk":
+		return p.findOwnDisk(c.Device, a)
+	case "grow":
+		return p.grow(ctx, c.Len)
+	case "keep":
+		return p.keep(c.Host)
 	case "replace":
 		return p.replace(ctx, c.Device)
 	case "leave":
 		return p.leave(ctx)
-	case "zero":
-		return p.zeroUnreadable()
+	case "zero", "older":
+		return p.giveUpLost(c.Name == "zero")
 	case "scrub":
 		p.do(func(*core.Node) { err = p.askForScrub() })
 	case "park":
@@ -174,46 +196,6 @@ func (p *process) control(ctx context.Context, c call) (err error) {
 		p.do(func(*core.Node) { p.parkedUntil = time.Time{} })
 	}
 	return err
-}
-
-func (p *process) askForScrub() error {
-	switch p.view().Role {
-	case core.Leading:
-		p.scrubWanted = true
-		p.wake()
-	case core.Following:
-		p.stream.Load().send([]byte{kindScrub}, nil)
-	default:
-		return errors.New("a scrub needs both disks in the mirror")
-	}
-	return nil
-}
-
-// force makes the disk Sole, unless the partner is there and may know better. Without really, it
-// only returns the refusal.
-func (p *process) force(ctx context.Context, really bool) (err error) {
-	// A process that has just started is still rewriting the header, and may yet meet its partner.
-	p.await(ctx, func(*core.Node) bool { v := p.view(); return p.met && (!v.Saving || v.Faulty) })
-	p.do(func(n *core.Node) {
-		other := p.partnerReport()
-		switch {
-		case n == nil:
-			err = errNoDisk
-		case other.usable(api.DiskPaired, api.DiskSole), other.usable(api.DiskBehind) && other.Header.Term > n.View().Term:
-			err = fmt.Errorf("host %s is up, and its disk may have newer data", p.partner)
-		case really:
-			err = n.Force()
-		default:
-			err = n.CanForce()
-		}
-	})
-	if err == nil && really && !p.await(ctx, func(*core.Node) bool { return p.leads() }) {
-		err = errors.New("its disk doesn't answer")
-	}
-	if err != nil {
-		return fmt.Errorf("host %s can't start the volume alone: %w", p.self, err)
-	}
-	return nil
 }
 
 // leave returns once the partner serves without this host's disk.
@@ -240,23 +222,4 @@ func (p *process) leave(ctx context.Context) (err error) {
 		p.do(func(*core.Node) { p.leavingUntil = time.Time{} })
 	}
 	return err
-}
-
-// zeroUnreadable gives up those sectors of the reported blocks that are still unreadable.
-func (p *process) zeroUnreadable() error {
-	var s *service
-	var r report
-	if p.do(func(*core.Node) { s, r = p.service, p.ownReport() }); s == nil || len(r.Unreadable) == 0 {
-		return fmt.Errorf("host %s has no unreadable blocks that hold up a resync", p.self)
-	}
-	const sector = 4096 // a drive can't rewrite a part of a bad physical sector
-	for _, bad := range r.Unreadable {
-		for off := target.Reserved + bad.Offset; off < target.Reserved+bad.Offset+bad.Bytes; off += sector {
-			if _, err := s.submit(core.Request{Kind: core.Swap, Off: off, Len: sector, Data: make([]byte, sector)}); err != nil {
-				return err
-			}
-		}
-	}
-	p.do(func(*core.Node) { p.pace.rewound = time.Time{} })
-	return s.Flush()
 }

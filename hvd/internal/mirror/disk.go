@@ -11,47 +11,76 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
 )
 
-// queueDepth is how many reads and writes a disk gets at a time.
-const queueDepth = 32
+const (
+	// queueDepth is how many reads and writes a disk gets at a time.
+	queueDepth = 32
+	// probeOffset is a block that holds nothing.
+	probeOffset = core.MapOffset / 2
+)
 
-var errDead = errors.New("it can't be read at all")
+var (
+	errDead = errors.New("it can't be read at all")
+	errWeak = errors.New("an earlier read of it was slow")
+)
 
 // disk is an open disk with its node, for which it is the core.Env.
 type disk struct {
-	localdisk.Disk
-	p      *process
-	device string
-	node   *core.Node
-	slots  chan struct{}
-	jobs   sync.WaitGroup
+	*twin
+	p     *process
+	node  *core.Node
+	slots chan struct{}
+	jobs  sync.WaitGroup
 
 	// These are guarded by p.mu.
+	device   string
+	filling  *filling    // nil without a replacement
 	flushes  []*core.Job // that wait for the next flush
 	flushing bool
-	pending  int // jobs
+	pending  int // jobs, and the probe
+	meter    meter
+	written  int64 // bytes
+	sluggish bool  // it was dropped for its speed, and no probe has been quick since
+	zeroed   int64 // see growth
 
 	mu      sync.Mutex
-	running list.List // when each system call under way began, the oldest first
+	running list.List // of *request, the oldest first
 }
+
+// request is a job that the disk is working on.
+type request struct {
+	job     *core.Job
+	began   time.Time
+	givenUp bool // the node has been told that this read has failed
+}
+
+func reads(j *core.Job) bool { return j.Kind == core.Read || j.Kind == core.Sum }
+
+// extent is a job's range of the data.
+func extent(j *core.Job) core.Extent { return core.Extent{Off: j.Off - core.StoreOffset, Len: j.Len} }
 
 // Start implements core.Env.
 func (d *disk) Start(j *core.Job) {
+	now := time.Now()
 	d.pending++
-	if j.Kind != core.Flush {
+	d.meter.add(now, reads(j), j.Len, 1)
+	switch {
+	case reads(j) && d.p.weak.refuses(extent(j), j.Optional, now):
+		j.Slow = true
+		d.jobs.Go(func() { d.p.do(func(*core.Node) { d.finish(j, errWeak) }) })
+	case reads(j):
+		d.jobs.Go(func() { d.read(j) })
+	case j.Kind != core.Flush:
 		d.jobs.Go(func() {
 			d.slots <- struct{}{}
-			err := d.execute(j)
+			err := d.write(j)
 			<-d.slots
-			if j.Kind == core.Sum && err == nil {
-				j.Sums = core.Usual.Sums(j.Key, j.Data)
-			}
 			d.done(err, j)
 		})
-		return
-	}
-	if d.flushes = append(d.flushes, j); !d.flushing {
-		d.flushing = true
-		d.jobs.Go(d.flush)
+	default:
+		if d.flushes = append(d.flushes, j); !d.flushing {
+			d.flushing = true
+			d.jobs.Go(d.flush)
+		}
 	}
 }
 
@@ -66,64 +95,162 @@ func (d *disk) flush() {
 		if len(jobs) == 0 {
 			return
 		}
-		d.done(d.execute(jobs[0]), jobs...)
+		d.done(d.write(jobs[0]), jobs...)
 	}
 }
 
-func (d *disk) execute(j *core.Job) (err error) {
+// timed calls do, and lets lag and giveUpReads see that meanwhile.
+func (d *disk) timed(j *core.Job, do func() error) (request, error) {
+	c := &request{job: j, began: time.Now()}
 	d.mu.Lock()
-	e := d.running.PushBack(time.Now())
+	e := d.running.PushBack(c)
 	d.mu.Unlock()
-	switch {
-	case j.Kind == core.Flush:
-		err = d.Flush()
-	case j.Kind == core.Zero:
-		err = d.Zero(j.Off, j.Len)
-	case j.Durable:
-		err = d.WriteDurably(j.Data, j.Off)
-	case j.Kind == core.Write:
-		_, err = d.WriteAt(j.Data, j.Off)
-	default:
-		j.Data = make([]byte, j.Len)
-		if _, err = d.ReadAt(j.Data, j.Off); err != nil {
-			if _, noHeader := readHeader(d); noHeader != nil { // so this is no bad block
-				err = fmt.Errorf("%w: %w", errDead, err)
-			}
-		}
-	}
+	err := do()
 	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.running.Remove(e)
-	d.mu.Unlock()
+	return *c, err
+}
+
+func (d *disk) write(j *core.Job) error {
+	_, err := d.timed(j, func() (err error) {
+		switch {
+		case j.Kind == core.Flush:
+			return d.Flush()
+		case j.Kind == core.Zero:
+			return d.Zero(j.Off, j.Len)
+		case j.Durable:
+			return d.WriteDurably(j.Data, j.Off)
+		}
+		_, err = d.WriteAt(j.Data, j.Off)
+		return err
+	})
 	return err
 }
 
-func (d *disk) done(err error, jobs ...*core.Job) {
-	d.p.do(func(*core.Node) {
-		switch j := jobs[0]; {
-		case err == nil || d.node.View().Faulty:
-		case errors.Is(err, errDead):
-			d.p.noteFault(err.Error())
-			d.node.Fail()
-		case j.Kind == core.Read || j.Kind == core.Sum:
-			d.p.say(fmt.Sprintf("disk %s can't read %d bytes at %d: %v", d.device, j.Len, j.Off, err))
-		default:
-			d.p.noteFault("a write or flush has failed: " + err.Error())
+func (d *disk) read(j *core.Job) {
+	d.slots <- struct{}{}
+	data := make([]byte, j.Len)
+	c, err := d.timed(j, func() error {
+		_, err := d.ReadAt(data, j.Off)
+		return err
+	})
+	if !c.givenUp {
+		<-d.slots
+	}
+	took := time.Since(c.began)
+	if err != nil {
+		if _, noHeader := localdisk.ReadHeader(d); noHeader != nil { // so this is no bad block
+			err = fmt.Errorf("%w: %w", errDead, err)
 		}
-		for _, j := range jobs {
-			d.pending--
-			d.node.Done(j, err == nil)
+	}
+	if !c.givenUp && err == nil {
+		if j.Data = data; j.Kind == core.Sum {
+			j.Sums = core.Usual.Sums(j.Key, data)
+		}
+	}
+	d.p.do(func(*core.Node) {
+		d.noteError(j, err)
+		switch {
+		case c.givenUp && err != nil: // the node has taken it for merely slow
+			d.p.repaired[0]++
+		case !c.givenUp && err == nil:
+			d.p.weak = d.p.weak.without(extent(j))
+		case err != nil && took > lagsAfter:
+			d.p.weak = d.p.weak.add(weak{extent(j), time.Now().Add(weakRest * took)})
+		}
+		if !c.givenUp {
+			d.finish(j, err)
 		}
 	})
 }
 
-// lag is how long the disk has been working on its oldest job, while this process was awake.
-func (d *disk) lag() time.Duration {
+// giveUpReads has the partner answer the optional reads that have taken longer than limit. Their
+// slots are free again, so that writes show whether the whole disk hangs. p.mu is held.
+func (d *disk) giveUpReads(limit time.Duration) {
+	var jobs []*core.Job
+	d.mu.Lock()
+	for e := d.running.Front(); e != nil && d.age(e) > limit; e = e.Next() {
+		if c := e.Value.(*request); c.job.Optional && !c.givenUp {
+			c.givenUp, jobs = true, append(jobs, c.job)
+		}
+	}
+	d.mu.Unlock()
+	for _, j := range jobs {
+		<-d.slots
+		d.p.say(fmt.Sprintf("disk %s takes over %v to read %d bytes at %d", d.device, limit.Round(time.Millisecond), j.Len, j.Off))
+		j.Slow, d.p.weak = true, d.p.weak.add(weak{Extent: extent(j)})
+		d.finish(j, errWeak)
+	}
+}
+
+// done takes the result of a write, or of the flush for several jobs.
+func (d *disk) done(err error, jobs ...*core.Job) {
+	d.p.do(func(*core.Node) {
+		d.noteError(jobs[0], err)
+		for _, j := range jobs {
+			if err == nil && j.Kind != core.Flush {
+				d.written += j.Len
+				d.p.weak = d.p.weak.without(extent(j))
+			}
+			d.finish(j, err)
+		}
+	})
+}
+
+// noteError takes what the disk has answered. p.mu is held, as for finish.
+func (d *disk) noteError(j *core.Job, err error) {
+	if err == nil {
+		return
+	}
+	d.p.errors++
+	switch {
+	case d.node.View().Faulty:
+	case errors.Is(err, errDead):
+		d.p.noteFault(err.Error())
+		d.node.Fail()
+	case reads(j):
+		d.p.say(fmt.Sprintf("disk %s can't read %d bytes at %d: %v", d.device, j.Len, j.Off, err))
+	default:
+		d.p.noteFault("a write or flush has failed: " + err.Error())
+	}
+}
+
+func (d *disk) finish(j *core.Job, err error) {
+	d.pending--
+	d.meter.add(time.Now(), reads(j), j.Len, -1)
+	d.node.Done(j, err == nil)
+}
+
+// age is how long the disk has been working on a job, while this process was awake.
+func (d *disk) age(e *list.Element) time.Duration {
+	return min(time.Since(e.Value.(*request).began), d.p.since(&d.p.awake))
+}
+
+// lag returns the ages of the oldest read, and of the oldest write or flush.
+func (d *disk) lag() (read, write time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if e := d.running.Front(); e != nil {
-		return min(time.Since(e.Value.(time.Time)), d.p.since(&d.p.awake))
+	for e := d.running.Back(); e != nil; e = e.Prev() {
+		if reads(e.Value.(*request).job) {
+			read = d.age(e)
+		} else {
+			write = d.age(e)
+		}
 	}
-	return 0
+	return read, write
+}
+
+// probe times one write of a sluggish disk, so that it doesn't slow the VMs again to find out that
+// it still is. A failure shows when the disk is opened again. p.mu is held.
+func (d *disk) probe() {
+	d.pending++
+	d.jobs.Go(func() {
+		began := time.Now()
+		err := d.WriteDurably(make([]byte, core.HeaderBlock), probeOffset)
+		slow := err == nil && time.Since(began) > dropFloor/2
+		d.p.do(func(*core.Node) { d.pending, d.sluggish = d.pending-1, slow })
+	})
 }
 
 // Send implements core.Env. The node's requests bound what is under way.

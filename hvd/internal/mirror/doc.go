@@ -12,8 +12,16 @@
 //
 // Package core has the protocol and its rules. This package gives it a disk (disk.go, attach.go),
 // a link (link.go, tunnel.go), a witness (vote.go), timers (steer.go, pace.go) and initiators
-// (service.go).
-// The daemon uses format.go, control.go and owndisk.go.
+// (service.go). The daemon uses format.go, control.go and owndisk.go. Real disks need the rest:
+//
+//	latency.go, watch.go   when a disk is slow, and when it is dropped
+//	weak.go                ranges that a disk reads badly, until they are rewritten
+//	mend.go, copies.go     a sector that the leader can't read, from any disk that has it
+//	scrub.go, dispute.go   scrubs, and the owner's choice between copies that differ
+//	replace.go, force.go   which disk takes over
+//	twin.go, fill.go, filling.go, marker.go
+//	                       a replacement that is filled beside a working disk
+//	grow.go                a larger volume
 //
 // # Why not DRBD or raft
 //
@@ -35,19 +43,23 @@
 //
 //	0, 4 KiB   the header, twice (core/header.go)
 //	8, 12 KiB  the record of generations, twice (core/generations.go)
+//	512 KiB    a block that is written to time the disk
 //	1 MiB      the dirty map, a bit for each 4 MiB
 //	15 MiB     the target's registrations
 //	16 MiB     the volume, as it is on an external target
+//
+// An unfinished replacement has a marker instead of the header, and what it lacks at 8 MiB.
 //
 // # The host's memory
 //
 // Config.StateFile is on the boot disk, which isn't put back with the mirror's. It has a recent
 // generation of the disk and the last vote (saved.go), so that a host which boots alone notices an
-// image, and a witness that has forgotten the vote.
+// image, and a witness that has forgotten the vote. It also has the work that outlasts a reboot: a
+// scrub, its mismatches, a replacement and a growth.
 //
 // # The link
 //
 // Each Mirror frame is a core.Message, or begins with one of the kinds in link.go. A heartbeat is
-// one byte, which says whether the sender's disk lags. A receiver skips the kinds from 0x80 on that
-// it doesn't know, and further bytes of a heartbeat.
+// one byte, which is 1 if the sender's disk lags, and then that disk's load. A receiver skips the
+// kinds from 0x80 on that it doesn't know, and further bytes of a heartbeat.
 package mirror

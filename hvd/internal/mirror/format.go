@@ -131,9 +131,17 @@ func FormatEqual(a, b localdisk.Disk, s Spec) error {
 	return errors.Join(format(a, ha, DataOffset), format(b, hb, DataOffset))
 }
 
-// format zeroes a disk's first bytes and writes a header. An old header goes first, so that no
-// crash leaves it in front of erased data.
+// format erases a disk's first bytes and writes a header.
 func format(d localdisk.Disk, h core.Header, zero int64) error {
+	if err := erase(d, zero); err != nil {
+		return err
+	}
+	return d.WriteDurably(bytes.Repeat(h.Block(), 2), 0)
+}
+
+// erase zeroes a disk's first bytes. An old header goes first, so that no crash leaves it in front
+// of erased data.
+func erase(d localdisk.Disk, zero int64) error {
 	err := d.WriteDurably(make([]byte, 2*core.HeaderBlock), 0)
 	if err == nil {
 		err = d.Zero(0, zero)
@@ -141,22 +149,18 @@ func format(d localdisk.Disk, h core.Header, zero int64) error {
 	if err == nil {
 		err = d.Flush()
 	}
-	if err == nil {
-		err = d.WriteDurably(bytes.Repeat(h.Block(), 2), 0)
-	}
 	return err
 }
 
-// readHeader reads the copies of the header and the record one by one, so that a bad sector costs
-// only one.
-func readHeader(d localdisk.Disk) (core.Stored, error) {
-	b := make([]byte, core.StartSize)
-	for at := 0; at < len(b); at += core.HeaderBlock {
-		if _, err := d.ReadAt(b[at:][:core.HeaderBlock], int64(at)); err != nil {
-			clear(b[at:][:core.HeaderBlock])
+// writeStart writes the record and then each copy of the header, so that a crash tears only one.
+func writeStart(d localdisk.Disk, h core.Stored) error {
+	start := h.Start()
+	for at := int64(len(start)) - core.HeaderBlock; at >= 0; at -= core.HeaderBlock {
+		if err := d.WriteDurably(start[at:][:core.HeaderBlock], at); err != nil {
+			return err
 		}
 	}
-	return core.ParseHeader(b)
+	return nil
 }
 
 // readMap reads the dirty map. What is unreadable counts as marked, and is rewritten so.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -23,6 +24,12 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
 	"github.com/duet-ft/duet/hvd/iscsi"
 )
+
+// TestMain runs more tests at once than there are cores, since most of them wait for slow disks.
+func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "12") // a default, as the command line is parsed later
+	m.Run()
+}
 
 // testPair is two processes on loopback addresses of their own, with files as disks.
 type testPair struct {
@@ -48,6 +55,7 @@ type testHost struct {
 
 	cut         atomic.Bool // its sockets fail or are silent, and it reaches no witness
 	failWrites  atomic.Bool
+	slowReads   atomic.Bool  // so that passes over a huge volume leave time for other tests
 	hang        sync.RWMutex // writes wait while it is locked
 	read, wrote atomic.Int64 // bytes of the volume
 	searches    atomic.Int64
@@ -270,6 +278,9 @@ func (d testDisk) ReadAt(b []byte, off int64) (int, error) {
 		if at := at.(int64); at >= off && at < off+int64(len(b)) {
 			return 0, errBroken
 		}
+	}
+	if off >= DataOffset && d.h.slowReads.Load() {
+		time.Sleep(200 * time.Millisecond)
 	}
 	if off >= DataOffset {
 		d.h.read.Add(int64(len(b)))

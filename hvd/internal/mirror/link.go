@@ -19,17 +19,14 @@ const (
 	kindReport  = 0x80 + iota // a report, in JSON
 	kindServing               // one byte: whether the sender's target takes connections
 	kindScrub                 // asks the leader for a scrub
-	kindOpen                  // the rest are a tunnel's, and begin with its number: see tunnel.go
+	kindOpen                  // these four are a tunnel's, and begin with its number: see tunnel.go
 	kindData
 	kindCredit
 	kindClose
-)
-
-const (
-	// slowAfter is how far a disk may fall behind the other one. VMs give up on the volume at 3 s.
-	slowAfter = 2 * time.Second
-	// lagsAfter is when a disk counts as lagging, so that the other one isn't slow in comparison.
-	lagsAfter = slowAfter / 4
+	kindPeek   // a peek, in JSON; release 0.3.0 skips it, and those that follow
+	kindPeeked // its answer
+	kindRepair // asks the leader to rewrite a core.Extent, in JSON
+	kindSurvey // asks the partner to read its disk's size again
 )
 
 var errHungUp = errors.New("this host's disk has left the mirror")
@@ -40,14 +37,21 @@ type stream struct {
 	tunnels tunnels
 
 	// These are guarded by process.mu.
-	state   *core.Message // the partner's latest
-	report  report
-	serving bool
-	told    []byte // this host's latest report
+	state    *core.Message // the partner's latest
+	report   report
+	serving  bool
+	told     []byte                     // this host's latest report
+	peeks    map[uint64]chan []diskCopy // that wait for their answers
+	lastPeek uint64
 }
 
 func (s *stream) send(head, data []byte) {
 	_ = s.conn.SendMirror(head, data) // it fails when the stream has ended, and Down follows
+}
+
+func (s *stream) sendJSON(kind byte, v any) {
+	b, _ := json.Marshal(v) // nothing in the link's types can fail
+	s.send([]byte{kind}, b)
 }
 
 func (p *process) sessionConfig() session.Config {
@@ -65,7 +69,7 @@ type handler struct {
 
 // Up implements session.Handler.
 func (h *handler) Up(c *session.Conn) {
-	s := &stream{conn: c}
+	s := &stream{conn: c, peeks: map[uint64]chan []diskCopy{}}
 	s.tunnels.init(s.send, h.self < h.partner)
 	h.current = s
 	h.stamp(&h.heard)
@@ -139,12 +143,22 @@ func (p *process) receive(s *stream, b []byte) error {
 		switch {
 		case p.stream.Load() != s:
 		case n != nil:
-			n.Receive(m)
+			p.deliver(n, m)
 		case !m.IsState():
 			p.hangUp(errHungUp)
 		}
 	})
 	return nil
+}
+
+// deliver is Node.Receive, after what the node must know first. p.mu is held.
+func (p *process) deliver(n *core.Node, m core.Message) {
+	if m.IsState() && m.Header.Volume == p.Volume && core.StoreOffset+m.Header.Size > p.survey.Bytes && !n.View().Faulty {
+		p.noteFault("the volume has grown beyond its size")
+		n.Fail()
+	}
+	n.Dispute(p.saved.Dispute.Extents)
+	n.Receive(m)
 }
 
 func (p *process) hear(s *stream, kind byte, b []byte) error {
@@ -157,11 +171,25 @@ func (p *process) hear(s *stream, kind byte, b []byte) error {
 		}
 		s.report = r
 		p.noteMeeting(s)
-		p.noteScrub(r.LastScrub)
+		p.noteScrubs(r)
 	case kindServing:
 		s.serving = bytes.Equal(b, []byte{1})
 	case kindScrub:
-		p.scrubWanted = true
+		p.wantScrub()
+	case kindPeek:
+		return p.hearPeek(s, b)
+	case kindPeeked:
+		return s.hearPeeked(b)
+	case kindRepair:
+		var e core.Extent
+		if err := json.Unmarshal(b, &e); err != nil {
+			return err
+		}
+		if n := p.node(); n != nil && e.Off >= 0 && e.Off <= core.MaxSize && e.Len <= core.MaxSize {
+			n.Repair(e)
+		}
+	case kindSurvey:
+		signal(p.surveyWanted)
 	}
 	return nil
 }
@@ -184,6 +212,11 @@ func (h *handler) Heartbeat(_ session.Path, payload []byte) {
 	if len(payload) > 0 && payload[0] != 0 {
 		h.stamp(&h.partnerLagged)
 	}
+	if l, ok := parseLoad(payload[min(1, len(payload)):]); ok {
+		h.partnerLoad.Store(&l)
+	} else {
+		h.partnerLoad.Store(nil)
+	}
 }
 
 func (p *process) stamp(t *atomic.Int64) { t.Store(int64(time.Since(p.started))) }
@@ -192,20 +225,16 @@ func (p *process) since(t *atomic.Int64) time.Duration {
 	return time.Since(p.started) - time.Duration(t.Load())
 }
 
-// beat sends heartbeats, and watches the partner's silence and this host's disk.
+// beat sends heartbeats, and watches the partner's silence.
 func (p *process) beat(ctx context.Context, link *session.Link) {
 	var sent time.Time
 	for last, step := time.Now(), p.Heartbeat/2; sleep(ctx, step); last = time.Now() {
 		if time.Since(last) > step+2*p.Heartbeat { // what has come in meanwhile may be unread
 			p.stamp(&p.awake)
 		}
-		var lag time.Duration
-		if d := p.disk.Load(); d != nil {
-			lag = d.lag()
-		}
 		if time.Since(sent) >= p.Heartbeat {
 			sent = time.Now()
-			_ = link.SendHeartbeat([]byte{byte(min(1, lag/lagsAfter))}) // only its size could be wrong
+			_ = link.SendHeartbeat(*p.pulse.Load()) // only its size could be wrong
 		}
 		if s := p.stream.Load(); s != nil && p.suspects(s) {
 			p.do(func(*core.Node) {
@@ -213,9 +242,6 @@ func (p *process) beat(ctx context.Context, link *session.Link) {
 					p.disconnect(errors.New("it is silent"))
 				}
 			})
-		}
-		if lag > slowAfter && p.since(&p.partnerLagged) > slowAfter {
-			p.do(p.dropSlowDisk)
 		}
 	}
 }
@@ -230,12 +256,4 @@ func (p *process) suspects(s *stream) bool {
 		return true
 	}
 	return p.Unplugged != nil && s.conn.Path() == session.Direct && p.Unplugged()
-}
-
-// dropSlowDisk takes this host's disk out of service if the partner's can do without it.
-func (p *process) dropSlowDisk(n *core.Node) {
-	if role := p.view().Role; role.Mirrored() || role == core.Receiving {
-		p.noteFault(fmt.Sprintf("it is more than %v behind the other disk", slowAfter))
-		n.Fail()
-	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/persist"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/internal/localdisk"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
 	"github.com/duet-ft/duet/hvd/iscsi"
 )
@@ -176,9 +177,9 @@ func TestParkedPairStaysPaired(t *testing.T) {
 	b.stop()
 	for _, h := range p.hosts {
 		d := h.open()
-		header, err := readHeader(d)
+		header, err := localdisk.ReadHeader(d)
 		stored, mapErr := readMap(d, header)
-		if p.must(errors.Join(err, mapErr, d.Close())); diskStates[header.State] != api.DiskPaired || len(bytes.Trim(stored, "\x00")) > 0 {
+		if p.must(errors.Join(err, mapErr, d.Close())); localdisk.Label(header).State != api.DiskPaired || len(bytes.Trim(stored, "\x00")) > 0 {
 			t.Errorf("host %s: %+v, with marks %x", h.name, header, bytes.Trim(stored, "\x00"))
 		}
 	}
@@ -314,6 +315,7 @@ func TestCutOffHostAsksLate(t *testing.T) {
 }
 
 func TestDiskFailsAndIsReplaced(t *testing.T) {
+	t.Parallel()
 	for i, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
@@ -331,6 +333,7 @@ func TestDiskFailsAndIsReplaced(t *testing.T) {
 			p.wantError(bad.Replace(p.ctx, small), "the mirror needs")
 			p.wantError(bad.Replace(p.ctx, bad.addDisk("boot")), "boot disk")
 			bad.device = bad.addDisk("second")
+			bad.overwrite(0, random(16*mib)) // also where the volume has zeros
 			p.must(bad.Replace(p.ctx, bad.device))
 			p.wantEqualDisks()
 
@@ -345,22 +348,8 @@ func TestDiskFailsAndIsReplaced(t *testing.T) {
 	}
 }
 
-func TestHealthyDiskIsReplaced(t *testing.T) {
-	t.Parallel()
-	p, a, _ := startPair(t, 16*mib)
-	s := a.login("a")
-	data := p.write(s, 0, mib)
-	a.device = a.addDisk("second")
-	p.must(os.WriteFile(a.device, random(DataOffset+16*mib), 0o600)) // also where the volume has zeros
-	read := a.read.Load()
-	p.must(a.Replace(p.ctx, a.device))
-	if p.wantEqualDisks(); a.read.Load() != read {
-		t.Errorf("the resync has read %d bytes of the new disk", a.read.Load()-read)
-	}
-	p.want(s, 0, data)
-}
-
 func TestSlowDiskIsDroppedAndTriedAgain(t *testing.T) {
+	t.Parallel()
 	for i, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()
@@ -419,7 +408,7 @@ func TestBadBlocksAndScrub(t *testing.T) {
 			t.Errorf("host %s still can't read at %d", h.name, at)
 		}
 	}
-	b.await("the result's file", func(api.Mirror) bool { return load(b.cfg.StateFile, p.spec.Volume).LastScrub != nil })
+	b.await("the result's file", func(api.Mirror) bool { return loadSaved(b.cfg.StateFile, p.spec.Volume).LastScrub != nil })
 }
 
 func TestScrubIsMonthly(t *testing.T) {
@@ -443,7 +432,7 @@ func TestBadBlockInResyncSource(t *testing.T) {
 	a.bad.Store(int64(DataOffset+mib+8192), true)
 	b.start()
 	m := b.await("the bad block", func(m api.Mirror) bool { return len(m.Unreadable) > 0 && m.Resync.LeftBytes == 64<<10 })
-	if m.State != api.MirrorResyncing || m.Unreadable[0] != (api.MirrorRange{Offset: mib, Bytes: 64 << 10}) {
+	if m.State != api.MirrorResyncing || m.Unreadable[0] != (api.MirrorRange{Offset: mib, Bytes: 64 << 10, OlderCopy: "b"}) {
 		t.Fatalf("got %+v", m)
 	}
 	if err := s.Read(p.ctx, (mib+8192)/512, make([]byte, 512)); !errors.Is(err, iscsi.ErrMedium) {

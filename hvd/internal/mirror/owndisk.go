@@ -8,7 +8,8 @@ import (
 	"io"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+	"github.com/duet-ft/duet/hvd/internal/localdisk"
+	"github.com/duet-ft/duet/hvd/internal/target"
 	"github.com/duet-ft/duet/hvd/iscsi"
 )
 
@@ -24,20 +25,47 @@ var errNoDisk = errors.New("it has no disk of this volume")
 // protocol, so the data may be old, or change between reads. It is safe for concurrent use.
 type OwnDisk struct {
 	client    Client
+	device    string
 	blocks    uint64
 	blockSize int
 }
 
-// OwnDisk returns this host's disk, if it has one.
-func (c Client) OwnDisk(ctx context.Context) (*OwnDisk, error) {
-	m, err := c.Status(ctx)
+// OwnDisk returns this host's disk, or without one the latest that the host has used before.
+func (c Client) OwnDisk(ctx context.Context) (*OwnDisk, error) { return c.OwnDevice(ctx, "") }
+
+// OwnDevice is OwnDisk for a certain one of this host's disks of the volume.
+func (c Client) OwnDevice(ctx context.Context, device string) (*OwnDisk, error) {
+	a, err := c.call(ctx, call{Name: "own-disk", Device: device})
 	if err != nil {
 		return nil, err
 	}
-	if own := m.Disks[0]; own.State == api.DiskMissing {
-		return nil, fmt.Errorf("host %s: %w", own.Host, errNoDisk)
+	return &OwnDisk{c, a.Disk.Device, uint64(a.Bytes) / uint64(a.BlockSize), a.BlockSize}, nil
+}
+
+func (p *process) findOwnDisk(device string, a *answer) error {
+	return p.withOwnDisk(device, func(d localdisk.Disk, device string) error {
+		h, err := localdisk.ReadHeader(d)
+		a.Disk, a.Bytes, a.BlockSize = p.describe(h, device), h.Size-target.Reserved, int(h.BlockSize)
+		return err
+	})
+}
+
+// withOwnDisk calls use with the disk that Client.OwnDevice describes.
+func (p *process) withOwnDisk(device string, use func(d localdisk.Disk, device string) error) error {
+	if d, used, release := p.hold(); d != nil && (device == "" || device == used) {
+		defer release()
+		return use(d, used)
+	} else if d != nil {
+		release()
 	}
-	return &OwnDisk{c, uint64(m.Bytes) / uint64(m.BlockSize), m.BlockSize}, nil
+	p.attaching.Lock()
+	defer p.attaching.Unlock()
+	f := choose(p.otherDisks(), func(f found) bool { return device == "" || f.listed.Device == device })
+	if f.Disk == nil {
+		return fmt.Errorf("host %s: %w", p.self, errNoDisk)
+	}
+	defer f.Close()
+	return use(f.Disk, f.listed.Device)
 }
 
 // Capacity returns the volume's size.
@@ -51,14 +79,13 @@ func (d *OwnDisk) Read(ctx context.Context, lba uint64, p []byte) error {
 	}
 	for at := 0; at < len(p); at += maxOwnRead {
 		part := p[at:min(at+maxOwnRead, len(p))]
-		a, err := d.client.call(ctx, call{Name: "read", Off: int64(lba)*int64(d.blockSize) + int64(at), Len: int64(len(part))})
+		a, err := d.client.read(ctx, call{Name: "read", Device: d.device, Off: int64(lba)*int64(d.blockSize) + int64(at), Len: int64(len(part))}, part)
 		if a.Unreadable {
 			return fmt.Errorf("%w: %w", iscsi.ErrMedium, err)
 		}
 		if err != nil {
 			return err
 		}
-		copy(part, a.Data)
 	}
 	return nil
 }
@@ -71,19 +98,18 @@ func (p *process) serveRead(ctx context.Context, c call, to io.Writer) {
 	case <-ctx.Done():
 		return
 	}
-	var d *disk
-	p.do(func(*core.Node) {
-		if d = p.disk.Load(); d != nil {
-			d.jobs.Add(1) // so that it stays open
+	var a answer
+	data := make([]byte, min(max(c.Len, 0), maxOwnRead))
+	if err := p.withOwnDisk(c.Device, func(d localdisk.Disk, device string) error {
+		if _, err := d.ReadAt(data, DataOffset+c.Off); err != nil {
+			a.Unreadable = true
+			return fmt.Errorf("disk %s: %w", device, err)
 		}
-	})
-	a := answer{Error: fmt.Sprintf("host %s: %v", p.self, errNoDisk)}
-	if d != nil {
-		a = answer{Data: make([]byte, min(max(c.Len, 0), maxOwnRead))}
-		if _, err := d.ReadAt(a.Data, DataOffset+c.Off); err != nil {
-			a = answer{Error: api.OneLine(fmt.Sprintf("disk %s: %v", d.device, err)), Unreadable: true}
-		}
-		d.jobs.Done()
+		return nil
+	}); err != nil {
+		a.Error, data = api.OneLine(err.Error()), nil
 	}
-	_ = json.NewEncoder(to).Encode(a) // the caller may have given up
+	if json.NewEncoder(to).Encode(a) == nil {
+		_, _ = to.Write(data) // the caller may have given up
+	}
 }

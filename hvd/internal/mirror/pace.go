@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
@@ -24,7 +25,13 @@ const (
 type pace struct {
 	began   time.Time // zero without one
 	rewound time.Time
-	flushed bool // the flush before pairing has been started
+
+	resync   *stream   // on which the resync runs; nil for a scrub
+	recorded time.Time // when it has last recorded its progress,
+	left     int64     // and what was left then
+	held     extents   // the disputed blocks that it waits for
+	passed   bool      // it has tried each block
+	flushed  bool      // the flush before pairing has been started
 
 	issued time.Time // the last comparison, if a rest is to follow it
 	next   time.Time // the end of the rest
@@ -75,4 +82,26 @@ func (pc *pace) start(now time.Time, p core.Progress, shared bool, compare func(
 		}
 	}
 	return rest
+}
+
+// background is the same pace for work that a host does on its own disk, in rounds.
+type background struct {
+	pace
+	round time.Time
+}
+
+// depth begins a round, and returns how many runs it may have. Requests counts the node's.
+func (b *background) depth(requests int64) int {
+	b.round = time.Now()
+	if b.observe(b.round, requests, false); b.busy {
+		return 1
+	}
+	return idleDepth
+}
+
+// rest ends it.
+func (b *background) rest(ctx context.Context) {
+	if b.busy {
+		sleep(ctx, min(busyRest*time.Since(b.round), time.Second))
+	}
 }

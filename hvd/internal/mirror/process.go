@@ -16,6 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/internal/localdisk"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+	"github.com/duet-ft/duet/hvd/internal/target"
 )
 
 // Socket is the file in Config.Dir at which initiators log in.
@@ -47,8 +48,7 @@ type Config struct {
 	Disks localdisk.Disks
 	// Witness returns the current one, or nil for none.
 	Witness func() Witness
-	// StateFile keeps the result of the last scrub, which disks have been replaced, the disk's
-	// generation and the last vote.
+	// StateFile keeps what the host remembers: see saved.
 	StateFile string
 	Log       func(line string)
 }
@@ -59,13 +59,16 @@ type process struct {
 	self, partner string
 	started       time.Time
 	log           chan string
-	reads         chan struct{} // has an element for each read of an OwnDisk
+	reads         chan struct{} // has an element for each read of an OwnDisk, and each peek
 
-	heard         atomic.Int64 // the partner's last heartbeat, as time since started
-	partnerLagged atomic.Int64 // the last one that said that its disk lags
-	awake         atomic.Int64 // when this process last woke from a stall
-	attaching     sync.Mutex   // held while a disk is searched or replaced
-	saving        sync.Mutex   // held while StateFile is written
+	heard         atomic.Int64           // the partner's last heartbeat, as time since started
+	partnerLagged atomic.Int64           // the last one that said that its disk lags
+	awake         atomic.Int64           // when this process last woke from a stall
+	partnerLoad   atomic.Pointer[load]   // from its last heartbeat; nil for release 0.3.0
+	pulse         atomic.Pointer[[]byte] // the payload of this host's heartbeats
+	surveyWanted  chan struct{}
+	attaching     sync.Mutex // held while disks are opened or replaced
+	saving        sync.Mutex // held while StateFile is written
 	disk          atomic.Pointer[disk]
 	stream        atomic.Pointer[stream] // nil without one
 	requests      atomic.Int64           // of initiators, so far
@@ -81,11 +84,17 @@ type process struct {
 	vote    vote
 	forgot  forgetting
 	pace    pace
+	watch   watch
+	survey  survey
+	weak    weakRanges
 
 	parkedUntil, leavingUntil time.Time
 	cleaned, ticked           time.Time
 	wrote                     time.Time // the last write of an initiator, until a generation has it
-	scrubWanted               bool
+	repairsAsked              time.Time
+	inService                 time.Time // when the disk last was, as far as its replacement cares
+	replacementFault          string
+	errors                    int64 // of this host's disks
 	saved                     saved
 	repaired                  [2]int64 // by earlier nodes: on this disk, and on the partner's
 }
@@ -108,8 +117,9 @@ func Run(ctx context.Context, cfg Config) error {
 	p := &process{
 		Config: cfg, self: cfg.Session.Self.Name, partner: cfg.Session.Peer.Name, started: time.Now(),
 		log: make(chan string, 64), reads: make(chan struct{}, maxOwnReads), changed: make(chan struct{}),
-		saved: load(cfg.StateFile, cfg.Volume),
+		saved: loadSaved(cfg.StateFile, cfg.Volume), surveyWanted: make(chan struct{}, 1),
 	}
+	p.pulse.Store(&[]byte{0})
 	link, err := session.New(p.sessionConfig())
 	if err != nil {
 		return err
@@ -127,12 +137,14 @@ func Run(ctx context.Context, cfg Config) error {
 
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	var all, remembering sync.WaitGroup
-	for _, run := range []func(context.Context){link.Run, p.steer, p.pollWitness, p.claim, p.writeLog} {
+	for _, run := range []func(context.Context){link.Run, p.steer, p.pollWitness, p.claim, p.keepWatching, p.writeLog} {
 		all.Go(func() { run(life) })
 	}
 	all.Go(func() { p.beat(life, link) })
 	remembering.Go(func() { p.remember(life) })
-	go p.keepDisk(life) // not waited for, since a disk can hang
+	for _, run := range []func(context.Context){p.keepDisk, p.keepSurveying, p.zeroNewSpace} {
+		go run(life) // not waited for, since a disk can hang
+	}
 	go p.accept(life, initiators)
 	go p.serveControl(life, control)
 	<-ctx.Done()
@@ -199,6 +211,9 @@ func (p *process) do(f func(n *core.Node)) {
 		now = summary{v.Header, v.Role, v.Saving, v.Faulty, n.Cleaning(), progress.Running}
 	}
 	if now != p.summary {
+		if t := p.target(); t != nil && now.Size > p.summary.Size {
+			t.Grow(now.Size - target.Reserved)
+		}
 		p.logChange(p.summary, now)
 		p.summary = now
 		p.wake()

@@ -235,7 +235,7 @@ func TestHandOverIsStoredEverywhere(t *testing.T) {
 	b.stop()
 	h := a.stored()
 	a.await("the state file", func(api.Mirror) bool {
-		s := load(a.cfg.StateFile, p.spec.Volume)
+		s := loadSaved(a.cfg.StateFile, p.spec.Volume)
 		return s.Vote == core.Claim{Disk: h.Disk, Voter: h.Voter, Term: h.Term} && s.generation(h.Disk) >= h.Gen
 	})
 }

@@ -32,6 +32,13 @@ type saved struct {
 	Gen  uint64 `json:"gen,omitempty"`
 	// Vote is the last one that a witness has granted to this host.
 	Vote core.Claim `json:"vote,omitzero"`
+	// Scrub is the one that hasn't ended, and Dispute what scrubs have found.
+	Scrub   *scrubbing `json:"scrub,omitempty"`
+	Dispute dispute    `json:"dispute,omitzero"`
+	// Replacement identifies the fill that the owner has begun.
+	Replacement core.ID `json:"replacement,omitzero"`
+	// GrowTo is the size of the data that the owner has asked for, until it has that.
+	GrowTo int64 `json:"grow_to,omitempty"`
 }
 
 // generation returns what the host remembers of a disk, or 0.
@@ -42,10 +49,13 @@ func (s saved) generation(disk core.ID) uint64 {
 	return s.Gen
 }
 
-// load takes a file that is missing or damaged for an empty one.
-func load(path string, volume ID) (s saved) {
+// loadSaved takes a file that is missing or damaged for an empty one.
+func loadSaved(path string, volume ID) (s saved) {
 	if b, err := os.ReadFile(path); err != nil || json.Unmarshal(b, &s) != nil || s.Volume != volume.String() {
 		return saved{Volume: volume.String()}
+	}
+	if s.LastScrub != nil && s.Dispute.Version == 0 { // release 0.3.0 has written it
+		s.Dispute = s.Dispute.of(s.LastScrub)
 	}
 	return s
 }
@@ -75,12 +85,15 @@ type remembered struct {
 	at time.Time
 }
 
-// outdates reports whether r is worth a write after last: a new state or vote is at once.
+// outdates reports whether r is worth a write after last. A new state, vote or finding is at once.
 func (r remembered) outdates(last remembered) bool {
-	return r.Vote != last.Vote || r.Gen != last.Gen && (r.Header != last.Header || r.at.Sub(last.at) >= rememberEvery)
+	since := r.at.Sub(last.at)
+	return r.Vote != last.Vote || r.LastScrub != last.LastScrub || r.Dispute.outdates(last.Dispute) || r.GrowTo != last.GrowTo ||
+		r.Gen != last.Gen && (r.Header != last.Header || since >= rememberEvery) ||
+		r.Scrub != nil && (last.Scrub == nil || r.Scrub.Done != last.Scrub.Done && since >= rememberEvery/2)
 }
 
-// remember keeps the disk's generation and the vote in the state file.
+// remember keeps the state file up to date.
 func (p *process) remember(ctx context.Context) {
 	for last := (remembered{}); sleep(ctx, p.Heartbeat); {
 		var now remembered
@@ -92,15 +105,6 @@ func (p *process) remember(ctx context.Context) {
 			last = now
 			p.save()
 		}
-	}
-}
-
-// noteScrub keeps the result of a scrub, this host's or the partner's, if it is the latest.
-// p.mu is held.
-func (p *process) noteScrub(s *api.MirrorScrub) {
-	if last := p.saved.LastScrub; s != nil && (last == nil || s.At.After(last.At)) {
-		p.saved.LastScrub = s
-		go p.save()
 	}
 }
 

@@ -30,16 +30,19 @@ type service struct {
 	inFlight *semaphore.Weighted
 
 	// These are guarded by p.mu.
-	target *target.Target // nil until it has read its registrations
-	fault  string         // why it hasn't
+	target  *target.Target // nil until it has read its registrations
+	fault   string         // why it hasn't
+	mending mending
 }
 
 // startService begins to serve. p.mu is held.
 func (p *process) startService() {
-	s := &service{p: p, inFlight: semaphore.NewWeighted(maxInFlight)}
+	s := &service{p: p, inFlight: semaphore.NewWeighted(maxInFlight), mending: mending{lost: map[int64]string{}}}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	p.service = s
 	go s.open()
+	go s.mendBlocks()
+	go s.settleDisputes()
 }
 
 func (s *service) open() {
@@ -54,6 +57,7 @@ func (s *service) open() {
 		if err == nil {
 			p.do(func(*core.Node) {
 				s.target, s.fault = t, ""
+				t.Grow(max(h.Size, p.view().Size) - target.Reserved)
 				p.tellServing()
 				p.wake()
 			})
@@ -97,8 +101,24 @@ func (p *process) tellServing() {
 	}
 }
 
-// submit executes a request. One of an earlier service must not reach a node that serves again.
+// submit executes a request, and mends its range if that is unreadable.
 func (s *service) submit(r core.Request) ([]byte, error) {
+	found, err := s.execute(r)
+	if err == core.ErrUnreadable {
+		r.Patient = true
+		if _, err = s.mend(core.Extent{Off: r.Off, Len: r.Len}); err == nil {
+			found, err = s.execute(r)
+		}
+	}
+	if err == core.ErrUnreadable {
+		return nil, target.ErrMedium
+	}
+	return found, err
+}
+
+// execute gives the node a request. One of an earlier service must not reach a node that serves
+// again.
+func (s *service) execute(r core.Request) ([]byte, error) {
 	weight := max(leastRequest, r.Len)
 	if s.inFlight.Acquire(s.ctx, weight) != nil {
 		return nil, core.ErrStopped
@@ -121,9 +141,6 @@ func (s *service) submit(r core.Request) ([]byte, error) {
 		close(done)
 	})
 	<-done
-	if r.Err == core.ErrUnreadable {
-		return nil, target.ErrMedium
-	}
 	return r.Found, r.Err
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/internal/localdisk"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
 	"github.com/duet-ft/duet/hvd/internal/target"
 )
@@ -28,11 +29,17 @@ type report struct {
 	Scrub           *api.MirrorProgress `json:"scrub,omitempty"`
 	Unreadable      []api.MirrorRange   `json:"unreadable,omitempty"`
 	LastScrub       *api.MirrorScrub    `json:"last_scrub,omitempty"`
+
+	// Modern is always true, so false stands for release 0.3.0, which has none of what follows.
+	Modern    bool                `json:"modern,omitempty"`
+	Disputed  []api.MirrorRange   `json:"disputed,omitempty"`
+	Scrubbing *scrubbing          `json:"scrubbing,omitempty"`
+	Dispute   dispute             `json:"dispute,omitzero"`
+	Growth    growth              `json:"growth,omitzero"`
+	Fill      *api.MirrorProgress `json:"fill,omitempty"`
 }
 
 const wentBack = "it has gone back to an earlier state, as a restored image or the old half of a RAID 1 does"
-
-var diskStates = [...]api.MirrorDiskState{core.Behind: api.DiskBehind, core.Paired: api.DiskPaired, core.Sole: api.DiskSole}
 
 // usable reports whether the disk works, and is in one of these states.
 func (r report) usable(states ...api.MirrorDiskState) bool {
@@ -41,47 +48,66 @@ func (r report) usable(states ...api.MirrorDiskState) bool {
 
 // ownReport is this host's. p.mu is held, as for the rest of this file.
 func (p *process) ownReport() report {
-	v := p.view()
+	v, d := p.view(), p.disk.Load()
 	r := report{
-		Disk:    api.MirrorDisk{Host: p.self, State: api.DiskMissing, Fault: p.fault.why, Repaired: p.repaired[0] + v.Repaired},
+		Disk:    api.MirrorDisk{Host: p.self, State: api.DiskMissing},
 		Witness: p.vote.stored.ID, WitnessFault: p.vote.fault,
 		RepairedPartner: p.repaired[1] + v.RepairedPartner, LastScrub: p.saved.LastScrub, Conflict: v.Conflict,
+		Modern: true, Scrubbing: p.saved.Scrub, Dispute: p.saved.Dispute, Growth: p.ownGrowth(),
 	}
-	d := p.disk.Load()
+	if d != nil {
+		r.Disk = p.describe(core.Stored{Header: v.Header, Record: v.Record}, d.device)
+		r.Disk.Health, r.Disk.Slow, r.Disk.LatencySeconds = p.survey.Health, p.watch.warns || d.sluggish, d.meter.mean.Seconds()
+	}
+	r.Disk.Fault, r.Disk.Repaired, r.Disk.Errors, r.Disk.ReplacementFault = p.fault.why, p.repaired[0]+v.Repaired, p.errors, p.replacementFault
 	if d == nil {
 		return r
 	}
 	r.Header, r.Refused = &v.Header, p.vote.refused == core.Claim{Disk: v.Disk, Voter: v.Voter, Term: v.Term}
-	r.Disk.State, r.Disk.Device, r.Disk.Partial = diskStates[v.State], d.device, v.Partial
-	if v.At != 0 {
-		r.Disk.LastWrite = time.UnixMilli(v.At).UTC()
-	}
-	if v.Stale {
-		r.Disk.State, r.Disk.Stale = api.DiskBehind, true
-	}
 	if v.Stale && v.Role == core.Detached {
 		r.Disk.Fault = cmp.Or(r.Disk.Fault, wentBack)
 	}
+	if run := d.filling; run != nil {
+		left, _, _ := run.state()
+		r.Disk.Replacement, r.Fill = run.device.Device, estimate(run.size, left, run.first, run.began)
+	}
 	if p.service != nil {
 		r.Disk.Fault = cmp.Or(r.Disk.Fault, p.service.fault)
-	}
-	if pass, running := d.node.Progress(); running {
-		progress := &api.MirrorProgress{Bytes: pass.Bytes, LeftBytes: pass.Left, SentBytes: pass.Sent}
-		if took := time.Since(p.pace.began); !p.pace.began.IsZero() && took > time.Second && pass.Left < pass.Bytes {
-			progress.LeftSeconds = int64(math.Ceil(took.Seconds() * float64(pass.Left) / float64(pass.Bytes-pass.Left)))
-		}
-		if r.Scrub = progress; !pass.Scrub {
-			r.Resync, r.Scrub, r.Unreadable = progress, nil, ranges(pass.Unreadable, v.Size)
-		}
+		p.reportPass(&r, d.node)
 	}
 	return r
 }
 
-func ranges(blocks []int64, size int64) (list []api.MirrorRange) {
-	for _, off := range slices.Sorted(slices.Values(blocks)) {
-		list = append(list, api.MirrorRange{Offset: off - target.Reserved, Bytes: min(core.Usual.Block, size-off)})
+// reportPass adds the leader's resync or scrub.
+func (p *process) reportPass(r *report, n *core.Node) {
+	pass, running := n.Progress()
+	progress := estimate(pass.Bytes, pass.Left, pass.Bytes, p.pace.began)
+	progress.SentBytes = pass.Sent
+	switch {
+	case running && pass.Scrub:
+		r.Scrub, progress.Bytes = progress, r.Header.Size
+	case running:
+		r.Resync = progress
+		r.Disputed = slices.DeleteFunc(p.pace.held.ranges(), func(b api.MirrorRange) bool { return !p.saved.Dispute.Extents.overlap(rangeExtent(b)) })
 	}
-	return list
+	if r.Resync != nil || p.replacing() {
+		r.Unreadable = p.service.mending.lostRanges()
+	}
+}
+
+// estimate returns the progress of work of which first was left when it began.
+func estimate(bytes, left, first int64, began time.Time) *api.MirrorProgress {
+	progress := &api.MirrorProgress{Bytes: bytes, LeftBytes: left}
+	if took := time.Since(began); !began.IsZero() && took > time.Second && left < first {
+		progress.LeftSeconds = int64(math.Ceil(took.Seconds() * float64(left) / float64(first-left)))
+	}
+	return progress
+}
+
+// replacing reports whether either host fills a replacement.
+func (p *process) replacing() bool {
+	d := p.disk.Load()
+	return d != nil && d.filling != nil || p.partnerReport().Fill != nil
 }
 
 func (p *process) partnerReport() report {
@@ -105,14 +131,16 @@ func (p *process) tellPartner() {
 func (p *process) status() api.Mirror {
 	v, own, other, s := p.view(), p.ownReport(), p.partnerReport(), p.stream.Load()
 	m := api.Mirror{
-		Disks: []api.MirrorDisk{own.Disk, other.Disk}, Witness: p.witnessStatus(own, other), LastScrub: p.saved.LastScrub,
-		Resync: cmp.Or(own.Resync, other.Resync), Scrub: cmp.Or(own.Scrub, other.Scrub),
-		Unreadable: append(own.Unreadable, other.Unreadable...),
+		Disks: []api.MirrorDisk{own.Disk, other.Disk}, Witness: p.witnessStatus(own, other), LastScrub: p.lastScrub(),
+		Resync: cmp.Or(own.Resync, other.Resync, own.Fill, other.Fill), Scrub: cmp.Or(own.Scrub, other.Scrub),
+		Unreadable: append(own.Unreadable, other.Unreadable...), Disputed: append(own.Disputed, other.Disputed...),
 	}
 	m.Disks[0].Repaired += other.RepairedPartner
 	m.Disks[1].Repaired += own.RepairedPartner
 	if h := cmp.Or(own.Header, other.Header); h != nil {
 		m.Bytes, m.BlockSize = h.Size-target.Reserved, int(h.BlockSize)
+		m.MaxBytes, m.Growth = growthStatus(h.Size, own.Growth, other.Growth)
+		m.ScrubOverdue = p.saved.sinceScrub(*h, time.Now()) > scrubOverdue
 	}
 	switch {
 	case p.leads():
@@ -126,7 +154,7 @@ func (p *process) status() api.Mirror {
 		m.State = api.MirrorConflict
 	case m.Leader == "":
 		m.State, m.WaitsFor = api.MirrorWaiting, waitsFor(own, other)
-	case v.Role.Mirrored():
+	case v.Role.Mirrored() && !p.replacing():
 		m.State = api.MirrorMirrored
 	case v.Role != core.Detached:
 		m.State = api.MirrorResyncing
@@ -178,7 +206,7 @@ func (p *process) logChange(before, now summary) {
 	case now.Conflict && !before.Conflict:
 		p.say(fmt.Sprintf("disk %s is in conflict with that of host %s, and doesn't serve", p.disk.Load().device, p.partner))
 	case now.State != before.State || now.Term != before.Term || now.Disk != before.Disk:
-		p.say(fmt.Sprintf("disk %s is %s in term %d", p.disk.Load().device, diskStates[now.State], now.Term))
+		p.say(fmt.Sprintf("disk %s is %s in term %d", p.disk.Load().device, localdisk.Label(core.Stored{Header: now.Header}).State, now.Term))
 	case now.role == core.Resyncing && before.role != core.Resyncing:
 		pass, _ := p.node().Progress()
 		p.say(fmt.Sprintf("resync of host %s: %d bytes to compare", p.partner, pass.Bytes))

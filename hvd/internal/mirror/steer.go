@@ -2,10 +2,11 @@ package mirror
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
-	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
 )
 
@@ -21,7 +22,10 @@ const (
 	// small write.
 	tickEvery = 2 * time.Second
 
-	scrubEvery  = 30 * 24 * time.Hour
+	// A resync records its progress after so long, or after each such part of it.
+	recordEvery = 10 * time.Second
+	recordParts = 16
+
 	rewindAfter = 10 * time.Second // until a resync tries its unreadable blocks again
 )
 
@@ -64,13 +68,36 @@ func (p *process) steerNode(n *core.Node, now time.Time) {
 		n.Clean(p.cleaned.IsZero() || v.Marked > maxMarked)
 		p.cleaned = now
 	}
-	progress, running := n.Progress()
-	switch {
-	case running:
-		p.steerPass(n, progress, now)
-	case v.Role == core.Leading && (p.scrubWanted || now.Sub(p.scrubbed(v.Header)) > scrubEvery):
+	n.Dispute(p.saved.Dispute.Extents)
+	p.askForRepairs(n, now)
+	p.steerGrowth(n)
+	p.steerPass(n, now)
+}
+
+// steerPass drives the leader's resync or scrub, and passes on what they find.
+func (p *process) steerPass(n *core.Node, now time.Time) {
+	found, role := n.TakeFindings(), n.View().Role
+	if p.service == nil {
 		p.pace = pace{}
-		n.Scrub(true)
+		return
+	}
+	m := &p.service.mending
+	if len(found.Unreadable) > 0 {
+		m.queue(found.Unreadable)
+		p.wake()
+	}
+	switch progress, running := n.Progress(); {
+	case role == core.Leading:
+		if p.pace.resync != nil { // what that couldn't read is mended or overwritten
+			p.pace = pace{}
+			clear(m.lost)
+		}
+		p.steerScrub(n, found.Mismatches, now)
+		if p.saved.Scrub == nil && !p.replacing() {
+			clear(m.lost)
+		}
+	case running:
+		p.steerResync(n, progress, found.Mismatches, now)
 	default:
 		p.pace = pace{}
 	}
@@ -89,33 +116,36 @@ func (p *process) tick(n *core.Node) {
 	p.wrote, p.ticked = time.Time{}, time.Now()
 }
 
-// steerPass keeps a resync or scrub going, and ends it.
-func (p *process) steerPass(n *core.Node, progress core.Progress, now time.Time) {
-	pc := &p.pace
-	if pc.began.IsZero() {
-		pc.began, pc.rewound = now, now
+// steerResync keeps a resync going, records its progress, and ends it.
+func (p *process) steerResync(n *core.Node, progress core.Progress, disputed []int64, now time.Time) {
+	pc, v, m := &p.pace, n.View(), &p.service.mending
+	if s := p.stream.Load(); pc.resync != s {
+		*pc = pace{resync: s, began: now, rewound: now, recorded: now, left: progress.Left}
+	}
+	for _, off := range disputed {
+		pc.held = pc.held.with(core.Extent{Off: off, Len: core.Usual.Block})
+	}
+	due := now.Sub(pc.recorded) > recordEvery || pc.left-progress.Left > max(progress.Bytes/recordParts, core.Usual.Chunk())
+	if due && !pc.flushed && !n.Cleaning() {
+		pc.recorded, pc.left = now, progress.Left
+		n.Clean(true)
 	}
 	switch {
 	case !progress.Exhausted:
 		p.compare(n, progress, now)
 	case progress.Running > 0:
-	case progress.Scrub:
-		n.Scrub(false)
-		p.scrubWanted = false
-		size := n.View().Size
-		p.noteScrub(&api.MirrorScrub{
-			At: now.UTC(), Mismatches: ranges(progress.Mismatches, size), Unreadable: ranges(progress.Unreadable, size),
-		})
 	case progress.Left > 0:
-		if now.Sub(pc.rewound) > rewindAfter {
+		pc.passed = true
+		if len(m.unmended) == 0 && now.Sub(pc.rewound) > rewindAfter {
 			pc.rewound = now
+			m.queue(slices.Collect(maps.Keys(m.lost))) // a write may have healed them
 			n.Rewind()
 		}
 	case !pc.flushed:
 		pc.flushed = true
 		n.Clean(false)
 	case !n.Cleaning():
-		voter := p.nextVoter(n.View().Header)
+		voter := p.nextVoter(v.Header)
 		n.Pair(voter, p.voted(voter))
 	}
 }
@@ -131,12 +161,4 @@ func (p *process) compare(n *core.Node, progress core.Progress, now time.Time) {
 	if progress, _ := n.Progress(); progress.Exhausted {
 		p.wake()
 	}
-}
-
-// scrubbed is when the disks were last compared in full.
-func (p *process) scrubbed(h core.Header) time.Time {
-	if p.saved.LastScrub != nil {
-		return p.saved.LastScrub.At
-	}
-	return time.Unix(h.Formatted, 0)
 }

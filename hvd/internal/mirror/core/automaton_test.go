@@ -10,7 +10,7 @@ import (
 // and runs it only once for each state and input, by replaying the inputs that led there.
 
 // tiny has a chunk of one byte.
-var tiny = Geometry{Block: 1, Blocks: 1, Run: 1, Page: 1}
+var tiny = Geometry{Sector: 1, Block: 1, Blocks: 1, Run: 1, Page: 1}
 
 type u8 = uint8
 
@@ -19,24 +19,28 @@ type header struct {
 	disk, partner, voter, term, lead, marks u8
 	state                                   State
 	partial, forced, stale, conflict        bool
+	small                                   bool // it has one chunk, and can grow
 	record
 }
 
 // record leaves Gen out, which would grow with each boot. A node always boots with 0.
 type record struct{ shared, seenDisk, seenTerm, seenShared u8 }
 
-func small(h Header) header {
+func (a *automaton) header(h Header) header {
 	return header{
 		disk: h.Disk[0], partner: h.Partner[0], voter: h.Voter[0], term: u8(h.Term), lead: u8(h.Lead),
-		state: h.State, partial: h.Partial, forced: h.Forced, stale: h.Stale, conflict: h.Conflict,
+		state: h.State, partial: h.Partial, forced: h.Forced, stale: h.Stale, conflict: h.Conflict, small: h.Size < int64(a.chunks),
 	}
 }
 
 func (h header) stored(size int64) Stored {
+	if h.small {
+		size = 1
+	}
 	return Stored{
 		Header: Header{
 			Disk: ID{h.disk}, Partner: ID{h.partner}, Voter: ID{h.voter}, Term: uint64(h.term), Size: size, BlockSize: 512,
-			State: h.state, Partial: h.partial, Forced: h.forced, Trailer: Trailer{uint64(h.lead), h.stale, h.conflict},
+			State: h.state, Partial: h.partial, Forced: h.forced, Trailer: Trailer{Lead: uint64(h.lead), Stale: h.stale, Conflict: h.conflict},
 		},
 		Record: Record{Shared: uint64(h.shared), Seen: Position{ID{h.seenDisk}, uint64(h.seenTerm), uint64(h.seenShared)}},
 	}
@@ -59,6 +63,7 @@ const (
 	inLeave
 	inNewTerm
 	inFail
+	inGrow
 	inGranted
 	inRefused
 )
@@ -99,6 +104,7 @@ type nodeState struct {
 	pass      Progress
 	summing   bool // also for a resync that has ended
 	jobs      []pendingJob
+	fallback  *fallback
 }
 
 type transition struct {
@@ -114,6 +120,8 @@ type edge struct {
 type automaton struct {
 	chunks      u8
 	frozen      bool         // nodes keep no evidence of put-backs, so that cleans can be unlimited
+	remembers   bool         // nodes keep their fallback
+	disputes    bool         // the first chunk is disputed
 	states      []*nodeState // 0 is before the boot
 	numbers     map[string]uint32
 	transitions map[edge]transition
@@ -168,6 +176,9 @@ func (r *replay) give(in input) {
 	switch n := r.node; in.kind {
 	case inBoot:
 		r.node = New(r, tiny, in.stored(int64(r.a.chunks)), []byte{in.marks}, uint64(in.value))
+		if r.a.disputes {
+			r.node.Dispute([]Extent{{0, 1}})
+		}
 	case inConnected:
 		n.Connected()
 	case inDisconnected:
@@ -201,13 +212,15 @@ func (r *replay) give(in input) {
 	case inTick:
 		n.Tick(0)
 	case inForce:
-		_ = n.Force() // a refusal changes nothing
+		_ = n.Force(true) // a refusal changes nothing
 	case inLeave:
 		n.Leave(in.value == 1)
 	case inNewTerm:
 		n.NewTerm()
 	case inFail:
 		n.Fail()
+	case inGrow:
+		n.Grow(int64(r.a.chunks))
 	case inGranted:
 		n.Granted(Claim{Disk: ID{in.disk}, Voter: ID{in.voter}, Term: uint64(in.term)})
 	case inRefused: // a node isn't even told
@@ -218,10 +231,13 @@ func (r *replay) give(in input) {
 func (r *replay) forget() {
 	n, l := r.node, r.node.link
 	if l.role == Detached {
-		l.partner, l.term, l.modern, l.covered = ID{}, 0, false, false
+		l.partner, l.term, l.shared, l.modern, l.covered, l.merged = ID{}, 0, 0, false, false, nil
+	}
+	if !r.a.remembers {
+		n.fallback = newFallback(tiny)
 	}
 	if r.a.frozen {
-		n.record, n.unbroken = Record{}, false
+		n.record, n.unbroken, n.resumes = Record{}, false, ID{}
 		clear(l.recent[0])
 	}
 }
@@ -229,7 +245,7 @@ func (r *replay) forget() {
 func (r *replay) describe(parent uint32, by input) *nodeState {
 	s := &nodeState{parent: parent, by: by, view: r.node.View(), cleaning: r.node.Cleaning()}
 	_, s.claim = r.node.Claim()
-	s.holds = r.node.Holds()
+	s.holds, s.fallback = r.node.Holds(), new(r.node.fallback)
 	s.uncovered = s.view.Role == inviting && !r.node.link.covered
 	s.pass, _ = r.node.Progress()
 	s.summing = slices.ContainsFunc(r.node.ops, func(o *op) bool { return o.Kind == Sum })
@@ -238,7 +254,7 @@ func (r *replay) describe(parent uint32, by input) *nodeState {
 		if c := j.record; c != nil {
 			p.isRecord, p.header.record = true, record{u8(c.Shared), c.Seen.Disk[0], u8(c.Seen.Term), u8(c.Seen.Shared)}
 		} else if h, err := ParseHeader(j.Data); err == nil {
-			p.header = small(h.Header)
+			p.header = r.a.header(h.Header)
 		} else if j.Kind == Write {
 			p.value = j.Data[0]
 		} else if j.Kind == Zero {
@@ -291,7 +307,7 @@ type fingerprint struct {
 
 // unimportant are the fields that decide nothing, or follow from others.
 var unimportant = map[string]bool{
-	"env": true, "Geometry": true, "stats": true, "Sent": true, "Bytes": true, "tags": true, "Volume": true,
+	"env": true, "Geometry": true, "stats": true, "findings": true, "Sent": true, "Bytes": true, "tags": true, "Volume": true,
 }
 
 func (f *fingerprint) number(n uint64) { f.b = binary.AppendUvarint(f.b, n) }

@@ -19,7 +19,8 @@
 //   - R4 (vote.go). The witness grants a higher term, or the same one to the same disk, if the
 //     claim names its ID. A reinstalled witness has a new ID.
 //   - R5 (marks.go, requests.go). The leader marks a chunk durably before writing it anywhere. It
-//     clears a mark only while Paired, after a flush of both disks that covers the last write.
+//     clears a mark only while Paired or by R13, after a flush of both disks that covers the last
+//     write.
 //   - R6 (resync.go). A resync durably adds the returning disk's marks to the leader's, or all
 //     chunks unless they provably cover it: it is the partner, its term is recent enough, and R9
 //     holds for neither disk. It copies under a range lock while new writes go to both. The
@@ -36,6 +37,17 @@
 //     them when it stops following. That covers an image of the leader that is too young for R9.
 //   - R11 (roles.go, vote.go). A Sole disk keeps its vote stored, however it became Sole. Of two
 //     Sole disks, the loser durably stops until it is forced or the other one is replaced.
+//   - R12 (fallback.go, requests.go). An unreadable range is taken from the follower where that is
+//     in step. Otherwise it is taken from the disk that this one was last Paired with, attached or
+//     not, if the node has run ever since and has written nothing there that that disk may lack.
+//     Such a copy has each flushed write. It may differ in one that a restart was free to lose.
+//   - R13 (resync.go, generations.go). A resync is resumed. Once the leader's marks durably cover
+//     the follower, and its header names that disk, it sends ticks and clears the marks of what it
+//     has compared, as in R5 and R8. The follower clears its own marks at the first tick.
+//   - R14 (resync.go, fallback.go). Where a scrub has found the disks to differ, no resync or
+//     repair overwrites a readable sector with the other disk's, unless it has been written since.
+//   - R15 (roles.go, resync.go). The data grows with a pairing, after both disks have zeroed the new
+//     part. A follower that has missed this takes the size at its next resync.
 //
 // # Why it is safe
 //
@@ -52,9 +64,9 @@
 //
 // # Release 0.3.0
 //
-// It sends no proof with its state, and so gets no ticks. It leaves the record alone, and each of
-// its pairings begins a term, which outranks any generation. So nothing that it does makes a disk
-// stale. With that release on either host, only terms show that an image is old.
+// It sends no proof with its state, and so gets no ticks. It leaves the record alone, so nothing
+// that it does makes a disk stale. With that release on either host, only terms show that an image
+// is old, and an interrupted resync begins again.
 //
 // # Disks that fail
 //

@@ -21,7 +21,7 @@ func TestGoldenFormats(t *testing.T) {
 			"01000000000000000000000000000000" + "02000000000000000000000000000000" +
 			"03000000000000000000000000000000" + "04000000000000000000000000000000" +
 			"0500000000000000" + "0000600000000000" + "0700000000000000" + "00020000" + "020001" + "cd462489" +
-			"0800000000000000" + "0001" + "66986c57" // release 0.3.0 has zeros here
+			"0800000000000000" + "000100" + "434b4d15" // release 0.3.0 has zeros here
 		record = "4455455447454e53" + "0100000000000000" + "0200000000000000" +
 			"03000000000000000000000000000000" + "0400000000000000" + "0500000000000000" + "0600000000000000"
 		sum     = "be70fdb0190bf22a98eba0195c4586e2"
@@ -83,7 +83,7 @@ func TestDamagedTrailerAndRecord(t *testing.T) {
 	want("the first copies are damaged", Stored{h, sampleRecord, 1})
 	clear(start[trailer:HeaderBlock])
 	undated := sampleRecord
-	undated.At = 0
+	undated.At, undated.Seen.Shared = 0, 0
 	want("release 0.3.0 has written the header", Stored{sample, undated, 0})
 	start[RecordOffset+HeaderBlock+10] ^= 1
 	want("both records are damaged", Stored{Header: sample})

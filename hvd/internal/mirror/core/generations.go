@@ -18,6 +18,7 @@ type Position struct {
 type Record struct {
 	Gen uint64 // advances with each write of the record; the disk's host remembers it
 	// Shared advances only with the partner. Otherwise an old image could catch up by running alone.
+	// It then passes the partner's, so a disk that gets a tick is ahead of all earlier images of it.
 	Shared uint64
 	Seen   Position // the partner's disk has durably reached this
 	At     int64    // the last write of the data, in Unix milliseconds, or 0; it is only for people
@@ -70,7 +71,7 @@ func (s *side) lags(other *side) bool {
 		return true
 	}
 	seen := other.Seen
-	return s.Disk == seen.Disk && (s.Term < seen.Term || s.Term == seen.Term && s.Counts && s.Shared < seen.Shared)
+	return s.Disk == seen.Disk && (s.Term < seen.Term || s.Counts && s.Shared < seen.Shared)
 }
 
 // stale is lags, unless a person has accepted the disk as it is.
@@ -106,13 +107,28 @@ func (n *Node) Tick(at int64) {
 
 // recordJob returns the write of the next generation. The node takes its numbers over once they
 // are durable, since the partner and the host must never learn of one that a crash can undo.
-func (n *Node) recordJob(shared bool) *Job {
+func (n *Node) recordJob(shared uint64) *Job {
 	r := n.record
-	r.Gen++
-	if shared {
-		r.Shared++
-	}
+	r.Gen, r.Shared = r.Gen+1, shared
 	return &Job{Kind: Write, Durable: true, Off: RecordOffset, Len: 2 * HeaderBlock, Data: r.blocks(), record: &r}
+}
+
+// sharedAfterSave is Record.Shared for a new header. A follower that is paired catches up with its
+// leader, whose ticks may have been lost with earlier streams.
+func (n *Node) sharedAfterSave() uint64 {
+	if n.link.role == Receiving && n.next.State == Paired {
+		return max(n.record.Shared, n.link.shared)
+	}
+	return n.record.Shared
+}
+
+// shares reports whether the follower gets ticks now. It clears its own marks at the first one.
+func (n *Node) shares() bool {
+	l := n.link
+	if l.counts && l.merged != nil && n.marks.holds(l.merged) {
+		l.merged, n.resumes = nil, l.partner
+	}
+	return l.counts && l.merged == nil
 }
 
 // count takes a tick or a clean a step further. Each round is a generation: the leader writes its
@@ -131,8 +147,12 @@ func (n *Node) count(o *op) {
 	case o.rounds == 0 || n.next != nil: // a new header brings a new record with it
 		o.phase = finishing
 	default:
-		o.phase, o.rounds, o.shared = recording, o.rounds-1, l.counts
-		j := n.recordJob(o.shared)
+		o.phase, o.rounds, o.shared = recording, o.rounds-1, n.shares()
+		shared := n.record.Shared
+		if o.shared {
+			shared = max(shared, l.shared) + 1
+		}
+		j := n.recordJob(shared)
 		j.op = o
 		o.local++
 		n.jobs++
@@ -153,7 +173,7 @@ func (n *Node) followTick(m Message) {
 	clear(l.recent[0])
 	n.see(uint64(m.Off))
 	n.record.At = m.Len
-	j := n.recordJob(true)
+	j := n.recordJob(max(n.record.Shared, uint64(m.Off)) + 1)
 	j.link, j.tag = l, m.Tag
 	n.jobs++
 	n.env.Start(j)
@@ -169,7 +189,7 @@ func (n *Node) resetRecent() {
 // noteRecent is rule R10 for a write that the follower executes.
 func (n *Node) noteRecent(off, length int64) {
 	if recent := n.link.recent[0]; recent != nil {
-		for c := range n.marks.masks(off, length) {
+		for c := range n.marks.Masks(off, length) {
 			recent[c/8] |= 1 << (c % 8)
 		}
 	}

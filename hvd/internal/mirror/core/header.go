@@ -112,6 +112,9 @@ type Stored struct {
 	Copy int64 // the header's first intact one, 0 or 1
 }
 
+// Start returns the first StartSize bytes of a disk that has this header and record.
+func (s Stored) Start() []byte { return slices.Concat(s.Block(), s.Block(), s.blocks()) }
+
 // ParseHeader reads the first intact copy in a disk's first two header blocks, and the record if
 // start has StartSize bytes.
 func ParseHeader(start []byte) (s Stored, err error) {
@@ -131,8 +134,12 @@ func ParseHeader(start []byte) (s Stored, err error) {
 		s.Copy, s.Record = int64(at/HeaderBlock), parseRecord(start[min(len(start), RecordOffset):min(len(start), StartSize)])
 		if ok {
 			decode(trailer, &s.Trailer)
-		} else { // release 0.3.0 has used the disk, and hasn't noted its writes
-			s.At = 0
+			return s, nil
+		}
+		// Release 0.3.0 has used the disk. It hasn't noted its writes, nor a partner that went back.
+		s.At = 0
+		if s.Seen.Term < s.Term {
+			s.Seen.Shared = 0
 		}
 		return s, nil
 	}

@@ -8,6 +8,7 @@ import (
 
 // Geometry says how finely changes are tracked. Only tests use another one than Usual.
 type Geometry struct {
+	Sector int64 // bytes that a drive loses, and can rewrite, at a time
 	Block  int64 // bytes for each bit of the map in memory
 	Blocks int64 // of them for each chunk, which is a bit of the map on disk; at most 64
 	Run    int64 // blocks that a resync compares at a time
@@ -15,7 +16,7 @@ type Geometry struct {
 }
 
 // Usual has chunks of 4 MiB. It is part of the disk's format.
-var Usual = Geometry{Block: 64 << 10, Blocks: 64, Run: 16, Page: 4096}
+var Usual = Geometry{Sector: 4096, Block: 64 << 10, Blocks: 64, Run: 16, Page: 4096}
 
 // Chunk is the size of a chunk in bytes.
 func (g Geometry) Chunk() int64 { return g.Block * g.Blocks }
@@ -27,8 +28,8 @@ func (g Geometry) MapSize(size int64) int64 {
 
 func divideUp(a, b int64) int64 { return (a + b - 1) / b }
 
-// masks yields each chunk that a range touches, with a bit for each of its blocks there.
-func (g Geometry) masks(off, n int64) iter.Seq2[int64, uint64] {
+// Masks yields each chunk that a range touches, with a bit for each of its blocks there.
+func (g Geometry) Masks(off, n int64) iter.Seq2[int64, uint64] {
 	return func(yield func(int64, uint64) bool) {
 		for b, end := off/g.Block, divideUp(off+n, g.Block); n > 0 && b < end; {
 			first := b % g.Blocks
@@ -58,12 +59,19 @@ type marks struct {
 
 // newMarks takes over the stored map. Which blocks of a marked chunk differ isn't known.
 func newMarks(g Geometry, size int64, stored []byte) marks {
-	n := g.MapSize(size)
-	m := marks{Geometry: g, size: size, want: make([]byte, n), safe: make([]byte, n)}
-	m.fine = make([]uint64, divideUp(size, g.Chunk()))
+	m := marks{Geometry: g}
+	m.grow(size)
 	m.merge(stored)
 	m.safe, m.stale = slices.Clone(m.want), nil
 	return m
+}
+
+// grow makes room for data of that size. The new part is unmarked.
+func (m *marks) grow(size int64) {
+	m.size = size
+	more := make([]byte, m.MapSize(size)-int64(len(m.want)))
+	m.want, m.safe = append(m.want, more...), append(m.safe, more...)
+	m.fine = append(m.fine, make([]uint64, divideUp(size, m.Chunk())-int64(len(m.fine)))...)
 }
 
 // chunks yields the chunks whose bits are set in a map.
@@ -89,15 +97,20 @@ func (m *marks) merge(bitmap []byte) {
 }
 
 func (m *marks) add(off, n int64) {
-	for c, blocks := range m.masks(off, n) {
+	for c, blocks := range m.Masks(off, n) {
 		m.fine[c] |= blocks
-		if m.touched != nil {
-			m.touched[c] |= blocks
-		}
+		m.touch(c, blocks)
 		if m.want[c/8]&(1<<(c%8)) == 0 {
 			m.flip(c)
 			m.count++
 		}
+	}
+}
+
+// touch keeps the running flush of both disks from clearing these blocks' marks.
+func (m *marks) touch(c int64, blocks uint64) {
+	if m.touched != nil {
+		m.touched[c] |= blocks
 	}
 }
 
@@ -115,7 +128,7 @@ func (m *marks) outdate(page int64) {
 
 // durable reports whether a range may be written.
 func (m *marks) durable(off, n int64) bool {
-	for c := range m.masks(off, n) {
+	for c := range m.Masks(off, n) {
 		if m.safe[c/8]&(1<<(c%8)) == 0 {
 			return false
 		}
@@ -123,12 +136,27 @@ func (m *marks) durable(off, n int64) bool {
 	return true
 }
 
+// holds reports whether the chunks of another map are durably marked.
+func (m *marks) holds(bitmap []byte) bool {
+	for c := range m.chunks(bitmap) {
+		if !m.durable(c*m.Chunk(), 1) {
+			return false
+		}
+	}
+	return true
+}
+
 // sweep follows a flush of both disks. A chunk that was written since the sweep before keeps its
-// mark unless all is set, which saves the next write there from waiting for the map.
-func (m *marks) sweep(all bool) {
+// mark unless all is set, which saves the next write there from waiting for the map. Todo is nil,
+// or has the blocks that a resync has yet to compare.
+func (m *marks) sweep(all bool, todo []uint64) {
 	for c := range m.chunks(m.want) {
 		rested := m.fine[c] == 0
-		if m.fine[c] = m.touched[c]; m.fine[c] == 0 && (all || rested) {
+		m.fine[c] = m.touched[c]
+		if todo != nil {
+			m.fine[c] |= todo[c]
+		}
+		if m.fine[c] == 0 && (all || rested) {
 			m.flip(c)
 			m.count--
 		}

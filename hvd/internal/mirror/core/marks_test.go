@@ -27,21 +27,21 @@ func TestMarksRest(t *testing.T) {
 		t.Fatalf("blocks: %x, %x, %x", m.fine[0], m.fine[1], m.fine[last])
 	}
 	marked(0, 1, last)
-	m.sweep(false)
+	m.sweep(false, nil)
 	marked(0, 1, last) // none has rested yet, though no block differs any more
 	m.add(0, 512)
-	m.sweep(false)
+	m.sweep(false, nil)
 	marked(0)
 	m.touched = map[int64]uint64{}
 	m.add(8<<20, 512)
-	m.sweep(true)
+	m.sweep(true, nil)
 	marked(2)
 }
 
 // TestMarkOfPageBeingWritten: a mark that is set again while its removal is on the way to the disk.
 func TestMarkOfPageBeingWritten(t *testing.T) {
 	m := newMarks(Usual, 1<<30, []byte{1})
-	m.sweep(true)
+	m.sweep(true, nil)
 	removal := m.jobs()
 	if m.add(0, 512); m.durable(0, 512) || len(m.jobs()) > 0 {
 		t.Fatal("the mark counts, or its write could overtake the removal")

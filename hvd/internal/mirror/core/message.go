@@ -17,7 +17,7 @@ const (
 	Swap    // a request only
 	Sum     // read, and hash each block
 	ping    // confirms that the follower still follows
-	ack     // Failed: the range is unreadable. Tag 0 answers invite and pair
+	ack     // Failed: the range is unreadable, or with Len 1 slow. Tag 0 answers invite and pair
 	state   // the sender's Header; from a Behind disk, its marks. Failed: don't count on this disk
 	invite  // a resync begins
 	pair    // the resync is over; Header is the leader's new one

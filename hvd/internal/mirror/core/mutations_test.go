@@ -53,7 +53,7 @@ var mutations = []mutation{
 	{"the follower pairs without a flush", "flush", "node.go", []string{
 		"n.env.Start(&Job{Kind: Flush})", "if n.link.role == Receiving { n.Done(&Job{}, true) } else { n.env.Start(&Job{Kind: Flush}) }",
 	}},
-	{"a flush clears the marks of later writes", "queue", "marks.go", []string{"m.fine[c] = m.touched[c];", "m.fine[c] = 0;"}},
+	{"a flush clears the marks of later writes", "queue", "marks.go", []string{"m.fine[c] = m.touched[c]", "m.fine[c] = 0"}},
 	{"no mirroring during a resync", "queue", "requests.go", []string{"role == Resyncing || role == pairing", "o.Kind != Write && (role == Resyncing || role == pairing)"}},
 	{"the resync takes no range lock", "queue", "requests.go", []string{"return (o.writes() || other.writes())", "return o.writes() && other.writes()"}},
 	{"another disk gets only the marked chunks", "shelf", "generations.go", []string{"return other.Disk == s.Partner &&", "return other.Disk != s.Partner ||"}},
@@ -62,8 +62,8 @@ var mutations = []mutation{
 		"if r.writes() {", "if r.writes() && n.h.State == Sole {",
 		"o.writes() && !n.marks.durable(o.Off, o.Len)", "false",
 	}},
-	{"marks are cleared while Sole", "chunks", "requests.go", []string{"cleared := n.link.role == Leading", "cleared := true"}},
-	{"the returning disk's marks are ignored", "chunks", "resync.go", []string{"n.marks.merge(l.peer.marks)", ""}},
+	{"marks are cleared while Sole", "chunks", "requests.go", []string{"case l.role == Leading:", "case true:"}},
+	{"the returning disk's marks are ignored", "chunks", "resync.go", []string{"l.merged, n.resumes = l.peer.marks,", "l.merged, n.resumes = nil,"}},
 	{"the host's memory is ignored", "host", "node.go", []string{"h.Gen < remembered", "false"}},
 	{"a stale disk announces its state", "host", "roles.go", []string{" || h.Stale && (h.State != Behind || p == nil || p.State != Sole)", " || p != p"}},
 	{"a stale disk gets the vote", "host", "roles.go", []string{"!n.leaving && !n.h.Stale", "!n.leaving", "n.next == nil && !n.h.Stale", "n.next == nil"}},
@@ -75,7 +75,7 @@ var mutations = []mutation{
 	{"a stale disk's state counts", "disk", "roles.go", []string{"own.State == Paired && !p.stale(own)", "own.State == Paired"}},
 	{"marks go before the follower's generation is durable", "disk", "requests.go", []string{"rounds: 2", "rounds: 1"}},
 	{"the follower doesn't note the leader's generation", "disk", "generations.go", []string{"n.see(uint64(m.Off))", ""}},
-	{"a resync has no generations", "disk", "resync.go", []string{"l.modern && l.covered", "false"}},
+	{"a resync has no generations", "disk", "resync.go", []string{"Resyncing, nil, l.modern", "Resyncing, nil, false", "l.modern && !l.covered", "false"}},
 	{"the follower forgets recent writes", "partner", "generations.go", []string{"n.marks.merge(recent)", "_ = recent"}},
 	{"the follower keeps only one generation of writes", "TestYoungestImage", "generations.go", []string{"l.recent[0], l.recent[1] = l.recent[1], l.recent[0]", ""}},
 	{"an image may win the tie", "partner", "roles.go", []string{"other.Counts && s.Unbroken != other.Unbroken", "false"}},
@@ -84,11 +84,11 @@ var mutations = []mutation{
 	{"a conflict is forgotten", "owner", "header.go", []string{"decode(trailer, &s.Trailer)", "decode(trailer, &s.Trailer)\ns.Conflict = false"}},
 	{"a Sole disk doesn't keep its vote stored", "owner", "roles.go", []string{"if n.h.State == Sole && !n.h.Stale", "if n.h.Forced && !n.h.Stale"}},
 	{"a tick doesn't reach the host's memory", "TestManySeeds", "generations.go", []string{"Kind: tick}, rounds: 1", "Kind: tick}, rounds: 0"}},
-	{"a disk catches up by itself", "TestManySeeds", "generations.go", []string{"o.rounds-1, l.counts", "o.rounds-1, true"}},
+	{"a disk catches up by itself", "TestManySeeds", "generations.go", []string{"o.rounds-1, n.shares()", "o.rounds-1, true"}},
 	{"a forced disk stays stale", "TestManySeeds", "generations.go", []string{"!s.Forced && s.lags(other)", "s.lags(other)"}},
 	{"a new term ignores the witness's", "TestManySeeds", "resync.go", []string{"max(h.Term, n.link.pass.voted)", "h.Term"}},
 	{"release 0.3.0 gets ticks", "TestManySeeds", "resync.go", []string{"Leading, nil, l.modern,", "Leading, nil, true,"}},
-	{"release 0.3.0 counts as generation 0", "TestManySeeds", "generations.go", []string{" && s.Counts", ""}},
+	{"release 0.3.0 counts as generation 0", "TestManySeeds", "generations.go", []string{"s.Counts && s.Shared", "s.Shared"}},
 	{"a tie with release 0.3.0 has the new rule", "TestManySeeds", "roles.go", []string{"other.Counts && ", ""}},
 	{"an older term is covered", "TestMeetings", "generations.go", []string{" && other.Term+s.Lead >= s.Term", ""}},
 	{"an older term is no evidence", "TestMeetings", "generations.go", []string{"s.Term < other.Term && !s.Partial", "false"}},
@@ -96,6 +96,31 @@ var mutations = []mutation{
 	{"a forced image is covered", "TestMeetings", "generations.go", []string{" && !s.lags(other)", ""}},
 	{"a Sole image's writes are overwritten", "TestMeetings", "roles.go", []string{"n.discredit(own.State == Sole)", "n.discredit(false)"}},
 	{"a stale disk wins a conflict", "TestMeetings", "roles.go", []string{"p.State == Sole && !p.stale(own)", "p.State == Sole"}},
+	{"a resync clears what it has yet to compare", "resume", "marks.go", []string{"m.fine[c] |= todo[c]", ""}},
+	{"a resync clears what its flush has missed", "TestManySeeds", "resync.go", []string{"n.marks.touch(c, blocks)", ""}},
+	{"a clean counts in a later resync", "TestManySeeds", "requests.go", []string{" && o.pass == l.pass:", ":"}},
+	{"the marks still cover the former partner", "shelf", "resync.go", []string{"l.modern && !l.covered", "false"}},
+	{"the follower's marks go before the leader has them", "slow", "generations.go", []string{" && n.marks.holds(l.merged)", ""}},
+	{"the marks of any partial disk are ignored", "TestManySeeds", "resync.go", []string{" || l.peer.Disk != n.resumes", ""}},
+	{"a resync clears no marks", "TestResyncIsResumed", "requests.go", []string{"n.marks.sweep(o.all, l.pass.todo)", ""}},
+	{"the follower keeps its marks", "TestResyncIsResumed", "node.go", []string{"n.link.role == Receiving && n.marks.count > 0", "false"}},
+	{"an image doesn't pass its disk", "TestCurrentDiskReturns.*", "generations.go", []string{"max(n.record.Shared, uint64(m.Off)) + 1", "max(n.record.Shared+1, uint64(m.Off))"}},
+	{"a follower doesn't catch up", "TestCurrentDiskReturns.*", "generations.go", []string{"return max(n.record.Shared, n.link.shared)", ""}},
+	{"generations count only within a term", "TestCurrentDiskReturns.*", "generations.go", []string{"s.Counts && s.Shared", "s.Term == seen.Term && s.Counts && s.Shared"}},
+	{"a resync fetches what it hasn't compared", "TestManySeeds", "requests.go", []string{" && !n.link.pass.pending(n.marks.Geometry, o.extent())", ""}},
+	{"a mend needs no proof", "TestManySeeds", "requests.go", []string{"o.From == nil || n.fallback.vouches(o.From, o.extent(), n.record.Shared)", "true"}},
+	{"a former partner has later writes", "mends", "fallback.go", []string{"f.ahead.overlaps(e) || ", ""}},
+	{"a former partner has unflushed writes", "mends", "fallback.go", []string{" || slices.ContainsFunc(f.unflushed, e.Overlaps)", ""}},
+	{"a disk that has missed the pairing vouches", "mends", "fallback.go", []string{" || d.Term != f.parted.Term", ""}},
+	{"a forced disk knows what its partner lacks", "TestVouches", "roles.go", []string{"n.h.State == Paired && h.State == Sole", "h.State == Sole"}},
+	{"an image vouches", "TestVouches", "fallback.go", []string{"return f.covers(", "return true || f.covers("}},
+	{"a resync ends the partner's proof", "TestVouches", "fallback.go", []string{"own.Shared = shared", ""}},
+	{"an image vouches once it is being resynced", "TestVouches", "resync.go", []string{"f.parted = nil", ""}},
+	{"a resync overwrites a disputed block", "dispute", "resync.go", []string{"case n.disputed(o.extent()) && ", "case false && "}},
+	{"a disputed block misses writes", "dispute", "resync.go", []string{"n.fallback.lacks(Extent{o.Off + at, sector})", "false"}},
+	{"a disputed block is skipped without proof", "dispute", "resync.go", []string{"o.Err = errDisputed", ""}},
+	{"a follower keeps its size", "growth", "resync.go", []string{"max(h.Size, m.Header.Size)", "h.Size"}},
+	{"a follower that missed the growth can't follow", "growth", "resync.go", []string{"h.Size = max(h.Size, l.peer.Size)", ""}},
 	{"the winner's image ends a conflict", "TestMeetings", "roles.go", []string{" && p.Disk != n.h.Partner:", ":"}},
 }
 
@@ -123,7 +148,7 @@ func TestMutationsApply(t *testing.T) {
 // TestMutations shows that each rule is needed, and that the search would notice its loss.
 func TestMutations(t *testing.T) {
 	tier.In(t, "mirror-proof")
-	violation := regexp.MustCompile(`violates ".*|seed \d+: .*|meets .*, want .*|panic: the disks differ`)
+	violation := regexp.MustCompile(`violates ".*|seed \d+: .*|meets .*, want .*|panic: the (disks differ|pair doesn.t .*)|unexpected: .*`)
 	for _, m := range mutations {
 		t.Run(m.name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -28,6 +28,9 @@ type Job struct {
 	Data     []byte // what to write, or what was read
 	Key      ID     // for Sum: the ID of the leader's disk
 	Sums     []byte // for Sum: what Geometry.Sums makes of Key and Data
+	// Optional marks a Read or Sum that the other disk can make up for, so Env may fail it instead of
+	// waiting for the disk. It sets Slow then. The range is rewritten either way.
+	Optional, Slow bool
 
 	op   *op    // the leader's request that it serves, or
 	link *link  // the stream on which the leader has asked for it,
@@ -75,14 +78,19 @@ type link struct {
 	peer    *side  // its last state, until a resync begins
 	partner ID     // the other disk, from the start of a resync on,
 	term    uint64 // and that disk's term
+	shared  uint64 // and its Record.Shared
+	size    int64  // to which the next pairing grows the data
 	modern  bool   // the partner's release has generations
 	covered bool   // the marks held all differences when the resync began
 	counts  bool   // the follower gets ticks
+	// merged are the follower's marks, until the leader has them durably. It sends no tick before.
+	merged []byte
 	// recent has the chunks that the leader has written since its last tick, and those of the tick
 	// before, like the map. They are nil unless this node follows one that sends ticks.
 	recent  [2][]byte
 	parting bool  // the follower's planned stop was asked for
 	pass    *pass // the resync or scrub
+	repairs pass  // for Repair
 }
 
 // Node is one host's half of a mirror. Its methods must not be called concurrently.
@@ -106,6 +114,11 @@ type Node struct {
 	leaving  bool
 	unbroken bool // see proof
 
+	resumes  ID // the disk whose marks this one has taken over in an unfinished resync
+	fallback fallback
+	disputes []Extent
+	findings Findings
+
 	stats Stats
 }
 
@@ -120,6 +133,7 @@ type Stats struct {
 // that the host knows this disk to have reached, or 0.
 func New(env Env, g Geometry, h Stored, stored []byte, remembered uint64) *Node {
 	n := &Node{env: env, h: h.Header, record: h.Record, link: new(link), marks: newMarks(g, h.Size, stored)}
+	n.fallback = newFallback(g)
 	n.save(h.Header)
 	if h.Gen < remembered {
 		n.record.Gen = remembered // the header is written first, and keeps the finding
@@ -204,7 +218,7 @@ func (n *Node) Done(j *Job, ok bool) {
 		n.step, n.copy = n.step+1, 1-n.copy
 	case n.step == 3:
 		n.step++
-		n.env.Start(n.recordJob(false))
+		n.env.Start(n.recordJob(n.sharedAfterSave()))
 	default:
 		n.h, n.next, n.step, n.copy = *n.next, nil, 0, 0
 		n.entered()
@@ -295,7 +309,10 @@ func (n *Node) follow(m Message) {
 			n.noteRecent(m.Off, m.Len)
 		}
 		n.jobs++
-		n.env.Start(&Job{Kind: m.Kind, Off: StoreOffset + m.Off, Len: m.Len, Data: m.Data, Key: n.link.partner, link: n.link, tag: m.Tag})
+		n.env.Start(&Job{
+			Kind: m.Kind, Off: StoreOffset + m.Off, Len: m.Len, Data: m.Data, Key: n.link.partner, Optional: m.Kind == Sum,
+			link: n.link, tag: m.Tag,
+		})
 	}
 }
 
@@ -307,8 +324,15 @@ func (n *Node) acknowledge(j *Job, ok bool) {
 	if ok && j.Kind == Read {
 		m.Data = j.Data
 	}
+	if j.Slow {
+		m.Len = 1
+	}
 	if j.record != nil {
 		m.Off = int64(j.record.Shared)
+		// The leader has this disk's marks, and an image of it without them is stale from now on.
+		if n.link.role == Receiving && n.marks.count > 0 {
+			n.marks.sweep(true, nil)
+		}
 	}
 	n.env.Send(m)
 }

@@ -20,14 +20,20 @@ type Request struct {
 	Kind     Kind
 	Off, Len int64
 	Data     []byte // to write
-	Old      []byte // what a Swap expects; nil expects a range that a Sole disk can't read
-	Caller   any    // the caller's own
+	Old      []byte // what a Swap expects; nil expects a range that no current disk can read
+	// From is the disk from which the Data of such a Swap was read. It is then written only if rule
+	// R12 proves it right. Without From, a person has given the range up.
+	From    *Stored
+	Patient bool // the disk's read is waited for, however slow it is
+	Caller  any  // the caller's own
 
 	Found []byte // what a Read or a Swap has read
 	Err   error
 }
 
 func (r *Request) writes() bool { return r.Kind == Write || r.Kind == Zero || r.Kind == Swap }
+
+func (r *Request) extent() Extent { return Extent{r.Off, r.Len} }
 
 // phase is what an op is waiting for, on one disk or both.
 type phase uint8
@@ -52,9 +58,13 @@ type op struct {
 	blockers      int // earlier ops that hold its range
 	local, remote int // answers that it waits for
 	unreadable    bool
+	slow          bool     // the disk's read was given up, and hasn't failed
+	wrote         bool     // it has changed its range
+	answered      bool     // a Read that only rewrites its range now
+	covers        int      // of a Flush or clean: see fallback.position
 	reply         *Message // the follower's to a Read or Sum; nil if it has gone
 	sums          []byte
-	pass          *pass // of a Sum
+	pass          *pass // of a Sum, or of a clean that may clear what this resync has done
 	all           bool  // of a clean: see marks.sweep
 	rounds        int   // of a tick or clean: the generations that it has yet to begin
 	shared        bool  // its present one advances Shared
@@ -68,7 +78,7 @@ func (o *op) blocks(other *op) bool {
 	if o.counts() && other.counts() {
 		return true
 	}
-	return (o.writes() || other.writes()) && o.Off < other.Off+other.Len && other.Off < o.Off+o.Len
+	return (o.writes() || other.writes()) && o.extent().Overlaps(other.extent())
 }
 
 // Submit takes a request of the target. The caller bounds their number.
@@ -85,7 +95,7 @@ func (n *Node) Submit(r *Request) {
 	n.advance()
 }
 
-// Clean flushes both disks and, while they are Paired, clears marks: see marks.sweep.
+// Clean flushes both disks and clears marks: see marks.sweep.
 func (n *Node) Clean(all bool) {
 	if n.link.role == Leading || n.link.role == Resyncing {
 		n.clean(all)
@@ -140,6 +150,7 @@ func (n *Node) start(o *op) {
 		slot, n.tags = len(n.tags), append(n.tags, nil)
 	}
 	n.tags[slot], o.tag, o.phase = o, uint32(slot+1), finishing
+	o.covers = n.fallback.position()
 	switch o.Kind {
 	case Write, Zero:
 		n.onBoth(o, o.Kind, o.Data)
@@ -150,6 +161,9 @@ func (n *Node) start(o *op) {
 		o.phase = starting
 	case clean:
 		o.phase = starting
+		if n.link.role == Resyncing && n.shares() {
+			o.pass = n.link.pass
+		}
 		n.marks.touched = map[int64]uint64{}
 		for _, w := range n.ops {
 			if w.writes() {
@@ -168,7 +182,7 @@ func (n *Node) start(o *op) {
 		n.onDisk(o, Read, nil)
 	case Sum:
 		switch {
-		case o.pass != n.link.pass:
+		case !n.runs(o.pass):
 		case o.pass.copies:
 			o.phase, o.reply = reading, new(Message)
 			n.onDisk(o, Read, nil)
@@ -182,7 +196,8 @@ func (n *Node) start(o *op) {
 func (n *Node) onDisk(o *op, k Kind, data []byte) {
 	o.local++
 	n.jobs++
-	n.env.Start(&Job{Kind: k, Off: StoreOffset + o.Off, Len: o.Len, Data: data, Key: n.h.Disk, op: o})
+	optional := (k == Read || k == Sum) && !o.Patient && n.link.role == Leading && !n.disputed(o.extent())
+	n.env.Start(&Job{Kind: k, Off: StoreOffset + o.Off, Len: o.Len, Data: data, Key: n.h.Disk, Optional: optional, op: o})
 }
 
 // onPartner has o wait for the follower. A Paired leader that has lost it waits until it is Sole.
@@ -198,6 +213,7 @@ func (n *Node) onPartner(o *op, m Message) {
 }
 
 func (n *Node) onBoth(o *op, k Kind, data []byte) {
+	o.wrote = k == Write || k == Zero
 	n.onDisk(o, k, data) // first, so that the disk works while the message is encrypted
 	n.onPartner(o, Message{Kind: k, Off: o.Off, Len: o.Len, Data: data})
 }
@@ -212,7 +228,7 @@ func (n *Node) confirm(o *op, k Kind) {
 func (n *Node) executed(j *Job, ok bool) {
 	o := j.op
 	if j.Kind == Read || j.Kind == Sum {
-		o.Found, o.sums, o.unreadable = j.Data, j.Sums, !ok
+		o.Found, o.sums, o.unreadable, o.slow = j.Data, j.Sums, !ok, j.Slow
 	}
 	if o.local--; o.local+o.remote == 0 {
 		n.proceed(o)
@@ -224,6 +240,9 @@ func (n *Node) acknowledged(m Message) {
 		return // for a request of before this node yielded
 	}
 	o := n.tags[m.Tag-1]
+	if o.Kind == Flush || o.Kind == clean && o.phase == starting && n.h.State == Paired {
+		n.fallback.flushed(o.covers)
+	}
 	if o.reply, o.remote = &m, o.remote-1; o.local+o.remote == 0 {
 		n.proceed(o)
 	}
@@ -251,17 +270,18 @@ func (n *Node) proceed(o *op) {
 			n.count(o)
 		case o.phase == reading && o.Kind == Sum:
 			n.compared(o)
-		case o.phase == reading && o.unreadable && o.Kind == Swap && o.Old == nil && n.h.State == Sole:
+		case o.phase == reading && o.unreadable && o.Kind == Swap && o.Old == nil && n.mayOverwrite(o):
 			o.phase = finishing
 			n.onBoth(o, Write, o.Data)
 		case o.phase == reading && o.unreadable:
 			n.fetch(o)
+		case o.phase == fetching && o.reply != nil && o.reply.Failed && o.Kind == Swap && o.Old == nil && o.From == nil:
+			o.phase = finishing
+			n.onBoth(o, Write, o.Data)
 		case o.phase == fetching && (o.reply == nil || o.reply.Failed || int64(len(o.reply.Data)) != o.Len):
 			o.phase, o.Err = finishing, ErrUnreadable
-		case o.phase == fetching: // this restores what the range held, so it needs no mark
-			o.phase, o.Found = repairing, o.reply.Data
-			n.stats.Repaired++
-			n.onDisk(o, Write, o.Found)
+		case o.phase == fetching:
+			n.rewrite(o)
 		case o.Kind == Swap && bytes.Equal(o.Found, o.Old):
 			o.phase = finishing
 			n.onBoth(o, Write, o.Data)
@@ -274,10 +294,33 @@ func (n *Node) proceed(o *op) {
 	}
 }
 
-// fetch asks for the follower's data, which is current only while the disks are Paired.
+// mayOverwrite reports whether a Swap may replace an unreadable range with its own data.
+func (n *Node) mayOverwrite(o *op) bool {
+	return n.h.State == Sole && (o.From == nil || n.fallback.vouches(o.From, o.extent(), n.record.Shared))
+}
+
+// fetch asks for the follower's data where that is current: while the disks are Paired, or where a
+// resync has nothing to do. In a disputed range it may only replace the very sector that is lost.
 func (n *Node) fetch(o *op) {
-	if o.phase, o.reply = fetching, nil; n.h.State == Paired {
+	o.phase, o.reply = fetching, nil
+	current := n.h.State == Paired || n.link.role == Resyncing && !n.link.pass.pending(n.marks.Geometry, o.extent())
+	if current && (o.Len <= n.marks.Sector || !n.disputed(o.extent())) {
 		n.onPartner(o, Message{Kind: Read, Off: o.Off, Len: o.Len})
+	}
+}
+
+// rewrite stores the follower's data. That restores what the range held, so it needs no mark. A
+// Read is answered first, since the disk may still be busy with the sector.
+func (n *Node) rewrite(o *op) {
+	o.phase, o.Found = repairing, o.reply.Data
+	if !o.slow {
+		n.stats.Repaired++
+	}
+	n.onDisk(o, Write, o.Found)
+	if r := o.Request; r.Kind == Read {
+		o.Request, o.answered = &Request{Kind: Read, Off: r.Off, Len: r.Len}, true
+		r.Found = slices.Clone(r.Found)
+		n.env.Answer(r)
 	}
 }
 
@@ -291,19 +334,32 @@ func (n *Node) finish(o *op) {
 			}
 		}
 	}
+	if o.wrote {
+		n.fallback.wrote(o.extent(), n.h.State == Paired)
+	}
 	switch {
+	case o.answered:
 	case o.Kind == Sum:
 		n.summed(o)
 	case !o.counts():
 		n.env.Answer(o.Request)
 	case o.Kind == clean && o.phase != stopped:
-		cleared := n.link.role == Leading
-		if cleared {
-			n.marks.sweep(o.all)
-		}
-		if n.marks.touched = nil; cleared && o.all {
-			n.handOver()
-		}
+		n.cleaned(o)
+	}
+}
+
+// cleaned clears the marks that a clean has covered: rules R5 and R13.
+func (n *Node) cleaned(o *op) {
+	l := n.link
+	switch {
+	case l.role == Leading:
+		n.marks.sweep(o.all, nil)
+	case l.role == Resyncing && o.pass == l.pass:
+		n.marks.sweep(o.all, l.pass.todo)
+	}
+	n.marks.touched = nil
+	if l.role == Leading && o.all {
+		n.handOver()
 	}
 }
 

@@ -135,6 +135,10 @@ func (n *Node) change(h Header) {
 	n.markRecent()
 	l := n.link
 	l.role, l.parting, l.counts, l.pass = Detached, false, false, nil
+	n.fallback.parted = nil
+	if n.h.State == Paired && h.State == Sole && !n.h.Stale {
+		n.fallback.parted = n.own()
+	}
 	n.unbroken = false
 	n.save(h)
 }
@@ -146,10 +150,11 @@ func (n *Node) entered() {
 		h := n.h
 		n.unbroken = true
 		n.env.Send(Message{Kind: pair, Header: &h})
+	case Resyncing: // only its partner has changed
 	case Receiving:
 		if n.h.State == Paired {
 			l.role, n.unbroken = Following, true
-			n.marks.sweep(true)
+			n.marks.sweep(true, nil)
 		}
 		n.env.Send(Message{Kind: ack})
 	default:
@@ -213,10 +218,31 @@ func (n *Node) NewTerm() {
 	n.advance()
 }
 
+// Grow has the leader pair with its follower again, with data of that size. Both disks must hold
+// the same, durably, in the part that is added. A broken stream calls it off.
+func (n *Node) Grow(size int64) {
+	if n.link.role == Leading {
+		n.link.size = min(size, MaxSize)
+		n.NewTerm()
+	}
+}
+
+// Distrust has the next resync compare all of a disk that has left the mirror. It reports false for
+// any other disk.
+func (n *Node) Distrust() bool {
+	if n.h.State != Behind || n.h.Partial || n.link.role != Detached || n.next != nil {
+		return false
+	}
+	n.marks.add(0, n.h.Size)
+	n.change(n.h)
+	n.advance()
+	return true
+}
+
 // CanForce returns the error with which Force would refuse.
-func (n *Node) CanForce() error {
+func (n *Node) CanForce(partial bool) error {
 	switch {
-	case n.h.Partial:
+	case n.h.Partial && !partial:
 		return errors.New("its disk is in the middle of a resync, so its data is inconsistent: start the other host, or restore a backup")
 	case n.faulty || n.next != nil:
 		return errors.New("its disk has failed or doesn't answer")
@@ -226,13 +252,27 @@ func (n *Node) CanForce() error {
 	return nil
 }
 
-// Force makes the disk Sole on a person's word that the other host is off.
-func (n *Node) Force() error {
-	if err := n.CanForce(); err != nil || n.h.State == Sole && n.serving {
+// Force makes the disk Sole on a person's word that the other host is off. Partial is that person's
+// consent to inconsistent data.
+func (n *Node) Force(partial bool) error {
+	if err := n.CanForce(partial); err != nil || n.h.State == Sole && n.serving {
 		return err
 	}
 	n.becomeSole()
-	n.next.Forced, n.next.Stale = true, false
+	*n.next = n.next.forced(n.record)
+	if n.h.Partial { // no marks record where its resync had got to
+		n.marks.add(0, n.h.Size)
+	}
 	n.advance()
 	return nil
+}
+
+// forced returns the header of a disk whose start a person has forced. A partial disk takes the
+// term of its resync's source, so that it wins a conflict with that one, as a complete disk does.
+func (h Header) forced(r Record) Header {
+	if h.Partial {
+		h.Term = max(h.Term, r.Seen.Term)
+	}
+	h.State, h.Forced, h.Partial, h.Trailer = Sole, true, false, Trailer{Lead: h.Lead}
+	return h
 }

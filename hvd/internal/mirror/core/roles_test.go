@@ -47,19 +47,19 @@ func TestMeetings(t *testing.T) {
 		own, other side
 		want       string
 	}{
-		"a follower that has missed the pairing":       {disk(Sole, 5, led), disk(Behind, 4, partial, old), "serves"},
-		"the same after the marks were cleared":        {disk(Sole, 5, led, saw(5, 0)), disk(Behind, 4, partial, old), "serves, whole"},
-		"the same if release 0.3.0 has led":            {disk(Sole, 5), disk(Behind, 4, partial), "serves, whole"},
-		"a follower that was rolled back":              {disk(Sole, 5, saw(5, 9)), disk(Behind, 5, old), "serves"},
-		"a later term of release 0.3.0":                {disk(Behind, 4), disk(Sole, 5, old), "stale, whole"},
-		"a partner's evidence from before 0.3.0 led":   {disk(Sole, 6), disk(Behind, 6, saw(5, 9)), "serves"},
-		"a later generation of its forced self":        {disk(Sole, 5, forced), disk(Behind, 5, saw(5, 9)), "serves, whole"},
-		"a later generation of its Sole self":          {disk(Sole, 5), disk(Behind, 5, partial, saw(5, 9)), "stale, conflict, whole"},
-		"a later term, having served as an image":      {disk(Sole, 4), disk(Sole, 5), "stale, conflict, whole"},
-		"a later term, known to be an image":           {disk(Sole, 4, stale), disk(Sole, 5), "stale"},
-		"a forced disk, known to be an image":          {disk(Sole, 5, stale), disk(Sole, 5, forced), "stale, conflict"},
-		"an image that has got the vote a second time": {disk(Sole, 5, saw(5, 9)), disk(Sole, 5), "serves"},
-		"an image of the winner of their conflict":     {disk(Sole, 5, beaten), disk(Behind, 5), "conflict"},
+		"a follower that has missed the pairing":          {disk(Sole, 5, led), disk(Behind, 4, partial, old), "serves"},
+		"the same after the marks were cleared":           {disk(Sole, 5, led, saw(5, 0)), disk(Behind, 4, partial, old), "serves, whole"},
+		"the same if release 0.3.0 has led":               {disk(Sole, 5), disk(Behind, 4, partial), "serves, whole"},
+		"a follower that was rolled back":                 {disk(Sole, 5, saw(5, 9)), disk(Behind, 5, old), "serves"},
+		"a later term of release 0.3.0":                   {disk(Behind, 4), disk(Sole, 5, old), "stale, whole"},
+		"a disk that is older than an image of it now is": {disk(Sole, 6, saw(5, 9)), disk(Behind, 6), "serves, whole"},
+		"a later generation of its forced self":           {disk(Sole, 5, forced), disk(Behind, 5, saw(5, 9)), "serves, whole"},
+		"a later generation of its Sole self":             {disk(Sole, 5), disk(Behind, 5, partial, saw(5, 9)), "stale, conflict, whole"},
+		"a later term, having served as an image":         {disk(Sole, 4), disk(Sole, 5), "stale, conflict, whole"},
+		"a later term, known to be an image":              {disk(Sole, 4, stale), disk(Sole, 5), "stale"},
+		"a forced disk, known to be an image":             {disk(Sole, 5, stale), disk(Sole, 5, forced), "stale, conflict"},
+		"an image that has got the vote a second time":    {disk(Sole, 5, saw(5, 9)), disk(Sole, 5), "serves"},
+		"an image of the winner of their conflict":        {disk(Sole, 5, beaten), disk(Behind, 5), "conflict"},
 	} {
 		h := newSimulation(1, func(string, ...any) {}, map[string]int{}).hosts[1] // it loses ties
 		own, other := c.own, c.other

@@ -79,7 +79,7 @@ func (s *search) repairSteps(step stepper) {
 		step(ready, i, "is put back", func() { s.putImageBack(i, true) })
 		step(ready && s.images != byHost, i, "is put back, and doesn't wait", func() { s.putImageBack(i, false) })
 		step(s.generations > 0 && s.images != byDisk && n.view.Serving && s.mayCount(i, 1), i, "ticks", func() { s.give(i, input{kind: inTick}) })
-		step(s.world.forces < s.bounds.forces && !h.up && !other.up && !n.view.Serving && !h.partial, i, "is forced", func() {
+		step(s.world.forces < s.bounds.forces && !h.up && !other.up && !n.view.Serving, i, "is forced", func() {
 			s.world.forces++
 			s.lossy = true
 			s.give(i, input{kind: inForce})

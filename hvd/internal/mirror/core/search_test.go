@@ -41,6 +41,8 @@ type bounds struct {
 	slowMap    bool // the same for the dirty map
 	stops      bool // planned stops
 	faults     bool // disks are taken out of service
+
+	mends, disputes, grows bool // see search_disks_test.go
 }
 
 // searches are the sets of bounds. Those of mutations_test.go refer to them.
@@ -57,8 +59,12 @@ var searches = map[string]bounds{
 	"host":    {chunks: 1, writes: 1, depth: 1, terms: 2, streams: 1, images: byHost},
 	"disk":    {chunks: 1, writes: 1, depth: 1, terms: 2, generations: 2, streams: 1, images: byDisk},
 	"partner": {chunks: 1, writes: 1, depth: 1, terms: 2, generations: 1, streams: 1, images: byPartner},
-	"counts":  {chunks: 1, terms: 2, generations: 3, slowHeader: true},
+	"counts":  {chunks: 1, terms: 2, generations: 4, slowHeader: true},
 	"owner":   {chunks: 1, terms: 3, lateVotes: true, restores: 1, forces: 1},
+	"resume":  {chunks: 2, writes: 1, depth: 1, terms: 2, swaps: 1},
+	"mends":   {chunks: 1, writes: 1, depth: 1, terms: 2, swaps: 1, mends: true},
+	"dispute": {chunks: 1, writes: 1, depth: 1, terms: 2, disputes: true},
+	"growth":  {chunks: 2, writes: 1, depth: 1, terms: 2, grows: true},
 	"quick":   {chunks: 1, writes: 1, depth: 1, terms: 2},
 }
 
@@ -99,6 +105,8 @@ type world struct {
 	writes, swaps, wipes u8
 	server               u8    // the host that started to serve last
 	allowed              [2]u8 // the values that a restart may show, as bits
+	inherited            [2]u8 // the values at the last restart
+	flushed              [2]u8 // the last value that a flush has covered
 	repairs
 }
 
@@ -195,6 +203,9 @@ func (s *search) serve(i u8) {
 	h, other := &s.h[i], &s.h[1-i]
 	s.check(s.beaten != i+1, "outlasts")
 	s.server, h.acked = i, h.cache
+	if s.automaton.remembers {
+		s.inherited = h.cache
+	}
 	for c, v := range h.cache {
 		s.check(s.lossy || s.allowed[c]>>v&1 == 1, "durable")
 		s.allowed[c] = 1 << v
@@ -231,6 +242,7 @@ func (s *search) answer(i u8, o output) {
 	if x.kind == Write {
 		h.acked[x.chunk] = x.value
 	}
+	s.noteFlush(x)
 	for c, v := range x.covers {
 		if s.server == i {
 			s.allowed[c] &^= 1<<v - 1
@@ -325,6 +337,7 @@ func (s *search) steps(step stepper) {
 		s.witness, s.term, s.owner = s.witness+1, 0, 0
 	})
 	s.repairSteps(step)
+	s.diskSteps(step)
 	for i := range u8(2) {
 		h, n := &s.h[i], s.node(i)
 		mortal := !s.spares || s.putBack == i+1
@@ -332,7 +345,7 @@ func (s *search) steps(step stepper) {
 		s.duties(i, s.terms, step)
 		open := n.view.Serving && !s.holdsBack(i) && slices.Contains(h.pending[:s.depth], command{})
 		for c := range s.chunks {
-			step(open && s.world.writes < s.bounds.writes, i, "gets a write", func() { s.request(i, Write, c) })
+			step(open && s.world.writes < s.bounds.writes && int64(c) < n.view.Size, i, "gets a write", func() { s.request(i, Write, c) })
 			step(h.cache[c] != h.medium[c], i, "destages", func() { h.medium[c] = h.cache[c] })
 		}
 		step(open, i, "gets a flush", func() { s.request(i, Flush, 0) })
@@ -381,7 +394,8 @@ func (s *search) verify() {
 	a, b := &s.h[0], &s.h[1]
 	whole := s.putBack+s.world.forces == 0 // no owner has interfered
 	s.check(!whole || a.state/Sole+b.state/Sole+s.shelf.state/Sole <= 1, "single")
-	s.check(!s.idlePair() || a.cache == b.cache, "equal")
+	s.check(!s.idlePair() || a.cache == b.cache || s.bounds.disputes, "equal")
+	s.verifyDisks()
 	if a.up || b.up {
 		return
 	}
@@ -392,8 +406,9 @@ func (s *search) verify() {
 			}
 		}
 	}
-	if s.world.swaps == 0 {
+	if s.world.swaps == 0 && !s.bounds.disputes { // a resync may wait for the owner
 		s.heal()
+		s.verifyDisks()
 		s.check(!whole || s.idlePair(), "heals")
 		s.check(!s.idlePair() || a.cache == b.cache, "equal")
 	}
@@ -427,8 +442,10 @@ func explore(b bounds) (states int, failure string, trace []string) {
 	s.world = world{witness: firstWitness, allowed: [2]u8{1, 1}, shelf: disk{header: header{disk: 3, partial: true}}}
 	for i := range u8(2) {
 		s.h[i].header = header{disk: i + 1, state: Paired, partner: 2 - i, voter: firstWitness}
-		s.crash(i)
 	}
+	s.prepare()
+	s.crash(0)
+	s.crash(1)
 	s.heal() // into term 1
 	type origin struct {
 		from       uint32

@@ -151,7 +151,7 @@ func (h *simHost) putImageBack() {
 }
 
 func (h *simHost) force() {
-	if h.node.Force() == nil {
+	if h.node.Force(true) == nil {
 		h.lossy, h.repaired, h.beaten, h.image, h.met = true, true, false, nil, true
 	}
 }
@@ -198,8 +198,7 @@ var repairActions = []action{
 }
 
 // mend does what the status asks of an owner, until one disk serves and the other can follow it.
-// It reports false if no disk has consistent data.
-func (s *simulation) mend() bool {
+func (s *simulation) mend() {
 	for range 8 {
 		s.rest()
 		a, b := s.hosts[0], s.hosts[1]
@@ -208,7 +207,7 @@ func (s *simulation) mend() bool {
 		}
 		switch {
 		case a.node.link.role == Leading:
-			return true
+			return
 		case a.leads() && b.leads():
 			panic("both hosts serve")
 		case a.leads() && !b.node.h.Conflict:
@@ -216,9 +215,7 @@ func (s *simulation) mend() bool {
 		case a.leads():
 			b.replaceDisk()
 		case a.claim() || b.claim():
-		case a.node.h.Partial:
-			return false
-		case !b.node.h.Partial && !a.node.h.Stale && !b.node.h.Stale && !a.node.h.Conflict && !b.node.h.Conflict:
+		case !a.node.h.Partial && !b.node.h.Partial && !a.node.h.Stale && !b.node.h.Stale && !a.node.h.Conflict && !b.node.h.Conflict:
 			panic("nobody serves, and no disk reports why")
 		case b.node.h.Term > a.node.h.Term: // it is partial, and would win
 			a.force()

@@ -27,13 +27,14 @@ type simulation struct {
 	Geometry
 	history
 	badDay
-	size    int64
-	hosts   [2]*simHost
-	witness Witness
-	disks   byte
-	value   byte
-	trace   func(format string, args ...any)
-	counts  map[string]int
+	size     int64 // of the disks, and of the data once it has grown
+	replaced *simDisk
+	hosts    [2]*simHost
+	witness  Witness
+	disks    byte
+	value    byte
+	trace    func(format string, args ...any)
+	counts   map[string]int
 }
 
 type simHost struct {
@@ -58,8 +59,14 @@ type simHost struct {
 	beaten   bool   // its disk has lost a conflict
 }
 
-func (h *simHost) Start(j *Job) { h.jobs = append(h.jobs, h.disk.start(j, h.old)) }
-func (h *simHost) HangUp()      { h.up, h.inbox, h.state = false, nil, nil }
+func (h *simHost) Start(j *Job) {
+	if j.Kind == Write && j.op != nil && j.op.From != nil && j.op.wrote {
+		h.mended(j)
+	}
+	h.jobs = append(h.jobs, h.disk.start(j, h.old))
+}
+
+func (h *simHost) HangUp() { h.up, h.inbox, h.state = false, nil, nil }
 
 func (h *simHost) Send(m Message) {
 	if !h.up || !h.other.up {
@@ -79,7 +86,9 @@ func (h *simHost) Serve(on bool) {
 
 func (h *simHost) restart() {
 	h.counts["restarts"]++
-	h.restarts, h.contents = append(h.restarts, h.tick()), append(h.contents, slices.Clone(h.disk.cache))
+	content := slices.Clone(h.disk.cache)
+	clear(content[h.node.h.Size:]) // as it will be when the data grows
+	h.restarts, h.contents = append(h.restarts, h.tick()), append(h.contents, content)
 	h.period = len(h.restarts)
 }
 
@@ -89,7 +98,7 @@ func (h *simHost) Answer(r *Request) {
 	c.ended = h.tick()
 	h.trace("    %s answers call %d: %v %v", h.name, c.began, r.Found, r.Err)
 	switch v := h.node.View(); {
-	case r.Err == ErrStopped || h.lossy:
+	case r.Err == ErrStopped || h.lossy || r.From != nil:
 	case c.period < len(h.restarts) && c.began > h.restarts[c.period]:
 		panic("a deposed leader has answered")
 	case r.Err == ErrUnreadable && v.Role == Leading && v.Term == c.term && !h.other.disk.wasBad:
@@ -125,7 +134,7 @@ func (h *simHost) boot() {
 	if h.old {
 		stored.Record, stored.Trailer, memory = Record{}, Trailer{}, 0
 	}
-	h.node = New(h, h.Geometry, stored, h.disk.marks, memory)
+	h.node = New(h, h.Geometry, stored, h.disk.marks[:h.MapSize(stored.Size)], memory)
 	if h.up {
 		h.node.Connected()
 		if h.state != nil {
@@ -181,14 +190,14 @@ func (h *simHost) receive() {
 // pass is the timers' part in a resync or scrub.
 func (h *simHost) pass() {
 	switch p, _ := h.node.Progress(); {
-	case len(p.Mismatches) > 0 && !h.blind:
+	case len(h.node.TakeFindings().Mismatches) > 0 && !h.blind:
 		panic("a scrub has found a difference")
 	case !p.Exhausted:
 		h.node.Compare()
 	case p.Running > 0:
 	case p.Scrub:
 		h.counts["scrubs"]++
-		h.node.Scrub(false)
+		h.node.EndScrub()
 	case p.Left > 0:
 		h.node.Rewind()
 	default:
@@ -205,7 +214,8 @@ func (h *simHost) replaceDisk() {
 	h.crash(false)
 	h.disks++
 	h.memory, h.image, h.beaten, h.other.beaten, h.lossy = 0, nil, false, false, h.lossy || h.repaired
-	h.jobs, h.disk = nil, newSimDisk(h.Geometry, Header{Disk: ID{h.disks}, Size: h.size, BlockSize: 512, Partial: true}, garbage)
+	h.replaced = h.disk
+	h.jobs, h.disk = nil, newSimDisk(h.Geometry, Header{Disk: ID{h.disks}, Size: h.other.node.h.Size, BlockSize: 512, Partial: true}, garbage)
 	h.boot()
 }
 
@@ -245,14 +255,15 @@ func loseStream(h *simHost) {
 
 var actions = slices.Concat([]action{
 	{"gets a request", 8, false, func(h *simHost, v View) bool { return v.Serving && h.open < 5 && !h.starting }, func(h *simHost) {
-		off := h.Int64N(h.size)
-		h.request([]Kind{Read, Read, Write, Write, Write, Zero, Swap, Flush}[h.IntN(8)], off, 1+h.Int64N(min(6, h.size-off)))
+		size := h.node.h.Size
+		off := h.Int64N(size)
+		h.request([]Kind{Read, Read, Write, Write, Write, Zero, Swap, Flush}[h.IntN(8)], off, 1+h.Int64N(min(6, size-off)))
 	}},
 	{"destages", 1, false, always, func(h *simHost) { i := h.Int64N(h.size); h.disk.medium[i] = h.disk.cache[i] }},
 	{"cleans", 1, false, func(_ *simHost, v View) bool { return v.Serving }, func(h *simHost) {
 		h.prove(func() { h.node.Clean(h.IntN(2) == 0) })
 	}},
-	{"scrubs", 0.1, false, func(_ *simHost, v View) bool { return v.Role == Leading }, func(h *simHost) { h.node.Scrub(true) }},
+	{"scrubs", 0.1, false, func(_ *simHost, v View) bool { return v.Role == Leading }, func(h *simHost) { h.node.Scrub(h.Int64N(h.size) / h.Block * h.Block) }},
 	{"claims", 2, false, func(h *simHost, _ View) bool {
 		_, needed := h.node.Claim()
 		return needed && len(h.claims) < 2 && !h.holdsBack()
@@ -285,7 +296,7 @@ var actions = slices.Concat([]action{
 		v := h.other.node.View()
 		return v.State == Sole && v.Role == Detached && !v.Saving && h.disks < 255
 	}, (*simHost).replaceDisk},
-}, repairActions, duties)
+}, repairActions, diskActions, duties)
 
 // step takes one of the enabled actions, each host at its own speed. It reports whether there is one.
 func (s *simulation) step(list []action, speeds [2]float64, faults float64) bool {
@@ -335,7 +346,8 @@ func (s *simulation) heal() *simHost {
 	s.rest()
 	for _, h := range s.hosts {
 		if h.node.View().Role == Leading && h.other.node.View().Role == Following && h.open == 0 {
-			if !s.blind && !bytes.Equal(h.disk.cache, h.other.disk.cache) {
+			size := h.node.h.Size
+			if !s.blind && (!bytes.Equal(h.disk.cache[:size], h.other.disk.cache[:size]) || size != h.other.node.h.Size && !s.repaired) {
 				panic("the disks differ")
 			}
 			return h
@@ -346,10 +358,10 @@ func (s *simulation) heal() *simHost {
 
 func newSimulation(seed uint64, trace func(string, ...any), counts map[string]int) *simulation {
 	s := &simulation{Rand: rand.New(rand.NewPCG(seed, 0)), witness: Witness{ID: ID{0, 1}}, disks: 2, trace: trace, counts: counts}
-	s.Geometry, s.size = Geometry{Block: 1 + s.Int64N(2), Blocks: 1 + s.Int64N(4), Run: 1 + s.Int64N(3), Page: 1}, 4+s.Int64N(17)
+	s.Geometry, s.size = Geometry{Sector: 1, Block: 1 + s.Int64N(2), Blocks: 1 + s.Int64N(4), Run: 1 + s.Int64N(3), Page: 1}, 4+spare+s.Int64N(13)
 	s.hosts = [2]*simHost{{simulation: s, name: "a"}, {simulation: s, name: "b"}}
 	for i, h := range s.hosts {
-		header := Header{Disk: ID{byte(1 + i)}, Partner: ID{byte(2 - i)}, Voter: s.witness.ID, State: Paired, Term: 1, Size: s.size, BlockSize: 512}
+		header := Header{Disk: ID{byte(1 + i)}, Partner: ID{byte(2 - i)}, Voter: s.witness.ID, State: Paired, Term: 1, Size: s.size - spare, BlockSize: 512}
 		h.other, h.disk = s.hosts[1-i], newSimDisk(s.Geometry, header, make([]byte, s.size))
 		h.boot()
 	}
@@ -374,10 +386,11 @@ func simulate(seed uint64, trace func(string, ...any), counts map[string]int) (e
 	for _, h := range s.hosts {
 		clear(h.disk.bad)
 	}
-	if s.repaired && !s.mend() {
-		return nil
+	if s.repaired {
+		s.mend()
 	}
-	s.heal().request(Read, 0, s.size)
+	leader := s.heal()
+	leader.request(Read, 0, leader.node.h.Size)
 	s.heal().node.Clean(true)
 	for _, h := range s.hosts {
 		if s.heal(); h.node.View().Marked != 0 || len(bytes.Trim(h.disk.marks, "\x00")) > 0 {
@@ -393,7 +406,7 @@ func simulate(seed uint64, trace func(string, ...any), counts map[string]int) (e
 		return nil
 	}
 	s.counts["checked histories"]++
-	if at := s.violation(s.size); at >= 0 {
+	if at := s.violation(s.hosts[0].node.h.Size); at >= 0 {
 		return fmt.Errorf("seed %d: the history of sector %d is not linearizable", seed, at)
 	}
 	return nil

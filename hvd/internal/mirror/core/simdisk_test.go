@@ -18,7 +18,7 @@ type simDisk struct {
 
 func newSimDisk(g Geometry, h Header, content []byte) *simDisk {
 	return &simDisk{
-		headers: [2][]byte{h.Block(), h.Block()}, record: make([]byte, 2*HeaderBlock), marks: make([]byte, g.MapSize(h.Size)),
+		headers: [2][]byte{h.Block(), h.Block()}, record: make([]byte, 2*HeaderBlock), marks: make([]byte, g.MapSize(int64(len(content)))),
 		cache: slices.Clone(content), medium: slices.Clone(content), bad: make([]bool, len(content)),
 	}
 }
