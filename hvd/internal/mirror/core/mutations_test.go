@@ -102,6 +102,7 @@ var mutations = []mutation{
 	{"the marks still cover the former partner", "shelf", "resync.go", []string{"l.modern && !l.covered", "false"}},
 	{"the follower's marks go before the leader has them", "slow", "generations.go", []string{" && n.marks.holds(l.merged)", ""}},
 	{"the marks of any partial disk are ignored", "TestManySeeds", "resync.go", []string{" || l.peer.Disk != n.resumes", ""}},
+	{"a new partner in the header ends the waits for it", "TestManySeeds", "roles.go", []string{"waiting for that one\n\t\treturn", "waiting for that one"}},
 	{"a resync clears no marks", "TestResyncIsResumed", "requests.go", []string{"n.marks.sweep(o.all, l.pass.todo)", ""}},
 	{"the follower keeps its marks", "TestResyncIsResumed", "node.go", []string{"n.link.role == Receiving && n.marks.count > 0", "false"}},
 	{"an image doesn't pass its disk", "TestCurrentDiskReturns.*", "generations.go", []string{"max(n.record.Shared, uint64(m.Off)) + 1", "max(n.record.Shared+1, uint64(m.Off))"}},

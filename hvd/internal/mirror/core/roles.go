@@ -150,7 +150,8 @@ func (n *Node) entered() {
 		h := n.h
 		n.unbroken = true
 		n.env.Send(Message{Kind: pair, Header: &h})
-	case Resyncing: // only its partner has changed
+	case Resyncing: // only its partner has changed, and requests may be waiting for that one
+		return
 	case Receiving:
 		if n.h.State == Paired {
 			l.role, n.unbroken = Following, true
