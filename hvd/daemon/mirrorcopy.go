@@ -34,7 +34,7 @@ func (d *core) exportDisk(ctx context.Context, vm, disk, copyOf string, size fun
 	case host != d.name:
 		return api.Errorf(http.StatusNotFound, "this is host %s, not host %s", d.name, host)
 	}
-	v, err := d.ownCopy(ctx)
+	v, err := d.ownCopy(ctx, "")
 	if err != nil {
 		return conflictf(api.ReasonDiskRefused, "the copy of host %s can't be read: %v", d.name, err)
 	}
@@ -114,9 +114,9 @@ func (d *core) mirrorHost(name string) (string, error) {
 	return "", api.Errorf(http.StatusNotFound, "host %.63q is neither this host, %s, nor its partner", name, d.name)
 }
 
-// ownCopy opens the volume as this host's disk has it.
-func (d *core) ownCopy(ctx context.Context) (*volume.Volume, error) {
-	disk, err := d.mirror().OwnDisk(ctx)
+// ownCopy opens the volume as a disk of this host has it. Without a device, that is the present one.
+func (d *core) ownCopy(ctx context.Context, device string) (*volume.Volume, error) {
+	disk, err := d.mirror().OwnDevice(ctx, device)
 	if err != nil {
 		return nil, err
 	}

@@ -122,7 +122,6 @@ func (d *configurer) planForce(ctx context.Context, f api.MirrorForce) (plan api
 		return plan, d.notForced(ctx, f, err)
 	}
 	m := d.mirrorStatus(ctx)
-	own = cmp.Or(own, m.Disks[0])
 	plan.Device, plan.Partial, plan.LastWrite = own.Device, own.Partial, own.LastWrite
 	former := own.Device != m.Disks[0].Device
 	// With a witness, a disk waits for its partner alone only if that has got the vote.
@@ -132,7 +131,7 @@ func (d *configurer) planForce(ctx context.Context, f api.MirrorForce) (plan api
 		if err != nil {
 			return plan, err
 		}
-		plan.Accepted = d.lossOnOwnDisk(ctx, replicas, own.Partial)
+		plan.Accepted = d.lossOnOwnDisk(ctx, replicas, own)
 	}
 	disk := "The disk of host " + d.name
 	if former {
@@ -144,9 +143,9 @@ func (d *configurer) planForce(ctx context.Context, f api.MirrorForce) (plan api
 
 // lossOnOwnDisk compares this host's disk with what the pair knows. If that fails, nothing proves
 // that a VM may keep running. Nor does a partial disk, whose stamps may be newer than its data.
-func (d *configurer) lossOnOwnDisk(ctx context.Context, replicas []continuity.Replica, partial bool) api.Accepted {
+func (d *configurer) lossOnOwnDisk(ctx context.Context, replicas []continuity.Replica, own api.MirrorDisk) api.Accepted {
 	verdict, err := func() (continuity.Verdict, error) {
-		v, err := d.ownCopy(ctx)
+		v, err := d.ownCopy(ctx, own.Device)
 		if err != nil {
 			return continuity.Verdict{}, err
 		}
@@ -155,7 +154,7 @@ func (d *configurer) lossOnOwnDisk(ctx context.Context, replicas []continuity.Re
 	switch {
 	case err != nil:
 		verdict.Outdated = &api.Outdated{Text: "The disk's state can't be compared: " + api.OneLine(err.Error())}
-	case partial:
+	case own.Partial:
 		verdict.Outdated = &api.Outdated{Text: "Check all file systems and databases before you rely on them"}
 	default:
 		return verdict.Accepted(verdict.Interrupted)

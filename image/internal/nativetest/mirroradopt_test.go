@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,18 +33,23 @@ func (c *computer) prints(line, want string, env ...string) {
 	}
 }
 
-// flashBoth gives both hosts, which are off, new boot disks with other names and keys, and pairs
-// them. The lab's host a is then "y" and b is "x", so their names sort the other way.
+// flash gives a host that is off a new boot disk with another name and key. The lab's host a is then
+// "y" and b is "x", so their names sort the other way.
+func (d *badDay) flash(host string) {
+	i := slices.Index(pairlab.Names[:], host)
+	cfg := hostcfg.Config{Name: "yx"[i : i+1], Token: d.Token(), Storage: []hostcfg.Storage{
+		{NIC: fmt.Sprint("eth", pairlab.StorageNIC), Address: lab.StorageAddress(i + 1)},
+	}}
+	patient(&cfg)
+	text, err := json.Marshal(cfg)
+	files := map[string][]byte{"duet/host.json": text, "duet/host.key": hostkey.Format(hostkey.New())}
+	check(d.t, err, d.Host(host).Reflash(d.ctx, files), d.Boot(host))
+}
+
+// flashBoth also pairs the new hosts.
 func (d *badDay) flashBoth() {
-	for i, host := range pairlab.Names {
-		cfg := hostcfg.Config{Name: "yx"[i : i+1], Token: d.Token(), Storage: []hostcfg.Storage{
-			{NIC: fmt.Sprint("eth", pairlab.StorageNIC), Address: lab.StorageAddress(i + 1)},
-		}}
-		patient(&cfg)
-		text, err := json.Marshal(cfg)
-		files := map[string][]byte{"duet/host.json": text, "duet/host.key": hostkey.Format(hostkey.New())}
-		check(d.t, err, d.Host(host).Reflash(d.ctx, files), d.Boot(host))
-	}
+	d.flash("a")
+	d.flash("b")
 	d.await("the pairing", func() (bool, any) {
 		_, out, _ := d.c.run("host show", "DUET_HOST="+d.Host("a").IP())
 		code := regexp.MustCompile(`\b\d{4}-\d{4}\b`).FindString(out)
@@ -142,4 +148,30 @@ func TestAdoptOneOfTwoMirrors(t *testing.T) {
 	d.c.duet(0, "vm start guest")
 	d.rebooted("precious")
 	check(t, d.CompareDisks(d.ctx))
+}
+
+// A mirror that was made for a move, and never got the volume, has nothing to adopt.
+func TestUnusedMirrorIsNotAdopted(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	d := startBadDay(t, pairlab.Config{BlankDisksMiB: []int{96}})
+	stopGuest(d.ctx, t, d.Pair)
+	for _, line := range []string{"volume mirror a=data0 b=data0 --no-witness", "host set mirror=", "host set volume="} {
+		d.c.duet(0, line)
+	}
+	d.c.refused("volume use mirror --no-witness", "that mirror has no volume to use")
+	d.c.prints("volume mirror a=data0 b=data0 --no-witness --yes", "the mirror is the pair's volume now")
+}
+
+// One server is left, and it has a new boot disk. Its disk had run alone.
+func TestSingleHostAdoptsItsDisk(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror})
+	check(t, errorOf(d.WaitMirrored(d.ctx)), d.Kill("a"), d.Keep(d.ctx, "precious"), d.Kill("b"))
+	d.flash("b")
+	d.c.awaitOutput("volume disks --long", "sole")
+	d.c.prints("volume use mirror --no-witness", "with its data")
+	d.c.awaitOutput("vm force-start guest x", "runs on host x")
+	d.rebooted("precious")
 }

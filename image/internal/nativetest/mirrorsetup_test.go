@@ -1,6 +1,7 @@
 package nativetest
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/apitest"
-	"github.com/duet-ft/duet/hvd/daemon"
 	"github.com/duet-ft/duet/hvd/daemon/upstest"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/image/lab"
@@ -60,7 +60,7 @@ func TestMirrorSetup(t *testing.T) {
 		r.statusIs(host, "in session", func(s api.Status) bool { return s.Partner != nil && s.Partner.Mirrors })
 	}
 	a.Want(200, "GET /v1/volume/disks", "")
-	a.Want(200, "POST /v1/volume/mirror", `{"disks": [{"host": "a", "device": "/disks/data0"}, {"host": "b", "device": "/disks/data0"}]}`)
+	a.Want(200, "POST /v1/volume/mirror", `{"disks": [{"host": "a", "device": "/disks/data0"}, {"host": "b", "device": "/disks/data0"}], "bytes": 67108864}`)
 	r.tolerant("")
 	r.says("b", "no witness, so the death of host a")
 
@@ -76,7 +76,9 @@ func TestMirrorSetup(t *testing.T) {
 	r.statusIs("a", "a scrub", func(s api.Status) bool { return s.Mirror.LastScrub != nil && s.Grade == api.Fine })
 	a.Want(200, "GET /v1/status", "")
 
-	replaceDisk(r, a)
+	repairDisks(r, tour)
+	a.Want(200, "POST /v1/volume/mirror/grow", `{}`)
+	r.statusIs("b", "the growth", func(s api.Status) bool { return s.Mirror.Bytes == 79<<20 })
 	a.Want(200, "POST /v1/volume/mirror/witness", `{}`)
 	r.tolerant("")
 	moveAndBack(r, tour)
@@ -91,17 +93,91 @@ func TestMirrorSetup(t *testing.T) {
 	}
 }
 
-// replaceDisk gives host b its second disk, while host a's has a bad block in a VM's disk.
-func replaceDisk(r powerRig, a apitest.Client) {
-	a.Want(200, "POST /v1/vms", `{"name": "db", "memory_mib": 64, "disks": [{"name": "root", "size_bytes": 33554432}]}`)
-	r.statusIs("a", "db is ready", func(s api.Status) bool { return len(s.VMs) == 1 && s.VMs[0].Is == api.IsOff })
-	r.Disks("a")[0].Spoil(daemon.MirrorDataOffset + 24<<20)
+// unsampled is an offset in a disk of 1 MiB, outside the pages by which the hosts recognise a stopped
+// VM's data. A change in those needs duet volume accept as well.
+const unsampled = 3 * 4096
+
+// marked is a disk's image whose sectors differ from each other, and from those of another name.
+func marked(name string) []byte {
+	var image []byte
+	for sector := 0; len(image) < 1<<20; sector++ {
+		image = fmt.Appendf(image, "%-4096s", fmt.Sprint("sector ", sector, " of ", name))
+	}
+	return image
+}
+
+// sector returns one of an image from marked.
+func sector(image []byte, n int) []byte { return image[n*4096:][:4096] }
+
+// placeOf returns where a drive has an image from marked.
+func placeOf(t *testing.T, d *drive.Drive, image []byte) int64 {
+	t.Helper()
+	content, err := os.ReadFile(d.Path())
+	at := bytes.Index(content, sector(image, 0))
+	if check(t, err); at < 0 {
+		t.Fatalf("%s lacks %.30q", d.Path(), image)
+	}
+	return int64(at)
+}
+
+// repairDisks settles a mismatch, replaces host b's disk while host a's has a bad sector, and then
+// ends a resync that has an older copy of one bad sector, and no copy of another.
+func repairDisks(r powerRig, tour apiTour) {
+	const content = " /v1/vms/db/disks/root/content"
+	a, first, second := tour.on["a"], marked("the first"), marked("the second")
+	store := func(image []byte) {
+		r.statusIs("a", "db is ready", func(s api.Status) bool { return len(s.VMs) == 1 && s.VMs[0].Is == api.IsOff })
+		tour.soon("a", "PUT"+content+"?as-is=true", string(image), "Content-Type", "application/octet-stream")
+	}
+	bothHave := func(image []byte) {
+		r.t.Helper()
+		check(r.t, r.CompareDisks(r.ctx))
+		for _, host := range pairlab.Names {
+			if !bytes.Equal(a.Want(200, "GET"+content+"?copy="+host, ""), image) {
+				r.t.Fatalf("the copy of host %s is wrong", host)
+			}
+		}
+	}
+	a.Want(200, "POST /v1/vms", `{"name": "db", "memory_mib": 64, "disks": [{"name": "root", "size_bytes": 1048576}]}`)
+	store(first)
+	diskA, diskB := r.Disks("a")[0], r.Disks("b")[1]
+	at := placeOf(r.t, diskA, first)
+
+	check(r.t, diskA.Flip(at+unsampled))
+	a.Want(200, "POST /v1/volume/mirror/scrub", "")
+	r.statusIs("a", "the mismatch", func(s api.Status) bool {
+		found := s.Mirror.LastScrub.Mismatches
+		return len(found) == 1 && found[0].VM == "db"
+	})
+	a.Want(200, "POST /v1/volume/mirror/keep", `{"host": "b"}`)
+	r.statusIs("a", "the choice", func(s api.Status) bool { return len(s.Mirror.LastScrub.Mismatches) == 0 })
+	bothHave(first)
+
+	diskA.Spoil(at)
 	a.Want(200, "POST /v1/volume/mirror/disk?host=b", `{"device": "/disks/data1"}`)
-	r.says("b", "can't read disk root of VM db at byte")
-	a.Want(200, "POST /v1/volume/mirror/zero?host=a", "")
 	r.statusIs("b", "the new disk", func(s api.Status) bool {
 		return s.Mirror.State == api.MirrorMirrored && s.Mirror.Disks[0].Device == "/disks/data1"
 	})
+	check(r.t, r.Disks("b")[0].SetPulled(true))
+	diskA.Mend()
+	bothHave(first)
+
+	check(r.t, diskB.SetPulled(true))
+	store(second)
+	diskA.Spoil(at + unsampled)
+	diskA.Spoil(at + 128*4096)
+	diskB.Spoil(at + 128*4096)
+	check(r.t, diskB.SetPulled(false))
+	r.statusIs("a", "an older copy of one sector", func(s api.Status) bool {
+		bad := s.Mirror.Unreadable
+		return len(bad) == 2 && bad[0].OlderCopy == "b" && bad[0].VM == "db" && bad[1].OlderCopy == ""
+	})
+	a.Want(200, "POST /v1/volume/mirror/older?host=a", "")
+	r.statusIs("a", "one lost sector", func(s api.Status) bool { return len(s.Mirror.Unreadable) == 1 })
+	a.Want(200, "POST /v1/volume/mirror/zero?host=a", "")
+	copy(sector(second, unsampled/4096), sector(first, unsampled/4096))
+	clear(sector(second, 128))
+	bothHave(second)
 }
 
 // moveAndBack ends with a second mirror, without a witness, on the disks that were used before.
@@ -117,6 +193,8 @@ func moveAndBack(r powerRig, tour apiTour) {
 			return s.Mirror == nil && s.Host.Volume == "ok" && s.Host.Session == "ok" && len(s.VMs) == 1
 		})
 	}
+	tour.soon("a", "POST /v1/volume/mirror/adopt", `{}`) // it doesn't become the volume
+	tour.on["a"].Want(200, "PATCH /v1/host/settings", `{"mirror": null}`)
 	const disks = `{"disks": [{"host": "a", "device": "/disks/data0", "erase": %t}, {"host": "b", "device": "/disks/data1", "erase": true}]}`
 	tour.on["a"].Want(409, "POST /v1/volume/mirror", fmt.Sprintf(disks, false))
 	tour.soon("a", "POST /v1/volume/mirror", fmt.Sprintf(disks, true))
