@@ -108,7 +108,7 @@ help-all: help
 	@echo 'make soak-owners [DRAWS=n] [SEED=s] [PAIRS=n]   2,000 actions of owners and faults on top of each other, under one judge'
 	@echo 'make reference [CELLS=regexp] [GIB=n]   the native matrix with the reference VM: 4 vCPUs, 64 GiB, 500 GiB, 32 clients'
 	@echo 'make native-released  the last release beside this one: its duet, its hosts, and pairs of both; needs the git history'
-	@echo 'make native-mirror    a mirror on native pairs: the wizard, the move and back, the only copy under shutdowns and a UPS'
+	@echo 'make native-mirror    a mirror on native pairs: the wizard, the move and back, the only copy under shutdowns and a UPS, bad sectors, sick disks'
 	@echo 'make soak-backups [BACKUPS=n] [SEED=s]   200 backups on native pairs, under random writes and faults'
 	@echo 'make vcsim            reads a VM from the simulator of ESXi in govmomi'
 	@echo 'make backup-servers   the manual'"'"'s recipe on MinIO, and backups to rclone; needs micromamba'

@@ -10,6 +10,7 @@
 //  5. A guest never runs on a disk that lacks what it has acknowledged since its boot. Data is lost
 //     only after Duet has said so and the owner has agreed, and there is no false alarm (back.go).
 //  6. Each backup and snapshot equals the disk of its moment (copies.go).
+//  7. A block that any attached disk of a mirror holds is never lost or given up (sectors.go).
 //
 // On a mirror, what a host reaches follows from both disks, the witness and the past (mirror.go).
 //
@@ -31,6 +32,8 @@ type Host struct {
 	NoClients, NoVolume, NoCable bool // NoCable: the direct one
 	// BadDisk and NoWitness are for a mirror: see [Judge.OnMirror].
 	BadDisk, NoWitness bool
+	// Ailing means that its disk works, but may be dropped at any moment, or hold up the volume.
+	Ailing bool
 	// Drained and Leaving are the owner's decisions. Leaving: it is being shut down or replaced.
 	Drained, Leaving bool
 }
@@ -40,7 +43,7 @@ func (h Host) Up() bool { return !h.Off && !h.Hangs }
 
 // Able reports whether the host could serve clients, and its owner lets it.
 func (h Host) Able() bool {
-	return h == Host{NoCable: h.NoCable, BadDisk: h.BadDisk, NoWitness: h.NoWitness}
+	return h == Host{NoCable: h.NoCable, BadDisk: h.BadDisk, NoWitness: h.NoWitness, Ailing: h.Ailing}
 }
 
 // Facts are the circumstances of a pair. The zero value is a healthy one.
@@ -74,6 +77,7 @@ type Counts struct {
 	Undisturbed           int // jobs that had to succeed
 	Copies                int // that were read
 	PutBacks              int
+	Reads                 int           // of data that the guest wrote long ago
 	Longest               time.Duration // that clients waited while service was due
 }
 
@@ -109,6 +113,7 @@ type Judge struct {
 	jobs    map[string]ending
 	calm    time.Time // since when the pair is healthy and undisturbed; zero: it isn't
 	stirred time.Time
+	reading bool
 	mirror  *mirror // nil on an external target
 }
 
@@ -151,7 +156,7 @@ func (j *Judge) Harm(now time.Time, f Facts) {
 	j.killed = j.protected && f.Hosts[0].Off != f.Hosts[1].Off
 	j.safe = (j.covered || j.killed) && !f.Stopped && !(f.Hosts[0].Off && f.Hosts[1].Off)
 	j.protected, j.harmed = false, now
-	if j.mirror != nil && f == j.facts && f.whole() && j.mirror.stale == [2]bool{} {
+	if j.mirror != nil && j.mirror.derive(f) == j.facts && f.whole() && j.mirror.stale == f.ailing() {
 		j.mirror.stale = [2]bool{true, true} // either may have lost its mirror's process
 	}
 	j.Repair(now, f)

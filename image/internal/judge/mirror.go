@@ -1,6 +1,7 @@
 package judge
 
 import (
+	"slices"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -25,8 +26,13 @@ func (h Host) hasDisk() bool { return h.Up() && !h.BadDisk }
 // whole reports whether the two disks can meet, which takes no witness.
 func (f Facts) whole() bool { return f.Linked() && f.Hosts[0].hasDisk() && f.Hosts[1].hasDisk() }
 
+func (f Facts) ailing() [2]bool { return [2]bool{f.Hosts[0].Ailing, f.Hosts[1].Ailing} }
+
 // change notes new facts. covered says that they have met a protected VM.
 func (m *mirror) change(f Facts, covered bool) {
+	for n, h := range f.Hosts {
+		m.stale[n] = m.stale[n] || h.Ailing
+	}
 	if f.whole() {
 		m.sole = [2]bool{}
 		return
@@ -45,12 +51,21 @@ func (m *mirror) change(f Facts, covered bool) {
 func (m *mirror) derive(f Facts) Facts {
 	serves := func(n int) bool {
 		h := f.Hosts[n]
-		return h.hasDisk() && !m.stale[n] && (m.sole[n] || !h.NoWitness)
+		return h.hasDisk() && !h.Ailing && !m.stale[n] && (m.sole[n] || !h.NoWitness)
 	}
+	sound := f.whole() && f.ailing() == [2]bool{}
 	for n := range f.Hosts {
-		f.Hosts[n].NoVolume = !f.whole() && !serves(n) && !(f.Linked() && serves(1-n))
+		f.Hosts[n].NoVolume = !sound && !serves(n) && !(f.Linked() && serves(1-n))
 	}
 	return f
+}
+
+// twoCopies reports whether a mirror calls both disks current, which they stay while a replacement
+// fills beside one of them.
+func twoCopies(m api.Mirror) bool {
+	filling := slices.ContainsFunc(m.Disks, func(d api.MirrorDisk) bool { return d.Replacement != "" })
+	behind := slices.ContainsFunc(m.Disks, func(d api.MirrorDisk) bool { return d.State != api.DiskPaired })
+	return m.State == api.MirrorMirrored || m.State == api.MirrorResyncing && filling && !behind
 }
 
 // mirrorStatus is Status for what a host says of the mirror.
@@ -58,14 +73,14 @@ func (j *Judge) mirrorStatus(asked time.Time, host int, s api.Status, protected 
 	m, f := j.mirror, j.facts
 	oneCopy := !f.whole() || f.Hosts[0].NoWitness || f.Hosts[1].NoWitness
 	switch said := s.Mirror; {
-	case protected && (said == nil || said.State != api.MirrorMirrored):
+	case protected && (said == nil || !twoCopies(*said)):
 		j.broken(3, "host %s calls the VM protected, and the mirror is %+v", s.Host.Name, said)
 	case protected && oneCopy && asked.Sub(j.changed) > OneCopyFor:
 		j.broken(3, "host %s calls the VM protected, although a disk or the witness is lost", s.Host.Name)
 	case said == nil || len(said.Disks) == 0 || !asked.After(j.changed):
 	case said.State == api.MirrorMirrored && f.whole():
 		if asked.Sub(j.harmed) > NoticedWithin {
-			m.stale = [2]bool{}
+			m.stale = f.ailing()
 		}
 	case said.Disks[0].State == api.DiskSole:
 		m.stale[host], m.stale[1-host], m.sole[host] = false, true, !f.whole()

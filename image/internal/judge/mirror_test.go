@@ -15,17 +15,36 @@ func (s *story) mirrorIs(host int, is api.Condition, state api.MirrorState, disk
 	})
 }
 
+// unreadable has a host report a range that keeps a resync from ending, once it has had time to look.
+func (s *story) unreadable(olderCopy, fix string) {
+	s.pass(NoticedWithin + time.Second)
+	s.Status(s.now, 0, api.Status{
+		Grade: api.Broken, Components: []api.Component{{Reason: api.ReasonMirrorUnreadable, Fix: fix}},
+		Mirror: &api.Mirror{Unreadable: []api.MirrorRange{{OlderCopy: olderCopy}}},
+	})
+}
+
 func TestMirror(t *testing.T) {
-	badDisk, noWitness := Host{BadDisk: true}, Host{NoWitness: true}
+	badDisk, noWitness, ailing := Host{BadDisk: true}, Host{NoWitness: true}, Host{Ailing: true}
 	// They are listed by the rule that they break, or 0.
 	for rule, list := range []map[string]func(*story){
 		0: {
+			"the older copy is offered": func(s *story) { s.unreadable("b", "Use the older copy") },
+			"the good copy is off":      func(s *story) { s.harm(Host{}, off); s.unreadable("", "Restore a backup") },
+			"an ailing disk is left alone": func(s *story) {
+				s.harm(ailing, Host{})
+				s.pass(OneCopyFor)
+				s.mirrorIs(0, api.IsProtected, api.MirrorMirrored, api.DiskPaired)
+				s.harm(Host{}, off)
+				s.outage(Host{}, off)
+			},
 			"a host dies without the witness": func(s *story) { s.outage(off, noWitness) },
 			"both disks fail":                 func(s *story) { s.outage(badDisk, badDisk) },
 			"the stale host boots first":      func(s *story) { s.harm(off, Host{}); s.harm(off, off); s.outage(Host{}, off) },
 			"the source dies in a resync":     func(s *story) { s.harm(badDisk, Host{}); s.harm(Host{}, Host{}); s.outage(Host{}, off) },
 		},
 		2: {
+			"a disk ails":            func(s *story) { s.outage(ailing, Host{}) },
 			"a host dies":            func(s *story) { s.outage(off, Host{}) },
 			"a disk fails":           func(s *story) { s.outage(badDisk, Host{}) },
 			"the witness fails":      func(s *story) { s.outage(noWitness, noWitness) },
@@ -52,6 +71,11 @@ func TestMirror(t *testing.T) {
 				s.pass(OneCopyFor)
 				s.mirrorIs(0, api.IsProtected, api.MirrorMirrored, api.DiskPaired)
 			},
+		},
+		7: {
+			"the other copy is overlooked": func(s *story) { s.unreadable("", "") },
+			"a backup is advised":          func(s *story) { s.unreadable("b", "Restore a backup") },
+			"a read fails":                 func(s *story) { s.BeginRead(); s.Damaged(0, "-ERR") },
 		},
 	} {
 		for name, play := range list {

@@ -25,11 +25,13 @@ func (j *Judge) Status(asked time.Time, host int, s api.Status) {
 	j.views[host] = vm
 	if j.mirror != nil {
 		j.mirrorStatus(asked, host, s, vm.Is == api.IsProtected)
+		j.sectorStatus(asked, s)
 	}
 	a, b := j.facts.Hosts[0], j.facts.Hosts[1]
 	j.outdatedStatus(asked, host, s)
 	ending := j.facts.Stopped || j.back.open || a.Drained || a.Leaving || b.Drained || b.Leaving
-	j.protected = vm.Is == api.IsProtected && !ending && asked.Sub(j.harmed) > NoticedWithin && j.proven.After(j.changed)
+	ailing := a.Ailing || b.Ailing // What the status reports may be over a moment later.
+	j.protected = vm.Is == api.IsProtected && !ending && !ailing && asked.Sub(j.harmed) > NoticedWithin && j.proven.After(j.changed)
 	j.safe = j.safe || j.protected
 	if j.calm.IsZero() && j.protected && j.facts == (Facts{}) && s.Grade == api.Fine && asked.Sub(j.stirred) > NoticedWithin {
 		j.calm = asked

@@ -50,9 +50,12 @@ func (j *Judge) Reset(n int) { j.clients[n].reset, j.clients[n].asked = true, ti
 
 // Damaged takes an error by which the guest says to a client that its memory or disk is wrong.
 func (j *Judge) Damaged(n int, reply string) {
-	if j.back.to != nil && j.back.boot == j.boot { // this is the guest that has lost writes
+	switch {
+	case j.back.to != nil && j.back.boot == j.boot: // this is the guest that has lost writes
 		j.answerAfterPutBack(j.clients[n].asked, j.boot)
-	} else {
+	case j.reading:
+		j.EndRead(false)
+	default:
 		j.broken(1, "the guest says %q", reply)
 	}
 	j.clients[n].asked = time.Time{}

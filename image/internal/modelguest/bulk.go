@@ -32,10 +32,11 @@ func content(offset, n uint64) []byte { return pattern()[offset%period:][:n] }
 type Bulk struct {
 	Count, Size, Stride uint64 // the last two in bytes
 	Seed                uint64 // chooses the data
+	Skip                uint64 // bytes before the first request, such as those of Load.DataMiB
 }
 
 // DiskBytes is the size of the disk that it needs.
-func (b Bulk) DiskBytes() uint64 { return diskBytes + b.Count*b.Stride }
+func (b Bulk) DiskBytes() uint64 { return diskBytes + b.Skip + b.Count*b.Stride }
 
 // Write is the command that is answered when all is written and flushed.
 func (b Bulk) Write() string { return b.command(opWrite) }
@@ -45,24 +46,28 @@ func (b Bulk) Check() string { return b.command(opRead) }
 
 // Request returns where on the disk the nth request writes, and what.
 func (b Bulk) Request(n uint64) (offset uint64, data []byte) {
-	return diskBytes + n*b.Stride, content(b.Seed+n*b.Size, b.Size)
+	return diskBytes + b.Skip + n*b.Stride, content(b.Seed+n*b.Size, b.Size)
 }
 
 func (b Bulk) command(op blk.Op) string {
-	return fmt.Sprint("BULK ", uint32(op), b.Count, b.Size, b.Stride, b.Seed)
+	line := fmt.Sprint("BULK ", uint32(op), b.Count, b.Size, b.Stride, b.Seed)
+	if b.Skip == 0 { // The guest of a released host takes no sixth argument.
+		return line
+	}
+	return fmt.Sprint(line, " ", b.Skip)
 }
 
 func (g guest) startBulk(words []string) string {
-	var n [5]uint64
+	var n [6]uint64
 	var err error
-	for i := 0; i < len(n) && err == nil; i++ {
+	for i := 0; i < len(words) && err == nil; i++ {
 		n[i], err = strconv.ParseUint(words[i], 10, 32)
 	}
 	op, size, stride := n[0], n[2], n[3]
-	if err != nil || op > uint64(opWrite) || size == 0 || size > min(stride, maxContent) || (size|stride)%blk.SectorSize != 0 {
+	if err != nil || op > uint64(opWrite) || size == 0 || size > min(stride, maxContent) || (size|stride|n[5])%blk.SectorSize != 0 {
 		return "-ERR no such series"
 	}
-	for i, v := range []variable{bulkOp, bulkCount, bulkSize, bulkStride, bulkSeed} {
+	for i, v := range []variable{bulkOp, bulkCount, bulkSize, bulkStride, bulkSeed, bulkSkip} {
 		g.set(v, n[i])
 	}
 	g.set(bulkQueued, 0)
@@ -83,7 +88,7 @@ func (g guest) queueBulk() exit {
 	if op == opWrite {
 		g.write(at, data)
 	}
-	g.request(op, diskBytes+n*g.get(bulkStride), at, uint32(size))
+	g.request(op, diskBytes+g.get(bulkSkip)+n*g.get(bulkStride), at, uint32(size))
 	if n+1 < min(g.get(bulkCount), g.get(bulkDone)+min(bulkDepth, bulkBytes/size)) {
 		return syscall
 	}

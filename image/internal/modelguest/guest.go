@@ -86,6 +86,7 @@ const (
 	memoryGiB
 	blocksOwed
 	periodOwed // not 0: the timer is to get this period, in ns
+	bulkSkip
 )
 
 // The phases of the main loop. Each begins when the disk has completed the one before.

@@ -121,7 +121,7 @@ func (g guest) execute(request datagram, words []string) string {
 	case "ECHO/0":
 		g.set(echoTick, g.get(ticks)+1)
 		return "+OK"
-	case "BULK/5":
+	case "BULK/5", "BULK/6":
 		return g.startBulk(words[1:])
 	case "SECTORS/0":
 		g.set(sectorsOwed, 1)

@@ -74,6 +74,8 @@ func (e *episode) outdate(i image, span time.Duration) {
 func alone(run func(*episode)) func(*episode) {
 	return func(e *episode) {
 		e.proceed = func() {}
+		// The judge learns only between the rounds that the owner waits.
+		defer time.AfterFunc(2*judge.CleanWithin, func() { e.fail(fmt.Errorf("%v doesn't end: %v", e, e.waitsFor.Load())) }).Stop()
 		run(e)
 	}
 }
@@ -275,7 +277,7 @@ func (e *episode) force() {
 		e.must(e.disk(dead).Renew())
 	}
 	e.repair(func(w *world) { w.pulled[dead], w.Hosts[dead].Off = false, false })
-	e.insist("the replacement", func() error { return e.UseDisk(e.ctx, pairlab.Names[dead], true) })
+	e.insist("the replacement", func() error { return e.useDisk(dead, e.disk(dead)) })
 	e.repair(func(w *world) { w.blank[dead] = false })
 	e.disks = [2]image{}
 }
@@ -283,6 +285,6 @@ func (e *episode) force() {
 // replaceWorkingDisk replaces a disk that has no fault, as after a warning of wear.
 func (e *episode) replaceWorkingDisk() {
 	e.harm(func(w *world) { w.blank[e.host] = true })
-	e.report("replacement", e.UseDisk(e.ctx, pairlab.Names[e.host], true))
+	e.report("replacement", e.useDisk(e.host, e.disk(e.host)))
 	e.repair(func(w *world) { w.blank[e.host] = false })
 }

@@ -37,8 +37,9 @@ const (
 	theGateway    // if both hosts lose it, they take it to be down
 	theMains      // if both hosts lose them, the pair shuts down
 	theSecondCopy // of a mirror: one disk loses data
+	theSize       // of a mirror's disks
 
-	ofHost, ofPair = theNAS - 1, theNAS | theVM | theGateway | theMains | theSecondCopy
+	ofHost, ofPair = theNAS - 1, theNAS | theVM | theGateway | theMains | theSecondCopy | theSize
 )
 
 var slow = proxy.Mode{Delay: 100 * time.Millisecond}

@@ -94,6 +94,9 @@ func TestJudgeFindsFaults(t *testing.T) {
 			{"hvd/internal/mirror/core/generations.go", " && other.Term+s.Lead >= s.Term", ""},
 			{"hvd/internal/mirror/core/node.go", "h.Gen < remembered", "false"},
 		}},
+		"mirror: a dropped disk's copy is ignored": {7, []string{"bad sector, other disk dropped a"}, []mutation{
+			{"hvd/internal/mirror/mend.go", "if c.From.Term == 0 {", "if true {"},
+		}},
 		"every stream fails": {4, []string{"5s", "snapshot a"}, []mutation{
 			{"hvd/vmproc/capture.go", "if !p.streaming.TryLock() {", "if true {"},
 		}},

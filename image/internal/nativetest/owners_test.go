@@ -111,6 +111,11 @@ func (s *site) play(count int) {
 		s.await(func() bool { return s.begin(d, host) })
 		count--
 	}
+	if s.Mirrored() && count > 0 && s.random.IntN(2) == 0 { // likewise
+		d, host := sectorDays[s.random.IntN(len(sectorDays))], s.random.IntN(2)
+		s.await(func() bool { return s.begin(d, host) })
+		count--
+	}
 	for count > 0 && s.ctx.Err() == nil {
 		held := slices.DeleteFunc(slices.Clone(s.episodes), func(e *episode) bool { return e.released.Err() != nil })
 		if len(held) > s.random.IntN(maxHeld+1) {
@@ -154,6 +159,7 @@ func (s *site) repairAll() {
 
 func (s *site) verdict() error {
 	if s.Mirrored() {
+		s.readArchive()
 		s.compareDisks()
 	}
 	err, n := context.Cause(s.ctx), s.counts()

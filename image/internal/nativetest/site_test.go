@@ -17,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/upstest"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/internal/judge"
 	"github.com/duet-ft/duet/image/internal/modelguest"
 	"github.com/duet-ft/duet/image/lab"
@@ -35,6 +36,9 @@ const (
 	busyCounters, slowCounters, rareCounters = 3, 7, 8
 	counters                                 = busyCounters + slowCounters + rareCounters
 )
+
+// databaseMiB is the part of the VM's disk that its load writes over and over.
+const databaseMiB = 2
 
 func rareCounter(turn int) int {
 	if turn%16 == 0 {
@@ -65,6 +69,9 @@ type site struct {
 	lun      image
 	disks    [2]image
 	replaced atomic.Int32 // hosts
+	// Of a mirror.
+	bays        [2]atomic.Int32 // which of a host's drives is its disk
+	olderCopies atomic.Int32    // how often the owner has been advised to use one
 
 	changing sync.Mutex
 	world    world
@@ -82,19 +89,25 @@ type world struct {
 	// Of a mirror. A blank disk is a new one that the host hasn't been told to use.
 	disks         [2]drive.Faults
 	pulled, blank [2]bool
+	swapping      [2]bool // another disk is taking the place of this one
 }
 
 // newSite starts the reference VM, with so little data and work that jobs take seconds and several
 // pairs share a core. program is the hosts', or empty for the usual one.
 func newSite(t *testing.T, seed uint64, target, program string) *site {
 	profile := modelguest.Reference
-	profile.Clients, profile.Load.Pages, profile.Load.Blocks, profile.Load.DataMiB = busyCounters, 1, 1, 2
+	profile.Clients, profile.Load.Pages, profile.Load.Blocks, profile.Load.DataMiB = busyCounters, 1, 1, databaseMiB
 	if seed%2 == 1 {
 		profile.CPUs = 0
 	}
 	s := &site{t: t, seed: seed, ups: upstest.Start(t, pairlab.Names[:]...), random: rand.New(rand.NewPCG(seed, 0)), backupsRead: map[string]bool{}}
 	_, s.Pair = startPair(t, pairlab.Config{
 		Native: program, Profile: &profile, DirectAPI: true, Processors: 1, Target: target,
+		Define: func(d *volume.Definition) {
+			if target == pairlab.Mirror {
+				d.Disks[0].SizeBytes = archive.DiskBytes()
+			}
+		},
 		HostConfig: func(c *hostcfg.Config) {
 			patient(c)
 			s.units[slices.Index(pairlab.Names[:], c.Name)] = *c.Volume
@@ -111,6 +124,10 @@ func newSite(t *testing.T, seed uint64, target, program string) *site {
 	s.judge = judge.New(time.Now(), counters)
 	if s.Mirrored() {
 		s.judge.OnMirror()
+		check(t, dial(s.ctx, t, s.Dial).expect(archive.Write(), "+OK"))
+		for host := range pairlab.Names {
+			s.every(statusEvery, func() { s.useOlderCopy(host) })
+		}
 	}
 	s.every(statusEvery, func() { s.tell(func(j *judge.Judge) { j.Tick(time.Now()) }) })
 	for n := range busyCounters {
