@@ -13,6 +13,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/volume"
+	"github.com/duet-ft/duet/image/lab/drive"
+	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
 )
 
@@ -115,6 +117,35 @@ func BenchmarkAtSizeMirrorCommits(b *testing.B) {
 				checkNoDivergence(c.ctx, b, c.pair)
 			}
 			b.ReportMetric(middle(rates), "external-commit/s")
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}
+
+// BenchmarkAtSizeMirrorSickDisk compares the commits from 10 s after a disk has fallen sick with
+// those before. Each sample has a new pair, with the lab's drives, since files can't be slow.
+func BenchmarkAtSizeMirrorSickDisk(b *testing.B) {
+	const allowed, sample = 10 * time.Second, 5 * time.Second
+	for _, c := range sicknesses {
+		b.Run(c.String(), func(b *testing.B) {
+			var healthy, ratios, waits []float64
+			for range *turnsFlag {
+				ctx, pair, clients, sick := c.start(b)
+				window := func(d time.Duration) load.Window {
+					clients.Window()
+					check(b, pairlab.Sleep(ctx, d))
+					return clients.Window()
+				}
+				before := window(sample).Rate()
+				pair.Disks(sick)[0].Set(drive.Faults{Delay: c.delay})
+				wait, rate := window(allowed).Gap, window(sample).Rate()
+				healthy, ratios, waits = append(healthy, before), append(ratios, rate/before), append(waits, wait.Seconds())
+				clients.Close()
+				check(b, pair.Close())
+			}
+			b.ReportMetric(middle(healthy), "healthy-commit/s")
+			b.ReportMetric(middle(ratios), "sick/healthy")
+			b.ReportMetric(middle(waits), "longest-wait-s")
 			b.ReportMetric(0, "ns/op")
 		})
 	}
