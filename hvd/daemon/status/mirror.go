@@ -171,13 +171,21 @@ const (
 	fixMismatch = fixCompare + ". Then keep the right one: duet volume keep HOST"
 )
 
+// fixOlderCopy offers another disk's copy of unreadable ranges. It is empty if there is none.
+func fixOlderCopy(ranges []api.MirrorRange) string {
+	i := slices.IndexFunc(ranges, func(r api.MirrorRange) bool { return r.OlderCopy != "" })
+	if i < 0 {
+		return ""
+	}
+	return fmt.Sprintf("Host %s has a copy of that data, which may lack the latest writes. Use it: duet volume scrub --use-older-copy. "+
+		"Then check the files there", ranges[i].OlderCopy)
+}
+
 // fixUnreadable names a backup only when no other disk can have the data.
 func fixUnreadable(ranges []api.MirrorRange, other api.MirrorDisk) string {
-	older := slices.IndexFunc(ranges, func(r api.MirrorRange) bool { return r.OlderCopy != "" })
-	switch {
-	case older >= 0:
-		return fmt.Sprintf("Host %s has a copy of that data, which may lack the latest writes. Use it: duet volume scrub --use-older-copy. "+
-			"Then check the files there", ranges[older].OlderCopy)
+	switch older := fixOlderCopy(ranges); {
+	case older != "":
+		return older
 	case other.State == api.DiskUnknown:
 		return fmt.Sprintf("Bring back host %s first: its disk may have that data", other.Host)
 	case other.State == api.DiskMissing, other.Fault != "":
@@ -339,7 +347,7 @@ func scrub(m api.Mirror) api.Component {
 		return c
 	case len(s.Unreadable) > 0:
 		return judged(failure, api.ReasonMirrorUnreadable, subject+" found that neither disk can read "+places(s.Unreadable),
-			"Check the data there, or restore it from a backup. Then: duet volume scrub")
+			cmp.Or(fixOlderCopy(s.Unreadable), "Check the data there, or restore it from a backup. Then: duet volume scrub"))
 	case m.ScrubOverdue:
 		fix := "Start one while both disks are current: duet volume scrub"
 		if m.Scrub != nil {

@@ -55,6 +55,7 @@ func TestMirrorAdvice(t *testing.T) {
 		reason api.Reason
 		want   string
 	}{
+		{func(m *api.Mirror) { m.LastScrub = &api.MirrorScrub{Unreadable: []api.MirrorRange{{OlderCopy: "b"}}} }, api.ReasonMirrorUnreadable, "--use-older-copy"},
 		{func(m *api.Mirror) { m.Disks[1].Slow, m.Disks[1].Repaired = true, 1 }, api.ReasonMirrorDiskSlow, "duet volume replace b"},
 		{func(m *api.Mirror) { m.Disks[1].Slow, m.Disks[1].Health = true, "it is worn" }, api.ReasonMirrorDiskHealth, "host b reports a problem: it is worn"},
 		{func(m *api.Mirror) { m.Disks[0].ReplacementFault = "it failed" }, api.ReasonReplacementFailed, "duet volume replace a"},

@@ -85,11 +85,8 @@ type found struct {
 // otherDisks opens the volume's disks that aren't in use. p.attaching is held.
 func (p *process) otherDisks() (all []found) {
 	list, _ := p.Disks.List() // without a list the disks are missing, which the status says
-	var used string
-	if d, device, release := p.hold(); d != nil {
-		used = device
-		release()
-	}
+	_, used, release := p.hold()
+	release()
 	for _, c := range list {
 		if c.Boot || c.Device == used || c.Holds != signature.Mirror && c.Holds != localdisk.Unreadable {
 			continue
@@ -156,7 +153,7 @@ func (p *process) attach(ctx context.Context, f found) error {
 		if resumed != nil {
 			p.startFill(d, resumed)
 		} else if p.saved.Replacement != (core.ID{}) {
-			p.replacementFault = "it is missing"
+			p.replacementFault, p.saved.Replacement = "the new disk is missing", core.ID{}
 		}
 		d.node = core.New(d, core.Usual, f.Stored, stored, p.saved.generation(f.Header.Disk))
 		d.node.Leave(time.Now().Before(p.leavingUntil))
@@ -200,7 +197,8 @@ func (d *disk) closeSoon(replaced bool) {
 		d.jobs.Wait()
 		_ = d.Flush() // nothing that was promised depends on it
 		var run *filling
-		if d.p.do(func(*core.Node) { run = d.filling }); run != nil {
+		d.p.do(func(*core.Node) { run = d.filling })
+		if run != nil {
 			run.stop()
 		}
 		if replaced {

@@ -49,6 +49,7 @@ type diskCopy struct {
 
 // hold returns this host's disk, which stays open until release, or nil.
 func (p *process) hold() (d *disk, device string, release func()) {
+	release = func() {}
 	p.do(func(*core.Node) {
 		if d = p.disk.Load(); d != nil {
 			d.jobs.Add(1)

@@ -36,7 +36,8 @@ type disk struct {
 	filling  *filling    // nil without a replacement
 	flushes  []*core.Job // that wait for the next flush
 	flushing bool
-	pending  int // jobs, and the probe
+	pending  int   // jobs, and the probe
+	requests int64 // jobs so far
 	meter    meter
 	written  int64 // bytes
 	sluggish bool  // it was dropped for its speed, and no probe has been quick since
@@ -62,6 +63,7 @@ func extent(j *core.Job) core.Extent { return core.Extent{Off: j.Off - core.Stor
 func (d *disk) Start(j *core.Job) {
 	now := time.Now()
 	d.pending++
+	d.requests++
 	d.meter.add(now, reads(j), j.Len, 1)
 	switch {
 	case reads(j) && d.p.weak.refuses(extent(j), j.Optional, now):
@@ -145,7 +147,8 @@ func (d *disk) read(j *core.Job) {
 		}
 	}
 	if !c.givenUp && err == nil {
-		if j.Data = data; j.Kind == core.Sum {
+		j.Data = data
+		if j.Kind == core.Sum {
 			j.Sums = core.Usual.Sums(j.Key, data)
 		}
 	}

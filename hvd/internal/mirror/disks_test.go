@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -44,7 +45,8 @@ func (ds *timedDisks) Open(device string) (localdisk.Disk, error) {
 func (d timedDisk) ReadAt(b []byte, off int64) (int, error) {
 	n, err := d.Disk.ReadAt(b, off)
 	if err != nil {
-		if d.ds.stalls.Add(1); d.ds.blocks {
+		d.ds.stalls.Add(1)
+		if d.ds.blocks {
 			d.ds.busy.Lock()
 			defer d.ds.busy.Unlock()
 		}
@@ -76,7 +78,8 @@ func (h *testHost) retime(ds *timedDisks) *timedDisks {
 	ds.testHost, h.cfg.Disks = h, ds
 	h.start()
 	p := h.pair
-	if p.awaitMirrored(); h.name == "a" {
+	p.awaitMirrored()
+	if h.name == "a" {
 		p.hosts[1].restart()
 		p.awaitMirrored()
 	}
@@ -141,8 +144,8 @@ func (p *testPair) keepWriting(s *iscsi.Session, size int64) (stop func()) {
 	}
 }
 
-// TestSlowBadSectorIsRepaired: a drive tries a bad sector for 7 s, and a SATA disk does nothing else
-// meanwhile, so that it is dropped.
+// TestSlowBadSectorIsRepaired: a drive tries a bad sector for 7 s, and a SATA disk does nothing
+// else meanwhile, so that it is dropped.
 func TestSlowBadSectorIsRepaired(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -167,12 +170,16 @@ func TestSlowBadSectorIsRepaired(t *testing.T) {
 				if len(m.LastScrub.Mismatches)+len(m.LastScrub.Unreadable) > 0 {
 					t.Errorf("got %+v", m.LastScrub)
 				}
-			} else if p.want(a.login("a"), 8*mib, data[:8192]); a.status().Disks[0].Errors > 0 {
-				t.Error("the read has waited for the disk's error")
+			} else {
+				p.want(a.login("a"), 8*mib, data[:8192])
+				if a.status().Disks[0].Errors > 0 {
+					t.Error("the read has waited for the disk's error")
+				}
 			}
 			h.awaitRewritten()
 			h.await("the error", func(m api.Mirror) bool { return m.Disks[0].Errors == 1 && m.Disks[0].Repaired == 1 })
-			if p.wantEqualDisks(); disks.stalls.Load() != 1 || !h.holds(8*mib, data) {
+			p.wantEqualDisks()
+			if disks.stalls.Load() != 1 || !h.holds(8*mib, data) {
 				t.Errorf("the sector was tried %d times, or is wrong", disks.stalls.Load())
 			}
 		})
@@ -294,7 +301,8 @@ func TestPausingDiskIsFilled(t *testing.T) {
 				}
 				return m.State == api.MirrorMirrored
 			})
-			if p.wantEqualDisks(); disks.stalls.Load() == 0 || disks.written.Load() > 2*size {
+			p.wantEqualDisks()
+			if disks.stalls.Load() == 0 || disks.written.Load() > 2*size {
 				t.Errorf("the new disk has got %d MiB, with %d pauses", disks.written.Load()/mib, disks.stalls.Load())
 			}
 		})
@@ -322,7 +330,8 @@ func TestPassesAreResumed(t *testing.T) {
 			left := int64(size)
 			for _, interrupt := range []func(){p.breakStream, a.kill, b.kill} {
 				a.await("progress", func(m api.Mirror) bool { return progress(m) != nil && progress(m).LeftBytes < left-step })
-				if left -= step; pass == "resync" {
+				left -= step
+				if pass == "resync" {
 					a.await("its record", func(api.Mirror) bool { return a.marked() < left && b.marked() < step })
 				}
 				interrupt()
@@ -337,5 +346,42 @@ func TestPassesAreResumed(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// TestRetiredDiskHasWhatBothHaveLost: a scrub finds the loss, after a working disk was replaced.
+func TestRetiredDiskHasWhatBothHaveLost(t *testing.T) {
+	t.Parallel()
+	p, a, b := startPair(t, 16*mib)
+	s := a.login("a")
+	data := p.write(s, 0, mib)
+	b.replaceBeside()
+	p.awaitMirrored()
+	b.stop()
+	old, moved := filepath.Join(b.files.Dir, "first"), filepath.Join(b.files.Dir, "old")
+	p.must(errors.Join(os.Rename(old, moved), os.Rename(b.device, old))) // only that name has faults
+	b.device = old
+	b.start()
+	p.awaitMirrored()
+	a.spoil(8192)
+	b.spoil(8192)
+	p.must(a.Scrub(p.ctx))
+	m := b.await("the scrub", func(m api.Mirror) bool { return m.LastScrub != nil })
+	if got := m.LastScrub.Unreadable; len(got) != 1 || got[0] != (api.MirrorRange{Bytes: 64 << 10, OlderCopy: "b"}) {
+		t.Fatalf("got %+v", got)
+	}
+	p.must(a.UseOlderCopy(p.ctx))
+	b.await("the repair", func(m api.Mirror) bool { return len(m.LastScrub.Unreadable) == 0 })
+	b.awaitRewritten()
+	p.wantEqualDisks()
+	p.want(s, 0, data)
+}
+
+func TestScrubProgressIsSaved(t *testing.T) {
+	at := func(seconds, done int64) remembered {
+		return remembered{saved: saved{Scrub: &scrubbing{Done: done}}, at: time.Unix(seconds, 0)}
+	}
+	if !at(0, 0).outdates(remembered{}) || at(29, 1).outdates(at(0, 0)) || !at(30, 1).outdates(at(0, 0)) || at(99, 0).outdates(at(0, 0)) {
+		t.Error("it isn't saved at its start and after each 30 s of progress alone")
 	}
 }

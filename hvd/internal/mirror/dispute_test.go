@@ -11,7 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
 )
 
-// TestMismatchWaitsForTheOwner: the leader's copy has decayed in 20 blocks, more than a status lists.
+// TestMismatchWaitsForTheOwner: the leader's copy has decayed in more blocks than a status lists.
 func TestMismatchWaitsForTheOwner(t *testing.T) {
 	t.Parallel()
 	for _, choice := range []string{"keep b", "keep b in a resync", "keep a in a resync", "replace a", "replace a beside"} {
@@ -36,7 +36,8 @@ func TestMismatchWaitsForTheOwner(t *testing.T) {
 			b.kill()
 			write(4096) // in a disputed block
 			b.start()
-			if p.awaitMirrored(); !a.holds(0, bad) || !b.holds(0, good) {
+			p.awaitMirrored()
+			if !a.holds(0, bad) || !b.holds(0, good) {
 				t.Fatal("the resync has overwritten a copy, or missed a write")
 			}
 			if choice == "keep b in a resync" || choice == "keep a in a resync" {

@@ -7,6 +7,7 @@ import (
 	"math/bits"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -22,12 +23,12 @@ var errResized = errors.New("the volume has grown meanwhile")
 
 // fill copies a disk to its replacement, as md's --replace and ZFS's replacing vdev do.
 type fill struct {
-	from        *twin
-	to          localdisk.Disk
-	device      api.LocalDisk
-	token       core.ID // see marker
-	size        int64
-	generations chan struct{} // signals each write of the disk's record
+	from       *twin
+	to         localdisk.Disk
+	device     api.LocalDisk
+	token      core.ID // see marker
+	size       int64
+	generation atomic.Bool // the disk's record has been written since the last checkpoint
 
 	mu         sync.Mutex
 	todo       []uint64 // for each chunk, the blocks to copy
@@ -50,10 +51,7 @@ type access struct {
 
 func newFill(from *twin, to localdisk.Disk, device api.LocalDisk, token core.ID, size int64) *fill {
 	chunks := (size + core.Usual.Chunk() - 1) / core.Usual.Chunk()
-	return &fill{
-		from: from, to: to, device: device, token: token, size: size,
-		generations: make(chan struct{}, 1), todo: make([]uint64, chunks),
-	}
+	return &fill{from: from, to: to, device: device, token: token, size: size, todo: make([]uint64, chunks)}
 }
 
 // add has a range copied. f.mu is held, as for begin and end.
@@ -242,10 +240,17 @@ func (f *fill) finish(limit int64) (old localdisk.Disk) {
 	if err == nil {
 		err = writeStart(f.to, h)
 	}
-	if f.fail(err); err != nil {
+	f.fail(err)
+	if err != nil || !f.from.fill.CompareAndSwap(f, nil) {
 		return nil
 	}
 	f.from.current.Store(&f.to)
-	f.from.fill.Store(nil)
 	return old
+}
+
+// release closes the replacement, unless it has taken the disk's place.
+func (f *fill) release() {
+	if f.from.fill.CompareAndSwap(f, nil) {
+		f.to.Close()
+	}
 }

@@ -97,24 +97,26 @@ func (p *process) cancelFill() {
 	var run *filling
 	d := p.disk.Load()
 	p.do(func(*core.Node) {
-		if p.saved.Replacement = (core.ID{}); d != nil {
+		p.saved.Replacement = core.ID{}
+		if d != nil {
 			run, d.filling = d.filling, nil
 		}
 	})
 	if run != nil {
 		run.fail(context.Canceled)
-		soon(run.stop)
+		run.cancel()
+		run.release() // without waiting for a read of the old disk, which may hang
 	}
 }
 
-// stop ends a fill, and stores how far it is. The disk has no jobs, or the fill has failed.
+// stop ends a fill, and stores how far it is. The disk has no jobs.
 func (run *filling) stop() {
 	run.cancel()
 	<-run.ended
-	if run.from.fill.CompareAndSwap(run.fill, nil) {
+	if run.from.fill.Load() == run.fill {
 		run.checkpoint(true)
-		run.to.Close()
 	}
+	run.release()
 }
 
 func (p *process) runFill(ctx context.Context, d *disk, f *fill) {
@@ -122,18 +124,19 @@ func (p *process) runFill(ctx context.Context, d *disk, f *fill) {
 	var saved time.Time
 	for rounds := 0; ctx.Err() == nil; {
 		var covered bool
+		var runs int
 		p.do(func(*core.Node) {
+			runs = pace.depth(d, core.Usual.Run*core.Usual.Block)
 			covered = p.stream.Load() == nil || p.partnerReport().Modern
 			if p.disk.Load() == d && p.view().Role.Mirrored() {
 				f.locked(func() { f.unverified = false })
 			}
 		})
-		if len(f.generations) > 0 || time.Since(saved) > tickEvery {
-			drain(f.generations)
+		if f.generation.Swap(false) || time.Since(saved) > tickEvery {
 			f.checkpoint(covered)
 			saved = time.Now()
 		}
-		tried := p.copySome(f, pace.depth(d.requests.Load()))
+		tried := p.copySome(f, runs)
 		left, ready, err := f.state()
 		if left <= lastBytes {
 			rounds++
@@ -198,8 +201,7 @@ func (p *process) failFill(d *disk, f *fill, err error) {
 	if errors.Is(err, context.Canceled) {
 		return
 	}
-	d.fill.Store(nil)
-	f.to.Close()
+	f.release()
 	p.do(func(*core.Node) {
 		p.replacementFault = api.OneLine(fmt.Sprintf("disk %s: %v", f.device.Device, err))
 		p.say("the replacement is given up: " + p.replacementFault)
@@ -214,7 +216,8 @@ func (p *process) refillUnfinished(ctx context.Context) {
 	var listed api.LocalDisk
 	var due bool
 	p.do(func(*core.Node) {
-		if v := p.view(); v.Role != core.Detached || p.saved.Replacement == (core.ID{}) || !p.partnerReport().usable(api.DiskSole) {
+		out := p.disk.Load() == nil || p.fault.why != ""
+		if !out || p.saved.Replacement == (core.ID{}) || !p.partnerReport().usable(api.DiskSole) {
 			p.inService = time.Now()
 		}
 		due = time.Since(p.inService) > refillAfter

@@ -78,7 +78,8 @@ func (p *process) returnTo(ctx context.Context, former found) error {
 		old = p.detach()
 		p.forgetDisk()
 	})
-	if p.save(); old != nil {
+	p.save()
+	if old != nil {
 		old.closeSoon(true)
 	}
 	return p.attach(ctx, former)

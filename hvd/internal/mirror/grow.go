@@ -104,20 +104,22 @@ func (p *process) zeroNewSpace(ctx context.Context) {
 	var pace background
 	var d *disk
 	var g growth
+	var n int64
 	for p.await(ctx, func(*core.Node) bool {
 		d, g = p.disk.Load(), p.ownGrowth()
 		due := p.view().Role.Mirrored() && d.filling == nil && g.Zeroed < g.To
 		if due {
+			n = min(int64(pace.depth(d, zeroStep))*zeroStep, g.To-g.Zeroed)
 			d.jobs.Add(1)
 		}
 		return due
 	}) {
-		n := min(int64(pace.depth(d.requests.Load()))*zeroStep, g.To-g.Zeroed)
 		err := d.disk().Zero(core.StoreOffset+g.Zeroed, n)
 		p.do(func(*core.Node) {
+			d.noteError(&core.Job{Kind: core.Zero}, err)
 			if err == nil {
 				d.zeroed = g.Zeroed + n
-			} else if d.noteError(&core.Job{Kind: core.Zero}, err); p.disk.Load() == d {
+			} else {
 				d.node.Fail()
 			}
 			p.wake()

@@ -189,7 +189,10 @@ func (p *process) hear(s *stream, kind byte, b []byte) error {
 			n.Repair(e)
 		}
 	case kindSurvey:
-		signal(p.surveyWanted)
+		select {
+		case p.surveyWanted <- struct{}{}:
+		default:
+		}
 	}
 	return nil
 }

@@ -155,41 +155,58 @@ func (m *mending) lostRanges() (list []api.MirrorRange) {
 	return list
 }
 
-// giveUpLost overwrites the lost sectors that are still unreadable: with zeros, or else those of
-// which there is an older copy with that.
+// giveUpLost overwrites the lost sectors that are still unreadable: with zeros, or else with their
+// older copies. Those may also replace what the last scrub has found to be lost.
 func (p *process) giveUpLost(zeros bool) error {
 	var s *service
-	var blocks []int64
+	var blocks []api.MirrorRange
 	p.do(func(*core.Node) {
-		if s = p.service; s != nil && len(p.ownReport().Unreadable) > 0 {
-			blocks = slices.Sorted(maps.Keys(s.mending.lost))
+		s, blocks = p.service, p.ownReport().Unreadable
+		if last := p.saved.LastScrub; !zeros && last != nil {
+			blocks = append(blocks, last.Unreadable...)
 		}
 	})
-	if len(blocks) == 0 {
+	if s == nil || len(blocks) == 0 {
 		return fmt.Errorf("host %s has no unreadable blocks that hold up a resync", p.self)
 	}
-	done := zeros
-	for _, off := range blocks {
-		lost, err := s.mend(core.Extent{Off: off, Len: core.Usual.Block})
+	var readable []api.MirrorRange
+	var written bool
+	for _, b := range blocks {
+		lost, err := s.mend(rangeExtent(b))
+		left := len(lost)
 		for _, l := range lost {
-			r := core.Request{Kind: core.Swap, Off: l.Off, Len: l.Len, Data: make([]byte, l.Len), Patient: true}
-			if !zeros && l.older == nil || err != nil {
-				continue
+			if data := l.replacement(zeros); data != nil && err == nil {
+				_, err = s.execute(core.Request{Kind: core.Swap, Off: l.Off, Len: l.Len, Data: data, Patient: true})
+				left, written = left-1, true
 			}
-			if !zeros {
-				r.Data, done = l.older.Data, true
-			}
-			_, err = s.execute(r)
 		}
 		if err != nil {
 			return err
 		}
+		if left == 0 {
+			readable = append(readable, b)
+		}
 	}
-	p.do(func(*core.Node) { s.mending.queue(blocks) })
-	if !done {
+	if !written && len(readable) == 0 {
 		return errors.New("no disk has an older copy of the unreadable blocks")
 	}
-	return s.Flush()
+	err := s.Flush()
+	p.do(func(*core.Node) {
+		s.mending.queue(slices.Collect(maps.Keys(s.mending.lost)))
+		p.saved.forgetLost(readable)
+	})
+	return err
+}
+
+// replacement returns what the owner has chosen for a lost sector, or nil if there is none.
+func (l lostSector) replacement(zeros bool) []byte {
+	switch {
+	case zeros:
+		return make([]byte, l.Len)
+	case l.older != nil:
+		return l.older.Data
+	}
+	return nil
 }
 
 // askForRepairs has the ranges that this host's disk reads badly rewritten. p.mu is held.

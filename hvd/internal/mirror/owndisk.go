@@ -52,12 +52,12 @@ func (p *process) findOwnDisk(device string, a *answer) error {
 
 // withOwnDisk calls use with the disk that Client.OwnDevice describes.
 func (p *process) withOwnDisk(device string, use func(d localdisk.Disk, device string) error) error {
-	if d, used, release := p.hold(); d != nil && (device == "" || device == used) {
+	d, used, release := p.hold()
+	if d != nil && (device == "" || device == used) {
 		defer release()
 		return use(d, used)
-	} else if d != nil {
-		release()
 	}
+	release()
 	p.attaching.Lock()
 	defer p.attaching.Unlock()
 	f := choose(p.otherDisks(), func(f found) bool { return device == "" || f.listed.Device == device })

@@ -90,13 +90,16 @@ type background struct {
 	round time.Time
 }
 
-// depth begins a round, and returns how many runs it may have. Requests counts the node's.
-func (b *background) depth(requests int64) int {
-	b.round = time.Now()
-	if b.observe(b.round, requests, false); b.busy {
-		return 1
+// depth begins a round, and returns how many runs of runBytes it may have. They count as the disk's
+// work, so that it isn't taken for slow because of them. p.mu is held.
+func (b *background) depth(d *disk, runBytes int64) (runs int) {
+	b.round, runs = time.Now(), idleDepth
+	b.observe(b.round, d.requests, d.pending > 0)
+	if b.busy {
+		runs = 1
 	}
-	return idleDepth
+	d.meter.work += int64(runs) * (1 + runBytes/workBytes)
+	return runs
 }
 
 // rest ends it.

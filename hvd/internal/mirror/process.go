@@ -117,7 +117,7 @@ func Run(ctx context.Context, cfg Config) error {
 	p := &process{
 		Config: cfg, self: cfg.Session.Self.Name, partner: cfg.Session.Peer.Name, started: time.Now(),
 		log: make(chan string, 64), reads: make(chan struct{}, maxOwnReads), changed: make(chan struct{}),
-		saved: loadSaved(cfg.StateFile, cfg.Volume), surveyWanted: make(chan struct{}, 1),
+		saved: loadSaved(cfg.StateFile, cfg.Volume), surveyWanted: make(chan struct{}, 1), inService: time.Now(),
 	}
 	p.pulse.Store(&[]byte{0})
 	link, err := session.New(p.sessionConfig())

@@ -100,7 +100,8 @@ func (p *process) refill(ctx context.Context, spec Spec, listed api.LocalDisk, s
 		}
 	}
 	old, err := p.giveUpDisk(ctx)
-	if p.save(); old != nil {
+	p.save()
+	if old != nil {
 		old.closeSoon(!same)
 	}
 	if err == nil && dev == nil {
@@ -124,7 +125,8 @@ func (p *process) giveUpDisk(ctx context.Context) (old *disk, err error) {
 	_ = p.leave(ctx) // whether that has worked or was needless shows below
 	p.do(func(n *core.Node) {
 		other := p.partnerReport()
-		if p.leavingUntil = (time.Time{}); other.Disk.State != api.DiskSole || other.Disk.Fault != "" {
+		p.leavingUntil = time.Time{}
+		if other.Disk.State != api.DiskSole || other.Disk.Fault != "" {
 			err = fmt.Errorf("host %s doesn't serve the volume, so this host's disk may have the only current data", p.partner)
 			return
 		}

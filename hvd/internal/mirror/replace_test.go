@@ -69,7 +69,8 @@ func TestWorkingDiskStaysUntilItsReplacementIsComplete(t *testing.T) {
 			h.restart()
 			p.awaitMirrored()
 			other.kill()
-			if p.want(h.login("later"), 16*mib, data); h.status().Disks[0].Device != h.device {
+			p.want(h.login("later"), 16*mib, data)
+			if h.status().Disks[0].Device != h.device {
 				t.Errorf("it uses %+v", h.status().Disks[0])
 			}
 		})
@@ -94,12 +95,13 @@ func TestPartnerDiesDuringReplacement(t *testing.T) {
 	if err := b.Force(p.ctx, false); err != nil && b.status().Leader != "b" {
 		t.Fatal(err)
 	}
-	if p.want(b.login("b"), 0, data); b.status().Disks[0].ReplacementFault == "" {
+	p.want(b.login("b"), 0, data)
+	if b.status().Disks[0].ReplacementFault == "" {
 		t.Error("the status doesn't mention the missing replacement")
 	}
 }
 
-// TestReplacedDiskIsTheFallback: a dropped disk is replaced, and the partner dies during the resync.
+// TestReplacedDiskIsTheFallback: a dropped disk is replaced, and the partner dies in the resync.
 func TestReplacedDiskIsTheFallback(t *testing.T) {
 	t.Parallel()
 	for _, partial := range []bool{false, true} {
@@ -114,7 +116,8 @@ func TestReplacedDiskIsTheFallback(t *testing.T) {
 			p.must(b.Replace(p.ctx, second))
 			b.await("progress", func(m api.Mirror) bool { return m.Resync != nil && m.Resync.LeftBytes < 1<<40-32*mib })
 			a.kill()
-			if b.failWrites.Store(false); partial {
+			b.failWrites.Store(false)
+			if partial {
 				want = second
 			}
 			b.awaitState(api.MirrorWaiting, api.WaitPartner)
@@ -123,7 +126,8 @@ func TestReplacedDiskIsTheFallback(t *testing.T) {
 			}
 			p.must(b.Force(p.ctx, partial))
 			b.restart()
-			if p.want(b.login("b"), 0, data); b.status().Disks[0].Device != want {
+			p.want(b.login("b"), 0, data)
+			if b.status().Disks[0].Device != want {
 				t.Errorf("it uses %+v", b.status().Disks[0])
 			}
 		})
@@ -147,7 +151,8 @@ func TestFillIsResumed(t *testing.T) {
 	b.slowReads.Store(false)
 	b.start()
 	b.await("its end", func(m api.Mirror) bool { return m.Disks[0].Device == b.device })
-	if p.wantEqualDisks(); disks.written.Load() > size*3/2 {
+	p.wantEqualDisks()
+	if disks.written.Load() > size*3/2 {
 		t.Errorf("the new disk has got %d MiB", disks.written.Load()/mib)
 	}
 }
@@ -204,7 +209,8 @@ func TestFailingReplacementIsGivenUp(t *testing.T) {
 	term := a.stored().Term
 	b.device = b.replaceBeside()
 	a.await("the fault", func(m api.Mirror) bool { return strings.Contains(m.Disks[1].ReplacementFault, errBroken.Error()) })
-	if p.wantEqualDisks(); a.stored().Term != term {
+	p.wantEqualDisks()
+	if a.stored().Term != term {
 		t.Error("the old disk has left the mirror")
 	}
 }

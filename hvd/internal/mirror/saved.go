@@ -88,7 +88,8 @@ type remembered struct {
 // outdates reports whether r is worth a write after last. A new state, vote or finding is at once.
 func (r remembered) outdates(last remembered) bool {
 	since := r.at.Sub(last.at)
-	return r.Vote != last.Vote || r.LastScrub != last.LastScrub || r.Dispute.outdates(last.Dispute) || r.GrowTo != last.GrowTo ||
+	return r.Vote != last.Vote || r.LastScrub != last.LastScrub || r.Dispute.outdates(last.Dispute) ||
+		r.GrowTo != last.GrowTo || r.Replacement != last.Replacement ||
 		r.Gen != last.Gen && (r.Header != last.Header || since >= rememberEvery) ||
 		r.Scrub != nil && (last.Scrub == nil || r.Scrub.Done != last.Scrub.Done && since >= rememberEvery/2)
 }

@@ -146,3 +146,17 @@ func (p *process) lastScrub() *api.MirrorScrub {
 	s.Mismatches = slices.DeleteFunc(slices.Clone(s.Mismatches), func(r api.MirrorRange) bool { return !d.Extents.overlap(rangeExtent(r)) })
 	return &s
 }
+
+// forgetLost removes blocks that are readable again from the last result. A later time makes the
+// partner take that over.
+func (s *saved) forgetLost(blocks []api.MirrorRange) {
+	if s.LastScrub == nil {
+		return
+	}
+	last := *s.LastScrub
+	last.Unreadable = slices.DeleteFunc(slices.Clone(last.Unreadable), func(r api.MirrorRange) bool { return slices.Contains(blocks, r) })
+	if len(last.Unreadable) < len(s.LastScrub.Unreadable) {
+		last.At = last.At.Add(time.Millisecond)
+		s.LastScrub, s.Scrub = &last, nil
+	}
+}

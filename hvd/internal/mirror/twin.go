@@ -12,10 +12,9 @@ import (
 // twin is the disk as the node uses it. While a replacement is filled beside it, that gets each
 // write as well. It then takes the disk's place and identity, which the node never notices.
 type twin struct {
-	current  atomic.Pointer[localdisk.Disk]
-	fill     atomic.Pointer[fill] // nil without a replacement
-	gate     sync.RWMutex         // writes wait while a fill begins or ends
-	requests atomic.Int64         // so far
+	current atomic.Pointer[localdisk.Disk]
+	fill    atomic.Pointer[fill] // nil without a replacement
+	gate    sync.RWMutex         // writes wait while a fill begins or ends
 }
 
 func newTwin(d localdisk.Disk) *twin {
@@ -28,7 +27,6 @@ func (t *twin) disk() localdisk.Disk { return *t.current.Load() }
 
 // ReadAt doesn't hold the gate, since a bad sector takes seconds.
 func (t *twin) ReadAt(b []byte, off int64) (int, error) {
-	t.requests.Add(1)
 	if f := t.fill.Load(); f != nil {
 		f.noteRead(core.Extent{Off: off - core.StoreOffset, Len: int64(len(b))})
 	}
@@ -42,7 +40,6 @@ func (t *twin) ReadAt(b []byte, off int64) (int, error) {
 
 // change writes data, or for nil zeros, to the disk and its replacement.
 func (t *twin) change(data []byte, off, n int64) error {
-	t.requests.Add(1)
 	t.gate.RLock()
 	defer t.gate.RUnlock()
 	if f := t.fill.Load(); f != nil {
@@ -70,7 +67,7 @@ func (t *twin) WriteDurably(data []byte, off int64) error {
 	t.gate.RLock()
 	defer t.gate.RUnlock()
 	if f := t.fill.Load(); f != nil && off == core.RecordOffset {
-		defer signal(f.generations)
+		defer f.generation.Store(true)
 	}
 	return t.disk().WriteDurably(data, off)
 }

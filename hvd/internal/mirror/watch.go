@@ -127,18 +127,3 @@ func (p *process) keepSurveying(ctx context.Context) {
 		p.surveyDisk()
 	}
 }
-
-// signal wakes the receiver of a channel that has room for one element.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
-func drain(c chan struct{}) {
-	select {
-	case <-c:
-	default:
-	}
-}

@@ -20,8 +20,8 @@ type weak struct {
 	until time.Time // it counts as unreadable
 }
 
-// weakRanges are waiting to be rewritten. The list outlives a node, so that a disk which was dropped
-// over a bad sector doesn't read that again when it rejoins. A scrub finds what falls out of it.
+// weakRanges are waiting to be rewritten. The list outlives a node, so that a disk which was
+// dropped over a bad sector doesn't read that again. A scrub finds what falls out of the list.
 type weakRanges []weak
 
 func (list weakRanges) add(w weak) weakRanges {

@@ -46,8 +46,8 @@
 //     has compared, as in R5 and R8. The follower clears its own marks at the first tick.
 //   - R14 (resync.go, fallback.go). Where a scrub has found the disks to differ, no resync or
 //     repair overwrites a readable sector with the other disk's, unless it has been written since.
-//   - R15 (roles.go, resync.go). The data grows with a pairing, after both disks have zeroed the new
-//     part. A follower that has missed this takes the size at its next resync.
+//   - R15 (roles.go, resync.go). The data grows with a pairing, after both disks have zeroed the
+//     new part. A follower that has missed this takes the size at its next resync.
 //
 // # Why it is safe
 //

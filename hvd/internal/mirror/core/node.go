@@ -28,8 +28,8 @@ type Job struct {
 	Data     []byte // what to write, or what was read
 	Key      ID     // for Sum: the ID of the leader's disk
 	Sums     []byte // for Sum: what Geometry.Sums makes of Key and Data
-	// Optional marks a Read or Sum that the other disk can make up for, so Env may fail it instead of
-	// waiting for the disk. It sets Slow then. The range is rewritten either way.
+	// Optional marks a Read or Sum that the other disk can make up for, so Env may fail it instead
+	// of waiting for the disk. It sets Slow then. The range is rewritten either way.
 	Optional, Slow bool
 
 	op   *op    // the leader's request that it serves, or

@@ -175,7 +175,8 @@ func TestCurrentDiskReturnsDuringResync(t *testing.T) {
 		a.compareAllButOne()
 		b.disk = current
 		b.crash(false)
-		if s.heal(); !bytes.Equal(a.disk.cache[:1], []byte{1}) {
+		s.heal()
+		if !bytes.Equal(a.disk.cache[:1], []byte{1}) {
 			t.Errorf("if %s, the write is lost", variant)
 		}
 	}
