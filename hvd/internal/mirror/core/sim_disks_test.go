@@ -141,6 +141,19 @@ func TestResyncIsResumed(t *testing.T) {
 	s.heal()
 }
 
+// TestOldFollowerKeepsAllMarks: release 0.3.0 has no generations, so nothing would show that its
+// disk was put back after marks were cleared.
+func TestOldFollowerKeepsAllMarks(t *testing.T) {
+	s, a, b := quietPair()
+	b.part()
+	b.old, s.mixed = true, true
+	b.replaceDisk()
+	a.compareAllButOne()
+	if v := a.node.View(); v.Marked < v.Size {
+		t.Errorf("unexpected: %d of %d bytes are marked", v.Marked, v.Size)
+	}
+}
+
 // TestCurrentDiskReturnsDuringResync: an image is resynced for a while, and then the disk itself is
 // put back. The marks that were cleared for the image don't cover it.
 func TestCurrentDiskReturnsDuringResync(t *testing.T) {
