@@ -97,6 +97,10 @@ func cured(ctx context.Context, e env, c command, err error) error {
 		return fmt.Errorf("%w; give it by --token, or DUET_TOKEN in the environment", err)
 	case refused.Status == http.StatusConflict && (c.name == "vm logs" || c.name == "vm console" || c.name == "vm screen" && refused.Reason != api.ReasonNoScreen):
 		return fmt.Errorf("%w; duet status says where it runs, if it does", err)
+	case refused.Status == http.StatusNotFound && slices.ContainsFunc([]string{"adopt", "grow", "keep", "older"}, func(route string) bool {
+		return refused.Line == "there is no POST /v1/volume/mirror/"+route
+	}):
+		return errors.New("the host has an older release, which can't do that with a mirror: update it first")
 	case refused.Status == http.StatusNotFound && c.jobs && e.client != nil && e.lacksJobs(ctx):
 		return errors.New("the host has an older release, without VM backups, snapshots and jobs: update it first")
 	case refused.Status == http.StatusNotFound && strings.HasPrefix(c.args, "VM") && c.name != "vm restore" && e.client != nil:

@@ -13,6 +13,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/image/lab"
 	"github.com/duet-ft/duet/image/pairlab"
+	"github.com/duet-ft/duet/image/target"
 	"github.com/duet-ft/duet/image/tier"
 )
 
@@ -173,5 +174,25 @@ func TestSingleHostAdoptsItsDisk(t *testing.T) {
 	d.c.awaitOutput("volume disks --long", "sole")
 	d.c.prints("volume use mirror --no-witness", "with its data")
 	d.c.awaitOutput("vm force-start guest x", "runs on host x")
+	d.rebooted("precious")
+}
+
+// The pair has switched to a new LUN, and returns to its mirror.
+func TestMirrorIsAdoptedBesideALUN(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	d := startBadDay(t, pairlab.Config{Target: pairlab.Mirror})
+	check(t, d.Keep(d.ctx, "precious"))
+	stopGuest(d.ctx, t, d.Pair)
+	dir, err := os.MkdirTemp(buildDir, "")
+	check(t, err)
+	nas, err := target.Start(d.ctx, target.Config{Dir: dir, Size: 96 << 20, QuickLogins: true})
+	check(t, err)
+	defer nas.Stop()
+	for _, line := range []string{"host set volume=", "host set mirror=", fmt.Sprintf("volume format %s:%d", lab.TargetIP, nas.Port())} {
+		d.c.duet(0, line)
+	}
+	d.adopt(" --no-witness", "volume.portal")
+	d.c.duet(0, "vm start guest")
 	d.rebooted("precious")
 }

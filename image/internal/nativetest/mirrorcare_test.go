@@ -304,6 +304,7 @@ func TestReleasedPartnerLacksMirrorCare(t *testing.T) {
 	for _, line := range []string{"volume grow", "volume keep b --yes", "disk export guest root - --copy a"} {
 		d.c.refused(line, "host a has an older release")
 	}
+	d.c.refused("volume grow --host "+d.Host("a").IP(), "update it first")
 	stopGuest(d.ctx, t, d.Pair)
 	d.c.refused("disk export guest root - --copy b --host "+d.Host("a").IP(), "update it first")
 	d.c.duet(0, "disk export guest root b.raw --copy b")
