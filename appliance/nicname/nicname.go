@@ -11,7 +11,8 @@
 //
 // A name belongs to a hardware address. A NIC that is new takes over the name of one that is gone if it sits in its place:
 // a card was replaced, or the disk was put into another server of the same model. Else it gets the least number that nobody
-// has or had. At the first boot numbers follow the places on the bus.
+// has or had. At the first boot numbers follow the places on the bus. USB adapters come last, which is
+// also where they end up if the kernel finds them only after Keep.
 //
 // # The file
 //
@@ -63,7 +64,7 @@ func Table(known, there []NIC) (named, table []NIC) {
 		return left
 	}
 	strangers := take(there, func(a, b NIC) bool { return a.MAC == b.MAC })
-	slices.SortFunc(strangers, func(a, b NIC) int { return cmp.Or(cmp.Compare(a.Bus, b.Bus), cmp.Compare(a.MAC, b.MAC)) })
+	slices.SortFunc(strangers, byPlace)
 	for _, n := range take(strangers, func(a, b NIC) bool { return a.Bus == b.Bus }) {
 		for i := 0; ; i++ {
 			n.Name = prefix + strconv.Itoa(i)
@@ -79,6 +80,12 @@ func Table(known, there []NIC) (named, table []NIC) {
 	table = slices.Concat(named, gone[:min(len(gone), max(0, maxEntries-len(named)))])
 	slices.SortFunc(table, byName)
 	return named, table
+}
+
+// byPlace puts cards before USB adapters.
+func byPlace(a, b NIC) int {
+	usb := func(n NIC) int { return strings.Count(n.Bus, "/usb") }
+	return cmp.Or(cmp.Compare(usb(a), usb(b)), cmp.Compare(a.Bus, b.Bus), cmp.Compare(a.MAC, b.MAC))
 }
 
 // byName puts eth2 before eth10.

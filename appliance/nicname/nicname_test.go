@@ -37,6 +37,7 @@ func TestTable(t *testing.T) {
 		named, table string
 	}{
 		"first boot, by place":       {nil, nics("eth0 bb 04", "eth1 aa 03"), "eth0=aa eth1=bb", "eth0=aa eth1=bb"},
+		"first boot, USB last":       {nil, nics("eth0 bb 03/usb2/2-1", "eth1 aa 04"), "eth0=aa eth1=bb", "eth0=aa eth1=bb"},
 		"found in another order":     {two, nics("eth0 bb 04", "eth1 aa 03"), "eth0=aa eth1=bb", "eth0=aa eth1=bb"},
 		"a card more, in front":      {two, nics("eth0 cc 02", "eth1 aa 03", "eth2 bb 04"), "eth0=aa eth1=bb eth2=cc", "eth0=aa eth1=bb eth2=cc"},
 		"and places have moved":      {two, nics("eth0 cc 03", "eth1 aa 04", "eth2 bb 05"), "eth0=aa eth1=bb eth2=cc", "eth0=aa eth1=bb eth2=cc"},

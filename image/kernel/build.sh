@@ -1,6 +1,7 @@
 #!/bin/sh
 # Rebuilds vmlinuz beside this file: the distribution's kernel source package,
-# the patches in patches/, and duet.config over `make tinyconfig`.
+# the patches in patches/, duet.config over `make tinyconfig`, and the files of
+# firmware.tar that early.txt names.
 #
 #   DUET_CACHE   where the source tree is kept between runs (default ~/.cache/duet)
 #   KERNEL_SRC   the source archive (default /usr/src/linux-source-6.12.tar.xz)
@@ -49,6 +50,19 @@ unpack() {
 	echo "$stamp" >"$build/stamp"
 }
 
+# Writes the list that duet.config names as the initramfs: what every kernel has
+# there, and the early firmware. It has no /init, so the kernel mounts the root.
+list_initramfs() {
+	rm -rf duet-early
+	mkdir -p duet-early/lib/firmware
+	grep -v '^#' "$here/early.txt" | tar -xf "$here/firmware.tar" -C duet-early/lib/firmware --wildcards -T -
+	{
+		cat usr/default_cpio_list
+		find duet-early -mindepth 1 -type d -printf 'dir /%P 0755 0 0\n' | LC_ALL=C sort
+		find duet-early -type f -printf 'file /%P %p 0444 0 0\n' | LC_ALL=C sort
+	} >duet-early.list
+}
+
 # A symbol whose dependency is missing vanishes silently: name those.
 configure() {
 	make -s tinyconfig
@@ -66,6 +80,7 @@ cd "$tree"
 export KBUILD_BUILD_USER=duet KBUILD_BUILD_HOST=duet KBUILD_BUILD_VERSION=1
 KBUILD_BUILD_TIMESTAMP=$(date -u -d "@$(stat -Lc %Y Makefile)")
 export KBUILD_BUILD_TIMESTAMP
+list_initramfs
 configure
 make -s -j"${JOBS:-$(nproc)}" bzImage
 

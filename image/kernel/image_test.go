@@ -102,6 +102,18 @@ func TestHardwareErrorsAreCounted(t *testing.T) {
 	}
 }
 
+// TestDisksCanBeHotPlugged wants a kernel that sees a mirror's new disk while the host runs, as the
+// manual has it: "duet volume replace b nvme1n1". image/boottest tries that on emulated hosts.
+func TestDisksCanBeHotPlugged(t *testing.T) {
+	for _, setting := range []string{
+		"HOTPLUG_PCI=y", "HOTPLUG_PCI_PCIE=y", "HOTPLUG_PCI_ACPI=y", "PCIE_DPC=y", "PCIE_EDR=y", "SATA_MOBILE_LPM_POLICY=1",
+	} {
+		if !strings.Contains(fragment, "\nCONFIG_"+setting+"\n") {
+			t.Errorf("duet.config lacks CONFIG_%s", setting)
+		}
+	}
+}
+
 // TestRunningConfig compares the fragment with what the running kernel says it
 // was built from, so that a fragment which nobody has built is noticed.
 func TestRunningConfig(t *testing.T) {
@@ -143,7 +155,7 @@ func TestInQEMU(t *testing.T) {
 	}
 	check(t, nested.Run(t.Context(), t.TempDir(), nested.Config{
 		Kernel: "vmlinuz", Package: ".", MemoryMiB: 512,
-		Args: []string{"-test.v", "-test.run=^(TestTimeStamps|TestTraps.*|TestSingleSteps.*|TestSystemCalls.*|TestFirstWrites.*|TestRunningConfig)$"},
+		Args: []string{"-test.v", "-test.run=^(TestTimeStamps|TestTraps.*|TestSingleSteps.*|TestSystemCalls.*|TestFirstWrites.*|TestRunning.*)$"},
 		Log:  t.Output(),
 	}))
 }

@@ -19,8 +19,10 @@
 //	  0002         KVM under QEMU's interpreter: five of its bugs worked around
 //	  0003         KVM leaves hot pages writable, and tells when a guest is idle (checkpoints)
 //	build.sh       rebuilds vmlinuz
-//	firmware.tar   /lib/firmware of the image: what three drivers load into their
+//	firmware.tar   /lib/firmware of the image: what drivers load into their
 //	               network cards, with its licences; firmware.sh makes it
+//	early.txt      which of those files vmlinuz has in its initramfs, too, for
+//	               drivers that ask before the root is mounted
 //
 // Linux is under the GPL, version 2; its source is the distribution's package
 // with these patches.
@@ -30,6 +32,10 @@
 // "build.sh" takes the distribution's source package linux-source-6.12, applies
 // the patches, merges the fragment, fails by name if a line of it did not hold,
 // and says how long it took. It names the packages that it misses.
+//
+// A new driver or release may ask for other firmware, and TestFirmwareFits then names the files.
+// Read in the driver when it asks for them: if that is while it finds its card, they belong in
+// early.txt.
 //
 // With a new release of Linux, read again what KVM answers without an exit: none of it is in a
 // log. hvd/machine/answers_kvm_test.go names those functions and tests each.

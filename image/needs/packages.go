@@ -136,7 +136,7 @@ var KernelPackages = []Package{
 	{"xz-utils", "unpacks its source"},
 	{"zstd", "packs it"},
 	{"libelf-dev", "reads its objects"},
-	{"linux-source-6.12", "its source, from the distribution's backports"},
+	{"linux-source-6.12", "its source, from the distribution's security updates"},
 }
 
 // Missing names the packages of Packages that are not installed, by dpkg or in another way.

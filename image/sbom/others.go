@@ -24,7 +24,7 @@ func others(root string) (list []Component, err error) {
 		{"application", "systemd-boot", "LGPL-2.1-or-later", filepath.Join(packer[0], "internal/systemdboot/systemd-bootx64.efi"), `LoaderInfo: systemd-boot (\S+)`},
 		{"firmware", "edk2 (OVMF), for guests", "BSD-2-Clause-Patent AND OpenSSL", in("hvd/boot/ovmf/version.txt"), `(\S+)`},
 		{"firmware", "SeaBIOS, for guests", "LGPL-3.0-only", in("hvd/internal/seabios/version.txt"), `(\S+)`},
-		{"firmware", "firmware of the network cards bnx2, bnx2x and qed", "LicenseRef-binary-redistributable", in("image/kernel/firmware.tar"), `firmware-nonfree (\S+)\.\n`},
+		{"firmware", "firmware of network cards", "LicenseRef-binary-redistributable", in("image/kernel/firmware.tar"), `firmware-nonfree (\S+)\.\n`},
 		{"library", "noVNC", "MPL-2.0", in("hvd/daemon/page/page.go"), `@novnc/novnc (\d[\d.]*\d)`},
 		{"library", "pako, as noVNC has it", "MIT", "", ""},
 		{"library", "uPlot", "MIT", in("hvd/daemon/page/files/uplot/uPlot.esm.js"), `uPlot \(v([\d.]+)\)`},
