@@ -99,7 +99,7 @@ var mutations = []mutation{
 	{"a resync clears what it has yet to compare", "resume", "marks.go", []string{"m.fine[c] |= todo[c]", ""}},
 	{"a resync clears what its flush has missed", "TestManySeeds", "resync.go", []string{"n.marks.touch(c, blocks)", ""}},
 	{"a resync without generations clears marks", "TestOldFollower.*", "requests.go", []string{" && o.pass == l.pass:", ":"}},
-	{"the marks still cover the former partner", "shelf", "resync.go", []string{"l.modern && !l.covered", "false"}},
+	{"the marks still cover the former partner", "TestFormerPartner.*", "resync.go", []string{"l.modern && !l.covered", "false"}},
 	{"the follower's marks go before the leader has them", "slow", "generations.go", []string{" && n.marks.holds(l.merged)", ""}},
 	{"the marks of any partial disk are ignored", "TestManySeeds", "resync.go", []string{" || l.peer.Disk != n.resumes", ""}},
 	{"a new partner in the header ends the waits for it", "TestManySeeds", "roles.go", []string{"waiting for that one\n\t\treturn", "waiting for that one"}},

@@ -23,6 +23,10 @@ func (s *search) prepare() {
 func (s *search) diskSteps(step stepper) {
 	for i := range u8(2) {
 		v := s.node(i).view
+		step(s.bounds.disputes && s.h[i].marks == 0, i, "crashes after a write beside the chunk", func() {
+			s.h[i].marks = 1
+			s.crash(i)
+		})
 		step(s.grows && v.Role == Leading && v.Size < int64(s.chunks), i, "grows", func() { s.give(i, input{kind: inGrow}) })
 	}
 }

@@ -91,8 +91,11 @@ func TestSectorSet(t *testing.T) {
 	}
 }
 
+// quietPair returns a working pair with a chunk for each sector.
 func quietPair() (s *simulation, leader, follower *simHost) {
-	s = newSimulation(1, func(string, ...any) {}, map[string]int{})
+	for seed := uint64(1); s == nil || s.Geometry != tiny; seed++ {
+		s = newSimulation(seed, func(string, ...any) {}, map[string]int{})
+	}
 	h := s.heal()
 	return s, h, h.other
 }
@@ -141,6 +144,20 @@ func TestResyncIsResumed(t *testing.T) {
 	s.heal()
 }
 
+// TestFormerPartnerReturnsDuringResync: the marks that were cleared for a new disk don't cover the
+// old one, also to release 0.3.0, which knows only its ID.
+func TestFormerPartnerReturnsDuringResync(t *testing.T) {
+	s, a, b := quietPair()
+	b.part()
+	a.request(Write, 0, 1)
+	b.replaceDisk()
+	a.compareAllButOne()
+	b.disk, a.old, s.mixed, s.repaired = b.replaced, true, true, true
+	b.crash(false)
+	a.crash(false)
+	s.heal() // it compares the disks
+}
+
 // TestOldFollowerKeepsAllMarks: release 0.3.0 has no generations, so nothing would show that its
 // disk was put back after marks were cleared.
 func TestOldFollowerKeepsAllMarks(t *testing.T) {
@@ -170,8 +187,8 @@ func TestCurrentDiskReturnsDuringResync(t *testing.T) {
 		case "it has a later term":
 			leader.node.NewTerm()
 		case "its ticks were lost":
+			leader.other.part()
 			leader.node.record.Shared += 9
-			leader.node.NewTerm()
 		}
 		s.heal().node.Tick(0)
 		for len(b.jobs) > 0 && b.leads() {
@@ -188,6 +205,7 @@ func TestCurrentDiskReturnsDuringResync(t *testing.T) {
 		a.compareAllButOne()
 		b.disk = current
 		b.crash(false)
+		a.crash(false) // so that only what its record has counts
 		s.heal()
 		if !bytes.Equal(a.disk.cache[:1], []byte{1}) {
 			t.Errorf("if %s, the write is lost", variant)
