@@ -66,9 +66,8 @@ func (f Facts) mirror(s *api.Status) {
 	s.Mirror, s.OnlyCopy = f.Mirror, f.OnlyCopy()
 	c, exposed := f.exposure()
 	if !exposed {
-		// Scripts wait for the grade before they pull the old disk.
-		if f.Host.OnMirror && f.Mirror != nil && replacing(*f.Mirror) != nil {
-			lower(s, MirrorState(*f.Mirror))
+		if f.Host.OnMirror && f.Mirror != nil {
+			lowerForDisks(s, *f.Mirror)
 		}
 		return
 	}
@@ -88,6 +87,19 @@ func (f Facts) mirror(s *api.Status) {
 		s.Grade, s.Sentence, s.Since, s.More = api.Broken, c.Text, nil, c.Fix
 	default:
 		lower(s, c)
+	}
+}
+
+// lowerForDisks is for a mirror that protects the VMs. Scripts wait for the grade before they pull
+// a replaced disk, and a slow disk slows every VM.
+func lowerForDisks(s *api.Status, m api.Mirror) {
+	if replacing(m) != nil {
+		lower(s, MirrorState(m))
+	}
+	for _, d := range m.Disks {
+		if d.Slow {
+			lower(s, mirrorDisk(d))
+		}
 	}
 }
 

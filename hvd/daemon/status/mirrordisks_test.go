@@ -34,6 +34,14 @@ func TestProtectedWhileADiskIsReplaced(t *testing.T) {
 	}
 }
 
+func TestSlowDiskIsNotGreen(t *testing.T) {
+	f := mirrored()
+	f.Mirror.Disks[1].Slow = true
+	if s := Of(f); s.Grade != api.Missing || !s.VMs[0].Protected || !strings.Contains(s.More, "of host b is much slower") {
+		t.Errorf("%s: %s", s.Grade, s.Text(f.Now))
+	}
+}
+
 // TestMirrorAdvice also checks that a backup is named only if no disk can have the data.
 func TestMirrorAdvice(t *testing.T) {
 	type edit func(m *api.Mirror)

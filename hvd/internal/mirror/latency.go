@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"time"
@@ -95,17 +96,19 @@ func (m *meter) take(now time.Time) load {
 type verdict struct {
 	slow, harmful, fine int // periods in a row
 	warns               bool
+	partner             time.Duration // its last latency; it has none while it waits for this disk
 }
 
 // next adds a period. One without writes changes nothing. A leader that also serves many reads may
 // be slower by as much as it does more.
 func (v verdict) next(own, partner load) verdict {
-	if own.Latency == 0 {
+	v.partner = cmp.Or(partner.Latency, v.partner)
+	if own.Latency == 0 || v.partner == 0 {
 		return v
 	}
 	share := max(1, float64(own.Work)/float64(max(1, partner.Work)))
-	if own.Latency < slowFloor || float64(own.Latency) < slowRatio*share*float64(partner.Latency) {
-		return verdict{fine: v.fine + 1, warns: v.warns && v.fine+1 < forgiveAfter}
+	if own.Latency < slowFloor || float64(own.Latency) < slowRatio*share*float64(v.partner) {
+		return verdict{partner: v.partner, fine: v.fine + 1, warns: v.warns && v.fine+1 < forgiveAfter}
 	}
 	v.slow, v.harmful, v.fine = v.slow+1, v.harmful+1, 0
 	if own.Latency < dropFloor || !own.Waiting && !partner.Waiting {

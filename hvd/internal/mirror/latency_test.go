@@ -18,16 +18,18 @@ func TestVerdict(t *testing.T) {
 		history      []periods
 		warns, drops bool
 	}{
-		"a hard disk beside an SSD":      {[]periods{{60, load{30 * ms, 100, false}, ssd}}, false, false},
-		"two disks under the same load":  {[]periods{{60, sick, load{200 * ms, 100, true}}}, false, false},
-		"a leader that reads a lot":      {[]periods{{60, load{300 * ms, 200, true}, load{10 * ms, 5, false}}}, false, false},
-		"a pause now and then":           {[]periods{{3, sick, ssd}, {1, ssd, ssd}, {3, sick, ssd}}, false, false},
-		"a sick disk at first":           {[]periods{{warnAfter, sick, ssd}}, true, false},
-		"a sick disk":                    {[]periods{{3, sick, ssd}, {9, load{}, load{}}, {3, sick, ssd}}, true, true},
-		"a sick disk that nobody awaits": {[]periods{{60, sick, load{ms, 100, false}}}, true, false},
-		"a somewhat slow disk":           {[]periods{{60, load{100 * ms, 100, false}, ssd}}, true, false},
-		"a disk that has just recovered": {[]periods{{5, sick, ssd}, {forgiveAfter - 1, ssd, ssd}}, true, false},
-		"a disk that has recovered":      {[]periods{{5, sick, ssd}, {forgiveAfter, ssd, ssd}}, false, false},
+		"a hard disk beside an SSD":        {[]periods{{60, load{30 * ms, 100, false}, ssd}}, false, false},
+		"two disks under the same load":    {[]periods{{60, sick, load{200 * ms, 100, true}}}, false, false},
+		"a leader that reads a lot":        {[]periods{{60, load{300 * ms, 200, true}, load{10 * ms, 5, false}}}, false, false},
+		"a partner that has never written": {[]periods{{60, sick, load{Waiting: true}}}, false, false},
+		"a partner that waits for it":      {[]periods{{1, sick, ssd}, {5, sick, load{Work: 100, Waiting: true}}}, true, true},
+		"a pause now and then":             {[]periods{{3, sick, ssd}, {1, ssd, ssd}, {3, sick, ssd}}, false, false},
+		"a sick disk at first":             {[]periods{{warnAfter, sick, ssd}}, true, false},
+		"a sick disk":                      {[]periods{{3, sick, ssd}, {9, load{}, load{}}, {3, sick, ssd}}, true, true},
+		"a sick disk that nobody awaits":   {[]periods{{60, sick, load{ms, 100, false}}}, true, false},
+		"a somewhat slow disk":             {[]periods{{60, load{100 * ms, 100, false}, ssd}}, true, false},
+		"a disk that has just recovered":   {[]periods{{5, sick, ssd}, {forgiveAfter - 1, ssd, ssd}}, true, false},
+		"a disk that has recovered":        {[]periods{{5, sick, ssd}, {forgiveAfter, ssd, ssd}}, false, false},
 	} {
 		var v verdict
 		for _, p := range c.history {

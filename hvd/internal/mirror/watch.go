@@ -77,7 +77,7 @@ func (p *process) judge(n *core.Node) {
 		w.warns = warned && w.warns
 	}
 	why := fmt.Sprintf("its writes take %v, and those of the other disk %v",
-		w.own.Latency.Round(time.Millisecond), partner.Latency.Round(10*time.Microsecond))
+		w.own.Latency.Round(time.Millisecond), w.partner.Round(10*time.Microsecond))
 	if w.warns && !warned {
 		p.say("this host's disk is slow: " + why)
 	}

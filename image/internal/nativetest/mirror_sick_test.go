@@ -74,7 +74,7 @@ func warnsOfSlowDisk(r powerRig, partner apitest.Client, sick string, delay time
 		return s.Mirror.Disks[1].Slow || s.Mirror.State != api.MirrorMirrored
 	})
 	warned := slices.ContainsFunc(s.Components, func(c api.Component) bool { return c.Reason == api.ReasonMirrorDiskSlow && c.Host == sick })
-	if !warned || s.State == api.StateOK || s.Mirror.State != api.MirrorMirrored || s.Mirror.Disks[0].Slow {
+	if !warned || s.State == api.StateOK || s.Grade == api.Fine || s.Mirror.State != api.MirrorMirrored || s.Mirror.Disks[0].Slow {
 		r.t.Errorf("want a warning of the disk of host %s first: %s %+v", sick, s.Text(s.At), s.Mirror)
 	}
 	r.await("the metrics to show the latency", func() (bool, any) { // They follow the status later.
