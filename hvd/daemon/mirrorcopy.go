@@ -114,7 +114,7 @@ func (d *core) mirrorHost(name string) (string, error) {
 	return "", api.Errorf(http.StatusNotFound, "host %.63q is neither this host, %s, nor its partner", name, d.name)
 }
 
-// ownCopy opens the volume as a disk of this host has it. Without a device, that is the present one.
+// ownCopy opens the volume as a disk of this host has it. An empty device is the present one.
 func (d *core) ownCopy(ctx context.Context, device string) (*volume.Volume, error) {
 	disk, err := d.mirror().OwnDevice(ctx, device)
 	if err != nil {

@@ -34,8 +34,8 @@ func (c *computer) prints(line, want string, env ...string) {
 	}
 }
 
-// flash gives a host that is off a new boot disk with another name and key. The lab's host a is then
-// "y" and b is "x", so their names sort the other way.
+// flash gives a host that is off a new boot disk with another name and key. The lab's host a is
+// then "y" and b is "x", so their names sort the other way.
 func (d *badDay) flash(host string) {
 	i := slices.Index(pairlab.Names[:], host)
 	cfg := hostcfg.Config{Name: "yx"[i : i+1], Token: d.Token(), Storage: []hostcfg.Storage{
@@ -69,7 +69,7 @@ func (d *badDay) oldWitness() (flags, env string) {
 	return fmt.Sprintf(" --portal %s --user %s", lun.Portal, lun.User), "DUET_SECRET=" + lun.Secret
 }
 
-// adopt repeats the command while the hosts, which were just paired, don't know each other's release.
+// adopt repeats the command while hosts that were just paired don't know each other's release.
 func (d *badDay) adopt(flags, want string, env ...string) {
 	d.t.Helper()
 	d.await("the adoption", func() (bool, any) {

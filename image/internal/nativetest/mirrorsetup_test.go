@@ -93,8 +93,8 @@ func TestMirrorSetup(t *testing.T) {
 	}
 }
 
-// unsampled is an offset in a disk of 1 MiB, outside the pages by which the hosts recognise a stopped
-// VM's data. A change in those needs duet volume accept as well.
+// unsampled is an offset in a disk of 1 MiB, outside the pages by which the hosts recognise a
+// stopped VM's data. A change in those needs duet volume accept as well.
 const unsampled = 3 * 4096
 
 // marked is a disk's image whose sectors differ from each other, and from those of another name.
