@@ -19,7 +19,7 @@ const harmlessDelay = 20 * time.Millisecond
 // mirrorDraws are the draws of a pair on a mirror. The NAS is its witness.
 var mirrorDraws = slices.Concat(slices.DeleteFunc(slices.Clone(draws), func(d draw) bool {
 	return slices.Contains([]string{"copy of the volume", "move to a copy", "settings on trial", "LUN put back"}, d.name)
-}), sectorDays, []draw{
+}), sectorDays, lastingDraws, []draw{
 	{"mirror killed", itsPower, nil, strike(native.KillMirror)},
 	troubledDisk("writes fail", drive.Faults{FailWrites: true}),
 	troubledDisk("flushes fail", drive.Faults{FailFlushes: true}),
@@ -28,11 +28,6 @@ var mirrorDraws = slices.Concat(slices.DeleteFunc(slices.Clone(draws), func(d dr
 	troubledDisk("disk sick", drive.Faults{Delay: time.Second / 2}),
 	troubledDisk("disk pauses", drive.Faults{Pause: 2500 * time.Millisecond, PauseEvery: 3 * time.Second}),
 	troubledDisk("disk's cache fills", drive.Faults{Pause: 2500 * time.Millisecond, PauseEveryBytes: 4 << 20}),
-	{"latent sector", itsDisk | theVM | theSecondCopy, hasTwoCopies, (*episode).hideBadSector},
-	{"disk swapped", itsDisk | theSize, hasTwoCopies, func(e *episode) {
-		e.harm(func(w *world) { w.swapping[e.host] = true })
-		e.swapDisk(e.host, e.hold)
-	}},
 	{"disks enlarged", theSize, nil, (*episode).enlargeDisks},
 	{"disk pulled", itsDisk, nil, func(e *episode) { e.while(func(w *world, on bool) { w.pulled[e.host] = on }) }},
 	{"disk replaced", itsDisk | theSecondCopy, hasTwoCopies, (*episode).replaceDisk},
@@ -43,6 +38,15 @@ var mirrorDraws = slices.Concat(slices.DeleteFunc(slices.Clone(draws), func(d dr
 	{"bad block", itsDisk | theSecondCopy, hasTwoCopies, (*episode).spoilBlock},
 	{"scrub", 0, reachable, func(e *episode) { e.proceed(); e.report("scrub", errorOf(e.api(e.host).ScrubMirror(e.ctx))) }},
 })
+
+// lastingDraws begin on a healthy pair, and are meant to meet the draws that follow.
+var lastingDraws = []draw{
+	{"latent sector", itsDisk | theVM | theSecondCopy, hasTwoCopies, (*episode).hideBadSector},
+	{"disk swapped", itsDisk | theSize, hasTwoCopies, func(e *episode) {
+		e.harm(func(w *world) { w.swapping[e.host] = true })
+		e.swapDisk(e.host, e.hold)
+	}},
+}
 
 func (s *site) draws() []draw {
 	if s.Mirrored() {

@@ -111,10 +111,12 @@ func (s *site) play(count int) {
 		s.await(func() bool { return s.begin(d, host) })
 		count--
 	}
-	if s.Mirrored() && count > 0 && s.random.IntN(2) == 0 { // likewise
-		d, host := sectorDays[s.random.IntN(len(sectorDays))], s.random.IntN(2)
-		s.await(func() bool { return s.begin(d, host) })
-		count--
+	for _, rare := range [][]draw{sectorDays, lastingDraws} { // So do these.
+		if s.Mirrored() && count > 0 && s.random.IntN(2) == 0 {
+			d, host := rare[s.random.IntN(len(rare))], s.random.IntN(2)
+			s.await(func() bool { return s.begin(d, host) })
+			count--
+		}
 	}
 	for count > 0 && s.ctx.Err() == nil {
 		held := slices.DeleteFunc(slices.Clone(s.episodes), func(e *episode) bool { return e.released.Err() != nil })
