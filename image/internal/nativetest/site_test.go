@@ -103,6 +103,7 @@ func newSite(t *testing.T, seed uint64, target, program string) *site {
 	s := &site{t: t, seed: seed, ups: upstest.Start(t, pairlab.Names[:]...), random: rand.New(rand.NewPCG(seed, 0)), backupsRead: map[string]bool{}}
 	_, s.Pair = startPair(t, pairlab.Config{
 		Native: program, Profile: &profile, DirectAPI: true, Processors: 1, Target: target,
+		FreeMiB: map[string]int{pairlab.Mirror: 64}[target], // Else a history's snapshots may fill it.
 		Define: func(d *volume.Definition) {
 			if target == pairlab.Mirror {
 				d.Disks[0].SizeBytes = archive.DiskBytes()
