@@ -121,6 +121,7 @@ help-all: help
 	@echo 'make host [ONLY=regexp]      the way of the manual from two new disks to a protected guest; a host whose daemon hangs,'
 	@echo '                      hosts whose /perm is full or damaged, a pair that doesn'"'"'t fit, a changed definition;'
 	@echo '                      guests that fail at boot, hang, and start in their order after a power cut;'
+	@echo '                      a mirror after a power cut, and its NVMe disk replaced while clients write;'
 	@echo '                      an intruder in a jail, a hostile guest, and a host that runs out of everything'
 	@echo 'make guests [ONLY=regexp]    guests with UEFI and boot loaders of their own: replayed, protected, and used at their screens'
 	@echo 'make vmx [ONLY=regexp]       the tests that need KVM, and a pair, on Intel'"'"'s processor in Bochs; some on AMD'"'"'s (hours)'

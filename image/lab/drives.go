@@ -5,11 +5,25 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 
 	"github.com/duet-ft/duet/image/internal/native"
 	"github.com/duet-ft/duet/image/lab/drive"
+	"github.com/duet-ft/duet/image/lab/qemu"
+)
+
+// Bays say how an emulated host's drives are connected.
+type Bays int
+
+const (
+	// SCSI puts them on one controller.
+	SCSI Bays = iota
+	// NVMe gives each a slot with native PCIe hot-plug, from which it is pulled without warning.
+	NVMe
+	// NVMeByACPI leaves those slots to the firmware, which has the kernel let go of a drive first.
+	NVMeByACPI
 )
 
 // bayDir has a link to each drive that is in a host, and socketDir has their sockets.
@@ -89,27 +103,39 @@ func (h *Host) nativeDrives() *native.Drives {
 	return &native.Drives{Files: h.lab.bayDir(h.cfg.Name), Sockets: h.lab.socketDir(h.cfg.Name)}
 }
 
-// scsiDisk describes drive n to QEMU. Each call names a new block node, since the one of a pulled
-// disk stays. h.mu is held.
-func (h *Host) scsiDisk(n int) (node, device map[string]any) {
+// describeDrive describes drive n to QEMU. Each call names a new block node, since the one of a
+// pulled disk stays. h.mu is held.
+func (h *Host) describeDrive(n int) (node, device map[string]any) {
 	h.nodes++
 	name := fmt.Sprint("node", h.nodes)
 	node = map[string]any{"driver": "nbd", "node-name": name, "server": map[string]any{"type": "unix", "path": h.cfg.Drives[n].Socket()}}
-	return node, map[string]any{
-		"driver": "scsi-hd", "id": driveName(n), "drive": name, "bus": "bays.0", "scsi-id": n,
-		"serial": h.cfg.Name + "-" + driveName(n), "werror": "report",
+	device = map[string]any{"id": driveName(n), "drive": name, "serial": h.cfg.Name + "-" + driveName(n)}
+	if h.cfg.Bays == SCSI {
+		maps.Copy(device, map[string]any{"driver": "scsi-hd", "bus": "bays.0", "scsi-id": n, "werror": "report"})
+	} else {
+		maps.Copy(device, map[string]any{"driver": "nvme", "bus": qemu.Slot(n).Bus()})
 	}
+	return node, device
 }
 
-// driveArguments put the drives on a SCSI controller, where they can be pulled. h.mu is held.
+// driveArguments put the drives into bays, from which they can be pulled. h.mu is held.
 func (h *Host) driveArguments() []string {
 	if len(h.cfg.Drives) == 0 {
 		return nil
 	}
-	args := []string{"-device", "virtio-scsi-pci,id=bays"}
+	var args []string
+	switch h.cfg.Bays {
+	case SCSI:
+		args = append(args, "-device", "virtio-scsi-pci,id=bays")
+	case NVMe:
+		args = append(args, qemu.NativeHotPlug...)
+	}
 	for n, d := range h.cfg.Drives {
+		if h.cfg.Bays != SCSI {
+			args = append(args, qemu.Slot(n).Arguments()...)
+		}
 		if !d.Pulled() {
-			node, device := h.scsiDisk(n)
+			node, device := h.describeDrive(n)
 			nodeJSON, _ := json.Marshal(node) // strings and numbers can't fail
 			deviceJSON, _ := json.Marshal(device)
 			args = append(args, "-blockdev", string(nodeJSON), "-device", string(deviceJSON))
@@ -121,10 +147,14 @@ func (h *Host) driveArguments() []string {
 // PullDrive takes drive n out of the host, which may be running.
 func (h *Host) PullDrive(ctx context.Context, n int) error {
 	err := errors.Join(os.Remove(filepath.Join(h.lab.bayDir(h.cfg.Name), driveName(n))), h.Drives()[n].SetPulled(true))
-	if m := h.Machine(); err == nil && m.On() {
-		return m.Query(ctx, "device_del", map[string]any{"id": driveName(n)}, nil)
+	m := h.Machine()
+	switch {
+	case err != nil || !m.On():
+		return err
+	case h.cfg.Bays == NVMe:
+		return m.Yank(ctx, qemu.Slot(n))
 	}
-	return err
+	return m.Eject(ctx, driveName(n))
 }
 
 // InsertDrive undoes PullDrive. After the drive's Renew, it is a replacement.
@@ -135,8 +165,13 @@ func (h *Host) InsertDrive(ctx context.Context, n int) error {
 	if err != nil || !m.On() {
 		return err
 	}
+	if h.cfg.Bays == NVMe {
+		if err := m.WaitFree(ctx, qemu.Slot(n)); err != nil {
+			return err
+		}
+	}
 	h.mu.Lock()
-	node, device := h.scsiDisk(n)
+	node, device := h.describeDrive(n)
 	h.mu.Unlock()
 	if err := m.Query(ctx, "blockdev-add", node, nil); err != nil {
 		return err

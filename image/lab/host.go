@@ -66,6 +66,8 @@ type HostConfig struct {
 	Storage []*ether.Port
 	// Drives are its data disks, from [Lab.NewDrives]. They lose their power with it.
 	Drives []*drive.Drive
+	// Bays is how they are connected.
+	Bays Bays
 	// Perm are the files on /perm, by path, such as "duet/host.json".
 	Perm map[string][]byte
 	// Flashed makes its disk that many bytes large, with the image on it as `dd` leaves it: /perm is empty, so Perm is

@@ -147,7 +147,7 @@ func (p *Pair) newHost(ctx context.Context, core int, name string) error {
 	direct := map[string]*ether.Port{Names[0]: p.Cable.A, Names[1]: p.Cable.B}[name]
 	p.hosts[name], err = p.Lab.NewHost(ctx, lab.HostConfig{
 		Name: name, Number: numbers[name], MemoryMiB: p.cfg.MemoryMiB, Processors: p.cfg.Processors, Core: core, Direct: direct, Perm: perm,
-		Drives: p.drives[name], Storage: p.storagePorts[name], Native: cmp.Or(p.cfg.HostNative[name], p.cfg.Native), Fast: p.fast(), KVM: p.cfg.KVM,
+		Drives: p.drives[name], Bays: p.cfg.Bays, Storage: p.storagePorts[name], Native: cmp.Or(p.cfg.HostNative[name], p.cfg.Native), Fast: p.fast(), KVM: p.cfg.KVM,
 		Bochs: p.cfg.Bochs, Image: p.cfg.HostImage[name], UEFI: p.cfg.UEFI, Cmdline: p.cfg.Cmdline, Extra: slices.Concat(p.cfg.Extra, p.cfg.HostExtra[name]),
 	})
 	return err

@@ -145,6 +145,8 @@ type Config struct {
 	NoWitness bool
 	// BlankDisksMiB gives each host blank data disks of these sizes: see Pair.Disks.
 	BlankDisksMiB []int
+	// Bays is how the data disks of emulated hosts are connected.
+	Bays lab.Bays
 	// NoVolume leaves the volume out of the hosts' settings, as before a pair's setup.
 	NoVolume bool
 	// StorageNetwork has the hosts reach the volume by a third NIC, not by the clients' network.
