@@ -161,9 +161,11 @@ func (e *episode) swapDisk(host int, meanwhile func()) {
 		w.disks[host] = drive.Faults{}
 	})
 	e.awaitMirrored()
-	e.must(e.machine(host).PullDrive(e.ctx, oldBay))
 	e.disks[host] = image{}
-	e.repair(func(w *world) { w.swapping[host] = false })
+	e.repair(func(w *world) {
+		e.must(e.machine(host).PullDrive(e.ctx, oldBay))
+		w.swapping[host] = false
+	})
 }
 
 const growthBytes = 8 << 20
