@@ -15,7 +15,7 @@ func (s *story) mirrorIs(host int, is api.Condition, state api.MirrorState, disk
 	})
 }
 
-// unreadable has a host report a range that keeps a resync from ending, once it has had time to look.
+// unreadable has a host report a range that holds up a resync, once it has had time to look.
 func (s *story) unreadable(olderCopy, fix string) {
 	s.pass(NoticedWithin + time.Second)
 	s.Status(s.now, 0, api.Status{
