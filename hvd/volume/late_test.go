@@ -181,6 +181,39 @@ func TestOwnLock(t *testing.T) {
 	})
 }
 
+// cancelling is a session whose caller gives up while a COMPARE AND WRITE is under way.
+type cancelling struct {
+	*MemorySession
+	cancel func()
+}
+
+func (c cancelling) CompareAndWrite(ctx context.Context, lba uint64, old, data []byte) (bool, error) {
+	swapped, err := c.MemorySession.CompareAndWrite(ctx, lba, old, data)
+	c.cancel()
+	if ctx.Err() != nil {
+		return false, fmt.Errorf("%w: %w", iscsi.ErrUnknownOutcome, ctx.Err())
+	}
+	return swapped, err
+}
+
+// TestCancelledUpdateLeavesNoLock: an import cancels the zeroing of its disk, and would then wait a
+// minute for that job's lock.
+func TestCancelledUpdateLeavesNoLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		s := newMemory(t, 512).SessionOf(nexus.Victim("a", 3))
+		must(t, s.Join(ctx))
+		v, err := Open(ctx, cancelling{s, cancel})
+		must(t, err)
+		if _, err = v.create(ctx, vm("web", 10)); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v", err)
+		}
+		if l, _, err := v.readLock(t.Context()); err != nil || l.nonce != (GUID{}) {
+			t.Errorf("the lock is %+v: %v", l, err)
+		}
+	})
+}
+
 // registry is a target that notes who is shut out, and how.
 type registry struct {
 	*MemorySession

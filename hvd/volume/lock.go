@@ -204,7 +204,22 @@ func (v *Volume) giveLock(ctx context.Context, h *holding, generation uint64) {
 	}
 }
 
-func (v *Volume) swapLock(ctx context.Context, from []byte, to lockRecord) (bool, error) {
+// swapGrace is how long a swap of the lock outlasts its caller's cancellation. One that is broken
+// off may have taken the lock, and everybody would wait until that expires.
+const swapGrace = 3 * time.Second
+
+func (v *Volume) swapLock(caller context.Context, from []byte, to lockRecord) (bool, error) {
+	if err := caller.Err(); err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(caller))
+	defer cancel()
+	defer context.AfterFunc(caller, func() { time.AfterFunc(swapGrace, cancel) })()
+	if deadline, limited := caller.Deadline(); limited {
+		var stop func()
+		ctx, stop = context.WithDeadline(ctx, deadline)
+		defer stop()
+	}
 	_, bs := v.b.Capacity()
 	swapped, err := Swap(ctx, v.b, v.lba(lockAt), from, to.encode(bs))
 	if errors.Is(err, iscsi.ErrUnsupported) {

@@ -126,7 +126,6 @@ func repairDisks(r powerRig, tour apiTour) {
 	const content = " /v1/vms/db/disks/root/content"
 	a, first, second := tour.on["a"], marked("the first"), marked("the second")
 	store := func(image []byte) {
-		r.statusIs("a", "db is ready", func(s api.Status) bool { return len(s.VMs) == 1 && s.VMs[0].Is == api.IsOff })
 		tour.soon("a", "PUT"+content+"?as-is=true", string(image), "Content-Type", "application/octet-stream")
 	}
 	bothHave := func(image []byte) {
