@@ -19,7 +19,10 @@ func replaceDisk(ctx context.Context, e env) error {
 		return err
 	}
 	s, _ := bounded(ctx, e.timeout, e.client.Status) // the request itself reports a host's fault
-	stake := givenUp(s.Mirror, d.Host)
+	if old, _ := diskOf(s.Mirror, d.Host); old.Replacement == d.Device && old.Fault == "" && old.State == api.DiskPaired {
+		return e.tellMirror(*s.Mirror, nil, fmt.Sprintf("%s is being copied to %s already; duet volume shows the progress", old.Device, d.Device))
+	}
+	stake := givenUp(s.Mirror, d)
 	if stake != "" && d.Holds == "" && e.interactive() { // a script has never needed --yes for a blank disk
 		err = e.ask(ctx, stake+". Continue?")
 	}
@@ -61,12 +64,15 @@ func mismatches(m *api.Mirror) []api.MirrorRange {
 }
 
 // givenUp describes the data that a host loses with its disk, if the other disk lacks it.
-func givenUp(m *api.Mirror, host string) string {
-	own, other := diskOf(m, host)
+// A working disk is copied to its replacement, which loses nothing.
+func givenUp(m *api.Mirror, replacement api.LocalDisk) string {
+	own, other := diskOf(m, replacement.Host)
+	works := own.State == api.DiskPaired && other.State == api.DiskPaired && own.Fault == ""
 	switch {
 	case m != nil && m.State == api.MirrorConflict:
 		return fmt.Sprintf("The disks are in conflict. This gives up the data of host %s (last write: %s), and keeps that of host %s (last write: %s)",
 			own.Host, writeTime(own.LastWrite), other.Host, writeTime(other.LastWrite))
+	case works && (own.Device != replacement.Device || own.Replacement+own.ReplacementFault != ""):
 	case len(mismatches(m)) > 0 && m.LastScrub.Kept == "":
 		return fmt.Sprintf("The disks differ in %s. This keeps the copy of host %s", rangesText(mismatches(m)), other.Host)
 	}

@@ -61,6 +61,9 @@ func TestMirrorCare(t *testing.T) {
 		{line: "volume use mirror --id 8f14 --no-witness", state: none, asked: `adopt {"volume":"8f14"}`, says: "with its data; without a witness"},
 		{line: "volume use mirror --id half --no-witness", state: none, asked: `adopt {"volume":"half"}`, says: "or run duet volume force b"},
 		{line: "volume use mirror --portal 192.0.2.5", state: none, says: "XFS file system; --yes erases it"},
+		{line: "volume replace b sdb", says: "is being copied to /dev/sdb already", state: func(s *api.Status) {
+			s.Mirror.Disks = []api.MirrorDisk{{Host: "b", State: api.DiskPaired, Device: "/dev/sdc", Replacement: "/dev/sdb"}, {Host: "a"}}
+		}},
 		{line: "volume grow", asked: "grow {}", says: "the volume grows"},
 		{line: "volume grow --size 2G", asked: `grow {"bytes":2147483648}`},
 		{line: "volume grow --size 0", says: "is not a size"},

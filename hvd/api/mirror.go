@@ -87,7 +87,8 @@ type MirrorDisk struct {
 	Fault string `json:"fault,omitempty"`
 	// Partial says that a resync to this disk is unfinished, so its data is unusable.
 	Partial bool `json:"partial,omitempty"`
-	// Repaired counts the unreadable ranges that were rewritten since the host started.
+	// Repaired counts the unreadable ranges that were rewritten since the host started, or this disk
+	// replaced another.
 	Repaired int64 `json:"repaired,omitempty"`
 	// Stale says that the disk has gone back to an earlier state, as a restored image has. It
 	// doesn't serve until a resync has compared all of it, or a person has forced its start.
@@ -103,7 +104,7 @@ type MirrorDisk struct {
 	Slow bool `json:"slow,omitempty"`
 	// LatencySeconds is the mean time of its requests in the last seconds, with that in the queue.
 	LatencySeconds float64 `json:"latency_seconds,omitempty"`
-	// Errors counts its requests that have failed since the host started.
+	// Errors counts its requests that have failed in that time.
 	Errors int64 `json:"errors,omitempty"`
 	// Health is the disk's own warning: see LocalDisk.Health.
 	Health string `json:"health,omitempty"`

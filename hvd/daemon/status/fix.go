@@ -4,7 +4,6 @@ import "fmt"
 
 const (
 	fixEvents   = "If this lasts, find the cause in the events: duet events {vm}"
-	fixOutdated = "If the newer data still exists, bring it back. Else give it up: duet volume accept"
 	fixUnpaired = "Pair it with a second host: duet host pair"
 )
 

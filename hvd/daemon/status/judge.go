@@ -25,6 +25,7 @@ type view struct {
 	here, there side
 	silent      string     // what the other host fails to do if it isn't heard, or empty
 	since       *time.Time // it isn't
+	fixOutdated string
 }
 
 // judge says how a VM is.
@@ -41,6 +42,7 @@ func (f Facts) judge(v api.VM) verdict {
 		now:         f.Now,
 		copy:        v.Copy(),
 		unprotected: v.Unprotected,
+		fixOutdated: f.fixOutdated(),
 		here:        side{h.Name, h.Drained, h.Trouble}, there: side{name: h.Peer},
 	}
 	if h.Peer != "" && h.Session != "ok" {
@@ -54,7 +56,7 @@ func (f Facts) judge(v api.VM) verdict {
 	if f.Partner == nil || own.silent != "" {
 		return own.orMute(v)
 	}
-	other := view{now: f.Now, unprotected: v.Unprotected, here: own.there, there: own.here}
+	other := view{now: f.Now, unprotected: v.Unprotected, fixOutdated: own.fixOutdated, here: own.there, there: own.here}
 	for _, c := range f.Partner.VMs {
 		isOff := Unread(v) && c.Role == "standby" && c.Owner == api.OwnerNobody
 		if c.Name == v.Name && !v.Live && (isOff || c.Live || c.Booting || goesOn(c.Role) || failed(c) != "" || looped(c) != "") {
@@ -198,7 +200,7 @@ func (v view) byRole() verdict {
 		return verdict{is: down, why: c.Error, fix: fixTrial(here)}
 	}
 	if c.ErrorReason == api.ReasonVolumeOutdated {
-		return verdict{is: down, why: "the volume is outdated", fix: fixOutdated}
+		return verdict{is: down, why: "the volume is outdated", fix: v.fixOutdated}
 	}
 	return verdict{is: down, why: c.Error}
 }

@@ -168,14 +168,14 @@ func MirrorState(m api.Mirror) api.Component {
 	case old != nil:
 		return judged(warning, api.ReasonMirrorResyncing,
 			fmt.Sprintf("%s must stay in until its copy to %s ends%s", diskName(*old), old.Replacement, left(m.Resync)),
-			"Wait for the copy. The volume is mirrored on both hosts meanwhile")
+			"Wait for the copy. Both hosts have a current copy meanwhile")
 	case m.State == api.MirrorResyncing:
 		return judged(warning, api.ReasonMirrorResyncing, fmt.Sprintf("%s, until the resync to host %s ends%s", one, behind.Host, left(m.Resync)),
 			fmt.Sprintf("Wait for the resync, and keep host %s on", source.Host))
 	case behind.State == api.DiskUnknown:
 		return judged(warning, api.ReasonMirrorDegraded, one, fixSilent(behind.Host))
 	}
-	return judged(warning, api.ReasonMirrorDegraded, one, fixDisk(behind.Host))
+	return judged(warning, api.ReasonMirrorDegraded, one, fixDisk(behind))
 }
 
 const (
@@ -249,7 +249,7 @@ func awaited(m api.Mirror) (text, fix string) {
 		host := append(lost, own)[0].Host
 		fix = "Reconnect that disk" + cmp.Or(forcePartial(m), ". If it is dead, use the other one, which may be older: duet volume force")
 		if len(lost) == 2 {
-			host, fix = own.Host+" or "+other.Host, "Reconnect either disk. If both are dead, restore backups"
+			host, fix = own.Host+" or "+other.Host, "Reconnect either disk. If both are dead, force a start if duet volume disks lists a replaced one, or else restore backups"
 		} else if other.State == api.DiskUnknown {
 			fix = fmt.Sprintf("Reconnect that disk. If it is dead, bring back host %s, whose disk may be older, and use that: duet volume force", other.Host)
 		}
@@ -260,8 +260,11 @@ func awaited(m api.Mirror) (text, fix string) {
 
 const fixStale = "Find out what has put it back: a restored image, or a RAID controller"
 
-func fixDisk(host string) string {
-	return fmt.Sprintf("Check the disk of host %s, or replace it: duet volume replace %[1]s DEVICE", host)
+func fixDisk(d api.MirrorDisk) string {
+	if d.Replacement != "" {
+		return fmt.Sprintf("Wait: %s takes its place", d.Replacement)
+	}
+	return fmt.Sprintf("Check the disk of host %s, or replace it: duet volume replace %[1]s DEVICE", d.Host)
 }
 
 func left(p *api.MirrorProgress) string {
@@ -315,17 +318,19 @@ func mirrorDisk(d api.MirrorDisk) api.Component {
 	case d.State == api.DiskUnknown:
 		return judged(api.StateUnknown, "", because(subject+" is in an unknown state", d.Fault), "")
 	case d.State == api.DiskMissing:
-		return judged(failure, api.ReasonMirrorDiskFailed, because(subject+" is missing", d.Fault), fixDisk(d.Host))
+		return judged(failure, api.ReasonMirrorDiskFailed, because(subject+" is missing", d.Fault), fixDisk(d))
 	case d.Stale && d.Fault == "":
 		return judged(warning, api.ReasonMirrorDiskStale, subject+" had gone back to an earlier state, so all of it is compared", fixStale)
 	case d.Stale:
 		return judged(failure, api.ReasonMirrorDiskStale, because(subject+" isn't used", d.Fault), fixStale)
 	case d.Fault != "":
-		return judged(failure, api.ReasonMirrorDiskFailed, because(subject+" isn't used", d.Fault), fixDisk(d.Host))
+		return judged(failure, api.ReasonMirrorDiskFailed, because(subject+" isn't used", d.Fault), fixDisk(d))
 	case d.Slow:
-		return judged(warning, api.ReasonMirrorDiskSlow, subject+" is much slower than the other one, and is dropped if that gets worse", fixDisk(d.Host))
+		return judged(warning, api.ReasonMirrorDiskSlow, subject+" is much slower than the other one, and is dropped if that gets worse", fixDisk(d))
 	case d.Repaired > 0:
-		return judged(warning, api.ReasonMirrorRepaired, fmt.Sprintf("%s had unreadable ranges, which were repaired: %d", subject, d.Repaired), fixDisk(d.Host))
+		return judged(warning, api.ReasonMirrorRepaired, fmt.Sprintf("%s had unreadable ranges, which were repaired: %d", subject, d.Repaired), fixDisk(d))
+	case d.Replacement != "":
+		return judged(fine, "", fmt.Sprintf("%s works, and must stay in until its copy to %s ends", subject, d.Replacement), "")
 	case d.State == api.DiskBehind: // the mirror's own component warns of that
 		return judged(fine, "", subject+" works, and is behind", "")
 	}

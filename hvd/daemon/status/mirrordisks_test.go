@@ -34,6 +34,14 @@ func TestProtectedWhileADiskIsReplaced(t *testing.T) {
 	}
 }
 
+func TestMismatchIsSettledBeforeALossIsAccepted(t *testing.T) {
+	f := mirrored()
+	f.Outdated, f.Mirror.LastScrub = &api.Outdated{Text: "It differs"}, &api.MirrorScrub{Mismatches: []api.MirrorRange{{}}}
+	if text := Of(f).Text(f.Now); strings.Contains(text, "volume accept") || !strings.Contains(text, "volume keep") {
+		t.Error(text)
+	}
+}
+
 func TestSlowDiskIsNotGreen(t *testing.T) {
 	f := mirrored()
 	f.Mirror.Disks[1].Slow = true
@@ -66,6 +74,7 @@ func TestMirrorAdvice(t *testing.T) {
 		{func(m *api.Mirror) { m.LastScrub = &api.MirrorScrub{Unreadable: []api.MirrorRange{{OlderCopy: "b"}}} }, api.ReasonMirrorUnreadable, "--use-older-copy"},
 		{func(m *api.Mirror) { m.Disks[1].Slow, m.Disks[1].Repaired = true, 1 }, api.ReasonMirrorDiskSlow, "duet volume replace b"},
 		{func(m *api.Mirror) { m.Disks[1].Slow, m.Disks[1].Health = true, "it is worn" }, api.ReasonMirrorDiskHealth, "host b reports a problem: it is worn"},
+		{func(m *api.Mirror) { m.Disks[1].Fault, m.Disks[1].Replacement = "it failed", "/dev/sdd" }, api.ReasonMirrorDiskFailed, "/dev/sdd takes its place"},
 		{func(m *api.Mirror) { m.Disks[0].ReplacementFault = "it failed" }, api.ReasonReplacementFailed, "duet volume replace a"},
 		{func(m *api.Mirror) { m.ScrubOverdue = true }, api.ReasonScrubOverdue, "duet volume scrub"},
 		{func(m *api.Mirror) { m.ScrubOverdue, m.Scrub = true, &api.MirrorProgress{} }, api.ReasonScrubOverdue, "the one that runs"},
@@ -86,7 +95,7 @@ func TestMirrorAdvice(t *testing.T) {
 		{waiting(api.WaitDisk, api.DiskMissing, api.DiskBehind, 1), api.ReasonMirrorWaiting, "duet volume force a --partial"},
 		{waiting(api.WaitDisk, api.DiskMissing, api.DiskBehind, -1), api.ReasonMirrorWaiting, "use the other one"},
 		{waiting(api.WaitDisk, api.DiskMissing, api.DiskUnknown, -1), api.ReasonMirrorWaiting, "bring back host b"},
-		{waiting(api.WaitDisk, api.DiskMissing, api.DiskMissing, -1), api.ReasonMirrorWaiting, "If both are dead, restore backups"},
+		{waiting(api.WaitDisk, api.DiskMissing, api.DiskMissing, -1), api.ReasonMirrorWaiting, "lists a replaced one, or else restore backups"},
 		{func(m *api.Mirror) {}, api.ReasonVolumeFull, "with larger ones"},
 		{func(m *api.Mirror) { m.MaxBytes = 200 << 30 }, api.ReasonVolumeFull, "to 200.0 GiB: duet volume grow"},
 		{func(m *api.Mirror) { m.Growth = &api.MirrorProgress{LeftSeconds: 5} }, api.ReasonVolumeFull, "more space in less than a minute"},

@@ -62,7 +62,8 @@ func (f Facts) volume(all []api.Component, vms []api.VMStatus) api.Component {
 	case fault != "" && h.OnMirror:
 		return judged(failure, pair.ReasonVolumeLost, because("The volume can't be used", fault), "See the state of the mirror: duet volume")
 	case fault != "" && len(f.Probes.Portals) == 0:
-		return judged(warning, api.ReasonNoVolume, "No volume is set up", "Choose one in the web UI's setup, or by duet volume format or duet volume mirror")
+		return judged(warning, api.ReasonNoVolume, "No volume is set up",
+			"Choose one in the web UI's setup, or by duet volume format or duet volume mirror. If the disks hold a mirror, keep its data: duet volume use mirror")
 	case fault != "" && partnerHas:
 		return judged(fine, "", fmt.Sprintf("The volume is online for host %s", h.Peer), "")
 	case fault != "":
@@ -115,7 +116,7 @@ func (f Facts) outdated() []api.Component {
 	if f.Outdated == nil {
 		return nil
 	}
-	return []api.Component{named(api.ComponentVolume, "", "state", judged(failure, api.ReasonVolumeOutdated, f.Outdated.Text, fixOutdated))}
+	return []api.Component{named(api.ComponentVolume, "", "state", judged(failure, api.ReasonVolumeOutdated, f.Outdated.Text, f.fixOutdated()))}
 }
 
 // grave are the faults that endangered looks for.
@@ -133,4 +134,12 @@ func endangered(s *api.Status) {
 			return
 		}
 	}
+}
+
+// fixOutdated names an open mismatch first, since the other disk may have what the leader's lacks.
+func (f Facts) fixOutdated() string {
+	if m := f.Mirror; m != nil && m.LastScrub != nil && len(m.LastScrub.Mismatches) > 0 {
+		return "The mirror's disks differ. " + fixMismatch
+	}
+	return "If the newer data still exists, bring it back. Else give it up: duet volume accept"
 }

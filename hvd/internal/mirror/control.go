@@ -74,7 +74,8 @@ func (c Client) Keep(ctx context.Context, host string) error {
 func (c Client) UseOlderCopy(ctx context.Context) error { return c.do(ctx, call{Name: "older"}) }
 
 // Replace erases a device and uses it instead of this host's disk, which it may be. The partner
-// must have the current data. In a conflict or after a scrub's mismatch, the partner's data wins.
+// must have the current data. Unless a working disk is copied, the partner's data wins a conflict
+// or a scrub's mismatch.
 func (c Client) Replace(ctx context.Context, device string) error {
 	return c.do(ctx, call{Name: "replace", Device: device})
 }

@@ -385,3 +385,28 @@ func TestScrubProgressIsSaved(t *testing.T) {
 		t.Error("it isn't saved at its start and after each 30 s of progress alone")
 	}
 }
+
+// TestNeighbouringSectorsOfBothDisks: each disk has lost another 512 bytes of one page. The target
+// of the resync hangs over its own, and is dropped while it is asked for the other.
+func TestNeighbouringSectorsOfBothDisks(t *testing.T) {
+	t.Parallel()
+	p, a, b := startPair(t, 16*mib)
+	b.retime(&timedDisks{errorAfter: 3 * time.Second, blocks: true})
+	s := a.login("a")
+	data := p.write(s, 8*mib, 64<<10)
+	b.stop()
+	p.write(s, 8*mib+64<<10, 4096)
+	a.restart() // so that it compares the whole chunk, and can't prove the other copy right
+	a.spoil(8*mib + 512)
+	b.spoil(8*mib + 1024)
+	stop := p.keepWriting(s, mib)
+	b.start()
+	m := a.await("the bad block", func(m api.Mirror) bool { return len(m.Unreadable) > 0 })
+	stop()
+	if m.Unreadable[0].OlderCopy != "b" {
+		t.Fatalf("got %+v", m.Unreadable)
+	}
+	a.await("the repair", func(m api.Mirror) bool { return m.Resync != nil && a.UseOlderCopy(p.ctx) == nil })
+	p.wantEqualDisks()
+	p.want(s, 8*mib, data)
+}

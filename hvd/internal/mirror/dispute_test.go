@@ -58,6 +58,14 @@ func TestMismatchWaitsForTheOwner(t *testing.T) {
 				p.must(a.Replace(p.ctx, a.device))
 			case "replace a beside":
 				a.replaceBeside()
+				if m := b.awaitState(api.MirrorMirrored, ""); m.LastScrub.Kept != "" || !b.holds(0, good) {
+					t.Fatalf("the replacement has made the choice: %+v", m.LastScrub)
+				}
+				a.await("its end", func(m api.Mirror) bool { return m.Disks[0].Device == a.device })
+				if !a.holds(0, bad) {
+					t.Fatal("the new disk lacks its copy")
+				}
+				p.must(a.Keep(p.ctx, "b"))
 			default:
 				p.must(a.Keep(p.ctx, "b"))
 			}

@@ -84,7 +84,7 @@ func (p *process) startFill(d *disk, f *fill) {
 	run := &filling{fill: f, began: time.Now(), cancel: cancel, ended: make(chan struct{})}
 	run.first, _, _ = f.state()
 	d.fill.Store(f)
-	d.filling = run
+	d.filling, p.replacementDevice = run, f.device.Device
 	p.say(fmt.Sprintf("disk %s is copied to %s: %d bytes are left", d.device, f.device.Device, run.first))
 	go func() {
 		defer close(run.ended)

@@ -82,8 +82,10 @@ func (p *process) planGrowth(size int64) (_ int64, err error) {
 		return 0, errors.New("the volume can grow only while both disks are current, and none is being replaced")
 	case !other.Modern:
 		return 0, fmt.Errorf("host %s has an older release: update it first", p.partner)
+	case size == 0 && m.MaxBytes == 0 && room(max(p.survey.Bytes, other.Growth.Disk)) <= m.Bytes:
+		return 0, errors.New("the disks have no more room: replace or enlarge both first")
 	case size == 0 && m.MaxBytes == 0:
-		return 0, fmt.Errorf("the disk of host %s has no more room: replace or enlarge both disks first", host)
+		return 0, fmt.Errorf("the disk of host %s has no more room: replace or enlarge it first", host)
 	case size == 0:
 		return m.MaxBytes, nil
 	}
@@ -91,9 +93,9 @@ func (p *process) planGrowth(size int64) (_ int64, err error) {
 	switch {
 	case err != nil:
 	case size <= m.Bytes:
-		err = fmt.Errorf("the volume has %d bytes already, and can't shrink", m.Bytes)
+		err = fmt.Errorf("the volume has %d MiB already, and can't shrink", m.Bytes/sizeUnit)
 	case smaller < DataOffset+size:
-		err = fmt.Errorf("the disk of host %s has %d bytes, and the mirror needs %d", host, smaller, DataOffset+size)
+		err = fmt.Errorf("the disk of host %s has room for %d MiB, and the mirror needs %d MiB", host, (smaller-DataOffset)/sizeUnit, size/sizeUnit)
 	}
 	return size, err
 }

@@ -18,8 +18,10 @@ const (
 	maxReported = 16
 	// maxUnmended bounds the blocks that wait to be mended. Later ones are found again.
 	maxUnmended = 1024
-	// rejoinWithin is how long a mend waits for the stream, which a disk ends when it is dropped.
-	rejoinWithin = time.Second
+	// rejoinWithin is how long a mend waits for the stream, which a disk ends when it is dropped. It
+	// counts from the partner's last heartbeat.
+	rejoinWithin = 5 * time.Second
+	peekTries    = 3
 )
 
 // mending is the leader's work on the blocks that a comparison couldn't read. p.mu guards it.
@@ -38,20 +40,19 @@ type lostSector struct {
 // mend makes a range readable sector by sector, from any disk that provably has it: the follower,
 // a disk that is out of the mirror, or one that has been replaced.
 func (s *service) mend(e core.Extent) ([]lostSector, error) {
-	if e.Len > core.Usual.Block { // so that a bad sector in a large range takes few reads to find
-		return s.eachUnreadable(e, core.Usual.Block, s.mend)
-	}
-	return s.eachUnreadable(e, core.Usual.Sector, s.mendSector)
+	s.mender.Lock() // each try of a bad sector may stall the disk for seconds
+	defer s.mender.Unlock()
+	return s.eachUnreadable(e, core.Usual.Sector)
 }
 
-// eachUnreadable reads a range in steps, which repairs what the follower has. It calls mend for the
-// steps that remain unreadable.
-func (s *service) eachUnreadable(e core.Extent, step int64, mend func(core.Extent) ([]lostSector, error)) (lost []lostSector, err error) {
+// eachUnreadable reads a range in steps, which repairs what the follower has. It mends the steps that
+// remain unreadable.
+func (s *service) eachUnreadable(e core.Extent, step int64) (lost []lostSector, err error) {
 	for at := e.Off / step * step; at < e.Off+e.Len; at += step {
 		_, err := s.execute(core.Request{Kind: core.Read, Off: at, Len: step, Patient: true})
 		var more []lostSector
 		if err == core.ErrUnreadable {
-			more, err = mend(core.Extent{Off: at, Len: step})
+			more, err = s.mendSector(core.Extent{Off: at, Len: step})
 		}
 		if err != nil {
 			return nil, err
@@ -61,17 +62,33 @@ func (s *service) eachUnreadable(e core.Extent, step int64, mend func(core.Exten
 	return lost, nil
 }
 
+// askPartner returns the copies of the partner's host, and whether that is up and hasn't answered.
+// Its own read of a bad sector may get its disk dropped, which ends the stream.
+func (s *service) askPartner(e core.Extent) (copies []diskCopy, silent bool) {
+	p := s.p
+	for range peekTries {
+		ctx, cancel := context.WithTimeout(s.ctx, rejoinWithin)
+		var modern bool
+		p.await(ctx, func(*core.Node) bool {
+			r := p.partnerReport()
+			modern = r.Modern
+			return r.Disk.State != api.DiskUnknown || p.since(&p.heard) > rejoinWithin
+		})
+		cancel()
+		if !modern {
+			return nil, false
+		}
+		copies, err := p.partnerCopies(s.ctx, e, allDisks)
+		if err == nil {
+			return copies, false
+		}
+	}
+	return nil, true
+}
+
 func (s *service) mendSector(e core.Extent) ([]lostSector, error) {
 	p, lost := s.p, lostSector{Extent: e}
-	ctx, cancel := context.WithTimeout(s.ctx, rejoinWithin)
-	defer cancel()
-	var smallest int64
-	p.await(ctx, func(*core.Node) bool {
-		smallest = int64(p.view().BlockSize)
-		return p.partnerReport().Disk.State != api.DiskUnknown
-	})
-	copies, _ := p.partnerCopies(s.ctx, e, allDisks) // without an answer, this host's disks remain
-	var damaged bool
+	copies, damaged := s.askPartner(e)
 	for _, c := range append(copies, p.ownCopies(e, othersOnly)...) {
 		if c.From.Term == 0 { // it was never paired, and may hold anything there
 			continue
@@ -92,10 +109,13 @@ func (s *service) mendSector(e core.Extent) ([]lostSector, error) {
 			lost.older = &c
 		}
 	}
-	// Disks with smaller sectors may each have lost another part of it.
+	// Disks with smaller sectors may each have lost another part of it. If this one has lost all of
+	// it, it is a physical sector, which can only be rewritten whole.
+	var smallest int64
+	p.do(func(*core.Node) { smallest = int64(p.view().BlockSize) })
 	if damaged && smallest > 0 && e.Len > smallest {
-		if parts, err := s.eachUnreadable(e, smallest, s.mendSector); len(parts) == 0 {
-			return nil, err
+		if parts, err := s.eachUnreadable(e, smallest); int64(len(parts)) < e.Len/smallest {
+			return parts, err
 		}
 	}
 	return []lostSector{lost}, nil

@@ -93,6 +93,7 @@ type process struct {
 	wrote                     time.Time // the last write of an initiator, until a generation has it
 	repairsAsked              time.Time
 	inService                 time.Time // when the disk last was, as far as its replacement cares
+	replacementDevice         string    // of the last fill
 	replacementFault          string
 	errors                    int64 // of this host's disks
 	saved                     saved

@@ -16,7 +16,8 @@ import (
 // replace has a device take the place of this host's disk. No copy is given up for that:
 //
 //   - A disk that is in the mirror stays there, and its replacement is filled beside it.
-//   - If the device is that disk itself, it is compared with the partner's, which wins.
+//   - If the device is that disk itself, that calls its replacement off. Without one, it is
+//     compared with the partner's, which wins.
 //   - Otherwise the partner fills the device. The old disk stays as it is, for mend and force.
 func (p *process) replace(ctx context.Context, device string) error {
 	p.attaching.Lock()
@@ -25,20 +26,30 @@ func (p *process) replace(ctx context.Context, device string) error {
 	if err != nil {
 		return err
 	}
-	var mirrored, same bool
+	var mirrored, same, begun, stays bool
 	p.do(func(*core.Node) {
 		d := p.disk.Load()
 		mirrored, same = p.view().Role.Mirrored(), d != nil && d.device == device
+		begun = mirrored && d.filling != nil && d.filling.device.Device == device
+		stays = mirrored && same && (d.filling != nil || p.replacementFault != "")
 		if mirrored && p.saved.GrowTo != 0 {
 			err = errors.New("the volume is growing: replace the disk when that has ended")
 		}
 	})
 	switch {
-	case err != nil:
+	case err != nil, begun:
+		return err
+	case stays:
+		p.cancelFill()
+		p.do(func(*core.Node) { p.replacementFault = "" })
+		p.save()
+		return nil
 	case mirrored && same:
 		err = p.distrust(ctx)
-	case mirrored:
+	case mirrored: // the new disk gets this one's copy of a mismatch, so that stays open
 		err = p.beginFill(listed)
+		p.save()
+		return err
 	default:
 		err = p.refill(ctx, spec, listed, same)
 	}
@@ -72,7 +83,6 @@ func (p *process) replacement(ctx context.Context, device string) (Spec, api.Loc
 
 // distrust has the next resync compare all of this host's disk.
 func (p *process) distrust(ctx context.Context) error {
-	p.cancelFill()
 	if err := p.leave(ctx); err != nil {
 		return err
 	}
@@ -141,6 +151,23 @@ func (p *process) giveUpDisk(ctx context.Context) (old *disk, err error) {
 // forgetDisk drops what the process knows of a disk that another one replaces. p.mu is held.
 func (p *process) forgetDisk() {
 	p.fault, p.weak, p.watch, p.replacementFault = fault{}, nil, watch{}, ""
+	// The node and the partner keep counting the repairs that the old disk has needed.
+	p.errors, p.repaired[0] = 0, -p.view().Repaired-p.partnerReport().RepairedPartner
+}
+
+// retireReturned marks the replaced disks that were out of their bays at the time, so that nobody
+// takes them for current ones.
+func (p *process) retireReturned() {
+	p.attaching.Lock()
+	defer p.attaching.Unlock()
+	for _, f := range p.otherDisks() {
+		soon(func() {
+			if !f.Retired && p.wasReplaced(f.Header.Disk) {
+				retire(f.Disk, false)
+			}
+			f.Close()
+		})
+	}
 }
 
 // retire marks a disk that has been replaced, as far as it still works. If the replacement has its

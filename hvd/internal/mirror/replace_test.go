@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/bits"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -62,7 +63,7 @@ func TestWorkingDiskStaysUntilItsReplacementIsComplete(t *testing.T) {
 			old := h.replaceBeside()
 			m := h.await("its end", func(m api.Mirror) bool { return m.State == api.MirrorMirrored })
 			stop()
-			if m.Disks[0].Device != h.device || other.stored().Term != term || s.Losses() != losses || !h.label(old).Replaced {
+			if m.Disks[0].Device != h.device || m.Disks[0].Repaired+m.Disks[0].Errors > 0 || other.stored().Term != term || s.Losses() != losses || !h.label(old).Replaced {
 				t.Errorf("got %+v, term %d after %d, old disk %+v", m, other.stored().Term, term, h.label(old))
 			}
 			p.wantEqualDisks()
@@ -145,6 +146,7 @@ func TestFillIsResumed(t *testing.T) {
 	b.slowReads.Store(true)
 	old := b.replaceBeside()
 	b.await("progress", func(m api.Mirror) bool { return m.Resync != nil && m.Resync.LeftBytes < size/2 })
+	p.must(b.Replace(p.ctx, b.device)) // repeating it changes nothing
 	p.write(s, 0, 8192)
 	b.kill()
 	b.overwrite(0, random(8192))
@@ -218,6 +220,19 @@ func TestFailingReplacementIsGivenUp(t *testing.T) {
 	}
 }
 
+func TestReplacementIsCalledOff(t *testing.T) {
+	t.Parallel()
+	p, a, b := startPair(t, 1<<40)
+	b.slowReads.Store(true)
+	term := a.stored().Term
+	p.must(b.Replace(p.ctx, b.replaceBeside()))
+	b.restart()
+	p.awaitMirrored()
+	if m := b.status(); m.Disks[0].Replacement+m.Disks[0].ReplacementFault != "" || a.stored().Term != term+1 {
+		t.Errorf("got %+v in term %d after %d", m.Disks[0], a.stored().Term, term)
+	}
+}
+
 func TestPartnerFillsWhenTheOldDiskFails(t *testing.T) {
 	t.Parallel()
 	p, a, b := startPair(t, 64*mib)
@@ -227,9 +242,16 @@ func TestPartnerFillsWhenTheOldDiskFails(t *testing.T) {
 	b.replaceBeside()
 	b.failWrites.Store(true)
 	b.restart() // so that the fill waits for a resync, which the old disk can't have
+	b.await("the fault", func(m api.Mirror) bool { return m.Disks[0].Fault != "" && m.Disks[0].Replacement == b.device })
 	b.await("the new disk", func(m api.Mirror) bool { return m.State == api.MirrorMirrored && m.Disks[0].Device == b.device })
 	p.wantEqualDisks()
 	p.want(s, 0, data)
+
+	b.failWrites.Store(false)
+	p.wantError(b.Grow(p.ctx, 0), "no more room") // it lists the disks, as happens each minute
+	if old := filepath.Join(b.files.Dir, "first"); !b.label(old).Replaced {
+		t.Errorf("the old disk is %+v", b.label(old))
+	}
 }
 
 func TestVolumeGrows(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -28,6 +29,7 @@ type service struct {
 	ctx      context.Context
 	end      context.CancelFunc
 	inFlight *semaphore.Weighted
+	mender   sync.Mutex // held by mend
 
 	// These are guarded by p.mu.
 	target  *target.Target // nil until it has read its registrations

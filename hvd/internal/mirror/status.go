@@ -60,6 +60,9 @@ func (p *process) ownReport() report {
 		r.Disk.Health, r.Disk.Slow, r.Disk.LatencySeconds = p.survey.Health, p.watch.warns || d.sluggish, d.meter.mean.Seconds()
 	}
 	r.Disk.Fault, r.Disk.Repaired, r.Disk.Errors, r.Disk.ReplacementFault = p.fault.why, p.repaired[0]+v.Repaired, p.errors, p.replacementFault
+	if p.saved.Replacement != (core.ID{}) {
+		r.Disk.Replacement = p.replacementDevice
+	}
 	if d == nil {
 		return r
 	}
@@ -69,7 +72,7 @@ func (p *process) ownReport() report {
 	}
 	if run := d.filling; run != nil {
 		left, _, _ := run.state()
-		r.Disk.Replacement, r.Fill = run.device.Device, estimate(run.size, left, run.first, run.began)
+		r.Fill = estimate(run.size, left, run.first, run.began)
 	}
 	if p.service != nil {
 		r.Disk.Fault = cmp.Or(r.Disk.Fault, p.service.fault)
@@ -135,8 +138,8 @@ func (p *process) status() api.Mirror {
 		Resync: cmp.Or(own.Resync, other.Resync, own.Fill, other.Fill), Scrub: cmp.Or(own.Scrub, other.Scrub),
 		Unreadable: append(own.Unreadable, other.Unreadable...), Disputed: append(own.Disputed, other.Disputed...),
 	}
-	m.Disks[0].Repaired += other.RepairedPartner
-	m.Disks[1].Repaired += own.RepairedPartner
+	m.Disks[0].Repaired = max(0, own.Disk.Repaired+other.RepairedPartner)
+	m.Disks[1].Repaired = max(0, other.Disk.Repaired+own.RepairedPartner)
 	if h := cmp.Or(own.Header, other.Header); h != nil {
 		m.Bytes, m.BlockSize = h.Size-target.Reserved, int(h.BlockSize)
 		m.MaxBytes, m.Growth = growthStatus(h.Size, own.Growth, other.Growth)

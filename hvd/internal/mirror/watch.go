@@ -103,7 +103,8 @@ type survey struct {
 	count int
 }
 
-// surveyDisk notices a disk that warns of its health, or that a controller has enlarged.
+// surveyDisk notices a disk that warns of its health, that a controller has enlarged, or that has
+// come back after it was replaced.
 func (p *process) surveyDisk() {
 	list, _ := p.Disks.List() // without a list, the last survey stays
 	p.do(func(*core.Node) {
@@ -114,6 +115,15 @@ func (p *process) surveyDisk() {
 		p.survey.count++
 		p.wake()
 	})
+	var unmarked int
+	for _, l := range list {
+		if l.Mirror != nil && l.Mirror.Volume == p.Volume.String() && !l.Mirror.Replaced {
+			unmarked++
+		}
+	}
+	if unmarked > 1 {
+		p.retireReturned()
+	}
 }
 
 func (p *process) keepSurveying(ctx context.Context) {

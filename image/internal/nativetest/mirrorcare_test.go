@@ -167,6 +167,27 @@ func TestReplaceSettlesAMismatch(t *testing.T) {
 	d.bothHave(image)
 }
 
+// The stopped VM's sampled page is right on host b alone. The owner keeps the other copy, which the
+// hosts take for a loss until it is accepted.
+func TestKeptCopyOfAStoppedVMIsAccepted(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	image := marked("the data")
+	d := startCare(t, image)
+	check(t, d.Disks("a")[0].Flip(placeOf(t, d.Disks("a")[0], image)))
+	image[0] ^= 0xff
+	d.c.duet(0, "volume scrub")
+	d.c.awaitOutput("volume", "differs: ")
+	d.c.duet(0, "volume keep a --yes")
+	d.c.awaitOutput("volume", "both disks now have the copy of host a")
+	check(t, d.Kill("b"), d.Restart(d.ctx, "b"))
+	d.statusIs("b", "the loss", func(s api.Status) bool { return s.Outdated != nil && s.Host.Session == "ok" })
+	d.c.duet(0, "volume accept --yes")
+	d.statusIs("a", "a current volume", func(s api.Status) bool { return s.Outdated == nil })
+	d.exports("", image)
+	d.bothHave(image)
+}
+
 // Host a runs alone, dies, and returns after a forced start of b. The owner keeps either disk.
 func TestConflictShowsEitherCopy(t *testing.T) {
 	tier.In(t, "native-mirror")
