@@ -53,11 +53,7 @@ var sectorDays = []draw{
 	}),
 	sectorDay("death in a swap", reboots, func(e *episode) { e.swapDisk(1-e.host, func() { e.cutPower(e.host) }) }),
 	sectorDay("power cut", reboots, func(e *episode) { e.cutPower(0, 1) }),
-	sectorDay("reboot alone", reboots, func(e *episode) {
-		e.pullDisk(1 - e.host)
-		e.cutPower(e.host)
-		e.repair(func(w *world) { w.pulled[1-e.host] = false })
-	}),
+	sectorDay("reboot alone", reboots, (*episode).rebootAlone),
 }
 
 // Only after a reboot may Duet be unable to prove that a copy is current.
@@ -86,6 +82,23 @@ func TestBadSectors(t *testing.T) {
 			t.Parallel()
 			check(t, newSite(t, seed+uint64(n), pairlab.Mirror, "").follow(d.name+" a", d.name+" b"))
 		})
+	}
+}
+
+// TestNeighbouringBadSectors wants an older copy offered, although its disk has lost part of it.
+func TestNeighbouringBadSectors(t *testing.T) {
+	tier.In(t, "native-mirror")
+	t.Parallel()
+	s := newSite(t, 1, pairlab.Mirror, "")
+	s.begin(draw{name: "neighbours", run: alone(func(e *episode) {
+		at, _ := archive.Request(0)
+		e.spoil(0, at)
+		e.spoil(1, at+drive.SectorSize)
+		e.rebootAlone()
+		e.awaitMirrored()
+	})}, 0)
+	if check(t, s.follow()); s.olderCopies.Load() == 0 {
+		t.Error("Duet hasn't offered an older copy")
 	}
 }
 
@@ -198,6 +211,13 @@ func (e *episode) scrubUntilRepaired() {
 func (e *episode) dropOtherDisk() {
 	e.harm(func(w *world) { w.disks[1-e.host].FailWrites = true })
 	e.awaitSole(e.host)
+}
+
+// rebootAlone has the host forget what it has written since the other disk was pulled.
+func (e *episode) rebootAlone() {
+	e.pullDisk(1 - e.host)
+	e.cutPower(e.host)
+	e.repair(func(w *world) { w.pulled[1-e.host] = false })
 }
 
 // cutPower switches hosts off, and on again once a remaining one has taken over, if it must.
