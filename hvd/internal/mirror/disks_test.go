@@ -14,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/internal/localdisk"
 	"github.com/duet-ft/duet/hvd/iscsi"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // timedDisks gives a host's disks the timing of real ones.
@@ -389,6 +390,7 @@ func TestScrubProgressIsSaved(t *testing.T) {
 // TestNeighbouringSectorsOfBothDisks: each disk has lost another 512 bytes of one page. The target
 // of the resync hangs over its own, and is dropped while it is asked for the other.
 func TestNeighbouringSectorsOfBothDisks(t *testing.T) {
+	tier.In(t, "native-mirror")
 	t.Parallel()
 	p, a, b := startPair(t, 16*mib)
 	b.retime(&timedDisks{errorAfter: 3 * time.Second, blocks: true})

@@ -11,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/internal/localdisk"
 	"github.com/duet-ft/duet/hvd/internal/mirror/core"
+	"github.com/duet-ft/duet/image/tier"
 )
 
 // marked returns the bytes that the disk's stored map covers.
@@ -234,6 +235,7 @@ func TestReplacementIsCalledOff(t *testing.T) {
 }
 
 func TestPartnerFillsWhenTheOldDiskFails(t *testing.T) {
+	tier.In(t, "native-mirror")
 	t.Parallel()
 	p, a, b := startPair(t, 64*mib)
 	s := a.login("a")
