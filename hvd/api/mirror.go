@@ -104,7 +104,7 @@ type MirrorDisk struct {
 	Slow bool `json:"slow,omitempty"`
 	// LatencySeconds is the mean time of its requests in the last seconds, with that in the queue.
 	LatencySeconds float64 `json:"latency_seconds,omitempty"`
-	// Errors counts its requests that have failed in that time.
+	// Errors counts its requests that have failed, since the same moment as Repaired.
 	Errors int64 `json:"errors,omitempty"`
 	// Health is the disk's own warning: see LocalDisk.Health.
 	Health string `json:"health,omitempty"`

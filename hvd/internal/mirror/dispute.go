@@ -112,6 +112,7 @@ func (s *service) settleDisputes() {
 	p := s.p
 	var d dispute
 	var before epoch
+	var logged string
 	for p.await(s.ctx, func(*core.Node) bool {
 		d, before = p.saved.Dispute, p.epoch()
 		return d.chosen() && (d.Kept == p.self || before != epoch{})
@@ -121,7 +122,10 @@ func (s *service) settleDisputes() {
 			err = s.Flush()
 		}
 		if err != nil {
-			p.say(fmt.Sprintf("the copy of host %s isn't on both disks yet: %v", d.Kept, err))
+			if err.Error() != logged {
+				logged = err.Error()
+				p.say(fmt.Sprintf("the copy of host %s isn't on both disks yet: %v", d.Kept, err))
+			}
 			sleep(s.ctx, rewindAfter/10)
 			continue
 		}

@@ -36,9 +36,10 @@ func (g growth) holds(size int64) bool { return g.Disk == 0 || g.Disk >= core.St
 
 // steerGrowth shares the wanted size with the partner, and grows the data once both are ready.
 func (p *process) steerGrowth(n *core.Node) {
-	v, own, other := n.View(), p.ownGrowth(), p.partnerReport().Growth
+	v, own, partner := n.View(), p.ownGrowth(), p.partnerReport()
+	other, rolledBack := partner.Growth, partner.Header != nil && !partner.Modern
 	to := max(own.To, other.To)
-	if to <= v.Size || to > core.MaxSize || !own.holds(to) || !other.holds(to) {
+	if rolledBack || to <= v.Size || to > core.MaxSize || !own.holds(to) || !other.holds(to) {
 		to = 0
 	}
 	p.saved.GrowTo = to

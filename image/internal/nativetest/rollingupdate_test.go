@@ -15,6 +15,7 @@ import (
 // TestUpdateAndReturnRaiseNoAlarm updates both hosts one after the other, takes them back to the
 // last release, and updates them again. Each mixture survives a host's death on both kinds of
 // storage. What the last release does to the volume in between must not count as going back in time.
+// A mirror gets new disks and grows before the return, and the last release must open it.
 func TestUpdateAndReturnRaiseNoAlarm(t *testing.T) {
 	tier.In(t, "native-released")
 	t.Parallel()
@@ -44,6 +45,9 @@ func TestUpdateAndReturnRaiseNoAlarm(t *testing.T) {
 			}
 			done := jobsOf(ctx, t, pair)
 			install(current)
+			if pair.Mirrored() {
+				replaceAndGrow(r)
+			}
 			done(pair.API("a").TakeSnapshot(ctx, pairlab.Guest, api.SnapshotRequest{Name: "old"}))
 			kept := n
 			install(old)
@@ -62,4 +66,25 @@ func TestUpdateAndReturnRaiseNoAlarm(t *testing.T) {
 			}
 		})
 	}
+}
+
+// replaceAndGrow gives both hosts a larger disk beside the old one, and grows the volume.
+func replaceAndGrow(r powerRig) {
+	var size int64
+	for _, host := range pairlab.Names {
+		disk, err := r.AddDisk(host, r.Disks(host)[0].Size()+32<<20)
+		check(r.t, err)
+		r.await("the replacement's start", func() (bool, any) {
+			_, err := r.API(host).ReplaceMirrorDisk(r.ctx, api.MirrorChoice{Host: host, Device: pairlab.Device(disk)})
+			return err == nil, err
+		})
+		size = r.statusIs(host, "its new disk", func(s api.Status) bool {
+			return s.Mirror.State == api.MirrorMirrored && s.Mirror.Disks[0].Device == pairlab.Device(disk)
+		}).Mirror.Bytes
+	}
+	r.await("the growth's start", func() (bool, any) {
+		_, err := r.API("a").GrowMirror(r.ctx, 0)
+		return err == nil, err
+	})
+	r.statusIs("b", "the growth", func(s api.Status) bool { return s.Mirror.State == api.MirrorMirrored && s.Mirror.Bytes > size })
 }
