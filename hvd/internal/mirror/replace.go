@@ -133,18 +133,23 @@ func (p *process) refill(ctx context.Context, spec Spec, listed api.LocalDisk, s
 // giveUpDisk detaches this host's disk, if the partner's is Sole or can become so.
 func (p *process) giveUpDisk(ctx context.Context) (old *disk, err error) {
 	_ = p.leave(ctx) // whether that has worked or was needless shows below
-	p.do(func(n *core.Node) {
+	ctx, cancel := context.WithTimeout(ctx, rejoinWithin) // a failing disk may just have ended the stream
+	defer cancel()
+	served := p.await(ctx, func(*core.Node) bool {
 		other := p.partnerReport()
-		p.leavingUntil = time.Time{}
-		if other.Disk.State != api.DiskSole || other.Disk.Fault != "" {
-			err = fmt.Errorf("host %s doesn't serve the volume, so this host's disk may have the only current data", p.partner)
-			return
+		if !other.usable(api.DiskSole) {
+			return false
 		}
 		p.noteReplaced(p.view().Disk)
 		p.noteReplaced(other.Header.Partner)
 		old = p.detach()
 		p.forgetDisk()
+		return true
 	})
+	p.do(func(*core.Node) { p.leavingUntil = time.Time{} })
+	if !served {
+		err = fmt.Errorf("host %s doesn't serve the volume, so this host's disk may have the only current data", p.partner)
+	}
 	return old, err
 }
 

@@ -175,7 +175,7 @@ func repairDisks(r powerRig, tour apiTour) {
 	r.statusIs("a", "one lost sector", func(s api.Status) bool { return len(s.Mirror.Unreadable) == 1 })
 	a.Want(200, "POST /v1/volume/mirror/zero?host=a", "")
 	copy(sector(second, unsampled/4096), sector(first, unsampled/4096))
-	clear(sector(second, 128))
+	clear(sector(second, 128)[:drive.SectorSize]) // the rest of that page is readable
 	bothHave(second)
 }
 
