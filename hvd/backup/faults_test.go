@@ -191,6 +191,35 @@ func TestTwoAtOnce(t *testing.T) {
 	}
 }
 
+// TestOvertakenByAnEarlierBackup: a full backup is finished after a later one has chosen its parent,
+// and its prune has listed the backups before that one has a manifest.
+func TestOvertakenByAnEarlierBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared := newMemory()
+		h := newHistory(t, shared, backuptest.New(1, cluster), false)
+		h.backUp()
+		stalling := func(op, name string, d time.Duration) *memory {
+			return &memory{disk: shared.disk, before: func(o, n string) error {
+				if o == op && path.Base(n) == name {
+					time.Sleep(d)
+				}
+				return nil
+			}}
+		}
+		var full sync.WaitGroup
+		full.Go(func() {
+			_, _ = Write(t.Context(), stalling("put", finishedName+TempSuffix, time.Second), "db", h.vm.Open, Options{Full: true})
+			_, _ = Prune(t.Context(), stalling("remove", manifestName, time.Minute), "db", "", Retention{Last: 1})
+		})
+		synctest.Wait()
+		_, err := Write(t.Context(), stalling("put", manifestName+TempSuffix, 2*time.Second), "db", h.vm.Open, Options{})
+		full.Wait()
+		if _, damage := Verify(t.Context(), shared, "", "", nil); !errors.Is(err, errOvertaken) || damage != nil {
+			t.Errorf("the later backup ends with %v, and the verification with %v", err, damage)
+		}
+	})
+}
+
 // TestOvertaken starts a full backup and a prune at each step of another backup. They run to
 // their end, or stall before they remove the first file, until that one has returned.
 func TestOvertaken(t *testing.T) {

@@ -60,6 +60,7 @@ func Write(ctx context.Context, dest Destination, vm string, open Opener, o Opti
 		return nil, err
 	}
 	w := &writer{dest: dest, to: o.Recipients, m: c.next(vm, from.Header(), b, o)}
+	w.newest = c.newest(o.Origin, w.m.UUID)
 	used := map[string]bool{}
 	for _, f := range w.m.Files {
 		used[f.From] = true
@@ -170,6 +171,8 @@ type writer struct {
 	to   Recipients
 	m    *Manifest
 	base []*Manifest // to compare with
+	// newest is the last backup that was finished when this one began, or nil.
+	newest *stored
 
 	checkpoints int
 }
@@ -273,12 +276,18 @@ func (w *writer) publish(ctx context.Context) error {
 		return errOvertaken
 	case s.fault != "":
 		return fmt.Errorf("%w: %s", errNotKept, s.fault)
-	case len(w.base) > 0 && p != nil && p.m.Sequence >= m.Sequence:
+	case len(w.base) > 0 && w.finishedSince(p):
 		return errOvertaken
 	case !s.sound():
 		return fmt.Errorf("%w: backup %s, which this one builds on, was damaged or removed meanwhile", errNotKept, m.Parent())
 	}
 	return nil
+}
+
+// finishedSince reports whether a backup was finished after this one began. It may have begun
+// earlier, so its sequence number can be lower than this one's.
+func (w *writer) finishedSince(s *stored) bool {
+	return s != nil && (w.newest == nil || s.id != w.newest.id && s.m.Sequence >= w.newest.m.Sequence)
 }
 
 // retract removes the backup after a failure, unless it has layers to keep, and returns the failure.
