@@ -56,7 +56,7 @@ func (p *process) steerNode(n *core.Node, now time.Time) {
 	if !v.Faulty && !v.Saving {
 		p.fault.why = ""
 	}
-	if now.Sub(p.ticked) >= tickEvery {
+	if now.Sub(p.ticked) >= tickEvery || v.At == 0 && !p.wrote.IsZero() { // a first write is dated at once
 		p.tick(n)
 	}
 	switch {

@@ -174,14 +174,21 @@ func TestKeptCopyOfAStoppedVMIsAccepted(t *testing.T) {
 	t.Parallel()
 	image := marked("the data")
 	d := startCare(t, image)
-	check(t, d.Disks("a")[0].Flip(placeOf(t, d.Disks("a")[0], image)))
-	image[0] ^= 0xff
-	d.c.duet(0, "volume scrub")
-	d.c.awaitOutput("volume", "differs: ")
-	d.c.duet(0, "volume keep a --yes")
-	d.c.awaitOutput("volume", "both disks now have the copy of host a")
-	check(t, d.Kill("b"), d.Restart(d.ctx, "b"))
-	d.statusIs("b", "the loss", func(s api.Status) bool { return s.Outdated != nil && s.Host.Session == "ok" })
+	at, decayed := placeOf(t, d.Disks("a")[0], image), 0
+	d.await("a loss", func() (bool, any) { // the hosts may sample the page only after the first decay
+		check(t, d.Disks("a")[0].Flip(at+int64(decayed)))
+		image[decayed] ^= 0xff
+		decayed++
+		d.c.duet(0, "volume scrub")
+		d.c.awaitOutput("volume", "differs: ")
+		d.c.duet(0, "volume keep a --yes")
+		d.c.awaitOutput("volume", "both disks now have the copy of host a")
+		check(t, d.Kill("b"), d.Restart(d.ctx, "b"), errorOf(d.WaitMirrored(d.ctx)))
+		s := d.statusIs("b", "its volume", func(s api.Status) bool {
+			return s.Host.Session == "ok" && (s.Outdated != nil || s.Host.Volume == "ok" && len(s.VMs) == 2)
+		})
+		return s.Outdated != nil, s.Text(s.At)
+	})
 	d.c.duet(0, "volume accept --yes")
 	d.statusIs("a", "a current volume", func(s api.Status) bool { return s.Outdated == nil })
 	d.exports("", image)
