@@ -132,7 +132,7 @@ func (p *process) refill(ctx context.Context, spec Spec, listed api.LocalDisk, s
 
 // giveUpDisk detaches this host's disk, if the partner's is Sole or can become so.
 func (p *process) giveUpDisk(ctx context.Context) (old *disk, err error) {
-	_ = p.leave(ctx) // whether that has worked or was needless shows below
+	_ = p.leave(ctx)                                      // whether that has worked or was needless shows below
 	ctx, cancel := context.WithTimeout(ctx, rejoinWithin) // a failing disk may just have ended the stream
 	defer cancel()
 	served := p.await(ctx, func(*core.Node) bool {
