@@ -139,7 +139,7 @@ func TestReleasedRefusesMovedVolume(t *testing.T) {
 	for _, name := range pairlab.Names {
 		check(t, pair.Wait(ctx, 50*time.Millisecond, "host "+name+" to refuse", func(ctx context.Context) (bool, string) {
 			h, err := pair.API(name).Host(ctx)
-			return strings.Contains(h.Volume, "this software knows version"), fmt.Sprint(h.Volume, err)
+			return strings.Contains(h.Volume, "the volume was moved"), fmt.Sprint(h.Volume, err)
 		}))
 	}
 	if pair.API("a").Start(ctx, pairlab.Guest) == nil {
