@@ -293,7 +293,8 @@ func (d *configurer) beginMirror(ctx context.Context, settings *hostcfg.Mirror, 
 	if err := d.imposeOnBoth(ctx, imposing("mirror", settings)); err != nil {
 		return err
 	}
-	if d.mirrorProcess.follow(d.core); !d.lacksVolume() {
+	d.mirrorProcess.follow(d.core)
+	if !d.lacksVolume() {
 		return nil
 	}
 	err := prepare(ctx)

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"math/bits"
@@ -158,7 +157,7 @@ func (f *fill) take(runs int) (list []*access) {
 }
 
 // copyRuns copies up to so many runs at once. It returns how many it has tried, and those that the
-// disk can't read or that skip refuses. The caller adds these again.
+// disk can't read or that skip refuses. Those stay under way until retry.
 func (f *fill) copyRuns(runs int, skip func(core.Extent) bool) (tried int, unreadable []core.Extent) {
 	var all sync.WaitGroup
 	list := f.take(runs)
@@ -172,7 +171,7 @@ func (f *fill) copyRuns(runs int, skip func(core.Extent) bool) (tried int, unrea
 				f.locked(func() { unreadable = append(unreadable, a.Extent) })
 				return // it stays an access, so that a checkpoint includes it
 			}
-			if data[0] == 0 && bytes.Equal(data[1:], data[:len(data)-1]) {
+			if core.Zeros(data) {
 				data = nil
 			}
 			f.fail(put(f.to, data, core.StoreOffset+a.Off, a.Len))

@@ -45,8 +45,8 @@ func (s *service) mend(e core.Extent) ([]lostSector, error) {
 	return s.eachUnreadable(e, core.Usual.Sector)
 }
 
-// eachUnreadable reads a range in steps, which repairs what the follower has. It mends the steps that
-// remain unreadable.
+// eachUnreadable reads a range in steps, which repairs what the follower has. It mends the steps
+// that remain unreadable.
 func (s *service) eachUnreadable(e core.Extent, step int64) (lost []lostSector, err error) {
 	for at := e.Off / step * step; at < e.Off+e.Len; at += step {
 		_, err := s.execute(core.Request{Kind: core.Read, Off: at, Len: step, Patient: true})

@@ -179,7 +179,8 @@ func TestParkedPairStaysPaired(t *testing.T) {
 		d := h.open()
 		header, err := localdisk.ReadHeader(d)
 		stored, mapErr := readMap(d, header)
-		if p.must(errors.Join(err, mapErr, d.Close())); localdisk.Label(header).State != api.DiskPaired || len(bytes.Trim(stored, "\x00")) > 0 {
+		p.must(errors.Join(err, mapErr, d.Close()))
+		if localdisk.Label(header).State != api.DiskPaired || len(bytes.Trim(stored, "\x00")) > 0 {
 			t.Errorf("host %s: %+v, with marks %x", h.name, header, bytes.Trim(stored, "\x00"))
 		}
 	}

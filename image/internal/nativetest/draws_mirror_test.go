@@ -137,7 +137,8 @@ func (e *episode) awaitMirrored() {
 func (e *episode) swapDisk(host int, meanwhile func()) {
 	name, oldBay := pairlab.Names[host], int(e.bays[host].Load())
 	fresh, err := e.AddDisk(name, e.disk(host).Size()+e.random.Int64N(2)*growthBytes)
-	if e.must(err); err != nil {
+	e.must(err)
+	if err != nil {
 		return
 	}
 	// The request is repeated if a fault has ended the replacement.

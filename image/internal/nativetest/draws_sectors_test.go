@@ -97,7 +97,8 @@ func TestNeighbouringBadSectors(t *testing.T) {
 		e.rebootAlone()
 		e.awaitMirrored()
 	})}, 0)
-	if check(t, s.follow()); s.olderCopies.Load() == 0 {
+	check(t, s.follow())
+	if s.olderCopies.Load() == 0 {
 		t.Error("Duet hasn't offered an older copy")
 	}
 }

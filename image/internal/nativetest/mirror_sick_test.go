@@ -38,7 +38,8 @@ const sickClients = 8
 func (s sickness) start(t testing.TB) (ctx context.Context, pair *pairlab.Pair, clients *load.Load, host string) {
 	ctx, pair = startPair(t, pairlab.Config{Target: pairlab.Mirror, HostConfig: patient})
 	host, err := pair.WaitMirrored(ctx)
-	if check(t, err); s.side == "follower" {
+	check(t, err)
+	if s.side == "follower" {
 		host = pair.Peer(host)
 	}
 	clients, err = load.Start(ctx, load.Config{Dial: pair.Dial, Clients: sickClients, Pause: time.Millisecond})

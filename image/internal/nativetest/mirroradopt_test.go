@@ -21,7 +21,8 @@ import (
 func (c *computer) refused(line, want string) {
 	c.t.Helper()
 	status, _, notes := c.run(line)
-	if c.t.Logf("duet %s\n%s", line, notes); status == 0 || !strings.Contains(notes, want) {
+	c.t.Logf("duet %s\n%s", line, notes)
+	if status == 0 || !strings.Contains(notes, want) {
 		c.t.Fatalf("exit status %d, want a refusal with %q", status, want)
 	}
 }

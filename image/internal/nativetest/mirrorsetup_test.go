@@ -114,7 +114,8 @@ func placeOf(t *testing.T, d *drive.Drive, image []byte) int64 {
 	t.Helper()
 	content, err := os.ReadFile(d.Path())
 	at := bytes.Index(content, sector(image, 0))
-	if check(t, err); at < 0 {
+	check(t, err)
+	if at < 0 {
 		t.Fatalf("%s lacks %.30q", d.Path(), image)
 	}
 	return int64(at)

@@ -247,14 +247,16 @@ func TestWhatIsNotSudden(t *testing.T) {
 	s.a.off = false
 	s.poll()
 	s.poll()
-	if s.want("lacks data of db"); s.b.Verdict().Sudden {
+	s.want("lacks data of db")
+	if s.b.Verdict().Sudden {
 		t.Error("a partner's memory ends all VMs")
 	}
 	s.accept(s.a)
 	s.poll()
 	s.write(255, 9)
 	s.poll()
-	if s.want("lacks data of db"); s.a.Verdict().Sudden {
+	s.want("lacks data of db")
+	if s.a.Verdict().Sudden {
 		t.Error("a sample ends all VMs")
 	}
 }

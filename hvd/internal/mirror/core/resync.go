@@ -262,11 +262,14 @@ func (n *Node) spare(o *op) {
 
 func (n *Node) mismatch(off int64) { n.findings.Mismatches = append(n.findings.Mismatches, off) }
 
+// Zeros reports whether data, which isn't empty, has only zeros.
+func Zeros(data []byte) bool { return data[0] == 0 && bytes.Equal(data[1:], data[:len(data)-1]) }
+
 // send copies a part of a run to the follower. Zeros don't cross the link.
 func (n *Node) send(o *op, at, length int64) {
 	data := o.Found[at:min(at+length, o.Len)]
 	m := Message{Kind: Write, Off: o.Off + at, Len: int64(len(data)), Data: data}
-	if data[0] == 0 && bytes.Equal(data[1:], data[:len(data)-1]) {
+	if Zeros(data) {
 		m.Kind, m.Data = Zero, nil
 	}
 	o.pass.Sent += int64(len(m.Data))
