@@ -189,7 +189,7 @@ func define(ctx context.Context, json []byte) error {
 }
 
 // selfExplaining are the files whose texts come with their fix.
-var selfExplaining = regexp.MustCompile(`daemon/status/(component|partner|storage|mirror|fix)\.go$`)
+var selfExplaining = regexp.MustCompile(`daemon/internal/monitor/status/(component|partner|storage|mirror|fix)\.go$`)
 
 // sources parses the Go files of a package, without its tests.
 func sources(t *testing.T, dir string) (files []*ast.File) {
@@ -258,7 +258,7 @@ func TestManualHasSentences(t *testing.T) {
 	tier.In(t, "check")
 	trouble := page(t, "trouble.md")
 	n := 0
-	for _, f := range sources(t, "hvd/daemon/status") {
+	for _, f := range sources(t, "hvd/daemon/internal/monitor/status") {
 		ast.Inspect(f, func(node ast.Node) bool {
 			if _, ok := node.(*ast.ImportSpec); ok {
 				return false
@@ -332,7 +332,7 @@ func TestManualHasFindings(t *testing.T) {
 		t.Fatal("trouble.md has no part about duet host check")
 	}
 	names := map[string]bool{}
-	for _, dir := range []string{"hvd/daemon/checkup", "hvd/daemon", "appliance/*"} {
+	for _, dir := range []string{"hvd/daemon/internal/monitor/checkup", "hvd/daemon", "appliance/*"} {
 		for _, f := range sources(t, dir) {
 			ast.Inspect(f, func(n ast.Node) bool {
 				var e ast.Expr

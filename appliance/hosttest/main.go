@@ -3,7 +3,7 @@
 //
 // Supervised by gokrazy's init. hvd passes requests below /v1/hosttest on to it (hvd/api/hosttest.go).
 //
-//	the link and the volume          measured by the daemon (hvd/daemon/speed)
+//	the link and the volume          measured by the daemon (hvd/daemon/internal/storage/speed)
 //	processor and memory             tested by a process "hvd test" (hvd/selftest)
 //	the guest for that               this host's own kernel, with this very program as its first one: then it is package exercise
 //

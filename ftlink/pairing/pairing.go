@@ -3,7 +3,7 @@
 //
 // # Place
 //
-// Pure: it owns no socket, clock or random source. hvd/daemon/partner is its rim: beacons on the NICs, TLS, files.
+// Pure: it owns no socket, clock or random source. hvd/daemon/internal/partner is its rim: beacons on the NICs, TLS, files.
 // It imports ftlink/pairing/spake2 and ftlink/wire.
 //
 // # The way

@@ -26,7 +26,7 @@
 // A VM process serves, on its socket, what is below /v1/vms/{name} as /v1/vm:
 // GET /v1/vm, POST /v1/vm/start, GET /v1/vm/console, GET /v1/vm/events and so
 // on. Its vsock, console and screen are sockets of their own beside it
-// (hvd/daemon/vmsock).
+// (hvd/internal/vmsock).
 package api
 
 import "time"

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/alert"
-	"github.com/duet-ft/duet/hvd/daemon/internal/notify"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/alert"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/notify"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 

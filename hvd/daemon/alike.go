@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/settings/hostset"
 )
 
 // callProfile asks for the partner's hostset.Profile. Its argument says whether the caller is new.

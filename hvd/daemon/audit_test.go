@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
+	"github.com/duet-ft/duet/hvd/daemon/internal/users/audit"
 )
 
 // TestAuditOfPair asks one host for the entries of both, of which the partner's need many frames.

@@ -7,12 +7,12 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/remote"
-	"github.com/duet-ft/duet/hvd/daemon/disks"
-	"github.com/duet-ft/duet/hvd/daemon/internal/backups"
-	"github.com/duet-ft/duet/hvd/daemon/internal/backups/schedule"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups/schedule"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/disks"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
-	"github.com/duet-ft/duet/hvd/daemon/vms"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 

@@ -14,12 +14,12 @@ import (
 	"github.com/duet-ft/duet/hvd/alive"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
-	"github.com/duet-ft/duet/hvd/daemon/checkup"
-	"github.com/duet-ft/duet/hvd/daemon/internal/hostconsole"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/settings/hostconsole"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/daemon/server"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/checkup"
-	"github.com/duet-ft/duet/hvd/daemon/link"
-	"github.com/duet-ft/duet/hvd/daemon/status"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 

@@ -20,8 +20,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api/console"
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/daemon/define"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/hostkey"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/google/go-cmp/cmp"
 )

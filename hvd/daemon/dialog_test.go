@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/hostconsole"
+	"github.com/duet-ft/duet/hvd/daemon/internal/settings/hostconsole"
 )
 
 // TestConsoleAsksForThePassword checks that only a host whose screen shows its password takes an

@@ -12,7 +12,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 

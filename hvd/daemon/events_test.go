@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/journal"
+	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 )
 
 // TestEventsOfPair asks one host for the events of both, of which the partner's need many frames.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/checkup"
-	"github.com/duet-ft/duet/hvd/daemon/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
 	"github.com/duet-ft/duet/hvd/durable"
 	"github.com/duet-ft/duet/hvd/internal/fitness"
 	"github.com/duet-ft/duet/image/tier"

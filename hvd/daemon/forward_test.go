@@ -12,9 +12,9 @@ import (
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
-	"github.com/duet-ft/duet/hvd/daemon/internal/history"
-	"github.com/duet-ft/duet/hvd/daemon/journal"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/history"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )

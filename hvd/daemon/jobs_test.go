@@ -21,9 +21,9 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
-	"github.com/duet-ft/duet/hvd/daemon/disks"
 	"github.com/duet-ft/duet/hvd/daemon/esxitest"
-	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/disks"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/internal/remotetest"
 	"github.com/duet-ft/duet/hvd/volume"

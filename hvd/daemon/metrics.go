@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/cost"
-	"github.com/duet-ft/duet/hvd/daemon/internal/exporter"
-	"github.com/duet-ft/duet/hvd/daemon/internal/history"
-	"github.com/duet-ft/duet/hvd/daemon/internal/historyfile"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/cost"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/exporter"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/history"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/historyfile"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/writebehind"
 )
 

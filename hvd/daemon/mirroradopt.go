@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/internal/mirror"
 	"github.com/duet-ft/duet/hvd/internal/signature"
 	"github.com/duet-ft/duet/hvd/volume"

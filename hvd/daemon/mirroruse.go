@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/settings/hostset"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 

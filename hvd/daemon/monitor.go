@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 )
 
 // monitorEvery is how often the status is sampled for alerts and history.

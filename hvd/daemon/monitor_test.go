@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/alert"
-	"github.com/duet-ft/duet/hvd/daemon/internal/history"
-	"github.com/duet-ft/duet/hvd/daemon/journal"
+	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/alert"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/history"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/volume"
 )

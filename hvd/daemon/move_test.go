@@ -11,8 +11,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
-	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/tier"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
 )
 
 // TestOutages has a host whose own events and whose partner tell of outages. What the partner tells is bounded.

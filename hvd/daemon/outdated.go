@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/fleet"
-	"github.com/duet-ft/duet/hvd/daemon/internal/continuity"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage/continuity"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
-	"github.com/duet-ft/duet/hvd/daemon/status"
-	"github.com/duet-ft/duet/hvd/daemon/storage"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
 )

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/history"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/history"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/nut"
-	"github.com/duet-ft/duet/hvd/daemon/internal/shutdown"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/daemon/internal/power/nut"
+	"github.com/duet-ft/duet/hvd/daemon/internal/power/shutdown"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/reboot"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
 )
 
 // agentLimit is how long a guest's agent may take to accept a reboot.

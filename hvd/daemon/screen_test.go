@@ -13,7 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
 )
 
 // follower starts both hosts with VM db, and returns a client of b once that knows that the VM runs on a.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
-	"github.com/duet-ft/duet/hvd/daemon/link"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/settings/hostset"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 )
 
 // shareEvery is after how many polls the hosts compare the pair's settings again, in case one of

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/disks"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/disks"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/speed"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage/speed"
 )
 
 // speed measures the link or the volume.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
-	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
 )
 
 // Status implements ops.GetStatus.

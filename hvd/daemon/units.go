@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/hostset"
-	"github.com/duet-ft/duet/hvd/daemon/storage"
+	"github.com/duet-ft/duet/hvd/daemon/internal/settings/hostset"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
 	"github.com/duet-ft/duet/hvd/daemon/survey"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"

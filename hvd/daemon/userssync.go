@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/login"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
 )
 
 // Calls between the hosts. Users travel by readUsers and readAccounts; pullUsers has the partner

@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/duet-ft/duet/hvd/daemon/storage"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
 )
 
 func TestStatusNamesAnUnsafeTarget(t *testing.T) {

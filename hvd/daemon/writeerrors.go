@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/doubt"
-	"github.com/duet-ft/duet/hvd/daemon/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage/doubt"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
-	"github.com/duet-ft/duet/hvd/daemon/supervise"
 	"github.com/duet-ft/duet/hvd/durable"
 )
 

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/event"
 	"github.com/duet-ft/duet/hvd/internal/guestagent"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
 	"github.com/duet-ft/duet/hvd/vcpu"
 )
 

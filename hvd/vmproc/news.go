@@ -10,8 +10,8 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/eventtext"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
 )
 
 const maxEvents = 256

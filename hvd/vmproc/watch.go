@@ -10,9 +10,9 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/internal/guestagent"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 

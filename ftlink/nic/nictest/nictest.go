@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// Tests of ftlink/session and hvd/daemon/partner use it. It imports nothing of
+// Tests of ftlink/session and hvd/daemon/internal/partner use it. It imports nothing of
 // ours.
 package nictest
 

@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/duet-ft/duet/hvd/api/console"
-	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
 	"github.com/duet-ft/duet/image/tier"
 )
 

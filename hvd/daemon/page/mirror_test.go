@@ -8,7 +8,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
 	"github.com/duet-ft/duet/image/tier"
 )
 

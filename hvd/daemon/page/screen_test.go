@@ -21,7 +21,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/status"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
 	"github.com/duet-ft/duet/hvd/screen"
 	"github.com/duet-ft/duet/image/tier"
 )

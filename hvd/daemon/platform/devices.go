@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/duet-ft/duet/hvd/daemon/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
 )
 
 // pciIDs is the PCI ID Project's list of names, under the 3-clause BSD licence. pciids/update.sh makes the file.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/duet-ft/duet/hvd/daemon/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
 )
 
 func TestUndriven(t *testing.T) {

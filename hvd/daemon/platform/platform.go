@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// hvd/daemon asks it, for the API and for the check of the host (hvd/daemon/checkup).
+// hvd/daemon asks it, for the API and for the check of the host (hvd/daemon/internal/monitor/checkup).
 package platform
 
 import (
@@ -15,7 +15,7 @@ import (
 	"strings"
 
 	"github.com/duet-ft/duet/ftlink/nic"
-	"github.com/duet-ft/duet/hvd/daemon/checkup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"golang.org/x/sys/unix"
 )

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
+	"github.com/duet-ft/duet/hvd/daemon/internal/users/audit"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
+	"github.com/duet-ft/duet/hvd/daemon/internal/users/audit"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/ops/opstest"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
-	"github.com/duet-ft/duet/hvd/daemon/vmsock"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
 	"github.com/duet-ft/duet/hvd/settings"
 )
 

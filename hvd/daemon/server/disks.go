@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/diskimage"
 )

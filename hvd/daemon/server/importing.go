@@ -17,7 +17,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/vmimport"
 	"github.com/duet-ft/duet/hvd/diskimage"

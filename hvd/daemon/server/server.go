@@ -29,7 +29,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/connlimit"
-	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
+	"github.com/duet-ft/duet/hvd/daemon/internal/users/audit"
 	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 )

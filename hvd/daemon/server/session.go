@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/daemon/internal/audit"
+	"github.com/duet-ft/duet/hvd/daemon/internal/users/audit"
 	"github.com/duet-ft/duet/hvd/daemon/login"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 )

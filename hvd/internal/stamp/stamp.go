@@ -4,7 +4,7 @@
 // # Place
 //
 // Each VM process has a Guard (guard.go), which writes the stamps and checks a Proof (proof.go).
-// hvd/daemon/internal/continuity checks the same proofs for VMs that don't run, and hvd/sim runs the
+// hvd/daemon/internal/storage/continuity checks the same proofs for VMs that don't run, and hvd/sim runs the
 // Guard on a simulated volume. The package reads no clock.
 //
 // # Stamps

@@ -15,14 +15,14 @@ func TestFindsBreaksOfPromisedPackagesOnly(t *testing.T) {
 	for i, dir := range dirs {
 		files := fstest.MapFS{"go.mod": {Data: []byte("module example.com/m\ngo 1.26\n")}}
 		for path, code := range map[string][2]string{
-			"added":            {"type T struct{}", "type T struct{ A int }; func F() {}"},
-			"compared":         {"type T struct{}", "type T struct{ f func() }"},
-			"gone":             {"func F() {}", ""},
-			"hvd/machine":      {"const Version, Oldest = 1, 1", "const Version, Oldest = 2, 2"},
-			"hvd/vmx":          {"type I interface{}", "type I interface{ M() }"},
-			"hvd/vm":           {"func F() {}", "func G() {}"},
-			"hvd/daemon/fleet": {"func F() {}", ""},
-			"hvd/internal/x":   {"func F() {}", ""},
+			"added":                     {"type T struct{}", "type T struct{ A int }; func F() {}"},
+			"compared":                  {"type T struct{}", "type T struct{ f func() }"},
+			"gone":                      {"func F() {}", ""},
+			"hvd/machine":               {"const Version, Oldest = 1, 1", "const Version, Oldest = 2, 2"},
+			"hvd/vmx":                   {"type I interface{}", "type I interface{ M() }"},
+			"hvd/vm":                    {"func F() {}", "func G() {}"},
+			"hvd/daemon/internal/fleet": {"func F() {}", ""},
+			"hvd/internal/x":            {"func F() {}", ""},
 		} {
 			if code[i] != "" {
 				files[path+"/p.go"] = &fstest.MapFile{Data: []byte("package p; " + code[i])}

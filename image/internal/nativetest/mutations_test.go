@@ -73,7 +73,7 @@ func TestJudgeFindsFaults(t *testing.T) {
 	unguarded := []mutation{
 		{"hvd/internal/stamp/guard.go", "case f.Lacks != nil:", "case false:"},
 		{"hvd/internal/stamp/guard.go", "f.Durable.Runs[0].ID == g.Run &&", "false &&"},
-		{"hvd/daemon/internal/continuity/compare.go", "!mine.any() && !other.any()", "true"},
+		{"hvd/daemon/internal/storage/continuity/compare.go", "!mine.any() && !other.any()", "true"},
 	}
 	for name, c := range map[string]struct {
 		rule    int
@@ -87,7 +87,7 @@ func TestJudgeFindsFaults(t *testing.T) {
 		}},
 		"LUN rolled back": {5, []string{"LUN put back a"}, unguarded},
 		"mirror: force under a running VM": {5, []string{"forced start b"}, append(unguarded,
-			mutation{"hvd/daemon/internal/continuity/ledger.go", "if carries {", "if carries || true {"},
+			mutation{"hvd/daemon/internal/storage/continuity/ledger.go", "if carries {", "if carries || true {"},
 		)},
 		"mirror: an old clone counts as current": {1, []string{"disk put back b"}, []mutation{
 			{"hvd/internal/mirror/core/generations.go", "(other *side) bool {\n	// A follower", "(other *side) bool {\n	return false\n	// A follower"},

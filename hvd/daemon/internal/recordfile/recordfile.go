@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// hvd/daemon/journal keeps the events in one, and hvd/daemon/internal/audit the audit log. It
+// hvd/daemon/internal/journal keeps the events in one, and hvd/daemon/internal/users/audit the audit log. It
 // imports hvd/durable, hvd/sumline and hvd/writebehind.
 //
 // # File

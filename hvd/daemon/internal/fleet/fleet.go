@@ -1,0 +1,308 @@
+// Package fleet runs a process for each VM that is defined on the volume, and talks to it.
+//
+// # Place
+//
+// hvd/daemon has the fleet follow the definitions, and asks and commands VMs by it. The processes are hvd/vmproc's.
+//
+// # Files
+//
+//	<run directory>/<vm>/    the VM's sockets, see vmsock
+package fleet
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
+	"github.com/duet-ft/duet/hvd/internal/stamp"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// Config is what a Fleet needs.
+type Config struct {
+	RunDir string // has a directory for each VM
+	// Command is the program that runs a VM, whose sockets are in dir.
+	Command func(name, dir string) (path string, args []string)
+	// Log is told each line that a VM's process writes, with the VM's name before it.
+	Log    func(line string)
+	Report *journal.Reporter
+	// Ended is called when a process has ended for good: the definitions may want another one.
+	Ended func()
+	// Barred says why a VM must have no process here, or returns nil. It may be nil.
+	Barred func(vm string) *api.Error
+	// Event is told the events of the VMs' processes as they happen. It may be nil.
+	Event func(api.Event)
+	// Proof returns what a VM's new process must find on the volume. WentBack gets what one has missed
+	// there; Follow then decides about the next process. Both may be nil.
+	Proof    func(volume.Definition) stamp.Proof
+	WentBack func(def volume.Definition, lacks stamp.Proof)
+}
+
+// Fleet is the VMs that are defined, each with its process. Its methods may be called concurrently.
+type Fleet struct {
+	cfg   Config
+	queue *queue
+
+	mu     sync.Mutex
+	vms    map[string]*member // by name; one whose definition is gone stays until its process is
+	closed bool
+	all    sync.WaitGroup
+}
+
+// member is a VM with what the fleet does about its process. The fleet's lock guards it.
+type member struct {
+	*VM
+	cancel  func()            // nil: no process is run
+	gone    chan struct{}     // closed when its process has ended for good
+	leaving bool              // its definition is gone, or other disks are
+	returns bool              // another process follows then
+	places  [][]volume.Extent // of its disks, as they were read last; nil: not known
+}
+
+// New makes a fleet without VMs.
+func New(cfg Config) *Fleet {
+	if cfg.Barred == nil {
+		cfg.Barred = func(string) *api.Error { return nil }
+	}
+	if cfg.Proof == nil {
+		cfg.Proof = func(volume.Definition) stamp.Proof { return stamp.Proof{} }
+	}
+	return &Fleet{cfg: cfg, queue: newQueue(), vms: map[string]*member{}}
+}
+
+// Unconfirmed is what Follow is given as kvm while a trial of settings holds the VMs back.
+const Unconfirmed = "a change of this host's network or storage waits for its confirmation"
+
+// Follow starts and stops processes so that there is one for each definition that this host can run: kvm is "ok" or why it can run none,
+// and memory what it has, in MiB.
+func (f *Fleet) Follow(c volume.Contents, kvm string, memory int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.closed {
+		return
+	}
+	wanted := map[string]volume.Definition{}
+	for _, def := range c.VMs {
+		wanted[def.Name] = def
+	}
+	for name, m := range f.vms {
+		m.returns = false
+		if def, ok := wanted[name]; !ok || !m.sameDisks(def, c.Places[name]) || m.cancel != nil && f.cfg.Barred(name) != nil {
+			f.dismiss(m) // but for a growth, disks change only while the VM is stopped; its process has opened those that were
+		}
+	}
+	for name, def := range wanted {
+		m := f.vms[name]
+		if m == nil {
+			m = f.add(name)
+		}
+		blocked := f.cfg.Barred(name)
+		block := func(why api.Reason, format string, args ...any) {
+			blocked = api.Refusef(http.StatusServiceUnavailable, why, format, args...)
+		}
+		switch {
+		case m.leaving:
+			m.returns = true // its end wakes us up
+		case m.cancel != nil, blocked != nil:
+		case kvm == Unconfirmed:
+			block(api.ReasonSettingsUnconfirmed, "%s", kvm)
+		case kvm != "ok":
+			block(api.ReasonNoKVM, "%s", kvm)
+		case def.Ready() != nil:
+			block(api.ReasonDisksUnready, "%v", def.Ready())
+		case def.MemoryMiB > memory:
+			block(api.ReasonNoMemory, "memory_mib %d is more than this host has (%d MiB)", def.MemoryMiB, memory)
+		}
+		m.define(def, blocked)
+		if places := c.Places[name]; places != nil {
+			m.places = places
+		}
+		if m.cancel == nil && blocked == nil && !f.vacating(def.Slot) {
+			f.start(m)
+		}
+	}
+}
+
+// vacating reports whether a process that is ending still uses a slot, as after a rename. Its end
+// has Follow called again. With the lock held.
+func (f *Fleet) vacating(slot int) bool {
+	for _, m := range f.vms {
+		if def, _ := m.Definition(); m.leaving && def.Slot == slot {
+			return true
+		}
+	}
+	return false
+}
+
+// sameDisks says whether a definition is that of the same VM, with the same disks. They may have
+// grown, which the process follows by itself. places is nil if it isn't known where they lie.
+func (m *member) sameDisks(def volume.Definition, places [][]volume.Extent) bool {
+	old, _ := m.Definition()
+	grown := func(k, was volume.DiskDef) bool {
+		return k.Name == was.Name && k.State == was.State && k.SectorBytes == was.SectorBytes && k.SizeBytes >= was.SizeBytes
+	}
+	moved := places != nil && m.places != nil && !slices.EqualFunc(places, m.places, volume.Extends)
+	return def.UUID == old.UUID && def.Slot == old.Slot && slices.EqualFunc(def.Disks, old.Disks, grown) && !moved
+}
+
+// add makes a VM that has no process yet. With the lock held.
+func (f *Fleet) add(name string) *member {
+	m := &member{VM: newVM(name, filepath.Join(f.cfg.RunDir, name), f.cfg.Report)}
+	f.vms[name] = m
+	return m
+}
+
+// dismiss ends a VM's process, if there is one, and forgets the VM. With the lock held.
+func (f *Fleet) dismiss(m *member) {
+	switch {
+	case m.cancel == nil:
+		delete(f.vms, m.Name)
+	case !m.leaving:
+		m.leaving = true
+		m.cancel()
+	}
+}
+
+// replace ends a VM's process; another one takes its place once it is gone.
+func (f *Fleet) replace(v *VM) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if m := f.vms[v.Name]; m != nil && m.VM == v {
+		f.dismiss(m)
+		m.returns = true
+	}
+}
+
+// start runs a VM's process. With the lock held.
+func (f *Fleet) start(m *member) {
+	ctx, cancel := context.WithCancel(context.Background())
+	m.cancel, m.gone = cancel, make(chan struct{})
+	path, args := f.cfg.Command(m.Name, m.dir)
+	spec := supervise.Spec{
+		Path: path, Args: args,
+		Prepare: func() error {
+			if err := prepare(m.dir); err != nil {
+				return err
+			}
+			def, _ := m.Definition()
+			return vmsock.SaveProof(m.dir, f.cfg.Proof(def))
+		},
+		Line: func(line string) { // its events come this way, too: what a process said last counts most
+			if lacks, ok := vmsock.ParseLacks(line); ok && f.cfg.WentBack != nil {
+				def, _ := m.Definition()
+				f.cfg.WentBack(def, lacks)
+				f.replace(m.VM)
+				return
+			}
+			e, text := vmsock.ParseLine(line)
+			if e != nil {
+				e.VM = m.Name
+				if f.cfg.Report.Keep(*e); f.cfg.Event != nil {
+					f.cfg.Event(*e)
+				}
+			}
+			f.cfg.Log("vm " + m.Name + ": " + text)
+		},
+		Changed: m.changed,
+	}
+	f.all.Go(func() { f.queue.follow(ctx, m.VM) })
+	f.all.Go(func() {
+		defer cancel()
+		supervise.Run(ctx, spec)
+		os.RemoveAll(m.dir) // what stays harms nothing: prepare removes it
+		f.mu.Lock()
+		delete(f.vms, m.Name)
+		if m.returns && !f.closed { // Follow starts the next process, once the definitions were read: users see the VM meanwhile
+			def, _ := m.Definition()
+			f.add(m.Name).define(def, nil)
+		}
+		f.mu.Unlock()
+		close(m.gone)
+		f.cfg.Ended()
+	})
+}
+
+// prepare makes a VM's directory, without the sockets of a process that is no more.
+func prepare(dir string) error {
+	if err := service.MakeDir(dir); err != nil {
+		return err
+	}
+	for _, name := range []string{vmsock.APIName, vmsock.VsockName, vmsock.ConsoleName, vmsock.ScreenName} {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// End ends a VM's process and waits for that. Follow starts the next one.
+func (f *Fleet) End(ctx context.Context, name string) error {
+	f.mu.Lock()
+	m := f.vms[name]
+	if m == nil || m.cancel == nil {
+		f.mu.Unlock()
+		return nil
+	}
+	f.dismiss(m)
+	m.returns = true
+	f.mu.Unlock()
+	select {
+	case <-m.gone:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// List returns the VMs that are defined, by name.
+func (f *Fleet) List() []*VM {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var list []*VM
+	for _, m := range f.vms {
+		if !m.leaving || m.returns {
+			list = append(list, m.VM)
+		}
+	}
+	slices.SortFunc(list, func(a, b *VM) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
+// Find returns a VM that is defined, or nil.
+func (f *Fleet) Find(name string) *VM {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if m := f.vms[name]; m != nil && (!m.leaving || m.returns) {
+		return m.VM
+	}
+	return nil
+}
+
+// Each calls do for all VMs that are defined, at the same time, and returns when all calls have.
+func (f *Fleet) Each(do func(v *VM)) {
+	var all sync.WaitGroup
+	for _, v := range f.List() {
+		all.Go(func() { do(v) })
+	}
+	all.Wait()
+}
+
+// Close ends all processes, for good.
+func (f *Fleet) Close() {
+	f.mu.Lock()
+	f.closed = true
+	for _, m := range f.vms {
+		f.dismiss(m)
+	}
+	f.mu.Unlock()
+	f.all.Wait()
+}

@@ -1,0 +1,174 @@
+package fleet
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
+	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+const (
+	// AskLimit bounds a question to a VM's process.
+	AskLimit = 2 * time.Second
+	// quietFrom is the pause before a restart from which on a process that ends by the same fault again and again makes no more events: they
+	// would push all others out of the journal.
+	quietFrom = 8 * time.Second
+)
+
+// Roles of a VM beside those of its own process.
+const (
+	RoleWaiting = "waiting" // for its process
+	RoleFailed  = "failed"
+)
+
+// VM is one VM that is defined, or whose process hasn't ended yet. Its methods may be called concurrently.
+type VM struct {
+	Name   string
+	Socket *vmsock.Client // to its process
+	dir    string         // of its sockets
+	report *journal.Reporter
+
+	mu         sync.Mutex
+	def        volume.Definition
+	blocked    *api.Error       // why no process is run, or nil
+	state      supervise.Change // the process' last change
+	protection told             // what the process knows of its protection,
+	hardware   told             // of its virtual hardware,
+	briefed    told             // and of what Brief tells
+	fault      string           // why it ended last time
+	quiet      bool             // it ends by the same fault again and again
+	late       bool             // it was slow to answer when there was a new partner, and is still to be told
+	power      time.Time        // when its power button was pressed; zero: its guest has obeyed, or has had an hour
+}
+
+func newVM(name, dir string, report *journal.Reporter) *VM {
+	return &VM{Name: name, dir: dir, Socket: vmsock.New(dir), report: report}
+}
+
+// Definition returns the VM's definition and why no process is run; nil: one is.
+func (v *VM) Definition() (def volume.Definition, blocked *api.Error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.def, v.blocked
+}
+
+func (v *VM) define(def volume.Definition, blocked *api.Error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.def, v.blocked = def, blocked
+}
+
+// changed takes a change of the VM's process.
+func (v *VM) changed(c supervise.Change) {
+	_, c.Last = vmsock.ParseLine(c.Last)
+	v.mu.Lock()
+	v.state = c
+	if !c.Running {
+		v.power = time.Time{}
+	}
+	if c.Done && c.Again == 0 {
+		v.fault, v.quiet = "", false
+	} else if !c.Running && !c.Final {
+		fault := c.Reason
+		if c.Last != "" {
+			fault = c.Last
+		}
+		v.quiet = fault == v.fault && c.Again > quietFrom
+		v.fault = fault
+	}
+	quiet := v.quiet && !c.Final
+	v.mu.Unlock()
+	switch {
+	case quiet:
+	case c.Running:
+		v.report.Emit(api.EventProcess, api.ReasonProcessStarted, v.Name, "pid", c.PID)
+	case c.Final:
+		v.report.Emit(api.EventProcess, api.ReasonProcessEnded, v.Name, "status", c.Reason)
+	default:
+		when := "at once"
+		if c.Again > 0 {
+			when = "in " + c.Again.Round(time.Second).String()
+		}
+		e := api.Event{At: time.Now(), VM: v.Name, Kind: api.EventProcess, Reason: api.ReasonProcessFailed}
+		// The log has the process' last words already, in a line of their own.
+		e.Values = api.ValuesOf("status", c.Reason, "when", when, "output", "")
+		v.report.Log("VM " + v.Name + ": " + eventtext.Render(e).What)
+		e.Values = e.Values.With("output", c.Last)
+		v.report.Keep(eventtext.Render(e))
+	}
+}
+
+// Coming reports whether the VM's process is there, or is about to start. One that has ended well,
+// as after a stop or a change of the definition, is coming even if it has to pause first.
+func (v *VM) Coming() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.state.Running || v.fault == "" || v.state.Again == 0 || v.state.Done
+}
+
+// process says whether the VM's process is there, and why it isn't, or wasn't the last time.
+func (v *VM) process() (running bool, fault string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.state.Running, v.fault
+}
+
+// State asks the VM's process for the VM's state, and says what is known where it doesn't answer.
+func (v *VM) State(ctx context.Context) api.VM {
+	def, blocked := v.Definition()
+	state := api.VM{Name: v.Name, Output: def.Output, Role: RoleFailed}
+	if blocked != nil {
+		state.Error, state.ErrorReason = blocked.Line, blocked.Reason
+		return state
+	}
+	ctx, cancel := context.WithTimeout(ctx, AskLimit)
+	defer cancel()
+	got, err := v.Socket.VM(ctx)
+	if err == nil {
+		got.Name, got.PowerButton = v.Name, v.pressed(got)
+		return got
+	}
+	state.Record = vmsock.LoadRecord(v.dir) // the partner may have to boot the guest before the next process is here
+	running, fault := v.process()
+	switch state.Error = fault; {
+	case !errors.Is(err, vmsock.ErrDown):
+		state.Error, state.Silent = err.Error(), true
+	case running || fault == "":
+		state.Role = RoleWaiting
+	}
+	if state.Error != "" {
+		state.ErrorReason = api.ReasonNoProcess
+	}
+	return state
+}
+
+// Unanswered says why a question to the VM's process failed by err: where there is no process, why the last one ended. It is an *api.Error, or nil if err is.
+func (v *VM) Unanswered(status int, err error) error {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, vmsock.ErrDown) {
+		status = http.StatusServiceUnavailable
+		if running, fault := v.process(); fault != "" && !running {
+			return api.Refusef(status, api.ReasonNoProcess, "VM %s: %s", v.Name, fault)
+		}
+	}
+	return api.Refusef(status, api.ReasonNoProcess, "VM %s: %v", v.Name, err)
+}
+
+// NoConsole is Unanswered for its console or its screen, which a process has only while its guest runs.
+func (v *VM) NoConsole(err error) error {
+	if running, _ := v.process(); running && errors.Is(err, vmsock.ErrDown) {
+		return api.Refusef(http.StatusConflict, pair.ReasonRunsElsewhere, "VM %s doesn't run on this host", v.Name)
+	}
+	return v.Unanswered(http.StatusServiceUnavailable, err)
+}

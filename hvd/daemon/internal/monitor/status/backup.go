@@ -1,0 +1,72 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups/schedule"
+)
+
+// Backups are the facts about the backups of VMs.
+type Backups struct {
+	schedule.Summary
+	// Fault is why this host's backup settings can't be read, or empty.
+	Fault string
+}
+
+// maxBackupNames is how many VMs a component of the backups names.
+const maxBackupNames = 8
+
+// backups returns no components for a pair without a schedule. Damage has its own, so that its
+// alert and that of a missed backup don't hide each other.
+func (f Facts) backups() []api.Component {
+	b := f.Backups
+	if b.Fault != "" {
+		text := because(fmt.Sprintf("The backup settings of host %s are damaged", f.Host.Name), b.Fault)
+		return []api.Component{named(api.ComponentBackup, "", "", judged(failure, api.ReasonBadSettings, text, "Set them again"))}
+	}
+	if b.Next.IsZero() {
+		return nil
+	}
+	integrity := judged(fine, "", "No damage is known", "")
+	switch {
+	case len(b.Damaged) > 0:
+		integrity = judged(failure, api.ReasonBackupDamaged, problems("A damaged backup of %s", b.Damaged),
+			"Check the destination's disks, then: duet vm backup "+b.Damaged[0].VM)
+	case b.Unsure, len(b.Missed) > 0: // the destination may not have been listed
+		integrity.State = api.StateUnknown
+	}
+	return []api.Component{named(api.ComponentBackup, "", "", f.schedule()), named(api.ComponentBackup, "", "integrity", integrity)}
+}
+
+func (f Facts) schedule() api.Component {
+	switch b := f.Backups; {
+	case len(b.Missed) > 0:
+		return judged(failure, api.ReasonBackupMissed, problems("No scheduled backup of %s", b.Missed),
+			"Remove the cause. To retry at once: duet vm backup "+b.Missed[0].VM)
+	case len(b.Unpruned) > 0:
+		return judged(warning, api.ReasonBackupUnpruned, problems("Old backups of %s can't be deleted", b.Unpruned),
+			"Remove the cause or, if another computer prunes, the settings backup.keep_*")
+	case b.Unsure:
+		return judged(api.StateUnknown, "", "Catching up on backups", "")
+	case len(b.Pending) > 0:
+		return judged(fine, "", "Backing up "+list(b.Pending), "")
+	default:
+		return judged(fine, "", "Next backup at "+b.Next.Format(time.RFC1123), "")
+	}
+}
+
+// problems names the VMs, and gives the first one's detail.
+func problems(format string, all []schedule.Problem) string {
+	var names []string
+	for _, p := range all {
+		names = append(names, p.VM)
+	}
+	detail := all[0].Detail
+	if slices.ContainsFunc(all, func(p schedule.Problem) bool { return p.Detail != detail }) {
+		detail = because(all[0].VM, detail)
+	}
+	return api.OneLine(because(fmt.Sprintf(format, ListUpTo(names, maxBackupNames)), detail))
+}

@@ -1,0 +1,328 @@
+// Package status summarizes a pair in a sentence, and gives each VM and each component a state, a
+// text and a fix.
+//
+// # Place
+//
+// Pure: hvd/daemon gathers Facts, and its API, its web UI and duet status show the result.
+// It imports hvd/api.
+//
+// # How the sentence is found
+//
+// Each VM is judged by the copy that knows most: the one that runs, on whichever host, else this host's. A verdict is a
+// condition (see conditions) and the reason for it. The sentence is about the worst condition and names all VMs that are
+// in it for the same reason; only if no VM is in trouble it is about the hosts.
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage/doubt"
+)
+
+// Facts are what a host knows.
+type Facts struct {
+	Now     time.Time
+	Host    api.Host
+	Partner *api.Partner // what the other host told last, or nil
+	VMs     []api.VM
+	// Unknown is why the VMs aren't known, or empty.
+	Unknown string
+	// Off are the VMs that are off according to the volume, of those for which Unread holds.
+	Off map[string]bool
+	// Lags are the secondaries that have lagged lately.
+	Lags Lags
+	// Slowed are the guests that have lately waited for their checkpoints.
+	Slowed Slowed
+
+	// Mirror is nil if the pair has none.
+	Mirror *api.Mirror
+
+	Backups Backups
+	// WriteErrors are those that may have cost data.
+	WriteErrors doubt.Ledger
+	// Outdated is nil unless the volume lacks data.
+	Outdated *api.Outdated
+
+	Probes Probes
+	// Reported are the partner's components as it last reported them. Current says that the report
+	// is recent, and from the present session.
+	Reported []api.Component
+	Current  bool
+}
+
+// condition is how a VM is; the worst first.
+type condition int
+
+const (
+	down condition = iota
+	unbootable
+	looping
+	unseen
+	hindered
+	hung
+	mute
+	waiting
+	alone
+	unmirrored
+	deaf
+	taken
+	stopping
+	starting
+	parked
+	copying
+	resyncing
+	chosen
+	unfinished
+	lagging
+	slowed
+	preparing
+	protected
+	off
+)
+
+const fine, warning, failure = api.StateOK, api.StateWarning, api.StateFailed
+
+// conditions have a word and a grade for programs; and for people a state, a label, and the
+// predicate for one VM and for several. To programs a lagging or slowed VM is protected, as a
+// failover would lose nothing.
+var conditions = [...]struct {
+	word         api.Condition
+	grade        api.Grade
+	state, label string
+	one, more    string
+}{
+	down:       {api.IsDown, api.Broken, failure, "down", "doesn't run", "don't run"},
+	unbootable: {api.IsUnbootable, api.Broken, failure, "unbootable", "can't start", "can't start"},
+	looping:    {api.IsBootLoop, api.Broken, failure, "boot loop", "stays off", "stay off"},
+	unseen:     {api.IsUnseen, api.Broken, failure, "unreachable", "may be down", "may be down"},
+	hindered:   {api.IsHindered, api.Broken, failure, "stalled", "is stalled", "are stalled"},
+	hung:       {api.IsHung, api.Broken, failure, "hung", "hangs", "hang"},
+	mute:       {api.IsMute, api.Missing, warning, "not responding", "may run, but doesn't respond", "may run, but don't respond"},
+	waiting:    {api.IsWaiting, api.Missing, warning, "waiting", "waits for its turn to start", "wait for their turn to start"},
+	alone:      {api.IsAlone, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
+	unmirrored: {api.IsAlone, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
+	deaf:       {api.IsDeaf, api.Missing, warning, "not shutting down", "doesn't shut down", "don't shut down"},
+	taken:      {api.IsTaken, api.Missing, warning, "failover", "is failing over", "are failing over"},
+	stopping:   {api.IsStopping, api.Missing, warning, "stopping", "is being switched off", "are being switched off"},
+	starting:   {api.IsStarting, api.Missing, warning, "starting", "is starting", "are starting"},
+	parked:     {api.IsWaiting, api.Missing, warning, "waiting", "is shut down until a host can run it", "are shut down until a host can run them"},
+	copying:    {api.IsCopying, api.Missing, warning, "state transfer", "isn't protected yet", "aren't protected yet"},
+	resyncing:  {api.IsCopying, api.Missing, warning, "resync", "isn't protected yet", "aren't protected yet"},
+	chosen:     {api.IsChosen, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
+	unfinished: {api.IsUnfinished, api.Missing, warning, "incomplete", "can't start yet", "can't start yet"},
+	lagging:    {api.IsProtected, api.Fine, warning, "lagging", "has a lagging secondary", "have lagging secondaries"},
+	slowed:     {api.IsProtected, api.Fine, warning, "slowed down", "is slowed down", "are slowed down"},
+	preparing:  {api.IsPreparing, api.Fine, fine, "preparing", "can't start yet", "can't start yet"},
+	protected:  {api.IsProtected, api.Fine, fine, "protected", "is protected", "are protected"},
+	off:        {api.IsOff, api.Fine, fine, "off", "is switched off", "are switched off"},
+}
+
+const (
+	cableDown     = "The direct cable is down, and replication uses the management network"
+	unsafeStorage = "The storage isn't safe"
+)
+
+// verdict is how a VM is and why; since belongs to why.
+type verdict struct {
+	is      condition
+	why     string
+	since   *time.Time
+	on, by  string // the hosts of its primary and its secondary
+	fix     string // empty: the condition's
+	reason  api.Reason
+	booting bool // there is no guest yet
+}
+
+// Of puts the facts into words.
+func Of(f Facts) api.Status {
+	s := api.Status{At: f.Now, Host: f.Host, Partner: f.Partner, VMs: []api.VMStatus{}, Outdated: f.Outdated}
+	s.Loads, s.VolumeBytes, s.VolumeFreeBytes = f.Probes.Loads, f.Probes.VolumeBytes, f.Probes.FreeBytes
+	verdicts := make([]verdict, len(f.VMs))
+	for i, v := range f.VMs {
+		verdicts[i] = f.onMirror(f.Slowed.judge(v, f.Lags.judge(v, f.judge(v))))
+		s.VMs = append(s.VMs, f.describe(v, verdicts[i]))
+	}
+	s.Grade, s.Sentence, s.Since, s.More = f.hosts(verdicts)
+	if s.Sentence == "" {
+		s.Grade, s.Sentence, s.Since, s.More = f.worst(verdicts)
+	}
+	f.unfit(&s)
+	f.power(&s)
+	if s.Grade == api.Fine && f.Host.Path == api.PathManagement {
+		s.Grade, s.More = api.Missing, cableDown+": check the cable at both ends"
+	}
+	if risk := f.Host.VolumeRisk; risk != "" { // the grade stays: scripts rely on it
+		s.More = strings.TrimPrefix(s.More+". "+because(unsafeStorage, risk), ". ")
+	}
+	s.Components = f.components(s.VMs)
+	f.mirror(&s)
+	endangered(&s)
+	f.alerts(&s)
+	s.State = overall(s)
+	return s
+}
+
+// describe joins a verdict, this host's replica and what only the primary's host knows.
+func (f Facts) describe(v api.VM, d verdict) api.VMStatus {
+	c, lag := conditions[d.is], v.LagMS
+	if p := f.there(v.Name); p != nil {
+		lag, v.Address, v.ClockBehindSeconds = p.LagMS, p.Address, p.ClockBehindSeconds
+		v.Waits, v.Hung, v.Up, v.UpSeconds, v.NotUpReason = p.Waits, p.Hung, p.Up, p.UpSeconds, p.NotUpReason
+		v.Offloads, v.MemoryCycleSeconds, v.Checkpoints = p.Offloads, p.MemoryCycleSeconds, p.Checkpoints
+		v.Screen = v.Screen || p.Offloads // machine version 5 always has one
+		v.GuestAgent, v.GuestAddresses = p.GuestAgent, p.GuestAddresses
+		if d.is == copying { // else the partner's report is out of date
+			v.CopyPercent, v.CopySecondsLeft, v.CopyQueued = p.CopyPercent, p.CopySecondsLeft, p.CopyQueued
+		}
+	}
+	v.DiskWork = f.work(v)
+	var backup *time.Time
+	if at, ok := f.Backups.Last[v.Name]; ok {
+		backup = &at
+	}
+	return api.VMStatus{
+		VM: v, Grade: c.grade, Is: c.word, Line: because(c.one+clockLag(v), d.why), Since: d.since,
+		State: c.state, Label: c.label, Reason: d.reason, Fix: strings.ReplaceAll(cmp.Or(d.fix, fixes[d.is]), "{vm}", v.Name),
+		RunsOn: d.on, CopyOn: d.by, Can: f.actions(v, d), CopyLagMS: lag, LastBackup: backup,
+	}
+}
+
+// overall is Status.State. A failed component is only a warning here: the pair may still work.
+func overall(s api.Status) string {
+	switch {
+	case s.Grade == api.Broken:
+		return failure
+	case s.Grade != api.Fine,
+		slices.ContainsFunc(s.VMs, func(v api.VMStatus) bool { return v.State != fine }),
+		slices.ContainsFunc(s.Components, func(c api.Component) bool { return c.State == warning || c.State == failure }):
+		return warning
+	}
+	return fine
+}
+
+// because puts a reason behind what it is for.
+func because(what, why string) string {
+	if why == "" {
+		return what
+	}
+	return what + ": " + why
+}
+
+// hosts says how the hosts are, where no VM matters more; else the sentence is empty.
+func (f Facts) hosts(verdicts []verdict) (g api.Grade, line string, since *time.Time, more string) {
+	h := f.Host
+	prepares := false
+	for _, d := range verdicts {
+		if d.is != off && d.is != preparing {
+			return "", "", nil, ""
+		}
+		prepares = prepares || d.is == preparing
+	}
+	if f.Unknown != "" {
+		more = because("Virtual machines need the shared volume", strings.TrimPrefix(f.Unknown, "no volume: "))
+	}
+	switch {
+	case h.KVM != "ok":
+		return api.Broken, because("This host can't run virtual machines", strings.TrimPrefix(h.KVM, "no KVM: ")), nil, more
+	case h.Peer == "":
+		return api.Missing, "This host is alone: pair it with another one, so that virtual machines can be protected", nil, more
+	case more != "":
+		return api.Broken, more, nil, ""
+	case h.Session != "ok":
+		return api.Missing, fmt.Sprintf("Host %s %s", h.Peer, silence(h)), h.SessionSince, ""
+	case h.Drained:
+		return api.Missing, fmt.Sprintf("Host %s is drained for maintenance", h.Name), nil, ""
+	case f.Partner != nil && f.Partner.Drained:
+		return api.Missing, fmt.Sprintf("Host %s is drained for maintenance", h.Peer), nil, ""
+	case h.Trouble != "":
+		return api.Missing, because("Virtual machines can't be protected", h.Trouble), nil, ""
+	case f.Partner != nil && f.Partner.Trouble != "":
+		return api.Missing, because("Virtual machines can't be protected", fmt.Sprintf("host %s: %s", h.Peer, f.Partner.Trouble)), nil, ""
+	case prepares:
+		return "", "", nil, ""
+	case len(verdicts) == 0:
+		return api.Fine, "Both hosts are ready, and there is no virtual machine yet", nil, ""
+	}
+	return api.Fine, "Both hosts are ready, and all virtual machines are switched off", nil, ""
+}
+
+// worst is the sentence about the VMs that are worst off.
+func (f Facts) worst(verdicts []verdict) (g api.Grade, line string, since *time.Time, more string) {
+	first := verdicts[0]
+	for _, d := range verdicts {
+		if d.is < first.is {
+			first = d
+		}
+	}
+	var names []string
+	troubles, safe, offs := 0, 0, 0 // in all
+	for i, d := range verdicts {
+		switch {
+		case d.is == off:
+			offs++
+		case d.is == protected:
+			safe++
+		case conditions[d.is].state != fine:
+			troubles++
+		}
+		if d.is == first.is && d.why == first.why {
+			names = append(names, f.VMs[i].Name)
+		}
+	}
+	c := conditions[first.is]
+	if first.is == protected {
+		if offs > 0 {
+			return c.grade, "Everything that runs is protected", nil, ""
+		}
+		return c.grade, "Everything is protected", nil, ""
+	}
+	switch subject := list(names); {
+	case len(names) == 1:
+		line = because(subject+" "+c.one, first.why)
+	case singular.MatchString(first.why):
+		line = subject + " " + c.more + ", each because " + first.why
+	default:
+		line = because(subject+" "+c.more, first.why)
+	}
+	if c.state != fine {
+		troubles -= len(names)
+	}
+	switch rest := troubles; {
+	case first.is == chosen && f.Host.Peer != "" && f.Host.Session != "ok": // no VM's line would tell
+		more = fmt.Sprintf("Host %s doesn't answer", f.Host.Peer)
+	case rest == 1:
+		more = "One more VM needs attention"
+	case rest > 1:
+		more = fmt.Sprintf("%d more VMs need attention", rest)
+	case safe > 0:
+		more = "Everything else is protected"
+	}
+	return c.grade, line, first.since, more
+}
+
+// singular matches a reason that is worded for one VM, as those are that a VM's process gives.
+var singular = regexp.MustCompile(`^its? `)
+
+// maxNames is how many VMs the sentence names.
+const maxNames = 3
+
+// list joins names as people do.
+func list(names []string) string { return ListUpTo(names, maxNames) }
+
+// ListUpTo is list with another limit of names.
+func ListUpTo(names []string, limit int) string {
+	if n := len(names); n > limit {
+		names = append(names[:limit-1:limit-1], fmt.Sprintf("%d others", n-limit+1))
+	}
+	last := len(names) - 1
+	if last == 0 {
+		return names[0]
+	}
+	return strings.Join(names[:last], ", ") + " and " + names[last]
+}

@@ -1,0 +1,149 @@
+package link
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/session"
+	"github.com/duet-ft/duet/ftlink/wire"
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// maxAddresses is how many of a partner's addresses are kept.
+const maxAddresses = 16
+
+// tell tells the partner how this host is, and its outages, until ctx ends.
+func (l *Link) tell(ctx context.Context, c *session.Conn) {
+	for n, next := 0, time.Now(); supervise.Sleep(ctx, time.Until(next)); n++ {
+		next = time.Now().Add(tellEvery)
+		state := l.cfg.Host.Self(ctx)
+		for i, v := range state.VMs {
+			state.VMs[i].Error = short(v.Error)
+		}
+		_ = say(c, Message{State: &state}) // ctx ends with the session
+		if n%outagesEvery == 0 {
+			list := l.cfg.Host.OwnOutages()
+			_ = say(c, Message{Outages: list[max(0, len(list)-maxOutages):]})
+		}
+	}
+}
+
+// short cuts a line so that those of all VMs fit into a frame.
+func short(line string) string {
+	const most = 512
+	if line = api.OneLine(line); len(line) > most {
+		line = api.OneLine(line[:most]) + "..."
+	}
+	return line
+}
+
+// hear takes a message from the partner.
+func (l *Link) hear(peer string, f wire.Frame) error {
+	if f.Type == wire.TypePages { // of an echo
+		return nil
+	}
+	w, err := wire.ParseHostControl[api.Partner, api.Outage](f)
+	if err != nil {
+		return fmt.Errorf("%w: what host %s tells can't be read", wire.ErrFrame, peer)
+	}
+	if w.State != nil {
+		l.learn(peer, *w.State)
+	}
+	if w.Fitness != nil {
+		l.learnFitness(*w.Fitness)
+	}
+	if w.Outages != nil {
+		l.learnOutages(w.Outages)
+	}
+	return l.hearCall(w)
+}
+
+// learn keeps how the partner is. What it tells is bounded, as it is shown to people.
+func (l *Link) learn(peer string, p api.Partner) {
+	p.Name, p.At = peer, time.Now().UTC()
+	p.Version, p.Trouble, p.Volume = short(p.Version), short(p.Trouble), short(p.Volume)
+	p.Addresses, p.LinkLocal, p.MAC = addresses(p.Addresses), addresses(p.LinkLocal), short(p.MAC)
+	p.VMs = p.VMs[:min(len(p.VMs), volume.MaxVMs)]
+	for i, v := range p.VMs {
+		p.VMs[i].Error, p.VMs[i].Address = short(v.Error), short(v.Address)
+		p.VMs[i].ErrorReason = api.Reason(short(string(v.ErrorReason)))
+		p.VMs[i].NotUpReason = api.Reason(short(string(v.NotUpReason)))
+		if w := v.Waits; w != nil {
+			w.For, w.Reason = short(w.For), api.Reason(short(string(w.Reason)))
+		}
+		if r := v.Record; r != nil {
+			r.UUID, r.LastWords = short(r.UUID), short(r.LastWords)
+		}
+		if w := v.DiskWork; w != nil {
+			w.Disk, w.State, w.Doing = short(w.Disk), short(w.State), short(w.Doing)
+		}
+	}
+	l.cfg.Host.Learned(p) // first, so that commands go by what the status shows
+	l.change(func(s *State) { s.Partner = &p })
+}
+
+// addresses are the first ones of a list, without what is no IP address: the page makes links of them.
+func addresses(list []string) []string {
+	return slices.DeleteFunc(list[:min(len(list), maxAddresses)], func(a string) bool {
+		_, err := netip.ParseAddr(a)
+		return err != nil
+	})
+}
+
+// learnOutages keeps what the partner told of its outages. It is bounded, as it is shown to people.
+func (l *Link) learnOutages(list []api.Outage) {
+	list = list[:min(len(list), maxOutages)]
+	for i, o := range list {
+		o.VMs = o.VMs[:min(len(o.VMs), 1)]
+		for j, name := range o.VMs {
+			o.VMs[j] = short(name)
+		}
+		if o.Importance != api.ImportantOutage {
+			o.Importance = api.ImportantRisk
+		}
+		o.Predicate, o.Text = short(o.Predicate), ""
+		list[i] = o
+	}
+	l.change(func(s *State) { s.Outages = list })
+}
+
+// Copy is the partner's copy of a VM and the partner, as it told last; nil where there is none, or no session to it.
+func (l *Link) Copy(vm string) (*api.Copy, *api.Partner) {
+	s := l.State()
+	if s.Partner == nil || !s.Up() {
+		return nil, nil
+	}
+	for i, c := range s.Partner.VMs {
+		if c.Name == vm {
+			return &s.Partner.VMs[i], s.Partner
+		}
+	}
+	return nil, s.Partner
+}
+
+// DiskWork is what the partner does to a VM's disks, or nil.
+func (l *Link) DiskWork(vm string) *api.DiskWork {
+	if c, _ := l.Copy(vm); c != nil {
+		return c.DiskWork
+	}
+	return nil
+}
+
+// Halted says that the partner, if there is one, is heard to have halted its copy of a VM, or to have none.
+func (l *Link) Halted(vm string) bool {
+	if l.cfg.Settings().Peer == nil {
+		return true
+	}
+	c, p := l.Copy(vm)
+	if c == nil {
+		return p != nil
+	}
+	there := api.VM{Role: c.Role, Live: c.Live, Silent: c.Role == fleet.RoleFailed, VMState: c.VMState} // hosts don't tell each other which processes are silent
+	return there.Here() == api.HereNothing
+}

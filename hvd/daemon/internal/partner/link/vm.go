@@ -1,0 +1,30 @@
+package link
+
+import (
+	"context"
+	"time"
+)
+
+// The calls that hvd/daemon/internal/vms serves for GiveWay and Reread.
+const CallGiveWay, CallReread = "give way", "reread"
+
+// rereadLimit is short, since a partner that misses the call reads the definitions soon by itself.
+const rereadLimit = 2 * time.Second
+
+// Order makes a call that takes a VM's name and has no result.
+func (l *Link) Order(ctx context.Context, vm, name string) error {
+	_, err := Call[any](ctx, l, name, VM(vm))
+	return err
+}
+
+// GiveWay has the partner stop what it does to a VM's disks by itself, and says whether it has.
+func (l *Link) GiveWay(ctx context.Context, vm string) bool {
+	return l.Order(ctx, vm, CallGiveWay) == nil
+}
+
+// Reread has the partner act on a VM's changed definition, if it can be reached.
+func (l *Link) Reread(ctx context.Context, vm string) {
+	ctx, cancel := context.WithTimeout(ctx, rereadLimit)
+	defer cancel()
+	_ = l.Order(ctx, vm, CallReread)
+}

@@ -1,0 +1,423 @@
+package vms
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/daemon/server"
+	"github.com/duet-ft/duet/hvd/internal/fitness"
+	"github.com/duet-ft/duet/hvd/internal/vmsock"
+)
+
+// What users have VMs do. Each action is answered with its outcome: it waits for what passes by itself, such as the start of a VM's
+// process, and refuses at once what a user has to see to.
+
+const (
+	// startLimit is how long a start may take: the server's limit for a change is longer.
+	startLimit = 60 * time.Second
+	// settleLimit is how long a VM's process may take to take a command: it may just be starting.
+	settleLimit = 20 * time.Second
+	// takeOverLimit is how long the other host may take to go on with a VM that was dropped here.
+	takeOverLimit = 15 * time.Second
+	// decidedAfter is when a VM that couldn't be booted has been given back.
+	decidedAfter = 500 * time.Millisecond
+	// actEvery is how often a VM is looked at meanwhile.
+	actEvery = 100 * time.Millisecond
+	// relayLimit bounds a connection to the partner's API.
+	relayLimit = 5 * time.Second
+)
+
+// Actions are what users have VMs do, on whichever host they run. They may be used concurrently.
+type Actions struct{ *Definitions }
+
+// Act has a VM do what a user wants and says how it is then, or fails with ops.ErrElsewhere.
+func (s *Actions) Act(ctx context.Context, name, action string) (o api.Outcome, err error) {
+	switch action {
+	case "start", "force-start":
+		o, err = s.startVM(ctx, name, action)
+	case "shutdown":
+		o, err = s.shutDown(ctx, name)
+	default:
+		o, err = s.command(ctx, name, action)
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = api.Errorf(http.StatusGatewayTimeout, "VM %s: it takes longer than usual, and may yet happen; duet status says how it is", name)
+	}
+	return o, err
+}
+
+// looked is a VM with what both hosts know of it.
+type looked struct {
+	v     *fleet.VM
+	own   api.VM
+	other api.Copy  // the partner's; empty if it hasn't told of one
+	told  time.Time // when the partner told how its copies are; zero: it doesn't
+}
+
+func (s *Actions) lookBoth(ctx context.Context, name string) (l looked, err error) {
+	if l.v, err = s.find(name); err != nil {
+		return l, err
+	}
+	l.own = s.look(ctx, l.v)
+	if server.ByPartner(ctx) {
+		return l, nil
+	}
+	c, p := s.cfg.Link.Copy(name)
+	if c != nil {
+		l.other = *c
+	}
+	if p != nil {
+		l.told = p.At
+	}
+	return l, nil
+}
+
+// here says that the guest runs on this host, and elsewhere that it does on the other one.
+func (l looked) here() bool { return l.own.Live && !l.own.Booting && l.own.Role != "stopping" }
+
+func (l looked) elsewhere() bool {
+	return !l.own.Live && (follows(l.own.Role) || l.other.Live && !l.other.Booting && l.other.Role != "stopping")
+}
+
+// off says that nobody has the VM, and nobody is about to.
+func (l looked) off() bool {
+	return l.own.Role == "standby" && l.own.Owner == api.OwnerNobody && !l.own.Booting && !l.other.Booting && !l.other.Live
+}
+
+// startVM starts a VM and waits until it runs, or can't.
+func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome, error) {
+	limit, cancel := context.WithTimeout(ctx, startLimit)
+	defer cancel()
+	if s.cfg.Refresh != nil {
+		s.cfg.Refresh(limit)
+	}
+	var told time.Time
+	begun := time.Now()
+	for {
+		l, err := s.lookBoth(limit, name)
+		if err != nil {
+			return api.Outcome{}, err
+		}
+		switch {
+		case l.here():
+			return result(l.own, runs(s.cfg.Host, !told.IsZero()), s.cfg.Host), nil
+		case l.elsewhere():
+			// What the partner told before may be of a VM that was switched off since.
+			if l.told.IsZero() || l.told.After(begun) {
+				peer := s.cfg.Link.Partner()
+				return result(l.own, runs(peer, !told.IsZero()), peer), nil
+			}
+		case told.IsZero() && l.other.Waits != nil && !l.own.Live: // that host has it, and ends its wait
+			return api.Outcome{}, ops.ErrElsewhere
+		case told.IsZero():
+			if s.cfg.Drained() && l.own.Waits == nil {
+				return s.startThere(limit, name, action)
+			}
+			took, err := s.tellStart(limit, l, action, time.Since(begun))
+			if err != nil {
+				return api.Outcome{}, err
+			}
+			if took {
+				told = time.Now()
+			}
+		case l.own.ErrorReason == pair.ReasonGuestUnbootable:
+			return api.Outcome{}, s.cantStart(limit, l.v, strings.TrimPrefix(l.own.Error, api.CantStart))
+		case l.off() && time.Since(told) > settleLimit:
+			return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonOff, "VM %s was switched off again before it ran", name)
+		}
+		if !supervise.Sleep(limit, actEvery) {
+			return api.Outcome{}, s.notStarted(ctx, name)
+		}
+	}
+}
+
+// cantStart says why a VM has started and can't run, and whether that is the end of it.
+func (s *Actions) cantStart(ctx context.Context, v *fleet.VM, why string) error {
+	supervise.Sleep(ctx, decidedAfter)
+	if now := s.look(ctx, v); now.Owner == api.OwnerThis {
+		why += fmt.Sprintf("; host %s tries again by itself, until duet vm stop %s", s.cfg.Host, v.Name)
+	}
+	return api.Refusef(http.StatusConflict, pair.ReasonGuestUnbootable, "VM %s can't start: %s", v.Name, why)
+}
+
+// runs says where a VM runs.
+func runs(host string, since bool) string {
+	if since {
+		return fmt.Sprintf("runs on host %s now", host)
+	}
+	return fmt.Sprintf("runs on host %s already", host)
+}
+
+func result(v api.VM, line, on string) api.Outcome {
+	return api.Outcome{Line: line, RunsOn: on, VM: v}
+}
+
+// startThere has the partner start a VM, as this host is drained.
+func (s *Actions) startThere(ctx context.Context, name, action string) (api.Outcome, error) {
+	_, p := s.cfg.Link.Copy(name)
+	refused := fmt.Sprintf("VM %s can't start here: host %s is drained", name, s.cfg.Host)
+	switch {
+	case p == nil || server.ByPartner(ctx) || action != "start":
+		return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonHostDrained, "%s; end that first: duet host undrain %s", refused, s.cfg.Host)
+	case p.Drained:
+		return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonHostDrained, "%s, and so is host %s; end that on one of them: duet host undrain", refused, p.Name)
+	}
+	return api.Outcome{}, ops.ErrElsewhere
+}
+
+// tellStart has the VM's process start the VM. The caller tries again if told is false and err is nil; after is for how long it has tried.
+func (s *Actions) tellStart(ctx context.Context, l looked, action string, after time.Duration) (told bool, err error) {
+	if patience, err := s.cfg.Disks.Startable(ctx, l.v.Name); err != nil {
+		if after < patience {
+			return false, nil
+		}
+		return false, err
+	}
+	def, blocked := l.v.Definition()
+	if blocked != nil && def.Ready() != nil { // it is ready by now
+		s.cfg.Volume.Wake()
+		return false, nil
+	}
+	partner := s.cfg.Partner().CPUs
+	if action == "force-start" { // the partner is gone
+		if blocked != nil && blocked.Reason == api.ReasonSettingsUnconfirmed {
+			return false, s.cfg.EndTrial()
+		}
+		partner = 0
+	}
+	if err := s.hasCPUs(def, partner, false); err != nil {
+		return false, err
+	}
+	reply, err := s.tell(ctx, l.v, action, after)
+	if err != nil || reply.Status == 0 {
+		return false, err
+	}
+	if reply.Status/100 != 2 {
+		return false, s.unstartable(ctx, l, refusal(reply))
+	}
+	return true, nil
+}
+
+// status is a VM in the words of the pair's state: it says how the VM is, without a full stop.
+func (s *Actions) status(ctx context.Context, name string) (v api.VMStatus, it string) {
+	for _, v := range s.cfg.Status(ctx).VMs {
+		if v.Name == name {
+			return v, "it " + strings.TrimSuffix(api.Sentence(v.Line, v.Since, time.Now()), ".")
+		}
+	}
+	return v, "duet status says how it is"
+}
+
+// unstartable says why a VM's process refused to start it, in the words of the pair's state where they say it better.
+func (s *Actions) unstartable(ctx context.Context, l looked, err *api.Error) error {
+	v, it := s.status(ctx, l.v.Name)
+	switch v.Is {
+	case "", api.IsOff, api.IsUnbootable, api.IsBootLoop:
+		return err
+	case api.IsUnseen:
+		return api.Refusef(http.StatusConflict, api.ReasonMayRunElsewhere,
+			"VM %s can't start here: %s; once you have seen that this host is off: duet vm force-start %s %s", v.Name, it, v.Name, s.cfg.Host)
+	}
+	return api.Refusef(http.StatusConflict, err.Reason, "VM %s can't start here: %s", v.Name, it)
+}
+
+// notStarted says why a start has taken too long.
+func (s *Actions) notStarted(ctx context.Context, name string) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	_, it := s.status(ctx, name)
+	return api.Errorf(http.StatusGatewayTimeout, "VM %s hasn't started within %v, and may yet: %s", name, startLimit, it)
+}
+
+// tell gives a VM's process a command. The reply's status is 0 if the process isn't ready for one, which passes.
+func (s *Actions) tell(ctx context.Context, v *fleet.VM, action string, after time.Duration) (vmsock.Reply, error) {
+	if _, err := s.unblocked(v.Name); err != nil {
+		return vmsock.Reply{}, err
+	}
+	reply, err := v.Socket.Do(ctx, http.MethodPost, "/"+action)
+	switch {
+	case errors.Is(err, vmsock.ErrDown) && v.Coming() && after < settleLimit:
+		return vmsock.Reply{}, nil
+	case err != nil:
+		return reply, v.Unanswered(http.StatusServiceUnavailable, err)
+	case reply.Status == http.StatusServiceUnavailable && after < settleLimit:
+		return vmsock.Reply{}, nil
+	}
+	return reply, nil
+}
+
+// refusal is the error that a VM's process answered with.
+func refusal(r vmsock.Reply) *api.Error {
+	return api.ReadError(&http.Response{StatusCode: r.Status, Body: io.NopCloser(bytes.NewReader(r.Body))})
+}
+
+// leaves are the actions that have a VM leave the host that is asked. They aren't passed on to the other one, as the VM would come here
+// then: scripts say "switchover" to the host that isn't to run a VM, whether it does or not.
+var leaves = map[string]bool{"switchover": true, "test-failover": true}
+
+// command has a VM that runs stop, or leave its host.
+func (s *Actions) command(ctx context.Context, name, action string) (api.Outcome, error) {
+	for begun := time.Now(); ; {
+		l, err := s.lookBoth(ctx, name)
+		if err != nil {
+			return api.Outcome{}, err
+		}
+		if (l.elsewhere() || !l.own.Live && l.other.Live) && !server.ByPartner(ctx) {
+			if leaves[action] {
+				_, p := s.cfg.Link.Copy(name)
+				return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonRunsElsewhere, "VM %s runs on host %s: ask that host%s", name, s.cfg.Link.Partner(), at(p))
+			}
+			return api.Outcome{}, ops.ErrElsewhere
+		}
+		if other := s.cfg.Link.State().Fitness; leaves[action] && l.own.Live && fitness.Worse(s.cfg.Link.OwnFitness(), other) {
+			return api.Outcome{}, api.Refusef(http.StatusConflict, api.ReasonPartnerUnfit,
+				"VM %s stays on host %s, as host %s is unfit: %s", name, s.cfg.Host, s.cfg.Link.Partner(), other.Why)
+		}
+		reply, err := s.tell(ctx, l.v, action, time.Since(begun))
+		switch {
+		case err != nil:
+			return api.Outcome{}, err
+		case reply.Status/100 == 2:
+			return s.done(ctx, l, action, reply), nil
+		case reply.Status != 0:
+			return api.Outcome{}, s.notHere(ctx, l, refusal(reply))
+		}
+		if !supervise.Sleep(ctx, actEvery) {
+			return api.Outcome{}, ctx.Err()
+		}
+	}
+}
+
+// shutDown presses a VM's power button. One that is just starting gets it when there is a guest.
+func (s *Actions) shutDown(ctx context.Context, name string) (api.Outcome, error) {
+	for begun, waited := time.Now(), false; ; waited = true {
+		l, err := s.lookBoth(ctx, name)
+		switch {
+		case err != nil:
+			return api.Outcome{}, err
+		case l.own.Waits != nil: // there is no guest yet that could be told
+			return s.command(ctx, name, "stop")
+		case (l.elsewhere() || l.other.Waits != nil) && !server.ByPartner(ctx):
+			return api.Outcome{}, ops.ErrElsewhere
+		case l.off() && waited:
+			return result(l.own, "is switched off", ""), nil
+		case l.off():
+			return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonOff, "VM %s doesn't run: it is switched off", name)
+		case l.own.Booting || l.own.Role == fleet.RoleWaiting || l.other.Booting:
+		default:
+			reply, err := s.tell(ctx, l.v, "shutdown", time.Since(begun))
+			switch {
+			case err != nil:
+				return api.Outcome{}, err
+			case reply.Status/100 == 2:
+				now, before := time.Now().UTC(), l.own.PowerButton
+				if l.v.Pressed(&now); before == nil {
+					go l.v.KeepPressing()
+				}
+				return result(l.own, "was told to shut down", s.cfg.Host), nil
+			case reply.Status != 0:
+				return api.Outcome{}, s.notHere(ctx, l, refusal(reply))
+			}
+		}
+		if !supervise.Sleep(ctx, actEvery) {
+			return api.Outcome{}, ctx.Err()
+		}
+	}
+}
+
+// notHere returns err, by which a VM's process refused an action, or says more where the VM ran on a host that doesn't answer.
+func (s *Actions) notHere(ctx context.Context, l looked, err error) error {
+	if v, it := s.status(ctx, l.v.Name); !l.own.Live && v.Is == api.IsUnseen {
+		return api.Refusef(http.StatusConflict, api.ReasonMayRunElsewhere, "VM %s doesn't run on host %s: %s", v.Name, s.cfg.Host, it)
+	}
+	return err
+}
+
+// done says what has come of an action that a VM's process has carried out. The reply has the VM's state.
+func (s *Actions) done(ctx context.Context, l looked, action string, reply vmsock.Reply) api.Outcome {
+	peer, v := s.cfg.Link.Partner(), api.VM{}
+	_ = json.Unmarshal(reply.Body, &v) // what was asked for is done in any case
+	v.Name = l.v.Name
+	switch action {
+	case "stop":
+		if l.off() {
+			return result(v, "was switched off already", "")
+		}
+		return result(v, "is switched off", "")
+	case "switchover":
+		return result(v, fmt.Sprintf("runs on host %s now, and host %s has its copy", peer, s.cfg.Host), peer)
+	}
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonFailoverTested, l.v.Name) // its process has ended
+	limit, cancel := context.WithTimeout(ctx, takeOverLimit)
+	defer cancel()
+	for told := time.Now(); supervise.Sleep(limit, actEvery); {
+		if c, p := s.cfg.Link.Copy(l.v.Name); c != nil && c.Live && p.At.After(told) {
+			return result(v, fmt.Sprintf("was dropped on host %s, and goes on at host %s", s.cfg.Host, peer), peer)
+		}
+	}
+	return result(v, fmt.Sprintf("was dropped on host %s; host %s hasn't told yet that it goes on there", s.cfg.Host, peer), "")
+}
+
+// Register adds the operations on single VMs.
+func (s *Actions) Register(t ops.Table) {
+	ops.GetVM.Register(t, s.VM)
+	ops.CreateVM.Register(t, s.Create)
+	ops.DeleteVM.Register(t, s.Delete)
+	ops.RenameVM.Register(t, s.Rename)
+	ops.GetDefinition.Register(t, s.Definition)
+	ops.ChangeDefinition.Register(t, s.Redefine)
+	ops.ProtectVM.Register(t, func(ctx context.Context, vm string) (api.VM, error) { return s.Protect(ctx, vm, true) })
+	ops.UnprotectVM.Register(t, func(ctx context.Context, vm string) (api.VM, error) { return s.Protect(ctx, vm, false) })
+	ops.OpenConsole.Register(t, s)
+	ops.OpenScreen.Register(t, s.Screen)
+	ops.OpenVsock.Register(t, s.Vsock)
+	ops.RecordVM.Register(t, s.Stream)
+	s.registerOrders(t)
+	ops.RegisterActions(t, func(ctx context.Context, vm, action string) (api.Outcome, error) {
+		o, err := s.Act(ctx, vm, action)
+		if action == "force-start" && errors.Is(err, ops.ErrElsewhere) { // it waits there: nobody is fenced
+			return ops.Actions["start"].From(t)(ctx, vm)
+		}
+		return o, err
+	})
+}
+
+// registerOrders adds ops.OrderPartner, and serves the partner's calls about single VMs.
+func (s *Actions) registerOrders(t ops.Table) {
+	l := s.cfg.Link
+	told := map[string]api.Reason{"shutdown": api.ReasonToldToShutdown, "stop": api.ReasonToldToStop, "switchover": api.ReasonToldToSwitchover}
+	told["test-failover"] = "" // it has an event of its own
+	ops.OrderPartner.Register(t, func(ctx context.Context, vm, action string) error {
+		if _, known := told[action]; !known && l.Partner() != "" {
+			return api.Errorf(http.StatusNotFound, "a partner can't be told to %.40s a VM", action)
+		}
+		return l.Order(ctx, vm, action)
+	})
+	for action, reason := range told {
+		link.Serve(l, action, func(ctx context.Context, vm link.VM) (_ any, err error) {
+			if _, err = s.Act(server.FromPartner(ctx), string(vm), action); err == nil && reason != "" {
+				s.cfg.Report.Emit(api.EventCommand, reason, string(vm), "peer", l.Partner())
+			}
+			return nil, err
+		})
+	}
+	link.Serve(l, link.CallReread, func(ctx context.Context, vm link.VM) (any, error) { return nil, s.Reread(ctx, string(vm)) })
+	link.Serve(l, link.CallGiveWay, func(_ context.Context, vm link.VM) (any, error) {
+		s.cfg.Report.Log(fmt.Sprintf("VM %s: host %s changes its disks for a user, so this host doesn't zero them meanwhile", vm, l.Partner()))
+		return nil, s.cfg.Disks.GiveWay(string(vm))
+	})
+}

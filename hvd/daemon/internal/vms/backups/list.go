@@ -1,0 +1,188 @@
+package backups
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups/schedule"
+)
+
+const (
+	// A listing, or its error, is reused for minAge, or for four times as long as it took.
+	minAge, maxAge = 10 * time.Second, 5 * time.Minute
+	listLimit      = 15 * time.Minute
+	// maxNote bounds a backup's note in a listing, in runes: it comes from the guest.
+	maxNote = 200
+)
+
+// cached is the listing of one VM, or of all.
+type cached struct {
+	list  api.VMBackups // with only the two lists
+	err   error
+	until time.Time
+}
+
+// tidy makes a name or an ID of what a user has typed.
+func tidy(s string) string { return strings.ToLower(strings.TrimSpace(s)) }
+
+// List implements ops.ListVMBackups.
+func (s *Service) List(ctx context.Context, vm string) (api.VMBackups, error) {
+	out, vm := api.VMBackups{Backups: []api.VMBackup{}}, tidy(vm)
+	t, err := s.target()
+	if e, _ := errors.AsType[*api.Error](err); e != nil && e.Reason == api.ReasonNoDestination {
+		return out, nil
+	}
+	if err != nil {
+		return out, err
+	}
+	list, err := s.listed(ctx, t, vm)
+	if err != nil {
+		return out, err
+	}
+	out.Destination = t.URL
+	if next := s.Facts().Next; !next.IsZero() {
+		out.Next = new(next.UTC())
+	}
+	other := func(b api.VMBackup) bool { return vm != "" && b.VM != vm }
+	out.Backups = slices.DeleteFunc(append(out.Backups, list.Backups...), other)
+	out.Unusable = slices.DeleteFunc(slices.Clone(list.Unusable), other)
+	if text, _ := json.Marshal(out); len(text) >= api.MaxBody { // about 50,000 backups
+		return api.VMBackups{}, api.Errorf(http.StatusBadRequest, "%d backups are too many for one answer: list those of one VM", len(out.Backups))
+	}
+	return out, nil
+}
+
+// listed returns a recent listing that includes a VM's backups, or all for "". Viewers can ask for
+// it, so one is made at a time. It outlives a request that gives up, and serves the next one.
+func (s *Service) listed(ctx context.Context, t target, vm string) (api.VMBackups, error) {
+	slow := api.Refusef(http.StatusGatewayTimeout, api.ReasonDestinationFailed, "%s is still being listed; try again", t.URL)
+	c, _, ok := s.recent(vm)
+	if ok {
+		return c.list, c.err
+	}
+	select {
+	case s.listing <- struct{}{}:
+	case <-ctx.Done():
+		return api.VMBackups{}, slow
+	}
+	done := make(chan cached, 1)
+	go func() {
+		defer func() { <-s.listing }()
+		c, key, ok := s.recent(vm)
+		if !ok {
+			c = s.refresh(t, key)
+		}
+		done <- c
+	}()
+	select {
+	case c := <-done:
+		return c.list, c.err
+	case <-ctx.Done():
+		return api.VMBackups{}, slow
+	}
+}
+
+// recent looks in the cache. Only the pair's own VMs have keys of their own, which bounds it.
+func (s *Service) recent(vm string) (c cached, key string, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if slices.ContainsFunc(s.vms, func(v schedule.VM) bool { return v.Name == vm }) {
+		key = vm
+	}
+	for _, k := range []string{key, ""} {
+		if c := s.cache[k]; time.Now().Before(c.until) {
+			return c, key, true
+		}
+	}
+	return cached{}, key, false
+}
+
+func (s *Service) refresh(t target, key string) cached {
+	ctx, cancel := context.WithTimeout(s.life, listLimit)
+	defer cancel()
+	began := time.Now()
+	var changes uint64
+	s.note(t, func() { changes = s.changes })
+	list, err := s.read(ctx, t, key)
+	origin, noVolume := s.cfg.Pair.Origin()
+	c := cached{err: err, until: time.Now().Add(minAge)}
+	show := func(list []backup.Backup) (all []api.VMBackup) {
+		for _, b := range list {
+			shown := b.API()
+			if note := []rune(shown.Note); len(note) > maxNote {
+				shown.Note = string(note[:maxNote])
+			}
+			shown.Foreign = noVolume == nil && b.UUID != "" && b.Origin != origin
+			all = append(all, shown)
+		}
+		return all
+	}
+	c.list = api.VMBackups{Backups: show(list.Backups), Unusable: show(list.Unusable)}
+	s.note(t, func() {
+		if err == nil && changes == s.changes { // else it may lack a backup that has just been made
+			c.until = time.Now().Add(min(max(4*time.Since(began), minAge), maxAge))
+			if noVolume == nil {
+				s.learn(origin, key, list)
+			}
+		}
+		if t.Backup == s.settings {
+			s.cache[key] = c
+		}
+	})
+	return c
+}
+
+// read lists the destination. Where it finds nothing, it tries to write: a wrong path looks empty.
+func (s *Service) read(ctx context.Context, t target, vm string) (backup.Listing, error) {
+	dest, err := s.connect(ctx, t)
+	if err != nil {
+		return backup.Listing{}, err
+	}
+	defer dest.Close()
+	list, err := backup.ListAll(ctx, dest, vm)
+	if err == nil && vm == "" && len(list.Backups) == 0 && s.probed.Load() != t.Backup {
+		if err = backup.Probe(ctx, dest); err == nil {
+			s.probed.Store(t.Backup)
+		}
+	}
+	return list, ofDestination(err)
+}
+
+// learn tells the schedule what a listing has of one VM, or of all for "". With the lock.
+func (s *Service) learn(origin, vm string, list backup.Listing) {
+	for _, v := range s.vms {
+		if vm != "" && v.Name != vm {
+			continue
+		}
+		last, damaged := time.Time{}, ""
+		for _, b := range list.Backups {
+			switch {
+			case b.VM != v.Name || b.Origin != origin || !strings.EqualFold(b.UUID, v.UUID):
+			case b.Damage != "":
+				damaged = b.ID
+			default:
+				last, damaged = b.Time, ""
+			}
+		}
+		for _, b := range list.Unusable {
+			if b.VM == v.Name && b.Origin == origin && strings.EqualFold(b.UUID, v.UUID) && b.Time.After(last) {
+				damaged = b.ID
+			}
+		}
+		s.core.Listed(v.UUID, last, damaged)
+	}
+}
+
+// outdate drops the listings that have a VM's backups. With the lock.
+func (s *Service) outdate(vm string) {
+	delete(s.cache, vm)
+	delete(s.cache, "")
+	s.changes++
+}

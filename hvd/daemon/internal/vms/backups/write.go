@@ -1,0 +1,208 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup"
+	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups/schedule"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
+)
+
+// BackUp implements ops.BackUpVM.
+func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (api.Job, error) {
+	t, err := s.target()
+	if err != nil {
+		return api.Job{}, err
+	}
+	uuid, err := s.cfg.Pair.UUID(ctx, vm)
+	if err != nil {
+		return api.Job{}, err
+	}
+	if j, ok := busy(s.cfg.Pair.Jobs(ctx), vm); ok { // the table knows only this host's
+		return api.Job{}, api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
+			"VM %s: its %s job is under way; wait for its end, or cancel it: duet job cancel %s", vm, j.Kind, j.ID)
+	}
+	dest, err := s.connect(ctx, t)
+	if err != nil {
+		return api.Job{}, err
+	}
+	return s.start(api.JobBackup, vm, "", s.backUp(t, dest, schedule.VM{Name: vm, UUID: uuid}, r.Full), dest.Close)
+}
+
+// busy returns a job that keeps a VM from being backed up.
+func busy(all []api.Job, vm string) (api.Job, bool) {
+	for _, j := range all {
+		if j.VM == vm && j.State == api.JobRunning && j.Kind != api.JobGrow && j.Kind != api.JobZero { // zeroing gives way
+			return j, true
+		}
+	}
+	return api.Job{}, false
+}
+
+// start starts a job. release is called at its end, or if it can't start.
+func (s *Service) start(kind, vm, target string, work jobs.Work, release func() error) (api.Job, error) {
+	j, err := s.cfg.Jobs.Start(kind, vm, target, func(ctx context.Context, progress func(done, total int64)) (string, error) {
+		defer func() { _ = release() }() // the outcome doesn't depend on it
+		return work(ctx, progress)
+	})
+	if err != nil {
+		_ = release()
+	}
+	return j, err
+}
+
+// backUp is the work of a backup, with the pruning after it.
+func (s *Service) backUp(t target, dest backup.Destination, vm schedule.VM, full bool) jobs.Work {
+	return func(ctx context.Context, progress func(done, total int64)) (text string, err error) {
+		o := backup.Options{UUID: vm.UUID}
+		if o.Origin, err = s.cfg.Pair.Origin(); err != nil {
+			return "", err
+		}
+		if len(t.Encrypt) > 0 {
+			if o.Recipients, err = backup.ParseRecipients(t.Encrypt...); err != nil {
+				return "", fmt.Errorf("backup.encrypt: %w", err)
+			}
+		}
+		s.note(t, func() { o.Distrust = s.core.Distrusted(vm.UUID) })
+		o.Full, o.Keep, o.Now, o.Next = full, t.retention(), s.cfg.Now(), s.Facts().Next
+		writing, stop := s.watch(ctx, vm)
+		m, err := backup.Write(writing, dest, vm.Name, s.opener(vm.Name, cmp.Or(t.RateMiB, api.DefaultRate), progress), o)
+		if err != nil {
+			err = cmp.Or(context.Cause(writing), err)
+		}
+		stop()
+		if errors.Is(err, backup.ErrFull) { // the user may have made room by keeping fewer
+			err = fmt.Errorf("%w%s", err, s.prune(ctx, t, dest, vm, o.Origin))
+		}
+		if err != nil {
+			s.suspect(t, err)
+			return "", coded(err)
+		}
+		s.note(t, func() {
+			s.core.Succeeded(vm.UUID, m.Time)
+			s.outdate(vm.Name)
+		})
+		return outcome(m) + s.prune(ctx, t, dest, vm, o.Origin), nil
+	}
+}
+
+// reading is a backup under way.
+type reading struct {
+	place schedule.Place // where the VM was first seen
+	end   context.CancelCauseFunc
+}
+
+// watch returns the context for writing a backup. It ends when the VM moves, which a writer that
+// waits for its destination wouldn't notice. Only a user's cancel discards what has arrived.
+func (s *Service) watch(job context.Context, vm schedule.VM) (_ context.Context, stop func()) {
+	ctx, end := context.WithCancelCause(context.WithoutCancel(job))
+	forget := context.AfterFunc(job, func() {
+		cause := context.Cause(job)
+		if !errors.Is(cause, jobs.ErrCancelled) {
+			cause = fmt.Errorf("%w: %w", stream.ErrInterrupted, cause)
+		}
+		end(cause)
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reading[vm.UUID] = reading{end: end} // the place that was last observed may be seconds old
+	return ctx, func() {
+		forget()
+		end(nil)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.reading, vm.UUID)
+	}
+}
+
+// noticeMoves ends the backups of VMs that have stopped or changed hosts. With the lock.
+func (s *Service) noticeMoves() {
+	for _, vm := range s.vms {
+		switch r, ok := s.reading[vm.UUID]; {
+		case !ok || vm.Place == schedule.Between || vm.Place == r.place:
+		case r.place == schedule.Between || r.place == schedule.Off: // starting it ends the stream itself
+			s.reading[vm.UUID] = reading{vm.Place, r.end}
+		default:
+			r.end(fmt.Errorf("%w: the VM has stopped or changed hosts; the next backup uses what has arrived", stream.ErrInterrupted))
+		}
+	}
+}
+
+func (s *Service) opener(vm string, rate int, progress func(done, total int64)) backup.Opener {
+	return func(ctx context.Context, mark string) (stream.Source, error) {
+		asked := s.cfg.Now()
+		from, err := s.cfg.Pair.ReadVM(ctx, vm, mark, rate)
+		if err != nil {
+			return nil, err
+		}
+		// The schedule and pruning go by this time, and a VM's process isn't trusted.
+		if h, now := from.Header(), s.cfg.Now(); h.Time.Before(asked) || h.Time.After(now) {
+			h.Time = now.UTC()
+		}
+		return stream.Counted(from, progress), nil
+	}
+}
+
+// prune returns what the job's outcome says of it. A failure doesn't fail the job: the backup is
+// there, and the next one prunes again. It raises an alert.
+func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, vm schedule.VM, origin string) string {
+	if slices.ContainsFunc(s.cfg.Pair.Jobs(ctx), func(j api.Job) bool { return j.Kind == api.JobRestore && j.State == api.JobRunning }) {
+		return "; not pruned while a restore runs"
+	}
+	now, _ := s.target() // a backup takes hours, in which the user may have decided to keep more
+	if now.URL != t.URL {
+		return ""
+	}
+	var removed []string
+	var err error
+	if keep := now.retention(); !keep.KeepsAll() { // else the login may not delete
+		removed, err = backup.Prune(ctx, dest, vm.Name, origin, keep)
+	}
+	s.note(t, func() {
+		if s.outdate(vm.Name); err == nil {
+			s.core.Pruned(vm.UUID, "")
+		} else if ctx.Err() == nil {
+			s.core.Pruned(vm.UUID, api.OneLine(err.Error()))
+		}
+	})
+	switch {
+	case err != nil:
+		return "; pruning failed: " + err.Error()
+	case len(removed) > 0:
+		return fmt.Sprintf("; pruned %d", len(removed))
+	}
+	return ""
+}
+
+func (t target) retention() backup.Retention {
+	return backup.Retention{Last: t.KeepLast, Daily: t.KeepDaily, Weekly: t.KeepWeekly, Monthly: t.KeepMonthly, Location: t.zone}
+}
+
+func outcome(m *backup.Manifest) string {
+	kind := "full"
+	if m.Parent() != "" {
+		kind = "incremental"
+	}
+	text := fmt.Sprintf("%s, %s: read %s, stored %s", m.ID, kind, size(m.ReadBytes), size(m.API().StoredBytes))
+	if n := m.ResumedBytes(); n > 0 {
+		text += fmt.Sprintf(", %s of it by an earlier attempt", size(n))
+	}
+	if m.Consistency == stream.Crash {
+		text += "; as after a power cut: " + cmp.Or(m.Note, "no agent froze the guest")
+	}
+	return text
+}
+
+func size(n int64) string {
+	if n < 1<<30 {
+		return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+	}
+	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
+}

@@ -1,0 +1,357 @@
+// Package vms is what users ask of virtual machines. Definitions say how VMs are, and make and change them. Actions start, stop and move VMs, and lead to
+// their consoles.
+//
+// # Place
+//
+// hvd/daemon serves both by its API. What a user asks of a VM that runs on the other host is passed on to that host's API, which knows this host by its key.
+package vms
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"sort"
+	"sync"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/confine"
+	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
+	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/disks"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// Config is what Definitions and Actions need.
+type Config struct {
+	Host        string           // this host's name
+	Certificate *tls.Certificate // by which the partner knows it
+	// Settings are host.json's, and Drained says whether the host is, both as of now. Memory is what it has, in MiB.
+	Settings func() *hostcfg.Config
+	Drained  func() bool
+	Memory   func() int
+	// CPUs is how many processors the host has.
+	CPUs func() int
+	// LacksOfV3 says what the host's processor lacks of x86-64-v3; empty if nothing, or if that isn't known.
+	LacksOfV3 func() string
+	// Partner is what the partner's release can do, as it told last.
+	Partner func() hostcfg.Abilities
+	// EndTrial confirms the settings on trial, which hold all VMs back, for a forced start.
+	EndTrial func() error
+	// Refresh compares the volume with what the pair remembers, before a start. It may be nil.
+	Refresh func(context.Context)
+	// Status is how the pair is, in words.
+	Status func(ctx context.Context) api.Status
+
+	Report *journal.Reporter
+	Fleet  *fleet.Fleet
+	Volume *storage.Session
+	Disks  *disks.Jobs
+	Link   *link.Link
+}
+
+// Definitions are the VMs of the volume. They may be used concurrently.
+type Definitions struct{ cfg Config }
+
+// New makes the definitions, and the actions on them.
+func New(cfg Config) (*Definitions, *Actions) {
+	s := &Definitions{cfg}
+	return s, &Actions{s}
+}
+
+// VMs implements ops.ListVMs.
+func (s *Definitions) VMs(ctx context.Context) ([]api.VM, error) {
+	unknown := s.cfg.Volume.Known() // asked first: the fleet gets all its VMs at once, before they count as known
+	vms := s.cfg.Fleet.List()
+	if unknown != nil && len(vms) == 0 {
+		return nil, unknown
+	}
+	list := make([]api.VM, len(vms))
+	var all sync.WaitGroup
+	for i, v := range vms {
+		all.Go(func() { list[i] = s.look(ctx, v) })
+	}
+	all.Wait()
+	return list, nil
+}
+
+// VM implements ops.GetVM.
+func (s *Definitions) VM(ctx context.Context, name string) (api.VM, error) {
+	v, err := s.find(name)
+	if err != nil {
+		return api.VM{}, err
+	}
+	return s.look(ctx, v), nil
+}
+
+func (s *Definitions) find(name string) (*fleet.VM, error) {
+	unknown := s.cfg.Volume.Known() // asked first, as in VMs
+	if v := s.cfg.Fleet.Find(name); v != nil {
+		return v, nil
+	}
+	if unknown != nil {
+		return nil, unknown
+	}
+	return nil, api.Errorf(http.StatusNotFound, "there is no VM %.40q", name)
+}
+
+// look is a VM as its process, its definition and its disks' jobs tell.
+func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
+	def, _ := v.Definition()
+	work := s.cfg.Disks.Work(def)
+	state := v.State(ctx)
+	state.DiskWork, state.Unprotected = work, def.Unprotected
+	state.MemoryMiB, state.MAC, state.CID, state.Cmdline, state.Kernel = def.MemoryMiB, def.MAC, def.CID, def.Cmdline, def.Kernel
+	state.CPU, state.Boot, state.Screen = def.CPU, def.Boot, def.OwnLoader() || state.Offloads
+	if state.Router, state.RouterUndecided = def.Router, def.RouterUndecided; len(def.Addresses) > 0 {
+		state.Addresses = &def.Addresses
+	}
+	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.CD, def.CloudInit != nil, def.NoFreeze, def.RTC
+	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
+	if len(def.Disks) > 0 { // else there is no definition yet
+		disks, cards := s.cfg.Disks.Of(def), []api.NIC{}
+		for _, n := range def.NICs() {
+			cards = append(cards, api.NIC{MAC: n.MAC, VLAN: n.VLAN, MTU: n.MTU})
+		}
+		state.Disks, state.NICs = &disks, &cards
+		if state.CPUs, state.Protection = def.Processors(), api.ProtectionLockstep; def.Checkpoints() {
+			state.Protection = api.ProtectionCheckpoints
+		}
+	}
+	return state
+}
+
+// Create implements ops.CreateVM.
+func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, error) {
+	if _, err := s.cfg.Volume.Volume(); err != nil {
+		return api.VM{}, err
+	}
+	def, err := volume.ParseDefinition(definition)
+	if err != nil {
+		return api.VM{}, api.Errorf(http.StatusBadRequest, "%v", err)
+	}
+	if err := s.Admit(def); err != nil {
+		return api.VM{}, err
+	}
+	if err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) (err error) { def, err = define.Create(ctx, v, def); return err }); err != nil {
+		return api.VM{}, err
+	}
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonCreated, def.Name, "memory_mib", def.MemoryMiB, "disks", len(def.Disks))
+	if err := s.cfg.Volume.Changed(ctx); err != nil {
+		return api.VM{}, err
+	}
+	return s.VM(ctx, def.Name)
+}
+
+// Admit fails if the pair can't have a VM beside the others, or in the place of the one of its
+// name.
+func (s *Definitions) Admit(def volume.Definition) error {
+	return cmp.Or(s.readable(def), s.fits(def), s.hasProcessor(def), s.hasCPUs(def, s.cfg.Partner().CPUs, true))
+}
+
+// readable fails if the partner couldn't read a definition. It could read none on the volume then.
+func (s *Definitions) readable(def volume.Definition) error {
+	var lacks string
+	switch can := s.cfg.Partner(); {
+	case def.Version() > 1 && can.CPUs == 0:
+		lacks = "isn't known yet, or is older than 0.2.0"
+	case def.Version() >= 7 && can.Definitions < int(def.Version()):
+		lacks = "has neither no_freeze nor rtc, or an update is still on trial"
+	default:
+		return nil
+	}
+	return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %.40q: the other host's release %s: update that host first", def.Name, lacks)
+}
+
+// hasProcessor fails if this host lacks the processor that a definition names.
+// What only its partner lacks is reported when the VM starts.
+func (s *Definitions) hasProcessor(def volume.Definition) error {
+	if lacks := s.cfg.LacksOfV3(); def.CPU == volume.CPUV3 && lacks != "" {
+		return api.Errorf(http.StatusBadRequest, "VM %.40q: cpu %s: %s; choose %s", def.Name, def.CPU, lacks, volume.CPUV2)
+	}
+	return nil
+}
+
+// fits says whether this host has the memory for a VM beside the others. Each host of a pair holds all VMs, running or not.
+func (s *Definitions) fits(def volume.Definition) error {
+	var others []int
+	for _, v := range s.cfg.Fleet.List() {
+		if other, _ := v.Definition(); other.Name != def.Name { // else it is to have another size
+			others = append(others, other.MemoryMiB)
+		}
+	}
+	return admit(def, others, s.cfg.Memory())
+}
+
+// hostMiB is the memory that a host keeps for the kernel and its own programs.
+const hostMiB = 192
+
+func reserveMiB(guestMiB int) int { return int(confine.Reserve(uint64(guestMiB)<<20) >> 20) }
+
+// admit refuses a VM unless the host has room for all guests and their buffers. Sizes are in MiB.
+func admit(def volume.Definition, others []int, has int) error {
+	taken, kept := 0, hostMiB
+	for _, other := range others {
+		taken, kept = taken+other, kept+reserveMiB(other)
+	}
+	// The largest guest that fits. What comes from the caller may be any number, so nothing is added to it.
+	left := sort.Search(has, func(n int) bool { return n+1+reserveMiB(n+1) > has-taken-kept })
+	if def.MemoryMiB <= left {
+		return nil
+	}
+	line := fmt.Sprintf("VM %.40q: memory_mib %d is more than this host has (%d MiB", def.Name, def.MemoryMiB, has)
+	if taken > 0 {
+		line += fmt.Sprintf(", %d of them other VMs'", taken)
+	}
+	return api.Refusef(http.StatusBadRequest, api.ReasonNoMemory, "%s): it needs %d itself, so %d are left", line, kept+reserveMiB(left), left)
+}
+
+// Delete implements ops.DeleteVM.
+func (s *Definitions) Delete(ctx context.Context, name string) error {
+	if err := s.cfg.Disks.DeleteVM(ctx, name); err != nil {
+		return err
+	}
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonDeleted, name)
+	return s.cfg.Volume.Changed(ctx)
+}
+
+// unblocked returns a VM for which this host runs a process. Whether that is up, only its sockets can say: it may answer
+// before its start was told, and be gone before its end was.
+func (s *Definitions) unblocked(name string) (*fleet.VM, error) {
+	v, err := s.find(name)
+	if err != nil {
+		return nil, err
+	}
+	if _, blocked := v.Definition(); blocked != nil {
+		return nil, api.Refusef(http.StatusServiceUnavailable, blocked.Reason, "VM %s: %s", name, blocked.Line)
+	}
+	return v, nil
+}
+
+// Definition implements ops.GetDefinition.
+func (s *Definitions) Definition(ctx context.Context, name string) (json.RawMessage, error) {
+	def, err := s.cfg.Volume.Definition(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return define.Text(def)
+}
+
+// Redefine implements ops.ChangeDefinition. What both copies of a VM have in common changes while the VM is held, so that neither host
+// has a guest of it, nor starts one by the old definition: their processes read it anew (fleet.VM.TellHardware, hvd/vmproc).
+func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (json.RawMessage, error) {
+	was, err := s.cfg.Volume.Definition(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	next, err := define.Merge(was, patch)
+	if err != nil {
+		return nil, storage.Refusal(err)
+	}
+	changes := define.Changes(was, next)
+	if len(changes) == 0 {
+		return define.Text(was)
+	}
+	if err := s.readable(next); err != nil && next.Version() > was.Version() {
+		return nil, err
+	}
+	if err := s.hasProcessor(next); err != nil && next.CPU != was.CPU {
+		return nil, err
+	}
+	if err := s.hasCPUs(next, s.cfg.Partner().CPUs, true); err != nil && next.CPUs > was.CPUs {
+		return nil, err
+	}
+	if next.MemoryMiB > was.MemoryMiB {
+		if err := s.fits(next); err != nil {
+			return nil, err
+		}
+	}
+	asleep := define.Asleep(changes)
+	write := func(ctx context.Context, v *volume.Volume) error {
+		changed, err := v.Redefine(ctx, name, was.UUID, func(now volume.Definition) (volume.Definition, error) {
+			next, err := define.Merge(now, patch)
+			if err == nil && asleep == "" && define.Asleep(define.Changes(now, next)) != "" {
+				err = api.Refusef(http.StatusConflict, api.ReasonChangedMeanwhile, "VM %s: somebody else changed its definition at the same time; look at it, and try again", name)
+			}
+			return next, err
+		})
+		if err == nil {
+			next = changed
+		}
+		return err
+	}
+	if asleep == "" {
+		err = s.cfg.Volume.Change(ctx, func(v *volume.Volume) error { return write(ctx, v) })
+	} else {
+		err = s.whileStopped(ctx, name, asleep, write)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonDefinitionChanged, name, "changes", define.Told(was, next))
+	if err := s.publish(ctx, name); err != nil {
+		return nil, err
+	}
+	return define.Text(next)
+}
+
+// Reread reads the definitions, and tells a VM's process what has changed.
+func (s *Definitions) Reread(ctx context.Context, name string) error {
+	if err := s.cfg.Volume.Changed(ctx); err != nil {
+		return err
+	}
+	if v := s.cfg.Fleet.Find(name); v != nil {
+		v.TellHardware(ctx)
+		v.TellProtection(ctx)
+	}
+	return nil
+}
+
+// publish has both hosts act on a changed definition. Otherwise a user could move the VM to a host
+// that still goes by the old one, and drops the secondary, for example.
+func (s *Definitions) publish(ctx context.Context, name string) error {
+	if err := s.Reread(ctx, name); err != nil {
+		return err
+	}
+	s.cfg.Link.Reread(ctx, name)
+	return nil
+}
+
+// whileStopped holds a VM, so that no host starts it, and changes it. why says what it has to be stopped for.
+func (s *Definitions) whileStopped(ctx context.Context, name, why string, write func(ctx context.Context, v *volume.Volume) error) error {
+	if partner := s.cfg.Link.State().Partner; partner != nil && !partner.Renews {
+		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %s: host %s has an older release, and would go on with the old definition: update it to 0.2.0 first", name, partner.Name)
+	}
+	err := s.cfg.Disks.WhileStopped(ctx, name, write)
+	if e := (*api.Error)(nil); errors.As(err, &e) && e.Reason == api.ReasonNotStopped {
+		return api.Refusef(http.StatusConflict, e.Reason, "VM %s: %s. Stop it first: duet vm shutdown %s", name, why, name)
+	}
+	return err
+}
+
+// Protect implements ops.ProtectVM and ops.UnprotectVM. What is asked for is kept in the VM's definition, where both hosts read it and a VM's
+// process finds it when it starts; those that run are told.
+func (s *Definitions) Protect(ctx context.Context, name string, on bool) (api.VM, error) {
+	err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) error {
+		return v.Modify(ctx, name, func(def *volume.Definition) { def.Unprotected = !on })
+	})
+	if err != nil {
+		return api.VM{}, err
+	}
+	reason := api.ReasonProtectionOff
+	if on {
+		reason = api.ReasonProtectionOn
+	}
+	s.cfg.Report.Emit(api.EventCommand, reason, name)
+	if err := s.publish(ctx, name); err != nil {
+		return api.VM{}, err
+	}
+	return s.VM(ctx, name)
+}

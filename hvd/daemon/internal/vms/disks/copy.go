@@ -1,0 +1,155 @@
+package disks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/duet-ft/duet/ftlink/pair"
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// copyJob is a snapshot, a clone, a rollback or a restore: it copies a source into a draft.
+type copyJob struct {
+	*Snapshots
+	kind, vm string
+	goal     volume.Copy
+	memory   int // of the copy, in MiB; 0: as the original's
+	// open is called once the draft is zeroed: a running VM's source can't wait for that.
+	open func(context.Context) (stream.Source, error)
+
+	header  stream.Header // of the source
+	ordered bool          // the source's definition has a start order
+}
+
+func hasReason(err error, reason api.Reason) bool {
+	e, ok := errors.AsType[*api.Error](err)
+	return ok && e.Reason == reason
+}
+
+// stopped fails if a host may be running a VM.
+func stopped(ctx context.Context, v *volume.Volume, def volume.Definition) error {
+	b, err := define.Block(ctx, v, def)
+	if err == nil && b.Kind != pair.Free && !define.Held(b) {
+		err = fmt.Errorf("VM %s %w", def.Name, define.ErrNotStopped)
+	}
+	return storage.Refusal(err)
+}
+
+// check fails if the job is bound to.
+func (c *copyJob) check(ctx context.Context) error {
+	if c.goal.Replaces != "" {
+		if err := c.CanRestore(ctx, c.vm, true); err != nil {
+			return err
+		}
+	}
+	if err := c.Disks.canReserve(ctx, c.Disks.newDraft(c.kind, c.vm), &c.goal); err != nil {
+		return err
+	}
+	return c.admit()
+}
+
+func (c *copyJob) admit() error {
+	if c.goal.Snapshot != nil {
+		return nil
+	}
+	err := c.Admit(c.goal.Definition)
+	if hasReason(err, api.ReasonNoMemory) && c.kind != api.JobRollback {
+		return api.Refusef(http.StatusBadRequest, api.ReasonNoMemory, "%v; give the copy less, as by --memory 2G", err)
+	}
+	return err
+}
+
+// run is a jobs.Work.
+func (c *copyJob) run(ctx context.Context, progress func(done, total int64)) (_ string, err error) {
+	if c.goal.Replaces == "" {
+		err = c.build(ctx, nil, progress)
+	} else { // the VM is held, so that nobody starts it on the disks that are about to go
+		err = c.Disks.run(ctx, jobs.Spec{VM: c.vm, Lock: status.Replacing}, func(ctx context.Context, h held) error {
+			return c.build(ctx, h.vol, h.job.Progress)
+		})
+	}
+	if err != nil {
+		return "", storage.Refusal(err)
+	}
+	if c.goal.Snapshot == nil {
+		c.Disks.cfg.Publish(ctx, c.goal.Definition.Name)
+	}
+	return c.outcome(), nil
+}
+
+// build makes the copy. held, if not nil, is the volume under the hold on the VM that is replaced.
+func (c *copyJob) build(ctx context.Context, held *volume.Volume, progress func(done, total int64)) error {
+	draft := c.Disks.newDraft(c.kind, c.vm)
+	return c.Disks.build(ctx, draft, &c.goal, progress, func(ctx context.Context, v *volume.Volume, b volume.Blocks, d volume.Draft) error {
+		if err := c.fill(ctx, b, d, progress); err != nil {
+			return err
+		}
+		if err := c.admit(); err != nil { // again, as hours may have passed
+			return err
+		}
+		if c.goal.Arbiter = define.FirstBlock(ctx, v); held != nil {
+			v = held
+		}
+		return v.Commit(ctx, d, &c.goal)
+	})
+}
+
+func (c *copyJob) fill(ctx context.Context, b volume.Blocks, d volume.Draft, progress func(done, total int64)) error {
+	from, err := c.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	c.header = *from.Header()
+	if err := c.header.SetMemory(c.memory); err != nil {
+		return err
+	}
+	def, err := definitionOf(&c.header, c.goal.Definition.Name)
+	if err != nil {
+		return err
+	}
+	if def.UUID != c.goal.Definition.UUID { // another VM has taken its name
+		return fmt.Errorf("VM %s %w", c.vm, volume.ErrChanged)
+	}
+	c.goal.Definition, c.ordered = def, def.Start != nil
+	err = d.Fill(ctx, b, stream.Counted(from, progress))
+	c.header.Consistency, c.header.Note = from.Header().Consistency, from.Header().Note // as they are at the end
+	if x := c.goal.Snapshot; x != nil {
+		x.Time, x.Consistency, x.Note = c.header.Time, c.header.Consistency, c.header.Note
+	}
+	return err
+}
+
+// outcome says in one line what a job that is done has made.
+func (c *copyJob) outcome() (text string) {
+	def, moment := c.goal.Definition, c.header.Time.UTC().Format(time.DateTime)+" UTC"
+	switch {
+	case c.goal.Snapshot != nil:
+		text = fmt.Sprintf("snapshot %s has %d MiB", c.goal.Snapshot.Name, diskBytes(def)>>20)
+	case c.goal.Clone:
+		text = fmt.Sprintf("VM %s is a stopped copy of %s as of %s, with its own UUID and MAC addresses", def.Name, c.vm, moment)
+	case c.goal.Replaces == "" && def.UUID != c.header.UUID:
+		text = fmt.Sprintf("VM %s is stopped, and as %s was at %s; it has its own UUID and MAC addresses where those were taken", def.Name, c.header.VM, moment)
+	default:
+		text = fmt.Sprintf("VM %s is stopped, and as it was at %s", def.Name, moment)
+	}
+	if c.ordered && def.Start == nil {
+		text += "; its start order was dropped, as it would wait for itself"
+	}
+	switch {
+	case c.header.Consistency != stream.Crash:
+		return text
+	case c.header.Note == "":
+		return text + "; the disks are as after a power cut"
+	}
+	return text + "; the disks are as after a power cut: " + c.header.Note
+}

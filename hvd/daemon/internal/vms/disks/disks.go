@@ -1,0 +1,264 @@
+// Package disks changes the disks of virtual machines: users ask for it, and new disks are zeroed
+// unasked.
+//
+// # Place
+//
+// hvd/daemon serves Jobs by its API, and gives a Tender the definitions whenever they were read.
+//
+// # A job
+//
+//	wait for the VM's last job --> hold the VM on the volume --> shut out whatever may still write --> work --> give the VM back
+//
+// A VM has one job at a time. A user's job ends one that only zeroes, on either host, and is refused during any other.
+//
+// # A draft
+//
+// Growths, snapshots, clones, rollbacks and restores fill new space, and so hold a VM only if they
+// replace it or read it while it is stopped.
+//
+//	reserve --> zero --> open the source --> fill --> commit --> drop what is left
+//
+// A draft whose heartbeat has stopped is a dead host's. A Tender fences that host and drops the
+// draft.
+package disks
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+const (
+	// changePatience is how long a start waits for somebody else's change of a VM's disks that may last.
+	changePatience = 3 * time.Second
+	// zeroPatience is how long it waits for a disk that is zeroed.
+	zeroPatience = time.Minute
+	// promptly is how long a request waits for its job's end before it says that it is under way.
+	promptly = 3 * time.Second
+)
+
+// Config is what Jobs need.
+type Config struct {
+	Volume  *storage.Session
+	Partner Partner
+	Report  *journal.Reporter
+	// Keeper is this host's name where it holds VMs.
+	Keeper define.Keeper
+	// StaleAfter is how long the block of a VM that another host holds must not have changed until that host counts as dead.
+	StaleAfter time.Duration
+	// Halted says that both hosts are heard to have halted their copies of a VM.
+	Halted func(ctx context.Context, vm string) bool
+	// Jobs is the host's table of jobs, which has the VMs' locks.
+	Jobs *jobs.Table
+	// Extents says that the partner reads a volume with drafts, snapshots and disks in several
+	// pieces.
+	Extents func() bool
+	// Publish has both hosts follow a change of a VM's disks.
+	Publish func(ctx context.Context, vm string)
+	// StopPartnerReading calls StopReading on the other host.
+	StopPartnerReading func(ctx context.Context, vm string)
+}
+
+// Partner is the other host.
+type Partner interface {
+	// DiskWork is what it does to a VM's disks, or nil.
+	DiskWork(vm string) *api.DiskWork
+	// GiveWay has it stop what it does to a VM's disks by itself, and says whether it has.
+	GiveWay(ctx context.Context, vm string) bool
+}
+
+// Jobs are what this host does to VMs' disks. They may be used concurrently.
+type Jobs struct {
+	cfg  Config
+	life context.Context // ends with the host
+	end  context.CancelFunc
+	wg   sync.WaitGroup // counts drafts
+
+	mu         sync.Mutex
+	failed     map[diskOf]error     // why a disk's last job failed
+	held       map[string]bool      // VMs that another keeper held at the last look
+	drafts     map[string]*drafting // by their IDs
+	growsThere map[diskOf]float64   // the partner's growths, in percent
+}
+
+// New makes Jobs, of which none is under way.
+func New(cfg Config) *Jobs {
+	life, end := context.WithCancel(context.Background())
+	return &Jobs{cfg: cfg, life: life, end: end, failed: map[diskOf]error{}, held: map[string]bool{}, drafts: map[string]*drafting{}}
+}
+
+// Disks implements ops.ListDisks.
+func (s *Jobs) Disks(ctx context.Context) ([]api.Disk, error) {
+	v, err := s.cfg.Volume.Volume()
+	if err != nil {
+		return nil, err
+	}
+	list, err := v.Definitions(ctx)
+	if err != nil {
+		return nil, storage.Refusal(err)
+	}
+	var disks []api.Disk
+	for _, def := range list {
+		disks = append(disks, s.Of(def)...)
+	}
+	return disks, nil
+}
+
+// Of are a VM's disks, with what this host does to them.
+func (s *Jobs) Of(def volume.Definition) []api.Disk {
+	disks := make([]api.Disk, len(def.Disks))
+	for i, k := range def.Disks {
+		disks[i] = s.Describe(def.Name, k)
+		disks[i].CD = k.Name == def.CD
+	}
+	return disks
+}
+
+// Describe is a disk with what this host does to it.
+func (s *Jobs) Describe(vm string, k volume.DiskDef) api.Disk {
+	disk := api.Disk{VM: vm, Name: k.Name, SizeBytes: k.SizeBytes, State: k.State, SectorBytes: max(k.SectorBytes, volume.SectorSize)}
+	if k.State == "" {
+		disk.State = "ready"
+	}
+	if other := s.cfg.Partner.DiskWork(vm); other != nil && other.Disk == k.Name {
+		disk.Doing, disk.Percent = other.Doing, other.Percent
+	}
+	s.describe(vm, &disk)
+	return disk
+}
+
+// disk is one disk as it is now.
+func (s *Jobs) disk(ctx context.Context, vm, name string) (api.Disk, error) {
+	def, err := s.cfg.Volume.Definition(ctx, vm)
+	if err != nil {
+		return api.Disk{}, err
+	}
+	for _, d := range s.Of(def) {
+		if d.Name == name {
+			return d, nil
+		}
+	}
+	return api.Disk{}, api.Errorf(http.StatusNotFound, "VM %s has no disk %.40q", vm, name)
+}
+
+// changeDisk runs a job on a disk and answers with the disk, as it is by then.
+func (s *Jobs) changeDisk(ctx context.Context, spec jobs.Spec, do work) (api.Disk, error) {
+	j, err := s.start(ctx, spec, do)
+	if err != nil {
+		return api.Disk{}, err
+	}
+	return s.awaitDisk(ctx, j)
+}
+
+// awaitDisk answers with a job's disk when the job has ended, or turns out to take long.
+func (s *Jobs) awaitDisk(ctx context.Context, j *jobs.Job) (api.Disk, error) {
+	select {
+	case <-j.Done():
+		if err := j.Wait(ctx); err != nil {
+			return api.Disk{}, storage.Refusal(err)
+		}
+	case <-time.After(promptly):
+	case <-ctx.Done():
+		return api.Disk{}, storage.Refusal(ctx.Err())
+	}
+	return s.changedDisk(ctx, j.VM, j.Target)
+}
+
+// changedDisk has the VMs follow a change, and answers with the disk.
+func (s *Jobs) changedDisk(ctx context.Context, vm, disk string) (api.Disk, error) {
+	if err := s.cfg.Volume.Changed(ctx); err != nil {
+		return api.Disk{}, err
+	}
+	return s.disk(ctx, vm, disk)
+}
+
+// AddDisk implements ops.AddDisk. It waits for its end however slow the volume is: until then there
+// is no disk to answer with.
+func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
+	err := s.run(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Changing}, func(ctx context.Context, h held) error {
+		return h.vol.AddDisk(ctx, h.def, volume.DiskDef{Name: disk, SizeBytes: size.SizeBytes})
+	})
+	if err != nil {
+		return api.Disk{}, err
+	}
+	s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskAdded, vm, "disk", disk, "bytes", size.SizeBytes)
+	return s.changedDisk(ctx, vm, disk)
+}
+
+// DeleteDisk implements ops.DeleteDisk.
+func (s *Jobs) DeleteDisk(ctx context.Context, vm, disk string) error {
+	err := s.run(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Changing}, func(ctx context.Context, h held) error {
+		return h.vol.RemoveDisk(ctx, h.def, disk)
+	})
+	if err != nil {
+		return err
+	}
+	s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskDeleted, vm, "disk", disk)
+	return s.cfg.Volume.Changed(ctx)
+}
+
+// Startable fails if a VM can't be started because of its disks, and says why better than its process could. patience is for how
+// long a start should wait for the end of that. A backup or snapshot that reads the stopped VM
+// gives way.
+func (s *Jobs) Startable(ctx context.Context, name string) (patience time.Duration, err error) {
+	v, err := s.cfg.Volume.Volume()
+	if err != nil {
+		return 0, nil // its process may still have the volume
+	}
+	def, err := v.Definition(ctx, name)
+	if err != nil {
+		return 0, nil
+	}
+	s.StopReading(name)
+	b, err := define.Block(ctx, v, def)
+	if err == nil && define.Held(b) && b.Owner != s.cfg.Keeper.ID() {
+		s.cfg.StopPartnerReading(ctx, name)
+		b, err = define.Block(ctx, v, def)
+	}
+	s.hold(name, err == nil && define.Held(b) && b.Owner != s.cfg.Keeper.ID())
+	w := s.Work(def)
+	if w == nil {
+		return 0, nil
+	}
+	if other := s.cfg.Partner.DiskWork(name); other != nil && (w.Doing == "" || w.Disk == "") {
+		w = other
+	}
+	line, waits := status.Work(name, *w)
+	if !waits {
+		line += "; start it when that is done"
+	}
+	why := api.ReasonDisksBusy
+	if w.Doing == "" {
+		why = api.ReasonDisksUnready
+	}
+	switch {
+	case w.Doing == status.Changing, w.Doing == status.Reading:
+		patience = changePatience
+	case w.Doing == status.Zeroing, w.Doing == "" && w.State == volume.DiskNew:
+		patience = zeroPatience
+	}
+	return patience, api.Refusef(http.StatusConflict, why, "VM %s can't start yet: %s", name, line)
+}
+
+// Register adds the operations on disks.
+func (s *Jobs) Register(t ops.Table) {
+	ops.ListDisks.Register(t, s.Disks)
+	ops.AddDisk.Register(t, s.AddDisk)
+	ops.DeleteDisk.Register(t, s.DeleteDisk)
+	ops.GrowDisk.Register(t, s.GrowDisk)
+	ops.CopyDisk.Register(t, s.CopyDisk)
+	ops.CheckImage.Register(t, s.CheckImage)
+	ops.ImportDisk.Register(t, s)
+	ops.ResumeImport.Register(t, s.ImportRest)
+	ops.GetDiskSums.Register(t, s.Sums)
+}

@@ -1,0 +1,47 @@
+package disks
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+const (
+	// sumPiece is how many bytes of a disk have one sum. An import that is resumed sends at most so many for a second time.
+	sumPiece = 8 << 20
+	// sumFor and maxSums bound the work for one answer: its reader needs no sum behind the first that differs.
+	sumFor, maxSums = 3 * time.Second, 1024
+)
+
+// Sums implements ops.GetDiskSums. The host remembers nothing of an import that broke off: what the disk holds is compared with the image.
+func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskSums, error) {
+	sums := api.DiskSums{PieceBytes: sumPiece}
+	err := s.run(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Exporting}, func(ctx context.Context, h held) error {
+		d, err := h.vol.OpenAnyDisk(ctx, vm, disk)
+		if err != nil {
+			return err
+		}
+		total := int64(d.Sectors()) * volume.SectorSize
+		end := min(total, 2*from, from+maxSums*sumPiece) // so an import that has only begun costs one piece
+		for at, begun := from, time.Now(); at == from || at < end && time.Since(begun) < sumFor; at += sumPiece {
+			sum, err := d.Sum(ctx, at, sumPiece)
+			if err != nil {
+				return err
+			}
+			sums.SHA256 = append(sums.SHA256, sum)
+			h.job.Progress(min(at+sumPiece, total), total)
+		}
+		return nil
+	})
+	return sums, err
+}
+
+// ImportRest implements ops.ResumeImport.
+func (s *Jobs) ImportRest(ctx context.Context, vm, disk string, from int64, rest io.Reader) (api.Disk, error) {
+	return s.importDisk(ctx, vm, disk, from, func(def volume.Definition) (io.Reader, int, error) { return rest, 0, def.Resumable(disk) })
+}

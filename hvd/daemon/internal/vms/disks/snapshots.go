@@ -1,0 +1,240 @@
+package disks
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/volume"
+)
+
+// Snapshots copies whole VMs onto the volume.
+type Snapshots struct {
+	Disks *Jobs
+	// Read returns a VM as it is now, wherever it runs. rate is in MiB/s.
+	Read func(ctx context.Context, vm, mark string, rate int) (stream.Source, error)
+	// Admit fails if the pair can't have a VM beside the others.
+	Admit func(volume.Definition) error
+}
+
+// tidy is a snapshot's name as it is stored.
+func tidy(name string) string { return strings.ToLower(strings.TrimSpace(name)) }
+
+// find returns the volume and a VM's definition.
+func (s *Snapshots) find(ctx context.Context, vm string) (*volume.Volume, volume.Definition, error) {
+	v, err := s.Disks.cfg.Volume.Volume()
+	if err != nil {
+		return nil, volume.Definition{}, err
+	}
+	def, err := v.Definition(ctx, vm)
+	return v, def, storage.Refusal(err)
+}
+
+// List implements ops.ListSnapshots.
+func (s *Snapshots) List(ctx context.Context, vm string) (list []api.Snapshot, err error) {
+	v, def, err := s.find(ctx, vm)
+	if err != nil {
+		return nil, err
+	}
+	all, err := v.Snapshots(ctx, def)
+	for _, x := range all {
+		list = append(list, api.Snapshot{
+			VM: vm, Name: x.Name, Time: x.Time, Consistency: x.Consistency, Note: x.Note, DiskBytes: diskBytes(x.Definition),
+		})
+	}
+	return list, storage.Refusal(err)
+}
+
+func diskBytes(def volume.Definition) (n int64) {
+	for _, k := range def.Disks {
+		n += int64(k.SizeBytes)
+	}
+	return n
+}
+
+// Take implements ops.TakeSnapshot.
+func (s *Snapshots) Take(ctx context.Context, vm string, r api.SnapshotRequest) (api.Job, error) {
+	c, err := s.ofVM(ctx, api.JobSnapshot, vm)
+	if err != nil {
+		return api.Job{}, err
+	}
+	name := cmp.Or(tidy(r.Name), time.Now().UTC().Format("20060102-150405"))
+	c.goal.Snapshot = &volume.Snapshot{Name: name}
+	return s.start(ctx, c, vm, name)
+}
+
+// Delete implements ops.DeleteSnapshot.
+func (s *Snapshots) Delete(ctx context.Context, vm, snapshot string) error {
+	v, def, err := s.find(ctx, vm)
+	if err != nil {
+		return err
+	}
+	d, name := s.Disks.newDraft("", vm), tidy(snapshot)
+	w := s.Disks.enterDraft(d.ID)
+	if w == nil {
+		return errEnding
+	}
+	defer s.Disks.leaveDraft(d.ID)
+	if d, err = v.DeleteSnapshot(ctx, def, name, d); err != nil {
+		return storage.Refusal(err)
+	}
+	s.Disks.cfg.Report.Emit(api.EventDisk, api.ReasonSnapshotDeleted, vm, "snapshot", name)
+	s.Disks.dropOwn(ctx, v, w, d)
+	return nil
+}
+
+// RollBack implements ops.RollBack.
+func (s *Snapshots) RollBack(ctx context.Context, vm, snapshot string) (api.Job, error) {
+	c, err := s.ofSnapshot(ctx, api.JobRollback, vm, snapshot, 0) // no limit, as the VM is down
+	if err != nil {
+		return api.Job{}, err
+	}
+	c.goal.Replaces = c.goal.Definition.UUID
+	return s.start(ctx, c, vm, tidy(snapshot))
+}
+
+// Clone implements ops.CloneVM.
+func (s *Snapshots) Clone(ctx context.Context, vm string, r api.CloneRequest) (job api.Job, err error) {
+	var c *copyJob
+	if tidy(r.Snapshot) == "" {
+		c, err = s.ofVM(ctx, api.JobClone, vm)
+	} else {
+		c, err = s.ofSnapshot(ctx, api.JobClone, vm, r.Snapshot, api.DefaultRate)
+	}
+	if err != nil {
+		return job, err
+	}
+	c.goal.Clone, c.goal.Definition.Name = true, strings.TrimSpace(r.Name)
+	c.memory, c.goal.Definition.MemoryMiB = r.MemoryMiB, cmp.Or(r.MemoryMiB, c.goal.Definition.MemoryMiB)
+	return s.start(ctx, c, vm, c.goal.Definition.Name)
+}
+
+// Receive implements ops.WriteVM.
+func (s *Snapshots) Receive(ctx context.Context, name string, replace bool, from stream.Source) (api.Job, error) {
+	c, err := s.ofStream(ctx, name, replace, from)
+	if err != nil {
+		return api.Job{}, err
+	}
+	return s.Disks.cfg.Jobs.Run(ctx, api.JobRestore, name, "", c.run)
+}
+
+// Restore is Receive as a part of the caller's job. It doesn't close the source.
+func (s *Snapshots) Restore(ctx context.Context, name string, replace bool, from stream.Source, progress func(done, total int64)) (text string, err error) {
+	c, err := s.ofStream(ctx, name, replace, from)
+	if err != nil {
+		return "", err
+	}
+	return c.run(ctx, progress)
+}
+
+// CanRestore fails if a VM of that name is in the way of a restore.
+func (s *Snapshots) CanRestore(ctx context.Context, name string, replace bool) error {
+	_, err := s.replaced(ctx, name, replace)
+	return err
+}
+
+// replaced returns the UUID of the VM whose place a restore takes; empty if there is none.
+func (s *Snapshots) replaced(ctx context.Context, name string, replace bool) (string, error) {
+	v, def, err := s.find(ctx, name)
+	switch {
+	case hasReason(err, api.ReasonNotFound):
+		return "", nil
+	case err != nil:
+		return "", err
+	case !replace:
+		return "", api.Refusef(http.StatusConflict, api.ReasonExists, "there is a VM %s already: restore under another name, or replace it", name)
+	}
+	return def.UUID, stopped(ctx, v, def)
+}
+
+// start starts a job, unless it is bound to fail.
+func (s *Snapshots) start(ctx context.Context, c *copyJob, vm, target string) (api.Job, error) {
+	if err := c.check(ctx); err != nil {
+		return api.Job{}, err
+	}
+	return s.Disks.cfg.Jobs.Start(c.kind, vm, target, c.run)
+}
+
+// ofVM returns a job that copies a VM as it is once the space is ready.
+func (s *Snapshots) ofVM(ctx context.Context, kind, vm string) (*copyJob, error) {
+	_, def, err := s.find(ctx, vm)
+	if err == nil {
+		err = storage.Refusal(def.Ready())
+	}
+	open := func(ctx context.Context) (stream.Source, error) { return s.Read(ctx, vm, "", api.DefaultRate) }
+	return &copyJob{Snapshots: s, kind: kind, vm: vm, goal: volume.Copy{Definition: def}, open: open}, err
+}
+
+// ofSnapshot returns a job that copies a snapshot.
+func (s *Snapshots) ofSnapshot(ctx context.Context, kind, vm, name string, rate int) (*copyJob, error) {
+	v, def, err := s.find(ctx, vm)
+	if err != nil {
+		return nil, err
+	}
+	x, err := v.Snapshot(ctx, def, tidy(name))
+	open := func(ctx context.Context) (stream.Source, error) {
+		disks, extras, err := x.Open(v.Blocks())
+		if err != nil {
+			return nil, err
+		}
+		head := stream.Header{Time: x.Time, Consistency: x.Consistency, Note: x.Note}
+		return viewOf(ctx, head, x.Definition, disks, extras, rate, nil)
+	}
+	return &copyJob{Snapshots: s, kind: kind, vm: vm, goal: volume.Copy{Definition: x.Definition, From: x.ID}, open: open}, storage.Refusal(err)
+}
+
+// ofStream returns a job that restores a VM.
+func (s *Snapshots) ofStream(ctx context.Context, name string, replace bool, from stream.Source) (*copyJob, error) {
+	if from.Header().Since != "" {
+		return nil, api.Errorf(http.StatusBadRequest, "the stream has only the changes since an earlier one; a restore needs a whole one")
+	}
+	def, err := definitionOf(from.Header(), name)
+	if err != nil {
+		return nil, storage.Refusal(err)
+	}
+	open := func(context.Context) (stream.Source, error) { return borrowed{from}, nil }
+	c := &copyJob{Snapshots: s, kind: api.JobRestore, vm: name, goal: volume.Copy{Definition: def}, open: open}
+	if c.goal.Replaces, err = s.replaced(ctx, name, replace); err != nil {
+		return nil, err
+	}
+	return c, c.check(ctx)
+}
+
+// borrowed is a source that its owner closes.
+type borrowed struct{ stream.Source }
+
+func (borrowed) Close() error { return nil }
+
+// definitionOf is the definition of a stream's VM, under a name. It is foreign input.
+func definitionOf(h *stream.Header, name string) (volume.Definition, error) {
+	def, err := volume.ParseDefinition(h.Definition)
+	if err != nil {
+		return def, fmt.Errorf("VM %.40q of the stream: %w", h.VM, err)
+	}
+	sectors := map[string]int{}
+	for _, k := range def.Disks {
+		sectors[k.Name] = k.SectorBytes
+	}
+	def.Name, def.UUID, def.Disks = name, h.UUID, nil
+	for _, k := range h.Disks {
+		def.Disks = append(def.Disks, volume.DiskDef{Name: k.Name, SizeBytes: k.Size, SectorBytes: sectors[k.Name]})
+	}
+	return def, nil
+}
+
+// Register adds the operations that copy whole VMs onto the volume.
+func (s *Snapshots) Register(t ops.Table) {
+	ops.ListSnapshots.Register(t, s.List)
+	ops.TakeSnapshot.Register(t, s.Take)
+	ops.DeleteSnapshot.Register(t, s.Delete)
+	ops.RollBack.Register(t, s.RollBack)
+	ops.CloneVM.Register(t, s.Clone)
+	ops.WriteVM.Register(t, s.Receive)
+}
