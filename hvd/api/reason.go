@@ -96,6 +96,15 @@ const (
 	ReasonGuestGoesOn   Reason = "guest-goes-on"  // a guest that hung shows signs of life again
 	ReasonBootFailed    Reason = "boot-failed"    // the guest reset itself, crashed or hung soon after its start, and is tried again
 	ReasonBootLoop      Reason = "boot-loop"      // the guest has failed at boot five times in a row, and stays off until a user starts it
+	ReasonGuestCrashed  Reason = "guest-crashed"  // the guest has ended or panicked, and nobody asked for that
+)
+
+// Why a guest has crashed. The cause may also be `guest-hung` or `copy-crashed`.
+const (
+	ReasonTripleFault Reason = "triple-fault" // its processor had a triple fault, which resets a PC
+	ReasonGuestPanic  Reason = "guest-panic"  // it reported a kernel panic or a stop error
+	ReasonGuestHalted Reason = "guest-halted" // it halted with interrupts disabled
+	ReasonKVMFailed   Reason = "kvm-failed"   // KVM could not run its next instruction
 )
 
 // What events tell of a host's processor and memory.

@@ -154,8 +154,13 @@ type Copy struct {
 
 // Copy is the VM in short.
 func (v VM) Copy() Copy {
-	if len(v.Error) > 256 { // the copies of all VMs must fit into one frame of the link
+	// The copies of all VMs must fit into one frame of the link.
+	if len(v.Error) > 256 {
 		v.GuestAddresses = nil
+	}
+	if v.Record != nil {
+		short := *v.Record
+		short.LastEnd.Console, v.Record = "", &short
 	}
 	return Copy{
 		Name: v.Name, Role: v.Role, Owner: v.Owner, Live: v.Live, Protected: v.Protected, LagMS: v.LagMS,

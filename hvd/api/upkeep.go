@@ -70,4 +70,13 @@ type GuestRecord struct {
 	Agent   bool   `json:"agent,omitempty"`    // its agent has answered
 	UpAtNS  uint64 `json:"up_at_ns,omitempty"` // by its own clock; 0: it wasn't up yet
 	Settled bool   `json:"settled,omitempty"`  // its boot went well
+
+	// LastEnd is the last end that nobody asked for. A user's start or stop clears it, and so does
+	// a power-off by the guest.
+	LastEnd GuestEnd `json:"last_end,omitzero"`
+}
+
+// After reports whether r is a later revision of the record than other.
+func (r GuestRecord) After(other GuestRecord) bool {
+	return r.Epoch > other.Epoch || r.Epoch == other.Epoch && r.Serial > other.Serial
 }

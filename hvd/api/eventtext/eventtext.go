@@ -48,7 +48,7 @@ type Sentence struct {
 
 // All returns every sentence, in the order in which they are tried.
 func All() []Sentence {
-	return slices.Concat(power, protection, takeover, upkeep, running, refusals, hosts, disks, mirror)
+	return slices.Concat(power, protection, takeover, upkeep, crashes, running, refusals, hosts, disks, mirror)
 }
 
 // sentences is All, made once.
@@ -78,8 +78,8 @@ func Render(e api.Event) api.Event {
 	return e
 }
 
-// Because returns an event of the protocol with a cause that only its host knows:
-// api.ReasonBootLoop, api.ReasonGuestHung or api.ReasonHostUnfit.
+// Because returns an event of the protocol with a cause that only its host knows: one of
+// trueCauses.
 func Because(e pair.Event, cause api.Reason) pair.Event {
 	e.CauseReason, e.Cause = cause, trueCauses[cause]
 	return e.Render()

@@ -116,7 +116,7 @@ func sample(s Sentence) api.Event {
 		case name == "why" && s.Reason == api.ReasonDiskWaits:
 			e.CauseReason = cmp.Or(s.Cause, api.ReasonStorageNoWrites)
 		case name == "why":
-			e.CauseReason = pair.ReasonCopyCrashed
+			e.CauseReason = cmp.Or(s.Cause, pair.ReasonCopyCrashed)
 		case name != "vm":
 			e.Values = e.Values.With(name, strings.ToUpper(name))
 		}

@@ -65,6 +65,7 @@ var lines = []struct {
 	{what: "is up, {time} after its start", reason: api.ReasonGuestUp},
 	{what: "boot {boots} of {tries} has failed: {why}", reason: api.ReasonBootFailed},
 	{what: "stays off after {boots} failed boots in a row: {why}", reason: api.ReasonBootLoop},
+	{what: "has failed: {why}", reason: api.ReasonGuestCrashed},
 
 	// Takeovers and switchovers.
 	{what: "{why}", reason: pair.ReasonPrimarySuspected, role: "consuming"},

@@ -65,6 +65,10 @@ var causes = map[api.Reason]struct {
 	pair.ReasonGuestReset:  {line: "it restarted by itself"},
 	pair.ReasonCopyCrashed: {line: "it crashed"},
 	api.ReasonGuestHung:    {line: "it hung"},
+	api.ReasonTripleFault:  {line: "it had a triple fault"},
+	api.ReasonGuestPanic:   {line: "it panicked"},
+	api.ReasonGuestHalted:  {line: "it halted without powering off"},
+	api.ReasonKVMFailed:    {line: "KVM could not run it"},
 
 	// Why a disk waits.
 	api.ReasonStorageFull:      {line: "the storage is full"},
@@ -78,4 +82,8 @@ var trueCauses = map[api.Reason]string{
 	api.ReasonBootLoop:  "the guest fails at boot again and again",
 	api.ReasonGuestHung: "the guest hung, and is restarted",
 	api.ReasonHostUnfit: "this host is unfit",
+
+	api.ReasonTripleFault: "the guest had a triple fault",
+	api.ReasonGuestPanic:  "the guest panicked",
+	api.ReasonGuestHalted: "the guest halted without powering off",
 }

@@ -21,7 +21,7 @@ const (
 
 // Newer says whether a record that was told takes the place of one's own.
 func Newer(told, own api.GuestRecord) bool {
-	return told.UUID == own.UUID && (told.Epoch > own.Epoch || told.Epoch == own.Epoch && told.Serial > own.Serial)
+	return told.UUID == own.UUID && told.After(own)
 }
 
 // Stamp makes a changed record newer than all before it. epoch is that of the arbiter block, which grows when the VM changes hosts.
