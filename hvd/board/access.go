@@ -41,6 +41,9 @@ func (b *Board) PortIn(port uint16, size int) uint32 {
 	if port == chipset.PMTimer && size == 4 {
 		return d.pm.ReadTimer(d.now)
 	}
+	if port == chipset.PanicPort && d.panic != nil {
+		return uint32(d.panic.Read())
+	}
 	if v, ok := d.pcIn(port); ok {
 		return v
 	}
@@ -63,6 +66,10 @@ func (b *Board) PortOut(port uint16, size int, v uint32) {
 	}
 	if isPCI(port) && (size != 1 || port != chipset.ResetPort) {
 		d.pci.Write(port, size, v)
+		return
+	}
+	if port == chipset.PanicPort && d.panic != nil {
+		b.accessPanic(func(p *chipset.Panic) { p.Write(uint8(v)) })
 		return
 	}
 	if d.pcOut(port, size, v, b.mem) {
@@ -150,7 +157,7 @@ func (b *Board) MMIORead(addr uint64, size int) uint64 {
 	if !validSize(size) {
 		return ^uint64(0)
 	}
-	if addr-chipset.APICBase < pageSize && !d.concurrent {
+	if d.isAPIC(addr) {
 		return uint64(d.apic.Read(uint32(addr-chipset.APICBase), d.now)) & ones(size)
 	}
 	if t, off := d.memFunction(addr); t != nil {
@@ -168,9 +175,13 @@ func (b *Board) MMIOWrite(addr uint64, size int, v uint64) {
 	if !validSize(size) {
 		return
 	}
-	if addr-chipset.APICBase < pageSize && !d.concurrent {
-		if size == 4 { // what the APIC does with other sizes isn't defined
-			d.apic.Write(uint32(addr-chipset.APICBase), uint32(v), d.now)
+	if d.isAPIC(addr) {
+		switch off := uint32(addr - chipset.APICBase); {
+		case size != 4: // what the APIC does with other sizes isn't defined
+		case d.link != nil:
+			d.link.Write(d.apic, off, uint32(v), d.now)
+		default:
+			d.apic.Write(off, uint32(v), d.now)
 		}
 		return
 	}
@@ -179,6 +190,11 @@ func (b *Board) MMIOWrite(addr uint64, size int, v uint64) {
 		return
 	}
 	d.pcWrite(addr, size, v, b.mem)
+}
+
+// isAPIC reports whether the board's own local APIC answers at an address.
+func (d *devices) isAPIC(addr uint64) bool {
+	return addr-chipset.APICBase < pageSize && !d.concurrent && (d.link == nil || !d.link.Disabled)
 }
 
 // memFunction is the virtio function whose memory BAR holds an address.

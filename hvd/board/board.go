@@ -16,6 +16,7 @@
 //	ports   20h 21h a0h a1h 4d0h 4d1h  PIC    40h-43h 61h  PIT
 //	        70h 71h  RTC            3f8h-3ffh  UART       64h  reset pulse only
 //	        600h-605h 608h  ACPI PM1a and timer    cf8h-cffh  PCI, cf9h  reset
+//	        505h  pvpanic, from version 7 on
 //	        c000h + slot*40h        BAR1 of a virtio function, by the firmware
 //	slots   0  host bridge   2  net   3  vsock   4..19  disks   22..28  further network cards
 //	        29  agent port, from version 5 on
@@ -104,6 +105,9 @@ type Config struct {
 	Offloads bool `json:",omitempty"`
 	// Indirect stands for version 6, and needs Offloads: the virtio devices take indirect descriptors.
 	Indirect bool `json:",omitempty"`
+	// PVPanic stands for version 7, and needs Indirect: the guest can report a panic. A processor in
+	// lockstep also has a chipset.APICLink, and AMD's performance counters, which stay at zero.
+	PVPanic bool `json:",omitempty"`
 	// CPUs is the number of processors of a machine that takes checkpoints, and 0 in lockstep: see
 	// concurrent.go. Such a machine always has the I/O APIC.
 	CPUs int `json:",omitempty"`
@@ -148,6 +152,9 @@ type devices struct {
 	crtc *chipset.CRTC  // nil: it has no text at B8000h
 
 	msrs []chipset.MSRs // one for each processor; nil before version 5
+
+	panic *chipset.Panic    // nil before version 7
+	link  *chipset.APICLink // nil before version 7, and in a concurrent board
 
 	ioapic     *chipset.IOAPIC // or nil
 	concurrent bool            // see Config.CPUs; apic stays as reset has left it
@@ -226,6 +233,12 @@ func newDevices(cfg Config, m *mem.Memory) (*devices, error) {
 	if cfg.Offloads || d.concurrent {
 		d.rtc.EnableInterrupts()
 		d.attachMSRs(cfg)
+	}
+	if cfg.PVPanic {
+		d.panic = &chipset.Panic{}
+	}
+	if cfg.PVPanic && !d.concurrent {
+		d.link = &chipset.APICLink{}
 	}
 	return d, nil
 }

@@ -23,13 +23,14 @@ const (
 	AgentData                         // Data: bytes from the guest's agent port
 	AgentOpened                       // a program in the guest has opened that port
 	AgentClosed                       // or closed it
+	Panic                             // the guest reported a panic, and runs on: see Effect.Panic
 )
 
 // String is the kind's name, for people.
 func (k EffectKind) String() string {
 	names := [...]string{
 		"", "disk request", "frame", "vsock packet", "console output", "power off", "reset", "firmware variables", "barrier",
-		"agent output", "agent port opened", "agent port closed",
+		"agent output", "agent port opened", "agent port closed", "panic",
 	}
 	if k == 0 || int(k) >= len(names) {
 		return fmt.Sprintf("effect %d", k)

@@ -80,6 +80,12 @@ func (b *Board) Ack() uint8 {
 	return d.apic.Ack()
 }
 
+// NMIPending reports whether an NMI waits for the processor.
+func (b *Board) NMIPending() bool { return b.d.link != nil && b.d.link.NMI }
+
+// AckNMI takes the NMI that is pending.
+func (b *Board) AckNMI() { b.d.link.NMI = false }
+
 // CR8 is the task priority as the CPU's register CR8 has it.
 func (b *Board) CR8() uint64 { return uint64(b.d.apic.TPR >> 4) }
 

@@ -51,6 +51,12 @@ func (d *devices) parts() []part {
 	for i := range d.msrs {
 		p = append(p, part{name: fmt.Sprint("msrs", i), dev: &d.msrs[i]})
 	}
+	if d.panic != nil {
+		p = append(p, part{name: "panic", dev: d.panic})
+	}
+	if d.link != nil {
+		p = append(p, part{name: "apic link", dev: d.link})
+	}
 	for i, c := range d.cards {
 		name := "net"
 		if i > 0 {

@@ -41,14 +41,14 @@ var le = binary.LittleEndian
 // acpiTables builds the memory from acpiBase on: RSDP, DSDT, FACS, FADT, MADT
 // and XSDT. cpus is as in board.Config: with it, there is an I/O APIC, without which Linux uses
 // only one processor.
-func acpiTables(cpus int, screen bool) []byte {
-	var keys []byte
+func acpiTables(cpus int, screen, pvpanic bool) []byte {
+	legacy := panicDevice(pvpanic)
 	if screen { // without a mouse, for which Linux would probe
-		keys = keyboard()
+		legacy = append(legacy, keyboard()...)
 	}
-	devices, controllers := dsdtWith(keys, nil), madt(1)
+	devices, controllers := dsdtWith(legacy, nil), madt(1)
 	if cpus > 0 {
-		devices, controllers = pcDSDT(cpus, keys, board.SlotIRQ), pcMADT(cpus)
+		devices, controllers = pcDSDT(cpus, legacy, board.SlotIRQ), pcMADT(cpus)
 	}
 	b := make([]byte, 64)
 	put := func(t []byte) uint64 {

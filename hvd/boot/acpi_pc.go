@@ -63,12 +63,12 @@ func routes(to func(slot int) int) []byte {
 	return block([]byte{pack}, list)
 }
 
-// isa is the ISA bridge with its devices.
-func isa() []byte {
+// isa is the ISA bridge with its devices, and further ones.
+func isa(more []byte) []byte {
 	return device("ISA_", name("_ADR", 0x0c, 0, 0, 1, 0), keyboard(),
 		pnp("MOU_", 0x0f13, isaIRQ(12)),
 		pnp("COM1", 0x0501, isaPorts(0x3f8, 8), isaIRQ(4)),
-		pnp("RTC_", 0x0b00, isaPorts(0x70, 2), isaIRQ(8)))
+		pnp("RTC_", 0x0b00, isaPorts(0x70, 2), isaIRQ(8)), more)
 }
 
 func keyboard() []byte { return pnp("KBD_", 0x0303, isaPorts(0x60, 1), isaPorts(0x64, 1), isaIRQ(1)) }

@@ -16,7 +16,7 @@ import (
 var update = flag.Bool("update", false, "rewrite the golden files")
 
 func TestACPITables(t *testing.T) {
-	got := hex.Dump(acpiTables(0, false))
+	got := hex.Dump(acpiTables(0, false, false))
 	golden := filepath.Join("testdata", "acpi.golden")
 	if *update {
 		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
@@ -40,9 +40,9 @@ func TestACPIDisassembles(t *testing.T) {
 		t.Skip("acpica-tools isn't installed")
 	}
 	dir := t.TempDir()
-	b := acpiTables(0, false)
+	b := acpiTables(0, false, true)
 	for signature, words := range map[string][]string{
-		"DSDT": {`EisaId ("PNP0A03")`, `Name (\_S5`, "0xFEBFFFFF", "DWordMemory", "0x0CF8"},
+		"DSDT": {`EisaId ("PNP0A03")`, `Name (\_S5`, "0xFEBFFFFF", "DWordMemory", "0x0CF8", `"QEMU0001"`, "(PORT, SystemIO, 0x0505, One)", "Return (EVTS)", "EVTS = Arg0"},
 		"FACP": {"PM1A Event Block Address : 00000600", "PM1A Control Block Address : 00000604", "PM Timer Block Address : 00000608", "Control Method Power Button (V1) : 0", "Value to cause reset : 06"},
 		"APIC": {"Local Apic Address : FEE00000", "PC-AT Compatibility : 1", "Processor Enabled : 1"},
 	} {

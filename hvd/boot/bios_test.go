@@ -29,7 +29,7 @@ func TestLoadBIOS(t *testing.T) {
 }
 
 func TestBIOSHasRSDT(t *testing.T) {
-	tables, root, _ := looseTables(1, true)
+	tables, root, _ := looseTables(1, true, nil)
 	rsdt := tables[le.Uint32(root[16:]):]
 	if got := string(rsdt[:4]) + string(tables[le.Uint32(rsdt[36:]):][:4]) + string(tables[le.Uint32(rsdt[40:]):][:4]); got != "RSDTFACPAPIC" {
 		t.Errorf("the root pointer leads to %q", got)
@@ -43,7 +43,7 @@ func TestDirectBootNamesScreen(t *testing.T) {
 			t.Errorf("screen %t: %s", screen, line)
 		}
 		for cpus := range 2 {
-			if bytes.Contains(acpiTables(cpus, screen), []byte("KBD_")) != screen {
+			if bytes.Contains(acpiTables(cpus, screen, false), []byte("KBD_")) != screen {
 				t.Errorf("screen %t, %d processors: the keyboard is named otherwise", screen, cpus)
 			}
 		}

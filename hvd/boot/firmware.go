@@ -50,7 +50,7 @@ func firmwareFiles(cpus int, bios bool, ram uint64, uuid [16]byte, disks []board
 	if ram > mem.LowMax {
 		memory = append(memory, usable(mem.HighBase, ram-mem.LowMax)...)
 	}
-	tables, root, script := looseTables(cpus, bios)
+	tables, root, script := looseTables(cpus, bios, nil)
 	anchor, structures := smbios(uuid)
 	order, wait := bootOrder(disks)
 	return []chipset.FirmwareFile{
@@ -86,8 +86,8 @@ func bootOrder(disks []board.Disk) (order []byte, wait time.Duration) {
 }
 
 // looseTables are the ACPI tables with offsets in the place of addresses, the root pointer, and the script by which firmware makes addresses of
-// them (edk2's OvmfPkg/Include/IndustryStandard/QemuLoader.h).
-func looseTables(cpus int, bios bool) (tables, root, script []byte) {
+// them (edk2's OvmfPkg/Include/IndustryStandard/QemuLoader.h). more are further devices on the ISA bus.
+func looseTables(cpus int, bios bool, more []byte) (tables, root, script []byte) {
 	put := func(t []byte) uint64 {
 		at := uint64(len(tables))
 		tables = append(tables, t...)
@@ -101,7 +101,7 @@ func looseTables(cpus int, bios bool) (tables, root, script []byte) {
 	if bios {
 		slotIRQ = board.BIOSSlotIRQ
 	}
-	dsdt, facs := put(table("DSDT", 2, pcDSDT(cpus, isa(), slotIRQ))), put(facs())
+	dsdt, facs := put(table("DSDT", 2, pcDSDT(cpus, isa(more), slotIRQ))), put(facs())
 	fadtTable := table("FACP", 3, pcFADT(facs, dsdt, bios))
 	fadt := put(fadtTable)
 	for _, x := range []struct{ at, size uint64 }{{36, 4}, {40, 4}, {132, 8}, {140, 8}} {

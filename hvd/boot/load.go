@@ -37,6 +37,8 @@ type Options struct {
 	CPUs int
 	// Screen is as in board.Config. The kernel is told of the text screen, and prints there too.
 	Screen bool
+	// PVPanic is as in board.Config.
+	PVPanic bool
 	// Computer is what SMBIOS tells; nil: the machine has none.
 	Computer *Computer
 }
@@ -125,7 +127,7 @@ func Load(m *mem.Memory, img *Image, o Options) (*Entry, error) {
 	}
 	write(cmdlineAddr, append([]byte(cmdline), 0))
 	write(seedAddr, setupData(o.Seed))
-	write(acpiBase, acpiTables(o.CPUs, o.Screen))
+	write(acpiBase, acpiTables(o.CPUs, o.Screen, o.PVPanic))
 	if o.Computer != nil {
 		write(smbiosAddr, o.Computer.withoutFirmware(smbiosAddr))
 	}

@@ -59,8 +59,8 @@ func (s *vectors) highest() int {
 // APIC is the local APIC of the one processor, in xAPIC mode (Intel SDM volume
 // 3, chapter "Advanced Programmable Interrupt Controller"). Interrupts
 // come as messages (Deliver), as those of an I/O APIC do, from the timer, from the guest
-// itself (ICR), and through LINT0 from the PIC (see ExtINT). NMI, SMI, INIT and
-// start-up messages go nowhere, and LINT1 isn't connected.
+// itself (ICR), and through LINT0 from the PIC (see ExtINT). SMI, INIT and
+// start-up messages go nowhere, LINT1 isn't connected, and NMIs are APICLink's.
 type APIC struct {
 	ID            uint32 // in bits 31:24
 	TPR           uint8

@@ -158,14 +158,16 @@ func (a *APIC) send(v uint32) {
 		a.fail(errSendVector)
 		return
 	}
-	toSelf := false
-	switch v >> 18 & 3 { // shorthand
-	case 0:
-		toSelf = a.Accepts(uint8(a.ICR[1]>>24), v>>11&1 == 1)
-	case 1, 2: // self; all including self
-		toSelf = true
-	}
-	if toSelf {
+	if a.toSelf(v) {
 		a.Deliver(vector, false)
 	}
+}
+
+// toSelf reports whether an interrupt command addresses this processor.
+func (a *APIC) toSelf(command uint32) bool {
+	const destination, allButSelf = 0, 3
+	if shorthand := command >> 18 & 3; shorthand != destination {
+		return shorthand != allButSelf
+	}
+	return a.Accepts(uint8(a.ICR[1]>>24), command>>11&1 == 1)
 }

@@ -53,6 +53,10 @@ func OwnMSRs() []uint32 {
 	return all
 }
 
+// IsCounter reports whether an MSR is one of the four event selectors and four performance counters
+// that every AMD64 processor has (AMD64 APM volume 2, "Performance Monitoring Counters").
+func (c CPU) IsCounter(index uint32) bool { return !c.Intel && index-0xc0010000 < 8 }
+
 // CacheAll sets the MTRRs as firmware would, for a machine that has none.
 func (m *MSRs) CacheAll() { m.DefaultType = mtrrEnable | mtrrWriteBack }
 

@@ -91,6 +91,7 @@ const (
 	eventInterrupt  = 8  // interrupt.injected u8
 	eventShadow     = 11 // interrupt.shadow u8
 	eventNMI        = 12 // nmi.injected u8
+	eventNMIMasked  = 14 // nmi.masked u8
 	eventFlags      = 20 // flags u32
 	eventHasPayload = 55 // exception_has_payload u8
 	eventPayload    = 56 // exception_payload u64
@@ -103,6 +104,16 @@ func (s *State) Shadow() uint8 { return s.Events[eventShadow] }
 
 // SetShadow sets what Shadow returns.
 func (s *State) SetShadow(shadow uint8) { s.Events[eventShadow] = shadow }
+
+// TakesNMI reports whether an NMI can be delivered before the next instruction: the CPU isn't in an
+// NMI's handler or in a shadow, and no other event is under way.
+func (s *State) TakesNMI() bool {
+	e := &s.Events
+	return e[eventInjected]|e[eventPending]|e[eventInterrupt]|e[eventShadow]|e[eventNMI]|e[eventNMIMasked] == 0
+}
+
+// InjectNMI has the CPU take an NMI at its next entry. TakesNMI must allow that.
+func (s *State) InjectNMI() { s.Events[eventNMI] = 1 }
 
 // canonical clears what KVM leaves behind without meaning, so that equal
 // states have equal bytes. intel says whose processor the guest has.

@@ -98,7 +98,14 @@ var (
 	ErrStopped  = errors.New("the guest has stopped") // a triple fault, or HLT with interrupts off: both copies come to it
 	ErrPowerOff = errors.New("the guest has switched itself off")
 	ErrReset    = errors.New("the guest has asked for a reset")
+
+	// The two kinds of ErrStopped.
+	ErrTripleFault = fmt.Errorf("%w: triple fault", ErrStopped)
+	ErrHalted      = fmt.Errorf("%w: HLT with interrupts off", ErrStopped)
 )
+
+// ErrKVM means that KVM has failed to enter the guest, or to emulate one of its instructions.
+var ErrKVM = errors.New("KVM can't run the guest")
 
 // ErrDiverged says that a secondary's execution differs from the primary's.
 var ErrDiverged = errors.New("execution differs from the primary's")

@@ -111,7 +111,7 @@ func pause(reason uint32) virtio.Pause {
 	return virtio.AtExit
 }
 
-// inject hands the interrupt that is pending at this position to the CPU, or
+// inject hands the NMI or interrupt that is pending at this position to the CPU, or
 // asks for an exit as soon as it can take one; and it offers an EOI without an
 // exit. An access that the last exit asked for is finished first: it may end in a
 // fault or, in a guest that single-steps itself, in a trap, and KVM forgets an
@@ -124,11 +124,15 @@ func (m *Machine) inject() (exited bool, err error) {
 	m.page.SetCR8(m.Board.CR8())
 	m.page.SetWindow(false)
 	taken := false
-	if m.Board.Pending() {
+	if m.Board.Pending() || m.Board.NMIPending() {
 		if exited, err := m.core.Finish(); exited || err != nil {
 			return exited, err
 		}
-		if taken = m.core.Ready(); taken {
+		nmi, err := m.injectNMI()
+		if err != nil {
+			return false, err
+		}
+		if taken = !nmi && m.Board.Pending() && m.core.Ready(); taken {
 			if err := m.core.Interrupt(m.Board.Ack()); err != nil {
 				return false, err
 			}
@@ -154,10 +158,13 @@ func (m *Machine) answer(reason uint32) error {
 		AnswerMMIO(m.Board, x)
 		m.fold(reason, x.Addr, x.Data)
 	case kvm.ExitHLT:
-		m.halted = true
 		m.fold(reason, 0, nil)
-		if !m.page.IF() {
-			return fmt.Errorf("%w: HLT with interrupts off", ErrStopped)
+		woken, err := m.readyForNMI()
+		if err != nil {
+			return err
+		}
+		if m.halted = woken == nil; m.halted && !m.page.IF() {
+			return lockstep.ErrHalted
 		}
 	case kvm.ExitIRQWindowOpen, kvm.ExitSetTPR, kvm.ExitTrap, kvm.ExitTSC:
 		m.fold(reason, 0, nil)
@@ -171,11 +178,11 @@ func (m *Machine) answer(reason uint32) error {
 		}
 	case kvm.ExitShutdown:
 		m.fold(reason, 0, nil)
-		return fmt.Errorf("%w: triple fault", ErrStopped)
+		return lockstep.ErrTripleFault
 	case kvm.ExitFailEntry, kvm.ExitInternalError, kvm.ExitUnknown:
-		return fmt.Errorf("KVM can't run the guest: exit %d, hardware reason %#x", reason, m.page.HardwareReason())
+		return fmt.Errorf("%w: exit %d, hardware reason %#x", lockstep.ErrKVM, reason, m.page.HardwareReason())
 	default:
-		return fmt.Errorf("unknown exit %d, hardware reason %#x", reason, m.page.HardwareReason())
+		return fmt.Errorf("%w: unknown exit %d, hardware reason %#x", lockstep.ErrKVM, reason, m.page.HardwareReason())
 	}
 	if m.keepsCR8 {
 		m.page.SetCR8(m.Board.CR8()) // the exit may have written the TPR
@@ -269,7 +276,6 @@ func KindOf(leaves []kvm.CPUID) chipset.CPU {
 const (
 	msrTSC       = 0x10
 	msrTSCAdjust = 0x3b // of machines with firmware
-	msrAPICBase  = 0x1b
 	msrUcode     = 0x8b
 	msrMiscEn    = 0x1a0
 	msrHWCR      = 0xc0010015
@@ -278,7 +284,6 @@ const (
 	msrDECfg     = 0xc0011029
 	msrPlatform  = 0x17
 	msrEOIFlag   = 0x4b564d04 // MSR_KVM_PV_EOI_EN
-	apicBaseBits = 0xfee00900
 )
 
 // msr answers an access to an MSR that the guest can't reach by itself.
@@ -294,8 +299,6 @@ func (m *Machine) msr(write bool) {
 		}
 	case msrTSCAdjust:
 		fault = m.Memory.Flash() == 0 // a write doesn't move the counter
-	case msrAPICBase:
-		v = apicBaseBits
 	case msrMiscEn:
 		if m.processor != nil && m.cpu.Intel() {
 			v = 1 // fast strings; without this bit Linux doesn't copy by REP MOVSB

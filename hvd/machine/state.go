@@ -82,7 +82,7 @@ func (m *Machine) Finish() (exited bool, err error) {
 	}
 	// What inject does on the replica's way to this exit.
 	m.page.SetCR8(m.Board.CR8())
-	if !m.Board.Pending() {
+	if !m.Board.Pending() && !m.Board.NMIPending() {
 		m.Board.OfferEOI(false, m.behind)
 	}
 	m.digest = nil

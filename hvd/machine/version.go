@@ -22,6 +22,8 @@ import (
 //	   to 8 processors and takes checkpoints (hvd/internal/smp)
 //	6  has indirect descriptors, a full SMBIOS, and maybe an RTC in local time; its processor has a
 //	   name, a consistent topology, and tells its immunities
+//	7  has pvpanic; with checkpoints, Hyper-V's crash MSRs; in lockstep, an APIC that can be disabled
+//	   and can send its processor an NMI, and AMD's performance counters
 //
 // It grows when an older build could not go on with a guest of this one: a device that
 // a guest sees differently, another field in Snapshot, another thing that makes an
@@ -30,7 +32,7 @@ import (
 // (hvd/hostcfg.Abilities). A release that raises Oldest, or event.Version, asks users
 // to shut their guests down for the update.
 const (
-	Version = 6
+	Version = 7
 	Oldest  = 1
 )
 
@@ -52,10 +54,15 @@ const (
 	WireSpeed = 5
 	// CompletePC is the first version with board.Config.Indirect, which stands for all that it adds.
 	CompletePC = 6
+	// PanicReports is the first version with board.Config.PVPanic, which stands for all that it adds.
+	PanicReports = 7
 )
 
 // Version is that of the machine which the configuration describes.
 func (c Config) Version() int {
+	if c.Board.PVPanic {
+		return PanicReports
+	}
 	if c.Board.Indirect {
 		return CompletePC
 	}

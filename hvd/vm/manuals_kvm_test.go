@@ -3,6 +3,7 @@ package vm
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -84,8 +85,33 @@ var (
 	endVector  = store(apicAt+0xb0, 0)
 	readCR8    = []byte{0x44, 0x0f, 0x20, 0xc0}
 	fromEBX    = []byte{0x89, 0xd8}
+	fromR9     = []byte{0x44, 0x89, 0xc8}
+	selfNMI    = store(apicAt+0x300, 0x4400)
+	twoExits   = append(outb(0x80, 0), outb(0x80, 0)...)
 	fromEDX    = []byte{0x89, 0xd0}
 )
+
+// nmiHandler points the NMI's gate at an address.
+func nmiHandler(at uint32) []byte {
+	const gate = idtAt + 2*16
+	return append(store(gate, 0x10<<16|at), store(gate+4, 0x8e00)...)
+}
+
+// nestedNMIs sends an NMI whose handler sends a second one. R9 counts the handler's runs, and R10 is
+// that count at the end of its first run.
+func nestedNMIs() []byte {
+	const at = handlersAt + 32*256
+	first := slices.Concat(selfNMI, twoExits, []byte{0x45, 0x89, 0xca}) // mov r10d, r9d
+	// inc r9d; cmp r9d, 1; jne 1f; ...; 1: iretq
+	handler := slices.Concat([]byte{0x41, 0xff, 0xc1, 0x41, 0x83, 0xf9, 1, 0x75, byte(len(first))}, first, []byte{0x48, 0xcf, 0, 0, 0})
+	var code []byte
+	for i := 0; i+4 <= len(handler); i += 4 {
+		code = append(code, store(at+uint32(i), binary.LittleEndian.Uint32(handler[i:]))...)
+	}
+	return slices.Concat(code, nmiHandler(at), []byte{0x45, 0x31, 0xc9}, selfNMI) // xor r9d, r9d
+}
+
+const apicBase = 0x1b
 
 var manualProbes = map[string][]reading{
 	"APIC": {
@@ -102,6 +128,23 @@ var manualProbes = map[string][]reading{
 		is("a periodic timer", 0x43, store(apicAt+0x320, 1<<17|0x43), store(apicAt+0x380, 2e7), nextVector),
 		is("its second period", 0x43, endVector, nextVector),
 		has("an entry while disabled", 1<<16, 1<<16, endVector, store(apicAt+0xf0, 0xff), load(apicAt+0x320)),
+	},
+	"NMI": {
+		is("one to itself", 0x22, nmiHandler(handlersAt+32*0x22), vectorOf(slices.Concat(selfNMI, twoExits))),
+		is("one to all others", nothing, vectorOf(slices.Concat(store(apicAt+0x300, 3<<18|0x4400), twoExits))),
+		is("one from the handler of another", 2, nestedNMIs(), twoExits, fromR9),
+		is("the runs at the end of that handler", 1, []byte{0x44, 0x89, 0xd0}), // mov eax, r10d
+	},
+	"APIC_BASE": {
+		is("after reset", 0xfee00900, rdmsr(apicBase)),
+		is("a reserved bit", generalProtection, vectorOf(wrmsr(apicBase, 0xfee00901))),
+		has("a disabled APIC", 1<<11, 0, wrmsr(apicBase, 0xfee00100), rdmsr(apicBase)),
+		has("enabled again", 1<<11, 1<<11, wrmsr(apicBase, 0xfee00900), rdmsr(apicBase)),
+		is("an interrupt then", 0x41, store(apicAt+0xf0, 0x1ff), selfIPI(0x41), nextVector),
+	},
+	"pvpanic": {
+		is("the events", 3, []byte{0x31, 0xc0, 0x66, 0xba, 0x05, 0x05, 0xec}), // xor eax, eax; mov dx, 505h; in al, dx
+		is("the guest after a report", 1, []byte{0xb0, 1, 0xee}),              // mov al, 1; out dx, al
 	},
 	"task priority": {
 		is("CR8 after a port", 13, setCR8(13), outb(0x80, 0), readCR8),
@@ -171,6 +214,31 @@ func probingConfig(cpus int) machine.Config {
 	}
 }
 
+// newestProbingConfig is probingConfig for the newest version.
+func newestProbingConfig(cpus int) machine.Config {
+	c := probingConfig(cpus)
+	c.Board.Indirect, c.Board.PVPanic = true, true
+	return c
+}
+
+// probesHere are manualProbes, and those for this host's make of processor.
+func probesHere(t *testing.T) map[string][]reading {
+	t.Helper()
+	leaves, err := kvmtest.OpenStock(t).SupportedCPUID()
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := maps.Clone(manualProbes)
+	if !vcpu.IsIntel(leaves) {
+		all["AMD's counters"] = []reading{
+			is("a write to the first event selector", nothing, vectorOf(wrmsr(0xc0010000, 0))),
+			is("a write to the last counter", nothing, vectorOf(wrmsr(0xc0010007, 0))),
+			is("that counter", 0, rdmsr(0xc0010007)),
+		}
+	}
+	return all
+}
+
 // loadProbes writes a guest that stores each reading from pcResult on, and switches off. Its
 // handlers return with interrupts off, or from a fault behind the instruction, which has two bytes.
 func loadProbes(t *testing.T, m *mem.Memory, probes []reading) *boot.Entry {
@@ -209,10 +277,10 @@ func checkProbes(t *testing.T, m *mem.Memory, probes []reading) {
 
 // TestManualsInLockstep records each guest and replays it.
 func TestManualsInLockstep(t *testing.T) {
-	for name, probes := range manualProbes {
+	for name, probes := range probesHere(t) {
 		t.Run(name, func(t *testing.T) {
 			start := func() *machine.Machine {
-				m, err := machine.New(kvmtest.Open(t), probingConfig(0))
+				m, err := machine.New(kvmtest.Open(t), newestProbingConfig(0))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -258,7 +326,7 @@ func TestManualsFastStrings(t *testing.T) {
 
 // TestManualsWithCheckpoints moves each guest to a new machine again and again while it runs.
 func TestManualsWithCheckpoints(t *testing.T) {
-	for name, probes := range manualProbes {
+	for name, probes := range probesHere(t) {
 		t.Run(name, func(t *testing.T) {
 			host := smp.KVM{System: kvmtest.OpenStock(t)}
 			check := func(err error) {
@@ -269,7 +337,7 @@ func TestManualsWithCheckpoints(t *testing.T) {
 			}
 			leaves, err := host.SupportedCPUID()
 			check(err)
-			m, err := smp.New(host, probingConfig(2), smp.Processors{Count: 2, Leaves: smp.Leaves(&vcpu.Processor{}, leaves)})
+			m, err := smp.New(host, newestProbingConfig(2), smp.Processors{Count: 2, Leaves: smp.Leaves(&vcpu.Processor{}, leaves)})
 			check(err)
 			defer func() { m.Close() }()
 			check(m.Boot(loadProbes(t, m.Memory, probes)))
@@ -279,7 +347,7 @@ func TestManualsWithCheckpoints(t *testing.T) {
 					break
 				}
 				check(err)
-				next, err := smp.New(host, probingConfig(2), m.Processors)
+				next, err := smp.New(host, newestProbingConfig(2), m.Processors)
 				check(err)
 				copy(next.Memory.Bytes(), m.Memory.Bytes())
 				m, next = next, m

@@ -25,6 +25,7 @@ type hardware struct {
 	processor *vcpu.Processor
 	offloads  bool // and all else of machine.WireSpeed
 	complete  bool // it has all of machine.CompletePC
+	pvpanic   bool // and of machine.PanicReports
 	// processors are those of a guest that takes checkpoints; nil: it runs in lockstep.
 	processors *smp.Processors
 }
@@ -37,7 +38,7 @@ func (p *Process) hardware(ctx context.Context, def volume.Definition) (hardware
 	}
 	partner := p.outside().Partner
 	common := smp.Common(p.leaves, partner.Features)
-	hw := hardware{shapes: p.shapes(ctx), processor: processor, offloads: true}
+	hw := hardware{shapes: p.shapes(ctx), processor: processor, offloads: true, pvpanic: partner.Machine >= machine.PanicReports}
 	if hw.complete = partner.Machine >= machine.CompletePC; hw.complete {
 		processor.Complete(common)
 	}
@@ -54,7 +55,11 @@ func hardwareOf(b wire.SeedBegin) hardware {
 		shapes = append(shapes, blk.Shape(s))
 	}
 	processors, _ := processorsOf(b) // unfit has checked them
-	return hardware{shapes, processorOf(b), b.Host.Machine >= machine.WireSpeed, b.Host.Machine >= machine.CompletePC, processors}
+	version := b.Host.Machine
+	return hardware{
+		shapes: shapes, processor: processorOf(b), processors: processors,
+		offloads: version >= machine.WireSpeed, complete: version >= machine.CompletePC, pvpanic: version >= machine.PanicReports,
+	}
 }
 
 // computer is what SMBIOS tells a guest, or nil before machine.CompletePC. Both hosts make the same.
@@ -116,7 +121,7 @@ func (p *Process) flashBytes() uint64 {
 
 // board says which devices the machine has.
 func (p *Process) board(hw hardware, def volume.Definition) (board.Config, error) {
-	cfg := board.Config{CID: uint64(def.CID), Wall: time.Now(), Offloads: hw.offloads, Indirect: hw.complete}
+	cfg := board.Config{CID: uint64(def.CID), Wall: time.Now(), Offloads: hw.offloads, Indirect: hw.complete, PVPanic: hw.pvpanic}
 	if hw.processors != nil {
 		cfg.CPUs = hw.processors.Count
 	}
@@ -149,6 +154,7 @@ func (p *Process) board(hw hardware, def volume.Definition) (board.Config, error
 		files = boot.BIOSFiles
 	}
 	cfg.Firmware = files(max(1, cfg.CPUs), uint64(def.MemoryMiB)<<20, id, cfg.Disks)
+	boot.DescribeBoard(cfg)
 	if c := p.computer(hw, def); c != nil {
 		c.Describe(cfg.Firmware)
 	}

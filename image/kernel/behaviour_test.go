@@ -17,6 +17,7 @@ var counted = map[int]string{
 	4: "86cf987f8e8032a5",
 	5: "86cf987f8e8032a5",
 	6: "86cf987f8e8032a5",
+	7: "86cf987f8e8032a5",
 }
 
 // TestBehaviour fails when KVM may count differently from the last release's. While a pair is updated one host runs this

@@ -70,5 +70,5 @@ func Leaves(p *vcpu.Processor, host []kvm.CPUID) []kvm.CPUID {
 // leavesOf are those of one CPU. What is added here needs nothing of the host's processor.
 func (p Processors) leavesOf(id int) []kvm.CPUID {
 	leaves := vcpu.WithTopology(p.Leaves, id, p.Count, p.exactTopology)
-	return vcpu.WithRates(vcpu.WithMTRRs(withHyperV(leaves)), uint32(p.TSCKHz))
+	return vcpu.WithRates(vcpu.WithMTRRs(withHyperV(leaves, p.crashMSRs)), uint32(p.TSCKHz))
 }

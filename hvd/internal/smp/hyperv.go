@@ -11,8 +11,8 @@ const (
 )
 
 // withHyperV puts Hyper-V's leaves first, where Windows looks, and KVM's 100h higher. The vendor
-// isn't Microsoft, so Linux and FreeBSD go on to KVM's.
-func withHyperV(leaves []kvm.CPUID) []kvm.CPUID {
+// isn't Microsoft, so Linux and FreeBSD go on to KVM's. The board answers the crash MSRs.
+func withHyperV(leaves []kvm.CPUID, crashMSRs bool) []kvm.CPUID {
 	const (
 		moved = 0x100
 		// Reference counter, SynIC, timers, APIC, hypercalls, processor index and reference TSC page:
@@ -21,6 +21,10 @@ func withHyperV(leaves []kvm.CPUID) []kvm.CPUID {
 		// Relaxed timing: no watchdog fires during a takeover. No AutoEOI, which disables APICv.
 		advice = 1<<5 | 1<<9
 	)
+	var features uint32
+	if crashMSRs {
+		features = 1 << 10
+	}
 	signature := find(leaves, leafHyperV)
 	signature.Function, signature.EAX = leafHyperV+moved, leafKVM+moved
 	find(leaves, leafKVM).Function += moved
@@ -28,7 +32,7 @@ func withHyperV(leaves []kvm.CPUID) []kvm.CPUID {
 		kvm.CPUID{Function: leafHyperV, EAX: leafHyperV + 5, EBX: 0x756e694c, ECX: 0x564b2078, EDX: 0x7648204d}, // "Linux KVM Hv"
 		kvm.CPUID{Function: leafHyperV + 1, EAX: 0x31237648},                                                    // "Hv#1"
 		kvm.CPUID{Function: leafHyperV + 2, EAX: 14393, EBX: 10 << 16},                                          // Windows Server 2016
-		kvm.CPUID{Function: leafHyperV + 3, EAX: privileges},
+		kvm.CPUID{Function: leafHyperV + 3, EAX: privileges, EDX: features},
 		kvm.CPUID{Function: leafHyperV + 4, EAX: advice, EBX: ^uint32(0)}) // no hypercalls for spinlocks
 }
 

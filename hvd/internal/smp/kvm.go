@@ -72,7 +72,11 @@ func (k KVM) NewCores(m *mem.Memory, p *Processors) (_ Cores, err error) {
 	}()
 	// The board has these, as in lockstep. Its state is in each checkpoint anyway, and reading them
 	// from KVM would lengthen the pause.
-	if err := vm.TakeMSRs(chipset.OwnMSRs()); err != nil {
+	taken := chipset.OwnMSRs()
+	if p.crashMSRs {
+		taken = append(taken, chipset.CrashMSRs()...)
+	}
+	if err := vm.TakeMSRs(taken); err != nil {
 		return nil, err
 	}
 	if vcpu.HasSpecCtrl(p.Leaves) {
