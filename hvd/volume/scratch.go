@@ -22,7 +22,7 @@ func (v *Volume) ReserveScratch(ctx context.Context, d Draft, least, wanted uint
 		has, bs := d.Extents[scratchName], uint64(u.table.blockSize)
 		free := blocksOf(u.free()) * bs
 		if free < least {
-			return fmt.Errorf("%w: it had %s free; delete a disk or a snapshot, or enlarge it on its target", ErrFull, size(free+blocksOf(has)*bs))
+			return fmt.Errorf("%w: it had %s free; delete a disk or a snapshot, or get more space: grow the LUN, or for a mirror run duet volume grow", ErrFull, size(free+blocksOf(has)*bs))
 		}
 		added, err := u.allocate(has, blocksOf(has)*bs+min(free, max(least, wanted)))
 		if err != nil {

@@ -197,7 +197,7 @@ func (u *update) allocate(area []Extent, n uint64) (added []Extent, err error) {
 	}
 	gaps := u.free()
 	if free := blocksOf(gaps); free < need {
-		return nil, fmt.Errorf("%w: %s wanted, %s are free; delete a disk or a snapshot, or enlarge the volume on its target or by duet volume grow",
+		return nil, fmt.Errorf("%w: %s wanted, %s are free; delete a disk or a snapshot, or get more space: grow the LUN, or for a mirror run duet volume grow",
 			ErrFull, size(need*bs), size(free*bs))
 	}
 	fits := func(g Extent) bool { return g.Blocks >= need }
