@@ -7,7 +7,8 @@ type GuestEnd struct {
 	// At is when it was noticed, by the clock of the host that ran the guest.
 	At time.Time `json:"at"`
 	// Cause is "triple-fault", "guest-panic", "guest-halted", "guest-hung", "kvm-failed" or
-	// "copy-crashed", or "guest-reset" for the last of five reboots during boot.
+	// "copy-crashed", or "guest-reset" for the last of five reboots during boot, or
+	// "guest-unbootable" if an automatic start found nothing to boot.
 	Cause Reason `json:"cause"`
 	// Line is the most telling line of the console, or Windows' stop code, or the host's error.
 	// It is printable ASCII of at most 120 bytes, and may be empty.

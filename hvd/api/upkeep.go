@@ -37,6 +37,8 @@ func (w Wait) Why() string {
 		return fmt.Sprintf("%s hasn't told the address at which its port %d could be tried", w.For, w.Port)
 	case ReasonGuestHung:
 		return w.For + " hangs"
+	case ReasonGuestPanic:
+		return w.For + " has panicked"
 	case ReasonSwitchedOff:
 		return w.For + " is switched off"
 	case ReasonNotFound:
@@ -53,7 +55,7 @@ type Hang struct {
 }
 
 // GuestRecord is what the hosts remember of a VM's guest beyond the life of a process. The host that has the VM changes it, and tells the
-// other one. It is lost when both restart. hvd/vmproc/upkeep has the rules.
+// other one. When both restart, it is lost unless LastEnd keeps the VM off. hvd/vmproc/upkeep has the rules.
 type GuestRecord struct {
 	UUID string `json:"uuid"` // the VM's
 	// Epoch is the arbiter block's at the last change, and Serial counts changes. Together they say which of two records is the newer one.
@@ -65,6 +67,7 @@ type GuestRecord struct {
 	LastWords   string `json:"last_words,omitempty"`   // on its console then, one line
 	Due         bool   `json:"due,omitempty"`          // its next boot waits for no other VM
 	Hung        bool   `json:"hung,omitempty"`         // it is restarted because it hung
+	EndedBy     Reason `json:"ended_by,omitempty"`     // the cause of its end, until the next boot
 
 	// Of the guest that was booted last.
 	Agent   bool   `json:"agent,omitempty"`    // its agent has answered

@@ -133,7 +133,7 @@ func TestWhoGoesLive(t *testing.T) {
 		{"diverged", fmt.Errorf("mark: %w", &lockstep.Divergence{Kind: "exit"}), 0},
 		{"may be damaged", &lockstep.Divergence{Kind: "memory", Cause: lockstep.ErrDamaged}, pair.Crashed},
 		{"came to an end of its own", &lockstep.Divergence{Kind: "exit", Cause: stopped}, pair.Crashed},
-		{"came to the guest's end, as its primary did", stopped, pair.Shutdown},
+		{"came to the guest's end, as its primary did", stopped, 0},
 		{"broken", errors.New("KVM can't run the guest"), pair.Crashed},
 	} {
 		d, s, w, _, _ := follow(t)

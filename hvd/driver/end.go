@@ -30,22 +30,21 @@ func ofLive(err error) error {
 	return err
 }
 
-// unable says whether a copy that is to go live can't, and with which fault, by the error that ended its replay. One that
-// diverged can: at level verified nothing has left that it hasn't verified, and at level received the protocol halts it before.
-// But one that may be damaged must not write to the guest's disks.
-func unable(replayed error) (pair.Fault, bool) {
-	diverged, stopped := errors.Is(replayed, lockstep.ErrDiverged), errors.Is(replayed, lockstep.ErrStopped)
-	switch {
-	case errors.Is(replayed, lockstep.ErrDamaged):
-		return pair.Crashed, true
-	case replayed == nil, diverged && !stopped:
-		return 0, false
-	case diverged:
-		return pair.Crashed, true // it came to an end that its primary didn't come to
-	case stopped:
-		return pair.Shutdown, true // both did, and the protocol didn't ask a secondary
+// ownEnd reports whether a replay has ended because the guest did, as it did on its primary.
+func ownEnd(replayed error) bool {
+	return errors.Is(replayed, lockstep.ErrStopped) && !errors.Is(replayed, lockstep.ErrDiverged)
+}
+
+// mayGoLive reports whether a replica can run by itself, by the error that ended its replay. One
+// that came to the guest's own end does, and ends again at once, so that every end takes one path.
+// One that diverged can, too: at level verified nothing has left that it hasn't verified, and at
+// level received the protocol halts it before. But it must not be damaged, or have come to an end
+// that its primary didn't come to.
+func mayGoLive(replayed error) bool {
+	if errors.Is(replayed, lockstep.ErrDiverged) {
+		return !errors.Is(replayed, lockstep.ErrDamaged) && !errors.Is(replayed, lockstep.ErrStopped)
 	}
-	return pair.Crashed, true
+	return replayed == nil || ownEnd(replayed)
 }
 
 // cantGoOn is why a copy doesn't go live that should.

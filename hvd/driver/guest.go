@@ -166,9 +166,9 @@ func (d *Driver) goLive() {
 		d.broken(errNoGuest)
 		return
 	}
-	if fault, ok := unable(d.guest.ended); ok {
+	if !mayGoLive(d.guest.ended) {
 		d.cfg.Trouble(cantGoOn{d.guest.ended})
-		d.Step(pair.Faulted{Fault: fault})
+		d.Step(pair.Faulted{Fault: pair.Crashed})
 		return
 	}
 	d.run()

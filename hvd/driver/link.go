@@ -283,7 +283,7 @@ func (d *Driver) replay(r Replica) {
 	loop := d.cfg.Loop
 	r.Replay(func(err error) {
 		loop(func(d *Driver) {
-			if d.guest.replica == r {
+			if d.guest.replica == r && !ownEnd(err) { // that is for the primary to report
 				d.ended(err)
 			}
 		})

@@ -18,6 +18,9 @@ func (e *replaying) live(ctx context.Context) error {
 	}
 	defer release()
 	defer e.Stats.onThread(0)()
+	if e.replayedEnd != nil {
+		return e.replayedEnd
+	}
 	switch e.m.Ended() { // as a secondary, before its primary could say so
 	case board.PowerOff:
 		return ErrPowerOff

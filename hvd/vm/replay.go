@@ -258,6 +258,7 @@ func (e *replaying) replayEnds(s *lockstep.Secondary[board.Effect], err error, a
 		// The primary's last effects wait for this, and whoever asks is told at once.
 		ack(e.Held(s.Log.Received()), s.Verified())
 		e.feed.finish(s.Log.Executed())
+		e.replayedEnd = err
 	}
 	return err
 }

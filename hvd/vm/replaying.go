@@ -21,6 +21,8 @@ type replaying struct {
 	kick    kicker
 	unheard unheard // queues for the kicker
 
+	replayedEnd error // the guest's own end, if Replay has come to it
+
 	// Of a primary; owned by the loop.
 	primary  *lockstep.Primary[board.Effect]
 	send     func(lsn uint64, batch []byte)

@@ -2,20 +2,16 @@ package vmproc
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"sync"
 	"time"
 
-	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
-	"github.com/duet-ft/duet/hvd/api/eventtext"
-	"github.com/duet-ft/duet/hvd/lockstep"
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
-// care is what package upkeep decides by, and what it has found. turn.go and watch.go are the rest of its rim.
+// care is what package upkeep decides by, and what it has found. turn.go, watch.go and end.go are the rest of its rim.
 type care struct {
 	mu      sync.Mutex
 	rules   upkeep.Rules
@@ -23,6 +19,14 @@ type care struct {
 	turn    *turn     // of the boot that waits, or nil
 	hung    *api.Hang // nil: no guest hangs here
 	pressed time.Time // the power button, the last time
+	byUser  bool      // a user asked for the last start; only the driver's loop uses it
+}
+
+// recorded returns the record as of now.
+func (c *care) recorded() api.GuestRecord {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.record
 }
 
 // recall takes the rules from the definition, and the record from the process before this one.
@@ -61,8 +65,8 @@ func (p *Process) keep(r api.GuestRecord) {
 func (p *Process) runsElsewhere() {
 	p.care.mu.Lock()
 	defer p.care.mu.Unlock()
-	if r := p.care.record; r.GivenUp {
-		upkeep.Runs(&r)
+	r := p.care.record
+	if upkeep.Runs(&r); r != p.care.record {
 		p.keep(r)
 	}
 }
@@ -92,42 +96,6 @@ func (p *Process) serveBrief(w http.ResponseWriter, r *http.Request) {
 	api.WriteJSON(w, struct{}{})
 }
 
-// judgeEnd counts a guest's end that would have it started again. It returns err, or one that has the VM switched off.
-func (g *guest) judgeEnd(err error) error {
-	how := upkeep.Crashed
-	switch {
-	case errors.Is(err, lockstep.ErrReset):
-		how = upkeep.Reset
-	case errors.Is(err, lockstep.ErrPowerOff), errors.Is(err, lockstep.ErrStopped):
-		return err
-	case g.p.copy.Get().Protected: // the other host goes on with this very guest
-		return err
-	}
-	if g.p.ended(how, g.rim.console.Tail()) {
-		return fmt.Errorf("%w for good: %v", lockstep.ErrStopped, err)
-	}
-	return err
-}
-
-// ends are the causes of a failed boot.
-var ends = map[upkeep.End]api.Reason{
-	upkeep.Reset: pair.ReasonGuestReset, upkeep.Crashed: pair.ReasonCopyCrashed, upkeep.Hung: api.ReasonGuestHung,
-}
-
-// ended notes how the guest has ended and tells people of a failed boot. It says whether the VM is to stay off.
-func (p *Process) ended(how upkeep.End, console []byte) (stayOff bool) {
-	failed := false
-	r := p.remember(func(r *api.GuestRecord) { failed = upkeep.Ended(r, how, console) })
-	values := []any{"boots", r.FailedBoots, "tries", upkeep.Tries, "console", upkeep.LastWords(console)}
-	switch {
-	case r.GivenUp:
-		p.tell(api.ReasonBootLoop, ends[how], values...)
-	case failed:
-		p.tell(api.ReasonBootFailed, ends[how], values...)
-	}
-	return r.GivenUp
-}
-
 // lastWords is what a guest printed last, for the end of a sentence.
 func lastWords(words string) string {
 	if words == "" {
@@ -139,24 +107,6 @@ func lastWords(words string) string {
 // tell records an event about the guest.
 func (p *Process) tell(reason, cause api.Reason, values ...any) {
 	p.emit(api.Event{Kind: api.EventGuest, Reason: reason, CauseReason: cause}, values...)
-}
-
-// heed takes a user's start from an event of the protocol, and gives the event its true cause: the protocol takes a restart of a guest that hung
-// for the guest's own reset, and the end of the tries for its shutdown.
-func (p *Process) heed(e pair.Event) pair.Event {
-	if e.Reason == pair.ReasonStarting && (e.CauseReason == pair.ReasonUserAsks || e.CauseReason == pair.ReasonUserForces) {
-		p.remember(upkeep.Asked)
-	}
-	p.care.mu.Lock()
-	r := p.care.record
-	p.care.mu.Unlock()
-	switch {
-	case e.CauseReason == pair.ReasonGuestShutdown && r.GivenUp:
-		return eventtext.Because(e, api.ReasonBootLoop)
-	case e.CauseReason == pair.ReasonGuestReset && r.Hung:
-		return eventtext.Because(e, api.ReasonGuestHung)
-	}
-	return e
 }
 
 // describeCare adds what the VM waits for, whether it is up or hangs, and why it stays off. g is the guest, or nil.
@@ -186,6 +136,8 @@ func (p *Process) describeCare(s *api.VM, g *guest) {
 	}
 	_, known := p.portAddress(c.rules)
 	switch upFor, up := upkeep.UpFor(r, time.Duration(g.Stats.Clock.Load())); {
+	case r.LastEnd.State == api.EndPanicked:
+		s.NotUpReason = api.ReasonGuestPanic
 	case c.hung != nil:
 		s.Hung, s.NotUpReason = c.hung, api.ReasonGuestHung
 	case up:

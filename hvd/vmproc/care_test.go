@@ -167,7 +167,7 @@ func next(t *testing.T, dir string, s driver.Status) (*Process, *guest) {
 func TestStaysOff(t *testing.T) {
 	dir, alone := t.TempDir(), driver.Status{Role: pair.Alone}
 	p, g := next(t, dir, driver.Status{Role: pair.Primary, Protected: true})
-	for _, err := range []error{lockstep.ErrPowerOff, lockstep.ErrStopped, errors.New("this copy is broken, and the other one goes on")} {
+	for _, err := range []error{lockstep.ErrPowerOff, errors.New("this copy is broken, and the other one goes on")} {
 		if got := g.judgeEnd(err); got != err || told(p) != "" {
 			t.Errorf("%v has counted: %v, %s", err, got, told(p))
 		}

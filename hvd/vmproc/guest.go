@@ -165,6 +165,9 @@ func (g *guest) Run(ended func(error)) {
 			g.p.note("", "the firmware's variables aren't saved yet: "+err.Error())
 		})
 	}
+	if report, panicked := g.board().PanicReport(); panicked {
+		g.rim.say(report)
+	}
 	if g.board().HasScreen() {
 		g.Input(event.KeyOf(0, false)) // a key that was down on the other host would repeat for ever
 	}

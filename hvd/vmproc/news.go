@@ -68,6 +68,13 @@ func (n *news) first(line string) bool {
 	return n.trouble != line
 }
 
+// lastTrouble returns the line that people see.
+func (n *news) lastTrouble() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.trouble
+}
+
 // firstOfMicrocode says that people weren't told yet that the other host has this microcode.
 func (n *news) firstOfMicrocode(revision string) (first bool) {
 	n.mu.Lock()

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/arbiter"
 	"github.com/duet-ft/duet/ftlink/pair"
-	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -79,9 +79,13 @@ func serveDisks(t *testing.T, disks map[string][]byte) (file string, tg *target.
 	if err != nil {
 		t.Fatal(err)
 	}
+	freeBlock := func(def volume.Definition) ([]byte, error) {
+		id, err := volume.ParseGUID(def.UUID)
+		return arbiter.Encode(pair.Block{VM: pair.UUID(id), Kind: pair.Free, Epoch: 1}, volume.SectorSize), err
+	}
 	for name, disk := range disks {
 		def := volume.Definition{Name: name, Slot: volume.AutoSlot, MemoryMiB: 64, Disks: []volume.DiskDef{{Name: "root", SizeBytes: uint64(len(disk))}}}
-		if def, err = define.Create(ctx, v, def); err != nil {
+		if def, err = v.Create(ctx, def, freeBlock); err != nil {
 			t.Fatal(err)
 		}
 		err := v.Fill(ctx, def, "root", volume.DiskPartial, func(ctx context.Context, d *volume.DiskIO) error {

@@ -33,9 +33,11 @@ type watcher struct {
 	// see says what the guest does, by its count of signs at the last look. restart has it started anew, and says whether that is under way.
 	see     func(signs uint64) upkeep.Sight
 	restart func(context.Context) bool
+	end     func(api.Reason) upkeep.End // see guest.end
 
 	upkeep.Watch
 	signs       uint64
+	panicked    bool // the guest's panic is in the record
 	agent, port question
 	addresses   question
 }
@@ -67,7 +69,7 @@ func (q *question) ask(ctx context.Context, limit time.Duration, ask func(contex
 // watch looks at the guest until it is halted or stop is called, which waits for the last look.
 func (g *guest) watch() (stop func()) {
 	ctx, cancel := context.WithCancel(g.ctx)
-	w := &watcher{p: g.p, agents: g.rim.agents, see: g.see, restart: g.restart}
+	w := &watcher{p: g.p, agents: g.rim.agents, see: g.see, restart: g.restart, end: g.end}
 	var running sync.WaitGroup
 	running.Go(func() {
 		defer w.publish(nil)
@@ -95,18 +97,28 @@ func steady(role pair.Role) bool {
 	return role == pair.Alone || role == pair.Seeding || role == pair.Gating || role == pair.Primary
 }
 
-// signs counts the guest's signs of life.
-func (g *guest) signs() uint64 { return g.Stats.Ticks.Load() + g.rim.deeds.Load() }
+// signs counts the guest's signs of life. After a panic it counts only those of a crash dump. A
+// crash kernel may send that anywhere, and ticks while it waits. Without one, as in Windows, the dump
+// goes to a disk, and a dead kernel may still take interrupts and answer pings.
+func (g *guest) signs() uint64 {
+	if report := g.rim.panic.Load(); report != nil {
+		if crashKernel, _ := report.Panic(); !crashKernel {
+			return g.Stats.DiskRead.Load() + g.Stats.DiskWritten.Load()
+		}
+	}
+	return g.Stats.Ticks.Load() + g.rim.deeds.Load()
+}
 
 // see reads the guest's counters. Whether it is held up is asked only if it has shown no sign since before: to ask its disks has them write at once
 // what they would still gather.
 func (g *guest) see(before uint64) upkeep.Sight {
-	s := upkeep.Sight{Clock: time.Duration(g.Stats.Clock.Load()), Signs: g.signs()}
+	s := upkeep.Sight{Clock: time.Duration(g.Stats.Clock.Load()), Panicked: g.rim.panic.Load() != nil, Signs: g.signs()}
 	s.Excused = s.Signs == before && (!steady(g.p.copy.Get().Role) || g.p.volumeLost.Load() || g.HoldsBack() || !g.rim.disks.Idle())
 	return s
 }
 
-// restart has the protocol end the guest as if that had reset itself, or switched itself off if it has had its tries.
+// restart has the protocol end a guest that hangs or has panicked, as if that had reset itself, or
+// had switched itself off if it is to stay off.
 func (g *guest) restart(ctx context.Context) bool {
 	done := make(chan bool, 1)
 	end := func(d *driver.Driver) {
@@ -115,7 +127,7 @@ func (g *guest) restart(ctx context.Context) bool {
 			return
 		}
 		fault := pair.Reset
-		if g.p.ended(upkeep.Hung, g.rim.console.Tail()) {
+		if g.p.ended(g.end(api.ReasonGuestHung)) {
 			fault = pair.Shutdown
 		}
 		d.Step(pair.Faulted{Fault: fault})
@@ -136,11 +148,13 @@ func (g *guest) restart(ctx context.Context) bool {
 // look looks once, and does what follows. It says that the guest is being restarted.
 func (w *watcher) look(ctx context.Context, now time.Duration) (over bool) {
 	p, c, s := w.p, &w.p.care, w.see(w.signs)
-	w.signs = s.Signs
+	if s.Panicked && !w.panicked {
+		p.panicked(w.end(api.ReasonGuestPanic))
+	}
+	w.signs, w.panicked, s.Leaving = s.Signs, s.Panicked, c.leaving()
 	s.AgentAnswered, s.AgentSilent, s.PortAnswered = w.agent.answered.Swap(false), w.agent.silent.Swap(false), w.port.answered.Swap(false)
 	c.mu.Lock()
 	rules, before, after := c.rules, c.record, c.record
-	s.Leaving = time.Since(c.pressed) < leavingFor
 	o := w.Look(now, rules, s, &after)
 	if after != before {
 		p.revise(after)
@@ -190,6 +204,13 @@ func (p *Process) portAddress(r upkeep.Rules) (_ netip.AddrPort, known bool) {
 		a = *told
 	}
 	return netip.AddrPortFrom(a, uint16(r.Port)), a.IsValid()
+}
+
+// leaving reports whether a user has pressed the power button lately.
+func (c *care) leaving() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.pressed) < leavingFor
 }
 
 // press notes that a user has pressed the power button.

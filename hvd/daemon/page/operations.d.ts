@@ -182,7 +182,7 @@ declare namespace API {
   type Finding = { grade: string; line: string; what: string };
   type ForcePlan = { behind?: boolean; device?: string; last_write?: string; outdated?: Outdated; partial?: boolean; restarts?: Array<string>; text: string };
   type GuestEnd = { at: string; cause: string; console?: string; line?: string; state: string };
-  type GuestRecord = { agent?: boolean; due?: boolean; epoch: number; failed_boots?: number; given_up?: boolean; hung?: boolean; last_end?: GuestEnd; last_words?: string; serial: number; settled?: boolean; up_at_ns?: number; uuid: string };
+  type GuestRecord = { agent?: boolean; due?: boolean; ended_by?: string; epoch: number; failed_boots?: number; given_up?: boolean; hung?: boolean; last_end?: GuestEnd; last_words?: string; serial: number; settled?: boolean; up_at_ns?: number; uuid: string };
   type Hang = { restart_seconds?: number; since: string };
   type Heard = { name: string; nic: string; shows?: boolean };
   type History = { moves: Array<Move> | null; series: Record<string, Array<number | null>> | null; span: string; step_seconds: number; times: Array<number> | null };

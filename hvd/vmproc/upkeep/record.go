@@ -1,8 +1,6 @@
 package upkeep
 
 import (
-	"bytes"
-	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -15,8 +13,6 @@ const (
 	// itself, crashes or hangs before that has failed at boot. Its host's death is no failure of the guest's.
 	SettledAfter = 3 * time.Minute
 	SettledUp    = 30 * time.Second
-
-	maxWords = 120 // bytes of LastWords
 )
 
 // Newer says whether a record that was told takes the place of one's own.
@@ -32,41 +28,30 @@ func Asked(r *api.GuestRecord) {
 	*r = api.GuestRecord{UUID: r.UUID, Epoch: r.Epoch, Serial: r.Serial, Due: true}
 }
 
-// Runs notes that the VM runs. If it was given up, a user has started it since, at a host that didn't tell.
+// Stopped notes that a user has stopped the VM, or has done so although it was off. Either way the
+// user knows of its last end, and wants it off.
+func Stopped(r *api.GuestRecord) {
+	*r = api.GuestRecord{UUID: r.UUID, Epoch: r.Epoch, Serial: r.Serial}
+}
+
+// Runs notes that the VM runs. If the record has it off, it was started by a host that didn't
+// change the record: one of an older release, or one that had been shut down with it.
 func Runs(r *api.GuestRecord) {
 	if r.GivenUp {
 		r.FailedBoots, r.GivenUp, r.LastWords = 0, false, ""
+	}
+	if r.LastEnd.State == api.EndOff {
+		r.LastEnd.State = api.EndRestarted
 	}
 }
 
 // Booted notes that there is a new guest.
 func Booted(r *api.GuestRecord) {
 	Runs(r)
-	*r = api.GuestRecord{UUID: r.UUID, Epoch: r.Epoch, Serial: r.Serial, FailedBoots: r.FailedBoots}
-}
-
-// End is how a guest has ended that would be started again.
-type End int
-
-// The ends.
-const (
-	Reset   End = iota // by itself
-	Crashed            // its machine couldn't go on
-	Hung               // it is restarted, as the user wants
-)
-
-// Ended notes an end, and says whether it was a failed boot. If the record says GivenUp then, the VM is to stay off. console is the guest's last
-// output.
-func Ended(r *api.GuestRecord, how End, console []byte) (failed bool) {
-	Runs(r)
-	r.Due, r.Hung = how != Crashed, how == Hung
-	if r.Settled {
-		return false
+	if r.LastEnd.State == api.EndPanicked { // that guest was lost with its host
+		r.LastEnd.State = api.EndRestarted
 	}
-	if r.FailedBoots++; r.FailedBoots >= Tries {
-		r.GivenUp, r.LastWords = true, LastWords(console)
-	}
-	return true
+	*r = api.GuestRecord{UUID: r.UUID, Epoch: r.Epoch, Serial: r.Serial, FailedBoots: r.FailedBoots, LastEnd: r.LastEnd}
 }
 
 // note takes what a look has shown.
@@ -83,15 +68,4 @@ func note(rec *api.GuestRecord, r Rules, s Sight, lives bool) {
 // UpFor says whether a guest was up, and for how long at that time of its clock.
 func UpFor(r api.GuestRecord, clock time.Duration) (_ time.Duration, is bool) {
 	return max(0, clock-time.Duration(r.UpAtNS)), r.UpAtNS != 0
-}
-
-// LastWords is the line of a console's output that tells people most about a guest's end: why Linux has panicked, or else the last one.
-func LastWords(console []byte) string {
-	line := bytes.TrimSpace(console)
-	if i := bytes.LastIndex(line, []byte("Kernel panic - ")); i >= 0 {
-		line, _, _ = bytes.Cut(line[i:], []byte("\n"))
-	}
-	line = line[bytes.LastIndexByte(line, '\n')+1:]
-	words := strings.Join(strings.FieldsFunc(string(line), func(r rune) bool { return r <= ' ' || r > '~' }), " ")
-	return words[:min(len(words), maxWords)]
 }

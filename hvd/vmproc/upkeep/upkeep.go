@@ -1,11 +1,11 @@
 // Package upkeep decides what is done so that a guest comes back by itself: when its turn to start has come, whether it is up, whether it
-// hangs, and when it has failed at boot often enough. Queue decides whose state transfer is next.
+// hangs, what follows its end, and when it has failed at boot often enough. Queue decides whose state transfer is next.
 //
 // # Place
 //
 // Pure: times are inputs, by any clock that never goes back. hvd/vmproc holds a boot back by a Turn, looks at its live guest by a Watch, and
-// keeps an api.GuestRecord by the functions of record.go. hvd/daemon sees all VMs and hears the partner; it tells each process a Brief. It
-// imports hvd/api and hvd/volume.
+// keeps an api.GuestRecord by the functions of record.go and end.go. hvd/daemon sees all VMs and hears the partner; it tells each process a Brief. It
+// imports ftlink/pair, hvd/api and hvd/volume.
 //
 // # The queue of state transfers
 //

@@ -17,6 +17,9 @@ const (
 	askAfter = 10 * time.Second
 	// minUnanswered is how many questions a guest has to leave without any reaction to count as hung.
 	minUnanswered = 2
+	// DumpPause is for how long a guest that has reported a panic may show no sign of a crash dump
+	// before it is reset.
+	DumpPause = time.Minute
 )
 
 // Watch looks at one guest while it runs on this host. The zero value is ready.
@@ -29,7 +32,7 @@ type Watch struct {
 	signs                       uint64
 	silent                      time.Duration // since the last sign, without the time for which it was excused
 	unanswered                  int
-	hung                        bool
+	hung, panicked              bool
 	agentAt                     time.Duration // no question before, by steps.sum
 	portAt                      time.Duration
 	addressesAt, addressesPause time.Duration
@@ -44,6 +47,9 @@ type Sight struct {
 	Excused bool
 	// Leaving says that a user has pressed its power button, and so doesn't want it to be started again.
 	Leaving bool
+
+	// Panicked means that it has reported a panic. Signs then counts only what a crash dump does.
+	Panicked bool
 
 	// What has come of questions since the last look.
 	AgentAnswered, AgentSilent, PortAnswered bool
@@ -61,6 +67,9 @@ type Orders struct {
 func (w *Watch) Look(now time.Duration, r Rules, s Sight, rec *api.GuestRecord) (o Orders) {
 	first := !w.begun
 	step := w.to(now)
+	if s.Panicked {
+		return w.awaitDump(step, s)
+	}
 	lives := !first && s.Signs != w.signs || s.AgentAnswered
 	w.signs = s.Signs
 	note(rec, r, s, lives)
@@ -88,6 +97,19 @@ func (w *Watch) Look(now time.Duration, r Rules, s Sight, rec *api.GuestRecord) 
 		}
 	}
 	return o
+}
+
+// awaitDump is Look for a guest that has panicked. It is reset whatever the rules say of hangs, but
+// not while it writes a crash dump, however long that takes.
+func (w *Watch) awaitDump(step time.Duration, s Sight) Orders {
+	switch {
+	case !w.panicked || s.Signs != w.signs:
+		w.silent = 0
+	case !s.Excused:
+		w.silent += step
+	}
+	w.signs, w.panicked, w.hung = s.Signs, true, false
+	return Orders{Restart: w.silent >= DumpPause}
 }
 
 // mayAsk says whether the time for the next question has come, and sets that for the one after it.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 )
 
@@ -131,16 +132,17 @@ func TestTries(t *testing.T) {
 	for name, c := range map[string]struct {
 		lives int
 		does  func(int) conduct
-		how   End
+		how   api.Reason
 		boots int // until it stays off
 	}{
-		"its kernel panics":            {15, func(int) conduct { return conduct{ticks: true} }, Reset, Tries},
-		"its machine crashes":          {0, nil, Crashed, Tries},
-		"it panics when it is just up": {25, func(int) conduct { return works }, Reset, Tries},
-		"it hangs when it is just up":  {600, func(now int) conduct { return map[bool]conduct{true: works}[now < 10] }, Hung, Tries},
-		"a user reboots it":            {40, func(int) conduct { return works }, Reset, never},
-		"the same without an agent":    {181, func(int) conduct { return conduct{ticks: true} }, Reset, never},
-		"it hangs after a while":       {600, then(frozen, never, works), Hung, never},
+		"its kernel panics":            {15, func(int) conduct { return conduct{ticks: true} }, pair.ReasonGuestReset, Tries},
+		"it has a triple fault":        {0, nil, api.ReasonTripleFault, Tries},
+		"its machine crashes":          {0, nil, pair.ReasonCopyCrashed, Tries},
+		"it panics when it is just up": {25, func(int) conduct { return works }, pair.ReasonGuestReset, Tries},
+		"it hangs when it is just up":  {600, func(now int) conduct { return map[bool]conduct{true: works}[now < 10] }, api.ReasonGuestHung, Tries},
+		"a user reboots it":            {40, func(int) conduct { return works }, pair.ReasonGuestReset, never},
+		"the same without an agent":    {181, func(int) conduct { return conduct{ticks: true} }, pair.ReasonGuestReset, never},
+		"it hangs after a while":       {600, then(frozen, never, works), api.ReasonGuestHung, never},
 	} {
 		var hosts [2]api.GuestRecord
 		epoch := uint64(1)
@@ -157,7 +159,7 @@ func TestTries(t *testing.T) {
 				epoch++
 				change(boots%2, Booted)
 				change(boots%2, func(r *api.GuestRecord) { watched(Rules{}, r, c.lives, c.does) })
-				change(boots%2, func(r *api.GuestRecord) { Ended(r, c.how, []byte("last words\r\n")) })
+				change(boots%2, func(r *api.GuestRecord) { Ended(r, End{Cause: c.how, Console: []byte("last words\r\n")}) })
 			}
 			if boots != min(c.boots, 20) || hosts[0] != hosts[1] || hosts[0].GivenUp && hosts[0].LastWords != "last words" {
 				t.Errorf("%s: %d boots, want %d: %+v", name, boots, c.boots, hosts)
@@ -169,14 +171,14 @@ func TestTries(t *testing.T) {
 func TestRecord(t *testing.T) {
 	r := api.GuestRecord{FailedBoots: Tries - 1}
 	watched(Rules{}, &r, 40, func(int) conduct { return works })
-	if Ended(&r, Reset, nil) || r.FailedBoots != 0 || !r.Due {
+	if Ended(&r, End{Cause: pair.ReasonGuestReset}).Failed || r.FailedBoots != 0 || !r.Due {
 		t.Errorf("one boot has gone well, and the guest reboots: %+v", r)
 	}
 	if Booted(&r); r != (api.GuestRecord{}) {
 		t.Errorf("a new guest has inherited %+v", r)
 	}
 	r = api.GuestRecord{FailedBoots: Tries, GivenUp: true}
-	if Ended(&r, Reset, nil); r.GivenUp || r.FailedBoots != 1 {
+	if Ended(&r, End{Cause: pair.ReasonGuestReset}); r.GivenUp || r.FailedBoots != 1 {
 		t.Errorf("it was started on a host that told nothing: %+v", r)
 	}
 	own := api.GuestRecord{UUID: "u", Epoch: 5, Serial: 9}

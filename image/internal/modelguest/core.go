@@ -75,7 +75,7 @@ type exit struct {
 	size   uint8
 	value  uint32
 	into   variable // where a read goes; 0: it is a write
-	masked bool     // MMIO of those bits of value that lastRead has
+	masked bool     // MMIO of those bits of value that lastRead has; HLT with interrupts off
 }
 
 func out(port uint16, size uint8, v uint32) exit {
@@ -88,6 +88,8 @@ func mmio(addr uint64, size uint8, v uint32) exit {
 
 var (
 	halt = exit{reason: kvm.ExitHLT}
+	// haltForGood is HLT with interrupts off.
+	haltForGood = exit{reason: kvm.ExitHLT, masked: true}
 	// syscall is a counted trap: an exit only where the host has asked for one.
 	syscall = exit{reason: kvm.ExitTrap}
 )
@@ -151,6 +153,10 @@ func (c *core) report(x exit) {
 		le.PutUint64(data[8:], uint64(x.value))
 		le.PutUint32(data[16:], uint32(x.size))
 		data[20] = writes
+	case kvm.ExitHLT:
+		if x.masked {
+			c.raw[pageIF] = 0
+		}
 	case kvm.ExitTrap:
 		le.PutUint64(data, kvm.KindSyscall)
 	}

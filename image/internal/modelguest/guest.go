@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/chipset"
+	"github.com/duet-ft/duet/hvd/kvm"
 	"github.com/duet-ft/duet/hvd/mem"
 )
 
@@ -54,7 +55,7 @@ const (
 	nextFrame    // in the used ring
 	requestsSeen // orders the sessions by their last use
 	damaged      // not 0: memory or disk has returned other data than was written
-	ending       // port of the write that ends the guest, or 0
+	ending       // see endings
 	pagesPerTick
 	blocksPerTick
 	spinning
@@ -234,9 +235,9 @@ func (g guest) step() exit {
 		g.set(phase, replied)
 		return sendQueue.publish(g)
 	case replied:
-		if port := g.get(ending); port != 0 {
+		if n := g.get(ending); n != 0 {
 			g.set(phase, ended)
-			return endings[uint16(port)]
+			return endings[n-1].exit
 		}
 		g.readBlock()
 		return g.submit(readBack)
@@ -248,10 +249,17 @@ func (g guest) step() exit {
 	return halt
 }
 
-// endings switch the machine off, or reset it.
-var endings = map[uint16]exit{
-	chipset.PM1Control: out(chipset.PM1Control, 2, 1<<13),
-	chipset.ResetPort:  out(chipset.ResetPort, 1, 6),
+// endings are the commands by which the guest ends, each with its last exit. The variable ending
+// counts them from 1.
+var endings = []struct {
+	command string
+	exit    exit
+}{
+	{"POWEROFF", out(chipset.PM1Control, 2, 1<<13)},
+	{"REBOOT", out(chipset.ResetPort, 1, 6)},
+	{"TRIPLEFAULT", exit{reason: kvm.ExitShutdown}},
+	{"PANIC", out(chipset.PanicPort, 1, chipset.Panicked)},
+	{"HALT", haltForGood},
 }
 
 // ipArgument is the kernel argument that has the guest's address.

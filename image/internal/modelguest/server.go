@@ -9,7 +9,6 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"github.com/duet-ft/duet/hvd/chipset"
 	"github.com/duet-ft/duet/hvd/virtio/blk"
 )
 
@@ -85,7 +84,9 @@ func (g guest) answer(d datagram) {
 //	HZ n                      the first CPU ticks so often in a second, instead of each Tick
 //	MALFORMED                 an error with a wrong offload header, which the host must drop; then OK
 //	UNLOGGED                  changes a page without marking it as dirty, as a faulty host would
-//	POWEROFF, REBOOT
+//	POWEROFF, REBOOT, TRIPLEFAULT
+//	PANIC                     reports one by pvpanic, then only ticks
+//	HALT                      with interrupts off; only in lockstep
 func (g guest) execute(request datagram, words []string) string {
 	switch {
 	case g.get(damaged) > 0:
@@ -136,12 +137,12 @@ func (g guest) execute(request datagram, words []string) string {
 	case "UNLOGGED/0":
 		g.view(unloggedAt, 1)[0]++
 		return "+OK"
-	case "POWEROFF/0":
-		g.set(ending, chipset.PM1Control)
-		return "+OK"
-	case "REBOOT/0":
-		g.set(ending, chipset.ResetPort)
-		return "+OK"
+	}
+	for i, e := range endings {
+		if len(words) == 1 && words[0] == e.command {
+			g.set(ending, uint64(i+1))
+			return "+OK"
+		}
 	}
 	return "-ERR unknown command"
 }
