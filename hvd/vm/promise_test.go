@@ -257,6 +257,10 @@ func TestEndInAPromisedRun(t *testing.T) {
 		if err := <-p.replayed; !errors.Is(err, machine.ErrStopped) || errors.Is(err, lockstep.ErrDiverged) {
 			t.Errorf("the primary dies: %t; the replay ended with %v", primaryDies, err)
 		}
+		// It mustn't run on behind that end when it takes over.
+		if err := p.secondary.Live(t.Context()); !errors.Is(err, lockstep.ErrHalted) {
+			t.Errorf("the secondary goes live, and ends with %v", err)
+		}
 	}
 }
 

@@ -175,7 +175,11 @@ func (e *replaying) Replay(ctx context.Context, base event.Base, ack func(receiv
 		defer p.end()
 	}
 	e.clock.follow(time.Now(), e.m.Clock())
-	return e.execute(ctx, s, ack)
+	err = e.execute(ctx, s, ack)
+	if errors.Is(err, machine.ErrStopped) {
+		e.replayedEnd = err
+	}
+	return err
 }
 
 // execute is Replay's loop.
@@ -258,7 +262,6 @@ func (e *replaying) replayEnds(s *lockstep.Secondary[board.Effect], err error, a
 		// The primary's last effects wait for this, and whoever asks is told at once.
 		ack(e.Held(s.Log.Received()), s.Verified())
 		e.feed.finish(s.Log.Executed())
-		e.replayedEnd = err
 	}
 	return err
 }
