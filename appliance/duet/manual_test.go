@@ -332,7 +332,7 @@ func TestManualHasFindings(t *testing.T) {
 		t.Fatal("trouble.md has no part about duet host check")
 	}
 	names := map[string]bool{}
-	for _, dir := range []string{"hvd/daemon/internal/monitor/checkup", "hvd/daemon", "appliance/*"} {
+	for _, dir := range []string{"hvd/daemon/internal/monitor/checkup", "hvd/daemon/internal/power", "appliance/*"} {
 		for _, f := range sources(t, dir) {
 			ast.Inspect(f, func(n ast.Node) bool {
 				var e ast.Expr

@@ -32,6 +32,9 @@ type Settings struct {
 	Changed []string `json:"changed,omitempty"`
 	// Restart name the fields that apply from the host's next restart on.
 	Restart []string `json:"restart,omitempty"`
+	// Waits names the long work after which the host applies such fields by itself, in one line.
+	// They aren't in Restart then.
+	Waits string `json:"waits,omitempty"`
 	// Unconfirmed is the change that is undone unless it is confirmed.
 	Unconfirmed *Unconfirmed `json:"unconfirmed,omitempty"`
 	// Undone says, in one line, that the last change was undone.

@@ -9,6 +9,7 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/users"
 )
 
 // TestAccountOnBothHosts has a viewer set a password and a second factor on one host, and use them
@@ -37,11 +38,13 @@ func TestAccountOnBothHosts(t *testing.T) {
 	if _, err := onA.OpenUserSession(deadline(t), name, password, code); err == nil || !strings.Contains(err.Error(), "used already") {
 		t.Errorf("the same code on the other host: %v", err)
 	}
-	stored := string(loadUsers(usersPath(b), func(line string) { t.Error(line) }).Accounts())
-	if stored != string(d.users.Accounts()) || strings.Contains(stored, password) {
+	store := users.Open(b.dir, t.TempDir(), nil, func(line string) { t.Error(line) })
+	defer store.Audit.Close()
+	stored := string(store.Users.Accounts())
+	if stored != string(d.kept.users.Users.Accounts()) || strings.Contains(stored, password) {
 		t.Errorf("host b has stored %s", stored)
 	}
-	log := fmt.Sprint(d.audit.List(api.AuditQuery{}))
+	log := fmt.Sprint(d.kept.users.Audit.List(api.AuditQuery{}))
 	if !strings.Contains(log, "set its second factor") || strings.Contains(log, password) || strings.Contains(log, key.Secret) {
 		t.Errorf("the audit log: %s", log)
 	}

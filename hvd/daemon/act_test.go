@@ -96,7 +96,7 @@ func TestStartAfterStop(t *testing.T) {
 	}
 	d := h.startInstance(t)
 	h.eventually(t, "VM db's process is up", func() bool {
-		v, err := d.VM(t.Context(), "db")
+		v, err := d.vms.VM(t.Context(), "db")
 		return err == nil && v.Role == "standby" && h.linked().Name == "b"
 	})
 	h.connect(t)
@@ -106,13 +106,13 @@ func TestStartAfterStop(t *testing.T) {
 	tell()
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	if o, err := d.Act(ctx, "db", "start"); err == nil {
+	if o, err := d.vms.Act(ctx, "db", "start"); err == nil {
 		t.Errorf("%q, by what host b told before", o.Line)
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if o, err := d.Act(deadline(t), "db", "start"); err != nil || o.Line != "runs on host b already" {
+		if o, err := d.vms.Act(deadline(t), "db", "start"); err != nil || o.Line != "runs on host b already" {
 			t.Errorf("%q, %v", o.Line, err)
 		}
 	}()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/v020"
 	"github.com/duet-ft/duet/hvd/daemon/internal/users/audit"
 )
 
@@ -47,7 +48,7 @@ func TestAuditOfPair(t *testing.T) {
 	if err != nil || len(events) != 1 || events[0].What != "user anna was added, as operator" {
 		t.Errorf("only the new user should be an event, and no request: %+v, %v", events, err)
 	}
-	if paged, err := audit020(ctx, d.link, api.AuditQuery{}); err != nil || len(paged) != stored+1 {
+	if paged, err := v020.Audit(ctx, d.link, api.AuditQuery{}); err != nil || len(paged) != stored+1 {
 		t.Errorf("in the pages of 0.2.0: %d entries, %v", len(paged), err)
 	}
 	endB()

@@ -15,6 +15,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
 	"github.com/duet-ft/duet/hvd/internal/vmsock"
 	"github.com/duet-ft/duet/hvd/volume"
@@ -27,8 +28,8 @@ func TestSilentVM(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := h.startInstance(t)
-	h.eventually(t, "VM silent is silent", func() bool { v, err := d.VM(t.Context(), "silent"); return err == nil && v.Silent })
-	if err := d.pairer.guarded(); err == nil || !strings.Contains(err.Error(), "VM silent may be in lockstep") {
+	h.eventually(t, "VM silent is silent", func() bool { v, err := d.vms.VM(t.Context(), "silent"); return err == nil && v.Silent })
+	if err := d.gate.Check(t.Context(), admit.Pair); err == nil || !strings.Contains(err.Error(), "VM silent may be in lockstep") {
 		t.Errorf("its host may get another partner: %v", err)
 	}
 }
@@ -45,7 +46,7 @@ func TestStartWaits(t *testing.T) {
 	h.ready(t, h.client(t, "s3cret"), "db", "root")
 	done := make(chan error, 1)
 	go func() {
-		r, err := d.Act(t.Context(), "db", "start")
+		r, err := d.vms.Act(t.Context(), "db", "start")
 		body, _ := json.Marshal(r)
 		if want := `{"line":"runs on host a now","runs_on":"a","name":"db"`; err == nil && !strings.HasPrefix(string(body), want) {
 			err = fmt.Errorf("%s, want %s", body, want)
@@ -109,7 +110,7 @@ func TestNextProcess(t *testing.T) {
 	d := h.startInstance(t)
 	t.Cleanup(release) // or it couldn't end
 	up := func() bool {
-		v, err := d.VM(t.Context(), "db")
+		v, err := d.vms.VM(t.Context(), "db")
 		return err == nil && v.Role == "standby" && v.DiskWork == nil
 	}
 	h.eventually(t, "VM db's process is up", up)
@@ -124,7 +125,7 @@ func TestNextProcess(t *testing.T) {
 		}
 		return v != old
 	})
-	if v, err := d.VM(t.Context(), "db"); err != nil || v.Role != fleet.RoleWaiting {
+	if v, err := d.vms.VM(t.Context(), "db"); err != nil || v.Role != fleet.RoleWaiting {
 		t.Errorf("%+v, %v", v, err)
 	}
 	release()

@@ -61,14 +61,14 @@ func TestProcessorsOfHosts(t *testing.T) {
 		h.hear(t, link.Message{State: &api.Partner{Machine: machine.Version, Jails: true, CPUs: cpus, Features: "theirs"}})
 	}
 	partnerHas(16)
-	if p := d.Self(ctx); p.CPUs != 4 || p.Features != "own" {
+	if p := d.monitor.Self(ctx); p.CPUs != 4 || p.Features != "own" {
 		t.Errorf("the host tells %+v", p)
 	}
-	if can := hostcfg.PartnerAbilities(h.opt.Config, d.config().Peer, hostcfg.Abilities{}); can.CPUs != 16 || can.Features != "theirs" {
+	if can := hostcfg.PartnerAbilities(h.opt.Config, d.loaded.Config().Peer, hostcfg.Abilities{}); can.CPUs != 16 || can.Features != "theirs" {
 		t.Errorf("VMs' processes find %+v", can)
 	}
 	create := func(cpus string) error {
-		_, err := d.Create(ctx, []byte(`{"name": "db", "memory_mib": 64, "cpus": `+cpus+`, "disks": [{"name": "root", "size_bytes": "1M"}]}`))
+		_, err := d.vms.Create(ctx, []byte(`{"name": "db", "memory_mib": 64, "cpus": `+cpus+`, "disks": [{"name": "root", "size_bytes": "1M"}]}`))
 		return err
 	}
 	refused := func(err error, want string) {
@@ -77,19 +77,19 @@ func TestProcessorsOfHosts(t *testing.T) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
-	h.eventually(t, "the volume is there", func() bool { return d.Host(ctx).Volume == "ok" })
+	h.eventually(t, "the volume is there", func() bool { return d.monitor.Host(ctx).Volume == "ok" })
 	refused(create("5"), "needs 5 processors, and host a has 4")
 	if err := create("4"); err != nil {
 		t.Fatal(err)
 	}
 	partnerHas(2) // it was replaced
-	if host := d.Host(ctx); host.MaxCPUs != 2 || host.MaxCPUsWhy != "host b has 2" {
+	if host := d.monitor.Host(ctx); host.MaxCPUs != 2 || host.MaxCPUsWhy != "host b has 2" {
 		t.Errorf("%+v", host)
 	}
 	h.eventually(t, "its disk is ready", func() bool {
 		def, err := d.volume.Definition(ctx, "db")
 		return err == nil && def.Ready() == nil
 	})
-	_, err := d.Act(ctx, "db", "start")
+	_, err := d.vms.Act(ctx, "db", "start")
 	refused(err, "needs 4 processors, and host b has 2")
 }

@@ -1,50 +1,37 @@
-// Package daemon is a host: it keeps the shared volume open, runs one process for each VM that is defined there, and
-// serves the host's API.
+// Package daemon is a host: it keeps the shared volume open, runs one process for each VM that is
+// defined there, and serves the host's API.
 //
-// # Place
+// This package only creates the parts and connects them (wiring.go). Each feature is a package under
+// internal, and hvd/README.md lists them. What a host may do is decided by internal/admit, and what
+// happens to a VM by its two processes, one on each host (hvd/vmproc).
 //
-// The program hvd runs it, and starts itself again as "hvd vm NAME" for each VM, which is hvd/vmproc. The daemon
-// decides nothing about VMs: the two processes of a VM, one on each host, do. The packages below it have a job each, and hvd/README.md lists them.
+// Some settings apply only when all parts are created anew. Run then starts another instance in the
+// same process; what must outlive that is in lasting.
 //
-// # Life
-//
-//	host.json --> (Run) one instance: --> storage: log in, open, read definitions --> fleet: a process per VM
-//	     ^           |               |                                  ^ each 3 s, and after own changes
-//	     |           |               |     +-> disks: new ones are zeroed, holds of the dead released; and what users ask
-//	     |           |               +-> server: API and page, TCP port 7443, and a socket for the appliance's programs
-//	     |           |               +-> tells the watchdog that it works, and asks the programs beside it what they found
-//	     |           |               +-> checks: KVM, until it's there
-//	     |           |               +-> partner: finds the other host and pairs with it --> pair.json, adopted at once
-//	     |           |               +-> link: the hosts' own session to the partner
-//	     |           |               +-> the text on the consoles
-//	     |           |               +-> fitness: asks for switchovers while this host is unfit and its partner is fit
-//	     |           |               +-> fleet: collects the VMs' events, and tells each process of the other VMs
-//	     |           +-- the file was bad or missing and has changed, or staged settings apply: another instance
-//	     +-------------- looked at each 3 s
-//
-// Nothing that is missing ends it: no /perm (a key in memory, an API on localhost), no or a bad host.json (a name from the
-// key, a token of its own), no KVM, no volume. Each says so in one line in the log, once, and in the API, and is tried again.
+// Nothing that is missing ends the daemon. Without /perm it uses a key in memory and serves only this
+// host, without a valid host.json it takes a name from its key, and without KVM or a volume it runs no
+// VM. It logs each of these once, reports it in the API, and keeps trying.
 //
 // # Files
 //
 //	/perm/duet/host.json      see hvd/hostcfg
 //	/perm/duet/pair.json      the same: the partner
-//	/perm/duet/settings.json  see internal/hostset
+//	/perm/duet/settings.json  see internal/settings
 //	/perm/duet/host.key       see hvd/hostkey
 //	/perm/duet/token          the same: the API's, if host.json names none
 //	/perm/duet/users.json     see login; accounts.json has the passwords and second factors
-//	/perm/duet/events.log     see journal
-//	/perm/duet/alerts.json    see hvd/hostcfg; .alerts-ledger.json: see internal/notify
+//	/perm/duet/events.log     see internal/journal
+//	/perm/duet/alerts.json    see hvd/hostcfg; .alerts-ledger.json: see internal/monitor/notify
 //	/perm/duet/proxy.json     see hvd/proxy
-//	/perm/duet/continuity.json  see internal/continuity
-//	/perm/duet/audit/         see internal/audit
-//	/perm/duet/history/       see internal/historyfile
+//	/perm/duet/continuity.json  see internal/storage/continuity
+//	/perm/duet/audit/         see internal/users/audit
+//	/perm/duet/history/       see internal/monitor/historyfile
 //	/perm/duet-secrets/       backup.json, see hvd/hostcfg, and move.json: VMs' processes can't read it
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
 //	/perm/duet/mirror.json    the mirror's last scrub, replaced disks, generation and vote
-//	/run/duet/mirror.d/       the sockets of "hvd mirror", see mirrorproc.go
+//	/run/duet/mirror.d/       the sockets of "hvd mirror", see internal/mirrorctl
 //	/run/duet/<vm>/           the VM's sockets, see vmsock
-//	/run/duet/shutdown.*      a shutdown in progress, see power.go and vmsock.Hold
+//	/run/duet/shutdown.*      a shutdown in progress, see internal/power and vmsock.Hold
 //	/run/duet-services/       sockets of the programs beside the daemon, see hvd/api/service
 //	/run/duet/host.key        a key that is kept in memory
 //	/run/duet/token           the same: a token, where /perm is full
@@ -57,7 +44,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
@@ -68,6 +54,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/power"
 	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/hostcfg"
@@ -77,8 +64,14 @@ import (
 	"github.com/duet-ft/duet/hvd/proxy"
 )
 
-// DefaultEvents is where a host keeps its events.
-const DefaultEvents = "/perm/duet/events.log"
+const (
+	// DefaultEvents is where a host keeps its events.
+	DefaultEvents = "/perm/duet/events.log"
+	// DefaultPassword has the web UI's password, which appliance/init creates at the first boot.
+	DefaultPassword = "/perm/gokr-pw.txt"
+	// DefaultCertificates is where appliance/init puts a certificate for the web UI, if there is one.
+	DefaultCertificates = "/etc/ssl"
+)
 
 // Options are where a daemon finds things. What is zero gets the default that is named.
 type Options struct {
@@ -114,7 +107,7 @@ type Options struct {
 	// NICs are the host's network interfaces, looked at each second; physical ones.
 	NICs func() []checkup.NIC
 	// Sensors measure how fit the host is; those of this machine.
-	Sensors Sensors
+	Sensors power.Sensors
 	// Addresses are those at which the host's API can be reached; the management network's.
 	Addresses func() []string
 	// Link runs the hosts' own session until ctx ends; by ftlink/session.
@@ -185,6 +178,9 @@ func (o *Options) defaults() {
 	if o.Open == nil {
 		o.Open = storage.Open
 	}
+	if o.PowerOff == nil {
+		o.PowerOff = power.ACPI()
+	}
 	o.ConfirmWithin = cmp.Or(o.ConfirmWithin, api.ConfirmWithin)
 	o.StaleAfter = cmp.Or(o.StaleAfter, define.StaleAfter)
 	o.Poll, o.Retry = cmp.Or(o.Poll, 3*time.Second), cmp.Or(o.Retry, 5*time.Second)
@@ -234,21 +230,14 @@ func Run(ctx context.Context, o Options) error {
 		o.Log(fmt.Sprintf("events are kept in memory only, until %s can be written: %s", o.Events, api.OneLine(err.Error())))
 	})
 	defer events.Close()
-	kept := new(lasting)
-	defer kept.closeAudit()
-	defer kept.mirrorProcess.close()
+	kept := newLasting(o, events)
+	defer kept.close()
 	for ctx.Err() == nil {
-		d, err := newInstance(o, events, kept)
+		d, err := newInstance(o, kept)
 		if err != nil {
 			return err
 		}
-		life, end := context.WithCancel(ctx)
-		var both sync.WaitGroup
-		both.Go(func() { d.configurer.watchConfig(life, end) })
-		both.Go(func() { d.configurer.keepSettings(life, end) })
-		d.run(life)
-		end()
-		both.Wait()
+		d.run(ctx)
 	}
 	return nil
 }

@@ -73,17 +73,17 @@ func TestOlderPartner(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := h.startInstance(t)
-	h.eventually(t, "the volume is there", func() bool { return d.Host(t.Context()).Volume == "ok" })
+	h.eventually(t, "the volume is there", func() bool { return d.monitor.Host(t.Context()).Volume == "ok" })
 	h.hear(t, link.Message{State: &api.Partner{}})
-	if _, err := d.Redefine(t.Context(), "db", []byte(`{"memory_mib": 96}`)); err == nil || !strings.Contains(err.Error(), "host b has an older release") {
+	if _, err := d.vms.Redefine(t.Context(), "db", []byte(`{"memory_mib": 96}`)); err == nil || !strings.Contains(err.Error(), "host b has an older release") {
 		t.Errorf("%v", err)
 	}
 	const advice = "host b runs Duet 0.1.0: update it to 0.2.0 first"
-	if s := d.Status(t.Context()); s.Host.TroubleReason != api.ReasonOlderPartner || d.Self(t.Context()).Trouble != advice {
+	if s := d.monitor.Status(t.Context()); s.Host.TroubleReason != api.ReasonOlderPartner || d.monitor.Self(t.Context()).Trouble != advice {
 		t.Errorf("the hosts aren't told: %+v", s.Host)
 	}
 	h.hear(t, link.Message{State: &api.Partner{CPUs: 1}})
-	h.eventually(t, "the advice is gone", func() bool { return d.Host(t.Context()).Trouble != advice })
+	h.eventually(t, "the advice is gone", func() bool { return d.monitor.Host(t.Context()).Trouble != advice })
 }
 
 // TestNewerDefinition: a partner with 0.1.0 couldn't read any definition on a volume that has one with firmware.
@@ -91,9 +91,9 @@ func TestNewerDefinition(t *testing.T) {
 	h := newHost(t, goodConfig)
 	h.format(t)
 	d := h.startInstance(t)
-	h.eventually(t, "the volume is there", func() bool { return d.Host(t.Context()).Volume == "ok" })
+	h.eventually(t, "the volume is there", func() bool { return d.monitor.Host(t.Context()).Volume == "ok" })
 	create := func() error {
-		_, err := d.Create(t.Context(), []byte(`{"name": "db", "memory_mib": 64, "boot": "firmware", "disks": [{"name": "root", "size_bytes": "1M"}]}`))
+		_, err := d.vms.Create(t.Context(), []byte(`{"name": "db", "memory_mib": 64, "boot": "firmware", "disks": [{"name": "root", "size_bytes": "1M"}]}`))
 		return err
 	}
 	h.hear(t, link.Message{State: &api.Partner{Renews: true, Machine: 2}})
@@ -102,7 +102,7 @@ func TestNewerDefinition(t *testing.T) {
 	}
 	h.hear(t, link.Message{State: &api.Partner{Renews: true, Machine: 5, CPUs: 1}})
 	h.eventually(t, "it is taken", func() bool { return create() == nil })
-	if v, err := d.VM(t.Context(), "db"); err != nil || !v.Screen || v.Boot != volume.BootFirmware {
+	if v, err := d.vms.VM(t.Context(), "db"); err != nil || !v.Screen || v.Boot != volume.BootFirmware {
 		t.Errorf("%+v, %v", v, err)
 	}
 }

@@ -17,7 +17,7 @@ func TestConsoleAsksForThePassword(t *testing.T) {
 		if err := os.WriteFile(h.opt.Password, []byte("the first one\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		console := h.startInstance(t).consoleHost()
+		console := h.startInstance(t).monitor.ConsoleHost(h.opt.Services)
 		h.eventually(t, "the screen offers the dialog", func() bool {
 			h.mu.Lock()
 			defer h.mu.Unlock()

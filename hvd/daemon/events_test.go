@@ -11,6 +11,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/v020"
 )
 
 // TestEventsOfPair asks one host for the events of both, of which the partner's need many frames.
@@ -54,7 +55,7 @@ func TestEventsOfPair(t *testing.T) {
 	if _, hosts := read(""); len(hosts) != 1 || !hosts["a"] {
 		t.Errorf("without pair=true: events of %v", hosts)
 	}
-	paged, err := events020(deadline(t), d.link, time.Time{})
+	paged, err := v020.Events(deadline(t), d.link, time.Time{})
 	if err != nil || len(paged) < stored || !slices.EqualFunc(paged[:stored], want, func(e api.Event, what string) bool { return e.What == what }) {
 		t.Errorf("in the pages of 0.2.0: %d events, %v", len(paged), err)
 	}

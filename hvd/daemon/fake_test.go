@@ -383,3 +383,11 @@ func (h *host) eventually(t *testing.T, what string, cond func() bool) {
 		}
 	}
 }
+
+// content returns that of a file, or nothing if it can't be read.
+func content(path string) []byte {
+	b, _ := os.ReadFile(path)
+	return b
+}
+
+func readPassword(path string) string { return strings.TrimSpace(string(content(path))) }

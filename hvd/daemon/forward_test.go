@@ -7,14 +7,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
-	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/history"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/settings"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
@@ -26,7 +25,7 @@ func (h *host) bareLink(t *testing.T, name string, serve func(*link.Link)) *link
 		t.Fatal(err)
 	}
 	l := link.New(link.Config{
-		Self: session.Identity{Name: name, Key: key}, Settings: readSettings(h.opt.Config).config, Dial: h.opt.Link,
+		Self: session.Identity{Name: name, Key: key}, Settings: settings.Load(h.opt.Config).Config, Dial: h.opt.Link,
 		Report: journal.NewReporter(name, journal.Memory(), h.log), Host: silentHost{},
 	})
 	serve(l)
@@ -98,7 +97,7 @@ func TestForwardedOnce(t *testing.T) {
 	}
 	d := b.startInstance(t)
 	c := inSession(t, b)
-	b.eventually(t, "b follows db", func() bool { v, _ := d.VM(ctx, "db"); return v.Role == "secondary" })
+	b.eventually(t, "b follows db", func() bool { v, _ := d.vms.VM(ctx, "db"); return v.Role == "secondary" })
 	if _, err := ops.GetSettings.From(d.ops)(ctx, "a"); statusOfError(err) != 404 {
 		t.Errorf("a refusal: %v", err)
 	}
@@ -110,18 +109,5 @@ func TestForwardedOnce(t *testing.T) {
 	}
 	if _, err := c.Act(ctx, "db", "stop"); statusOfError(err) != 504 || orders.Load() != 1 {
 		t.Errorf("a lost answer: %v, after %d orders", err, orders.Load())
-	}
-}
-
-func TestHistoryInPages(t *testing.T) {
-	a, b := pairOf(t)
-	da, db := a.startInstance(t), b.startInstance(t)
-	inSession(t, a)
-	q := history.Query{VMs: []string{"00000000-0000-4000-8000-000000000001", "00000000-0000-4000-8000-000000000002"}}
-	for _, id := range q.VMs {
-		db.meter.store.Move(id, api.Move{At: time.Now(), Kind: api.MoveFailover, To: "b"})
-	}
-	if got, err := history020(deadline(t), da.link, q); err != nil || strings.Count(got.Records, "\n") != 2 || got.Records != db.meter.share(q).Records {
-		t.Errorf("%+v, %v", got, err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // idle says that VM db has its process, and that nothing is done to its disks.
 func idle(ctx context.Context, d *instance) bool {
-	vm, err := d.VM(ctx, "db")
+	vm, err := d.vms.VM(ctx, "db")
 	return err == nil && vm.Live && vm.DiskWork == nil
 }
 
@@ -41,7 +41,7 @@ func TestKeepsOwnHold(t *testing.T) {
 	h.eventually(t, "the VM's disk is ready", func() bool { return idle(ctx, d) })
 	armed.Store(true)
 	<-looks
-	err = d.WhileStopped(ctx, "db", func(ctx context.Context, _ *volume.Volume) error {
+	err = d.disks.WhileStopped(ctx, "db", func(ctx context.Context, _ *volume.Volume) error {
 		goOn()
 		ended := d.volume.Changed(ctx) // waits for the end of the daemon's look
 		b, err := define.Block(ctx, v, def)
@@ -72,7 +72,7 @@ func TestExportEndsFree(t *testing.T) {
 	d := h.startInstance(t)
 	h.eventually(t, "the VM's disk is ready", func() bool { return idle(ctx, d) })
 	left := def.Disks[0].SizeBytes
-	err = d.ExportDisk(ctx, "db", "root", func(int64) {}, writerFunc(func(p []byte) {
+	err = d.disks.ExportDisk(ctx, "db", "root", func(int64) {}, writerFunc(func(p []byte) {
 		left -= uint64(len(p))
 		b, err := define.Block(ctx, v, def)
 		if err != nil || define.Held(b) != (left > 0) || idle(ctx, d) != (left == 0) {

@@ -175,7 +175,7 @@ func TestCancelZeroingAndCopy(t *testing.T) {
 		d.jobs.Cancel(noWait, j.ID)
 		writes <- struct{}{}
 		wantCancelled(t, v, h.ended(t, c, api.JobFailed)(j, nil))
-		new(disks.Tender).Tend(ctx, d.Jobs, v, volume.Contents{VMs: []volume.Definition{stale}})
+		new(disks.Tender).Tend(ctx, d.disks, v, volume.Contents{VMs: []volume.Definition{stale}})
 		// The state is on the volume, so it keeps the partner from zeroing as well.
 		if disk := h.ready(t, c, "web", "root"); disk.State != volume.DiskPartial || !strings.Contains(disk.Error, "cancelled") {
 			t.Errorf("after the %s job: %+v", kind, disk)

@@ -233,14 +233,14 @@ func TestApart(t *testing.T) {
 	h := newHost(t, goodConfig)
 	own := h.format(t).ID().String()
 	d := h.startInstance(t)
-	h.eventually(t, "the volume is there", func() bool { return d.Host(t.Context()).Volume == "ok" })
+	h.eventually(t, "the volume is there", func() bool { return d.monitor.Host(t.Context()).Volume == "ok" })
 	for _, volume := range []string{"", own, "another"} {
 		h.hear(t, link.Message{State: &api.Partner{Volume: volume, CPUs: 1}})
-		if got := d.Host(t.Context()).Trouble; strings.HasPrefix(got, "host b uses another volume (another) than this host ("+own) != (volume == "another") {
+		if got := d.monitor.Host(t.Context()).Trouble; strings.HasPrefix(got, "host b uses another volume (another) than this host ("+own) != (volume == "another") {
 			t.Errorf("volume %q: %q", volume, got)
 		}
 	}
-	if got := d.Self(t.Context()).Volume; got != own {
+	if got := d.monitor.Self(t.Context()).Volume; got != own {
 		t.Errorf("the partner is told of volume %q", got)
 	}
 }
@@ -249,25 +249,25 @@ func TestApart(t *testing.T) {
 func TestPage(t *testing.T) {
 	h := newHost(t, goodConfig)
 	d := h.startInstance(t)
-	if got := d.password(); got != "" {
+	if got := d.identity.Password(); got != "" {
 		t.Errorf("without a file the password is %q", got)
 	}
 	if err := os.WriteFile(h.opt.Password, []byte("abcd\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := d.password(); got != "abcd" {
+	if got := d.identity.Password(); got != "abcd" {
 		t.Errorf("the password is %q", got)
 	}
-	sum, err := hex.DecodeString(d.credentials().shown)
-	if err != nil || len(sum) != 32 || bytes.Equal(d.cert.Certificate[0], d.credentials().browsers.Certificate[0]) {
-		t.Errorf("the certificate's fingerprint is %q", d.credentials().shown)
+	sum, err := hex.DecodeString(d.identity.Credentials().SHA256)
+	if err != nil || len(sum) != 32 || bytes.Equal(d.identity.Certificate.Certificate[0], d.identity.Credentials().Browsers.Certificate[0]) {
+		t.Errorf("the certificate's fingerprint is %q", d.identity.Credentials().SHA256)
 	}
 	h.eventually(t, "the screen shows the certificate", func() bool {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		return strings.Contains(h.screen, "certificate  "+d.credentials().shown)
+		return strings.Contains(h.screen, "certificate  "+d.identity.Credentials().SHA256)
 	})
-	if s := d.Status(deadline(t)); s.Grade == api.Fine || s.Sentence == "" {
+	if s := d.monitor.Status(deadline(t)); s.Grade == api.Fine || s.Sentence == "" {
 		t.Errorf("a host without its partner says %+v", s)
 	}
 }

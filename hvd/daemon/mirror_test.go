@@ -29,8 +29,6 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/internal/mirror"
 	"github.com/duet-ft/duet/hvd/machine"
-	"github.com/duet-ft/duet/hvd/nexus"
-	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 	"github.com/duet-ft/duet/hvd/volume"
 	"github.com/duet-ft/duet/image/tier"
 )
@@ -43,7 +41,7 @@ func realMirror(dir, own, peer string) int {
 	err := RunMirror(ctx, MirrorOptions{
 		Config: filepath.Join(dir, "host.json"), Key: filepath.Join(dir, "host.key"), RunDir: filepath.Join(dir, "run"),
 		Disks:  DiskFiles{Dir: filepath.Join(dir, "disks")},
-		direct: session.PathConfig{Local: netip.MustParseAddr(own), Peer: netip.AddrPortFrom(netip.MustParseAddr(peer), 0)},
+		Direct: session.PathConfig{Local: netip.MustParseAddr(own), Peer: netip.AddrPortFrom(netip.MustParseAddr(peer), 0)},
 	})
 	if err != nil {
 		fmt.Println(err)
@@ -363,43 +361,6 @@ func TestMirrorPairShutdown(t *testing.T) {
 	}
 }
 
-func TestLocate(t *testing.T) {
-	db := volume.Definition{Name: "db", Disks: []volume.DiskDef{{Name: "root"}, {Name: "data"}}}
-	v := mirrorView{blockSize: 512, contents: volume.Contents{VMs: []volume.Definition{db}, Places: map[string][][]volume.Extent{
-		"db": {{{FirstLBA: 100, Blocks: 10}}, {{FirstLBA: 500, Blocks: 20}, {FirstLBA: 200, Blocks: 20}}},
-	}}}
-	got := []api.MirrorRange{{Offset: 99 * 512, Bytes: 1024}, {Offset: 203 * 512, Bytes: 512}, {Offset: 110 * 512, Bytes: 512}, {Offset: -4096, Bytes: 4096}}
-	want := slices.Clone(got)
-	want[0].VM, want[0].Disk = "db", "root"
-	want[1].VM, want[1].Disk, want[1].DiskOffset = "db", "data", 23*512
-	if v.locate(got); !slices.Equal(got, want) {
-		t.Errorf("%+v", got)
-	}
-}
-
-func TestMirrorHandicap(t *testing.T) {
-	d := &core{opt: Options{RunDir: t.TempDir()}, settings: &settings{cfg: &hostcfg.Config{Mirror: &hostcfg.Mirror{}}}}
-	must(t, os.Mkdir(nexus.MirrorDir(d.opt.RunDir), 0o700))
-	for _, c := range []struct {
-		brief          upkeep.Brief
-		pulled, silent bool
-		want           time.Duration
-	}{
-		{upkeep.Brief{Gateway: true}, false, false, 0},
-		{upkeep.Brief{}, false, true, 0}, // nobody reaches that gateway
-		{upkeep.Brief{Gateway: true}, false, true, upkeep.CutOff.Handicap()},
-		{upkeep.Brief{}, true, false, upkeep.CutOff.Handicap()},
-		{upkeep.Brief{Rank: upkeep.Ailing}, false, false, upkeep.Ailing.Handicap()},
-	} {
-		var s fakeSensors
-		s.pulled.Store(c.pulled)
-		s.noGateway.Store(c.silent)
-		if d.briefMirror(c.brief); handicap(d.opt.RunDir, &s) != c.want {
-			t.Errorf("%+v: %v", c, handicap(d.opt.RunDir, &s))
-		}
-	}
-}
-
 // TestReplacementGetsTheMirror pairs a new host with one whose volume is a mirror.
 func TestReplacementGetsTheMirror(t *testing.T) {
 	old, err := hostcfg.Parse(fmt.Appendf(nil,
@@ -410,12 +371,14 @@ func TestReplacementGetsTheMirror(t *testing.T) {
 	h.opt.Hardware = func() (platform.Hardware, error) { return platform.Hardware{MemoryMiB: 1024, CPUs: 4}, nil }
 	h.format(t)
 	d := h.startInstance(t)
-	must(t, d.pairer.pin(side("b"), "eth1", (&pairer{settings: &settings{cfg: old}}).given()))
-	if cfg := d.config(); *cfg.Volume != *old.Volume || !reflect.DeepEqual(cfg.Mirror, old.Mirror) {
+	offer, err := json.Marshal(map[string]any{"volume": old.Volume, "mirror": old.Mirror})
+	must(t, err)
+	must(t, d.partner.Pin(side("b"), "eth1", offer))
+	if cfg := d.loaded.Config(); *cfg.Volume != *old.Volume || !reflect.DeepEqual(cfg.Mirror, old.Mirror) {
 		t.Fatalf("%+v, %+v", cfg.Volume, cfg.Mirror)
 	}
 	h.eventually(t, "its process is started again", func() bool { return h.count("mirror: its process has ended") > 1 })
-	if s := d.Status(t.Context()); !strings.HasSuffix(s.Sentence, "the mirror's process doesn't answer") {
+	if s := d.monitor.Status(t.Context()); !strings.HasSuffix(s.Sentence, "the mirror's process doesn't answer") {
 		t.Errorf("%+v", s)
 	}
 
@@ -423,7 +386,7 @@ func TestReplacementGetsTheMirror(t *testing.T) {
 	h.hear(t, link.Message{State: &api.Partner{Machine: machine.Version, Jails: true, CPUs: 8}})
 	big := definition("db", 64)
 	big.CPUs = 4
-	refusedWith(t, api.ReasonTooFewCPUs, "the mirror needs one of a host's 4: set cpus=3")(nil, d.Admit(big))
+	refusedWith(t, api.ReasonTooFewCPUs, "the mirror needs one of a host's 4: set cpus=3")(nil, d.vms.Admit(big))
 }
 
 // TestMirrorAfterBothDisksDied follows the manual to a new, empty volume for the backups.

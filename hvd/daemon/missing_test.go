@@ -327,9 +327,9 @@ func TestFirstLookIsSlow(t *testing.T) {
 	defer close(free)
 	for ok := false; !ok; {
 		next := <-held
-		ok = d.Host(ctx).Volume == "ok"
+		ok = d.monitor.Host(ctx).Volume == "ok"
 		started := d.fleet.Find("db") != nil
-		list, err := d.VMs(ctx)
+		list, err := d.vms.VMs(ctx)
 		close(next)
 		if (ok || started || err == nil) && len(list) != 1 {
 			t.Fatalf("the volume is ok: %v; the VM is started: %v; but the host lists %d VMs, %v", ok, started, len(list), err)

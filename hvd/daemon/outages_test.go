@@ -23,7 +23,7 @@ func TestOutages(t *testing.T) {
 		theirs = append(theirs, theirs[0])
 	}
 	h.hear(t, link.Message{Outages: theirs})
-	list := d.Outages(deadline(t))
+	list := d.monitor.Outages(deadline(t))
 	if len(list) != 2 || list[0].Text != "db ran without protection: host b didn't answer." || list[0].To == nil {
 		t.Fatalf("own outages: %+v", list)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -13,11 +12,11 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pairing"
 	"github.com/duet-ft/duet/ftlink/session"
-	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/settings/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
@@ -32,7 +31,7 @@ func (h *host) startInstance(t *testing.T) *instance {
 		t.Fatal(err)
 	}
 	events := journal.Open(h.opt.Events, func(err error) { t.Error(err) })
-	d, err := newInstance(h.opt, events, new(lasting))
+	d, err := newInstance(h.opt, newLasting(h.opt, events))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +41,7 @@ func (h *host) startInstance(t *testing.T) *instance {
 		defer close(done)
 		d.run(ctx)
 	}()
-	t.Cleanup(func() { cancel(); <-done; d.mirrorProcess.close(); events.Close(); d.closeAudit() })
+	t.Cleanup(func() { cancel(); <-done; d.kept.close(); events.Close() })
 	return d
 }
 
@@ -93,7 +92,7 @@ func TestFreshHost(t *testing.T) {
 	}
 	c, ctx := h.client(t, strings.TrimSpace(string(token))), deadline(t)
 	fresh, err := c.Host(ctx)
-	if err != nil || fresh.Name != hostkey.Name(d.publicKey()) || fresh.Code == "" || fresh.Peer != "" {
+	if err != nil || fresh.Name != hostkey.Name(d.identity.PublicKey()) || fresh.Code == "" || fresh.Peer != "" {
 		t.Fatalf("a fresh host: %+v, %v", fresh, err)
 	}
 	h.eventually(t, "the screen shows how to reach and pair the host", func() bool {
@@ -108,18 +107,18 @@ func TestFreshHost(t *testing.T) {
 
 	peer := side("duet-other")
 	volume := `{"volume": {"portal": "192.0.2.1", "target": "iqn.2026-01.example:duet", "lun": 0}}`
-	if err := d.pairer.pin(peer, "eth2", nil); err != nil {
+	if err := d.partner.Pin(peer, "eth2", nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.pairer.pin(peer, "eth2", []byte(volume)); err != nil {
+	if err := d.partner.Pin(peer, "eth2", []byte(volume)); err != nil {
 		t.Fatal(err)
 	}
 	h.eventually(t, "a session with the partner is made", func() bool { l := h.linked(); return l.Name == peer.Name && peer.Key.Equal(l.Key) })
 	h.eventually(t, "the partner's volume is looked at", func() bool {
 		got, err := c.Host(ctx)
-		return err == nil && got.Peer == peer.Name && strings.HasPrefix(got.Volume, "no volume: volume is not formatted") && !strings.HasPrefix(got.Trouble, noConfig)
+		return err == nil && got.Peer == peer.Name && strings.HasPrefix(got.Volume, "no volume: volume is not formatted") && !strings.HasPrefix(got.Trouble, "no host.json")
 	})
-	if !d.configurer.profile(false).New {
+	if stored, _, err := hostset.Open(d.kept.settings.Files, fresh.Name); err != nil || !stored.New {
 		t.Error("the host won't take its first partner's settings")
 	}
 	kept, err := hostcfg.Load(h.opt.Config)
@@ -129,7 +128,7 @@ func TestFreshHost(t *testing.T) {
 
 	h.connect(t)
 	for what, err := range map[string]error{
-		"another partner": d.pairer.pin(side("duet-third"), "eth2", nil),
+		"another partner": d.partner.Pin(side("duet-third"), "eth2", nil),
 		"a code":          func() error { _, err := c.ShowCode(ctx); return err }(),
 		"joining":         func() error { _, err := c.Pair(ctx, "4711-0815"); return err }(),
 	} {
@@ -142,7 +141,7 @@ func TestFreshHost(t *testing.T) {
 		t.Errorf("a code while the partner is dead: %v", err)
 	}
 	third := side("duet-third")
-	if err := d.pairer.pin(third, "eth3", []byte(`{"volume": {"portal": "192.0.2.2", "target": "iqn.other", "lun": 0}}`)); err != nil {
+	if err := d.partner.Pin(third, "eth3", []byte(`{"volume": {"portal": "192.0.2.2", "target": "iqn.other", "lun": 0}}`)); err != nil {
 		t.Errorf("another partner while the partner is dead: %v", err)
 	}
 	h.eventually(t, "a session with the new partner is made", func() bool { return h.linked().Name == third.Name })
@@ -172,7 +171,7 @@ func TestInMemory(t *testing.T) {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	h := newHost(t, "")
 	h.opt.Config = filepath.Join(dir, "host.json")
-	if d := h.startInstance(t); !d.Host(t.Context()).InMemory {
+	if d := h.startInstance(t); !d.monitor.Host(t.Context()).InMemory {
 		t.Error("a host in memory says that it keeps what it knows")
 	}
 	if platform.InMemory("/proc") {
@@ -195,7 +194,7 @@ func TestRePaired(t *testing.T) {
 		}
 		h.eventually(t, name+" runs", func() bool { v, err := c.VM(ctx, name); return err == nil && v.Live })
 	}
-	if err := d.pairer.pin(side("c"), "eth1", nil); err == nil || !strings.Contains(err.Error(), "VM protected is in lockstep") {
+	if err := d.partner.Pin(side("c"), "eth1", nil); err == nil || !strings.Contains(err.Error(), "VM protected is in lockstep") {
 		t.Errorf("another partner: %v", err)
 	}
 	if _, err := c.Unpair(ctx); err == nil || !strings.Contains(err.Error(), "VM protected is in lockstep") {
@@ -209,7 +208,7 @@ func TestRePaired(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := d.pairer.pin(side("c"), "eth1", nil); err != nil {
+	if err := d.partner.Pin(side("c"), "eth1", nil); err != nil {
 		t.Fatal(err)
 	}
 	h.eventually(t, "the VM is told", func() bool { return h.count("vm db: told of the peer") == 1 })
@@ -229,18 +228,5 @@ func TestDamagedPairing(t *testing.T) {
 	got, err := c.Host(ctx)
 	if err != nil || got.Peer != "" || got.Code == "" || !strings.Contains(got.Trouble, "is damaged") || !strings.Contains(got.Trouble, "pair the hosts again") {
 		t.Errorf("%+v, %v", got, err)
-	}
-}
-
-// TestPartnerUnderstandsSettings pins what a host gives its new partner.
-func TestPartnerUnderstandsSettings(t *testing.T) {
-	b, err := json.Marshal(given{PairingSettings: wire.PairingSettings[hostcfg.Volume]{Volume: &hostcfg.Volume{
-		Portal: "192.0.2.1:3260", Target: "iqn.2026-01.example:duet", LUN: 1, User: "duet", Secret: "s", Portal2: "192.0.2.129:3260",
-		TargetUser: "box", TargetSecret: "t", Digests: true,
-	}}})
-	want := `{"volume":{"portal":"192.0.2.1:3260","target":"iqn.2026-01.example:duet","lun":1,"user":"duet","secret":"s",` +
-		`"portal2":"192.0.2.129:3260","target_user":"box","target_secret":"t","digests":true}}`
-	if err != nil || string(b) != want {
-		t.Errorf("%v:\n got %s\nwant %s", err, b, want)
 	}
 }

@@ -1,9 +1,11 @@
 package daemon
 
 import (
+	"path/filepath"
 	"reflect"
 	"testing"
 
+	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 
@@ -33,4 +35,21 @@ func TestNoPartPointsBack(t *testing.T) {
 			}
 		}
 	}
+}
+
+// idleInstance is a daemon that doesn't run.
+func idleInstance(t testing.TB) *instance {
+	file := func(name string) string { return filepath.Join(t.TempDir(), name) }
+	o := Options{
+		Config: file("host.json"), Key: file("host.key"), Token: file("token"), Events: file("events.log"),
+		Password: file("password"), Certificates: file("ssl"), RunDir: t.TempDir(), Log: func(string) {},
+	}
+	o.defaults()
+	kept := newLasting(o, journal.Memory())
+	d, err := newInstance(o, kept)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(kept.close)
+	return d
 }

@@ -9,17 +9,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/backup/stream"
-	"github.com/duet-ft/duet/hvd/daemon/internal/power/nut"
-	"github.com/duet-ft/duet/hvd/daemon/internal/power/shutdown"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/v020"
 	"github.com/duet-ft/duet/hvd/daemon/upstest"
-	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/image/tier"
 )
 
@@ -135,7 +132,7 @@ func TestShutdownOutlivesDaemon(t *testing.T) {
 type withoutPowerCalls struct{ session.Handler }
 
 func (h withoutPowerCalls) Frame(c *session.Conn, f wire.Frame) {
-	for _, call := range []string{reportCall, shutdownCall} {
+	for _, call := range []string{"power report", v020.CallShutDown} {
 		f.Payload = bytes.ReplaceAll(f.Payload, []byte(`"`+call+`"`), []byte(`"unknown"`))
 	}
 	h.Handler.Frame(c, f)
@@ -187,28 +184,4 @@ func TestUPSIsSetAtRunTime(t *testing.T) {
 	}
 	set(`{"server": "`+at+`", "name": "empty"}`, "empty@"+at+" is about to cut the power (FSD OB LB), charged to 80 %")
 	h.eventually(t, "the host powers off", func() bool { return h.count(poweredOff) == 1 })
-}
-
-func TestJudgeUPS(t *testing.T) {
-	ups := &hostcfg.UPS{Server: "NAS", Name: "ups", ShutdownAfterMinutes: 3}
-	for _, c := range []struct {
-		nut.Reading
-		supply shutdown.Supply
-		reason api.Reason
-		line   string
-	}{
-		{nut.Reading{Status: "OL", Charge: -1}, shutdown.Mains, "", "ups@NAS is on mains"},
-		{nut.Reading{Status: "ALARM OL RB"}, shutdown.Mains, api.ReasonUPSFault, "must be replaced; it reports an alarm"},
-		{nut.Reading{Status: "FSD OL"}, shutdown.Mains, api.ReasonUPSFault, "in case it cuts the power"},
-		{nut.Reading{Status: "WAIT"}, shutdown.Unknown, api.ReasonUPSUnreadable, `shuts nothing down: its status is "WAIT"`},
-		{nut.Reading{Status: "OL", Login: nut.Error("ACCESS-DENIED")}, shutdown.Mains, api.ReasonUPSLogin, "the server denies access (ACCESS-DENIED)"},
-		{nut.Reading{Status: "OB\x1b LB OB", Charge: 9, Login: nut.Error("X")}, shutdown.Low, api.ReasonBatteryLow, "(OB  LB OB), charged to 9 %"},
-	} {
-		poll, f := upsPoll{ups: ups, Reading: c.Reading}, shutdown.Facts{}
-		poll.addTo(&f)
-		got := poll.judge(new(shutdown.Machine).Step(0, f))
-		if f.Limit != 3*time.Minute || f.UPS.ID != "ups@nas:3493" || f.UPS.Supply != c.supply || got.reason != c.reason || !strings.HasSuffix(got.line, c.line) {
-			t.Errorf("%+v: %+v", c, got)
-		}
-	}
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/v020"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
@@ -50,7 +52,7 @@ func TestAnswerIsLost(t *testing.T) {
 		s, err := onB.Status(ctx)
 		return err == nil && len(s.VMs) == 1 && slices.Contains(s.VMs[0].Can, "console")
 	})
-	_, err = d.act020(ctx, "db", "stop")
+	_, err = ops.Actions["stop"].From(v020.Operations(d.link, d.vms.PartnerAPI))(ctx, "db")
 	if err == nil || !strings.HasPrefix(err.Error(), "VM db: host a was asked, and its answer was lost") || asked.Load() != 1 {
 		t.Errorf("asked %d times: %v", asked.Load(), err)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/internal/vmsock"
@@ -200,15 +201,15 @@ func TestOrderNeedsNewPartner(t *testing.T) {
 		t.Fatal(err)
 	}
 	d := h.startInstance(t)
-	h.eventually(t, "the volume is there", func() bool { return d.Host(t.Context()).Volume == "ok" })
+	h.eventually(t, "the volume is there", func() bool { return d.monitor.Host(t.Context()).Volume == "ok" })
 	h.hear(t, link.Message{State: &api.Partner{Renews: true, Machine: 2}})
 	for _, patch := range []string{`{"start": {"delay": "30s"}}`, `{"up_port": 22}`, `{"restart_hung": "2m"}`} {
 		var e *api.Error
-		if _, err := d.Redefine(t.Context(), "db", []byte(patch)); !errors.As(err, &e) || e.Reason != api.ReasonOlderPartner {
+		if _, err := d.vms.Redefine(t.Context(), "db", []byte(patch)); !errors.As(err, &e) || e.Reason != api.ReasonOlderPartner {
 			t.Errorf("%s: %v", patch, err)
 		}
 	}
-	if _, err := d.Redefine(t.Context(), "db", []byte(`{"start": {"after": null, "delay": null}}`)); err != nil {
+	if _, err := d.vms.Redefine(t.Context(), "db", []byte(`{"start": {"after": null, "delay": null}}`)); err != nil {
 		t.Errorf("a start that says nothing: %v", err)
 	}
 }
@@ -233,7 +234,7 @@ func TestAbilitiesAreKeptLater(t *testing.T) {
 	}
 	h.hear(t, told)
 	first, err := os.Stat(path)
-	if can := hostcfg.PartnerAbilities(h.opt.Config, d.config().Peer, hostcfg.Abilities{}); err != nil || can != abilities(*told.State) {
+	if can := hostcfg.PartnerAbilities(h.opt.Config, d.loaded.Config().Peer, hostcfg.Abilities{}); err != nil || can != partner.AbilitiesOf(*told.State) {
 		t.Fatalf("%+v, %v", can, err)
 	}
 	h.hear(t, told)

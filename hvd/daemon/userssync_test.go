@@ -13,6 +13,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/v020"
 	"github.com/duet-ft/duet/hvd/daemon/login"
 )
 
@@ -58,8 +59,8 @@ func TestMostUsers(t *testing.T) {
 		c := h.client(t, "s3cret")
 		h.eventually(t, "all users", func() bool { list, _ := c.Users(deadline(t)); return len(list) == 2*login.MaxUsers })
 	}
-	for unless, want := range map[string][]byte{"other": d.users.File(), hashOf(d.users.File()): nil} {
-		if file, err := users020(deadline(t), d.link, unless); err != nil || !bytes.Equal(file, want) {
+	for unless, want := range map[string][]byte{"other": d.kept.users.Users.File(), v020.Hash(d.kept.users.Users.File()): nil} {
+		if file, err := v020.Users(deadline(t), d.link, unless); err != nil || !bytes.Equal(file, want) {
 			t.Errorf("in the pages of 0.2.0: %d of %d bytes, %v", len(file), len(want), err)
 		}
 	}
@@ -97,7 +98,7 @@ func TestUsersOfOlderClient(t *testing.T) {
 // TestRemovedWhileOff has a removed user ask a host that has just started, before that has a
 // session.
 func TestRemovedWhileOff(t *testing.T) {
-	const name = "removed-while-b-was-off"
+	const name, awaitLimit = "removed-while-b-was-off", 10 * time.Second
 	a, b := pairOf(t)
 	storeUsers(t, a, []string{name}, name)
 	storeUsers(t, b, []string{name})

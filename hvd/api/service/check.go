@@ -29,6 +29,11 @@ func Update(ctx context.Context, dir string) (api.Update, error) {
 	return get[api.Update](ctx, dir, "update", "")
 }
 
+// HostDisks asks the install service for the host's disks.
+func HostDisks(ctx context.Context, dir string) ([]api.HostDisk, error) {
+	return get[[]api.HostDisk](ctx, dir, "install", "")
+}
+
 // get reads /v1/NAME, followed by path, from the service of that name.
 func get[T any](ctx context.Context, dir, name, path string) (out T, err error) {
 	client := &http.Client{Transport: &http.Transport{

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 )
 
 // Status and monitoring.
@@ -32,11 +33,11 @@ var (
 		Text: "active and recently resolved [alerts](alerts.md), and the state of both hosts' channels",
 	})
 	AcknowledgeAlerts = declare[func(ctx) (api.Acknowledged, error)]("monitoring", Op{
-		ID: "acknowledgeAlerts", Route: "POST /v1/alerts/acknowledge", Role: operator,
+		ID: "acknowledgeAlerts", Route: "POST /v1/alerts/acknowledge", Role: operator, Action: admit.Always,
 		Audit: "acknowledge that writes may be lost", In: struct{}{}, Text: "ends the alert `writes-in-doubt`",
 	})
 	TestAlerts = declare[func(ctx) ([]api.AlertChannel, error)]("monitoring", Op{
-		ID: "testAlerts", Route: "POST /v1/alerts/test", Role: operator,
+		ID: "testAlerts", Route: "POST /v1/alerts/test", Role: operator, Action: admit.Always,
 		Audit: "send a test alert", In: struct{}{},
 		Text: "sends a test message from each host through each channel, and returns the results; 409 without a channel",
 	})

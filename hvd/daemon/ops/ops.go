@@ -1,5 +1,5 @@
-// Package ops declares each operation of a host's API once. Routing, access control, the audit log,
-// forwarding to the partner, the OpenAPI document, the manual and the web UI's types follow from it.
+// Package ops declares each operation of a host's API once. Routing, access control, admission, the
+// audit log, forwarding to the partner, OpenAPI, the manual and the web UI's types follow from it.
 //
 // A declaration names the type of the function that carries the operation out. Its parameters are
 // a context, the wildcards of the route, the parameters in Op.Query, and the body if there is one.
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 )
 
 // Op describes an operation.
@@ -30,6 +31,13 @@ type Op struct {
 	Role    string // the least that a caller needs
 	Partner bool   // the partner may ask the API for it, although it isn't Relayed
 	Audit   string // for the audit log, with the route's wildcards; what viewers may read has none
+
+	// Action is what the admission policy is asked about before the function runs. An operation that
+	// only reads needs none.
+	Action admit.Action
+	// AsksItself leaves that question to the function, because it takes a claim, or because its
+	// arguments matter. Programs beside the daemon always ask by themselves.
+	AsksItself bool
 
 	Runs  Place
 	Limit time.Duration // default: readLimit for GET, else changeLimit; streams limit each piece instead
@@ -93,7 +101,10 @@ func declare[F any](section string, op Op) Typed[F] {
 		panic(op.Route + " needs a role, and an audit text unless viewers may read it")
 	}
 	if strings.HasPrefix(op.Route, "GET ") {
-		op.Limit = cmp.Or(op.Limit, readLimit)
+		op.Limit, op.Action = cmp.Or(op.Limit, readLimit), cmp.Or(op.Action, admit.Always)
+	}
+	if op.Action == "" {
+		panic(op.Route + " needs an action")
 	}
 	op.Section, op.Type, op.Limit = section, reflect.TypeFor[F](), cmp.Or(op.Limit, changeLimit)
 	All = append(All, &op)
@@ -131,6 +142,26 @@ func (op Typed[F]) Register(t Table, f F) { t[op.Op] = f }
 func (op Typed[F]) From(t Table) F {
 	f, _ := t[op.Op].(F)
 	return f
+}
+
+// Admit has the operations in t ask the gate about their actions first, unless they ask by
+// themselves. Their functions return an error last.
+func (t Table) Admit(gate *admit.Gate) {
+	for op, f := range t {
+		if op.Action == admit.Always || op.AsksItself {
+			continue
+		}
+		t[op] = reflect.MakeFunc(op.Type, func(args []reflect.Value) (results []reflect.Value) {
+			err := gate.Check(args[0].Interface().(ctx), op.Action)
+			if err == nil {
+				return reflect.ValueOf(f).Call(args)
+			}
+			for i := range op.Type.NumOut() - 1 {
+				results = append(results, reflect.Zero(op.Type.Out(i)))
+			}
+			return append(results, reflect.ValueOf(&err).Elem())
+		}).Interface()
+	}
 }
 
 // RegisterActions has act carry out all Actions.

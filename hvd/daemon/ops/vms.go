@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -21,67 +22,76 @@ var (
 	})
 	CreateVM = declare[func(ctx, []byte) (api.VM, error)]("vms", Op{
 		ID: "createVM", Route: "POST /v1/vms", Role: operator, Audit: "create a VM", In: volume.Definition{},
-		Text: "creates a VM from a [definition](settings.md#a-vms-definition)",
+		Action: admit.ChangeVolume,
+		Text:   "creates a VM from a [definition](settings.md#a-vms-definition)",
 	})
 	GetDefinition = declare[func(_ ctx, vm string) (json.RawMessage, error)]("vms", Op{
 		ID: "getDefinition", Route: "GET /v1/vms/{name}/definition", Role: operator,
 		Audit: Unrecorded, Out: volume.Definition{}, Text: "its definition",
 	})
 	ChangeDefinition = declare[func(_ ctx, vm string, patch []byte) (json.RawMessage, error)]("vms", Op{
-		ID: "changeDefinition", Route: "PATCH /v1/vms/{name}/definition", Role: operator,
+		ID: "changeDefinition", Route: "PATCH /v1/vms/{name}/definition", Role: operator, Action: admit.ChangeVolume,
 		Audit: "change the definition of VM {name}", In: MergePatch{volume.Definition{}}, Out: volume.Definition{},
 		Text: "applies a JSON merge patch such as `{\"memory_mib\": 4096}`, and returns the new definition",
 	})
 	RenameVM = declare[func(_ ctx, vm string, to api.Rename) (api.VM, error)]("vms", Op{
 		ID: "renameVM", Route: "POST /v1/vms/{name}/rename", Role: operator, Audit: "rename VM {name}", Lenient: true,
+		Action: admit.ChangeVolume,
 		Text: "`{\"name\": \"web\"}` renames a stopped VM. Disks, addresses and UUID stay the same, and other VMs' " +
 			"`start.after` is updated. cloud-init gets the new host name unless `cloud_init` has one",
 	})
 	DeleteVM = declare[func(_ ctx, vm string) error]("vms", Op{
-		ID: "deleteVM", Route: "DELETE /v1/vms/{name}", Role: operator, Audit: "delete VM {name}",
+		ID: "deleteVM", Route: "DELETE /v1/vms/{name}", Role: operator, Audit: "delete VM {name}", Action: admit.ChangeVolume,
 		Text: "deletes a stopped VM, its disks and snapshots",
 	})
 	_ = action("vms", Op{
 		ID: "startVM", Route: "POST /v1/vms/{name}/start", Role: operator, Audit: "start VM {name}", Runs: AtVM, Partner: true,
+		Action: admit.StartVM, AsksItself: true,
 		Text: "powers it on, ignoring the start order",
 	})
 	_ = action("vms", Op{
-		ID: "shutDownVM", Route: "POST /v1/vms/{name}/shutdown", Role: operator,
+		ID: "shutDownVM", Route: "POST /v1/vms/{name}/shutdown", Role: operator, Action: admit.Always,
 		Audit: "shutdown VM {name}", Runs: AtVM, Partner: true,
 		Text: "presses its ACPI power button. It is off when its `condition` is `off`",
 	})
 	_ = action("vms", Op{
 		ID: "stopVM", Route: "POST /v1/vms/{name}/stop", Role: operator, Audit: "stop VM {name}", Runs: AtVM, Partner: true,
-		Text: "powers it off at once",
+		Action: admit.Always,
+		Text:   "powers it off at once",
 	})
 	_ = action("vms", Op{
-		ID: "switchOverVM", Route: "POST /v1/vms/{name}/switchover", Role: operator,
+		ID: "switchOverVM", Route: "POST /v1/vms/{name}/switchover", Role: operator, Action: admit.SwitchOver, AsksItself: true,
 		Audit: "switchover VM {name}", Partner: true,
 		Text: "migrates it from this host to the partner: primary and secondary swap roles",
 	})
 	RebootVM = declare[func(_ ctx, vm string) (api.Job, error)]("vms", Op{
 		ID: "rebootVM", Route: "POST /v1/vms/{name}/reboot", Role: operator, Audit: "reboot VM {name}", Job: "reboot",
-		Text: "has Duet's guest agent reboot it. Without one, the VM is shut down and started",
+		Action: admit.StartJob,
+		Text:   "has Duet's guest agent reboot it. Without one, the VM is shut down and started",
 	})
 	ProtectVM = declare[func(_ ctx, vm string) (api.VM, error)]("vms", Op{
 		ID: "protectVM", Route: "POST /v1/vms/{name}/protect", Role: operator, Audit: "protect VM {name}",
-		Text: "gives it a secondary on the other host",
+		Action: admit.ChangeVolume,
+		Text:   "gives it a secondary on the other host",
 	})
 	UnprotectVM = declare[func(_ ctx, vm string) (api.VM, error)]("vms", Op{
 		ID: "unprotectVM", Route: "POST /v1/vms/{name}/unprotect", Role: operator, Audit: "unprotect VM {name}",
-		Text: "runs it without a secondary",
+		Action: admit.ChangeVolume,
+		Text:   "runs it without a secondary",
 	})
 	_ = action("vms", Op{
-		ID: "testFailover", Route: "POST /v1/vms/{name}/test-failover", Role: operator,
+		ID: "testFailover", Route: "POST /v1/vms/{name}/test-failover", Role: operator, Action: admit.SwitchOver, AsksItself: true,
 		Audit: "test-failover VM {name}", Partner: true, Text: "kills the primary on this host, so that the secondary takes over",
 	})
 	_ = action("vms", Op{
 		ID: "forceStartVM", Route: "POST /v1/vms/{name}/force-start", Role: operator, Audit: "force-start VM {name}",
+		Action: admit.StartVMHere, AsksItself: true,
 		Text: "fences the other host, which must be off, and boots its VM here",
 	})
 	OrderPartner = declare[func(_ ctx, vm, action string) error]("vms", Op{
 		ID: "orderPartner", Route: "POST /v1/partner/vms/{name}/{action}", Role: operator, Audit: "{action} VM {name}",
-		Text: "has the partner `shutdown`, `stop`, `switchover` or `test-failover` a VM that runs there",
+		Action: admit.Always,
+		Text:   "has the partner `shutdown`, `stop`, `switchover` or `test-failover` a VM that runs there",
 	})
 	OpenConsole = declare[Consoles]("vms", Op{
 		ID: "openConsole", Route: "GET /v1/vms/{name}/console", Role: operator,

@@ -6,6 +6,7 @@ declare namespace API {
     addDisk: { params: { disk: string; name: string }; request: DiskSize; response: Disk };
     addLogin: { params: Record<string, never>; request: NewLogin; response: User };
     addUser: { params: Record<string, never>; request: User; response: User };
+    admit: { params: { action: string }; request: undefined; response: Admission };
     adoptMirror: { params: Record<string, never>; request: MirrorAdoption; response: Mirror };
     backUpVM: { params: { name: string }; request: BackupRequest; response: Job };
     beginHostTest: { params: Record<string, never>; request: HostTestRequest; response: HostTest };
@@ -132,6 +133,7 @@ declare namespace API {
   type AccountChanged = { logins?: Array<string>; pending?: string };
   type Acknowledged = { any: boolean };
   type AddedDelay = { log_ms: number; median_ms: number; p99_ms: number; samples: number; volume_median_ms: number; volume_p99_ms: number };
+  type Admission = { answer: string; reason?: string; status?: number; text?: string };
   type Alert = { fix?: string; host?: string; key: string; reason: string; severity: string; since: string; text: string; until?: string; vm?: string };
   type AlertChannel = { delivered?: string; error?: string; host: string; kind: string; queued?: number; target: string };
   type AlertHeartbeat = { interval_s?: number; url?: string };
@@ -247,7 +249,7 @@ declare namespace API {
   type RestoreRequest = { backup?: string; key?: string; memory_mib?: number; name?: string; replace?: boolean; skip_damaged?: boolean; vm: string };
   type SealRequest = { passphrase: string };
   type Seed = { bytes: number; known: number; pages: number; pause_ms: number; rounds: number; total_ms: number; used: number };
-  type Settings = { addresses: Array<string> | null; changed?: Array<string>; fields: HostSettings | null; host: string; note?: string; ports: Array<NetworkPort> | null; restart?: Array<string>; secrets: Array<string> | null; shared: Array<string> | null; unconfirmed?: Unconfirmed; undone?: string; volume_note?: string };
+  type Settings = { addresses: Array<string> | null; changed?: Array<string>; fields: HostSettings | null; host: string; note?: string; ports: Array<NetworkPort> | null; restart?: Array<string>; secrets: Array<string> | null; shared: Array<string> | null; unconfirmed?: Unconfirmed; undone?: string; volume_note?: string; waits?: string };
   type Shutdown = { hosts: Array<string> | null; line: string };
   type ShutdownRequest = { force?: boolean };
   type Snapshot = { consistency: string; disk_bytes: number; name: string; note?: string; time: string; vm: string };

@@ -81,7 +81,7 @@ func TestJudgeFindsFaults(t *testing.T) {
 		without []mutation
 	}{
 		"copied volume": {1, []string{"copy of the volume b", "hang a"}, []mutation{
-			{"hvd/daemon/sharing.go", "	return same, err\n", "	return true, nil\n"},
+			{"hvd/daemon/internal/storage/sharing.go", "	return same, err\n", "	return true, nil\n"},
 			{"ftlink/pair/apart.go", "b.Epoch < w.epoch", "false"},
 			unguarded[0], unguarded[2],
 		}},

@@ -20,6 +20,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/internal/stamp"
@@ -37,8 +38,8 @@ type Config struct {
 	Report *journal.Reporter
 	// Ended is called when a process has ended for good: the definitions may want another one.
 	Ended func()
-	// Barred says why a VM must have no process here, or returns nil. It may be nil.
-	Barred func(vm string) *api.Error
+	// Gate decides whether a VM may get a process, and keep it.
+	Gate *admit.Gate
 	// Event is told the events of the VMs' processes as they happen. It may be nil.
 	Event func(api.Event)
 	// Proof returns what a VM's new process must find on the volume. WentBack gets what one has missed
@@ -70,21 +71,18 @@ type member struct {
 
 // New makes a fleet without VMs.
 func New(cfg Config) *Fleet {
-	if cfg.Barred == nil {
-		cfg.Barred = func(string) *api.Error { return nil }
-	}
 	if cfg.Proof == nil {
 		cfg.Proof = func(volume.Definition) stamp.Proof { return stamp.Proof{} }
 	}
 	return &Fleet{cfg: cfg, queue: newQueue(), vms: map[string]*member{}}
 }
 
-// Unconfirmed is what Follow is given as kvm while a trial of settings holds the VMs back.
-const Unconfirmed = "a change of this host's network or storage waits for its confirmation"
-
-// Follow starts and stops processes so that there is one for each definition that this host can run: kvm is "ok" or why it can run none,
-// and memory what it has, in MiB.
-func (f *Fleet) Follow(c volume.Contents, kvm string, memory int) {
+// Follow starts and stops processes so that there is one for each definition that this host may
+// run. memory is the host's, in MiB.
+func (f *Fleet) Follow(c volume.Contents, memory int) {
+	refusal := func(a admit.Action, vm string) *api.Error {
+		return f.cfg.Gate.Ask(context.Background(), admit.Request{Action: a, Subject: vm}).Refusal()
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.closed {
@@ -96,7 +94,7 @@ func (f *Fleet) Follow(c volume.Contents, kvm string, memory int) {
 	}
 	for name, m := range f.vms {
 		m.returns = false
-		if def, ok := wanted[name]; !ok || !m.sameDisks(def, c.Places[name]) || m.cancel != nil && f.cfg.Barred(name) != nil {
+		if def, ok := wanted[name]; !ok || !m.sameDisks(def, c.Places[name]) || m.cancel != nil && refusal(admit.KeepProcess, name) != nil {
 			f.dismiss(m) // but for a growth, disks change only while the VM is stopped; its process has opened those that were
 		}
 	}
@@ -105,7 +103,10 @@ func (f *Fleet) Follow(c volume.Contents, kvm string, memory int) {
 		if m == nil {
 			m = f.add(name)
 		}
-		blocked := f.cfg.Barred(name)
+		blocked := refusal(admit.KeepProcess, name)
+		if m.cancel == nil {
+			blocked = refusal(admit.StartProcess, name)
+		}
 		block := func(why api.Reason, format string, args ...any) {
 			blocked = api.Refusef(http.StatusServiceUnavailable, why, format, args...)
 		}
@@ -113,10 +114,6 @@ func (f *Fleet) Follow(c volume.Contents, kvm string, memory int) {
 		case m.leaving:
 			m.returns = true // its end wakes us up
 		case m.cancel != nil, blocked != nil:
-		case kvm == Unconfirmed:
-			block(api.ReasonSettingsUnconfirmed, "%s", kvm)
-		case kvm != "ok":
-			block(api.ReasonNoKVM, "%s", kvm)
 		case def.Ready() != nil:
 			block(api.ReasonDisksUnready, "%v", def.Ready())
 		case def.MemoryMiB > memory:

@@ -8,6 +8,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/iscsi"
 	"github.com/duet-ft/duet/hvd/volume"
 )
@@ -79,8 +80,8 @@ func (s *Session) Blocks() (volume.Blocks, error) {
 // Change makes a change of the volume, once more if this host was shut out of it meanwhile.
 func (s *Session) Change(ctx context.Context, do func(v *volume.Volume) error) error {
 	v, err := s.Volume()
-	if err == nil && s.cfg.Barred != nil {
-		err = s.cfg.Barred()
+	if err == nil {
+		err = s.cfg.Gate.Check(ctx, admit.ChangeVolume)
 	}
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
@@ -17,7 +18,7 @@ const repairEvery = time.Minute
 func (s *Session) repair(ctx context.Context, v *volume.Volume) {
 	for {
 		pause := s.cfg.Poll
-		if h := settled(ctx, v); h != nil && (s.cfg.Barred == nil || s.cfg.Barred() == nil) {
+		if h := settled(ctx, v); h != nil && s.cfg.Gate.Check(ctx, admit.ChangeVolume) == nil {
 			pause = repairEvery
 			if s.repairable(h) {
 				if err := v.Repair(ctx); err != nil && ctx.Err() == nil {

@@ -1,10 +1,11 @@
-// Package storage keeps the daemon's own session to the shared volume, and changes the volume by it.
+// Package storage is the daemon's access to the shared volume.
 //
-// # Place
+// All parts of the daemon read and change the volume by one Session; the VMs' processes have their
+// own. A Service checks that the volume can be trusted: that the partner has the same one
+// (sharing.go), that it hasn't gone back in time (outdated.go), and that no write is in doubt
+// (writeerrors.go). It also examines other LUNs for users (units.go).
 //
-// hvd/daemon has one Session, by which all its parts read and change the volume. VMs' processes have sessions of their own.
-//
-// # Life
+// # Life of a session
 //
 //	no settings --> log in --> open the volume --> join --> watch: read the definitions, stay reserved, repair --> closed --+
 //	                  ^         (only Duet's)                                                                             |
@@ -21,6 +22,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/iscsi"
@@ -55,8 +57,8 @@ type Config struct {
 	Extents func() bool
 	// GiveUp breaks off this host's changes of disks: it may not write any more, or can't. With final, no others may begin.
 	GiveUp func(final bool)
-	// Barred says why Change must change nothing now, or returns nil. It may be nil.
-	Barred func() error
+	// Gate decides whether Change may change the volume now.
+	Gate *admit.Gate
 }
 
 // Session is the daemon's session to the volume. Its methods may be called concurrently.

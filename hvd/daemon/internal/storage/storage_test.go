@@ -11,6 +11,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/iscsi"
@@ -92,6 +93,7 @@ func TestStay(t *testing.T) {
 	}
 	events := journal.Memory()
 	s := New(Config{
+		Gate: admit.NewGate(func() admit.Hosts { return admit.Hosts{} }),
 		Settings: func() *hostcfg.Config {
 			return &hostcfg.Config{Name: "a", Volume: &hostcfg.Volume{Portal: tg.Portal(), Target: tg.IQN(), User: targetUser, Secret: targetSecret}}
 		},
@@ -146,6 +148,7 @@ func TestOKMeansKnown(t *testing.T) {
 	var s *Session
 	var first sync.Once
 	s = New(Config{
+		Gate:     admit.NewGate(func() admit.Hosts { return admit.Hosts{} }),
 		Settings: func() *hostcfg.Config { return &hostcfg.Config{Name: "a", Volume: &hostcfg.Volume{}} },
 		Open: func(context.Context, Login) (Store, error) {
 			none := func() error { return nil }

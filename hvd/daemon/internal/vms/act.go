@@ -2,6 +2,7 @@ package vms
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,12 +14,12 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
 	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 	"github.com/duet-ft/duet/hvd/daemon/server"
-	"github.com/duet-ft/duet/hvd/internal/fitness"
 	"github.com/duet-ft/duet/hvd/internal/vmsock"
 )
 
@@ -124,7 +125,7 @@ func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome
 			return api.Outcome{}, ops.ErrElsewhere
 		case told.IsZero():
 			if s.cfg.Drained() && l.own.Waits == nil {
-				return s.startThere(limit, name, action)
+				return api.Outcome{}, s.startThere(limit, name, action)
 			}
 			took, err := s.tellStart(limit, l, action, time.Since(begun))
 			if err != nil {
@@ -165,17 +166,13 @@ func result(v api.VM, line, on string) api.Outcome {
 	return api.Outcome{Line: line, RunsOn: on, VM: v}
 }
 
-// startThere has the partner start a VM, as this host is drained.
-func (s *Actions) startThere(ctx context.Context, name, action string) (api.Outcome, error) {
-	_, p := s.cfg.Link.Copy(name)
-	refused := fmt.Sprintf("VM %s can't start here: host %s is drained", name, s.cfg.Host)
-	switch {
-	case p == nil || server.ByPartner(ctx) || action != "start":
-		return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonHostDrained, "%s; end that first: duet host undrain %s", refused, s.cfg.Host)
-	case p.Drained:
-		return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonHostDrained, "%s, and so is host %s; end that on one of them: duet host undrain", refused, p.Name)
+// startThere passes a start on to the partner, as this host is drained.
+func (s *Actions) startThere(ctx context.Context, name, action string) error {
+	r := admit.Request{Action: admit.StartVM, Subject: name}
+	if server.ByPartner(ctx) || action != "start" {
+		r.Action = admit.StartVMHere
 	}
-	return api.Outcome{}, ops.ErrElsewhere
+	return cmp.Or(s.cfg.Gate.Ask(ctx, r).Err(), ops.ErrElsewhere)
 }
 
 // tellStart has the VM's process start the VM. The caller tries again if told is false and err is nil; after is for how long it has tried.
@@ -194,7 +191,7 @@ func (s *Actions) tellStart(ctx context.Context, l looked, action string, after 
 	partner := s.cfg.Partner().CPUs
 	if action == "force-start" { // the partner is gone
 		if blocked != nil && blocked.Reason == api.ReasonSettingsUnconfirmed {
-			return false, s.cfg.EndTrial()
+			return false, s.cfg.EndTrial(ctx)
 		}
 		partner = 0
 	}
@@ -283,9 +280,10 @@ func (s *Actions) command(ctx context.Context, name, action string) (api.Outcome
 			}
 			return api.Outcome{}, ops.ErrElsewhere
 		}
-		if other := s.cfg.Link.State().Fitness; leaves[action] && l.own.Live && fitness.Worse(s.cfg.Link.OwnFitness(), other) {
-			return api.Outcome{}, api.Refusef(http.StatusConflict, api.ReasonPartnerUnfit,
-				"VM %s stays on host %s, as host %s is unfit: %s", name, s.cfg.Host, s.cfg.Link.Partner(), other.Why)
+		if leaves[action] && l.own.Live {
+			if err := s.cfg.Gate.Ask(ctx, admit.Request{Action: admit.SwitchOver, Subject: name}).Err(); err != nil {
+				return api.Outcome{}, err
+			}
 		}
 		reply, err := s.tell(ctx, l.v, action, time.Since(begun))
 		switch {
@@ -374,6 +372,7 @@ func (s *Actions) done(ctx context.Context, l looked, action string, reply vmsoc
 
 // Register adds the operations on single VMs.
 func (s *Actions) Register(t ops.Table) {
+	ops.ListVMs.Register(t, s.VMs)
 	ops.GetVM.Register(t, s.VM)
 	ops.CreateVM.Register(t, s.Create)
 	ops.DeleteVM.Register(t, s.Delete)

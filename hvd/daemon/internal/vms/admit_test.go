@@ -23,7 +23,7 @@ func TestAdmissionCountsBuffers(t *testing.T) {
 		{32, []int{16384}, 17000, "so 0 are left"}, // an earlier release has admitted that one
 		{math.MaxInt, nil, 1024, "so 784 are left"},
 	} {
-		err := admit(volume.Definition{Name: "db", MemoryMiB: c.guest}, c.others, c.host)
+		err := checkMemory(volume.Definition{Name: "db", MemoryMiB: c.guest}, c.others, c.host)
 		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 			t.Errorf("%+v: %v", c, err)
 		}

@@ -1,9 +1,8 @@
-// Package vms is what users ask of virtual machines. Definitions say how VMs are, and make and change them. Actions start, stop and move VMs, and lead to
-// their consoles.
+// Package vms has the operations on virtual machines. Definitions create and change VMs, and Actions
+// start, stop and move them and open their consoles. PairJobs, the snapshots and the backups are long
+// work on their data; packages disks, jobs and backups carry it out.
 //
-// # Place
-//
-// hvd/daemon serves both by its API. What a user asks of a VM that runs on the other host is passed on to that host's API, which knows this host by its key.
+// What a user asks of a VM that runs on the other host is passed on to that host.
 package vms
 
 import (
@@ -16,10 +15,12 @@ import (
 	"net/http"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/confine"
 	"github.com/duet-ft/duet/hvd/daemon/define"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
@@ -44,12 +45,13 @@ type Config struct {
 	// Partner is what the partner's release can do, as it told last.
 	Partner func() hostcfg.Abilities
 	// EndTrial confirms the settings on trial, which hold all VMs back, for a forced start.
-	EndTrial func() error
+	EndTrial func(context.Context) error
 	// Refresh compares the volume with what the pair remembers, before a start. It may be nil.
 	Refresh func(context.Context)
 	// Status is how the pair is, in words.
 	Status func(ctx context.Context) api.Status
 
+	Gate   *admit.Gate
 	Report *journal.Reporter
 	Fleet  *fleet.Fleet
 	Volume *storage.Session
@@ -58,16 +60,24 @@ type Config struct {
 }
 
 // Definitions are the VMs of the volume. They may be used concurrently.
-type Definitions struct{ cfg Config }
+type Definitions struct {
+	cfg    Config
+	listed atomic.Pointer[Listing]
+}
 
 // New makes the definitions, and the actions on them.
 func New(cfg Config) (*Definitions, *Actions) {
-	s := &Definitions{cfg}
+	s := &Definitions{cfg: cfg}
+	s.listed.Store(&Listing{})
+	cfg.Gate.Watch(func(ctx context.Context, _ string, f admit.Facts) {
+		list, _ := s.VMs(ctx) // If the VMs aren't known, none runs.
+		f.VMs(list)
+	}, admit.OfVMs...)
 	return s, &Actions{s}
 }
 
-// VMs implements ops.ListVMs.
-func (s *Definitions) VMs(ctx context.Context) ([]api.VM, error) {
+// list asks all VMs' processes.
+func (s *Definitions) list(ctx context.Context) ([]api.VM, error) {
 	unknown := s.cfg.Volume.Known() // asked first: the fleet gets all its VMs at once, before they count as known
 	vms := s.cfg.Fleet.List()
 	if unknown != nil && len(vms) == 0 {
@@ -187,7 +197,7 @@ func (s *Definitions) fits(def volume.Definition) error {
 			others = append(others, other.MemoryMiB)
 		}
 	}
-	return admit(def, others, s.cfg.Memory())
+	return checkMemory(def, others, s.cfg.Memory())
 }
 
 // hostMiB is the memory that a host keeps for the kernel and its own programs.
@@ -195,8 +205,8 @@ const hostMiB = 192
 
 func reserveMiB(guestMiB int) int { return int(confine.Reserve(uint64(guestMiB)<<20) >> 20) }
 
-// admit refuses a VM unless the host has room for all guests and their buffers. Sizes are in MiB.
-func admit(def volume.Definition, others []int, has int) error {
+// checkMemory refuses a VM unless the host has room for all guests and their buffers. Sizes are in MiB.
+func checkMemory(def volume.Definition, others []int, has int) error {
 	taken, kept := 0, hostMiB
 	for _, other := range others {
 		taken, kept = taken+other, kept+reserveMiB(other)

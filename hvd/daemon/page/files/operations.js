@@ -5,6 +5,7 @@ export const routes = {
   addDisk: ['POST', '/v1/vms/{name}/disks/{disk}'],
   addLogin: ['POST', '/v1/account/logins'],
   addUser: ['POST', '/v1/users'],
+  admit: ['POST', '/v1/host/admit/{action}'],
   adoptMirror: ['POST', '/v1/volume/mirror/adopt'],
   backUpVM: ['POST', '/v1/vms/{name}/backups'],
   beginHostTest: ['POST', '/v1/hosttest'],

@@ -25,6 +25,8 @@ const (
 	MaxCall = 8 << 20
 	// MaxPart is how much of it one frame carries. Escaping doubles that at most; a frame has 64 KiB.
 	MaxPart = 30 << 10
+	// SlowCall is a limit for calls for which the partner logs in to a volume or writes its disk.
+	SlowCall = 20 * time.Second
 	// callLimit bounds the work for a call, and the sending of its parts.
 	callLimit = 90 * time.Second
 )
@@ -45,7 +47,7 @@ type served struct {
 
 // caller has the calls of one session. None is sent again, so none is carried out twice.
 type caller struct {
-	conn    *session.Conn
+	conn    Conn
 	ended   <-chan struct{}
 	last    atomic.Uint64
 	waiting sync.Map   // the channel for each call's outcome, by its number
@@ -184,10 +186,25 @@ func (l *Link) hearCall(m Message) error {
 	return nil
 }
 
-func say(c *session.Conn, m Message) error {
+func say(c Conn, m Message) error {
 	f, err := m.Frame()
 	if err != nil {
 		return err
 	}
 	return c.Send(f)
+}
+
+// UnknownCall reports whether the partner did nothing because its release doesn't know a call.
+func UnknownCall(err error) bool {
+	e, ok := errors.AsType[*api.Error](err)
+	return ok && e.Status == http.StatusNotImplemented
+}
+
+// CallOr is Call with a fallback for a partner that doesn't know the call.
+func CallOr[In, Out any](ctx context.Context, l *Link, name string, in In, older func(context.Context, *Link, In) (Out, error)) (Out, error) {
+	out, err := Call[Out](ctx, l, name, in)
+	if UnknownCall(err) {
+		return older(ctx, l, in)
+	}
+	return out, err
 }

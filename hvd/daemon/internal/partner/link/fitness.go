@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
 )
 
@@ -28,7 +27,7 @@ func (l *Link) OwnFitness() wire.Fitness { return *cmp.Or(l.fitness.Load(), &wir
 
 // tellFitness runs until ctx ends. The report isn't part of the host's state, which waits for an
 // answer from each VM's process.
-func (l *Link) tellFitness(ctx context.Context, c *session.Conn) {
+func (l *Link) tellFitness(ctx context.Context, c Conn) {
 	for tick := time.Tick(fitnessEvery); say(c, Message{Fitness: l.fitness.Load()}) == nil; {
 		select {
 		case <-ctx.Done():

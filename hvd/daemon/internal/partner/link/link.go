@@ -3,8 +3,8 @@
 //
 // # Place
 //
-// hvd/daemon has one Link, and is the Host that the link tells the partner of. ftlink/wire has the messages.
-// There, forward.go turns operations into calls, and partner020.go has what that release needs.
+// The daemon has one Link, over which all its parts call the partner. ftlink/wire has the messages.
+// Package partner forwards operations as calls, and v020 has the calls of release 0.2.0.
 //
 // # Threads
 //
@@ -128,6 +128,17 @@ func (l *Link) Partner() string {
 	return ""
 }
 
+// PartnerKey returns the partner's key in hexadecimal, or "" without a partner.
+func (l *Link) PartnerKey() string { return cmp.Or(l.cfg.Settings().Peer, &hostcfg.Peer{}).Key }
+
+// Fingerprint returns the one that a client of the partner's API pins, or "" without a partner.
+func (l *Link) Fingerprint() string {
+	if peer := l.cfg.Settings().Peer; peer != nil {
+		return api.Fingerprint(Key(peer))
+	}
+	return ""
+}
+
 // change changes the state.
 func (l *Link) change(do func(s *State)) {
 	l.mu.Lock()
@@ -224,8 +235,20 @@ type handler struct {
 	end  context.CancelFunc // ends telling and calls; nil without a session
 }
 
+// Conn is what a Link uses of a session.Conn.
+type Conn interface {
+	Peer() wire.Hello
+	Send(wire.Frame) error
+	SendPages(pages []int, page func(int) []byte) error
+	Flush() error
+	Abort(error)
+}
+
 // Up implements session.Handler.
-func (h *handler) Up(c *session.Conn) {
+func (h *handler) Up(c *session.Conn) { h.Open(c) }
+
+// Open begins a session on any connection, such as one in memory.
+func (h *handler) Open(c Conn) {
 	h.change(func(s *State) { s.Protocol = c.Peer().Version })
 	if c.Peer().Role == wire.HostRole {
 		var ctx context.Context

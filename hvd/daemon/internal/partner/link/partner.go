@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
@@ -19,7 +18,7 @@ import (
 const maxAddresses = 16
 
 // tell tells the partner how this host is, and its outages, until ctx ends.
-func (l *Link) tell(ctx context.Context, c *session.Conn) {
+func (l *Link) tell(ctx context.Context, c Conn) {
 	for n, next := 0, time.Now(); supervise.Sleep(ctx, time.Until(next)); n++ {
 		next = time.Now().Add(tellEvery)
 		state := l.cfg.Host.Self(ctx)

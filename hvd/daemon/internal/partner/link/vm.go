@@ -2,7 +2,10 @@ package link
 
 import (
 	"context"
+	"net/http"
 	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
 )
 
 // The calls that hvd/daemon/internal/vms serves for GiveWay and Reread.
@@ -27,4 +30,10 @@ func (l *Link) Reread(ctx context.Context, vm string) {
 	ctx, cancel := context.WithTimeout(ctx, rereadLimit)
 	defer cancel()
 	_ = l.Order(ctx, vm, CallReread)
+}
+
+// AnswerLost is the error of a request about a VM that the partner may have carried out.
+func (l *Link) AnswerLost(vm string) error {
+	return api.Errorf(http.StatusGatewayTimeout,
+		"VM %s: host %s was asked, and its answer was lost: it may have happened; duet status says how the VM is", vm, l.Partner())
 }

@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// Pure: hvd/daemon steps a Machine with what it sees, carries out the Output, and exchanges a
+// Pure: package power steps a Machine with what it sees, carries out the Output, and exchanges a
 // Report with the partner. Neither host leads, so either may die at any step.
 //
 // # Phases
@@ -102,6 +102,8 @@ type Facts struct {
 	// VolumeEnds says that the partner, which has that copy, has sent its last report and isn't off
 	// yet. A VM that started now would lose its disks.
 	VolumeEnds bool
+	// Wait is the work that the admission policy has the shutdown wait for, or empty.
+	Wait string
 	// VMs were looked at after their processes were Told. One that didn't hear it is Silent.
 	VMs  []api.VM
 	Told Hold
@@ -156,7 +158,14 @@ func (m *Machine) Step(now time.Duration, f Facts) (out Output) {
 	if back && !m.Pressed {
 		m.powerIsBack(&out)
 	}
-	if m.guardVolume(f, &out); m.Going() {
+	m.guardVolume(f, &out)
+	switch {
+	case !m.Going():
+		m.evict(now, f, &out)
+	case f.Wait != "" && !m.committed() && !m.Evicts && m.Hold == (Hold{}):
+		// A switchover could break that work, so the VMs stay until it has ended.
+		out.Waits = "it waits while " + f.Wait
+	default:
 		m.Evicts = false
 		both := m.Pair || m.TakesVolume || m.committed() && partner.committed() || m.Battery && there.onBattery()
 		m.Hold = Hold{Drained: !both, Parked: m.Parked || both}
@@ -164,10 +173,11 @@ func (m *Machine) Step(now time.Duration, f Facts) (out Output) {
 			if back {
 				m.powerIsBack(&out)
 			}
-			out.PowerOff = m.Going()
+			out.PowerOff = m.Going() && f.Wait == ""
+			if f.Wait != "" {
+				out.Waits = "it waits while " + f.Wait
+			}
 		}
-	} else {
-		m.evict(now, f, &out)
 	}
 	if !m.Going() && !m.Evicts {
 		m.State, m.phase, m.guests, out.Waits = State{}, Hold{}, nil, ""

@@ -20,6 +20,7 @@ import (
 	"github.com/duet-ft/duet/hvd/backup"
 	"github.com/duet-ft/duet/hvd/backup/remote"
 	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups/schedule"
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
@@ -108,7 +109,7 @@ func (p *pair) now() (now time.Time) {
 
 func (p *pair) boot(name string) {
 	h := &host{p: p, name: name, peer: map[string]string{"a": "b", "b": "a"}[name]}
-	h.jobs = jobs.New(name, func(j api.Job) { p.with(func() { p.ended = append(p.ended, j) }) })
+	h.jobs = jobs.New(name, admit.NewGate(func() admit.Hosts { return admit.Hosts{Self: name} }), func(j api.Job) { p.with(func() { p.ended = append(p.ended, j) }) })
 	h.Service = New(Config{
 		Pair: fake{h}, Jobs: h.jobs, Pause: 2 * time.Minute, Now: p.now, Log: func(_, _ string) {},
 		Settings: func() (*hostcfg.Backup, error) { return new(p.settings), nil },

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 )
 
 const (
@@ -67,9 +68,7 @@ func WithUnblock(ctx context.Context, unblock func()) context.Context {
 
 // Table is the jobs of one host. Its methods may be called concurrently.
 type Table struct {
-	// Barred says why no job but a move may start, or returns nil. It may be nil. Set it before use.
-	Barred func() error
-
+	gate  *admit.Gate
 	host  string
 	ended func(api.Job)
 
@@ -96,16 +95,39 @@ func (s Spec) competes(other Spec) bool {
 	return (s.Kind == api.JobGrow) == (other.Kind == api.JobGrow)
 }
 
+// request is the job's question to the admission policy. A move has asked already, and its own claim
+// keeps all other jobs out.
+func (s Spec) request() admit.Request {
+	if s.Kind == api.JobMove {
+		return admit.Request{Action: admit.Always}
+	}
+	return admit.Request{Action: admit.StartJob}
+}
+
+// claim is what the job holds while it runs. A stop waits for it, unless it is simply repeated.
+func (s Spec) claim(host string) admit.Claim {
+	switch {
+	case s.Lock != "":
+		return admit.Claim{Condition: admit.Job, Detail: admit.DiskChange(s.VM, s.Lock)}
+	case s.Kind == api.JobBackup || s.Kind == api.JobVerify:
+		return admit.Claim{Condition: admit.Backup}
+	case s.VM == "":
+		return admit.Claim{Condition: admit.Job, Detail: "host " + host + " has a " + s.Kind + " job under way"}
+	}
+	return admit.Claim{Condition: admit.Job, Detail: "VM " + s.VM + " has a " + s.Kind + " job under way"}
+}
+
 // Job is an entry of a Table.
 type Job struct {
 	Spec
-	table  *Table
-	parent *Job // of which it is a step
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	done   chan struct{}
-	err    error // once done
-	listed atomic.Bool
+	table   *Table
+	parent  *Job // of which it is a step
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	done    chan struct{}
+	release func() // its claim
+	err     error  // once done
+	listed  atomic.Bool
 
 	mu    sync.Mutex
 	state api.Job
@@ -113,10 +135,10 @@ type Job struct {
 	base  int64     // DoneBytes at that time: a resumed import doesn't start at 0
 }
 
-// New returns an empty table. ended is told of the end of each job without a lock; the others have
-// events of their own.
-func New(host string, ended func(api.Job)) *Table {
-	return &Table{host: host, ended: ended, ways: map[string]time.Time{}}
+// New returns an empty table, whose jobs hold claims at the gate. ended is called at the end of
+// each job without a lock; the others have events of their own.
+func New(host string, gate *admit.Gate, ended func(api.Job)) *Table {
+	return &Table{host: host, gate: gate, ended: ended, ways: map[string]time.Time{}}
 }
 
 // Start starts a job that outlives its request.
@@ -152,11 +174,15 @@ func (t *Table) Go(kind, vm, target string, work Work) (*Job, error) {
 func (t *Table) add(ctx context.Context, s Spec) (j, rival *Job, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.Barred != nil && s.Kind != api.JobMove {
-		if err := t.Barred(); err != nil {
-			return nil, nil, err
-		}
+	answer, release := t.gate.Claim(ctx, s.request(), s.claim(t.host))
+	if err := answer.Err(); err != nil {
+		return nil, nil, err
 	}
+	defer func() {
+		if err != nil {
+			release()
+		}
+	}()
 	others := slices.DeleteFunc(slices.Clone(t.running), func(j *Job) bool { return !s.competes(j.Spec) })
 	switch i := slices.IndexFunc(others, func(j *Job) bool { return s.VM != "" && j.VM == s.VM }); {
 	case t.closed:
@@ -169,7 +195,7 @@ func (t *Table) add(ctx context.Context, s Spec) (j, rival *Job, err error) {
 		return nil, nil, api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
 			"host %s runs %d jobs, which is the limit; wait for the end of one", t.host, len(others))
 	}
-	j = &Job{Spec: s, table: t, done: make(chan struct{}), state: api.Job{
+	j = &Job{Spec: s, table: t, release: release, done: make(chan struct{}), state: api.Job{
 		ID: strings.ToLower(rand.Text()[:10]), Kind: s.Kind, Host: t.host, VM: s.VM, Target: s.Target,
 		State: api.JobRunning, Started: time.Now().UTC(),
 	}}
@@ -209,6 +235,7 @@ func (j *Job) End(text string, err error) {
 	j.state.Text = api.OneLine(text)
 	j.mu.Unlock()
 	t.running = slices.DeleteFunc(t.running, func(other *Job) bool { return other == j })
+	j.release()
 	if j.listed.Load() && !errors.Is(err, ErrGaveWay) { // that is no failure: it starts again
 		if len(t.recent) == maxEnded { // zeroing is retried without end, and must not displace the rest
 			i := max(0, slices.IndexFunc(t.recent, func(old *Job) bool { return old.Kind == api.JobZero }))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 )
 
 // tenSeconds does 100 bytes a second.
@@ -27,7 +28,7 @@ func tenSeconds(ctx context.Context, progress func(done, total int64)) (string, 
 }
 
 func TestGrowthRunsBesideABackup(t *testing.T) {
-	table := New("a", func(api.Job) {})
+	table := New("a", openGate(), func(api.Job) {})
 	defer table.Close()
 	wait := func(ctx context.Context, _ func(done, total int64)) (string, error) {
 		<-ctx.Done()
@@ -43,7 +44,7 @@ func TestGrowthRunsBesideABackup(t *testing.T) {
 func TestLife(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan api.Job, 3)
-		table := New("a", func(j api.Job) { ended <- j })
+		table := New("a", openGate(), func(j api.Job) { ended <- j })
 		db, _ := table.Start(api.JobBackup, "db", "", tenSeconds)
 		web, _ := table.Start(api.JobClone, "web", "web2", tenSeconds)
 		if _, err := table.Start(api.JobSnapshot, "db", "", tenSeconds); err == nil {
@@ -70,7 +71,7 @@ func TestLife(t *testing.T) {
 // TestInterrupted has the client of a job hang up, as after Ctrl-C.
 func TestInterrupted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		table := New("a", func(api.Job) {})
+		table := New("a", openGate(), func(api.Job) {})
 		defer table.Close()
 		ctx, hangUp := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, hangUp)
@@ -83,7 +84,7 @@ func TestInterrupted(t *testing.T) {
 
 func TestBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		table := New("a", func(api.Job) {})
+		table := New("a", openGate(), func(api.Job) {})
 		defer table.Close()
 		for range 2 * maxEnded {
 			if _, err := table.Run(t.Context(), api.JobVerify, "", "", tenSeconds); err != nil {
@@ -99,4 +100,8 @@ func TestBounds(t *testing.T) {
 			t.Errorf("%d jobs are listed", n)
 		}
 	})
+}
+
+func openGate() *admit.Gate {
+	return admit.NewGate(func() admit.Hosts { return admit.Hosts{Self: "a"} })
 }

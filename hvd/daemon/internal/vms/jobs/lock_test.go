@@ -27,7 +27,7 @@ func locked(table *Table, kind, vm string, work Work) error {
 
 // TestManyWays has a partner name VMs without end.
 func TestManyWays(t *testing.T) {
-	s, refused := New("a", nil), 0
+	s, refused := New("a", openGate(), nil), 0
 	for i := range 10 * volume.MaxVMs {
 		if s.GiveWay(fmt.Sprint(i)) != nil {
 			refused++
@@ -40,7 +40,7 @@ func TestManyWays(t *testing.T) {
 
 func TestOnlyZeroingGivesWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New("a", func(j api.Job) { t.Errorf("an event for %+v", j) })
+		s := New("a", openGate(), func(j api.Job) { t.Errorf("an event for %+v", j) })
 		defer s.Close()
 		start := func(kind, vm string) error { return locked(s, kind, vm, tenSeconds) }
 		// The partner asks just before zeroing begins, and tries only once more.
@@ -62,7 +62,7 @@ func TestOnlyZeroingGivesWay(t *testing.T) {
 // TestTimeLeftOfAStep begins far into the disk, as a resumed import does.
 func TestTimeLeftOfAStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New("a", nil)
+		s := New("a", openGate(), nil)
 		j, _ := s.Lock(t.Context(), Spec{Kind: api.JobCopy, VM: "web", Lock: status.Copying})
 		step, _ := s.Lock(j.ctx, Spec{VM: "db", Lock: status.Exporting})
 		step.Progress(800, 1000)
@@ -76,7 +76,7 @@ func TestTimeLeftOfAStep(t *testing.T) {
 
 func TestListFitsAnOlderPartnersCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(strings.Repeat("h", 63), func(api.Job) {})
+		s := New(strings.Repeat("h", 63), openGate(), func(api.Job) {})
 		defer s.Close()
 		fail := func(context.Context, func(_, _ int64)) (string, error) {
 			return "", errors.New(strings.Repeat("x", 900))

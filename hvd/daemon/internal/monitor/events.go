@@ -1,0 +1,59 @@
+package monitor
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/v020"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+)
+
+const (
+	callEvents = "events"
+	// eventsLimit leaves time to answer with this host's own events.
+	eventsLimit = 4 * time.Second
+)
+
+// Events implements ops.ListEvents.
+func (m *Monitor) Events(ctx context.Context, since time.Time, vm string, pair bool) []api.Event {
+	m.cfg.Fleet.Collect(ctx)
+	partner, list := m.cfg.Link.Partner(), m.cfg.Report.Events()
+	for i, e := range list {
+		list[i] = eventtext.Explain(e, partner)
+	}
+	if pair {
+		ctx, cancel := context.WithTimeout(ctx, eventsLimit)
+		defer cancel()
+		theirs, _ := link.CallOr(ctx, m.cfg.Link, callEvents, since, v020.Events) // A partner that doesn't answer adds none.
+		for _, e := range theirs {
+			e.Host = partner
+			list = append(list, eventtext.Explain(e, m.name))
+		}
+		slices.SortStableFunc(list, func(a, b api.Event) int { return a.At.Compare(b.At) })
+	}
+	return slices.DeleteFunc(list, func(e api.Event) bool { return e.At.Before(since) || vm != "" && e.VM != vm })
+}
+
+func (m *Monitor) registerEvents(t ops.Table) {
+	ops.ListEvents.Register(t, m.Events)
+	ops.ListOutages.Register(t, m.Outages)
+	link.Serve(m.cfg.Link, callEvents, func(_ context.Context, since time.Time) ([]api.Event, error) {
+		return slices.DeleteFunc(m.cfg.Report.Events(), func(e api.Event) bool { return e.At.Before(since) }), nil
+	})
+}
+
+// Outages implements ops.ListOutages. An outage is only in the events of the host that ran the VM,
+// so it adds those that the partner reported last.
+func (m *Monitor) Outages(ctx context.Context) []api.Outage {
+	m.cfg.Fleet.Collect(ctx)
+	return eventtext.Join(m.OwnOutages(), m.cfg.Link.State().Outages)
+}
+
+// OwnOutages implements link.Host.
+func (m *Monitor) OwnOutages() []api.Outage {
+	return eventtext.Outages(m.cfg.Report.Events(), m.cfg.Link.Partner())
+}

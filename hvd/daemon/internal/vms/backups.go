@@ -1,0 +1,71 @@
+package vms
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/backup/remote"
+	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups/schedule"
+	"github.com/duet-ft/duet/hvd/daemon/internal/vms/disks"
+	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/hostcfg"
+)
+
+// callBackupReport asks the partner what it knows of the VMs' backups.
+const callBackupReport = "backup report"
+
+// reportLimit bounds that call.
+const reportLimit = 5 * time.Second
+
+// backupPolls is after how many polls a scheduled backup is first tried again: 2 minutes.
+const backupPolls = 40
+
+// backupPair implements backups.Pair.
+type backupPair struct {
+	*disks.Snapshots
+	*Actions
+	*PairJobs
+}
+
+// NewBackups returns the service for scheduled backups, and adds the operations on backups.
+func (p *PairJobs) NewBackups(t ops.Table, hostJSON string, poll time.Duration) *backups.Service {
+	s := backups.New(backups.Config{
+		Pair: backupPair{p.vms.RegisterSnapshots(t), p.vms, p}, Jobs: p.Table, Open: remote.Open,
+		Settings: func() (*hostcfg.Backup, error) { return hostcfg.LoadBackup(hostJSON) },
+		Pause:    backupPolls * poll, Now: time.Now, Log: p.vms.cfg.Report.LogChange,
+	})
+	link.Serve(p.link, callBackupReport, func(context.Context, struct{}) (schedule.Report, error) { return s.Report(), nil })
+	ops.ListVMBackups.Register(t, s.List)
+	ops.BackUpVM.Register(t, s.BackUp)
+	ops.VerifyBackups.Register(t, s.Verify)
+	ops.RestoreVM.Register(t, s.Restore)
+	return s
+}
+
+func (p backupPair) Origin() (string, error) {
+	v, err := p.cfg.Volume.Volume()
+	if err != nil {
+		return "", err
+	}
+	return v.ID().String(), nil
+}
+
+func (p backupPair) UUID(ctx context.Context, vm string) (string, error) {
+	if _, err := p.VM(ctx, vm); err != nil {
+		return "", err
+	}
+	if id := p.cfg.Fleet.UUID(vm); id != "" {
+		return id, nil
+	}
+	return "", api.Errorf(http.StatusNotFound, "VM %s was deleted a moment ago", vm)
+}
+
+func (p backupPair) AskPartner(ctx context.Context) (schedule.Report, error) {
+	ctx, cancel := context.WithTimeout(ctx, reportLimit)
+	defer cancel()
+	return link.Call[schedule.Report](ctx, p.link, callBackupReport, struct{}{})
+}
