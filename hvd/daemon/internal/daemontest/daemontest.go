@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/duet-ft/duet/ftlink/session"
 	"github.com/duet-ft/duet/ftlink/wire"
@@ -23,6 +24,9 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
+// The daemon's default periods, as in daemon.Options.
+const Poll, Retry = 3 * time.Second, 5 * time.Second
+
 // Host is one host of a Pair. A test creates the part under test from its fields before Pair.Start.
 type Host struct {
 	Name   string
@@ -31,6 +35,7 @@ type Host struct {
 	Gate   *admit.Gate
 	Link   *link.Link
 	Report *journal.Reporter
+	Fleet  *Fleet
 
 	settings atomic.Pointer[hostcfg.Config]
 	handler  chan session.Handler // of the link, once it runs
@@ -47,6 +52,7 @@ type Pair struct {
 
 	t        *testing.T
 	running  sync.WaitGroup
+	parts    []func(context.Context)
 	handlers [2]session.Handler
 	cut      func()
 }
@@ -63,7 +69,7 @@ func NewPair(t *testing.T, conditions ...admit.Condition) *Pair {
 }
 
 func newHost(t *testing.T, name, peer string, conditions []admit.Condition) *Host {
-	h := &Host{Name: name, Dir: t.TempDir(), Ops: ops.Table{}, facts: admit.Facts{}, handler: make(chan session.Handler, 1)}
+	h := &Host{Name: name, Dir: t.TempDir(), Ops: ops.Table{}, Fleet: new(Fleet), facts: admit.Facts{}, handler: make(chan session.Handler, 1)}
 	h.settings.Store(&hostcfg.Config{Name: name, Peer: &hostcfg.Peer{Name: peer, Key: strings.Repeat(peer, 2*ed25519.PublicKeySize)}})
 	h.Report = journal.NewReporter(name, journal.Memory(), func(line string) {
 		h.mu.Lock()
@@ -143,6 +149,9 @@ func (r reported) Self(context.Context) api.Partner {
 // Go runs a part until the test ends.
 func (p *Pair) Go(run func(context.Context)) { p.running.Go(func() { run(p.t.Context()) }) }
 
+// OnStart has Start run parts, when no more sensors are added to the gates.
+func (p *Pair) OnStart(parts ...func(context.Context)) { p.parts = append(p.parts, parts...) }
+
 // Start runs both links and connects them. All calls must be served by then.
 func (p *Pair) Start() {
 	for i, h := range []*Host{p.A, p.B} {
@@ -150,6 +159,9 @@ func (p *Pair) Start() {
 		p.handlers[i] = <-h.handler
 	}
 	p.Connect()
+	for _, run := range p.parts {
+		p.Go(run)
+	}
 }
 
 // Connect begins a new session.
