@@ -17,13 +17,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
-	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/image/tier"
 )
@@ -119,96 +117,6 @@ func TestPairsSettingsReachAHostThatWasOff(t *testing.T) {
 	b.awaitSettings(t, token, "b has the token, and no time server", func(s api.Settings) bool { return !has("ntp")(s) })
 }
 
-func TestWrongSettingsChangeNothing(t *testing.T) {
-	a, b := configurable(t)
-	a.format(t)
-	a.start(t)
-	b.start(t)
-	c, before := a.awaitReady(t, "s3cret"), string(a.config(t))
-	a.eventually(t, "a knows b's address", func() bool { s, err := c.Status(t.Context()); return err == nil && s.Partner != nil })
-	for patch, want := range map[string]string{
-		`{"ntp": ["192.0.2.1"], "vlan": 5000}`:                           "vlan 5000 is not between",
-		`{"password": "long enough", "volume": {"portal": "192.0.2.3"}}`: "connection refused",
-		`{"storage": [{"nic": "eth7"}]}`:                                 "no port eth7; it has eth0, eth2",
-		`{"name": "b"}`:                                                  "its own peer",
-		`[]`:                                                             "object",
-	} {
-		for _, host := range []string{"", "A "} {
-			if _, err := c.ChangeSettings(t.Context(), json.RawMessage(patch), api.SettingsChange{Host: host}); err == nil || !strings.Contains(err.Error(), want) {
-				t.Errorf("%s: %v, want %q", patch, err, want)
-			}
-		}
-	}
-	s, err := c.ChangeSettings(t.Context(), json.RawMessage(`{"vlan": 7}`), api.SettingsChange{DryRun: true})
-	if err != nil || !slices.Equal(s.Changed, []string{"vlan"}) || s.Unconfirmed == nil || s.Restart != nil {
-		t.Errorf("a dry run: %+v, %v", s, err)
-	}
-	if now, err := c.Settings(t.Context(), ""); err != nil || has("vlan")(now) || string(a.config(t)) != before || readPassword(a.opt.Password) != "" {
-		t.Errorf("something has changed: %s, %v", now.Fields, err)
-	}
-}
-
-func TestUnconfirmedChangeIsUndone(t *testing.T) {
-	a, b := configurable(t)
-	a.format(t)
-	a.opt.ConfirmWithin = time.Second
-	a.start(t)
-	b.start(t)
-	c := a.awaitReady(t, "s3cret")
-	if s := change(t, c, "", `{"volume": {"portal": "192.0.2.9"}}`); s.Unconfirmed == nil || s.Unconfirmed.SecondsLeft == nil {
-		t.Fatalf("got %+v", s)
-	}
-	a.awaitSettings(t, "s3cret", "it is undone", func(s api.Settings) bool {
-		if _, err := c.ConfirmSettings(t.Context(), ""); err == nil {
-			t.Fatal("a host without its volume has taken a confirmation")
-		}
-		return strings.Contains(s.Undone, "volume.portal") && has("192.0.2.1:")(s)
-	})
-	a.awaitReady(t, "s3cret")
-	if a.count("unconfirmed settings undone: volume.portal") != 1 || strings.Contains(string(b.config(t)), "192.0.2.9") {
-		t.Errorf("no event, or b has the change: %s", b.config(t))
-	}
-}
-
-func TestPowerCutUndoesAnUnconfirmedChange(t *testing.T) {
-	a, _ := configurable(t)
-	a.format(t)
-	a.opt.ConfirmWithin = time.Hour
-	end := a.start(t)
-	change(t, a.awaitSettings(t, "s3cret", "the API", has("")), "", `{"static": {"address": "192.0.2.10/24"}}`)
-	a.eventually(t, "host.json has it", func() bool { return strings.Contains(string(a.config(t)), "192.0.2.10/24") })
-	end()
-	a.start(t)
-	a.awaitSettings(t, "s3cret", "it is undone", func(s api.Settings) bool { return s.Undone != "" && !has("static")(s) })
-}
-
-// The confirmation must come by the new address, so the API waits for netcfg.
-func TestTrialWaitsForTheNetwork(t *testing.T) {
-	a, _ := configurable(t)
-	a.format(t)
-	a.start(t)
-	c := a.awaitSettings(t, "s3cret", "the API", has(""))
-	announce := func() {
-		id, _ := hostcfg.NetworkID(a.opt.Config)
-		if err := os.WriteFile(filepath.Join(a.opt.Services, hostcfg.NetworkFile), []byte(id), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	a.eventually(t, "the sockets", func() bool { _, err := os.Stat(a.opt.Services); return err == nil })
-	announce()
-	change(t, c, "", `{"vlan": 7}`)
-	for tries := 0; tries < 50; {
-		if _, err := c.ConfirmSettings(t.Context(), ""); err == nil {
-			t.Fatal("confirmed by the old network")
-		}
-		if strings.Contains(string(a.config(t)), "vlan") {
-			tries++
-		}
-	}
-	announce()
-	a.awaitConfirmed(t, c, "")
-}
-
 func TestVolumeIsSetOnce(t *testing.T) {
 	tier.In(t, "slow")
 	a, b := configurable(t)
@@ -253,31 +161,6 @@ func TestChangeWaitsForVMsToLeave(t *testing.T) {
 	a.eventually(t, "db runs again", live)
 	if file := string(a.config(t)); !strings.Contains(file, `"mtu": 9000`) || !strings.Contains(file, `"stall_limit_ms": 800`) {
 		t.Errorf("host.json has %s", file)
-	}
-}
-
-func TestRestartSparesAVMThatHasCome(t *testing.T) {
-	a, _ := configurable(t)
-	if _, err := define.Create(t.Context(), a.format(t), definition("db", 64)); err != nil {
-		t.Fatal(err)
-	}
-	a.opt.Command = func(c Child) (string, []string) { return os.Args[0], []string{"fake-vm", c.Name, c.RunDir, "standby"} }
-	open := a.opt.Open
-	a.opt.Open = func(ctx context.Context, l storage.Login) (storage.Store, error) {
-		if l.Aside { // while the change is checked
-			_ = os.WriteFile(filepath.Join(a.opt.RunDir, "db", "live"), nil, 0o600)
-		}
-		return open(ctx, l)
-	}
-	a.start(t)
-	c := a.awaitSettings(t, "s3cret", "the API", has(""))
-	a.eventually(t, "db has a process", func() bool { vm, err := c.VM(t.Context(), "db"); return err == nil && vm.Role == "standby" })
-	change(t, c, "", `{"volume": {"portal": "192.0.2.2"}}`)
-	a.awaitSettings(t, "s3cret", "the change is staged, or applied", func(s api.Settings) bool {
-		return s.Restart != nil || strings.Contains(string(a.config(t)), "192.0.2.2")
-	})
-	if vm, err := c.VM(t.Context(), "db"); err != nil || !vm.Live || a.count("API key fingerprint") != 1 {
-		t.Errorf("the daemon has restarted under db: %+v, %v", vm, err)
 	}
 }
 

@@ -17,7 +17,8 @@ func (s *Service) profile(offer bool) hostset.Profile {
 	return locked(s.store, func(st *hostset.Store) hostset.Profile { return st.Profile(offer) })
 }
 
-// compare returns the settings in which the hosts differ, after a new host has taken what it lacks.
+// compare returns the settings in which the hosts differ, once a new host has inherited what it
+// lacks.
 func (s *Service) compare(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, link.SlowCall)
 	defer cancel()
@@ -36,7 +37,7 @@ func (s *Service) compare(ctx context.Context) []string {
 	return hostset.Differences(s.cfg.Name, s.profile(false), s.cfg.Link.Partner(), theirs)
 }
 
-// Differences returns the status's warning, if the hosts differ.
+// Differences returns a warning for the status if the hosts' settings differ.
 func (s *Service) Differences() []api.Component {
 	list := s.differences.Load()
 	if list == nil || len(*list) == 0 || !s.cfg.Link.State().Up() {

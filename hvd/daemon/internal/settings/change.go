@@ -109,7 +109,7 @@ func requests(p hostset.Plan) (list []admit.Request) {
 }
 
 // check fails for a well-formed change that isn't admitted, or leads to a volume that doesn't work.
-// note is what the user should know of that volume.
+// note is a remark on that volume for the user.
 func (s *Service) check(ctx context.Context, p hostset.Plan, alone bool) (note string, err error) {
 	cfg, err := p.Next.Config()
 	if err != nil {

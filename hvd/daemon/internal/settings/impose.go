@@ -11,7 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
-// callImpose has the partner change settings without a trial.
+// callImpose makes the partner change settings without a trial.
 const callImpose = "impose settings"
 
 // imposed is the whole value of the field "mirror" or "volume".
@@ -42,8 +42,8 @@ func (s *Service) impose(_ context.Context, list []imposed) (struct{}, error) {
 	})
 }
 
-// imposeOnBoth fails only if this host does. A partner that misses the call adopts the settings
-// when they are next shared.
+// imposeOnBoth runs impose on both hosts, and returns only this host's error. A partner that misses
+// the call adopts the settings when they are next shared.
 func (s *Service) imposeOnBoth(ctx context.Context, list []imposed) error {
 	_, err := s.impose(ctx, list)
 	if err == nil {

@@ -20,7 +20,7 @@ type Loaded struct {
 	text    []byte          // of host.json, as it was read last
 	cfg     *hostcfg.Config // replaced, never changed
 	problem string          // what is wrong with host.json, or empty
-	missing bool            // the problem is a missing host.json, which pairing makes up for
+	missing bool            // the problem is a missing host.json, which pairing resolves
 	pairing string          // what is wrong with pair.json, or empty
 }
 
@@ -40,7 +40,7 @@ func Load(path string) *Loaded {
 	return s
 }
 
-// content returns that of a file, or nothing if it can't be read.
+// content returns a file's bytes, or nil if it can't be read.
 func content(path string) []byte {
 	b, _ := os.ReadFile(path)
 	return b

@@ -10,27 +10,51 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 )
 
-// answerGrace lets the answer to a change leave before the restart ends its connection.
-const answerGrace = 500 * time.Millisecond
+const (
+	// answerGrace lets the answer to a change leave before the restart ends its connection.
+	answerGrace = 500 * time.Millisecond
+	// refusalLimit is how long a waiting restart may be refused before it is left to the user. A VM
+	// whose process is slow to answer, as on a host that is busy copying, counts as running.
+	refusalLimit = 30 * time.Second
+)
 
-// apply has the daemon restart with the staged settings: now, or when long work has ended. If VMs
-// need this host, the settings stay staged until a user restarts it.
+// apply restarts the daemon with the staged settings: now, or when long work has ended. If VMs need
+// this host, the settings stay staged until a user restarts it.
 func (s *Service) apply(ctx context.Context) api.Admission {
 	answer := s.cfg.Gate.Ask(ctx, admit.Request{Action: admit.ApplySettings})
-	if answer.Allowed() {
-		s.restartSoon(admit.ApplySettings)
-	}
-	s.await(answer)
+	s.follow(answer)
 	return answer
 }
 
-// await records what the restart waits for, if it does.
-func (s *Service) await(answer api.Admission) {
-	if waits := answer.Waits(); waits == "" {
-		s.waits.Store(nil)
-	} else if s.waits.Swap(&waits) == nil {
+// follow acts on the policy's answer to admit.ApplySettings.
+func (s *Service) follow(answer api.Admission) {
+	if answer.Allowed() {
+		s.restartSoon(admit.ApplySettings)
+	}
+	s.setWaits(answer.Waits())
+}
+
+// setWaits records the long work that the restart waits for, or "" if it doesn't wait.
+func (s *Service) setWaits(waits string) {
+	was := locked(s.store, func(*hostset.Store) (was string) {
+		was, s.store.waits = s.store.waits, waits
+		return was
+	})
+	if was == "" && waits != "" {
 		s.cfg.Report.Log("the new settings wait while " + waits)
 	}
+}
+
+// waits returns what setWaits has recorded. The wait ends if nothing is left to apply, because a
+// user has taken the change back.
+func (s *Service) waits() string {
+	problem, _ := s.cfg.Loaded.Problems()
+	return locked(s.store, func(st *hostset.Store) string {
+		if len(st.Staged) == 0 && problem == "" {
+			s.store.waits = ""
+		}
+		return s.store.waits
+	})
 }
 
 // restartSoon restarts the daemon in a moment, if the policy still allows that action then.
@@ -45,29 +69,35 @@ func (s *Service) Restarting() bool { return s.restarting.Load() }
 
 // awaitRestart returns true when the daemon is to restart, and false when ctx ends.
 func (s *Service) awaitRestart(ctx context.Context) bool {
-	for tick := time.Tick(min(time.Second, s.cfg.Poll)); ; {
+	for tick, unrefused := time.Tick(min(time.Second, s.cfg.Poll)), time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-tick:
-			if s.waits.Load() != nil {
-				s.apply(ctx)
+			if s.waits() == "" {
+				unrefused = time.Now()
+			} else if answer := s.cfg.Gate.Ask(ctx, admit.Request{Action: admit.ApplySettings}); answer.Err() == nil {
+				unrefused = time.Now()
+				s.follow(answer)
+			} else if time.Since(unrefused) > refusalLimit {
+				s.cfg.Report.Log("the new settings need duet host restart now: " + answer.Text)
+				s.setWaits("")
 			}
 		case action := <-s.restart:
 			supervise.Sleep(ctx, answerGrace)
-			// A VM or a job may have come meanwhile. The claim ends with the gate.
+			// A VM or a job may have started meanwhile. The restart discards the gate and its claim.
 			answer, _ := s.cfg.Gate.Claim(ctx, admit.Request{Action: action}, admit.Claim{Condition: admit.Stopping})
 			if answer.Allowed() {
 				return true
 			}
-			s.await(answer)
+			s.setWaits(answer.Waits())
 			s.restarting.Store(false)
 		}
 	}
 }
 
-// restartToApply implements ops.RestartForSettings. If VMs need this host, it restarts as a whole,
-// because that restart has them leave first.
+// restartToApply implements ops.RestartForSettings. If VMs need this host, the updater reboots it,
+// which moves them to the partner first.
 func (s *Service) restartToApply(ctx context.Context) error {
 	staged := locked(s.store, func(st *hostset.Store) bool { return len(st.Staged) > 0 })
 	if staged && s.apply(ctx).Err() == nil {

@@ -35,13 +35,13 @@ type Config struct {
 	Changed func(hostset.Values)
 	// AnnounceName sends this host's new name to the partner.
 	AnnounceName func(ctx context.Context, name string) error
-	// Restart has the updater restart the host, after its VMs have left.
+	// Restart asks the updater to restart the host, after its VMs have left.
 	Restart func(context.Context) error
 	Drained func() bool
 	// NICs are the host's network interfaces, and Addresses those of its API.
 	NICs      func() []checkup.NIC
 	Addresses func() []string
-	// Definitions are those of all VMs.
+	// Definitions returns the definitions of all VMs.
 	Definitions func() []volume.Definition
 
 	Volume  *storage.Session
@@ -51,15 +51,14 @@ type Config struct {
 	Report  *journal.Reporter
 }
 
-// Service is one host's. Its methods may be called concurrently.
+// Service manages one host's settings. Its methods may be called concurrently.
 type Service struct {
 	cfg   Config
 	store *Store
 
-	restart     chan admit.Action // see restartSoon
+	restart     chan admit.Action // from restartSoon to awaitRestart
 	restarting  atomic.Bool
-	waits       atomic.Pointer[string]   // what staged settings wait for, or nil
-	differences atomic.Pointer[[]string] // see compare
+	differences atomic.Pointer[[]string] // the last result of compare
 }
 
 // New registers the operations, the partner's calls and the conditions.
@@ -81,8 +80,8 @@ func New(cfg Config, t ops.Table) *Service {
 	return s
 }
 
-// Run keeps the settings until ctx ends. It calls restart when the daemon has to start again with
-// other settings.
+// Run watches host.json and the trial, and syncs with the partner, until ctx ends. It calls restart
+// when the daemon has to start again with other settings.
 func (s *Service) Run(ctx context.Context, restart func()) {
 	var all sync.WaitGroup
 	all.Go(func() { s.watchFile(ctx) })
@@ -123,10 +122,8 @@ func (s *Service) Configure(ctx context.Context, r ops.SettingsRequest) (api.Set
 func (s *Service) describe(p *hostset.Plan, note string) api.Settings {
 	out := locked(s.store, func(st *hostset.Store) api.Settings { return st.Describe(p, time.Now()) })
 	out.Host, out.Ports, out.Addresses, out.Note = s.cfg.Name, s.ports(), append([]string{}, s.cfg.Addresses()...), note
-	if waits := s.waits.Load(); waits != nil {
-		appliesByItself(&out, *waits)
-	} else if s.Restarting() {
-		appliesByItself(&out, "")
+	if waits := s.waits(); s.Restarting() || waits != "" && (p == nil || len(p.Staged) > 0) {
+		appliesByItself(&out, waits)
 	}
 	return out
 }
@@ -135,7 +132,7 @@ func (s *Service) describe(p *hostset.Plan, note string) api.Settings {
 // daemon restarts now, or when the work in waits has ended.
 func appliesByItself(out *api.Settings, waits string) {
 	out.Restart, out.Waits = nil, waits
-	if out.Unconfirmed != nil {
+	if out.Unconfirmed != nil && waits == "" {
 		out.Unconfirmed.SecondsLeft = new(int(api.ConfirmWithin.Seconds()))
 	}
 }
@@ -151,7 +148,7 @@ func (s *Service) ports() []api.NetworkPort {
 // facts returns what hostset checks new settings against.
 func (s *Service) facts() hostset.Facts {
 	f := hostset.Facts{Now: time.Now(), Ports: s.ports()}
-	if peer := s.cfg.Loaded.Config().Peer; peer != nil { // Its addresses are taken also while it is off.
+	if peer := s.cfg.Loaded.Config().Peer; peer != nil { // Its addresses are reserved even while off.
 		f.Taken = hostcfg.PartnerStation(s.cfg.Loaded.path, peer).Addresses
 	}
 	return f

@@ -15,8 +15,8 @@ import (
 const (
 	// callShared exchanges the pair's settings.
 	callShared = "shared settings"
-	// shareEvery is after how many polls the hosts exchange them again, in case one of the hosts
-	// couldn't take a change.
+	// shareEvery is the number of polls between two exchanges. They are repeated in case one host
+	// couldn't adopt a change.
 	shareEvery = 10
 	// compareEvery is the shortest time between two comparisons of the hosts.
 	compareEvery = 200 * time.Millisecond
@@ -45,7 +45,7 @@ func (s *Service) keepShared(ctx context.Context) {
 	}
 }
 
-// shareNow exchanges the pair's settings, and returns what the user should know of the partner.
+// shareNow exchanges the pair's settings, and returns a note for the user about the partner.
 func (s *Service) shareNow(ctx context.Context) (note string) {
 	peer := s.cfg.Link.Partner()
 	if peer == "" {
@@ -70,7 +70,7 @@ func (s *Service) sharedEntries() map[string]hostset.Entry {
 	})
 }
 
-// adoptShared takes over the partner's newer settings, and returns what its user should know.
+// adoptShared takes over the partner's newer settings, and returns a note for the user there.
 func (s *Service) adoptShared(ctx context.Context, theirs map[string]hostset.Entry) (note string) {
 	return s.takeOver(ctx, func(st *hostset.Store, f hostset.Facts) (hostset.Values, error) { return st.Adopt(theirs, f) })
 }

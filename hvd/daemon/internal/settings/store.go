@@ -20,8 +20,8 @@ const (
 	networkEvery = 100 * time.Millisecond
 )
 
-// Store is a hostset.Store with a lock. It outlives a restart of the daemon for new settings, which
-// is how a trial is distinguished from one that a crash or a power failure has left.
+// Store is a hostset.Store with a lock. It outlives a restart of the daemon for new settings. A new
+// Store that finds a trial on the disk undoes it, since a crash or a power failure interrupted it.
 type Store struct {
 	Files hostset.Files
 	// Services is the directory in which netcfg records the settings that it has applied.
@@ -31,7 +31,8 @@ type Store struct {
 
 	mu     sync.Mutex // held while the disk is written
 	store  *hostset.Store
-	undone []string // the fields of a trial that the last process left
+	undone []string // the fields of a trial that was undone at the process's start
+	waits  string   // the long work that the daemon's restart waits for, or empty
 
 	// These are copies of the store's state, for readers that must not wait for the disk.
 	trial, passwordChosen atomic.Bool
@@ -47,10 +48,11 @@ func locked[T any](s *Store, do func(*hostset.Store) T) T {
 }
 
 // Apply writes the staged settings to host.json, and begins their trial. The daemon calls it at each
-// start, before it reads that file. name is the host's if the settings have none.
+// start, before it reads that file. name is the host's default name.
 func (s *Store) Apply(name string) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.waits = ""
 	if s.store == nil {
 		s.store, s.undone, err = hostset.Open(s.Files, name)
 	}
@@ -58,7 +60,7 @@ func (s *Store) Apply(name string) (err error) {
 		err = s.store.Apply()
 	}
 	// Until netcfg has given up the old address, a confirmation would prove nothing. If it never
-	// does, the trial is over at once.
+	// does, the trial expires at once.
 	deadline := time.Now()
 	for !s.networkApplied() && time.Since(deadline) < networkLimit {
 		time.Sleep(networkEvery)
@@ -81,8 +83,10 @@ func (s *Store) networkApplied() bool {
 // publish updates the copies of the store's state. The caller holds the lock.
 func (s *Store) publish() {
 	var lines []string
-	if staged := s.store.Staged; len(staged) > 0 {
-		lines = append(lines, "changes of "+strings.Join(staged.Paths(), ", ")+" apply from the next restart on: duet host restart")
+	if staged := strings.Join(s.store.Staged.Paths(), ", "); staged != "" && s.waits != "" {
+		lines = append(lines, "changes of "+staged+" apply by themselves, but wait while "+s.waits)
+	} else if staged != "" {
+		lines = append(lines, "changes of "+staged+" apply from the next restart on: duet host restart")
 	}
 	if s.store.OnTrial() {
 		lines = append(lines, "changes of "+strings.Join(s.store.Old.Paths(), ", ")+" are undone unless they are confirmed: duet host confirm")
@@ -104,5 +108,5 @@ func (s *Store) PasswordChosen() bool { return s.passwordChosen.Load() }
 // Warnings returns a line for each change that isn't complete.
 func (s *Store) Warnings() []string { return slices.Clone(*s.warnings.Load()) }
 
-// MarkNew has the host take the settings that it lacks from its next partner.
+// MarkNew makes the host inherit the settings that it lacks from its next partner.
 func (s *Store) MarkNew() error { return locked(s, (*hostset.Store).MarkNew) }

@@ -72,7 +72,7 @@ func (s *Service) watchTrial(ctx context.Context) {
 				s.cfg.Report.LogChange("settings", api.OneLine(err.Error()))
 			}
 		case locked(s.store, func(st *hostset.Store) bool { return st.Adopted }):
-			_ = s.confirm(ctx) // It fails until the host has the volume, which is all that is needed.
+			_ = s.confirm(ctx) // It fails until the host has the volume, which is its only test.
 		}
 	}
 }
@@ -101,22 +101,22 @@ func (s *Service) confirmForUser(ctx context.Context) error {
 	return s.confirm(ctx)
 }
 
-// confirm keeps the change that is on trial, if the host works with it. It may be repeated.
+// confirm keeps the change that is on trial, if the host works with it. It is idempotent.
 func (s *Service) confirm(ctx context.Context) error {
 	refuse := func(reason api.Reason, format string, args ...any) error {
 		return api.Refusef(http.StatusConflict, reason, format, args...)
 	}
-	confirmed := false
+	confirmed, waits := false, s.waits()
 	err := locked(s.store, func(st *hostset.Store) error {
 		if err := s.cfg.Gate.Check(ctx, admit.ChangeSettings); err != nil {
 			return err
 		}
 		line, outdated := s.cfg.Volume.State().Line, storage.OutdatedCopy(s.cfg.Storage.Outdated())
-		switch waits := s.waits.Load(); {
+		switch {
 		case st.Expired(time.Now()):
 			return refuse(api.ReasonBusy, "the host is applying new settings: try again in a moment")
-		case !st.OnTrial() && waits != nil:
-			return refuse(api.ReasonBusy, "the new settings wait while %s", *waits)
+		case !st.OnTrial() && waits != "":
+			return refuse(api.ReasonBusy, "the new settings wait while %s", waits)
 		case !st.OnTrial() && len(st.Staged) > 0:
 			return refuse(api.ReasonRestartFirst, "the change applies from the host's next restart on: confirm it then")
 		case !st.OnTrial() && len(st.Undone) > 0:
@@ -137,8 +137,8 @@ func (s *Service) confirm(ctx context.Context) error {
 	return err
 }
 
-// ConfirmByStart ends a trial for a forced start of a VM while the partner is gone. The request shows
-// that users reach the host, and confirm checks the volume.
+// ConfirmByStart ends a trial for a forced start of a VM while the partner is gone. The request
+// shows that users reach the host, and confirm checks the volume.
 func (s *Service) ConfirmByStart(ctx context.Context) error {
 	if err := s.cfg.Gate.Check(ctx, admit.ConfirmByStart); err != nil {
 		return err
@@ -153,9 +153,6 @@ func (s *Service) undo(ctx context.Context) error {
 			return err
 		}
 		paths, err := st.Undo()
-		if len(st.Staged) == 0 {
-			s.waits.Store(nil)
-		}
 		if len(paths) > 0 {
 			s.reportUndone(paths)
 			s.restartSoon(admit.RevertSettings)
