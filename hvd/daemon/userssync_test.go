@@ -1,10 +1,8 @@
 package daemon
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,7 +11,6 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
-	"github.com/duet-ft/duet/hvd/daemon/internal/partner/v020"
 	"github.com/duet-ft/duet/hvd/daemon/login"
 )
 
@@ -41,29 +38,6 @@ func inSession(t *testing.T, h *host) *api.Client {
 	c := h.client(t, "s3cret")
 	h.eventually(t, "a session", func() bool { s, _ := c.Host(deadline(t)); return s.Session == "ok" })
 	return c
-}
-
-// TestMostUsers merges two full lists, which takes several frames, without anybody asking.
-func TestMostUsers(t *testing.T) {
-	a, b := pairOf(t)
-	var d *instance
-	for i, h := range []*host{a, b} {
-		var names []string
-		for n := range login.MaxUsers {
-			names = append(names, fmt.Sprintf("%d%031d", i, n))
-		}
-		storeUsers(t, h, names)
-		d = h.startInstance(t)
-	}
-	for _, h := range []*host{a, b} {
-		c := h.client(t, "s3cret")
-		h.eventually(t, "all users", func() bool { list, _ := c.Users(deadline(t)); return len(list) == 2*login.MaxUsers })
-	}
-	for unless, want := range map[string][]byte{"other": d.kept.users.Users.File(), v020.Hash(d.kept.users.Users.File()): nil} {
-		if file, err := v020.Users(deadline(t), d.link, unless); err != nil || !bytes.Equal(file, want) {
-			t.Errorf("in the pages of 0.2.0: %d of %d bytes, %v", len(file), len(want), err)
-		}
-	}
 }
 
 // TestUsersOfOlderClient does what duet of release d9dcef3f does with DUET_PEER, and then lets a

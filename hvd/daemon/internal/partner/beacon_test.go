@@ -10,12 +10,12 @@ import (
 // TestKnownBeacons: a beacon that was signed or checked before counts only while all of it is the same.
 func TestKnownBeacons(t *testing.T) {
 	paired := false
-	h, err := New(Config{Name: "a", Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), HasPeer: func() bool { return paired }})
+	h, err := newSearch(searchConfig{Name: "a", Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), HasPeer: func() bool { return paired }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var last signed
-	var known checked
+	var last signedBeacon
+	var known beaconCache
 	from := netip.MustParseAddr("fe80::1")
 	hear := func(shows bool) {
 		t.Helper()

@@ -58,7 +58,7 @@ func (s *Service) forbidden() error {
 }
 
 // Pin stores a partner that has authenticated itself. If this host has no volume, it takes the one
-// in the partner's settings, raw.
+// from raw, which is the partner's settings as JSON.
 func (s *Service) Pin(peer pairing.Side, nic string, raw []byte) error {
 	s.storing.Lock()
 	defer s.storing.Unlock()

@@ -27,9 +27,9 @@ type ServiceConfig struct {
 	Settings func() *hostcfg.Config
 	// Reload reads the settings again, after pairing has changed their files.
 	Reload func() error
-	// MarkNew has this host take the settings that it lacks from its next partner.
+	// MarkNew makes this host inherit the settings that it lacks from its next partner.
 	MarkNew func() error
-	// WakeVolume has the volume's session follow the settings now.
+	// WakeVolume makes the volume's session read the settings again.
 	WakeVolume func()
 	// ReleaseStays is false while an update of this host is on trial.
 	ReleaseStays func() bool
@@ -49,12 +49,12 @@ type Fleet interface {
 	Pressed(vm string, at *time.Time)
 }
 
-// Service is one host's. Its methods may be called concurrently.
+// Service manages one host's pairing. Its methods may be called concurrently.
 type Service struct {
 	cfg  ServiceConfig
 	name string
 	// Search looks for the other host. The caller runs it.
-	Search *Host
+	Search *Search
 
 	storing sync.Mutex // held while the file about the partner changes
 }
@@ -68,7 +68,7 @@ func NewService(cfg ServiceConfig, t ops.Table) (s *Service, err error) {
 	ops.PairHost.Register(t, s.Pair)
 	ops.UnpairHost.Register(t, s.Unpair)
 	link.Serve(cfg.Link, callRename, s.renamePeer)
-	s.Search, err = New(Config{
+	s.Search, err = newSearch(searchConfig{
 		Name: s.name, Key: cfg.Identity.Key, NICs: s.cabled, Settings: s.offer, Pin: s.Pin, Forbidden: s.forbidden,
 		HasPeer: func() bool { return cfg.Settings().Peer != nil },
 		Log:     func(reason api.Reason, values ...any) { cfg.Report.Emit(api.EventPartner, reason, "", values...) },

@@ -17,9 +17,9 @@ import (
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
-// testHost is a Host on an address of the loopback, where there are no beacons.
+// testHost is a Search on an address of the loopback, where there are no beacons.
 type testHost struct {
-	*Host
+	*Search
 	address netip.Addr
 
 	mu       sync.Mutex
@@ -38,7 +38,7 @@ func newTestHost(t *testing.T, name, address string, port int, named ...string) 
 		h.address = netip.MustParseAddr(address)
 	}
 	var err error
-	h.Host, err = New(Config{
+	h.Search, err = newSearch(searchConfig{
 		Name: name, Key: hostkey.New(), Port: port,
 		NICs:      func() []NIC { return nics(address, named) },
 		HasPeer:   func() bool { h.mu.Lock(); defer h.mu.Unlock(); return h.peer.Name != "" },
@@ -217,7 +217,7 @@ func TestEarlyJoin(t *testing.T) {
 	port := freePort(t)
 	a, b := newTestHost(t, "a", "127.0.0.1", port), newTestHost(t, "b", "127.0.0.2", port)
 	b.address = netip.MustParseAddr("127.0.0.3") // where a listens later
-	late := &testHost{Host: a.Host, address: b.address}
+	late := &testHost{Search: a.Search, address: b.address}
 	b.meet(late)
 	done := make(chan error, 1)
 	go func() {
@@ -262,9 +262,9 @@ func TestSilentStranger(t *testing.T) {
 // TestNICsWithoutLock looks whether the lock is free while the host's NICs are asked for. The daemon's lock is needed for that, and who holds that
 // one asks for the state.
 func TestNICsWithoutLock(t *testing.T) {
-	var h *Host
+	var h *Search
 	asked := false
-	h, err := New(Config{
+	h, err := newSearch(searchConfig{
 		Name: "a", Key: hostkey.New(), HasPeer: func() bool { return true },
 		NICs: func() []NIC {
 			asked = true

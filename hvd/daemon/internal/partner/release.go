@@ -52,8 +52,8 @@ func (s *Service) stored() hostcfg.Abilities {
 	return hostcfg.PartnerAbilities(s.cfg.HostJSON, s.cfg.Settings().Peer, all)
 }
 
-// Abilities returns what both hosts can do for good. A host whose update is on trial may return to
-// a release that can't read the newest definitions.
+// Abilities returns what both hosts can do, even after a rollback. A host whose update is on
+// trial may return to a release that can't read the newest definitions.
 func (s *Service) Abilities() hostcfg.Abilities {
 	can := s.stored()
 	if !s.cfg.ReleaseStays() {
@@ -62,7 +62,7 @@ func (s *Service) Abilities() hostcfg.Abilities {
 	return can
 }
 
-// Extents reports whether both hosts read definitions of version 6 for good.
+// Extents reports whether both hosts read definitions of version 6, even after a rollback.
 func (s *Service) Extents() bool {
 	return s.cfg.ReleaseStays() && hostcfg.PartnerAbilities(s.cfg.HostJSON, s.cfg.Settings().Peer, hostcfg.Abilities{Extents: true}).Extents
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// protocol names pairing in TLS, so that a connection of another kind never meets it.
+// protocol is the ALPN name of pairing, which keeps other TLS clients out.
 const protocol = "duet-pair"
 
 func tlsConfig(cert tls.Certificate) *tls.Config {
@@ -23,13 +23,13 @@ func tlsConfig(cert tls.Certificate) *tls.Config {
 		MinVersion:   tls.VersionTLS13,
 		NextProtos:   []string{protocol},
 		ClientAuth:   tls.RequireAnyClientCert,
-		// Who the other side is, the code decides. TLS proves that it holds the key that it shows.
+		// The pairing code authenticates the other side. TLS only proves that it owns its key.
 		InsecureSkipVerify:     true,
 		SessionTicketsDisabled: true,
 	}
 }
 
-// secure ends the handshake and returns the other side's key and the connection's exporter value (RFC 9266).
+// secure completes the handshake. It returns the other side's key and a channel binding (RFC 9266).
 func secure(ctx context.Context, c *tls.Conn) (key ed25519.PublicKey, binding []byte, err error) {
 	if err := c.HandshakeContext(ctx); err != nil {
 		return nil, nil, err
@@ -47,46 +47,46 @@ func secure(ctx context.Context, c *tls.Conn) (key ed25519.PublicKey, binding []
 }
 
 // Join pairs with the host that shows code. It returns once both have each other's key.
-func (h *Host) Join(ctx context.Context, code pairing.Code) (pairing.Side, error) {
-	if err := h.cfg.Forbidden(); err != nil {
+func (s *Search) Join(ctx context.Context, code pairing.Code) (pairing.Side, error) {
+	if err := s.cfg.Forbidden(); err != nil {
 		return pairing.Side{}, err
 	}
-	n, err := h.candidate()
+	n, err := s.candidate()
 	if err != nil {
 		return pairing.Side{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, runLimit)
 	defer cancel()
-	raw, err := h.dial(ctx, n)
+	raw, err := s.dial(ctx, n)
 	if err != nil {
 		return pairing.Side{}, fmt.Errorf("host %s on %s: %w", n.Name, n.NIC, err)
 	}
 	defer raw.Close()
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	peer, err := h.join(ctx, tls.Client(raw, h.tls), n.NIC, code)
+	peer, err := s.join(ctx, tls.Client(raw, s.tls), n.NIC, code)
 	if err != nil {
-		return peer, fmt.Errorf("pairing with host %s on %s: %w", n.Name, n.NIC, plain(err))
+		return peer, fmt.Errorf("pairing with host %s on %s: %w", n.Name, n.NIC, explainEOF(err))
 	}
-	h.Close()
+	s.Close()
 	return peer, nil
 }
 
-// plain says what a stranger's silence means.
-func plain(err error) error {
+// explainEOF replaces an EOF by an error that users understand.
+func explainEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errors.New("it ended the connection")
 	}
 	return err
 }
 
-func (h *Host) join(ctx context.Context, c *tls.Conn, nic string, code pairing.Code) (pairing.Side, error) {
+func (s *Search) join(ctx context.Context, c *tls.Conn, nic string, code pairing.Code) (pairing.Side, error) {
 	key, binding, err := secure(ctx, c)
 	if err != nil {
 		return pairing.Side{}, err
 	}
 	run, first, err := pairing.Join(pairing.Config{
-		Self: h.self(), PeerKey: key, Binding: binding, Code: code, Secret: random48(), Settings: h.cfg.Settings(),
+		Self: s.self(), PeerKey: key, Binding: binding, Code: code, Secret: random48(), Settings: s.cfg.Settings(),
 	})
 	if err != nil {
 		return pairing.Side{}, err
@@ -106,11 +106,11 @@ func (h *Host) join(ctx context.Context, c *tls.Conn, nic string, code pairing.C
 		}
 		if settings, whole := run.Settings(); whole {
 			peer, _ := run.Partner()
-			if err := h.cfg.Pin(peer, nic, settings); err != nil {
+			if err := s.cfg.Pin(peer, nic, settings); err != nil {
 				refuse(c, err)
 				return peer, err
 			}
-			// The partner has pinned this host already; what it misses now, it doesn't need.
+			// The partner has stored this host already, so it can do without these frames.
 			_ = send(c, out)
 			return peer, nil
 		}
@@ -129,58 +129,58 @@ func send(c net.Conn, frames []pairing.Frame) error {
 	return err
 }
 
-// refuse tells the other side why this one ends the run, if it still listens. What it said itself it needn't hear.
+// refuse sends the reason for ending the run, unless the other side has refused first.
 func refuse(c net.Conn, err error) {
 	if !errors.Is(err, pairing.ErrRefused) {
 		_ = send(c, []pairing.Frame{pairing.Refusal(err.Error())})
 	}
 }
 
-// serve is a run of the side that shows the code.
-func (h *Host) serve(ctx context.Context, raw net.Conn, nic string) {
+// serve runs the protocol on the host that shows the code.
+func (s *Search) serve(ctx context.Context, raw net.Conn, nic string) {
 	defer raw.Close()
 	ctx, cancel := context.WithTimeout(ctx, runLimit)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	c := tls.Server(raw, h.tls)
+	c := tls.Server(raw, s.tls)
 	key, binding, err := secure(ctx, c)
 	if err != nil {
-		return // a port scan, for instance
+		return // It may be a port scan.
 	}
-	if err := h.cfg.Forbidden(); err != nil {
+	if err := s.cfg.Forbidden(); err != nil {
 		refuse(c, err)
 		return
 	}
-	h.mu.Lock()
-	code, err := h.window.Take(time.Now())
-	h.mu.Unlock()
+	s.mu.Lock()
+	code, err := s.window.Take(time.Now())
+	s.mu.Unlock()
 	if err != nil {
 		refuse(c, err)
 		return
 	}
 	run, err := pairing.Show(pairing.Config{
-		Self: h.self(), PeerKey: key, Binding: binding, Code: code, Secret: random48(), Settings: h.cfg.Settings(),
+		Self: s.self(), PeerKey: key, Binding: binding, Code: code, Secret: random48(), Settings: s.cfg.Settings(),
 	})
 	outcome := pairing.Untested
 	if err == nil {
-		err = h.show(c, run, nic)
+		err = s.show(c, run, nic)
 		outcome = run.Outcome()
 	}
-	h.mu.Lock()
-	h.window.Returned(code, outcome)
-	h.window.Tick(time.Now(), random8())
-	h.mu.Unlock()
+	s.mu.Lock()
+	s.window.Returned(code, outcome)
+	s.window.Tick(time.Now(), random8())
+	s.mu.Unlock()
 	switch {
 	case outcome == pairing.Wrong:
-		h.cfg.Log(api.ReasonPairingRefused, "nic", nic)
+		s.cfg.Log(api.ReasonPairingRefused, "nic", nic)
 	case err != nil && outcome == pairing.Right:
-		h.cfg.Log(api.ReasonPairingUnfinished, "nic", nic, "error", plain(err))
+		s.cfg.Log(api.ReasonPairingUnfinished, "nic", nic, "error", explainEOF(err))
 	}
 }
 
-// show carries frames between the connection and the run. The partner is kept before it learns that it was accepted.
-func (h *Host) show(c net.Conn, run *pairing.Run, nic string) error {
+// show passes frames to and from the run. It stores the partner before it sends the acceptance.
+func (s *Search) show(c net.Conn, run *pairing.Run, nic string) error {
 	pinned := false
 	for {
 		f, err := pairing.ReadFrame(c)
@@ -195,7 +195,7 @@ func (h *Host) show(c net.Conn, run *pairing.Run, nic string) error {
 		peer, proven := run.Partner()
 		settings, whole := run.Settings()
 		if proven && (!pinned || whole) {
-			if err := h.cfg.Pin(peer, nic, settings); err != nil {
+			if err := s.cfg.Pin(peer, nic, settings); err != nil {
 				refuse(c, err)
 				return err
 			}

@@ -17,71 +17,71 @@ import (
 )
 
 const (
-	// runLimit bounds a run, from the connection on.
+	// runLimit bounds one run of the pairing protocol, including its TLS handshake.
 	runLimit = 20 * time.Second
-	// maxRuns is how many connections may be in a run; more are closed. One of them holds the code at a time.
+	// maxRuns limits the concurrent runs. Only one of them can try the code at a time.
 	maxRuns = 4
 )
 
 // NIC is a network interface on which a partner may be.
 type NIC struct {
-	// Name is the interface that sockets are bound to; empty: none.
+	// Name is the interface that sockets are bound to, or empty for none.
 	Name string
 	// Listen is the address to listen on; the zero Addr means any.
 	Listen netip.Addr
 }
 
-// Config is what a Host needs.
-type Config struct {
+// searchConfig is what a Search needs.
+type searchConfig struct {
 	Name string
 	Key  ed25519.PrivateKey
-	// NICs are looked at each second.
+	// NICs is polled each second.
 	NICs func() []NIC
-	// HasPeer says whether this host is paired.
+	// HasPeer reports whether this host is paired.
 	HasPeer func() bool
-	// Forbidden says in a line why this host can't be paired now; nil: it can.
+	// Forbidden returns why this host can't be paired now, or nil.
 	Forbidden func() error
-	// Settings are what the partner is given, once it is proven to be the right one.
+	// Settings returns the settings to send to the partner once it has authenticated itself.
 	Settings func() []byte
-	// Pin keeps a partner, for good. The host at which the code was typed calls it once. The one that showed it calls it
-	// without settings first, and with them when they have arrived.
+	// Pin stores the partner. The host at which the code was typed calls it once. The host that
+	// shows the code calls it twice: without settings, and again when they have arrived.
 	Pin func(peer pairing.Side, nic string, settings []byte) error
-	// Log is told what happens, as an event's reason and its values.
+	// Log records an event.
 	Log func(reason api.Reason, values ...any)
-	// Port is where runs are accepted; pairing.Port.
+	// Port is the TCP and UDP port. The default is pairing.Port.
 	Port int
 }
 
-// Host is this host in search of a partner on the direct cable: the I/O around ftlink/pairing.
+// Search looks for a partner on the direct cable. It does the I/O for package ftlink/pairing.
 //
 //	Run: each second -> NICs -> for each: a UDP socket (beacons out, and in) and a TCP listener (runs)
-//	                 -> the window's clock
+//	                 -> expiry of the pairing code
 //	Join: dials the neighbour that shows a code
 //
 // A NIC that comes or goes is noticed within a second. Sockets are bound to their NIC, so one on the
 // management network neither receives nor answers what isn't on the cable.
-type Host struct {
-	cfg  Config
+type Search struct {
+	cfg  searchConfig
 	tls  *tls.Config
 	runs chan struct{}
 
 	mu         sync.Mutex
 	window     pairing.Window
 	neighbours pairing.Neighbours
-	ears       map[NIC]context.CancelFunc
+	listeners  map[NIC]context.CancelFunc
 }
 
-// State is what a Host knows.
+// State is what a Search knows.
 type State struct {
-	// Code is shown until Until; Why says in a line why there is none, if there should be one.
+	// Code is valid until Until. Why is set if wrong guesses have withdrawn it.
 	Code  pairing.Code
 	Until time.Time
 	Why   string
 	Heard []pairing.Neighbour
 }
 
-// New makes a Host. One without a partner shows a code from the start.
-func New(cfg Config) (*Host, error) {
+// newSearch returns a Search. A host without a partner shows a code from the start.
+func newSearch(cfg searchConfig) (*Search, error) {
 	if cfg.Port == 0 {
 		cfg.Port = pairing.Port
 	}
@@ -89,18 +89,18 @@ func New(cfg Config) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{cfg: cfg, tls: tlsConfig(cert), runs: make(chan struct{}, maxRuns), ears: map[NIC]context.CancelFunc{}}
+	s := &Search{cfg: cfg, tls: tlsConfig(cert), runs: make(chan struct{}, maxRuns), listeners: map[NIC]context.CancelFunc{}}
 	if !cfg.HasPeer() {
-		h.Open()
+		s.Open()
 	}
-	return h, nil
+	return s, nil
 }
 
-func (h *Host) self() pairing.Side {
-	return pairing.Side{Name: h.cfg.Name, Key: h.cfg.Key.Public().(ed25519.PublicKey)}
+func (s *Search) self() pairing.Side {
+	return pairing.Side{Name: s.cfg.Name, Key: s.cfg.Key.Public().(ed25519.PublicKey)}
 }
 
-// random8 and random48 are fresh random bytes; crypto/rand.Read never fails.
+// random8 and random48 return fresh random bytes; crypto/rand.Read never fails.
 func random8() (b [8]byte) {
 	rand.Read(b[:])
 	return b
@@ -112,107 +112,108 @@ func random48() (b [spake2.SecretSize]byte) {
 }
 
 // Open shows a new code. A host without a partner goes on showing codes until it has one.
-func (h *Host) Open() {
-	renews := !h.cfg.HasPeer()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.window.Open(time.Now(), random8(), renews)
+func (s *Search) Open() {
+	renews := !s.cfg.HasPeer()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.window.Open(time.Now(), random8(), renews)
 }
 
-// Close shows no code any more.
-func (h *Host) Close() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.window.Close()
+// Close withdraws the code.
+func (s *Search) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.window.Close()
 }
 
-// State returns what is shown and who was heard.
-func (h *Host) State() State {
+// State returns the code and the hosts whose beacons were received.
+func (s *Search) State() State {
 	now := time.Now()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	s := State{Heard: h.neighbours.List(now)}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	out := State{Heard: s.neighbours.List(now)}
 	var err error
-	if s.Code, s.Until, err = h.window.Code(now); err == pairing.ErrGuesses {
-		s.Why = err.Error()
+	if out.Code, out.Until, err = s.window.Code(now); err == pairing.ErrGuesses {
+		out.Why = err.Error()
 	}
-	return s
+	return out
 }
 
 // Run looks for other hosts, and lets them pair, until ctx ends.
-func (h *Host) Run(ctx context.Context) {
+func (s *Search) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	tick := time.NewTicker(pairing.BeaconEvery)
 	defer tick.Stop()
 	for {
-		h.listen(ctx, &all)
+		s.listen(ctx, &all)
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		h.mu.Lock()
-		h.window.Tick(time.Now(), random8())
-		h.mu.Unlock()
+		s.mu.Lock()
+		s.window.Tick(time.Now(), random8())
+		s.mu.Unlock()
 	}
 }
 
-// listen has each NIC served, and none that is gone.
-func (h *Host) listen(ctx context.Context, all *sync.WaitGroup) {
-	wanted, nics := map[NIC]bool{}, h.cfg.NICs() // before the lock: who asks for State may hold one that this needs
-	h.mu.Lock()
-	defer h.mu.Unlock()
+// listen opens sockets on new NICs, and closes those of NICs that are gone.
+func (s *Search) listen(ctx context.Context, all *sync.WaitGroup) {
+	// NICs runs without the lock, because it may need one that a caller of State holds.
+	wanted, nics := map[NIC]bool{}, s.cfg.NICs()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, nic := range nics {
 		wanted[nic] = true
-		if h.ears[nic] != nil {
+		if s.listeners[nic] != nil {
 			continue
 		}
-		ear, cancel := context.WithCancel(ctx)
-		h.ears[nic] = cancel
-		all.Go(func() { h.accept(ear, nic) })
+		life, cancel := context.WithCancel(ctx)
+		s.listeners[nic] = cancel
+		all.Go(func() { s.accept(life, nic) })
 		if nic.Name != "" {
-			all.Go(func() { h.beacons(ear, nic) })
+			all.Go(func() { s.beacons(life, nic) })
 		}
 	}
-	for nic, cancel := range h.ears {
+	for nic, cancel := range s.listeners {
 		if !wanted[nic] {
 			cancel()
-			delete(h.ears, nic)
+			delete(s.listeners, nic)
 		}
 	}
 }
 
-// hear notes a beacon.
-func (h *Host) hear(b pairing.Beacon, nic string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !b.Key.Equal(h.cfg.Key.Public()) {
-		h.neighbours.Heard(b, nic, time.Now())
+// hear records another host's beacon.
+func (s *Search) hear(b pairing.Beacon, nic string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !b.Key.Equal(s.cfg.Key.Public()) {
+		s.neighbours.Heard(b, nic, time.Now())
 	}
 }
 
-// signed is a beacon with its bytes. A host says the same each second for years, so a signature is made, and checked, once.
-type signed struct {
+// signedBeacon caches an encoded beacon. Beacons rarely change, so each is signed and checked once.
+type signedBeacon struct {
 	beacon pairing.Beacon
 	bytes  []byte
 }
 
-// beacon is what this host says of itself. last is what it said before.
-func (h *Host) beacon(address netip.Addr, last *signed) []byte {
-	h.mu.Lock()
-	_, _, err := h.window.Code(time.Now())
-	h.mu.Unlock()
-	b := pairing.Beacon{Side: h.self(), Address: address, Shows: err == nil, HasPeer: h.cfg.HasPeer()}
-	if said := last.beacon; last.bytes == nil || said.Address != address || said.Shows != b.Shows || said.HasPeer != b.HasPeer {
-		*last = signed{b, b.Sign(h.cfg.Key)}
+// beacon returns this host's encoded beacon. last caches the previous one.
+func (s *Search) beacon(address netip.Addr, last *signedBeacon) []byte {
+	s.mu.Lock()
+	_, _, err := s.window.Code(time.Now())
+	s.mu.Unlock()
+	b := pairing.Beacon{Side: s.self(), Address: address, Shows: err == nil, HasPeer: s.cfg.HasPeer()}
+	if old := last.beacon; last.bytes == nil || old.Address != address || old.Shows != b.Shows || old.HasPeer != b.HasPeer {
+		*last = signedBeacon{b, b.Sign(s.cfg.Key)}
 	}
 	return last.bytes
 }
 
-// candidate is the one neighbour that shows a code.
-func (h *Host) candidate() (pairing.Neighbour, error) {
-	heard := h.State().Heard
+// candidate returns the only neighbour that shows a code, or an error with advice.
+func (s *Search) candidate() (pairing.Neighbour, error) {
+	heard := s.State().Heard
 	var shows []pairing.Neighbour
 	for _, n := range heard {
 		if n.Shows {
@@ -232,7 +233,7 @@ func (h *Host) candidate() (pairing.Neighbour, error) {
 		return pairing.Neighbour{}, fmt.Errorf("host %s on %s shows no pairing code: ask it for one, by duet host pair", heard[0].Name, heard[0].NIC)
 	}
 	nics := ""
-	for _, n := range h.cfg.NICs() {
+	for _, n := range s.cfg.NICs() {
 		nics += " " + n.Name
 	}
 	if nics == "" {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/nic"
 	"github.com/duet-ft/duet/ftlink/pairing"
+	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"golang.org/x/sys/unix"
 )
 
@@ -21,13 +22,13 @@ var allNodes = netip.MustParseAddr("ff02::1")
 // retry is the pause before a socket that failed is opened again: the NIC may be down still.
 const retry = time.Second
 
-// How long and how often a neighbour that was heard is dialled.
+// A neighbour is dialled every dialAgain, for at most dialPatience.
 const (
 	dialPatience = 6 * time.Second
 	dialAgain    = 100 * time.Millisecond
 )
 
-// maxAddresses bounds for how many addresses of a NIC beacons go out.
+// maxAddresses limits how many of a NIC's addresses send beacons.
 const maxAddresses = 4
 
 // bind makes a socket see the traffic of one NIC only.
@@ -53,57 +54,57 @@ func (n NIC) listen() netip.Addr {
 	return netip.IPv6Unspecified()
 }
 
-// dial connects to a neighbour. Right after a host's start that takes a moment: its beacon may be heard before this host's own
-// address is known to be its only (RFC 4862, section 5.4: connecting fails with EADDRNOTAVAIL), or before it listens.
-func (h *Host) dial(ctx context.Context, n pairing.Neighbour) (net.Conn, error) {
+// dial connects to a neighbour. It retries, because just after a boot the neighbour may not listen
+// yet, or duplicate address detection may still run here (RFC 4862, section 5.4: EADDRNOTAVAIL).
+func (s *Search) dial(ctx context.Context, n pairing.Neighbour) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialPatience)
 	defer cancel()
 	for {
-		c, err := h.dialOnce(ctx, n)
+		c, err := s.dialOnce(ctx, n)
 		if err == nil || !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.ECONNREFUSED) {
 			return c, err
 		}
-		if pause(ctx, dialAgain); ctx.Err() != nil {
+		if !supervise.Sleep(ctx, dialAgain) {
 			return nil, err
 		}
 	}
 }
 
-func (h *Host) dialOnce(ctx context.Context, n pairing.Neighbour) (net.Conn, error) {
+func (s *Search) dialOnce(ctx context.Context, n pairing.Neighbour) (net.Conn, error) {
 	d := net.Dialer{Control: bind(n.NIC)}
 	address := n.Address
 	if n.NIC != "" {
 		address = address.WithZone(n.NIC)
 	}
-	return d.DialContext(ctx, "tcp", netip.AddrPortFrom(address, uint16(h.cfg.Port)).String())
+	return d.DialContext(ctx, "tcp", netip.AddrPortFrom(address, uint16(s.cfg.Port)).String())
 }
 
 // accept serves the runs that other hosts begin on a NIC, until ctx ends.
-func (h *Host) accept(ctx context.Context, nic NIC) {
+func (s *Search) accept(ctx context.Context, nic NIC) {
 	for ctx.Err() == nil {
 		lc := net.ListenConfig{Control: bind(nic.Name)}
-		l, err := lc.Listen(ctx, "tcp", netip.AddrPortFrom(nic.listen(), uint16(h.cfg.Port)).String())
+		l, err := lc.Listen(ctx, "tcp", netip.AddrPortFrom(nic.listen(), uint16(s.cfg.Port)).String())
 		if err == nil {
 			stop := context.AfterFunc(ctx, func() { l.Close() })
-			h.acceptFrom(ctx, l, nic.Name)
+			s.acceptFrom(ctx, l, nic.Name)
 			stop()
 			l.Close()
 		}
-		pause(ctx, retry)
+		supervise.Sleep(ctx, retry)
 	}
 }
 
-func (h *Host) acceptFrom(ctx context.Context, l net.Listener, nic string) {
+func (s *Search) acceptFrom(ctx context.Context, l net.Listener, nic string) {
 	for {
 		c, err := l.Accept()
 		if err != nil {
 			return
 		}
 		select {
-		case h.runs <- struct{}{}:
+		case s.runs <- struct{}{}:
 			go func() {
-				defer func() { <-h.runs }()
-				h.serve(ctx, c, nic)
+				defer func() { <-s.runs }()
+				s.serve(ctx, c, nic)
 			}()
 		default:
 			c.Close()
@@ -112,43 +113,43 @@ func (h *Host) acceptFrom(ctx context.Context, l net.Listener, nic string) {
 }
 
 // beacons sends and receives beacons on a NIC until ctx ends.
-func (h *Host) beacons(ctx context.Context, nic NIC) {
+func (s *Search) beacons(ctx context.Context, nic NIC) {
 	for ctx.Err() == nil {
 		lc := net.ListenConfig{Control: bind(nic.Name)}
-		p, err := lc.ListenPacket(ctx, "udp6", fmt.Sprintf("[::]:%d", h.cfg.Port))
+		p, err := lc.ListenPacket(ctx, "udp6", fmt.Sprintf("[::]:%d", s.cfg.Port))
 		if err != nil {
-			pause(ctx, retry)
+			supervise.Sleep(ctx, retry)
 			continue
 		}
-		ear, cancel := context.WithCancel(ctx)
-		stop := context.AfterFunc(ear, func() { p.Close() })
-		go h.send(ear, p, nic.Name)
-		h.receive(p, nic.Name)
+		life, cancel := context.WithCancel(ctx)
+		stop := context.AfterFunc(life, func() { p.Close() })
+		go s.send(life, p, nic.Name)
+		s.receive(p, nic.Name)
 		cancel()
 		stop()
 		p.Close()
-		pause(ctx, retry)
+		supervise.Sleep(ctx, retry)
 	}
 }
 
 // send sends a beacon each second, from each address that the NIC has.
-func (h *Host) send(ctx context.Context, p net.PacketConn, name string) {
-	to := net.UDPAddrFromAddrPort(netip.AddrPortFrom(allNodes.WithZone(name), uint16(h.cfg.Port)))
-	var last [maxAddresses]signed
+func (s *Search) send(ctx context.Context, p net.PacketConn, name string) {
+	to := net.UDPAddrFromAddrPort(netip.AddrPortFrom(allNodes.WithZone(name), uint16(s.cfg.Port)))
+	var last [maxAddresses]signedBeacon
 	for ctx.Err() == nil {
 		list := nic.LinkLocals(name)
 		for i, a := range list[:min(len(list), maxAddresses)] {
-			// What isn't heard this time is next time.
-			_, _ = p.WriteTo(h.beacon(a, &last[i]), to)
+			// A beacon that is lost is repeated in a second.
+			_, _ = p.WriteTo(s.beacon(a, &last[i]), to)
 		}
-		pause(ctx, pairing.BeaconEvery)
+		supervise.Sleep(ctx, pairing.BeaconEvery)
 	}
 }
 
-// receive notes beacons until the socket is closed.
-func (h *Host) receive(p net.PacketConn, nic string) {
+// receive records beacons until the socket is closed.
+func (s *Search) receive(p net.PacketConn, nic string) {
 	b := make([]byte, pairing.MaxBeacon+1)
-	var known checked
+	var known beaconCache
 	for {
 		n, from, err := p.ReadFrom(b)
 		if err != nil {
@@ -159,16 +160,16 @@ func (h *Host) receive(p net.PacketConn, nic string) {
 			continue
 		}
 		if beacon, ok := known.parse(b[:n], u.AddrPort().Addr()); ok {
-			h.hear(beacon, nic)
+			s.hear(beacon, nic)
 		}
 	}
 }
 
-// checked are the last proper beacons of a NIC: this host's own, which come back, and its neighbour's.
-type checked []signed
+// beaconCache has a NIC's latest valid beacons: the neighbour's, and this host's, which loop back.
+type beaconCache []signedBeacon
 
-// parse is pairing.ParseBeacon.
-func (c *checked) parse(p []byte, from netip.Addr) (pairing.Beacon, bool) {
+// parse is pairing.ParseBeacon without the signature check for a cached beacon.
+func (c *beaconCache) parse(p []byte, from netip.Addr) (pairing.Beacon, bool) {
 	for _, s := range *c {
 		if bytes.Equal(s.bytes, p) && s.beacon.Address == from.WithZone("") {
 			return s.beacon, true
@@ -176,16 +177,7 @@ func (c *checked) parse(p []byte, from netip.Addr) (pairing.Beacon, bool) {
 	}
 	b, ok := pairing.ParseBeacon(p, from)
 	if ok {
-		*c = append((*c)[max(0, len(*c)+1-2*maxAddresses):], signed{b, bytes.Clone(p)})
+		*c = append((*c)[max(0, len(*c)+1-2*maxAddresses):], signedBeacon{b, bytes.Clone(p)})
 	}
 	return b, ok
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }

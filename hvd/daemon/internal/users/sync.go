@@ -19,7 +19,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/login"
 )
 
-// These are the calls between the hosts. pullUsers has the partner make the other two.
+// These are the calls between the hosts. pullUsers asks the partner to make the other two.
 const (
 	readUsers    = "users"
 	readAccounts = "accounts"
@@ -46,15 +46,15 @@ type Service struct {
 	link   *link.Link
 	report *journal.Reporter
 
-	recent context.Context // ends when logins needn't wait any more
-	heard  context.CancelFunc
-	first  sync.Once // of the logins that wait
+	stale       context.Context // lasts while logins must wait
+	admitLogins context.CancelFunc
+	first       sync.Once // starts awaitLimit
 }
 
-// New answers the partner's calls about the users and the audit log of the host with that name.
+// New registers the partner's calls about users and the audit log. name is this host's.
 func New(name string, store *Store, l *link.Link, report *journal.Reporter) *Service {
 	s := &Service{name: name, users: store.Users, audit: store.Audit, link: l, report: report}
-	s.recent, s.heard = context.WithTimeout(context.Background(), startLimit)
+	s.stale, s.admitLogins = context.WithTimeout(context.Background(), startLimit)
 	s.users.SetPartner(s)
 	link.Serve(l, callAudit, func(_ context.Context, q api.AuditQuery) ([]api.AuditEntry, error) {
 		return s.audit.List(q), nil
@@ -72,10 +72,10 @@ func New(name string, store *Store, l *link.Link, report *journal.Reporter) *Ser
 
 // Run synchronizes the users until ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	defer s.heard()
+	defer s.admitLogins()
 	for pause := time.Duration(0); supervise.Sleep(ctx, pause); {
 		if s.link.Partner() == "" {
-			s.heard()
+			s.admitLogins()
 		}
 		pause = syncSoon
 		if !s.link.State().Up() {
@@ -90,8 +90,8 @@ func (s *Service) Run(ctx context.Context) {
 
 // Await implements login.Partner.
 func (s *Service) Await() {
-	s.first.Do(func() { time.AfterFunc(awaitLimit, s.heard) })
-	<-s.recent.Done()
+	s.first.Do(func() { time.AfterFunc(awaitLimit, s.admitLogins) })
+	<-s.stale.Done()
 }
 
 // Sync implements login.Partner.
@@ -126,7 +126,7 @@ func (s *Service) pull(ctx context.Context) (behind bool, err error) {
 	before := s.users.List()
 	err = s.users.Merge(file)
 	behind, accountsErr := s.pullAccounts(ctx)
-	s.heard()
+	s.admitLogins()
 	if now := s.users.List(); !slices.Equal(before, now) {
 		s.report.Log(fmt.Sprintf("took over changes of users from host %s: there were %d, and are %d", s.link.Partner(), len(before), len(now)))
 	}

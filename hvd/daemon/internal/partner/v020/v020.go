@@ -54,7 +54,7 @@ type (
 	}
 )
 
-// Host is what this host serves to such a partner.
+// Host has the functions that serve a partner of release 0.2.0.
 type Host struct {
 	Configure func(context.Context, ops.SettingsRequest) (api.Settings, error)
 	History   func(history.Query) history.Reply
@@ -146,7 +146,7 @@ func Users(ctx context.Context, l *link.Link, unless string) (file []byte, err e
 	r := window{Unless: unless}
 	err = readPages(ctx, l, "read users", &r, func(p page) bool {
 		file = append(file, p.Data...)
-		if len(p.Data) == 0 { // It is the same, or has changed between two pages.
+		if len(p.Data) == 0 { // The file is unchanged, or it shrank between two pages.
 			file = nil
 		}
 		r.From = int64(len(file))
