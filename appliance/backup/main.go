@@ -4,14 +4,15 @@
 //
 // Supervised by gokrazy's init. duet host backup and duet host restore ask it, and encrypt on the operator's computer: the
 // host has better uses for the memory that a passphrase needs. Browsers can't do that, so for the page it is done here. It imports
-// appliance/backup/archive and seal, appliance/release, hvd/api, api/service and printed.
+// appliance/backup/archive and seal, appliance/release, update/trial, hvd/api, api/service and printed.
 //
 //	GET  /v1/backup           an archive (appliance/backup/archive), not encrypted
 //	PUT  /v1/backup           an archive --> api.Backup; the host restarts as that one
 //	POST /v1/backup/sealed    {"passphrase": "..."} --> an archive, encrypted (appliance/backup/seal)
 //	POST /v1/backup/restore   a form with such a file as "backup", and "passphrase" --> as PUT /v1/backup
 //
-// A host that has guests, or is in session with its partner, refuses: it is in use. So does one without a disk, which would forget it.
+// The daemon's admission policy refuses a restore on a host that is in use or has no disk, and has the
+// restart wait for long work.
 package main
 
 import (
@@ -29,6 +30,7 @@ import (
 
 	"github.com/duet-ft/duet/appliance/backup/archive"
 	"github.com/duet-ft/duet/appliance/release"
+	"github.com/duet-ft/duet/appliance/update/trial"
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/printed"
@@ -40,6 +42,8 @@ const (
 	askLimit = 5 * time.Second
 	// parting is the time that the last answer has to get away.
 	parting = time.Second
+	// waitLimit is how long the restart may wait for long work, as that for an update may.
+	waitLimit = trial.MaxCopy
 )
 
 func main() {
@@ -66,7 +70,7 @@ func restart() {
 // daemon is what is asked of hvd.
 type daemon interface {
 	Host(ctx context.Context) (api.Host, error)
-	VMs(ctx context.Context) ([]api.VM, error)
+	Admit(ctx context.Context, action string) (api.Admission, error)
 }
 
 // keeper gives out the archive of the host at perm, and takes another one's.
@@ -75,6 +79,9 @@ type keeper struct {
 	daemon  daemon
 	restart func()
 	sealing sync.Mutex // one passphrase at a time: each takes memory
+
+	staging  sync.Mutex
+	restores int // counts the staged archives, so that only the latest one's restart goes on
 }
 
 func (k *keeper) handler() http.Handler {
@@ -112,45 +119,63 @@ func (k *keeper) archive(ctx context.Context) ([]byte, error) {
 
 func (k *keeper) take(w http.ResponseWriter, r *http.Request) { k.restore(w, r, r.Body) }
 
-// restore makes this host the one that an archive is of.
-func (k *keeper) restore(w http.ResponseWriter, r *http.Request, from io.Reader) {
-	ctx, cancel := context.WithTimeout(r.Context(), askLimit)
+func (k *keeper) admit(ctx context.Context, action string) (api.Admission, error) {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	if e := k.inUse(ctx); e != nil {
-		api.WriteError(w, e)
+	return k.daemon.Admit(ctx, action)
+}
+
+// restore stages an archive for the next boot, and begins the restart.
+func (k *keeper) restore(w http.ResponseWriter, r *http.Request, from io.Reader) {
+	answer, err := k.admit(r.Context(), api.ActionRestoreHost)
+	if err != nil {
+		api.WriteError(w, api.Errorf(http.StatusServiceUnavailable, "whether this host is in use can't be told: %v", err))
 		return
 	}
+	if refusal := answer.Refusal(); refusal != nil {
+		api.WriteError(w, refusal)
+		return
+	}
+	k.staging.Lock()
+	defer k.staging.Unlock()
 	a, err := archive.Stage(k.perm, from)
 	if err != nil {
 		api.WriteError(w, api.Errorf(http.StatusBadRequest, "%v", err))
 		return
 	}
 	log.Printf("this host restarts, and is then host %s, as it was at %s UTC", api.OneLine(a.Host), a.At.UTC().Format(time.DateTime))
-	api.WriteJSON(w, api.Backup{Host: a.Host, Version: a.Version, At: a.At})
-	go k.restart()
+	api.WriteJSON(w, api.Backup{Host: a.Host, Version: a.Version, At: a.At, Waits: answer.Waits()})
+	k.restores++
+	go k.restartWhenAllowed(k.restores, answer)
 }
 
-// inUse says why this host can't become another one; nil if it can.
-func (k *keeper) inUse(ctx context.Context) *api.Error {
-	h, err := k.daemon.Host(ctx)
-	if err != nil {
-		return api.Errorf(http.StatusServiceUnavailable, "whether this host is in use can't be told: %v", err)
-	}
-	if h.InMemory {
-		return api.Refusef(http.StatusConflict, api.ReasonHostInMemory, "host %s keeps nothing on a disk, and would forget the backup when it restarts for it: "+
-			"put its system on one first, by duet host install", h.Name)
-	}
-	if h.Session == "ok" {
-		return api.Refusef(http.StatusConflict, api.ReasonHostInUse, "this is host %s, in session with its partner %s: restore a backup on a host that is new", h.Name, h.Peer)
-	}
-	list, err := k.daemon.VMs(ctx)
-	if err != nil && h.Volume == "ok" {
-		return api.Errorf(http.StatusServiceUnavailable, "whether VMs run here can't be told: %v", err)
-	}
-	for _, v := range list {
-		if v.Here() != api.HereNothing {
-			return api.Refusef(http.StatusConflict, api.ReasonHostInUse, "VM %s is on this host: drain the host first, or stop the VM", v.Name)
+// restartWhenAllowed restarts the host for restore number n. While the daemon is silent, its last answer
+// holds. After waitLimit the archive is dropped, or some later boot would apply it unexpectedly.
+func (k *keeper) restartWhenAllowed(n int, answer api.Admission) {
+	deadline := time.Now().Add(waitLimit)
+	done := func() bool {
+		k.staging.Lock()
+		defer k.staging.Unlock()
+		if n != k.restores {
+			return true
 		}
+		if next, err := k.admit(context.Background(), api.ActionReboot); err == nil {
+			answer = next
+		}
+		switch {
+		case answer.Allowed():
+			k.restart()
+		case time.Now().Before(deadline):
+			return false
+		default:
+			log.Printf("the backup isn't restored, because the restart has waited for %v: %s", waitLimit, answer.Text)
+			if err := archive.Unstage(k.perm); err != nil {
+				log.Printf("the next boot may restore it all the same: %v", err)
+			}
+		}
+		return true
 	}
-	return nil
+	for !done() {
+		time.Sleep(time.Second)
+	}
 }

@@ -7,7 +7,8 @@
 //	processor and memory             tested by a process "hvd test" (hvd/selftest)
 //	the guest for that               this host's own kernel, with this very program as its first one: then it is package exercise
 //
-// No VM is at stake. The test doesn't begin on a host that runs or follows one, and it ends when one arrives.
+// No VM is at stake. The daemon's admission policy refuses the test on a host that has a guest or a
+// replica, and ends it when one arrives.
 //
 // With arguments it makes one test on any computer with /dev/kvm, and writes the report. It must be
 // built without cgo. The exit status is 1 if the test fails, and 2 for wrong arguments.

@@ -67,7 +67,9 @@ type noHost struct{}
 
 func (noHost) Host(context.Context) (api.Host, error) { return api.Host{Version: api.Release}, nil }
 
-func (noHost) VMs(context.Context) ([]api.VM, error) { return nil, nil }
+func (noHost) Admit(context.Context, string) (api.Admission, error) {
+	return api.Admission{Answer: api.AdmitAllow}, nil
+}
 
 func (noHost) Speed(context.Context, string) (api.Finding, error) {
 	return api.Finding{}, errors.New("this computer is no Duet host")

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log"
 	"net/http"
 	"sync"
@@ -15,7 +14,7 @@ import (
 // daemon is what a test asks of this host's; *api.Client.
 type daemon interface {
 	Host(ctx context.Context) (api.Host, error)
-	VMs(ctx context.Context) ([]api.VM, error)
+	Admit(ctx context.Context, action string) (api.Admission, error)
 	Speed(ctx context.Context, part string) (api.Finding, error)
 }
 
@@ -43,32 +42,18 @@ func (t *tester) state() api.HostTest {
 	return s
 }
 
-// vmHere names a VM that this host runs or follows, or is empty. It fails if it finds none, but a VM's process doesn't answer.
-func (t *tester) vmHere(ctx context.Context) (string, error) {
-	list, err := t.host.VMs(ctx)
-	for _, v := range list {
-		switch v.Here() {
-		case api.HereCopy, api.HereGuest:
-			return v.Name, nil
-		case api.HereUnknown: // the test's own load can cause that
-			err = fmt.Errorf("the process of VM %s doesn't answer; try again in a moment", v.Name)
-		}
-	}
-	return "", err
-}
-
+// begin starts a test, unless the daemon's admission policy refuses it or one is under way.
 func (t *tester) begin(ctx context.Context, seconds int) *api.Error {
+	var answer api.Admission
 	h, err := t.host.Host(ctx)
+	if err == nil {
+		answer, err = t.host.Admit(ctx, api.ActionTestHost)
+	}
 	if err != nil {
 		return api.Errorf(http.StatusServiceUnavailable, "the host's daemon doesn't answer: %v", err)
 	}
-	name, err := t.vmHere(ctx)
-	if err != nil && h.Volume == "ok" { // a host that has never seen its volume knows of no VM, and runs none
-		return api.Errorf(http.StatusServiceUnavailable, "the host's daemon doesn't say which VMs are here: %v", err)
-	}
-	if name != "" {
-		return api.Refusef(http.StatusConflict, api.ReasonHostInUse,
-			"VM %s is on this host, and the test takes all its processors and memory: duet host drain moves all VMs away, until duet host undrain", name)
+	if refusal := answer.Refusal(); refusal != nil {
+		return refusal
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,7 +107,7 @@ func (t *tester) run(ctx context.Context, cancel context.CancelCauseFunc, length
 	}
 }
 
-// yield ends the test when a VM comes to this host.
+// yield ends the test when the policy no longer allows it, because a VM has come to this host.
 func (t *tester) yield(ctx context.Context, cancel context.CancelCauseFunc) {
 	for look := time.Tick(t.lookEvery); ; {
 		select {
@@ -130,8 +115,9 @@ func (t *tester) yield(ctx context.Context, cancel context.CancelCauseFunc) {
 			return
 		case <-look:
 		}
-		if name, _ := t.vmHere(ctx); name != "" { // after an error the next look tells
-			cancel(fmt.Errorf("VM %s has come to this host", name))
+		// After an error the next round asks again.
+		if answer, _ := t.host.Admit(ctx, api.ActionContinueTest); answer.Err() != nil {
+			cancel(answer.Err())
 		}
 	}
 }

@@ -17,7 +17,7 @@ type daemon interface {
 	Undrain(ctx context.Context) (api.Host, error)
 	Status(ctx context.Context) (api.Status, error)
 	LeaveMirror(ctx context.Context) error
-	HostDisks(ctx context.Context) ([]api.HostDisk, error)
+	Admit(ctx context.Context, action string) (api.Admission, error)
 }
 
 // look asks the daemon how the host is.

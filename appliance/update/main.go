@@ -3,7 +3,8 @@
 // # Place
 //
 // A program of the host, started by gokrazy's init. It answers for /v1/update of the host's API (hvd/api/service; the
-// resources are described at hvd/api.Update), and asks the daemon how the host is. What is decided is decided in
+// resources are described at hvd/api.Update), and asks the daemon how the host is. Whether the host may restart now
+// is up to the daemon's admission policy (hvd/api.Client.Admit). The rest is decided in
 // update/trial and update/schedule, both pure; appliance/esp has the layout of the boot partition, appliance/bundle the format
 // of what is received.
 //
@@ -50,7 +51,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/duet-ft/duet/appliance/release"
-	"github.com/duet-ft/duet/appliance/system"
 	"github.com/duet-ft/duet/appliance/update/trial"
 	"github.com/duet-ft/duet/hvd/api/service"
 	"github.com/duet-ft/duet/hvd/hostcfg"
@@ -114,9 +114,6 @@ func (p *program) find() error {
 	cmdline, err := os.ReadFile("/proc/cmdline")
 	if err != nil {
 		return err
-	}
-	if d, err := system.Here(); err == nil {
-		p.memory = d.InMemory()
 	}
 	if p.slots, err = openSlots(string(cmdline)); err != nil {
 		return err

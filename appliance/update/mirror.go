@@ -25,7 +25,7 @@ type resync struct {
 // addMirror adds the mirrored volume to h.
 func (r *resync) addMirror(h *trial.Health, s api.Status, now time.Duration) {
 	m := s.Mirror
-	h.OnlyCopy, h.Is["the mirror"] = s.OnlyCopy, "it is "+string(m.State)
+	h.Is["the mirror"] = "it is " + string(m.State)
 	if p := m.Resync; p != nil && m.State == api.MirrorResyncing {
 		if p.LeftBytes != r.left || p.SentBytes != r.sent {
 			*r = resync{p.LeftBytes, p.SentBytes, now}
@@ -42,14 +42,14 @@ func (r *resync) addMirror(h *trial.Health, s api.Status, now time.Duration) {
 
 // leaveMirror has the partner serve the volume, just before a restart. Without that the VMs would
 // wait for a failover, or, without a witness, for this host's return.
-func (p *program) leaveMirror(ctx context.Context, h trial.Health) error {
+func (p *program) leaveMirror(ctx context.Context, h trial.Health, forced bool) error {
 	if _, has := h.Is["the mirror"]; !has {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaveLimit)
 	defer cancel()
 	err := p.daemon.LeaveMirror(ctx)
-	if err == nil || p.m.Forced() {
+	if err == nil || forced {
 		return nil
 	}
 	return fmt.Errorf("the host doesn't restart yet: %w", err)

@@ -23,9 +23,10 @@ import (
 )
 
 const (
-	stateFile    = trial.File      // trial.State
-	scheduleFile = "schedule.json" // schedule.Schedule
-	askLimit     = 5 * time.Second // for the daemon's answer
+	stateFile    = trial.File       // trial.State
+	scheduleFile = "schedule.json"  // schedule.Schedule
+	askLimit     = 5 * time.Second  // for the daemon's answer
+	admitLimit   = 15 * time.Second // for its policy's, which waits for other programs
 )
 
 // loader is told which release boots; variables are one.
@@ -46,7 +47,6 @@ type program struct {
 	say     func(line string)
 	root    ed25519.PublicKey // that vouches for releases
 	trouble string            // why the host takes no updates
-	memory  bool              // the host runs from memory, and forgets who it is when it restarts
 
 	mu       sync.Mutex
 	m        *trial.Machine
@@ -162,24 +162,44 @@ func (p *program) watches() bool {
 	return p.m.Watches()
 }
 
-// tick looks how the host is, and does what is to be done.
-func (p *program) tick(ctx context.Context) {
-	health := p.look(ctx)
+// question returns what the policy is to be asked before the next step.
+func (p *program) question() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	do := p.m.Tick(health, p.uptime())
-	if do == trial.Try || do == trial.Drain && p.m.Leaves() {
-		if err := p.takes(ctx); err != nil { // it may be a host by now whose next boot is from another disk
-			p.m.Untried(err.Error())
-			p.complain(p.keep())
-			return
-		}
+	return p.m.Question()
+}
+
+// decide returns the next step. Before a reboot it hands the mirror over and asks the policy once
+// more. p.mu is held, but released meanwhile, so the machine then decides again.
+func (p *program) decide(ctx context.Context, health trial.Health) (trial.Do, error) {
+	now := p.uptime()
+	do := p.m.Tick(health, now)
+	if do != trial.Try && do != trial.Restart {
+		return do, nil
 	}
-	if do == trial.Try || do == trial.Restart {
-		if err := p.leaveMirror(ctx, health); err != nil {
-			p.complain(err)
-			return
-		}
+	forced := p.m.Forced()
+	p.mu.Unlock()
+	err := p.leaveMirror(ctx, health, forced)
+	if err == nil && !forced {
+		health.Policy, _ = p.admit(ctx, api.ActionReboot)
+	}
+	p.mu.Lock()
+	if err != nil {
+		return trial.Nothing, err
+	}
+	return p.m.Tick(health, now), nil
+}
+
+// tick takes the next step of an update or a restart.
+func (p *program) tick(ctx context.Context) {
+	health := p.look(ctx)
+	health.Policy, _ = p.admit(ctx, p.question()) // The machine has a rule for a silent daemon.
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	do, err := p.decide(ctx, health)
+	if err != nil {
+		p.complain(err)
+		return
 	}
 	switch do {
 	case trial.Try:
@@ -187,7 +207,7 @@ func (p *program) tick(ctx context.Context) {
 	case trial.Drain: // whose answer may be lost, with this program or the host: nobody would have the guests back then
 		p.m.Did(do)
 	}
-	err := p.keep()
+	err = p.keep()
 	// A bad try would not be counted, and nobody would have the guests back.
 	if err != nil && (do == trial.Try || do == trial.Drain && p.m.Leaves()) {
 		p.m.Untried(err.Error())

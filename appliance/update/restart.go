@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 
 	"github.com/duet-ft/duet/appliance/update/trial"
@@ -16,14 +15,13 @@ func (p *program) without() {
 	p.slots, p.m, p.kept = nil, trial.New(s, trial.Boot{}), s
 }
 
-// askRestart has the host restart with the release that it has.
+// askRestart starts a user's restart with the present release.
 func (p *program) askRestart(ctx context.Context, force bool) error {
-	health := p.look(ctx)
-	if !force {
-		if err := p.forgets(ctx); err != nil {
-			return err
-		}
+	action := api.ActionRestartHost
+	if force {
+		action = ""
 	}
+	health := p.request(ctx, action)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.m.AskRestart(health, p.uptime(), force); err != nil {
@@ -33,42 +31,41 @@ func (p *program) askRestart(ctx context.Context, force bool) error {
 	return nil
 }
 
-// forgets says what would be lost by a restart, apart from guests.
-func (p *program) forgets(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+// admit asks the daemon's admission policy about an action, unless that is "". p.mu must not be held,
+// because the daemon reads the updater's state for its answer.
+func (p *program) admit(ctx context.Context, action string) (api.Admission, error) {
+	if action == "" {
+		return api.Admission{}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, admitLimit)
 	defer cancel()
-	disks, err := p.daemon.HostDisks(ctx)
-	if err != nil && p.memory {
-		return fmt.Errorf("whether the system is on a disk can't be told: %w", err)
+	return p.daemon.Admit(ctx, action)
+}
+
+// request returns the host's health with the policy's answer to a user's request.
+func (p *program) request(ctx context.Context, action string) trial.Health {
+	health := p.look(ctx)
+	var err error
+	if health.Policy, err = p.admit(ctx, action); err != nil {
+		health.Is[trial.Daemon] = api.OneLine(err.Error())
 	}
-	installed := false
-	for _, d := range disks {
-		switch {
-		case d.Error != "" || d.Doing == "":
-		case d.Doing == api.DiskInstalled:
-			installed = true
-		default:
-			return api.Refusef(http.StatusConflict, api.ReasonBusy, "the system is being put on disk %s: wait for that", d.Name)
-		}
-	}
-	if p.memory && !installed {
-		return api.Refusef(http.StatusConflict, api.ReasonHostInMemory, "this host runs from memory, and a restart would have it forget its name, key and partner: put its system on a disk first")
+	return health
+}
+
+// updatable fails on a host that takes no updates at all.
+func (p *program) updatable() error {
+	if p.trouble != "" {
+		return api.Refusef(http.StatusConflict, api.ReasonNoUpdates, "this host takes no updates: %s", p.trouble)
 	}
 	return nil
 }
 
-// takes says why this host takes no updates now.
+// takes fails if the host accepts no bundle now. A silent daemon doesn't keep out the release that
+// may repair it.
 func (p *program) takes(ctx context.Context) error {
-	if p.trouble != "" {
-		return api.Refusef(http.StatusConflict, api.ReasonNoUpdates, "this host takes no updates: %s", p.trouble)
+	if err := p.updatable(); err != nil {
+		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
-	defer cancel()
-	disks, _ := p.daemon.HostDisks(ctx) // who doesn't answer has installed nothing
-	for _, d := range disks {
-		if d.Error == "" && d.Doing != "" {
-			return api.Refusef(http.StatusConflict, api.ReasonRestartFirst, "this host's system moves to disk %s, and starts from there next: restart the host first", d.Name)
-		}
-	}
-	return nil
+	answer, _ := p.admit(ctx, api.ActionReceiveUpdate)
+	return answer.Err()
 }

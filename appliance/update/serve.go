@@ -109,7 +109,7 @@ func (p *program) accept(body io.Reader, check func(trial.Bundle) error) (*bundl
 	next := trial.Bundle{ID: m.ID(), Version: m.Version, Number: m.Number, Guests: m.Guests}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if busy := p.m.Busy(); busy != "" {
+	if busy := p.m.Busy(); busy != "" { // Another request may have come since the policy's answer.
 		return nil, api.Refusef(http.StatusConflict, api.ReasonBusy, "not now: %s", busy)
 	}
 	if err := check(next); err != nil {
@@ -140,10 +140,10 @@ func (p *program) store(ctx context.Context, b *bundle.Reader) error {
 }
 
 func (p *program) try(ctx context.Context) error {
-	if err := p.takes(ctx); err != nil {
+	if err := p.updatable(); err != nil {
 		return err
 	}
-	health := p.look(ctx)
+	health := p.request(ctx, api.ActionTryUpdate)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.m.Ask(health, p.uptime()); err != nil {

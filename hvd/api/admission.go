@@ -53,10 +53,15 @@ func (a Admission) Waits() string {
 
 // The actions that a host's other programs ask its daemon about.
 const (
-	ActionRestartHost   = "restart-host"   // accept a user's request for a restart
-	ActionReceiveUpdate = "receive-update" // write a bundle to the other slot
-	ActionTryUpdate     = "try-update"     // accept a request to restart with that bundle
-	ActionLeaveHost     = "leave-host"     // move the VMs off the host for either restart
+	ActionRestartHost    = "restart-host"    // accept a user's request for a restart
+	ActionReceiveUpdate  = "receive-update"  // write a bundle to the other slot
+	ActionTryUpdate      = "try-update"      // accept a request to restart with that bundle
+	ActionLeaveHost      = "leave-host"      // move the VMs off the host for a restart or a rollback
+	ActionContinueUpdate = "continue-update" // move them off for an update
+	ActionRestoreHost    = "restore-host"    // accept a backup of a host, which needs a restart
+	ActionTestHost       = "test-host"       // start the hardware test
+	ActionContinueTest   = "continue-test"   // let that test run on
+
 	// ActionReboot is the last step of a restart. Once it is allowed, the host starts no job for a
 	// minute.
 	ActionReboot = "reboot"

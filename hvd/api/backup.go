@@ -11,6 +11,8 @@ type Backup struct {
 	Host    string    `json:"host"`
 	Version string    `json:"version"` // of Duet
 	At      time.Time `json:"at"`
+	// Waits names the long work that the restart for a restored backup waits for, in one line.
+	Waits string `json:"waits,omitempty"`
 }
 
 // Backup returns what makes the host this host, as a tar file that isn't encrypted (appliance/backup/archive).

@@ -52,6 +52,25 @@ const (
 	UpdateRestart    = "restart"    // no update: a user has the host restart as it is
 )
 
+// Busy describes the update or restart that is under way, and returns "" if there is none.
+func (u Update) Busy() string {
+	next := "the other release"
+	if u.Next != "" {
+		next = "Duet " + u.Next
+	}
+	switch u.Phase {
+	case UpdateRestart:
+		return "the host is about to restart"
+	case UpdateReceiving:
+		return "another bundle is being received"
+	case UpdateLeaving, UpdateRestarting:
+		return next + " is about to be tried"
+	case UpdateTrial:
+		return next + " is on trial"
+	}
+	return ""
+}
+
 // Update returns where the host's update is.
 func (c *Client) Update(ctx context.Context) (u Update, err error) {
 	return u, c.call(ctx, http.MethodGet, "/v1/update", nil, &u)

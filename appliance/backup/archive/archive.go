@@ -225,14 +225,8 @@ func Stage(perm string, r io.Reader) (About, error) {
 	if err == nil {
 		err = syncTree(dir)
 	}
-	old := filepath.Join(perm, outdated)
 	if err == nil {
-		err = os.RemoveAll(old)
-	}
-	if err == nil { // half of an earlier one must never be carried out, so it goes at once
-		if err = os.Rename(filepath.Join(perm, staged), old); errors.Is(err, fs.ErrNotExist) {
-			err = nil
-		}
+		err = Unstage(perm)
 	}
 	if err == nil {
 		err = os.Rename(dir, filepath.Join(perm, staged))
@@ -240,7 +234,20 @@ func Stage(perm string, r io.Reader) (About, error) {
 	if err != nil {
 		return a, errors.Join(err, os.RemoveAll(dir))
 	}
-	return a, errors.Join(durable.SyncDir(perm), os.RemoveAll(old))
+	return a, durable.SyncDir(perm)
+}
+
+// Unstage drops the staged archive, if there is one. It is renamed first, so that no boot applies half
+// of it.
+func Unstage(perm string) error {
+	old := filepath.Join(perm, outdated)
+	if err := os.RemoveAll(old); err != nil {
+		return err
+	}
+	if err := os.Rename(filepath.Join(perm, staged), old); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return errors.Join(durable.SyncDir(perm), os.RemoveAll(old))
 }
 
 func write(path string, b []byte) error {

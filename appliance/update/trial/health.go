@@ -3,7 +3,6 @@ package trial
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -21,9 +20,12 @@ type Health struct {
 	Silent []string
 	// Copying says that a VM is being copied to this host.
 	Copying bool
-	// OnlyCopy says why running VMs of either host need this host's disk of a mirror, and
-	// Resyncing that a resync advances, which will end that.
-	OnlyCopy  string
+	// Policy is the daemon's answer to a user's request, or else to [Machine.Question]. It is zero if
+	// the daemon wasn't asked or hasn't answered.
+	Policy api.Admission
+	// OnlyCopy is ignored, because Policy covers it.
+	OnlyCopy string
+	// Resyncing is set while a resync of the mirror advances.
 	Resyncing bool
 	// Drained says that the host is drained.
 	Drained bool
@@ -52,32 +54,10 @@ func list(names []string) string { return VM + strings.Join(names, ", "+VM) }
 // ErrUnknown says that it isn't known how the host is: ask again.
 var ErrUnknown = errors.New("not yet")
 
-// unclear is an ErrUnknown if it isn't known which guests run here.
-func (h Health) unclear() error {
-	switch {
-	case h.Is[Daemon] != "":
+// refusal returns the error for a request that the daemon has refused, or hasn't answered.
+func (h Health) refusal() error {
+	if h.Is[Daemon] != "" {
 		return fmt.Errorf("%w: %s: %s", ErrUnknown, Daemon, h.Is[Daemon])
-	case len(h.Silent) > 0:
-		return fmt.Errorf("%w: whether %s runs here isn't known", ErrUnknown, list(h.Silent))
 	}
-	return nil
-}
-
-// alone are the guests that nobody protects.
-func (h Health) alone() (names []string) {
-	for _, name := range h.Guests {
-		if h.Is[VM+name] != "" {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// stuck says which guests nobody can take over, as the other host isn't there.
-func (h Health) stuck() error {
-	link := Link + h.Peer
-	if alone := h.alone(); h.Is[link] != "" && len(alone) > 0 {
-		return api.Refusef(http.StatusConflict, api.ReasonEndsVMs, "a restart would end %s, which can't go to the other host (%s: %s): bring that back, or shut down what runs first", list(alone), link, h.Is[link])
-	}
-	return nil
+	return h.Policy.Err()
 }

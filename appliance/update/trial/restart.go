@@ -1,32 +1,24 @@
 package trial
 
 import (
-	"net/http"
+	"cmp"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// AskRestart has the host restart with the release that it has, for a user: its guests leave first, and come back after it. An
-// error says why not. With force it waits for nothing, and a trial that is under way has failed. Nothing of it is kept: a
-// program that is started anew has forgotten it.
+// AskRestart starts a user's restart with the present release, unless h.Policy refuses it. The
+// guests leave first, and come back afterwards. With force it waits for nothing, and a trial that is
+// under way has failed. The request isn't stored, so an updater that restarts has forgotten it.
 func (m *Machine) AskRestart(h Health, now time.Duration, force bool) error {
 	if !force {
-		if why := m.Busy(); why != "" {
-			return api.Refusef(http.StatusConflict, api.ReasonBusy, "%s", why)
-		}
-		if err := h.unclear(); err != nil {
+		if err := cmp.Or(h.Policy.Err(), m.refuseBusy(), h.refusal()); err != nil {
 			return err
-		}
-		if h.OnlyCopy != "" {
-			return api.Refusef(http.StatusConflict, api.ReasonOnlyCopy, "%s", h.OnlyCopy)
-		}
-		if alone := h.alone(); len(alone) > 0 {
-			return api.Refusef(http.StatusConflict, api.ReasonEndsVMs, "a restart would end %s, which no other host protects: shut it down first, or wait until it is protected", list(alone))
 		}
 	}
 	m.asIs, m.force = true, force
 	m.wait(now)
+	m.hear(h.Policy, now)
 	m.guests, m.known = h.Guests, true
 	return nil
 }
@@ -48,16 +40,13 @@ func (m *Machine) Forced() bool { return m.asIs && m.force }
 // restartAsIs waits until the host can restart.
 func (m *Machine) restartAsIs(h Health, now time.Duration) Do {
 	switch {
-	case now-m.since < Grace && (m.force || len(m.guests) == 0):
+	case now-m.since < Grace && (m.force || len(m.guests) == 0 && m.policy.Waits() == ""):
 		m.missing = "a moment"
 		return Nothing
 	case m.force:
 		return Restart
-	case m.onlyCopy != "":
-		m.Stay(m.onlyCopy)
-		return Nothing
-	case now-m.since > Patience && len(m.guests) > 0:
-		m.Stay(list(m.guests) + " can't leave it")
+	case m.policy.Reason == api.ReasonOnlyCopy:
+		m.Stay(m.policy.Text)
 		return Nothing
 	}
 	return m.leaving(h, now, Restart)

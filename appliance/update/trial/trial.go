@@ -1,7 +1,7 @@
 // Package trial decides how a host comes from one release to the next, and back if the next one is no good. It is pure:
 // inputs are what happened, the time since the host's start and how well the host is; the answer is what to do.
 //
-// Used by appliance/update, which keeps the [State] on /perm and does what is asked. Imports nothing of ours.
+// Used by appliance/update, which keeps the [State] on /perm and does what is asked. Imports hvd/api.
 //
 //	           a bundle      whole            asked for        no guest left here     the loader is told once
 //	Idle ------> Receiving ------> Staged ------------> Leaving ------------> Restarting ------> (boot)
@@ -26,7 +26,10 @@
 // A guest that runs here alone is never ended: neither a trial nor a restart begins before it has left. So a host whose
 // partner dies during the trial stays on the new release, not yet the default, for as long as it carries guests alone.
 //
-// Nor does a host restart while VMs need its disk of a mirrored volume.
+// # What a restart waits for
+//
+// The daemon's admission policy decides that: see policy.go. The guests don't leave while it answers
+// "wait".
 //
 // # What is kept
 //
@@ -36,6 +39,7 @@
 package trial
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -62,8 +66,8 @@ const (
 	Hold = time.Minute
 	// Grace is how long a host stays at least after it was asked to restart, so that who asked hears of it.
 	Grace = 3 * time.Second
-	// Patience is how long a host may take to be well, and guests to leave. While a VM is copied to the host, the time
-	// doesn't run, but MaxCopy ends that as well.
+	// Patience is how long a host may take to be well, and guests to leave. It doesn't run while a VM
+	// is copied to the host or a restart waits for long work, for MaxCopy at most.
 	Patience = 10 * time.Minute
 	MaxCopy  = 6 * time.Hour
 	// keepAside is how many bundles that were set aside are remembered.
@@ -146,17 +150,18 @@ const (
 // Machine is an update's course while the host runs.
 type Machine struct {
 	State
-	running  int           // slot
-	since    time.Duration // when the present wait began, less the time that copying took
-	well     time.Duration // since when the host is well; negative: it isn't
-	copying  time.Duration // how long VMs were copied to it, in all
-	last     time.Duration // time of the last tick
-	missing  string        // what is waited for
-	guests   []string      // as the daemon said last
-	known    bool          // it has said so
-	onlyCopy string        // Health.OnlyCopy, as the daemon said last
-	asIs     bool          // a user has the host restart as it is: see restart.go
-	force    bool          // and waits for no guest
+	running int           // slot
+	since   time.Duration // when the present wait began, less the time that copying took
+	well    time.Duration // since when the host is well; negative: it isn't
+	copying time.Duration // how long VMs were copied to it, in all
+	last    time.Duration // time of the last tick
+	missing string        // what is waited for
+	guests  []string      // as the daemon said last
+	known   bool          // it has said so
+	policy  api.Admission // the daemon's last answer about the present restart
+	heard   time.Duration // when it was given
+	asIs    bool          // a user has the host restart as it is: see restart.go
+	force   bool          // and waits for no guest
 }
 
 // Boot says what came of a restart: which slot runs, which one is the default, whether the firmware forgot what it was
@@ -234,20 +239,21 @@ func (m *Machine) good() {
 	m.Last = fmt.Sprintf("%s is good, and the default from now on", m.Bundle)
 }
 
-// Busy says why no bundle can be taken now, "" if one can.
+// Busy describes the update or restart that is under way, and returns "" if there is none.
 func (m *Machine) Busy() string {
+	u := api.Update{Phase: string(m.Phase), Next: m.Bundle.Version}
 	if m.asIs {
-		return "the host is about to restart"
+		u.Phase = api.UpdateRestart
 	}
-	switch m.Phase {
-	case Receiving:
-		return "another bundle is being received"
-	case Leaving, Restarting:
-		return fmt.Sprintf("%s is about to be tried", m.Bundle)
-	case Trial:
-		return fmt.Sprintf("%s is on trial", m.Bundle)
+	return u.Busy()
+}
+
+// refuseBusy refuses a request that the policy has admitted at the same time as another one.
+func (m *Machine) refuseBusy() error {
+	if why := m.Busy(); why != "" {
+		return api.Refusef(http.StatusConflict, api.ReasonBusy, "%s", why)
 	}
-	return ""
+	return nil
 }
 
 // SetAside says why that bundle isn't taken, "" if it is.
@@ -275,25 +281,14 @@ func (m *Machine) Received(why string) {
 	}
 }
 
-// Ask has the bundle tried. An error says why not.
+// Ask starts a try of the staged bundle, unless h.Policy refuses it.
 func (m *Machine) Ask(h Health, now time.Duration) error {
-	switch {
-	case m.Busy() != "":
-		return api.Refusef(http.StatusConflict, api.ReasonBusy, "%s", m.Busy())
-	case m.Phase != Staged:
+	// While the system moves to another disk, uploading a bundle wouldn't help.
+	if m.Phase == Idle && !m.asIs && h.Policy.Reason != api.ReasonRestartFirst {
 		return api.Refusef(http.StatusConflict, api.ReasonNothingToTry, "there is no bundle to try")
 	}
-	if err := h.unclear(); err != nil {
+	if err := cmp.Or(h.Policy.Err(), m.refuseBusy(), h.refusal()); err != nil {
 		return err
-	}
-	if len(h.Guests) > 0 && !h.Partner {
-		return api.Refusef(http.StatusConflict, api.ReasonEndsVMs, "a restart would end %s, and there is no other host to go to: shut down what runs first", list(h.Guests))
-	}
-	if err := h.stuck(); err != nil {
-		return err
-	}
-	if h.OnlyCopy != "" && !h.Resyncing { // else the try waits for the resync
-		return api.Refusef(http.StatusConflict, api.ReasonOnlyCopy, "%s", h.OnlyCopy)
 	}
 	well := func(name string) bool { return h.Is[VM+name] == "" }
 	if h.Kind != m.Bundle.Guests && slices.ContainsFunc(h.VMs, well) {
@@ -308,6 +303,7 @@ func (m *Machine) Ask(h Health, now time.Duration) error {
 	slices.Sort(m.Before)
 	m.guests, m.known = h.Guests, true
 	m.leave(now)
+	m.hear(h.Policy, now)
 	return nil
 }
 
@@ -329,14 +325,15 @@ func (m *Machine) Waits() string { return m.missing }
 
 // Tick is called every second or so, with the time since the host's start.
 func (m *Machine) Tick(h Health, now time.Duration) Do {
-	if (h.Copying || h.Resyncing && h.OnlyCopy != "") && m.copying < MaxCopy {
+	m.hear(h.Policy, now)
+	if m.progresses(h) && m.copying < MaxCopy {
 		m.copying += now - m.last
 		m.since += now - m.last
 	}
 	m.last, m.missing = now, ""
 	up, bad := h.Is[Daemon] == "", m.Phase == Trial && m.Failed
 	if up {
-		m.guests, m.known, m.onlyCopy = stillHere(m.guests, h), true, h.OnlyCopy
+		m.guests, m.known = stillHere(m.guests, h), true
 		if bad { // with a release that fails, a VM may never get beyond its boot
 			m.guests = slices.DeleteFunc(m.guests, func(name string) bool { return slices.Contains(h.Booting, name) })
 		}
@@ -347,9 +344,11 @@ func (m *Machine) Tick(h Health, now time.Duration) Do {
 	switch {
 	case m.asIs:
 		return m.restartAsIs(h, now)
-	case m.Phase == Restarting:
+	case m.policy.Err() != nil && (m.Phase == Leaving || m.Phase == Restarting):
+		m.Untried(m.policy.Text)
+	case m.Phase == Restarting && m.policy.Waits() == "":
 		return Try
-	case m.Phase == Leaving:
+	case m.Phase == Leaving || m.Phase == Restarting:
 		return m.leaving(h, now, Try)
 	case bad:
 		return m.leaving(h, now, Restart)
@@ -415,22 +414,25 @@ func (m *Machine) judge(h Health, now time.Duration) Do {
 	return Nothing
 }
 
-// leaving waits until no guest is here that a restart would end.
+// leaving waits until the policy allows the restart, and no guest is here that it would end. An update
+// or a user's restart gives up when its patience ends. A rollback never does.
 func (m *Machine) leaving(h Health, now time.Duration, then Do) Do {
-	switch {
-	case m.onlyCopy != "" && then == Try && now-m.since > Patience:
-		m.Untried(m.onlyCopy)
-	case m.onlyCopy != "":
-		m.missing = m.onlyCopy
+	late := now-m.since > Patience && (then == Try || m.asIs)
+	switch waits := m.policy.Waits(); {
+	case waits != "" && late:
+		m.giveUp(waits)
+	case waits != "":
+		m.missing = waits
 	case then == Try && now-m.since < Grace && len(m.guests) == 0:
 		m.missing = "a moment"
 	case len(m.guests) == 0 && (m.known || then == Restart):
 		return then
 	case !m.known:
 		m.missing = Daemon + ": " + h.Is[Daemon]
-	case then == Try && now-m.since > Patience:
-		m.Phase, m.Failed = Staged, true
-		m.Last = fmt.Sprintf("%s wasn't tried: %s can't leave this host", m.Bundle, list(m.guests))
+	case late && m.asIs:
+		m.Stay(list(m.guests) + " can't leave it")
+	case late:
+		m.Untried(list(m.guests) + " can't leave this host")
 	case !h.Partner:
 		m.missing = list(m.guests) + " would end here, and there is no other host to go to"
 	case h.Drained:
@@ -439,6 +441,15 @@ func (m *Machine) leaving(h Health, now time.Duration, then Do) Do {
 		return Drain
 	}
 	return Nothing
+}
+
+// giveUp ends a user's restart, or else the try.
+func (m *Machine) giveUp(why string) {
+	if m.asIs {
+		m.Stay(why)
+	} else {
+		m.Untried(why)
+	}
 }
 
 // Did says that something was done.

@@ -26,7 +26,7 @@ var (
 		Audit: "restart the host", Query: "force", Out: api.Update{}, Text: "restarts the host with its present release",
 	})
 	_ = service("services", Op{
-		ID: "scheduleUpdates", Route: "PUT /v1/update/schedule", Role: operator, Action: admit.ReceiveUpdate,
+		ID: "scheduleUpdates", Route: "PUT /v1/update/schedule", Role: operator, Action: admit.Always,
 		Audit: "change the schedule of updates", In: updateSchedule{}, Out: api.Update{},
 		Text: "`{\"url\": \"http://192.0.2.9/duet.gaf\", \"at\": \"Sun 03:00\"}` schedules updates; an empty body ends that",
 	})
@@ -35,7 +35,7 @@ var (
 		Text: "the host's configuration and keys, as a tar file that is **not encrypted**",
 	})
 	_ = service("services", Op{
-		ID: "restoreBackup", Route: "PUT /v1/backup", Role: operator, Action: admit.Always,
+		ID: "restoreBackup", Route: "PUT /v1/backup", Role: operator, Action: admit.RestoreHost,
 		Audit: "restore a backup", In: Media("application/x-tar"), Out: api.Backup{},
 		Text: "restores such a file, and restarts the host",
 	})
@@ -45,7 +45,7 @@ var (
 		Text: "`{\"passphrase\": \"...\"}` returns an encrypted backup, for `duet host restore`",
 	})
 	_ = service("services", Op{
-		ID: "restoreSealedBackup", Route: "POST /v1/backup/restore", Role: operator, Action: admit.Always,
+		ID: "restoreSealedBackup", Route: "POST /v1/backup/restore", Role: operator, Action: admit.RestoreHost,
 		Audit: "restore a backup", In: Form{}, Out: api.Backup{},
 		Text: "restores one, from a form with `backup` and `passphrase`",
 	})
@@ -58,7 +58,7 @@ var (
 		Audit: "install the host's system on {disk}", Out: struct{}{}, Text: "erases that disk, and installs the system on it",
 	})
 	_ = service("services", Op{
-		ID: "beginHostTest", Route: "POST /v1/hosttest", Role: operator, Action: admit.Always,
+		ID: "beginHostTest", Route: "POST /v1/hosttest", Role: operator, Action: admit.TestHost,
 		Audit: "test the host", In: hostTestRequest{}, Out: api.HostTest{}, Text: "starts the [hardware test](processors.md)",
 	})
 	_ = service("services", Op{

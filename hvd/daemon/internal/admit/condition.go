@@ -29,11 +29,11 @@ const (
 	NoKVM          Condition = "no-kvm"        // the detail is the cause
 	SettingsTrial  Condition = "settings-trial"
 	SettingsApply  Condition = "settings-apply" // the daemon is about to restart with new settings
-	Updating       Condition = "updating"       // an update or a restart is under way, or on trial
+	Updating       Condition = "updating"       // an update or a restart is under way, as in the detail
 	UpdateTrial    Condition = "update-trial"
 	Installing     Condition = "installing" // the system is being copied to the disk in the detail
 	Installed      Condition = "installed"  // the next boot is from the disk in the detail
-	InMemory       Condition = "in-memory"  // the host would forget its identity
+	InMemory       Condition = "in-memory"  // the host's files are lost at a reboot
 	VolumeOutdated Condition = "volume-outdated"
 	VMOutdated     Condition = "vm-outdated" // the subject must not run on the outdated volume
 	VolumeCopy     Condition = "volume-copy" // the partner may run the subject on another copy
@@ -50,6 +50,7 @@ const (
 const (
 	VMsDefined   Condition = "vms-defined"
 	Occupied     Condition = "occupied"      // a guest or a replica is here, or may be
+	Resident     Condition = "resident"      // a guest or a replica is known to be here
 	Guests       Condition = "guests"        // guests run here, or may
 	Live         Condition = "live"          // a guest is known to run here
 	Unprotected  Condition = "unprotected"   // some of the guests have no secondary
@@ -73,7 +74,7 @@ const (
 )
 
 // OfVMs are the conditions that VMs can record.
-var OfVMs = []Condition{VMsDefined, Occupied, Guests, Live, Unprotected, Silent, Replicating, PartnerLives, DiskWork}
+var OfVMs = []Condition{VMsDefined, Occupied, Resident, Guests, Live, Unprotected, Silent, Replicating, PartnerLives, DiskWork}
 
 // VMs records the conditions that follow from the state of this host's replicas.
 func (f Facts) VMs(list []api.VM) {
@@ -93,6 +94,7 @@ func (f Facts) VMs(list []api.VM) {
 		guest := here == api.HereGuest || here == api.HereUnknown
 		first(VMsDefined, true, "")
 		first(Occupied, here != api.HereNothing, v.Name)
+		first(Resident, here == api.HereGuest || here == api.HereCopy, v.Name)
 		first(Live, v.Live, v.Name)
 		first(PartnerLives, v.OwnerLives || v.Protected || here == api.HereCopy, v.Name)
 		all(Guests, guest, v)

@@ -17,16 +17,18 @@ const Always Action = "always"
 // A stop is asked for twice: when a user requests it, and before its last step. Work that begins in
 // between is never refused for it, so the last step waits.
 const (
-	ShutDownHost  Action = "shut-down-host"
-	ShutDownPair  Action = "shut-down-pair"
-	ShutDownAlone Action = "shut-down-alone" // the pair, while the partner doesn't answer
-	PowerOff      Action = "power-off"       // the last step of these
-	LowBattery    Action = "low-battery"     // each step of a shutdown for the UPS
-	RestartHost   Action = api.ActionRestartHost
-	ReceiveUpdate Action = api.ActionReceiveUpdate
-	TryUpdate     Action = api.ActionTryUpdate
-	LeaveHost     Action = api.ActionLeaveHost
-	Reboot        Action = api.ActionReboot
+	ShutDownHost   Action = "shut-down-host"
+	ShutDownPair   Action = "shut-down-pair"
+	ShutDownAlone  Action = "shut-down-alone" // the pair, while the partner doesn't answer
+	PowerOff       Action = "power-off"       // the last step of these
+	LowBattery     Action = "low-battery"     // each step of a shutdown for the UPS
+	RestartHost    Action = api.ActionRestartHost
+	ReceiveUpdate  Action = api.ActionReceiveUpdate
+	TryUpdate      Action = api.ActionTryUpdate
+	LeaveHost      Action = api.ActionLeaveHost
+	ContinueUpdate Action = api.ActionContinueUpdate
+	RestoreHost    Action = api.ActionRestoreHost
+	Reboot         Action = api.ActionReboot
 )
 
 // Actions on the host.
@@ -34,6 +36,8 @@ const (
 	Drain          Action = "drain"
 	Undrain        Action = "undrain"
 	Evacuate       Action = "evacuate" // give the VMs to the partner
+	TestHost       Action = api.ActionTestHost
+	ContinueTest   Action = api.ActionContinueTest
 	Pair           Action = "pair"
 	Unpair         Action = "unpair" // also for a partner that changes its name
 	ChangeSettings Action = "change-settings"
@@ -67,7 +71,9 @@ const (
 )
 
 // OfPrograms are the actions that the host's other programs may ask about.
-var OfPrograms = []Action{RestartHost, ReceiveUpdate, TryUpdate, LeaveHost, Reboot}
+var OfPrograms = []Action{
+	RestartHost, ReceiveUpdate, TryUpdate, LeaveHost, ContinueUpdate, RestoreHost, Reboot, TestHost, ContinueTest,
+}
 
 // policy has the rules of each action. The first one that matches decides.
 var policy = map[Action][]rule{
@@ -91,14 +97,16 @@ var policy = map[Action][]rule{
 	RestartHost: slices.Concat([]rule{
 		refuse(Installing, api.ReasonBusy, "the system is being put on disk {}: wait for that"),
 		refuse(InMemory, api.ReasonHostInMemory,
-			"this host runs from memory, and a restart would have it forget its name, key and partner: put its system on a disk first"),
+			"this host runs from memory, and a restart would have it forget its name, key and partner: put its system on a disk first").except(Installed),
+		updating,
 		silent,
 		onlyCopy,
 		refuse(Unprotected, api.ReasonEndsVMs,
 			"a restart would end {}, which no other host protects: shut it down first, or wait until it is protected"),
 	}, leaveHost),
-	ReceiveUpdate: newSystemDisk,
+	ReceiveUpdate: slices.Concat(newSystemDisk, []rule{refuse(Updating, api.ReasonBusy, "not now: {}")}),
 	TryUpdate: slices.Concat(newSystemDisk, []rule{
+		updating,
 		silent,
 		refuse(NoPartner, api.ReasonEndsVMs,
 			"a restart would end {guests}, and there is no other host to go to: shut down what runs first").and(Guests),
@@ -106,8 +114,27 @@ var policy = map[Action][]rule{
 			"a restart would end {unprotected}, which can't go to the other host (the link to host {partner}: {}): bring that back, or shut down what runs first").and(Unprotected),
 		onlyCopy.except(Resyncing),
 	}, leaveHost),
-	LeaveHost: leaveHost,
-	Reboot:    slices.Concat(leaveHost, []rule{wait(Guests, api.ReasonEndsVMs, "{} must leave first")}),
+	LeaveHost:      leaveHost,
+	ContinueUpdate: slices.Concat(newSystemDisk, leaveHost),
+	RestoreHost: slices.Concat([]rule{
+		refuse(InMemory, api.ReasonHostInMemory, "host {host} keeps nothing on a disk, and would forget the backup when it restarts for it: "+
+			"put its system on one first, by duet host install"),
+		refuse(PartnerUp, api.ReasonHostInUse,
+			"this is host {host}, in session with its partner {partner}: restore a backup on a host that is new"),
+		refuse(Occupied, api.ReasonHostInUse, "VM {} is on this host: drain the host first, or stop the VM"),
+	}, leaveHost),
+	// A VM that boots or is silent doesn't count, or a release that fails might never roll back.
+	Reboot: slices.Concat(leaveHost, []rule{wait(Live, api.ReasonEndsVMs, "VM {} must leave first")}),
+
+	// Nothing waits for the hardware test: it takes up to three days, and can simply be repeated.
+	TestHost: {
+		refuse(Resident, api.ReasonHostInUse, "VM {} is on this host, and the test takes all its processors and memory: "+
+			"duet host drain moves all VMs away, until duet host undrain"),
+		refuse(Silent, api.ReasonUnavailable,
+			"the host's daemon doesn't say which VMs are here: the process of {} doesn't answer; try again in a moment").forNow(),
+	},
+	// The test's own load can silence a VM's process, so that doesn't end the test.
+	ContinueTest: {refuse(Resident, api.ReasonHostInUse, "VM {} has come to this host")},
 
 	Drain:    slices.Concat(changeDrain, []rule{unfitPartner}),
 	Undrain:  changeDrain,
@@ -208,6 +235,7 @@ const (
 var (
 	onlyCopy       = refuse(OnlyCopy, api.ReasonOnlyCopy, "")
 	silent         = refuse(Silent, api.ReasonUnavailable, "not yet: whether {} runs here isn't known").forNow()
+	updating       = refuse(Updating, api.ReasonBusy, "")
 	applying       = refuse(SettingsApply, api.ReasonBusy, "the host is applying new settings: try again in a moment")
 	settingsTrial  = refuse(SettingsTrial, api.ReasonBusy, "the last change of network or storage waits for its confirmation: confirm or undo it first")
 	updateTrial    = refuse(UpdateTrial, api.ReasonBusy, "an update of this host is on trial: try again when that is over")
@@ -235,12 +263,12 @@ var (
 		refuse(Updating, api.ReasonBusy, "host {host} is being updated or restarted"+orForce),
 		refuse(Installing, api.ReasonBusy, "the system of host {host} is being put on disk {}"+orForce),
 		refuse(InMemory, api.ReasonHostInMemory,
-			"host {host} runs from memory, and would forget its name, key and partner: put its system on a disk first, or force the shutdown"),
+			"host {host} runs from memory, and would forget its name, key and partner: put its system on a disk first, or force the shutdown").except(Installed),
 	}
-	// A reboot would forget a shutdown, and the host would stay on.
-	leaveHost = slices.Concat(longWork, []rule{
+	// The only copy comes first, because the updater remembers that answer if the daemon dies. A reboot
+	// would forget a shutdown, and the host would stay on.
+	leaveHost = slices.Concat([]rule{wait(OnlyCopy, api.ReasonOnlyCopy, "")}, longWork, []rule{
 		wait(ShuttingDown, pair.ReasonShuttingDown, "host {host} is shutting down"),
-		wait(OnlyCopy, api.ReasonOnlyCopy, ""),
 	})
 	restartDaemon = []rule{refuse(Occupied, api.ReasonHostInUse, "VM {} is on this host"), onlyCopy}
 	newSystemDisk = []rule{

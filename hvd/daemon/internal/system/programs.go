@@ -103,10 +103,10 @@ func (p *Programs) ReleaseStays() bool { return p.Update().Phase != api.UpdateTr
 func (p *Programs) senseUpdate(ctx context.Context, _ string, f admit.Facts) {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	answered := p.pollUpdate(ctx)
-	phase := p.Update().Phase
-	f.Set(admit.Updating, answered && phase != api.UpdateIdle && phase != api.UpdateStaged)
-	f.Set(admit.UpdateTrial, phase == api.UpdateTrial)
+	if p.pollUpdate(ctx) {
+		f.Describe(admit.Updating, p.Update().Busy())
+	}
+	f.Set(admit.UpdateTrial, !p.ReleaseStays())
 }
 
 func (p *Programs) senseInstallation(ctx context.Context, _ string, f admit.Facts) {
@@ -122,7 +122,7 @@ func (p *Programs) senseInstallation(ctx context.Context, _ string, f admit.Fact
 			f.Describe(admit.Installing, disk.Name)
 		}
 	}
-	f.Set(admit.InMemory, p.inMemory() && f[admit.Installed] == "")
+	f.Set(admit.InMemory, p.inMemory())
 }
 
 // Admit implements ops.Admit.
