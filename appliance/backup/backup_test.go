@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -11,19 +12,54 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/duet-ft/duet/appliance/backup/archive"
 	"github.com/duet-ft/duet/hvd/api"
 )
 
 type fakeDaemon struct {
-	host api.Host
-	vms  []api.VM
+	host   api.Host
+	policy atomic.Pointer[api.Admission] // nil allows everything
 }
 
 func (f *fakeDaemon) Host(context.Context) (api.Host, error) { return f.host, nil }
-func (f *fakeDaemon) VMs(context.Context) ([]api.VM, error)  { return f.vms, nil }
+
+func (f *fakeDaemon) Admit(context.Context, string) (api.Admission, error) {
+	return *cmp.Or(f.policy.Load(), &api.Admission{Answer: api.AdmitAllow}), nil
+}
+
+// TestRestartWaitsForJob restores a backup during a job that ends, and during one that doesn't.
+func TestRestartWaitsForJob(t *testing.T) {
+	for _, ends := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			var restarted atomic.Bool
+			f := &fakeDaemon{}
+			f.policy.Store(&api.Admission{Answer: api.AdmitWait, Text: "a job runs"})
+			k := &keeper{perm: t.TempDir(), daemon: f, restart: func() { restarted.Store(true) }}
+			dir := filepath.Join(k.perm, "duet")
+			if err := errors.Join(os.Mkdir(dir, 0o700), os.WriteFile(filepath.Join(dir, "host.key"), []byte("key"), 0o600)); err != nil {
+				t.Fatal(err)
+			}
+			b, err := k.archive(t.Context())
+			w := httptest.NewRecorder()
+			k.take(w, httptest.NewRequest(http.MethodPut, "/v1/backup", bytes.NewReader(b)))
+			if time.Sleep(time.Hour); err != nil || restarted.Load() || !strings.Contains(w.Body.String(), `"waits":"a job runs"`) {
+				t.Fatalf("restarted: %t, %s, %v", restarted.Load(), w.Body, err)
+			}
+			if ends {
+				f.policy.Store(nil)
+			}
+			time.Sleep(waitLimit)
+			if applied, err := archive.Apply(k.perm); err != nil || applied != ends || restarted.Load() != ends {
+				t.Errorf("the job ends: %t; restarted: %t, applied: %t, %v", ends, restarted.Load(), applied, err)
+			}
+		})
+	}
+}
 
 // TestMove makes one host another one; one in use refuses.
 func TestMove(t *testing.T) {
@@ -51,27 +87,13 @@ func TestMove(t *testing.T) {
 		t.Fatalf("%d %s", code, backup)
 	}
 	restarted := make(chan bool, 1)
-	f := &fakeDaemon{host: api.Host{Name: "new", Peer: "b", Session: "ok"}}
+	f := &fakeDaemon{}
+	f.policy.Store(&api.Admission{Answer: api.AdmitRefuse, Status: http.StatusConflict, Text: "in session with its partner b"})
 	k := &keeper{perm: place("new"), daemon: f, restart: func() { restarted <- true }}
 	if code, text := ask(k, http.MethodPut, backup); code != http.StatusConflict || !strings.Contains(text, "in session with its partner b") {
 		t.Errorf("in session: %d %s", code, text)
 	}
-	f.host.Session, f.host.InMemory = "", true
-	if code, text := ask(k, http.MethodPut, backup); code != http.StatusConflict || !strings.Contains(text, "would forget the backup") {
-		t.Errorf("without a disk: %d %s", code, text)
-	}
-	f.host.InMemory = false
-	for _, vm := range []api.VM{
-		{Name: "db", Role: "secondary", Position: 9},
-		{Name: "db", Role: "starting", VMState: api.VMState{Booting: true}},
-		{Name: "db", Role: "failed", Silent: true},
-	} {
-		f.vms = []api.VM{{Name: "idle", Role: "standby"}, vm}
-		if code, text := ask(k, http.MethodPut, backup); code != http.StatusConflict || !strings.Contains(text, "VM db is on this host") {
-			t.Errorf("with a VM %+v: %d %s", vm, code, text)
-		}
-	}
-	f.vms = f.vms[:1]
+	f.policy.Store(nil)
 	if code, text := ask(k, http.MethodPut, "nonsense"); code != http.StatusBadRequest {
 		t.Errorf("nonsense: %d %s", code, text)
 	}

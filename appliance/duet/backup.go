@@ -68,6 +68,9 @@ func restore(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
+	if a.Waits != "" {
+		e.note("the restart waits while %s", a.Waits)
+	}
 	_, err = fmt.Fprintf(e.out, "the host restarts, and is then host %s, as it was at %s, with the token of that time. Don't start the old one again\n",
 		api.OneLine(a.Host), a.At.Local().Format(time.DateTime))
 	return err

@@ -142,6 +142,10 @@ func (e env) showSettings(s api.Settings) error {
 func pending(s api.Settings) string {
 	confirm := fmt.Sprintf("duet host confirm %s", s.Host)
 	switch u := s.Unconfirmed; {
+	case s.Waits != "" && u != nil:
+		return fmt.Sprintf("the new settings wait while %s, and then need %s within two minutes", s.Waits, confirm)
+	case s.Waits != "":
+		return "the new settings wait while " + s.Waits
 	case len(s.Restart) > 0 && u != nil:
 		return fmt.Sprintf("%s must wait for duet host restart %s, and then needs %s within two minutes", listed(s.Restart), s.Host, confirm)
 	case len(s.Restart) > 0:
@@ -184,7 +188,7 @@ func (e env) changeSettings(ctx context.Context, patch []byte, how api.SettingsC
 	}
 	// A new name needs no confirmation, but the next command needs the host to be back.
 	if noted := s.Note; applies && (onTrial && confirm || !onTrial && slices.Contains(changed, "name")) {
-		if s, err = bounded(ctx, limit, func(ctx context.Context) (api.Settings, error) { return e.confirmWhenReached(ctx, s.Host) }); err != nil {
+		if s, err = e.confirmWhenReached(ctx, s.Host, limit); err != nil {
 			return err
 		}
 		if s.Note != "" && s.Note != noted {
@@ -289,8 +293,12 @@ func (t *target) expect(s api.Settings, patch []byte) {
 
 // confirmWhenReached confirms a change over this computer's own connection to the host, which is
 // the proof that the host isn't cut off. Only for a host whose address is unknown does the partner
-// try.
-func (e env) confirmWhenReached(ctx context.Context, host string) (api.Settings, error) {
+// try. The limit doesn't run while the settings wait for long work.
+func (e env) confirmWhenReached(ctx context.Context, host string, limit time.Duration) (api.Settings, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timeout := time.AfterFunc(limit, cancel)
+	defer timeout.Stop()
 	p := e.watch("host " + host)
 	defer p.end()
 	m, exists, _ := e.target.lookUp(ctx, host) // once: its name may change
@@ -315,11 +323,25 @@ func (e env) confirmWhenReached(ctx context.Context, host string) (api.Settings,
 		case refused != nil && refused.Reason == api.ReasonVolumeOutdated:
 			return s, fmt.Errorf("the change isn't confirmed, as %w. It is undone in two minutes, or at once by duet host undo %s", err, host)
 		}
-		p.say("waiting until it is back with the new settings; duet host undo " + host + " goes back")
+		doing := "waiting until it is back with the new settings"
+		if waits := e.settingsWait(ctx, host, err); waits != "" {
+			doing = "the new settings wait while " + waits
+			timeout.Reset(limit)
+		}
+		p.say(doing + "; duet host undo " + host + " goes back")
 		select {
 		case <-ctx.Done():
 			return s, fmt.Errorf("the change isn't confirmed, so host %s undoes it, unless you confirm it in time by another way: %w", host, err)
 		case <-time.After(lookEvery):
 		}
 	}
+}
+
+// settingsWait returns the long work that has made a host refuse a confirmation, or "".
+func (e env) settingsWait(ctx context.Context, host string, err error) string {
+	if refused, ok := errors.AsType[*api.Error](err); !ok || refused.Reason != api.ReasonBusy {
+		return ""
+	}
+	s, _ := bounded(ctx, hostLimit, func(ctx context.Context) (api.Settings, error) { return e.client.Settings(ctx, host) })
+	return s.Waits
 }

@@ -19,18 +19,24 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// fakeHost has one VM, in a role that a test sets.
+// fakeHost has a policy that refuses the test once a VM is here.
 type fakeHost struct {
-	role   atomic.Value
-	silent atomic.Int64 // for so many looks, the VM's process doesn't answer
+	hasVM  atomic.Bool
+	silent atomic.Int64 // for so many questions, the daemon doesn't answer
 }
 
 func (h *fakeHost) Host(context.Context) (api.Host, error) {
 	return api.Host{Version: "1.2", Volume: "ok"}, nil
 }
 
-func (h *fakeHost) VMs(context.Context) ([]api.VM, error) {
-	return []api.VM{{Name: "db", Role: h.role.Load().(string), Silent: h.silent.Add(-1) >= 0}}, nil
+func (h *fakeHost) Admit(_ context.Context, action string) (api.Admission, error) {
+	switch {
+	case h.silent.Add(-1) >= 0:
+		return api.Admission{}, errors.New("no answer")
+	case h.hasVM.Load():
+		return api.Admission{Answer: api.AdmitRefuse, Status: http.StatusConflict, Reason: api.ReasonHostInUse, Text: "no " + action}, nil
+	}
+	return api.Admission{Answer: api.AdmitAllow}, nil
 }
 
 func (h *fakeHost) Speed(_ context.Context, part string) (api.Finding, error) {
@@ -50,7 +56,6 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	r := &rig{begun: make(chan struct{}), finish: make(chan error)}
-	r.fake.role.Store("standby")
 	r.tester = &tester{host: &r.fake, root: t.TempDir(), lookEvery: time.Millisecond}
 	r.hardware = func(ctx context.Context, length time.Duration, tell func(api.Finding)) error {
 		tell(api.Finding{What: api.TestTorture, Grade: api.Fine, Line: length.String()})
@@ -74,31 +79,6 @@ func (r *rig) ask(t *testing.T, method, body string, status int) (answer api.Hos
 		t.Fatalf("%s %s: %d %s, want %d", method, body, w.Code, w.Body, status)
 	}
 	return answer
-}
-
-// muteHost has a volume or none, and doesn't list its VMs.
-type muteHost struct {
-	*fakeHost
-	volume string
-}
-
-func (h muteHost) Host(context.Context) (api.Host, error) { return api.Host{Volume: h.volume}, nil }
-
-func (muteHost) VMs(context.Context) ([]api.VM, error) { return nil, errors.New("no answer") }
-
-// TestUnknownVMs: the test doesn't begin while a VM may be here.
-func TestUnknownVMs(t *testing.T) {
-	r := newRig(t)
-	r.host = muteHost{&r.fake, "ok"}
-	if err := r.begin(t.Context(), 60); err == nil || err.Status != http.StatusServiceUnavailable {
-		t.Fatalf("with a volume: %v", err)
-	}
-	r.host = muteHost{&r.fake, "host.json names none"}
-	if err := r.begin(t.Context(), 60); err != nil {
-		t.Fatalf("without a volume: %v", err)
-	}
-	<-r.begun
-	r.finish <- nil
 }
 
 func TestWholeTest(t *testing.T) {
@@ -127,9 +107,9 @@ func TestWholeTest(t *testing.T) {
 // TestEndsEarly: a test that is broken off says why, keeps what it has found, and hasn't passed.
 func TestEndsEarly(t *testing.T) {
 	for want, end := range map[string]func(r *rig){
-		"VM db has come to this host": func(r *rig) { r.fake.role.Store("receiving") },
-		"somebody has stopped it":     func(r *rig) { r.ask(t, http.MethodDelete, "", http.StatusOK) },
-		"no KVM":                      func(r *rig) { r.finish <- errors.New("no KVM") },
+		"no continue-test":        func(r *rig) { r.fake.hasVM.Store(true) },
+		"somebody has stopped it": func(r *rig) { r.ask(t, http.MethodDelete, "", http.StatusOK) },
+		"no KVM":                  func(r *rig) { r.finish <- errors.New("no KVM") },
 	} {
 		r := newRig(t)
 		r.ask(t, http.MethodPost, `{"seconds": 5}`, http.StatusOK)
@@ -144,17 +124,17 @@ func TestEndsEarly(t *testing.T) {
 
 func TestRefusedBesideVM(t *testing.T) {
 	r := newRig(t)
-	r.fake.role.Store("secondary")
-	if e := r.begin(t.Context(), 1); e == nil || e.Reason != api.ReasonHostInUse || r.state().Began != nil {
+	r.fake.hasVM.Store(true)
+	if e := r.begin(t.Context(), 1); e == nil || e.Reason != api.ReasonHostInUse || e.Line != "no test-host" || r.state().Began != nil {
 		t.Errorf("%v, %+v", e, r.state())
 	}
 }
 
-// TestSilentProcess: no test begins while a VM may be here, and none ends because its load keeps a waiting process from answering.
-func TestSilentProcess(t *testing.T) {
+// TestSilentDaemon: no test begins while a VM may be here, and none ends because its load keeps the daemon from answering.
+func TestSilentDaemon(t *testing.T) {
 	r := newRig(t)
 	r.fake.silent.Store(1)
-	if e := r.begin(t.Context(), 1); e == nil || !strings.Contains(e.Error(), "VM db doesn't answer") {
+	if e := r.begin(t.Context(), 1); e == nil || e.Status != http.StatusServiceUnavailable {
 		t.Fatalf("before the test: %v", e)
 	}
 	r.ask(t, http.MethodPost, `{"seconds": 5}`, http.StatusOK)

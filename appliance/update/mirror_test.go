@@ -52,7 +52,8 @@ func post(t *testing.T, p *program, path string, status int) string {
 
 func TestOnlyCopyStaysOn(t *testing.T) {
 	p, f := onMirror(t)
-	f.vms, f.status.OnlyCopy, f.status.Mirror.State = nil, onlyCopy, api.MirrorDegraded // the VM runs on the partner
+	f.vms, f.status.Mirror.State = nil, api.MirrorDegraded // the VM runs on the partner
+	f.refuse(api.ReasonOnlyCopy, onlyCopy, api.ActionTryUpdate, api.ActionRestartHost)
 	for _, path := range []string{"try", "restart"} {
 		if got := post(t, p, path, http.StatusConflict); !strings.Contains(got, onlyCopy) || !strings.Contains(got, `"only-copy"`) {
 			t.Errorf("%s: %s", path, got)
@@ -69,7 +70,8 @@ func TestMirrorDegradesBeforeTheRestart(t *testing.T) {
 	for _, path := range []string{"try", "restart"} {
 		p, f := onMirror(t)
 		post(t, p, path, http.StatusOK)
-		f.status.OnlyCopy, f.status.Mirror.State = onlyCopy, api.MirrorDegraded
+		f.status.Mirror.State = api.MirrorDegraded
+		f.wait(api.ReasonOnlyCopy, onlyCopy)
 		if ticks(t, p, f, func() {}); f.boots != 0 || !p.m.Failed || !strings.Contains(p.m.Last, onlyCopy) {
 			t.Errorf("%s: %d restarts, %+v", path, f.boots, p.m.State)
 		}
@@ -94,12 +96,14 @@ func TestRestartNeedsTheHandover(t *testing.T) {
 func TestSecondHostWaitsForTheResync(t *testing.T) {
 	p, f := onMirror(t)
 	progress := &api.MirrorProgress{LeftBytes: 1 << 40}
-	f.status = api.Status{OnlyCopy: onlyCopy, Mirror: &api.Mirror{State: api.MirrorResyncing, Resync: progress}}
+	f.status = api.Status{Mirror: &api.Mirror{State: api.MirrorResyncing, Resync: progress}}
+	f.wait(api.ReasonOnlyCopy, onlyCopy)
 	post(t, p, "try", http.StatusOK)
 	if ticks(t, p, f, func() { progress.LeftBytes-- }); f.boots != 0 || f.drains != 0 || p.m.Waits() != onlyCopy {
 		t.Fatalf("%d restarts, %d drains, waits for %q, %+v", f.boots, f.drains, p.m.Waits(), p.m.State)
 	}
 	f.status = api.Status{Mirror: &api.Mirror{State: api.MirrorMirrored}}
+	clear(f.policy)
 	if ticks(t, p, f, func() {}); f.boots != 1 || f.left != 1 {
 		t.Errorf("%d restarts, %d handovers, %+v", f.boots, f.left, p.m.State)
 	}

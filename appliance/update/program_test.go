@@ -91,13 +91,15 @@ type fake struct {
 	down   bool
 	told   string // the loader
 	drains int
-	disks  []api.HostDisk
 	mute   bool // the list of VMs doesn't come
 	boots  int
 
 	status api.Status
 	stays  error // the answer to LeaveMirror
 	left   int
+
+	policy map[string]api.Admission // by action; what isn't in it is allowed
+	asked  func(action string)      // is called before the answer
 
 	unheard bool // the daemon does what it is told, but its answer is lost
 }
@@ -115,7 +117,7 @@ func (f *fake) VMs(context.Context) ([]api.VM, error) {
 	}
 	return f.vms, nil
 }
-func (f *fake) HostDisks(context.Context) ([]api.HostDisk, error) { return f.disks, nil }
+
 func (f *fake) Drain(context.Context) (api.Host, error) {
 	f.drains++
 	f.host.Drained, f.vms = true, nil
@@ -149,6 +151,12 @@ func newProgram(t testing.TB) (*program, *fake, *[]write) {
 		},
 		restart: func() error { f.boots++; return nil },
 		uptime:  func() time.Duration { now += trial.Grace; return now },
+	}
+	f.policy, f.asked = map[string]api.Admission{}, func(action string) {
+		if !p.mu.TryLock() {
+			t.Fatalf("the updater is locked while the daemon decides on %s", action)
+		}
+		p.mu.Unlock()
 	}
 	if err := p.begin(); err != nil {
 		t.Fatal(err)

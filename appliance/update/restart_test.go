@@ -12,10 +12,12 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
+const movesToDisk = "this host's system moves to disk sda, and starts from there next"
+
 // TestOtherDisk puts the host's system on another disk: what the old one gets wouldn't come along, and what it has hasn't.
 func TestOtherDisk(t *testing.T) {
 	p, f, _ := newProgram(t)
-	f.disks = []api.HostDisk{{Name: "sda", Doing: api.DiskInstalled}}
+	f.refuse(api.ReasonRestartFirst, movesToDisk, api.ActionReceiveUpdate, api.ActionTryUpdate)
 	for method, path := range map[string]string{http.MethodPut: "/v1/update", http.MethodPost: "/v1/update/try"} {
 		if got, code := ask(t, p, method, path, nil); code != http.StatusConflict || !strings.Contains(got, "moves to disk sda, and starts from there next") {
 			t.Errorf("%s: %d %s", path, code, got)
@@ -47,7 +49,7 @@ func TestOtherDiskMeanwhile(t *testing.T) {
 	}
 	p.m.Again = true // after a bad try
 	f.vms = []api.VM{{Name: "db", Role: "primary", Live: true, Protected: true}}
-	f.disks = []api.HostDisk{{Name: "sda", Doing: api.DiskInstalled}}
+	f.refuse(api.ReasonRestartFirst, movesToDisk, api.ActionContinueUpdate)
 	for n := 0; p.watches() && n < int(2*trial.Hold/trial.Grace); n++ {
 		p.tick(t.Context())
 	}
@@ -59,7 +61,7 @@ func TestOtherDiskMeanwhile(t *testing.T) {
 	}
 }
 
-// TestRestart asks a host to restart: one with a guest that only it has, one that runs from memory, and one that takes no updates.
+// TestRestart asks a host to restart: one whose daemon is silent, one whose policy refuses, and one that takes no updates.
 func TestRestart(t *testing.T) {
 	p, f, _ := newProgram(t)
 	asks := func(path, want string) {
@@ -68,27 +70,19 @@ func TestRestart(t *testing.T) {
 			t.Errorf("%s: %d %s", path, code, got)
 		}
 	}
-	for _, vm := range []api.VM{
-		{Name: "db", Role: "solo", Live: true},
-		{Name: "db", Role: "starting", VMState: api.VMState{Booting: true}},
-		{Name: "db", Role: "fencing", Position: 9},
-	} {
-		f.vms = []api.VM{vm}
-		asks("/v1/update/restart", "a restart would end VM db, which no other host protects")
-	}
-	f.vms = []api.VM{{Name: "db", Role: "failed", Silent: true}}
-	asks("/v1/update/restart", "whether VM db runs here isn't known")
-	f.vms = nil
-	p.memory, f.disks = true, []api.HostDisk{{Name: "sda"}}
-	asks("/v1/update/restart", "a restart would have it forget its name, key and partner")
-	f.disks[0].Doing = "writing"
-	asks("/v1/update/restart", "the system is being put on disk sda")
+	f.down = true
+	post(t, p, "restart", http.StatusServiceUnavailable)
+	f.down = false
+	f.policy[api.ActionRestartHost] = api.Admission{Answer: api.AdmitRefuse, Status: http.StatusServiceUnavailable, Text: "not yet"}
+	post(t, p, "restart", http.StatusServiceUnavailable)
+	f.refuse(api.ReasonEndsVMs, "a restart would end VM db", api.ActionRestartHost)
+	asks("/v1/update/restart", "a restart would end VM db")
 	p.tick(t.Context())
 	if f.boots != 0 {
 		t.Fatalf("%d restarts", f.boots)
 	}
 
-	f.disks[0].Doing = api.DiskInstalled
+	clear(f.policy)
 	p.without() // as it is on a host that runs from memory
 	f.vms = []api.VM{{Name: "db", Role: "primary", Live: true, Protected: true}}
 	asks("/v1/update/restart", "")

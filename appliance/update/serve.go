@@ -44,7 +44,7 @@ func (p *program) handler() http.Handler {
 func answer(w http.ResponseWriter, u api.Update, err error) {
 	if err != nil {
 		status := http.StatusConflict
-		if errors.Is(err, trial.ErrUnknown) {
+		if e, ok := errors.AsType[*api.Error](err); ok && e.Status == http.StatusServiceUnavailable || errors.Is(err, trial.ErrUnknown) {
 			status = http.StatusServiceUnavailable
 		}
 		api.WriteError(w, api.ErrorOf(status, err))

@@ -290,14 +290,6 @@ func TestRefusals(t *testing.T) {
 	}
 	h.m.Receive(next)
 	h.m.Received("")
-	alone := Health{Is: map[string]string{Daemon: ""}, Guests: []string{"db", "web"}}
-	if err := h.m.Ask(alone, 0); err == nil || !strings.HasPrefix(err.Error(), "a restart would end VM db, VM web, and there is no other host") {
-		t.Error(err)
-	}
-	away := Health{Partner: true, Peer: "b", Guests: []string{"db", "web"}, Is: map[string]string{Daemon: "", VM + "db": "it runs unprotected", VM + "web": "", Link + "b": "no session"}}
-	if err := h.m.Ask(away, 0); err == nil || !strings.HasPrefix(err.Error(), "a restart would end VM db, which can't go to the other host (the link to host b: no session)") {
-		t.Errorf("while the other host is away: %v", err)
-	}
 	other := Health{Partner: true, Peer: "b", Kind: "another", VMs: []string{"db"}, Is: map[string]string{Daemon: "", VM + "db": ""}}
 	if err := h.m.Ask(other, 0); err == nil || !strings.HasPrefix(err.Error(), "running guests can't move to ") {
 		t.Errorf("a running guest, and a bundle with another kind of virtual machine: %v", err)

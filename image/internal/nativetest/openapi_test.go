@@ -298,6 +298,8 @@ func (a apiTour) settings() {
 func (a apiTour) hosts() {
 	c := a.on["a"]
 	c.Want(200, "POST /v1/host/speed/link", "")
+	c.Want(200, "POST /v1/host/admit/restart-host", "")
+	c.Want(404, "POST /v1/host/admit/dance", "")
 	c.Want(200, "POST /v1/host/drain", "")
 	c.Want(200, "POST /v1/host/undrain", "")
 	for _, host := range pairlab.Names {

@@ -47,6 +47,7 @@ const (
 	RenameHost     Action = "rename-host"
 	ApplySettings  Action = "apply-settings"  // restart the daemon with the staged ones
 	RevertSettings Action = "revert-settings" // restart it after an undo, or a move of the volume
+	ShareSettings  Action = "share-settings"  // pass the staged ones to the partner
 	RestartToApply Action = "restart-to-apply"
 	ConfirmByStart Action = "confirm-by-start" // end a trial of settings for a forced start
 )
@@ -170,6 +171,8 @@ var policy = map[Action][]rule{
 	ApplySettings: slices.Concat(restartDaemon, longWork),
 	// The settings in effect don't work, or the volume has gone, so no job would finish with them.
 	RevertSettings: restartDaemon,
+	// An older partner would restart its daemon at once, and so end the move.
+	ShareSettings:  {wait(Move, api.ReasonBusy, "the volume is being moved").and(PartnerBefore040)},
 	RestartToApply: {settingsTrial},
 	ConfirmByStart: {refuse(PartnerUp, api.ReasonSettingsUnconfirmed, unconfirmed+": duet host confirm {host}").forNow()},
 

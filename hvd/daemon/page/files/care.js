@@ -106,7 +106,7 @@ function restore(name) {
       const body = new FormData();
       Object.entries(fields).forEach(([key, value]) => body.append(key, value));
       const old = await (await request('restoreSealedBackup', {}, body)).json();
-      return `This host restarts, and is then host ${old.host}, as it was on ${stamp(old.at)}.`;
+      return `This host restarts, and is then host ${old.host}, as it was on ${stamp(old.at)}.${old.waits ? ` The restart waits while ${old.waits}.` : ''}`;
     },
   });
 }

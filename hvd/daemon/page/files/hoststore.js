@@ -116,7 +116,7 @@ export async function save(entry, patch) {
   if (text.length > 0 && !await question({ title: `Apply this to host ${entry.name}?`, text, yes: 'Apply' })) {
     throw new Error('Nothing was changed.');
   }
-  const cuts = plan.unconfirmed?.seconds_left !== undefined;
+  const cuts = plan.unconfirmed?.seconds_left !== undefined && !plan.waits;
   passwordSaved = 'password' in patch ? Infinity : passwordSaved;
   try {
     const { note } = keep(entry, await ask('changeSettings', hostOf(entry), patch, cuts ? applyPatience : undefined));
@@ -139,14 +139,17 @@ export async function save(entry, patch) {
  * @param {string} host
  * @param {API.Settings} plan
  */
-function consequences(host, { changed, restart, unconfirmed }) {
+function consequences(host, { changed, restart, unconfirmed, waits }) {
   const later = (restart ?? []).filter((name) => covers(changed, name));
   const text = [];
   if (later.length > 0) {
     text.push(`This needs a restart of host ${host}: ${list(titlesOf(later))}. You choose when, and its virtual machines move to the other host first.`);
   }
+  if (waits) {
+    text.push(`The change waits while ${waits}.`);
+  }
   if (unconfirmed?.fields?.some((name) => covers(changed, name))) {
-    const from = unconfirmed.seconds_left === undefined ? ' of the restart' : '';
+    const from = (waits && ' after the wait') || (unconfirmed.seconds_left === undefined ? ' of the restart' : '');
     text.push(`A mistake here can cut the host off. So the change is undone by itself unless you confirm it within two minutes${from}.`);
   }
   return text;

@@ -21,8 +21,8 @@ let timer;
  */
 export function showPending(root, entries) {
   const again = () => showPending(root, entries);
-  const facts = entries.map((e) => [e.name, e.settings?.unconfirmed?.fields, secondsLeft(e) === undefined, newAddress(e), restarts(e), notices(e)]);
-  draw(root, facts, () => entries.flatMap((e) => [trialBanner(e, again), restartBanner(e), ...notices(e).map((line) => noticeBanner(e, line, again))]));
+  const facts = entries.map((e) => [e.name, e.settings?.unconfirmed?.fields, secondsLeft(e) === undefined, newAddress(e), restarts(e), notices(e), e.settings?.waits]);
+  draw(root, facts, () => entries.flatMap((e) => [waitBanner(e), trialBanner(e, again), restartBanner(e), ...notices(e).map((line) => noticeBanner(e, line, again))]));
   clearTimeout(timer);
   for (const entry of entries) {
     const left = secondsLeft(entry);
@@ -39,7 +39,7 @@ export function showPending(root, entries) {
 
 /** @param {Entry} entry */
 function secondsLeft({ settings, at }) {
-  const left = settings?.unconfirmed?.seconds_left;
+  const left = settings?.waits ? undefined : settings?.unconfirmed?.seconds_left;
   return left === undefined ? undefined : left - Math.floor((Date.now() - at) / 1000);
 }
 
@@ -101,14 +101,19 @@ function trialBanner(entry, again) {
     });
     return b;
   };
-  const running = trial.seconds_left !== undefined;
+  const running = secondsLeft(entry) !== undefined;
   const address = newAddress(entry);
   return banner([
     el('b', { role: 'alert' }, `Host ${entry.name} has an unconfirmed change: ${list(titlesOf(trial.fields ?? []))}. `),
-    running ? el('span', { role: 'timer', 'data-host': entry.name }) : 'Confirm it within two minutes of the restart.',
+    running ? el('span', { role: 'timer', 'data-host': entry.name }) : `Confirm it within two minutes ${entry.settings?.waits ? 'after the wait' : 'of the restart'}.`,
     address === '' && " If the host's address changes, its screen shows the new one.",
     ...(address ? [running ? ' Log in at ' : ' Then log in at ', el('a', { href: pageOf(address) }, new URL(pageOf(address)).origin), ' and confirm it there.'] : []),
   ], running && button('confirm'), button('undo'));
+}
+
+/** @param {Entry} entry */
+function waitBanner({ name, settings }) {
+  return settings?.waits ? banner([el('b', {}, `The new settings of host ${name} wait`), ` while ${settings.waits}.`]) : null;
 }
 
 /** @param {Entry} entry */

@@ -14,8 +14,8 @@ export function restartHost(host) {
     yes: 'Restart',
     danger: true,
     act: async ({ force }) => {
-      await ask('restartHost', force ? { force: 1 } : {});
-      return `Host ${host.name} restarts as soon as it can.`;
+      const { waits } = await ask('restartHost', force ? { force: 1 } : {});
+      return `Host ${host.name} restarts as soon as it can${waits ? `: ${waits}` : ''}.`;
     },
   });
 }

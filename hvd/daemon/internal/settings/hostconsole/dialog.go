@@ -161,6 +161,13 @@ func (h Host) apply(ctx context.Context, t io.Writer, a answers) string {
 	if a.address.IsValid() {
 		what = "the address " + a.address.String()
 	}
+	if s.Waits != "" {
+		waits := "This host takes " + what + " later, because " + s.Waits + "."
+		if s.Unconfirmed != nil {
+			waits += " Confirm it within two minutes after that has ended, in the web UI or by duet host confirm."
+		}
+		return waits
+	}
 	if s.Unconfirmed != nil && s.Unconfirmed.SecondsLeft == nil {
 		return "This host takes " + what + " at its next restart. Confirm that within two minutes " +
 			"of it, in the web UI or by duet host confirm."
