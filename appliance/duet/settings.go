@@ -295,9 +295,9 @@ func (t *target) expect(s api.Settings, patch []byte) {
 // the proof that the host isn't cut off. Only for a host whose address is unknown does the partner
 // try. The limit doesn't run while the settings wait for long work.
 func (e env) confirmWhenReached(ctx context.Context, host string, limit time.Duration) (api.Settings, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	timeout := time.AfterFunc(limit, cancel)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(limit, func() { cancel(context.DeadlineExceeded) })
 	defer timeout.Stop()
 	p := e.watch("host " + host)
 	defer p.end()

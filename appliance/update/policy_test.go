@@ -54,7 +54,7 @@ func TestRestartWaitsForImport(t *testing.T) {
 			t.Errorf("%s: the answer is %s", path, got)
 		}
 		runFor(t, p, f, 3*trial.Patience)
-		if u := p.state(); f.boots+f.drains+f.left != 0 || u.Waits != importing {
+		if u := p.state(); f.boots+f.drains+f.left != 0 || u.Waits != "it waits while "+importing {
 			t.Fatalf("%s: %d restarts, %d drains, %d handovers, %+v", path, f.boots, f.drains, f.left, u)
 		}
 		clear(f.policy)
@@ -86,7 +86,7 @@ func TestLastQuestion(t *testing.T) {
 			}
 		}
 		post(t, p, path, http.StatusOK)
-		if runFor(t, p, f, time.Minute); f.boots != 0 || p.m.Tries != 0 || p.state().Waits != importing {
+		if runFor(t, p, f, time.Minute); f.boots != 0 || p.m.Tries != 0 || !strings.HasSuffix(p.state().Waits, importing) {
 			t.Fatalf("%s: %d restarts, %+v", path, f.boots, p.state())
 		}
 		f.vms = []api.VM{{Name: "db", Role: "receiving"}} // A copy in progress doesn't hold it up either.

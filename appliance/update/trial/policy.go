@@ -34,7 +34,16 @@ func (m *Machine) hear(answer api.Admission, now time.Duration) {
 	case now-m.heard > deadAfter && m.policy.Reason != api.ReasonOnlyCopy:
 		m.policy = api.Admission{}
 	}
-	m.missing = m.policy.Waits()
+	m.missing = m.heldBy()
+}
+
+// heldBy describes what the policy has the restart wait for, and returns "" if there is nothing.
+func (m *Machine) heldBy() string {
+	waits := m.policy.Waits()
+	if waits != "" && m.policy.Reason == api.ReasonBusy {
+		return "it waits while " + waits
+	}
+	return waits
 }
 
 // progresses reports whether the host waits for something that takes long and ends by itself.

@@ -422,7 +422,7 @@ func (m *Machine) leaving(h Health, now time.Duration, then Do) Do {
 	case waits != "" && late:
 		m.giveUp(waits)
 	case waits != "":
-		m.missing = waits
+		m.missing = m.heldBy()
 	case then == Try && now-m.since < Grace && len(m.guests) == 0:
 		m.missing = "a moment"
 	case len(m.guests) == 0 && (m.known || then == Restart):

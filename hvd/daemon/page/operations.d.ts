@@ -149,7 +149,7 @@ declare namespace API {
   type Alerts = { active: Array<Alert> | null; channels: Array<AlertChannel> | null; resolved: Array<Alert> | null };
   type AuditEntry = { action?: string; address: string; at: string; count?: number; error?: string; host: string; outcome: string; reason?: string; request: string; status?: number; until?: string; user?: string; via?: string; vm?: string };
   type AuditLog = { entries: Array<AuditEntry> | null; missing?: string };
-  type Backup = { at: string; host: string; version: string };
+  type Backup = { at: string; host: string; version: string; waits?: string };
   type BackupRequest = { full?: boolean };
   type BackupSettings = { access_key?: string; at?: Array<string>; ca?: string; encrypt?: Array<string>; exclude?: Array<string>; host_key?: string; keep_daily?: number; keep_last?: number; keep_monthly?: number; keep_weekly?: number; no_verify?: boolean; password?: string; plain_http?: boolean; rate_mib?: number; region?: string; secret_key?: string; ssh_key?: string; time_zone?: string; url?: string };
   type BackupSettingsPatch = { access_key?: string | null; at?: Array<string> | null; ca?: string | null; encrypt?: Array<string> | null; exclude?: Array<string> | null; host_key?: string | null; keep_daily?: number | null; keep_last?: number | null; keep_monthly?: number | null; keep_weekly?: number | null; no_verify?: boolean | null; password?: string | null; plain_http?: boolean | null; rate_mib?: number | null; region?: string | null; secret_key?: string | null; ssh_key?: string | null; time_zone?: string | null; url?: string | null } | null;

@@ -172,6 +172,7 @@ func TestOutcomes(t *testing.T) {
 		{fake{noVolume: 1000}, 0, "can't be confirmed, and is undone: the volume can't be reached\n"},
 		{fake{answer: &api.Settings{Restart: []string{"static"}}}, 0, "at its next restart.\n"},
 		{fake{answer: &api.Settings{Unconfirmed: &api.Unconfirmed{}}}, 0, "at its next restart. Confirm"},
+		{fake{answer: &api.Settings{Waits: "a job runs", Unconfirmed: &api.Unconfirmed{SecondsLeft: new(120)}}}, 0, "later, because a job runs. Confirm"},
 	} {
 		if shown := c.host.press(t, "\r192.0.2.10/24\r\r\r"); !strings.Contains(shown, c.want) || c.host.confirmed != c.confirmed {
 			t.Errorf("no %q, or confirmed %d times:\n%s", c.want, c.host.confirmed, shown)
