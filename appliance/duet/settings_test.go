@@ -73,7 +73,7 @@ func (c *configured) note(what string, body []byte) {
 }
 
 func (c *configured) Configure(_ context.Context, r ops.SettingsRequest) (s api.Settings, err error) {
-	if r.Action != "get" {
+	if r.Action != "get" || c.answer.Waits != "" {
 		c.note(r.Action, r.Patch)
 	}
 	c.mu.Lock()
@@ -84,6 +84,9 @@ func (c *configured) Configure(_ context.Context, r ops.SettingsRequest) (s api.
 		err, c.refusal = c.refusal[0], c.refusal[1:]
 	}
 	s.Host, s.Fields = "a", json.RawMessage(`{"name": "a"}`)
+	if r.Action == "get" {
+		s.Waits = c.answer.Waits
+	}
 	return s, err
 }
 
@@ -110,6 +113,8 @@ func TestHostSetAndVolume(t *testing.T) {
 	const unit = `{"portal":"192.0.2.5","portal2":"","target":"iqn.t","lun":1,"user":"u","secret":"typed","target_user":"","target_secret":""}`
 	vlan := []string{"vlan"}
 	onTrial := api.Settings{Changed: vlan, Unconfirmed: &api.Unconfirmed{Fields: vlan, SecondsLeft: new(120)}}
+	waiting := onTrial
+	waiting.Waits = "a job runs"
 	busy := api.Refusef(http.StatusConflict, api.ReasonBusy, "not yet")
 	for _, c := range []struct {
 		line    string
@@ -149,6 +154,8 @@ func TestHostSetAndVolume(t *testing.T) {
 		{line: "host set vlan", says: "neither a host nor FIELD=VALUE"},
 		{line: "host set vlan=7", answer: onTrial, refusal: []error{busy}, asked: `patch {"vlan":7}; confirm; confirm`, says: "changed on host a: vlan\n"},
 		{line: "host set vlan=7 --no-confirm", answer: onTrial, asked: `patch {"vlan":7}`, says: "undone in 120 s without duet host confirm a"},
+		{line: "host set vlan=7", answer: waiting, refusal: []error{busy}, asked: `get; patch {"vlan":7}; confirm; get; confirm`, says: "changed on host a: vlan\n"},
+		{line: "host set vlan=7 --no-confirm", answer: waiting, asked: `get; patch {"vlan":7}`, says: "wait while a job runs, and then need duet host confirm a"},
 		{line: "host set vlan=7 --dry-run", answer: onTrial, asked: `patch {"vlan":7}`, says: "would be changed"},
 		{
 			line: "host set vlan=7", answer: onTrial, refusal: []error{api.Refusef(http.StatusConflict, api.ReasonSettingsUndone, "it was undone")},
