@@ -40,5 +40,8 @@ func TestUpdaterWaitsForJob(t *testing.T) {
 		t.Fatalf("after an hour: step %d, waits for %q; %s", do, m.Waits(), m.Last)
 	}
 	cancel()
-	a.eventually(t, "the restart", func() bool { return m.Tick(ask(m.Question()), time.Hour+time.Minute) == trial.Restart })
+	a.eventually(t, "the job ends", func() bool { return ask(api.ActionLeaveHost).Policy.Allowed() })
+	if do := m.Tick(ask(m.Question()), time.Hour+time.Minute); do != trial.Restart {
+		t.Errorf("after the job: step %d, waits for %q; %s", do, m.Waits(), m.Last)
+	}
 }
