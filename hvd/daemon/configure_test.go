@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -21,26 +20,17 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/define"
 	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
-	"github.com/duet-ft/duet/hvd/daemon/internal/storage"
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/image/tier"
 )
 
-// configurable prepares a pair whose hosts keep their addresses over restarts. The target answers
-// at 192.0.2.1 and .2, but at .9 only to a visit: a host that moves there is cut off.
+// configurable prepares a pair whose hosts keep their addresses over restarts.
 func configurable(t *testing.T) (a, b *host) {
 	t.Helper()
 	a, b = both(t)
 	for _, h := range []*host{a, b} {
 		h.nics = []checkup.NIC{{Name: "eth0", MAC: "52:54:00:00:00:01", Use: "management"}, {Name: "eth2", MAC: "52:54:00:00:00:03"}}
 		h.opt.Listen = func(bool) (net.Listener, error) { return net.Listen("tcp", fmt.Sprintf("%s:%d", h.at, api.Port)) }
-		open := h.opt.Open
-		h.opt.Open = func(ctx context.Context, l storage.Login) (storage.Store, error) {
-			if at := l.Volume.Portal; at == "192.0.2.3:3260" || at == "192.0.2.9:3260" && !l.Aside {
-				return storage.Store{}, errors.New("connection refused")
-			}
-			return open(ctx, l)
-		}
 	}
 	return a, b
 }

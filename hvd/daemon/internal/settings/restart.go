@@ -96,11 +96,14 @@ func (s *Service) awaitRestart(ctx context.Context) bool {
 	}
 }
 
+func (s *Service) hasStaged() bool {
+	return locked(s.store, func(st *hostset.Store) bool { return len(st.Staged) > 0 })
+}
+
 // restartToApply implements ops.RestartForSettings. If VMs need this host, the updater reboots it,
 // which moves them to the partner first.
 func (s *Service) restartToApply(ctx context.Context) error {
-	staged := locked(s.store, func(st *hostset.Store) bool { return len(st.Staged) > 0 })
-	if staged && s.apply(ctx).Err() == nil {
+	if s.hasStaged() && s.apply(ctx).Err() == nil {
 		return nil
 	}
 	if err := s.cfg.Gate.Check(ctx, admit.RestartToApply); err != nil {

@@ -184,3 +184,19 @@ func TestOnlyARepairedFileRestartsTheDaemon(t *testing.T) {
 		a.wantRestarts(2)
 	})
 }
+
+// A partner of release 0.3.0 restarts as soon as it has a staged setting, as host b does here.
+func TestOlderPartnerGetsStagedSettingsAfterAMove(t *testing.T) {
+	onPair(t, func(t *testing.T, a, b *host) {
+		a.set(admit.Facts{admit.Move: "", admit.PartnerBefore040: ""})
+		a.must(patch(`{"stall_limit_ms": 800, "ntp": ["192.0.2.1"]}`))
+		pass(time.Minute)
+		b.wantRestarts(0)
+		hasLive := b.has("ntp")
+		a.set(admit.Facts{admit.PartnerBefore040: ""})
+		pass(time.Minute)
+		if !hasLive || !b.has("800") {
+			t.Error("host b should get the time server at once, and the stall limit after the move")
+		}
+	})
+}

@@ -71,7 +71,7 @@ func New(cfg Config, t ops.Table) *Service {
 	ops.RegisterSettings(t, s.Configure)
 	link.Serve(cfg.Link, callShared, func(ctx context.Context, theirs map[string]hostset.Entry) (sharedReply, error) {
 		note := s.adoptShared(ctx, theirs)
-		return sharedReply{Note: note, Entries: s.sharedEntries()}, nil
+		return sharedReply{Note: note, Entries: s.sharedEntries(ctx)}, nil
 	})
 	link.Serve(cfg.Link, callImpose, s.impose)
 	link.Serve(cfg.Link, callProfile, func(_ context.Context, offer bool) (hostset.Profile, error) { return s.profile(offer), nil })

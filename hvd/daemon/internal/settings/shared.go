@@ -3,10 +3,12 @@ package settings
 import (
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/partner/link"
 	"github.com/duet-ft/duet/hvd/daemon/internal/settings/hostset"
 	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
@@ -53,7 +55,7 @@ func (s *Service) shareNow(ctx context.Context) (note string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, link.SlowCall)
 	defer cancel()
-	reply, err := link.Call[sharedReply](ctx, s.cfg.Link, callShared, s.sharedEntries())
+	reply, err := link.Call[sharedReply](ctx, s.cfg.Link, callShared, s.sharedEntries(ctx))
 	if err != nil {
 		return fmt.Sprintf("host %s gets the pair's settings later (%s)", peer, api.OneLine(err.Error()))
 	}
@@ -61,12 +63,20 @@ func (s *Service) shareNow(ctx context.Context) (note string) {
 	return api.OneLine(reply.Note)
 }
 
-func (s *Service) sharedEntries() map[string]hostset.Entry {
+// sharedEntries returns the pair's settings for the partner. It holds the staged ones back while a
+// partner of an older release would restart for them in the middle of a move.
+func (s *Service) sharedEntries(ctx context.Context) map[string]hostset.Entry {
+	holdBack := s.hasStaged() && !s.cfg.Gate.Ask(ctx, admit.Request{Action: admit.ShareSettings}).Allowed()
 	return locked(s.store, func(st *hostset.Store) map[string]hostset.Entry {
 		if st.Meet(s.cfg.Link.PartnerKey()) != nil {
 			return nil
 		}
-		return st.Entries()
+		entries := st.Entries()
+		maps.DeleteFunc(entries, func(path string, _ hostset.Entry) bool {
+			_, staged := st.Staged[path]
+			return holdBack && staged
+		})
+		return entries
 	})
 }
 
