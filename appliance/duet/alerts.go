@@ -66,6 +66,9 @@ func listAlerts(ctx context.Context, e env) error {
 			fmt.Fprintln(w, "SEVERITY\tSINCE\tUNTIL\tALERT")
 			for _, a := range list {
 				fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", api.OneLine(a.Severity), moment(&a.Since, ""), moment(a.Until, "-"), api.OneLine(a.Text))
+				for _, line := range api.ConsoleLines(a.Console) {
+					fmt.Fprintf(w, "\t\t\t> %s\n", line)
+				}
 				if a.Until == nil && a.Fix != "" {
 					fmt.Fprintf(w, "\t\t\tFix: %s\n", api.OneLine(a.Fix))
 				}

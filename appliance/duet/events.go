@@ -111,7 +111,7 @@ func oneLine(err error) string {
 
 // plain is an event as a key: a divergence is in its line, too.
 func plain(v api.Event) api.Event {
-	v.Divergence = nil
+	v.Divergence, v.Importance = nil, "" // which depends on the other host's events
 	v.At = v.At.UTC()
 	return v
 }
@@ -153,6 +153,7 @@ func gather(ctx context.Context, e env, a asked) (list []api.Event, missing stri
 	slices.SortStableFunc(list, func(a, b api.Event) int {
 		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Epoch, b.Epoch))
 	})
+	eventtext.MarkRepeats(list)
 	return list, oneLine(cmp.Or(err, perr)), nil
 }
 
@@ -202,9 +203,13 @@ func tellEvents(out io.Writer, list []api.Event) error {
 		case text == "": // of a host of an earlier release
 			text = strings.TrimSpace(v.VM + " " + v.What)
 		}
+		indent := strings.Repeat(" ", len(time.DateTime)+2)
 		text = v.At.Local().Format(time.DateTime) + "  " + api.OneLine(text) + "\n"
+		for _, line := range api.ConsoleLines(v.Values.Get("lines")) {
+			text += indent + "> " + line + "\n"
+		}
 		if v.Cure != "" && (v.Importance == api.ImportantOutage || v.Importance == api.ImportantRisk) {
-			text += wrap(api.OneLine("To do: "+v.Cure), strings.Repeat(" ", len(time.DateTime)+2))
+			text += wrap(api.OneLine("To do: "+v.Cure), indent)
 		}
 		if _, err := io.WriteString(out, text); err != nil {
 			return err

@@ -138,7 +138,7 @@ func shutDown(ctx context.Context, e env) error {
 	begun, obeys := time.Now(), false
 	now, err := e.await(ctx, name, func(v api.VMStatus) bool {
 		switch v.Is {
-		case api.IsOff, api.IsDeaf:
+		case api.IsOff, api.IsDeaf, api.IsCrashed:
 			return true
 		case api.IsStopping, api.IsStarting: // its process starts anew, also for a VM that is off
 			obeys = true

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 )
 
 // table prints rows of columns; the cells of a row are separated by tabs.
@@ -281,6 +282,12 @@ func showState(w io.Writer, v api.VM, host string, s api.Status) {
 		row(w, "details", "it %s", api.Sentence(now.Line, now.Since, time.Now()))
 	}
 	row(w, "fix", "%s", now.Fix)
+	if end := now.LastEnd; end != nil {
+		row(w, "last crash", "%s: %s", moment(&end.At, ""), eventtext.EndCause(*end))
+		for _, line := range api.ConsoleLines(end.Console) {
+			row(w, "", "> %s", line)
+		}
+	}
 	row(w, "primary", "%s", now.RunsOn)
 	row(w, "secondary", "%s", now.CopyOn)
 	row(w, "last backup", "%s", moment(now.LastBackup, ""))

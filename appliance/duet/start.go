@@ -26,7 +26,7 @@ func showStart(w io.Writer, v api.VM) {
 func (e env) held(ctx context.Context, name string) string {
 	s, _ := e.client.Status(ctx) // without it, the rest is still worth printing
 	for _, now := range s.VMs {
-		if now.Name == name && (now.Is == api.IsWaiting || now.Is == api.IsHung || now.Is == api.IsBootLoop) {
+		if now.Name == name && (now.Is == api.IsWaiting || now.Is == api.IsHung || now.Is == api.IsBootLoop || now.Is == api.IsCrashed) {
 			return "it " + api.Sentence(now.Line, now.Since, time.Now())
 		}
 	}

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -25,12 +26,15 @@ type Alert struct {
 	Fix      string     `json:"fix,omitempty"`
 	Since    time.Time  `json:"since"`
 	Until    *time.Time `json:"until,omitempty"` // nil: it lasts
+	// Console has the last lines of a crashed guest's console.
+	Console string `json:"console,omitempty"`
 }
 
 // The reasons of alerts about VMs. An alert about a component has the component's reason.
 const (
 	AlertFailover      Reason = "failover"     // it lasts until the VM is protected again
 	AlertVMRestarted   Reason = "vm-restarted" // from its disks, after a failure; likewise
+	AlertVMCrashed     Reason = "vm-crashed"   // its guest ended, and nobody asked for that; likewise
 	AlertVMDown        Reason = "vm-down"
 	AlertVMUnprotected Reason = "vm-unprotected"
 )
@@ -64,4 +68,14 @@ type Acknowledged struct {
 // AcknowledgeAlerts ends the alert that only a person can end: that writes may have been lost.
 func (c *Client) AcknowledgeAlerts(ctx context.Context) (a Acknowledged, err error) {
 	return a, c.call(ctx, http.MethodPost, "/v1/alerts/acknowledge", []byte("{}"), &a)
+}
+
+// ConsoleLines splits the text of a guest's console into at most 24 lines that are safe to print.
+func ConsoleLines(console string) []string {
+	lines := strings.FieldsFunc(console, func(r rune) bool { return r == '\n' })
+	lines = lines[max(0, len(lines)-24):]
+	for i, line := range lines {
+		lines[i] = OneLine(line)
+	}
+	return lines
 }

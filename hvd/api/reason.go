@@ -99,6 +99,14 @@ const (
 	ReasonGuestCrashed  Reason = "guest-crashed"  // the guest has ended or panicked, and nobody asked for that
 )
 
+// The events by which a host records its verdict on a VM.
+const (
+	ReasonIsProtected   Reason = "is-protected"   // the status has become "protected"
+	ReasonIsUnprotected Reason = "is-unprotected" // the VM is unprotected, and no other event shows that
+	ReasonIsDown        Reason = "is-down"        // the VM is down, and no other event shows that
+	ReasonOutageOver    Reason = "outage-over"    // the VM is off on purpose, or runs on the other host
+)
+
 // Why a guest has crashed. The cause may also be `guest-hung` or `copy-crashed`.
 const (
 	ReasonTripleFault Reason = "triple-fault" // its processor had a triple fault, which resets a PC

@@ -68,6 +68,12 @@ type VMStatus struct {
 	Is    Condition  `json:"condition"` // what Line says, for programs
 	Line  string     `json:"line"`      // how it is, as Sentence and Since
 	Since *time.Time `json:"since,omitempty"`
+	// Availability summarizes the condition. Releases up to 0.3.0 omit it.
+	Availability Availability `json:"availability,omitempty"`
+	// SurvivesHost is true if a secondary can take over, even of a guest that hangs or is stalled.
+	SurvivesHost bool `json:"survives_host,omitempty"`
+	// LastEnd is the guest's last crash, until a user starts or stops the VM.
+	LastEnd *GuestEnd `json:"last_end,omitempty"`
 	// State is one of State..., and Label its condition in a word or two, such as "unprotected".
 	// Fix says what to do in StateWarning and StateFailed.
 	State string `json:"state,omitempty"`

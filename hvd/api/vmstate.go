@@ -88,6 +88,19 @@ const (
 	IsWaiting    Condition = "waiting"   // it comes back by itself, and its turn hasn't come
 	IsHung       Condition = "hung"      // it runs, and its guest shows no sign of life
 	IsBootLoop   Condition = "boot-loop" // it is off, because it failed at boot again and again
+	IsCrashed    Condition = "crashed"   // it is off, because its guest has crashed
+)
+
+// Availability is the summary of a VM's Condition from which outages, alerts and metrics follow.
+type Availability string
+
+// The availabilities.
+const (
+	VMProtected   Availability = "protected"   // it serves its clients, and survives a host's failure
+	VMUnprotected Availability = "unprotected" // it serves its clients, but may not survive one
+	VMDown        Availability = "down"        // it should serve its clients, and doesn't
+	VMPending     Availability = "pending"     // it is starting or failing over, or doesn't respond
+	VMOff         Availability = "off"         // it is off or stopping, as its guest or a user wants
 )
 
 // Outcome is what an action on a VM has led to.

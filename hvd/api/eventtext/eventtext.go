@@ -48,7 +48,7 @@ type Sentence struct {
 
 // All returns every sentence, in the order in which they are tried.
 func All() []Sentence {
-	return slices.Concat(power, protection, takeover, upkeep, crashes, running, refusals, hosts, disks, mirror)
+	return slices.Concat(power, verdicts, protection, takeover, upkeep, crashes, running, refusals, hosts, disks, mirror)
 }
 
 // sentences is All, made once.

@@ -35,7 +35,13 @@ type history struct {
 	down    *period   // it was down, and starts again
 	idle    *period   // it waits for its turn to start, or hangs
 	parked  *period   // it was shut down with this host
+	judged  *period   // it is down by a verdict, or has crashed
 	list    *[]api.Outage
+}
+
+// outages returns the places of the periods in which the VM is down.
+func (h *history) outages() []**period {
+	return []**period{&h.still, &h.down, &h.parked, &h.idle, &h.judged}
 }
 
 // period is an outage that lasts.
@@ -44,8 +50,11 @@ type period struct {
 	now, then string // what is said of the VM while it lasts, and when it is over
 }
 
-// Outages finds the times in which VMs were down, or ran on this host without protection, in its events, which are in the order of their
-// times. Each is of one VM and has no Text: see Join.
+// Outages finds the times in which VMs were down, or ran on this host without protection, in its
+// events, which are in the order of their times. Each is of one VM and has no Text: see Join.
+//
+// The replicas' events give exact times. The host adds a verdict (verdicts.go) wherever they would
+// contradict its status.
 func Outages(events []api.Event, partner string) []api.Outage {
 	list := []api.Outage{}
 	vms := map[string]*history{}
@@ -75,13 +84,13 @@ func Outages(events []api.Event, partner string) []api.Outage {
 		h.words = wording(e, partner, api.Values{})
 		h.park(e, shutdown)
 		h.take(e)
+		h.follow(e)
 	}
 	for _, h := range vms {
 		h.lasts(h.alone, api.ImportantRisk)
-		h.lasts(h.still, api.ImportantOutage)
-		h.lasts(h.down, api.ImportantOutage)
-		h.lasts(h.parked, api.ImportantOutage)
-		h.lasts(h.idle, api.ImportantOutage)
+		for _, p := range h.outages() {
+			h.lasts(*p, api.ImportantOutage)
+		}
 	}
 	slices.SortStableFunc(list, order)
 	return list
@@ -138,6 +147,7 @@ func (h *history) take(e api.Event) {
 		h.runsAlone(e.At, e)
 	case e.Role == "solo" && e.From == "fencing":
 		h.end(&h.down, e.At, api.ImportantOutage)
+		h.end(&h.judged, e.At, api.ImportantOutage)
 		if h.started {
 			h.alone = &period{&e.At, "runs without protection until the state transfer ends", "ran without protection after its start"}
 			break
@@ -177,7 +187,11 @@ func (h *history) starts(e api.Event) {
 	if e.CauseReason == pair.ReasonOwnerDead && h.watched {
 		from = h.stood
 	}
-	if h.stood = (time.Time{}); !from.IsZero() {
+	if h.judged != nil && h.judged.from.Before(from) {
+		from = *h.judged.from
+	}
+	h.judged, h.stood = nil, time.Time{} // it is the same outage
+	if !from.IsZero() {
 		h.down.from = &from
 	}
 }
@@ -239,7 +253,9 @@ func Join(lists ...[]api.Outage) []api.Outage {
 		for recent < len(joined) && begin(o).Sub(begin(joined[recent])) > together {
 			recent++
 		}
-		i := slices.IndexFunc(joined[recent:], func(j api.Outage) bool { return j.Predicate == o.Predicate && near(j.From, o.From) && near(j.To, o.To) })
+		i := slices.IndexFunc(joined[recent:], func(j api.Outage) bool {
+			return (j.Predicate == o.Predicate || twice(j, o)) && near(j.From, o.From) && near(j.To, o.To)
+		})
 		if i < 0 {
 			o.VMs = slices.Clone(o.VMs)
 			joined = append(joined, o)
@@ -263,6 +279,12 @@ func Join(lists ...[]api.Outage) []api.Outage {
 		joined[i].Text = names(joined[i].VMs) + " " + predicate + "."
 	}
 	return joined
+}
+
+// twice reports whether a VM's outage overlaps an earlier one, as when both hosts have recorded it.
+func twice(earlier, o api.Outage) bool {
+	overlaps := earlier.To == nil || begin(o).Before(*earlier.To)
+	return overlaps && earlier.Importance == outage && o.Importance == outage && slices.Equal(earlier.VMs, o.VMs)
 }
 
 // plural is a predicate of several VMs.

@@ -143,3 +143,41 @@ func TestShutdownOutages(t *testing.T) {
 		}
 	}
 }
+
+// The host that ran the guest has the exact event, and its partner has a verdict seconds later.
+func TestCrashIsOneOutage(t *testing.T) {
+	at := time.Date(2026, 3, 4, 5, 6, 0, 0, time.UTC)
+	runs := api.Event{At: at.Add(9 * time.Second), VM: "db", From: "fencing", Role: "solo"}
+	over := api.Event{At: at.Add(8 * time.Second), VM: "db", Reason: api.ReasonOutageOver}
+	crashed := api.Event{At: at, VM: "db", Reason: api.ReasonGuestCrashed, CauseReason: api.ReasonTripleFault, Values: api.ValuesOf("detail", "oops")}
+	down := api.Event{At: at.Add(4 * time.Second), VM: "db", Reason: api.ReasonIsDown, Values: api.ValuesOf("detail", "stays off: it fails at boot")}
+	got := Join(Outages([]api.Event{crashed, runs}, "b")[:1], Outages([]api.Event{down, over}, "a"))
+	if len(got) != 1 || got[0].Text != "db was down: it had a triple fault: oops." || got[0].To.Sub(*got[0].From) != 9*time.Second {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestMarkRepeats(t *testing.T) {
+	var events []api.Event
+	var want string
+	for _, line := range []string{
+		"0 a mirror-degraded x risk", "1 a mirror-disk-failed a risk", "1 b mirror-degraded x detail", "2 b mirror-disk-failed b risk",
+		"3 b mirror-degraded x risk", "4 a mirror-resyncing 5min risk", "5 b mirror-resyncing 4min detail",
+		"6 a partner-down x risk", "6 b partner-down x risk", "60 a mirror-degraded x risk",
+	} {
+		e, second, importance := api.Event{Importance: risk}, int64(0), ""
+		if _, err := fmt.Sscan(line, &second, &e.Host, &e.Reason, &e.What, &importance); err != nil {
+			t.Fatal(err)
+		}
+		e.At = time.Unix(second, 0)
+		events, want = append(events, e), want+importance+" "
+	}
+	MarkRepeats(events)
+	got := ""
+	for _, e := range events {
+		got += e.Importance + " "
+	}
+	if got != want {
+		t.Errorf("got %s\nwant %s", got, want)
+	}
+}

@@ -43,6 +43,14 @@ var causes = map[api.Reason]struct {
 	pair.ReasonCounterUnwritten: {now: "the disk heartbeat couldn't be written"},
 	pair.ReasonPeerClaims:       {now: "{there} claims the VM", then: "{there} claimed the VM"},
 
+	// Why the status calls a VM unprotected or down.
+	api.ReasonMirrorDegraded:  {now: "the volume has one copy", then: "the volume had one copy"},
+	api.ReasonMirrorResyncing: {now: "the volume has one copy until its resync ends", then: "the volume had one copy until its resync ended"},
+	api.ReasonWitnessDown:     {now: "the witness can't vote", then: "the witness couldn't vote"},
+	api.ReasonNoWitness:       {now: "the mirror has no witness", then: "the mirror had no witness"},
+	api.ReasonNoCarrier:       {now: "{here} has no network link", then: "{here} had no network link"},
+	api.ReasonNoGateway:       {now: "{here} can't reach its gateway", then: "{here} couldn't reach its gateway"},
+
 	// Why a VM moves, or a command is refused.
 	pair.ReasonUserAsks:           {now: "a user asked for it"},
 	pair.ReasonHostDrained:        {now: "the host is drained"},

@@ -40,7 +40,7 @@ var protection = []Sentence{
 	{Reason: pair.ReasonSeeding, Importance: detail, Text: "The state transfer of {vm} to {there} has begun."},
 	{Reason: pair.ReasonSeeded, Importance: detail, Text: "The secondary of {vm} is catching up."},
 	{Reason: pair.ReasonCaughtUp, Importance: detail, Text: "The secondary of {vm} has caught up."},
-	{Reason: pair.ReasonProtected, Importance: change, Text: "{vm} is protected, with its secondary on {there}."},
+	{Reason: pair.ReasonProtected, Importance: detail, Text: "The secondary of {vm} on {there} can take over."},
 	{
 		Reason: pair.ReasonSeedingPostponed, Importance: risk,
 		Text:    "{vm} keeps losing its secondary. The next state transfer waits {wait}.",

@@ -25,7 +25,7 @@ func TestDay(t *testing.T) {
 	b.open("#/events")
 	log := c.allEvents()
 	b.see("#outages", c.Outages(t.Context())[0].Text)
-	b.see("#events", log[2].Text)
+	b.see("#events", log[1].Text)
 	b.holds("details are left out", `!document.querySelector('#events').innerText.includes('later release')`)
 	b.run("see each step", chromedp.Click(chromedp.CSS("#steps")))
 	b.see("#events", "training: told of <b>the</b> VM by a later release.") // as it is, and not in bold

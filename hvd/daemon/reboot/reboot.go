@@ -60,7 +60,7 @@ func (h Host) powerCycle(ctx context.Context, vm string) (string, error) {
 		return "", err
 	}
 	now, err := h.Await(ctx, vm, func(v api.VMStatus) bool {
-		return v.Is == api.IsOff || v.Is == api.IsDeaf || v.Is == "" && v.RunsOn == "" // an older host tells no condition
+		return v.Is == api.IsOff || v.Is == api.IsCrashed || v.Is == api.IsDeaf || v.Is == "" && v.RunsOn == "" // an older host tells no condition
 	})
 	if err == nil && now.Is == api.IsDeaf {
 		err = errors.New("it " + now.Line)

@@ -14,6 +14,7 @@ package journal
 import (
 	"hash/maphash"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -109,7 +110,7 @@ func clean(e api.Event) (api.Event, bool) {
 	return e, y >= 1970 && y <= 9999
 }
 
-// cleanValues bounds an event's values, and makes each one line.
+// cleanValues bounds an event's values, and makes each one line, except for a console's lines.
 func cleanValues(v api.Values) api.Values {
 	if v.IsZero() {
 		return v // the event is of an older release
@@ -124,8 +125,12 @@ func cleanValues(v api.Values) api.Values {
 			continue
 		}
 		room -= len(name)
-		value = api.OneLine(value)
-		value = api.OneLine(value[:min(len(value), room)])
+		tidy := api.OneLine
+		if name == "lines" {
+			tidy = func(s string) string { return strings.Join(api.ConsoleLines(s), "\n") }
+		}
+		value = tidy(value)
+		value = tidy(value[:min(len(value), room)])
 		room -= len(value)
 		pairs = append(pairs, name, value)
 	}

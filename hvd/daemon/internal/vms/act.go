@@ -222,7 +222,7 @@ func (s *Actions) status(ctx context.Context, name string) (v api.VMStatus, it s
 func (s *Actions) unstartable(ctx context.Context, l looked, err *api.Error) error {
 	v, it := s.status(ctx, l.v.Name)
 	switch v.Is {
-	case "", api.IsOff, api.IsUnbootable, api.IsBootLoop:
+	case "", api.IsOff, api.IsUnbootable, api.IsBootLoop, api.IsCrashed:
 		return err
 	case api.IsUnseen:
 		return api.Refusef(http.StatusConflict, api.ReasonMayRunElsewhere,

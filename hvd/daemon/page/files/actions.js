@@ -36,7 +36,8 @@ const actions = {
     label: 'Power off',
     operation: 'stopVM',
     danger: true,
-    text: (vm) => [`${vm.name} stops at once, as in a power cut. Unsaved data is lost.`, "Do this only if it doesn't shut down."],
+    text: (vm) => (vm.condition === 'crashed' ? [`${vm.name} stays off, and its crash is no longer reported.`]
+      : [`${vm.name} stops at once, as in a power cut. Unsaved data is lost.`, "Do this only if it doesn't shut down."]),
   },
   switchover: {
     label: 'Switch over',
@@ -163,7 +164,7 @@ async function act(name, vm, other, look) {
     a.open(vm, look);
     return;
   }
-  const there = !vm.live && ['shutdown', 'stop', 'switchover', 'test-failover'].includes(name); // it runs on the other host, which is told
+  const there = !vm.live && vm.condition !== 'crashed' && ['shutdown', 'stop', 'switchover', 'test-failover'].includes(name); // it runs on the other host, which is told
   const go = async () => {
     await (there ? ask('orderPartner', { name: vm.name, action: name }) : a.operation && ask(a.operation, { name: vm.name }));
     if (name === 'delete') {

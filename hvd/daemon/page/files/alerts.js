@@ -39,8 +39,8 @@ function acknowledge() {
 }
 
 /** @param {API.Alert} alert */
-const row = ({ severity, text, fix, since, until }) => ({
-  state: until ? /** @type {const} */ ('ok') : severity, name: span(since, until), text: sentence(text), fix: until ? undefined : fix,
+const row = ({ severity, text, fix, since, until, console }) => ({
+  state: until ? /** @type {const} */ ('ok') : severity, name: span(since, until), text: sentence(text), fix: until ? undefined : fix, console,
 });
 
 export function showChannels() {

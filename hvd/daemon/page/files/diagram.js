@@ -19,6 +19,7 @@ export function showDiagram(root, status) {
   const mirrored = mirror ? componentsOf(status, 'mirror') : [];
   const below = mirror ? 'disk' : 'path';
   const volume = [...componentsOf(status, 'volume'), ...componentsOf(status, 'space', ''), ...mirrored];
+  const causes = volume.filter((c) => c.state === 'warning' || c.state === 'failed');
   const networks = componentsOf(status, 'network');
   draw(root, [names, status.components, mirror?.disks?.map(diskLines), mirror?.witness, vms.map((vm) => [vm.runs_on, vm.copy_on])], () => [
     // Nothing is known of the network itself but that a host reaches it, or that none does.
@@ -33,7 +34,7 @@ export function showDiagram(root, status) {
     ...(mirror ? [diskNode(names[0], status), el('div', { class: 'wires across' }, ...mirrored.filter((c) => !c.name).map(wire)), diskNode(names[1], status)] : []),
     el('a', { class: 'node bar', href: '#/storage', 'data-key': 'the volume', 'data-kind': 'volume', 'data-state': worst(volume.map((c) => c.state)) },
       el('b', {}, mirror ? 'Mirrored volume' : 'Shared volume'), badge(worst(volume.map((c) => c.state))),
-      ...componentsOf(status, 'space', '').map((c) => el('small', {}, capital(c.text))), mirror && el('small', { 'data-load': 'resync' })),
+      ...(causes.length > 0 ? causes : componentsOf(status, 'space', '')).map((c) => el('small', {}, capital(c.text))), mirror && el('small', { 'data-load': 'resync' })),
     mirror && witnessNode(mirror.witness, status),
   ]);
   root.classList.toggle('mirrored', Boolean(mirror));

@@ -2,7 +2,7 @@
 // first. Detailed events are shown on request.
 import { $, draw, el } from './dom.js';
 import { ask } from './api.js';
-import { drawPolled, findings, fixLine, hint, sign } from './parts.js';
+import { consoleLines, drawPolled, findings, fixLine, hint, sign } from './parts.js';
 import { cached, polled } from './polled.js';
 import { lasting, span, stamp } from './words.js';
 
@@ -100,7 +100,7 @@ function event(e, open) {
   return el('li', {}, el('details', { open: open.has(key) },
     el('summary', { 'data-key': key }, el('time', { datetime: e.at }, stamp(e.at)), trouble ? sign(stateOf(e.importance)) : el('span', { class: 'sign' }),
       el('span', {}, e.text ?? e.what)),
-    el('p', {}, e.meaning, fixLine(e.cure),
+    el('p', {}, e.meaning, consoleLines(e.values?.lines), fixLine(e.cure),
       el('small', { class: 'line' }, `Log message${e.host ? ` of host ${e.host}` : ''}: `, el('q', {}, e.what), e.from && ` (${e.from} > ${e.role})`))));
 }
 

@@ -2,7 +2,7 @@
 import { $, draw, el } from './dom.js';
 import { findingOf } from './components.js';
 import { showDiagram } from './diagram.js';
-import { findings, hint, rank, sign, stateOfVM } from './parts.js';
+import { findings, hint, rank, sign } from './parts.js';
 import { showVMs } from './vms.js';
 import { capital, list, sentence } from './words.js';
 
@@ -19,8 +19,8 @@ export function showOverview(status) {
 /** @param {VM[]} vms */
 function showTally(vms) {
   /** @type {[State, string][]} */
-  const tiles = [['ok', 'Protected'], ['warning', 'At risk'], ['failed', 'Failed'], ['off', 'Off']];
-  const states = vms.map(stateOfVM).map((state) => (state === 'unknown' ? 'warning' : state));
+  const tiles = [['ok', 'Protected'], ['warning', 'At risk'], ['failed', 'Down'], ['off', 'Off']];
+  const states = vms.map(({ availability = '' }) => ({ protected: 'ok', down: 'failed', off: 'off' }[availability] ?? 'warning'));
   const counts = tiles.map(([state]) => states.filter((s) => s === state).length);
   draw($('#tally'), counts, () => tiles.map(([state, label], i) => el('div', { 'data-state': counts[i] > 0 && state },
     el('dt', {}, counts[i] > 0 && sign(state), label), el('dd', {}, String(counts[i])))));

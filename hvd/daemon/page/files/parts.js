@@ -32,7 +32,7 @@ export const stateOfGrade = (grade) => ({ missing: 'warning', broken: 'failed' }
  * @param {VM} vm
  * @returns {State}
  */
-export const stateOfVM = (vm) => (vm.state === 'ok' && !vm.runs_on ? 'off' : vm.state);
+export const stateOfVM = (vm) => (vm.state === 'ok' && vm.availability === 'off' ? 'off' : vm.state);
 
 /** @param {State} state */
 export const sign = (state) => el('span', { class: 'sign', 'data-state': state, role: 'img', 'aria-label': stateNames[state] });
@@ -73,10 +73,16 @@ export function consistency({ consistency: kind, note }) {
 
 /**
  * findings lists what was checked.
- * @param {{ state: State, name: Child, text?: string, fix?: string }[]} rows
+ * @param {{ state: State, name: Child, text?: string, fix?: string, console?: string }[]} rows
  */
-export const findings = (rows) => el('ul', { class: 'findings' }, ...rows.map(({ state, name, text, fix }) => el('li', {},
-  sign(state), el('b', {}, name), el('span', {}, text, fixLine(fix)))));
+export const findings = (rows) => el('ul', { class: 'findings' }, ...rows.map(({ state, name, text, fix, console }) => el('li', {},
+  sign(state), el('b', {}, name), el('span', {}, text, consoleLines(console), fixLine(fix)))));
+
+/**
+ * consoleLines shows the last lines of a crashed guest's console, as plain text.
+ * @param {string | undefined} lines
+ */
+export const consoleLines = (lines) => (lines ? el('samp', { class: 'last-lines' }, lines) : undefined);
 
 /**
  * facts are the content of a dl. Those without a value are left out.

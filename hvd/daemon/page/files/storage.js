@@ -24,7 +24,8 @@ export function showStorage(status, look) {
     listComponents(volume),
   ]);
   const paths = componentsOf(status, 'path');
-  draw($('#paths'), paths, () => (paths.length > 0 ? listComponents(paths) : hint('No volume is configured.')));
+  const none = status.host.on_mirror ? 'The volume is on the hosts\' own disks, and needs no paths.' : 'No volume is configured.';
+  draw($('#paths'), [paths, none], () => (paths.length > 0 ? listComponents(paths) : hint(none)));
   drawPolled($('#all-disks'), allDisks(), (disks) => (disks.length === 0 ? hint('There is no virtual disk.')
     : table(['VM', 'Disk', 'Size', 'State'], disks.map((d) => [linkToVM(d.vm), diskName(d), bytes(d.size_bytes), diskState(d)]))));
   drawPolled($('#survey'), report, ({ rows, verdict }) => [el('p', {}, sentence(capital(verdict))), ...folded(rows ?? [])]);

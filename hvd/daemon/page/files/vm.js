@@ -6,7 +6,7 @@ import { showCost } from './cost.js';
 import { showVMDisks } from './disks.js';
 import { showVMEvents } from './events.js';
 import { showGraphs } from './graphs.js';
-import { badge, facts, fixLine, stateOfVM } from './parts.js';
+import { badge, consoleLines, facts, fixLine, stateOfVM } from './parts.js';
 import { showSnapshots } from './snapshots.js';
 import { upkeepFacts } from './upkeep.js';
 import { addressesOf, stateLine } from './vms.js';
@@ -54,8 +54,9 @@ function showLine(vm, { host, partner }) {
   const percent = work ? work.percent : vm.copy_percent;
   // A partner of an older release doesn't pass its consoles on.
   const elsewhere = vm.runs_on && vm.runs_on !== host.name && !vm.can?.includes('console') && partner?.addresses?.[0];
-  draw($('#vm-line'), [vm.name, stateLine(vm), vm.fix, percent, elsewhere], () => [
+  draw($('#vm-line'), [vm.name, stateLine(vm), vm.fix, percent, elsewhere, vm.last_end], () => [
     stateLine(vm) && el('p', { class: 'line' }, stateLine(vm), fixLine(vm.fix)),
+    consoleLines(vm.last_end?.console),
     percent !== undefined && el('progress', { max: 100, value: percent, 'aria-label': work ? 'Work on a disk' : 'State transfer' }),
     elsewhere && el('p', { class: 'operator' }, 'Its console is in the ', el('a', { href: pageOf(elsewhere) }, `web UI of host ${vm.runs_on}`), '.'),
   ]);
@@ -78,6 +79,7 @@ function summary(vm) {
     ['Allowed addresses', vm.addresses?.join(', ')],
     ['Uptime', primary && vm.clock_ns && lasting(vm.clock_ns / 1e9)],
     ['Last backup', vm.last_backup && moment(vm.last_backup)],
+    ['Last crash', vm.last_end && `${moment(vm.last_end.at)}: ${vm.last_end.line || vm.last_end.cause}`],
     ['Last failover', failover && `${moment(failover.at)}; took ${milliseconds(failover.live_ms)}`],
   ];
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/eventtext"
 )
 
 // restartsWithin is the age beyond which an event is no news: it may be from before the daemon's
@@ -16,9 +17,12 @@ const restartsWithin = 10 * time.Minute
 // incidentsEvery is the least time between two alerts of a VM that fails again and again.
 const incidentsEvery = 10 * time.Minute
 
+// consoleWait lets the host that has a crashed guest's console raise the alert first.
+const consoleWait = 15 * time.Second
+
 // incidentReasons are those of alerts about something that happened to a VM, and not about a state.
-// Such an alert lasts until the VM is protected again. Only the VM's host knows of an incident.
-var incidentReasons = []api.Reason{api.AlertFailover, api.AlertVMRestarted}
+// Such an alert lasts until the VM is protected again.
+var incidentReasons = []api.Reason{api.AlertFailover, api.AlertVMRestarted, api.AlertVMCrashed}
 
 // incident is a VM's latest one of a kind.
 type incident struct {
@@ -43,6 +47,9 @@ func (c *Core) findIncidents(found *findings, events []api.Event) {
 		if v.Failover != nil {
 			latest[vmKey(api.AlertFailover, v.Name)] = failover(host, v)
 		}
+		if end := v.LastEnd; end != nil && c.now.Sub(end.At).Abs() < restartsWithin {
+			latest[vmKey(api.AlertVMCrashed, v.Name)] = crash(v.Name, *end)
+		}
 		for _, reason := range incidentReasons {
 			key := vmKey(reason, v.Name)
 			i, known := c.incidents[key]
@@ -55,7 +62,12 @@ func (c *Core) findIncidents(found *findings, events []api.Event) {
 			}
 			// A later one that the partner has raised meanwhile stands for this one.
 			superseded := !listed.Equal(i.before) && listed.After(i.Since)
-			if i.raised = i.raised || listed.Equal(i.Since) || superseded; !i.raised {
+			i.raised = i.raised || listed.Equal(i.Since) || superseded
+			switch {
+			case i.raised:
+			case reason == api.AlertVMCrashed && i.Console == "":
+				found.add(i.Alert, consoleWait)
+			default:
 				found.add(i.Alert, 0)
 			}
 			kept[key] = i
@@ -71,6 +83,16 @@ func failover(host string, v api.VMStatus) api.Alert {
 		Host: host, VM: v.Name, Since: v.Failover.At.UTC(),
 		Text: strings.TrimSuffix(fmt.Sprintf("VM %s failed over to host %s: %s", v.Name, host, v.Failover.Cause), ": "),
 		Fix:  "Look for the cause with duet events. Protection returns by itself once both hosts work",
+	}
+}
+
+// crash is the alert of a guest's unrequested end, whether or not the VM runs again.
+func crash(vm string, end api.GuestEnd) api.Alert {
+	return api.Alert{
+		Key: vmKey(api.AlertVMCrashed, vm), Reason: api.AlertVMCrashed, Severity: api.StateFailed,
+		VM: vm, Since: end.At.UTC(), Console: strings.Join(api.ConsoleLines(end.Console), "\n"),
+		Text: fmt.Sprintf("VM %s has crashed: %s", vm, eventtext.EndCause(end)),
+		Fix:  "Read the guest's logs, and check its services. If it stays off: duet vm start " + vm,
 	}
 }
 

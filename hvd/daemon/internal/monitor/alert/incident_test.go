@@ -46,7 +46,7 @@ func TestRestartFromDiskIsReported(t *testing.T) {
 // A VM whose process crashes again and again must neither flood the owner nor fall silent.
 func TestRepeatedFailovers(t *testing.T) {
 	w := newWorld(t, 1, 1)
-	w.edit = vm(api.IsCopying, api.StateWarning) // which keeps the first alert active
+	w.edit = vm(api.IsCopying, api.VMUnprotected) // which keeps the first alert active
 	failOver := func(host int, cause string) {
 		w.hosts[host].failover, w.hosts[1-host].failover = &api.Failover{At: w.now, Cause: cause}, nil
 	}
@@ -69,5 +69,28 @@ func TestRepeatedFailovers(t *testing.T) {
 	if n := len(w.mailbox); n > 10 || !told("the last") || w.mailbox[n-1].Kind != KindResolved {
 		w.logMail()
 		t.Errorf("%d messages", n)
+	}
+}
+
+// The guest runs again before either host looks, and only one host has its console.
+func TestCrashIsReportedOnceWithTheConsole(t *testing.T) {
+	for seed := range uint64(8) {
+		w := newWorld(t, seed, 1)
+		end := api.GuestEnd{At: w.now, Cause: api.ReasonGuestPanic, Line: "Kernel panic", State: api.EndRestarted}
+		w.edit = func(s *api.Status) {
+			s.VMs[0].LastEnd = new(end)
+			if s.Host.Name == names[seed%2] {
+				s.VMs[0].LastEnd.Console = "BUG: \x1b[2J<b>\r\nKernel panic"
+			}
+		}
+		w.run(time.Hour)
+		w.logMail()
+		const want = "VM vm0 has crashed: it panicked: Kernel panic"
+		if n := len(w.mailbox); n == 0 || n > 2 || w.mailbox[n-1].Kind != KindResolved {
+			t.Fatalf("%d messages", n)
+		}
+		if body := w.mailbox[0].Body; !strings.Contains(body, want) || !strings.Contains(body, "\n> BUG:  [2J<b>\n> Kernel panic\n") {
+			t.Errorf("the message is %q", body)
+		}
 	}
 }

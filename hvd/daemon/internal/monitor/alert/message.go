@@ -129,8 +129,13 @@ func describe(line func(format string, args ...any), alike []api.Alert) {
 		default:
 			line("%s: %s. (since %s)", label(a), a.Text, moment(a.Since))
 		}
+		if i < maxAlike {
+			for _, text := range api.ConsoleLines(a.Console) {
+				line("> %s", text)
+			}
+		}
 		// A restart may be over before it is reported, and the guest still needs a look.
-		applies := a.Until == nil || a.Reason == api.AlertVMRestarted
+		applies := a.Until == nil || a.Reason == api.AlertVMRestarted || a.Reason == api.AlertVMCrashed
 		if applies && i < maxAlike && a.Fix != "" && !slices.Contains(fixes, a.Fix) {
 			fixes = append(fixes, a.Fix)
 		}

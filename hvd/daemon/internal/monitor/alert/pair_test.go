@@ -246,7 +246,7 @@ func TestLedgerIsBounded(t *testing.T) {
 		w.edit = func(s *api.Status) {
 			for i := range s.VMs {
 				v := &s.VMs[i]
-				v.Name, v.Is, v.Line, v.Fix = fmt.Sprint(v.Name, "-", round), api.IsDown, strings.Repeat("<", 2000), strings.Repeat("\x00&", 2000)
+				v.Name, v.Availability, v.Line, v.Fix = fmt.Sprint(v.Name, "-", round), api.VMDown, strings.Repeat("<", 2000), strings.Repeat("\x00&", 2000)
 			}
 		}
 		w.run(after + time.Minute)

@@ -135,7 +135,7 @@ func patience(c api.Component, s api.Status, away []string, after time.Duration)
 func atRisk(vms []api.VMStatus) string {
 	var names []string
 	for _, v := range vms {
-		if v.Is == api.IsAlone || deafAndAlone(v) {
+		if v.Availability == api.VMUnprotected && !v.Unprotected {
 			names = append(names, v.Name)
 		}
 	}
@@ -145,32 +145,26 @@ func atRisk(vms []api.VMStatus) string {
 	return ". Unprotected meanwhile: " + list(names, 5)
 }
 
-// deafAndAlone reports whether a guest that ignores its power button has lost its secondary.
-func deafAndAlone(v api.VMStatus) bool { return v.Is == api.IsDeaf && v.CopyOn == "" && !v.Unprotected }
-
+// judgeVM turns the verdict on a VM into an alert. covered means that a host's alert stands for the
+// VM's protection.
 func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered, maintenance bool) {
-	if deafAndAlone(v) {
-		v.Is, v.Line, v.Fix = api.IsAlone, "runs without protection, and "+v.Line, ""
-	}
-	switch v.Is {
-	case api.IsOff, api.IsStopping, api.IsDeaf, api.IsPreparing, api.IsUnfinished, api.IsChosen, api.IsProtected:
-		if v.State != api.StateFailed { // which it is when it is cut off from the network
-			return
-		}
+	unprotected := v.Availability == api.VMUnprotected
+	if v.Availability == api.VMOff || v.Availability == api.VMProtected || unprotected && v.Unprotected {
+		return
 	}
 	a := api.Alert{Severity: api.StateFailed, Reason: api.AlertVMDown, VM: v.Name, Host: v.RunsOn, Text: "VM " + v.Name + " " + v.Line, Fix: v.Fix}
-	for _, reason := range []api.Reason{api.AlertFailover, api.AlertVMRestarted, api.AlertVMUnprotected} {
+	for _, reason := range append(incidentReasons, api.AlertVMUnprotected) {
 		f.held[vmKey(reason, v.Name)] = true
 	}
 	f.recovering = f.recovering || v.Is == api.IsCopying || v.Is == api.IsStarting || v.Is == api.IsWaiting
-	if v.State != api.StateFailed && (v.Is == api.IsAlone || v.Is == api.IsCopying) {
+	if unprotected {
 		if covered || v.Replicated { // then the mirror or its witness has the alert
 			return
 		}
 		a.Severity, a.Reason = api.StateWarning, api.AlertVMUnprotected
 	}
 	waitsAsPlanned := v.Is == api.IsWaiting && (v.Waits != nil || maintenance) // else no host can run it
-	if waitsAsPlanned || v.Is == api.IsCopying && v.State != api.StateFailed && (v.CopyQueued || v.CopyPercent > 0) {
+	if waitsAsPlanned || unprotected && (v.CopyQueued || v.CopyPercent > 0) {
 		after = max(after, planned)
 	}
 	a.Key, a.Fix = vmKey(a.Reason, v.Name), cmp.Or(a.Fix, "See what happened to it: duet events "+v.Name)

@@ -27,8 +27,11 @@ func component(kind, host, state string, reason api.Reason) edit {
 	}
 }
 
-func vm(is api.Condition, state string) edit {
-	return func(s *api.Status) { s.VMs[0].Is, s.VMs[0].State = is, state }
+func vm(is api.Condition, a api.Availability) edit {
+	return func(s *api.Status) {
+		v := &s.VMs[0]
+		v.Is, v.Availability, v.Unprotected = is, a, is == api.IsChosen
+	}
 }
 
 func all(edits ...edit) edit {
@@ -67,7 +70,7 @@ func TestWhenWhatIsReported(t *testing.T) {
 	const failed, warning = api.StateFailed, api.StateWarning
 	drained := func(s *api.Status) { s.Partner.Drained = true }
 	silent := func(s *api.Status) { s.Host.Session = "lost" }
-	alone := vm(api.IsAlone, warning)
+	alone := vm(api.IsAlone, api.VMUnprotected)
 	exposed := all(alone, func(s *api.Status) { s.VMs[0].Replicated = true })
 	dead := all(silent, alone, component("host", "b", failed, api.ReasonPartnerDown), component("cable", "", failed, api.ReasonCableDown))
 	for name, c := range map[string]struct {
@@ -77,19 +80,19 @@ func TestWhenWhatIsReported(t *testing.T) {
 	}{
 		"failover":             {func(s *api.Status) { s.VMs[0].Failover = &api.Failover{At: time.Unix(2e9, 0)} }, 0, "failover/vm0"},
 		"switchover":           {func(s *api.Status) { s.VMs[0].RunsOn = "b" }, never, ""},
-		"VM down":              {vm(api.IsDown, failed), after, "vm-down/vm0"},
-		"VM hung":              {vm(api.IsHung, failed), after, "vm-down/vm0"},
-		"VM cut off":           {vm(api.IsProtected, failed), after, "vm-down/vm0"},
-		"VM waits":             {all(vm(api.IsWaiting, warning), func(s *api.Status) { s.VMs[0].Waits = &api.Wait{} }), planned, "vm-down/vm0"},
-		"VM is parked":         {vm(api.IsWaiting, warning), after, "vm-down/vm0"},
-		"parked, as planned":   {all(drained, vm(api.IsWaiting, warning)), planned, "vm-down/vm0"},
-		"ignores its button":   {all(vm(api.IsDeaf, warning), func(s *api.Status) { s.VMs[0].CopyOn = "b" }), never, ""},
-		"and is unprotected":   {vm(api.IsDeaf, warning), after, "vm-unprotected/vm0"},
+		"VM down":              {vm(api.IsDown, api.VMDown), after, "vm-down/vm0"},
+		"VM hung":              {vm(api.IsHung, api.VMDown), after, "vm-down/vm0"},
+		"VM cut off":           {vm(api.IsProtected, api.VMDown), after, "vm-down/vm0"},
+		"VM waits":             {all(vm(api.IsWaiting, api.VMDown), func(s *api.Status) { s.VMs[0].Waits = &api.Wait{} }), planned, "vm-down/vm0"},
+		"VM is parked":         {vm(api.IsWaiting, api.VMDown), after, "vm-down/vm0"},
+		"parked, as planned":   {all(drained, vm(api.IsWaiting, api.VMDown)), planned, "vm-down/vm0"},
+		"ignores its button":   {vm(api.IsDeaf, api.VMProtected), never, ""},
+		"and is unprotected":   {vm(api.IsDeaf, api.VMUnprotected), after, "vm-unprotected/vm0"},
 		"VM unprotected":       {alone, after, "vm-unprotected/vm0"},
-		"transfer is stuck":    {vm(api.IsCopying, warning), after, "vm-unprotected/vm0"},
-		"transfer runs":        {all(vm(api.IsCopying, warning), func(s *api.Status) { s.VMs[0].CopyPercent = 5 }), planned, "vm-unprotected/vm0"},
-		"user stopped it":      {vm(api.IsOff, api.StateOK), never, ""},
-		"user unprotected":     {vm(api.IsChosen, warning), never, ""},
+		"transfer is stuck":    {vm(api.IsCopying, api.VMUnprotected), after, "vm-unprotected/vm0"},
+		"transfer runs":        {all(vm(api.IsCopying, api.VMUnprotected), func(s *api.Status) { s.VMs[0].CopyPercent = 5 }), planned, "vm-unprotected/vm0"},
+		"user stopped it":      {vm(api.IsOff, api.VMOff), never, ""},
+		"user unprotected":     {vm(api.IsChosen, api.VMUnprotected), never, ""},
 		"host dead":            {dead, briefly, "host/b"},
 		"host boots later":     {all(dead, func(s *api.Status) { s.Partner = nil }), after, "host/b"},
 		"host drained":         {all(drained, alone, component("host", "b", warning, pair.ReasonHostDrained)), planned, "host/b"},
@@ -153,8 +156,8 @@ func TestUnknownIsNotOver(t *testing.T) {
 		"unreadable":     {ups, component("ups", "b", api.StateWarning, api.ReasonUPSUnreadable)},
 		"login":          {component("ups", "b", api.StateWarning, api.ReasonUPSLogin), ups},
 		"silent partner": {ups, func(s *api.Status) { s.Host.Session = "lost" }},
-		"no volume":      {vm(api.IsDown, api.StateFailed), func(s *api.Status) { s.VMs, s.Host.Volume = nil, "no volume" }},
-		"it is down now": {vm(api.IsAlone, api.StateWarning), vm(api.IsDown, api.StateFailed)},
+		"no volume":      {vm(api.IsDown, api.VMDown), func(s *api.Status) { s.VMs, s.Host.Volume = nil, "no volume" }},
+		"it is down now": {vm(api.IsAlone, api.VMUnprotected), vm(api.IsDown, api.VMDown)},
 	} {
 		w := newWatcher(t)
 		w.until(edits[0], 1)

@@ -99,12 +99,12 @@ func (w *world) status(i int) api.Status {
 	}
 	s.Components = []api.Component{{Kind: api.ComponentHost, Host: self, State: api.StateOK}, partner, cable}
 	for n := range w.vms {
-		v := api.VMStatus{VM: api.VM{Name: fmt.Sprint("vm", n), Failover: w.hosts[i].failover}, Is: api.IsProtected, State: api.StateOK, RunsOn: names[w.primary]}
+		v := api.VMStatus{VM: api.VM{Name: fmt.Sprint("vm", n), Failover: w.hosts[i].failover}, Is: api.IsProtected, Availability: api.VMProtected, RunsOn: names[w.primary]}
 		switch {
 		case !w.connected():
-			v.Is, v.State, v.Line = api.IsAlone, api.StateWarning, "is unprotected"
+			v.Is, v.Availability, v.Line = api.IsAlone, api.VMUnprotected, "is unprotected"
 		case w.now.Sub(w.joined) < time.Duration(n+1)*w.transfer:
-			v.Is, v.State, v.CopyQueued = api.IsCopying, api.StateWarning, true
+			v.Is, v.Availability, v.CopyQueued = api.IsCopying, api.VMUnprotected, true
 		}
 		s.VMs = append(s.VMs, v)
 	}

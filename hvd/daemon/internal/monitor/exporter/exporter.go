@@ -133,9 +133,8 @@ func (f Facts) Collect(ch chan<- prometheus.Metric) {
 	for _, v := range f.Status.VMs {
 		out.put(vmInfo, 1, v.Name, string(v.Is), v.RunsOn, v.CopyOn)
 		out.states(vmState, v.State, v.Name)
-		out.put(protected, one(!v.Replicated && (v.Is == api.IsProtected || v.Protected || v.Role == "secondary" && !v.CopyPending)), v.Name)
-		off := v.Is == api.IsOff || v.Is == api.IsPreparing || v.Is == api.IsUnfinished
-		out.put(wanted, one(!off && !v.Unprotected), v.Name)
+		out.put(protected, one(v.SurvivesHost), v.Name)
+		out.put(wanted, one(v.Availability != api.VMOff && !v.Unprotected), v.Name)
 		out.put(live, one(v.Live), v.Name)
 		out.put(vmMemory, float64(v.MemoryMiB)*(1<<20), v.Name)
 		if v.CPUs > 0 { // else its definition isn't read yet

@@ -36,9 +36,9 @@ func clinic() Facts {
 			LastScrub: &api.MirrorScrub{At: time.Unix(2e9, 0), Mismatches: make([]api.MirrorRange, 2)},
 		},
 		VMs: []api.VMStatus{
-			{VM: db, Is: api.IsProtected, State: api.StateOK, RunsOn: "a", CopyOn: "b", LastBackup: new(time.Unix(2e9, 0))},
-			{VM: api.VM{Name: "web", Role: "secondary"}, Is: api.IsProtected, State: api.StateOK},
-			{VM: api.VM{Name: "off"}, Is: api.IsOff, State: api.StateOK},
+			{VM: db, Is: api.IsProtected, SurvivesHost: true, State: api.StateOK, RunsOn: "a", CopyOn: "b", LastBackup: new(time.Unix(2e9, 0))},
+			{VM: api.VM{Name: "web", Role: "secondary"}, Is: api.IsProtected, SurvivesHost: true, State: api.StateOK},
+			{VM: api.VM{Name: "off"}, Is: api.IsOff, Availability: api.VMOff, State: api.StateOK},
 			{VM: api.VM{Name: "solo", Live: true, Unprotected: true}, Is: api.IsChosen, State: api.StateWarning},
 		},
 	}}

@@ -179,11 +179,9 @@ func TestArrivals(t *testing.T) {
 		{At: old, VM: "old", Reason: pair.ReasonMovedHere},
 		{At: begin, VM: "moved", Reason: pair.ReasonMovedHere},
 		{At: begin, VM: "failed", Reason: pair.ReasonRunsHere},
-		{At: begin, VM: "orphan", Reason: pair.ReasonOwnerStill},
 		{At: begin, VM: "started", Reason: pair.ReasonOwnerStill},
-		{At: begin, VM: "started", Reason: pair.ReasonOwnerLives},
-		{At: begin, VM: "started", Reason: pair.ReasonRunsHere},
-		{At: begin, VM: "orphan", Reason: pair.ReasonRunsHere},
+		{At: begin, VM: "started", Reason: pair.ReasonStarting, CauseReason: pair.ReasonUserAsks},
+		{At: begin, VM: "orphan", Reason: pair.ReasonStarting, CauseReason: pair.ReasonOwnerDead},
 	})
 	want := map[string][]api.Move{
 		"failed": {{At: begin, Kind: "failover", To: "b"}},

@@ -24,20 +24,12 @@ func Arrivals(s api.Status, events []api.Event) map[string][]api.Move {
 			add(v.Name, api.MoveFailover, v.Failover.At)
 		}
 	}
-	orphaned := map[string]bool{} // it ran unprotected on a host that has died, and boots here
 	for _, e := range events {
-		switch e.Reason {
-		case pair.ReasonMovedHere:
+		switch {
+		case e.Reason == pair.ReasonMovedHere:
 			add(e.VM, api.MoveSwitchover, e.At)
-		case pair.ReasonOwnerStill:
-			orphaned[e.VM] = true
-		case pair.ReasonOwnerLives, pair.ReasonReceiving:
-			delete(orphaned, e.VM)
-		case pair.ReasonRunsHere:
-			if orphaned[e.VM] {
-				add(e.VM, api.MoveRestart, e.At)
-			}
-			delete(orphaned, e.VM)
+		case e.Reason == pair.ReasonStarting && e.CauseReason == pair.ReasonOwnerDead:
+			add(e.VM, api.MoveRestart, e.At)
 		}
 	}
 	return moves

@@ -2,35 +2,36 @@ package status
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
-// unfit adds to a status which hosts are unfit, why, and which VMs are still on them.
-func (f Facts) unfit(s *api.Status) {
+// unfitHosts returns the hosts that VMs should leave.
+func (f Facts) unfitHosts() []api.Partner {
 	hosts := []api.Partner{{Name: f.Host.Name, Unfit: f.Host.Unfit, UnfitReason: f.Host.UnfitReason}}
 	if f.Partner != nil {
 		hosts = append(hosts, *f.Partner)
 	}
+	return slices.DeleteFunc(hosts, func(h api.Partner) bool { return h.Unfit == "" })
+}
+
+// unfit adds to a status which hosts are unfit, why, and which VMs are still on them.
+func (f Facts) unfit(s *api.Status) {
+	hosts := f.unfitHosts()
 	var lines []string
 	grade := api.Missing
 	for _, h := range hosts {
-		if h.Unfit == "" {
-			continue
-		}
 		var names []string
-		for i, v := range s.VMs {
-			if v.RunsOn != h.Name || !fitness.Present(h.UnfitReason) {
-				continue
+		for _, v := range s.VMs {
+			if v.RunsOn == h.Name && fitness.Present(h.UnfitReason) {
+				names = append(names, v.Name)
 			}
-			names = append(names, v.Name)
-			if fitness.CutOff(h.UnfitReason) {
-				v.Grade, v.State, v.Label, v.Fix = api.Broken, failure, "cut off", fixNetwork(h.Name)
-				v.Line = "is cut off from the network, and " + v.Line
-				grade, s.VMs[i] = api.Broken, v
-			}
+		}
+		if len(names) > 0 && fitness.CutOff(h.UnfitReason) {
+			grade = api.Broken
 		}
 		line := fmt.Sprintf("Host %s is unfit", h.Name)
 		if len(names) > 0 {

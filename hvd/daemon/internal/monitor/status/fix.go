@@ -12,6 +12,8 @@ var fixes = map[condition]string{
 	down:       "Find the cause with duet host check and duet events {vm}",
 	unbootable: "Import a bootable image or correct its boot settings, then: duet vm start {vm}",
 	looping:    "Fix its system or its settings, then: duet vm start {vm}",
+	crashed:    "Read its console's last lines with duet events {vm}. Then start it, or leave it off with duet vm stop {vm}",
+	panicked:   "Wait: it is reset once it has had time to write a crash dump. Read its console's last lines: duet events {vm}",
 	unseen:     "Switch the other host on. If it has to stay off, make sure that it is, then: duet vm force-start {vm}",
 	hindered:   "Find the cause in the events: duet events {vm}",
 	hung:       "Look at its console: duet vm console {vm}",

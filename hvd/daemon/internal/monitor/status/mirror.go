@@ -48,19 +48,6 @@ func (f Facts) exposure() (c api.Component, exposed bool) {
 	return MirrorState(*f.Mirror), true
 }
 
-// onMirror corrects the verdict on a VM whose replicas are in step.
-func (f Facts) onMirror(d verdict) verdict {
-	c, exposed := f.exposure()
-	if !exposed || conditions[d.is].word != api.IsProtected {
-		return d
-	}
-	d.is, d.why, d.fix, d.reason, d.since = unmirrored, Lower(c.Text), c.Fix, c.Reason, nil
-	if c.Reason == api.ReasonMirrorResyncing {
-		d.is = resyncing
-	}
-	return d
-}
-
 // mirror adds the mirror to a status whose VMs are judged.
 func (f Facts) mirror(s *api.Status) {
 	s.Mirror, s.OnlyCopy = f.Mirror, f.OnlyCopy()
@@ -91,8 +78,12 @@ func (f Facts) mirror(s *api.Status) {
 }
 
 // lowerForDisks is for a mirror that protects the VMs. Scripts wait for the grade before they pull
-// a replaced disk, and a slow disk slows every VM.
+// a replaced disk, and a slow disk slows every VM. Where a scrub has found a mismatch or unreadable
+// blocks, a VM's data is at risk.
 func lowerForDisks(s *api.Status, m api.Mirror) {
+	if c := scrub(m); c.State == failure {
+		lower(s, c)
+	}
 	if replacing(m) != nil {
 		lower(s, MirrorState(m))
 	}

@@ -74,6 +74,9 @@ func checkVM(t *rapid.T, f Facts, s api.Status, v api.VMStatus, own api.VM, othe
 		"no transfer to a silent host is promised":  v.Is != api.IsCopying || !own.Live || f.Host.Session == "ok",
 		"nor one that no replica knows of":          v.Is != api.IsCopying || ready(own.Copy()) || receives || !own.Live && ready(other),
 		"without a replica here it is unprotected":  v.Is != api.IsProtected || own.Here() != api.HereNothing || other.Role != "primary",
+		"a failed VM is down":                       v.State != failure || v.Availability == api.VMDown,
+		"a protected VM survives its host":          v.Availability != api.VMProtected || v.SurvivesHost,
+		"and an unprotected one doesn't":            v.Availability != api.VMUnprotected || !v.SurvivesHost,
 		"a lag of seconds isn't ok":                 !own.Protected || own.LagMS < 2000 || v.State != fine,
 		"a guest that isn't there has no console":   !own.Booting || !slices.Contains(v.Can, "console"),
 	} {

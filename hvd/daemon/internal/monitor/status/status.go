@@ -8,9 +8,8 @@
 //
 // # How the sentence is found
 //
-// Each VM is judged by the copy that knows most: the one that runs, on whichever host, else this host's. A verdict is a
-// condition (see conditions) and the reason for it. The sentence is about the worst condition and names all VMs that are
-// in it for the same reason; only if no VM is in trouble it is about the hosts.
+// Each VM gets one verdict (verdict.go). The sentence is about the worst condition, and names all
+// VMs that are in it for the same reason. It is about the hosts only if no VM is in trouble.
 package status
 
 import (
@@ -33,7 +32,8 @@ type Facts struct {
 	VMs     []api.VM
 	// Unknown is why the VMs aren't known, or empty.
 	Unknown string
-	// Off are the VMs that are off according to the volume, of those for which Unread holds.
+	// Off are the VMs that are off on purpose, of those whose processes can't report that: Unread
+	// holds for them, or the volume is outdated.
 	Off map[string]bool
 	// Lags are the secondaries that have lagged lately.
 	Lags Lags
@@ -56,88 +56,12 @@ type Facts struct {
 	Current  bool
 }
 
-// condition is how a VM is; the worst first.
-type condition int
-
-const (
-	down condition = iota
-	unbootable
-	looping
-	unseen
-	hindered
-	hung
-	mute
-	waiting
-	alone
-	unmirrored
-	deaf
-	taken
-	stopping
-	starting
-	parked
-	copying
-	resyncing
-	chosen
-	unfinished
-	lagging
-	slowed
-	preparing
-	protected
-	off
-)
-
 const fine, warning, failure = api.StateOK, api.StateWarning, api.StateFailed
-
-// conditions have a word and a grade for programs; and for people a state, a label, and the
-// predicate for one VM and for several. To programs a lagging or slowed VM is protected, as a
-// failover would lose nothing.
-var conditions = [...]struct {
-	word         api.Condition
-	grade        api.Grade
-	state, label string
-	one, more    string
-}{
-	down:       {api.IsDown, api.Broken, failure, "down", "doesn't run", "don't run"},
-	unbootable: {api.IsUnbootable, api.Broken, failure, "unbootable", "can't start", "can't start"},
-	looping:    {api.IsBootLoop, api.Broken, failure, "boot loop", "stays off", "stay off"},
-	unseen:     {api.IsUnseen, api.Broken, failure, "unreachable", "may be down", "may be down"},
-	hindered:   {api.IsHindered, api.Broken, failure, "stalled", "is stalled", "are stalled"},
-	hung:       {api.IsHung, api.Broken, failure, "hung", "hangs", "hang"},
-	mute:       {api.IsMute, api.Missing, warning, "not responding", "may run, but doesn't respond", "may run, but don't respond"},
-	waiting:    {api.IsWaiting, api.Missing, warning, "waiting", "waits for its turn to start", "wait for their turn to start"},
-	alone:      {api.IsAlone, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
-	unmirrored: {api.IsAlone, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
-	deaf:       {api.IsDeaf, api.Missing, warning, "not shutting down", "doesn't shut down", "don't shut down"},
-	taken:      {api.IsTaken, api.Missing, warning, "failover", "is failing over", "are failing over"},
-	stopping:   {api.IsStopping, api.Missing, warning, "stopping", "is being switched off", "are being switched off"},
-	starting:   {api.IsStarting, api.Missing, warning, "starting", "is starting", "are starting"},
-	parked:     {api.IsWaiting, api.Missing, warning, "waiting", "is shut down until a host can run it", "are shut down until a host can run them"},
-	copying:    {api.IsCopying, api.Missing, warning, "state transfer", "isn't protected yet", "aren't protected yet"},
-	resyncing:  {api.IsCopying, api.Missing, warning, "resync", "isn't protected yet", "aren't protected yet"},
-	chosen:     {api.IsChosen, api.Missing, warning, "unprotected", "runs without protection", "run without protection"},
-	unfinished: {api.IsUnfinished, api.Missing, warning, "incomplete", "can't start yet", "can't start yet"},
-	lagging:    {api.IsProtected, api.Fine, warning, "lagging", "has a lagging secondary", "have lagging secondaries"},
-	slowed:     {api.IsProtected, api.Fine, warning, "slowed down", "is slowed down", "are slowed down"},
-	preparing:  {api.IsPreparing, api.Fine, fine, "preparing", "can't start yet", "can't start yet"},
-	protected:  {api.IsProtected, api.Fine, fine, "protected", "is protected", "are protected"},
-	off:        {api.IsOff, api.Fine, fine, "off", "is switched off", "are switched off"},
-}
 
 const (
 	cableDown     = "The direct cable is down, and replication uses the management network"
 	unsafeStorage = "The storage isn't safe"
 )
-
-// verdict is how a VM is and why; since belongs to why.
-type verdict struct {
-	is      condition
-	why     string
-	since   *time.Time
-	on, by  string // the hosts of its primary and its secondary
-	fix     string // empty: the condition's
-	reason  api.Reason
-	booting bool // there is no guest yet
-}
 
 // Of puts the facts into words.
 func Of(f Facts) api.Status {
@@ -145,7 +69,7 @@ func Of(f Facts) api.Status {
 	s.Loads, s.VolumeBytes, s.VolumeFreeBytes = f.Probes.Loads, f.Probes.VolumeBytes, f.Probes.FreeBytes
 	verdicts := make([]verdict, len(f.VMs))
 	for i, v := range f.VMs {
-		verdicts[i] = f.onMirror(f.Slowed.judge(v, f.Lags.judge(v, f.judge(v))))
+		verdicts[i] = f.verdict(v)
 		s.VMs = append(s.VMs, f.describe(v, verdicts[i]))
 	}
 	s.Grade, s.Sentence, s.Since, s.More = f.hosts(verdicts)
@@ -186,11 +110,20 @@ func (f Facts) describe(v api.VM, d verdict) api.VMStatus {
 	if at, ok := f.Backups.Last[v.Name]; ok {
 		backup = &at
 	}
-	return api.VMStatus{
-		VM: v, Grade: c.grade, Is: c.word, Line: because(c.one+clockLag(v), d.why), Since: d.since,
+	s := api.VMStatus{
+		VM: v, Grade: d.is.grade(), Is: c.word, Line: because(c.one+clockLag(v), d.why), Since: d.since,
 		State: c.state, Label: c.label, Reason: d.reason, Fix: strings.ReplaceAll(cmp.Or(d.fix, fixes[d.is]), "{vm}", v.Name),
 		RunsOn: d.on, CopyOn: d.by, Can: f.actions(v, d), CopyLagMS: lag, LastBackup: backup,
+		Availability: d.availability, SurvivesHost: d.survivesHost, LastEnd: d.end,
 	}
+	switch {
+	case d.cutOff:
+		s.Grade, s.State, s.Label, s.Fix = api.Broken, failure, "cut off", fixNetwork(d.on)
+		s.Line = "is cut off from the network, and " + s.Line
+	case d.is == deaf && d.availability == api.VMUnprotected:
+		s.Line = "runs without protection, and " + s.Line
+	}
+	return s
 }
 
 // overall is Status.State. A failed component is only a warning here: the pair may still work.
@@ -278,9 +211,9 @@ func (f Facts) worst(verdicts []verdict) (g api.Grade, line string, since *time.
 	c := conditions[first.is]
 	if first.is == protected {
 		if offs > 0 {
-			return c.grade, "Everything that runs is protected", nil, ""
+			return api.Fine, "Everything that runs is protected", nil, ""
 		}
-		return c.grade, "Everything is protected", nil, ""
+		return api.Fine, "Everything is protected", nil, ""
 	}
 	switch subject := list(names); {
 	case len(names) == 1:
@@ -303,7 +236,7 @@ func (f Facts) worst(verdicts []verdict) (g api.Grade, line string, since *time.
 	case safe > 0:
 		more = "Everything else is protected"
 	}
-	return c.grade, line, first.since, more
+	return first.is.grade(), line, first.since, more
 }
 
 // singular matches a reason that is worded for one VM, as those are that a VM's process gives.

@@ -24,15 +24,11 @@ func (f Facts) work(v api.VM) *api.DiskWork {
 	if v.Live {
 		return nil
 	}
-	if own := v.DiskWork; own != nil && own.Doing != "" && own.Disk != "" || f.Partner == nil || f.Host.Session != "ok" {
-		return own
+	own, c := v.DiskWork, f.partnerCopy(v.Name)
+	if (own == nil || own.Doing == "" || own.Disk == "") && c != nil && c.DiskWork != nil && c.DiskWork.Doing != "" {
+		return c.DiskWork
 	}
-	for _, c := range f.Partner.VMs {
-		if c.Name == v.Name && c.DiskWork != nil && c.DiskWork.Doing != "" {
-			return c.DiskWork
-		}
-	}
-	return v.DiskWork
+	return own
 }
 
 // Work says why a VM can't be started because of its disks. waits says that this lasts until somebody does something.

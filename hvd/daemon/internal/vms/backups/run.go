@@ -48,7 +48,7 @@ func place(h api.Host, v api.VMStatus) schedule.Place {
 	switch {
 	case v.Live:
 		return schedule.Here
-	case v.Is == api.IsOff, v.Is == api.IsUnbootable, v.Is == api.IsBootLoop:
+	case v.Is == api.IsOff, v.Is == api.IsUnbootable, v.Is == api.IsBootLoop, v.Is == api.IsCrashed:
 		return schedule.Off
 	case v.RunsOn != "" && v.RunsOn == h.Peer:
 		return schedule.There

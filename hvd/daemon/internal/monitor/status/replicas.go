@@ -28,8 +28,9 @@ type view struct {
 	fixOutdated string
 }
 
-// judge says how a VM is.
-func (f Facts) judge(v api.VM) verdict {
+// byReplicas judges a VM by the replica that knows most: the one that runs, on whichever host, or
+// else this host's.
+func (f Facts) byReplicas(v api.VM) verdict {
 	h := f.Host
 	if w := f.work(v); w != nil {
 		line, waits := Work(v.Name, *w)
@@ -50,16 +51,17 @@ func (f Facts) judge(v api.VM) verdict {
 	} else if p := f.Partner; p != nil {
 		own.there = side{p.Name, p.Drained, p.Trouble}
 	}
-	if Unread(v) && f.Off[v.Name] {
+	if f.Off[v.Name] && (Unread(v) || v.ErrorReason == api.ReasonVolumeOutdated) {
 		own.copy.Role, own.copy.Owner = "standby", api.OwnerNobody
 	}
 	if f.Partner == nil || own.silent != "" {
 		return own.orMute(v)
 	}
 	other := view{now: f.Now, unprotected: v.Unprotected, fixOutdated: own.fixOutdated, here: own.there, there: own.here}
-	for _, c := range f.Partner.VMs {
+	if p := f.partnerCopy(v.Name); p != nil {
+		c := *p
 		isOff := Unread(v) && c.Role == "standby" && c.Owner == api.OwnerNobody
-		if c.Name == v.Name && !v.Live && (isOff || c.Live || c.Booting || goesOn(c.Role) || failed(c) != "" || looped(c) != "") {
+		if !v.Live && (isOff || c.Live || c.Booting || goesOn(c.Role) || failed(c) != "" || looped(c) != "") {
 			// The report is seconds old, and may be a dead host's last. What it says of the replica
 			// here must agree with that replica.
 			replicates := copies(c.Role) || c.Role == "primary"
@@ -67,9 +69,9 @@ func (f Facts) judge(v api.VM) verdict {
 			case v.Role == "secondary" && (copies(c.Role) || v.CopyPending), goesOn(v.Role) && replicates:
 				return own.verdict()
 			case v.Here() == api.HereNothing && replicates:
-				other.copy.Role = "solo"
+				other.copy.Role, other.copy.Protected = "solo", false
 			case (v.Role == "receiving" || v.Role == "diverged") && (c.Role == "solo" || c.Role == "primary"):
-				other.copy.Role = "seeding"
+				other.copy.Role, other.copy.Protected = "seeding", false
 			}
 			return other.verdict()
 		}
@@ -124,6 +126,7 @@ const patience = 90 * time.Second
 func (v view) verdict() verdict {
 	d := v.byRole()
 	d.reason, d.booting = v.copy.ErrorReason, v.copy.Booting
+	d.survivesHost = v.copy.Protected || d.is == protected
 	pressed := v.copy.PowerButton
 	switch hang := v.copy.Hung; {
 	case hang != nil && d.is != hindered:
@@ -286,15 +289,23 @@ func (f Facts) serves() bool {
 	return f.Partner != nil && f.Partner.Serves && f.Host.Session == "ok"
 }
 
-// there is the partner's copy of a VM if it runs there, and the partner can be told to do something with it; else nil.
-func (f Facts) there(name string) *api.Copy {
+// partnerCopy returns the partner's replica of a VM, or nil if the partner doesn't answer.
+func (f Facts) partnerCopy(name string) *api.Copy {
 	if f.Partner == nil || f.Host.Session != "ok" {
 		return nil
 	}
 	for i, c := range f.Partner.VMs {
-		if c.Name == name && c.Live {
+		if c.Name == name {
 			return &f.Partner.VMs[i]
 		}
+	}
+	return nil
+}
+
+// there returns the partner's replica of a VM if the VM runs there, or else nil.
+func (f Facts) there(name string) *api.Copy {
+	if c := f.partnerCopy(name); c != nil && c.Live {
+		return c
 	}
 	return nil
 }
@@ -302,9 +313,14 @@ func (f Facts) there(name string) *api.Copy {
 // actions are what a user may want to do with a VM on this host, as the API names it.
 func (f Facts) actions(v api.VM, d verdict) (can []string) {
 	switch {
-	case d.is == off, d.is == unbootable, d.is == looping:
+	case v.ErrorReason == api.ReasonVolumeOutdated && d.on == "":
+		return nil
+	case d.is == off, d.is == unbootable, d.is == looping, d.is == crashed:
 		if !f.Host.Drained || f.serves() && !f.Partner.Drained {
 			can = append(can, "start")
+		}
+		if d.is == crashed { // which acknowledges the crash
+			can = append(can, "stop")
 		}
 		return append(can, "delete")
 	case d.is == waiting:
