@@ -2,6 +2,7 @@ package page_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -38,7 +39,7 @@ func TestPageShowsTheVerdict(t *testing.T) {
 		count := map[api.Availability]int{}
 		for _, v := range c.Status(t.Context()).VMs {
 			count[v.Availability]++
-			b.see("#vms", v.Label)
+			b.see("#vms", strings.ToUpper(v.Label[:1])+v.Label[1:])
 		}
 		for i, a := range []api.Availability{api.VMProtected, api.VMUnprotected, api.VMDown, api.VMOff} {
 			b.see(fmt.Sprintf("#tally div:nth-child(%d) dd", i+1), fmt.Sprint(count[a]))

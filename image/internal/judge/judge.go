@@ -11,6 +11,8 @@
 //     only after Duet has said so and the owner has agreed, and there is no false alarm (back.go).
 //  6. Each backup and snapshot equals the disk of its moment (copies.go).
 //  7. A block that any attached disk of a mirror holds is never lost or given up (sectors.go).
+//  8. Both hosts' status, events, outages, alerts and metrics agree with each other, and a long
+//     silence for the clients is listed as an outage (reports.go).
 //
 // On a mirror, what a host reaches follows from both disks, the witness and the past (mirror.go).
 //
@@ -72,6 +74,8 @@ type Counts struct {
 	Writes, Boots, Probes int
 	Kills                 int // of a protected VM's host, which the VM has survived
 	Green                 int // statuses
+	Compared              int // sets of a host's reports
+	Listed                int // silences for which an outage was listed
 	Stranded              int // outages that Judge.stranded has excused
 	Jobs                  int
 	Undisturbed           int // jobs that had to succeed
@@ -109,6 +113,9 @@ type Judge struct {
 	killed    bool         // that harm was a kill, and no client was answered since
 	safe      bool         // the guest must not restart: it was protected, and met at most one harm since
 	excused   bool         // the present outage is counted in Counts.Stranded
+
+	spells  [2]spell
+	silence silence
 
 	jobs    map[string]ending
 	calm    time.Time // since when the pair is healthy and undisturbed; zero: it isn't

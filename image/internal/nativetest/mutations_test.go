@@ -97,6 +97,9 @@ func TestJudgeFindsFaults(t *testing.T) {
 		"mirror: a dropped disk's copy is ignored": {7, []string{"bad sector, other disk dropped a"}, []mutation{
 			{"hvd/internal/mirror/mend.go", "if c.From.Term == 0 {", "if true {"},
 		}},
+		"mirror: the verdict isn't recorded": {8, []string{"disk pulled b", "25s"}, []mutation{
+			{"hvd/daemon/internal/monitor/status/record.go", "return api.ReasonIsUnprotected", `return ""`},
+		}},
 		"every stream fails": {4, []string{"5s", "snapshot a"}, []mutation{
 			{"hvd/vmproc/capture.go", "if !p.streaming.TryLock() {", "if true {"},
 		}},

@@ -169,7 +169,7 @@ func (s *site) verdict() error {
 	if err != nil {
 		return fmt.Errorf("seed %d: %w\n%s", s.seed, err, s.describe())
 	}
-	if n.Writes == 0 || n.Probes == 0 || n.Green == 0 {
+	if n.Writes == 0 || n.Probes == 0 || n.Green == 0 || n.Compared == 0 {
 		return errors.New("the judge had nothing to judge")
 	}
 	return nil

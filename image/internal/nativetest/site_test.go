@@ -4,9 +4,12 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -120,6 +123,8 @@ func newSite(t *testing.T, seed uint64, target, program string) *site {
 	// Backups are slow, so that faults meet them, and a host that has lost its clients can finish one.
 	s.backups.RateMiB, s.backups.URL = 4, strings.Replace(s.backups.URL, lab.TargetIP, lab.StorageIP1, 1)
 	setBackup(s.ctx, t, s.Pair, s.backups)
+	patch := fmt.Appendf(nil, `{"alerts": {"after_minutes": %d}}`, judge.AlertAfter/time.Minute)
+	check(t, errorOf(s.api(0).ChangeSettings(s.ctx, patch, api.SettingsChange{})))
 	s.cli = newComputer(s.ctx, t, s.Pair)
 	t.Cleanup(s.running.Wait)
 	s.judge = judge.New(time.Now(), counters)
@@ -282,6 +287,7 @@ func (s *site) write(eager bool, counter func() int) {
 // watch reports to the judge what a host says, and whether the guest answers there.
 func (s *site) watch(host int) {
 	s.every(statusEvery, func() { s.status(host) })
+	s.every(2*statusEvery, func() { s.compare(host) })
 	s.every(3*statusEvery, func() {
 		jobs, _ := s.api(host).Jobs(s.ctx) // a host that is off has none
 		for _, job := range jobs {
@@ -308,6 +314,33 @@ func (s *site) status(host int) api.VMStatus {
 		s.tell(func(j *judge.Judge) { j.Status(asked, host, status) })
 	}
 	return append(status.VMs, api.VMStatus{})[0]
+}
+
+// compare passes all of a host's reports to the judge, unless a request fails.
+func (s *site) compare(host int) {
+	ctx, cancel := context.WithTimeout(s.ctx, 2*judge.NoticedWithin) // the alerts wait for a silent partner
+	defer cancel()
+	var r judge.Reports
+	var errs [5]error
+	c, asked := s.api(host), time.Now()
+	r.Status, errs[0] = c.Status(ctx)
+	r.Outages, errs[1] = c.Outages(ctx)
+	r.Events, errs[2] = c.EventsSince(ctx, time.Time{}, "")
+	r.Alerts, errs[3] = c.Alerts(ctx)
+	r.Metrics, errs[4] = scrape(ctx, c)
+	if errors.Join(errs[:]...) == nil {
+		s.tell(func(j *judge.Judge) { j.Compare(asked, host, r) })
+	}
+}
+
+func scrape(ctx context.Context, c *api.Client) (string, error) {
+	answer, err := c.Send(ctx, http.MethodGet, "/metrics")
+	if err != nil {
+		return "", err
+	}
+	defer answer.Body.Close()
+	text, err := io.ReadAll(answer.Body)
+	return string(text), err
 }
 
 func (s *site) describe() string {

@@ -14,6 +14,9 @@ import (
 // seedWithin if no state transfer has begun, and else after copyWithin.
 const seedWithin, copyWithin = 10 * time.Second, 5 * time.Minute
 
+// pendingFor is how long a start, a failover or a silent process may take before it is an outage.
+const pendingFor = 15 * time.Second
+
 // Trends has each VM's availability, and since when it has held. It is replaced, never changed.
 type Trends map[string]trend
 
@@ -99,7 +102,11 @@ func (t Trends) Record(s api.Status, at time.Time, events []api.Event) (added []
 
 // missing returns the reason of the event that the log lacks, or "". The verdict has held for age.
 func missing(host string, v api.VMStatus, l logged, age time.Duration) api.Reason {
-	switch is := v.Availability; {
+	is := v.Availability
+	if is == api.VMPending && age >= pendingFor && (v.RunsOn != "" || v.Is == api.IsMute) {
+		is = api.VMDown
+	}
+	switch {
 	case is == api.VMOff, v.RunsOn != "" && v.RunsOn != host: // the partner records its own VMs
 		if l.lasts != "" && v.Is != api.IsStopping {
 			return api.ReasonOutageOver

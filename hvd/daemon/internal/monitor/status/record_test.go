@@ -117,6 +117,11 @@ func TestHistoryFollowsTheVerdict(t *testing.T) {
 			r.sample()
 			r.VMs[0].Record = nil
 		}, []string{"6-11 db was down: it halted without powering off: no init.", "6 db has crashed, and stays off: it halted without powering off: no init."}},
+		"a failover is stuck": {func(r *recorder) {
+			r.become(pair.ReasonPrimarySilent, "consuming")
+			r.sample()
+			r.sample()
+		}, []string{"6-? db is down: host a takes over from host b.", "6 db is failing over: host a takes over from host b."}},
 		"a stalled VM is deleted": {func(r *recorder) {
 			r.VMs[0].Error, r.VMs[0].ErrorReason = "the storage is full", api.ReasonStorageFull
 			r.sample()
