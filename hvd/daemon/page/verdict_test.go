@@ -28,7 +28,7 @@ func TestPageShowsTheVerdict(t *testing.T) {
 		},
 		func(f *status.Facts) { f.VMs[2].Record = &api.GuestRecord{LastEnd: end} },
 		func(f *status.Facts) {
-			f.Host.OnMirror, f.Probes.Portals, f.Reported = true, nil, f.Reported[:1]
+			f.Host.OnMirror, f.Probes, f.Reported = true, status.Probes{}, nil
 			f.Mirror = &api.Mirror{
 				State: api.MirrorDegraded, Leader: "anna", Witness: api.MirrorWitness{Address: "192.0.2.7:7444", OK: true},
 				Disks: []api.MirrorDisk{{Host: "anna", State: api.DiskSole}, {Host: "bert", State: api.DiskMissing}},
