@@ -60,7 +60,6 @@ func TestPageShowsTheVerdict(t *testing.T) {
 	b.press("#views", "Power off")
 	b.see("dialog", "its crash is no longer reported")
 	b.press("dialog", "Power off")
-	b.closed()
+	b.see("dialog .error", "training") // the clinic refuses all actions on it
 	b.tells("POST training/stop")
-	b.clean()
 }
