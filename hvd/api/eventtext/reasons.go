@@ -78,6 +78,8 @@ var causes = map[api.Reason]struct {
 	api.ReasonGuestHalted:  {line: "it halted without powering off"},
 	api.ReasonKVMFailed:    {line: "KVM could not run it"},
 
+	pair.ReasonGuestUnbootable: {line: "it has nothing to boot"},
+
 	// Why a disk waits.
 	api.ReasonStorageFull:      {line: "the storage is full"},
 	api.ReasonStorageNoWrites:  {line: "the storage can't write: it is full, or one of its disks fails", now: "the storage can't write"},

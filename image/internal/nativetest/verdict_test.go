@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/api/console"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 	"github.com/duet-ft/duet/image/lab/drive"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -52,6 +53,13 @@ func TestOneCopyIsAnOutage(t *testing.T) {
 func TestCrashIsNoShutdown(t *testing.T) {
 	tier.In(t, "native")
 	r, c := startWatched(t, "")
+	check(t, dial(r.ctx, t, r.Dial).expect("ECHO", "+OK"))
+	conn, err := r.API("a").OpenConsole(r.ctx, pairlab.Guest)
+	check(t, err)
+	defer conn.Close()
+	_, err = conn.Write(console.Frame{Kind: console.Input, Data: []byte("first line\r\n<last> line\r\n")}.Append(console.Frame{Kind: console.Resume}.Append(nil)))
+	check(t, err)
+	c.awaitOutput("vm logs guest", "<last> line")
 	fmt.Fprintln(dial(r.ctx, t, r.Dial).conn, "HALT")
 	const crashed = "guest has crashed, and stays off: it halted without powering off"
 	for _, host := range pairlab.Names {
@@ -61,12 +69,13 @@ func TestCrashIsNoShutdown(t *testing.T) {
 		t.Errorf("the status is:\n%s", status)
 	}
 	c.prints("outages", "guest is down: it halted without powering off")
-	c.prints("events", "  > ")
-	if alerts := c.awaitOutput("alert list", "VM guest has crashed: it halted"); !strings.Contains(alerts, "  > ") {
+	c.prints("events", "> first line\n")
+	c.prints("vm show guest", "last crash")
+	if alerts := c.awaitOutput("alert list", "VM guest has crashed: it halted"); !strings.Contains(alerts, "> <last> line\n") {
 		t.Errorf("the alert lacks the console:\n%s", alerts)
 	}
 	c.duet(0, "vm stop guest")
-	r.says("a", "all virtual machines are switched off")
+	c.awaitOutput("status", "all virtual machines are switched off")
 	if outages := c.awaitOutput("outages", "guest was down"); strings.Count(outages, "guest") != 1 {
 		t.Errorf("the outages are:\n%s", outages)
 	}

@@ -157,6 +157,6 @@ func (d verdict) afterEnd(end *api.GuestEnd) verdict {
 	default:
 		return d
 	}
-	d.why, d.reason, d.since, d.fix = eventtext.EndCause(*end), end.Cause, &end.At, ""
+	d.why, d.reason, d.since, d.fix = eventtext.EndCause(*end), end.Cause, nil, ""
 	return d
 }
