@@ -42,7 +42,6 @@ type components struct {
 	refused    string            // see probeSecret
 	size, free uint64
 	lags       status.Lags
-	slowed     status.Slowed
 	reported   []api.Component
 	reportedAt time.Time
 	session    *time.Time // link.State.Since of the session that brought the report
@@ -165,9 +164,9 @@ func (c *components) fill(f *status.Facts) {
 }
 
 // sampleLags notes which secondaries lag and which guests are slowed, and returns those that have lately.
-func (c *components) sampleLags(f status.Facts) (status.Lags, status.Slowed) {
+func (c *components) sampleLags(f status.Facts) status.Lags {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lags, c.slowed = c.lags.After(f), c.slowed.After(f)
-	return c.lags, c.slowed
+	c.lags = c.lags.After(f)
+	return c.lags
 }

@@ -20,7 +20,7 @@ const (
 
 // Events implements ops.ListEvents.
 func (m *Monitor) Events(ctx context.Context, since time.Time, vm string, pair bool) []api.Event {
-	m.cfg.Fleet.Collect(ctx)
+	m.recordVerdicts(ctx)
 	partner, list := m.cfg.Link.Partner(), m.cfg.Report.Events()
 	for i, e := range list {
 		list[i] = eventtext.Explain(e, partner)
@@ -34,6 +34,7 @@ func (m *Monitor) Events(ctx context.Context, since time.Time, vm string, pair b
 			list = append(list, eventtext.Explain(e, m.name))
 		}
 		slices.SortStableFunc(list, func(a, b api.Event) int { return a.At.Compare(b.At) })
+		eventtext.MarkRepeats(list)
 	}
 	return slices.DeleteFunc(list, func(e api.Event) bool { return e.At.Before(since) || vm != "" && e.VM != vm })
 }
@@ -49,8 +50,8 @@ func (m *Monitor) registerEvents(t ops.Table) {
 // Outages implements ops.ListOutages. An outage is only in the events of the host that ran the VM,
 // so it adds those that the partner reported last.
 func (m *Monitor) Outages(ctx context.Context) []api.Outage {
-	m.cfg.Fleet.Collect(ctx)
-	return eventtext.Join(m.OwnOutages(), m.cfg.Link.State().Outages)
+	trends := m.recordVerdicts(ctx)
+	return eventtext.Join(m.OwnOutages(), trends.Close(m.cfg.Link.State().Outages))
 }
 
 // OwnOutages implements link.Host.

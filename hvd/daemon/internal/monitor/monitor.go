@@ -91,6 +91,7 @@ type Monitor struct {
 	components *components
 	alerter    *alerter
 	meter      *meter
+	verdicts   verdicts
 }
 
 // New registers the operations and the partner's calls.
@@ -123,6 +124,9 @@ func (m *Monitor) Run(ctx context.Context, observe func(api.Status)) {
 		m.alerter.observe(s)
 		m.meter.observe(s, l.At)
 		observe(s)
+		if l.Err == nil {
+			m.sampleVerdicts(ctx, s, l.At)
+		}
 	}
 }
 

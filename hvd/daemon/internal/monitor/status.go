@@ -19,7 +19,8 @@ func (m *Monitor) Status(ctx context.Context) api.Status {
 // statusOf is Status for what VMs has returned.
 func (m *Monitor) statusOf(ctx context.Context, vms []api.VM, err error) api.Status {
 	f := status.Facts{Now: time.Now().UTC(), Host: m.Host(ctx), VMs: vms, WriteErrors: m.cfg.Storage.WriteErrors.Ledger()}
-	f.Outdated = m.cfg.Storage.Outdated()
+	loss := m.cfg.Storage.Ledger.Verdict()
+	f.Outdated, f.Interrupted = loss.Outdated, slices.Concat(loss.Interrupted, loss.Resumes, loss.Stopped)
 	if err != nil {
 		f.Unknown = api.OneLine(err.Error())
 	}
@@ -33,7 +34,7 @@ func (m *Monitor) statusOf(ctx context.Context, vms []api.VM, err error) api.Sta
 	f.Mirror = m.cfg.Mirror(ctx)
 	f.Probes.Unlike = m.cfg.Differences()
 	f.Off, f.Backups = m.switchedOff(vms), m.cfg.Backups()
-	f.Lags, f.Slowed = m.components.sampleLags(f)
+	f.Lags = m.components.sampleLags(f)
 	f.Probes.Loads = m.components.loads.of(f.Host)
 	return status.Of(f)
 }

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -15,30 +16,44 @@ const (
 	// lagHold is how long the warning outlasts the lag. Lag is a sawtooth: without the hold, the
 	// state would change from one sample to the next.
 	lagHold = 15 * time.Second
+	// A guest is slowed down once it stands still for slowFrom percent of its time, and while that is
+	// slowUntil or more. With one limit, a load near it would raise alert on alert.
+	slowFrom, slowUntil = 10, 3
 )
 
-// Lags has the last excessive lag of each VM's secondary. It is replaced, never changed.
+// Lags has each protected VM's recent troubles with its secondary. It is replaced, never changed.
 type Lags map[string]lag
 
 type lag struct {
-	behind time.Duration
-	at     time.Time
+	behind         time.Duration
+	lagged, slowed time.Time // when that was last so; zero: not within lagHold
 }
 
 // After returns the lags with a new sample. Only the primary's measurement counts, and only while
 // the VM is protected: a new secondary begins far behind.
 func (l Lags) After(f Facts) Lags {
 	next := Lags{}
-	for _, v := range f.VMs {
-		primary := f.primary(v)
-		behind := time.Duration(primary.LagMS * float64(time.Millisecond))
-		switch last, lagged := l[v.Name]; {
-		case !primary.Protected:
-		case behind >= lagLimit:
-			next[v.Name] = lag{behind, f.Now}
-		case lagged && f.Now.Sub(last.at).Abs() < lagHold: // the clock may be set back
-			next[v.Name] = last
+	hold := func(last time.Time, now bool) time.Time {
+		switch {
+		case now:
+			return f.Now
+		case f.Now.Sub(last).Abs() < lagHold: // The clock may be set back.
+			return last
 		}
+		return time.Time{}
+	}
+	for _, v := range f.VMs {
+		primary, last := f.primary(v), l[v.Name]
+		if !primary.Protected {
+			continue
+		}
+		behind := time.Duration(primary.LagMS * float64(time.Millisecond))
+		if behind >= lagLimit {
+			last.behind = behind
+		}
+		waits := cmp.Or(primary.Checkpoints, &api.Checkpoints{}).SlowedPercent
+		slow := waits >= slowFrom || waits >= slowUntil && !last.slowed.IsZero()
+		next[v.Name] = lag{last.behind, hold(last.lagged, behind >= lagLimit), hold(last.slowed, slow)}
 	}
 	return next
 }
@@ -51,9 +66,15 @@ func (f Facts) primary(v api.VM) api.Copy {
 	return v.Copy()
 }
 
-// judge turns the verdict on a protected VM into a warning if its secondary lags.
+// judge turns the verdict on a protected VM into a warning if its guest is slowed down, or else if
+// its secondary lags. Large checkpoints cause both.
 func (l Lags) judge(v api.VM, d verdict) verdict {
-	if last, lagged := l[v.Name]; lagged && d.is == protected {
+	switch last := l[v.Name]; {
+	case d.is != protected:
+	case !last.slowed.IsZero():
+		d.is, d.reason = slowed, api.ReasonGuestSlowed
+		d.why = fmt.Sprintf("it changes its memory faster than checkpoints reach host %s", d.by)
+	case !last.lagged.IsZero():
 		d.is, d.reason = lagging, pair.ReasonSecondarySlow
 		d.why = fmt.Sprintf("host %s has fallen %d s behind", d.by, last.behind/time.Second)
 		if v.Output != "received" {

@@ -47,7 +47,7 @@ func anyFacts(t *rapid.T) Facts {
 		name := fmt.Sprint("vm", i)
 		f.VMs, f.Partner.VMs = append(f.VMs, anyVM(t, name)), append(f.Partner.VMs, anyVM(t, name).Copy())
 	}
-	f.Lags, f.Slowed = f.Lags.After(f), f.Slowed.After(f)
+	f.Lags = f.Lags.After(f)
 	return f
 }
 

@@ -51,7 +51,8 @@ func (f Facts) byReplicas(v api.VM) verdict {
 	} else if p := f.Partner; p != nil {
 		own.there = side{p.Name, p.Drained, p.Trouble}
 	}
-	if f.Off[v.Name] && (Unread(v) || v.ErrorReason == api.ReasonVolumeOutdated) {
+	barred := v.ErrorReason == api.ReasonVolumeOutdated && f.Outdated != nil // so it has no process
+	if Unread(v) && f.Off[v.Name] || barred && !slices.Contains(f.Interrupted, v.Name) {
 		own.copy.Role, own.copy.Owner = "standby", api.OwnerNobody
 	}
 	if f.Partner == nil || own.silent != "" {

@@ -18,7 +18,7 @@ func TestSlowedDoesNotFlicker(t *testing.T) {
 		f.Partner.VMs = []api.Copy{{Name: "db", Role: "primary", Live: true, Protected: true, VMState: api.VMState{Checkpoints: c}}}
 		for range phase[1] {
 			f.Now = f.Now.Add(time.Second)
-			f.Slowed = f.Slowed.After(f)
+			f.Lags = f.Lags.After(f)
 			v := Of(f).VMs[0]
 			if v.Checkpoints != c || v.Is != api.IsProtected || !slices.Contains(v.Can, "switchover") {
 				t.Fatalf("%+v", v)

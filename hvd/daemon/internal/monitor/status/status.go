@@ -32,13 +32,10 @@ type Facts struct {
 	VMs     []api.VM
 	// Unknown is why the VMs aren't known, or empty.
 	Unknown string
-	// Off are the VMs that are off on purpose, of those whose processes can't report that: Unread
-	// holds for them, or the volume is outdated.
+	// Off are the VMs that are off according to the volume, of those for which Unread holds.
 	Off map[string]bool
-	// Lags are the secondaries that have lagged lately.
+	// Lags are the VMs whose secondaries have lately been too slow.
 	Lags Lags
-	// Slowed are the guests that have lately waited for their checkpoints.
-	Slowed Slowed
 
 	// Mirror is nil if the pair has none.
 	Mirror *api.Mirror
@@ -48,6 +45,8 @@ type Facts struct {
 	WriteErrors doubt.Ledger
 	// Outdated is nil unless the volume lacks data.
 	Outdated *api.Outdated
+	// Interrupted are the VMs that would run if the volume weren't outdated.
+	Interrupted []string
 
 	Probes Probes
 	// Reported are the partner's components as it last reported them. Current says that the report

@@ -46,7 +46,7 @@ func sentences(t *testing.T, file string) {
 		if err := dec.Decode(&f); err != nil {
 			d.Fatalf(t, "%v", err)
 		}
-		f.Lags, f.Slowed = f.Lags.After(f), f.Slowed.After(f)
+		f.Lags = f.Lags.After(f)
 		s := Of(f)
 		var b strings.Builder
 		if d.Cmd == "components" {

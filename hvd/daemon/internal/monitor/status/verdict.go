@@ -109,8 +109,7 @@ type verdict struct {
 // web UI are derived from its result. It begins with what the replicas report, and each later step
 // can only make that worse.
 func (f Facts) verdict(v api.VM) verdict {
-	d := f.byReplicas(v)
-	d = f.Slowed.judge(v, f.Lags.judge(v, d))
+	d := f.Lags.judge(v, f.byReplicas(v))
 	if c, exposed := f.exposure(); exposed {
 		d.survivesHost = false
 		if conditions[d.is].availability == api.VMProtected {

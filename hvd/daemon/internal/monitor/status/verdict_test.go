@@ -41,8 +41,8 @@ func TestVerdicts(t *testing.T) {
 		"rebooted":           {with(primary, ended(1, api.ReasonTripleFault, api.EndRestarted)), secondary, nil, "ok protected true: is protected"},
 		"deaf":               {with(primary, pressed), secondary, nil, "missing protected true: doesn't shut down"},
 		"deaf on one copy":   {with(primary, pressed), secondary, oneCopy, "missing unprotected false: runs without protection, and doesn't shut down"},
-		"ended, outdated":    {barred, barred, nil, "broken down false: doesn't run: the volume is outdated"},
-		"stopped, outdated":  {barred, barred, func(f *Facts) { f.Off, f.Outdated = map[string]bool{"db": true}, &api.Outdated{} }, "broken off false: is switched off"},
+		"ended, outdated":    {barred, barred, func(f *Facts) { f.Outdated, f.Interrupted = &api.Outdated{}, []string{"db"} }, "broken down false: doesn't run: the volume is outdated"},
+		"stopped, outdated":  {barred, barred, func(f *Facts) { f.Outdated = &api.Outdated{} }, "broken off false: is switched off"},
 		"cut off":            {primary, secondary, func(f *Facts) { f.Host.Unfit, f.Host.UnfitReason = "no link", api.ReasonNoCarrier }, "broken down true: is cut off"},
 		"open mismatch": {primary, secondary, func(f *Facts) {
 			f.Mirror.LastScrub = &api.MirrorScrub{Mismatches: make([]api.MirrorRange, 1)}
