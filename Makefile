@@ -346,7 +346,7 @@ endif
 # The pair's volume is in memory: else this computer's fsync is all that is measured.
 bench-sizes: packages
 	$(call tier,bench-sizes) -p 1 $(verbose)
-	go test -p 1 -run '^$$' -bench 'AtSize|AtWireSpeed' -benchtime 1x -timeout 1h ./ftlink/session ./hvd/{backup,daemon,driver,internal/checkpoint,internal/mirror,internal/smp,iscsi,machine,mem,vm}
+	go test -p 1 -run '^$$' -bench 'AtSize|AtWireSpeed' -benchtime 1x -timeout 1h ./ftlink/session ./hvd/{backup,daemon,daemon/internal/monitor,driver,internal/checkpoint,internal/mirror,internal/smp,iscsi,machine,mem,vm}
 	go test -run '^$$' -bench AtSize -benchtime 3x ./hvd/daemon/volumecmd
 	TMPDIR=/dev/shm go test -run '^$$' -bench AtSize -benchtime 1x -timeout 1h $(native)
 

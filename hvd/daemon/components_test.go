@@ -57,23 +57,3 @@ func TestComponentsOfBothHosts(t *testing.T) {
 		a.hasComponent(t, want, ca, cb)
 	}
 }
-
-// TestLagAndOff has a secondary lag, and then both processes restart as they do after a stop.
-func TestLagAndOff(t *testing.T) {
-	a, b, ca, cb := scripted(t)
-	labelled := func(label string) {
-		t.Helper()
-		for _, c := range []*api.Client{ca, cb} {
-			a.eventually(t, "db is "+label, func() bool {
-				s, err := c.Status(t.Context())
-				return err == nil && s.VMs[0].Label == label
-			})
-		}
-	}
-	a.script(t, "db", api.VM{Role: "primary", Live: true, Protected: true, LagMS: 4000})
-	b.script(t, "db", api.VM{Role: "secondary"})
-	labelled("lagging")
-	a.script(t, "db", api.VM{Role: "standby"})
-	b.script(t, "db", api.VM{Role: "standby"})
-	labelled("off") // only the volume knows that
-}

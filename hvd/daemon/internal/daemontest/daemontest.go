@@ -68,7 +68,10 @@ func NewPair(t *testing.T, conditions ...admit.Condition) *Pair {
 	return p
 }
 
-func newHost(t *testing.T, name, peer string, conditions []admit.Condition) *Host {
+// NewHost returns a host whose link isn't run, for a benchmark.
+func NewHost(t testing.TB, name, peer string) *Host { return newHost(t, name, peer, nil) }
+
+func newHost(t testing.TB, name, peer string, conditions []admit.Condition) *Host {
 	h := &Host{Name: name, Dir: t.TempDir(), Ops: ops.Table{}, Fleet: new(Fleet), facts: admit.Facts{}, handler: make(chan session.Handler, 1)}
 	h.settings.Store(&hostcfg.Config{Name: name, Peer: &hostcfg.Peer{Name: peer, Key: strings.Repeat(peer, 2*ed25519.PublicKeySize)}})
 	h.Report = journal.NewReporter(name, journal.Memory(), func(line string) {
