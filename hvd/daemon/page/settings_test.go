@@ -253,6 +253,12 @@ func TestConfirmAddress(t *testing.T) {
 	h.change(func() { h.state["bert"].Unconfirmed = &api.Unconfirmed{Fields: []string{"vlan"}} })
 	b.see("#pending", "Host bert has an unconfirmed change: Networks. Confirm it within two minutes of the restart.")
 
+	// Nor has one that waits for a job.
+	h.change(func() { h.state["bert"].Waits, h.state["bert"].Unconfirmed.SecondsLeft = "a job runs", new(120) })
+	b.see("#pending", "The new settings of host bert wait while a job runs.")
+	b.see("#pending", "Confirm it within two minutes after the wait.")
+	h.change(func() { h.state["bert"].Waits, h.state["bert"].Unconfirmed.SecondsLeft = "", nil })
+
 	h.change(func() { h.cut, h.undo = true, nil })
 	b.openGroup("network")
 	b.write(`dialog [name="static.address"]`, "192.0.2.79/24")
