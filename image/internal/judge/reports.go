@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/duet-ft/duet/ftlink/pair"
 	"github.com/duet-ft/duet/hvd/api"
 )
 
@@ -147,7 +148,7 @@ func (j *Judge) inMaintenance() bool {
 func lastAnnouncement(events []api.Event) (at time.Time) {
 	for _, e := range events {
 		switch {
-		case strings.Contains(e.Text, " is protected") && e.Importance == api.ImportantChange:
+		case e.Reason == api.ReasonIsProtected, e.Reason == pair.ReasonProtected && e.Importance != api.ImportantDetail:
 			at = e.At
 		case e.From != "", e.Reason == api.ReasonIsUnprotected, e.Reason == api.ReasonIsDown:
 			at = time.Time{}

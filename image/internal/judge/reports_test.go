@@ -15,7 +15,7 @@ func agreeing(is api.Condition, at time.Time) Reports {
 	switch is {
 	case api.IsProtected:
 		r.Metrics = strings.Replace(r.Metrics, "} 0", "} 1", 1)
-		r.Events = []api.Event{{At: at, Text: "db is protected.", Importance: api.ImportantChange}}
+		r.Events = []api.Event{{At: at, Reason: api.ReasonIsProtected}}
 	case api.IsAlone:
 		r.Outages, r.Alerts.Active = []api.Outage{{Importance: api.ImportantRisk}}, []api.Alert{{}}
 	default:
