@@ -29,7 +29,7 @@ type moving struct {
 	fault atomic.Pointer[func(op volume.Op, lba uint64) error]
 }
 
-func newMoving(t *testing.T) *moving {
+func newMoving(t *testing.T, prepare ...func(*testing.T, *host)) *moving {
 	m := &moving{t: t, mirror: volume.NewMemory(1<<17, 512)}
 	m.a, m.b = configurable(t)
 	m.lun = m.a.mem
@@ -40,6 +40,9 @@ func newMoving(t *testing.T) *moving {
 	m.must(v.Fill(ctx, def, "root", volume.DiskPartial, func(ctx context.Context, d *volume.DiskIO) error { return d.Write(ctx, 0, movedData) }))
 	for _, h := range []*host{m.a, m.b} {
 		h.write(t, strings.Replace(string(h.config(t)), `"token"`, `"mirror": {"id": "`+strings.Repeat("1", 32)+`"}, "token"`, 1))
+		for _, f := range prepare {
+			f(t, h)
+		}
 		h.opt.MirrorCommand = func() (string, []string) { return "/bin/sleep", []string{"3600"} }
 		open := h.opt.Open
 		h.opt.Open = func(ctx context.Context, l storage.Login) (storage.Store, error) {

@@ -3,8 +3,10 @@ package daemon
 import (
 	"path/filepath"
 	"reflect"
+	"slices"
 	"testing"
 
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
@@ -20,6 +22,14 @@ func TestEachOperationIsRegistered(t *testing.T) {
 				t.Errorf("no part registers %s", op.ID)
 			}
 		}
+	}
+}
+
+// A condition without a sensor would never hold, so that its rules would guard nothing.
+func TestEachConditionHasASensorOrIsAClaim(t *testing.T) {
+	claims := []admit.Condition{admit.Backup, admit.Job, admit.MirrorChange, admit.Move, admit.Stopping}
+	if got := idleInstance(t).gate.Unwatched(); !slices.Equal(got, claims) {
+		t.Errorf("without a sensor: %v, want only %v", got, claims)
 	}
 }
 

@@ -128,6 +128,37 @@ func TestDirection(t *testing.T) {
 	}
 }
 
+// TestDaemonOnlyWiresItsParts checks the daemon's shape. The VM's process and the broker are below
+// the daemon, so they import none of its packages, even indirectly.
+func TestDaemonOnlyWiresItsParts(t *testing.T) {
+	tier.In(t, "check")
+	imports := arrows(t)
+	used := []string{"hvd/vmproc", "hvd/warden"}
+	for i := 0; i < len(used); i++ {
+		targets, exists := imports[used[i]]
+		if !exists {
+			t.Errorf("there is no package %s", used[i])
+		}
+		for _, target := range targets {
+			if strings.HasPrefix(target, "hvd/daemon") {
+				t.Errorf("%s imports %s, and is part of the VM's process or the broker", used[i], target)
+			} else if !slices.Contains(used, target) {
+				used = append(used, target)
+			}
+		}
+	}
+	const maxRootLines = 1200
+	lines := 0
+	sources(t, func(path string, content []byte) {
+		if filepath.Dir(path) == filepath.Join(root, "hvd/daemon") && !strings.HasSuffix(path, "_test.go") {
+			lines += bytes.Count(content, []byte("\n"))
+		}
+	})
+	if lines == 0 || lines >= maxRootLines {
+		t.Errorf("package hvd/daemon has %d lines; features belong in packages below it", lines)
+	}
+}
+
 // sources calls f for each Go file of ours, tests included.
 func sources(t *testing.T, f func(path string, content []byte)) {
 	t.Helper()

@@ -46,7 +46,8 @@ func (m *Monitor) facts() checkup.Facts {
 	}
 	fit, counters := m.cfg.Power.Fitness()
 	f.Unfit, f.Errors = fit.Why, counters
-	f.Settings, f.Pending, f.OnTrial = cfg.Warnings, m.cfg.Store.Warnings(), m.cfg.Store.OnTrial()
+	f.Settings, f.Pending = cfg.Warnings, m.cfg.Store.Warnings()
+	f.OnTrial, f.Waiting = m.cfg.Store.OnTrial(), m.cfg.Store.Waiting()
 	f.Addresses = m.cfg.Addresses()
 	if cfg.Peer != nil {
 		f.Peer = cfg.Peer.Name

@@ -35,8 +35,8 @@ type Store struct {
 	waits  string   // the long work that the daemon's restart waits for, or empty
 
 	// These are copies of the store's state, for readers that must not wait for the disk.
-	trial, passwordChosen atomic.Bool
-	warnings              atomic.Pointer[[]string]
+	trial, waiting, passwordChosen atomic.Bool
+	warnings                       atomic.Pointer[[]string]
 }
 
 // locked runs do with the store locked.
@@ -96,11 +96,15 @@ func (s *Store) publish() {
 	}
 	s.warnings.Store(&lines)
 	s.trial.Store(s.store.OnTrial())
+	s.waiting.Store(s.waits != "")
 	s.passwordChosen.Store(s.store.Chosen)
 }
 
 // OnTrial reports whether a change waits for its confirmation.
 func (s *Store) OnTrial() bool { return s.trial.Load() }
+
+// Waiting reports whether a change applies by itself when long work has ended.
+func (s *Store) Waiting() bool { return s.waiting.Load() }
 
 // PasswordChosen reports whether a user has set the password, which the console must then not show.
 func (s *Store) PasswordChosen() bool { return s.passwordChosen.Load() }

@@ -54,10 +54,10 @@ type Facts struct {
 
 	// Settings are the warnings about host.json.
 	Settings []string
-	// Pending are the changes of settings that aren't in force for good, and OnTrial says that one
-	// of them waits for its confirmation.
-	Pending []string
-	OnTrial bool
+	// Pending are the changes of settings that aren't complete. One of them may wait for its
+	// confirmation (OnTrial), or for the end of long work (Waiting).
+	Pending          []string
+	OnTrial, Waiting bool
 
 	Perm     string // what is wrong with it, or empty
 	PermFree int64  // bytes

@@ -155,6 +155,8 @@ func (f Facts) pending() result {
 	switch {
 	case f.OnTrial:
 		return result{api.StateWarning, api.ReasonSettingsUnconfirmed, text, "Confirm them if the host works with them"}
+	case text != "" && f.Waiting:
+		return result{api.StateWarning, api.ReasonSettingsPending, text, "Wait for the end of that work"}
 	case text != "":
 		return result{api.StateWarning, api.ReasonSettingsPending, text, "Apply them at a convenient time"}
 	}
