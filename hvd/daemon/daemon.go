@@ -24,6 +24,7 @@
 //	/perm/duet/alerts.json    see hvd/hostcfg; .alerts-ledger.json: see internal/monitor/notify
 //	/perm/duet/proxy.json     see hvd/proxy
 //	/perm/duet/continuity.json  see internal/storage/continuity
+//	/perm/duet/.ends.json     why VMs stay off, see internal/fleet
 //	/perm/duet/audit/         see internal/users/audit
 //	/perm/duet/history/       see internal/monitor/historyfile
 //	/perm/duet-secrets/       backup.json, see hvd/hostcfg, and move.json: VMs' processes can't read it

@@ -172,6 +172,7 @@ func (d *instance) host(ctx context.Context) api.Host { return d.monitor.Host(ct
 func (d *instance) addFleet() {
 	d.fleet = fleet.New(fleet.Config{
 		RunDir: d.opt.RunDir, Log: d.opt.Log, Report: d.report, Gate: d.gate,
+		Ends:     filepath.Join(filepath.Dir(d.opt.Key), ".ends.json"), // host backups skip dot files
 		Ended:    func() { d.volume.Wake() },
 		Proof:    func(def volume.Definition) stamp.Proof { return d.storage.Ledger.Proof(def) },
 		WentBack: func(def volume.Definition, lacks stamp.Proof) { d.storage.Ledger.Report(def, lacks) },

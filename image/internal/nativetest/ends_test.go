@@ -1,8 +1,11 @@
 package nativetest
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -70,7 +73,8 @@ func TestTripleFaultResets(t *testing.T) {
 	}
 }
 
-// TestHaltedGuestIsReported has a guest halt. Both hosts report that until a user stops the VM.
+// TestHaltedGuestIsReported has a guest halt. Both hosts report that, also after a power cut,
+// until a user stops the VM.
 func TestHaltedGuestIsReported(t *testing.T) {
 	tier.In(t, "native")
 	t.Parallel()
@@ -81,6 +85,14 @@ func TestHaltedGuestIsReported(t *testing.T) {
 	if got, want := endEvents(ctx, t, pair, "a"), "guest-crashed/guest-halted stopping/guest-halted "; got != want {
 		t.Errorf("events: %s\nwant:   %s", got, want)
 	}
+	awaitThat(ctx, t, "host b to store the end", func() (bool, any) {
+		stored, err := os.ReadFile(filepath.Join(filepath.Dir(pair.Host("b").ProgramsLog()), "perm/duet/.ends.json"))
+		return bytes.Contains(stored, []byte(api.ReasonGuestHalted)), err
+	})
+	check(t, pair.Kill("a"), pair.Kill("b"), pair.Restart(ctx, "b"))
+	awaitEnd(ctx, t, pair, api.ReasonGuestHalted, api.EndOff, "b")
+	check(t, pair.Restart(ctx, "a"))
+	awaitEnd(ctx, t, pair, api.ReasonGuestHalted, api.EndOff, "a")
 	check(t, pair.API("b").Stop(ctx, pairlab.Guest))
 	awaitEnd(ctx, t, pair, "", "", pairlab.Names[:]...)
 }

@@ -24,6 +24,7 @@ func (f *Fleet) Brief(ctx context.Context, host upkeep.Brief, partner func(vm st
 	awaited := f.states(ctx, func(v *VM) bool { return slices.Contains(names, v.Name) })
 	f.Each(func(v *VM) {
 		def, _ := v.Definition()
+		f.ends.note(v.dir, def.UUID)
 		b := host
 		b.Rules = upkeep.RulesOf(def)
 		if c := partner(v.Name); c != nil {

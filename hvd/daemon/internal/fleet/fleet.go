@@ -7,10 +7,12 @@
 // # Files
 //
 //	<run directory>/<vm>/    the VM's sockets, see vmsock
+//	Config.Ends              the crashes after which VMs stay off, see ends.go
 package fleet
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -31,6 +33,7 @@ import (
 // Config is what a Fleet needs.
 type Config struct {
 	RunDir string // has a directory for each VM
+	Ends   string // the file for crashes that must outlast a restart of the host; empty: none
 	// Command is the program that runs a VM, whose sockets are in dir.
 	Command func(name, dir string) (path string, args []string)
 	// Log is told each line that a VM's process writes, with the VM's name before it.
@@ -52,6 +55,7 @@ type Config struct {
 type Fleet struct {
 	cfg   Config
 	queue *queue
+	ends  *ends
 
 	mu     sync.Mutex
 	vms    map[string]*member // by name; one whose definition is gone stays until its process is
@@ -74,7 +78,7 @@ func New(cfg Config) *Fleet {
 	if cfg.Proof == nil {
 		cfg.Proof = func(volume.Definition) stamp.Proof { return stamp.Proof{} }
 	}
-	return &Fleet{cfg: cfg, queue: newQueue(), vms: map[string]*member{}}
+	return &Fleet{cfg: cfg, queue: newQueue(), ends: openEnds(cfg.Ends, cfg.Log), vms: map[string]*member{}}
 }
 
 // Follow starts and stops processes so that there is one for each definition that this host may
@@ -88,6 +92,7 @@ func (f *Fleet) Follow(c volume.Contents, memory int) {
 	if f.closed {
 		return
 	}
+	f.ends.keepOnly(c.VMs)
 	wanted := map[string]volume.Definition{}
 	for _, def := range c.VMs {
 		wanted[def.Name] = def
@@ -191,7 +196,7 @@ func (f *Fleet) start(m *member) {
 				return err
 			}
 			def, _ := m.Definition()
-			return vmsock.SaveProof(m.dir, f.cfg.Proof(def))
+			return errors.Join(f.ends.restore(m.dir, def.UUID), vmsock.SaveProof(m.dir, f.cfg.Proof(def)))
 		},
 		Line: func(line string) { // its events come this way, too: what a process said last counts most
 			if lacks, ok := vmsock.ParseLacks(line); ok && f.cfg.WentBack != nil {
@@ -215,11 +220,13 @@ func (f *Fleet) start(m *member) {
 	f.all.Go(func() {
 		defer cancel()
 		supervise.Run(ctx, spec)
+		def, _ := m.Definition()
+		f.ends.note(m.dir, def.UUID)
 		os.RemoveAll(m.dir) // what stays harms nothing: prepare removes it
 		f.mu.Lock()
 		delete(f.vms, m.Name)
 		if m.returns && !f.closed { // Follow starts the next process, once the definitions were read: users see the VM meanwhile
-			def, _ := m.Definition()
+			def, _ = m.Definition()
 			f.add(m.Name).define(def, nil)
 		}
 		f.mu.Unlock()
@@ -302,4 +309,5 @@ func (f *Fleet) Close() {
 	}
 	f.mu.Unlock()
 	f.all.Wait()
+	f.ends.writer.Close()
 }
