@@ -3,6 +3,7 @@ package upkeep
 import (
 	"bytes"
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -138,7 +139,12 @@ func lastLines(console []byte) string {
 	return strings.Join(lines, "\n")
 }
 
-// printable replaces each run of spaces and of anything but printable ASCII by one space.
+// controlSequence matches a terminal's commands, such as those for colours (ECMA-48, section 5.4).
+var controlSequence = regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]`)
+
+// printable drops control sequences, and replaces each run of spaces and of anything but printable
+// ASCII by one space.
 func printable(line []byte) string {
+	line = controlSequence.ReplaceAll(line, nil)
 	return strings.Join(strings.FieldsFunc(string(line), func(r rune) bool { return r <= ' ' || r > '~' }), " ")
 }

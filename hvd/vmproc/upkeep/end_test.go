@@ -36,7 +36,7 @@ func TestEnded(t *testing.T) {
 		{End{Cause: hung, Panicked: true, Leaving: true}, "off: guest-panic/off, crashed"},
 	} {
 		r := api.GuestRecord{Settled: true, LastEnd: api.GuestEnd{Cause: "earlier", State: api.EndRestarted}}
-		c.end.Console = []byte("one\r\ntwo\r\n")
+		c.end.Console = []byte("one\r\n\x1b[0;31mtwo\x1b[0m\r\n")
 		o := Ended(&r, c.end)
 		got := fmt.Sprintf("%s: %s/%s", map[bool]string{true: "off", false: "boots"}[o.Off], r.LastEnd.Cause, r.LastEnd.State)
 		if o.Crashed {
