@@ -84,6 +84,9 @@ func (p *trial) crashes(t *testing.T, command string, cause api.Reason, line str
 		p.info = info
 		return true, ""
 	})
-	p.primary, _, _ = p.alone()
+	var err error
+	if p.primary, err = p.pair.WaitLive(p.ctx); err != nil {
+		t.Fatal(err)
+	}
 	p.typist = console.Typist{} // a new guest counts its input anew
 }

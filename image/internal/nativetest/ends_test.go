@@ -18,7 +18,9 @@ func endGuest(ctx context.Context, t *testing.T, pair *pairlab.Pair, command str
 	t.Helper()
 	before, err := pair.Info(ctx)
 	check(t, err)
-	check(t, dial(ctx, t, pair.Dial).expect(command, "+OK"))
+	// The reply may still be in the guest's send queue when it ends.
+	_, err = fmt.Fprintln(dial(ctx, t, pair.Dial).conn, command)
+	check(t, err)
 	return func() {
 		t.Helper()
 		awaitThat(ctx, t, "a new guest", func() (bool, any) {
