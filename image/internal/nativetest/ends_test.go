@@ -53,6 +53,14 @@ func endEvents(ctx context.Context, t *testing.T, pair *pairlab.Pair, host strin
 	return list
 }
 
+// newOwner is a computer with a saved login.
+func newOwner(ctx context.Context, t *testing.T, pair *pairlab.Pair) *computer {
+	t.Helper()
+	c := newComputer(ctx, t, pair)
+	c.logIn(pair)
+	return c
+}
+
 // TestTripleFaultResets: a PC resets at a triple fault, so the VM has to serve again. The reset by
 // port CF9h is the control, and no crash.
 func TestTripleFaultResets(t *testing.T) {
@@ -71,6 +79,9 @@ func TestTripleFaultResets(t *testing.T) {
 			if got := endEvents(ctx, t, pair, "a"); got != want {
 				t.Errorf("events: %s\nwant:   %s", got, want)
 			}
+			owner := newOwner(ctx, t, pair)
+			owner.prints("events", "guest has failed: it had a triple fault")
+			owner.prints("vm show guest", "it had a triple fault")
 		})
 	}
 }
@@ -95,6 +106,7 @@ func TestHaltedGuestIsReported(t *testing.T) {
 	awaitEnd(ctx, t, pair, api.ReasonGuestHalted, api.EndOff, "b")
 	check(t, pair.Restart(ctx, "a"))
 	awaitEnd(ctx, t, pair, api.ReasonGuestHalted, api.EndOff, "a")
+	powerRig{pair, t, ctx}.says("a", "guest has crashed, and stays off: it halted")
 	check(t, pair.API("b").Stop(ctx, pairlab.Guest))
 	awaitEnd(ctx, t, pair, "", "", pairlab.Names[:]...)
 }
@@ -109,6 +121,9 @@ func TestPanicOutlastsFailover(t *testing.T) {
 			ctx, pair := startPair(t, pairlab.Config{CPUs: cpus})
 			awaitBoot := endGuest(ctx, t, pair, "PANIC")
 			awaitEnd(ctx, t, pair, api.ReasonGuestPanic, api.EndPanicked, pairlab.Names[:]...)
+			owner := newOwner(ctx, t, pair)
+			owner.awaitOutput("status", "guest has crashed: it panicked")
+			owner.awaitOutput("alert list", "VM guest has crashed: it panicked")
 			check(t, pair.Kill("a"))
 			awaitEnd(ctx, t, pair, api.ReasonGuestPanic, api.EndRestarted, "b")
 			awaitBoot()
