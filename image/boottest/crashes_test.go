@@ -2,6 +2,7 @@ package boottest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -73,6 +74,12 @@ func (p *trial) crashes(t *testing.T, command string, cause api.Reason, line str
 	if cause == api.ReasonGuestPanic && after < upkeep.DumpPause/2 { // the hosts' clocks aren't the test's
 		t.Error("the guest had no time for a crash dump")
 	}
+	p.until(t, "an alert with the console's line", func() (bool, string) {
+		alerts, err := p.pair.API(from).Alerts(p.ctx)
+		return slices.ContainsFunc(slices.Concat(alerts.Active, alerts.Resolved), func(a api.Alert) bool {
+			return a.Reason == api.AlertVMCrashed && strings.Contains(a.Console, line)
+		}), fmt.Sprint(alerts, err)
+	})
 	if err := p.pair.Alone(p.ctx); err != nil { // or its boot takes half an hour
 		t.Fatal(err)
 	}
