@@ -7,18 +7,18 @@ import (
 	"path/filepath"
 )
 
-// Hold is what a shutdown of the host asks of all VMs' processes. It is kept beside their
-// directories, in memory: a process that starts finds it, and the next boot doesn't.
+// Hold is what a host's shutdown requires of all VM processes. It is stored next to their
+// directories on a file system in memory, so a restarted process finds it but a reboot clears it.
 type Hold struct {
 	Drained bool
 	Parked  bool
 }
 
-// Empty files, since a warden may only stat what is outside its VM's directory. No VM's name has
-// a dot.
+// The marks are empty files, since a broker may only stat files outside its VM's directory. The dot
+// prevents a clash with a VM's name.
 const drainedName, parkedName = "shutdown.drained", "shutdown.parked"
 
-// SaveHold keeps h in the directory that has those of the VMs.
+// SaveHold stores h in dir, the parent of the VMs' directories.
 func SaveHold(dir string, h Hold) error {
 	mark := func(name string, on bool) error {
 		if on {

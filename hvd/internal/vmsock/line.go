@@ -10,13 +10,13 @@ import (
 const (
 	// eventPrefix begins a line that is an event.
 	eventPrefix = "event "
-	// maxEventLine is the length of the longest such line, in bytes: hvd/daemon/internal/supervise passes on no longer one.
+	// maxEventLine is the length in bytes at which the daemon's package supervise cuts lines.
 	maxEventLine = 4 << 10
 )
 
-// EventLine is the line by which a VM's process tells of an event on its standard error: "event " and the event's JSON. It
-// reaches the daemon even if the process dies next. An event that is too long for a line is told for people only; the
-// daemon gets it when it asks for the events.
+// EventLine returns the line that a VM process writes to standard error for an event: "event " and
+// the JSON. It reaches the daemon even if the process then dies. An event that is too long is
+// written as plain text, and the daemon gets the full event from Events.
 func EventLine(e api.Event) string {
 	b, err := json.Marshal(e)
 	if err != nil || len(eventPrefix)+len(b) > maxEventLine {
@@ -25,7 +25,7 @@ func EventLine(e api.Event) string {
 	return eventPrefix + string(b)
 }
 
-// TextLine is the line for any other text. That may hold what a guest has written, such as a file's name, and is never taken for an event.
+// TextLine returns the line for other text, escaped so that a guest can't forge an event with it.
 func TextLine(text string) string {
 	if text = api.OneLine(text); strings.HasPrefix(text, eventPrefix) || strings.HasPrefix(text, lacksPrefix) {
 		return " " + text
@@ -33,7 +33,7 @@ func TextLine(text string) string {
 	return text
 }
 
-// ParseLine reads a line that a VM's process wrote. text is what it says for people; e is nil if it is no event.
+// ParseLine returns the event in a VM process's line, or nil, and the text to log.
 func ParseLine(line string) (e *api.Event, text string) {
 	rest, ok := strings.CutPrefix(line, eventPrefix)
 	if !ok {
@@ -47,7 +47,7 @@ func ParseLine(line string) (e *api.Event, text string) {
 }
 
 func spoken(e api.Event) string {
-	if e.Role == "" { // it is of the VM's disks, say
+	if e.Role == "" { // for example, an event about the VM's disks
 		return e.What
 	}
 	return e.Role + ": " + e.What

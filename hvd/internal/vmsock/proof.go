@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// proofName is the file with what the host remembers of the VM's part of the volume.
+	// proofName is the file with the host's last proof of the VM's writes to the volume.
 	proofName = "proof.json"
-	// lacksPrefix begins the line of a process that ends because the volume has gone back.
+	// lacksPrefix begins the last line of a process whose volume has gone back in time.
 	lacksPrefix = "volume lacks "
 )
 
@@ -22,7 +22,7 @@ func (c *Client) Proof(ctx context.Context) (p stamp.Proof, err error) {
 	return p, c.get(ctx, "/proof", &p)
 }
 
-// SaveProof leaves the host's proof for a process that is about to start.
+// SaveProof stores the host's proof for a process that is about to start.
 func SaveProof(dir string, p stamp.Proof) error {
 	path := filepath.Join(dir, proofName)
 	if err := os.RemoveAll(path); err != nil {
@@ -37,7 +37,7 @@ func SaveProof(dir string, p stamp.Proof) error {
 	return json.NewEncoder(f).Encode(stamp.Proof{Era: p.Era, Mark: p.Mark})
 }
 
-// LoadProof returns what SaveProof left, or a proof of nothing.
+// LoadProof returns what SaveProof stored, or the zero Proof.
 func LoadProof(dir string) (p stamp.Proof) {
 	if !load(dir, proofName, &p) {
 		return stamp.Proof{}

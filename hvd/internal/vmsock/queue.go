@@ -10,11 +10,11 @@ import (
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
-// maxPlace is the longest line that tells a place, in bytes.
+// maxPlace bounds a line of the queue's stream, in bytes.
 const maxPlace = 256
 
-// Places calls tell with each place in the queue of state transfers that the process tells, until
-// it or ctx ends. Once a process was asked, its transfers wait for Admit.
+// Places calls tell with each of the process's places in the queue of state transfers, until the
+// process or ctx ends. After the first call of Places, the process's transfers wait for Admit.
 func (c *Client) Places(ctx context.Context, tell func(upkeep.Place)) {
 	a, err := c.Stream(ctx, "/queue")
 	if err != nil {

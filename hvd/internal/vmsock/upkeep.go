@@ -16,13 +16,12 @@ import (
 )
 
 const (
-	// recordName is the file name of the guest's record.
 	recordName = "guest.json"
-	// maxRecord is how much of it is read, in bytes.
+	// maxRecord is how many bytes load reads of a file.
 	maxRecord = 4 << 10
 )
 
-// Brief tells the process its rules, how other VMs are, and what the partner remembers of its guest.
+// Brief sends the process its rules, the state of other VMs, and the partner's guest record.
 func (c *Client) Brief(ctx context.Context, b upkeep.Brief) error {
 	body, err := json.Marshal(b)
 	if err != nil {
@@ -52,7 +51,7 @@ func SaveRecord(dir string, r api.GuestRecord) error {
 	return os.Rename(path+".new", path)
 }
 
-// LoadRecord returns what was kept; nil if there is nothing that can be read.
+// LoadRecord returns the stored record, or nil if it is missing or unreadable.
 func LoadRecord(dir string) *api.GuestRecord {
 	var r api.GuestRecord
 	if !load(dir, recordName, &r) {
@@ -63,7 +62,7 @@ func LoadRecord(dir string) *api.GuestRecord {
 
 // load decodes a small file of a VM's directory.
 func load(dir, name string, into any) bool {
-	// The daemon reads what a confined process may write: it follows no link, and waits for no pipe.
+	// A confined process can replace the file, so don't follow a link or block on a pipe.
 	f, err := os.OpenFile(filepath.Join(dir, name), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return false

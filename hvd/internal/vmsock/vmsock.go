@@ -1,23 +1,22 @@
-// Package vmsock is the daemon's way to the process of one VM: the Unix sockets in the VM's run directory.
+// Package vmsock connects the daemon to a VM process, through Unix sockets in its run directory.
 //
 // # Place
 //
-// hvd/vmproc listens on the sockets and writes the lines; hvd/daemon asks for the VM's state and events, passes commands on, and connects
-// to ports of the guest. It imports hvd/api, hvd/internal/stamp and hvd/vmproc/upkeep.
+// hvd/vmproc listens on the sockets. The daemon uses them to read the VM's state and events, to
+// forward commands, and to connect to the guest's ports.
 //
 // # Sockets
 //
-//	api.sock      HTTP, the resources below /v1/vm of hvd/api, no token: the directory is the daemon's alone
-//	vsock.sock    Firecracker's convention (its docs/vsock.md, "Host-Initiated Connections"): the client writes
-//	              "CONNECT <port>\n", gets "OK <number>\n", and from then on bytes are the guest's. A connection
-//	              that is closed instead of answered was refused by the guest.
-//	console.sock  the stream of hvd/api/console; there while the guest runs on this host
-//	screen.sock   RFB, as hvd/screen speaks it; there while a guest that has a screen runs on this host
+//	api.sock      HTTP: hvd/api's /v1/vm, without a token, as the directory is private
+//	vsock.sock    Firecracker's protocol (its docs/vsock.md, "Host-Initiated Connections"): the
+//	              client writes "CONNECT <port>\n" and reads "OK <number>\n", and the guest's
+//	              stream follows. If the guest refuses, the connection is closed instead.
+//	console.sock  hvd/api/console's stream; exists while the guest runs on this host
+//	screen.sock   hvd/screen's RFB; exists while a guest with a screen runs on this host
 //
-// Beside that the process tells of its events by lines on its standard error (EventLine): the last one before it dies must
-// not be lost. And it keeps an api.GuestRecord in the file guest.json, which outlives it.
-// GET /v1/vm/queue is a stream of its places in the queue of state transfers (Places).
-// proof.go has what both exchange about a volume that may have gone back in time.
+// The process also writes its events to standard error (EventLine), so that the last one before it
+// dies isn't lost. Its api.GuestRecord outlives it in the file guest.json. proof.go has the
+// messages about a volume that may have gone back in time.
 package vmsock
 
 import (
@@ -36,19 +35,16 @@ import (
 )
 
 const (
-	// APIName is the file name of the socket for HTTP.
-	APIName = "api.sock"
-	// VsockName is the file name of the socket for streams to the guest.
-	VsockName = "vsock.sock"
-	// ConsoleName is the file name of the socket for the console.
+	// The file names of the sockets are described in the package comment.
+	APIName     = "api.sock"
+	VsockName   = "vsock.sock"
 	ConsoleName = "console.sock"
-	// ScreenName is the file name of the socket for the screen.
-	ScreenName = "screen.sock"
+	ScreenName  = "screen.sock"
 	// maxAnswer is the longest line that answers CONNECT, in bytes.
 	maxAnswer = 64
 )
 
-// ErrDown says that the VM's process doesn't answer: it isn't there (yet).
+// ErrDown means that the VM process isn't listening, or not yet.
 var ErrDown = errors.New("the VM's process is not up")
 
 // Client talks to the process of one VM.
@@ -64,7 +60,7 @@ func New(dir string) *Client {
 	})
 }
 
-// Through makes a client for which open connects to the sockets, by their file names.
+// Through returns a client that connects by calling open with a socket's file name.
 func Through(open func(ctx context.Context, name string) (net.Conn, error)) *Client {
 	c := &Client{open: open}
 	c.http = &http.Client{Transport: &http.Transport{
@@ -90,7 +86,7 @@ type Reply struct {
 	Body   []byte
 }
 
-// Do sends a request for a path below /v1/vm ("" or "/start"), and returns the answer, whatever its status.
+// Do requests a path below /v1/vm, such as "/start", and returns the reply whatever its status.
 func (c *Client) Do(ctx context.Context, method, path string) (Reply, error) {
 	a, err := c.send(ctx, method, path, nil)
 	if err != nil {
@@ -107,8 +103,8 @@ func (c *Client) Do(ctx context.Context, method, path string) (Reply, error) {
 	return Reply{a.StatusCode, a.Header.Get("Content-Type"), b}, nil
 }
 
-// Stream sends a GET for a path below /v1/vm and returns the answer, whose body may come for as long as ctx lasts.
-// The caller closes it.
+// Stream sends a GET for a path below /v1/vm. The response's body can be read until ctx ends, and
+// the caller must close it.
 func (c *Client) Stream(ctx context.Context, path string) (*http.Response, error) {
 	return c.send(ctx, http.MethodGet, path, nil)
 }
@@ -159,7 +155,7 @@ func (c *Client) Events(ctx context.Context) (list []api.Event, err error) {
 	return list, c.get(ctx, "/events", &list)
 }
 
-// Vsock connects to a port of the guest. ctx bounds the way there, and not the connection's life.
+// Vsock connects to a port of the guest. ctx bounds only the connection's setup.
 func (c *Client) Vsock(ctx context.Context, port uint32) (net.Conn, error) {
 	conn, err := c.dial(ctx, VsockName)
 	if err != nil {
@@ -177,13 +173,13 @@ func (c *Client) Vsock(ctx context.Context, port uint32) (net.Conn, error) {
 	return conn, nil
 }
 
-// Console connects to the guest's console. It fails by ErrDown where the guest doesn't run.
+// Console connects to the guest's console. It returns ErrDown if the guest doesn't run here.
 func (c *Client) Console(ctx context.Context) (net.Conn, error) { return c.dial(ctx, ConsoleName) }
 
-// Screen connects to the guest's screen. It fails by ErrDown where the guest doesn't run, or has none.
+// Screen connects to the guest's screen. It returns ErrDown if this host has none for the guest.
 func (c *Client) Screen(ctx context.Context) (net.Conn, error) { return c.dial(ctx, ScreenName) }
 
-// connect is the client's part of the convention. It reads no byte beyond the answer's line.
+// connect performs the client's handshake. It reads no byte beyond the answer's line.
 func connect(conn io.ReadWriter, port uint32) error {
 	refused := fmt.Errorf("nothing listens on vsock port %d of the guest", port)
 	if _, err := fmt.Fprintf(conn, "CONNECT %d\n", port); err != nil {

@@ -1,14 +1,13 @@
-// Package journal keeps what happened on a host: the last events, in memory and in a file.
+// Package journal stores a host's most recent events, in memory and in a file.
 //
 // # Place
 //
-// hvd/daemon and its packages add events by a Reporter, and the API lists them. It imports hvd/api
-// and its eventtext, hvd/sumline and hvd/daemon/internal/recordfile.
+// The daemon's parts add events through a Reporter, and the API lists them.
 //
 // # File
 //
-// A recordfile of at most 1 MiB. Each record is an api.Event as JSON, in the order in which the
-// events became known. While the disk is full, read-only or stuck they stay in memory.
+// The file is a recordfile of at most 1 MiB. Each record is an api.Event as JSON, in order of
+// arrival. While the disk is full, read-only or stuck, events stay in memory.
 package journal
 
 import (
@@ -26,39 +25,39 @@ const (
 	// Capacity is how many events are kept; the oldest go first.
 	Capacity = 1000
 
-	// maxFile is the size that the file never exceeds; maxHeld is that of the records that are kept.
+	// maxFile bounds the file, and maxHeld the records in memory, in bytes.
 	maxFile = 1 << 20
 	maxHeld = maxFile / 2
 	// maxText bounds names and roles, in bytes.
 	maxText = 64
-	// maxValues bounds the number of an event's values, and maxValueBytes their size with their names.
+	// These bound the number of an event's values, and their total size including names.
 	maxValues     = 16
 	maxValueBytes = 2 << 10
-	// maxLate is how much later than another one an event may arrive, and still go before it. More than that means that the clock was set back.
+	// maxLate bounds how far back a late event is sorted. A larger gap means a clock step.
 	maxLate = time.Hour
-	// maxGone is how many dropped events are known again at least: more than the processes of 64 VMs list.
+	// maxGone is how many dropped events are remembered: more than 64 VM processes can list.
 	maxGone = 20_000
 )
 
-// Journal holds events in the order of their times; those from after the clock was set back come behind all others.
-// Its methods may be called concurrently, and never wait for a disk.
+// Journal holds events in time order, except that events after a backward clock step go last. Its
+// methods may be called concurrently, and never wait for a disk.
 type Journal struct {
-	file *recordfile.File // nil: there is none
+	file *recordfile.File // nil for a journal in memory
 
 	mu    sync.Mutex
 	held  []record
 	size  int // of all records that are held, in bytes
 	known map[identity]bool
-	gone  [2]map[uint64]bool // hashes of the identities of dropped events: the newer ones, and the older ones
+	gone  [2]map[uint64]bool // hashes of dropped events, in two generations, the newer first
 }
 
-// record is an event with what the file has of it.
+// record is an event and its encoded line in the file.
 type record struct {
 	e    api.Event
 	line []byte
 }
 
-// identity tells an event that has been merged already from a new one.
+// identity is the key by which duplicate events are recognized.
 type identity struct {
 	at             int64 // Unix time, ns
 	host, vm, what string
@@ -69,8 +68,8 @@ func identify(e api.Event) identity { return identity{e.At.UnixNano(), e.Host, e
 // Memory makes a journal without a file.
 func Memory() *Journal { return &Journal{known: map[identity]bool{}} }
 
-// Open makes a journal that continues the file at path, which is made if it is missing. report is told why the file
-// can't be read or written, once until it can again, which it is told by nil; it must not call the journal.
+// Open returns a journal backed by the file at path, creating it if needed. report is called once
+// when the file fails, and with nil when it recovers. It must not call the journal.
 func Open(path string, report func(error)) *Journal {
 	j := Memory()
 	j.file = recordfile.Open(recordfile.Config{
@@ -87,12 +86,12 @@ func Open(path string, report func(error)) *Journal {
 	return j
 }
 
-// clean makes an event as it is kept: bounded, and its time without a monotonic part, like one that was in the file.
-// It fails for a time that JSON can't hold; a VM's process may make up any.
+// clean bounds an event's fields and normalizes its time, so that it equals its stored form. It
+// returns false for a time that JSON can't hold, which an untrusted VM process may send.
 func clean(e api.Event) (api.Event, bool) {
 	e.At = e.At.Round(0).UTC()
 	e.What, e.Cause = api.OneLine(e.What), api.OneLine(e.Cause)
-	e.Text, e.Importance, e.Meaning, e.Cure = "", "", "", "" // made anew for whoever asks
+	e.Text, e.Importance, e.Meaning, e.Cure = "", "", "", "" // these are rendered on demand
 	for _, s := range []*string{&e.Host, &e.VM, &e.Kind, &e.From, &e.Role, &e.User, &e.Address} {
 		*s = api.OneLine((*s)[:min(len(*s), maxText)])
 	}
@@ -113,7 +112,7 @@ func clean(e api.Event) (api.Event, bool) {
 // cleanValues bounds an event's values, and makes each one line, except for a console's lines.
 func cleanValues(v api.Values) api.Values {
 	if v.IsZero() {
-		return v // the event is of an older release
+		return v // the event comes from an older release
 	}
 	var pairs []any
 	room := maxValueBytes
@@ -137,13 +136,13 @@ func cleanValues(v api.Values) api.Values {
 	return api.ValuesOf(pairs...)
 }
 
-// insert puts a clean event in its place, and returns its record; nil if it isn't new.
+// insert adds a cleaned event in time order and returns its record, or nil for a duplicate.
 func (j *Journal) insert(e api.Event) []byte {
 	id, line := identify(e), encode(e)
 	if j.known[id] || line == nil {
 		return nil
 	}
-	if h := maphash.Comparable(seed, id); j.gone[0][h] || j.gone[1][h] { // a VM's process lists it again and again
+	if h := maphash.Comparable(seed, id); j.gone[0][h] || j.gone[1][h] { // resent by a VM process
 		j.remember(id)
 		return nil
 	}
@@ -152,7 +151,7 @@ func (j *Journal) insert(e api.Event) []byte {
 		delete(j.known, identify(j.held[0].e))
 		j.size -= len(j.held[0].line)
 		j.held[0] = record{}
-		j.held = j.held[1:] // to move all others up would cost more than the rest of an event
+		j.held = j.held[1:] // reslicing is much cheaper than shifting the others
 	}
 	j.known[id] = true
 	j.size += len(line)
@@ -164,14 +163,14 @@ func (j *Journal) insert(e api.Event) []byte {
 	return line
 }
 
-// goesBefore says that an event that arrives belongs before one that is there.
+// goesBefore reports whether the new event e sorts before the stored event there.
 func goesBefore(e, there api.Event) bool {
 	return there.At.After(e.At) && there.At.Sub(e.At) <= maxLate
 }
 
 var seed = maphash.MakeSeed()
 
-// remember notes an event that was dropped.
+// remember records a dropped event, so that it isn't added again.
 func (j *Journal) remember(id identity) {
 	if j.gone[0] == nil || len(j.gone[0]) >= maxGone {
 		j.gone = [2]map[uint64]bool{{}, j.gone[0]}
@@ -179,7 +178,7 @@ func (j *Journal) remember(id identity) {
 	j.gone[0][maphash.Comparable(seed, id)] = true
 }
 
-// Add adds events, but for those that it has already.
+// Add adds events, skipping duplicates.
 func (j *Journal) Add(list ...api.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -205,7 +204,7 @@ func (j *Journal) List() []api.Event {
 	return list
 }
 
-// Close has what was added written, and ends the writer. A disk that is stuck is left behind after a moment.
+// Close flushes the file and stops its writer. It waits only briefly for a stuck disk.
 func (j *Journal) Close() {
 	if j.file != nil {
 		j.file.Close()

@@ -11,20 +11,19 @@ import (
 // maxRecord is the length of the longest record, in bytes, with its line feed.
 const maxRecord = recordfile.MaxRecord
 
-// encode makes the record of a clean event; nil of one that no record can hold.
+// encode returns the record of a cleaned event, or nil if it can't be encoded.
 func encode(e api.Event) []byte {
 	text, err := json.Marshal(e)
 	if err == nil && len(text)+sumline.Overhead > maxRecord {
-		e.Divergence = nil // what differs is in the line, too
+		e.Divergence = nil // the event's text also describes the divergence
 		text, err = json.Marshal(e)
 	}
 	if err != nil {
-		return nil // never: clean lets no time in that JSON can't hold
+		return nil // unreachable: clean rejects times that JSON can't hold
 	}
 	return sumline.Append(nil, text)
 }
 
-// decode returns the event of a record's text, if it has one.
 func decode(text []byte) (e api.Event, ok bool) {
 	if json.Unmarshal(text, &e) != nil {
 		return e, false

@@ -9,22 +9,21 @@ import (
 	"github.com/duet-ft/duet/hvd/api/eventtext"
 )
 
-// Reporter says what happens on a host, in its log and as events. Its methods may be called concurrently.
+// Reporter writes a host's log lines and events. Its methods may be called concurrently.
 type Reporter struct {
 	host   string
 	events *Journal
 	log    func(line string)
 
 	mu   sync.Mutex
-	last map[string]string // line of each topic
+	last map[string]string // the last line logged for each topic
 }
 
-// NewReporter makes the reporter of the host with that name. log is told what to tell people, line by line.
+// NewReporter returns the named host's reporter, which calls log with each log line.
 func NewReporter(host string, events *Journal, log func(line string)) *Reporter {
 	return &Reporter{host: host, events: events, log: log, last: map[string]string{}}
 }
 
-// Log logs a line about the host.
 func (r *Reporter) Log(line string) { r.log(api.OneLine(line)) }
 
 // LogChange logs a line about a topic, unless it is the same as last time.
@@ -38,8 +37,8 @@ func (r *Reporter) LogChange(topic, line string) {
 	}
 }
 
-// Emit keeps, logs and returns an event. vm is empty for the host. values are names, each followed
-// by its value: those that the reason's line in hvd/api/eventtext has.
+// Emit stores, logs and returns an event. vm is empty for an event about the host. values alternate
+// between names and values, as the reason's template in hvd/api/eventtext requires.
 func (r *Reporter) Emit(kind string, reason api.Reason, vm string, values ...any) api.Event {
 	e := eventtext.Render(api.Event{
 		At: time.Now(), Host: r.host, VM: vm, Kind: kind, Reason: reason, Values: api.ValuesOf(values...),
@@ -56,7 +55,8 @@ func (r *Reporter) Emit(kind string, reason api.Reason, vm string, values ...any
 // maxAhead is how far in the future an event may seem to be, after a small step of the clock.
 const maxAhead = time.Minute
 
-// Keep keeps events of this host, but for those of the future and those about users: a VM's process may make up anything.
+// Keep stores events under this host's name. A VM process is untrusted and could forge them, so
+// events dated in the future and events about users are dropped.
 func (r *Reporter) Keep(list ...api.Event) {
 	latest := time.Now().Add(maxAhead)
 	list = slices.DeleteFunc(slices.Clone(list), func(e api.Event) bool { return e.At.After(latest) || aboutUser(e) })
@@ -66,11 +66,11 @@ func (r *Reporter) Keep(list ...api.Event) {
 	r.events.Add(list...)
 }
 
-// aboutUser says that an event would be shown as one about a user.
+// aboutUser reports whether an event would be displayed as a user's action.
 func aboutUser(e api.Event) bool {
 	reason := eventtext.Recognize(e).Reason
 	return e.Kind == api.EventUser || e.User != "" || e.Address != "" || reason == api.ReasonAsked || reason == api.ReasonUserAdded
 }
 
-// Events returns the events that are kept, in the order of their times.
+// Events returns the stored events, oldest first.
 func (r *Reporter) Events() []api.Event { return r.events.List() }

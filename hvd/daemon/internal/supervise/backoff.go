@@ -3,24 +3,24 @@ package supervise
 import "time"
 
 const (
-	// settled is how long a process must have run for its end to count as the first one again.
+	// settled is how long a process must run for the backoff to be reset.
 	settled = time.Minute
 	// firstWait and longestWait bound the pause before another start.
 	firstWait   = time.Second
 	longestWait = 30 * time.Second
-	// maxWell is how many times in a row a process may end well soon after its start, and be no failure. A guest that crashes as it
-	// boots ends its process well, too.
+	// maxWell is how many early exits with status 0 are tolerated before they count as failures.
+	// The limit matters because a guest that crashes while booting also causes such an exit.
 	maxWell = 5
 )
 
-// Backoff says how long to wait before a process is started again: not at all the first time, then 1 s, 2 s, 4 s and
-// so on up to 30 s, and from the beginning once it has run for a minute. The zero value is ready.
+// Backoff computes the pause before a restart: none at first, then 1 s, doubling up to 30 s. It is
+// reset once the process has run for a minute. The zero value is ready.
 type Backoff struct {
-	ended int // times since it last ran for long
-	well  int // of these, well
+	ended int // exits since the last reset
+	well  int // exits with status 0 since the last long run
 }
 
-// Done is Next for a process that ended by itself, with exit status 0: nothing is wrong with it, unless it does so again and again.
+// Done is Next for an exit with status 0, which resets the backoff unless it keeps recurring.
 func (b *Backoff) Done(ran time.Duration) time.Duration {
 	if ran >= firstWait && b.well < maxWell {
 		b.ended, b.well = 0, b.well+1
@@ -28,7 +28,7 @@ func (b *Backoff) Done(ran time.Duration) time.Duration {
 	return b.Next(ran)
 }
 
-// Next is told how long the process ran that has just ended, and returns the pause.
+// Next returns the pause before restarting a process that has exited after running for ran.
 func (b *Backoff) Next(ran time.Duration) time.Duration {
 	if ran >= settled {
 		b.ended, b.well = 0, 0

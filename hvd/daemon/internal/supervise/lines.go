@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// maxLine is the longest line of a process that is passed on, in bytes; the rest of a longer one is dropped.
+// maxLine is the length in bytes at which a line of output is truncated.
 const maxLine = 4 << 10
 
-// A process may write lineBurst lines at once, as for a crash, and then one each lineEvery. Further ones are dropped and counted: they would push
-// all else out of the host's log.
+// A process may write lineBurst lines at once, such as a stack trace, and then one per lineEvery.
+// Further lines are dropped and counted, so that they don't flood the host's log.
 const (
 	lineBurst = 1000
 	lineEvery = 100 * time.Millisecond
@@ -22,11 +22,11 @@ type lines struct {
 	pass func(line string)
 
 	mu   sync.Mutex
-	part []byte // of a line that isn't complete
+	part []byte // the incomplete current line
 	over bool   // the line was too long and has been passed on
 	last string // the last line that isn't empty
 
-	free    time.Time // when the whole burst is there again
+	free    time.Time // when the rate limit allows a full burst again
 	dropped int
 }
 
@@ -48,12 +48,12 @@ func (l *lines) Write(p []byte) (int, error) {
 		}
 	}
 	if l.dropped > 0 {
-		time.Sleep(lineEvery) // so that reading the storm takes no time from others
+		time.Sleep(lineEvery) // a flood of output must not use up CPU time
 	}
 	return n, nil
 }
 
-// emit passes the line on that has been collected.
+// emit passes on the buffered line, if the rate limit allows.
 func (l *lines) emit() {
 	line := string(bytes.TrimRight(l.part, "\r "))
 	l.part = l.part[:0]
@@ -78,7 +78,7 @@ func (l *lines) emit() {
 	l.pass(line)
 }
 
-// end passes on what isn't a whole line, and returns the last line that was written.
+// end flushes an incomplete line, and returns the last line that was written.
 func (l *lines) end() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// hvd/daemon runs one of these for each VM definition. It imports nothing of ours.
+// Package fleet supervises each VM's process with it, and package mirrorctl the mirror's.
 //
 //	          start                 ended              pause is over
 //	(Run) ------------> running ----------------> waiting -----------+
@@ -12,8 +12,8 @@
 //	                     |  +--------------------> (Run returns)     |
 //	                     +-------------------------------------------+
 //
-// The child is in a session of its own, so that no signal to the daemon's terminal or group hits it; and the kernel
-// kills it when the daemon dies, since two processes of the same VM must never run at once.
+// The child has its own session, so signals to the daemon's terminal or group don't reach it. The
+// kernel kills it when the daemon dies, since two processes of one VM must never run at once.
 package supervise
 
 import (
@@ -29,22 +29,22 @@ import (
 
 // Spec is the process to run.
 type Spec struct {
-	Path string   // of the program
+	Path string
 	Args []string // without the program's name
-	Env  []string // nil: as the daemon's
+	Env  []string // nil inherits the daemon's
 	// Grace is how long the process has to end after SIGTERM. Default: 5 s.
 	Grace time.Duration
-	// MaxPause shortens the pause before another start; 0 leaves it to Backoff.
+	// MaxPause caps the pause before a restart. 0 means no cap beyond Backoff's.
 	MaxPause time.Duration
-	// Prepare runs before each start, if it isn't nil; an error counts as a process that ended at once.
+	// Prepare, if set, runs before each start. An error counts as an immediate exit.
 	Prepare func() error
-	// Line is told each line that the process writes, to standard output or standard error.
+	// Line is called with each line of the process's standard output and standard error.
 	Line func(line string)
-	// Changed is told when the process starts and when it has ended, one call after the other.
+	// Changed is called when the process starts and when it exits, never concurrently.
 	Changed func(Change)
 }
 
-// Change is what became of a process.
+// Change describes a start or an exit of the process.
 type Change struct {
 	Running bool
 	PID     int           // while running
@@ -52,7 +52,7 @@ type Change struct {
 	Done    bool          // it ended by itself, with exit status 0
 	Last    string        // the last line that it wrote, or empty
 	Again   time.Duration // the pause before the next start
-	Final   bool          // it isn't started again: Run was told to end
+	Final   bool          // Run's context has ended, so there is no restart
 }
 
 // Run keeps the process running until ctx ends, and returns when it is gone.
@@ -81,7 +81,7 @@ func Run(ctx context.Context, s Spec) {
 	}
 }
 
-// Sleep waits for d, or until ctx has ended: then it reports false.
+// Sleep waits for d, and returns false as soon as ctx ends.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -90,9 +90,9 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// once runs the process once, and returns why and with which last words it ended, and whether it did so by itself, well.
+// once runs the process to its end. Its results are Change's Reason, Last and Done.
 func once(ctx context.Context, s Spec) (reason, last string, done bool) {
-	// Pdeathsig is sent when the thread ends that forked, so that thread has to stay.
+	// Pdeathsig is sent when the forking thread exits, so that thread must stay alive.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if s.Prepare != nil {
@@ -113,7 +113,7 @@ func once(ctx context.Context, s Spec) (reason, last string, done bool) {
 	}
 	s.Changed(Change{Running: true, PID: cmd.Process.Pid})
 	err := cmd.Wait()
-	// What it may have left behind in its process group, which its session keeps apart from all others.
+	// Kill any children that it left behind. No other process shares its group.
 	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	last = out.end()
 	var exit *exec.ExitError

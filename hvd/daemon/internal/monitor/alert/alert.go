@@ -1,9 +1,9 @@
-// Package alert decides what the owner of a pair is told, when, and by which host.
+// Package alert decides which alerts the owner of a pair gets, when, and from which host.
 //
 // # Place
 //
-// Pure. hvd/daemon passes in a status every few seconds, carries Reports between the hosts, stores
-// the ledger, and has hvd/daemon/internal/monitor/notify deliver the Messages.
+// Pure. Package monitor passes in a status every few seconds, and package notify exchanges Reports
+// between the hosts, stores the ledger and delivers the Messages.
 //
 //	status --rules.go--> problems --timers--> ledger --delivery.go--> one message for all news
 //	                                            ^ sync.go
@@ -20,9 +20,9 @@
 //
 // # One sender
 //
-// While the hosts hear each other, each channel has a turn that only one of them holds. A host that
-// can't deliver passes it on. A host that hears nothing sends by itself, so a partition, or a crash
-// right after a delivery, can repeat a message.
+// While the hosts are in contact, only the one that holds a channel's turn sends on it. If it can't
+// deliver, it passes the turn on. A host without contact sends on its own, so a partition, or a
+// crash right after a delivery, can repeat a message.
 //
 // A failed delivery is retried after 10 seconds to 10 minutes. A resolved alert that couldn't be
 // delivered is given up after a week, and at most 200 resolved alerts are kept.
@@ -38,36 +38,35 @@ import (
 )
 
 const (
-	// maxStep is the most time that one status stands for. A host that was frozen, or whose clock
-	// has jumped, knows nothing about the time in between.
+	// maxStep is the most that one status advances the timers. A host that was frozen, or whose
+	// clock has jumped, knows nothing about the time in between.
 	maxStep = 15 * time.Second
-	// forgetAfter is how long a problem must be gone until its earlier spells no longer add up.
+	// forgetAfter is how long a problem must be absent before its accumulated time is reset.
 	forgetAfter = 10 * time.Minute
 	// flapWithin is how soon a resolved problem must return to count as flapping.
-	flapWithin = 12 * time.Hour
-	// maxResolved is how many resolved alerts are kept.
+	flapWithin  = 12 * time.Hour
 	maxResolved = 200
 )
 
-// settle is how long a problem must be gone to be resolved, by how often it has returned.
+// settle is how long a problem must be absent to be resolved, indexed by Entry.Flaps.
 var settle = [...]time.Duration{30 * time.Second, 10 * time.Minute, 2 * time.Hour}
 
 // Entry is the last alert with one key.
 type Entry struct {
 	api.Alert
 	Phase uint32 `json:"phase"`
-	// By is the host that has raised it. The hosts' views may differ for good, so only that host
-	// resolves it while both are up.
+	// By is the host that raised the alert. The hosts' views may differ permanently, so only that
+	// host resolves it while both are up.
 	By    string             `json:"by"`
 	Flaps uint8              `json:"flaps,omitempty"`
 	Sent  [Channels]Delivery `json:"sent"`
 }
 
-// Delivery is what a channel has last said of an entry. The latest one counts, not the highest
-// phase: a host that was cut off may report a problem that its partner has already called resolved.
+// Delivery is the phase of an entry that a channel last sent. The latest one wins, not the highest
+// phase: a host that was cut off may report a problem that its partner has reported as resolved.
 type Delivery struct {
 	Phase uint32 `json:"phase,omitempty"`
-	At    int64  `json:"at,omitempty"` // in Unix time, and later than all that the host knew
+	At    int64  `json:"at,omitempty"` // Unix time, forced to be later than the previous delivery
 }
 
 func (d Delivery) then(phase uint32, now time.Time) Delivery {
@@ -80,15 +79,15 @@ func (e Entry) settle() time.Duration { return settle[min(int(e.Flaps), len(sett
 
 // watch is this host's own view of a problem.
 type watch struct {
-	// due grows to 1 until the alert is raised. Short spells add up, so a flapping cable is
-	// reported, too.
+	// due grows from 0 to 1, at which the alert is raised. Short occurrences add up, so a flapping
+	// cable is reported, too.
 	due   float64
 	since time.Time
-	gone  time.Duration // for how long it has been seen to be over
+	gone  time.Duration // how long the problem has been absent
 	last  api.Alert     // as it was seen last
 }
 
-// Core is one host's part. It isn't safe for concurrent use.
+// Core is one host's alerting state. It isn't safe for concurrent use.
 type Core struct {
 	ledger  map[string]Entry
 	changes uint64 // of the ledger
@@ -96,10 +95,10 @@ type Core struct {
 
 	status    api.Status    // the last one
 	now       time.Time     // when it came
-	clock     time.Duration // the time that statuses stand for; all timers use it
+	clock     time.Duration // the sum of the steps between statuses; all timers use it
 	incidents map[string]incident
-	// imminent says that an alert is about to be raised or resolved, and recovering that VMs are
-	// on their way back.
+	// imminent means that an alert is about to be raised or resolved, and recovering that VMs are
+	// starting or regaining protection.
 	imminent, recovering bool
 
 	partner partner
@@ -126,8 +125,8 @@ func (c *Core) put(e Entry) {
 	c.changes++
 }
 
-// Observe takes the status at now. after is how long a VM may be down or unprotected.
-// events are this host's, oldest first.
+// Observe processes the status at now. after is how long a VM may be down or unprotected without an
+// alert. events are this host's, oldest first.
 func (c *Core) Observe(now time.Time, s api.Status, after time.Duration, events ...api.Event) {
 	var step time.Duration
 	if !c.now.IsZero() {
@@ -210,7 +209,8 @@ func (c *Core) miss(key string, w *watch, step time.Duration) {
 	e.Phase++
 	e.Until = new(c.now.Add(step - w.gone).UTC())
 	for ch := range Channels {
-		if !c.outlets[ch].configured && !c.partner.has[ch] { // a channel that is added later gets no old news
+		// A channel that is configured later must not send this old alert.
+		if !c.outlets[ch].configured && !c.partner.has[ch] {
 			e.Sent[ch] = e.Sent[ch].then(e.Phase, c.now)
 		}
 	}
@@ -218,7 +218,6 @@ func (c *Core) miss(key string, w *watch, step time.Duration) {
 	delete(c.watches, key)
 }
 
-// resolved returns the resolved entries, newest first.
 func (c *Core) resolved() (list []Entry) {
 	for _, e := range c.ledger {
 		if !e.active() {
@@ -256,8 +255,8 @@ func (c *Core) List() (active, resolved []api.Alert) {
 	return active, resolved
 }
 
-// current returns an entry's alert with the latest wording, which the ledger doesn't follow: a text
-// with a figure in it would have it written all the time.
+// current returns an entry's alert with the latest wording. The ledger keeps the first wording,
+// since a text with a changing figure would cause constant writes.
 func (c *Core) current(e Entry) api.Alert {
 	a, w := e.Alert, c.watches[e.Key]
 	if w == nil || !e.active() {

@@ -7,10 +7,9 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// Channel is a way to the owner. The numbers index arrays in reports and in the stored ledger.
+// Channel is a delivery method. Its values index arrays in reports and in the stored ledger.
 type Channel int
 
-// The channels, and how many there are.
 const (
 	Mail Channel = iota
 	Webhook
@@ -21,15 +20,15 @@ const (
 func (ch Channel) String() string { return [...]string{"mail", "webhook", "syslog"}[ch] }
 
 const (
-	// News waits for gather, so that one cause makes one message: the hosts' session
-	// ends some ten seconds after a failover. It waits up to gatherLimit while more is imminent, and
-	// good news up to recoveryLimit while VMs come back.
+	// Changes wait for gather, so that one cause makes one message: the hosts' session ends about
+	// ten seconds after a failover. They wait up to gatherLimit while more are imminent, and
+	// resolutions wait up to recoveryLimit while VMs recover.
 	gather        = 20 * time.Second
 	gatherLimit   = time.Minute
 	recoveryLimit = time.Hour
 	// The pause after a failed delivery doubles from firstRetry to lastRetry.
 	firstRetry, lastRetry = 10 * time.Second, 10 * time.Minute
-	// stale is after how long a resolved alert that couldn't be delivered is given up.
+	// stale is the age at which an undelivered resolved alert is dropped.
 	stale = 7 * 24 * time.Hour
 	// remindAfter is when a failure that lasts is sent again.
 	remindAfter = 24 * time.Hour
@@ -38,16 +37,16 @@ const (
 // outlet is this host's state of a channel. Its times are on Core.clock.
 type outlet struct {
 	configured bool
-	// turn is even while it is that of the host whose name comes first. Only its holder raises it.
+	// turn is even when the host whose name sorts first may send. Only the holder increments it.
 	turn    uint64
-	sending []Entry // what the delivery under way has
-	// newsSince and alarmSince are since when any news, and bad news, has waited; nil: none does.
+	sending []Entry // the entries of the delivery in progress
+	// These are the times since which any change, and any raised alert, has been waiting, or nil.
 	newsSince, alarmSince *time.Duration
 	pause, retryAt        time.Duration
 }
 
-// Configure says whether this host has a channel. After a change of its settings, a channel that
-// has failed is tried at once.
+// Configure sets whether this host has a channel. It also ends the channel's backoff, so that
+// changed settings are tried at once.
 func (c *Core) Configure(ch Channel, configured bool) {
 	o := &c.outlets[ch]
 	o.configured, o.pause, o.retryAt = configured, 0, 0
@@ -63,7 +62,7 @@ func (c *Core) news(ch Channel) (list []Entry) {
 	return list
 }
 
-// reminds reports whether a failure is due again. Most warnings aren't: an owner may live with them.
+// reminds reports whether a reminder is due. Most warnings get none, as owners may accept them.
 func (e Entry) reminds(ch Channel, now time.Time) bool {
 	failure := e.Severity == api.StateFailed || e.Reason == api.AlertVMUnprotected || e.Reason == api.ReasonAlertsUndelivered
 	return e.active() && failure && now.Sub(time.Unix(e.Sent[ch].At, 0)) >= remindAfter
@@ -124,7 +123,7 @@ func (c *Core) waited(since **time.Duration, holds bool) time.Duration {
 	return c.clock - **since
 }
 
-// flapping is how long the active ones of these entries must be gone, if one has returned; else 0.
+// flapping returns the longest settle time of the active entries that have recurred, or 0.
 func flapping(entries []Entry) (longest time.Duration) {
 	for _, e := range entries {
 		if e.active() && e.Flaps > 0 {
@@ -134,11 +133,12 @@ func flapping(entries []Entry) (longest time.Duration) {
 	return longest
 }
 
-// Done takes the outcome of the delivery that Next has begun.
+// Done records the outcome of the delivery that Next began.
 func (c *Core) Done(ch Channel, delivered bool) {
 	o := &c.outlets[ch]
 	sent := o.sending
-	if o.sending = nil; !delivered {
+	o.sending = nil
+	if !delivered {
 		o.pause = min(max(2*o.pause, firstRetry), lastRetry)
 		o.retryAt = c.clock + o.pause
 		return

@@ -10,7 +10,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api/eventtext"
 )
 
-// restartsWithin is the age beyond which an event is no news: it may be from before the daemon's
+// restartsWithin is the age beyond which an event is ignored: it may be from before the daemon's
 // start, or about another VM with that name.
 const restartsWithin = 10 * time.Minute
 
@@ -24,7 +24,7 @@ const consoleWait = 15 * time.Second
 // Such an alert lasts until the VM is protected again.
 var incidentReasons = []api.Reason{api.AlertFailover, api.AlertVMRestarted, api.AlertVMCrashed}
 
-// incident is a VM's latest one of a kind.
+// incident is a VM's latest failover, restart or crash.
 type incident struct {
 	api.Alert
 	before time.Time // Since of the ledger's entry when this one was found
@@ -33,7 +33,7 @@ type incident struct {
 
 // findIncidents adds the incidents that the ledger lacks.
 func (c *Core) findIncidents(found *findings, events []api.Event) {
-	if len(c.status.VMs) == 0 { // the list may only be unknown
+	if len(c.status.VMs) == 0 { // the VMs may merely be unknown, so keep the incidents
 		return
 	}
 	host, latest := c.status.Host.Name, map[string]api.Alert{}
@@ -60,7 +60,7 @@ func (c *Core) findIncidents(found *findings, events []api.Event) {
 			if !known {
 				continue
 			}
-			// A later one that the partner has raised meanwhile stands for this one.
+			// A later incident that the partner has raised meanwhile replaces this one.
 			superseded := !listed.Equal(i.before) && listed.After(i.Since)
 			i.raised = i.raised || listed.Equal(i.Since) || superseded
 			switch {

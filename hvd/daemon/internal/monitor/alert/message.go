@@ -18,14 +18,13 @@ const (
 	maxSubject = 160
 )
 
-// The kinds of messages.
 const (
-	KindAlert    = "alert" // one of its alerts at least is active
+	KindAlert    = "alert" // at least one of its alerts is active
 	KindResolved = "resolved"
 	KindTest     = "test"
 )
 
-// Message is all the news at one time. Its texts have no control characters but Body's line ends.
+// Message reports all changes that are due. Its only control characters are Body's line ends.
 type Message struct {
 	Kind string `json:"kind"`
 	// Severity is that of the worst active alert, or api.StateOK.
@@ -36,9 +35,9 @@ type Message struct {
 	Body     string      `json:"body"`
 	Alerts   []api.Alert `json:"alerts"`
 
-	// The rest is for services that keep incidents. Active are all active alerts, news or not.
+	// The remaining fields are for services that track incidents. Active lists all active alerts.
 	Active []api.Alert `json:"-"`
-	// Missed are the keys of the Alerts that were over before the channel had told of them.
+	// Missed lists the keys of the Alerts that were resolved before the channel had sent them.
 	Missed []string `json:"-"`
 	// Unasked marks a test that no user has asked for. It should wake nobody.
 	Unasked bool `json:"-"`
@@ -66,15 +65,16 @@ func label(a api.Alert) string {
 	return strings.ToUpper(api.OneLine(a.Severity))
 }
 
-// worstFirst puts causes before their effects, too: hosts, the volume, other components, VMs.
-// A channel's fault comes after the news that it has failed to deliver.
+// worstFirst sorts by severity, and then causes before effects: hosts, the volume, other
+// components, VMs. A channel's fault comes after the alerts that it failed to deliver.
 func worstFirst(a, b api.Alert) int {
 	rank := func(a api.Alert) (n int) {
 		for _, later := range []bool{
 			a.Until != nil, a.Severity != api.StateFailed, a.Reason == api.ReasonAlertsUndelivered, a.VM != "",
 			!strings.HasPrefix(a.Key, api.ComponentHost+"/"), !strings.HasPrefix(a.Key, api.ComponentVolume+"/"),
 		} {
-			if n *= 2; later {
+			n *= 2
+			if later {
 				n++
 			}
 		}
@@ -92,7 +92,7 @@ func compose(s api.Status, now time.Time, alerts []api.Alert, flapping time.Dura
 	}
 	headline, _, _ := strings.Cut(first.Text, ". ")
 	if first.Reason == pair.ReasonVolumeLost && first.Until == nil && s.Grade == api.Broken {
-		headline = s.Sentence // it has the effect on the VMs, where the alert has addresses
+		headline = s.Sentence // this names the effect on the VMs, while the alert lists addresses
 	} else if len(alerts) > 1 {
 		headline = fmt.Sprintf("%s (and %d more)", cut(headline, maxSubject/2), len(alerts)-1)
 	}
@@ -161,7 +161,6 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%.0f seconds", d.Seconds())
 }
 
-// list joins the first names, and counts the rest.
 func list(names []string, most int) string {
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)

@@ -10,14 +10,14 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/power/shutdown"
 )
 
-// urgentTurn is how long urgent news waits for a partner that has the turn: it may be off already.
+// urgentTurn is how long an urgent alert waits for a partner that has the turn but may be off.
 const urgentTurn = 10 * time.Second
 
 func shutdownKey(host string) string {
 	return api.ComponentHost + "/" + host + "/" + string(pair.ReasonShuttingDown)
 }
 
-// judgeShutdown reports at once that a UPS shuts a host down. It doesn't go by the host's
+// judgeShutdown raises an alert at once when a UPS shuts a host down. It doesn't rely on the host's
 // component, which may show another problem.
 func (f *findings) judgeShutdown(host, shuttingDown string) {
 	if cause, _, _ := strings.Cut(shuttingDown, ";"); shutdown.ByUPS(cause) {
@@ -29,7 +29,7 @@ func (f *findings) judgeShutdown(host, shuttingDown string) {
 	}
 }
 
-// urgent reports whether news must leave before the power goes.
+// urgent reports whether an entry must be sent before the host loses power.
 func urgent(news []Entry) bool {
 	return slices.ContainsFunc(news, func(e Entry) bool {
 		return e.active() && e.Key == shutdownKey(e.Host) && e.Severity == api.StateFailed
@@ -43,7 +43,7 @@ func (c *Core) RetryNow() {
 	}
 }
 
-// ShutdownSent reports whether all of this host's channels have told of its shutdown.
+// ShutdownSent reports whether all of this host's channels have sent its shutdown alert.
 func (c *Core) ShutdownSent() bool {
 	e := c.ledger[shutdownKey(c.status.Host.Name)]
 	for ch := range Channels {

@@ -11,10 +11,10 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/power/shutdown"
 )
 
-// How long a problem may last until it is reported. The owner sets that for VMs.
+// These are how long a problem may last before it is reported. For VMs, the owner sets the time.
 const (
 	briefly = 30 * time.Second
-	// accepting is longer than a forced start of a mirror leaves the volume outdated.
+	// accepting outlasts the moment for which a mirror's forced start shows an outdated volume.
 	accepting = 5 * time.Second
 	// syncing lets a host that has just started find its time server.
 	syncing = 10 * time.Minute
@@ -31,7 +31,7 @@ type problem struct {
 	patience time.Duration
 }
 
-// findings are what a status says.
+// findings are the problems found in one status.
 type findings struct {
 	problems map[string]problem
 	// held are the keys of VMs' alerts that last while the VM has another problem.
@@ -72,7 +72,7 @@ func judge(s api.Status, after time.Duration) *findings {
 		f.silent = s.Host.Peer
 	}
 	away := inMaintenance(s)
-	// While a host is missing, its alert stands for the cable and for all VMs' protection.
+	// While a host is missing, its alert also covers the direct link and all VMs' protection.
 	covered := false
 	for _, c := range s.Components {
 		key := strings.TrimRight(c.Kind+"/"+c.Host+"/"+c.Name, "/")
@@ -125,13 +125,14 @@ func patience(c api.Component, s api.Status, away []string, after time.Duration)
 		return accepting
 	case c.Kind == api.ComponentClock:
 		return syncing
-	case c.Kind == api.ComponentHost && c.Host == s.Host.Peer && s.Partner == nil: // one server boots faster than the other
+	// One server may boot faster than the other.
+	case c.Kind == api.ComponentHost && c.Host == s.Host.Peer && s.Partner == nil:
 		return after
 	}
 	return briefly
 }
 
-// atRisk is a sentence about the VMs that depend on one host now, to be appended to another.
+// atRisk returns a sentence, to be appended to another, that lists the unprotected VMs.
 func atRisk(vms []api.VMStatus) string {
 	var names []string
 	for _, v := range vms {
@@ -145,8 +146,8 @@ func atRisk(vms []api.VMStatus) string {
 	return ". Unprotected meanwhile: " + list(names, 5)
 }
 
-// judgeVM turns the verdict on a VM into an alert. covered means that a host's alert stands for the
-// VM's protection.
+// judgeVM turns the verdict on a VM into an alert. covered means that a host's alert already
+// reports the VM's loss of protection.
 func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered, maintenance bool) {
 	unprotected := v.Availability == api.VMUnprotected
 	if v.Availability == api.VMOff || v.Availability == api.VMProtected || unprotected && v.Unprotected {
@@ -163,7 +164,8 @@ func (f *findings) judgeVM(v api.VMStatus, after time.Duration, covered, mainten
 		}
 		a.Severity, a.Reason = api.StateWarning, api.AlertVMUnprotected
 	}
-	waitsAsPlanned := v.Is == api.IsWaiting && (v.Waits != nil || maintenance) // else no host can run it
+	// Any other wait means that no host can run the VM.
+	waitsAsPlanned := v.Is == api.IsWaiting && (v.Waits != nil || maintenance)
 	if waitsAsPlanned || unprotected && (v.CopyQueued || v.CopyPercent > 0) {
 		after = max(after, planned)
 	}

@@ -17,11 +17,11 @@ const (
 
 // Report is what a host sends to its partner after each status and each delivery.
 type Report struct {
-	// Life identifies the sender's run. To is the receiver's, or 0 if the sender doesn't hear it
-	// and so sends by itself.
+	// Life identifies the sender's daemon run, and To the receiver's. To is 0 if the sender gets no
+	// reports, and therefore delivers alerts on its own.
 	Life uint64 `json:"life"`
 	To   uint64 `json:"to,omitempty"`
-	// Entries are those that the receiver lacks. More says that they didn't all fit.
+	// Entries are those that the receiver lacks. More means that they didn't all fit.
 	Entries []Entry `json:"entries,omitempty"`
 	More    bool    `json:"more,omitempty"`
 	// By channel: whether the sender has it configured, whether it is delivering, and the turn.
@@ -30,7 +30,7 @@ type Report struct {
 	Turn    [Channels]uint64 `json:"turn"`
 }
 
-// version is all in which two entries with one key can differ for a merge.
+// version holds the fields of an entry that a merge compares.
 type version struct {
 	phase uint32
 	by    string
@@ -42,9 +42,9 @@ func (e Entry) version() version { return version{e.Phase, e.By, e.Sent} }
 // partner is what a host knows of the other one.
 type partner struct {
 	ownLife, life uint64
-	until         time.Duration      // on Core.clock: it counts as silent from then on
-	knows         map[string]version // what that life has acknowledged
-	// synced says that it defers to the turns, and that this host knows all that it has delivered.
+	until         time.Duration      // when the partner starts to count as silent, on Core.clock
+	knows         map[string]version // the entries that its current run has acknowledged
+	// synced means that the partner observes the turns, and this host knows all its deliveries.
 	synced       bool
 	has, sending [Channels]bool
 }
@@ -55,7 +55,7 @@ func newPartner(ownLife uint64) partner {
 
 func (c *Core) alone() bool { return c.status.Host.Peer == "" || c.clock >= c.partner.until }
 
-// Report returns what the partner is to hear.
+// Report returns the next report for the partner.
 func (c *Core) Report() Report {
 	r := Report{Life: c.partner.ownLife}
 	if !c.alone() {
@@ -79,7 +79,7 @@ func (c *Core) Report() Report {
 	return r
 }
 
-// Acknowledged notes that the partner has heard a report.
+// Acknowledged records that the partner has received a report.
 func (c *Core) Acknowledged(r Report) {
 	if r.To != c.partner.life {
 		return
@@ -89,14 +89,14 @@ func (c *Core) Acknowledged(r Report) {
 	}
 }
 
-// Hear takes the partner's report.
+// Hear merges the partner's report.
 func (c *Core) Hear(r Report) {
 	p := &c.partner
 	if r.Life != p.life {
 		p.life, p.knows = r.Life, map[string]version{}
 	}
 	p.until, p.synced, p.has, p.sending = c.clock+silence, r.To == p.ownLife && !r.More, r.Has, r.Sending
-	for _, e := range r.Entries { // also an older one: the partner may have pruned what it knew
+	for _, e := range r.Entries { // even older ones, as the partner may have pruned its ledger
 		p.knows[e.Key] = e.version()
 	}
 	c.merge(r.Entries)
@@ -117,7 +117,8 @@ func (c *Core) merge(entries []Entry) {
 			next = theirs
 		}
 		for ch, d := range theirs.Sent {
-			if next.Sent[ch] = own.Sent[ch]; cmp.Or(cmp.Compare(d.At, own.Sent[ch].At), cmp.Compare(d.Phase, own.Sent[ch].Phase)) > 0 {
+			next.Sent[ch] = own.Sent[ch]
+			if cmp.Or(cmp.Compare(d.At, own.Sent[ch].At), cmp.Compare(d.Phase, own.Sent[ch].Phase)) > 0 {
 				next.Sent[ch] = d
 			}
 		}

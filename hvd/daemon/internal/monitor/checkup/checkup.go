@@ -1,9 +1,9 @@
-// Package checkup judges a host's hardware and set-up: for the table of duet host check, the text
-// on its screen, and the components of the status.
+// Package checkup judges a host's hardware and setup, for duet host check, the host's console, and
+// the components of the status.
 //
 // # Place
 //
-// Pure: hvd/daemon gathers Facts and carries the results to the API and to the consoles. It imports hvd/api.
+// Pure: package monitor gathers the Facts, and passes the results to the API and the consoles.
 package checkup
 
 import (
@@ -17,17 +17,17 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
-// Facts are what is known of a host. Lines that say what is wrong are empty when nothing is.
+// Facts are what is known about a host. Fields that describe a fault are empty if there is none.
 type Facts struct {
 	Name, Version string
-	// Addresses are those on the management network, without prefix length, and Port is the API's. Local says that the API
-	// is served on the host itself only.
+	// Addresses are those on the management network, without prefix length, and Port is the API's.
+	// Local means that the API is reachable only from the host itself.
 	Addresses []string
 	Port      int
 	Local     bool
-	// Fingerprint is the key's, which programs pin, and Certificate that of the certificate for browsers, as they show it.
+	// Fingerprint is of the key, which programs pin. Certificate is the one that browsers show.
 	Fingerprint, Certificate string
-	// CertificateEnds is when the one for browsers does that somebody gave the host; zero for the host's own, which never does.
+	// CertificateEnds is when a user's certificate expires. It is zero for the self-signed one.
 	CertificateEnds time.Time
 	// Password is what people log in with at the web UI; empty if there is none.
 	Password string
@@ -40,10 +40,10 @@ type Facts struct {
 	Microcode string
 	KVM       string // "ok", or what is wrong
 	Locator   string // "pmu", "trap", "resync" or "none"
-	Why       string // the reason for it
+	Why       string // why that locator was chosen
 	MemoryMiB int
 
-	Unfit  string            // why the host is
+	Unfit  string            // why the host is unfit, or empty
 	Errors []fitness.Counter // of memory and PCIe
 
 	Undriven []Device // disk controllers and network cards for which the kernel has no driver
@@ -59,52 +59,51 @@ type Facts struct {
 	Pending          []string
 	OnTrial, Waiting bool
 
-	Perm     string // what is wrong with it, or empty
+	Perm     string // what is wrong with /perm, or empty
 	PermFree int64  // bytes
 	PermSize int64
-	// PermInMemory says that what is there is gone when the host is switched off.
+	// PermInMemory means that /perm is lost when the host is switched off.
 	PermInMemory bool
 
 	Now    time.Time
-	Synced bool // the kernel was told that the clock is right
+	Synced bool // the kernel marks the clock as synchronized
 
 	Peer, Session string // Session: "ok", or what is wrong
 	Detour        bool   // the session goes over the management network
 	Code          string
 	CodeUntil     time.Time
-	CodeWhy       string // why there is none
+	CodeWhy       string // why there is no pairing code
 
 	// Update is how the last update ended, if it failed.
 	Update string
 
-	// Beside is what the host's other programs found. One with the What of a finding here takes its place.
+	// Beside has the findings of the host's other programs. Each replaces one with the same What.
 	Beside []api.Finding
 }
 
-// Device is one on the PCI bus.
+// Device is a PCI device.
 type Device struct{ Address, Kind, Name string }
 
-// NIC is a network interface.
 type NIC struct {
 	Name, MAC string
 	Carrier   bool
 	Use       string // "management", "direct", "storage", or empty
 	MTU       int
 	Addresses []string // without those that every NIC has
-	Heard     []string // hosts that were heard on it
+	Heard     []string // hosts that were discovered on it
 }
 
 const (
-	// leastMiB is what a host needs beside its VMs' memory, and fewMiB what Linux shows of that at least.
+	// leastMiB is what a host needs besides its VMs' memory. Linux shows at least fewMiB of that.
 	leastMiB = 512
 	fewMiB   = 448
-	// fullPerm is how much of /perm must be free, in bytes: events, and what an update keeps.
+	// fullPerm is how many bytes of /perm must be free for events and an update's state.
 	fullPerm = 16 << 20
-	// certificateWarning is how long before its end a certificate is a finding.
+	// certificateWarning is how long before its expiry a certificate causes a warning.
 	certificateWarning = 30 * 24 * time.Hour
 )
 
-// earliest is before any version of Duet: a clock that says less was never set.
+// earliest predates every release, so a clock that shows an earlier time was never set.
 var earliest = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func (f Facts) direct() *NIC {
@@ -130,7 +129,7 @@ func Findings(f Facts) []api.Finding {
 	}
 	f.network(add)
 	f.fitness(add)
-	for _, d := range f.Undriven { // a host that works without it lacks nothing
+	for _, d := range f.Undriven { // not a warning, since the host may not need the device
 		add("device "+d.Address, api.Fine, "%s %s isn't used: this release has no driver for it", d.Kind, d.Name)
 	}
 	for _, line := range slices.Concat(f.Pending, f.Settings) {
@@ -151,7 +150,7 @@ func Findings(f Facts) []api.Finding {
 	default:
 		add("clock", api.Fine, "%s, synchronized with a time server", at)
 	}
-	if c := f.certificate(); c.state != api.StateOK { // the host works even after its end
+	if c := f.certificate(); c.state != api.StateOK { // never Broken: the host still works
 		add("certificate", api.Missing, "%s", c.line())
 	}
 	if u := f.update(); u.state != api.StateOK {
@@ -283,13 +282,13 @@ func (f Facts) partner(add adder) {
 	}
 }
 
-// offer says how the host is paired by its code.
+// offer returns the instructions for pairing with the host's code.
 func (f Facts) offer() string {
 	return fmt.Sprintf("pairing code %s until %s UTC: run duet host pair %s for the other host", f.Code, f.CodeUntil.UTC().Format("15:04"), f.Code)
 }
 
-// Screen is the text on the host's consoles: how to reach it, how to pair it, and what is missing. A browser shows the
-// certificate's fingerprint, and the command duet wants the key's. Secrets are shown until the host has a partner. The text ends with a line feed.
+// Screen returns the text for the host's consoles: how to reach it, how to pair it, and what is
+// missing. It shows secrets only until the host has a partner, and ends with a line feed.
 func Screen(f Facts) string {
 	var b strings.Builder
 	row := func(name, format string, args ...any) {

@@ -20,7 +20,7 @@ func ok(text string) result { return result{state: api.StateOK, text: text} }
 
 var grades = map[string]api.Grade{api.StateOK: api.Fine, api.StateWarning: api.Missing, api.StateFailed: api.Broken}
 
-// line is the result as a finding has it.
+// line formats the result for a finding.
 func (r result) line() string {
 	if r.fix == "" {
 		return r.text
@@ -28,7 +28,7 @@ func (r result) line() string {
 	return r.text + ". " + r.fix
 }
 
-// Components returns those that a host's check of itself covers.
+// Components returns the status components that a host's own check covers.
 func Components(f Facts) (list []api.Component) {
 	add := func(kind, name, subject string, r result) {
 		list = append(list, api.Component{
@@ -59,7 +59,7 @@ func Components(f Facts) (list []api.Component) {
 	return list
 }
 
-// storageFault says why a NIC for storage can't be used, or is empty.
+// storageFault returns why a storage NIC can't be used, or "".
 func (n NIC) storageFault() string {
 	switch {
 	case !n.Carrier:
@@ -115,12 +115,12 @@ func (f Facts) perm() result {
 
 const fixFullPerm = "Remove files that aren't Duet's from it"
 
-// clock goes by the finding, which may be the clock service's.
+// clock is derived from the finding, since the clock service may have replaced that.
 func (f Facts) clock() result {
 	list := Findings(f)
 	found := list[slices.IndexFunc(list, func(x api.Finding) bool { return x.What == "clock" })]
 	text := found.Line
-	if _, rest, dated := strings.Cut(text, " UTC, "); dated { // a component's text mustn't tick
+	if _, rest, dated := strings.Cut(text, " UTC, "); dated { // drop the ever-changing time
 		text = rest
 	}
 	if found.Grade == api.Fine {

@@ -18,7 +18,8 @@ func (f Facts) fitness(add adder) {
 	var counts []string
 	sources := map[fitness.Kind]int{}
 	for _, c := range f.Errors {
-		if sources[c.Kind]++; c.N > 0 {
+		sources[c.Kind]++
+		if c.N > 0 {
 			counts = append(counts, c.String())
 		}
 	}

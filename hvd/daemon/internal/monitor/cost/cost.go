@@ -1,13 +1,13 @@
-// Package cost says what protection costs a VM, and what would make that less.
+// Package cost computes the delay that protection adds to a VM, and suggests how to reduce it.
 //
 // # Place
 //
-// Pure. hvd/daemon calls it on the host that runs the VM; hvd/vm measures the delay.
+// Pure. Package monitor calls it on the host that runs the VM; hvd/vm measures the delay.
 //
 // # What counts
 //
-// The time from when the guest makes a packet until the secondary has acknowledged the log up to
-// it. The guest's own time and its wait for the volume don't: an unprotected guest has them too.
+// The delay runs from when the guest sends a packet until the secondary has acknowledged the log up
+// to it. It excludes the guest's own time and its wait for the volume, which every guest has.
 package cost
 
 import (

@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// hvd/daemon gives it the latest status. The manual's metrics.md lists the metrics, and
+// Package monitor gives it the latest status. The manual's metrics.md lists the metrics, and
 // duet-rules.yml beside it has alert rules on them.
 package exporter
 
@@ -19,7 +19,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
 )
 
-// Facts are what a scrape tells.
+// Facts are the data that a scrape returns.
 type Facts struct {
 	Status api.Status
 	// Moves counts the moves to this host since its daemon started.
@@ -48,7 +48,7 @@ type metric struct {
 	kind prometheus.ValueType
 }
 
-// define makes a counter if the name says so, and else a gauge.
+// define makes a counter if the name ends in _total, and otherwise a gauge.
 func define(name, help string, labels ...string) metric {
 	m := metric{prometheus.NewDesc("duet_"+name, help, labels, nil), prometheus.GaugeValue}
 	if strings.HasSuffix(name, "_total") {
@@ -113,7 +113,6 @@ var (
 // Describe implements prometheus.Collector. It names nothing, since the series come and go.
 func (Facts) Describe(chan<- *prometheus.Desc) {}
 
-// Collect implements prometheus.Collector.
 func (f Facts) Collect(ch chan<- prometheus.Metric) {
 	out, h := output(ch), f.Status.Host
 	out.put(hostInfo, 1, h.Name, h.Version, h.Peer)
@@ -176,7 +175,7 @@ func (out output) mirror(m api.Mirror) {
 	}
 }
 
-// load is only of the host that runs a VM, so that a sum over both hosts counts it once.
+// load is exported only by the host that runs a VM, so that a sum over both hosts counts it once.
 func (out output) load(v api.VM) {
 	c := v.Counters
 	out.put(cpu, c.GuestThreadMS/1000, v.Name)
@@ -209,7 +208,7 @@ func (out output) states(m metric, state string, labels ...string) {
 	}
 }
 
-// put leaves out what can't be true: a VM's process may report anything.
+// put omits impossible values, since a VM process is untrusted.
 func (out output) put(m metric, value float64, labels ...string) {
 	sample, err := prometheus.NewConstMetric(m.desc, m.kind, value, labels...)
 	if err == nil && value >= 0 && value <= 1<<64 {

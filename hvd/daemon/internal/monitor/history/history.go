@@ -2,8 +2,8 @@
 //
 // # Place
 //
-// Pure. hvd/daemon feeds a Store from a Sampler and exchanges its records with the partner;
-// hvd/daemon/internal/monitor/historyfile keeps them on /perm.
+// Pure. Package monitor adds Samples to a Store and exchanges its records with the partner. Package
+// historyfile keeps them on /perm.
 //
 // # Points
 //
@@ -13,7 +13,7 @@
 // wins, so two hosts that exchange records in any order end up with the same history.
 //
 // A point is replaced only by a point, never by the passing of time. So a clock that jumps away and
-// back costs no more than the places that were written meanwhile.
+// back costs only the slots that were written meanwhile.
 //
 // # Records
 //
@@ -50,13 +50,11 @@ type span struct {
 var spans = [...]span{{api.SpanHour, 10, 360}, {api.SpanDay, 300, 288}, {api.SpanMonth, 7200, 360}}
 
 const (
-	// Spans is how many spans there are.
 	Spans = len(spans)
 	// MaxVMs bounds the VMs that are kept: the 64 of a volume, and deleted ones.
-	MaxVMs = 128
-	// maxMoves is how many of a VM's moves are kept.
+	MaxVMs   = 128
 	maxMoves = 64
-	// ahead is by how many steps the partner's clock may be ahead, and ringSize has room for that.
+	// The partner's clock may be ahead by this many steps, and ringSize has room for that.
 	ahead    = 30
 	ringSize = 360 + 2*ahead
 )
@@ -82,7 +80,6 @@ type move struct {
 	unsaved bool
 }
 
-// vm is one VM's history.
 type vm struct {
 	rings [Spans]ring
 	moves []move // oldest first
@@ -106,7 +103,7 @@ func (s *Store) Define(ids []string) {
 	s.defined = ids
 }
 
-// find returns a VM's history, which is new if need be; nil if there is no room.
+// find returns a VM's history, creating it if needed, or nil if there is no room.
 func (s *Store) find(id string) *vm {
 	if v := s.vms[id]; v != nil {
 		return v
@@ -125,7 +122,7 @@ func (s *Store) find(id string) *vm {
 	return s.vms[id]
 }
 
-// Add records a sample. Where the clock was set back, what was measured first stays.
+// Add records a sample. If the clock was set back, the earlier measurements are kept.
 func (s *Store) Add(id string, x Sample) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -226,7 +223,7 @@ func (s *Store) History(id, name string, now time.Time) (api.History, error) {
 	return h, nil
 }
 
-// shown is a slot's point. A power cut loses the points of the hour, and those of the day stand in.
+// shown returns a slot's point, or the day's point if a power cut has lost those of the hour.
 func (v *vm) shown(span int, slot int64) point {
 	p, n := v.rings[span].at(slot), spans[1].step/spans[0].step
 	if span == 0 && p.weight() == 0 && v.summary(0, slot/n*n, n).weight() == 0 {

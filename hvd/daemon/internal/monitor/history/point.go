@@ -7,7 +7,6 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// The indices of the series.
 const (
 	CPU = iota
 	DiskRead
@@ -44,7 +43,7 @@ func newPoint(seconds int64, values Values) point {
 	return p
 }
 
-// pack keeps 9 significant bits, so a value changes by 0.2 % at most. What can't be true is none.
+// pack keeps 9 significant bits, for an error of at most 0.2 %. An impossible value becomes 0.
 func pack(x float64) uint16 {
 	if !(x >= 0 && x <= maxValue) {
 		return 0
@@ -59,13 +58,13 @@ func (p point) value(i int) (x float64, ok bool) {
 	return x, p[0] > 0 && p[1+i] > 0 && x <= maxValue
 }
 
-// rounded is a value with the three digits that it is good for, or nil.
+// rounded returns a value rounded to its three accurate digits, or nil.
 func (p point) rounded(i int) *float64 {
 	x, ok := p.value(i)
 	if !ok {
 		return nil
 	}
-	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'e', 2, 64), 64) // it is a number
+	x, _ = strconv.ParseFloat(strconv.FormatFloat(x, 'e', 2, 64), 64)
 	return &x
 }
 

@@ -5,7 +5,6 @@ import (
 	"time"
 )
 
-// Reply answers a Query.
 type Reply struct {
 	Records string `json:"records"`
 	// Generation changes when the host has gained older history, as after a restart.
@@ -21,7 +20,7 @@ type Puller struct {
 
 // Pull fetches the newest records of VMs, and all of them where there may be a gap.
 func (p *Puller) Pull(s *Store, ids []string, now time.Time, ask func(Query) (Reply, error)) error {
-	// By the wall clock, because Merge has left out what didn't fit a clock that was wrong.
+	// Use the wall clock: after a clock step, records that Merge rejected must be fetched again.
 	if now.Round(0).Sub(p.last).Abs() > RecentWithin {
 		p.whole = nil
 	}

@@ -61,7 +61,8 @@ func parse(text []byte) (r record, ok bool) {
 		return r, false
 	}
 	n, err := strconv.ParseInt(f[2], 10, 64)
-	if r.id = f[0]; err != nil || n < 0 {
+	r.id = f[0]
+	if err != nil || n < 0 {
 		return r, false
 	}
 	if f[1] == api.MoveFailover || f[1] == api.MoveRestart || f[1] == api.MoveSwitchover {
@@ -96,8 +97,8 @@ func read(from io.Reader, take func(record)) error {
 	})
 }
 
-// Load puts what a file holds beneath what the store has gathered since it was made. It doesn't
-// block the store while it reads, and keeps what came before an error.
+// Load reads a file, and merges into it what the store has gathered so far. It doesn't block the
+// store while it reads, and keeps the records that precede an error.
 func (s *Store) Load(file io.Reader) error {
 	var loaded Store
 	err := read(file, func(r record) {
@@ -112,7 +113,7 @@ func (s *Store) Load(file io.Reader) error {
 			v.put(r.span, r.first+int64(i), p)
 		}
 	})
-	loaded.export(0, false, nil) // it is all saved
+	loaded.export(0, false, nil) // mark everything as saved
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,7 +124,7 @@ func (s *Store) Load(file io.Reader) error {
 	return err
 }
 
-// Loads is how often Load has added to the store: what Share returned before may have lacked that.
+// Loads counts the calls of Load. When it changes, earlier results of Share may be incomplete.
 func (s *Store) Loads() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,9 +148,9 @@ func (s *Store) merge(r record) {
 	}
 }
 
-// Unsaved returns the records that have changed since they were last returned by it or Snapshot.
-// Those of the hour are thirty times as many as all others, and come only if fine is set. ok is
-// false if VMs were dropped, so that a Snapshot has to replace the file.
+// Unsaved returns the records that have changed since the last Unsaved or Snapshot. Those of the
+// hour are thirty times as many as all others, and are included only if fine is set. ok is false if
+// VMs were dropped, so that a Snapshot has to replace the file.
 func (s *Store) Unsaved(fine bool) (records []byte, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,7 +169,8 @@ func (s *Store) Snapshot() []byte {
 	return s.export(0, true, []byte{})
 }
 
-// export marks all from a span on as saved. Unless b is nil, it appends what wasn't, or all.
+// export marks spans from the index from on as saved. Unless b is nil, it appends their unsaved
+// records to b, or all of their records if all is set.
 func (s *Store) export(from int, all bool, b []byte) []byte {
 	var cells []*cell
 	for _, id := range slices.Sorted(maps.Keys(s.vms)) {
@@ -202,8 +204,7 @@ type Query struct {
 	Recent bool `json:"recent,omitempty"`
 }
 
-// RecentWithin is how long after a query one for Recent leaves no gap, even with a sample that
-// was late.
+// RecentWithin is the longest interval between Recent queries that is sure to leave no gap.
 const RecentWithin = 30 * time.Second
 
 // Share returns the records that a query asks for.

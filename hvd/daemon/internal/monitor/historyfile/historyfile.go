@@ -1,15 +1,15 @@
-// Package historyfile keeps a history.Store on a disk that wears out, and may be full or stuck.
+// Package historyfile stores a history.Store on a disk that wears out, and may be full or stuck.
 //
 // # Place
 //
-// hvd/daemon opens one. It imports hvd/daemon/internal/monitor/history, hvd/durable and hvd/writebehind.
+// Package monitor opens one for the host.
 //
 // # File
 //
-// "points" in a directory of its own, which backups leave out. It holds the store's records. Every
-// FlushEvery those of the day and the month that have changed are appended, and at Close those of
-// the hour too. A line feed comes first, so that no record follows a torn one. Before the file
-// would exceed 8 MiB it is replaced by a snapshot, of less than 16 MiB.
+// The file is "points", in a directory of its own, which backups leave out. It holds the store's
+// records. Every FlushEvery those of the day and the month that have changed are appended, and at
+// Close those of the hour too. A line feed comes first, so that no record follows a torn one.
+// Before the file would exceed 8 MiB it is replaced by a snapshot, of less than 16 MiB.
 //
 // With 64 VMs that writes 3.4 MB a day, as modelled by "go test -v -run Wear".
 package historyfile
@@ -29,8 +29,8 @@ import (
 )
 
 const (
-	// FlushEvery is long because each sync costs a stick some ten blocks of ext4's own. Meanwhile
-	// the partner has the points.
+	// FlushEvery is long because each sync writes about ten blocks of ext4 metadata to a flash
+	// drive. Meanwhile the partner has a copy of the points.
 	FlushEvery = 30 * time.Minute
 
 	maxAppended = 8 << 20
@@ -45,8 +45,8 @@ type disk interface {
 	replace(b []byte) error
 }
 
-// Open loads a store from a directory, and keeps it there until the writer is closed. It returns at
-// once. report is told why the file can't be read or written, and by nil that it can again.
+// Open loads a store from a directory, and saves it there until the writer is closed. It returns at
+// once. report is called with the error when the file fails, and with nil when it recovers.
 func Open(dir string, s *history.Store, report func(error)) *writebehind.Writer {
 	return start(directory(dir), s, report)
 }
@@ -56,9 +56,9 @@ type keeper struct {
 	disk    disk
 	store   *history.Store
 	next    time.Time
-	size    int    // of the file, at most
+	size    int    // an upper bound on the file's size
 	pending []byte // what couldn't be appended
-	replace bool   // appending won't do
+	replace bool   // the next write must replace the file
 }
 
 func start(d disk, s *history.Store, report func(error)) *writebehind.Writer {
@@ -89,7 +89,7 @@ func (k *keeper) load() error {
 }
 
 func (k *keeper) write() (wrote bool, err error) {
-	closing := time.Now().Before(k.next) // nothing else comes before it is due
+	closing := time.Now().Before(k.next) // only Close causes an early write
 	k.next = time.Now().Add(FlushEvery)
 	records, ok := k.store.Unsaved(closing)
 	if len(records) > 0 {

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// flushLimit is how much of a low battery a channel that doesn't work may cost.
+	// flushLimit bounds how long a broken channel can delay a shutdown on battery.
 	flushLimit = 20 * time.Second
 	flushEvery = 250 * time.Millisecond
 )

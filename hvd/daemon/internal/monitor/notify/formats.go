@@ -13,11 +13,10 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/alert"
 )
 
-// Bounds of a text, in bytes. Slack splits a message of more than 4,000, Telegram and ntfy take
-// 4,096, and Discord 2,000.
+// These bound a text, in bytes. Slack takes 4,000, Telegram and ntfy 4,096, and Discord 2,000.
 const maxChat, maxDiscord = 3800, 1900
 
-// The services, by the host and path of the URLs that they give out.
+// Services are recognized by the host and path of their webhook URLs.
 var (
 	slackURL     = regexp.MustCompile(`^hooks\.slack(-gov)?\.com/services/`)
 	teamsURL     = regexp.MustCompile(`^[^/]+\.(logic\.azure\.(com|us)|api\.powerplatform\.com)/(.*/)?workflows/`)
@@ -32,10 +31,10 @@ type object = map[string]any
 
 // call is a request to a service.
 type call struct {
-	url  *url.URL // nil: as the owner has given it
+	url  *url.URL // nil means the configured URL
 	body any      // nil, a string for plain text, or a value for JSON
-	// receipt is a part of each answer by which the service confirms a message. A web filter's page
-	// may come with 200, too.
+	// receipt is text that the service's response contains on success. The status isn't enough,
+	// since a web filter's page may also come with 200.
 	receipt string
 }
 
@@ -52,7 +51,7 @@ func (c call) encode() (body []byte, contentType string, err error) {
 
 // confirmed judges the body of an answer with a status of 2xx.
 func (c call) confirmed(answer string) bool {
-	if c.receipt == "" { // Healthchecks, which may run under any name, refuses with 200
+	if c.receipt == "" { // Healthchecks, which any host may run, returns its errors with 200
 		return answer != "OK (not found)" && answer != "OK (rate limited)"
 	}
 	if c.receipt == "ok" { // Slack's whole answer; "invalid_token" contains it, too
@@ -81,11 +80,12 @@ func callsFor(address string, m alert.Message) ([]call, error) {
 	case teamsURL.MatchString(at):
 		c.body = teamsCard(body)
 	case discordURL.MatchString(at):
-		query.Set("wait", "true") // else it reports no error for a message that it drops
+		query.Set("wait", "true") // otherwise Discord reports no error for a message that it drops
 		c = call{u, object{"content": codeBlock(m, maxDiscord), "allowed_mentions": object{"parse": []string{}}}, `"id"`}
 	case googleURL.MatchString(at):
 		c = call{nil, object{"text": body.Text}, `"name"`}
-	case ntfyURL.MatchString(at) && !query.Has("tpl") && !query.Has("template"): // a template reads the JSON
+	// This applies only without a template, since a template needs the JSON.
+	case ntfyURL.MatchString(at) && !query.Has("tpl") && !query.Has("template"):
 		query.Set("title", cmp.Or(query.Get("title"), m.Subject))
 		c = call{u, shorten(m.Body, maxChat), `"id"`}
 	case telegramURL.MatchString(at):
@@ -102,8 +102,8 @@ func callsFor(address string, m alert.Message) ([]call, error) {
 	return []call{c}, nil
 }
 
-// inert replaces what would end a code block, and what Slack reads as a link or a mention even
-// within one. Entities won't do, as Mattermost shows them there as they are.
+// inert replaces characters that would end a code block, or that Slack reads as a link or a mention
+// even inside one. HTML entities won't do, as Mattermost shows them literally there.
 var inert = strings.NewReplacer("`", "'", "<", "‹", ">", "›")
 
 func codeBlock(m alert.Message, limit int) string {
@@ -118,8 +118,7 @@ func shorten(text string, limit int) string {
 	return strings.ToValidUTF8(text[:limit], "") + "..."
 }
 
-// teamsCard adds an Adaptive Card. The other fields stay for flows that owners have written, which
-// have the same URLs.
+// teamsCard adds an Adaptive Card. The generic fields stay, as custom flows have the same URLs.
 func teamsCard(g generic) any {
 	var blocks []object
 	for _, line := range strings.FieldsFunc(shorten(g.Subject+"\n"+g.Body, maxChat), func(r rune) bool { return r == '\n' }) {

@@ -16,15 +16,15 @@ import (
 // lostBeats is how many heartbeats in a row must fail to be a fault.
 const lostBeats = 3
 
-// checkAfter is how long a channel may be idle until it is tried, by its state. The first check
+// checkAfter is how long a channel may be idle before it is tested, by its state. The first check
 // leaves the network time to come up.
 var checkAfter = map[string]time.Duration{
 	"": 2 * time.Minute, api.StateOK: 24 * time.Hour, api.StateWarning: time.Hour, api.StateFailed: 10 * time.Minute,
 }
 
-// health is what the attempts say of a destination.
+// health is a destination's state, as its delivery attempts show it.
 type health struct {
-	state    string    // empty before the first; api.StateWarning: it reaches only some recipients
+	state    string    // empty before the first attempt; a warning if some recipients fail
 	failures int       // in a row
 	idle     time.Time // the first status after the last attempt
 	checking bool
@@ -46,8 +46,8 @@ func sameChannel(a, b *hostcfg.Alerts, ch int) bool {
 	return a.CA == b.CA && reflect.DeepEqual(of(a), of(b))
 }
 
-// check tries an idle channel. One that has failed gets a test message, as only a delivery proves
-// that it works again, and the partner may have taken over all others. The lock is held.
+// check tests an idle channel. A failed one gets a test message, since only a delivery proves that
+// it works again, and the partner may be sending all real alerts. The lock must be held.
 func (s *Service) check(ctx context.Context, ch alert.Channel, now time.Time, host api.Host) {
 	h, to := &s.health[ch], s.senders[ch]
 	if h.idle.IsZero() {
@@ -69,7 +69,8 @@ func (s *Service) check(ctx context.Context, ch alert.Channel, now time.Time, ho
 			err := to.probe.attempt(ctx, m, attemptLimit)
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if h.checking = false; ctx.Err() == nil && h.idle.Equal(idle) { // a delivery meanwhile says more
+			h.checking = false
+			if ctx.Err() == nil && h.idle.Equal(idle) { // unless a delivery has ended meanwhile
 				delivered := s.states[ch].Delivered
 				s.note(ch, to, err)
 				s.states[ch].Delivered = delivered
@@ -78,9 +79,9 @@ func (s *Service) check(ctx context.Context, ch alert.Channel, now time.Time, ho
 	}
 }
 
-// silenced reports whether this host has lost its ways to the owner. It then withholds its
-// heartbeat, so that the monitor tells. Syslog confirms nothing, so it makes up for no other
-// channel. The lock is held.
+// silenced reports whether this host can't deliver alerts. It then withholds its heartbeat, so that
+// the external monitor raises the alarm. Syslog confirms nothing, so it can't make up for a failed
+// channel. The lock must be held.
 func (s *Service) silenced() (failed bool) {
 	for ch := range alert.Channels {
 		if s.health[ch].state == api.StateFailed {
@@ -97,7 +98,7 @@ func title(c api.AlertChannel) string {
 	return fmt.Sprintf("Alerts from host %s by %s", c.Host, c.Kind)
 }
 
-// recallFaults takes the faults from before a restart out of their alerts.
+// recallFaults restores the channels' faults after a restart, from their active alerts.
 func (s *Service) recallFaults() {
 	active, _ := s.core.List()
 	for _, a := range active {
@@ -109,7 +110,7 @@ func (s *Service) recallFaults() {
 	}
 }
 
-// Components returns one for each of this host's destinations, and whether no channel is configured.
+// Components returns a component for each destination. none means that no channel is set up.
 func (s *Service) Components() (list []api.Component, none bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,7 +131,7 @@ func (s *Service) Components() (list []api.Component, none bool) {
 		if state.Error != "" && (ch != beat || h.failures >= lostBeats) {
 			c.State, c.Reason, c.Text = h.state, api.ReasonAlertsUndelivered, title(state)+" fail: "+state.Error
 			c.Fix = "Check alerts." + state.Kind + " in the settings, and its server. Then run duet alert test"
-			if ch == beat { // no alert is lost by it
+			if ch == beat { // a failed heartbeat loses no alert
 				c.State = api.StateWarning
 			}
 		}

@@ -58,7 +58,7 @@ func newMail(cfg *hostcfg.AlertMail, m alert.Message) (*mail.Msg, error) {
 // connect returns a client that has TLS and is authenticated, as far as the settings ask for that.
 func connect(ctx context.Context, cfg *hostcfg.AlertMail, t trust) (*smtp.Client, error) {
 	conn, err := t.dial(ctx, "tcp", cfg.Address(), cfg.Security == "tls")
-	if errors.As(err, new(tls.RecordHeaderError)) { // many providers say "TLS" for STARTTLS on port 587
+	if errors.As(err, new(tls.RecordHeaderError)) { // providers often call STARTTLS "TLS"
 		conn.Close()
 		upgraded := *cfg
 		upgraded.Server, upgraded.Security = cfg.Address(), "starttls"
@@ -67,12 +67,12 @@ func connect(ctx context.Context, cfg *hostcfg.AlertMail, t trust) (*smtp.Client
 	if err != nil {
 		return nil, err
 	}
-	host, _, _ := net.SplitHostPort(cfg.Address()) // it was dialed
+	host, _, _ := net.SplitHostPort(cfg.Address()) // Dial has accepted the address
 	deadline, _ := ctx.Deadline()
 	options := []mail.Option{
 		mail.WithDialContextFunc(func(context.Context, string, string) (net.Conn, error) { return conn, nil }),
 		mail.WithTLSConfig(t.config(host)), mail.WithTLSPolicy(mail.TLSMandatory), mail.WithHELO(addressLiteral(conn)),
-		mail.WithTimeout(time.Until(deadline) + time.Second), // ctx ends the attempt
+		mail.WithTimeout(time.Until(deadline) + time.Second), // ctx ends the attempt first
 	}
 	if cfg.Security == "tls" || cfg.Security == "none" {
 		options = append(options, mail.WithTLSPolicy(mail.NoTLS)) // that is, no STARTTLS
@@ -98,14 +98,14 @@ func addressLiteral(conn net.Conn) string {
 	return "[" + ip.String() + "]"
 }
 
-// envelope is what a server has said to the recipients.
+// envelope is the server's response to the recipients.
 type envelope struct {
 	accepted          []string
 	refused, deferred error // the first of each
 }
 
-// offer names the sender, and the recipients but for those to skip. The library's Send gives up if
-// the server refuses one, so that a mailbox that was deleted would silence all alerts.
+// offer sends the sender and all recipients that aren't in skip. The library's Send isn't used, as
+// it gives up if one is refused: a deleted mailbox would then silence all alerts.
 func offer(client *smtp.Client, msg *mail.Msg, skip []string) (e envelope, err error) {
 	from, fromErr := msg.GetSender(false)
 	to, err := msg.GetRecipients()
@@ -134,7 +134,7 @@ func offer(client *smtp.Client, msg *mail.Msg, skip []string) (e envelope, err e
 	return e, nil
 }
 
-// verdict is the outcome of a message that has reached so many recipients.
+// verdict returns the outcome of a message that has reached that many recipients.
 func (e envelope) verdict(reached int) error {
 	switch {
 	case reached == 0:
@@ -153,15 +153,15 @@ func probeMail(client *smtp.Client, msg *mail.Msg, _ alert.Message) error {
 	return cmp.Or(err, e.verdict(len(e.accepted)))
 }
 
-// progress is who has got the news that is repeated for a deferred recipient. It needs no lock, as
-// a channel has one delivery of alerts under way at most.
+// progress records who has received a message that is being repeated for a deferred recipient. It
+// needs no lock, as a channel has at most one delivery of alerts in progress.
 type progress struct {
 	news    string
 	reached []string
 }
 
 func (p *progress) submit(client *smtp.Client, msg *mail.Msg, m alert.Message) error {
-	news := m.At.Format(time.DateOnly) // the next day's reminder is for all
+	news := m.At.Format(time.DateOnly) // the next day's reminder goes to everyone again
 	for _, a := range m.Alerts {
 		news += fmt.Sprintln(a.Key, a.Since.Unix(), a.Until != nil)
 	}

@@ -2,8 +2,8 @@
 //
 // # Place
 //
-// hvd/daemon runs one Service, which is the I/O around hvd/daemon/internal/monitor/alert. Each attempt has
-// a goroutine and a connection of its own, so a server that hangs holds up only its channel.
+// Package monitor runs one Service, which does the I/O for package alert. Each attempt has its own
+// goroutine and connection, so a server that hangs holds up only its channel.
 //
 // # Files
 //
@@ -34,13 +34,13 @@ import (
 
 // sender is one configured destination.
 type sender struct {
-	target string // for people
+	target string // for display
 	send   func(ctx context.Context, m alert.Message) error
-	// probe tries the destination without a message; nil: that can't be done.
+	// probe tests the destination without sending a message. It is nil if that isn't possible.
 	probe *sender
 }
 
-// errPartly wraps the error of a message that some of its recipients have got. It isn't repeated.
+// errPartly marks a message that only some recipients received. It isn't sent again.
 var errPartly = errors.New("delivered, but not to all")
 
 // errDeferred is errPartly for a message that is repeated for the other recipients.
@@ -64,7 +64,7 @@ func senders(a *hostcfg.Alerts) (all [beat + 1]*sender) {
 	return all
 }
 
-// attempt takes limit at most.
+// attempt sends a message within the time limit, and makes common errors readable.
 func (s *sender) attempt(ctx context.Context, m alert.Message, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -97,7 +97,7 @@ func (t trust) config(host string) *tls.Config {
 	return cfg
 }
 
-// verify takes a certificate that the owner has given as a pin: its names don't matter.
+// verify checks a chain. If the owner has pinned the server's own certificate, names are ignored.
 func (t trust) verify(host string, roots *x509.CertPool, chain []*x509.Certificate) error {
 	options := x509.VerifyOptions{DNSName: host, Roots: roots, Intermediates: x509.NewCertPool()}
 	for _, c := range chain[1:] {
@@ -123,7 +123,7 @@ func (t trust) dial(ctx context.Context, network, address string, encrypted bool
 	if !encrypted {
 		return limited, nil
 	}
-	host, _, _ := net.SplitHostPort(address) // it was dialed
+	host, _, _ := net.SplitHostPort(address) // Dial has accepted the address
 	client := tls.Client(limited, t.config(host))
 	return client, client.HandshakeContext(ctx)
 }

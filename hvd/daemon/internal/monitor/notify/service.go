@@ -21,21 +21,20 @@ import (
 const (
 	// attemptLimit bounds a delivery. Some mail servers delay their greeting on purpose.
 	attemptLimit = time.Minute
-	// TestLimit bounds one for which a user waits.
+	// TestLimit bounds a test delivery, for which a user waits.
 	TestLimit = 20 * time.Second
-	// beat is the heartbeat's place after the channels.
+	// beat is the heartbeat's index in the arrays of channels.
 	beat = alert.Channels
 	// beatRetry is the longest pause after a heartbeat that has failed.
 	beatRetry = 30 * time.Second
 )
 
-// Config is what a Service needs.
 type Config struct {
-	Host     string // its name
-	HostJSON string // the path beside which the files are
-	// Tell carries a report to the partner's Hear. It returns within seconds.
+	Host     string // this host's name
+	HostJSON string // the path of host.json, whose directory has the files
+	// Tell sends a report to the partner's Hear. It must return within seconds.
 	Tell func(context.Context, alert.Report) error
-	// Log is told a line about a topic, which may be the same as the last one.
+	// Log logs a line about a topic. It may be called with the same line repeatedly.
 	Log func(topic, line string)
 }
 
@@ -43,7 +42,7 @@ type Config struct {
 type Service struct {
 	cfg      Config
 	samples  chan sample
-	reports  chan struct{} // one is due
+	reports  chan struct{} // signals that a report is due
 	attempts sync.WaitGroup
 
 	mu       sync.Mutex
@@ -69,7 +68,7 @@ func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, samples: make(chan sample, 1), reports: make(chan struct{}, 1)}
 	var ledger []alert.Entry
 	if b, err := os.ReadFile(s.ledgerPath()); err != nil || json.Unmarshal(b, &ledger) != nil {
-		ledger = nil // the partner has it, too
+		ledger = nil // the partner has a copy
 	}
 	s.core = alert.New(rand.Uint64()|1, ledger)
 	s.Reload()
@@ -102,13 +101,14 @@ func (s *Service) Reload() {
 			continue
 		}
 		s.health[ch] = health{}
-		if s.states[ch] = (api.AlertChannel{Host: s.cfg.Host, Kind: kind}); to != nil {
+		s.states[ch] = api.AlertChannel{Host: s.cfg.Host, Kind: kind}
+		if to != nil {
 			s.states[ch].Target = to.target
 		}
 	}
 }
 
-// Observe takes the status and the events at now. It doesn't block.
+// Observe queues the status and the events at now, or drops them if the queue is full.
 func (s *Service) Observe(now time.Time, status api.Status, events ...api.Event) {
 	select {
 	case s.samples <- sample{now, status, events}:
@@ -142,11 +142,12 @@ func (s *Service) step(ctx context.Context, now time.Time, status api.Status, ev
 		}
 		s.check(ctx, ch, now, status.Host)
 	}
-	// Statuses drive the heartbeat, so it stops with them: a host that is stuck sends no alert.
+	// Each heartbeat needs a new status, so a host too stuck to send alerts stops sending it.
 	if h := s.settings.Heartbeat; h != nil && !s.beating && !now.Before(s.nextBeat) && !s.silenced() {
 		s.beating, s.nextBeat = true, now.Add(h.Interval())
 		s.start(ctx, beat, alert.Message{}, func(delivered bool) {
-			if s.beating = false; !delivered && s.nextBeat.Sub(now) > beatRetry {
+			s.beating = false
+			if !delivered && s.nextBeat.Sub(now) > beatRetry {
 				s.nextBeat = now.Add(beatRetry)
 			}
 		})
@@ -154,7 +155,7 @@ func (s *Service) step(ctx context.Context, now time.Time, status api.Status, ev
 	s.changed()
 }
 
-// start begins an attempt. It and done are called with the lock held.
+// start begins an attempt. The lock must be held, and is held when done is called.
 func (s *Service) start(ctx context.Context, ch alert.Channel, m alert.Message, done func(delivered bool)) {
 	to := s.senders[ch]
 	s.attempts.Go(func() {
@@ -188,7 +189,8 @@ func (s *Service) note(ch alert.Channel, to *sender, err error) {
 }
 
 func outcome(state api.AlertChannel, err error) api.AlertChannel {
-	if state.Error = ""; err != nil {
+	state.Error = ""
+	if err != nil {
 		state.Error = api.OneLine(err.Error())
 	}
 	if err == nil || errors.Is(err, errPartly) {
@@ -197,7 +199,7 @@ func outcome(state api.AlertChannel, err error) api.AlertChannel {
 	return state
 }
 
-// changed has the partner told, and the ledger stored if it differs. The lock is held.
+// changed schedules a report to the partner and a write of the ledger. The lock must be held.
 func (s *Service) changed() {
 	s.writer.Wake()
 	select {
@@ -217,7 +219,7 @@ func (s *Service) keepReporting(ctx context.Context) {
 			s.mu.Lock()
 			r := s.core.Report()
 			s.mu.Unlock()
-			if s.cfg.Tell(ctx, r) != nil { // a partner that is down or older stays silent, too
+			if s.cfg.Tell(ctx, r) != nil { // the partner is down, or its release is older
 				break
 			}
 			s.mu.Lock()
@@ -228,7 +230,7 @@ func (s *Service) keepReporting(ctx context.Context) {
 	}
 }
 
-// Hear takes the partner's report. The next status has the ledger stored.
+// Hear merges the partner's report. The ledger is written after the next status.
 func (s *Service) Hear(r alert.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -28,7 +28,7 @@ func syslogSender(cfg *hostcfg.AlertSyslog, t trust) *sender {
 	transport := cmp.Or(cfg.Transport, "udp")
 	return &sender{target: transport + "://" + cfg.Address(), send: func(ctx context.Context, m alert.Message) error {
 		network, record := "udp", syslogRecord(m)
-		if transport != "udp" { // octet counting: RFC 5425, section 4.3, and RFC 6587, section 3.4.1
+		if transport != "udp" { // octet counting: RFC 5425, 4.3, and RFC 6587, 3.4.1
 			network, record = "tcp", fmt.Sprint(len(record), " ", record)
 		}
 		conn, err := t.dial(ctx, network, cfg.Address(), transport == "tls")
@@ -52,7 +52,8 @@ func syslogSender(cfg *hostcfg.AlertSyslog, t trust) *sender {
 // syslogRecord is a message in one line of RFC 5424. All text follows the "-" that stands for no
 // structured data.
 func syslogRecord(m alert.Message) string {
-	severity := cmp.Or(map[string]int{api.StateFailed: 3, api.StateWarning: 4}[m.Severity], 5) // error, warning, notice
+	// Syslog's severities 3, 4 and 5 are error, warning and notice.
+	severity := cmp.Or(map[string]int{api.StateFailed: 3, api.StateWarning: 4}[m.Severity], 5)
 	host := m.Host
 	if !wire.IsHostName(host) {
 		host = "-"

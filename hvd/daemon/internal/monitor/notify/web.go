@@ -19,7 +19,7 @@ import (
 	"github.com/duet-ft/duet/hvd/proxy"
 )
 
-// How much of an answer is read, and how much of a refusal is shown, in bytes.
+// These bound how much of a response is read, and how much of a refusal is shown, in bytes.
 const maxAnswer, maxReason = 64 << 10, 300
 
 // dialWeb is replaced by tests, which route the services' names to their own servers.
@@ -79,7 +79,7 @@ func request(ctx context.Context, t trust, method, address string, c call) error
 		return err
 	}
 	defer answer.Body.Close()
-	b, _ := io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // what has come is judged
+	b, _ := io.ReadAll(io.LimitReader(answer.Body, maxAnswer)) // a partial body is still useful
 	code, text := answer.StatusCode, strings.TrimSpace(string(b))
 	status := fmt.Sprint(code, " ", http.StatusText(code))
 	switch {
@@ -102,7 +102,7 @@ var (
 	htmlTag = regexp.MustCompile(`(?is)<(?:head|script|style)\b.*?</(?:head|script|style)>|<[^>]*>`)
 )
 
-// reason is an answer's body as one line, without what it repeats of the URL, which is a secret.
+// reason returns a response's body as one line, masking any part of the secret URL in it.
 func reason(text, address string) string {
 	u, err := url.Parse(address)
 	if err != nil {
@@ -111,7 +111,7 @@ func reason(text, address string) string {
 	parts := []string{u.Path, u.EscapedPath(), u.User.Username()}
 	for field := range strings.SplitSeq(u.RawQuery, "&") {
 		value := field[strings.IndexByte(field, '=')+1:]
-		plain, _ := url.QueryUnescape(value) // else the server can't either
+		plain, _ := url.QueryUnescape(value) // if this fails, the server can't decode it either
 		parts = append(parts, value, plain)
 	}
 	password, _ := u.User.Password()

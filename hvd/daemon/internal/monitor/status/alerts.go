@@ -2,8 +2,8 @@ package status
 
 import "github.com/duet-ft/duet/hvd/api"
 
-// alerts lowers the grade for a channel that has failed: a script that watches the pair may be the
-// only way left to its owner.
+// alerts lowers the grade if an alert channel has failed, since a script that watches the status
+// may then be the only way to reach the owner.
 func (f Facts) alerts(s *api.Status) {
 	s.NoAlerts = f.Probes.NoAlerts
 	for _, c := range s.Components {

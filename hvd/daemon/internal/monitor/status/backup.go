@@ -9,14 +9,12 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups/schedule"
 )
 
-// Backups are the facts about the backups of VMs.
 type Backups struct {
 	schedule.Summary
 	// Fault is why this host's backup settings can't be read, or empty.
 	Fault string
 }
 
-// maxBackupNames is how many VMs a component of the backups names.
 const maxBackupNames = 8
 
 // backups returns no components for a pair without a schedule. Damage has its own, so that its
@@ -35,7 +33,7 @@ func (f Facts) backups() []api.Component {
 	case len(b.Damaged) > 0:
 		integrity = judged(failure, api.ReasonBackupDamaged, problems("A damaged backup of %s", b.Damaged),
 			"Check the destination's disks, then: duet vm backup "+b.Damaged[0].VM)
-	case b.Unsure, len(b.Missed) > 0: // the destination may not have been listed
+	case b.Unsure, len(b.Missed) > 0: // the destination's listing may be missing
 		integrity.State = api.StateUnknown
 	}
 	return []api.Component{named(api.ComponentBackup, "", "", f.schedule()), named(api.ComponentBackup, "", "integrity", integrity)}

@@ -6,7 +6,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// clockLag is a remark on a guest whose clock is behind, or empty.
+// clockLag returns a remark if the guest's clock is behind, or "".
 func clockLag(v api.VM) string {
 	if v.ClockBehindSeconds == 0 {
 		return ""

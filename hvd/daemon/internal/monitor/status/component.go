@@ -12,14 +12,14 @@ import (
 
 // Probes are the facts that take time to gather, so they may be some seconds old.
 type Probes struct {
-	// Checked are the components that the host's check of itself covers: checkup.Components.
+	// Checked is the result of checkup.Components.
 	Checked []api.Component
-	// Alerts are the components for the host's delivery of alerts. NoAlerts: it has no channel.
+	// Alerts are the components for the host's alert channels. NoAlerts means that it has none.
 	Alerts   []api.Component
 	NoAlerts bool
 	// Portals are those in the host's settings; none if it has no volume.
 	Portals []Portal
-	// VolumeBytes is the volume's size, 0 if unknown. FreeBytes is what no disk takes.
+	// VolumeBytes is the volume's size, or 0 if unknown. FreeBytes is its unallocated space.
 	VolumeBytes, FreeBytes uint64
 	// Loads are those of the hosts that answer.
 	Loads []api.HostLoad
@@ -43,7 +43,7 @@ var kinds = []string{
 	api.ComponentBackup, api.ComponentAlerts,
 }
 
-// judged is a component without its identity.
+// judged returns a component without its kind, host and name, which named adds.
 func judged(state string, why api.Reason, text, fix string) api.Component {
 	return api.Component{State: state, Reason: why, Text: text, Fix: fix}
 }
@@ -92,7 +92,7 @@ func (f Facts) ownHost() api.Component {
 	switch h.TroubleReason {
 	case api.ReasonOlderPartner, api.ReasonNoKVM, api.ReasonNoKey, api.ReasonBadSettings:
 		c := judged(failure, h.TroubleReason, fmt.Sprintf("Host %s: %s", h.Name, h.Trouble), "See duet host check "+h.Name)
-		if h.Peer == "" && h.TroubleReason == api.ReasonBadSettings { // as on each new host
+		if h.Peer == "" && h.TroubleReason == api.ReasonBadSettings { // normal for a new host
 			c.State = warning
 		}
 		return c
@@ -104,7 +104,7 @@ func (f Facts) ownHost() api.Component {
 	return c
 }
 
-// host judges one that answers. Faults of its network and its UPS are components of their own.
+// host judges a host that answers. Its network and its UPS have components of their own.
 func host(h api.Partner) api.Component {
 	subject := "Host " + h.Name
 	switch {
@@ -135,7 +135,7 @@ func ups(h api.Host) api.Component {
 
 func (f Facts) cable() api.Component {
 	switch h := f.Host; {
-	case h.Session != "ok": // a host without power gives no link either
+	case h.Session != "ok": // the partner may be off, and the cable intact
 		return judged(api.StateUnknown, "", fmt.Sprintf("The direct cable can't be tested while host %s doesn't answer", h.Peer), "")
 	case h.Path == api.PathManagement:
 		return judged(failure, api.ReasonCableDown, cableDown, "Check the cable at both ends, or replace it. The VMs keep running meanwhile")

@@ -51,7 +51,8 @@ func (f Facts) unfit(s *api.Status) {
 	if s.Grade == api.Fine {
 		s.Sentence, lines = lines[0], lines[1:]
 	}
-	if s.More = strings.Join(lines, ". "); s.Grade != api.Broken {
+	s.More = strings.Join(lines, ". ")
+	if s.Grade != api.Broken {
 		s.Grade = grade
 	}
 }

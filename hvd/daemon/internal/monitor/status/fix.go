@@ -7,7 +7,7 @@ const (
 	fixUnpaired = "Pair it with a second host: duet host pair"
 )
 
-// fixes say what to do about a VM in a condition, unless its verdict has a better one.
+// fixes has the advice for each condition. A verdict's own fix takes precedence.
 var fixes = map[condition]string{
 	down:       "Find the cause with duet host check and duet events {vm}",
 	unbootable: "Import a bootable image or correct its boot settings, then: duet vm start {vm}",

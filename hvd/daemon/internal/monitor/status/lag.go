@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	// lagLimit is the lag that is a warning. The primary slows its guest down at a small fraction
-	// of it, so a secondary that is this far behind is overloaded or cut off.
+	// lagLimit is the lag that causes a warning. The primary slows its guest down at a fraction of
+	// it, so a secondary that is this far behind is overloaded or cut off.
 	lagLimit = 2 * time.Second
 	// lagHold is how long the warning outlasts the lag. Lag is a sawtooth: without the hold, the
 	// state would change from one sample to the next.
 	lagHold = 15 * time.Second
-	// A guest is slowed down once it stands still for slowFrom percent of its time, and while that is
-	// slowUntil or more. With one limit, a load near it would raise alert on alert.
+	// A guest counts as slowed down once it is paused for slowFrom percent of its time, until that
+	// falls below slowUntil. With a single threshold, a load near it would make alerts flap.
 	slowFrom, slowUntil = 10, 3
 )
 
@@ -26,7 +26,7 @@ type Lags map[string]lag
 
 type lag struct {
 	behind         time.Duration
-	lagged, slowed time.Time // when that was last so; zero: not within lagHold
+	lagged, slowed time.Time // when each was last true, or zero if not within lagHold
 }
 
 // After returns the lags with a new sample. Only the primary's measurement counts, and only while
@@ -58,7 +58,7 @@ func (l Lags) After(f Facts) Lags {
 	return next
 }
 
-// primary is the replica that runs a VM, on whichever host, or else this host's.
+// primary returns the replica that runs a VM, on either host, or else this host's replica.
 func (f Facts) primary(v api.VM) api.Copy {
 	if c := f.there(v.Name); c != nil && !v.Live {
 		return *c

@@ -30,7 +30,7 @@ func Tolerant(m *api.Mirror) bool {
 	return m != nil && TwoCopies(*m) && m.Witness.Address != "" && m.Witness.OK
 }
 
-// Qualify is how to show a VM on a mirror that isn't Tolerant.
+// Qualify marks a VM as replicated but not protected, for a mirror that isn't Tolerant.
 func Qualify(v api.VM) api.VM {
 	v.Replicated = v.Replicated || v.Protected || v.Role == "secondary" && !v.CopyPending
 	v.Protected = false
@@ -77,9 +77,9 @@ func (f Facts) mirror(s *api.Status) {
 	}
 }
 
-// lowerForDisks is for a mirror that protects the VMs. Scripts wait for the grade before they pull
-// a replaced disk, and a slow disk slows every VM. Where a scrub has found a mismatch or unreadable
-// blocks, a VM's data is at risk.
+// lowerForDisks lowers the grade for disk problems of a mirror that still protects the VMs. Scripts
+// wait for the grade before a replaced disk is pulled, a slow disk slows every VM, and a mismatch
+// or unreadable block found by a scrub puts data at risk.
 func lowerForDisks(s *api.Status, m api.Mirror) {
 	if c := scrub(m); c.State == failure {
 		lower(s, c)
@@ -94,14 +94,14 @@ func lowerForDisks(s *api.Status, m api.Mirror) {
 	}
 }
 
-// lower takes the best grade from a status, and adds the cause.
+// lower downgrades a Fine status to Missing, and appends the cause.
 func lower(s *api.Status, cause api.Component) {
 	if s.Grade == api.Fine {
 		s.Grade, s.More = api.Missing, strings.TrimPrefix(s.More+". "+cause.Text, ". ")
 	}
 }
 
-// OnlyCopy says why this host must stay on for VMs that run on either host, or returns "".
+// OnlyCopy returns why this host must stay on for VMs that run on either host, or "".
 func (f Facts) OnlyCopy() string {
 	m := f.Mirror
 	if !f.Host.OnMirror || m == nil {
@@ -215,7 +215,7 @@ func forcePartial(m api.Mirror) string {
 	return ""
 }
 
-// awaited says what a mirror that doesn't serve waits for, and what to do.
+// awaited returns what a stopped mirror is waiting for, and what to do about it.
 func awaited(m api.Mirror) (text, fix string) {
 	own, other := m.Disks[0], m.Disks[1]
 	force := fmt.Sprintf(". If it is off for good: duet volume force %s", other.Host)
@@ -235,7 +235,7 @@ func awaited(m api.Mirror) (text, fix string) {
 	case m.WaitsFor == api.WaitPartner:
 		return fmt.Sprintf("The volume waits for host %s, which has the current data", other.Host), fixSilent(other.Host) + forcePartial(m)
 	case m.WaitsFor == api.WaitDisk:
-		// A disk that works and is behind isn't the one.
+		// Find the lost disk, which can't be one that is merely behind or unknown.
 		lost := slices.DeleteFunc(slices.Clone(m.Disks), func(d api.MirrorDisk) bool { return d.State == api.DiskBehind || d.State == api.DiskUnknown })
 		host := append(lost, own)[0].Host
 		fix = "Reconnect that disk" + cmp.Or(forcePartial(m), ". If it is dead, use the other one, which may be older: duet volume force")
@@ -281,7 +281,7 @@ func places(ranges []api.MirrorRange) string {
 	return list(names)
 }
 
-// Lower makes a component's text a part of another sentence.
+// Lower lowercases the first letter of a text, for use inside another sentence.
 func Lower(text string) string { return strings.ToLower(text[:1]) + text[1:] }
 
 func witness(m api.Mirror) api.Component {
@@ -405,7 +405,7 @@ func MirrorChanges(last, now *api.Mirror) (changes []api.Component) {
 		if i := slices.IndexFunc(before, func(o api.Component) bool { return o.Kind == c.Kind && o.Host == c.Host && o.Name == c.Name }); i >= 0 {
 			was = before[i]
 		}
-		// These texts change only with news: another scrub, warning, repair or wait.
+		// These texts change only with a new scrub, warning, repair or wait.
 		byText := c.Name != "" || c.Reason == api.ReasonMirrorRepaired || c.Reason == api.ReasonMirrorWaiting
 		switch {
 		case c.State == api.StateUnknown, c.Name == "scrub" && (last == nil || last.State == api.MirrorWaiting):

@@ -8,14 +8,14 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// Bounds on what the partner reports, as it ends up in alerts and in the labels of metrics.
+// These bound the partner's report, since it ends up in alerts and in the labels of metrics.
 const (
 	maxReported = 32
 	maxText     = 600
 )
 
-// Accept returns the components in the partner's report that this release knows, in one line each
-// and all of that host.
+// Accept sanitizes the partner's components: it drops unknown and repeated ones, cuts each text to
+// one line, and sets Host to peer.
 func Accept(peer string, report []api.Component) (list []api.Component) {
 	cut := func(s string) string { return api.OneLine(s[:min(len(s), maxText)]) }
 	for _, c := range report[:min(len(report), maxReported)] {
@@ -28,8 +28,8 @@ func Accept(peer string, report []api.Component) (list []api.Component) {
 	return list
 }
 
-// partners returns the partner's components. Without a current report they are unknown: those that
-// it last reported, or else the kinds that this host has.
+// partners returns the partner's components. Without a current report their state is unknown, and
+// the list is taken from its last report, or else from this host's components.
 func (f Facts) partners(own []api.Component) []api.Component {
 	peer, answers := f.Host.Peer, f.Host.Session == "ok"
 	list := []api.Component{named(api.ComponentHost, peer, "", f.partnerHost())}
@@ -53,7 +53,7 @@ func (f Facts) partners(own []api.Component) []api.Component {
 	return list
 }
 
-// partnerHost tells a partner that has failed from one that was taken out on purpose.
+// partnerHost distinguishes a failed partner from one that was taken out of service on purpose.
 func (f Facts) partnerHost() api.Component {
 	var p api.Partner
 	if f.Partner != nil {

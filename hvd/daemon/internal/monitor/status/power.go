@@ -33,7 +33,8 @@ func (f Facts) power(s *api.Status) {
 	switch {
 	case len(first)+len(last) == 0:
 		return
-	case s.Grade == api.Fine || len(first) > 0 && s.Grade != api.Broken: // what follows from a shutdown is no news
+	// The shutdown replaces warnings that are only its consequences.
+	case s.Grade == api.Fine || len(first) > 0 && s.Grade != api.Broken:
 		if len(first) > 0 {
 			s.More = ""
 		}

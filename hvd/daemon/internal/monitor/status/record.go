@@ -10,8 +10,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api/eventtext"
 )
 
-// A VM that was just started is unprotected for a while, and that is no outage. It counts after
-// seedWithin if no state transfer has begun, and else after copyWithin.
+// A VM that has just started is unprotected for a while. That counts as an outage only after
+// seedWithin if no state transfer has begun, and otherwise after copyWithin.
 const seedWithin, copyWithin = 10 * time.Second, 5 * time.Minute
 
 // pendingFor is how long a start, a failover or a silent process may take before it is an outage.
@@ -39,9 +39,9 @@ func (t Trends) After(s api.Status, at time.Time) Trends {
 
 // logged is what a host's events show of a VM.
 type logged struct {
-	lasts       api.Availability // the worst of its lasting outages, or empty
+	lasts       api.Availability // the worst of its ongoing outages, or empty
 	last        time.Time        // of its newest event
-	unannounced bool             // its role or its verdict has changed since the last "is protected"
+	unannounced bool             // its role or verdict changed after the last "is protected"
 }
 
 func readLog(events []api.Event) map[string]logged {
@@ -68,9 +68,9 @@ func availabilityIn(o api.Outage) api.Availability {
 	return api.VMUnprotected
 }
 
-// Record returns the events that a host must add to its own, so that they and the outages agree
-// with its status. t includes that status, whose VMs were listed at the time at. A VM with a newer
-// event is left to the next call.
+// Record returns the events that a host must add so that its events and outages agree with the
+// status s, whose VMs were listed at the time at. t must already include s. A VM with a newer event
+// is left to the next call.
 func (t Trends) Record(s api.Status, at time.Time, events []api.Event) (added []api.Event) {
 	log := readLog(events)
 	vms := slices.Clone(s.VMs)
@@ -124,8 +124,8 @@ func missing(host string, v api.VMStatus, l logged, age time.Duration) api.Reaso
 	return ""
 }
 
-// Close ends those lasting outages of the partner that this host knows to be over. The partner's
-// list is seconds old, or the last one before its failure.
+// Close ends the partner's ongoing outages that this host knows to be over. The partner's list is
+// seconds old, or dates from before its failure.
 func (t Trends) Close(theirs []api.Outage) []api.Outage {
 	theirs = slices.Clone(theirs)
 	for i, o := range theirs {

@@ -10,26 +10,25 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// side is a host as seen from a copy: its own or the other one.
+// side is one of the two hosts in a view.
 type side struct {
 	name    string
 	drained bool
 	trouble string
 }
 
-// view is a copy with both hosts as it sees them.
+// view is a replica, with its own host as here and the other host as there.
 type view struct {
 	now         time.Time
 	copy        api.Copy
-	unprotected bool // a user wants it so
+	unprotected bool // a user has switched protection off
 	here, there side
-	silent      string     // what the other host fails to do if it isn't heard, or empty
-	since       *time.Time // it isn't
+	silent      string     // a phrase such as "doesn't answer" if the other host is silent
+	since       *time.Time // when the other host fell silent
 	fixOutdated string
 }
 
-// byReplicas judges a VM by the replica that knows most: the one that runs, on whichever host, or
-// else this host's.
+// byReplicas judges a VM by its running replica, on either host, or else by this host's.
 func (f Facts) byReplicas(v api.VM) verdict {
 	h := f.Host
 	if w := f.work(v); w != nil {
@@ -63,10 +62,11 @@ func (f Facts) byReplicas(v api.VM) verdict {
 		c := *p
 		isOff := Unread(v) && c.Role == "standby" && c.Owner == api.OwnerNobody
 		if !v.Live && (isOff || c.Live || c.Booting || goesOn(c.Role) || failed(c) != "" || looped(c) != "") {
-			// The report is seconds old, and may be a dead host's last. What it says of the replica
-			// here must agree with that replica.
+			// The partner's report is seconds old, and may be a dead host's last. Correct it where
+			// it contradicts the state of the local replica.
 			replicates := copies(c.Role) || c.Role == "primary"
-			switch other.copy = c; {
+			other.copy = c
+			switch {
 			case v.Role == "secondary" && (copies(c.Role) || v.CopyPending), goesOn(v.Role) && replicates:
 				return own.verdict()
 			case v.Here() == api.HereNothing && replicates:
@@ -77,20 +77,21 @@ func (f Facts) byReplicas(v api.VM) verdict {
 			return other.verdict()
 		}
 	}
-	if v.Role == "standby" && v.Owner == api.OwnerOther && !v.Parked && !v.Orphaned { // it has moved since the other host told how it is
+	// The VM has moved to the partner since the partner's last report.
+	if v.Role == "standby" && v.Owner == api.OwnerOther && !v.Parked && !v.Orphaned {
 		other.copy = api.Copy{Name: v.Name, Role: "solo", Live: true, Error: v.Error, ErrorReason: v.ErrorReason}
 		return other.verdict()
 	}
 	return own.orMute(v)
 }
 
-// Unread reports whether a VM's process hasn't read from the volume yet whose the VM is. The
-// process restarts after each stop, and that takes seconds.
+// Unread reports whether a VM's process has yet to read the VM's owner from the volume. The process
+// restarts after each stop, and that takes seconds.
 func Unread(v api.VM) bool {
 	return v.Role == "waiting" || v.Role == "standby" && v.Owner == "" && v.Error == ""
 }
 
-// orMute judges a VM by this host's copy, if that can be asked.
+// orMute judges a VM by this host's replica, unless its process doesn't answer.
 func (v view) orMute(own api.VM) verdict {
 	if own.Silent {
 		return verdict{is: mute, why: own.Error}
@@ -98,7 +99,7 @@ func (v view) orMute(own api.VM) verdict {
 	return v.verdict()
 }
 
-// silence is what a partner does that isn't in session: a predicate.
+// silence returns the phrase that follows the name of a partner without a session.
 func silence(h api.Host) string {
 	if h.SessionSince == nil {
 		return "doesn't answer"
@@ -106,7 +107,7 @@ func silence(h api.Host) string {
 	return "hasn't answered"
 }
 
-// failed is why a VM is off that a user has started; "" if it isn't, or if it is off because somebody wants it so.
+// failed returns why a VM is off although a user started it, if its guest is unbootable, or "".
 func failed(c api.Copy) string {
 	if c.ErrorReason != pair.ReasonGuestUnbootable || c.Owner != api.OwnerNobody {
 		return ""
@@ -114,16 +115,16 @@ func failed(c api.Copy) string {
 	return strings.TrimPrefix(c.Error, api.CantStart)
 }
 
-// copies says that a copy in this role sends the VM's memory.
+// copies reports whether a replica in this role is sending a state transfer.
 func copies(role string) bool { return role == "seeding" || role == "gating" || role == "pairing" }
 
-// goesOn says that a copy in this role is about to run the VM for the other host.
+// goesOn reports whether a replica in this role is taking over from the other host.
 func goesOn(role string) bool { return role == "consuming" || role == "claiming" || role == "fencing" }
 
-// patience is how long a guest may take to shut down before people are told that it doesn't.
+// patience is how long a guest may take to shut down before the status warns of it.
 const patience = 90 * time.Second
 
-// verdict judges a VM by one of its copies.
+// verdict judges a VM by one of its replicas.
 func (v view) verdict() verdict {
 	d := v.byRole()
 	d.reason, d.booting = v.copy.ErrorReason, v.copy.Booting
@@ -142,7 +143,7 @@ func (v view) verdict() verdict {
 	return d
 }
 
-// byRole goes by the copy's role: ftlink/pair's, and the two of a VM without a process.
+// byRole judges by the replica's role: one of ftlink/pair's, or the fleet's if it has no process.
 func (v view) byRole() verdict {
 	here, there := v.here.name, v.there.name
 	c := v.copy
@@ -158,7 +159,8 @@ func (v view) byRole() verdict {
 	if goesOn(c.Role) {
 		return verdict{is: taken, why: fmt.Sprintf("host %s takes over from host %s", here, there), on: here}
 	}
-	if c.Live && (c.ErrorReason == pair.ReasonVolumeLost || c.ErrorReason == pair.ReasonLeaseEnded) { // which matters more than whether the other host can reach it
+	// The primary's own loss of the volume matters more than the secondary's state.
+	if c.Live && (c.ErrorReason == pair.ReasonVolumeLost || c.ErrorReason == pair.ReasonLeaseEnded) {
 		return verdict{is: hindered, why: c.Error, on: here, fix: fixPath(here)}
 	}
 	if fault, ok := storageFaults[c.ErrorReason]; ok && c.Live {
@@ -209,7 +211,7 @@ func (v view) byRole() verdict {
 	return verdict{is: down, why: c.Error}
 }
 
-// progress is how far a state transfer is. The time is in minutes, for the reason given at within.
+// progress formats a state transfer's progress. See within for why the time is in minutes.
 func progress(c api.Copy) string {
 	switch {
 	case c.CopySecondsLeft <= 0:
@@ -243,14 +245,14 @@ func (v view) solo() verdict {
 	case v.here.trouble != "":
 		is.why = fmt.Sprintf("host %s: %s", v.here.name, v.here.trouble)
 	default:
-		// That the hosts' session is up proves nothing: it times out seconds after the VM's own
-		// heartbeat. Only the other replica's request for a state transfer shows that one will come.
+		// A live host session proves nothing, as it times out seconds after the VM's heartbeat.
+		// Only the other replica's request for a state transfer shows that one will come.
 		is.why = fmt.Sprintf("there is no secondary on host %s", v.there.name)
 	}
 	return is
 }
 
-// standby judges a VM by a copy that holds nothing: whose it is says the volume.
+// standby judges a VM by an idle replica, using the owner that is recorded on the volume.
 func (v view) standby() verdict {
 	switch {
 	case failed(v.copy) != "":
@@ -277,7 +279,7 @@ func (v view) standby() verdict {
 	case v.copy.Owner == api.OwnerOther && v.silent != "":
 		return verdict{is: unseen, why: fmt.Sprintf("it ran on host %s, which %s", v.there.name, v.silent), since: v.since}
 	case v.copy.Owner == api.OwnerOther:
-		// The other host says nothing of a copy that runs: it is an older one, or it is starting the VM.
+		// The partner reports no running replica: its release is older, or the VM is starting.
 		return verdict{is: alone, why: v.copy.Error, on: v.there.name}
 	case v.copy.Error != "":
 		return verdict{is: down, why: v.copy.Error}
@@ -285,7 +287,7 @@ func (v view) standby() verdict {
 	return verdict{is: starting}
 }
 
-// serves says that the partner takes what this host's users ask of a VM there.
+// serves reports whether the partner accepts forwarded requests for the VMs that it runs.
 func (f Facts) serves() bool {
 	return f.Partner != nil && f.Partner.Serves && f.Host.Session == "ok"
 }
@@ -311,7 +313,7 @@ func (f Facts) there(name string) *api.Copy {
 	return nil
 }
 
-// actions are what a user may want to do with a VM on this host, as the API names it.
+// actions returns the API's names of the actions that a user can apply to a VM on this host.
 func (f Facts) actions(v api.VM, d verdict) (can []string) {
 	switch {
 	case v.ErrorReason == api.ReasonVolumeOutdated && d.on == "":
@@ -320,7 +322,7 @@ func (f Facts) actions(v api.VM, d verdict) (can []string) {
 		if !f.Host.Drained || f.serves() && !f.Partner.Drained {
 			can = append(can, "start")
 		}
-		if d.is == crashed { // which acknowledges the crash
+		if d.is == crashed { // a stop acknowledges the crash
 			can = append(can, "stop")
 		}
 		return append(can, "delete")

@@ -3,8 +3,7 @@
 //
 // # Place
 //
-// Pure: hvd/daemon gathers Facts, and its API, its web UI and duet status show the result.
-// It imports hvd/api.
+// Pure: package monitor gathers Facts, and the API, the web UI and duet status show the result.
 //
 // # How the sentence is found
 //
@@ -24,15 +23,14 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/storage/doubt"
 )
 
-// Facts are what a host knows.
 type Facts struct {
 	Now     time.Time
 	Host    api.Host
-	Partner *api.Partner // what the other host told last, or nil
+	Partner *api.Partner // the partner's last report, or nil
 	VMs     []api.VM
 	// Unknown is why the VMs aren't known, or empty.
 	Unknown string
-	// Off are the VMs that are off according to the volume, of those for which Unread holds.
+	// Off marks those Unread VMs that are off according to the volume.
 	Off map[string]bool
 	// Lags are the VMs whose secondaries have lately been too slow.
 	Lags Lags
@@ -49,7 +47,7 @@ type Facts struct {
 	Interrupted []string
 
 	Probes Probes
-	// Reported are the partner's components as it last reported them. Current says that the report
+	// Reported are the partner's components as it last reported them. Current means that the report
 	// is recent, and from the present session.
 	Reported []api.Component
 	Current  bool
@@ -62,7 +60,7 @@ const (
 	unsafeStorage = "The storage isn't safe"
 )
 
-// Of puts the facts into words.
+// Of derives the status from the facts.
 func Of(f Facts) api.Status {
 	s := api.Status{At: f.Now, Host: f.Host, Partner: f.Partner, VMs: []api.VMStatus{}, Outdated: f.Outdated}
 	s.Loads, s.VolumeBytes, s.VolumeFreeBytes = f.Probes.Loads, f.Probes.VolumeBytes, f.Probes.FreeBytes
@@ -91,7 +89,7 @@ func Of(f Facts) api.Status {
 	return s
 }
 
-// describe joins a verdict, this host's replica and what only the primary's host knows.
+// describe combines a verdict, this host's replica, and what only the primary's host knows.
 func (f Facts) describe(v api.VM, d verdict) api.VMStatus {
 	c, lag := conditions[d.is], v.LagMS
 	if p := f.there(v.Name); p != nil {
@@ -138,7 +136,6 @@ func overall(s api.Status) string {
 	return fine
 }
 
-// because puts a reason behind what it is for.
 func because(what, why string) string {
 	if why == "" {
 		return what
@@ -146,7 +143,7 @@ func because(what, why string) string {
 	return what + ": " + why
 }
 
-// hosts says how the hosts are, where no VM matters more; else the sentence is empty.
+// hosts returns the sentence about the hosts. It is empty if a VM's state matters more.
 func (f Facts) hosts(verdicts []verdict) (g api.Grade, line string, since *time.Time, more string) {
 	h := f.Host
 	prepares := false
@@ -193,7 +190,7 @@ func (f Facts) worst(verdicts []verdict) (g api.Grade, line string, since *time.
 		}
 	}
 	var names []string
-	troubles, safe, offs := 0, 0, 0 // in all
+	troubles, safe, offs := 0, 0, 0
 	for i, d := range verdicts {
 		switch {
 		case d.is == off:
@@ -226,7 +223,8 @@ func (f Facts) worst(verdicts []verdict) (g api.Grade, line string, since *time.
 		troubles -= len(names)
 	}
 	switch rest := troubles; {
-	case first.is == chosen && f.Host.Peer != "" && f.Host.Session != "ok": // no VM's line would tell
+	// No VM's line mentions the missing partner.
+	case first.is == chosen && f.Host.Peer != "" && f.Host.Session != "ok":
 		more = fmt.Sprintf("Host %s doesn't answer", f.Host.Peer)
 	case rest == 1:
 		more = "One more VM needs attention"
@@ -238,13 +236,12 @@ func (f Facts) worst(verdicts []verdict) (g api.Grade, line string, since *time.
 	return first.is.grade(), line, first.since, more
 }
 
-// singular matches a reason that is worded for one VM, as those are that a VM's process gives.
+// singular matches a reason that is worded for one VM, like those from a VM process.
 var singular = regexp.MustCompile(`^its? `)
 
-// maxNames is how many VMs the sentence names.
 const maxNames = 3
 
-// list joins names as people do.
+// list joins names as in "a, b and c".
 func list(names []string) string { return ListUpTo(names, maxNames) }
 
 // ListUpTo is list with another limit of names.

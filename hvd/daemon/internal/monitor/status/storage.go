@@ -12,7 +12,7 @@ import (
 // lowSpace is the percentage of unallocated space below which the volume is nearly full.
 const lowSpace = 5
 
-// storageFaults are what the target answers to a VM's requests, by the VM's error reason.
+// storageFaults has the text and fix for each error that the target may return to a VM.
 var storageFaults = map[api.Reason]struct{ text, fix string }{
 	api.ReasonStorageFull:      {"The storage is full", "Free or add space on the storage. The VMs then continue by themselves"},
 	api.ReasonStorageNoWrites:  {"The storage can't write", "Check the storage's free space and its disks"},
@@ -96,7 +96,7 @@ func (f Facts) space(vms []api.VMStatus) api.Component {
 	return judged(fine, "", room, "")
 }
 
-// writeErrors is a component of its own, so that it outlasts the volume's other faults.
+// writeErrors returns a separate component, so that it outlasts the volume's other faults.
 func (f Facts) writeErrors() []api.Component {
 	since, vms, ok := f.WriteErrors.Open()
 	if !ok {
@@ -111,7 +111,7 @@ func (f Facts) writeErrors() []api.Component {
 	return []api.Component{named(api.ComponentVolume, "", "writes", judged(failure, api.ReasonWritesInDoubt, text, fix))}
 }
 
-// outdated is a component of its own for the same reason.
+// outdated returns a separate component, for the same reason as writeErrors.
 func (f Facts) outdated() []api.Component {
 	if f.Outdated == nil {
 		return nil
@@ -122,7 +122,7 @@ func (f Facts) outdated() []api.Component {
 // grave are the faults that endangered looks for.
 var grave = []api.Reason{api.ReasonVolumeCopy, api.ReasonSecretRefused, api.ReasonWritesInDoubt, api.ReasonVolumeOutdated}
 
-// endangered fails a status for what can cost data although the VMs run.
+// endangered marks a status as broken for a fault that can lose data even while the VMs run.
 func endangered(s *api.Status) {
 	for _, c := range s.Components {
 		if slices.Contains(grave, c.Reason) && c.State == failure {

@@ -6,7 +6,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// waits says what a VM waits for, and for how long.
+// waits describes what a VM waits for, and for how long.
 func waits(vm string, w api.Wait) string {
 	switch {
 	case w.Reason == api.ReasonStartDelay:
@@ -17,7 +17,7 @@ func waits(vm string, w api.Wait) string {
 	return fmt.Sprintf("%s; it goes ahead at once by duet vm start %s", w.Why(), vm)
 }
 
-// hangs says what becomes of a guest that hangs. The time since when belongs behind it.
+// hangs describes what happens to a hung guest. It is worded so that "since ..." can follow.
 func hangs(vm string, h api.Hang) string {
 	if h.RestartSeconds > 0 {
 		return fmt.Sprintf("it is restarted within %s, as it has shown no sign of life", within(h.RestartSeconds))
@@ -25,7 +25,7 @@ func hangs(vm string, h api.Hang) string {
 	return fmt.Sprintf("look at its console, then switch it off (duet vm stop %s) and start it, as it has shown no sign of life", vm)
 }
 
-// looped is why a VM is off that has had its tries; "" if it isn't.
+// looped returns why a VM is off if it has used up its boot attempts, or "".
 func looped(c api.Copy) string {
 	if c.ErrorReason != api.ReasonBootLoop || c.Owner != api.OwnerNobody {
 		return ""
@@ -33,7 +33,7 @@ func looped(c api.Copy) string {
 	return fmt.Sprintf("%s; fix its system or its settings, then try again: duet vm start %s", c.Error, c.Name)
 }
 
-// within is a time in whole minutes, rounded up: a line that changed each second would be read out each second.
+// within rounds up to minutes, or a screen reader would announce the line anew each second.
 func within(seconds int) string {
 	if seconds <= 60 {
 		return "1 minute"

@@ -9,7 +9,7 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/fitness"
 )
 
-// condition is how a VM is; the worst first.
+// condition is a VM's state. The worst comes first.
 type condition int
 
 const (
@@ -41,8 +41,8 @@ const (
 	off
 )
 
-// conditions has a word and an availability for programs, and for people a state, a label, and the
-// predicate for one VM and for several. To programs a lagging or slowed VM is protected, as a
+// conditions has each condition's API word and availability, its state and label for display, and
+// its phrase for one VM and for several. The API calls a lagging or slowed VM protected, as a
 // failover would lose nothing.
 var conditions = [...]struct {
 	word         api.Condition
@@ -142,8 +142,8 @@ func (f Facts) lastEnd(v api.VM) *api.GuestEnd {
 	return api.LastEnd(replicas...)
 }
 
-// afterEnd corrects the verdict on a VM whose guest has crashed. The record of the crash counts only
-// while the replicas agree with it, because a partner of release 0.3.0 doesn't update it.
+// afterEnd corrects the verdict on a VM whose guest has crashed. The crash record counts only while
+// the replicas agree with it, because a partner of release 0.3.0 doesn't update it.
 func (d verdict) afterEnd(end *api.GuestEnd) verdict {
 	d.end = end
 	switch {

@@ -7,7 +7,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// What is done to disks, as api.Disk.Doing says.
+// These are the values of api.Disk.Doing.
 const (
 	Zeroing   = "zeroing"
 	Growing   = "growing"
@@ -19,7 +19,7 @@ const (
 	Replacing = "replacing" // by a rollback or restore
 )
 
-// work is what keeps a VM off because of its disks; nil if nothing does. The host that is at work knows most.
+// work returns the disk work that keeps a VM off, or nil. It prefers the working host's report.
 func (f Facts) work(v api.VM) *api.DiskWork {
 	if v.Live {
 		return nil
@@ -31,7 +31,7 @@ func (f Facts) work(v api.VM) *api.DiskWork {
 	return own
 }
 
-// Work says why a VM can't be started because of its disks. waits says that this lasts until somebody does something.
+// Work returns why disk work keeps a VM from starting. waits means that a user has to act.
 func Work(vm string, w api.DiskWork) (line string, waits bool) {
 	how := map[string]string{
 		Zeroing:   "its new disk %s is being filled with zeros",
@@ -56,7 +56,7 @@ func Work(vm string, w api.DiskWork) (line string, waits bool) {
 	return fmt.Sprintf("its new disk %s is about to be filled with zeros", w.Disk), false
 }
 
-// percent is how far something is, behind what it is; empty before there is anything to tell.
+// percent formats progress as a suffix, or returns "" below 1 %.
 func percent(p float64) string {
 	if p < 1 {
 		return ""

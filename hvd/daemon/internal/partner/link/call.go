@@ -20,22 +20,22 @@ import (
 )
 
 const (
-	// MaxCall bounds the memory that an argument or a result takes, in bytes of JSON. The largest, a
-	// full audit log, has a third of that.
+	// MaxCall bounds an argument or a result, in bytes of JSON. The largest, a full audit log,
+	// takes a third of that.
 	MaxCall = 8 << 20
-	// MaxPart is how much of it one frame carries. Escaping doubles that at most; a frame has 64 KiB.
+	// MaxPart is how much of a body fits into a frame of 64 KiB, even if escaping doubles it.
 	MaxPart = 30 << 10
-	// SlowCall is a limit for calls for which the partner logs in to a volume or writes its disk.
+	// SlowCall is a timeout for calls that make the partner log in to a volume or write its disk.
 	SlowCall = 20 * time.Second
 	// callLimit bounds the work for a call, and the sending of its parts.
 	callLimit = 90 * time.Second
 )
 
-// Message is what the hosts say to each other on their own session.
+// Message is what the hosts exchange on the host-to-host session.
 type Message = wire.HostControl[api.Partner, api.Outage]
 
-// VM is the argument of a call that takes only a VM's name, in wire.Order.VM. It is only for
-// calls that every release knows: their status 404 is about the VM.
+// VM is the argument of a call that takes only a VM's name, sent in wire.Order.VM. Use it only for
+// calls that every release serves, because their status 404 is taken to mean "no such VM".
 type VM string
 
 // served handles the calls of one name. Each name has its own slots, so that slow calls never
@@ -45,13 +45,13 @@ type served struct {
 	slots *semaphore.Weighted
 }
 
-// caller has the calls of one session. None is sent again, so none is carried out twice.
+// caller tracks the calls of one session. Calls are never resent, so none runs twice.
 type caller struct {
 	conn    Conn
 	ended   <-chan struct{}
 	last    atomic.Uint64
 	waiting sync.Map   // the channel for each call's outcome, by its number
-	sending sync.Mutex // for a body in parts
+	sending sync.Mutex // held while a body is sent in parts
 }
 
 // Serve handles the partner's calls of that name. It must be called before Run.
@@ -69,9 +69,9 @@ func Serve[In, Out any](l *Link, name string, do func(context.Context, In) (Out,
 	}, semaphore.NewWeighted(volume.MaxVMs)}
 }
 
-// Call runs what the partner serves under that name. If the partner's release doesn't know it, the
-// error has status 501. Without a session it has api.ReasonPartnerDown, and if that ends before the
-// answer, api.ReasonUndecided.
+// Call runs the partner's handler of that name. The error has status 501 if the partner's release
+// lacks the call, api.ReasonPartnerDown if there is no session, and api.ReasonUndecided if the
+// session ends before the answer arrives.
 func Call[Out any](ctx context.Context, l *Link, name string, in any) (out Out, err error) {
 	peer, c := l.Partner(), l.caller.Load()
 	if peer == "" {
@@ -122,7 +122,7 @@ func encode(v any) (string, error) {
 	return string(b), err
 }
 
-// answer carries out a call of the partner's, and says how it went.
+// answer runs a call from the partner and sends the outcome.
 func (c *caller) answer(s served, o wire.Order) {
 	r := wire.Outcome{N: o.N, Status: http.StatusOK, Known: s.do != nil}
 	var err error
@@ -143,11 +143,11 @@ func (c *caller) answer(s served, o wire.Order) {
 			r.Status, r.Reason = known.Status, string(known.Reason)
 		}
 	}
-	_ = c.send(Message{Outcome: &r}, &r.Body) // without a session nobody waits
+	_ = c.send(Message{Outcome: &r}, &r.Body) // if the session is gone, nobody is waiting
 }
 
-// send sends a message with its body. Of a large one, only a part is queued at a time, so that
-// other messages get in between.
+// send sends a message with its body. A large body is queued one part at a time, so that it doesn't
+// delay other messages.
 func (c *caller) send(m Message, body *string) error {
 	if len(*body) > MaxPart {
 		c.sending.Lock()
@@ -162,7 +162,7 @@ func (c *caller) send(m Message, body *string) error {
 	return say(c.conn, m)
 }
 
-// hearCall takes what a message has of a call or of its outcome.
+// hearCall reassembles a body from its parts, and dispatches the call or outcome.
 func (l *Link) hearCall(m Message) error {
 	if l.parts = append(l.parts, m.Part...); len(l.parts) > MaxCall {
 		return fmt.Errorf("%w: a call of more than %d bytes", wire.ErrFrame, MaxCall)

@@ -8,7 +8,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/wire"
 )
 
-// echo is the call to do nothing but answer. A host drops the pages that come on the hosts' own session.
+// echo is a call that does nothing. The receiver discards any pages sent before it.
 const echo = "echo"
 
 // noise is one frame's worth of pages that can't be compressed.
@@ -18,7 +18,8 @@ var noise = sync.OnceValue(func() []byte {
 	return b
 })
 
-// Echo sends the partner so many bytes of pages, rounded up to 256 KiB, and returns when it has them all. With 0 it is one round trip.
+// Echo sends the partner that many bytes, rounded up to 256 KiB, and returns once they have
+// arrived. With 0 bytes it makes a single round trip.
 func (l *Link) Echo(ctx context.Context, bytes int) error {
 	c := l.caller.Load()
 	if c == nil || bytes == 0 {
@@ -33,7 +34,7 @@ func (l *Link) Echo(ctx context.Context, bytes int) error {
 			return err
 		}
 	}
-	if err := c.conn.Flush(); err != nil { // else the order would overtake them
+	if err := c.conn.Flush(); err != nil { // otherwise the call would overtake the pages
 		return err
 	}
 	return l.Order(ctx, "", echo)

@@ -11,7 +11,7 @@ import (
 // fitnessEvery is how often an unchanged report is repeated.
 const fitnessEvery = 900 * time.Millisecond
 
-// SetFitness has the partner told how fit this host is; at once, if that has changed.
+// SetFitness sets the fitness that is reported to the partner. A change is sent at once.
 func (l *Link) SetFitness(f wire.Fitness) {
 	if old := l.fitness.Swap(&f); old != nil && *old == f {
 		return
@@ -25,8 +25,8 @@ func (l *Link) SetFitness(f wire.Fitness) {
 // OwnFitness is what SetFitness was last given.
 func (l *Link) OwnFitness() wire.Fitness { return *cmp.Or(l.fitness.Load(), &wire.Fitness{}) }
 
-// tellFitness runs until ctx ends. The report isn't part of the host's state, which waits for an
-// answer from each VM's process.
+// tellFitness sends the fitness until ctx ends. It is sent separately from the host's state,
+// because collecting that waits for every VM process.
 func (l *Link) tellFitness(ctx context.Context, c Conn) {
 	for tick := time.Tick(fitnessEvery); say(c, Message{Fitness: l.fitness.Load()}) == nil; {
 		select {
@@ -38,7 +38,7 @@ func (l *Link) tellFitness(ctx context.Context, c Conn) {
 	}
 }
 
-// learnFitness keeps the partner's report. It is bounded, as it is shown to people.
+// learnFitness stores the partner's report, truncating the texts that users will see.
 func (l *Link) learnFitness(f wire.Fitness) {
 	f.Reason, f.Why, f.Gateway = short(f.Reason), short(f.Why), short(f.Gateway)
 	l.change(func(s *State) { s.Fitness, s.FitnessAt = f, time.Now() })

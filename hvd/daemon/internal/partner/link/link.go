@@ -1,5 +1,5 @@
-// Package link keeps the hosts' own session, beside those of their VMs: it says that the partner is there and is the right one. Each host tells the
-// other how it is, and may have it do things.
+// Package link maintains the host-to-host session, which is separate from the VMs' sessions. It
+// shows that the partner is alive and authentic, and carries each host's status and calls.
 //
 // # Place
 //
@@ -8,9 +8,8 @@
 //
 // # Threads
 //
-//	Run: for each partner a session --> Up --> tell: how this host is, each 2 s; its outages, each 20 s; its fitness
-//	                                --> Frame: state and outages are kept; an outcome is handed over; a call is answered aside
-//	                                --> Down
+// While a session is up, one goroutine sends this host's state every 2 s and its outages every 20
+// s, and another sends its fitness. Each incoming call runs in a goroutine of its own.
 package link
 
 import (
@@ -32,21 +31,20 @@ import (
 )
 
 const (
-	// silence is for how long the direct link may be silent until the session leaves it. Nobody waits for it.
+	// silence is how long the direct link may be silent before the session changes paths.
 	silence = 2 * time.Second
-	// tellEvery is how often a host tells its partner how it is.
+	// tellEvery is how often a host sends its state to its partner.
 	tellEvery = 2 * time.Second
-	// outagesEvery is with which of those it tells its outages, and maxOutages how many, the last ones.
+	// Every outagesEvery-th state is followed by the host's last maxOutages outages.
 	outagesEvery = 10
 	maxOutages   = 50
 )
 
-// Config is what a Link needs.
 type Config struct {
 	Self session.Identity
-	// Settings are host.json's with what pairing added, as of now.
+	// Settings returns the current settings: host.json plus the pairing data.
 	Settings func() *hostcfg.Config
-	// Dial runs the session until ctx ends; the function Dial.
+	// Dial runs the session until ctx ends. Outside of tests it is the function Dial.
 	Dial   func(ctx context.Context, cfg session.Config) error
 	Report *journal.Reporter
 	Host   Host
@@ -54,21 +52,21 @@ type Config struct {
 
 // Host is this host, as its partner sees it.
 type Host interface {
-	// Self is how this host is.
+	// Self returns this host's current state.
 	Self(ctx context.Context) api.Partner
-	// OwnOutages are those that this host's events show.
+	// OwnOutages returns the outages derived from this host's events.
 	OwnOutages() []api.Outage
-	// Learned is told how the partner is, before State shows that.
+	// Learned is called with the partner's new state, before State returns it.
 	Learned(now api.Partner)
 }
 
-// Link is the hosts' own session. Its methods may be called concurrently.
+// Link is the host-to-host session. Its methods may be called concurrently.
 type Link struct {
 	cfg    Config
 	caller atomic.Pointer[caller] // nil without a session
-	parts  []byte                 // of the body that is arriving; the handler's
+	parts  []byte                 // the incoming body so far; only the handler uses it
 	calls  map[string]served      // by name; fixed before Run
-	relink chan struct{}          // the partner is another
+	relink chan struct{}          // signals that the partner has changed
 
 	fitness        atomic.Pointer[wire.Fitness] // this host's
 	fitnessChanged chan struct{}
@@ -80,19 +78,19 @@ type Link struct {
 // State is what a link knows of the partner.
 type State struct {
 	Session  string       // "ok", what is wrong, or empty without a partner
-	Reason   api.Reason   // what is wrong, for programs; empty: only Session tells
-	Since    *time.Time   // when that began
-	Path     session.Path // that the session takes, or took last
-	Protocol int          // the partner's version of the link, as of the last session
-	// Partner is what the partner told last, and Outages those of the VMs that it ran. Nil: it hasn't told yet. Nobody changes them.
+	Reason   api.Reason   // the code for what is wrong, or empty if there is none
+	Since    *time.Time   // when the session last came up or went down
+	Path     session.Path // the current path, or the last one
+	Protocol int          // the partner's protocol version in the last session
+	// Partner and Outages are the partner's last reports, or nil. They must not be modified.
 	Partner *api.Partner
 	Outages []api.Outage
-	// Fitness is the partner's last report in this session, which came at FitnessAt; else zero.
+	// Fitness is the partner's last report in this session, or zero. It arrived at FitnessAt.
 	Fitness   wire.Fitness
 	FitnessAt time.Time
 }
 
-// Up says that there is a session.
+// Up reports whether there is a session.
 func (s State) Up() bool { return s.Session == "ok" }
 
 // set changes Session and Reason, and Since if the session has come or gone.
@@ -101,19 +99,20 @@ func (s *State) set(state string, why api.Reason) {
 		now := time.Now().UTC()
 		s.Since = &now
 	}
-	if s.Session, s.Reason = state, why; state == "" {
+	s.Session, s.Reason = state, why
+	if state == "" {
 		s.Since = nil
 	}
 }
 
-// New makes a link without a session: Run makes it.
+// New returns a link that has no session until Run is called.
 func New(cfg Config) *Link {
 	l := &Link{cfg: cfg, calls: map[string]served{}, relink: make(chan struct{}, 1), fitnessChanged: make(chan struct{}, 1)}
 	Serve(l, echo, func(context.Context, VM) (any, error) { return nil, nil })
 	return l
 }
 
-// State returns what is known now.
+// State returns a snapshot of the link's state.
 func (l *Link) State() State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,7 +130,7 @@ func (l *Link) Partner() string {
 // PartnerKey returns the partner's key in hexadecimal, or "" without a partner.
 func (l *Link) PartnerKey() string { return cmp.Or(l.cfg.Settings().Peer, &hostcfg.Peer{}).Key }
 
-// Fingerprint returns the one that a client of the partner's API pins, or "" without a partner.
+// Fingerprint returns the key fingerprint of the partner's API, or "" without a partner.
 func (l *Link) Fingerprint() string {
 	if peer := l.cfg.Settings().Peer; peer != nil {
 		return api.Fingerprint(Key(peer))
@@ -139,14 +138,13 @@ func (l *Link) Fingerprint() string {
 	return ""
 }
 
-// change changes the state.
 func (l *Link) change(do func(s *State)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	do(&l.state)
 }
 
-// Relink begins anew, with whoever is the partner now.
+// Relink restarts the session with the partner that the settings now name.
 func (l *Link) Relink() {
 	select {
 	case l.relink <- struct{}{}:
@@ -154,7 +152,7 @@ func (l *Link) Relink() {
 	}
 }
 
-// Dial runs a session by ftlink/session.
+// Dial runs an ftlink/session until ctx ends.
 func Dial(ctx context.Context, cfg session.Config) error {
 	s, err := session.New(cfg)
 	if err != nil {
@@ -164,11 +162,11 @@ func Dial(ctx context.Context, cfg session.Config) error {
 	return nil
 }
 
-// Run keeps the session to whoever is the partner, until ctx ends.
+// Run maintains the session with the current partner until ctx ends.
 func (l *Link) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		peer := l.cfg.Settings().Peer
-		l.change(func(s *State) { s.Partner, s.Outages, s.Protocol = nil, nil, 0 }) // by another partner
+		l.change(func(s *State) { s.Partner, s.Outages, s.Protocol = nil, nil, 0 })
 		life, end := context.WithCancel(ctx)
 		var running sync.WaitGroup
 		if peer == nil {
@@ -190,7 +188,6 @@ func (l *Link) Run(ctx context.Context) {
 	}
 }
 
-// Key is a partner's public key.
 func Key(peer *hostcfg.Peer) ed25519.PublicKey {
 	key, err := peer.PublicKey()
 	if err != nil {
@@ -210,7 +207,7 @@ func (l *Link) sessionWith(peer *hostcfg.Peer) session.Config {
 	}
 }
 
-// reasonOf is the reason code of a session's error. The error may say no more than that nothing comes from the partner.
+// reasonOf returns api.ReasonPartnerDown if err only means that the partner is unreachable.
 func reasonOf(err error) api.Reason {
 	var dial *net.OpError
 	if errors.Is(err, session.ErrLost) || errors.Is(err, session.ErrNoSign) || errors.As(err, &dial) && dial.Op == "dial" {
@@ -219,7 +216,7 @@ func reasonOf(err error) api.Reason {
 	return ""
 }
 
-// set notes how the session is: State.Session and Reason.
+// set updates State.Session and State.Reason, and logs a new error.
 func (l *Link) set(state string, why api.Reason) {
 	l.change(func(s *State) { s.set(state, why) })
 	if state != "" && state != "ok" {
@@ -227,12 +224,12 @@ func (l *Link) set(state string, why api.Reason) {
 	}
 }
 
-// handler is a session with one partner. Trouble may be called at any time; Up, Via, Frame and Down come one after the other.
+// handler implements session.Handler. Only Trouble may be called concurrently with the others.
 type handler struct {
 	*Link
 	peer string
-	key  string             // its fingerprint
-	end  context.CancelFunc // ends telling and calls; nil without a session
+	key  string             // the partner's fingerprint
+	end  context.CancelFunc // stops the senders and pending calls; nil without a session
 }
 
 // Conn is what a Link uses of a session.Conn.
@@ -244,7 +241,6 @@ type Conn interface {
 	Abort(error)
 }
 
-// Up implements session.Handler.
 func (h *handler) Up(c *session.Conn) { h.Open(c) }
 
 // Open begins a session on any connection, such as one in memory.
@@ -253,7 +249,8 @@ func (h *handler) Open(c Conn) {
 	if c.Peer().Role == wire.HostRole {
 		var ctx context.Context
 		ctx, h.end = context.WithCancel(context.Background())
-		h.caller.Store(&caller{conn: c, ended: ctx.Done()}) // first, so that a host which shows the session can call
+		// Calls must work by the time that State shows the session.
+		h.caller.Store(&caller{conn: c, ended: ctx.Done()})
 		go h.tell(ctx, c)
 		go h.tellFitness(ctx, c)
 	}
@@ -261,7 +258,6 @@ func (h *handler) Open(c Conn) {
 	h.cfg.Report.Emit(api.EventPartner, api.ReasonPartnerUp, "", "peer", h.peer, "key", h.key)
 }
 
-// Via implements session.Handler.
 func (h *handler) Via(_ *session.Conn, p session.Path) {
 	before := h.State().Path
 	h.change(func(s *State) { s.Path = p })
@@ -273,14 +269,12 @@ func (h *handler) Via(_ *session.Conn, p session.Path) {
 	}
 }
 
-// Frame implements session.Handler.
 func (h *handler) Frame(c *session.Conn, f wire.Frame) {
 	if err := h.hear(h.peer, f); err != nil {
 		c.Abort(err)
 	}
 }
 
-// Down implements session.Handler.
 func (h *handler) Down(_ *session.Conn, err error) {
 	h.change(func(s *State) { s.Fitness, s.FitnessAt = wire.Fitness{}, time.Time{} })
 	if h.end != nil {
@@ -295,13 +289,13 @@ func (h *handler) Down(_ *session.Conn, err error) {
 	h.cfg.Report.Emit(api.EventPartner, api.ReasonPartnerDown, "", "peer", h.peer, "error", err)
 }
 
-// Heartbeat implements session.Handler: liveness is the stream's.
+// Heartbeat implements session.Handler. It does nothing, as the stream shows liveness.
 func (h *handler) Heartbeat(session.Path, []byte) {}
 
-// Trouble implements session.Handler. With one path in trouble the session may go on over the other.
+// Trouble implements session.Handler. If one path fails, the session may continue on the other.
 func (h *handler) Trouble(err error) {
 	line, why := api.OneLine(err.Error()), reasonOf(err)
-	h.change(func(s *State) { // in one step, as the session may come up just now
+	h.change(func(s *State) { // check and set under one lock, as the session may be coming up
 		if !s.Up() {
 			s.set(line, why)
 		}

@@ -14,10 +14,9 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// maxAddresses is how many of a partner's addresses are kept.
 const maxAddresses = 16
 
-// tell tells the partner how this host is, and its outages, until ctx ends.
+// tell periodically sends this host's state and outages until ctx ends.
 func (l *Link) tell(ctx context.Context, c Conn) {
 	for n, next := 0, time.Now(); supervise.Sleep(ctx, time.Until(next)); n++ {
 		next = time.Now().Add(tellEvery)
@@ -33,7 +32,7 @@ func (l *Link) tell(ctx context.Context, c Conn) {
 	}
 }
 
-// short cuts a line so that those of all VMs fit into a frame.
+// short truncates a line, so that the lines of all VMs fit into one frame.
 func short(line string) string {
 	const most = 512
 	if line = api.OneLine(line); len(line) > most {
@@ -42,9 +41,9 @@ func short(line string) string {
 	return line
 }
 
-// hear takes a message from the partner.
+// hear handles a frame from the partner.
 func (l *Link) hear(peer string, f wire.Frame) error {
-	if f.Type == wire.TypePages { // of an echo
+	if f.Type == wire.TypePages { // sent by Echo
 		return nil
 	}
 	w, err := wire.ParseHostControl[api.Partner, api.Outage](f)
@@ -63,7 +62,7 @@ func (l *Link) hear(peer string, f wire.Frame) error {
 	return l.hearCall(w)
 }
 
-// learn keeps how the partner is. What it tells is bounded, as it is shown to people.
+// learn stores the partner's state, truncating the texts and lists that users will see.
 func (l *Link) learn(peer string, p api.Partner) {
 	p.Name, p.At = peer, time.Now().UTC()
 	p.Version, p.Trouble, p.Volume = short(p.Version), short(p.Trouble), short(p.Volume)
@@ -83,11 +82,11 @@ func (l *Link) learn(peer string, p api.Partner) {
 			w.Disk, w.State, w.Doing = short(w.Disk), short(w.State), short(w.Doing)
 		}
 	}
-	l.cfg.Host.Learned(p) // first, so that commands go by what the status shows
+	l.cfg.Host.Learned(p) // first, so that commands never act on older data than the status shows
 	l.change(func(s *State) { s.Partner = &p })
 }
 
-// addresses are the first ones of a list, without what is no IP address: the page makes links of them.
+// addresses truncates a list and keeps only valid IP addresses, since the web UI links to them.
 func addresses(list []string) []string {
 	return slices.DeleteFunc(list[:min(len(list), maxAddresses)], func(a string) bool {
 		_, err := netip.ParseAddr(a)
@@ -95,7 +94,7 @@ func addresses(list []string) []string {
 	})
 }
 
-// learnOutages keeps what the partner told of its outages. It is bounded, as it is shown to people.
+// learnOutages stores the partner's outages, truncating the texts that users will see.
 func (l *Link) learnOutages(list []api.Outage) {
 	list = list[:min(len(list), maxOutages)]
 	for i, o := range list {
@@ -112,7 +111,8 @@ func (l *Link) learnOutages(list []api.Outage) {
 	l.change(func(s *State) { s.Outages = list })
 }
 
-// Copy is the partner's copy of a VM and the partner, as it told last; nil where there is none, or no session to it.
+// Copy returns the partner's replica of a VM and the partner's state, as last reported. The replica
+// is nil if there is none, and both are nil without a session.
 func (l *Link) Copy(vm string) (*api.Copy, *api.Partner) {
 	s := l.State()
 	if s.Partner == nil || !s.Up() {
@@ -126,7 +126,7 @@ func (l *Link) Copy(vm string) (*api.Copy, *api.Partner) {
 	return nil, s.Partner
 }
 
-// DiskWork is what the partner does to a VM's disks, or nil.
+// DiskWork returns the partner's current work on a VM's disks, or nil.
 func (l *Link) DiskWork(vm string) *api.DiskWork {
 	if c, _ := l.Copy(vm); c != nil {
 		return c.DiskWork
@@ -134,7 +134,7 @@ func (l *Link) DiskWork(vm string) *api.DiskWork {
 	return nil
 }
 
-// Halted says that the partner, if there is one, is heard to have halted its copy of a VM, or to have none.
+// Halted reports whether there is no partner, or it has reported no active replica of the VM.
 func (l *Link) Halted(vm string) bool {
 	if l.cfg.Settings().Peer == nil {
 		return true
@@ -143,6 +143,7 @@ func (l *Link) Halted(vm string) bool {
 	if c == nil {
 		return p != nil
 	}
-	there := api.VM{Role: c.Role, Live: c.Live, Silent: c.Role == fleet.RoleFailed, VMState: c.VMState} // hosts don't tell each other which processes are silent
+	// The partner doesn't report which processes are silent, so a failed one counts as silent.
+	there := api.VM{Role: c.Role, Live: c.Live, Silent: c.Role == fleet.RoleFailed, VMState: c.VMState}
 	return there.Here() == api.HereNothing
 }

@@ -11,7 +11,7 @@ import (
 // The calls that hvd/daemon/internal/vms serves for GiveWay and Reread.
 const CallGiveWay, CallReread = "give way", "reread"
 
-// rereadLimit is short, since a partner that misses the call reads the definitions soon by itself.
+// rereadLimit is short, since a partner that misses the call soon rereads definitions anyway.
 const rereadLimit = 2 * time.Second
 
 // Order makes a call that takes a VM's name and has no result.
@@ -20,7 +20,7 @@ func (l *Link) Order(ctx context.Context, vm, name string) error {
 	return err
 }
 
-// GiveWay has the partner stop what it does to a VM's disks by itself, and says whether it has.
+// GiveWay asks the partner to stop background work on a VM's disks, and reports success.
 func (l *Link) GiveWay(ctx context.Context, vm string) bool {
 	return l.Order(ctx, vm, CallGiveWay) == nil
 }

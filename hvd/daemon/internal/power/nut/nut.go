@@ -2,13 +2,13 @@
 //
 // # Place
 //
-// hvd/daemon polls a Client, and package shutdown decides what follows. The client only reads: it
-// is a secondary in NUT's terms, and never switches the UPS.
+// Package power polls a Client, and package shutdown decides what follows. The client only reads:
+// it is a secondary in NUT's terms, and never switches the UPS.
 //
 // # Protocol
 //
-// One line for a request and one for its answer, over TCP without TLS. The connection stays open,
-// since the server counts a login for as long as that lasts.
+// Each request and each answer is one line, over TCP without TLS. The connection stays open, since
+// the server counts a client as logged in only while it is connected.
 package nut
 
 import (
@@ -27,10 +27,10 @@ import (
 // maxLine bounds an answer, in bytes. upsd's own limit is 512.
 const maxLine = 1024
 
-// Reading is what the server says of a UPS.
+// Reading is the state of a UPS as the server reports it.
 type Reading struct {
 	Status string // ups.status, such as "OB LB"
-	Charge int    // of the battery, in percent; -1: the UPS doesn't tell
+	Charge int    // of the battery, in percent, or -1 if the UPS doesn't report it
 	// Login is why the server refused the login. The status can be read without one.
 	Login error
 }
@@ -60,11 +60,11 @@ type Client struct {
 	login error
 }
 
-// Read asks how a UPS is. It connects anew after an error, and when the settings have changed.
+// Read polls a UPS. It reconnects after an error, and when the settings have changed.
 func (c *Client) Read(ctx context.Context, ups hostcfg.UPS) (Reading, error) {
 	if c.conn != nil && c.ups == ups {
 		r, err := c.read(ctx)
-		if c.conn != nil || ctx.Err() != nil { // else the server may only have restarted
+		if c.conn != nil || ctx.Err() != nil { // otherwise reconnect: the server may have restarted
 			return r, err
 		}
 	}
@@ -109,7 +109,7 @@ func (c *Client) read(ctx context.Context) (Reading, error) {
 		return Reading{}, err
 	}
 	r := Reading{Status: status, Charge: -1, Login: c.login}
-	text, _ := c.get(ctx, "battery.charge") // optional, and the status stands without it
+	text, _ := c.get(ctx, "battery.charge") // optional, so its error is ignored
 	if charge, err := strconv.ParseFloat(strings.TrimSpace(text), 64); err == nil && charge >= 0 && charge <= 100 {
 		r.Charge = int(charge)
 	}
@@ -154,7 +154,7 @@ func (c *Client) ask(ctx context.Context, request string) ([]string, error) {
 	return words, nil
 }
 
-// bare drops the addresses from an error: the local port would make each one look new.
+// bare strips the addresses from an error, since the local port would make each one look new.
 func bare(err error) error {
 	if op := (*net.OpError)(nil); errors.As(err, &op) {
 		return op.Err

@@ -5,7 +5,7 @@ import "strings"
 // NUT's parser takes # for a comment even within quotes.
 var escaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `#`, `\#`)
 
-// quote makes one word of printable ASCII.
+// quote turns a string of printable ASCII into a single word.
 func quote(s string) string { return `"` + escaper.Replace(s) + `"` }
 
 // split returns the words of a line, without their quotes and escapes. ok is false if a quote or

@@ -9,26 +9,26 @@ import (
 )
 
 const (
-	// A guest younger than this may not listen to its button yet, so that is pressed again.
+	// A guest that has just booted may ignore its power button, so the press is repeated.
 	young      = 2 * time.Minute
 	pressEvery = 5 * time.Second
 )
 
 // guest is a VM that a parked host waits for.
 type guest struct {
-	copy      bool // it runs on the partner, as far as this host knows
+	copy      bool // this host has only a replica; the guest runs on the partner
 	due       bool // its turn has come
 	since     time.Duration
 	pressed   bool
 	pressedAt time.Duration
-	givenUp   bool // it ends with the host, or fails over
+	givenUp   bool // no longer waited for: it dies with the host, or fails over
 }
 
-// endGuests shuts the guests of a parked host down, and reports whether all are.
+// endGuests shuts down the guests of a parked host, and reports whether all are off.
 func (m *Machine) endGuests(now time.Duration, f Facts, both bool, out *Output) bool {
 	joined := f.Partner != nil && f.Partner.Parked
 	var theirs []string
-	// The partner bounds each of its guests. This bounds a partner that is stuck.
+	// The partner has a timeout for each of its guests. This one covers a stuck partner.
 	if joined && now-m.since < time.Duration(len(f.VMs)+1)*(m.limit()+patience) {
 		theirs = f.Partner.Guests
 	}
@@ -41,7 +41,7 @@ func (m *Machine) endGuests(now time.Duration, f Facts, both bool, out *Output) 
 			}
 		}
 	}
-	// Also for one that isn't heard: this daemon may just have restarted.
+	// Wait even if the partner hasn't reported yet, since this daemon may just have restarted.
 	if both && f.Paired && !joined && now-m.since < patience {
 		out.Waits = "it waits for the other host"
 		return false
@@ -57,8 +57,8 @@ func (m *Machine) endGuests(now time.Duration, f Facts, both bool, out *Output) 
 	return len(running) == 0
 }
 
-// track notes how a VM is here, and reports whether the host waits for it. A copy counts for a
-// while even if the partner doesn't tell of its guest: it may be about to take over.
+// track records a VM's local state, and reports whether the host must wait for it. A replica is
+// waited for briefly even if the partner doesn't list its guest, as it may be about to take over.
 func (m *Machine) track(now time.Duration, v api.VM, there bool) bool {
 	here, g := v.Here(), m.guests[v.Name]
 	if here == api.HereNothing {
@@ -66,7 +66,8 @@ func (m *Machine) track(now time.Duration, v api.VM, there bool) bool {
 		return false
 	}
 	if isCopy := here == api.HereCopy; g == nil || g.copy != isCopy && here != api.HereUnknown {
-		if g = (&guest{copy: isCopy, since: now}); m.guests == nil {
+		g = &guest{copy: isCopy, since: now}
+		if m.guests == nil {
 			m.guests = map[string]*guest{}
 		}
 		m.guests[v.Name] = g
@@ -91,7 +92,7 @@ func (m *Machine) end(now time.Duration, v api.VM, g *guest, joined bool, out *O
 	case cut && v.PowerButton != nil: // a user had shut it down before
 		out.Stop = append(out.Stop, v.Name)
 	case !joined && v.Role != pair.Alone.String():
-		// After a failover its unparked secondary would leave it off for good.
+		// Wait: after a failover, the unparked secondary would leave the VM off permanently.
 	case cut:
 		out.Cut = append(out.Cut, v.Name)
 	case !g.pressed || time.Duration(v.ClockNS) < young && now-g.pressedAt >= pressEvery:
@@ -100,7 +101,7 @@ func (m *Machine) end(now time.Duration, v api.VM, g *guest, joined bool, out *O
 	}
 }
 
-// neededBy returns the VMs that any of these starts after, also by way of VMs that are off.
+// neededBy returns the VMs that the named ones start after, directly or through any other VM.
 func neededBy(names []string, vms []api.VM) map[string]bool {
 	after := map[string][]string{}
 	for _, v := range vms {

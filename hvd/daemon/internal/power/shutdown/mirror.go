@@ -2,11 +2,11 @@ package shutdown
 
 import "time"
 
-// A host whose disk has the only current copy of a mirrored volume takes the volume with it. If it
-// must go all the same, both hosts shut their guests down first. The partner then stays on, and the
-// VMs start again when the volume is back.
+// If a host has the only current disk of a mirror, the volume is lost when it powers off. When that
+// can't be avoided, both hosts shut their guests down first. The partner then stays on, and the VMs
+// start again when the volume is back.
 
-// guardVolume decides what becomes of the shutdown of such a host.
+// guardVolume cancels the shutdown of such a host if it can, and otherwise sets TakesVolume.
 func (m *Machine) guardVolume(f Facts, out *Output) {
 	switch {
 	case !f.OnlyCopy || !m.Going():
@@ -17,8 +17,8 @@ func (m *Machine) guardVolume(f Facts, out *Output) {
 	}
 }
 
-// evict shuts the guests of a host that stays on down, for as long as its partner wants that. A
-// guest whose button is pressed is waited for: it would stay off if its host were unparked first.
+// evict shuts down this host's guests while the partner is taking the volume away. Once a power
+// button is pressed, the host stays parked until the guests are off, or they wouldn't restart.
 func (m *Machine) evict(now time.Duration, f Facts, out *Output) {
 	wanted := f.VolumeEnds || f.Partner != nil && f.Partner.Going() && f.Partner.TakesVolume
 	if wanted && !m.Evicts {

@@ -7,12 +7,11 @@
 //
 // # Phases
 //
-//	on --one host--> drained: VMs leave --none is left, or can leave--> parked --> off
-//	 |                  \--a VM stays, and nobody forces it--> on         ^   \--mains is back--> on
-//	 \--both hosts--------------------------------------------------------/
+// A parked host starts nothing, and shuts its guests down in reverse start order. This package
+// doesn't record which VMs ran: a parked VM's arbiter block marks it to be started (ftlink/pair).
 //
-// A parked host starts nothing, and shuts its guests down in reverse start order. What ran is
-// kept nowhere here: the arbiter block of a parked VM says that it is to run (ftlink/pair).
+// A shutdown on battery is cancelled when mains returns. If a power button may have been pressed,
+// the guests must go down first, since a guest that powers off on an unparked host stays off.
 //
 // A battery's shutdown is called off when mains returns. If a button may have been pressed, that
 // waits until the guests are down: one that powered off after its host was unparked would stay off.
@@ -28,8 +27,8 @@ import (
 )
 
 const (
-	// usualLimit is how long VMs may take to leave, and a guest to shut down. A low battery lasts
-	// for few minutes, so it is batteryLimit then.
+	// usualLimit is how long VMs may take to leave, and a guest to shut down. On battery, which may
+	// last only a few minutes, batteryLimit applies instead.
 	usualLimit   = 3 * time.Minute
 	batteryLimit = time.Minute
 	// patience is the wait for what normally takes a moment: the partner's parking, a failover, a
@@ -39,25 +38,25 @@ const (
 	unfitAfter = 5 * time.Second
 )
 
-// State is a shutdown in progress. It outlives the daemon, and not the boot.
+// State is a shutdown in progress. It survives a restart of the daemon, but not a reboot.
 type State struct {
 	Host    bool    `json:"host,omitempty"` // a user shuts this host down
-	Pair    bool    `json:"pair,omitempty"` // or both
+	Pair    bool    `json:"pair,omitempty"` // a user shuts both hosts down
 	Force   bool    `json:"force,omitempty"`
-	Battery bool    `json:"battery,omitempty"` // a UPS does
+	Battery bool    `json:"battery,omitempty"` // a UPS shuts this host down
 	Trigger Trigger `json:"trigger,omitempty"`
-	// Pressed says that either host may have begun to end a guest.
+	// Pressed is set once either host may have begun to shut a guest down.
 	Pressed bool `json:"pressed,omitempty"`
-	// Delayed says that the host stays on, and starts no VM yet: see startDelay.
+	// Delayed means that the host stays on but starts no VM yet. See startDelay.
 	Delayed bool `json:"delayed,omitempty"`
-	// TakesVolume says that the mirrored volume ends with this host, and Evicts that it ends with
-	// the partner: see mirror.go.
+	// TakesVolume means that the mirrored volume goes down with this host, and Evicts that it goes
+	// down with the partner. See mirror.go.
 	TakesVolume bool `json:"takes_volume,omitempty"`
 	Evicts      bool `json:"evicts,omitempty"`
 	Hold
 }
 
-// Hold is what the VMs' processes are to be told.
+// Hold is the restriction that is sent to the VM processes.
 type Hold struct {
 	Drained bool `json:"drained,omitempty"`
 	Parked  bool `json:"parked,omitempty"`
@@ -72,7 +71,7 @@ func (s State) Going() bool { return s.Host || s.Pair || s.Battery }
 // committed reports whether guests that can't leave are shut down, too.
 func (s State) committed() bool { return s.Pair || s.Force || s.Battery || s.Parked }
 
-// Cause says why the host shuts down.
+// Cause returns why the host shuts down.
 func (s State) Cause() string {
 	if s.Host || s.Pair {
 		return "a user asked for it"
@@ -80,31 +79,30 @@ func (s State) Cause() string {
 	return cmp.Or(causes[s.Trigger], causes[lowBattery])
 }
 
-// Report is what a host tells its partner.
+// Report is what a host sends to its partner.
 type Report struct {
-	State     // with the Hold that its processes know
+	State     // Parked is set only after it was sent to the VM processes
 	UPS   UPS `json:"ups,omitzero"`
-	// Guests name the VMs that it still waits for.
+	// Guests names the VMs that the host still waits for.
 	Guests []string `json:"guests,omitempty"`
 }
 
-// Facts are what a host sees.
 type Facts struct {
 	UPS     UPS
 	Forced  bool          // as in Status
-	Limit   time.Duration // on battery; 0: until that is low
+	Limit   time.Duration // the longest time on battery; 0 means until the battery is low
 	Paired  bool
 	Partner *Report // nil: there is no recent one
-	// Refuge says that the partner can take VMs.
+	// Refuge means that the partner can take VMs.
 	Refuge bool
-	// OnlyCopy says that running VMs of either host need this host's disk.
+	// OnlyCopy means that running VMs of either host need this host's disk.
 	OnlyCopy bool
-	// VolumeEnds says that the partner, which has that copy, has sent its last report and isn't off
-	// yet. A VM that started now would lose its disks.
+	// VolumeEnds means that the partner, which has the only current disk, has sent its last report
+	// but isn't off yet. A VM that started now would lose its disks.
 	VolumeEnds bool
-	// Wait is the work that the admission policy has the shutdown wait for, or empty.
+	// Wait names the work that the admission policy makes the shutdown wait for, or is empty.
 	Wait string
-	// VMs were looked at after their processes were Told. One that didn't hear it is Silent.
+	// VMs was read after Told was sent to the VM processes. One that missed it is Silent.
 	VMs  []api.VM
 	Told Hold
 }
@@ -114,32 +112,32 @@ type Output struct {
 	Press []string // the power buttons of these VMs
 	Cut   []string // switch these off; they start again with the power
 	Stop  []string // switch these off for good
-	// PowerOff is the last output. CalledOff says why the host stays on.
+	// PowerOff is the final output. CalledOff is the reason why the shutdown was cancelled.
 	PowerOff  bool
 	CalledOff string
-	// Waits says what the shutdown waits for.
+	// Waits describes what the shutdown is waiting for.
 	Waits string
-	// Unfit says that only this host is on battery.
+	// Unfit means that only this host is on battery.
 	Unfit bool
-	// StaleFSD says that FSD is ignored, and SilentOnBattery that no host can read a UPS that was
-	// last on battery.
+	// StaleFSD means that FSD is being ignored. SilentOnBattery means that no host can read a UPS
+	// that was last on battery.
 	StaleFSD, SilentOnBattery bool
 	Report                    Report
 }
 
-// Machine is one host's. The zero value is a host that stays on. Times never go back.
+// Machine is one host's state machine. The zero value is a host that stays on.
 type Machine struct {
 	State
 
 	history      history
 	phase        Hold
-	since        time.Duration // of the phase
-	onlyHere     bool          // on battery
+	since        time.Duration // when the phase began
+	onlyHere     bool          // only this host is on battery
 	onlyHereFrom time.Duration
 	guests       map[string]*guest
 }
 
-// Step looks at the facts, at least once a second.
+// Step advances the machine. It must be called at least once a second, with a monotonic time.
 func (m *Machine) Step(now time.Duration, f Facts) (out Output) {
 	partner := *cmp.Or(f.Partner, &Report{})
 	here, there, why := m.supplies(now, f, partner, &out)
@@ -152,7 +150,7 @@ func (m *Machine) Step(now time.Duration, f Facts) (out Output) {
 		m.Battery, m.Trigger = true, why
 	}
 	m.Pair = m.Pair || partner.Pair
-	// Only a reading calls it off: the UPS's server may well die before the hosts.
+	// Only an actual reading cancels a shutdown, since the NUT server may die before the hosts.
 	back := here == Mains || here == Battery && there == Mains
 	m.Pressed = m.Pressed || m.Parked && (partner.Going() || partner.Evicts)
 	if back && !m.Pressed {
@@ -202,7 +200,7 @@ func (m *Machine) limit() time.Duration {
 	return usualLimit
 }
 
-// advance does the present phase's part, and reports whether the host may power off.
+// advance runs the current phase, and reports whether the host may power off.
 func (m *Machine) advance(now time.Duration, f Facts, both bool, out *Output) bool {
 	if m.phase == (Hold{}) || m.phase.Parked != m.Parked {
 		m.phase, m.since = m.Hold, now
@@ -250,7 +248,6 @@ func (m *Machine) leave(now time.Duration, f Facts, out *Output) bool {
 	return false
 }
 
-// list joins the first few names.
 func list(names []string) string {
 	const most = 5
 	if len(names) > most {

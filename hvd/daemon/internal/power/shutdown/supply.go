@@ -10,7 +10,6 @@ import (
 // Supply is where a host's power comes from. The values cross the link between the hosts.
 type Supply string
 
-// The supplies.
 const (
 	Unknown Supply = "" // no UPS, or one that can't be read
 	Mains   Supply = "mains"
@@ -18,12 +17,12 @@ const (
 	Low     Supply = "low" // the power is about to end
 )
 
-// Status is what NUT's ups.status says.
+// Status is a parsed ups.status of NUT.
 type Status struct {
 	Supply Supply
 	// Forced is FSD: the UPS is going to cut the power, even if mains is back.
 	Forced bool
-	// Faults need the owner, and shut nothing down.
+	// Faults need the owner's attention, but cause no shutdown.
 	Faults []string
 }
 
@@ -34,7 +33,7 @@ func ParseStatus(status string) Status {
 	has := func(word string) bool { return slices.Contains(words, word) }
 	s, testing := Status{Forced: has("FSD")}, has("CAL") || has("TEST")
 	switch {
-	case has("NOCOMM"): // the other words are old
+	case has("NOCOMM"): // the other words are stale
 	case testing:
 		s.Supply = Mains
 	case has("OB") && has("LB"):
@@ -73,7 +72,7 @@ const (
 	// They are the defaults of a secondary upsmon: HOSTSYNC and DEADTIME.
 	lowLimit     = 15 * time.Second
 	silenceLimit = 15 * time.Second
-	// startDelay is how long a host that starts into FSD expects the UPS to cut the power after all.
+	// startDelay is how long a host that boots with FSD set expects the UPS to cut the power.
 	startDelay = 5 * time.Minute
 )
 
@@ -108,12 +107,12 @@ func ByUPS(text string) bool {
 type history struct {
 	id   string
 	read bool // by this host, at least once
-	// staleFSD says that FSD has been set since the first reading, which was on mains. upsd keeps
+	// staleFSD means that FSD has been set since the first reading, which was on mains. upsd keeps
 	// the flag until it restarts, so obeying it would power the host off after each start.
 	staleFSD bool
-	last     Supply // that was known
+	last     Supply // the last known supply
 	lastAt   time.Duration
-	// The first readings of their kind since mains failed; nil: there was none.
+	// These are the times of the first Battery and Low readings since mains failed, or nil.
 	batteryAt, lowAt *time.Duration
 }
 
@@ -126,7 +125,8 @@ func (h *history) judge(now time.Duration, s Supply, limit time.Duration) (Suppl
 		h.batteryAt, h.lowAt = nil, nil
 		return s, ""
 	}
-	if h.batteryAt = cmp.Or(h.batteryAt, &now); s == Low {
+	h.batteryAt = cmp.Or(h.batteryAt, &now)
+	if s == Low {
 		h.lowAt = cmp.Or(h.lowAt, &now)
 	}
 	switch {
@@ -140,8 +140,8 @@ func (h *history) judge(now time.Duration, s Supply, limit time.Duration) (Suppl
 	return Battery, ""
 }
 
-// supplies returns this host's and its partner's, and why one is Low. Hosts that share a UPS poll
-// it at different times, and one may not reach it: they have one supply all the same.
+// supplies returns the supplies of this host and its partner, and why one is Low. Hosts that share
+// a UPS get the same result, although they poll at different times and one may not reach it.
 func (m *Machine) supplies(now time.Duration, f Facts, partner Report, out *Output) (here, there Supply, why Trigger) {
 	h, reading := &m.history, f.UPS.Supply
 	if h.id != f.UPS.ID {
@@ -157,11 +157,14 @@ func (m *Machine) supplies(now time.Duration, f Facts, partner Report, out *Outp
 	if borrowed {
 		reading = there
 	}
-	if here, why = h.judge(now, reading, f.Limit); f.Forced && !h.staleFSD {
+	here, why = h.judge(now, reading, f.Limit)
+	if f.Forced && !h.staleFSD {
 		here, why = Low, forced
 	}
 	out.StaleFSD, out.SilentOnBattery = h.staleFSD, reading == Unknown && h.last.onBattery()
-	if out.Report.UPS = f.UPS; !borrowed || here == Low { // else each would take its echo for a reading
+	// Don't report a borrowed reading back, or the partner would take it for a new one.
+	out.Report.UPS = f.UPS
+	if !borrowed || here == Low {
 		out.Report.UPS.Supply = here
 	}
 	if here == Battery && there == Low {

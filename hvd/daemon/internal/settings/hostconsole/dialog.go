@@ -3,8 +3,8 @@
 //
 // # Place
 //
-// hvd/daemon runs it on each console that hvd/daemon/platform opens. It changes the address by the
-// host's own API, as any other client would. It imports hvd/api and hvd/daemon/internal/supervise.
+// Package monitor runs it on each console that hvd/daemon/platform opens. It changes the address
+// through the host's own API, as any other client would.
 package hostconsole
 
 import (
@@ -30,14 +30,14 @@ const Hint = "No DHCP server, or another address? Press Enter to type one.\n"
 const (
 	// tries is how often a question is asked before the dialog ends.
 	tries = 5
-	// idleLimit ends a dialog that was left open, and with it what its password permitted.
+	// idleLimit ends an abandoned dialog, so that nobody else can use its login.
 	idleLimit = 2 * time.Minute
-	// restartTime is how long a confirmation may fail unmentioned: the API restarts after a change.
+	// restartTime is how long failures to confirm are hidden, as a change restarts the API.
 	restartTime = 10 * time.Second
 	// writeLimit bounds a write: a serial line may be held up.
 	writeLimit = 10 * time.Second
-	// pause lies between two dialogs, so that a serial line that echoes can't keep the host busy,
-	// and between two attempts to confirm.
+	// pause separates two attempts to confirm. It also separates two dialogs, so that a serial line
+	// that echoes can't keep the host busy.
 	pause = time.Second
 )
 
@@ -54,7 +54,6 @@ type Settings interface {
 	ConfirmSettings(ctx context.Context, host string) (api.Settings, error)
 }
 
-// Host is the host that a console belongs to.
 type Host struct {
 	Settings Settings
 	// Screen returns the host's screen, and whether that shows the password.
@@ -63,8 +62,7 @@ type Host struct {
 	Authenticate func(password string) error
 }
 
-// Serve holds a dialog each time Enter is pressed, until ctx ends or the line fails. It closes
-// line.
+// Serve runs a dialog each time Enter is pressed, until ctx ends or line fails. It closes line.
 //
 // A new address restarts the daemon's API, and so ends ctx. Serve therefore outlives ctx, for
 // [api.ConfirmWithin] at most, to confirm a change that it has begun.
@@ -132,7 +130,7 @@ func required(take func(string) error) func(string) error {
 	}
 }
 
-// ask repeats a question until take accepts the answer, and says each time why it didn't.
+// ask repeats a question until take accepts the answer, and prints each rejection.
 func ask(t io.Writer, prompt string, read func(string) (string, error), take func(string) error) error {
 	for range tries {
 		line, err := read(prompt)
@@ -147,9 +145,8 @@ func ask(t io.Writer, prompt string, read func(string) (string, error), take fun
 	return errCancelled
 }
 
-// apply changes the settings, and says what has become of it. It confirms the change itself:
-// whoever is at the console can't be cut off. The host still refuses that if it has lost its
-// volume.
+// apply changes the settings and returns the outcome. It confirms the change itself, since a user
+// at the console can't be cut off. The host refuses the confirmation if it has lost its volume.
 func (h Host) apply(ctx context.Context, t io.Writer, a answers) string {
 	ctx, cancel := context.WithTimeout(ctx, api.ConfirmWithin)
 	defer cancel()
@@ -224,7 +221,6 @@ func (k *keys) awaitEnter() error {
 	}
 }
 
-// Read implements io.Reader.
 func (k *keys) Read(p []byte) (n int, err error) {
 	if len(p) == 0 { // an escape sequence without an end has filled the terminal's buffer
 		return 0, io.ErrShortBuffer
@@ -235,7 +231,6 @@ func (k *keys) Read(p []byte) (n int, err error) {
 	return 1, nil
 }
 
-// Write implements io.Writer.
 func (k *keys) Write(p []byte) (int, error) {
 	if err := k.line.SetWriteDeadline(time.Now().Add(writeLimit)); err != nil {
 		return 0, err

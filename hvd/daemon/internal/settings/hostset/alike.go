@@ -13,14 +13,14 @@ import (
 )
 
 // inherited are the fields that a new host takes from its first partner if it lacks them. Networks
-// aren't among them: they depend on the host's cables and switch ports, and could cut it off. Nor
-// are password and token, with which somebody is just setting it up.
+// are excluded, as they depend on the host's cables and could cut it off. So are the password and
+// the token, which somebody is using to set the host up.
 var inherited = []string{Alerts, Backup, "ntp", "plain_http", Proxy, "stall_limit_ms", "syslog", "ups"}
 
-// Profile is what a host tells its partner, so that the two can be compared.
+// Profile is a summary of a host's settings, which its partner compares with its own.
 type Profile struct {
-	// Traits say in words what should be alike in fields that are a host's own. Digests stand for
-	// the pair's fields. Both leave out what differs on purpose.
+	// Traits describe per-host fields that should match on both hosts. Digests are hashes of the
+	// pair's fields. Both omit fields that differ on purpose.
 	Traits  map[string]string `json:"traits"`
 	Digests map[string]string `json:"digests"`
 	Chosen  bool              `json:"password_chosen,omitempty"`
@@ -43,7 +43,7 @@ func (s *Store) Profile(offer bool) Profile {
 	v := s.Wanted()
 	p := Profile{Traits: traits(v), Digests: map[string]string{}, Chosen: s.Chosen, New: s.New, UPS: v.only("ups")}
 	for _, name := range Shared {
-		if name != "volume" { // the hosts may have different ways to it
+		if name != "volume" { // the hosts may reach it by different paths
 			p.Digests[name] = fmt.Sprintf("%x", sha256.Sum256(v.only(name).object()))
 		}
 	}
@@ -67,7 +67,8 @@ func traits(v Values) map[string]string {
 	}
 	t := map[string]string{"vlan": cmp.Or(v["vlan"], "none"), "mtu": strconv.Itoa(cmp.Or(cfg.MTU, hostcfg.UsualMTU))}
 	for _, name := range []string{"bond", Certificate, "storage", "ups"} {
-		if t[name] = "none"; v.Has(name) {
+		t[name] = "none"
+		if v.Has(name) {
 			t[name] = "set"
 		}
 	}
@@ -101,10 +102,11 @@ func Differences(hostA string, a Profile, hostB string, b Profile) (list []strin
 	return list
 }
 
-// RememberUPS keeps the partner's UPS. A new partner has yet to get that of the one before.
+// RememberUPS stores the partner's UPS, unless the partner is new and has yet to inherit it.
 func (s *Store) RememberUPS(theirs Profile) error {
 	next := s.state
-	if next.PartnerUPS = theirs.UPS.only("ups"); theirs.New || maps.Equal(next.PartnerUPS, s.PartnerUPS) {
+	next.PartnerUPS = theirs.UPS.only("ups")
+	if theirs.New || maps.Equal(next.PartnerUPS, s.PartnerUPS) {
 		return nil
 	}
 	return s.save(next)

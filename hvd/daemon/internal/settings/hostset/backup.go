@@ -41,7 +41,7 @@ func checkSSHKey(key *string) error {
 	case m == nil:
 		return errors.New("backup.ssh_key must be the whole text of a private key, such as id_ed25519, and not its name or the .pub file")
 	}
-	// Its lines may have been indented, or joined by a field that has only one.
+	// The lines may have been indented, or joined by a single-line input field.
 	*key = m[1] + "\n" + strings.Join(strings.Fields(m[2]), "\n") + "\n" + m[3] + "\n"
 	_, err := ssh.ParsePrivateKey([]byte(*key))
 	if _, locked := errors.AsType[*ssh.PassphraseMissingError](err); locked || strings.Contains(*key, "ENCRYPTED") {
@@ -75,7 +75,7 @@ func hostKey(word string) string {
 			return "SHA256:" + base64.RawStdEncoding.EncodeToString(b)
 		}
 	}
-	b, _ := base64.StdEncoding.DecodeString(word) // other words make no key
+	b, _ := base64.StdEncoding.DecodeString(word) // any other word fails to parse below
 	key, err := ssh.ParsePublicKey(b)
 	if err != nil {
 		return ""
@@ -86,7 +86,8 @@ func hostKey(word string) string {
 // checkRecipients also takes what age-keygen prints.
 func checkRecipients(list *[]string) error {
 	text := strings.ReplaceAll(strings.ToLower(strings.Join(*list, "\n")), "public key:", "")
-	if *list = nil; strings.TrimSpace(text) == "" {
+	*list = nil
+	if strings.TrimSpace(text) == "" {
 		return nil
 	}
 	recipients, err := backup.ParseRecipients(text)

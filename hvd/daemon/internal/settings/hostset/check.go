@@ -24,7 +24,7 @@ import (
 const (
 	minPassword = 8   // characters
 	maxPassword = 255 // bytes
-	// maxCertificate bounds a chain with its key, in bytes: it must fit into a call to the partner.
+	// maxCertificate bounds a chain with its key, in bytes, so that a call can carry it.
 	maxCertificate = 24 << 10
 )
 
@@ -34,12 +34,12 @@ type Facts struct {
 	// DefaultName is the host's name where none is set.
 	DefaultName string
 	Ports       []api.NetworkPort
-	// Taken are addresses that others have: the partner's.
+	// Taken are the partner's addresses.
 	Taken []string
 }
 
-// Check returns next in canonical form, or says why a host with the values old can't take it. What
-// is wrong with old already doesn't keep other fields from changing.
+// Check validates a change from old to next, and returns next in canonical form. Problems that old
+// already has don't prevent changes to other fields.
 func Check(old, next Values, f Facts) (Values, error) {
 	next = next.with(nil)
 	next.setText("name", cmp.Or(strings.TrimSpace(next.Text("name")), f.DefaultName))
@@ -75,7 +75,7 @@ func Check(old, next Values, f Facts) (Values, error) {
 }
 
 func checkPassword(s string) (string, error) {
-	switch s = strings.TrimSpace(s); { // as it is read from its file
+	switch s = strings.TrimSpace(s); { // reading its file trims it, too
 	case utf8.RuneCountInString(s) < minPassword:
 		return "", fmt.Errorf("password must have %d characters or more", minPassword)
 	case len(s) > maxPassword:
@@ -86,7 +86,7 @@ func checkPassword(s string) (string, error) {
 	return s, nil
 }
 
-// checkUpdateKey takes a key only once: who could replace it could put any program on the host.
+// checkUpdateKey accepts a key only once, since replacing it would let any program be installed.
 func checkUpdateKey(old, s string) (string, error) {
 	s = strings.ToLower(strings.TrimSpace(strings.TrimPrefix(s, "\ufeff")))
 	if old != "" && s != old {
@@ -180,7 +180,7 @@ func checkNetwork(cfg *hostcfg.Config, changed Values, f Facts) error {
 	return nil
 }
 
-// unusable says why a host can't have an address, or returns "".
+// unusable returns why a host can't have an address, or "".
 func unusable(p netip.Prefix, cfg *hostcfg.Config, taken []string) string {
 	a := p.Addr()
 	switch s, v := cfg.Static, cfg.Volume; {

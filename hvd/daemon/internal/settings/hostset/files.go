@@ -12,12 +12,11 @@ import (
 	"github.com/duet-ft/duet/hvd/hostkey"
 )
 
-// Files say where a host keeps its settings.
+// Files are the paths at which a host keeps its settings.
 type Files struct {
 	Config   string // host.json
 	Password string
-	// Certificates is the directory of the owner's certificate, and Booted the one that has a copy of
-	// it since the boot.
+	// Certificates is the directory of the owner's certificate. Booted has the copy made at boot.
 	Certificates, Booted string
 	// Write replaces a file durably; nil means durable.WriteFile.
 	Write func(path string, b []byte) error
@@ -33,11 +32,11 @@ func (f Files) write(path string, b []byte) error {
 }
 
 func readText(path string) string {
-	b, _ := os.ReadFile(path) // what can't be read isn't set
+	b, _ := os.ReadFile(path) // an unreadable file counts as not set
 	return string(b)
 }
 
-// reservePath has the host.json from before a trial. Renaming it needs no room on the disk.
+// reservePath is the copy of host.json from before a trial. Restoring it needs no free space.
 func (f Files) reservePath() string { return filepath.Join(filepath.Dir(f.Config), ".host.json.undo") }
 
 // written returns what host.json itself has, or its text if that can't be parsed.
@@ -120,11 +119,11 @@ func (f Files) store(next, diff Values) error {
 	return f.storePairing(next, diff)
 }
 
-// storePairing keeps pair.json from overriding a change: its peer counts before host.json's, and
-// its volume and port where host.json has none.
+// storePairing updates pair.json so that it doesn't override a change. Its peer takes precedence
+// over host.json's, and its volume and port apply where host.json has none.
 func (f Files) storePairing(next, diff Values) error {
 	path := hostcfg.PairingPath(f.Config)
-	p, _ := hostcfg.LoadPairing(path) // a damaged one overrides only the peer, and pairing replaces it
+	p, _ := hostcfg.LoadPairing(path) // if it is damaged, pairing will replace it
 	cfg, err := next.Config()
 	if p == nil || err != nil || !diff.Has("name", "peer", "volume", "mirror", "direct") {
 		return err
@@ -166,7 +165,7 @@ func (f Files) storeCertificate(text string) error {
 			errs = errors.Join(errs, f.write(path, []byte(content)))
 			continue
 		}
-		_ = os.Remove(filepath.Join(f.Booted, name)) // one that is part of the image stays
+		_ = os.Remove(filepath.Join(f.Booted, name)) // a file that is part of the image stays
 		if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 			errs = errors.Join(errs, err)
 		}

@@ -29,8 +29,8 @@ var sections = map[string]section{
 	Proxy:  newSection(proxy.Path, proxy.Load, proxy.Parse),
 }
 
-// The paths of these sections change their version together, so that changes made on both hosts
-// can't add up to one server's password with another's address.
+// The paths of these sections change their version together, so that concurrent changes on both
+// hosts can't combine one server's password with another's address.
 var jointPaths = append(pathsOf[hostcfg.Backup](Backup), pathsOf[proxy.Settings](Proxy)...)
 
 func pathsOf[T any](section string) (paths []string) {

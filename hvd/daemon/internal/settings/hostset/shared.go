@@ -10,7 +10,7 @@ import (
 
 // Version orders the changes of one path.
 type Version struct {
-	At int64  `json:"at"` // in ms of Unix time, and later than all that the host knew
+	At int64  `json:"at"` // Unix time in ms, forced past all versions that the host knew
 	By string `json:"by"` // breaks a tie
 }
 
@@ -18,13 +18,13 @@ func (v Version) after(o Version) bool {
 	return cmp.Or(cmp.Compare(v.At, o.At), cmp.Compare(v.By, o.By)) > 0
 }
 
-// Entry is a shared path as a host tells it to its partner.
+// Entry is a shared path's version and value, as sent to the partner.
 type Entry struct {
 	Version
 	Value string `json:"value,omitempty"` // empty: the path was removed
 }
 
-// Meet notes the partner's key. A new partner doesn't get this host's changes of volume and mirror:
+// Meet records the partner's key. Changes of volume and mirror aren't sent to a new partner:
 // pairing gives it the volume if it has none, and must not take away one that it has.
 func (s *Store) Meet(key string) error {
 	if key == s.Partner {
@@ -33,15 +33,15 @@ func (s *Store) Meet(key string) error {
 	next := s.state
 	next.Partner, next.Versions = key, maps.Clone(s.Versions)
 	maps.DeleteFunc(next.Versions, func(path string, _ Version) bool { return field(path) == "volume" || field(path) == "mirror" })
-	if len(s.Versions) == 0 { // nothing to forget: spare the disk of a host that never changes
+	if len(s.Versions) == 0 { // no versions were dropped, so avoid a write
 		s.state = next
 		return nil
 	}
 	return s.save(next)
 }
 
-// lost reports whether this host has lost a path's value to a damaged file. Such a value must not
-// pass for removed, and the partner's replaces it.
+// lost reports whether a path's value was lost because its file is damaged. Such a value must not
+// be mistaken for a removed one, and the partner's replaces it.
 func (s *Store) lost(path string) bool {
 	section, ok := sections[field(path)]
 	if !ok {
@@ -51,10 +51,10 @@ func (s *Store) lost(path string) bool {
 	return err != nil
 }
 
-// Entries returns what the partner is told.
+// Entries returns the shared paths to send to the partner.
 func (s *Store) Entries() map[string]Entry {
 	values := s.Wanted()
-	if !s.Adopted { // a volume counts for the pair once it is confirmed
+	if !s.Adopted { // a change of the volume is shared only once it is confirmed
 		values = values.without("volume").with(s.Active().with(s.Old).only("volume"))
 	}
 	entries := map[string]Entry{UpdateKey: {Value: values[UpdateKey]}}
@@ -79,7 +79,8 @@ func (s *Store) Adopt(theirs map[string]Entry, f Facts) (changed Values, errs er
 			}
 		}
 		if name == UpdateKey { // it is set once, so any key is newer than none
-			if diff = (Values{}); s.Active()[name] == "" && theirs[name].Value != "" {
+			diff = Values{}
+			if s.Active()[name] == "" && theirs[name].Value != "" {
 				diff[name] = theirs[name].Value
 			}
 		}
@@ -97,7 +98,8 @@ func (s *Store) Adopt(theirs map[string]Entry, f Facts) (changed Values, errs er
 
 // adopt takes over one field, or stages it.
 func (s *Store) adopt(diff Values, versions map[string]Version, f Facts) (Values, error) {
-	if diff.Has("volume") && s.Old.Has("volume") { // also after its removal, when one would apply at once
+	// Check this first: with the volume removed on trial, a new one would apply at once.
+	if diff.Has("volume") && s.Old.Has("volume") {
 		return nil, ErrOnTrial
 	}
 	p, err := s.plan(s.Wanted().with(diff), f)
@@ -112,6 +114,6 @@ func (s *Store) adopt(diff Values, versions map[string]Version, f Facts) (Values
 		return nil, err
 	}
 	next := s.state
-	next.Versions = versions // after the values: a power cut in between has them adopted again
+	next.Versions = versions // saved last, so that a power cut makes the host adopt them again
 	return p.Changed, s.save(next)
 }

@@ -24,17 +24,17 @@ type state struct {
 	Terms
 	// Undone are the paths of the last trial, if it was undone.
 	Undone []string `json:"undone,omitempty"`
-	// Missed says that this host lacks the partner's change of the volume, which was undone here.
+	// Missed means that this host lacks the partner's change of the volume, having undone it.
 	Missed bool `json:"missed,omitempty"`
 
-	// Chosen says that a user has set the password, which the console then doesn't show.
+	// Chosen means that a user has set the password, which the console then doesn't show.
 	Chosen bool `json:"password_chosen,omitempty"`
 
 	Versions map[string]Version `json:"versions,omitempty"`
 	// Partner is the key of the host for which the volume's versions hold.
 	Partner string `json:"partner,omitempty"`
 
-	// New says that the host has yet to take over what it lacks from its first partner.
+	// New means that the host has yet to inherit missing settings from its first partner.
 	New bool `json:"new,omitempty"`
 	// Deliberate are the fields that were last set for this host only.
 	Deliberate []string `json:"deliberate,omitempty"`
@@ -42,15 +42,15 @@ type state struct {
 	PartnerUPS Values `json:"partner_ups,omitempty"`
 }
 
-// Terms are those of the change that is staged or on trial.
+// Terms are the conditions of the change that is staged or on trial.
 type Terms struct {
-	// NeedsVolume says that a host without its volume counts as cut off.
+	// NeedsVolume means that the trial fails if the host loses its volume.
 	NeedsVolume bool `json:"needs_volume,omitempty"`
-	// Worked says that the host had its volume and its partner with the settings before.
+	// Worked means that the host reached its volume and its partner before the change.
 	Worked bool `json:"worked,omitempty"`
-	// Alone keeps the change from the partner.
+	// Alone means that the change isn't sent to the partner.
 	Alone bool `json:"alone,omitempty"`
-	// Adopted says that it is the partner's change, which a user has confirmed there.
+	// Adopted means that the change comes from the partner, where a user has confirmed it.
 	Adopted bool `json:"adopted,omitempty"`
 }
 
@@ -62,13 +62,13 @@ type Store struct {
 	deadline time.Time // of the trial; zero until Begin
 }
 
-// Open reads the state. A trial that the last process left is undone, and its paths returned: a
-// host that lost power before the confirmation must come back as it was. The error says that this
-// failed; the store can be used all the same.
+// Open reads the state. It undoes a trial that the last process left and returns its paths, since a
+// host that lost power before the confirmation must come back as it was. An error means that the
+// undo failed, but the store is still usable.
 func Open(files Files, defaultName string) (s *Store, undone []string, err error) {
 	s = &Store{files: files, name: defaultName}
 	if json.Unmarshal([]byte(readText(files.statePath())), &s.state) != nil {
-		s.state = state{} // there is none, or it is damaged: host.json counts as it is
+		s.state = state{} // missing or damaged, so host.json applies as it is
 	}
 	if len(s.Old) > 0 {
 		undone, err = s.Undo()
@@ -78,7 +78,7 @@ func Open(files Files, defaultName string) (s *Store, undone []string, err error
 
 // save makes next the state, once it is on the disk.
 func (s *Store) save(next state) error {
-	b, _ := json.Marshal(next) // it has only strings and numbers
+	b, _ := json.Marshal(next)
 	if err := s.files.write(s.files.statePath(), b); err != nil {
 		return err
 	}
@@ -98,15 +98,15 @@ func (s *Store) Active() Values {
 // Wanted returns the settings as they will be once the staged ones apply.
 func (s *Store) Wanted() Values { return s.Active().with(s.Staged) }
 
-// Plan is what a change comes to.
+// Plan is the effect that a change would have.
 type Plan struct {
 	Next Values // all settings afterwards
 	// Changed is the difference to Wanted. Live is the part of it that applies at once, and Staged
 	// all that waits for Apply afterwards.
 	Changed, Live, Staged Values
-	// Given is Changed with what was set to the value it has, which the partner may lack.
+	// Given is Changed plus paths set to their current value, since the partner may lack them.
 	Given Values
-	// named are the fields of the patch, also those that it removes and the host lacks anyway.
+	// named lists every field in the patch, even one that it removes and that isn't set.
 	named []string
 }
 
@@ -123,7 +123,7 @@ func (s *Store) Plan(patch []byte, f Facts) (Plan, error) {
 		return Plan{}, err
 	}
 	p, err := s.plan(next, f)
-	given, _ := Values{}.Patched(patch) // it was read just now
+	given, _ := Values{}.Patched(patch) // the patch has parsed above
 	maps.Copy(given, p.Changed)
 	p.Given = given
 	var fields map[string]any
@@ -143,12 +143,14 @@ func (s *Store) plan(next Values, f Facts) (Plan, error) {
 	if err != nil {
 		return Plan{}, err
 	}
-	if !next.Has("mirror") && (active.usesMirror() || s.Old.usesMirror()) { // its removal would apply first
+	// The mirror's removal would apply at once, before a staged change of the volume.
+	if !next.Has("mirror") && (active.usesMirror() || s.Old.usesMirror()) {
 		return Plan{}, errors.New("the mirror is the volume: move that elsewhere first")
 	}
 	diff := active.to(next)
 	p := Plan{Next: next, Changed: wanted.to(next), Live: diff.only(live...), Staged: diff.without(live...)}
-	if !active.Has("volume") && len(p.Staged.without("volume")) == 0 { // no VM depends on a first volume
+	// A first volume applies at once, as no VM can depend on it.
+	if !active.Has("volume") && len(p.Staged.without("volume")) == 0 {
 		p.Live, p.Staged = diff, nil
 	}
 	if len(p.Staged) > 0 && len(p.Staged.filter(isCHAP)) == len(p.Staged) && !s.OnTrial() {
@@ -165,7 +167,8 @@ func (s *Store) Commit(p Plan, t Terms, now time.Time) error {
 	next := s.state
 	if len(p.Changed.without(live...)) > 0 && !s.OnTrial() {
 		next.Staged, next.Terms, next.Undone = p.Staged, t, nil
-		if s.Staged.Has("volume") && !t.Adopted { // what was private, or came from the partner, stays here
+		// A staged volume that was for this host only, or came from the partner, stays unshared.
+		if s.Staged.Has("volume") && !t.Adopted {
 			next.Alone = s.Alone || s.Adopted || t.Alone && p.Changed.Has("volume")
 		}
 	}
@@ -227,17 +230,17 @@ func (s *Store) Apply() error {
 // OnTrial reports whether a change waits for its confirmation.
 func (s *Store) OnTrial() bool { return len(s.Old) > 0 }
 
-// Begin starts the time of a trial, unless it runs already.
+// Begin sets the deadline of a trial, unless it has one.
 func (s *Store) Begin(deadline time.Time) {
 	if s.OnTrial() && s.deadline.IsZero() {
 		s.deadline = deadline
 	}
 }
 
-// Running reports whether the time of a trial has begun.
+// Running reports whether a trial has a deadline.
 func (s *Store) Running() bool { return !s.deadline.IsZero() }
 
-// Expired reports whether that time is over.
+// Expired reports whether that deadline has passed.
 func (s *Store) Expired(now time.Time) bool { return s.Running() && now.After(s.deadline) }
 
 // Confirm keeps the change on trial.
@@ -269,8 +272,7 @@ func (s *Store) Undo() (paths []string, err error) {
 	return paths, s.save(s.state) // if this fails, the next start undoes it once more
 }
 
-// Describe returns the settings without their secrets. With a plan, it tells them as if the plan
-// were committed.
+// Describe returns the settings without secrets, as they would be after p if that isn't nil.
 func (s *Store) Describe(p *Plan, now time.Time) api.Settings {
 	values, staged := s.Wanted(), s.Staged
 	out := api.Settings{Shared: Shared, Secrets: []string{}}

@@ -3,8 +3,8 @@
 //
 // # Place
 //
-// hvd/daemon keeps one Store for as long as its process lives, and decides when staged changes
-// apply. values.go and check.go are pure; files.go has the I/O.
+// Package settings has the host's Store, and decides when staged changes apply. values.go and
+// check.go are pure; files.go has the I/O.
 //
 // # The life of a change
 //
@@ -20,7 +20,7 @@
 //
 // Each of their paths has a version. The hosts exchange versions and values, and the later version
 // wins, so a host that was off catches up. A path that was never changed through the API has no
-// version, and each host keeps its own value. Only a new host takes those, too: see alike.go.
+// version, and each host keeps its own value. Only a new host inherits such values: see alike.go.
 //
 // # Files
 //
@@ -45,7 +45,7 @@ import (
 	"github.com/duet-ft/duet/hvd/settings"
 )
 
-// The settings that have files of their own.
+// These settings have files of their own.
 const (
 	Password    = "password"
 	Certificate = "certificate"
@@ -66,8 +66,8 @@ var (
 	network = []string{"bond", "direct", "management", "mtu", "static", "storage", "vlan"}
 )
 
-// Values are settings as JSON texts by their paths, such as "vlan" or "static.address". In a
-// difference of two, "" stands for a path that is removed.
+// Values maps paths, such as "vlan" or "static.address", to JSON texts. In a difference between two
+// Values, "" stands for a path that is removed.
 type Values map[string]string
 
 func field(path string) string {
@@ -75,7 +75,6 @@ func field(path string) string {
 	return name
 }
 
-// Paths are the sorted keys.
 func (v Values) Paths() []string { return slices.Sorted(maps.Keys(v)) }
 
 // Has reports whether a path belongs to one of the fields.
@@ -86,13 +85,14 @@ func (v Values) HasNetwork() bool { return v.Has(network...) }
 
 // Text is the value of a path that holds a string, or "".
 func (v Values) Text(path string) (s string) {
-	_ = json.Unmarshal([]byte(v[path]), &s) // a missing path has none
+	_ = json.Unmarshal([]byte(v[path]), &s) // a missing path gives ""
 	return s
 }
 
 func (v Values) setText(path, s string) {
-	if delete(v, path); s != "" {
-		b, _ := json.Marshal(s) // a string always encodes
+	delete(v, path)
+	if s != "" {
+		b, _ := json.Marshal(s)
 		v[path] = string(b)
 	}
 }
@@ -123,7 +123,7 @@ func (v Values) with(diff Values) Values {
 	return next.filter(func(path string) bool { return next[path] != "" })
 }
 
-// to is the difference that makes next of v.
+// to returns the difference that turns v into next.
 func (v Values) to(next Values) Values {
 	diff := next.filter(func(path string) bool { return v[path] != next[path] })
 	for path := range v {
@@ -134,7 +134,7 @@ func (v Values) to(next Values) Values {
 	return diff
 }
 
-// object nests the paths again.
+// object returns the values as a nested JSON object.
 func (v Values) object() json.RawMessage {
 	top := map[string]any{}
 	for path, value := range v {
@@ -150,7 +150,7 @@ func (v Values) object() json.RawMessage {
 		}
 		fields[inner] = json.RawMessage(value)
 	}
-	b, _ := json.MarshalIndent(top, "", "  ") // a value that is no JSON gives nil, which no parser takes
+	b, _ := json.MarshalIndent(top, "", "  ") // invalid JSON gives nil, which no parser accepts
 	return b
 }
 
@@ -185,7 +185,8 @@ func mergedValue(old string, patch json.RawMessage) string {
 	fields := map[string]json.RawMessage{}
 	_ = json.Unmarshal([]byte(old), &fields) // there may be no old value
 	for key, value := range changes {
-		if key = strings.ToLower(key); string(value) == "null" {
+		key = strings.ToLower(key)
+		if string(value) == "null" {
 			delete(fields, key)
 		} else {
 			fields[key] = value
@@ -211,7 +212,7 @@ func (v Values) Config() (*hostcfg.Config, error) {
 	return cfg, withoutPlace(err)
 }
 
-// withoutPlace drops line and column, which are of a text that the user never saw.
+// withoutPlace drops an error's line and column, which refer to a text that the user never saw.
 func withoutPlace(err error) error {
 	if e := (*settings.Error)(nil); errors.As(err, &e) {
 		return errors.New(e.Cause)
@@ -290,13 +291,13 @@ func (v Values) redacted() (shown Values, set []string) {
 	return shown, set
 }
 
-// withoutMember removes what keys lead to in a JSON value. "" means that nothing is left.
+// withoutMember removes a nested member from a JSON value. "" means that nothing is left.
 func withoutMember(value string, keys []string) (rest string, found bool) {
 	if len(keys) == 0 || value == "" {
 		return "", value != ""
 	}
 	var members map[string]json.RawMessage
-	_ = json.Unmarshal([]byte(value), &members) // what is no object has none
+	_ = json.Unmarshal([]byte(value), &members) // a non-object has no members
 	rest, found = withoutMember(string(members[keys[0]]), keys[1:])
 	return mergedValue(value, fmt.Appendf(nil, "{%q: %s}", keys[0], cmp.Or(rest, "null"))), found
 }

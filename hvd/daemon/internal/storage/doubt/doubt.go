@@ -1,9 +1,9 @@
-// Package doubt remembers write errors that may have cost data, until the owner acknowledges them.
+// Package doubt records write errors that may have lost data, until the owner acknowledges them.
 //
 // # Place
 //
-// Pure: hvd/daemon stores a Ledger on /perm and merges it with the partner's, so that neither a
-// restart nor the death of a host ends the alert. iscsi.Session.SharedErrors says which errors count.
+// Pure: package storage keeps a Ledger on /perm and merges it with the partner's, so the alert
+// survives a restart and the loss of a host. iscsi.Session.SharedErrors defines which errors count.
 package doubt
 
 import (
@@ -18,10 +18,10 @@ const maxVMs = 64
 // Ledger has an entry for each host that has seen an error. Its methods return a new one.
 type Ledger map[string]Entry
 
-// Entry is a host's errors. Only that host raises Last, so an acknowledgement never covers an error
-// that the acknowledging host hasn't heard of.
+// Entry holds one host's errors. Only that host raises Last, so an acknowledgement never covers an
+// error that the acknowledging host hasn't received.
 type Entry struct {
-	Last         int64     `json:"last"` // the time in ns, but it always rises
+	Last         int64     `json:"last"` // Unix time in ns, forced to increase
 	Acknowledged int64     `json:"acknowledged"`
 	Since        time.Time `json:"since"`
 	VMs          []string  `json:"vms"` // that were writing
@@ -70,7 +70,7 @@ func (l Ledger) Merge(theirs Ledger) Ledger {
 	return next
 }
 
-// Open returns the first error that isn't acknowledged, and the VMs of all such errors.
+// Open returns the time of the first unacknowledged error, and the VMs of all such errors.
 func (l Ledger) Open() (since time.Time, vms []string, ok bool) {
 	for _, e := range l {
 		if !e.open() {

@@ -1,8 +1,9 @@
-// Package speed measures how fast a host's link to its partner and its volume are, for "duet host test". No byte of a VM changes by it.
+// Package speed measures the link to the partner and the volume, for "duet host test".
 //
 // # Place
 //
-// hvd/daemon serves it as /v1/host/speed. The link is hvd/daemon/internal/partner/link's, and the volume is reached by the daemon's own session.
+// Package storage runs it for /v1/host/speed, over the host-to-host session and the daemon's own
+// iSCSI session. It changes no VM's data.
 package speed
 
 import (
@@ -16,32 +17,29 @@ import (
 )
 
 const (
-	// Each figure is measured for so long, and by one try at least.
-	length = 2 * time.Second
-	// maxTries bounds the tries of one figure.
+	// length is how long each figure is measured.
+	length   = 2 * time.Second
 	maxTries = 100_000
-	// burst is how much is sent before the partner has to answer, and piece how much is read at once, in bytes.
+	// burst is how many bytes are sent per round trip, and piece how many are read at once.
 	burst, piece = 8 << 20, 1 << 20
-	// firstBurst is what shows whether a link is fast enough for whole bursts, in bytes.
+	// firstBurst is small, so that a slow link doesn't take long. Later bursts double in size.
 	firstBurst = 256 << 10
 )
 
-// Meter measures by a clock.
+// Meter measures with the given clock.
 type Meter struct{ Now func() time.Time }
 
-// Partner is the other host.
 type Partner interface {
-	// Echo sends so many bytes, as a state transfer does, and returns when the partner has them all.
+	// Echo sends that many bytes as a state transfer would, and returns once they have arrived.
 	Echo(ctx context.Context, bytes int) error
 }
 
-// Volume is the shared volume.
 type Volume interface {
 	// Size is in bytes.
 	Size() uint64
 	// ReadAt reads at a multiple of 4,096 bytes.
 	ReadAt(ctx context.Context, p []byte, at uint64) error
-	// Touch writes one block that holds nothing, and has the target keep it.
+	// Touch writes an unused block and flushes it.
 	Touch(ctx context.Context) error
 }
 
@@ -57,12 +55,12 @@ func (m Meter) repeat(try func(n int) error) (took []time.Duration, sum time.Dur
 	return took, sum, err
 }
 
-// delay says how long tries took.
+// delay formats the median and the maximum of sorted durations.
 func delay(took []time.Duration) string {
 	return fmt.Sprintf("%.2f ms (at most %.2f)", took[len(took)/2].Seconds()*1000, took[len(took)-1].Seconds()*1000)
 }
 
-// Link measures the round trip to the partner, and what a state transfer can send. way names the path, as in "the cable".
+// Link measures round-trip time and throughput. way names the path, such as "the cable".
 func (m Meter) Link(ctx context.Context, p Partner, way string) api.Finding {
 	trips, _, err := m.repeat(func(int) error { return p.Echo(ctx, 0) })
 	if err != nil {
@@ -82,7 +80,7 @@ func (m Meter) Link(ctx context.Context, p Partner, way string) api.Finding {
 		way, float64(sent)*8/1e6/sum.Seconds(), sum.Seconds()*(1<<30)/float64(sent), delay(trips))}
 }
 
-// Volume measures reads in a row, reads all over the volume, and small writes that the target has to keep.
+// Volume measures sequential reads, scattered reads, and small flushed writes.
 func (m Meter) Volume(ctx context.Context, v Volume) api.Finding {
 	const small, stride = 4096, 1_000_003 // a prime, so that no block is read twice soon
 	p := make([]byte, piece)

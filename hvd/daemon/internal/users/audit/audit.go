@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// hvd/daemon/server writes it. hvd/daemon opens it, and merges it with the partner's.
+// hvd/daemon/server writes it. Package users opens it, and merges it with the partner's.
 //
 // # Files
 //
@@ -49,7 +49,7 @@ const (
 	deniedEach, deniedAll = 10, 100
 )
 
-// Kind says when a request may be counted as a repeat of an earlier one.
+// Kind determines when a request may be counted as a repeat of an earlier one.
 type Kind int
 
 const (
@@ -70,7 +70,7 @@ type Log struct {
 	lastID           uint64
 	saver            *time.Timer // nil: all counts are saved
 
-	begun      time.Time // of the window, which has:
+	begun      time.Time // when the current window began; the fields below belong to it
 	repeats    map[key]*record
 	lastChange *record
 	denials    map[key]*record
@@ -92,7 +92,7 @@ func keyOf(e api.AuditEntry) key {
 // Open continues the log in dir. log gets a line for each entry, so that it reaches a syslog server
 // too, and one when a file can't be written.
 func Open(dir string, log func(line string)) *Log {
-	_ = os.Mkdir(dir, 0o700) // the first write reports what is wrong
+	_ = os.Mkdir(dir, 0o700) // a failure is reported by the first write
 	l := &Log{log: log}
 	l.requests = openRing(filepath.Join(dir, "requests.log"), maxRequests, &l.mu, log)
 	l.denied = openRing(filepath.Join(dir, "denied.log"), maxDenied, &l.mu, log)
@@ -121,7 +121,8 @@ func (l *Log) Begin(e api.AuditEntry, kind Kind) (end func(api.AuditEntry)) {
 		first = nil
 	}
 	save := func() {
-		if l.save(l.requests, r); kind != Read {
+		l.save(l.requests, r)
+		if kind != Read {
 			l.lastChange = r
 		}
 	}

@@ -13,7 +13,7 @@ func (l *Log) List(q api.AuditQuery) []api.AuditEntry {
 	return list
 }
 
-// Numbered is List with each entry's number. They ascend, and stay when older entries are dropped.
+// Numbered is List with each entry's ID. IDs ascend, and survive the dropping of old entries.
 func (l *Log) Numbered(q api.AuditQuery) (entries []api.AuditEntry, ids []uint64) {
 	list, entries := []record{}, []api.AuditEntry{}
 	l.mu.Lock()

@@ -18,7 +18,7 @@ type record struct {
 	api.AuditEntry
 
 	line    []byte // as last stored; nil: it isn't in the ring
-	unsaved bool   // Count has grown since
+	unsaved bool   // Count has grown since line was stored
 }
 
 // ring holds the newest records that fit into half of its file. The Log's lock guards it.
@@ -34,7 +34,7 @@ func openRing(path string, limit int, lock sync.Locker, log func(line string)) *
 		Path: path, Limit: limit, Lock: lock,
 		Load: func(text []byte) {
 			r := &record{}
-			// No log counts that far, and the next IDs would wrap around to 0, which means unsaved.
+			// A larger ID is corrupt, and later ones could wrap around to 0, which means unsaved.
 			if json.Unmarshal(text, r) != nil || r.ID > math.MaxInt64 {
 				return
 			}

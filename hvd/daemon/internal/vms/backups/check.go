@@ -16,10 +16,11 @@ import (
 const checkEvery = 30 * 24 * time.Hour
 
 // check verifies the next VM's backups that are new, or weren't verified for checkEvery. Its job
-// names no VM, so it keeps none from being backed up.
+// names no VM, so it doesn't block any backup.
 func (s *Service) check(ctx context.Context, t target) {
 	var list []schedule.VM
-	if s.note(t, func() { list = s.core.Unchecked() }); t.NoVerify || len(list) == 0 {
+	s.note(t, func() { list = s.core.Unchecked() })
+	if t.NoVerify || len(list) == 0 {
 		return
 	}
 	if slices.ContainsFunc(s.cfg.Pair.Jobs(ctx), func(j api.Job) bool { return j.Kind == api.JobVerify && j.State == api.JobRunning }) {

@@ -24,12 +24,12 @@ const (
 
 // cached is the listing of one VM, or of all.
 type cached struct {
-	list  api.VMBackups // with only the two lists
+	list  api.VMBackups // only Backups and Unusable are set
 	err   error
 	until time.Time
 }
 
-// tidy makes a name or an ID of what a user has typed.
+// tidy normalizes a name or an ID that a user has typed.
 func tidy(s string) string { return strings.ToLower(strings.TrimSpace(s)) }
 
 // List implements ops.ListVMBackups.
@@ -59,8 +59,8 @@ func (s *Service) List(ctx context.Context, vm string) (api.VMBackups, error) {
 	return out, nil
 }
 
-// listed returns a recent listing that includes a VM's backups, or all for "". Viewers can ask for
-// it, so one is made at a time. It outlives a request that gives up, and serves the next one.
+// listed returns a recent listing that includes a VM's backups, or all for "". Since viewers can
+// request it, only one is made at a time. It continues if the request ends, and serves the next.
 func (s *Service) listed(ctx context.Context, t target, vm string) (api.VMBackups, error) {
 	slow := api.Refusef(http.StatusGatewayTimeout, api.ReasonDestinationFailed, "%s is still being listed; try again", t.URL)
 	c, _, ok := s.recent(vm)
@@ -89,7 +89,7 @@ func (s *Service) listed(ctx context.Context, t target, vm string) (api.VMBackup
 	}
 }
 
-// recent looks in the cache. Only the pair's own VMs have keys of their own, which bounds it.
+// recent looks in the cache. Only the pair's own VMs get their own keys, which bounds its size.
 func (s *Service) recent(vm string) (c cached, key string, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,7 +139,7 @@ func (s *Service) refresh(t target, key string) cached {
 	return c
 }
 
-// read lists the destination. Where it finds nothing, it tries to write: a wrong path looks empty.
+// read lists the destination. An empty one gets a test write, as a wrong path also looks empty.
 func (s *Service) read(ctx context.Context, t target, vm string) (backup.Listing, error) {
 	dest, err := s.connect(ctx, t)
 	if err != nil {
@@ -155,7 +155,7 @@ func (s *Service) read(ctx context.Context, t target, vm string) (backup.Listing
 	return list, ofDestination(err)
 }
 
-// learn tells the schedule what a listing has of one VM, or of all for "". With the lock.
+// learn passes the schedule the listing of one VM, or of all for "". The lock must be held.
 func (s *Service) learn(origin, vm string, list backup.Listing) {
 	for _, v := range s.vms {
 		if vm != "" && v.Name != vm {
@@ -180,7 +180,7 @@ func (s *Service) learn(origin, vm string, list backup.Listing) {
 	}
 }
 
-// outdate drops the listings that have a VM's backups. With the lock.
+// outdate drops the cached listings that include a VM's backups. The lock must be held.
 func (s *Service) outdate(vm string) {
 	delete(s.cache, vm)
 	delete(s.cache, "")

@@ -56,8 +56,8 @@ func (s *Service) verified(ctx context.Context, t target, vm string, report back
 	return fmt.Sprintf("no damage; backups checked: %d, with %s", report.Backups, size(report.Bytes)), ofDestination(err)
 }
 
-// exists fails if there is nothing to verify. A listing would lack the backups that have lost a
-// file, so it begins a verification, and ends that before the first byte.
+// exists fails if there is nothing to verify. A listing would omit backups that have lost a file,
+// so it starts a verification instead, and cancels that before the first byte.
 func exists(ctx context.Context, dest backup.Destination, vm, id string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -72,7 +72,7 @@ func exists(ctx context.Context, dest backup.Destination, vm, id string) error {
 	return ofDestination(err)
 }
 
-// suspect notes the damage that an error is about, if any, for the status and the next backup.
+// suspect records the damage that an error reports, if any, for the status and the next backup.
 func (s *Service) suspect(t target, err error) {
 	d, ok := errors.AsType[*backup.Damage](err)
 	if !ok {
@@ -149,7 +149,7 @@ func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, e
 	}, func() error { return errors.Join(from.Close(), dest.Close()) })
 }
 
-// restoring is a backup whose errors are told from the volume's.
+// restoring wraps a backup's stream, so that its errors can be distinguished from the volume's.
 type restoring struct {
 	stream.Source
 	s *Service
@@ -158,10 +158,11 @@ type restoring struct {
 
 func (r restoring) Next(ctx context.Context) (stream.Run, error) {
 	run, err := r.Source.Next(ctx)
-	if err == nil || err == io.EOF { // a wrapped one is a lost connection
+	if err == nil || err == io.EOF { // a wrapped EOF means a lost connection
 		return run, err
 	}
-	if r.s.suspect(r.t, err); errors.Is(err, backup.ErrDamaged) {
+	r.s.suspect(r.t, err)
+	if errors.Is(err, backup.ErrDamaged) {
 		err = fmt.Errorf("%w; to restore what is intact, give --skip-damaged", err)
 	}
 	return run, ofDestination(err)

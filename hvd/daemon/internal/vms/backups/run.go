@@ -13,12 +13,12 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
 )
 
-// surveyPauses is after how many of Config.Pause a first listing that has failed is tried again.
+// surveyPauses is the wait before a failed first listing is retried, in units of Config.Pause.
 const surveyPauses = 30
 
 // Observe takes the status, and the UUIDs of its VMs by name. It doesn't block.
 func (s *Service) Observe(now api.Status, uuid func(vm string) string) {
-	if len(now.VMs) == 0 && now.Host.Volume != "ok" { // they aren't known
+	if len(now.VMs) == 0 && now.Host.Volume != "ok" { // the VMs are unknown
 		return
 	}
 	var vms []schedule.VM
@@ -43,7 +43,7 @@ func (s *Service) Observe(now api.Status, uuid func(vm string) string) {
 	}
 }
 
-// place takes only a VM that will stay off for stopped: reading one holds it.
+// place returns Off only for a VM that will stay off, since a backup locks a stopped VM's disks.
 func place(h api.Host, v api.VMStatus) schedule.Place {
 	switch {
 	case v.Live:
@@ -56,7 +56,7 @@ func place(h api.Host, v api.VMStatus) schedule.Place {
 	return schedule.Between
 }
 
-// Run keeps the schedule until ctx ends.
+// Run executes the schedule until ctx ends.
 func (s *Service) Run(ctx context.Context) {
 	defer context.AfterFunc(ctx, s.end)()
 	each := func(wake chan struct{}, do func(t target)) {
@@ -95,8 +95,7 @@ func (s *Service) hear(ctx context.Context, t target) {
 	})
 }
 
-// survey is the state of the one listing that the service makes unasked, so that the status has the
-// VMs' last backups.
+// survey is the state of the initial listing, which gives the status each VM's last backup.
 type survey struct {
 	of    target
 	done  bool
@@ -132,7 +131,7 @@ func (s *Service) step(ctx context.Context, t target) {
 		return
 	}
 	dest, err := s.connect(ctx, t)
-	if err == nil { // else all have failed, with one login
+	if err == nil { // otherwise the one failed login counts for all ready VMs
 		defer dest.Close()
 		ready = ready[:1]
 		err = s.attempt(ctx, t, dest, ready[0])
@@ -163,7 +162,8 @@ func (s *Service) attempt(ctx context.Context, t target, dest backup.Destination
 	if err != nil {
 		return err
 	}
-	if s.note(t, func() { s.learn(origin, vm.Name, list) }); !slices.Contains(s.ready(t), vm) {
+	s.note(t, func() { s.learn(origin, vm.Name, list) })
+	if !slices.Contains(s.ready(t), vm) {
 		return nil
 	}
 	_, err = s.cfg.Jobs.Run(ctx, api.JobBackup, vm.Name, "", s.backUp(t, dest, vm, false))

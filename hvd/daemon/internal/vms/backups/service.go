@@ -1,11 +1,11 @@
-// Package backups is the pair's backups of VMs to its SFTP or S3 destination: the requests of the
-// API, and the schedule.
+// Package backups backs up the pair's VMs to its SFTP or S3 destination, on request through the API
+// and on a schedule.
 //
 // # Place
 //
-// hvd/daemon gives it the status every few seconds. Package schedule decides, hvd/backup reads and
-// writes the destination, and all long work is a job of hvd/daemon/internal/vms/jobs. A host makes one
-// scheduled backup at a time, and verifies beside that (check.go).
+// Package vms runs the Service, which gets the status every few seconds. Package schedule decides,
+// hvd/backup reads and writes the destination, and package jobs runs all long work. A host makes
+// one scheduled backup at a time, and verifies in parallel (check.go).
 //
 // # Other pairs
 //
@@ -34,7 +34,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
-// Pair is the VMs, the volume and the partner.
+// Pair gives access to the VMs, the volume and the partner.
 type Pair interface {
 	// Origin is the volume's ID.
 	Origin() (string, error)
@@ -49,7 +49,6 @@ type Pair interface {
 	AskPartner(ctx context.Context) (schedule.Report, error)
 }
 
-// Config is what a Service works with.
 type Config struct {
 	Pair     Pair
 	Jobs     *jobs.Table
@@ -69,8 +68,8 @@ type Service struct {
 	ask, work, verify chan struct{} // Observe wakes Run's goroutines
 	life              context.Context
 	end               context.CancelFunc
-	listing           chan struct{}                  // full while the destination is listed for the cache
-	probed            atomic.Pointer[hostcfg.Backup] // the settings with which a file was last written as a test
+	listing           chan struct{}                  // full while a listing is being made
+	probed            atomic.Pointer[hostcfg.Backup] // the settings of the last test write
 
 	mu       sync.Mutex
 	settings *hostcfg.Backup // replaced, never changed
@@ -81,7 +80,7 @@ type Service struct {
 	observed bool               // core has the VMs and the present settings
 	reading  map[string]reading // the VMs that are being backed up, by UUID
 	cache    map[string]cached
-	changes  uint64 // counts what has made the cache out of date
+	changes  uint64 // counts invalidations of the cache
 }
 
 // New reads the settings.
@@ -110,7 +109,7 @@ func (s *Service) Reload() {
 	s.core.Retry()
 }
 
-// Facts returns what the status says of the backups.
+// Facts returns the backups' input to the status.
 func (s *Service) Facts() (f status.Backups) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,14 +124,14 @@ func (s *Service) Facts() (f status.Backups) {
 	return f
 }
 
-// Report is what the partner is to hear.
+// Report returns the schedule's report for the partner.
 func (s *Service) Report() schedule.Report {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.core.Report()
 }
 
-// target is the settings that one piece of work keeps to.
+// target is a snapshot of the settings, which one piece of work uses throughout.
 type target struct {
 	*hostcfg.Backup
 	zone *time.Location
@@ -168,11 +167,12 @@ func (s *Service) connect(ctx context.Context, t target) (backup.Destination, er
 	return dest, ofDestination(err)
 }
 
-// coded gives the errors of hvd/backup and of a login their status and reason.
+// coded adds an HTTP status and a reason to the errors of hvd/backup and of a login.
 func coded(err error) error {
 	if key, ok := errors.AsType[*remote.HostKeyError](err); ok {
 		e := api.Refusef(http.StatusBadGateway, api.ReasonHostKeyUnknown, "%v", err)
-		if e.HostKey = ssh.FingerprintSHA256(key.Key); key.Changed {
+		e.HostKey = ssh.FingerprintSHA256(key.Key)
+		if key.Changed {
 			e.Reason = api.ReasonHostKeyChanged
 		}
 		return e
@@ -190,7 +190,7 @@ func coded(err error) error {
 	return err
 }
 
-// ofDestination is coded for work that involves nothing but the destination.
+// ofDestination is like coded, but attributes any unknown error to the destination.
 func ofDestination(err error) error {
 	err = coded(err)
 	if _, known := errors.AsType[*api.Error](err); err == nil || known {

@@ -25,7 +25,7 @@ func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (a
 	if err != nil {
 		return api.Job{}, err
 	}
-	if j, ok := busy(s.cfg.Pair.Jobs(ctx), vm); ok { // the table knows only this host's
+	if j, ok := busy(s.cfg.Pair.Jobs(ctx), vm); ok { // cfg.Jobs checks only this host's jobs
 		return api.Job{}, api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
 			"VM %s: its %s job is under way; wait for its end, or cancel it: duet job cancel %s", vm, j.Kind, j.ID)
 	}
@@ -39,7 +39,8 @@ func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (a
 // busy returns a job that keeps a VM from being backed up.
 func busy(all []api.Job, vm string) (api.Job, bool) {
 	for _, j := range all {
-		if j.VM == vm && j.State == api.JobRunning && j.Kind != api.JobGrow && j.Kind != api.JobZero { // zeroing gives way
+		// Growing and zeroing give way to a backup.
+		if j.VM == vm && j.State == api.JobRunning && j.Kind != api.JobGrow && j.Kind != api.JobZero {
 			return j, true
 		}
 	}
@@ -58,7 +59,7 @@ func (s *Service) start(kind, vm, target string, work jobs.Work, release func() 
 	return j, err
 }
 
-// backUp is the work of a backup, with the pruning after it.
+// backUp returns the job's work: a backup, followed by pruning.
 func (s *Service) backUp(t target, dest backup.Destination, vm schedule.VM, full bool) jobs.Work {
 	return func(ctx context.Context, progress func(done, total int64)) (text string, err error) {
 		o := backup.Options{UUID: vm.UUID}
@@ -99,8 +100,8 @@ type reading struct {
 	end   context.CancelCauseFunc
 }
 
-// watch returns the context for writing a backup. It ends when the VM moves, which a writer that
-// waits for its destination wouldn't notice. Only a user's cancel discards what has arrived.
+// watch returns the context for writing a backup. It ends when the VM moves, which a writer that is
+// blocked on its destination wouldn't notice. Only a user's cancel discards the partial backup.
 func (s *Service) watch(job context.Context, vm schedule.VM) (_ context.Context, stop func()) {
 	ctx, end := context.WithCancelCause(context.WithoutCancel(job))
 	forget := context.AfterFunc(job, func() {
@@ -112,7 +113,7 @@ func (s *Service) watch(job context.Context, vm schedule.VM) (_ context.Context,
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.reading[vm.UUID] = reading{end: end} // the place that was last observed may be seconds old
+	s.reading[vm.UUID] = reading{end: end} // no place yet, as the last status may be stale
 	return ctx, func() {
 		forget()
 		end(nil)
@@ -122,12 +123,13 @@ func (s *Service) watch(job context.Context, vm schedule.VM) (_ context.Context,
 	}
 }
 
-// noticeMoves ends the backups of VMs that have stopped or changed hosts. With the lock.
+// noticeMoves ends the backups of VMs that have stopped or changed hosts. The lock must be held.
 func (s *Service) noticeMoves() {
 	for _, vm := range s.vms {
 		switch r, ok := s.reading[vm.UUID]; {
 		case !ok || vm.Place == schedule.Between || vm.Place == r.place:
-		case r.place == schedule.Between || r.place == schedule.Off: // starting it ends the stream itself
+		// Only record the place. If a stopped VM starts, its stream ends by itself.
+		case r.place == schedule.Between || r.place == schedule.Off:
 			s.reading[vm.UUID] = reading{vm.Place, r.end}
 		default:
 			r.end(fmt.Errorf("%w: the VM has stopped or changed hosts; the next backup uses what has arrived", stream.ErrInterrupted))
@@ -150,8 +152,8 @@ func (s *Service) opener(vm string, rate int, progress func(done, total int64)) 
 	}
 }
 
-// prune returns what the job's outcome says of it. A failure doesn't fail the job: the backup is
-// there, and the next one prunes again. It raises an alert.
+// prune removes old backups, and returns a remark for the job's outcome. A failure raises an alert
+// but doesn't fail the job, since the backup exists and the next one prunes again.
 func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, vm schedule.VM, origin string) string {
 	if slices.ContainsFunc(s.cfg.Pair.Jobs(ctx), func(j api.Job) bool { return j.Kind == api.JobRestore && j.State == api.JobRunning }) {
 		return "; not pruned while a restore runs"
@@ -162,11 +164,12 @@ func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, 
 	}
 	var removed []string
 	var err error
-	if keep := now.retention(); !keep.KeepsAll() { // else the login may not delete
+	if keep := now.retention(); !keep.KeepsAll() { // otherwise deleting may be forbidden
 		removed, err = backup.Prune(ctx, dest, vm.Name, origin, keep)
 	}
 	s.note(t, func() {
-		if s.outdate(vm.Name); err == nil {
+		s.outdate(vm.Name)
+		if err == nil {
 			s.core.Pruned(vm.UUID, "")
 		} else if ctx.Err() == nil {
 			s.core.Pruned(vm.UUID, api.OneLine(err.Error()))

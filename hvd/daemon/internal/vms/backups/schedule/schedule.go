@@ -2,8 +2,8 @@
 //
 // # Place
 //
-// Pure. hvd/daemon/internal/vms/backups passes in the VMs, what the destination lists, the outcomes of
-// backups and the partner's Report. hvd/daemon/internal/monitor/status puts the Summary into words.
+// Pure. Package backups passes in the VMs, the destination's listing, the outcomes of backups and
+// the partner's Report. Package status puts the Summary into words.
 //
 // # Rules
 //
@@ -30,11 +30,11 @@ import (
 const (
 	// maxAhead is how far in the future a backup may lie, and still count.
 	maxAhead = time.Hour
-	// maxPauses is the longest wait for a retry, and restPauses the least after a success, as
-	// multiples of the first pause.
+	// maxPauses is the longest wait for a retry, and restPauses the shortest wait after a success,
+	// both as multiples of the first pause.
 	maxPauses  = 30
 	restPauses = 5
-	// checkAgain is how soon a VM's backups are looked at again for ones to verify, without a new one.
+	// checkAgain is how often a VM without a new backup is checked for backups to verify.
 	checkAgain = 24 * time.Hour
 )
 
@@ -48,19 +48,17 @@ type Moment struct {
 type Place int
 
 const (
-	Between Place = iota // it starts, stops, is in a state transfer, or nobody knows
+	Between Place = iota // starting, stopping, in a state transfer, or unknown
 	Here
 	There
 	Off
 )
 
-// VM is one of the pair's.
 type VM struct {
 	Name, UUID string
 	Place      Place
 }
 
-// Facts are what a host knows at a moment.
 type Facts struct {
 	Destination string // equal on hosts that see the same backups
 	Times       hostcfg.Times
@@ -75,7 +73,7 @@ type watched struct {
 	VM
 	Record
 	scheduled, mine bool
-	// inherited says that it has been due since this host started, which may have failed before.
+	// inherited means that it has been due since this host started, and may have failed earlier.
 	inherited bool
 	notBefore time.Duration
 	owedSince time.Duration // when it was last seen not to be due, or got a backup
@@ -84,7 +82,7 @@ type watched struct {
 	checkedAt   time.Duration
 }
 
-// Core is one host's part. It isn't safe for concurrent use.
+// Core is one host's scheduler. It isn't safe for concurrent use.
 type Core struct {
 	pause time.Duration
 
@@ -120,15 +118,16 @@ func (c *Core) Observe(now Moment, f Facts) {
 		if mine != w.mine || vm.Place != w.Place {
 			w.notBefore = max(w.notBefore, now.Up+c.pause)
 		}
-		if w.VM, w.scheduled, w.mine = vm, scheduled, mine; !c.due(w) {
+		w.VM, w.scheduled, w.mine = vm, scheduled, mine
+		if !c.due(w) {
 			w.inherited, w.owedSince = false, now.Up
 		}
 	}
 	c.vms = vms
 }
 
-// admit puts a VM on the schedule. A new VM or a new schedule waits for its first time. What a host
-// finds at its start is caught up: the pair may have been off at that time.
+// admit puts a VM on the schedule. A new VM or a new schedule waits for its first time. VMs that a
+// host finds at its start catch up instead, since the pair may have been off at the last time.
 func (c *Core) admit(w *watched) {
 	w.owedSince = c.now.Up
 	if w.inherited = c.now.Up-c.started < c.pause; !w.inherited {
@@ -211,7 +210,8 @@ func (c *Core) update(uuid string, do func(w *watched, r *Record)) {
 func (c *Core) Listed(uuid string, last time.Time, damaged string) {
 	c.update(uuid, func(w *watched, r *Record) {
 		if !last.Equal(r.Last) && c.covers(last) {
-			if r.Failures, r.Cause = 0, ""; last.After(r.Last) {
+			r.Failures, r.Cause = 0, ""
+			if last.After(r.Last) {
 				r.Damaged = ""
 			}
 		}

@@ -13,7 +13,7 @@ const (
 	lateAfter = 24 * time.Hour
 )
 
-// Summary is how the pair's backups are. Its lists have VMs in the order of Facts.VMs.
+// Summary is the state of the pair's backups. Its lists have VMs in the order of Facts.VMs.
 type Summary struct {
 	Next time.Time            // the next scheduled time; zero: there is no schedule
 	Last map[string]time.Time // of the newest intact backup, by the VM's name
@@ -24,7 +24,7 @@ type Summary struct {
 	Unpruned []Problem
 	// Pending are due, and not missed yet.
 	Pending []string
-	// Unsure says that backups may have been missed before this host started.
+	// Unsure means that backups may have been missed before this host started.
 	Unsure bool
 }
 
@@ -59,7 +59,7 @@ func (c *Core) Summary() Summary {
 	return s
 }
 
-// delay says why a VM has no backup although no attempt has failed.
+// delay returns why a VM has no backup although no attempt has failed.
 func (c *Core) delay(w *watched) string {
 	switch {
 	case w.Place == Between:

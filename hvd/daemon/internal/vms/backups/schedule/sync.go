@@ -37,9 +37,10 @@ func (r Record) compare(o Record) int {
 
 func (r *Record) change(do func(r *Record)) {
 	before := *r
-	if do(r); r.compare(before) != 0 {
+	do(r)
+	if r.compare(before) != 0 {
 		r.Version++
-		// Without monotonic readings, which hide a change of the clock from comparisons.
+		// UTC drops the monotonic readings, which would hide a clock step from comparisons.
 		r.Last, r.From, r.Cause = r.Last.UTC(), r.From.UTC(), cut(r.Cause, maxCause)
 	}
 }
@@ -51,7 +52,7 @@ func cut(s string, n int) string {
 	return strings.ToValidUTF8(s[:n-3], "") + "..."
 }
 
-// Report is what a host tells its partner.
+// Report is what a host sends to its partner.
 type Report struct {
 	Host        string            `json:"host"`
 	Destination string            `json:"destination,omitempty"`
@@ -60,7 +61,7 @@ type Report struct {
 	Records     map[string]Record `json:"records,omitempty"` // by UUID
 }
 
-// Report returns what the partner is to hear.
+// Report returns the next report for the partner.
 func (c *Core) Report() Report {
 	f, room := c.facts, maxCauses
 	report := Report{Host: f.Host, Destination: f.Destination, Scheduled: !c.next.IsZero(), Drained: f.Drained, Records: map[string]Record{}}
@@ -77,9 +78,10 @@ func (c *Core) Report() Report {
 	return report
 }
 
-// Hear takes the partner's report, and returns the names of the VMs whose backups have changed.
+// Hear merges the partner's report, and returns the names of the VMs whose backups have changed.
 func (c *Core) Hear(report Report) (changed []string) {
-	if c.Miss(); report.Destination != c.facts.Destination {
+	c.Miss()
+	if report.Destination != c.facts.Destination {
 		return nil
 	}
 	c.partner = &report
@@ -101,5 +103,5 @@ func (c *Core) Hear(report Report) (changed []string) {
 	return changed
 }
 
-// Miss notes that there is no report.
+// Miss records that the partner's report is unavailable.
 func (c *Core) Miss() { c.partner = nil }
