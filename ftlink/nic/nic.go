@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// ftlink/session, hvd/daemon and hvd/daemon/internal/partner use it; nictest makes NICs
+// ftlink/session, hvd/daemon/platform and hvd/daemon/internal/partner use it; nictest makes NICs
 // for tests. It imports nothing of ours.
 package nic
 

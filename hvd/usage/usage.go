@@ -2,8 +2,8 @@
 //
 // # Place
 //
-// hvd/daemon and hvd/warden tell it by the host's interface; hvd/playback and hvd/vmproc ask whether a guest has room. It imports
-// hvd/api, for the types.
+// The daemon and hvd/warden report it through the API. hvd/playback and hvd/vmproc ask whether a
+// guest has room. It imports hvd/api, for the types.
 //
 // # Where it looks (proc(5))
 //

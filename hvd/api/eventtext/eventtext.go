@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// Whoever emits an event calls Render, which makes its line, Event.What. hvd/daemon calls Explain
+// Whoever emits an event calls Render, which makes its line, Event.What. The daemon calls Explain
 // for the events that its API lists, and the manual's page about events is made from All. It
 // imports
 // hvd/api, and ftlink/pair, which makes the lines of its own events. It is pure.

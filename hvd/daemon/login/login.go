@@ -8,7 +8,7 @@
 //
 // # Users of a pair
 //
-// Each host has a replica, and hvd/daemon exchanges them. A removal leaves a tombstone. For each
+// Each host has a replica, and the daemon exchanges them. A removal leaves a tombstone. For each
 // name the higher generation wins, and equal generations keep the tokens of both (roster.go).
 // The last 400 tombstones are kept. If only a returning host has a user, and that user is older
 // than a tombstone that was dropped, it counts as removed. Passwords and second factors are merged

@@ -2,7 +2,7 @@
 //
 // # Place
 //
-// Pure: hvd/daemon feeds a Policy with what package sensors measures and what the partner reports,
+// Pure: the daemon feeds a Policy with what package sensors measures and what the partner reports,
 // and orders ordinary switchovers. A wrong decision costs a switchover and never a write: which
 // host runs a VM is still decided by ftlink/pair.
 //

@@ -23,7 +23,7 @@ const (
 	leastPause = 200 * time.Millisecond
 	// spacePolls is after how many polls the volume's free space is read again.
 	spacePolls = 10
-	// secretPolls is after how many polls the partner's names are tried again. A NAS logs each login.
+	// secretPolls spaces out the logins with the partner's names, since a NAS logs each one.
 	secretPolls = 200
 	// volumeProbeLimit bounds a probe of the volume.
 	volumeProbeLimit = 30 * time.Second
@@ -81,7 +81,7 @@ func (c *components) check(context.Context) int {
 
 // probePortals finds a dead path that isn't in use.
 func (c *components) probePortals(ctx context.Context) int {
-	if c.monitor.cfg.Volume.State().Line != "ok" { // Its failures would be remembered after the volume is back.
+	if c.monitor.cfg.Volume.State().Line != "ok" { // A failure would outlast the outage.
 		return 1
 	}
 	blocks, err := c.monitor.cfg.Volume.Blocks()
@@ -104,7 +104,8 @@ func (c *components) probeSpace(ctx context.Context) int {
 	}
 	ctx, cancel := context.WithTimeout(ctx, volumeProbeLimit)
 	defer cancel()
-	if h, err := volume.Inspect(ctx, v.Blocks()); err == nil && h.Err == nil { // After a failure, the last figures stay.
+	// After a failure, the last figures stay.
+	if h, err := volume.Inspect(ctx, v.Blocks()); err == nil && h.Err == nil {
 		blocks, blockSize := v.Blocks().Capacity()
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -163,7 +164,7 @@ func (c *components) fill(f *status.Facts) {
 	}
 }
 
-// sampleLags notes which secondaries lag and which guests are slowed, and returns those that have lately.
+// sampleLags updates and returns the record of lagging secondaries and slowed guests.
 func (c *components) sampleLags(f status.Facts) status.Lags {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -29,7 +29,7 @@ const (
 func (m *Monitor) RunConsoles(ctx context.Context, servicesDir string, show func(text string)) {
 	host := m.ConsoleHost(servicesDir)
 	for _, path := range platform.Keyboards() {
-		go keepDialog(ctx, host, path) // It outlives this call, to confirm its change after the restart.
+		go keepDialog(ctx, host, path) // It outlives this call, to confirm after a restart.
 	}
 	last, patience := "", time.Now().Add(screenPatience*m.cfg.Poll)
 	for {

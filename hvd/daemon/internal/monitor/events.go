@@ -28,7 +28,8 @@ func (m *Monitor) Events(ctx context.Context, since time.Time, vm string, pair b
 	if pair {
 		ctx, cancel := context.WithTimeout(ctx, eventsLimit)
 		defer cancel()
-		theirs, _ := link.CallOr(ctx, m.cfg.Link, callEvents, since, v020.Events) // A partner that doesn't answer adds none.
+		// A partner that doesn't answer adds none.
+		theirs, _ := link.CallOr(ctx, m.cfg.Link, callEvents, since, v020.Events)
 		for _, e := range theirs {
 			e.Host = partner
 			list = append(list, eventtext.Explain(e, m.name))

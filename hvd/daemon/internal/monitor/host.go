@@ -71,7 +71,8 @@ func (m *Monitor) Host(ctx context.Context) api.Host {
 		{host, api.ReasonBadSettings},
 		{m.cfg.Identity.KeyProblem, api.ReasonNoKey},
 		{pairing, api.ReasonBadSettings},
-		{tooOld, api.ReasonOlderPartner}, // An update's trial must see this before lasting troubles.
+		// An update's trial must see this before lasting troubles.
+		{tooOld, api.ReasonOlderPartner},
 		{state(kvm), api.ReasonNoKVM},
 		{state(volume.Line), pair.ReasonVolumeLost},
 		{m.cfg.Storage.Sharing.Trouble(), api.ReasonVolumeCopy},

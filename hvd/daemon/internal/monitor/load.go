@@ -28,7 +28,7 @@ func (c *components) probeLoads(ctx context.Context) int {
 	c.loads.own.Store(new(c.loads.meter.Read()))
 	ctx, cancel := context.WithTimeout(ctx, componentsLimit)
 	defer cancel()
-	theirs, _ := link.Call[*api.HostLoad](ctx, c.monitor.cfg.Link, loadCall, struct{}{}) // It is nil if it is unknown.
+	theirs, _ := link.Call[*api.HostLoad](ctx, c.monitor.cfg.Link, loadCall, struct{}{})
 	c.loads.partner.Store(theirs)
 	return loadPolls
 }

@@ -1,6 +1,6 @@
 // Package monitor describes a host and its pair: the status, the health check, the text on the
-// consoles, events and outages, alerts, metrics and history. It only reads from the other parts of the
-// daemon. The pure packages below it decide what the facts mean.
+// consoles, events and outages, alerts, metrics and history. It only reads from the other parts of
+// the daemon. The pure packages below it decide what the facts mean.
 package monitor
 
 import (

@@ -10,7 +10,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/ops"
 )
 
-// QualifyProtection has all operations in t that return VMs apply status.Qualify. Within the daemon,
+// QualifyProtection applies status.Qualify to the VMs that t's operations return. In the daemon,
 // api.VM.Protected keeps meaning that there is a secondary.
 func (m *Monitor) QualifyProtection(t ops.Table) {
 	types := []reflect.Type{reflect.TypeFor[api.VM](), reflect.TypeFor[[]api.VM](), reflect.TypeFor[api.Outcome]()}

@@ -36,7 +36,7 @@ func (m *Monitor) recordVerdicts(ctx context.Context) status.Trends {
 	m.cfg.Fleet.Collect(ctx)
 	m.verdicts.mu.Lock()
 	defer m.verdicts.mu.Unlock()
-	if err == nil && ctx.Err() == nil { // After a cancellation, the processes would seem not to answer.
+	if err == nil && ctx.Err() == nil { // Once cancelled, all processes would seem silent.
 		m.cfg.Report.Keep(m.missingEvents(s, asked)...)
 	}
 	return m.verdicts.trends

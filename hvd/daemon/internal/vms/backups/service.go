@@ -3,7 +3,7 @@
 //
 // # Place
 //
-// Package vms runs the Service, which gets the status every few seconds. Package schedule decides,
+// Package vms creates the Service, which gets a status every few seconds. Package schedule decides,
 // hvd/backup reads and writes the destination, and package jobs runs all long work. A host makes
 // one scheduled backup at a time, and verifies in parallel (check.go).
 //

@@ -39,7 +39,7 @@ func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (a
 // busy returns a job that keeps a VM from being backed up.
 func busy(all []api.Job, vm string) (api.Job, bool) {
 	for _, j := range all {
-		// Growing and zeroing give way to a backup.
+		// Growing doesn't block a backup, and zeroing gives way to it.
 		if j.VM == vm && j.State == api.JobRunning && j.Kind != api.JobGrow && j.Kind != api.JobZero {
 			return j, true
 		}
