@@ -15,7 +15,7 @@ export GOFLAGS := $(strip $(filter-out $(flags),$(shell go env GOFLAGS)) $(flags
 starts := ^\s*go [a-z].*[({]|\.Go\(func|AfterFunc\(
 concurrent = $(sort $(dir $(shell grep -rlE '$(starts)' --include='*.go' --exclude-dir=testdata $(parts:%=./%))))
 # Their long tests have one goroutine, in which delays at mutexes find nothing.
-one-thread := %/internal/alert %/internal/history
+one-thread := %/monitor/alert %/monitor/history
 overlay := -overlay .cache/delays/overlay.json
 delayed = $(filter-out $(one-thread),$(shell go list ./hvd/daemon/...))
 # Under the race detector these start first, or they would end alone on one core.
