@@ -39,6 +39,8 @@ type surveyed struct {
 	store stamp.Store
 	// restless means that the VM's remembered samples don't hold, for a good reason.
 	restless bool
+	// earlier is Slot.Returned of both hosts, and returned is what this survey adds to it.
+	earlier, returned []Returned
 }
 
 func (vm *surveyed) runs() bool { return vm.Block.Epoch != 0 && !vm.Block.Off() && !vm.Block.Parked() }
@@ -125,9 +127,15 @@ func (s *survey) lacksOf(ctx context.Context, vm *surveyed, slot Slot, redefined
 		return true, nil
 	}
 	if slot.Lacks != nil {
-		if f, err := vm.store.Check(ctx, *slot.Lacks); err != nil || f.Lacks != nil {
+		p, now := *slot.Lacks, Returned{hashOf(*slot.Lacks), vm.Newest.Number, vm.Block.Epoch}
+		ranSince := func(x Returned) bool { return x.Proof == now.Proof && (x.Stamp < now.Stamp || x.Epoch < now.Epoch) }
+		if slices.ContainsFunc(vm.earlier, ranSince) {
+			p.Samples = nil
+		}
+		if f, err := vm.store.Check(ctx, p); err != nil || f.Lacks != nil {
 			return true, err
 		}
+		vm.returned = append(vm.returned, now)
 	}
 	holds, err := s.rests(ctx, vm, slot.Rest)
 	vm.restless = vm.restless || !holds
@@ -174,6 +182,9 @@ func (s *survey) withLast(r Record) Record {
 func (s *survey) judge(ctx context.Context, own, theirs Record, unit string) (Record, Verdict, error) {
 	if own.Unit != unit {
 		own = s.withLast(own)
+	}
+	for n, vm := range s.vms {
+		vm.earlier = slices.Concat(own.Slots[n].Returned, theirs.Slots[n].Returned)
 	}
 	mine, err := s.lacks(ctx, own)
 	if err != nil {

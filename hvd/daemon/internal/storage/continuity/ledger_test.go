@@ -383,6 +383,68 @@ func TestReportOfAProcess(t *testing.T) {
 	}
 }
 
+// lostWrite has both hosts remember that the volume lacks db's last write, and then cuts a off. It
+// returns the newer volume, which has that write. Both volumes have the same stamps.
+func lostWrite(s *site) (newer *volume.Memory) {
+	s.start()
+	s.stamp(time.Minute)
+	s.write(77, 1)
+	s.poll()
+	old, newer := s.copy(volumeBlocks), s.memory
+	s.write(77, 2)
+	share, _, _ := s.share()
+	proof := lastWrite(2)
+	proof.Host = 1 // This is the owner in site.start.
+	s.b.Report(share.Definition, proof)
+	s.use(old, "nas")
+	s.poll()
+	s.want("lacks data of db")
+	s.a.off = true
+	return newer
+}
+
+func TestGuestMayOverwriteWhatHasReturned(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		s := newSite(t)
+		s.use(lostWrite(s), "nas")
+		s.want("")
+		if restarts { // Host b forgets a's record until a is back.
+			s.b.reboot()
+		}
+		s.start()
+		s.write(77, 3)
+		s.poll()
+		s.want("")
+		s.a.off = false
+		s.poll()
+		s.want("")
+	}
+}
+
+func TestWriteThatIsLostAgainIsMissed(t *testing.T) {
+	s := newSite(t)
+	newer := lostWrite(s)
+	old := s.memory
+	s.use(newer, "nas")
+	s.use(old, "nas")
+	s.want("lacks data of db")
+}
+
+func TestRunningOnAnOlderVolumeHidesNoLoss(t *testing.T) {
+	s := newSite(t)
+	lostWrite(s)
+	s.must(os.Remove(s.b.cfg.Path))
+	s.b.reboot()
+	s.poll()
+	s.start()
+	s.stamp(time.Minute)
+	s.poll()
+	s.want("")
+	s.a.off = false
+	s.poll()
+	s.want("lacks data of db")
+}
+
 // The NAS dies, and its replica has the last stamp but not the last write. The host restarts.
 func TestStalledProcessIsRemembered(t *testing.T) {
 	for unit, want := range map[string]string{"replica": "lacks data of db", "nas": ""} {

@@ -22,6 +22,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -68,6 +69,24 @@ type Slot struct {
 	Last *stamp.Proof `json:"last,omitempty"`
 	// Lacks is what a VM's process has missed on the volume.
 	Lacks *stamp.Proof `json:"lacks,omitempty"`
+	// Returned has the last few losses whose data this host has found on the volume again.
+	Returned []Returned `json:"returned,omitempty"`
+}
+
+// maxReturned is enough for both hosts' Slot.Lacks of two losses.
+const maxReturned = 4
+
+// Returned records that the volume had all samples of a Slot.Lacks at a stamp and an epoch. Beyond
+// either, the guest may have overwritten them, while a host that is cut off still misses them.
+type Returned struct {
+	Proof uint64 `json:"proof"` // its hash
+	Stamp uint64 `json:"stamp"`
+	Epoch uint64 `json:"epoch"`
+}
+
+func hashOf(p stamp.Proof) uint64 {
+	b, _ := json.Marshal(p) // The hosts exchange it as JSON.
+	return xxh3.Hash(b)
 }
 
 // digestOf leaves out drafts and the places of disks, which a backup or a move changes.
@@ -146,6 +165,11 @@ func (r Record) next(s *survey, unit string, now time.Time) Record {
 		}
 		if slot.Runs = vm.runs(); slot.Runs {
 			slot.Ran = vm.Block.Epoch
+		}
+		for _, x := range vm.returned {
+			if !slices.ContainsFunc(slot.Returned, func(old Returned) bool { return old.Proof == x.Proof }) {
+				slot.Returned = slices.Concat(slot.Returned[max(0, len(slot.Returned)+1-maxReturned):], []Returned{x})
+			}
 		}
 		if vm.restless {
 			slot.Rest = Rest{}
