@@ -4,6 +4,8 @@
 package storagetest
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -41,15 +43,27 @@ type Host struct {
 	Defined func(*volume.Volume, volume.Contents)
 	// WriteErrors is what the daemon's session counts as iscsi.Session.SharedErrors.
 	WriteErrors atomic.Uint64
+	// Logins counts the attempts to log in, apart from visits.
+	Logins atomic.Int32
 
 	pair    *Pair
+	fault   atomic.Pointer[Fault]
 	current atomic.Pointer[atomic.Bool] // closes the daemon's session
 }
+
+// Fault decides about a host's access to a target. It may block.
+type Fault func(target string, op volume.Op) error
+
+// OpLogin is a login, for a Fault.
+const OpLogin volume.Op = 0xff
+
+// blocks is the size of the volume: 256 MiB.
+const blocks = 256 << 11
 
 // New formats a volume of 256 MiB, and names it in both hosts' settings. The hosts log in at
 // p.Start, and from then on their fleets have the VMs that the volume defines.
 func New(t *testing.T, p *daemontest.Pair) *Pair {
-	s := &Pair{t: t, Memory: volume.NewMemory(256<<11, 512)}
+	s := &Pair{t: t, Memory: volume.NewMemory(blocks, 512)}
 	if err := volume.Format(t.Context(), s.Memory.Session("test")); err != nil {
 		t.Fatal(err)
 	}
@@ -65,9 +79,9 @@ func (p *Pair) Serve(target string, m *volume.Memory) { p.units.Store(target, m)
 // Create defines a VM with a disk of 1 MiB. The hosts find it at their next poll.
 func (p *Pair) Create(vm string) volume.Definition {
 	p.t.Helper()
-	blocks := p.Memory.Session("test")
-	v, err := volume.Open(p.t.Context(), blocks)
-	if err = errors.Join(err, blocks.Join(p.t.Context())); err != nil {
+	session := p.Memory.Session("test")
+	v, err := volume.Open(p.t.Context(), session)
+	if err = errors.Join(err, session.Join(p.t.Context())); err != nil {
 		p.t.Fatal(err)
 	}
 	def, err := define.Create(p.t.Context(), v, volume.Definition{
@@ -77,6 +91,23 @@ func (p *Pair) Create(vm string) volume.Definition {
 		p.t.Fatal(err)
 	}
 	return def
+}
+
+// Copy returns a copy of Memory as it is now, without reservations.
+func (p *Pair) Copy() *volume.Memory {
+	p.t.Helper()
+	copied, piece, zeros := volume.NewMemory(blocks, 512), make([]byte, 32<<10), make([]byte, 32<<10)
+	from, to := p.Memory.Session("test"), copied.Session("test")
+	for lba := uint64(0); lba < blocks; lba += uint64(len(piece) / 512) {
+		err := from.Read(p.t.Context(), lba, piece)
+		if err == nil && !bytes.Equal(piece, zeros) {
+			err = to.Write(p.t.Context(), lba, piece)
+		}
+		if err != nil {
+			p.t.Fatal(err)
+		}
+	}
+	return copied
 }
 
 func (p *Pair) newHost(base *daemontest.Host) *Host {
@@ -107,12 +138,24 @@ func (p *Pair) newHost(base *daemontest.Host) *Host {
 
 // Open takes the place of storage.Open.
 func (h *Host) Open(_ context.Context, l storage.Login) (storage.Store, error) {
+	fault := func(op volume.Op) error {
+		if f := h.fault.Load(); f != nil && *f != nil {
+			return (*f)(l.Volume.Target, op)
+		}
+		return nil
+	}
+	if !l.Aside {
+		h.Logins.Add(1)
+	}
+	if err := fault(OpLogin); err != nil {
+		return storage.Store{}, err
+	}
 	m, ok := h.pair.units.Load(l.Volume.Target)
 	if !ok {
 		return storage.Store{}, errors.New("no such target")
 	}
 	b, closed := m.(*volume.Memory).Session(l.Host), new(atomic.Bool)
-	if !l.Aside {
+	if !l.Aside && l.Volume.Target == h.Settings().Volume.Target {
 		h.current.Store(closed)
 	}
 	state := func() error {
@@ -121,13 +164,16 @@ func (h *Host) Open(_ context.Context, l storage.Login) (storage.Store, error) {
 		}
 		return nil
 	}
-	b.Fault = func(volume.Op, uint64, int) volume.Fault { return volume.Fault{Err: state()} }
+	b.Fault = func(op volume.Op, _ uint64, _ int) volume.Fault { return volume.Fault{Err: cmp.Or(state(), fault(op))} }
 	return storage.Store{
 		Blocks: counting{b, &h.WriteErrors}, Err: state,
 		Join:  func(ctx context.Context) (string, error) { return "", b.Join(ctx) },
 		Close: func() error { closed.Store(true); return nil },
 	}, nil
 }
+
+// SetFault has f decide about all accesses from now on. nil ends that.
+func (h *Host) SetFault(f Fault) { h.fault.Store(&f) }
 
 // LogOut closes the daemon's session. The host logs in again within Poll and Retry.
 func (h *Host) LogOut() { h.current.Load().Store(true) }
