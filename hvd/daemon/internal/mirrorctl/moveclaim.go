@@ -16,17 +16,21 @@ import (
 // callJoinMove has the partner take its claim for a move to a volume, or release it for nil.
 const callJoinMove = "bar for a move"
 
-// claim keeps VMs, jobs and changes off the volume, and ends the VMs' processes on this host. The
-// claim lapses with the hosts' session, so that a dead host leaves none behind; the move then fails.
-func (m *mover) claim(ctx context.Context, a admit.Action) (lasts func() bool, release func(), err error) {
+// thisSession returns a function that reports whether the hosts' present session still lasts.
+func (m *mover) thisSession() func() bool {
 	since := m.cfg.Link.State().Since
-	lasts = func() bool {
+	return func() bool {
 		now := m.cfg.Link.State()
 		return m.cfg.Link.Partner() == "" || now.Up() && now.Since == since
 	}
+}
+
+// claim keeps VMs, jobs and changes off the volume, and ends the VMs' processes on this host. The
+// claim lapses with the hosts' session, so that a dead host leaves none behind.
+func (m *mover) claim(ctx context.Context, a admit.Action, lasts func() bool) (release func(), err error) {
 	// The policy must know whether the volume is outdated now.
 	if err := m.cfg.Volume.Changed(ctx); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	answer, unclaim := m.cfg.Gate.Claim(ctx, admit.Request{Action: a}, admit.Claim{Condition: admit.Move, Lasts: lasts})
 	release = func() {
@@ -38,13 +42,14 @@ func (m *mover) claim(ctx context.Context, a admit.Action) (lasts func() bool, r
 	}
 	if err != nil {
 		release()
-		return nil, nil, err
+		return nil, err
 	}
-	return lasts, release, nil
+	return release, nil
 }
 
 // join serves callJoinMove. It fails if this host can't reach the destination.
 func (m *mover) join(ctx context.Context, to *hostcfg.Volume) (none struct{}, err error) {
+	lasts := m.thisSession() // The caller's session may end during the login.
 	m.joining.Lock()
 	defer m.joining.Unlock()
 	m.leave()
@@ -56,7 +61,7 @@ func (m *mover) join(ctx context.Context, to *hostcfg.Volume) (none struct{}, er
 	if err := m.cfg.Storage.Visit(ctx, to, m.cfg.Name, func(volume.Blocks) error { return nil }); err != nil {
 		return none, conflictf(api.ReasonInvalid, "host %s can't log in to %s: %v", m.cfg.Name, shown(to), err)
 	}
-	_, release, err := m.claim(ctx, admit.JoinMove)
+	release, err := m.claim(ctx, admit.JoinMove, lasts)
 	if err == nil {
 		m.leave = release
 	}
@@ -68,7 +73,8 @@ func (m *mover) claimBoth(ctx context.Context, from *volume.Volume, to *hostcfg.
 	if err := allStopped(ctx, from); err != nil { // The claim would end the VMs that run.
 		return nil, nil, err
 	}
-	lasts, releaseHere, err := m.claim(ctx, admit.MoveVolume)
+	lasts := m.thisSession()
+	releaseHere, err := m.claim(ctx, admit.MoveVolume, lasts)
 	if err != nil {
 		return nil, nil, err
 	}
