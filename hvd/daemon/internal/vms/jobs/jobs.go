@@ -20,6 +20,7 @@ import (
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
+	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/status"
 )
 
 const (
@@ -107,10 +108,10 @@ func (s Spec) request() admit.Request {
 // claim is what the job holds while it runs. A stop waits for it, unless it is simply repeated.
 func (s Spec) claim(host string) admit.Claim {
 	switch {
+	case s.Kind == api.JobBackup || s.Kind == api.JobVerify || s.Lock == status.Reading:
+		return admit.Claim{Condition: admit.Backup} // A snapshot that reads has its own claim, too.
 	case s.Lock != "":
 		return admit.Claim{Condition: admit.Job, Detail: admit.DiskChange(s.VM, s.Lock)}
-	case s.Kind == api.JobBackup || s.Kind == api.JobVerify:
-		return admit.Claim{Condition: admit.Backup}
 	case s.VM == "":
 		return admit.Claim{Condition: admit.Job, Detail: "host " + host + " has a " + s.Kind + " job under way"}
 	}
