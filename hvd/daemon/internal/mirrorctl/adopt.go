@@ -69,8 +69,8 @@ func chooseVolume(list []api.LocalDisk, prefix string) (id mirror.ID, err error)
 	return mirror.ParseID(volumes[0])
 }
 
-// checkAdopted refuses a mirror that serves no volume: one that was moved away, or never used. One
-// that waits for a forced start can't be checked.
+// checkAdopted refuses a mirror whose volume was moved away, or that never had one. The status
+// reports other faults. A mirror that waits for a forced start can't be checked.
 func (s *Service) checkAdopted(ctx context.Context) error {
 	for begun := time.Now(); s.Status(ctx).Leader == ""; {
 		if time.Since(begun) > usualWait || !supervise.Sleep(ctx, leastPause) {
@@ -80,7 +80,7 @@ func (s *Service) checkAdopted(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, storage.ProbeLimit)
 	defer cancel()
 	var unusable error
-	_ = s.cfg.Storage.Visit(ctx, s.cfg.Settings().MirrorVolume(), s.cfg.Name, func(b volume.Blocks) error { // The status reports other faults.
+	_ = s.cfg.Storage.Visit(ctx, s.cfg.Settings().MirrorVolume(), s.cfg.Name, func(b volume.Blocks) error {
 		if _, err := volume.Open(ctx, b); errors.Is(err, volume.ErrNotDuet) || errors.Is(err, volume.ErrMoved) {
 			unusable = conflictf(api.ReasonInvalid, "nothing is changed, as that mirror has no volume to use: %v", err)
 		}

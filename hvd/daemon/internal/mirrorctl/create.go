@@ -59,7 +59,8 @@ func (s *Service) ownDisks() ([]api.LocalDisk, error) {
 // LocalDisks implements ops.ListLocalDisks.
 func (s *Service) LocalDisks(ctx context.Context) ([]api.LocalDisk, error) {
 	list, err := s.ownDisks()
-	theirs, _ := link.Call[[]api.LocalDisk](ctx, s.cfg.Link, callDisks, struct{}{}) // It may be off, or too old.
+	// The partner may be off, or too old.
+	theirs, _ := link.Call[[]api.LocalDisk](ctx, s.cfg.Link, callDisks, struct{}{})
 	list = append(list, theirs...)
 	slices.SortStableFunc(list, func(a, b api.LocalDisk) int { return strings.Compare(a.Host, b.Host) })
 	return list, err
@@ -151,11 +152,11 @@ func (s *Service) planMirror(ctx context.Context, setup api.MirrorSetup) (own, t
 			return own, theirs, err
 		}
 	}
-	if setup.Bytes != 0 && setup.Bytes < volume.MinBytes { // Formatting would fail after the disks are erased.
+	if setup.Bytes != 0 && setup.Bytes < volume.MinBytes { // It would fail after the erasing.
 		return own, theirs, invalid(fmt.Errorf("a volume needs at least %d MiB", volume.MinBytes>>20))
 	}
 	own.Spec, err = mirror.Plan(disks[0], disks[1], setup.Bytes)
-	if present, unknown := s.cfg.Volume.Blocks(); unknown == nil { // A move needs equal block sizes.
+	if present, unknown := s.cfg.Volume.Blocks(); unknown == nil { // A move needs the same size.
 		_, size := present.Capacity()
 		own.Spec.BlockSize = max(own.Spec.BlockSize, size)
 	}

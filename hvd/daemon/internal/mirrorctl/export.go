@@ -43,7 +43,7 @@ func (s *Service) exportDisk(ctx context.Context, vm, disk, copyOf string, size 
 		return storage.Refusal(err)
 	}
 	size(int64(from.Sectors()) * volume.SectorSize)
-	if err = streamDisk(ctx, from, w); err != nil { // The client only sees the stream break off.
+	if err = streamDisk(ctx, from, w); err != nil { // The client only sees a broken stream.
 		s.cfg.Report.Log("the export of this host's copy of disk " + disk + " of VM " + vm + " has failed: " + api.OneLine(err.Error()))
 	}
 	return err
@@ -72,7 +72,7 @@ func (s *Service) exportPartnersCopy(ctx context.Context, vm, disk string, size 
 // streamDisk reads the next piece while it writes one.
 func streamDisk(ctx context.Context, from *volume.DiskIO, w io.Writer) error {
 	total := int64(from.Sectors()) * volume.SectorSize
-	pieces := make(chan []byte) // Being unbuffered, it keeps a buffer from being refilled in use.
+	pieces := make(chan []byte) // Unbuffered, so that no buffer is refilled while in use.
 	both, ctx := errgroup.WithContext(ctx)
 	both.Go(func() error {
 		defer close(pieces)

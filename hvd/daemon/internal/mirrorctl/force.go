@@ -84,10 +84,11 @@ func (s *Service) notForced(ctx context.Context, f api.MirrorForce, err error) e
 }
 
 func (s *Service) planForce(ctx context.Context, f api.MirrorForce) (plan api.ForcePlan, err error) {
+	// If the partner's mirror answers, CanForce decides whether its disk is out of service.
 	switch off, peer := strings.TrimSpace(f.Off), s.cfg.Link.Partner(); {
 	case off == "" || strings.EqualFold(off, s.cfg.Name) || peer != "" && !strings.EqualFold(off, peer):
 		return plan, invalid(fmt.Errorf("name the other host, %s, to confirm that it is powered off", cmp.Or(peer, "the former partner")))
-	case s.cfg.Link.State().Up() && s.Status(ctx).Disks[1].State == api.DiskUnknown: // A known disk is judged by the mirror.
+	case s.cfg.Link.State().Up() && s.Status(ctx).Disks[1].State == api.DiskUnknown:
 		return plan, conflictf(api.ReasonConflict, "host %s isn't off: it answers", peer)
 	}
 	own, err := s.cfg.Client.CanForce(ctx, f.Partial)
@@ -97,7 +98,7 @@ func (s *Service) planForce(ctx context.Context, f api.MirrorForce) (plan api.Fo
 	m := s.Status(ctx)
 	plan.Device, plan.Partial, plan.LastWrite = own.Device, own.Partial, own.LastWrite
 	former := own.Device != m.Disks[0].Device
-	// With a witness, a disk waits for its partner alone only if that has got the vote.
+	// If a disk waits for the partner although there is a witness, the partner has won the vote.
 	plan.Behind = former || own.State == api.DiskBehind || own.Stale || m.WaitsFor == api.WaitPartner && m.Witness.Holder == ""
 	if s.cfg.Settings().Volume.IsMirror() {
 		replicas, err := s.replicasOfPair(ctx)
@@ -114,8 +115,8 @@ func (s *Service) planForce(ctx context.Context, f api.MirrorForce) (plan api.Fo
 	return plan, nil
 }
 
-// lossOnOwnDisk compares this host's disk with what the pair knows. If that fails, nothing proves
-// that a VM may keep running. Nor does a partial disk, whose stamps may be newer than its data.
+// lossOnOwnDisk returns what this host's disk lacks. If the comparison fails, all VMs restart. They
+// also do on a partly resynced disk, whose stamps may be newer than its data.
 func (s *Service) lossOnOwnDisk(ctx context.Context, replicas []continuity.Replica, own api.MirrorDisk) api.Accepted {
 	verdict, err := func() (continuity.Verdict, error) {
 		v, err := s.ownCopy(ctx, own.Device)

@@ -55,7 +55,7 @@ type Config struct {
 	Report  *journal.Reporter
 }
 
-// Client is the connection to the mirror's process, as a mirror.Client is.
+// Client is the connection to the mirror's process. Outside tests it is a mirror.Client.
 type Client interface {
 	Status(context.Context) (api.Mirror, error)
 	CanForce(ctx context.Context, partial bool) (api.MirrorDisk, error)
@@ -79,7 +79,7 @@ type Change interface {
 	Restarting() bool
 }
 
-// Service is one host's. Its methods may be called concurrently.
+// Service manages the mirror for one host. Its methods may be called concurrently.
 type Service struct {
 	cfg   Config
 	mover *mover
@@ -139,7 +139,7 @@ func (s *Service) Run(ctx context.Context) {
 	moving.Wait()
 }
 
-// change runs do with the claim that keeps other changes of the mirror out, if the policy allows a.
+// change runs do if the policy allows a, and excludes other changes of the mirror meanwhile.
 func (s *Service) change(ctx context.Context, a admit.Action, do func() error) error {
 	answer, release := s.cfg.Gate.Claim(ctx, admit.Request{Action: a}, admit.Claim{Condition: admit.MirrorChange})
 	defer release()
@@ -159,7 +159,7 @@ func (s *Service) onMirror(ctx context.Context, a admit.Action, do func() error)
 	}))
 }
 
-// state is the answer to a change that has ended with err.
+// state returns the mirror's state after a change, or the change's error.
 func (s *Service) state(ctx context.Context, err error) (api.Mirror, error) {
 	if err != nil {
 		return api.Mirror{}, err

@@ -28,9 +28,9 @@ import (
 // switchAfter lets a client see a move's job end, before the daemon restarts and forgets the job.
 const switchAfter = 2 * time.Second
 
-// mover moves the volume between a LUN and the mirror, by the steps of volume.Move. A job copies the
-// data and commits the move. It saves the destination in a file first, from which run then changes
-// the settings, also after a crash.
+// mover moves the volume between a LUN and the mirror, by the steps of volume.Move. A job saves the
+// destination in a file, copies the data and commits the move. run then finds that file and changes
+// the settings, even after a crash.
 type mover struct {
 	*Service
 	path string
@@ -41,7 +41,7 @@ type mover struct {
 }
 
 func newMover(s *Service, t ops.Table) *mover {
-	// The file is in the directory of secrets, because the VMs' processes must not read a CHAP secret.
+	// The file may hold a CHAP secret, so it is in a directory that VMs' processes can't read.
 	m := &mover{Service: s, path: filepath.Join(filepath.Dir(hostcfg.BackupPath(s.cfg.HostJSON)), "move.json"), leave: func() {}}
 	ops.MoveVolume.Register(t, m.MoveVolume)
 	link.Serve(s.cfg.Link, callJoinMove, m.join)
@@ -102,8 +102,7 @@ func shown(v *hostcfg.Volume) string {
 	return storage.UnitName(v)
 }
 
-// prepare checks all that can be checked before the copy, and claims the volume. release is never
-// nil.
+// prepare does all checks that precede the copy, and claims the volume. release is never nil.
 func (m *mover) prepare(ctx context.Context, to *hostcfg.Volume, erase bool) (work jobs.Work, release func(), err error) {
 	release, done := func() {}, "the volume is on "+shown(to)+", and both hosts switch to it now"
 	from, err := m.cfg.Volume.Volume()
@@ -175,7 +174,7 @@ func mayOverwrite(ctx context.Context, b volume.Blocks, to *hostcfg.Volume, eras
 		}
 	case errors.Is(unopened, volume.ErrMoved):
 		holds = "an old copy of a Duet volume that was moved"
-	case to.IsMirror() && holds != signature.Volume: // Its disks were given up at its creation.
+	case to.IsMirror() && holds != signature.Volume: // The user gave up the disks for it.
 		return nil
 	}
 	if holds != "" && !erase {

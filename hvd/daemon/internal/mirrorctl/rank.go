@@ -15,8 +15,9 @@ import (
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
-// If the hosts lose each other, the one that clients reach must get the witness's vote, or the VMs
-// are stranded with the volume. So the mirror asks as late as a VM's process would.
+// If the hosts lose contact, the one that clients can reach must win the witness's vote, since only
+// the winner can run VMs. So the mirror of a less fit host delays its request, as VMs' processes
+// do.
 
 // hostRank is the part of an upkeep.Brief that the daemon leaves for the mirror's process.
 type hostRank struct {

@@ -28,7 +28,8 @@ import (
 const (
 	// rereadEvery is how often the mirror's process reads host.json.
 	rereadEvery = 500 * time.Millisecond
-	// noPartner is the peer of an unpaired host. It sorts first, so that host never holds the vote.
+	// noPartner stands in for an unpaired host's peer. It sorts before every name, so the unpaired
+	// host never holds the vote.
 	noPartner = "0"
 )
 
@@ -117,8 +118,8 @@ func (o Options) configure(s mirrorSetup, key ed25519.PrivateKey) (cfg mirror.Co
 			return handicap(o.RunDir, sensors.Host{Root: os.DirFS("/"), Bridge: hostcfg.Bridge})
 		},
 		Unplugged: func() bool {
-			state, _ := os.ReadFile(filepath.Join("/sys/class/net", s.direct, "carrier")) // An unknown state isn't unplugged.
-			return string(state) == "0\n"
+			state, _ := os.ReadFile(filepath.Join("/sys/class/net", s.direct, "carrier"))
+			return string(state) == "0\n" // An unknown state doesn't count.
 		},
 		Session: session.Config{
 			Self:       session.Identity{Name: s.name, Key: key},

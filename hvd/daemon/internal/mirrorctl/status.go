@@ -17,14 +17,14 @@ const (
 	statusLimit = 2 * time.Second
 	// leastPause is the shortest time between two such requests, whatever Config.Poll is.
 	leastPause = 200 * time.Millisecond
-	// usualWait is how long a start of that process or a change of leader may take without an event.
+	// usualWait is how long the mirror may wait, as for a new leader, before that is an event.
 	usualWait = 5 * time.Second
 )
 
 // memory is what the daemon remembers in order to describe the mirror.
 type memory struct {
 	mu        sync.Mutex
-	sole      bool            // whether this host's disk was the only current one at the last answer
+	sole      bool            // whether this host last had the only current disk
 	contents  volume.Contents // as last read
 	blockSize int64
 }
@@ -97,7 +97,7 @@ func (v *memory) locate(ranges []api.MirrorRange) {
 func (s *Service) watch(ctx context.Context) {
 	var last *api.Mirror
 	for served := time.Now(); supervise.Sleep(ctx, min(time.Second, max(s.cfg.Poll, leastPause))); {
-		if !s.cfg.Change.Restarting() { // Before a restart, the daemon may still be logged in to it.
+		if !s.cfg.Change.Restarting() { // Until the restart, the daemon may still use the mirror.
 			s.Follow()
 		}
 		now := s.Status(ctx)

@@ -13,7 +13,8 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// State returns how the volume is, also when the session has just lost its target and nothing has failed yet. Once it is "ok", Known succeeds.
+// State returns the state of the volume, including a lost connection that no command has noticed
+// yet. Once it is "ok", Known succeeds.
 func (s *Session) State() State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,7 +67,7 @@ func (s *Session) Definition(ctx context.Context, vm string) (volume.Definition,
 	return def, Refusal(err)
 }
 
-// Blocks returns the blocks of the volume, also of one that isn't Duet's, or why there are none.
+// Blocks returns the blocks of the volume, even if it isn't Duet's.
 func (s *Session) Blocks() (volume.Blocks, error) {
 	now := s.State()
 	s.mu.Lock()
@@ -77,7 +78,7 @@ func (s *Session) Blocks() (volume.Blocks, error) {
 	return s.blocks, nil
 }
 
-// Change makes a change of the volume, once more if this host was shut out of it meanwhile.
+// Change calls do if the policy allows it, and once more if this host was fenced meanwhile.
 func (s *Session) Change(ctx context.Context, do func(v *volume.Volume) error) error {
 	v, err := s.Volume()
 	if err == nil {
@@ -94,7 +95,7 @@ func (s *Session) Change(ctx context.Context, do func(v *volume.Volume) error) e
 	return Refusal(err)
 }
 
-// Changed has the VMs follow what this host has just changed.
+// Changed reads the definitions now, so that the VMs follow a change.
 func (s *Session) Changed(ctx context.Context) error {
 	v, err := s.Volume()
 	if err != nil {
@@ -103,7 +104,7 @@ func (s *Session) Changed(ctx context.Context) error {
 	return Refusal(s.read(ctx, v))
 }
 
-// Rejoin lets this host write again after another one took it for dead. What this host was changing before is given up first.
+// Rejoin lets this host write again after it was fenced. It cancels its earlier writes first.
 func (s *Session) Rejoin(ctx context.Context) error {
 	s.cfg.GiveUp(false)
 	store := s.joined()
@@ -123,7 +124,7 @@ func (s *Session) joined() Store {
 	return s.store
 }
 
-// ShutOut takes away a keeper's right to write, if that can be taken; see Store.
+// ShutOut calls Store.ShutOut, if there is one.
 func (s *Session) ShutOut(ctx context.Context, keeper pair.HostID) error {
 	if do := s.joined().ShutOut; do != nil {
 		return do(ctx, keeper)
@@ -131,7 +132,7 @@ func (s *Session) ShutOut(ctx context.Context, keeper pair.HostID) error {
 	return nil
 }
 
-// ShutOutVM takes away the right to write of the VM in a slot, if that can be taken; see Store.
+// ShutOutVM calls Store.ShutOutVM, if there is one.
 func (s *Session) ShutOutVM(ctx context.Context, slot int) error {
 	if do := s.joined().ShutOutVM; do != nil {
 		return do(ctx, slot)
@@ -139,7 +140,7 @@ func (s *Session) ShutOutVM(ctx context.Context, slot int) error {
 	return nil
 }
 
-// Refusal is an error of the volume's as an *api.Error, with the status that fits; nil stays nil.
+// Refusal converts an error of the volume to an *api.Error with a fitting status. nil stays nil.
 func Refusal(err error) error {
 	if err == nil {
 		return nil
@@ -156,7 +157,7 @@ func Refusal(err error) error {
 	return api.Errorf(http.StatusServiceUnavailable, "%v", err)
 }
 
-// refusals are the errors that are the caller's fault, or its VM's.
+// refusals are the errors that are due to the request, or to the state of its VM.
 var refusals = []struct {
 	err    error
 	status int

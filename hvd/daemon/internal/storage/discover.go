@@ -8,7 +8,7 @@ import (
 	"github.com/duet-ft/duet/hvd/iscsi"
 )
 
-// maxUnits bounds how many units Discover looks at: each takes a login.
+// maxUnits bounds how many units Discover lists, since each takes a login.
 const maxUnits = 256
 
 // Discover lists the disks that a portal offers to a host. l's target and LUN aren't used.
@@ -30,7 +30,7 @@ func Discover(ctx context.Context, l Login) ([]api.Unit, error) {
 			if len(units) >= maxUnits || ctx.Err() != nil {
 				return units, nil
 			}
-			if s, err := iscsi.Dial(ctx, cfg); err == nil { // else it is no disk, such as a controller
+			if s, err := iscsi.Dial(ctx, cfg); err == nil { // It fails for a unit that is no disk.
 				blocks, size := s.Capacity()
 				units = append(units, api.Unit{Target: api.OneLine(t.Target), LUN: int(cfg.LUN), SizeBytes: blocks * uint64(size)})
 				s.Close()

@@ -15,21 +15,20 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// Login is what a daemon logs in to the volume with.
+// Login has the parameters of a login to a volume.
 type Login struct {
 	Volume hostcfg.Volume
-	Host   string // its name
-	Peer   string // the other host's, or empty
+	Host   string // the name of this host
+	Peer   string // the name of its partner, or empty
 	RunDir string // the daemon's, where the mirror has its socket
-	// Notify is told when the connection is lost and when it is back.
+	// Notify receives a line when the connection is lost, and when it is back.
 	Notify func(line string)
-	// Current returns the volume's settings as of now, for a new CHAP secret. It may be nil.
+	// Current returns the latest settings, which may have a new CHAP secret. It may be nil.
 	Current func() *hostcfg.Volume
-	// Aside logs in beside the daemon's own session, which would end if the same port logged in.
+	// Aside selects a second initiator port, so that the login doesn't end the daemon's session.
 	Aside bool
 }
 
-// config is how to log in.
 func (l Login) config() iscsi.Config {
 	cfg := nexus.OnHost(nexus.Config(l.Volume, nexus.Initiator(l.Host), nexus.ISID(nexus.Daemon)), l.RunDir)
 	cfg.HeaderDigest, cfg.DataDigest, cfg.MaxOffline, cfg.Notify = true, true, maxOffline, l.Notify
@@ -42,36 +41,35 @@ func (l Login) config() iscsi.Config {
 	return cfg
 }
 
-// asideISID is in the byte that the ports of daemons and VMs have zero, and iscsi's Admits inverts.
+// asideISID marks the port for Login.Aside. Daemons and VMs have 0 in that byte of the ISID, and
+// iscsi.Session.Admits uses the inverse.
 const asideISID = 0x5a
 
-// Store is a volume that is logged in to.
+// Store is a login to a volume. Stay, ShutOut, ShutOutVM and WriteBack may be nil.
 type Store struct {
 	Blocks volume.Blocks
-	// Join makes the session one of those that may write, as the VMs' sessions reserve the volume. It is called once
-	// the volume has turned out to be Duet's. warning is what the volume lacks, one line, or empty.
+	// Join registers the session with the volume's reservation, which allows it to write. warning
+	// names a feature that the target lacks, or is empty.
 	Join func(ctx context.Context) (warning string, err error)
-	// Stay makes sure that the volume is reserved, and this session one of those that may write; nil: that isn't needed. iscsi.ErrFenced: another host
-	// has shut it out.
+	// Stay renews the reservation. It fails with iscsi.ErrFenced if this session was fenced.
 	Stay func(ctx context.Context) error
-	// ShutOut takes the right to write away from a keeper (hvd/daemon/define) that is dead or counts as dead; nil: it can be taken from
-	// nobody.
+	// ShutOut fences a define.Keeper that counts as dead.
 	ShutOut func(ctx context.Context, keeper pair.HostID) error
-	// ShutOutVM takes the right to write away from all sessions of the VM in a slot, on any host; nil: as above.
+	// ShutOutVM fences all sessions of the VM in a slot, on any host.
 	ShutOutVM func(ctx context.Context, slot int) error
-	// Err tells why the volume can't be reached right now, or nil. It wraps iscsi.ErrClosed once the session is closed
-	// for good and another login is needed.
+	// Err returns why the volume is unreachable, or nil. It wraps iscsi.ErrClosed once a new login
+	// is needed.
 	Err func() error
-	// WriteBack reports whether iscsi.WriteBackRisk applies; nil: it doesn't.
+	// WriteBack reports whether iscsi.WriteBackRisk applies.
 	WriteBack func() bool
 	// Close logs out.
 	Close func() error
 }
 
-// maxOffline is how long the daemon's own commands wait for a lost target: the API should answer meanwhile.
+// maxOffline is how long a command waits for a lost target. It is short, so that the API answers.
 const maxOffline = 10 * time.Second
 
-// Open logs in to the volume by iSCSI. MaxOffline of its session is short: the API should answer while the target is lost.
+// Open logs in to the volume by iSCSI.
 func Open(ctx context.Context, l Login) (Store, error) {
 	var m member
 	cfg := l.config()
@@ -101,14 +99,14 @@ type fencer interface {
 	Fence(context.Context, iscsi.Port) error
 }
 
-// shutOut fences the sessions by which a keeper changes disks: a host's daemon, or the program's volume commands. VMs of that
-// host have sessions of their own, and go on.
+// shutOut fences the sessions by which a keeper changes disks: those of a host's daemon, or of "hvd
+// volume". That host's VMs have sessions of their own, and keep running.
 func shutOut(ctx context.Context, s fencer, peer string, keeper pair.HostID) error {
 	return fenceEach(ctx, s, peer, nexus.Daemon, func(p iscsi.Port) bool { return keeps(p, peer, keeper) })
 }
 
-// keeps says whether a port may be a keeper's. Volume commands that share their computer's name are keepers by their ISID; where the target doesn't
-// tell it, each of them may be the one.
+// keeps reports whether a port may belong to a keeper. Runs of "hvd volume" that share an initiator
+// name differ only in their ISID, so all of them match if the target doesn't list ISIDs.
 func keeps(p iscsi.Port, peer string, keeper pair.HostID) bool {
 	_, slot, host := nexus.Holder(p.Initiator)
 	daemon := host && slot == nexus.Daemon && (p.AnyISID || p.HasISID(nexus.ISID(nexus.Daemon)))
@@ -126,13 +124,13 @@ func keeps(p iscsi.Port, peer string, keeper pair.HostID) bool {
 func shutOutVM(ctx context.Context, s *iscsi.Session, l Login, slot int) error {
 	list, _, err := s.Registrations(ctx)
 	if errors.Is(err, iscsi.ErrUnsupported) {
-		return nil // then nobody can be shut out
+		return nil // Without reservations, there is no fencing.
 	}
 	if err != nil {
 		return err
 	}
 	for _, p := range append(nexus.Copies(list, "", l.Peer, slot), nexus.Victim(l.Host, slot)) {
-		if nexus.Shares(p) { // it asks the block before it writes again
+		if nexus.Shares(p) { // The VM reads its arbiter block before it writes again.
 			err = s.Oust(ctx, p)
 		} else {
 			err = s.Fence(ctx, p)
@@ -144,11 +142,12 @@ func shutOutVM(ctx context.Context, s *iscsi.Session, l Login, slot int) error {
 	return nil
 }
 
-// fenceEach fences the registered ports that are meant, and the peer's of a slot if it is: also where the target tells no names.
+// fenceEach fences the registered ports that meant selects. It also tries the partner's port for
+// the slot, since some targets don't list their initiators.
 func fenceEach(ctx context.Context, s fencer, peer string, slot int, meant func(iscsi.Port) bool) error {
 	list, _, err := s.Registrations(ctx)
 	if errors.Is(err, iscsi.ErrUnsupported) {
-		return nil // then nobody can be shut out
+		return nil // Without reservations, there is no fencing.
 	}
 	if err != nil {
 		return err

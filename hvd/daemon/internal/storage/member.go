@@ -9,13 +9,13 @@ import (
 	"github.com/duet-ft/duet/hvd/iscsi"
 )
 
-// member keeps the right of the daemon's session to write to the volume.
+// member keeps the daemon's session registered with the volume's reservation.
 type member struct {
-	joined    atomic.Bool // set before the session is used by more than one goroutine, and read when it has to log in again
+	joined    atomic.Bool // whether a new login has to join again
 	writeBack atomic.Bool // iscsi.Session.SharesWriteErrors, at the last login
 }
 
-// join gets the session the right to write. warning says what the target lacks, or is empty.
+// join implements Store.Join.
 func (m *member) join(ctx context.Context, s *iscsi.Session) (warning string, err error) {
 	if err := s.RequireCompareAndWrite(ctx); err != nil {
 		return "", err
@@ -56,7 +56,7 @@ func (m *member) rejoin(ctx context.Context, s *iscsi.Session) error {
 	return err
 }
 
-// stay makes sure that the volume is reserved, and that this session may write.
+// stay implements Store.Stay.
 func (m *member) stay(ctx context.Context, s *iscsi.Session) error {
 	err := s.Stay(ctx)
 	if errors.Is(err, iscsi.ErrUnsupported) {

@@ -86,8 +86,8 @@ func (s *Service) Line() string {
 }
 
 // Read is Config.Read. It decides which replicas keep running on an outdated volume. If the volume
-// has gone back under them, none does, because whatever they wrote from then on would be lost when
-// the owner brings the newer data back. After a forced start, the owner has decided already.
+// has gone back under them, none does, because their further writes would be lost when the owner
+// brings the newer data back. After a forced start, the owner has decided already.
 func (s *Service) Read(ctx context.Context, v *volume.Volume) (volume.Contents, error) {
 	was := s.Ledger.Verdict()
 	c, err := s.Ledger.Check(ctx, v)
@@ -108,7 +108,7 @@ func (s *Service) Read(ctx context.Context, v *volume.Volume) (volume.Contents, 
 	return c, err
 }
 
-// Refresh compares the volume now instead of at the next poll. If that fails, the last verdict stays.
+// Refresh compares the volume ahead of the next poll. If that fails, the last verdict stays.
 func (s *Service) Refresh(ctx context.Context) {
 	if s.cfg.Session.State().Line == "ok" {
 		ctx, cancel := context.WithTimeout(ctx, refreshLimit)
@@ -117,7 +117,7 @@ func (s *Service) Refresh(ctx context.Context) {
 	}
 }
 
-// Flush remembers the volume's present state for good, before the host powers off.
+// Flush saves the volume's present state in the ledger, before the host powers off.
 func (s *Service) Flush() {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*refreshLimit)
 	defer cancel()
@@ -137,7 +137,7 @@ func (s *Service) AcceptVolume(ctx context.Context) (api.Accepted, error) {
 	return verdict.Accepted(verdict.Stopped, resumed), nil
 }
 
-// accept calls continuity.Ledger.Accept, and has the VMs follow.
+// accept calls continuity.Ledger.Accept, and rereads the definitions.
 func (s *Service) accept(ctx context.Context, always bool) (continuity.Verdict, error) {
 	v, err := s.cfg.Session.Volume()
 	if err != nil {

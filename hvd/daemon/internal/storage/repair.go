@@ -10,11 +10,10 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// repairEvery is how often the volume's metadata is looked at for damage.
+// repairEvery is how often the volume's metadata is checked for damage.
 const repairEvery = time.Minute
 
-// repair looks for damage of the volume's metadata now and then until ctx ends, and has what an undamaged copy makes up for written again;
-// the volume tells of that (OnRepair). Where no copy does, it says so: then a person has to decide.
+// repair rewrites damaged metadata from an undamaged copy, until ctx ends.
 func (s *Session) repair(ctx context.Context, v *volume.Volume) {
 	for {
 		pause := s.cfg.Poll
@@ -32,7 +31,7 @@ func (s *Session) repair(ctx context.Context, v *volume.Volume) {
 	}
 }
 
-// repairable says whether all that is damaged can be repaired, and tells people what can't.
+// repairable reports whether there is damage and all of it can be repaired. It logs what can't.
 func (s *Session) repairable(h *volume.Health) bool {
 	repairable := h.Damaged()
 	for _, p := range h.Pieces {
@@ -45,8 +44,9 @@ func (s *Session) repairable(h *volume.Health) bool {
 	return repairable
 }
 
-// settled looks at the metadata while nobody changes it; nil if that didn't work out. What an update under way looks like is
-// told apart from damage by a second look: if no lock was seen and its generation is the same, there was none.
+// settled inspects the metadata, and returns nil if that fails or somebody changes it meanwhile. An
+// update under way looks like damage, so damage counts only if a second inspection finds it with
+// the same generation of the lock.
 func settled(ctx context.Context, v *volume.Volume) *volume.Health {
 	first, err := volume.Inspect(ctx, v.Blocks())
 	if err != nil || first.Locked != "" {

@@ -38,7 +38,7 @@ type ServiceConfig struct {
 	// VMs asks the VMs' processes, and LastVMs returns the last answer without waiting.
 	VMs     func(context.Context) ([]api.VM, error)
 	LastVMs func() []api.VM
-	// Act has a VM do something, such as "start".
+	// Act carries out an action on a VM, such as "start".
 	Act func(ctx context.Context, vm, action string) (api.Outcome, error)
 
 	Session *Session
@@ -57,7 +57,7 @@ type Fleet interface {
 	End(ctx context.Context, vm string) error
 }
 
-// Service is one host's. Its methods may be called concurrently.
+// Service checks the volume for one host. Its methods may be called concurrently.
 type Service struct {
 	cfg         ServiceConfig
 	Ledger      *continuity.Ledger
@@ -66,7 +66,7 @@ type Service struct {
 
 	surveyor survey.Surveyor
 	visiting sync.Mutex                      // All visits use one initiator port.
-	spared   atomic.Pointer[map[string]bool] // see Read
+	spared   atomic.Pointer[map[string]bool] // the VMs that keep running on an outdated volume
 	forcedAt atomic.Pointer[time.Time]       // of a forced start that is under way
 }
 

@@ -7,11 +7,9 @@
 //
 // # Life of a session
 //
-//	no settings --> log in --> open the volume --> join --> watch: read the definitions, stay reserved, repair --> closed --+
-//	                  ^         (only Duet's)                                                                             |
-//	                  +------------------------------ after Retry ---------------------------------------------------------+
+//	log in --> open the volume --> join its reservation --> watch --> closed --> log in again
 //
-// A host that is taken for dead by another one is shut out of the volume. It gives up what it was changing there, and joins again.
+// A host that its partner takes for dead is fenced. It cancels its changes, and joins again.
 package storage
 
 import (
@@ -30,32 +28,32 @@ import (
 )
 
 const (
-	// readLimit bounds a look at the definitions on the volume.
+	// readLimit bounds one reading of the definitions.
 	readLimit = 15 * time.Second
-	// lookAgain is when a volume that isn't Duet's is read once more to say what is on it.
+	// lookAgain is how often a volume that isn't Duet's is examined for foreign data.
 	lookAgain = time.Minute
-	// unreadLine is the state of a volume that is open, until the host has the VMs that it defines.
+	// unreadLine is the state of an open volume until its definitions have been read.
 	unreadLine = "no volume: the VM definitions aren't read yet"
 )
 
 // Config is what a Session needs.
 type Config struct {
-	// Settings are host.json's, as of now.
+	// Settings returns the current content of host.json.
 	Settings func() *hostcfg.Config
-	// Open logs in to the volume; the function Open.
+	// Open logs in to the volume. Outside tests it is the function Open.
 	Open   func(ctx context.Context, l Login) (Store, error)
 	Report *journal.Reporter
-	// Poll is how often definitions are looked at, and Retry the pause after a failure.
+	// Poll is how often the definitions are read, and Retry is the pause after a failure.
 	Poll, Retry time.Duration
 	// Unnamed is called each Retry while the settings name no volume, or no host.
 	Unnamed func()
-	// Read reads the definitions; nil: volume.Volume.Contents.
+	// Read reads the definitions. The default is volume.Volume.Contents.
 	Read func(ctx context.Context, v *volume.Volume) (volume.Contents, error)
-	// Defined is told the definitions each time they were read. Its calls don't overlap.
+	// Defined receives the definitions after each reading. Its calls don't overlap.
 	Defined func(ctx context.Context, v *volume.Volume, c volume.Contents)
 	// Extents is for volume.Volume.AllowExtents.
 	Extents func() bool
-	// GiveUp breaks off this host's changes of disks: it may not write any more, or can't. With final, no others may begin.
+	// GiveUp cancels this host's writes to disks. With final, no more may begin.
 	GiveUp func(final bool)
 	// Gate decides whether Change may change the volume now.
 	Gate *admit.Gate
@@ -64,27 +62,27 @@ type Config struct {
 // Session is the daemon's session to the volume. Its methods may be called concurrently.
 type Session struct {
 	cfg  Config
-	wake chan struct{} // look at the volume now
-	// reading is held while definitions are read and carried out, so that an older list never follows a newer one.
+	wake chan struct{} // triggers a reading
+	// reading serializes Read and Defined, so that an older list never follows a newer one.
 	reading sync.Mutex
 
 	mu     sync.Mutex
 	store  Store         // the last that was joined
-	blocks volume.Blocks // of the present one, also where the volume isn't Duet's
+	blocks volume.Blocks // of the present login, even if the volume isn't Duet's
 	volume *volume.Volume
 	state  State
 	seen   bool // the definitions have been read, and passed to Config.Defined
 }
 
-// State says how the volume is.
+// State describes the volume.
 type State struct {
 	Line    string // "ok", or what is wrong
 	Warning string // what the volume lacks, or empty
 	Risk    string // a setting of the target that can lose data, or empty
-	ID      string // empty: it isn't there
+	ID      string // empty without a volume
 }
 
-// New makes a session that isn't logged in yet: Run does so.
+// New returns a session that logs in when Run is called.
 func New(cfg Config) *Session {
 	if cfg.Read == nil {
 		cfg.Read = func(ctx context.Context, v *volume.Volume) (volume.Contents, error) { return v.Contents(ctx) }
@@ -92,7 +90,7 @@ func New(cfg Config) *Session {
 	return &Session{cfg: cfg, wake: make(chan struct{}, 1), state: State{Line: "no volume: not logged in yet"}}
 }
 
-// Wake has the session look at the definitions now.
+// Wake triggers a reading of the definitions.
 func (s *Session) Wake() {
 	select {
 	case s.wake <- struct{}{}:
@@ -100,12 +98,12 @@ func (s *Session) Wake() {
 	}
 }
 
-// Run logs in, opens the volume and watches it, and begins anew when that fails, until ctx ends.
+// Run logs in and watches the volume, and starts over after a failure, until ctx ends.
 func (s *Session) Run(ctx context.Context) {
 	var last vacancy
 	for ctx.Err() == nil {
 		cfg := s.cfg.Settings()
-		if why := unnamed(cfg); why != "" { // until the host is paired
+		if why := unnamed(cfg); why != "" { // Pairing may provide the settings.
 			s.set(nil, why, "")
 			s.sleep(ctx, s.cfg.Retry, s.wake)
 			s.cfg.Unnamed()
@@ -128,9 +126,9 @@ func (s *Session) Run(ctx context.Context) {
 			}
 			s.set(nil, "no volume: the session was closed", "")
 		}
-		s.cfg.GiveUp(ctx.Err() != nil) // VMs are given back while there is a session
+		s.cfg.GiveUp(ctx.Err() != nil) // Jobs release their VMs before the logout.
 		s.leave(store)
-		s.sleep(ctx, s.cfg.Retry, s.wake) // a VM may report that the volume has gone back
+		s.sleep(ctx, s.cfg.Retry, s.wake) // A VM may report an outdated volume.
 	}
 }
 
@@ -152,7 +150,7 @@ func (s *Session) sleep(ctx context.Context, d time.Duration, wake <-chan struct
 	return ctx.Err() == nil
 }
 
-// unnamed says what is missing to log in with, or "".
+// unnamed returns which setting is missing for a login, or "".
 func unnamed(cfg *hostcfg.Config) string {
 	switch {
 	case cfg.Offered && cfg.Name == "":
@@ -166,7 +164,8 @@ func unnamed(cfg *hostcfg.Config) string {
 	return ""
 }
 
-// open logs in and opens the volume. Only one that is Duet's is joined: a reservation would keep others from theirs.
+// open logs in and opens the volume. It joins only a volume that is Duet's, since the reservation
+// would block the users of a foreign one.
 func (s *Session) open(ctx context.Context, cfg *hostcfg.Config, last *vacancy) (store Store, v *volume.Volume, warning string, err error) {
 	peer := ""
 	if cfg.Peer != nil {
@@ -185,7 +184,7 @@ func (s *Session) open(ctx context.Context, cfg *hostcfg.Config, last *vacancy) 
 	if v, err = volume.Open(ctx, store.Blocks); errors.Is(err, volume.ErrNotDuet) {
 		err = last.explain(ctx, store.Blocks, err)
 	} else if errors.Is(err, volume.ErrMoved) {
-		err = nil // its definitions can't be read, but finishing the move needs the session
+		err = nil // The definitions are unreadable, but finishing the move needs the session.
 	}
 	if err == nil {
 		v.AllowExtents(s.cfg.Extents)
@@ -200,14 +199,14 @@ func (s *Session) open(ctx context.Context, cfg *hostcfg.Config, last *vacancy) 
 	return store, v, warning, err
 }
 
-// vacancy is why a volume that isn't Duet's can't be formatted, or nil, and when that was looked at.
+// vacancy caches the result of volume.Vacant.
 type vacancy struct {
 	err error
 	at  time.Time
 }
 
-// explain says what becomes of a volume that isn't Duet's: it can't be used as it is, or it waits to be formatted, which
-// is never done unasked.
+// explain returns the error for a volume that isn't Duet's: it holds foreign data, or it is empty
+// and a user has to format it.
 func (l *vacancy) explain(ctx context.Context, b volume.Blocks, why error) error {
 	if now := time.Now(); now.Sub(l.at) >= lookAgain {
 		l.err, l.at = volume.Vacant(ctx, b), now
@@ -218,7 +217,7 @@ func (l *vacancy) explain(ctx context.Context, b volume.Blocks, why error) error
 	return fmt.Errorf("%w; if it's meant for Duet, make it so: duet volume format", why)
 }
 
-// watch carries out what the definitions say, until ctx ends or the session is closed.
+// watch polls the definitions and renews the reservation, until ctx or the session ends.
 func (s *Session) watch(ctx context.Context, store Store, v *volume.Volume, warning string) {
 	life, end := context.WithCancel(ctx)
 	var repairing sync.WaitGroup
@@ -234,8 +233,8 @@ func (s *Session) watch(ctx context.Context, store Store, v *volume.Volume, warn
 		if ctx.Err() != nil || errors.Is(store.Err(), iscsi.ErrClosed) {
 			return
 		}
-		if first { // an earlier repair would hide that the volume is an incomplete copy
-			repairing.Go(func() { s.repair(life, v) }) // it may have to wait for a minute
+		if first { // A repair before the first reading would hide an incomplete copy.
+			repairing.Go(func() { s.repair(life, v) }) // It may block for a minute.
 		}
 		s.set(v, state, warning)
 		if !s.sleep(ctx, s.cfg.Poll, s.wake) {
@@ -244,7 +243,7 @@ func (s *Session) watch(ctx context.Context, store Store, v *volume.Volume, warn
 	}
 }
 
-// read reads the definitions, and tells of them.
+// read reads the definitions, and passes them to Config.Defined.
 func (s *Session) read(ctx context.Context, v *volume.Volume) error {
 	ctx, cancel := context.WithTimeout(ctx, readLimit)
 	defer cancel()
@@ -261,8 +260,8 @@ func (s *Session) read(ctx context.Context, v *volume.Volume) error {
 	return nil
 }
 
-// stay makes sure that the volume is reserved: the reservation may end with the program that held it, and then everybody could write. A host that
-// was shut out joins again once nothing that it began before is under way.
+// stay renews the reservation, which may end with the program that held it and would then let
+// everybody write. If this host was fenced, it joins again.
 func (s *Session) stay(ctx context.Context, store Store) {
 	if store.Stay == nil {
 		return

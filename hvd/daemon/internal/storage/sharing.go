@@ -23,14 +23,15 @@ import (
 )
 
 // The hosts prove that they share one volume at each new session and after each login to the
-// target: each writes a nonce, and the other one reads it. Both directions count, since a replica
-// may follow its original at once. On two volumes no arbiter block decides anything, so each host
-// then keeps the VMs that it runs and touches no other, also after a restart or its partner's death.
+// target: each writes a nonce, and the other one reads it. Both directions count, since a
+// replicated LUN may follow its original at once. On two copies the arbiter blocks decide nothing,
+// so each host then keeps the VMs that it runs and starts no other, even after a restart or its
+// partner's death.
 
 const (
 	callNonce = "volume nonce"
-	// nonceTries is how many nonces in a row must be missing. One may be lost in a target's restart,
-	// or be overwritten by an earlier one that lands late.
+	// nonceTries is how many nonces in a row must be missing. A target's restart may lose one,
+	// and an earlier one that lands late may overwrite it.
 	nonceTries = 3
 )
 
@@ -39,12 +40,12 @@ type nonces struct {
 	Volume string `json:"volume"` // its GUID
 	Slot   uint   `json:"slot"`   // of the caller's nonce; the answer's is in the next
 	Nonce  string `json:"nonce,omitempty"`
-	Found  bool   `json:"found,omitempty"` // the caller's nonce
+	Found  bool   `json:"found,omitempty"` // whether the volume has the caller's nonce
 }
 
 // split is the file which records that the hosts use two copies of the volume.
 type split struct {
-	Setup string   `json:"setup"` // it ends with a change of the partner or of the volume's address
+	Setup string   `json:"setup"` // the partner and the volume's address for which it holds
 	Keeps []string `json:"keeps"` // the VMs that ran here when it was found
 }
 
@@ -225,8 +226,8 @@ func OutdatedCopy(o *api.Outdated) error {
 	return api.Refusef(http.StatusConflict, api.ReasonVolumeOutdated, "it is an outdated copy of the volume (%s); %s", status.Lower(o.Text), howToMove)
 }
 
-// Confirmable fails if the settings on trial lead to a copy of the volume, and the partner runs a VM
-// on the original.
+// Confirmable fails if the settings on trial lead to a copy of the volume, and the partner runs a
+// VM on the original.
 func (s *Sharing) Confirmable(ctx context.Context) error {
 	if !s.cfg.Link.State().Up() {
 		return nil
@@ -255,7 +256,7 @@ func (s *Sharing) mayUse(ctx context.Context, next *volume.Volume, outdated *api
 	if err != nil || s.cfg.Session.State().Line != "ok" || own.ID() != next.ID() || ownOutdated {
 		return nil
 	}
-	if nonce, err := own.WriteNonce(ctx, s.slot()); err == nil { // It fails on a full NAS, which is a reason to move.
+	if nonce, err := own.WriteNonce(ctx, s.slot()); err == nil { // It fails on a full NAS.
 		if same, err := next.HasNonce(ctx, s.slot(), nonce); same || err != nil {
 			return err
 		}

@@ -103,8 +103,8 @@ func UnitName(v *hostcfg.Volume) string {
 	return fmt.Sprintf("%s LUN %d", strings.ToLower(v.Target), v.LUN)
 }
 
-// Try checks that this host could use the volume in next, and returns what the user should know of
-// it. With bothHosts, the partner's initiator names must be accepted with the same CHAP secret.
+// Try checks that this host could use the volume in next, and returns a note for the user. With
+// bothHosts, the target must accept the same CHAP secret for the partner's initiator names.
 func (s *Service) Try(ctx context.Context, next *hostcfg.Config, bothHosts bool) (note string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, ProbeLimit)
 	defer cancel()
@@ -119,7 +119,7 @@ func (s *Service) Try(ctx context.Context, next *hostcfg.Config, bothHosts bool)
 		if name := s.RefusedName(ctx, b, bothHosts); name != "" {
 			return fmt.Errorf("the target refuses this CHAP secret for %s, and both hosts need the same one", name)
 		}
-		// The same unit needs no nonce, for which it may be too full.
+		// An unchanged unit needs no proof by a nonce, which it may be too full to store.
 		if was, now := s.cfg.Settings().Volume, next.Volume; was != nil && was.Portal == now.Portal && was.Target == now.Target && was.LUN == now.LUN {
 			return nil
 		}

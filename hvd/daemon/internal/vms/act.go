@@ -23,28 +23,28 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/vmsock"
 )
 
-// What users have VMs do. Each action is answered with its outcome: it waits for what passes by itself, such as the start of a VM's
-// process, and refuses at once what a user has to see to.
+// An action returns its outcome. It waits for conditions that pass by themselves, such as the start
+// of a VM's process, and fails at once on those that a user has to resolve.
 
 const (
-	// startLimit is how long a start may take: the server's limit for a change is longer.
+	// startLimit bounds a start. It is shorter than the server's limit for the request.
 	startLimit = 60 * time.Second
-	// settleLimit is how long a VM's process may take to take a command: it may just be starting.
+	// settleLimit is how long a VM's process may take to accept a command while it starts.
 	settleLimit = 20 * time.Second
-	// takeOverLimit is how long the other host may take to go on with a VM that was dropped here.
+	// takeOverLimit is how long the partner may take to run a VM after a test of failover.
 	takeOverLimit = 15 * time.Second
-	// decidedAfter is when a VM that couldn't be booted has been given back.
+	// decidedAfter is how long a host takes to release a VM that can't boot.
 	decidedAfter = 500 * time.Millisecond
-	// actEvery is how often a VM is looked at meanwhile.
+	// actEvery is how often an action polls its VM.
 	actEvery = 100 * time.Millisecond
 	// relayLimit bounds a connection to the partner's API.
 	relayLimit = 5 * time.Second
 )
 
-// Actions are what users have VMs do, on whichever host they run. They may be used concurrently.
+// Actions start, stop and move VMs on either host. They may be used concurrently.
 type Actions struct{ *Definitions }
 
-// Act has a VM do what a user wants and says how it is then, or fails with ops.ErrElsewhere.
+// Act carries out an action. It fails with ops.ErrElsewhere if the partner has to do that.
 func (s *Actions) Act(ctx context.Context, name, action string) (o api.Outcome, err error) {
 	switch action {
 	case "start", "force-start":
@@ -64,8 +64,8 @@ func (s *Actions) Act(ctx context.Context, name, action string) (o api.Outcome, 
 type looked struct {
 	v     *fleet.VM
 	own   api.VM
-	other api.Copy  // the partner's; empty if it hasn't told of one
-	told  time.Time // when the partner told how its copies are; zero: it doesn't
+	other api.Copy  // the partner's replica; empty if it has reported none
+	seen  time.Time // the time of the partner's report; zero without one
 }
 
 func (s *Actions) lookBoth(ctx context.Context, name string) (l looked, err error) {
@@ -81,19 +81,19 @@ func (s *Actions) lookBoth(ctx context.Context, name string) (l looked, err erro
 		l.other = *c
 	}
 	if p != nil {
-		l.told = p.At
+		l.seen = p.At
 	}
 	return l, nil
 }
 
-// here says that the guest runs on this host, and elsewhere that it does on the other one.
+// here and elsewhere report on which host the guest runs.
 func (l looked) here() bool { return l.own.Live && !l.own.Booting && l.own.Role != "stopping" }
 
 func (l looked) elsewhere() bool {
 	return !l.own.Live && (follows(l.own.Role) || l.other.Live && !l.other.Booting && l.other.Role != "stopping")
 }
 
-// off says that nobody has the VM, and nobody is about to.
+// off reports whether neither host runs the VM or is about to.
 func (l looked) off() bool {
 	return l.own.Role == "standby" && l.own.Owner == api.OwnerNobody && !l.own.Booting && !l.other.Booting && !l.other.Live
 }
@@ -105,7 +105,7 @@ func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome
 	if s.cfg.Refresh != nil {
 		s.cfg.Refresh(limit)
 	}
-	var told time.Time
+	var sent time.Time
 	begun := time.Now()
 	for {
 		l, err := s.lookBoth(limit, name)
@@ -114,29 +114,29 @@ func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome
 		}
 		switch {
 		case l.here():
-			return result(l.own, runs(s.cfg.Host, !told.IsZero()), s.cfg.Host), nil
+			return result(l.own, runs(s.cfg.Host, !sent.IsZero()), s.cfg.Host), nil
 		case l.elsewhere():
-			// What the partner told before may be of a VM that was switched off since.
-			if l.told.IsZero() || l.told.After(begun) {
+			// An earlier report may show a VM that has been stopped since.
+			if l.seen.IsZero() || l.seen.After(begun) {
 				peer := s.cfg.Link.Partner()
-				return result(l.own, runs(peer, !told.IsZero()), peer), nil
+				return result(l.own, runs(peer, !sent.IsZero()), peer), nil
 			}
-		case told.IsZero() && l.other.Waits != nil && !l.own.Live: // that host has it, and ends its wait
+		case sent.IsZero() && l.other.Waits != nil && !l.own.Live: // It is queued to start there.
 			return api.Outcome{}, ops.ErrElsewhere
-		case told.IsZero():
+		case sent.IsZero():
 			if s.cfg.Drained() && l.own.Waits == nil {
 				return api.Outcome{}, s.startThere(limit, name, action)
 			}
-			took, err := s.tellStart(limit, l, action, time.Since(begun))
+			took, err := s.sendStart(limit, l, action, time.Since(begun))
 			if err != nil {
 				return api.Outcome{}, err
 			}
 			if took {
-				told = time.Now()
+				sent = time.Now()
 			}
 		case l.own.ErrorReason == pair.ReasonGuestUnbootable:
 			return api.Outcome{}, s.cantStart(limit, l.v, strings.TrimPrefix(l.own.Error, api.CantStart))
-		case l.off() && time.Since(told) > settleLimit:
+		case l.off() && time.Since(sent) > settleLimit:
 			return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonOff, "VM %s was switched off again before it ran", name)
 		}
 		if !supervise.Sleep(limit, actEvery) {
@@ -145,7 +145,7 @@ func (s *Actions) startVM(ctx context.Context, name, action string) (api.Outcome
 	}
 }
 
-// cantStart says why a VM has started and can't run, and whether that is the end of it.
+// cantStart returns the error for a guest that can't boot, and adds whether the host retries.
 func (s *Actions) cantStart(ctx context.Context, v *fleet.VM, why string) error {
 	supervise.Sleep(ctx, decidedAfter)
 	if now := s.look(ctx, v); now.Owner == api.OwnerThis {
@@ -154,7 +154,7 @@ func (s *Actions) cantStart(ctx context.Context, v *fleet.VM, why string) error 
 	return api.Refusef(http.StatusConflict, pair.ReasonGuestUnbootable, "VM %s can't start: %s", v.Name, why)
 }
 
-// runs says where a VM runs.
+// runs returns the outcome of a start. since is false if the VM was running before.
 func runs(host string, since bool) string {
 	if since {
 		return fmt.Sprintf("runs on host %s now", host)
@@ -175,8 +175,9 @@ func (s *Actions) startThere(ctx context.Context, name, action string) error {
 	return cmp.Or(s.cfg.Gate.Ask(ctx, r).Err(), ops.ErrElsewhere)
 }
 
-// tellStart has the VM's process start the VM. The caller tries again if told is false and err is nil; after is for how long it has tried.
-func (s *Actions) tellStart(ctx context.Context, l looked, action string, after time.Duration) (told bool, err error) {
+// sendStart sends the start to the VM's process. If it returns false and no error, the caller tries
+// again. after is how long it has been trying.
+func (s *Actions) sendStart(ctx context.Context, l looked, action string, after time.Duration) (sent bool, err error) {
 	if patience, err := s.cfg.Disks.Startable(ctx, l.v.Name); err != nil {
 		if after < patience {
 			return false, nil
@@ -184,12 +185,12 @@ func (s *Actions) tellStart(ctx context.Context, l looked, action string, after 
 		return false, err
 	}
 	def, blocked := l.v.Definition()
-	if blocked != nil && def.Ready() != nil { // it is ready by now
+	if blocked != nil && def.Ready() != nil { // The fleet may not know that the disks are ready.
 		s.cfg.Volume.Wake()
 		return false, nil
 	}
 	partner := s.cfg.Partner().CPUs
-	if action == "force-start" { // the partner is gone
+	if action == "force-start" { // The partner is gone, so its CPUs don't count.
 		if blocked != nil && blocked.Reason == api.ReasonSettingsUnconfirmed {
 			return false, s.cfg.EndTrial(ctx)
 		}
@@ -198,7 +199,7 @@ func (s *Actions) tellStart(ctx context.Context, l looked, action string, after 
 	if err := s.hasCPUs(def, partner, false); err != nil {
 		return false, err
 	}
-	reply, err := s.tell(ctx, l.v, action, after)
+	reply, err := s.send(ctx, l.v, action, after)
 	if err != nil || reply.Status == 0 {
 		return false, err
 	}
@@ -208,7 +209,7 @@ func (s *Actions) tellStart(ctx context.Context, l looked, action string, after 
 	return true, nil
 }
 
-// status is a VM in the words of the pair's state: it says how the VM is, without a full stop.
+// status returns the verdict on a VM, and the same as a clause for an error message.
 func (s *Actions) status(ctx context.Context, name string) (v api.VMStatus, it string) {
 	for _, v := range s.cfg.Status(ctx).VMs {
 		if v.Name == name {
@@ -218,7 +219,7 @@ func (s *Actions) status(ctx context.Context, name string) (v api.VMStatus, it s
 	return v, "duet status says how it is"
 }
 
-// unstartable says why a VM's process refused to start it, in the words of the pair's state where they say it better.
+// unstartable explains a refused start by the VM's verdict, where that is more helpful than err.
 func (s *Actions) unstartable(ctx context.Context, l looked, err *api.Error) error {
 	v, it := s.status(ctx, l.v.Name)
 	switch v.Is {
@@ -231,7 +232,7 @@ func (s *Actions) unstartable(ctx context.Context, l looked, err *api.Error) err
 	return api.Refusef(http.StatusConflict, err.Reason, "VM %s can't start here: %s", v.Name, it)
 }
 
-// notStarted says why a start has taken too long.
+// notStarted returns the error for a start that has taken too long.
 func (s *Actions) notStarted(ctx context.Context, name string) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -240,8 +241,8 @@ func (s *Actions) notStarted(ctx context.Context, name string) error {
 	return api.Errorf(http.StatusGatewayTimeout, "VM %s hasn't started within %v, and may yet: %s", name, startLimit, it)
 }
 
-// tell gives a VM's process a command. The reply's status is 0 if the process isn't ready for one, which passes.
-func (s *Actions) tell(ctx context.Context, v *fleet.VM, action string, after time.Duration) (vmsock.Reply, error) {
+// send passes a command to a VM's process. The reply's status is 0 if that isn't ready yet.
+func (s *Actions) send(ctx context.Context, v *fleet.VM, action string, after time.Duration) (vmsock.Reply, error) {
 	if _, err := s.unblocked(v.Name); err != nil {
 		return vmsock.Reply{}, err
 	}
@@ -257,16 +258,16 @@ func (s *Actions) tell(ctx context.Context, v *fleet.VM, action string, after ti
 	return reply, nil
 }
 
-// refusal is the error that a VM's process answered with.
+// refusal returns the error in a reply of a VM's process.
 func refusal(r vmsock.Reply) *api.Error {
 	return api.ReadError(&http.Response{StatusCode: r.Status, Body: io.NopCloser(bytes.NewReader(r.Body))})
 }
 
-// leaves are the actions that have a VM leave the host that is asked. They aren't passed on to the other one, as the VM would come here
-// then: scripts say "switchover" to the host that isn't to run a VM, whether it does or not.
+// leaves are the actions that move a VM off the host that is asked. They aren't forwarded, because
+// scripts send them to the host that must end up without the VM, wherever that runs.
 var leaves = map[string]bool{"switchover": true, "test-failover": true}
 
-// command has a VM that runs stop, or leave its host.
+// command stops a running VM, or moves it off this host.
 func (s *Actions) command(ctx context.Context, name, action string) (api.Outcome, error) {
 	for begun := time.Now(); ; {
 		l, err := s.lookBoth(ctx, name)
@@ -285,7 +286,7 @@ func (s *Actions) command(ctx context.Context, name, action string) (api.Outcome
 				return api.Outcome{}, err
 			}
 		}
-		reply, err := s.tell(ctx, l.v, action, time.Since(begun))
+		reply, err := s.send(ctx, l.v, action, time.Since(begun))
 		switch {
 		case err != nil:
 			return api.Outcome{}, err
@@ -300,14 +301,14 @@ func (s *Actions) command(ctx context.Context, name, action string) (api.Outcome
 	}
 }
 
-// shutDown presses a VM's power button. One that is just starting gets it when there is a guest.
+// shutDown presses a VM's power button. If the VM is starting, it waits for the guest.
 func (s *Actions) shutDown(ctx context.Context, name string) (api.Outcome, error) {
 	for begun, waited := time.Now(), false; ; waited = true {
 		l, err := s.lookBoth(ctx, name)
 		switch {
 		case err != nil:
 			return api.Outcome{}, err
-		case l.own.Waits != nil: // there is no guest yet that could be told
+		case l.own.Waits != nil: // It is queued to start, and has no guest yet.
 			return s.command(ctx, name, "stop")
 		case (l.elsewhere() || l.other.Waits != nil) && !server.ByPartner(ctx):
 			return api.Outcome{}, ops.ErrElsewhere
@@ -317,7 +318,7 @@ func (s *Actions) shutDown(ctx context.Context, name string) (api.Outcome, error
 			return api.Outcome{}, api.Refusef(http.StatusConflict, pair.ReasonOff, "VM %s doesn't run: it is switched off", name)
 		case l.own.Booting || l.own.Role == fleet.RoleWaiting || l.other.Booting:
 		default:
-			reply, err := s.tell(ctx, l.v, "shutdown", time.Since(begun))
+			reply, err := s.send(ctx, l.v, "shutdown", time.Since(begun))
 			switch {
 			case err != nil:
 				return api.Outcome{}, err
@@ -337,7 +338,7 @@ func (s *Actions) shutDown(ctx context.Context, name string) (api.Outcome, error
 	}
 }
 
-// notHere returns err, by which a VM's process refused an action, or says more where the VM ran on a host that doesn't answer.
+// notHere returns the refusal err, or a better one if the VM ran on a host that doesn't answer.
 func (s *Actions) notHere(ctx context.Context, l looked, err error) error {
 	if v, it := s.status(ctx, l.v.Name); !l.own.Live && v.Is == api.IsUnseen {
 		return api.Refusef(http.StatusConflict, api.ReasonMayRunElsewhere, "VM %s doesn't run on host %s: %s", v.Name, s.cfg.Host, it)
@@ -345,10 +346,10 @@ func (s *Actions) notHere(ctx context.Context, l looked, err error) error {
 	return err
 }
 
-// done says what has come of an action that a VM's process has carried out. The reply has the VM's state.
+// done returns the outcome of an action that has succeeded. The reply has the VM's state.
 func (s *Actions) done(ctx context.Context, l looked, action string, reply vmsock.Reply) api.Outcome {
 	peer, v := s.cfg.Link.Partner(), api.VM{}
-	_ = json.Unmarshal(reply.Body, &v) // what was asked for is done in any case
+	_ = json.Unmarshal(reply.Body, &v) // The action has succeeded in any case.
 	v.Name = l.v.Name
 	switch action {
 	case "stop":
@@ -359,11 +360,11 @@ func (s *Actions) done(ctx context.Context, l looked, action string, reply vmsoc
 	case "switchover":
 		return result(v, fmt.Sprintf("runs on host %s now, and host %s has its copy", peer, s.cfg.Host), peer)
 	}
-	s.cfg.Report.Emit(api.EventCommand, api.ReasonFailoverTested, l.v.Name) // its process has ended
+	s.cfg.Report.Emit(api.EventCommand, api.ReasonFailoverTested, l.v.Name)
 	limit, cancel := context.WithTimeout(ctx, takeOverLimit)
 	defer cancel()
-	for told := time.Now(); supervise.Sleep(limit, actEvery); {
-		if c, p := s.cfg.Link.Copy(l.v.Name); c != nil && c.Live && p.At.After(told) {
+	for ended := time.Now(); supervise.Sleep(limit, actEvery); {
+		if c, p := s.cfg.Link.Copy(l.v.Name); c != nil && c.Live && p.At.After(ended) {
 			return result(v, fmt.Sprintf("was dropped on host %s, and goes on at host %s", s.cfg.Host, peer), peer)
 		}
 	}
@@ -388,7 +389,8 @@ func (s *Actions) Register(t ops.Table) {
 	s.registerOrders(t)
 	ops.RegisterActions(t, func(ctx context.Context, vm, action string) (api.Outcome, error) {
 		o, err := s.Act(ctx, vm, action)
-		if action == "force-start" && errors.Is(err, ops.ErrElsewhere) { // it waits there: nobody is fenced
+		// The VM is queued on the partner, so that host is up and must not be fenced.
+		if action == "force-start" && errors.Is(err, ops.ErrElsewhere) {
 			return ops.Actions["start"].From(t)(ctx, vm)
 		}
 		return o, err
@@ -398,15 +400,15 @@ func (s *Actions) Register(t ops.Table) {
 // registerOrders adds ops.OrderPartner, and serves the partner's calls about single VMs.
 func (s *Actions) registerOrders(t ops.Table) {
 	l := s.cfg.Link
-	told := map[string]api.Reason{"shutdown": api.ReasonToldToShutdown, "stop": api.ReasonToldToStop, "switchover": api.ReasonToldToSwitchover}
-	told["test-failover"] = "" // it has an event of its own
+	reasons := map[string]api.Reason{"shutdown": api.ReasonToldToShutdown, "stop": api.ReasonToldToStop, "switchover": api.ReasonToldToSwitchover}
+	reasons["test-failover"] = "" // It has an event of its own.
 	ops.OrderPartner.Register(t, func(ctx context.Context, vm, action string) error {
-		if _, known := told[action]; !known && l.Partner() != "" {
+		if _, known := reasons[action]; !known && l.Partner() != "" {
 			return api.Errorf(http.StatusNotFound, "a partner can't be told to %.40s a VM", action)
 		}
 		return l.Order(ctx, vm, action)
 	})
-	for action, reason := range told {
+	for action, reason := range reasons {
 		link.Serve(l, action, func(ctx context.Context, vm link.VM) (_ any, err error) {
 			if _, err = s.Act(server.FromPartner(ctx), string(vm), action); err == nil && reason != "" {
 				s.cfg.Report.Emit(api.EventCommand, reason, string(vm), "peer", l.Partner())

@@ -17,8 +17,8 @@ func (s *Definitions) MaxCPUs() (most int, why string) {
 	return s.cpuLimit(partner, true)
 }
 
-// cpuLimit is the least of a definition's limit and both hosts' counts; 0 is an unknown count.
-// A definition leaves a processor to the mirror. A start needn't, so that older VMs still run.
+// cpuLimit returns the smallest of volume.MaxCPUs and both hosts' counts; partner is 0 if unknown.
+// A new definition leaves a processor to the mirror. A start doesn't, so that older VMs still run.
 func (s *Definitions) cpuLimit(partner int, defining bool) (most int, why string) {
 	most, why = volume.MaxCPUs, fmt.Sprintf("a VM has at most %d", volume.MaxCPUs)
 	if own := s.cfg.CPUs(); own < most {
@@ -33,8 +33,8 @@ func (s *Definitions) cpuLimit(partner int, defining bool) (most int, why string
 	return most, why
 }
 
-// hasCPUs fails if a VM has more processors than this host, or than a partner with that count. They
-// would wait for each other, and so would each checkpoint. The volume refuses an invalid number.
+// hasCPUs fails if a VM has more processors than either host, since its vCPUs and checkpoints would
+// wait for each other. The volume refuses numbers above volume.MaxCPUs by itself.
 func (s *Definitions) hasCPUs(def volume.Definition, partner int, defining bool) error {
 	most, why := s.cpuLimit(partner, defining)
 	if def.CPUs <= most || def.CPUs > volume.MaxCPUs {

@@ -1,6 +1,6 @@
-// Package vms has the operations on virtual machines. Definitions create and change VMs, and Actions
-// start, stop and move them and open their consoles. PairJobs, the snapshots and the backups are long
-// work on their data; packages disks, jobs and backups carry it out.
+// Package vms has the operations on virtual machines. Definitions create and change VMs, and
+// Actions start, stop and move them and open their consoles. Packages disks, jobs and backups carry
+// out long work on their data.
 //
 // What a user asks of a VM that runs on the other host is passed on to that host.
 package vms
@@ -33,22 +33,22 @@ import (
 // Config is what Definitions and Actions need.
 type Config struct {
 	Host        string           // this host's name
-	Certificate *tls.Certificate // by which the partner knows it
-	// Settings are host.json's, and Drained says whether the host is, both as of now. Memory is what it has, in MiB.
+	Certificate *tls.Certificate // identifies it to the partner
+	// Settings and Drained return the host's present state, and Memory its MiB for VMs.
 	Settings func() *hostcfg.Config
 	Drained  func() bool
 	Memory   func() int
 	// CPUs is how many processors the host has.
 	CPUs func() int
-	// LacksOfV3 says what the host's processor lacks of x86-64-v3; empty if nothing, or if that isn't known.
+	// LacksOfV3 returns the features of x86-64-v3 that the processor is known to lack.
 	LacksOfV3 func() string
-	// Partner is what the partner's release can do, as it told last.
+	// Partner returns what the partner's release can do, as last reported.
 	Partner func() hostcfg.Abilities
-	// EndTrial confirms the settings on trial, which hold all VMs back, for a forced start.
+	// EndTrial confirms settings on trial for a forced start, since no VM starts during a trial.
 	EndTrial func(context.Context) error
 	// Refresh compares the volume with what the pair remembers, before a start. It may be nil.
 	Refresh func(context.Context)
-	// Status is how the pair is, in words.
+	// Status returns the verdicts on the pair and its VMs.
 	Status func(ctx context.Context) api.Status
 
 	Gate   *admit.Gate
@@ -65,7 +65,7 @@ type Definitions struct {
 	listed atomic.Pointer[Listing]
 }
 
-// New makes the definitions, and the actions on them.
+// New returns the definitions and the actions, and adds the VMs' conditions to the gate.
 func New(cfg Config) (*Definitions, *Actions) {
 	s := &Definitions{cfg: cfg}
 	s.listed.Store(&Listing{})
@@ -78,7 +78,7 @@ func New(cfg Config) (*Definitions, *Actions) {
 
 // list asks all VMs' processes.
 func (s *Definitions) list(ctx context.Context) ([]api.VM, error) {
-	unknown := s.cfg.Volume.Known() // asked first: the fleet gets all its VMs at once, before they count as known
+	unknown := s.cfg.Volume.Known() // Once this succeeds, the fleet has all VMs.
 	vms := s.cfg.Fleet.List()
 	if unknown != nil && len(vms) == 0 {
 		return nil, unknown
@@ -102,7 +102,7 @@ func (s *Definitions) VM(ctx context.Context, name string) (api.VM, error) {
 }
 
 func (s *Definitions) find(name string) (*fleet.VM, error) {
-	unknown := s.cfg.Volume.Known() // asked first, as in VMs
+	unknown := s.cfg.Volume.Known() // This must come first, as in list.
 	if v := s.cfg.Fleet.Find(name); v != nil {
 		return v, nil
 	}
@@ -112,7 +112,7 @@ func (s *Definitions) find(name string) (*fleet.VM, error) {
 	return nil, api.Errorf(http.StatusNotFound, "there is no VM %.40q", name)
 }
 
-// look is a VM as its process, its definition and its disks' jobs tell.
+// look combines a VM's state from its process, its definition and the jobs on its disks.
 func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	def, _ := v.Definition()
 	work := s.cfg.Disks.Work(def)
@@ -125,7 +125,7 @@ func (s *Definitions) look(ctx context.Context, v *fleet.VM) api.VM {
 	}
 	state.CD, state.CloudInit, state.NoFreeze, state.RTC = def.CD, def.CloudInit != nil, def.NoFreeze, def.RTC
 	state.Start, state.UpPort, state.UpAddress, state.RestartHung = (*api.Start)(def.Start), def.UpPort, def.UpAddress, def.RestartHung
-	if len(def.Disks) > 0 { // else there is no definition yet
+	if len(def.Disks) > 0 { // Without disks, the definition hasn't been read yet.
 		disks, cards := s.cfg.Disks.Of(def), []api.NIC{}
 		for _, n := range def.NICs() {
 			cards = append(cards, api.NIC{MAC: n.MAC, VLAN: n.VLAN, MTU: n.MTU})
@@ -160,13 +160,12 @@ func (s *Definitions) Create(ctx context.Context, definition []byte) (api.VM, er
 	return s.VM(ctx, def.Name)
 }
 
-// Admit fails if the pair can't have a VM beside the others, or in the place of the one of its
-// name.
+// Admit fails if the pair can't run a VM beside the others. It replaces any VM of the same name.
 func (s *Definitions) Admit(def volume.Definition) error {
 	return cmp.Or(s.readable(def), s.fits(def), s.hasProcessor(def), s.hasCPUs(def, s.cfg.Partner().CPUs, true))
 }
 
-// readable fails if the partner couldn't read a definition. It could read none on the volume then.
+// readable fails if the partner couldn't read a definition, since it would then read none at all.
 func (s *Definitions) readable(def volume.Definition) error {
 	var lacks string
 	switch can := s.cfg.Partner(); {
@@ -189,11 +188,11 @@ func (s *Definitions) hasProcessor(def volume.Definition) error {
 	return nil
 }
 
-// fits says whether this host has the memory for a VM beside the others. Each host of a pair holds all VMs, running or not.
+// fits checks that this host has the memory for all VMs, stopped ones included.
 func (s *Definitions) fits(def volume.Definition) error {
 	var others []int
 	for _, v := range s.cfg.Fleet.List() {
-		if other, _ := v.Definition(); other.Name != def.Name { // else it is to have another size
+		if other, _ := v.Definition(); other.Name != def.Name { // def replaces its namesake.
 			others = append(others, other.MemoryMiB)
 		}
 	}
@@ -205,13 +204,13 @@ const hostMiB = 192
 
 func reserveMiB(guestMiB int) int { return int(confine.Reserve(uint64(guestMiB)<<20) >> 20) }
 
-// checkMemory refuses a VM unless the host has room for all guests and their buffers. Sizes are in MiB.
+// checkMemory refuses a VM unless all guests and their buffers fit. Sizes are in MiB.
 func checkMemory(def volume.Definition, others []int, has int) error {
 	taken, kept := 0, hostMiB
 	for _, other := range others {
 		taken, kept = taken+other, kept+reserveMiB(other)
 	}
-	// The largest guest that fits. What comes from the caller may be any number, so nothing is added to it.
+	// This finds the largest guest that fits, since a sum with the user's number could overflow.
 	left := sort.Search(has, func(n int) bool { return n+1+reserveMiB(n+1) > has-taken-kept })
 	if def.MemoryMiB <= left {
 		return nil
@@ -232,8 +231,8 @@ func (s *Definitions) Delete(ctx context.Context, name string) error {
 	return s.cfg.Volume.Changed(ctx)
 }
 
-// unblocked returns a VM for which this host runs a process. Whether that is up, only its sockets can say: it may answer
-// before its start was told, and be gone before its end was.
+// unblocked returns a VM that may have a process on this host. Only its sockets show whether that
+// is up, since the supervisor's reports lag behind.
 func (s *Definitions) unblocked(name string) (*fleet.VM, error) {
 	v, err := s.find(name)
 	if err != nil {
@@ -254,8 +253,8 @@ func (s *Definitions) Definition(ctx context.Context, name string) (json.RawMess
 	return define.Text(def)
 }
 
-// Redefine implements ops.ChangeDefinition. What both copies of a VM have in common changes while the VM is held, so that neither host
-// has a guest of it, nor starts one by the old definition: their processes read it anew (fleet.VM.TellHardware, hvd/vmproc).
+// Redefine implements ops.ChangeDefinition. Settings on which both replicas must agree change only
+// while the stopped VM is held, so that no host starts it with the old ones.
 func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (json.RawMessage, error) {
 	was, err := s.cfg.Volume.Definition(ctx, name)
 	if err != nil {
@@ -312,7 +311,7 @@ func (s *Definitions) Redefine(ctx context.Context, name string, patch []byte) (
 	return define.Text(next)
 }
 
-// Reread reads the definitions, and tells a VM's process what has changed.
+// Reread reads the definitions, and sends the changes to a VM's process.
 func (s *Definitions) Reread(ctx context.Context, name string) error {
 	if err := s.cfg.Volume.Changed(ctx); err != nil {
 		return err
@@ -325,7 +324,7 @@ func (s *Definitions) Reread(ctx context.Context, name string) error {
 }
 
 // publish has both hosts act on a changed definition. Otherwise a user could move the VM to a host
-// that still goes by the old one, and drops the secondary, for example.
+// that still uses the old one, and might drop the secondary, for example.
 func (s *Definitions) publish(ctx context.Context, name string) error {
 	if err := s.Reread(ctx, name); err != nil {
 		return err
@@ -334,7 +333,7 @@ func (s *Definitions) publish(ctx context.Context, name string) error {
 	return nil
 }
 
-// whileStopped holds a VM, so that no host starts it, and changes it. why says what it has to be stopped for.
+// whileStopped changes a VM while no host can start it. why is the error's text if the VM runs.
 func (s *Definitions) whileStopped(ctx context.Context, name, why string, write func(ctx context.Context, v *volume.Volume) error) error {
 	if partner := s.cfg.Link.State().Partner; partner != nil && !partner.Renews {
 		return api.Refusef(http.StatusConflict, api.ReasonOlderPartner, "VM %s: host %s has an older release, and would go on with the old definition: update it to 0.2.0 first", name, partner.Name)
@@ -346,8 +345,8 @@ func (s *Definitions) whileStopped(ctx context.Context, name, why string, write 
 	return err
 }
 
-// Protect implements ops.ProtectVM and ops.UnprotectVM. What is asked for is kept in the VM's definition, where both hosts read it and a VM's
-// process finds it when it starts; those that run are told.
+// Protect implements ops.ProtectVM and ops.UnprotectVM. The choice is stored in the definition,
+// where both hosts read it.
 func (s *Definitions) Protect(ctx context.Context, name string, on bool) (api.VM, error) {
 	err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) error {
 		return v.Modify(ctx, name, func(def *volume.Definition) { def.Unprotected = !on })

@@ -27,8 +27,8 @@ func (s *Definitions) VMs(ctx context.Context) ([]api.VM, error) {
 // Last returns the latest listing without waiting.
 func (s *Definitions) Last() Listing { return *s.listed.Load() }
 
-// Recent returns a listing that is no older than age, unless ctx has ended. A request to each VM's
-// process would be most of what monitoring costs, and the link makes these every 2 s anyway.
+// Recent returns a listing that is no older than age, unless ctx has ended. It saves monitoring its
+// own requests to the processes, since the link lists the VMs every 2 s anyway.
 func (s *Definitions) Recent(ctx context.Context, age time.Duration) Listing {
 	if time.Since(s.Last().At) > age {
 		_, _ = s.VMs(ctx) // The listing has the error.

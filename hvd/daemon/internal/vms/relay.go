@@ -17,15 +17,15 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/server"
 )
 
-// A stream of a VM that runs on the other host goes there, to its API. The hosts know each other by their keys: each
-// shows the certificate of its own, and the server lets a partner do no more than this (server.Config.Partner).
+// A stream of a VM that runs on the partner is relayed through the partner's API. The hosts
+// authenticate each other by their keys: see server.Config.Partner.
 
-// follows says that a copy in this role follows one that runs on the other host.
+// follows reports whether a replica in this role follows a primary on the other host.
 func follows(role string) bool {
 	return role == "receiving" || role == "secondary" || role == "diverged"
 }
 
-// elsewhere is the API of the host where a VM runs, if that is the partner; nil: it is to be asked here.
+// elsewhere returns a client of the partner's API if the VM runs there, and otherwise nil.
 func (s *Actions) elsewhere(ctx context.Context, name string) (*api.Client, error) {
 	if server.ByPartner(ctx) {
 		return nil, nil
@@ -41,7 +41,7 @@ func (s *Actions) elsewhere(ctx context.Context, name string) (*api.Client, erro
 	return s.PartnerAPI(name)
 }
 
-// PartnerAPI is the partner's API, for a VM that runs there. It fails where the partner takes no requests from this host.
+// PartnerAPI returns a client of the partner's API. vm is only for the error messages.
 func (s *Actions) PartnerAPI(vm string) (*api.Client, error) {
 	peer := s.cfg.Settings().Peer
 	_, p := s.cfg.Link.Copy(vm)
@@ -68,7 +68,7 @@ func (s *Actions) PartnerAPI(vm string) (*api.Client, error) {
 	}), nil
 }
 
-// at is how users reach a partner, behind its name; empty if that isn't known.
+// at returns a hint on how to reach the partner, or "" if its address isn't known.
 func at(p *api.Partner) string {
 	if p == nil || len(p.Addresses) == 0 {
 		return ""
@@ -76,13 +76,13 @@ func at(p *api.Partner) string {
 	return fmt.Sprintf(" (duet --host %s, with its token)", p.Addresses[0])
 }
 
-// ConsoleText is the last output of a guest.
+// ConsoleText returns a guest's last output. If the partner fails, this host's replica answers.
 func (s *Actions) ConsoleText(ctx context.Context, name string) ([]byte, error) {
 	if other, err := s.elsewhere(ctx, name); err == nil && other != nil {
 		defer other.Close()
 		if text, err := other.Console(ctx, name); err == nil {
 			return text, nil
-		} // else the copy here knows something, too
+		}
 	}
 	v, err := s.unblocked(name)
 	if err != nil {
@@ -95,7 +95,7 @@ func (s *Actions) ConsoleText(ctx context.Context, name string) ([]byte, error) 
 	return reply.Body, v.Unanswered(http.StatusServiceUnavailable, err)
 }
 
-// open opens a stream to a VM: by the partner's API where the VM runs there, else to its process here.
+// open opens a stream to a VM, through the partner's API or to its process on this host.
 func open[T any](ctx context.Context, s *Actions, name string, there func(*api.Client) (T, error), here func(v *fleet.VM) (T, error)) (none T, err error) {
 	other, err := s.elsewhere(ctx, name)
 	if err != nil {
@@ -154,11 +154,11 @@ func (s *Actions) Screen(ctx context.Context, name string) (net.Conn, error) {
 	})
 }
 
-// takeoverEvery is how often a stream to the partner looks whether its VM runs here by now.
+// takeoverEvery is how often a relayed stream checks whether its VM has moved to this host.
 const takeoverEvery = 500 * time.Millisecond
 
-// untilTakeover has a stream to the partner end when its VM runs here. A host that dies closes nothing, and a still picture is
-// silent anyway: the viewer would wait for minutes, instead of connecting again.
+// untilTakeover closes a relayed stream when its VM moves here. A dead host closes nothing, and a
+// still screen sends nothing, so the viewer would otherwise wait for minutes.
 func (s *Actions) untilTakeover(name string, conn net.Conn) net.Conn {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {

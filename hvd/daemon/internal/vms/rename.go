@@ -8,8 +8,8 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 )
 
-// Rename implements ops.RenameVM. To both hosts' fleets one VM goes and another comes, so a
-// partner follows when it next reads the volume, whatever its release.
+// Rename implements ops.RenameVM. The fleets see one VM disappear and another one appear, so a
+// partner of any release follows when it next reads the volume.
 func (s *Definitions) Rename(ctx context.Context, old string, to api.Rename) (api.VM, error) {
 	name := to.Name
 	if _, err := s.cfg.Volume.Definition(ctx, old); err != nil {
@@ -18,7 +18,7 @@ func (s *Definitions) Rename(ctx context.Context, old string, to api.Rename) (ap
 	if name = strings.TrimSpace(name); name == old {
 		return s.VM(ctx, name)
 	}
-	if s.cfg.Fleet.Find(name) != nil { // the volume checks it, too; this leaves that VM's jobs alone
+	if s.cfg.Fleet.Find(name) != nil { // RenameVM would interrupt that VM's zeroing.
 		return api.VM{}, api.Refusef(http.StatusConflict, api.ReasonExists, "there is a VM %s already", name)
 	}
 	if err := s.cfg.Disks.RenameVM(ctx, old, name); err != nil {

@@ -23,8 +23,8 @@ func (s *Actions) RegisterSnapshots(t ops.Table) *disks.Snapshots {
 	return snapshots
 }
 
-// StopPartnerReading is disks.Config's. It needs no answer, as the VM's arbiter block shows whether
-// the VM is free.
+// StopPartnerReading implements that field of disks.Config. It needs no answer, as the VM's arbiter
+// block shows whether the VM is free.
 func (s *Definitions) StopPartnerReading(ctx context.Context, vm string) {
 	_, _ = link.Call[struct{}](ctx, s.cfg.Link, callStopReading, vm)
 }

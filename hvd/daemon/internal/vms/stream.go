@@ -19,8 +19,8 @@ import (
 const pauseRetry, pauseTries = 100 * time.Millisecond, 10
 
 // ReadVM returns a VM as it is now, whether it runs on either host or is stopped. With the mark of
-// an earlier stream, it may leave out what hasn't changed since. rate is in MiB/s; 0: no limit.
-// ctx bounds the stream's life. The consumer may stall for any time.
+// an earlier stream, it may leave out what hasn't changed since. rate is in MiB/s, or 0 for no
+// limit. ctx bounds the stream's life. The consumer may stall for any time.
 func (s *Actions) ReadVM(ctx context.Context, name, mark string, rate int) (stream.Source, error) {
 	return s.readVM(ctx, name, mark, rate, true)
 }
@@ -36,7 +36,7 @@ func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spool
 		return nil, err
 	}
 	if other != nil {
-		defer other.Close() // which leaves a connection in use alone
+		defer other.Close() // That doesn't close the stream's connection.
 		return other.ReadVM(ctx, name, mark, rate)
 	}
 	v, err := s.find(name)
@@ -77,7 +77,7 @@ func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spool
 			}
 		})
 	}
-	// Read after the stream's moment, so that it shows a growth that the stream has missed.
+	// The definition is read after the stream began, so it shows a growth that the stream lacks.
 	def, err := s.cfg.Volume.Definition(ctx, name)
 	if err == nil {
 		err = addDefinition(from.Header(), def)
@@ -89,8 +89,8 @@ func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spool
 	return from, nil
 }
 
-// addDefinition completes a header that the VM's process has made. That isn't trusted: it must not
-// write into another VM's backups.
+// addDefinition checks and completes a header from a VM's process. That process isn't trusted, and
+// must not be able to write into another VM's backups.
 func addDefinition(h *stream.Header, def volume.Definition) (err error) {
 	sameDisks := slices.EqualFunc(h.Disks, def.Disks, func(d stream.Disk, k volume.DiskDef) bool { return d.Name == k.Name && d.Size == k.SizeBytes })
 	if h.VM != def.Name || h.UUID != def.UUID || !sameDisks {
