@@ -56,6 +56,7 @@ func newHost(t *testing.T, base *storagetest.Host) *host {
 	h, yes := &host{Host: base}, func() bool { return true }
 	h.set()
 	processes := fleet.New(fleet.Config{RunDir: h.Dir, Report: h.Report, Gate: h.Gate})
+	t.Cleanup(processes.Close)
 	table := NewJobs(h.Name, h.Gate, h.Report)
 	work := disks.New(disks.Config{
 		Jobs: table, Volume: h.Session, Partner: h.Link, Report: h.Report, Extents: yes, Keeper: define.Keeper(h.Name), StaleAfter: time.Hour,
