@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,9 +16,10 @@ func TestBackup(t *testing.T) {
 	tier.In(t, "slow")
 	h := &host{}
 	s := serve(t, h)
+	var notes bytes.Buffer
 	duet := func(in string, args ...string) (string, error) {
 		var out bytes.Buffer
-		err := run(context.Background(), append(s.flags(), args...), strings.NewReader(in), &out, io.Discard)
+		err := run(context.Background(), append(s.flags(), args...), strings.NewReader(in), &out, &notes)
 		return out.String(), err
 	}
 	file := filepath.Join(t.TempDir(), "a.backup")
@@ -40,6 +40,9 @@ func TestBackup(t *testing.T) {
 	out, err := duet(passphrase, "host", "restore", file)
 	if err != nil || !strings.HasPrefix(out, "the host restarts, and is then host old, as it was at 1970-01-01 00:00:01") {
 		t.Errorf("%q, %v", out, err)
+	}
+	if !strings.Contains(notes.String(), "the restart waits while a job runs") {
+		t.Errorf("standard error: %q", &notes)
 	}
 	b[len(b)-1] ^= 1
 	if err := os.WriteFile(file, b, 0o600); err != nil {

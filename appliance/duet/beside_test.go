@@ -40,6 +40,6 @@ func backupService(h *host) http.Handler {
 			io.WriteString(w, "secret")
 			return
 		}
-		answerJSON(w, api.Backup{Host: "old", At: time.Unix(1, 0)})
+		answerJSON(w, api.Backup{Waits: "a job runs", Host: "old", At: time.Unix(1, 0)})
 	})
 }

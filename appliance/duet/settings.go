@@ -295,10 +295,7 @@ func (t *target) expect(s api.Settings, patch []byte) {
 // the proof that the host isn't cut off. Only for a host whose address is unknown does the partner
 // try. The limit doesn't run while the settings wait for long work.
 func (e env) confirmWhenReached(ctx context.Context, host string, limit time.Duration) (api.Settings, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	timeout := time.AfterFunc(limit, func() { cancel(context.DeadlineExceeded) })
-	defer timeout.Stop()
+	deadline := time.Now().Add(limit)
 	p := e.watch("host " + host)
 	defer p.end()
 	m, exists, _ := e.target.lookUp(ctx, host) // once: its name may change
@@ -325,13 +322,13 @@ func (e env) confirmWhenReached(ctx context.Context, host string, limit time.Dur
 		}
 		doing := "waiting until it is back with the new settings"
 		if waits := e.settingsWait(ctx, host, err); waits != "" {
-			doing = "the new settings wait while " + waits
-			timeout.Reset(limit)
+			doing, deadline = "the new settings wait while "+waits, time.Now().Add(limit)
+		} else if ctx.Err() != nil || time.Now().After(deadline) {
+			return s, fmt.Errorf("the change isn't confirmed, so host %s undoes it, unless you confirm it in time by another way: %w", host, err)
 		}
 		p.say(doing + "; duet host undo " + host + " goes back")
 		select {
-		case <-ctx.Done():
-			return s, fmt.Errorf("the change isn't confirmed, so host %s undoes it, unless you confirm it in time by another way: %w", host, err)
+		case <-ctx.Done(): // The next round reports it.
 		case <-time.After(lookEvery):
 		}
 	}

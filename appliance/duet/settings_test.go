@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -173,6 +174,22 @@ func TestHostSetAndVolume(t *testing.T) {
 		err := run(t.Context(), append(strings.Fields(c.line), serveSettings(t, host)...), strings.NewReader("typed\n"), &out, &bytes.Buffer{})
 		if asked, says := strings.Join(host.asked, "; "), fmt.Sprint(&out, err); asked != c.asked || !strings.Contains(says, c.says) {
 			t.Errorf("duet %s\nasks %s\nwant %s\nsays %s\nwant %s", c.line, asked, c.asked, says, c.says)
+		}
+	}
+}
+
+func TestConfirmationHasNoLimitWhileSettingsWait(t *testing.T) {
+	busy := api.Refusef(http.StatusConflict, api.ReasonBusy, "not yet")
+	for _, waits := range []string{"a job runs", ""} {
+		host := &configured{answer: api.Settings{Waits: waits}, refusal: []error{busy}}
+		address := serveSettings(t, host)[1]
+		e := env{client: api.Dial(api.Config{Address: address, Token: "tok"}), notes: io.Discard, target: &target{
+			hosts: []*member{{Name: "a", Address: address, token: "tok"}}, timeout: time.Minute, clients: map[[2]string]*api.Client{},
+		}}
+		_, err := e.confirmWhenReached(t.Context(), "a", 0)
+		e.client.Close()
+		if gaveUp := strings.HasSuffix(fmt.Sprint(err), "not yet"); gaveUp != (waits == "") || !gaveUp && err != nil {
+			t.Errorf("waits for %q: %v", waits, err)
 		}
 	}
 }
