@@ -48,10 +48,13 @@ func (g *guest) judgeEnd(err error) error {
 	cause, hostFault := causeOf(err)
 	e := g.end(cause)
 	if hostFault {
-		if g.p.copy.Get().Protected { // the other host goes on with this very guest
-			return err
-		}
 		e.Detail = err.Error()
+	}
+	if hostFault && g.p.copy.Get().Protected { // the other host goes on with this very guest
+		if cause == api.ReasonKVMFailed { // it may fail there, too, and only this host has the console
+			g.p.reportCrash(e.Describe())
+		}
+		return err
 	}
 	switch off := g.p.ended(e); {
 	case off && cause != pair.ReasonGuestShutdown:

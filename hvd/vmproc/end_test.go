@@ -63,6 +63,19 @@ func TestEachEndHasItsCause(t *testing.T) {
 	}
 }
 
+// TestKVMFailsOnAPrimary expects an event, but no end in the record, as the secondary takes over.
+func TestKVMFailsOnAPrimary(t *testing.T) {
+	p, g := next(t, t.TempDir(), driver.Status{Role: pair.Primary, Protected: true})
+	g.rim.console.Output([]byte("one\r\n"))
+	err := g.judgeEnd(lockstep.ErrKVM)
+	if !errors.Is(err, lockstep.ErrKVM) || told(p) != "guest-crashed/kvm-failed" || p.news.list()[0].Values.Get("lines") != "one" {
+		t.Errorf("%v, %+v", err, p.news.list())
+	}
+	if r := p.care.recorded(); r.Serial != 0 {
+		t.Errorf("%+v", r)
+	}
+}
+
 // TestNothingToBoot checks that a VM doesn't look shut down after a reboot that found no kernel.
 func TestNothingToBoot(t *testing.T) {
 	for start, want := range map[api.Reason]api.EndState{pair.ReasonGuestReset: api.EndOff, pair.ReasonUserAsks: ""} {

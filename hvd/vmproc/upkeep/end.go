@@ -67,7 +67,7 @@ func Ended(r *api.GuestRecord, e End) Outcome {
 		known := e.Panicked && r.LastEnd.State == api.EndPanicked
 		if !known {
 			e.Cause = o.Cause
-			r.LastEnd = e.describe()
+			r.LastEnd = e.Describe()
 		}
 		r.LastEnd.State = api.EndRestarted
 		if o.Off {
@@ -88,12 +88,13 @@ func Panicked(r *api.GuestRecord, e End) bool {
 		return false
 	}
 	e.Cause = api.ReasonGuestPanic
-	r.LastEnd = e.describe()
+	r.LastEnd = e.Describe()
 	r.LastEnd.State = api.EndPanicked
 	return true
 }
 
-func (e End) describe() api.GuestEnd {
+// Describe returns the end as it is reported, without its state.
+func (e End) Describe() api.GuestEnd {
 	line := cmp.Or(LastWords([]byte(e.Detail)), LastWords(e.Console))
 	return api.GuestEnd{At: e.At.UTC(), Cause: e.Cause, Line: line, Console: lastLines(e.Console)}
 }

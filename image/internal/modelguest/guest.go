@@ -260,6 +260,7 @@ var endings = []struct {
 	{"TRIPLEFAULT", exit{reason: kvm.ExitShutdown}},
 	{"PANIC", out(chipset.PanicPort, 1, chipset.Panicked)},
 	{"HALT", haltForGood},
+	{"KVMFAIL", exit{reason: kvm.ExitInternalError}},
 }
 
 // ipArgument is the kernel argument that has the guest's address.

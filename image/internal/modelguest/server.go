@@ -87,6 +87,7 @@ func (g guest) answer(d datagram) {
 //	POWEROFF, REBOOT, TRIPLEFAULT
 //	PANIC                     reports one by pvpanic, then only ticks
 //	HALT                      with interrupts off; only in lockstep
+//	KVMFAIL                   executes an instruction that KVM can't emulate
 func (g guest) execute(request datagram, words []string) string {
 	switch {
 	case g.get(damaged) > 0:

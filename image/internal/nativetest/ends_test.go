@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -109,6 +110,22 @@ func TestHaltedGuestIsReported(t *testing.T) {
 	powerRig{pair, t, ctx}.says("a", "guest has crashed, and stays off: it halted")
 	check(t, pair.API("b").Stop(ctx, pairlab.Guest))
 	awaitEnd(ctx, t, pair, "", "", pairlab.Names[:]...)
+}
+
+// TestKVMFailureIsReported has a protected guest do what KVM can't run on either host. Which alert
+// follows depends on the replica that fails first.
+func TestKVMFailureIsReported(t *testing.T) {
+	tier.In(t, "rest-others")
+	t.Parallel()
+	ctx, pair := startPair(t, pairlab.Config{})
+	endGuest(ctx, t, pair, "KVMFAIL")()
+	owner := newOwner(ctx, t, pair)
+	owner.awaitOutput("events", "guest has failed: KVM could not run it")
+	owner.awaitOutput("alert list --all", "VM guest ")
+	awaitThat(ctx, t, "the outage to be over", func() (bool, any) {
+		_, out, _ := owner.run("outages")
+		return strings.Contains(out, "guest was down") && !strings.Contains(out, "guest is down"), out
+	})
 }
 
 // TestPanicOutlastsFailover kills the primary of a guest that has reported a panic. The other host
