@@ -154,6 +154,7 @@ func TestMoveAndBack(t *testing.T) {
 	lun := &api.LUN{Portal: "192.0.2.1", Target: "iqn.2026-01.example:duet"}
 	_, err := m.api(m.a).MoveVolume(ctx, api.VolumeMove{To: lun})
 	m.refused("from a LUN to a LUN", err, api.ReasonInvalid)
+	refusedWith(t, api.ReasonConflict, "host b isn't off: it answers")(m.api(m.a).ForceMirror(ctx, "b"))
 
 	_, resume := m.pause()
 	for _, h := range []*host{m.a, m.b} {

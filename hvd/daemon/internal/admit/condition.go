@@ -34,6 +34,7 @@ const (
 	Installing     Condition = "installing" // the system is being copied to the disk in the detail
 	Installed      Condition = "installed"  // the next boot is from the disk in the detail
 	InMemory       Condition = "in-memory"  // the host's files are lost at a reboot
+	NoVolume       Condition = "no-volume"  // none is set, or the host doesn't reach it
 	VolumeOutdated Condition = "volume-outdated"
 	VMOutdated     Condition = "vm-outdated" // the subject must not run on the outdated volume
 	VolumeCopy     Condition = "volume-copy" // the partner may run the subject on another copy
@@ -67,10 +68,12 @@ const (
 	PartnerDown         Condition = "partner-down"
 	PartnerDrained      Condition = "partner-drained"
 	PartnerShuttingDown Condition = "partner-shutting-down"
-	PartnerUnfit        Condition = "partner-unfit" // it is less fit than this host
-	PartnerRuns         Condition = "partner-runs"  // a guest runs there
-	PartnerBefore030    Condition = "partner-0.2"   // its release is older than 0.3.0, or on trial
-	PartnerBefore040    Condition = "partner-0.3"   // its release is 0.3.0 or older
+	PartnerUnfit        Condition = "partner-unfit"        // it is less fit than this host
+	PartnerRuns         Condition = "partner-runs"         // a guest runs there
+	PartnerResident     Condition = "partner-resident"     // a guest or a secondary is there
+	PartnerDiskUnknown  Condition = "partner-disk-unknown" // the mirror has no state of its disk
+	PartnerBefore030    Condition = "partner-0.2"          // its release is older than 0.3.0, or on trial
+	PartnerBefore040    Condition = "partner-0.3"          // its release is 0.3.0 or older
 )
 
 // OfVMs are the conditions that VMs can record.

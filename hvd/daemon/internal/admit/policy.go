@@ -47,6 +47,7 @@ const (
 	RenameHost     Action = "rename-host"
 	ApplySettings  Action = "apply-settings"  // restart the daemon with the staged ones
 	RevertSettings Action = "revert-settings" // restart it after an undo, or a move of the volume
+	RereadSettings Action = "reread-settings" // restart it after somebody has repaired host.json
 	ShareSettings  Action = "share-settings"  // pass the staged ones to the partner
 	RestartToApply Action = "restart-to-apply"
 	ConfirmByStart Action = "confirm-by-start" // end a trial of settings for a forced start
@@ -56,6 +57,7 @@ const (
 const (
 	ChangeVolume      Action = "change-volume"
 	StartJob          Action = "start-job"
+	PlanMove          Action = "plan-move" // examine the destination
 	MoveVolume        Action = "move-volume"
 	JoinMove          Action = "join-move" // keep off the volume while the partner moves it
 	ChangeMirror      Action = "change-mirror"
@@ -63,6 +65,8 @@ const (
 	AdoptMirror       Action = "adopt-mirror"
 	ReplaceMirrorDisk Action = "replace-mirror-disk"
 	RepairMirror      Action = "repair-mirror" // with the partner's help
+	ForceMirror       Action = "force-mirror"
+	RewindPartner     Action = "rewind-partner" // force a mirror that the partner's VMs use, too
 	LeaveMirror       Action = "leave-mirror"
 	KeepProcess       Action = "keep-process"  // let a VM's process run on
 	StartProcess      Action = "start-process" // give a VM a process
@@ -132,7 +136,7 @@ var policy = map[Action][]rule{
 		refuse(Resident, api.ReasonHostInUse, "VM {} is on this host, and the test takes all its processors and memory: "+
 			"duet host drain moves all VMs away, until duet host undrain"),
 		refuse(Silent, api.ReasonUnavailable,
-			"the host's daemon doesn't say which VMs are here: the process of {} doesn't answer; try again in a moment").forNow(),
+			"the host's daemon doesn't say which VMs are here: the process of {} doesn't answer; try again in a moment").forNow().except(NoVolume),
 	},
 	// The test's own load can silence a VM's process, so that doesn't end the test.
 	ContinueTest: {refuse(Resident, api.ReasonHostInUse, "VM {} has come to this host")},
@@ -171,6 +175,8 @@ var policy = map[Action][]rule{
 	ApplySettings: slices.Concat(restartDaemon, longWork),
 	// The settings in effect don't work, or the volume has gone, so no job would finish with them.
 	RevertSettings: restartDaemon,
+	// A host that was paired may run VMs without that file.
+	RereadSettings: {refuse(VMsDefined, api.ReasonHostInUse, "host {host} has VMs")},
 	// An older partner would restart its daemon at once, and so end the move.
 	ShareSettings:  {wait(Move, api.ReasonBusy, "the volume is being moved").and(PartnerBefore040)},
 	RestartToApply: {settingsTrial},
@@ -178,12 +184,9 @@ var policy = map[Action][]rule{
 
 	ChangeVolume: {moving, outdated},
 	StartJob:     {moving, outdated, stopping},
-	MoveVolume: slices.Concat([]rule{
-		moving,
-		refuse(MirrorConflict, api.ReasonBusy, `the mirror's state is "conflict": see duet volume`),
-		refuse(MirrorDegraded, api.ReasonBusy, `the mirror's state is "degraded": see duet volume`).except(OnMirror),
-	}, joinMove),
-	JoinMove: slices.Concat([]rule{moving}, joinMove),
+	PlanMove:     planMove,
+	MoveVolume:   slices.Concat(planMove, joinMove),
+	JoinMove:     slices.Concat([]rule{moving}, joinMove),
 
 	ChangeMirror: {changingMirror},
 	CreateMirror: slices.Concat([]rule{
@@ -206,6 +209,10 @@ var policy = map[Action][]rule{
 		refuse(PartnerDown, api.ReasonPartnerDown, "the other host is needed to {subject}: {}"),
 		refuse(PartnerBefore040, api.ReasonOlderPartner, "host {partner} has an older release, which can't {subject}: update it first"),
 	},
+	// If the partner's mirror answers, this host's decides whether that disk is out of service.
+	ForceMirror: {refuse(PartnerUp, api.ReasonConflict, "host {partner} isn't off: it answers").and(PartnerDiskUnknown)},
+	RewindPartner: {refuse(PartnerBefore040, api.ReasonOlderPartner,
+		"host {partner} has an older release, whose VMs would continue on an older disk: power it off first").and(PartnerResident)},
 	LeaveMirror: {onlyCopy},
 
 	KeepProcess: keepProcess,
@@ -282,6 +289,11 @@ var (
 		refuse(StartDelayed, api.ReasonBusy, "host {host} waits to see whether its UPS cuts the power: try again in some minutes").evenByForce(),
 		refuse(ShuttingDown, pair.ReasonShuttingDown, "host {host} is shutting down").evenByForce(),
 		refuse(Parked, pair.ReasonShuttingDown, "host {host} is shutting down").evenByForce(),
+	}
+	planMove = []rule{
+		moving,
+		refuse(MirrorConflict, api.ReasonBusy, `the mirror's state is "conflict": see duet volume`),
+		refuse(MirrorDegraded, api.ReasonBusy, `the mirror's state is "degraded": see duet volume`).except(OnMirror),
 	}
 	joinMove = []rule{
 		refuse(Job, api.ReasonDisksBusy, runsJob),

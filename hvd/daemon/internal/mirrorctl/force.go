@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -84,12 +82,12 @@ func (s *Service) notForced(ctx context.Context, f api.MirrorForce, err error) e
 }
 
 func (s *Service) planForce(ctx context.Context, f api.MirrorForce) (plan api.ForcePlan, err error) {
-	// If the partner's mirror answers, CanForce decides whether its disk is out of service.
-	switch off, peer := strings.TrimSpace(f.Off), s.cfg.Link.Partner(); {
-	case off == "" || strings.EqualFold(off, s.cfg.Name) || peer != "" && !strings.EqualFold(off, peer):
+	off, peer := strings.TrimSpace(f.Off), s.cfg.Link.Partner()
+	if off == "" || strings.EqualFold(off, s.cfg.Name) || peer != "" && !strings.EqualFold(off, peer) {
 		return plan, invalid(fmt.Errorf("name the other host, %s, to confirm that it is powered off", cmp.Or(peer, "the former partner")))
-	case s.cfg.Link.State().Up() && s.Status(ctx).Disks[1].State == api.DiskUnknown:
-		return plan, conflictf(api.ReasonConflict, "host %s isn't off: it answers", peer)
+	}
+	if err := s.cfg.Gate.Check(ctx, admit.ForceMirror); err != nil {
+		return plan, err
 	}
 	own, err := s.cfg.Client.CanForce(ctx, f.Partial)
 	if err != nil {
@@ -166,17 +164,13 @@ func describeForce(disk string, plan api.ForcePlan, now time.Time) string {
 
 // replicasOfPair returns this host's replicas, and those of a partner that has only lost its disk.
 func (s *Service) replicasOfPair(ctx context.Context) ([]continuity.Replica, error) {
-	own, session := s.cfg.Storage.Replicas(ctx), s.cfg.Link.State()
-	if !session.Up() {
+	own := s.cfg.Storage.Replicas(ctx)
+	if !s.cfg.Link.State().Up() {
 		return own, nil
 	}
 	theirs, err := link.Call[[]continuity.Replica](ctx, s.cfg.Link, callReplicas, struct{}{})
 	if link.UnknownCall(err) {
-		err = nil
-		if p := session.Partner; p != nil && slices.ContainsFunc(p.VMs, func(c api.Copy) bool { return c.Live || c.Role == "secondary" }) {
-			err = api.Refusef(http.StatusConflict, api.ReasonOlderPartner,
-				"host %s has an older release, whose VMs would continue on an older disk: power it off first", p.Name)
-		}
+		err = s.cfg.Gate.Check(ctx, admit.RewindPartner)
 	}
 	return append(own, theirs...), err
 }

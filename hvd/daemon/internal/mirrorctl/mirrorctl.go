@@ -93,7 +93,8 @@ func New(cfg Config, t ops.Table) *Service {
 		f.Set(admit.HasMirror, cfg.Settings().Mirror != nil)
 		f.Set(admit.OnMirror, cfg.Settings().Volume.IsMirror())
 	}, admit.HasMirror, admit.OnMirror)
-	cfg.Gate.Watch(s.sense, admit.OnlyCopy, admit.Resyncing, admit.MirrorDegraded, admit.MirrorConflict, admit.LeadsMirror)
+	cfg.Gate.Watch(s.sense, admit.OnlyCopy, admit.Resyncing, admit.MirrorDegraded, admit.MirrorConflict, admit.LeadsMirror,
+		admit.PartnerDiskUnknown)
 	cfg.Gate.Watch(func(ctx context.Context, _ string, f admit.Facts) {
 		_, err := link.Call[struct{}](ctx, cfg.Link, callCare, struct{}{})
 		f.Set(admit.PartnerBefore040, link.UnknownCall(err))

@@ -113,7 +113,7 @@ func (m *mover) prepare(ctx context.Context, to *hostcfg.Volume, erase bool) (wo
 		work = func(context.Context, func(_, _ int64)) (string, error) { return done, nil }
 		return work, release, m.finish(ctx, from, to)
 	}
-	if err := m.cfg.Gate.Check(ctx, admit.MoveVolume); err != nil {
+	if err := m.cfg.Gate.Check(ctx, admit.PlanMove); err != nil {
 		return nil, release, err
 	}
 	store, err := m.open(ctx, to)

@@ -220,6 +220,7 @@ func TestRefusedMoveLeavesNoClaim(t *testing.T) {
 		want   api.Reason
 	}{
 		"a VM runs":                           {(*site).startDB, api.ReasonNotStopped},
+		"a VM runs, and is being backed up":   {func(s *site) { s.startDB(); backUp(s, s.a) }, api.ReasonNotStopped},
 		"this host has a job":                 {func(s *site) { backUp(s, s.a) }, api.ReasonDisksBusy},
 		"the partner has a job":               {func(s *site) { backUp(s, s.b) }, api.ReasonDisksBusy},
 		"the partner is down":                 {func(s *site) { s.link.Cut() }, api.ReasonPartnerDown},

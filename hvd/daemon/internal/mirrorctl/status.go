@@ -124,6 +124,7 @@ func (s *Service) sense(ctx context.Context, _ string, f admit.Facts) {
 	f.Set(admit.Resyncing, m.State == api.MirrorResyncing && m.Resync != nil)
 	f.Set(admit.MirrorDegraded, m.State == api.MirrorDegraded)
 	f.Set(admit.MirrorConflict, m.State == api.MirrorConflict)
+	f.Set(admit.PartnerDiskUnknown, m.Disks[1].State == api.DiskUnknown)
 	f.Set(admit.LeadsMirror, m.Leader == s.cfg.Name)
 	if !s.cfg.Settings().Volume.IsMirror() {
 		return

@@ -63,7 +63,7 @@ type Service struct {
 func NewService(cfg ServiceConfig, t ops.Table) (s *Service, err error) {
 	s = &Service{cfg: cfg, name: cfg.Identity.Name}
 	cfg.Gate.Watch(s.sense, admit.NoKey, admit.NoPartner, admit.PartnerUp, admit.PartnerDown, admit.PartnerDrained,
-		admit.PartnerUnfit, admit.PartnerRuns)
+		admit.PartnerUnfit, admit.PartnerRuns, admit.PartnerResident)
 	cfg.Gate.Watch(s.senseRelease, admit.PartnerBefore030)
 	ops.PairHost.Register(t, s.Pair)
 	ops.UnpairHost.Register(t, s.Unpair)
@@ -94,5 +94,6 @@ func (s *Service) sense(_ context.Context, _ string, f admit.Facts) {
 	// What the partner reported last still counts if it is down, since it may only be cut off.
 	if p := state.Partner; p != nil {
 		f.Set(admit.PartnerRuns, slices.ContainsFunc(p.VMs, func(c api.Copy) bool { return c.Live }))
+		f.Set(admit.PartnerResident, slices.ContainsFunc(p.VMs, func(c api.Copy) bool { return c.Live || c.Role == "secondary" }))
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/api"
+	"github.com/duet-ft/duet/hvd/daemon/internal/admit"
 	"github.com/duet-ft/duet/hvd/daemon/internal/monitor/checkup"
 	"github.com/duet-ft/duet/hvd/daemon/internal/supervise"
 	"github.com/duet-ft/duet/hvd/daemon/platform"
@@ -91,7 +92,7 @@ func (s *Service) watchFitness(ctx context.Context) {
 			reported = true
 			s.cfg.Report.Emit(api.EventHardware, api.ReasonHostUnfit, "", "detail", report.Why)
 		}
-		if !leave {
+		if !leave || s.cfg.Gate.Check(ctx, admit.Evacuate) != nil {
 			return
 		}
 		for _, def := range s.cfg.Fleet.Definitions() {
@@ -119,7 +120,7 @@ func (s *Service) judgeFitness(start time.Time) (report wire.Fitness, leave bool
 	h.policy.Heard(cmp.Or(link.FitnessAt, start).Sub(start), link.Fitness)
 	h.report, leave = h.policy.Step(time.Since(start), up)
 	s.cfg.Link.SetFitness(h.report)
-	return h.report, leave && link.Partner != nil && !link.Partner.Drained
+	return h.report, leave
 }
 
 // handOver switches a VM over if it is protected, and returns how long to wait before the next try.

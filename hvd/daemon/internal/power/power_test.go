@@ -46,7 +46,7 @@ func (h *host) Uplink() fitness.Uplink {
 // onPair runs a test in virtual time, on two hosts that share a UPS and have no VMs.
 func onPair(t *testing.T, test func(t *testing.T, a, b *host)) {
 	synctest.Test(t, func(t *testing.T) {
-		p := daemontest.NewPair(t, admit.Move, admit.PartnerUnfit)
+		p := daemontest.NewPair(t, admit.Move, admit.PartnerUnfit, admit.PartnerDrained)
 		a, b := newHost(t, p.A), newHost(t, p.B)
 		p.OnStart(a.Run, b.Run)
 		p.Start()
@@ -251,7 +251,13 @@ func TestUnfitHostHandsOverOnlyProtectedVMs(t *testing.T) {
 		if commands := a.Fleet.Commands(); len(commands) > 0 {
 			t.Fatalf("a fit host sent %q", commands)
 		}
+		a.Set(admit.Facts{admit.PartnerDrained: ""})
 		a.pulled.Store(true)
+		pass(time.Minute)
+		if commands := a.Fleet.Commands(); len(commands) > 0 {
+			t.Fatalf("beside a drained partner, an unfit host sent %q", commands)
+		}
+		a.Set(nil)
 		pass(time.Minute)
 		commands := strings.Join(a.Fleet.Commands(), ", ")
 		if !strings.Contains(commands, "db /volume-cut") || strings.Contains(commands, "web") {

@@ -112,8 +112,7 @@ func (s *Service) restartToApply(ctx context.Context) error {
 	return s.cfg.Restart(ctx)
 }
 
-// watchFile restarts the daemon when somebody has repaired or created host.json by hand. A host that
-// was paired may run VMs without that file, and then keeps its settings.
+// watchFile restarts the daemon when somebody has repaired or created host.json by hand.
 func (s *Service) watchFile(ctx context.Context) {
 	for supervise.Sleep(ctx, s.cfg.Poll) {
 		// The API writes and reloads the file under this lock, so its changes don't count.
@@ -121,7 +120,7 @@ func (s *Service) watchFile(ctx context.Context) {
 			continue
 		}
 		problem, _ := s.cfg.Loaded.Problems()
-		if problem == "" || len(s.cfg.Definitions()) > 0 || s.apply(ctx).Err() != nil {
+		if problem == "" || s.cfg.Gate.Check(ctx, admit.RereadSettings) != nil || s.apply(ctx).Err() != nil {
 			s.cfg.Report.Log("host.json has changed: it counts from the next start of this host on")
 		}
 	}

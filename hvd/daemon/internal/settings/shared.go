@@ -91,7 +91,7 @@ func (s *Service) takeOver(ctx context.Context, take func(*hostset.Store, hostse
 	facts := s.facts()
 	var staged []string
 	err := locked(s.store, func(st *hostset.Store) error {
-		if err := st.Meet(s.cfg.Link.PartnerKey()); err != nil || s.Restarting() {
+		if err := st.Meet(s.cfg.Link.PartnerKey()); err != nil || s.cfg.Gate.Check(ctx, admit.ChangeSettings) != nil {
 			return err
 		}
 		changed, err := take(st, facts)

@@ -75,6 +75,9 @@ func NewService(cfg ServiceConfig, t ops.Table) *Service {
 	s := &Service{cfg: cfg, Sharing: newSharing(cfg), WriteErrors: newWriteErrors(cfg)}
 	s.spared.Store(&map[string]bool{})
 	s.Ledger = s.newLedger()
+	cfg.Gate.Watch(func(_ context.Context, _ string, f admit.Facts) {
+		f.Set(admit.NoVolume, cfg.Session.State().Line != "ok")
+	}, admit.NoVolume)
 	cfg.Gate.Watch(s.sense, admit.VolumeOutdated, admit.VMOutdated, admit.VolumeCopy)
 	ops.GetVolume.Register(t, s.Volume)
 	ops.MeasureSpeed.Register(t, s.Speed)

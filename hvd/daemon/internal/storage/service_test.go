@@ -27,7 +27,7 @@ type site struct {
 
 func onSite(t *testing.T, test func(s site)) {
 	synctest.Test(t, func(t *testing.T) {
-		p := daemontest.NewPair(t)
+		p := daemontest.NewPair(t, admit.Silent)
 		s := site{t, storagetest.New(t, p), p}
 		s.Create("db")
 		p.Start()
@@ -133,6 +133,10 @@ func TestLoginIsRetriedUntilTheVolumeReturns(t *testing.T) {
 		}
 		s.wantLine(s.A, "connection refused")
 		s.wantChange(s.A, pair.ReasonVolumeLost)
+		s.A.Set(admit.Facts{admit.Silent: "VM db"})
+		if err := s.A.Gate.Check(t.Context(), admit.TestHost); err != nil {
+			s.Errorf("a hardware test without the volume: %v", err)
+		}
 		s.Create("web")
 		s.A.SetFault(nil)
 		pass(daemontest.Retry)
