@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -44,6 +45,7 @@ type host struct {
 	state   atomic.Value // of the mirror
 	scrub   chan error   // ends a call of Scrub
 	uses    atomic.Pointer[hostcfg.Volume]
+	reading atomic.Pointer[func()] // runs once, at the end of the next reading of the definitions
 }
 
 func (h *host) Status(context.Context) (api.Mirror, error) {
@@ -75,6 +77,11 @@ func (s *site) newHost(base *storagetest.Host) *host {
 	h := &host{Host: base, scrub: make(chan error), jobs: jobs.New(base.Name, base.Gate, func(api.Job) {})}
 	h.state.Store(api.MirrorState(""))
 	h.Configure(func(c *hostcfg.Config) { c.Mirror = &hostcfg.Mirror{ID: strings.Repeat("1", 32)} })
+	h.Defined = func(*volume.Volume, volume.Contents) {
+		if do := h.reading.Swap(nil); do != nil {
+			(*do)()
+		}
+	}
 	h.service = New(Config{
 		Name: h.Name, HostJSON: filepath.Join(h.Dir, "perm", "host.json"), Poll: daemontest.Poll, Retry: daemontest.Retry,
 		Settings: h.Settings, Open: h.Open, VMs: h.Fleet.VMs, Process: new(Process), Client: h, Change: h,
@@ -275,6 +282,32 @@ func TestLateAnswerLeavesNoClaim(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A reading that began before the commit would start the VMs' processes on the old volume. They
+// could then keep the daemon from restarting with the new one.
+func TestClaimOutlastsAReadingOfTheOldVolume(t *testing.T) {
+	onSite(t, func(s *site) {
+		resume := s.a.stall(volume.OpWrite)
+		must(s.T, s.a.move(s.Context()))
+		synctest.Wait()
+		s.b.reading.Store(new(func() {
+			resume(nil)
+			// This holds the session's mutex, so neither synctest.Wait nor a sleep would return.
+			for err := volume.ErrNotDuet; err != nil; runtime.Gosched() {
+				_, err = volume.Open(s.Context(), s.mirror.Session("test"))
+			}
+			for range 10000 {
+				runtime.Gosched()
+				if s.b.Gate.Check(s.Context(), admit.StartProcess) == nil {
+					s.Error("host b may start processes by the old definitions")
+					return
+				}
+			}
+		}))
+		s.wantOnMirror(true)
+		s.wantClaims(false)
+	})
 }
 
 // The destination is activated by COMPARE AND WRITE, after the source has been marked as moved.

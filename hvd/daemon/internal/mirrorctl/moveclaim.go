@@ -34,6 +34,8 @@ func (m *mover) claim(ctx context.Context, a admit.Action, lasts func() bool) (r
 	}
 	answer, unclaim := m.cfg.Gate.Claim(ctx, admit.Request{Action: a}, admit.Claim{Condition: admit.Move, Lasts: lasts})
 	release = func() {
+		// This waits for a reading from before the commit, which would start VMs on the old volume.
+		_ = m.cfg.Volume.Changed(context.Background())
 		unclaim()
 		m.cfg.Volume.Wake()
 	}
