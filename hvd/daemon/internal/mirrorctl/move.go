@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -33,8 +34,9 @@ const switchAfter = 2 * time.Second
 // the settings, even after a crash.
 type mover struct {
 	*Service
-	path string
-	busy sync.Mutex // held by a job, or by run
+	path  string
+	asked atomic.Bool // set while a user's move is under way
+	busy  sync.Mutex  // held by that move, or by run
 
 	joining sync.Mutex
 	leave   func() // releases the claim for the partner's move
@@ -54,11 +56,12 @@ func (m *mover) MoveVolume(ctx context.Context, r api.VolumeMove) (job api.Job, 
 	if err != nil {
 		return job, err
 	}
-	if !m.busy.TryLock() {
+	if m.asked.Swap(true) {
 		return job, conflictf(api.ReasonBusy, "the volume is being moved: see duet job list")
 	}
+	m.busy.Lock() // run may be cleaning up after a move that has just failed.
 	work, release, err := m.prepare(ctx, to, r.Erase)
-	end := func() { release(); m.busy.Unlock() }
+	end := func() { release(); m.busy.Unlock(); m.asked.Store(false) }
 	if err == nil {
 		err = m.save(to)
 	}
