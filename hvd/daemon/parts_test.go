@@ -39,6 +39,9 @@ func TestNoPartPointsBack(t *testing.T) {
 		if typ.Kind() == reflect.Pointer {
 			typ = typ.Elem()
 		}
+		if typ.Kind() != reflect.Struct {
+			continue
+		}
 		for f := range typ.Fields() {
 			if f.Type == reflect.TypeFor[*instance]() {
 				t.Errorf("%s.%s is the instance: pass the part what it needs", part.Name, f.Name)

@@ -237,6 +237,8 @@ func (s *Service) step(ctx context.Context, pressed map[string]bool) bool {
 	if s.cfg.Off != nil {
 		s.poll.addTo(&f)
 		f.Partner = s.recent(session)
+		// The partner may park and power off between two steps. Nothing is left to wait for then.
+		f.Paired = f.Paired && !(s.partner.Off && s.partner.Parked)
 		f.VolumeEnds = s.partner.Off && s.partner.TakesVolume && s.inSession(session)
 	}
 	out := s.machine.Step(time.Since(s.begun), f)
