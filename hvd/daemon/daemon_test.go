@@ -199,7 +199,7 @@ func checkEvents(t *testing.T, h *host, c *api.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := map[string]int{}
+	got, verdict := map[string]int{}, api.Reason("")
 	for i, e := range list {
 		if i > 0 && e.At.Before(list[i-1].At) {
 			t.Errorf("event %q is before its predecessor", e.What)
@@ -210,8 +210,16 @@ func checkEvents(t *testing.T, h *host, c *api.Client) {
 		if e.Kind == api.EventUser { // see TestUsers
 			continue
 		}
+		// How many verdicts there are depends on whether a sample falls between the two processes.
+		if e.Reason == api.ReasonIsUnprotected || e.Reason == api.ReasonIsDown {
+			verdict = e.Reason
+			continue
+		}
 		words := strings.Fields(e.What)
 		got[strings.TrimSpace(e.VM+" "+words[len(words)-1])]++
+	}
+	if verdict != api.ReasonIsUnprotected {
+		t.Errorf("the last verdict on a VM without a secondary is %q", verdict)
 	}
 	// The first process' event may be missing: a crash takes along what nobody has asked for yet.
 	if n := got["db live"]; n == 2 {

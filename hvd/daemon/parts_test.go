@@ -27,7 +27,7 @@ func TestEachOperationIsRegistered(t *testing.T) {
 
 // A condition without a sensor would never hold, so that its rules would guard nothing.
 func TestEachConditionHasASensorOrIsAClaim(t *testing.T) {
-	claims := []admit.Condition{admit.Backup, admit.Job, admit.MirrorChange, admit.Move, admit.Stopping}
+	claims := []admit.Condition{admit.Backup, admit.Job, admit.MirrorChange, admit.Move, admit.PartnerJob, admit.Stopping}
 	if got := idleInstance(t).gate.Unwatched(); !slices.Equal(got, claims) {
 		t.Errorf("without a sensor: %v, want only %v", got, claims)
 	}

@@ -4,9 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
@@ -127,4 +130,26 @@ func TestPartnersShutdownWaitsForAMove(t *testing.T) {
 	m.must(os.RemoveAll(m.b.opt.RunDir)) // A boot forgets the shutdown.
 	m.b.start(t)
 	m.await(true)
+}
+
+func TestRestartWaitsForThePartnersSnapshot(t *testing.T) {
+	tier.In(t, "slow")
+	a, b, ca, cb := scripted(t)
+	ctx := deadline(t)
+	b.ready(t, cb, "db", "root")
+	succeeds(t, unix.Mkfifo(filepath.Join(a.opt.RunDir, "db.stream"), 0o600)) // The stream never begins.
+	runOn(t, a)
+	b.script(t, "db", api.VM{Role: "secondary"})
+	awaitAnswer := func(waits string) {
+		t.Helper()
+		a.eventually(t, "a restart waits for: "+waits, func() bool {
+			answer, err := ca.Admit(ctx, api.ActionLeaveHost)
+			return err == nil && answer.Waits() == waits
+		})
+	}
+	j, err := cb.TakeSnapshot(ctx, "db", api.SnapshotRequest{Name: "s"})
+	succeeds(t, err)
+	awaitAnswer("host b copies VM db")
+	succeeds(t, errOf(cb.CancelJob(ctx, j.ID)))
+	awaitAnswer("")
 }

@@ -213,6 +213,7 @@ func (d *instance) addVolume() {
 func (d *instance) addVMs() {
 	name := d.identity.Name
 	d.jobs = vms.NewJobs(name, d.gate, d.report)
+	d.jobs.Gap = 2 * d.opt.Poll
 	d.disks = disks.New(disks.Config{
 		Jobs: d.jobs, Volume: d.volume, Partner: d.link, Report: d.report, Extents: d.partner.Extents,
 		Keeper: define.Keeper(nexus.Initiator(name)), StaleAfter: d.opt.StaleAfter,

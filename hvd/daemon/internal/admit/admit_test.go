@@ -138,7 +138,7 @@ func TestProperties(t *testing.T) {
 				t.Fatalf("%s under %v doesn't give its cause: %+v", a, conditions, got)
 			}
 		}
-		for _, work := range []Condition{Job, Move, Installing} {
+		for _, work := range []Condition{Job, PartnerJob, Move, Installing} {
 			for _, a := range stops {
 				// Repeating a shutdown starts nothing, and PowerOff still waits.
 				repeated := (a == ShutDownHost || a == ShutDownPair) && slices.Contains(conditions, ShuttingDown)

@@ -12,6 +12,7 @@ type Condition string
 // Long work holds one of these as a claim.
 const (
 	Job          Condition = "job"           // work that a stop would lose; the detail describes it
+	PartnerJob   Condition = "partner-job"   // the partner copies the VM in the detail, which runs here
 	Backup       Condition = "backup"        // a backup or its verification, which is simply repeated
 	Move         Condition = "move"          // either host moves the volume
 	MirrorChange Condition = "mirror-change" // a user changes the mirror

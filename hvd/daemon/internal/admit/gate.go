@@ -34,6 +34,8 @@ type Claim struct {
 	// Lasts, if it is set, ends the claim early by returning false, so that a holder that dies
 	// leaves none behind. It is called with the gate locked.
 	Lasts func() bool
+	// Awaited, if it is set, is called with the gate locked when a request has to wait.
+	Awaited func()
 }
 
 // NewGate returns a gate without sensors, on which only claims hold anything up.
@@ -96,6 +98,11 @@ func (g *Gate) Claim(ctx context.Context, r Request, c Claim) (answer api.Admiss
 		f[held.Condition] = held.Detail
 	}
 	answer = Decide(r, hosts, f)
+	for _, held := range g.claims {
+		if held.Awaited != nil && answer.Waits() != "" {
+			held.Awaited()
+		}
+	}
 	if !answer.Allowed() || c.Condition == "" {
 		return answer, func() {}
 	}

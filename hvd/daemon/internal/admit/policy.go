@@ -263,6 +263,7 @@ var (
 	longWork = []rule{
 		wait(Move, api.ReasonBusy, "the volume is being moved"),
 		wait(Job, api.ReasonBusy, ""),
+		wait(PartnerJob, api.ReasonBusy, "host {partner} copies VM {}"),
 		wait(Installing, api.ReasonBusy, "the system is being put on disk {}"),
 	}
 	shutdown = []rule{

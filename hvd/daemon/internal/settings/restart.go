@@ -84,14 +84,25 @@ func (s *Service) awaitRestart(ctx context.Context) bool {
 				s.setWaits("")
 			}
 		case action := <-s.restart:
-			supervise.Sleep(ctx, answerGrace)
-			// A VM or a job may have started meanwhile. The restart discards the gate and its claim.
-			answer, _ := s.cfg.Gate.Claim(ctx, admit.Request{Action: action}, admit.Claim{Condition: admit.Stopping})
+			answer := s.claimRestart(ctx, action)
 			if answer.Allowed() {
 				return true
 			}
 			s.setWaits(answer.Waits())
 			s.restarting.Store(false)
+		}
+	}
+}
+
+// claimRestart asks the policy for the last time, since a VM or a job may have started meanwhile.
+// After an undo or a move the settings in effect are useless, so a refusal is retried for a while.
+func (s *Service) claimRestart(ctx context.Context, action admit.Action) api.Admission {
+	for end := time.Now().Add(refusalLimit); ; {
+		running := supervise.Sleep(ctx, answerGrace)
+		// The restart discards the gate, and this claim with it.
+		answer, _ := s.cfg.Gate.Claim(ctx, admit.Request{Action: action}, admit.Claim{Condition: admit.Stopping})
+		if answer.Allowed() || action != admit.RevertSettings || !running || time.Now().After(end) {
+			return answer
 		}
 	}
 }

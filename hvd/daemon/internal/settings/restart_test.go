@@ -163,6 +163,22 @@ func TestUndoAndEndOfMoveDoNotWait(t *testing.T) {
 	})
 }
 
+// A VM whose process is slow to answer counts as running, although a move has stopped all VMs.
+func TestRestartAfterAMoveOutlastsASilentProcess(t *testing.T) {
+	onPair(t, func(t *testing.T, a, b *host) {
+		a.set(admit.Facts{admit.Occupied: "db"})
+		moved := &hostcfg.Volume{Portal: "192.0.2.6", Target: a.Settings().Volume.Target}
+		if err := a.service.Load().UseVolume(t.Context(), moved); err != nil {
+			t.Fatal(err)
+		}
+		pass(10 * time.Second)
+		a.wantRestarts(0)
+		a.set(nil)
+		pass(time.Second)
+		a.wantRestarts(1)
+	})
+}
+
 func TestOnlyARepairedFileRestartsTheDaemon(t *testing.T) {
 	onPair(t, func(t *testing.T, a, _ *host) {
 		good := string(content(a.service.Load().cfg.Loaded.path))

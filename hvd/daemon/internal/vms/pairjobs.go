@@ -93,6 +93,7 @@ func (p *PairJobs) SendVM(ctx context.Context, vm, mark string, rate int, send f
 		return "it was sent to a client", send(ctx, stream.Counted(from, progress))
 	}
 	if server.ByPartner(ctx) {
+		defer p.claimForPartner(ctx, vm)()
 		_, err := work(ctx, func(_, _ int64) {})
 		return err
 	}
@@ -101,4 +102,18 @@ func (p *PairJobs) SendVM(ctx context.Context, vm, mark string, rate int, send f
 	}
 	_, err := p.Run(ctx, api.JobBackup, vm, "", work)
 	return err
+}
+
+// claimForPartner has a stop of this host wait if the partner reads a VM for a snapshot or a clone,
+// because a switchover would end that stream.
+func (p *PairJobs) claimForPartner(ctx context.Context, vm string) (release func()) {
+	var claim admit.Claim
+	for _, j := range p.Jobs(ctx) {
+		copies := j.Kind == api.JobSnapshot || j.Kind == api.JobClone
+		if copies && j.VM == vm && j.State == api.JobRunning {
+			claim = admit.Claim{Condition: admit.PartnerJob, Detail: vm}
+		}
+	}
+	_, release = p.vms.cfg.Gate.Claim(ctx, admit.Request{Action: admit.Always}, claim)
+	return release
 }

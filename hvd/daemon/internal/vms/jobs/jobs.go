@@ -69,6 +69,10 @@ func WithUnblock(ctx context.Context, unblock func()) context.Context {
 
 // Table is the jobs of one host. Its methods may be called concurrently.
 type Table struct {
+	// Gap is how long a stop that has waited for a job waits for the next one. An import has a job
+	// for each disk. It must be set before the first job.
+	Gap time.Duration
+
 	gate  *admit.Gate
 	host  string
 	ended func(api.Job)
@@ -126,8 +130,9 @@ type Job struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	done    chan struct{}
-	release func() // its claim
-	err     error  // once done
+	release func()       // its claim
+	awaited *atomic.Bool // a stop has waited while it ran
+	err     error        // once done
 	listed  atomic.Bool
 
 	mu    sync.Mutex
@@ -175,7 +180,9 @@ func (t *Table) Go(kind, vm, target string, work Work) (*Job, error) {
 func (t *Table) add(ctx context.Context, s Spec) (j, rival *Job, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	answer, release := t.gate.Claim(ctx, s.request(), s.claim(t.host))
+	claim, awaited := s.claim(t.host), new(atomic.Bool)
+	claim.Awaited = func() { awaited.Store(true) }
+	answer, release := t.gate.Claim(ctx, s.request(), claim)
 	if err := answer.Err(); err != nil {
 		return nil, nil, err
 	}
@@ -196,7 +203,7 @@ func (t *Table) add(ctx context.Context, s Spec) (j, rival *Job, err error) {
 		return nil, nil, api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
 			"host %s runs %d jobs, which is the limit; wait for the end of one", t.host, len(others))
 	}
-	j = &Job{Spec: s, table: t, release: release, done: make(chan struct{}), state: api.Job{
+	j = &Job{Spec: s, table: t, release: release, awaited: awaited, done: make(chan struct{}), state: api.Job{
 		ID: strings.ToLower(rand.Text()[:10]), Kind: s.Kind, Host: t.host, VM: s.VM, Target: s.Target,
 		State: api.JobRunning, Started: time.Now().UTC(),
 	}}
@@ -236,7 +243,11 @@ func (j *Job) End(text string, err error) {
 	j.state.Text = api.OneLine(text)
 	j.mu.Unlock()
 	t.running = slices.DeleteFunc(t.running, func(other *Job) bool { return other == j })
-	j.release()
+	if err == nil && j.awaited.Load() {
+		time.AfterFunc(t.Gap, j.release)
+	} else {
+		j.release()
+	}
 	if j.listed.Load() && !errors.Is(err, ErrGaveWay) { // that is no failure: it starts again
 		if len(t.recent) == maxEnded { // zeroing is retried without end, and must not displace the rest
 			i := max(0, slices.IndexFunc(t.recent, func(old *Job) bool { return old.Kind == api.JobZero }))

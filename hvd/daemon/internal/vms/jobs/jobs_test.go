@@ -105,3 +105,39 @@ func TestBounds(t *testing.T) {
 func openGate() *admit.Gate {
 	return admit.NewGate(func() admit.Hosts { return admit.Hosts{Self: "a"} })
 }
+
+// An import has a job for each disk, and a restart must not slip in between two of them.
+func TestStopThatHasWaitedWaitsForTheNextJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gate, ctx := openGate(), t.Context()
+		table := New("a", gate, func(api.Job) {})
+		table.Gap = 6 * time.Second
+		want := func(after time.Duration, allowed bool) {
+			t.Helper()
+			time.Sleep(after)
+			synctest.Wait()
+			if got := gate.Ask(ctx, admit.Request{Action: admit.Reboot}); got.Allowed() != allowed {
+				t.Fatalf("after %v: %+v", after, got)
+			}
+		}
+		start := func() api.Job {
+			j, err := table.Start(api.JobImport, "db", "", tenSeconds)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return j
+		}
+		start()
+		want(10*time.Second, true) // No stop has waited for that one.
+
+		start()
+		want(time.Second, false)
+		want(14*time.Second, false)
+		want(time.Second, true)
+
+		j := start()
+		want(time.Second, false)
+		table.Cancel(ctx, j.ID)
+		want(0, true)
+	})
+}
