@@ -10,14 +10,15 @@ import (
 	"github.com/duet-ft/duet/hvd/vmproc/upkeep"
 )
 
-// Brief tells the VMs' processes what they can't know: how the host is, what their definitions say
-// by now, what the partner remembers of their guests, and, to one that waits for its turn, how the
-// VMs are that it waits for. partner returns the partner's copy of a VM, or nil.
+// Brief sends each VM's process the host's state, the rules from the VM's current definition, and
+// the partner's record of the guest. A process that waits in the start order also gets the states
+// of the VMs that it waits for. partner returns the partner's replica of a VM, or nil.
 func (f *Fleet) Brief(ctx context.Context, host upkeep.Brief, partner func(vm string) *api.Copy) {
 	ordered := f.states(ctx, func(v *VM) bool { def, _ := v.Definition(); return len(def.After()) > 0 })
 	var names []string
 	for _, v := range f.List() {
-		if def, _ := v.Definition(); ordered[v.Name].Waits != nil {
+		def, _ := v.Definition()
+		if ordered[v.Name].Waits != nil {
 			names = append(names, def.After()...)
 		}
 	}
@@ -31,7 +32,7 @@ func (f *Fleet) Brief(ctx context.Context, host upkeep.Brief, partner func(vm st
 			b.Record = c.Record
 		}
 		if ordered[v.Name].Waits == nil {
-			what, _ := json.Marshal(b) // it has nothing that JSON lacks
+			what, _ := json.Marshal(b) // A Brief always encodes.
 			v.tellBy(ctx, string(what), &v.briefed, func(ctx context.Context) bool { return v.Socket.Brief(ctx, b) == nil })
 			return
 		}
@@ -41,11 +42,10 @@ func (f *Fleet) Brief(ctx context.Context, host upkeep.Brief, partner func(vm st
 		}
 		ctx, cancel := context.WithTimeout(ctx, AskLimit)
 		defer cancel()
-		_ = v.Socket.Brief(ctx, b) // else the next time
+		_ = v.Socket.Brief(ctx, b) // The next Brief retries.
 	})
 }
 
-// states asks some of the VMs how they are.
 func (f *Fleet) states(ctx context.Context, wanted func(*VM) bool) map[string]api.VM {
 	var mu sync.Mutex
 	var all sync.WaitGroup
@@ -65,7 +65,7 @@ func (f *Fleet) states(ctx context.Context, wanted func(*VM) bool) map[string]ap
 	return states
 }
 
-// other says how a VM is, by its copy here and that of the partner, which may be nil.
+// other sums up a VM's replicas for the VMs that wait for it. there is the partner's, or nil.
 func (f *Fleet) other(name string, here api.VM, there *api.Copy) upkeep.Other {
 	v := f.Find(name)
 	if v == nil {

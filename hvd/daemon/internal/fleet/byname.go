@@ -18,7 +18,7 @@ import (
 // These methods take a VM's name, so that other parts of the daemon can depend on a small interface
 // and be tested without processes.
 
-// Definitions returns those of all VMs, sorted by name.
+// Definitions returns the definitions of all VMs, sorted by name.
 func (f *Fleet) Definitions() (list []volume.Definition) {
 	for _, v := range f.List() {
 		def, _ := v.Definition()

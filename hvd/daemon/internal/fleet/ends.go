@@ -77,7 +77,7 @@ func (e *ends) write() (wrote bool, err error) {
 	return true, nil
 }
 
-// note takes the record that a VM's process has left in its directory.
+// note stores the record that a VM's process has left in its directory, if the VM stays off.
 func (e *ends) note(dir, uuid string) {
 	r := vmsock.LoadRecord(dir)
 	if r == nil || r.UUID != uuid {

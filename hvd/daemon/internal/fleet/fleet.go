@@ -2,7 +2,8 @@
 //
 // # Place
 //
-// hvd/daemon has the fleet follow the definitions, and asks and commands VMs by it. The processes are hvd/vmproc's.
+// The volume's session passes the definitions to Follow whenever it has read them. The daemon's
+// other parts query and command VMs through the Fleet. Each process runs hvd/vmproc.
 //
 // # Files
 //
@@ -30,50 +31,48 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// Config is what a Fleet needs.
 type Config struct {
 	RunDir string // has a directory for each VM
-	Ends   string // the file for crashes that must outlast a restart of the host; empty: none
-	// Command is the program that runs a VM, whose sockets are in dir.
+	Ends   string // the file for crashes that must outlast a restart of the host, if any
+	// Command returns the command line of a VM's process, whose sockets are in dir.
 	Command func(name, dir string) (path string, args []string)
-	// Log is told each line that a VM's process writes, with the VM's name before it.
+	// Log gets each line that a VM's process writes, prefixed with the VM's name.
 	Log    func(line string)
 	Report *journal.Reporter
-	// Ended is called when a process has ended for good: the definitions may want another one.
+	// Ended is called when a process has ended for good, so that Follow can start the next one.
 	Ended func()
 	// Gate decides whether a VM may get a process, and keep it.
 	Gate *admit.Gate
-	// Event is told the events of the VMs' processes as they happen. It may be nil.
+	// Event gets the events of the VMs' processes as they happen. It may be nil.
 	Event func(api.Event)
-	// Proof returns what a VM's new process must find on the volume. WentBack gets what one has missed
-	// there; Follow then decides about the next process. Both may be nil.
+	// Proof returns what a VM's new process must find on the volume. WentBack gets the writes that
+	// a process found missing there, and Follow then decides about the next one. Both may be nil.
 	Proof    func(volume.Definition) stamp.Proof
 	WentBack func(def volume.Definition, lacks stamp.Proof)
 }
 
-// Fleet is the VMs that are defined, each with its process. Its methods may be called concurrently.
+// Fleet holds the defined VMs, each with its process. Its methods may be called concurrently.
 type Fleet struct {
 	cfg   Config
 	queue *queue
 	ends  *ends
 
 	mu     sync.Mutex
-	vms    map[string]*member // by name; one whose definition is gone stays until its process is
+	vms    map[string]*member // by name; a deleted VM stays until its process has ended
 	closed bool
 	all    sync.WaitGroup
 }
 
-// member is a VM with what the fleet does about its process. The fleet's lock guards it.
+// member is a VM and the state of its process. The fleet's lock guards it.
 type member struct {
 	*VM
-	cancel  func()            // nil: no process is run
+	cancel  func()            // nil while no process is supervised
 	gone    chan struct{}     // closed when its process has ended for good
-	leaving bool              // its definition is gone, or other disks are
-	returns bool              // another process follows then
-	places  [][]volume.Extent // of its disks, as they were read last; nil: not known
+	leaving bool              // its process is being ended
+	returns bool              // another process will follow that one
+	places  [][]volume.Extent // where its disks were last found, or nil if that is unknown
 }
 
-// New makes a fleet without VMs.
 func New(cfg Config) *Fleet {
 	if cfg.Proof == nil {
 		cfg.Proof = func(volume.Definition) stamp.Proof { return stamp.Proof{} }
@@ -100,7 +99,8 @@ func (f *Fleet) Follow(c volume.Contents, memory int) {
 	for name, m := range f.vms {
 		m.returns = false
 		if def, ok := wanted[name]; !ok || !m.sameDisks(def, c.Places[name]) || m.cancel != nil && refusal(admit.KeepProcess, name) != nil {
-			f.dismiss(m) // but for a growth, disks change only while the VM is stopped; its process has opened those that were
+			// A process can't follow such a change of disks, which happens only to a stopped VM.
+			f.dismiss(m)
 		}
 	}
 	for name, def := range wanted {
@@ -117,7 +117,7 @@ func (f *Fleet) Follow(c volume.Contents, memory int) {
 		}
 		switch {
 		case m.leaving:
-			m.returns = true // its end wakes us up
+			m.returns = true // Follow is called again when the process has ended.
 		case m.cancel != nil, blocked != nil:
 		case def.Ready() != nil:
 			block(api.ReasonDisksUnready, "%v", def.Ready())
@@ -134,8 +134,8 @@ func (f *Fleet) Follow(c volume.Contents, memory int) {
 	}
 }
 
-// vacating reports whether a process that is ending still uses a slot, as after a rename. Its end
-// has Follow called again. With the lock held.
+// vacating reports whether a process that is ending still uses a slot, as after a rename. Follow is
+// called again when it has ended. f.mu must be held.
 func (f *Fleet) vacating(slot int) bool {
 	for _, m := range f.vms {
 		if def, _ := m.Definition(); m.leaving && def.Slot == slot {
@@ -145,8 +145,8 @@ func (f *Fleet) vacating(slot int) bool {
 	return false
 }
 
-// sameDisks says whether a definition is that of the same VM, with the same disks. They may have
-// grown, which the process follows by itself. places is nil if it isn't known where they lie.
+// sameDisks reports whether a definition is that of the same VM, with the same disks. They may have
+// grown, which the process handles by itself. places is nil if their extents are unknown.
 func (m *member) sameDisks(def volume.Definition, places [][]volume.Extent) bool {
 	old, _ := m.Definition()
 	grown := func(k, was volume.DiskDef) bool {
@@ -156,14 +156,14 @@ func (m *member) sameDisks(def volume.Definition, places [][]volume.Extent) bool
 	return def.UUID == old.UUID && def.Slot == old.Slot && slices.EqualFunc(def.Disks, old.Disks, grown) && !moved
 }
 
-// add makes a VM that has no process yet. With the lock held.
+// add adds a VM that has no process yet. f.mu must be held.
 func (f *Fleet) add(name string) *member {
 	m := &member{VM: newVM(name, filepath.Join(f.cfg.RunDir, name), f.cfg.Report)}
 	f.vms[name] = m
 	return m
 }
 
-// dismiss ends a VM's process, if there is one, and forgets the VM. With the lock held.
+// dismiss ends a VM's process, if there is one, and forgets the VM. f.mu must be held.
 func (f *Fleet) dismiss(m *member) {
 	switch {
 	case m.cancel == nil:
@@ -184,7 +184,7 @@ func (f *Fleet) replace(v *VM) {
 	}
 }
 
-// start runs a VM's process. With the lock held.
+// start runs a VM's process. f.mu must be held.
 func (f *Fleet) start(m *member) {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.cancel, m.gone = cancel, make(chan struct{})
@@ -198,7 +198,7 @@ func (f *Fleet) start(m *member) {
 			def, _ := m.Definition()
 			return errors.Join(f.ends.restore(m.dir, def.UUID), vmsock.SaveProof(m.dir, f.cfg.Proof(def)))
 		},
-		Line: func(line string) { // its events come this way, too: what a process said last counts most
+		Line: func(line string) { // Events arrive here, too, so that the last ones outlive a crash.
 			if lacks, ok := vmsock.ParseLacks(line); ok && f.cfg.WentBack != nil {
 				def, _ := m.Definition()
 				f.cfg.WentBack(def, lacks)
@@ -208,7 +208,8 @@ func (f *Fleet) start(m *member) {
 			e, text := vmsock.ParseLine(line)
 			if e != nil {
 				e.VM = m.Name
-				if f.cfg.Report.Keep(*e); f.cfg.Event != nil {
+				f.cfg.Report.Keep(*e)
+				if f.cfg.Event != nil {
 					f.cfg.Event(*e)
 				}
 			}
@@ -222,10 +223,10 @@ func (f *Fleet) start(m *member) {
 		supervise.Run(ctx, spec)
 		def, _ := m.Definition()
 		f.ends.note(m.dir, def.UUID)
-		os.RemoveAll(m.dir) // what stays harms nothing: prepare removes it
+		os.RemoveAll(m.dir) // Leftovers are harmless, since prepare removes old sockets.
 		f.mu.Lock()
 		delete(f.vms, m.Name)
-		if m.returns && !f.closed { // Follow starts the next process, once the definitions were read: users see the VM meanwhile
+		if m.returns && !f.closed { // The VM stays listed until Follow starts its next process.
 			def, _ = m.Definition()
 			f.add(m.Name).define(def, nil)
 		}
@@ -235,7 +236,7 @@ func (f *Fleet) start(m *member) {
 	})
 }
 
-// prepare makes a VM's directory, without the sockets of a process that is no more.
+// prepare creates a VM's directory, and removes the sockets of an earlier process.
 func prepare(dir string) error {
 	if err := service.MakeDir(dir); err != nil {
 		return err
@@ -267,7 +268,7 @@ func (f *Fleet) End(ctx context.Context, name string) error {
 	}
 }
 
-// List returns the VMs that are defined, by name.
+// List returns the defined VMs, sorted by name.
 func (f *Fleet) List() []*VM {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -291,7 +292,7 @@ func (f *Fleet) Find(name string) *VM {
 	return nil
 }
 
-// Each calls do for all VMs that are defined, at the same time, and returns when all calls have.
+// Each calls do for all defined VMs concurrently, and waits for the calls.
 func (f *Fleet) Each(do func(v *VM)) {
 	var all sync.WaitGroup
 	for _, v := range f.List() {

@@ -10,13 +10,13 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/journal"
 )
 
-// told is what a VM's process was told.
+// told is the last value that a VM's process has acknowledged.
 type told struct {
-	pid  int // 0: nothing yet
+	pid  int // 0 before the first value
 	what string
 }
 
-// Collect takes over the events of the VMs' processes, and tells those that don't know what their definitions say.
+// Collect sends the VMs' processes any changes of their definitions, and fetches their events.
 func (f *Fleet) Collect(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, AskLimit)
 	defer cancel()
@@ -25,7 +25,7 @@ func (f *Fleet) Collect(ctx context.Context) {
 		v.TellHardware(ctx)
 		list, err := v.Socket.Events(ctx)
 		if err != nil {
-			return // it isn't up, or its state says what is wrong
+			return // The process isn't up, or the VM's state reports the fault.
 		}
 		list = list[max(0, len(list)-journal.Capacity):]
 		for i := range list {
@@ -35,7 +35,7 @@ func (f *Fleet) Collect(ctx context.Context) {
 	})
 }
 
-// TellProtection tells a VM's process whether a user wants the VM to have a secondary, unless it knows.
+// TellProtection sends a VM's process whether the VM is to be protected, if that has changed.
 func (v *VM) TellProtection(ctx context.Context) {
 	action := "/protect"
 	if def, _ := v.Definition(); def.Unprotected {
@@ -44,15 +44,14 @@ func (v *VM) TellProtection(ctx context.Context) {
 	v.tell(ctx, action, action, &v.protection)
 }
 
-// TellHardware has a VM's process look at the definition, unless it knows what that says of the
-// virtual hardware, the disks' sizes and the guest's frames. One that knows older hardware, and has
-// no copy of the guest, ends; another takes its place.
+// TellHardware makes a VM's process reread the definition if the virtual hardware, the disks or the
+// frame filter have changed. A process with outdated hardware and no replica is then replaced.
 func (v *VM) TellHardware(ctx context.Context) {
 	def, _ := v.Definition()
 	v.tell(ctx, "/renew", fmt.Sprint(def.Hardware(), def.Router, def.RouterUndecided, def.Addresses, def.Disks), &v.hardware)
 }
 
-// tell gives a VM's process a command, unless it knows what that is for.
+// tell posts an action to a VM's process, unless that process has already acknowledged what.
 func (v *VM) tell(ctx context.Context, action, what string, knows *told) {
 	v.tellBy(ctx, what, knows, func(ctx context.Context) bool {
 		reply, err := v.Socket.Do(ctx, http.MethodPost, action)
@@ -60,7 +59,7 @@ func (v *VM) tell(ctx context.Context, action, what string, knows *told) {
 	})
 }
 
-// tellBy calls say, which reports whether the VM's process has heard it, unless the process knows what that is for.
+// tellBy is tell with the caller's function, which sends the value and reports success.
 func (v *VM) tellBy(ctx context.Context, what string, knows *told, say func(context.Context) bool) {
 	v.mu.Lock()
 	now, running := told{v.state.PID, what}, v.state.Running
@@ -72,7 +71,7 @@ func (v *VM) tellBy(ctx context.Context, what string, knows *told, say func(cont
 	ctx, cancel := context.WithTimeout(ctx, AskLimit)
 	defer cancel()
 	if !say(ctx) {
-		return // it isn't up, and is told the next time
+		return // The next call retries.
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -81,15 +80,15 @@ func (v *VM) tellBy(ctx context.Context, what string, knows *told, say func(cont
 	}
 }
 
-// Introduce lets the VMs' processes know of a new partner.
+// Introduce notifies the VMs' processes of a new partner.
 func (f *Fleet) Introduce(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, AskLimit)
 	defer cancel()
 	f.Each(func(v *VM) { f.introduce(ctx, v) })
 }
 
-// introduce lets a VM's process know of the new partner. A process whose guest runs is told, and another one is replaced. A process that is
-// slow to answer is told later: it may have the VM's only copy.
+// introduce notifies a process whose guest runs of the new partner, and replaces any other. One
+// that doesn't answer is left to IntroduceLate, since it may have the VM's only replica.
 func (f *Fleet) introduce(ctx context.Context, v *VM) {
 	state := v.State(ctx)
 	v.mu.Lock()
@@ -107,7 +106,7 @@ func (f *Fleet) introduce(ctx context.Context, v *VM) {
 	}
 }
 
-// IntroduceLate tells those processes of the new partner that were slow to answer.
+// IntroduceLate retries Introduce for the processes that didn't answer.
 func (f *Fleet) IntroduceLate(ctx context.Context) {
 	for _, v := range f.List() {
 		v.mu.Lock()
@@ -122,22 +121,21 @@ func (f *Fleet) IntroduceLate(ctx context.Context) {
 }
 
 const (
-	// deafFor is how long people are told that a guest doesn't obey its power button. Then nobody waits for that any more.
+	// deafFor is how long the status shows that a guest ignores its power button.
 	deafFor = time.Hour
-	// youngGuest is how long after its start a guest's system may not listen to the button yet. Until then the button is pressed again.
+	// youngGuest is how long a booting guest may take to start listening to the button.
 	youngGuest = 2 * time.Minute
-	// pressEvery is the pause between two presses.
 	pressEvery = 5 * time.Second
 )
 
-// KeepPressing presses the power button again while the guest is young: its system may not have listened.
+// KeepPressing repeats the press of the power button while the guest may still be booting.
 func (v *VM) KeepPressing() {
 	for range time.Tick(pressEvery) {
 		ctx, cancel := context.WithTimeout(context.Background(), AskLimit)
 		now, err := v.Socket.VM(ctx)
 		again := err == nil && now.Live && v.pressed(now) != nil && time.Duration(now.ClockNS) < youngGuest
 		if again {
-			_, _ = v.Socket.Do(ctx, http.MethodPost, "/shutdown") // else the next time
+			_, _ = v.Socket.Do(ctx, http.MethodPost, "/shutdown") // The next tick retries.
 		}
 		cancel()
 		if !again {
@@ -146,16 +144,17 @@ func (v *VM) KeepPressing() {
 	}
 }
 
-// Pressed notes when the VM's power button was pressed; nil: it wasn't.
+// Pressed records when the VM's power button was pressed. nil means that it wasn't.
 func (v *VM) Pressed(at *time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.power = (time.Time{}); at != nil {
+	v.power = time.Time{}
+	if at != nil {
 		v.power = *at
 	}
 }
 
-// pressed is when the VM's power button was pressed, if the guest runs on all the same; else nil.
+// pressed returns when the VM's power button was pressed, if the guest still runs, or else nil.
 func (v *VM) pressed(now api.VM) *time.Time {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// followAgain is the pause before a process that isn't up is asked for its place again.
+	// followAgain is the pause before each attempt to connect to a process.
 	followAgain = time.Second
-	// placeGap is the least time between two places of a process, so that a flood costs little.
+	// placeGap is the least time between two updates from a process, so that a flood costs little.
 	placeGap = 5 * time.Millisecond
 )
 
 // queue is the host's upkeep.Queue, fed by the VMs' processes.
 type queue struct {
 	begun time.Time
-	bell  chan struct{} // a place was told
+	bell  chan struct{} // signals an update of a place
 
 	mu     sync.Mutex
 	places upkeep.Queue
@@ -27,7 +27,7 @@ type queue struct {
 
 func newQueue() *queue { return &queue{begun: time.Now(), bell: make(chan struct{}, 1)} }
 
-// follow keeps a VM's place until ctx ends. The end of its process frees its slot.
+// follow passes a VM's updates to the queue until ctx ends. A process that ends loses its place.
 func (q *queue) follow(ctx context.Context, v *VM) {
 	for supervise.Sleep(ctx, followAgain) {
 		v.Socket.Places(ctx, func(p upkeep.Place) {
@@ -54,8 +54,8 @@ func (q *queue) next(order []string) []upkeep.Grant {
 	return q.places.Next(time.Since(q.begun), order)
 }
 
-// AdmitTransfers gives the VMs' state transfers their turns, until ctx ends. It needs no timer: a
-// process that waits says so again and again, which also has a lost grant repeated.
+// AdmitTransfers gives the VMs' state transfers their turns, until ctx ends. It needs no timer,
+// because a waiting process repeats its request. That also causes a lost grant to be sent again.
 func (f *Fleet) AdmitTransfers(ctx context.Context) {
 	for {
 		select {

@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	// AskLimit bounds a question to a VM's process.
+	// AskLimit bounds a request to a VM's process.
 	AskLimit = 2 * time.Second
-	// quietFrom is the pause before a restart from which on a process that ends by the same fault again and again makes no more events: they
-	// would push all others out of the journal.
+	// A process that keeps failing with the same fault causes no more events once the pause before
+	// its restart exceeds quietFrom. They would push all others out of the journal.
 	quietFrom = 8 * time.Second
 )
 
-// Roles of a VM beside those of its own process.
+// A VM has one of these roles when its process can't report one.
 const (
 	RoleWaiting = "waiting" // for its process
 	RoleFailed  = "failed"
 )
 
-// VM is one VM that is defined, or whose process hasn't ended yet. Its methods may be called concurrently.
+// VM is a VM that is defined, or whose process is still ending. It may be used concurrently.
 type VM struct {
 	Name   string
 	Socket *vmsock.Client // to its process
@@ -41,20 +41,20 @@ type VM struct {
 	def        volume.Definition
 	blocked    *api.Error       // why no process is run, or nil
 	state      supervise.Change // the process' last change
-	protection told             // what the process knows of its protection,
-	hardware   told             // of its virtual hardware,
-	briefed    told             // and of what Brief tells
+	protection told             // what the process has acknowledged from TellProtection,
+	hardware   told             // from TellHardware,
+	briefed    told             // and from Brief
 	fault      string           // why it ended last time
-	quiet      bool             // it ends by the same fault again and again
-	late       bool             // it was slow to answer when there was a new partner, and is still to be told
-	power      time.Time        // when its power button was pressed; zero: its guest has obeyed, or has had an hour
+	quiet      bool             // it keeps failing with the same fault
+	late       bool             // it didn't answer Introduce, and must be notified later
+	power      time.Time        // when its power button was pressed; zero once obeyed or expired
 }
 
 func newVM(name, dir string, report *journal.Reporter) *VM {
 	return &VM{Name: name, dir: dir, Socket: vmsock.New(dir), report: report}
 }
 
-// Definition returns the VM's definition and why no process is run; nil: one is.
+// Definition returns the VM's definition and, if the VM may not have a process, the reason.
 func (v *VM) Definition() (def volume.Definition, blocked *api.Error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -67,7 +67,7 @@ func (v *VM) define(def volume.Definition, blocked *api.Error) {
 	v.def, v.blocked = def, blocked
 }
 
-// changed takes a change of the VM's process.
+// changed records a start or an exit of the VM's process, and reports it as an event.
 func (v *VM) changed(c supervise.Change) {
 	_, c.Last = vmsock.ParseLine(c.Last)
 	v.mu.Lock()
@@ -99,7 +99,7 @@ func (v *VM) changed(c supervise.Change) {
 			when = "in " + c.Again.Round(time.Second).String()
 		}
 		e := api.Event{At: time.Now(), VM: v.Name, Kind: api.EventProcess, Reason: api.ReasonProcessFailed}
-		// The log has the process' last words already, in a line of their own.
+		// The log already has the process's last line of output.
 		e.Values = api.ValuesOf("status", c.Reason, "when", when, "output", "")
 		v.report.Log("VM " + v.Name + ": " + eventtext.Render(e).What)
 		e.Values = e.Values.With("output", c.Last)
@@ -107,22 +107,22 @@ func (v *VM) changed(c supervise.Change) {
 	}
 }
 
-// Coming reports whether the VM's process is there, or is about to start. One that has ended well,
-// as after a stop or a change of the definition, is coming even if it has to pause first.
+// Coming reports whether the VM's process is running or about to start. One that exited cleanly, as
+// after a stop or a change of the definition, counts even if it has to pause first.
 func (v *VM) Coming() bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.state.Running || v.fault == "" || v.state.Again == 0 || v.state.Done
 }
 
-// process says whether the VM's process is there, and why it isn't, or wasn't the last time.
+// process reports whether the VM's process is running, and its last fault.
 func (v *VM) process() (running bool, fault string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.state.Running, v.fault
 }
 
-// State asks the VM's process for the VM's state, and says what is known where it doesn't answer.
+// State asks the VM's process for its state. Without an answer, it returns what the fleet knows.
 func (v *VM) State(ctx context.Context) api.VM {
 	def, blocked := v.Definition()
 	state := api.VM{Name: v.Name, Output: def.Output, Role: RoleFailed}
@@ -137,7 +137,8 @@ func (v *VM) State(ctx context.Context) api.VM {
 		got.Name, got.PowerButton = v.Name, v.pressed(got)
 		return got
 	}
-	state.Record = vmsock.LoadRecord(v.dir) // the partner may have to boot the guest before the next process is here
+	// The partner may have to boot the guest before the next process has started here.
+	state.Record = vmsock.LoadRecord(v.dir)
 	running, fault := v.process()
 	switch state.Error = fault; {
 	case !errors.Is(err, vmsock.ErrDown):
@@ -151,7 +152,8 @@ func (v *VM) State(ctx context.Context) api.VM {
 	return state
 }
 
-// Unanswered says why a question to the VM's process failed by err: where there is no process, why the last one ended. It is an *api.Error, or nil if err is.
+// Unanswered converts the error of a request to the VM's process to an *api.Error. If the process
+// is down, the result has its last fault. nil stays nil.
 func (v *VM) Unanswered(status int, err error) error {
 	if err == nil {
 		return nil
@@ -165,7 +167,7 @@ func (v *VM) Unanswered(status int, err error) error {
 	return api.Refusef(status, api.ReasonNoProcess, "VM %s: %v", v.Name, err)
 }
 
-// NoConsole is Unanswered for its console or its screen, which a process has only while its guest runs.
+// NoConsole is Unanswered for the console and the screen, which exist only while the guest runs.
 func (v *VM) NoConsole(err error) error {
 	if running, _ := v.process(); running && errors.Is(err, vmsock.ErrDown) {
 		return api.Refusef(http.StatusConflict, pair.ReasonRunsElsewhere, "VM %s doesn't run on this host", v.Name)

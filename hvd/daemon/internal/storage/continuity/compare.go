@@ -20,8 +20,8 @@ import (
 // readsAtOnce bounds how many VMs, or pages of one VM, are read at the same time.
 const readsAtOnce = 8
 
-// survey is a volume as it is now. It is read after the records that it is compared with were
-// taken, since a running VM advances both.
+// survey is a volume's present state. It must be read after the records that it is compared with,
+// since a running VM advances both.
 type survey struct {
 	volume.Inventory
 	v      *volume.Volume
@@ -32,12 +32,12 @@ type survey struct {
 	verified map[string]bool
 }
 
-// surveyed is one VM's part of it.
+// surveyed is one VM's part of a survey.
 type surveyed struct {
 	stamp.Finding
 	def   volume.Definition
 	store stamp.Store
-	// restless means that the VM's remembered samples don't hold, for a good reason.
+	// restless is set if the disks don't match the VM's samples, which Record.next then drops.
 	restless bool
 	// earlier is Slot.Returned of both hosts, and returned is what this survey adds to it.
 	earlier, returned []Returned
@@ -45,14 +45,15 @@ type surveyed struct {
 
 func (vm *surveyed) runs() bool { return vm.Block.Epoch != 0 && !vm.Block.Off() && !vm.Block.Parked() }
 
-// read surveys a volume. knownEra stands in for a damaged one.
+// read surveys a volume. It uses knownEra if the volume's era is damaged.
 func read(ctx context.Context, v *volume.Volume, knownEra uint64) (s *survey, err error) {
 	s = &survey{v: v, vms: map[int]*surveyed{}, verified: map[string]bool{}}
 	era, intact, err := stamp.ReadEra(ctx, v.Blocks(), v.EraLBA())
 	if err != nil {
 		return nil, err
 	}
-	if s.era = era; !intact {
+	s.era = era
+	if !intact {
 		s.era = knownEra
 	}
 	if s.Inventory, err = v.Inventory(ctx); err != nil {
@@ -81,8 +82,8 @@ type loss struct {
 	definitions Definitions
 	slots       map[int]Slot
 	incomplete  bool
-	// undone means that it lacks more than samples of stopped VMs show, and reported that a VM's
-	// process has found so.
+	// undone is set if there is other evidence of the loss than samples of stopped VMs. reported is
+	// set if a VM's process has detected it.
 	undone, reported bool
 }
 
@@ -142,30 +143,30 @@ func (s *survey) lacksOf(ctx context.Context, vm *surveyed, slot Slot, redefined
 	return !holds && !redefined, err
 }
 
-// Verdict is the result of a comparison.
 type Verdict struct {
 	// Outdated is nil unless the volume lacks something.
 	Outdated *api.Outdated
 	// Known is false if the volume has VMs, and neither host remembers it.
 	Known bool
 	// Sudden means that the volume has gone back while this host used it, so that no VM may keep
-	// running. It isn't set for what only samples show, or only the memory of a partner that returns.
+	// running. It isn't set if the only evidence is samples, or the record of a returning partner.
 	Sudden bool
 	// Interrupted are the VMs that were running, and whose data the volume lacks.
 	Interrupted []string
-	// Resumes are the VMs that run in the volume's state, and so boot by themselves. Stopped are those
-	// that are off in it, and were running. Both have their names in that state.
+	// Resumes are the VMs that the volume marks as running or parked, and that so boot by
+	// themselves. Stopped are those that were running, but that it marks as off. The names are the
+	// volume's.
 	Resumes, Stopped []string
 }
 
-// Accepted describes the acceptance of the verdict, after which these VMs boot.
+// Accepted returns the API's response to an accepted verdict. restarts are the VMs that boot.
 func (v Verdict) Accepted(restarts ...[]string) api.Accepted {
 	all := slices.Concat(restarts...)
 	slices.Sort(all)
 	return api.Accepted{Outdated: v.Outdated, Restarts: slices.Compact(all)}
 }
 
-// withLast has the processes' last knowledge compared, where the VM hasn't come further since.
+// withLast copies each Slot.Last to Slot.Lacks, to be checked, unless the VM has advanced since.
 func (s *survey) withLast(r Record) Record {
 	slots := map[int]Slot{}
 	for n, slot := range r.Slots {
@@ -178,7 +179,8 @@ func (s *survey) withLast(r Record) Record {
 	return r.with(slots)
 }
 
-// judge compares the volume with both hosts' records, and returns the own one with all that it lacks.
+// judge compares the volume with both hosts' records. It returns this host's record, extended by
+// what the volume lacks of the partner's.
 func (s *survey) judge(ctx context.Context, own, theirs Record, unit string) (Record, Verdict, error) {
 	if own.Unit != unit {
 		own = s.withLast(own)
@@ -234,7 +236,7 @@ func (s *survey) judge(ctx context.Context, own, theirs Record, unit string) (Re
 	return own, verdict, nil
 }
 
-// describe puts a loss into words.
+// describe summarizes a loss for users.
 func (s *survey) describe(slots map[int]Slot, definitions Definitions, incomplete bool) *api.Outdated {
 	o := &api.Outdated{Incomplete: incomplete, Had: definitions.Time}
 	later := func(t *time.Time, other time.Time) {
@@ -278,10 +280,10 @@ func (s *survey) describe(slots map[int]Slot, definitions Definitions, incomplet
 	return o
 }
 
-// TimeLayout is how the times of a loss are shown.
+// TimeLayout is the format of the times in a loss's description.
 const TimeLayout = "2006-01-02 15:04:05 MST"
 
-// Span puts a positive duration into words. It rounds up, so that a loss is never understated.
+// Span formats a positive duration. It rounds up, so that a loss is never understated.
 func Span(d time.Duration) string {
 	unit, name := time.Second, "second"
 	switch {

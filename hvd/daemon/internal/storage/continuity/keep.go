@@ -15,8 +15,8 @@ import (
 	"github.com/duet-ft/duet/hvd/internal/stamp"
 )
 
-// savePolls is after how many polls the stamps of running VMs are saved: once a minute, which a
-// small boot disk endures. Everything else is saved at once.
+// savePolls is the number of polls between two saves of running VMs' stamps. That is once a minute,
+// which a small boot disk endures. Everything else is saved at once.
 const savePolls = 20
 
 // exchangeLimit bounds the wait for a partner that hangs, which delays VMs after a login.
@@ -24,9 +24,8 @@ const exchangeLimit = time.Second
 
 // Message is what the hosts send each other.
 type Message struct {
-	Records Records `json:"records"`
-	// Outdated is whether the sender's volume is.
-	Outdated bool `json:"outdated,omitempty"`
+	Records  Records `json:"records"`
+	Outdated bool    `json:"outdated,omitempty"` // the sender's volume is outdated
 }
 
 func (l *Ledger) load() {
@@ -76,7 +75,7 @@ func (l *Ledger) Run(ctx context.Context) {
 	}
 }
 
-// recall keeps what the VMs' processes know of a volume that is lost, since they may not outlive that.
+// recall records the replicas' proofs while the volume is unreachable, as their processes may end.
 func (l *Ledger) recall(ctx context.Context) {
 	replicas := l.cfg.Stalled(ctx)
 	l.mu.Lock()
@@ -86,7 +85,7 @@ func (l *Ledger) recall(ctx context.Context) {
 	}
 }
 
-// Flush remembers the state of the last Check for good, before the host is switched off.
+// Flush samples stopped VMs and saves the records, before the host is switched off.
 func (l *Ledger) Flush(ctx context.Context) {
 	l.save(true)
 	l.sample(ctx)
@@ -146,12 +145,12 @@ func (l *Ledger) message() Message {
 func (l *Ledger) exchange(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, exchangeLimit)
 	defer cancel()
-	if theirs, err := l.cfg.Exchange(ctx, l.message()); err == nil { // a partner of 0.3.0 remembers nothing
+	if theirs, err := l.cfg.Exchange(ctx, l.message()); err == nil { // 0.3.0 lacks this call.
 		l.Exchange(theirs)
 	}
 }
 
-// Exchange takes the partner's records, and returns this host's.
+// Exchange stores the partner's records, and returns this host's.
 func (l *Ledger) Exchange(theirs Message) Message {
 	own := l.message()
 	l.mu.Lock()

@@ -16,7 +16,6 @@ import (
 // maxVolumes is how many volumes a host remembers, for an owner who returns to an earlier one.
 const maxVolumes = 4
 
-// Config is what a Ledger needs.
 type Config struct {
 	Path string        // of the file
 	Poll time.Duration // how often Check is called
@@ -25,11 +24,11 @@ type Config struct {
 	Unit func() string
 	// Halted reports whether no process of a VM can write.
 	Halted func(ctx context.Context, vm string) bool
-	// Stalled returns this host's replicas while it has lost the volume, and else none.
+	// Stalled returns this host's replicas while the volume is unreachable, and otherwise none.
 	Stalled func(context.Context) []Replica
 	// Exchange sends the records to the partner's Ledger.Exchange, and returns its answer.
 	Exchange func(context.Context, Message) (Message, error)
-	// Wake has Check called soon.
+	// Wake requests a call of Check soon.
 	Wake func()
 	Emit func(reason api.Reason, values ...any)
 	Log  func(line string)
@@ -38,7 +37,7 @@ type Config struct {
 // Ledger is what this host remembers of its volume. Its methods may be called concurrently.
 type Ledger struct {
 	cfg  Config
-	news chan struct{} // Run has something to do at once
+	news chan struct{} // wakes Run
 
 	checking sync.Mutex // is held while the record of the present volume is replaced
 	login    login
@@ -71,7 +70,7 @@ func loginOf(v *volume.Volume) login {
 	return login{v: v}
 }
 
-// New reads the file.
+// New returns a Ledger with the records from Config.Path.
 func New(cfg Config) *Ledger {
 	l := &Ledger{cfg: cfg, news: make(chan struct{}, 1), reports: map[int]Slot{}}
 	l.load()
@@ -84,8 +83,8 @@ func (l *Ledger) known(v *volume.Volume) (own, theirs Record) {
 	return l.own[v.ID().String()], l.theirs[v.ID().String()]
 }
 
-// Check reads a volume's contents, and compares it with what both hosts remember. If it has all of
-// that, its present state is remembered instead.
+// Check reads a volume's contents, and compares the volume with both hosts' records. If it lacks
+// nothing, its present state becomes this host's record.
 func (l *Ledger) Check(ctx context.Context, v *volume.Volume) (volume.Contents, error) {
 	l.checking.Lock()
 	defer l.checking.Unlock()
@@ -102,7 +101,7 @@ func (l *Ledger) Check(ctx context.Context, v *volume.Volume) (volume.Contents, 
 
 func (l *Ledger) check(ctx context.Context, v *volume.Volume) (*survey, error) {
 	if now := loginOf(v); now != l.login {
-		l.exchange(ctx) // this host may have been off
+		l.exchange(ctx) // The partner may know more, if this host was off.
 		l.login, l.verified = now, map[string]bool{}
 	}
 	l.mu.Lock()
@@ -113,7 +112,8 @@ func (l *Ledger) check(ctx context.Context, v *volume.Volume) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.verified = l.verified; was.Outdated != nil || len(s.verified) > 4*volume.MaxVMs {
+	s.verified = l.verified
+	if was.Outdated != nil || len(s.verified) > 4*volume.MaxVMs {
 		clear(s.verified)
 	}
 	unit, before := l.cfg.Unit(), own
@@ -121,7 +121,7 @@ func (l *Ledger) check(ctx context.Context, v *volume.Volume) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	if was.Outdated != nil { // by now the own record has the partner's loss, too
+	if was.Outdated != nil { // By now this host's record includes the partner's loss.
 		verdict.Sudden = verdict.Outdated != nil && was.Sudden
 	}
 	if verdict.Outdated == nil {
@@ -139,7 +139,7 @@ func (l *Ledger) check(ctx context.Context, v *volume.Volume) (*survey, error) {
 	return s, nil
 }
 
-// withReports adds what VMs' processes have missed to a record. A report of an earlier era is void.
+// withReports adds the losses that processes have reported to r, but for those of an earlier era.
 func (s *survey) withReports(r Record, reports map[int]Slot) Record {
 	slots := map[int]Slot{}
 	for n, p := range reports {
@@ -188,13 +188,13 @@ func (l *Ledger) put(id string, r Record) {
 	l.own = all
 }
 
-// Replica is one of a running VM, with what it knows the volume to hold.
+// Replica is a running VM's replica, with the writes that it knows the volume to hold.
 type Replica struct {
 	Definition volume.Definition `json:"definition"`
 	Proof      *stamp.Proof      `json:"proof"` // nil if its process doesn't answer
 }
 
-// Compare judges a volume without using it, also by what the replicas know. It only reads.
+// Compare checks a volume against the records and the replicas' proofs, without writing to it.
 func (l *Ledger) Compare(ctx context.Context, v *volume.Volume, unit string, replicas []Replica) (Verdict, error) {
 	l.recall(ctx)
 	own, theirs := l.known(v)
@@ -235,7 +235,7 @@ func (s *survey) carries(ctx context.Context, r Replica) (bool, error) {
 	return f.Lacks == nil, err
 }
 
-// Report takes what a VM's process has missed on the volume before it ended.
+// Report records the writes that a VM's process found missing on the volume before it ended.
 func (l *Ledger) Report(def volume.Definition, lacks stamp.Proof) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -261,14 +261,14 @@ func (l *Ledger) Proof(def volume.Definition) stamp.Proof {
 	return stamp.Proof{Era: r.Era}
 }
 
-// Verdict returns the result of the last Check that worked.
+// Verdict returns the result of the last successful Check.
 func (l *Ledger) Verdict() Verdict {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.verdict
 }
 
-// Refusal is why nothing may be started or changed on the volume, or nil.
+// Refusal returns why nothing may be started or changed on the volume, or nil.
 func (l *Ledger) Refusal() *api.Error {
 	o := l.Verdict().Outdated
 	if o == nil {
@@ -277,8 +277,8 @@ func (l *Ledger) Refusal() *api.Error {
 	return api.Refusef(http.StatusConflict, api.ReasonVolumeOutdated, "t%s; bring the newer data back, or give it up: duet volume accept", o.Text[1:])
 }
 
-// Accept gives up what the volume lacks, for both hosts, and returns that. With always, it voids the
-// partner's memory even if nothing is known to be lacking. Check must follow.
+// Accept gives up the data that the volume lacks, for both hosts, and returns the verdict on it.
+// With always, it voids the partner's record even if no loss is known. Check must follow.
 func (l *Ledger) Accept(ctx context.Context, v *volume.Volume, always bool) (Verdict, error) {
 	l.checking.Lock()
 	defer l.checking.Unlock()
@@ -291,7 +291,7 @@ func (l *Ledger) Accept(ctx context.Context, v *volume.Volume, always bool) (Ver
 	if err := stamp.WriteEra(ctx, v.Blocks(), v.EraLBA(), max(s.era, own.Era)+1); err != nil {
 		return verdict, err
 	}
-	own.Unit = l.cfg.Unit() // also if this host has never seen the volume whole
+	own.Unit = l.cfg.Unit() // This host may never have found the volume complete.
 	l.store(v.ID().String(), own)
 	if verdict.Outdated != nil {
 		l.cfg.Emit(api.ReasonVolumeAccepted, "detail", verdict.Outdated.Text)

@@ -3,15 +3,15 @@
 //
 // # Place
 //
-// hvd/daemon reads the definitions only through Ledger.Check, so no command, setting or restart leads
-// to a volume that wasn't compared. A running VM checks for itself (hvd/internal/stamp), and reports
-// here what it misses.
+// Package storage passes on only definitions that it has read through Ledger.Check, so no command,
+// setting or restart can start VMs on a volume that wasn't compared. A running VM checks for itself
+// (hvd/internal/stamp), and reports missing writes here.
 //
 //	record.go   what a host remembers of a volume
 //	compare.go  whether a volume has all of that
 //	rest.go     samples of stopped VMs' disks
-//	ledger.go   the daemon's use of these
-//	keep.go     /perm and the partner
+//	ledger.go   the Ledger, which applies these
+//	keep.go     saving records, and exchanging them with the partner
 //
 // # File
 //
@@ -31,14 +31,14 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// Records are by the volume's GUID.
+// Records maps a volume's GUID to its record.
 type Records map[string]Record
 
 // Record is what a volume is known to hold durably. Its maps and slices are never changed.
 type Record struct {
-	// Era is the volume's. A record of an earlier era is void.
+	// Era is the volume's era, which Ledger.Accept raises. A record of an earlier era is void.
 	Era uint64 `json:"era,omitempty"`
-	// Unit is the address at which this host has found the volume whole, and Since is when.
+	// Unit is the address at which this host found the volume complete, first at the time Since.
 	Unit        string       `json:"unit,omitempty"`
 	Since       time.Time    `json:"since,omitzero"`
 	Definitions Definitions  `json:"definitions,omitzero"`
@@ -61,13 +61,13 @@ type Slot struct {
 	Mark stamp.Mark `json:"mark,omitzero"`
 	// Runs is set while the arbiter block gives the VM to a host.
 	Runs bool `json:"runs,omitempty"`
-	// Ran is the last epoch in which it did so. That epoch may not have been durable.
+	// Ran is the last epoch in which Runs was set. That epoch may not have been durable.
 	Ran  uint64 `json:"ran,omitempty"`
 	Rest Rest   `json:"rest,omitzero"`
-	// Last is what a VM's process knew when this host lost the volume. The process may write more if
-	// the volume returns, so this counts only for a copy at another address.
+	// Last is what a VM's process knew when this host lost the volume. The process may write more
+	// if the volume returns, so this counts only for a copy at another address.
 	Last *stamp.Proof `json:"last,omitempty"`
-	// Lacks is what a VM's process has missed on the volume.
+	// Lacks has the writes that a VM's process found missing on the volume.
 	Lacks *stamp.Proof `json:"lacks,omitempty"`
 	// Returned has the last few losses whose data this host has found on the volume again.
 	Returned []Returned `json:"returned,omitempty"`
@@ -76,8 +76,9 @@ type Slot struct {
 // maxReturned is enough for both hosts' Slot.Lacks of two losses.
 const maxReturned = 4
 
-// Returned records that the volume had all samples of a Slot.Lacks at a stamp and an epoch. Beyond
-// either, the guest may have overwritten them, while a host that is cut off still misses them.
+// Returned records that the volume had all samples of a Slot.Lacks at a stamp and an epoch. Once
+// either has advanced, the guest may have overwritten them, while a host that was cut off still
+// reports them as lost.
 type Returned struct {
 	Proof uint64 `json:"proof"` // its hash
 	Stamp uint64 `json:"stamp"`
@@ -101,7 +102,7 @@ func digestOf(c volume.Contents) uint64 {
 	return h.Sum64()
 }
 
-// with returns the record with other slots in place of its own.
+// with returns a copy of the record in which slots are added or replaced.
 func (r Record) with(slots map[int]Slot) Record {
 	all := map[int]Slot{}
 	maps.Copy(all, r.Slots)
@@ -110,7 +111,7 @@ func (r Record) with(slots map[int]Slot) Record {
 	return r
 }
 
-// withReplicas adds what processes know beyond the last look at the volume.
+// withReplicas adds the writes that the replicas have made since the volume was last checked.
 func (r Record) withReplicas(replicas []Replica) Record {
 	slots := map[int]Slot{}
 	for _, x := range replicas {
@@ -125,7 +126,7 @@ func (r Record) withReplicas(replicas []Replica) Record {
 }
 
 // adopt adds what the volume lacks of the partner's record, so that either host remembers the loss.
-// own is what it lacks of r.
+// own is what the volume lacks of r.
 func (r Record) adopt(own, theirs loss) Record {
 	if theirs.era > r.Era {
 		r.Era = theirs.era
@@ -145,7 +146,7 @@ func (r Record) adopt(own, theirs loss) Record {
 	return r.with(newer)
 }
 
-// next returns the record of a volume that has all of r.
+// next returns the new record of a volume that lacks nothing of r.
 func (r Record) next(s *survey, unit string, now time.Time) Record {
 	next := Record{Era: max(r.Era, s.era), Unit: unit, Since: r.Since, Definitions: r.Definitions, Slots: map[int]Slot{}}
 	if r.Unit != unit {

@@ -13,13 +13,13 @@ import (
 	"github.com/duet-ft/duet/hvd/writecache"
 )
 
-// spread is into how many parts the samples divide a disk. Its first and last page are among them.
+// spread is the number of intervals between a disk's samples, from its first page to its last.
 const spread = 8
 
-// Rest is samples of a stopped VM's disks. They find a copy that has the volume's first blocks and
-// not all of its data, and an older state of a VM whose process wrote no stamps.
+// Rest holds samples of a stopped VM's disks. They detect a copy of the volume that lacks some of
+// its data, and an older state of a VM whose process wrote no stamps.
 type Rest struct {
-	// Stamp and Epoch are those at the time. Beyond either, the disks may have changed.
+	// Stamp and Epoch date the samples. Once either has advanced, the disks may have changed.
 	Stamp uint64 `json:"stamp,omitempty"`
 	Epoch uint64 `json:"epoch"`
 	// Stopped is an epoch that the arbiter block had reached when the VM's last run was over.
@@ -28,12 +28,12 @@ type Rest struct {
 	Pages []uint64 `json:"pages"`
 	// Sums are the hashes of the pages that places returns. An unreadable page has 0.
 	Sums []uint32 `json:"sums"`
-	// Settled is set when they are taken for the second time, so that a write that was still on
-	// its way to the target at the first causes no false alarm.
+	// Settled is set once the samples have been taken a second time. A write that was still in
+	// flight the first time would otherwise cause a false alarm.
 	Settled bool `json:"settled,omitempty"`
 }
 
-// places are the pages that the guest wrote last, and some that are spread over each disk.
+// places returns the pages that the guest wrote last, and some that are spread over each disk.
 func places(last stamp.Stamp, pages []uint64) (list []writecache.Place) {
 	for _, p := range last.Places {
 		list = append(list, writecache.Place{Disk: int(p.Disk), Page: p.Sector * writecache.SectorSize / writecache.PageSize})
@@ -71,7 +71,7 @@ func (vm *surveyed) unchanged(ctx context.Context) (bool, error) {
 
 func (r Rest) key(slot int) string { return fmt.Sprint(slot, r.Stamp, r.Sums) }
 
-// rests reports whether a VM's disks are as the samples found them, or may have changed since.
+// rests reports whether a VM's disks match the samples, or may rightly have changed since.
 func (s *survey) rests(ctx context.Context, vm *surveyed, r Rest) (bool, error) {
 	switch {
 	case !vm.Reaches(stamp.Proof{Epoch: r.Stopped}):

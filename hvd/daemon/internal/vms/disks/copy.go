@@ -22,8 +22,8 @@ type copyJob struct {
 	*Snapshots
 	kind, vm string
 	goal     volume.Copy
-	memory   int // of the copy, in MiB; 0: as the original's
-	// open is called once the draft is zeroed: a running VM's source can't wait for that.
+	memory   int // of the copy, in MiB; 0 keeps the original's
+	// open is called only after the draft is zeroed, since a running VM's stream can't wait.
 	open func(context.Context) (stream.Source, error)
 
 	header  stream.Header // of the source
@@ -44,7 +44,7 @@ func stopped(ctx context.Context, v *volume.Volume, def volume.Definition) error
 	return storage.Refusal(err)
 }
 
-// check fails if the job is bound to.
+// check returns the errors that can be foreseen before the job starts.
 func (c *copyJob) check(ctx context.Context) error {
 	if c.goal.Replaces != "" {
 		if err := c.CanRestore(ctx, c.vm, true); err != nil {
@@ -68,7 +68,6 @@ func (c *copyJob) admit() error {
 	return err
 }
 
-// run is a jobs.Work.
 func (c *copyJob) run(ctx context.Context, progress func(done, total int64)) (_ string, err error) {
 	if c.goal.Replaces == "" {
 		err = c.build(ctx, nil, progress)
@@ -86,7 +85,7 @@ func (c *copyJob) run(ctx context.Context, progress func(done, total int64)) (_ 
 	return c.outcome(), nil
 }
 
-// build makes the copy. held, if not nil, is the volume under the hold on the VM that is replaced.
+// build makes the copy. If it replaces a VM, held is the volume as guarded by that VM's hold.
 func (c *copyJob) build(ctx context.Context, held *volume.Volume, progress func(done, total int64)) error {
 	draft := c.Disks.newDraft(c.kind, c.vm)
 	return c.Disks.build(ctx, draft, &c.goal, progress, func(ctx context.Context, v *volume.Volume, b volume.Blocks, d volume.Draft) error {
@@ -96,7 +95,8 @@ func (c *copyJob) build(ctx context.Context, held *volume.Volume, progress func(
 		if err := c.admit(); err != nil { // again, as hours may have passed
 			return err
 		}
-		if c.goal.Arbiter = define.FirstBlock(ctx, v); held != nil {
+		c.goal.Arbiter = define.FirstBlock(ctx, v)
+		if held != nil {
 			v = held
 		}
 		return v.Commit(ctx, d, &c.goal)
@@ -122,14 +122,15 @@ func (c *copyJob) fill(ctx context.Context, b volume.Blocks, d volume.Draft, pro
 	}
 	c.goal.Definition, c.ordered = def, def.Start != nil
 	err = d.Fill(ctx, b, stream.Counted(from, progress))
-	c.header.Consistency, c.header.Note = from.Header().Consistency, from.Header().Note // as they are at the end
+	// The source may have changed these while it was read.
+	c.header.Consistency, c.header.Note = from.Header().Consistency, from.Header().Note
 	if x := c.goal.Snapshot; x != nil {
 		x.Time, x.Consistency, x.Note = c.header.Time, c.header.Consistency, c.header.Note
 	}
 	return err
 }
 
-// outcome says in one line what a job that is done has made.
+// outcome returns a one-line summary of a finished job.
 func (c *copyJob) outcome() (text string) {
 	def, moment := c.goal.Definition, c.header.Time.UTC().Format(time.DateTime)+" UTC"
 	switch {

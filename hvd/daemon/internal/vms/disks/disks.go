@@ -1,25 +1,25 @@
-// Package disks changes the disks of virtual machines: users ask for it, and new disks are zeroed
-// unasked.
+// Package disks changes the disks of VMs at a user's request, and zeroes new disks automatically.
 //
 // # Place
 //
-// hvd/daemon serves Jobs by its API, and gives a Tender the definitions whenever they were read.
+// Jobs and Snapshots register their API operations. The volume's session passes the definitions to
+// a Tender whenever it has read them.
 //
 // # A job
 //
-//	wait for the VM's last job --> hold the VM on the volume --> shut out whatever may still write --> work --> give the VM back
+//	lock the VM on this host --> hold it on the volume --> fence old writers --> work --> release
 //
-// A VM has one job at a time. A user's job ends one that only zeroes, on either host, and is refused during any other.
+// A VM has one job at a time. A user's job cancels zeroing on either host, and is refused during
+// any other job.
 //
 // # A draft
 //
-// Growths, snapshots, clones, rollbacks and restores fill new space, and so hold a VM only if they
-// replace it or read it while it is stopped.
+// Growths, snapshots, clones, rollbacks and restores fill a draft, which is newly reserved space.
+// They hold a VM only if they replace it, or read it while it is stopped.
 //
 //	reserve --> zero --> open the source --> fill --> commit --> drop what is left
 //
-// A draft whose heartbeat has stopped is a dead host's. A Tender fences that host and drops the
-// draft.
+// A draft whose heartbeat has stopped is a dead host's. A Tender fences that host and drops it.
 package disks
 
 import (
@@ -39,31 +39,29 @@ import (
 )
 
 const (
-	// changePatience is how long a start waits for somebody else's change of a VM's disks that may last.
+	// changePatience is how long a VM's start waits for a short change or a read of its disks.
 	changePatience = 3 * time.Second
-	// zeroPatience is how long it waits for a disk that is zeroed.
+	// zeroPatience is how long it waits for a disk to be zeroed.
 	zeroPatience = time.Minute
-	// promptly is how long a request waits for its job's end before it says that it is under way.
+	// promptly is how long a request waits for its job before it returns the job's progress.
 	promptly = 3 * time.Second
 )
 
-// Config is what Jobs need.
 type Config struct {
 	Volume  *storage.Session
 	Partner Partner
 	Report  *journal.Reporter
-	// Keeper is this host's name where it holds VMs.
+	// Keeper identifies this host in its holds and drafts.
 	Keeper define.Keeper
-	// StaleAfter is how long the block of a VM that another host holds must not have changed until that host counts as dead.
+	// StaleAfter is how long another host's hold or draft may go unrenewed until it counts as dead.
 	StaleAfter time.Duration
-	// Halted says that both hosts are heard to have halted their copies of a VM.
+	// Halted reports whether both hosts are known to have halted their replicas of a VM.
 	Halted func(ctx context.Context, vm string) bool
 	// Jobs is the host's table of jobs, which has the VMs' locks.
 	Jobs *jobs.Table
-	// Extents says that the partner reads a volume with drafts, snapshots and disks in several
-	// pieces.
+	// Extents reports whether the partner supports drafts, snapshots and disks in several extents.
 	Extents func() bool
-	// Publish has both hosts follow a change of a VM's disks.
+	// Publish makes both hosts reread the definitions after a change of a VM's disks.
 	Publish func(ctx context.Context, vm string)
 	// StopPartnerReading calls StopReading on the other host.
 	StopPartnerReading func(ctx context.Context, vm string)
@@ -71,13 +69,13 @@ type Config struct {
 
 // Partner is the other host.
 type Partner interface {
-	// DiskWork is what it does to a VM's disks, or nil.
+	// DiskWork returns what the partner is doing to a VM's disks, or nil.
 	DiskWork(vm string) *api.DiskWork
-	// GiveWay has it stop what it does to a VM's disks by itself, and says whether it has.
+	// GiveWay asks the partner to stop zeroing a VM's disks, and reports whether it has.
 	GiveWay(ctx context.Context, vm string) bool
 }
 
-// Jobs are what this host does to VMs' disks. They may be used concurrently.
+// Jobs runs this host's work on VMs' disks. Its methods may be called concurrently.
 type Jobs struct {
 	cfg  Config
 	life context.Context // ends with the host
@@ -86,12 +84,11 @@ type Jobs struct {
 
 	mu         sync.Mutex
 	failed     map[diskOf]error     // why a disk's last job failed
-	held       map[string]bool      // VMs that another keeper held at the last look
+	held       map[string]bool      // VMs that another keeper held at the last check
 	drafts     map[string]*drafting // by their IDs
 	growsThere map[diskOf]float64   // the partner's growths, in percent
 }
 
-// New makes Jobs, of which none is under way.
 func New(cfg Config) *Jobs {
 	life, end := context.WithCancel(context.Background())
 	return &Jobs{cfg: cfg, life: life, end: end, failed: map[diskOf]error{}, held: map[string]bool{}, drafts: map[string]*drafting{}}
@@ -114,7 +111,7 @@ func (s *Jobs) Disks(ctx context.Context) ([]api.Disk, error) {
 	return disks, nil
 }
 
-// Of are a VM's disks, with what this host does to them.
+// Of returns a VM's disks, with the work in progress on them.
 func (s *Jobs) Of(def volume.Definition) []api.Disk {
 	disks := make([]api.Disk, len(def.Disks))
 	for i, k := range def.Disks {
@@ -124,7 +121,7 @@ func (s *Jobs) Of(def volume.Definition) []api.Disk {
 	return disks
 }
 
-// Describe is a disk with what this host does to it.
+// Describe returns a disk, with either host's work in progress on it.
 func (s *Jobs) Describe(vm string, k volume.DiskDef) api.Disk {
 	disk := api.Disk{VM: vm, Name: k.Name, SizeBytes: k.SizeBytes, State: k.State, SectorBytes: max(k.SectorBytes, volume.SectorSize)}
 	if k.State == "" {
@@ -137,7 +134,6 @@ func (s *Jobs) Describe(vm string, k volume.DiskDef) api.Disk {
 	return disk
 }
 
-// disk is one disk as it is now.
 func (s *Jobs) disk(ctx context.Context, vm, name string) (api.Disk, error) {
 	def, err := s.cfg.Volume.Definition(ctx, vm)
 	if err != nil {
@@ -151,7 +147,6 @@ func (s *Jobs) disk(ctx context.Context, vm, name string) (api.Disk, error) {
 	return api.Disk{}, api.Errorf(http.StatusNotFound, "VM %s has no disk %.40q", vm, name)
 }
 
-// changeDisk runs a job on a disk and answers with the disk, as it is by then.
 func (s *Jobs) changeDisk(ctx context.Context, spec jobs.Spec, do work) (api.Disk, error) {
 	j, err := s.start(ctx, spec, do)
 	if err != nil {
@@ -160,7 +155,7 @@ func (s *Jobs) changeDisk(ctx context.Context, spec jobs.Spec, do work) (api.Dis
 	return s.awaitDisk(ctx, j)
 }
 
-// awaitDisk answers with a job's disk when the job has ended, or turns out to take long.
+// awaitDisk returns a job's disk when the job has ended, or turns out to take long.
 func (s *Jobs) awaitDisk(ctx context.Context, j *jobs.Job) (api.Disk, error) {
 	select {
 	case <-j.Done():
@@ -174,7 +169,7 @@ func (s *Jobs) awaitDisk(ctx context.Context, j *jobs.Job) (api.Disk, error) {
 	return s.changedDisk(ctx, j.VM, j.Target)
 }
 
-// changedDisk has the VMs follow a change, and answers with the disk.
+// changedDisk rereads the definitions, so that the VMs follow a change, and returns the disk.
 func (s *Jobs) changedDisk(ctx context.Context, vm, disk string) (api.Disk, error) {
 	if err := s.cfg.Volume.Changed(ctx); err != nil {
 		return api.Disk{}, err
@@ -182,8 +177,8 @@ func (s *Jobs) changedDisk(ctx context.Context, vm, disk string) (api.Disk, erro
 	return s.disk(ctx, vm, disk)
 }
 
-// AddDisk implements ops.AddDisk. It waits for its end however slow the volume is: until then there
-// is no disk to answer with.
+// AddDisk implements ops.AddDisk. It waits for the job however slow the volume is, because there is
+// no disk to return until then.
 func (s *Jobs) AddDisk(ctx context.Context, vm, disk string, size api.DiskSize) (api.Disk, error) {
 	err := s.run(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Changing}, func(ctx context.Context, h held) error {
 		return h.vol.AddDisk(ctx, h.def, volume.DiskDef{Name: disk, SizeBytes: size.SizeBytes})
@@ -207,9 +202,9 @@ func (s *Jobs) DeleteDisk(ctx context.Context, vm, disk string) error {
 	return s.cfg.Volume.Changed(ctx)
 }
 
-// Startable fails if a VM can't be started because of its disks, and says why better than its process could. patience is for how
-// long a start should wait for the end of that. A backup or snapshot that reads the stopped VM
-// gives way.
+// Startable fails if a VM's disks keep it from starting, with a better message than its process
+// could give. patience is how long the start should wait for them. Startable cancels a backup or
+// snapshot that is reading the stopped VM.
 func (s *Jobs) Startable(ctx context.Context, name string) (patience time.Duration, err error) {
 	v, err := s.cfg.Volume.Volume()
 	if err != nil {
@@ -250,7 +245,6 @@ func (s *Jobs) Startable(ctx context.Context, name string) (patience time.Durati
 	return patience, api.Refusef(http.StatusConflict, why, "VM %s can't start yet: %s", name, line)
 }
 
-// Register adds the operations on disks.
 func (s *Jobs) Register(t ops.Table) {
 	ops.ListDisks.Register(t, s.Disks)
 	ops.AddDisk.Register(t, s.AddDisk)

@@ -17,11 +17,11 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// dropLimit bounds a job's own attempt to drop its draft. After that it is a Tender's.
+// dropLimit bounds a job's own attempt to drop its draft. After that, a Tender drops it.
 const dropLimit = 40 * time.Second
 
-// drafting is this host's work on a draft. It is in the table for longer than the draft is this
-// host's, so a Tender can tell a draft that an earlier run has left.
+// drafting is this host's work on a draft. It is in Jobs.drafts from before the draft is reserved
+// until the job is done with it, so a draft of this host without an entry is abandoned.
 type drafting struct {
 	lease atomic.Pointer[define.Lease]
 }
@@ -33,7 +33,7 @@ func (w *drafting) newLease() *define.Lease {
 	return l
 }
 
-// enterDraft registers work on a draft; nil if there is some already, or the host is ending.
+// enterDraft registers work on a draft. It returns nil for a busy draft, or at shutdown.
 func (s *Jobs) enterDraft(id string) *drafting {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,7 +95,8 @@ func (s *Jobs) build(ctx context.Context, d volume.Draft, goal volume.Goal, prog
 			lease.Percent.Store(int32(100 * float64(done) / float64(total)))
 			progress(done, total)
 		})
-		if jobs.SetPhase(ctx, ""); err != nil {
+		jobs.SetPhase(ctx, "")
+		if err != nil {
 			return err
 		}
 		return finish(ctx, v, b, d)
@@ -145,7 +146,7 @@ func (t *Tender) tendDrafts(ctx context.Context, s *Jobs, v *volume.Volume, draf
 		}
 		beat, err := v.LastBeat(ctx, d)
 		if err != nil {
-			continue // its time starts anew
+			continue // The wait for StaleAfter starts again.
 		}
 		last, ok := t.beats[d.ID]
 		if !ok || last.beat != beat || last.claims != d.Claims {
@@ -153,7 +154,8 @@ func (t *Tender) tendDrafts(ctx context.Context, s *Jobs, v *volume.Volume, draf
 		} else if time.Since(last.since) >= s.cfg.StaleAfter {
 			s.clear(v, d)
 		}
-		if beats[d.ID] = last; d.Disk != "" {
+		beats[d.ID] = last
+		if d.Disk != "" {
 			growing[diskOf{d.VM, d.Disk}] = float64(beat.Percent)
 		}
 	}
@@ -174,7 +176,7 @@ func (s *Jobs) clear(v *volume.Volume, d volume.Draft) {
 	}
 	go func() {
 		defer s.leaveDraft(d.ID)
-		has, err := v.HasDraft(s.life, d) // its job may have ended since the Tender has looked
+		has, err := v.HasDraft(s.life, d) // Its job may have ended since the Tender's read.
 		if has && !s.owns(d) {
 			err = s.cfg.Volume.ShutOut(s.life, define.Keeper(d.Keeper).ID())
 		}

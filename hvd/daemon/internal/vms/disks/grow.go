@@ -14,7 +14,6 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// diskOf names a VM's disk.
 type diskOf struct{ vm, disk string }
 
 // GrowDisk implements ops.GrowDisk. It doesn't hold the VM, which may run, start or stop meanwhile.
@@ -58,7 +57,7 @@ func (s *Jobs) canReserve(ctx context.Context, d volume.Draft, goal volume.Goal)
 	return storage.Refusal(v.CanReserve(ctx, d, goal))
 }
 
-// growInPlace is what an older partner allows: the VM is stopped, and the disk keeps one extent.
+// growInPlace grows a stopped VM's disk within one extent, which is all an older partner supports.
 func (s *Jobs) growInPlace(ctx context.Context, vm, disk string, n uint64) (api.Disk, error) {
 	d, err := s.changeDisk(ctx, jobs.Spec{Kind: api.JobGrow, VM: vm, Target: disk, Lock: status.Growing}, func(ctx context.Context, h held) error {
 		err := h.vol.GrowDisk(ctx, h.def, disk, n, func(ctx context.Context, added *volume.DiskIO) error {
@@ -70,7 +69,7 @@ func (s *Jobs) growInPlace(ctx context.Context, vm, disk string, n uint64) (api.
 		if err == nil {
 			s.cfg.Report.Emit(api.EventDisk, api.ReasonDiskGrown, vm, "disk", disk, "bytes", n)
 		} else {
-			_ = h.vol.Shed(ctx, h.def) // else the next growth uses that space
+			_ = h.vol.Shed(ctx, h.def) // If this fails, the next growth reuses the space.
 		}
 		return err
 	})

@@ -15,10 +15,10 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// releaseLimit bounds the attempts to give a VM back.
+// releaseLimit bounds the attempts to release a hold.
 const releaseLimit = 15 * time.Second
 
-// held is what a job works with: the VM that it holds, and the volume, on which it writes only while it does.
+// held is a job's view of the VM that it holds. Writes to vol fail once the hold has expired.
 type held struct {
 	def  volume.Definition
 	vol  *volume.Volume
@@ -28,7 +28,8 @@ type held struct {
 
 type work func(ctx context.Context, h held) error
 
-// begin starts a job: it holds the VM, runs do, and lets go of the VM. What is wrong before do runs is an error at once.
+// begin holds a VM, and starts a job that runs do and then releases the VM. It returns the errors
+// that occur before do runs.
 func (s *Jobs) begin(ctx context.Context, v *volume.Volume, spec jobs.Spec, do work) (*jobs.Job, error) {
 	j, err := s.cfg.Jobs.Lock(ctx, spec)
 	if err != nil {
@@ -40,7 +41,8 @@ func (s *Jobs) begin(ctx context.Context, v *volume.Volume, spec jobs.Spec, do w
 		if h.def, err = v.Definition(ctx, vm); err != nil {
 			return err
 		}
-		if disk != "" && spec.Lock != status.Changing && spec.Lock != status.Copying { // those may make it
+		// A change or a copy may create its disk.
+		if disk != "" && spec.Lock != status.Changing && spec.Lock != status.Copying {
 			if _, err = v.Extents(ctx, vm, disk); err != nil {
 				return err
 			}
@@ -61,7 +63,7 @@ func (s *Jobs) begin(ctx context.Context, v *volume.Volume, spec jobs.Spec, do w
 		if h.hold != nil {
 			err = errors.Join(err, release(ctx, h.hold))
 		}
-		if !errors.Is(err, define.ErrHeld) { // that would outlast the other host's job
+		if !errors.Is(err, define.ErrHeld) { // That error would outlast the other host's job.
 			s.noteError(spec, err)
 		}
 		j.End("", err)
@@ -89,23 +91,24 @@ func (s *Jobs) begin(ctx context.Context, v *volume.Volume, spec jobs.Spec, do w
 	return j, nil
 }
 
-// stamp makes the volume's earlier states count as outdated, after a job that may have changed disks.
+// stamp marks the volume's earlier states as outdated, after a job that may have changed disks.
 func (s *Jobs) stamp(ctx context.Context, h held) {
 	err := stamp.Advance(ctx, h.vol, h.def.Slot, rand.Uint64(), time.Now)
-	if err != nil && ctx.Err() == nil { // then only samples of the disks show an earlier state
+	if err != nil && ctx.Err() == nil { // Without a stamp, only samples detect an earlier state.
 		s.cfg.Report.Log(fmt.Sprintf("VM %s: its change couldn't be stamped: %v", h.def.Name, err))
 	}
 }
 
-// release gives a VM back, also if its job was cancelled.
+// release releases a hold, even if its job was cancelled.
 func release(ctx context.Context, hold *define.Hold) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseLimit)
 	defer cancel()
 	return hold.Release(ctx)
 }
 
-// settle makes sure that no old write of a guest lands on the disks of a VM that is stopped. A host that froze or lost the volume when the
-// VM was stopped may still have writes under way. They may also be those of a deleted VM, whose slot and blocks this one has now.
+// settle keeps a guest's old writes from landing on a stopped VM's disks. A host that froze or lost
+// the volume when the VM was stopped may still have writes in flight. They may also come from a
+// deleted VM, whose slot and blocks this one has now.
 func (s *Jobs) settle(ctx context.Context, def volume.Definition) error {
 	if s.cfg.Halted(ctx, def.Name) {
 		return nil
@@ -116,7 +119,7 @@ func (s *Jobs) settle(ctx context.Context, def volume.Definition) error {
 	return nil
 }
 
-// beginFor is begin for a user, to whose change the partner's zeroing gives way.
+// beginFor is begin for a user's change, which cancels the partner's zeroing.
 func (s *Jobs) beginFor(ctx context.Context, v *volume.Volume, spec jobs.Spec, do work) (j *jobs.Job, err error) {
 	err = s.hasWay(ctx, spec.VM, func() (err error) {
 		j, err = s.begin(ctx, v, spec, do)
@@ -125,7 +128,7 @@ func (s *Jobs) beginFor(ctx context.Context, v *volume.Volume, spec jobs.Spec, d
 	return j, err
 }
 
-// hasWay makes a change of a VM, once more if the partner held the VM only to zero its new disks, and has stopped that.
+// hasWay calls do. If the partner holds the VM only to zero disks, it stops that and retries.
 func (s *Jobs) hasWay(ctx context.Context, vm string, do func() error) error {
 	err := do()
 	if !errors.Is(err, define.ErrHeld) || !s.cfg.Partner.GiveWay(ctx, vm) {
@@ -134,7 +137,7 @@ func (s *Jobs) hasWay(ctx context.Context, vm string, do func() error) error {
 	return do()
 }
 
-// start is beginFor, once more if this host was shut out of the volume meanwhile.
+// start calls beginFor, and retries once if this host was fenced meanwhile.
 func (s *Jobs) start(ctx context.Context, spec jobs.Spec, do work) (*jobs.Job, error) {
 	var j *jobs.Job
 	err := s.cfg.Volume.Change(ctx, func(v *volume.Volume) (err error) {
@@ -144,7 +147,7 @@ func (s *Jobs) start(ctx context.Context, spec jobs.Spec, do work) (*jobs.Job, e
 	return j, err
 }
 
-// run is start for a job that ends with the request.
+// run starts a job and waits for it. The job is cancelled when ctx ends.
 func (s *Jobs) run(ctx context.Context, spec jobs.Spec, do work) error {
 	j, err := s.start(ctx, spec, do)
 	if err != nil {
@@ -158,8 +161,8 @@ func (s *Jobs) WhileStopped(ctx context.Context, vm string, change func(ctx cont
 	return s.run(ctx, jobs.Spec{VM: vm, Lock: status.Changing}, func(ctx context.Context, h held) error { return change(ctx, h.vol) })
 }
 
-// DeleteVM removes a VM that is stopped, with its disks and snapshots. It settles the VM, as a
-// draft may reuse its space.
+// DeleteVM removes a stopped VM, with its disks and snapshots. It fences the guest's old writes
+// first, since a draft may reuse the space.
 func (s *Jobs) DeleteVM(ctx context.Context, vm string) error {
 	j, err := s.cfg.Jobs.Lock(ctx, jobs.Spec{VM: vm, Lock: status.Changing})
 	if err != nil {
@@ -171,7 +174,6 @@ func (s *Jobs) DeleteVM(ctx context.Context, vm string) error {
 	})
 }
 
-// RenameVM gives a VM that is stopped a new name.
 func (s *Jobs) RenameVM(ctx context.Context, vm, name string) error {
 	// Without a job under the new name, a Tender would take the hold for one that a crash has left.
 	alias, err := s.cfg.Jobs.Lock(ctx, jobs.Spec{VM: name, Lock: status.Changing})

@@ -41,7 +41,8 @@ func (s *Jobs) CheckImage(ctx context.Context, vm, disk string, sample diskimage
 	return api.ImageCheck{What: what, Note: note}, nil
 }
 
-// ImportDisk implements ops.Importer. The image is looked at first: one that is too large, or no disk, must not cost the disk's content.
+// ImportDisk implements ops.Importer. It checks the image first, so that one that is too large, or
+// isn't a disk image, doesn't destroy the disk's content.
 func (s *Jobs) ImportDisk(ctx context.Context, vm, disk string, image io.Reader, size int64, sectorBytes int) (api.Disk, error) {
 	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, int, error) {
 		if err := def.Takes(disk, size); err != nil {
@@ -67,8 +68,8 @@ func (s *Jobs) ImportAsIs(ctx context.Context, vm, disk string, file io.Reader, 
 	return s.importDisk(ctx, vm, disk, 0, func(def volume.Definition) (io.Reader, int, error) { return file, sectorBytes, def.Takes(disk, size) })
 }
 
-// importDisk makes what begin returns the content of a disk from a byte on, unless begin fails.
-// Its number is the size of the image's sectors, or 0.
+// importDisk writes an image to a disk, starting at byte from. begin returns the image's data and
+// its sector size, or 0 if that is unknown.
 func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begin func(def volume.Definition) (io.Reader, int, error)) (api.Disk, error) {
 	note := ""
 	var findings []api.DiskFinding
@@ -105,7 +106,7 @@ func (s *Jobs) importDisk(ctx context.Context, vm, disk string, from int64, begi
 	return changed, err
 }
 
-// willStart says what a VM that is held will start from its first disk, or why it can't.
+// willStart returns the event that reports what a held VM will boot, or why it can't.
 func willStart(ctx context.Context, h held, sectorBytes int) (reason api.Reason, values []any) {
 	from, err := h.vol.OpenDisk(ctx, h.def.Name, h.def.FirstDisk())
 	if err == nil {
@@ -117,7 +118,7 @@ func willStart(ctx context.Context, h held, sectorBytes int) (reason api.Reason,
 	return api.ReasonImageUnbootable, []any{"disk", h.def.FirstDisk(), "error", err}
 }
 
-// starts says what a VM starts from a disk of size bytes. The error has the other way to boot as its cure, where that may help.
+// starts returns what a VM boots from a disk. The error suggests another boot mode if one may help.
 func starts(def volume.Definition, disk io.ReaderAt, size int64, sectorBytes int) (string, error) {
 	sample, err := diskimage.Read(disk, size)
 	switch {
@@ -136,7 +137,7 @@ func starts(def volume.Definition, disk io.ReaderAt, size int64, sectorBytes int
 		return "", fmt.Errorf("it has no EFI system partition, from which the firmware starts; have the host load its kernel: duet vm set %s boot=direct", def.Name)
 	}
 	kernel, err := boot.Look(disk, size, def.Cmdline)
-	if err != nil && sample.EFI() { // the cure comes first, since a long line is cut
+	if err != nil && sample.EFI() { // The fix comes first, since a long line is cut.
 		err = fmt.Errorf("it has an EFI system partition, so let its own boot loader start it: duet vm set %s boot=firmware (%w)", def.Name, err)
 	} else if err != nil && sample.BIOS(sectorBytes) {
 		err = fmt.Errorf("it has a boot sector, so let its own boot loader start it: duet vm set %s boot=bios (%w)", def.Name, err)
@@ -144,7 +145,7 @@ func starts(def volume.Definition, disk io.ReaderAt, size int64, sectorBytes int
 	return kernel, err
 }
 
-// lacks says what the system on the first disk of a VM that is held lacks there, if it comes from another machine.
+// lacks returns the problems that the imported system on a held VM's first disk will have there.
 func (s *Jobs) lacks(ctx context.Context, h held) []api.DiskFinding {
 	m := moving.Machine{Name: h.def.Name, MAC: h.def.MAC, Cmdline: h.def.Cmdline, Disks: len(h.def.Disks), Firmware: h.def.OwnLoader()}
 	if h.def.CD != "" {
@@ -162,16 +163,16 @@ func (s *Jobs) lacks(ctx context.Context, h held) []api.DiskFinding {
 		s.cfg.Report.Log(fmt.Sprintf("VM %s: nobody knows what its image lacks in it: %v", h.def.Name, err))
 	}
 	var list []api.DiskFinding
-	for _, f := range all { // whose words may be the image's
+	for _, f := range all { // The texts may quote the untrusted image.
 		list = append(list, api.DiskFinding{Reason: api.Reason(f.Reason), Effect: string(f.Effect), Text: api.OneLine(f.Text), Cure: api.OneLine(f.Cure), Mend: f.Mend})
 	}
 	return list
 }
 
-// exportPiece is how much of a disk is read at a time.
 const exportPiece = 1 << 20
 
-// ExportDisk implements ops.ExportDisk. The last piece is written once the VM is free again: a client that has all bytes goes on with its next command.
+// ExportDisk implements ops.ExportDisk. It writes the last piece only after it has released the VM,
+// because a client that has all bytes goes on to its next command.
 func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int64), w io.Writer) error {
 	var last []byte
 	err := s.run(ctx, jobs.Spec{Kind: api.JobExport, VM: vm, Target: disk, Lock: status.Exporting}, func(ctx context.Context, h held) error {
@@ -187,7 +188,7 @@ func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int6
 			if err := from.Read(ctx, uint64(at/volume.SectorSize), p); err != nil {
 				return err
 			}
-			if at+exportPiece >= total { // what is exported is one state of the disk, or cut
+			if at+exportPiece >= total { // If the hold was lost, the export must stay incomplete.
 				last = p
 				return h.hold.Renew(ctx)
 			}
@@ -204,7 +205,7 @@ func (s *Jobs) ExportDisk(ctx context.Context, vm, disk string, size func(n int6
 	return err
 }
 
-// CopyDisk implements ops.CopyDisk. The copy's VM is held as the original's is.
+// CopyDisk implements ops.CopyDisk. It holds both the source's VM and the target's.
 func (s *Jobs) CopyDisk(ctx context.Context, vm, disk string, to api.DiskName) (api.Disk, error) {
 	if to.VM == vm && to.Disk == disk {
 		return api.Disk{}, api.Errorf(http.StatusBadRequest, "disk %s of VM %s can't be copied onto itself", disk, vm)
@@ -227,8 +228,7 @@ func (s *Jobs) CopyDisk(ctx context.Context, vm, disk string, to api.DiskName) (
 	})
 }
 
-// copyDisk copies a disk of one VM that is held to one of another, or the same. The copy is made if there is none of that
-// name.
+// copyDisk copies a disk within a held VM, or between two. It creates the target disk if needed.
 func (s *Jobs) copyDisk(ctx context.Context, source, target held, disk, to string) error {
 	from, err := source.vol.OpenDisk(ctx, source.def.Name, disk)
 	if err != nil {
@@ -249,7 +249,8 @@ func (s *Jobs) copyDisk(ctx context.Context, source, target held, disk, to strin
 		}
 	}
 	err = target.vol.FillWithImage(ctx, target.def, to, source.def.SectorBytes(disk), func(ctx context.Context, io *volume.DiskIO) error {
-		_, err := volume.CopyImage(ctx, io, readerAt{ctx, from}, int64(n), false, source.job.Progress) // the target's job, or a step of it
+		// The source's job is the target's or a step of it, so the target shows the progress.
+		_, err := volume.CopyImage(ctx, io, readerAt{ctx, from}, int64(n), false, source.job.Progress)
 		if err != nil {
 			return err
 		}
@@ -261,13 +262,12 @@ func (s *Jobs) copyDisk(ctx context.Context, source, target held, disk, to strin
 	return err
 }
 
-// readerAt reads a disk at any place.
+// readerAt reads a disk at any byte offset.
 type readerAt struct {
 	ctx  context.Context
 	disk *volume.DiskIO
 }
 
-// ReadAt implements io.ReaderAt.
 func (r readerAt) ReadAt(p []byte, off int64) (int, error) {
 	const sector = volume.SectorSize
 	skip := off % sector

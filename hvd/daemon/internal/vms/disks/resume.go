@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// sumPiece is how many bytes of a disk have one sum. An import that is resumed sends at most so many for a second time.
+	// sumPiece is how many bytes one sum covers, and so the most that a resumed import sends twice.
 	sumPiece = 8 << 20
-	// sumFor and maxSums bound the work for one answer: its reader needs no sum behind the first that differs.
+	// sumFor and maxSums bound the work for one request, as the client stops at the first mismatch.
 	sumFor, maxSums = 3 * time.Second, 1024
 )
 
-// Sums implements ops.GetDiskSums. The host remembers nothing of an import that broke off: what the disk holds is compared with the image.
+// Sums implements ops.GetDiskSums. The host keeps no state of an interrupted import, so the client
+// compares these sums with its image to find where to resume.
 func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskSums, error) {
 	sums := api.DiskSums{PieceBytes: sumPiece}
 	err := s.run(ctx, jobs.Spec{VM: vm, Target: disk, Lock: status.Exporting}, func(ctx context.Context, h held) error {
@@ -27,7 +28,7 @@ func (s *Jobs) Sums(ctx context.Context, vm, disk string, from int64) (api.DiskS
 			return err
 		}
 		total := int64(d.Sectors()) * volume.SectorSize
-		end := min(total, 2*from, from+maxSums*sumPiece) // so an import that has only begun costs one piece
+		end := min(total, 2*from, from+maxSums*sumPiece) // A new import costs one piece.
 		for at, begun := from, time.Now(); at == from || at < end && time.Since(begun) < sumFor; at += sumPiece {
 			sum, err := d.Sum(ctx, at, sumPiece)
 			if err != nil {

@@ -16,8 +16,8 @@ import (
 // for which the guest may have to wait.
 const firstScratch, mostScratchStep = 1 << 30, 64 << 30
 
-// scratch is a spool.Room in a draft, so the partner frees it if this host dies. It has none until
-// it is needed.
+// scratch is a spool.Room in a draft, so the partner frees it if this host dies. The draft is
+// reserved by the first Grow.
 type scratch struct {
 	jobs  *Jobs
 	limit uint64 // what the stream can need at most
@@ -32,7 +32,7 @@ type scratch struct {
 	ended  chan error
 }
 
-// Scratch returns room for the stream of a running VM, which has so many bytes.
+// Scratch returns spool space for a running VM's stream of the given size.
 func (s *Jobs) Scratch(vm string, bytes uint64) spool.Room {
 	// A block wastes up to a quarter of its size.
 	return &scratch{jobs: s, limit: bytes + bytes/2, draft: s.newDraft(api.JobBackup, vm)}
@@ -56,7 +56,8 @@ func (r *scratch) Grow(ctx context.Context) (int, error) {
 	} else if err != nil {
 		return 0, err
 	}
-	if r.draft = d; r.blocks == nil {
+	r.draft = d
+	if r.blocks == nil {
 		if err := r.lease(ctx); err != nil {
 			return 0, err
 		}

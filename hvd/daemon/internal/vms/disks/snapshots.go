@@ -20,14 +20,13 @@ type Snapshots struct {
 	Disks *Jobs
 	// Read returns a VM as it is now, wherever it runs. rate is in MiB/s.
 	Read func(ctx context.Context, vm, mark string, rate int) (stream.Source, error)
-	// Admit fails if the pair can't have a VM beside the others.
+	// Admit fails if the pair can't run a VM beside the others.
 	Admit func(volume.Definition) error
 }
 
-// tidy is a snapshot's name as it is stored.
+// tidy returns a snapshot's name as it is stored.
 func tidy(name string) string { return strings.ToLower(strings.TrimSpace(name)) }
 
-// find returns the volume and a VM's definition.
 func (s *Snapshots) find(ctx context.Context, vm string) (*volume.Volume, volume.Definition, error) {
 	v, err := s.Disks.cfg.Volume.Volume()
 	if err != nil {
@@ -140,7 +139,7 @@ func (s *Snapshots) CanRestore(ctx context.Context, name string, replace bool) e
 	return err
 }
 
-// replaced returns the UUID of the VM whose place a restore takes; empty if there is none.
+// replaced returns the UUID of the VM that a restore replaces, or "" if there is none.
 func (s *Snapshots) replaced(ctx context.Context, name string, replace bool) (string, error) {
 	v, def, err := s.find(ctx, name)
 	switch {
@@ -154,7 +153,6 @@ func (s *Snapshots) replaced(ctx context.Context, name string, replace bool) (st
 	return def.UUID, stopped(ctx, v, def)
 }
 
-// start starts a job, unless it is bound to fail.
 func (s *Snapshots) start(ctx context.Context, c *copyJob, vm, target string) (api.Job, error) {
 	if err := c.check(ctx); err != nil {
 		return api.Job{}, err
@@ -172,7 +170,6 @@ func (s *Snapshots) ofVM(ctx context.Context, kind, vm string) (*copyJob, error)
 	return &copyJob{Snapshots: s, kind: kind, vm: vm, goal: volume.Copy{Definition: def}, open: open}, err
 }
 
-// ofSnapshot returns a job that copies a snapshot.
 func (s *Snapshots) ofSnapshot(ctx context.Context, kind, vm, name string, rate int) (*copyJob, error) {
 	v, def, err := s.find(ctx, vm)
 	if err != nil {
@@ -190,7 +187,6 @@ func (s *Snapshots) ofSnapshot(ctx context.Context, kind, vm, name string, rate 
 	return &copyJob{Snapshots: s, kind: kind, vm: vm, goal: volume.Copy{Definition: x.Definition, From: x.ID}, open: open}, storage.Refusal(err)
 }
 
-// ofStream returns a job that restores a VM.
 func (s *Snapshots) ofStream(ctx context.Context, name string, replace bool, from stream.Source) (*copyJob, error) {
 	if from.Header().Since != "" {
 		return nil, api.Errorf(http.StatusBadRequest, "the stream has only the changes since an earlier one; a restore needs a whole one")
@@ -212,7 +208,7 @@ type borrowed struct{ stream.Source }
 
 func (borrowed) Close() error { return nil }
 
-// definitionOf is the definition of a stream's VM, under a name. It is foreign input.
+// definitionOf parses the untrusted definition in a stream's header, and gives the VM a name.
 func definitionOf(h *stream.Header, name string) (volume.Definition, error) {
 	def, err := volume.ParseDefinition(h.Definition)
 	if err != nil {
@@ -229,7 +225,6 @@ func definitionOf(h *stream.Header, name string) (volume.Definition, error) {
 	return def, nil
 }
 
-// Register adds the operations that copy whole VMs onto the volume.
 func (s *Snapshots) Register(t ops.Table) {
 	ops.ListSnapshots.Register(t, s.List)
 	ops.TakeSnapshot.Register(t, s.Take)

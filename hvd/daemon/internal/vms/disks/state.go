@@ -11,7 +11,7 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// Work is what keeps a VM from being started because of its disks, as far as this host knows; nil: nothing.
+// Work returns the known disk work or disk state that keeps a VM from starting, or nil.
 func (s *Jobs) Work(def volume.Definition) *api.DiskWork {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -35,7 +35,7 @@ func (s *Jobs) Work(def volume.Definition) *api.DiskWork {
 	return &w
 }
 
-// describe adds to a disk what is done to it, or went wrong.
+// describe adds the work in progress, or the last error, to a disk.
 func (s *Jobs) describe(vm string, disk *api.Disk) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,12 +47,13 @@ func (s *Jobs) describe(vm string, disk *api.Disk) {
 			disk.Doing, disk.Percent = cmp.Or(j.Lock, status.Growing), j.DiskWork().Percent
 		}
 	}
-	if err := s.failed[diskOf{vm, disk.Name}]; err != nil && disk.State != "ready" { // else the other host has done it since
+	// If the disk is ready, the other host has finished the work since.
+	if err := s.failed[diskOf{vm, disk.Name}]; err != nil && disk.State != "ready" {
 		disk.Error = api.OneLine(err.Error())
 	}
 }
 
-// hold notes whether another keeper holds a VM.
+// hold records whether another keeper holds a VM.
 func (s *Jobs) hold(vm string, yes bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +64,6 @@ func (s *Jobs) hold(vm string, yes bool) {
 	}
 }
 
-// maxFailed is how many failures are remembered.
 const maxFailed = 1024
 
 // noteError sets or clears the error of a job's disk.
@@ -76,10 +76,10 @@ func (s *Jobs) noteError(j jobs.Spec, err error) {
 	}
 }
 
-// Cancel ends this host's writes to disks and drafts; with final, there are no more.
+// Cancel ends this host's writes to disks and drafts. With final, no new ones can start.
 func (s *Jobs) Cancel(final bool) {
 	s.revokeDrafts()
-	if !final { // a change is short, and perhaps the one that asks
+	if !final { // A change is spared, because it is short and may be the caller.
 		jobs.Stop(nil, s.cfg.Jobs.Running(func(j jobs.Spec) bool { return j.Lock != "" && j.Lock != status.Changing })...)
 		return
 	}
@@ -90,5 +90,5 @@ func (s *Jobs) Cancel(final bool) {
 	s.wg.Wait()
 }
 
-// GiveWay leaves a VM to a user of the partner.
+// GiveWay stops the zeroing of a VM's disks, so that the partner can change them.
 func (s *Jobs) GiveWay(vm string) error { return s.cfg.Jobs.GiveWay(vm) }

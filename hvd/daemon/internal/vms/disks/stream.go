@@ -18,7 +18,7 @@ import (
 )
 
 // ReadStopped returns the whole stream of a stopped VM, and holds the VM until that is closed. The
-// stream fails if a user starts the VM: see StopReading. rate is in MiB/s; 0: no limit.
+// stream fails if a user starts the VM (see StopReading). rate is in MiB/s, or 0 for no limit.
 func (s *Jobs) ReadStopped(ctx context.Context, vm string, rate int) (stream.Source, error) {
 	opened := make(chan stream.Source, 1)
 	j, err := s.start(ctx, jobs.Spec{VM: vm, Lock: status.Reading}, func(ctx context.Context, h held) error {
@@ -71,7 +71,7 @@ func viewOf(ctx context.Context, head stream.Header, def volume.Definition, disk
 		return nil, err
 	}
 	if def.Boot == volume.BootFirmware {
-		// With damaged ones the VM itself would start with new ones.
+		// Damaged variables are left out, since the VM itself would start with new ones.
 		if head.Variables, err = extras.Variables(ctx); err != nil && !errors.Is(err, volume.ErrDamaged) {
 			return nil, err
 		}

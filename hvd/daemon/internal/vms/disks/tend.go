@@ -16,7 +16,7 @@ import (
 	"github.com/duet-ft/duet/hvd/volume"
 )
 
-// heldSince is a block that a keeper holds, and since when it hasn't changed.
+// heldSince is the arbiter block of a held VM, and the time since which it hasn't changed.
 type heldSince struct {
 	block   pair.Block
 	since   time.Time
@@ -26,11 +26,11 @@ type heldSince struct {
 // Tender zeroes new disks, and frees the VMs and drafts that a dead host has left. Its zero value
 // is ready for use, by one goroutine at a time.
 type Tender struct {
-	seen  map[string]heldSince // how long holds of other keepers have been what they are, by the VM's name
-	beats map[string]beatSince // the same of their drafts, by ID
+	seen  map[string]heldSince // other keepers' holds, by the VM's name
+	beats map[string]beatSince // the heartbeats of their drafts, by ID
 }
 
-// Tend looks at the definitions, which were just read, and begins what they need.
+// Tend starts the cleanup and zeroing that the volume's freshly read contents call for.
 func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.Contents) {
 	list := c.VMs
 	t.tendDrafts(ctx, s, v, c.Drafts)
@@ -54,12 +54,12 @@ func (t *Tender) Tend(ctx context.Context, s *Jobs, v *volume.Volume, c volume.C
 			}
 			_, err := s.begin(ctx, v, jobs.Spec{Kind: api.JobZero, VM: def.Name, Target: k.Name, Lock: status.Zeroing}, s.zeroNew(k.Name))
 			if errors.Is(err, iscsi.ErrReservationConflict) {
-				err = s.cfg.Volume.Rejoin(ctx) // and try again at the next look
+				err = s.cfg.Volume.Rejoin(ctx) // The next Tend retries.
 			}
 			if err != nil && !errors.Is(err, define.ErrHeld) && !errors.Is(err, jobs.ErrGaveWay) {
 				s.cfg.Report.LogChange("zeroing "+def.Name, fmt.Sprintf("disk %s of VM %s can't be zeroed: %s", k.Name, def.Name, api.OneLine(err.Error())))
 			}
-			break // the next one follows
+			break // A later Tend zeroes the next disk.
 		}
 	}
 }
@@ -73,19 +73,19 @@ func noLongerNew(ctx context.Context, v *volume.Volume, vm, disk string) bool {
 	})
 }
 
-// zeroNew is the job that makes a new disk ready.
+// zeroNew returns the work that makes a new disk ready.
 func (s *Jobs) zeroNew(disk string) work {
 	return func(ctx context.Context, h held) error {
 		for _, k := range h.def.Disks {
 			if k.Name == disk && k.State != volume.DiskNew {
-				return nil // somebody was faster
+				return nil // Another job was faster.
 			}
 		}
 		err := h.vol.Fill(ctx, h.def, disk, volume.DiskNew, func(ctx context.Context, io *volume.DiskIO) error {
 			if err := volume.Zero(ctx, io, h.job.Progress); err != nil {
 				return err
 			}
-			return h.hold.Renew(ctx) // nobody else had the VM meanwhile
+			return h.hold.Renew(ctx) // This confirms that the hold was never lost.
 		})
 		if err != nil && errors.Is(context.Cause(ctx), jobs.ErrCancelled) {
 			// No host zeroes a partial disk, and no guest gets it.
@@ -103,8 +103,8 @@ func (s *Jobs) zeroNew(disk string) work {
 	}
 }
 
-// freeHeld releases a hold that its keeper left behind: one of this host's, since it has no job, or another's that hasn't
-// changed for so long that its keeper must be dead. That one is shut out of the volume first.
+// freeHeld releases an abandoned hold. That is one of this host's that has no job, or another
+// host's that hasn't changed for StaleAfter. The other host is fenced first.
 func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def volume.Definition, drafted bool) error {
 	b, err := define.Block(ctx, v, def)
 	s.hold(def.Name, err == nil && define.Held(b) && b.Owner != s.cfg.Keeper.ID())
@@ -144,8 +144,9 @@ func (t *Tender) freeHeld(ctx context.Context, s *Jobs, v *volume.Volume, def vo
 	return shed
 }
 
-// leftBehind says whether this host's hold b, which was just read, belongs to no job. A user's job may have begun or ended since Tend looked. A job is
-// in the table for longer than it holds its VM, so if there is no job and the block is still the same afterwards, no job owns the hold.
+// leftBehind reports whether this host's hold b, which was just read, belongs to no job. A user's
+// job may have begun or ended since Tend checked. A job is in the table for longer than it holds
+// its VM, so the hold is abandoned if there is no job and the block is still the same afterwards.
 func (s *Jobs) leftBehind(ctx context.Context, v *volume.Volume, def volume.Definition, b pair.Block) (bool, error) {
 	if s.cfg.Jobs.Holder(def.Name) != nil {
 		return false, nil

@@ -1,8 +1,8 @@
 // Package jobs runs a host's long work on VMs' data, such as backups and imports, and remembers
 // how it ended.
 //
-// Nothing here outlives the host. So work has to leave nothing behind that a later run, on either
-// host, can't clean up.
+// The table is lost when the host restarts, so a job must leave behind only what a later run, on
+// either host, can clean up.
 package jobs
 
 import (
@@ -27,7 +27,7 @@ const (
 	// maxRunning bounds the memory that jobs take together, and maxEnded the list.
 	maxRunning = 8
 	maxEnded   = 24
-	// maxListBytes bounds the list as JSON: a partner with release 0.2.0 takes no more.
+	// maxListBytes bounds the list as JSON, because a partner with release 0.2.0 accepts no more.
 	maxListBytes = 30 << 10
 	// unblockAfter is how long a cancelled job may wait for its client.
 	unblockAfter = 2 * time.Second
@@ -41,7 +41,7 @@ var (
 	errClosed    = errors.New("the host restarts or shuts down")
 )
 
-// interruptedError is context.Canceled in words for the list of jobs and the events.
+// interruptedError is context.Canceled with a message for users.
 type interruptedError struct{}
 
 func (interruptedError) Error() string { return "it was interrupted" }
@@ -62,15 +62,15 @@ func SetPhase(ctx context.Context, phase string) {
 }
 
 // WithUnblock returns the context for a request whose job reads from its client or writes to it.
-// unblock fails such a call, which no context ends.
+// unblock must make such a read or write fail, since cancelling the context doesn't interrupt it.
 func WithUnblock(ctx context.Context, unblock func()) context.Context {
 	return context.WithValue(ctx, unblockKey{}, unblock)
 }
 
-// Table is the jobs of one host. Its methods may be called concurrently.
+// Table holds the jobs of one host. Its methods may be called concurrently.
 type Table struct {
-	// Gap is how long a stop that has waited for a job waits for the next one. An import has a job
-	// for each disk. It must be set before the first job.
+	// Gap is how long a job keeps its claim after it succeeds, if a stop is waiting. That bridges
+	// the jobs of an import, which has one for each disk. It must be set before the first job.
 	Gap time.Duration
 
 	gate  *admit.Gate
@@ -80,19 +80,19 @@ type Table struct {
 	mu      sync.Mutex // taken before a Job's
 	running []*Job
 	recent  []*Job               // in the order of their ends
-	ways    map[string]time.Time // until when VMs are left to the partner
+	ways    map[string]time.Time // until when each VM's disks aren't zeroed; see GiveWay
 	closed  bool
 }
 
-// Spec says what a job is. Short changes, and steps of another job, have no Kind and aren't listed.
+// Spec describes a job. Short changes, and steps of another job, have no Kind and aren't listed.
 type Spec struct {
 	Kind, VM, Target string
-	// Lock is set if the job keeps its VM stopped, and says why, as api.DiskWork.Doing does.
+	// Lock is set if the job keeps its VM stopped. Its values are those of api.DiskWork.Doing.
 	Lock string
 }
 
-// competes reports whether one VM can't have both jobs. A growth, which a full disk may need at
-// once, doesn't wait for other kinds.
+// competes reports whether one VM can't have both jobs. Growing a disk doesn't wait for other kinds
+// of job, because a guest with a full disk may need the space at once.
 func (s Spec) competes(other Spec) bool {
 	if s.Lock != "" || other.Lock != "" {
 		return s.Lock != "" && other.Lock != ""
@@ -100,8 +100,8 @@ func (s Spec) competes(other Spec) bool {
 	return (s.Kind == api.JobGrow) == (other.Kind == api.JobGrow)
 }
 
-// request is the job's question to the admission policy. A move has asked already, and its own claim
-// keeps all other jobs out.
+// request returns the job's request to the admission policy. A move has been admitted already, and
+// its own claim keeps all other jobs out.
 func (s Spec) request() admit.Request {
 	if s.Kind == api.JobMove {
 		return admit.Request{Action: admit.Always}
@@ -109,7 +109,8 @@ func (s Spec) request() admit.Request {
 	return admit.Request{Action: admit.StartJob}
 }
 
-// claim is what the job holds while it runs. A stop waits for it, unless it is simply repeated.
+// claim returns the claim that the job holds. A stop waits for it, unless the job only reads a VM
+// or a backup, and so can be repeated.
 func (s Spec) claim(host string) admit.Claim {
 	switch {
 	case s.Kind == api.JobBackup || s.Kind == api.JobVerify || s.Lock == status.Reading:
@@ -122,27 +123,26 @@ func (s Spec) claim(host string) admit.Claim {
 	return admit.Claim{Condition: admit.Job, Detail: "VM " + s.VM + " has a " + s.Kind + " job under way"}
 }
 
-// Job is an entry of a Table.
 type Job struct {
 	Spec
 	table   *Table
-	parent  *Job // of which it is a step
+	parent  *Job // the job of which this one is a step
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	done    chan struct{}
-	release func()       // its claim
+	release func()       // releases its claim
 	awaited *atomic.Bool // a stop has waited while it ran
 	err     error        // once done
 	listed  atomic.Bool
 
 	mu    sync.Mutex
 	state api.Job
-	since time.Time // of the present TotalBytes
+	since time.Time // when the present phase began
 	base  int64     // DoneBytes at that time: a resumed import doesn't start at 0
 }
 
 // New returns an empty table, whose jobs hold claims at the gate. ended is called at the end of
-// each job without a lock; the others have events of their own.
+// each job that has no Spec.Lock. Jobs with a lock report their own events.
 func New(host string, gate *admit.Gate, ended func(api.Job)) *Table {
 	return &Table{host: host, gate: gate, ended: ended, ways: map[string]time.Time{}}
 }
@@ -156,7 +156,7 @@ func (t *Table) Start(kind, vm, target string, work Work) (api.Job, error) {
 	return j.Describe(), nil
 }
 
-// Run is Start for a job that ends with ctx. It returns the job at its end, with its error.
+// Run is like Start, but waits for the job, and cancels it when ctx ends.
 func (t *Table) Run(ctx context.Context, kind, vm, target string, work Work) (api.Job, error) {
 	j, err := t.Go(kind, vm, target, work)
 	if err != nil {
@@ -166,7 +166,7 @@ func (t *Table) Run(ctx context.Context, kind, vm, target string, work Work) (ap
 	return j.Describe(), err
 }
 
-// Go is Start for a caller that follows the job.
+// Go is like Start, but returns the Job itself.
 func (t *Table) Go(kind, vm, target string, work Work) (*Job, error) {
 	j, _, err := t.add(context.Background(), Spec{Kind: kind, VM: vm, Target: target})
 	if err == nil {
@@ -176,7 +176,7 @@ func (t *Table) Go(kind, vm, target string, work Work) (*Job, error) {
 	return j, err
 }
 
-// add fails if a VM can't have the job now. rival is the job that is in the way, if one is.
+// add admits a job and enters it in the table. If another job is in the way, that is rival.
 func (t *Table) add(ctx context.Context, s Spec) (j, rival *Job, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -248,8 +248,8 @@ func (j *Job) End(text string, err error) {
 	} else {
 		j.release()
 	}
-	if j.listed.Load() && !errors.Is(err, ErrGaveWay) { // that is no failure: it starts again
-		if len(t.recent) == maxEnded { // zeroing is retried without end, and must not displace the rest
+	if j.listed.Load() && !errors.Is(err, ErrGaveWay) { // A job that gave way starts again.
+		if len(t.recent) == maxEnded { // Endless retries of zeroing must not displace other jobs.
 			i := max(0, slices.IndexFunc(t.recent, func(old *Job) bool { return old.Kind == api.JobZero }))
 			t.recent = slices.Delete(t.recent, i, i+1)
 		}
@@ -262,7 +262,7 @@ func (j *Job) End(text string, err error) {
 	close(j.done)
 }
 
-// update changes a job, and those of which it is a step.
+// update applies a change to a job and its parents.
 func (j *Job) update(change func(*Job)) {
 	for ; j != nil; j = j.parent {
 		j.mu.Lock()
@@ -271,7 +271,6 @@ func (j *Job) update(change func(*Job)) {
 	}
 }
 
-// Progress notes how far the job is.
 func (j *Job) Progress(done, total int64) {
 	j.update(func(j *Job) {
 		if total != j.state.TotalBytes || done < j.state.DoneBytes { // the work's next phase
@@ -281,7 +280,6 @@ func (j *Job) Progress(done, total int64) {
 	})
 }
 
-// Describe returns the job as it is now.
 func (j *Job) Describe() api.Job {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -311,7 +309,6 @@ func (j *Job) Wait(ctx context.Context) error {
 	}
 }
 
-// Stop cancels jobs, and waits for them.
 func Stop(cause error, list ...*Job) {
 	for _, j := range list {
 		j.cancel(cause)
@@ -334,7 +331,7 @@ func (t *Table) listed() []*Job {
 	return slices.DeleteFunc(slices.Concat(t.recent, t.running), func(j *Job) bool { return !j.listed.Load() })
 }
 
-// List returns the recent jobs, as far as there is room, and then the running ones.
+// List returns the recent jobs and then the running ones. It drops the oldest to fit maxListBytes.
 func (t *Table) List() []api.Job {
 	list := []api.Job{}
 	for _, j := range t.listed() {

@@ -14,11 +14,11 @@ import (
 // wayFor is how long this host zeroes no disks of a VM after GiveWay.
 const wayFor = 5 * time.Second
 
-// ErrGaveWay ends or refuses zeroing, which the host starts by itself, in favour of a user.
+// ErrGaveWay ends or refuses the automatic zeroing of disks, in favour of a user's change.
 var ErrGaveWay = api.Refusef(http.StatusConflict, api.ReasonGaveWay, "it gave way to another change, and starts again if it is still needed")
 
-// Lock adds a job that has its VM's lock, and ends zeroing that is in its way. The caller follows
-// with Do, or with End if the job is refused: then it is never listed.
+// Lock adds a job that holds its VM's lock, and ends any zeroing that is in its way. The caller
+// must then call Do, or End if it refuses the job, which is then never listed.
 func (t *Table) Lock(ctx context.Context, s Spec) (*Job, error) {
 	for {
 		j, rival, err := t.add(context.WithoutCancel(ctx), s)
@@ -41,7 +41,7 @@ func (t *Table) Holder(vm string) *Job {
 func (t *Table) GiveWay(vm string) error {
 	t.mu.Lock()
 	maps.DeleteFunc(t.ways, func(_ string, until time.Time) bool { return time.Now().After(until) })
-	if len(t.ways) >= volume.MaxVMs { // no partner means so many
+	if len(t.ways) >= volume.MaxVMs { // No real partner asks for more VMs than a pair can have.
 		t.mu.Unlock()
 		return api.Errorf(http.StatusServiceUnavailable, "too much is under way; try again")
 	}
@@ -55,13 +55,13 @@ func (t *Table) GiveWay(vm string) error {
 	return nil
 }
 
-// DiskWork is what the job does to its VM's disks.
+// DiskWork returns what the job is doing to its VM's disks.
 func (j *Job) DiskWork() api.DiskWork {
 	d := j.Describe()
 	return api.DiskWork{Disk: j.Target, Doing: j.Lock, Percent: 100 * float64(d.DoneBytes) / float64(max(1, d.TotalBytes))}
 }
 
-// busy is the refusal of work that has to wait for the job.
+// busy returns the error for a request that this job blocks.
 func (j *Job) busy() error {
 	if j.Lock == "" {
 		return api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
