@@ -56,7 +56,7 @@ const (
 	ActionRestartHost    = "restart-host"    // accept a user's request for a restart
 	ActionReceiveUpdate  = "receive-update"  // write a bundle to the other slot
 	ActionTryUpdate      = "try-update"      // accept a request to restart with that bundle
-	ActionLeaveHost      = "leave-host"      // move the VMs off the host for a restart or a rollback
+	ActionLeaveHost      = "leave-host"      // move the VMs off the host for a restart or rollback
 	ActionContinueUpdate = "continue-update" // move them off for an update
 	ActionRestoreHost    = "restore-host"    // accept a backup of a host, which needs a restart
 	ActionTestHost       = "test-host"       // start the hardware test

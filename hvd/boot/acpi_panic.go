@@ -23,7 +23,8 @@ func DescribeBoard(cfg board.Config) {
 //
 //	Device (PANC) {
 //	  _HID "QEMU0001", _CRS
-//	  OperationRegion (PORT, SystemIO, 0x505, 1)  Field (PORT, ByteAcc, NoLock, Preserve) { EVTS, 8 }
+//	  OperationRegion (PORT, SystemIO, 0x505, 1)
+//	  Field (PORT, ByteAcc, NoLock, Preserve) { EVTS, 8 }
 //	  Method (RDPT) { Return (EVTS) }  Method (WRPT, 1) { EVTS = Arg0 }
 //	}
 func panicDevice(present bool) []byte {

@@ -87,7 +87,7 @@ func (d *instance) logStart() {
 	d.kvm.Probe()
 }
 
-// probeLocks takes the locks that all work depends on, so that a deadlock stops the watchdog's beats.
+// probeLocks takes the locks that all work depends on, so that a deadlock trips the watchdog.
 func (d *instance) probeLocks() {
 	d.partner.Search.State()
 	d.fleet.List()

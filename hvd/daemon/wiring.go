@@ -63,8 +63,8 @@ func (k *lasting) close() {
 	}
 }
 
-// instance is the daemon's parts for one host.json. No part refers to it: each gets what it needs in
-// its Config. Where two parts need each other, the earlier one gets a closure, which must not be
+// instance is the daemon's parts for one host.json. No part refers to it: each gets what it needs
+// in its Config. Where two parts need each other, the earlier one gets a closure, which must not be
 // called before run.
 type instance struct {
 	opt  Options
@@ -99,7 +99,7 @@ func newInstance(o Options, kept *lasting) (*instance, error) {
 	if err := d.identify(); err != nil {
 		return nil, err
 	}
-	// The link reports the monitor's view of this host, and passes the partner's to package partner.
+	// The link sends the monitor's view of this host, and passes the partner's to package partner.
 	var reported struct {
 		*monitor.Monitor
 		*partner.Service
@@ -172,7 +172,7 @@ func (d *instance) host(ctx context.Context) api.Host { return d.monitor.Host(ct
 func (d *instance) addFleet() {
 	d.fleet = fleet.New(fleet.Config{
 		RunDir: d.opt.RunDir, Log: d.opt.Log, Report: d.report, Gate: d.gate,
-		Ends:     filepath.Join(filepath.Dir(d.opt.Key), ".ends.json"), // host backups skip dot files
+		Ends:     filepath.Join(filepath.Dir(d.opt.Key), ".ends.json"), // backups skip dot files
 		Ended:    func() { d.volume.Wake() },
 		Proof:    func(def volume.Definition) stamp.Proof { return d.storage.Ledger.Proof(def) },
 		WentBack: func(def volume.Definition, lacks stamp.Proof) { d.storage.Ledger.Report(def, lacks) },

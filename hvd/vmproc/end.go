@@ -13,7 +13,7 @@ import (
 )
 
 // Every end of a guest that runs here passes through Process.ended, and upkeep.Ended decides what
-// follows. The protocol knows only a reset and a power-off, so heed gives its events the true cause.
+// follows. The protocol knows only resets and power-offs, so heed gives its events the true cause.
 
 // causeOf is the cause of the error with which a live guest has ended.
 func causeOf(err error) (cause api.Reason, hostFault bool) {
@@ -51,7 +51,8 @@ func (g *guest) judgeEnd(err error) error {
 		e.Detail = err.Error()
 	}
 	if hostFault && g.p.copy.Get().Protected { // the other host goes on with this very guest
-		if cause == api.ReasonKVMFailed { // it may fail there, too, and only this host has the console
+		// KVM may fail on the partner, too, and only this host has the console.
+		if cause == api.ReasonKVMFailed {
 			g.p.reportCrash(e.Describe())
 		}
 		return err

@@ -9,8 +9,8 @@ import (
 // deadAfter is how long the daemon may be silent before its jobs count as lost.
 const deadAfter = time.Minute
 
-// Question returns the action to ask the daemon's admission policy about before each Tick. It is "" if
-// no restart is pending, or if it is forced.
+// Question returns the action to ask the daemon's admission policy about before each Tick. It is ""
+// if no restart is pending, or if it is forced.
 func (m *Machine) Question() string {
 	switch {
 	case m.Forced():
@@ -22,9 +22,9 @@ func (m *Machine) Question() string {
 	return ""
 }
 
-// hear records the policy's answer. Without one the last answer holds, as the daemon may only be slow.
-// A dead daemon must not prevent a rollback, so that answer expires. A wait for the only copy doesn't:
-// the mirror has a process of its own, which may still serve the partner's VMs.
+// hear records the policy's answer. Without one the last answer holds, as the daemon may only be
+// slow. A dead daemon must not prevent a rollback, so that answer expires. A wait for the only copy
+// doesn't: the mirror has a process of its own, which may still serve the partner's VMs.
 func (m *Machine) hear(answer api.Admission, now time.Duration) {
 	switch {
 	case m.Question() == "":

@@ -14,8 +14,8 @@ import (
 
 // End is how a guest has ended, as its host saw it.
 type End struct {
-	// Cause is pair.ReasonGuestShutdown or pair.ReasonGuestReset if the guest asked for its end, and
-	// else a cause of api.GuestEnd.
+	// Cause is pair.ReasonGuestShutdown or pair.ReasonGuestReset if the guest asked for its end,
+	// and else a cause of api.GuestEnd.
 	Cause    api.Reason
 	At       time.Time
 	Detail   string // the stop code or the host's error; empty: the console has the reason
@@ -42,8 +42,8 @@ type Outcome struct {
 //	triple fault, hang, host fault  boots       set
 //	any end after a panic           boots       set, with the panic as its cause
 //
-// After a panic the VM stays off if the guest powers off, or if a user was shutting it down. It also
-// stays off in place of the boot that would follow the last of its Tries.
+// After a panic the VM stays off if the guest powers off, or if a user was shutting it down. It
+// also stays off in place of the boot that would follow the last of its Tries.
 func Ended(r *api.GuestRecord, e End) Outcome {
 	Runs(r)
 	o := Outcome{Cause: e.Cause, Off: e.Cause == pair.ReasonGuestShutdown}

@@ -4,8 +4,8 @@
 // policy.go has the rules, and testdata/table shows every action against every condition. The parts
 // of the daemon report conditions to a Gate and ask it. The updater asks through the API.
 //
-// Whether a request itself makes sense is not decided here. That a VM is running, that a disk is too
-// small, or that new settings lead to a working volume is checked by the part that owns the object.
+// Whether a request itself makes sense is not decided here. The part that owns the object checks
+// whether a VM is running, a disk is too small, or new settings lead to a working volume.
 package admit
 
 import (

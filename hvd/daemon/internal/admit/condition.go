@@ -12,8 +12,8 @@ type Condition string
 // Long work holds one of these as a claim.
 const (
 	Job          Condition = "job"           // work that a stop would lose; the detail describes it
-	PartnerJob   Condition = "partner-job"   // the partner copies the VM in the detail, which runs here
-	Backup       Condition = "backup"        // a backup or its verification, which is simply repeated
+	PartnerJob   Condition = "partner-job"   // the partner copies a local VM, named in the detail
+	Backup       Condition = "backup"        // a backup or its verification, which can be repeated
 	Move         Condition = "move"          // either host moves the volume
 	MirrorChange Condition = "mirror-change" // a user changes the mirror
 	Stopping     Condition = "stopping"      // the host or its daemon stops within seconds
@@ -26,11 +26,11 @@ const (
 	Parked         Condition = "parked"        // a shutdown of either host holds the VMs here
 	StartDelayed   Condition = "start-delayed" // the UPS may be about to cut the power
 	NoPowerOff     Condition = "no-power-off"  // the computer isn't a Duet host
-	NoKey          Condition = "no-key"        // the host's key doesn't last; the detail is the cause
+	NoKey          Condition = "no-key"        // the host's key doesn't last; detail: the cause
 	NoKVM          Condition = "no-kvm"        // the detail is the cause
 	SettingsTrial  Condition = "settings-trial"
 	SettingsApply  Condition = "settings-apply" // the daemon is about to restart with new settings
-	Updating       Condition = "updating"       // an update or a restart is under way, as in the detail
+	Updating       Condition = "updating"       // the update or restart in the detail is under way
 	UpdateTrial    Condition = "update-trial"
 	Installing     Condition = "installing" // the system is being copied to the disk in the detail
 	Installed      Condition = "installed"  // the next boot is from the disk in the detail
@@ -73,7 +73,7 @@ const (
 	PartnerRuns         Condition = "partner-runs"         // a guest runs there
 	PartnerResident     Condition = "partner-resident"     // a guest or a secondary is there
 	PartnerDiskUnknown  Condition = "partner-disk-unknown" // the mirror has no state of its disk
-	PartnerBefore030    Condition = "partner-0.2"          // its release is older than 0.3.0, or on trial
+	PartnerBefore030    Condition = "partner-0.2"          // it is older than 0.3.0, or on trial
 	PartnerBefore040    Condition = "partner-0.3"          // its release is 0.3.0 or older
 )
 

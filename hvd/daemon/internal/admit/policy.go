@@ -276,8 +276,8 @@ var (
 		refuse(InMemory, api.ReasonHostInMemory,
 			"host {host} runs from memory, and would forget its name, key and partner: put its system on a disk first, or force the shutdown").except(Installed),
 	}
-	// The only copy comes first, because the updater remembers that answer if the daemon dies. A reboot
-	// would forget a shutdown, and the host would stay on.
+	// The only copy comes first, because the updater remembers that answer if the daemon dies. A
+	// reboot would forget a shutdown, and the host would stay on.
 	leaveHost = slices.Concat([]rule{wait(OnlyCopy, api.ReasonOnlyCopy, "")}, longWork, []rule{
 		wait(ShuttingDown, pair.ReasonShuttingDown, "host {host} is shutting down"),
 	})

@@ -1,6 +1,6 @@
-// Package daemontest has what the daemon's parts need to be tested without a whole daemon: two hosts
-// with a link in memory, an admission gate and a journal each. It uses no sockets and no processes, so
-// it works in the virtual time of testing/synctest.
+// Package daemontest has what the daemon's parts need to be tested without a whole daemon: two
+// hosts with a link in memory, an admission gate and a journal each. It uses no sockets and no
+// processes, so it works in the virtual time of testing/synctest.
 package daemontest
 
 import (

@@ -26,8 +26,8 @@ type Forwarder struct {
 	table ops.Table
 }
 
-// Wrap replaces the operations in t that may be for the partner. Such an operation travels as a call
-// with its ID and its function's arguments.
+// Wrap replaces the operations in t that may be for the partner. Such an operation travels as a
+// call with its ID and its function's arguments.
 func (w Forwarder) Wrap(t ops.Table) {
 	w.table = t
 	for op, f := range t {

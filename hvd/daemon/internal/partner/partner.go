@@ -1,6 +1,6 @@
 // Package partner is this host's relation to the other one. It finds the other host and pairs with
-// it, remembers what that host's release can do, reports its conditions to the admission policy, and
-// forwards operations to it. Package link has the session between the two.
+// it, remembers what that host's release can do, reports its conditions to the admission policy,
+// and forwards operations to it. Package link has the session between the two.
 package partner
 
 import (

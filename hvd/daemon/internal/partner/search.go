@@ -54,12 +54,12 @@ type searchConfig struct {
 
 // Search looks for a partner on the direct cable. It does the I/O for package ftlink/pairing.
 //
-//	Run: each second -> NICs -> for each: a UDP socket (beacons out, and in) and a TCP listener (runs)
+//	Run: each second -> for each NIC: a UDP socket (beacons out, and in) and a TCP listener (runs)
 //	                 -> expiry of the pairing code
 //	Join: dials the neighbour that shows a code
 //
-// A NIC that comes or goes is noticed within a second. Sockets are bound to their NIC, so one on the
-// management network neither receives nor answers what isn't on the cable.
+// A NIC that comes or goes is noticed within a second. Sockets are bound to their NIC, so one on
+// the management network neither receives nor answers what isn't on the cable.
 type Search struct {
 	cfg  searchConfig
 	tls  *tls.Config

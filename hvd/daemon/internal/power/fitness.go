@@ -132,13 +132,13 @@ func (s *Service) handOver(ctx context.Context, vm string, report wire.Fitness) 
 	defer cancel()
 	// A mirror is reached over the direct link, whatever becomes of the other ports.
 	if api.Reason(report.Reason) == api.ReasonNoCarrier && !s.cfg.Settings().Volume.IsMirror() && !s.hasStoragePort() {
-		// A switchover needs the volume. The partner takes over once it hears that this host has none.
-		_ = s.cfg.Fleet.Command(ctx, vm, "/volume-cut") // If this fails, the process finds out later.
+		// A switchover needs the volume. The partner takes over once this host reports it lost.
+		_ = s.cfg.Fleet.Command(ctx, vm, "/volume-cut") // On failure, the process finds out later.
 		return time.Second
 	}
 	begun := time.Now()
 	if s.cfg.Fleet.Command(ctx, vm, "/hand-over") != nil {
-		// The VM's events have the cause. An attempt pauses the guest, so a long one is retried later.
+		// The VM's events have the cause. An attempt pauses the guest, so the retry backs off.
 		return 5 * time.Since(begun)
 	}
 	s.cfg.Report.Emit(api.EventHardware, api.ReasonHandedOver, vm, "detail", report.Why)

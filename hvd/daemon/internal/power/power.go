@@ -289,7 +289,7 @@ func (s *Service) write() {
 	}
 }
 
-// eachVM calls do for all VMs at the same time, and returns its results in the order of their names.
+// eachVM calls do for all VMs concurrently, and returns the results in the order of their names.
 func eachVM[T any](s *Service, do func(volume.Definition) T) []T {
 	defs := s.cfg.Fleet.Definitions()
 	results := make([]T, len(defs))

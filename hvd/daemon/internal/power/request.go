@@ -44,7 +44,7 @@ func (s *Service) ShutDownPair(ctx context.Context, r api.ShutdownRequest) (api.
 		out := s.accept(order, answer)
 		out.Line += fmt.Sprintf("; host %s doesn't answer: if it is on, it starts them again", peer)
 		return out, nil
-	case r.Force: // The partner would start whatever is parked here, so the VMs may as well move there.
+	case r.Force: // The partner would start the VMs parked here, so they may as well move there.
 		out := s.accept(v020.Shutdown{Force: true}, answer)
 		out.Line += fmt.Sprintf("; host %s stays on: %v", peer, err)
 		return out, nil

@@ -2,8 +2,7 @@
 //
 // # Place
 //
-// hvd/daemon/internal/journal keeps the events in one, and hvd/daemon/internal/users/audit the audit log. It
-// imports hvd/durable, hvd/sumline and hvd/writebehind.
+// Package journal keeps the events in one, and package audit the audit log.
 //
 // # File
 //

@@ -61,7 +61,7 @@ func (s *Service) patch(ctx context.Context, r ops.SettingsRequest) (api.Setting
 		Worked: s.cfg.Link.State().Up() && hasVolume,
 	}
 	if err := locked(s.store, func(st *hostset.Store) error {
-		if err := plan(st); err != nil { // The check ran without the lock, so the plan may be stale.
+		if err := plan(st); err != nil { // The check ran unlocked, so the plan may be stale.
 			return err
 		}
 		err := errors.Join(st.Meet(s.cfg.Link.PartnerKey()), st.Commit(p, terms, facts.Now))
@@ -121,11 +121,11 @@ func (s *Service) check(ctx context.Context, p hostset.Plan, alone bool) (note s
 		}
 	}
 	switch {
-	case p.Changed.Has("mirror") && cfg.Mirror != nil: // A mirror that isn't the volume may be removed.
+	case p.Changed.Has("mirror") && cfg.Mirror != nil: // An unused mirror may still be removed.
 		return "", invalid(errors.New("mirror is set by duet volume mirror and duet volume witness, or adopted by duet volume use mirror"))
 	case cfg.Volume == nil || !p.Changed.Has("volume") && !(p.Changed.Has("name") && s.cfg.Volume.State().Line == "ok"):
 		return "", nil
-	case p.Staged.HasNetwork(): // The route to the volume may not exist yet, so the trial checks it.
+	case p.Staged.HasNetwork(): // The trial checks the volume, whose route may not exist yet.
 		return "", nil
 	}
 	note, err = s.cfg.Storage.Try(ctx, cfg, p.Live.Has("volume") && s.cfg.Loaded.Config().Volume != nil && !alone)

@@ -1,9 +1,9 @@
-// Package settings reads and changes a host's settings, and keeps those of the pair the same on both
-// hosts. Package hostset decides what a change means, and stores it.
+// Package settings reads and changes a host's settings, and keeps those of the pair the same on
+// both hosts. Package hostset decides what a change means, and stores it.
 //
 // Some settings apply at once. The others are staged, and apply when the daemon restarts
-// (restart.go). A change of network or storage is then on trial, and is undone unless a user confirms
-// it (trial.go).
+// (restart.go). A change of network or storage is then on trial, and is undone unless a user
+// confirms it (trial.go).
 package settings
 
 import (
@@ -148,7 +148,7 @@ func (s *Service) ports() []api.NetworkPort {
 // facts returns what hostset checks new settings against.
 func (s *Service) facts() hostset.Facts {
 	f := hostset.Facts{Now: time.Now(), Ports: s.ports()}
-	if peer := s.cfg.Loaded.Config().Peer; peer != nil { // Its addresses are reserved even while off.
+	if peer := s.cfg.Loaded.Config().Peer; peer != nil { // Its addresses stay taken if it is off.
 		f.Taken = hostcfg.PartnerStation(s.cfg.Loaded.path, peer).Addresses
 	}
 	return f

@@ -47,8 +47,8 @@ func locked[T any](s *Store, do func(*hostset.Store) T) T {
 	return do(s.store)
 }
 
-// Apply writes the staged settings to host.json, and begins their trial. The daemon calls it at each
-// start, before it reads that file. name is the host's default name.
+// Apply writes the staged settings to host.json, and begins their trial. The daemon calls it at
+// each start, before it reads that file. name is the host's default name.
 func (s *Store) Apply(name string) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

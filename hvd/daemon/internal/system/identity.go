@@ -84,7 +84,7 @@ func (id *Identity) Identify(cfg *hostcfg.Config) (err error) {
 	return id.LoadCredentials(cfg)
 }
 
-// LoadCredentials uses the token and the certificate that the owner has set, or else the host's own.
+// LoadCredentials uses the token and certificate that the owner has set, or else the host's own.
 func (id *Identity) LoadCredentials(cfg *hostcfg.Config) (err error) {
 	c := Credentials{Token: cfg.Token}
 	if c.Token == "" && id.KeyProblem == "" {
@@ -104,7 +104,7 @@ func (id *Identity) LoadCredentials(cfg *hostcfg.Config) (err error) {
 	return nil
 }
 
-// ownToken loads or creates the token of a host whose host.json has none. It returns "" if it can't.
+// ownToken loads or creates the token of a host whose host.json has none. It returns "" on failure.
 func (id *Identity) ownToken() string {
 	token, err := hostkey.LoadOrMakeToken(id.files.Token)
 	if err != nil {

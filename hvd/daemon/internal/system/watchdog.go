@@ -9,8 +9,9 @@ import (
 )
 
 // FeedWatchdog sends the daemon's heartbeat to the host's watchdog in dir, until ctx ends. Before
-// each beat it calls probe, so a deadlock in the daemon stops the beats and restarts the host. probe
-// must not wait for the volume, the partner or the host's disk, since guests can run without them.
+// each beat it calls probe, so a deadlock in the daemon stops the beats and restarts the host.
+// probe must not wait for the volume, the partner or the host's disk, since guests can run without
+// them.
 func FeedWatchdog(ctx context.Context, dir string, report *journal.Reporter, probe func()) {
 	const name = "hvd"
 	for again := true; again; again = supervise.Sleep(ctx, alive.BeatEvery) {

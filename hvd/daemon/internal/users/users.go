@@ -1,5 +1,5 @@
-// Package users stores a host's users and its audit log, keeps the users the same on both hosts, and
-// merges both hosts' audit logs. Package login authenticates them.
+// Package users stores a host's users and its audit log, keeps the users the same on both hosts,
+// and merges both hosts' audit logs. Package login authenticates them.
 package users
 
 import (
@@ -22,8 +22,8 @@ type Store struct {
 	Audit    *audit.Log
 }
 
-// Open loads the users in dir, and opens the audit log in auditDir. If the users can't be read, only
-// the host's own token and password are accepted.
+// Open loads the users in dir, and opens the audit log in auditDir. If the users can't be read,
+// only the host's own token and password are accepted.
 func Open(dir, auditDir string, password func() string, log func(line string)) *Store {
 	path := filepath.Join(dir, "users.json")
 	file, err := read(path)

@@ -1,6 +1,6 @@
 // Package storagetest gives the hosts of package daemontest a storage.Session and a storage.Service
-// on volumes in memory. It is a package of its own, so that daemontest imports no part of the daemon
-// that is tested with it.
+// on volumes in memory. It is a package of its own, so that daemontest imports no part of the
+// daemon that is tested with it.
 package storagetest
 
 import (

@@ -37,14 +37,14 @@ const maxPages = 200
 type (
 	window struct {
 		api.AuditQuery
-		From   int64     `json:"from,omitempty"` // Next of the page before, or an offset into the users
+		From   int64     `json:"from,omitempty"` // the previous page's Next, or an offset in users
 		Until  time.Time `json:"until,omitzero"` // keeps new events from shifting the pages
 		Skip   int       `json:"skip,omitempty"`
 		Unless string    `json:"unless,omitempty"`
 	}
 	page struct {
 		history.Reply
-		VMs     int              `json:"vms,omitempty"`    // how many of the query's the history covers
+		VMs     int              `json:"vms,omitempty"`    // how many queried VMs the reply covers
 		Events  []api.Event      `json:"events,omitempty"` // newest first
 		More    bool             `json:"more,omitempty"`
 		Entries []api.AuditEntry `json:"entries,omitempty"`
