@@ -12,7 +12,7 @@ import (
 // lacking are the operations that the web UI deliberately doesn't use, by the reason.
 var lacking = map[string]string{
 	"getStatus has the same, for the pair":              "listVMs getVM",
-	"for other programs":                                "getMetrics getOpenAPI openVsock addLogin leaveMirror",
+	"for other programs":                                "getMetrics getOpenAPI openVsock addLogin leaveMirror admit",
 	"parts of the health check":                         "checkLogs checkClock checkNetwork",
 	"a browser gets only encrypted host backups":        "getBackup restoreBackup",
 	"the CLI keeps these large files on its computer":   "readVM writeVM",
