@@ -156,7 +156,7 @@ func (f Facts) pending() result {
 	case f.OnTrial:
 		return result{api.StateWarning, api.ReasonSettingsUnconfirmed, text, "Confirm them if the host works with them"}
 	case text != "" && f.Waiting:
-		return result{api.StateWarning, api.ReasonSettingsPending, text, "Wait for the end of that work"}
+		return result{api.StateWarning, api.ReasonSettingsPending, text, "Wait for the end of that work, or end a job with duet job cancel"}
 	case text != "":
 		return result{api.StateWarning, api.ReasonSettingsPending, text, "Apply them at a convenient time"}
 	}
