@@ -90,9 +90,11 @@ func (c *Core) Next(ch Channel) (m Message, ok bool) {
 			o.turn++
 		}
 	}
+	// A crash that waited for more news would be resolved by then, and never be sent as a failure.
+	crash := slices.ContainsFunc(news, func(e Entry) bool { return e.active() && e.Reason == api.AlertVMCrashed })
 	switch {
 	case able && urgent(news):
-	case !able, alarm && (alarmed < gather || c.imminent && alarmed < gatherLimit),
+	case !able, alarm && (alarmed < gather || c.imminent && !crash && alarmed < gatherLimit),
 		!alarm && (waited < gather || (c.imminent || c.recovering) && waited < recoveryLimit):
 		return m, false
 	}

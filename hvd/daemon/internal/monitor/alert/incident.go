@@ -65,7 +65,7 @@ func (c *Core) findIncidents(found *findings, events []api.Event) {
 			i.raised = i.raised || listed.Equal(i.Since) || superseded
 			switch {
 			case i.raised:
-			case reason == api.AlertVMCrashed && i.Console == "":
+			case reason == api.AlertVMCrashed && i.Console == "" && v.LastEnd != nil && v.LastEnd.Line != "":
 				found.add(i.Alert, consoleWait)
 			default:
 				found.add(i.Alert, 0)

@@ -94,3 +94,21 @@ func TestCrashIsReportedOnceWithTheConsole(t *testing.T) {
 		}
 	}
 }
+
+// The guest runs again at once, so the alert is resolved half a minute after it was raised.
+func TestShortCrashIsSentBeforeItIsResolved(t *testing.T) {
+	for seed := range uint64(8) {
+		w := newWorld(t, seed, 1)
+		end := api.GuestEnd{At: w.now, Cause: api.ReasonTripleFault, State: api.EndRestarted}
+		w.edit = func(s *api.Status) { s.VMs[0].LastEnd = &end }
+		w.run(2 * tick)
+		if active, _ := w.hosts[0].core.List(); len(active) != 1 {
+			t.Errorf("without a console to wait for, the active alerts are %+v", active)
+		}
+		w.run(time.Hour)
+		if len(w.mailbox) != 2 || w.mailbox[0].Kind != KindAlert || w.mailbox[1].Kind != KindResolved {
+			w.logMail()
+			t.Fatalf("%d messages", len(w.mailbox))
+		}
+	}
+}
