@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	callEvents = "events"
+	callEvents  = "events"
+	callOutages = "outages" // Release 0.3.0 doesn't know it.
 	// eventsLimit leaves time to answer with this host's own events.
 	eventsLimit = 4 * time.Second
 )
@@ -43,15 +44,25 @@ func (m *Monitor) Events(ctx context.Context, since time.Time, vm string, pair b
 func (m *Monitor) registerEvents(t ops.Table) {
 	ops.ListEvents.Register(t, m.Events)
 	ops.ListOutages.Register(t, m.Outages)
+	link.Serve(m.cfg.Link, callOutages, func(ctx context.Context, _ struct{}) ([]api.Outage, error) {
+		m.recordVerdicts(ctx)
+		return link.Latest(m.OwnOutages()), nil
+	})
 	link.Serve(m.cfg.Link, callEvents, func(_ context.Context, since time.Time) ([]api.Event, error) {
 		return slices.DeleteFunc(m.cfg.Report.Events(), func(e api.Event) bool { return e.At.Before(since) }), nil
 	})
 }
 
 // Outages implements ops.ListOutages. An outage is only in the events of the host that ran the VM,
-// so it adds those that the partner reported last.
+// so it adds the partner's. If that doesn't answer, its last report counts.
 func (m *Monitor) Outages(ctx context.Context) []api.Outage {
 	trends := m.recordVerdicts(ctx)
+	ctx, cancel := context.WithTimeout(ctx, eventsLimit)
+	defer cancel()
+	theirs, err := link.Call[[]api.Outage](ctx, m.cfg.Link, callOutages, struct{}{})
+	if err == nil {
+		m.cfg.Link.LearnOutages(theirs)
+	}
 	return eventtext.Join(m.OwnOutages(), trends.Close(m.cfg.Link.State().Outages))
 }
 

@@ -121,7 +121,7 @@ func TestCrashIsInAllReports(t *testing.T) {
 		_, a, b := startPair(t)
 		off := api.VM{Role: "standby", Owner: api.OwnerNobody}
 		crashed := off
-		crashed.Record = &api.GuestRecord{LastEnd: api.GuestEnd{At: time.Now(), Cause: api.ReasonGuestHalted, Console: "oops", State: api.EndOff}}
+		crashed.Record = &api.GuestRecord{LastEnd: api.GuestEnd{At: time.Now(), Cause: api.ReasonGuestHalted, Line: "oops", Console: "oops", State: api.EndOff}}
 		a.set(crashed)
 		b.set(off)
 		time.Sleep(time.Minute)
@@ -145,6 +145,17 @@ func TestCrashIsInAllReports(t *testing.T) {
 			if len(shown) != 1 || !strings.HasPrefix(shown[0].Text, "db has crashed") {
 				t.Errorf("the pair's events at host %s are %+v", h.Name, shown)
 			}
+		}
+	})
+}
+
+func TestBothHostsListANewOutageAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b := startPair(t)
+		a.set(api.VM{Role: "primary", Live: true})
+		theirs, own := b.m.Outages(t.Context()), a.m.Outages(t.Context())
+		if len(own) != 1 || len(theirs) != 1 || theirs[0].Text != own[0].Text {
+			t.Errorf("host a lists %+v, and host b %+v", own, theirs)
 		}
 	})
 }

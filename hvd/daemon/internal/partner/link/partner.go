@@ -26,11 +26,13 @@ func (l *Link) tell(ctx context.Context, c Conn) {
 		}
 		_ = say(c, Message{State: &state}) // ctx ends with the session
 		if n%outagesEvery == 0 {
-			list := l.cfg.Host.OwnOutages()
-			_ = say(c, Message{Outages: list[max(0, len(list)-maxOutages):]})
+			_ = say(c, Message{Outages: Latest(l.cfg.Host.OwnOutages())})
 		}
 	}
 }
+
+// Latest returns as many of the last outages as a partner accepts.
+func Latest(list []api.Outage) []api.Outage { return list[max(0, len(list)-maxOutages):] }
 
 // short truncates a line, so that the lines of all VMs fit into one frame.
 func short(line string) string {
@@ -57,7 +59,7 @@ func (l *Link) hear(peer string, f wire.Frame) error {
 		l.learnFitness(*w.Fitness)
 	}
 	if w.Outages != nil {
-		l.learnOutages(w.Outages)
+		l.LearnOutages(w.Outages)
 	}
 	return l.hearCall(w)
 }
@@ -94,8 +96,8 @@ func addresses(list []string) []string {
 	})
 }
 
-// learnOutages stores the partner's outages, truncating the texts that users will see.
-func (l *Link) learnOutages(list []api.Outage) {
+// LearnOutages stores the partner's outages, truncating the texts that users will see.
+func (l *Link) LearnOutages(list []api.Outage) {
 	list = list[:min(len(list), maxOutages)]
 	for i, o := range list {
 		o.VMs = o.VMs[:min(len(o.VMs), 1)]
