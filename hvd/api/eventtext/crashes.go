@@ -9,7 +9,7 @@ const (
 	crashLine  = "has failed: {why}[: {detail}]"
 	crashText  = "{vm} has failed: {why}[: {detail}]."
 	bootsAgain = "{vm} boots again on {here} after a crash."
-	readCrash  = "Read the console's last lines in this event, and the guest's logs."
+	readCrash  = "Read the guest's logs, and the console's last lines if this event has any."
 )
 
 // crashes are the ends of a guest that nobody asked for. The event api.ReasonGuestCrashed has the
@@ -23,7 +23,7 @@ var crashes = []Sentence{
 	{
 		Reason: api.ReasonGuestCrashed, Cause: api.ReasonGuestHalted, Importance: outage, Text: crashText,
 		Meaning: "It stays off. A guest also ends like this after the command halt.",
-		Cure:    "Read the console's last lines in this event, then run duet vm start {vm}.",
+		Cure:    "Read the console's last lines if this event has any, then run duet vm start {vm}.",
 	},
 	{Reason: api.ReasonGuestCrashed, Importance: outage, Line: crashLine, Text: crashText, Cure: readCrash},
 	{Reason: pair.ReasonStopping, Cause: api.ReasonTripleFault, Importance: change, Text: "{vm} is reset by its triple fault."},

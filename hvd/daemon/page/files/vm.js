@@ -79,7 +79,7 @@ function summary(vm) {
     ['Allowed addresses', vm.addresses?.join(', ')],
     ['Uptime', primary && vm.clock_ns && lasting(vm.clock_ns / 1e9)],
     ['Last backup', vm.last_backup && moment(vm.last_backup)],
-    ['Last crash', vm.last_end && `${moment(vm.last_end.at)}: ${vm.last_end.line || vm.last_end.cause}`],
+    ['Last crash', vm.last_end && `${moment(vm.last_end.at)}: ${vm.last_end.line || vm.last_end.cause.replaceAll('-', ' ')}`],
     ['Last failover', failover && `${moment(failover.at)}; took ${milliseconds(failover.live_ms)}`],
   ];
 }
