@@ -54,13 +54,14 @@ type Pair struct {
 	running  sync.WaitGroup
 	parts    []func(context.Context)
 	handlers [2]session.Handler
-	cut      func()
+	cut      atomic.Pointer[func()]
 }
 
 // NewPair returns two paired hosts without a session. Their gates find the given conditions as
 // Host.Set says, in place of the parts that aren't under test.
 func NewPair(t *testing.T, conditions ...admit.Condition) *Pair {
-	p := &Pair{t: t, A: newHost(t, "a", "b", conditions), B: newHost(t, "b", "a", conditions), cut: func() {}}
+	p := &Pair{t: t, A: newHost(t, "a", "b", conditions), B: newHost(t, "b", "a", conditions)}
+	p.cut.Store(new(func() {}))
 	t.Cleanup(func() {
 		p.Cut()
 		p.running.Wait()
@@ -186,14 +187,14 @@ func (p *Pair) Connect() {
 			}
 		})
 	}
-	p.cut = sync.OnceFunc(func() {
+	p.cut.Store(new(sync.OnceFunc(func() {
 		close(ended)
 		delivering.Wait()
-	})
+	})))
 }
 
 // Cut ends the session, as the death of either host does for the other.
-func (p *Pair) Cut() { p.cut() }
+func (p *Pair) Cut() { (*p.cut.Load())() }
 
 // pipe is one direction of a session. It implements link.Conn.
 type pipe struct {

@@ -254,3 +254,18 @@ func TestBackupHoldsUpAMoveButNoRestart(t *testing.T) {
 		}
 	})
 }
+
+func TestRecentListingAsksOnlyWhenItIsOld(t *testing.T) {
+	onSite(t, func(s site) {
+		const age = 2 * time.Second
+		first := s.a.vms.Recent(s.Context(), age)
+		time.Sleep(age)
+		if again := s.a.vms.Recent(s.Context(), age); len(first.VMs) != 2 || !again.At.Equal(first.At) {
+			s.Errorf("first %+v, then %+v", first, again)
+		}
+		time.Sleep(time.Second)
+		if later := s.a.vms.Recent(s.Context(), age); !later.At.Equal(time.Now()) {
+			s.Errorf("the listing is from %v", later.At)
+		}
+	})
+}
