@@ -116,6 +116,9 @@ type Judge struct {
 
 	spells  [2]spell
 	silence silence
+	// unlisted describes a silence without an outage. It is reported when a client is served again,
+	// so that a silence that goes on counts against rule 2.
+	unlisted string
 
 	jobs    map[string]ending
 	calm    time.Time // since when the pair is healthy and undisturbed; zero: it isn't

@@ -182,7 +182,7 @@ func (j *Judge) compareClients(now time.Time, outages []api.Outage) {
 		s.listed = true
 		j.Counts.Listed++
 	case now.Sub(s.from) > SilentFor:
-		j.broken(8, "no client was served for %v, and no host lists an outage: %s", now.Sub(s.from), describe(outages))
+		j.unlisted = fmt.Sprintf("no client was served for %v, and no host lists an outage: %s", now.Sub(s.from), describe(outages))
 	}
 }
 

@@ -52,12 +52,13 @@ func TestReportsMustAgree(t *testing.T) {
 		{api.IsHung, func(r *Reports, _ int) { r.Outages = alone.Outages }, "an outage lasts"},
 		{api.IsHung, func(r *Reports, _ int) { r.Alerts = alone.Alerts }, "an alert"},
 	} {
-		s := &story{now: begin, Judge: New(begin, 1)}
+		s, written := &story{now: begin, Judge: New(begin, 1)}, 0
 		for n := range 100 {
-			if c.want == "no client" {
+			if c.want == "no client" && n < 30 {
 				s.now = s.now.Add(time.Second)
 			} else {
-				s.write(n+1, "x")
+				written++
+				s.write(written, "x")
 			}
 			r := agreeing(c.is, begin)
 			if c.edit != nil {

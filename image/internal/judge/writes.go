@@ -34,6 +34,8 @@ func (j *Judge) Answer(now time.Time, n, value int, boot string) {
 		j.broken(3, "the connection of client %d broke, although the guest hasn't restarted", n)
 	case j.safe && boot != j.boot:
 		j.broken(3, "the VM was called protected, and has restarted")
+	case j.unlisted != "":
+		j.broken(8, "%s", j.unlisted)
 	case j.killed && c.asked.After(j.harmed.Add(time.Second/2)): // so the dying host hasn't answered
 		j.killed = false
 		j.Counts.Kills++
