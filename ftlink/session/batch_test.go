@@ -27,7 +27,7 @@ func TestOffer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer peer.Close()
-	b := newBatched(conn, &traffic{})
+	b := newBatched(conn, newNetIO(conn), &traffic{})
 	random := rand.NewChaCha8([32]byte{1})
 	var want []byte
 	gather := func(n int) {

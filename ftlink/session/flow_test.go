@@ -304,7 +304,7 @@ func (p *pipe) Read([]byte) (int, error) { return 0, net.ErrClosed }
 
 func TestBatched(t *testing.T) {
 	p := &pipe{}
-	b := newBatched(p, &traffic{})
+	b := newBatched(p, newNetIO(p), &traffic{})
 	b.setStall(time.Minute)
 	write := func(n int, fill byte) {
 		if _, err := b.Write(bytes.Repeat([]byte{fill}, n)); err != nil {

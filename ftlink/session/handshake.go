@@ -41,7 +41,7 @@ func (l *Link) handshake(ctx context.Context, raw net.Conn, over Path, dialler b
 	if err := raw.SetDeadline(time.Now().Add(handshakeTime)); err != nil {
 		return nil, err
 	}
-	b := newBatched(raw, &l.traffic)
+	b := newBatched(raw, l.cfg.IO(raw), &l.traffic)
 	g := &leg{net: b, path: over}
 	var peer wire.Hello
 	if dialler {

@@ -39,7 +39,7 @@ func move(t *testing.T, l *Link, c *Conn, to Path) {
 // limitRate has the kernel pace the stream's leg to so many bytes a second, like a slow link.
 func limitRate(t testing.TB, c *Conn, rate int) {
 	t.Helper()
-	must(t, control(c.present().net.raw, func(fd int) error {
+	must(t, control(c.present().net.out.(netIO).raw, func(fd int) error {
 		return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MAX_PACING_RATE, rate)
 	}))
 }

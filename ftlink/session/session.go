@@ -72,6 +72,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"time"
 
@@ -184,6 +185,8 @@ type Config struct {
 	Management PathConfig
 	// Sockets opens those of both paths; OwnSockets by default.
 	Sockets Sockets
+	// IO returns the way to read and write a TCP connection; by default, its own methods.
+	IO func(net.Conn) IO
 
 	Stall time.Duration // DefaultStall by default
 	// Silence is how long the direct path may be silent, while the other one
@@ -233,6 +236,9 @@ func New(cfg Config) (*Link, error) {
 	}
 	if cfg.Sockets == nil {
 		cfg.Sockets = OwnSockets{}
+	}
+	if cfg.IO == nil {
+		cfg.IO = newNetIO
 	}
 	secure, err := newSecure(&cfg)
 	if err != nil {

@@ -29,7 +29,7 @@
 //
 // # Sockets
 //
-// Receive and Send hand buffers to the kernel, for hvd/iscsi. They are here as this is where addresses of memory are dealt with.
+// Receive and Send hand buffers to the kernel, for hvd/internal/rawio. They are here as this is where addresses of memory are dealt with.
 package mem
 
 import (

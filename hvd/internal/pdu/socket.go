@@ -2,10 +2,8 @@ package pdu
 
 import (
 	"io"
-	"net"
-	"syscall"
 
-	"github.com/duet-ft/duet/hvd/mem"
+	"github.com/duet-ft/duet/hvd/internal/rawio"
 )
 
 const (
@@ -37,12 +35,7 @@ func NewReceiver(r io.Reader) *Receiver {
 }
 
 // SourceOf returns the fastest way to read r.
-func SourceOf(r io.Reader) Source {
-	if s := newSocket(r); s != nil {
-		return s
-	}
-	return plain{r: r}
-}
+func SourceOf(r io.Reader) Source { return source{rawio.New(r)} }
 
 // Buffered is how many bytes can be read without waiting.
 func (r *Receiver) Buffered() int { return len(r.kept) }
@@ -80,7 +73,7 @@ func (r *Receiver) small(n int) ([]byte, error) {
 
 // Sender gathers PDUs. After an error it takes no more.
 type Sender struct {
-	to       Sink
+	to       sink
 	gathered []byte
 	few      [8]byte // what follows data that aren't copied
 	err      error
@@ -92,15 +85,10 @@ type Sink interface {
 }
 
 // NewSender returns a Sender that writes to w.
-func NewSender(w io.Writer) *Sender { return &Sender{to: SinkOf(w)} }
+func NewSender(w io.Writer) *Sender { return &Sender{to: sink{rawio.New(w)}} }
 
 // SinkOf returns the fastest way to write to w.
-func SinkOf(w io.Writer) Sink {
-	if s := newSocket(w); s != nil {
-		return s
-	}
-	return plain{w: w}
-}
+func SinkOf(w io.Writer) Sink { return sink{rawio.New(w)} }
 
 // Waiting is how many bytes Flush would send.
 func (s *Sender) Waiting() int { return len(s.gathered) }
@@ -130,12 +118,11 @@ func (s *Sender) put(head, data, tail []byte) error {
 
 // Try sends as many of the gathered bytes as the kernel takes at once. Flush sends the rest.
 func (s *Sender) Try() error {
-	socket, ok := s.to.(*socket)
-	if !ok || s.err != nil || len(s.gathered) == 0 {
+	if s.err != nil || len(s.gathered) == 0 {
 		return s.err
 	}
 	var n int
-	n, s.err = socket.try(s.gathered)
+	n, s.err = s.to.TryWrite(s.gathered)
 	s.gathered = s.gathered[:copy(s.gathered, s.gathered[n:])]
 	return s.err
 }
@@ -148,109 +135,13 @@ func (s *Sender) send(data, tail []byte) error {
 	return s.err
 }
 
-// plain is a stream that isn't a socket of the kernel's, as tests have them.
-type plain struct {
-	r io.Reader
-	w io.Writer
-}
+type source struct{ *rawio.Conn }
 
-func (s plain) Read(p, _ []byte) (int, error) { return s.r.Read(p) }
+func (s source) Read(p, more []byte) (int, error) { return s.Readv(p, more) }
 
-func (s plain) Write(a, b, c []byte) error {
-	for _, p := range [][]byte{a, b, c} {
-		if len(p) > 0 {
-			if _, err := s.w.Write(p); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
+type sink struct{ *rawio.Conn }
 
-// socket is one direction of a connection. It calls the kernel by hvd/mem, since a read and a write by Go's package net took one and a half
-// times as much processor time.
-type socket struct {
-	raw     syscall.RawConn
-	ready   func(fd uintptr) bool // what raw calls until it answers true, each time that the socket is ready
-	once    func(fd uintptr) bool // the same, for try
-	a, b, c []byte
-	n       int
-	err     syscall.Errno
-}
-
-func newSocket(stream any) *socket {
-	switch stream.(type) {
-	case *net.TCPConn, *net.UnixConn:
-	default:
-		return nil
-	}
-	raw, err := stream.(syscall.Conn).SyscallConn()
-	if err != nil {
-		return nil
-	}
-	return &socket{raw: raw}
-}
-
-func (s *socket) Read(p, more []byte) (int, error) {
-	if s.ready == nil {
-		s.ready = s.receive
-	}
-	s.a, s.b = p, more
-	err := s.raw.Read(s.ready)
-	s.a = nil
-	switch {
-	case err != nil:
-		return 0, err
-	case s.err != 0:
-		return 0, s.err
-	case s.n == 0:
-		return 0, io.EOF
-	}
-	return s.n, nil
-}
-
-func (s *socket) receive(fd uintptr) bool {
-	s.n, s.err = mem.Receive(fd, s.a, s.b)
-	return s.err != syscall.EAGAIN
-}
-
-func (s *socket) Write(a, b, c []byte) error {
-	if s.ready == nil {
-		s.ready = s.send
-	}
-	s.a, s.b, s.c = a, b, c
-	err := s.raw.Write(s.ready)
-	s.a, s.b, s.c = nil, nil, nil
-	if err == nil && s.err != 0 {
-		err = s.err
-	}
+func (s sink) Write(a, b, c []byte) error {
+	_, err := s.Writev(a, b, c)
 	return err
-}
-
-// try writes as much of p as there is room for.
-func (s *socket) try(p []byte) (n int, err error) {
-	if s.once == nil {
-		s.once = func(fd uintptr) bool { s.send(fd); return true }
-	}
-	s.a = p
-	err = s.raw.Write(s.once)
-	n, s.a = len(p)-len(s.a), nil
-	if err == nil && s.err != 0 && s.err != syscall.EAGAIN {
-		err = s.err
-	}
-	return n, err
-}
-
-func (s *socket) send(fd uintptr) bool {
-	for len(s.a)+len(s.b)+len(s.c) > 0 {
-		var n int
-		if n, s.err = mem.Send(fd, s.a, s.b, s.c); s.err != 0 {
-			return s.err != syscall.EAGAIN
-		}
-		for _, p := range []*[]byte{&s.a, &s.b, &s.c} {
-			k := min(n, len(*p))
-			*p, n = (*p)[k:], n-k
-		}
-	}
-	return true
 }
