@@ -50,7 +50,7 @@ emulated := -p 1 -timeout 6h
 verbose := -v -count=1 -timeout 24h
 
 .PHONY: help help-all test test-ci release-check test-rest test-all check pure slow web-ui native-failovers native quick race delays delays-overlay native-released native-mirror native-matrix ci-hosts \
-	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots bench bench-sizes fuzz fuzz-briefly sim mirror-proof fences flips matrix \
+	rest-long rest-hosts rest-pair rest-in-host rest-others nested packages test-packages demo kvm kvm-emulated screenshots bench bench-sizes bench-pair fuzz fuzz-briefly sim mirror-proof fences flips matrix \
 	reference soak-pair soak-native soak-owners soak-backups backup-servers vcsim soak-emulated soak-postgres soak-netboot soak-update soak lio host guests vmx torture kernel firmware image bundle release fmt
 .NOTPARALLEL: # an emulated host needs a core for itself
 
@@ -131,6 +131,7 @@ help-all: help
 	@echo '                      PROFILE=file writes where hvd spends them while it records;'
 	@echo '                      AGAINST=commit [ROUNDS=n] compares failovers with those of that commit, on one pair'
 	@echo 'make bench-sizes      the part of it about large guests, fast links and slow arrays, with a native pair'
+	@echo 'make bench-pair [ONLY=MirrorCommits] [ARGS=flags]   of those, the ones on native pairs; as root it counts system calls'
 	@echo 'make kernel           rebuild image/kernel/vmlinuz'
 	@echo 'make firmware         take the guests'"'"' firmware anew from Debian'"'"'s packages ovmf and seabios'
 
@@ -343,12 +344,17 @@ else
 	go run ./image/bench
 endif
 
-# The pair's volume is in memory: else this computer's fsync is all that is measured.
 bench-sizes: packages
 	$(call tier,bench-sizes) -p 1 $(verbose)
 	go test -p 1 -run '^$$' -bench 'AtSize|AtWireSpeed' -benchtime 1x -timeout 1h ./ftlink/session ./hvd/{backup,daemon,daemon/internal/monitor,driver,internal/checkpoint,internal/mirror,internal/smp,iscsi,machine,mem,vm}
 	go test -run '^$$' -bench AtSize -benchtime 3x ./hvd/daemon/volumecmd
-	TMPDIR=/dev/shm go test -run '^$$' -bench AtSize -benchtime 1x -timeout 1h $(native)
+	$(MAKE) -o packages bench-pair
+
+# The pair's volume is in memory: else this computer's fsync is all that is measured.
+# Only root outside a user namespace may count system calls, so it makes the tests' network namespace itself.
+as-root = $(shell unshare -n true 2>/dev/null && echo "-exec 'unshare -n env DUET_TEST_OFFLINE=1'")
+bench-pair: packages
+	TMPDIR=/dev/shm go test $(as-root) $(native) -run '^$$' -bench 'AtSize$(ONLY)' -benchtime 1x -timeout 1h $(ARGS)
 
 image:
 	go run ./image build -o $(or $(OUT),duet.img) -netboot $(basename $(or $(OUT),duet.img)).efi

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"strconv"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
@@ -28,61 +29,41 @@ func (r rig) backUp(ctx context.Context, to backup.Destination, rate int) (read,
 	return float64(m.ReadBytes), float64(m.API().StoredBytes), nil
 }
 
-// during runs do while the guest is backed up at the default rate, which must take longer.
-func (r rig) during(do func()) {
-	ctx, cancel := context.WithCancel(r.ctx)
+// duringBackup runs do while the guest is backed up at the default rate, which must take longer.
+// read is how many bytes the stream has covered. No target here reports holes, so all were read.
+func (s *side) duringBackup(do func(read *atomic.Int64)) {
+	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	opened, ended := make(chan struct{}), make(chan error, 1)
+	var read atomic.Int64
+	opened, ended, folder := make(chan struct{}), make(chan error, 1), backup.Folder(s.TempDir())
 	go func() {
-		_, err := backup.Write(ctx, backup.Folder(r.TempDir()), pairlab.Guest, func(ctx context.Context, mark string) (stream.Source, error) {
+		_, err := backup.Write(ctx, folder, pairlab.Guest, func(ctx context.Context, mark string) (stream.Source, error) {
 			defer close(opened)
-			return r.pair.API("a").ReadVM(ctx, pairlab.Guest, mark, api.DefaultRate)
+			from, err := s.pair.API(s.host).ReadVM(ctx, pairlab.Guest, mark, api.DefaultRate)
+			if err != nil {
+				return nil, err
+			}
+			return stream.Counted(from, func(done, _ int64) { read.Store(done) }), nil
 		}, backup.Options{})
 		ended <- err
 	}()
 	<-opened
-	do()
-	if cancel(); !errors.Is(<-ended, context.Canceled) {
-		r.Fatal("the backup has ended too early")
+	do(&read)
+	cancel()
+	if err := <-ended; !errors.Is(err, context.Canceled) {
+		s.Fatal("the backup has ended too early: ", err)
 	}
 }
 
-// bareRate is that of the initiator alone for the guest's disk, in bytes a second.
-func (r rig) bareRate() (rate float64) {
-	const depth = 8
-	check(r, r.pair.OnVolume(r.ctx, func(v *volume.Volume) error {
-		d, err := v.OpenDisk(r.ctx, pairlab.Guest, "root")
-		if err != nil {
-			return err
-		}
-		var all errgroup.Group
-		size, begun := d.Sectors()*volume.SectorSize, time.Now()
-		for first := range uint64(depth) {
-			all.Go(func() (err error) {
-				buf := make([]byte, stream.MaxRun)
-				for at := first * stream.MaxRun; at < size && err == nil; at += depth * stream.MaxRun {
-					err = d.Read(r.ctx, at/volume.SectorSize, buf[:min(stream.MaxRun, size-at)])
-				}
-				return err
-			})
-		}
-		err = all.Wait()
-		rate = float64(size) / time.Since(begun).Seconds()
-		return err
-	}))
-	return rate
-}
-
 // BenchmarkAtSizeBackup backs a full disk up into a folder, and again with 1 % of it changed in runs
-// of 1 MiB. The goals are a rate-ratio of 0.8, and 2 % read and stored. The stream passes the warden,
-// the VM's process, the daemon and TLS, all on this computer's cores.
+// of 1 MiB. The goal is 2 % read and stored. The stream passes the broker, the VM's process, the
+// daemon and TLS, all on this computer's cores, so its processor time says more than its rate.
 func BenchmarkAtSizeBackup(b *testing.B) {
 	fill := modelguest.Bulk{Count: 400, Size: 1 << 20, Stride: 1 << 20}
 	r := newRig(b, func(d *volume.Definition) { d.Disks[0].SizeBytes = fill.DiskBytes() })
 	guest, folder := r.dial(), backup.Folder(b.TempDir())
 	check(b, guest.expect(fill.Write(), "+OK"))
 	r.protect()
-	bare := r.bareRate()
 	used, begun := usageOf(b, r.pair), time.Now()
 	size, _, err := r.backUp(r.ctx, folder, 0)
 	rate := size / time.Since(begun).Seconds()
@@ -92,25 +73,55 @@ func BenchmarkAtSizeBackup(b *testing.B) {
 	read, stored, err := r.backUp(r.ctx, folder, 0)
 	check(b, err)
 	for unit, figure := range map[string]float64{
-		"bare-MB/s": bare / 1e6, "full-MB/s": rate / 1e6, "rate-ratio": rate / bare,
-		"read-%": 100 * read / size, "stored-%": 100 * stored / size, "ns/op": 0,
+		"full-MB/s": rate / 1e6, "read-%": 100 * read / size, "stored-%": 100 * stored / size, "ns/op": 0,
 	} {
 		b.ReportMetric(figure, unit)
 	}
 }
 
-// BenchmarkAtSizeBackupCommits has a protected guest commit, and then again during a backup. The
-// goal for rate-ratio is 0.9. The disk holds zeros, which are read and not sent.
-func BenchmarkAtSizeBackupCommits(b *testing.B) {
-	r := newRig(b, func(d *volume.Definition) { d.Disks[0].SizeBytes = 64 << 30 })
-	r.protect()
-	w := commits(r, 1)
-	alone, _ := r.measure("alone", w)
-	r.during(func() {
-		rate, _ := r.measure("backup", w)
-		b.ReportMetric(rate/alone, "rate-ratio")
-	})
-	b.ReportMetric(0, "ns/op")
+// BenchmarkAtSizeBackupReference runs the reference VM without a backup and with one, in turns. Its
+// clients try for 500 commits a second together. Nearly all of its writes meet copy-before-write,
+// since each backup is a new one. The disk holds zeros, which are read and not sent.
+func BenchmarkAtSizeBackupReference(b *testing.B) {
+	const turns, pause, settle = 3, 64 * time.Millisecond, 500 * time.Millisecond
+	for _, place := range []string{onIstgt, onLeader, onFollower} {
+		b.Run(place, func(b *testing.B) {
+			profile := modelguest.Reference
+			profile.Load.MemoryGiB = 0 // it only slows down state transfers
+			s := startSide(b, place, pairlab.Config{Profile: &profile, FreeMiB: 2048})
+			control, sessions := s.dial(), s.dialClients(profile.Clients)
+			check(b, control.expect(profile.Load.Command(), "+OK"))
+			clients := s.commit(sessions, pause)
+			blocks := func() int64 {
+				reply, err := control.do("BLOCKS")
+				n, parseErr := strconv.ParseInt(strings.TrimPrefix(reply, ":"), 10, 64)
+				check(b, err, parseErr)
+				return n
+			}
+			all := samples{}
+			sample := func(when string, read *atomic.Int64) {
+				s.sleep(settle)
+				written, commits, bytes, begun := blocks(), clients.commits.Load(), read.Load(), time.Now()
+				s.sleep(*rowFlag)
+				written, commits, bytes = blocks()-written, clients.commits.Load()-commits, read.Load()-bytes
+				took := time.Since(begun).Seconds()
+				all.add("writes "+when, float64(written)/took)
+				all.add("commits "+when, float64(commits)/took)
+				all.add("read "+when, float64(bytes)/took/(api.DefaultRate<<20))
+			}
+			for range turns {
+				sample("alone", new(atomic.Int64))
+				s.duringBackup(func(read *atomic.Int64) { sample("backup", read) })
+			}
+			clients.stop()
+			s.verify()
+			show(b, "writes a second without a backup", all["writes alone"], "")
+			show(b, "writes a second during a backup", all["writes backup"], "at least 1900")
+			show(b, "commits a second without a backup", all["commits alone"], "")
+			show(b, "commits a second during a backup", all["commits backup"], "")
+			show(b, "the backup's reads over its limit", all["read backup"], "at most 1.1")
+		})
+	}
 }
 
 // BenchmarkAtSizeBackupMemory writes all over a disk of 4 TiB, and again as fast as it can while the

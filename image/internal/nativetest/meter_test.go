@@ -46,9 +46,11 @@ func station(n int) modelguest.Station {
 }
 
 // newCard plugs a client into the bridge of host a of a fast pair.
-func newCard(pair *pairlab.Pair) *modelguest.Card {
+func newCard(pair *pairlab.Pair) *modelguest.Card { return newCardOn(pair, "a") }
+
+func newCardOn(pair *pairlab.Pair, host string) *modelguest.Card {
 	const number = 20
-	return modelguest.NewCard(station(number), station(pairlab.GuestNumber), pair.Host("a").Native().Ends.Clients)
+	return modelguest.NewCard(station(number), station(pairlab.GuestNumber), pair.Host(host).Native().Ends.Clients)
 }
 
 // session is a connection to a model guest, for commands whose replies are one line.

@@ -35,7 +35,7 @@ var buildReleased = sync.OnceValues(func() (string, error) {
 	return root, nil
 })
 
-func releasedProgram(t *testing.T, name string) string {
+func releasedProgram(t testing.TB, name string) string {
 	dir, err := buildReleased()
 	check(t, err)
 	return filepath.Join(dir, name)
