@@ -151,6 +151,9 @@ func (w *World) givenTo(e *engine) bool {
 	if o := w.copyIn(pair.Yielding); o != nil && w.volume.blockUndone && b == o.machine.Block() {
 		return true
 	}
+	if o := w.hosts[1-e.p.host]; o != nil && w.rollback.happened && o.machine.Block().Epoch > b.Epoch {
+		b = o.machine.Block() // the volume has gone back since the partner wrote it
+	}
 	return b.Kind == pair.Pair && b.Owner == hostID(e.p.host) && b.Seed == e.p.machine.CurrentSeed()
 }
 
