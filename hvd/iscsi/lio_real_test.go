@@ -49,6 +49,11 @@ type Part struct {
 var PartsOfHosts []Part
 
 func partsOfHosts(t *testing.T, tg *lio.Target) {
+	t.Run("no FUA", func(t *testing.T) {
+		if s := dialTest(t, lioConfig(tg, "host")); s.HonoursFUA() {
+			t.Errorf("%+v would get commits without a flush", s.Inquiry())
+		}
+	})
 	for _, p := range PartsOfHosts {
 		t.Run(p.Name, func(t *testing.T) { p.Run(t, tg) })
 	}

@@ -93,7 +93,7 @@ type Server struct {
 	Note func(line string)
 	// Logins changes whenever the target may have lost unflushed writes: iscsi.Session.Losses.
 	Logins func() uint64
-	// Look has the guest's engine look how the disks should answer.
+	// Look has the guest's engine look how the disks should answer. It must not call the Server.
 	Look func()
 	// LongEpochs lets a stream of long writes go 64 MiB between two syncs, and keeps their data
 	// without a copy. It is set before the first request, and alike on both hosts.

@@ -255,6 +255,12 @@ func (d *DiskIO) Sync(ctx context.Context) error {
 	return d.b.Sync(ctx)
 }
 
+// HonoursFUA is iscsi.Session.HonoursFUA of the volume, and false for any other kind.
+func (d *DiskIO) HonoursFUA() bool {
+	b, ok := d.b.(interface{ HonoursFUA() bool })
+	return ok && b.HonoursFUA()
+}
+
 // syncRest flushes if a callback of Fill or GrowDisk has written without doing so.
 func (d *DiskIO) syncRest(ctx context.Context) error {
 	if !d.unsynced.Load() {

@@ -47,6 +47,7 @@ type world struct {
 	now, safe disk // what the volume holds, and would hold without power
 	told      int  // segments that clients know of
 	logins    uint64
+	skipped   int // syncs that FUA has made needless
 }
 
 func newWorld(seed uint64, limits Limits) *world {
@@ -78,7 +79,7 @@ func (w *world) write() {
 		to++
 	}
 	data := bytes.Repeat([]byte{value}, (to-from)*SectorSize)
-	w.both(Command{Write, w.places[from].disk, w.places[from].sector, uint64(to - from), data})
+	w.both(Command{Disk: w.places[from].disk, Sector: w.places[from].sector, Len: uint64(to - from), Data: data})
 	for i := from; i < to; i++ {
 		s.end[i] = value
 		s.held[i] = append(s.held[i], value)
@@ -105,7 +106,7 @@ func (w *world) seed() {
 // land has the volume carry out one of the commands under way, in part if it fails.
 func (w *world) land(x Command, fails bool) {
 	if x.Op == Sync {
-		if !fails {
+		if !fails && !x.FUA {
 			w.safe = w.now
 		}
 		return
@@ -113,6 +114,9 @@ func (w *world) land(x Command, fails bool) {
 	for i, p := range w.places {
 		if p.disk == x.Disk && p.sector >= x.Sector && p.sector < x.Sector+x.Len && (!fails || w.IntN(2) == 0) {
 			w.now[i] = x.Data[(p.sector-x.Sector)*SectorSize]
+			if x.FUA && !fails {
+				w.safe[i] = w.now[i]
+			}
 		}
 	}
 }
@@ -183,7 +187,9 @@ func (w *world) step(t *testing.T) {
 		w.under = slices.Delete(w.under, i, i+1)
 		w.land(x, fails)
 		if !fails {
+			epochs := w.live.Epochs()
 			w.live.Done(x, w.logins)
+			w.checkDurable(t, x, w.live.Epochs() < epochs)
 		} else {
 			w.live.Cache.Done(x, false)
 		}
@@ -204,6 +210,16 @@ func (w *world) step(t *testing.T) {
 	}
 	w.checkRead(t)
 	w.checkSamples(t)
+}
+
+// checkDurable wants nothing in the volume's cache when an epoch has ended, with a sync or without.
+func (w *world) checkDurable(t *testing.T, x Command, ended bool) {
+	if ended && w.now != w.safe {
+		t.Fatalf("an epoch counts as durable; the volume holds %v, and %v without power", w.now, w.safe)
+	}
+	if ended && x.FUA {
+		w.skipped++
+	}
 }
 
 // checkRead compares what a guest reads with what it wrote.
@@ -231,7 +247,7 @@ func (w *world) fits(n int) bool {
 }
 
 // play has a guest write until all power fails, and looks at what is left.
-func play(t *testing.T, seed uint64, limits Limits) {
+func play(t *testing.T, seed uint64, limits Limits) *world {
 	w := newWorld(seed, limits)
 	for range 5 + w.IntN(150) {
 		w.step(t)
@@ -239,10 +255,11 @@ func play(t *testing.T, seed uint64, limits Limits) {
 	w.restart(true)
 	for n := w.told; n <= len(w.history); n++ {
 		if w.fits(n) {
-			return
+			return w
 		}
 	}
 	t.Fatalf("seed %d: the volume holds %v; clients know of %d of %d segments: %s", seed, w.safe, w.told, len(w.history)-1, fmt.Sprint(w.history))
+	return nil
 }
 
 // TestPowerCuts has all power fail at any moment, also behind a takeover: the volume holds what a guest wrote up to some moment, no earlier

@@ -22,6 +22,13 @@
 // So the volume holds, at any moment, all epochs up to some one and a part of the next, as a disk does whose power fails. What a guest says
 // behind a flush may leave once Durable has reached what Flush has returned.
 //
+// # FUA
+//
+// Where the volume honours force unit access (Limits.FUA), the writes of a small epoch carry it, and
+// a commit takes one round trip instead of two. Such an epoch still ends with a Sync command, which
+// is marked as one that needn't be sent. So an epoch becomes durable in one place, and is written
+// again if the session has changed by then.
+//
 // # Another host takes over
 //
 // The secondary hears now and then which epochs are durable, and drops them. More may be by the time that it takes over. If it wrote an old
