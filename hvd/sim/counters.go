@@ -38,6 +38,7 @@ type Counters struct {
 	TornWrites            int // writes that changed a part of their block
 	LostSwaps, LostWrites int // that a loss of the volume's power undid
 	NewLeaders            int // of a mirrored volume
+	SkippedSyncs          int // of epochs that were written with FUA
 	Reported              int // volumes that had gone back
 	Overtaken             int // heartbeats that came behind a later one
 

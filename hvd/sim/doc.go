@@ -31,7 +31,8 @@
 //
 // With Options.Shutdowns, one host or both are shut down with their guest meanwhile (shutdown.go).
 // With Options.Rollbacks, the volume goes back to an earlier state (rollback.go).
-// With Options.Mirror, a host that dies or freezes may take the volume's server with it.
+// With Options.Mirror, a host that dies or freezes may take the volume's server with it, and
+// small epochs are written with FUA instead of a sync.
 //
 // Outages (outage.go) meet the host that runs the VM, mostly alone: it dies, freezes or hangs, or loses its partner, one way or both, and the
 // volume; or everything loses power, and returns in any order. Each host's clock is right, or 1 % fast or slow. In one of ten worlds one host knows no counter.

@@ -59,6 +59,7 @@ type still struct {
 func (p *process) newEngine(g *guest) *engine {
 	e := &engine{p: p, guest: g}
 	e.outlet.Limits = p.w.volume.limits
+	e.outlet.Limits.FUA = p.w.Mirror
 	e.gate.Level, e.gate.Leased = p.w.level, p.leased
 	if p.w.Kind == Checkpoints {
 		e.cp = &checkpoints{turns: e.turn}

@@ -126,6 +126,11 @@ func (e *engine) carryOut(c writecache.Command) {
 		e.disk()
 		e.answer()
 	}
+	if c.Op == writecache.Sync && c.FUA && e.p.online != 0 {
+		e.p.w.count.SkippedSyncs++
+		e.p.after(0, func() { e.again(nil, nil, done) })
+		return
+	}
 	if c.Op == writecache.Sync {
 		e.sync(done)
 		return
@@ -139,11 +144,11 @@ func (e *engine) carryOut(c writecache.Command) {
 		e.p.after(0, done)
 		return
 	}
-	e.store(key, content.newest(), done)
+	e.store(key, content.newest(), c.FUA && !e.p.w.bugs.dropsFUA, done)
 }
 
-func (e *engine) store(key int, r record, done func()) {
-	e.p.w.volume.store(e, key, r, func(err error) { e.again(err, func() { e.store(key, r, done) }, done) })
+func (e *engine) store(key int, r record, fua bool, done func()) {
+	e.p.w.volume.store(e, key, r, fua, func(err error) { e.again(err, func() { e.store(key, r, fua, done) }, done) })
 }
 
 func (e *engine) sync(done func()) {

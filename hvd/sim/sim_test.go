@@ -136,7 +136,8 @@ func TestSeeds(t *testing.T) {
 		n /= 10
 	}
 	// TestMirrorLosesItsLeader and TestRollbacks require what only their options bring about.
-	missing := slices.DeleteFunc(play(t, n, Options{}).Missing(), func(name string) bool { return name == "NewLeaders" || name == "Reported" })
+	elsewhere := []string{"NewLeaders", "SkippedSyncs", "Reported"}
+	missing := slices.DeleteFunc(play(t, n, Options{}).Missing(), func(name string) bool { return slices.Contains(elsewhere, name) })
 	if len(missing) > 0 && n >= 10000 && *kindFlag == "" {
 		t.Errorf("the histories never met: %v", missing)
 	}
@@ -173,6 +174,9 @@ func TestMirrorLosesItsLeader(t *testing.T) {
 		total := play(t, n, Options{Mirror: true, OneAtATime: single})
 		if total.NewLeaders == 0 || single && total.Boots != int(n) {
 			t.Errorf("%d new leaders and %d boots in %d histories", total.NewLeaders, total.Boots, n)
+		}
+		if total.SkippedSyncs == 0 {
+			t.Error("no epoch was written with FUA")
 		}
 	}
 }

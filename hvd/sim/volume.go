@@ -110,7 +110,7 @@ func (v *volume) noteStuck() {
 // write changes a block and syncs it.
 func (v *volume) write(e *engine, key int, r record, reply func(error)) {
 	login, losses := e.p.online, e.p.losses()
-	v.store(e, key, r, func(err error) {
+	v.store(e, key, r, false, func(err error) {
 		if err = v.flush(e.p, login, err); err == nil && e.p.losses() != losses {
 			err = persist.ErrLost
 		}
@@ -119,8 +119,9 @@ func (v *volume) write(e *engine, key int, r record, reply func(error)) {
 }
 
 // store changes a block, if the reservation lets its host. One that fails, or whose host died before
-// the volume had all of its data, may be torn: it changes one copy of two.
-func (v *volume) store(e *engine, key int, r record, reply func(error)) {
+// the volume had all of its data, may be torn: it changes one copy of two. With fua, one that
+// succeeds makes its own block durable, and no other.
+func (v *volume) store(e *engine, key int, r record, fua bool, reply func(error)) {
 	p := e.p
 	c := command{p: p, port: p.host, login: p.online, kind: writes, most: soon}
 	if v.w.bugs.keepSession { // the later a write comes, the sooner that is found
@@ -139,6 +140,9 @@ func (v *volume) store(e *engine, key int, r record, reply func(error)) {
 		v.data[key], v.pages[key] = v.landed(v.data[key], r, torn), cachedPage{writer: p}
 		if failed {
 			return errMedium
+		}
+		if fua {
+			v.medium.data[key], v.pages[key] = v.data[key], cachedPage{}
 		}
 		return nil
 	}, reply)

@@ -69,7 +69,7 @@ type Options struct {
 	// Shutdowns has hosts shut down, too; see shutdown.go.
 	Shutdowns bool
 
-	// Mirror has the volume on the hosts' own disks: see World.loseLeader.
+	// Mirror has the volume on the hosts' own disks: see World.loseLeader. It honours FUA.
 	Mirror bool
 
 	// Rollbacks has the volume go back to an earlier state once; see rollback.go.
@@ -148,6 +148,7 @@ type bugs struct {
 	echoUnheard      bool // each heartbeat of the heir's counts as an echo
 	trustsFlush      bool // a failed flush is repeated without the writes before it
 	trustsFound      bool // a takeover doesn't write back what it finds on the volume
+	dropsFUA         bool // a write goes without FUA, and its sync is skipped all the same
 	trustsOwnBlock   bool // a repeated swap doesn't write the block that it finds again
 	neverProbes      bool // a secondary doesn't try a flush before it takes over for a lost volume
 	swapTimesOut     bool // an arbiter operation is given up after 5 s
