@@ -10,6 +10,10 @@
 // protocol, the write cache and the volume's format know nothing of the mirror. Nothing listens for
 // iSCSI on the network.
 //
+// A WRITE with FUA costs one round trip on the link from either host. If it came through a tunnel,
+// the leader sends the answer behind the write, and the tunnel holds it until the follower's disk
+// is done (rule R16). A write and a flush cost two round trips, and four from the follower.
+//
 // Package core has the protocol and its rules. This package gives it a disk (disk.go, attach.go),
 // a link (link.go, tunnel.go), a witness (vote.go), timers (steer.go, pace.go) and initiators
 // (service.go). The daemon uses format.go, control.go and owndisk.go. Real disks need the rest:

@@ -27,13 +27,21 @@ const (
 	kindPeeked // its answer
 	kindRepair // asks the leader to rewrite a core.Extent, in JSON
 	kindSurvey // asks the partner to read its disk's size again
+	kindHeld   // a tunnel's; it only follows a core.DurableWrite, which release 0.3.0 never gets
 )
 
 var errHungUp = errors.New("this host's disk has left the mirror")
 
+// frameConn is what a stream needs of a session.Conn.
+type frameConn interface {
+	SendMirror(head, data []byte) error
+	Abort(error)
+	Path() session.Path
+}
+
 // stream is one connection to the partner's process.
 type stream struct {
-	conn    *session.Conn
+	conn    frameConn
 	tunnels tunnels
 
 	// These are guarded by process.mu.
@@ -68,7 +76,9 @@ type handler struct {
 }
 
 // Up implements session.Handler.
-func (h *handler) Up(c *session.Conn) {
+func (h *handler) Up(c *session.Conn) { h.up(c) }
+
+func (h *handler) up(c frameConn) {
 	s := &stream{conn: c, peeks: map[uint64]chan []diskCopy{}}
 	s.tunnels.init(s.send, h.self < h.partner)
 	h.current = s
@@ -111,20 +121,20 @@ func (p *process) disconnect(why error) {
 }
 
 // Frame implements session.Handler. It never waits for a disk or an initiator.
-func (h *handler) Frame(c *session.Conn, f wire.Frame) {
+func (h *handler) Frame(_ *session.Conn, f wire.Frame) {
 	var err error
 	switch s, b := h.current, f.Payload; {
 	case f.Type != wire.TypeMirror || len(b) == 0:
 		err = fmt.Errorf("%w: %v", wire.ErrFrame, f.Type)
 	case b[0] < kindReport:
 		err = h.receive(s, b)
-	case b[0] >= kindOpen && b[0] <= kindClose:
+	case b[0] >= kindOpen && b[0] <= kindClose, b[0] == kindHeld:
 		err = s.tunnels.receive(b, h.serveTunnel)
 	default:
 		h.do(func(*core.Node) { err = h.hear(s, b[0], b[1:]) })
 	}
 	if err != nil {
-		c.Abort(err)
+		h.current.conn.Abort(err)
 	}
 }
 
@@ -231,8 +241,8 @@ func (p *process) since(t *atomic.Int64) time.Duration {
 // beat sends heartbeats, and watches the partner's silence.
 func (p *process) beat(ctx context.Context, link *session.Link) {
 	var sent time.Time
-	for last, step := time.Now(), p.Heartbeat/2; sleep(ctx, step); last = time.Now() {
-		if time.Since(last) > step+2*p.Heartbeat { // what has come in meanwhile may be unread
+	for last := time.Now(); sleep(ctx, p.untilBeat(sent)); last = time.Now() {
+		if time.Since(last) > p.Heartbeat*5/2 { // what has come in meanwhile may be unread
 			p.stamp(&p.awake)
 		}
 		if time.Since(sent) >= p.Heartbeat {
@@ -247,6 +257,19 @@ func (p *process) beat(ctx context.Context, link *session.Link) {
 			})
 		}
 	}
+}
+
+// untilBeat returns the time until the next heartbeat is due, or until the partner could be
+// suspected. From then on that is checked twice for each heartbeat.
+func (p *process) untilBeat(sent time.Time) time.Duration {
+	pause := p.Heartbeat - time.Since(sent)
+	if p.stream.Load() == nil {
+		return pause
+	}
+	if left := time.Duration(p.SuspectAfter)*p.Heartbeat - p.since(&p.heard); left > 0 {
+		return min(pause, left)
+	}
+	return min(pause, p.Heartbeat/2)
 }
 
 // suspects applies the limits of ftlink/pair, so that the volume is back when a VM needs it.

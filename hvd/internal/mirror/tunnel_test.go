@@ -3,6 +3,7 @@ package mirror
 import (
 	"bytes"
 	"io"
+	"math"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -69,7 +70,46 @@ func TestTunnelsEndWithTheStream(t *testing.T) {
 	})
 }
 
+// TestHeldBytesKeepTheirOrder: they hold up the rest of their tunnel, and no other one.
+func TestHeldBytesKeepTheirOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, opened := joinTunnels(t)
+		near, far := a.dial(), (<-opened).(*tunnel)
+		other, otherFar := a.dial(), (<-opened).(*tunnel)
+		send := func(c *tunnel, after uint64, text string) {
+			c.holdFor(after)
+			if _, err := io.WriteString(c, text); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want := func(c *tunnel, want string) {
+			t.Helper()
+			if synctest.Wait(); c.in.String() != want {
+				t.Errorf("the reader has %q, want %q", c.in, want)
+			}
+		}
+		for i, after := range []uint64{0, 2, 0, 1, 3, 4} {
+			send(far, after, "abcdef"[i:][:1])
+		}
+		send(otherFar, 0, "x")
+		want(other, "x")
+		for upTo, text := range []string{"a", "a", "abcd", "abcde"} {
+			a.release(uint64(upTo))
+			want(near, text)
+		}
+		send(otherFar, 3, "y")
+		want(other, "xy")
+		far.Close()
+		synctest.Wait()
+		a.release(4)
+		if got, err := io.ReadAll(near); string(got) != "abcde" || err != nil || len(a.holding) > 0 {
+			t.Errorf("after the close: %q, %v; %d tunnels hold bytes", got, err, len(a.holding))
+		}
+	})
+}
+
 func FuzzTunnelFrames(f *testing.F) {
+	f.Add([]byte{kindOpen, 2, 0, 0, 0, 0xff, kindHeld, 2, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 7, 0xff, kindData, 2, 0, 0, 0, 7})
 	f.Add([]byte{kindOpen, 2, 0, 0, 0, 0xff, kindData, 2, 0, 0, 0, 7, 0xff, kindCredit, 2, 0, 0, 0, 1, 0, 0, 0, 0xff, kindClose, 2, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, frames []byte) {
 		var ts tunnels
@@ -79,8 +119,9 @@ func FuzzTunnelFrames(f *testing.F) {
 				break
 			}
 		}
+		ts.release(math.MaxUint64)
 		for _, c := range ts.open {
-			if c.unacked > tunnelWindow || c.closed {
+			if c.unacked > tunnelWindow || c.closed || len(c.held) > 0 {
 				t.Errorf("an open tunnel is %+v", c)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/duet-ft/duet/hvd/internal/pdu"
 )
@@ -24,7 +25,8 @@ type task struct {
 	got, asked    int
 	dataSN, r2tSN uint32
 
-	confirmed bool // by a call of the store
+	confirmed bool         // by a call of the store
+	extra     atomic.Int32 // calls of leave to come before the last one
 
 	// Guarded by Target.mu.
 	aborted bool // it doesn't execute, unless it has begun
@@ -116,15 +118,25 @@ func (s *session) awaitActive(match func(*task) bool) error {
 	})
 }
 
-// run executes a command and answers it. It leaves the task set first, so that an initiator that
-// doesn't read holds up no other.
-func (k *task) run() {
-	in, err := k.execute()
-	putBuffer(k.data)
+// leave takes the task out of the task set, once both run and the store are done with it.
+func (k *task) leave() {
+	if k.extra.Add(-1) >= 0 {
+		return
+	}
 	k.mu.Lock()
+	defer k.mu.Unlock()
 	delete(k.set.active, k)
 	k.set.yield(k)
 	k.changed.Broadcast()
+}
+
+// run executes a command and answers it. Leaving the task set doesn't wait for the answer, so that
+// an initiator that doesn't read holds up no other.
+func (k *task) run() {
+	in, err := k.execute()
+	putBuffer(k.data)
+	k.leave()
+	k.mu.Lock()
 	quiet := k.ended || k.silent
 	k.mu.Unlock()
 

@@ -73,6 +73,7 @@ type input struct {
 	request      Kind
 	index, value u8
 	slot         u8
+	relayed      bool
 	message      uint16
 	header       // to boot with; for a grant, its claim
 }
@@ -82,7 +83,7 @@ type output struct {
 	message               uint16
 	hangUp, serve, answer bool
 	ok                    bool // of serve and answer
-	slot                  u8
+	slot, after, released u8
 }
 
 // pendingJob is a Job as the disk sees it.
@@ -90,6 +91,7 @@ type pendingJob struct {
 	kind                  Kind
 	chunk, value          u8
 	meta, isMap, isRecord bool
+	durable               bool // a write of data
 	header                header
 }
 
@@ -198,8 +200,8 @@ func (r *replay) give(in input) {
 		}
 		n.Done(j, true)
 	case inSubmit:
-		request := &Request{Kind: in.request, Caller: in.slot}
-		if in.request == Write {
+		request := &Request{Kind: in.request, Relayed: in.relayed, Caller: in.slot}
+		if request.writes() {
 			request.Off, request.Len, request.Data = int64(in.index), 1, []byte{in.value}
 		}
 		n.Submit(request)
@@ -250,7 +252,8 @@ func (r *replay) describe(parent uint32, by input) *nodeState {
 	s.pass, _ = r.node.Progress()
 	s.summing = slices.ContainsFunc(r.node.ops, func(o *op) bool { return o.Kind == Sum })
 	for _, j := range r.jobs {
-		p := pendingJob{kind: j.Kind, chunk: u8(j.Off - StoreOffset), meta: j.Durable, isMap: j.Off == MapOffset}
+		p := pendingJob{kind: j.Kind, chunk: u8(j.Off - StoreOffset), isMap: j.Off == MapOffset}
+		p.meta, p.durable = j.Durable && j.Off < StoreOffset, j.Durable && j.Off >= StoreOffset
 		if c := j.record; c != nil {
 			p.isRecord, p.header.record = true, record{u8(c.Shared), c.Seen.Disk[0], u8(c.Seen.Term), u8(c.Seen.Shared)}
 		} else if h, err := ParseHeader(j.Data); err == nil {
@@ -285,8 +288,10 @@ func (r *replay) HangUp()       { r.emit(output{hangUp: true}) }
 func (r *replay) Serve(on bool) { r.emit(output{serve: true, ok: on}) }
 
 func (r *replay) Answer(q *Request) {
-	r.emit(output{answer: true, ok: q.Err == nil, slot: q.Caller.(u8)})
+	r.emit(output{answer: true, ok: q.Err == nil, slot: q.Caller.(u8), after: u8(q.After)})
 }
+
+func (r *replay) Release(upTo uint64) { r.emit(output{released: u8(upTo)}) }
 
 func (r *replay) Send(m Message) {
 	if !r.last {
@@ -308,6 +313,7 @@ type fingerprint struct {
 // unimportant are the fields that decide nothing, or follow from others.
 var unimportant = map[string]bool{
 	"env": true, "Geometry": true, "stats": true, "findings": true, "Sent": true, "Bytes": true, "tags": true, "Volume": true,
+	"Over": true,
 }
 
 func (f *fingerprint) number(n uint64) { f.b = binary.AppendUvarint(f.b, n) }

@@ -7,8 +7,8 @@
 // A disk is Paired, Sole or Behind in a term. States are durable before they are announced or used.
 //
 //   - R1 (requests.go). A Paired leader answers a command only after the follower has acknowledged
-//     it: a write as executed, a flush as flushed, a read by a round trip. A Sole disk answers
-//     alone, also after a reboot. Nothing else serves.
+//     it: a write as executed, a durable write or a flush as durable, a read by a round trip. R16
+//     is the exception. A Sole disk answers alone, also after a reboot. Nothing else serves.
 //   - R2 (roles.go). A broken stream ends the term's mirroring. Paired(t) becomes Sole only by the
 //     witness's grant for t, or if its partner says on the present stream that it is Behind, with a
 //     term of at most t. A grant counts only while the disk is still Paired(t). A refusal changes
@@ -48,12 +48,17 @@
 //     repair overwrites a readable sector with the other disk's, unless it has been written since.
 //   - R15 (roles.go, resync.go). The data grows with a pairing, after both disks have zeroed the
 //     new part. A follower that has missed this takes the size at its next resync.
+//   - R16 (durable.go). A durable write is one message, and one write on each disk. It makes only
+//     itself durable, so it never counts as a flush. If it came from the follower's host, the leader
+//     answers once its own disk has it. That host holds the answer until its disk has each durable
+//     write of the stream up to this one, and drops it if the stream ends first. The range stays
+//     locked until the acknowledgement, so nobody reads or overwrites what one disk may yet lack.
 //
 // # Why it is safe
 //
-// Both Paired disks of a term hold every flushed write. At most one leaves the term as Sole, and
-// only a Sole disk begins the next. A deposed leader gets no acknowledgement, so it answers nothing
-// and extends no VM's lease. No clock is involved: any suspicion may be false.
+// Both Paired disks of a term hold every flushed or durable write. At most one leaves the term as
+// Sole, and only a Sole disk begins the next. A deposed leader gets no acknowledgement and has no
+// answer released, so it extends no VM's lease. No clock is involved: any suspicion may be false.
 //
 // # Disks that are put back
 //
@@ -66,7 +71,8 @@
 //
 // It sends no proof with its state, and so gets no ticks. It leaves the record alone, so nothing
 // that it does makes a disk stale. With that release on either host, only terms show that an image
-// is old, and an interrupted resync begins again.
+// is old, and an interrupted resync begins again. As a follower it gets a durable write as a write
+// and a flush, and no answer before it has acknowledged both.
 //
 // # Disks that fail
 //

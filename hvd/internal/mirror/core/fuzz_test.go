@@ -25,7 +25,7 @@ func TestGoldenFormats(t *testing.T) {
 		record = "4455455447454e53" + "0100000000000000" + "0200000000000000" +
 			"03000000000000000000000000000000" + "0400000000000000" + "0500000000000000" + "0600000000000000"
 		sum     = "be70fdb0190bf22a98eba0195c4586e2"
-		message = "01020304060708090a0b0c0d0e" + "0801" + "02000000" + "0300000000000000" + "0400000000000000"
+		message = "01020304060708090a0b0c0d0e0f" + "0801" + "02000000" + "0300000000000000" + "0400000000000000"
 	)
 	stored := sample
 	stored.Trailer = Trailer{Lead: 8, Conflict: true}
@@ -42,7 +42,7 @@ func TestGoldenFormats(t *testing.T) {
 		t.Errorf("sum: got %s", got)
 	}
 	var all []byte
-	for _, k := range []Kind{Read, Write, Zero, Flush, Sum, ping, ack, state, invite, pair, leave, dismiss, tick} {
+	for _, k := range []Kind{Read, Write, Zero, Flush, Sum, ping, ack, state, invite, pair, leave, dismiss, tick, DurableWrite} {
 		all = append(all, byte(k))
 	}
 	if got := hex.EncodeToString(Message{Kind: ack, Failed: true, Tag: 2, Off: 3, Len: 4}.AppendHead(all)); got != message {
@@ -113,6 +113,7 @@ func FuzzHeader(f *testing.F) {
 func FuzzMessage(f *testing.F) {
 	f.Add(append(Message{Kind: state, Header: &sample}.AppendHead(nil), 0xff))
 	f.Add(append(Message{Kind: Write, Tag: 1, Len: 1}.AppendHead(nil), 7))
+	f.Add(append(Message{Kind: DurableWrite, Tag: 1, Len: 1}.AppendHead(nil), 7))
 	f.Add(Message{Kind: ack, Tag: 1}.AppendHead(nil))
 	f.Add(Message{Kind: tick, Tag: 1, Off: 2, Len: 3}.AppendHead(nil))
 	f.Add(encode(Message{Kind: state, Tag: 58, Header: &sample}.AppendHead(nil), proof{sampleRecord, true, true}))

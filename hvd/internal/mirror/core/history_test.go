@@ -18,6 +18,7 @@ type call struct {
 	period       int // the number of restarts before its host began to serve
 	term         uint64
 	began, ended int64 // 0 without an answer
+	stream       int   // on which a relayed one came
 }
 
 func (h *history) tick() int64 {
@@ -76,6 +77,7 @@ func (h *history) operations(at int64) (ops []porcupine.Operation) {
 		op := porcupine.Operation{Call: limit, Return: limit}
 		if answered {
 			op.Call, op.Return = c.began, min(c.ended, limit)
+			a.flushes = a.flushes || c.Kind == DurableWrite
 			if a.sees = c.Kind == Read || c.Kind == Swap; a.sees {
 				a.seen, a.writes = c.Found[i], c.Kind == Swap && string(c.Found) == string(c.Old)
 			}

@@ -24,7 +24,9 @@ const (
 	leave   // the follower asks for a planned stop
 	dismiss // the leader tells the follower to become Behind
 	tick    // a generation: Off is the leader's Shared, Len its At. The ack's Off is the follower's Shared
-	clean   // no message: a flush of both disks and two generations, after which marks are cleared
+	// DurableWrite is a Write that survives a power cut. It makes no other write durable.
+	DurableWrite
+	clean // no message: a flush of both disks and two generations, after which marks are cleared
 )
 
 // Message is what nodes send each other, in order, on one stream. In little endian:
@@ -32,7 +34,7 @@ const (
 //	kind u8, failed u8, tag u32, offset u64, length u64; the header for state and pair; data
 //
 // The last Tag bytes of a state's data are its proof. To release 0.3.0 they are bits beyond the end
-// of the map, and it gets no tick.
+// of the map, and it gets no tick and no DurableWrite.
 type Message struct {
 	Kind     Kind
 	Failed   bool
@@ -92,10 +94,10 @@ func ParseMessage(b []byte) (Message, error) {
 	}
 	const maxRead = 1 << 20
 	switch {
-	case m.Kind < Read || m.Kind > tick || m.Kind == Swap,
+	case m.Kind < Read || m.Kind > DurableWrite || m.Kind == Swap,
 		m.Kind == state && uint64(m.Tag) > uint64(len(m.Data)),
 		m.Off < 0 || m.Off > MaxSize || m.Len < 0 || m.Len > MaxSize,
-		m.Kind == Write && m.Len != int64(len(m.Data)),
+		(m.Kind == Write || m.Kind == DurableWrite) && m.Len != int64(len(m.Data)),
 		(m.Kind == Read || m.Kind == Sum) && m.Len > maxRead:
 		return Message{}, errMessage
 	}

@@ -26,8 +26,8 @@ import (
 //	heals     the two original disks pair again from any state, without the witness
 //	survives  either disk of a pair serves alone with the witness, unless the other has asked first
 //
-// Reads and writes of data end at once here. The simulator has them overtake each other, tear and
-// fail. States are compared by 64-bit hashes.
+// Reads and writes of data end at once here, except durable ones. The simulator has them overtake
+// each other, tear and fail. States are compared by 64-bit hashes.
 
 type bounds struct {
 	chunks, writes, depth, terms, swaps, wipes u8
@@ -41,8 +41,10 @@ type bounds struct {
 	slowMap    bool // the same for the dirty map
 	stops      bool // planned stops
 	faults     bool // disks are taken out of service
+	steady     bool // no host crashes
 
 	mends, disputes, grows bool // see search_disks_test.go
+	durables               bool // see search_durable_test.go
 }
 
 // searches are the sets of bounds. Those of mutations_test.go refer to them.
@@ -65,7 +67,11 @@ var searches = map[string]bounds{
 	"mends":   {chunks: 1, writes: 1, depth: 1, terms: 2, swaps: 1, mends: true},
 	"dispute": {chunks: 1, writes: 1, depth: 1, terms: 2, disputes: true},
 	"growth":  {chunks: 2, writes: 1, depth: 1, terms: 2, grows: true},
+	"durable": {chunks: 1, writes: 1, depth: 1, terms: 2, lateVotes: true, stops: true, faults: true, streams: 1, durables: true},
+	"early":   {chunks: 1, writes: 2, depth: 2, terms: 1, streams: 1, durables: true, steady: true},
+	"vouched": {chunks: 1, writes: 1, depth: 1, terms: 2, streams: 1, mends: true, durables: true},
 	"quick":   {chunks: 1, writes: 1, depth: 1, terms: 2},
+	"relayed": {chunks: 1, writes: 1, depth: 1, terms: 1, streams: 1, durables: true},
 }
 
 // Disks have the IDs 1 to 3, and witnesses those from firstWitness on.
@@ -81,6 +87,9 @@ type command struct {
 	chunk, value u8
 	covers       [2]u8 // a flush: the values that were acknowledged when it arrived
 	stale        bool  // it must not be answered
+	relayed      bool  // it came from the other host,
+	orphaned     bool  // on a stream that has ended
+	after        u8    // see Request.After
 }
 
 type claim struct {
@@ -96,6 +105,7 @@ type host struct {
 	pending [2]command
 	acked   [2]u8
 	claim   claim // in the network; it outlives a crash
+	holding
 }
 
 type world struct {
@@ -131,7 +141,7 @@ func (s *search) give(i u8, in input) {
 	s.apply(i, in)
 	for {
 		k := slices.IndexFunc(s.node(i).jobs, func(j pendingJob) bool {
-			return !j.meta || j.isMap && !s.slowMap || !j.isMap && !s.slowHeader
+			return !j.durable && (!j.meta || j.isMap && !s.slowMap || !j.isMap && !s.slowHeader)
 		})
 		if k < 0 {
 			return
@@ -152,6 +162,8 @@ func (s *search) execute(i u8, k int) input {
 	case j.meta:
 		j.header.marks, j.header.record = h.marks, h.record
 		h.header = j.header
+	case j.durable:
+		h.cache[j.chunk], h.medium[j.chunk] = j.value, j.value
 	case j.kind == Write:
 		h.cache[j.chunk] = j.value
 	case j.kind == Flush:
@@ -165,7 +177,7 @@ func (s *search) execute(i u8, k int) input {
 // finishSaves completes the slow jobs of one kind. Both copies of the header take one step.
 func (s *search) finishSaves(i u8, isMap bool) {
 	for {
-		k := slices.IndexFunc(s.node(i).jobs, func(j pendingJob) bool { return j.isMap == isMap })
+		k := slices.IndexFunc(s.node(i).jobs, func(j pendingJob) bool { return j.meta && j.isMap == isMap })
 		if k < 0 {
 			return
 		}
@@ -184,7 +196,10 @@ func (s *search) apply(i u8, in input) {
 	for _, o := range t.out {
 		switch {
 		case o.hangUp:
-			h.up, h.inbox = false, [8]uint16{}
+			h.hangUp()
+		case o.released != 0:
+			h.released = o.released
+			s.release(i)
 		case o.serve && o.ok && !s.holdsBack(i):
 			s.serve(i)
 		case o.answer:
@@ -211,25 +226,31 @@ func (s *search) serve(i u8) {
 		s.allowed[c] = 1 << v
 		for k, x := range other.pending {
 			other.pending[k].stale = x.stale || x.covers[c] > v
+			for _, held := range []*command{&h.held[k], &other.held[k]} {
+				held.stale = held.stale || held.covers[c] > v
+			}
 		}
 	}
 }
 
-func (s *search) request(i u8, kind Kind, chunk u8) {
+func (s *search) request(i u8, kind Kind, chunk u8, relayed bool) {
 	h := &s.h[i]
-	x := command{kind: kind, stale: s.server != i}
+	x := command{kind: kind, stale: s.server != i, relayed: relayed}
 	switch kind {
-	case Write:
+	case Write, DurableWrite:
 		s.world.writes++
 		if x.chunk, x.value = chunk, s.world.writes; !x.stale {
 			s.allowed[chunk] |= 1 << x.value
+		}
+		if kind == DurableWrite {
+			x.covers[chunk] = x.value
 		}
 	case Flush:
 		x.covers = h.acked
 	}
 	slot := u8(slices.Index(h.pending[:], command{}))
 	h.pending[slot] = x
-	s.give(i, input{kind: inSubmit, request: kind, index: x.chunk, value: x.value, slot: slot})
+	s.give(i, input{kind: inSubmit, request: kind, index: x.chunk, value: x.value, slot: slot, relayed: relayed})
 }
 
 func (s *search) answer(i u8, o output) {
@@ -238,9 +259,18 @@ func (s *search) answer(i u8, o output) {
 	if h.pending[o.slot] = (command{}); !o.ok {
 		return
 	}
+	if x.after = o.after; x.relayed {
+		s.relay(1-i, x)
+		return
+	}
+	s.deliver(i, x)
+}
+
+// deliver gives an initiator the answer of host i.
+func (s *search) deliver(i u8, x command) {
 	s.check(s.lossy || !x.stale, "deposed")
 	if x.kind == Write {
-		h.acked[x.chunk] = x.value
+		s.h[i].acked[x.chunk] = x.value
 	}
 	s.noteFlush(x)
 	for c, v := range x.covers {
@@ -291,9 +321,10 @@ type stepper func(enabled bool, host u8, name string, do func())
 func (s *search) duties(i, terms u8, step stepper) {
 	h, n := &s.h[i], s.node(i)
 	step(h.inbox[0] != 0, i, "receives", func() { s.receive(i) })
-	for _, j := range n.jobs {
+	for k, j := range n.jobs {
+		step(j.durable, i, "writes durably", func() { s.give(i, s.execute(i, k)) })
 		step(j.isMap, i, "writes its map", func() { s.finishSaves(i, true) })
-		step(!j.isMap, i, "writes its header", func() { s.finishSaves(i, false) })
+		step(j.meta && !j.isMap, i, "writes its header", func() { s.finishSaves(i, false) })
 	}
 	resyncing := n.view.Role == Resyncing
 	step(resyncing && n.pass.Left > 0 && !n.summing, i, "compares a chunk", func() { s.give(i, input{kind: inCompare}) })
@@ -340,17 +371,19 @@ func (s *search) steps(step stepper) {
 	s.diskSteps(step)
 	for i := range u8(2) {
 		h, n := &s.h[i], s.node(i)
-		mortal := !s.spares || s.putBack == i+1
+		mortal := !s.steady && (!s.spares || s.putBack == i+1)
 		give := func(in input) func() { return func() { s.give(i, in) } }
 		s.duties(i, s.terms, step)
 		open := n.view.Serving && !s.holdsBack(i) && slices.Contains(h.pending[:s.depth], command{})
 		for c := range s.chunks {
-			step(open && s.world.writes < s.bounds.writes && int64(c) < n.view.Size, i, "gets a write", func() { s.request(i, Write, c) })
+			writable := open && s.world.writes < s.bounds.writes && int64(c) < n.view.Size
+			step(writable, i, "gets a write", func() { s.request(i, Write, c, false) })
+			s.durableSteps(i, c, writable, step)
 			step(h.cache[c] != h.medium[c], i, "destages", func() { h.medium[c] = h.cache[c] })
 		}
-		step(open, i, "gets a flush", func() { s.request(i, Flush, 0) })
+		step(open, i, "gets a flush", func() { s.request(i, Flush, 0, false) })
 		// A read changes nothing, so only those of a deposed leader matter.
-		step(open && s.server != i, i, "gets a read", func() { s.request(i, Read, 0) })
+		step(open && s.server != i, i, "gets a read", func() { s.request(i, Read, 0, false) })
 		step(n.view.Marked > 0 && s.mayCount(i, 2), i, "cleans", func() {
 			if s.images == byDisk && s.imaged != 0 {
 				s.cleaner = i + 1
@@ -366,7 +399,7 @@ func (s *search) steps(step stepper) {
 		step(s.faults && !n.view.Faulty, i, "gives up its disk", give(input{kind: inFail}))
 
 		step(h.up, i, "loses the stream", func() {
-			h.up, h.inbox = false, [8]uint16{}
+			h.hangUp()
 			s.give(i, input{kind: inDisconnected})
 		})
 		step(mortal, i, "crashes", func() { s.crash(i) })
@@ -385,7 +418,8 @@ func (s *search) steps(step stepper) {
 
 func (s *search) idlePair() bool {
 	a, b := s.node(0), s.node(1)
-	return a.view.Role.Mirrored() && b.view.Role.Mirrored() && s.h[0].up && s.h[1].up && s.h[0].inbox[0]+s.h[1].inbox[0] == 0
+	writing := slices.ContainsFunc(a.jobs, pendingJob.isDurable) || slices.ContainsFunc(b.jobs, pendingJob.isDurable)
+	return !writing && a.view.Role.Mirrored() && b.view.Role.Mirrored() && s.h[0].up && s.h[1].up && s.h[0].inbox[0]+s.h[1].inbox[0] == 0
 }
 
 // verify may change the world. Any state can lose its stream, so recovery is tried from those that
@@ -396,6 +430,7 @@ func (s *search) verify() {
 	s.check(!whole || a.state/Sole+b.state/Sole+s.shelf.state/Sole <= 1, "single")
 	s.check(!s.idlePair() || a.cache == b.cache || s.bounds.disputes, "equal")
 	s.verifyDisks()
+	s.verifyHeld()
 	if a.up || b.up {
 		return
 	}
@@ -488,6 +523,7 @@ func runSearch(t *testing.T, name string) {
 
 func TestQuickSearch(t *testing.T) {
 	runSearch(t, "quick")
+	runSearch(t, "relayed")
 }
 
 func TestSearch(t *testing.T) {

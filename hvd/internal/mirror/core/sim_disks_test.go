@@ -49,7 +49,7 @@ func (h *simHost) mendSector() {
 		from = h.replaced
 	}
 	r := &Request{Kind: Swap, Off: at, Len: 1, Data: []byte{from.cache[at]}, From: new(from.header())}
-	r.Caller = &call{Request: r}
+	r.Caller, r.Over = &call{Request: r}, func() { h.open-- }
 	h.open++
 	h.node.Submit(r)
 }
@@ -63,7 +63,8 @@ func (h *simHost) mended(j *Job) {
 		return
 	}
 	unflushed := func(w *call) bool {
-		return w.writes() && w.extent().Overlaps(Extent{at, 1}) && w.period < h.period && !slices.ContainsFunc(h.calls, func(f *call) bool {
+		durable := w.Kind == DurableWrite && w.ended != 0 && w.Err == nil
+		return w.writes() && !durable && w.extent().Overlaps(Extent{at, 1}) && w.period < h.period && !slices.ContainsFunc(h.calls, func(f *call) bool {
 			return f.Kind == Flush && f.period == w.period && f.ended != 0 && f.Err == nil && w.ended != 0 && f.began > w.ended
 		})
 	}

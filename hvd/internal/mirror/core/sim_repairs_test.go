@@ -50,8 +50,8 @@ func release030(j *Job) *Job {
 // withoutProof is a message as release 0.3.0 sends and understands it.
 func withoutProof(m Message) Message {
 	switch m.Kind {
-	case tick:
-		panic("release 0.3.0 gets a tick")
+	case tick, DurableWrite:
+		panic("release 0.3.0 gets a message that it doesn't know")
 	case state:
 		m.Data, m.Tag = m.side().marks, 0
 	}

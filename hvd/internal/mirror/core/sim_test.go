@@ -2,6 +2,7 @@ package core
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -52,6 +53,10 @@ type simHost struct {
 	period int
 	open   int // calls
 
+	streams  int     // that have ended
+	held     []*call // answered by the other host
+	released uint64
+
 	memory   uint64 // the generation of its disk that it has noted
 	old      bool   // it runs release 0.3.0
 	met      bool   // it has acted on the partner's state since its start
@@ -66,7 +71,11 @@ func (h *simHost) Start(j *Job) {
 	h.jobs = append(h.jobs, h.disk.start(j, h.old))
 }
 
-func (h *simHost) HangUp() { h.up, h.inbox, h.state = false, nil, nil }
+func (h *simHost) HangUp() {
+	h.counts["dropped answers"] += len(h.held)
+	h.up, h.inbox, h.state, h.held, h.released = false, nil, nil, nil, 0
+	h.streams++
+}
 
 func (h *simHost) Send(m Message) {
 	if !h.up || !h.other.up {
@@ -92,10 +101,32 @@ func (h *simHost) restart() {
 	h.period = len(h.restarts)
 }
 
+// Answer relays an early answer at once, since the earliest promise is the hardest to keep.
 func (h *simHost) Answer(r *Request) {
-	c := r.Caller.(*call)
-	h.open--
-	c.ended = h.tick()
+	switch c := r.Caller.(*call); {
+	case r.After == 0 || !r.Relayed:
+		h.deliver(c)
+	case c.stream == h.streams && h.other.up:
+		h.counts["early answers"]++
+		h.other.held = append(h.other.held, c)
+		h.other.Release(h.other.released)
+	}
+}
+
+func (h *simHost) Release(upTo uint64) {
+	h.released = upTo
+	h.held = slices.DeleteFunc(h.held, func(c *call) bool {
+		if c.After <= upTo {
+			h.other.deliver(c)
+		}
+		return c.After <= upTo
+	})
+}
+
+// deliver gives an initiator this host's answer.
+func (h *simHost) deliver(c *call) {
+	r := c.Request
+	c.ended = cmp.Or(c.ended, h.tick())
 	h.trace("    %s answers call %d: %v %v", h.name, c.began, r.Found, r.Err)
 	switch v := h.node.View(); {
 	case r.Err == ErrStopped || h.lossy || r.From != nil:
@@ -113,15 +144,24 @@ func (h *simHost) request(kind Kind, off, n int64) {
 	if kind == Flush {
 		r.Off, r.Len = 0, 0
 	}
-	if kind == Write || kind == Swap {
+	if kind == DurableWrite {
+		r.Relayed = h.up && h.IntN(3) > 0
+	}
+	if kind == Write || kind == DurableWrite || kind == Swap {
 		h.value = h.value%255 + 1
 		r.Data = bytes.Repeat([]byte{h.value}, int(n))
 	}
 	if kind == Swap {
 		r.Old = slices.Clone(h.disk.cache[off : off+n])
 	}
-	c := &call{Request: r, period: h.period, term: h.node.View().Term, began: h.tick()}
+	c := &call{Request: r, period: h.period, term: h.node.View().Term, began: h.tick(), stream: h.streams}
 	r.Caller, h.calls = c, append(h.calls, c)
+	r.Over = func() {
+		h.open--
+		if r.After != 0 && h.node.serving { // others may see the write now, even if its answer is lost
+			c.ended = cmp.Or(c.ended, h.tick())
+		}
+	}
 	h.open++
 	h.trace("    call %d: kind %d, %d at %d, %v", c.began, kind, r.Len, r.Off, r.Data)
 	h.node.Submit(r)
@@ -257,7 +297,7 @@ var actions = slices.Concat([]action{
 	{"gets a request", 8, false, func(h *simHost, v View) bool { return v.Serving && h.open < 5 && !h.starting }, func(h *simHost) {
 		size := h.node.h.Size
 		off := h.Int64N(size)
-		h.request([]Kind{Read, Read, Write, Write, Write, Zero, Swap, Flush}[h.IntN(8)], off, 1+h.Int64N(min(6, size-off)))
+		h.request([]Kind{Read, Read, Write, Write, DurableWrite, DurableWrite, Zero, Swap, Flush}[h.IntN(9)], off, 1+h.Int64N(min(6, size-off)))
 	}},
 	{"destages", 1, false, always, func(h *simHost) { i := h.Int64N(h.size); h.disk.medium[i] = h.disk.cache[i] }},
 	{"cleans", 1, false, func(_ *simHost, v View) bool { return v.Serving }, func(h *simHost) {
@@ -345,7 +385,7 @@ func (s *simulation) rest() {
 func (s *simulation) heal() *simHost {
 	s.rest()
 	for _, h := range s.hosts {
-		if h.node.View().Role == Leading && h.other.node.View().Role == Following && h.open == 0 {
+		if h.node.View().Role == Leading && h.other.node.View().Role == Following && h.open+len(h.other.held) == 0 {
 			size := h.node.h.Size
 			if !s.blind && (!bytes.Equal(h.disk.cache[:size], h.other.disk.cache[:size]) || size != h.other.node.h.Size && !s.repaired) {
 				panic("the disks differ")
@@ -443,6 +483,9 @@ func runSeeds(t *testing.T, from, count uint64) {
 		if count >= 200 && a.fault && total[a.name] == 0 {
 			t.Errorf("no host %s", a.name)
 		}
+	}
+	if count >= 200 && min(total["early answers"], total["dropped answers"]) == 0 {
+		t.Error("no answer was early, or none was dropped")
 	}
 }
 

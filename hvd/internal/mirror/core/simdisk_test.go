@@ -98,6 +98,9 @@ func (d *simDisk) execute(g Geometry, j *simJob, torn *rand.Rand) {
 			if d.cache[at+i], d.bad[at+i] = 0, false; j.Kind == Write {
 				d.cache[at+i] = j.Data[i]
 			}
+			if j.Durable && !skips() {
+				d.medium[at+i] = d.cache[at+i]
+			}
 		}
 	}
 }
