@@ -35,6 +35,13 @@ func (d *uniform) Read(_ context.Context, _ uint64, p []byte) error {
 
 func whole(t *testing.T, d Disk, size uint64, cfg Config) *View {
 	t.Helper()
+	v := empty(t, d, size, cfg)
+	v.IncludeAll()
+	return v
+}
+
+func empty(t *testing.T, d Disk, size uint64, cfg Config) *View {
+	t.Helper()
 	cfg.Disks = []Disk{d}
 	cfg.Header = stream.Header{
 		VM: "db", UUID: "0c5b0b9e-8f1d-4c44-a0b3-0c1d2e3f4a5b", Consistency: stream.Crash, Disks: []stream.Disk{{Name: "root", Size: size}},
@@ -43,7 +50,6 @@ func whole(t *testing.T, d Disk, size uint64, cfg Config) *View {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v.IncludeAll()
 	t.Cleanup(func() { time.Sleep(readTime) }) // for reads under way
 	return v
 }
@@ -101,7 +107,7 @@ func (d *sparse) Read(ctx context.Context, sector uint64, p []byte) error {
 	return nil
 }
 
-func TestThinDiskTakesTheTimeOfItsData(t *testing.T) {
+func TestOnlyReportedHolesTakeNoTime(t *testing.T) {
 	for tells, size := range map[bool]uint64{true: 16<<30 + 4096, false: 256 << 20} {
 		synctest.Test(t, func(t *testing.T) {
 			disk, begun := &sparse{tells: tells}, time.Now()
@@ -119,7 +125,8 @@ func TestThinDiskTakesTheTimeOfItsData(t *testing.T) {
 					data++
 				}
 			}
-			if _, err := v.Next(t.Context()); err != io.EOF || data != size>>30+1 || time.Since(begun) > 5*time.Second || tells && disk.read.Load() > int64(size/50) {
+			due := time.Duration(disk.read.Load()) * time.Second / (10 << 20)
+			if _, err := v.Next(t.Context()); err != io.EOF || data != size>>30+1 || (time.Since(begun)-due).Abs() > time.Second/2 || tells && disk.read.Load() > int64(size/50) {
 				t.Errorf("%v after %v, with %d runs of data, and %d bytes read", err, time.Since(begun), data, disk.read.Load())
 			}
 		})

@@ -10,6 +10,10 @@
 // The source is read all the time, into a queue of blocks. While the consumer lags, the source is
 // told to pause: it then sends only what its guest is about to overwrite. Blocks beyond inMemory
 // go to the volume, and come back in their turn.
+//
+// Reading them back counts towards the backup's rate, together with the source's early reads. But
+// the rate never makes the queue longer, since that takes room on the volume: a block that is added
+// lets one be read at once.
 package spool
 
 import (
@@ -20,8 +24,10 @@ import (
 	"hash/crc32"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/internal/cbw"
 )
 
 const (
@@ -64,6 +70,7 @@ type spool struct {
 	fail    context.CancelCauseFunc
 	pumping sync.WaitGroup
 	bell    chan struct{}
+	grown   chan struct{} // a block was added to the queue
 
 	pausing sync.Mutex // held while the source is told
 	paused  bool
@@ -77,15 +84,17 @@ type spool struct {
 	spare    [][]byte
 	free     []uint32 // places of the room
 	places   int
+	limit    cbw.Limit
 	taken    uint64 // bytes of the runs that the consumer has got
 
 	current, rest []byte // the consumer's block
 }
 
 // New takes a source and a room over. pause tells the source to hold back, or to go on with, the
-// runs that aren't early.
-func New(ctx context.Context, from stream.Source, room Room, pause func(ctx context.Context, on bool)) stream.Source {
+// runs that aren't early. rate is the source's, in bytes per second; 0: no limit.
+func New(ctx context.Context, from stream.Source, rate int64, room Room, pause func(ctx context.Context, on bool)) stream.Source {
 	s := &spool{from: from, header: *from.Header(), room: room, bell: make(chan struct{}, 1)}
+	s.grown, s.limit.Rate = make(chan struct{}, 1), rate
 	s.ctx, s.fail = context.WithCancelCause(ctx)
 	reading, stop := context.WithCancel(s.ctx)
 	s.pause = func(on bool) { pause(reading, on) }
@@ -120,13 +129,17 @@ func (s *spool) pump() error {
 				return err
 			}
 		}
-		select {
-		case s.bell <- struct{}{}:
-		default:
-		}
+		ring(s.bell)
 		if err == io.EOF {
 			return nil
 		}
+	}
+}
+
+func ring(bell chan<- struct{}) {
+	select {
+	case bell <- struct{}{}:
+	default:
 	}
 }
 
@@ -147,6 +160,7 @@ func (s *spool) append(r stream.Run) {
 	head := [4]byte{byte(r.Disk)}
 	if r.Early {
 		head[1] = 1
+		s.limit.Count(time.Now(), r.Length)
 	}
 	if r.Data != nil {
 		head[2] = 1
@@ -183,6 +197,7 @@ func (s *spool) push(data []byte) error {
 		s.spare = append(s.spare, data)
 	}
 	s.mu.Unlock()
+	ring(s.grown)
 	s.tellSource()
 	return nil
 }
@@ -271,20 +286,42 @@ func (s *spool) nextBlock(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	case b.data == nil:
-		err := s.room.Read(s.ctx, int(b.place), s.current)
-		if err == nil && crc32.Checksum(s.current, castagnoli) != b.sum {
-			err = errors.New("the target has lost it")
-		}
-		if err != nil {
-			s.fail(fmt.Errorf("old content can't be read back from the volume: %w", err))
+		if err := s.readBack(ctx, b); err != nil {
+			s.fail(err)
 			return context.Cause(s.ctx)
 		}
-		s.mu.Lock()
-		s.free = append(s.free, b.place)
-		s.mu.Unlock()
 	}
 	s.rest = s.current
 	s.tellSource()
+	return nil
+}
+
+// readBack fills the consumer's block from the room.
+func (s *spool) readBack(ctx context.Context, b block) error {
+	s.mu.Lock()
+	wait := s.limit.Wait(time.Now())
+	s.mu.Unlock()
+	select {
+	case <-time.After(wait):
+	case <-s.grown:
+	case <-s.ctx.Done():
+		return context.Cause(s.ctx)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	s.mu.Lock()
+	s.limit.Count(time.Now(), BlockSize)
+	s.mu.Unlock()
+	err := s.room.Read(s.ctx, int(b.place), s.current)
+	if err == nil && crc32.Checksum(s.current, castagnoli) != b.sum {
+		err = errors.New("the target has lost it")
+	}
+	if err != nil {
+		return fmt.Errorf("old content can't be read back from the volume: %w", err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.free = append(s.free, b.place)
 	return nil
 }
 

@@ -23,15 +23,20 @@ import (
 // volumeRate is that of a NAS with hard disks, in bytes a second.
 const volumeRate = 400e6
 
+// rate is the backup's limit.
+const rate = 100 << 20
+
 // disk has its number and its version at the start of each cluster.
 type disk struct {
 	mu       sync.Mutex
 	versions map[uint64]uint64
+	read     *atomic.Int64
 }
 
 func (d *disk) Read(_ context.Context, sector uint64, p []byte) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.read.Add(int64(len(p)))
 	for at, n := 0, sector*512/stream.Cluster; at < len(p); at, n = at+stream.Cluster, n+1 {
 		binary.BigEndian.PutUint64(p[at:], n+1)
 		binary.BigEndian.PutUint64(p[at+8:], d.versions[n])
@@ -46,6 +51,7 @@ type room struct {
 	size   int
 	blocks map[int]map[int][]byte
 	closed bool
+	read   atomic.Int64 // bytes of the whole volume
 }
 
 func (r *room) Grow(context.Context) (int, error) {
@@ -79,6 +85,7 @@ var zeros [4096]byte
 func (r *room) Read(_ context.Context, block int, p []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.read.Add(int64(len(p)))
 	clear(p)
 	for at, part := range r.blocks[block] {
 		copy(p[at:], part)
@@ -96,6 +103,7 @@ type load struct {
 	stall        time.Duration // of the destination, once
 	room         *room
 	stalled      func()
+	taking       func() // before each run after that
 }
 
 func (l load) String() string {
@@ -106,11 +114,11 @@ func (l load) String() string {
 // returns the longest wait of a write.
 func (l load) backUp(t *testing.T) (longest time.Duration, err error) {
 	synctest.Test(t, func(t *testing.T) {
-		d := &disk{versions: map[uint64]uint64{}}
-		v, _ := cbw.New(t.Context(), cbw.Config{Header: backuptest.New(1, l.size).Header, Disks: []cbw.Disk{d}, Rate: 100 << 20})
+		d := &disk{versions: map[uint64]uint64{}, read: &l.room.read}
+		v, _ := cbw.New(t.Context(), cbw.Config{Header: backuptest.New(1, l.size).Header, Disks: []cbw.Disk{d}, Rate: rate})
 		v.IncludeAll()
 		l.room.blocks = map[int]map[int][]byte{}
-		s := New(t.Context(), v, l.room, func(_ context.Context, on bool) { v.Pause(on) })
+		s := New(t.Context(), v, rate, l.room, func(_ context.Context, on bool) { v.Pause(on) })
 		var guest sync.WaitGroup
 		var ended atomic.Bool
 		guest.Go(func() {
@@ -154,6 +162,8 @@ func (l load) backUp(t *testing.T) (longest time.Duration, err error) {
 				if time.Sleep(l.stall); l.stalled != nil {
 					l.stalled()
 				}
+			} else if l.taking != nil {
+				l.taking()
 			}
 			got += uint64(r.Length)
 		}
@@ -193,6 +203,34 @@ func TestBusyDatabase(t *testing.T) {
 func TestBusyDatabaseAtSize(t *testing.T) {
 	tier.In(t, "rest-long")
 	busyDatabase(t, 2<<30, []int{100, 200, 500, 2000, 5000})
+}
+
+// TestReadingBackCounts has a fast destination catch up after a stall.
+func TestReadingBackCounts(t *testing.T) {
+	l := load{size: 512 << 20, within: 512 << 20, perSecond: 400, mbits: 10_000, stall: 10 * time.Second, room: &room{most: 200}}
+	var resumed time.Time
+	var before int64
+	var ahead float64
+	l.stalled = func() { resumed, before = time.Now(), l.room.read.Load() }
+	l.taking = func() { ahead = max(ahead, float64(l.room.read.Load()-before)-rate*time.Since(resumed).Seconds()) }
+	// The spool and then the view each catch up on a tenth of a second.
+	if _, err := l.backUp(t); err != nil || len(l.room.blocks) < 30 || ahead > 0.2*rate+3*BlockSize {
+		t.Errorf("%v; with %d blocks on the volume, reads get %.0f MiB ahead of the rate", err, len(l.room.blocks), ahead/(1<<20))
+	}
+}
+
+// TestRateTakesNoRoom has early reads alone exceed the rate when the destination is back.
+func TestRateTakesNoRoom(t *testing.T) {
+	l := load{size: 512 << 20, within: 512 << 20, perSecond: 4000, mbits: 10_000, stall: time.Second / 4, room: &room{most: 200}}
+	var before int
+	l.stalled = func() {
+		l.room.mu.Lock()
+		defer l.room.mu.Unlock()
+		before = len(l.room.blocks)
+	}
+	if _, err := l.backUp(t); err != nil || before == 0 || len(l.room.blocks) > before+2 {
+		t.Errorf("%v; %d blocks on the volume have become %d", err, before, len(l.room.blocks))
+	}
 }
 
 func TestIdleGuestNeedsNoRoom(t *testing.T) {

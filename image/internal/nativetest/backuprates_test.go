@@ -30,25 +30,19 @@ func (r rig) backUp(ctx context.Context, to backup.Destination, rate int) (read,
 }
 
 // duringBackup runs do while the guest is backed up at the default rate, which must take longer.
-// read is how many bytes the stream has covered. No target here reports holes, so all were read.
-func (s *side) duringBackup(do func(read *atomic.Int64)) {
+func (s *side) duringBackup(do func()) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	var read atomic.Int64
 	opened, ended, folder := make(chan struct{}), make(chan error, 1), backup.Folder(s.TempDir())
 	go func() {
 		_, err := backup.Write(ctx, folder, pairlab.Guest, func(ctx context.Context, mark string) (stream.Source, error) {
 			defer close(opened)
-			from, err := s.pair.API(s.host).ReadVM(ctx, pairlab.Guest, mark, api.DefaultRate)
-			if err != nil {
-				return nil, err
-			}
-			return stream.Counted(from, func(done, _ int64) { read.Store(done) }), nil
+			return s.pair.API(s.host).ReadVM(ctx, pairlab.Guest, mark, api.DefaultRate)
 		}, backup.Options{})
 		ended <- err
 	}()
 	<-opened
-	do(&read)
+	do()
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		s.Fatal("the backup has ended too early: ", err)
@@ -89,29 +83,30 @@ func BenchmarkAtSizeBackupReference(b *testing.B) {
 			profile := modelguest.Reference
 			profile.Load.MemoryGiB = 0 // it only slows down state transfers
 			s := startSide(b, place, pairlab.Config{Profile: &profile, FreeMiB: 2048})
-			control, sessions := s.dial(), s.dialClients(profile.Clients)
-			check(b, control.expect(profile.Load.Command(), "+OK"))
-			clients := s.commit(sessions, pause)
-			blocks := func() int64 {
+			control, sessions, all := s.dial(), s.dialClients(profile.Clients), samples{}
+			blocks := func() float64 {
 				reply, err := control.do("BLOCKS")
-				n, parseErr := strconv.ParseInt(strings.TrimPrefix(reply, ":"), 10, 64)
+				n, parseErr := strconv.ParseFloat(strings.TrimPrefix(reply, ":"), 64)
 				check(b, err, parseErr)
 				return n
 			}
-			all := samples{}
-			sample := func(when string, read *atomic.Int64) {
+			sample := func(when string, commits *atomic.Int64) {
 				s.sleep(settle)
-				written, commits, bytes, begun := blocks(), clients.commits.Load(), read.Load(), time.Now()
+				written, committed, read, begun := blocks(), commits.Load(), readByVM(b, s.pair, s.host), time.Now()
 				s.sleep(*rowFlag)
-				written, commits, bytes = blocks()-written, clients.commits.Load()-commits, read.Load()-bytes
+				written, committed, read = blocks()-written, commits.Load()-committed, readByVM(b, s.pair, s.host)-read
 				took := time.Since(begun).Seconds()
-				all.add("writes "+when, float64(written)/took)
-				all.add("commits "+when, float64(commits)/took)
-				all.add("read "+when, float64(bytes)/took/(api.DefaultRate<<20))
+				all.add("writes "+when, written/took)
+				all.add("commits "+when, float64(committed)/took)
+				all.add("read "+when, read/took/(api.DefaultRate<<20))
+				all.add("early "+when, written*stream.Cluster/took/(api.DefaultRate<<20))
 			}
+			s.duringBackup(func() { sample("idle", new(atomic.Int64)) })
+			check(b, control.expect(profile.Load.Command(), "+OK"))
+			clients := s.commit(sessions, pause)
 			for range turns {
-				sample("alone", new(atomic.Int64))
-				s.duringBackup(func(read *atomic.Int64) { sample("backup", read) })
+				sample("alone", &clients.commits)
+				s.duringBackup(func() { sample("backup", &clients.commits) })
 			}
 			clients.stop()
 			s.verify()
@@ -119,7 +114,9 @@ func BenchmarkAtSizeBackupReference(b *testing.B) {
 			show(b, "writes a second during a backup", all["writes backup"], "at least 1900")
 			show(b, "commits a second without a backup", all["commits alone"], "")
 			show(b, "commits a second during a backup", all["commits backup"], "")
-			show(b, "the backup's reads over its limit", all["read backup"], "at most 1.1")
+			show(b, "reads over the backup's limit, with an idle guest", all["read idle"], "at most 1.1")
+			show(b, "the same with those writes", all["read backup"], "at most 1.1")
+			show(b, "of that, copy-before-write, which can't wait", all["early backup"], "")
 		})
 	}
 }

@@ -64,7 +64,7 @@ func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spool
 		return nil, err
 	}
 	if spooled {
-		from = spool.New(ctx, from, s.cfg.Disks.Scratch(name, from.Header().Bytes), func(ctx context.Context, on bool) {
+		from = spool.New(ctx, from, int64(rate)<<20, s.cfg.Disks.Scratch(name, from.Header().Bytes), func(ctx context.Context, on bool) {
 			// A stream that stayed paused would never end.
 			for try := 0; ctx.Err() == nil && (!on || try < pauseTries); try++ {
 				if _, err := v.Socket.Do(ctx, http.MethodPost, fmt.Sprintf("/stream/pause?id=%s&on=%t", id, on)); err == nil {
