@@ -109,3 +109,21 @@ func TestWriteDuringItsCopy(t *testing.T) {
 		t.Errorf("%d bytes are left to copy", left)
 	}
 }
+
+// TestDurableWriteReachesTheReplacement writes a block that has been copied already, and the map.
+func TestDurableWriteReachesTheReplacement(t *testing.T) {
+	const size = 64 << 10
+	old, next := newSteppedDisk(core.Header{Size: size, BlockSize: 512}), newSteppedDisk(core.Header{Size: size})
+	both := newTwin(old)
+	f := newFill(both, next, api.LocalDisk{}, NewID(), size)
+	both.fill.Store(f)
+	data := random(4096)
+	_ = both.WriteDurably(data, core.StoreOffset)
+	_ = both.WriteDurably(data, core.MapOffset)
+	if left, _, _ := f.state(); left == 0 && !bytes.HasPrefix(next.data[core.StoreOffset:], data) {
+		t.Error("the replacement lacks the write, and won't get it")
+	}
+	if bytes.HasPrefix(next.data[core.MapOffset:], data) {
+		t.Error("the replacement has got the disk's own map")
+	}
+}

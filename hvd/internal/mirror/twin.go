@@ -38,14 +38,19 @@ func (t *twin) ReadAt(b []byte, off int64) (int, error) {
 	return n, err
 }
 
-// change writes data, or for nil zeros, to the disk and its replacement.
-func (t *twin) change(data []byte, off, n int64) error {
+// change calls write for the disk, and gives its replacement the same data, or for nil zeros. That
+// needs no durable writes, since it is flushed before it takes over.
+func (t *twin) change(data []byte, off, n int64, write func(localdisk.Disk) error) error {
 	t.gate.RLock()
 	defer t.gate.RUnlock()
-	if f := t.fill.Load(); f != nil {
+	switch f := t.fill.Load(); {
+	case f == nil:
+	case off >= core.StoreOffset:
 		defer f.mirror(bytes.Clone(data), core.Extent{Off: off - core.StoreOffset, Len: n})()
+	case off == core.RecordOffset: // a replacement gets the disk's own records at the end
+		defer f.generation.Store(true)
 	}
-	return put(t.disk(), data, off, n)
+	return write(t.disk())
 }
 
 func put(d localdisk.Disk, data []byte, off, n int64) error {
@@ -57,19 +62,15 @@ func put(d localdisk.Disk, data []byte, off, n int64) error {
 }
 
 func (t *twin) WriteAt(b []byte, off int64) (int, error) {
-	return len(b), t.change(b, off, int64(len(b)))
+	return len(b), t.change(b, off, int64(len(b)), func(d localdisk.Disk) error { return put(d, b, off, 0) })
 }
 
-func (t *twin) Zero(off, n int64) error { return t.change(nil, off, n) }
+func (t *twin) Zero(off, n int64) error {
+	return t.change(nil, off, n, func(d localdisk.Disk) error { return d.Zero(off, n) })
+}
 
-// WriteDurably is for the disk's own records. A replacement gets those at the end.
 func (t *twin) WriteDurably(data []byte, off int64) error {
-	t.gate.RLock()
-	defer t.gate.RUnlock()
-	if f := t.fill.Load(); f != nil && off == core.RecordOffset {
-		defer f.generation.Store(true)
-	}
-	return t.disk().WriteDurably(data, off)
+	return t.change(data, off, int64(len(data)), func(d localdisk.Disk) error { return d.WriteDurably(data, off) })
 }
 
 func (t *twin) Flush() error {
