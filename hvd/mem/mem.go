@@ -27,9 +27,10 @@
 // here, and a state transfer ships the union of both. Page n of the bitmap is
 // the n-th page of the mapping, not of the guest's address space.
 //
-// # Sockets
+// # Sockets and disks
 //
-// Receive and Send hand buffers to the kernel, for hvd/internal/rawio. They are here as this is where addresses of memory are dealt with.
+// Receive, Send and AIO hand buffers to the kernel, for hvd/internal/rawio and localdisk. They are
+// here as this is where addresses of memory are dealt with.
 package mem
 
 import (

@@ -45,6 +45,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/confine"
 	"github.com/duet-ft/duet/hvd/driver"
+	"github.com/duet-ft/duet/hvd/internal/procs"
 	"github.com/duet-ft/duet/hvd/internal/smp"
 	"github.com/duet-ft/duet/hvd/internal/vmsock"
 	"github.com/duet-ft/duet/hvd/kvm"
@@ -152,7 +153,7 @@ type Process struct {
 // Main runs the process until ctx ends or the copy's life does.
 func Main(ctx context.Context, opt Options) error {
 	setProcs(1)
-	calmSysmon()
+	procs.CalmSysmon()
 	paceCollector(0)
 	debug.SetMemoryLimit(gcLimit)
 	p := newProcess(ctx, opt.Warden)

@@ -9,6 +9,9 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/duet-ft/duet/hvd/internal/procs"
+	"github.com/duet-ft/duet/hvd/mem"
 )
 
 // page is an alignment that satisfies O_DIRECT on every disk.
@@ -18,6 +21,7 @@ const page = 4096
 type disk struct {
 	*os.File
 	size atomic.Int64
+	mode aioMode
 	// Two pools, so that a resync's large transfers don't hold up small ones. They limit the
 	// buffers to 24 MiB. An entry is nil until its first use.
 	small, large pool
@@ -52,25 +56,69 @@ func aligned(n int) []byte {
 }
 
 func (d *disk) ReadAt(b []byte, off int64) (int, error) {
-	return d.transfer(b, off, false, d.File.ReadAt)
+	return d.transfer(b, off, false, func(b []byte, off int64) (int, error) {
+		if done, err := d.async("read", mem.AIORequest{Command: mem.AIORead, Data: b, Off: off}); done {
+			return whole(b, err)
+		}
+		return d.File.ReadAt(b, off)
+	})
 }
 
 func (d *disk) WriteAt(b []byte, off int64) (int, error) {
-	return d.transfer(b, off, true, d.File.WriteAt)
+	return d.transfer(b, off, true, func(b []byte, off int64) (int, error) {
+		if done, err := d.async("write", mem.AIORequest{Command: mem.AIOWrite, Data: b, Off: off}); done {
+			return whole(b, err)
+		}
+		return d.File.WriteAt(b, off)
+	})
 }
 
 func (d *disk) WriteDurably(data []byte, off int64) error {
-	_, err := d.transfer(data, off, true, func(b []byte, off int64) (n int, err error) {
-		err = d.call("write", func(fd int) (err error) {
-			n, err = unix.Pwritev2(fd, [][]byte{b}, off, unix.RWF_DSYNC)
+	_, err := d.transfer(data, off, true, d.writeDurably)
+	return err
+}
+
+func (d *disk) writeDurably(b []byte, off int64) (n int, err error) {
+	if done, err := d.async("write", mem.AIORequest{Command: mem.AIOWrite, Flags: unix.RWF_DSYNC, Data: b, Off: off}); done {
+		// A device gets FUA either way, but Linux adds a flush only to the blocking call
+		// (blkdev_write_iter). That covers disks which ignore FUA. It is free without a write cache.
+		if err == nil && d.mode == directDevice {
+			err = d.Flush()
+		}
+		return whole(b, err)
+	}
+	err = d.call("write", func(fd int) (err error) {
+		n, err = unix.Pwritev2(fd, [][]byte{b}, off, unix.RWF_DSYNC)
+		return err
+	})
+	if err == nil && n < len(b) {
+		err = io.ErrShortWrite
+	}
+	return max(n, 0), err
+}
+
+// async tries a request without a thread. If that isn't done, the caller makes the blocking call.
+func (d *disk) async(op string, r mem.AIORequest) (done bool, err error) {
+	if d.mode == directDevice && r.Command != mem.AIODataSync { // a kernel thread does the flush
+		r.Flags |= unix.RWF_NOWAIT
+	}
+	if d.mode != blocking && sharedQueue() != nil {
+		err = d.call(op, func(fd int) (err error) {
+			done, err = sharedQueue().run(fd, r)
 			return err
 		})
-		if err == nil && n < len(b) {
-			err = io.ErrShortWrite
-		}
-		return max(n, 0), err
-	})
-	return err
+	}
+	if !done {
+		procs.WillBlock()
+	}
+	return done, err
+}
+
+func whole(b []byte, err error) (int, error) {
+	if err != nil {
+		return 0, err
+	}
+	return len(b), nil
 }
 
 // transfer calls do with aligned memory: b itself, or a pooled buffer for each piece of it.
@@ -111,6 +159,7 @@ func (d *disk) Zero(off, n int64) error {
 	if err := d.within(off, n); err != nil || n == 0 {
 		return err
 	}
+	procs.WillBlock()
 	for _, mode := range []uint32{unix.FALLOC_FL_PUNCH_HOLE, unix.FALLOC_FL_ZERO_RANGE} {
 		err := d.call("zero", func(fd int) error {
 			return unix.Fallocate(fd, mode|unix.FALLOC_FL_KEEP_SIZE, off, n)
@@ -133,7 +182,12 @@ func (d *disk) writeZeros(off, n int64) error {
 	return nil
 }
 
-func (d *disk) Flush() error { return d.call("flush", unix.Fdatasync) }
+func (d *disk) Flush() error {
+	if done, err := d.async("flush", mem.AIORequest{Command: mem.AIODataSync}); done {
+		return err
+	}
+	return d.call("flush", unix.Fdatasync)
+}
 
 func (d *disk) within(off, n int64) error {
 	size := d.size.Load()

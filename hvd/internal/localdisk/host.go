@@ -200,7 +200,9 @@ func open(scan func() ([]api.LocalDisk, error), device string, flags int) (*disk
 	} else if err != nil {
 		return nil, err
 	}
-	return newDisk(f, list[i].Bytes), nil
+	d := newDisk(f, list[i].Bytes)
+	_ = d.call("stat", func(fd int) error { d.mode = aioModeOf(fd, flags); return nil }) // it is open
+	return d, nil
 }
 
 func inUse(device string) error { return fmt.Errorf("%s is in use", device) }

@@ -220,5 +220,6 @@ func TestLoopDevice(t *testing.T) {
 			t.Fatalf("%+v, %v", list, err)
 		}
 		exercise(t, h, h.root+loop, block)
+		exerciseDevice(t, h, h.root+loop)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/duet-ft/duet/hvd/hostkey"
 	"github.com/duet-ft/duet/hvd/internal/localdisk"
 	"github.com/duet-ft/duet/hvd/internal/mirror"
+	"github.com/duet-ft/duet/hvd/internal/procs"
 	"github.com/duet-ft/duet/hvd/internal/sensors"
 	"github.com/duet-ft/duet/hvd/internal/witness"
 	"github.com/duet-ft/duet/hvd/nexus"
@@ -94,6 +96,8 @@ func RunMirror(ctx context.Context, o Options) error {
 	}
 	ctx, end := context.WithCancel(ctx)
 	defer end()
+	procs.CalmSysmon()
+	defer procs.Adapt(runtime.GOMAXPROCS(0))()
 	go func() { // A vote must not wait for a /perm that hangs.
 		for used := host.Mirror.Witness; supervise.Sleep(ctx, rereadEvery); {
 			switch now, err := hostcfg.Load(o.Config); {

@@ -1,11 +1,13 @@
-package vmproc
+package procs
 
 import "os"
 
-// calmSysmon lets the sleeps of Go's monitor thread last a millisecond longer. Whenever a goroutine
-// runs, the monitor polls every 20 µs, which is most of an idle guest's wake-ups. It is the first
+// CalmSysmon lets the sleeps of Go's monitor thread last a millisecond longer. Whenever a goroutine
+// runs, the monitor polls every 20 µs, which is most of an idle process's wake-ups. It is the first
 // thread that the runtime starts (main in runtime/proc.go). A failure only costs those wake-ups.
-func calmSysmon() {
+//
+// Threads that the monitor starts inherit the slack, and so would a child process of theirs.
+func CalmSysmon() {
 	tasks, err := os.Open("/proc/self/task")
 	if err != nil {
 		return
