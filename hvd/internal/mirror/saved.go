@@ -96,7 +96,7 @@ func (r remembered) outdates(last remembered) bool {
 
 // remember keeps the state file up to date.
 func (p *process) remember(ctx context.Context) {
-	for last := (remembered{}); sleep(ctx, p.Heartbeat); {
+	for last := (remembered{}); sleep(ctx, p.untilTick()); {
 		var now remembered
 		p.do(func(*core.Node) {
 			p.noteGeneration()

@@ -31,7 +31,7 @@ type watch struct {
 
 // keepWatching is apart from the heartbeats, which must not wait for p.mu.
 func (p *process) keepWatching(ctx context.Context) {
-	for sleep(ctx, p.Heartbeat/2) {
+	for sleep(ctx, p.untilTick()) {
 		p.do(func(n *core.Node) { p.pulse.Store(new(p.watchDisk(n))) })
 	}
 }
