@@ -100,6 +100,8 @@
 // then never waits for data of a host that just died, and a fence (PREEMPT)
 // has nothing to wait for. Targets that don't take immediate data get R2T.
 //
+// A write can carry FUA, but only the mirror is trusted with that: see [Session.HonoursFUA].
+//
 // # Writes that LIO loses
 //
 // LIO's fileio backstore can acknowledge writes that the device below it has refused: see
