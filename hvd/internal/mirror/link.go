@@ -213,6 +213,13 @@ func (p *process) noteMeeting(s *stream) {
 	p.met = p.met || s.report.Header != nil && (s.state != nil || s.report.Disk.Stale)
 }
 
+// Release implements core.Env.
+func (d *disk) Release(upTo uint64) {
+	if s := d.p.stream.Load(); s != nil {
+		s.tunnels.release(upTo)
+	}
+}
+
 // Via implements session.Handler.
 func (*handler) Via(*session.Conn, session.Path) {}
 
