@@ -154,7 +154,8 @@ func (p *process) steerResync(n *core.Node, progress core.Progress, disputed []i
 func (p *process) compare(n *core.Node, progress core.Progress, now time.Time) {
 	s := p.stream.Load()
 	shared := s != nil && s.conn.Path() == session.Management // users are on that network
-	p.pace.observe(now, p.requests.Load(), p.open.Load() > 0)
+	queued := s != nil && p.pace.answerQueued(s.tunnels.activity(), progress.Running)
+	p.pace.observe(now, p.requests.Load(), queued || p.open.Load() > 0)
 	if rest := p.pace.start(now, progress, shared, n.Compare); rest > 0 {
 		time.AfterFunc(rest, func() { p.do(func(*core.Node) { p.wake() }) })
 	}
