@@ -107,7 +107,7 @@ func (l *Link) via() Path {
 // echo sends echoes while a stream is up, until ctx ends: on the stream's path, and on
 // both where this side chooses it.
 func (l *Link) echo(ctx context.Context) {
-	for ; ctx.Err() == nil; pause(ctx, nil, echoPause(l.cfg.Silence)) {
+	for ; ctx.Err() == nil; pause(ctx, nil, l.until(echoPause(l.cfg.Silence))) {
 		if !l.traffic.up.Load() {
 			continue
 		}

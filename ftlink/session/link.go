@@ -317,6 +317,12 @@ func (l *Link) beacons(ctx context.Context) {
 	}
 }
 
+// until returns the time to the next whole number of periods since the link was made. Timers that
+// expire together wake the process once.
+func (l *Link) until(period time.Duration) time.Duration {
+	return period - time.Since(l.paths[0].made)%period
+}
+
 // pause waits for d, a signal or the end of ctx, and tells whether it was d.
 func pause(ctx context.Context, signal <-chan struct{}, d time.Duration) bool {
 	t := time.NewTimer(d)

@@ -75,7 +75,7 @@ func (r *route) choose(now, direct, management time.Time) Path {
 func (l *Link) guide(ctx context.Context, c *Conn) {
 	r := newRoute(l.cfg.Silence, c.Path(), time.Now())
 	for wait, backoff := r.echo/2, minBackoff; !c.over(ctx, wait); {
-		wait = r.echo / 2
+		wait = l.until(r.echo / 2)
 		to := r.choose(time.Now(), l.answered(Direct), l.answered(Management))
 		if to == c.Path() || c.stream == 0 {
 			backoff = minBackoff
