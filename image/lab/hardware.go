@@ -12,6 +12,9 @@ import (
 // Plug plugs in or pulls the cable of the host's NIC number nic; 0 is the management network's.
 // Unlike with a port that is cut, the host sees the carrier go.
 func (h *Host) Plug(ctx context.Context, nic int, in bool) error {
+	if nic == 0 {
+		h.Port.SetLink(in)
+	}
 	if m := h.Native(); m != nil {
 		return m.Do(map[bool]string{true: native.Plug, false: native.Unplug}[in], nic)
 	}

@@ -28,11 +28,14 @@ type Port struct {
 	ln    net.Listener
 	lanes [2]*lane
 
+	learning sync.Mutex // held while the switch hears a frame, or forgets the port
+
 	mu     sync.Mutex
 	conn   net.Conn
 	hear   func(frame []byte)
 	gone   func()
 	closed bool
+	down   bool // the link; see SetLink
 }
 
 // NewPort makes a port that listens on the Unix socket at path, for QEMU's
@@ -76,6 +79,20 @@ func (p *Port) Send(frame []byte) { p.lanes[ToMachine].put(frame) }
 
 // Cut drops all frames of a direction, also those under way, until it is called with false: the cable is pulled.
 func (p *Port) Cut(d Direction, cut bool) { p.lanes[d].cut.Store(cut) }
+
+// SetLink takes the link down or up. A switch forgets the addresses behind a port whose link is
+// down, and floods their frames. The next machine's link is up.
+func (p *Port) SetLink(up bool) {
+	p.learning.Lock()
+	defer p.learning.Unlock()
+	p.mu.Lock()
+	p.down = !up
+	gone := p.gone
+	p.mu.Unlock()
+	if !up {
+		gone()
+	}
+}
 
 // SetDelay holds each frame of a direction back for that long; the order stays.
 func (p *Port) SetDelay(d Direction, by time.Duration) { p.lanes[d].delay.Store(int64(by)) }
@@ -154,7 +171,7 @@ func (p *Port) adopt(conn net.Conn) bool {
 	if p.conn != nil {
 		p.conn.Close()
 	}
-	p.conn = conn
+	p.conn, p.down = conn, false
 	p.lanes[ToMachine].drain()
 	return true
 }
@@ -183,11 +200,15 @@ func (p *Port) serve(conn net.Conn) {
 }
 
 func (p *Port) deliver(frame []byte) bool {
+	p.learning.Lock()
+	defer p.learning.Unlock()
 	p.mu.Lock()
-	hear := p.hear
+	hear, down := p.hear, p.down
 	p.mu.Unlock()
-	hear(frame)
-	return true
+	if !down {
+		hear(frame)
+	}
+	return !down
 }
 
 func (p *Port) write(frame []byte) bool {
