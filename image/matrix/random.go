@@ -79,7 +79,7 @@ func SoakRandomly(ctx context.Context, pair *pairlab.Pair, seed uint64, failover
 	for n, guest := range pair.Guests() {
 		// One client for each, so that two cores have time left, and outages aren't those of a full
 		// computer.
-		clients, err := load.Start(ctx, load.Config{Dial: guest.Dial, Clients: 1, Slots: loadSlots, Shared: 1})
+		clients, err := load.Start(ctx, load.Config{Dial: guest.DialBackingOff, Clients: 1, Slots: loadSlots, Shared: 1})
 		if err != nil {
 			return "", err
 		}

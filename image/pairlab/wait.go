@@ -232,12 +232,17 @@ func (p *Pair) StartGuest(ctx context.Context, name string) error {
 // Dial connects to the guest's Redis over the management network.
 func (p *Pair) Dial(ctx context.Context) (net.Conn, error) {
 	if p.cfg.Profile != nil {
-		return p.Lab.Net.DialModelPaced(ctx, p.guest.number, modelguest.BackOff)
+		return p.DialBackingOff(ctx)
 	}
 	if p.cfg.modelled() {
 		return p.Lab.Net.DialModel(ctx, p.guest.number)
 	}
 	return p.Lab.Net.Dial(ctx, net.JoinHostPort(p.GuestIP(), fmt.Sprint(RedisPort)))
+}
+
+// DialBackingOff connects to a model guest as a client that repeats requests as Linux's TCP does.
+func (p *Pair) DialBackingOff(ctx context.Context) (net.Conn, error) {
+	return p.Lab.Net.DialModelPaced(ctx, p.guest.number, modelguest.BackOff)
 }
 
 // Keep has the guest's Redis store a text, and answers when it has.

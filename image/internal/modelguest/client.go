@@ -50,9 +50,10 @@ type Pace func(waited time.Duration) time.Duration
 // Eager measures outages. But its frames also wake a host that has overlooked an input.
 func Eager(waited time.Duration) time.Duration { return min(max(Repeat, waited/200), time.Second) }
 
-// BackOff doubles the timeout as Linux's TCP does, from TCP_RTO_MIN up to TCP_RTO_MAX.
+// BackOff repeats a request as Linux's TCP repeats a lone segment on a LAN: by a tail loss probe
+// after 0.2 s, and then 0.4, 0.8, 1.7, 3.3 s and so on after it was first sent, up to TCP_RTO_MAX.
 func BackOff(waited time.Duration) time.Duration {
-	return min(waited+200*time.Millisecond, 2*time.Minute)
+	return min(max(waited, 208*time.Millisecond), 2*time.Minute)
 }
 
 var errReset = errors.New("the guest doesn't know the session")
