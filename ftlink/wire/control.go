@@ -19,6 +19,15 @@ type Control struct {
 	Recalled *Recalled `json:"recalled,omitempty"`
 	// Divergence is the last word of a copy.
 	Divergence *Divergence `json:"divergence,omitempty"`
+	// Port is sent by both hosts, as a stream begins and whenever it changes. Hosts up to release
+	// 0.3.0 send none: they know no Detour frames, and undo no draw (hvd/internal/detour).
+	Port *Port `json:"port,omitempty"`
+}
+
+// Port is the state of a replica's port to the clients' network.
+type Port struct {
+	Carrier bool `json:"carrier"` // the replica has a port, and its host has a link to a switch
+	Detour  bool `json:"detour"`  // the guest is live, and uses the peer's port instead
 }
 
 // CheckpointReader says which checkpoints a host can read. The zero value is that of release 0.2.0.

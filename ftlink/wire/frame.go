@@ -32,11 +32,14 @@ import (
 //	10 Have       hashes of pages that are there already (have.go)
 //	11 Want       asks for what a disk's request has read (blocks.go)
 //	12 Blocks     the answer (blocks.go)
-//	13 Packet     an Ethernet frame that came in for the VM at the host that it
-//	              has left by a switchover; at most 64 KiB
+//	13 Packet     an Ethernet frame that came in for the VM at its secondary's host;
+//	              at most 64 KiB
 //	14 Taken      how much of the stream has been taken (taken.go)
 //	15 Mirror     only on the link of a mirrored volume, which has its own formats
 //	              (hvd/internal/mirror); at most 4 MiB
+//	16 Detour     the 10 bytes of a virtio_net_hdr and a frame of the guest, which is to
+//	              leave by the peer's port; at most 65 KiB. Only for a peer that has
+//	              sent Control.Port
 
 // Version is the version of the frames and their payloads, and of all else that hosts
 // send each other: datagrams, and the messages of ftlink/pair. Hello carries it.
@@ -81,6 +84,7 @@ const (
 	TypePacket         // a packet that is sent after the VM
 	TypeTaken          // how much of the stream has been taken
 	TypeMirror         // a message of the mirrored volume
+	TypeDetour         // a guest's frame that leaves by the secondary's port
 	types
 )
 
@@ -105,6 +109,7 @@ var rules = [types]struct {
 	TypePacket:    {"packet", 64 << 10, 0},
 	TypeTaken:     {"taken", takenSize, 0},
 	TypeMirror:    {"mirror", MaxPayload, 0},
+	TypeDetour:    {"detour", 65 << 10, 0},
 }
 
 // String is the type's name.

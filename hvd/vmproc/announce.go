@@ -30,8 +30,10 @@ type announcer struct {
 	// lost the VM without knowing it, and must not draw its traffic back.
 	gate func(context.Context) error
 
-	mu   sync.Mutex
-	stop context.CancelFunc // of the series under way
+	mu           sync.Mutex
+	stop         context.CancelFunc // of the series under way
+	young        context.Context    // ends when that series begins its second round
+	trustedUntil time.Time
 }
 
 func newAnnouncer(r *rim) *announcer {
@@ -48,18 +50,36 @@ func newAnnouncer(r *rim) *announcer {
 }
 
 // begin starts a series of announcements in place of the last one. Those in the time that is
-// trusted don't wait for the gate.
+// trusted, by this call or an earlier one, don't wait for the gate.
 func (a *announcer) begin(ctx context.Context, trusted time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.stop != nil {
 		a.stop()
 	}
+	now := time.Now()
+	trusted = max(trusted, a.trustedUntil.Sub(now))
+	a.trustedUntil = now.Add(trusted)
 	ctx, a.stop = context.WithCancel(ctx)
-	go a.repeat(ctx, time.Now(), trusted)
+	young, repeats := context.WithCancel(ctx)
+	a.young = young
+	go a.repeat(ctx, now, trusted, repeats)
 }
 
-func (a *announcer) repeat(ctx context.Context, begun time.Time, trusted time.Duration) {
+// reclaim is begin, unless a round is about to leave anyway. So frequent draws neither multiply the
+// announcements, nor keep sending them to the end of the gate's queue.
+func (a *announcer) reclaim(ctx context.Context) {
+	a.mu.Lock()
+	soon := a.young != nil && a.young.Err() == nil
+	a.mu.Unlock()
+	if !soon {
+		a.begin(ctx, 0)
+	}
+}
+
+// repeat sends a series. It calls repeats before each round but the first.
+func (a *announcer) repeat(ctx context.Context, begun time.Time, trusted time.Duration, repeats func()) {
+	defer repeats()
 	wait := func(d time.Duration) bool {
 		select {
 		case <-ctx.Done():
@@ -70,6 +90,9 @@ func (a *announcer) repeat(ctx context.Context, begun time.Time, trusted time.Du
 	for gap := firstAnnounceGap; ; gap = min(4*gap, maxAnnounceGap) {
 		if time.Since(begun) >= trusted && a.gate(ctx) != nil {
 			return
+		}
+		if gap > firstAnnounceGap {
+			repeats()
 		}
 		for burst := range slices.Chunk(a.frames(), announceBurst) {
 			for _, f := range burst {
@@ -85,21 +108,5 @@ func (a *announcer) repeat(ctx context.Context, begun time.Time, trusted time.Du
 		if time.Since(begun) >= announceFor || !wait(gap) {
 			return
 		}
-	}
-}
-
-// followUplink announces the guest whenever the host's way to the switches changes, until the
-// guest or the warden ends. Linux announces only a bond's own addresses.
-func (r *rim) followUplink() {
-	ctx := r.g.ctx
-	for seen := ""; ; {
-		now, err := r.p.warden.Uplink(ctx, seen)
-		if err != nil {
-			return
-		}
-		if seen != "" {
-			r.announcer.begin(ctx, 0)
-		}
-		seen = now
 	}
 }

@@ -3,6 +3,7 @@ package vmproc
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/board"
 	"github.com/duet-ft/duet/hvd/event"
+	"github.com/duet-ft/duet/hvd/internal/detour"
 	"github.com/duet-ft/duet/hvd/machine"
 )
 
@@ -51,7 +53,8 @@ func TestBridgedAddressesAreAnnounced(t *testing.T) {
 	r := bridging(&Process{life: t.Context()}, ownCard, taggedCard, container, container, taggedContainer, group, wire.Station{})
 	wantAnnounced(t, r, ownCard, taggedCard, container, taggedContainer)
 
-	r.p.sendAfter(nil, event.Entry{Kind: event.Frame, Data: frameFrom(container)}) // after a switchover its own frames need no stream
+	r.input(event.Entry{Kind: event.Frame, Data: detour.Marked(frameFrom(container))})
+	wantAnnounced(t, r, ownCard, taggedCard, container, taggedContainer)
 	for _, f := range [][]byte{frameFrom(container), frameFrom(taggedCard), {1}} {
 		r.Received(f)
 	}
@@ -120,4 +123,28 @@ func TestCutOffPrimaryAnnouncesNothing(t *testing.T) {
 	if at := announcedAt(t, trustedFor, closed); len(at) != 4 || at[3] > trustedFor {
 		t.Errorf("after a takeover, announced at %v", at)
 	}
+}
+
+// Draws come faster than a lagging secondary lets an announcement through the gate.
+func TestRepeatedDrawsDoNotStarveTheAnnouncement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lag, draws = time.Second, 100
+		var rounds atomic.Int64
+		a := bridging(&Process{life: t.Context()}).announcer
+		a.send = func([]byte) { rounds.Add(1) }
+		a.gate = func(ctx context.Context) error {
+			select {
+			case <-time.After(lag):
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		}
+		for range draws {
+			a.reclaim(t.Context())
+			time.Sleep(lag / 10)
+		}
+		if n := rounds.Load(); n < 5 || n > draws/10 {
+			t.Errorf("%d rounds of announcements for %d draws", n, draws)
+		}
+	})
 }

@@ -96,7 +96,7 @@ func TestBondChangeIsAnnounced(t *testing.T) {
 	noError(t, err)
 	r.g.m = &machine.Machine{Board: devices}
 	r.announcer.gate = context.Context.Err
-	r.after.Store(new(func(event.Entry) {})) // there is no engine to take frames
+	r.deliver = func(event.Entry) {} // there is no engine to take frames
 	r.p.openNetwork(r.g)
 	defer r.g.stop()
 	for on := 0; r.framesOut.Load() == 0; on ^= 1 { // until the uplink is watched

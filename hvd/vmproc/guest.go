@@ -111,6 +111,9 @@ func (g *guest) inside(f func() error) error {
 
 // Replay implements driver.Replica.
 func (g *guest) Replay(ended func(error)) {
+	t := g.rim.ownPort()
+	g.p.router.follow(t)
+	go t.standBy()
 	over := make(chan struct{})
 	g.ended = over
 	go func() {
@@ -222,12 +225,12 @@ func (g *guest) Resume() error {
 // Yield implements driver.Live. Packets that come in for the VM go to its new host, until the network has learnt where the VM is.
 func (g *guest) Yield(f *driver.Follower) driver.Replica {
 	p := g.p
-	p.forward(g.rim, f.Stream())
+	t := g.rim.port.Swap(nil) // it stays open for the replica
+	p.router.follow(t)
 	g.stop()
-	for _, in := range g.Left() {
-		p.sendAfter(f.Stream(), in)
-	}
+	p.router.relayLeft(g.Left())
 	next := p.surround(&guest{m: g.m, smp: g.smp, made: g.made, accessed: g.accessed, booted: g.booted})
+	next.rim.port.Store(t)
 	next.blind.Store(g.blind.Load())
 	next.peerReads.Store(g.peerReads.Load())
 	next.rim.console.Continue(g.rim.console.History(nil)) // nothing waits: the guest stood still until all had left
@@ -240,7 +243,6 @@ func (g *guest) Yield(f *driver.Follower) driver.Replica {
 // follow has the guest follow the log that begins where it stands.
 func (g *guest) follow(base event.Base, f *driver.Follower) {
 	g.base, g.follower = base, f
-	go g.p.warden.KeepTap(g.ctx)
 	g.Follow(g.ctx, base, source{g, f})
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/sha256"
 	"fmt"
+	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/driver"
 	"github.com/duet-ft/duet/hvd/hostcfg"
+	"github.com/duet-ft/duet/hvd/internal/rawio"
 	"github.com/duet-ft/duet/hvd/vcpu"
 	"github.com/duet-ft/duet/hvd/warden"
 )
@@ -73,6 +75,7 @@ func (p *Process) newPeerLink(c warden.Host, end *driver.Link) (*peerLink, error
 		Direct:     session.PathConfig{Interface: c.Direct},
 		Management: session.PathConfig{Interface: hostcfg.Bridge}, Silence: silence,
 		Handler: &handler{p: p, t: t, end: end},
+		IO:      func(c net.Conn) session.IO { return rawio.New(c) },
 	})
 	return t, err
 }
@@ -115,18 +118,25 @@ func (h *handler) Up(c *session.Conn) {
 	h.t.conn.Store(c)
 	if !h.end.Up(c) {
 		h.t.conn.Store(nil)
+		return
 	}
+	h.p.router.linkUp(c)
 }
 
 // Via implements session.Handler.
 func (h *handler) Via(_ *session.Conn, path session.Path) { h.end.Via(path) }
 
 // Frame implements session.Handler.
-func (h *handler) Frame(_ *session.Conn, f wire.Frame) { h.end.Frame(f) }
+func (h *handler) Frame(_ *session.Conn, f wire.Frame) {
+	if !h.p.router.take(f) {
+		h.end.Frame(f)
+	}
+}
 
 // Down implements session.Handler.
 func (h *handler) Down(_ *session.Conn, err error) {
 	h.t.conn.Store(nil)
+	h.p.router.linkDown()
 	h.end.Down(err)
 }
 
@@ -138,6 +148,9 @@ func (h *handler) Heartbeat(path session.Path, payload []byte) {
 		return
 	}
 	h.p.news.hear(time.Now())
+	if m.Role.Live() {
+		h.p.router.heard()
+	}
 	if len(h.p.calls) > cap(h.p.calls)/2 {
 		return // the loop waits for something, and others need the room
 	}

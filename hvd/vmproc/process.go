@@ -136,7 +136,7 @@ type Process struct {
 	care      care
 	queue     queue
 	spare     spare
-	trail     trail
+	router    router
 	stations  stations
 	renewing  sync.Mutex // held for a look that the daemon has asked for
 	streaming sync.Mutex // held while a backup reads the disks
@@ -199,6 +199,7 @@ func newProcess(ctx context.Context, w *warden.Client) *Process {
 	if vcpu.Emulated() {
 		p.pulse.Every = emulatedHeartbeat
 	}
+	p.router.begun, p.router.policy.Heartbeat = p.begun, max(driver.Heartbeat, p.pulse.Every)
 	return p
 }
 
@@ -274,7 +275,6 @@ func (p *Process) close() {
 	if g := p.guest(); g != nil {
 		g.stop()
 	}
-	p.trail.end(nil)
 	p.spare.take(0)
 	if p.session != nil {
 		p.session.Close()
@@ -363,6 +363,7 @@ func (p *Process) loop(ctx context.Context, d *driver.Driver) {
 			return
 		case <-ticker.C:
 			p.tellSigns(d)
+			p.router.tick()
 			d.Tick()
 			if p.spare.outdated(time.Now(), p.copy.Get().Block, d.Unprotected()) {
 				go p.spare.take(0) // which takes a moment, of gigabytes

@@ -7,6 +7,7 @@ import (
 
 	"github.com/duet-ft/duet/ftlink/wire"
 	"github.com/duet-ft/duet/hvd/board"
+	"github.com/duet-ft/duet/hvd/internal/detour"
 	"github.com/duet-ft/duet/hvd/tap"
 )
 
@@ -72,12 +73,27 @@ func (s *stations) forget(cards []board.NIC, frame []byte) {
 	}
 }
 
-// sent says that a frame comes from one of them.
-func (s *stations) sent(frame []byte) bool {
-	from, _ := sourceOf(frame)
+// classify returns what a frame from the network has to do with the guest that has those cards.
+func (s *stations) classify(cards []board.NIC, frame []byte) detour.Class {
+	from, ok := sourceOf(frame)
+	switch {
+	case !ok:
+		return detour.ToOther
+	case s.has(cards, from):
+		return detour.FromGuest
+	case frame[0]&1 != 0:
+		return detour.ToAll
+	case s.has(cards, wire.Station{MAC: [6]byte(frame), VLAN: from.VLAN}):
+		return detour.ToGuest
+	}
+	return detour.ToOther
+}
+
+// has reports whether an address is a card's, or behind the guest.
+func (s *stations) has(cards []board.NIC, address wire.Station) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.places[from] != nil
+	return s.places[address] != nil || slices.ContainsFunc(cards, func(c board.NIC) bool { return c.MAC == address.MAC })
 }
 
 // reset forgets those of an earlier guest.

@@ -201,17 +201,32 @@ type Live struct {
 	Small string
 }
 
-// KeepTap has the warden keep a tap ready for GoLive. It returns when ctx or the warden has ended.
+// KeepTap returns when ctx or the warden has ended.
+//
+// Deprecated: OpenTap and TakeOver save a failover the time to make a tap.
 func (c *Client) KeepTap(ctx context.Context) {
-	_, _ = ask(ctx, c, callKeepTap, none{}) // without one, GoLive only takes longer
+	select {
+	case <-ctx.Done():
+	case <-c.gone:
+	}
+}
+
+// OpenTap puts a secondary on the network. The socket is like Live.Frames.
+func (c *Client) OpenTap(offloads bool) (net.Conn, error) {
+	_, conn, err := askSocket(atOnce, c, callOpenTap, offloads, net.FileConn)
+	return conn, err
 }
 
 // GoLive opens the network and the sockets of a guest, in one call since a failover waits for it.
 func (c *Client) GoLive() Live { return c.GoLiveWith(false) }
 
 // GoLiveWith is GoLive. With offloads, each of Live.Frames follows its offload.Header.
-func (c *Client) GoLiveWith(offloads bool) (l Live) {
-	a, files, err := askFiles(atOnce, c, callGoLive, offloads)
+func (c *Client) GoLiveWith(offloads bool) Live { return c.TakeOver(offloads, nil) }
+
+// TakeOver is GoLiveWith for a guest that may have a socket from OpenTap. Live.Frames is that very
+// socket if its tap still works, so no frame is lost.
+func (c *Client) TakeOver(offloads bool, frames net.Conn) (l Live) {
+	a, files, err := askFiles(atOnce, c, callGoLive, liveQuestion{offloads, frames != nil})
 	next := func(part int) (int, error) {
 		switch {
 		case err != nil:
@@ -233,7 +248,9 @@ func (c *Client) GoLiveWith(offloads bool) (l Live) {
 		return takeOver(fd, net.FileListener)
 	}
 	var fd int
-	if fd, l.FramesErr = next(partFrames); l.FramesErr == nil {
+	if a.SameTap {
+		l.Frames = frames
+	} else if fd, l.FramesErr = next(partFrames); l.FramesErr == nil {
 		l.Frames, l.FramesErr = takeOver(fd, net.FileConn)
 	}
 	l.Vsock, l.VsockErr = listener(partVsock)

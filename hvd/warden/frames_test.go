@@ -1,12 +1,10 @@
 package warden
 
 import (
-	"context"
 	"errors"
 	"net"
 	"os"
 	"os/exec"
-	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -67,36 +65,24 @@ func broadcast(t *testing.T, texts ...string) {
 	}
 }
 
-// drop broadcasts a text until the warden has read so many more frames from the tap.
-func drop(t *testing.T, text string, frames uint64) {
-	t.Helper()
-	before := waitTap(func(*netlink.LinkAttrs) bool { return true }).Statistics.TxPackets
-	waitTap(func(a *netlink.LinkAttrs) bool {
-		broadcast(t, slices.Repeat([]string{text}, 100)...)
-		return a.Statistics.TxPackets > before+frames
-	})
-}
-
-// hear broadcasts "late" until the guest gets that, and fails if the guest gets "early".
-func hear(t *testing.T, frames net.Conn) {
+// hear broadcasts a text until the guest gets it.
+func hear(t *testing.T, frames net.Conn, text string) {
 	t.Helper()
 	for buf := make([]byte, 2048); ; {
-		broadcast(t, "late")
+		broadcast(t, text)
 		_ = frames.SetReadDeadline(time.Now().Add(10 * time.Millisecond)) // the read reports a closed socket
 		n, err := frames.Read(buf)
-		switch got := string(buf[:max(n, 0)]); {
+		switch {
 		case err != nil && !errors.Is(err, os.ErrDeadlineExceeded):
 			t.Fatal(err)
-		case got == experiment+"early":
-			t.Fatal("the guest got a frame from before it went live")
-		case got == experiment+"late":
+		case string(buf[:max(n, 0)]) == experiment+text:
 			return
 		}
 	}
 }
 
-// TestSpareTap: a copy that follows has a tap that drops all frames, goes live with that very one, and gets another one when the guest has left.
-func TestSpareTap(t *testing.T) {
+// A secondary goes live with the tap and the socket that it has, also if the bridge was made anew.
+func TestSecondaryKeepsItsTap(t *testing.T) {
 	if !ownNetwork(t) {
 		return
 	}
@@ -107,34 +93,31 @@ func TestSpareTap(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := clientOf(t, lonely(t))
-	ctx, cancel := context.WithCancel(t.Context())
-	kept := make(chan struct{})
-	go func() { c.KeepTap(ctx); close(kept) }()
 	used := 0
 	fresh := func(a *netlink.LinkAttrs) bool { return a.Index != used }
 	for _, anew := range []bool{false, true} {
-		spare := waitTap(fresh)
-		drop(t, "early", 20)
-		drop(t, "filler", 1100) // more than a tap's queue holds, so no early one is left there
+		frames, err := c.OpenTap(false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ready := waitTap(fresh)
+		hear(t, frames, "early")
 		if anew {
-			if err := errors.Join(netlink.LinkDel(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Index: spare.MasterIndex}}), addBridge()); err != nil {
+			if err := errors.Join(netlink.LinkDel(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Index: ready.MasterIndex}}), addBridge()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		live := c.GoLive()
-		if live.FramesErr != nil {
-			t.Fatal(live.FramesErr)
+		live := c.TakeOver(false, frames)
+		if live.FramesErr != nil || live.Frames != frames {
+			t.Fatalf("the guest has another socket: %v", live.FramesErr)
 		}
-		if used = waitTap(fresh).Index; used != spare.Index {
-			t.Errorf("the guest has tap %d, and %d was ready", used, spare.Index)
+		if used = waitTap(fresh).Index; used != ready.Index {
+			t.Errorf("the guest has tap %d, and %d was ready", used, ready.Index)
 		}
-		hear(t, live.Frames)
-		live.Frames.Close()
+		hear(t, frames, "late")
+		frames.Close()
 	}
-	waitTap(fresh)
-	cancel()
-	<-kept
-	if _, err := netlink.LinkByName("duet0"); err == nil {
-		t.Error("a tap stays without a guest")
+	for _, err := netlink.LinkByName("duet0"); err == nil; _, err = netlink.LinkByName("duet0") {
+		time.Sleep(time.Millisecond) // the test's time-out shows a tap that stays without a guest
 	}
 }
