@@ -10,7 +10,7 @@ func TestOnePUnlessBusyOrBlocked(t *testing.T) {
 	g := governor{most: 4}
 	for _, c := range []struct {
 		name    string
-		usedMS  time.Duration // in a second
+		used    time.Duration // in a second
 		blocked bool
 		want    int
 	}{
@@ -22,7 +22,7 @@ func TestOnePUnlessBusyOrBlocked(t *testing.T) {
 		{"idle again", 5, false, 1},
 	} {
 		g.blocked = g.blocked || c.blocked
-		if got := g.next(c.usedMS*time.Millisecond, time.Second); got != c.want {
+		if got := g.next(c.used*time.Millisecond, time.Second); got != c.want {
 			t.Errorf("%s: %d Ps, want %d", c.name, got, c.want)
 		}
 	}
