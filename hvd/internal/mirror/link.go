@@ -247,13 +247,13 @@ func (p *process) since(t *atomic.Int64) time.Duration {
 
 // beat sends heartbeats, and watches the partner's silence.
 func (p *process) beat(ctx context.Context, link *session.Link) {
-	var sent time.Time
-	for last := time.Now(); sleep(ctx, p.untilBeat(sent)); last = time.Now() {
+	var sent time.Duration // the number of the tick
+	for last := time.Now(); sleep(ctx, p.untilBeat()); last = time.Now() {
 		if time.Since(last) > p.Heartbeat*5/2 { // what has come in meanwhile may be unread
 			p.stamp(&p.awake)
 		}
-		if time.Since(sent) >= p.Heartbeat {
-			sent = time.Now()
+		if tick := time.Since(p.started) / p.Heartbeat; tick != sent {
+			sent = tick
 			_ = link.SendHeartbeat(*p.pulse.Load()) // only its size could be wrong
 		}
 		if s := p.stream.Load(); s != nil && p.suspects(s) {
@@ -268,8 +268,8 @@ func (p *process) beat(ctx context.Context, link *session.Link) {
 
 // untilBeat returns the time until the next heartbeat is due, or until the partner could be
 // suspected. From then on that is checked twice for each heartbeat.
-func (p *process) untilBeat(sent time.Time) time.Duration {
-	pause := p.Heartbeat - time.Since(sent)
+func (p *process) untilBeat() time.Duration {
+	pause := p.untilTick()
 	if p.stream.Load() == nil {
 		return pause
 	}
