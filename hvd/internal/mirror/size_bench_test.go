@@ -46,7 +46,7 @@ func processorTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkAtSizeLatency times a write of 4 KiB and a flush. The sides take turns at each one.
+// BenchmarkAtSizeLatency times a commit: a write of 4 KiB with FUA. The sides take turns at each one.
 func BenchmarkAtSizeLatency(b *testing.B) {
 	const rounds = 1000
 	chunk := uint64(core.Usual.Chunk() / 512)
@@ -64,7 +64,7 @@ func BenchmarkAtSizeLatency(b *testing.B) {
 		for i := range sides {
 			x := &sides[i]
 			x.times = append(x.times, timed(func() {
-				p.must(errors.Join(x.s.Write(p.ctx, (round+1)*x.stride, filled()[byte(round)]), x.s.Sync(p.ctx)))
+				p.must(x.s.Write(iscsi.WithFUA(p.ctx), (round+1)*x.stride, filled()[byte(round)]))
 			}))
 		}
 	}
