@@ -271,3 +271,19 @@ func TestFailedFenceIsToldOnce(t *testing.T) {
 		t.Errorf("%d events for 100 attempts and two reasons", told)
 	}
 }
+
+// A job's hold may have ended since the block was last read, so a start reads it again.
+func TestStartAfterAJobsHold(t *testing.T) {
+	held := block(Solo, 2, 0x1234)
+	for now, want := range map[Block]Role{block(Free, 3, 0): Starting, held: Standby} {
+		s := reach(t, Standby, LevelVerified)
+		s.tick(s.m.cfg.VolumeCheck)
+		s.answer(Current, held)
+		if s.step(Command{Start}); has[Event](s.last) {
+			t.Fatalf("before the block is read: %v", s.last)
+		}
+		if s.answer(Current, now); s.m.role != want || s.m.wantStart || !has[Event](s.last) {
+			t.Errorf("at %v the role is %v: %v", now, s.m.role, s.last)
+		}
+	}
+}

@@ -10,6 +10,10 @@ func (m *Machine) advanceStandby() bool {
 	if b.Epoch == 0 || m.blockAt < m.since || m.pending != nil || m.reading != 0 {
 		return false // not read since the role was entered, or since a user asked
 	}
+	if m.wantStart && m.heldByOther(b) {
+		m.wantStart = false
+		m.refuse(ReasonStartRefused, ReasonStartsByItself, "block", b)
+	}
 	if !m.wantStop.none() && !m.comesBack(b) {
 		m.refuseStop()
 	}
@@ -54,6 +58,11 @@ func (m *Machine) advanceStandby() bool {
 		return false
 	}
 	return true
+}
+
+// heldByOther reports whether a job on the stopped VM, or a host that was replaced, owns the block.
+func (m *Machine) heldByOther(b Block) bool {
+	return b.Kind == Solo && b.Owner != m.cfg.Self && b.Owner != m.cfg.Peer
 }
 
 // startsAnew says that a guest which asked for a reset is to be started here. That is its old host's
@@ -206,6 +215,8 @@ func (m *Machine) commandStart() {
 	case !m.wantStop.none():
 		m.wantStop, m.wantStart = cause{}, m.block.Epoch == 0 || m.block.Kind == Free
 		m.event(AboutCommand, ReasonStopWithdrawn, cause{})
+	case m.heldByOther(m.block): // a job, which may have ended since the last read
+		m.wantStart, m.reading = true, m.read()
 	case m.block.Epoch != 0 && m.block.Kind != Free:
 		m.refuse(ReasonStartRefused, ReasonStartsByItself, "block", m.block)
 	default:
