@@ -59,31 +59,34 @@ func (p *process) hold() (d *disk, device string, release func()) {
 	return d, device, release
 }
 
-// ownCopies reads a range from this host's disks.
+// ownCopies reads a range from this host's disks. The one in use comes first.
 func (p *process) ownCopies(e core.Extent, which disks) (list []diskCopy) {
-	read := func(d localdisk.Disk) {
+	read := func(d localdisk.Disk) []diskCopy {
 		data := make([]byte, e.Len)
 		if _, err := d.ReadAt(data, core.StoreOffset+e.Off); err != nil {
 			data = nil
 		}
 		if h, err := localdisk.ReadHeader(d); err == nil && e.Off+e.Len <= h.Size {
-			list = append(list, diskCopy{h, data, p.self})
+			return []diskCopy{{h, data, p.self}}
+		}
+		return nil
+	}
+	unlock := func() {}
+	if which != attachedOnly {
+		p.attaching.Lock()
+		unlock = p.attaching.Unlock
+		for _, f := range p.otherDisks() {
+			list = append(list, read(f.Disk)...)
+			f.Close()
 		}
 	}
-	if which != othersOnly {
-		if d, _, release := p.hold(); d != nil {
-			read(d)
-			release()
-		}
-	}
-	if which == attachedOnly {
-		return list
-	}
-	p.attaching.Lock()
-	defer p.attaching.Unlock()
-	for _, f := range p.otherDisks() {
-		read(f.Disk)
-		f.Close()
+	// Without the lock, a dropped disk that is being opened again would be in neither group. The
+	// disk in use is read after the unlock, since one that hangs must remain replaceable.
+	d, _, release := p.hold()
+	defer release()
+	unlock()
+	if d != nil && which != othersOnly {
+		list = append(read(d), list...)
 	}
 	return list
 }
