@@ -181,6 +181,8 @@ func TestKeptCopyOfAStoppedVMIsAccepted(t *testing.T) {
 		decayed++
 		d.c.duet(0, "volume scrub")
 		d.c.awaitOutput("volume", "differs: ")
+		// A block that differs again is reported before the scrub has ended.
+		check(t, errorOf(d.WaitMirror(d.ctx, "a", "the scrub's end", func(m api.Mirror) bool { return m.Scrub == nil })))
 		d.c.duet(0, "volume keep a --yes")
 		d.c.awaitOutput("volume", "both disks now have the copy of host a")
 		check(t, d.Kill("b"), d.Restart(d.ctx, "b"), errorOf(d.WaitMirrored(d.ctx)))
