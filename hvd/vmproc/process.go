@@ -200,6 +200,7 @@ func newProcess(ctx context.Context, w *warden.Client) *Process {
 		p.pulse.Every = emulatedHeartbeat
 	}
 	p.router.begun, p.router.policy.Heartbeat = p.begun, max(driver.Heartbeat, p.pulse.Every)
+	p.router.log = func(line string) { go p.say(line) }
 	return p
 }
 

@@ -25,7 +25,8 @@ type frameStream interface {
 // router moves the guest's frames between its port and the peer's, as detour.Policy decides. Any
 // goroutine may call its methods, and none of them waits for the network.
 type router struct {
-	begun time.Time // what the policy's times are counted from
+	begun time.Time         // what the policy's times are counted from
+	log   func(line string) // it must not block
 
 	// Frames of a live guest take no lock.
 	live atomic.Pointer[rim]         // nil unless the guest is live
@@ -54,14 +55,18 @@ func (r *router) change(f func(now time.Duration)) {
 		}
 	}
 	if detouring := r.via.Load() != nil; detouring != step.Port.Detour {
-		r.via.Store(nil)
-		if stream := r.stream; step.Port.Detour {
-			r.via.Store(&stream)
+		if step.Port.Detour {
+			r.via.Store(new(r.stream))
+			r.log("detour: this host's port has no carrier, so the VM's frames use the secondary's")
+		} else {
+			r.via.Store(nil)
+			r.log("detour: ended")
 		}
 		r.announce()
 	}
 	relay(r.stream, step.Relay)
 	if step.Draw {
+		r.log("the primary is silent or has no carrier, so this host announces the VM's addresses")
 		go draw(r.port, r.stream)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -29,6 +30,7 @@ type routedHost struct {
 	*rim
 	cable  netlink.Link
 	inbox  chan wire.Frame // of the stream
+	lines  chan string     // of the log
 	hangs  atomic.Bool     // it neither sends nor takes anything
 	silent atomic.Bool     // only its heartbeats are lost
 	gated  atomic.Bool     // its secondary lags, so no announcement passes the gate
@@ -84,6 +86,8 @@ func (p *routedPair) newHost(t *testing.T, name string) *routedHost {
 	broker, cable := plugHost(t, name)
 	g := newProcess(t.Context(), broker).surround(&guest{made: machine.Config{Board: board.Config{Offloads: true}}})
 	h := &routedHost{rim: g.rim, cable: cable, inbox: make(chan wire.Frame, 1<<16)}
+	h.lines = make(chan string, 100)
+	h.p.router.log = func(line string) { h.lines <- line }
 	h.cards = []board.NIC{{MAC: routedAddresses[0].MAC}, {MAC: routedAddresses[1].MAC, VLAN: 7}}
 	h.announcer.ask = func() {}
 	h.announcer.gate = func(ctx context.Context) error {
@@ -230,6 +234,9 @@ func TestLinuxClientsTakeTheDetour(t *testing.T) {
 	p.answered(t, "as the cable is pulled")
 	t.Logf("the clients waited %v, and one retransmitted %d times", time.Since(begun), p.clients[0].retransmissions.Load())
 	p.locatedAt(p.b)
+	if len(p.a.lines) == 0 || !strings.HasPrefix(<-p.a.lines, "detour: ") {
+		t.Error("the detour isn't logged")
+	}
 	p.sendOnce(true)
 	p.request(t, "without a cable")
 	p.answered(t, "without a cable")
