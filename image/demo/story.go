@@ -112,8 +112,8 @@ func (s story) tookOver(survivor, dead string, f *api.Failover) {
 func (s story) answered(waitedMS, movedMS float64) {
 	s.say("All %d clients get answers again. The longest wait was %s.", clients, seconds(waitedMS))
 	if movedMS > 0 && waitedMS > movedMS+backedOffMS {
-		s.say("That is longer than the VM was away. TCP resends lost packets only after a timeout that\n"+
-			"doubles with each try, and %s hosts answer slowly.", hostKind(s.kvm))
+		s.say("That is longer than the VM was away. These %s hosts answer slowly, and on a slow\n"+
+			"connection TCP also waits longer before it resends a lost packet.", hostKind(s.kvm))
 	}
 }
 
