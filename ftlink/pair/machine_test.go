@@ -279,10 +279,12 @@ func TestStartAfterAJobsHold(t *testing.T) {
 		s := reach(t, Standby, LevelVerified)
 		s.tick(s.m.cfg.VolumeCheck)
 		s.answer(Current, held)
-		if s.step(Command{Start}); has[Event](s.last) {
+		s.step(Command{Start})
+		if has[Event](s.last) {
 			t.Fatalf("before the block is read: %v", s.last)
 		}
-		if s.answer(Current, now); s.m.role != want || s.m.wantStart || !has[Event](s.last) {
+		s.answer(Current, now)
+		if s.m.role != want || s.m.wantStart || !has[Event](s.last) {
 			t.Errorf("at %v the role is %v: %v", now, s.m.role, s.last)
 		}
 	}

@@ -23,7 +23,8 @@ func TestReleasedMirrorKeepsCommits(t *testing.T) {
 			if got, err := d.WaitMirrored(d.ctx); got != leader || err != nil {
 				t.Fatalf("host %s leads: %v", got, err)
 			}
-			if d.protectedOn(leader); leader == old {
+			d.protectedOn(leader)
+			if leader == old {
 				check(t, d.API(current).PartnerAct(d.ctx, pairlab.Guest, "switchover"))
 				d.protectedOn(current)
 			}
