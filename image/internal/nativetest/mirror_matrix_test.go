@@ -3,6 +3,7 @@ package nativetest
 import (
 	"testing"
 
+	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/image/lab/drive"
 	"github.com/duet-ft/duet/image/load"
 	"github.com/duet-ft/duet/image/pairlab"
@@ -31,6 +32,9 @@ func TestMirrorPowerCut(t *testing.T) {
 				check(t, do("a"), do("b"))
 			}
 			check(t, pair.WaitHost(ctx, "a"))
+			if startAccepting(powerRig{pair, t, ctx}) && !lie {
+				t.Error("the hosts reported a loss on honest disks")
+			}
 			check(t, pair.StartGuest(ctx, "a"))
 			clients.Cut()
 			r, err := clients.Check(ctx)
@@ -40,4 +44,26 @@ func TestMirrorPowerCut(t *testing.T) {
 			}
 		})
 	}
+}
+
+// startAccepting starts the guest after a power cut, and reports whether the owner had to accept a
+// loss first. The hosts refuse the start if they had saved a stamp that the disks have lost, which
+// depends on when they last polled the volume.
+func startAccepting(r powerRig) (accepted bool) {
+	r.t.Helper()
+	r.await("the guest to start", func() (bool, any) {
+		for _, host := range pairlab.Names {
+			vm, err := r.VM(r.ctx, host)
+			if err == nil && vm.Live {
+				return true, nil
+			}
+		}
+		err := r.API("a").Start(r.ctx, pairlab.Guest)
+		if refusalReason(err) == api.ReasonVolumeOutdated {
+			accepted = true
+			_, err = r.API("a").AcceptVolume(r.ctx)
+		}
+		return false, err
+	})
+	return accepted
 }
