@@ -4,19 +4,14 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
-	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup/stream"
 	"github.com/duet-ft/duet/hvd/daemon/define"
-	"github.com/duet-ft/duet/hvd/internal/spool"
 	"github.com/duet-ft/duet/hvd/volume"
 )
-
-const pauseRetry, pauseTries = 100 * time.Millisecond, 10
 
 // ReadVM returns a VM as it is now, whether it runs on either host or is stopped. With the mark of
 // an earlier stream, it may leave out what hasn't changed since. rate is in MiB/s, or 0 for no
@@ -64,18 +59,7 @@ func (s *Actions) readVM(ctx context.Context, name, mark string, rate int, spool
 		return nil, err
 	}
 	if spooled {
-		from = spool.New(ctx, from, int64(rate)<<20, s.cfg.Disks.Scratch(name, from.Header().Bytes), func(ctx context.Context, on bool) {
-			// A stream that stayed paused would never end.
-			for try := 0; ctx.Err() == nil && (!on || try < pauseTries); try++ {
-				if _, err := v.Socket.Do(ctx, http.MethodPost, fmt.Sprintf("/stream/pause?id=%s&on=%t", id, on)); err == nil {
-					return
-				}
-				select {
-				case <-ctx.Done():
-				case <-time.After(pauseRetry):
-				}
-			}
-		})
+		from = s.spooled(ctx, v, from, name, id, rate)
 	}
 	// The definition is read after the stream began, so it shows a growth that the stream lacks.
 	def, err := s.cfg.Volume.Definition(ctx, name)

@@ -1,0 +1,31 @@
+package vms
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/duet-ft/duet/hvd/backup/stream"
+	"github.com/duet-ft/duet/hvd/daemon/internal/fleet"
+	"github.com/duet-ft/duet/hvd/internal/spool"
+)
+
+const pauseRetry, pauseTries = 100 * time.Millisecond, 10
+
+// spooled puts a spool behind the stream of a running VM, so that its guest never waits for the
+// stream's consumer. id names the stream to the VM's process.
+func (s *Actions) spooled(ctx context.Context, v *fleet.VM, from stream.Source, name, id string, rate int) stream.Source {
+	return spool.New(ctx, from, int64(rate)<<20, s.cfg.Disks.Scratch(name, from.Header().Bytes), func(ctx context.Context, on bool) {
+		// A stream that stayed paused would never end.
+		for try := 0; ctx.Err() == nil && (!on || try < pauseTries); try++ {
+			if _, err := v.Socket.Do(ctx, http.MethodPost, fmt.Sprintf("/stream/pause?id=%s&on=%t", id, on)); err == nil {
+				return
+			}
+			select {
+			case <-ctx.Done():
+			case <-time.After(pauseRetry):
+			}
+		}
+	})
+}
