@@ -48,6 +48,10 @@ type VMBackup struct {
 	Verified time.Time `json:"verified,omitzero"`
 	// Foreign says that another pair has made it. This one never prunes it or builds on it.
 	Foreign bool `json:"foreign,omitempty"`
+	// ParentOnly says that it has expired, and is kept only because later backups read from it.
+	ParentOnly bool `json:"parent_only,omitempty"`
+	// Folder is the VM's folder at the destination, if the VM was renamed since that was made.
+	Folder string `json:"folder,omitempty"`
 }
 
 // BackupRequest starts a backup to the pair's destination.

@@ -49,8 +49,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"syscall"
 )
 
 // Errors to test for with errors.Is.
@@ -59,6 +57,9 @@ var (
 	ErrDamaged  = errors.New("damaged")
 	ErrKey      = errors.New("the backup is encrypted") // and no key, or a wrong one, was given
 	ErrFull     = errors.New("the destination is full")
+	// ErrRefused says that the destination gives out no file at present, such as at a download cap.
+	// That is no fault of the backups.
+	ErrRefused = errors.New("the destination refuses to serve its files")
 	// ErrPlain says that a key was given for a backup that anybody may have written.
 	ErrPlain = errors.New("the backup is not encrypted, although a key was given")
 )
@@ -68,15 +69,13 @@ var (
 	// ErrUnreadable says that it works, but won't give out that file or folder. fs.ErrPermission
 	// and EIO mean the same.
 	ErrUnreadable = errors.New("the server refuses to read it")
+	// ErrArchived is an ErrUnreadable for a file that the server gives out again on request.
+	ErrArchived = errors.New("it is archived: have the server restore it first")
 	// ErrUnreachable says that the network or the server is down.
 	ErrUnreachable = errors.New("the destination can't be reached")
 	// ErrSequential says that Create can't leave room for a head.
 	ErrSequential = errors.New("the destination writes files only from front to back")
 )
-
-func unreadable(err error) bool {
-	return errors.Is(err, ErrUnreadable) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EIO)
-}
 
 // Probe fails unless a file can be written to a destination and read back. It may leave the file.
 func Probe(ctx context.Context, dest Destination) error {

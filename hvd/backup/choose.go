@@ -81,15 +81,19 @@ func newestOfEach(all []Candidate) string {
 // Newest returns the ID of the wanted VM's newest backup, even if that is damaged. origin is the
 // restoring pair's, or empty if it isn't known.
 func (w Wanted) Newest(ctx context.Context, dest Destination, vm, origin string) (string, error) {
-	c, err := scan(ctx, dest, vm)
+	meant, err := lookUp(ctx, dest, vm)
 	if err != nil {
 		return "", err
+	}
+	var c catalog
+	for _, part := range slices.Backward(meant) { // new backups go to the first folder that has the VM
+		c = append(c, part.backups...)
 	}
 	var list []Candidate
 	for _, s := range c {
 		if s.m != nil {
 			list = append(list, Candidate{s.id, s.m.UUID, origin != "" && s.m.Origin == origin, s.m.Time})
-		} else if s.hasManifest {
+		} else {
 			list = append(list, Candidate{ID: s.id, Own: origin != "" && hasOrigin(s.id, origin)})
 		}
 	}

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -11,26 +12,26 @@ import (
 )
 
 // clean removes what an origin's interrupted work has left behind, but for the folders of spare.
-// Backups in progress are removed if a later one is finished, or if overtake is set.
-func (c catalog) clean(ctx context.Context, dest Destination, vm, origin string, overtake bool, spare map[string]bool) (err error) {
+// A backup in progress is removed if a later one is finished, or if it is a rival of the one that
+// is beginning, which may be nil.
+func (c catalog) clean(ctx context.Context, dest Destination, vm, origin string, beginning *label, spare map[string]bool) (err error) {
 	if c.hasNewer() {
 		return nil
 	}
-	needed, borrowed := c.parents(nil), c.borrowed()
-	latest := c.newest(origin, "")
+	needed, linked, borrowed, overtaken := c.needed(nil), c.linked(nil), c.borrowed(), c.overtaken(origin)
 	var unfinished []string
 	for _, s := range c {
 		switch {
 		case !hasOrigin(s.id, origin) || spare[s.id]:
 		case s.m != nil && !c.undecided(s):
 			err = cmp.Or(err, s.tidy(ctx, dest, vm))
-		case s.hasManifest || needed[s.id] || c.mayBeBorrowed(s, needed):
+		case s.hasManifest || linked[s.id] != nil || c.mayBeBorrowed(s, needed):
 		case borrowed[s.id] != nil && len(s.files) <= len(borrowed[s.id])+1: // and its inventory
 		case len(s.files) == 0:
 			// MinIO lists a pruned folder until its old versions expire. Removing files from it
 			// again would add delete markers every night, so it would never go.
 			err = cmp.Or(err, removeDir(ctx, dest, vm+"/"+s.id))
-		case overtake || !s.inProgress || latest != nil && s.id[:len(idTime)] < latest.id[:len(idTime)]:
+		case !s.inProgress || overtaken[s.id] || beginning != nil && beginning.rivals(s.label):
 			unfinished = append(unfinished, s.id)
 		}
 	}
@@ -67,7 +68,7 @@ func sweep(ctx context.Context, dest Destination, vm string, ids, names []string
 	if err != nil {
 		return err
 	}
-	needed, borrowed := c.parents(nil), c.borrowed()
+	needed, borrowed := c.needed(nil), c.borrowed()
 	for _, id := range ids {
 		if s := cmp.Or(c.find(id), &stored{}); !s.hasManifest && !s.inProgress && !c.mayBeBorrowed(s, needed) {
 			err = cmp.Or(err, removeFiles(ctx, dest, vm+"/"+id, s.files, names, borrowed[id]))
@@ -76,13 +77,14 @@ func sweep(ctx context.Context, dest Destination, vm string, ids, names []string
 	return err
 }
 
-// mayBeBorrowed reports whether a folder has layers, and a later backup has no usable manifest that
-// would say whether it needs them.
+// mayBeBorrowed reports whether a folder has layers, and a backup that may be later has no usable
+// manifest that would say whether it needs them.
 func (c catalog) mayBeBorrowed(s *stored, needed map[string]bool) bool {
+	earliest := max(s.sequence(), int64(s.label.sequence))
 	for name := range s.files {
-		if strings.HasSuffix(name, indexSuffix) {
+		if strings.HasSuffix(name, indexSuffix) && !s.files.has(linkName) {
 			return slices.ContainsFunc(c, func(later *stored) bool {
-				return later != s && later.m == nil && (later.hasManifest || needed[later.id]) && later.id[:len(idTime)] >= s.id[:len(idTime)]
+				return later != s && later.m == nil && (later.hasManifest || needed[later.id]) && later.place >= earliest
 			})
 		}
 	}
@@ -111,18 +113,37 @@ func (c catalog) borrowed() map[string]map[string]bool {
 	return folders
 }
 
-// remove removes a backup. Without its manifest, it is no longer listed.
-func remove(ctx context.Context, dest Destination, dir string, names []string) error {
+var errNotRemoved = errors.New("the server reports its files as removed, but still lists them")
+
+// remove removes a backup, which is no longer listed once its manifest is gone. Some servers
+// answer "no such file" to every removal, so only the folder's listing counts.
+func (s *stored) remove(ctx context.Context, dest Destination) error {
 	for _, name := range []string{manifestName, progressName} {
-		if err := dest.Remove(ctx, dir+"/"+name); err != nil {
+		if err := dest.Remove(ctx, s.dir()+"/"+name); err != nil {
 			return err
 		}
 	}
-	list, err := listFiles(ctx, dest, dir)
-	if err != nil {
+	var names []string
+	if s.m != nil {
+		for _, f := range s.m.Files {
+			names = append(names, f.Name)
+		}
+	}
+	list, err := listFiles(ctx, dest, s.dir())
+	switch {
+	case err != nil:
+		return err
+	case list.has(manifestName):
+		return errNotRemoved
+	}
+	if err := removeFiles(ctx, dest, s.dir(), list, names, nil); err != nil {
 		return err
 	}
-	return removeFiles(ctx, dest, dir, list, names, nil)
+	list, err = listFiles(ctx, dest, s.dir())
+	if slices.ContainsFunc(names, func(name string) bool { return s.m.file(name).Name != "" && list.lack(s.m.file(name)) == "" }) {
+		return errNotRemoved
+	}
+	return err
 }
 
 var numbers = regexp.MustCompile(`(\.\d+)+(\.|$)`)
@@ -146,6 +167,7 @@ func removeFiles(ctx context.Context, dest Destination, dir string, list files, 
 	ours := map[string]bool{}
 	for _, name := range slices.Concat(names, strings.Fields(string(text)), []string{
 		manifestName, progressName, finishedName, damagedName, checkedName, checkpointName(1), inventoryName, inventoryName1,
+		failedName, numberName, expiredName, linkName,
 	}) {
 		ours[kindOf(name)] = true
 	}

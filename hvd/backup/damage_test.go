@@ -33,7 +33,7 @@ func TestDamagedFiles(t *testing.T) {
 	for _, encrypted := range []bool{false, true} {
 		h, sound, chain := threeBackups(t, encrypted)
 		for _, name := range slices.Sorted(maps.Keys(sound.files)) {
-			if path.Dir(name) != chain[1].dir() || path.Base(name) == finishedName {
+			if path.Dir(name) != chain[1].dir() || len(sound.files[name]) == 0 {
 				continue
 			}
 			bits := 8 * len(sound.files[name])

@@ -53,6 +53,8 @@ type copier struct {
 	done uint32 // its clusters below have had their turn
 	old  layers // that disk in the base
 
+	reads *tally
+
 	queue   []item
 	packing int      // items with data
 	buffers [][]byte // two for each of them
@@ -75,6 +77,7 @@ type item struct {
 // lost, and finishes the layers that are begun.
 func (c *copier) copy(ctx context.Context, from stream.Source, lost func()) (err error) {
 	c.open, c.total, c.begun = make([]*layer, len(c.m.Disks)), from.Header().Bytes, time.Now()
+	c.reads = newTally(c.m, c.base)
 	c.encoder, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(min(maxPackers, runtime.GOMAXPROCS(0))),
 		zstd.WithWindowSize(cluster), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true))
 	if err != nil {
@@ -92,7 +95,9 @@ func (c *copier) copy(ctx context.Context, from stream.Source, lost func()) (err
 		case err == io.EOF && uint64(c.m.ReadBytes) != c.total:
 			return fmt.Errorf("%w: it ends after %d bytes of %d", stream.ErrFormat, c.m.ReadBytes, c.total)
 		case err == io.EOF:
-			return c.turnTo(len(c.open))
+			err := c.turnTo(len(c.open))
+			c.m.Reads = c.reads.bytes
+			return err
 		case err != nil && c.u.err() == nil:
 			if resumable(ctx, err) {
 				lost()
@@ -168,15 +173,28 @@ func (c *copier) fits(r stream.Run) bool {
 func (c *copier) compare(x *item) error {
 	if x.early {
 		x.skip = x.data == nil && len(c.base) == 0
+		if len(c.base) > 0 {
+			c.reads.storedEarly(*x)
+		}
 		return nil
 	}
-	old, _, err := c.old.at(c.u.ctx, x.start, x.end())
+	if err := c.reads.skipTo(c.u.ctx, x.disk, c.old, x.start); err != nil {
+		return err
+	}
+	old, layer, err := c.old.at(c.u.ctx, x.start, x.end())
+	if err != nil {
+		return err
+	}
 	if x.data == nil {
 		x.record, x.skip = zeroRecord(x.start, old.end()), old.length == 0
 	} else if old.length != 0 && old.sum == x.sum {
 		x.data, x.skip = nil, true
 	}
-	return err
+	if x.skip {
+		c.reads.kept(x.disk, c.old, old, layer)
+	}
+	c.reads.next = x.end()
+	return nil
 }
 
 func (c *copier) enqueue(x item) error {
@@ -235,6 +253,7 @@ func (c *copier) place(x item) error {
 	if x.data != nil {
 		x.length, x.offset = uint32(len(x.packed)), l.image.add(x.packed)
 	}
+	c.reads.stored(x)
 	if x.early {
 		l.postpone(x.record)
 	} else {
@@ -325,19 +344,25 @@ func (c *copier) backing(disk int) string {
 		return name
 	}
 	if parent := c.m.Parent(); parent != "" {
-		return "../" + parent + "/" + c.m.Disks[disk].Name + imageSuffix
+		return backingName(parent, c.m.Disks[disk])
 	}
 	return ""
 }
 
+// backingName is how a qcow2 file names the last layer of another backup's disk.
+func backingName(id string, d stream.Disk) string { return "../" + id + "/" + d.Name + imageSuffix }
+
 // turnTo finishes the disks before one.
 func (c *copier) turnTo(next int) (err error) {
 	for c.turn < next {
+		disk := c.turn
+		if err := c.reads.skipTo(c.u.ctx, disk, c.old, clustersOf(c.m.Disks[disk].Size)); err != nil {
+			return err
+		}
 		if err := cmp.Or(c.flush(), c.old.check(c.u.ctx)); err != nil {
 			return err
 		}
-		disk := c.turn
-		c.turn, c.done = c.turn+1, 0
+		c.turn, c.done, c.reads.next = c.turn+1, 0, 0
 		for !c.m.hasTop(disk) {
 			if _, err := c.layer(disk); err != nil {
 				return err

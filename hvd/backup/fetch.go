@@ -222,7 +222,7 @@ func (f *fetcher) settle(b *batch) error {
 	b.fetched.Wait()
 	slices.SortFunc(b.wants, func(a, b want) int { return cmp.Compare(a.start, b.start) })
 	for _, w := range b.wants {
-		cause, damaged := errors.AsType[*Damage](w.err)
+		cause, damaged := skippable(w.err)
 		switch {
 		case damaged && f.losses != nil:
 			d, offset := f.chain[len(f.chain)-1].Disks[b.disk], int64(w.start)*cluster

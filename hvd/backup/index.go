@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"math"
 
 	"golang.org/x/sync/errgroup"
@@ -114,7 +113,7 @@ func (x *index) isOutlier(r record) bool {
 }
 
 func (x *index) tolerates(err error) bool {
-	if d, ok := errors.AsType[*Damage](err); ok && x.doubt != nil {
+	if d, ok := skippable(err); ok && x.doubt != nil {
 		x.doubt(d)
 		return true
 	}

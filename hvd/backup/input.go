@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -29,6 +30,8 @@ type Damage struct {
 	Text   string // names the file
 	// Dependents are the backups that build on this one.
 	Dependents []string
+
+	withheld bool // the server refuses the file, but may still have it
 }
 
 func (d *Damage) Is(target error) bool { return target == ErrDamaged }
@@ -45,13 +48,35 @@ func (d *Damage) Error() string {
 	}
 }
 
-// remember notes damage at the destination, if err is any, so that no new backup builds on it. The
-// destination may be read-only or full: the error is reported either way.
-func remember(ctx context.Context, dest Destination, err error) {
-	if d, ok := errors.AsType[*Damage](err); ok {
-		ctx, cancel := lingering(ctx)
-		defer cancel()
-		_ = dest.Put(ctx, d.VM+"/"+d.ID+"/"+damagedName, []byte(d.Text+"\n"))
+// remember marks damage at the destination, if err is any, so that no new backup builds on it. It
+// returns err, with a remark if the destination has taken no mark.
+func remember(ctx context.Context, dest Destination, err error) error {
+	d, ok := errors.AsType[*Damage](err)
+	if !ok {
+		return err
+	}
+	ctx, cancel := lingering(ctx)
+	defer cancel()
+	dir := d.VM + "/" + d.ID + "/"
+	// A full disk may still take an empty file, and nearly always lets one be removed.
+	failed := dest.Put(ctx, dir+dated(failedName), nil)
+	if dest.Put(ctx, dir+damagedName, []byte(d.Text+"\n")) == nil || failed == nil {
+		return err
+	}
+	list, _ := listFiles(ctx, dest, d.VM+"/"+d.ID)
+	list.removeKinds(ctx, dest, dir, "", checkedName)
+	return fmt.Errorf("%w; it can't be marked as damaged (%v), so make the next backup with --full", err, failed)
+}
+
+// dated returns the name of today's note of a kind.
+func dated(kind string) string { return kind + "." + time.Now().UTC().Format(checkedTime) }
+
+// removeKinds removes the notes of some kinds, but for one. The destination may be read-only.
+func (list files) removeKinds(ctx context.Context, dest Destination, dir, but string, kinds ...string) {
+	for name := range list {
+		if name != but && slices.Contains(kinds, kindOf(name)) {
+			_ = dest.Remove(ctx, dir+name)
+		}
 	}
 }
 
@@ -78,9 +103,13 @@ func (s source) readAt(ctx context.Context, p []byte, offset int64) error {
 	for len(p) > 0 {
 		name, at, left := s.locate(offset)
 		n := min(left, int64(len(p)))
-		switch err := s.dest.Read(ctx, s.dir()+"/"+name, at, p[:n]); {
-		case unreadable(err):
-			return s.damage(printable(fmt.Sprintf("%s can't be read: %v", name, err)))
+		err := s.dest.Read(ctx, s.dir()+"/"+name, at, p[:n])
+		if unreadable(err) {
+			err = s.readAgain(ctx, name, at, p[:n])
+		}
+		switch {
+		case errors.Is(err, ErrDamaged), errors.Is(err, ErrRefused):
+			return err
 		case err != nil:
 			return s.explain(ctx, fmt.Errorf("%s/%s can't be read: %w", s.dir(), name, err))
 		}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,6 +28,10 @@ const (
 	finishedName = "finished"
 	checkedName  = "checked" // and the date
 	damagedName  = "damaged"
+	failedName   = "failed" // and the date
+	numberName   = "number" // and a label
+	expiredName  = "expired"
+	linkName     = "link"
 	// inventoryName isn't that of format 1, whose releases would remove layers that are still used.
 	inventoryName  = "inventory.txt"
 	inventoryName1 = "files.txt"
@@ -64,13 +69,24 @@ type Manifest struct {
 	VM     string `json:"vm"`
 	UUID   string `json:"uuid"`
 	Origin string `json:"origin,omitempty"` // see Options
+	Pair   string `json:"pair,omitempty"`   // see Options
+	// Renamed is the VM's name at the time, if that differs from its folder's, which VM is.
+	Renamed string `json:"renamed,omitempty"`
 	// Sequence orders the backups in a VM's folder, whatever the clocks said.
 	Sequence uint32    `json:"sequence"`
 	Time     time.Time `json:"time"`
 	// Chain has the IDs of the backups that this one builds on, from the full one to its parent.
 	Chain []string `json:"chain,omitempty"`
+	// Reads has the bytes that a restore takes from each backup of Chain, and last from this one.
+	// Releases up to 0.3.0 don't write it, so their backups count as reading from all.
+	Reads []int64 `json:"reads,omitempty"`
+	// After has the IDs of folders that existed when it began, and that Sequence doesn't order.
+	After []string `json:"after,omitempty"`
 	// Level is 1, 2 or 3 if it was expected to be the last backup of a day, a week or a month.
 	Level int `json:"level,omitempty"`
+	// Interim marks a full backup that was made only to end a chain. None of a higher level builds
+	// on it, so it can go when it expires.
+	Interim bool `json:"interim,omitempty"`
 
 	Consistency string        `json:"consistency"`
 	Note        string        `json:"note,omitempty"`
@@ -154,7 +170,7 @@ func (m *Manifest) Parent() string {
 // API converts it.
 func (m *Manifest) API() api.VMBackup {
 	b := api.VMBackup{
-		ID: m.ID, VM: m.VM, UUID: m.UUID, Time: m.Time, Parent: m.Parent(),
+		ID: m.ID, VM: cmp.Or(m.Renamed, m.VM), UUID: m.UUID, Time: m.Time, Parent: m.Parent(),
 		Consistency: m.Consistency, Note: m.Note, Encrypted: m.Encrypted,
 	}
 	b.DiskBytes = int64(m.diskBytes())
@@ -291,8 +307,12 @@ func parseCheckpoint(b []byte, vm, id string) (*Manifest, error) {
 func (m *Manifest) valid() bool {
 	h := m.header()
 	h.Mark = m.Mark
-	ok := h.Check() == nil && m.Format > 0 && len(m.Chain) < maxChain
-	for _, id := range m.Chain {
+	ok := h.Check() == nil && m.Format > 0 && len(m.Chain) < maxChain && len(m.After) <= maxAfter &&
+		(m.Renamed == "" || validVM.MatchString(m.Renamed)) && (m.Reads == nil || len(m.Reads) == len(m.Chain)+1)
+	for _, n := range m.Reads {
+		ok = ok && n >= 0 && n <= 2*stream.MaxBytes
+	}
+	for _, id := range slices.Concat(m.Chain, m.After) {
 		ok = ok && validID.MatchString(id) && id != m.ID
 	}
 	for _, f := range m.Files {

@@ -237,9 +237,23 @@ func (h *history) noLeftovers() {
 	h.t.Helper()
 	m := h.dest.(*memory)
 	left := maps.Clone(m.files)
-	for _, b := range h.list() {
-		for _, name := range []string{manifestName, finishedName, checkedName + "." + b.Checked.Format(checkedTime)} {
+	all := must(ListAll(context.Background(), h.dest, ""))
+	for _, b := range slices.Concat(all.Backups, all.Parents) {
+		for _, name := range []string{manifestName, finishedName, b.label().String(), checkedName + "." + b.Checked.Format(checkedTime)} {
 			delete(left, path.Join(b.dir(), name))
+		}
+		if b.ParentOnly {
+			delete(left, path.Join(b.dir(), expiredName))
+		}
+		for _, id := range b.Chain {
+			if _, isLink := m.files[path.Join(b.VM, id, linkName)]; !isLink {
+				continue
+			}
+			for _, d := range b.Disks {
+				for _, name := range []string{linkName, inventoryName, d.Name + imageSuffix, d.Name + indexSuffix} {
+					delete(left, path.Join(b.VM, id, name))
+				}
+			}
 		}
 		for _, f := range b.Files {
 			dir := b.dir()

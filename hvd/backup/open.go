@@ -28,18 +28,27 @@ func Salvage(ctx context.Context, dest Destination, vm, id string, keys Keys) (s
 }
 
 func open(ctx context.Context, dest Destination, vm, id string, keys Keys, losses *Losses) (stream.Source, error) {
-	c, err := scan(ctx, dest, vm)
+	meant, err := lookUp(ctx, dest, vm)
 	if err != nil {
 		return nil, err
 	}
-	s := c.find(id)
-	if id == "" {
-		s = c.latest()
+	var c catalog
+	var s *stored
+	for _, part := range meant {
+		if s == nil {
+			c, s = part.in.catalog, part.backups.find(id)
+		}
+		if s == nil && id == "" {
+			s = part.backups.latest()
+		}
 	}
-	if s == nil || !s.hasManifest {
+	switch {
+	case s == nil:
 		return nil, notFound(dest, vm, id)
+	case s.partial:
+		return nil, fmt.Errorf("%w: backup %s has expired, and only the parts that later backups need are left", ErrNotFound, s.id)
 	}
-	chain, err := c.chain(vm, s)
+	chain, err := c.chain(s.folder, s)
 	if err != nil {
 		return nil, c.advise(err)
 	}
@@ -47,9 +56,9 @@ func open(ctx context.Context, dest Destination, vm, id string, keys Keys, losse
 		fetcher: fetcher{dest: dest, catalog: c, chain: chain, keys: keys, losses: losses}, header: s.m.header(),
 		full: make(chan *batch, batches), free: make(chan *batch, batches),
 	}
+	r.header.VM = s.name
 	if err := r.readSmallFiles(ctx); err != nil {
-		remember(ctx, dest, err)
-		return nil, c.advise(err)
+		return nil, c.advise(remember(ctx, dest, err))
 	}
 	for range batches {
 		r.free <- &batch{}
@@ -62,22 +71,11 @@ func open(ctx context.Context, dest Destination, vm, id string, keys Keys, losse
 	return r, nil
 }
 
-// latest returns the newest backup, even if it is damaged: restoring an older one is the user's
-// decision. A backup without a usable manifest is placed by the time in its ID.
-func (c catalog) latest() (latest *stored) {
-	for _, s := range slices.Backward(c) {
-		if s.hasManifest && (latest == nil || s.m == nil && s.id > latest.id) {
-			latest = s
-		}
-	}
-	return latest
-}
-
 // advise adds to a damage the newest backup that it doesn't affect.
 func (c catalog) advise(err error) error {
 	if d, ok := errors.AsType[*Damage](err); ok {
 		for _, s := range slices.Backward(c) {
-			if s.sound() && s.id != d.ID && !slices.Contains(s.m.Chain, d.ID) {
+			if s.sound() && !slices.Contains(s.chainIDs(), d.ID) {
 				return fmt.Errorf("%w; the newest backup that doesn't need it is %s", err, s.id)
 			}
 		}
@@ -125,7 +123,7 @@ func (r *reader) readSmallFiles(ctx context.Context) (err error) {
 // readNewest reads a small file of the backup. Where damage is skipped, an older backup's will do.
 func (r *reader) readNewest(ctx context.Context, name string) ([]byte, error) {
 	b, err := r.readSmall(ctx, r.chain[len(r.chain)-1], name)
-	if cause, damaged := errors.AsType[*Damage](err); damaged && r.losses != nil {
+	if cause, damaged := skippable(err); damaged && r.losses != nil {
 		for _, m := range slices.Backward(r.chain[:len(r.chain)-1]) {
 			if b, err := r.readSmall(ctx, m, name); err == nil {
 				r.losses.doubt(cause, "that of backup "+m.ID+" was taken")
@@ -187,10 +185,9 @@ func (r *reader) nextBatch(ctx context.Context) (err error) {
 		return context.Cause(ctx)
 	}
 	if err == io.EOF && r.losses != nil {
-		remember(ctx, r.dest, r.losses.Damage())
+		_ = remember(ctx, r.dest, r.losses.Damage()) // the losses name the damage
 	}
-	remember(ctx, r.dest, err)
-	return r.catalog.advise(err)
+	return r.catalog.advise(remember(ctx, r.dest, err))
 }
 
 func (r *reader) Close() error {

@@ -24,6 +24,9 @@ const (
 	// maxLayers is how many layers a disk's incremental backups may have in all, until a backup
 	// counts as a monthly one.
 	maxLayers = 192
+	// maxRun is how many times the size of a full backup the incremental ones of one level may add
+	// up to. The last of them keeps them all, so this bounds the space that parents take.
+	maxRun = 2
 	// maxResumed bounds the files that attempts hand on to each other.
 	maxResumed = 4096
 	// trustFor is how long backups build on a full one that nobody verifies.
@@ -34,6 +37,8 @@ const (
 type basis struct {
 	parent *stored // nil: it is a full one
 	level  int
+	// interim says that it is a full one only because the chain has become too large.
+	interim bool
 	// attempt, if not nil, is an interrupted backup on that parent, whose layers are used.
 	attempt *Manifest
 }
@@ -53,28 +58,40 @@ func (c catalog) basis(attempts []*Manifest, uuid string, o Options, fits func(m
 		return m.KeyID == keyID(indexKey(m.Salt, o.Recipients)) && fits(m, exactly) &&
 			m.ID != o.Distrust && !slices.Contains(m.Chain, o.Distrust)
 	}
-	var line []*stored // from a full backup to the newest
+	var line []*stored // what it may build on, up to the newest
 	if !o.Full && newest != nil && newest.sound() && usable(newest.m, false) {
-		for _, id := range newest.chainIDs() {
-			line = append(line, c.find(id))
+		for _, id := range append(slices.Clip(newest.m.Chain), newest.id) {
+			if s := c.find(id); s != nil && s.sound() && descends(newest.m, s.m) && c.lasting(s.chainIDs(), newest) || s == newest {
+				line = append(line, s)
+			}
 		}
 	}
 	for _, a := range attempts {
-		i := slices.IndexFunc(line, func(s *stored) bool { return s.id == a.Parent() && follows(a, s.m) })
+		i := slices.IndexFunc(line, func(s *stored) bool { return s.id == a.Parent() && descends(a, s.m) })
 		switch {
 		case uuid != "" && !strings.EqualFold(a.UUID, uuid), newest != nil && newest.m.Sequence >= a.Sequence, !usable(a, true):
 		case uint64(a.API().StoredBytes) > 2*a.diskBytes()+minLayer, len(a.Files) > maxResumed: // most of it is outdated
 		case a.Parent() == "":
-			return basis{attempt: a}
+			return basis{level: a.Level, interim: a.Interim, attempt: a}
 		case i >= 0:
-			return basis{line[i], a.Level, a}
+			return basis{parent: line[i], level: a.Level, attempt: a}
 		}
 	}
 	if len(line) == 0 {
 		return basis{}
 	}
 	now, next := c.times(newest, o)
-	return parentIn(line, o.Keep.level(now, next), now)
+	return sizesOf(line).parentIn(line, o.Keep.level(now, next), now)
+}
+
+// lasting reports whether no pruning can be about to remove any of these backups. It never removes
+// what the newest backup reads from, and marks the others first.
+func (c catalog) lasting(ids []string, newest *stored) bool {
+	safe := newest.chainIDs()
+	return !slices.ContainsFunc(ids, func(id string) bool {
+		s := c.find(id)
+		return s != nil && s.expired && !slices.Contains(safe, id)
+	})
 }
 
 // times returns when this backup and the next one are made. What the options don't say follows
@@ -109,40 +126,98 @@ func (r Retention) level(now, next time.Time) int {
 	return 0
 }
 
+// sizes estimates the size of the next backup from the newest one.
+type sizes struct {
+	newest *Manifest
+	whole  int64 // of a full backup
+	step   int64 // of one that builds on the newest
+}
+
+func sizesOf(line []*stored) sizes {
+	z := sizes{newest: line[len(line)-1].m}
+	for _, n := range z.newest.Reads {
+		z.whole += n
+	}
+	if z.newest.Reads == nil {
+		z.whole = line[0].m.ownBytes()
+	}
+	// One large change, such as an upgrade, says nothing about the next day's.
+	if n := len(line); n > 1 && line[n-2].m.Parent() != "" {
+		z.step = min(z.newest.ownBytes(), line[n-2].m.ownBytes())
+	}
+	return z
+}
+
+// on estimates the size of a backup that builds on a member of the newest one's chain.
+func (z sizes) on(parent *stored) (n int64) {
+	if z.newest.Reads != nil {
+		for _, read := range z.newest.Reads[len(parent.m.Chain)+1:] {
+			n += read
+		}
+	}
+	return max(n, z.step)
+}
+
 // parentIn chooses from a chain.
-func parentIn(line []*stored, level int, now time.Time) basis {
-	for len(line) > 1 && line[len(line)-1].m.Level < level {
+func (z sizes) parentIn(line []*stored, level int, now time.Time) basis {
+	full := basis{level: level, interim: level < lastOfMonth}
+	// The first backup has no level. Like any full one that wasn't planned, it serves all levels.
+	outlives := func(s *stored, level int) bool { return s.m.Level >= level || s.m.Parent() == "" && !s.m.Interim }
+	for len(line) > 0 && !outlives(line[len(line)-1], level) {
 		line = line[:len(line)-1]
 	}
-	most := 0
+	if len(line) == 0 {
+		return full
+	}
+	first, last := line[0], line[len(line)-1]
+	base, run := len(line)-1, z.step // the last backup of a higher level, and the bytes since then
+	for ; base > 0 && !outlives(line[base], level+1); base-- {
+		run += line[base].m.ownBytes()
+	}
+	tooLong := len(last.m.Chain)+1 >= maxChain || mostLayers(line) > maxLayers
+	restart := func(s *stored) basis {
+		if z.on(s) > z.whole/2 { // the disks have little in common with it any more
+			return full
+		}
+		return basis{parent: s, level: level}
+	}
+	switch {
+	case level < lastOfMonth && tooLong:
+		return z.parentIn(line, lastOfMonth, now)
+	case level == lastOfMonth && now.Sub(first.m.Time) > trustFor && now.Sub(first.checked) > trustFor:
+		return full
+	case level == lastOfMonth && (tooLong || len(last.m.Chain) >= monthsInARow) && first.m.Parent() != "":
+		return full
+	case level == lastOfMonth && (tooLong || len(last.m.Chain) >= monthsInARow):
+		return restart(first)
+	case (level == lastOfMonth || last.m != z.newest) && z.on(last) > z.whole/4*3:
+		return full
+	case level < lastOfMonth && run > maxRun*z.whole:
+		return restart(line[base])
+	}
+	return basis{parent: last, level: level}
+}
+
+// mostLayers returns how many layers the incremental backups of a chain have of any one disk.
+func mostLayers(line []*stored) (most int) {
 	for disk := range line[0].m.Disks {
 		n := 0
-		for _, s := range line[1:] {
-			n += len(s.m.layers(disk))
+		for _, s := range line {
+			if s.m.Parent() != "" {
+				n += len(s.m.layers(disk))
+			}
 		}
 		most = max(most, n)
 	}
-	full := line[0]
-	switch {
-	case level < lastOfMonth && (len(line) >= maxChain || most > maxLayers):
-		return parentIn(line, lastOfMonth, now)
-	case level < lastOfMonth:
-		return basis{parent: line[len(line)-1], level: level}
-	case now.Sub(full.m.Time) > trustFor && now.Sub(full.checked) > trustFor:
-		return basis{}
-	case len(line) <= monthsInARow && most <= maxLayers:
-		return basis{parent: line[len(line)-1], level: level}
-	case line[1].m.API().StoredBytes > full.m.API().StoredBytes/2:
-		return basis{} // the disk has little in common with it any more
-	}
-	return basis{parent: full, level: level}
+	return most
 }
 
 // attempts returns the last checkpoints of an origin's interrupted backups, the newest first.
 // One that can't be read is of no use, and no obstacle.
-func (c catalog) attempts(ctx context.Context, dest Destination, vm, origin string) (list []*Manifest) {
+func (c catalog) attempts(ctx context.Context, dest Destination, origin string) (list []*Manifest) {
 	for _, s := range slices.Backward(c) {
-		if s.hasManifest || !s.inProgress || s.files.has(damagedName) || !hasOrigin(s.id, origin) {
+		marked := s.files.has(damagedName) || !s.files.lastDay(failedName).IsZero()
+		if s.hasManifest || !s.inProgress || marked || !hasOrigin(s.id, origin) {
 			continue
 		}
 		n := 0
@@ -150,14 +225,18 @@ func (c catalog) attempts(ctx context.Context, dest Destination, vm, origin stri
 			n++
 		}
 		for ; n > 0 && len(list) < scanners; n-- {
-			b, err := s.files.read(ctx, dest, vm+"/"+s.id, checkpointName(n), maxManifest)
-			m, invalid := parseCheckpoint(b, vm, s.id)
+			b, err := s.files.read(ctx, dest, s.dir(), checkpointName(n), maxManifest)
+			m, invalid := parseCheckpoint(b, s.folder, s.id)
 			if err == nil && invalid == nil && m.Origin == origin && c.lack(m) == "" && c.stillOffers(m) {
 				list = append(list, m)
 				break
 			}
 		}
 	}
+	// A later attempt names the earlier ones.
+	slices.SortStableFunc(list, func(a, b *Manifest) int {
+		return cmp.Or(cmp.Compare(b.Sequence, a.Sequence), cmp.Compare(len(b.After), len(a.After)))
+	})
 	return list
 }
 

@@ -1,8 +1,8 @@
 package backup
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,107 +10,130 @@ import (
 	"time"
 )
 
-// Retention says which backups of a VM to keep. Each rule counts only periods that have a backup,
-// and keeps the newest of each; a backup stays if any rule keeps it. All 0: all stay.
-type Retention struct {
-	Last, Daily, Weekly, Monthly int
-	// After, unless it is zero, keeps all that are later. No number of forged backups displaces those.
-	After time.Time
-	// Location is where days begin; nil: UTC. Weeks begin on Monday.
-	Location *time.Location
+// Pruning removes the backups of a VM that its rules don't keep, and that no kept one reads from.
+// VMs that had the same name are counted apart. A damaged backup takes no sound one's place, and
+// goes when it would have gone anyway. An unreadable one stays, and so does all that it may need.
+type Pruning struct {
+	Origin string // whose backups
+	Keep   Retention
+	// WholeChains also keeps the parents that nothing reads from. Release 0.3.0 can't restore a
+	// backup without them.
+	WholeChains bool
 }
 
-// Keep says which backups the rules keep. times are in the order in which the backups were made,
-// whatever the clock said. The last one always stays.
-func (r Retention) Keep(times []time.Time) []bool {
-	keep := make([]bool, len(times))
-	rules := []struct {
-		count  int
-		period func(i int, t time.Time) int
-	}{
-		{max(1, r.Last), func(i int, _ time.Time) int { return i }},
-		{r.Daily, func(_ int, t time.Time) int { return day(t) }},
-		{r.Weekly, func(_ int, t time.Time) int { return week(t) }},
-		{r.Monthly, func(_ int, t time.Time) int { return month(t) }},
-	}
-	if r.KeepsAll() {
-		rules[0].count = len(times)
-	}
-	for _, rule := range rules {
-		seen := map[int]bool{}
-		for i, t := range slices.Backward(times) {
-			if p := rule.period(i, t.In(cmp.Or(r.Location, time.UTC))); !seen[p] && len(seen) < rule.count {
-				seen[p], keep[i] = true, true
-			}
-		}
-	}
-	for i, t := range times {
-		keep[i] = keep[i] || !r.After.IsZero() && t.After(r.After)
-	}
-	return keep
+// Pruned is the result of a Pruning, also of one that has failed.
+type Pruned struct {
+	Removed []string // IDs
+	// Notes explain why more backups stay than the rules ask for.
+	Notes []string
 }
 
-func day(t time.Time) int   { return t.Year()*1000 + t.YearDay() }
-func month(t time.Time) int { return t.Year()*100 + int(t.Month()) }
-
-func week(t time.Time) int {
-	year, week := t.ISOWeek()
-	return year*100 + week
-}
-
-// KeepsAll reports whether it has no rule.
-func (r Retention) KeepsAll() bool {
-	return max(r.Last, r.Daily, r.Weekly, r.Monthly) <= 0 && r.After.IsZero()
-}
-
-// Prune removes an origin's backups of a VM that the rules don't keep and no kept one builds on,
-// and returns their IDs, also with an error. VMs that had the same name are counted apart. A
-// damaged backup takes no sound one's place, and goes when it would have gone anyway. An unreadable
-// one stays, and so does all that it may build on.
+// Prune runs a Pruning, and returns the IDs of the removed backups, also with an error.
 func Prune(ctx context.Context, dest Destination, vm, origin string, r Retention) (removed []string, err error) {
-	c, err := scan(ctx, dest, vm)
-	if err != nil {
-		return nil, err
+	done, err := Pruning{Origin: origin, Keep: r}.Run(ctx, dest, vm)
+	return done.Removed, err
+}
+
+// Run prunes the backups that are listed under a VM's name.
+func (p Pruning) Run(ctx context.Context, dest Destination, vm string) (done Pruned, err error) {
+	folders, err := scanNamed(ctx, dest, vm)
+	for _, f := range folders {
+		err = errors.Join(err, p.prune(ctx, dest, f, vm, &done))
 	}
-	expired := c.expired(origin, r)
-	if len(expired) > 0 {
-		if c, err = scan(ctx, dest, vm); err != nil { // see the package's comment
-			return nil, err
+	return done, err
+}
+
+func (p Pruning) prune(ctx context.Context, dest Destination, f vmFolder, vm string, done *Pruned) (err error) {
+	c := f.catalog
+	expired, notes := c.expired(p.Origin, vm, p.Keep)
+	done.Notes = append(done.Notes, notes...)
+	if len(expired) > 0 && !c.hasNewer() {
+		// On a full destination the marks may fail, but the removals must go on.
+		_ = c.markExpired(ctx, dest, expired)
+		if c, err = scan(ctx, dest, f.name); err != nil { // see the package's comment
+			return err
 		}
 	}
 	if c.hasNewer() {
-		return nil, fmt.Errorf("the backups of %s aren't pruned: a newer release of Duet has written some", vm)
+		return fmt.Errorf("the backups of %s aren't pruned: a newer release of Duet has written some", vm)
 	}
-	doubt := c.doubt(origin)
-	maps.DeleteFunc(expired, func(id string, _ bool) bool { return id <= doubt })
-	needed, borrowed := c.parents(expired), c.borrowed()
-	for _, s := range slices.Backward(c) { // children first, so that an interruption leaves no orphan
-		if !expired[s.id] || needed[s.id] || borrowed[s.id] != nil || c.mayBeBorrowed(s, needed) && s.files.has(checkpointName(1)) {
-			continue
+	c.spareInDoubt(p.Origin, expired)
+	needed, borrowed, unknown := c.needed(expired), c.borrowed(), c.needed(nil)
+	if p.WholeChains {
+		for id := range c.linked(expired) {
+			needed[id] = true
 		}
-		var names []string
-		if s.m != nil {
-			for _, f := range s.m.Files {
-				names = append(names, f.Name)
-			}
+	}
+	going := slices.DeleteFunc(slices.Clone(c), func(s *stored) bool {
+		return !expired[s.id] || needed[s.id] || borrowed[s.id] != nil ||
+			s.files.has(checkpointName(1)) && c.mayBeBorrowed(s, unknown)
+	})
+	removed, err := going.removeAll(ctx, dest)
+	if done.Removed = append(done.Removed, removed...); err != nil {
+		return err
+	}
+	if len(removed) > 0 {
+		if c, err = scan(ctx, dest, f.name); err != nil {
+			return err
 		}
-		if err := remove(ctx, dest, vm+"/"+s.id, names); err != nil {
-			return removed, fmt.Errorf("backup %s of %s can't be removed: %w", s.id, vm, err)
+	}
+	return errors.Join(
+		c.markExpired(ctx, dest, expired), c.unmark(ctx, dest, p.Origin, vm, expired),
+		c.writeLinks(ctx, dest, p.Origin), c.clean(ctx, dest, f.name, p.Origin, nil, nil),
+	)
+}
+
+// removeAll removes backups, children first, so that an interruption leaves no orphan.
+func (c catalog) removeAll(ctx context.Context, dest Destination) (removed []string, err error) {
+	for _, s := range slices.Backward(c) {
+		if err := s.remove(ctx, dest); err != nil {
+			return removed, fmt.Errorf("backup %s of %s can't be removed: %w", s.id, s.name, err)
 		}
 		removed = append(removed, s.id)
 	}
-	c = slices.DeleteFunc(c, func(s *stored) bool { return slices.Contains(removed, s.id) })
-	return removed, c.clean(ctx, dest, vm, origin, false, nil)
+	return removed, nil
 }
 
-// doubt returns the ID of an origin's newest unreadable backup, which may need any older one.
-func (c catalog) doubt(origin string) (id string) {
+// markExpired marks the expired backups that others build on. The mark shows them as parents in a
+// listing, and warns writers that they may go.
+func (c catalog) markExpired(ctx context.Context, dest Destination, expired map[string]bool) error {
+	linked := c.linked(expired)
 	for _, s := range c {
-		if s.unreadable && hasOrigin(s.id, origin) {
-			id = max(id, s.id)
+		if expired[s.id] && linked[s.id] != nil && s.hasManifest && !s.expired {
+			if err := dest.Put(ctx, s.dir()+"/"+expiredName, nil); err != nil {
+				return fmt.Errorf("backup %s of %s can't be marked as expired: %w", s.id, s.name, err)
+			}
 		}
 	}
-	return id
+	return nil
+}
+
+// unmark removes the mark from the backups that the rules want again.
+func (c catalog) unmark(ctx context.Context, dest Destination, origin, vm string, expired map[string]bool) (err error) {
+	for _, s := range c {
+		if s.expired && s.complete && !expired[s.id] && s.name == vm && s.m.Origin == origin {
+			err = errors.Join(err, dest.Remove(ctx, s.dir()+"/"+expiredName))
+		}
+	}
+	return err
+}
+
+// spareInDoubt takes from expired what an origin's unreadable backups may need: all that isn't
+// known to be later. It returns the newest of these, if that has spared anything.
+func (c catalog) spareInDoubt(origin string, expired map[string]bool) (cause *stored) {
+	var last *stored
+	for _, s := range c {
+		if s.unreadable && hasOrigin(s.id, origin) && (last == nil || s.place > last.place) {
+			last = s
+		}
+	}
+	for _, s := range c {
+		if last != nil && expired[s.id] && s.place <= last.place {
+			delete(expired, s.id)
+			cause = last
+		}
+	}
+	return cause
 }
 
 // hasNewer reports whether there are backups whose needs are unknown.
@@ -128,50 +151,92 @@ func (c catalog) undecided(s *stored) bool {
 	return last == nil || last.m.Sequence <= s.m.Sequence
 }
 
-// expired returns the IDs of the backups that the rules don't keep.
-func (c catalog) expired(origin string, r Retention) map[string]bool {
+// expired returns the IDs of those backups of a name that the rules don't keep, and why more stay.
+func (c catalog) expired(origin, vm string, r Retention) (expired map[string]bool, notes []string) {
 	byVM, expired := map[string][]*stored{}, map[string]bool{}
 	for _, s := range c {
-		if s.m != nil && s.m.Origin == origin && !c.undecided(s) {
-			uuid := strings.ToLower(s.m.UUID)
-			byVM[uuid], expired[s.id] = append(byVM[uuid], s), true
+		if s.m == nil || s.m.Origin != origin || s.name != vm || c.undecided(s) {
+			continue
+		}
+		expired[s.id] = true
+		if uuid := strings.ToLower(s.m.UUID); !s.partial {
+			byVM[uuid] = append(byVM[uuid], s)
 		}
 	}
-	var kept []string
-	for _, all := range byVM {
-		sound := slices.DeleteFunc(slices.Clone(all), func(s *stored) bool { return !s.sound() })
-		for _, list := range [][]*stored{all, sound} {
-			var times []time.Time
-			for _, s := range list {
-				times = append(times, s.m.Time)
-			}
-			for i, keep := range r.Keep(times) {
-				if keep {
-					delete(expired, list[i].id)
-					kept = append(kept, list[i].id)
-				}
-			}
+	var places []int64
+	for _, uuid := range slices.Sorted(maps.Keys(byVM)) {
+		kept := r.keep(byVM[uuid])
+		for _, s := range kept {
+			delete(expired, s.id)
+			places = append(places, s.place)
+		}
+		// A backup that is kept only as a parent shows no disagreement that still has an effect.
+		all := byVM[uuid]
+		if note := disagreement(all[slices.Index(all, kept[0]):]); note != "" && max(r.Daily, r.Weekly, r.Monthly) > 0 {
+			notes = append(notes, note)
 		}
 	}
-	// Where the manifest is damaged, only the ID tells the age.
 	for _, s := range c {
-		if s.hasManifest && s.m == nil && hasOrigin(s.id, origin) &&
-			!r.KeepsAll() && len(kept) > 0 && s.id < slices.Min(kept) {
+		if s.hasManifest && s.m == nil && hasOrigin(s.id, origin) && s.name == vm &&
+			!r.KeepsAll() && len(places) > 0 && s.place < slices.Min(places) {
 			expired[s.id] = true
 		}
 	}
-	return expired
+	if cause := c.spareInDoubt(origin, expired); cause != nil {
+		notes = append(notes, fmt.Sprintf("more backups are kept, because backup %s can't be read and may need them", cause.id))
+	}
+	return expired, notes
 }
 
-// parents returns the IDs of the backups that those which stay build on.
-func (c catalog) parents(expired map[string]bool) map[string]bool {
+// keep returns those of one VM's backups that stay, in their order.
+func (r Retention) keep(all []*stored) []*stored {
+	where := func(is func(*stored) bool) []*stored {
+		return slices.DeleteFunc(slices.Clone(all), func(s *stored) bool { return !is(s) })
+	}
+	lists := [][]*stored{all, where((*stored).sound)}
+	if slices.ContainsFunc(all, func(s *stored) bool { return s.unordered }) {
+		for f := 1; f <= format; f++ {
+			lists = append(lists, where(func(s *stored) bool { return s.m.Format == f }))
+		}
+	}
+	kept := map[*stored]bool{}
+	for _, list := range lists {
+		for i, keep := range r.Keep(timesOf(list)) {
+			kept[list[i]] = kept[list[i]] || keep
+		}
+	}
+	return where(func(s *stored) bool { return kept[s] })
+}
+
+func timesOf(list []*stored) (times []time.Time) {
+	for _, s := range list {
+		times = append(times, s.m.Time)
+	}
+	return times
+}
+
+// needed returns the IDs of the backups that those which stay read from.
+func (c catalog) needed(expired map[string]bool) map[string]bool {
 	needed := map[string]bool{}
 	for _, s := range c {
-		if s.m != nil && !expired[s.id] {
-			for _, id := range s.m.Chain {
+		if s.m != nil && !expired[s.id] && !s.partial {
+			for _, id := range s.m.sources() {
 				needed[id] = true
 			}
 		}
 	}
 	return needed
+}
+
+// linked returns the IDs in the chains of the backups that stay, each with one of those backups.
+func (c catalog) linked(expired map[string]bool) map[string]*Manifest {
+	linked := map[string]*Manifest{}
+	for _, s := range c {
+		if s.m != nil && !expired[s.id] {
+			for _, id := range s.m.Chain {
+				linked[id] = s.m
+			}
+		}
+	}
+	return linked
 }

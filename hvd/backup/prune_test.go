@@ -26,7 +26,12 @@ func TestKeep(t *testing.T) {
 		{Retention{Weekly: 2}, "2025-12-21T02 *2025-12-28T02 2025-12-29T02 *2026-01-04T02"},
 		{Retention{Daily: 1, Monthly: 3}, "2025-10-31T02 *2025-11-30T02 2025-12-01T02 *2025-12-31T02 *2026-01-01T02"},
 		// The clock was a year ahead, then far behind.
-		{Retention{Daily: 2}, "2027-01-01T02 *2026-01-02T02 *1970-01-01T00"},
+		{Retention{Daily: 2}, "*2027-01-01T02 *2026-01-02T02 *1970-01-01T00"},
+		// Wrong dates displace no right ones, and go when the right ones alone fill the rule.
+		{Retention{Daily: 2}, "2026-01-01T02 *2026-01-02T02 *2000-01-01T02 *2000-01-02T02 *2026-01-05T02"},
+		{Retention{Daily: 2}, "2026-01-01T02 *2026-01-02T02 *2026-01-03T02 *2099-01-01T02"},
+		{Retention{Daily: 2}, "2099-01-01T02 2026-01-02T02 *2026-01-03T02 *2026-01-04T02"},
+		{Retention{Daily: 1, After: must(time.Parse(time.DateOnly, "2026-01-02"))}, "2026-01-01T02 *2026-01-02T02 *2000-01-01T02 *2000-01-02T02"},
 	} {
 		var times []time.Time
 		var want []bool
@@ -56,11 +61,15 @@ func TestPruneKeepsWhatIsNeeded(t *testing.T) {
 	var want []string
 	for i, keep := range rules.Keep(times) {
 		if keep {
-			want = append(append(want, all[i].Chain...), all[i].ID)
+			want = append(append(want, all[i].sources()...), all[i].ID)
 		}
 	}
 	slices.Sort(want)
-	if got := h.restoreAll(); !slices.Equal(got, slices.Compact(want)) || len(got) > 15 {
+	got := h.restoreAll()
+	for _, b := range must(ListAll(t.Context(), h.dest, "db")).Parents {
+		got = append(got, b.ID)
+	}
+	if slices.Sort(got); !slices.Equal(got, slices.Compact(want)) || len(got) > 15 {
 		t.Errorf("%v are left, not %v", got, want)
 	}
 	h.noLeftovers()

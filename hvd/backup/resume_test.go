@@ -184,7 +184,8 @@ func TestLoginThatOnlyAdds(t *testing.T) {
 		t.Error("it isn't verified: ", err)
 	}
 	h.dest = dest
-	if removed := must(Prune(t.Context(), dest, "db", "pair", Retention{Last: 1})); len(removed) != 2 || len(h.restoreAll()) != 2 {
+	// The last one has overwritten all of its parent.
+	if removed := must(Prune(t.Context(), dest, "db", "pair", Retention{Last: 1})); len(removed) != 3 || len(h.restoreAll()) != 1 {
 		t.Errorf("%v are pruned", removed)
 	}
 	h.noLeftovers()

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -39,16 +41,18 @@ type Due struct{ checks []check }
 
 // FindDue returns an origin's backups of a VM that weren't verified within a period before now.
 func FindDue(ctx context.Context, dest Destination, vm, origin string, now time.Time, period time.Duration) (d Due, err error) {
-	c, err := scan(ctx, dest, vm)
+	meant, err := lookUp(ctx, dest, vm)
 	seen := map[string]bool{}
-	for _, s := range slices.Backward(c) { // the newest matters most
-		fresh := s.checked.After(now.Add(-period)) && s.checked.Before(now.Add(period))
-		if !s.hasManifest || s.inProgress || s.newer || fresh || !hasOrigin(s.id, origin) {
-			continue
-		}
-		for _, k := range c.checks(vm, s) {
-			if !seen[k.id] && (k.id == s.id || !k.hasManifest) {
-				seen[k.id], d.checks = true, append(d.checks, k)
+	fresh := func(t time.Time) bool { return t.Sub(now).Abs() < period }
+	for _, part := range meant {
+		for _, s := range slices.Backward(part.backups) { // the newest matters most
+			if s.inProgress || s.newer || fresh(s.checked) || fresh(s.failed) || !hasOrigin(s.id, origin) {
+				continue
+			}
+			for _, k := range part.in.checks(s) {
+				if !seen[k.id] && (k.id == s.id || !k.hasManifest) {
+					seen[k.id], d.checks = true, append(d.checks, k)
+				}
 			}
 		}
 	}
@@ -69,6 +73,7 @@ func verify(ctx context.Context, dest Destination, checks []check, mayGo bool, p
 		r.Bytes += k.bytes()
 	}
 	var done int64
+	var unmarked string
 	report := func(n int64) {
 		if progress != nil {
 			progress(n, r.Bytes)
@@ -82,52 +87,53 @@ func verify(ctx context.Context, dest Destination, checks []check, mayGo bool, p
 		d, damaged := errors.AsType[*Damage](err)
 		switch {
 		case damaged:
-			r.Damage = append(r.Damage, k.in.damage(d.VM, d.ID, d.Text))
+			r.Damage = append(r.Damage, k.in.damage(k.name, d.ID, d.Text))
+			unmarked = cmp.Or(unmarked, strings.TrimPrefix(err.Error(), d.Error()))
 		case errors.Is(err, ErrNotFound) && mayGo && k.pruned(ctx, dest):
 			continue
 		case err != nil:
 			return r, err
 		}
-		k.note(ctx, dest)
+		k.note(ctx, dest, damaged)
 		r.Backups++
 	}
 	report(done)
 	switch n := len(r.Damage); {
 	case n == 1:
-		return r, r.Damage[0]
+		return r, fmt.Errorf("%w%s", r.Damage[0], unmarked)
 	case n > 1:
-		return r, fmt.Errorf("%w (%d backups are damaged in all)", r.Damage[0], n)
+		return r, fmt.Errorf("%w (%d backups are damaged in all)%s", r.Damage[0], n, unmarked)
 	}
 	return r, nil
 }
 
 // check is the verification of one backup.
 type check struct {
-	vm string
 	in catalog
 	*stored
 }
 
 func plan(ctx context.Context, dest Destination, vm, id string) (checks []check, err error) {
-	vms, err := vmFolders(ctx, dest, vm)
+	meant, refused, err := lookUpAll(ctx, dest, vm)
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range vms {
-		c, err := scan(ctx, dest, name)
-		if err != nil && (vm != "" || !unreadable(err)) {
-			return nil, err
-		}
-		seen := map[string]bool{}
-		for _, s := range c {
-			if !s.hasManifest || id != "" && s.id != id {
+	seen := map[string]bool{}
+	for _, part := range meant {
+		for _, s := range part.backups {
+			if id != "" && s.id != id {
 				continue
 			}
-			for _, k := range c.checks(name, s) {
-				if !seen[k.id] {
-					seen[k.id], checks = true, append(checks, k)
+			for _, k := range part.in.checks(s) {
+				if !seen[k.dir()] {
+					seen[k.dir()], checks = true, append(checks, k)
 				}
 			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(refused)) {
+		if len(checks) == 0 && errors.Is(refused[name], ErrRefused) {
+			return nil, refused[name]
 		}
 	}
 	if len(checks) == 0 {
@@ -136,28 +142,33 @@ func plan(ctx context.Context, dest Destination, vm, id string) (checks []check,
 	return checks, nil
 }
 
-// checks returns one for each backup of a chain, also for those that are missing.
-func (c catalog) checks(vm string, s *stored) (list []check) {
+// checks returns one for each backup that s reads from, also for those that are missing.
+func (c catalog) checks(s *stored) (list []check) {
 	for _, id := range s.chainIDs() {
-		list = append(list, check{vm, c, cmp.Or(c.find(id), &stored{id: id})})
+		link := *cmp.Or(c.find(id), &stored{id: id, folder: s.folder})
+		link.name = s.name
+		list = append(list, check{c, &link})
 	}
 	return list
 }
 
-// note leaves today's date in the backup's folder. The destination may be read-only.
-func (k check) note(ctx context.Context, dest Destination) {
-	dir, today := k.vm+"/"+k.id+"/", checkedName+"."+time.Now().UTC().Format(checkedTime)
-	if !k.hasManifest || k.files.has(today) {
+// note leaves today's date in the folder of an intact backup, and removes older notes. The
+// destination may be read-only.
+func (k check) note(ctx context.Context, dest Destination, damaged bool) {
+	dir, today := k.dir()+"/", dated(checkedName)
+	if damaged {
+		k.files.removeKinds(ctx, dest, dir, "", checkedName)
+		return
+	}
+	// It was repaired, or was misread.
+	k.files.removeKinds(ctx, dest, dir, "", damagedName, failedName)
+	if k.files.has(today) {
 		return
 	}
 	// Else the note would bring back the folder of a backup that was pruned meanwhile.
-	if list, _ := listFiles(ctx, dest, k.vm+"/"+k.id); !list.has(manifestName) || dest.Put(ctx, dir+today, nil) != nil {
-		return
-	}
-	for name := range k.files {
-		if kindOf(name) == checkedName {
-			_ = dest.Remove(ctx, dir+name)
-		}
+	list, _ := listFiles(ctx, dest, k.dir())
+	if list.has(manifestName) && dest.Put(ctx, dir+today, nil) == nil {
+		k.files.removeKinds(ctx, dest, dir, today, checkedName)
 	}
 }
 
@@ -181,27 +192,23 @@ func (k check) bytes() int64 {
 
 // pruned tells a backup that was removed from a destination that was: the newest backup stays.
 func (k check) pruned(ctx context.Context, dest Destination) bool {
-	c, err := scan(ctx, dest, k.vm)
+	c, err := scan(ctx, dest, k.folder)
 	return err == nil && c.newest(k.m.Origin, k.m.UUID) != nil
 }
 
 func (k check) run(ctx context.Context, dest Destination, count func(int)) error {
-	if _, err := k.in.chain(k.vm, k.stored); err != nil {
+	if _, err := k.in.chain(k.folder, k.stored); err != nil {
 		if d, ok := errors.AsType[*Damage](err); k.m == nil || ok && d.ID == k.id {
 			return err // a fault further up the chain is that backup's
 		}
 	}
 	if k.fault != "" {
-		return k.in.damage(k.vm, k.id, k.fault)
+		return k.in.damage(k.folder, k.id, k.fault)
 	}
 	for _, f := range k.m.Files {
 		if err := verifyFile(ctx, source{f, dest, k.m}, count); err != nil {
-			remember(ctx, dest, err)
-			return err
+			return remember(ctx, dest, err)
 		}
-	}
-	if k.noted != "" { // it was repaired, or was misread; the destination may be read-only
-		_ = dest.Remove(ctx, k.m.dir()+"/"+damagedName)
 	}
 	return nil
 }

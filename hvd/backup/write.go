@@ -21,8 +21,12 @@ type Options struct {
 	// Origin stands for the writer, such as a pair. Writers with different origins may share a
 	// destination: none builds on another's backups, or removes them.
 	Origin string
-	// UUID is the VM's, if it is known. It saves a second open if another VM had the name.
+	// UUID is the VM's, if it is known. It finds the backups of a renamed VM, and saves a second
+	// open if another VM had the name.
 	UUID string
+	// Pair identifies the VM's pair where Origin doesn't. A VM that was restored on another pair
+	// under another name has the same UUID, and must not be taken for a renamed one.
+	Pair string
 	// Recipients can decrypt the backup; none: it isn't encrypted.
 	Recipients Recipients
 	// Full makes a backup that builds on no other.
@@ -51,15 +55,16 @@ var (
 // ends with stream.ErrInterrupted as its cause. After any other cause, and if the destination is
 // full, Write removes what it has written, if the destination lets it.
 func Write(ctx context.Context, dest Destination, vm string, open Opener, o Options) (*Manifest, error) {
-	c, err := scan(ctx, dest, vm)
+	f, err := home(ctx, dest, vm, o)
 	if err != nil {
 		return nil, err
 	}
-	from, b, err := c.begin(ctx, open, c.attempts(ctx, dest, vm, o.Origin), o)
+	c := f.catalog
+	from, b, err := c.begin(ctx, open, c.attempts(ctx, dest, o.Origin), o)
 	if err != nil {
 		return nil, err
 	}
-	w := &writer{dest: dest, to: o.Recipients, m: c.next(vm, from.Header(), b, o)}
+	w := &writer{dest: dest, to: o.Recipients, m: f.next(vm, from.Header(), b, o)}
 	w.newest = c.newest(o.Origin, w.m.UUID)
 	used := map[string]bool{}
 	for _, f := range w.m.Files {
@@ -72,11 +77,12 @@ func Write(ctx context.Context, dest Destination, vm string, open Opener, o Opti
 	defer stop()
 	// Removing terabytes takes time. Prune reports failures.
 	var cleaning sync.WaitGroup
-	cleaning.Go(func() { _ = c.clean(failing, dest, vm, o.Origin, true, used) })
+	beginning := w.m.label()
+	cleaning.Go(func() { _ = c.clean(failing, dest, f.name, o.Origin, &beginning, used) })
 	defer cleaning.Wait()
 
 	if b.parent != nil {
-		w.base, err = c.chain(vm, b.parent)
+		w.base, err = c.chain(f.name, b.parent)
 	}
 	if b.attempt != nil {
 		w.base = append(w.base, b.attempt)
@@ -98,8 +104,8 @@ func Write(ctx context.Context, dest Destination, vm string, open Opener, o Opti
 		return nil, err
 	}
 	cleaning.Wait()
-	if c, err := scan(ctx, dest, vm); err == nil {
-		_ = c.clean(ctx, dest, vm, o.Origin, false, nil) // the login may not be allowed to
+	if c, err := scan(ctx, dest, f.name); err == nil {
+		_ = c.clean(ctx, dest, f.name, o.Origin, nil, nil) // the login may not be allowed to
 	}
 	return w.m, nil
 }
@@ -137,18 +143,19 @@ func (c catalog) begin(ctx context.Context, open Opener, attempts []*Manifest, o
 }
 
 // next returns the manifest of a new backup, without its own files.
-func (c catalog) next(vm string, h *stream.Header, b basis, o Options) *Manifest {
+func (f vmFolder) next(vm string, h *stream.Header, b basis, o Options) *Manifest {
 	var random [3]byte
 	rand.Read(random[:])
 	m := &Manifest{
-		Format: format, VM: vm, UUID: h.UUID, Origin: o.Origin, Sequence: 1, Time: h.Time.UTC(),
+		Format: format, VM: f.name, UUID: h.UUID, Origin: o.Origin, Pair: o.Pair, Time: h.Time.UTC(),
 		ID:          h.Time.UTC().Format(idTime) + "-" + originTag(o.Origin) + hex.EncodeToString(random[:]),
-		Consistency: h.Consistency, Level: b.level, Mark: h.Mark, Since: h.Since, Disks: slices.Clone(h.Disks),
+		Consistency: h.Consistency, Level: b.level, Interim: b.interim, Mark: h.Mark, Since: h.Since, Disks: slices.Clone(h.Disks),
 		Encrypted: len(o.Recipients) > 0, Salt: rand.Text(),
 	}
-	if len(c) > 0 {
-		m.Sequence = uint32(max(0, c[len(c)-1].sequence()) + 1)
+	if vm != f.name {
+		m.Renamed = vm
 	}
+	f.number(m)
 	if p := b.parent; p != nil {
 		m.Chain, m.Salt = append(slices.Clone(p.m.Chain), p.id), p.m.Salt
 	}
@@ -181,6 +188,7 @@ type writer struct {
 func (w *writer) names() []string {
 	m := w.m
 	names := []string{m.secret(definitionName), m.secret(variablesName), m.secret(keyName)}
+	names = append(names, numberName, expiredName, failedName) // release 0.3.0 doesn't know these
 	for i := range m.Disks {
 		names = append(names, m.imageName(i), m.indexName(i))
 	}
@@ -221,8 +229,11 @@ func (w *writer) store(ctx, ending context.Context, from stream.Source, lost fun
 	if err != nil {
 		return err
 	}
-	if err := w.dest.Put(ctx, w.m.dir()+"/"+progressName, nil); err != nil {
-		return err
+	// The label comes first, so that a backup in progress is never taken for another VM's.
+	for _, name := range []string{w.m.label().String(), progressName} {
+		if err := w.dest.Put(ctx, w.m.dir()+"/"+name, nil); err != nil {
+			return err
+		}
 	}
 	if err := w.put(ctx, inventoryName, []byte(strings.Join(w.names(), "\n")+"\n")); err != nil {
 		return err
@@ -276,7 +287,7 @@ func (w *writer) publish(ctx context.Context) error {
 		return errOvertaken
 	case s.fault != "":
 		return fmt.Errorf("%w: %s", errNotKept, s.fault)
-	case len(w.base) > 0 && w.finishedSince(p):
+	case len(w.base) > 0 && w.finishedSince(p), w.newest != nil && !c.lasting(m.sources(), w.newest):
 		return errOvertaken
 	case !s.sound():
 		return fmt.Errorf("%w: backup %s, which this one builds on, was damaged or removed meanwhile", errNotKept, m.Parent())
@@ -298,8 +309,11 @@ func (w *writer) retract(ctx, ending context.Context, failure error, used map[st
 		folders = slices.AppendSeq(folders, maps.Keys(used))
 	}
 	if d, ok := errors.AsType[*Damage](failure); ok && d.ID != w.m.ID {
-		remember(ending, w.dest, d)
-		failure = fmt.Errorf("%w; the next backup won't build on it", failure)
+		if unmarked := remember(ending, w.dest, failure); unmarked != failure {
+			failure = unmarked
+		} else {
+			failure = fmt.Errorf("%w; the next backup won't build on it", failure)
+		}
 	}
 	if keep && w.checkpoints > 0 {
 		return failure

@@ -33,6 +33,7 @@ func TestHistories(t *testing.T) {
 			return nil
 		}
 		h := newHistory(t, dest, backuptest.New(seed, 40*cluster+4096, 9*cluster), seed%2 == 1)
+		h.vm.Write(0, 0, 30) // with less data, the changes would soon call for a new full backup
 		h.vm.Scribble(20)
 		for i := range 6 {
 			h.vm.Early, h.vm.Forgot = random.Float64(), random.IntN(2) == 0
@@ -124,7 +125,8 @@ func TestLongChain(t *testing.T) {
 	if err := h.restore(last); err != nil || len(last.Chain) != maxChain-1 || reads.Load() != maxChain {
 		t.Errorf("%v, with a chain of %d and %d reads", err, len(last.Chain), reads.Load())
 	}
-	if m := h.backUp(); len(m.Chain) != 1 || h.restore(m) != nil {
+	// The full backup was of an empty disk, so nothing is gained by building on it again.
+	if m := h.backUp(); len(m.Chain) != 0 || h.restore(m) != nil {
 		t.Errorf("the chain goes on: %v", m.Chain)
 	}
 }

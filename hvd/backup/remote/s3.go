@@ -128,14 +128,14 @@ func (d *s3Dest) try(ctx context.Context, limit time.Duration, name string, f fu
 		err = errors.New("the server has no TLS: set backup.plain_http=true if that is intended")
 	case untrusted:
 		err = fmt.Errorf("the server's certificate isn't trusted: set backup.ca to its authority's (%w)", err)
-	case r.StatusCode == http.StatusInsufficientStorage || slices.Contains(fullCodes, r.Code):
+	case r.StatusCode == http.StatusInsufficientStorage || slices.Contains(fullCodes, r.Code) || isStorageCap(r):
 		err = fmt.Errorf("%w: %w", backup.ErrFull, err)
 	case r.Code == minio.InvalidAccessKeyID || r.Code == minio.SignatureDoesNotMatch:
 		err = fmt.Errorf("the login failed: check backup.access_key and backup.secret_key (%s)", r.Code)
 	case r.Code == minio.AccessDenied:
 		err = marked{err, fs.ErrPermission}
 	case r.Code == "InvalidObjectState":
-		err = marked{errors.New("it is archived: have the server restore it first"), backup.ErrUnreadable}
+		err = marked{backup.ErrArchived, backup.ErrUnreadable}
 	case broken, errors.Is(err, io.ErrUnexpectedEOF), r.StatusCode == http.StatusTooManyRequests, r.Code == "RequestTimeout",
 		r.StatusCode >= http.StatusInternalServerError && r.StatusCode != http.StatusNotImplemented:
 		err = outage(err)
@@ -145,6 +145,11 @@ func (d *s3Dest) try(ctx context.Context, limit time.Duration, name string, f fu
 
 // fullCodes are what servers answer when a quota is reached.
 var fullCodes = []string{"QuotaExceeded", "XMinioAdminBucketQuotaExceeded", "XMinioStorageFull"}
+
+// isStorageCap recognizes Backblaze B2's answer at that cap, whose code is that of any refusal.
+func isStorageCap(r minio.ErrorResponse) bool {
+	return r.Code == minio.AccessDenied && strings.Contains(strings.ToLower(r.Message), "storage cap exceeded")
+}
 
 func (d *s3Dest) List(ctx context.Context, dir string) (list []backup.Entry, err error) {
 	err = d.call(ctx, d.limit, dir, func(ctx context.Context, key string) error {
@@ -210,7 +215,7 @@ func (d *s3Dest) Read(ctx context.Context, name string, offset int64, p []byte) 
 			return err
 		}
 		defer body.Close()
-		if offset > 0 && header.Get("Content-Range") == "" {
+		if offset > 0 && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)) {
 			return errors.New("the server ignores ranges")
 		}
 		if n, err := strconv.Atoi(header.Get("Content-Length")); err == nil && n < len(p) {

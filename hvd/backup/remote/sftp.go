@@ -79,10 +79,28 @@ func openSFTP(ctx context.Context, u *url.URL, c Config, limit, patience time.Du
 	}
 	d.patience.limit = patience
 	d.current <- nil
-	if _, err := d.session(ctx); err != nil {
+	s, err := d.session(ctx)
+	if err != nil {
 		return nil, err
 	}
+	d.resolveRoot(ctx, s)
 	return d, nil
+}
+
+// resolveRoot makes the root absolute, because Synology's server removes no file by a relative
+// path. If the server can't name the login's folder, relative paths are the only way.
+func (d *sftpDest) resolveRoot(ctx context.Context, s *session) {
+	if path.IsAbs(d.root) {
+		return
+	}
+	var home string
+	err := d.do(ctx, s, d.limit, "", func() (err error) {
+		home, err = s.RealPath(".")
+		return err
+	})
+	if err == nil && path.IsAbs(home) {
+		d.root = path.Join(home, d.root)
+	}
 }
 
 // session returns the connection, which it opens if there is none.
