@@ -9,7 +9,8 @@
 // A backup is the folder VM/ID, with these files. None is ever changed, renamed or needs removal,
 // so the login of a writer may be one that can only add files.
 //
-//	in-progress      empty; the first to be written
+//	number.N.VM.R    empty; the first to be written. Its name has the sequence number (order.go)
+//	in-progress      empty
 //	inventory.txt    the names of the files below, so that nothing else is ever deleted
 //	DISK.N.qcow2     layer N of a large disk (layer.go); it builds on the layer before it
 //	DISK.qcow2       the last layer; the first one's backing file is ../PARENT/DISK.qcow2
@@ -20,8 +21,13 @@
 //	index.key        if encrypted: the key of the index's checksums
 //	manifest.json    describes all of these
 //	finished         empty; the last to be written. in-progress and checkpoints may go then
-//	checked.DATE     empty; Verify has read it
-//	damaged          what Verify or a restore has found
+//	checked.DATE     empty; Verify has found it intact
+//	failed.DATE      empty; Verify or a restore has found damage
+//	damaged          what that was
+//	expired          empty; pruning keeps it only because later backups read from it
+//
+// A backup that nothing reads from is removed even from the middle of a chain (link.go). A renamed
+// VM keeps its folder (names.go).
 //
 // If the backup is encrypted, the qcow2 files, the definition, the variables and the key are age
 // files, with .age added to their names. A file that is too large for the destination, or whose
@@ -42,7 +48,8 @@
 //
 // A backup that builds on anything also gives up if another one was finished meanwhile. Prune
 // removes a backup only after it has seen a newer one, and lists again before it does. So it sees
-// each child that will succeed.
+// each child that will succeed. A child reads only from what the newest backup reads from, or from
+// backups without the file expired, which Prune writes before it lists again.
 package backup
 
 import (

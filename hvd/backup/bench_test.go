@@ -106,10 +106,13 @@ func cpuTime() time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// BenchmarkAtSizeSpace has the goals 6 disks, 1.1 of qemu-img's size, and 70 KiB.
+// BenchmarkAtSizeSpace has the goals 6 disks, 1.15 of full backups, 1.1 of qemu-img's size, and 70 KiB.
 func BenchmarkAtSizeSpace(b *testing.B) {
 	_, ratio := againstQEMU(b, programs(b, 256<<20))
 	b.ReportMetric(spaceOfAYear(b, 800), "disks/year")
+	worst, where := worstAgainstFulls(800, 1, 2, 3, 5, 7, 10, 15, 20, 30, 40, 50, 60, 70, 80, 90, 95, 99, 100)
+	b.Log("the most space against full backups is taken at", where)
+	b.ReportMetric(worst, "space/fulls")
 	b.ReportMetric(ratio, "size/qemu-img")
 	b.ReportMetric(storedForAPage(b, 1024), "KiB/page")
 	b.ReportMetric(0, "ns/op")

@@ -81,7 +81,7 @@ func newestOfEach(all []Candidate) string {
 // Newest returns the ID of the wanted VM's newest backup, even if that is damaged. origin is the
 // restoring pair's, or empty if it isn't known.
 func (w Wanted) Newest(ctx context.Context, dest Destination, vm, origin string) (string, error) {
-	meant, err := lookUp(ctx, dest, vm)
+	meant, err := lookUp(ctx, dest, vm, "")
 	if err != nil {
 		return "", err
 	}

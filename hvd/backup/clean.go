@@ -31,7 +31,7 @@ func (c catalog) clean(ctx context.Context, dest Destination, vm, origin string,
 			// MinIO lists a pruned folder until its old versions expire. Removing files from it
 			// again would add delete markers every night, so it would never go.
 			err = cmp.Or(err, removeDir(ctx, dest, vm+"/"+s.id))
-		case !s.inProgress || overtaken[s.id] || beginning != nil && beginning.rivals(s.label):
+		case !s.inProgress && !s.justBegun() || overtaken[s.id] || beginning != nil && beginning.rivals(s.label):
 			unfinished = append(unfinished, s.id)
 		}
 	}
@@ -39,6 +39,16 @@ func (c catalog) clean(ctx context.Context, dest Destination, vm, origin string,
 		return fmt.Errorf("an unfinished backup of %s can't be removed: %w", vm, err)
 	}
 	return nil
+}
+
+// justBegun reports whether the folder has only what a writer stores before it is in progress.
+func (s *stored) justBegun() bool {
+	for name := range s.files {
+		if kind := kindOf(name); kind != numberName && kind != progressName {
+			return false
+		}
+	}
+	return true
 }
 
 // tidy removes what a backup needed only while it was written.

@@ -15,9 +15,13 @@ type deletion struct {
 	going  catalog
 }
 
-// FindDeletion returns a backup with all that read from it. Without an id, it returns all backups
-// under a VM's name. Expired parents that can't be restored, and that nothing else needs, go too.
-func FindDeletion(ctx context.Context, dest Destination, vm, id string) (d Deletion, err error) {
+// ErrNeeded says that other backups read from one that was to be deleted.
+var ErrNeeded = errors.New("nothing is deleted")
+
+// FindDeletion returns one backup or, for an empty id, all that an origin has under a VM's name.
+// Backups that read from it are included with dependents, and otherwise cause an ErrNeeded. Expired
+// parents that can't be restored, and that nothing else needs, go too.
+func FindDeletion(ctx context.Context, dest Destination, vm, origin, id string, dependents bool) (d Deletion, err error) {
 	folders, err := scanNamed(ctx, dest, vm)
 	if err != nil {
 		return d, err
@@ -26,7 +30,12 @@ func FindDeletion(ctx context.Context, dest Destination, vm, id string) (d Delet
 		if f.hasNewer() {
 			return Deletion{}, fmt.Errorf("the backups of %s aren't deleted: a newer release of Duet has written some", vm)
 		}
-		if going := f.dependents(vm, id); len(going) > 0 {
+		going := f.withDependents(vm, origin, id)
+		others := slices.DeleteFunc(slices.Clone(going), func(s *stored) bool { return s.id == id || s.partial })
+		if n := len(others); n > 0 && id != "" && !dependents {
+			return Deletion{}, fmt.Errorf("%w, because later backups need %s: %d in all, up to %s", ErrNeeded, id, n, others[n-1].id)
+		}
+		if len(going) > 0 {
 			d.folders = append(d.folders, deletion{f.name, going})
 		}
 	}
@@ -36,10 +45,11 @@ func FindDeletion(ctx context.Context, dest Destination, vm, id string) (d Delet
 	return d, nil
 }
 
-func (c catalog) dependents(vm, id string) catalog {
+func (c catalog) withDependents(vm, origin, id string) catalog {
 	going := map[string]bool{}
 	for _, s := range c {
-		if s.hasManifest && s.name == vm && (id == "" || s.id == id) {
+		ours := s.name == vm && hasOrigin(s.id, origin) && (s.m == nil || s.m.Origin == origin)
+		if s.hasManifest && (s.id == id || id == "" && ours) {
 			going[s.id] = true
 		}
 	}
@@ -53,16 +63,6 @@ func (c catalog) dependents(vm, id string) catalog {
 	return slices.DeleteFunc(slices.Clone(c), func(s *stored) bool {
 		return !going[s.id] && !(s.partial && len(going) > 0 && s.name == vm && !needed[s.id])
 	})
-}
-
-// Backups returns what Run removes, the oldest first.
-func (d Deletion) Backups() (list []Backup) {
-	for _, f := range d.folders {
-		for _, s := range f.going {
-			list = append(list, s.backup())
-		}
-	}
-	return list
 }
 
 // Run removes the backups, and returns their IDs, also with an error. It needs no free space to do
@@ -92,7 +92,7 @@ func (d deletion) run(ctx context.Context, dest Destination) (removed []string, 
 	needed, borrowed := c.needed(going), slices.DeleteFunc(slices.Clone(c), func(s *stored) bool { return going[s.id] }).borrowed()
 	for id := range going {
 		if needed[id] || borrowed[id] != nil {
-			return nil, fmt.Errorf("nothing is deleted, since a newer backup needs backup %s", id)
+			return nil, fmt.Errorf("%w, because a later backup needs %s", ErrNeeded, id)
 		}
 	}
 	if removed, err = d.going.removeAll(ctx, dest); err != nil {

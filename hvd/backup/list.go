@@ -24,12 +24,14 @@ type Backup struct {
 	Name string
 	// ParentOnly says that it has expired, and stays because later backups read from it.
 	ParentOnly bool
+	// Order is its position among all of a Listing's backups of that name, counted from 1.
+	Order int
 }
 
 // API converts it.
 func (b Backup) API() api.VMBackup {
 	out := b.Manifest.API()
-	out.VM, out.ParentOnly = cmp.Or(b.Name, out.VM), b.ParentOnly
+	out.VM, out.ParentOnly, out.Order = cmp.Or(b.Name, out.VM), b.ParentOnly, b.Order
 	if out.VM != b.VM {
 		out.Folder = b.VM
 	}
@@ -58,19 +60,24 @@ func List(ctx context.Context, dest Destination, vm string) ([]Backup, error) {
 
 // ListAll is List with the backups that can't be restored.
 func ListAll(ctx context.Context, dest Destination, vm string) (all Listing, err error) {
-	meant, refused, err := lookUpAll(ctx, dest, vm)
+	meant, refused, err := lookUpAll(ctx, dest, vm, "")
 	if err != nil {
 		return all, err
 	}
+	counts := map[string]int{}
 	for _, part := range meant {
+		slices.SortStableFunc(part.backups, func(a, b *stored) int { return cmp.Compare(a.place, b.place) })
 		for _, s := range part.backups {
+			counts[s.name]++
+			b := s.backup()
+			b.Order = counts[s.name]
 			switch {
 			case s.complete:
-				all.Backups = append(all.Backups, s.backup())
+				all.Backups = append(all.Backups, b)
 			case s.partial:
-				all.Parents = append(all.Parents, s.backup())
+				all.Parents = append(all.Parents, b)
 			default:
-				all.Unusable = append(all.Unusable, s.backup())
+				all.Unusable = append(all.Unusable, b)
 			}
 		}
 	}

@@ -73,8 +73,8 @@ func scanNamed(ctx context.Context, dest Destination, vm string) ([]vmFolder, er
 }
 
 // lookUp returns the backups that a user means by a name, folder by folder. That may be a VM's
-// former name, unless another VM has backups under it by now.
-func lookUp(ctx context.Context, dest Destination, vm string) (meant []selection, err error) {
+// former name, unless another VM has backups under it by now and no id says which one is meant.
+func lookUp(ctx context.Context, dest Destination, vm, id string) (meant []selection, err error) {
 	folders, err := scanNamed(ctx, dest, vm)
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func lookUp(ctx context.Context, dest Destination, vm string) (meant []selection
 			meant = append(meant, selection{f, list})
 		}
 	}
-	if own := folders[0]; len(meant) == 0 {
+	if own := folders[0]; len(meant) == 0 || own.find(id) != nil {
 		meant = []selection{own.all()}
 	}
 	return meant, nil
@@ -102,9 +102,9 @@ func (f vmFolder) all() selection {
 
 // lookUpAll is lookUp, with all VMs for "". refused are the folders that can't be read then, each
 // with its error: they may be somebody else's.
-func lookUpAll(ctx context.Context, dest Destination, vm string) (meant []selection, refused map[string]error, err error) {
+func lookUpAll(ctx context.Context, dest Destination, vm, id string) (meant []selection, refused map[string]error, err error) {
 	if vm != "" {
-		meant, err = lookUp(ctx, dest, vm)
+		meant, err = lookUp(ctx, dest, vm, id)
 		return meant, nil, err
 	}
 	names, err := vmFolders(ctx, dest)
@@ -183,7 +183,7 @@ func home(ctx context.Context, dest Destination, vm string, o Options) (vmFolder
 // was renamed since its last backup.
 func (w Wanted) Name(ctx context.Context, dest Destination, vm string) (string, error) {
 	isVM := func(m *Manifest) bool { return strings.EqualFold(m.UUID, w.UUID) }
-	meant, err := lookUp(ctx, dest, vm)
+	meant, err := lookUp(ctx, dest, vm, "")
 	if err != nil || w.UUID == "" {
 		return vm, err
 	}
@@ -196,4 +196,19 @@ func (w Wanted) Name(ctx context.Context, dest Destination, vm string) (string, 
 		return found.name, nil
 	}
 	return vm, nil
+}
+
+// Locate returns the name and the ID by which to open the backup of a restore. For an empty id,
+// that is the one of Newest.
+func (w Wanted) Locate(ctx context.Context, dest Destination, vm, origin, id string) (name, _ string, err error) {
+	if id != "" {
+		meant, err := lookUp(ctx, dest, vm, id)
+		if err != nil || slices.ContainsFunc(meant, func(part selection) bool { return part.backups.find(id) != nil }) {
+			return vm, id, err
+		}
+	}
+	if name, err = w.Name(ctx, dest, vm); err == nil && id == "" {
+		id, err = w.Newest(ctx, dest, name, origin)
+	}
+	return name, id, err
 }

@@ -28,7 +28,7 @@ func Salvage(ctx context.Context, dest Destination, vm, id string, keys Keys) (s
 }
 
 func open(ctx context.Context, dest Destination, vm, id string, keys Keys, losses *Losses) (stream.Source, error) {
-	meant, err := lookUp(ctx, dest, vm)
+	meant, err := lookUp(ctx, dest, vm, id)
 	if err != nil {
 		return nil, err
 	}

@@ -127,7 +127,7 @@ func (c catalog) number(m *Manifest) {
 	var unplaced, unfinished []string
 	lastOfFormat1, linked := "", c.linked(nil)
 	for _, s := range c {
-		if s.hasManifest && s.place < math.MaxUint32 {
+		if s.place < math.MaxUint32 {
 			m.Sequence = max(m.Sequence, uint32(s.place+1))
 		}
 		switch {

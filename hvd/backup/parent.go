@@ -233,10 +233,7 @@ func (c catalog) attempts(ctx context.Context, dest Destination, origin string) 
 			}
 		}
 	}
-	// A later attempt names the earlier ones.
-	slices.SortStableFunc(list, func(a, b *Manifest) int {
-		return cmp.Or(cmp.Compare(b.Sequence, a.Sequence), cmp.Compare(len(b.After), len(a.After)))
-	})
+	slices.SortStableFunc(list, func(a, b *Manifest) int { return cmp.Compare(b.Sequence, a.Sequence) })
 	return list
 }
 

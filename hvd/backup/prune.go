@@ -48,8 +48,12 @@ func (p Pruning) prune(ctx context.Context, dest Destination, f vmFolder, vm str
 	expired, notes := c.expired(p.Origin, vm, p.Keep)
 	done.Notes = append(done.Notes, notes...)
 	if len(expired) > 0 && !c.hasNewer() {
-		// On a full destination the marks may fail, but the removals must go on.
-		_ = c.markExpired(ctx, dest, expired)
+		// A login that can't write can't leave links either. A full destination will have room for them.
+		unmarked := c.markExpired(ctx, dest, expired)
+		if unmarked != nil && !errors.Is(unmarked, ErrFull) {
+			p.WholeChains = true
+			done.Notes = append(done.Notes, "all parents are kept, because "+unmarked.Error())
+		}
 		if c, err = scan(ctx, dest, f.name); err != nil { // see the package's comment
 			return err
 		}
@@ -77,8 +81,11 @@ func (p Pruning) prune(ctx context.Context, dest Destination, f vmFolder, vm str
 			return err
 		}
 	}
+	if len(removed) > 0 && !p.WholeChains {
+		err = c.markExpired(ctx, dest, expired)
+	}
 	return errors.Join(
-		c.markExpired(ctx, dest, expired), c.unmark(ctx, dest, p.Origin, vm, expired),
+		err, c.unmark(ctx, dest, p.Origin, vm, expired),
 		c.writeLinks(ctx, dest, p.Origin), c.clean(ctx, dest, f.name, p.Origin, nil, nil),
 	)
 }
@@ -103,8 +110,10 @@ func (c catalog) markExpired(ctx context.Context, dest Destination, expired map[
 			if err := dest.Put(ctx, s.dir()+"/"+expiredName, nil); err != nil {
 				return fmt.Errorf("backup %s of %s can't be marked as expired: %w", s.id, s.name, err)
 			}
+			s.expired = true
 		}
 	}
+	c.judge()
 	return nil
 }
 

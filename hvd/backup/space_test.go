@@ -31,7 +31,8 @@ func spaceOfAYear(t testing.TB, days int) (most float64) {
 		}
 		h.backUp()
 		must(Prune(t.Context(), dest, "db", "", Retention{Daily: 7, Monthly: 12}))
-		list, stored := h.list(), int64(0)
+		all, stored := must(ListAll(t.Context(), dest, "")), int64(0)
+		list := slices.Concat(all.Backups, all.Parents)
 		for _, b := range list {
 			stored += b.file("root.index").Bytes / recordSize // qcow2's tables don't count at size
 		}

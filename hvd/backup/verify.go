@@ -41,7 +41,7 @@ type Due struct{ checks []check }
 
 // FindDue returns an origin's backups of a VM that weren't verified within a period before now.
 func FindDue(ctx context.Context, dest Destination, vm, origin string, now time.Time, period time.Duration) (d Due, err error) {
-	meant, err := lookUp(ctx, dest, vm)
+	meant, err := lookUp(ctx, dest, vm, "")
 	seen := map[string]bool{}
 	fresh := func(t time.Time) bool { return t.Sub(now).Abs() < period }
 	for _, part := range meant {
@@ -114,7 +114,7 @@ type check struct {
 }
 
 func plan(ctx context.Context, dest Destination, vm, id string) (checks []check, err error) {
-	meant, refused, err := lookUpAll(ctx, dest, vm)
+	meant, refused, err := lookUpAll(ctx, dest, vm, id)
 	if err != nil {
 		return nil, err
 	}

@@ -33,13 +33,19 @@ func TestHistories(t *testing.T) {
 			return nil
 		}
 		h := newHistory(t, dest, backuptest.New(seed, 40*cluster+4096, 9*cluster), seed%2 == 1)
-		h.vm.Write(0, 0, 30) // with less data, the changes would soon call for a new full backup
 		h.vm.Scribble(20)
+		first, changed := 0, int64(0)
 		for i := range 6 {
 			h.vm.Early, h.vm.Forgot = random.Float64(), random.IntN(2) == 0
 			h.vm.Disks[i%2].Size += random.Uint64N(3) * 10 * 4096
 			h.vm.Scribble(random.IntN(12))
-			if m := h.backUp(); len(m.Chain) != i {
+			m := h.backUp()
+			if m.Interim && changed > m.ownBytes() { // the changes have outgrown a full backup
+				first = i
+			} else if i > 0 {
+				changed += m.ownBytes()
+			}
+			if len(m.Chain) != i-first {
 				t.Fatalf("seed %d: backup %d builds on %v", seed, i, m.Chain)
 			}
 		}
