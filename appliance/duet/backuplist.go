@@ -91,7 +91,21 @@ func (e env) backups(ctx context.Context, folder []string, vm string) (api.VMBac
 	for _, b := range list.Unusable {
 		all.Unusable = append(all.Unusable, b.API())
 	}
+	for _, b := range list.Parents {
+		all.Parents = append(all.Parents, b.API())
+	}
 	return all, err
+}
+
+// backupRows returns all three lists as one. An older host gives no order but the dates.
+func backupRows(all api.VMBackups) []api.VMBackup {
+	rows := slices.DeleteFunc(slices.Concat(all.Backups, all.Unusable, all.Parents), func(b api.VMBackup) bool { return b.ID == "" })
+	if len(rows) > len(all.Backups) {
+		slices.SortStableFunc(rows, func(a, b api.VMBackup) int {
+			return cmp.Or(cmp.Compare(a.VM, b.VM), cmp.Compare(a.Order, b.Order), a.Time.Compare(b.Time))
+		})
+	}
+	return rows
 }
 
 func listBackups(ctx context.Context, e env) error {
@@ -111,10 +125,7 @@ func listBackups(ctx context.Context, e env) error {
 			e.note("the folder %s can't be read", b.VM)
 		}
 	}
-	rows := slices.DeleteFunc(slices.Concat(all.Backups, all.Unusable), func(b api.VMBackup) bool { return b.ID == "" })
-	if len(rows) > len(all.Backups) {
-		slices.SortStableFunc(rows, func(a, b api.VMBackup) int { return cmp.Or(cmp.Compare(a.VM, b.VM), a.Time.Compare(b.Time)) })
-	}
+	rows := backupRows(all)
 	if vm := e.text("vm"); len(rows) == 0 && vm != "" {
 		return e.say("no backups of %s in %s", vm, all.Destination)
 	} else if len(rows) == 0 {
@@ -131,6 +142,14 @@ func listBackups(ctx context.Context, e env) error {
 			state := consistencyText(b.Consistency, b.Note)
 			if !b.Verified.IsZero() {
 				state += "; verified " + b.Verified.Format(time.DateOnly)
+			}
+			if slices.Contains(all.Parents, b) {
+				state = "expired, kept only as a parent; can't be restored"
+			} else if b.ParentOnly {
+				state = "expired, kept only as a parent; " + state
+			}
+			if b.Folder != "" {
+				state += "; in the folder " + b.Folder
 			}
 			if b.Foreign {
 				state = "from another pair; " + state
@@ -190,52 +209,4 @@ func backupCount(n int) string {
 		return "1 backup"
 	}
 	return fmt.Sprintf("%d backups", n)
-}
-
-func pruneBackups(ctx context.Context, e env) error {
-	keep := backup.Retention{
-		Last: e.count("keep-last"), Daily: e.count("keep-daily"), Weekly: e.count("keep-weekly"), Monthly: e.count("keep-monthly"),
-		Location: time.Local,
-	}
-	if days := e.count("keep-within"); days > 0 {
-		keep.After = time.Now().AddDate(0, 0, -min(days, 1<<20))
-	}
-	if keep.KeepsAll() {
-		return e.misuse("it needs --keep-last, --keep-daily, --keep-weekly, --keep-monthly or --keep-within")
-	}
-	dest, err := e.existingFolder(ctx, e.args[0])
-	if err != nil {
-		return err
-	}
-	defer dest.Close()
-	list, err := backup.List(ctx, dest, e.text("vm"))
-	if err != nil {
-		return err
-	}
-	all := len(list)
-	if all == 0 {
-		e.note("%s has no such backups", dest)
-	}
-	if list = slices.DeleteFunc(list, func(b backup.Backup) bool { return b.Origin != "" && !e.on("pairs") }); len(list) < all {
-		e.note("a pair has written %s here, which only that pair prunes, unless you give --pairs", backupCount(all-len(list)))
-	}
-	if len(list) > 0 && e.interactive() {
-		question := fmt.Sprintf("Of %s in %s, those that the rules don't keep will be deleted. Continue?", backupCount(len(list)), dest)
-		if err := e.ask(ctx, question); err != nil {
-			return err
-		}
-	}
-	deleted := 0
-	slices.SortStableFunc(list, func(a, b backup.Backup) int { return cmp.Or(cmp.Compare(a.VM, b.VM), cmp.Compare(a.Origin, b.Origin)) })
-	for _, b := range slices.CompactFunc(list, func(a, b backup.Backup) bool { return a.VM == b.VM && a.Origin == b.Origin }) {
-		removed, failed := backup.Prune(ctx, dest, b.VM, b.Origin, keep)
-		for _, id := range removed {
-			err = errors.Join(err, e.say("backup %s of %s is deleted", id, b.VM))
-		}
-		deleted, err = deleted+len(removed), errors.Join(err, failed) // one VM's failure doesn't stop the others
-	}
-	if err == nil && deleted == 0 {
-		return e.say("no backup is deleted")
-	}
-	return err
 }

@@ -62,7 +62,7 @@ func backupCommands() []command {
 		},
 		{
 			name: "backup prune", args: "FOLDER", short: "Delete old backups",
-			long: "Each VM keeps the backups that any rule keeps, those that they build on, and always its newest. " +
+			long: "Each VM keeps the backups that any rule keeps, those that they read from, and always its newest. " +
 				"Days, weeks and months without a backup don't count. The pair's destination is pruned by the settings backup.keep_*, " +
 				"or from another computer with --pairs. " + serverFile,
 			example: "duet backup prune /srv/backups --keep-daily 7 --keep-monthly 12",
@@ -76,6 +76,18 @@ func backupCommands() []command {
 				f.Bool("pairs", false, "also prune the backups that pairs have made")
 			},
 			asks: true, scope: local, run: pruneBackups,
+		},
+		{
+			name: "backup delete", args: "VM [FOLDER]", short: "Delete backups by hand",
+			long:    withoutHost + " It needs no free space there.",
+			example: "duet backup delete db --backup 20270104-020000-99aa7b38c0 --dependents",
+			flags: func(f *pflag.FlagSet) {
+				f.String("backup", "", "the backup with this `ID`")
+				f.Bool("dependents", false, "also the later backups that need it")
+				f.Bool("all", false, "all of the VM's backups, but for those of other pairs")
+				noWaitFlag(f)
+			},
+			json: true, jobs: true, asks: true, scope: unlessFolder, endless: true, run: deleteBackups,
 		},
 		{
 			name: "backup key", args: "FILE", short: "Make an age key, and print its public key",

@@ -87,6 +87,10 @@ func (d destination) BackUp(_ context.Context, vm string, r api.BackupRequest) (
 	return d.start(api.JobBackup, vm, r)
 }
 
+func (d destination) Delete(_ context.Context, r api.DeleteBackupsRequest) (api.Job, error) {
+	return d.start(api.JobDeleteBackups, r.VM, r)
+}
+
 func (d destination) Verify(_ context.Context, r api.VerifyRequest) (api.Job, error) {
 	return d.start(api.JobVerify, r.VM, r)
 }

@@ -51,6 +51,7 @@ var answers = map[string]struct {
 	"vm clone":         {"vm clone db db2", api.Job{}, false},
 	"backup list":      {"backup list", api.VMBackups{}, false},
 	"backup verify":    {"backup verify", api.Job{}, false},
+	"backup delete":    {"backup delete db --all", api.Job{}, false},
 	"job list":         {"job list", []api.Job{}, false},
 	"job cancel":       {"job cancel long", api.Job{}, false},
 	"logs --panics":    {"logs --panics", []api.Panic{}, false},

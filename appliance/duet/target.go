@@ -28,7 +28,7 @@ const (
 	relayed                   // HOST, through the other one if need be; without HOST as oneHost
 	relayedAny                // as relayed, but without HOST as anyHost
 	local                     // none
-	unlessFolder              // as anyHost, but none if the command has its argument, a FOLDER
+	unlessFolder              // as anyHost, but none if the command has its last argument, a FOLDER
 )
 
 // target is the hosts that a command line is for.

@@ -258,7 +258,7 @@ func (c command) execute(ctx context.Context, e env) (err error) {
 	if e.args, err = e.withFieldFlags(); err != nil {
 		return err
 	}
-	if c.scope == local || c.scope == unlessFolder && len(e.args) > 0 || c.offline != "" && e.on(c.offline) {
+	if c.scope == local || c.scope == unlessFolder && len(e.args) == len(strings.Fields(c.args)) || c.offline != "" && e.on(c.offline) {
 		return c.run(ctx, e)
 	}
 	e, err = c.connect(ctx, e)

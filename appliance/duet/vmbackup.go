@@ -44,6 +44,8 @@ func backUpToFolder(ctx context.Context, e env) error {
 	if err != nil {
 		return err
 	}
+	o := backup.Options{Recipients: recipients, Full: e.on("full"), Keep: backup.Retention{Location: time.Local}}
+	o.UUID, o.Pair = e.identify(ctx)
 	answering, stop := e.whileAnswering(ctx)
 	defer stop()
 	live, interrupt := context.WithCancelCause(ctx)
@@ -63,13 +65,15 @@ func backUpToFolder(ctx context.Context, e env) error {
 		}
 		begun = true
 		return stream.Counted(from, p.count), nil
-	}, backup.Options{Recipients: recipients, Full: e.on("full"), Keep: backup.Retention{Location: time.Local}})
+	}, o)
 	p.end()
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("VM %s: backup was interrupted, and isn't kept", vm)
+	case errors.Is(err, backup.ErrFull):
+		return fmt.Errorf("VM %s: backup failed: %w; to make room, use duet backup prune or duet backup delete", vm, err)
 	case err != nil:
-		if begun && !errors.Is(err, backup.ErrFull) {
+		if begun {
 			e.note("run the command again to resume: it uses what has arrived")
 		}
 		return fmt.Errorf("VM %s: backup failed: %w", vm, cmp.Or(context.Cause(live), err))
@@ -82,6 +86,20 @@ func backUpToFolder(ctx context.Context, e env) error {
 	b := m.API()
 	return e.say("VM %s: backup done: %s, %s, %s read, %s stored, %s; %s", vm, b.ID, backupKind(b), bytesText(m.ReadBytes),
 		bytesText(b.StoredBytes), map[bool]string{true: "encrypted", false: "not encrypted"}[b.Encrypted], consistencyText(b.Consistency, b.Note))
+}
+
+// identify returns the VM's UUID and a name for its pair, by which its backups are found after a
+// rename. If the host doesn't give them, the request for the stream will report why.
+func (e env) identify(ctx context.Context) (uuid, pair string) {
+	wanted, err := e.wantedBackup(ctx, "")
+	if err != nil {
+		return "", ""
+	}
+	h, err := bounded(ctx, e.timeout, e.client.Host)
+	if err != nil {
+		return "", ""
+	}
+	return wanted.UUID, min(h.Name, h.Peer) + " " + max(h.Name, h.Peer)
 }
 
 // mountRoots are where people mount disks. A test has its own.
@@ -125,17 +143,14 @@ func (e env) recipients(ctx context.Context, dest backup.Destination, vm string)
 		all, err = backup.ListAll(ctx, dest, "")
 	}
 	newest := map[string]backup.Backup{}
-	for _, b := range all.Backups {
-		newest[b.VM] = b
-	}
-	for _, b := range all.Unusable { // damage must not end the encryption
-		if last, ok := newest[b.VM]; !ok || b.Time.After(last.Time) {
-			newest[b.VM] = b
+	for _, b := range slices.Concat(all.Backups, all.Unusable) { // damage must not end the encryption
+		if b.Order >= newest[b.Name].Order {
+			newest[b.Name] = b
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(newest)) {
 		if b := newest[name]; b.Encrypted {
-			return nil, fmt.Errorf("the last backup of %s in %s is encrypted: give --encrypt RECIPIENT, or --no-encrypt", b.VM, dest)
+			return nil, fmt.Errorf("the last backup of %s in %s is encrypted: give --encrypt RECIPIENT, or --no-encrypt", name, dest)
 		}
 	}
 	return nil, err

@@ -275,8 +275,21 @@ func TestFolderPrune(t *testing.T) {
 	f.expect("backup prune DIR --keep-daily 3", true, "no backup is deleted")
 	f.expect("backup prune DIR --keep-monthly 1 --vm web", true, "backup "+before[3].ID+" of web is deleted\n<nil>")
 	f.expect("backup prune DIR --keep-last 1", true, "backup "+before[0].ID+" of db is deleted\n<nil>")
+	before[1].Order, before[1].ParentOnly, before[2].Order, before[4].Order = 1, true, 2, 1
 	if after := f.list(); !slices.Equal(after, []api.VMBackup{before[1], before[2], before[4]}) {
 		t.Errorf("of %+v\nthere are %+v", before, after)
+	}
+	f.expect("backup list DIR", true, "expired, kept only as a parent")
+
+	f.expect("backup delete db DIR --backup "+before[1].ID, false, "give --dependents")
+	io.WriteString(user, "n\n")
+	if err := run(t.Context(), []string{"backup", "delete", "db", f.dir, "--all"}, program, io.Discard, io.Discard); err == nil {
+		t.Error("it deletes although the answer was no")
+	}
+	f.expect("backup delete db DIR --dependents --backup "+before[1].ID, true, "backups deleted: 2")
+	f.expect("backup delete web DIR --all", true, "backups deleted: 1")
+	if left := filesIn(f.dir); len(left) > 0 {
+		t.Errorf("%q are left", left)
 	}
 }
 

@@ -52,7 +52,11 @@ func lossByRestore(ctx context.Context, e env) (string, error) {
 
 // candidates lists the backups under the VM's name, in the folder or at the pair's destination.
 func (e env) candidates(ctx context.Context) (list []backup.Candidate, err error) {
-	all, err := e.backups(ctx, e.args[1:], e.args[0])
+	vm, err := e.listedAs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all, err := e.backups(ctx, e.args[1:], vm)
 	if e.on("skip-damaged") && e.backupID() != "" {
 		all.Backups = append(all.Backups, all.Unusable...)
 	}
@@ -60,6 +64,28 @@ func (e env) candidates(ctx context.Context) (list []backup.Candidate, err error
 		list = append(list, backup.Candidate{ID: b.ID, UUID: b.UUID, Own: len(e.args) == 1 && !b.Foreign, Time: b.Time})
 	}
 	return list, err
+}
+
+// listedAs returns the name under which a folder has the backup to restore. That is the VM's old
+// one until its first backup after a rename. A host knows that by itself.
+func (e env) listedAs(ctx context.Context) (string, error) {
+	if len(e.args) == 1 {
+		return e.args[0], nil
+	}
+	dest, err := e.existingFolder(ctx, e.args[1])
+	if err != nil {
+		return "", err
+	}
+	defer dest.Close()
+	wanted, err := e.wantedBackup(ctx, "")
+	if err != nil {
+		return "", err
+	}
+	if e.backupID() == "" {
+		return wanted.Name(ctx, dest, e.args[0])
+	}
+	vm, _, err := wanted.Locate(ctx, dest, e.args[0], "", e.backupID())
+	return vm, err
 }
 
 // wantedBackup says whose backup a restore under that name is for.
@@ -129,22 +155,20 @@ func restoreFromFolder(ctx context.Context, e env, name string, replace bool, ke
 		return err
 	}
 	defer dest.Close()
-	id := e.backupID()
-	if id == "" {
-		wanted, err := e.wantedBackup(ctx, name)
-		if err == nil {
-			id, err = wanted.Newest(ctx, dest, e.args[0], "")
-		}
-		if err != nil {
-			return err
-		}
+	wanted, err := e.wantedBackup(ctx, name)
+	if err != nil {
+		return err
+	}
+	vm, id, err := wanted.Locate(ctx, dest, e.args[0], "", e.backupID())
+	if err != nil {
+		return err
 	}
 	var from stream.Source
 	var losses *backup.Losses
 	if e.on("skip-damaged") {
-		from, losses, err = backup.Salvage(ctx, dest, e.args[0], id, keys)
+		from, losses, err = backup.Salvage(ctx, dest, vm, id, keys)
 	} else {
-		from, err = backup.Open(ctx, dest, e.args[0], id, keys)
+		from, err = backup.Open(ctx, dest, vm, id, keys)
 	}
 	if errors.Is(err, backup.ErrKey) && len(keys) == 0 {
 		return fmt.Errorf("%w with --key FILE", err)

@@ -34,17 +34,18 @@ type Job struct {
 
 // The values of Job.Kind.
 const (
-	JobBackup   = "backup"
-	JobVerify   = "verify"
-	JobRestore  = "restore"
-	JobSnapshot = "snapshot"
-	JobRollback = "rollback"
-	JobClone    = "clone"
-	JobGrow     = "grow"
-	JobImport   = "import"
-	JobExport   = "export"
-	JobCopy     = "copy"
-	JobZero     = "zero"
+	JobBackup        = "backup"
+	JobVerify        = "verify"
+	JobRestore       = "restore"
+	JobSnapshot      = "snapshot"
+	JobRollback      = "rollback"
+	JobClone         = "clone"
+	JobGrow          = "grow"
+	JobImport        = "import"
+	JobExport        = "export"
+	JobCopy          = "copy"
+	JobZero          = "zero"
+	JobDeleteBackups = "delete-backups"
 )
 
 // The values of Job.State.

@@ -24,6 +24,8 @@ type VMBackups struct {
 	// Unusable are backups that are unreadable, or lack a file or a backup that they build on. They
 	// may have only ID, VM, Time and Problem. An entry without an ID is an unreadable folder.
 	Unusable []VMBackup `json:"unusable,omitempty"`
+	// Parents have expired and can't be restored, but later backups still read from them.
+	Parents []VMBackup `json:"parents,omitempty"`
 }
 
 // VMBackup is a complete backup of a VM.
@@ -50,6 +52,8 @@ type VMBackup struct {
 	Foreign bool `json:"foreign,omitempty"`
 	// ParentOnly says that it has expired, and is kept only because later backups read from it.
 	ParentOnly bool `json:"parent_only,omitempty"`
+	// Order is its position among the VM's backups in all three lists, whatever the clocks said.
+	Order int `json:"order,omitempty"`
 	// Folder is the VM's folder at the destination, if the VM was renamed since that was made.
 	Folder string `json:"folder,omitempty"`
 }
@@ -63,6 +67,16 @@ type BackupRequest struct {
 type VerifyRequest struct {
 	VM     string `json:"vm,omitempty"`
 	Backup string `json:"backup,omitempty"` // its ID
+}
+
+// DeleteBackupsRequest names backups to delete: one by its ID, or all.
+type DeleteBackupsRequest struct {
+	VM     string `json:"vm" example:"\"db\""`
+	Backup string `json:"backup,omitempty"` // its ID
+	// Dependents also deletes the later backups that need it. Otherwise they cause a refusal.
+	Dependents bool `json:"dependents,omitempty"`
+	// All deletes all backups that this pair has made under that name.
+	All bool `json:"all,omitempty"`
 }
 
 // RestoreRequest restores a VM from the pair's destination.
@@ -117,6 +131,11 @@ func (c *Client) BackUpVM(ctx context.Context, vm string, r BackupRequest) (Job,
 // VerifyBackups starts a check of backups at the pair's destination.
 func (c *Client) VerifyBackups(ctx context.Context, r VerifyRequest) (Job, error) {
 	return post[Job](ctx, c, "/v1/backups/verify", r)
+}
+
+// DeleteBackups starts to delete backups at the pair's destination.
+func (c *Client) DeleteBackups(ctx context.Context, r DeleteBackupsRequest) (Job, error) {
+	return post[Job](ctx, c, "/v1/backups/delete", r)
 }
 
 // RestoreVM starts a restore from the pair's destination.

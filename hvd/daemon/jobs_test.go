@@ -235,6 +235,7 @@ func TestOperationsShowTheirJobs(t *testing.T) {
 	shows(ops.BackUpVM.Op, errOf(c.BackUpVM(ctx, "db", api.BackupRequest{})))
 	shows(ops.VerifyBackups.Op, errOf(c.VerifyBackups(ctx, api.VerifyRequest{})))
 	shows(ops.RestoreVM.Op, errOf(c.RestoreVM(ctx, api.RestoreRequest{VM: "db", Name: "restored"})))
+	shows(ops.DeleteBackups.Op, errOf(c.DeleteBackups(ctx, api.DeleteBackupsRequest{VM: "db", All: true})))
 	from, err := c.ReadVM(ctx, "db", "", 0)
 	succeeds(t, err)
 	defer from.Close()

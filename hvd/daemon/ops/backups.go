@@ -30,6 +30,11 @@ var (
 		Action: admit.StartJob,
 		Text:   "checks backups against their checksums",
 	})
+	DeleteBackups = declare[func(ctx, api.DeleteBackupsRequest) (api.Job, error)]("backups", Op{
+		ID: "deleteBackups", Route: "POST /v1/backups/delete", Role: operator, Audit: "delete backups", Job: api.JobDeleteBackups,
+		Action: admit.StartJob,
+		Text:   "deletes a backup, or all of a VM",
+	})
 	RestoreVM = declare[func(ctx, api.RestoreRequest) (api.Job, error)]("backups", Op{
 		ID: "restoreVM", Route: "POST /v1/backups/restore", Role: operator, Action: admit.StartJob,
 		Audit: "restore a VM from a backup", Job: api.JobRestore, Text: "`{\"vm\": \"db\", \"name\": \"db2\"}` restores one",

@@ -134,6 +134,10 @@ func restoreAll(h *hosts, b *browser) {
 	b.submit("Verify", `verify patients {"vm":"patients","backup":"p2"}`)
 	h.vault.end(api.JobFailed, "a checksum differs in "+markup)
 	b.see("#jobs", "Failed: a checksum differs in "+markup)
+	b.press(`[data-vm="patients"]`, "Delete")
+	b.tick()
+	b.submit("Delete", `delete-backups patients {"vm":"patients","backup":"p2","dependents":true}`)
+	h.vault.end(api.JobDone, "")
 	b.press("#views", "Verify all")
 	b.submit("Verify", `verify  {}`)
 	b.see(`[data-vm="patients"]`, "Incremental") // it stays unfolded

@@ -109,6 +109,10 @@ func (v *vault) BackUp(_ context.Context, vm string, r api.BackupRequest) (api.J
 	return v.start(api.JobBackup, vm, r)
 }
 
+func (v *vault) Delete(_ context.Context, r api.DeleteBackupsRequest) (api.Job, error) {
+	return v.start(api.JobDeleteBackups, r.VM, r)
+}
+
 func (v *vault) Verify(_ context.Context, r api.VerifyRequest) (api.Job, error) {
 	return v.start(api.JobVerify, r.VM, r)
 }

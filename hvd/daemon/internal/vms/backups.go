@@ -24,6 +24,9 @@ const reportLimit = 5 * time.Second
 // backupPolls is after how many polls a scheduled backup is first tried again: 2 minutes.
 const backupPolls = 40
 
+// machineOf030 is the newest version of the virtual machine that release 0.3.0 runs.
+const machineOf030 = 6
+
 // backupPair implements backups.Pair.
 type backupPair struct {
 	*disks.Snapshots
@@ -37,13 +40,22 @@ func (p *PairJobs) NewBackups(t ops.Table, hostJSON string, poll time.Duration) 
 		Pair: backupPair{p.vms.RegisterSnapshots(t), p.vms, p}, Jobs: p.Table, Open: remote.Open,
 		Settings: func() (*hostcfg.Backup, error) { return hostcfg.LoadBackup(hostJSON) },
 		Pause:    backupPolls * poll, Now: time.Now, Log: p.vms.cfg.Report.LogChange,
+		WholeChains: p.mayRun030,
 	})
 	link.Serve(p.link, callBackupReport, func(context.Context, struct{}) (schedule.Report, error) { return s.Report(), nil })
 	ops.ListVMBackups.Register(t, s.List)
 	ops.BackUpVM.Register(t, s.BackUp)
 	ops.VerifyBackups.Register(t, s.Verify)
+	ops.DeleteBackups.Register(t, s.Delete)
 	ops.RestoreVM.Register(t, s.Restore)
 	return s
+}
+
+// mayRun030 reports whether the partner has release 0.3.0 or an older one, or whether this host may
+// return to one, because its update is on trial.
+func (p *PairJobs) mayRun030() bool {
+	can := p.vms.cfg.Partner()
+	return can.Definitions == 0 || p.vms.cfg.Settings().Peer != nil && can.Machine <= machineOf030
 }
 
 func (p backupPair) Origin() (string, error) {

@@ -85,13 +85,16 @@ function acceptHostKey(url, { code, hostKey }, entry, look) {
   });
 }
 
+/** @typedef {API.VMBackup & { partial?: boolean }} Row partial: only later backups can use it */
+
 /**
- * rows are the backups with the unusable ones, oldest first.
+ * rows are the backups with those that can't be restored, oldest first.
  * @param {API.VMBackups} listed
- * @returns {API.VMBackup[]}
+ * @returns {Row[]}
  */
-const rows = ({ backups, unusable }) => (unusable
-  ? [...backups ?? [], ...unusable.filter(({ id }) => id)].sort((a, b) => a.vm.localeCompare(b.vm) || Date.parse(a.time) - Date.parse(b.time))
+const rows = ({ backups, unusable, parents }) => (unusable || parents
+  ? [...backups ?? [], ...(unusable ?? []).filter(({ id }) => id), ...(parents ?? []).map((backup) => ({ ...backup, partial: true }))]
+    .sort((a, b) => a.vm.localeCompare(b.vm) || (a.order ?? 0) - (b.order ?? 0) || Date.parse(a.time) - Date.parse(b.time))
   : backups ?? []);
 
 /**
@@ -118,7 +121,7 @@ function byVM(listed, look) {
 /**
  * group has a VM's backups. Its table is made when it is unfolded: there may be thousands of rows.
  * @param {string} name
- * @param {API.VMBackup[]} backups oldest first
+ * @param {Row[]} backups oldest first
  * @param {Look} look
  */
 function group(name, backups, look) {
@@ -140,18 +143,21 @@ function group(name, backups, look) {
 }
 
 /**
- * @param {API.VMBackup[]} backups oldest first
+ * @param {Row[]} backups oldest first
  * @param {Look} look
  */
 const backupTable = (backups, look) => table(['Time', 'Type', 'Size', 'Consistency', ''], [...backups].reverse().map((backup) => [
   el('span', {}, moment(backup.time), el('small', { class: 'line' }, backup.id)),
   el('span', {}, backup.parent ? 'Incremental' : 'Full',
-    el('small', { class: 'line' }, [backup.encrypted && 'encrypted', backup.foreign && 'made by another pair'].filter(Boolean).join(', '))),
+    el('small', { class: 'line' }, [
+      backup.encrypted && 'encrypted', backup.foreign && 'made by another pair', backup.parent_only && 'expired, kept only as a parent',
+    ].filter(Boolean).join(', '))),
   el('span', {}, bytes(backup.stored_bytes), el('small', { class: 'line' }, `disks: ${bytes(backup.disk_bytes)}`)),
   backup.damaged ? el('span', {}, badge('failed', 'Damaged'), el('small', { class: 'line' }, backup.problem)) : consistency(backup),
   el('span', { class: 'buttons operator' },
     verb('Verify', backup.id, () => verify({ vm: backup.vm, backup: backup.id }, look)),
-    verb('Restore', backup.id, () => restore(backup, vms, look))),
+    !backup.partial && verb('Restore', backup.id, () => restore(backup, vms, look)),
+    verb('Delete', backup.id, () => remove(backup, look), true)),
 ]));
 
 /**
@@ -195,5 +201,20 @@ function verify(which, look) {
     text: 'The files are read back from the destination and compared with their checksums.',
     yes: 'Verify',
     act: () => startJob(ask('verifyBackups', {}, which), look),
+  });
+}
+
+/**
+ * @param {API.VMBackup} backup
+ * @param {Look} look
+ */
+function remove({ vm, id, time }, look) {
+  form({
+    title: `Delete backup ${id} of ${vm}`,
+    text: `The backup of ${moment(time)} is deleted from the destination. This can't be undone.`,
+    fields: [el('label', { class: 'tick' }, el('input', { type: 'checkbox', name: 'dependents' }), 'Also delete its dependents: the later backups that need it')],
+    yes: 'Delete',
+    danger: true,
+    act: ({ dependents }) => startJob(ask('deleteBackups', {}, { vm, backup: id, dependents: Boolean(dependents) }), look),
   });
 }

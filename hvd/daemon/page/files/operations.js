@@ -25,6 +25,7 @@ export const routes = {
   copyDisk: ['POST', '/v1/vms/{name}/disks/{disk}/copy'],
   createMirror: ['POST', '/v1/volume/mirror'],
   createVM: ['POST', '/v1/vms'],
+  deleteBackups: ['POST', '/v1/backups/delete'],
   deleteDisk: ['DELETE', '/v1/vms/{name}/disks/{disk}'],
   deleteSnapshot: ['DELETE', '/v1/vms/{name}/snapshots/{snapshot}'],
   deleteVM: ['DELETE', '/v1/vms/{name}'],

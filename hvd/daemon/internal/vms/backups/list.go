@@ -24,7 +24,7 @@ const (
 
 // cached is the listing of one VM, or of all.
 type cached struct {
-	list  api.VMBackups // only Backups and Unusable are set
+	list  api.VMBackups // only the lists of backups are set
 	err   error
 	until time.Time
 }
@@ -53,6 +53,7 @@ func (s *Service) List(ctx context.Context, vm string) (api.VMBackups, error) {
 	other := func(b api.VMBackup) bool { return vm != "" && b.VM != vm }
 	out.Backups = slices.DeleteFunc(append(out.Backups, list.Backups...), other)
 	out.Unusable = slices.DeleteFunc(slices.Clone(list.Unusable), other)
+	out.Parents = slices.DeleteFunc(slices.Clone(list.Parents), other)
 	if text, _ := json.Marshal(out); len(text) >= api.MaxBody { // about 50,000 backups
 		return api.VMBackups{}, api.Errorf(http.StatusBadRequest, "%d backups are too many for one answer: list those of one VM", len(out.Backups))
 	}
@@ -124,7 +125,7 @@ func (s *Service) refresh(t target, key string) cached {
 		}
 		return all
 	}
-	c.list = api.VMBackups{Backups: show(list.Backups), Unusable: show(list.Unusable)}
+	c.list = api.VMBackups{Backups: show(list.Backups), Unusable: show(list.Unusable), Parents: show(list.Parents)}
 	s.note(t, func() {
 		if err == nil && changes == s.changes { // else it may lack a backup that has just been made
 			c.until = time.Now().Add(min(max(4*time.Since(began), minAge), maxAge))

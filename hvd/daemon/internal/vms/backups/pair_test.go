@@ -53,6 +53,8 @@ type pair struct {
 	skew     time.Duration // of the wall clock
 	rate     int           // of the last stream
 	ended    []api.Job
+
+	oldPartner bool // it has release 0.3.0
 }
 
 type host struct {
@@ -112,6 +114,10 @@ func (p *pair) boot(name string) {
 	h.jobs = jobs.New(name, admit.NewGate(func() admit.Hosts { return admit.Hosts{Self: name} }), func(j api.Job) { p.with(func() { p.ended = append(p.ended, j) }) })
 	h.Service = New(Config{
 		Pair: fake{h}, Jobs: h.jobs, Pause: 2 * time.Minute, Now: p.now, Log: func(_, _ string) {},
+		WholeChains: func() (whole bool) {
+			p.with(func() { whole = p.oldPartner })
+			return whole
+		},
 		Settings: func() (*hostcfg.Backup, error) { return new(p.settings), nil },
 		Open:     func(context.Context, remote.Config) (backup.Destination, error) { return p.nas.login(&h.dead) },
 	})

@@ -115,11 +115,9 @@ func (s *Service) Restore(ctx context.Context, r api.RestoreRequest) (api.Job, e
 	if err != nil {
 		return api.Job{}, err
 	}
-	if id == "" {
-		if id, err = s.newest(ctx, dest, vm, r.Replace && name == vm); err != nil {
-			dest.Close()
-			return api.Job{}, err
-		}
+	if vm, id, err = s.locate(ctx, dest, vm, id, r.Replace && name == vm); err != nil {
+		dest.Close()
+		return api.Job{}, err
 	}
 	var from stream.Source
 	var losses *backup.Losses
@@ -168,22 +166,20 @@ func (r restoring) Next(ctx context.Context) (stream.Run, error) {
 	return run, ofDestination(err)
 }
 
-// newest chooses the backup for a restore that names none.
-func (s *Service) newest(ctx context.Context, dest backup.Destination, vm string, replaces bool) (string, error) {
+// locate returns the name under which the destination has a VM's backup, and its ID. Without an
+// id, it chooses the newest.
+func (s *Service) locate(ctx context.Context, dest backup.Destination, vm, id string, replaces bool) (name, _ string, err error) {
 	origin, err := s.cfg.Pair.Origin()
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
 	uuid, err := s.cfg.Pair.UUID(ctx, vm)
 	if refused, ok := errors.AsType[*api.Error](err); err != nil && (!ok || refused.Status != http.StatusNotFound) {
-		return "", err
+		return "", "", err
 	}
-	id, err := backup.Wanted{UUID: uuid, Replaces: replaces}.Newest(ctx, dest, vm, origin)
-	switch {
-	case errors.Is(err, backup.ErrAmbiguous):
-		return "", api.Refusef(http.StatusConflict, api.ReasonInvalid, "%v", err)
-	case err != nil:
-		return "", ofDestination(err)
+	name, id, err = backup.Wanted{UUID: uuid, Replaces: replaces}.Locate(ctx, dest, vm, origin, id)
+	if errors.Is(err, backup.ErrAmbiguous) {
+		return "", "", api.Refusef(http.StatusConflict, api.ReasonInvalid, "%v", err)
 	}
-	return id, nil
+	return name, id, ofDestination(err)
 }

@@ -57,6 +57,8 @@ type Config struct {
 	// Pause is the first wait for a retry: see schedule.New.
 	Pause time.Duration
 	Now   func() time.Time // the wall clock
+	// WholeChains reports whether a host may run a release that needs all parents of a backup.
+	WholeChains func() bool
 	// Log logs a line unless it was the topic's last.
 	Log func(topic, line string)
 }
@@ -180,6 +182,8 @@ func coded(err error) error {
 	switch {
 	case errors.Is(err, backup.ErrDamaged):
 		return api.Refusef(http.StatusConflict, api.ReasonBackupDamaged, "%v", err)
+	case errors.Is(err, backup.ErrNeeded):
+		return api.Refusef(http.StatusConflict, api.ReasonInvalid, "%v; to delete them too, give --dependents", err)
 	case errors.Is(err, backup.ErrNotFound):
 		return api.Errorf(http.StatusNotFound, "%v", err)
 	case errors.Is(err, backup.ErrKey), errors.Is(err, backup.ErrPlain):

@@ -25,15 +25,23 @@ func (s *Service) BackUp(ctx context.Context, vm string, r api.BackupRequest) (a
 	if err != nil {
 		return api.Job{}, err
 	}
-	if j, ok := busy(s.cfg.Pair.Jobs(ctx), vm); ok { // cfg.Jobs checks only this host's jobs
-		return api.Job{}, api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
-			"VM %s: its %s job is under way; wait for its end, or cancel it: duet job cancel %s", vm, j.Kind, j.ID)
+	if err := s.idle(ctx, vm); err != nil {
+		return api.Job{}, err
 	}
 	dest, err := s.connect(ctx, t)
 	if err != nil {
 		return api.Job{}, err
 	}
 	return s.start(api.JobBackup, vm, "", s.backUp(t, dest, schedule.VM{Name: vm, UUID: uuid}, r.Full), dest.Close)
+}
+
+// idle fails if a VM has a job on either host. cfg.Jobs checks only this host's.
+func (s *Service) idle(ctx context.Context, vm string) error {
+	if j, ok := busy(s.cfg.Pair.Jobs(ctx), vm); ok {
+		return api.Refusef(http.StatusConflict, api.ReasonDisksBusy,
+			"VM %s: its %s job is under way; wait for its end, or cancel it: duet job cancel %s", vm, j.Kind, j.ID)
+	}
+	return nil
 }
 
 // busy returns a job that keeps a VM from being backed up.
@@ -80,7 +88,7 @@ func (s *Service) backUp(t target, dest backup.Destination, vm schedule.VM, full
 		}
 		stop()
 		if errors.Is(err, backup.ErrFull) { // the user may have made room by keeping fewer
-			err = fmt.Errorf("%w%s", err, s.prune(ctx, t, dest, vm, o.Origin))
+			err = fmt.Errorf("%w%s; to make room, lower backup.keep_* or use duet backup delete", err, s.prune(ctx, t, dest, vm, o.Origin))
 		}
 		if err != nil {
 			s.suspect(t, err)
@@ -155,17 +163,17 @@ func (s *Service) opener(vm string, rate int, progress func(done, total int64)) 
 // prune removes old backups, and returns a remark for the job's outcome. A failure raises an alert
 // but doesn't fail the job, since the backup exists and the next one prunes again.
 func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, vm schedule.VM, origin string) string {
-	if slices.ContainsFunc(s.cfg.Pair.Jobs(ctx), func(j api.Job) bool { return j.Kind == api.JobRestore && j.State == api.JobRunning }) {
+	if s.restores(ctx) {
 		return "; not pruned while a restore runs"
 	}
 	now, _ := s.target() // a backup takes hours, in which the user may have decided to keep more
 	if now.URL != t.URL {
 		return ""
 	}
-	var removed []string
+	var done backup.Pruned
 	var err error
 	if keep := now.retention(); !keep.KeepsAll() { // otherwise deleting may be forbidden
-		removed, err = backup.Prune(ctx, dest, vm.Name, origin, keep)
+		done, err = backup.Pruning{Origin: origin, Keep: keep, WholeChains: s.cfg.WholeChains()}.Run(ctx, dest, vm.Name)
 	}
 	s.note(t, func() {
 		s.outdate(vm.Name)
@@ -175,13 +183,22 @@ func (s *Service) prune(ctx context.Context, t target, dest backup.Destination, 
 			s.core.Pruned(vm.UUID, api.OneLine(err.Error()))
 		}
 	})
+	remark := ""
 	switch {
 	case err != nil:
-		return "; pruning failed: " + err.Error()
-	case len(removed) > 0:
-		return fmt.Sprintf("; pruned %d", len(removed))
+		remark = "; pruning failed: " + err.Error()
+	case len(done.Removed) > 0:
+		remark = fmt.Sprintf("; pruned %d", len(done.Removed))
 	}
-	return ""
+	for _, note := range done.Notes {
+		remark += "; " + note
+	}
+	return remark
+}
+
+// restores reports whether either host is restoring a VM, from a backup that must stay meanwhile.
+func (s *Service) restores(ctx context.Context) bool {
+	return slices.ContainsFunc(s.cfg.Pair.Jobs(ctx), func(j api.Job) bool { return j.Kind == api.JobRestore && j.State == api.JobRunning })
 }
 
 func (t target) retention() backup.Retention {
