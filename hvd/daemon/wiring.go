@@ -226,6 +226,7 @@ func (d *instance) addVMs() {
 		Drained:   func() bool { return d.power.Drained() },
 		Status:    func(ctx context.Context) api.Status { return d.monitor.Status(ctx) },
 		EndTrial:  func(ctx context.Context) error { return d.settings.ConfirmByStart(ctx) },
+		Renaming:  func(ctx context.Context, rename func() error) error { return d.settings.Renaming(ctx, rename) },
 		Refresh:   func(ctx context.Context) { d.storage.Refresh(ctx) },
 		Memory:    func() int { return max(0, d.kvm.Hardware().MemoryMiB-d.mirror.ReservedMiB()) },
 		LacksOfV3: func() string { return d.kvm.Hardware().LacksOfV3 },

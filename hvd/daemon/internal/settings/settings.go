@@ -59,6 +59,7 @@ type Service struct {
 	restart     chan admit.Action // from restartSoon to awaitRestart
 	restarting  atomic.Bool
 	differences atomic.Pointer[[]string] // the last result of compare
+	following   sync.RWMutex             // keeps keepExclusions out of Renaming
 }
 
 // New registers the operations, the partner's calls and the conditions.
@@ -86,6 +87,7 @@ func (s *Service) Run(ctx context.Context, restart func()) {
 	var all sync.WaitGroup
 	all.Go(func() { s.watchFile(ctx) })
 	all.Go(func() { s.keepShared(ctx) })
+	all.Go(func() { s.keepExclusions(ctx) })
 	all.Go(func() { s.watchTrial(ctx) })
 	if s.awaitRestart(ctx) {
 		restart()

@@ -46,6 +46,8 @@ type Config struct {
 	Partner func() hostcfg.Abilities
 	// EndTrial confirms settings on trial for a forced start, since no VM starts during a trial.
 	EndTrial func(context.Context) error
+	// Renaming runs a rename, and adapts the settings that name the VM.
+	Renaming func(ctx context.Context, rename func() error) error
 	// Refresh compares the volume with what the pair remembers, before a start. It may be nil.
 	Refresh func(context.Context)
 	// Status returns the verdicts on the pair and its VMs.

@@ -21,7 +21,7 @@ func (s *Definitions) Rename(ctx context.Context, old string, to api.Rename) (ap
 	if s.cfg.Fleet.Find(name) != nil { // RenameVM would interrupt that VM's zeroing.
 		return api.VM{}, api.Refusef(http.StatusConflict, api.ReasonExists, "there is a VM %s already", name)
 	}
-	if err := s.cfg.Disks.RenameVM(ctx, old, name); err != nil {
+	if err := s.cfg.Renaming(ctx, func() error { return s.cfg.Disks.RenameVM(ctx, old, name) }); err != nil {
 		return api.VM{}, err
 	}
 	s.cfg.Report.Emit(api.EventCommand, api.ReasonRenamed, name, "old_name", old)

@@ -114,6 +114,9 @@ func (s *Store) adopt(diff Values, versions map[string]Version, f Facts) (Values
 		return nil, err
 	}
 	next := s.state
+	if diff.Has(Backup) { // The partner's list means the present names, even if it looks the same.
+		next.Excluded = exclusions{}
+	}
 	next.Versions = versions // saved last, so that a power cut makes the host adopt them again
 	return p.Changed, s.save(next)
 }

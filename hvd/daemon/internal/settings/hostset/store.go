@@ -40,6 +40,9 @@ type state struct {
 	Deliberate []string `json:"deliberate,omitempty"`
 	// PartnerUPS is kept for the host that replaces the partner.
 	PartnerUPS Values `json:"partner_ups,omitempty"`
+
+	// Excluded lets backup.exclude follow renames.
+	Excluded exclusions `json:"excluded,omitzero"`
 }
 
 // Terms are the conditions of the change that is staged or on trial.

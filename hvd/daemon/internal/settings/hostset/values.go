@@ -24,7 +24,8 @@
 //
 // # Files
 //
-//	/perm/duet/settings.json    staged values, the old values of a trial, and the versions
+//	/perm/duet/settings.json    staged values, the old values of a trial, the versions, and the
+//	                            VMs' names for backup.exclude
 //	/perm/duet/alerts.json      hostcfg.Alerts
 //	/perm/duet/proxy.json       proxy.Settings
 //	/perm/duet-secrets/backup.json    hostcfg.Backup
