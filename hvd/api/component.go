@@ -58,5 +58,6 @@ const (
 	ReasonBackupMissed        Reason = "backup-missed"        // a scheduled backup of a VM didn't happen
 	ReasonBackupUnpruned      Reason = "backup-unpruned"      // old backups of a VM can't be deleted
 	ReasonBackupDamaged       Reason = "backup-damaged"       // a stored backup of a VM is damaged
+	ReasonBackupUnverified    Reason = "backup-unverified"    // the destination doesn't let a VM's backups be verified
 	ReasonAlertsUndelivered   Reason = "alerts-undelivered"   // a host can't deliver alerts or its heartbeat
 )

@@ -28,6 +28,7 @@
 //	/perm/duet/audit/         see internal/users/audit
 //	/perm/duet/history/       see internal/monitor/historyfile
 //	/perm/duet-secrets/       backup.json, see hvd/hostcfg, and move.json: VMs' processes can't read it
+//	/perm/duet-secrets/.backups.json  the state of the schedule, see internal/vms/backups
 //	/perm/gokr-pw.txt         the password of the host's page, and of gokrazy's
 //	/perm/duet/mirror.json    the mirror's last scrub, replaced disks, generation and vote
 //	/run/duet/mirror.d/       the sockets of "hvd mirror", see internal/mirrorctl

@@ -3,6 +3,8 @@ package vms
 import (
 	"context"
 	"net/http"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
@@ -12,6 +14,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/backups/schedule"
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/disks"
 	"github.com/duet-ft/duet/hvd/daemon/ops"
+	"github.com/duet-ft/duet/hvd/durable"
 	"github.com/duet-ft/duet/hvd/hostcfg"
 )
 
@@ -36,9 +39,12 @@ type backupPair struct {
 
 // NewBackups returns the service for scheduled backups, and adds the operations on backups.
 func (p *PairJobs) NewBackups(t ops.Table, hostJSON string, poll time.Duration) *backups.Service {
+	state := filepath.Join(filepath.Dir(hostcfg.BackupPath(hostJSON)), ".backups.json") // Host backups skip dot files.
 	s := backups.New(backups.Config{
 		Pair: backupPair{p.vms.RegisterSnapshots(t), p.vms, p}, Jobs: p.Table, Open: remote.Open,
 		Settings: func() (*hostcfg.Backup, error) { return hostcfg.LoadBackup(hostJSON) },
+		Load:     func() ([]byte, error) { return os.ReadFile(state) },
+		Save:     func(b []byte) error { return durable.WriteFile(state, b) },
 		Pause:    backupPolls * poll, Now: time.Now, Log: p.vms.cfg.Report.LogChange,
 		WholeChains: p.mayRun030,
 	})

@@ -37,6 +37,13 @@ func TestMissedBackup(t *testing.T) {
 	w.run(5 * time.Minute)
 	w.expect("the backup is made", KindResolved)
 
+	backups.Unverified = []schedule.Problem{{VM: "db", Detail: "download cap exceeded"}}
+	w.run(5 * time.Minute)
+	if m := w.expect("a verification is refused", KindAlert)[0]; len(m.Alerts) != 1 || m.Alerts[0].Reason != api.ReasonBackupUnverified ||
+		!strings.Contains(m.Body, "download cap exceeded") {
+		t.Errorf("it says %s", m.Body)
+	}
+
 	backups.Damaged = []schedule.Problem{{VM: "db", Detail: "ID"}}
 	w.run(5 * time.Minute)
 	if m := w.expect("a backup is damaged", KindAlert)[0]; len(m.Alerts) != 1 || m.Alerts[0].Reason != api.ReasonBackupDamaged {

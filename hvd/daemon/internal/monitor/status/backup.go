@@ -33,10 +33,18 @@ func (f Facts) backups() []api.Component {
 	case len(b.Damaged) > 0:
 		integrity = judged(failure, api.ReasonBackupDamaged, problems("A damaged backup of %s", b.Damaged),
 			"Check the destination's disks, then: duet vm backup "+b.Damaged[0].VM)
+	case len(b.Unverified) > 0:
+		integrity = judged(warning, api.ReasonBackupUnverified, problems("The destination doesn't let the backups of %s be verified", b.Unverified),
+			"Check the destination and its download limits. To retry at once: duet backup verify")
 	case b.Unsure, len(b.Missed) > 0: // the destination's listing may be missing
 		integrity.State = api.StateUnknown
 	}
-	return []api.Component{named(api.ComponentBackup, "", "", f.schedule()), named(api.ComponentBackup, "", "integrity", integrity)}
+	all := []api.Component{named(api.ComponentBackup, "", "", f.schedule()), named(api.ComponentBackup, "", "integrity", integrity)}
+	if len(b.Strays) > 0 { // This is no warning: it costs no backup, and the VM may be yet to come.
+		text := "The setting backup.exclude has names that no VM has: " + ListUpTo(b.Strays, maxBackupNames)
+		all = append(all, named(api.ComponentBackup, "", "exclusions", judged(fine, "", text, "")))
+	}
+	return all
 }
 
 func (f Facts) schedule() api.Component {

@@ -34,7 +34,7 @@ func (s *Service) Delete(ctx context.Context, r api.DeleteBackupsRequest) (api.J
 		return api.Job{}, err
 	}
 	name := vm
-	if id != "" { // For all, only the name counts: an earlier one may stand for other VMs too.
+	if id != "" { // For all, only the name counts, since a former one may stand for other VMs too.
 		name, _, err = s.locate(ctx, dest, vm, id, false)
 	}
 	var deletion backup.Deletion

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -50,7 +51,8 @@ func (s *Service) List(ctx context.Context, vm string) (api.VMBackups, error) {
 	if next := s.Facts().Next; !next.IsZero() {
 		out.Next = new(next.UTC())
 	}
-	other := func(b api.VMBackup) bool { return vm != "" && b.VM != vm }
+	former := s.named(vm).UUID == "" // A name that no VM has now finds the VM that had it.
+	other := func(b api.VMBackup) bool { return vm != "" && b.VM != vm && !(former && b.Folder == vm) }
 	out.Backups = slices.DeleteFunc(append(out.Backups, list.Backups...), other)
 	out.Unusable = slices.DeleteFunc(slices.Clone(list.Unusable), other)
 	out.Parents = slices.DeleteFunc(slices.Clone(list.Parents), other)
@@ -92,11 +94,9 @@ func (s *Service) listed(ctx context.Context, t target, vm string) (api.VMBackup
 
 // recent looks in the cache. Only the pair's own VMs get their own keys, which bounds its size.
 func (s *Service) recent(vm string) (c cached, key string, ok bool) {
+	key = s.named(vm).Name
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if slices.ContainsFunc(s.vms, func(v schedule.VM) bool { return v.Name == vm }) {
-		key = vm
-	}
 	for _, k := range []string{key, ""} {
 		if c := s.cache[k]; time.Now().Before(c.until) {
 			return c, key, true
@@ -111,74 +111,67 @@ func (s *Service) refresh(t target, key string) cached {
 	began := time.Now()
 	var changes uint64
 	s.note(t, func() { changes = s.changes })
-	list, err := s.read(ctx, t, key)
+	vm := s.named(key)
+	list, err := s.read(ctx, t, vm)
 	origin, noVolume := s.cfg.Pair.Origin()
 	c := cached{err: err, until: time.Now().Add(minAge)}
-	show := func(list []backup.Backup) (all []api.VMBackup) {
-		for _, b := range list {
-			shown := b.API()
-			if note := []rune(shown.Note); len(note) > maxNote {
-				shown.Note = string(note[:maxNote])
-			}
-			shown.Foreign = noVolume == nil && b.UUID != "" && b.Origin != origin
-			all = append(all, shown)
-		}
-		return all
-	}
-	c.list = api.VMBackups{Backups: show(list.Backups), Unusable: show(list.Unusable), Parents: show(list.Parents)}
 	s.note(t, func() {
 		if err == nil && changes == s.changes { // else it may lack a backup that has just been made
 			c.until = time.Now().Add(min(max(4*time.Since(began), minAge), maxAge))
 			if noVolume == nil {
-				s.learn(origin, key, list)
+				s.learn(origin, vm, list)
 			}
 		}
+		c.list = s.show(origin, list)
 		if t.Backup == s.settings {
-			s.cache[key] = c
+			s.cache[vm.Name] = c
 		}
 	})
 	return c
 }
 
+// show converts a listing, with what only the hosts know: the VMs' present names, and damage that
+// isn't marked. origin is empty if it is unknown. The lock must be held.
+func (s *Service) show(origin string, list backup.Listing) api.VMBackups {
+	names := map[string]string{} // by the backup's ID
+	for _, vm := range s.vms {
+		for _, b := range backupsOf(vm, origin, list) {
+			names[b.ID] = vm.Name
+		}
+	}
+	convert := func(list []backup.Backup) (all []api.VMBackup) {
+		for _, b := range list {
+			b.Name = cmp.Or(names[b.ID], b.Name)
+			if id := suspectIn(b, s.core.Suspects()); id != "" && b.Damage == "" {
+				b.Damage = "damage was found in backup " + id + ", which isn't marked at the destination"
+			}
+			shown := b.API()
+			if note := []rune(shown.Note); len(note) > maxNote {
+				shown.Note = string(note[:maxNote])
+			}
+			shown.Foreign = origin != "" && b.UUID != "" && b.Origin != origin
+			all = append(all, shown)
+		}
+		slices.SortStableFunc(all, func(a, b api.VMBackup) int { return cmp.Compare(a.VM, b.VM) })
+		return all
+	}
+	return api.VMBackups{Backups: convert(list.Backups), Unusable: convert(list.Unusable), Parents: convert(list.Parents)}
+}
+
 // read lists the destination. An empty one gets a test write, as a wrong path also looks empty.
-func (s *Service) read(ctx context.Context, t target, vm string) (backup.Listing, error) {
+func (s *Service) read(ctx context.Context, t target, vm schedule.VM) (backup.Listing, error) {
 	dest, err := s.connect(ctx, t)
 	if err != nil {
 		return backup.Listing{}, err
 	}
 	defer dest.Close()
-	list, err := backup.ListAll(ctx, dest, vm)
-	if err == nil && vm == "" && len(list.Backups) == 0 && s.probed.Load() != t.Backup {
+	list, err := listVM(ctx, dest, vm)
+	if err == nil && vm.Name == "" && len(list.Backups) == 0 && s.probed.Load() != t.Backup {
 		if err = backup.Probe(ctx, dest); err == nil {
 			s.probed.Store(t.Backup)
 		}
 	}
 	return list, ofDestination(err)
-}
-
-// learn passes the schedule the listing of one VM, or of all for "". The lock must be held.
-func (s *Service) learn(origin, vm string, list backup.Listing) {
-	for _, v := range s.vms {
-		if vm != "" && v.Name != vm {
-			continue
-		}
-		last, damaged := time.Time{}, ""
-		for _, b := range list.Backups {
-			switch {
-			case b.VM != v.Name || b.Origin != origin || !strings.EqualFold(b.UUID, v.UUID):
-			case b.Damage != "":
-				damaged = b.ID
-			default:
-				last, damaged = b.Time, ""
-			}
-		}
-		for _, b := range list.Unusable {
-			if b.VM == v.Name && b.Origin == origin && strings.EqualFold(b.UUID, v.UUID) && b.Time.After(last) {
-				damaged = b.ID
-			}
-		}
-		s.core.Listed(v.UUID, last, damaged)
-	}
 }
 
 // outdate drops the cached listings that include a VM's backups. The lock must be held.

@@ -27,6 +27,8 @@ type nas struct {
 	full     bool
 	readOnly bool
 	removal  error
+	// download returns the error for reading a file, if it is set.
+	download func(name string) error
 	// changing is called before each change.
 	changing func()
 }
@@ -100,6 +102,9 @@ func (c connection) List(ctx context.Context, dir string) (list []backup.Entry, 
 
 func (c connection) Read(ctx context.Context, name string, offset int64, p []byte) error {
 	return c.call(ctx, false, func() error {
+		if c.n.download != nil && c.n.download(name) != nil {
+			return c.n.download(name)
+		}
 		if offset+int64(len(p)) > int64(len(c.n.files[name])) {
 			return fs.ErrNotExist
 		}

@@ -54,7 +54,8 @@ type pair struct {
 	rate     int           // of the last stream
 	ended    []api.Job
 
-	oldPartner bool // it has release 0.3.0
+	oldPartner bool              // it has release 0.3.0
+	saved      map[string][]byte // by host
 }
 
 type host struct {
@@ -79,6 +80,7 @@ func newPair(t *testing.T, n *nas, origin string, settings hostcfg.Backup, vms .
 		n.files = map[string][]byte{}
 	}
 	p := &pair{t: t, nas: n, origin: origin, settings: settings, hosts: map[string]*host{}, vms: map[string]*guest{}, takes: time.Minute}
+	p.saved = map[string][]byte{}
 	for i, vm := range vms {
 		name, on, _ := strings.Cut(vm, "@")
 		p.vms[name] = &guest{fmt.Sprintf("%036d", i), on, bytes.Repeat([]byte{byte(i + 1)}, 2*stream.Cluster)}
@@ -119,6 +121,8 @@ func (p *pair) boot(name string) {
 			return whole
 		},
 		Settings: func() (*hostcfg.Backup, error) { return new(p.settings), nil },
+		Load:     func() (b []byte, _ error) { p.with(func() { b = p.saved[name] }); return b, nil },
+		Save:     func(b []byte) error { p.with(func() { p.saved[name] = b }); return nil },
 		Open:     func(context.Context, remote.Config) (backup.Destination, error) { return p.nas.login(&h.dead) },
 	})
 	ctx, cancel := context.WithCancel(context.Background())

@@ -25,35 +25,23 @@ func (s *Service) Verify(ctx context.Context, r api.VerifyRequest) (api.Job, err
 	if err != nil {
 		return api.Job{}, err
 	}
+	name := vm
 	if vm != "" || id != "" {
-		if err := exists(ctx, dest, vm, id); err != nil {
+		if name, err = s.listedName(ctx, dest, vm); err == nil {
+			err = exists(ctx, dest, name, id)
+		}
+		if err != nil {
 			dest.Close()
 			return api.Job{}, err
 		}
 	}
 	return s.start(api.JobVerify, vm, id, func(ctx context.Context, progress func(done, total int64)) (string, error) {
-		report, err := backup.Verify(ctx, dest, vm, id, progress)
-		s.note(t, func() {
-			for _, v := range s.vms {
-				if err == nil && id == "" && (vm == "" || vm == v.Name) {
-					s.core.Verified(v.UUID, "")
-				}
-			}
-		})
-		return s.verified(ctx, t, vm, report, err)
+		report, err := backup.Verify(ctx, dest, name, id, progress)
+		if err == nil {
+			s.acquit(ctx, t, dest, name, id)
+		}
+		return s.verified(t, vm, report, err)
 	}, dest.Close)
-}
-
-// verified notes the result of a verification, and returns its job's outcome.
-func (s *Service) verified(ctx context.Context, t target, vm string, report backup.Report, err error) (string, error) {
-	s.note(t, func() { s.outdate(vm) })
-	for _, d := range report.Damage {
-		s.suspect(t, d)
-	}
-	if len(report.Damage) > 0 { // so that the schedule replaces a VM's newest backup soon
-		_, _ = s.listed(ctx, t, vm)
-	}
-	return fmt.Sprintf("no damage; backups checked: %d, with %s", report.Backups, size(report.Bytes)), ofDestination(err)
 }
 
 // exists fails if there is nothing to verify. A listing would omit backups that have lost a file,
@@ -70,22 +58,6 @@ func exists(ctx context.Context, dest backup.Destination, vm, id string) error {
 		return nil
 	}
 	return ofDestination(err)
-}
-
-// suspect records the damage that an error reports, if any, for the status and the next backup.
-func (s *Service) suspect(t target, err error) {
-	d, ok := errors.AsType[*backup.Damage](err)
-	if !ok {
-		return
-	}
-	s.note(t, func() {
-		for _, v := range s.vms {
-			if v.Name == d.VM {
-				s.core.Verified(v.UUID, d.ID)
-			}
-		}
-		s.outdate(d.VM)
-	})
 }
 
 var vmName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,31}$`)

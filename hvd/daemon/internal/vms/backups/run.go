@@ -13,7 +13,7 @@ import (
 	"github.com/duet-ft/duet/hvd/daemon/internal/vms/jobs"
 )
 
-// surveyPauses is the wait before a failed first listing is retried, in units of Config.Pause.
+// surveyPauses is the wait before a survey is repeated, in units of Config.Pause.
 const surveyPauses = 30
 
 // Observe takes the status, and the UUIDs of its VMs by name. It doesn't block.
@@ -29,6 +29,9 @@ func (s *Service) Observe(now api.Status, uuid func(vm string) string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !slices.EqualFunc(s.vms, vms, func(a, b schedule.VM) bool { return a.Name == b.Name && a.UUID == b.UUID }) {
+		clear(s.cache) // Its listings have the former names.
+	}
 	s.vms, s.observed = vms, true
 	s.noticeMoves()
 	s.core.Observe(schedule.Moment{Wall: s.cfg.Now().UTC(), Up: time.Since(s.born)}, schedule.Facts{
@@ -72,7 +75,13 @@ func (s *Service) Run(ctx context.Context) {
 		}
 	}
 	var asking sync.WaitGroup
-	asking.Go(func() { each(s.ask, func(t target) { s.hear(ctx, t) }) })
+	var last saving
+	asking.Go(func() {
+		each(s.ask, func(t target) {
+			s.hear(ctx, t)
+			s.save(&last)
+		})
+	})
 	asking.Go(func() { each(s.verify, func(t target) { s.check(ctx, t) }) })
 	var first survey
 	each(s.work, func(t target) {
@@ -80,6 +89,7 @@ func (s *Service) Run(ctx context.Context) {
 		s.step(ctx, t)
 	})
 	asking.Wait()
+	s.save(&last)
 }
 
 func (s *Service) hear(ctx context.Context, t target) {
@@ -95,7 +105,8 @@ func (s *Service) hear(ctx context.Context, t target) {
 	})
 }
 
-// survey is the state of the initial listing, which gives the status each VM's last backup.
+// survey is the state of the listing of all VMs. It gives the status each VM's last backup at the
+// start, and is repeated while there are suspects, to find them marked or gone.
 type survey struct {
 	of    target
 	done  bool
@@ -103,7 +114,9 @@ type survey struct {
 }
 
 func (s *Service) survey(ctx context.Context, t target, v *survey) {
-	if v.of == t && (v.done || time.Now().Before(v.again)) {
+	var observed, suspects bool
+	s.note(t, func() { observed, suspects = s.observed, len(s.core.Suspects()) > 0 })
+	if !observed || v.of == t && (v.done && !suspects || time.Now().Before(v.again)) {
 		return
 	}
 	s.note(t, func() { s.outdate("") }) // a cached listing may be from before the VMs were known
@@ -158,11 +171,11 @@ func (s *Service) attempt(ctx context.Context, t target, dest backup.Destination
 	if err != nil {
 		return err
 	}
-	list, err := backup.ListAll(ctx, dest, vm.Name)
+	list, err := listVM(ctx, dest, vm)
 	if err != nil {
 		return err
 	}
-	s.note(t, func() { s.learn(origin, vm.Name, list) })
+	s.note(t, func() { s.learn(origin, vm, list) })
 	if !slices.Contains(s.ready(t), vm) {
 		return nil
 	}

@@ -106,7 +106,7 @@ func TestFullDestinationIsPruned(t *testing.T) {
 		p.run(5 * time.Hour)
 		p.configure(func(b *hostcfg.Backup) { b.KeepLast = 1 })
 		p.run(5 * tick)
-		outcomeIs(t, p.ended[len(p.ended)-1], api.JobFailed, "is full.*; pruned 1$")
+		outcomeIs(t, p.ended[len(p.ended)-1], api.JobFailed, "is full.*; pruned 1; to make room")
 	})
 }
 
@@ -183,17 +183,25 @@ func TestClockChange(t *testing.T) {
 			before, jobs := p.stored("db"), len(p.ended)
 			for _, skew := range []time.Duration{by, 0} {
 				p.with(func() { p.skew = skew })
+				ended := len(p.ended)
 				p.run(time.Hour)
+				if len(p.ended) > ended {
+					t.Errorf("a change of the clock has caused %+v", p.ended[ended:])
+				}
+				p.says("after a change", "")
+				p.await(p.hosts["a"].BackUp(t.Context(), "db", api.BackupRequest{}))
+				// The wrong day takes the place of the oldest one, and no other. With the right
+				// clock, today's new backup replaces this morning's.
+				for _, b := range before {
+					wanted := b.Time.Day() == 2 || b.Time.Day() == 3 && skew != 0
+					if wanted && !slices.ContainsFunc(p.stored("db"), func(o backup.Backup) bool { return o.ID == b.ID }) {
+						t.Errorf("backup %s is lost", b.ID)
+					}
+				}
 			}
 			after := p.stored("db")
 			if len(p.ended)-jobs != 2 || p.now().Sub(after[len(after)-1].Time).Abs() > time.Hour {
 				t.Errorf("%d backups; the newest is from %v", len(p.ended)-jobs, after[len(after)-1].Time)
-			}
-			// The wrong day takes the place of the oldest one, and no other.
-			for _, b := range before {
-				if b.Time.Day() > 1 && !slices.ContainsFunc(after, func(o backup.Backup) bool { return o.ID == b.ID }) {
-					t.Errorf("backup %s is lost", b.ID)
-				}
 			}
 			p.says("afterwards", "")
 		})

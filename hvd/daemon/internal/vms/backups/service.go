@@ -59,6 +59,9 @@ type Config struct {
 	Now   func() time.Time // the wall clock
 	// WholeChains reports whether a host may run a release that needs all parents of a backup.
 	WholeChains func() bool
+	// Load returns what Save was last given, also before the host restarted.
+	Load func() ([]byte, error)
+	Save func([]byte) error
 	// Log logs a line unless it was the topic's last.
 	Log func(topic, line string)
 }
@@ -88,7 +91,7 @@ type Service struct {
 // New reads the settings.
 func New(cfg Config) *Service {
 	s := &Service{
-		cfg: cfg, born: time.Now(), core: schedule.New(cfg.Pause),
+		cfg: cfg, born: time.Now(), core: schedule.New(cfg.Pause, load(cfg)),
 		ask: make(chan struct{}, 1), work: make(chan struct{}, 1), verify: make(chan struct{}, 1),
 		listing: make(chan struct{}, 1), reading: map[string]reading{},
 	}

@@ -126,7 +126,7 @@ func TestDamage(t *testing.T) {
 		p := newPair(t, &nas{}, "one", hostcfg.Backup{At: []string{"02:00"}}, "db@a")
 		b, ctx := p.hosts["b"], t.Context()
 		flip := func(i int) string { return p.flip(i, "root.qcow2") }
-		p.run(time.Hour)
+		p.run(2*time.Hour - tick) // Its replacement is also the night's backup.
 		id := flip(0)
 		j := p.await(b.Restore(ctx, api.RestoreRequest{VM: "db", Name: "copy"}))
 		if outcomeIs(t, j, api.JobFailed, id+" of db is damaged"); j.Reason != api.ReasonBackupDamaged {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/duet-ft/duet/hvd/api"
 	"github.com/duet-ft/duet/hvd/backup"
@@ -81,6 +82,7 @@ func (s *Service) backUp(t target, dest backup.Destination, vm schedule.VM, full
 		}
 		s.note(t, func() { o.Distrust = s.core.Distrusted(vm.UUID) })
 		o.Full, o.Keep, o.Now, o.Next = full, t.retention(), s.cfg.Now(), s.Facts().Next
+		began := time.Since(s.born)
 		writing, stop := s.watch(ctx, vm)
 		m, err := backup.Write(writing, dest, vm.Name, s.opener(vm.Name, cmp.Or(t.RateMiB, api.DefaultRate), progress), o)
 		if err != nil {
@@ -95,7 +97,7 @@ func (s *Service) backUp(t target, dest backup.Destination, vm schedule.VM, full
 			return "", coded(err)
 		}
 		s.note(t, func() {
-			s.core.Succeeded(vm.UUID, m.Time)
+			s.core.Succeeded(vm.UUID, schedule.Backup{Time: m.Time, Number: m.Sequence}, began)
 			s.outdate(vm.Name)
 		})
 		return outcome(m) + s.prune(ctx, t, dest, vm, o.Origin), nil

@@ -7,15 +7,17 @@
 //
 // # Rules
 //
-// A VM is due while its newest intact backup is older than the last scheduled time. So only the
-// destination has lasting state, and any number of missed times costs one backup. The host that
-// runs a VM backs it up. A stopped VM belongs to the host whose name comes first, unless that is
-// drained or runs no schedule.
+// A VM is due while its newest intact backup is older than the last scheduled time, so any number
+// of missed times costs one backup. After a day of that it counts as missed, whatever the cause.
+// The host that runs a VM backs it up. A stopped VM belongs to the host whose name comes first,
+// unless that is drained or runs no schedule.
 //
 // # Clocks
 //
-// Only the scheduled times follow the wall clock; pauses follow the uptime. A backup that seems to
-// be from the future is replaced by a new one, so a clock that was ahead doesn't stop the schedule.
+// Only the scheduled times follow the wall clock. Backups are ordered by their numbers, and their
+// age is measured by the uptime, which the hosts pass on to each other and save across restarts
+// (clock.go). After a restart of both, that gives only the least age. A date can then make a backup
+// older, but never younger, and one from the future costs one new backup.
 package schedule
 
 import (
@@ -28,21 +30,14 @@ import (
 )
 
 const (
-	// maxAhead is how far in the future a backup may lie, and still count.
-	maxAhead = time.Hour
 	// maxPauses is the longest wait for a retry, and restPauses the shortest wait after a success,
 	// both as multiples of the first pause.
 	maxPauses  = 30
 	restPauses = 5
-	// checkAgain is how often a VM without a new backup is checked for backups to verify.
-	checkAgain = 24 * time.Hour
+	// forgetAfter is how long a VM may be missing from the facts and keep its record. A rename
+	// makes it disappear for a moment.
+	forgetAfter = 24 * time.Hour
 )
-
-// Moment is a reading of both clocks.
-type Moment struct {
-	Wall time.Time
-	Up   time.Duration // monotonic
-}
 
 // Place is where a VM is.
 type Place int
@@ -57,6 +52,12 @@ const (
 type VM struct {
 	Name, UUID string
 	Place      Place
+}
+
+// Backup is a VM's backup, or none if it is zero.
+type Backup struct {
+	Time   time.Time
+	Number uint32 // higher than those of the VM's earlier backups
 }
 
 type Facts struct {
@@ -75,11 +76,15 @@ type watched struct {
 	scheduled, mine bool
 	// inherited means that it has been due since this host started, and may have failed earlier.
 	inherited bool
+	owed      bool // it was due when it was last on the schedule
 	notBefore time.Duration
-	owedSince time.Duration // when it was last seen not to be due, or got a backup
-	// checkedLast is what Last was when its backups were last verified, at checkedAt.
-	checkedLast time.Time
-	checkedAt   time.Duration
+	seen      time.Duration // when it was last in the facts
+	// made belongs to Last, and excused to From. Without a Last, made is since when one is lacking.
+	made, excused stamp
+	// checkedLast was the newest backup when its backups were last verified, at checkedAt.
+	checkedLast   Backup
+	checkedAt     time.Duration
+	checkFailures int
 }
 
 // Core is one host's scheduler. It isn't safe for concurrent use.
@@ -91,48 +96,99 @@ type Core struct {
 	last, next time.Time     // the scheduled times around now
 	started    time.Duration // of the first Observe
 	vms        map[string]*watched
+	suspects   Suspects
 
 	partner *Report
+	saved   Report // from before this host's start
 }
 
 // New returns a Core. pause is how long a VM that has arrived is left alone, and the first wait for
-// a retry.
-func New(pause time.Duration) *Core { return &Core{pause: pause} }
+// a retry. saved is the last Report of this host before it started, if there is one.
+func New(pause time.Duration, saved Report) *Core { return &Core{pause: pause, saved: saved} }
 
 // Observe takes the facts. It must not be called while the VMs are unknown.
 func (c *Core) Observe(now Moment, f Facts) {
+	moved := c.vms != nil && f.Destination != c.facts.Destination
 	if c.vms == nil {
-		c.started = now.Up
+		c.started, c.vms = now.Up, map[string]*watched{}
+		if c.saved.Destination == f.Destination {
+			c.hearSuspects(c.saved.Suspects)
+		}
 	}
 	c.facts, c.now = f, now
 	c.last, c.next = f.Times.Around(now.Wall)
-	vms := make(map[string]*watched, len(f.VMs))
+	if moved {
+		c.forgetDestination()
+	}
 	for _, vm := range f.VMs {
-		w := cmp.Or(c.vms[vm.UUID], &watched{})
-		vms[vm.UUID] = w
+		w := c.watch(vm.UUID)
 		scheduled := !c.next.IsZero() && !slices.Contains(f.Exclude, vm.Name)
 		if scheduled && !w.scheduled {
 			c.admit(w)
 		}
+		// After a rename, the pause gives backup.exclude the time to follow.
 		mine := vm.Place == Here || vm.Place == Off && c.takesStopped()
-		if mine != w.mine || vm.Place != w.Place {
+		if mine != w.mine || vm != w.VM {
 			w.notBefore = max(w.notBefore, now.Up+c.pause)
 		}
-		w.VM, w.scheduled, w.mine = vm, scheduled, mine
+		w.VM, w.scheduled, w.mine, w.seen = vm, scheduled, mine, now.Up
+		if scheduled {
+			w.owed = c.due(w)
+		}
 		if !c.due(w) {
-			w.inherited, w.owedSince = false, now.Up
+			w.inherited = false
+			if w.Last.IsZero() {
+				w.made = stamp{up: now.Up}
+			}
 		}
 	}
-	c.vms = vms
+	maps.DeleteFunc(c.vms, func(_ string, w *watched) bool { return now.Up-w.seen > forgetAfter })
 }
 
-// admit puts a VM on the schedule. A new VM or a new schedule waits for its first time. VMs that a
-// host finds at its start catch up instead, since the pair may have been off at the last time.
-func (c *Core) admit(w *watched) {
-	w.owedSince = c.now.Up
-	if w.inherited = c.now.Up-c.started < c.pause; !w.inherited {
-		w.change(func(r *Record) { r.From, r.Failures, r.Cause = c.now.Wall, 0, "" })
+// watch returns the view of a VM, which begins with what was saved of it.
+func (c *Core) watch(uuid string) *watched {
+	if w := c.vms[uuid]; w != nil {
+		return w
 	}
+	w := &watched{made: stamp{up: c.now.Up}}
+	if r, ok := c.saved.Records[uuid]; ok && c.saved.Destination == c.facts.Destination {
+		// The host may have been off for any time, and catches up without excuses.
+		r.From, r.Age.Exact = time.Time{}, false
+		c.merge(w, r)
+	}
+	delete(c.saved.Records, uuid)
+	c.vms[uuid] = w
+	return w
+}
+
+// forgetDestination drops what is known of the backups at the former destination.
+func (c *Core) forgetDestination() {
+	c.Settle(func(string) bool { return true })
+	for _, w := range c.vms {
+		if !w.Last.IsZero() {
+			w.made = stamp{up: c.now.Up}
+		}
+		w.change(func(r *Record) { *r = Record{Version: r.Version, From: r.From, Failures: r.Failures, Cause: r.Cause} })
+	}
+}
+
+// admit puts a VM on the schedule. A new VM or a new schedule waits for its first time, but only
+// once until there is a backup, and not if it was due when it left. VMs that a host finds at its
+// start catch up instead, since the pair may have been off at the last time.
+func (c *Core) admit(w *watched) {
+	w.inherited = c.starting()
+	if !w.inherited && !w.owed && w.From.IsZero() {
+		c.excuse(w)
+	}
+}
+
+// starting reports whether this host may not have heard from its partner or the destination yet.
+func (c *Core) starting() bool { return c.now.Up-c.started < c.pause }
+
+// excuse lets a VM wait for the next scheduled time.
+func (c *Core) excuse(w *watched) {
+	w.change(func(r *Record) { r.From = c.now.Wall })
+	w.excused = stamp{c.now.Up, true}
 }
 
 func (c *Core) takesStopped() bool {
@@ -146,44 +202,19 @@ func (c *Core) takesStopped() bool {
 	}
 }
 
-// covers reports whether no scheduled time has come since t.
-func (c *Core) covers(t time.Time) bool {
-	return !t.IsZero() && !t.Before(c.last) && !t.After(c.now.Wall.Add(maxAhead))
-}
-
-func (c *Core) due(w *watched) bool { return w.scheduled && !c.covers(w.Last) && !c.covers(w.From) }
-
 // Ready returns the VMs that this host should back up now, in that order. Those that have failed
 // come last, so that they can't hold up the others.
 func (c *Core) Ready() (list []VM) {
-	all := slices.SortedFunc(maps.Values(c.vms), func(a, b *watched) int {
-		return cmp.Or(cmp.Compare(a.Failures, b.Failures), a.Last.Compare(b.Last), cmp.Compare(a.Name, b.Name))
-	})
-	for _, w := range all {
-		if w.mine && c.due(w) && c.now.Up >= w.notBefore {
-			list = append(list, w.VM)
-		}
-	}
-	return list
-}
-
-// Unchecked returns the VMs whose backups this host should verify now. Backups come first.
-func (c *Core) Unchecked() (list []VM) {
 	for _, vm := range c.facts.VMs {
-		w := c.vms[vm.UUID]
-		stale := !w.checkedLast.Equal(w.Last) || c.now.Up-w.checkedAt >= checkAgain
-		if w.mine && w.scheduled && !w.Last.IsZero() && stale && (!c.due(w) || w.Failures >= missedAfter) {
-			list = append(list, w.VM)
+		if w := c.vms[vm.UUID]; w.mine && c.due(w) && c.now.Up >= w.notBefore {
+			list = append(list, vm)
 		}
 	}
+	slices.SortFunc(list, func(x, y VM) int {
+		a, b := c.vms[x.UUID], c.vms[y.UUID]
+		return cmp.Or(cmp.Compare(a.Failures, b.Failures), c.when(a.Last, a.made).Compare(c.when(b.Last, b.made)), cmp.Compare(a.Name, b.Name))
+	})
 	return list
-}
-
-// Checking notes that the verification of a VM's backups begins.
-func (c *Core) Checking(uuid string) {
-	if w := c.vms[uuid]; w != nil {
-		w.checkedLast, w.checkedAt = w.Last, c.now.Up
-	}
 }
 
 // Pruned notes why a VM's old backups can't be removed, or with "" that they can.
@@ -194,7 +225,7 @@ func (c *Core) Pruned(uuid, cause string) {
 // Retry ends the long pauses, as the settings have changed.
 func (c *Core) Retry() {
 	for _, w := range c.vms {
-		w.notBefore = min(w.notBefore, c.now.Up+c.pause/4)
+		w.notBefore, w.checkFailures = min(w.notBefore, c.now.Up+c.pause/4), min(w.checkFailures, 1)
 	}
 }
 
@@ -205,25 +236,36 @@ func (c *Core) update(uuid string, do func(w *watched, r *Record)) {
 	}
 }
 
-// Listed notes what the destination has of a VM: the time of the newest intact backup, or zero, and
-// the ID of a newer one that is damaged, or "".
-func (c *Core) Listed(uuid string, last time.Time, damaged string) {
+// Listed notes what the destination has of a VM: its newest intact backup, and the ID of a damaged
+// one that needs an alert, or "".
+func (c *Core) Listed(uuid string, newest Backup, damaged string) {
 	c.update(uuid, func(w *watched, r *Record) {
-		if !last.Equal(r.Last) && c.covers(last) {
-			r.Failures, r.Cause = 0, ""
-			if last.After(r.Last) {
-				r.Damaged = ""
+		switch {
+		case r.has(newest):
+		case newest.Number > r.Number || r.Last.IsZero():
+			// It is younger than the last one, so it does for as long as that would have.
+			if !w.made.exact || !c.covers(c.when(r.Last, w.made)) {
+				w.made = stamp{up: c.now.Up}
 			}
+			if c.covers(c.when(newest.Time, w.made)) {
+				r.From, r.Failures, r.Cause = time.Time{}, 0, ""
+			}
+			c.supersede(r)
+		case newest.Time.IsZero() && damaged == "": // Losing all backups gets no day of grace.
+			w.made, r.Cause = stamp{up: c.now.Up - lateAfter}, "the destination no longer has any"
+		default: // The last one is gone or damaged, and this one is older.
+			w.made.exact = false
 		}
-		r.Last, r.Damaged = last, cmp.Or(damaged, r.Damaged)
+		r.Last, r.Number, r.Damaged = newest.Time, newest.Number, cmp.Or(damaged, r.Damaged)
 	})
 }
 
-// Succeeded notes a backup of a VM as it was at that time, scheduled or not.
-func (c *Core) Succeeded(uuid string, at time.Time) {
+// Succeeded notes a backup of a VM, scheduled or not, that began at that uptime.
+func (c *Core) Succeeded(uuid string, b Backup, began time.Duration) {
 	c.update(uuid, func(w *watched, r *Record) {
-		*r = Record{Version: r.Version, Last: at, Unpruned: r.Unpruned}
-		w.inherited, w.owedSince, w.notBefore = false, c.now.Up, c.now.Up+restPauses*c.pause
+		c.supersede(r)
+		r.Last, r.Number, r.From, r.Failures, r.Cause = b.Time, b.Number, time.Time{}, 0, ""
+		w.inherited, w.made, w.notBefore = false, stamp{began, true}, c.now.Up+restPauses*c.pause
 	})
 }
 
@@ -238,15 +280,8 @@ func (c *Core) Failed(uuid, cause string) {
 // Cancelled notes that a user has ended a scheduled backup. It counts as missed, and isn't tried
 // again before the next scheduled time.
 func (c *Core) Cancelled(uuid, cause string) {
-	c.update(uuid, func(_ *watched, r *Record) {
-		r.From, r.Failures, r.Cause = c.now.Wall, max(r.Failures+1, missedAfter), cause
+	c.update(uuid, func(w *watched, r *Record) {
+		r.Failures, r.Cause = max(r.Failures+1, missedAfter), cause
+		c.excuse(w)
 	})
 }
-
-// Verified notes the ID of a damaged backup of a VM, or with "" that all of its backups are intact.
-func (c *Core) Verified(uuid, damaged string) {
-	c.update(uuid, func(_ *watched, r *Record) { r.Damaged = damaged })
-}
-
-// Distrusted returns the ID of a backup in which damage was found since the VM's last one, or "".
-func (c *Core) Distrusted(uuid string) string { return cmp.Or(c.vms[uuid], &watched{}).Damaged }

@@ -184,7 +184,7 @@ func TestRandomDays(t *testing.T) {
 		last, _ := w.times.Around(w.wall.Add(-3 * time.Hour))
 		for vm, all := range w.stored {
 			// Without changes of the clock, this takes less than six days.
-			if newest := all[len(all)-1]; newest.Before(last) || newest.After(w.wall.Add(maxAhead)) || len(all) > 1+6+2*jumps {
+			if newest := w.wall.Add(w.began[vm] - w.elapsed); newest.Before(last) || len(all) > 1+6+2*jumps {
 				t.Fatalf("seed %d: at %v, after %d changes of the clock, %s has %v", seed, w.wall, jumps, vm, all)
 			}
 			for n := 1; n < len(all) && jumps == 0; n++ {
@@ -219,7 +219,7 @@ func (w *world) checkWarnings(seed uint64, warned map[string]int) {
 
 func TestReportFitsIntoACall(t *testing.T) {
 	const maxCall = 30 << 10 // link.MaxPart
-	a, b, now := New(pause), New(pause), time.Date(2026, 3, 25, 10, 0, 0, 123456789, time.UTC)
+	a, b, now := New(pause, Report{}), New(pause, Report{}), time.Date(2026, 3, 25, 10, 0, 0, 123456789, time.UTC)
 	f := Facts{Host: strings.Repeat("h", 63), Destination: strings.Repeat("d", 64), Times: daily("", "02:00")}
 	for i := range 64 {
 		f.VMs = append(f.VMs, VM{Name: fmt.Sprint("vm", i), UUID: fmt.Sprintf("%036d", i)})
@@ -227,7 +227,10 @@ func TestReportFitsIntoACall(t *testing.T) {
 	a.Observe(Moment{Wall: now}, f)
 	b.Observe(Moment{Wall: now}, f)
 	for _, vm := range f.VMs {
-		a.Listed(vm.UUID, now, strings.Repeat("i", 40))
+		a.Succeeded(vm.UUID, Backup{now, 1 << 31}, -1000*day)
+		a.Listed(vm.UUID, Backup{now, 1 << 31}, strings.Repeat("i", 40))
+		a.Suspect(vm.UUID[10:])
+		a.Checked(vm.UUID, strings.Repeat(`"`, 1000), true)
 		a.Cancelled(vm.UUID, strings.Repeat(`"`, 1000))
 	}
 	var heard Report
@@ -235,7 +238,7 @@ func TestReportFitsIntoACall(t *testing.T) {
 		t.Fatalf("a report of %d bytes doesn't pass", len(text))
 	}
 	b.Hear(heard)
-	if s := b.Summary(); len(s.Missed) != 64 || len(s.Damaged) != 64 || s.Missed[0] != a.Summary().Missed[0] {
+	if s := b.Summary(); len(s.Missed) != 64 || len(s.Damaged) != 64 || len(s.Unverified) != 64 || s.Missed[0] != a.Summary().Missed[0] {
 		t.Errorf("the partner says %+v", s)
 	}
 }

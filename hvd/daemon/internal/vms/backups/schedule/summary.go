@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"cmp"
+	"slices"
 	"time"
 )
 
@@ -22,6 +23,10 @@ type Summary struct {
 	Damaged []Problem // Detail is the backup's ID
 	// Unpruned have old backups that can't be removed.
 	Unpruned []Problem
+	// Unverified have backups that the destination doesn't give out for their verification.
+	Unverified []Problem
+	// Strays are the entries of Facts.Exclude that name no VM.
+	Strays []string
 	// Pending are due, and not missed yet.
 	Pending []string
 	// Unsure means that backups may have been missed before this host started.
@@ -45,17 +50,23 @@ func (c *Core) Summary() Summary {
 		if w.Unpruned != "" {
 			s.Unpruned = append(s.Unpruned, Problem{w.Name, w.Unpruned})
 		}
+		if w.Unverified != "" && w.scheduled && !w.Last.IsZero() {
+			s.Unverified = append(s.Unverified, Problem{w.Name, w.Unverified})
+		}
 		switch {
 		case !w.scheduled:
 		case w.Failures >= missedAfter:
 			s.Missed = append(s.Missed, Problem{w.Name, w.Cause})
 		case !c.due(w):
-		case c.now.Up-w.owedSince >= lateAfter:
+		case c.overdue(w) >= lateAfter && !c.starting():
 			s.Missed = append(s.Missed, Problem{w.Name, cmp.Or(w.Cause, c.delay(w))})
 		default:
 			s.Pending, s.Unsure = append(s.Pending, w.Name), s.Unsure || w.inherited
 		}
 	}
+	s.Strays = slices.DeleteFunc(slices.Clone(c.facts.Exclude), func(name string) bool {
+		return slices.ContainsFunc(c.facts.VMs, func(vm VM) bool { return vm.Name == name })
+	})
 	return s
 }
 
@@ -66,6 +77,8 @@ func (c *Core) delay(w *watched) string {
 		return "the VM is neither running steadily nor switched off"
 	case w.Place == There && (c.partner == nil || !c.partner.Scheduled):
 		return "the host that runs the VM doesn't have this schedule"
+	case w.inherited:
+		return "it was overdue when this host started, or a clock is wrong"
 	}
 	return "backups take more than a day; the destination or backup.rate_mib is too slow"
 }

@@ -15,7 +15,9 @@ const (
 	pause = 2 * time.Minute
 	tick  = 2 * time.Minute
 	day   = 24 * time.Hour
-	off   = -1 // in world.on
+	// These are in world.on.
+	off      = -1
+	unsteady = -2
 )
 
 // host is a Core with what the service does around it.
@@ -27,10 +29,10 @@ type host struct {
 }
 
 type job struct {
-	vm     string
-	at     time.Time
-	on     int
-	doneAt time.Duration
+	vm            string
+	at            time.Time
+	on            int
+	began, doneAt time.Duration
 }
 
 // world is a pair and its destination.
@@ -39,6 +41,9 @@ type world struct {
 	r     *rand.Rand
 	wall  time.Time
 	hosts [2]host
+	skew  [2]time.Duration // of a host's clock
+	saved [2]Report
+	bare  [2]bool // the host has no schedule
 
 	times   hostcfg.Times
 	exclude []string
@@ -47,9 +52,11 @@ type world struct {
 	takes   time.Duration  // a backup
 
 	gone     bool
-	stored   map[string][]time.Time // oldest first
-	by       map[string]int         // who has made the newest
-	contacts int                    // with the destination
+	stored   map[string][]time.Time   // oldest first
+	by       map[string]int           // who has made the newest
+	began    map[string]time.Duration // of the newest, as elapsed
+	elapsed  time.Duration
+	contacts int // with the destination
 }
 
 func daily(zone string, at ...string) hostcfg.Times {
@@ -61,6 +68,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{
 		t: t, r: rand.New(rand.NewPCG(seed, 0)), wall: time.Date(2026, 3, 25, 10, 0, 0, 0, time.UTC), times: daily("", "02:00"),
 		on: map[string]int{}, stored: map[string][]time.Time{}, by: map[string]int{}, takes: 10 * time.Minute,
+		began: map[string]time.Duration{},
 	}
 	for _, on := range []int{0, 1, off} {
 		w.create(on)
@@ -77,12 +85,20 @@ func (w *world) create(on int) {
 	w.names, w.on[name] = append(w.names, name), on
 }
 
+// boot starts a host, which remembers only what is in saved.
 func (w *world) boot(i int) {
-	w.hosts[i] = host{core: New(pause)}
+	w.hosts[i], w.saved[i] = host{core: New(pause, w.saved[i])}, Report{}
 	w.observe(i)
 	for _, vm := range w.names {
 		w.list(i, vm)
 	}
+}
+
+// restart stops both hosts for some time.
+func (w *world) restart(after time.Duration) {
+	w.saved, w.wall = [2]Report{w.hosts[0].core.Report(), w.hosts[1].core.Report()}, w.wall.Add(after)
+	w.boot(0)
+	w.boot(1)
 }
 
 func (w *world) kill(i int) {
@@ -98,21 +114,28 @@ func (w *world) list(i int, vm string) bool {
 	if w.contacts++; w.gone {
 		return false
 	}
-	var last time.Time
-	if all := w.stored[vm]; len(all) > 0 {
-		last = all[len(all)-1]
-	}
-	w.hosts[i].core.Listed(vm, last, "")
+	w.hosts[i].core.Listed(vm, w.newest(vm), "")
 	return true
+}
+
+func (w *world) newest(vm string) Backup {
+	all := w.stored[vm]
+	if len(all) == 0 {
+		return Backup{}
+	}
+	return Backup{all[len(all)-1], uint32(len(all))}
 }
 
 func (w *world) observe(i int) {
 	h := &w.hosts[i]
 	f := Facts{Destination: "nas", Times: w.times, Exclude: w.exclude, Host: string(rune('a' + i)), Drained: h.drained}
+	if w.bare[i] {
+		f.Times = daily("")
+	}
 	for _, vm := range w.names {
 		f.VMs = append(f.VMs, VM{vm, vm, map[int]Place{i: Here, 1 - i: There, off: Off}[w.on[vm]]})
 	}
-	h.core.Observe(Moment{w.wall, h.up}, f)
+	h.core.Observe(Moment{w.wall.Add(w.skew[i]), h.up}, f)
 }
 
 func (w *world) step(i int) {
@@ -130,7 +153,8 @@ func (w *world) step(i int) {
 		h.job = nil
 	case h.up >= j.doneAt:
 		w.stored[j.vm], w.by[j.vm], h.job = append(w.stored[j.vm], j.at), i, nil
-		h.core.Succeeded(j.vm, j.at)
+		w.began[j.vm] = w.elapsed - (h.up - j.began)
+		h.core.Succeeded(j.vm, w.newest(j.vm), j.began)
 	}
 	ready := h.core.Ready()
 	if h.job != nil || len(ready) == 0 {
@@ -146,13 +170,13 @@ func (w *world) step(i int) {
 	case other.job != nil && other.job.vm == vm.Name && other.job.on == w.on[vm.Name]:
 		h.core.Failed(vm.UUID, "it is held")
 	default:
-		h.job = &job{vm.Name, w.wall, w.on[vm.Name], h.up + w.takes}
+		h.job = &job{vm.Name, w.wall.Add(w.skew[i]), w.on[vm.Name], h.up, h.up + w.takes}
 	}
 }
 
 func (w *world) run(d time.Duration) {
 	for range d / tick {
-		w.wall = w.wall.Add(tick)
+		w.wall, w.elapsed = w.wall.Add(tick), w.elapsed+tick
 		for _, i := range w.r.Perm(2) {
 			if w.hosts[i].core != nil {
 				w.step(i)
