@@ -29,6 +29,7 @@ func TestKeep(t *testing.T) {
 		{Retention{Daily: 2}, "*2027-01-01T02 *2026-01-02T02 *1970-01-01T00"},
 		// Wrong dates displace no right ones, and go when the right ones alone fill the rule.
 		{Retention{Daily: 2}, "2026-01-01T02 *2026-01-02T02 *2000-01-01T02 *2000-01-02T02 *2026-01-05T02"},
+		{Retention{Daily: 2}, "*2026-01-01T02 *2026-01-02T20 *2026-01-02T02"},
 		{Retention{Daily: 2}, "2026-01-01T02 *2026-01-02T02 *2026-01-03T02 *2099-01-01T02"},
 		{Retention{Daily: 2}, "2099-01-01T02 2026-01-02T02 *2026-01-03T02 *2026-01-04T02"},
 		{Retention{Daily: 1, After: must(time.Parse(time.DateOnly, "2026-01-02"))}, "2026-01-01T02 *2026-01-02T02 *2000-01-01T02 *2000-01-02T02"},
