@@ -24,8 +24,8 @@ import (
 )
 
 var (
-	livesFlag = flag.Int("lives", 3, "TestRandomLives: how many")
-	lifeFlag  = flag.Uint64("life", 1, "TestRandomLives: the first seed")
+	livesFlag = flag.Int("lives", 4, "TestRandomLives: how many")
+	lifeFlag  = flag.Uint64("life", 14, "TestRandomLives: the first seed")
 )
 
 // login is one user's connection to the destination. Its operations take time.
