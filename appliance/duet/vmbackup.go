@@ -105,13 +105,16 @@ func (e env) identify(ctx context.Context) (uuid, pair string) {
 // mountRoots are where people mount disks. A test has its own.
 var mountRoots = []string{"/mnt", "/media", "/run/media", "/Volumes"}
 
-// unmounted returns the mount point that a new folder would be made in, if that is empty or missing.
-// The backup would fill the system's disk then.
+// unmounted returns the mount point that a new folder would be made in, if that is empty or missing,
+// and nothing is mounted on the way to it. The backup would fill the system's disk then.
 func unmounted(folder string) string {
 	dir, _ := filepath.Abs(folder) // if it fails, no root matches
 	for missing := 0; ; missing++ {
 		entries, err := os.ReadDir(dir)
-		below := slices.ContainsFunc(mountRoots, func(root string) bool { return strings.HasPrefix(dir, root+"/") })
+		below := slices.ContainsFunc(mountRoots, func(root string) bool {
+			system := filepath.Dir(root)
+			return strings.HasPrefix(dir, root+"/") && !onOtherDisks(root, system) && !onOtherDisks(dir, system)
+		})
 		switch parent := filepath.Dir(dir); {
 		case below && missing > 0 && (err == nil && len(entries) == 0 || errors.Is(err, fs.ErrNotExist) && slices.Contains(mountRoots, parent)):
 			return dir
