@@ -101,3 +101,31 @@ func TestLongChangesAreNotReadIfTheyAreHoles(t *testing.T) {
 		}
 	})
 }
+
+// The guest has run fstrim, so all of its free space counts as changed.
+func TestTrimmedSpaceIsNotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rate = 1 << 20
+		disk, begun := &sparse{tells: true}, time.Now()
+		v := whole(t, disk, 2<<30, Config{Rate: rate})
+		v.Header().Since = "1-1"
+		_, err := drain(t.Context(), v)
+		if read := disk.read.Load(); err != io.EOF || read != 2<<20 || time.Since(begun) < time.Second-burst {
+			t.Errorf("for 2 MiB of data it reads %d KiB in %v, at a limit of 1 MiB/s: %v", read>>10, time.Since(begun), err)
+		}
+	})
+}
+
+func TestTrimmedSpaceBetweenFilesIsNotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := &discarded{}
+		v := empty(t, disk, 1<<30, Config{})
+		v.Header().Since = "1-1"
+		for i := range uint64(100) {
+			v.Include(0, i*4<<20, 2<<20)
+		}
+		if n, err := drain(t.Context(), v); err != io.EOF || n != 200<<20 || disk.read.Load() > 0 {
+			t.Errorf("%v after %d bytes, of which %d were read", err, n, disk.read.Load())
+		}
+	})
+}
